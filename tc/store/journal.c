@@ -9,6 +9,7 @@
 #define MAGIC     0x5472547966726d31u /* of a frame */
 #define MARKED    0x547254796d61726bu /* of a mark, with a turn */
 #define HEADED    0x5472547968656164u /* of a file's head, with an epoch */
+#define ROOM_MAX  262144              /* bytes that a file grows by at once */
 #define SCAN_STEP 65536
 #define PIECE     65536 /* SQLite's file layer takes less than 128 KiB at once */
 
@@ -21,6 +22,7 @@ struct journal {
 	char *paths[FILES];
 	int at; /* the file that is written */
 	sqlite3_int64 end;
+	sqlite3_int64 size; /* it has at least that many bytes */
 	bool unsynced;
 	uint64_t key;
 };
@@ -463,7 +465,31 @@ int journal_read(struct journal *j, uint64_t key, uint64_t *last,
 
 /* ---- writing ---- */
 
-int journal_append(struct journal *j, struct batch *f)
+/* The sync of a file that has grown writes the file system's own records, too, and takes
+ * about twice as long. So a file grows seldom, by zeros behind all that it has; frames
+ * take their place later. Space that is only reserved would not do: its first use is
+ * recorded as well. */
+static int make_room(struct journal *j)
+{
+	static const uint8_t zeros[4096];
+	sqlite3_file *f = j->files[j->at];
+	sqlite3_int64 wanted = j->end + (j->end < ROOM_MAX ? j->end : ROOM_MAX);
+	int rc = f->pMethods->xFileSize(f, &j->size);
+
+	if (j->size > j->end)
+		return rc;
+	for (j->size = j->end; rc == SQLITE_OK && j->size < wanted;) {
+		int n = (int)(wanted - j->size);
+
+		if (n > (int)sizeof zeros)
+			n = (int)sizeof zeros;
+		rc = f->pMethods->xWrite(f, zeros, n, j->size);
+		j->size += n;
+	}
+	return rc;
+}
+
+static int write_frame(struct journal *j, struct batch *f)
 {
 	int rc;
 
@@ -473,6 +499,13 @@ int journal_append(struct journal *j, struct batch *f)
 	rc = write_at_end(j, buf_bytes(&f->bytes));
 	j->unsynced = true;
 	return rc;
+}
+
+int journal_append(struct journal *j, struct batch *f)
+{
+	int rc = write_frame(j, f);
+
+	return rc == SQLITE_OK && j->end >= j->size ? make_room(j) : rc;
 }
 
 int journal_sync(struct journal *j)
@@ -499,6 +532,7 @@ int journal_switch(struct journal *j)
 	tell_stats(j);
 	j->at = (j->at + 1) % FILES;
 	j->end = STAMP;
+	j->size = 0;
 	j->unsynced = false;
 	return rc;
 }
@@ -514,7 +548,7 @@ int journal_renew(struct journal *j, uint64_t key, const struct list *batches)
 		struct batch *f = CONTAINER_OF(node, struct batch, link);
 
 		if (rc == SQLITE_OK)
-			rc = journal_append(j, f);
+			rc = write_frame(j, f);
 		last = f->turn;
 	}
 	if (rc == SQLITE_OK && last > 0)

@@ -12,6 +12,7 @@
  * ----------------------------------------------------
  *  - A batch is a frame: its number (turn), a checksum, the body.
  *    Frames stand one behind the other; a file is written again from its start.
+ *    Behind the last one are older ones, or zeros.
  *  - Once a sync has made a frame durable, a mark behind it says so. The mark
  *    itself is not synced: it is there after a crash of the process, and after
  *    a loss of power if one more sync followed.

@@ -1,0 +1,141 @@
+/* A journal's file grows ahead of its frames, by zeros: seldom, and at nobody's cost. */
+#include "tc/store/journal.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+#include <sqlite3.h>
+
+#include "tests/fakes/fault_vfs.h"
+
+#define KEY  77
+#define BODY 1000 /* bytes */
+
+static struct store_stats stats;
+
+static struct journal *open_on(struct fault_vfs *v, bool make)
+{
+	struct journal *j = NULL;
+	struct list none;
+
+	list_init(&none);
+	assert_int_equal(journal_open(&j, &mem_heap, fault_vfs_name(v), "db",
+				      make, &stats),
+			 SQLITE_OK);
+	if (make)
+		assert_int_equal(journal_renew(j, KEY, &none), SQLITE_OK);
+	return j;
+}
+
+/* True: it is durable. */
+static bool write_turn(struct journal *j, uint64_t turn)
+{
+	struct batch *f = batch_new(&mem_heap, turn, 1, BODY);
+	bool durable;
+
+	assert_non_null(f);
+	for (size_t i = 0; i < BODY; i++)
+		buf_put_u8(&f->bytes, (uint8_t)(turn | 1));
+	durable = journal_append(j, f) == SQLITE_OK &&
+		  journal_sync(j) == SQLITE_OK &&
+		  journal_mark(j, turn) == SQLITE_OK;
+	batch_free(f);
+	return durable;
+}
+
+static int check_batch(void *ctx, struct batch *f)
+{
+	(void)ctx;
+	assert_int_equal(batch_body(f).len, BODY);
+	assert_int_equal(batch_body(f).data[BODY - 1], (uint8_t)(f->turn | 1));
+	batch_free(f);
+	return SQLITE_OK;
+}
+
+/* The last turn that a start finds, if the tables have those up to `last`. */
+static uint64_t last_turn(struct fault_vfs *v, uint64_t last)
+{
+	struct journal *j = open_on(v, false);
+
+	assert_int_equal(journal_read(j, KEY, &last, check_batch, NULL),
+			 SQLITE_OK);
+	journal_close(j);
+	return last;
+}
+
+static void test_few_syncs_find_a_file_that_has_grown(void **state)
+{
+	static const char *const files[] = { "db-turns1", "db-turns2",
+					     "db-turns3" };
+	const size_t turns = 1000; /* in each */
+	struct fault_vfs *v = fault_vfs_new();
+	struct journal *j = open_on(v, true);
+	uint64_t turn = 0;
+
+	(void)state;
+	for (size_t round = 0; round <= ARRAY_LEN(files); round++) {
+		const char *file = files[round % ARRAY_LEN(files)];
+		size_t grown = 0;
+
+		for (size_t i = 0; i < turns; i++) {
+			size_t before = fault_vfs_size(v, file);
+
+			assert_true(write_turn(j, ++turn));
+			grown += fault_vfs_size(v, file) != before;
+		}
+		assert_in_range(grown, 0, round < ARRAY_LEN(files) ? 20 : 0);
+		assert_in_range(fault_vfs_size(v, file), turns * BODY,
+				turns * BODY * 3 / 2);
+		assert_int_equal(journal_switch(j), SQLITE_OK);
+	}
+	journal_close(j);
+	assert_int_equal(last_turn(v, 2 * turns), turn);
+	fault_vfs_free(v);
+}
+
+/* False: there is no n-th step. */
+static bool break_at(long n, bool disk_full, enum fault_loss loss)
+{
+	const uint64_t turns = 40;
+	struct fault_vfs *v = fault_vfs_new();
+	struct journal *j = open_on(v, true);
+	uint64_t safe = 0, random = (uint64_t)n;
+
+	if (disk_full)
+		fault_vfs_fail(v, n, SQLITE_FULL);
+	else
+		fault_vfs_cut(v, n);
+	while (safe < turns && write_turn(j, safe + 1))
+		safe++;
+	journal_close(j);
+	fault_vfs_restart(v, loss, &random);
+	assert_in_range(last_turn(v, 0), safe, safe + 1);
+	fault_vfs_free(v);
+	return safe < turns;
+}
+
+static void test_nothing_durable_is_lost_while_a_file_grows(void **state)
+{
+	(void)state;
+	for (int loss = FAULT_LOSE_NOTHING; loss <= FAULT_LOSE_SOME; loss++) {
+		for (int disk_full = 0; disk_full < 2; disk_full++) {
+			long n = 0;
+
+			while (break_at(n, disk_full, (enum fault_loss)loss))
+				n++;
+			assert_true(n > 80); /* more than frames and marks */
+		}
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_few_syncs_find_a_file_that_has_grown),
+		cmocka_unit_test(
+			test_nothing_durable_is_lost_while_a_file_grows),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

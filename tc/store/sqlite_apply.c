@@ -60,16 +60,6 @@ static int hand_over(struct store_sqlite *s, uint64_t wall_ms)
 	return sqlite_judge(s);
 }
 
-static bool window_is_full(const struct store_sqlite *s, uint64_t wall_ms)
-{
-	const struct window *w = s->ahead;
-
-	return w->size >= WINDOW_FULL ||
-	       ((w->size >= WINDOW_ENOUGH ||
-		 wall_ms - w->since_ms >= s->options.window_ms) &&
-		!atomic_load(&s->mover.busy));
-}
-
 static uint64_t count_rows(const struct effect *effects, size_t n)
 {
 	uint64_t rows = 0;
@@ -117,7 +107,15 @@ static int synced(struct store_sqlite *s, int rc)
 
 static int pass_on(struct store_sqlite *s)
 {
-	return window_is_full(s, wall_ms_now()) ? hand_over(s, 0) : OK;
+	const struct window *w = s->ahead;
+
+	if (w->size < WINDOW_ENOUGH &&
+	    wall_ms_now() - w->since_ms < s->options.window_ms)
+		return OK;
+	if (w->size >= WINDOW_FULL || !atomic_load(&s->mover.busy))
+		return hand_over(s, 0);
+	pace_hurry(&s->mover.pace);
+	return OK;
 }
 
 int sqlite_apply(struct store *base, const struct effect *effects, size_t n,

@@ -29,6 +29,7 @@ void sqlite_breathe(struct store_sqlite *s)
 {
 	struct mover *m = &s->mover;
 
+	pace_keep(&m->pace);
 	while (atomic_load(&m->wanted) > 0)
 		(void)pthread_cond_wait(&m->passed, &m->lock);
 }
@@ -36,6 +37,7 @@ void sqlite_breathe(struct store_sqlite *s)
 /* With the lock, which the mover may have given up to whoever calls. */
 static void wait_until_idle(struct mover *m)
 {
+	pace_hurry(&m->pace);
 	while (atomic_load(&m->busy)) {
 		(void)pthread_cond_signal(&m->passed);
 		(void)pthread_cond_wait(&m->done, &m->lock);
@@ -131,6 +133,7 @@ int mover_hand_over(struct store_sqlite *s, uint64_t wall_ms)
 		s->behind = full;
 		m->wall_ms = wall_ms;
 		if (m->threaded) {
+			pace_begin(&m->pace);
 			atomic_store(&m->busy, true);
 			(void)pthread_cond_signal(&m->work);
 		} else if (move(s) != OK) {

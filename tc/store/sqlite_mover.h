@@ -11,10 +11,13 @@
  *    `behind` is being written. They change places when the mover is idle.
  *  - The connection and `behind` belong to who holds the lock. The mover holds it
  *    while it works, but lets others in between two entries.
+ *  - It takes its time (pace.h) until the next window is due.
  *  - What it can't write is final: mover_broken() from then on, and the store's
  *    error says why.
  *  - Without a thread (tests) everything is done by whoever hands it over.
  */
+
+#include "tc/store/pace.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -33,6 +36,7 @@ struct mover {
 	atomic_int wanted;     /* by so many */
 	atomic_bool busy;
 	atomic_bool broken;
+	struct pace pace;
 	bool stop;
 	int fault; /* why it is broken; 0: E_IO */
 	uint64_t

@@ -112,13 +112,14 @@ static int put_neighbours(struct store_sqlite *s, struct change *changes,
 
 int sqlite_put_window(struct store_sqlite *s, struct window *w)
 {
-	int rc = window_look(w) == OK ? SQLITE_OK : SQLITE_NOMEM;
-	struct change *changes =
-		arena_array(&w->arena, w->by_key.count + 1, sizeof *changes);
+	struct change *changes;
 	size_t n = 0;
+	int rc;
 
-	if (!changes)
-		rc = SQLITE_NOMEM;
+	while ((rc = window_look_once(w)) == E_AGAIN)
+		sqlite_breathe(s);
+	changes = arena_array(&w->arena, w->by_key.count + 1, sizeof *changes);
+	rc = rc == OK && changes ? SQLITE_OK : SQLITE_NOMEM;
 	LIST_EACH(node, &w->entries) {
 		const struct entry *e =
 			CONTAINER_OF(node, struct entry, by_age);

@@ -196,16 +196,25 @@ static int look_at(struct window *w, const struct batch *f)
 	return reader_done(&r) ? OK : E_CORRUPT;
 }
 
+int window_look_once(struct window *w)
+{
+	struct list *next = w->looked->next;
+	int rc;
+
+	if (next == &w->batches)
+		return OK;
+	rc = look_at(w, CONTAINER_OF(next, struct batch, link));
+	if (rc != OK)
+		return rc;
+	w->looked = next;
+	return E_AGAIN;
+}
+
 int window_look(struct window *w)
 {
-	int rc = OK;
+	int rc = E_AGAIN;
 
-	while (rc == OK && w->looked->next != &w->batches) {
-		struct list *next = w->looked->next;
-
-		rc = look_at(w, CONTAINER_OF(next, struct batch, link));
-		if (rc == OK)
-			w->looked = next;
-	}
+	while (rc == E_AGAIN)
+		rc = window_look_once(w);
 	return rc;
 }

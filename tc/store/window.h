@@ -60,6 +60,8 @@ void window_clear(struct window *w);
 void window_add(struct window *w, struct batch *f);
 /* E_NOMEM: look again; E_CORRUPT: a batch is not one. */
 MUST_CHECK int window_look(struct window *w);
+/* The same for one batch; E_AGAIN: there may be more. */
+MUST_CHECK int window_look_once(struct window *w);
 
 /* Each after a look; NULL: it has none. */
 struct entry *window_story(const struct window *w, uint64_t gtx);

@@ -45,7 +45,7 @@ struct world {
 	bool asked;     /* within an inquiry, */
 	bool asks_last; /* which is given up if there is no answer yet, */
 	bool again;     /* and there was none */
-	uint64_t begun; /* more than at first */
+	uint64_t begun, unfinished; /* more than at first */
 	size_t hung;
 
 	struct gtx_filter filter; /* the last one asked for */
@@ -422,7 +422,7 @@ struct core_stats core_stats(const struct core *c)
 	(void)c;
 	return (struct core_stats){ .begun = 7 + world.begun,
 				    .hung = 1,
-				    .gtx_now = 3,
+				    .gtx_now = 3 + world.unfinished,
 				    .dead_letters_now = 2 };
 }
 

@@ -149,10 +149,15 @@ static void publish(struct http_news *news, enum host_state state,
 
 static uint64_t overview_due(const struct http_news *news)
 {
+	uint64_t pause_ms = news->stats.gtx_now / COUNTED_PER_MS;
+
 	if (news->serial == 0)
 		return 0;
-	return news->looked_ms +
-	       (news->stirred != news->at_stirred ? OVERVIEW_MS : REFRESH_MS);
+	if (news->stirred == news->at_stirred || pause_ms > REFRESH_MS)
+		pause_ms = REFRESH_MS;
+	if (pause_ms < OVERVIEW_MS)
+		pause_ms = OVERVIEW_MS;
+	return news->looked_ms + pause_ms;
 }
 
 void http_news_look(struct http_news *news, const struct door_port *port)

@@ -19,6 +19,9 @@
  *  - The overview is made once for all, at most once in OVERVIEW_MS, and only
  *    if something has happened in the core since; every REFRESH_MS all the
  *    same, because things get old without anything happening.
+ *  - For an overview the loop looks at each unfinished transaction. So that a
+ *    listener costs a hundredth of its time, no more than COUNTED_PER_MS are looked
+ *    at in the long run: with very many the pause grows, up to REFRESH_MS.
  *  - A transaction is looked at at most once in WATCH_MS.
  *  - A comment is said after HEARTBEAT_MS of silence.
  *
@@ -31,6 +34,8 @@
 #define REFRESH_MS   10000
 #define WATCH_MS     250
 #define HEARTBEAT_MS 15000
+
+#define COUNTED_PER_MS 200
 
 enum news_topic {
 	NEWS_TRANSACTIONS, /* any of them */

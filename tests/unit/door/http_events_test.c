@@ -122,6 +122,27 @@ static void test_the_overview_comes_at_most_once_a_second(void **state)
 	assert_int_equal(n, 10);
 }
 
+static void test_very_many_are_counted_less_often(void **state)
+{
+	static const struct {
+		uint64_t unfinished, pause_ms;
+	} cases[] = {
+		{ 200000, 1000 },
+		{ 1000000, 5000 },
+		{ 50000000, 10000 },
+		{ 0, 1000 },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		world.unfinished = cases[i].unfinished;
+		(void)event(later(REFRESH_MS), "overview");
+		world.begun++;
+		assert_string_equal(later(cases[i].pause_ms - 1), "");
+		(void)event(later(1), "overview");
+	}
+}
+
 static void test_what_happened_is_said_once(void **state)
 {
 	(void)state;
@@ -324,6 +345,7 @@ int main(void)
 		EVENTS_TEST(test_the_first_thing_said_is_how_things_are),
 		EVENTS_TEST(test_nothing_is_said_while_nothing_happens),
 		EVENTS_TEST(test_the_overview_comes_at_most_once_a_second),
+		EVENTS_TEST(test_very_many_are_counted_less_often),
 		EVENTS_TEST(test_what_happened_is_said_once),
 		EVENTS_TEST(test_who_was_busy_hears_the_present_once),
 		EVENTS_TEST(test_a_stop_is_news),

@@ -12,9 +12,7 @@ store on a PostgreSQL whose commits wait for a standby. Nothing is asserted. Eac
 figure is the median of the rounds; CPU time a transaction says more than
 transactions a second on a machine that does other work.
 
-Behind that come what it takes to be large (size): memory, and what a transaction
-costs beside --unfinished others and with a full archive, which is pruned all the
-time then; and how long a start takes after kill -9.
+Behind that comes what it takes to be large (size.py), with --unfinished others.
 
 --growth measures only how a group grows (group.py), and writes that into FILE.
 """
@@ -33,6 +31,7 @@ from typing import Any
 sys.dont_write_bytecode = True
 import group  # noqa: E402
 import measure  # noqa: E402
+import size  # noqa: E402
 from measure import FIGURES, ROOT, Row, Server, median, write_page  # noqa: E402
 
 OLD = "d7b9a56"
@@ -121,69 +120,6 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
     return found
 
 
-def beside_unfinished(server: Server, n: int) -> tuple[float, ...]:
-    """Bytes of memory for each of n, CPU us/tx beside them; seconds until a
-    start after kill -9 is ready, and how much of that is CPU time."""
-    time.sleep(1)  # what it still has to write is memory, too
-    _, before = server.cpu_and_memory()
-    bench = server.fill(n)
-    try:
-        cpu, memory = server.cpu_and_memory()
-        begun = server.counters()["begun"]
-        time.sleep(5)
-        each = (server.cpu_and_memory()[0] - cpu) / \
-            (server.counters()["begun"] - begun)
-        server.kill()
-    finally:
-        bench.kill()
-        bench.wait()
-    return (memory - before) / n, each, *server.restart()
-
-
-def size(server: Server, n: int) -> dict[str, float]:
-    """What it takes to be large. The server is new, and killed at the end."""
-    found = {}
-    server.start()
-    found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
-
-    def run(*more: str) -> dict[str, Any]:
-        got = server.bench(Row("size", "at", more=more), 5)
-        assert got
-        return got
-
-    fresh = run()
-    found["CPU us/tx, new store"] = fresh["cpu_us_per_transaction"]
-    rate = ("--rate", str(max(1, int(fresh["transactions_per_second"] / 2))))
-    half = run(*rate)["latency_us"]
-    found["half load: half of them within, ms"] = half["p50"] / 1000
-    found["half load: 99 % within, ms"] = half["p99"] / 1000
-    full = run()
-    while server.counters()["committed"] < 110000:  # archive_max and more
-        full = run()
-    found["CPU us/tx, full archive"] = full["cpu_us_per_transaction"]
-    half = run(*rate)["latency_us"]
-    found["the same while the archive is pruned: half, ms"] = half["p50"] / 1000
-    found["the same while the archive is pruned: 99 %, ms"] = half["p99"] / 1000
-    bytes_each, cpu_each, ready, ready_cpu = beside_unfinished(server, n)
-    found["memory of an unfinished one, bytes"] = bytes_each
-    found["CPU us/tx beside %d unfinished" % n] = cpu_each
-    found["ready after kill -9 with %d unfinished, s" % n] = ready
-    found["of that CPU time, s"] = ready_cpu
-    server.kill()
-    return found
-
-
-def sizes(programs: dict[str, Path], folder: Path, n: int) -> dict[str, Any]:
-    print("\nHow large it may be")
-    found = {name: size(Server(name + "-size", program, folder), n)
-             for name, program in programs.items()}
-    print("  %-50s" % "" + "".join("%11s" % name for name in found))
-    for what in found["new"]:
-        print("  %-50s" % what + "".join(
-            "%11.4g" % values[what] for values in found.values()), flush=True)
-    return found
-
-
 def markdown(found: list[dict[str, Any]], large: dict[str, Any],
              load: float) -> str:
     """What docs/performance.md shows of it."""
@@ -237,9 +173,9 @@ def everything(options: argparse.Namespace, build: Path, folder: Path,
             server.kill()
     large = {}
     if options.unfinished:
-        large = sizes({name: program for name, program in programs.items()
-                       if program and name != "bare"}, folder,
-                      options.unfinished)
+        large = size.compare(
+            {name: program for name, program in programs.items() if program},
+            folder, options.unfinished, options.rounds)
     if options.json:
         options.json.write_text(json.dumps({"rows": found, "size": large}),
                                 encoding="utf-8")

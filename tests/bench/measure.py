@@ -6,6 +6,8 @@ import statistics
 import subprocess
 import sys
 import time
+import urllib.request
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -106,6 +108,16 @@ class Server:
                                str(self.data)], capture_output=True, check=True)
         core: dict[str, int] = json.loads(done.stdout)["core"]
         return core
+
+    def listen(self) -> AbstractContextManager[object]:
+        """To its events, as an open console does."""
+        token = (self.data / "token").read_text(encoding="utf-8").strip()
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        stream: AbstractContextManager[object] = direct.open(
+            urllib.request.Request(
+                "http://127.0.0.1:%d/api/v1/events" % self.http,
+                headers={"Authorization": "Bearer " + token}))
+        return stream
 
     def where(self, door: str = "agents") -> list[str]:
         found = ["-s", "http://127.0.0.1:%d" % self.http, "--door", door]

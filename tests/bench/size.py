@@ -1,0 +1,116 @@
+"""What it takes to be large: memory, the slowest answers at half load, what a
+transaction costs beside a full archive and many unfinished ones, and a start
+after kill -9.
+
+Each round has new servers, and each figure is the median of the rounds. The bare
+limit gets the same half load: how late its slowest answers are is the machine's
+doing.
+"""
+import contextlib
+import shutil
+import statistics
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from measure import Row, Server
+
+SECONDS = 5  # the tables are written several times meanwhile
+ARCHIVE_FULL = 110000  # archive_max and more
+KEEP_ALL = ("--archive-max=10000000", "--history-max=100000000")
+
+Figures = dict[str, float]
+
+
+@contextlib.contextmanager
+def running(server: Server) -> Iterator[Server]:
+    try:
+        server.start()
+        yield server
+    finally:
+        server.kill()
+        shutil.rmtree(server.data)
+
+
+def run(server: Server, *more: str) -> dict[str, Any]:
+    got = server.bench(Row("size", "at", more=more), SECONDS)
+    assert got
+    return got
+
+
+def at_rate(server: Server, rate: int, what: str) -> Figures:
+    times = run(server, "--rate", str(rate))["latency_us"]
+    return {what + ": half within, ms": times["p50"] / 1000,
+            what + ": 99 % within, ms": times["p99"] / 1000}
+
+
+def cpu_us_each(server: Server) -> float:
+    """Of the transactions that somebody else begins meanwhile."""
+    cpu_us, begun = server.cpu_and_memory()[0], server.counters()["begun"]
+    time.sleep(SECONDS)
+    return (server.cpu_and_memory()[0] - cpu_us) / \
+        (server.counters()["begun"] - begun)
+
+
+def beside_unfinished(server: Server, n: int) -> Figures:
+    found = {}
+    time.sleep(1)  # what it still has to write is memory, too
+    _, before = server.cpu_and_memory()
+    bench = server.fill(n)
+    try:
+        found["memory of an unfinished one, bytes"] = \
+            (server.cpu_and_memory()[1] - before) / n
+        found["CPU us/tx beside %d unfinished" % n] = cpu_us_each(server)
+        with server.listen():
+            found["the same while a console listens"] = cpu_us_each(server)
+        server.kill()
+    finally:
+        bench.kill()
+        bench.wait()
+    ready_s, cpu_s = server.restart()
+    found["ready after kill -9 with %d unfinished, s" % n] = ready_s
+    found["of that CPU time, s"] = cpu_s
+    return found
+
+
+def one_round(name: str, programs: dict[str, Path], folder: Path,
+              n: int) -> Figures:
+    found = {}
+    # The default archive is full within seconds.
+    with running(Server(name, programs[name], folder, *KEEP_ALL)) as server:
+        found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
+        fresh = run(server)
+        found["CPU us/tx, new store"] = fresh["cpu_us_per_transaction"]
+        rate = max(1, int(fresh["transactions_per_second"] / 2))
+        found |= at_rate(server, rate, "half load")
+    with running(Server("bare", programs["bare"], folder)) as server:
+        found |= at_rate(server, rate, "half load, bare limit")
+    with running(Server(name, programs[name], folder)) as server:
+        while server.counters()["committed"] < ARCHIVE_FULL:
+            run(server)
+        found |= at_rate(server, rate, "half load, archive pruned")
+        found["CPU us/tx, full archive"] = run(server)["cpu_us_per_transaction"]
+        return found | beside_unfinished(server, n)
+
+
+def compare(programs: dict[str, Path], folder: Path, n: int,
+            rounds: int) -> dict[str, Figures]:
+    print("\nHow large it may be", flush=True)
+    folder /= "size"
+    folder.mkdir()
+    measured: dict[str, list[Figures]] = {
+        name: [] for name in programs if name != "bare"}
+    for _ in range(rounds):
+        for name, runs in measured.items():
+            runs.append(one_round(name, programs, folder, n))
+    found = {name: {what: statistics.median(one[what] for one in runs)
+                    for what in runs[0]} for name, runs in measured.items()}
+    print("  %-48s" % "" + "".join("%11s" % name for name in found) +
+          "   new, round by round")
+    for what in found["new"]:
+        print("  %-48s" % what +
+              "".join("%11.4g" % values[what] for values in found.values()) +
+              "  " + "".join(" %.4g" % one[what] for one in measured["new"]),
+              flush=True)
+    return found

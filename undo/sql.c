@@ -101,15 +101,25 @@ static void put_one_key(struct sql *s, const struct table *t,
 	}
 }
 
-/* In a list of rows MariaDB does not find a text of another character set than the
- * parameter's; compared by itself it does. */
+/*
+ * A row that is not found counts as gone, and IN does not find all that = finds:
+ *
+ *  - in a list of rows MariaDB misses a text of another character set than the
+ *    parameter's;
+ *  - there MySQL 8.4 misses dates if the table has partitions, and a decimal may end the
+ *    server;
+ *  - MySQL 8.4 misses a TIME even in a list of single values.
+ */
 static bool may_list(const struct table *t)
 {
-	if (t->dialect != DIALECT_MYSQL || t->n_key == 1)
+	if (t->dialect != DIALECT_MYSQL)
 		return true;
-	for (size_t i = 0; i < t->n_key; i++)
-		if (t->columns[t->key[i]].class == VALUE_TEXT)
+	for (size_t i = 0; i < t->n_key; i++) {
+		enum value_type class = t->columns[t->key[i]].class;
+
+		if (t->n_key == 1 ? class == VALUE_TIME : class != VALUE_INT)
 			return false;
+	}
 	return true;
 }
 

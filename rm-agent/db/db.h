@@ -269,9 +269,9 @@ MUST_CHECK int db_command(struct db *db, const char *sql);
  * before the next statement. */
 void db_forget_kept(struct db *db);
 
-/* Somebody has changed tables: statements are prepared anew, since PostgreSQL
- * goes on with the types of parameters that they had. (There the old ones stay
- * with the session; nothing uses them.) */
+/* Somebody has changed tables: statements are prepared anew, since PostgreSQL and
+ * MySQL go on with the types of parameters that they had. (On PostgreSQL the old ones
+ * stay with the session; nothing uses them.) */
 void db_tables_changed(struct db *db);
 
 /* SQL and text values handed to db_exec() are UTF-8, whatever the session's

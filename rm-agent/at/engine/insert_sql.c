@@ -223,8 +223,15 @@ static struct bytes cast_of(const struct table *t, size_t column)
  * what it would not on comparing: 1.6 becomes 2 in an integer column. */
 static void begin_cast(const struct insert *in, struct buf *out, size_t column)
 {
-	buf_put_text(out,
-		     cast_of(in->target->table, column).len ? "CAST((" : "(");
+	const struct table *t = in->target->table;
+
+	/* In a cast MySQL reads a bare parameter as a date if it can: '12:11:10'
+	 * would become midnight. */
+	if (t->dialect == DIALECT_MYSQL &&
+	    t->columns[column].class == VALUE_TIME)
+		buf_put_text(out, "CAST(CONCAT(");
+	else
+		buf_put_text(out, cast_of(t, column).len ? "CAST((" : "(");
 }
 
 static void end_cast(const struct insert *in, struct buf *out, size_t column)

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/target.h"
 
+#include "rm-agent/at/engine/image_sql.h"
 #include "undo/quote.h"
 
 /*
@@ -31,7 +32,7 @@ static const char *const unique_sql[] = {
 		"WHERE l.\"unique\" AND i.key ORDER BY l.seq, i.seqno",
 };
 
-/* column, SQL of the default */
+/* column, SQL of the default; MySQL: see mysql_default() */
 static const char *const default_sql[] = {
 	[DIALECT_POSTGRES] =
 		"SELECT a.attname::text, pg_get_expr(d.adbin, d.adrelid) "
@@ -40,7 +41,8 @@ static const char *const default_sql[] = {
 		"WHERE d.adrelid = CAST($1 AS regclass) "
 		"AND a.attgenerated = ''",
 	[DIALECT_MYSQL] =
-		"SELECT column_name, column_default "
+		"SELECT column_name, column_default, "
+		"extra LIKE '%DEFAULT_GENERATED%' "
 		"FROM information_schema.columns WHERE table_schema = ? "
 		"AND table_name = ? AND column_default IS NOT NULL" MY_ALL_ROWS,
 	[DIALECT_SQLITE] =
@@ -127,6 +129,31 @@ static int load_uniques(struct target *t, struct db *db)
 	return rc;
 }
 
+/* MySQL, unlike MariaDB, shows a default as a bare value: 2026-01-01 would be a
+ * subtraction. It cuts bytes at a NUL, shows "?" for a character of four bytes, and an
+ * expression in a spelling of its own. These become a call, and no call is taken for known
+ * (insert_given()). */
+static int mysql_default(struct arena *arena, const struct column *c,
+			 bool is_expression, struct bytes *shown)
+{
+	struct buf sql;
+
+	buf_init(&sql, &arena->as_mem);
+	if (is_expression || c->class == VALUE_BYTES ||
+	    (shown->len > 0 && memchr(shown->data, '?', shown->len))) {
+		buf_put_text(&sql, "DEFAULT(");
+		quote_name(&sql, DIALECT_MYSQL, c->name);
+		buf_put_char(&sql, ')');
+	} else if (c->class == VALUE_BIT) {
+		buf_put(&sql, *shown); /* b'101' */
+	} else {
+		image_sql_literal(&sql, DIALECT_MYSQL,
+				  (struct value){ c->class, *shown });
+	}
+	*shown = buf_bytes(&sql);
+	return buf_error(&sql);
+}
+
 static int load_defaults(struct target *t, struct db *db)
 {
 	const struct table *table = t->table;
@@ -142,8 +169,16 @@ static int load_defaults(struct target *t, struct db *db)
 	for (size_t i = 0; i < r.n_rows; i++) {
 		size_t c = table_find_column(table, db_value(&r, i, 0).data);
 
-		if (c < table->n_columns)
-			list[c] = db_value(&r, i, 1).data;
+		if (c == table->n_columns)
+			continue;
+		list[c] = db_value(&r, i, 1).data;
+		if (table->dialect == DIALECT_MYSQL && !db_is_mariadb(db))
+			rc = mysql_default(&t->arena, &table->columns[c],
+					   bytes_equal(db_value(&r, i, 2).data,
+						       BYTES("1")),
+					   &list[c]);
+		if (rc != OK)
+			return rc;
 	}
 	t->defaults = list;
 	return OK;

@@ -130,6 +130,10 @@ static int load_tables(struct undoing *u, const struct table ***out)
 		else if (rc != E_NOTFOUND)
 			return undoing_retry(u, rc, "reading the catalog");
 	}
+	/* MySQL converts a parameter to the type that its column had when the
+	 * statement was prepared, which may have been for an earlier branch. */
+	if (db_dialect(u->db) == DIALECT_MYSQL && !db_is_mariadb(u->db))
+		db_tables_changed(u->db);
 	*out = now;
 	u->tables = tables;
 	return OK;

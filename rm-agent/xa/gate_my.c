@@ -8,6 +8,8 @@
 
 /* What MySQL or MariaDB must be like. */
 
+#define XAER_RMERR 1401
+
 struct asked {
 	const char *version, *flush, *log_bin, *sync_binlog;
 };
@@ -111,6 +113,10 @@ static int rights(struct db *own, struct arena *arena)
 	if (rc != OK)
 		return xa_fail_db(own, rc, "asking for InnoDB's transactions");
 	rc = xa_my.list(own, arena, &all, &n);
+	/* MySQL calls it a fatal error of a branch if the right is missing. */
+	if (rc == E_IO && !db_is_mariadb(own) &&
+	    db_error(own)->native == XAER_RMERR)
+		rc = E_DENIED;
 	if (rc == E_DENIED)
 		return agent_fail(rc, "the agent must list prepared branches: "
 				      "GRANT XA_RECOVER_ADMIN ON *.* to its "

@@ -513,7 +513,7 @@ static void test_missing_rights_are_named_at_registration(void **state)
 	struct buf dsn;
 
 	xa_world_handle(w);
-	xa_sql(w, "CREATE OR REPLACE USER clerk@'%' IDENTIFIED BY 'c'");
+	xa_sql(w, "CREATE USER clerk@'%' IDENTIFIED BY 'c'");
 	xa_sql(w, "GRANT ALL ON test.* TO clerk@'%'");
 	buf_init(&dsn, &mem_heap);
 	buf_put_text(&dsn, "mysql://clerk:c@");
@@ -522,6 +522,13 @@ static void test_missing_rights_are_named_at_registration(void **state)
 			 TREATY_E_DENIED);
 	assert_says("GRANT PROCESS");
 	xa_sql(w, "GRANT PROCESS ON *.* TO clerk@'%'");
+	if (xa_count(w, "SELECT @@version NOT LIKE '%MariaDB%'")) {
+		assert_int_equal(
+			treaty_xa_connect(w->t, buf_text(&dsn), &o, &w->xa),
+			TREATY_E_DENIED);
+		assert_says("GRANT XA_RECOVER_ADMIN");
+		xa_sql(w, "GRANT XA_RECOVER_ADMIN ON *.* TO clerk@'%'");
+	}
 	o.table = "not_there";
 	o.no_create_table = true;
 	assert_int_equal(treaty_xa_connect(w->t, buf_text(&dsn), &o, &w->xa),
@@ -575,7 +582,7 @@ static void test_M13_tables_that_are_no_part_of_it_are_warned_of(void **state)
 {
 	struct xa_world *w = *state;
 
-	xa_sql(w, "CREATE OR REPLACE TABLE ledger (i int) ENGINE = MyISAM");
+	xa_sql(w, "CREATE TABLE ledger (i int) ENGINE = MyISAM");
 	log_set_sink(keep_log, NULL);
 	xa_world_agent(w);
 	log_set_sink(NULL, NULL);

@@ -31,6 +31,7 @@ from free_port import free_port  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
+JOINED_S = 10  # then clients know of a new node, says docs/seata.md
 # The newest one, and the last one under its old name.
 CLIENTS = [("org.apache.seata", "2.6.0", "2.0.17"),
            ("io.seata", "1.8.0", "1.7.36")]
@@ -402,14 +403,21 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
 
 
 def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
-    """Two nodes of a group, and a service that is told of both."""
+    """Two nodes of a group, and a service that is told of both; or, if it can ask
+    who they are, that was there before the second one."""
     schema = registry + db.dsn.rpartition("/")[2]
     with tempfile.TemporaryDirectory(prefix="treaty-seata-") as place:
-        nodes = [Coordinator(f"{place}/{name}", db.resource, "--node=" + name,
-                             f"--store={dsn}?schema={schema}", "--lease=2s",
-                             "--coordinator=group:1") for name in "ab"]
+        def node(name: str) -> Coordinator:
+            return Coordinator(f"{place}/{name}", db.resource, "--node=" + name,
+                               f"--store={dsn}?schema={schema}", "--lease=2s",
+                               "--coordinator=group:1")
+
+        nodes = [node(name) for name in ("a" if registry == "raft" else "ab")]
         nodes[0].configure(registry, *nodes)
         a = shop(classes, nodes[0], db)
+        if registry == "raft":
+            nodes.append(node("b"))
+            time.sleep(JOINED_S)
         before = db.money(1), db.money(2)
         for end, status in (("commit", "Committed"),
                             ("rollback", "Rollbacked")):

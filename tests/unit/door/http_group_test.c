@@ -212,7 +212,12 @@ static void test_seatas_clients_hear_of_a_new_leader(void **state)
 	lead.epoch = 7;
 	assert_int_equal(watch("default=6", &waits), 200);
 	assert_false(waits);
+	world_port.nodes = NULL;
 	assert_int_equal(watch("default=7", &waits), 304);
+	assert_true(waits);
+	/* In a group they are sent for the list again: a node may have joined. */
+	world_port.nodes = each_node;
+	assert_int_equal(watch("default=7", &waits), 200);
 	assert_true(waits);
 	assert_int_equal(watch("default", &waits), 400);
 	assert_int_equal(watch("default=x", &waits), 400);

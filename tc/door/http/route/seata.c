@@ -20,12 +20,16 @@
  *    others are in the list more often than the leader, whose end is what matters.
  *  - A watch that is answered with anything but 200 is repeated at once. So it always
  *    takes a moment, unless there is news.
+ *  - They ask only the nodes of their last list, whatever was configured, and renew it
+ *    by themselves after half a minute. If these are gone before, they never find a
+ *    leader again. So a watch at the leader of a group is short, and ends with 200.
  */
 
 #define HTTP_PORT  80
 #define GROUP      "default"
 #define OTHERS     3     /* times */
-#define LEADER_MS  20000 /* what ends a leader ends the connection */
+#define ALONE_MS   20000 /* what ends it ends the connection */
+#define LEADER_MS  2000  /* so often it looks who the nodes are */
 #define STANDBY_MS 1000
 
 /* ---- addresses ---- */
@@ -160,11 +164,12 @@ struct watch {
 	uint64_t epoch; /* that the client knows */
 };
 
-/* False: there is no news. */
-static bool tell(const struct watch *w, struct http_answer *answer)
+/* False: there is no news. `late`: the watch has had its time. */
+static bool tell(const struct watch *w, bool late, struct http_answer *answer)
 {
 	struct door_lead lead = door_lead(w->api->port);
-	bool news = (lead.ours || lead.http) && lead.epoch != w->epoch;
+	bool news = ((lead.ours || lead.http) && lead.epoch != w->epoch) ||
+		    (late && lead.ours && w->api->port->nodes);
 	struct json j = http_answer_json(answer, news ? 200 : 304);
 
 	if (news) {
@@ -200,15 +205,18 @@ enum http_verdict http_seata_watch(const struct http_api *api,
 			     "the body is GROUP=TERM, as a form has it");
 		return HTTP_ANSWERED;
 	}
-	if (tell(w, answer))
+	if (tell(w, false, answer))
 		return HTTP_ANSWERED;
 	call->work = w;
-	call->wait_ms = door_lead(api->port).ours ? LEADER_MS : STANDBY_MS;
+	if (!door_lead(api->port).ours)
+		call->wait_ms = STANDBY_MS;
+	else
+		call->wait_ms = api->port->nodes ? LEADER_MS : ALONE_MS;
 	return HTTP_WAITING;
 }
 
 void http_seata_watched(const struct http_call *call,
 			struct http_answer *answer)
 {
-	(void)tell(call->work, answer);
+	(void)tell(call->work, true, answer);
 }

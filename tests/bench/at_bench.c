@@ -213,9 +213,13 @@ static void measure(struct at_world *w, const char *name,
 	}
 	plain = median(spent[0], (size_t)n);
 	protected = median(spent[1], (size_t)n);
-	printf("| %s | %s | %.0f | %.0f | %.2f | %.2f | %.2f |\n", name,
-	       k->name, plain, protected, protected / plain,
-	       (double)turns[0] / n, (double)turns[1] / n);
+	printf("| %s | %s | %.0f | %.0f | %.2f |", name, k->name, plain,
+	       protected, protected / plain);
+	if (proxy)
+		printf(" %.2f | %.2f |\n", (double)turns[0] / n,
+		       (double)turns[1] / n);
+	else
+		printf(" - | - |\n");
 	fflush(stdout);
 }
 

@@ -23,7 +23,8 @@
 #                   services on Seata's published clients, tests with the store
 #                   in a database, takeovers on Galera, and a group of coordinators
 #                   in a network that is cut again and again. That takes hours;
-#                   PARTS="galera random-sqlite": only these, by the names that it says
+#                   PARTS="galera random-sqlite": only these, by the names that it says;
+#                   PARTS=mysql MYSQLD=/path/to/mysqld: on a MySQL server instead
 #
 # With any of them, CONSOLE=no leaves the web console out, which npm builds, and
 # CONSOLE=DIR takes one that was built before (the folder with its index.html).

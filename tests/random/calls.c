@@ -275,6 +275,13 @@ static void call_lite(const struct call *c, sqlite3 *conn,
 						     : sqlite3_changes)(conn);
 }
 
+/* MySQL, unlike MariaDB, prepares none of these. */
+static bool can_prepare_my(MYSQL *conn, const char *sql)
+{
+	return mariadb_connection(conn) ||
+	       !(strcmp(sql, "BEGIN") == 0 || strstr(sql, "SAVEPOINT"));
+}
+
 void call_native(const struct call *c, void *native, const struct bound *b,
 		 struct answer *out)
 {
@@ -282,7 +289,7 @@ void call_native(const struct call *c, void *native, const struct bound *b,
 		call_pg(c, native, b, out);
 	else if (c->dialect == DIALECT_SQLITE)
 		call_lite(c, native, b, out);
-	else if (c->prepared || b->n)
+	else if ((c->prepared && can_prepare_my(native, b->sql)) || b->n)
 		prepared_my(c, native, b, out);
 	else
 		text_my(c, native, b->sql, out);

@@ -200,9 +200,11 @@ static const struct {
 	[DIALECT_MYSQL] = { "SET foreign_key_checks = 0;\n",
 			    "ALTER TABLE t%d AUTO_INCREMENT = 100;\n",
 			    "SET foreign_key_checks = 1;\n"
-			    "BEGIN NOT ATOMIC DECLARE CONTINUE HANDLER FOR "
+			    "DROP PROCEDURE IF EXISTS fill;\n"
+			    "CREATE PROCEDURE fill() BEGIN "
+			    "DECLARE CONTINUE HANDLER FOR "
 			    "SQLEXCEPTION BEGIN END;\nSTART TRANSACTION;\n",
-			    "", ";\n", "COMMIT;\nEND" },
+			    "", ";\n", "COMMIT;\nEND;\nCALL fill()" },
 	[DIALECT_SQLITE] = { "PRAGMA foreign_keys = OFF;\nBEGIN;\n",
 			     "DELETE FROM sqlite_sequence WHERE name = "
 			     "'t%d';\n",

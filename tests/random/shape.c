@@ -44,7 +44,8 @@ static const struct kind kinds[] = {
 	  KIND_MOMENT },
 	{ THREE("jsonb", "json", "JSON"),
 	  SAME("'{\"a\": [1, null]}'~'[]'~'\"x\"'"), KIND_OTHER },
-	{ THREE("uuid", "uuid", NULL),
+	/* MariaDB reads the first comment, MySQL the second. */
+	{ THREE("uuid", "/*M! uuid */ /*!80000 char(36) */", NULL),
 	  SAME("'6f1b1a3e-0000-4000-8000-00000000000a'~"
 	       "'00000000-0000-4000-8000-000000000001'"),
 	  KIND_OTHER },

@@ -18,7 +18,8 @@ static const char *const calm[] = {
 			     "ALTER ROLE treaty SET lock_timeout = '2s';\n"
 			     "CREATE DATABASE twin",
 	[DIALECT_MYSQL] = "SET GLOBAL innodb_flush_log_at_trx_commit = 0;\n"
-			  "SET GLOBAL innodb_lock_wait_timeout = 2;\n"
+			  "SET GLOBAL innodb_lock_wait_timeout = 2 /*!80000 , "
+			  "GLOBAL information_schema_stats_expiry = 0 */;\n"
 			  "CREATE DATABASE twin",
 };
 

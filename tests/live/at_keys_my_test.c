@@ -105,8 +105,8 @@ static void test_rows_are_found_by_keys_of_every_type(void **state)
 	assert_int_equal(wrong, 0);
 }
 
-/* The row that it replaces is known by a default alone. MySQL does not tell one of
- * bytes exactly, nor MariaDB one that is no UTF-8: then nothing may change. */
+/* The row that it replaces is known by a default alone. MariaDB does not tell bytes
+ * exactly that are no UTF-8: then nothing may change. */
 static void test_a_row_is_met_by_the_default_of_a_unique_key(void **state)
 {
 	static const char replace[] =
@@ -126,13 +126,10 @@ static void test_a_row_is_met_by_the_default_of_a_unique_key(void **state)
 			       keys[i].type, keys[i].one);
 		world_open_on(&w, 1, &quick);
 		world_sql(&w, sql);
-		if (strstr(keys[i].one,
-			   db_is_mariadb(w.eye) ? "x'00ff" : "x'")) {
+		if (db_is_mariadb(w.eye) && strstr(keys[i].one, "x'00ff")) {
 			struct treaty_tx *tx = at_desk_begin(&w.desk);
 
-			world_exec(&w, replace,
-				   db_is_mariadb(w.eye) ? TREATY_E_CONFLICT
-							: TREATY_E_UNSUPPORTED);
+			world_exec(&w, replace, TREATY_E_CONFLICT);
 			assert_int_equal(
 				world_count(&w, "SELECT sum(v) FROM keyed"), 1);
 			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);

@@ -162,6 +162,9 @@ static enum insert_given absent(const struct insert *in, size_t column)
 	d = t->defaults[column];
 	if (!d.data || (d.len == 4 && memcmp(d.data, "NULL", 4) == 0))
 		return GIVEN_NULL;
+	if (d.len > strlen(CONSTANT_DEFAULT) &&
+	    memcmp(d.data, CONSTANT_DEFAULT, strlen(CONSTANT_DEFAULT)) == 0)
+		return GIVEN_DEFAULT;
 	return memchr(d.data, '(', d.len) ? GIVEN_UNKNOWN : GIVEN_DEFAULT;
 }
 

@@ -57,6 +57,9 @@ struct target {
 		*defaults; /* SQL for each column; .data NULL: none */
 };
 
+/* One of .defaults that begins so is always the same, though it is a call. */
+#define CONSTANT_DEFAULT "DEFAULT("
+
 struct targets {
 	const struct mem *mem;
 	struct map map;

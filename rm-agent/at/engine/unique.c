@@ -1,6 +1,5 @@
 #include "rm-agent/at/engine/target.h"
 
-#include "rm-agent/at/engine/image_sql.h"
 #include "undo/quote.h"
 
 /*
@@ -130,26 +129,27 @@ static int load_uniques(struct target *t, struct db *db)
 }
 
 /* MySQL, unlike MariaDB, shows a default as a bare value: 2026-01-01 would be a
- * subtraction. It cuts bytes at a NUL, shows "?" for a character of four bytes, and an
- * expression in a spelling of its own. These become a call, and no call is taken for known
- * (insert_given()). */
-static int mysql_default(struct arena *arena, const struct column *c,
-			 bool is_expression, struct bytes *shown)
+ * subtraction. It also cuts bytes at a NUL, so the server is asked for the value each
+ * time. That does not work for an expression; but one is shown as SQL, unless it has
+ * quotes. Then it is put into brackets, which counts as not known (insert_given()). */
+static int mysql_default(struct target *t, size_t column, bool is_expression,
+			 struct bytes *shown)
 {
 	struct buf sql;
 
-	buf_init(&sql, &arena->as_mem);
-	if (is_expression || c->class == VALUE_BYTES ||
-	    (shown->len > 0 && memchr(shown->data, '?', shown->len))) {
-		buf_put_text(&sql, "DEFAULT(");
-		quote_name(&sql, DIALECT_MYSQL, c->name);
-		buf_put_char(&sql, ')');
-	} else if (c->class == VALUE_BIT) {
-		buf_put(&sql, *shown); /* b'101' */
+	if (is_expression && !memchr(shown->data, '\'', shown->len))
+		return OK;
+	buf_init(&sql, &t->arena.as_mem);
+	if (is_expression) {
+		buf_put_char(&sql, '(');
+		buf_put(&sql, *shown);
 	} else {
-		image_sql_literal(&sql, DIALECT_MYSQL,
-				  (struct value){ c->class, *shown });
+		buf_put_text(&sql, CONSTANT_DEFAULT);
+		quote_name(&sql, DIALECT_MYSQL, t->table->name);
+		buf_put_char(&sql, '.');
+		quote_name(&sql, DIALECT_MYSQL, t->table->columns[column].name);
 	}
+	buf_put_char(&sql, ')');
 	*shown = buf_bytes(&sql);
 	return buf_error(&sql);
 }
@@ -173,7 +173,7 @@ static int load_defaults(struct target *t, struct db *db)
 			continue;
 		list[c] = db_value(&r, i, 1).data;
 		if (table->dialect == DIALECT_MYSQL && !db_is_mariadb(db))
-			rc = mysql_default(&t->arena, &table->columns[c],
+			rc = mysql_default(t, c,
 					   bytes_equal(db_value(&r, i, 2).data,
 						       BYTES("1")),
 					   &list[c]);

@@ -27,8 +27,9 @@ static struct group {
 	struct treatyd d[NODES];
 	struct lockers lockers;
 	bool mariadb;
-	char store[224]; /* an argument */
-	struct db *db;   /* from the bridge */
+	char store[224];     /* an argument */
+	struct db *db;       /* from the bridge */
+	const char *network; /* how it is, until the round has passed */
 } g;
 
 /* ---- the group ---- */
@@ -143,8 +144,15 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
-	for (int i = 0; i < NODES; i++)
-		treatyd_remove(&g.d[i]);
+	for (int i = 0; i < NODES; i++) {
+		if (!g.network) {
+			treatyd_remove(&g.d[i]);
+			continue;
+		}
+		treatyd_kill(&g.d[i]);
+		print_error("%s; the log of %c is kept: %s\n", g.network,
+			    'a' + i, g.d[i].log);
+	}
 	db_free(g.db);
 	return servers_down(state);
 }
@@ -239,6 +247,7 @@ static void suffer(const struct trouble *t)
 	uint64_t begin = live_now_ms(), served;
 	int old = leader();
 
+	g.network = t->name;
 	t->begin(old);
 	if (t->moves)
 		await_another(old);
@@ -248,7 +257,9 @@ static void suffer(const struct trouble *t)
 		live_nap(LEASE_MS * 3 / 2);
 	served = live_now_ms();
 	net_mend();
+	g.network = "the network was mended";
 	lockers_await(&g.lockers, 20);
+	g.network = NULL;
 	print_message(
 		"%s: %c led, then %c; %llu ms, and %llu ms until all went "
 		"on\n",

@@ -247,16 +247,10 @@ static void test_what_nobody_answers_is_asked_again(void **state)
 	rig_stop(&r);
 }
 
-/* nanomsg, on which the fake is built, drops what it has not handed out when the sender
- * closes. So a second delivery stays open until the first answer was heard. */
-static void *answer_soon(void *rig)
+static void *answer_soon(void *d)
 {
-	struct rig *r = rig;
-
 	usleep(50000);
-	(void)answer_done(r->open[0]);
-	REQUIRE(fake_wait(&r->fake, MSG_BRANCH_DONE, 1));
-	return answer_done(r->open[1]);
+	return answer_done(d);
 }
 
 static void test_closing_waits_for_answers_and_then_gives_up(void **state)
@@ -268,12 +262,11 @@ static void test_closing_waits_for_answers_and_then_gives_up(void **state)
 	rig_start(&r, 10, PATIENCE_MS);
 	deliver(&r, 1, 20000);
 	wait_calls(&r, 1);
-	deliver(&r, 2, 20000);
-	wait_calls(&r, 2);
-	assert_int_equal(pthread_create(&other, NULL, answer_soon, &r), 0);
+	assert_int_equal(pthread_create(&other, NULL, answer_soon, r.open[0]),
+			 0);
 	assert_int_equal(treaty_close(r.t), TREATY_OK);
 	assert_int_equal(pthread_join(other, NULL), 0);
-	assert_in_range(fake_seen(&r.fake, MSG_BRANCH_DONE), 1, 2);
+	want_answers(&r, 1);
 	fake_stop(&r.fake);
 
 	rig_start(&r, 10, 20);

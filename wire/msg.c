@@ -305,7 +305,11 @@ enum msg_level msg_level(const struct msg *m)
 		return m->input.len ? LEVEL_REPAIRS : LEVEL_SERVICES;
 	case MSG_BEGIN:
 		return m->kind || m->check.len ? LEVEL_SERVICES : LEVEL_FIRST;
+	case MSG_ROLLBACK:
+		return m->business_key.len ? LEVEL_DEFERRED : LEVEL_FIRST;
 	case MSG_REGISTER:
+		if (m->business_key.len)
+			return LEVEL_DEFERRED;
 		/* Who does not know of it would not keep the order. */
 		if (m->message_key.len)
 			return LEVEL_KEYS;

@@ -81,7 +81,8 @@ enum msg_level {
 	LEVEL_REPAIRS = 2,  /* a result or an input with a saga's move */
 	LEVEL_KEYS = 3,     /* messages with a key go in order */
 	LEVEL_GROUPS = 4,   /* a BYE may say who leads */
-	LEVEL_OURS = LEVEL_GROUPS,
+	LEVEL_DEFERRED = 5, /* a REGISTER may begin its transaction */
+	LEVEL_OURS = LEVEL_DEFERRED,
 };
 
 struct msg {

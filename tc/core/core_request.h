@@ -21,6 +21,14 @@
  *  - The same REGISTER again (client_key) while it waits keeps its place; the
  *    answer goes to whoever asked last.
  *
+ * A deferred begin
+ * ----------------
+ *  - A REGISTER with a .business_key in place of .xid is a BEGIN of a plain
+ *    transaction with that key, and then the REGISTER. One answer tells both: it
+ *    has an xid if the transaction is begun, also if the branch is refused.
+ *  - The same again meets the same transaction (request_key.h).
+ *  - Who has heard no answer may ROLLBACK by that key.
+ *
  * Sagas
  * -----
  *  - A saga is a transaction of kind SAGA that tc/saga decides: Begin while it
@@ -275,6 +283,20 @@ struct request {
 	 * not there: E_NOTFOUND. */
 	struct bytes subscriber;
 };
+
+/* It names its transaction by a key; see "A deferred begin". */
+static inline bool request_is_deferred(const struct request *rq)
+{
+	return (rq->type == RQ_REGISTER || rq->type == RQ_ROLLBACK) &&
+	       rq->xid.len == 0 && rq->business_key.len > 0;
+}
+
+/* There may be one more transaction afterwards. */
+static inline bool request_begins(const struct request *rq)
+{
+	return rq->type == RQ_BEGIN || rq->type == RQ_SAGA_START ||
+	       (rq->type == RQ_REGISTER && request_is_deferred(rq));
+}
 
 /*
  * .err says:

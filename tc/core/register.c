@@ -432,16 +432,13 @@ static int with_keys(struct core *c, struct gtx *g, const struct request *rq)
 	return rc;
 }
 
-int handle_register(struct core *c, const struct request *rq)
+int register_in(struct core *c, struct gtx *g, const struct request *rq)
 {
-	struct gtx *g;
 	struct branch *same;
 	struct waiter *waits;
 	const char *bad;
-	int err, rc = request_gtx(c, rq, &g);
+	int err;
 
-	if (rc != OK || !g)
-		return rc;
 	if (g->saga)
 		return saga_refuse(c, rq, g);
 	if (g->status != GTX_BEGIN)
@@ -468,6 +465,14 @@ int handle_register(struct core *c, const struct request *rq)
 	if (!ids_have(&c->ids, branches_of(c, rq)))
 		return request_park(c, rq);
 	return rq->topic ? publish(c, g, rq) : with_keys(c, g, rq);
+}
+
+int handle_register(struct core *c, const struct request *rq)
+{
+	struct gtx *g;
+	int rc = request_gtx(c, rq, &g);
+
+	return rc == OK && g ? register_in(c, g, rq) : rc;
 }
 
 /* Who asks without a transaction waits for none. */

@@ -56,9 +56,10 @@ static void parked_free(struct core *c, struct parked *p)
 
 static uint64_t numbers_for(const struct core *c, const struct request *rq)
 {
-	return rq->type == RQ_IDS        ? rq->count
-	       : rq->type == RQ_REGISTER ? branches_of(c, rq)
-					 : 1;
+	return rq->type == RQ_IDS ? rq->count
+	       : rq->type == RQ_REGISTER
+		       ? branches_of(c, rq) + request_begins(rq)
+		       : 1;
 }
 
 int unit_parked(struct core *c)
@@ -181,11 +182,21 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 	uint64_t number;
 
 	*out = NULL;
-	if (xid_parse(rq->xid, &coordinator, &number) != OK)
+	if (request_is_deferred(rq)) {
+		const struct saga_key *key;
+
+		if (request_key_known(c, rq, &key) != OK)
+			return E_NOMEM;
+		if (!key)
+			return request_deny(c, rq, E_NOTFOUND,
+					    "no transaction has this key");
+		number = key->number;
+	} else if (xid_parse(rq->xid, &coordinator, &number) != OK) {
 		return request_deny(c, rq, E_INVALID, "malformed xid");
-	if (!bytes_equal(coordinator, c->config.coordinator))
+	} else if (!bytes_equal(coordinator, c->config.coordinator)) {
 		return request_deny(c, rq, E_NOTFOUND,
 				    "the xid belongs to another coordinator");
+	}
 	*out = gtx_find(c, number);
 	if (*out)
 		return OK;
@@ -277,6 +288,7 @@ static int give_begun(struct core *c, struct gtx *g, const struct answer *a)
 	return rc;
 }
 
+/* Of a BEGIN, or of the REGISTER that stands for one. */
 static int handle_begin(struct core *c, const struct request *rq)
 {
 	const struct saga_key *known;
@@ -292,7 +304,7 @@ static int handle_begin(struct core *c, const struct request *rq)
 	rc = request_key_known(c, rq, &known);
 	if (rc != OK || known)
 		return rc ? rc : request_key_answer(c, rq, known);
-	if (!ids_have(&c->ids, 1))
+	if (!ids_have(&c->ids, numbers_for(c, rq)))
 		return request_park(c, rq);
 	rc = begin_gtx(&g, c, rq);
 	if (rc != OK)
@@ -304,13 +316,15 @@ static int handle_begin(struct core *c, const struct request *rq)
 	g->began_ms = c->now_ms;
 	g->began_wall_ms = c->wall_ms;
 	a = answer_about(rq, OK, g);
-	rc = give_begun(c, g, &a);
+	REQUIRE(ids_take(&c->ids, 1) == g->party.number);
+	rc = rq->type == RQ_REGISTER ? register_in(c, g, rq)
+				     : give_begun(c, g, &a);
 	if (rc != OK) {
+		ids_give_back(&c->ids, g->party.number);
 		request_key_discard(c, g);
 		gtx_free(c, g);
 		return rc;
 	}
-	REQUIRE(ids_take(&c->ids, 1) == g->party.number);
 	roll_add(&c->roll, g->party.number, g);
 	request_key_add(c, g);
 	timer_set(c, &g->timer, c->now_ms + g->timeout_ms);
@@ -551,8 +565,28 @@ static int handle_ids(struct core *c, const struct request *rq)
 	return rc;
 }
 
+/* ---- to whom it goes ---- */
+
+/* A message's key is not the application's alone: others could roll it back by it. */
+static int handle_deferred(struct core *c, const struct request *rq)
+{
+	const struct saga_key *known;
+
+	if (rq->kind != KIND_PLAIN || rq->engine.len > 0)
+		return request_deny(
+			c, rq, E_INVALID,
+			"only a plain transaction is named by its key");
+	if (rq->type == RQ_ROLLBACK)
+		return handle_decision(c, rq);
+	if (request_key_known(c, rq, &known) != OK)
+		return E_NOMEM;
+	return known ? handle_register(c, rq) : handle_begin(c, rq);
+}
+
 int handle_plain(struct core *c, const struct request *rq)
 {
+	if (request_is_deferred(rq))
+		return handle_deferred(c, rq);
 	switch (rq->type) {
 	case RQ_BEGIN:
 		return handle_begin(c, rq);

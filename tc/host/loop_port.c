@@ -145,7 +145,7 @@ static int port_event(void *ctx, struct event *ev)
 	if (l->parting.on)
 		return leave_to_next(l, ev);
 	if (l->state == HOST_DRAINING && ev->type == EV_REQUEST &&
-	    (ev->request.type == RQ_BEGIN || ev->request.type == RQ_SAGA_START))
+	    request_begins(&ev->request))
 		return refuse_begin(l, &ev->request);
 	loop_put_off_house(l);
 	if (ev->type == EV_REQUEST && ev->request.type == RQ_WEBHOOK_TEST)

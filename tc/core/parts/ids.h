@@ -99,6 +99,13 @@ static inline uint64_t ids_take(struct ids *ids, uint64_t n)
 	return first;
 }
 
+/* The last one that was taken, of which nobody has heard. */
+static inline void ids_give_back(struct ids *ids, uint64_t number)
+{
+	REQUIRE(ids->next == number + 1);
+	ids->next = number;
+}
+
 /* The end to be stored next so that n numbers are there; 0 if none is wanted
  * or one is under way. */
 static inline uint64_t ids_wanted(const struct ids *ids, uint64_t n)

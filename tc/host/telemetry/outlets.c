@@ -81,7 +81,7 @@ void outlets_request(struct outlets *o, struct request *rq,
 {
 	struct trace given;
 
-	if (!o->otlp || (rq->type != RQ_BEGIN && rq->type != RQ_SAGA_START) ||
+	if (!o->otlp || !request_begins(rq) ||
 	    trace_parse(&given, rq->traceparent) == OK)
 		return;
 	rq->traceparent = otlp_begin(o->otlp, text);

@@ -43,6 +43,11 @@ MUST_CHECK int agent_tx_check(struct treaty_tx *tx);
  * objects of the process: for finding out that "the" transaction of a
  * connection is another one now. */
 uint64_t agent_tx_serial(const struct treaty_tx *tx);
+/* As treaty_xid(), but a deferred one stays so: TREATY_NOT_BEGUN until its first
+ * branch is registered. */
+const char *agent_tx_xid(const struct treaty_tx *tx);
+/* For who needs the xid before that. Codes as treaty_begin(). */
+MUST_CHECK int agent_tx_begin(struct treaty_tx *tx);
 
 /* A branch of this process was opened that must be ended before the commit:
  * treaty_commit() is refused until then, and for good if it voted no. By the

@@ -168,7 +168,5 @@ struct treaty_tx *treaty_current(struct treaty *t)
 
 const char *treaty_current_xid(struct treaty *t)
 {
-	const struct treaty_tx *tx = treaty_current(t);
-
-	return tx ? tx->xid : NULL;
+	return treaty_xid(treaty_current(t));
 }

@@ -1,4 +1,5 @@
 #include "rm-agent/call.h"
+#include "rm-agent/deferred.h"
 #include "rm-agent/tx.h"
 
 #include "base/hash.h"
@@ -92,9 +93,9 @@ static bool is_conflict(const struct msg *reply)
 					 reply->err == (uint64_t)-E_TIMEOUT);
 }
 
-/* Ask for locks, with a branch or without. *branch_id may be NULL. */
+/* Ask for locks, with a branch or without. tx and branch_id may be NULL. */
 static int ask_locks(struct treaty *t, const struct msg *m, const char *what,
-		     const char *xid, uint64_t *branch_id,
+		     struct treaty_tx *tx, uint64_t *branch_id,
 		     struct agent_conflict *conflict)
 {
 	struct agent_conflict ignored;
@@ -106,12 +107,18 @@ static int ask_locks(struct treaty *t, const struct msg *m, const char *what,
 	if (!conflict)
 		conflict = &ignored;
 	*conflict = (struct agent_conflict){ 0 };
+	/* It may be begun though the branch is refused. */
+	if (rc == OK && tx && tx->deferred &&
+	    tx_set_xid(tx, c.reply.xid) != OK && c.reply.err == 0)
+		rc = agent_fail(
+			E_CORRUPT,
+			"begin: the coordinator answered with something that is not an xid");
 	if (rc == OK)
 		keep_conflict(conflict, &c.reply);
 	if (rc == OK && is_conflict(&c.reply))
-		rc = conflicting(&c.reply, xid);
+		rc = conflicting(&c.reply, tx ? tx->xid : "");
 	else if (rc == OK && c.reply.err != 0)
-		rc = call_refused(&c, what, m->xid);
+		rc = call_refused(&c, what, tx ? bytes_of(tx->xid) : m->xid);
 	else if (rc == OK && branch_id)
 		*branch_id = c.reply.branch;
 	call_fini(&c);
@@ -146,12 +153,32 @@ static uint64_t client_key(struct treaty *t)
 	return key;
 }
 
+static int ask_register(struct treaty_tx *tx, struct msg m, uint64_t *branch_id,
+			struct agent_conflict *conflict)
+{
+	if (tx->deferred) {
+		struct msg both = m;
+		int rc;
+
+		deferred_put(tx->deferred, &both);
+		rc = ask_locks(tx->t, &both, "register the first branch", tx,
+			       branch_id, conflict);
+		if (rc != E_VERSION)
+			return rc;
+		rc = tx_begin_now(tx); /* an older coordinator has taken over */
+		if (rc != OK)
+			return rc;
+	}
+	m.xid = bytes_of(tx->xid);
+	return ask_locks(tx->t, &m, "register a branch of", tx, branch_id,
+			 conflict);
+}
+
 static int hooked_register(struct treaty_tx *tx, const struct agent_branch *b,
 			   uint64_t *branch_id, struct agent_conflict *conflict)
 {
 	const struct msg m = {
 		.type = MSG_REGISTER,
-		.xid = bytes_of(tx->xid),
 		.mode = (uint64_t)b->mode,
 		.resource = b->resource,
 		.application = b->application,
@@ -180,8 +207,7 @@ static int hooked_register(struct treaty_tx *tx, const struct agent_branch *b,
 		return agent_fail(E_NOMEM, "register: out of memory");
 	rc = hooks_run(tx->t, &e);
 	if (rc == OK) {
-		rc = ask_locks(tx->t, &m, "register a branch of", tx->xid,
-			       branch_id, conflict);
+		rc = ask_register(tx, m, branch_id, conflict);
 		e.after = true;
 		e.error = rc;
 		e.branch = rc == OK ? *branch_id : 0;
@@ -301,7 +327,7 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 		rc = call_refused(&c, "look at rows", (struct bytes){ 0 });
 	if (rc == OK) {
 		m->xid = end.xid = c.reply.xid;
-		rc = ask_locks(t, m, "check rows for", "", NULL, conflict);
+		rc = ask_locks(t, m, "check rows for", NULL, NULL, conflict);
 		call_forget(t, &end);
 	}
 	call_fini(&c);
@@ -328,9 +354,11 @@ int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 	if (rc != OK)
 		return rc;
 	if (tx) {
+		rc = tx_begin_now(tx);
 		m.xid = bytes_of(tx->xid);
-		rc = ask_locks(t, &m, "check rows for", tx->xid, NULL,
-			       conflict);
+		if (rc == OK)
+			rc = ask_locks(t, &m, "check rows for", tx, NULL,
+				       conflict);
 	} else {
 		rc = look_for_nobody(t, &m, conflict);
 	}

@@ -1,6 +1,7 @@
 #include "rm-agent/tx.h"
 
 #include "rm-agent/call.h"
+#include "rm-agent/deferred.h"
 
 enum ask { ASK_COMMIT, ASK_ROLLBACK, ASKS };
 
@@ -55,7 +56,7 @@ static struct treaty_tx *tx_new(struct treaty *t)
 	return tx;
 }
 
-static int set_xid(struct treaty_tx *tx, struct bytes xid)
+int tx_set_xid(struct treaty_tx *tx, struct bytes xid)
 {
 	struct bytes coordinator;
 	uint64_t n;
@@ -64,6 +65,8 @@ static int set_xid(struct treaty_tx *tx, struct bytes xid)
 		return E_INVALID;
 	memcpy(tx->xid, xid.data, xid.len);
 	tx->xid[xid.len] = '\0';
+	mem_free(&mem_heap, tx->deferred);
+	tx->deferred = NULL;
 	return OK;
 }
 
@@ -78,7 +81,7 @@ static int ask_begin(struct treaty_tx *tx, const struct msg *m)
 		rc = E_TIMEOUT;
 	if (rc == OK && c.reply.err != 0)
 		rc = call_refused(&c, "begin", m->name);
-	else if (rc == OK && set_xid(tx, c.reply.xid) != OK)
+	else if (rc == OK && tx_set_xid(tx, c.reply.xid) != OK)
 		rc = agent_fail(
 			E_CORRUPT,
 			"begin: the coordinator answered with something that is not an xid");
@@ -86,8 +89,19 @@ static int ask_begin(struct treaty_tx *tx, const struct msg *m)
 	return rc;
 }
 
+int tx_begin_now(struct treaty_tx *tx)
+{
+	struct msg m = { .type = MSG_BEGIN };
+
+	if (!tx->deferred)
+		return OK;
+	deferred_put(tx->deferred, &m);
+	return ask_begin(tx, &m);
+}
+
 /* Its name is m's, which is a C string. */
-static int begin(struct treaty *t, const struct msg *m, struct treaty_tx **out)
+static int begin(struct treaty *t, const struct msg *m, bool deferred,
+		 struct treaty_tx **out)
 {
 	struct treaty_hook_event e = {
 		.step = TREATY_STEP_BEGIN,
@@ -105,7 +119,11 @@ static int begin(struct treaty *t, const struct msg *m, struct treaty_tx **out)
 		return agent_fail(E_NOMEM, "begin: out of memory");
 	tx->began = true;
 	tx->message = m->kind == KIND_MESSAGE;
-	rc = ask_begin(tx, m);
+	tx->deferred = deferred ? deferred_new(t, m) : NULL;
+	if (tx->deferred)
+		memcpy(tx->xid, TREATY_NOT_BEGUN, sizeof TREATY_NOT_BEGUN);
+	else
+		rc = ask_begin(tx, m);
 	e.after = true;
 	e.error = rc;
 	e.xid = tx->xid;
@@ -131,7 +149,7 @@ static int begin_plain(struct treaty *t, const struct treaty_begin_options *o,
 	};
 	int rc = bind_check(t);
 
-	return rc == OK ? begin(t, &m, out) : rc;
+	return rc == OK ? begin(t, &m, o->deferred, out) : rc;
 }
 
 int agent_begin_message(struct treaty *t, const struct agent_message *o,
@@ -152,7 +170,7 @@ int agent_begin_message(struct treaty *t, const struct agent_message *o,
 
 	if (rc != OK)
 		return rc;
-	rc = begin(t, &m, out);
+	rc = begin(t, &m, false, out);
 	handle_leave(t);
 	return rc;
 }
@@ -212,7 +230,7 @@ int treaty_join(struct treaty *t, const char *xid, struct treaty_tx **out)
 	if (rc == OK) {
 		tx = tx_new(t);
 		if (tx) {
-			REQUIRE(set_xid(tx, bytes_of(xid)) == OK);
+			REQUIRE(tx_set_xid(tx, bytes_of(xid)) == OK);
 			bind_now(tx);
 			*out = tx;
 		} else {
@@ -245,6 +263,11 @@ static int check_end(const struct treaty_tx *tx, enum ask ask)
 				  "commit of %s: a branch of it is still being "
 				  "worked on; end it or roll it back first",
 				  tx->xid);
+	if (ask == ASK_COMMIT && tx->unnamed)
+		return agent_fail(
+			E_STATE,
+			"commit of %s: it could not be begun when its xid was asked for, so others may have missed it; it can only be rolled back",
+			tx->xid);
 	if (ask == ASK_COMMIT && tx->doomed)
 		return agent_fail(E_STATE,
 				  "commit of %s: a branch of it could not be "
@@ -405,7 +428,16 @@ static int end(struct treaty_tx *tx, enum ask what, const char *reason)
 	if (rc != OK && what == ASK_COMMIT)
 		return agent_fail(rc, "commit of %s: a hook refused it",
 				  tx->xid);
-	rc = ask(tx, what, reason);
+	if (tx->deferred && what == ASK_ROLLBACK) {
+		deferred_roll_back(tx->deferred, tx->t, bytes_of(reason));
+		tx->state = TX_ROLLED_BACK;
+		tx->status = GTX_ROLLBACKED;
+		rc = OK;
+	} else {
+		rc = tx_begin_now(tx);
+		if (rc == OK)
+			rc = ask(tx, what, reason);
+	}
 	unbind_now(tx);
 	e.after = true;
 	e.error = rc;
@@ -457,7 +489,10 @@ static void roll_back_later(struct treaty_tx *tx)
 		return;
 	if (handle_enter(tx->t) != OK)
 		return;
-	call_forget(tx->t, &m);
+	if (tx->deferred)
+		deferred_roll_back(tx->deferred, tx->t, m.text);
+	else
+		call_forget(tx->t, &m);
 	handle_leave(tx->t);
 }
 
@@ -466,6 +501,7 @@ void agent_tx_free(struct treaty_tx *tx)
 	if (!tx)
 		return;
 	unbind_for_good(tx);
+	mem_free(&mem_heap, tx->deferred);
 	mem_free(&mem_heap, tx);
 }
 
@@ -482,8 +518,17 @@ int treaty_release(struct treaty_tx *tx)
 
 /* ---- questions ---- */
 
+/* Who asks cannot be told an error, and may go on as if there were none. */
+static void begin_for_xid(struct treaty_tx *tx)
+{
+	if (agent_tx_begin(tx) != OK)
+		tx->unnamed = true;
+}
+
 const char *treaty_xid(const struct treaty_tx *tx)
 {
+	if (tx && tx->deferred)
+		begin_for_xid((struct treaty_tx *)(uintptr_t)tx);
 	return tx ? tx->xid : NULL;
 }
 
@@ -534,6 +579,27 @@ int treaty_status(struct treaty *t, const char *xid, int *status)
 
 /* ---- for the modes ---- */
 
+int agent_tx_begin(struct treaty_tx *tx)
+{
+	int rc;
+
+	if (!tx->deferred)
+		return OK;
+	rc = agent_tx_check(tx);
+	if (rc == OK)
+		rc = handle_enter(tx->t);
+	if (rc != OK)
+		return rc;
+	rc = tx_begin_now(tx);
+	handle_leave(tx->t);
+	return rc;
+}
+
+const char *agent_tx_xid(const struct treaty_tx *tx)
+{
+	return tx->xid;
+}
+
 bool agent_tx_other_life(const struct treaty_tx *tx)
 {
 	return tx->other_life;
@@ -554,7 +620,7 @@ void agent_tx_ended(struct treaty_tx *tx, bool voted_no)
 int agent_verdict(struct treaty *t, const char *xid, int *status)
 {
 	struct treaty_tx asked = { .t = t };
-	int rc = set_xid(&asked, bytes_of(xid));
+	int rc = tx_set_xid(&asked, bytes_of(xid));
 
 	if (rc == OK)
 		rc = treaty_status(t, xid, status);

@@ -32,6 +32,8 @@ enum tx_state {
 struct treaty_tx {
 	struct treaty *t;
 	char xid[XID_LEN_MAX + 1];
+	struct deferred *deferred; /* owned; NULL: it has an xid */
+	bool unnamed; /* TREATY_NOT_BEGUN was handed out: no commit any more */
 	bool began;   /* else joined */
 	bool message; /* commit does not wait for its phase two */
 	enum tx_state state;
@@ -45,6 +47,11 @@ struct treaty_tx {
 	struct treaty_tx *next;  /* bound to the same thread, other handles */
 	struct treaty_tx *outer; /* put aside for this one; may be NULL */
 };
+
+/* From now on it has this one. E_INVALID: it is none. */
+MUST_CHECK int tx_set_xid(struct treaty_tx *tx, struct bytes xid);
+/* Begin it if that was deferred. Codes as treaty_begin(). Inside the handle. */
+MUST_CHECK int tx_begin_now(struct treaty_tx *tx);
 
 /* ---- bind.c ---- */
 

@@ -14,7 +14,7 @@ static uint64_t serial(void *ctx, const struct treaty_tx *tx)
 static const char *xid(void *ctx, const struct treaty_tx *tx)
 {
 	(void)ctx;
-	return treaty_xid(tx);
+	return agent_tx_xid(tx);
 }
 
 static int check(void *ctx, struct treaty_tx *tx)

@@ -74,9 +74,9 @@ static int try_in(struct treaty_tx *tx, const struct action *a,
 	if (rc != OK)
 		return agent_fail(rc, "out of memory for a TCC context");
 	op.tx = tx;
-	op.xid = treaty_xid(tx);
 	rc = register_branch(tx, a->name, context, &branch);
 	if (rc == OK) {
+		op.xid = treaty_xid(tx);
 		operation_set_branch(&op, branch);
 		rc = run_try(&op, arg);
 	}

@@ -187,6 +187,8 @@ static int start(struct treaty_xa *xa, bool read_only)
 	rc = agent_tx_check(tx);
 	if (rc == OK)
 		rc = ready(xa);
+	if (rc == OK)
+		rc = agent_tx_begin(tx);
 	if (rc != OK)
 		return rc;
 	if (xa_gid_make(&gid, bytes_of(treaty_xid(tx)), 1, 0) == E_LIMIT)

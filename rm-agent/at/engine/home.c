@@ -16,11 +16,11 @@ static void name_coordinator(struct treaty_at *at, struct treaty_tx *tx,
 		memcpy(out, HOME_SEATA, sizeof HOME_SEATA);
 		return;
 	}
-	if (!tx && !at->link.coordinator(at->link.ctx, out))
-		out[0] = '\0';
 	if (tx && xid_parse(bytes_of(at->link.xid(at->link.ctx, tx)), &name,
 			    &number) == OK)
 		memcpy(out, name.data, name.len);
+	else if (!at->link.coordinator(at->link.ctx, out))
+		out[0] = '\0';
 }
 
 /* SQLite: with an open transaction the write lock is this connection's, and no

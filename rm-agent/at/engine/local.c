@@ -213,6 +213,21 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	return rc;
 }
 
+/* A deferred transaction has its xid only now. */
+static int name_record(struct treaty_at *at, struct treaty_tx *tx,
+		       uint64_t branch)
+{
+	struct record *r = &at->local.record;
+	struct bytes xid =
+		arena_bytes(r->arena, bytes_of(at->link.xid(at->link.ctx, tx)));
+
+	if (!xid.data)
+		return at_fail(at, E_NOMEM, "out of memory for the undo row");
+	r->xid = xid;
+	r->branch = branch;
+	return OK;
+}
+
 int local_check(struct treaty_at *at, struct treaty_tx *tx,
 		struct agent_conflict *c)
 {
@@ -441,7 +456,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 				     "bound to this thread; it is rolled back");
 		if (rc == OK)
 			rc = enlist(at, tx, wait_ms, &branch, c);
-		l->record.branch = branch;
+		if (rc == OK)
+			rc = name_record(at, tx, branch);
 		if (rc == OK)
 			rc = undo_stmts(at, &undo, &n_undo);
 	}

@@ -253,6 +253,15 @@ struct treaty_begin_options {
 	/* W3C trace context to which it belongs, or NULL: what
 	 * treaty_set_traceparent() was told. */
 	const char *traceparent;
+	/*
+	 * Save a round trip: nobody is asked now, the begin travels with the first
+	 * branch. Until then the coordinator does not know the transaction and its
+	 * time-out does not run; what treaty_begin() would have said comes from that
+	 * branch. Asking for the xid earlier begins it at once, see treaty_xid().
+	 * Without effect if the handle has hooks, has not connected yet, or its
+	 * coordinator is too old or Seata's.
+	 */
+	bool deferred;
 };
 
 /*
@@ -330,7 +339,14 @@ TREATY_API int treaty_rollback(struct treaty_tx *tx, const char *reason);
  */
 TREATY_API int treaty_release(struct treaty_tx *tx);
 
-/* The xid; borrowed until treaty_release(). */
+/* No xid: treaty_join() and the coordinator refuse it. */
+#define TREATY_NOT_BEGUN "not-begun"
+
+/*
+ * The xid; borrowed until treaty_release(). A .deferred transaction that has none
+ * yet is begun now, so only its own thread may ask. If that fails, the answer is
+ * TREATY_NOT_BEGUN, treaty_last_error() says why, and it can only be rolled back.
+ */
 TREATY_API const char *treaty_xid(const struct treaty_tx *tx);
 /* The last status that the coordinator has told; enum treaty_status. */
 TREATY_API int treaty_tx_status(const struct treaty_tx *tx);
@@ -358,7 +374,7 @@ TREATY_API int treaty_bind(struct treaty_tx *tx);
 TREATY_API struct treaty_tx *treaty_unbind(struct treaty *t);
 /* What is bound to the calling thread, or NULL. */
 TREATY_API struct treaty_tx *treaty_current(struct treaty *t);
-/* Its xid for the TX_XID header, or NULL. */
+/* Its treaty_xid() for the TX_XID header, or NULL. */
 TREATY_API const char *treaty_current_xid(struct treaty *t);
 
 /* ---- traces (W3C trace context) ---- */

@@ -538,6 +538,7 @@ static const struct {
 	  "  --rate N            begin so many a second, whether the last ones\n"
 	  "                      have ended or not; else as fast as they end\n"
 	  "  -d, --duration SPAN  of each mode: 500ms, 30s, 5m (5s)\n"
+	  "  --deferred          the begin travels with the first branch\n"
 	  "  --unfinished N      beside so many that stay undecided\n"
 	  "  --door agents|http|seata  by which interface (agents)\n"
 	  "  --listen ADDRESS    HTTP: where treatyd finds the participants\n"

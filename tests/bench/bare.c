@@ -9,6 +9,7 @@
  * needs to know.
  */
 #include "base/arena.h"
+#include "base/xid.h"
 #include "wire/msg.h"
 
 #include <arpa/inet.h>
@@ -122,23 +123,27 @@ static void command(struct peer *p, const struct msg *decision, uint8_t n)
 static void answer(struct peer *p, const struct msg *m, struct bytes raw)
 {
 	struct msg reply = { .type = MSG_REPLY, .id = m->id };
-	uint8_t *branches = &bare.branches[0];
+	struct bytes coordinator;
+	uint64_t number = 0;
+	uint8_t *branches;
 	char xid[64];
 
-	if (m->xid.len > sizeof NAME)
-		branches = &bare.branches[strtoull((const char *)m->xid.data +
-							   sizeof NAME,
-						   NULL, 10) %
-					  OPEN_MAX];
+	if (m->type == MSG_BEGIN || m->business_key.len > 0) {
+		number = ++bare.begun;
+		(void)snprintf(xid, sizeof xid, NAME ":%llu",
+			       (unsigned long long)number);
+		bare.branches[number % OPEN_MAX] = 0;
+		reply.xid = bytes_of(xid);
+	} else if (m->xid.len > 0) {
+		REQUIRE(xid_parse(m->xid, &coordinator, &number) == OK);
+	}
+	branches = &bare.branches[number % OPEN_MAX];
 	if (m->type == MSG_HELLO) {
 		reply.type = MSG_WELCOME;
 		reply.coordinator = BYTES(NAME);
 		reply.heartbeat_ms = 10000;
+		reply.level = LEVEL_OURS;
 	} else if (m->type == MSG_BEGIN) {
-		(void)snprintf(xid, sizeof xid, NAME ":%llu",
-			       (unsigned long long)++bare.begun);
-		bare.branches[bare.begun % OPEN_MAX] = 0;
-		reply.xid = bytes_of(xid);
 		reply.status = GTX_BEGIN;
 	} else if (m->type == MSG_REGISTER) {
 		reply.branch = ++*branches;

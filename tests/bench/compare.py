@@ -46,6 +46,8 @@ ROWS = (
     Row("one AT branch, Seata's clients", "at", door="seata"),
     Row("no branch", "empty"),
     measure.ALONE,
+    Row("one AT branch, deferred begin", "at", more=("--deferred",)),
+    Row("one client alone, deferred begin", "at", 1, 1, 1, more=("--deferred",)),
 )
 
 

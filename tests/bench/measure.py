@@ -136,11 +136,13 @@ class Server:
             return None  # what it would have to know is what treatyd is
         if self.name == "old" and row.door == "seata":
             return None
+        # As libtreaty does where the coordinator is too old for it.
+        more = [m for m in row.more if self.name != "old" or m != "--deferred"]
         done = subprocess.run(
             [treaty, "bench", *self.where(row.door), "--json", "-m", row.mode,
              "-b", str(row.branches), "-c", str(row.clients),
              "--in-flight", str(row.in_flight),
-             "-d", "%dms" % (seconds * 1000), *row.more],
+             "-d", "%dms" % (seconds * 1000), *more],
             capture_output=True, text=True, check=False,
             env={"PATH": os.environ["PATH"]})
         if done.returncode:

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -36,7 +37,8 @@ struct agents {
 	struct conn *conns;
 	size_t n;
 	uint64_t ping_us, next_ping_us;
-	uint64_t row; /* the next one to be locked */
+	uint64_t row;      /* the next one to be locked */
+	uint64_t begun[2]; /* key of a deferred begin: this run, a count */
 	struct buf key;
 	struct key *signs;         /* the application's, or NULL */
 	char version[24];          /* of the saga's machine */
@@ -83,6 +85,7 @@ static void put_branch(struct load *l, struct conn *c, uint64_t id,
 	struct agents *a = l->of_door;
 	enum load_mode mode = l->plan->mode;
 	uint64_t row = mode == LOAD_HOT_ROW ? p->branches : a->row++;
+	char begun[2 * sizeof a->begun + 1];
 	struct bytes key;
 	struct msg m = { .type = MSG_REGISTER,
 			 .id = id,
@@ -91,6 +94,14 @@ static void put_branch(struct load *l, struct conn *c, uint64_t id,
 			 .resource = BYTES(LOAD_NAME),
 			 .client_key = p->branches + 1 };
 
+	if (m.xid.len == 0) {
+		a->begun[1]++;
+		m.business_key = bytes_of(sodium_bin2hex(
+			begun, sizeof begun, (const uint8_t *)a->begun,
+			sizeof a->begun));
+		m.name = BYTES(LOAD_NAME);
+		m.timeout_ms = TIMEOUT_MS;
+	}
 	if (branches[mode].locks) {
 		buf_clear(&a->key);
 		lock_key_begin(&a->key, m.resource, BYTES("rows"));
@@ -311,6 +322,9 @@ static int hello(struct load *l, struct conn *c, size_t i)
 		return load_fail(l, E_DENIED,
 				 "treatyd does not let us in: %.*s",
 				 (int)m.text.len, (const char *)m.text.data);
+	if (l->plan->deferred && m.level < LEVEL_DEFERRED)
+		return load_fail(l, E_VERSION,
+				 "this treatyd is too old for --deferred");
 	a->ping_us = m.heartbeat_ms ? m.heartbeat_ms * 1000 : PING_US;
 	buf_clear(&l->coordinator);
 	buf_put(&l->coordinator, m.coordinator);
@@ -402,6 +416,7 @@ static int agents_open(struct load *l)
 	buf_put_text(&l->resource, LOAD_NAME);
 	l->at_once = l->plan->mode == LOAD_SAGA;
 	a->row = ROWS_FIRST;
+	a->begun[0] = load_now_us();
 	if (l->plan->key) {
 		rc = key_open(&a->signs, l->plan->key, LOAD_NAME, &l->why);
 		if (rc != OK) {

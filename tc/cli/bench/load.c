@@ -75,7 +75,8 @@ static void enter(struct load *l, uint64_t due_us)
 
 	l->first_free = (l->first_free + 1) % l->n_places;
 	l->n_free--;
-	p->step = STEP_BEGIN;
+	p->step = l->plan->deferred ? STEP_BRANCH : STEP_BEGIN;
+	p->xid[0] = '\0';
 	p->branches = 0;
 	p->due_us = due_us;
 	l->door->ask(l, place);
@@ -111,7 +112,7 @@ static void refused(struct load *l, size_t place, const struct load_answer *a)
 {
 	struct load_place *p = &l->places[place];
 
-	if (p->step != STEP_BRANCH) {
+	if (p->step != STEP_BRANCH || !p->xid[0]) {
 		(void)load_fail(l, a->err, "refused: %.*s", (int)a->text.len,
 				(const char *)a->text.data);
 		return;
@@ -126,17 +127,18 @@ void load_answered(struct load *l, size_t place, const struct load_answer *a)
 {
 	struct load_place *p = &l->places[place];
 
+	/* A first branch that is refused has begun it all the same. */
+	if (!p->xid[0] && a->xid.len > 0 && a->xid.len <= LOAD_XID_MAX) {
+		memcpy(p->xid, a->xid.data, a->xid.len);
+		p->xid[a->xid.len] = '\0';
+	}
 	if (a->err != OK) {
 		refused(l, place, a);
 		return;
 	}
-	if (p->step == STEP_BEGIN) {
-		if (a->xid.len == 0 || a->xid.len > LOAD_XID_MAX) {
-			(void)load_fail(l, E_CORRUPT, "a begin without an xid");
-			return;
-		}
-		memcpy(p->xid, a->xid.data, a->xid.len);
-		p->xid[a->xid.len] = '\0';
+	if (!p->xid[0]) {
+		(void)load_fail(l, E_CORRUPT, "a begin without an xid");
+		return;
 	}
 	if (p->step == STEP_BRANCH)
 		p->branches++;
@@ -226,6 +228,7 @@ int load_hold(struct load *l, uint64_t n, bool (*over)(void))
 	held.mode = plan->agents ? LOAD_AT : LOAD_TCC;
 	held.branches = held.branches > 0 ? held.branches : 1;
 	held.rate = 0;
+	held.deferred = false;
 	l->plan = &held;
 	l->at_once = false;
 	l->to_hold = n;

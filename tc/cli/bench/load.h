@@ -52,6 +52,7 @@ struct load_plan {
 	size_t clients, in_flight;
 	size_t branches; /* of a saga: steps */
 	uint64_t rate;   /* begun in a second; 0: closed loop */
+	bool deferred;   /* agents: the begin travels with the first branch */
 };
 
 enum load_step { STEP_BEGIN, STEP_BRANCH, STEP_DECIDE, STEP_UNDO };

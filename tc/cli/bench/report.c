@@ -116,6 +116,8 @@ void report_text(struct cli *c, const struct outcome *all, size_t n)
 	if (p->rate > 0)
 		buf_printf(&c->out, ", %llu begun a second",
 			   (unsigned long long)p->rate);
+	if (p->deferred)
+		buf_put_text(&c->out, ", deferred begin");
 	buf_put_text(&c->out, "\n\n");
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	for (size_t i = 0; i < n; i++)
@@ -200,6 +202,7 @@ static void put_outcome(struct json *j, const struct outcome *o)
 	json_number(j, "clients", p->clients);
 	json_number(j, "in_flight", p->in_flight);
 	json_number(j, "branches", p->branches);
+	json_bool(j, "deferred", p->deferred);
 	put_known(j, "rate", p->rate > 0 ? p->rate : UNKNOWN);
 	json_text(j, "door",
 		  p->agents  ? BYTES("agents")

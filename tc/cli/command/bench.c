@@ -188,6 +188,13 @@ static int find_door(struct cli *c, struct wishes *w, const char *door)
 		complain("--seata belongs to --door seata");
 		return EXIT_USAGE;
 	}
+	if (p->deferred &&
+	    (!agents || has_mode(w, LOAD_EMPTY) || has_mode(w, LOAD_MESSAGE) ||
+	     has_mode(w, LOAD_SAGA))) {
+		complain(
+			"--deferred belongs to --door agents, and to at, tcc, xa, rollback and hot-row");
+		return EXIT_USAGE;
+	}
 	if (agents)
 		p->agents = p->agents ? p->agents : watch_agents(c);
 	if (agents)
@@ -222,6 +229,7 @@ int command_bench(struct cli *c, int argc, char **argv)
 		{ "seata", 0, &w.plan.seata, NULL },
 		{ "agent-key", 0, &w.plan.key, NULL },
 		{ "listen", 0, &w.plan.listen, NULL },
+		{ "deferred", 0, NULL, &w.plan.deferred },
 		{ "in-use", 0, NULL, &in_use },
 		{ "html", 0, &w.html, NULL },
 	};

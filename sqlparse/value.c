@@ -178,6 +178,20 @@ static size_t first_condition(const struct parser *p, struct range r)
 	return end;
 }
 
+/* More of PostgreSQL's functions that are called without brackets. */
+static bool is_bare_call(const struct parser *p, const struct token *t)
+{
+	static const char *const names[] = { "current_catalog",
+					     "current_schema", "system_user" };
+
+	for (size_t i = 0; p->dialect == SQL_POSTGRES && i < ARRAY_LEN(names);
+	     i++)
+		if (sql_same_name(SQL_SQLITE /* in any case */,
+				  token_text(p, t), bytes_of(names[i])))
+			return true;
+	return false;
+}
+
 static bool is_column(const struct parser *p, struct range r)
 {
 	const struct token *t = &p->tokens[r.from];
@@ -192,7 +206,7 @@ static bool is_column(const struct parser *p, struct range r)
 			return false;
 	}
 	return n > 1 || t->kind == T_NAME ||
-	       (!word_reserved(t->word, p->dialect) &&
+	       (!word_reserved(t->word, p->dialect) && !is_bare_call(p, t) &&
 		!(bare_word_flags(p->dialect, token_text(p, t)) &
 		  SQL_HAS_VOLATILE) &&
 		t->word != W_TRUE && t->word != W_FALSE &&

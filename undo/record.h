@@ -29,6 +29,10 @@
  *    "sets" is about triggers that set columns of the rows, see struct column,
  *    "keyless" about rows that were inserted into tables without a key.
  *    Who does not know one of them refuses the record.
+ *  - Version 4 is made by the database, which cannot compute our checksums. It
+ *    is one part, with the JSON of version 1 behind this line:
+ *
+ *      treaty-undo/4 sha256=…\n
  */
 
 #include "undo/image.h"
@@ -122,6 +126,13 @@ MUST_CHECK int record_encode(const struct record *r,
 			     const struct record_limits *limits,
 			     struct arena *arena, struct record_parts *out,
 			     struct buf *why);
+
+/* The JSON of version 4 is the opening of a record with one UPDATE, the row before,
+ * RECORD_MADE_BETWEEN, the row after, and RECORD_MADE_END. */
+void record_put_opening(struct buf *out, const struct record *r);
+#define RECORD_MADE_LINE    "treaty-undo/4 sha256="
+#define RECORD_MADE_BETWEEN "],\"after\":["
+#define RECORD_MADE_END     "]}]}"
 
 /*
  * Read the parts of a branch, in any order, into *out, which lives in `arena`.

@@ -145,7 +145,8 @@ static void put_rules(struct buf *out, const struct record *r)
 	buf_put_char(out, ']');
 }
 
-void record_put_json(struct buf *out, const struct record *r)
+/* All that comes before the first item. */
+static void put_front(struct buf *out, const struct record *r)
 {
 	buf_printf(out,
 		   "{\"version\":\"%" PRIu64 "\",\"xid\":", record_version(r));
@@ -161,6 +162,18 @@ void record_put_json(struct buf *out, const struct record *r)
 		put_table(out, r->tables[i]);
 	}
 	buf_put_text(out, "],\"items\":[");
+}
+
+void record_put_opening(struct buf *out, const struct record *r)
+{
+	REQUIRE(r->n_items == 1 && r->items[0].kind == ITEM_UPDATE);
+	put_front(out, r);
+	buf_put_text(out, "{\"kind\":\"update\",\"table\":\"0\",\"before\":[");
+}
+
+void record_put_json(struct buf *out, const struct record *r)
+{
+	put_front(out, r);
 	for (size_t i = 0; i < r->n_items; i++) {
 		buf_put_text(out, i ? ",\n" : "");
 		put_item(out, &r->items[i]);

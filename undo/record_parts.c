@@ -3,6 +3,7 @@
 #include "undo/record_json.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <zstd.h>
 #include <zstd_errors.h>
 
@@ -390,21 +391,13 @@ static int unpack(const struct head *h, const struct mem *mem,
 	return OK;
 }
 
-static int decode_whole(struct record *out, struct arena *arena,
-			const struct part *sorted, size_t n, struct bytes xid,
-			uint64_t branch, struct buf *why)
+static int decode_json(struct record *out, struct arena *arena,
+		       struct bytes json, struct bytes xid, uint64_t branch,
+		       struct buf *why)
 {
-	const struct mem *mem = arena->mem;
 	struct record r;
-	struct bytes whole;
-	int rc = join(sorted, n, seed_of(xid, branch), mem, &whole, why);
+	int rc = record_get_json(&r, arena, json, why);
 
-	if (rc != OK)
-		return rc;
-	rc = unpack(&sorted[0].head, mem, &whole, why);
-	if (rc == OK)
-		rc = record_get_json(&r, arena, whole, why);
-	mem_free(mem, (void *)(uintptr_t)whole.data);
 	if (rc == OK && (r.branch != branch || !bytes_equal(r.xid, xid)))
 		return complain(why, E_CORRUPT,
 				"it says that it is another branch's");
@@ -413,11 +406,45 @@ static int decode_whole(struct record *out, struct arena *arena,
 	return rc;
 }
 
+static int decode_whole(struct record *out, struct arena *arena,
+			const struct part *sorted, size_t n, struct bytes xid,
+			uint64_t branch, struct buf *why)
+{
+	const struct mem *mem = arena->mem;
+	struct bytes whole;
+	int rc = join(sorted, n, seed_of(xid, branch), mem, &whole, why);
+
+	if (rc != OK)
+		return rc;
+	rc = unpack(&sorted[0].head, mem, &whole, why);
+	if (rc == OK)
+		rc = decode_json(out, arena, whole, xid, branch, why);
+	mem_free(mem, (void *)(uintptr_t)whole.data);
+	return rc;
+}
+
+/* Version 4, from behind RECORD_MADE_LINE. False: it is damaged. */
+static bool read_made(struct reader *r, struct bytes *json)
+{
+	uint8_t sum[crypto_hash_sha256_BYTES];
+	char hex[2 * sizeof sum + 1];
+	struct bytes said = read_raw(r, 2 * sizeof sum);
+
+	if (!read_word(r, "\n"))
+		return false;
+	*json = (struct bytes){ r->p, reader_left(r) };
+	(void)crypto_hash_sha256(sum, json->data, json->len);
+	return bytes_equal(said, bytes_of(sodium_bin2hex(hex, sizeof hex, sum,
+							 sizeof sum)));
+}
+
 int record_decode(struct record *out, struct arena *arena, struct bytes xid,
 		  uint64_t branch, const struct bytes *parts, size_t n,
 		  const struct record_limits *limits, struct buf *why)
 {
 	struct part *sorted;
+	struct reader first;
+	struct bytes json;
 	int rc;
 
 	if (n == 0)
@@ -426,6 +453,15 @@ int record_decode(struct record *out, struct arena *arena, struct bytes xid,
 		return complain(why, E_LIMIT,
 				"it has %zu parts, the limit is %zu", n,
 				limits->parts_max);
+	first = reader_of(parts[0]);
+	if (read_word(&first, RECORD_MADE_LINE)) {
+		if (n > 1 || parts[0].len > limits->raw_max ||
+		    !read_made(&first, &json))
+			return complain(
+				why, E_CORRUPT,
+				"its row in undo_log is damaged, or not the only one");
+		return decode_json(out, arena, json, xid, branch, why);
+	}
 	sorted = mem_array(arena->mem, n, sizeof *sorted);
 	if (!sorted)
 		return E_NOMEM;

@@ -1,5 +1,7 @@
 #include "undo/undo_log.h"
 
+#include "undo/record.h"
+
 /*
  * In a template, @ stands for the table, ^ for the one that names its home, ~
  * for its name without the schema, # for the schema in front of an index
@@ -37,6 +39,16 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 		"AND " LOCKS_ROW "), "
 		"%bigint , %integer , %varchar , %bytea , %integer , "
 		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC')",
+	[UNDO_LOG_INSERT_MADE] =
+		"INSERT INTO @ (xid, branch_id, part, context, rollback_info, "
+		"log_status, log_created, log_modified) SELECT "
+		"(SELECT %varchar FROM ^ WHERE coordinator = %varchar "
+		"AND " LOCKS_ROW "), %bigint , 1, "
+		"'serializer=treaty-json/4&compressorType=NONE&part=1/1', "
+		"convert_to('" RECORD_MADE_LINE "' || "
+		"encode(sha256(body), 'hex') || chr(10), 'UTF8') || body, 0, "
+		"now() AT TIME ZONE 'UTC', now() AT TIME ZONE 'UTC' "
+		"FROM treaty_record",
 	[UNDO_LOG_SELECT] = "SELECT part, context, rollback_info, log_status "
 			    "FROM @ WHERE xid = %varchar AND branch_id = "
 			    "%bigint ORDER BY part FOR UPDATE",
@@ -102,6 +114,7 @@ static const char *const mysql[UNDO_LOG_TEXTS] = {
 		"(SELECT % FROM ^ WHERE id = 1 AND coordinator = % "
 		"LOCK IN SHARE MODE), % , % , % , % , % , "
 		"utc_timestamp(6), utc_timestamp(6))",
+	[UNDO_LOG_INSERT_MADE] = "",
 	[UNDO_LOG_SELECT] =
 		"SELECT part, context, rollback_info, log_status "
 		"FROM @ WHERE xid = % AND branch_id = CAST(% AS SIGNED) "
@@ -171,6 +184,7 @@ static const char *const sqlite[UNDO_LOG_TEXTS] = {
 		"log_status, log_created, log_modified) VALUES ("
 		"(SELECT % FROM ^ WHERE coordinator = % ), % , % , % , % , "
 		"% , " SQLITE_NOW ", " SQLITE_NOW ")",
+	[UNDO_LOG_INSERT_MADE] = "",
 	[UNDO_LOG_SELECT] = "SELECT part, context, rollback_info, log_status "
 			    "FROM @ WHERE xid = % AND branch_id = % "
 			    "ORDER BY part",

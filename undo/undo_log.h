@@ -44,6 +44,10 @@ enum undo_log_text {
 	/* The same if the coordinator is the home, else xid is NULL and refused
 	 * as such: xid text, coordinator text, and on as above. */
 	UNDO_LOG_INSERT_AT_HOME,
+	/* PostgreSQL, else empty: the same for a record of version 4, behind a WITH whose
+	 * treaty_record has its JSON as `body`. NULL there is refused. xid text,
+	 * coordinator text, branch_id int. */
+	UNDO_LOG_INSERT_MADE,
 	/* xid text, branch_id int -> part, context, rollback_info, log_status in
 	 * the order of parts; locks them where the dialect can. */
 	UNDO_LOG_SELECT,

@@ -63,7 +63,8 @@ PURE = {  # folder: (library, further symbols that it may want)
              r"sodium_(memzero|bin2base64)|crypto_auth_hmacsha256_\w+"),
     "sqlparse": ("sqlparse/libtreaty_sqlparse.a", r"$^"),
     "undo": ("undo/libtreaty_undo.a",
-             r"cJSON_\w+|ZSTD_\w+|sodium_(bin2base64|base642bin|base64_\w+)"),
+             r"cJSON_\w+|ZSTD_\w+|crypto_hash_sha256|"
+             r"sodium_(bin2hex|bin2base64|base642bin|base64_\w+)"),
     "rm-agent/session": ("rm-agent/libtreaty_agent.a", 
                          r"msg_(encode|decode|level)|hello_\w+|seata_\w+"),
 }

@@ -265,8 +265,10 @@ static void test_every_undo_log_text_is_complete(void **state)
 		for (int i = 0; i < UNDO_LOG_TEXTS; i++) {
 			buf_clear(&f->b);
 			undo_log_put(&f->b, &log, (enum undo_log_text)i);
-			if (dialects[d] == DIALECT_MYSQL &&
-			    i == UNDO_LOG_CREATE_INDEX)
+			if ((dialects[d] == DIALECT_MYSQL &&
+			     i == UNDO_LOG_CREATE_INDEX) ||
+			    (dialects[d] != DIALECT_POSTGRES &&
+			     i == UNDO_LOG_INSERT_MADE))
 				assert_int_equal(f->b.len, 0);
 			else
 				assert_non_null(

@@ -500,7 +500,7 @@ static void test_a_record_is_bound_to_its_branch(void **state)
 static void test_another_version_is_called_by_its_name(void **state)
 {
 	struct fixture *f = *state;
-	struct bytes future = BYTES("treaty-undo/4 who=knows\n{}");
+	struct bytes future = BYTES("treaty-undo/5 who=knows\n{}");
 	struct record got;
 
 	assert_int_equal(decode(f, &got, &future, 1), E_VERSION);

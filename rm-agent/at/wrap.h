@@ -27,6 +27,7 @@ struct treaty_at {
 	struct scripts scripts;
 	struct targets targets;
 	struct trust trust;
+	bool one_trip;      /* see treaty_at_one_trip() */
 	bool repeated;      /* the present statement's text came before */
 	char database[200]; /* MySQL: in which names are looked up */
 	bool unchecked;     /* MySQL: foreign_key_checks is 0 */

@@ -35,10 +35,11 @@ struct pg_type {
 	char name[64];
 };
 
-/* A statement of the application that goes behind a batch of ours. */
+/* A statement of the application that goes with a batch of ours. */
 struct pg_own {
 	bool (*send)(void *ctx);
 	void *ctx;
+	size_t place; /* so many of ours go before it; at least one */
 	bool sent;
 	PGresult *result; /* as libpq has it; the caller's */
 };

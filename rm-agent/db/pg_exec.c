@@ -338,12 +338,18 @@ static void round_trip(struct pg_db *p, struct guard *g, struct step *steps,
 	(void)PQsetnonblocking(p->conn, 1);
 	if (g->on && !send_guard(p))
 		n = 0;
-	while (sent < n && send_step(p, &steps[sent]))
-		sent++;
 	if (own) {
 		PQclear(own->result); /* of a try that left no trace */
 		own->result = NULL;
-		own->sent = sent == n && own->send(own->ctx);
+		own->sent = false;
+	}
+	while (sent < n && send_step(p, &steps[sent])) {
+		sent++;
+		if (!own || own->place != sent)
+			continue;
+		own->sent = own->send(own->ctx);
+		if (!own->sent)
+			break;
 	}
 	(void)PQpipelineSync(p->conn);
 	(void)pump(p->conn);
@@ -353,9 +359,9 @@ static void round_trip(struct pg_db *p, struct guard *g, struct step *steps,
 		if (steps[i].fresh)
 			steps[i].prepared = next_result(p->conn);
 		steps[i].result = next_result(p->conn);
+		if (own && own->sent && own->place == i + 1)
+			own->result = next_result(p->conn);
 	}
-	if (own && own->sent)
-		own->result = next_result(p->conn);
 	drain(p->conn);
 	(void)PQexitPipelineMode(p->conn);
 	(void)PQsetnonblocking(p->conn, blocking);

@@ -24,6 +24,8 @@
 
 /* ---- a proxy that counts how often the client begins to speak ---- */
 
+#define DELAY_US 500 /* of each round trip, as to another machine */
+
 struct proxy {
 	int listener, port, target_port;
 	_Atomic unsigned long turns;
@@ -48,10 +50,12 @@ static void *carry(void *arg)
 			if (!fds[i].revents)
 				continue;
 			n = read(fds[i].fd, data, sizeof data);
+			if (i == 0 && !client_spoke) {
+				p->proxy->turns++;
+				usleep(DELAY_US);
+			}
 			if (n <= 0 || write(fds[1 - i].fd, data, (size_t)n) < n)
 				goto end;
-			if (i == 0 && !client_spoke)
-				p->proxy->turns++;
 			client_spoke = i == 0;
 		}
 end:
@@ -245,9 +249,13 @@ static void bench(const char *name, const char *dsn, const char *own,
 			 "INSERT INTO bench VALUES (%d, 0, 'some text')", i);
 		world_sql(&w, sql);
 	}
-	for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
-		/* through the proxy only for counting */
-		measure(&w, name, &kinds[i], proxy, proxy ? 50 : TIMES_MAX);
+	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
+		measure(&w, name, &kinds[i], proxy, TIMES_MAX);
+	if (treaty_at_one_trip(w.at, true) == OK) {
+		struct work_kind update = kinds[0];
+
+		update.name = "UPDATE by key, one trip";
+		measure(&w, name, &update, proxy, TIMES_MAX);
 	}
 	world_close(&w);
 }
@@ -267,7 +275,7 @@ int main(void)
 	bench("SQLite", world_dsn(2), NULL, NULL);
 	proxy_start(&pg_proxy, servers.postgresql, pg, sizeof pg);
 	proxy_start(&my_proxy, servers.mariadb, my, sizeof my);
-	bench("PostgreSQL (counted)", pg, servers.postgresql, &pg_proxy);
-	bench("MariaDB (counted)", my, servers.mariadb, &my_proxy);
+	bench("PostgreSQL, 0.5 ms away", pg, servers.postgresql, &pg_proxy);
+	bench("MariaDB, 0.5 ms away", my, servers.mariadb, &my_proxy);
 	return servers_down(NULL);
 }

@@ -313,6 +313,40 @@ static struct treaty_tx *cut_in(struct at_world *w, size_t way, int cut)
 	return tx;
 }
 
+static void test_one_trip_without_an_answer_is_unknown(void **state)
+{
+	const char *sql = "UPDATE t SET n = n + 100 WHERE id = 1";
+	struct at_world w;
+
+	(void)state;
+	for (int i = 0; i < 4; i++) {
+		const int64_t sum = i % 2 ? 131 : 31;
+		struct treaty_tx *tx;
+
+		open_each(&w, 0);
+		assert_int_equal(treaty_at_one_trip(w.at, true), OK);
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE t SET n = n + 1 WHERE id = 2", OK);
+		proxy.cut = i % 2 ? CUT_AFTER : CUT_BEFORE;
+		if (i < 2)
+			world_exec(&w, sql, E_UNKNOWN);
+		else
+			PQclear(treaty_PQexec(w.native, sql));
+		proxy.cut = CUT_NEVER;
+		assert_int_equal(treaty_at_error(w.at)->code, E_UNKNOWN);
+		assert_false(w.desk.branches[1].failed);
+		assert_int_equal(sum_becomes(&w, sum), sum);
+		assert_int_equal(
+			world_count(
+				&w,
+				"SELECT count(*) FROM undo_log WHERE context LIKE '%json/4%'"),
+			i % 2);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+		world_close(&w);
+	}
+}
+
 static void test_an_executed_commit_without_an_answer_is_undone(void **state)
 {
 	struct at_world w;
@@ -396,6 +430,7 @@ static int start(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_one_trip_without_an_answer_is_unknown),
 		T(test_an_executed_commit_without_an_answer_is_undone),
 		T(test_an_executed_commit_without_an_answer_may_stay),
 		T(test_a_commit_that_was_never_heard_is_kept_out),

@@ -359,10 +359,18 @@ static void move_once(struct mover *m, struct app *a)
 {
 	size_t from = random_next(&m->seed) % 3, to = random_next(&m->seed) % 3;
 	size_t row = random_next(&m->seed) % 2;
+	const struct treaty_begin_options o = {
+		.size = sizeof o,
+		.name = "move",
+		.timeout_ms = 30000,
+		.deferred = random_next(&m->seed) % 2
+	};
 	struct treaty_tx *tx;
 	int rc;
 
-	must(treaty_begin(m->t, "move", 30000, &tx), "begin");
+	must(treaty_at_one_trip(a->at[0], random_next(&m->seed) % 2),
+	     "one_trip");
+	must(treaty_begin_with(m->t, &o, &tx), "begin");
 	rc = treaty_at_exec(a->at[from], move_sql[row], NULL, 0, NULL);
 	if (rc == TREATY_OK)
 		rc = treaty_at_exec(a->at[to], back_sql[1 - row], NULL, 0,

@@ -228,6 +228,30 @@ static void test_four_modes_roll_back_together(void **state)
 	world_close(&w);
 }
 
+static void test_each_mode_may_bring_a_deferred_begin(void **state)
+{
+	const struct treaty_begin_options o = { .size = sizeof o,
+						.deferred = true };
+	struct treaty_tx *tx;
+	struct world w;
+
+	(void)state;
+	world_open(&w);
+	OKAY(treaty_release(begin(&w))); /* it is connected now */
+	for (int i = 0; i < 2 * SIDES; i++) {
+		uint64_t begun = live_stat(&w.d, "begun");
+
+		OKAY(treaty_begin_with(w.t, &o, &tx));
+		assert_int_equal(live_stat(&w.d, "begun"), begun);
+		for (int side = 0; side < SIDES; side++)
+			OKAY(move(&w, (i / 2 + side) % SIDES));
+		OKAY(i % 2 ? treaty_commit(tx) : treaty_rollback(tx, NULL));
+		OKAY(treaty_release(tx));
+		want_arrived(&w, 10 * ((i + 1) / 2));
+	}
+	world_close(&w);
+}
+
 /* Whether it committed; treatyd is killed at some moment. */
 static bool one(struct world *w, uint64_t *random)
 {
@@ -289,6 +313,7 @@ static int start_servers(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_each_mode_may_bring_a_deferred_begin),
 		cmocka_unit_test(test_four_modes_commit_together),
 		cmocka_unit_test(test_four_modes_roll_back_together),
 		cmocka_unit_test(test_a_killed_coordinator_divides_nobody),

@@ -41,14 +41,15 @@ struct at_done {
 };
 
 /* Statements of the engine that go in front of the application's in the same
- * round trip. The last place is for that one. */
+ * round trip. The place behind them is for that one. */
 #define AT_AHEAD_MAX 4
 
 struct at_ahead {
 	struct db_stmt stmts[AT_AHEAD_MAX + 1];
 	struct db_result results[AT_AHEAD_MAX + 1];
 	size_t n;
-	size_t done; /* so many of them went well, maybe the last included */
+	size_t n_behind; /* follow that place; nobody wants their rows */
+	size_t done;     /* so many places went well */
 };
 
 /* One that reads, behind the application's in the same round trip. */

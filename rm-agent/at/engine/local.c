@@ -213,18 +213,21 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	return rc;
 }
 
-/* A deferred transaction has its xid only now. */
-static int name_record(struct treaty_at *at, struct treaty_tx *tx,
-		       uint64_t branch)
+int local_register(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
+		   uint64_t *branch, struct agent_conflict *c)
 {
 	struct record *r = &at->local.record;
-	struct bytes xid =
-		arena_bytes(r->arena, bytes_of(at->link.xid(at->link.ctx, tx)));
+	struct bytes xid;
+	int rc = enlist(at, tx, wait_ms, branch, c);
 
+	if (rc != OK)
+		return rc;
+	/* A deferred transaction has its xid only now. */
+	xid = arena_bytes(r->arena, bytes_of(at->link.xid(at->link.ctx, tx)));
 	if (!xid.data)
 		return at_fail(at, E_NOMEM, "out of memory for the undo row");
 	r->xid = xid;
-	r->branch = branch;
+	r->branch = *branch;
 	return OK;
 }
 
@@ -375,7 +378,7 @@ static int run_stmts(struct treaty_at *at, const struct db_stmt *stmts,
 	return OK;
 }
 
-static int unknown(struct treaty_at *at)
+int local_unknown(struct treaty_at *at)
 {
 	struct bytes xid = at->local.record.xid;
 
@@ -407,7 +410,7 @@ static int commit_own(struct treaty_at *at, const struct db_stmt *stmts,
 		rc = db_commit(at->db);
 	}
 	if (rc == E_UNKNOWN)
-		return unknown(at);
+		return local_unknown(at);
 	if (rc != OK && failed < n)
 		return undo_failed(at, rc);
 	return rc == OK
@@ -426,7 +429,7 @@ static int commit_theirs(struct treaty_at *at, const struct db_stmt *stmts,
 		return rc;
 	rc = run->run(run, BYTES(""), false, &at->local.arena, &done);
 	if (rc == E_CLOSED || (rc != OK && db_commit_is_unclear(at->db)))
-		return unknown(at);
+		return local_unknown(at);
 	if (rc != OK && !run->native)
 		return at_fail_db(at, rc, "committing the local transaction");
 	return rc;
@@ -455,9 +458,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 				     "global transaction that is no longer "
 				     "bound to this thread; it is rolled back");
 		if (rc == OK)
-			rc = enlist(at, tx, wait_ms, &branch, c);
-		if (rc == OK)
-			rc = name_record(at, tx, branch);
+			rc = local_register(at, tx, wait_ms, &branch, c);
 		if (rc == OK)
 			rc = undo_stmts(at, &undo, &n_undo);
 	}

@@ -84,6 +84,12 @@ MUST_CHECK int local_enter(struct treaty_at *at, struct treaty_tx *tx);
 MUST_CHECK int local_finish(struct treaty_at *at, uint64_t wait_ms,
 			    struct at_run *run,
 			    struct agent_conflict *conflict);
+/* Only the first step of that. If *branch is set, the coordinator has it. */
+MUST_CHECK int local_register(struct treaty_at *at, struct treaty_tx *tx,
+			      uint64_t wait_ms, uint64_t *branch,
+			      struct agent_conflict *conflict);
+/* E_UNKNOWN with its text: the COMMIT was not answered. */
+MUST_CHECK int local_unknown(struct treaty_at *at);
 /* Whether the rows of the images are free for `tx`, without taking them. On a
  * conflict the keys are kept and *conflict says who holds one. */
 MUST_CHECK int local_check(struct treaty_at *at, struct treaty_tx *tx,

@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/insert.h"
+#include "rm-agent/at/engine/one_trip.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
@@ -245,14 +246,30 @@ static int leave_unfinished(struct work *w, struct agent_conflict *c)
 	return rc;
 }
 
+/* The usual way: images first, and the branch when its keys are known. */
+static int try_alone(struct work *w, struct agent_conflict *c)
+{
+	int rc = begin_own(w->at);
+
+	if (rc != OK)
+		return rc;
+	rc = try_write(w);
+	if (rc != OK) {
+		local_abandon(w->at);
+		return rc;
+	}
+	return w->run->unfinished ? leave_unfinished(w, c)
+				  : local_finish(w->at, 0, NULL, c);
+}
+
 static int write_alone(struct work *w)
 {
 	struct treaty_at *at = w->at;
 	struct tries tries = { .began_ms = clock_ms(), .back_off_ms = 4 };
+	bool one_trip = at->one_trip;
 
 	for (;;) {
 		struct agent_conflict c = { 0 };
-		bool locks = false;
 		int rc;
 
 		w->ran = w->at_once = false;
@@ -261,22 +278,14 @@ static int write_alone(struct work *w)
 		rc = home_enter(at, w->tx);
 		if (rc != OK)
 			return rc;
-		rc = begin_own(at);
-		if (rc == OK) {
-			rc = try_write(w);
-			if (rc != OK)
-				local_abandon(at);
-			else if (w->run->unfinished)
-				rc = leave_unfinished(w, &c);
-			else
-				rc = local_finish(at, 0, NULL, &c);
-			locks = rc != OK && c.holder[0];
-		}
+		rc = one_trip ? one_trip_write(w, &c) : try_alone(w, &c);
+		one_trip = one_trip && rc != E_AGAIN;
 		if (rc == OK || rc == E_UNKNOWN)
 			return rc;
-		if (rc == E_AGAIN && !w->ran) /* an old description */
+		if (rc == E_AGAIN &&
+		    !w->ran) /* not that way, or an old description */
 			continue;
-		rc = after_failure(w, rc, &tries, locks);
+		rc = after_failure(w, rc, &tries, c.holder[0] != '\0');
 		if (rc != OK) {
 			if (w->ran && !w->run->native)
 				w->run->drop(w->run);

@@ -207,7 +207,7 @@ static void line_up(struct work *w, const struct db_stmt *read,
 {
 	struct at_ahead *a = &w->ahead;
 
-	a->n = a->done = 0;
+	a->n = a->n_behind = a->done = 0;
 	if (w->at->local.begin_due)
 		a->stmts[a->n++] =
 			(struct db_stmt){ .sql = DB_BEGIN(w->at->dialect) };

@@ -93,8 +93,8 @@ static int exec_behind(struct treaty_at *at, struct at_ahead *a,
 	int rc;
 
 	a->stmts[a->n] = *stmt;
-	rc = db_exec_all(at->db, a->stmts, a->n + 1, arena, a->results,
-			 &a->done);
+	rc = db_exec_all(at->db, a->stmts, a->n + 1 + a->n_behind, arena,
+			 a->results, &a->done);
 	if (rc == OK)
 		*got = a->results[a->n];
 	return rc;

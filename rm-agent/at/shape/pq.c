@@ -307,15 +307,21 @@ static bool send_native(void *ctx)
  * application's. */
 static int run_behind(struct call *c, struct at_ahead *a, struct arena *arena)
 {
-	struct pg_own own = { .send = send_native, .ctx = c };
+	struct pg_own own = { .send = send_native, .ctx = c, .place = a->n };
 	struct pg_db *p = pg_of(c->at->db);
 	int rc;
 
 	REQUIRE(a->n > 1);
 	p->own = &own;
-	rc = db_exec_all(c->at->db, a->stmts, a->n, arena, a->results,
-			 &a->done);
+	memmove(&a->stmts[a->n], &a->stmts[a->n + 1],
+		a->n_behind * sizeof *a->stmts);
+	rc = db_exec_all(c->at->db, a->stmts, a->n + a->n_behind, arena,
+			 a->results, &a->done);
 	p->own = NULL;
+	if (a->done == a->n && failed(own.result))
+		rc = OK; /* that is why nothing behind it has run */
+	else if (a->done >= a->n)
+		a->done++;
 	if (rc == OK)
 		c->result = own.result;
 	else

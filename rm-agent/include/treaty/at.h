@@ -224,6 +224,14 @@ TREATY_API void treaty_at_unwrap(struct treaty_at *at);
 TREATY_API int treaty_at_trust_function(struct treaty_at *at, const char *name);
 TREATY_API int treaty_at_trust_table(struct treaty_at *at, const char *name);
 
+/*
+ * PostgreSQL: let an UPDATE by key in autocommit take one round trip to the database
+ * instead of two. Only agents that have this function can undo it, so turn it on when all
+ * on that database do. docs/at.md says for which statements it works; others run as ever.
+ * TREATY_OK, TREATY_E_INVALID; TREATY_E_UNSUPPORTED: another database.
+ */
+TREATY_API int treaty_at_one_trip(struct treaty_at *at, bool on);
+
 /* The resource id. Borrowed until unwrap. */
 TREATY_API const char *treaty_at_resource(const struct treaty_at *at);
 

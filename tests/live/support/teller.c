@@ -121,6 +121,12 @@ static bool open_sqlite(struct teller *t, struct side *s)
 	return treaty_at_wrap_sqlite(t->t, db, NULL, &s->at) == TREATY_OK;
 }
 
+/* Every other one, of those that need no hook to die at their moment. */
+static bool saves_trips(const struct teller *t)
+{
+	return t->serial % 2 == 1 && fatal == MOMENT_NEVER;
+}
+
 static bool open_pg(struct teller *t, struct side *s)
 {
 	PGconn *conn = PQconnectdb(s->dsn);
@@ -128,6 +134,7 @@ static bool open_pg(struct teller *t, struct side *s)
 	if (PQstatus(conn) == CONNECTION_OK &&
 	    treaty_at_wrap_pg(t->t, conn, NULL, &s->at) == TREATY_OK) {
 		s->native = conn;
+		(void)treaty_at_one_trip(s->at, saves_trips(t));
 		return true;
 	}
 	PQfinish(conn);
@@ -272,11 +279,15 @@ static void transfer(struct teller *t, uint64_t id)
 	int to = (from + 1 + (int)(random_next(&t->random) % 2)) % BANK_SIDES;
 	long long amount = 1 + (long long)(random_next(&t->random) % 20);
 	bool commit = random_next(&t->random) % 100 >= (uint64_t)t->rollbacks;
+	const struct treaty_begin_options o = { .size = sizeof o,
+						.name = "transfer",
+						.timeout_ms =
+							(uint32_t)t->timeout_ms,
+						.deferred = saves_trips(t) };
 	struct treaty_tx *tx;
 	int rc;
 
-	if (treaty_begin(t->t, "transfer", (uint32_t)t->timeout_ms, &tx) !=
-	    TREATY_OK)
+	if (treaty_begin_with(t->t, &o, &tx) != TREATY_OK)
 		return;
 	rc = move(t, from, -amount, id);
 	pass(MOMENT_ONE_SIDE_DONE);
@@ -325,7 +336,8 @@ static void come_in(struct teller *t, char **args)
 	t->random = t->serial * 7919 + 1;
 	(void)sqlite3_auto_extension((void (*)(void))(uintptr_t)add_function);
 	if (treaty_open(&t->t, &o) != TREATY_OK ||
-	    treaty_hook_add(t->t, on_step, NULL) != TREATY_OK)
+	    (!saves_trips(t) &&
+	     treaty_hook_add(t->t, on_step, NULL) != TREATY_OK))
 		give_up("treaty_open");
 	for (int side = 0; side < BANK_SIDES; side++)
 		open_again(t, side);

@@ -1,0 +1,175 @@
+#include "rm-agent/at/engine/one_trip_sql.h"
+
+#include "undo/quote.h"
+#include "undo/record.h"
+
+/* Of both images together. Larger records are worth compressing, which the agent does. */
+#define IMAGES_MAX "65536"
+
+/* A cast to text would drop padding and say "true"; concat() asks the type itself. */
+#define PLAIN  "CASE WHEN %C IS NOT NULL THEN pg_catalog.concat(%C) END"
+#define ISO(x) "pg_catalog.to_json(" x ") #>> '{}'"
+
+enum key_form { KEY_NONE, KEY_INTEGER, KEY_TEXT, KEY_UUID };
+
+static const struct form {
+	const char *type;
+	const char *text; /* for catalog_put_sql() */
+	enum key_form key;
+} forms[] = {
+	{ "smallint", PLAIN, KEY_INTEGER },
+	{ "integer", PLAIN, KEY_INTEGER },
+	{ "bigint", PLAIN, KEY_INTEGER },
+	{ "text", PLAIN, KEY_TEXT },
+	{ "character varying", PLAIN, KEY_TEXT },
+	{ "uuid", PLAIN, KEY_UUID },
+	{ "character", PLAIN, KEY_NONE },
+	{ "numeric", PLAIN, KEY_NONE },
+	{ "boolean", PLAIN, KEY_NONE },
+	{ "json", PLAIN, KEY_NONE },
+	{ "jsonb", PLAIN, KEY_NONE },
+	{ "time without time zone", PLAIN, KEY_NONE },
+	{ "date", ISO("%C"), KEY_NONE },
+	{ "timestamp without time zone",
+	  "pg_catalog.replace(" ISO("%C") ", 'T', ' ')", KEY_NONE },
+	{ "timestamp with time zone",
+	  "pg_catalog.regexp_replace(" ISO(
+		  "%C AT TIME ZONE 'UTC'") ", 'T([0-9:.]+)', E' \\\\1+00')",
+	  KEY_NONE },
+};
+
+/* Whatever length or precision it has in brackets. NULL: none. */
+static const struct form *form_of(struct bytes type)
+{
+	uint8_t name[32];
+	size_t len = 0;
+	bool inside = false;
+
+	for (size_t i = 0; i < type.len && len < sizeof name; i++) {
+		if (type.data[i] == '(' || type.data[i] == ')')
+			inside = type.data[i] == '(';
+		else if (!inside)
+			name[len++] = type.data[i];
+	}
+	for (size_t i = 0; i < ARRAY_LEN(forms); i++)
+		if (bytes_equal((struct bytes){ name, len },
+				bytes_of(forms[i].type)))
+			return &forms[i];
+	return NULL;
+}
+
+/* ---- keys ---- */
+
+static bool is_integer(struct bytes v)
+{
+	size_t first = v.len > 0 && v.data[0] == '-';
+
+	for (size_t i = first; i < v.len; i++)
+		if (v.data[i] < '0' || v.data[i] > '9')
+			return false;
+	return v.len > first && (v.data[first] != '0' || v.len == 1);
+}
+
+static bool is_uuid(struct bytes v)
+{
+	for (size_t i = 0; i < v.len; i++) {
+		bool dash = i == 8 || i == 13 || i == 18 || i == 23;
+
+		if (dash ? v.data[i] != '-'
+			 : !memchr("0123456789abcdef", v.data[i], 16))
+			return false;
+	}
+	return v.len == 36;
+}
+
+bool one_trip_is_exact(const struct column *c, struct bytes value,
+		       struct bytes type)
+{
+	const struct form *own = form_of(c->type);
+	const struct form *given = type.len ? form_of(type) : own;
+
+	if (!own || !given || own->key != given->key || c->folds)
+		return false;
+	return own->key == KEY_TEXT ||
+	       (own->key == KEY_INTEGER && is_integer(value)) ||
+	       (own->key == KEY_UUID && is_uuid(value));
+}
+
+/* ---- statements ---- */
+
+/* The row as a record has it, or '' if it is not there. The table has the name that the
+ * statement gives it, so that both mean the same one. */
+static void put_row(struct buf *out, const struct target *t, size_t first_param,
+		    const char *lock)
+{
+	const struct table *table = t->table;
+	struct buf name;
+
+	buf_init(&name, out->mem);
+	buf_put_text(out, "COALESCE((SELECT pg_catalog.array_to_json(ARRAY[");
+	for (size_t i = 0; i < table->n_columns; i++) {
+		const struct column *c = &table->columns[i];
+
+		buf_clear(&name);
+		quote_name(&name, DIALECT_POSTGRES, c->name);
+		if (buf_error(&name) != OK)
+			out->error = buf_error(&name);
+		buf_put_text(out, i ? ", " : "");
+		catalog_put_sql(out, bytes_of(form_of(c->type)->text),
+				buf_bytes(&name), BYTES(""));
+	}
+	buf_put_text(out, "])::pg_catalog.text FROM ");
+	quote_table(out, DIALECT_POSTGRES, t->schema, t->name);
+	for (size_t i = 0; i < table->n_key; i++) {
+		buf_put_text(out, i ? " AND " : " WHERE ");
+		quote_name(out, DIALECT_POSTGRES,
+			   table->columns[table->key[i]].name);
+		buf_printf(out, " = $%zu", first_param + i + 1);
+	}
+	buf_printf(out, "%s), '')", lock);
+	buf_fini(&name);
+}
+
+/* A row that is as it was needs no record. OFFSET 0 has each part computed once. */
+static void put_undo(struct buf *out, const struct target *t,
+		     const char *insert)
+{
+	buf_printf(
+		out,
+		"WITH treaty_record AS (SELECT CASE WHEN same AND b <> '' AND a <> '' "
+		"AND pg_catalog.octet_length(b || a) <= " IMAGES_MAX " THEN "
+		"pg_catalog.convert_to($%d || b || '" RECORD_MADE_BETWEEN
+		"' || a || '" RECORD_MADE_END "', 'UTF8') END AS body "
+		"FROM (SELECT pg_catalog.current_setting('treaty.before') AS b, ",
+		TRIP_OPENING + 1);
+	put_row(out, t, TRIP_KEY, "");
+	buf_put_text(out, " AS a, (");
+	buf_put(out, t->cat.probe_sql);
+	buf_printf(
+		out,
+		") = $%d AS same OFFSET 0) seen WHERE a <> b OR same IS NOT TRUE OFFSET 0) %s",
+		TRIP_PROBE + 1, insert);
+}
+
+bool one_trip_sql(struct target *t, const char *insert)
+{
+	struct buf remember, undo;
+
+	if (t->undo_sql.len > 0)
+		return true;
+	for (size_t i = 0; i < t->table->n_columns; i++)
+		if (!form_of(t->table->columns[i].type))
+			return false;
+	buf_init(&remember, &t->arena.as_mem);
+	buf_put_text(&remember,
+		     "SELECT pg_catalog.set_config('treaty.before', ");
+	put_row(&remember, t, 0, " FOR NO KEY UPDATE NOWAIT");
+	buf_put_text(&remember, ", true) IS NULL");
+	buf_init(&undo, &t->arena.as_mem);
+	put_undo(&undo, t, insert);
+	if (buf_error(&remember) != OK || buf_error(&undo) != OK)
+		return false;
+	t->remember_sql = buf_bytes(&remember);
+	t->undo_sql = buf_bytes(&undo);
+	return true;
+}

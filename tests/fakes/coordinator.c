@@ -1,49 +1,35 @@
 #include "tests/fakes/coordinator.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <time.h>
 #include <unistd.h>
 
-#include <nanomsg/nn.h>
-#include <nanomsg/reqrep.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 
-#define HEADER_AT sizeof(size_t) /* in the control data: size, then header */
-
-static void send_msg(struct fake_coordinator *f, const uint8_t *header,
-		     size_t header_len, const struct msg *m)
+static void drop_front(struct buf *b, size_t n)
 {
-	uint8_t control[NN_CMSG_SPACE(sizeof(size_t) + 32)] = { 0 };
-	struct nn_cmsghdr *head = (struct nn_cmsghdr *)(void *)control;
-	struct nn_msghdr h = { 0 };
-	struct nn_iovec iov;
-	struct buf b;
-
-	buf_init(&b, &mem_heap);
-	REQUIRE(msg_encode(&b, m) == OK);
-	iov.iov_base = b.data;
-	iov.iov_len = b.len;
-	h.msg_iov = &iov;
-	h.msg_iovlen = 1;
-	h.msg_control = control;
-	h.msg_controllen = NN_CMSG_SPACE(sizeof(size_t) + header_len);
-	head->cmsg_len = h.msg_controllen;
-	head->cmsg_level = PROTO_SP;
-	head->cmsg_type = SP_HDR;
-	memcpy(NN_CMSG_DATA(head), &header_len, sizeof header_len);
-	memcpy(NN_CMSG_DATA(head) + HEADER_AT, header, header_len);
-	(void)nn_sendmsg(f->socket, &h, 0);
-	buf_fini(&b);
+	memmove(b->data, b->data + n, b->len - n);
+	b->len -= n;
 }
 
-static bool is_known(const struct fake_coordinator *f, const uint8_t *header)
+static void push(struct fake_peer *p)
 {
-	uint32_t pipe;
+	ssize_t n = send(p->fd, p->out.data, p->out.len, MSG_NOSIGNAL);
 
-	memcpy(&pipe, header, sizeof pipe);
-	for (size_t i = 0; i < f->n_known; i++)
-		if (f->known[i] == pipe)
-			return true;
-	return false;
+	if (n > 0)
+		drop_front(&p->out, (size_t)n);
+}
+
+static void send_msg(struct fake_peer *p, const struct msg *m)
+{
+	size_t begin = sp_put_begin(&p->out, SP_IPC, m->id);
+
+	REQUIRE(msg_encode(&p->out, m) == OK);
+	sp_put_end(&p->out, begin);
+	push(p);
 }
 
 static void keep(char *to, size_t size, struct bytes from)
@@ -55,15 +41,11 @@ static void keep(char *to, size_t size, struct bytes from)
 	to[n] = '\0';
 }
 
-static void hello(struct fake_coordinator *f, const uint8_t *header, size_t len,
+static void hello(struct fake_coordinator *f, struct fake_peer *p,
 		  const struct msg *m)
 {
-	if (!is_known(f, header)) {
-		REQUIRE(f->n_known < ARRAY_LEN(f->known));
-		memcpy(&f->known[f->n_known++], header, sizeof(uint32_t));
-	}
-	memcpy(f->header, header, len);
-	f->header_len = len;
+	p->known = true;
+	f->newest = p;
 	f->n_resources = m->n_list;
 	keep(f->instance, sizeof f->instance, m->instance);
 }
@@ -118,7 +100,7 @@ static void keep_done(struct fake_coordinator *f, const struct msg *m)
 
 /* Locked. */
 static void handle(struct fake_coordinator *f, const struct msg *m,
-		   const uint8_t *header, size_t len)
+		   struct fake_peer *p)
 {
 	struct msg r = { .type = MSG_REPLY };
 	enum fake_verdict verdict = FAKE_DEFAULT;
@@ -132,12 +114,12 @@ static void handle(struct fake_coordinator *f, const struct msg *m,
 		return;
 	buf_init(&xid, &mem_heap);
 	if (m->type == MSG_HELLO) {
-		hello(f, header, len, m);
+		hello(f, p, m);
 		r.type = MSG_WELCOME;
 		r.level = f->old ? LEVEL_FIRST : LEVEL_OURS;
 		r.coordinator = BYTES("fake:1");
 		r.application_data_max = f->application_data_max;
-	} else if (!is_known(f, header)) {
+	} else if (!p->known) {
 		r.type = MSG_HELLO_WANTED;
 	} else if (m->type == MSG_PING) {
 		r.type = MSG_PONG;
@@ -149,57 +131,102 @@ static void handle(struct fake_coordinator *f, const struct msg *m,
 	}
 	r.id = m->id;
 	if (verdict != FAKE_SILENCE)
-		send_msg(f, header, len, &r);
+		send_msg(p, &r);
 	buf_fini(&xid);
 }
 
-static void received(struct fake_coordinator *f, struct bytes body,
-		     const struct nn_msghdr *h)
+static void hang_up(struct fake_peer *p)
 {
-	const struct nn_cmsghdr *head = h->msg_control;
-	const uint8_t *p = NN_CMSG_DATA(head);
-	struct arena arena;
-	size_t len;
-	struct msg m;
+	(void)close(p->fd);
+	buf_fini(&p->in);
+	buf_fini(&p->out);
+	*p = (struct fake_peer){ .fd = -1 };
+}
 
-	memcpy(&len, p, sizeof len);
-	REQUIRE(len >= 8 && len <= 32);
+static void hear(struct fake_coordinator *f, struct fake_peer *p)
+{
+	uint8_t data[65536];
+	ssize_t n = read(p->fd, data, sizeof data);
+	struct arena arena;
+	int rc = OK;
+
+	if (n == 0 || (n < 0 && errno != EAGAIN))
+		hang_up(p);
+	if (n <= 0)
+		return;
+	buf_put(&p->in, (struct bytes){ data, (size_t)n });
 	arena_init(&arena, &mem_heap, 0);
-	REQUIRE(msg_decode(&m, &arena.as_mem, body) == OK);
-	(void)pthread_mutex_lock(&f->lock);
-	buf_clear(&f->told[m.type]);
-	buf_put(&f->told[m.type], body);
-	handle(f, &m, p + HEADER_AT, len);
-	(void)pthread_mutex_unlock(&f->lock);
+	while (rc == OK) {
+		struct bytes body;
+		const char *why;
+		struct msg m;
+		size_t used;
+
+		rc = sp_take(&p->sp, buf_bytes(&p->in), &used, &body, &why);
+		if (rc == OK) {
+			REQUIRE(msg_decode(&m, &arena.as_mem, body) == OK);
+			buf_clear(&f->told[m.type]);
+			buf_put(&f->told[m.type], body);
+			handle(f, &m, p);
+		}
+		drop_front(&p->in, used);
+	}
+	REQUIRE(rc == E_AGAIN);
 	arena_fini(&arena);
+}
+
+static void let_in(struct fake_coordinator *f)
+{
+	struct fake_peer *p = f->peers;
+
+	for (; p->fd >= 0; p++)
+		REQUIRE(p < &f->peers[FAKE_PEERS - 1]);
+	p->fd = accept4(f->socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+	REQUIRE(p->fd >= 0);
+	sp_init(&p->sp, SP_IPC, SP_REQ, 64u << 20);
+	buf_init(&p->in, &mem_heap);
+	buf_init(&p->out, &mem_heap);
+	sp_put_hello(&p->out, SP_REP);
 }
 
 static void *serve(void *arg)
 {
 	struct fake_coordinator *f = arg;
 
-	for (;;) {
-		uint8_t control[256];
-		void *data = NULL;
-		struct nn_iovec iov = { &data, NN_MSG };
-		struct nn_msghdr h = { .msg_iov = &iov,
-				       .msg_iovlen = 1,
-				       .msg_control = control,
-				       .msg_controllen = sizeof control };
-		int n = nn_recvmsg(f->socket, &h, 0);
+	(void)pthread_mutex_lock(&f->lock);
+	while (!f->stop) {
+		struct pollfd fds[FAKE_PEERS + 2] = {
+			[FAKE_PEERS] = { f->socket, POLLIN, 0 },
+			{ f->wake, POLLIN, 0 }
+		};
+		eventfd_t n;
 
-		if (n < 0 && errno == EBADF)
-			return NULL;
-		if (n < 0)
-			continue;
-		received(f, (struct bytes){ data, (size_t)n }, &h);
-		(void)nn_freemsg(data);
+		for (size_t i = 0; i < FAKE_PEERS; i++) {
+			fds[i].fd = f->peers[i].fd;
+			fds[i].events =
+				f->peers[i].out.len ? POLLIN | POLLOUT : POLLIN;
+		}
+		(void)pthread_mutex_unlock(&f->lock);
+		(void)poll(fds, ARRAY_LEN(fds), -1);
+		(void)eventfd_read(f->wake, &n);
+		(void)pthread_mutex_lock(&f->lock);
+		for (size_t i = 0; i < FAKE_PEERS; i++) {
+			if (fds[i].revents & POLLOUT)
+				push(&f->peers[i]);
+			if (fds[i].revents & ~POLLOUT)
+				hear(f, &f->peers[i]);
+		}
+		if (fds[FAKE_PEERS].revents)
+			let_in(f);
 	}
+	(void)pthread_mutex_unlock(&f->lock);
+	return NULL;
 }
 
 void fake_start(struct fake_coordinator *f)
 {
 	static unsigned number;
+	struct sockaddr_un here = { .sun_family = AF_UNIX };
 
 	if (!f->address[0]) {
 		struct buf b;
@@ -215,17 +242,32 @@ void fake_start(struct fake_coordinator *f)
 	for (size_t i = 0; i < FAKE_TYPES; i++)
 		buf_init(&f->told[i], &mem_heap);
 	arena_init(&f->arena, &mem_heap, 0);
-	f->n_known = 0;
-	f->socket = nn_socket(AF_SP_RAW, NN_REP);
-	REQUIRE(f->socket >= 0);
-	REQUIRE(nn_bind(f->socket, f->address) >= 0);
+	for (size_t i = 0; i < FAKE_PEERS; i++)
+		f->peers[i] = (struct fake_peer){ .fd = -1 };
+	f->stop = false;
+	keep(here.sun_path, sizeof here.sun_path,
+	     bytes_of(f->address + sizeof "ipc://" - 1));
+	(void)unlink(here.sun_path);
+	f->wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+	f->socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	REQUIRE(f->wake >= 0 && f->socket >= 0);
+	REQUIRE(bind(f->socket, (struct sockaddr *)&here, sizeof here) == 0);
+	REQUIRE(listen(f->socket, FAKE_PEERS) == 0);
 	REQUIRE(pthread_create(&f->thread, NULL, serve, f) == 0);
 }
 
 void fake_stop(struct fake_coordinator *f)
 {
-	(void)nn_close(f->socket);
+	(void)pthread_mutex_lock(&f->lock);
+	f->stop = true;
+	(void)pthread_mutex_unlock(&f->lock);
+	(void)eventfd_write(f->wake, 1);
 	(void)pthread_join(f->thread, NULL);
+	(void)close(f->socket);
+	(void)close(f->wake);
+	for (size_t i = 0; i < FAKE_PEERS; i++)
+		if (f->peers[i].fd >= 0)
+			hang_up(&f->peers[i]);
 	(void)unlink(f->address + sizeof "ipc://" - 1);
 	for (size_t i = 0; i < FAKE_TYPES; i++)
 		buf_fini(&f->told[i]);
@@ -243,8 +285,10 @@ void fake_command(struct fake_coordinator *f, struct msg m)
 {
 	m.type = MSG_COMMAND;
 	(void)pthread_mutex_lock(&f->lock);
-	REQUIRE(f->header_len > 0);
-	send_msg(f, f->header, f->header_len, &m);
+	REQUIRE(f->newest);
+	if (f->newest->known)
+		send_msg(f->newest, &m);
+	(void)eventfd_write(f->wake, 1); /* for what did not fit */
 	(void)pthread_mutex_unlock(&f->lock);
 }
 

@@ -3,7 +3,8 @@
 
 /*
  * A coordinator that knows nothing but the wire: a thread that answers each
- * message as the test says, on a raw REP socket of nanomsg.
+ * message as the test says, on a plain socket. (One of nanomsg drops what it has
+ * not handed over yet when the sender closes.)
  *
  * A connection that has not said hello is answered with HELLO_WANTED. What the
  * test does not answer itself gets a plausible reply: BEGIN a new xid, REGISTER
@@ -11,12 +12,21 @@
  */
 
 #include "base/arena.h"
+#include "tc/door/agents/sp.h"
 #include "tests/fakes/patience.h"
 #include "wire/msg.h"
 
 #include <pthread.h>
 
 #define FAKE_TYPES 80
+#define FAKE_PEERS 64
+
+struct fake_peer {
+	int fd;     /* -1: the place is free */
+	bool known; /* it said hello */
+	struct sp sp;
+	struct buf in, out;
+};
 
 enum fake_verdict {
 	FAKE_DEFAULT, /* answer as described above */
@@ -34,15 +44,14 @@ struct fake_coordinator {
 	pthread_mutex_t lock;
 	pthread_cond_t heard;
 	pthread_t thread;
-	int socket;
+	int socket, wake;
+	bool stop;
 	bool mute;                     /* answer nothing at all */
 	bool old;                      /* welcome as the first release did */
 	uint64_t application_data_max; /* as it says in its welcome */
 	unsigned seen[FAKE_TYPES];
-	uint32_t known[64]; /* connections that said hello */
-	size_t n_known;
-	uint8_t header[32]; /* of the newest hello: where commands go */
-	size_t header_len;
+	struct fake_peer peers[FAKE_PEERS];
+	struct fake_peer *newest; /* by its hello: where commands go */
 	uint64_t next_xid;
 	uint64_t next_branch;
 	uint64_t next_id;

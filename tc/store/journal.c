@@ -1,7 +1,7 @@
 #include "tc/store/journal.h"
+#include "tc/store/clock.h"
 
 #include <sqlite3.h>
-#include <time.h>
 #include <xxhash.h>
 
 #define FILES     3
@@ -118,14 +118,6 @@ static bool is_mark(const struct journal *j, const uint8_t *p)
 }
 
 /* ---- files ---- */
-
-static uint64_t now_us(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
-}
 
 static int sync_file(struct journal *j, sqlite3_file *f)
 {

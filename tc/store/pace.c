@@ -1,17 +1,9 @@
 #include "tc/store/pace.h"
 
-#include <time.h>
+#include "tc/store/clock.h"
 
 #define WORK_US 250
 #define REST_US 50
-
-static uint64_t now_us(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
-}
 
 void pace_begin(struct pace *p)
 {

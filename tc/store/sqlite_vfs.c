@@ -1,10 +1,10 @@
 #include "tc/store/sqlite_vfs.h"
 
 #include "base/buf.h"
+#include "tc/store/clock.h"
 
 #include <sqlite3.h>
 #include <stdatomic.h>
-#include <time.h>
 
 #define PIECE (512 << 10) /* bytes; a few times as long as an empty sync */
 
@@ -34,14 +34,6 @@ static sqlite3_file *below_file(sqlite3_file *f)
 static sqlite3_vfs *below_vfs(sqlite3_vfs *v)
 {
 	return ((struct sqlite_vfs *)v)->below;
-}
-
-static uint64_t now_us(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 
 /* ---- files ---- */

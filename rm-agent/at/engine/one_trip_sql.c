@@ -74,9 +74,9 @@ static bool is_uuid(struct bytes v)
 {
 	for (size_t i = 0; i < v.len; i++) {
 		bool dash = i == 8 || i == 13 || i == 18 || i == 23;
+		bool hex = v.data[i] && strchr("0123456789abcdef", v.data[i]);
 
-		if (dash ? v.data[i] != '-'
-			 : !memchr("0123456789abcdef", v.data[i], 16))
+		if (dash ? v.data[i] != '-' : !hex)
 			return false;
 	}
 	return v.len == 36;

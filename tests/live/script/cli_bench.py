@@ -44,7 +44,8 @@ HTTP = [(mode, ("--door", "http", "--listen", listen)) for mode in MODES
         if mode != "at"]
 SEATA = [(mode, ("--door", "seata")) for mode in MODES
          if mode not in ("message", "saga")]
-for mode, door in AGENTS + HTTP + SEATA:
+DEFERRED = [(mode, ("--deferred",)) for mode in ("at", "rollback", "hot-row")]
+for mode, door in AGENTS + HTTP + SEATA + DEFERRED:
     before = core()
     done = w.treaty(*WHERE, "-m", mode, "-d", "500ms", "-c", "4", "-b", "2",
                     "--in-flight", "2", "--json", *door)
@@ -168,7 +169,7 @@ for wrong in (("-m", "tcp"), ("-m", ""), ("-c", "0"), ("-c", "x"), ("-b", "-1"),
               ("-d", "0s"), ("-d", "400d"), ("--rate", "1e3"),
               ("--in-flight", "99999999"), ("--agents", "localhost"),
               ("--door", "seata"), ("--door", "http", "-m", "at"),
-              ("--unfinished", "many")):
+              ("--unfinished", "many"), ("--deferred", "-m", "saga")):
     done = w.treaty(*WHERE, "-d", "100ms", *wrong)
     check("bad usage", done.returncode == 2 and
           done.stderr.startswith("treaty: ") and not done.stdout, wrong, done)

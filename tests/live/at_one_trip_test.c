@@ -298,7 +298,11 @@ static void test_what_changes_nothing_gives_its_branch_up(void **state)
 		assert_true(w.desk.branches[i].failed);
 	assert_int_equal(made(), 0);
 	assert_int_equal(w.at->stats.retries, 0);
+	run("UPDATE t SET n = n WHERE id = 1",
+	    OK); /* it is written all the same */
+	assert_int_equal(made(), 1);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT count(*) FROM undo_log"), 0);
 	assert_int_equal(world_sum(&w), 30);
 }
 
@@ -467,6 +471,25 @@ static void test_damage_and_dirty_rows_stop_the_undo(void **state)
 	assert_int_equal(world_sum(&w), 32);
 }
 
+/* A partition's rows have a ctid, too; rights for single columns do not reach it. */
+static void test_partitions_and_narrow_rights(void **state)
+{
+	(void)state;
+	define("DROP TABLE t;\n"
+	       "CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY LIST (id);\n"
+	       "CREATE TABLE t1 PARTITION OF t DEFAULT;\n"
+	       "INSERT INTO t VALUES (1, 10)");
+	there_and_back(ADD, true);
+	world_sql(
+		&w,
+		"CREATE ROLE narrow;\nGRANT ALL ON undo_log, undo_log_home TO narrow");
+	run("SET ROLE narrow", OK);
+	define("GRANT SELECT (id, n), UPDATE (n) ON t TO narrow");
+	there_and_back(ADD, false);
+	run("RESET ROLE", OK);
+	world_sql(&w, "DROP OWNED BY narrow;\nDROP ROLE narrow");
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -481,6 +504,7 @@ int main(void)
 		T(test_a_rollback_that_comes_first_wins),
 		T(test_it_waits_for_a_row_without_the_global_lock),
 		T(test_a_row_that_appears_meanwhile_gets_its_image),
+		T(test_partitions_and_narrow_rights),
 		T(test_another_home_keeps_it_out),
 		T(test_damage_and_dirty_rows_stop_the_undo),
 	};

@@ -4,11 +4,12 @@
 #include "undo/record.h"
 
 /* Of both images together. Larger records are worth compressing, which the agent does. */
-#define IMAGES_MAX "65536"
+#define IMAGES_MAX 65536
 
 /* A cast to text would drop padding and say "true"; concat() asks the type itself. */
-#define PLAIN  "CASE WHEN %C IS NOT NULL THEN pg_catalog.concat(%C) END"
-#define ISO(x) "pg_catalog.to_json(" x ") #>> '{}'"
+#define PLAIN      "CASE WHEN %C IS NOT NULL THEN pg_catalog.concat(%C) END"
+#define ISO(x)     "pg_catalog.to_json(" x ") #>> '{}'"
+#define IMAGE(row) "pg_catalog.ltrim(" row ", '(0123456789,)')"
 
 enum key_form { KEY_NONE, KEY_INTEGER, KEY_TEXT, KEY_UUID };
 
@@ -97,8 +98,8 @@ bool one_trip_is_exact(const struct column *c, struct bytes value,
 
 /* ---- statements ---- */
 
-/* The row as a record has it, or '' if it is not there. The table has the name that the
- * statement gives it, so that both mean the same one. */
+/* Its ctid, which each UPDATE changes, and the row as a record has it; '' if it is not
+ * there. The table has the name that the statement gives it, so that both mean the same. */
 static void put_row(struct buf *out, const struct target *t, size_t first_param,
 		    const char *lock)
 {
@@ -106,7 +107,9 @@ static void put_row(struct buf *out, const struct target *t, size_t first_param,
 	struct buf name;
 
 	buf_init(&name, out->mem);
-	buf_put_text(out, "COALESCE((SELECT pg_catalog.array_to_json(ARRAY[");
+	buf_put_text(
+		out,
+		"COALESCE((SELECT ctid::pg_catalog.text || pg_catalog.array_to_json(ARRAY[");
 	for (size_t i = 0; i < table->n_columns; i++) {
 		const struct column *c = &table->columns[i];
 
@@ -130,18 +133,23 @@ static void put_row(struct buf *out, const struct target *t, size_t first_param,
 	buf_fini(&name);
 }
 
-/* A row that is as it was needs no record. OFFSET 0 has each part computed once. */
+/* A row that was not written needs no record. OFFSET 0 has each part computed once. */
 static void put_undo(struct buf *out, const struct target *t,
 		     const char *insert)
 {
+	buf_put_text(
+		out,
+		"WITH treaty_record AS (SELECT CASE WHEN same AND b <> '' AND a <> '' ");
+	buf_printf(out, "AND pg_catalog.octet_length(b || a) <= %d THEN ",
+		   IMAGES_MAX);
 	buf_printf(
 		out,
-		"WITH treaty_record AS (SELECT CASE WHEN same AND b <> '' AND a <> '' "
-		"AND pg_catalog.octet_length(b || a) <= " IMAGES_MAX " THEN "
-		"pg_catalog.convert_to($%d || b || '" RECORD_MADE_BETWEEN
-		"' || a || '" RECORD_MADE_END "', 'UTF8') END AS body "
-		"FROM (SELECT pg_catalog.current_setting('treaty.before') AS b, ",
-		TRIP_OPENING + 1);
+		"pg_catalog.convert_to($%d || %s || '%s' || %s || '%s', 'UTF8') END AS body ",
+		TRIP_OPENING + 1, IMAGE("b"), RECORD_MADE_BETWEEN, IMAGE("a"),
+		RECORD_MADE_END);
+	buf_put_text(
+		out,
+		"FROM (SELECT pg_catalog.current_setting('treaty.before') AS b, ");
 	put_row(out, t, TRIP_KEY, "");
 	buf_put_text(out, " AS a, (");
 	buf_put(out, t->cat.probe_sql);

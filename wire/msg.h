@@ -17,7 +17,8 @@
  *  - The agent numbers its requests, the answer has the same id. Commands
  *    carry the coordinator's numbers, and MSG_BRANCH_DONE has the same id.
  *  - Every request may be sent again with the same id: it is idempotent. (A
- *    repeated MSG_BEGIN begins another transaction, which times out empty.)
+ *    repeated MSG_BEGIN without a key begins another transaction, which times
+ *    out empty.)
  *
  * On the stream each body is one message of the SP protocol as nanomsg speaks
  * it over TCP or IPC for a raw REQ socket (see tc/door/agents/sp.h), so that any

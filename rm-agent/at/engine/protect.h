@@ -15,6 +15,7 @@
  *    SQLite's one write lock) that somebody else's next statement or undo
  *    needs. At the commit of an explicit transaction the wait is short
  *    (EXPLICIT_WAIT_MS), for the same reason.
+ *  - one_trip.h registers before it writes, and waits outside in the same way.
  */
 
 #include "rm-agent/at/engine/work.h"

@@ -45,7 +45,8 @@ enum undo_log_text {
 	 * as such: xid text, coordinator text, and on as above. */
 	UNDO_LOG_INSERT_AT_HOME,
 	/* PostgreSQL, else empty: the same for a record of version 4, behind a WITH whose
-	 * treaty_record has its JSON as `body`. NULL there is refused. xid text,
+	 * treaty_record has its JSON as `body`. NULL there is refused, and so is a
+	 * branch whose transaction has a row of a later one. xid text,
 	 * coordinator text, branch_id int. */
 	UNDO_LOG_INSERT_MADE,
 	/* xid text, branch_id int -> part, context, rollback_info, log_status in

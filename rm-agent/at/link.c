@@ -17,6 +17,12 @@ static const char *xid(void *ctx, const struct treaty_tx *tx)
 	return agent_tx_xid(tx);
 }
 
+static bool began(void *ctx, const struct treaty_tx *tx)
+{
+	(void)ctx;
+	return treaty_tx_began(tx);
+}
+
 static int check(void *ctx, struct treaty_tx *tx)
 {
 	(void)ctx;
@@ -83,6 +89,7 @@ struct at_link at_link_to(struct treaty *t)
 		.current = current,
 		.serial = serial,
 		.xid = xid,
+		.began = began,
 		.check = check,
 		.enlist = enlist,
 		.failed = failed,

@@ -23,6 +23,7 @@ struct at_link {
 	struct treaty_tx *(*current)(void *ctx); /* of this thread, or NULL */
 	uint64_t (*serial)(void *ctx, const struct treaty_tx *tx);
 	const char *(*xid)(void *ctx, const struct treaty_tx *tx);
+	bool (*began)(void *ctx, const struct treaty_tx *tx); /* not joined */
 	int (*check)(void *ctx, struct treaty_tx *tx);
 	int (*enlist)(void *ctx, struct treaty_tx *tx,
 		      const struct agent_branch *branch, uint64_t *branch_id,

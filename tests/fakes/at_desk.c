@@ -25,6 +25,12 @@ static const char *xid(void *ctx, const struct treaty_tx *tx)
 	return tx->xid;
 }
 
+static bool began(void *ctx, const struct treaty_tx *tx)
+{
+	(void)ctx;
+	return !tx->joined;
+}
+
 static int check(void *ctx, struct treaty_tx *tx)
 {
 	(void)ctx;
@@ -260,6 +266,7 @@ struct at_link at_desk_link(struct at_desk *d)
 				 .current = current,
 				 .serial = serial,
 				 .xid = xid,
+				 .began = began,
 				 .check = check,
 				 .enlist = enlist,
 				 .failed = failed,

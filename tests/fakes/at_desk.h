@@ -21,6 +21,7 @@ struct treaty_tx {
 	char xid[XID_LEN_MAX + 1];
 	uint64_t serial;
 	int status;
+	bool joined;
 };
 
 struct at_desk_branch {

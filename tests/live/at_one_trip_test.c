@@ -345,6 +345,41 @@ static void test_a_rollback_that_comes_first_wins(void **state)
 	assert_int_equal(world_sum(&w), 30);
 }
 
+static void overtake(void *second)
+{
+	w.desk.on_enlist = NULL;
+	world_exec(second, "UPDATE t SET n = n - 1 WHERE id = 1", OK);
+}
+
+/* Undone in the order of their numbers, these two would leave 9, and no row looks dirty. */
+static void test_a_later_branch_that_writes_first_is_undone_last(void **state)
+{
+	struct treaty_tx *tx = at_desk_begin(&w.desk);
+	static struct at_world second;
+
+	(void)state;
+	world_open_second(&second, &w, NULL);
+	w.desk.on_enlist_ctx = &second;
+	w.desk.on_enlist = overtake;
+	run(ADD, OK);
+	assert_int_equal(world_sum(&w), 30);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close_second(&second);
+}
+
+static void test_who_has_joined_goes_the_usual_way(void **state)
+{
+	struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+	(void)state;
+	tx->joined = true;
+	run(ADD, OK);
+	assert_int_equal(made(), 0);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+}
+
 static bool has_given_up(void)
 {
 	bool yes;
@@ -502,6 +537,8 @@ int main(void)
 		T(test_what_changes_nothing_gives_its_branch_up),
 		T(test_a_changed_table_and_a_large_row_are_noticed),
 		T(test_a_rollback_that_comes_first_wins),
+		T(test_a_later_branch_that_writes_first_is_undone_last),
+		T(test_who_has_joined_goes_the_usual_way),
 		T(test_it_waits_for_a_row_without_the_global_lock),
 		T(test_a_row_that_appears_meanwhile_gets_its_image),
 		T(test_partitions_and_narrow_rights),

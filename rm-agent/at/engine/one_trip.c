@@ -222,7 +222,8 @@ int one_trip_write(struct work *w, struct agent_conflict *conflict)
 
 	w->arena = &at->local.arena;
 	if (st->kind != SQL_UPDATE || st->with.len || st->from.span.len ||
-	    st->returning.len || !w->run->takes_ahead || !connection_fits(at) ||
+	    st->returning.len || !w->run->takes_ahead ||
+	    !at->link.began(at->link.ctx, w->tx) || !connection_fits(at) ||
 	    !table_fits(w))
 		return E_AGAIN;
 	row = named_row(w);

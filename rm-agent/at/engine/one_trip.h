@@ -15,6 +15,10 @@
  *  - The agent sees no answer before the COMMIT. So the server checks, and the undo row
  *    fails if the table has changed, the home has moved, the row has appeared meanwhile or
  *    a rollback has come first. Then nothing is committed.
+ *  - It fails, too, if a later branch of the transaction has written first: branches are
+ *    undone in the order of their numbers, which must be that of their writes.
+ *  - Only who began the transaction goes this way. Anybody else might be overtaken by the
+ *    commit, and then write without the global lock.
  *  - Others take the row in the database first, and the global lock then. So this one does
  *    not wait for the row: it gives the global lock back and goes the usual way.
  */

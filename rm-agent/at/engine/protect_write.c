@@ -282,8 +282,8 @@ static int write_alone(struct work *w)
 		one_trip = one_trip && rc != E_AGAIN;
 		if (rc == OK || rc == E_UNKNOWN)
 			return rc;
-		if (rc == E_AGAIN &&
-		    !w->ran) /* not that way, or an old description */
+		/* Not that way, or an old description. */
+		if (rc == E_AGAIN && !w->ran)
 			continue;
 		rc = after_failure(w, rc, &tries, c.holder[0] != '\0');
 		if (rc != OK) {

@@ -257,6 +257,22 @@ int sqlite_count_kept(struct store_sqlite *s)
 	return rc;
 }
 
+/* Then the pages of who goes are those of who comes, and are written once. The other way
+ * round they are written twice: Debian's SQLite, like others, fills what is deleted with
+ * zeros (secure_delete). */
+int sqlite_prune_for(struct store_sqlite *s, size_t coming)
+{
+	struct shelf shelf = { .oldest = SQL_OLDEST_ARCHIVED,
+			       .drop = SQL_DROP_ARCHIVED,
+			       .n = &s->n_archive,
+			       .max = s->options.archive_max };
+	bool more = false; /* sqlite_prune() will see that, too */
+
+	less(&shelf.max, coming);
+	return s->counted ? clear_shelf(s, &shelf, 0, coming, &more)
+			  : SQLITE_OK;
+}
+
 int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 		 bool *more)
 {

@@ -213,7 +213,7 @@ int sqlite_put_finished(struct store_sqlite *s, const struct change *changes,
 			size_t n)
 {
 	struct shared row = { .s = s };
-	int rc = SQLITE_OK;
+	int rc = sqlite_prune_for(s, n);
 
 	for (size_t i = 0; i < n && rc == SQLITE_OK; i++) {
 		const struct entry *e = changes[i].entry;

@@ -330,6 +330,9 @@ int sqlite_trim_history(struct store_sqlite *s, uint64_t gtx);
 int sqlite_put_audit(struct store_sqlite *s, const struct audit *a);
 /* Before the first of them: how many there are. SQLite's code. */
 int sqlite_count_kept(struct store_sqlite *s);
+/* Drop now whom so many finished ones will push out of the archive; nobody before
+ * they are counted. SQLite's code. */
+int sqlite_prune_for(struct store_sqlite *s, size_t coming);
 /* Drop what is beyond the limits, at most `room` of each kind; beyond its age
  * only with a time. *more: there is more of it. SQLite's code. */
 int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,

@@ -280,6 +280,42 @@ static void test_who_ended_first_goes_first_with_all_lines(void **state)
 			 0);
 }
 
+/* So many more, all alike, in one batch. */
+static void end_together(struct fixture *f, size_t n)
+{
+	struct effect *fx = calloc(n, sizeof *fx);
+
+	for (size_t i = 0; i < n; i++)
+		fx[i] = ended(&(struct one){ FIRST + f->n++, 1, 1000 });
+	assert_int_equal(store_apply(f->s, fx, n, f->epoch, true), OK);
+	free(fx);
+}
+
+/* A page that is left free was written for nothing. */
+static void test_who_comes_gets_the_pages_of_who_goes(void **state)
+{
+	struct fixture *f = *state;
+
+	open_store(f, KEPT, 1000000);
+	for (int i = 0; i < 4; i++)
+		end_together(f, KEPT / 2);
+	assert_int_equal(number(f, "SELECT count(*) FROM finished"), KEPT);
+	assert_in_range(number(f, "PRAGMA freelist_count"), 0,
+			number(f, "PRAGMA page_count") / 100);
+}
+
+static void test_more_may_end_at_once_than_are_kept(void **state)
+{
+	struct fixture *f = *state;
+
+	open_store(f, 100, 1000000);
+	end_together(f, 60);
+	end_together(f, 250);
+	assert_int_equal(number(f, "SELECT count(*) FROM finished"), 100);
+	assert_int_equal(number(f, "SELECT min(number) FROM finished"),
+			 FIRST + 210);
+}
+
 static void test_stories_go_before_who_they_are_about(void **state)
 {
 	struct fixture *f = *state;
@@ -389,6 +425,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_each_is_found_with_all_that_it_was),
 		T(test_who_ended_first_goes_first_with_all_lines),
+		T(test_who_comes_gets_the_pages_of_who_goes),
+		T(test_more_may_end_at_once_than_are_kept),
 		T(test_stories_go_before_who_they_are_about),
 		T(test_a_reader_counts_them_one_by_one),
 		T(test_who_ended_in_the_future_keeps_nobody),

@@ -10,6 +10,10 @@
  * on a free processor if there is one. A lower priority would not do: a process without
  * privileges cannot take it back when the work becomes urgent.
  *
+ * A rest is twice as long as the work before it, a wait for the disk included. So the work
+ * takes a third of a processor or of the disk. With more, what is left is too little for
+ * half load, and requests pile up for as long as the work lasts.
+ *
  * Rules
  * -----
  *  - Who works calls pace_keep() as often as it likes; most calls cost a look at the
@@ -25,7 +29,7 @@
 
 struct pace {
 	atomic_bool easy;
-	uint64_t rest_due_us;
+	uint64_t rested_us; /* when the last rest ended */
 };
 
 /* Before the work is handed to its thread. */

@@ -5,6 +5,7 @@
 
 #define TIDY_EVERY_MS 1000
 #define WINDOW_ENOUGH (8u << 20)  /* bytes; then it goes early */
+#define WINDOW_LATE   (10u << 20) /* bytes; then it is written without a rest */
 #define WINDOW_FULL   (64u << 20) /* bytes; then who writes more has to wait */
 
 static struct store_sqlite *self(struct store *s)
@@ -108,14 +109,19 @@ static int synced(struct store_sqlite *s, int rc)
 static int pass_on(struct store_sqlite *s)
 {
 	const struct window *w = s->ahead;
+	bool late = true;
+	int rc = OK;
 
 	if (w->size < WINDOW_ENOUGH &&
 	    wall_ms_now() - w->since_ms < s->options.window_ms)
 		return OK;
-	if (w->size >= WINDOW_FULL || !atomic_load(&s->mover.busy))
-		return hand_over(s, 0);
-	pace_hurry(&s->mover.pace);
-	return OK;
+	if (w->size >= WINDOW_FULL || !atomic_load(&s->mover.busy)) {
+		late = w->size >= WINDOW_LATE;
+		rc = hand_over(s, 0);
+	}
+	if (late)
+		pace_hurry(&s->mover.pace);
+	return rc;
 }
 
 int sqlite_apply(struct store *base, const struct effect *effects, size_t n,

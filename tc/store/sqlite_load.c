@@ -252,8 +252,6 @@ int sqlite_load(struct store *base,
 	if (rc == OK) {
 		*epoch = s->epoch;
 		base->fd = s->syncer.fd;
-		if (s->options.threaded)
-			sqlite_vfs_sync_in_pieces(s->vfs);
 		sqlite_checkpoint_on_close(s, true);
 		checker_plan(s);
 	} else {

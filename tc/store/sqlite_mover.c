@@ -25,11 +25,20 @@ void mover_release(struct store_sqlite *s)
 	(void)pthread_mutex_unlock(&m->lock);
 }
 
+/* It keeps the lock meanwhile, as this is called from within SQLite, too. */
+static void rest(void *mover)
+{
+	struct mover *m = mover;
+
+	if (atomic_load(&m->wanted) == 0)
+		pace_keep(&m->pace);
+}
+
 void sqlite_breathe(struct store_sqlite *s)
 {
 	struct mover *m = &s->mover;
 
-	pace_keep(&m->pace);
+	rest(m);
 	while (atomic_load(&m->wanted) > 0)
 		(void)pthread_cond_wait(&m->passed, &m->lock);
 }
@@ -88,6 +97,7 @@ static int move(struct store_sqlite *s)
 	if (rc != SQLITE_OK)
 		return sqlite_fail(s, rc, "writing its tables");
 	window_clear(s->behind);
+	sqlite_breathe(s);
 	rc = OK;
 	check = idle && s->checker.planned; /* nobody breathes from here on */
 	if (check || (s->wal_pages > (int)pages && !checker_works(s)))
@@ -155,6 +165,7 @@ int mover_start(struct store_sqlite *s)
 	(void)pthread_cond_init(&m->work, NULL);
 	(void)pthread_cond_init(&m->done, NULL);
 	(void)pthread_cond_init(&m->passed, NULL);
+	sqlite_vfs_sync_in_pieces(s->vfs, rest, m);
 	rc = pthread_create(&m->thread, NULL, run, s);
 	m->threaded = rc == 0;
 	return rc;

@@ -11,7 +11,8 @@
  *    `behind` is being written. They change places when the mover is idle.
  *  - The connection and `behind` belong to who holds the lock. The mover holds it
  *    while it works, but lets others in between two entries.
- *  - It takes its time (pace.h) until the next window is due.
+ *  - It takes its time (pace.h) until the next window is due. Not with one that
+ *    is late already: the next would grow larger still.
  *  - What it can't write is final: mover_broken() from then on, and the store's
  *    error says why.
  *  - Without a thread (tests) everything is done by whoever hands it over.

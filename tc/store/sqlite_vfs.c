@@ -13,7 +13,8 @@ struct sqlite_vfs {
 	sqlite3_vfs *below;
 	const struct mem *mem;
 	struct store_stats *stats;
-	bool in_pieces;
+	void (*after_piece)(void *ctx); /* NULL: no pieces */
+	void *ctx;
 	struct buf name;
 };
 
@@ -77,13 +78,16 @@ static int file_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
 	struct counted_file *counted = (struct counted_file *)f;
 	sqlite3_file *b = below_file(f);
+	const struct sqlite_vfs *v = counted->vfs;
 	int rc = b->pMethods->xWrite(b, p, n, at);
 
 	counted->unsynced += n;
-	return rc == SQLITE_OK && counted->vfs->in_pieces &&
-			       counted->is_table && counted->unsynced >= PIECE
-		       ? file_sync(f, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY)
-		       : rc;
+	if (rc != SQLITE_OK || !v->after_piece || !counted->is_table ||
+	    counted->unsynced < PIECE)
+		return rc;
+	rc = file_sync(f, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+	v->after_piece(v->ctx);
+	return rc;
 }
 
 static int file_size(sqlite3_file *f, sqlite3_int64 *size)
@@ -252,9 +256,11 @@ int sqlite_vfs_new(struct sqlite_vfs **out, const struct mem *mem,
 	return OK;
 }
 
-void sqlite_vfs_sync_in_pieces(struct sqlite_vfs *v)
+void sqlite_vfs_sync_in_pieces(struct sqlite_vfs *v,
+			       void (*after_piece)(void *ctx), void *ctx)
 {
-	v->in_pieces = true;
+	v->after_piece = after_piece;
+	v->ctx = ctx;
 }
 
 const char *sqlite_vfs_name(const struct sqlite_vfs *v)

@@ -20,8 +20,10 @@ MUST_CHECK int sqlite_vfs_new(struct sqlite_vfs **out, const struct mem *mem,
 			      const char *below, struct store_stats *stats);
 /* From now on sync the file and its WAL in pieces, while they are written: a disk
  * that has much to write lets every other sync wait, and for the journal's somebody
- * waits. It costs processor time, so not while nobody does. */
-void sqlite_vfs_sync_in_pieces(struct sqlite_vfs *v);
+ * waits. It costs processor time, so not while nobody does. `after_piece` is called
+ * by the thread that writes, from within SQLite. */
+void sqlite_vfs_sync_in_pieces(struct sqlite_vfs *v,
+			       void (*after_piece)(void *ctx), void *ctx);
 const char *sqlite_vfs_name(const struct sqlite_vfs *v);
 /* Every connection over it must be closed. NULL is fine. */
 void sqlite_vfs_free(struct sqlite_vfs *v);

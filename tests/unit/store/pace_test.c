@@ -1,4 +1,6 @@
-/* Rests are counted, not timed: the kernel says how often a thread went to sleep. */
+/* Rests are counted: the kernel says how often a thread went to sleep. Of their length
+ * only the least is sure. */
+#include "tc/store/clock.h"
 #include "tc/store/pace.h"
 
 #include <setjmp.h>
@@ -60,12 +62,28 @@ static void test_short_steps_share_a_rest(void **state)
 	assert_true(sleeps() - before < calls / 10);
 }
 
+static void test_a_wait_for_the_disk_is_followed_by_a_longer_rest(void **state)
+{
+	const struct timespec sync = { .tv_nsec = 1500000 };
+	struct pace p = { 0 };
+	uint64_t from_us;
+
+	(void)state;
+	pace_begin(&p);
+	assert_int_equal(nanosleep(&sync, NULL), 0);
+	from_us = now_us();
+	pace_keep(&p);
+	assert_true(now_us() - from_us >= 3000);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
 			test_work_rests_only_while_nobody_waits_for_it),
 		cmocka_unit_test(test_short_steps_share_a_rest),
+		cmocka_unit_test(
+			test_a_wait_for_the_disk_is_followed_by_a_longer_rest),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,6 +7,7 @@ limit gets the same half load: how late its slowest answers are is the machine's
 doing.
 """
 import contextlib
+import os
 import shutil
 import statistics
 import time
@@ -39,10 +40,34 @@ def run(server: Server, *more: str) -> dict[str, Any]:
     return got
 
 
+def half_of(full: dict[str, Any]) -> int:
+    return max(1, int(full["transactions_per_second"] / 2))
+
+
+def fill_archive(server: Server) -> None:
+    while server.counters()["committed"] < ARCHIVE_FULL:
+        run(server)
+
+
 def at_rate(server: Server, rate: int, what: str) -> Figures:
+    os.sync()  # or what the build and earlier servers wrote holds up a sync
     times = run(server, "--rate", str(rate))["latency_us"]
     return {what + ": half within, ms": times["p50"] / 1000,
             what + ": 99 % within, ms": times["p99"] / 1000}
+
+
+def on_one_processor(server: Server) -> Figures:
+    """With its load. A virtual machine that uses up its share of the host is
+    stopped for a while; so it does not, and who is late is so by our doing."""
+    allowed = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {max(allowed)})
+    try:
+        with running(server):
+            fill_archive(server)
+            return at_rate(server, half_of(run(server)),
+                           "half load, pruned, one CPU")
+    finally:
+        os.sched_setaffinity(0, allowed)
 
 
 def cpu_us_each(server: Server) -> float:
@@ -82,13 +107,13 @@ def one_round(name: str, programs: dict[str, Path], folder: Path,
         found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
         fresh = run(server)
         found["CPU us/tx, new store"] = fresh["cpu_us_per_transaction"]
-        rate = max(1, int(fresh["transactions_per_second"] / 2))
+        rate = half_of(fresh)
         found |= at_rate(server, rate, "half load")
     with running(Server("bare", programs["bare"], folder)) as server:
         found |= at_rate(server, rate, "half load, bare limit")
+    found |= on_one_processor(Server(name, programs[name], folder))
     with running(Server(name, programs[name], folder)) as server:
-        while server.counters()["committed"] < ARCHIVE_FULL:
-            run(server)
+        fill_archive(server)
         found |= at_rate(server, rate, "half load, archive pruned")
         found["CPU us/tx, full archive"] = run(server)["cpu_us_per_transaction"]
         return found | beside_unfinished(server, n)

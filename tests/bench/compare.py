@@ -112,9 +112,11 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
     for row in rows:
         measured: dict[str, list[dict[str, Any]]] = {
             s.name: [] for s in servers}
-        for _ in range(rounds):
+        # One client mostly waits for the disk, whose speed changes within seconds.
+        parts = 4 if row.clients == 1 else 1
+        for _ in range(rounds * parts):
             for server in servers:
-                run = server.bench(row, seconds)
+                run = server.bench(row, seconds / parts)
                 if run:
                     measured[server.name].append(run)
         show(row, measured)

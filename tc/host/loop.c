@@ -223,6 +223,8 @@ static void begin_sync(struct loop *l)
 	l->syncing = true;
 	l->syncing_seq = t->seq;
 	l->syncing_kept = l->kept.all;
+	/* Answers wait for the store now, whose threads need the processor more. */
+	busy_poll_ended(&l->busy_poll, false);
 }
 
 static void on_synced(void *ctx, int fd)
@@ -420,11 +422,32 @@ static int wait_ms(const struct loop *l, bool more)
 	return (int)sooner(due - l->now_ms, WAIT_MAX_MS);
 }
 
+/* As epoll_wait(), without sleeping. */
+static int poll_a_moment(struct loop *l, struct epoll_event events[EVENTS_MAX])
+{
+	uint64_t until_us;
+	int n;
+
+	if (l->config->busy_poll_us == 0 || !busy_poll_is_due(&l->busy_poll))
+		return 0;
+	n = epoll_wait(l->epoll, events, EVENTS_MAX, 0);
+	if (n != 0)
+		return n; /* it was there: that says nothing about polls */
+	until_us = clock_us() + l->config->busy_poll_us;
+	while (n == 0 && clock_us() < until_us)
+		n = epoll_wait(l->epoll, events, EVENTS_MAX, 0);
+	busy_poll_ended(&l->busy_poll, n > 0);
+	return n;
+}
+
 static int wait_for_work(struct loop *l, bool more)
 {
 	struct epoll_event events[EVENTS_MAX];
-	int n = epoll_wait(l->epoll, events, EVENTS_MAX, wait_ms(l, more));
+	int timeout_ms = wait_ms(l, more);
+	int n = timeout_ms > 0 ? poll_a_moment(l, events) : 0;
 
+	if (n == 0)
+		n = epoll_wait(l->epoll, events, EVENTS_MAX, timeout_ms);
 	if (n < 0 && errno != EINTR)
 		return E_IO;
 	loop_read_clocks(l);

@@ -16,6 +16,7 @@
  *    to store waits for it, as one batch. Only a small batch is synced on this
  *    thread: waking another one costs more than it hides. The core cannot tell
  *    the difference.
+ *  - It polls for a moment before it sleeps, while that pays (busy_poll.h).
  *  - A failed apply is final: nothing more is answered, loop_run() returns.
  *  - While draining no transaction may begin; unfinished ones may end.
  */

@@ -6,6 +6,7 @@
  * loop_load.c begins it, loop_group.c makes it one of several.
  */
 
+#include "tc/host/busy_poll.h"
 #include "tc/host/group/watch.h"
 #include "tc/host/loop.h"
 #include "tc/host/telemetry/metrics.h"
@@ -38,6 +39,7 @@ struct loop {
 	struct store *store;
 	uint64_t epoch;
 	int epoll;
+	struct busy_poll busy_poll;
 
 	struct door_port port;
 	struct door doors[DOORS];

@@ -304,6 +304,10 @@ const struct setting settings[] = {
 	  "should be: then xids of a store that was lost are not given again." },
 	{ "rows_max", NULL, SET_NUMBER, AT(rows_max),
 	  1, MANY, true, "How many of them are written at once, at most." },
+	{ "busy_poll_us", NULL, SET_NUMBER, AT(busy_poll_us),
+	  0, 1000, true,
+	  "Microseconds that treatyd looks for the next request before it sleeps. It\n"
+	  "does so only while requests mostly come within that time. 0: never." },
 	{ "drain", NULL, SET_TIME, AT(drain_ms),
 	  0, HOUR, true, "How long SIGTERM waits for unfinished transactions." },
 	{ "id_block", NULL, SET_NUMBER, AT(core.id_block),

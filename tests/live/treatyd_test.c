@@ -545,6 +545,23 @@ static void test_with_nothing_to_do_it_does_nothing(void **state)
 	assert_true(treatyd_cpu_ms(&f->d) - before <= 30);
 }
 
+/* A poll behind each request would take a second. */
+static void test_it_does_not_poll_for_a_slow_client(void **state)
+{
+	struct fixture *f = *state;
+	long before;
+
+	assert_true(treatyd_start(&f->d, "--busy-poll-us=1000", NULL));
+	join(f);
+	begin(f);
+	before = treatyd_cpu_ms(&f->d);
+	for (int i = 0; i < 1000; i++) {
+		assert_int_equal(call(f, MSG_STATUS).status, GTX_BEGIN);
+		live_nap(2);
+	}
+	assert_true(treatyd_cpu_ms(&f->d) - before < 500);
+}
+
 static void test_too_many_agents_are_told_so(void **state)
 {
 	struct fixture *f = *state;
@@ -849,6 +866,7 @@ int main(void)
 		T(test_without_descriptors_it_neither_dies_nor_spins),
 		T(test_too_many_connections_are_refused),
 		T(test_with_nothing_to_do_it_does_nothing),
+		T(test_it_does_not_poll_for_a_slow_client),
 		T(test_too_many_agents_are_told_so),
 		T(test_sigterm_refuses_begins_and_lets_work_end),
 		T(test_sigterm_does_not_wait_for_ever),

@@ -15,13 +15,14 @@
  *    up to BUSY_POLL_PAUSE_MAX. So where polls never pay, one wait in a thousand has one.
  *  - Each poll that finds work takes an eighth off the next pause. So pauses stay short
  *    only while about five of six polls pay.
+ *  - What else speaks against polls is told like one that found nothing.
  *  - A zeroed one is ready. No clock, no I/O.
  */
 
 #include <stdbool.h>
 
-#define BUSY_POLL_PAUSE_MIN                                                    \
-	8u /* of less, one poll that pays leaves too little */
+/* In waits. With a shorter first pause, polls would go on where only every other pays. */
+#define BUSY_POLL_PAUSE_MIN 8u
 #define BUSY_POLL_PAUSE_MAX 1000u
 
 struct busy_poll {

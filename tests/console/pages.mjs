@@ -182,8 +182,13 @@ async function tabTo(page, selector, most = 60) {
  * tried again, with a reason that stands in the history afterwards. */
 async function retryByKeyboard(xid, [user, password]) {
 	const page = await web.open('en', 'light');
+	// No key may fall between the form and its focus.
+	await page.addInitScript(() => new MutationObserver(() => {
+		if (document.querySelector('form.card')) window.firstFocus ??= document.activeElement.outerHTML;
+	}).observe(document, { childList: true, subtree: true }));
 	await page.goto(`${world.base}/console/transactions?hung=1`);
 	await page.locator('form.card').waitFor();
+	assert.match(await page.evaluate(() => window.firstFocus), /^<input [^>]*autocomplete="username"/);
 	await page.keyboard.type(user);
 	await page.keyboard.press('Tab');
 	await page.keyboard.type(password);

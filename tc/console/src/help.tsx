@@ -1,5 +1,5 @@
 /* The keys, and the list of them. */
-import { useEffect, useRef } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { t, type Key } from './i18n';
 import { go, urlOf } from './lib/router';
 import { may, type Me, type Power } from './lib/session';
@@ -37,7 +37,7 @@ function walk(step: 1 | -1): void {
 }
 
 export function useKeys(showHelp: () => void, me: Me | null): void {
-	useEffect(() => {
+	useLayoutEffect(() => {
 		let went = 0; // when g was pressed
 		const onKey = (e: KeyboardEvent) => {
 			if (e.ctrlKey || e.metaKey || e.altKey || isTyping(e.target)) return;

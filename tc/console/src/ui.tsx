@@ -123,7 +123,7 @@ export function Page({ title, after, aside, children }: {
 		document.title = `${hung ? `(${hung}) ` : ''}${title} · Treaty`;
 	}, [title, hung]);
 	// A reader that hears the page is told where the link has led.
-	useEffect(() => {
+	useLayoutEffect(() => {
 		if (arrived()) heading.current?.focus({ preventScroll: true });
 	}, []);
 	return (

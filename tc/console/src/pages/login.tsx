@@ -1,5 +1,5 @@
 /* In place of the page that was asked for, which is there once one is in. */
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t } from '../i18n';
 import { asProblem, type Problem } from '../lib/api';
 import { changePassword, login } from '../lib/login';
@@ -16,7 +16,8 @@ function Field({ label, type, value, onInput, autocomplete, focus }: {
 	focus?: boolean;
 }) {
 	const input = useRef<HTMLInputElement>(null);
-	useEffect(() => {
+	// Not a moment later than it is there, or the first letters are lost.
+	useLayoutEffect(() => {
 		if (focus) input.current?.focus();
 	}, []);
 	return (

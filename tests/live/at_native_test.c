@@ -411,6 +411,17 @@ static void test_sqlite_calls_give_sqlite_results(void **state)
 	world_close(&w);
 }
 
+/* Not wrapped, so it must wait by itself: the agent purges as soon as it has begun. */
+static sqlite3 *open_other(const struct at_world *w)
+{
+	sqlite3 *db;
+
+	assert_int_equal(sqlite3_open(w->dsn + strlen("sqlite:"), &db),
+			 SQLITE_OK);
+	(void)sqlite3_busy_timeout(db, 20000);
+	return db;
+}
+
 static void *let_go(void *db)
 {
 	(void)usleep(20000);
@@ -440,8 +451,7 @@ static void test_sqlite_waits_for_the_agent_without_a_timeout(void **state)
 	(void)state;
 	lite_open_world(&w);
 	db = w.native;
-	assert_int_equal(sqlite3_open(w.dsn + strlen("sqlite:"), &other),
-			 SQLITE_OK);
+	other = open_other(&w);
 	(void)sqlite3_busy_timeout(db, 0);
 	thread = take_file(other);
 	want_lite(db,
@@ -473,8 +483,7 @@ static void test_sqlite_does_not_wait_for_a_reader_for_ever(void **state)
 	tx = at_desk_begin(&w.desk);
 	world_exec(&w, "UPDATE t SET n = 0", OK); /* has the home settled */
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-	assert_int_equal(sqlite3_open(w.dsn + strlen("sqlite:"), &reader),
-			 SQLITE_OK);
+	reader = open_other(&w);
 	want_lite(
 		reader,
 		sqlite3_prepare_v2(reader, "SELECT * FROM t", -1, &stmt, NULL),

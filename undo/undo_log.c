@@ -80,6 +80,7 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 			   "ON CONFLICT DO NOTHING",
 	[UNDO_HOME_READ] = "SELECT coordinator FROM ^",
 	[UNDO_HOME_SEE] = "SELECT id FROM ^ WHERE coordinator = %varchar ",
+	[UNDO_HOME_JOIN] = "",
 	[UNDO_HOME_LOCK] = "LOCK TABLE ^ IN EXCLUSIVE MODE NOWAIT",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = %varchar ",
 	[UNDO_SEATA_SEE] = "SELECT log_status, context FROM @ WHERE "
@@ -147,6 +148,8 @@ static const char *const mysql[UNDO_LOG_TEXTS] = {
 	/* The lock is there for the newest version. */
 	[UNDO_HOME_SEE] = "SELECT id FROM ^ WHERE id = 1 AND coordinator = % "
 			  "LIMIT 1 LOCK IN SHARE MODE",
+	[UNDO_HOME_JOIN] = " JOIN ^ treaty_home ON treaty_home.id = 1 AND "
+			   "treaty_home.coordinator = % ",
 	[UNDO_HOME_LOCK] = "SELECT coordinator FROM ^ WHERE id = 1 "
 			   "FOR UPDATE NOWAIT",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = % WHERE id = 1",
@@ -210,6 +213,7 @@ static const char *const sqlite[UNDO_LOG_TEXTS] = {
 			   "VALUES (1, '')",
 	[UNDO_HOME_READ] = "SELECT coordinator FROM ^",
 	[UNDO_HOME_SEE] = "SELECT id FROM ^ WHERE coordinator = % ",
+	[UNDO_HOME_JOIN] = "",
 	/* There is one writer. */
 	[UNDO_HOME_LOCK] = "UPDATE ^ SET coordinator = coordinator",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = % ",

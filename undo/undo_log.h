@@ -72,6 +72,9 @@ enum undo_log_text {
 	/* coordinator text -> a row if it is the home. Behind a read that locks
 	 * rows: the home of whoever wrote them last. */
 	UNDO_HOME_SEE,
+	/* MySQL, else empty: behind the FROM of a read LOCK IN SHARE MODE, which then
+	 * gives rows only if it is the home: coordinator text. */
+	UNDO_HOME_JOIN,
 	/* Until the transaction ends nobody else writes records, or it fails at
 	 * once because somebody does. */
 	UNDO_HOME_LOCK,

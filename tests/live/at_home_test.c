@@ -231,6 +231,10 @@ static void intrude(void *ctx)
 
 static void test_a_move_before_the_undo_record_is_noticed(void **state)
 {
+	/* On MariaDB one row would hold the home by then; see the next test. */
+	static const char *const more[] = {
+		MORE, "UPDATE t SET n = n + (id = 1) WHERE id IN (1, 3)"
+	};
 	struct at_world w, other;
 
 	(void)state;
@@ -240,11 +244,12 @@ static void test_a_move_before_the_undo_record_is_noticed(void **state)
 		struct intruder i = { .at = &other };
 
 		open_other(&other, &w);
+		world_sql(&w, "INSERT INTO t VALUES (3, 0, 'c')");
 		change(&w, MORE, OK); /* now it knows */
 		w.desk.on_enlist = intrude;
 		w.desk.on_enlist_ctx = &i;
 		i.victim = at_desk_begin(&w.desk);
-		world_exec(&w, MORE, OK); /* by trying again */
+		world_exec(&w, more[which], OK); /* by trying again */
 		assert_non_null(i.tx);
 		treaty_at_stats(w.at, &stats);
 		assert_int_equal(stats.retries, 1);
@@ -252,7 +257,7 @@ static void test_a_move_before_the_undo_record_is_noticed(void **state)
 		assert_int_equal(at_desk_commit(&w.desk, i.victim), 0);
 		i = (struct intruder){ .at = &other, .stays = true };
 		i.victim = at_desk_begin(&w.desk);
-		world_exec(&w, MORE, E_DENIED);
+		world_exec(&w, more[which], E_DENIED);
 		check_home(&w, "127.0.0.1:7092\n");
 		assert_int_equal(at_desk_rollback(&other.desk, i.tx), 0);
 		w.desk.on_enlist = NULL;
@@ -260,6 +265,138 @@ static void test_a_move_before_the_undo_record_is_noticed(void **state)
 		assert_int_equal(world_sum(&w), 32);
 		world_close(&other);
 	}
+}
+
+static const char *const levels[] = { "READ COMMITTED", "REPEATABLE READ",
+				      "SERIALIZABLE" };
+
+struct visitors {
+	struct at_world *stranger, *neighbour;
+	struct treaty_tx *host;
+	bool came;
+};
+
+static void visit(void *ctx)
+{
+	struct visitors *v = ctx;
+
+	if (v->came)
+		return;
+	v->came = true;
+	change(v->stranger, LESS, E_DENIED);
+	check_text(v->stranger, "changing rows");
+	change(v->neighbour, LESS, OK); /* the lock is shared */
+	at_desk_bind(v->host);
+}
+
+static void test_the_after_image_holds_the_home_on_mariadb(void **state)
+{
+	struct at_world w, other, neighbour;
+	struct treaty_at_stats stats;
+	char sql[100];
+
+	(void)state;
+	world_open_on(&w, 1, &at_once);
+	open_other(&other, &w);
+	world_open(&neighbour, w.dsn, &at_once);
+	neighbour.desk.next_number += 1000;
+	change(&w, MORE, OK);
+	for (size_t l = 0; l < ARRAY_LEN(levels); l++) {
+		struct visitors v = { &other, &neighbour, NULL, false };
+
+		live_print(sql, sizeof sql,
+			   "SET SESSION TRANSACTION ISOLATION LEVEL %s",
+			   levels[l]);
+		world_exec(&w, sql, OK);
+		w.desk.on_enlist = visit;
+		w.desk.on_enlist_ctx = &v;
+		v.host = at_desk_begin(&w.desk);
+		world_exec(&w, MORE, OK);
+		assert_true(v.came);
+		check_home(&w, "127.0.0.1:7091\n");
+		assert_int_equal(at_desk_rollback(&w.desk, v.host), 0);
+	}
+	treaty_at_stats(w.at, &stats);
+	assert_int_equal(stats.retries, 0);
+	assert_int_equal(world_sum(&w), 28);
+	world_close(&neighbour);
+	world_close(&other);
+	world_close(&w);
+}
+
+/* A deferred transaction gets its xid from whoever answers the registration. */
+static void rename_coordinator(void *ctx)
+{
+	struct treaty_tx *tx = ctx;
+
+	tx->xid[strlen("127.0.0.1:709")] = '3';
+}
+
+static void test_a_held_home_counts_for_its_coordinator_only(void **state)
+{
+	static const struct treaty_at_options once = { .no_thread = true,
+						       .retries = 1 };
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 1, &once);
+	change(&w, MORE, OK);
+	w.desk.on_enlist = rename_coordinator;
+	w.desk.on_enlist_ctx = at_desk_begin(&w.desk);
+	world_exec(&w, MORE, E_CONFLICT);
+	check_text(&w, "taken over the home");
+	assert_int_equal(world_count(&w, "SELECT COUNT(*) FROM undo_log"), 0);
+	assert_int_equal(world_sum(&w), 31);
+	at_desk_bind(NULL);
+	world_close(&w);
+}
+
+static void test_a_move_between_two_statements_is_noticed(void **state)
+{
+	struct at_world w, other;
+	struct treaty_tx *theirs;
+
+	(void)state;
+	EACH_WORLD(w, 3, &at_once) {
+		open_other(&other, &w);
+		for (int i = 0; i < 3; i++) /* all is prepared by then */
+			change(&w, MORE, OK);
+		theirs = at_desk_begin(&other.desk);
+		world_exec(&other, LESS, OK);
+		change(&w, MORE, E_DENIED);
+		assert_int_equal(world_sum(&w), 32);
+		assert_int_equal(at_desk_rollback(&other.desk, theirs), 0);
+		change(&w, MORE, OK);
+		assert_int_equal(world_sum(&w), 34);
+		world_close(&other);
+	}
+}
+
+static void test_a_table_may_have_the_names_of_the_home(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+	char *rows;
+
+	(void)state;
+	world_open_on(&w, 1, &at_once);
+	world_sql(&w,
+		  "CREATE TABLE treaty_home (id int, coordinator "
+		  "varchar(9), n int, PRIMARY KEY (coordinator, id));\n"
+		  "INSERT INTO treaty_home VALUES (2, 'a', 0), (1, 'b', 0)");
+	tx = at_desk_begin(&w.desk);
+	for (int i = 0; i < 3; i++)
+		world_exec(&w,
+			   "UPDATE treaty_home SET n = n + 1 WHERE id = 2 AND "
+			   "coordinator = 'a'",
+			   OK);
+	assert_int_equal(world_count(&w, "SELECT SUM(n) FROM treaty_home"), 3);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	rows = world_look(&w, "SELECT * FROM treaty_home ORDER BY id");
+	assert_string_equal(rows, "1|b|0\n2|a|0\n");
+	free(rows);
+	world_sql(&w, "DROP TABLE treaty_home");
+	world_close(&w);
 }
 
 /* What it remembers of the home is out of date. */
@@ -318,9 +455,6 @@ static void test_a_polite_insert_looks_behind_itself(void **state)
 		assert_int_equal(world_count(&w, "SELECT COUNT(*) FROM t"), 4);
 	}
 }
-
-static const char *const levels[] = { "READ COMMITTED", "REPEATABLE READ",
-				      "SERIALIZABLE" };
 
 /* BEGIN at an isolation level, with a snapshot of now. */
 static void begin_at(struct at_world *w, const char *level)
@@ -507,6 +641,34 @@ static void test_a_user_without_rights_goes_on(void **state)
 	world_close(&w);
 }
 
+/* There it is the after image that is refused. */
+static void test_a_user_without_rights_goes_on_on_mariadb(void **state)
+{
+	struct treaty_at_options o = { .no_thread = true };
+	struct at_world w, poor;
+	char dsn[400];
+
+	(void)state;
+	world_open_on(&w, 1, &at_once);
+	world_sql(&w, "CREATE USER poor@'%' IDENTIFIED BY 'poor';\n"
+		      "GRANT ALL ON test.t TO poor@'%';\n"
+		      "GRANT ALL ON test.undo_log TO poor@'%';\n"
+		      "GRANT PROCESS ON *.* TO poor@'%'");
+	o.dsn = w.dsn;
+	live_print(dsn, sizeof dsn, "mysql://poor:poor%s", strchr(w.dsn, '@'));
+	world_open(&poor, dsn, &o);
+	log_set_sink(count_line, NULL);
+	lines = 0;
+	change(&poor, MORE, OK);
+	change(&poor, MORE, OK);
+	log_set_sink(NULL, NULL);
+	assert_int_equal(lines, 1);
+	world_close(&poor);
+	assert_int_equal(world_sum(&w), 32);
+	world_sql(&w, "DROP USER poor@'%'");
+	world_close(&w);
+}
+
 static int up(void **state)
 {
 	(void)state;
@@ -524,12 +686,19 @@ int main(void)
 		cmocka_unit_test(test_an_operator_moves_the_home),
 		cmocka_unit_test(test_records_of_an_old_agent_count),
 		cmocka_unit_test(test_a_move_before_the_undo_record_is_noticed),
+		cmocka_unit_test(
+			test_the_after_image_holds_the_home_on_mariadb),
+		cmocka_unit_test(
+			test_a_held_home_counts_for_its_coordinator_only),
+		cmocka_unit_test(test_a_move_between_two_statements_is_noticed),
+		cmocka_unit_test(test_a_table_may_have_the_names_of_the_home),
 		cmocka_unit_test(test_a_locking_read_sees_no_undecided_change),
 		cmocka_unit_test(test_a_polite_insert_looks_behind_itself),
 		cmocka_unit_test(test_an_old_snapshot_hides_no_move),
 		cmocka_unit_test(test_nobody_takes_over_before_the_commit),
 		cmocka_unit_test(test_without_the_table_all_is_as_before),
 		cmocka_unit_test(test_a_user_without_rights_goes_on),
+		cmocka_unit_test(test_a_user_without_rights_goes_on_on_mariadb),
 	};
 
 	return cmocka_run_group_tests(tests, up, servers_down);

@@ -84,10 +84,11 @@ static int denied(struct treaty_at *at)
 	return again(at, "the home of the database cannot be looked up");
 }
 
-int home_look(struct treaty_at *at, struct treaty_tx *tx, struct arena *arena,
-	      struct db_stmt *out)
+static int look_by(struct treaty_at *at, struct treaty_tx *tx,
+		   enum undo_log_text which, struct arena *arena,
+		   struct db_stmt *out)
 {
-	const char *sql = at_resource_sql(at->resource)->text[UNDO_HOME_SEE];
+	const char *sql = at_resource_sql(at->resource)->text[which];
 	char coordinator[XID_LEN_MAX + 1];
 	struct value *v;
 
@@ -108,9 +109,30 @@ int home_look(struct treaty_at *at, struct treaty_tx *tx, struct arena *arena,
 	return OK;
 }
 
+int home_look(struct treaty_at *at, struct treaty_tx *tx, struct arena *arena,
+	      struct db_stmt *out)
+{
+	return look_by(at, tx, UNDO_HOME_SEE, arena, out);
+}
+
 int home_seen(struct treaty_at *at, const struct db_result *r)
 {
 	return r->n_rows == 1 ? OK : moved(at);
+}
+
+int home_join(struct treaty_at *at, struct treaty_tx *tx, struct db_stmt *out)
+{
+	*out = (struct db_stmt){ .n_params = 0 };
+	/* The application's transaction may last long, and lose the lock by going
+	 * back to a savepoint. */
+	if (!tx || at->local.open)
+		return OK;
+	return look_by(at, tx, UNDO_HOME_JOIN, &at->local.arena, out);
+}
+
+void home_joined(struct treaty_at *at, const struct db_stmt *join)
+{
+	at->local.home = join->params[0].data;
 }
 
 /* NULL where the xid should be; see UNDO_LOG_INSERT_AT_HOME. */

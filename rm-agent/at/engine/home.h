@@ -35,7 +35,17 @@ MUST_CHECK int home_look(struct treaty_at *at, struct treaty_tx *tx,
 /* What it gave. */
 MUST_CHECK int home_seen(struct treaty_at *at, const struct db_result *r);
 
-/* Writing an undo row has failed. OK: not because of the home. */
+/*
+ * MariaDB: the look of the undo row's INSERT, as a part of a read that comes before
+ * it; there it costs a quarter. For image_read_one(). Empty .sql: not in this
+ * transaction. E_NOMEM
+ */
+MUST_CHECK int home_join(struct treaty_at *at, struct treaty_tx *tx,
+			 struct db_stmt *out);
+/* That read gave a row: the home stays until the local transaction ends. */
+void home_joined(struct treaty_at *at, const struct db_stmt *join);
+
+/* Writing an undo row, or a look, has failed. OK: not because of the home. */
 MUST_CHECK int home_failed(struct treaty_at *at);
 
 #endif

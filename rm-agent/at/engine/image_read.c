@@ -165,10 +165,28 @@ static int again_stmt(struct treaty_at *at, const struct target *t,
 }
 
 int image_read_one(struct treaty_at *at, const struct target *t,
-		   const struct image *of, struct arena *arena,
-		   struct db_stmt *out)
+		   const struct image *of, const struct db_stmt *join,
+		   struct arena *arena, struct db_stmt *out)
 {
-	return again_stmt(at, t, of, 0, 1, arena, out);
+	size_t n = join->n_params + t->table->n_key;
+	struct value *v;
+	struct buf sql;
+
+	if (join->sql.len == 0)
+		return again_stmt(at, t, of, 0, 1, arena, out);
+	v = arena_array(arena, n, sizeof *v);
+	buf_init(&sql, &arena->as_mem);
+	image_sql_joined(&sql, t, join->sql);
+	if (!v || buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory for an image");
+	for (size_t i = 0; i < join->n_params; i++)
+		v[i] = join->params[i];
+	for (size_t i = 0; i < t->table->n_key; i++)
+		v[join->n_params + i] = row_key(t->table, &of->rows[0], i);
+	*out = (struct db_stmt){
+		.sql = buf_bytes(&sql), .params = v, .n_params = n, .keep = true
+	};
+	return OK;
 }
 
 int image_read_again(struct treaty_at *at, const struct target *t,

@@ -23,9 +23,11 @@ MUST_CHECK int image_read_last(struct treaty_at *at, const struct target *t,
 /* Read rows again by the keys of `of`. */
 MUST_CHECK int image_read_again(struct treaty_at *at, const struct target *t,
 				const struct image *of, struct image *img);
-/* How to read the only row of `of` again, for image_read_last(). */
+/* How to read the only row of `of` again, for image_read_last(). `join` is empty, or
+ * as image_sql_joined() wants it. */
 MUST_CHECK int image_read_one(struct treaty_at *at, const struct target *t,
-			      const struct image *of, struct arena *arena,
+			      const struct image *of,
+			      const struct db_stmt *join, struct arena *arena,
 			      struct db_stmt *out);
 
 #endif

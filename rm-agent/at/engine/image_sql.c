@@ -196,7 +196,8 @@ static void put_equal(struct buf *out, const struct target *t, size_t column,
 	buf_fini(&name);
 }
 
-static void key_condition(struct buf *out, const struct target *t, size_t n)
+static void key_condition(struct buf *out, const struct target *t, size_t n,
+			  struct bytes q)
 {
 	const struct table *table = t->table;
 	struct buf param;
@@ -210,8 +211,7 @@ static void key_condition(struct buf *out, const struct target *t, size_t n)
 			buf_clear(&param);
 			put_placeholder(&param, table->dialect,
 					1 + r * table->n_key + i);
-			put_equal(out, t, table->key[i], BYTES(""),
-				  buf_bytes(&param));
+			put_equal(out, t, table->key[i], q, buf_bytes(&param));
 		}
 		buf_put_char(out, ')');
 	}
@@ -229,11 +229,29 @@ void image_sql_by_key(struct buf *out, const struct target *t, size_t n)
 	buf_put_text(out, " FROM ");
 	quote_table(out, table->dialect, table->schema, table->name);
 	buf_put_text(out, " WHERE ");
-	key_condition(out, t, n);
+	key_condition(out, t, n, BYTES(""));
 	/* A plain read may show an older version of a row that the statement
 	 * left as it was. */
 	if (table->dialect == DIALECT_MYSQL)
 		buf_put_text(out, MY_ALL_ROWS " FOR UPDATE");
+}
+
+void image_sql_joined(struct buf *out, const struct target *t,
+		      struct bytes join)
+{
+	const struct table *table = t->table;
+	const struct bytes q = BYTES("treaty_row");
+
+	buf_put_text(out, "SELECT ");
+	image_sql_list(out, t, q);
+	buf_put_text(out, " FROM ");
+	quote_table(out, table->dialect, table->schema, table->name);
+	buf_put_char(out, ' ');
+	buf_put(out, q);
+	buf_put(out, join);
+	buf_put_text(out, "WHERE ");
+	key_condition(out, t, 1, q);
+	buf_put_text(out, MY_ALL_ROWS " LOCK IN SHARE MODE");
 }
 
 /* ---- literals ---- */

@@ -45,7 +45,12 @@ MUST_CHECK int image_sql_before(struct buf *out, struct sql_binds *binds,
 /* Rows by key: n rows, one parameter for each key value, row by row. */
 void image_sql_by_key(struct buf *out, const struct target *t, size_t n);
 
-/* The same condition for the rows of an image, values as literals, columns
+/* MySQL: one row that is locked already, if `join` has a row too; that one is then
+ * locked, shared. `join` begins and ends with a blank; its parameters come first. */
+void image_sql_joined(struct buf *out, const struct target *t,
+		      struct bytes join);
+
+/* The condition by key for the rows of an image, values as literals, columns
  * qualified: for pinning a statement to these rows. No rows: never true. */
 void image_sql_pin(struct buf *out, const struct image *img,
 		   const struct target *t, struct bytes q);

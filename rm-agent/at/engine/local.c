@@ -29,7 +29,8 @@ void local_reset(struct treaty_at *at)
 	l->failed = l->sealed = false;
 	l->serial = 0;
 	l->n_saves = 0;
-	l->values = NULL; /* in the arena */
+	l->home = (struct bytes){ 0 }; /* both in the arena */
+	l->values = NULL;
 	l->n_values = l->cap_values = 0;
 	l->rows = l->n_counted = 0;
 	l->id = ++at->tx_count;
@@ -272,8 +273,8 @@ static int part_stmt(struct treaty_at *at, const struct record_part *part,
 	struct arena *arena = &at->local.arena;
 	struct value *v = arena_array(arena, 7, sizeof *v);
 	const struct at_undo_sql *sql = at_resource_sql(at->resource);
-	bool at_home = at_resource_has_home(at->resource);
 	struct bytes coordinator = { 0 };
+	bool looks;
 	uint64_t tx;
 	size_t n = 0;
 
@@ -281,8 +282,10 @@ static int part_stmt(struct treaty_at *at, const struct record_part *part,
 		return at_fail(at, E_NOMEM, "out of memory for the undo row");
 	if (at->link.seata)
 		coordinator = BYTES(HOME_SEATA);
+	looks = at_resource_has_home(at->resource) &&
+		!bytes_equal(coordinator, at->local.home);
 	v[n++] = (struct value){ VALUE_TEXT, r->xid };
-	if (at_home)
+	if (looks)
 		v[n++] = (struct value){ VALUE_TEXT, coordinator };
 	if (put_number(arena, r->branch, &v[n++]) != OK ||
 	    put_number(arena, number, &v[n++]) != OK)
@@ -291,8 +294,8 @@ static int part_stmt(struct treaty_at *at, const struct record_part *part,
 	v[n++] = (struct value){ VALUE_BYTES, part->info };
 	v[n++] = (struct value){ VALUE_INT, BYTES("0") };
 	*out = (struct db_stmt){
-		.sql = bytes_of(sql->text[at_home ? UNDO_LOG_INSERT_AT_HOME
-						  : UNDO_LOG_INSERT]),
+		.sql = bytes_of(sql->text[looks ? UNDO_LOG_INSERT_AT_HOME
+						: UNDO_LOG_INSERT]),
 		.params = v,
 		.n_params = n,
 		.keep = true,

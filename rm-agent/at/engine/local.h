@@ -58,6 +58,7 @@ struct local {
 	uint64_t id;     /* of this connection's local transactions */
 	uint64_t serial; /* of the global transaction; 0: none */
 	struct arena arena;
+	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */

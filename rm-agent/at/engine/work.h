@@ -31,7 +31,8 @@ struct work {
 	bool reads_ahead, looks_ahead;
 	size_t probes_ahead;
 	struct db_stmt look; /* at the home, behind locked rows; may be empty */
-	struct at_behind behind;         /* MariaDB: one row's after image */
+	struct at_behind behind; /* MariaDB: one row's after image … */
+	struct db_stmt join;     /* … with the home; may be empty */
 	const struct db_result *derived; /* of .before; see values.h */
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */

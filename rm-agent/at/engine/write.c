@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/write.h"
 
+#include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/limit.h"
@@ -81,8 +82,11 @@ static int run_and_read(struct work *w, struct bytes text)
 	w->behind.ran = false;
 	if (w->run->takes_behind && w->st->kind == SQL_UPDATE &&
 	    w->before.n_rows == 1) {
-		rc = image_read_one(w->at, w->target, &w->before, w->arena,
-				    &w->behind.stmt);
+		rc = home_join(w->at, w->tx, &w->join);
+		if (rc == OK)
+			rc = image_read_one(w->at, w->target, &w->before,
+					    &w->join, w->arena,
+					    &w->behind.stmt);
 		w->run->behind = &w->behind;
 	}
 	if (rc == OK)
@@ -93,13 +97,23 @@ static int run_and_read(struct work *w, struct bytes text)
 
 static int read_after(struct work *w)
 {
-	if (!w->behind.ran)
+	const struct at_behind *b = &w->behind;
+	bool joined = w->join.sql.len > 0;
+
+	if (b->ran && b->rc != OK) {
+		int home = joined ? home_failed(w->at) : OK;
+
+		return home != OK ? home
+				  : at_fail_db(w->at, b->rc,
+					       "reading the rows' image");
+	}
+	/* No row: the home may be another's. The undo row's INSERT finds that out. */
+	if (!b->ran || (joined && b->result.n_rows == 0))
 		return image_read_again(w->at, w->target, &w->before,
 					&w->after);
-	if (w->behind.rc != OK)
-		return at_fail_db(w->at, w->behind.rc,
-				  "reading the rows' image");
-	return image_read_last(w->at, w->target, &w->behind.result, &w->after);
+	if (joined)
+		home_joined(w->at, &w->join);
+	return image_read_last(w->at, w->target, &b->result, &w->after);
 }
 
 /* Before image, check of the table, the statement. */

@@ -25,6 +25,8 @@
  *   MariaDB     A's look locks the row, shared. That reads the newest version at
  *   and MySQL   every isolation level. B locks it alone, and not before A's
  *               end; its first plain read comes later and sees A's record.
+ *               So the look may as well be earlier in A's transaction: for an
+ *               UPDATE of one row it is a part of the after image (home_join()).
  *   PostgreSQL  A's INSERT locks the table of the home (ROW SHARE) before it
  *               takes its snapshot; B's lock (EXCLUSIVE) excludes that. From
  *               REPEATABLE READ on, A's snapshot may be older than B's

@@ -307,6 +307,11 @@ void undo_log_put(struct buf *out, const struct undo_log *log,
 void undo_log_put_delete(struct buf *out, const struct undo_log *log, size_t n)
 {
 	REQUIRE(n >= 1 && n <= UNDO_LOG_DELETE_MAX);
+	/* For a list of one pair MariaDB reads, and locks, the whole table. */
+	if (n == 1) {
+		undo_log_put(out, log, UNDO_LOG_DELETE);
+		return;
+	}
 	buf_put_text(out, "DELETE FROM ");
 	quote_table(out, log->dialect, log->schema, log->name);
 	buf_put_text(out, " WHERE (xid, branch_id) IN (");

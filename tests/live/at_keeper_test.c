@@ -351,6 +351,29 @@ static void test_the_programs_signals_are_not_for_the_keeper(void **state)
 	world_close(&w);
 }
 
+/* Were the whole table read, it would wait for the row that is held. */
+static void test_deleting_one_branch_touches_no_other(void **state)
+{
+	static const struct treaty_at_options o = { .no_thread = true };
+	struct treaty_tx *first, *second;
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 2, &o) {
+		first = branch(&w);
+		second = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE t SET n = n + 1 WHERE id = 2", OK);
+		world_sql(&w, "BEGIN;\nSELECT part FROM undo_log WHERE xid = "
+			      "'127.0.0.1:7091:1001' FOR UPDATE");
+		assert_string_equal(first->xid, "127.0.0.1:7091:1001");
+		assert_int_equal(at_desk_commit(&w.desk, second), 0);
+		world_sql(&w, "COMMIT");
+		assert_int_equal(rows_left(&w), 1);
+		assert_int_equal(at_desk_rollback(&w.desk, first), 0);
+		assert_int_equal(world_sum(&w), 31);
+	}
+}
+
 #define T(name) cmocka_unit_test(name)
 
 int main(void)
@@ -363,6 +386,7 @@ int main(void)
 		T(test_rows_of_another_life_stay_and_hide_no_finished_one),
 		T(test_many_unfinished_ones_hide_no_finished_one),
 		T(test_defence_rows_go_by_age_alone),
+		T(test_deleting_one_branch_touches_no_other),
 		T(test_the_programs_signals_are_not_for_the_keeper),
 	};
 

@@ -18,6 +18,7 @@
 #   make soak       COUNT=20000: so many random cases of global transactions on
 #                   each database, beside a twin without Treaty; SEED=2: others.
 #                   Before that, clang's analyzer over all that is linted,
+#                   the build of `make install` under tests and the demo,
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
 #                   services on Seata's published clients, tests with the store

@@ -12,6 +12,14 @@ set(CMAKE_C_VISIBILITY_PRESET hidden)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
+# Link-time optimization. Each program then takes seconds to link, too long for a build
+# with all tests. Only by GCC, which can also make libtreaty's one object that way.
+option(TREATY_LTO "optimize across files, if the compiler is GCC" OFF)
+if(TREATY_LTO AND CMAKE_C_COMPILER_ID STREQUAL GNU)
+  include(CheckIPOSupported)
+  check_ipo_supported(RESULT CMAKE_INTERPROCEDURAL_OPTIMIZATION LANGUAGES C)
+endif()
+
 add_compile_definitions(_GNU_SOURCE)
 # REQUIRE is always on; assert() is not ours to depend on.
 add_compile_options(

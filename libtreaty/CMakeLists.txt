@@ -18,10 +18,17 @@ foreach(part IN LISTS parts)
   list(APPEND archives $<TARGET_FILE:${part}>)
 endforeach()
 set(whole ${CMAKE_CURRENT_BINARY_DIR}/treaty_whole.o)
+set(join ${CMAKE_LINKER} -r --whole-archive ${archives} --no-whole-archive)
+if(CMAKE_INTERPROCEDURAL_OPTIMIZATION AND CMAKE_C_COMPILER_ID STREQUAL GNU)
+  # The parts have no machine code yet; the whole has nothing else.
+  separate_arguments(flags UNIX_COMMAND "${CMAKE_C_FLAGS}")
+  set(join ${CMAKE_C_COMPILER} ${flags} -r -nostdlib -fPIC -flto=auto
+           -flinker-output=nolto-rel
+           -Wl,--whole-archive ${archives} -Wl,--no-whole-archive)
+endif()
 add_custom_command(
   OUTPUT ${whole}
-  COMMAND ${CMAKE_LINKER} -r -o ${whole} --whole-archive ${archives}
-          --no-whole-archive $<TARGET_OBJECTS:treaty_version>
+  COMMAND ${join} $<TARGET_OBJECTS:treaty_version> -o ${whole}
   COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${whole}
   DEPENDS ${parts} treaty_version $<TARGET_OBJECTS:treaty_version>
   COMMAND_EXPAND_LISTS VERBATIM)

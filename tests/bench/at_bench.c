@@ -190,7 +190,9 @@ static double median(double *v, size_t n)
 	return v[n / 2];
 }
 
-#define TIMES_MAX 500
+/* Some seconds' worth: the machine's speed changes within one. */
+#define TIMES_MAX 5000
+#define TIMES_FAR 500
 
 /* Both in turns, so that whatever else the machine does meets both, and the
  * median of each. */
@@ -233,6 +235,7 @@ static void bench(const char *name, const char *dsn, const char *own,
 	/* Undo rows are deleted between the measured statements: a thread that
 	 * does it meanwhile would be measured as well. */
 	struct treaty_at_options options = { .no_thread = true, .dsn = own };
+	int n = proxy ? TIMES_FAR : TIMES_MAX;
 	struct at_world w;
 
 	world_open(&w, dsn, &options);
@@ -250,12 +253,12 @@ static void bench(const char *name, const char *dsn, const char *own,
 		world_sql(&w, sql);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-		measure(&w, name, &kinds[i], proxy, TIMES_MAX);
+		measure(&w, name, &kinds[i], proxy, n);
 	if (treaty_at_one_trip(w.at, true) == OK) {
 		struct work_kind update = kinds[0];
 
 		update.name = "UPDATE by key, one trip";
-		measure(&w, name, &update, proxy, TIMES_MAX);
+		measure(&w, name, &update, proxy, n);
 	}
 	world_close(&w);
 }

@@ -20,6 +20,7 @@ import argparse
 import contextlib
 import json
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -113,10 +114,11 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
         measured: dict[str, list[dict[str, Any]]] = {
             s.name: [] for s in servers}
         # One client mostly waits for the disk, whose speed changes within seconds.
-        parts = 4 if row.clients == 1 else 1
-        for _ in range(rounds * parts):
-            for server in servers:
-                run = server.bench(row, seconds / parts)
+        turns, share = (rounds * 16, 1 / 6) if row.clients == 1 else (rounds, 1)
+        for _ in range(turns):
+            # Nobody is always behind the same one, which may still be writing.
+            for server in random.sample(servers, len(servers)):
+                run = server.bench(row, seconds * share)
                 if run:
                     measured[server.name].append(run)
         show(row, measured)

@@ -104,7 +104,8 @@ uint64_t at_resource_deleted(const struct at_resource *r);
  */
 MUST_CHECK int at_resource_home(struct at_resource *r, struct db *theirs,
 				const char *coordinator, struct buf *why);
-/* Undo records are to be written by UNDO_LOG_INSERT_AT_HOME. */
+/* Undo records are to be written by UNDO_LOG_INSERT_AT_HOME, unless the transaction
+ * has locked the home already (UNDO_HOME_JOIN). */
 bool at_resource_has_home(struct at_resource *r);
 /* It was another's: ask again. */
 void at_resource_forget_home(struct at_resource *r);

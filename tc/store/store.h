@@ -129,7 +129,7 @@ struct store_stats {
 	uint64_t batches;         /* applied transactions */
 	uint64_t batches_durable; /* of these, with a sync */
 	uint64_t rows;
-	uint64_t syncs; /* fsync or fdatasync calls seen by the file layer */
+	uint64_t syncs; /* calls that waited for a file to be durable */
 	uint64_t sync_us_total;
 };
 

@@ -1,5 +1,6 @@
 #include "tc/store/tail.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/vfs.h>
@@ -12,7 +13,8 @@
 
 int tail_open_direct(const char *path)
 {
-	int fd = open(path, O_WRONLY | O_DIRECT | O_NOFOLLOW | O_CLOEXEC);
+	int fd = open(path,
+		      O_WRONLY | O_DIRECT | O_DSYNC | O_NOFOLLOW | O_CLOEXEC);
 	struct statfs fs;
 
 	if (fd < 0)
@@ -62,15 +64,22 @@ static int write_cached(struct tail *t, const void *p, size_t n,
 	return t->file->pMethods->xWrite(t->file, p, (int)n, at);
 }
 
-/* False: it is still to be written. */
-static bool write_direct(struct tail *t, size_t n)
+/* OK: it is durable. SQLITE_NOTFOUND: it is still to be written, the usual way. */
+static int write_direct(struct tail *t, size_t n)
 {
-	if (t->direct < 0 || t->cached || t->at + (sqlite3_int64)n >= t->size)
-		return false;
-	if (pwrite(t->direct, t->pages, n, t->at) == (ssize_t)n)
-		return true;
+	ssize_t written;
+
+	if (n == 0 || t->direct < 0 || t->cached ||
+	    t->at + (sqlite3_int64)n >= t->size)
+		return SQLITE_NOTFOUND;
+	written = pwrite(t->direct, t->pages, n, t->at);
+	if (written == (ssize_t)n)
+		return SQLITE_OK;
 	t->direct = -1;
-	return false;
+	if (written >= 0 || errno == EINVAL || errno == EBADF || errno == EFBIG)
+		return SQLITE_NOTFOUND;
+	return errno == ENOSPC || errno == EDQUOT ? SQLITE_FULL
+						  : SQLITE_IOERR_FSYNC;
 }
 
 static int make_room(struct tail *t)
@@ -91,19 +100,31 @@ static int make_room(struct tail *t)
 	return rc;
 }
 
-static int write_pages(struct tail *t, bool sync_follows)
+/* Zeros up to the end of the last page; how many bytes that makes. */
+static size_t fill_page(struct tail *t)
 {
-	size_t rest = t->len % PAGE, full = t->len - rest;
-	size_t n = rest > 0 ? full + PAGE : full;
-	int rc = SQLITE_OK;
+	size_t n = (t->len + PAGE - 1) / PAGE * PAGE;
 
 	memset(t->pages + t->len, 0, n - t->len);
-	if (n > 0 && !(sync_follows && write_direct(t, n)))
-		rc = write_cached(t, t->pages, n, t->at);
+	return n;
+}
+
+static void drop_full_pages(struct tail *t)
+{
+	size_t rest = t->len % PAGE, full = t->len - rest;
+
 	if (full > 0)
 		memcpy(t->pages, t->pages + full, rest);
 	t->at += (sqlite3_int64)full;
 	t->len = rest;
+}
+
+static int write_pages(struct tail *t)
+{
+	size_t n = fill_page(t);
+	int rc = n > 0 ? write_cached(t, t->pages, n, t->at) : SQLITE_OK;
+
+	drop_full_pages(t);
 	return rc;
 }
 
@@ -120,7 +141,7 @@ int tail_put(struct tail *t, struct bytes b)
 		b.data += n;
 		b.len -= n;
 		if (b.len > 0)
-			rc = write_pages(t, false);
+			rc = write_pages(t);
 	}
 	return rc;
 }
@@ -134,17 +155,20 @@ int tail_amend(struct tail *t, struct bytes first)
 
 int tail_write(struct tail *t)
 {
-	int rc = write_pages(t, false);
+	int rc = write_pages(t);
 
 	return rc == SQLITE_OK ? make_room(t) : rc;
 }
 
 int tail_sync(struct tail *t)
 {
-	int rc = write_pages(t, true);
+	int rc = write_direct(t, fill_page(t));
 
-	if (rc == SQLITE_OK)
-		rc = make_room(t);
+	if (rc != SQLITE_NOTFOUND) {
+		drop_full_pages(t);
+		return rc;
+	}
+	rc = tail_write(t);
 	if (rc == SQLITE_OK)
 		rc = t->file->pMethods->xSync(
 			t->file, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);

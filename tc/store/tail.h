@@ -11,16 +11,20 @@
  *    Space that is only reserved would not do: its first use is recorded as well.
  *  - Where a sync follows at once and has nothing else to write, the bytes go past the
  *    page cache (O_DIRECT). To put a page there and have it written back costs about
- *    10 us, a tenth of a fast sync.
+ *    10 us, a tenth of a fast sync. That write is its own sync (O_DSYNC): one call of
+ *    the kernel for two, and one request for two to a disk that can write through.
  *
  * Why that is as safe as the usual way
  * ------------------------------------
- *  - The sync is the same, and only the sync makes anything durable.
+ *  - O_DSYNC promises of one write what fdatasync() does of all. So a write is direct
+ *    only if all before it is durable, the file's size too. A file's first sync is
+ *    never direct, for what an earlier process may have left in the cache.
  *  - Both ways write the same: whole pages, from a copy of the last one that is kept
  *    here. So no write depends on what the page cache has, and none waits for a read.
  *  - Linux takes pages out of its cache when they are written past it. They are never
  *    dirty then. That is relied on for ext4 and XFS only.
- *  - A direct write that fails is made once more the usual way, which says what is wrong.
+ *  - A direct write that is refused or cut short is made once more the usual way, which
+ *    says what is wrong. Any other error may be that of its sync, and is final.
  *
  * Calls answer with SQLite's codes. After an error nothing more may be written.
  */
@@ -41,7 +45,8 @@ struct tail {
 	bool cached; /* something was written the usual way since the last sync */
 };
 
-/* One more descriptor for a file, for direct writes; -1 where there are none. */
+/* One more descriptor for a file, for direct writes, each durable when it returns;
+ * -1 where there are none. */
 int tail_open_direct(const char *path);
 
 MUST_CHECK int tail_init(struct tail *t, const struct mem *mem);
@@ -49,7 +54,7 @@ MUST_CHECK int tail_init(struct tail *t, const struct mem *mem);
 void tail_fini(struct tail *t);
 
 /* Go on at the start of a file; what was put and not written is dropped. `direct` is
- * the same file, or -1. Both stay the caller's. */
+ * what tail_open_direct() gave for it. Both stay the caller's. */
 void tail_begin(struct tail *t, sqlite3_file *file, int direct);
 
 /* Append. It may stay in memory until the next tail_write() or tail_sync(). */

@@ -52,7 +52,7 @@ static int fails(int fd, int64_t with)
 	return 1;
 }
 
-static int sync_file(long number, int fd)
+static int sync_fails(int fd)
 {
 	struct trouble *t = trouble();
 	struct timespec ts = { (time_t)(t->sync_ms / 1000),
@@ -61,19 +61,17 @@ static int sync_file(long number, int fd)
 	t->syncs++;
 	if (t->sync_ms)
 		(void)nanosleep(&ts, NULL);
-	if (fails(fd, t->sync_errno))
-		return -1;
-	return (int)syscall(number, fd);
+	return fails(fd, t->sync_errno);
 }
 
 EXPORT int fsync(int fd)
 {
-	return sync_file(SYS_fsync, fd);
+	return sync_fails(fd) ? -1 : (int)syscall(SYS_fsync, fd);
 }
 
 EXPORT int fdatasync(int fd)
 {
-	return sync_file(SYS_fdatasync, fd);
+	return sync_fails(fd) ? -1 : (int)syscall(SYS_fdatasync, fd);
 }
 
 EXPORT ssize_t write(int fd, const void *data, size_t len)
@@ -83,18 +81,20 @@ EXPORT ssize_t write(int fd, const void *data, size_t len)
 	return syscall(SYS_write, fd, data, len);
 }
 
-EXPORT ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
+/* With O_DSYNC it is a sync, too. */
+EXPORT ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
 {
-	if (fails(fd, trouble()->write_errno))
+	long flags = syscall(SYS_fcntl, fd, F_GETFL);
+
+	if (fails(fd, trouble()->write_errno) ||
+	    (flags >= 0 && (flags & O_DSYNC) && sync_fails(fd)))
 		return -1;
 	return syscall(SYS_pwrite64, fd, data, len, at);
 }
 
-EXPORT ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
+EXPORT ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 {
-	if (fails(fd, trouble()->write_errno))
-		return -1;
-	return syscall(SYS_pwrite64, fd, data, len, at);
+	return pwrite64(fd, data, len, at);
 }
 
 EXPORT int clock_gettime(clockid_t clock, struct timespec *ts)

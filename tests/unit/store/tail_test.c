@@ -82,7 +82,7 @@ static int set_up(void **state)
 				 (fs.f_type == EXT4_SUPER_MAGIC ||
 				  fs.f_type == XFS_SUPER_MAGIC));
 	if (f->direct < 0)
-		f->direct = dup(f->fd);
+		f->direct = open(f->path, O_WRONLY | O_DSYNC | O_CLOEXEC);
 	buf_init(&f->put, &mem_heap);
 	assert_int_equal(tail_init(&f->tail, &mem_heap), SQLITE_OK);
 	begin(f, f->direct);
@@ -189,13 +189,15 @@ static void test_only_a_sync_with_nothing_cached_goes_direct(void **state)
 		assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
 	}
 	assert_int_equal(f->writes, 0);
-	assert_int_equal(f->syncs, 20);
+	/* Each of them was its own sync. */
+	assert_int_equal(fcntl(f->direct, F_GETFL) & O_DSYNC, O_DSYNC);
+	assert_int_equal(f->syncs, 0);
 
 	put(f, 10);
 	assert_int_equal(tail_write(&f->tail), SQLITE_OK);
 	put(f, 10);
 	assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
-	assert_int_equal(f->writes, 2);
+	assert_int_equal(f->syncs, 1);
 
 	put(f, 10);
 	assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
@@ -203,7 +205,56 @@ static void test_only_a_sync_with_nothing_cached_goes_direct(void **state)
 	assert_all_is_on_the_disk(f);
 }
 
-static void test_a_direct_write_that_fails_is_made_the_usual_way(void **state)
+/* A direct write makes only itself durable. */
+static void test_whatever_went_through_the_cache_is_synced(void **state)
+{
+	struct fixture *f = *state;
+	unsigned direct = 0;
+
+	/* Also what was in the file before. */
+	put_much_and_sync(f);
+	begin(f, f->direct);
+	put(f, 10);
+	assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
+	assert_int_equal(f->syncs, 1);
+
+	for (int step = 1; step <= 400; step++) {
+		f->writes = f->syncs = 0;
+		put(f, step % 50 == 0 ? 70000 : 3000);
+		if (step % 7 == 0)
+			assert_int_equal(tail_write(&f->tail), SQLITE_OK);
+		if (step % 90 == 0)
+			assert_int_equal(tail_amend(&f->tail, BYTES("head")),
+					 SQLITE_OK);
+		assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
+		assert_int_equal(f->syncs, f->writes > 0);
+		direct += f->writes == 0;
+	}
+	assert_true(direct > 200);
+}
+
+/* A sync that is asked again may say yes for what the first one has lost. */
+static void test_a_direct_write_that_may_have_synced_fails_for_good(
+	void **state)
+{
+	struct fixture *f = *state;
+	int full = open("/dev/full", O_WRONLY | O_CLOEXEC), broken[2];
+
+	assert_true(full >= 0);
+	assert_int_equal(pipe2(broken, O_CLOEXEC), 0);
+	for (int i = 0; i < 2; i++) {
+		begin(f, i ? broken[1] : full);
+		put_much_and_sync(f);
+		put(f, 500);
+		assert_int_equal(tail_sync(&f->tail),
+				 i ? SQLITE_IOERR_FSYNC : SQLITE_FULL);
+		assert_int_equal(f->writes + f->syncs, 0);
+	}
+	assert_int_equal(close(full) | close(broken[0]) | close(broken[1]), 0);
+}
+
+static void test_a_direct_write_that_is_refused_is_made_the_usual_way(
+	void **state)
 {
 	struct fixture *f = *state;
 	int refuses = open(f->path, O_RDONLY | O_CLOEXEC);
@@ -214,6 +265,7 @@ static void test_a_direct_write_that_fails_is_made_the_usual_way(void **state)
 	put(f, 500);
 	assert_int_equal(tail_sync(&f->tail), SQLITE_OK);
 	assert_int_equal(f->writes, 1);
+	assert_int_equal(f->syncs, 1);
 	assert_all_is_on_the_disk(f);
 
 	/* If that fails as well, there is no sync that could hide it. */
@@ -253,7 +305,9 @@ int main(void)
 		TEST(test_both_ways_in_any_order_leave_what_was_put),
 		TEST(test_an_end_at_any_border_is_written),
 		TEST(test_only_a_sync_with_nothing_cached_goes_direct),
-		TEST(test_a_direct_write_that_fails_is_made_the_usual_way),
+		TEST(test_whatever_went_through_the_cache_is_synced),
+		TEST(test_a_direct_write_that_may_have_synced_fails_for_good),
+		TEST(test_a_direct_write_that_is_refused_is_made_the_usual_way),
 		TEST(test_what_was_amended_stays),
 	};
 

@@ -376,8 +376,10 @@ static void test_a_cut_network_does_no_harm(void **state)
 	}
 	lockers_stop(&g.lockers);
 	check_turns();
+	g.network = "the nodes were told to stop";
 	for (int i = 0; i < NODES; i++)
 		assert_int_equal(treatyd_stop(&g.d[i]), 0);
+	g.network = NULL;
 }
 
 int main(void)

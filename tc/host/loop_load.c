@@ -134,6 +134,8 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 	int rc = store_load(l->store, load_row, &ld, &l->epoch);
 
 	if (rc != OK) {
+		if (rc == E_STATE) /* then no row was to blame */
+			buf_clear(error);
 		if (error->len == 0)
 			buf_put_text(error, store_error(l->store));
 		return rc;

@@ -295,6 +295,31 @@ static int load_rows(struct loading *ld)
 	return rc;
 }
 
+/* A load takes many statements. Whoever takes over meanwhile moves turns into the rows
+ * and drops them: then what was read has gaps or is of two times, and says nothing about
+ * damage. `rc` is how the load went. */
+static int check_still_ours(struct store_far *s, const struct far_state *ours,
+			    int rc)
+{
+	struct far_result found;
+	struct far_state now;
+	struct far_link link;
+	int looked;
+
+	farlink_init(&link, &s->place, s->stop_fd);
+	looked = fargroup_look(&link, &now, &found);
+	farresult_clear(&found);
+	if (looked != OK)
+		rc = farstore_refuse(s, &link, looked);
+	else if (now.epoch != ours->epoch)
+		rc = store_refuse(&s->base, E_STATE,
+				  "%s: another coordinator took over while "
+				  "this one was loading",
+				  s->place.name);
+	farlink_fini(&link);
+	return rc;
+}
+
 /* ---- numbers of the audit log ---- */
 
 /* What was dropped gives its number to nobody. */
@@ -371,6 +396,8 @@ int farstore_load(struct store *base,
 		rc = no_thread(s);
 	if (rc == OK)
 		rc = load_rows(&ld);
+	if (rc == OK || rc == E_CORRUPT)
+		rc = check_still_ours(s, &state, rc);
 	if (rc == OK && farmover_start(&s->mover, state.epoch, moved) != OK)
 		rc = no_thread(s);
 	base->failed = rc;

@@ -33,6 +33,7 @@ struct store;
  *             and what can be done
  * E_VERSION   written by a newer version
  * E_CONFLICT  another process has it open
+ * E_STATE     another coordinator took over meanwhile; drop the rows
  * E_IO
  * or what `each` returned
  */

@@ -123,6 +123,47 @@ static inline void test_the_old_coordinator_is_refused(void **state)
 	assert_string_equal(buf_text(&f->life.seen), "1/1/0:a;");
 }
 
+struct reading {
+	struct fixture *f;
+	bool overtaken; /* by another coordinator, at the first row */
+	int says;       /* of that row */
+};
+
+static inline int read_slowly(void *ctx, const struct row *row)
+{
+	struct reading *r = ctx;
+
+	(void)row;
+	if (r->overtaken)
+		assert_int_equal(reopen(&r->f->life), OK);
+	return r->says;
+}
+
+/* The next one changes the tables under it, so what does not fit is no damage. */
+static inline void test_who_is_overtaken_while_it_loads_is_told_so(void **state)
+{
+	struct fixture *f = *state;
+	struct effect a = put(ROW_GTX, 1, 0, "a");
+
+	assert_int_equal(reopen(&f->life), OK);
+	assert_int_equal(store_apply(f->life.s, &a, 1, f->life.epoch, true),
+			 OK);
+	for (int i = 0; i < 4; i++) {
+		struct reading r = { f, i < 2, i % 2 ? OK : E_CORRUPT };
+		struct store *slow;
+		uint64_t epoch;
+
+		assert_int_equal(
+			store_far_new(&slow, &mem_heap, &f->options, &f->error),
+			OK);
+		assert_int_equal(store_load(slow, read_slowly, &r, &epoch),
+				 r.overtaken ? E_STATE : r.says);
+		if (r.overtaken)
+			assert_non_null(strstr(store_error(slow), "took over"));
+		store_close(slow);
+	}
+}
+
 /* Its xids would be unknown. */
 static inline void test_another_name_is_refused(void **state)
 {
@@ -714,6 +755,7 @@ static inline void assert_refused(struct fixture *f, const char *url,
 
 #define FAR_CONTRACT(T)                                                        \
 	T(test_the_old_coordinator_is_refused),                                \
+		T(test_who_is_overtaken_while_it_loads_is_told_so),            \
 		T(test_another_name_is_refused),                               \
 		T(test_a_group_is_taken_over_by_who_saw_the_last_turn),        \
 		T(test_who_was_silent_for_a_week_is_forgotten),                \

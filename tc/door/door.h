@@ -171,9 +171,6 @@ struct door {
 	/* Read what is there, time out what is late; bounded work. True: more
 	 * is waiting, call again without waiting for the fd. */
 	bool (*process)(void *self, uint64_t now_ms);
-	/* A quick look where the next request is likely to come, while .fd shows
-	 * nothing. True: process() must follow, whatever .fd shows. May be NULL. */
-	bool (*poll)(void *self);
 	/* When process() wants to be called even if nothing arrives;
 	 * UINT64_MAX: never. */
 	uint64_t (*deadline)(const void *self);

@@ -83,10 +83,6 @@ static void drop(struct stream *s)
 {
 	struct streams *o = s->owner;
 
-	if (o->answered == s)
-		o->answered = NULL;
-	if (o->ahead.from == s)
-		o->ahead.from = NULL;
 	o->strangers -= s->weight;
 	list_remove(&s->link);
 	list_remove(&s->dirty);
@@ -293,40 +289,21 @@ static void feed(struct stream *s, struct bytes in)
 		stream_close(s, "too much came before a hello, in all", false);
 }
 
-static struct arrival read_some(struct stream *s)
+static void read_some(struct stream *s)
 {
-	ssize_t n = s->io->read(s, s->owner->scratch, READ_MAX);
+	uint8_t *scratch = s->owner->scratch;
+	ssize_t n = s->io->read(s, scratch, READ_MAX);
 
-	if (n < 0 && (errno == EAGAIN || errno == EINTR))
-		return (struct arrival){ 0 };
-	return (struct arrival){ s, n, n < 0 ? errno : 0 };
-}
-
-static void take(struct arrival a)
-{
-	struct stream *s = a.from;
-
-	if (!s)
-		return;
-	if (a.len <= 0) {
-		s->eof = true;
-		stream_close(s,
-			     a.len == 0 ? "closed by peer" : strerror(a.error),
-			     false);
-	} else if (!s->closing) {
-		feed(s, (struct bytes){ s->owner->scratch, (size_t)a.len });
+	if (n > 0) {
+		feed(s, (struct bytes){ scratch, (size_t)n });
 		if (s->out.len > s->sent)
 			mark_dirty(s);
+		return;
 	}
-}
-
-bool streams_poll(struct streams *o)
-{
-	struct stream *s = o->answered;
-
-	if (!o->ahead.from && s && !s->closing && (s->events & EPOLLIN))
-		o->ahead = read_some(s);
-	return o->ahead.from != NULL;
+	if (n < 0 && (errno == EAGAIN || errno == EINTR))
+		return;
+	s->eof = true;
+	stream_close(s, n == 0 ? "closed by peer" : strerror(errno), false);
 }
 
 static void on_stream(struct stream *s, uint32_t events)
@@ -339,7 +316,7 @@ static void on_stream(struct stream *s, uint32_t events)
 		return;
 	}
 	if (events & (EPOLLIN | EPOLLHUP | EPOLLERR))
-		take(read_some(s));
+		read_some(s);
 }
 
 /* ---- sending ---- */
@@ -361,7 +338,6 @@ static void send_some(struct stream *s)
 	}
 	if (s->sent == 0)
 		return;
-	s->owner->answered = s;
 	memmove(s->out.data, s->out.data + s->sent, s->out.len - s->sent);
 	s->out.len -= s->sent;
 	s->sent = 0;
@@ -420,16 +396,11 @@ static void fire_timers(struct streams *o)
 bool streams_process(struct streams *o, uint64_t now_ms)
 {
 	struct epoll_event events[EVENTS_MAX];
-	struct arrival ahead = o->ahead;
-	int n = 0;
+	int n;
 
 	o->now_ms = now_ms;
-	o->ahead.from = NULL;
 	end_rest(o);
-	if (ahead.from)
-		take(ahead);
-	else
-		n = epoll_wait(o->epoll, events, EVENTS_MAX, 0);
+	n = epoll_wait(o->epoll, events, EVENTS_MAX, 0);
 	for (int i = 0; i < n; i++) {
 		struct watch *w = events[i].data.ptr;
 

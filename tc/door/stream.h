@@ -70,11 +70,6 @@ bool stream_address_is_open(const char *address);
 int streams_fd(const struct streams *s);
 /* Accept, read and call due timers. True: more is waiting. */
 bool streams_process(struct streams *s, uint64_t now_ms);
-/* Read from the connection that was written to last: who was answered is most likely to
- * ask next, and one read finds that sooner than two epoll_wait() and a read. True: the
- * next streams_process() takes what came, and leaves all others to the one after it;
- * streams_fd() shows these, but not what was read here. */
-bool streams_poll(struct streams *s);
 void streams_flush(struct streams *s);
 uint64_t streams_deadline(const struct streams *s);
 /* No more new connections. */

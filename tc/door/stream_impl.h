@@ -55,13 +55,6 @@ struct stream {
 	size_t weight; /* what of .in counts in streams.strangers */
 };
 
-/* What one read gave; its bytes are in streams.scratch. */
-struct arrival {
-	struct stream *from; /* NULL: nothing */
-	ssize_t len;         /* 0: the end; below: .error */
-	int error;
-};
-
 struct streams {
 	const struct mem *mem;
 	struct stream_options options;
@@ -76,10 +69,8 @@ struct streams {
 	uint64_t rest_until_ms; /* listeners are off; 0: they are on */
 	uint64_t said_ms;       /* when we last complained about descriptors */
 	bool stopped;
-	size_t strangers;        /* bytes kept for those who are not known */
-	uint8_t *scratch;        /* one read */
-	struct stream *answered; /* the last one that was written to, or NULL */
-	struct arrival ahead;    /* what streams_poll() has read */
+	size_t strangers; /* bytes kept for those who are not known */
+	uint8_t *scratch; /* one read */
 };
 
 int listener_watch(struct streams *s, struct listener *l, bool on);

@@ -351,12 +351,10 @@ static void hand_out(struct loop *l)
 			outlets_command(&l->outlets, &fx->command, wall_us);
 		if (d >= DOORS || !l->has[d])
 			continue;
-		if (fx->type == FX_REPLY) {
+		if (fx->type == FX_REPLY)
 			l->doors[d].reply(l->doors[d].self, &fx->reply);
-			l->answered = &l->doors[d];
-		} else {
+		else
 			l->doors[d].command(l->doors[d].self, &fx->command);
-		}
 	}
 	turn_sent(&l->turn);
 }
@@ -424,19 +422,7 @@ static int wait_ms(const struct loop *l, bool more)
 	return (int)sooner(due - l->now_ms, WAIT_MAX_MS);
 }
 
-/* As epoll_wait(), but first where work is likely. */
-static int poll_once(struct loop *l, struct epoll_event events[EVENTS_MAX])
-{
-	const struct door *door = l->answered;
-
-	if (!door || !door->poll || !door->poll(door->self))
-		return epoll_wait(l->epoll, events, EVENTS_MAX, 0);
-	events[0].data.u32 = (uint32_t)door->number;
-	return 1;
-}
-
-/* As epoll_wait(), without sleeping. All are looked at before one is preferred, so
- * a quick client starves nobody. */
+/* As epoll_wait(), without sleeping. */
 static int poll_a_moment(struct loop *l, struct epoll_event events[EVENTS_MAX])
 {
 	uint64_t until_us;
@@ -449,7 +435,7 @@ static int poll_a_moment(struct loop *l, struct epoll_event events[EVENTS_MAX])
 		return n; /* it was there: that says nothing about polls */
 	until_us = clock_us() + l->config->busy_poll_us;
 	while (n == 0 && clock_us() < until_us)
-		n = poll_once(l, events);
+		n = epoll_wait(l->epoll, events, EVENTS_MAX, 0);
 	busy_poll_ended(&l->busy_poll, n > 0);
 	return n;
 }

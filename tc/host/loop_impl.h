@@ -40,7 +40,6 @@ struct loop {
 	uint64_t epoch;
 	int epoll;
 	struct busy_poll busy_poll;
-	const struct door *answered; /* got the last reply; or NULL */
 
 	struct door_port port;
 	struct door doors[DOORS];

@@ -95,11 +95,6 @@ static bool process(void *self, uint64_t now_ms)
 	return streams_process(((struct agents *)self)->streams, now_ms);
 }
 
-static bool poll_last(void *self)
-{
-	return streams_poll(((struct agents *)self)->streams);
-}
-
 static uint64_t deadline(const void *self)
 {
 	return streams_deadline(((const struct agents *)self)->streams);
@@ -310,7 +305,6 @@ int agents_open(struct door *out, const struct mem *mem,
 			      .address = buf_text(&d->address),
 			      .fd = streams_fd(d->streams),
 			      .process = process,
-			      .poll = poll_last,
 			      .deadline = deadline,
 			      .reply = reply,
 			      .command = command,

@@ -105,11 +105,6 @@ static bool process(void *self, uint64_t now_ms)
 	return more;
 }
 
-static bool poll_last(void *self)
-{
-	return streams_poll(((struct seata *)self)->streams);
-}
-
 static uint64_t deadline(const void *self)
 {
 	const struct seata *d = self;
@@ -292,7 +287,6 @@ int seata_open(struct door *out, const struct mem *mem,
 			      .address = buf_text(&d->address),
 			      .fd = streams_fd(d->streams),
 			      .process = process,
-			      .poll = poll_last,
 			      .deadline = deadline,
 			      .reply = reply,
 			      .command = command,

@@ -862,92 +862,6 @@ static void test_an_answer_too_many_ends_a_reader_that_sleeps(void **state)
 	buf_fini(&big);
 }
 
-static void ask_for(struct fixture *f, const char *xid)
-{
-	struct msg m = { .type = MSG_STATUS, .id = 7, .xid = bytes_of(xid) };
-
-	assert_int_equal(sp_send(&f->c, &m), OK);
-}
-
-static void test_what_a_poll_finds_is_heard_once_and_in_order(void **state)
-{
-	struct fixture *f = *state;
-	const char *notes;
-
-	assert_false(f->door.poll(f->door.self));
-	join(f);
-	assert_false(f->door.poll(f->door.self));
-	ask_for(f, "h:1:11");
-	assert_true(f->door.poll(f->door.self));
-	ask_for(f, "h:1:22");
-	assert_true(f->door.poll(f->door.self));
-	assert_int_equal(f->notes.len, 0);
-
-	(void)f->door.process(f->door.self, f->now_ms);
-	assert_non_null(strstr(buf_text(&f->notes), "h:1:11"));
-	buf_clear(&f->notes);
-	pump(f);
-	notes = buf_text(&f->notes);
-	assert_null(strstr(notes, "h:1:11"));
-	assert_non_null(strstr(notes, "h:1:22"));
-	assert_false(f->door.poll(f->door.self));
-}
-
-static void test_a_poll_finds_that_the_peer_has_gone(void **state)
-{
-	struct fixture *f = *state;
-
-	join(f);
-	sp_disconnect(&f->c);
-	assert_true(f->door.poll(f->door.self));
-	(void)f->door.process(f->door.self, f->now_ms);
-	f->door.flush(f->door.self);
-	assert_string_equal(buf_text(&f->notes), "gone ");
-	assert_false(f->door.poll(f->door.self));
-}
-
-/* Until the socket is full, and more than half of output_max waits behind it. */
-static void pile_up_answers(struct fixture *f)
-{
-	static const uint8_t text[40000];
-	struct reply r = { .peer = f->peer, .id = 9 };
-
-	r.text = (struct bytes){ text, sizeof text };
-	for (int waiting = 0; waiting < 4;) {
-		f->door.reply(f->door.self, &r);
-		f->door.flush(f->door.self);
-		waiting += !f->door.idle(f->door.self);
-	}
-}
-
-static void test_a_poll_leaves_alone_who_does_not_read(void **state)
-{
-	struct fixture *f = *state;
-
-	join(f);
-	pile_up_answers(f);
-	ask_for(f, "h:1:11");
-	assert_false(f->door.poll(f->door.self));
-	assert_int_equal(f->door.stats(f->door.self).connections_now, 1);
-}
-
-static void test_what_a_poll_found_goes_with_its_connection(void **state)
-{
-	struct fixture *f = *state;
-	static const uint8_t text[40000];
-	struct reply r = { .id = 9, .text = { text, sizeof text } };
-
-	join(f);
-	ask_for(f, "h:1:11");
-	assert_true(f->door.poll(f->door.self));
-	r.peer = f->peer;
-	for (int i = 0; i < 6; i++) /* more than output_max */
-		f->door.reply(f->door.self, &r);
-	f->door.flush(f->door.self);
-	pump(f);
-	assert_string_equal(buf_text(&f->notes), "gone ");
-}
-
 static void test_draining_lets_nobody_new_in(void **state)
 {
 	struct fixture *f = *state;
@@ -1019,10 +933,6 @@ int main(void)
 		T(test_messages_behind_a_bad_one_are_not_looked_at),
 		T(test_silence_ends_after_three_heartbeats),
 		T(test_an_answer_too_many_ends_a_reader_that_sleeps),
-		T(test_what_a_poll_finds_is_heard_once_and_in_order),
-		T(test_a_poll_finds_that_the_peer_has_gone),
-		T(test_a_poll_leaves_alone_who_does_not_read),
-		T(test_what_a_poll_found_goes_with_its_connection),
 		T(test_draining_lets_nobody_new_in),
 		T(test_out_of_memory_costs_at_most_the_connection),
 	};

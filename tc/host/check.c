@@ -2,7 +2,7 @@
 
 #include "tc/host/people.h"
 #include "tc/host/source.h"
-#include "tc/store/store_reader.h"
+#include "tc/store/sqlite/store_reader.h"
 
 /* The file is only read when there is no user yet. While a treatyd has the
  * store there is one. */

@@ -8,7 +8,7 @@
 #include "tc/door/seata/shared.h"
 #include "tc/door/stream.h"
 #include "tc/host/setting.h"
-#include "tc/store/store_group.h"
+#include "tc/store/remote/store_group.h"
 
 #include <ctype.h>
 #include <errno.h>

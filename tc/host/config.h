@@ -20,7 +20,7 @@
 #include "tc/door/http/http.h"
 #include "tc/door/seata/seata.h"
 #include "tc/host/telemetry/outlets.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 
 #define CONFIG_ADDRESSES_MAX 8
 
@@ -41,7 +41,7 @@ struct config {
 	const char *store_url;           /* "sqlite", or where it is */
 	const char *store_password_file; /* or "" */
 	uint64_t store_timeout_ms;
-	uint64_t store_accept_loss; /* tc/store/seen.h */
+	uint64_t store_accept_loss; /* tc/store/remote/seen.h */
 	/* Of a group (tc/host/group/member.h); the texts may be "". */
 	const char *node, *advertise_agents, *advertise_http;
 	uint64_t lease_ms;

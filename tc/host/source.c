@@ -1,7 +1,7 @@
 #include "tc/host/source.h"
 
 #include "tc/host/secret/secret_file.h"
-#include "tc/store/store_far.h"
+#include "tc/store/remote/store_remote.h"
 
 static int read_password(struct buf *out, const struct config *config,
 			 struct buf *error)

@@ -8,7 +8,7 @@
 
 #include "tc/host/config.h"
 #include "tc/host/data_dir.h"
-#include "tc/store/store_group.h"
+#include "tc/store/remote/store_group.h"
 
 struct source {
 	const struct mem *mem;

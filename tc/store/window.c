@@ -1,7 +1,7 @@
 #include "tc/store/window.h"
 
 #include "base/hash.h"
-#include "tc/store/turn.h"
+#include "tc/store/batch.h"
 
 #define CHUNK 65536
 

@@ -17,7 +17,7 @@
 #include "base/arena.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "tc/store/journal.h"
+#include "tc/store/journal/journal.h"
 
 struct line {
 	struct line *next;

@@ -1,6 +1,6 @@
 #include "base/buf.h"
 #include "tc/core/core_view.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 
 #include <stdio.h>
 #include <stdlib.h>

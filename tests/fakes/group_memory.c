@@ -1,6 +1,6 @@
 #include "tests/fakes/group_memory.h"
 
-#include "tc/store/store_group_impl.h"
+#include "tc/store/remote/store_group_impl.h"
 
 #include <poll.h>
 

@@ -14,7 +14,7 @@
  *   m.commit_ms = 300;                        it is slow to write, from the start on
  */
 
-#include "tc/store/store_group.h"
+#include "tc/store/remote/store_group.h"
 
 #include <pthread.h>
 

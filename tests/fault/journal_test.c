@@ -1,6 +1,6 @@
 /* A journal's file grows ahead of its frames, by zeros: seldom, and at nobody's cost. And
  * its marks tell damage from a torn end. */
-#include "tc/store/journal.h"
+#include "tc/store/journal/journal.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

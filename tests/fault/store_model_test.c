@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tests/fakes/fault_vfs.h"
 #include "tests/fakes/flaky.h"
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tests/fakes/fault_vfs.h"
 
 /* Transactions are numbered from 1, and each ends at the ms of its number. */

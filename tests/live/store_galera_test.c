@@ -10,7 +10,7 @@
 #include <pthread.h>
 
 #include "base/hash.h"
-#include "tc/store/store_far.h"
+#include "tc/store/remote/store_remote.h"
 #include "tests/live/support/galera.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/sql.h"

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 #include <poll.h>
 
-#include "tc/store/far_kind.h"
-#include "tc/store/far_sql.h"
+#include "tc/store/remote/remote_kind.h"
+#include "tc/store/remote/remote_sql.h"
 #include "tests/live/support/far_contract.h"
 #include "tests/live/support/servers.h"
 #include "tests/live/support/sql.h"

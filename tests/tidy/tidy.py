@@ -35,8 +35,8 @@ ARROW = {
     # asks the core and the book whether its rows fit, or copies it; `treaty bench` is a
     # program with agents, speaks as they do and signs with their keys; `treaty tx show`
     # reads undo records
-    "tc/cli": ["tc/cli", "tc/store/store_reader.h", "tc/store/store_sqlite.h",
-               "tc/store/store_far.h", "tc/store/store_group.h", "tc/store/copy.h",
+    "tc/cli": ["tc/cli", "tc/store/sqlite/store_reader.h", "tc/store/sqlite/store_sqlite.h",
+               "tc/store/remote/store_remote.h", "tc/store/remote/store_group.h", "tc/store/copy.h",
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
                "wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "undo", "tc/door/seata/unpack.h", "base"],

@@ -6,7 +6,7 @@
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/store/open.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 
 /*
  * treaty store check: would a start take this file, and if not, why? Every page

@@ -7,9 +7,9 @@
 #include "tc/cli/secret.h"
 #include "tc/cli/token.h"
 #include "tc/store/copy.h"
-#include "tc/store/store_far.h"
-#include "tc/store/store_group.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/remote/store_group.h"
+#include "tc/store/remote/store_remote.h"
+#include "tc/store/sqlite/store_sqlite.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -6,7 +6,7 @@
  */
 
 #include "tc/cli/cli.h"
-#include "tc/store/store_reader.h"
+#include "tc/store/sqlite/store_reader.h"
 
 struct offline {
 	struct cli *cli;

@@ -4,7 +4,7 @@
 /* The nodes of a group, as the store had them last. One thread at a time. */
 
 #include "base/arena.h"
-#include "tc/store/store_group.h"
+#include "tc/store/remote/store_group.h"
 
 struct roster {
 	struct arena arena;

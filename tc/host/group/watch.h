@@ -25,7 +25,7 @@
 
 #include "tc/door/door.h"
 #include "tc/host/group/lease.h"
-#include "tc/store/store_group.h"
+#include "tc/store/remote/store_group.h"
 
 struct watch;
 

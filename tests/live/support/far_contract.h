@@ -14,9 +14,9 @@
 
 #include <pthread.h>
 
-#include "tc/store/far_kind.h"
-#include "tc/store/seen.h"
-#include "tc/store/store_far.h"
+#include "tc/store/remote/remote_kind.h"
+#include "tc/store/remote/seen.h"
+#include "tc/store/remote/store_remote.h"
 #include "tests/fakes/store_contract.h"
 #include "tests/live/support/live.h"
 #include "tests/live/support/servers.h"

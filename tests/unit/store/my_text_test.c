@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tc/store/my.h"
+#include "tc/store/remote/my/my.h"
 
 /* All that a text becomes, one statement after another; their number in *n. */
 static const char *write_all(struct buf *out, const char *sql,

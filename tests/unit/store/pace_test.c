@@ -1,7 +1,7 @@
 /* Rests are counted: the kernel says how often a thread went to sleep. Of their length
  * only the least is sure. */
 #include "tc/store/clock.h"
-#include "tc/store/pace.h"
+#include "tc/store/sqlite/pace.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

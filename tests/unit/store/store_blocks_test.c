@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "tc/store/store_reader.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_reader.h"
+#include "tc/store/sqlite/store_sqlite.h"
 
 #define FIRST  4081916520366000001u /* as numbers of a later life are */
 #define N      3000

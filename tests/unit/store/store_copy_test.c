@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "tc/store/copy.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tests/fakes/store_contract.h"
 
 struct fixture {

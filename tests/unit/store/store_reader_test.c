@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "tc/store/store_reader.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_reader.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tests/fakes/flaky.h"
 #include "tests/fakes/store_audit.h"
 #include "tests/fakes/store_old.h"

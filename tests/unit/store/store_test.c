@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "tc/store/store_sqlite.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tests/fakes/fault_vfs.h"
 #include "tests/fakes/flaky.h"
 #include "tests/fakes/store_contract.h"

@@ -10,9 +10,9 @@
 
 #include "base/buf.h"
 #include "tc/core/core_view.h"
+#include "tc/store/sqlite/store_reader.h"
+#include "tc/store/sqlite/store_sqlite.h"
 #include "tc/store/store_impl.h"
-#include "tc/store/store_reader.h"
-#include "tc/store/store_sqlite.h"
 #include "tests/fakes/store_audit.h"
 #include "tests/fakes/store_old.h"
 

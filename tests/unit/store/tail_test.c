@@ -1,5 +1,5 @@
 /* The end of a real file, written through the page cache and past it in turns. */
-#include "tc/store/tail.h"
+#include "tc/store/journal/tail.h"
 
 #include "base/hash.h"
 

@@ -1,0 +1,199 @@
+#include "tc/store/batch.h"
+
+/* First byte of each; stored, so numbers stay. */
+enum {
+	TURN_PUT = 1,
+	TURN_DELETE = 2,
+	TURN_LINE = 3,
+	TURN_ARCHIVE = 4,
+	TURN_AUDIT = 5,
+};
+
+static void put_row(struct buf *b, const struct row *row)
+{
+	buf_put_u8(b, TURN_PUT);
+	buf_put_u8(b, (uint8_t)row->table);
+	buf_put_u64(b, row->id);
+	buf_put_u64(b, row->gtx);
+	buf_put_u32(b, (uint32_t)row->status);
+	buf_put_bytes(b, row->name);
+	buf_put_bytes(b, row->body);
+}
+
+static void put_line(struct buf *b, const struct history *h, uint64_t line)
+{
+	buf_put_u8(b, TURN_LINE);
+	buf_put_u64(b, line);
+	buf_put_u64(b, h->gtx);
+	buf_put_u64(b, h->wall_ms);
+	buf_put_u8(b, (uint8_t)h->kind);
+	buf_put_u64(b, h->branch);
+	buf_put_u32(b, h->task);
+	buf_put_u32(b, h->attempt);
+	buf_put_u8(b, (uint8_t)h->says);
+	buf_put_u8(b, (uint8_t)h->code);
+	buf_put_u32(b, h->number);
+	buf_put_bytes(b, h->text);
+}
+
+static void put_archive(struct buf *b, const struct archive *a)
+{
+	buf_put_u8(b, TURN_ARCHIVE);
+	buf_put_u64(b, a->gtx);
+	buf_put_u8(b, (uint8_t)a->status);
+	buf_put_u8(b, (uint8_t)a->kind);
+	buf_put_u8(b, (uint8_t)a->mark);
+	buf_put_u32(b, a->n_branches);
+	buf_put_u64(b, a->began_wall_ms);
+	buf_put_u64(b, a->ended_wall_ms);
+	buf_put_bytes(b, a->name);
+	buf_put_bytes(b, a->application);
+	buf_put_bytes(b, a->summary);
+	buf_put_bytes(b, a->detail);
+	buf_put_bytes(b, a->unconfirmed);
+}
+
+static void put_audit(struct buf *b, const struct audit *a)
+{
+	buf_put_u8(b, TURN_AUDIT);
+	buf_put_u64(b, a->id);
+	buf_put_u64(b, a->wall_ms);
+	buf_put_u64(b, a->branch);
+	buf_put_u32(b, (uint32_t)a->err);
+	buf_put_bytes(b, a->actor);
+	buf_put_bytes(b, a->action);
+	buf_put_bytes(b, a->xid);
+	buf_put_bytes(b, a->reason);
+	buf_put_bytes(b, a->detail);
+}
+
+void turn_put(struct buf *body, const struct effect *fx, uint64_t place)
+{
+	switch (fx->type) {
+	case FX_PUT:
+		put_row(body, &fx->row);
+		break;
+	case FX_DELETE:
+		buf_put_u8(body, TURN_DELETE);
+		buf_put_u8(body, (uint8_t)fx->row.table);
+		buf_put_u64(body, fx->row.id);
+		break;
+	case FX_HISTORY:
+		put_line(body, &fx->history, place);
+		break;
+	case FX_ARCHIVE:
+		put_archive(body, &fx->archive);
+		break;
+	case FX_AUDIT:
+		put_audit(body, &fx->audit);
+		break;
+	case FX_REPLY:
+	case FX_COMMAND:
+		break;
+	}
+}
+
+static enum row_table read_table(struct reader *r)
+{
+	uint8_t table = read_u8(r);
+
+	r->failed |= table >= ROW_TABLES;
+	return table < ROW_TABLES ? (enum row_table)table : ROW_META;
+}
+
+static struct row read_row(struct reader *r)
+{
+	struct row row = { .table = read_table(r) };
+
+	row.id = read_u64(r);
+	row.gtx = read_u64(r);
+	row.status = (int)read_u32(r);
+	row.name = read_bytes(r);
+	row.body = read_bytes(r);
+	return row;
+}
+
+static struct history read_line(struct reader *r, uint64_t *place)
+{
+	struct history h = { .gtx = 0 };
+
+	*place = read_u64(r);
+	h.gtx = read_u64(r);
+	h.wall_ms = read_u64(r);
+	h.kind = (enum history_kind)read_u8(r);
+	h.branch = read_u64(r);
+	h.task = read_u32(r);
+	h.attempt = read_u32(r);
+	h.says = (enum sentence)read_u8(r);
+	h.code = read_u8(r);
+	h.number = read_u32(r);
+	h.text = read_bytes(r);
+	return h;
+}
+
+static struct archive read_archive(struct reader *r)
+{
+	struct archive a = { .gtx = read_u64(r) };
+
+	a.status = (enum gtx_status)read_u8(r);
+	a.kind = (enum gtx_kind)read_u8(r);
+	a.mark = (enum end_mark)read_u8(r);
+	a.n_branches = read_u32(r);
+	a.began_wall_ms = read_u64(r);
+	a.ended_wall_ms = read_u64(r);
+	a.name = read_bytes(r);
+	a.application = read_bytes(r);
+	a.summary = read_bytes(r);
+	a.detail = read_bytes(r);
+	a.unconfirmed = read_bytes(r);
+	return a;
+}
+
+static struct audit read_audit(struct reader *r)
+{
+	struct audit a = { .id = read_u64(r) };
+
+	a.wall_ms = read_u64(r);
+	a.branch = read_u64(r);
+	a.err = (int)read_u32(r);
+	a.actor = read_bytes(r);
+	a.action = read_bytes(r);
+	a.xid = read_bytes(r);
+	a.reason = read_bytes(r);
+	a.detail = read_bytes(r);
+	return a;
+}
+
+/* Only what it has is set: to clear a whole effect takes longer than to read one. */
+bool turn_next(struct reader *r, struct effect *fx, uint64_t *place)
+{
+	if (r->failed || reader_left(r) == 0)
+		return false;
+	fx->forced = false;
+	switch (read_u8(r)) {
+	case TURN_PUT:
+		fx->type = FX_PUT;
+		fx->row = read_row(r);
+		break;
+	case TURN_DELETE:
+		fx->type = FX_DELETE;
+		fx->row = (struct row){ .table = read_table(r) };
+		fx->row.id = read_u64(r);
+		break;
+	case TURN_LINE:
+		fx->type = FX_HISTORY;
+		fx->history = read_line(r, place);
+		break;
+	case TURN_ARCHIVE:
+		fx->type = FX_ARCHIVE;
+		fx->archive = read_archive(r);
+		break;
+	case TURN_AUDIT:
+		fx->type = FX_AUDIT;
+		fx->audit = read_audit(r);
+		break;
+	default:
+		r->failed = true;
+	}
+	return !r->failed;
+}

@@ -1,0 +1,201 @@
+/* The tables, and what the server knows about who leads, its replicas and itself. */
+#include "tc/store/remote/my/my.h"
+#include "tc/store/remote/remote_group.h"
+
+#include "base/hash.h"
+#include "base/log.h"
+
+/* As pg_schema.c describes them, but for
+ *
+ *  treaty_turn     a long body is in several parts, since no statement may be longer
+ *                  than max_allowed_packet.
+ *  treaty_long     what is too long for a row of the other tables, in parts, too.
+ *  leader_at       the server that leader_pid is a session of.
+ *  sure            changes with no meaning but that something changes.
+ */
+#define TABLE(name, columns)                                                   \
+	"CREATE TABLE IF NOT EXISTS treaty_" name "(" columns                  \
+	") ENGINE = InnoDB CHARACTER SET binary"
+#define NUMBER "BIGINT NOT NULL"
+#define NAME   "VARBINARY(1024) NOT NULL"
+#define BODY   "LONGBLOB NOT NULL"
+
+static const char *const tables[] = {
+	TABLE("epoch", "epoch BIGINT PRIMARY KEY, mark " NUMBER ", turn " NUMBER
+		       ", node " NAME
+		       ", began DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP"),
+	TABLE("turn",
+	      "turn " NUMBER ", part INT NOT NULL, wall_ms " NUMBER
+	      ", checksum " NUMBER ", body " BODY ", PRIMARY KEY (turn, part)"),
+	TABLE("moved", "one INT PRIMARY KEY, epoch " NUMBER ", turn " NUMBER
+		       ", pid " NUMBER ", audit " NUMBER ", moves " NUMBER
+		       ", sure " NUMBER),
+	TABLE("row",
+	      "tab " NUMBER ", id " NUMBER ", gtx " NUMBER ", status " NUMBER
+	      ", name " BODY ", changed_ms " NUMBER ", checksum " NUMBER
+	      ", body " BODY ", PRIMARY KEY (tab, id)"),
+	TABLE("archive",
+	      "gtx BIGINT PRIMARY KEY, status " NUMBER ", kind " NUMBER
+	      ", mark " NUMBER ", branches " NUMBER ", began_ms " NUMBER
+	      ", ended_ms " NUMBER ", name " BODY ", application " BODY
+	      ", summary " BODY ", detail " BODY ", unconfirmed " BODY
+	      ", n_lines " NUMBER ", story " BODY
+	      ", KEY treaty_archive_ended (ended_ms)"),
+	TABLE("history", "gtx " NUMBER ", line " NUMBER ", kind " NUMBER
+			 ", body " BODY ", PRIMARY KEY (gtx, line)"),
+	TABLE("audit",
+	      "id BIGINT PRIMARY KEY, wall_ms " NUMBER ", branch " NUMBER
+	      ", err " NUMBER ", actor " BODY ", action " BODY ", xid " BODY
+	      ", reason " BODY ", detail " BODY),
+	TABLE("long",
+	      "tab " NUMBER ", id " NUMBER ", part INT NOT NULL, body " BODY
+	      ", PRIMARY KEY (tab, id, part)"),
+	TABLE("node",
+	      "node VARBINARY(255) PRIMARY KEY, agents " NAME ", http " NAME
+	      ", version " NAME ", state " NAME ", seen_turn " NUMBER
+	      ", lease_ms " NUMBER ", told DATETIME(3) NOT NULL"),
+	/* Each CREATE is a commit, so what says that there are tables comes last. */
+	TABLE("group", "one INT PRIMARY KEY, format INT NOT NULL, epoch " NUMBER
+		       ", mark " NUMBER ", turn " NUMBER ", done " NUMBER
+		       ", sure " NUMBER ", coordinator " NAME ", leader " NAME
+		       ", leader_pid " NUMBER ", leader_at " NAME
+		       ", released INT NOT NULL, next_node " NAME),
+	"INSERT IGNORE INTO treaty_moved VALUES(1, 0, 0, 0, 0, 0, 0)",
+	("INSERT IGNORE INTO treaty_group "
+	 "VALUES(1, $1, 0, 0, 0, 0, 0, '', '', 0, '', 0, '')"),
+};
+
+int my_make_tables(struct far_link *l)
+{
+	struct far_args format = { 0 };
+	int rc = OK;
+
+	farargs_number(&format, STORE_FAR_FORMAT);
+	for (size_t i = 0; i < ARRAY_LEN(tables) && rc == OK; i++) {
+		struct far_statement s = { .sql = tables[i], .args = &format };
+
+		rc = farlink_run(l, "making its tables", &s, 1);
+		farstatements_clear(&s, 1);
+	}
+	return rc;
+}
+
+/* Those of this server: other nodes of a Galera cluster let nobody wait. */
+#define SESSIONS                                                               \
+	"SELECT p.id FROM information_schema.processlist p, treaty_group g, "  \
+	"treaty_moved m WHERE p.id IN (g.leader_pid, m.pid) "                  \
+	"AND p.id <> CONNECTION_ID() AND p.user = SUBSTRING_INDEX(USER(), "    \
+	"'@', 1) AND g.epoch = $1"
+
+int my_end_sessions(struct far_link *l, uint64_t epoch)
+{
+	static const char doing[] = "ending the old leader's session";
+	struct far_args args = { 0 };
+	struct far_statement s = { .sql = SESSIONS, .args = &args };
+	int rc;
+
+	farargs_number(&args, epoch);
+	rc = farlink_run(l, doing, &s, 1);
+	for (int i = 0; rc == OK && i < s.result.n; i++) {
+		struct far_args id = { 0 };
+		struct far_statement kill = { .sql = "KILL $1", .args = &id };
+
+		farargs_number(&id, far_number(&s.result, i, 0));
+		rc = farlink_run(l, doing, &kill, 1);
+		if (rc == E_IO) /* it has gone meanwhile */
+			rc = OK;
+		farstatements_clear(&kill, 1);
+	}
+	farstatements_clear(&s, 1);
+	return rc;
+}
+
+/* ---- what SHOW shows ---- */
+
+static struct bytes shown(const struct far_result *r, const char *name)
+{
+	for (int i = 0; i < r->n; i++)
+		if (bytes_equal(far_bytes(r, i, 0), bytes_of(name)))
+			return far_bytes(r, i, 1);
+	return BYTES("");
+}
+
+/* A node of a cluster has a commit when every other one has received it. */
+static enum group_copies judge(const struct far_result *r)
+{
+	if (bytes_equal(shown(r, "wsrep_ready"), BYTES("ON")))
+		return my_number(shown(r, "wsrep_cluster_size")) > 1
+			       ? COPIES_AT_ONCE
+			       : COPIES_NONE;
+	if (bytes_equal(shown(r, "Rpl_semi_sync_master_status"), BYTES("ON")) ||
+	    bytes_equal(shown(r, "Rpl_semi_sync_source_status"), BYTES("ON")))
+		return COPIES_AT_ONCE;
+	return my_number(shown(r, "Slaves_connected")) > 0 ? COPIES_LATER
+							   : COPIES_NONE;
+}
+
+int my_copies(struct far_link *l, enum group_copies *out)
+{
+	struct far_statement s = {
+		.sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
+		       "('wsrep_ready', 'wsrep_cluster_size', "
+		       "'Rpl_semi_sync_master_status', "
+		       "'Rpl_semi_sync_source_status', 'Slaves_connected')"
+	};
+	int rc = farlink_run(l, "looking for its replicas", &s, 1);
+
+	if (rc == OK)
+		*out = judge(&s.result);
+	farstatements_clear(&s, 1);
+	return rc;
+}
+
+/* Unless another node has them. Nothing of a session can change that. */
+static void look_at_syncs(const struct far_link *l,
+			  const struct far_result *status,
+			  const struct far_result *settings)
+{
+	uint64_t log =
+		my_number(shown(settings, "innodb_flush_log_at_trx_commit"));
+	bool binlog = bytes_equal(shown(settings, "log_bin"), BYTES("ON"));
+	const char *set = NULL;
+
+	if (log != 1 && log != 3)
+		set = "innodb_flush_log_at_trx_commit = 1";
+	else if (binlog && my_number(shown(settings, "sync_binlog")) != 1)
+		set = "sync_binlog = 1";
+	if (set && my_number(shown(status, "wsrep_cluster_size")) < 2)
+		LOG_WARN("a loss of power may cost the store its last turns",
+			 LOG_S("store", l->place->name), LOG_S("set", set));
+}
+
+/* A Galera cluster's own, MariaDB's server_uid (of 10.6.11 on), or MySQL's
+ * server_uuid. */
+static struct bytes identity_of(const struct far_result *status,
+				const struct far_result *settings)
+{
+	struct bytes id = shown(status, "wsrep_cluster_state_uuid");
+
+	if (id.len == 0)
+		id = shown(settings, "server_uid");
+	return id.len > 0 ? id : shown(settings, "server_uuid");
+}
+
+int my_identity(struct far_link *l, uint64_t *out)
+{
+	struct far_statement s[] = {
+		{ .sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
+			 "('wsrep_cluster_state_uuid', 'wsrep_cluster_size')" },
+		{ .sql = "SHOW GLOBAL VARIABLES WHERE Variable_name IN "
+			 "('server_uid', 'server_uuid', 'log_bin', "
+			 "'sync_binlog', 'innodb_flush_log_at_trx_commit')" },
+	};
+	int rc = farlink_run(l, "asking which database it is", s, ARRAY_LEN(s));
+
+	if (rc == OK) {
+		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));
+		look_at_syncs(l, &s[0].result, &s[1].result);
+	}
+	farstatements_clear(s, ARRAY_LEN(s));
+	return rc;
+}

@@ -1,0 +1,338 @@
+#include "tc/store/remote/my/my.h"
+
+#include <errmsg.h>
+#include <errno.h>
+#include <poll.h>
+#include <time.h>
+
+static uint64_t now_ms(void)
+{
+	struct timespec ts;
+
+	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
+	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+}
+
+/* ---- errors ---- */
+
+#define GRANT                                                                  \
+	"; let treatyd's user do everything there: GRANT ALL ON DATABASE.*"
+#define ROOM "; make room on the database's disk"
+
+static const struct {
+	unsigned number;
+	int err;
+	enum far_why why;
+	const char *advice; /* "": the server's words say it */
+} errors[] = {
+	{ 1048, E_IO, FAR_FENCED, "" }, /* a fence sets NULL */
+	{ 1146, E_IO, FAR_NO_TABLES,
+	  "; its tables were removed: restore a backup" },
+	{ 1205, E_AGAIN, FAR_LOCKED, "" },
+	{ 1213, E_AGAIN, FAR_OTHER, "" }, /* Galera's conflicts, too */
+	{ 1020, E_AGAIN, FAR_OTHER, "" },
+	{ 1412, E_AGAIN, FAR_OTHER, "" }, /* somebody optimizes the table */
+	/* Interrupted */
+	{ 1317, E_AGAIN, FAR_OTHER, "" },
+	{ 1969, E_AGAIN, FAR_OTHER, "" },
+	{ 3024, E_AGAIN, FAR_OTHER, "" },
+	/* A node that lost its cluster, or a replica by now: the next session finds
+	 * another one. */
+	{ 1047, E_AGAIN, FAR_OTHER, "" },
+	{ 1290, E_AGAIN, FAR_OTHER, "" },
+	{ 1792, E_AGAIN, FAR_OTHER, "" },
+	{ 1836, E_AGAIN, FAR_OTHER, "" },
+	{ 1021, E_AGAIN, FAR_OTHER, ROOM },
+	{ 1114, E_AGAIN, FAR_OTHER, ROOM },
+	{ 1040, E_AGAIN, FAR_OTHER, "; raise max_connections" },
+	{ 1203, E_AGAIN, FAR_OTHER, "" },
+	{ 1044, E_IO, FAR_OTHER, GRANT },
+	{ 1142, E_IO, FAR_OTHER, GRANT },
+	{ 1227, E_IO, FAR_OTHER, GRANT },
+	{ 1045, E_AGAIN, FAR_OTHER,
+	  "; put the password into store_password_file" },
+	{ 1049, E_IO, FAR_OTHER, "; make it: CREATE DATABASE" },
+	{ 1665, E_IO, FAR_OTHER, "; set binlog_format = ROW" },
+	/* It stops, or the session has ended: by somebody, for its idleness, or because
+	 * of the network between. */
+	{ 1053, E_CLOSED, FAR_OTHER, "" },
+	{ 1152, E_CLOSED, FAR_OTHER, "" },
+	{ 1156, E_CLOSED, FAR_OTHER, "" },
+	{ 1158, E_CLOSED, FAR_OTHER, "" },
+	{ 1159, E_CLOSED, FAR_OTHER, "" },
+	{ 1160, E_CLOSED, FAR_OTHER, "" },
+	{ 1161, E_CLOSED, FAR_OTHER, "" },
+	{ 1184, E_CLOSED, FAR_OTHER, "" },
+	{ 1927, E_CLOSED, FAR_OTHER, "" },
+	{ 4031, E_CLOSED, FAR_OTHER, "" },
+	{ 0, E_IO, FAR_OTHER, "" },
+};
+
+int mylink_fail(struct far_link *l, const char *doing, MYSQL *conn)
+{
+	unsigned number = mysql_errno(conn);
+	size_t i = 0;
+
+	l->over = true;
+	/* Its own: the connection, or no memory. */
+	if (number == 0 || (number >= CR_MIN_ERROR && number <= CR_MAX_ERROR))
+		return farlink_refuse(l, E_CLOSED, doing, mysql_error(conn),
+				      "");
+	while (errors[i].number != number && errors[i].number != 0)
+		i++;
+	l->why = errors[i].why;
+	return farlink_refuse(l, errors[i].err, doing, mysql_error(conn),
+			      errors[i].advice);
+}
+
+/* ---- calls that end in time ---- */
+
+bool mylink_await(struct far_link *l, const char *doing, MYSQL *conn,
+		  uint64_t patience_ms, int *wanted)
+{
+	uint64_t until = now_ms() + patience_ms, now;
+	struct pollfd fds[] = {
+		{ mysql_get_socket(conn), 0, 0 },
+		{ l->stop_fd, POLLIN, 0 },
+	};
+	int n;
+
+	if (*wanted & MYSQL_WAIT_READ)
+		fds[0].events |= POLLIN;
+	if (*wanted & MYSQL_WAIT_WRITE)
+		fds[0].events |= POLLOUT;
+	do {
+		now = now_ms();
+		n = now < until ? poll(fds, 2, (int)(until - now)) : 0;
+	} while (n < 0 && errno == EINTR);
+	*wanted &= MYSQL_WAIT_READ | MYSQL_WAIT_WRITE;
+	if (n > 0 && !fds[1].revents)
+		return true;
+	(void)farlink_refuse(
+		l, E_CLOSED, doing,
+		n == 0 ? "no answer within store_timeout" : "stopped", "");
+	return false;
+}
+
+/* The first answer, too. */
+static int query(struct far_link *l, const char *doing, MYSQL *conn,
+		 struct bytes text)
+{
+	int failed = 0;
+	int wait =
+		mysql_real_query_start(&failed, conn, (const char *)text.data,
+				       (unsigned long)text.len);
+
+	while (wait) {
+		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
+			return E_CLOSED;
+		wait = mysql_real_query_cont(&failed, conn, wait);
+	}
+	return failed ? mylink_fail(l, doing, conn) : OK;
+}
+
+/* The answer to the next statement of the text. */
+static int next_answer(struct far_link *l, const char *doing, MYSQL *conn)
+{
+	int failed = 0;
+	int wait = mysql_next_result_start(&failed, conn);
+
+	while (wait) {
+		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
+			return E_CLOSED;
+		wait = mysql_next_result_cont(&failed, conn, wait);
+	}
+	if (failed < 0)
+		return farlink_refuse(l, E_CLOSED, doing,
+				      "an answer is missing", "");
+	return failed ? mylink_fail(l, doing, conn) : OK;
+}
+
+/* Its rows, if it has some; *out is NULL without. */
+static int read_rows(struct far_link *l, const char *doing, MYSQL *conn,
+		     MYSQL_RES **out)
+{
+	int wait = mysql_store_result_start(out, conn);
+
+	while (wait) {
+		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
+			return E_CLOSED;
+		wait = mysql_store_result_cont(out, conn, wait);
+	}
+	return !*out && mysql_field_count(conn) > 0
+		       ? mylink_fail(l, doing, conn)
+		       : OK;
+}
+
+/* ---- results ---- */
+
+struct my_rows {
+	const struct mem *mem;
+	MYSQL_RES *all;
+	int next; /* behind the one that was read last */
+	MYSQL_ROW row;
+	const unsigned long *lengths;
+};
+
+struct bytes my_value(const struct far_result *r, int row, int column)
+{
+	struct my_rows *rows = r->native;
+
+	if (rows->next != row + 1) {
+		if (rows->next != row)
+			mysql_data_seek(rows->all, (unsigned long long)row);
+		rows->row = mysql_fetch_row(rows->all);
+		rows->lengths = mysql_fetch_lengths(rows->all);
+		rows->next = row + 1;
+	}
+	return (struct bytes){ (const uint8_t *)rows->row[column],
+			       rows->lengths[column] };
+}
+
+/* Its digits. */
+uint64_t my_number(struct bytes b)
+{
+	bool minus = b.len > 0 && b.data[0] == '-';
+	uint64_t v = 0;
+
+	for (size_t i = minus; i < b.len && b.data[i] != '.'; i++)
+		v = v * 10 + (b.data[i] - '0');
+	return minus ? 0 - v : v;
+}
+
+void my_clear(void *native)
+{
+	struct my_rows *rows = native;
+
+	mysql_free_result(rows->all);
+	mem_free(rows->mem, rows);
+}
+
+/* The last rows of a statement's answers count, and all changes. */
+static int take_answer(struct far_link *l, const char *doing,
+		       struct far_result *r)
+{
+	struct my_session *s = l->session;
+	MYSQL_RES *all = NULL;
+	struct my_rows *rows;
+	int rc = read_rows(l, doing, s->conn, &all);
+
+	if (rc != OK)
+		return rc;
+	if (!all) {
+		r->changed += mysql_affected_rows(s->conn);
+		return OK;
+	}
+	rows = mem_alloc(s->mem, sizeof *rows);
+	if (!rows) {
+		mysql_free_result(all);
+		l->over = true; /* there may be more answers */
+		return farlink_refuse(l, E_NOMEM, doing, "out of memory", "");
+	}
+	*rows = (struct my_rows){ .mem = s->mem, .all = all };
+	if (r->native)
+		my_clear(r->native);
+	*r = (struct far_result){ .kind = &my_kind,
+				  .native = rows,
+				  .n = (int)mysql_num_rows(all),
+				  .changed = r->changed };
+	return OK;
+}
+
+/* ---- statements ---- */
+
+static int too_long(struct far_link *l, const char *doing, size_t max,
+		    size_t len)
+{
+	buf_clear(&l->error);
+	buf_printf(&l->error,
+		   "%s: %s: it takes %zu bytes at once, and this needs %zu; "
+		   "raise max_allowed_packet",
+		   l->place->name, doing, max, len);
+	l->over = true; /* it may have begun */
+	return E_IO;
+}
+
+static int take_answers(struct far_link *l, const char *doing,
+			struct far_statement *statements, size_t n)
+{
+	struct my_session *s = l->session;
+	bool first = true;
+	int rc = OK;
+
+	for (size_t i = 0; i < n; i++) {
+		struct far_statement *at = &statements[i];
+
+		for (; rc == OK && at->answers > 0; at->answers--) {
+			if (!first)
+				rc = next_answer(l, doing, s->conn);
+			if (rc == OK)
+				rc = take_answer(l, doing, &at->result);
+			first = false;
+		}
+	}
+	return rc;
+}
+
+/* Send what was written, and take the answers. */
+static int send(struct far_link *l, const char *doing,
+		struct far_statement *statements, size_t n)
+{
+	struct my_session *s = l->session;
+	int rc;
+
+	if (buf_error(&s->text) != OK)
+		return farlink_refuse(l, E_NOMEM, doing, "out of memory", "");
+	if (s->text.len > s->packet)
+		return too_long(l, doing, s->packet, s->text.len);
+	rc = query(l, doing, s->conn, buf_bytes(&s->text));
+	buf_clear(&s->text);
+	return rc == OK ? take_answers(l, doing, statements, n) : rc;
+}
+
+/* Who writes turns, and has written one here, is alone with them: for each to ask the
+ * other nodes first takes as long as the commit. Questions still do. */
+static void wait_no_more(struct far_link *l)
+{
+	struct my_session *s = l->session;
+
+	s->waits = false;
+	if (query(l, "going on", s->conn,
+		  BYTES("SET SESSION wsrep_sync_wait = 1")) != OK) {
+		farlink_close(l); /* what was asked is done all the same */
+		l->why = FAR_OTHER;
+	}
+}
+
+int my_run(struct far_link *l, const char *doing,
+	   struct far_statement *statements, size_t n)
+{
+	struct my_session *s = l->session;
+	struct my_writing w;
+	int rc = OK;
+
+	buf_clear(&s->text);
+	for (size_t i = 0; i < n; i++) {
+		statements[i].answers = 0;
+		mytext_begin(&w, &statements[i], s->packet);
+		while (rc == OK && mytext_next(&w, &s->text)) {
+			statements[i].answers++;
+			if (s->text.len > s->packet / 2)
+				rc = send(l, doing, statements, n);
+		}
+	}
+	if (rc != OK)
+		return rc;
+	buf_put_text(&s->text, "COMMIT");
+	if (s->text.len == strlen("COMMIT")) /* the rest went already */
+		return query(l, doing, s->conn, buf_bytes(&s->text)) == OK
+			       ? OK
+			       : E_CLOSED;
+	rc = send(l, doing, statements, n);
+	/* Whatever an error says here, it may have been committed. */
+	if (rc == OK && next_answer(l, doing, s->conn) != OK)
+		rc = E_CLOSED;
+	if (rc == OK && s->waits && statements->keep)
+		wait_no_more(l);
+	return rc;
+}

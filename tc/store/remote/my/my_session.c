@@ -1,0 +1,192 @@
+#include "tc/store/remote/my/my.h"
+
+#include <sys/socket.h>
+
+/* It says goodbye, and must not wait for who does not listen. */
+static void disconnect(struct my_session *s)
+{
+	if (!s->conn)
+		return;
+	if (mysql_get_socket(s->conn) != MARIADB_INVALID_SOCKET)
+		(void)shutdown(mysql_get_socket(s->conn), SHUT_RDWR);
+	mysql_close(s->conn);
+	s->conn = NULL;
+}
+
+static void close_session(void *session)
+{
+	struct my_session *s = session;
+
+	disconnect(s);
+	buf_fini(&s->text);
+	mem_free(s->mem, s);
+}
+
+static int connect_to(struct far_link *l, const struct my_url *u, size_t host)
+{
+	struct my_session *s = l->session;
+	/* A third, so that a host that swallows everything leaves time for the
+	 * next one. */
+	uint64_t patience_ms = 2000 + l->place->timeout_ms / 3;
+	MYSQL *done = NULL;
+	bool secret;
+	int wait;
+
+	s->conn = mysql_init(NULL);
+	if (!s->conn || mysql_optionsv(s->conn, MYSQL_OPT_NONBLOCK, 0) != 0)
+		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
+				      "");
+	(void)mysql_optionsv(s->conn, MYSQL_SET_CHARSET_NAME, "binary");
+	(void)mysql_optionsv(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
+			     "program_name", "treatyd");
+	secret = myurl_use_tls(u, s->conn);
+	wait = mysql_real_connect_start(
+		&done, s->conn, u->hosts[host].name, u->user,
+		l->place->password, u->database, u->hosts[host].port, NULL,
+		CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS);
+	while (wait) {
+		if (!mylink_await(l, "connecting", s->conn, patience_ms, &wait))
+			return E_AGAIN;
+		wait = mysql_real_connect_cont(&done, s->conn, wait);
+	}
+	if (done && secret && !mysql_get_ssl_cipher(s->conn))
+		return farlink_refuse(l, E_AGAIN, "connecting",
+				      "the server offers no TLS", "");
+	return done ? OK : mylink_fail(l, "connecting", s->conn);
+}
+
+#define PACKET_MIN   4096 /* until the server has said how much it takes */
+#define WRITES_LEAST (1u << 30) /* of one transaction on Galera */
+#define PACKET_LEAST                                                           \
+	(16u << 20) /* what every row of ours fits into, see my_text.c */
+
+/* Whatever the server or the user have set: texts are bytes, a value that does not fit is
+ * an error, no statement is ended behind our back, and who waits for a row waits no longer
+ * than a second. Each call is a transaction, and sees what is committed. (The character
+ * set that a client asked for is overruled by init_connect, or not listened to.) */
+#define SET_UP                                                                 \
+	"SET NAMES binary;"                                                    \
+	"SET SESSION autocommit = 0, sql_mode = 'STRICT_ALL_TABLES,"           \
+	"NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', "                      \
+	"innodb_lock_wait_timeout = 1, completion_type = 0, "                  \
+	"sql_select_limit = 18446744073709551615, "                            \
+	"max_join_size = 18446744073709551615, sql_big_selects = 1, "          \
+	"sql_safe_updates = 0, foreign_key_checks = 0"                         \
+	"/*M!100101 , max_statement_time = 0 */"                               \
+	"/*!50708 , max_execution_time = 0 */;"                                \
+	"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE"
+
+static bool is_on(const struct far_statement *s)
+{
+	return s->result.n == 1 &&
+	       bytes_equal(far_bytes(&s->result, 0, 1), BYTES("ON"));
+}
+
+/* Replicas and nodes that lost their cluster take no writes. Others would take a turn, but
+ * not the rows that it becomes. */
+static int judge(struct far_link *l, const struct far_statement *s)
+{
+	const char *wrong = NULL, *advice = "";
+	bool galera = is_on(&s[2]);
+
+	if (far_number(&s[1].result, 0, 1) != 0) {
+		wrong = "it is a replica (read_only)";
+	} else if (galera && !is_on(&s[3])) {
+		wrong = "this node has no cluster";
+	} else if (far_number(&s[1].result, 0, 0) < PACKET_LEAST) {
+		wrong = "its max_allowed_packet is too small";
+		advice = "; SET GLOBAL max_allowed_packet = 16777216, and in "
+			 "its configuration";
+	} else if (galera && s[4].result.n == 1 &&
+		   far_number(&s[4].result, 0, 1) < WRITES_LEAST) {
+		wrong = "its wsrep_max_ws_size is too small";
+		advice = "; SET GLOBAL wsrep_max_ws_size = 2147483647 on each "
+			 "node, and in its configuration";
+	}
+	return wrong ? farlink_refuse(l, E_AGAIN, "connecting", wrong, advice)
+		     : OK;
+}
+
+static int set_up(struct far_link *l)
+{
+	struct far_statement s[] = {
+		{ .sql = SET_UP },
+		/* From MariaDB 12 on read_only is a word. */
+		{ .sql = "SELECT @@max_allowed_packet, "
+			 "CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')" },
+		{ .sql = "SHOW GLOBAL VARIABLES LIKE 'wsrep_on'" },
+		{ .sql = "SHOW GLOBAL STATUS LIKE 'wsrep_ready'" },
+		{ .sql = "SHOW GLOBAL VARIABLES LIKE 'wsrep_max_ws_size'" },
+	};
+	struct my_session *session = l->session;
+	bool galera = false;
+	int rc = my_run(l, "connecting", s, ARRAY_LEN(s));
+
+	if (rc == OK) {
+		session->packet = far_number(&s[1].result, 0, 0);
+		galera = is_on(&s[2]);
+		rc = judge(l, s);
+	}
+	farstatements_clear(s, ARRAY_LEN(s));
+	if (rc == OK && galera) {
+		/* What another node has committed is there. */
+		s[0].sql = "SET SESSION wsrep_sync_wait = 15";
+		rc = my_run(l, "connecting", s, 1);
+		farstatements_clear(s, 1);
+		session->waits = true;
+	}
+	return rc;
+}
+
+/* The first host that takes writes. Nothing of the caller's was sent yet, so whatever
+ * is wrong may be better in a moment. */
+static int try_hosts(struct far_link *l, const struct my_url *u)
+{
+	int rc = E_AGAIN;
+
+	for (size_t i = 0; i < u->n_hosts && rc != OK && rc != E_NOMEM; i++) {
+		disconnect(l->session);
+		rc = connect_to(l, u, i);
+		if (rc == OK)
+			rc = set_up(l);
+	}
+	return rc == OK || rc == E_NOMEM ? rc : E_AGAIN;
+}
+
+static int open_session(struct far_link *l)
+{
+	const struct mem *mem = l->place->mem;
+	struct my_session *s = mem_alloc(mem, sizeof *s);
+	struct my_url u;
+	const char *wrong;
+	int rc;
+
+	if (!s)
+		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
+				      "");
+	*s = (struct my_session){ .mem = mem, .packet = PACKET_MIN };
+	buf_init(&s->text, mem);
+	l->session = s;
+	rc = myurl_read(&u, mem, l->place->url, &wrong);
+	if (rc == OK)
+		rc = try_hosts(l, &u);
+	myurl_fini(&u);
+	if (rc != OK)
+		farlink_close(l);
+	return rc;
+}
+
+const struct far_kind my_kind = {
+	.sql = &my_sql,
+	.read_url = my_read_url,
+	.open = open_session,
+	.close = close_session,
+	.run = my_run,
+	.value = my_value,
+	.number = my_number,
+	.clear = my_clear,
+	.make_tables = my_make_tables,
+	.end_sessions = my_end_sessions,
+	.copies = my_copies,
+	.identity = my_identity,
+};

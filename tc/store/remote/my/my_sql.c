@@ -1,0 +1,220 @@
+/* What MariaDB and MySQL are told; far_sql.h says what each text is for, and my.h what
+ * stands for values. */
+#include "tc/store/remote/my/my.h"
+
+/*
+ * How the fence holds, on Galera, too
+ * -----------------------------------
+ * Two nodes of a Galera cluster both let a transaction begin. Only at its commit does
+ * one of two that changed the same row fail, and a transaction that another node broke
+ * off may lose its first statements. So a row that says whose turn it is (treaty_group,
+ * treaty_moved) is changed first and last: first to a number that only the right epoch
+ * may set, last to one that fits only if the first change is still there. A number that
+ * does not fit is NULL, which the column refuses, and that ends the transaction.
+ */
+
+/* The server that a session is on: connection ids are its own. */
+#define HERE "CONCAT(@@hostname, ':', @@port)"
+
+#define LOOK                                                                                                                              \
+	"SELECT g.format, g.epoch, g.mark, g.turn, "                                                                                      \
+	"COALESCE((SELECT mark FROM treaty_epoch WHERE epoch = $1), 0), "                                                                 \
+	"COALESCE((SELECT MIN(turn) FROM treaty_epoch WHERE epoch > $1), "                                                                \
+	"g.turn), g.leader, COALESCE(n.agents, ''), COALESCE(n.http, ''), " /* Sessions of another node are not seen: it may be there. */ \
+	"g.leader_pid <> 0 AND (g.leader_at <> " HERE " OR EXISTS(SELECT 1 "                                                              \
+	"FROM information_schema.processlist p WHERE p.id = g.leader_pid)), "                                                             \
+	"g.released, g.next_node, g.coordinator, COALESCE(n.lease_ms, 0) "                                                                \
+	"FROM treaty_group g LEFT JOIN treaty_node n ON n.node = g.leader"
+
+/* The mark is drawn at random: who finds its own was first. */
+#define TAKE                                                                   \
+	"UPDATE treaty_group SET epoch = epoch + 1, mark = $3, leader = $4, "  \
+	"leader_pid = 0, leader_at = '', released = 0, next_node = '' "        \
+	"WHERE epoch = $1 AND turn = $2;"                                      \
+	"INSERT INTO treaty_epoch(epoch, mark, turn, node) "                   \
+	"SELECT epoch, mark, turn, leader FROM treaty_group "                  \
+	"WHERE epoch = $1 + 1 AND mark = $3;"                                  \
+	"UPDATE treaty_moved SET epoch = $1 + 1, pid = 0 WHERE EXISTS("        \
+	"SELECT 1 FROM treaty_epoch WHERE epoch = $1 + 1 AND mark = $3)"
+
+#define WRITE                                                                  \
+	"UPDATE treaty_group SET turn = IF(epoch = $1 AND mark = $3 AND "      \
+	"turn = $2 - 1, $2, NULL), leader_pid = CONNECTION_ID(), "             \
+	"leader_at = " HERE ";"                                                \
+	"INSERT INTO treaty_turn(turn, part, wall_ms, checksum, body) "        \
+	"VALUES($2, $#, $4, $5, $6#);"                                         \
+	"UPDATE treaty_group SET done = "                                      \
+	"IF(turn = $2 AND done = $2 - 1, $2, NULL)"
+
+#define ENTER                                                                  \
+	"UPDATE treaty_group SET leader_pid = CONNECTION_ID(), "               \
+	"leader_at = " HERE ", "                                               \
+	"coordinator = IF(coordinator = '', $2, coordinator) "                 \
+	"WHERE epoch = $1;"                                                    \
+	"SELECT g.mark, g.turn, m.turn, g.coordinator, m.audit "               \
+	"FROM treaty_group g, treaty_moved m WHERE g.epoch = $1"
+
+/* Turns have no gaps. */
+#define TURNS                                                                  \
+	"SELECT turn, wall_ms, checksum, body FROM treaty_turn "               \
+	"WHERE turn > $1 AND turn <= $1 + $2 ORDER BY turn, part"
+
+#define ROWS                                                                   \
+	"SELECT tab, id, gtx, status, name, checksum, body FROM treaty_row "   \
+	"WHERE tab > $1 OR (tab = $1 AND id > $2) ORDER BY tab, id LIMIT $3"
+
+/* ---- turns become rows ---- */
+
+#define DIGITS(n)    #n
+#define DIGITS_OF(n) DIGITS(n)
+#define ARCHIVE      DIGITS_OF(FAR_LONG_ARCHIVE)
+#define AUDIT        DIGITS_OF(FAR_LONG_AUDIT)
+
+#define FENCE                                                                  \
+	"UPDATE treaty_moved SET moves = "                                     \
+	"IF(epoch = $1 AND turn < $2, moves + 1, NULL), "                      \
+	"turn = $4, audit = GREATEST(audit, $3), pid = CONNECTION_ID()"
+#define STILL_FENCED                                                           \
+	"UPDATE treaty_moved SET sure = IF(sure = moves - 1, moves, NULL)"
+
+/* The pieces of those whose own rows have gone: next to never are there any. */
+#define DROP_LONG                                                              \
+	"DELETE l FROM treaty_long l WHERE NOT EXISTS(SELECT 1 "               \
+	"FROM treaty_row r WHERE r.tab = l.tab AND r.id = l.id) "              \
+	"AND NOT EXISTS(SELECT 1 FROM treaty_archive a "                       \
+	"WHERE l.tab = " ARCHIVE " AND a.gtx = l.id) "                         \
+	"AND NOT EXISTS(SELECT 1 FROM treaty_audit a "                         \
+	"WHERE l.tab = " AUDIT " AND a.id = l.id);"
+
+/* The oldest attempts go first, then what is oldest. */
+#define TRIM                                                                   \
+	"DELETE h FROM treaty_history h JOIN (SELECT gtx, line, ROW_NUMBER() " \
+	"OVER (PARTITION BY gtx ORDER BY kind IN ($3, $4, $5), line DESC) "    \
+	"AS place FROM treaty_history WHERE gtx IN ($1)) t "                   \
+	"ON t.gtx = h.gtx AND t.line = h.line WHERE t.place > $2"
+
+/* ---- limits ---- */
+
+#define SWEEP                                                                  \
+	"UPDATE treaty_moved SET moves = IF(epoch = $1, moves + 1, NULL), "    \
+	"pid = CONNECTION_ID();" STILL_FENCED
+
+#define COUNT                                                                  \
+	"SELECT (SELECT COUNT(*) FROM treaty_archive), "                       \
+	"(SELECT COUNT(*) FROM treaty_history) + "                             \
+	"(SELECT COALESCE(SUM(n_lines), 0) FROM treaty_archive), "             \
+	"(SELECT COUNT(*) FROM treaty_audit)"
+
+/*
+ * What goes is the beginning of a list. The variables say how many that are, how many
+ * lines they have, and which one is the last. If there are none nothing is written.
+ */
+#define FIND "SET @n = 0, @lines = 0, @ms = -1, @id = -1;"
+#define PRUNE                                                                  \
+	";UPDATE treaty_moved SET moves = IF(epoch = $4 AND "                  \
+	"pid = CONNECTION_ID(), moves + 1, NULL) WHERE @n > 0;"
+#define PRUNED ";" STILL_FENCED " WHERE @n > 0;SELECT @n, @lines, "
+
+/* Of the finished, from the first on, with how many lines they have together. */
+#define FIND_FINISHED                                                          \
+	FIND "SELECT n, lines_yet, ended_ms, gtx INTO @n, @lines, @ms, @id "   \
+	     "FROM (SELECT ended_ms, gtx, its_lines, "                         \
+	     "ROW_NUMBER() OVER (ORDER BY ended_ms, gtx) AS n, "               \
+	     "SUM(its_lines) OVER (ORDER BY ended_ms, gtx) AS lines_yet "      \
+	     "FROM (SELECT ended_ms, gtx, n_lines + (SELECT COUNT(*) "         \
+	     "FROM treaty_history h WHERE h.gtx = a.gtx) AS its_lines "        \
+	     "FROM treaty_archive a "                                          \
+	     "WHERE ended_ms >= $5 AND ($1 > 0 OR ended_ms < $2) "             \
+	     "ORDER BY ended_ms, gtx LIMIT $3) b) c WHERE "
+#define THE_LAST " ORDER BY n DESC LIMIT 1"
+#define UP_TO_LAST                                                             \
+	"ended_ms >= $5 AND ended_ms <= @ms "                                  \
+	"AND (ended_ms < @ms OR a.gtx <= @id)"
+#define PRUNE_LINES                                                            \
+	"DELETE h FROM treaty_history h JOIN treaty_archive a "                \
+	"ON a.gtx = h.gtx WHERE " UP_TO_LAST
+
+#define PRUNE_ARCHIVE                                                          \
+	FIND_FINISHED                                                          \
+	"n <= $1 OR ended_ms < $2" THE_LAST PRUNE PRUNE_LINES ";"              \
+	"DELETE a FROM treaty_archive a WHERE " UP_TO_LAST PRUNED              \
+	"GREATEST(@ms, 0)"
+
+#define PRUNE_STORIES                                                          \
+	FIND_FINISHED                                                          \
+	"lines_yet - its_lines < $1 OR ended_ms < $2" THE_LAST PRUNE           \
+		PRUNE_LINES ";"                                                \
+	"UPDATE treaty_archive a SET n_lines = 0, story = '' "                 \
+	"WHERE n_lines > 0 AND " UP_TO_LAST PRUNED "GREATEST(@ms, 0)"
+
+/* These are in the order of their numbers, and a clock may have been wrong. */
+#define PRUNE_AUDITS                                                           \
+	FIND "SELECT COUNT(*), MAX(IF(n <= $1, id, 0)), MAX(id) "              \
+	     "INTO @n, @surplus, @id FROM (SELECT id, wall_ms, "               \
+	     "ROW_NUMBER() OVER (ORDER BY id) AS n FROM treaty_audit "         \
+	     "ORDER BY id LIMIT $3) a WHERE n <= $1 OR wall_ms < $2" PRUNE     \
+	     "DELETE FROM treaty_audit WHERE id <= @id "                       \
+	     "AND (id <= @surplus OR wall_ms < $2)" PRUNED "0"
+
+/* ---- questions ---- */
+
+#define SELECT_ARCHIVE(detail, unconfirmed, which)                                \
+	"SELECT a.*, COALESCE(l.body, '') FROM (SELECT gtx, status, kind, "       \
+	"mark, branches, began_ms, ended_ms, name, application, summary, " detail \
+	" AS detail, " unconfirmed " AS unconfirmed "                             \
+	"FROM treaty_archive WHERE " which ") a "                                 \
+	"LEFT JOIN treaty_long l ON l.tab = " ARCHIVE " AND l.id = a.gtx "        \
+	"ORDER BY a.gtx DESC, l.part"
+
+const struct far_sql my_sql = {
+	.look = LOOK,
+	.take = TAKE,
+	.release = "UPDATE treaty_group SET released = 1, next_node = $2, "
+		   "leader_pid = 0 WHERE epoch = $1 AND mark = $3",
+	.put_node = "SET @turn = (SELECT turn FROM treaty_group);"
+		    "DELETE FROM treaty_node WHERE seen_turn <= @turn "
+		    "AND told < UTC_TIMESTAMP(3) - INTERVAL 7 DAY;"
+		    "REPLACE INTO treaty_node(node, agents, http, version, "
+		    "state, seen_turn, lease_ms, told) "
+		    "VALUES($1, $2, $3, $4, $5, $6, $7, UTC_TIMESTAMP(3))",
+	.drop_node = "DELETE FROM treaty_node WHERE node = $1",
+	.nodes = "SELECT node, agents, http, version, state, seen_turn, "
+		 "lease_ms, "
+		 "GREATEST(0, TIMESTAMPDIFF(MICROSECOND, told, "
+		 "UTC_TIMESTAMP(3)) DIV 1000) FROM treaty_node ORDER BY node",
+	.write = WRITE,
+	.make_sure = "UPDATE treaty_group SET sure = sure + 1 "
+		     "WHERE epoch = $1 AND turn = $2 AND mark = $3",
+	.enter = ENTER,
+	.turns = TURNS,
+	.rows = ROWS,
+	.row_long = "SELECT body FROM treaty_long WHERE tab = $1 AND id = $2 "
+		    "ORDER BY part",
+	.fence = FENCE,
+	.gone = "DELETE FROM treaty_row WHERE tab = $1 AND id IN ($2)",
+	.put_rows = "REPLACE INTO treaty_row VALUES $*",
+	.put_archive = "REPLACE INTO treaty_archive VALUES $*",
+	.put_history = "REPLACE INTO treaty_history VALUES $*",
+	.put_audits = "REPLACE INTO treaty_audit VALUES $*",
+	.put_long = "REPLACE INTO treaty_long VALUES $*",
+	.trim = TRIM,
+	.forget = "DELETE FROM treaty_turn "
+		  "WHERE turn > $2 AND turn <= $1;" DROP_LONG STILL_FENCED,
+	.sweep = SWEEP,
+	.count = COUNT,
+	.prune_archive = PRUNE_ARCHIVE,
+	.prune_audits = PRUNE_AUDITS,
+	.prune_stories = PRUNE_STORIES,
+	.archived = SELECT_ARCHIVE("''", "''",
+				   "gtx < $1 ORDER BY gtx DESC LIMIT $2"),
+	.archived_one = SELECT_ARCHIVE("detail", "unconfirmed", "gtx = $1"),
+	.history = "SELECT line, body FROM treaty_history WHERE gtx = $1 "
+		   "UNION ALL SELECT 9223372036854775807, story "
+		   "FROM treaty_archive WHERE gtx = $1 ORDER BY line",
+	.audits =
+		"SELECT a.*, COALESCE(l.body, '') FROM (SELECT id, wall_ms, "
+		"branch, err, actor, action, xid, reason, detail "
+		"FROM treaty_audit WHERE id < $1 ORDER BY id DESC LIMIT $2) a "
+		"LEFT JOIN treaty_long l ON l.tab = " AUDIT " AND l.id = a.id "
+		"ORDER BY a.id DESC, l.part",
+};

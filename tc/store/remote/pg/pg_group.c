@@ -1,0 +1,57 @@
+/* What PostgreSQL knows about who leads, about its replicas and itself. */
+#include "tc/store/remote/pg/pg.h"
+
+/* Who has changed one of the rows, and has not committed that: what the rows themselves
+ * say of their session may be of an earlier one. Other standbys wait as we do. */
+#define END_SESSIONS                                                           \
+	"SELECT pg_terminate_backend(a.pid) FROM pg_stat_activity a "          \
+	"JOIN treaty_group g ON g.epoch = $1::int8 "                           \
+	"WHERE a.datname = current_database() AND a.usename = current_user "   \
+	"AND a.pid <> pg_backend_pid() AND "                                   \
+	"EXISTS(SELECT 1 FROM pg_locks l WHERE l.pid = a.pid AND "             \
+	"l.granted AND l.mode = 'RowExclusiveLock' AND l.relation IN "         \
+	"('treaty_group'::regclass, 'treaty_moved'::regclass)) AND "           \
+	"NOT EXISTS(SELECT 1 FROM pg_locks l WHERE l.pid = a.pid AND "         \
+	"NOT l.granted)"
+
+int pg_end_sessions(struct far_link *l, uint64_t epoch)
+{
+	struct far_args args = { 0 };
+	struct far_statement s = { .sql = END_SESSIONS, .args = &args };
+	int rc;
+
+	farargs_number(&args, epoch);
+	rc = farlink_run(l, "ending the old leader's session", &s, 1);
+	farstatements_clear(&s, 1);
+	return rc;
+}
+
+/* Who may not see the replicas' state sees at least that there are some. */
+int pg_copies(struct far_link *l, enum group_copies *out)
+{
+	struct far_statement s = {
+		.sql = "SELECT current_setting('synchronous_standby_names') "
+		       "<> '', EXISTS(SELECT 1 FROM pg_stat_replication)"
+	};
+	int rc = farlink_run(l, "looking for its replicas", &s, 1);
+
+	if (rc == OK)
+		*out = far_number(&s.result, 0, 0)   ? COPIES_AT_ONCE
+		       : far_number(&s.result, 0, 1) ? COPIES_LATER
+						     : COPIES_NONE;
+	farstatements_clear(&s, 1);
+	return rc;
+}
+
+int pg_identity(struct far_link *l, uint64_t *out)
+{
+	struct far_statement s = {
+		.sql = "SELECT system_identifier FROM pg_control_system()"
+	};
+	int rc = farlink_run(l, "asking which database it is", &s, 1);
+
+	if (rc == OK)
+		*out = far_number(&s.result, 0, 0);
+	farstatements_clear(&s, 1);
+	return rc;
+}

@@ -1,0 +1,368 @@
+#include "tc/store/remote/pg/pg.h"
+
+#include <errno.h>
+#include <libpq-fe.h>
+#include <poll.h>
+#include <stdio.h>
+#include <time.h>
+
+static uint64_t now_ms(void)
+{
+	struct timespec ts;
+
+	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
+	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+}
+
+/* ---- errors ---- */
+
+/* SQLSTATE by its beginning; the first that fits. */
+static const struct {
+	const char *prefix;
+	int err;
+	enum far_why why;
+	const char *advice; /* what to do; "": the server's words say it */
+} states[] = {
+	{ "08", E_CLOSED, FAR_OTHER, "" },
+	/* It stops, or somebody ended the session. */
+	{ "57P", E_CLOSED, FAR_OTHER, "" },
+	{ "25P03", E_CLOSED, FAR_OTHER, "" },
+	{ "25P04", E_CLOSED, FAR_OTHER, "" },
+	/* It does not know the outcome itself. */
+	{ "40003", E_CLOSED, FAR_OTHER, "" },
+	{ "40", E_AGAIN, FAR_OTHER, "" }, /* serialization, deadlock */
+	{ "55P03", E_AGAIN, FAR_LOCKED, "" },
+	{ "57014", E_AGAIN, FAR_OTHER, "" },
+	/* A primary that became a replica: the next session finds the new one. */
+	{ "25006", E_AGAIN, FAR_OTHER, "" },
+	{ "53100", E_AGAIN, FAR_OTHER, "; make room on the database's disk" },
+	{ "53", E_AGAIN, FAR_OTHER, "" },
+	{ "42501", E_IO, FAR_OTHER,
+	  "; let treatyd's user own the schema: CREATE SCHEMA … AUTHORIZATION …" },
+	{ "42P01", E_IO, FAR_NO_TABLES,
+	  "; its tables were removed: restore a backup" },
+	{ "22012", E_IO, FAR_FENCED, "" }, /* a fence divides by 0 */
+	{ "XX", E_IO, FAR_OTHER,
+	  "; the database is damaged: look into its log" },
+	{ "", E_IO, FAR_OTHER, "" },
+};
+
+/* libpq's own words. */
+static int lost(struct far_link *l, const char *doing)
+{
+	return farlink_refuse(l, E_CLOSED, doing, PQerrorMessage(l->session),
+			      "");
+}
+
+static int fail(struct far_link *l, const char *doing, const PGresult *r)
+{
+	const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
+	const char *text = PQresultErrorField(r, PG_DIAG_MESSAGE_PRIMARY);
+	size_t i = 0;
+
+	if (!state) /* libpq's own: the connection, or no memory */
+		return lost(l, doing);
+	while (strncmp(states[i].prefix, state, strlen(states[i].prefix)) != 0)
+		i++;
+	l->why = states[i].why;
+	l->over = strcmp(state, "25006") == 0;
+	return farlink_refuse(l, states[i].err, doing, text ? text : state,
+			      states[i].advice);
+}
+
+/* ---- a session ---- */
+
+static void on_notice(void *ctx, const PGresult *r)
+{
+	const char *level =
+		PQresultErrorField(r, PG_DIAG_SEVERITY_NONLOCALIZED);
+
+	if (level && strcmp(level, "WARNING") == 0)
+		((struct far_link *)ctx)->warned = true;
+}
+
+/* What the URL says counts more, but for the password. */
+static PGconn *connect_to(const struct far_place *p)
+{
+	static const char *const names[] = {
+		"application_name",
+		"connect_timeout",
+		"keepalives_idle",
+		"keepalives_interval",
+		"keepalives_count",
+		"target_session_attrs",
+		"dbname",
+		"password",
+		NULL,
+	};
+	char timeout[24];
+	const char *const values[] = {
+		"treatyd",    timeout, "10",        "5",  "3",
+		"read-write", p->url,  p->password, NULL,
+	};
+
+	/* A third, so that a host that swallows everything leaves time for the
+	 * next one. */
+	(void)snprintf(timeout, sizeof timeout, "%llu",
+		       (unsigned long long)(2 + p->timeout_ms / 3000));
+	return PQconnectdbParams(names, values, 1);
+}
+
+/* Whatever database, user or pooler have set:
+ *
+ *  - A commit waits for its replicas, and no statement is ended behind our back: while
+ *    it waits for a replica, that would count as committed, with only a warning.
+ *  - Who waits for a row gives up before we do. A session that we gave up would go on
+ *    waiting, the next one behind it, until the server takes no more of them.
+ *  - Nothing is compiled: for what far_sql.h has that takes a hundred times as long. */
+#define SET_UP                                                                 \
+	"SELECT set_config('search_path', $1::text, false), "                  \
+	"set_config('synchronous_commit', CASE "                               \
+	"current_setting('synchronous_commit') WHEN 'off' THEN 'on' "          \
+	"WHEN 'local' THEN 'on' ELSE "                                         \
+	"current_setting('synchronous_commit') END, false), "                  \
+	"set_config('client_min_messages', 'warning', false), "                \
+	"set_config('lock_timeout', $2::text, false), "                        \
+	"(SELECT count(set_config(name, '0', false)) FROM pg_settings "        \
+	"WHERE name IN ('statement_timeout', 'transaction_timeout', "          \
+	"'idle_session_timeout', 'jit')), "                                    \
+	"set_config('default_transaction_isolation', 'read committed', false)"
+
+#define LOCK_MS 1000
+
+static int run(struct far_link *l, const char *doing, struct far_statement *s,
+	       size_t n);
+
+static int set_up(struct far_link *l)
+{
+	uint64_t half = l->place->timeout_ms / 2;
+	struct far_args args = { 0 };
+	struct far_statement s = { .sql = SET_UP, .args = &args };
+	char lock_ms[24];
+	int rc;
+
+	(void)snprintf(lock_ms, sizeof lock_ms, "%llu",
+		       (unsigned long long)(half < LOCK_MS ? half : LOCK_MS));
+	farargs_bytes(&args, bytes_of(l->place->schema));
+	farargs_bytes(&args, bytes_of(lock_ms));
+	rc = run(l, "connecting", &s, 1);
+	farstatements_clear(&s, 1);
+	return rc;
+}
+
+static int open_session(struct far_link *l)
+{
+	const char *text;
+	int rc;
+
+	l->session = connect_to(l->place);
+	if (!l->session)
+		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
+				      "");
+	if (PQstatus(l->session) != CONNECTION_OK) {
+		text = PQconnectionNeedsPassword(l->session)
+			       ? "; put the password into store_password_file"
+			       : "";
+		rc = farlink_refuse(l, E_AGAIN, "connecting",
+				    PQerrorMessage(l->session), text);
+		farlink_close(l);
+		return rc;
+	}
+	(void)PQsetNoticeReceiver(l->session, on_notice, l);
+	if (PQsetnonblocking(l->session, 1) != 0 ||
+	    PQenterPipelineMode(l->session) != 1)
+		rc = farlink_refuse(l, E_NOMEM, "connecting",
+				    PQerrorMessage(l->session), "");
+	else
+		rc = set_up(l);
+	if (rc != OK)
+		farlink_close(l);
+	/* Nothing of the caller's was sent yet. */
+	return rc == E_CLOSED ? E_AGAIN : rc;
+}
+
+/* ---- statements ---- */
+
+#define KEPT "treaty"
+
+static int send(struct far_link *l, const struct far_statement *s)
+{
+	static const int binary[FAR_ARGS_MAX] = { 1, 1, 1, 1, 1, 1, 1, 1,
+						  1, 1, 1, 1, 1, 1, 1, 1 };
+	static const struct far_args none = { 0 };
+	const struct far_args *a = s->args ? s->args : &none;
+
+	if (!s->keep)
+		return PQsendQueryParams(l->session, s->sql, a->n, NULL,
+					 a->values, a->lengths, binary, 1);
+	if (!l->kept && !PQsendPrepare(l->session, KEPT, s->sql, a->n, NULL))
+		return 0;
+	return PQsendQueryPrepared(l->session, KEPT, a->n, a->values,
+				   a->lengths, binary, 1);
+}
+
+/* Until libpq has a result. False: the session is of no use any more. */
+static bool await(struct far_link *l, const char *doing)
+{
+	uint64_t until = now_ms() + l->timeout_ms;
+	int left = PQflush(l->session);
+
+	while (left > 0 || (left == 0 && PQisBusy(l->session))) {
+		struct pollfd fds[] = {
+			{ PQsocket(l->session), POLLIN, 0 },
+			{ l->stop_fd, POLLIN, 0 },
+		};
+		uint64_t now = now_ms();
+		int n;
+
+		if (left > 0)
+			fds[0].events |= POLLOUT;
+		n = now < until ? poll(fds, 2, (int)(until - now)) : 0;
+		if (n < 0 && errno == EINTR)
+			continue;
+		if (n <= 0 || fds[1].revents) {
+			(void)farlink_refuse(
+				l, E_CLOSED, doing,
+				n == 0 ? "no answer within store_timeout"
+				       : "stopped",
+				"");
+			return false;
+		}
+		if (!PQconsumeInput(l->session))
+			break;
+		until = now_ms() + l->timeout_ms; /* what is long takes long */
+		left = PQflush(l->session);
+	}
+	return true;
+}
+
+/* The next result of the pipeline; NULL: the session is over. */
+static PGresult *next_result(struct far_link *l, const char *doing)
+{
+	PGresult *r = NULL;
+
+	/* A NULL stands between the results of two statements. */
+	for (int i = 0; i < 2 && !r; i++) {
+		if (!await(l, doing))
+			return NULL;
+		r = PQgetResult(l->session);
+	}
+	if (!r)
+		(void)lost(l, doing);
+	return r;
+}
+
+/* Rows that it inserted, updated or deleted. */
+static uint64_t changed(PGresult *r)
+{
+	const char *digits = PQcmdTuples(r);
+	uint64_t n = 0;
+
+	while (*digits)
+		n = n * 10 + (uint64_t)(*digits++ - '0');
+	return n;
+}
+
+/* Take what belongs to one statement. */
+static int take(struct far_link *l, const char *doing, struct far_statement *s)
+{
+	PGresult *r = next_result(l, doing);
+	ExecStatusType status;
+	int rc;
+
+	if (!r)
+		return E_CLOSED;
+	if (s->keep && !l->kept && PQresultStatus(r) == PGRES_COMMAND_OK) {
+		l->kept = true;
+		PQclear(r);
+		return take(l, doing, s);
+	}
+	status = PQresultStatus(r);
+	if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
+		s->result = (struct far_result){ .kind = &pg_kind,
+						 .native = r,
+						 .n = PQntuples(r),
+						 .changed = changed(r) };
+		return OK;
+	}
+	rc = fail(l, doing, r);
+	PQclear(r);
+	return rc;
+}
+
+/* Up to where the next call may begin. */
+static int end_pipeline(struct far_link *l, const char *doing, int rc)
+{
+	ExecStatusType status = PGRES_PIPELINE_ABORTED;
+
+	while (rc != E_CLOSED && status != PGRES_PIPELINE_SYNC) {
+		PGresult *r = next_result(l, doing);
+
+		if (!r)
+			return E_CLOSED;
+		status = PQresultStatus(r);
+		if (status == PGRES_FATAL_ERROR) /* the commit itself */
+			rc = fail(l, doing, r);
+		PQclear(r);
+	}
+	return rc;
+}
+
+static int run(struct far_link *l, const char *doing, struct far_statement *s,
+	       size_t n)
+{
+	int sent = 1, rc = OK;
+
+	l->warned = false;
+	for (size_t i = 0; i < n && sent; i++)
+		sent = send(l, &s[i]);
+	if (!sent || !PQpipelineSync(l->session))
+		return lost(l, doing);
+	for (size_t i = 0; i < n && rc == OK; i++)
+		rc = take(l, doing, &s[i]);
+	return end_pipeline(l, doing, rc);
+}
+
+/* ---- results ---- */
+
+static struct bytes value(const struct far_result *r, int row, int column)
+{
+	return (struct bytes){ (const uint8_t *)PQgetvalue(r->native, row,
+							   column),
+			       (size_t)PQgetlength(r->native, row, column) };
+}
+
+static uint64_t number(struct bytes b)
+{
+	uint64_t v =
+		b.len > 0 && b.len < 8 && b.data[0] & 0x80 ? UINT64_MAX : 0;
+
+	for (size_t i = 0; i < b.len; i++)
+		v = v << 8 | b.data[i];
+	return v;
+}
+
+static void clear(void *native)
+{
+	PQclear(native);
+}
+
+static void close_session(void *session)
+{
+	PQfinish(session);
+}
+
+const struct far_kind pg_kind = {
+	.sql = &pg_sql,
+	.read_url = pg_read_url,
+	.open = open_session,
+	.close = close_session,
+	.run = run,
+	.value = value,
+	.number = number,
+	.clear = clear,
+	.make_tables = pg_make_tables,
+	.end_sessions = pg_end_sessions,
+	.copies = pg_copies,
+	.identity = pg_identity,
+};

@@ -1,0 +1,43 @@
+#ifndef TC_STORE_REMOTE_REMOTE_GROUP_H
+#define TC_STORE_REMOTE_REMOTE_GROUP_H
+
+/* A group in its database: who leads. */
+
+#include "tc/store/remote/remote_kind.h"
+
+#define STORE_FAR_FORMAT 1 /* of the tables */
+
+/* E_INVALID, E_NOMEM; *error. */
+MUST_CHECK int fargroup_open(struct store_group **out, const struct mem *mem,
+			     const struct store_place *place,
+			     struct buf *error);
+
+/* Where the store stands. */
+struct far_state {
+	uint64_t epoch, mark, turn;
+};
+
+/* Columns of what fargroup_look() found, beside the state. */
+enum far_look {
+	LOOK_LEADER = 6, /* text, as all but the next two */
+	LOOK_AGENTS,
+	LOOK_HTTP,
+	LOOK_SESSION,
+	LOOK_RELEASED,
+	LOOK_NEXT,
+	LOOK_COORDINATOR,
+	LOOK_LEASE, /* a number */
+};
+
+/* As store_group_look() and store_group_take(). *found is to be cleared; no
+ * rows: there are no tables yet, and the state is all 0. */
+MUST_CHECK int fargroup_look(struct far_link *l, struct far_state *state,
+			     struct far_result *found);
+MUST_CHECK int fargroup_take(struct far_link *l, const struct far_state *seen,
+			     struct bytes node, struct far_state *taken);
+
+/* The store lacks turns after `has`; E_CORRUPT, with the story. */
+int fargroup_lost(struct far_link *l, struct bytes who, uint64_t turn,
+		  uint64_t has);
+
+#endif

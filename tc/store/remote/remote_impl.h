@@ -1,0 +1,57 @@
+#ifndef TC_STORE_REMOTE_REMOTE_IMPL_H
+#define TC_STORE_REMOTE_REMOTE_IMPL_H
+
+/* What the files of a store on a server (store_far.h) share. */
+
+#include "tc/store/remote/remote_checkpointer.h"
+#include "tc/store/remote/remote_reader.h"
+#include "tc/store/remote/remote_writer.h"
+#include "tc/store/remote/store_remote.h"
+#include "tc/store/store_impl.h"
+
+struct store_far {
+	struct store base;
+	struct store_far_options options;
+	struct far_place place;
+	char *node, *coordinator;
+	int stop_fd;           /* readable: the threads are to end */
+	uint64_t epoch;        /* 0: not loaded */
+	uint64_t history_line; /* the next line's place */
+	uint64_t next_audit;
+	uint64_t tidied_ms;
+	struct far_writer writer;
+	struct batch *begun; /* the writer reads it; the window has it */
+	uint64_t begun_us;   /* since when */
+	struct far_mover mover;
+	struct far_asker asker;    /* its link loads, too */
+	struct store_inquiry *own; /* of who waits for the answer */
+};
+
+/* The story of a link becomes the store's. Returns `rc`, or E_IO for what only a
+ * link says. */
+int farstore_refuse(struct store_far *s, struct far_link *l, int rc);
+int farstore_refuse_answer(struct store_far *s, const struct far_question *q);
+
+/* ---- struct store_ops ---- */
+
+/* far_load.c */
+int farstore_load(struct store *base,
+		  int (*each)(void *ctx, const struct row *row), void *ctx,
+		  uint64_t *epoch);
+
+/* far_ask.c */
+int farstore_archived(struct store *base, uint64_t before, size_t limit,
+		      bool (*each)(void *ctx, const struct archive *),
+		      void *ctx);
+int farstore_archived_one(struct store *base, uint64_t number,
+			  void (*each)(void *ctx, const struct archive *),
+			  void *ctx);
+int farstore_history(struct store *base, uint64_t number,
+		     void (*each)(void *ctx, const struct history *),
+		     void *ctx);
+bool farstore_inquiry_waits(struct store *base, const struct store_inquiry *q);
+void farstore_inquiry_end(struct store *base, struct store_inquiry *q);
+int farstore_audits(struct store *base, uint64_t before, size_t limit,
+		    bool (*each)(void *ctx, const struct audit *), void *ctx);
+
+#endif

@@ -1,0 +1,104 @@
+/* Finished transactions, their stories and the audit log: for people, bounded. Who
+ * finished first goes first; the lines of the unfinished stay. */
+#include "tc/store/remote/remote_checkpointer.h"
+
+#include "tc/store/remote/store_remote.h"
+
+#define PORTION 4096 /* more than what is too much, at once */
+
+static void less(uint64_t *n, uint64_t gone)
+{
+	*n -= gone < *n ? gone : *n;
+}
+
+/* What is there already: once, and after each trouble. A session that was given up then
+ * may have dropped something, and must not do so after it was counted. */
+static int count(struct far_mover *m)
+{
+	const struct far_sql *sql = m->link.place->kind->sql;
+	struct far_args epoch = { 0 };
+	struct far_statement s[] = { { .sql = sql->sweep, .args = &epoch },
+				     { .sql = sql->count } };
+	int rc;
+
+	if (m->counted)
+		return OK;
+	farargs_number(&epoch, m->epoch);
+	rc = farlink_run(&m->link, "counting its archive", s, ARRAY_LEN(s));
+	if (rc != OK)
+		return rc;
+	m->n_archive = far_number(&s[1].result, 0, 0);
+	m->n_history = far_number(&s[1].result, 0, 1);
+	m->n_audit = far_number(&s[1].result, 0, 2);
+	m->counted = true;
+	m->archive_from_ms = m->stories_from_ms = 0;
+	farstatements_clear(s, ARRAY_LEN(s));
+	return OK;
+}
+
+struct shelf {
+	const char *doing;
+	const char *sql;
+	uint64_t *from_ms; /* or NULL */
+	uint64_t *n;
+	uint64_t max;
+	uint64_t keep_ms;
+};
+
+/* One portion of a shelf. */
+static int clear(struct far_mover *m, const struct shelf *shelf)
+{
+	uint64_t surplus = *shelf->n > shelf->max ? *shelf->n - shelf->max : 0;
+	uint64_t before =
+		m->wall_ms > shelf->keep_ms ? m->wall_ms - shelf->keep_ms : 0;
+	struct far_args args = { 0 };
+	struct far_statement s = { .sql = shelf->sql, .args = &args };
+	uint64_t gone;
+	int rc;
+
+	if (surplus == 0 && before == 0)
+		return OK;
+	farargs_number(&args, surplus);
+	farargs_number(&args, before);
+	farargs_number(&args, surplus + PORTION);
+	farargs_number(&args, m->epoch);
+	if (shelf->from_ms)
+		farargs_number(&args, *shelf->from_ms);
+	rc = farlink_run(&m->link, shelf->doing, &s, 1);
+	if (rc != OK) {
+		m->counted = false;
+		return rc;
+	}
+	gone = far_number(&s.result, 0, 0);
+	if (shelf->n != &m->n_history)
+		less(shelf->n, gone);
+	less(&m->n_history, far_number(&s.result, 0, 1));
+	if (shelf->from_ms && far_number(&s.result, 0, 2) > *shelf->from_ms)
+		*shelf->from_ms = far_number(&s.result, 0, 2);
+	if (gone >= surplus + PORTION)
+		atomic_store(&m->prune_more, true);
+	farstatements_clear(&s, 1);
+	return OK;
+}
+
+int farmover_prune(struct far_mover *m)
+{
+	const struct store_far_options *o = m->options;
+	const struct far_sql *sql = m->link.place->kind->sql;
+	const struct shelf shelves[] = {
+		{ "dropping what finished long ago", sql->prune_archive,
+		  &m->archive_from_ms, &m->n_archive, o->archive_max,
+		  o->archive_keep_ms },
+		{ "dropping old stories", sql->prune_stories,
+		  &m->stories_from_ms, &m->n_history, o->history_max,
+		  o->history_keep_ms },
+		{ "dropping old entries of the audit log", sql->prune_audits,
+		  NULL, &m->n_audit, o->audit_max, o->audit_keep_ms },
+	};
+	int rc = count(m);
+
+	atomic_store(&m->prune_more, false);
+	for (size_t i = 0; i < ARRAY_LEN(shelves) && rc == OK; i++)
+		rc = clear(m, &shelves[i]);
+	return rc;
+}

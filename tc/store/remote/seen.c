@@ -1,0 +1,142 @@
+#include "tc/store/remote/seen.h"
+
+#include "base/hash.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <unistd.h>
+
+#define SEEN_MAGIC 0x547254796e656553u /* "TrTyneeS" */
+
+struct seen {
+	const struct mem *mem;
+	int fd;
+	pthread_mutex_t lock;
+	struct seen_turn last;
+};
+
+/* The file as a whole. It never leaves the machine. */
+struct seen_file {
+	uint64_t magic;
+	struct seen_turn last;
+	uint64_t checksum;
+};
+
+static uint64_t checksum(const struct seen_turn *t)
+{
+	return hash_bytes(SEEN_MAGIC,
+			  (struct bytes){ (const uint8_t *)t, sizeof *t });
+}
+
+/* An empty file is one that was just made. */
+static int read_file(struct seen *s, const char *path, struct buf *error)
+{
+	struct seen_file file;
+	ssize_t n = pread(s->fd, &file, sizeof file, 0);
+
+	if (n == 0)
+		return OK;
+	if (n == (ssize_t)sizeof file && file.magic == SEEN_MAGIC &&
+	    file.checksum == checksum(&file.last)) {
+		s->last = file.last;
+		return OK;
+	}
+	buf_printf(error,
+		   "%s: it should say which turn of the shared store this node "
+		   "saw last, and is damaged; if you are sure that the store "
+		   "has lost nothing, remove the file",
+		   path);
+	return E_CORRUPT;
+}
+
+int seen_open(struct seen **out, const struct mem *mem, const char *path,
+	      struct buf *error)
+{
+	struct seen *s = mem_alloc(mem, sizeof *s);
+	int rc;
+
+	if (!s)
+		return E_NOMEM;
+	s->mem = mem;
+	(void)pthread_mutex_init(&s->lock, NULL);
+	s->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (s->fd < 0) {
+		buf_printf(error, "%s: cannot be opened: %s", path,
+			   strerror(errno));
+		rc = E_IO;
+	} else {
+		rc = read_file(s, path, error);
+	}
+	if (rc != OK) {
+		seen_close(s);
+		return rc;
+	}
+	*out = s;
+	return OK;
+}
+
+void seen_close(struct seen *s)
+{
+	if (!s)
+		return;
+	if (s->fd >= 0)
+		(void)close(s->fd);
+	(void)pthread_mutex_destroy(&s->lock);
+	mem_free(s->mem, s);
+}
+
+struct seen_turn seen_last(struct seen *s)
+{
+	struct seen_turn last = { 0 };
+
+	if (!s)
+		return last;
+	(void)pthread_mutex_lock(&s->lock);
+	last = s->last;
+	(void)pthread_mutex_unlock(&s->lock);
+	return last;
+}
+
+static bool is_later(const struct seen_turn *a, const struct seen_turn *b)
+{
+	return a->epoch > b->epoch || (a->epoch == b->epoch &&
+				       a->mark == b->mark && a->turn > b->turn);
+}
+
+/* With the lock. */
+static int put(struct seen *s, const struct seen_turn *turn)
+{
+	const struct seen_file file = { SEEN_MAGIC, *turn, checksum(turn) };
+
+	s->last = *turn;
+	return pwrite(s->fd, &file, sizeof file, 0) == (ssize_t)sizeof file
+		       ? OK
+		       : E_IO;
+}
+
+int seen_raise(struct seen *s, const struct seen_turn *turn)
+{
+	int rc = OK;
+
+	if (!s)
+		return OK;
+	(void)pthread_mutex_lock(&s->lock);
+	if (is_later(turn, &s->last))
+		rc = put(s, turn);
+	(void)pthread_mutex_unlock(&s->lock);
+	return rc;
+}
+
+int seen_forget(struct seen *s)
+{
+	const struct seen_turn none = { 0 };
+	int rc;
+
+	if (!s)
+		return OK;
+	(void)pthread_mutex_lock(&s->lock);
+	rc = put(s, &none);
+	(void)pthread_mutex_unlock(&s->lock);
+	return rc;
+}

@@ -1,0 +1,261 @@
+/* The start: every row as the last batch left it, and the next epoch. */
+#include "tc/store/sqlite/sqlite_impl.h"
+
+/*
+ * Batches that no table had yet when the last process ended stay what they are. Their
+ * rows are laid over those of the tables while these are read, and the mover writes
+ * them later, as if they had just come: nobody waits for it.
+ */
+
+/* ---- the tables ---- */
+
+int sqlite_row_damaged(struct store_sqlite *s, const struct row *row)
+{
+	return store_refuse(
+		&s->base, E_CORRUPT,
+		"%s: row %lld of table %s is damaged (its checksum is wrong); "
+		"keep a copy of the file and its -wal file, then restore a "
+		"backup",
+		s->path, (long long)row->id, table_names[row->table]);
+}
+
+int sqlite_rows_missing(struct store_sqlite *s)
+{
+	return store_refuse(&s->base, E_CORRUPT,
+			    "%s: rows are missing, or old ones came back (the "
+			    "sum of all checksums is wrong): a write was lost "
+			    "or the file was edited; keep a copy of it and its "
+			    "-wal file, then restore a backup",
+			    s->path);
+}
+
+struct loading {
+	struct store_sqlite *s;
+	int (*each)(void *ctx, const struct row *row);
+	void *ctx;
+	uint64_t digest; /* of the tables' rows */
+	/* The lowest id that the window has of each table: most rows are older, and
+	 * need not be looked for there. */
+	uint64_t changed[ROW_TABLES];
+};
+
+static void find_changed(struct loading *ld)
+{
+	for (int t = 0; t < ROW_TABLES; t++)
+		ld->changed[t] = UINT64_MAX;
+	LIST_EACH(node, &ld->s->ahead->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+
+		if (e->kind == ENTRY_ROW && e->id < ld->changed[e->table])
+			ld->changed[e->table] = e->id;
+	}
+}
+
+static int load_row(void *ctx, const struct row *row, bool sound)
+{
+	struct loading *ld = ctx;
+	int rc;
+
+	REQUIRE(sound);
+	if (row->id >= ld->changed[row->table] &&
+	    window_row(ld->s->ahead, row->table, row->id))
+		return OK;
+	rc = ld->each(ld->ctx, row);
+	if (rc == E_CORRUPT) /* if nobody says more */
+		(void)sqlite_row_damaged(ld->s, row);
+	return rc;
+}
+
+static int load_table(struct loading *ld, enum row_table table)
+{
+	struct store_sqlite *s = ld->s;
+	struct walk w = { .s = s,
+			  .table = table,
+			  .shared = sqlite_shares_rows(table),
+			  .rows = s->statements[SQL_ROWS + table],
+			  .alone = s->statements[SQL_ALONE + table],
+			  .checksum = row_checksum,
+			  .strict = true,
+			  .each = load_row,
+			  .ctx = ld };
+	int rc;
+
+	s->top[table] = 0;
+	s->top_long[table] = 0;
+	rc = sqlite_walk(&w);
+	ld->digest += w.digest;
+	(void)sqlite3_reset(w.rows);
+	(void)sqlite3_reset(w.alone);
+	return rc;
+}
+
+/* Rows that changed since, and new ones. */
+static int load_window(struct loading *ld)
+{
+	int rc = OK;
+
+	LIST_EACH(node, &ld->s->ahead->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+		struct effect fx;
+		uint64_t place;
+
+		if (rc != OK || e->kind != ENTRY_ROW || e->gone)
+			continue;
+		fx = entry_effect(e->at, &place);
+		rc = ld->each(ld->ctx, &fx.row);
+	}
+	return rc;
+}
+
+static int load_all_rows(struct loading *ld)
+{
+	struct store_sqlite *s = ld->s;
+	int rc = OK;
+
+	find_changed(ld);
+	for (int t = 0; t < ROW_TABLES && rc == OK; t++)
+		rc = load_table(ld, (enum row_table)t);
+	if (rc == OK && ld->digest != s->digest)
+		rc = sqlite_rows_missing(s);
+	return rc == OK ? load_window(ld) : rc;
+}
+
+/* ---- the next epoch ---- */
+
+/* Above what the batches have that wait for the mover. */
+static uint64_t last_audit(const struct store_sqlite *s, uint64_t last)
+{
+	LIST_EACH(node, &s->ahead->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+
+		if (e->kind == ENTRY_AUDIT && e->id > last)
+			last = e->id;
+	}
+	return last;
+}
+
+static int take_epoch(struct store_sqlite *s)
+{
+	int64_t epoch = 0, audit = 0;
+
+	if (sqlite_run(s, "UPDATE fence SET epoch = epoch + 1") ||
+	    sqlite_number(s, "SELECT epoch FROM fence", &epoch) ||
+	    sqlite_number(
+		    s, "SELECT seq FROM sqlite_sequence WHERE name = 'audit'",
+		    &audit))
+		return sqlite_refuse(s, "taking the next epoch");
+	s->next_audit = last_audit(s, (uint64_t)audit) + 1;
+	s->history_line = (uint64_t)epoch << 32; /* above those of before */
+	s->epoch = (uint64_t)epoch;
+	return OK;
+}
+
+/* The journal begins anew with what no table has, durably, before the tables name its
+ * key. */
+static int take_journal(struct store_sqlite *s)
+{
+	int rc = SQLITE_OK;
+
+	if (!s->journal)
+		rc = journal_open(&s->journal, s->base.mem, s->options.vfs,
+				  s->path, true, &s->base.stats);
+	sqlite3_randomness(sizeof s->key, &s->key);
+	s->key |= 1; /* 0 is for none */
+	if (rc != SQLITE_OK)
+		return sqlite_refuse_code(s, rc, "opening its journal");
+	rc = journal_renew(s->journal, s->key, &s->ahead->batches);
+	if (rc != SQLITE_OK)
+		return sqlite_refuse_code(s, rc, "renewing its journal");
+	if (sqlite_pass_fence(s, s->moved_turn, s->key) != SQLITE_OK ||
+	    sqlite_run(s, "COMMIT") != SQLITE_OK)
+		return sqlite_refuse(s, "taking the next epoch");
+	rc = journal_forget(s->journal, s->epoch);
+	return rc == SQLITE_OK
+		       ? OK
+		       : sqlite_refuse_code(s, rc, "emptying its journal");
+}
+
+/* A start that was broken off may have left half a page behind the WAL's end that names
+ * its own key. Half a write of ours could complete it, and then its journal is wanted, in
+ * the file that take_journal() writes again. So something else has to stand there first,
+ * durably: the file's first page, which is written though nothing changes. */
+static int bury_last_start(struct store_sqlite *s)
+{
+	char sql[40];
+
+	(void)sqlite3_snprintf(sizeof sql, sql, "PRAGMA user_version=%d",
+			       STORE_SQLITE_VERSION);
+	return sqlite_run(s, sql) == SQLITE_OK
+		       ? OK
+		       : sqlite_refuse(s, "taking the next epoch");
+}
+
+static int load_all(struct store_sqlite *s,
+		    int (*each)(void *ctx, const struct row *row), void *ctx)
+{
+	struct loading ld = { .s = s, .each = each, .ctx = ctx };
+	int rc = bury_last_start(s);
+
+	if (rc != OK)
+		return rc;
+	if (sqlite_run(s, "BEGIN IMMEDIATE") != SQLITE_OK)
+		return sqlite_refuse(s, "reading the rows");
+	rc = sqlite_read_turns(s);
+	if (rc == OK)
+		rc = load_all_rows(&ld);
+	if (rc == OK)
+		rc = take_epoch(s);
+	return rc == OK ? take_journal(s) : rc;
+}
+
+/* ---- all of it ---- */
+
+static int on_wal(void *ctx, sqlite3 *db, const char *name, int pages)
+{
+	(void)db;
+	(void)name;
+	((struct store_sqlite *)ctx)->wal_pages = pages;
+	return SQLITE_OK;
+}
+
+int sqlite_load(struct store *base,
+		int (*each)(void *ctx, const struct row *row), void *ctx,
+		uint64_t *epoch)
+{
+	struct store_sqlite *s = CONTAINER_OF(base, struct store_sqlite, base);
+	int rc;
+
+	REQUIRE(!s->db);
+	rc = sqlite_open_file(s);
+	if (rc == OK)
+		rc = sqlite_rewrite_wal(s);
+	if (rc == OK)
+		rc = sqlite_upgrade(s);
+	if (rc == OK) {
+		(void)sqlite3_wal_hook(s->db, on_wal, s);
+		rc = sqlite_prepare(s);
+	}
+	if (rc == OK)
+		rc = load_all(s, each, ctx);
+	/* Each page was wanted once. From now on they are wanted again. */
+	if (rc == OK && sqlite_run(s, "PRAGMA cache_size=-16384") != SQLITE_OK)
+		rc = sqlite_refuse(s, "preparing statements");
+	if (rc == OK && s->options.threaded &&
+	    (mover_start(s) != 0 || syncer_start(&s->syncer, s->journal) != 0))
+		rc = store_refuse(base, E_NOMEM,
+				  "%s: no thread can be started for it; look "
+				  "at the limits of this user and service",
+				  s->path);
+	if (rc == OK) {
+		*epoch = s->epoch;
+		base->fd = s->syncer.fd;
+		sqlite_checkpoint_on_close(s, true);
+		checker_plan(s);
+	} else {
+		base->failed = rc;
+	}
+	return rc;
+}

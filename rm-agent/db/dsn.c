@@ -1,6 +1,6 @@
 #include "rm-agent/db/dsn.h"
 
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include <libpq-fe.h>
 #include <sqlite3.h>

@@ -1,4 +1,4 @@
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include "rm-agent/xa/server.h"
 

@@ -4,7 +4,7 @@
 #include "base/conf_line.h"
 #include "base/url.h"
 #include "tc/core/config.h"
-#include "tc/door/http/listen.h"
+#include "tc/door/http/server/listen.h"
 #include "tc/door/seata/shared.h"
 #include "tc/door/stream.h"
 #include "tc/host/setting.h"

@@ -1,6 +1,6 @@
 #include "tests/conformance/ground.h"
 
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include <libpq-fe.h>
 #include <mysql.h>

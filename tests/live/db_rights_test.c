@@ -1,4 +1,4 @@
-#include "rm-agent/db/catalog_my.h"
+#include "rm-agent/db/my/catalog_my.h"
 #include "tests/live/support/at_world.h"
 #include "tests/live/support/sql.h"
 

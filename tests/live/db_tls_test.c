@@ -1,5 +1,5 @@
 #include "rm-agent/db/dsn.h"
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 #include "tests/live/support/servers.h"
 #include "tests/live/support/sql.h"
 

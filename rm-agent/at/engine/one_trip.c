@@ -3,7 +3,7 @@
 #include "rm-agent/at/engine/one_trip_sql.h"
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/db/pg.h"
+#include "rm-agent/db/pg/pg.h"
 
 /* What is sent, in this order. */
 enum { BEGIN, REMEMBER, STATEMENT, UNDO, COMMIT };

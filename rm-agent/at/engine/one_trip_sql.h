@@ -3,7 +3,7 @@
 
 /*
  * SQL with which PostgreSQL writes the undo record of one row itself. Each value gets the
- * very text that rm-agent/db/pg_value.c gives it, whatever the session's settings are.
+ * very text that rm-agent/db/pg/pg_value.c gives it, whatever the session's settings are.
  *
  * Pure.
  */

@@ -1,5 +1,5 @@
 #include "rm-agent/at/shape/mysql_shape.h"
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include "rm-agent/clock.h"
 

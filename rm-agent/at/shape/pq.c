@@ -1,6 +1,6 @@
 #include "rm-agent/at/shape/pq_error.h"
 #include "rm-agent/at/shape/shape.h"
-#include "rm-agent/db/pg.h"
+#include "rm-agent/db/pg/pg.h"
 
 #include "base/hash.h"
 

@@ -1,11 +1,11 @@
 #include "tc/door/http/api.h"
 
 #include "tc/door/http/authorize.h"
-#include "tc/door/http/files.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/refer.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/routes.h"
+#include "tc/door/http/server/files.h"
 #include "tc/door/http/value.h"
 
 #include <strings.h>

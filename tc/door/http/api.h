@@ -63,7 +63,8 @@ struct http_call {
 	struct bytes cookie; /* of the session; no bytes: none */
 	struct bytes csrf;   /* X-Treaty-CSRF */
 	struct bytes body;
-	struct bytes address; /* whose it is, see tc/door/http/client.h */
+	struct bytes
+		address; /* whose it is, see tc/door/http/server/client.h */
 	/* A header that says where the request ends, or whom it is for, is there
 	 * twice: another reader could understand it in another way. */
 	bool ambiguous;

@@ -2,8 +2,8 @@
 
 #include "base/log.h"
 #include "tc/door/http/later.h"
-#include "tc/door/http/listen.h"
-#include "tc/door/http/stream.h"
+#include "tc/door/http/server/listen.h"
+#include "tc/door/http/server/stream.h"
 
 #include <unistd.h>
 

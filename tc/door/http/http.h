@@ -30,8 +30,8 @@
 
 #include "base/buf.h"
 #include "tc/door/door.h"
-#include "tc/door/http/rate.h"
-#include "tc/door/http/tls.h"
+#include "tc/door/http/server/rate.h"
+#include "tc/door/http/server/tls.h"
 
 #define HTTP_ADDRESS_DEFAULT "127.0.0.1:7091"
 

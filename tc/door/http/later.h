@@ -15,7 +15,7 @@
  * Inside of the http door only.
  */
 
-#include "tc/door/http/serve.h"
+#include "tc/door/http/server/serve.h"
 
 /* On `asked`, until its due_ms. Those that asked for more patience stand behind. */
 void http_later_wait(struct call *call);

@@ -1,6 +1,6 @@
 #include "tc/door/http/openapi.h"
 
-#include "tc/door/http/files.h"
+#include "tc/door/http/server/files.h"
 
 /*
  * GET /api/v1/openapi.json. A client that has it already, and says so by

@@ -1,6 +1,6 @@
 #include "tests/live/support/native.h"
 
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 
 #include <fcntl.h>
 #include <signal.h>

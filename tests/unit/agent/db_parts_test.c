@@ -2,9 +2,9 @@
 #include "rm-agent/db/catalog.h"
 #include "rm-agent/db/charset.h"
 #include "rm-agent/db/kept.h"
-#include "rm-agent/db/my.h"
+#include "rm-agent/db/my/my.h"
 #include "rm-agent/db/number.h"
-#include "rm-agent/db/pg.h"
+#include "rm-agent/db/pg/pg.h"
 #include "tests/fakes/flaky.h"
 
 #include <float.h>

@@ -1,4 +1,4 @@
-#include "tc/door/http/client.h"
+#include "tc/door/http/server/client.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "tc/door/http/files.h"
+#include "tc/door/http/server/files.h"
 
 #include "tests/fakes/http_exchange.h"
 

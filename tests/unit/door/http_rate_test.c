@@ -1,4 +1,4 @@
-#include "tc/door/http/rate.h"
+#include "tc/door/http/server/rate.h"
 
 #include "base/hash.h"
 #include "tests/fakes/flaky.h"

@@ -1,0 +1,144 @@
+#include "rm-agent/db/lite/catalog_lite.h"
+
+#include <ctype.h>
+#include <strings.h>
+
+/*
+ * SQLite knows the expressions of an index only as the text of its CREATE INDEX:
+ *
+ *   CREATE UNIQUE INDEX x ON t (lower(v) COLLATE rtrim DESC, n) WHERE n > 0
+ */
+
+struct bytes lite_next_word(struct bytes *sql)
+{
+	const char *p = (const char *)sql->data, *end = p + sql->len, *start;
+
+	while (p < end && isspace((unsigned char)*p))
+		p++;
+	start = p;
+	if (p < end && strchr("\"'`[", *p)) {
+		char close = *p == '[' ? ']' : *p;
+
+		for (p++; p < end && *p != close; p++)
+			;
+		p += p < end;
+	} else if (p + 1 < end && p[0] == '-' && p[1] == '-') {
+		while (p < end && *p != '\n')
+			p++;
+	} else if (p + 1 < end && p[0] == '/' && p[1] == '*') {
+		const char *close =
+			memmem(p + 2, (size_t)(end - p - 2), "*/", 2);
+
+		p = close ? close + 2 : end;
+	} else if (p < end && (isalnum((unsigned char)*p) || *p == '_')) {
+		while (p < end && (isalnum((unsigned char)*p) || *p == '_' ||
+				   (unsigned char)*p >= 0x80))
+			p++;
+	} else if (p < end) {
+		p++;
+	}
+	*sql = (struct bytes){ (const uint8_t *)p, (size_t)(end - p) };
+	return (struct bytes){ (const uint8_t *)start, (size_t)(p - start) };
+}
+
+static bool is(struct bytes word, const char *text)
+{
+	return word.len == strlen(text) &&
+	       strncasecmp((const char *)word.data, text, word.len) == 0;
+}
+
+/* One item of the list, without ASC and DESC; *sql goes on behind the comma or the
+ * last bracket, and *last says which it was. */
+static struct bytes next_item(struct bytes *sql, bool *last)
+{
+	struct bytes item = { sql->data, 0 };
+	size_t depth = 0;
+
+	*last = true;
+	for (;;) {
+		struct bytes w = lite_next_word(sql);
+
+		if (w.len == 0 || (depth == 0 && is(w, ")")))
+			return item;
+		*last = depth > 0 || !is(w, ",");
+		if (!*last)
+			return item;
+		depth += is(w, "(");
+		depth -= is(w, ")");
+		if (depth > 0 || (!is(w, "asc") && !is(w, "desc")))
+			item.len = (size_t)(w.data + w.len - item.data);
+	}
+}
+
+/* A text that is the same for all values that the index takes as equal: numbers as
+ * such, whatever their type. */
+static void put_item(struct buf *out, struct bytes item, struct bytes collation)
+{
+	int n = (int)item.len;
+	const char *e = (const char *)item.data, *fold = "%.*s";
+
+	if (is(collation, "nocase"))
+		fold = "lower(%.*s\n)";
+	else if (is(collation, "rtrim"))
+		fold = "rtrim(%.*s\n, ' ')";
+	else if (!is(collation, "binary"))
+		fold = "substr(%.*s\n, 1, 0)"; /* unknown: all alike */
+	buf_printf(out, "CASE typeof(%.*s\n) WHEN 'null' THEN NULL ", n, e);
+	buf_printf(out, "WHEN 'blob' THEN 'b' || hex(%.*s\n) ", n, e);
+	buf_put_text(out, "WHEN 'text' THEN 't' || hex(");
+	buf_printf(out, fold, n, e);
+	buf_printf(out, "\n) ELSE printf('%%.17g', (%.*s\n) + 0.0) END", n, e);
+}
+
+/* Rows from..to are one index. */
+static int put_index(const struct db_result *r, size_t from, size_t to,
+		     struct buf *out)
+{
+	struct bytes sql = db_value(r, from, 1).data, w;
+	bool last = false;
+
+	do
+		w = lite_next_word(&sql);
+	while (w.len > 0 && !is(w, "("));
+	buf_put_text(out, "CASE WHEN ");
+	w = sql;
+	while (!last)
+		(void)next_item(&w, &last);
+	if (is(lite_next_word(&w), "where"))
+		buf_put(out, w);
+	else
+		buf_put_text(out, "1");
+	buf_put_text(out, "\nTHEN ");
+	last = false;
+	for (size_t i = from; i < to && !last; i++) {
+		struct bytes item = next_item(&sql, &last);
+
+		buf_put_text(out, i > from ? " || '/' || " : "");
+		put_item(out, item, db_value(r, i, 2).data);
+	}
+	buf_put_text(out, " END");
+	return buf_error(out);
+}
+
+int lite_add_derived(struct build *b, const struct db_result *r)
+{
+	struct catalog_derived *list =
+		arena_array(b->arena, r->n_rows + 1, sizeof *list);
+	size_t n = 0;
+	int rc = list ? OK : E_NOMEM;
+
+	for (size_t i = 0, to; rc == OK && i < r->n_rows; i = to) {
+		struct bytes name = db_value(r, i, 0).data;
+		struct buf sql;
+
+		for (to = i + 1; to < r->n_rows; to++)
+			if (!bytes_equal(db_value(r, to, 0).data, name))
+				break;
+		buf_init(&sql, &b->arena->as_mem);
+		rc = put_index(r, i, to, &sql);
+		list[n++] = (struct catalog_derived){ name, buf_bytes(&sql) };
+	}
+	b->out->derived = list;
+	b->out->n_derived = rc == OK ? n : 0;
+	return rc;
+}

@@ -1,0 +1,210 @@
+#include "rm-agent/db/my/my.h"
+
+#include <errmsg.h>
+
+/*
+ * Several statements in one round trip, on MariaDB: all are sent, then all
+ * answers are read. For that its client library can be told not to read them
+ * (MARIADB_OPT_SKIP_READ_RESPONSE). The server takes one statement after the
+ * other, and unlike PostgreSQL in a pipeline goes on behind one that failed; so
+ * these only read. A COMMIT behind an INSERT is in a block with it, which ends
+ * with the first error.
+ */
+
+#define BEGIN "START TRANSACTION"
+
+static bool begins(const struct db_stmt *stmt)
+{
+	return bytes_equal(stmt->sql, BYTES(BEGIN));
+}
+
+static int one(struct my_db *m, const struct db_stmt *stmt, struct arena *arena,
+	       struct db_result *out)
+{
+	struct db_stmt begin = { .sql = BYTES(BEGIN), .keep = true };
+	int rc;
+
+	if (!begins(stmt))
+		return my_exec(&m->db, stmt, arena, out);
+	rc = m->db.mariadb ? my_exec(&m->db, &begin, arena, out)
+			   : my_command(&m->db, BEGIN);
+	m->ours |= rc == OK;
+	return rc;
+}
+
+static int one_by_one(struct my_db *m, const struct db_stmt *stmts, size_t n,
+		      struct arena *arena, struct db_result *results,
+		      size_t *done)
+{
+	int rc = OK;
+
+	while (rc == OK && *done < n) {
+		rc = one(m, &stmts[*done], arena, &results[*done]);
+		*done += rc == OK;
+	}
+	return rc;
+}
+
+/* ---- one round trip ---- */
+
+/* Both sides might wait for the other to read, if much is sent. */
+#define BYTES_AT_ONCE 8192
+
+/* All are prepared already, and what is sent behind the first is short. */
+static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
+			MYSQL_STMT **handles)
+{
+	size_t bytes = 0;
+
+	if (!m->db.mariadb || m->conn->net.compress)
+		return false;
+	for (size_t i = 0; i < n; i++) {
+		struct kept_stmt *s =
+			stmts[i].keep || begins(&stmts[i])
+				? kept_find(&m->db.kept, stmts[i].sql)
+				: NULL;
+
+		handles[i] = s ? s->handle : NULL;
+		if (!handles[i] || !handles[i]->mysql)
+			return false;
+		for (size_t p = 0; i > 0 && p < stmts[i].n_params; p++)
+			bytes += stmts[i].params[p].data.len + 16;
+	}
+	return bytes <= BYTES_AT_ONCE;
+}
+
+/* False: the client library is older than the option. */
+static bool read_answers(struct my_db *m, bool yes)
+{
+	my_bool skip = !yes;
+
+	return mysql_options(m->conn, MARIADB_OPT_SKIP_READ_RESPONSE, &skip) ==
+	       0;
+}
+
+/* Read what nobody wants, so that the next answer is the next statement's. */
+static void pass_over(struct my_db *m, MYSQL_STMT *handle, bool answered)
+{
+	if (!handle->mysql) /* the connection is lost */
+		return;
+	if (!answered)
+		(void)m->conn->methods->db_read_execute_response(handle);
+	if (handle->mysql)
+		(void)mysql_stmt_free_result(handle);
+}
+
+/* Answers are switched off. */
+static int line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
+		   MYSQL_STMT **handles, struct arena *arena,
+		   struct db_result *results, size_t *done)
+{
+	struct db_error why = { 0 };
+	size_t sent = 0;
+	int rc = OK;
+
+	while (rc == OK && sent < n) {
+		rc = my_send(m, &stmts[sent], arena, handles[sent]);
+		sent += rc == OK;
+	}
+	(void)read_answers(m, true);
+	if (rc != OK)
+		why = m->db.error;
+	for (size_t i = 0; i < sent; i++) {
+		int got;
+
+		if (*done < i) {
+			pass_over(m, handles[i], false);
+			continue;
+		}
+		got = my_receive(m, handles[i], arena, &results[i]);
+		if (got != OK) {
+			rc = got;
+			why = m->db.error;
+			pass_over(m, handles[i], true);
+			continue;
+		}
+		m->ours |= begins(&stmts[i]);
+		++*done;
+	}
+	if (rc != OK)
+		m->db.error = why;
+	return rc;
+}
+
+int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
+		  struct arena *arena, struct db_result *results, size_t *done)
+{
+	struct my_db *m = my_of(db);
+	MYSQL_STMT **handles = arena_array(arena, n, sizeof(MYSQL_STMT *));
+	int rc;
+
+	if (!handles)
+		return driver_nomem(db);
+	if (!may_line_up(m, stmts, n, handles) || !read_answers(m, false))
+		return one_by_one(m, stmts, n, arena, results, done);
+	rc = line_up(m, stmts, n, handles, arena, results, done);
+	/* Prepared for what is no more: that one and the rest again. */
+	if (rc == E_AGAIN && db->error.class == DB_STALE)
+		db_forget_kept(db);
+	else if (rc != OK && db->error.native == CR_NEW_STMT_METADATA &&
+		 my_only_reads(&stmts[*done]))
+		db_tables_changed(db);
+	else
+		return rc;
+	return one_by_one(m, stmts, n, arena, results, done);
+}
+
+/* ---- a statement and COMMIT ---- */
+
+/* After an error: is the transaction still there? Any answer tells. */
+static bool is_open(struct my_db *m)
+{
+	struct db_error why = m->db.error;
+	bool open = !m->lost && my_command(&m->db, "DO 0") == OK &&
+		    m->conn->server_status & SERVER_STATUS_IN_TRANS;
+
+	m->db.error = why;
+	return open;
+}
+
+int my_commit_after(struct db *db, const struct db_stmt *stmt,
+		    struct arena *arena, size_t *failed, bool *ran)
+{
+	struct my_db *m = my_of(db);
+	struct db_stmt block = *stmt;
+	MYSQL_STMT *handle;
+	struct db_result r;
+	struct buf sql;
+	bool kept;
+	int rc;
+
+	*ran = false;
+	*failed = 0;
+	if (!db->mariadb || !m->ours || m->failed || m->no_blocks)
+		return OK;
+	buf_init(&sql, &arena->as_mem);
+	buf_put_text(&sql, "BEGIN NOT ATOMIC ");
+	buf_put(&sql, stmt->sql);
+	buf_put_text(&sql, "; COMMIT AND NO CHAIN NO RELEASE; END");
+	if (buf_error(&sql) != OK)
+		return driver_nomem(db);
+	block.sql = buf_bytes(&sql);
+	block.keep = true;
+	/* Not in every sql_mode and not of every version. */
+	rc = my_statement(m, &block, arena, &handle, &kept);
+	if (rc == OK && !kept)
+		(void)mysql_stmt_close(handle);
+	m->no_blocks = rc != OK || !kept;
+	if (m->no_blocks)
+		return OK;
+	*ran = true;
+	rc = my_exec(db, &block, arena, &r);
+	if (rc == OK) {
+		m->ours = false;
+		return OK;
+	}
+	if (is_open(m))
+		return rc;
+	*failed = 1;
+	return my_not_committed(m);
+}

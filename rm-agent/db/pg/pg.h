@@ -1,0 +1,143 @@
+#ifndef RM_AGENT_DB_PG_PG_H
+#define RM_AGENT_DB_PG_PG_H
+
+/*
+ * PostgreSQL: what the files of this driver share.
+ *
+ * Results are asked for in binary form and spelled by us. Text form would
+ * depend on DateStyle, TimeZone, IntervalStyle, extra_float_digits,
+ * bytea_output and lc_monetary of the session, and changing those for a
+ * statement would change what the application's own WHERE clause means.
+ */
+
+#include "rm-agent/db/driver.h"
+
+#include <libpq-fe.h>
+
+/* How a type's binary form is built. */
+enum pg_shape {
+	PG_SCALAR = 1, /* pg_put_scalar() knows it */
+	PG_TEXT,       /* an enum: its label */
+	PG_DOMAIN,     /* as .element */
+	PG_ARRAY,      /* of .element, text with .delimiter */
+	PG_RANGE,      /* of .element */
+	PG_MULTIRANGE, /* of ranges of .element */
+	PG_COMPOSITE,
+	PG_OPAQUE, /* only the server can spell it */
+};
+
+struct pg_type {
+	struct map_node node;
+	uint32_t oid;
+	enum pg_shape shape;
+	uint32_t element;
+	char delimiter;
+	char name[64];
+};
+
+/* A statement of the application that goes with a batch of ours. */
+struct pg_own {
+	bool (*send)(void *ctx);
+	void *ctx;
+	size_t place; /* so many of ours go before it; at least one */
+	bool sent;
+	PGresult *result; /* as libpq has it; the caller's */
+};
+
+struct pg_db {
+	struct db db;
+	PGconn *conn;
+	struct map types; /* struct pg_type by oid, learned as needed */
+	/* Whose session it is, known of this backend (0: not yet). */
+	int looked_at;
+	bool pooled;    /* somebody in between hands out other sessions */
+	bool keeps;     /* statements can be kept prepared */
+	uint64_t nonce; /* random, in their names */
+	/* A batch of ours has begun the transaction and used kept statements in it:
+	 * they are there, and nobody else runs anything in between. */
+	bool ours;
+	struct pg_own *own; /* for the next db_exec_all(), of several */
+	/* The unnamed prepared statement is one of ours, not the one that the
+	 * application prepared; who prepares it anew says false. */
+	bool took_unnamed;
+};
+
+static inline struct pg_db *pg_of(struct db *db)
+{
+	return CONTAINER_OF(db, struct pg_db, db);
+}
+
+/* ---- pg_error.c ---- */
+
+/* From a result that is an error, or NULL for the connection's message. */
+int pg_fail(struct pg_db *p, const PGresult *result);
+
+/* ---- pg_value.c: types that the driver knows by heart ---- */
+
+/* What values of a type are; VALUE_OTHER for those not known by heart. */
+enum value_type pg_class(uint32_t oid);
+/* The name of a type known by heart, or NULL. */
+const char *pg_scalar_name(uint32_t oid);
+/* How a cast to one of them has to name it, or NULL. */
+const char *pg_cast_name(uint32_t oid);
+/* Append the text of a binary value of a type known by heart. OK, or
+ * E_CORRUPT. Text comes as it is, in the session's encoding. */
+MUST_CHECK int pg_put_scalar(struct buf *out, uint32_t oid, struct bytes raw);
+
+/* ---- pg_time.c ---- */
+
+void pg_put_date(struct buf *out, int32_t days);
+void pg_put_time(struct buf *out, int64_t us);
+void pg_put_timetz(struct buf *out, int64_t us, int32_t zone);
+void pg_put_timestamp(struct buf *out, int64_t us, bool zone);
+void pg_put_interval(struct buf *out, int64_t us, int32_t days, int32_t months);
+
+/* ---- pg_nested.c ---- */
+
+/* What is known of a type, asking the server once. Out-parameter is borrowed
+ * from the connection. Codes as db_exec(). */
+MUST_CHECK int pg_type_find(struct pg_db *p, uint32_t oid,
+			    const struct pg_type **out);
+void pg_types_clear(struct pg_db *p);
+/* A binary value as a struct value in the arena. The connection must be free
+ * for asking about types. Codes as db_exec(). */
+MUST_CHECK int pg_decode(struct pg_db *p, uint32_t oid, struct bytes raw,
+			 struct arena *arena, struct value *out);
+
+/* ---- pg_exec.c ---- */
+
+int pg_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
+	    struct db_result *out);
+int pg_exec_all(struct db *db, const struct db_stmt *stmts, size_t n,
+		struct arena *arena, struct db_result *results, size_t *done);
+
+/* ---- pg_kept.c: statements kept prepared ---- */
+
+struct pg_name {
+	char text[48];
+};
+
+struct pg_name pg_kept_name(const struct pg_db *p, uint64_t id);
+/* Find out, once for each session, whether .pooled and whether .keeps. Codes as
+ * db_exec(). */
+MUST_CHECK int pg_kept_look(struct pg_db *p);
+/* The session has lost them, or is about to end. */
+void pg_kept_lost(struct pg_db *p);
+/* Leave none behind in the application's session, if that is possible. */
+void pg_kept_close(struct pg_db *p);
+/*
+ * The kept statement for this SQL. *fresh: it must still be prepared. NULL
+ * (with OK) if it is better run without keeping it: the session is not ours, or
+ * nothing can be dropped to make room inside of a transaction. E_NOMEM.
+ */
+MUST_CHECK int pg_kept_for(struct pg_db *p, const struct db_stmt *stmt,
+			   struct kept_stmt **out, bool *fresh);
+
+/* ---- pg_session.c: connections of our own ---- */
+
+/* Settings for exact reads and writes. Codes as db_exec(). */
+MUST_CHECK int pg_session_set_up(struct pg_db *p);
+/* Begin a transaction that has them whichever session it gets. */
+MUST_CHECK int pg_session_begin(struct pg_db *p);
+
+#endif

@@ -1,0 +1,84 @@
+#include "rm-agent/db/pg/pg.h"
+
+/*
+ * The session of a connection of our own. What is set server-wide, for the
+ * role or for the database holds there, too, unless it is set here.
+ *
+ * A pooler in transaction mode hands out another session with each
+ * transaction, and whoever comes next inherits what was SET there. Such a
+ * connection has its settings LOCAL to each transaction.
+ */
+
+/* One spelling, exact, UTF-8. A row that somebody holds for ever must not hold
+ * a worker for ever: the coordinator tries again. What phase two has reported
+ * as done must outlive a crash. Rather an error than some of the rows, where there
+ * is row level security. Settings that the server does not know are left
+ * out. */
+static const char settings[] =
+	"SELECT pg_catalog.set_config(s.name, s.value, %s) FROM (VALUES"
+	" ('client_encoding', 'UTF8'), ('datestyle', 'ISO, YMD'),"
+	" ('intervalstyle', 'postgres'), ('timezone', 'UTC'),"
+	" ('lc_monetary', 'C'), ('extra_float_digits', '3'),"
+	" ('bytea_output', 'hex'), ('xmloption', 'content'),"
+	" ('array_nulls', 'on'), ('quote_all_identifiers', 'off'),"
+	" ('transform_null_equals', 'off'),"
+	" ('standard_conforming_strings', 'on'),"
+	" ('backslash_quote', 'safe_encoding'), ('row_security', 'off'),"
+	" ('default_transaction_isolation', 'read committed'),"
+	" ('default_transaction_read_only', 'off'),"
+	" ('default_transaction_deferrable', 'off'),"
+	" ('lock_timeout', '2s'), ('statement_timeout', '0'),"
+	" ('transaction_timeout', '0'), ('synchronous_commit', CASE"
+	" pg_catalog.current_setting('synchronous_commit') WHEN 'off' THEN 'on'"
+	" ELSE pg_catalog.current_setting('synchronous_commit') END))"
+	" s (name, value)"
+	" WHERE pg_catalog.current_setting(s.name, true) IS NOT NULL";
+
+/* By the simple protocol, of which one round trip takes several statements. */
+static int run(struct pg_db *p, const char *sql, bool local)
+{
+	struct buf text;
+	PGresult *r;
+	int rc;
+
+	buf_init(&text, p->db.mem);
+	buf_put_text(&text, sql);
+	buf_printf(&text, settings, local ? "true" : "false");
+	if (buf_error(&text) != OK) {
+		buf_fini(&text);
+		return driver_nomem(&p->db);
+	}
+	r = PQexec(p->conn, buf_text(&text));
+	rc = PQresultStatus(r) == PGRES_TUPLES_OK ? OK : pg_fail(p, r);
+	PQclear(r);
+	buf_fini(&text);
+	return rc;
+}
+
+int pg_session_begin(struct pg_db *p)
+{
+	int rc = run(p,
+		     "BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE,"
+		     " NOT DEFERRABLE; ",
+		     true);
+
+	if (rc != OK && PQtransactionStatus(p->conn) != PQTRANS_IDLE)
+		PQclear(PQexec(p->conn, "ROLLBACK"));
+	return rc;
+}
+
+/* Nobody reads what would go to stderr otherwise. */
+static void ignore_notice(void *arg, const PGresult *result)
+{
+	(void)arg;
+	(void)result;
+}
+
+int pg_session_set_up(struct pg_db *p)
+{
+	int rc;
+
+	(void)PQsetNoticeReceiver(p->conn, ignore_notice, NULL);
+	rc = pg_kept_look(p);
+	return rc == OK && !p->pooled ? run(p, "", false) : rc;
+}

@@ -1,0 +1,215 @@
+#include "tc/cli/commands.h"
+
+#include "tc/cli/client.h"
+#include "tc/cli/command/monitor/latency.h"
+#include "tc/cli/help.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+#include "tc/cli/table.h"
+
+/*
+ * treaty status, treaty ping.
+ */
+
+static void line(struct cli *c, const char *name, const cJSON *object,
+		 const char *member)
+{
+	buf_printf(&c->out, "  %-22s %llu\n", name,
+		   (unsigned long long)json_count(object, member));
+}
+
+static void print_core(struct cli *c, const cJSON *core)
+{
+	static const char *const lines[][2] = {
+		{ "unfinished now", "transactions_now" },
+		{ "row locks now", "locks_now" },
+		{ "waiting for locks now", "waiters_now" },
+		{ "agents now", "peers_now" },
+		{ "dead letters now", "dead_letters_now" },
+		{ "begun", "begun" },
+		{ "committed", "committed" },
+		{ "rolled back", "rolled_back" },
+		{ "timed out", "timed_out" },
+		{ "branches", "branches" },
+		{ "retries", "retries" },
+		{ "lock conflicts", "lock_conflicts" },
+		{ "deadlocks", "deadlocks" },
+	};
+
+	buf_put_text(&c->out, "transactions\n");
+	for (size_t i = 0; i < ARRAY_LEN(lines); i++)
+		line(c, lines[i][0], core, lines[i][1]);
+}
+
+static void print_store(struct cli *c, const cJSON *store)
+{
+	uint64_t syncs = json_count(store, "syncs");
+
+	buf_put_text(&c->out, "store\n");
+	line(c, "batches", store, "batches");
+	line(c, "of these synced", store, "batches_durable");
+	line(c, "rows", store, "rows");
+	if (syncs > 0)
+		buf_printf(&c->out, "  %-22s %llu us\n", "a sync takes",
+			   (unsigned long long)(json_count(store,
+							   "sync_us_total") /
+						syncs));
+}
+
+static void print_status(struct cli *c, const cJSON *stats)
+{
+	buf_put_text(&c->out, "coordinator ");
+	put_safe(&c->out, json_string(stats, "coordinator"));
+	buf_put_text(&c->out, ", treatyd ");
+	put_safe(&c->out, json_string(stats, "version"));
+	buf_put_text(&c->out, ", ");
+	put_safe(&c->out, json_string(stats, "state"));
+	buf_put_text(&c->out, ", up ");
+	put_span(&c->out, json_count(stats, "uptime_ms"));
+	buf_put_char(&c->out, '\n');
+	print_core(c, json_member(stats, "core"));
+	print_store(c, json_member(stats, "store"));
+}
+
+/* Unfinished ones by status; those that hang are named as such. */
+static uint64_t print_statuses(struct cli *c, const cJSON *statuses)
+{
+	static const char *const heads[] = { "STATUS", "UNFINISHED", "" };
+	uint64_t hung = 0;
+	const cJSON *s;
+	struct table t;
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(s, statuses)
+	{
+		table_cell(&t, json_string(s, "status"));
+		table_count(&t, json_count(s, "count"));
+		table_cell(&t,
+			   json_flag(s, "hung") ? BYTES("hung") : BYTES(""));
+		if (!json_flag(s, "hung"))
+			continue;
+		hung += json_count(s, "count");
+		table_row_paint(&t, PAINT_RED);
+	}
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+	return hung;
+}
+
+static void print_ages(struct cli *c, const cJSON *ages)
+{
+	static const char *const heads[] = { "OLDER THAN", "UNFINISHED",
+					     "HUNG" };
+	const cJSON *a;
+	struct table t;
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(a, ages)
+	{
+		if (json_count(a, "count") == 0)
+			continue;
+		table_span(&t, json_count(a, "older_than_ms"));
+		table_count(&t, json_count(a, "count"));
+		table_count(&t, json_count(a, "hung"));
+	}
+	if (t.n_cells == 0)
+		return;
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+}
+
+/* What is decided, and should have been carried out by now. */
+static void print_late(struct cli *c, const cJSON *unfinished)
+{
+	uint64_t n = json_count(unfinished, "late");
+
+	if (n == 0)
+		return;
+	paint(c, PAINT_RED);
+	buf_printf(&c->out, "%llu decided %s not carried out, the oldest for ",
+		   (unsigned long long)n,
+		   n == 1 ? "transaction is" : "transactions are");
+	put_span(&c->out, json_count(unfinished, "oldest_late_ms"));
+	buf_put_text(&c->out, ": treaty tx list --late");
+	paint(c, PAINT_PLAIN);
+	buf_put_char(&c->out, '\n');
+}
+
+/* What is open, and how much of it waits for an operator. */
+static int print_unfinished(struct cli *c)
+{
+	struct answer a;
+	struct url u;
+	uint64_t n = 0;
+	int rc;
+
+	url_init(&u, c, "/api/v1/unfinished");
+	rc = ask(c, &u, NULL, &a);
+	if (rc == EXIT_OK) {
+		const cJSON *statuses = json_member(a.json, "statuses");
+
+		if (cJSON_GetArraySize(statuses) > 0) {
+			n = print_statuses(c, statuses);
+			print_ages(c, json_member(a.json, "ages"));
+		}
+		buf_put_char(&c->out, '\n');
+		paint(c, n > 0 ? PAINT_RED : PAINT_PLAIN);
+		buf_printf(&c->out, "%llu %s for an operator%s",
+			   (unsigned long long)n,
+			   n == 1 ? "transaction waits" : "transactions wait",
+			   n > 0 ? ": treaty tx list --hung" : "");
+		paint(c, PAINT_PLAIN);
+		buf_put_char(&c->out, '\n');
+		print_late(c, a.json);
+	}
+	answer_free(&a);
+	return rc;
+}
+
+int command_status(struct cli *c, int argc, char **argv)
+{
+	struct args args = { .argc = argc, .argv = argv };
+	int rc = args_parse(c, "status", &args);
+	struct answer a;
+	struct url u;
+
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->help) {
+		print_help(c, "status");
+		return EXIT_OK;
+	}
+	url_init(&u, c, "/api/v1/stats");
+	rc = ask(c, &u, NULL, &a);
+	if (rc == EXIT_OK && c->json)
+		answer_pass(c, &a);
+	else if (rc == EXIT_OK)
+		print_status(c, a.json);
+	answer_free(&a);
+	if (rc == EXIT_OK && !c->json)
+		rc = print_latencies(c);
+	return rc == EXIT_OK && !c->json ? print_unfinished(c) : rc;
+}
+
+int command_ping(struct cli *c, int argc, char **argv)
+{
+	struct args args = { .argc = argc, .argv = argv, .anonymous = true };
+	int rc = args_parse(c, "ping", &args);
+	struct answer a;
+	struct url u;
+
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->help) {
+		print_help(c, "ping");
+		return EXIT_OK;
+	}
+	url_init(&u, c, "/readyz");
+	rc = ask(c, &u, NULL, &a);
+	if (rc == EXIT_OK && c->json)
+		answer_pass(c, &a);
+	else if (rc == EXIT_OK)
+		buf_printf(&c->out, "%s is ready, %.1f ms\n", c->server, a.ms);
+	answer_free(&a);
+	return rc;
+}

@@ -1,0 +1,22 @@
+#ifndef TC_CLI_COMMAND_OPERATOR_DIFFERENCE_H
+#define TC_CLI_COMMAND_OPERATOR_DIFFERENCE_H
+
+/*
+ * What a dirty branch met, for people: each row with the columns that are not
+ * the same before the branch, after it, and now.
+ */
+
+#include "tc/cli/client.h"
+#include "tc/cli/table.h"
+
+/* True if the branch (as /api/v1/transactions/{xid} gives it) has one. */
+bool has_difference(const cJSON *branch);
+void print_difference(struct cli *c, const cJSON *branch);
+/* Every dirty row says what it is without the branch's change: "back". */
+bool can_give_back(const cJSON *branch);
+
+/* A value as undo/json.h writes it, NULL for none; the members of a row's key. */
+void difference_cell(struct table *t, const cJSON *value);
+void difference_cell_key(struct table *t, const cJSON *key);
+
+#endif

@@ -1,0 +1,346 @@
+#include "tc/cli/commands.h"
+
+#include "tc/cli/client.h"
+#include "tc/cli/command/operator/show.h"
+#include "tc/cli/filter.h"
+#include "tc/cli/help.h"
+#include "tc/cli/options.h"
+#include "tc/cli/progress.h"
+#include "tc/cli/say.h"
+#include "tc/cli/table.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+/*
+ * treaty tx list, saga list, message list. The coordinator lists oldest first; what needs an operator
+ * is asked for first, so that it is never behind a page.
+ */
+
+#define LIMIT_MAX "1000"
+/* Pages of finished ones that are looked through for those that are meant; the
+ * coordinator looks at some thousand a page. */
+#define SEARCH_MAX 200
+#define LIMIT      50
+#define TOTAL_MAX  100000 /* the coordinator counts no further */
+
+/* What is listed, and in which columns. */
+struct listing {
+	const char *command;
+	const char *path;
+	const char *what;
+	const char *const *heads;
+	size_t columns;
+	void (*add)(struct table *t, const cJSON *tx);
+};
+
+struct list {
+	struct cli *cli;
+	const struct listing *of;
+	struct filter filter;
+	const char *after, *sort;
+	bool finished, quiet, all;
+	struct table table;
+	struct bytes next;     /* cursor of the page behind; in the arena */
+	bool next_hung;        /* that page is one of those that hang */
+	uint64_t total;        /* how many match; 0: nobody has counted */
+	size_t rows, rows_max; /* 0: as many as come */
+	size_t shown;
+	bool found;          /* the text was an xid, and here it is */
+	struct progress bar; /* of --all */
+};
+
+static void cell_age(struct table *t, const cJSON *tx)
+{
+	if (json_is_null(tx, "age_ms"))
+		table_cell(t, BYTES(""));
+	else
+		table_span(t, json_count(tx, "age_ms"));
+}
+
+/* ---- columns ---- */
+
+static const char *const tx_heads[] = { "XID",  "STATUS",      "AGE",
+					"NEXT", "BRANCHES",    "LOCKS",
+					"NAME", "APPLICATION", "LAST ERROR" };
+
+static void add_tx(struct table *t, const cJSON *tx)
+{
+	cell_age(t, tx);
+	cell_next(t, tx);
+	table_count(t, json_count(tx, "branch_count"));
+	table_count(t, json_count(tx, "lock_count"));
+	table_cell(t, json_string(tx, "name"));
+	table_cell(t, json_string(tx, "application"));
+	table_cell(t, json_string(tx, "last_error"));
+}
+
+static const char *const message_heads[] = { "XID",         "STATUS",
+					     "AGE",         "NEXT",
+					     "DELIVERIES",  "NAME",
+					     "APPLICATION", "LAST ERROR" };
+
+static void add_message(struct table *t, const cJSON *tx)
+{
+	cell_age(t, tx);
+	cell_next(t, tx);
+	table_count(t, json_count(tx, "branch_count"));
+	table_cell(t, json_string(tx, "name"));
+	table_cell(t, json_string(tx, "application"));
+	table_cell(t, json_string(tx, "last_error"));
+}
+
+static const char *const saga_heads[] = { "XID",  "STATUS",    "AGE",
+					  "NEXT", "MACHINE",   "VERSION",
+					  "KEY",  "LAST ERROR" };
+
+static void add_saga(struct table *t, const cJSON *tx)
+{
+	struct bytes machine = json_string(tx, "machine");
+	bool waits = cJSON_IsObject(json_member(tx, "awaited"));
+
+	cell_age(t, tx);
+	cell_next(t, tx);
+	/* The archive knows the name only, which is the machine's. */
+	table_cell(t, machine.len ? machine : json_string(tx, "name"));
+	table_cell(t, json_string(tx, "version"));
+	table_cell(t, json_string(tx, "business_key"));
+	/* No error, but what it waits for. */
+	table_cell(t, json_string(tx, waits ? "why" : "last_error"));
+}
+
+static const struct listing transactions = {
+	"tx list", "/api/v1/transactions", "transactions",
+	tx_heads,  ARRAY_LEN(tx_heads),    add_tx
+};
+static const struct listing messages = {
+	"message list", "/api/v1/messages",       "messages",
+	message_heads,  ARRAY_LEN(message_heads), add_message
+};
+static const struct listing sagas = {
+	"saga list", "/api/v1/sagas",       "sagas",
+	saga_heads,  ARRAY_LEN(saga_heads), add_saga
+};
+
+/* ---- rows ---- */
+
+static bool is_retrying(struct bytes status)
+{
+	static const char word[] = "Retrying";
+
+	return status.len >= sizeof word - 1 &&
+	       memmem(status.data, status.len, word, sizeof word - 1) != NULL;
+}
+
+static void add_row(struct list *l, const cJSON *tx)
+{
+	struct bytes status = json_string(tx, "status");
+
+	if (l->quiet) {
+		put_safe(&l->cli->out, json_string(tx, "xid"));
+		buf_put_char(&l->cli->out, '\n');
+		return;
+	}
+	table_cell(&l->table, json_string(tx, "xid"));
+	table_cell(&l->table, status);
+	l->of->add(&l->table, tx);
+	if (json_flag(tx, "hung"))
+		table_row_paint(&l->table, PAINT_RED);
+	else if (is_retrying(status) || json_flag(tx, "stopped"))
+		table_row_paint(&l->table, PAINT_YELLOW);
+}
+
+/* Who is left out because there are enough is the first of the next page. */
+static void add_rows(struct list *l, const cJSON *page, bool hung_only,
+		     bool skip_hung)
+{
+	struct bytes before = BYTES("0");
+	const cJSON *tx;
+
+	cJSON_ArrayForEach(tx, page)
+	{
+		bool skip = skip_hung && json_flag(tx, "hung");
+
+		l->found |= hung_only && !json_flag(tx, "hung");
+		if (!skip && l->rows_max > 0 && l->rows == l->rows_max) {
+			l->next = arena_bytes(&l->cli->arena, before);
+			return;
+		}
+		if (!skip)
+			add_row(l, tx);
+		l->rows += !skip;
+		before = json_string(tx, "number");
+	}
+}
+
+/* One page, `hung` or all; with skip_hung those that were shown already are
+ * left out. */
+static int fetch(struct list *l, bool hung, bool skip_hung)
+{
+	struct filter filter = l->filter;
+	struct answer a;
+	struct url u;
+	int rc;
+
+	filter.hung = hung;
+	url_init(&u, l->cli, l->of->path);
+	url_param(&u, "state", l->finished ? "finished" : NULL);
+	rc = filter_put(&u, &filter);
+	if (rc != EXIT_OK)
+		return rc;
+	url_param(&u, "sort", l->sort);
+	url_param(&u, "after", l->after);
+	url_param(&u, "limit", l->all ? LIMIT_MAX : filter.limit);
+	if (!l->total && !l->finished && !l->cli->json)
+		url_param(&u, "total", "true");
+	rc = ask(l->cli, &u, NULL, &a);
+	if (rc == EXIT_OK && l->cli->json)
+		answer_pass(l->cli, &a);
+	if (rc == EXIT_OK)
+		l->next = arena_bytes(&l->cli->arena,
+				      json_string(a.json, "next"));
+	if (rc == EXIT_OK && !json_is_null(a.json, "total"))
+		l->total = json_count(a.json, "total");
+	l->shown +=
+		(size_t)cJSON_GetArraySize(json_member(a.json, "transactions"));
+	if (rc == EXIT_OK && !l->cli->json)
+		add_rows(l, json_member(a.json, "transactions"), hung,
+			 skip_hung);
+	answer_free(&a);
+	return rc;
+}
+
+static void print_rest(struct list *l)
+{
+	struct buf *out = &l->cli->out;
+
+	if (l->quiet)
+		return;
+	if (l->table.n_cells == 0)
+		buf_printf(
+			out, l->next.len ? "no %s %s so far\n" : "no %s %s\n",
+			l->finished ? "finished" : "unfinished", l->of->what);
+	else
+		table_print(&l->table);
+	if (l->next.len == 0)
+		return;
+	if (l->total > 0)
+		buf_printf(out, "%llu%s match; ", (unsigned long long)l->total,
+			   l->total < TOTAL_MAX ? "" : " or more");
+	if (l->finished && l->rows < l->rows_max)
+		buf_put_text(out, "not all were looked through; to go on");
+	else
+		buf_put_text(out, "more:");
+	buf_printf(out, " add %s--after ", l->next_hung ? "--hung " : "");
+	put_safe(out, l->next);
+	buf_put_char(out, '\n');
+}
+
+/* Page by page to the end; what is no table is printed as it comes. */
+static int fetch_all(struct list *l)
+{
+	int rc;
+
+	progress_begin(&l->bar, l->cli, "reading", 0);
+	if (l->quiet && isatty(STDOUT_FILENO))
+		l->bar.on = false; /* the lines go where it would be */
+	do {
+		rc = fetch(l, l->filter.hung, false);
+		l->bar.total = l->total;
+		progress_at(&l->bar, l->shown);
+		l->after = arena_text(&l->cli->arena, l->next);
+		if (rc == EXIT_OK && (l->quiet || l->cli->json))
+			rc = cli_flush(l->cli);
+	} while (rc == EXIT_OK && l->next.len > 0 && l->after);
+	progress_end(&l->bar);
+	return rc;
+}
+
+/* Those that hang, then the others as long as there is room. */
+static int fetch_hung_first(struct list *l)
+{
+	int rc;
+
+	l->rows_max =
+		l->filter.limit ? strtoul(l->filter.limit, NULL, 10) : LIMIT;
+	rc = fetch(l, true, false);
+	l->next_hung = l->next.len > 0;
+	if (rc != EXIT_OK || l->next_hung || l->found)
+		return rc;
+	l->total = 0; /* of those that hang only */
+	return fetch(l, false, true);
+}
+
+/* A page of finished ones may be short, or empty, and the next one not. */
+static int fetch_finished(struct list *l)
+{
+	int rc = EXIT_OK;
+
+	l->rows_max =
+		l->filter.limit ? strtoul(l->filter.limit, NULL, 10) : LIMIT;
+	for (int i = 0; i < SEARCH_MAX; i++) {
+		rc = fetch(l, false, false);
+		if (rc != EXIT_OK || l->next.len == 0 || l->rows == l->rows_max)
+			break;
+		l->after = arena_text(&l->cli->arena, l->next);
+	}
+	return rc;
+}
+
+static int run(struct list *l)
+{
+	bool hung_first = !l->filter.hung && !l->finished &&
+			  !l->filter.status && !l->after && !l->sort &&
+			  !l->all && !l->cli->json;
+	int rc;
+
+	table_init(&l->table, l->cli, l->of->heads, l->of->columns);
+	rc = hung_first                     ? fetch_hung_first(l)
+	     : l->all                       ? fetch_all(l)
+	     : l->finished && !l->cli->json ? fetch_finished(l)
+					    : fetch(l, l->filter.hung, false);
+	if (rc == EXIT_OK && !l->cli->json)
+		print_rest(l);
+	return rc;
+}
+
+static int list(struct cli *c, const struct listing *of, int argc, char **argv)
+{
+	struct list l = { .cli = c, .of = of };
+	const struct option options[] = {
+		FILTER_OPTIONS(&l.filter),
+		{ "after", 0, &l.after, NULL },
+		{ "sort", 0, &l.sort, NULL },
+		{ "all", 0, NULL, &l.all },
+		{ "finished", 0, NULL, &l.finished },
+		{ "quiet", 'q', NULL, &l.quiet },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options) };
+	int rc = args_parse(c, of->command, &a);
+
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->help) {
+		print_help(c, of->command);
+		return EXIT_OK;
+	}
+	return run(&l);
+}
+
+int command_list(struct cli *c, int argc, char **argv)
+{
+	return list(c, &transactions, argc, argv);
+}
+
+int command_message_list(struct cli *c, int argc, char **argv)
+{
+	return list(c, &messages, argc, argv);
+}
+
+int command_saga_list(struct cli *c, int argc, char **argv)
+{
+	return list(c, &sagas, argc, argv);
+}

@@ -1,0 +1,340 @@
+#include "tc/cli/commands.h"
+
+#include "base/json.h"
+#include "base/status.h"
+#include "tc/cli/client.h"
+#include "tc/cli/command/given.h"
+#include "tc/cli/command/operator/show.h"
+#include "tc/cli/help.h"
+#include "tc/cli/options.h"
+#include "tc/cli/order.h"
+#include "tc/cli/say.h"
+#include "tc/cli/send.h"
+#include "tc/cli/table.h"
+
+/*
+ * treaty saga show, start, forward, compensate, skip.
+ */
+
+/* ---- show ---- */
+
+static void put_raw(struct cli *c, const char *name, const cJSON *value)
+{
+	char *text = value ? cJSON_PrintUnformatted(value) : NULL;
+
+	if (!text)
+		return;
+	buf_printf(&c->out, "\n%s\n  ", name);
+	put_safe(&c->out, bytes_of(text));
+	buf_put_char(&c->out, '\n');
+	cJSON_free(text);
+}
+
+/* "12", or nothing where there is none. */
+static void cell_task(struct table *t, const cJSON *entry, const char *member)
+{
+	if (cJSON_IsNumber(json_member(entry, member)))
+		table_count(t, json_count(entry, member));
+	else
+		table_cell(t, json_string(entry, member));
+}
+
+static void cell_error(struct table *t, const cJSON *entry)
+{
+	struct bytes error = json_string(entry, "error");
+	struct bytes message = json_string(entry, "message");
+	struct buf text;
+
+	buf_init(&text, &t->cli->arena.as_mem);
+	buf_put(&text, error);
+	if (error.len > 0 && message.len > 0)
+		buf_put_text(&text, ": ");
+	buf_put(&text, message);
+	table_cell(t, buf_bytes(&text));
+}
+
+static void print_path(struct cli *c, const cJSON *path)
+{
+	static const char *const heads[] = { "TASK", "STATE",    "UNDOES",
+					     "IS",   "ATTEMPTS", "ERROR" };
+	const cJSON *entry;
+	struct table t;
+
+	if (cJSON_GetArraySize(path) == 0)
+		return;
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(entry, path)
+	{
+		cell_task(&t, entry, "task");
+		table_cell(&t, json_string(entry, "state"));
+		cell_task(&t, entry, "of");
+		table_cell(&t, json_string(entry, "is"));
+		cell_task(&t, entry, "attempts");
+		cell_error(&t, entry);
+	}
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+}
+
+static void advise_answer(struct cli *c, const cJSON *tx)
+{
+	static const char *const ways[][3] = {
+		{ "say yes, with a result if it has one:", "saga complete",
+		  "[--result JSON]" },
+		{ "say no:", "saga refuse", "[--error NAME]" },
+	};
+	struct bytes step = json_string(json_member(tx, "awaited"), "step");
+	struct buf word;
+
+	buf_init(&word, &c->arena.as_mem);
+	put_quoted(&word, (const char *)step.data);
+	buf_put_text(&c->out, "\nwhat you can do\n");
+	for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
+		buf_printf(&c->out, "  %s\n", ways[i][0]);
+		put_command(c, ways[i][1], tx);
+		buf_put_char(&c->out, ' ');
+		put_safe(&c->out, buf_bytes(&word));
+		buf_printf(&c->out, " %s --reason TEXT\n", ways[i][2]);
+	}
+}
+
+static void advise_way(struct cli *c, const cJSON *tx, const char *what,
+		       const char *command)
+{
+	buf_printf(&c->out, "  %s\n", what);
+	put_command(c, command, tx);
+	buf_put_text(&c->out, " --reason TEXT\n");
+}
+
+/* On its way back there is nothing to go forward to. */
+static void advise_undo(struct cli *c, const cJSON *tx)
+{
+	advise_way(c, tx,
+		   json_flag(tx, "hung")
+			   ? "try the undo again:"
+			   : "try the undo again now, not when it is due:",
+		   "saga forward");
+	if (json_flag(tx, "hung"))
+		advise_way(
+			c, tx,
+			"take what cannot be undone as undone (look first!):",
+			"saga skip");
+}
+
+static void advise(struct cli *c, const cJSON *tx)
+{
+	enum gtx_status status = (enum gtx_status)json_count(tx, "status_code");
+
+	if (cJSON_IsObject(json_member(tx, "awaited")) &&
+	    !json_flag(tx, "stopped"))
+		advise_answer(c, tx);
+	if (!json_flag(tx, "hung") && !json_flag(tx, "stopped") &&
+	    status != GTX_ROLLBACK_RETRYING)
+		return;
+	buf_put_text(&c->out, "\nwhat you can do\n");
+	if (json_flag(tx, "stopped")) {
+		advise_way(c, tx, "let it go on:", "tx resume");
+	} else if (status == GTX_ROLLBACK_RETRYING ||
+		   status == GTX_ROLLBACK_FAILED) {
+		advise_undo(c, tx);
+	} else {
+		advise_way(c, tx, "go on now, and try again what hangs:",
+			   "saga forward");
+		advise_way(c, tx, "undo what is done:", "saga compensate");
+		advise_way(c, tx, "take what fails as done (look first!):",
+			   "saga skip");
+	}
+}
+
+static void print_saga(struct cli *c, const cJSON *tx)
+{
+	const cJSON *run = json_member(tx, "run");
+
+	print_head(c, tx);
+	print_path(c, json_member(run, "path"));
+	put_raw(c, "data", json_member(run, "data"));
+	print_unconfirmed(c, json_member(tx, "unconfirmed"));
+	print_history(c, json_member(tx, "history"));
+	advise(c, tx);
+}
+
+int command_saga_show(struct cli *c, int argc, char **argv)
+{
+	static const struct showing of = { "saga show", "/api/v1/sagas",
+					   print_saga, false };
+
+	return show_one(c, &of, argc, argv);
+}
+
+/* ---- start ---- */
+
+struct start {
+	const char *version, *key, *input, *definition, *deadline, *wait;
+};
+
+static int put_file(struct cli *c, struct json *j, const char *name,
+		    const char *file)
+{
+	struct buf text;
+	int rc;
+
+	if (!file)
+		return EXIT_OK;
+	buf_init(&text, &c->arena.as_mem);
+	rc = read_object(file, &text);
+	if (rc == EXIT_OK)
+		json_raw(j, name, buf_bytes(&text));
+	return rc;
+}
+
+static int put_wait(struct json *j, const char *name, const char *span,
+		    uint64_t *ms)
+{
+	*ms = 0;
+	if (!span)
+		return EXIT_OK;
+	if (!parse_span(span, ms)) {
+		complain("\"%s\" is not a time: 500ms, 30s, 5m, 2h, 1d", span);
+		return EXIT_USAGE;
+	}
+	json_number(j, name, *ms);
+	return EXIT_OK;
+}
+
+static int make_body(struct cli *c, const struct start *o, const char *machine,
+		     struct buf *body)
+{
+	uint64_t deadline_ms, wait_ms = 0;
+	struct json j;
+	int rc;
+
+	json_init(&j, body);
+	json_object(&j, NULL);
+	if (machine)
+		json_text(&j, "machine", bytes_of(machine));
+	if (o->version)
+		json_text(&j, "version", bytes_of(o->version));
+	if (o->key)
+		json_text(&j, "business_key", bytes_of(o->key));
+	rc = put_file(c, &j, "input", o->input);
+	if (rc == EXIT_OK)
+		rc = put_file(c, &j, "definition", o->definition);
+	if (rc == EXIT_OK)
+		rc = put_wait(&j, "deadline_ms", o->deadline, &deadline_ms);
+	if (rc == EXIT_OK)
+		rc = put_wait(&j, "wait_ms", o->wait, &wait_ms);
+	c->timeout_ms = REPLY_MS + (long)wait_ms;
+	json_end(&j);
+	return rc;
+}
+
+static int start(struct cli *c, const struct buf *body)
+{
+	struct answer a;
+	struct url u;
+	int rc;
+
+	url_init(&u, c, "/api/v1/sagas");
+	rc = ask(c, &u, body, &a);
+	if (rc == EXIT_OK && c->json) {
+		answer_pass(c, &a);
+	} else if (rc == EXIT_OK) {
+		put_safe(&c->out, json_string(a.json, "xid"));
+		buf_put_text(&c->out, json_flag(a.json, "existed")
+					      ? " was started before, now "
+					      : " is started, now ");
+		put_safe(&c->out, json_string(a.json, "status"));
+		buf_put_char(&c->out, '\n');
+	}
+	answer_free(&a);
+	return rc;
+}
+
+int command_saga_start(struct cli *c, int argc, char **argv)
+{
+	struct start o = { .version = NULL };
+	const struct option options[] = {
+		{ "version", 0, &o.version, NULL },
+		{ "key", 'k', &o.key, NULL },
+		{ "input", 'i', &o.input, NULL },
+		{ "definition", 0, &o.definition, NULL },
+		{ "deadline", 0, &o.deadline, NULL },
+		{ "wait", 'w', &o.wait, NULL },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_max = 1 };
+	int rc = args_parse(c, "saga start", &a);
+	struct buf body;
+
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->help) {
+		print_help(c, "saga start");
+		return EXIT_OK;
+	}
+	if ((a.n_words == 1) == (o.definition != NULL)) {
+		complain("give the name of a MACHINE, or --definition FILE; "
+			 "see treaty saga start --help");
+		return EXIT_USAGE;
+	}
+	buf_init(&body, &c->arena.as_mem);
+	rc = make_body(c, &o, a.n_words == 1 ? a.words[0] : NULL, &body);
+	return rc == EXIT_OK ? start(c, &body) : rc;
+}
+
+/* ---- forward, compensate, skip ---- */
+
+static int move(struct cli *c, const char *command, enum care care, int argc,
+		char **argv)
+{
+	bool skip = strcmp(command, "saga skip") == 0;
+	const char *task = NULL, *given = NULL;
+	struct order o;
+	const struct option options[] = {
+		ORDER_OPTIONS(&o),
+		{ "task", 't', &task, NULL },
+		{ skip ? "result" : "input", 0, &given, NULL },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .words_min = 1,
+			  .words_max = 1 };
+	int rc;
+
+	order_init(&o, c, command, care);
+	a.n_options =
+		ORDER_OPTIONS_N + (strcmp(o.what, "compensate") == 0 ? 0 : 2);
+	if (!args_begin(c, command, &a, &rc))
+		return rc;
+	if (!skip && (task != NULL) != (given != NULL)) {
+		complain("--task N and --input JSON belong together: this task "
+			 "is called with that");
+		return EXIT_USAGE;
+	}
+	order_path(&o, "sagas");
+	order_path(&o, a.words[0]);
+	order_path(&o, o.what);
+	if (!give_task(&o, task))
+		return EXIT_USAGE;
+	rc = give_json(&o, skip ? "result" : "input", given);
+	return rc == EXIT_OK ? order_run(&o) : rc;
+}
+
+int command_saga_forward(struct cli *c, int argc, char **argv)
+{
+	return move(c, "saga forward", CARE_NONE, argc, argv);
+}
+
+int command_saga_compensate(struct cli *c, int argc, char **argv)
+{
+	return move(c, "saga compensate", CARE_SEEN, argc, argv);
+}
+
+int command_saga_skip(struct cli *c, int argc, char **argv)
+{
+	return move(c, "saga skip", CARE_SEEN, argc, argv);
+}

@@ -1,0 +1,532 @@
+#include "tc/cli/command/operator/show.h"
+
+#include "base/status.h"
+#include "tc/cli/command/operator/difference.h"
+#include "tc/cli/command/operator/undo.h"
+#include "tc/cli/commands.h"
+#include "tc/cli/help.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+#include "tc/cli/table.h"
+
+#define DATA_MAX 400 /* columns of a participant's data that are shown */
+
+/*
+ * treaty tx show, message show: the transaction, its branches, what a dirty one met, its
+ * history, and what can be done about it, as commands to copy.
+ */
+
+static void label(struct cli *c, const char *name)
+{
+	static const char blanks[] = "              ";
+	size_t len = strlen(name);
+
+	REQUIRE(len < sizeof blanks - 1);
+	paint(c, PAINT_DIM);
+	buf_put_text(&c->out, name);
+	paint(c, PAINT_PLAIN);
+	buf_put_text(&c->out, blanks + len);
+}
+
+static void field(struct cli *c, const char *name, const cJSON *tx,
+		  const char *member)
+{
+	struct bytes text = json_string(tx, member);
+
+	if (text.len == 0)
+		return;
+	label(c, name);
+	put_safe(&c->out, text);
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_due(struct cli *c, const cJSON *tx)
+{
+	static const char *const says[][3] = {
+		{ "rollback", "rolls back", " from now, if it is not decided" },
+		{ "check", "asked", " from now, whether it was committed" },
+		{ "delivery", "delivered", " from now" },
+		{ "answer", "answer due", " from now" },
+		{ "", "next attempt", " from now" }, /* an older treatyd */
+	};
+	struct bytes next = json_string(tx, "next_due");
+	size_t i = 0;
+
+	if (json_is_null(tx, "next_due_ms"))
+		return;
+	while (says[i][0][0] && !bytes_equal(next, bytes_of(says[i][0])))
+		i++;
+	label(c, says[i][1]);
+	put_span(&c->out, json_count(tx, "next_due_ms"));
+	buf_put_text(&c->out, says[i][2]);
+	buf_put_char(&c->out, '\n');
+}
+
+static void span_field(struct cli *c, const char *name, const cJSON *tx,
+		       const char *member)
+{
+	if (json_is_null(tx, member))
+		return;
+	label(c, name);
+	put_span(&c->out, json_count(tx, member));
+	buf_put_char(&c->out, '\n');
+}
+
+/* What an operator ended, nobody else may have confirmed. */
+static void put_end(struct cli *c, const cJSON *tx)
+{
+	struct bytes ended = json_string(tx, "ended");
+
+	if (bytes_equal(ended, BYTES("given_up")))
+		buf_put_text(&c->out, " (given up by an operator: not all of "
+				      "it is confirmed)");
+	else if (bytes_equal(ended, BYTES("deleted")))
+		buf_put_text(&c->out, " (deleted by an operator: its "
+				      "participants were not told)");
+}
+
+void print_head(struct cli *c, const cJSON *tx)
+{
+	bool hung = json_flag(tx, "hung");
+
+	field(c, "transaction", tx, "xid");
+	label(c, "status");
+	paint(c, hung ? PAINT_RED : PAINT_BOLD);
+	put_safe(&c->out, json_string(tx, "status"));
+	paint(c, PAINT_PLAIN);
+	buf_put_text(&c->out, hung ? " (hung: it waits for an operator)"
+			      : json_flag(tx, "finished") ? " (finished)"
+							  : "");
+	if (json_flag(tx, "stopped"))
+		buf_put_text(&c->out, " (stopped by an operator)");
+	put_end(c, tx);
+	buf_put_char(&c->out, '\n');
+	if (!bytes_equal(json_string(tx, "kind"), BYTES("plain")))
+		field(c, "kind", tx, "kind");
+	field(c, "name", tx, "name");
+	field(c, "application", tx, "application");
+	field(c, "began", tx, "began_at");
+	field(c, "ended", tx, "ended_at");
+	span_field(c, "age", tx, "age_ms");
+	span_field(c, "timeout", tx, "timeout_ms");
+	print_due(c, tx);
+	field(c, "machine", tx, "machine");
+	field(c, "version", tx, "version");
+	field(c, "business key", tx, "business_key");
+	field(c, "back-check", tx, "check");
+	field(c, "last error", tx, "last_error");
+	field(c, "why", tx, "why");
+}
+
+void cell_next(struct table *t, const cJSON *tx)
+{
+	struct bytes next = json_string(tx, "next_due");
+	struct buf text;
+
+	buf_init(&text, &t->cli->arena.as_mem);
+	if (json_is_null(tx, "next_due_ms")) {
+		buf_put_char(&text, '-');
+	} else {
+		if (next.len > 0 && !bytes_equal(next, BYTES("attempt"))) {
+			buf_put(&text, next);
+			buf_put_char(&text, ' ');
+		}
+		put_span(&text, json_count(tx, "next_due_ms"));
+	}
+	table_cell(t, buf_bytes(&text));
+}
+
+/* ---- branches ---- */
+
+static void cell_due(struct table *t, const cJSON *branch)
+{
+	struct buf text;
+
+	buf_init(&text, &t->cli->arena.as_mem);
+	if (json_flag(branch, "in_flight"))
+		buf_put_text(&text, "asked");
+	else if (json_is_null(branch, "next_due_ms"))
+		buf_put_char(&text, '-');
+	else
+		put_span(&text, json_count(branch, "next_due_ms"));
+	table_cell(t, buf_bytes(&text));
+}
+
+/* What its participant is told: with it one knows whose order it is. */
+static void print_data(struct cli *c, const cJSON *branch)
+{
+	struct bytes data = json_string(branch, "application_data");
+	struct buf safe;
+
+	if (data.len == 0)
+		return;
+	buf_init(&safe, &c->arena.as_mem);
+	put_safe(&safe, data);
+	buf_put_text(&c->out, "    data: ");
+	put_cut(&c->out, buf_bytes(&safe), DATA_MAX);
+	buf_put_char(&c->out, '\n');
+}
+
+/* What does not fit into a line of the table: where its participant is, and why
+ * it is not finished. */
+static void print_about(struct cli *c, const cJSON *branch)
+{
+	struct bytes address = json_string(branch, "address");
+	struct bytes why = json_string(branch, "why");
+
+	if (address.len == 0 && why.len == 0)
+		return;
+	buf_put_text(&c->out, "  ");
+	put_safe(&c->out, json_string(branch, "id"));
+	if (address.len > 0) {
+		buf_put_text(&c->out, " at ");
+		put_safe(&c->out, address);
+	}
+	if (why.len > 0) {
+		buf_put_text(&c->out, ": ");
+		put_safe(&c->out, why);
+	}
+	buf_put_char(&c->out, '\n');
+	if (why.len > 0)
+		print_data(c, branch);
+}
+
+static void print_branches(struct cli *c, const cJSON *branches)
+{
+	static const char *const heads[] = { "BRANCH", "MODE",
+					     "STATUS", "RESOURCE",
+					     "AT",     "ATTEMPTS",
+					     "NEXT",   "LAST ERROR" };
+	const cJSON *branch;
+	struct table t;
+
+	if (cJSON_GetArraySize(branches) == 0)
+		return;
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(branch, branches)
+	{
+		table_cell(&t, json_string(branch, "id"));
+		table_cell(&t, json_string(branch, "mode"));
+		table_cell(&t, json_string(branch, "status"));
+		table_cell(&t, json_string(branch, "resource"));
+		table_cell(&t, json_string(branch, "application"));
+		table_count(&t, json_count(branch, "attempts"));
+		cell_due(&t, branch);
+		table_cell(&t, json_string(branch, "last_error"));
+		if (has_difference(branch))
+			table_row_paint(&t, PAINT_RED);
+	}
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+	cJSON_ArrayForEach(branch, branches) print_about(c, branch);
+}
+
+static void print_locks(struct cli *c, const cJSON *branch)
+{
+	const cJSON *keys = json_member(branch, "lock_keys"), *key;
+	const char *between = " ";
+
+	if (cJSON_GetArraySize(keys) == 0)
+		return;
+	buf_put_text(&c->out, "\nbranch ");
+	put_safe(&c->out, json_string(branch, "id"));
+	buf_put_text(&c->out, " locks:");
+	cJSON_ArrayForEach(key, keys)
+	{
+		buf_put_text(&c->out, between);
+		put_safe(&c->out, bytes_of(cJSON_GetStringValue(key)));
+		between = ", ";
+	}
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_dirty(struct cli *c, const cJSON *branch)
+{
+	if (!has_difference(branch))
+		return;
+	buf_put_text(&c->out, "\nbranch ");
+	put_safe(&c->out, json_string(branch, "id"));
+	buf_put_text(&c->out, " found rows that somebody else has changed; "
+			      "nothing was overwritten:\n");
+	print_difference(c, branch);
+}
+
+/* What was ended by hand: whose data somebody must have looked at. */
+void print_unconfirmed(struct cli *c, const cJSON *list)
+{
+	static const char *const heads[] = { "UNCONFIRMED", "MODE", "STATUS",
+					     "RESOURCE",    "WHY",  "ERROR" };
+	const cJSON *one;
+	struct table t;
+
+	if (cJSON_GetArraySize(list) == 0)
+		return;
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(one, list)
+	{
+		bool saga = json_member(one, "saga") != NULL;
+
+		table_cell(&t, saga ? BYTES("the run")
+				    : json_string(one, "branch"));
+		table_cell(&t, json_string(one, "mode"));
+		table_cell(&t, json_string(one, saga ? "saga" : "status"));
+		table_cell(&t, json_string(one, "resource"));
+		table_cell(&t, json_string(one, "why"));
+		table_cell(&t, json_string(one, "error"));
+		table_row_paint(&t, PAINT_YELLOW);
+	}
+	buf_put_char(&c->out, '\n');
+	table_print(&t);
+}
+
+void print_history(struct cli *c, const cJSON *history)
+{
+	const cJSON *line;
+
+	if (cJSON_GetArraySize(history) == 0)
+		return;
+	buf_put_text(&c->out, "\nhistory\n");
+	cJSON_ArrayForEach(line, history)
+	{
+		buf_put_text(&c->out, "  ");
+		paint(c, PAINT_DIM);
+		put_safe(&c->out, json_string(line, "at"));
+		paint(c, PAINT_PLAIN);
+		buf_put_text(&c->out, "  ");
+		put_safe(&c->out, json_string(line, "text"));
+		buf_put_char(&c->out, '\n');
+	}
+}
+
+/* ---- what can be done ---- */
+
+void put_quoted(struct buf *out, const char *word)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyz"
+				    "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+				    "0123456789-._:/@%+=,";
+
+	if (word[strspn(word, plain)] == '\0') {
+		buf_put_text(out, word);
+		return;
+	}
+	buf_put_char(out, '\'');
+	for (; *word; word++) {
+		if (*word == '\'')
+			buf_put_text(out, "'\\'");
+		buf_put_char(out, *word);
+	}
+	buf_put_char(out, '\'');
+}
+
+/* With what was given on the command line to reach this coordinator. */
+void put_command(struct cli *c, const char *command, const cJSON *tx)
+{
+	const char *const given[][2] = {
+		{ "--server", c->server_given ? c->server : NULL },
+		{ "--ca-file", c->ca_file },
+		{ "--cert", c->cert },
+		{ "--key", c->key },
+		{ "--token-file", c->token_file },
+		{ "--data-dir", c->data_dir },
+	};
+
+	buf_put_text(&c->out, "    treaty ");
+	for (size_t i = 0; i < ARRAY_LEN(given); i++) {
+		if (!given[i][1])
+			continue;
+		buf_printf(&c->out, "%s ", given[i][0]);
+		put_quoted(&c->out, given[i][1]);
+		buf_put_char(&c->out, ' ');
+	}
+	buf_put_text(&c->out, command);
+	buf_put_char(&c->out, ' ');
+	put_safe(&c->out, json_string(tx, "xid"));
+}
+
+static bool is_dead_letter(const cJSON *branch)
+{
+	struct bytes status = json_string(branch, "status");
+
+	return bytes_equal(json_string(branch, "mode"), BYTES("MSG")) &&
+	       (bytes_equal(status, BYTES("STOP_RETRY")) ||
+		bytes_equal(status,
+			    BYTES("PhaseTwo_CommitFailed_Unretryable")));
+}
+
+static void advise_dirty(struct cli *c, const cJSON *tx, const cJSON *branch)
+{
+	static const char *const ways[][2] = {
+		{ "take back only what the branch changed, see GIVEN BACK:",
+		  "--give-back" },
+		{ "put the values from before the branch back, over the "
+		  "present ones:",
+		  "--use-undo" },
+		{ "leave the rows as they are now:", "--keep-current" },
+		{ "write other values (a JSON file, see treaty(1)):",
+		  "--values FILE" },
+	};
+
+	for (size_t i = !can_give_back(branch); i < ARRAY_LEN(ways); i++) {
+		buf_printf(&c->out, "  %s\n", ways[i][0]);
+		put_command(c, "tx resolve", tx);
+		buf_put_char(&c->out, ' ');
+		put_safe(&c->out, json_string(branch, "id"));
+		buf_printf(&c->out, " %s --reason TEXT\n", ways[i][1]);
+	}
+}
+
+/* Deliveries that were given up are replayed one by one. */
+static void advise_letters(struct cli *c, const cJSON *tx)
+{
+	const cJSON *branch;
+
+	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
+	{
+		if (!is_dead_letter(branch))
+			continue;
+		buf_put_text(&c->out, "  deliver it again, when the cause is "
+				      "gone:\n");
+		put_command(c, "message replay", tx);
+		buf_put_char(&c->out, ' ');
+		put_safe(&c->out, json_string(branch, "id"));
+		buf_put_text(&c->out, " --reason TEXT\n");
+	}
+}
+
+/* Nobody has decided; the time-out may be far away, and others wait. */
+static void advise_undecided(struct cli *c, const cJSON *tx)
+{
+	bool message = bytes_equal(json_string(tx, "kind"), BYTES("message"));
+
+	if (message && json_string(tx, "check").len == 0)
+		return;
+	buf_put_text(&c->out, "\nwhat you can do\n");
+	buf_put_text(&c->out, message ? "  ask its producer again, now:\n"
+				      : "  roll it back, if who began it will "
+					"never end it:\n");
+	put_command(c, message ? "tx retry" : "tx rollback", tx);
+	buf_put_text(&c->out, " --reason TEXT\n");
+}
+
+static void print_advice(struct cli *c, const cJSON *tx)
+{
+	const cJSON *branch;
+	bool dirty = false;
+
+	if (json_flag(tx, "finished"))
+		return;
+	if (json_count(tx, "status_code") == GTX_BEGIN) {
+		advise_undecided(c, tx);
+		return;
+	}
+	buf_put_text(&c->out, "\nwhat you can do\n");
+	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
+	{
+		if (!has_difference(branch))
+			continue;
+		advise_dirty(c, tx, branch);
+		dirty = true;
+	}
+	advise_letters(c, tx);
+	buf_put_text(&c->out,
+		     dirty ? "  try again, when the rows are as the "
+			     "branch left them:\n"
+		     : json_flag(tx, "stopped")
+			     ? "  let it go on:\n"
+			     : "  try again now, not when it is due:\n");
+	put_command(c, json_flag(tx, "stopped") ? "tx resume" : "tx retry", tx);
+	buf_put_text(&c->out, " --reason TEXT\n");
+}
+
+void print_transaction(struct cli *c, const cJSON *tx)
+{
+	const cJSON *branches = json_member(tx, "branches"), *branch;
+
+	print_head(c, tx);
+	print_branches(c, branches);
+	cJSON_ArrayForEach(branch, branches) print_locks(c, branch);
+	cJSON_ArrayForEach(branch, branches) print_dirty(c, branch);
+	print_unconfirmed(c, json_member(tx, "unconfirmed"));
+	print_history(c, json_member(tx, "history"));
+	print_advice(c, tx);
+}
+
+/* What the coordinator says, and what is in the database. */
+static int show_undo(struct cli *c, const struct showing *of,
+		     const struct answer *answer, const char *database)
+{
+	struct bytes body = buf_bytes(&answer->body);
+	struct buf records;
+	cJSON *parsed;
+	int rc;
+
+	buf_init(&records, &c->arena.as_mem);
+	rc = undo_read(c, database, json_string(answer->json, "xid"), &records);
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->json) {
+		while (body.len > 0 && body.data[body.len - 1] != '}')
+			body.len--;
+		body.len -= body.len > 0;
+		buf_put(&c->out, body);
+		buf_put_text(&c->out, ",\"undo\":");
+		buf_put(&c->out, buf_bytes(&records));
+		buf_put_text(&c->out, "}\n");
+		return EXIT_OK;
+	}
+	of->print(c, answer->json);
+	parsed = cJSON_Parse(buf_text(&records));
+	undo_print(c, parsed);
+	cJSON_Delete(parsed);
+	return EXIT_OK;
+}
+
+int show_one(struct cli *c, const struct showing *of, int argc, char **argv)
+{
+	const char *undo = NULL;
+	const struct option options[] = { { "undo", 0, &undo, NULL } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = of->undo,
+			  .words_min = 1,
+			  .words_max = 1 };
+	int rc = args_parse(c, of->command, &a);
+	struct answer answer;
+	struct url u;
+
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->help) {
+		print_help(c, of->command);
+		return EXIT_OK;
+	}
+	url_init(&u, c, of->path);
+	url_segment(&u, a.words[0]);
+	rc = ask(c, &u, NULL, &answer);
+	if (rc == EXIT_OK && undo)
+		rc = show_undo(c, of, &answer, undo);
+	else if (rc == EXIT_OK && c->json)
+		answer_pass(c, &answer);
+	else if (rc == EXIT_OK)
+		of->print(c, answer.json);
+	answer_free(&answer);
+	return rc;
+}
+
+int command_show(struct cli *c, int argc, char **argv)
+{
+	static const struct showing of = { "tx show", "/api/v1/transactions",
+					   print_transaction, true };
+
+	return show_one(c, &of, argc, argv);
+}
+
+int command_message_show(struct cli *c, int argc, char **argv)
+{
+	static const struct showing of = { "message show", "/api/v1/messages",
+					   print_transaction, false };
+
+	return show_one(c, &of, argc, argv);
+}

@@ -1,0 +1,305 @@
+#include "tc/door/http/server/tls.h"
+
+#include "base/log.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gnutls/gnutls.h>
+#include <gnutls/x509.h>
+
+#define FILE_MAX (1 << 20)
+
+struct http_certs {
+	gnutls_certificate_credentials_t credentials;
+	gnutls_certificate_request_t ask;
+	size_t users;            /* connections, and http_tls.now */
+	struct http_certs *next; /* on http_tls.retired */
+};
+
+struct http_tls {
+	const struct mem *mem;
+	struct http_tls_config config;
+	struct http_certs *now;
+	/* Nobody's any more; kept until the session that had them last is
+	 * surely gone. */
+	struct http_certs *retired;
+};
+
+static bool given(const char *text)
+{
+	return text && *text;
+}
+
+/* ---- files ---- */
+
+static int cannot_read(struct buf *error, const char *what, const char *path)
+{
+	buf_printf(error, "%s %s: cannot be read: %s", what, path,
+		   strerror(errno));
+	return E_IO;
+}
+
+static int check_key_file(int fd, const char *path, struct buf *error)
+{
+	struct stat st;
+
+	if (fstat(fd, &st) != 0)
+		return cannot_read(error, "http_tls_key", path);
+	if ((st.st_uid == 0 || st.st_uid == geteuid()) &&
+	    (st.st_mode & (S_IRWXO | S_IWGRP | S_IXGRP)) == 0)
+		return OK;
+	buf_printf(error,
+		   "http_tls_key %s: others could read or change it (mode "
+		   "%04o); let it belong to root or to the user that treatyd "
+		   "runs as, and do: chmod 600 %s",
+		   path, (unsigned)st.st_mode & 07777u, path);
+	return E_DENIED;
+}
+
+static int read_all(int fd, struct buf *out)
+{
+	uint8_t part[4096];
+	ssize_t n;
+
+	out->limit = FILE_MAX;
+	while ((n = read(fd, part, sizeof part)) > 0)
+		buf_put(out, (struct bytes){ part, (size_t)n });
+	explicit_bzero(part, sizeof part);
+	return n < 0 ? E_IO : buf_error(out);
+}
+
+/* `what` is the setting that names the file. */
+static int read_pem(const char *what, const char *path, bool secret,
+		    struct buf *out, struct buf *error)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc = OK;
+
+	if (fd < 0)
+		return cannot_read(error, what, path);
+	if (secret)
+		rc = check_key_file(fd, path, error);
+	if (rc == OK) {
+		rc = read_all(fd, out);
+		if (rc == E_LIMIT)
+			buf_printf(
+				error,
+				"%s %s: a PEM file of more than 1 MiB is refused",
+				what, path);
+		else if (rc != OK)
+			(void)cannot_read(error, what, path);
+	}
+	(void)close(fd);
+	return rc == E_LIMIT ? E_INVALID : rc;
+}
+
+/* ---- certificates ---- */
+
+/* The library's own answer and what is wrong with the file. */
+static int refused(struct buf *error, const char *what, const char *path,
+		   int code)
+{
+	buf_printf(error, "%s %s: %s", what, path, gnutls_strerror(code));
+	return code == GNUTLS_E_MEMORY_ERROR ? E_NOMEM : E_INVALID;
+}
+
+static gnutls_datum_t datum(const struct buf *b)
+{
+	return (gnutls_datum_t){ b->data, (unsigned)b->len };
+}
+
+/* In the handshake: the certificate that the client has shown. */
+static int verify_shown(gnutls_session_t session)
+{
+	gnutls_typed_vdata_st purpose = {
+		.type = GNUTLS_DT_KEY_PURPOSE_OID,
+		.data = (unsigned char *)GNUTLS_KP_TLS_WWW_CLIENT,
+	};
+	gnutls_datum_t text = { NULL, 0 };
+	unsigned status = 0;
+	int rc = gnutls_certificate_verify_peers(session, &purpose, 1, &status);
+
+	if (rc == 0 && status == 0)
+		return 0;
+	if (rc == 0)
+		(void)gnutls_certificate_verification_status_print(
+			status, GNUTLS_CRT_X509, &text, 0);
+	LOG_INFO("a client's certificate is refused",
+		 LOG_S("why", text.data ? (const char *)text.data
+					: gnutls_strerror(rc)));
+	gnutls_free(text.data);
+	return GNUTLS_E_CERTIFICATE_ERROR;
+}
+
+/* It is called without one, too. */
+static int verify_if_shown(gnutls_session_t session)
+{
+	unsigned n = 0;
+
+	if (!gnutls_certificate_get_peers(session, &n) || n == 0)
+		return 0;
+	return verify_shown(session);
+}
+
+static void certs_free(const struct mem *mem, struct http_certs *certs)
+{
+	gnutls_certificate_free_credentials(certs->credentials);
+	mem_free(mem, certs);
+}
+
+static struct http_certs *certs_new(const struct mem *mem)
+{
+	struct http_certs *certs = mem_alloc(mem, sizeof *certs);
+
+	if (!certs)
+		return NULL;
+	certs->users = 1;
+	if (gnutls_certificate_allocate_credentials(&certs->credentials) == 0)
+		return certs;
+	mem_free(mem, certs);
+	return NULL;
+}
+
+static int load_pair(struct http_certs *certs, const struct http_tls *tls,
+		     struct buf *error)
+{
+	const struct http_tls_config *config = &tls->config;
+	struct buf cert, key;
+	gnutls_datum_t c, k;
+	int rc;
+
+	buf_init(&cert, tls->mem);
+	buf_init(&key, tls->mem);
+	rc = read_pem("http_tls_cert", config->cert, false, &cert, error);
+	if (rc == OK)
+		rc = read_pem("http_tls_key", config->key, true, &key, error);
+	c = datum(&cert);
+	k = datum(&key);
+	if (rc == OK) {
+		int code = gnutls_certificate_set_x509_key_mem(
+			certs->credentials, &c, &k, GNUTLS_X509_FMT_PEM);
+
+		if (code < 0)
+			rc = refused(error, "http_tls_cert, http_tls_key",
+				     config->cert, code);
+	}
+	if (key.data)
+		explicit_bzero(key.data, key.cap);
+	buf_fini(&key);
+	buf_fini(&cert);
+	return rc;
+}
+
+static int load_client_ca(struct http_certs *certs, const struct http_tls *tls,
+			  struct buf *error)
+{
+	const struct http_tls_config *config = &tls->config;
+	struct buf text;
+	gnutls_datum_t d;
+	int rc, n = 0;
+
+	if (!given(config->client_ca))
+		return OK;
+	buf_init(&text, tls->mem);
+	rc = read_pem("http_tls_client_ca", config->client_ca, false, &text,
+		      error);
+	d = datum(&text);
+	if (rc == OK)
+		n = gnutls_certificate_set_x509_trust_mem(
+			certs->credentials, &d, GNUTLS_X509_FMT_PEM);
+	buf_fini(&text);
+	if (rc == OK && n < 0)
+		return refused(error, "http_tls_client_ca", config->client_ca,
+			       n);
+	if (rc == OK && n == 0) {
+		buf_printf(error,
+			   "http_tls_client_ca %s: has no certificate in it",
+			   config->client_ca);
+		return E_INVALID;
+	}
+	gnutls_certificate_set_verify_function(
+		certs->credentials,
+		config->client_required ? verify_shown : verify_if_shown);
+	certs->ask = config->client_required ? GNUTLS_CERT_REQUIRE
+					     : GNUTLS_CERT_REQUEST;
+	return rc;
+}
+
+int http_tls_reload(struct http_tls *tls, struct buf *error)
+{
+	struct http_certs *certs = certs_new(tls->mem);
+	int rc;
+
+	if (!certs)
+		return E_NOMEM;
+	rc = load_pair(certs, tls, error);
+	if (rc == OK)
+		rc = load_client_ca(certs, tls, error);
+	if (rc != OK) {
+		certs_free(tls->mem, certs);
+		return rc;
+	}
+	http_tls_end(tls, tls->now);
+	tls->now = certs;
+	return OK;
+}
+
+int http_tls_new(struct http_tls **out, const struct mem *mem,
+		 const struct http_tls_config *config, struct buf *error)
+{
+	struct http_tls *tls = mem_alloc(mem, sizeof *tls);
+	int rc;
+
+	if (!tls)
+		return E_NOMEM;
+	tls->mem = mem;
+	tls->config = *config;
+	rc = http_tls_reload(tls, error);
+	if (rc == OK)
+		*out = tls;
+	else
+		mem_free(mem, tls);
+	return rc;
+}
+
+static void free_retired(struct http_tls *tls)
+{
+	while (tls->retired) {
+		struct http_certs *certs = tls->retired;
+
+		tls->retired = certs->next;
+		certs_free(tls->mem, certs);
+	}
+}
+
+void http_tls_free(struct http_tls *tls)
+{
+	if (!tls)
+		return;
+	http_tls_end(tls, tls->now);
+	free_retired(tls);
+	mem_free(tls->mem, tls);
+}
+
+struct http_certs *http_tls_begin(struct http_tls *tls, void *session)
+{
+	struct http_certs *certs = tls->now;
+
+	free_retired(tls);
+	if (gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE,
+				   certs->credentials) < 0)
+		return NULL;
+	gnutls_certificate_server_set_request(session, certs->ask);
+	certs->users++;
+	return certs;
+}
+
+void http_tls_end(struct http_tls *tls, struct http_certs *certs)
+{
+	if (!certs || --certs->users > 0)
+		return;
+	certs->next = tls->retired;
+	tls->retired = certs;
+}

@@ -2,17 +2,17 @@ if(NOT TARGET treaty)
   return()
 endif()
 
-add_library(checkout STATIC service.c call.c database.c sql.c app.c hold.c at.c
-            barrier.c tcc.c xa.c saga.c msg.c)
+file(GLOB common CONFIGURE_DEPENDS common/*.c)
+add_library(checkout STATIC ${common})
 target_include_directories(checkout PUBLIC ${treaty_SOURCE_DIR})
 target_link_libraries(checkout PUBLIC
   treaty PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON PkgConfig::PQ
   PkgConfig::MARIADB PkgConfig::SQLITE Threads::Threads)
 
-# Each program is SERVICE.c and SERVICE_*.c, one file for each mode.
+# A service's folder has one file for each mode; notify is a single file.
 foreach(service order user goods notify)
-  file(GLOB modes CONFIGURE_DEPENDS ${service}_*.c)
-  add_executable(checkout-${service} ${service}.c ${modes})
+  file(GLOB sources CONFIGURE_DEPENDS ${service}/*.c ${service}.c)
+  add_executable(checkout-${service} ${sources})
   target_link_libraries(checkout-${service} PRIVATE checkout)
 endforeach()
 
@@ -22,9 +22,10 @@ add_custom_target(demo DEPENDS treatyd treaty_cli checkout-order checkout-user
 
 # Events need the brokers' libraries; without them the demo has none.
 if(TARGET treaty-consume AND TARGET treaty-relay)
-  add_executable(checkout-mails mails.c)
+  add_executable(checkout-mails events/mails.c)
   target_link_libraries(checkout-mails PRIVATE checkout treaty-consume)
-  add_executable(checkout-parcels parcels.c parcels_amqp.c parcels_nats.c)
+  add_executable(checkout-parcels events/parcels.c events/parcels_amqp.c
+                                  events/parcels_nats.c)
   target_link_libraries(checkout-parcels PRIVATE checkout PkgConfig::RABBITMQ
                                                  PkgConfig::NATS)
   add_dependencies(demo checkout-mails checkout-parcels treaty-relay)

@@ -6,8 +6,8 @@
  *   GET /audit
  */
 
-#include "samples/checkout/msg.h"
-#include "samples/checkout/sql.h"
+#include "samples/checkout/common/msg.h"
+#include "samples/checkout/common/sql.h"
 
 #include <stdatomic.h>
 

@@ -15,7 +15,7 @@ target_link_libraries(orm_preload PRIVATE treaty PkgConfig::PQ PkgConfig::MARIAD
                                           PkgConfig::SQLITE)
 
 treaty_tests(LABEL live LIBS fakes live_servers ${TREATY_ALL})
-file(GLOB tests CONFIGURE_DEPENDS *_test.c)
+file(GLOB_RECURSE tests CONFIGURE_DEPENDS *_test.c)
 foreach(test IN LISTS tests)
   get_filename_component(name ${test} NAME_WE)
   # treatyd_proc.h starts it.
@@ -53,10 +53,11 @@ foreach(test consume consume_failed consume_kafka)
 endforeach()
 # … and those of at.md and xa.md, as parts of their tests.
 foreach(mode at xa)
+  file(GLOB source */${mode}_example_test.c)
   string(TOUPPER ${mode}_PAGE macro)
   target_compile_definitions(live_${mode}_example_test PRIVATE
     ${macro}="${treaty_SOURCE_DIR}/docs/${mode}.md"
-    SOURCE="${CMAKE_CURRENT_SOURCE_DIR}/${mode}_example_test.c")
+    SOURCE="${source}")
 endforeach()
 
 # Beside services on Seata's client, for `make soak` (seata/clients.py).

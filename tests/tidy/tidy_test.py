@@ -20,7 +20,7 @@ class Notices(unittest.TestCase):
         self.assertTrue(what(tidy.check_includes(
             "tc/core/core.c", "#include <time.h>\n")))
         self.assertTrue(what(tidy.check_includes(
-            "samples/checkout/order.c", '#include "base/buf.h"\n')))
+            "samples/checkout/order/order.c", '#include "base/buf.h"\n')))
         self.assertFalse(what(tidy.check_includes(
             "tc/host/loop.c", '#include "tc/store/store.h"\n')))
 

@@ -71,5 +71,6 @@ def start(stack: Stack) -> None:
         os.path.join(stack.build, "samples/checkout/checkout-mails"),
         "--treaty", stack.agents, "--db", f"sqlite:{stack.dir}/mails.db"])
     add_service(stack, "stamps", stream, [
-        os.path.join(HERE, "../stamps"), "--db", f"{stack.dir}/stamps.db"])
+        os.path.join(HERE, "../events/stamps"),
+        "--db", f"{stack.dir}/stamps.db"])
     subscribe(stack, "redis", "redis://shop/paid")

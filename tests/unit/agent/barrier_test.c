@@ -8,7 +8,7 @@
 #include <sqlite3.h>
 
 /* The barrier without a server: its arguments, its SQL, and SQLite in memory.
- * tests/live/barrier_test.c has the rest. */
+ * tests/live/modes/barrier_test.c has the rest. */
 
 static sqlite3 *open_memory(void)
 {

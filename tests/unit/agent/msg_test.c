@@ -15,7 +15,7 @@
 #include <treaty/msg.h>
 
 /* Messages against a coordinator of the test's own, and a database in a file.
- * tests/live/msg_test.c has the real ones. */
+ * tests/live/modes/msg_test.c has the real ones. */
 
 #define KEEP 160
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 /* Sagas against a coordinator of the test's own, which keeps what it was told.
- * tests/live/saga_test.c has the real one. */
+ * tests/live/modes/saga_test.c has the real one. */
 
 #define KEEP 200
 

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 /* TCC against a coordinator of the test's own, which keeps what it was told.
- * tests/live/tcc_test.c has the real ones. */
+ * tests/live/modes/tcc_test.c has the real ones. */
 
 #define KEEP 160
 

@@ -1,5 +1,5 @@
 /* The caller against participants that behave well and badly, over real
- * sockets. What treatyd makes of it is in tests/live/http_participant_test.c. */
+ * sockets. What treatyd makes of it is in tests/live/modes/http_participant_test.c. */
 #include "base/buf.h"
 #include "base/log.h"
 #include "tc/door/caller/caller.h"

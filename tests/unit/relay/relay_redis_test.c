@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 
 /* Deliveries of a fake coordinator to a fake Redis, for answers that the real one
- * of this machine does not give. tests/live/relay_test.c has that one. */
+ * of this machine does not give. tests/live/brokers/relay_test.c has that one. */
 
 struct rig {
 	struct relay_rig relay;

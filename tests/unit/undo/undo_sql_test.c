@@ -40,7 +40,7 @@ static bool lists(enum dialect dialect, enum value_type class, size_t n_key)
 	return listed;
 }
 
-/* tests/live/at_keys_my_test.c shows why, if it is given a MySQL. */
+/* tests/live/at/at_keys_my_test.c shows why, if it is given a MySQL. */
 static void test_mysql_gets_no_list_in_which_it_misses_rows(void **state)
 {
 	static const struct {

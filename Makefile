@@ -10,8 +10,8 @@
 #   make test       every suite
 #   make bench      measurements, beside an earlier release (nothing is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
-#                   PAGE=docs/performance.md: writes the figures there;
-#                   GROWTH=docs/group.md: only how a group grows, into that page
+#                   PAGE=docs/reference/performance.md: writes the figures there;
+#                   GROWTH=docs/operate/high-availability.md: only how a group grows, into that page
 #   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
 #                   PROFILE=no: does not run a treatyd to optimize by what it does
 #   make cov        line and branch coverage of tc/core

@@ -11,7 +11,7 @@
  *    once, from any thread, also within send(): DONE when the broker has
  *    acknowledged it, REFUSED when it never will, RETRY for everything else.
  *  - What may have arrived without being acknowledged is RETRY. Whether that
- *    makes a second entry is what docs/events.md says about each broker.
+ *    makes a second entry is what docs/guides/events.md says about each broker.
  *  - close() ends every parcel that is still there.
  */
 

@@ -93,7 +93,7 @@ MUST_CHECK int db_of_sqlite(struct db **out, const struct mem *mem,
  *   postgresql://…  postgres://…             everything libpq takes
  *   mysql://user:pass@host:port/database?socket=/path&ssl_ca=/path
  *                      (also mariadb://; %XX in every part; for the options
- *                      of TLS see docs/databases.md)
+ *                      of TLS see docs/operate/databases.md)
  *   sqlite:/path/of/the.db                   (must exist, unless ?create=1)
  *
  * OK, E_NOMEM, E_INVALID (not a DSN), E_IO (cannot connect), E_DENIED,

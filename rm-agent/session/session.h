@@ -33,7 +33,7 @@
  *  - While there is no welcome SESSION_RECONNECT comes again and again, after
  *    1 s at first, after 6 to 8 s in the end, whatever becomes of the
  *    connections meanwhile: who makes them need not be right about them.
- *  - A standby of a group (docs/group.md) says in its bye who leads: then
+ *  - A standby of a group (docs/operate/high-availability.md) says in its bye who leads: then
  *    SESSION_RECONNECT names that address, at once. One that does not know yet
  *    answers the hello with a pong now and then, and is not given up.
  *  - Where nobody answers at all the next address is tried at once, too; but if

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A whole client of treatyd in Python: one transaction with one branch.
 
-usage: begin_commit.py HOST PORT        docs/protocol.md explains each byte
+usage: begin_commit.py HOST PORT        docs/reference/protocol.md explains each byte
 
 With TREATY_KEY_FILE (treaty key create python --out FILE) it signs its hello.
 """

@@ -90,7 +90,7 @@ static struct bytes say(struct fx *fx, const struct answer *a,
 			"transaction %.*s is of another life of this "
 			"coordinator, whose store was replaced or put "
 			"back since: nothing is known of it, so decide "
-			"it by hand (docs/operations.md, \"A store "
+			"it by hand (docs/operate/running.md, \"A store "
 			"that was replaced\")",
 			len, xid);
 	case E_STATE:

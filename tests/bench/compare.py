@@ -128,7 +128,7 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
 
 def markdown(found: list[dict[str, Any]], large: dict[str, Any],
              load: float) -> str:
-    """What docs/performance.md shows of it."""
+    """What docs/reference/performance.md shows of it."""
     with open("/proc/cpuinfo", encoding="utf-8") as f:
         processor = next(line.split(": ")[1].strip() for line in f
                          if line.startswith("model name"))
@@ -201,9 +201,9 @@ def main() -> None:
     parser.add_argument("--json", type=Path, metavar="FILE",
                         help="keep all that was measured")
     parser.add_argument("--page", type=Path, metavar="FILE",
-                        help="write the figures into docs/performance.md")
+                        help="write the figures into docs/reference/performance.md")
     parser.add_argument("--growth", type=Path, metavar="FILE",
-                        help="write how a group grows into docs/group.md")
+                        help="write how a group grows into docs/operate/high-availability.md")
     options = parser.parse_args()
     build = options.build.resolve()
     measure.treaty = str(build / "tc/cli/treaty")

@@ -236,7 +236,7 @@ def by_unfinished(program: Path, database: Database, folder: Path,
 
 def growth(build: Path, database: Database, seconds: float, rounds: int,
            unfinished: int) -> str:
-    """The tables of docs/group.md."""
+    """The tables of docs/operate/high-availability.md."""
     program, folder = build / "tc/host/treatyd", database.folder.parent
     many: dict[str, list[dict[str, Any]]] = {}
     alone: dict[str, list[dict[str, Any]]] = {}

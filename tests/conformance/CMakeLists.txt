@@ -16,6 +16,6 @@ foreach(database postgresql mariadb sqlite)
 endforeach()
 add_test(NAME conformance/count COMMAND conformance_test --count)
 add_test(NAME conformance/docs COMMAND conformance_test --check-docs
-         ${treaty_SOURCE_DIR}/docs/statements.md)
+         ${treaty_SOURCE_DIR}/docs/reference/statements.md)
 set_tests_properties(conformance/count conformance/docs PROPERTIES
                      LABELS conformance)

@@ -1,7 +1,7 @@
 #include "tests/conformance/cases.h"
 
 /*
- * docs/statements.md, out of the cases.
+ * docs/reference/statements.md, out of the cases.
  */
 
 static const char intro[] =
@@ -46,7 +46,7 @@ static const char intro[] =
 	"\n"
 	"The number behind a word says how many cases show it. Do not edit "
 	"this\n"
-	"page; run `conformance_test --write-docs docs/statements.md`.\n";
+	"page; run `conformance_test --write-docs docs/reference/statements.md`.\n";
 
 static const enum dialect order[] = { DIALECT_POSTGRES, DIALECT_MYSQL,
 				      DIALECT_SQLITE };

@@ -38,7 +38,7 @@ live_runs(group TREATY_BINARY treaty_cli)
 target_link_libraries(live_operator_test PRIVATE PkgConfig::CURL
                                                  PkgConfig::CJSON)
 
-# The examples of docs/tcc.md, msg.md, saga.md and consuming.md, as programs of a user's …
+# The examples of docs/guides/tcc.md, msg.md, saga.md and consuming.md, as programs of a user's …
 foreach(mode tcc msg saga)
   add_executable(example_${mode} ${treaty_SOURCE_DIR}/samples/minimal/${mode}.c)
   target_link_libraries(example_${mode} PRIVATE treaty_agent)
@@ -56,7 +56,7 @@ foreach(mode at xa)
   file(GLOB source */${mode}_example_test.c)
   string(TOUPPER ${mode}_PAGE macro)
   target_compile_definitions(live_${mode}_example_test PRIVATE
-    ${macro}="${treaty_SOURCE_DIR}/docs/${mode}.md"
+    ${macro}="${treaty_SOURCE_DIR}/docs/guides/${mode}.md"
     SOURCE="${source}")
 endforeach()
 
@@ -80,9 +80,9 @@ set(source ${treaty_SOURCE_DIR})
 set(treatyd $<TARGET_FILE:treatyd>)
 set(treaty $<TARGET_FILE:treaty_cli>)
 
-# What the pages show: the client in Python that docs/protocol.md ends with, and
-# its bytes; the participant in Python of docs/http-participants.md; the
-# walk-throughs of docs/http.md; the sessions of docs/runbook.md, with the trouble
+# What the pages show: the client in Python that docs/reference/protocol.md ends with, and
+# its bytes; the participant in Python of docs/guides/http-participants.md; the
+# walk-throughs of docs/reference/http-api.md; the sessions of docs/operate/runbook.md, with the trouble
 # that they repair.
 live_script(protocol_docs ${source} ${treatyd})
 live_script(group_docs ${source} ${treatyd} ${treaty})

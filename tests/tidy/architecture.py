@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/architecture.md leads to what is there.
+"""docs/internals/architecture.md leads to what is there.
 
 usage: architecture.py SOURCE_DIR
 
@@ -35,7 +35,7 @@ def folders_of(root: str) -> list[str]:
 
 
 def main(root: str) -> int:
-    page = read(root, "docs/architecture.md")
+    page = read(root, "docs/internals/architecture.md")
     places = re.findall(r"`(\w+(?:\(\)|\[\]))`[^|]*\| `([\w/.-]+\.c)`", page)
     folders = re.findall(r"`((?:[\w-]+/)+)`", page)
     if len(places) < 20 or len(folders) < 20:
@@ -49,7 +49,7 @@ def main(root: str) -> int:
               if not any(("/" + room).endswith("/" + name)
                          for room in rooms)]
     for line in wrong:
-        print("docs/architecture.md:", line)
+        print("docs/internals/architecture.md:", line)
     return 1 if wrong else 0
 
 

@@ -3,7 +3,7 @@
 
 usage: metrics.py SOURCE_DIR
 
-docs/metrics.md has every metric of the files in PROGRAM with its type and labels, and
+docs/reference/metrics.md has every metric of the files in PROGRAM with its type and labels, and
 no other. What Grafana and Prometheus are given is JSON and YAML,
 has what they need, and asks for nothing else, with labels that exist.
 tests/live/script/metrics.py compares the page with what a treatyd says.
@@ -26,12 +26,12 @@ def read(path):
 
 
 def page():
-    """name -> (type, labels), as docs/metrics.md has them."""
+    """name -> (type, labels), as docs/reference/metrics.md has them."""
     found = {}
     for name, kind, labels in re.findall(
-            r"^\| `(\w+)` \| (\w+) \|(.*?)\|", read("docs/metrics.md"), re.M):
+            r"^\| `(\w+)` \| (\w+) \|(.*?)\|", read("docs/reference/metrics.md"), re.M):
         if name in found:
-            wrong.append("docs/metrics.md has %s twice" % name)
+            wrong.append("docs/reference/metrics.md has %s twice" % name)
         found[name] = (kind, set(re.findall(r"`(\w+)`", labels)))
     return found
 
@@ -73,7 +73,7 @@ def check_expression(where, text, metrics):
 
 def check_alerts(metrics):
     rules = [rule for group in
-             yaml.safe_load(read("docs/prometheus/alerts.yml"))["groups"]
+             yaml.safe_load(read("packaging/prometheus/alerts.yml"))["groups"]
              for rule in group["rules"]]
     names = [rule["alert"] for rule in rules]
     if len(set(names)) != len(names) or len(names) < 8:
@@ -91,7 +91,7 @@ def check_alerts(metrics):
 
 
 def check_dashboard(metrics):
-    board = json.loads(read("docs/grafana/treaty-dashboard.json"))
+    board = json.loads(read("packaging/grafana/treaty-dashboard.json"))
     ids = [panel["id"] for panel in board["panels"]]
     if len(set(ids)) != len(ids):
         wrong.append("dashboard: two panels have one id")
@@ -111,9 +111,9 @@ def check_dashboard(metrics):
 def main():
     metrics, said = page(), program()
     for name in sorted(said - set(metrics)):
-        wrong.append("docs/metrics.md lacks %s" % name)
+        wrong.append("docs/reference/metrics.md lacks %s" % name)
     for name in sorted(set(metrics) - said):
-        wrong.append("docs/metrics.md has %s, which is not there" % name)
+        wrong.append("docs/reference/metrics.md has %s, which is not there" % name)
     if len(said) < 40:
         wrong.append("metrics_text.c was not understood")
     check_alerts(metrics)

@@ -4,7 +4,7 @@
 usage: openapi.py SOURCE_DIR
 
 Its paths and methods are those of http/routes.c, the codes of its problems
-those of http/answer.c (and of docs/http.md), the members of its bodies those
+those of http/answer.c (and of docs/reference/http-api.md), the members of its bodies those
 that the door reads, its statuses those of base/status.c, both ways; and it is
 an OpenAPI 3.1 document whose references, schemas and examples hold. That real
 answers are as it says is tested by tests/live/script/openapi.py.
@@ -161,8 +161,8 @@ def check_codes():
     for code, (_, name) in here.items():
         if not re.search(r"\b%s\b" % name, door):
             wrong.append("no answer of the door has the code " + code)
-    page = read("docs/http.md").split("### Errors")[1]
-    compare("codes in docs/http.md", set(re.findall(
+    page = read("docs/reference/http-api.md").split("### Errors")[1]
+    compare("codes in docs/reference/http-api.md", set(re.findall(
         r"`(\w+)`", "".join(row.split("|")[2] for row in page.splitlines()
                             if re.match(r"\| \d", row)))), set(here))
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The tables of docs/protocol.md say what the code says.
+"""The tables of docs/reference/protocol.md say what the code says.
 
 usage: protocol.py SOURCE_DIR
 
@@ -29,7 +29,7 @@ def table(heading):
 def compare(what, code, said):
     for n in sorted(set(code) | set(said)):
         if code.get(n) != said.get(n):
-            wrong.append("%s %d: the code says %s, docs/protocol.md %s" %
+            wrong.append("%s %d: the code says %s, docs/reference/protocol.md %s" %
                          (what, n, code.get(n), said.get(n)))
 
 
@@ -38,7 +38,7 @@ def enum(text, prefix):
             re.findall(r"^\t%s_(\w+) = (\d+)," % prefix, text, re.M)}
 
 
-docs = read("docs/protocol.md")
+docs = read("docs/reference/protocol.md")
 msg_c, status_h = read("wire/msg.c"), read("base/status.h")
 
 fields = {int(t): "%s, %s" % (name, kind.lower()) for t, kind, name in

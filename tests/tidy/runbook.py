@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/runbook.md has a place for every reason that a transaction waits.
+"""docs/operate/runbook.md has a place for every reason that a transaction waits.
 
 usage: runbook.py SOURCE_DIR
 
@@ -41,7 +41,7 @@ def hung(root):
 
 
 def main(root):
-    page = read(root, "docs/runbook.md")
+    page = read(root, "docs/operate/runbook.md")
     quoted = [text.partition("…")[0] for text in re.findall(r"`([^`\n]+)`", page)]
     quoted = [text for text in quoted if len(text) > 12]
     wanted = list(dict.fromkeys(reasons(root)))
@@ -52,7 +52,7 @@ def main(root):
     if len(wanted) < 20 or len(hung(root)) < 5:
         sys.exit(f"runbook.py: only {len(wanted)} reasons were found")
     for text in missing:
-        print("docs/runbook.md has no place for:", text)
+        print("docs/operate/runbook.md has no place for:", text)
     return 1 if missing else 0
 
 

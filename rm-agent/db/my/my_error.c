@@ -167,6 +167,6 @@ int my_connect_failed(MYSQL *conn, struct db_error *error)
 	if (error && native == CR_SSL_CONNECTION_ERROR)
 		add_hint(
 			error,
-			"; a DSN has ssl_ca, ssl_cert, ssl_key and more for TLS, see docs/databases.md");
+			"; a DSN has ssl_ca, ssl_cert, ssl_key and more for TLS, see docs/operate/databases.md");
 	return k.err;
 }

@@ -227,7 +227,7 @@ TREATY_API int treaty_at_trust_table(struct treaty_at *at, const char *name);
 /*
  * PostgreSQL: let an UPDATE by key in autocommit take one round trip to the database
  * instead of two. Only agents that have this function can undo it, so turn it on when all
- * on that database do. docs/at.md says for which statements it works; others run as ever.
+ * on that database do. docs/guides/at.md says for which statements it works; others run as ever.
  * TREATY_OK, TREATY_E_INVALID; TREATY_E_UNSUPPORTED: another database.
  */
 TREATY_API int treaty_at_one_trip(struct treaty_at *at, bool on);
@@ -256,7 +256,7 @@ TREATY_API const char *treaty_at_resource(const struct treaty_at *at);
  * TREATY_E_INVALID      the database refused it: syntax, data, constraint
  * TREATY_E_UNKNOWN      autocommit: the connection was lost while committing
  * TREATY_E_DENIED       another coordinator is the home of the database (see
- *                       docs/databases.md); it has not run. Or the database's
+ *                       docs/operate/databases.md); it has not run. Or the database's
  *                       own refusal
  * TREATY_E_CLOSED, TREATY_E_IO, TREATY_E_NOMEM, TREATY_E_LIMIT
  *

@@ -48,7 +48,7 @@
  *  - `to` and `producer` are names that treaty_msg_consumer_add() and
  *    treaty_msg_producer_add() offer in any program (over HTTP they are called
  *    "msg:NAME" and "producer:NAME"), or a URL, http:// or https://, which the coordinator calls itself if its
- *    configuration allows it (docs/msg.md).
+ *    configuration allows it (docs/guides/messages.md).
  *
  * Codes of all calls here besides their own: TREATY_E_TIMEOUT (nothing was
  * sent), TREATY_E_VERSION (the coordinator is too old for messages),

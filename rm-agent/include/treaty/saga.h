@@ -28,7 +28,7 @@
  *  - A compensation must succeed in the end, it should not refuse. What it
  *    undoes may never have happened.
  *  - Services, machines and URLs may be mixed: a name that begins with http://
- *    or https:// is called by the coordinator itself (docs/saga.md).
+ *    or https:// is called by the coordinator itself (docs/guides/sagas.md).
  *  - Callbacks run on the agent's workers or in treaty_process(), one at a time
  *    for a task. They must return: an exception or a longjmp that leaves one
  *    breaks the program. treaty_close() is refused in them.
@@ -153,7 +153,7 @@ struct treaty_saga_machine {
 
 /*
  * Give the coordinator a version of a definition: a state machine in Seata's
- * language or a graph of steps, JSON (docs/saga.md has every member). Versions
+ * language or a graph of steps, JSON (docs/guides/sagas.md has every member). Versions
  * live side by side; runs keep theirs. Sub-machines must be there before. `out`
  * may be NULL.
  *
@@ -244,7 +244,7 @@ TREATY_API bool treaty_saga_ended(int status);
 
 /*
  * All about a run that has not ended, as JSON: status, machine, version,
- * business_key, data, error, message, path, calls (docs/saga.md). Freed by
+ * business_key, data, error, message, path, calls (docs/guides/sagas.md). Freed by
  * treaty_saga_free(). What has ended is in the coordinator's archive, for
  * `treaty` and HTTP; its result goes to who waits for it (run.json).
  * TREATY_E_NOTFOUND: no such run, or it has ended.

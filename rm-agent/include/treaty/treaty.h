@@ -127,7 +127,7 @@ struct treaty_options {
 	/* "tcp://host:port", "tcp://[::1]:port" or "ipc:///path"; several,
 	 * separated by commas, are tried in turn. Must be given.
 	 * "seata://host:port,host:port" are the servers of an Apache Seata
-	 * cluster, and all are used; what they can do is in docs/seata.md. */
+	 * cluster, and all are used; what they can do is in docs/guides/seata.md. */
 	const char *address;
 	/* Name of this service, the same in all its processes; letters,
 	 * digits and -._ , at most 64 bytes. Must be given. */

@@ -4,7 +4,7 @@
 /*
  * XA mode: a connection's own transaction becomes a branch of the global
  * transaction that is bound to the calling thread. The database keeps it
- * prepared until the coordinator decides. See docs/xa.md.
+ * prepared until the coordinator decides. See docs/guides/xa.md.
  *
  *   PGconn *conn = PQconnectdb(…);
  *   treaty_xa_wrap_pg(t, conn, NULL, &xa);      Treaty owns conn from here on
@@ -146,7 +146,7 @@ TREATY_API int treaty_xa_start_read_only(struct treaty_xa *xa);
  * TREATY_E_CONFLICT    serialization failure; the whole may be tried again
  * TREATY_E_INVALID     a constraint that is checked at the end
  * TREATY_E_UNSUPPORTED what it did can never be prepared (temporary tables,
- *                      LISTEN, …); see docs/xa.md
+ *                      LISTEN, …); see docs/guides/xa.md
  * TREATY_E_LIMIT       max_prepared_transactions are in use
  * TREATY_E_ROLLED_BACK the global transaction was rolled back meanwhile
  * TREATY_E_CLOSED, TREATY_E_IO, TREATY_E_TIMEOUT, TREATY_E_NOMEM, …

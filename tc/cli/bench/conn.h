@@ -3,7 +3,7 @@
 
 /*
  * A connection that nobody waits for: it takes what is there, and sends what was
- * queued in one piece. The messages are those of docs/protocol.md; who speaks
+ * queued in one piece. The messages are those of docs/reference/protocol.md; who speaks
  * HTTP looks into .in and .out.
  *
  * One owner; a program has as many as it likes, and one epoll for them.

@@ -3,7 +3,7 @@
 
 /*
  * What the URLs mean: a request in, an answer out, or first questions to the
- * core. http/routes.c lists them; docs/http.md tells services how to use them,
+ * core. http/routes.c lists them; docs/reference/http-api.md tells services how to use them,
  * treatyd(8) names them all.
  *
  * {xid} in a path is the whole xid, or its number alone. HEAD is GET without a

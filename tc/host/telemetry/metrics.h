@@ -3,7 +3,7 @@
 
 /*
  * How long things take: the loop says what it sees, and GET /metrics shows it.
- * docs/metrics.md explains each of them to people.
+ * docs/reference/metrics.md explains each of them to people.
  *
  * Rules
  * -----

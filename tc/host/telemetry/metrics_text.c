@@ -1,7 +1,7 @@
 #include "tc/host/telemetry/metrics.h"
 
 /*
- * Every metric by name. docs/metrics.md lists the same ones (a test compares
+ * Every metric by name. docs/reference/metrics.md lists the same ones (a test compares
  * them), the dashboard and the alerts name some.
  */
 

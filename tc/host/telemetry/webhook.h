@@ -3,7 +3,7 @@
 
 /*
  * Tells a URL of the operator's of each transaction that becomes hung, and of
- * whoever late decisions wait for (docs/alerts.md).
+ * whoever late decisions wait for (docs/operate/alerts.md).
  *
  * Rules
  * -----

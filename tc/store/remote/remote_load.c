@@ -355,10 +355,11 @@ static void look_at_copies(struct store_far *s)
 
 	if (s->place.kind->copies(&s->asker.link, &copies) == OK &&
 	    copies == COPIES_LATER)
-		LOG_WARN("no commit of the store waits for a replica: a "
-			 "failover may lose what was promised; "
-			 "docs/group.md says how to make it wait",
-			 LOG_S("store", s->place.name));
+		LOG_WARN(
+			"no commit of the store waits for a replica: a "
+			"failover may lose what was promised; "
+			"docs/operate/high-availability.md says how to make it wait",
+			LOG_S("store", s->place.name));
 }
 
 static int no_thread(struct store_far *s)

@@ -15,7 +15,7 @@
 #include <mysql.h>
 #include <treaty/pq.h>
 
-/* The example of docs/at.md, which must be this very text: with a sale that
+/* The example of docs/guides/at.md, which must be this very text: with a sale that
  * works, ones that are refused on either side, and many at once. */
 
 /* example { */

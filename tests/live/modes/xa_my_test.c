@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 /* XA on a real MariaDB. M1 … M13 are the facts of this server that a resource
- * manager has to live with; docs/xa.md lists them. */
+ * manager has to live with; docs/guides/xa.md lists them. */
 
 static int start_servers(void **state)
 {
@@ -64,7 +64,7 @@ static void test_M1_a_commit_that_a_reset_has_lost_is_not_called_done(
 	struct treaty_xa_stats stats;
 
 	xa_prepared(w);
-	/* What a pool would do, and what docs/xa.md forbids. */
+	/* What a pool would do, and what docs/guides/xa.md forbids. */
 	assert_int_equal(mysql_reset_connection(w->my), 0);
 	OKAY(treaty_commit(w->tx));
 	for (int ms = 0; ms <= PATIENCE_MS; ms += 20) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The five commands of docs/group.md make a group, and move its lead.
+"""The five commands of docs/operate/high-availability.md make a group, and move its lead.
 
 usage: group_docs.py SOURCE_DIR TREATYD TREATY
 
@@ -20,10 +20,10 @@ LIMIT_S = 90
 
 
 def commands() -> list[str]:
-    with open(os.path.join(source, "docs/group.md"), encoding="utf-8") as file:
+    with open(os.path.join(source, "docs/operate/high-availability.md"), encoding="utf-8") as file:
         found = re.search(r"<!-- a test runs these -->\n```sh\n(.*?)```",
                           file.read(), re.S)
-    assert found, "docs/group.md has no such commands"
+    assert found, "docs/operate/high-availability.md has no such commands"
     text = found[1]
     for port in sorted(set(re.findall(r"127\.0\.0\.1:(\d+)", text))):
         text = text.replace(":" + port, ":%d" % free_port())

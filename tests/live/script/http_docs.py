@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/http.md is true: its commands do what it prints.
+"""docs/reference/http-api.md is true: its commands do what it prints.
 
 usage: http_docs.py SOURCE_DIR TREATYD
 
@@ -34,7 +34,7 @@ def wait_for(port):
 
 
 def page():
-    with open(os.path.join(source, "docs/http.md"), encoding="utf-8") as f:
+    with open(os.path.join(source, "docs/reference/http-api.md"), encoding="utf-8") as f:
         text = f.read()
     python = re.search(r"```python\n(.*?)```", text, re.S).group(1)
     return python, re.findall(r"```console\n(.*?)```", text, re.S)
@@ -92,7 +92,7 @@ def main():
     python, blocks = page()
     steps = commands(blocks)
     if len(steps) < 30:
-        sys.exit("docs/http.md has only %d commands" % len(steps))
+        sys.exit("docs/reference/http-api.md has only %d commands" % len(steps))
     script = "".join("echo '<<<%d>>>'\n%s\n" % (i, step[0])
                      for i, step in enumerate(steps))
     ports = {HTTP: str(free_port()), PARTICIPANTS: str(free_port())}

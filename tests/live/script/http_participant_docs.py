@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/http-participants.md is true: its example works against a treatyd, and so
+"""docs/guides/http-participants.md is true: its example works against a treatyd, and so
 do certificates.
 
 usage: http_participant_docs.py SOURCE_DIR TREATYD
@@ -199,7 +199,7 @@ def certificates(folder):
 
 
 def page():
-    with open(source + "/docs/http-participants.md", encoding="utf-8") as file:
+    with open(source + "/docs/guides/http-participants.md", encoding="utf-8") as file:
         text = file.read()
     with open(source + "/samples/other-languages/wallet.py",
               encoding="utf-8") as file:

@@ -330,24 +330,24 @@ def check_agent(http, agents):
 
 
 def check_page(m):
-    with open(os.path.join(source, "docs/metrics.md"), encoding="utf-8") as f:
+    with open(os.path.join(source, "docs/reference/metrics.md"), encoding="utf-8") as f:
         page = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", f.read(), re.M))
     page = {name: kind for name, kind in page.items()
             if not name.startswith("treaty_group_")}  # live/group_test
     for name in sorted(set(page) ^ set(m.types)):
-        wrong.append("%s: not both in docs/metrics.md and here" % name)
+        wrong.append("%s: not both in docs/reference/metrics.md and here" % name)
     for name in set(page) & set(m.types):
         if page[name] != m.types[name]:
-            wrong.append("%s: docs/metrics.md has another type" % name)
+            wrong.append("%s: docs/reference/metrics.md has another type" % name)
     used = {}
     for name, labels in m.samples:
         used.setdefault(m.family(name), set()).update(k for k, _ in labels)
-    with open(os.path.join(source, "docs/metrics.md"), encoding="utf-8") as f:
+    with open(os.path.join(source, "docs/reference/metrics.md"), encoding="utf-8") as f:
         for name, labels in re.findall(r"^\| `(\w+)` \| \w+ \|(.*?)\|",
                                        f.read(), re.M):
             said = set(re.findall(r"`(\w+)`", labels))
             if said != used.get(name, set()) - {"le"}:
-                wrong.append("%s: docs/metrics.md has other labels" % name)
+                wrong.append("%s: docs/reference/metrics.md has other labels" % name)
     text = json.dumps([[n, sorted(l)] for n, l in m.samples])
     for secret in ("127.0.0.1", "7090", 'a \\"name', "confirm\""):
         if secret in text:

@@ -290,7 +290,7 @@ class World:
 
 
 class Agent:
-    """Speaks docs/protocol.md: one AT branch, which is dirty at first."""
+    """Speaks docs/reference/protocol.md: one AT branch, which is dirty at first."""
 
     def __init__(self):
         self.tc = socket.create_connection(("127.0.0.1", world.agents))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/runbook.md is true: its commands print what it shows.
+"""docs/operate/runbook.md is true: its commands print what it shows.
 
 usage: runbook_docs.py SOURCE_DIR TREATYD TREATY [--write]
 
@@ -25,7 +25,7 @@ sys.dont_write_bytecode = True
 import http_docs  # noqa: E402
 from free_port import free_port  # noqa: E402
 
-PAGE = os.path.join(source, "docs/runbook.md")
+PAGE = os.path.join(source, "docs/operate/runbook.md")
 HTTP, SHOP = "7091", "8081"
 CHECKOUT = ["8082", "8083", "8084"]  # order, user, goods of samples/checkout
 
@@ -270,7 +270,7 @@ def put(pieces, found, parts):
 def main():
     pieces, found = steps()
     if len(found) < 20:
-        sys.exit("docs/runbook.md has only %d commands" % len(found))
+        sys.exit("docs/operate/runbook.md has only %d commands" % len(found))
     with tempfile.TemporaryDirectory(prefix="r") as folder:
         os.chmod(folder, 0o711)  # PostgreSQL's user must get through
         before, parts = run(found, folder)

@@ -31,7 +31,7 @@ from free_port import free_port  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
-JOINED_S = 10  # then clients know of a new node, says docs/seata.md
+JOINED_S = 10  # then clients know of a new node, says docs/guides/seata.md
 # The newest one, and the last one under its old name.
 CLIENTS = [("org.apache.seata", "2.6.0", "2.0.17"),
            ("io.seata", "1.8.0", "1.7.36")]

@@ -194,7 +194,7 @@ static void test_what_is_wrong_with_a_server_is_said(void **state)
 	assert_says(f, "CREATE DATABASE");
 }
 
-/* What docs/group.md grants. */
+/* What docs/operate/high-availability.md grants. */
 static void test_rights_on_its_database_are_enough(void **state)
 {
 	struct fixture *f = *state;

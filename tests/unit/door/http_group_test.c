@@ -123,7 +123,7 @@ static void test_a_move_is_audited_and_refused_with_a_reason(void **state)
 	world_port.group = NULL;
 	world_port.move = NULL;
 	expect_post("/api/v1/group/move", "{\"node\":\"b\"}", 404, "no group");
-	expect_get("/api/v1/group", 404, "docs/group.md");
+	expect_get("/api/v1/group", 404, "docs/operate/high-availability.md");
 }
 
 /* ---- Seata's clients ---- */

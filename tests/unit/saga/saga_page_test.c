@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-/* What docs/saga.md shows is read by the coordinator's own readers. */
+/* What docs/guides/sagas.md shows is read by the coordinator's own readers. */
 
 static char page[1 << 16];
 

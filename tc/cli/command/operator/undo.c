@@ -12,7 +12,7 @@
 
 #define RECORD_MAX ((size_t)256 << 20)
 
-/* Ours and Seata's, as docs/seata.md has them. */
+/* Ours and Seata's, as docs/guides/seata.md has them. */
 static const char *const logs[] = { "undo_log", "treaty_undo_log",
 				    "seata_undo_log" };
 

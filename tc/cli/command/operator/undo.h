@@ -14,7 +14,7 @@
  *   {"branch":"21","log":"undo_log","rows":…}     see undo/record_show.h
  *   {"branch":"21","log":"undo_log","why":"…"}    it cannot be read
  *
- * `database` is a DSN as agents take it (docs/databases.md), or @FILE with one.
+ * `database` is a DSN as agents take it (docs/operate/databases.md), or @FILE with one.
  * EXIT_OK, or the exit code after saying what is wrong.
  */
 MUST_CHECK int undo_read(struct cli *c, const char *database, struct bytes xid,

@@ -17,7 +17,7 @@ static enum http_verdict no_group(struct http_answer *answer)
 {
 	http_problem(answer, PROBLEM_NOT_FOUND,
 		     "this coordinator has a store of its own, so it is in no "
-		     "group; see docs/group.md");
+		     "group; see docs/operate/high-availability.md");
 	return HTTP_ANSWERED;
 }
 

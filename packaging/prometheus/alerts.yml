@@ -1,5 +1,5 @@
-# Alerts for treatyd; what each metric means is in docs/metrics.md, what to do
-# in docs/runbook.md. Thresholds are for a coordinator whose transactions
+# Alerts for treatyd; what each metric means is in docs/reference/metrics.md, what to do
+# in docs/operate/runbook.md. Thresholds are for a coordinator whose transactions
 # take seconds: change those of time if yours take longer.
 groups:
   - name: treaty
@@ -148,7 +148,7 @@ groups:
           description: >-
             The collector of otlp_url is down or too slow, or there are more
             transactions than otlp_transactions_max. Transactions are not
-            affected. See docs/traces.md.
+            affected. See docs/operate/traces.md.
 
       - alert: TreatyRefuses
         expr: >-
@@ -192,4 +192,4 @@ groups:
           summary: the group's store commits without a replica
           description: >-
             If the database fails over now, what was promised last is lost. See
-            "What the database must do" in docs/group.md.
+            "What the database must do" in docs/operate/high-availability.md.

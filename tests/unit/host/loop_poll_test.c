@@ -1,4 +1,4 @@
-/* The loop with a client that always has its next request ready for a poll. */
+/* The event loop with a client whose next request is always ready. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,29 +12,15 @@
 #include "tc/host/loop.h"
 #include "tests/fakes/store_memory.h"
 
-#define ENOUGH  100 /* requests; then somebody else wants something */
-#define LATE_MS 2 /* the client's request is taken then, also without a poll */
+#define ENOUGH 100 /* requests; then another descriptor becomes readable */
 
 struct fixture {
 	struct loop *loop;
-	int silent; /* the door's descriptor */
+	int busy; /* the listener's descriptor, always readable */
 	int other;
-	uint64_t due_ms;
-	bool found;
 	unsigned asked, answered;
-	unsigned polled; /* of those asked */
-	unsigned
-		served; /* so many were asked when the other one had its turn */
+	unsigned served; /* the value of .asked when .other was served */
 };
-
-static bool door_poll(void *self)
-{
-	struct fixture *f = self;
-
-	assert_false(f->found); /* process() has followed the last one */
-	f->found = true;
-	return true;
-}
 
 static bool door_process(void *self, uint64_t now_ms)
 {
@@ -42,14 +28,12 @@ static bool door_process(void *self, uint64_t now_ms)
 	const struct door_port *port = loop_port(f->loop);
 	struct event ev = { .type = EV_REQUEST };
 
+	(void)now_ms;
 	ev.request.type = RQ_STATUS;
 	ev.request.peer = door_peer(DOOR_AGENTS, 1);
 	ev.request.id = ++f->asked;
 	ev.request.xid = BYTES("tc:1:1");
 	assert_int_equal(port->event(port->ctx, &ev), OK);
-	f->polled += f->found;
-	f->found = false;
-	f->due_ms = now_ms + LATE_MS;
 	if (f->asked == ENOUGH)
 		assert_int_equal(eventfd_write(f->other, 1), 0);
 	assert_true(f->asked < 10 * ENOUGH);
@@ -58,7 +42,8 @@ static bool door_process(void *self, uint64_t now_ms)
 
 static uint64_t door_deadline(const void *self)
 {
-	return ((const struct fixture *)self)->due_ms;
+	(void)self;
+	return UINT64_MAX;
 }
 
 static void door_reply(void *self, const struct reply *reply)
@@ -83,16 +68,15 @@ static void on_other(void *ctx, int fd)
 	loop_drain(f->loop);
 }
 
-/* Until the other one had its turn. */
+/* Runs until the other descriptor was served. */
 static struct fixture run(uint64_t busy_poll_us)
 {
-	struct fixture f = { .silent = eventfd(0, EFD_CLOEXEC),
+	struct fixture f = { .busy = eventfd(1, EFD_CLOEXEC),
 			     .other = eventfd(0, EFD_CLOEXEC) };
 	const struct door door = { .self = &f,
 				   .number = DOOR_AGENTS,
-				   .fd = f.silent,
+				   .fd = f.busy,
 				   .process = door_process,
-				   .poll = door_poll,
 				   .deadline = door_deadline,
 				   .reply = door_reply,
 				   .flush = door_rests,
@@ -118,32 +102,23 @@ static struct fixture run(uint64_t busy_poll_us)
 	loop_free(f.loop);
 	config_free(config);
 	buf_fini(&error);
-	assert_int_equal(close(f.silent) | close(f.other), 0);
+	assert_int_equal(close(f.busy) | close(f.other), 0);
 	assert_int_equal(f.answered, f.asked);
 	return f;
 }
 
-static void test_who_was_answered_is_polled_and_starves_nobody(void **state)
-{
-	struct fixture f = run(1000);
-
-	(void)state;
-	assert_true(f.polled > 0);
-	assert_int_equal(f.served, ENOUGH);
-}
-
-static void test_nobody_is_polled_if_that_is_forbidden(void **state)
+static void test_a_busy_client_starves_no_other_descriptor(void **state)
 {
 	(void)state;
-	assert_int_equal(run(0).polled, 0);
+	assert_int_equal(run(1000).served, ENOUGH);
+	assert_int_equal(run(0).served, ENOUGH);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
-			test_who_was_answered_is_polled_and_starves_nobody),
-		cmocka_unit_test(test_nobody_is_polled_if_that_is_forbidden),
+			test_a_busy_client_starves_no_other_descriptor),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,6 +2,7 @@
 
 #include "base/conf_line.h"
 #include "base/hash.h"
+#include "relay/address.h"
 #include "relay/broker.h"
 #include "relay/setting.h"
 
@@ -49,17 +50,18 @@ static int fails(struct state *st, const char *fmt, ...)
 	return st->rc = E_INVALID;
 }
 
-static int set_defaults(void *base, const struct setting *all, size_t n,
-			const char *scheme, struct buf *why)
+static int set_defaults(struct state *st, void *config,
+			const struct relay_setting *all, size_t n,
+			const char *scheme)
 {
 	int rc = OK;
 
 	for (size_t i = 0; i < n && rc == OK; i++) {
-		const struct setting *s = &all[i];
+		const struct relay_setting *r = &all[i];
 
-		if (!s->scheme || (scheme && strcmp(s->scheme, scheme) == 0))
-			rc = relay_setting_parse(base, s,
-						 s->value ? s->value : "", why);
+		if (!r->scheme || strcmp(r->scheme, scheme) == 0)
+			rc = setting_parse(config, &st->c->arena, &r->s,
+					   r->value ? r->value : "", st->why);
 	}
 	return rc;
 }
@@ -74,8 +76,8 @@ static void end_section(struct state *st)
 			continue;
 		st->line = st->cluster->line;
 		(void)fails(st, "[%s] has no %s; add: %s = …",
-			    st->cluster->name, cluster_settings[i].name,
-			    cluster_settings[i].name);
+			    st->cluster->name, cluster_settings[i].s.name,
+			    cluster_settings[i].s.name);
 	}
 	st->seen = 0;
 }
@@ -128,9 +130,8 @@ static void begin_section(struct state *st, char *text)
 	if (!st->cluster->name || !st->cluster->properties)
 		st->rc = E_NOMEM;
 	else
-		st->rc =
-			set_defaults(st->cluster, cluster_settings,
-				     n_cluster_settings, kind->scheme, st->why);
+		st->rc = set_defaults(st, st->cluster, cluster_settings,
+				      n_cluster_settings, kind->scheme);
 }
 
 /* ---- settings ---- */
@@ -149,43 +150,46 @@ static int add_property(struct state *st, const char *name, const char *value)
 	return p->name ? OK : E_NOMEM;
 }
 
+static bool is_address(const char *text)
+{
+	struct address address;
+
+	return address_read(&address, &text) && *text == '\0';
+}
+
 static int set(struct state *st, const char *name, const char *value)
 {
-	const struct setting *all =
+	const struct relay_setting *all =
 		st->cluster ? cluster_settings : head_settings;
 	size_t n = st->cluster ? n_cluster_settings : n_head_settings;
-	const struct setting *s = relay_setting_find(all, n, name);
+	const struct relay_setting *r = relay_setting_find(all, n, name);
 	void *base = st->cluster ? (void *)st->cluster : st->c;
 	const char *scheme = st->cluster ? st->cluster->kind->scheme : "";
-	const char *before;
 	struct buf why;
 	uint64_t bit;
 	int rc;
 
-	if (!s && st->cluster && strchr(name, '.') && !st->goes_on)
+	if (!r && st->cluster && strchr(name, '.') && !st->goes_on)
 		return add_property(st, name, value);
-	if (!s || (s->scheme && strcmp(s->scheme, scheme) != 0))
+	if (!r || (r->scheme && strcmp(r->scheme, scheme) != 0))
 		return fails(
 			st,
 			"unknown setting %s %s%s; see treaty-relay --print-config",
 			name,
 			st->cluster ? "in " : "before the first [section]",
 			st->cluster ? st->cluster->name : "");
-	bit = 1ull << (s - all);
-	if (st->goes_on ? s->type != SET_WORDS
-			: (st->seen & bit) && s->type != SET_WORDS)
+	bit = 1ull << (r - all);
+	if (r->s.type != SET_WORDS && (st->goes_on || (st->seen & bit)))
 		return fails(st,
 			     "%s is given twice, or a line begins with a blank",
 			     name);
+	if (strcmp(name, "metrics_listen") == 0 && *value && !is_address(value))
+		return fails(st, "%s = %s: must be host:port", name, value);
 	buf_init(&why, &mem_heap);
-	if (st->seen & bit) {
-		memcpy(&before, (const char *)base + s->offset, sizeof before);
-		buf_printf(&why, "%s %s", before, value);
-		value = arena_text(&st->c->arena, buf_bytes(&why));
-		buf_clear(&why);
-	}
+	rc = st->seen & bit
+		     ? setting_add(base, &st->c->arena, &r->s, value)
+		     : setting_parse(base, &st->c->arena, &r->s, value, &why);
 	st->seen |= bit;
-	rc = value ? relay_setting_parse(base, s, value, &why) : E_NOMEM;
 	if (rc == E_INVALID)
 		(void)fails(st, "%s", buf_text(&why));
 	buf_fini(&why);
@@ -340,7 +344,7 @@ int relay_config_load(struct relay_config **out, const char *path,
 	c->path = arena_text(&c->arena, bytes_of(path));
 	c->clusters = arena_array(&c->arena, CLUSTERS_MAX, sizeof *c->clusters);
 	if (c->path && c->clusters)
-		rc = set_defaults(c, head_settings, n_head_settings, NULL, why);
+		rc = set_defaults(&st, c, head_settings, n_head_settings, "");
 	if (rc == OK)
 		rc = read_file(&st);
 	if (rc == OK)

@@ -118,8 +118,9 @@ static int on_pair(struct ini_state *st, const char *section, const char *name,
 		st->rc = E_INVALID;
 	} else {
 		st->rc = st->seen[s - settings]
-				 ? setting_add(st->c, s, value)
-				 : setting_parse(st->c, s, value, &why);
+				 ? setting_add(st->c, &st->c->arena, s, value)
+				 : setting_parse(st->c, &st->c->arena, s, value,
+						 &why);
 		st->seen[s - settings] = s->name;
 		if (st->rc != OK)
 			buf_printf(st->error, "%s: %s", buf_text(&where),
@@ -259,7 +260,7 @@ static int read_env(struct config *c, char *const env[], struct buf *error)
 		if (!s)
 			continue;
 		buf_put_text(error, "environment TREATY_…: ");
-		if (setting_parse(c, s, eq + 1, error) != OK)
+		if (setting_parse(c, &c->arena, s, eq + 1, error) != OK)
 			return E_INVALID;
 		buf_clear(error);
 	}
@@ -318,16 +319,12 @@ static int set_port(struct flags *f, const char *value)
 {
 	const struct setting number = { .name = "--port",
 					.type = SET_NUMBER,
-					.offset = offsetof(struct config,
-							   rows_max),
 					.size = sizeof(uint64_t),
 					.max = 65534 };
-	uint64_t keep = f->c->rows_max, port;
+	uint64_t port;
 	struct buf text;
-	int rc = setting_parse(f->c, &number, value, f->error);
+	int rc = setting_parse(&port, &f->c->arena, &number, value, f->error);
 
-	port = f->c->rows_max;
-	f->c->rows_max = keep;
 	if (rc != OK)
 		return rc;
 	buf_init(&text, f->c->arena.mem);
@@ -354,7 +351,7 @@ static int set_flag(struct flags *f, struct bytes name, const char *value)
 	if (is_flag(name, "port"))
 		return set_port(f, value);
 	if (s)
-		return setting_parse(f->c, s, value, f->error);
+		return setting_parse(f->c, &f->c->arena, s, value, f->error);
 	buf_printf(f->error, "unknown flag --%.*s; see treatyd --help",
 		   (int)name.len, (const char *)name.data);
 	return E_INVALID;
@@ -659,7 +656,7 @@ int config_reload(struct config *c, const struct config *from, struct buf *out)
 			continue;
 		buf_put_text(out, s->name);
 		if (s->reload) {
-			rc = setting_copy(s, c, from);
+			rc = setting_copy(c, &c->arena, s, from);
 			buf_put_text(out, " is now ");
 			setting_print(out, c, s);
 		} else {
@@ -674,17 +671,6 @@ int config_reload(struct config *c, const struct config *from, struct buf *out)
 	return buf_error(out);
 }
 
-static void print_comment(struct buf *out, const char *text)
-{
-	buf_put_text(out, "# ");
-	for (; *text; text++) {
-		buf_put_char(out, *text);
-		if (*text == '\n')
-			buf_put_text(out, "# ");
-	}
-	buf_put_char(out, '\n');
-}
-
 void config_print(struct buf *out, const struct config *c)
 {
 	buf_put_text(out, "# treatyd's configuration. A flag (--name=value) "
@@ -696,8 +682,8 @@ void config_print(struct buf *out, const struct config *c)
 		if (s->group)
 			buf_printf(out, "\n# ---- %s ----\n", s->group);
 		buf_put_char(out, '\n');
-		print_comment(out, s->help);
-		if (s->type != SET_TEXT && s->type != SET_WORDS) {
+		setting_print_help(out, s);
+		if (!setting_is_text(s)) {
 			buf_put_text(out, "# Allowed: ");
 			setting_print_allowed(out, s);
 			buf_put_text(out, s->reload ? "; SIGHUP takes it.\n"

@@ -371,8 +371,9 @@ static void test_each_setting_is_explained_and_has_a_good_default(void **state)
 		assert_ptr_equal(setting_find(bytes_of(s->name)), s);
 		setting_print(&text, f->c, s);
 		buf_clear(&f->error);
-		assert_int_equal(
-			setting_parse(f->c, s, buf_text(&text), &f->error), OK);
+		assert_int_equal(setting_parse(f->c, &f->c->arena, s,
+					       buf_text(&text), &f->error),
+				 OK);
 		buf_fini(&text);
 	}
 }

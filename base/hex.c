@@ -15,3 +15,12 @@ void hex_put(struct buf *out, struct bytes b)
 		buf_put(out, (struct bytes){ some, n });
 	}
 }
+
+int hex_digit(int c)
+{
+	if (c >= '0' && c <= '9')
+		return c - '0';
+	if (c >= 'a' && c <= 'f')
+		return c - 'a' + 10;
+	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
+}

@@ -1,5 +1,7 @@
 #include "base/url.h"
 
+#include "base/hex.h"
+
 #include "base/decimal.h"
 
 #define HOST_LEN_MAX  253
@@ -45,14 +47,6 @@ static const uint64_t sent[2] = {
 		BIT(',') | BIT(';') | BIT('=') | BIT(':') | BIT('/') | BIT('?'),
 	RANGE('A', 'Z') | RANGE('a', 'z') | BIT('_') | BIT('~') | BIT('@'),
 };
-
-static int hex_digit(uint8_t c)
-{
-	if (is_digit(c))
-		return c - '0';
-	c = lower(c);
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
 
 /* One character, or what an escape stands for; false at the end. */
 static bool next_char(struct bytes *rest, uint8_t *c)

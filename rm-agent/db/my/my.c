@@ -252,7 +252,7 @@ struct st_mysql *db_mysql(const struct db *db)
 		       : NULL;
 }
 
-static int connect_to(MYSQL *conn, const struct my_dsn *d,
+static int connect_to(MYSQL *conn, const struct mysql_url *d,
 		      struct db_error *error)
 {
 	unsigned int no = 0, connect_s = 10, silent_s = 60;
@@ -266,11 +266,12 @@ static int connect_to(MYSQL *conn, const struct my_dsn *d,
 		return error_set(
 			error, E_UNSUPPORTED, DB_OTHER, "", 0,
 			"the client library of MariaDB does not know a TLS option of the DSN");
-	if (!mysql_real_connect(conn, d->host, d->user, d->password,
-				d->database, d->port, d->socket,
+	if (!mysql_real_connect(conn, d->hosts[0].name, d->user, d->password,
+				d->database, d->hosts[0].port, d->socket,
 				CLIENT_FOUND_ROWS))
 		return my_connect_failed(conn, error);
-	if (my_tls_is_missing(conn, d))
+	/* The client library may connect without TLS and call that a success. */
+	if (d->wants_tls && !mysql_get_ssl_cipher(conn))
 		return error_set(
 			error, E_IO, DB_OTHER, "", 0,
 			"the server offers no TLS, which the DSN asks for");
@@ -284,12 +285,12 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 	    struct db_error *error)
 {
 	struct arena arena;
-	struct my_dsn d;
+	struct mysql_url d;
 	MYSQL *conn;
 	int rc;
 
 	arena_init(&arena, mem, 1024);
-	rc = my_dsn_parse(&arena, dsn, &d);
+	rc = mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL);
 	if (rc != OK) {
 		arena_fini(&arena);
 		return error_set(

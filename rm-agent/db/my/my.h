@@ -8,6 +8,7 @@
  * six digits.
  */
 
+#include "base/mysql_url.h"
 #include "rm-agent/db/driver.h"
 
 #include <mysql.h>
@@ -82,30 +83,11 @@ int my_commit_after(struct db *db, const struct db_stmt *stmt,
 /* A COMMIT has failed, as db.error says: E_UNKNOWN, or rolled back. */
 int my_not_committed(struct my_db *m);
 
-/* ---- my_dsn.c ---- */
-
-#define MY_TLS_OPTIONS 13
-
-struct my_dsn {
-	char *user, *password, *host, *database, *socket; /* NULL: not given */
-	char *tls[MY_TLS_OPTIONS]; /* as my_tls_name() has them */
-	unsigned port;
-};
-
-/* E_INVALID or E_NOMEM; parts are of the arena. */
-MUST_CHECK int my_dsn_parse(struct arena *arena, const char *dsn,
-			    struct my_dsn *out);
-
 /* ---- my_tls.c: the options of TLS, by number ---- */
 
-/* What a DSN calls it. */
-const char *my_tls_name(size_t i);
 /* Its value on a connection; NULL: none, or the connection has no TLS. */
 const char *my_tls_of(MYSQL *conn, size_t i);
-bool my_tls_is_value(size_t i, const char *value);
 /* Before connecting. E_UNSUPPORTED: the client library has no such option. */
-MUST_CHECK int my_tls_ask(MYSQL *conn, const struct my_dsn *d);
-/* Connected without, which the client library may call a success. */
-bool my_tls_is_missing(MYSQL *conn, const struct my_dsn *d);
+MUST_CHECK int my_tls_ask(MYSQL *conn, const struct mysql_url *d);
 
 #endif

@@ -24,13 +24,13 @@ MYSQL *native_my(const char *dsn)
 {
 	MYSQL *conn = mysql_init(NULL);
 	struct arena arena;
-	struct my_dsn d;
+	struct mysql_url d;
 
 	arena_init(&arena, &mem_heap, 0);
-	REQUIRE(my_dsn_parse(&arena, dsn, &d) == OK);
+	REQUIRE(mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL) == OK);
 	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-	if (!mysql_real_connect(conn, d.host, d.user, d.password, d.database,
-				d.port, d.socket, 0))
+	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password, d.database,
+				d.hosts[0].port, d.socket, 0))
 		give_up(dsn, mysql_error(conn));
 	arena_fini(&arena);
 	return conn;

@@ -132,34 +132,33 @@ static void test_a_mysql_dsn_comes_apart(void **state)
 		"mysql://h/d?ssl_ca=/a&ssl_ca=/b",
 		"mysql://h/d?ssl_ca=/a&",
 	};
-	struct my_dsn d;
+	struct mysql_url d;
 	struct arena a;
 
 	(void)state;
 	arena_init(&a, &mem_heap, 0);
 	assert_int_equal(
-		my_dsn_parse(&a, "mysql://u%40:p:%2F@h:33/d?socket=/s", &d),
+		mysql_url_parse(&d, &a, "mysql://u%40:p:%2F@h:33/d?socket=/s", MYSQL_URL_AGENT, NULL),
 		OK);
 	assert_string_equal(d.user, "u@");
 	assert_string_equal(d.password, "p:/");
-	assert_string_equal(d.host, "h");
-	assert_int_equal(d.port, 33);
+	assert_string_equal(d.hosts[0].name, "h");
+	assert_int_equal(d.hosts[0].port, 33);
 	assert_string_equal(d.database, "d");
 	assert_string_equal(d.socket, "/s");
-	assert_int_equal(my_dsn_parse(&a, "mariadb://[::1]:7", &d), OK);
-	assert_string_equal(d.host, "::1");
-	assert_int_equal(d.port, 7);
+	assert_int_equal(mysql_url_parse(&d, &a, "mariadb://[::1]:7", MYSQL_URL_AGENT, NULL), OK);
+	assert_string_equal(d.hosts[0].name, "::1");
+	assert_int_equal(d.hosts[0].port, 7);
 	assert_null(d.user);
 	assert_null(d.database);
-	assert_int_equal(my_dsn_parse(&a, "mysql:///d", &d), OK);
-	assert_null(d.host);
+	assert_int_equal(mysql_url_parse(&d, &a, "mysql:///d", MYSQL_URL_AGENT, NULL), OK);
+	assert_null(d.hosts[0].name);
 	assert_int_equal(
-		my_dsn_parse(&a, "mysql://h/d?ssl_ca=/a%26b&ssl=1&socket=/s",
-			     &d),
+		mysql_url_parse(&d, &a, "mysql://h/d?ssl_ca=/a%26b&ssl=1&socket=/s", MYSQL_URL_AGENT, NULL),
 		OK);
 	assert_string_equal(d.socket, "/s");
-	for (size_t i = 0; i < MY_TLS_OPTIONS; i++) {
-		const char *name = my_tls_name(i);
+	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++) {
+		const char *name = mysql_url_tls[i].name;
 
 		if (strcmp(name, "ssl") == 0)
 			assert_string_equal(d.tls[i], "1");
@@ -169,7 +168,28 @@ static void test_a_mysql_dsn_comes_apart(void **state)
 			assert_null(d.tls[i]);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-		assert_int_equal(my_dsn_parse(&a, bad[i], &d), E_INVALID);
+		assert_int_equal(mysql_url_parse(&d, &a, bad[i], MYSQL_URL_AGENT, NULL), E_INVALID);
+	arena_fini(&a);
+}
+
+static void test_only_the_url_of_a_store_has_a_list_of_hosts(void **state)
+{
+	struct mysql_url d;
+	struct arena a;
+
+	(void)state;
+	arena_init(&a, &mem_heap, 0);
+	assert_int_equal(mysql_url_parse(&d, &a, "mysql://u@a,[::1]:7/d?ssl=1&ssl=0", MYSQL_URL_STORE, NULL), OK);
+	assert_int_equal(d.n_hosts, 2);
+	assert_string_equal(d.hosts[0].name, "a");
+	assert_int_equal(d.hosts[0].port, 0);
+	assert_string_equal(d.hosts[1].name, "::1");
+	assert_int_equal(d.hosts[1].port, 7);
+	assert_false(d.wants_tls);
+	assert_int_equal(mysql_url_parse(&d, &a, "mysql://u@a,b:7/d?ssl_capath=/c", MYSQL_URL_AGENT, NULL), OK);
+	assert_int_equal(d.n_hosts, 1);
+	assert_string_equal(d.hosts[0].name, "a,b");
+	assert_true(d.wants_tls);
 	arena_fini(&a);
 }
 
@@ -259,6 +279,7 @@ int main(void)
 		cmocka_unit_test(test_text_changes_its_character_set_and_back),
 		cmocka_unit_test(test_the_oldest_kept_statement_goes_first),
 		cmocka_unit_test(test_a_mysql_dsn_comes_apart),
+		cmocka_unit_test(test_only_the_url_of_a_store_has_a_list_of_hosts),
 		cmocka_unit_test(test_a_value_cut_short_is_an_error),
 		cmocka_unit_test(test_out_of_memory_leaves_no_trace),
 	};

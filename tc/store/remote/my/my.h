@@ -3,6 +3,7 @@
 
 /* A store on MariaDB or MySQL, Galera included: what far_kind.h asks for. */
 
+#include "base/mysql_url.h"
 #include "tc/store/remote/remote_kind.h"
 
 #include <mysql.h>
@@ -18,29 +19,6 @@ struct my_session {
 };
 
 /* ---- my_url.c ---- */
-
-#define MY_HOSTS_MAX 16
-#define MY_TLS_MAX   7
-
-/* A URL in its parts; texts are in .text. */
-struct my_url {
-	struct buf text;
-	const char *user, *database;
-	struct {
-		const char *name;
-		unsigned port;
-	} hosts[MY_HOSTS_MAX];
-	size_t n_hosts;
-	const char *tls[MY_TLS_MAX];
-};
-
-/* *wrong says what. To be given to myurl_fini() in any case. E_INVALID, E_NOMEM. */
-MUST_CHECK int myurl_read(struct my_url *u, const struct mem *mem,
-			  const char *url, const char **wrong);
-void myurl_fini(struct my_url *u);
-/* What it says about TLS, for a connection to come. True: there must be some, which is
- * to be looked at, since the client library may do without. */
-bool myurl_use_tls(const struct my_url *u, MYSQL *conn);
 
 int my_read_url(struct far_place *p, const char *url, struct buf *error);
 

@@ -22,14 +22,30 @@ static void close_session(void *session)
 	mem_free(s->mem, s);
 }
 
-static int connect_to(struct far_link *l, const struct my_url *u, size_t host)
+static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
+{
+	static const enum mysql_option options[] = { MYSQL_URL_TLS(MYSQL_URL_OPTION) };
+	const my_bool on = 1, off = 0;
+
+	for (size_t i = 0; i < ARRAY_LEN(options); i++) {
+		const void *value = u->tls[i];
+
+		if (value && mysql_url_tls[i].is_switch)
+			value = u->tls[i][0] == '1' ? &on : &off;
+		if (value && mysql_optionsv(conn, options[i], value) != 0)
+			return false;
+	}
+	return !u->wants_tls || mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
+}
+
+static int connect_to(struct far_link *l, const struct mysql_url *u, size_t host)
 {
 	struct my_session *s = l->session;
 	/* A third, so that a host that swallows everything leaves time for the
 	 * next one. */
 	uint64_t patience_ms = 2000 + l->place->timeout_ms / 3;
+	unsigned port = u->hosts[host].port ? u->hosts[host].port : 3306;
 	MYSQL *done = NULL;
-	bool secret;
 	int wait;
 
 	s->conn = mysql_init(NULL);
@@ -39,17 +55,18 @@ static int connect_to(struct far_link *l, const struct my_url *u, size_t host)
 	(void)mysql_optionsv(s->conn, MYSQL_SET_CHARSET_NAME, "binary");
 	(void)mysql_optionsv(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
 			     "program_name", "treatyd");
-	secret = myurl_use_tls(u, s->conn);
+	if (!set_tls_options(s->conn, u))
+		return farlink_refuse(l, E_AGAIN, "connecting", "the client library rejects a TLS parameter of the URL", "");
 	wait = mysql_real_connect_start(
 		&done, s->conn, u->hosts[host].name, u->user,
-		l->place->password, u->database, u->hosts[host].port, NULL,
+		l->place->password, u->database, port, u->socket,
 		CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS);
 	while (wait) {
 		if (!mylink_await(l, "connecting", s->conn, patience_ms, &wait))
 			return E_AGAIN;
 		wait = mysql_real_connect_cont(&done, s->conn, wait);
 	}
-	if (done && secret && !mysql_get_ssl_cipher(s->conn))
+	if (done && u->wants_tls && !mysql_get_ssl_cipher(s->conn))
 		return farlink_refuse(l, E_AGAIN, "connecting",
 				      "the server offers no TLS", "");
 	return done ? OK : mylink_fail(l, "connecting", s->conn);
@@ -140,7 +157,7 @@ static int set_up(struct far_link *l)
 
 /* The first host that takes writes. Nothing of the caller's was sent yet, so whatever
  * is wrong may be better in a moment. */
-static int try_hosts(struct far_link *l, const struct my_url *u)
+static int try_hosts(struct far_link *l, const struct mysql_url *u)
 {
 	int rc = E_AGAIN;
 
@@ -157,8 +174,8 @@ static int open_session(struct far_link *l)
 {
 	const struct mem *mem = l->place->mem;
 	struct my_session *s = mem_alloc(mem, sizeof *s);
-	struct my_url u;
-	const char *wrong;
+	struct mysql_url u;
+	struct arena arena;
 	int rc;
 
 	if (!s)
@@ -167,10 +184,11 @@ static int open_session(struct far_link *l)
 	*s = (struct my_session){ .mem = mem, .packet = PACKET_MIN };
 	buf_init(&s->text, mem);
 	l->session = s;
-	rc = myurl_read(&u, mem, l->place->url, &wrong);
+	arena_init(&arena, mem, 1024);
+	rc = mysql_url_parse(&u, &arena, l->place->url, MYSQL_URL_STORE, NULL);
 	if (rc == OK)
 		rc = try_hosts(l, &u);
-	myurl_fini(&u);
+	arena_fini(&arena);
 	if (rc != OK)
 		farlink_close(l);
 	return rc;

@@ -4,7 +4,7 @@
 /*
  * The folder that a coordinator lives in:
  *
- *   treaty.db     the store (with treaty.db-wal, -turns1 to 3 and -mark while
+ *   treaty.db     the store (with treaty.db-wal and -turns1 to 3 while
  *                 it runs)
  *   lock          held while it runs; the process id
  *   coordinator   host:port in front of its xids (name.h)

@@ -201,23 +201,6 @@ static void test_a_start_that_was_broken_off_keeps_the_mark(void **state)
 	assert_damage_is_told(v, 3);
 }
 
-static void test_a_start_does_without_the_file_of_the_mark(void **state)
-{
-	struct fault_vfs *v = ended_after(3, FAULT_LOSE_NOTHING);
-	sqlite3_vfs *vfs = sqlite3_vfs_find(fault_vfs_name(v));
-	struct journal *j;
-
-	(void)state;
-	assert_int_equal(vfs->xDelete(vfs, "db-mark", 0), SQLITE_OK);
-	assert_int_equal(last_turn(v, 0), 3);
-	j = open_on(v, true);
-	assert_true(write_turn(j, 4));
-	journal_close(j);
-	assert_int_equal(fault_vfs_size(v, "db-mark"), STAMP);
-	fault_vfs_free(v);
-}
-
-/* A file's first page is written as a whole, again and again. */
 static void test_the_epoch_outlasts_each_round_and_start(void **state)
 {
 	struct fault_vfs *v = fault_vfs_new();
@@ -253,8 +236,6 @@ int main(void)
 			test_damage_before_the_last_turn_is_told_without_power),
 		cmocka_unit_test(
 			test_a_start_that_was_broken_off_keeps_the_mark),
-		cmocka_unit_test(
-			test_a_start_does_without_the_file_of_the_mark),
 		cmocka_unit_test(test_the_epoch_outlasts_each_round_and_start),
 	};
 

@@ -504,10 +504,10 @@ static void flip_journal(const char *file, size_t at, long *found, size_t *size)
 
 static void test_no_flipped_bit_of_the_journal_is_believed(void **state)
 {
-	static const char *const files[] = {
-		"treaty.db-wal", "treaty.db-turns1", "treaty.db-turns2",
-		"treaty.db-turns3", "treaty.db-mark"
-	};
+	static const char *const files[] = { "treaty.db-wal",
+					     "treaty.db-turns1",
+					     "treaty.db-turns2",
+					     "treaty.db-turns3" };
 	long found = 0;
 
 	(void)state;

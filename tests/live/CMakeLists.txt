@@ -95,6 +95,7 @@ live_script(servers ${source})
 
 # The treaty command: on files of stores, and at terminals.
 live_script(cli_store ${treatyd} ${treaty})
+live_script(store_0_2_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})
 live_script(cli_terminal ${treatyd} ${treaty})
 live_script(cli_operate ${treatyd} ${treaty})

@@ -1,19 +1,16 @@
 #include "tc/store/journal/journal.h"
 #include "tc/store/clock.h"
-#include "tc/store/journal/tail.h"
 
-#include <fcntl.h>
 #include <sqlite3.h>
-#include <sys/mman.h>
-#include <unistd.h>
 #include <xxhash.h>
 
 #define FILES     3
-#define MARK_FILE FILES               /* its number, behind those with frames */
+#define MARK_FILE FILES               /* PATH-mark, which only 0.2.0 writes */
 #define STAMP     24                  /* bytes: magic, number, checksum */
 #define MAGIC     0x5472547966726d31u /* of a frame */
 #define MARKED    0x547254796d61726bu /* of a mark, with a turn */
 #define HEADED    0x5472547968656164u /* of a file's head, with an epoch */
+#define GROW_MAX  262144              /* bytes by which a file grows at once */
 #define SCAN_STEP 65536
 #define PIECE     65536 /* SQLite's file layer takes less than 128 KiB at once */
 #define TO_WRITE  (SQLITE_OPEN_READWRITE | SQLITE_OPEN_WAL)
@@ -25,10 +22,9 @@ struct journal {
 	sqlite3_vfs *vfs;
 	sqlite3_file *files[FILES + 1];
 	char *paths[FILES + 1];
-	int direct[FILES];
-	uint8_t *mapped; /* the mark's file, or NULL */
-	int at;          /* the file that is written */
-	struct tail tail;
+	int at;             /* the file that is written */
+	sqlite3_int64 end;  /* the next write goes here */
+	sqlite3_int64 size; /* the file has at least this many bytes */
 	uint8_t head[STAMP];
 	bool unsynced;
 	uint64_t key;
@@ -126,10 +122,15 @@ static bool is_mark(const struct journal *j, const uint8_t *p)
 
 /* ---- files ---- */
 
-static void count_sync(struct journal *j, uint64_t from_us)
+static int sync_file(struct journal *j, sqlite3_file *f)
 {
+	uint64_t from_us = now_us();
+	int rc = f->pMethods->xSync(f,
+				    SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+
 	j->synced.syncs++;
 	j->synced.sync_us_total += now_us() - from_us;
+	return rc;
 }
 
 static void tell_stats(struct journal *j)
@@ -171,24 +172,6 @@ static int open_file(struct journal *j, const char *path, int which, int flags)
 	return j->vfs->xOpen(j->vfs, j->paths[which], f, flags, NULL);
 }
 
-static int open_frames(struct journal *j, const char *path, int which,
-		       int flags)
-{
-	int rc = open_file(j, path, which, flags);
-	sqlite3_file *f = j->files[which];
-	uint64_t from_us;
-
-	/* Only of this file layer is it known that a name is a file's. */
-	if (rc == SQLITE_OK && strcmp(j->vfs->zName, "unix") == 0)
-		j->direct[which] = tail_open_direct(j->paths[which]);
-	if (rc != SQLITE_OK || !(flags & SQLITE_OPEN_CREATE))
-		return rc;
-	from_us = now_us();
-	rc = f->pMethods->xSync(f, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
-	count_sync(j, from_us);
-	return rc;
-}
-
 static struct journal *journal_new(const struct mem *mem, const char *vfs)
 {
 	sqlite3_vfs *v = sqlite3_vfs_find(vfs);
@@ -198,8 +181,6 @@ static struct journal *journal_new(const struct mem *mem, const char *vfs)
 		return NULL;
 	j->mem = mem;
 	j->vfs = v;
-	for (int i = 0; i < FILES; i++)
-		j->direct[i] = -1;
 	return j;
 }
 
@@ -214,12 +195,15 @@ int journal_open(struct journal **out, const struct mem *mem, const char *vfs,
 	if (make)
 		flags |= SQLITE_OPEN_CREATE;
 	j->stats = stats;
-	for (int i = 0; i < FILES && rc == SQLITE_OK; i++)
-		rc = open_frames(j, path, i, flags);
+	for (int i = 0; i < FILES && rc == SQLITE_OK; i++) {
+		rc = open_file(j, path, i, flags);
+		if (rc == SQLITE_OK && make)
+			rc = sync_file(j, j->files[i]);
+	}
 	if (rc == SQLITE_OK) {
 		rc = open_file(j, path, MARK_FILE, TO_WRITE);
 		if ((rc & 0xff) == SQLITE_CANTOPEN)
-			rc = SQLITE_OK; /* journal_renew() makes it */
+			rc = SQLITE_OK;
 	}
 	tell_stats(j);
 	if (rc == SQLITE_OK)
@@ -233,12 +217,6 @@ void journal_close(struct journal *j)
 {
 	if (!j)
 		return;
-	tail_fini(&j->tail);
-	if (j->mapped)
-		(void)munmap(j->mapped, STAMP);
-	for (int i = 0; i < FILES; i++)
-		if (j->direct[i] >= 0)
-			(void)close(j->direct[i]);
 	for (int i = 0; i <= MARK_FILE; i++) {
 		sqlite3_file *f = j->files[i];
 
@@ -250,16 +228,22 @@ void journal_close(struct journal *j)
 	mem_free(j->mem, j);
 }
 
+/* A file that stays behind is harmless: its checksums are of a key that is gone. */
+static void remove_file(struct journal *j, int which)
+{
+	sqlite3_file *f = j->files[which];
+
+	if (!is_open(f))
+		return;
+	(void)f->pMethods->xClose(f);
+	f->pMethods = NULL;
+	(void)j->vfs->xDelete(j->vfs, j->paths[which], 0);
+}
+
 void journal_remove(struct journal *j)
 {
-	if (!j)
-		return;
-	for (int i = 0; i <= MARK_FILE; i++) {
-		if (is_open(j->files[i]))
-			(void)j->files[i]->pMethods->xClose(j->files[i]);
-		j->files[i]->pMethods = NULL;
-		(void)j->vfs->xDelete(j->vfs, j->paths[i], 0);
-	}
+	for (int i = 0; j && i < FILES; i++)
+		remove_file(j, i);
 	journal_close(j);
 }
 
@@ -439,7 +423,8 @@ static int find_marks(struct journal *j, struct place *p, struct buf *block,
 	return rc;
 }
 
-/* The turn in the mark's own file. Nothing there is no damage: it is never synced. */
+/* 0.2.0 keeps the last commit marker in PATH-mark. That file is never synced, so it may
+ * be empty or missing. */
 static int read_mark(struct journal *j, uint64_t *turn)
 {
 	sqlite3_file *f = j->files[MARK_FILE];
@@ -499,52 +484,68 @@ int journal_read(struct journal *j, uint64_t key, uint64_t *last,
 
 /* ---- writing ---- */
 
+static int write_at_end(struct journal *j, struct bytes b)
+{
+	sqlite3_file *f = j->files[j->at];
+	int rc = SQLITE_OK;
+
+	for (size_t at = 0; at < b.len && rc == SQLITE_OK; at += PIECE) {
+		size_t n = b.len - at < PIECE ? b.len - at : PIECE;
+
+		rc = f->pMethods->xWrite(f, b.data + at, (int)n, j->end);
+		j->end += (sqlite3_int64)n;
+	}
+	return rc;
+}
+
+/* An fsync of a file that has grown also writes file system metadata, and takes about
+ * twice as long. So the file grows seldom, by zeros that batches overwrite later.
+ * fallocate() would not help: the first write to such a block changes metadata too. */
+static int grow(struct journal *j)
+{
+	static const uint8_t zeros[4096];
+	sqlite3_file *f = j->files[j->at];
+	sqlite3_int64 wanted = j->end + (j->end < GROW_MAX ? j->end : GROW_MAX);
+	int rc = f->pMethods->xFileSize(f, &j->size);
+
+	if (j->size > j->end)
+		return rc;
+	for (j->size = j->end; rc == SQLITE_OK && j->size < wanted;
+	     j->size += (sqlite3_int64)sizeof zeros)
+		rc = f->pMethods->xWrite(f, zeros, sizeof zeros, j->size);
+	return rc;
+}
+
 int journal_append(struct journal *j, struct batch *f)
 {
+	int rc = SQLITE_OK;
+
 	if (buf_error(&f->bytes) != OK)
 		return SQLITE_NOMEM;
 	put_head(j, f);
 	j->unsynced = true;
-	return tail_put(&j->tail, buf_bytes(&f->bytes));
-}
-
-int journal_write(struct journal *j)
-{
-	return tail_write(&j->tail);
+	if (j->end == 0)
+		rc = write_at_end(j, (struct bytes){ j->head, sizeof j->head });
+	if (rc == SQLITE_OK)
+		rc = write_at_end(j, buf_bytes(&f->bytes));
+	return rc == SQLITE_OK && j->end >= j->size ? grow(j) : rc;
 }
 
 int journal_sync(struct journal *j)
 {
-	uint64_t from_us = now_us();
-	int rc = tail_sync(&j->tail);
+	int rc = sync_file(j, j->files[j->at]);
 
-	count_sync(j, from_us);
 	j->unsynced = rc != SQLITE_OK;
 	return rc;
 }
 
-/* To write it behind the frame now would bring that page into the kernel's cache, and
- * the next sync would have to take it from there. */
 int journal_mark(struct journal *j, uint64_t turn)
 {
-	sqlite3_file *f = j->files[MARK_FILE];
 	uint8_t mark[STAMP];
-	int rc;
 
 	tell_stats(j);
 	put_stamp(mark, MARKED, turn, j->key);
-	rc = tail_put(&j->tail, (struct bytes){ mark, sizeof mark });
-	if (rc == SQLITE_OK && j->mapped)
-		memcpy(j->mapped, mark, sizeof mark);
-	else if (rc == SQLITE_OK)
-		rc = f->pMethods->xWrite(f, mark, sizeof mark, 0);
-	return rc;
-}
-
-static int begin_file(struct journal *j)
-{
-	tail_begin(&j->tail, j->files[j->at], j->direct[j->at]);
-	return tail_put(&j->tail, (struct bytes){ j->head, sizeof j->head });
+	return write_at_end(j, (struct bytes){ mark, sizeof mark });
 }
 
 int journal_switch(struct journal *j)
@@ -553,60 +554,22 @@ int journal_switch(struct journal *j)
 
 	tell_stats(j);
 	j->at = (j->at + 1) % FILES;
+	j->end = j->size = 0;
 	j->unsynced = false;
-	return rc == SQLITE_OK ? begin_file(j) : rc;
-}
-
-/* An answer waits for each mark, and memory takes one without a system call. Only on
- * file systems that write in place (tail.h), and once the file has its bytes: a full
- * disk could only be told by a signal. */
-static int open_mark(struct journal *j)
-{
-	static const uint8_t none[STAMP];
-	sqlite3_file *f = j->files[MARK_FILE];
-	sqlite3_int64 size = 0;
-	int fd, rc = SQLITE_OK;
-	void *p;
-
-	if (!is_open(f))
-		rc = j->vfs->xOpen(j->vfs, j->paths[MARK_FILE], f,
-				   TO_WRITE | SQLITE_OPEN_CREATE, NULL);
-	if (rc == SQLITE_OK)
-		rc = f->pMethods->xFileSize(f, &size);
-	if (rc == SQLITE_OK && size < STAMP)
-		rc = f->pMethods->xWrite(f, none, sizeof none, 0);
-	if (rc != SQLITE_OK || j->direct[j->at] < 0)
-		return rc;
-	fd = open(j->paths[MARK_FILE], O_RDWR | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0)
-		return SQLITE_OK;
-	p = mmap(NULL, STAMP, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-	j->mapped = p == MAP_FAILED ? NULL : p;
-	(void)close(fd);
-	return SQLITE_OK;
-}
-
-/* The free file keeps its head: it may be the only one. */
-static int begin_writing(struct journal *j)
-{
-	sqlite3_file *f = j->files[j->at];
-	int rc = tail_init(&j->tail, j->mem);
-
-	if (rc == SQLITE_OK)
-		rc = open_mark(j);
-	if (rc == SQLITE_OK)
-		rc = f->pMethods->xRead(f, j->head, sizeof j->head, 0);
-	return rc == SQLITE_OK || rc == SQLITE_IOERR_SHORT_READ ? begin_file(j)
-								: rc;
+	return rc;
 }
 
 int journal_renew(struct journal *j, uint64_t key, const struct list *batches)
 {
-	uint8_t mark[STAMP];
+	sqlite3_file *file = j->files[j->at];
 	uint64_t last = 0;
-	int rc = begin_writing(j);
+	/* The free file keeps its header, which may be the only one. */
+	int rc = file->pMethods->xRead(file, j->head, sizeof j->head, 0);
 
+	if (rc == SQLITE_IOERR_SHORT_READ)
+		rc = SQLITE_OK;
 	j->key = key;
+	j->end = STAMP;
 	LIST_EACH(node, batches) {
 		struct batch *f = CONTAINER_OF(node, struct batch, link);
 
@@ -614,26 +577,22 @@ int journal_renew(struct journal *j, uint64_t key, const struct list *batches)
 			rc = journal_append(j, f);
 		last = f->turn;
 	}
-	if (rc != SQLITE_OK || last == 0)
-		return rc;
-	rc = journal_sync(j);
-	tell_stats(j);
-	/* Only behind the frame: the mark's own file still speaks for the old key. */
-	put_stamp(mark, MARKED, last, j->key);
-	if (rc == SQLITE_OK)
-		rc = tail_put(&j->tail, (struct bytes){ mark, sizeof mark });
-	return rc == SQLITE_OK ? tail_write(&j->tail) : rc;
+	if (rc == SQLITE_OK && last > 0)
+		rc = journal_sync(j);
+	return rc == SQLITE_OK && last > 0 ? journal_mark(j, last) : rc;
 }
 
 int journal_forget(struct journal *j, uint64_t epoch)
 {
+	sqlite3_file *f = j->files[j->at];
 	int rc;
 
 	put_stamp(j->head, HEADED, epoch, 0);
-	rc = tail_amend(&j->tail, (struct bytes){ j->head, sizeof j->head });
+	rc = f->pMethods->xWrite(f, j->head, sizeof j->head, 0);
 	j->unsynced = true;
 	for (int i = 0; i < FILES && rc == SQLITE_OK; i++)
 		if (i != j->at)
 			rc = j->files[i]->pMethods->xTruncate(j->files[i], 0);
+	remove_file(j, MARK_FILE);
 	return rc;
 }

@@ -6,7 +6,7 @@
  * written while the tables take over what the one before it has. The third is free,
  * for the next start.
  *
- *   PATH-turns1, PATH-turns2, PATH-turns3; and PATH-mark
+ *   PATH-turns1, PATH-turns2, PATH-turns3
  *
  * How nothing is lost, and nothing damaged is believed
  * ----------------------------------------------------
@@ -14,9 +14,8 @@
  *    Frames stand one behind the other; a file is written again from its start.
  *    Behind the last one are older ones, or zeros.
  *  - Once a sync has made a frame durable, a mark behind it says so. That one is
- *    written with the next frame, so it is there after a loss of power if one more
- *    sync followed. A copy goes into PATH-mark at once, which is never synced: it is
- *    there after a crash of the process.
+ *    there after a crash of the process, and after a loss of power if one more sync
+ *    followed.
  *  - Reading ends at the first frame that is not whole, or not the next one. If
  *    a mark anywhere names a later turn, something durable is damaged, and that
  *    is an error; without one, nobody was told of what is missing.
@@ -27,8 +26,8 @@
  *    nothing in it. The head of a file therefore says which epoch they know.
  *
  * Files are opened by SQLite's file layer, as the store's own is: with its owner
- * and mode, and with the faults that tests make there; tail.h says how they are
- * written. Calls answer with SQLite's codes. One thread at a time.
+ * and mode, and with the faults that tests make there.
+ * Calls answer with SQLite's codes. One thread at a time.
  */
 
 #include "base/buf.h"
@@ -88,10 +87,8 @@ MUST_CHECK int journal_renew(struct journal *j, uint64_t key,
 /* The tables know the new key, and this epoch, durably. */
 MUST_CHECK int journal_forget(struct journal *j, uint64_t epoch);
 
-/* Append it; it may be only in memory until one of the next two is called. */
+/* Append it. It outlasts the process when this returns. */
 MUST_CHECK int journal_append(struct journal *j, struct batch *f);
-/* Everything that was appended outlasts the process when this returns. */
-MUST_CHECK int journal_write(struct journal *j);
 /* Everything that was appended is on the disk when this returns. Any thread,
  * while no other one uses the journal. */
 MUST_CHECK int journal_sync(struct journal *j);

@@ -71,7 +71,7 @@ static uint64_t count_rows(const struct effect *effects, size_t n)
 	return rows;
 }
 
-/* It may be only in the journal's memory then. */
+/* Everything but the sync. */
 static int write_turn(struct store_sqlite *s, const struct effect *effects,
 		      size_t n, uint64_t epoch)
 {
@@ -97,18 +97,13 @@ static int write_turn(struct store_sqlite *s, const struct effect *effects,
 	return OK;
 }
 
-static int written(struct store_sqlite *s, int rc)
-{
-	return rc == SQLITE_OK ? OK : fail(s, rc, "writing its journal");
-}
-
 /* What the journal's sync said. */
 static int synced(struct store_sqlite *s, int rc)
 {
 	if (rc == SQLITE_OK)
 		rc = journal_mark(s->journal, s->turn);
 	s->base.stats.batches_durable++;
-	return written(s, rc);
+	return rc == SQLITE_OK ? OK : fail(s, rc, "writing its journal");
 }
 
 static int pass_on(struct store_sqlite *s)
@@ -137,8 +132,6 @@ int sqlite_apply(struct store *base, const struct effect *effects, size_t n,
 
 	if (rc == OK && durable)
 		rc = synced(s, journal_sync(s->journal));
-	else if (rc == OK)
-		rc = written(s, journal_write(s->journal));
 	return rc == OK ? pass_on(s) : rc;
 }
 

@@ -81,13 +81,9 @@ EXPORT ssize_t write(int fd, const void *data, size_t len)
 	return syscall(SYS_write, fd, data, len);
 }
 
-/* With O_DSYNC it is a sync, too. */
 EXPORT ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
 {
-	long flags = syscall(SYS_fcntl, fd, F_GETFL);
-
-	if (fails(fd, trouble()->write_errno) ||
-	    (flags >= 0 && (flags & O_DSYNC) && sync_fails(fd)))
+	if (fails(fd, trouble()->write_errno))
 		return -1;
 	return syscall(SYS_pwrite64, fd, data, len, at);
 }

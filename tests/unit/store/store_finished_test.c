@@ -63,8 +63,8 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
-	static const char *const names[] = { "",        "-wal",    "-turns1",
-					     "-turns2", "-turns3", "-mark" };
+	static const char *const names[] = { "", "-wal", "-turns1", "-turns2",
+					     "-turns3" };
 	struct fixture *f = *state;
 	char path[100];
 

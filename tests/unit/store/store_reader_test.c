@@ -50,7 +50,7 @@ static int tear_down(void **state)
 {
 	static const char *const names[] = { "",         "-wal",    "-shm",
 					     ".compact", "-turns1", "-turns2",
-					     "-turns3",  "-mark" };
+					     "-turns3" };
 	struct fixture *f = *state;
 
 	store_reader_close(f->r);

@@ -82,10 +82,10 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
 	struct fixture *f = *state;
-	static const char *const names[] = {
-		"treaty.db",        "treaty.db-wal",    "treaty.db-turns1",
-		"treaty.db-turns2", "treaty.db-turns3", "treaty.db-mark"
-	};
+	static const char *const names[] = { "treaty.db", "treaty.db-wal",
+					     "treaty.db-turns1",
+					     "treaty.db-turns2",
+					     "treaty.db-turns3" };
 
 	store_close(f->life.s);
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {

@@ -7,7 +7,6 @@
 #include "relay/config.h"
 #include "relay/worker.h"
 
-#include <amqp_framing.h>
 #include <poll.h>
 #include <stdio.h>
 

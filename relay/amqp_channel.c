@@ -2,8 +2,6 @@
 
 #include "base/buf.h"
 
-#include <amqp_framing.h>
-
 void channel_init(struct channel *c)
 {
 	*c = (struct channel){ .state = CHANNEL_CLOSED };

@@ -22,8 +22,7 @@
  */
 
 #include "relay/parcel.h"
-
-#include <amqp.h>
+#include "relay/rabbitmq.h"
 
 enum channel_state { CHANNEL_CLOSED, CHANNEL_OPENING, CHANNEL_READY };
 

@@ -6,8 +6,7 @@
  */
 
 #include "base/buf.h"
-
-#include <amqp.h>
+#include "relay/rabbitmq.h"
 
 #define RABBIT_CHANNELS 64 /* that a connection asks for */
 

@@ -17,11 +17,9 @@
  */
 
 #include "base/base.h"
+#include "relay/rabbitmq.h"
 #include "tests/fakes/free_port.h"
 
-#include <amqp.h>
-#include <amqp_framing.h>
-#include <amqp_tcp_socket.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>

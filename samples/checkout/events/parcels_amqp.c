@@ -1,8 +1,14 @@
 #include "samples/checkout/events/parcels.h"
 
+#if __has_include(<rabbitmq-c/amqp.h>) /* librabbitmq 0.12 and later */
+#include <rabbitmq-c/amqp.h>
+#include <rabbitmq-c/framing.h>
+#include <rabbitmq-c/tcp_socket.h>
+#else
 #include <amqp.h>
 #include <amqp_framing.h>
 #include <amqp_tcp_socket.h>
+#endif
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,6 @@
 #include "tests/live/support/rabbit_proc.h"
 #include "tests/live/support/servers.h"
 
-#include <amqp_framing.h>
 #include <stdlib.h>
 
 static struct rabbit rabbit;

@@ -3,7 +3,6 @@
 #include "tests/live/support/relay_world.h"
 #include "tests/live/support/servers.h"
 
-#include <amqp_framing.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>

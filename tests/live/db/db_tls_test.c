@@ -120,7 +120,8 @@ static MYSQL *connect_as(const char *user, const char *ca, const char *name)
 	struct mysql_url d;
 
 	arena_init(&arena, &mem_heap, 0);
-	assert_int_equal(mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL), OK);
+	assert_int_equal(
+		mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL), OK);
 	(void)snprintf(path[0], sizeof path[0], "%s/%s.pem", certs, ca);
 	(void)mysql_optionsv(conn, MYSQL_OPT_SSL_CA, path[0]);
 	(void)mysql_optionsv(conn, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &on);
@@ -132,8 +133,8 @@ static MYSQL *connect_as(const char *user, const char *ca, const char *name)
 		(void)mysql_optionsv(conn, MYSQL_OPT_SSL_CERT, path[1]);
 		(void)mysql_optionsv(conn, MYSQL_OPT_SSL_KEY, path[2]);
 	}
-	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password, d.database,
-				d.hosts[0].port, NULL, 0))
+	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
+				d.database, d.hosts[0].port, NULL, 0))
 		fail_msg("%s: %s", user, mysql_error(conn));
 	arena_fini(&arena);
 	return conn;

@@ -159,7 +159,8 @@ static void test_bad_urls_are_refused_and_no_password_is_told(void **state)
 	assert_refused(f, "mysql://u%zz@h/d", "%XX");
 	assert_refused(f, "mysql://u@h:port/d", "does not have the form");
 	assert_refused(f, "mysql://u@h,/d", "name each host");
-	assert_refused(f, "mariadb://u@h/d?colour=hunter2", "unknown parameter");
+	assert_refused(f, "mariadb://u@h/d?colour=hunter2",
+		       "unknown parameter");
 	assert_refused(f, "mysql://u@h/d?ssl=maybe", "invalid value");
 	assert_refused(f, "mysql://u@h/d?tls_passphrase=hunter2", "ssl_key");
 	assert_refused(f, "mysql://u@h", "name the database");

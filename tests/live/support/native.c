@@ -29,8 +29,8 @@ MYSQL *native_my(const char *dsn)
 	arena_init(&arena, &mem_heap, 0);
 	REQUIRE(mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL) == OK);
 	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password, d.database,
-				d.hosts[0].port, d.socket, 0))
+	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
+				d.database, d.hosts[0].port, d.socket, 0))
 		give_up(dsn, mysql_error(conn));
 	arena_fini(&arena);
 	return conn;

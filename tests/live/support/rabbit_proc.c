@@ -3,7 +3,6 @@
 #include "tests/fakes/free_port.h"
 #include "tests/live/support/live.h"
 
-#include <amqp_tcp_socket.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>

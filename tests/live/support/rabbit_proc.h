@@ -9,9 +9,8 @@
  * What cannot be started ends the test.
  */
 
+#include "relay/rabbitmq.h"
 #include "tests/live/support/broker_proc.h"
-
-#include <amqp.h>
 
 struct rabbit {
 	struct proc server, epmd;

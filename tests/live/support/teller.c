@@ -151,8 +151,9 @@ static bool open_mysql(struct teller *t, struct side *s)
 	arena_init(&arena, &mem_heap, 0);
 	if (mysql_url_parse(&d, &arena, s->dsn, MYSQL_URL_AGENT, NULL) != OK)
 		give_up(s->dsn);
-	open = mysql_real_connect(conn, d.hosts[0].name, d.user, d.password, d.database,
-				  d.hosts[0].port, d.socket, 0) != NULL &&
+	open = mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
+				  d.database, d.hosts[0].port, d.socket,
+				  0) != NULL &&
 	       treaty_at_wrap_mysql(t->t, conn, NULL, &s->at) == TREATY_OK;
 	arena_fini(&arena);
 	if (open)

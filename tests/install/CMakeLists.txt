@@ -2,6 +2,10 @@ if(NOT TARGET treaty)
   return()
 endif()
 
+add_test(NAME install_setup
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/setup_test ${treaty_SOURCE_DIR})
+set_tests_properties(install_setup PROPERTIES LABELS install)
+
 # Sanitizer runtimes do not belong in what strangers link.
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize|--coverage")
   add_test(NAME install

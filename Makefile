@@ -13,7 +13,7 @@
 #                   PAGE=docs/reference/performance.md: writes the figures there;
 #                   GROWTH=docs/operate/high-availability.md: only how a group grows, into that page
 #   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
-#                   PROFILE=no: does not run a treatyd to optimize by what it does
+#                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
 #   make cov        line and branch coverage of tc/core
 #   make fuzz       SECONDS=30: each fuzzer for so long, to the first finding
 #   make soak       COUNT=20000: so many random cases of global transactions on
@@ -67,7 +67,7 @@ ifeq ($(DB)$(STORE),servers)
 endif
 
 test:
-	@scripts/setup $(build) databases tests
+	@scripts/setup $(build) databases tests slow
 	@scripts/test
 
 bench:
@@ -79,17 +79,17 @@ bench:
 		$(if $(GROWTH),--growth $(GROWTH))
 
 cov:
-	@scripts/setup $(build) databases tests
+	@scripts/setup $(build) databases tests slow
 	@scripts/build cov
 	@scripts/coverage build/cov
 
 fuzz:
-	@scripts/setup $(build) tests
+	@scripts/setup $(build) tests slow
 	@scripts/build fuzz
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests kafka
+	@scripts/setup $(build) databases tests slow kafka
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

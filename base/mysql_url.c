@@ -80,8 +80,9 @@ static bool parse_parameter(struct mysql_url *u, char *name,
 	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++) {
 		if (strcmp(name, mysql_url_tls[i].name) != 0)
 			continue;
-		if (!*value || (mysql_url_tls[i].is_switch &&
-				strcmp(value, "0") != 0 && strcmp(value, "1") != 0))
+		if (!*value ||
+		    (mysql_url_tls[i].is_switch && strcmp(value, "0") != 0 &&
+		     strcmp(value, "1") != 0))
 			return false;
 		to = &u->tls[i];
 	}

@@ -50,8 +50,9 @@ struct mysql_url {
 		const char *name;
 		unsigned port;
 	} hosts[MYSQL_URL_HOSTS_MAX];
-	size_t n_hosts;                       /* at least 1 */
-	const char *tls[MYSQL_URL_TLS_COUNT]; /* in the order of mysql_url_tls */
+	size_t n_hosts; /* at least 1 */
+	const char
+		*tls[MYSQL_URL_TLS_COUNT]; /* in the order of mysql_url_tls */
 	bool has_secret; /* a password, or the passphrase of a key */
 	bool wants_tls;  /* the connection must not go on without TLS */
 };

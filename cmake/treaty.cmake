@@ -1,6 +1,7 @@
 # The build's own vocabulary: how a folder, a test and a warning are spelled.
 
-option(TREATY_WERROR "treat warnings as errors" ${PROJECT_IS_TOP_LEVEL})
+# Off for users: a newer compiler or library may warn about code that works.
+option(TREATY_WERROR "treat warnings as errors" OFF)
 
 if(NOT CMAKE_BUILD_TYPE AND PROJECT_IS_TOP_LEVEL)
   set(CMAKE_BUILD_TYPE RelWithDebInfo CACHE STRING "" FORCE)

@@ -27,10 +27,11 @@ static void *connect_mysql(const struct ground *g)
 	struct mysql_url d;
 
 	arena_init(&arena, &mem_heap, 0);
-	REQUIRE(mysql_url_parse(&d, &arena, g->dsn, MYSQL_URL_AGENT, NULL) == OK);
+	REQUIRE(mysql_url_parse(&d, &arena, g->dsn, MYSQL_URL_AGENT, NULL) ==
+		OK);
 	mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-	made = mysql_real_connect(conn, d.hosts[0].name, d.user, d.password, d.database,
-				  d.hosts[0].port, d.socket, 0);
+	made = mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
+				  d.database, d.hosts[0].port, d.socket, 0);
 	if (!made)
 		fprintf(stderr, "%s\n", mysql_error(conn));
 	arena_fini(&arena);

@@ -13,12 +13,11 @@ const char *my_tls_of(MYSQL *conn, size_t i)
 	if (options[i] == MYSQL_OPT_SSL_ENFORCE)
 		return "1";
 	if (mysql_url_tls[i].is_switch)
-		return mysql_get_optionv(conn, options[i], &on) == 0 &&
-				       on
+		return mysql_get_optionv(conn, options[i], &on) == 0 && on
 			       ? "1"
 			       : "0";
-	if (mysql_get_optionv(conn, options[i], (void *)&text) != 0 ||
-	    !text || !*text)
+	if (mysql_get_optionv(conn, options[i], (void *)&text) != 0 || !text ||
+	    !*text)
 		return NULL;
 	return text;
 }
@@ -28,8 +27,9 @@ int my_tls_ask(MYSQL *conn, const struct mysql_url *d)
 	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++) {
 		const char *value = d->tls[i];
 		my_bool on = value && *value == '1';
-		const void *arg = mysql_url_tls[i].is_switch ? (const void *)&on
-						       : (const void *)value;
+		const void *arg = mysql_url_tls[i].is_switch
+					  ? (const void *)&on
+					  : (const void *)value;
 
 		if (value && mysql_optionsv(conn, options[i], arg) != 0)
 			return E_UNSUPPORTED;

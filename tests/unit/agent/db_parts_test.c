@@ -137,24 +137,31 @@ static void test_a_mysql_dsn_comes_apart(void **state)
 
 	(void)state;
 	arena_init(&a, &mem_heap, 0);
-	assert_int_equal(
-		mysql_url_parse(&d, &a, "mysql://u%40:p:%2F@h:33/d?socket=/s", MYSQL_URL_AGENT, NULL),
-		OK);
+	assert_int_equal(mysql_url_parse(&d, &a,
+					 "mysql://u%40:p:%2F@h:33/d?socket=/s",
+					 MYSQL_URL_AGENT, NULL),
+			 OK);
 	assert_string_equal(d.user, "u@");
 	assert_string_equal(d.password, "p:/");
 	assert_string_equal(d.hosts[0].name, "h");
 	assert_int_equal(d.hosts[0].port, 33);
 	assert_string_equal(d.database, "d");
 	assert_string_equal(d.socket, "/s");
-	assert_int_equal(mysql_url_parse(&d, &a, "mariadb://[::1]:7", MYSQL_URL_AGENT, NULL), OK);
+	assert_int_equal(mysql_url_parse(&d, &a, "mariadb://[::1]:7",
+					 MYSQL_URL_AGENT, NULL),
+			 OK);
 	assert_string_equal(d.hosts[0].name, "::1");
 	assert_int_equal(d.hosts[0].port, 7);
 	assert_null(d.user);
 	assert_null(d.database);
-	assert_int_equal(mysql_url_parse(&d, &a, "mysql:///d", MYSQL_URL_AGENT, NULL), OK);
+	assert_int_equal(
+		mysql_url_parse(&d, &a, "mysql:///d", MYSQL_URL_AGENT, NULL),
+		OK);
 	assert_null(d.hosts[0].name);
 	assert_int_equal(
-		mysql_url_parse(&d, &a, "mysql://h/d?ssl_ca=/a%26b&ssl=1&socket=/s", MYSQL_URL_AGENT, NULL),
+		mysql_url_parse(&d, &a,
+				"mysql://h/d?ssl_ca=/a%26b&ssl=1&socket=/s",
+				MYSQL_URL_AGENT, NULL),
 		OK);
 	assert_string_equal(d.socket, "/s");
 	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++) {
@@ -168,7 +175,9 @@ static void test_a_mysql_dsn_comes_apart(void **state)
 			assert_null(d.tls[i]);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-		assert_int_equal(mysql_url_parse(&d, &a, bad[i], MYSQL_URL_AGENT, NULL), E_INVALID);
+		assert_int_equal(
+			mysql_url_parse(&d, &a, bad[i], MYSQL_URL_AGENT, NULL),
+			E_INVALID);
 	arena_fini(&a);
 }
 
@@ -179,14 +188,20 @@ static void test_only_the_url_of_a_store_has_a_list_of_hosts(void **state)
 
 	(void)state;
 	arena_init(&a, &mem_heap, 0);
-	assert_int_equal(mysql_url_parse(&d, &a, "mysql://u@a,[::1]:7/d?ssl=1&ssl=0", MYSQL_URL_STORE, NULL), OK);
+	assert_int_equal(mysql_url_parse(&d, &a,
+					 "mysql://u@a,[::1]:7/d?ssl=1&ssl=0",
+					 MYSQL_URL_STORE, NULL),
+			 OK);
 	assert_int_equal(d.n_hosts, 2);
 	assert_string_equal(d.hosts[0].name, "a");
 	assert_int_equal(d.hosts[0].port, 0);
 	assert_string_equal(d.hosts[1].name, "::1");
 	assert_int_equal(d.hosts[1].port, 7);
 	assert_false(d.wants_tls);
-	assert_int_equal(mysql_url_parse(&d, &a, "mysql://u@a,b:7/d?ssl_capath=/c", MYSQL_URL_AGENT, NULL), OK);
+	assert_int_equal(mysql_url_parse(&d, &a,
+					 "mysql://u@a,b:7/d?ssl_capath=/c",
+					 MYSQL_URL_AGENT, NULL),
+			 OK);
 	assert_int_equal(d.n_hosts, 1);
 	assert_string_equal(d.hosts[0].name, "a,b");
 	assert_true(d.wants_tls);
@@ -279,7 +294,8 @@ int main(void)
 		cmocka_unit_test(test_text_changes_its_character_set_and_back),
 		cmocka_unit_test(test_the_oldest_kept_statement_goes_first),
 		cmocka_unit_test(test_a_mysql_dsn_comes_apart),
-		cmocka_unit_test(test_only_the_url_of_a_store_has_a_list_of_hosts),
+		cmocka_unit_test(
+			test_only_the_url_of_a_store_has_a_list_of_hosts),
 		cmocka_unit_test(test_a_value_cut_short_is_an_error),
 		cmocka_unit_test(test_out_of_memory_leaves_no_trace),
 	};

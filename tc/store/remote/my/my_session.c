@@ -24,7 +24,8 @@ static void close_session(void *session)
 
 static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
 {
-	static const enum mysql_option options[] = { MYSQL_URL_TLS(MYSQL_URL_OPTION) };
+	static const enum mysql_option options[] = { MYSQL_URL_TLS(
+		MYSQL_URL_OPTION) };
 	const my_bool on = 1, off = 0;
 
 	for (size_t i = 0; i < ARRAY_LEN(options); i++) {
@@ -35,10 +36,12 @@ static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
 		if (value && mysql_optionsv(conn, options[i], value) != 0)
 			return false;
 	}
-	return !u->wants_tls || mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
+	return !u->wants_tls ||
+	       mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
 }
 
-static int connect_to(struct far_link *l, const struct mysql_url *u, size_t host)
+static int connect_to(struct far_link *l, const struct mysql_url *u,
+		      size_t host)
 {
 	struct my_session *s = l->session;
 	/* A third, so that a host that swallows everything leaves time for the
@@ -56,7 +59,10 @@ static int connect_to(struct far_link *l, const struct mysql_url *u, size_t host
 	(void)mysql_optionsv(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
 			     "program_name", "treatyd");
 	if (!set_tls_options(s->conn, u))
-		return farlink_refuse(l, E_AGAIN, "connecting", "the client library rejects a TLS parameter of the URL", "");
+		return farlink_refuse(
+			l, E_AGAIN, "connecting",
+			"the client library rejects a TLS parameter of the URL",
+			"");
 	wait = mysql_real_connect_start(
 		&done, s->conn, u->hosts[host].name, u->user,
 		l->place->password, u->database, port, u->socket,

@@ -29,8 +29,7 @@ static char *name_of(const struct mem *mem, const struct mysql_url *u)
 	buf_printf(&name, "database %s on ", u->database);
 	for (size_t i = 0; i < u->n_hosts; i++)
 		buf_printf(&name, "%s%s", i > 0 ? "," : "", u->hosts[i].name);
-	text = buf_error(&name) == OK ? mem_text(mem, buf_bytes(&name))
-				      : NULL;
+	text = buf_error(&name) == OK ? mem_text(mem, buf_bytes(&name)) : NULL;
 	buf_fini(&name);
 	return text;
 }

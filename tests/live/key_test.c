@@ -219,7 +219,7 @@ static void test_the_right_key_gets_in_and_works(void **state)
 	assert_int_equal(run(&f->d, &out, "key create shop"), 0);
 	buf_clear(&out);
 	assert_int_equal(run(&f->d, &out, "key create shop"), 5);
-	assert_non_null(strstr(buf_text(&out), "has as many keys"));
+	assert_non_null(strstr(buf_text(&out), "has reached the limit"));
 	buf_fini(&out);
 	assert_true(treatyd_said(&f->d, "agent connected"));
 	assert_true(treatyd_said(&f->d, f->shop_id));

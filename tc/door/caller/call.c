@@ -385,24 +385,24 @@ static const char *sentence(CURLcode code)
 {
 	switch (code) {
 	case CURLE_COULDNT_RESOLVE_HOST:
-		return "its name was not found";
+		return "host name not resolved";
 	case CURLE_COULDNT_CONNECT:
-		return "no connection";
+		return "connection failed";
 	case CURLE_OPERATION_TIMEDOUT:
-		return "no complete answer in time";
+		return "timed out without a complete response";
 	case CURLE_GOT_NOTHING:
-		return "the connection was closed without an answer";
+		return "connection closed without a response";
 	case CURLE_SEND_ERROR:
 	case CURLE_RECV_ERROR:
 	case CURLE_PARTIAL_FILE:
-		return "the connection broke";
+		return "connection lost";
 	case CURLE_SSL_CONNECT_ERROR:
 	case CURLE_PEER_FAILED_VERIFICATION:
 	case CURLE_SSL_CACERT_BADFILE:
 		return "TLS failed";
 	case CURLE_OUT_OF_MEMORY:
 	case CURLE_WRITE_ERROR:
-		return "the coordinator has no memory for it";
+		return "the coordinator is out of memory";
 	default:
 		return curl_easy_strerror(code);
 	}

@@ -123,14 +123,15 @@ static void start_waiting(struct caller *c)
 	struct call *call;
 
 	while ((call = caller_queue_late(c)))
-		caller_call_fail(call, "no place for the call became free in "
-				       "time; others to the same target are "
-				       "under way, or too many to all");
+		caller_call_fail(
+			call,
+			"timed out in the call queue: too many concurrent "
+			"calls to this target, or in total");
 	while ((call = caller_queue_next(c))) {
 		if (caller_call_start(call) == OK)
 			continue;
 		caller_queue_done(c, call, TARGET_AS_BEFORE);
-		caller_call_fail(call, "the coordinator has no memory for it");
+		caller_call_fail(call, "the coordinator is out of memory");
 	}
 }
 
@@ -341,8 +342,10 @@ static int set_up(struct caller *c, struct buf *error)
 	if (rc == OK)
 		rc = set_up_library(c);
 	if (rc == E_UNSUPPORTED) {
-		buf_put_text(error, "libcurl is too old or built without what "
-				    "is needed to call HTTP participants");
+		buf_put_text(
+			error,
+			"libcurl is too old or lacks a feature required to "
+			"call HTTP participants");
 		return E_IO;
 	}
 	if (rc != OK)
@@ -350,7 +353,9 @@ static int set_up(struct caller *c, struct buf *error)
 	c->epoll = epoll_create1(EPOLL_CLOEXEC);
 	if (c->epoll >= 0)
 		return OK;
-	buf_printf(error, "an epoll for HTTP participants: %s",
+	buf_printf(error,
+		   "cannot create the epoll instance for HTTP "
+		   "participants: %s",
 		   strerror(errno));
 	return E_IO;
 }

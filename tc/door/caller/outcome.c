@@ -145,8 +145,8 @@ static int member(struct arena *arena, const struct caller_answer *a,
 static const char *hint(int http, bool broken)
 {
 	if (broken)
-		return "; the body is not the JSON that its Content-Type "
-		       "promises, or too long";
+		return "; the body is declared as JSON but is invalid or "
+		       "too long";
 	if (http >= 300 && http <= 399)
 		return "; redirects are not followed";
 	return "";

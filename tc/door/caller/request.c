@@ -112,7 +112,9 @@ static int put_base(struct buf *out, const struct command *c,
 		break;
 	}
 	if (out->len == 0 && buf_error(out) == OK)
-		return refuse(why, "it was registered without a URL for this");
+		return refuse(why,
+			      "the participant has no URL registered for this "
+			      "operation");
 	return buf_error(out);
 }
 
@@ -172,7 +174,8 @@ static int make_url(struct caller_request *rq, struct arena *arena,
 		return rc;
 	/* What comes with the parameters is longer than a URL may be. */
 	if (url_parse(&parsed, buf_bytes(&base), &wrong) != OK) {
-		buf_printf(why, "its URL is refused: %s", wrong);
+		buf_printf(why, "the participant's URL is not allowed: %s",
+			   wrong);
 		return E_INVALID;
 	}
 	buf_init(&url, &arena->as_mem);

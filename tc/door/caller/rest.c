@@ -64,10 +64,10 @@ static int look_up(const struct filling *f, struct bytes name,
 	*out = at;
 	if (rc != OK || at.len > 0)
 		return rc;
-	buf_printf(
-		f->why,
-		"the input has no text or number {%.*s}, which its URL or a header needs",
-		(int)name.len, (const char *)name.data);
+	buf_printf(f->why,
+		   "the input has no string or number for the "
+		   "placeholder {%.*s} in the URL or a header",
+		   (int)name.len, (const char *)name.data);
 	return E_INVALID;
 }
 
@@ -135,7 +135,8 @@ static int read_headers(const struct filling *f, struct participant *p,
 		       !same_name(p->headers[i].name, h.name))
 			i++;
 		if (i == PARTICIPANT_HEADERS_MAX) {
-			buf_put_text(f->why, "a call may have 32 headers");
+			buf_put_text(f->why,
+				     "a call may have at most 32 headers");
 			return E_LIMIT;
 		}
 		p->headers[i] = h;

@@ -56,8 +56,9 @@ int account_keep_user(const struct http_api *api, struct http_call *call,
 enum http_verdict account_closed(struct http_answer *answer)
 {
 	http_problem(answer, PROBLEM_STORE,
-		     "the store does not answer, or has failed and treatyd "
-		     "ends; look whether it was done when it is back");
+		     "the store is not responding, or has failed and "
+		     "treatyd is exiting; after it recovers, check "
+		     "whether the change was applied");
 	return HTTP_ANSWERED;
 }
 
@@ -68,20 +69,20 @@ enum http_verdict account_refuse(struct http_answer *answer, int err,
 	case E_NOMEM:
 		return http_no_memory(answer);
 	case E_CONFLICT:
-		http_problem(answer, PROBLEM_EXISTS, "%s is there already",
-			     what);
+		http_problem(answer, PROBLEM_EXISTS, "%s already exists", what);
 		return HTTP_ANSWERED;
 	case E_LIMIT:
-		http_problem(answer, PROBLEM_LIMIT,
-			     "%s would be one too many; remove what is not "
-			     "needed",
-			     what);
+		http_problem(
+			answer, PROBLEM_LIMIT,
+			"%s would exceed the limit; remove unused ones first",
+			what);
 		return HTTP_ANSWERED;
 	case E_STATE:
-		http_problem(answer, PROBLEM_WRONG_STATE,
-			     "%s is the last one who can administer; make "
-			     "somebody else an admin first",
-			     what);
+		http_problem(
+			answer, PROBLEM_WRONG_STATE,
+			"%s is the last administrator; give another user the "
+			"admin role first",
+			what);
 		return HTTP_ANSWERED;
 	default:
 		return account_closed(answer);
@@ -93,8 +94,8 @@ bool account_is_person(const struct http_call *call, struct http_answer *answer)
 	if (call->actor.kind == ACTOR_USER)
 		return true;
 	http_problem(answer, PROBLEM_FORBIDDEN,
-		     "a token has neither session nor password; this is for "
-		     "users who are logged in");
+		     "this operation requires a login session; a token "
+		     "has no session or password");
 	return false;
 }
 

@@ -142,8 +142,8 @@ static bool admit_origin(struct http_call *call, struct http_answer *answer)
 	if (!is_cross_site(call))
 		return true;
 	http_problem(answer, PROBLEM_CROSS_SITE,
-		     "a page of %.*s must not act here; use the "
-		     "coordinator's own pages or the treaty command",
+		     "cross-origin requests from %.*s are not allowed; "
+		     "use the console or the treaty command",
 		     SHORT(call->origin));
 	return false;
 }
@@ -153,8 +153,8 @@ static bool admit_type(struct http_call *call, struct http_answer *answer)
 	if (is_json(call->content_type))
 		return true;
 	http_problem(answer, PROBLEM_MEDIA_TYPE,
-		     "send the body with Content-Type: application/json (also "
-		     "an empty one)");
+		     "send Content-Type: application/json, even with an "
+		     "empty body");
 	return false;
 }
 
@@ -182,9 +182,10 @@ static bool admit_body(const struct http_api *api, struct http_call *call,
 	}
 	if (call->transfer_encoding.len > 0 ||
 	    (post && call->content_length.len == 0)) {
-		http_problem(answer, PROBLEM_LENGTH_REQUIRED,
-			     "send a Content-Length, and {} if there is "
-			     "nothing to say; not in chunks");
+		http_problem(
+			answer, PROBLEM_LENGTH_REQUIRED,
+			"Content-Length is required and chunked encoding is "
+			"not supported; send {} as an empty body");
 		return false;
 	}
 	if (call->content_length.len > 0 &&
@@ -206,10 +207,11 @@ static bool admit_target(struct http_call *call, struct http_answer *answer)
 		call->route = find_route(call);
 		if (call->route)
 			return true;
-		http_problem(answer, PROBLEM_NOT_FOUND,
-			     "there is nothing at %.*s; what there is stands "
-			     "in /api/v1/openapi.json",
-			     SHORT(call->target));
+		http_problem(
+			answer, PROBLEM_NOT_FOUND,
+			"no route for %.*s; /api/v1/openapi.json lists all "
+			"routes",
+			SHORT(call->target));
 	} else if (rc == E_NOMEM) {
 		(void)http_no_memory(answer);
 	} else {
@@ -250,9 +252,8 @@ static bool admit_method(struct http_call *call, struct http_answer *answer)
 	if (is_method(call, call->route->method))
 		return true;
 	here = methods_here(call);
-	http_problem(answer, PROBLEM_METHOD,
-		     "%.*s is not possible here, only %s", SHORT(call->method),
-		     here);
+	http_problem(answer, PROBLEM_METHOD, "%.*s is not allowed here; use %s",
+		     SHORT(call->method), here);
 	answer->allow = here;
 	return false;
 }
@@ -288,11 +289,12 @@ bool http_admit(const struct http_api *api, struct http_call *call,
 	if (!admit_body(api, call, answer) || !admit_target(call, answer))
 		return false;
 	if (!call->route->any_host && !is_our_name(api, call->host)) {
-		http_problem(answer, PROBLEM_WRONG_HOST,
-			     "the Host header says \"%.*s\"; only 127.0.0.1, "
-			     "[::1], localhost, the address that treatyd "
-			     "listens on and http_names are answered",
-			     SHORT(call->host));
+		http_problem(
+			answer, PROBLEM_WRONG_HOST,
+			"the Host header \"%.*s\" is not accepted; use "
+			"127.0.0.1, [::1], localhost, the listen address or "
+			"a name in http_names",
+			SHORT(call->host));
 		return false;
 	}
 	if (!admit_loading(api, call, answer))
@@ -316,8 +318,8 @@ static enum http_verdict checked(const struct http_api *api, uint64_t kept,
 	if (door_kept(api->port).all == kept)
 		return http_no_memory(answer);
 	http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
-		     "it was done, but memory for the answer ran out; look at "
-		     "what is there now");
+		     "the request was applied, but treatyd ran out of "
+		     "memory for the response; check the current state");
 	return HTTP_ANSWERED;
 }
 
@@ -350,8 +352,8 @@ enum http_verdict http_reply(const struct http_api *api, struct http_call *call,
 
 	if (verdict == HTTP_ANSWERED && buf_error(&answer->body) != OK)
 		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
-			     "it was accepted, but memory for the answer ran "
-			     "out; look at the transaction");
+			     "the request was accepted, but treatyd ran out of "
+			     "memory for the response; check the transaction");
 	return verdict;
 }
 
@@ -362,9 +364,9 @@ enum http_verdict http_hashed(const struct http_api *api,
 	uint64_t kept = door_kept(api->port).all;
 
 	if (err == E_AGAIN) {
-		http_problem(answer, PROBLEM_TOO_MANY,
-			     "too many passwords are being checked just now; "
-			     "try again");
+		http_problem(
+			answer, PROBLEM_TOO_MANY,
+			"too many password checks are in progress; try again");
 		answer->retry_after_s = 2;
 		return HTTP_ANSWERED;
 	}
@@ -378,15 +380,15 @@ void http_give_up(const struct http_call *call, struct http_answer *answer)
 	if (call->route && call->route->give_up)
 		call->route->give_up(call, answer);
 	else if (call->xid.len > 0)
-		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
-			     "the coordinator took the request for %.*s but "
-			     "has not confirmed it in time; look at the "
-			     "transaction before asking again",
-			     SHORT(call->xid));
-	else
 		http_problem(
 			answer, PROBLEM_OUTCOME_UNKNOWN,
-			"the coordinator took the request but has not "
-			"confirmed it in time; what it began, if anything, "
-			"is in the list");
+			"the coordinator accepted the request for %.*s but "
+			"has not confirmed it in time; check the transaction "
+			"before you retry",
+			SHORT(call->xid));
+	else
+		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
+			     "the coordinator accepted the request but has not "
+			     "confirmed it in time; if it began a transaction, "
+			     "the transaction list shows it");
 }

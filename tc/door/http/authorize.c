@@ -112,17 +112,18 @@ static bool forbid(struct http_call *call, struct http_answer *answer,
 	const char *scopes = scopes_for(call->arena, action);
 
 	if (scopes)
-		http_problem(answer, PROBLEM_FORBIDDEN,
-			     "%.*s may not do this (action \"%s\"); a user "
-			     "with the role %s may, or a token with the scope "
-			     "%s",
-			     SHORT(who), auth_action_name((int)action),
-			     roles_for(call->arena, action), scopes);
+		http_problem(
+			answer, PROBLEM_FORBIDDEN,
+			"%.*s may not do this (action \"%s\"); it requires "
+			"the role %s, or a token with the scope %s",
+			SHORT(who), auth_action_name((int)action),
+			roles_for(call->arena, action), scopes);
 	else
-		http_problem(answer, PROBLEM_FORBIDDEN,
-			     "%.*s may not do this (action \"%s\"); it is for "
-			     "users who are logged in",
-			     SHORT(who), auth_action_name((int)action));
+		http_problem(
+			answer, PROBLEM_FORBIDDEN,
+			"%.*s may not do this (action \"%s\"); it requires a "
+			"login session",
+			SHORT(who), auth_action_name((int)action));
 	return false;
 }
 
@@ -134,9 +135,8 @@ static bool must_change(const struct book_entry *user,
 	    call->route->action == ACTION_PROBE)
 		return false;
 	http_problem(answer, PROBLEM_MUST_CHANGE,
-		     "the password of %.*s was made for the first login only; "
-		     "choose another one first (POST /api/v1/me/password, or "
-		     "treaty login)",
+		     "%.*s has a temporary password; change it first "
+		     "(POST /api/v1/me/password, or treaty login)",
 		     SHORT(user->user.name));
 	return true;
 }
@@ -181,7 +181,8 @@ static bool by_token(const struct http_api *api, struct http_call *call,
 		rc = auth_bearer(port->auth, token, now, &call->actor, NULL);
 	if (rc == OK)
 		return true;
-	return unauthenticated(answer, "this token is not known, or over");
+	return unauthenticated(answer,
+			       "the token is invalid, expired or revoked");
 }
 
 static bool by_cookie(const struct http_api *api, struct http_call *call,
@@ -192,13 +193,13 @@ static bool by_cookie(const struct http_api *api, struct http_call *call,
 
 	if (auth_session(port->auth, call->cookie, port->now_ms(port->ctx),
 			 &call->actor, &user) != OK)
-		return unauthenticated(answer, "this session is over");
+		return unauthenticated(answer, "the session has ended");
 	if (changes_something(call) &&
 	    !login_csrf_good(port->auth->logins, call->cookie, call->csrf)) {
-		http_problem(answer, PROBLEM_CROSS_SITE,
-			     "the header X-Treaty-CSRF is not the one of this "
-			     "session (GET /api/v1/me tells it); a foreign "
-			     "page could have sent this");
+		http_problem(
+			answer, PROBLEM_CROSS_SITE,
+			"the X-Treaty-CSRF header does not match the "
+			"session; GET /api/v1/me returns the correct value");
 		return false;
 	}
 	return !must_change(user, call, answer);
@@ -221,7 +222,8 @@ bool http_who(const struct http_api *api, struct http_call *call,
 	if (auth_allows(&call->actor, call->route->action))
 		return true; /* for everybody: nobody is asked who it is */
 	if (!api->port->auth)
-		return unauthenticated(answer, "nobody may ask for anything");
+		return unauthenticated(answer,
+				       "authentication is not available");
 	if (call->authorization.len > 0) {
 		if (!by_token(api, call, answer))
 			return false;
@@ -229,7 +231,8 @@ bool http_who(const struct http_api *api, struct http_call *call,
 		if (!by_cookie(api, call, answer))
 			return false;
 	} else {
-		return unauthenticated(answer, "it is not said who asks");
+		return unauthenticated(answer,
+				       "the request has no credentials");
 	}
 	if (!auth_allows(&call->actor, call->route->action))
 		return forbid(call, answer, call->route->action);

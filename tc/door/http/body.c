@@ -105,7 +105,7 @@ static bool no_such_text(const struct place *p)
 	struct buf want;
 
 	buf_init(&want, &p->call->arena->as_mem);
-	buf_printf(&want, "a text of %s%" PRIu64 " bytes",
+	buf_printf(&want, "a string of %s%" PRIu64 " bytes",
 		   p->field->needed ? "1 to " : "at most ", p->field->max);
 	return refuse_with(p->call, p->answer, p->at, p->field->name, &want);
 }
@@ -117,8 +117,8 @@ static bool take_text(const struct place *p, struct bytes value)
 	if (json_type(value) != JSON_TEXT)
 		return no_such_text(p);
 	if (!json_text_whole(value))
-		return wrong(p, "a text without \\u0000 and without half "
-				"surrogate pairs");
+		return wrong(p,
+			     "a string without \\u0000 or unpaired surrogates");
 	if (text_of(p->call, value, &text) != OK)
 		return no_memory(p->answer);
 	if (text.len > p->field->max || (p->field->needed && text.len == 0))
@@ -135,7 +135,7 @@ static bool take_number(const struct place *p, struct bytes value)
 	if (http_number(value, p->field->max, p->out))
 		return true;
 	buf_init(&want, &p->call->arena->as_mem);
-	buf_printf(&want, "a whole number from 0 to %" PRIu64, p->field->max);
+	buf_printf(&want, "an integer from 0 to %" PRIu64, p->field->max);
 	return refuse_with(p->call, p->answer, p->at, p->field->name, &want);
 }
 
@@ -237,8 +237,8 @@ static bool unknown(struct http_call *call, struct http_answer *answer,
 	for (size_t i = 0; i < n; i++)
 		buf_printf(&names, "%s%s", i ? ", " : "", fields[i].name);
 	http_problem_at(answer, PROBLEM_BAD_JSON, buf_text(&path),
-			"%s is not known here; known are: %s", buf_text(&path),
-			n ? buf_text(&names) : "none");
+			"%s is not a known member; valid members: %s",
+			buf_text(&path), n ? buf_text(&names) : "none");
 	return false;
 }
 
@@ -277,7 +277,7 @@ bool body_read_at(struct http_call *call, struct http_answer *answer,
 		p.field = &fields[i];
 		p.out = (char *)out + fields[i].at;
 		if (seen[i])
-			return wrong(&p, "given once only");
+			return wrong(&p, "given only once");
 		seen[i] = true;
 		if (json_type(value) == JSON_NULL)
 			continue;

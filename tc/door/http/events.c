@@ -377,7 +377,7 @@ static const char *take(void *ctx, struct target_param p)
 	struct http_call *call = ctx;
 
 	if (!bytes_equal(p.name, BYTES("xid")))
-		return "nothing but xid";
+		return "only xid";
 	call->vars[0] = p.value;
 	return NULL;
 }
@@ -392,17 +392,18 @@ static bool read_query(const struct http_api *api, struct http_call *call,
 static bool may_listen(const struct http_api *api, struct http_answer *answer)
 {
 	if (api->port->state(api->port->ctx) == HOST_DRAINING) {
-		http_problem(answer, PROBLEM_CLOSING,
-			     "the coordinator is stopping; listen again after "
-			     "its restart");
+		http_problem(
+			answer, PROBLEM_CLOSING,
+			"the coordinator is shutting down; reconnect after "
+			"it restarts");
 		return false;
 	}
 	if (api->streams_now < api->streams_max)
 		return true;
 	http_problem(answer, PROBLEM_LIMIT,
-		     "%zu clients listen already, no more are allowed "
-		     "(http_streams_max); close a page, or ask without "
-		     "listening",
+		     "the limit of %zu event streams is reached "
+		     "(http_streams_max); close a console tab, or poll "
+		     "instead",
 		     api->streams_now);
 	return false;
 }

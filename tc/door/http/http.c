@@ -434,8 +434,8 @@ static int open_library(struct http_door *d, const struct http_config *config,
 	if (d->daemon)
 		return OK;
 	buf_printf(error,
-		   "the http door on %s could not be started; file "
-		   "descriptors or memory may be short",
+		   "the HTTP listener on %s could not be started; "
+		   "treatyd may be out of file descriptors or memory",
 		   d->address);
 	return E_IO;
 }

@@ -19,7 +19,7 @@ static const char *take(void *ctx, struct target_param p)
 {
 	return bytes_equal(p.name, BYTES("dry_run")) && http_flag(p.value, ctx)
 		       ? NULL
-		       : "nothing but dry_run=1; nothing was done";
+		       : "only dry_run=1; nothing was done";
 }
 
 bool order_query(const struct http_call *call, struct http_answer *answer,
@@ -35,9 +35,9 @@ static bool refuse_service(struct http_call *call, struct http_answer *answer)
 	struct bytes who = http_actor(call);
 
 	http_problem(answer, PROBLEM_FORBIDDEN,
-		     "%.*s may not do this: what has a reason, a revision or "
-		     "dry_run is an operator's decision; a service says "
-		     "\"why\"",
+		     "%.*s may not do this: a reason, a revision or "
+		     "dry_run makes the request an operator action; a "
+		     "service uses \"why\"",
 		     SHORT(who));
 	return false;
 }
@@ -51,8 +51,7 @@ bool order_take(struct http_call *call, struct http_answer *answer,
 		return false;
 	if (order->reason.len == 0 && !request->dry_run)
 		return body_refuse(call, answer, NULL, "reason",
-				   "given: it stands in the audit log, and who "
-				   "reads that will want to know why");
+				   "given: it is recorded in the audit log");
 	return order_take_any(call, answer, order, request);
 }
 
@@ -63,9 +62,10 @@ bool order_take_any(struct http_call *call, struct http_answer *answer,
 		return false;
 	if (order->revision.data &&
 	    !read_revision(order->revision, &request->revision))
-		return body_refuse(call, answer, NULL, "revision",
-				   "the \"revision\" of the transaction that "
-				   "was looked at, a number as a text");
+		return body_refuse(
+			call, answer, NULL, "revision",
+			"the transaction's \"revision\" as you last read it: "
+			"a number in a string");
 	request->actor = http_actor(call);
 	request->reason = order->reason;
 	return true;

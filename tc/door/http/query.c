@@ -10,7 +10,8 @@ static void refuse(const struct http_call *call, struct http_answer *answer,
 	buf_init(&name, &call->arena->as_mem);
 	buf_put(&name, param.name);
 	http_problem_at(answer, PROBLEM_BAD_QUERY, buf_text(&name),
-			"the query's %.*s=%.*s is not valid: give %s",
+			"the query parameter %.*s=%.*s is not valid: "
+			"expected %s",
 			SHORT(param.name), SHORT(param.value), want);
 }
 
@@ -34,7 +35,7 @@ const char *query_take_none(void *ctx, struct target_param param)
 {
 	(void)ctx;
 	(void)param;
-	return "no parameters here";
+	return "no parameters";
 }
 
 bool query_span(struct bytes text, uint64_t *ms)

@@ -29,7 +29,7 @@ bool query_limit(struct bytes text, size_t *limit);
 #define QUERY_LIMIT        50
 #define QUERY_LIMIT_MAX    1000
 #define QUERY_LIMIT_WANTED "a number from 1 to 1000"
-#define QUERY_AFTER_WANTED "the \"next\" of the page before"
+#define QUERY_AFTER_WANTED "the \"next\" value of the previous page"
 #define QUERY_FLAG_WANTED  "true or false"
 #define QUERY_STATUS_WANTED                                                    \
 	"a status name such as RollbackRetrying, or its number"

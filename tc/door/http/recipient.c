@@ -18,7 +18,7 @@ static bool check_url(const struct http_api *api, struct http_call *call,
 		return true;
 	buf_init(&text, &call->arena->as_mem);
 	if (url_parse(&url, place->url, &why) != OK) {
-		buf_printf(&text, "a URL that can be called: %s", why);
+		buf_printf(&text, "a valid URL: %s", why);
 		return body_refuse(call, answer, at, place->name,
 				   buf_text(&text));
 	}
@@ -43,7 +43,7 @@ static bool bad_participant(struct http_call *call, struct http_answer *answer,
 		return false;
 	}
 	buf_init(&text, &call->arena->as_mem);
-	buf_printf(&text, "fit to call: %s", buf_text(why));
+	buf_printf(&text, "valid for an HTTP call: %s", buf_text(why));
 	return body_refuse(call, answer, at, name, buf_text(&text));
 }
 
@@ -156,16 +156,17 @@ bool recipient_any(const struct http_api *api, struct http_call *call,
 				      participant);
 	}
 	if (to->headers.len > 0 && !begins_with_msg(name))
-		return body_refuse(call, answer, at, "headers",
-				   "left out: only what is called by URL, or "
-				   "consumed, has headers");
+		return body_refuse(
+			call, answer, at, "headers",
+			"omitted: headers apply only to URLs and message "
+			"consumers");
 	if (to->refused.len > 0)
-		return body_refuse(call, answer, at, "refused",
-				   "left out: it is about the answers of URLs");
+		return body_refuse(
+			call, answer, at, "refused",
+			"omitted: it applies only to HTTP participants");
 	if (is_strange(name))
 		return body_refuse(call, answer, at, place->name,
-				   "a URL with http or https, or the name of "
-				   "a resource");
+				   "an http or https URL, or a resource name");
 	*resource = name;
 	return headers_only(call, answer, at, to->headers, participant);
 }
@@ -205,10 +206,10 @@ static bool read_schedule(struct http_call *call, struct http_answer *answer,
 	}
 	for (size_t i = 0; i < n; i++)
 		if (!http_number(items[i], SPAN_MAX, &spans[i]))
-			return body_refuse(call, answer, at, "schedule_ms",
-					   "a list of whole numbers, the "
-					   "milliseconds before each further "
-					   "attempt");
+			return body_refuse(
+				call, answer, at, "schedule_ms",
+				"a list of integers: the delay in milliseconds "
+				"before each retry");
 	request->schedule_ms = spans;
 	request->n_schedule = n;
 	return true;
@@ -232,11 +233,11 @@ bool delivery_request(const struct http_api *api, struct http_call *call,
 	};
 	if ((d->to.len > 0) == (d->topic.len > 0))
 		return body_refuse(call, answer, at, "to",
-				   "given, or \"topic\" in its place");
+				   "given, or else \"topic\", but not both");
 	if (d->to.len > 0 && !url_is_http(d->to) && !begins_with_msg(d->to))
-		return body_refuse(call, answer, at, "to",
-				   "a URL, or \"msg:NAME\" for what an agent "
-				   "consumes");
+		return body_refuse(
+			call, answer, at, "to",
+			"a URL, or \"msg:NAME\" for an agent's consumer");
 	if (!read_schedule(call, answer, at, d->schedule_ms, request))
 		return false;
 	if (d->to.len > 0)
@@ -244,10 +245,10 @@ bool delivery_request(const struct http_api *api, struct http_call *call,
 				     d->to, &request->resource,
 				     &request->participant);
 	if (d->headers.len + d->refused.len > 0)
-		return body_refuse(call, answer, at,
-				   d->headers.len ? "headers" : "refused",
-				   "left out: each subscriber of a topic has "
-				   "its own");
+		return body_refuse(
+			call, answer, at,
+			d->headers.len ? "headers" : "refused",
+			"omitted: for a topic, set it on each subscriber");
 	request->topic = true;
 	request->resource = d->topic;
 	return true;

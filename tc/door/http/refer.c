@@ -5,7 +5,7 @@
 
 static void ask_again(struct http_answer *answer, const char *why)
 {
-	http_problem(answer, PROBLEM_CLOSING, "%s; ask again in a moment", why);
+	http_problem(answer, PROBLEM_CLOSING, "%s; retry in a moment", why);
 	answer->retry_after_s = 1;
 }
 
@@ -19,8 +19,9 @@ bool http_refer(const struct http_api *api, struct http_call *call,
 	if (call->route->here)
 		return true;
 	if (!lead.http) {
-		ask_again(answer, "a standby, and it is not known yet who "
-				  "leads the group");
+		ask_again(answer,
+			  "this coordinator is a standby and does not know the "
+			  "leader yet");
 		return false;
 	}
 	buf_init(&location, &call->arena->as_mem);
@@ -49,7 +50,7 @@ void http_doubt(const struct http_api *api, const struct http_call *call,
 	lead = door_lead(api->port);
 	if (!lead.ours || !lead.sure)
 		ask_again(answer,
-			  "the store has not confirmed for a while that "
-			  "this coordinator leads its group, probably because "
-			  "the database does not answer; nothing is lost");
+			  "this coordinator could not renew its leader lease "
+			  "in time, probably because the database is not "
+			  "responding; no data is lost");
 }

@@ -98,8 +98,8 @@ void http_refuse_as(struct http_call *call, const struct reply *reply,
 			     (const char *)reply->text.data);
 	else if (reply->err == E_NOTFOUND && call->xid.len > 0)
 		http_problem(answer, problem,
-			     "transaction %.*s, or the branch that was named, "
-			     "is not among the unfinished ones",
+			     "transaction %.*s is not active, or has no such "
+			     "branch",
 			     SHORT(call->xid));
 	else if (call->xid.len > 0)
 		http_problem(

@@ -15,14 +15,18 @@ bool http_which(const struct http_api *api, struct http_call *call,
 	} else if (xid_parse(text, &coordinator, &call->number) != OK) {
 		http_problem(
 			answer, PROBLEM_BAD_REQUEST,
-			"\"%.*s\" is not an xid; one looks like %.*s:2718281828000000001, and its number alone will do",
+			"\"%.*s\" is not an xid; an xid looks like "
+			"%.*s:2718281828000000001, and the number alone is "
+			"also accepted",
 			SHORT(text), SHORT(api->port->coordinator));
 		return false;
 	}
 	if (!bytes_equal(coordinator, api->port->coordinator)) {
 		http_problem(
 			answer, PROBLEM_NO_TRANSACTION,
-			"transaction %.*s belongs to the coordinator %.*s, this one is %.*s: ask there",
+			"transaction %.*s belongs to the coordinator %.*s, "
+			"but this is %.*s; send the request to the owning "
+			"coordinator",
 			SHORT(text), SHORT(coordinator),
 			SHORT(api->port->coordinator));
 		return false;
@@ -50,7 +54,7 @@ bool http_about(const struct http_api *api, struct http_call *call,
 	if (!http_number(call->vars[1], UINT64_MAX, &request->branch) ||
 	    request->branch == 0) {
 		http_problem(answer, PROBLEM_BAD_REQUEST,
-			     "\"%.*s\" is not a branch id, which is a number",
+			     "\"%.*s\" is not a branch id; expected a number",
 			     SHORT(call->vars[1]));
 		return false;
 	}

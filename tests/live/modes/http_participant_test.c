@@ -406,7 +406,7 @@ static void test_a_slow_resolver_holds_up_nobody(void **state)
 		live_nap(50);
 	}
 	(void)snprintf(f->xid, sizeof f->xid, "%s", slow);
-	await_shown(f, "no complete answer in time");
+	await_shown(f, "timed out without a complete response");
 	/* Nor does a stop wait for the resolver. */
 	began = live_now_ms();
 	stop_at_once(f);

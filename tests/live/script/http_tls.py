@@ -336,7 +336,7 @@ def reload(d):
         os.rename(path("kept." + name), path(name))
     os.chmod(path("server.key"), 0o644)
     d.process.send_signal(signal.SIGHUP)
-    check(d.says("others could read"), "a key that others can read")
+    check(d.says("other users could read"), "a key that others can read")
     os.chmod(path("server.key"), 0o600)
     d.process.send_signal(signal.SIGHUP)
     for _ in range(2000):
@@ -549,7 +549,7 @@ def starts():
     refuses("belong together", *here, *pair[2:])
     refuses("there is no TLS", *here, "--http-tls-client-ca", path("ca.pem"))
     refuses("cannot be read", *here, *pair[:3], path("nothing"))
-    refuses("has no certificate", *here, *pair, "--http-tls-client-ca",
+    refuses("contains no certificate", *here, *pair, "--http-tls-client-ca",
             path("server.key"))
     refuses("http_tls_cert", *here, "--http-tls-cert", path("ca.pem"),
             *pair[2:])  # not the key's

@@ -180,7 +180,7 @@ static void test_a_list_passes_filters_and_pages(void **state)
 	EXPECT(0, "tx list --finished");
 	EXPECT_IN(t.out, "10.0.0.1:8091:9  Committed  1s ");
 	EXPECT(2, "tx list --min-age 5");
-	EXPECT_IN(t.err, "treaty: the query's min_age=5 is not valid");
+	EXPECT_IN(t.err, "treaty: the query parameter min_age=5 is not valid");
 	world.n_gtx = 0;
 	restart();
 	EXPECT(0, "tx list");
@@ -442,7 +442,7 @@ static void test_refusals_have_their_exit_codes(void **state)
 	restart();
 	EXPECT(1, "tx retry 11 -r r");
 	EXPECT(3, "tx show 77");
-	EXPECT_IN(t.err, "10.0.0.1:8091:77 is not known");
+	EXPECT_IN(t.err, "no record of transaction 10.0.0.1:8091:77");
 	EXPECT(2, "tx show nonsense/%%20");
 	EXPECT_IN(t.err, "\"nonsense/%%20\" is not an xid");
 }
@@ -623,7 +623,7 @@ static void test_status_and_ping_tell_how_it_is(void **state)
 	world.state = HOST_DRAINING;
 	restart();
 	EXPECT(1, "ping");
-	EXPECT_IN(t.err, "the coordinator is stopping");
+	EXPECT_IN(t.err, "the coordinator is shutting down");
 }
 
 static void test_each_command_has_its_help(void **state)

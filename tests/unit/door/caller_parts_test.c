@@ -299,9 +299,9 @@ static void test_what_cannot_be_called_is_said(void **state)
 
 	(void)state;
 	c.participant = BYTES("{\"rollback\":\"http://pay/x\"}");
-	expect_nothing(c, "without a URL");
+	expect_nothing(c, "no URL registered");
 	c.participant = (struct bytes){ 0 };
-	expect_nothing(c, "without a URL");
+	expect_nothing(c, "no URL registered");
 	c.participant = BYTES("[]");
 	expect_nothing(c, "JSON object");
 	expect_nothing(call_of(BYTES("http://pay"), BYTES("../x")),
@@ -309,7 +309,7 @@ static void test_what_cannot_be_called_is_said(void **state)
 	expect_nothing(call_of(BYTES("http://pay"), BYTES("a b")), "escaped");
 	expect_nothing(call_of(BYTES("wallet"), BYTES("x")),
 		       "does not begin with http");
-	expect_nothing(call_of((struct bytes){ 0 }, BYTES("x")), "refused");
+	expect_nothing(call_of((struct bytes){ 0 }, BYTES("x")), "not allowed");
 }
 
 static void test_a_request_without_memory_is_none(void **state)

@@ -363,11 +363,11 @@ static void test_what_is_no_answer_is_not_taken_for_one(void **state)
 
 	open_caller(w, &config);
 	expect(w, COMMAND_COMMIT, "/reset", BRANCH_COMMIT_RETRYABLE,
-	       "the connection broke");
+	       "connection lost");
 	expect(w, COMMAND_COMMIT, "/cut", BRANCH_COMMIT_RETRYABLE,
-	       "the connection broke");
+	       "connection lost");
 	expect(w, COMMAND_ROLLBACK, "/close", BRANCH_ROLLBACK_RETRYABLE,
-	       "closed without an answer");
+	       "closed without a response");
 	expect(w, COMMAND_COMMIT, "/garbage", BRANCH_COMMIT_RETRYABLE,
 	       "/garbage: ");
 	expect(w, COMMAND_COMMIT, "/bare", BRANCH_COMMIT_RETRYABLE, "/bare: ");
@@ -400,7 +400,8 @@ static void test_slow_ones_are_given_up_in_time(void **state)
 		const struct done *d = &w->dones[i];
 
 		assert_int_equal(d->status, BRANCH_COMMIT_RETRYABLE);
-		assert_non_null(strstr(d->error, "no complete answer in time"));
+		assert_non_null(strstr(
+			d->error, "timed out without a complete response"));
 		assert_true(d->ms >= 3000);
 	}
 	/* The configuration's limit counts, too. */
@@ -495,7 +496,7 @@ static void test_who_is_not_there_is_said(void **state)
 	(void)send_to(w, COMMAND_COMMIT, origin, "/x", TIMEOUT_MS);
 	run_until(w, 1);
 	assert_int_equal(w->dones[0].status, BRANCH_COMMIT_RETRYABLE);
-	assert_non_null(strstr(w->dones[0].error, "no connection"));
+	assert_non_null(strstr(w->dones[0].error, "connection failed"));
 	assert_true(w->dones[0].unsent);
 	(void)send_to(w, COMMAND_COMMIT, "http://no.invalid", "/x", 30000);
 	run_until(w, 2);
@@ -556,7 +557,7 @@ static void test_what_was_taken_before_a_refused_connection_may_be_done(
 	run_until(w, 2);
 	assert_int_equal(pthread_join(peer, NULL), 0);
 	assert_int_equal(w->dones[1].status, BRANCH_COMMIT_RETRYABLE);
-	assert_non_null(strstr(w->dones[1].error, "no connection"));
+	assert_non_null(strstr(w->dones[1].error, "connection failed"));
 	assert_false(w->dones[1].unsent);
 }
 
@@ -661,7 +662,7 @@ static void test_a_black_hole_holds_up_nobody(void **state)
 	run_until(w, 200);
 	for (size_t i = 100; i < 200; i++) {
 		assert_int_equal(w->dones[i].status, BRANCH_COMMIT_RETRYABLE);
-		late += strstr(w->dones[i].error, "no place") != NULL;
+		late += strstr(w->dones[i].error, "call queue") != NULL;
 	}
 	assert_int_equal(late, 96);
 	assert_int_equal(http_peer_requests(hole), 4);

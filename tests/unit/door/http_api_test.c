@@ -108,7 +108,7 @@ static void test_health_and_readiness_differ(void **state)
 	expect_get("/readyz", 200, "{\"status\":\"ok\"}");
 	world.state = HOST_DRAINING;
 	expect_get("/healthz", 200, "{\"status\":\"ok\"}");
-	expect_get("/readyz", 503, "stopping");
+	expect_get("/readyz", 503, "shutting down");
 	world.state = HOST_LOADING;
 	expect_get("/readyz", 503, "\"code\":\"closing\"");
 }
@@ -284,7 +284,7 @@ static void test_more_filters_reach_the_core(void **state)
 	assert_false(world.filter.newest_first);
 	expect_get("/api/v1/transactions?sort=number&total=true&limit=1", 200,
 		   "\"next\":\"10\",\"total\":5}");
-	expect_get("/api/v1/sagas?kind=plain", 400, "kind only of");
+	expect_get("/api/v1/sagas?kind=plain", 400, "kind only under");
 }
 
 static void test_a_wrong_parameter_is_named(void **state)
@@ -816,7 +816,7 @@ static void test_an_order_that_is_not_clear_is_not_given(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(bad); i++)
 		expect_post(resolve, bad[i], 400, "\"code\":\"bad_json\"");
 	expect_post("/api/v1/transactions/12/retry", "{\"resolution\":1}", 400,
-		    "is not known");
+		    "is not a known member");
 	expect_post("/api/v1/transactions/12/branches/x/retry", "", 400,
 		    "is not a branch id");
 	expect_post("/api/v1/transactions/12/branches/0/retry", "", 400,

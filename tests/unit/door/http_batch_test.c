@@ -131,7 +131,7 @@ static void test_others_than_expected_are_left_alone(void **state)
 			       "\"reason\":\"r\"}",
 			       expects[i]);
 		expect_post(BATCH, body, 409,
-			    "the filter fits 3 transactions now");
+			    "the filter matches 3 transactions now");
 	}
 	assert_int_equal(world.events, 0);
 }
@@ -254,8 +254,8 @@ static void test_what_is_not_known_in_time_is_told(void **state)
 	assert_int_equal(tell((struct reply){ .type = RQ_RETRY }), 0);
 	http_give_up(&x.call, &x.answer);
 	assert_int_equal(x.answer.status, 504);
-	EXPECT_SAYS("1 were done, 0 refused, about 10.0.0.1:8091:11 nothing is "
-		    "known, and 1 were not begun");
+	EXPECT_SAYS("1 done, 0 refused, outcome unknown for 10.0.0.1:8091:11, "
+		    "1 not started");
 	end();
 }
 

@@ -165,7 +165,7 @@ static void test_no_memory_between_two_questions_undoes(void **state)
 	reply_with((struct reply){ .err = OK });
 	text = heard(fd, NULL);
 	assert_true(begins(text, "HTTP/1.1 503 "));
-	assert_non_null(strstr(text, "nothing of it is delivered"));
+	assert_non_null(strstr(text, "nothing is delivered"));
 	close(fd);
 }
 
@@ -293,7 +293,7 @@ static void test_a_change_that_is_never_durable_is_not_known(void **state)
 	text = heard(fd, NULL);
 	/* 503 would say that nothing was done, and be repeated. */
 	assert_true(begins(text, "HTTP/1.1 504 "));
-	assert_non_null(strstr(text, "look whether it was done"));
+	assert_non_null(strstr(text, "check whether it was applied"));
 	assert_null(strstr(text, "tty_"));
 	assert_true(begins(heard(looks, NULL), "HTTP/1.1 503 "));
 	close(fd);

@@ -325,8 +325,8 @@ static void test_the_route_refuses_what_it_cannot_do(void **state)
 {
 	(void)state;
 	expect_get("/api/v1/events?xid=nonsense", 400, "is not an xid");
-	expect_get("/api/v1/events?xid=9.9.9.9:1:2", 404, "ask there");
-	expect_get("/api/v1/events?id=12", 400, "nothing but xid");
+	expect_get("/api/v1/events?xid=9.9.9.9:1:2", 404, "owning coordinator");
+	expect_get("/api/v1/events?id=12", 400, "expected only xid");
 	begin("GET", "/api/v1/events", NULL);
 	x.api.streams_now = 2;
 	assert_int_equal(run(), 429);
@@ -334,7 +334,7 @@ static void test_the_route_refuses_what_it_cannot_do(void **state)
 	EXPECT_SAYS("http_streams_max");
 	end();
 	world.state = HOST_DRAINING;
-	expect_get("/api/v1/events", 503, "stopping");
+	expect_get("/api/v1/events", 503, "shutting down");
 }
 
 #define EVENTS_TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)

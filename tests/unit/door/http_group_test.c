@@ -102,8 +102,8 @@ static void test_nothing_from_memory_leaves_if_another_may_lead(void **state)
 	expect_get("/api/v1/locks", 200, "locks");
 	expect_get("/readyz", 200, "ok");
 	paused = true;
-	expect_get("/api/v1/locks", 503, "ask again");
-	expect_get("/readyz", 503, "has not confirmed");
+	expect_get("/api/v1/locks", 503, "retry in a moment");
+	expect_get("/readyz", 503, "could not renew");
 	expect_get("/healthz", 200, "ok");
 	expect_get("/api/v1/group", 200, "leader");
 }
@@ -122,7 +122,8 @@ static void test_a_move_is_audited_and_refused_with_a_reason(void **state)
 	expect_post("/api/v1/group/move", "{}", 400, "node");
 	world_port.group = NULL;
 	world_port.move = NULL;
-	expect_post("/api/v1/group/move", "{\"node\":\"b\"}", 404, "no group");
+	expect_post("/api/v1/group/move", "{\"node\":\"b\"}", 404,
+		    "not part of a cluster");
 	expect_get("/api/v1/group", 404, "docs/operate/high-availability.md");
 }
 

@@ -200,7 +200,7 @@ static void test_a_store_that_failed_tells_no_secret(void **state)
 	begin("POST", KEYS, "{}");
 	assert_int_equal(run(), 503);
 	assert_false(says("secret"));
-	assert_true(says("the store does not answer, or has failed"));
+	assert_true(says("the store is not responding, or has failed"));
 	end();
 }
 

@@ -388,13 +388,13 @@ static void test_a_password_is_changed_only_by_who_knows_the_old_one(
 	       "{\"old\":\"wrong\",\"new\":\"a longer password\"}");
 	EXPECT(400, "\"parameter\":\"new\"", "POST", "/api/v1/me/password",
 	       "{\"old\":\"password of admin\",\"new\":\"short\"}");
-	EXPECT(400, "another password", "POST", "/api/v1/me/password",
+	EXPECT(400, "must differ", "POST", "/api/v1/me/password",
 	       "{\"old\":\"password of admin\",\"new\":\"password of admin\"}");
 	EXPECT(200, "admin", "POST", "/api/v1/me/password",
 	       "{\"old\":\"password of admin\",\"new\":\"a longer password\"}");
 	EXPECT(200, "admin", "GET", "/api/v1/me", NULL); /* goes on */
 	as = &there;
-	EXPECT(401, "over", "GET", "/api/v1/me", NULL); /* is over */
+	EXPECT(401, "ended", "GET", "/api/v1/me", NULL); /* is over */
 	as = NULL;
 	EXPECT(403, "token", "POST", "/api/v1/me/password",
 	       "{\"old\":\"password of admin\",\"new\":\"a longer password\"}");
@@ -429,7 +429,7 @@ static void test_users_are_made_listed_changed_and_removed(void **state)
 	EXPECT(200, "\"disabled\":false", "POST", "/api/v1/users/ann",
 	       "{\"disabled\":false,\"reason\":\"is back\"}");
 	as = &s;
-	EXPECT(401, "over", "GET", "/api/v1/me", NULL); /* it stays closed */
+	EXPECT(401, "ended", "GET", "/api/v1/me", NULL); /* it stays closed */
 	as = NULL;
 	EXPECT(200, "ann", "DELETE", "/api/v1/users/ann", NULL);
 	EXPECT(404, "user_not_found", "DELETE", "/api/v1/users/ann", NULL);
@@ -452,7 +452,7 @@ static void test_a_forgotten_password_is_replaced_for_one_login(void **state)
 	member(once, sizeof once, "one_time_password");
 	end();
 	as = &s;
-	EXPECT(401, "over", "GET", "/api/v1/me", NULL);
+	EXPECT(401, "ended", "GET", "/api/v1/me", NULL);
 	as = NULL;
 	assert_int_equal(log_in(NULL, "ann", "password of ann"), 401);
 	assert_int_equal(log_in(NULL, "ann", once), 200);
@@ -607,8 +607,8 @@ static void test_what_was_done_is_not_denied_for_want_of_memory(void **state)
 		       "{\"name\":\"%0*d\",\"role\":\"viewer\"}", USER_NAME_MAX,
 		       7);
 	room = 240;
-	EXPECT(504, "it was done", "POST", "/api/v1/tokens", token);
-	EXPECT(504, "it was done", "POST", "/api/v1/users", user);
+	EXPECT(504, "was applied", "POST", "/api/v1/tokens", token);
+	EXPECT(504, "was applied", "POST", "/api/v1/users", user);
 	EXPECT(503, "nothing was done", "GET", "/api/v1/tokens", NULL);
 	room = 0;
 	assert_int_equal(book_count(world_port.auth->book, BOOK_TOKEN), 1);

@@ -211,7 +211,7 @@ static void test_a_refused_delivery_undoes_the_message(void **state)
 	EXPECT_BYTES(x.request.text, "deliveries[1]: no topic");
 	EXPECT_TOLD(404,
 		    "\"detail\":\"deliveries[1]: no topic; the message is "
-		    "rolled back, nothing of it is delivered\",\"xid\":\"" XID
+		    "rolled back and nothing is delivered\",\"xid\":\"" XID
 		    "\"",
 		    .type = RQ_ROLLBACK, .status = GTX_ROLLBACKED);
 	EXPECT_SAYS("\"code\":\"topic_not_found\"");
@@ -220,7 +220,7 @@ static void test_a_refused_delivery_undoes_the_message(void **state)
 	tell_begun();
 	assert_int_equal(
 		tell((struct reply){ .type = RQ_REGISTER, .err = E_NOMEM }), 0);
-	EXPECT_TOLD(503, "rolling it back was not confirmed (closed)",
+	EXPECT_TOLD(503, "the rollback was not confirmed (closed)",
 		    .type = RQ_ROLLBACK, .err = E_CLOSED);
 	EXPECT_SAYS("\"code\":\"no_memory\"");
 	EXPECT_SAYS(XID);
@@ -257,7 +257,7 @@ static void test_a_submission_in_doubt_is_left_alone(void **state)
 	assert_int_equal(
 		tell((struct reply){ .type = RQ_COMMIT, .err = E_NOMEM }), 0);
 	assert_int_equal(x.request.type, RQ_ROLLBACK);
-	EXPECT_TOLD(503, "nothing of it is delivered", .type = RQ_ROLLBACK);
+	EXPECT_TOLD(503, "nothing is delivered", .type = RQ_ROLLBACK);
 	end();
 }
 
@@ -369,7 +369,7 @@ static void test_messages_are_told_from_others(void **state)
 	expect_get(MESSAGES "/9", 200, "\"check\":\"http://shop:80\"");
 	expect_get(MESSAGES "/7", 404, "\"code\":\"transaction_not_found\"");
 	expect_get(MESSAGES "/6", 200, "\"kind\":\"message\"");
-	expect_get(MESSAGES "/5", 404, "message 10.0.0.1:8091:5 is not known");
+	expect_get(MESSAGES "/5", 404, "no record of message 10.0.0.1:8091:5");
 	ask_core("POST", MESSAGES "/9/submit", "{\"wait_ms\":7}", RQ_COMMIT);
 	assert_int_equal(x.request.wait_ms, 7);
 	EXPECT_TOLD(200, "\"status\":\"Committing\"", .type = RQ_COMMIT,

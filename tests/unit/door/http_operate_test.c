@@ -320,7 +320,7 @@ static void test_a_key_that_is_not_clear_is_not_released(void **state)
 	released[0] = lock_key(1, "other", "1");
 	expect_post(TX "/branches/7/release",
 		    "{\"reason\":\"r\",\"key\":\"stock(1)\"}", 400,
-		    "no other key");
+		    "unambiguous");
 }
 
 /* What an operator stopped is no dead letter. */

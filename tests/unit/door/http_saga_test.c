@@ -204,7 +204,7 @@ static void test_a_run_is_shown_by_the_core_or_the_archive(void **state)
 	expect_get(SAGAS "/6", 200, "\"kind\":\"saga\"");
 	expect_get(SAGAS "/6", 200, "\"run\":{\"a\":1}");
 	expect_get(SAGAS "/3", 200, "\"unconfirmed\":null,\"run\":null");
-	expect_get(SAGAS "/7", 404, "saga 10.0.0.1:8091:7 is not known");
+	expect_get(SAGAS "/7", 404, "no record of saga 10.0.0.1:8091:7");
 	expect_get(SAGAS "/99", 404, "transaction_not_found");
 	expect_get("/api/v1/transactions/6", 200, "\"branches\":[]");
 }

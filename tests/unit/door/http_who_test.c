@@ -475,13 +475,13 @@ static void test_a_refusal_says_what_would_do(void **state)
 	come(&v);
 	assert_int_equal(run(), 403);
 	EXPECT_SAYS("token ci \\\"x\\\" may not do this");
-	EXPECT_SAYS("the role operator or admin may");
+	EXPECT_SAYS("requires the role operator or admin");
 	EXPECT_SAYS("the scope operate or admin");
 	end();
 	begin("GET", "/api/v1/transactions", NULL);
 	x.call.authorization = (struct bytes){ 0 };
 	assert_int_equal(run(), 401);
-	EXPECT_SAYS("it is not said who asks");
+	EXPECT_SAYS("the request has no credentials");
 	EXPECT_SAYS("data directory");
 	end();
 }

@@ -55,11 +55,12 @@ const RULES: Rule[] = [
 	[/^a service runs this saga itself, and no process/, '该 Saga 由服务自行执行，而能够结束它的进程均未连接'],
 	[/^a service runs this saga itself, and is told/, '该 Saga 由服务自行执行，已通知其结束'],
 	// why nobody answers
-	[/^the store has not confirmed for a while that this coordinator leads/, '存储已有一段时间未确认本协调器仍是领导者，可能是数据库没有应答；已承诺的内容不会丢失，请稍后再试'],
-	[/^the store does not answer, so the lead cannot be given away/, '存储没有应答，无法移交领导权；未执行任何操作'],
-	[/^the store has not confirmed it in time/, '存储未及时确认；再次操作前请先检查是否已执行'],
-	[/^it was done, but memory for the answer ran out/, '已执行，但内存不足，无法给出应答；请查看当前状态'],
-	[/^the store does not answer, or has failed/, '存储没有应答，或已出错且 treatyd 即将退出；恢复后请检查操作是否已执行'],
+	[/^this coordinator could not renew its leader lease/, '存储已有一段时间未确认本协调器仍是领导者，可能是数据库没有应答；已承诺的内容不会丢失，请稍后再试'],
+	[/^the store is not responding, so leadership cannot be transferred/, '存储没有应答，无法移交领导权；未执行任何操作'],
+	[/^the store has not confirmed the change in time/, '存储未及时确认；再次操作前请先检查是否已执行'],
+	[/^the request was applied, but treatyd ran out of memory/, '已执行，但内存不足，无法给出应答；请查看当前状态'],
+	[/^transaction (\S+) is from another incarnation of this coordinator/, (xid) => `事务 ${xid} 属于协调器更换存储之前，已无从得知，请人工判断`],
+	[/^the store is not responding, or has failed/, '存储没有应答，或已出错且 treatyd 即将退出；恢复后请检查操作是否已执行'],
 	// what went wrong
 	[/^rows were changed from outside since the branch committed/, '分支提交后，数据行被外部修改；未覆盖任何数据，等待处理'],
 	[/^the row was changed from outside since the branch wrote it$/, '分支写入之后，该行被外部修改'],

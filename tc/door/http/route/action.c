@@ -67,13 +67,14 @@ static bool check_resolve(struct http_call *call, struct http_answer *answer,
 				   "\"use_undo\", \"keep_current\" or "
 				   "\"values\"");
 	if ((body->values.len > 0) != (resolution == RESOLVE_VALUES))
-		return body_refuse(call, answer, NULL, "values",
-				   "given with the resolution \"values\", and "
-				   "with no other");
+		return body_refuse(
+			call, answer, NULL, "values",
+			"given if, and only if, the resolution is \"values\"");
 	if (body->rows.len > 0 && resolution == RESOLVE_VALUES)
-		return body_refuse(call, answer, NULL, "rows",
-				   "left out: with the resolution \"values\" "
-				   "they are inside of it");
+		return body_refuse(
+			call, answer, NULL, "rows",
+			"omitted: with the resolution \"values\", put the "
+			"rows inside \"values\"");
 	return true;
 }
 

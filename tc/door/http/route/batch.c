@@ -118,7 +118,7 @@ static bool parse_member(struct http_call *call, struct http_answer *answer,
 			 struct target_param *p, struct bytes value,
 			 struct gtx_filter *f)
 {
-	const char *want = "a text, a number or a flag";
+	const char *want = "a string, a number or a boolean";
 	int rc = member_text(call->arena, value, &p->value);
 	bool known;
 
@@ -149,7 +149,7 @@ static bool parse_filter(struct http_call *call, struct http_answer *answer,
 		}
 		if (rc != OK || n == MEMBERS_MAX || was_there(names, n, p.name))
 			return refuse_member(call, answer, p.name,
-					     "known, and given once only");
+					     "a known filter, given only once");
 		names[n++] = p.name;
 		if (json_type(value) == JSON_NULL)
 			continue;
@@ -166,11 +166,12 @@ static bool check_filter(struct http_call *call, struct http_answer *answer,
 {
 	if (body->limit == 0)
 		return body_refuse(call, answer, NULL, "limit",
-				   "a whole number from 1 to 1000");
+				   "an integer from 1 to 1000");
 	if (filter_is_any(f) && !dry_run && body->expect == UINT64_MAX)
-		return body_refuse(call, answer, NULL, "expect",
-				   "given where the filter keeps nobody away: "
-				   "what a dry run said is \"matched\"");
+		return body_refuse(
+			call, answer, NULL, "expect",
+			"given when the filter matches every transaction: "
+			"use \"matched\" from a dry run");
 	return true;
 }
 
@@ -195,11 +196,11 @@ static bool collect(const struct http_api *api, struct http_call *call,
 
 	b->matched = core_count(core, filter, now_ms);
 	if (body->expect != UINT64_MAX && body->expect != b->matched) {
-		http_problem(answer, PROBLEM_CHANGED,
-			     "the filter fits %zu transactions now, not %llu; "
-			     "nothing was done: try it once more with "
-			     "dry_run=1",
-			     b->matched, (unsigned long long)body->expect);
+		http_problem(
+			answer, PROBLEM_CHANGED,
+			"the filter matches %zu transactions now, not %llu; "
+			"nothing was done: count again with dry_run=1",
+			b->matched, (unsigned long long)body->expect);
 		return false;
 	}
 	filter->limit = (size_t)body->limit;
@@ -314,11 +315,12 @@ void http_batch_give_up(const struct http_call *call,
 	const struct batch *b = call->work;
 
 	REQUIRE(b);
-	http_problem(
-		answer, PROBLEM_OUTCOME_UNKNOWN,
-		"the batch took too long: %zu were done, %zu refused, about %.*s nothing is known, and %zu were not begun; the audit log has what was done",
-		b->done, b->refused, SHORT(call->xid),
-		b->n - b->next - (b->next < b->n));
+	http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
+		     "the batch timed out: %zu done, %zu refused, outcome "
+		     "unknown for %.*s, %zu not started; the audit log "
+		     "lists the completed actions",
+		     b->done, b->refused, SHORT(call->xid),
+		     b->n - b->next - (b->next < b->n));
 }
 
 enum http_verdict http_batch(const struct http_api *api, struct http_call *call,

@@ -154,19 +154,20 @@ static bool by_resource(struct http_call *call, struct http_answer *answer,
 			struct request *request)
 {
 	if (to->commit.url.len || to->rollback.url.len)
-		return body_refuse(call, answer, NULL, "resource",
-				   "left out, or the URLs: a branch has one "
-				   "participant");
+		return body_refuse(
+			call, answer, NULL, "resource",
+			"omitted when URLs are given: a branch has one "
+			"participant");
 	if (b->delivery.headers.len + b->delivery.refused.len > 0)
-		return body_refuse(call, answer, NULL,
-				   b->delivery.headers.len ? "headers"
-							   : "refused",
-				   "left out: only what is called by URL has "
-				   "headers");
+		return body_refuse(
+			call, answer, NULL,
+			b->delivery.headers.len ? "headers" : "refused",
+			"omitted: it applies only to HTTP participants");
 	if (url_is_http(b->resource))
-		return body_refuse(call, answer, NULL, "resource",
-				   "the name of an agent's resource; a URL "
-				   "belongs to \"confirm\", \"cancel\", …");
+		return body_refuse(
+			call, answer, NULL, "resource",
+			"the name of an agent's resource; put URLs in "
+			"\"confirm\", \"cancel\", …");
 	request->resource = b->resource;
 	request->application = b->application;
 	return true;
@@ -187,9 +188,9 @@ static bool whom(const struct http_api *api, struct http_call *call,
 		return body_refuse(call, answer, NULL, to.rollback.name,
 				   shape->want);
 	if (b->application.len > 0)
-		return body_refuse(call, answer, NULL, "application",
-				   "left out: it tells whose resource is "
-				   "meant");
+		return body_refuse(
+			call, answer, NULL, "application",
+			"omitted: it applies only to an agent's resource");
 	return recipient_urls(api, call, answer, NULL, &to, &request->resource,
 			      &request->participant);
 }
@@ -223,9 +224,9 @@ static bool read_lock(struct http_call *call, struct http_answer *answer,
 	json_walk_init(&walk, lock.key);
 	while (json_walk(&walk, &none, &value)) {
 		if (json_type(value) != JSON_TEXT || !json_text_whole(value))
-			return body_refuse(call, answer, at, "key",
-					   "a list of texts, the values of the "
-					   "row's key");
+			return body_refuse(
+				call, answer, at, "key",
+				"a list of strings, the values of the row's key");
 		buf_init(&text, &call->arena->as_mem);
 		json_get_text(&text, value);
 		lock_key_value(&key, buf_bytes(&text));
@@ -286,7 +287,7 @@ static bool make(const struct http_api *api, struct http_call *call,
 				   "needs an agent)");
 	if (wrong)
 		return body_refuse(call, answer, NULL, wrong,
-				   "left out in this mode");
+				   "omitted in this mode");
 	if (shape->has & HAS_DELIVERY)
 		return delivery_request(api, call, answer, NULL, &b->delivery,
 					request);

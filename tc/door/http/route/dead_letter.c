@@ -149,10 +149,11 @@ static enum http_verdict only_dead(const struct http_api *api,
 
 	if (found.dead || rc != OK) /* why there is none, the core knows */
 		return HTTP_ASKED;
-	http_problem(
-		answer, PROBLEM_NO_BRANCH,
-		"branch %.*s of transaction %.*s is not a dead letter: it is delivered, given up, or still tried",
-		SHORT(call->vars[1]), SHORT(call->xid));
+	http_problem(answer, PROBLEM_NO_BRANCH,
+		     "branch %.*s of transaction %.*s is not a dead "
+		     "letter: it was delivered or force-completed, or is "
+		     "still being retried",
+		     SHORT(call->vars[1]), SHORT(call->xid));
 	return HTTP_ANSWERED;
 }
 

@@ -16,8 +16,9 @@
 static enum http_verdict no_group(struct http_answer *answer)
 {
 	http_problem(answer, PROBLEM_NOT_FOUND,
-		     "this coordinator has a store of its own, so it is in no "
-		     "group; see docs/operate/high-availability.md");
+		     "this coordinator uses a local store, so it is not "
+		     "part of a cluster; see "
+		     "docs/operate/high-availability.md");
 	return HTTP_ANSWERED;
 }
 
@@ -48,13 +49,13 @@ static void refuse(struct http_answer *answer, int err, struct bytes node)
 {
 	if (err == E_NOTFOUND)
 		http_problem(answer, PROBLEM_NOT_FOUND,
-			     "the group has no node \"%.*s\"; treaty group "
-			     "lists them",
+			     "the cluster has no node \"%.*s\"; treaty group "
+			     "lists the nodes",
 			     SHORT(node));
 	else
 		http_problem(answer, PROBLEM_WRONG_STATE,
-			     "\"%.*s\" cannot take over: it leads already, or "
-			     "has given no sign of life lately",
+			     "\"%.*s\" cannot take over: it is already the "
+			     "leader, or has sent no recent heartbeat",
 			     SHORT(node));
 }
 
@@ -74,9 +75,10 @@ enum http_verdict http_group_move(const struct http_api *api,
 		return no_group(answer);
 	rc = api->port->move(api->port->ctx, m.node);
 	if (rc == E_CLOSED) { /* nor could it be audited */
-		http_problem(answer, PROBLEM_STORE,
-			     "the store does not answer, so the lead cannot be "
-			     "given away; nothing was done");
+		http_problem(
+			answer, PROBLEM_STORE,
+			"the store is not responding, so leadership cannot "
+			"be transferred; nothing was done");
 		return HTTP_ANSWERED;
 	}
 	if (account_note(api, call, "group_move", m.node, rc) != OK)

@@ -184,7 +184,7 @@ static bool take_rule(struct http_call *call, struct http_answer *answer,
 {
 	const struct body_path list = { NULL, "resources", 0 };
 	const struct body_path at = { &list, NULL, i };
-	const char *why = "a text";
+	const char *why = "a string";
 	struct buf text;
 	bool good = item.len > 0 && item.data[0] == '"';
 
@@ -197,9 +197,10 @@ static bool take_rule(struct http_call *call, struct http_answer *answer,
 	}
 	good = good && app_key_rule_check(buf_bytes(&text), &why) == OK;
 	if (!good)
-		return body_refuse(call, answer, &at, NULL,
-				   "the name of a resource, or its beginning "
-				   "and a *: 1 to 255 bytes of UTF-8");
+		return body_refuse(
+			call, answer, &at, NULL,
+			"a resource name, or a prefix followed by *: 1 to "
+			"255 bytes of UTF-8");
 	key->rules[key->n_rules++] = buf_bytes(&text);
 	return true;
 }
@@ -220,8 +221,9 @@ static bool take_rules(struct http_call *call, struct http_answer *answer,
 			return false;
 	/* An empty list would allow everything, which nobody means by it. */
 	if (n == 0)
-		return body_refuse(call, answer, NULL, "resources",
-				   "left out (all resources), or name some");
+		return body_refuse(
+			call, answer, NULL, "resources",
+			"a non-empty list, or omitted to allow all resources");
 	return true;
 }
 
@@ -262,9 +264,9 @@ static enum http_verdict refuse(const struct http_api *api,
 	switch (err) {
 	case E_LIMIT:
 		http_problem(answer, PROBLEM_WRONG_STATE,
-			     "%.*s has as many keys as an application may "
-			     "have, %d (or there are as many as there may be "
-			     "of all): drop the one that is not used any more",
+			     "%.*s has reached the limit of %d keys per "
+			     "application (or the total key limit is reached): "
+			     "revoke an unused key first",
 			     SHORT(call->vars[0]), APP_KEYS_PER_APP_MAX);
 		break;
 	case E_CORRUPT:
@@ -364,7 +366,7 @@ enum http_verdict http_key_create(const struct http_api *api,
 static const char *take_flag(void *ctx, struct target_param p)
 {
 	if (!bytes_equal(p.name, BYTES("allow_unsigned")))
-		return "nothing but allow_unsigned=1 here";
+		return "only allow_unsigned=1";
 	return http_flag(p.value, ctx) ? NULL : QUERY_FLAG_WANTED;
 }
 
@@ -398,10 +400,11 @@ static enum http_verdict keep_closed(struct http_call *call,
 				     struct http_answer *answer)
 {
 	http_problem(answer, PROBLEM_WRONG_STATE,
-		     "%.*s is the last key of %.*s, and without one any agent "
-		     "that says so is %.*s (agents_auth is optional): make "
-		     "another key first, or, if that is meant, ask with "
-		     "allow_unsigned=1 (treaty key revoke --allow-unsigned)",
+		     "%.*s is the last key of %.*s; without it any agent "
+		     "can connect as %.*s (agents_auth is optional): "
+		     "create another key first, or confirm with "
+		     "allow_unsigned=1 (treaty key revoke "
+		     "--allow-unsigned)",
 		     SHORT(call->vars[1]), SHORT(call->vars[0]),
 		     SHORT(call->vars[0]));
 	return HTTP_ANSWERED;

@@ -88,7 +88,8 @@ static const char *take(void *ctx, struct target_param p)
 	want = known ? filter_take(&q->filter, p, &known) : NULL;
 	return known ? want
 		     : "one of state, finished, sort, total, after, "
-		       "limit, " FILTER_NAMES " (kind only of transactions)";
+		       "limit, " FILTER_NAMES
+		       " (kind only under /transactions)";
 }
 
 /* What finished transactions are not kept with cannot be asked for. */
@@ -103,8 +104,8 @@ static bool check_finished(const struct question *q, struct http_answer *answer)
 	if (!wrong)
 		return true;
 	http_problem_at(answer, PROBLEM_BAD_QUERY, wrong,
-			"%s cannot be asked of finished transactions; leave it "
-			"or state=finished out",
+			"%s does not apply to completed transactions; omit "
+			"either it or state=finished",
 			wrong);
 	return false;
 }

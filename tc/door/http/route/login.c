@@ -57,7 +57,7 @@ static bool may_try(const struct http_api *api, struct http_call *call,
 			   port->now_ms(port->ctx), &wait_ms) == OK)
 		return true;
 	http_problem(answer, PROBLEM_TOO_MANY,
-		     "too many passwords were tried for this name or from this "
+		     "too many login attempts for this user or from this "
 		     "address; try again in %llu s",
 		     (unsigned long long)(wait_ms / 1000 + 1));
 	answer->retry_after_s = wait_ms / 1000 + 1;
@@ -137,7 +137,7 @@ static enum http_verdict open_session(const struct http_api *api,
 
 	if (rc == E_LIMIT) {
 		http_problem(answer, PROBLEM_LIMIT,
-			     "too many people are logged in; try later");
+			     "too many login sessions; try again later");
 		return HTTP_ANSWERED;
 	}
 	if (rc != OK || !put_cookie(call, answer, cookie, ""))
@@ -325,9 +325,10 @@ static enum http_verdict changed(const struct http_api *api,
 	if (err != OK || !user)
 		return http_no_memory(answer);
 	if (!secret_equal(user->user.password, w->hash)) {
-		http_problem(answer, PROBLEM_CHANGED,
-			     "the password was changed by somebody else in "
-			     "the meantime");
+		http_problem(
+			answer, PROBLEM_CHANGED,
+			"the password was changed by another request in the "
+			"meantime");
 		return HTTP_ANSWERED;
 	}
 	r = user->user;
@@ -388,7 +389,7 @@ enum http_verdict http_password(const struct http_api *api,
 		return HTTP_ANSWERED;
 	if (bytes_equal(c.old, c.new)) {
 		body_problem(call, answer, PROBLEM_BAD_JSON, NULL, "new",
-			     "must be another password than the old one");
+			     "must differ from the old password");
 		return HTTP_ANSWERED;
 	}
 	if (!may_try(api, call, answer, call->actor.name))

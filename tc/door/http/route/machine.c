@@ -139,7 +139,7 @@ static const char *take(void *ctx, struct target_param p)
 	struct wanted *w = ctx;
 
 	if (!bytes_equal(p.name, BYTES("version")) || !w->any_version)
-		return "version, once";
+		return "only version, at most once";
 	w->version = p.value;
 	w->any_version = false;
 	return NULL;
@@ -191,9 +191,10 @@ enum http_verdict http_machine_drop(const struct http_api *api,
 	if (!parse_version(call, answer, &w))
 		return HTTP_ANSWERED;
 	if (w.any_version) {
-		http_problem_at(answer, PROBLEM_BAD_QUERY, "version",
-				"say which version of %.*s goes: ?version=…",
-				SHORT(w.name));
+		http_problem_at(
+			answer, PROBLEM_BAD_QUERY, "version",
+			"specify the version of %.*s to delete: ?version=…",
+			SHORT(w.name));
 		return HTTP_ANSWERED;
 	}
 	call->about = w.version;

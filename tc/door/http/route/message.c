@@ -128,10 +128,11 @@ static bool read_check(const struct http_api *api, struct http_call *call,
 				     m->check, &begin->check,
 				     &begin->participant);
 	if (m->headers.len + m->refused.len > 0)
-		return body_refuse(call, answer, NULL,
-				   m->headers.len ? "headers" : "refused",
-				   "left out: they are those of \"check\"; "
-				   "deliveries have their own");
+		return body_refuse(
+			call, answer, NULL,
+			m->headers.len ? "headers" : "refused",
+			"omitted without a \"check\" URL, to which it "
+			"applies; deliveries have their own");
 	return true;
 }
 
@@ -160,9 +161,10 @@ enum http_verdict http_message(const struct http_api *api,
 	    !http_content(call, answer, &request->content))
 		return HTTP_ANSWERED;
 	if (m.wait_ms > 0 && !m.submit) {
-		(void)body_refuse(call, answer, NULL, "wait_ms",
-				  "left out: nothing is delivered before it is "
-				  "submitted");
+		(void)body_refuse(
+			call, answer, NULL, "wait_ms",
+			"omitted: a message is not delivered until it is "
+			"submitted");
 		return HTTP_ANSWERED;
 	}
 	w = read_deliveries(api, call, answer, &m);
@@ -288,14 +290,14 @@ static enum http_verdict undone(struct http_call *call, const struct work *w,
 	name_step(&text, w);
 	if (reply->err == OK || reply->err == E_NOTFOUND)
 		http_problem(answer, problem,
-			     "%s; the message is rolled back, nothing of it "
-			     "is delivered",
+			     "%s; the message is rolled back and nothing is "
+			     "delivered",
 			     buf_text(&text));
 	else
 		http_problem(answer, problem,
-			     "%s; rolling it back was not confirmed (%s): it "
-			     "stays prepared until its time-out or its check "
-			     "decides, or somebody aborts it",
+			     "%s; the rollback was not confirmed (%s): the "
+			     "message stays prepared until its time-out, its "
+			     "check-back or an abort decides it",
 			     buf_text(&text), err_name(reply->err));
 	return HTTP_ANSWERED;
 }
@@ -324,11 +326,11 @@ static enum http_verdict refused_again(struct http_call *call, struct work *w,
 		return ask_next(call, w, request);
 	}
 	if (w->step == STEP_REGISTER && reply->err == E_INVALID)
-		http_problem(answer, PROBLEM_KEY_REUSED,
-			     "deliveries[%zu] is not that of the message which "
-			     "was begun with this Idempotency-Key (%.*s); "
-			     "nothing was changed",
-			     w->next, SHORT(reply->text));
+		http_problem(
+			answer, PROBLEM_KEY_REUSED,
+			"deliveries[%zu] differs from the first request with "
+			"this Idempotency-Key (%.*s); nothing was changed",
+			w->next, SHORT(reply->text));
 	else
 		http_refuse_as(call, reply, answer,
 			       topic ? PROBLEM_NO_TOPIC
@@ -344,8 +346,8 @@ static enum http_verdict refused(const struct http_api *api,
 {
 	if (in_doubt(w, reply->err)) {
 		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
-			     "whether %.*s is submitted is not known (%s); "
-			     "look at it, or submit it again",
+			     "the outcome of submitting %.*s is unknown (%s); "
+			     "check its status, or submit it again",
 			     SHORT(call->xid), err_name(reply->err));
 		return HTTP_ANSWERED;
 	}

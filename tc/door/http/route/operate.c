@@ -112,15 +112,16 @@ static bool find_key(const struct http_api *api, struct http_call *call,
 		return false;
 	}
 	if (w.twice)
-		return body_refuse(call, answer, NULL, "key",
-				   "one that no other key of the branch looks "
-				   "like");
+		return body_refuse(
+			call, answer, NULL, "key",
+			"unambiguous: several lock keys of the branch are "
+			"displayed as this text");
 	if (rc == OK && w.branch_there && w.found.len == 0) {
-		http_problem(answer, PROBLEM_NO_LOCK,
-			     "branch %.*s of transaction %.*s has no lock "
-			     "%.*s; its \"lock_keys\" are shown with it",
-			     SHORT(call->vars[1]), SHORT(call->xid),
-			     SHORT(*key));
+		http_problem(
+			answer, PROBLEM_NO_LOCK,
+			"branch %.*s of transaction %.*s has no lock %.*s; "
+			"see the branch's \"lock_keys\"",
+			SHORT(call->vars[1]), SHORT(call->xid), SHORT(*key));
 		return false;
 	}
 	if (w.found.len > 0)

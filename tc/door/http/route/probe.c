@@ -36,19 +36,20 @@ enum http_verdict http_ready(const struct http_api *api, struct http_call *call,
 		return HTTP_ANSWERED;
 	}
 	if (!lead.ours || !lead.sure) {
-		http_problem(answer, PROBLEM_CLOSING,
-			     lead.ours
-				     ? "the store has not confirmed for a "
-				       "while that this coordinator leads its "
-				       "group"
-				     : "a standby: another coordinator of the "
-				       "group leads");
+		http_problem(
+			answer, PROBLEM_CLOSING,
+			lead.ours
+				? "this coordinator could not renew its leader lease "
+				  "in time"
+				: "this coordinator is a standby; another node is the "
+				  "leader");
 		return HTTP_ANSWERED;
 	}
 	if (state == HOST_DRAINING) {
 		http_problem(answer, PROBLEM_CLOSING,
-			     "the coordinator is stopping; new transactions "
-			     "go to another one, or wait for its restart");
+			     "the coordinator is shutting down; send new "
+			     "transactions to another node, or wait for the "
+			     "restart");
 		return HTTP_ANSWERED;
 	}
 	return http_health(api, call, answer, request);

@@ -51,11 +51,12 @@ static bool check_start(const struct http_api *api, struct http_call *call,
 	struct body_path definition = { NULL, "definition", 0 };
 
 	if ((s->machine.len > 0) == (s->definition.len > 0))
-		return body_refuse(call, answer, NULL, "machine",
-				   "given, or \"definition\" in its place");
+		return body_refuse(
+			call, answer, NULL, "machine",
+			"given, or else \"definition\", but not both");
 	if (s->version.len > 0 && s->machine.len == 0)
 		return body_refuse(call, answer, NULL, "version",
-				   "left out: it belongs to \"machine\"");
+				   "omitted: it applies only with \"machine\"");
 	return s->definition.len == 0 ||
 	       services_allowed(api, call, answer, &definition, s->definition);
 }
@@ -214,10 +215,9 @@ static enum http_verdict move(const struct http_api *api,
 		       &m))
 		return HTTP_ANSWERED;
 	if (way == MOVE_FORWARD && (m.task == TASK_ALL) != (m.input.len == 0)) {
-		(void)body_refuse(call, answer, NULL,
-				  m.input.len ? "task" : "input",
-				  "given: a task and its new input belong "
-				  "together");
+		(void)body_refuse(
+			call, answer, NULL, m.input.len ? "task" : "input",
+			"given: \"task\" and \"input\" are required together");
 		return HTTP_ANSWERED;
 	}
 	order = (struct order){ m.reason, m.revision };

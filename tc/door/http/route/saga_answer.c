@@ -52,8 +52,7 @@ static enum http_verdict take(const struct http_api *api,
 		return HTTP_ANSWERED;
 	if ((s.step.len > 0) == (s.task != TASK_ALL)) {
 		(void)body_refuse(call, answer, NULL, "step",
-				  "given, or \"task\" in its place: which step "
-				  "is answered?");
+				  "given, or else \"task\", but not both");
 		return HTTP_ANSWERED;
 	}
 	order = (struct order){ s.reason, s.revision };

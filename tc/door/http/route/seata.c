@@ -137,9 +137,9 @@ enum http_verdict http_seata_cluster(const struct http_api *api,
 	if (!query_read(call, answer, take_anything, NULL))
 		return HTTP_ANSWERED;
 	if (!seata || strncmp(seata, "tcp://", 6) != 0) {
-		http_problem(answer, PROBLEM_NOT_FOUND,
-			     "Seata's clients are not let in here; set "
-			     "seata_listen");
+		http_problem(
+			answer, PROBLEM_NOT_FOUND,
+			"the Seata listener is disabled; set seata_listen");
 		return HTTP_ANSWERED;
 	}
 	j = http_answer_json(answer, 200);
@@ -202,7 +202,7 @@ enum http_verdict http_seata_watch(const struct http_api *api,
 	w->api = api;
 	if (!http_number(epoch, UINT64_MAX, &w->epoch)) {
 		http_problem(answer, PROBLEM_BAD_REQUEST,
-			     "the body is GROUP=TERM, as a form has it");
+			     "the body must be form-encoded as GROUP=TERM");
 		return HTTP_ANSWERED;
 	}
 	if (tell(w, false, answer))

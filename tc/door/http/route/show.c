@@ -209,21 +209,24 @@ static void say_unknown(const struct http_api *api,
 
 	if (core_gave(port->core(port->ctx), call->number))
 		http_problem(answer, PROBLEM_NO_TRANSACTION,
-			     "%s %.*s is not known; it never began, did "
-			     "nothing, or finished too long ago",
+			     "the coordinator has no record of %s %.*s; its "
+			     "outcome cannot be inferred from this, because "
+			     "records of completed transactions expire",
 			     kind < 0 ? "transaction"
 				      : view_kind((enum gtx_kind)kind),
 			     SHORT(call->xid));
 	else if (is_none(text))
 		http_problem(
 			answer, PROBLEM_NO_TRANSACTION,
-			"no such transaction: %.*s; an xid looks like %.*s:2718281828000000001, and its number alone will do",
+			"no such transaction: %.*s; an xid looks like "
+			"%.*s:2718281828000000001, and the number alone is "
+			"also accepted",
 			SHORT(text), SHORT(port->coordinator));
 	else
 		http_problem(answer, PROBLEM_OTHER_LIFE,
-			     "transaction %.*s is of another life of this "
-			     "coordinator, whose store was replaced or put "
-			     "back since; nothing is known of it",
+			     "transaction %.*s is from another incarnation of "
+			     "this coordinator, whose store has since been "
+			     "replaced or restored; its outcome is unknown",
 			     SHORT(call->xid));
 }
 

@@ -81,7 +81,8 @@ static bool read_scopes(struct http_call *call, struct http_answer *answer,
 			struct bytes list, unsigned *scopes)
 {
 	static const char want[] =
-		"a list of some of read, operate, admin, service";
+		"a list of one or more of read, operate, admin, "
+		"service";
 	size_t n = 0;
 	struct bytes *items = body_items(call, answer, list, &n);
 

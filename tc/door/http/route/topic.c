@@ -136,6 +136,6 @@ enum http_verdict http_topic_list(const struct http_api *api,
 	json_end(&j);
 	if (l.topic.len > 0 && !l.found)
 		http_problem(answer, PROBLEM_NO_TOPIC,
-			     "nobody has subscribed to %.*s", SHORT(l.topic));
+			     "topic %.*s has no subscribers", SHORT(l.topic));
 	return HTTP_ANSWERED;
 }

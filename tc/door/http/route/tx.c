@@ -135,15 +135,17 @@ static enum http_verdict order_decision(struct http_call *call,
 	struct order order = { d->reason, d->revision };
 
 	if (d->wait_ms > 0) {
-		(void)body_refuse(call, answer, NULL, "wait_ms",
-				  "left out: an operator's decision, which has "
-				  "a reason, is not waited for");
+		(void)body_refuse(
+			call, answer, NULL, "wait_ms",
+			"omitted: an operator action (a request with a "
+			"reason) does not wait");
 		return HTTP_ANSWERED;
 	}
 	if (d->why.len > 0) {
-		(void)body_refuse(call, answer, NULL, "why",
-				  "left out: it is a service's; an operator "
-				  "gives a reason");
+		(void)body_refuse(
+			call, answer, NULL, "why",
+			"omitted: it is for services; an operator action has "
+			"a \"reason\"");
 		return HTTP_ANSWERED;
 	}
 	return order_take(call, answer, &order, request) ? HTTP_ASKED

@@ -152,12 +152,11 @@ static enum http_verdict serve_file(const struct http_api *api,
 	(void)api;
 	(void)request;
 	if (!file) {
-		http_problem(answer, PROBLEM_NOT_FOUND,
-			     n == 0 ? "this treatyd was built without the web "
-				      "console; what else there is stands "
-				      "in /api/v1/openapi.json"
-				    : "the console has no such file; its page "
-				      "is at /");
+		http_problem(
+			answer, PROBLEM_NOT_FOUND,
+			n == 0 ? "this treatyd was built without the web console; "
+				 "/api/v1/openapi.json describes the API"
+			       : "the console has no such file; open / instead");
 		return HTTP_ANSWERED;
 	}
 	buf_clear(&answer->body);

@@ -133,10 +133,11 @@ static int find_place(const char *address, struct place *p, struct buf *error)
 {
 	if (parse_place(address, p))
 		return OK;
-	buf_printf(
-		error,
-		"\"%s\" is not an address for the http door; give one such as 127.0.0.1:7091 or [::1]:7091",
-		address);
+	buf_printf(error,
+		   "\"%s\" is not a valid address for the HTTP "
+		   "listener; use one such as 127.0.0.1:7091 or "
+		   "[::1]:7091",
+		   address);
 	return E_INVALID;
 }
 
@@ -156,20 +157,20 @@ int http_listen(const char *address, bool open, int *fd, char *name,
 	if (rc != OK)
 		return rc;
 	if (!open && !is_loopback(&place)) {
-		buf_printf(error,
-			   "the http door does not listen on %s: other "
-			   "machines can reach it and nothing is "
-			   "encrypted; " HTTP_LISTEN_ADVICE,
-			   address);
+		buf_printf(
+			error,
+			"the HTTP listener refuses to listen on %s: other "
+			"machines can reach it and nothing is encrypted; " HTTP_LISTEN_ADVICE,
+			address);
 		return E_DENIED;
 	}
 	s = open_socket(&place);
 	if (s < 0 || bound_port(s, place.family, &place.port) != OK ||
 	    put_name(&place, name, name_size) != OK) {
-		buf_printf(
-			error,
-			"the http door cannot listen on %s: %s; choose another port or stop the program that uses it",
-			address, strerror(errno));
+		buf_printf(error,
+			   "the HTTP listener cannot listen on %s: %s; choose "
+			   "another port or stop the program that uses it",
+			   address, strerror(errno));
 		if (s >= 0)
 			(void)close(s);
 		return E_IO;

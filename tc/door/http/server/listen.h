@@ -9,9 +9,10 @@
 #include "base/buf.h"
 
 #define HTTP_LISTEN_ADVICE                                                     \
-	"set http_tls_cert and http_tls_key, or listen on 127.0.0.1 or ::1 "   \
-	"and use an SSH tunnel; http_behind_proxy = yes if only a proxy "      \
-	"of yours that speaks TLS can reach it"
+	"set http_tls_cert and http_tls_key, or listen on "                    \
+	"127.0.0.1 or ::1 and use an SSH tunnel; set "                         \
+	"http_behind_proxy = yes if it is reachable only "                     \
+	"through your TLS-terminating proxy"
 
 /* Whether http_listen() would take the address, if it is free. */
 MUST_CHECK int http_listen_check(const char *address, struct buf *error);

@@ -384,8 +384,8 @@ void http_call_give_up(struct call *call)
 	has_waited(call);
 	if (call->reads) {
 		http_problem(a, PROBLEM_CLOSING,
-			     "the coordinator is stopping; ask again after its "
-			     "restart");
+			     "the coordinator is shutting down; retry after it "
+			     "restarts");
 		return;
 	}
 	if (call->rests_on == 0) {
@@ -399,8 +399,8 @@ void http_call_give_up(struct call *call)
 		(void)account_closed(a);
 	else
 		http_problem(a, PROBLEM_OUTCOME_UNKNOWN,
-			     "the store has not confirmed it in time; look "
-			     "whether it was done before you ask again");
+			     "the store has not confirmed the change in time; "
+			     "check whether it was applied before you retry");
 }
 
 bool http_call_replied(struct call *call, const struct reply *reply)
@@ -583,8 +583,7 @@ static bool within_rate(struct call *call)
 		return true;
 	d->stats.limited++;
 	http_problem(&call->answer, PROBLEM_TOO_MANY,
-		     "too many requests from %.*s; the next one is answered "
-		     "in %llu ms (%s)",
+		     "too many requests from %.*s; retry in %llu ms (%s)",
 		     SHORT(call->http.address), (unsigned long long)wait_ms,
 		     known ? "http_rate_known" : "http_rate");
 	call->answer.retry_after_s = wait_ms / 1000 + 1;

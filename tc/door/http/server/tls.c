@@ -52,9 +52,9 @@ static int check_key_file(int fd, const char *path, struct buf *error)
 	    (st.st_mode & (S_IRWXO | S_IWGRP | S_IXGRP)) == 0)
 		return OK;
 	buf_printf(error,
-		   "http_tls_key %s: others could read or change it (mode "
-		   "%04o); let it belong to root or to the user that treatyd "
-		   "runs as, and do: chmod 600 %s",
+		   "http_tls_key %s: other users could read or change "
+		   "it (mode %04o); make root or treatyd's user its "
+		   "owner, and run: chmod 600 %s",
 		   path, (unsigned)st.st_mode & 07777u, path);
 	return E_DENIED;
 }
@@ -215,7 +215,7 @@ static int load_client_ca(struct http_certs *certs, const struct http_tls *tls,
 			       n);
 	if (rc == OK && n == 0) {
 		buf_printf(error,
-			   "http_tls_client_ca %s: has no certificate in it",
+			   "http_tls_client_ca %s: contains no certificate",
 			   config->client_ca);
 		return E_INVALID;
 	}

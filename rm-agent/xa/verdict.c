@@ -14,12 +14,13 @@
 	}
 
 #define GHOST                                                                  \
-	"the database answered OK and did nothing: its engine holds the "      \
-	"branch without a session until the server is restarted; restart it, " \
-	"the branch is finished then"
+	"the database reported success but did not end the branch: its "       \
+	"storage engine holds the branch without a session; restart the "      \
+	"database server, and the branch will complete"
 #define ATTACHED                                                               \
-	"the branch is prepared but belongs to a session that still lives"
-#define HELD "the branch is not listed, but what it wrote is still held"
+	"the branch is prepared but still attached to an open database "       \
+	"session"
+#define HELD "the branch is not listed as prepared, but still holds its locks"
 
 /* clang-format off: one line a rule is what makes this a table. */
 static const struct xa_verdict commits[XA_ANSWERS][XA_TRACES] = {
@@ -28,34 +29,32 @@ static const struct xa_verdict commits[XA_ANSWERS][XA_TRACES] = {
 	[XA_ANSWER_DONE][XA_TRACE_ABORTED] = ALARM(COMMIT_RETRYABLE, GHOST),
 	[XA_ANSWER_DONE][XA_TRACE_OPEN] = ALARM(COMMIT_RETRYABLE, GHOST),
 	[XA_ANSWER_NOTA][XA_TRACE_NONE] =
-		ALARM(COMMIT_UNRETRYABLE, "heuristic outcome: the branch is "
-					  "neither prepared nor is there "
-					  "a trace that it was committed; "
-					  "compare the data and resolve it"),
+		ALARM(COMMIT_UNRETRYABLE,
+		      "heuristic outcome: the branch is not prepared and there "
+		      "is no record of its commit; check the data, then "
+		      "resolve the branch"),
 	[XA_ANSWER_NOTA][XA_TRACE_COMMITTED] = DONE(COMMITTED),
-	[XA_ANSWER_NOTA][XA_TRACE_ABORTED] = ALARM(
-		COMMIT_UNRETRYABLE,
-		"heuristic outcome: the branch was rolled back by somebody "
-		"else "
-		"although its transaction is committed; repair the data and "
-		"resolve it"),
+	[XA_ANSWER_NOTA][XA_TRACE_ABORTED] =
+		ALARM(COMMIT_UNRETRYABLE,
+		      "heuristic outcome: the branch was rolled back outside "
+		      "Treaty, but its transaction committed; repair the data, "
+		      "then resolve the branch"),
 	[XA_ANSWER_NOTA][XA_TRACE_OPEN] = ALARM(COMMIT_NOTA, HELD),
 };
 static const struct xa_verdict rollbacks[XA_ANSWERS][XA_TRACES] = {
 	[XA_ANSWER_DONE][XA_TRACE_NONE] = DONE(ROLLBACKED),
 	[XA_ANSWER_DONE][XA_TRACE_COMMITTED] = ALARM(
-		ROLLBACK_UNRETRYABLE,
-		"the database answered OK to the rollback, but the branch is "
-		"committed"),
+		ROLLBACK_UNRETRYABLE, "the database reported a successful "
+				      "rollback, but the branch is committed"),
 	[XA_ANSWER_DONE][XA_TRACE_ABORTED] = DONE(ROLLBACKED),
 	[XA_ANSWER_DONE][XA_TRACE_OPEN] = ALARM(ROLLBACK_RETRYABLE, GHOST),
 	/* Never prepared, or not yet: recovery looks again and again. */
 	[XA_ANSWER_NOTA][XA_TRACE_NONE] = DONE(ROLLBACKED),
-	[XA_ANSWER_NOTA][XA_TRACE_COMMITTED] = ALARM(
-		ROLLBACK_UNRETRYABLE,
-		"heuristic outcome: the branch was committed by somebody else "
-		"although its transaction is rolled back; repair the data and "
-		"resolve it"),
+	[XA_ANSWER_NOTA][XA_TRACE_COMMITTED] =
+		ALARM(ROLLBACK_UNRETRYABLE,
+		      "heuristic outcome: the branch was committed outside "
+		      "Treaty, but its transaction rolled back; repair the "
+		      "data, then resolve the branch"),
 	[XA_ANSWER_NOTA][XA_TRACE_ABORTED] = DONE(ROLLBACKED),
 	[XA_ANSWER_NOTA][XA_TRACE_OPEN] = LATER(ROLLBACK_NOTA, HELD),
 };

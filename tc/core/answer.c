@@ -38,17 +38,17 @@ static struct bytes say_conflict(struct fx *fx, const struct answer *a,
 {
 	const char *why =
 		a->err == E_DEADLOCK
-			? "; waiting would close a cycle: roll back and retry"
-		: a->err == E_TIMEOUT ? "; waited as long as asked"
-				      : "; try again when it has finished";
+			? "; waiting would deadlock: roll back and retry"
+		: a->err == E_TIMEOUT ? "; the lock wait timed out"
+				      : "; retry when it has completed";
 
 	if (holder.len == 0)
-		return fx_printf(fx, "no row lock in the time asked for; "
-				     "nobody holds it now: try again");
-	return fx_printf(
-		fx, "row locked by transaction %.*s since %" PRIu64 " ms%s",
-		(int)holder.len, (const char *)holder.data, a->holder_age_ms,
-		why);
+		return fx_printf(fx, "the lock wait timed out, but the row is "
+				     "free now: retry");
+	return fx_printf(fx,
+			 "row locked by transaction %.*s for %" PRIu64 " ms%s",
+			 (int)holder.len, (const char *)holder.data,
+			 a->holder_age_ms, why);
 }
 
 /* The status is the decision; that is not all there is to say. */
@@ -56,10 +56,11 @@ static struct bytes say_mark(struct fx *fx, const struct answer *a)
 {
 	if (a->type != RQ_STATUS || a->mark == END_CONFIRMED)
 		return (struct bytes){ 0 };
-	return fx_printf(fx,
-			 "it was decided so, but an operator %s before every "
-			 "participant had confirmed it",
-			 a->mark == END_DELETED ? "deleted it" : "gave it up");
+	return fx_printf(
+		fx,
+		"this is the decision, but an operator %s the transaction "
+		"before every participant had confirmed it",
+		a->mark == END_DELETED ? "deleted" : "force-completed");
 }
 
 static struct bytes say(struct fx *fx, const struct answer *a,
@@ -80,18 +81,17 @@ static struct bytes say(struct fx *fx, const struct answer *a,
 					 "%" PRIu64,
 					 len, xid, a->branch);
 		return fx_printf(fx,
-				 "no transaction %.*s: never begun here, "
-				 "rolled back by a restart, or finished long "
-				 "ago",
+				 "no transaction %.*s: it never began on this "
+				 "coordinator, was rolled back by a restart, "
+				 "or completed too long ago",
 				 len, xid);
 	case E_UNKNOWN:
 		return fx_printf(
 			fx,
-			"transaction %.*s is of another life of this "
-			"coordinator, whose store was replaced or put "
-			"back since: nothing is known of it, so decide "
-			"it by hand (docs/operate/running.md, \"A store "
-			"that was replaced\")",
+			"transaction %.*s began before this coordinator's "
+			"store was replaced or restored: its outcome is "
+			"unknown and must be decided manually (see "
+			"docs/operate/backup.md)",
 			len, xid);
 	case E_STATE:
 		if (!a->gtx)

@@ -18,7 +18,7 @@
 static int check_times(const struct core *c, const struct request *rq,
 		       const char **what)
 {
-	*what = "more times in the schedule than schedule_max";
+	*what = "more entries in the schedule than schedule_max";
 	if (rq->n_schedule > c->config.schedule_max)
 		return E_LIMIT;
 	*what = "a delay longer than delay_max";
@@ -39,13 +39,15 @@ static int check_delivery(const struct core *c, const struct gtx *g,
 	*what = "a message has deliveries only (mode MSG)";
 	if (g->kind == KIND_MESSAGE && rq->mode != MODE_MSG)
 		return E_INVALID;
-	*what = "a saga that an engine runs has steps, and branches of mode AT";
+	*what = "a saga run by a service's own engine accepts only steps and "
+		"AT branches";
 	if (g->engine && rq->mode != MODE_SAGA && rq->mode != MODE_AT)
 		return E_INVALID;
 	*what = "only a delivery (mode MSG) has a topic, a key, a delay or a schedule";
 	if (has && rq->mode != MODE_MSG)
 		return E_INVALID;
-	*what = "a key in an ordered transaction: it keeps one order or the other";
+	*what = "a delivery in an ordered transaction cannot also have an "
+		"ordering key";
 	if (rq->key.len > 0 && g->ordered)
 		return E_INVALID;
 	*what = "a key longer than text_max";

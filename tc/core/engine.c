@@ -9,9 +9,9 @@
 
 #include <inttypes.h>
 
-#define DONE     "its engine says that it is done"
-#define UNDONE   "its engine says that nothing of it is left"
-#define DOUBTFUL "its engine says that it is done, but may be undoing it"
+#define DONE     "the saga engine reported success"
+#define UNDONE   "the saga engine reported a complete rollback"
+#define DOUBTFUL "the saga engine reported success, but may be compensating"
 
 static struct engine *engine_of(const struct job *j)
 {
@@ -119,10 +119,10 @@ static struct bytes say_way(struct core *c, const struct engine *e,
 {
 	struct bytes who = e->job.lane->resource->name;
 
-	return fx_printf(&c->fx, "%.*s is told to %s", (int)who.len,
+	return fx_printf(&c->fx, "asking %.*s to %s", (int)who.len,
 			 (const char *)who.data,
-			 goes_back(way) ? "undo the saga"
-					: "go on with the saga");
+			 goes_back(way) ? "compensate the saga"
+					: "continue the saga");
 }
 
 /* Forced: the engine may have been answered, and rests on it. */
@@ -167,7 +167,7 @@ static void commit_way(struct core *c, struct engine *e, enum gtx_status way,
 
 int engine_timeout(struct core *c, struct gtx *g)
 {
-	struct bytes why = fx_printf(&c->fx, "no end after %" PRIu64 " ms",
+	struct bytes why = fx_printf(&c->fx, "timed out after %" PRIu64 " ms",
 				     gtx_age_ms(g, c->now_ms));
 	int rc = stage_way(c, g->engine, GTX_TIMEOUT_ROLLBACKING, why);
 
@@ -225,21 +225,21 @@ static int try_again(struct core *c, struct engine *e, enum gtx_status way,
 	if (way != e->way)
 		row_put_gtx(c, e->gtx, &r, true);
 	if (way != e->way || !bytes_equal(text, e->error))
-		row_history(
-			c,
-			&(struct history){
-				.gtx = e->gtx->party.number,
-				.kind = HISTORY_FAILED,
-				.attempt = e->job.attempts,
-				.text = fx_printf(
-					&c->fx,
-					"attempt %" PRIu32
-					" to end the saga failed, %s "
-					"next: %.*s",
-					e->job.attempts,
-					goes_back(way) ? "back" : "forward",
-					(int)text.len, (const char *)text.data),
-			});
+		row_history(c, &(struct history){
+				       .gtx = e->gtx->party.number,
+				       .kind = HISTORY_FAILED,
+				       .attempt = e->job.attempts,
+				       .text = fx_printf(
+					       &c->fx,
+					       "attempt %" PRIu32
+					       " to end the saga failed, will "
+					       "%s next: %.*s",
+					       e->job.attempts,
+					       goes_back(way) ? "compensate"
+							      : "continue",
+					       (int)text.len,
+					       (const char *)text.data),
+			       });
 	if (!fx_ok(&c->fx) || model_dup(&error, c->mem, text) != OK)
 		return E_NOMEM;
 	model_free_bytes(c->mem, e->error);
@@ -348,9 +348,9 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 	int rc;
 
 	if (why.len == 0)
-		why = stuck                    ? BYTES("its engine got stuck")
+		why = stuck ? BYTES("the saga engine could not proceed")
 		      : rq->type == RQ_OUTCOME ? BYTES(DOUBTFUL)
-					       : BYTES("rollback asked");
+					       : BYTES("rollback requested");
 	rc = stage_way(c, e, way, why);
 	if (g->stopped.len == 0)
 		a.status = way;
@@ -382,7 +382,7 @@ int engine_decision(struct core *c, struct gtx *g, const struct request *rq)
 	if (rq->type == RQ_COMMIT)
 		return request_refuse(c, rq, g, E_STATE,
 				      "only the engine that runs this saga can "
-				      "say that it is done");
+				      "report its success");
 	return goes_back(g->engine->way) ? stay(c, g, rq)
 					 : take_way(c, g, rq, GTX_ROLLBACKING);
 }
@@ -404,8 +404,9 @@ int handle_outcome(struct core *c, const struct request *rq)
 	if (rc != OK || !g)
 		return rc;
 	if (!g->engine)
-		return request_refuse(c, rq, g, E_STATE,
-				      "it is no saga of an engine");
+		return request_refuse(
+			c, rq, g, E_STATE,
+			"it is not a saga run by a service's own engine");
 	switch (rq->outcome) {
 	case GTX_COMMITTED:
 		if (!g->engine->undoing)
@@ -452,7 +453,7 @@ int engine_step(struct core *c, struct branch *b, const struct request *rq)
 
 	if (!is_step_status(rq->report))
 		return request_refuse(c, rq, g, E_INVALID,
-				      "no status of a saga's step");
+				      "invalid status for a saga step");
 	a.branch = b->id;
 	r.status = rq->report;
 	if (r.status != b->status) {

@@ -272,7 +272,7 @@ static int lost(struct core *c, struct job *j)
 {
 	struct peer *p = j->peer;
 	struct bytes error = fx_printf(
-		&c->fx, "no answer within %" PRIu64 " ms", patience(c, j));
+		&c->fx, "no response within %" PRIu64 " ms", patience(c, j));
 	struct bytes copy;
 	int rc = fx_ok(&c->fx) ? copy_error(c, &copy, error) : E_NOMEM;
 

@@ -24,14 +24,14 @@ static int answer_existing(struct core *c, const struct request *rq,
 		a.version = saga_def_version(old->def);
 		return answer_give(c, &a, old->seq);
 	}
-	what = fx_printf(&c->fx,
-			 "machine %.*s of version \"%.*s\" is there already "
-			 "with another document: give the new one another "
-			 "version",
-			 (int)saga_def_name(old->def).len,
-			 (const char *)saga_def_name(old->def).data,
-			 (int)saga_def_version(old->def).len,
-			 (const char *)saga_def_version(old->def).data);
+	what = fx_printf(
+		&c->fx,
+		"machine %.*s version \"%.*s\" already exists with a different "
+		"definition: deploy the new definition under a new version",
+		(int)saga_def_name(old->def).len,
+		(const char *)saga_def_name(old->def).data,
+		(int)saga_def_version(old->def).len,
+		(const char *)saga_def_version(old->def).data);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	return request_deny(c, rq, E_CONFLICT, (const char *)what.data);
@@ -75,7 +75,7 @@ static const char *too_large(struct core *c, const struct machine *m)
 static const char *bad_machine(const struct core *c, const struct machine *m)
 {
 	if (saga_def_name(m->def).len == 0)
-		return "a machine that is put needs a name";
+		return "the state machine has no name";
 	if (saga_def_name(m->def).len > c->config.text_max ||
 	    saga_def_version(m->def).len > c->config.text_max)
 		return "its name or version is longer than text_max";
@@ -134,14 +134,14 @@ static int refuse_drop(struct core *c, const struct request *rq,
 				 "%.*s",
 				 len, name);
 	else if (m->n_runs > 0)
-		what = fx_printf(&c->fx,
-				 "machine %.*s has %zu unfinished sagas of "
-				 "this version",
-				 len, name, m->n_runs);
+		what = fx_printf(
+			&c->fx,
+			"machine %.*s has %zu active sagas of this version",
+			len, name, m->n_runs);
 	else
 		what = fx_printf(&c->fx,
-				 "machine %.*s is a part of %zu other machines "
-				 "in this version",
+				 "this version of machine %.*s is used by %zu "
+				 "other machines",
 				 len, name, m->n_users);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;

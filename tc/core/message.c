@@ -84,18 +84,16 @@ static int check_ask(struct core *c, struct gtx *g)
 	struct back_check *ch = g->check;
 	struct bytes who = ch->job.lane->resource->name;
 
-	row_history(
-		c,
-		&(struct history){
-			.gtx = g->party.number,
-			.kind = HISTORY_SENT,
-			.text = fx_printf(
-				&c->fx,
-				"undecided after %" PRIu64
-				" ms: %.*s is asked whether it was committed",
-				gtx_age_ms(g, c->now_ms), (int)who.len,
-				(const char *)who.data),
-		});
+	row_history(c, &(struct history){
+			       .gtx = g->party.number,
+			       .kind = HISTORY_SENT,
+			       .text = fx_printf(&c->fx,
+						 "undecided after %" PRIu64
+						 " ms: checking back with %.*s",
+						 gtx_age_ms(g, c->now_ms),
+						 (int)who.len,
+						 (const char *)who.data),
+		       });
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	timer_stop(c, &g->timer);
@@ -150,9 +148,9 @@ static int ask_again(struct core *c, struct back_check *ch, struct bytes text)
 				       .attempt = ch->job.attempts,
 				       .text = fx_printf(
 					       &c->fx,
-					       "check %" PRIu32
-					       ": not known yet, to be asked "
-					       "again: %.*s",
+					       "check-back %" PRIu32
+					       ": outcome not known yet, will "
+					       "retry: %.*s",
 					       ch->job.attempts, (int)text.len,
 					       (const char *)text.data),
 			       });
@@ -177,16 +175,16 @@ static struct bytes what_it_said(const struct branch_done *done)
 	if (done->in_progress || done->status == BRANCH_COMMIT_RETRYABLE ||
 	    done->status == BRANCH_ROLLBACK_RETRYABLE)
 		return BYTES("the local transaction is still open");
-	return BYTES("no answer that says yes or no");
+	return BYTES("the response gave no outcome");
 }
 
 static int settle(struct core *c, struct back_check *ch, bool committed)
 {
 	struct bytes who = ch->job.lane->resource->name;
-	struct bytes why =
-		fx_printf(&c->fx, "%.*s says that the local transaction was %s",
-			  (int)who.len, (const char *)who.data,
-			  committed ? "committed" : "rolled back");
+	struct bytes why = fx_printf(
+		&c->fx, "%.*s reported that the local transaction was %s",
+		(int)who.len, (const char *)who.data,
+		committed ? "committed" : "rolled back");
 
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;

@@ -64,7 +64,7 @@ static void say_retry(struct core *c, const struct gtx *g,
 			    .gtx = g->party.number,
 			    .kind = HISTORY_OPERATOR,
 			    .branch = rq->branch,
-			    .text = fx_printf(&c->fx, "retry asked%s%.*s",
+			    .text = fx_printf(&c->fx, "retry requested%s%.*s",
 					      why.len ? ": " : "", (int)why.len,
 					      (const char *)why.data),
 		    });
@@ -142,14 +142,14 @@ int handle_retry(struct core *c, const struct request *rq)
 		return ask_now(c, g, &g->engine->job, rq);
 	if (undecided(g) && g->stopped.len == 0)
 		return operate_refuse(c, rq, g, E_STATE,
-				      "nothing is decided yet");
+				      "there is nothing to retry before it is "
+				      "committed or rolled back");
 	b = rq->branch ? branch_find(c, rq->branch) : NULL;
 	if (rq->branch && (!b || b->gtx != g))
 		return operate_refuse(c, rq, g, E_NOTFOUND, NULL);
 	if (g->stopped.len > 0 || (b && branch_is_stopped(b)))
-		return operate_refuse(
-			c, rq, g, E_STATE,
-			"an operator stopped it: resume it first");
+		return operate_refuse(c, rq, g, E_STATE,
+				      "it is paused: resume it first");
 	next = after_retry(g, rq);
 	rc = stage_retry(c, g, rq, next);
 	a = answer_about(rq, OK, g);
@@ -172,9 +172,9 @@ int handle_retry(struct core *c, const struct request *rq)
 
 static const char *resolution_name(enum resolution r)
 {
-	return r == RESOLVE_USE_UNDO       ? "write the before image"
-	       : r == RESOLVE_KEEP_CURRENT ? "keep the rows as they are"
-					   : "write the values given";
+	return r == RESOLVE_USE_UNDO       ? "restore the before image"
+	       : r == RESOLVE_KEEP_CURRENT ? "keep the current rows"
+					   : "write the given values";
 }
 
 static int stage_resolve(struct core *c, struct branch *b,
@@ -259,8 +259,8 @@ static int acknowledge(struct core *c, struct branch *b,
 	if (rq->resolution != RESOLVE_KEEP_CURRENT || rq->text.len > 0)
 		return operate_refuse(
 			c, rq, g, E_INVALID,
-			"the heuristic outcome of an XA branch can only "
-			"be acknowledged: keep what is there now");
+			"the heuristic outcome of an XA branch can only be "
+			"acknowledged: resolve it by keeping the current data");
 	if (b->resolution == rq->resolution && !branch_hung(b->status)) {
 		a.branch = b->id; /* once more */
 		return answer_give(c, &a, b->seq);
@@ -292,15 +292,15 @@ int handle_resolve(struct core *c, const struct request *rq)
 	if (b->mode != MODE_AT)
 		return operate_refuse(
 			c, rq, g, E_INVALID,
-			"only an AT branch has dirty rows, and only an "
-			"XA branch a heuristic outcome");
+			"only AT branches (dirty rows) and XA branches "
+			"(heuristic outcomes) can be resolved");
 	if (rq->text.len > c->config.application_data_max)
 		return operate_refuse(
 			c, rq, g, E_LIMIT,
 			"values longer than application_data_max");
 	if (!gtx_deciding_rollback(g->status) || branch_finished(b->status))
 		return operate_refuse(c, rq, g, E_STATE,
-				      "this branch is not undone");
+				      "this branch is not being rolled back");
 	return resolve(c, b, rq);
 }
 

@@ -17,7 +17,7 @@
 
 static const char *verb_of(enum end_mark mark)
 {
-	return mark == END_DELETED ? "deleted" : "given up";
+	return mark == END_DELETED ? "deleted" : "force-completed";
 }
 
 /* As what it counts. */
@@ -30,13 +30,12 @@ static enum branch_status counted(const struct gtx *g)
 static void say_branch(struct core *c, const struct branch *b)
 {
 	struct bytes name = b->job.lane->resource->name;
-	struct bytes text = fx_printf(
-		&c->fx,
-		"branch %" PRIu64 ", %s on %.*s, was %s: nobody confirms it "
-		"any more",
-		b->id, branch_mode_name((int)b->mode), (int)name.len,
-		(const char *)name.data,
-		branch_status_name((int)branch_shown(b)));
+	struct bytes text = fx_printf(&c->fx,
+				      "branch %" PRIu64
+				      ", %s on %.*s, was %s: left unconfirmed",
+				      b->id, branch_mode_name((int)b->mode),
+				      (int)name.len, (const char *)name.data,
+				      branch_status_name((int)branch_shown(b)));
 
 	row_history(c, &(struct history){ .gtx = b->gtx->party.number,
 					  .kind = HISTORY_OPERATOR,
@@ -194,8 +193,8 @@ int handle_delete(struct core *c, const struct request *rq)
 
 	if (rq->branch)
 		return request_deny(c, rq, E_INVALID,
-				    "a branch alone cannot be deleted, only "
-				    "given up");
+				    "a single branch cannot be deleted; "
+				    "force-complete it instead");
 	rc = operate_find(c, rq, &g, &b);
 	return rc != OK || !g ? rc : end(c, rq, g, END_DELETED);
 }

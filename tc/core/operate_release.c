@@ -179,8 +179,8 @@ static int release(struct core *c, const struct request *rq, struct gtx *g,
 		return operate_refuse(c, rq, g, all.known ? OK : E_NOTFOUND,
 				      all.known
 					      ? NULL
-					      : "no branch of it has that lock "
-						"key");
+					      : "no branch of this transaction "
+						"holds that lock key");
 	a.branch = rq->branch;
 	if (rc == OK)
 		rc = answer_stage(c, &a, row_seq(c), 0, &ask);
@@ -202,7 +202,8 @@ int handle_release(struct core *c, const struct request *rq)
 	int rc;
 
 	if (rq->n_lock_keys != 1 || rq->lock_keys[0].len == 0)
-		return request_deny(c, rq, E_INVALID, "which lock key?");
+		return request_deny(c, rq, E_INVALID,
+				    "exactly one lock key is required");
 	rc = operate_find(c, rq, &g, &only);
 	return rc != OK || !g ? rc : release(c, rq, g, only);
 }

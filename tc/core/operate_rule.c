@@ -47,17 +47,14 @@ struct permit {
 	}
 
 #define UNDECIDED                                                              \
-	"nothing is decided yet: commit it or roll it back, or wait for its "  \
-	"time-out, which rolls it back"
+	"it is undecided: commit it, roll it back, or wait for its timeout "   \
+	"to roll it back"
 #define FORWARD                                                                \
-	"it is still on its way forward, so how it ends is not decided: let "  \
-	"it be compensated, and then give up what cannot be done"
+	"the saga is still running forward: compensate it first, and "         \
+	"force-complete it if a compensation fails"
 #define NOT_FAILED                                                             \
-	"nothing of it has failed yet: stop it first, if it is not to be "     \
-	"waited for"
-#define GOES_ON                                                                \
-	"it is not hung, and not stopped: stop it first, so that nothing of "  \
-	"it is under way"
+	"no attempt has failed yet: pause it first if you cannot wait"
+#define GOES_ON "phase two is still running: pause it first"
 
 #define ROW(a) [(a)-RQ_STOP]
 
@@ -113,8 +110,8 @@ static const struct permit one[][STANDS] = {
 	ROW(RQ_STOP)[STAND_HUNG] = YES,
 	ROW(RQ_STOP)[STAND_STOPPED] = IS_SO,
 	ROW(RQ_STOP)[STAND_STOPPED_WHOLE] = IS_SO,
-	ROW(RQ_STOP)[STAND_DONE] = NO("this branch is finished"),
-	ROW(RQ_STOP)[STAND_GIVEN_UP] = NO("this branch was given up"),
+	ROW(RQ_STOP)[STAND_DONE] = NO("this branch has already completed"),
+	ROW(RQ_STOP)[STAND_GIVEN_UP] = NO("this branch was force-completed"),
 
 	ROW(RQ_RESUME)[STAND_OPEN] = IS_SO,
 	ROW(RQ_RESUME)[STAND_FIRST] = IS_SO,
@@ -122,7 +119,8 @@ static const struct permit one[][STANDS] = {
 	ROW(RQ_RESUME)[STAND_HUNG] = IS_SO,
 	ROW(RQ_RESUME)[STAND_STOPPED] = YES,
 	ROW(RQ_RESUME)[STAND_STOPPED_WHOLE] =
-		NO("the whole transaction is stopped: resume that"),
+		NO("the whole transaction is paused: resume the transaction, "
+		   "not the branch"),
 	ROW(RQ_RESUME)[STAND_DONE] = IS_SO,
 	ROW(RQ_RESUME)[STAND_GIVEN_UP] = IS_SO,
 
@@ -132,8 +130,8 @@ static const struct permit one[][STANDS] = {
 	ROW(RQ_GIVE_UP)[STAND_HUNG] = YES,
 	ROW(RQ_GIVE_UP)[STAND_STOPPED] = YES,
 	ROW(RQ_GIVE_UP)[STAND_STOPPED_WHOLE] = YES,
-	ROW(RQ_GIVE_UP)[STAND_DONE] =
-		NO("this branch is finished: there is nothing to give up"),
+	ROW(RQ_GIVE_UP)[STAND_DONE] = NO("this branch has already completed: "
+					 "there is nothing to force-complete"),
 	ROW(RQ_GIVE_UP)[STAND_GIVEN_UP] = IS_SO,
 
 	ROW(RQ_RELEASE)[STAND_OPEN] = NO(UNDECIDED),
@@ -156,7 +154,7 @@ static struct permit look_up(const struct permit rules[][STANDS],
 	REQUIRE((int)stand >= 0 && stand < STANDS);
 	p = rules[type - RQ_STOP][stand];
 	if (p.is == PERMIT_NO && !p.why)
-		p.why = "this cannot be done to a branch alone";
+		p.why = "this action does not apply to a single branch";
 	return p;
 }
 

@@ -66,7 +66,7 @@ static void set_text(struct core *c, struct bytes *to, struct bytes text)
 static int stage_stop(struct core *c, const struct request *rq, struct gtx *g,
 		      struct branch *b, struct change *s)
 {
-	struct bytes text = operate_text(c, rq, "stopped");
+	struct bytes text = operate_text(c, rq, "paused");
 
 	if (!fx_ok(&c->fx) || (b && branch_trouble_reserve(c, b) != OK) ||
 	    model_dup(&s->text, c->mem, text) != OK)

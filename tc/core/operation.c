@@ -182,7 +182,7 @@ static void say_row(struct sentences *s, const struct row *row,
 				 gtx_status_name((int)gtx_shown(g)),
 				 gtx_status_name(row->status)));
 	if (row->table == ROW_TOMBSTONE)
-		say(s, fx_printf(fx, "transaction: %s -> %s, it has ended",
+		say(s, fx_printf(fx, "transaction: %s -> %s, completed",
 				 gtx_status_name((int)gtx_shown(g)),
 				 gtx_status_name(row->status)));
 }
@@ -219,13 +219,13 @@ static void say_branches(struct sentences *s, const struct request *rq,
 
 		if (!sets_off(rq, b))
 			continue;
-		say(s,
-		    fx_printf(&s->c->fx,
-			      "branch %" PRIu64 ", %s on %.*s, is to be %s%s",
-			      b->id, branch_mode_name((int)b->mode),
-			      (int)name.len, (const char *)name.data,
-			      commit ? "committed" : "rolled back",
-			      delivery_rest_ms(s->c, b) ? ", in time" : ""));
+		say(s, fx_printf(&s->c->fx,
+				 "branch %" PRIu64 ", %s on %.*s, will be %s%s",
+				 b->id, branch_mode_name((int)b->mode),
+				 (int)name.len, (const char *)name.data,
+				 commit ? "committed" : "rolled back",
+				 delivery_rest_ms(s->c, b) ? ", after its delay"
+							   : ""));
 	}
 }
 
@@ -356,10 +356,11 @@ static const char *bad_operation(const struct core *c, const struct request *rq,
 		return "reason longer than text_max";
 	*err = E_INVALID;
 	if (operators_only(rq->type) && rq->actor.len == 0 && !rq->dry_run)
-		return "only an operator may do this, and none is named";
+		return "this is an operator action, but the request names no "
+		       "operator";
 	if (about_gtx && rq->actor.len > 0 && !rq->dry_run &&
 	    reason_of(rq).len == 0)
-		return "an operator must say why: the reason is missing";
+		return "an operator action requires a reason";
 	return NULL;
 }
 
@@ -389,8 +390,8 @@ int operate(struct core *c, const struct request *rq)
 		return request_deny(c, rq, err, bad);
 	c->operation = &op;
 	rc = g ? request_refuse(c, rq, g, E_CONFLICT,
-				"the transaction has changed since it was "
-				"looked at: look again")
+				"the transaction has changed since that "
+				"revision: review it and try again")
 	       : handle_plain(c, rq);
 	c->operation = NULL;
 	if (!op.answer)

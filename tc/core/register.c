@@ -192,7 +192,7 @@ void waiters_of_gtx(struct core *c, struct gtx *g)
 		struct waiter *w = waiter_of(
 			CONTAINER_OF(node, struct lock_wait, of_party));
 
-		waiter_refuse(c, w, E_STATE, "no branch can be added any more");
+		waiter_refuse(c, w, E_STATE, "it accepts no more branches");
 		w->answer.status = g->status;
 	}
 }
@@ -443,7 +443,7 @@ int register_in(struct core *c, struct gtx *g, const struct request *rq)
 		return saga_refuse(c, rq, g);
 	if (g->status != GTX_BEGIN)
 		return request_refuse(c, rq, g, E_STATE,
-				      "no branch can be added any more");
+				      "it accepts no more branches");
 	err = branch_check(c, g, rq, &bad);
 	if (err == E_NOMEM)
 		return err;

@@ -155,7 +155,7 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	    (rq->type == RQ_COMMIT && !committed) ||
 	    (rq->type == RQ_ROLLBACK && committed)) {
 		a.err = E_STATE;
-		a.what = "it has finished";
+		a.what = "it has already completed";
 	}
 	if (known == OK) { /* it was given before */
 		a.err = OK;
@@ -224,7 +224,7 @@ static const char *begin_limit(const struct core *c, const struct request *rq)
 	if (rq->timeout_ms > k->timeout_ms_max)
 		return "timeout longer than timeout_max";
 	if (c->roll.count >= k->gtx_max)
-		return "more unfinished transactions than transactions_max";
+		return "more active transactions than transactions_max";
 	return NULL;
 }
 
@@ -237,7 +237,7 @@ static int check_begin(struct core *c, const struct request *rq,
 	*what = "only a transaction or a message can be begun";
 	if (rq->kind != KIND_PLAIN && rq->kind != KIND_MESSAGE)
 		return E_INVALID;
-	*what = "only a message can have somebody who is asked whether it is committed";
+	*what = "only a message can have a check-back";
 	if (rq->check.len > 0 && rq->kind != KIND_MESSAGE)
 		return E_INVALID;
 	*what = "only a plain transaction can be the saga of an engine";
@@ -386,7 +386,7 @@ static int handle_decision(struct core *c, const struct request *rq)
 		return decided_before(c, g, rq);
 	default:
 		a = answer_about(rq, E_STATE, g);
-		a.what = "the opposite was decided";
+		a.what = "the opposite decision was already made";
 		return answer_give(c, &a, answer_rests_on(c, g));
 	}
 }
@@ -539,7 +539,7 @@ static int handle_report(struct core *c, const struct request *rq)
 	    !(rule.verdict == VERDICT_STAY && branch_finished(b->status)))
 		return report(c, b, rq, rule.next);
 	a.err = rule.verdict == VERDICT_STAY ? OK : E_STATE;
-	a.what = "the branch was reported otherwise before";
+	a.what = "the branch was already reported with a different status";
 	return answer_give(c, &a, b->seq);
 }
 
@@ -551,7 +551,8 @@ static int handle_ids(struct core *c, const struct request *rq)
 	int rc;
 
 	if (rq->count == 0)
-		return request_deny(c, rq, E_INVALID, "how many numbers?");
+		return request_deny(c, rq, E_INVALID,
+				    "the count of numbers is missing");
 	if (rq->count > c->config.id_block)
 		return request_deny(c, rq, E_LIMIT,
 				    "more numbers than id_block");
@@ -651,6 +652,6 @@ int handle_request(struct core *c, const struct request *rq)
 		return operate(c, rq);
 	if (rq->dry_run)
 		return request_deny(c, rq, E_INVALID,
-				    "this cannot be tried without doing it");
+				    "this request does not support a dry run");
 	return handle_plain(c, rq);
 }

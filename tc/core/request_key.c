@@ -64,8 +64,8 @@ int request_key_refuse(struct core *c, const struct request *rq,
 	struct answer a = answer_to(rq, E_CONFLICT);
 
 	a.gtx = key->number;
-	a.what =
-		"this key was given with another content before; nothing was done";
+	a.what = "this key was already used for a different request; nothing "
+		 "was done";
 	return answer_give(c, &a, 0);
 }
 

@@ -101,7 +101,8 @@ static int find_machine(struct core *c, const struct request *rq,
 			       : machines_newest(ms, rq->name);
 	if (*out)
 		return OK;
-	what = fx_printf(&c->fx, "there is no machine %.*s%s%.*s: put it first",
+	what = fx_printf(&c->fx,
+			 "there is no machine %.*s%s%.*s: deploy it first",
 			 (int)rq->name.len, (const char *)rq->name.data,
 			 rq->version.len ? " of version " : "",
 			 (int)rq->version.len, (const char *)rq->version.data);
@@ -326,7 +327,7 @@ int handle_saga_start(struct core *c, const struct request *rq)
 	if (c->roll.count >= c->config.gtx_max)
 		return request_deny(
 			c, rq, E_LIMIT,
-			"more unfinished transactions than transactions_max");
+			"more active transactions than transactions_max");
 	/* What its steps answer is taken later: their work is done. */
 	if (!branch_data_fits(c, rq->input.len))
 		return request_deny(c, rq, E_LIMIT, BRANCH_DATA_FULL);
@@ -355,13 +356,12 @@ static const char *nothing_to_do(enum saga_move move)
 {
 	switch (move) {
 	case MOVE_FORWARD:
-		return "nothing of it is failing, so there is nothing to try "
-		       "again";
+		return "no step is failing, so there is nothing to retry";
 	case MOVE_SKIP:
-		return "nothing of what was named is failing, so there is "
-		       "nothing to skip";
+		return "no matching task is failing, so there is nothing to "
+		       "skip";
 	default:
-		return "it is being compensated, and nothing of that is "
+		return "it is already compensating, and no compensation is "
 		       "failing";
 	}
 }
@@ -415,7 +415,7 @@ static int move(struct core *c, const struct request *rq, struct gtx *g,
 
 	if (g->stopped.len > 0)
 		return say_no(c, rq, g, E_STATE,
-			      "an operator stopped it: resume it first");
+			      "it is paused: resume it first");
 	if (!list_empty(&g->saga->resumes))
 		return E_NOMEM; /* it is not taken up yet */
 	rc = saga_run_step(c, g, &e);
@@ -471,8 +471,8 @@ int saga_refuse(struct core *c, const struct request *rq, struct gtx *g)
 {
 	return say_no(c, rq, g, E_STATE,
 		      rq->type == RQ_COMMIT
-			      ? "a saga commits by itself when its last step "
-				"is done; nobody else can"
+			      ? "a saga cannot be committed by request: it "
+				"commits when its last step succeeds"
 			      : "a saga has no branches: its steps are called "
 				"by the coordinator");
 }

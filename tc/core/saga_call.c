@@ -271,7 +271,8 @@ int unit_lost_call(struct core *c)
 		.type = SAGA_EV_ANSWER,
 		.answer = SAGA_UNKNOWN,
 		.error = BYTES("connection"),
-		.message = BYTES("the participant went away before it answered")
+		.message = BYTES(
+			"the participant disconnected before it responded")
 	};
 	struct call *call;
 	struct gtx *g;
@@ -362,9 +363,8 @@ static int answered(struct core *c, struct gtx *g, struct call *call,
 	int rc = saga_run_step(c, g, e);
 
 	if (rc == E_INVALID) {
-		distrust(
-			e,
-			"the participant said done, with an output that is not JSON");
+		distrust(e, "the participant reported success, with an output "
+			    "that is not JSON");
 		rc = saga_run_step(c, g, e);
 	}
 	REQUIRE(rc == OK || rc == E_NOMEM);
@@ -392,7 +392,7 @@ int saga_answered(struct core *c, const struct branch_done *done)
 		return OK; /* late, or repeated, or nobody's to answer */
 	e = event_of(c, call, done);
 	if (e.answer == SAGA_DONE && e.output.len > c->config.saga_data_max)
-		distrust(&e, "the participant said done, with an output longer "
-			     "than saga_data_max");
+		distrust(&e, "the participant reported success, with an output "
+			     "longer than saga_data_max");
 	return answered(c, g, call, &e);
 }

@@ -32,7 +32,7 @@ static struct bytes label_of(struct core *c, const struct call *call)
 	if (call->compensation)
 		return fx_printf(
 			&c->fx,
-			"task %" PRIu32 " \"%.*s\" (undoes task %" PRIu32
+			"task %" PRIu32 " \"%.*s\" (compensates task %" PRIu32
 			") attempt %" PRIu32,
 			call->task, TEXT(call->step), call->of, call->attempt);
 	return FX_LINE(&c->fx, BYTES("task "), fx_number(&c->fx, call->task),
@@ -63,8 +63,8 @@ void saga_say_answer(struct core *c, const struct call *call,
 	static const char *const says[SAGA_ANSWERS] = {
 		[SAGA_REFUSED] = "refused",
 		[SAGA_IN_PROGRESS] = "in progress",
-		[SAGA_UNKNOWN] = "not known whether it is done",
-		[SAGA_UNSENT] = "not reached, so not done",
+		[SAGA_UNKNOWN] = "outcome unknown",
+		[SAGA_UNSENT] = "not delivered",
 	};
 	static const enum history_kind kinds[SAGA_ANSWERS] = {
 		[SAGA_DONE] = HISTORY_DONE,
@@ -108,18 +108,19 @@ void saga_say_silence(struct core *c, const struct gtx *g)
 		if (!call_is_silent(c, call))
 			continue;
 		label = label_of(c, call);
-		row_history(c, &(struct history){
-				       .gtx = g->party.number,
-				       .kind = HISTORY_FAILED,
-				       .task = call->task + 1,
-				       .attempt = call->attempt,
-				       .text = fx_printf(
-					       &c->fx, "%.*s: %s", TEXT(label),
-					       call_is_unsent(call)
-						       ? "nobody was there to "
-							 "take it"
-						       : "no answer in time"),
-			       });
+		row_history(
+			c,
+			&(struct history){
+				.gtx = g->party.number,
+				.kind = HISTORY_FAILED,
+				.task = call->task + 1,
+				.attempt = call->attempt,
+				.text = fx_printf(
+					&c->fx, "%.*s: %s", TEXT(label),
+					call_is_unsent(call)
+						? "no participant was available"
+						: "timed out"),
+			});
 	}
 }
 
@@ -154,22 +155,22 @@ void saga_say_start(struct core *c, const struct gtx *g)
 	struct bytes version = saga_def_version(def);
 	const struct saga_key *key = g->saga->key;
 
-	row_history(c, &(struct history){
-			       .gtx = g->party.number,
-			       .kind = HISTORY_BEGUN,
-			       .text = fx_printf(
-				       &c->fx,
-				       "saga begun: machine %.*s%s%.*s%s%s%.*s",
-				       TEXT(saga_def_name(def)),
-				       version.len ? " version " : "",
-				       TEXT(version),
-				       g->saga->machine->owner
-					       ? ", a document of its own"
-					       : "",
-				       key ? ", business key " : "",
-				       key ? (int)key->key.len : 0,
-				       key ? (const char *)key->key.data : ""),
-		       });
+	row_history(
+		c,
+		&(struct history){
+			.gtx = g->party.number,
+			.kind = HISTORY_BEGUN,
+			.text = fx_printf(
+				&c->fx,
+				"saga begun: machine %.*s%s%.*s%s%s%.*s",
+				TEXT(saga_def_name(def)),
+				version.len ? " version " : "", TEXT(version),
+				g->saga->machine->owner ? ", inline definition"
+							: "",
+				key ? ", business key " : "",
+				key ? (int)key->key.len : 0,
+				key ? (const char *)key->key.data : ""),
+		});
 }
 
 void saga_say_move(struct core *c, const struct gtx *g, enum saga_move move,
@@ -199,8 +200,8 @@ void saga_say_given(struct core *c, const struct gtx *g, uint32_t task,
 			.kind = HISTORY_OPERATOR,
 			.task = task == TASK_ALL ? 0 : task + 1,
 			.text = fx_printf(
-				&c->fx, "%s that the operator gives: %.*s%s",
-				move == MOVE_SKIP ? "the result" : "the input",
+				&c->fx, "%s supplied by the operator: %.*s%s",
+				move == MOVE_SKIP ? "result" : "input",
 				TEXT(shown), shown.len < json.len ? "…" : ""),
 		});
 }

@@ -131,7 +131,7 @@ int saga_waits_of(struct core *c, const struct saga_waiting *from,
 	if (from->n == 0)
 		return OK;
 	buf_init(&why, c->mem);
-	buf_printf(&why, "it waits for an answer to \"%.*s\" until ",
+	buf_printf(&why, "waiting for an answer to \"%.*s\" until ",
 		   (int)from->step.len, (const char *)from->step.data);
 	instant_put(&why, from->until_ms);
 	if (from->n > 1)

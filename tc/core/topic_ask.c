@@ -100,7 +100,7 @@ int publish(struct core *c, struct gtx *g, const struct request *rq)
 
 	if (!topic)
 		return request_refuse(c, rq, g, E_NOTFOUND,
-				      "nobody subscribes to this topic: the "
+				      "this topic has no subscribers: the "
 				      "message would be lost");
 	if (g->n_asked_for >= c->config.branches_per_gtx_max)
 		return request_refuse(c, rq, g, E_LIMIT,
@@ -135,10 +135,10 @@ static int refuse(struct core *c, const struct request *rq, int err,
 static int check_names(const struct core *c, const struct request *rq,
 		       const char **what)
 {
-	*what = "which topic?";
+	*what = "the topic is missing";
 	if (rq->name.len == 0)
 		return E_INVALID;
-	*what = "which subscriber?";
+	*what = "the subscriber is missing";
 	if (rq->subscriber.len == 0)
 		return E_INVALID;
 	*what = "topic or subscriber longer than text_max";

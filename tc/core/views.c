@@ -97,30 +97,31 @@ static struct bytes last_error(const struct gtx *g)
 
 static const char *why_due(const struct job *j, bool delayed)
 {
-	return delayed   ? "its delay is not over"
-	       : j->busy ? "its participant is busy with it; asked again soon"
-			 : "the last attempt failed; the next is due";
+	return delayed ? "waiting for the scheduled delivery time"
+	       : j->busy
+		       ? "the participant reported work in progress; polling it"
+		       : "the last attempt failed; waiting to retry";
 }
 
 static const char *why_job(const struct job *j, bool delayed)
 {
 	switch (j->place) {
 	case PLACE_BLOCKED:
-		return "another branch must be finished first";
+		return "waiting for another branch to complete";
 	case PLACE_QUEUED:
 		return lane_served(j->lane)
-			       ? "its participant has no free place"
-			       : "nobody who has this resource is connected";
+			       ? "the participant is at its concurrency limit"
+			       : "no agent is connected for this resource";
 	case PLACE_FLIGHT:
-		return "its participant has not answered yet";
+		return "waiting for the participant to respond";
 	case PLACE_DUE:
 		return why_due(j, delayed);
 	case PLACE_HELD:
-		return "a resolution is being stored";
+		return "storing the operator's resolution";
 	case PLACE_HUNG:
-		return "it needs an operator";
+		return "needs an operator";
 	case PLACE_STOPPED:
-		return "an operator stopped it";
+		return "paused by an operator";
 	default:
 		return NULL;
 	}
@@ -153,32 +154,31 @@ static const char *why_branch(const struct core *c, const struct branch *b)
 	if (t->stopped.len > 0)
 		return (const char *)t->stopped.data;
 	if (b->gtx->stopped.len > 0)
-		return "the whole transaction is stopped";
+		return "the whole transaction is paused";
 	if (b->gtx->status == GTX_BEGIN)
-		return "it is not decided yet";
+		return "waiting for commit or rollback";
 	if (b->job.place == PLACE_HUNG && b->mode == MODE_MSG)
-		return "a dead letter: it is delivered again when an operator "
-		       "retries it";
+		return "dead letter: waiting for an operator to retry it";
 	if (first_of_key(c, b) > 0)
-		return "an earlier message with the same key must be taken first";
+		return "waiting for an earlier message with the same key";
 	return why_job(&b->job, delivery_rest_ms(c, b) > 0);
 }
 
 static const char *why_check(const struct job *j)
 {
 	if (j->place == PLACE_QUEUED && !lane_served(j->lane))
-		return "its producer is silent, and nobody is connected who "
-		       "could say whether it was committed";
-	return "its producer is silent; who knows is asked whether it was "
-	       "committed";
+		return "the producer did not commit or roll back, and no agent "
+		       "is connected for the check-back";
+	return "the producer did not commit or roll back; check-back in "
+	       "progress";
 }
 
 static const char *why_engine(const struct job *j)
 {
 	if (j->place == PLACE_QUEUED && !lane_served(j->lane))
-		return "a service runs this saga itself, and no process of it "
-		       "is connected that could end it";
-	return "a service runs this saga itself, and is told to end it";
+		return "no instance of the service that runs this saga is "
+		       "connected";
+	return "waiting for the service that runs this saga to end it";
 }
 
 static const char *why_gtx(const struct gtx *g)
@@ -193,7 +193,7 @@ static const char *why_gtx(const struct gtx *g)
 		return why_engine(&g->engine->job);
 	if (g->saga && g->saga->waits.n > 0)
 		return (const char *)g->saga->waits.why.data;
-	return "it is not decided yet";
+	return "waiting for commit or rollback";
 }
 
 static void view_saga(const struct saga_run *run, struct gtx_view *v)

@@ -20,7 +20,7 @@ static int read_json(struct run *r, struct bytes json, const struct val **out)
 {
 	int rc = val_parse(r->a, json, out);
 
-	return rc == E_INVALID ? no(r, "what was given is not JSON") : rc;
+	return rc == E_INVALID ? no(r, "the supplied value is not JSON") : rc;
 }
 
 int repair_input(struct run *r, const struct saga_event *e)
@@ -32,7 +32,7 @@ int repair_input(struct run *r, const struct saga_event *e)
 	int rc;
 
 	if (e->task == SAGA_NO_TASK)
-		return no(r, "an input is for one task: say which");
+		return no(r, "an input applies to one task: specify the task");
 	if (e->task >= r->n_tasks)
 		return E_NOTFOUND;
 	t = task_edit(r, r->tasks[e->task]);
@@ -43,8 +43,8 @@ int repair_input(struct run *r, const struct saga_event *e)
 		return no(r, "only a step that calls a service, or runs a "
 			     "machine, has an input");
 	if (task_has_part(r, t))
-		return no(r, "its machine has succeeded, and only the output "
-			     "cannot be taken: skip it, with a result");
+		return no(r, "its machine has succeeded, and only its output "
+			     "cannot be applied: skip it and supply a result");
 	rc = read_json(r, e->input, &v);
 	if (rc != OK)
 		return rc;

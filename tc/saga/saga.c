@@ -323,8 +323,8 @@ static int on_skip(struct run *r, const struct saga_event *e)
 						    !is_in_progress(r, of)))
 			continue;
 		if (e->output.len > 0 && n > 0) {
-			r->no = BYTES("more than one task is failing: name the "
-				      "one that has this result");
+			r->no = BYTES("more than one task is failing: specify "
+				      "the task that this result is for");
 			return E_INVALID;
 		}
 		n++;

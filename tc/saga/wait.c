@@ -174,8 +174,8 @@ static int not_there(struct run *r, struct bytes step)
 		uint32_t s = def_find(def, step);
 
 		if (s != NO_STATE && def->states[s].wait_ms > 0)
-			return say_no(r, E_STATE, "the saga has not come to ",
-				      step, " yet, or went another way");
+			return say_no(r, E_STATE, "the saga has not reached ",
+				      step, " yet, or took another path");
 	}
 	return say_no(r, E_NOTFOUND, "the saga has no step ", step,
 		      " that waits for an answer");
@@ -202,9 +202,8 @@ static int find(struct run *r, const struct saga_event *e,
 		if (!meant)
 			continue;
 		if (*out)
-			return say_no(r, E_STATE, "the saga came to ", e->step,
-				      " more than once: name the one that is "
-				      "meant by its task");
+			return say_no(r, E_STATE, "the saga reached ", e->step,
+				      " more than once: specify the task");
 		*out = t;
 	}
 	if (rc == OK && !*out)
@@ -242,15 +241,15 @@ static int repeated(struct run *r, const struct task *t, struct bytes step,
 	}
 	if (t->answer)
 		return say_no(r, E_STATE, "", step,
-			      " was answered otherwise before, and the first "
-			      "answer counts");
+			      " already has a different answer, and the first "
+			      "answer stands");
 	if (t->st == TASK_SKIPPED)
 		return say_no(r, E_STATE, "an operator has skipped ", step, "");
 	if (t->st == TASK_DROPPED)
-		return say_no(r, E_STATE, "the saga is being undone, and ",
-			      step, " waits no more");
-	return say_no(r, E_STATE, "nobody answered ", step,
-		      " in time, which counts as refused");
+		return say_no(r, E_STATE, "the saga is compensating, and ",
+			      step, " no longer accepts an answer");
+	return say_no(r, E_STATE, "no answer to ", step,
+		      " arrived before its deadline, so it counts as refused");
 }
 
 /* The step cannot take it: then it is not given, and another may be. */
@@ -295,8 +294,8 @@ int wait_answer(struct run *r, const struct saga_event *e)
 	if (t->st > TASK_CALL)
 		return repeated(r, t, step, answer);
 	if (t->lost_ms && t->lost_ms <= r->now_ms)
-		return say_no(r, E_STATE, "the time to answer ", step,
-			      " is over, which counts as refused");
+		return say_no(r, E_STATE, "the deadline to answer ", step,
+			      " has passed, so it counts as refused");
 	rc = settle(r, task_edit(r, t), e);
 	if (rc == OK && is_unfit(t, e)) {
 		r->no = t->message;

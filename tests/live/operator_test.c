@@ -483,7 +483,7 @@ static void test_a_retry_does_not_wait_until_it_is_due(void **state)
 
 	(void)state;
 	assert_int_equal(fetch_status(&d, path_of(&tx, "/retry"), WHY,
-				      "nothing is decided yet"),
+				      "there is nothing to retry before"),
 			 409);
 	agent_roll_back(&a, &tx);
 	command = agent_command(&a, PATIENCE_MS);

@@ -35,7 +35,7 @@ def answer(stack: Stack, xid: str, word: str, *more: str) -> None:
 def approved(stack: Stack) -> str:
     checkout, xid = waiting(stack, "approved", PATIENT_MS)
     shown = stack.treaty("saga", "list").stdout
-    check(f'waits for an answer to "{STEP}"' in shown,
+    check(f'waiting for an answer to "{STEP}"' in shown,
           f"treaty saga list does not tell it:\n{shown}")
     answer(stack, xid, "complete", "--result", '{"by": "the boss"}')
     return ending(checkout.result())

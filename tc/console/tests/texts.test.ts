@@ -72,19 +72,42 @@ test('what the coordinator says is Chinese in Chinese', () => {
 	for (const [text, chinese] of [
 		['POST http://a/b answered 409: short: not enough', 'POST http://a/b 返回 409：short: not enough'],
 		['POST http://a/b answered 502', 'POST http://a/b 返回 502'],
-		['it is not decided yet', '尚未决定提交或回滚'],
+		['waiting for commit or rollback', '等待提交或回滚'],
 		['branch 7: Registered -> PhaseTwo_Committed', '分支 7：已登记 → 二阶段已提交'],
-		['branch 7 attempt 2 failed: PhaseTwo_CommitFailed_Retryable: no answer within 50 ms',
-			'分支 7 第 2 次尝试失败：二阶段提交失败，将重试：50 毫秒内没有应答'],
-		['branch 7 stopped by user ann: wait: for Bob', '分支 7 已暂停，操作者 user ann：wait: for Bob'],
-		['task 2 "pay" (undoes task 1) attempt 3: refused: short: no money',
-			'任务 2“pay”（撤销任务 1）第 3 次：被拒绝：short: no money'],
+		['branch 7 attempt 2 failed: PhaseTwo_CommitFailed_Retryable: no response within 50 ms',
+			'分支 7 第 2 次尝试失败：二阶段提交失败，将重试：50 毫秒内没有响应'],
+		['branch 7 paused by user ann: wait: for Bob', '分支 7 已暂停，操作者 user ann：wait: for Bob'],
+		['task 2 "pay" (compensates task 1) attempt 3: refused: short: no money',
+			'任务 2“pay”（补偿任务 1）第 3 次：被拒绝：short: no money'],
 		['saga begun: machine buy version 1.0, business key a b', 'Saga 开始：状态机 buy 版本 1.0，业务键 a b'],
-		['its engine got stuck: seata:shop#group is told to undo the saga',
-			'其引擎无法继续：通知 seata:shop#group 撤销该 Saga'],
+		['the saga engine could not proceed: asking seata:shop#group to compensate the saga',
+			'Saga 引擎无法继续：通知 seata:shop#group 补偿该 Saga'],
 		['what a participant says', 'what a participant says'],
 	]) {
 		assert.equal(said(text, 'zh'), chinese);
 		assert.equal(said(text, 'en'), text);
+	}
+});
+
+test('sentences stored by 0.1.0 and 0.2.0 translate like their present wording', () => {
+	for (const [stored, present] of [
+		['no answer within 50 ms', 'no response within 50 ms'],
+		['rollback after time-out decided, 2 branches', 'rollback decided after timeout, 2 branches'],
+		['branch 7 stopped by user ann: wait', 'branch 7 paused by user ann: wait'],
+		['given up by local: ticket 9', 'force-completed by local: ticket 9'],
+		['retry asked: ticket 7', 'retry requested: ticket 7'],
+		['branch 7 resolved: keep the rows as they are: why', 'branch 7 resolved: keep the current rows: why'],
+		['branch 7, AT on db, was Registered: nobody confirms it any more', 'branch 7, AT on db, was Registered: left unconfirmed'],
+		['undecided after 9 ms: msg:a is asked whether it was committed', 'undecided after 9 ms: checking back with msg:a'],
+		['check 2: not known yet, to be asked again: no answer that says yes or no',
+			'check-back 2: outcome not known yet, will retry: the response gave no outcome'],
+		['no end after 9 ms: shop is told to undo the saga', 'timed out after 9 ms: asking shop to compensate the saga'],
+		['attempt 2 to end the saga failed, forward next: x', 'attempt 2 to end the saga failed, will continue next: x'],
+		['task 2 "pay" (undoes task 1) attempt 3: not known whether it is done', 'task 2 "pay" (compensates task 1) attempt 3: outcome unknown'],
+		['the input that the operator gives: {}', 'input supplied by the operator: {}'],
+	]) {
+		assert.notEqual(said(present, 'zh'), present);
+		assert.doesNotMatch(said(present, 'zh'), /undefined/);
+		assert.equal(said(stored, 'zh'), said(present, 'zh'));
 	}
 });

@@ -124,7 +124,7 @@ static void put_url(struct buf *out, struct bytes service, struct bytes method)
 static bool check_service(void *ctx, struct bytes state, struct bytes service,
 			  struct bytes method)
 {
-	const char *reason = "it is no URL";
+	const char *reason = "not a valid URL";
 	struct buf *why = ctx, whole;
 	struct url url;
 	int rc = E_NOMEM;

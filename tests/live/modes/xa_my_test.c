@@ -168,7 +168,8 @@ static void test_M3_a_session_that_nobody_can_reach_is_ended(void **state)
 	buf_init(&why, &mem_heap);
 	assert_int_equal(xa_finish(w->xa->r, &gid, &mark, true, 1, &why),
 			 BRANCH_COMMIT_NOTA);
-	assert_non_null(strstr(buf_text(&why), "session that still lives"));
+	assert_non_null(
+		strstr(buf_text(&why), "attached to an open database session"));
 	/* The third attempt ends the session, which takes the server a moment. */
 	for (unsigned i = 3; status != BRANCH_COMMITTED && i < PATIENCE_MS / 20;
 	     i++) {

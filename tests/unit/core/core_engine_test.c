@@ -460,13 +460,13 @@ static void test_one_without_an_end_is_late(void **state)
 	desk_pass(d, 5000);
 	v = view(d);
 	assert_int_equal(v.late_ms, 0);
-	assert_non_null(strstr(v.why, "no process of it"));
+	assert_non_null(strstr(v.why, "no instance of the service"));
 	desk_pass(d, 2100);
 	assert_int_equal(view(d).late_ms, 2100);
 	desk_peer(d, 3, "shop", "a/rm1", WHO);
 	v = view(d);
 	assert_int_equal(v.next, NEXT_ANSWER);
-	assert_non_null(strstr(v.why, "is told to end it"));
+	assert_non_null(strstr(v.why, "runs this saga to end it"));
 }
 
 int main(void)

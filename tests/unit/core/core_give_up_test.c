@@ -162,24 +162,24 @@ static void test_what_is_given_up_ends_as_decided_and_says_what_is_not_known(
 	assert_int_equal(r->err, OK);
 	assert_int_equal(r->status, GTX_ROLLBACKED);
 	assert_int_equal(r->mark, END_GIVEN_UP);
-	assert_true(has(r->change, "given up by user eve: ticket 7"));
-	assert_true(has(r->change, "RollbackFailed -> Rollbacked, it has "
-				   "ended"));
-	assert_true(has(r->change, "nobody confirms it any more"));
+	assert_true(has(r->change, "force-completed by user eve: ticket 7"));
+	assert_true(has(r->change, "RollbackFailed -> Rollbacked, completed"));
+	assert_true(has(r->change, "left unconfirmed"));
 	a = archived(xid);
 	assert_int_equal(a->status, GTX_ROLLBACKED);
 	assert_int_equal(a->mark, END_GIVEN_UP);
 	assert_true(json_valid(a->unconfirmed));
-	assert_true(has(a->unconfirmed,
-			"\"mode\":\"AT\",\"resource\":\"R\",\"status\":"
-			"\"PhaseTwo_RollbackFailed_Unretryable\",\"error\":"
-			"\"dirty row\",\"why\":\"given up by user eve: ticket "
-			"7\"}"));
+	assert_true(has(
+		a->unconfirmed,
+		"\"mode\":\"AT\",\"resource\":\"R\",\"status\":"
+		"\"PhaseTwo_RollbackFailed_Unretryable\",\"error\":"
+		"\"dirty row\",\"why\":\"force-completed by user eve: ticket "
+		"7\"}"));
 	assert_true(has(a->unconfirmed, "\"status\":\"Registered\""));
 	assert_true(has(a->summary, "\"mode\":\"AT\",\"status\":\"Unknown\""));
 	assert_true(is_free("abcd"));
 	assert_int_equal(core_stats(d->core).given_up, 1);
-	assert_int_equal(desk_line(d, "given up by user eve")->kind,
+	assert_int_equal(desk_line(d, "force-completed by user eve")->kind,
 			 HISTORY_OPERATOR);
 }
 
@@ -196,7 +196,8 @@ static void test_the_truth_is_told_for_good(void **state)
 		assert_int_equal(r->err, OK);
 		assert_int_equal(r->status, GTX_ROLLBACKED);
 		assert_int_equal(r->mark, END_GIVEN_UP);
-		assert_true(has(r->text, "an operator gave it up before every "
+		assert_true(has(r->text, "an operator force-completed the "
+					 "transaction before every "
 					 "participant had confirmed it"));
 		assert_int_equal(core_end_mark(d->core, number(xid)),
 				 END_GIVEN_UP);
@@ -288,7 +289,7 @@ static void test_one_branch_is_given_up_and_the_others_go_on(void **state)
 	assert_int_equal(s.branches[1].status, BRANCH_UNKNOWN);
 	assert_int_equal(s.branches[1].n_lock_keys, 0);
 	assert_string_equal(s.branches[1].why,
-			    "given up by user eve: ticket 7");
+			    "force-completed by user eve: ticket 7");
 	assert_null(desk_command(d, b2));
 	desk_done(d, desk_command(d, b1), BRANCH_ROLLBACKED, "");
 	assert_int_equal(archived(xid)->mark, END_GIVEN_UP);
@@ -467,7 +468,7 @@ static void test_what_is_deleted_leaves_its_decision_and_what_was_open(
 	r = status(xid);
 	assert_int_equal(r->status, GTX_ROLLBACKED);
 	assert_int_equal(r->mark, END_DELETED);
-	assert_true(has(r->text, "an operator deleted it"));
+	assert_true(has(r->text, "an operator deleted the transaction"));
 	assert_int_equal(rows_of(xid), 1);
 }
 

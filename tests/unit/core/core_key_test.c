@@ -110,9 +110,8 @@ static void test_one_key_goes_in_order_and_others_do_not_wait(void **state)
 	assert_non_null(desk_command(d, mail.branch));
 	assert_non_null(desk_command(d, plain.branch));
 	assert_null(desk_command(d, two.branch));
-	assert_string_equal(
-		why(d, &two),
-		"an earlier message with the same key must be taken first");
+	assert_string_equal(why(d, &two),
+			    "waiting for an earlier message with the same key");
 	answer(d, &one, BRANCH_COMMITTED);
 	assert_non_null(desk_command(d, two.branch));
 	assert_null(desk_command(d, late.branch));
@@ -258,7 +257,7 @@ static void test_who_keeps_another_order_has_no_key(void **state)
 						     .key = BYTES("a") }));
 	assert_int_equal(r->err, E_INVALID);
 	assert_non_null(strstr((const char *)r->text.data,
-			       "a key in an ordered transaction"));
+			       "cannot also have an ordering key"));
 }
 
 static void skip_dead(struct desk *d, const char *targets)
@@ -325,7 +324,7 @@ static void test_a_dead_letter_behind_another_can_be_replayed(void **state)
 	answer(d, &two, BRANCH_COMMIT_UNRETRYABLE);
 	skip_dead(d, "");
 	assert_int_equal(desk_crash(d), OK);
-	assert_non_null(strstr(why(d, &two), "a dead letter"));
+	assert_non_null(strstr(why(d, &two), "dead letter:"));
 	skip_dead(d, STOCK);
 	assert_int_equal(desk_reply(d, desk_ask(d, rq))->err, OK);
 	answer(d, &two, BRANCH_COMMITTED);

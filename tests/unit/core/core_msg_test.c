@@ -350,10 +350,10 @@ static void test_who_knows_is_asked_when_the_producer_is_silent(void **state)
 	assert_int_equal(command->timeout_ms, 700);
 	assert_int_equal(command->attempt, 1);
 	assert_int_equal(desk_status(d, xid), GTX_BEGIN);
-	assert_non_null(strstr(first_view(d).why, "silent"));
-	assert_true(desk_said(d, "is asked whether it was committed"));
+	assert_non_null(strstr(first_view(d).why, "check-back in progress"));
+	assert_true(desk_said(d, "checking back with"));
 	check_says(d, command, BRANCH_COMMITTED, "");
-	assert_true(desk_said(d, "says that the local transaction was "
+	assert_true(desk_said(d, "reported that the local transaction was "
 				 "committed"));
 	assert_int_equal(desk_status(d, xid), GTX_ASYNC_COMMITTING);
 	assert_int_equal(core_stats(d->core).checks, 1);
@@ -403,7 +403,7 @@ static void test_it_is_asked_until_it_is_known(void **state)
 	desk_pass(d, 400);
 	desk_pass(d, 700); /* no answer at all */
 	assert_true(bytes_equal(first_view(d).last_error,
-				BYTES("no answer within 700 ms")));
+				BYTES("no response within 700 ms")));
 	desk_pass(d, 400);
 	check_says(d, desk_command(d, 0), BRANCH_COMMITTED, "");
 	assert_int_equal(desk_status(d, xid), GTX_ASYNC_COMMITTING);
@@ -425,7 +425,7 @@ static void test_a_late_yes_or_no_counts_and_a_late_dont_know_does_not(
 	assert_int_equal(n, 2);
 	check_says(d, &first, BRANCH_COMMIT_RETRYABLE, "open");
 	assert_true(bytes_equal(first_view(d).last_error,
-				BYTES("no answer within 700 ms")));
+				BYTES("no response within 700 ms")));
 	check_says(d, &first, BRANCH_COMMITTED, "");
 	assert_int_equal(desk_status(d, xid), GTX_ASYNC_COMMITTING);
 	check_says(d, &first, BRANCH_ROLLBACKED, ""); /* too late */
@@ -484,7 +484,7 @@ static void test_doubt_survives_a_restart(void **state)
 
 	desk_pass(d, 5000);
 	assert_int_equal(d->n_commands, 0); /* nobody is there */
-	assert_non_null(strstr(first_view(d).why, "nobody is connected"));
+	assert_non_null(strstr(first_view(d).why, "no agent is connected"));
 	e.done = (struct branch_done){ .type = COMMAND_CHECK,
 				       .xid = xid,
 				       .status = BRANCH_COMMITTED };
@@ -588,7 +588,8 @@ static void test_a_delay_goes_on_after_a_restart(void **state)
 	desk_pass(d, 1000);
 	assert_int_equal(last_branch(d).next_due_ms, 2000);
 	assert_int_equal(last_branch(d).deliver_after_ms, 3000);
-	assert_string_equal(last_branch(d).why, "its delay is not over");
+	assert_string_equal(last_branch(d).why,
+			    "waiting for the scheduled delivery time");
 	d->wall_skew_ms = 500; /* half a second down */
 	assert_int_equal(desk_crash(d), OK);
 	assert_int_equal(last_branch(d).next_due_ms, 1500);
@@ -645,7 +646,7 @@ static void test_ordered_deliveries_wait_for_each_others_delay(void **state)
 
 	desk_ask_end(d, xid, true, 0);
 	assert_string_equal(last_branch(d).why,
-			    "another branch must be finished first");
+			    "waiting for another branch to complete");
 	desk_pass(d, 1000);
 	assert_non_null(desk_command(d, first));
 	desk_pass(d, 100);
@@ -758,7 +759,7 @@ static void test_in_progress_uses_up_no_time_of_a_schedule(void **state)
 			.status = BRANCH_COMMIT_RETRYABLE,
 		};
 		assert_int_equal(desk_step(d, e), OK);
-		assert_non_null(strstr(last_branch(d).why, "busy"));
+		assert_non_null(strstr(last_branch(d).why, "work in progress"));
 		desk_pass(d, 400);
 	}
 	assert_int_equal(last_branch(d).failures, 0);
@@ -1053,29 +1054,29 @@ static void test_people_see_why_it_waits(void **state)
 	b = desk_register(d, xid, 1, MODE_TCC, "R", "");
 	c = desk_register(d, xid, 1, MODE_TCC, "S", "");
 	e = desk_register(d, at, 0, MODE_AT, "R", "k");
-	assert_string_equal(why(d, xid, a), "it is not decided yet");
+	assert_string_equal(why(d, xid, a), "waiting for commit or rollback");
 	desk_ask_end(d, xid, true, 0);
 	assert_string_equal(why(d, xid, a),
-			    "its participant has not answered yet");
+			    "waiting for the participant to respond");
 	assert_string_equal(why(d, xid, b),
-			    "its participant has no free place");
+			    "the participant is at its concurrency limit");
 	assert_string_equal(why(d, xid, c),
-			    "nobody who has this resource is connected");
+			    "no agent is connected for this resource");
 	desk_done(d, desk_command(d, a), BRANCH_COMMIT_RETRYABLE, "ill");
 	assert_string_equal(why(d, xid, a),
-			    "the last attempt failed; the next is due");
+			    "the last attempt failed; waiting to retry");
 	desk_done(d, desk_command(d, b), BRANCH_COMMITTED, "");
 	assert_null(why(d, xid, b));
 
 	desk_ask_end(d, at, false, 0);
 	desk_done(d, desk_command(d, e), BRANCH_ROLLBACK_UNRETRYABLE, "dirty");
-	assert_string_equal(why(d, at, e), "it needs an operator");
+	assert_string_equal(why(d, at, e), "needs an operator");
 	d->auto_store = false;
 	desk_ask(d, (struct request){ .type = RQ_RESOLVE,
 				      .xid = at,
 				      .branch = e,
 				      .resolution = RESOLVE_USE_UNDO });
-	assert_string_equal(why(d, at, e), "a resolution is being stored");
+	assert_string_equal(why(d, at, e), "storing the operator's resolution");
 	desk_free(d);
 }
 
@@ -1088,7 +1089,7 @@ static void test_what_who_was_asked_says_is_seen(void **state)
 	desk_pass(d, 5000);
 	check_says(d, desk_command(d, 0), BRANCH_COMMIT_RETRYABLE, "locked");
 	assert_true(bytes_equal(first_view(d).last_error, BYTES("locked")));
-	assert_true(desk_said(d, "to be asked again: locked"));
+	assert_true(desk_said(d, "will retry: locked"));
 }
 
 /* ---- damaged rows ---- */

@@ -174,7 +174,7 @@ static void test_what_an_operator_did_is_durable_before_it_is_answered(
 	assert_change(
 		desk_reply(d, id),
 		"{\"before\":{\"status\":\"RollbackFailed\",\"revision\":");
-	assert_true(desk_said(d, "retry asked: ticket 7 (user eve)"));
+	assert_true(desk_said(d, "retry requested: ticket 7 (user eve)"));
 	assert_int_equal(look(d, b - 1).status, GTX_ROLLBACK_RETRYING);
 }
 
@@ -237,7 +237,7 @@ static void test_an_operator_decides_and_does_not_wait(void **state)
 	assert_int_equal(r->err, OK);
 	assert_int_equal(r->status, GTX_COMMITTING);
 	assert_change(r, "transaction: Begin -> Committing");
-	assert_change(r, "TCC on R, is to be committed");
+	assert_change(r, "TCC on R, will be committed");
 	desk_done(d, desk_command(d, b), BRANCH_COMMITTED, NULL);
 	r = answer(d, rq); /* again, of what has ended */
 	assert_int_equal(r->err, OK);
@@ -311,7 +311,7 @@ static void test_a_dry_run_of_what_is_refused_says_so(void **state)
 	hang(d, &rq.xid);
 	r = answer(d, rq);
 	assert_int_equal(r->err, E_STATE);
-	assert_true(has(r->text, "the opposite was decided"));
+	assert_true(has(r->text, "the opposite decision was already made"));
 	assert_int_equal(d->n_audits, 0);
 	rq.type = RQ_STATUS; /* what has nothing to try */
 	assert_int_equal(answer(d, rq)->err, E_INVALID);
@@ -333,7 +333,7 @@ static void test_a_dry_run_of_a_decision_decides_nothing(void **state)
 	assert_int_equal(r->err, OK);
 	assert_int_equal(r->status, GTX_BEGIN);
 	assert_change(r, "\"after\":{\"status\":\"Rollbacking\"}");
-	assert_change(r, "AT on R, is to be rolled back");
+	assert_change(r, "AT on R, will be rolled back");
 	assert_int_equal(look(d, b - 1).status, GTX_BEGIN);
 	assert_int_equal(look(d, b - 1).n_locks, 2);
 	assert_null(desk_command(d, b));
@@ -348,7 +348,7 @@ static bool says(struct desk *d, struct request rq, uint64_t branch)
 
 	rq.dry_run = true;
 	snprintf(text, sizeof text,
-		 "branch %" PRIu64 ", TCC on R, is to be rolled back", branch);
+		 "branch %" PRIu64 ", TCC on R, will be rolled back", branch);
 	return has(answer(d, rq)->change, text);
 }
 
@@ -384,8 +384,8 @@ static void test_a_retry_of_a_message_in_doubt_is_in_its_history(void **state)
 	desk_register(d, xid, 0, MODE_MSG, "R", "");
 	desk_pass(d, 1100);
 	assert_change(answer(d, by_eve(RQ_RETRY, xid)),
-		      "retry asked: ticket 7");
-	assert_true(desk_said(d, "retry asked: ticket 7 (user eve)"));
+		      "retry requested: ticket 7");
+	assert_true(desk_said(d, "retry requested: ticket 7 (user eve)"));
 }
 
 static void test_a_long_list_of_changes_is_cut(void **state)

@@ -102,7 +102,7 @@ static void test_failures_back_off_and_hang_in_the_end(void **state)
 	desk_pass(d, 51);
 	assert_int_equal(desk_command(d, b)->attempt, 2);
 	desk_pass(d, 1000); /* no answer: lost */
-	assert_true(desk_said(d, "no answer within 1000 ms"));
+	assert_true(desk_said(d, "no response within 1000 ms"));
 	desk_pass(d, 200);
 	assert_int_equal(desk_command(d, b)->attempt, 3);
 	desk_done(d, desk_command(d, b), BRANCH_COMMIT_NOTA, "who?");
@@ -158,7 +158,7 @@ static void test_a_command_is_lost_after_the_time_it_was_given(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTING);
 	desk_pass(d, 1);
 	assert_int_equal(desk_status(d, xid), GTX_COMMIT_RETRYING);
-	assert_true(desk_said(d, "no answer within 5000 ms"));
+	assert_true(desk_said(d, "no response within 5000 ms"));
 
 	assert_int_equal(desk_crash(d), OK);
 	desk_peer(d, 2, "app", "i1", "R");
@@ -237,7 +237,7 @@ static void test_a_line_of_history_says_what_it_is_about(void **state)
 	assert_line(d, "PhaseOne_Failed", HISTORY_REPORTED, b4, 0);
 	desk_ask_end(d, xid, true, 0);
 	assert_line(d, "commit decided", HISTORY_DECIDED, 0, 0);
-	assert_line(d, "nothing to be done", HISTORY_DONE, b3, 0);
+	assert_line(d, "no action needed", HISTORY_DONE, b3, 0);
 	desk_done(d, desk_command(d, b1), BRANCH_COMMIT_RETRYABLE, "later");
 	assert_line(d, "later", HISTORY_FAILED, b1, 1);
 	desk_done(d, desk_command(d, b2), BRANCH_COMMIT_UNRETRYABLE, "no");
@@ -249,7 +249,7 @@ static void test_a_line_of_history_says_what_it_is_about(void **state)
 	assert_true(desk_command(d, b1)->attempt > 1);
 	desk_ask(d, (struct request){
 			    .type = RQ_RETRY, .xid = xid, .branch = b2 });
-	assert_line(d, "retry asked", HISTORY_OPERATOR, b2, 0);
+	assert_line(d, "retry requested", HISTORY_OPERATOR, b2, 0);
 	assert_string_equal(history_kind_name(HISTORY_KINDS), "note");
 	assert_string_equal(history_kind_name(-1), "note");
 	for (int i = 0; i < HISTORY_KINDS; i++)

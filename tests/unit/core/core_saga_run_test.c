@@ -64,7 +64,7 @@ static void test_an_agent_that_is_down_for_an_hour_refuses_nothing(void **state)
 	assert_int_equal(count_calls("fly"), 0);
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACK_RETRYING);
 	assert_non_null(strstr(saga_show(xid), "\"error\":\"timeout\""));
-	assert_true(desk_said(d, "attempt 1: nobody was there to take it"));
+	assert_true(desk_said(d, "attempt 1: no participant was available"));
 	/* The agent is back: what was done is undone, what never left is not,
 	 * and no stale action leaves. */
 	saga_agents();
@@ -161,7 +161,7 @@ static void test_a_peer_that_goes_away_leaves_the_outcome_unknown(void **state)
 	xid = saga_start("trip", "");
 	saga_called("book");
 	desk_gone(d, 1);
-	assert_true(desk_said(d, "attempt 1: not known whether it is done: "
+	assert_true(desk_said(d, "attempt 1: outcome unknown: "
 				 "connection"));
 	assert_int_equal(desk_status(d, xid), GTX_BEGIN);
 	desk_pass(d, 1000);
@@ -188,7 +188,7 @@ static void test_a_late_done_counts_and_a_late_refusal_does_not(void **state)
 	xid = saga_start("trip", "");
 	first = *saga_called("book");
 	desk_pass(d, d->config.command_timeout_ms + 1000);
-	assert_true(desk_said(d, "attempt 1: no answer in time"));
+	assert_true(desk_said(d, "attempt 1: timed out"));
 	assert_int_equal(saga_called("book")->attempt, 2);
 	saga_answer(&first, (struct branch_done){
 				    .status = BRANCH_COMMIT_UNRETRYABLE });
@@ -273,9 +273,8 @@ static void test_an_output_that_is_no_json_is_an_unknown_outcome(void **state)
 	xid = saga_start("trip", "");
 	saga_done("book", "{\"room\":");
 	assert_int_equal(desk_status(d, xid), GTX_BEGIN);
-	assert_true(desk_said(
-		d,
-		"output: the participant said done, with an output that is not JSON"));
+	assert_true(desk_said(d, "output: the participant reported success, "
+				 "with an output that is not JSON"));
 	desk_pass(d, 1000);
 	assert_int_equal(saga_called("book")->attempt, 2);
 	saga_done("book", "\"12345678901234567890123456789012345678901\"");
@@ -580,7 +579,8 @@ static void test_a_saga_is_no_transaction_to_join_or_commit(void **state)
 	xid = saga_start("trip", "");
 	r = ask((struct request){ .type = RQ_COMMIT, .xid = xid });
 	assert_int_equal(r->err, E_STATE);
-	assert_true(saga_has(r->text, "commits by itself"));
+	assert_true(
+		saga_has(r->text, "it commits when its last step succeeds"));
 	r = ask((struct request){
 		.type = RQ_REGISTER, .xid = xid, .resource = BYTES("R") });
 	assert_int_equal(r->err, E_STATE);
@@ -789,7 +789,7 @@ static void test_a_refusal_that_waits_keeps_its_own_text(void **state)
 	desk_store(d);
 	assert_int_equal(desk_reply(d, refused)->err, E_CONFLICT);
 	assert_true(saga_has(desk_reply(d, refused)->text,
-			     "is there already with another document"));
+			     "already exists with a different definition"));
 }
 
 static bool count_view(void *ctx, struct gtx_view v)

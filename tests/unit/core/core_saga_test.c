@@ -48,7 +48,7 @@ static void test_a_machine_is_put_once_and_stays_as_it_is(void **state)
 	r = saga_put("{\"name\":\"trip\",\"version\":\"1\",\"steps\":["
 		     "{\"name\":\"hotel\",\"action\":\"book\"}]}");
 	assert_int_equal(r->err, E_CONFLICT);
-	assert_true(saga_has(r->text, "another version"));
+	assert_true(saga_has(r->text, "under a new version"));
 }
 
 static void test_a_machine_that_makes_no_sense_is_refused_with_its_path(
@@ -89,12 +89,12 @@ static void test_a_machine_in_use_cannot_be_dropped(void **state)
 	saga_put(TRIP);
 	assert_int_equal(saga_put(PARENT("1"))->err, OK);
 	xid = saga_start("outer", "");
-	assert_true(saga_has(saga_drop("trip", "1")->text, "part of 1 other"));
+	assert_true(saga_has(saga_drop("trip", "1")->text, "used by 1 other"));
 	assert_int_equal(saga_drop("outer", "1")->err, E_STATE);
 	assert_int_equal(desk_crash(d), OK);
 	saga_agents();
 	assert_int_equal(saga_drop("trip", "1")->err, E_STATE);
-	assert_true(saga_has(saga_drop("outer", "1")->text, "1 unfinished"));
+	assert_true(saga_has(saga_drop("outer", "1")->text, "1 active"));
 	saga_done("book", "1");
 	saga_done("fly", "1");
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
@@ -213,7 +213,7 @@ static void test_a_refusal_undoes_what_was_done(void **state)
 	saga_done("unbook", "");
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
 	assert_true(desk_said(d, "saga compensating: full: no"));
-	assert_true(desk_said(d, "(undoes task 0) attempt 2: done"));
+	assert_true(desk_said(d, "(compensates task 0) attempt 2: done"));
 	assert_true(saga_has(d->archives[0].detail, "\"error\":\"full\""));
 }
 
@@ -420,7 +420,7 @@ static void test_operators_move_a_saga_and_say_why(void **state)
 	xid = saga_start("trip", "");
 	r = saga_move(xid, MOVE_FORWARD);
 	assert_int_equal(r->err, E_STATE);
-	assert_true(saga_has(r->text, "nothing to try again"));
+	assert_true(saga_has(r->text, "nothing to retry"));
 	saga_unknown("book");
 	r = saga_move(xid, MOVE_FORWARD);
 	assert_int_equal(r->err, OK);

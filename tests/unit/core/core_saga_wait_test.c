@@ -112,8 +112,8 @@ static void test_an_answer_is_known_until_the_run_is_forgotten(void **state)
 		assert_int_equal(ask(complete(xid, "[1]"))->err, OK);
 		r = ask(complete(xid, "[2]"));
 		assert_int_equal(r->err, E_STATE);
-		assert_true(
-			saga_has(r->text, life < 2 ? "otherwise" : "finished"));
+		assert_true(saga_has(r->text, life < 2 ? "a different answer"
+						       : "completed"));
 		assert_int_equal(desk_crash(d), OK);
 		saga_agents();
 		if (life == 1)
@@ -175,7 +175,7 @@ static void test_it_is_said_what_is_waited_for(void **state)
 	for (size_t i = xid.len; i > 0 && xid.data[i - 1] != ':'; i--)
 		number = i;
 	number = strtoull((const char *)xid.data + number - 1, NULL, 10);
-	assert_true(desk_said(d, "it waits for an answer to \"approve\""));
+	assert_true(desk_said(d, "waiting for an answer to \"approve\""));
 	for (int life = 0; life < 2; life++) {
 		assert_int_equal(
 			core_show(d->core, number, d->now_ms, &v, NULL, NULL),

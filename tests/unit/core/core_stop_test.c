@@ -107,7 +107,7 @@ static void test_what_is_stopped_gets_no_command_and_says_by_whom(void **state)
 	assert_non_null(strstr((const char *)r->change.data,
 			       "transaction: RollbackRetrying -> "
 			       "StopRollbackOrRollbackRetry"));
-	assert_true(desk_said(d, "stopped by user eve: ticket 7"));
+	assert_true(desk_said(d, "paused by user eve: ticket 7"));
 	desk_pass(d, 3600 * 1000);
 	assert_int_equal(d->n_commands, 1);
 	assert_int_equal(core_deadline(d->core) > d->now_ms + 3600 * 1000,
@@ -115,7 +115,7 @@ static void test_what_is_stopped_gets_no_command_and_says_by_whom(void **state)
 	s = look(xid, b);
 	assert_int_equal(s.gtx.status, GTX_STOP_ROLLBACK);
 	assert_true(s.gtx.stopped && s.branch.stopped);
-	assert_true(has(s.gtx.why, "stopped by user eve: ticket 7"));
+	assert_true(has(s.gtx.why, "paused by user eve: ticket 7"));
 	assert_int_equal(s.branch.status, BRANCH_STOP_RETRY);
 	assert_int_equal(s.branch.n_lock_keys, 1); /* locks stay */
 	assert_int_equal(s.gtx.n_locks, 1);
@@ -259,7 +259,7 @@ static void test_one_branch_is_stopped_and_the_others_go_on(void **state)
 	assert_false(s.gtx.stopped);
 	assert_int_equal(s.gtx.n_stopped, 1);
 	assert_true(s.branch.stopped);
-	assert_true(has(s.branch.why, "stopped by user eve: ticket 7"));
+	assert_true(has(s.branch.why, "paused by user eve: ticket 7"));
 	/* A retry is no way around it; of all, it leaves that one alone. */
 	assert_int_equal(act(RQ_RETRY, xid, b1)->err, E_STATE);
 	must(RQ_RETRY, xid, 0);

@@ -301,7 +301,7 @@ static void test_a_time_out_rolls_back(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_BEGIN);
 	desk_pass(d, 1);
 	assert_int_equal(desk_status(d, xid), GTX_TIMEOUT_ROLLBACKING);
-	assert_true(desk_said(d, "time-out"));
+	assert_true(desk_said(d, "after timeout"));
 	r = desk_reply(d, desk_ask_end(d, xid, true, 0));
 	assert_int_equal(r->err, E_STATE);
 	assert_int_equal(desk_reply(d, desk_ask_end(d, xid, false, 0))->err,
@@ -689,7 +689,8 @@ static void test_numbers_of_another_life_are_not_presumed_rolled_back(
 
 			assert_int_equal(r->err, E_UNKNOWN);
 			assert_int_equal(r->status, GTX_UNKNOWN);
-			assert_true(mentions(r, "another life"));
+			assert_true(
+				mentions(r, "store was replaced or restored"));
 			r = answer(d, (struct request){
 					      .type = all[i],
 					      .xid = BYTES("tc:1:"

@@ -253,7 +253,7 @@ static void test_a_late_in_progress_changes_nothing(void **state)
 	assert_true(desk_command(d, b)->id != first.id);
 	busy(d, &first, "");
 	assert_true(bytes_equal(first_view(d).last_error,
-				BYTES("no answer within 1000 ms")));
+				BYTES("no response within 1000 ms")));
 	desk_done(d, desk_command(d, b), BRANCH_COMMITTED, "");
 	busy(d, &first, "");
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
@@ -271,7 +271,7 @@ static void test_a_sagas_step_has_nothing_to_commit(void **state)
 	assert_int_equal(desk_reply(d, desk_ask_end(d, xid, true, 0))->err, OK);
 	assert_int_equal(d->n_commands, 0);
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
-	assert_true(desk_said(d, "PhaseTwo_Committed, nothing to be done"));
+	assert_true(desk_said(d, "PhaseTwo_Committed, no action needed"));
 	assert_int_equal(desk_count(d, ROW_BRANCH), 0);
 	assert_int_equal(desk_count(d, ROW_GTX), 0);
 }
@@ -301,7 +301,7 @@ static void test_a_message_is_dropped_with_its_transaction(void **state)
 
 	desk_ask_end(d, xid, false, 0);
 	assert_null(desk_command(d, msg));
-	assert_true(desk_said(d, "PhaseTwo_Rollbacked, nothing to be done"));
+	assert_true(desk_said(d, "PhaseTwo_Rollbacked, no action needed"));
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKING);
 	desk_done(d, desk_command(d, tcc), BRANCH_ROLLBACKED, "");
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
@@ -319,9 +319,9 @@ static void test_what_is_silent_waits_for_its_turn_in_an_order(void **state)
 	last = branch(d, xid, MODE_TCC, STOCK);
 	desk_ask_end(d, xid, true, 0);
 	assert_null(desk_command(d, last));
-	assert_false(desk_said(d, "nothing to be done"));
+	assert_false(desk_said(d, "no action needed"));
 	desk_done(d, desk_command(d, first), BRANCH_COMMITTED, "");
-	assert_true(desk_said(d, "nothing to be done"));
+	assert_true(desk_said(d, "no action needed"));
 	desk_done(d, desk_command(d, last), BRANCH_COMMITTED, "");
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
 }

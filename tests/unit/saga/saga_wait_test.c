@@ -169,7 +169,7 @@ static void test_the_first_answer_counts(void **state)
 {
 	(void)state;
 	begin(order, "{}");
-	expect_no(complete("approve", "1"), E_STATE, "not come to \"approve\"");
+	expect_no(complete("approve", "1"), E_STATE, "not reached \"approve\"");
 	expect_no(complete("pay", "1"), E_NOTFOUND, "no step \"pay\"");
 	called(SAGA_DONE, "1");
 	expect_no(complete("approve", "{"), E_INVALID, "not JSON");
@@ -178,8 +178,9 @@ static void test_the_first_answer_counts(void **state)
 	assert_int_equal(complete("approve", " {\"limit\": 70}"), OK);
 	assert_true(turn()->repeated);
 	assert_int_equal(turn()->n_calls, 0);
-	expect_no(complete("approve", "{\"limit\":71}"), E_STATE, "otherwise");
-	expect_no(refuse("approve", "no"), E_STATE, "otherwise");
+	expect_no(complete("approve", "{\"limit\":71}"), E_STATE,
+		  "a different answer");
+	expect_no(refuse("approve", "no"), E_STATE, "a different answer");
 	end();
 }
 
@@ -195,7 +196,7 @@ static void test_a_refusal_undoes_what_was_done(void **state)
 	assert_int_equal(turn()->calls[0].of, 0);
 	assert_int_equal(refuse("approve", "too_large"), OK);
 	assert_true(turn()->repeated);
-	expect_no(complete("approve", ""), E_STATE, "otherwise");
+	expect_no(complete("approve", ""), E_STATE, "a different answer");
 	end();
 }
 
@@ -206,11 +207,11 @@ static void test_no_answer_in_time_is_a_refusal(void **state)
 	called(SAGA_DONE, "1");
 	f.now_ms = 1000 + DAY_MS;
 	/* Too late, even if the clock has not told the saga yet. */
-	expect_no(complete("approve", "1"), E_STATE, "is over");
+	expect_no(complete("approve", "1"), E_STATE, "has passed");
 	assert_int_equal(happens(SAGA_EV_TIME), OK);
 	assert_int_equal(turn()->status, SAGA_COMPENSATING);
 	assert_true(bytes_equal(turn()->error, BYTES("timeout")));
-	expect_no(complete("approve", "1"), E_STATE, "nobody answered");
+	expect_no(complete("approve", "1"), E_STATE, "before its deadline");
 	called(SAGA_DONE, "");
 	assert_int_equal(turn()->status, SAGA_COMPENSATED);
 	end();
@@ -225,7 +226,7 @@ static void test_who_undoes_the_saga_ends_the_wait(void **state)
 	assert_int_equal(turn()->calls[0].of, 0);
 	assert_int_equal(turn()->waiting.n, 0);
 	expect_path("\"is\":\"dropped\"");
-	expect_no(complete("approve", "1"), E_STATE, "being undone");
+	expect_no(complete("approve", "1"), E_STATE, "is compensating");
 	end();
 }
 
@@ -392,7 +393,7 @@ static void test_an_operator_gives_a_result_or_another_input(void **state)
 	assert_int_equal(step(e), E_STATE); /* it has not failed */
 	called(SAGA_REFUSED, "");
 	e.task = SAGA_NO_TASK;
-	expect_no(step(e), E_INVALID, "say which");
+	expect_no(step(e), E_INVALID, "specify the task");
 	e.task = 0;
 	e.input = BYTES("{");
 	expect_no(step(e), E_INVALID, "not JSON");

@@ -82,13 +82,23 @@ set(treaty $<TARGET_FILE:treaty_cli>)
 
 # What the pages show: the client in Python that docs/reference/protocol.md ends with, and
 # its bytes; the participant in Python of docs/guides/http-participants.md; the
-# walk-throughs of docs/reference/http-api.md; the sessions of docs/operate/runbook.md, with the trouble
-# that they repair.
+# sessions of docs/operate/runbook.md, with the trouble that they repair.
 live_script(protocol_docs ${source} ${treatyd})
 live_script(group_docs ${source} ${treatyd} ${treaty})
 live_script(http_participant_docs ${source} ${treatyd})
-live_script(http_docs ${source} ${treatyd})
 live_script(runbook_docs ${source} ${treatyd} ${treaty})
+
+# live_page(name page steps): the commands of a page, at least so many, print what it
+# shows. script/doc_page.py says how to write them.
+function(live_page name page steps)
+  add_test(NAME live/${name}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/doc_page.py
+                   ${source} ${treaty_BINARY_DIR} ${page} ${steps})
+  set_tests_properties(live/${name} PROPERTIES LABELS live TIMEOUT 600)
+endfunction()
+
+live_page(first_transaction_docs docs/start/first-transaction.md 10)
+live_page(http_docs docs/reference/http-api.md 70)
 
 # What starts the databases of all these.
 live_script(servers ${source})

@@ -161,7 +161,7 @@ def check_codes():
     for code, (_, name) in here.items():
         if not re.search(r"\b%s\b" % name, door):
             wrong.append("no answer of the door has the code " + code)
-    page = read("docs/reference/http-api.md").split("### Errors")[1]
+    page = read("docs/reference/http-api.md").split("\n## Errors")[1]
     compare("codes in docs/reference/http-api.md", set(re.findall(
         r"`(\w+)`", "".join(row.split("|")[2] for row in page.splitlines()
                             if re.match(r"\| \d", row)))), set(here))

@@ -20,9 +20,8 @@ import tempfile
 
 write = "--write" in sys.argv
 source, treatyd, treaty = map(os.path.abspath, sys.argv[1:4])
-sys.argv = sys.argv[:3]
 sys.dont_write_bytecode = True
-import http_docs  # noqa: E402
+import doc_page  # noqa: E402
 from free_port import free_port  # noqa: E402
 
 PAGE = os.path.join(source, "docs/operate/runbook.md")
@@ -171,7 +170,7 @@ def steps():
         if part.startswith("<!-- trouble"):
             hidden += part[len("<!-- trouble"):-len("-->\n")]
         elif part.startswith("```console"):
-            for command, said in http_docs.commands([part[11:-3]]):
+            for command, said in doc_page.commands([part[11:-3]]):
                 found.append((hidden, command, said, len(pieces) - 1))
                 hidden = ""
     return pieces, found
@@ -219,7 +218,7 @@ def run(found, folder):
             f.write(conf)
     service = subprocess.Popen([sys.executable, "-c", SERVICE, ports[SHOP]])
     try:
-        http_docs.wait_for(ports[SHOP])
+        doc_page.wait_for(ports[SHOP])
         cli = os.path.dirname(treaty)
         shell = subprocess.Popen(
             ["bash", "-c", text], cwd=folder, text=True, start_new_session=True,

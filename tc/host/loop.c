@@ -178,7 +178,7 @@ static void end_sync(struct loop *l)
 		store_failed(l, rc);
 		return;
 	}
-	loop_turn_is_there(l);
+	loop_batch_stored(l);
 	if (l->syncing_rows)
 		stored(l, l->syncing_seq, l->syncing_kept);
 }
@@ -191,14 +191,14 @@ static void store_batch(struct loop *l, bool durable)
 
 	l->before = store_stats(l->store);
 	l->batch_us = clock_us();
-	loop_turn_leaves(l);
+	loop_batch_sent(l);
 	rc = store_apply(l->store, t->rows.items, t->rows.n, l->epoch, durable);
 	measure(l, durable);
 	if (rc != OK) {
 		store_failed(l, rc);
 		return;
 	}
-	loop_turn_is_there(l);
+	loop_batch_stored(l);
 	turn_stored(t);
 	if (durable)
 		stored(l, t->seq, l->kept.all);
@@ -212,7 +212,7 @@ static void begin_sync(struct loop *l)
 
 	l->before = store_stats(l->store);
 	l->batch_us = clock_us();
-	loop_turn_leaves(l);
+	loop_batch_sent(l);
 	rc = store_begin(l->store, t->rows.items, t->rows.n, l->epoch);
 	if (rc != OK) {
 		store_failed(l, rc);
@@ -262,13 +262,13 @@ static void store_what_is_due(struct loop *l)
 	if (!batch_is_due(l))
 		return;
 	if (l->syncing &&
-	    (t->rows.n < l->config->rows_max || store_is_far(l->store)))
+	    (t->rows.n < l->config->rows_max || store_is_remote(l->store)))
 		return; /* it grows until the disk is done */
 	if (l->syncing)
 		end_sync(l);
 	if (l->broken)
 		return;
-	if (store_is_far(l->store) ||
+	if (store_is_remote(l->store) ||
 	    (t->forced && t->rows.n > FEW_ROWS && store_fd(l->store) >= 0))
 		begin_sync(l);
 	else

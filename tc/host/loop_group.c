@@ -75,7 +75,7 @@ uint64_t loop_sign_due_ms(const struct loop *l)
 				       : UINT64_MAX;
 }
 
-void loop_turn_leaves(struct loop *l)
+void loop_batch_sent(struct loop *l)
 {
 	if (!l->watch)
 		return;
@@ -83,7 +83,7 @@ void loop_turn_leaves(struct loop *l)
 	watch_sent(l->watch, l->sent_ms);
 }
 
-void loop_turn_is_there(struct loop *l)
+void loop_batch_stored(struct loop *l)
 {
 	if (l->watch)
 		watch_confirmed(l->watch, l->sent_ms);

@@ -110,8 +110,8 @@ bool loop_flush_doors(struct loop *l);
 /* loop_group.c; fine without a group */
 bool loop_may_speak(const struct loop *l);
 uint64_t loop_sign_due_ms(const struct loop *l);
-void loop_turn_leaves(struct loop *l);
-void loop_turn_is_there(struct loop *l);
+void loop_batch_sent(struct loop *l);
+void loop_batch_stored(struct loop *l);
 bool loop_parted(const struct loop *l, bool idle);
 /* When that may change by itself. */
 uint64_t loop_part_due_ms(const struct loop *l);

@@ -69,7 +69,7 @@ static int open_seen(struct source *s, struct data_dir *dir, struct buf *error)
 	/* Whichever node saw them, their numbers are not given again. */
 	s->lost = accepted != 0;
 	if (rc != OK || accepted == 0 ||
-	    seen_last(s->place.seen).turn != accepted)
+	    seen_last(s->place.seen).batch != accepted)
 		return rc;
 	LOG_WARN("an operator accepted that the store lost turns",
 		 LOG_U("last", accepted));
@@ -117,7 +117,7 @@ int source_store(const struct source *s, struct store **out, uint64_t epoch,
 		 const char *node, const char *coordinator, struct buf *error)
 {
 	struct store_sqlite_options file = s->config->store;
-	const struct store_far_options shared = {
+	const struct store_remote_options shared = {
 		.place = s->place,
 		.lost = s->lost,
 		.epoch = epoch,
@@ -133,8 +133,8 @@ int source_store(const struct source *s, struct store **out, uint64_t epoch,
 		.audit_keep_ms = file.audit_keep_ms,
 	};
 
-	if (s->kind == STORE_FAR)
-		return store_far_new(out, s->mem, &shared, error);
+	if (s->kind == STORE_REMOTE)
+		return store_remote_new(out, s->mem, &shared, error);
 	file.path = s->path;
 	return store_sqlite_new(out, s->mem, &file);
 }

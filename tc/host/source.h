@@ -32,7 +32,7 @@ void source_close(struct source *s);
 /* The group of coordinators that share it; only of a store on a server. */
 MUST_CHECK int source_group(const struct source *s, struct store_group **out,
 			    struct buf *error);
-/* The store itself, to be loaded. `epoch` and `node` as struct store_far_options has
+/* The store itself, to be loaded. `epoch` and `node` as struct store_remote_options has
  * them; a file needs neither. */
 MUST_CHECK int source_store(const struct source *s, struct store **out,
 			    uint64_t epoch, const char *node,

@@ -1,17 +1,51 @@
 #include "tc/store/batch.h"
 
-/* First byte of each; stored, so numbers stay. */
+struct batch *batch_new(const struct mem *mem, uint64_t number,
+			uint64_t wall_ms, size_t room)
+{
+	struct batch *b = mem_alloc(mem, sizeof *b);
+
+	if (!b)
+		return NULL;
+	list_init(&b->link);
+	b->number = number;
+	b->wall_ms = wall_ms;
+	buf_init(&b->bytes, mem);
+	(void)buf_room(&b->bytes, BATCH_HEADER + room);
+	if (buf_error(&b->bytes) == OK)
+		b->bytes.len = BATCH_HEADER;
+	return b;
+}
+
+void batch_free(struct batch *b)
+{
+	const struct mem *mem;
+
+	if (!b)
+		return;
+	mem = b->bytes.mem;
+	buf_fini(&b->bytes);
+	mem_free(mem, b);
+}
+
+struct bytes batch_body(const struct batch *b)
+{
+	return (struct bytes){ b->bytes.data + BATCH_HEADER,
+			       b->bytes.len - BATCH_HEADER };
+}
+
+/* The first byte of a record. These numbers are stored. */
 enum {
-	TURN_PUT = 1,
-	TURN_DELETE = 2,
-	TURN_LINE = 3,
-	TURN_ARCHIVE = 4,
-	TURN_AUDIT = 5,
+	RECORD_PUT = 1,
+	RECORD_DELETE = 2,
+	RECORD_HISTORY = 3,
+	RECORD_ARCHIVE = 4,
+	RECORD_AUDIT = 5,
 };
 
 static void put_row(struct buf *b, const struct row *row)
 {
-	buf_put_u8(b, TURN_PUT);
+	buf_put_u8(b, RECORD_PUT);
 	buf_put_u8(b, (uint8_t)row->table);
 	buf_put_u64(b, row->id);
 	buf_put_u64(b, row->gtx);
@@ -22,7 +56,7 @@ static void put_row(struct buf *b, const struct row *row)
 
 static void put_line(struct buf *b, const struct history *h, uint64_t line)
 {
-	buf_put_u8(b, TURN_LINE);
+	buf_put_u8(b, RECORD_HISTORY);
 	buf_put_u64(b, line);
 	buf_put_u64(b, h->gtx);
 	buf_put_u64(b, h->wall_ms);
@@ -38,7 +72,7 @@ static void put_line(struct buf *b, const struct history *h, uint64_t line)
 
 static void put_archive(struct buf *b, const struct archive *a)
 {
-	buf_put_u8(b, TURN_ARCHIVE);
+	buf_put_u8(b, RECORD_ARCHIVE);
 	buf_put_u64(b, a->gtx);
 	buf_put_u8(b, (uint8_t)a->status);
 	buf_put_u8(b, (uint8_t)a->kind);
@@ -55,7 +89,7 @@ static void put_archive(struct buf *b, const struct archive *a)
 
 static void put_audit(struct buf *b, const struct audit *a)
 {
-	buf_put_u8(b, TURN_AUDIT);
+	buf_put_u8(b, RECORD_AUDIT);
 	buf_put_u64(b, a->id);
 	buf_put_u64(b, a->wall_ms);
 	buf_put_u64(b, a->branch);
@@ -67,19 +101,19 @@ static void put_audit(struct buf *b, const struct audit *a)
 	buf_put_bytes(b, a->detail);
 }
 
-void turn_put(struct buf *body, const struct effect *fx, uint64_t place)
+void batch_put(struct buf *body, const struct effect *fx, uint64_t line)
 {
 	switch (fx->type) {
 	case FX_PUT:
 		put_row(body, &fx->row);
 		break;
 	case FX_DELETE:
-		buf_put_u8(body, TURN_DELETE);
+		buf_put_u8(body, RECORD_DELETE);
 		buf_put_u8(body, (uint8_t)fx->row.table);
 		buf_put_u64(body, fx->row.id);
 		break;
 	case FX_HISTORY:
-		put_line(body, &fx->history, place);
+		put_line(body, &fx->history, line);
 		break;
 	case FX_ARCHIVE:
 		put_archive(body, &fx->archive);
@@ -113,11 +147,11 @@ static struct row read_row(struct reader *r)
 	return row;
 }
 
-static struct history read_line(struct reader *r, uint64_t *place)
+static struct history read_line(struct reader *r, uint64_t *line)
 {
 	struct history h = { .gtx = 0 };
 
-	*place = read_u64(r);
+	*line = read_u64(r);
 	h.gtx = read_u64(r);
 	h.wall_ms = read_u64(r);
 	h.kind = (enum history_kind)read_u8(r);
@@ -165,30 +199,30 @@ static struct audit read_audit(struct reader *r)
 }
 
 /* Only what it has is set: to clear a whole effect takes longer than to read one. */
-bool turn_next(struct reader *r, struct effect *fx, uint64_t *place)
+bool batch_next(struct reader *r, struct effect *fx, uint64_t *line)
 {
 	if (r->failed || reader_left(r) == 0)
 		return false;
 	fx->forced = false;
 	switch (read_u8(r)) {
-	case TURN_PUT:
+	case RECORD_PUT:
 		fx->type = FX_PUT;
 		fx->row = read_row(r);
 		break;
-	case TURN_DELETE:
+	case RECORD_DELETE:
 		fx->type = FX_DELETE;
 		fx->row = (struct row){ .table = read_table(r) };
 		fx->row.id = read_u64(r);
 		break;
-	case TURN_LINE:
+	case RECORD_HISTORY:
 		fx->type = FX_HISTORY;
-		fx->history = read_line(r, place);
+		fx->history = read_line(r, line);
 		break;
-	case TURN_ARCHIVE:
+	case RECORD_ARCHIVE:
 		fx->type = FX_ARCHIVE;
 		fx->archive = read_archive(r);
 		break;
-	case TURN_AUDIT:
+	case RECORD_AUDIT:
 		fx->type = FX_AUDIT;
 		fx->audit = read_audit(r);
 		break;

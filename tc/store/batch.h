@@ -2,28 +2,43 @@
 #define TC_STORE_BATCH_H
 
 /*
- * What one batch changes, as one value: cheaper to make durable than a row for
- * each object, most of which are gone a moment later.
+ * A batch: the changes of one or more steps of the core, encoded as one value. It is
+ * the unit of atomicity and of fsync in both stores. README.md has the bytes.
  *
- *   turn_put(&body, &effect, place);      for each effect
+ *   batch_put(&b->bytes, &effect, line);          for each effect
  *   …
- *   struct reader r = reader_of(body);
- *   while (turn_next(&r, &effect, &place))
- *           …                             .failed, or reader_done() if whole
+ *   struct reader r = reader_of(batch_body(b));
+ *   while (batch_next(&r, &effect, &line))
+ *           …                                     then reader_done(), or .failed
  *
- * FX_REPLY and FX_COMMAND are not in it. Effects that are read borrow from the
- * body.
- *
- * Pure.
+ * FX_REPLY and FX_COMMAND are not encoded. Decoded effects borrow from the body.
  */
 
 #include "base/buf.h"
+#include "base/list.h"
 #include "tc/core/core.h"
 
-/* `place`: an FX_HISTORY's among all lines; others have none. */
-void turn_put(struct buf *body, const struct effect *fx, uint64_t place);
+#define BATCH_HEADER                                                           \
+	36 /* bytes in front of the body, for the journal to fill */
 
-/* False at the end, and at what cannot be read (r->failed then). */
-bool turn_next(struct reader *r, struct effect *fx, uint64_t *place);
+struct batch {
+	struct list link; /* for its owner */
+	uint64_t number;  /* consecutive within a store; stored as "turn" */
+	uint64_t wall_ms;
+	struct buf bytes; /* the header, then the body */
+};
+
+/* Append the body to .bytes; `room` bytes of it are allocated in advance. NULL: out of
+ * memory. */
+struct batch *batch_new(const struct mem *mem, uint64_t number,
+			uint64_t wall_ms, size_t room);
+/* Accepts NULL. */
+void batch_free(struct batch *b);
+struct bytes batch_body(const struct batch *b);
+
+/* `line` is the sequence number of an FX_HISTORY; other effects have none. */
+void batch_put(struct buf *body, const struct effect *fx, uint64_t line);
+/* False at the end, and at a malformed record (which sets r->failed). */
+bool batch_next(struct reader *r, struct effect *fx, uint64_t *line);
 
 #endif

@@ -84,7 +84,7 @@ int store_fd(const struct store *s)
 	return s->fd;
 }
 
-bool store_is_far(const struct store *s)
+bool store_is_remote(const struct store *s)
 {
 	return s->ops->waits_ms != NULL;
 }

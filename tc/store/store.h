@@ -3,7 +3,7 @@
 
 /*
  * What a coordinator must not forget, behind one interface: SQLite by default
- * (store_sqlite.h), a database server for groups (store_far.h), memory for tests
+ * (store_sqlite.h), a database server for groups (store_remote.h), memory for tests
  * (tests/fakes/store_memory.c).
  *
  * Rules
@@ -66,7 +66,7 @@ MUST_CHECK int store_end(struct store *s);
 
 /* It is on a server, which may not answer for a minute: who has other work only
  * uses store_begin(), and store_end() when store_fd() is readable. */
-bool store_is_far(const struct store *s);
+bool store_is_remote(const struct store *s);
 /* How long the batch that was begun has been waited for, ms; 0: there is none, or it
  * is done. */
 uint64_t store_waits_ms(const struct store *s);

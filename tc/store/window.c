@@ -53,19 +53,19 @@ void window_add(struct window *w, struct batch *f)
 {
 	list_append(&w->batches, &f->link);
 	w->size += f->bytes.len;
-	w->last_turn = f->turn;
+	w->last_batch = f->number;
 	if (w->since_ms == 0)
 		w->since_ms = f->wall_ms;
 }
 
 /* ---- entries ---- */
 
-struct effect entry_effect(struct bytes at, uint64_t *place)
+struct effect entry_effect(struct bytes at, uint64_t *line)
 {
 	struct reader r = reader_of(at);
 	struct effect fx;
 
-	REQUIRE(turn_next(&r, &fx, place));
+	REQUIRE(batch_next(&r, &fx, line));
 	return fx;
 }
 
@@ -179,12 +179,12 @@ static int look_at(struct window *w, const struct batch *f)
 {
 	struct reader r = reader_of(batch_body(f));
 	struct effect fx;
-	uint64_t place = 0;
+	uint64_t line = 0;
 
 	if (w->looked_at)
 		r.p = w->looked_at;
 	w->looked_at = r.p;
-	while (turn_next(&r, &fx, &place)) {
+	while (batch_next(&r, &fx, &line)) {
 		struct bytes at = { w->looked_at,
 				    (size_t)(r.p - w->looked_at) };
 

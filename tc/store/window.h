@@ -17,11 +17,11 @@
 #include "base/arena.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "tc/store/journal/journal.h"
+#include "tc/store/batch.h"
 
 struct line {
 	struct line *next;
-	struct bytes at; /* an FX_HISTORY, as turn.h has it */
+	struct bytes at; /* an FX_HISTORY, as batch.h has it */
 };
 
 struct entry {
@@ -45,7 +45,7 @@ struct window {
 	const uint8_t *looked_at; /* of the next one: up to there; or NULL */
 	size_t size;              /* of the batches, bytes */
 	uint64_t since_ms;        /* when the first one came; 0: none */
-	uint64_t last_turn;
+	uint64_t last_batch;
 	struct arena arena;
 	struct map by_key;
 	struct list entries;
@@ -68,6 +68,6 @@ struct entry *window_story(const struct window *w, uint64_t gtx);
 struct entry *window_row(const struct window *w, enum row_table table,
 			 uint64_t id);
 /* What stands at `at`. */
-struct effect entry_effect(struct bytes at, uint64_t *place);
+struct effect entry_effect(struct bytes at, uint64_t *line);
 
 #endif

@@ -66,7 +66,7 @@ static int look(struct store_group *g, struct group_view *out)
 	n = find(&h->seen, bytes_of(h->seen.leader));
 	*out = (struct group_view){
 		.epoch = h->seen.epoch,
-		.turn = h->seen.turn,
+		.batch = h->seen.batch,
 		.coordinator = bytes_of(h->seen.coordinator),
 		.leader = bytes_of(h->seen.leader),
 		.agents = bytes_of(n ? n->agents : ""),
@@ -80,7 +80,7 @@ static int look(struct store_group *g, struct group_view *out)
 	return leave(g, OK);
 }
 
-static int take(struct store_group *g, uint64_t epoch, uint64_t turn,
+static int take(struct store_group *g, uint64_t epoch, uint64_t batch,
 		struct bytes node, uint64_t *taken)
 {
 	struct group_memory *m = self(g)->m;
@@ -88,7 +88,7 @@ static int take(struct store_group *g, uint64_t epoch, uint64_t turn,
 
 	if (rc != OK)
 		return rc;
-	if (m->epoch != epoch || m->turn != turn)
+	if (m->epoch != epoch || m->batch != batch)
 		return leave(g, E_CONFLICT);
 	*taken = ++m->epoch;
 	m->taken_by = g;
@@ -134,7 +134,7 @@ static int put_node(struct store_group *g, const struct group_node *node)
 	keep(n->http, sizeof n->http, node->http);
 	keep(n->version, sizeof n->version, node->version);
 	keep(n->state, sizeof n->state, node->state);
-	n->seen_turn = node->seen_turn;
+	n->seen_batch = node->seen_batch;
 	n->lease_ms = node->lease_ms;
 	return leave(g, OK);
 }
@@ -157,7 +157,7 @@ static int nodes(struct store_group *g,
 			.http = bytes_of(n->http),
 			.version = bytes_of(n->version),
 			.state = bytes_of(n->state),
-			.seen_turn = n->seen_turn,
+			.seen_batch = n->seen_batch,
 			.lease_ms = n->lease_ms,
 		};
 
@@ -234,10 +234,10 @@ void group_memory_fini(struct group_memory *m)
 	(void)pthread_mutex_destroy(&m->lock);
 }
 
-void group_memory_turn(struct group_memory *m)
+void group_memory_batch(struct group_memory *m)
 {
 	(void)pthread_mutex_lock(&m->lock);
-	m->turn++;
+	m->batch++;
 	(void)pthread_mutex_unlock(&m->lock);
 }
 

@@ -30,17 +30,17 @@ static struct journal *open_on(struct fault_vfs *v, bool make)
 }
 
 /* True: it is durable. */
-static bool write_turn(struct journal *j, uint64_t turn)
+static bool write_batch(struct journal *j, uint64_t number)
 {
-	struct batch *f = batch_new(&mem_heap, turn, 1, BODY);
+	struct batch *f = batch_new(&mem_heap, number, 1, BODY);
 	bool durable;
 
 	assert_non_null(f);
 	for (size_t i = 0; i < BODY; i++)
-		buf_put_u8(&f->bytes, (uint8_t)(turn | 1));
+		buf_put_u8(&f->bytes, (uint8_t)(number | 1));
 	durable = journal_append(j, f) == SQLITE_OK &&
 		  journal_sync(j) == SQLITE_OK &&
-		  journal_mark(j, turn) == SQLITE_OK;
+		  journal_put_marker(j, number) == SQLITE_OK;
 	batch_free(f);
 	return durable;
 }
@@ -49,13 +49,14 @@ static int check_batch(void *ctx, struct batch *f)
 {
 	(void)ctx;
 	assert_int_equal(batch_body(f).len, BODY);
-	assert_int_equal(batch_body(f).data[BODY - 1], (uint8_t)(f->turn | 1));
+	assert_int_equal(batch_body(f).data[BODY - 1],
+			 (uint8_t)(f->number | 1));
 	batch_free(f);
 	return SQLITE_OK;
 }
 
 /* The last turn that a start finds, if the tables have those up to `last`. */
-static uint64_t last_turn(struct fault_vfs *v, uint64_t last)
+static uint64_t last_batch(struct fault_vfs *v, uint64_t last)
 {
 	struct journal *j = open_on(v, false);
 
@@ -69,36 +70,36 @@ static void test_few_syncs_find_a_file_that_has_grown(void **state)
 {
 	static const char *const files[] = { "db-turns1", "db-turns2",
 					     "db-turns3" };
-	const size_t turns = 1000; /* in each */
+	const size_t batches = 1000; /* in each */
 	struct fault_vfs *v = fault_vfs_new();
 	struct journal *j = open_on(v, true);
-	uint64_t turn = 0;
+	uint64_t number = 0;
 
 	(void)state;
 	for (size_t round = 0; round <= ARRAY_LEN(files); round++) {
 		const char *file = files[round % ARRAY_LEN(files)];
 		size_t grown = 0;
 
-		for (size_t i = 0; i < turns; i++) {
+		for (size_t i = 0; i < batches; i++) {
 			size_t before = fault_vfs_size(v, file);
 
-			assert_true(write_turn(j, ++turn));
+			assert_true(write_batch(j, ++number));
 			grown += fault_vfs_size(v, file) != before;
 		}
 		assert_in_range(grown, 0, round < ARRAY_LEN(files) ? 20 : 0);
-		assert_in_range(fault_vfs_size(v, file), turns * BODY,
-				turns * BODY * 3 / 2);
+		assert_in_range(fault_vfs_size(v, file), batches * BODY,
+				batches * BODY * 3 / 2);
 		assert_int_equal(journal_switch(j), SQLITE_OK);
 	}
 	journal_close(j);
-	assert_int_equal(last_turn(v, 2 * turns), turn);
+	assert_int_equal(last_batch(v, 2 * batches), number);
 	fault_vfs_free(v);
 }
 
 /* False: there is no n-th step. */
 static bool break_at(long n, bool disk_full, enum fault_loss loss)
 {
-	const uint64_t turns = 40;
+	const uint64_t batches = 40;
 	struct fault_vfs *v = fault_vfs_new();
 	struct journal *j = open_on(v, true);
 	uint64_t safe = 0, random = (uint64_t)n;
@@ -107,13 +108,13 @@ static bool break_at(long n, bool disk_full, enum fault_loss loss)
 		fault_vfs_fail(v, n, SQLITE_FULL);
 	else
 		fault_vfs_cut(v, n);
-	while (safe < turns && write_turn(j, safe + 1))
+	while (safe < batches && write_batch(j, safe + 1))
 		safe++;
 	journal_close(j);
 	fault_vfs_restart(v, loss, &random);
-	assert_in_range(last_turn(v, 0), safe, safe + 1);
+	assert_in_range(last_batch(v, 0), safe, safe + 1);
 	fault_vfs_free(v);
-	return safe < turns;
+	return safe < batches;
 }
 
 static void test_nothing_durable_is_lost_while_a_file_grows(void **state)
@@ -134,22 +135,22 @@ static void test_nothing_durable_is_lost_while_a_file_grows(void **state)
 
 #define STAMP 24 /* bytes of a file's head, and of a mark */
 
-static struct fault_vfs *ended_after(uint64_t turns, enum fault_loss loss)
+static struct fault_vfs *ended_after(uint64_t batches, enum fault_loss loss)
 {
 	struct fault_vfs *v = fault_vfs_new();
 	struct journal *j = open_on(v, true);
 	uint64_t random = 1;
 
-	for (uint64_t turn = 1; turn <= turns; turn++)
-		assert_true(write_turn(j, turn));
+	for (uint64_t number = 1; number <= batches; number++)
+		assert_true(write_batch(j, number));
 	journal_close(j);
 	fault_vfs_restart(v, loss, &random);
 	return v;
 }
 
-static void assert_damage_is_told(struct fault_vfs *v, uint64_t turn)
+static void assert_damage_is_told(struct fault_vfs *v, uint64_t number)
 {
-	size_t at = (size_t)turn * (STAMP + FRAME_HEAD + BODY) - 1;
+	size_t at = (size_t)number * (STAMP + BATCH_HEADER + BODY) - 1;
 	uint64_t last = 0;
 	struct journal *j;
 
@@ -157,7 +158,7 @@ static void assert_damage_is_told(struct fault_vfs *v, uint64_t turn)
 	j = open_on(v, false);
 	assert_int_equal(journal_read(j, KEY, &last, check_batch, NULL),
 			 SQLITE_CORRUPT);
-	assert_int_equal(last, turn - 1);
+	assert_int_equal(last, number - 1);
 	journal_close(j);
 	fault_vfs_free(v);
 }
@@ -165,15 +166,16 @@ static void assert_damage_is_told(struct fault_vfs *v, uint64_t turn)
 static void test_damage_to_any_turn_is_told_after_a_kill(void **state)
 {
 	(void)state;
-	for (uint64_t turn = 1; turn <= 6; turn++)
-		assert_damage_is_told(ended_after(6, FAULT_LOSE_NOTHING), turn);
+	for (uint64_t number = 1; number <= 6; number++)
+		assert_damage_is_told(ended_after(6, FAULT_LOSE_NOTHING),
+				      number);
 }
 
 static void test_damage_before_the_last_turn_is_told_without_power(void **state)
 {
 	(void)state;
-	for (uint64_t turn = 1; turn < 6; turn++)
-		assert_damage_is_told(ended_after(6, FAULT_LOSE_ALL), turn);
+	for (uint64_t number = 1; number < 6; number++)
+		assert_damage_is_told(ended_after(6, FAULT_LOSE_ALL), number);
 }
 
 static int keep_batch(void *ctx, struct batch *f)
@@ -209,12 +211,12 @@ static void test_the_epoch_outlasts_each_round_and_start(void **state)
 
 	(void)state;
 	assert_int_equal(journal_forget(j, 5), SQLITE_OK);
-	for (uint64_t turn = 1; turn <= 8; turn++) {
-		if (turn == 2) {
+	for (uint64_t number = 1; number <= 8; number++) {
+		if (number == 2) {
 			journal_close(j);
 			j = open_on(v, true);
 		}
-		assert_true(write_turn(j, turn));
+		assert_true(write_batch(j, number));
 		assert_int_equal(journal_epoch(&mem_heap, fault_vfs_name(v),
 					       "db", &epoch),
 				 SQLITE_OK);

@@ -49,7 +49,7 @@
 
 struct shared {
 	struct sim_store rows;
-	uint64_t epoch, turn;
+	uint64_t epoch, batch;
 	uint64_t taken_by; /* life of a node */
 	uint64_t away_until;
 	bool backwards; /* a replica that lacks turns answers */
@@ -170,7 +170,7 @@ static void load(struct node *n)
 	config.seed = w.seed;
 	REQUIRE(core_new(&n->core, &mem_heap, &config) == OK);
 	n->epoch = w.store.epoch;
-	n->written = n->seen = w.store.turn;
+	n->written = n->seen = w.store.batch;
 	for (size_t i = 0; i < w.store.rows.n_rows; i++) {
 		const struct sim_row *r = &w.store.rows.rows[i];
 
@@ -200,12 +200,12 @@ static bool reaches_store(const struct node *n)
 
 static void take(struct node *n)
 {
-	const uint64_t epoch = n->lease.epoch, turn = n->lease.turn;
+	const uint64_t epoch = n->lease.epoch, batch = n->lease.batch;
 	enum lease_event ev = LEASE_EV_BLIND;
 
 	REQUIRE(!w.store.backwards); /* I7 */
 	if (reaches_store(n) && w.store.epoch == epoch &&
-	    w.store.turn == turn) {
+	    w.store.batch == batch) {
 		w.store.epoch++;
 		w.store.taken_by = n->life;
 		w.losses += !w.store.released;
@@ -226,7 +226,7 @@ static void look(struct node *n)
 		.asked_ms = clock_of(n),
 		.now_ms = clock_of(n),
 		.epoch = w.store.epoch,
-		.turn = w.store.turn,
+		.batch = w.store.batch,
 		.ours = w.store.taken_by == n->life,
 		.released = w.store.released,
 		/* Frozen is not gone. */
@@ -234,12 +234,12 @@ static void look(struct node *n)
 	};
 	enum lease_action action;
 
-	if (!reaches_store(n) || w.store.turn < n->seen) {
-		w.refused += w.store.turn < n->seen;
+	if (!reaches_store(n) || w.store.batch < n->seen) {
+		w.refused += w.store.batch < n->seen;
 		lease_blind(&n->lease, clock_of(n));
 		return;
 	}
-	n->seen = w.store.turn;
+	n->seen = w.store.batch;
 	action = lease_saw(&n->lease, &s);
 	if (action == LEASE_TAKE)
 		take(n);
@@ -283,15 +283,15 @@ static void arrive(struct node *n)
 
 	if (!reaches_store(n) || w.now < n->arrives_at)
 		return;
-	if (ours && w.store.turn == n->written) {
+	if (ours && w.store.batch == n->written) {
 		REQUIRE(w.store.taken_by == n->life); /* I2 */
 		sim_store_take(&w.store.rows, &fx);
 		sim_store_apply(&w.store.rows, fx.seq);
-		w.store.turn++; /* I3 */
+		w.store.batch++; /* I3 */
 		if (chance(50))
 			return;
 		confirm(n);
-	} else if (ours && w.store.turn == n->written + 1) {
+	} else if (ours && w.store.batch == n->written + 1) {
 		confirm(n);
 	} else {
 		w.fenced++;
@@ -572,13 +572,13 @@ static void go_backwards(void)
 {
 	bool back = w.now % 60000 == 0, good = w.now % 60000 == 20000;
 
-	if (back && w.store.turn > 3 && w.nodes[0].seen == w.store.turn &&
-	    w.nodes[1].seen == w.store.turn) {
+	if (back && w.store.batch > 3 && w.nodes[0].seen == w.store.batch &&
+	    w.nodes[1].seen == w.store.batch) {
 		w.store.backwards = true;
-		w.store.turn -= 3;
+		w.store.batch -= 3;
 	} else if (good && w.store.backwards) {
 		w.store.backwards = false;
-		w.store.turn += 3;
+		w.store.batch += 3;
 	}
 }
 

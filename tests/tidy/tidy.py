@@ -12,6 +12,8 @@ import sys
 from concurrent import futures
 
 # Who may include from where. A longer folder name wins over a shorter one.
+# FOLDER/* stands for the headers in that folder itself, without its subfolders.
+STORE_TOP = ["tc/store/*", "tc/core", "base"]
 ARROW = {
     "base": ["base"],
     "wire": ["wire", "base"],
@@ -25,7 +27,13 @@ ARROW = {
     "tc/core": ["tc/core", "tc/saga", "base"],
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
-    "tc/store": ["tc/store", "tc/core", "base"],
+    # a back end sees the store's top level, which sees no back end
+    "tc/store": STORE_TOP,
+    "tc/store/journal": ["tc/store/journal", *STORE_TOP],
+    "tc/store/sqlite": ["tc/store/sqlite", "tc/store/journal", *STORE_TOP],
+    "tc/store/remote": ["tc/store/remote/*", *STORE_TOP],
+    "tc/store/remote/pg": ["tc/store/remote/pg", "tc/store/remote/*", *STORE_TOP],
+    "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", *STORE_TOP],
     # the HTTP door shows what the store's archive keeps
     "tc/door": ["tc/door", "tc/store/store.h", "tc/core",
                 "tc/console/console.h", "tc/auth", "wire", "base"],
@@ -121,7 +129,8 @@ def check_includes(path, text):
         if ours and kind == '"' and "/" not in name:
             yield i, f'include "{name}" by its path from the root'
         elif ours and allowed is not None and not any(
-                name == a or name.startswith(a + "/") for a in allowed):
+                name == a or name.startswith(a + "/")
+                or os.path.dirname(name) + "/*" == a for a in allowed):
             yield i, f"{name} is against the arrow"
         if not ours and pure and name in IMPURE_HEADERS:
             yield i, f"<{name}> in a pure folder"

@@ -128,7 +128,7 @@ static int take_group(struct side *s, const struct store_place *place,
 	}
 	s->coordinator = arena_text(&s->cli->arena, view.coordinator);
 	if (rc == OK)
-		rc = store_group_take(s->group, view.epoch, view.turn,
+		rc = store_group_take(s->group, view.epoch, view.batch,
 				      BYTES(NODE), &s->epoch);
 	if (rc == E_CONFLICT)
 		return refuse(s->where, "a coordinator has just taken it over; "
@@ -141,7 +141,7 @@ static int take_group(struct side *s, const struct store_place *place,
 
 static int open_database(struct side *s, const char *coordinator)
 {
-	struct store_far_options options = {
+	struct store_remote_options options = {
 		.place = { .url = s->where,
 			   .password = s->password,
 			   .timeout_ms = TIMEOUT_MS },
@@ -164,7 +164,7 @@ static int open_database(struct side *s, const char *coordinator)
 		return rc;
 	options.epoch = s->epoch;
 	options.coordinator = coordinator;
-	if (store_far_new(&s->store, &mem_heap, &options, &error) == OK)
+	if (store_remote_new(&s->store, &mem_heap, &options, &error) == OK)
 		return EXIT_OK;
 	complain("%s", buf_text(&error));
 	return EXIT_FAILED;

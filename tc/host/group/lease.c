@@ -73,7 +73,7 @@ uint64_t lease_look_at(const struct lease *l)
  * where we did not look for a while. */
 static void watch(struct lease *l, const struct lease_sight *s)
 {
-	bool moved = s->epoch != l->epoch || s->turn != l->turn;
+	bool moved = s->epoch != l->epoch || s->batch != l->batch;
 	bool missed = s->asked_ms - l->looked_ms > l->lease_ms / GAP_PART;
 
 	if (moved || missed || l->blind) {
@@ -85,7 +85,7 @@ static void watch(struct lease *l, const struct lease_sight *s)
 	else if (l->gone_ms == NEVER)
 		l->gone_ms = s->now_ms;
 	l->epoch = s->epoch;
-	l->turn = s->turn;
+	l->batch = s->batch;
 	l->patience_ms = s->lease_ms > l->lease_ms ? s->lease_ms : l->lease_ms;
 	l->looked_ms = s->now_ms;
 	l->blind = false;

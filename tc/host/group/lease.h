@@ -79,7 +79,7 @@ struct lease_sight {
 	uint64_t asked_ms; /* before it was asked */
 	uint64_t now_ms;   /* when it had answered */
 	uint64_t epoch;    /* 0: nobody has ever led */
-	uint64_t turn;
+	uint64_t batch;
 	uint64_t lease_ms; /* the leader's; 0: not known */
 	bool ours;
 	bool released; /* the leader gave it up, for us or for anybody */
@@ -93,7 +93,7 @@ struct lease {
 	uint64_t lease_ms;
 	/* A standby's. */
 	bool blind;
-	uint64_t epoch, turn;
+	uint64_t epoch, batch;
 	uint64_t patience_ms; /* for how long they may stand still */
 	uint64_t since_ms;    /* they stand still */
 	uint64_t looked_ms;

@@ -72,7 +72,7 @@ static void put_nodes(const struct watch *w, struct json *j)
 		json_text(j, "agents", n->agents);
 		json_text_or_null(j, "http", n->http);
 		json_text(j, "version", n->version);
-		json_id(j, "seen_turn", n->seen_turn);
+		json_id(j, "seen_turn", n->seen_batch);
 		json_number(j, "silent_ms", silent_ms);
 		json_end(j);
 	}
@@ -128,7 +128,7 @@ void watch_write(struct watch *w, struct buf *out)
 	json_text(&j, "state", bytes_of(state_name(w->lease.state)));
 	json_text_or_null(&j, "leader", leader(w));
 	json_id(&j, "epoch", leads(w) ? w->epoch : w->lease.epoch);
-	json_id(&j, "turn", w->lease.turn);
+	json_id(&j, "turn", w->lease.batch);
 	json_number(&j, "lease_ms", w->lease.lease_ms);
 	json_text(&j, "replication", bytes_of(copies_name(w)));
 	put_error(w, &j);

@@ -106,7 +106,7 @@ static bool is_free(const struct watch *w, const struct group_view *v)
 static bool has_twin(const struct watch *w, const struct group_view *v)
 {
 	return v->session && !v->ours && v->epoch == w->lease.epoch &&
-	       v->turn > w->first_turn + 1 &&
+	       v->batch > w->first_batch + 1 &&
 	       bytes_equal(v->leader, w->self.name);
 }
 
@@ -146,20 +146,20 @@ static bool belongs(struct watch *w, const struct group_view *v)
 static void note_life(struct watch *w, const struct group_view *v)
 {
 	if (v->epoch != w->lease.epoch)
-		w->first_turn = v->turn;
-	if (v->epoch != w->lease.epoch || v->turn != w->lease.turn)
+		w->first_batch = v->batch;
+	if (v->epoch != w->lease.epoch || v->batch != w->lease.batch)
 		w->moved_ms = watch_clock();
 }
 
-static enum lease_action take(struct watch *w, uint64_t epoch, uint64_t turn)
+static enum lease_action take(struct watch *w, uint64_t epoch, uint64_t batch)
 {
 	uint64_t taken = 0;
 	int rc;
 
 	LOG_INFO("taking over the group", LOG_U("epoch", epoch + 1),
-		 LOG_U("turn", turn), LOG_S("from", w->leader.node));
+		 LOG_U("turn", batch), LOG_S("from", w->leader.node));
 	ask(w);
-	rc = store_group_take(w->group, epoch, turn, w->self.name, &taken);
+	rc = store_group_take(w->group, epoch, batch, w->self.name, &taken);
 	asked(w);
 	if (rc == OK) {
 		w->epoch = taken;
@@ -194,7 +194,7 @@ static void look(struct watch *w)
 		return;
 	}
 	s.epoch = v.epoch;
-	s.turn = v.turn;
+	s.batch = v.batch;
 	s.lease_ms = v.lease_ms;
 	s.ours = v.ours;
 	s.released = is_free(w, &v);
@@ -207,7 +207,7 @@ static void look(struct watch *w)
 		note_leader(w, &v);
 	action = lease_saw(&w->lease, &s);
 	if (action == LEASE_TAKE)
-		action = take(w, v.epoch, v.turn);
+		action = take(w, v.epoch, v.batch);
 	else if (action == LEASE_LOAD)
 		w->epoch = v.epoch;
 	if (action == LEASE_LOAD)
@@ -222,11 +222,11 @@ static void list(struct watch *w)
 	};
 	struct roster *spare = &w->rosters[!w->newest];
 	enum group_copies copies = COPIES_NONE;
-	struct group_view v = { .turn = w->lease.turn };
+	struct group_view v = { .batch = w->lease.batch };
 	int rc;
 
 	w->self.state = bytes_of(states[w->lease.state]);
-	w->self.seen_turn = w->lease.turn;
+	w->self.seen_batch = w->lease.batch;
 	ask(w);
 	rc = store_group_put_node(w->group, &w->self);
 	if (rc == OK)
@@ -243,7 +243,7 @@ static void list(struct watch *w)
 		return;
 	w->newest = !w->newest;
 	if (w->lease.state != LEASE_STANDBY)
-		w->lease.turn = v.turn; /* for people */
+		w->lease.batch = v.batch; /* for people */
 	w->copies = copies;
 	w->copies_known = true;
 }

@@ -31,8 +31,8 @@ struct watch {
 	struct store_group *group;
 	struct probe probe; /* where the leader listens */
 	uint64_t list_at_ms;
-	uint64_t moved_ms;   /* when the leader was last seen to do something */
-	uint64_t first_turn; /* that was seen of its epoch */
+	uint64_t moved_ms; /* when the leader was last seen to do something */
+	uint64_t first_batch; /* that was seen of its epoch */
 
 	pthread_mutex_t lock;
 	pthread_cond_t wake;

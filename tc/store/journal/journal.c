@@ -32,50 +32,16 @@ struct journal {
 
 /* ---- frames ---- */
 
-struct batch *batch_new(const struct mem *mem, uint64_t turn, uint64_t wall_ms,
-			size_t room)
-{
-	struct batch *f = mem_alloc(mem, sizeof *f);
-
-	if (!f)
-		return NULL;
-	list_init(&f->link);
-	f->turn = turn;
-	f->wall_ms = wall_ms;
-	buf_init(&f->bytes, mem);
-	(void)buf_room(&f->bytes, FRAME_HEAD + room);
-	if (buf_error(&f->bytes) == OK)
-		f->bytes.len = FRAME_HEAD;
-	return f;
-}
-
-void batch_free(struct batch *f)
-{
-	const struct mem *mem;
-
-	if (!f)
-		return;
-	mem = f->bytes.mem;
-	buf_fini(&f->bytes);
-	mem_free(mem, f);
-}
-
-struct bytes batch_body(const struct batch *f)
-{
-	return (struct bytes){ f->bytes.data + FRAME_HEAD,
-			       f->bytes.len - FRAME_HEAD };
-}
-
 static uint64_t sum_of(uint64_t key, struct bytes b)
 {
 	return XXH3_64bits_withSeed(b.data, b.len, key);
 }
 
 /* Over the head but for the checksum itself, and the body. */
-static uint64_t frame_sum(const struct journal *j, const struct buf *b)
+static uint64_t batch_sum(const struct journal *j, const struct buf *b)
 {
-	struct bytes head = { b->data, FRAME_HEAD - 8 };
-	struct bytes body = { b->data + FRAME_HEAD, b->len - FRAME_HEAD };
+	struct bytes head = { b->data, BATCH_HEADER - 8 };
+	struct bytes body = { b->data + BATCH_HEADER, b->len - BATCH_HEADER };
 
 	return sum_of(sum_of(j->key, head), body);
 }
@@ -85,10 +51,10 @@ static void put_head(const struct journal *j, struct batch *f)
 	struct buf *b = &f->bytes;
 
 	buf_set_u64(b, 0, MAGIC);
-	buf_set_u64(b, 8, f->turn);
+	buf_set_u64(b, 8, f->number);
 	buf_set_u64(b, 16, f->wall_ms);
-	buf_set_u32(b, 24, (uint32_t)(b->len - FRAME_HEAD));
-	buf_set_u64(b, 28, frame_sum(j, b));
+	buf_set_u32(b, 24, (uint32_t)(b->len - BATCH_HEADER));
+	buf_set_u64(b, 28, batch_sum(j, b));
 }
 
 /* ---- stamps: marks, and the heads of files ---- */
@@ -300,42 +266,43 @@ static int more(struct place *p, struct buf *b, size_t n)
 }
 
 /* SQLITE_DONE: no frame stands there, or it is damaged. */
-static int fill_frame(struct journal *j, struct place *p, struct batch *f)
+static int fill_batch(struct journal *j, struct place *p, struct batch *f)
 {
 	struct reader r;
 	uint32_t len;
 	int rc;
 
 	buf_clear(&f->bytes);
-	if (p->at + FRAME_HEAD > p->size)
+	if (p->at + BATCH_HEADER > p->size)
 		return SQLITE_DONE;
-	rc = more(p, &f->bytes, FRAME_HEAD);
+	rc = more(p, &f->bytes, BATCH_HEADER);
 	if (rc == SQLITE_OK && is_mark(j, f->bytes.data)) {
 		p->at += STAMP;
-		return fill_frame(j, p, f);
+		return fill_batch(j, p, f);
 	}
 	r = reader_of(buf_bytes(&f->bytes));
 	if (rc != SQLITE_OK || read_u64(&r) != MAGIC)
 		return rc == SQLITE_OK ? SQLITE_DONE : rc;
-	f->turn = read_u64(&r);
+	f->number = read_u64(&r);
 	f->wall_ms = read_u64(&r);
 	len = read_u32(&r);
-	if (len > p->size - p->at - FRAME_HEAD)
+	if (len > p->size - p->at - BATCH_HEADER)
 		return SQLITE_DONE;
 	rc = more(p, &f->bytes, len);
 	if (rc != SQLITE_OK)
 		return rc;
-	return u64_at(f->bytes.data + FRAME_HEAD - 8) == frame_sum(j, &f->bytes)
+	return u64_at(f->bytes.data + BATCH_HEADER - 8) ==
+			       batch_sum(j, &f->bytes)
 		       ? SQLITE_OK
 		       : SQLITE_DONE;
 }
 
 /* NULL: with what fill_frame() says. */
-static struct batch *read_frame(struct journal *j, struct place *p, int *rc)
+static struct batch *read_batch(struct journal *j, struct place *p, int *rc)
 {
 	struct batch *f = batch_new(j->mem, 0, 0, 0);
 
-	*rc = f ? fill_frame(j, p, f) : SQLITE_NOMEM;
+	*rc = f ? fill_batch(j, p, f) : SQLITE_NOMEM;
 	if (*rc == SQLITE_OK)
 		return f;
 	batch_free(f);
@@ -349,18 +316,18 @@ static int place_of(const struct journal *j, int which, struct place *p)
 }
 
 /* The turn at the start of a file; 0: none. */
-static int first_turn(struct journal *j, int which, uint64_t *turn)
+static int first_batch(struct journal *j, int which, uint64_t *number)
 {
 	struct batch *f;
 	struct place p;
 	int rc = place_of(j, which, &p);
 
-	*turn = 0;
+	*number = 0;
 	if (rc != SQLITE_OK)
 		return rc;
-	f = read_frame(j, &p, &rc);
+	f = read_batch(j, &p, &rc);
 	if (f)
-		*turn = f->turn;
+		*number = f->number;
 	batch_free(f);
 	return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
@@ -373,12 +340,13 @@ static int read_file(struct journal *j, struct place *p, uint64_t *last,
 	uint64_t before = 0;
 	int rc = SQLITE_OK;
 
-	while (rc == SQLITE_OK && (f = read_frame(j, p, &rc)) != NULL &&
-	       f->turn <= *last + 1 && (before == 0 || f->turn == before + 1)) {
-		before = f->turn;
+	while (rc == SQLITE_OK && (f = read_batch(j, p, &rc)) != NULL &&
+	       f->number <= *last + 1 &&
+	       (before == 0 || f->number == before + 1)) {
+		before = f->number;
 		p->at += (sqlite3_int64)f->bytes.len;
-		if (f->turn > *last) {
-			*last = f->turn;
+		if (f->number > *last) {
+			*last = f->number;
 			rc = each(ctx, f);
 		} else {
 			batch_free(f);
@@ -401,7 +369,7 @@ static const uint8_t *next_mark(const struct buf *block, const uint8_t *at)
 
 /* The latest turn that a mark names from there on. */
 static int find_marks(struct journal *j, struct place *p, struct buf *block,
-		      uint64_t *turn)
+		      uint64_t *number)
 {
 	int rc = SQLITE_OK;
 
@@ -417,15 +385,15 @@ static int find_marks(struct journal *j, struct place *p, struct buf *block,
 		for (const uint8_t *at = block->data;
 		     rc == SQLITE_OK && (at = next_mark(block, at)) != NULL;
 		     at++)
-			if (is_mark(j, at) && u64_at(at + 8) > *turn)
-				*turn = u64_at(at + 8);
+			if (is_mark(j, at) && u64_at(at + 8) > *number)
+				*number = u64_at(at + 8);
 	}
 	return rc;
 }
 
 /* 0.2.0 keeps the last commit marker in PATH-mark. That file is never synced, so it may
  * be empty or missing. */
-static int read_mark(struct journal *j, uint64_t *turn)
+static int read_mark(struct journal *j, uint64_t *number)
 {
 	sqlite3_file *f = j->files[MARK_FILE];
 	uint8_t mark[STAMP];
@@ -435,7 +403,7 @@ static int read_mark(struct journal *j, uint64_t *turn)
 		return SQLITE_OK;
 	rc = f->pMethods->xRead(f, mark, sizeof mark, 0);
 	if (rc == SQLITE_OK && is_mark(j, mark))
-		*turn = u64_at(mark + 8);
+		*number = u64_at(mark + 8);
 	return rc == SQLITE_IOERR_SHORT_READ ? SQLITE_OK : rc;
 }
 
@@ -449,7 +417,7 @@ static int sort_files(struct journal *j, int order[FILES])
 	for (int i = 0; i < FILES && rc == SQLITE_OK; i++) {
 		int at = i;
 
-		rc = first_turn(j, i, &first[i]);
+		rc = first_batch(j, i, &first[i]);
 		for (; at > 0 && first[order[at - 1]] > first[i]; at--)
 			order[at] = order[at - 1];
 		order[at] = i;
@@ -539,12 +507,12 @@ int journal_sync(struct journal *j)
 	return rc;
 }
 
-int journal_mark(struct journal *j, uint64_t turn)
+int journal_put_marker(struct journal *j, uint64_t number)
 {
 	uint8_t mark[STAMP];
 
 	tell_stats(j);
-	put_stamp(mark, MARKED, turn, j->key);
+	put_stamp(mark, MARKED, number, j->key);
 	return write_at_end(j, (struct bytes){ mark, sizeof mark });
 }
 
@@ -575,11 +543,11 @@ int journal_renew(struct journal *j, uint64_t key, const struct list *batches)
 
 		if (rc == SQLITE_OK)
 			rc = journal_append(j, f);
-		last = f->turn;
+		last = f->number;
 	}
 	if (rc == SQLITE_OK && last > 0)
 		rc = journal_sync(j);
-	return rc == SQLITE_OK && last > 0 ? journal_mark(j, last) : rc;
+	return rc == SQLITE_OK && last > 0 ? journal_put_marker(j, last) : rc;
 }
 
 int journal_forget(struct journal *j, uint64_t epoch)

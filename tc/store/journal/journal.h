@@ -30,28 +30,10 @@
  * Calls answer with SQLite's codes. One thread at a time.
  */
 
-#include "base/buf.h"
-#include "base/list.h"
+#include "tc/store/batch.h"
 #include "tc/store/store.h"
 
 struct journal;
-
-struct batch {
-	struct list link; /* for whoever keeps it */
-	uint64_t turn;
-	uint64_t wall_ms;
-	struct buf bytes; /* a place for the head, then the body */
-};
-
-#define FRAME_HEAD 36 /* bytes */
-
-/* The body is appended to .bytes; it may become as long as `room` without a copy.
- * NULL: no memory. */
-struct batch *batch_new(const struct mem *mem, uint64_t turn, uint64_t wall_ms,
-			size_t room);
-/* NULL is fine. */
-void batch_free(struct batch *f);
-struct bytes batch_body(const struct batch *f);
 
 /*
  * Open the files of the store at `path`; `vfs` is a name. With `make`, those that
@@ -93,7 +75,7 @@ MUST_CHECK int journal_append(struct journal *j, struct batch *f);
  * while no other one uses the journal. */
 MUST_CHECK int journal_sync(struct journal *j);
 /* The last sync was OK, and had everything up to that turn. */
-MUST_CHECK int journal_mark(struct journal *j, uint64_t turn);
+MUST_CHECK int journal_put_marker(struct journal *j, uint64_t number);
 
 /* Go on in the next file, from its start: all but what this one has must be in the
  * tables by now, durably. */

@@ -8,8 +8,8 @@
 
 /* ---- the transaction ---- */
 
-static void count_moved(struct far_mover *m, const struct far_columns *f,
-			uint64_t gone)
+static void count_written(struct remote_checkpointer *m,
+			  const struct remote_columns *f, uint64_t gone)
 {
 	m->n_archive += f->c[END_GTX].n;
 	m->n_history += f->c[LINE_GTX].n + f->stories;
@@ -18,88 +18,91 @@ static void count_moved(struct far_mover *m, const struct far_columns *f,
 }
 
 /* What one transaction does. Each statement has arguments of its own. */
-struct moving {
-	struct far_statement s[ROW_TABLES + 8];
-	struct far_args args[ROW_TABLES + 8];
+struct checkpoint_sql {
+	struct remote_statement s[ROW_TABLES + 8];
+	struct remote_args args[ROW_TABLES + 8];
 	size_t n;
 };
 
-static struct far_args *say(struct moving *w, const char *sql)
+static struct remote_args *say(struct checkpoint_sql *w, const char *sql)
 {
 	REQUIRE(w->n < ARRAY_LEN(w->s));
 	w->s[w->n] =
-		(struct far_statement){ .sql = sql, .args = &w->args[w->n] };
+		(struct remote_statement){ .sql = sql, .args = &w->args[w->n] };
 	return &w->args[w->n++];
 }
 
-static void say_columns(struct moving *w, const char *sql,
-			struct far_column *first, int n)
+static void say_columns(struct checkpoint_sql *w, const char *sql,
+			struct remote_column *first, int n)
 {
-	struct far_args *args = first->n > 0 ? say(w, sql) : NULL;
+	struct remote_args *args = first->n > 0 ? say(w, sql) : NULL;
 
 	for (int i = 0; args && i < n; i++)
-		farargs_column(args, &first[i]);
+		remote_args_column(args, &first[i]);
 }
 
-static void say_gone(struct moving *w, const char *sql, uint64_t table,
-		     struct far_column *ids)
+static void say_gone(struct checkpoint_sql *w, const char *sql, uint64_t table,
+		     struct remote_column *ids)
 {
-	struct far_args *args = ids->n > 0 ? say(w, sql) : NULL;
+	struct remote_args *args = ids->n > 0 ? say(w, sql) : NULL;
 
 	if (!args)
 		return;
-	farargs_number(args, table);
-	farargs_column(args, ids);
+	remote_args_number(args, table);
+	remote_args_column(args, ids);
 }
 
 /* The oldest attempts go first, then what is oldest. */
-static void say_trim(const struct far_mover *m, struct moving *w,
-		     const char *sql, struct far_column *gtx)
+static void say_trim(const struct remote_checkpointer *m,
+		     struct checkpoint_sql *w, const char *sql,
+		     struct remote_column *gtx)
 {
-	struct far_args *args = say(w, sql);
+	struct remote_args *args = say(w, sql);
 
-	farargs_column(args, gtx);
-	farargs_number(args, m->options->history_per_gtx_max);
-	farargs_number(args, HISTORY_SENT);
-	farargs_number(args, HISTORY_BUSY);
-	farargs_number(args, HISTORY_FAILED);
+	remote_args_column(args, gtx);
+	remote_args_number(args, m->options->history_per_gtx_max);
+	remote_args_number(args, HISTORY_SENT);
+	remote_args_number(args, HISTORY_BUSY);
+	remote_args_number(args, HISTORY_FAILED);
 }
 
 /* A session that was given up may have gone on, and moved them after all. Then these
  * turns are not there any more. */
-static bool is_moved(struct far_mover *m)
+static bool is_checkpointed(struct remote_checkpointer *m)
 {
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = m->link.place->kind->sql->turns,
-				   .args = &args };
-	bool moved = false;
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = m->link.place->kind->sql->batches,
+				      .args = &args };
+	bool checkpointed = false;
 
-	farargs_number(&args, m->moved);
-	farargs_number(&args, 1);
-	if (farlink_run(&m->link, "looking for its turns", &s, 1) == OK) {
-		moved = s.result.n == 0 ||
-			far_number(&s.result, 0, 0) > m->behind->last_turn;
-		m->link.why = FAR_FENCED;
+	remote_args_number(&args, m->checkpointed);
+	remote_args_number(&args, 1);
+	if (remote_link_run(&m->link, "looking for its turns", &s, 1) == OK) {
+		checkpointed =
+			s.result.n == 0 ||
+			remote_number(&s.result, 0, 0) > m->behind->last_batch;
+		m->link.why = REMOTE_FENCED;
 	}
-	farstatements_clear(&s, 1);
-	return moved;
+	remote_statements_clear(&s, 1);
+	return checkpointed;
 }
 
 /* `last`: then the tables have the whole window, and its turns go. */
-static int write_columns(struct far_mover *m, struct far_columns *f, bool last)
+static int write_columns(struct remote_checkpointer *m,
+			 struct remote_columns *f, bool last)
 {
-	const struct far_sql *sql = m->link.place->kind->sql;
-	uint64_t reached = last ? m->behind->last_turn : m->moved;
-	struct far_column *c = f->c;
-	struct moving w = { .n = 0 };
-	struct far_args *args = say(&w, sql->fence);
+	const struct remote_sql *sql = m->link.place->kind->sql;
+	uint64_t reached = last ? m->behind->last_batch : m->checkpointed;
+	struct remote_column *c = f->c;
+	struct checkpoint_sql w = { .n = 0 };
+	struct remote_args *args = say(&w, sql->fence);
 	size_t trimmed = 0;
 	int rc;
 
-	farargs_number(args, m->epoch);
-	farargs_number(args, m->behind->last_turn);
-	farargs_number(args, m->audit);
-	farargs_number(args, reached);
+	remote_args_number(args, m->epoch);
+	remote_args_number(args, m->behind->last_batch);
+	remote_args_number(args, m->audit);
+	remote_args_number(args, reached);
 	for (int i = 0; i < ROW_TABLES; i++)
 		say_gone(&w, sql->gone, (uint64_t)i, &c[GONE + i]);
 	say_columns(&w, sql->put_rows, &c[PUT_TABLE], 8);
@@ -112,21 +115,22 @@ static int write_columns(struct far_mover *m, struct far_columns *f, bool last)
 		say_trim(m, &w, sql->trim, &c[LINE_GTX]);
 	}
 	args = say(&w, sql->forget);
-	farargs_number(args, reached);
-	farargs_number(args, m->moved);
-	rc = farlink_run(&m->link, "moving turns into its tables", w.s, w.n);
+	remote_args_number(args, reached);
+	remote_args_number(args, m->checkpointed);
+	rc = remote_link_run(&m->link, "moving turns into its tables", w.s,
+			     w.n);
 	m->counted = m->counted && rc == OK;
 	if (rc == OK)
-		count_moved(m, f,
-			    trimmed > 0 ? w.s[trimmed].result.changed : 0);
-	farstatements_clear(w.s, w.n);
+		count_written(m, f,
+			      trimmed > 0 ? w.s[trimmed].result.changed : 0);
+	remote_statements_clear(w.s, w.n);
 	return rc;
 }
 
-static int write_window(struct far_mover *m)
+static int write_window(struct remote_checkpointer *m)
 {
 	const struct list *end = &m->behind->entries;
-	struct far_columns f;
+	struct remote_columns f;
 	struct list *next;
 	int rc;
 
@@ -137,18 +141,18 @@ static int write_window(struct far_mover *m)
 		return rc;
 	next = end->next;
 	do {
-		rc = farcolumns_init(&f, m, &next);
+		rc = remote_columns_init(&f, m, &next);
 		if (rc == OK)
 			rc = write_columns(m, &f, next == end);
-		farcolumns_fini(&f);
+		remote_columns_fini(&f);
 	} while (rc == OK && next != end);
-	if (rc != OK && m->link.why == FAR_FENCED && is_moved(m))
+	if (rc != OK && m->link.why == REMOTE_FENCED && is_checkpointed(m))
 		rc = OK;
 	return rc;
 }
 
 /* With the lock. Who comes from now on finds in the tables what was written. */
-static void wait_for_readers(struct far_mover *m)
+static void wait_for_readers(struct remote_checkpointer *m)
 {
 	int before = m->side;
 
@@ -160,32 +164,32 @@ static void wait_for_readers(struct far_mover *m)
 /* After trouble: a session that was given up may be moving them yet, for as long as a
  * slow network or replica takes. To send them all again beside it would take even longer,
  * so that has to end first. */
-static int write_again(struct far_mover *m)
+static int write_again(struct remote_checkpointer *m)
 {
-	struct far_args epoch = { 0 };
-	struct far_statement s = { .sql = m->link.place->kind->sql->sweep,
-				   .args = &epoch };
-	bool moved;
+	struct remote_args epoch = { 0 };
+	struct remote_statement s = { .sql = m->link.place->kind->sql->sweep,
+				      .args = &epoch };
+	bool checkpointed;
 	int rc;
 
-	farargs_number(&epoch, m->epoch);
-	rc = farlink_run(&m->link, "waiting for an earlier session", &s, 1);
-	farstatements_clear(&s, 1);
+	remote_args_number(&epoch, m->epoch);
+	rc = remote_link_run(&m->link, "waiting for an earlier session", &s, 1);
+	remote_statements_clear(&s, 1);
 	if (rc != OK)
 		return rc;
-	moved = is_moved(m);
-	m->link.why = FAR_OTHER;
-	return moved ? OK : write_window(m);
+	checkpointed = is_checkpointed(m);
+	m->link.why = REMOTE_OTHER;
+	return checkpointed ? OK : write_window(m);
 }
 
-static int move(struct far_mover *m)
+static int move(struct remote_checkpointer *m)
 {
 	int rc = OK;
 
-	if (m->behind->last_turn > m->moved) {
+	if (m->behind->last_batch > m->checkpointed) {
 		rc = m->counted ? write_window(m) : write_again(m);
 		if (rc == OK)
-			m->moved = m->behind->last_turn;
+			m->checkpointed = m->behind->last_batch;
 	}
 	if (rc == OK && !list_empty(&m->behind->batches)) {
 		(void)pthread_mutex_lock(&m->lock);
@@ -193,34 +197,34 @@ static int move(struct far_mover *m)
 		window_clear(m->behind);
 		(void)pthread_mutex_unlock(&m->lock);
 	}
-	return rc == OK ? farmover_prune(m) : rc;
+	return rc == OK ? remote_checkpointer_prune(m) : rc;
 }
 
 /* ---- the thread ---- */
 
 /* False: the epoch is over, or the process ends. The writer tells that. */
-static bool move_all(struct far_mover *m)
+static bool move_all(struct remote_checkpointer *m)
 {
 	uint64_t tries = 0;
 	int rc;
 
 	while ((rc = move(m)) != OK) {
-		if (m->link.why == FAR_FENCED ||
-		    farlink_rest(&m->link, PAUSE_MS))
+		if (m->link.why == REMOTE_FENCED ||
+		    remote_link_rest(&m->link, PAUSE_MS))
 			return false;
 		if (tries++ % COMPLAIN_EVERY == 0)
 			LOG_WARN("the store's tables lag behind; trying again",
 				 LOG_S("error",
 				       rc == E_NOMEM
 					       ? "out of memory"
-					       : farlink_error(&m->link)));
+					       : remote_link_error(&m->link)));
 	}
 	return true;
 }
 
 static void *run(void *arg)
 {
-	struct far_mover *m = arg;
+	struct remote_checkpointer *m = arg;
 	bool go_on = true;
 
 	(void)pthread_mutex_lock(&m->lock);
@@ -239,7 +243,7 @@ static void *run(void *arg)
 	return NULL;
 }
 
-int farmover_hold(struct far_mover *m)
+int remote_checkpointer_hold(struct remote_checkpointer *m)
 {
 	int side;
 
@@ -250,7 +254,7 @@ int farmover_hold(struct far_mover *m)
 	return side;
 }
 
-void farmover_release(struct far_mover *m, int side)
+void remote_checkpointer_release(struct remote_checkpointer *m, int side)
 {
 	(void)pthread_mutex_lock(&m->lock);
 	m->holds[side]--;
@@ -258,7 +262,8 @@ void farmover_release(struct far_mover *m, int side)
 	(void)pthread_mutex_unlock(&m->lock);
 }
 
-bool farmover_hand_over(struct far_mover *m, uint64_t wall_ms)
+bool remote_checkpointer_hand_over(struct remote_checkpointer *m,
+				   uint64_t wall_ms)
 {
 	struct window *full = m->ahead;
 
@@ -274,11 +279,12 @@ bool farmover_hand_over(struct far_mover *m, uint64_t wall_ms)
 	return true;
 }
 
-int farmover_init(struct far_mover *m, const struct far_place *place,
-		  int stop_fd, const struct store_far_options *options)
+int remote_checkpointer_init(struct remote_checkpointer *m,
+			     const struct remote_place *place, int stop_fd,
+			     const struct store_remote_options *options)
 {
-	*m = (struct far_mover){ .options = options };
-	farlink_init(&m->link, place, stop_fd);
+	*m = (struct remote_checkpointer){ .options = options };
+	remote_link_init(&m->link, place, stop_fd);
 	m->ahead = &m->windows[0];
 	m->behind = &m->windows[1];
 	(void)pthread_mutex_init(&m->lock, NULL);
@@ -289,15 +295,16 @@ int farmover_init(struct far_mover *m, const struct far_place *place,
 	return OK;
 }
 
-int farmover_start(struct far_mover *m, uint64_t epoch, uint64_t moved)
+int remote_checkpointer_start(struct remote_checkpointer *m, uint64_t epoch,
+			      uint64_t checkpointed)
 {
 	m->epoch = epoch;
-	m->moved = moved;
+	m->checkpointed = checkpointed;
 	m->started = pthread_create(&m->thread, NULL, run, m) == 0;
 	return m->started ? OK : E_NOMEM;
 }
 
-void farmover_fini(struct far_mover *m)
+void remote_checkpointer_fini(struct remote_checkpointer *m)
 {
 	if (!m->options)
 		return;
@@ -310,8 +317,8 @@ void farmover_fini(struct far_mover *m)
 	}
 	window_fini(m->ahead);
 	window_fini(m->behind);
-	farlink_fini(&m->link);
+	remote_link_fini(&m->link);
 	(void)pthread_cond_destroy(&m->work);
 	(void)pthread_mutex_destroy(&m->lock);
-	*m = (struct far_mover){ 0 };
+	*m = (struct remote_checkpointer){ 0 };
 }

@@ -25,11 +25,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-struct store_far_options;
+struct store_remote_options;
 
-struct far_mover {
-	struct far_link link;
-	const struct store_far_options *options;
+struct remote_checkpointer {
+	struct remote_link link;
+	const struct store_remote_options *options;
 	uint64_t epoch;
 	struct window windows[2];
 	struct window *ahead, *behind;
@@ -45,10 +45,10 @@ struct far_mover {
 		wall_ms; /* what is older than its time is dropped, too; 0: not */
 
 	/* the thread's */
-	uint64_t moved;           /* up to that turn */
+	uint64_t checkpointed;    /* up to that turn */
 	uint64_t top[ROW_TABLES]; /* no row had a higher id yet */
 	uint64_t audit;           /* the last number of the audit log */
-	bool counted;             /* by this session: see far_sql.sweep */
+	bool counted;             /* by this session: see remote_sql.sweep */
 	uint64_t n_archive, n_history, n_audit; /* at most that many */
 	/* who ended before is not there any more, or has no lines left */
 	uint64_t archive_from_ms, stories_from_ms;
@@ -56,24 +56,25 @@ struct far_mover {
 };
 
 /* The windows, to be filled by a load. E_NOMEM. */
-MUST_CHECK int farmover_init(struct far_mover *m, const struct far_place *place,
-			     int stop_fd,
-			     const struct store_far_options *options);
+MUST_CHECK int remote_checkpointer_init(
+	struct remote_checkpointer *m, const struct remote_place *place,
+	int stop_fd, const struct store_remote_options *options);
 /* `moved` is where the tables are. E_NOMEM: no thread. */
-MUST_CHECK int farmover_start(struct far_mover *m, uint64_t epoch,
-			      uint64_t moved);
+MUST_CHECK int remote_checkpointer_start(struct remote_checkpointer *m,
+					 uint64_t epoch, uint64_t checkpointed);
 /* After stop_fd became readable. Fine on a zeroed one. */
-void farmover_fini(struct far_mover *m);
+void remote_checkpointer_fini(struct remote_checkpointer *m);
 
 /* Have the tables take over what `ahead` has. False: the mover is busy. */
-bool farmover_hand_over(struct far_mover *m, uint64_t wall_ms);
+bool remote_checkpointer_hand_over(struct remote_checkpointer *m,
+				   uint64_t wall_ms);
 
 /* Before the tables are asked; and when the windows were looked at. Soon: it does
  * not go on meanwhile. */
-int farmover_hold(struct far_mover *m);
-void farmover_release(struct far_mover *m, int side);
+int remote_checkpointer_hold(struct remote_checkpointer *m);
+void remote_checkpointer_release(struct remote_checkpointer *m, int side);
 
-/* far_prune.c: drop what is beyond the limits. Errors of farlink_run(). */
-MUST_CHECK int farmover_prune(struct far_mover *m);
+/* remote_prune.c: drop what is beyond the limits. Errors of remote_link_run(). */
+MUST_CHECK int remote_checkpointer_prune(struct remote_checkpointer *m);
 
 #endif

@@ -2,24 +2,24 @@
 #define TC_STORE_REMOTE_REMOTE_COLUMNS_H
 
 /*
- * The entries of a window as columns, as far_sql.h wants them: for one transaction
+ * The entries of a window as columns, as remote_sql.h wants them: for one transaction
  * after another, so that none outgrows what a server takes at once.
  *
  *   struct list *next = m->behind->entries.next;
  *   while (next != &m->behind->entries) {
- *           rc = farcolumns_init(&f, m, &next);
+ *           rc = remote_columns_init(&f, m, &next);
  *           …
- *           farcolumns_fini(&f);
+ *           remote_columns_fini(&f);
  *   }
  *
- * An entry longer than FAR_LONG goes whole, as turn.h has it, into the pieces of
+ * An entry longer than REMOTE_LONG goes whole, as batch.h has it, into the pieces of
  * .put_long, if the kind has that; its own row is left without its texts.
  */
 
 #include "tc/store/remote/remote_checkpointer.h"
 
-#define FAR_LONG    (1u << 20)  /* bytes; a piece has that many, too */
-#define FAR_PORTION (32u << 20) /* then the next transaction begins */
+#define REMOTE_LONG    (1u << 20)  /* bytes; a piece has that many, too */
+#define REMOTE_PORTION (32u << 20) /* then the next transaction begins */
 
 enum {
 	GONE, /* ids, a column for each table */
@@ -62,19 +62,20 @@ enum {
 	LONG_ID,
 	LONG_PART,
 	LONG_BODY,
-	FAR_COLUMNS,
+	REMOTE_COLUMNS,
 };
 
-struct far_columns {
-	struct far_column c[FAR_COLUMNS];
+struct remote_columns {
+	struct remote_column c[REMOTE_COLUMNS];
 	size_t size;      /* of the entries, bytes */
 	uint64_t stories; /* lines that are in rows of the archive */
 };
 
 /* From *next on, which then stands behind the last one that found room. To be given to
- * farcolumns_fini() in any case. E_NOMEM. */
-MUST_CHECK int farcolumns_init(struct far_columns *f, struct far_mover *m,
-			       struct list **next);
-void farcolumns_fini(struct far_columns *f);
+ * remote_columns_fini() in any case. E_NOMEM. */
+MUST_CHECK int remote_columns_init(struct remote_columns *f,
+				   struct remote_checkpointer *m,
+				   struct list **next);
+void remote_columns_fini(struct remote_columns *f);
 
 #endif

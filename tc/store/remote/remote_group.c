@@ -8,10 +8,10 @@
 
 /* ---- looking ---- */
 
-int fargroup_lost(struct far_link *l, struct bytes who, uint64_t turn,
-		  uint64_t has)
+int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
+		      uint64_t has)
 {
-	unsigned long long last = turn, there = has;
+	unsigned long long last = batch, there = has;
 
 	buf_clear(&l->error);
 	buf_printf(
@@ -28,94 +28,96 @@ int fargroup_lost(struct far_link *l, struct bytes who, uint64_t turn,
 
 /* What this node had seen when it asked is there, and becomes what the store says
  * now. (Another thread may have seen more since.) */
-static int compare(struct far_link *l, const struct seen_turn *seen,
-		   const struct far_state *state, uint64_t mark, uint64_t reach)
+static int compare(struct remote_link *l, const struct seen_batch *seen,
+		   const struct remote_state *state, uint64_t mark,
+		   uint64_t reach)
 {
-	const struct seen_turn now = { state->epoch, state->mark, state->turn };
+	const struct seen_batch now = { state->epoch, state->mark,
+					state->batch };
 
-	if (seen->epoch > 0 && (mark != seen->mark || reach < seen->turn))
-		return fargroup_lost(l, BYTES("this node"), seen->turn,
-				     reach < seen->turn ? reach : 0);
+	if (seen->epoch > 0 && (mark != seen->mark || reach < seen->batch))
+		return remote_group_lost(l, BYTES("this node"), seen->batch,
+					 reach < seen->batch ? reach : 0);
 	(void)seen_raise(l->place->seen, &now);
 	return OK;
 }
 
-static int no_tables(struct far_link *l, const struct seen_turn *seen)
+static int no_tables(struct remote_link *l, const struct seen_batch *seen)
 {
-	const struct far_state none = { 0 };
+	const struct remote_state none = { 0 };
 
 	return compare(l, seen, &none, 0, 0);
 }
 
-int fargroup_look(struct far_link *l, struct far_state *state,
-		  struct far_result *found)
+int remote_group_look(struct remote_link *l, struct remote_state *state,
+		      struct remote_result *found)
 {
-	const struct seen_turn seen = seen_last(l->place->seen);
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = l->place->kind->sql->look,
-				   .args = &args };
+	const struct seen_batch seen = seen_last(l->place->seen);
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = l->place->kind->sql->look,
+				      .args = &args };
 	int rc;
 
-	*found = (struct far_result){ 0 };
-	*state = (struct far_state){ 0 };
-	farargs_number(&args, seen.epoch);
-	rc = farlink_run(l, "looking who leads", &s, 1);
-	if (l->why == FAR_NO_TABLES)
+	*found = (struct remote_result){ 0 };
+	*state = (struct remote_state){ 0 };
+	remote_args_number(&args, seen.epoch);
+	rc = remote_link_run(l, "looking who leads", &s, 1);
+	if (l->why == REMOTE_NO_TABLES)
 		return no_tables(l, &seen);
 	if (rc != OK)
 		return rc;
 	if (s.result.n == 0) { /* they are being made */
-		farstatements_clear(&s, 1);
+		remote_statements_clear(&s, 1);
 		return no_tables(l, &seen);
 	}
-	if (far_number(&s.result, 0, 0) > STORE_FAR_FORMAT) {
+	if (remote_number(&s.result, 0, 0) > STORE_REMOTE_FORMAT) {
 		buf_clear(&l->error);
 		buf_printf(&l->error,
 			   "%s: a newer treatyd made its tables; update this "
 			   "one",
 			   l->place->name);
-		farstatements_clear(&s, 1);
+		remote_statements_clear(&s, 1);
 		return E_VERSION;
 	}
-	state->epoch = far_number(&s.result, 0, 1);
-	state->mark = far_number(&s.result, 0, 2);
-	state->turn = far_number(&s.result, 0, 3);
-	rc = compare(l, &seen, state, far_number(&s.result, 0, 4),
-		     far_number(&s.result, 0, 5));
+	state->epoch = remote_number(&s.result, 0, 1);
+	state->mark = remote_number(&s.result, 0, 2);
+	state->batch = remote_number(&s.result, 0, 3);
+	rc = compare(l, &seen, state, remote_number(&s.result, 0, 4),
+		     remote_number(&s.result, 0, 5));
 	*found = s.result;
 	if (rc != OK) {
-		farstatements_clear(&s, 1);
-		*found = (struct far_result){ 0 };
+		remote_statements_clear(&s, 1);
+		*found = (struct remote_result){ 0 };
 	}
 	return rc;
 }
 
 /* ---- taking over ---- */
 
-static int try_take(struct far_link *l, const struct far_state *seen,
-		    struct bytes node, struct far_state *taken)
+static int try_take(struct remote_link *l, const struct remote_state *seen,
+		    struct bytes node, struct remote_state *taken)
 {
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = l->place->kind->sql->take,
-				   .args = &args };
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = l->place->kind->sql->take,
+				      .args = &args };
 	int rc;
 
-	farargs_number(&args, seen->epoch);
-	farargs_number(&args, seen->turn);
-	farargs_number(&args, taken->mark);
-	farargs_bytes(&args, node);
-	rc = farlink_run(l, "taking over", &s, 1);
+	remote_args_number(&args, seen->epoch);
+	remote_args_number(&args, seen->batch);
+	remote_args_number(&args, taken->mark);
+	remote_args_bytes(&args, node);
+	rc = remote_link_run(l, "taking over", &s, 1);
 	if (rc == OK && s.result.changed == 0)
 		rc = E_CONFLICT;
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return rc;
 }
 
-int fargroup_take(struct far_link *l, const struct far_state *seen,
-		  struct bytes node, struct far_state *taken)
+int remote_group_take(struct remote_link *l, const struct remote_state *seen,
+		      struct bytes node, struct remote_state *taken)
 {
-	struct far_state next = { seen->epoch + 1, 0, seen->turn };
-	struct seen_turn now;
+	struct remote_state next = { seen->epoch + 1, 0, seen->batch };
+	struct seen_batch now;
 	int rc = OK;
 
 	while (getrandom(&next.mark, sizeof next.mark, 0) !=
@@ -129,188 +131,190 @@ int fargroup_take(struct far_link *l, const struct far_state *seen,
 	rc = try_take(l, seen, node, taken);
 	/* A turn that was sent half, by a leader that stands still, keeps its
 	 * row. */
-	for (int i = 1; i < TRIES && l->why == FAR_LOCKED; i++) {
+	for (int i = 1; i < TRIES && l->why == REMOTE_LOCKED; i++) {
 		rc = l->place->kind->end_sessions(l, seen->epoch);
 		if (rc == OK)
 			rc = try_take(l, seen, node, taken);
 	}
 	if (rc != OK)
 		return rc;
-	now = (struct seen_turn){ next.epoch, next.mark, next.turn };
+	now = (struct seen_batch){ next.epoch, next.mark, next.batch };
 	(void)seen_raise(l->place->seen, &now);
 	return OK;
 }
 
 /* ---- struct store_group_ops ---- */
 
-struct far_group {
+struct remote_group {
 	struct store_group base;
-	struct far_place place;
-	struct far_link link;
-	struct far_result found; /* what the last look gave away */
+	struct remote_place place;
+	struct remote_link link;
+	struct remote_result found; /* what the last look gave away */
 	uint64_t our_mark; /* of the epoch that it took, or may have taken */
 };
 
-static struct far_group *self(struct store_group *g)
+static struct remote_group *self(struct store_group *g)
 {
-	return CONTAINER_OF(g, struct far_group, base);
+	return CONTAINER_OF(g, struct remote_group, base);
 }
 
-static const struct far_sql *sql_of(struct store_group *g)
+static const struct remote_sql *sql_of(struct store_group *g)
 {
 	return self(g)->place.kind->sql;
 }
 
 /* What callers hear, with the story. */
-static int tell(struct far_group *g, int rc)
+static int tell(struct remote_group *g, int rc)
 {
 	if (rc == OK || rc == E_CONFLICT || rc == E_NOTFOUND)
 		return rc;
 	buf_clear(&g->base.error);
-	buf_put_text(&g->base.error, farlink_error(&g->link));
+	buf_put_text(&g->base.error, remote_link_error(&g->link));
 	(void)buf_text(&g->base.error);
 	return rc == E_CLOSED || rc == E_AGAIN ? E_IO : rc;
 }
 
 static int look(struct store_group *base, struct group_view *out)
 {
-	struct far_group *g = self(base);
-	struct far_state state;
+	struct remote_group *g = self(base);
+	struct remote_state state;
 	int rc;
 
-	farresult_clear(&g->found);
-	rc = fargroup_look(&g->link, &state, &g->found);
+	remote_result_clear(&g->found);
+	rc = remote_group_look(&g->link, &state, &g->found);
 	if (rc != OK)
 		return tell(g, rc);
-	*out = (struct group_view){ .epoch = state.epoch, .turn = state.turn };
+	*out = (struct group_view){ .epoch = state.epoch,
+				    .batch = state.batch };
 	if (g->found.n == 0)
 		return OK;
-	out->coordinator = far_bytes(&g->found, 0, LOOK_COORDINATOR);
-	out->leader = far_bytes(&g->found, 0, LOOK_LEADER);
-	out->agents = far_bytes(&g->found, 0, LOOK_AGENTS);
-	out->http = far_bytes(&g->found, 0, LOOK_HTTP);
-	out->session = far_number(&g->found, 0, LOOK_SESSION) != 0;
-	out->released = far_number(&g->found, 0, LOOK_RELEASED) != 0;
-	out->next = far_bytes(&g->found, 0, LOOK_NEXT);
-	out->lease_ms = far_number(&g->found, 0, LOOK_LEASE);
+	out->coordinator = remote_bytes(&g->found, 0, LOOK_COORDINATOR);
+	out->leader = remote_bytes(&g->found, 0, LOOK_LEADER);
+	out->agents = remote_bytes(&g->found, 0, LOOK_AGENTS);
+	out->http = remote_bytes(&g->found, 0, LOOK_HTTP);
+	out->session = remote_number(&g->found, 0, LOOK_SESSION) != 0;
+	out->released = remote_number(&g->found, 0, LOOK_RELEASED) != 0;
+	out->next = remote_bytes(&g->found, 0, LOOK_NEXT);
+	out->lease_ms = remote_number(&g->found, 0, LOOK_LEASE);
 	out->ours = state.epoch > 0 && state.mark == g->our_mark;
 	return OK;
 }
 
 /* One statement that changes something, or `none`. */
-static int change(struct far_group *g, const char *doing, const char *sql,
-		  const struct far_args *args, int none)
+static int change(struct remote_group *g, const char *doing, const char *sql,
+		  const struct remote_args *args, int none)
 {
-	struct far_statement s = { .sql = sql, .args = args };
-	int rc = farlink_run(&g->link, doing, &s, 1);
+	struct remote_statement s = { .sql = sql, .args = args };
+	int rc = remote_link_run(&g->link, doing, &s, 1);
 
 	if (rc == OK && s.result.changed == 0)
 		rc = none;
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return tell(g, rc);
 }
 
 static int release(struct store_group *base, uint64_t epoch, struct bytes next)
 {
-	struct far_args args = { 0 };
+	struct remote_args args = { 0 };
 
-	farargs_number(&args, epoch);
-	farargs_bytes(&args, next);
-	farargs_number(&args, self(base)->our_mark);
+	remote_args_number(&args, epoch);
+	remote_args_bytes(&args, next);
+	remote_args_number(&args, self(base)->our_mark);
 	return change(self(base), "giving the group up", sql_of(base)->release,
 		      &args, E_CONFLICT);
 }
 
 static int put_node(struct store_group *base, const struct group_node *node)
 {
-	uint64_t seen = seen_last(self(base)->place.seen).turn;
-	struct far_args args = { 0 };
+	uint64_t seen = seen_last(self(base)->place.seen).batch;
+	struct remote_args args = { 0 };
 
-	farargs_bytes(&args, node->name);
-	farargs_bytes(&args, node->agents);
-	farargs_bytes(&args, node->http);
-	farargs_bytes(&args, node->version);
-	farargs_bytes(&args, node->state);
-	farargs_number(&args, seen > node->seen_turn ? seen : node->seen_turn);
-	farargs_number(&args, node->lease_ms);
+	remote_args_bytes(&args, node->name);
+	remote_args_bytes(&args, node->agents);
+	remote_args_bytes(&args, node->http);
+	remote_args_bytes(&args, node->version);
+	remote_args_bytes(&args, node->state);
+	remote_args_number(&args,
+			   seen > node->seen_batch ? seen : node->seen_batch);
+	remote_args_number(&args, node->lease_ms);
 	return change(self(base), "telling of this node",
 		      sql_of(base)->put_node, &args, E_IO);
 }
 
 static int drop_node(struct store_group *base, struct bytes name)
 {
-	struct far_args args = { 0 };
+	struct remote_args args = { 0 };
 
-	farargs_bytes(&args, name);
+	remote_args_bytes(&args, name);
 	return change(self(base), "removing a node", sql_of(base)->drop_node,
 		      &args, E_NOTFOUND);
 }
 
 /* Of those that saw more than there is, who saw the most. */
-static int find_witness(const struct far_result *nodes, uint64_t turn)
+static int find_witness(const struct remote_result *nodes, uint64_t batch)
 {
 	int found = -1;
 
 	for (int i = 0; i < nodes->n; i++) {
-		uint64_t seen = far_number(nodes, i, 5);
+		uint64_t seen = remote_number(nodes, i, 5);
 
-		if (seen > turn &&
-		    (found < 0 || seen > far_number(nodes, found, 5)))
+		if (seen > batch &&
+		    (found < 0 || seen > remote_number(nodes, found, 5)))
 			found = i;
 	}
 	return found;
 }
 
 /* An operator's word counts more than that of any node. */
-static int drop_witnesses(struct far_group *g, const struct far_result *nodes,
-			  uint64_t turn)
+static int drop_witnesses(struct remote_group *g,
+			  const struct remote_result *nodes, uint64_t batch)
 {
 	int rc = OK;
 
 	for (int i = 0; rc == OK && i < nodes->n; i++)
-		if (far_number(nodes, i, 5) > turn)
-			rc = drop_node(&g->base, far_bytes(nodes, i, 0));
+		if (remote_number(nodes, i, 5) > batch)
+			rc = drop_node(&g->base, remote_bytes(nodes, i, 0));
 	return rc == E_NOTFOUND ? OK : rc;
 }
 
 /* Who misses turns says so in the store before it ends (watch_warn()). A later turn
  * than ours may also mean that somebody is at work. */
-static int ask_nodes(struct far_group *g, uint64_t turn)
+static int check_nodes(struct remote_group *g, uint64_t batch)
 {
-	struct far_statement s = { .sql = g->place.kind->sql->nodes };
-	int rc = farlink_run(&g->link, "asking what its nodes saw", &s, 1);
-	int witness = rc == OK ? find_witness(&s.result, turn) : -1;
-	struct far_state now;
+	struct remote_statement s = { .sql = g->place.kind->sql->nodes };
+	int rc = remote_link_run(&g->link, "asking what its nodes saw", &s, 1);
+	int witness = rc == OK ? find_witness(&s.result, batch) : -1;
+	struct remote_state now;
 
 	if (witness >= 0) {
-		uint64_t seen = far_number(&s.result, witness, 5);
+		uint64_t seen = remote_number(&s.result, witness, 5);
 
-		farresult_clear(&g->found);
-		rc = fargroup_look(&g->link, &now, &g->found);
-		if (rc == OK && now.turn != turn)
+		remote_result_clear(&g->found);
+		rc = remote_group_look(&g->link, &now, &g->found);
+		if (rc == OK && now.batch != batch)
 			rc = E_CONFLICT;
 		else if (rc == OK && seen == g->place.accepted)
-			rc = drop_witnesses(g, &s.result, turn);
+			rc = drop_witnesses(g, &s.result, batch);
 		else if (rc == OK)
-			rc = fargroup_lost(&g->link,
-					   far_bytes(&s.result, witness, 0),
-					   seen, turn);
+			rc = remote_group_lost(
+				&g->link, remote_bytes(&s.result, witness, 0),
+				seen, batch);
 	}
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return rc;
 }
 
-static int take(struct store_group *base, uint64_t epoch, uint64_t turn,
+static int take(struct store_group *base, uint64_t epoch, uint64_t batch,
 		struct bytes node, uint64_t *taken)
 {
-	struct far_group *g = self(base);
-	const struct far_state seen = { epoch, 0, turn };
-	struct far_state next;
-	int rc = epoch > 0 ? ask_nodes(g, turn) : OK;
+	struct remote_group *g = self(base);
+	const struct remote_state seen = { epoch, 0, batch };
+	struct remote_state next;
+	int rc = epoch > 0 ? check_nodes(g, batch) : OK;
 
 	if (rc != OK)
 		return tell(g, rc);
-	rc = fargroup_take(&g->link, &seen, node, &next);
+	rc = remote_group_take(&g->link, &seen, node, &next);
 	if (rc != E_CONFLICT)
 		g->our_mark = next.mark;
 	if (rc == OK)
@@ -321,42 +325,42 @@ static int take(struct store_group *base, uint64_t epoch, uint64_t turn,
 static int nodes(struct store_group *base,
 		 void (*each)(void *ctx, const struct group_node *), void *ctx)
 {
-	struct far_group *g = self(base);
-	struct far_statement s = { .sql = sql_of(base)->nodes };
-	int rc = farlink_run(&g->link, "reading its nodes", &s, 1);
+	struct remote_group *g = self(base);
+	struct remote_statement s = { .sql = sql_of(base)->nodes };
+	int rc = remote_link_run(&g->link, "reading its nodes", &s, 1);
 
 	for (int i = 0; rc == OK && i < s.result.n; i++) {
 		const struct group_node node = {
-			.name = far_bytes(&s.result, i, 0),
-			.agents = far_bytes(&s.result, i, 1),
-			.http = far_bytes(&s.result, i, 2),
-			.version = far_bytes(&s.result, i, 3),
-			.state = far_bytes(&s.result, i, 4),
-			.seen_turn = far_number(&s.result, i, 5),
-			.lease_ms = far_number(&s.result, i, 6),
-			.silent_ms = far_number(&s.result, i, 7),
+			.name = remote_bytes(&s.result, i, 0),
+			.agents = remote_bytes(&s.result, i, 1),
+			.http = remote_bytes(&s.result, i, 2),
+			.version = remote_bytes(&s.result, i, 3),
+			.state = remote_bytes(&s.result, i, 4),
+			.seen_batch = remote_number(&s.result, i, 5),
+			.lease_ms = remote_number(&s.result, i, 6),
+			.silent_ms = remote_number(&s.result, i, 7),
 		};
 
 		each(ctx, &node);
 	}
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return tell(g, rc);
 }
 
 static int copies(struct store_group *base, enum group_copies *out)
 {
-	struct far_group *g = self(base);
+	struct remote_group *g = self(base);
 
 	return tell(g, g->place.kind->copies(&g->link, out));
 }
 
 static void close_group(struct store_group *base)
 {
-	struct far_group *g = self(base);
+	struct remote_group *g = self(base);
 
-	farresult_clear(&g->found);
-	farlink_fini(&g->link);
-	farplace_fini(&g->place);
+	remote_result_clear(&g->found);
+	remote_link_fini(&g->link);
+	remote_place_fini(&g->place);
 	buf_fini(&base->error);
 	mem_free(base->mem, g);
 }
@@ -372,10 +376,10 @@ static const struct store_group_ops ops = {
 	.close = close_group,
 };
 
-int fargroup_open(struct store_group **out, const struct mem *mem,
-		  const struct store_place *place, struct buf *error)
+int remote_group_open(struct store_group **out, const struct mem *mem,
+		      const struct store_place *place, struct buf *error)
 {
-	struct far_group *g = mem_alloc(mem, sizeof *g);
+	struct remote_group *g = mem_alloc(mem, sizeof *g);
 	int rc;
 
 	if (!g)
@@ -383,12 +387,12 @@ int fargroup_open(struct store_group **out, const struct mem *mem,
 	g->base.ops = &ops;
 	g->base.mem = mem;
 	buf_init(&g->base.error, mem);
-	rc = farplace_init(&g->place, mem, place, error);
+	rc = remote_place_init(&g->place, mem, place, error);
 	if (rc != OK) {
 		close_group(&g->base);
 		return rc;
 	}
-	farlink_init(&g->link, &g->place, -1);
+	remote_link_init(&g->link, &g->place, -1);
 	*out = &g->base;
 	return OK;
 }

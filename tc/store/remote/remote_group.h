@@ -5,20 +5,21 @@
 
 #include "tc/store/remote/remote_kind.h"
 
-#define STORE_FAR_FORMAT 1 /* of the tables */
+#define STORE_REMOTE_FORMAT 1 /* of the tables */
 
 /* E_INVALID, E_NOMEM; *error. */
-MUST_CHECK int fargroup_open(struct store_group **out, const struct mem *mem,
-			     const struct store_place *place,
-			     struct buf *error);
+MUST_CHECK int remote_group_open(struct store_group **out,
+				 const struct mem *mem,
+				 const struct store_place *place,
+				 struct buf *error);
 
 /* Where the store stands. */
-struct far_state {
-	uint64_t epoch, mark, turn;
+struct remote_state {
+	uint64_t epoch, mark, batch;
 };
 
-/* Columns of what fargroup_look() found, beside the state. */
-enum far_look {
+/* Columns of what remote_group_look() found, beside the state. */
+enum remote_look {
 	LOOK_LEADER = 6, /* text, as all but the next two */
 	LOOK_AGENTS,
 	LOOK_HTTP,
@@ -31,13 +32,15 @@ enum far_look {
 
 /* As store_group_look() and store_group_take(). *found is to be cleared; no
  * rows: there are no tables yet, and the state is all 0. */
-MUST_CHECK int fargroup_look(struct far_link *l, struct far_state *state,
-			     struct far_result *found);
-MUST_CHECK int fargroup_take(struct far_link *l, const struct far_state *seen,
-			     struct bytes node, struct far_state *taken);
+MUST_CHECK int remote_group_look(struct remote_link *l,
+				 struct remote_state *state,
+				 struct remote_result *found);
+MUST_CHECK int remote_group_take(struct remote_link *l,
+				 const struct remote_state *seen,
+				 struct bytes node, struct remote_state *taken);
 
 /* The store lacks turns after `has`; E_CORRUPT, with the story. */
-int fargroup_lost(struct far_link *l, struct bytes who, uint64_t turn,
-		  uint64_t has);
+int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
+		      uint64_t has);
 
 #endif

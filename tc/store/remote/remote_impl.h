@@ -1,7 +1,7 @@
 #ifndef TC_STORE_REMOTE_REMOTE_IMPL_H
 #define TC_STORE_REMOTE_REMOTE_IMPL_H
 
-/* What the files of a store on a server (store_far.h) share. */
+/* What the files of a store on a server (store_remote.h) share. */
 
 #include "tc/store/remote/remote_checkpointer.h"
 #include "tc/store/remote/remote_reader.h"
@@ -9,49 +9,52 @@
 #include "tc/store/remote/store_remote.h"
 #include "tc/store/store_impl.h"
 
-struct store_far {
+struct store_remote {
 	struct store base;
-	struct store_far_options options;
-	struct far_place place;
+	struct store_remote_options options;
+	struct remote_place place;
 	char *node, *coordinator;
 	int stop_fd;           /* readable: the threads are to end */
 	uint64_t epoch;        /* 0: not loaded */
 	uint64_t history_line; /* the next line's place */
 	uint64_t next_audit;
 	uint64_t tidied_ms;
-	struct far_writer writer;
+	struct remote_writer writer;
 	struct batch *begun; /* the writer reads it; the window has it */
 	uint64_t begun_us;   /* since when */
-	struct far_mover mover;
-	struct far_asker asker;    /* its link loads, too */
-	struct store_inquiry *own; /* of who waits for the answer */
+	struct remote_checkpointer checkpointer;
+	struct remote_reader reader; /* its link loads, too */
+	struct store_inquiry *own;   /* of who waits for the answer */
 };
 
 /* The story of a link becomes the store's. Returns `rc`, or E_IO for what only a
  * link says. */
-int farstore_refuse(struct store_far *s, struct far_link *l, int rc);
-int farstore_refuse_answer(struct store_far *s, const struct far_question *q);
+int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc);
+int remote_store_refuse_query(struct store_remote *s,
+			      const struct remote_query *q);
 
 /* ---- struct store_ops ---- */
 
-/* far_load.c */
-int farstore_load(struct store *base,
-		  int (*each)(void *ctx, const struct row *row), void *ctx,
-		  uint64_t *epoch);
+/* remote_load.c */
+int remote_store_load(struct store *base,
+		      int (*each)(void *ctx, const struct row *row), void *ctx,
+		      uint64_t *epoch);
 
-/* far_ask.c */
-int farstore_archived(struct store *base, uint64_t before, size_t limit,
-		      bool (*each)(void *ctx, const struct archive *),
-		      void *ctx);
-int farstore_archived_one(struct store *base, uint64_t number,
-			  void (*each)(void *ctx, const struct archive *),
+/* remote_query.c */
+int remote_store_archived(struct store *base, uint64_t before, size_t limit,
+			  bool (*each)(void *ctx, const struct archive *),
 			  void *ctx);
-int farstore_history(struct store *base, uint64_t number,
-		     void (*each)(void *ctx, const struct history *),
-		     void *ctx);
-bool farstore_inquiry_waits(struct store *base, const struct store_inquiry *q);
-void farstore_inquiry_end(struct store *base, struct store_inquiry *q);
-int farstore_audits(struct store *base, uint64_t before, size_t limit,
-		    bool (*each)(void *ctx, const struct audit *), void *ctx);
+int remote_store_archived_one(struct store *base, uint64_t number,
+			      void (*each)(void *ctx, const struct archive *),
+			      void *ctx);
+int remote_store_history(struct store *base, uint64_t number,
+			 void (*each)(void *ctx, const struct history *),
+			 void *ctx);
+bool remote_store_inquiry_waits(struct store *base,
+				const struct store_inquiry *q);
+void remote_store_inquiry_end(struct store *base, struct store_inquiry *q);
+int remote_store_audits(struct store *base, uint64_t before, size_t limit,
+			bool (*each)(void *ctx, const struct audit *),
+			void *ctx);
 
 #endif

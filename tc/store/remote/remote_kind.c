@@ -14,7 +14,7 @@
 
 static const struct {
 	const char *scheme;
-	const struct far_kind *kind; /* NULL: not in this build */
+	const struct remote_kind *kind; /* NULL: not in this build */
 	const char *missing;
 } kinds[] = {
 	{ "postgresql://", PG,
@@ -27,8 +27,8 @@ static const struct {
 	{ "mariadb://", MY, "MariaDB and MySQL" },
 };
 
-int farkind_find(const char *url, const struct far_kind **kind,
-		 struct buf *error)
+int remote_kind_find(const char *url, const struct remote_kind **kind,
+		     struct buf *error)
 {
 	size_t i = 0;
 

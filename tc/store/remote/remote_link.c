@@ -4,17 +4,17 @@
 
 /* ---- where ---- */
 
-int farplace_init(struct far_place *p, const struct mem *mem,
-		  const struct store_place *place, struct buf *error)
+int remote_place_init(struct remote_place *p, const struct mem *mem,
+		      const struct store_place *place, struct buf *error)
 {
 	bool secret = place->password && place->password[0];
 	int rc;
 
-	*p = (struct far_place){ .mem = mem,
-				 .timeout_ms = place->timeout_ms,
-				 .seen = place->seen,
-				 .accepted = place->accepted };
-	rc = farkind_find(place->url, &p->kind, error);
+	*p = (struct remote_place){ .mem = mem,
+				    .timeout_ms = place->timeout_ms,
+				    .seen = place->seen,
+				    .accepted = place->accepted };
+	rc = remote_kind_find(place->url, &p->kind, error);
 	if (rc == OK)
 		rc = p->kind->read_url(p, place->url, error);
 	if (rc == OK && secret)
@@ -23,11 +23,11 @@ int farplace_init(struct far_place *p, const struct mem *mem,
 	    (!p->url || !p->schema || !p->name || (secret && !p->password)))
 		rc = E_NOMEM;
 	if (rc != OK)
-		farplace_fini(p);
+		remote_place_fini(p);
 	return rc;
 }
 
-void farplace_fini(struct far_place *p)
+void remote_place_fini(struct remote_place *p)
 {
 	if (!p->mem)
 		return;
@@ -37,13 +37,13 @@ void farplace_fini(struct far_place *p)
 	mem_free(p->mem, p->url);
 	mem_free(p->mem, p->schema);
 	mem_free(p->mem, p->name);
-	*p = (struct far_place){ 0 };
+	*p = (struct remote_place){ 0 };
 }
 
 /* ---- errors ---- */
 
-int farlink_refuse(struct far_link *l, int err, const char *doing,
-		   const char *text, const char *advice)
+int remote_link_refuse(struct remote_link *l, int err, const char *doing,
+		       const char *text, const char *advice)
 {
 	int len = (int)strcspn(text, "\n");
 
@@ -53,23 +53,23 @@ int farlink_refuse(struct far_link *l, int err, const char *doing,
 	return err;
 }
 
-const char *farlink_error(struct far_link *l)
+const char *remote_link_error(struct remote_link *l)
 {
 	return l->error.error ? "out of memory" : buf_text(&l->error);
 }
 
 /* ---- a session ---- */
 
-void farlink_init(struct far_link *l, const struct far_place *place,
-		  int stop_fd)
+void remote_link_init(struct remote_link *l, const struct remote_place *place,
+		      int stop_fd)
 {
-	*l = (struct far_link){ .place = place,
-				.stop_fd = stop_fd,
-				.timeout_ms = place->timeout_ms };
+	*l = (struct remote_link){ .place = place,
+				   .stop_fd = stop_fd,
+				   .timeout_ms = place->timeout_ms };
 	buf_init(&l->error, place->mem);
 }
 
-void farlink_close(struct far_link *l)
+void remote_link_close(struct remote_link *l)
 {
 	if (l->session)
 		l->place->kind->close(l->session);
@@ -77,27 +77,27 @@ void farlink_close(struct far_link *l)
 	l->kept = false;
 }
 
-void farlink_fini(struct far_link *l)
+void remote_link_fini(struct remote_link *l)
 {
 	if (!l->place)
 		return;
-	farlink_close(l);
+	remote_link_close(l);
 	buf_fini(&l->error);
 }
 
-bool farlink_rest(const struct far_link *l, uint64_t ms)
+bool remote_link_rest(const struct remote_link *l, uint64_t ms)
 {
 	struct pollfd stop = { l->stop_fd, POLLIN, 0 };
 
 	return poll(&stop, 1, (int)ms) > 0;
 }
 
-int farlink_run(struct far_link *l, const char *doing,
-		struct far_statement *statements, size_t n)
+int remote_link_run(struct remote_link *l, const char *doing,
+		    struct remote_statement *statements, size_t n)
 {
 	int rc = OK;
 
-	l->why = FAR_OTHER;
+	l->why = REMOTE_OTHER;
 	l->warned = l->over = false;
 	if (!l->session)
 		rc = l->place->kind->open(l);
@@ -105,34 +105,34 @@ int farlink_run(struct far_link *l, const char *doing,
 		rc = l->place->kind->run(l, doing, statements, n);
 	if (rc == OK)
 		return OK;
-	farstatements_clear(statements, n);
+	remote_statements_clear(statements, n);
 	if (rc == E_CLOSED || l->over)
-		farlink_close(l);
+		remote_link_close(l);
 	return rc;
 }
 
 /* ---- results ---- */
 
-uint64_t far_number(const struct far_result *r, int row, int column)
+uint64_t remote_number(const struct remote_result *r, int row, int column)
 {
-	return r->kind->number(far_bytes(r, row, column));
+	return r->kind->number(remote_bytes(r, row, column));
 }
 
-struct bytes far_bytes(const struct far_result *r, int row, int column)
+struct bytes remote_bytes(const struct remote_result *r, int row, int column)
 {
 	REQUIRE(row < r->n);
 	return r->kind->value(r, row, column);
 }
 
-void farresult_clear(struct far_result *r)
+void remote_result_clear(struct remote_result *r)
 {
 	if (r->native)
 		r->kind->clear(r->native);
-	*r = (struct far_result){ 0 };
+	*r = (struct remote_result){ 0 };
 }
 
-void farstatements_clear(struct far_statement *statements, size_t n)
+void remote_statements_clear(struct remote_statement *statements, size_t n)
 {
 	for (size_t i = 0; i < n; i++)
-		farresult_clear(&statements[i].result);
+		remote_result_clear(&statements[i].result);
 }

@@ -4,13 +4,13 @@
 /*
  * A session with the database that several machines reach, of whatever kind.
  *
- *   struct far_args a = { 0 };
- *   struct far_statement s = { link.place->kind->sql->rows, .args = &a };
- *   farargs_number(&a, table);
+ *   struct remote_args a = { 0 };
+ *   struct remote_statement s = { link.place->kind->sql->rows, .args = &a };
+ *   remote_args_number(&a, table);
  *   …
- *   rc = farlink_run(&link, "reading its rows", &s, 1);
- *   … far_bytes(&s.result, 0, 4) …
- *   farstatements_clear(&s, 1);
+ *   rc = remote_link_run(&link, "reading its rows", &s, 1);
+ *   … remote_bytes(&s.result, 0, 4) …
+ *   remote_statements_clear(&s, 1);
  *
  * Rules
  * -----
@@ -23,12 +23,12 @@
 
 #include "tc/store/remote/store_group.h"
 
-struct far_kind;
+struct remote_kind;
 
 /* A struct store_place, read and copied. */
-struct far_place {
+struct remote_place {
 	const struct mem *mem;
-	const struct far_kind *kind;
+	const struct remote_kind *kind;
 	char *url;      /* without what is ours */
 	char *schema;   /* of the group's tables */
 	char *name;     /* "database D on HOST,HOST", for people */
@@ -39,82 +39,83 @@ struct far_place {
 };
 
 /* E_INVALID, E_UNSUPPORTED, E_NOMEM; *error. */
-MUST_CHECK int farplace_init(struct far_place *p, const struct mem *mem,
-			     const struct store_place *place,
-			     struct buf *error);
+MUST_CHECK int remote_place_init(struct remote_place *p, const struct mem *mem,
+				 const struct store_place *place,
+				 struct buf *error);
 /* Fine on a zeroed one. */
-void farplace_fini(struct far_place *p);
+void remote_place_fini(struct remote_place *p);
 
 /* ---- what a statement is given ---- */
 
-#define FAR_ARGS_MAX 16
+#define REMOTE_ARGS_MAX 16
 
-enum far_type { FAR_NUMBER, FAR_BYTES, FAR_COLUMN };
+enum remote_type { REMOTE_NUMBER, REMOTE_BYTES, REMOTE_COLUMN };
 
 /* Each as PostgreSQL takes it in binary: a number has 8 bytes, a column is an
  * array. */
-struct far_args {
+struct remote_args {
 	int n;
-	const char *values[FAR_ARGS_MAX];
-	int lengths[FAR_ARGS_MAX];
-	uint8_t numbers[FAR_ARGS_MAX][8];
-	enum far_type types[FAR_ARGS_MAX];
+	const char *values[REMOTE_ARGS_MAX];
+	int lengths[REMOTE_ARGS_MAX];
+	uint8_t numbers[REMOTE_ARGS_MAX][8];
+	enum remote_type types[REMOTE_ARGS_MAX];
 };
 
 /* int8; bytea or text, borrowed. */
-void farargs_number(struct far_args *a, uint64_t v);
-void farargs_bytes(struct far_args *a, struct bytes v);
+void remote_args_number(struct remote_args *a, uint64_t v);
+void remote_args_bytes(struct remote_args *a, struct bytes v);
 
-#define FAR_COLUMN_NUMBERS 20 /* its type, as PostgreSQL counts types */
+#define REMOTE_COLUMN_NUMBERS 20 /* its type, as PostgreSQL counts types */
 
 /* A whole column as one value: int8[] or bytea[]. */
-struct far_column {
+struct remote_column {
 	struct buf data;
 	uint32_t n;
 };
 
-void farcolumn_init(struct far_column *c, const struct mem *mem, bool numbers);
-void farcolumn_fini(struct far_column *c);
-void farcolumn_number(struct far_column *c, uint64_t v);
-void farcolumn_bytes(struct far_column *c, struct bytes v);
+void remote_column_init(struct remote_column *c, const struct mem *mem,
+			bool numbers);
+void remote_column_fini(struct remote_column *c);
+void remote_column_number(struct remote_column *c, uint64_t v);
+void remote_column_bytes(struct remote_column *c, struct bytes v);
 /* Borrowed. Its memory must have sufficed: ask buf_error(&c->data). */
-void farargs_column(struct far_args *a, struct far_column *c);
+void remote_args_column(struct remote_args *a, struct remote_column *c);
 
 /* ---- what it gives back ---- */
 
-struct far_result {
-	const struct far_kind *kind;
+struct remote_result {
+	const struct remote_kind *kind;
 	void *native;     /* the kind's own; NULL: no rows */
 	int n;            /* rows */
 	uint64_t changed; /* rows that it inserted, updated or deleted */
 };
 
-uint64_t far_number(const struct far_result *r, int row, int column);
-struct bytes far_bytes(const struct far_result *r, int row, int column);
+uint64_t remote_number(const struct remote_result *r, int row, int column);
+struct bytes remote_bytes(const struct remote_result *r, int row, int column);
 /* Fine on a zeroed one. */
-void farresult_clear(struct far_result *r);
+void remote_result_clear(struct remote_result *r);
 
-struct far_statement {
+struct remote_statement {
 	const char *sql;
-	const struct far_args *args; /* NULL: none */
+	const struct remote_args *args; /* NULL: none */
 	/* The server may keep it ready; one text for each link. */
 	bool keep;
-	struct far_result result; /* after a call that went well */
-	unsigned answers;         /* that are still to come; the kind's own */
+	struct remote_result result; /* after a call that went well */
+	unsigned answers; /* that are still to come; the kind's own */
 };
 
 /* ---- a session ---- */
 
 /* An error that somebody knows what to do about. */
-enum far_why {
-	FAR_OTHER,
-	FAR_NO_TABLES, /* there are none yet */
-	FAR_LOCKED,    /* another session holds the row */
-	FAR_FENCED,    /* a text of far_sql.h says that the epoch is over */
+enum remote_why {
+	REMOTE_OTHER,
+	REMOTE_NO_TABLES, /* there are none yet */
+	REMOTE_LOCKED,    /* another session holds the row */
+	REMOTE_FENCED, /* a text of remote_sql.h says that the epoch is over */
 };
 
-struct far_link {
-	const struct far_place *place;
+struct remote_link {
+	const struct remote_place *place;
 	void *session;       /* the kind's own; NULL: none */
 	int stop_fd;         /* readable: every call ends at once; -1 */
 	uint64_t timeout_ms; /* for each answer; the place's, unless set */
@@ -123,19 +124,19 @@ struct far_link {
 	 * committed may not be on any replica. */
 	bool warned;
 	/* About the last error */
-	enum far_why why;
+	enum remote_why why;
 	bool over; /* its session is of no use any more */
 	struct buf error;
 };
 
 /* The place is borrowed. */
-void farlink_init(struct far_link *l, const struct far_place *place,
-		  int stop_fd);
-void farlink_fini(struct far_link *l);
-void farlink_close(struct far_link *l); /* the session only */
+void remote_link_init(struct remote_link *l, const struct remote_place *place,
+		      int stop_fd);
+void remote_link_fini(struct remote_link *l);
+void remote_link_close(struct remote_link *l); /* the session only */
 /* Rest before the next try. True: everything is to end. */
-bool farlink_rest(const struct far_link *l, uint64_t ms);
-const char *farlink_error(struct far_link *l);
+bool remote_link_rest(const struct remote_link *l, uint64_t ms);
+const char *remote_link_error(struct remote_link *l);
 
 /*
  * Run them in one transaction; `doing` is for people. With an error no result is
@@ -147,8 +148,8 @@ const char *farlink_error(struct far_link *l);
  * E_IO       nothing was done, and somebody has to do something about it
  * E_NOMEM
  */
-MUST_CHECK int farlink_run(struct far_link *l, const char *doing,
-			   struct far_statement *statements, size_t n);
-void farstatements_clear(struct far_statement *statements, size_t n);
+MUST_CHECK int remote_link_run(struct remote_link *l, const char *doing,
+			       struct remote_statement *statements, size_t n);
+void remote_statements_clear(struct remote_statement *statements, size_t n);
 
 #endif

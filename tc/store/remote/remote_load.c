@@ -4,14 +4,14 @@
 #include "base/log.h"
 #include "tc/store/batch.h"
 
-#define ROWS_AT_ONCE  5000
-#define TURNS_AT_ONCE 256
-#define TAKE_TRIES    5
+#define ROWS_AT_ONCE    5000
+#define BATCHES_AT_ONCE 256
+#define TAKE_TRIES      5
 
 /* ---- taking it over ---- */
 
 /* Another name in front of every xid would make them unknown. */
-static int check_name(struct store_far *s, struct bytes stored)
+static int check_name(struct store_remote *s, struct bytes stored)
 {
 	if (stored.len == 0 || s->coordinator[0] == '\0' ||
 	    bytes_equal(stored, bytes_of(s->coordinator)))
@@ -26,122 +26,124 @@ static int check_name(struct store_far *s, struct bytes stored)
 
 /* Whoever leads is told with its next turn. One that has just ended may have had a turn on
  * the way, which comes between our look and our take. */
-static int take_over(struct store_far *s, struct far_state *state)
+static int take_over(struct store_remote *s, struct remote_state *state)
 {
-	struct far_state seen;
-	struct far_result found;
+	struct remote_state seen;
+	struct remote_result found;
 	int rc = E_CONFLICT;
 
 	for (int i = 0; i < TAKE_TRIES && rc == E_CONFLICT; i++) {
-		rc = fargroup_look(&s->asker.link, &seen, &found);
-		farresult_clear(&found);
+		rc = remote_group_look(&s->reader.link, &seen, &found);
+		remote_result_clear(&found);
 		if (rc == OK)
-			rc = fargroup_take(&s->asker.link, &seen,
-					   bytes_of(s->node), state);
+			rc = remote_group_take(&s->reader.link, &seen,
+					       bytes_of(s->node), state);
 	}
 	if (rc == E_CONFLICT)
 		return store_refuse(&s->base, rc,
 				    "%s: another coordinator is at work there",
 				    s->place.name);
-	return rc == OK ? OK : farstore_refuse(s, &s->asker.link, rc);
+	return rc == OK ? OK : remote_store_refuse(s, &s->reader.link, rc);
 }
 
 /* After a failover without our epoch somebody else may have taken one with the same
  * number. */
-static bool is_ours(struct store_far *s, const struct far_state *state)
+static bool is_ours(struct store_remote *s, const struct remote_state *state)
 {
-	const struct seen_turn seen = seen_last(s->place.seen);
+	const struct seen_batch seen = seen_last(s->place.seen);
 
 	return seen.epoch != state->epoch || seen.mark == state->mark;
 }
 
 /* That epoch is ours: from now on by this store's session. *moved: where the
  * tables are. */
-static int enter(struct store_far *s, struct far_state *state, uint64_t *moved)
+static int enter(struct store_remote *s, struct remote_state *state,
+		 uint64_t *checkpointed)
 {
-	struct far_args args = { 0 };
-	struct far_statement st = { .sql = s->place.kind->sql->enter,
-				    .args = &args };
+	struct remote_args args = { 0 };
+	struct remote_statement st = { .sql = s->place.kind->sql->enter,
+				       .args = &args };
 	int rc;
 
-	farargs_number(&args, state->epoch);
-	farargs_bytes(&args, bytes_of(s->coordinator));
-	rc = farlink_run(&s->asker.link, "beginning to load", &st, 1);
+	remote_args_number(&args, state->epoch);
+	remote_args_bytes(&args, bytes_of(s->coordinator));
+	rc = remote_link_run(&s->reader.link, "beginning to load", &st, 1);
 	if (rc != OK)
-		return farstore_refuse(s, &s->asker.link, rc);
+		return remote_store_refuse(s, &s->reader.link, rc);
 	if (st.result.n == 1)
-		state->mark = far_number(&st.result, 0, 0);
+		state->mark = remote_number(&st.result, 0, 0);
 	if (st.result.n == 1 && is_ours(s, state)) {
-		state->turn = far_number(&st.result, 0, 1);
-		*moved = far_number(&st.result, 0, 2);
-		s->mover.audit = far_number(&st.result, 0, 4);
-		rc = check_name(s, far_bytes(&st.result, 0, 3));
+		state->batch = remote_number(&st.result, 0, 1);
+		*checkpointed = remote_number(&st.result, 0, 2);
+		s->checkpointer.audit = remote_number(&st.result, 0, 4);
+		rc = check_name(s, remote_bytes(&st.result, 0, 3));
 	} else {
 		rc = store_refuse(&s->base, E_STATE,
 				  "%s: another coordinator took over",
 				  s->place.name);
 	}
-	farstatements_clear(&st, 1);
+	remote_statements_clear(&st, 1);
 	return rc;
 }
 
 /* ---- turns ---- */
 
-static int damaged(struct store_far *s, uint64_t turn)
+static int damaged(struct store_remote *s, uint64_t number)
 {
 	return store_refuse(&s->base, E_CORRUPT,
 			    "%s: turn %llu is missing or damaged in its table "
 			    "treaty_turn; restore a backup",
-			    s->place.name, (unsigned long long)turn);
+			    s->place.name, (unsigned long long)number);
 }
 
 /* The one that begins with the row *i, which goes behind it. */
-static int take_turn(struct store_far *s, const struct far_result *r, int *i,
-		     uint64_t turn)
+static int take_batch(struct store_remote *s, const struct remote_result *r,
+		      int *i, uint64_t number)
 {
-	uint64_t wall_ms = far_number(r, *i, 1),
-		 checksum = far_number(r, *i, 2);
-	struct batch *b =
-		batch_new(s->base.mem, turn, wall_ms, far_bytes(r, *i, 3).len);
+	uint64_t wall_ms = remote_number(r, *i, 1),
+		 checksum = remote_number(r, *i, 2);
+	struct batch *b = batch_new(s->base.mem, number, wall_ms,
+				    remote_bytes(r, *i, 3).len);
 	int rc = OK, first = *i;
 
-	for (; b && *i < r->n && far_number(r, *i, 0) == turn; ++*i)
-		buf_put(&b->bytes, far_bytes(r, *i, 3));
+	for (; b && *i < r->n && remote_number(r, *i, 0) == number; ++*i)
+		buf_put(&b->bytes, remote_bytes(r, *i, 3));
 	if (!b || buf_error(&b->bytes) != OK)
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	else if (*i == first ||
-		 checksum != farturn_checksum(turn, batch_body(b)))
-		rc = damaged(s, turn);
+		 checksum != remote_batch_checksum(number, batch_body(b)))
+		rc = damaged(s, number);
 	if (rc == OK)
-		window_add(s->mover.ahead, b);
+		window_add(s->checkpointer.ahead, b);
 	else
 		batch_free(b);
 	return rc;
 }
 
 /* All behind `from`, up to `to`, into the window. */
-static int load_turns(struct store_far *s, uint64_t from, uint64_t to)
+static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 {
 	int rc = OK;
 
 	while (from < to && rc == OK) {
-		struct far_args args = { 0 };
-		struct far_statement st = { .sql = s->place.kind->sql->turns,
-					    .args = &args };
+		struct remote_args args = { 0 };
+		struct remote_statement st = {
+			.sql = s->place.kind->sql->batches, .args = &args
+		};
 
-		farargs_number(&args, from);
-		farargs_number(&args, TURNS_AT_ONCE);
-		rc = farlink_run(&s->asker.link, "reading its last turns", &st,
-				 1);
+		remote_args_number(&args, from);
+		remote_args_number(&args, BATCHES_AT_ONCE);
+		rc = remote_link_run(&s->reader.link, "reading its last turns",
+				     &st, 1);
 		if (rc != OK)
-			return farstore_refuse(s, &s->asker.link, rc);
+			return remote_store_refuse(s, &s->reader.link, rc);
 		if (st.result.n == 0)
 			rc = damaged(s, from + 1);
 		for (int i = 0; i < st.result.n && from < to && rc == OK;)
-			rc = take_turn(s, &st.result, &i, ++from);
-		farstatements_clear(&st, 1);
+			rc = take_batch(s, &st.result, &i, ++from);
+		remote_statements_clear(&st, 1);
 	}
-	if (rc == OK && window_look(s->mover.ahead) != OK)
+	if (rc == OK && window_look(s->checkpointer.ahead) != OK)
 		rc = damaged(s, to);
 	return rc;
 }
@@ -149,7 +151,7 @@ static int load_turns(struct store_far *s, uint64_t from, uint64_t to)
 /* ---- rows ---- */
 
 struct loading {
-	struct store_far *s;
+	struct store_remote *s;
 	int (*each)(void *ctx, const struct row *row);
 	void *ctx;
 	uint64_t table; /* of the last row */
@@ -157,56 +159,56 @@ struct loading {
 
 /* Its own row has no texts, so that its checksum is wrong there. From its pieces, which
  * `whole` keeps; if they are not there it is left as it is. */
-static int find_long(struct store_far *s, struct row *row, struct buf *whole)
+static int find_long(struct store_remote *s, struct row *row, struct buf *whole)
 {
 	const uint64_t numbers[] = { (uint64_t)row->table, row->id };
-	struct far_question *q =
-		farasker_ask(&s->asker, "reading a long row",
-			     s->place.kind->sql->row_long, numbers, 2);
+	struct remote_query *q =
+		remote_reader_submit(&s->reader, "reading a long row",
+				     s->place.kind->sql->row_long, numbers, 2);
 	struct effect fx;
 	struct reader r;
-	uint64_t place;
+	uint64_t line;
 	int rc = OK;
 
 	if (!q)
 		return store_refuse(&s->base, E_NOMEM, "out of memory");
-	while (!farasker_await(&s->asker, q, 1000))
+	while (!remote_reader_await(&s->reader, q, 1000))
 		; /* its session knows when to give up */
 	if (q->rc != OK)
-		rc = farstore_refuse_answer(s, q);
+		rc = remote_store_refuse_query(s, q);
 	for (int i = 0; rc == OK && i < q->result.n; i++)
-		buf_put(whole, far_bytes(&q->result, i, 0));
-	farasker_forget(&s->asker, q);
+		buf_put(whole, remote_bytes(&q->result, i, 0));
+	remote_reader_forget(&s->reader, q);
 	if (rc == OK && buf_error(whole) != OK)
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	r = reader_of(buf_bytes(whole));
-	if (rc == OK && turn_next(&r, &fx, &place) && fx.type == FX_PUT)
+	if (rc == OK && batch_next(&r, &fx, &line) && fx.type == FX_PUT)
 		*row = fx.row;
 	return rc;
 }
 
-static int take_row(struct loading *ld, const struct far_result *r, int i)
+static int take_row(struct loading *ld, const struct remote_result *r, int i)
 {
-	struct store_far *s = ld->s;
+	struct store_remote *s = ld->s;
 	struct row row = {
-		.id = far_number(r, i, 1),
-		.gtx = far_number(r, i, 2),
-		.status = (int)far_number(r, i, 3),
-		.name = far_bytes(r, i, 4),
-		.body = far_bytes(r, i, 6),
+		.id = remote_number(r, i, 1),
+		.gtx = remote_number(r, i, 2),
+		.status = (int)remote_number(r, i, 3),
+		.name = remote_bytes(r, i, 4),
+		.body = remote_bytes(r, i, 6),
 	};
 	struct buf whole;
 	int rc = OK;
 
-	ld->table = far_number(r, i, 0);
+	ld->table = remote_number(r, i, 0);
 	row.table =
 		ld->table < ROW_TABLES ? (enum row_table)ld->table : ROW_META;
 	buf_init(&whole, s->base.mem);
 	if (row.body.len == 0 && s->place.kind->sql->row_long &&
-	    far_number(r, i, 5) != row_checksum(&row))
+	    remote_number(r, i, 5) != row_checksum(&row))
 		rc = find_long(s, &row, &whole);
 	if (rc == OK && (ld->table >= ROW_TABLES ||
-			 far_number(r, i, 5) != row_checksum(&row)))
+			 remote_number(r, i, 5) != row_checksum(&row)))
 		rc = store_refuse(
 			&s->base, E_CORRUPT,
 			"%s: row %llu of table %llu in treaty_row is damaged "
@@ -214,9 +216,9 @@ static int take_row(struct loading *ld, const struct far_result *r, int i)
 			s->place.name, (unsigned long long)row.id,
 			(unsigned long long)ld->table);
 	if (rc == OK) {
-		s->mover.top[row.table] = row.id;
+		s->checkpointer.top[row.table] = row.id;
 		/* The turns behind know better. */
-		if (!window_row(s->mover.ahead, row.table, row.id))
+		if (!window_row(s->checkpointer.ahead, row.table, row.id))
 			rc = ld->each(ld->ctx, &row);
 	}
 	buf_fini(&whole);
@@ -224,29 +226,29 @@ static int take_row(struct loading *ld, const struct far_result *r, int i)
 }
 
 /* Those behind that row. NULL: no memory. */
-static struct far_question *ask_rows(struct store_far *s, uint64_t table,
-				     uint64_t id)
+static struct remote_query *query_rows(struct store_remote *s, uint64_t table,
+				       uint64_t id)
 {
 	const uint64_t numbers[] = { table, id, ROWS_AT_ONCE };
 
-	return farasker_ask(&s->asker, "reading its rows",
-			    s->place.kind->sql->rows, numbers, 3);
+	return remote_reader_submit(&s->reader, "reading its rows",
+				    s->place.kind->sql->rows, numbers, 3);
 }
 
 /* The database works on the next portion while this one is taken over. *next: that,
  * or NULL. */
-static int load_portion(struct loading *ld, const struct far_question *q,
-			struct far_question **next)
+static int load_portion(struct loading *ld, const struct remote_query *q,
+			struct remote_query **next)
 {
-	const struct far_result *r = &q->result;
+	const struct remote_result *r = &q->result;
 	int rc = OK;
 
 	*next = NULL;
 	if (q->rc != OK)
-		return farstore_refuse_answer(ld->s, q);
+		return remote_store_refuse_query(ld->s, q);
 	if (r->n == ROWS_AT_ONCE) {
-		*next = ask_rows(ld->s, far_number(r, r->n - 1, 0),
-				 far_number(r, r->n - 1, 1));
+		*next = query_rows(ld->s, remote_number(r, r->n - 1, 0),
+				   remote_number(r, r->n - 1, 1));
 		if (!*next)
 			return store_refuse(&ld->s->base, E_NOMEM,
 					    "out of memory");
@@ -258,19 +260,19 @@ static int load_portion(struct loading *ld, const struct far_question *q,
 
 static int load_portions(struct loading *ld)
 {
-	struct far_asker *a = &ld->s->asker;
-	struct far_question *q = ask_rows(ld->s, 0, 0), *next;
+	struct remote_reader *a = &ld->s->reader;
+	struct remote_query *q = query_rows(ld->s, 0, 0), *next;
 	int rc = OK;
 
 	if (!q)
 		return store_refuse(&ld->s->base, E_NOMEM, "out of memory");
 	for (; q; q = next) {
-		while (!farasker_await(a, q, 1000))
+		while (!remote_reader_await(a, q, 1000))
 			; /* its session knows when to give up */
 		rc = load_portion(ld, q, &next);
-		farasker_forget(a, q);
+		remote_reader_forget(a, q);
 		if (rc != OK && next) {
-			farasker_forget(a, next);
+			remote_reader_forget(a, next);
 			next = NULL;
 		}
 	}
@@ -281,13 +283,13 @@ static int load_rows(struct loading *ld)
 {
 	int rc = load_portions(ld);
 
-	LIST_EACH(node, &ld->s->mover.ahead->entries) {
+	LIST_EACH(node, &ld->s->checkpointer.ahead->entries) {
 		const struct entry *e =
 			CONTAINER_OF(node, struct entry, by_age);
-		uint64_t place;
+		uint64_t line;
 
 		if (rc == OK && e->kind == ENTRY_ROW && !e->gone) {
-			struct effect fx = entry_effect(e->at, &place);
+			struct effect fx = entry_effect(e->at, &line);
 
 			rc = ld->each(ld->ctx, &fx.row);
 		}
@@ -298,36 +300,36 @@ static int load_rows(struct loading *ld)
 /* A load takes many statements. Whoever takes over meanwhile moves turns into the rows
  * and drops them: then what was read has gaps or is of two times, and says nothing about
  * damage. `rc` is how the load went. */
-static int check_still_ours(struct store_far *s, const struct far_state *ours,
-			    int rc)
+static int check_still_ours(struct store_remote *s,
+			    const struct remote_state *ours, int rc)
 {
-	struct far_result found;
-	struct far_state now;
-	struct far_link link;
+	struct remote_result found;
+	struct remote_state now;
+	struct remote_link link;
 	int looked;
 
-	farlink_init(&link, &s->place, s->stop_fd);
-	looked = fargroup_look(&link, &now, &found);
-	farresult_clear(&found);
+	remote_link_init(&link, &s->place, s->stop_fd);
+	looked = remote_group_look(&link, &now, &found);
+	remote_result_clear(&found);
 	if (looked != OK)
-		rc = farstore_refuse(s, &link, looked);
+		rc = remote_store_refuse(s, &link, looked);
 	else if (now.epoch != ours->epoch)
 		rc = store_refuse(&s->base, E_STATE,
 				  "%s: another coordinator took over while "
 				  "this one was loading",
 				  s->place.name);
-	farlink_fini(&link);
+	remote_link_fini(&link);
 	return rc;
 }
 
 /* ---- numbers of the audit log ---- */
 
 /* What was dropped gives its number to nobody. */
-static void count_audits(struct store_far *s)
+static void count_audits(struct store_remote *s)
 {
-	uint64_t last = s->mover.audit;
+	uint64_t last = s->checkpointer.audit;
 
-	LIST_EACH(node, &s->mover.ahead->entries) {
+	LIST_EACH(node, &s->checkpointer.ahead->entries) {
 		const struct entry *e =
 			CONTAINER_OF(node, struct entry, by_age);
 
@@ -338,22 +340,22 @@ static void count_audits(struct store_far *s)
 }
 
 /* A backup is put back into another cluster, or with an operator's word for it. */
-static void find_place(struct store_far *s, uint64_t mark)
+static void find_place(struct store_remote *s, uint64_t mark)
 {
 	uint64_t number = 0;
 
-	(void)s->place.kind->identity(&s->asker.link, &number);
+	(void)s->place.kind->identity(&s->reader.link, &number);
 	if (s->options.lost)
 		number ^= mark;
 	s->base.place = number ? number : 1;
 }
 
 /* A failover without them would lose what was promised. */
-static void look_at_copies(struct store_far *s)
+static void look_at_copies(struct store_remote *s)
 {
 	enum group_copies copies;
 
-	if (s->place.kind->copies(&s->asker.link, &copies) == OK &&
+	if (s->place.kind->copies(&s->reader.link, &copies) == OK &&
 	    copies == COPIES_LATER)
 		LOG_WARN(
 			"no commit of the store waits for a replica: a "
@@ -362,44 +364,45 @@ static void look_at_copies(struct store_far *s)
 			LOG_S("store", s->place.name));
 }
 
-static int no_thread(struct store_far *s)
+static int no_thread(struct store_remote *s)
 {
 	return store_refuse(&s->base, E_NOMEM,
 			    "no thread can be started; look at the limits of "
 			    "this user and service");
 }
 
-int farstore_load(struct store *base,
-		  int (*each)(void *ctx, const struct row *row), void *ctx,
-		  uint64_t *epoch)
+int remote_store_load(struct store *base,
+		      int (*each)(void *ctx, const struct row *row), void *ctx,
+		      uint64_t *epoch)
 {
-	struct store_far *s = CONTAINER_OF(base, struct store_far, base);
+	struct store_remote *s = CONTAINER_OF(base, struct store_remote, base);
 	struct loading ld = { .s = s, .each = each, .ctx = ctx };
-	struct far_state state = { .epoch = s->options.epoch };
-	uint64_t moved = 0;
+	struct remote_state state = { .epoch = s->options.epoch };
+	uint64_t checkpointed = 0;
 	int rc = OK;
 
 	REQUIRE(!s->epoch);
 	if (state.epoch == 0)
 		rc = take_over(s, &state);
 	if (rc == OK)
-		rc = enter(s, &state, &moved);
-	if (rc == OK &&
-	    farwriter_start(&s->writer, &s->place, s->stop_fd, &state) != OK)
+		rc = enter(s, &state, &checkpointed);
+	if (rc == OK && remote_writer_start(&s->writer, &s->place, s->stop_fd,
+					    &state) != OK)
 		rc = no_thread(s);
 	if (rc == OK)
-		rc = load_turns(s, moved, state.turn);
+		rc = load_batches(s, checkpointed, state.batch);
 	if (rc == OK) {
 		find_place(s, state.mark);
 		look_at_copies(s);
 	}
-	if (rc == OK && farasker_start(&s->asker) != OK)
+	if (rc == OK && remote_reader_start(&s->reader) != OK)
 		rc = no_thread(s);
 	if (rc == OK)
 		rc = load_rows(&ld);
 	if (rc == OK || rc == E_CORRUPT)
 		rc = check_still_ours(s, &state, rc);
-	if (rc == OK && farmover_start(&s->mover, state.epoch, moved) != OK)
+	if (rc == OK && remote_checkpointer_start(&s->checkpointer, state.epoch,
+						  checkpointed) != OK)
 		rc = no_thread(s);
 	base->failed = rc;
 	if (rc != OK)
@@ -408,6 +411,6 @@ int farstore_load(struct store *base,
 	s->history_line = state.epoch << 32; /* above those of before */
 	s->epoch = *epoch = state.epoch;
 	base->fd = s->writer.fd;
-	base->answers_fd = s->asker.fd;
+	base->answers_fd = s->reader.fd;
 	return OK;
 }

@@ -13,26 +13,26 @@ static void less(uint64_t *n, uint64_t gone)
 
 /* What is there already: once, and after each trouble. A session that was given up then
  * may have dropped something, and must not do so after it was counted. */
-static int count(struct far_mover *m)
+static int count(struct remote_checkpointer *m)
 {
-	const struct far_sql *sql = m->link.place->kind->sql;
-	struct far_args epoch = { 0 };
-	struct far_statement s[] = { { .sql = sql->sweep, .args = &epoch },
-				     { .sql = sql->count } };
+	const struct remote_sql *sql = m->link.place->kind->sql;
+	struct remote_args epoch = { 0 };
+	struct remote_statement s[] = { { .sql = sql->sweep, .args = &epoch },
+					{ .sql = sql->count } };
 	int rc;
 
 	if (m->counted)
 		return OK;
-	farargs_number(&epoch, m->epoch);
-	rc = farlink_run(&m->link, "counting its archive", s, ARRAY_LEN(s));
+	remote_args_number(&epoch, m->epoch);
+	rc = remote_link_run(&m->link, "counting its archive", s, ARRAY_LEN(s));
 	if (rc != OK)
 		return rc;
-	m->n_archive = far_number(&s[1].result, 0, 0);
-	m->n_history = far_number(&s[1].result, 0, 1);
-	m->n_audit = far_number(&s[1].result, 0, 2);
+	m->n_archive = remote_number(&s[1].result, 0, 0);
+	m->n_history = remote_number(&s[1].result, 0, 1);
+	m->n_audit = remote_number(&s[1].result, 0, 2);
 	m->counted = true;
 	m->archive_from_ms = m->stories_from_ms = 0;
-	farstatements_clear(s, ARRAY_LEN(s));
+	remote_statements_clear(s, ARRAY_LEN(s));
 	return OK;
 }
 
@@ -46,45 +46,45 @@ struct shelf {
 };
 
 /* One portion of a shelf. */
-static int clear(struct far_mover *m, const struct shelf *shelf)
+static int clear(struct remote_checkpointer *m, const struct shelf *shelf)
 {
 	uint64_t surplus = *shelf->n > shelf->max ? *shelf->n - shelf->max : 0;
 	uint64_t before =
 		m->wall_ms > shelf->keep_ms ? m->wall_ms - shelf->keep_ms : 0;
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = shelf->sql, .args = &args };
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = shelf->sql, .args = &args };
 	uint64_t gone;
 	int rc;
 
 	if (surplus == 0 && before == 0)
 		return OK;
-	farargs_number(&args, surplus);
-	farargs_number(&args, before);
-	farargs_number(&args, surplus + PORTION);
-	farargs_number(&args, m->epoch);
+	remote_args_number(&args, surplus);
+	remote_args_number(&args, before);
+	remote_args_number(&args, surplus + PORTION);
+	remote_args_number(&args, m->epoch);
 	if (shelf->from_ms)
-		farargs_number(&args, *shelf->from_ms);
-	rc = farlink_run(&m->link, shelf->doing, &s, 1);
+		remote_args_number(&args, *shelf->from_ms);
+	rc = remote_link_run(&m->link, shelf->doing, &s, 1);
 	if (rc != OK) {
 		m->counted = false;
 		return rc;
 	}
-	gone = far_number(&s.result, 0, 0);
+	gone = remote_number(&s.result, 0, 0);
 	if (shelf->n != &m->n_history)
 		less(shelf->n, gone);
-	less(&m->n_history, far_number(&s.result, 0, 1));
-	if (shelf->from_ms && far_number(&s.result, 0, 2) > *shelf->from_ms)
-		*shelf->from_ms = far_number(&s.result, 0, 2);
+	less(&m->n_history, remote_number(&s.result, 0, 1));
+	if (shelf->from_ms && remote_number(&s.result, 0, 2) > *shelf->from_ms)
+		*shelf->from_ms = remote_number(&s.result, 0, 2);
 	if (gone >= surplus + PORTION)
 		atomic_store(&m->prune_more, true);
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return OK;
 }
 
-int farmover_prune(struct far_mover *m)
+int remote_checkpointer_prune(struct remote_checkpointer *m)
 {
-	const struct store_far_options *o = m->options;
-	const struct far_sql *sql = m->link.place->kind->sql;
+	const struct store_remote_options *o = m->options;
+	const struct remote_sql *sql = m->link.place->kind->sql;
 	const struct shelf shelves[] = {
 		{ "dropping what finished long ago", sql->prune_archive,
 		  &m->archive_from_ms, &m->n_archive, o->archive_max,

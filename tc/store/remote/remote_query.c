@@ -7,72 +7,74 @@
 
 #include "tc/store/batch.h"
 
-static struct store_far *self(struct store *s)
+static struct store_remote *self(struct store *s)
 {
-	return CONTAINER_OF(s, struct store_far, base);
+	return CONTAINER_OF(s, struct store_remote, base);
 }
 
-static const struct far_sql *sql_of(struct store *s)
+static const struct remote_sql *sql_of(struct store *s)
 {
 	return self(s)->place.kind->sql;
 }
 
 /* What somebody has asked, until it is over. */
 struct store_inquiry {
-	struct list questions;     /* struct far_question */
-	struct far_question *last; /* that was asked */
-	int side;                  /* see farmover_hold() */
+	struct list queries;       /* struct remote_query */
+	struct remote_query *last; /* that was asked */
+	int side;                  /* see remote_checkpointer_hold() */
 };
 
-static struct store_inquiry *begin_inquiry(struct store_far *s)
+static struct store_inquiry *begin_inquiry(struct store_remote *s)
 {
 	struct store_inquiry *q = mem_alloc(s->base.mem, sizeof *q);
 
 	if (!q)
 		return NULL;
-	list_init(&q->questions);
-	q->side = farmover_hold(&s->mover);
+	list_init(&q->queries);
+	q->side = remote_checkpointer_hold(&s->checkpointer);
 	return q;
 }
 
-void farstore_inquiry_end(struct store *base, struct store_inquiry *q)
+void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 {
-	struct store_far *s = self(base);
+	struct store_remote *s = self(base);
 
-	LIST_EACH(node, &q->questions)
-		farasker_forget(
-			&s->asker,
-			CONTAINER_OF(node, struct far_question, behind));
-	farmover_release(&s->mover, q->side);
+	LIST_EACH(node, &q->queries)
+		remote_reader_forget(
+			&s->reader,
+			CONTAINER_OF(node, struct remote_query, behind));
+	remote_checkpointer_release(&s->checkpointer, q->side);
 	mem_free(base->mem, q);
 }
 
-bool farstore_inquiry_waits(struct store *base, const struct store_inquiry *q)
+bool remote_store_inquiry_waits(struct store *base,
+				const struct store_inquiry *q)
 {
-	return q->last && !farasker_answered(&self(base)->asker, q->last);
+	return q->last && !remote_reader_answered(&self(base)->reader, q->last);
 }
 
 /* Asked now, or when this was done before. NULL: no memory. */
-static struct far_question *ask(struct store_far *s, struct store_inquiry *in,
-				const char *sql, const uint64_t numbers[],
-				size_t n)
+static struct remote_query *ask(struct store_remote *s,
+				struct store_inquiry *in, const char *sql,
+				const uint64_t numbers[], size_t n)
 {
-	LIST_EACH(node, &in->questions) {
-		struct far_question *q =
-			CONTAINER_OF(node, struct far_question, behind);
+	LIST_EACH(node, &in->queries) {
+		struct remote_query *q =
+			CONTAINER_OF(node, struct remote_query, behind);
 
 		if (q->sql == sql &&
 		    memcmp(q->numbers, numbers, n * sizeof *numbers) == 0)
 			return q;
 	}
-	in->last =
-		farasker_ask(&s->asker, "reading the archive", sql, numbers, n);
+	in->last = remote_reader_submit(&s->reader, "reading the archive", sql,
+					numbers, n);
 	if (in->last)
-		list_append(&in->questions, &in->last->behind);
+		list_append(&in->queries, &in->last->behind);
 	return in->last;
 }
 
-int farstore_refuse_answer(struct store_far *s, const struct far_question *q)
+int remote_store_refuse_query(struct store_remote *s,
+			      const struct remote_query *q)
 {
 	int rc = q->rc == E_CLOSED || q->rc == E_AGAIN ? E_IO : q->rc;
 
@@ -82,18 +84,18 @@ int farstore_refuse_answer(struct store_far *s, const struct far_question *q)
 				      (const char *)q->error.data);
 }
 
-static void end_own(struct store_far *s)
+static void end_own(struct store_remote *s)
 {
 	store_inquiry_end(&s->base, &s->own);
 }
 
 static int find(struct store *base, const char *sql, uint64_t number,
-		size_t limit, const struct far_result **found)
+		size_t limit, const struct remote_result **found)
 {
 	const uint64_t numbers[] = { number, limit };
-	struct store_far *s = self(base);
+	struct store_remote *s = self(base);
 	struct store_inquiry **in = base->inquiry ? base->inquiry : &s->own;
-	struct far_question *q = NULL;
+	struct remote_query *q = NULL;
 
 	if (!s->epoch)
 		return E_STATE;
@@ -103,8 +105,8 @@ static int find(struct store *base, const char *sql, uint64_t number,
 		q = ask(s, *in, sql, numbers, limit > 0 ? 2 : 1);
 	if (!q)
 		return store_refuse(base, E_NOMEM, "out of memory");
-	if (!farasker_await(&s->asker, q,
-			    base->inquiry ? 0 : s->place.timeout_ms)) {
+	if (!remote_reader_await(&s->reader, q,
+				 base->inquiry ? 0 : s->place.timeout_ms)) {
 		base->inquiry_again = base->inquiry && !base->inquiry_last;
 		return base->inquiry_again
 			       ? E_AGAIN
@@ -113,21 +115,21 @@ static int find(struct store *base, const char *sql, uint64_t number,
 					      s->place.name);
 	}
 	if (q->rc != OK)
-		return farstore_refuse_answer(s, q);
+		return remote_store_refuse_query(s, q);
 	*found = &q->result;
-	(void)pthread_mutex_lock(&s->mover.lock);
-	if (window_look(s->mover.ahead) == OK &&
-	    window_look(s->mover.behind) == OK)
+	(void)pthread_mutex_lock(&s->checkpointer.lock);
+	if (window_look(s->checkpointer.ahead) == OK &&
+	    window_look(s->checkpointer.behind) == OK)
 		return OK;
-	(void)pthread_mutex_unlock(&s->mover.lock);
+	(void)pthread_mutex_unlock(&s->checkpointer.lock);
 	return store_refuse(base, E_NOMEM, "out of memory");
 }
 
 /* With OK the windows stay as they are until query_end(), and so does *found. */
 static int query(struct store *base, const char *sql, uint64_t number,
-		 size_t limit, const struct far_result **found)
+		 size_t limit, const struct remote_result **found)
 {
-	static const struct far_result none;
+	static const struct remote_result none;
 	int rc;
 
 	*found = &none;
@@ -139,7 +141,7 @@ static int query(struct store *base, const char *sql, uint64_t number,
 
 static void query_end(struct store *base)
 {
-	(void)pthread_mutex_unlock(&self(base)->mover.lock);
+	(void)pthread_mutex_unlock(&self(base)->checkpointer.lock);
 	end_own(self(base));
 }
 
@@ -147,17 +149,17 @@ static void query_end(struct store *base)
 
 struct merged {
 	struct newest list;
-	const struct far_result *table; /* its first column is the number */
-	int row;                        /* the next one */
-	struct buf whole;               /* see read_long() */
+	const struct remote_result *table; /* its first column is the number */
+	int row;                           /* the next one */
+	struct buf whole;                  /* see read_long() */
 };
 
 static int find_newest(struct store *base, int kind, uint64_t before,
 		       size_t limit, struct merged *out)
 {
-	struct store_far *s = self(base);
-	const struct window *const windows[] = { s->mover.ahead,
-						 s->mover.behind };
+	struct store_remote *s = self(base);
+	const struct window *const windows[] = { s->checkpointer.ahead,
+						 s->checkpointer.behind };
 
 	buf_init(&out->whole, base->mem);
 	return newest_find(&out->list, base->mem, windows, kind, before,
@@ -170,30 +172,30 @@ static int find_newest(struct store *base, int kind, uint64_t before,
 static bool next_newest(struct merged *m, const struct entry **e, int *row)
 {
 	bool there = m->row < m->table->n;
-	uint64_t id = there ? far_number(m->table, m->row, 0) : 0;
+	uint64_t id = there ? remote_number(m->table, m->row, 0) : 0;
 
 	*e = newest_next(&m->list, id);
 	*row = m->row;
 	if (there && (!*e || (*e)->id == id))
 		while (m->row < m->table->n &&
-		       far_number(m->table, m->row, 0) == id)
+		       remote_number(m->table, m->row, 0) == id)
 			m->row++;
 	return *e || there;
 }
 
 /* What was too long for the table, from its pieces in this column of the row and of
  * those behind it with the same number. False: it is in the row. */
-static bool read_long(const struct far_result *r, int row, int column,
+static bool read_long(const struct remote_result *r, int row, int column,
 		      struct buf *whole, struct effect *out)
 {
-	uint64_t id = far_number(r, row, 0), place;
+	uint64_t id = remote_number(r, row, 0), line;
 	struct reader from;
 
 	buf_clear(whole);
-	for (; row < r->n && far_number(r, row, 0) == id; row++)
-		buf_put(whole, far_bytes(r, row, column));
+	for (; row < r->n && remote_number(r, row, 0) == id; row++)
+		buf_put(whole, remote_bytes(r, row, column));
 	from = reader_of(buf_bytes(whole));
-	return turn_next(&from, out, &place);
+	return batch_next(&from, out, &line);
 }
 
 /* Returns `rc`, or that there was no memory for what was long. */
@@ -209,7 +211,7 @@ static int merge_end(struct store *base, struct merged *m, int rc)
 /* ---- finished transactions ---- */
 
 /* `whole`: where it may stay. */
-static struct archive read_archive(const struct far_result *r, int row,
+static struct archive read_archive(const struct remote_result *r, int row,
 				   struct buf *whole)
 {
 	struct effect fx;
@@ -217,26 +219,26 @@ static struct archive read_archive(const struct far_result *r, int row,
 	if (read_long(r, row, 12, whole, &fx) && fx.type == FX_ARCHIVE)
 		return fx.archive;
 	return (struct archive){
-		.gtx = far_number(r, row, 0),
-		.status = (enum gtx_status)far_number(r, row, 1),
-		.kind = (enum gtx_kind)far_number(r, row, 2),
-		.mark = (enum end_mark)far_number(r, row, 3),
-		.n_branches = (uint32_t)far_number(r, row, 4),
-		.began_wall_ms = far_number(r, row, 5),
-		.ended_wall_ms = far_number(r, row, 6),
-		.name = far_bytes(r, row, 7),
-		.application = far_bytes(r, row, 8),
-		.summary = far_bytes(r, row, 9),
-		.detail = far_bytes(r, row, 10),
-		.unconfirmed = far_bytes(r, row, 11),
+		.gtx = remote_number(r, row, 0),
+		.status = (enum gtx_status)remote_number(r, row, 1),
+		.kind = (enum gtx_kind)remote_number(r, row, 2),
+		.mark = (enum end_mark)remote_number(r, row, 3),
+		.n_branches = (uint32_t)remote_number(r, row, 4),
+		.began_wall_ms = remote_number(r, row, 5),
+		.ended_wall_ms = remote_number(r, row, 6),
+		.name = remote_bytes(r, row, 7),
+		.application = remote_bytes(r, row, 8),
+		.summary = remote_bytes(r, row, 9),
+		.detail = remote_bytes(r, row, 10),
+		.unconfirmed = remote_bytes(r, row, 11),
 	};
 }
 
-int farstore_archived(struct store *base, uint64_t before, size_t limit,
-		      bool (*each)(void *ctx, const struct archive *),
-		      void *ctx)
+int remote_store_archived(struct store *base, uint64_t before, size_t limit,
+			  bool (*each)(void *ctx, const struct archive *),
+			  void *ctx)
 {
-	const struct far_result *found;
+	const struct remote_result *found;
 	struct merged m = { .row = 0 };
 	const struct entry *e;
 	int rc, row;
@@ -251,8 +253,8 @@ int farstore_archived(struct store *base, uint64_t before, size_t limit,
 	m.table = found;
 	rc = find_newest(base, ENTRY_STORY, before, limit, &m);
 	for (; rc == OK && limit > 0 && next_newest(&m, &e, &row); limit--) {
-		uint64_t place;
-		struct archive a = e ? entry_effect(e->at, &place).archive
+		uint64_t line;
+		struct archive a = e ? entry_effect(e->at, &line).archive
 				     : read_archive(found, row, &m.whole);
 
 		a.detail = a.unconfirmed = BYTES(""); /* they may be long */
@@ -265,25 +267,25 @@ int farstore_archived(struct store *base, uint64_t before, size_t limit,
 }
 
 /* In a window, or NULL. */
-static const struct entry *find_story(const struct store_far *s,
+static const struct entry *find_story(const struct store_remote *s,
 				      uint64_t number)
 {
-	const struct entry *e = window_story(s->mover.ahead, number);
+	const struct entry *e = window_story(s->checkpointer.ahead, number);
 
 	if (!e || e->at.len == 0)
-		e = window_story(s->mover.behind, number);
+		e = window_story(s->checkpointer.behind, number);
 	return e && e->at.len > 0 ? e : NULL;
 }
 
-int farstore_archived_one(struct store *base, uint64_t number,
-			  void (*each)(void *ctx, const struct archive *),
-			  void *ctx)
+int remote_store_archived_one(struct store *base, uint64_t number,
+			      void (*each)(void *ctx, const struct archive *),
+			      void *ctx)
 {
-	const struct far_result *found;
+	const struct remote_result *found;
 	const struct entry *e;
 	struct archive a;
 	struct buf whole;
-	uint64_t place;
+	uint64_t line;
 	int rc;
 
 	rc = query(base, sql_of(base)->archived_one, number, 0, &found);
@@ -292,7 +294,7 @@ int farstore_archived_one(struct store *base, uint64_t number,
 	buf_init(&whole, base->mem);
 	e = find_story(self(base), number);
 	if (e || found->n > 0) {
-		a = e ? entry_effect(e->at, &place).archive
+		a = e ? entry_effect(e->at, &line).archive
 		      : read_archive(found, 0, &whole);
 		if (buf_error(&whole) == OK)
 			each(ctx, &a);
@@ -318,15 +320,15 @@ static void tell_lines(struct telling *t, struct bytes lines)
 {
 	struct reader r = reader_of(lines);
 	struct effect fx;
-	uint64_t place;
+	uint64_t line;
 
-	while (turn_next(&r, &fx, &place)) {
-		if (fx.type != FX_HISTORY || place < t->next)
+	while (batch_next(&r, &fx, &line)) {
+		if (fx.type != FX_HISTORY || line < t->next)
 			continue;
 		/* One that a later version wrote is still its text. */
 		if (fx.history.kind <= 0 || fx.history.kind >= HISTORY_KINDS)
 			fx.history.kind = HISTORY_NOTE;
-		t->next = place + 1;
+		t->next = line + 1;
 		t->each(t->ctx, &fx.history);
 	}
 }
@@ -336,27 +338,27 @@ static void tell_lines(struct telling *t, struct bytes lines)
 static uint64_t first_place(struct bytes story)
 {
 	struct reader r = reader_of(story);
-	uint64_t place = 0;
+	uint64_t line = 0;
 	struct effect fx;
 
-	return turn_next(&r, &fx, &place) ? place : UINT64_MAX;
+	return batch_next(&r, &fx, &line) ? line : UINT64_MAX;
 }
 
-static void tell_tables(struct telling *t, const struct far_result *found)
+static void tell_tables(struct telling *t, const struct remote_result *found)
 {
 	int n = found->n;
 	struct bytes story = { NULL, 0 };
 	uint64_t first;
 
-	if (n > 0 && far_number(found, n - 1, 0) == INT64_MAX)
-		story = far_bytes(found, --n, 1);
+	if (n > 0 && remote_number(found, n - 1, 0) == INT64_MAX)
+		story = remote_bytes(found, --n, 1);
 	first = first_place(story);
 	for (int i = 0; i < n; i++) {
-		if (far_number(found, i, 0) > first) {
+		if (remote_number(found, i, 0) > first) {
 			tell_lines(t, story);
 			first = UINT64_MAX;
 		}
-		tell_lines(t, far_bytes(found, i, 1));
+		tell_lines(t, remote_bytes(found, i, 1));
 	}
 	if (first != UINT64_MAX)
 		tell_lines(t, story);
@@ -371,26 +373,27 @@ static void tell_window(struct telling *t, const struct window *w,
 		tell_lines(t, l->at);
 }
 
-int farstore_history(struct store *base, uint64_t number,
-		     void (*each)(void *ctx, const struct history *), void *ctx)
+int remote_store_history(struct store *base, uint64_t number,
+			 void (*each)(void *ctx, const struct history *),
+			 void *ctx)
 {
 	struct telling t = { .each = each, .ctx = ctx };
-	const struct far_result *found;
+	const struct remote_result *found;
 	int rc;
 
 	rc = query(base, sql_of(base)->history, number, 0, &found);
 	if (rc != OK)
 		return rc;
 	tell_tables(&t, found);
-	tell_window(&t, self(base)->mover.behind, number);
-	tell_window(&t, self(base)->mover.ahead, number);
+	tell_window(&t, self(base)->checkpointer.behind, number);
+	tell_window(&t, self(base)->checkpointer.ahead, number);
 	query_end(base);
 	return OK;
 }
 
 /* ---- the audit log ---- */
 
-static struct audit read_audit(const struct far_result *r, int row,
+static struct audit read_audit(const struct remote_result *r, int row,
 			       struct buf *whole)
 {
 	struct effect fx;
@@ -398,22 +401,23 @@ static struct audit read_audit(const struct far_result *r, int row,
 	if (read_long(r, row, 9, whole, &fx) && fx.type == FX_AUDIT)
 		return fx.audit;
 	return (struct audit){
-		.id = far_number(r, row, 0),
-		.wall_ms = far_number(r, row, 1),
-		.branch = far_number(r, row, 2),
-		.err = (int)far_number(r, row, 3),
-		.actor = far_bytes(r, row, 4),
-		.action = far_bytes(r, row, 5),
-		.xid = far_bytes(r, row, 6),
-		.reason = far_bytes(r, row, 7),
-		.detail = far_bytes(r, row, 8),
+		.id = remote_number(r, row, 0),
+		.wall_ms = remote_number(r, row, 1),
+		.branch = remote_number(r, row, 2),
+		.err = (int)remote_number(r, row, 3),
+		.actor = remote_bytes(r, row, 4),
+		.action = remote_bytes(r, row, 5),
+		.xid = remote_bytes(r, row, 6),
+		.reason = remote_bytes(r, row, 7),
+		.detail = remote_bytes(r, row, 8),
 	};
 }
 
-int farstore_audits(struct store *base, uint64_t before, size_t limit,
-		    bool (*each)(void *ctx, const struct audit *), void *ctx)
+int remote_store_audits(struct store *base, uint64_t before, size_t limit,
+			bool (*each)(void *ctx, const struct audit *),
+			void *ctx)
 {
-	const struct far_result *found;
+	const struct remote_result *found;
 	struct merged m = { .row = 0 };
 	const struct entry *e;
 	int rc, row;
@@ -428,8 +432,8 @@ int farstore_audits(struct store *base, uint64_t before, size_t limit,
 	m.table = found;
 	rc = find_newest(base, ENTRY_AUDIT, before, limit, &m);
 	for (; rc == OK && limit > 0 && next_newest(&m, &e, &row); limit--) {
-		uint64_t place;
-		struct audit a = e ? entry_effect(e->at, &place).audit
+		uint64_t line;
+		struct audit a = e ? entry_effect(e->at, &line).audit
 				   : read_audit(found, row, &m.whole);
 
 		if (buf_error(&m.whole) != OK || !each(ctx, &a))

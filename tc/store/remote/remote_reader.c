@@ -7,40 +7,40 @@
 #include <time.h>
 #include <unistd.h>
 
-static void question_free(const struct far_asker *a, struct far_question *q)
+static void query_free(const struct remote_reader *a, struct remote_query *q)
 {
-	farresult_clear(&q->result);
+	remote_result_clear(&q->result);
 	buf_fini(&q->error);
 	mem_free(a->link.place->mem, q);
 }
 
 /* ---- the thread ---- */
 
-static void answer(struct far_asker *a, struct far_question *q)
+static void answer(struct remote_reader *a, struct remote_query *q)
 {
-	struct far_args args = { 0 };
+	struct remote_args args = { 0 };
 	const char *by_key = a->link.place->kind->sql->by_key;
-	struct far_statement s[] = { { .sql = by_key },
-				     { .sql = q->sql, .args = &args } };
+	struct remote_statement s[] = { { .sql = by_key },
+					{ .sql = q->sql, .args = &args } };
 	size_t from = by_key ? 0 : 1;
 	bool old = a->link.session != NULL;
 
 	for (size_t i = 0; i < q->n; i++)
-		farargs_number(&args, q->numbers[i]);
-	q->rc = farlink_run(&a->link, q->doing, &s[from], 2 - from);
+		remote_args_number(&args, q->numbers[i]);
+	q->rc = remote_link_run(&a->link, q->doing, &s[from], 2 - from);
 	/* Nobody may have asked for an hour, and the session has ended since. */
-	if (q->rc == E_CLOSED && old && !farlink_rest(&a->link, 0))
-		q->rc = farlink_run(&a->link, q->doing, &s[from], 2 - from);
+	if (q->rc == E_CLOSED && old && !remote_link_rest(&a->link, 0))
+		q->rc = remote_link_run(&a->link, q->doing, &s[from], 2 - from);
 	q->result = s[1].result;
-	s[1].result = (struct far_result){ 0 };
-	farstatements_clear(s, 2);
+	s[1].result = (struct remote_result){ 0 };
+	remote_statements_clear(s, 2);
 	if (q->rc != OK)
-		buf_put_text(&q->error, farlink_error(&a->link));
+		buf_put_text(&q->error, remote_link_error(&a->link));
 }
 
 static void *run(void *arg)
 {
-	struct far_asker *a = arg;
+	struct remote_reader *a = arg;
 
 	(void)pthread_mutex_lock(&a->lock);
 	while (!a->stop) {
@@ -50,14 +50,14 @@ static void *run(void *arg)
 			(void)pthread_cond_wait(&a->changed, &a->lock);
 			continue;
 		}
-		a->now = CONTAINER_OF(next, struct far_question, waits);
+		a->now = CONTAINER_OF(next, struct remote_query, waits);
 		list_remove(next);
 		(void)pthread_mutex_unlock(&a->lock);
 		answer(a, a->now);
 		(void)pthread_mutex_lock(&a->lock);
 		a->now->answered = true;
 		if (a->now->forgotten)
-			question_free(a, a->now);
+			query_free(a, a->now);
 		a->now = NULL;
 		(void)eventfd_write(a->fd, 1);
 		(void)pthread_cond_broadcast(&a->changed);
@@ -66,13 +66,13 @@ static void *run(void *arg)
 	return NULL;
 }
 
-void farasker_init(struct far_asker *a, const struct far_place *place,
-		   int stop_fd)
+void remote_reader_init(struct remote_reader *a,
+			const struct remote_place *place, int stop_fd)
 {
 	pthread_condattr_t clock;
 
-	*a = (struct far_asker){ .fd = -1 };
-	farlink_init(&a->link, place, stop_fd);
+	*a = (struct remote_reader){ .fd = -1 };
+	remote_link_init(&a->link, place, stop_fd);
 	list_init(&a->waiting);
 	(void)pthread_mutex_init(&a->lock, NULL);
 	(void)pthread_condattr_init(&clock);
@@ -81,7 +81,7 @@ void farasker_init(struct far_asker *a, const struct far_place *place,
 	(void)pthread_condattr_destroy(&clock);
 }
 
-int farasker_start(struct far_asker *a)
+int remote_reader_start(struct remote_reader *a)
 {
 	a->fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (a->fd >= 0 && pthread_create(&a->thread, NULL, run, a) == 0)
@@ -92,7 +92,7 @@ int farasker_start(struct far_asker *a)
 	return E_NOMEM;
 }
 
-void farasker_fini(struct far_asker *a)
+void remote_reader_fini(struct remote_reader *a)
 {
 	if (!a->link.place)
 		return;
@@ -106,19 +106,19 @@ void farasker_fini(struct far_asker *a)
 	}
 	(void)pthread_cond_destroy(&a->changed);
 	(void)pthread_mutex_destroy(&a->lock);
-	farlink_fini(&a->link);
+	remote_link_fini(&a->link);
 }
 
 /* ---- who asks ---- */
 
-struct far_question *farasker_ask(struct far_asker *a, const char *doing,
-				  const char *sql, const uint64_t numbers[],
-				  size_t n)
+struct remote_query *remote_reader_submit(struct remote_reader *a,
+					  const char *doing, const char *sql,
+					  const uint64_t numbers[], size_t n)
 {
 	const struct mem *mem = a->link.place->mem;
-	struct far_question *q = mem_alloc(mem, sizeof *q);
+	struct remote_query *q = mem_alloc(mem, sizeof *q);
 
-	REQUIRE(n <= FAR_NUMBERS_MAX);
+	REQUIRE(n <= REMOTE_NUMBERS_MAX);
 	if (!q)
 		return NULL;
 	list_init(&q->waits);
@@ -135,12 +135,13 @@ struct far_question *farasker_ask(struct far_asker *a, const char *doing,
 	return q;
 }
 
-bool farasker_answered(struct far_asker *a, struct far_question *q)
+bool remote_reader_answered(struct remote_reader *a, struct remote_query *q)
 {
-	return farasker_await(a, q, 0);
+	return remote_reader_await(a, q, 0);
 }
 
-bool farasker_await(struct far_asker *a, struct far_question *q, uint64_t ms)
+bool remote_reader_await(struct remote_reader *a, struct remote_query *q,
+			 uint64_t ms)
 {
 	struct timespec until;
 	bool answered;
@@ -160,12 +161,12 @@ bool farasker_await(struct far_asker *a, struct far_question *q, uint64_t ms)
 }
 
 /* The thread may be at work on it. */
-void farasker_forget(struct far_asker *a, struct far_question *q)
+void remote_reader_forget(struct remote_reader *a, struct remote_query *q)
 {
 	(void)pthread_mutex_lock(&a->lock);
 	list_remove(&q->waits);
 	q->forgotten = true;
 	if (a->now != q)
-		question_free(a, q);
+		query_free(a, q);
 	(void)pthread_mutex_unlock(&a->lock);
 }

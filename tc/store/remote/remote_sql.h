@@ -7,19 +7,19 @@
  * all values are numbers.
  *
  * Every text that changes something for a coordinator at work is fenced: it changes
- * nothing when another one took over. Either no row is changed then, or farlink_run()
- * fails with FAR_FENCED.
+ * nothing when another one took over. Either no row is changed then, or remote_link_run()
+ * fails with REMOTE_FENCED.
  */
 
-#define FAR_LONG_ARCHIVE 100 /* beside the numbers of tables */
-#define FAR_LONG_AUDIT   101
+#define REMOTE_LONG_ARCHIVE 100 /* beside the numbers of tables */
+#define REMOTE_LONG_AUDIT   101
 
-struct far_sql {
+struct remote_sql {
 	/* ---- who leads ---- */
 
 	/* The epoch that this node saw last. One row: format, epoch, mark, turn, the
 	 * mark of that epoch (0: there was none) and the turn at its end, and what
-	 * enum far_look names. */
+	 * enum remote_look names. */
 	const char *look;
 	/* Epoch and turn that were seen, the next one's mark, node (text). Changes
 	 * rows, or none if they are different by now. */
@@ -49,7 +49,7 @@ struct far_sql {
 	const char *enter;
 	/* Turn, n: the n behind it, in order: turn, wall_ms, checksum, body. A long
 	 * body may come in several rows. */
-	const char *turns;
+	const char *batches;
 	/* Before each of the texts that read a portion behind some key, in its
 	 * transaction: let none of them sort all that is behind. With a million rows
 	 * that is the difference between seconds and hours. NULL: none does. */
@@ -63,7 +63,7 @@ struct far_sql {
 	/* ---- turns become rows: one transaction, `fence` first and `forget` last ---- */
 
 	/* Epoch, turn, the last number of the audit log, the turn up to which the tables
-	 * will have everything. Fails with FAR_FENCED, too, if they have the first one: a
+	 * will have everything. Fails with REMOTE_FENCED, too, if they have the first one: a
 	 * session that was given up may go on late, and would write old rows over newer
 	 * ones. */
 	const char *fence;
@@ -84,18 +84,18 @@ struct far_sql {
 	/* ---- what is kept for people ---- */
 
 	/* Epoch: from now on only this session drops what is too much. What one before it
-	 * was told to drop has gone, or stays. May fail with FAR_FENCED. */
+	 * was told to drop has gone, or stays. May fail with REMOTE_FENCED. */
 	const char *sweep;
 	/* Finished transactions, lines of history, entries of the audit log. */
 	const char *count;
 	/* How many are too many, a time before which all go, at most so many, epoch.
 	 * Says how many went, how many lines with them, and when the last one ended. None
-	 * go, or it fails with FAR_FENCED, if another session sweeps. */
+	 * go, or it fails with REMOTE_FENCED, if another session sweeps. */
 	const char *prune_audits;
 	/* The same; $5: of those who ended before that nothing is left to drop. */
 	const char *prune_archive, *prune_stories;
 
-	/* Number, n: the n before it, newest first, as read_archive() in far_ask.c has
+	/* Number, n: the n before it, newest first, as read_archive() in remote_query.c has
 	 * the columns, without the long ones. Here and in the next one and in .audits a last
 	 * column has a piece of .put_long; an entry with several comes as often. */
 	const char *archived;

@@ -5,9 +5,9 @@
  * A thread that gives turns to the database, one at a time, so that nobody else
  * ever waits for it.
  *
- *   farwriter_begin(&w, batch);
+ *   remote_writer_begin(&w, batch);
  *   …                            until w.fd is readable, or as long as one likes
- *   rc = farwriter_end(&w, …);    waits for the rest
+ *   rc = remote_writer_end(&w, …);    waits for the rest
  *
  * How a turn comes to be written exactly once
  * -------------------------------------------
@@ -24,38 +24,43 @@
  * loads for a minute is alive.
  */
 
-#include "tc/store/journal/journal.h"
+#include "tc/store/batch.h"
 #include "tc/store/remote/remote_group.h"
 
 #include <pthread.h>
 
-enum far_writer_state { FAR_WRITER_LOADING, FAR_WRITER_IDLE, FAR_WRITER_WORK };
+enum remote_writer_state {
+	REMOTE_WRITER_LOADING,
+	REMOTE_WRITER_IDLE,
+	REMOTE_WRITER_WORK
+};
 
-struct far_writer {
-	struct far_link link;
+struct remote_writer {
+	struct remote_link link;
 	int fd;       /* readable when the turn is written; -1: never started */
 	bool pending; /* begun, and not ended */
 	pthread_t thread;
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
 	/* under the lock */
-	enum far_writer_state state;
+	enum remote_writer_state state;
 	bool stop;
 	struct batch *batch;
 	int rc;
 	/* the thread's, and between two turns everybody's */
-	struct far_state last;
+	struct remote_state last;
 };
 
 /* stop_fd is readable when everything is to end. E_NOMEM: no thread. */
-MUST_CHECK int farwriter_start(struct far_writer *w,
-			       const struct far_place *place, int stop_fd,
-			       const struct far_state *last);
+MUST_CHECK int remote_writer_start(struct remote_writer *w,
+				   const struct remote_place *place,
+				   int stop_fd,
+				   const struct remote_state *last);
 /* After stop_fd became readable. Fine if it was never started. */
-void farwriter_stop(struct far_writer *w);
+void remote_writer_stop(struct remote_writer *w);
 
 /* The batch gets the number of the next turn, and is the thread's until the end. */
-void farwriter_begin(struct far_writer *w, struct batch *batch);
+void remote_writer_begin(struct remote_writer *w, struct batch *batch);
 
 /*
  * OK
@@ -65,9 +70,9 @@ void farwriter_begin(struct far_writer *w, struct batch *batch);
  * E_IO, E_CLOSED
  * With a story in w->link, but for the time-out.
  */
-MUST_CHECK int farwriter_end(struct far_writer *w, uint64_t timeout_ms);
+MUST_CHECK int remote_writer_end(struct remote_writer *w, uint64_t timeout_ms);
 
 /* The checksum of a turn as the table has it. */
-uint64_t farturn_checksum(uint64_t turn, struct bytes body);
+uint64_t remote_batch_checksum(uint64_t number, struct bytes body);
 
 #endif

@@ -13,17 +13,17 @@ struct seen {
 	const struct mem *mem;
 	int fd;
 	pthread_mutex_t lock;
-	struct seen_turn last;
+	struct seen_batch last;
 };
 
 /* The file as a whole. It never leaves the machine. */
 struct seen_file {
 	uint64_t magic;
-	struct seen_turn last;
+	struct seen_batch last;
 	uint64_t checksum;
 };
 
-static uint64_t checksum(const struct seen_turn *t)
+static uint64_t checksum(const struct seen_batch *t)
 {
 	return hash_bytes(SEEN_MAGIC,
 			  (struct bytes){ (const uint8_t *)t, sizeof *t });
@@ -86,9 +86,9 @@ void seen_close(struct seen *s)
 	mem_free(s->mem, s);
 }
 
-struct seen_turn seen_last(struct seen *s)
+struct seen_batch seen_last(struct seen *s)
 {
-	struct seen_turn last = { 0 };
+	struct seen_batch last = { 0 };
 
 	if (!s)
 		return last;
@@ -98,39 +98,40 @@ struct seen_turn seen_last(struct seen *s)
 	return last;
 }
 
-static bool is_later(const struct seen_turn *a, const struct seen_turn *b)
+static bool is_later(const struct seen_batch *a, const struct seen_batch *b)
 {
-	return a->epoch > b->epoch || (a->epoch == b->epoch &&
-				       a->mark == b->mark && a->turn > b->turn);
+	return a->epoch > b->epoch ||
+	       (a->epoch == b->epoch && a->mark == b->mark &&
+		a->batch > b->batch);
 }
 
 /* With the lock. */
-static int put(struct seen *s, const struct seen_turn *turn)
+static int put(struct seen *s, const struct seen_batch *batch)
 {
-	const struct seen_file file = { SEEN_MAGIC, *turn, checksum(turn) };
+	const struct seen_file file = { SEEN_MAGIC, *batch, checksum(batch) };
 
-	s->last = *turn;
+	s->last = *batch;
 	return pwrite(s->fd, &file, sizeof file, 0) == (ssize_t)sizeof file
 		       ? OK
 		       : E_IO;
 }
 
-int seen_raise(struct seen *s, const struct seen_turn *turn)
+int seen_raise(struct seen *s, const struct seen_batch *batch)
 {
 	int rc = OK;
 
 	if (!s)
 		return OK;
 	(void)pthread_mutex_lock(&s->lock);
-	if (is_later(turn, &s->last))
-		rc = put(s, turn);
+	if (is_later(batch, &s->last))
+		rc = put(s, batch);
 	(void)pthread_mutex_unlock(&s->lock);
 	return rc;
 }
 
 int seen_forget(struct seen *s)
 {
-	const struct seen_turn none = { 0 };
+	const struct seen_batch none = { 0 };
 	int rc;
 
 	if (!s)

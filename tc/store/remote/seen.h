@@ -20,10 +20,10 @@
 
 struct seen;
 
-struct seen_turn {
+struct seen_batch {
 	uint64_t epoch; /* 0: none yet */
 	uint64_t mark;  /* of that epoch */
-	uint64_t turn;
+	uint64_t batch;
 };
 
 /* Open or create the file. E_IO: *error; E_CORRUPT: it is no such file; E_NOMEM. */
@@ -32,10 +32,10 @@ MUST_CHECK int seen_open(struct seen **out, const struct mem *mem,
 /* NULL is fine, here and below. */
 void seen_close(struct seen *s);
 
-struct seen_turn seen_last(struct seen *s);
+struct seen_batch seen_last(struct seen *s);
 /* A later turn of the same epoch, or one of a later epoch; others are passed
  * over. E_IO: it is not in the file. */
-int seen_raise(struct seen *s, const struct seen_turn *turn);
+int seen_raise(struct seen *s, const struct seen_batch *batch);
 /* An operator accepted that it is lost. E_IO. */
 MUST_CHECK int seen_forget(struct seen *s);
 

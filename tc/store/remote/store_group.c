@@ -4,15 +4,15 @@
 
 int store_kind(const char *url, enum store_kind *kind, struct buf *error)
 {
-	const struct far_kind *far;
+	const struct remote_kind *remote;
 	int rc;
 
 	*kind = STORE_SQLITE;
 	if (strcmp(url, "sqlite") == 0)
 		return OK;
-	rc = farkind_find(url, &far, error);
+	rc = remote_kind_find(url, &remote, error);
 	if (rc == OK)
-		*kind = STORE_FAR;
+		*kind = STORE_REMOTE;
 	return rc;
 }
 
@@ -22,8 +22,8 @@ int store_group_open(struct store_group **out, const struct mem *mem,
 	enum store_kind kind;
 	int rc = store_kind(place->url, &kind, error);
 
-	if (rc == OK && kind == STORE_FAR)
-		return fargroup_open(out, mem, place, error);
+	if (rc == OK && kind == STORE_REMOTE)
+		return remote_group_open(out, mem, place, error);
 	if (rc == OK)
 		buf_put_text(error, "store: a file has no group");
 	return rc == OK ? E_INVALID : rc;
@@ -34,10 +34,10 @@ int store_group_look(struct store_group *g, struct group_view *out)
 	return g->ops->look(g, out);
 }
 
-int store_group_take(struct store_group *g, uint64_t epoch, uint64_t turn,
+int store_group_take(struct store_group *g, uint64_t epoch, uint64_t batch,
 		     struct bytes node, uint64_t *taken)
 {
-	return g->ops->take(g, epoch, turn, node, taken);
+	return g->ops->take(g, epoch, batch, node, taken);
 }
 
 int store_group_release(struct store_group *g, uint64_t epoch,

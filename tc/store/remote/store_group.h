@@ -51,7 +51,7 @@ struct store_place {
 	uint64_t accepted;
 };
 
-enum store_kind { STORE_SQLITE, STORE_FAR /* on a server */ };
+enum store_kind { STORE_SQLITE, STORE_REMOTE /* on a server */ };
 
 /* What the setting `store` asks for. E_INVALID, or E_UNSUPPORTED: this treatyd was
  * built without it; *error. */
@@ -72,7 +72,7 @@ const char *store_group_error(const struct store_group *g);
 
 struct group_view {
 	uint64_t epoch; /* 0: nobody has ever led */
-	uint64_t turn;
+	uint64_t batch;
 	struct bytes coordinator; /* the name in its xids; empty: none yet */
 	struct bytes leader;      /* the node that took that epoch */
 	struct bytes agents; /* where it listens, as it told; may be empty */
@@ -91,7 +91,7 @@ MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
 
 /*
  * Begin the next epoch, if epoch and turn are still what they were. *taken is
- * what the store is made with (store_far_options .epoch). A database without tables
+ * what the store is made with (store_remote_options .epoch). A database without tables
  * gets them. If a half-sent turn of the old leader keeps the row locked for more
  * than a second, the old leader's session is ended.
  *
@@ -101,7 +101,7 @@ MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
  * E_IO, E_TIMEOUT  perhaps it is taken, perhaps not: look again, .ours says it
  */
 MUST_CHECK int store_group_take(struct store_group *g, uint64_t epoch,
-				uint64_t turn, struct bytes node,
+				uint64_t batch, struct bytes node,
 				uint64_t *taken);
 
 /*
@@ -122,7 +122,7 @@ struct group_node {
 	struct bytes version;
 	struct bytes state; /* a word for people: "leader", "standby", … */
 	uint64_t
-		seen_turn; /* the last that it saw; what store_place.seen has is put if
+		seen_batch; /* the last that it saw; what store_place.seen has is put if
 			     * that is more */
 	uint64_t lease_ms;
 	uint64_t silent_ms; /* since it was put last, by the database's clock */

@@ -8,7 +8,7 @@
 
 struct store_group_ops {
 	int (*look)(struct store_group *g, struct group_view *out);
-	int (*take)(struct store_group *g, uint64_t epoch, uint64_t turn,
+	int (*take)(struct store_group *g, uint64_t epoch, uint64_t batch,
 		    struct bytes node, uint64_t *taken);
 	int (*release)(struct store_group *g, uint64_t epoch,
 		       struct bytes next);

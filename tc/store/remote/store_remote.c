@@ -10,9 +10,9 @@
 #define WINDOW_ENOUGH (8u << 20) /* bytes; then it goes early */
 #define TIDY_EVERY_MS 1000       /* what is too old is dropped that often */
 
-static struct store_far *self(struct store *s)
+static struct store_remote *self(struct store *s)
 {
-	return CONTAINER_OF(s, struct store_far, base);
+	return CONTAINER_OF(s, struct store_remote, base);
 }
 
 static uint64_t clock_us(clockid_t id)
@@ -23,32 +23,32 @@ static uint64_t clock_us(clockid_t id)
 	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 
-int farstore_refuse(struct store_far *s, struct far_link *l, int rc)
+int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc)
 {
 	if (rc == E_CLOSED || rc == E_AGAIN)
 		rc = E_IO;
-	return store_refuse(&s->base, rc, "%s", farlink_error(l));
+	return store_refuse(&s->base, rc, "%s", remote_link_error(l));
 }
 
 /* ---- a batch ---- */
 
-static struct batch *encode(struct store_far *s, const struct effect *effects,
-			    size_t n)
+static struct batch *encode(struct store_remote *s,
+			    const struct effect *effects, size_t n)
 {
 	uint64_t wall_ms = clock_us(CLOCK_REALTIME) / 1000;
 	struct batch *b = batch_new(s->base.mem, 0, wall_ms, n * EFFECT_LEN);
 
 	for (size_t i = 0; b && i < n; i++) {
 		struct effect fx = effects[i];
-		uint64_t place = 0;
+		uint64_t line = 0;
 
 		if (fx.type == FX_HISTORY)
-			place = s->history_line++;
+			line = s->history_line++;
 		if (fx.type == FX_AUDIT)
 			fx.audit.id = s->next_audit++;
 		s->base.stats.rows +=
 			fx.type != FX_REPLY && fx.type != FX_COMMAND;
-		turn_put(&b->bytes, &fx, place);
+		batch_put(&b->bytes, &fx, line);
 	}
 	if (b && buf_error(&b->bytes) == OK)
 		return b;
@@ -59,7 +59,7 @@ static struct batch *encode(struct store_far *s, const struct effect *effects,
 static int begin(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch)
 {
-	struct store_far *s = self(base);
+	struct store_remote *s = self(base);
 
 	REQUIRE(s->epoch != 0 && !s->begun);
 	if (epoch != s->epoch)
@@ -73,14 +73,14 @@ static int begin(struct store *base, const struct effect *effects, size_t n,
 		return base->failed =
 			       store_refuse(base, E_NOMEM, "out of memory");
 	s->begun_us = clock_us(CLOCK_MONOTONIC);
-	window_add(s->mover.ahead, s->begun);
-	farwriter_begin(&s->writer, s->begun);
+	window_add(s->checkpointer.ahead, s->begun);
+	remote_writer_begin(&s->writer, s->begun);
 	return OK;
 }
 
-static bool window_is_full(const struct store_far *s, uint64_t wall_ms)
+static bool window_is_full(const struct store_remote *s, uint64_t wall_ms)
 {
-	const struct window *w = s->mover.ahead;
+	const struct window *w = s->checkpointer.ahead;
 
 	return w->size >= WINDOW_ENOUGH ||
 	       wall_ms - w->since_ms >= s->options.window_ms;
@@ -88,8 +88,8 @@ static bool window_is_full(const struct store_far *s, uint64_t wall_ms)
 
 static int end(struct store *base)
 {
-	struct store_far *s = self(base);
-	int rc = farwriter_end(&s->writer, s->place.timeout_ms);
+	struct store_remote *s = self(base);
+	int rc = remote_writer_end(&s->writer, s->place.timeout_ms);
 
 	base->stats.syncs++;
 	base->stats.sync_us_total += clock_us(CLOCK_MONOTONIC) - s->begun_us;
@@ -101,13 +101,14 @@ static int end(struct store *base)
 			       "database answers and it is loaded again",
 			       s->place.name);
 	if (rc != OK)
-		return base->failed = farstore_refuse(s, &s->writer.link, rc);
+		return base->failed =
+			       remote_store_refuse(s, &s->writer.link, rc);
 	base->stats.batches++;
 	base->stats.batches_durable++;
-	s->mover.ahead->last_turn = s->begun->turn;
+	s->checkpointer.ahead->last_batch = s->begun->number;
 	s->begun = NULL;
 	if (window_is_full(s, clock_us(CLOCK_REALTIME) / 1000))
-		(void)farmover_hand_over(&s->mover, 0);
+		(void)remote_checkpointer_hand_over(&s->checkpointer, 0);
 	return OK;
 }
 
@@ -123,22 +124,24 @@ static int apply(struct store *base, const struct effect *effects, size_t n,
 
 static bool idle(struct store *base, uint64_t wall_ms)
 {
-	struct store_far *s = self(base);
+	struct store_remote *s = self(base);
 
 	if (!s->epoch)
 		return false;
-	if (atomic_load(&s->mover.busy) || s->begun)
+	if (atomic_load(&s->checkpointer.busy) || s->begun)
 		return true;
-	if (s->mover.ahead->size == 0 && !atomic_load(&s->mover.prune_more) &&
+	if (s->checkpointer.ahead->size == 0 &&
+	    !atomic_load(&s->checkpointer.prune_more) &&
 	    wall_ms - s->tidied_ms < TIDY_EVERY_MS)
 		return false;
 	s->tidied_ms = wall_ms;
-	return farmover_hand_over(&s->mover, wall_ms);
+	return remote_checkpointer_hand_over(&s->checkpointer, wall_ms);
 }
 
 static uint64_t waits_ms(const struct store *base)
 {
-	const struct store_far *s = CONTAINER_OF(base, struct store_far, base);
+	const struct store_remote *s =
+		CONTAINER_OF(base, struct store_remote, base);
 
 	return s->begun ? (clock_us(CLOCK_MONOTONIC) - s->begun_us) / 1000 : 0;
 }
@@ -148,14 +151,14 @@ static uint64_t waits_ms(const struct store *base)
 /* What is begun and not ended may be stored or not; nobody was told. */
 static void close_store(struct store *base)
 {
-	struct store_far *s = self(base);
+	struct store_remote *s = self(base);
 
 	if (s->stop_fd >= 0)
 		(void)eventfd_write(s->stop_fd, 1);
-	farwriter_stop(&s->writer);
-	farmover_fini(&s->mover);
-	farasker_fini(&s->asker);
-	farplace_fini(&s->place);
+	remote_writer_stop(&s->writer);
+	remote_checkpointer_fini(&s->checkpointer);
+	remote_reader_fini(&s->reader);
+	remote_place_fini(&s->place);
 	if (s->stop_fd >= 0)
 		(void)close(s->stop_fd);
 	mem_free(base->mem, s->node);
@@ -165,25 +168,26 @@ static void close_store(struct store *base)
 }
 
 static const struct store_ops ops = {
-	.load = farstore_load,
+	.load = remote_store_load,
 	.apply = apply,
 	.begin = begin,
 	.end = end,
 	.waits_ms = waits_ms,
 	.idle = idle,
-	.archived = farstore_archived,
-	.archived_one = farstore_archived_one,
-	.history = farstore_history,
-	.audits = farstore_audits,
-	.inquiry_waits = farstore_inquiry_waits,
-	.inquiry_end = farstore_inquiry_end,
+	.archived = remote_store_archived,
+	.archived_one = remote_store_archived_one,
+	.history = remote_store_history,
+	.audits = remote_store_audits,
+	.inquiry_waits = remote_store_inquiry_waits,
+	.inquiry_end = remote_store_inquiry_end,
 	.close = close_store,
 };
 
-int store_far_new(struct store **out, const struct mem *mem,
-		  const struct store_far_options *options, struct buf *error)
+int store_remote_new(struct store **out, const struct mem *mem,
+		     const struct store_remote_options *options,
+		     struct buf *error)
 {
-	struct store_far *s = mem_alloc(mem, sizeof *s);
+	struct store_remote *s = mem_alloc(mem, sizeof *s);
 	int rc;
 
 	if (!s)
@@ -196,15 +200,15 @@ int store_far_new(struct store **out, const struct mem *mem,
 	s->coordinator = mem_text(mem, bytes_of(options->coordinator));
 	rc = s->stop_fd < 0 || !s->node || !s->coordinator ? E_NOMEM : OK;
 	if (rc == OK)
-		rc = farplace_init(&s->place, mem, &options->place, error);
+		rc = remote_place_init(&s->place, mem, &options->place, error);
 	if (rc == OK)
-		rc = farmover_init(&s->mover, &s->place, s->stop_fd,
-				   &s->options);
+		rc = remote_checkpointer_init(&s->checkpointer, &s->place,
+					      s->stop_fd, &s->options);
 	if (rc != OK) {
 		close_store(&s->base);
 		return rc;
 	}
-	farasker_init(&s->asker, &s->place, s->stop_fd);
+	remote_reader_init(&s->reader, &s->place, s->stop_fd);
 	*out = &s->base;
 	return OK;
 }

@@ -7,11 +7,11 @@
  *
  * How it keeps its word
  * ---------------------
- *  - What a batch changes is one value (turn.h) in one row, written in one round
- *    trip and one transaction, by a thread of its own (far_writer.h). It is refused
+ *  - What a batch changes is one value (batch.h) in one row, written in one round
+ *    trip and one transaction, by a thread of its own (remote_writer.h). It is refused
  *    as soon as another coordinator has taken over.
  *  - The tables take over the turns of window_ms together, by another thread
- *    (far_mover.h). A row that came and went in between never reaches them; most do.
+ *    (remote_checkpointer.h). A row that came and went in between never reaches them; most do.
  *  - A load is the rows of the tables, then the turns behind them.
  *  - It never fails because the database is away: a turn that was begun is given to
  *    it when it is back, however long that takes. store_apply() waits for as long
@@ -24,7 +24,7 @@
 #include "tc/store/remote/store_group.h"
 #include "tc/store/store.h"
 
-struct store_far_options {
+struct store_remote_options {
 	struct store_place place;
 	/* As store_group_take() gave it. 0: the load takes over by itself, from
 	 * whoever leads. */
@@ -47,8 +47,8 @@ struct store_far_options {
 
 /* A store that has connected to nothing yet: store_load() does. E_INVALID, E_NOMEM,
  * E_UNSUPPORTED: this build has no such database; *error. */
-MUST_CHECK int store_far_new(struct store **out, const struct mem *mem,
-			     const struct store_far_options *options,
-			     struct buf *error);
+MUST_CHECK int store_remote_new(struct store **out, const struct mem *mem,
+				const struct store_remote_options *options,
+				struct buf *error);
 
 #endif

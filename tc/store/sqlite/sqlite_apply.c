@@ -32,29 +32,30 @@ static int fenced_off(struct store_sqlite *s)
 
 int sqlite_judge(struct store_sqlite *s)
 {
-	if (atomic_load(&s->mover.broken) && !s->base.failed) {
-		mover_hold(s); /* it has told its story */
-		s->base.failed = s->mover.fault ? s->mover.fault : E_IO;
-		mover_release(s);
+	if (atomic_load(&s->checkpointer.broken) && !s->base.failed) {
+		sqlite_lock(s); /* it has told its story */
+		s->base.failed =
+			s->checkpointer.fault ? s->checkpointer.fault : E_IO;
+		sqlite_unlock(s);
 	}
 	return s->base.failed;
 }
 
 static int fail(struct store_sqlite *s, int code, const char *doing)
 {
-	mover_hold(s);
-	if (!atomic_load(&s->mover.broken)) {
+	sqlite_lock(s);
+	if (!atomic_load(&s->checkpointer.broken)) {
 		(void)sqlite_refuse_code(s, code, doing);
-		atomic_store(&s->mover.broken, true);
+		atomic_store(&s->checkpointer.broken, true);
 		sqlite_checkpoint_on_close(s, false);
 	}
-	mover_release(s);
+	sqlite_unlock(s);
 	return sqlite_judge(s);
 }
 
 static int hand_over(struct store_sqlite *s, uint64_t wall_ms)
 {
-	int rc = mover_hand_over(s, wall_ms);
+	int rc = sqlite_hand_over(s, wall_ms);
 
 	if (rc != SQLITE_OK)
 		return fail(s, rc, "syncing its journal");
@@ -72,8 +73,8 @@ static uint64_t count_rows(const struct effect *effects, size_t n)
 }
 
 /* Everything but the sync. */
-static int write_turn(struct store_sqlite *s, const struct effect *effects,
-		      size_t n, uint64_t epoch)
+static int write_batch(struct store_sqlite *s, const struct effect *effects,
+		       size_t n, uint64_t epoch)
 {
 	uint64_t now = wall_ms_now();
 	int rc;
@@ -84,11 +85,11 @@ static int write_turn(struct store_sqlite *s, const struct effect *effects,
 	rc = sqlite_judge(s);
 	if (rc != OK)
 		return rc;
-	rc = sqlite_write_turn(s, effects, n, now);
+	rc = sqlite_append_batch(s, effects, n, now);
 	/* What the windows keep is memory that can be had. */
 	for (int i = 0; i < 2 && rc == SQLITE_NOMEM; i++)
 		rc = hand_over(s, 0) == OK
-			     ? sqlite_write_turn(s, effects, n, now)
+			     ? sqlite_append_batch(s, effects, n, now)
 			     : SQLITE_NOMEM;
 	if (rc != SQLITE_OK)
 		return fail(s, rc, "writing its journal");
@@ -101,7 +102,7 @@ static int write_turn(struct store_sqlite *s, const struct effect *effects,
 static int synced(struct store_sqlite *s, int rc)
 {
 	if (rc == SQLITE_OK)
-		rc = journal_mark(s->journal, s->turn);
+		rc = journal_put_marker(s->journal, s->last_batch);
 	s->base.stats.batches_durable++;
 	return rc == SQLITE_OK ? OK : fail(s, rc, "writing its journal");
 }
@@ -115,12 +116,12 @@ static int pass_on(struct store_sqlite *s)
 	if (w->size < WINDOW_ENOUGH &&
 	    wall_ms_now() - w->since_ms < s->options.window_ms)
 		return OK;
-	if (w->size >= WINDOW_FULL || !atomic_load(&s->mover.busy)) {
+	if (w->size >= WINDOW_FULL || !atomic_load(&s->checkpointer.busy)) {
 		late = w->size >= WINDOW_LATE;
 		rc = hand_over(s, 0);
 	}
 	if (late)
-		pace_hurry(&s->mover.pace);
+		pace_hurry(&s->checkpointer.pace);
 	return rc;
 }
 
@@ -128,7 +129,7 @@ int sqlite_apply(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch, bool durable)
 {
 	struct store_sqlite *s = self(base);
-	int rc = write_turn(s, effects, n, epoch);
+	int rc = write_batch(s, effects, n, epoch);
 
 	if (rc == OK && durable)
 		rc = synced(s, journal_sync(s->journal));
@@ -139,7 +140,7 @@ int sqlite_begin(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch)
 {
 	struct store_sqlite *s = self(base);
-	int rc = write_turn(s, effects, n, epoch);
+	int rc = write_batch(s, effects, n, epoch);
 
 	if (rc == OK)
 		syncer_begin(&s->syncer);
@@ -162,7 +163,7 @@ bool sqlite_idle(struct store *base, uint64_t wall_ms)
 
 	if (!s->epoch || sqlite_judge(s) != OK)
 		return false;
-	if (atomic_load(&s->mover.busy) || s->syncer.pending)
+	if (atomic_load(&s->checkpointer.busy) || s->syncer.pending)
 		return true;
 	if (wall_ms - s->tidied_ms >= TIDY_EVERY_MS || s->prune_more ||
 	    s->ahead->size > 0 || s->checker.planned) {
@@ -171,6 +172,7 @@ bool sqlite_idle(struct store *base, uint64_t wall_ms)
 			return false;
 	}
 	/* First whether they are at work: what they met is to be seen then. */
-	more = atomic_load(&s->mover.busy) || s->prune_more || checker_busy(s);
+	more = atomic_load(&s->checkpointer.busy) || s->prune_more ||
+	       checker_busy(s);
 	return sqlite_judge(s) == OK && more;
 }

@@ -15,24 +15,24 @@ static int put_all(struct store_sqlite *s, const struct effect *effects,
 	for (size_t i = 0; i < n; i++) {
 		size_t before = f->bytes.len;
 		struct effect fx = effects[i];
-		uint64_t place = 0;
+		uint64_t line = 0;
 
 		if (fx.type == FX_HISTORY)
-			place = s->history_line++;
+			line = s->history_line++;
 		if (fx.type == FX_AUDIT)
 			fx.audit.id = s->next_audit++;
-		turn_put(&f->bytes, &fx, place);
+		batch_put(&f->bytes, &fx, line);
 		if (f->bytes.len - before > s->options.row_max)
 			return SQLITE_TOOBIG; /* no table would take it */
 	}
 	return buf_error(&f->bytes) == OK ? SQLITE_OK : SQLITE_NOMEM;
 }
 
-int sqlite_write_turn(struct store_sqlite *s, const struct effect *effects,
-		      size_t n, uint64_t wall_ms)
+int sqlite_append_batch(struct store_sqlite *s, const struct effect *effects,
+			size_t n, uint64_t wall_ms)
 {
-	struct batch *f =
-		batch_new(s->base.mem, s->turn + 1, wall_ms, n * EFFECT_LEN);
+	struct batch *f = batch_new(s->base.mem, s->last_batch + 1, wall_ms,
+				    n * EFFECT_LEN);
 	int rc = f ? put_all(s, effects, n, f) : SQLITE_NOMEM;
 
 	if (rc == SQLITE_OK)
@@ -42,7 +42,7 @@ int sqlite_write_turn(struct store_sqlite *s, const struct effect *effects,
 		return rc;
 	}
 	window_add(s->ahead, f);
-	s->turn++;
+	s->last_batch++;
 	return SQLITE_OK;
 }
 
@@ -54,10 +54,10 @@ static int put_lines(struct store_sqlite *s, const struct entry *e)
 
 	for (const struct line *l = e->first; l && rc == SQLITE_OK;
 	     l = l->next) {
-		uint64_t place = 0;
-		struct effect fx = entry_effect(l->at, &place);
+		uint64_t line = 0;
+		struct effect fx = entry_effect(l->at, &line);
 
-		rc = sqlite_put_history(s, &fx.history, place);
+		rc = sqlite_put_history(s, &fx.history, line);
 	}
 	return rc == SQLITE_OK ? sqlite_trim_history(s, e->id) : rc;
 }
@@ -65,7 +65,7 @@ static int put_lines(struct store_sqlite *s, const struct entry *e)
 static int put_entry(struct store_sqlite *s, const struct entry *e)
 {
 	struct effect fx;
-	uint64_t place;
+	uint64_t line;
 
 	/* Too many lines go the long way: there they are trimmed. */
 	if (e->kind == ENTRY_STORY)
@@ -76,7 +76,7 @@ static int put_entry(struct store_sqlite *s, const struct entry *e)
 		fx.row = (struct row){ .table = e->table, .id = e->id };
 		return sqlite_delete_row(s, &fx.row);
 	}
-	fx = entry_effect(e->at, &place);
+	fx = entry_effect(e->at, &line);
 	return e->kind == ENTRY_AUDIT
 		       ? sqlite_put_audit(s, &fx.audit)
 		       : sqlite_put_row(s, &fx.row, e->wall_ms, BYTES(""));
@@ -152,7 +152,7 @@ static int keep(void *ctx, struct batch *f)
 
 static int damaged(struct store_sqlite *s)
 {
-	unsigned long long next = s->turn + 1;
+	unsigned long long next = s->last_batch + 1;
 
 	return store_refuse(&s->base, E_CORRUPT,
 			    "%s: batch %llu is missing or damaged (in "
@@ -175,7 +175,7 @@ static int read_journal(struct store_sqlite *s, uint64_t key)
 				    "restore a backup",
 				    s->path, s->path);
 	if (rc == SQLITE_OK)
-		rc = journal_read(s->journal, key, &s->turn, keep, s);
+		rc = journal_read(s->journal, key, &s->last_batch, keep, s);
 	if (rc == SQLITE_CORRUPT)
 		return damaged(s);
 	if (rc != SQLITE_OK)
@@ -188,24 +188,24 @@ static int read_journal(struct store_sqlite *s, uint64_t key)
 					     "reading its last batches");
 }
 
-int sqlite_read_turns(struct store_sqlite *s)
+int sqlite_read_journal(struct store_sqlite *s)
 {
-	int64_t epoch = 0, digest = 0, turn = 0, key = 0;
+	int64_t epoch = 0, digest = 0, number = 0, key = 0;
 
 	if (sqlite_number(s, "SELECT epoch FROM fence", &epoch) ||
 	    sqlite_number(s, "SELECT digest FROM fence", &digest) ||
-	    sqlite_number(s, "SELECT turn FROM fence", &turn) ||
+	    sqlite_number(s, "SELECT turn FROM fence", &number) ||
 	    sqlite_number(s, "SELECT journal FROM fence", &key))
 		return sqlite_refuse(s, "reading its last batches");
 	s->epoch = (uint64_t)epoch;
 	s->digest = (uint64_t)digest;
-	s->turn = s->moved_turn = (uint64_t)turn;
+	s->last_batch = s->checkpointed = (uint64_t)number;
 	return key ? read_journal(s, (uint64_t)key) : OK;
 }
 
-int sqlite_repeat_turns(struct store_sqlite *s)
+int sqlite_replay_journal(struct store_sqlite *s)
 {
-	int rc = sqlite_read_turns(s);
+	int rc = sqlite_read_journal(s);
 
 	if (rc != OK)
 		return rc;

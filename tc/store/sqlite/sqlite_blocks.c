@@ -12,7 +12,7 @@
  *
  *   id      number / BLOCK of each of them
  *   status  how many they are
- *   body    their rows by number, each as turn_put() has it, behind its changed_ms
+ *   body    their rows by number, each as batch_put() has it, behind its changed_ms
  *   heads   for the views, which cannot read that:
  *           {"NUMBER": [gtx, status, name, changed_ms], …}; tombstones have no view
  *
@@ -36,12 +36,12 @@ bool sqlite_shares_rows(enum row_table table)
 static bool next_row(struct reader *r, struct row *row, uint64_t *changed_ms)
 {
 	struct effect fx = { .type = FX_DELETE };
-	uint64_t place;
+	uint64_t line;
 
 	if (reader_left(r) == 0)
 		return false;
 	*changed_ms = read_u64(r);
-	if (!turn_next(r, &fx, &place) || fx.type != FX_PUT)
+	if (!batch_next(r, &fx, &line) || fx.type != FX_PUT)
 		r->failed = true;
 	*row = fx.row;
 	return !r->failed;
@@ -353,7 +353,7 @@ int sqlite_renew_blocks(struct store_sqlite *s, enum row_table table,
 			rc = renew_block(s, &block, &body);
 		block.id = fx.row.id / BLOCK;
 		buf_clear(&one);
-		turn_put(&one, &fx, 0);
+		batch_put(&one, &fx, 0);
 		if (rc == SQLITE_OK && buf_error(&one) != OK)
 			rc = SQLITE_NOMEM;
 		if (rc == SQLITE_OK && one.len > LONG) {

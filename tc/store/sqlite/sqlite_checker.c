@@ -56,17 +56,17 @@ static void *run(void *arg)
 	char *found;
 	int rc = look(s->checker.db, &found);
 
-	mover_hold(s);
+	sqlite_lock(s);
 	/* Without memory, or time to finish, nothing is known: the next start asks. */
 	if (rc != SQLITE_NOMEM && rc != SQLITE_INTERRUPT &&
-	    !atomic_load(&s->mover.broken)) {
-		s->mover.fault = judge(s, rc, found);
-		if (s->mover.fault != OK) {
+	    !atomic_load(&s->checkpointer.broken)) {
+		s->checkpointer.fault = judge(s, rc, found);
+		if (s->checkpointer.fault != OK) {
 			sqlite_checkpoint_on_close(s, false);
-			atomic_store(&s->mover.broken, true);
+			atomic_store(&s->checkpointer.broken, true);
 		}
 	}
-	mover_release(s);
+	sqlite_unlock(s);
 	sqlite3_free(found);
 	atomic_store(&s->checker.busy, false);
 	return NULL;
@@ -124,9 +124,9 @@ void checker_stop(struct store_sqlite *s)
 	const struct timespec pause = { .tv_nsec = 1000000 };
 
 	/* The mover may be about to begin it. */
-	mover_hold(s);
+	sqlite_lock(s);
 	c->planned = false;
-	mover_release(s);
+	sqlite_unlock(s);
 	if (!c->db)
 		return;
 	for (; checker_busy(s); (void)nanosleep(&pause, NULL))

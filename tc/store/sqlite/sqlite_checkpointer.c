@@ -4,9 +4,9 @@
 
 /* ---- the lock ---- */
 
-void mover_hold(struct store_sqlite *s)
+void sqlite_lock(struct store_sqlite *s)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 
 	if (!m->threaded)
 		return;
@@ -15,9 +15,9 @@ void mover_hold(struct store_sqlite *s)
 	(void)atomic_fetch_sub(&m->wanted, 1);
 }
 
-void mover_release(struct store_sqlite *s)
+void sqlite_unlock(struct store_sqlite *s)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 
 	if (!m->threaded)
 		return;
@@ -26,9 +26,9 @@ void mover_release(struct store_sqlite *s)
 }
 
 /* It keeps the lock meanwhile, as this is called from within SQLite, too. */
-static void rest(void *mover)
+static void rest(void *checkpointer)
 {
-	struct mover *m = mover;
+	struct sqlite_checkpointer *m = checkpointer;
 
 	if (atomic_load(&m->wanted) == 0)
 		pace_keep(&m->pace);
@@ -36,7 +36,7 @@ static void rest(void *mover)
 
 void sqlite_breathe(struct store_sqlite *s)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 
 	rest(m);
 	while (atomic_load(&m->wanted) > 0)
@@ -44,7 +44,7 @@ void sqlite_breathe(struct store_sqlite *s)
 }
 
 /* With the lock, which the mover may have given up to whoever calls. */
-static void wait_until_idle(struct mover *m)
+static void wait_until_idle(struct sqlite_checkpointer *m)
 {
 	pace_hurry(&m->pace);
 	while (atomic_load(&m->busy)) {
@@ -58,14 +58,15 @@ static void wait_until_idle(struct mover *m)
 /* What changed nothing costs no sync. */
 static int end(struct store_sqlite *s, sqlite3_int64 before)
 {
-	uint64_t turn = s->behind->last_turn;
+	uint64_t number = s->behind->last_batch;
 	int rc;
 
-	if (turn < s->moved_turn)
-		turn = s->moved_turn; /* no batch came */
-	if (sqlite3_total_changes64(s->db) == before && turn == s->moved_turn)
+	if (number < s->checkpointed)
+		number = s->checkpointed; /* no batch came */
+	if (sqlite3_total_changes64(s->db) == before &&
+	    number == s->checkpointed)
 		return sqlite_run_bound(s->statements[SQL_ROLLBACK]);
-	rc = sqlite_pass_fence(s, turn, s->key);
+	rc = sqlite_pass_fence(s, number, s->key);
 	return rc == SQLITE_OK ? sqlite_run_bound(s->statements[SQL_COMMIT])
 			       : rc;
 }
@@ -89,10 +90,10 @@ static int write_tables(struct store_sqlite *s, uint64_t wall_ms)
 /* OK, or the store is broken. */
 static int move(struct store_sqlite *s)
 {
-	bool idle = s->mover.wall_ms > 0, check;
+	bool idle = s->checkpointer.wall_ms > 0, check;
 	uint32_t pages =
 		idle ? s->options.wal_pages_idle : s->options.wal_pages_max;
-	int rc = write_tables(s, s->mover.wall_ms);
+	int rc = write_tables(s, s->checkpointer.wall_ms);
 
 	if (rc != SQLITE_OK)
 		return sqlite_fail(s, rc, "writing its tables");
@@ -110,7 +111,7 @@ static int move(struct store_sqlite *s)
 static void *run(void *arg)
 {
 	struct store_sqlite *s = arg;
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 
 	(void)pthread_mutex_lock(&m->lock);
 	while (!m->stop) {
@@ -126,13 +127,13 @@ static void *run(void *arg)
 	return NULL;
 }
 
-int mover_hand_over(struct store_sqlite *s, uint64_t wall_ms)
+int sqlite_hand_over(struct store_sqlite *s, uint64_t wall_ms)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 	struct window *full = s->ahead;
 	int rc;
 
-	mover_hold(s);
+	sqlite_lock(s);
 	wait_until_idle(m);
 	s->base.stats.syncs += s->moved.syncs;
 	s->base.stats.sync_us_total += s->moved.sync_us_total;
@@ -150,15 +151,15 @@ int mover_hand_over(struct store_sqlite *s, uint64_t wall_ms)
 			m->stop = true;
 		}
 	}
-	mover_release(s);
+	sqlite_unlock(s);
 	return rc;
 }
 
 /* ---- life ---- */
 
-int mover_start(struct store_sqlite *s)
+int sqlite_checkpointer_start(struct store_sqlite *s)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 	int rc;
 
 	(void)pthread_mutex_init(&m->lock, NULL);
@@ -171,17 +172,17 @@ int mover_start(struct store_sqlite *s)
 	return rc;
 }
 
-void mover_stop(struct store_sqlite *s)
+void sqlite_checkpointer_stop(struct store_sqlite *s)
 {
-	struct mover *m = &s->mover;
+	struct sqlite_checkpointer *m = &s->checkpointer;
 
 	if (!m->threaded)
 		return;
-	mover_hold(s);
+	sqlite_lock(s);
 	wait_until_idle(m);
 	m->stop = true;
 	(void)pthread_cond_signal(&m->work);
-	mover_release(s);
+	sqlite_unlock(s);
 	(void)pthread_join(m->thread, NULL);
 	m->threaded = false;
 	(void)pthread_cond_destroy(&m->passed);

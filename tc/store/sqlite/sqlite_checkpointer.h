@@ -27,7 +27,7 @@
 
 struct store_sqlite;
 
-struct mover {
+struct sqlite_checkpointer {
 	bool threaded;
 	pthread_t thread;
 	pthread_mutex_t lock;
@@ -45,16 +45,16 @@ struct mover {
 };
 
 /* 0, or an errno. */
-int mover_start(struct store_sqlite *s);
+int sqlite_checkpointer_start(struct store_sqlite *s);
 /* Waits for what it is writing. Fine if it was never started. */
-void mover_stop(struct store_sqlite *s);
+void sqlite_checkpointer_stop(struct store_sqlite *s);
 
 /* Have the tables take over what `ahead` has; it is empty afterwards. Waits if
  * the mover is busy. SQLite's code, of the journal. */
-int mover_hand_over(struct store_sqlite *s, uint64_t wall_ms);
+int sqlite_hand_over(struct store_sqlite *s, uint64_t wall_ms);
 
 /* To read the tables, and `behind`. */
-void mover_hold(struct store_sqlite *s);
-void mover_release(struct store_sqlite *s);
+void sqlite_lock(struct store_sqlite *s);
+void sqlite_unlock(struct store_sqlite *s);
 
 #endif

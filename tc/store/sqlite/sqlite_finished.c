@@ -134,10 +134,10 @@ static void add_story(struct shared *row, const struct entry *e,
 
 	json_array(j, number);
 	for (const struct line *l = e->first; l; l = l->next) {
-		uint64_t place = 0;
-		struct effect fx = entry_effect(l->at, &place);
+		uint64_t line = 0;
+		struct effect fx = entry_effect(l->at, &line);
 		const struct history *h = &fx.history;
-		const uint64_t numbers[] = { place,     h->wall_ms, h->kind,
+		const uint64_t numbers[] = { line,      h->wall_ms, h->kind,
 					     h->branch, h->task,    h->attempt,
 					     h->says,   h->code,    h->number };
 
@@ -217,8 +217,8 @@ int sqlite_put_finished(struct store_sqlite *s, const struct change *changes,
 
 	for (size_t i = 0; i < n && rc == SQLITE_OK; i++) {
 		const struct entry *e = changes[i].entry;
-		uint64_t place;
-		struct effect fx = entry_effect(e->at, &place);
+		uint64_t line;
+		struct effect fx = entry_effect(e->at, &line);
 
 		rc = add(&row, &fx.archive,
 			 sqlite_has_short_story(s, e) ? e : NULL);

@@ -57,18 +57,18 @@ struct store_sqlite {
 	uint64_t key; /* the journal's */
 	struct window windows[2];
 	struct window *ahead;  /* takes in new batches */
-	uint64_t turn;         /* the last batch */
+	uint64_t last_batch;   /* the last batch */
 	uint64_t history_line; /* the next line's place */
 	uint64_t next_audit;
 	uint64_t tidied_ms;
 	struct syncer syncer;
 	struct checker checker;
 
-	/* What the mover writes (sqlite_mover.h) */
-	struct mover mover;
+	/* What the mover writes (sqlite_checkpointer.h) */
+	struct sqlite_checkpointer checkpointer;
 	struct window *behind;
-	uint64_t moved_turn; /* up to that one the tables have it all */
-	uint64_t digest;     /* sum of the checksums of all rows */
+	uint64_t checkpointed; /* up to that one the tables have it all */
+	uint64_t digest;       /* sum of the checksums of all rows */
 	/* No row had a higher id yet, and none below zero a lower one. */
 	int64_t top[ROW_TABLES];
 	uint64_t top_long[ROW_TABLES];
@@ -190,7 +190,7 @@ MUST_CHECK int sqlite_create(struct store_sqlite *s);
 /* Bring a file of an older format to this one, all or nothing. */
 MUST_CHECK int sqlite_upgrade(struct store_sqlite *s);
 
-/* Checksums of rows from older formats (sqlite_renew.c); zeroed. */
+/* Checksums of rows from older formats (sqlite_upgrade.c); zeroed. */
 struct renewal {
 	uint64_t was, sum;  /* of all rows so far */
 	struct row damaged; /* its table and id */
@@ -286,20 +286,20 @@ int sqlite_renew_finished(struct store_sqlite *s, sqlite3_stmt *old);
 /* Of a statement with what FINISHED_COLUMNS has; borrowed from it. */
 struct archive sqlite_column_archive(sqlite3_stmt *st);
 
-/* ---- batches (sqlite_turn.c) ---- */
+/* ---- batches (sqlite_batch.c) ---- */
 
 /* Write all that a batch changes into the journal, without a sync. SQLite's
  * code. */
-int sqlite_write_turn(struct store_sqlite *s, const struct effect *effects,
-		      size_t n, uint64_t wall_ms);
+int sqlite_append_batch(struct store_sqlite *s, const struct effect *effects,
+			size_t n, uint64_t wall_ms);
 /* Write what a window has into the tables. SQLite's code. */
 int sqlite_put_window(struct store_sqlite *s, struct window *w);
 /* Have the window `ahead` take in what no table has yet, and know the fence's row. OK,
  * E_CORRUPT, E_IO or E_NOMEM with a story. */
-MUST_CHECK int sqlite_read_turns(struct store_sqlite *s);
+MUST_CHECK int sqlite_read_journal(struct store_sqlite *s);
 /* The same, and bring the tables up to the last batch, in the transaction that is open;
  * the sum of their checksums changes with them. */
-MUST_CHECK int sqlite_repeat_turns(struct store_sqlite *s);
+MUST_CHECK int sqlite_replay_journal(struct store_sqlite *s);
 /* Between two entries: let those in who wait for the lock. */
 void sqlite_breathe(struct store_sqlite *s);
 
@@ -338,7 +338,7 @@ int sqlite_prune_for(struct store_sqlite *s, size_t coming);
 int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 		 bool *more);
 
-/* ---- questions (sqlite_ask.c) ---- */
+/* ---- questions (sqlite_query.c) ---- */
 
 int sqlite_archived(struct store *s, uint64_t before, size_t limit,
 		    bool (*each)(void *ctx, const struct archive *), void *ctx);

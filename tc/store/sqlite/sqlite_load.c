@@ -99,11 +99,11 @@ static int load_window(struct loading *ld)
 		const struct entry *e =
 			CONTAINER_OF(node, struct entry, by_age);
 		struct effect fx;
-		uint64_t place;
+		uint64_t line;
 
 		if (rc != OK || e->kind != ENTRY_ROW || e->gone)
 			continue;
-		fx = entry_effect(e->at, &place);
+		fx = entry_effect(e->at, &line);
 		rc = ld->each(ld->ctx, &fx.row);
 	}
 	return rc;
@@ -169,7 +169,7 @@ static int take_journal(struct store_sqlite *s)
 	rc = journal_renew(s->journal, s->key, &s->ahead->batches);
 	if (rc != SQLITE_OK)
 		return sqlite_refuse_code(s, rc, "renewing its journal");
-	if (sqlite_pass_fence(s, s->moved_turn, s->key) != SQLITE_OK ||
+	if (sqlite_pass_fence(s, s->checkpointed, s->key) != SQLITE_OK ||
 	    sqlite_run(s, "COMMIT") != SQLITE_OK)
 		return sqlite_refuse(s, "taking the next epoch");
 	rc = journal_forget(s->journal, s->epoch);
@@ -203,7 +203,7 @@ static int load_all(struct store_sqlite *s,
 		return rc;
 	if (sqlite_run(s, "BEGIN IMMEDIATE") != SQLITE_OK)
 		return sqlite_refuse(s, "reading the rows");
-	rc = sqlite_read_turns(s);
+	rc = sqlite_read_journal(s);
 	if (rc == OK)
 		rc = load_all_rows(&ld);
 	if (rc == OK)
@@ -244,7 +244,8 @@ int sqlite_load(struct store *base,
 	if (rc == OK && sqlite_run(s, "PRAGMA cache_size=-16384") != SQLITE_OK)
 		rc = sqlite_refuse(s, "preparing statements");
 	if (rc == OK && s->options.threaded &&
-	    (mover_start(s) != 0 || syncer_start(&s->syncer, s->journal) != 0))
+	    (sqlite_checkpointer_start(s) != 0 ||
+	     syncer_start(&s->syncer, s->journal) != 0))
 		rc = store_refuse(base, E_NOMEM,
 				  "%s: no thread can be started for it; look "
 				  "at the limits of this user and service",

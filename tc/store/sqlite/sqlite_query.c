@@ -12,7 +12,7 @@ static int query(struct store *base, const char *sql, uint64_t number,
 
 	if (!s->epoch)
 		return E_STATE;
-	mover_hold(s);
+	sqlite_lock(s);
 	if (window_look(s->ahead) != OK || window_look(s->behind) != OK)
 		rc = store_refuse(base, rc, "out of memory");
 	else if (sqlite3_prepare_v2(s->db, sql, -1, st, NULL) != SQLITE_OK)
@@ -20,7 +20,7 @@ static int query(struct store *base, const char *sql, uint64_t number,
 	else
 		rc = OK;
 	if (rc != OK) {
-		mover_release(s);
+		sqlite_unlock(s);
 		return rc;
 	}
 	(void)sqlite3_bind_int64(*st, 1, (sqlite3_int64)number);
@@ -36,7 +36,7 @@ static int query_end(struct store *base, sqlite3_stmt *st)
 			 ? OK
 			 : sqlite_refuse(s, "reading the archive");
 
-	mover_release(s);
+	sqlite_unlock(s);
 	return rc;
 }
 
@@ -117,8 +117,8 @@ static bool next_newest(struct merged *m, const struct entry **e)
 /* Without what may be long. */
 static struct archive entry_archive(const struct entry *e)
 {
-	uint64_t place;
-	struct archive a = entry_effect(e->at, &place).archive;
+	uint64_t line;
+	struct archive a = entry_effect(e->at, &line).archive;
 
 	a.detail = a.unconfirmed = BYTES("");
 	return a;
@@ -179,7 +179,7 @@ int sqlite_archived_one(struct store *s, uint64_t number,
 	const struct entry *e;
 	struct archive a;
 	sqlite3_stmt *st;
-	uint64_t place;
+	uint64_t line;
 	bool found;
 	int rc = query(s,
 		       FINISHED_WHOLE
@@ -191,7 +191,7 @@ int sqlite_archived_one(struct store *s, uint64_t number,
 	e = find_story(CONTAINER_OF(s, struct store_sqlite, base), number);
 	found = e || sqlite3_step(st) == SQLITE_ROW;
 	if (found) {
-		a = e ? entry_effect(e->at, &place).archive
+		a = e ? entry_effect(e->at, &line).archive
 		      : sqlite_column_archive(st);
 		each(ctx, &a);
 	}
@@ -207,10 +207,10 @@ static void each_line(const struct window *w, uint64_t number, uint64_t from,
 	const struct entry *e = window_story(w, number);
 
 	for (const struct line *l = e ? e->first : NULL; l; l = l->next) {
-		uint64_t place = 0;
-		struct effect fx = entry_effect(l->at, &place);
+		uint64_t line = 0;
+		struct effect fx = entry_effect(l->at, &line);
 
-		if (place >= from)
+		if (line >= from)
 			each(ctx, &fx.history);
 	}
 }
@@ -276,9 +276,9 @@ int sqlite_audits(struct store *s, uint64_t before, size_t limit,
 	rc = find_newest(s, st, ENTRY_AUDIT, before, limit, &list);
 	for (; rc == OK && more && limit > 0 && next_newest(&list, &e);
 	     limit--) {
-		uint64_t place;
-		struct audit a = e ? entry_effect(e->at, &place).audit
-				   : column_audit(st);
+		uint64_t line;
+		struct audit a =
+			e ? entry_effect(e->at, &line).audit : column_audit(st);
 
 		more = each(ctx, &a);
 	}

@@ -128,8 +128,8 @@ static int repeat_turns(struct store_reader *r)
 		return sqlite_refuse(s, "reading it");
 	rc = sqlite_prepare(s);
 	if (rc == OK)
-		rc = sqlite_repeat_turns(s);
-	if (rc == OK && sqlite_pass_fence(s, s->turn, 0) != SQLITE_OK)
+		rc = sqlite_replay_journal(s);
+	if (rc == OK && sqlite_pass_fence(s, s->last_batch, 0) != SQLITE_OK)
 		rc = sqlite_refuse(s, "reading its last batches");
 	sqlite_unprepare(s);
 	r->torn |= rc == E_CORRUPT;

@@ -116,7 +116,7 @@ int sqlite_pass_fence(struct store_sqlite *s, uint64_t turn, uint64_t key)
 	(void)sqlite3_bind_int64(st, 3, (sqlite3_int64)turn);
 	(void)sqlite3_bind_int64(st, 4, (sqlite3_int64)key);
 	(void)sqlite3_bind_int(st, 5, atomic_load(&s->checker.sound));
-	s->moved_turn = turn;
+	s->checkpointed = turn;
 	return sqlite_run_bound(st);
 }
 
@@ -201,7 +201,7 @@ static void settle(struct store_sqlite *s)
 {
 	if (sqlite_run_bound(s->statements[SQL_BEGIN]) == SQLITE_OK &&
 	    sqlite_put_window(s, s->ahead) == SQLITE_OK &&
-	    sqlite_pass_fence(s, s->turn, 0) == SQLITE_OK &&
+	    sqlite_pass_fence(s, s->last_batch, 0) == SQLITE_OK &&
 	    sqlite_run_bound(s->statements[SQL_COMMIT]) == SQLITE_OK) {
 		journal_remove(s->journal);
 		s->journal = NULL;
@@ -224,7 +224,7 @@ static void close_store(struct store *base)
 		(void)sqlite_end(base);
 	syncer_stop(&s->syncer);
 	checker_stop(s);
-	mover_stop(s);
+	sqlite_checkpointer_stop(s);
 	if (s->epoch && sqlite_judge(s) == OK)
 		settle(s);
 	journal_close(s->journal);

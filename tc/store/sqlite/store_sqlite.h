@@ -6,12 +6,12 @@
  *
  * How it keeps its word
  * ---------------------
- *  - What a batch changes is one value (turn.h), appended to a journal beside the
+ *  - What a batch changes is one value (batch.h), appended to a journal beside the
  *    file: one write and, if it has to be durable, one sync (journal.h). A batch
  *    that need not be durable reaches the kernel, so it survives kill -9; the next
  *    durable one carries it along.
  *  - The tables take over the batches of window_ms together, in one transaction
- *    and by a thread of its own (sqlite_mover.h): at any moment they are what some
+ *    and by a thread of its own (sqlite_checkpointer.h): at any moment they are what some
  *    batch left. A row that came and went in between never reaches them; most do.
  *    A load repeats the batches behind that.
  *  - WAL with synchronous=FULL, moved into the file by checkpoints of our own. A

@@ -57,7 +57,7 @@ static int see_count(void *ctx, const struct row *row)
 /* Take over, whoever leads; who writes between our look and our take is tried again. */
 static void take_over(struct leader *l, uint64_t round)
 {
-	const struct store_far_options options = {
+	const struct store_remote_options options = {
 		.place = { .url = l->url,
 			   .password = "treaty",
 			   .timeout_ms = PATIENCE_MS },
@@ -80,7 +80,8 @@ static void take_over(struct leader *l, uint64_t round)
 	do {
 		store_close(l->s);
 		assert_int_equal(
-			store_far_new(&l->s, &mem_heap, &options, &error), OK);
+			store_remote_new(&l->s, &mem_heap, &options, &error),
+			OK);
 		rc = store_load(l->s, see_count, l, &l->epoch);
 	} while (rc == E_CONFLICT || rc == E_IO);
 	if (rc != OK)

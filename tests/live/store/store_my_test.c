@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tests/live/support/far_contract.h"
+#include "tests/live/support/remote_contract.h"
 #include "tests/live/support/servers.h"
 #include "tests/live/support/sql.h"
 
@@ -54,7 +54,7 @@ static void test_a_half_sent_turn_keeps_nobody_out(void **state)
 	assert_int_equal(store_group_look(g, &view), OK);
 	assert_true(view.session);
 	assert_int_equal(
-		store_group_take(g, view.epoch, view.turn, BYTES("b"), &epoch),
+		store_group_take(g, view.epoch, view.batch, BYTES("b"), &epoch),
 		OK);
 	store_group_close(g);
 	db_free(half);
@@ -332,7 +332,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		STORE_CONTRACT(T),
-		FAR_CONTRACT(T),
+		REMOTE_CONTRACT(T),
 		T(test_a_half_sent_turn_keeps_nobody_out),
 		T(test_a_turn_longer_than_a_packet_goes_in_parts),
 		T(test_pieces_go_with_their_row),

@@ -287,15 +287,15 @@ static void test_doors_answer_while_the_store_hangs(void **state)
 static void test_a_store_that_went_backwards_is_refused(void **state)
 {
 	char sql[256], flag[64];
-	int64_t turn;
+	int64_t batch;
 
 	(void)state;
 	assert_true(treatyd_start(&l.d, FLAGS));
 	assert_int_equal(treatyd_stop(&l.d), 0); /* none is under way */
-	turn = ask("turn", "treaty_group");
+	batch = ask("turn", "treaty_group");
 	live_print(sql, sizeof sql,
 		   "DELETE FROM %s.treaty_turn WHERE turn > %lld", schema,
-		   (long long)turn - 1);
+		   (long long)batch - 1);
 	(void)sql_ask(servers.postgresql, sql);
 	live_print(sql, sizeof sql,
 		   "UPDATE %s.treaty_group SET turn = turn - 1", schema);
@@ -303,7 +303,7 @@ static void test_a_store_that_went_backwards_is_refused(void **state)
 	assert_false(treatyd_start(&l.d, FLAGS));
 	assert_int_equal(treatyd_wait(&l.d), 1);
 	live_print(flag, sizeof flag, "--store-accept-loss=%lld",
-		   (long long)turn);
+		   (long long)batch);
 	assert_true(treatyd_said(&l.d, "turns are missing"));
 	assert_true(treatyd_said(&l.d, flag));
 	assert_true(treatyd_start(&l.d, flag, FLAGS));

@@ -9,7 +9,7 @@
 
 #include "tc/store/remote/remote_kind.h"
 #include "tc/store/remote/remote_sql.h"
-#include "tests/live/support/far_contract.h"
+#include "tests/live/support/remote_contract.h"
 #include "tests/live/support/servers.h"
 #include "tests/live/support/sql.h"
 
@@ -40,7 +40,7 @@ static void test_a_half_sent_turn_keeps_nobody_out(void **state)
 		   strchr(f->url, '=') + 1);
 	sql_do(half, sql);
 	assert_int_equal(
-		store_group_take(g, view.epoch, view.turn, BYTES("b"), &epoch),
+		store_group_take(g, view.epoch, view.batch, BYTES("b"), &epoch),
 		OK);
 	store_group_close(g);
 	db_free(half);
@@ -148,20 +148,21 @@ static void test_an_answer_may_take_long_while_it_comes(void **state)
 {
 	struct fixture *f = *state;
 	struct store_place place = { .url = f->url, .timeout_ms = 1000 };
-	struct far_statement s = { .sql = "SELECT repeat('x', 100000), "
-					  "pg_sleep(0.2) "
-					  "FROM generate_series(1, 10)" };
-	struct far_place p;
-	struct far_link l;
+	struct remote_statement s = { .sql = "SELECT repeat('x', 100000), "
+					     "pg_sleep(0.2) "
+					     "FROM generate_series(1, 10)" };
+	struct remote_place p;
+	struct remote_link l;
 
-	assert_int_equal(farplace_init(&p, &mem_heap, &place, &f->error), OK);
-	farlink_init(&l, &p, -1);
-	if (farlink_run(&l, "reading", &s, 1) != OK)
-		fail_msg("%s", farlink_error(&l));
+	assert_int_equal(remote_place_init(&p, &mem_heap, &place, &f->error),
+			 OK);
+	remote_link_init(&l, &p, -1);
+	if (remote_link_run(&l, "reading", &s, 1) != OK)
+		fail_msg("%s", remote_link_error(&l));
 	assert_int_equal(s.result.n, 10);
-	farstatements_clear(&s, 1);
-	farlink_fini(&l);
-	farplace_fini(&p);
+	remote_statements_clear(&s, 1);
+	remote_link_fini(&l);
+	remote_place_fini(&p);
 }
 
 /* A primary was lost with our epoch, and on its replica somebody else took the one with
@@ -253,7 +254,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
 		STORE_CONTRACT(T),
-		FAR_CONTRACT(T),
+		REMOTE_CONTRACT(T),
 		T(test_a_half_sent_turn_keeps_nobody_out),
 		T(test_few_sessions_wait_for_a_lost_replica),
 		T(test_turns_are_not_sent_beside_themselves),

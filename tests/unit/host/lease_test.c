@@ -19,7 +19,7 @@ struct watcher {
 static void watcher_init(struct watcher *w)
 {
 	*w = (struct watcher){ .now = 100000,
-			       .next = { .epoch = 7, .turn = 40 } };
+			       .next = { .epoch = 7, .batch = 40 } };
 	lease_init(&w->l, LEASE, w->now);
 }
 
@@ -49,7 +49,7 @@ static void test_a_leader_that_stands_still_is_followed(void **state)
 
 	(void)state;
 	watcher_init(&w);
-	for (unsigned i = 0; i < 50; i++, w.next.turn += i % 2)
+	for (unsigned i = 0; i < 50; i++, w.next.batch += i % 2)
 		assert_int_equal(look(&w), LEASE_WAIT);
 	assert_true(lease_has_leader(&w.l, w.now));
 	assert_in_range(until_take(&w), LEASE - 10, LEASE + 510);
@@ -80,12 +80,12 @@ static void test_where_nobody_leads_it_takes_over_at_once(void **state)
 
 	(void)state;
 	watcher_init(&w);
-	w.next.epoch = w.next.turn = 0;
+	w.next.epoch = w.next.batch = 0;
 	assert_int_equal(look(&w), LEASE_TAKE);
 	watcher_init(&w);
 	(void)look(&w);
 	w.next.released = true;
-	w.next.turn++;
+	w.next.batch++;
 	assert_int_equal(look(&w), LEASE_TAKE);
 }
 
@@ -137,7 +137,7 @@ static void test_after_a_pause_of_its_own_it_counts_anew(void **state)
 static void test_a_late_answer_counts_from_its_question(void **state)
 {
 	struct lease l;
-	struct lease_sight s = { .epoch = 7, .turn = 40 };
+	struct lease_sight s = { .epoch = 7, .batch = 40 };
 
 	(void)state;
 	lease_init(&l, LEASE, 1000);
@@ -215,7 +215,7 @@ static void test_nobody_leads_while_another_answers_from_memory(void **state)
 		(void)look(&w);
 		lease_sent(&leader, w.now); /* its last turn, seen at once */
 		lease_confirmed(&leader, w.now);
-		w.next.turn++;
+		w.next.batch++;
 		(void)until_take(&w);
 		assert_false(lease_holds(&leader, w.now - 1900));
 	}

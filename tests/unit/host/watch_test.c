@@ -258,7 +258,7 @@ static void test_two_nodes_of_one_name_are_noticed(void **state)
 	twin = node(f, "a", "tcp://b:7090");
 	for (int ms = 0; watch_refuses(twin, &error) == OK; ms += 10) {
 		assert_true(ms < PATIENCE_MS);
-		group_memory_turn(&f->m);
+		group_memory_batch(&f->m);
 		(void)watch_lead(twin);
 		(void)poll(NULL, 0, 10);
 	}
@@ -281,7 +281,7 @@ static void test_a_last_turn_is_of_no_twin(void **state)
 	lead(killed);
 	a = node(f, "a", "tcp://a:7090");
 	await_report(f, a, "\"epoch\":\"1\"");
-	group_memory_turn(&f->m);
+	group_memory_batch(&f->m);
 	await_report(f, a, "\"turn\":\"1\"");
 	assert_int_equal(watch_refuses(a, &error), OK);
 	group_memory_session(&f->m, false);

@@ -10,9 +10,10 @@
 
 /* All that a text becomes, one statement after another; their number in *n. */
 static const char *write_all(struct buf *out, const char *sql,
-			     const struct far_args *args, size_t packet, int *n)
+			     const struct remote_args *args, size_t packet,
+			     int *n)
 {
-	const struct far_statement s = { .sql = sql, .args = args };
+	const struct remote_statement s = { .sql = sql, .args = args };
 	struct my_writing w;
 
 	buf_clear(out);
@@ -24,16 +25,17 @@ static const char *write_all(struct buf *out, const char *sql,
 
 static void test_values_stand_where_they_belong(void **state)
 {
-	struct far_args a = { 0 };
+	struct remote_args a = { 0 };
 	struct buf out;
 	int n;
 
 	(void)state;
 	buf_init(&out, &mem_heap);
-	farargs_number(&a, 7);
-	farargs_number(&a, UINT64_MAX);
-	farargs_bytes(&a, (struct bytes){ (const uint8_t *)"a'b\\c\0d", 7 });
-	farargs_bytes(&a, BYTES(""));
+	remote_args_number(&a, 7);
+	remote_args_number(&a, UINT64_MAX);
+	remote_args_bytes(&a,
+			  (struct bytes){ (const uint8_t *)"a'b\\c\0d", 7 });
+	remote_args_bytes(&a, BYTES(""));
 	assert_string_equal(
 		write_all(&out, "UPDATE t SET a = $3, b = $4; DELETE $1, $2",
 			  &a, 65536, &n),
@@ -44,21 +46,21 @@ static void test_values_stand_where_they_belong(void **state)
 
 static void test_columns_are_lists_or_rows(void **state)
 {
-	struct far_column ids, names;
-	struct far_args rows = { 0 }, list = { 0 };
+	struct remote_column ids, names;
+	struct remote_args rows = { 0 }, list = { 0 };
 	struct buf out;
 	int n;
 
 	(void)state;
 	buf_init(&out, &mem_heap);
-	farcolumn_init(&ids, &mem_heap, true);
-	farcolumn_init(&names, &mem_heap, false);
+	remote_column_init(&ids, &mem_heap, true);
+	remote_column_init(&names, &mem_heap, false);
 	for (uint64_t i = 1; i <= 3; i++) {
-		farcolumn_number(&ids, i);
-		farcolumn_bytes(&names, BYTES("$1;"));
+		remote_column_number(&ids, i);
+		remote_column_bytes(&names, BYTES("$1;"));
 	}
-	farargs_column(&rows, &ids);
-	farargs_column(&rows, &names);
+	remote_args_column(&rows, &ids);
+	remote_args_column(&rows, &names);
 	assert_string_equal(
 		write_all(&out, "INSERT VALUES $*", &rows, 65536, &n),
 		"INSERT VALUES (1,'$1;'),(2,'$1;'),(3,'$1;');");
@@ -67,32 +69,32 @@ static void test_columns_are_lists_or_rows(void **state)
 			    "INSERT VALUES (1,'$1;');INSERT VALUES (2,'$1;');"
 			    "INSERT VALUES (3,'$1;');");
 	assert_int_equal(n, 3);
-	farargs_number(&list, 9);
-	farargs_column(&list, &ids);
+	remote_args_number(&list, 9);
+	remote_args_column(&list, &ids);
 	assert_string_equal(
 		write_all(&out, "DELETE $1 IN ($2)", &list, 65536, &n),
 		"DELETE 9 IN (1,2,3);");
-	farcolumn_fini(&ids);
-	farcolumn_fini(&names);
+	remote_column_fini(&ids);
+	remote_column_fini(&names);
 	buf_fini(&out);
 }
 
 /* The statements around it come once. */
 static void test_a_long_value_goes_in_pieces(void **state)
 {
-	struct far_args a = { 0 };
+	struct remote_args a = { 0 };
 	struct buf out;
 	int n;
 
 	(void)state;
 	buf_init(&out, &mem_heap);
-	farargs_bytes(&a, BYTES("abcdefg"));
+	remote_args_bytes(&a, BYTES("abcdefg"));
 	assert_string_equal(
 		write_all(&out, "FENCE;PUT $#, $1#;FENCE", &a, 48, &n),
 		"FENCE;PUT 0, 'abc';PUT 1, 'def';PUT 2, 'g';FENCE;");
 	assert_int_equal(n, 5);
-	a = (struct far_args){ 0 };
-	farargs_bytes(&a, BYTES(""));
+	a = (struct remote_args){ 0 };
+	remote_args_bytes(&a, BYTES(""));
 	assert_string_equal(write_all(&out, "PUT $1#", &a, 48, &n), "PUT '';");
 	buf_fini(&out);
 }

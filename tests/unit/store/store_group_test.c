@@ -25,11 +25,11 @@ static void test_one_of_two_takes_over(void **state)
 	assert_int_equal(store_group_take(a, 0, 0, BYTES("a"), &epoch), OK);
 	assert_int_equal(epoch, 1);
 	assert_int_equal(
-		store_group_take(b, view.epoch, view.turn, BYTES("b"), &epoch),
+		store_group_take(b, view.epoch, view.batch, BYTES("b"), &epoch),
 		E_CONFLICT);
-	group_memory_turn(&m);
+	group_memory_batch(&m);
 	assert_int_equal(store_group_look(b, &view), OK);
-	assert_int_equal(view.turn, 1);
+	assert_int_equal(view.batch, 1);
 	assert_true(view.session && !view.ours && !view.released);
 	assert_true(bytes_equal(view.leader, BYTES("a")));
 	assert_int_equal(store_group_release(a, 1, BYTES("b")), OK);
@@ -53,17 +53,17 @@ static void test_seen_goes_up_only(void **state)
 	buf_init(&error, &mem_heap);
 	assert_int_equal(seen_open(&s, &mem_heap, path, &error), OK);
 	assert_int_equal(seen_last(s).epoch, 0);
-	assert_int_equal(seen_raise(s, &(struct seen_turn){ 2, 7, 100 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_turn){ 2, 7, 99 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_turn){ 2, 8, 101 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_turn){ 1, 7, 101 }), OK);
-	assert_int_equal(seen_last(s).turn, 100);
+	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 7, 100 }), OK);
+	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 7, 99 }), OK);
+	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 8, 101 }), OK);
+	assert_int_equal(seen_raise(s, &(struct seen_batch){ 1, 7, 101 }), OK);
+	assert_int_equal(seen_last(s).batch, 100);
 	seen_close(s);
 	assert_int_equal(seen_open(&s, &mem_heap, path, &error), OK);
-	assert_int_equal(seen_last(s).turn, 100);
+	assert_int_equal(seen_last(s).batch, 100);
 	assert_int_equal(seen_last(s).mark, 7);
-	assert_int_equal(seen_raise(s, &(struct seen_turn){ 3, 9, 50 }), OK);
-	assert_int_equal(seen_last(s).turn, 50);
+	assert_int_equal(seen_raise(s, &(struct seen_batch){ 3, 9, 50 }), OK);
+	assert_int_equal(seen_last(s).batch, 50);
 	seen_close(s);
 	assert_int_equal(truncate(path, 20), 0);
 	assert_int_equal(seen_open(&s, &mem_heap, path, &error), E_CORRUPT);

@@ -65,17 +65,18 @@ static const char *const tables[] = {
 	 "VALUES(1, $1, 0, 0, 0, 0, 0, '', '', 0, '', 0, '')"),
 };
 
-int my_make_tables(struct far_link *l)
+int my_make_tables(struct remote_link *l)
 {
-	struct far_args format = { 0 };
+	struct remote_args format = { 0 };
 	int rc = OK;
 
-	farargs_number(&format, STORE_FAR_FORMAT);
+	remote_args_number(&format, STORE_REMOTE_FORMAT);
 	for (size_t i = 0; i < ARRAY_LEN(tables) && rc == OK; i++) {
-		struct far_statement s = { .sql = tables[i], .args = &format };
+		struct remote_statement s = { .sql = tables[i],
+					      .args = &format };
 
-		rc = farlink_run(l, "making its tables", &s, 1);
-		farstatements_clear(&s, 1);
+		rc = remote_link_run(l, "making its tables", &s, 1);
+		remote_statements_clear(&s, 1);
 	}
 	return rc;
 }
@@ -87,41 +88,42 @@ int my_make_tables(struct far_link *l)
 	"AND p.id <> CONNECTION_ID() AND p.user = SUBSTRING_INDEX(USER(), "    \
 	"'@', 1) AND g.epoch = $1"
 
-int my_end_sessions(struct far_link *l, uint64_t epoch)
+int my_end_sessions(struct remote_link *l, uint64_t epoch)
 {
 	static const char doing[] = "ending the old leader's session";
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = SESSIONS, .args = &args };
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = SESSIONS, .args = &args };
 	int rc;
 
-	farargs_number(&args, epoch);
-	rc = farlink_run(l, doing, &s, 1);
+	remote_args_number(&args, epoch);
+	rc = remote_link_run(l, doing, &s, 1);
 	for (int i = 0; rc == OK && i < s.result.n; i++) {
-		struct far_args id = { 0 };
-		struct far_statement kill = { .sql = "KILL $1", .args = &id };
+		struct remote_args id = { 0 };
+		struct remote_statement kill = { .sql = "KILL $1",
+						 .args = &id };
 
-		farargs_number(&id, far_number(&s.result, i, 0));
-		rc = farlink_run(l, doing, &kill, 1);
+		remote_args_number(&id, remote_number(&s.result, i, 0));
+		rc = remote_link_run(l, doing, &kill, 1);
 		if (rc == E_IO) /* it has gone meanwhile */
 			rc = OK;
-		farstatements_clear(&kill, 1);
+		remote_statements_clear(&kill, 1);
 	}
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return rc;
 }
 
 /* ---- what SHOW shows ---- */
 
-static struct bytes shown(const struct far_result *r, const char *name)
+static struct bytes shown(const struct remote_result *r, const char *name)
 {
 	for (int i = 0; i < r->n; i++)
-		if (bytes_equal(far_bytes(r, i, 0), bytes_of(name)))
-			return far_bytes(r, i, 1);
+		if (bytes_equal(remote_bytes(r, i, 0), bytes_of(name)))
+			return remote_bytes(r, i, 1);
 	return BYTES("");
 }
 
 /* A node of a cluster has a commit when every other one has received it. */
-static enum group_copies judge(const struct far_result *r)
+static enum group_copies judge(const struct remote_result *r)
 {
 	if (bytes_equal(shown(r, "wsrep_ready"), BYTES("ON")))
 		return my_number(shown(r, "wsrep_cluster_size")) > 1
@@ -134,26 +136,26 @@ static enum group_copies judge(const struct far_result *r)
 							   : COPIES_NONE;
 }
 
-int my_copies(struct far_link *l, enum group_copies *out)
+int my_copies(struct remote_link *l, enum group_copies *out)
 {
-	struct far_statement s = {
+	struct remote_statement s = {
 		.sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
 		       "('wsrep_ready', 'wsrep_cluster_size', "
 		       "'Rpl_semi_sync_master_status', "
 		       "'Rpl_semi_sync_source_status', 'Slaves_connected')"
 	};
-	int rc = farlink_run(l, "looking for its replicas", &s, 1);
+	int rc = remote_link_run(l, "looking for its replicas", &s, 1);
 
 	if (rc == OK)
 		*out = judge(&s.result);
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return rc;
 }
 
 /* Unless another node has them. Nothing of a session can change that. */
-static void look_at_syncs(const struct far_link *l,
-			  const struct far_result *status,
-			  const struct far_result *settings)
+static void look_at_syncs(const struct remote_link *l,
+			  const struct remote_result *status,
+			  const struct remote_result *settings)
 {
 	uint64_t log =
 		my_number(shown(settings, "innodb_flush_log_at_trx_commit"));
@@ -171,8 +173,8 @@ static void look_at_syncs(const struct far_link *l,
 
 /* A Galera cluster's own, MariaDB's server_uid (of 10.6.11 on), or MySQL's
  * server_uuid. */
-static struct bytes identity_of(const struct far_result *status,
-				const struct far_result *settings)
+static struct bytes identity_of(const struct remote_result *status,
+				const struct remote_result *settings)
 {
 	struct bytes id = shown(status, "wsrep_cluster_state_uuid");
 
@@ -181,21 +183,22 @@ static struct bytes identity_of(const struct far_result *status,
 	return id.len > 0 ? id : shown(settings, "server_uuid");
 }
 
-int my_identity(struct far_link *l, uint64_t *out)
+int my_identity(struct remote_link *l, uint64_t *out)
 {
-	struct far_statement s[] = {
+	struct remote_statement s[] = {
 		{ .sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
 			 "('wsrep_cluster_state_uuid', 'wsrep_cluster_size')" },
 		{ .sql = "SHOW GLOBAL VARIABLES WHERE Variable_name IN "
 			 "('server_uid', 'server_uuid', 'log_bin', "
 			 "'sync_binlog', 'innodb_flush_log_at_trx_commit')" },
 	};
-	int rc = farlink_run(l, "asking which database it is", s, ARRAY_LEN(s));
+	int rc = remote_link_run(l, "asking which database it is", s,
+				 ARRAY_LEN(s));
 
 	if (rc == OK) {
 		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));
 		look_at_syncs(l, &s[0].result, &s[1].result);
 	}
-	farstatements_clear(s, ARRAY_LEN(s));
+	remote_statements_clear(s, ARRAY_LEN(s));
 	return rc;
 }

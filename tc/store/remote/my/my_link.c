@@ -22,53 +22,53 @@ static uint64_t now_ms(void)
 static const struct {
 	unsigned number;
 	int err;
-	enum far_why why;
+	enum remote_why why;
 	const char *advice; /* "": the server's words say it */
 } errors[] = {
-	{ 1048, E_IO, FAR_FENCED, "" }, /* a fence sets NULL */
-	{ 1146, E_IO, FAR_NO_TABLES,
+	{ 1048, E_IO, REMOTE_FENCED, "" }, /* a fence sets NULL */
+	{ 1146, E_IO, REMOTE_NO_TABLES,
 	  "; its tables were removed: restore a backup" },
-	{ 1205, E_AGAIN, FAR_LOCKED, "" },
-	{ 1213, E_AGAIN, FAR_OTHER, "" }, /* Galera's conflicts, too */
-	{ 1020, E_AGAIN, FAR_OTHER, "" },
-	{ 1412, E_AGAIN, FAR_OTHER, "" }, /* somebody optimizes the table */
+	{ 1205, E_AGAIN, REMOTE_LOCKED, "" },
+	{ 1213, E_AGAIN, REMOTE_OTHER, "" }, /* Galera's conflicts, too */
+	{ 1020, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1412, E_AGAIN, REMOTE_OTHER, "" }, /* somebody optimizes the table */
 	/* Interrupted */
-	{ 1317, E_AGAIN, FAR_OTHER, "" },
-	{ 1969, E_AGAIN, FAR_OTHER, "" },
-	{ 3024, E_AGAIN, FAR_OTHER, "" },
+	{ 1317, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1969, E_AGAIN, REMOTE_OTHER, "" },
+	{ 3024, E_AGAIN, REMOTE_OTHER, "" },
 	/* A node that lost its cluster, or a replica by now: the next session finds
 	 * another one. */
-	{ 1047, E_AGAIN, FAR_OTHER, "" },
-	{ 1290, E_AGAIN, FAR_OTHER, "" },
-	{ 1792, E_AGAIN, FAR_OTHER, "" },
-	{ 1836, E_AGAIN, FAR_OTHER, "" },
-	{ 1021, E_AGAIN, FAR_OTHER, ROOM },
-	{ 1114, E_AGAIN, FAR_OTHER, ROOM },
-	{ 1040, E_AGAIN, FAR_OTHER, "; raise max_connections" },
-	{ 1203, E_AGAIN, FAR_OTHER, "" },
-	{ 1044, E_IO, FAR_OTHER, GRANT },
-	{ 1142, E_IO, FAR_OTHER, GRANT },
-	{ 1227, E_IO, FAR_OTHER, GRANT },
-	{ 1045, E_AGAIN, FAR_OTHER,
+	{ 1047, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1290, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1792, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1836, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1021, E_AGAIN, REMOTE_OTHER, ROOM },
+	{ 1114, E_AGAIN, REMOTE_OTHER, ROOM },
+	{ 1040, E_AGAIN, REMOTE_OTHER, "; raise max_connections" },
+	{ 1203, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1044, E_IO, REMOTE_OTHER, GRANT },
+	{ 1142, E_IO, REMOTE_OTHER, GRANT },
+	{ 1227, E_IO, REMOTE_OTHER, GRANT },
+	{ 1045, E_AGAIN, REMOTE_OTHER,
 	  "; put the password into store_password_file" },
-	{ 1049, E_IO, FAR_OTHER, "; make it: CREATE DATABASE" },
-	{ 1665, E_IO, FAR_OTHER, "; set binlog_format = ROW" },
+	{ 1049, E_IO, REMOTE_OTHER, "; make it: CREATE DATABASE" },
+	{ 1665, E_IO, REMOTE_OTHER, "; set binlog_format = ROW" },
 	/* It stops, or the session has ended: by somebody, for its idleness, or because
 	 * of the network between. */
-	{ 1053, E_CLOSED, FAR_OTHER, "" },
-	{ 1152, E_CLOSED, FAR_OTHER, "" },
-	{ 1156, E_CLOSED, FAR_OTHER, "" },
-	{ 1158, E_CLOSED, FAR_OTHER, "" },
-	{ 1159, E_CLOSED, FAR_OTHER, "" },
-	{ 1160, E_CLOSED, FAR_OTHER, "" },
-	{ 1161, E_CLOSED, FAR_OTHER, "" },
-	{ 1184, E_CLOSED, FAR_OTHER, "" },
-	{ 1927, E_CLOSED, FAR_OTHER, "" },
-	{ 4031, E_CLOSED, FAR_OTHER, "" },
-	{ 0, E_IO, FAR_OTHER, "" },
+	{ 1053, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1152, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1156, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1158, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1159, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1160, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1161, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1184, E_CLOSED, REMOTE_OTHER, "" },
+	{ 1927, E_CLOSED, REMOTE_OTHER, "" },
+	{ 4031, E_CLOSED, REMOTE_OTHER, "" },
+	{ 0, E_IO, REMOTE_OTHER, "" },
 };
 
-int mylink_fail(struct far_link *l, const char *doing, MYSQL *conn)
+int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn)
 {
 	unsigned number = mysql_errno(conn);
 	size_t i = 0;
@@ -76,18 +76,18 @@ int mylink_fail(struct far_link *l, const char *doing, MYSQL *conn)
 	l->over = true;
 	/* Its own: the connection, or no memory. */
 	if (number == 0 || (number >= CR_MIN_ERROR && number <= CR_MAX_ERROR))
-		return farlink_refuse(l, E_CLOSED, doing, mysql_error(conn),
-				      "");
+		return remote_link_refuse(l, E_CLOSED, doing, mysql_error(conn),
+					  "");
 	while (errors[i].number != number && errors[i].number != 0)
 		i++;
 	l->why = errors[i].why;
-	return farlink_refuse(l, errors[i].err, doing, mysql_error(conn),
-			      errors[i].advice);
+	return remote_link_refuse(l, errors[i].err, doing, mysql_error(conn),
+				  errors[i].advice);
 }
 
 /* ---- calls that end in time ---- */
 
-bool mylink_await(struct far_link *l, const char *doing, MYSQL *conn,
+bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
 		  uint64_t patience_ms, int *wanted)
 {
 	uint64_t until = now_ms() + patience_ms, now;
@@ -108,14 +108,14 @@ bool mylink_await(struct far_link *l, const char *doing, MYSQL *conn,
 	*wanted &= MYSQL_WAIT_READ | MYSQL_WAIT_WRITE;
 	if (n > 0 && !fds[1].revents)
 		return true;
-	(void)farlink_refuse(
+	(void)remote_link_refuse(
 		l, E_CLOSED, doing,
 		n == 0 ? "no answer within store_timeout" : "stopped", "");
 	return false;
 }
 
 /* The first answer, too. */
-static int query(struct far_link *l, const char *doing, MYSQL *conn,
+static int query(struct remote_link *l, const char *doing, MYSQL *conn,
 		 struct bytes text)
 {
 	int failed = 0;
@@ -132,7 +132,7 @@ static int query(struct far_link *l, const char *doing, MYSQL *conn,
 }
 
 /* The answer to the next statement of the text. */
-static int next_answer(struct far_link *l, const char *doing, MYSQL *conn)
+static int next_answer(struct remote_link *l, const char *doing, MYSQL *conn)
 {
 	int failed = 0;
 	int wait = mysql_next_result_start(&failed, conn);
@@ -143,13 +143,13 @@ static int next_answer(struct far_link *l, const char *doing, MYSQL *conn)
 		wait = mysql_next_result_cont(&failed, conn, wait);
 	}
 	if (failed < 0)
-		return farlink_refuse(l, E_CLOSED, doing,
-				      "an answer is missing", "");
+		return remote_link_refuse(l, E_CLOSED, doing,
+					  "an answer is missing", "");
 	return failed ? mylink_fail(l, doing, conn) : OK;
 }
 
 /* Its rows, if it has some; *out is NULL without. */
-static int read_rows(struct far_link *l, const char *doing, MYSQL *conn,
+static int read_rows(struct remote_link *l, const char *doing, MYSQL *conn,
 		     MYSQL_RES **out)
 {
 	int wait = mysql_store_result_start(out, conn);
@@ -174,7 +174,7 @@ struct my_rows {
 	const unsigned long *lengths;
 };
 
-struct bytes my_value(const struct far_result *r, int row, int column)
+struct bytes my_value(const struct remote_result *r, int row, int column)
 {
 	struct my_rows *rows = r->native;
 
@@ -209,8 +209,8 @@ void my_clear(void *native)
 }
 
 /* The last rows of a statement's answers count, and all changes. */
-static int take_answer(struct far_link *l, const char *doing,
-		       struct far_result *r)
+static int take_answer(struct remote_link *l, const char *doing,
+		       struct remote_result *r)
 {
 	struct my_session *s = l->session;
 	MYSQL_RES *all = NULL;
@@ -227,21 +227,22 @@ static int take_answer(struct far_link *l, const char *doing,
 	if (!rows) {
 		mysql_free_result(all);
 		l->over = true; /* there may be more answers */
-		return farlink_refuse(l, E_NOMEM, doing, "out of memory", "");
+		return remote_link_refuse(l, E_NOMEM, doing, "out of memory",
+					  "");
 	}
 	*rows = (struct my_rows){ .mem = s->mem, .all = all };
 	if (r->native)
 		my_clear(r->native);
-	*r = (struct far_result){ .kind = &my_kind,
-				  .native = rows,
-				  .n = (int)mysql_num_rows(all),
-				  .changed = r->changed };
+	*r = (struct remote_result){ .kind = &my_kind,
+				     .native = rows,
+				     .n = (int)mysql_num_rows(all),
+				     .changed = r->changed };
 	return OK;
 }
 
 /* ---- statements ---- */
 
-static int too_long(struct far_link *l, const char *doing, size_t max,
+static int too_long(struct remote_link *l, const char *doing, size_t max,
 		    size_t len)
 {
 	buf_clear(&l->error);
@@ -253,15 +254,15 @@ static int too_long(struct far_link *l, const char *doing, size_t max,
 	return E_IO;
 }
 
-static int take_answers(struct far_link *l, const char *doing,
-			struct far_statement *statements, size_t n)
+static int take_answers(struct remote_link *l, const char *doing,
+			struct remote_statement *statements, size_t n)
 {
 	struct my_session *s = l->session;
 	bool first = true;
 	int rc = OK;
 
 	for (size_t i = 0; i < n; i++) {
-		struct far_statement *at = &statements[i];
+		struct remote_statement *at = &statements[i];
 
 		for (; rc == OK && at->answers > 0; at->answers--) {
 			if (!first)
@@ -275,14 +276,15 @@ static int take_answers(struct far_link *l, const char *doing,
 }
 
 /* Send what was written, and take the answers. */
-static int send(struct far_link *l, const char *doing,
-		struct far_statement *statements, size_t n)
+static int send(struct remote_link *l, const char *doing,
+		struct remote_statement *statements, size_t n)
 {
 	struct my_session *s = l->session;
 	int rc;
 
 	if (buf_error(&s->text) != OK)
-		return farlink_refuse(l, E_NOMEM, doing, "out of memory", "");
+		return remote_link_refuse(l, E_NOMEM, doing, "out of memory",
+					  "");
 	if (s->text.len > s->packet)
 		return too_long(l, doing, s->packet, s->text.len);
 	rc = query(l, doing, s->conn, buf_bytes(&s->text));
@@ -292,20 +294,20 @@ static int send(struct far_link *l, const char *doing,
 
 /* Who writes turns, and has written one here, is alone with them: for each to ask the
  * other nodes first takes as long as the commit. Questions still do. */
-static void wait_no_more(struct far_link *l)
+static void wait_no_more(struct remote_link *l)
 {
 	struct my_session *s = l->session;
 
 	s->waits = false;
 	if (query(l, "going on", s->conn,
 		  BYTES("SET SESSION wsrep_sync_wait = 1")) != OK) {
-		farlink_close(l); /* what was asked is done all the same */
-		l->why = FAR_OTHER;
+		remote_link_close(l); /* what was asked is done all the same */
+		l->why = REMOTE_OTHER;
 	}
 }
 
-int my_run(struct far_link *l, const char *doing,
-	   struct far_statement *statements, size_t n)
+int my_run(struct remote_link *l, const char *doing,
+	   struct remote_statement *statements, size_t n)
 {
 	struct my_session *s = l->session;
 	struct my_writing w;

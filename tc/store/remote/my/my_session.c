@@ -40,7 +40,7 @@ static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
 	       mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
 }
 
-static int connect_to(struct far_link *l, const struct mysql_url *u,
+static int connect_to(struct remote_link *l, const struct mysql_url *u,
 		      size_t host)
 {
 	struct my_session *s = l->session;
@@ -53,13 +53,13 @@ static int connect_to(struct far_link *l, const struct mysql_url *u,
 
 	s->conn = mysql_init(NULL);
 	if (!s->conn || mysql_optionsv(s->conn, MYSQL_OPT_NONBLOCK, 0) != 0)
-		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
-				      "");
+		return remote_link_refuse(l, E_NOMEM, "connecting",
+					  "out of memory", "");
 	(void)mysql_optionsv(s->conn, MYSQL_SET_CHARSET_NAME, "binary");
 	(void)mysql_optionsv(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
 			     "program_name", "treatyd");
 	if (!set_tls_options(s->conn, u))
-		return farlink_refuse(
+		return remote_link_refuse(
 			l, E_AGAIN, "connecting",
 			"the client library rejects a TLS parameter of the URL",
 			"");
@@ -73,8 +73,8 @@ static int connect_to(struct far_link *l, const struct mysql_url *u,
 		wait = mysql_real_connect_cont(&done, s->conn, wait);
 	}
 	if (done && u->wants_tls && !mysql_get_ssl_cipher(s->conn))
-		return farlink_refuse(l, E_AGAIN, "connecting",
-				      "the server offers no TLS", "");
+		return remote_link_refuse(l, E_AGAIN, "connecting",
+					  "the server offers no TLS", "");
 	return done ? OK : mylink_fail(l, "connecting", s->conn);
 }
 
@@ -99,40 +99,41 @@ static int connect_to(struct far_link *l, const struct mysql_url *u,
 	"/*!50708 , max_execution_time = 0 */;"                                \
 	"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE"
 
-static bool is_on(const struct far_statement *s)
+static bool is_on(const struct remote_statement *s)
 {
 	return s->result.n == 1 &&
-	       bytes_equal(far_bytes(&s->result, 0, 1), BYTES("ON"));
+	       bytes_equal(remote_bytes(&s->result, 0, 1), BYTES("ON"));
 }
 
 /* Replicas and nodes that lost their cluster take no writes. Others would take a turn, but
  * not the rows that it becomes. */
-static int judge(struct far_link *l, const struct far_statement *s)
+static int judge(struct remote_link *l, const struct remote_statement *s)
 {
 	const char *wrong = NULL, *advice = "";
 	bool galera = is_on(&s[2]);
 
-	if (far_number(&s[1].result, 0, 1) != 0) {
+	if (remote_number(&s[1].result, 0, 1) != 0) {
 		wrong = "it is a replica (read_only)";
 	} else if (galera && !is_on(&s[3])) {
 		wrong = "this node has no cluster";
-	} else if (far_number(&s[1].result, 0, 0) < PACKET_LEAST) {
+	} else if (remote_number(&s[1].result, 0, 0) < PACKET_LEAST) {
 		wrong = "its max_allowed_packet is too small";
 		advice = "; SET GLOBAL max_allowed_packet = 16777216, and in "
 			 "its configuration";
 	} else if (galera && s[4].result.n == 1 &&
-		   far_number(&s[4].result, 0, 1) < WRITES_LEAST) {
+		   remote_number(&s[4].result, 0, 1) < WRITES_LEAST) {
 		wrong = "its wsrep_max_ws_size is too small";
 		advice = "; SET GLOBAL wsrep_max_ws_size = 2147483647 on each "
 			 "node, and in its configuration";
 	}
-	return wrong ? farlink_refuse(l, E_AGAIN, "connecting", wrong, advice)
+	return wrong ? remote_link_refuse(l, E_AGAIN, "connecting", wrong,
+					  advice)
 		     : OK;
 }
 
-static int set_up(struct far_link *l)
+static int set_up(struct remote_link *l)
 {
-	struct far_statement s[] = {
+	struct remote_statement s[] = {
 		{ .sql = SET_UP },
 		/* From MariaDB 12 on read_only is a word. */
 		{ .sql = "SELECT @@max_allowed_packet, "
@@ -146,16 +147,16 @@ static int set_up(struct far_link *l)
 	int rc = my_run(l, "connecting", s, ARRAY_LEN(s));
 
 	if (rc == OK) {
-		session->packet = far_number(&s[1].result, 0, 0);
+		session->packet = remote_number(&s[1].result, 0, 0);
 		galera = is_on(&s[2]);
 		rc = judge(l, s);
 	}
-	farstatements_clear(s, ARRAY_LEN(s));
+	remote_statements_clear(s, ARRAY_LEN(s));
 	if (rc == OK && galera) {
 		/* What another node has committed is there. */
 		s[0].sql = "SET SESSION wsrep_sync_wait = 15";
 		rc = my_run(l, "connecting", s, 1);
-		farstatements_clear(s, 1);
+		remote_statements_clear(s, 1);
 		session->waits = true;
 	}
 	return rc;
@@ -163,7 +164,7 @@ static int set_up(struct far_link *l)
 
 /* The first host that takes writes. Nothing of the caller's was sent yet, so whatever
  * is wrong may be better in a moment. */
-static int try_hosts(struct far_link *l, const struct mysql_url *u)
+static int try_hosts(struct remote_link *l, const struct mysql_url *u)
 {
 	int rc = E_AGAIN;
 
@@ -176,7 +177,7 @@ static int try_hosts(struct far_link *l, const struct mysql_url *u)
 	return rc == OK || rc == E_NOMEM ? rc : E_AGAIN;
 }
 
-static int open_session(struct far_link *l)
+static int open_session(struct remote_link *l)
 {
 	const struct mem *mem = l->place->mem;
 	struct my_session *s = mem_alloc(mem, sizeof *s);
@@ -185,8 +186,8 @@ static int open_session(struct far_link *l)
 	int rc;
 
 	if (!s)
-		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
-				      "");
+		return remote_link_refuse(l, E_NOMEM, "connecting",
+					  "out of memory", "");
 	*s = (struct my_session){ .mem = mem, .packet = PACKET_MIN };
 	buf_init(&s->text, mem);
 	l->session = s;
@@ -196,11 +197,11 @@ static int open_session(struct far_link *l)
 		rc = try_hosts(l, &u);
 	arena_fini(&arena);
 	if (rc != OK)
-		farlink_close(l);
+		remote_link_close(l);
 	return rc;
 }
 
-const struct far_kind my_kind = {
+const struct remote_kind my_kind = {
 	.sql = &my_sql,
 	.read_url = my_read_url,
 	.open = open_session,

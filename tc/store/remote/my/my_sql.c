@@ -1,4 +1,4 @@
-/* What MariaDB and MySQL are told; far_sql.h says what each text is for, and my.h what
+/* What MariaDB and MySQL are told; remote_sql.h says what each text is for, and my.h what
  * stands for values. */
 #include "tc/store/remote/my/my.h"
 
@@ -55,7 +55,7 @@
 	"FROM treaty_group g, treaty_moved m WHERE g.epoch = $1"
 
 /* Turns have no gaps. */
-#define TURNS                                                                  \
+#define BATCHES                                                                \
 	"SELECT turn, wall_ms, checksum, body FROM treaty_turn "               \
 	"WHERE turn > $1 AND turn <= $1 + $2 ORDER BY turn, part"
 
@@ -67,8 +67,8 @@
 
 #define DIGITS(n)    #n
 #define DIGITS_OF(n) DIGITS(n)
-#define ARCHIVE      DIGITS_OF(FAR_LONG_ARCHIVE)
-#define AUDIT        DIGITS_OF(FAR_LONG_AUDIT)
+#define ARCHIVE      DIGITS_OF(REMOTE_LONG_ARCHIVE)
+#define AUDIT        DIGITS_OF(REMOTE_LONG_AUDIT)
 
 #define FENCE                                                                  \
 	"UPDATE treaty_moved SET moves = "                                     \
@@ -166,7 +166,7 @@
 	"LEFT JOIN treaty_long l ON l.tab = " ARCHIVE " AND l.id = a.gtx "        \
 	"ORDER BY a.gtx DESC, l.part"
 
-const struct far_sql my_sql = {
+const struct remote_sql my_sql = {
 	.look = LOOK,
 	.take = TAKE,
 	.release = "UPDATE treaty_group SET released = 1, next_node = $2, "
@@ -186,7 +186,7 @@ const struct far_sql my_sql = {
 	.make_sure = "UPDATE treaty_group SET sure = sure + 1 "
 		     "WHERE epoch = $1 AND turn = $2 AND mark = $3",
 	.enter = ENTER,
-	.turns = TURNS,
+	.batches = BATCHES,
 	.rows = ROWS,
 	.row_long = "SELECT body FROM treaty_long WHERE tab = $1 AND id = $2 "
 		    "ORDER BY part",

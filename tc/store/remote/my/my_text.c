@@ -4,22 +4,22 @@
 
 #define ROWS_MAX 1000 /* in one statement */
 
-/* Of a column, as far_args.c builds it. */
+/* Of a column, as remote_args.c builds it. */
 #define COLUMN_TYPE  8
 #define COLUMN_FIRST 20
 
-void mytext_begin(struct my_writing *w, const struct far_statement *s,
+void mytext_begin(struct my_writing *w, const struct remote_statement *s,
 		  size_t packet)
 {
-	static const struct far_args none = { 0 };
+	static const struct remote_args none = { 0 };
 
 	/* Each byte may become two, and other texts go along; one row more than this may
-	 * have FAR_LONG, and its story as much. */
+	 * have REMOTE_LONG, and its story as much. */
 	*w = (struct my_writing){ .sql = s->sql,
 				  .args = s->args ? s->args : &none,
 				  .room = packet / 16 };
 	for (int i = 0; i < w->args->n; i++)
-		if (w->args->types[i] == FAR_COLUMN)
+		if (w->args->types[i] == REMOTE_COLUMN)
 			w->at[i] = COLUMN_FIRST;
 }
 
@@ -76,7 +76,7 @@ static size_t put_value(struct my_writing *w, int i, struct buf *out)
 	const uint8_t *data = arg(w, i).data, *from = data + w->at[i] + 4;
 	size_t len = read_number(from - 4, 4);
 
-	if (read_number(data + COLUMN_TYPE, 4) == FAR_COLUMN_NUMBERS)
+	if (read_number(data + COLUMN_TYPE, 4) == REMOTE_COLUMN_NUMBERS)
 		put_number(out, from);
 	else
 		put_text(out, (struct bytes){ from, len });
@@ -144,9 +144,9 @@ static const char *put_arg(struct my_writing *w, const char *at,
 		*repeat = has_more(w, i);
 		return end + 1;
 	}
-	if (w->args->types[i] == FAR_NUMBER) {
+	if (w->args->types[i] == REMOTE_NUMBER) {
 		put_number(out, arg(w, i).data);
-	} else if (w->args->types[i] == FAR_BYTES) {
+	} else if (w->args->types[i] == REMOTE_BYTES) {
 		put_text(out, arg(w, i));
 	} else {
 		put_list(w, i, out);

@@ -34,7 +34,7 @@ static char *name_of(const struct mem *mem, const struct mysql_url *u)
 	return text;
 }
 
-int my_read_url(struct far_place *p, const char *url, struct buf *error)
+int my_read_url(struct remote_place *p, const char *url, struct buf *error)
 {
 	const char *wrong = NULL;
 	struct mysql_url u;

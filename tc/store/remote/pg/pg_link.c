@@ -20,41 +20,42 @@ static uint64_t now_ms(void)
 static const struct {
 	const char *prefix;
 	int err;
-	enum far_why why;
+	enum remote_why why;
 	const char *advice; /* what to do; "": the server's words say it */
 } states[] = {
-	{ "08", E_CLOSED, FAR_OTHER, "" },
+	{ "08", E_CLOSED, REMOTE_OTHER, "" },
 	/* It stops, or somebody ended the session. */
-	{ "57P", E_CLOSED, FAR_OTHER, "" },
-	{ "25P03", E_CLOSED, FAR_OTHER, "" },
-	{ "25P04", E_CLOSED, FAR_OTHER, "" },
+	{ "57P", E_CLOSED, REMOTE_OTHER, "" },
+	{ "25P03", E_CLOSED, REMOTE_OTHER, "" },
+	{ "25P04", E_CLOSED, REMOTE_OTHER, "" },
 	/* It does not know the outcome itself. */
-	{ "40003", E_CLOSED, FAR_OTHER, "" },
-	{ "40", E_AGAIN, FAR_OTHER, "" }, /* serialization, deadlock */
-	{ "55P03", E_AGAIN, FAR_LOCKED, "" },
-	{ "57014", E_AGAIN, FAR_OTHER, "" },
+	{ "40003", E_CLOSED, REMOTE_OTHER, "" },
+	{ "40", E_AGAIN, REMOTE_OTHER, "" }, /* serialization, deadlock */
+	{ "55P03", E_AGAIN, REMOTE_LOCKED, "" },
+	{ "57014", E_AGAIN, REMOTE_OTHER, "" },
 	/* A primary that became a replica: the next session finds the new one. */
-	{ "25006", E_AGAIN, FAR_OTHER, "" },
-	{ "53100", E_AGAIN, FAR_OTHER, "; make room on the database's disk" },
-	{ "53", E_AGAIN, FAR_OTHER, "" },
-	{ "42501", E_IO, FAR_OTHER,
+	{ "25006", E_AGAIN, REMOTE_OTHER, "" },
+	{ "53100", E_AGAIN, REMOTE_OTHER,
+	  "; make room on the database's disk" },
+	{ "53", E_AGAIN, REMOTE_OTHER, "" },
+	{ "42501", E_IO, REMOTE_OTHER,
 	  "; let treatyd's user own the schema: CREATE SCHEMA … AUTHORIZATION …" },
-	{ "42P01", E_IO, FAR_NO_TABLES,
+	{ "42P01", E_IO, REMOTE_NO_TABLES,
 	  "; its tables were removed: restore a backup" },
-	{ "22012", E_IO, FAR_FENCED, "" }, /* a fence divides by 0 */
-	{ "XX", E_IO, FAR_OTHER,
+	{ "22012", E_IO, REMOTE_FENCED, "" }, /* a fence divides by 0 */
+	{ "XX", E_IO, REMOTE_OTHER,
 	  "; the database is damaged: look into its log" },
-	{ "", E_IO, FAR_OTHER, "" },
+	{ "", E_IO, REMOTE_OTHER, "" },
 };
 
 /* libpq's own words. */
-static int lost(struct far_link *l, const char *doing)
+static int lost(struct remote_link *l, const char *doing)
 {
-	return farlink_refuse(l, E_CLOSED, doing, PQerrorMessage(l->session),
-			      "");
+	return remote_link_refuse(l, E_CLOSED, doing,
+				  PQerrorMessage(l->session), "");
 }
 
-static int fail(struct far_link *l, const char *doing, const PGresult *r)
+static int fail(struct remote_link *l, const char *doing, const PGresult *r)
 {
 	const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
 	const char *text = PQresultErrorField(r, PG_DIAG_MESSAGE_PRIMARY);
@@ -66,8 +67,8 @@ static int fail(struct far_link *l, const char *doing, const PGresult *r)
 		i++;
 	l->why = states[i].why;
 	l->over = strcmp(state, "25006") == 0;
-	return farlink_refuse(l, states[i].err, doing, text ? text : state,
-			      states[i].advice);
+	return remote_link_refuse(l, states[i].err, doing, text ? text : state,
+				  states[i].advice);
 }
 
 /* ---- a session ---- */
@@ -78,11 +79,11 @@ static void on_notice(void *ctx, const PGresult *r)
 		PQresultErrorField(r, PG_DIAG_SEVERITY_NONLOCALIZED);
 
 	if (level && strcmp(level, "WARNING") == 0)
-		((struct far_link *)ctx)->warned = true;
+		((struct remote_link *)ctx)->warned = true;
 }
 
 /* What the URL says counts more, but for the password. */
-static PGconn *connect_to(const struct far_place *p)
+static PGconn *connect_to(const struct remote_place *p)
 {
 	static const char *const names[] = {
 		"application_name",
@@ -114,7 +115,7 @@ static PGconn *connect_to(const struct far_place *p)
  *    it waits for a replica, that would count as committed, with only a warning.
  *  - Who waits for a row gives up before we do. A session that we gave up would go on
  *    waiting, the next one behind it, until the server takes no more of them.
- *  - Nothing is compiled: for what far_sql.h has that takes a hundred times as long. */
+ *  - Nothing is compiled: for what remote_sql.h has that takes a hundred times as long. */
 #define SET_UP                                                                 \
 	"SELECT set_config('search_path', $1::text, false), "                  \
 	"set_config('synchronous_commit', CASE "                               \
@@ -130,53 +131,53 @@ static PGconn *connect_to(const struct far_place *p)
 
 #define LOCK_MS 1000
 
-static int run(struct far_link *l, const char *doing, struct far_statement *s,
-	       size_t n);
+static int run(struct remote_link *l, const char *doing,
+	       struct remote_statement *s, size_t n);
 
-static int set_up(struct far_link *l)
+static int set_up(struct remote_link *l)
 {
 	uint64_t half = l->place->timeout_ms / 2;
-	struct far_args args = { 0 };
-	struct far_statement s = { .sql = SET_UP, .args = &args };
+	struct remote_args args = { 0 };
+	struct remote_statement s = { .sql = SET_UP, .args = &args };
 	char lock_ms[24];
 	int rc;
 
 	(void)snprintf(lock_ms, sizeof lock_ms, "%llu",
 		       (unsigned long long)(half < LOCK_MS ? half : LOCK_MS));
-	farargs_bytes(&args, bytes_of(l->place->schema));
-	farargs_bytes(&args, bytes_of(lock_ms));
+	remote_args_bytes(&args, bytes_of(l->place->schema));
+	remote_args_bytes(&args, bytes_of(lock_ms));
 	rc = run(l, "connecting", &s, 1);
-	farstatements_clear(&s, 1);
+	remote_statements_clear(&s, 1);
 	return rc;
 }
 
-static int open_session(struct far_link *l)
+static int open_session(struct remote_link *l)
 {
 	const char *text;
 	int rc;
 
 	l->session = connect_to(l->place);
 	if (!l->session)
-		return farlink_refuse(l, E_NOMEM, "connecting", "out of memory",
-				      "");
+		return remote_link_refuse(l, E_NOMEM, "connecting",
+					  "out of memory", "");
 	if (PQstatus(l->session) != CONNECTION_OK) {
 		text = PQconnectionNeedsPassword(l->session)
 			       ? "; put the password into store_password_file"
 			       : "";
-		rc = farlink_refuse(l, E_AGAIN, "connecting",
-				    PQerrorMessage(l->session), text);
-		farlink_close(l);
+		rc = remote_link_refuse(l, E_AGAIN, "connecting",
+					PQerrorMessage(l->session), text);
+		remote_link_close(l);
 		return rc;
 	}
 	(void)PQsetNoticeReceiver(l->session, on_notice, l);
 	if (PQsetnonblocking(l->session, 1) != 0 ||
 	    PQenterPipelineMode(l->session) != 1)
-		rc = farlink_refuse(l, E_NOMEM, "connecting",
-				    PQerrorMessage(l->session), "");
+		rc = remote_link_refuse(l, E_NOMEM, "connecting",
+					PQerrorMessage(l->session), "");
 	else
 		rc = set_up(l);
 	if (rc != OK)
-		farlink_close(l);
+		remote_link_close(l);
 	/* Nothing of the caller's was sent yet. */
 	return rc == E_CLOSED ? E_AGAIN : rc;
 }
@@ -185,12 +186,12 @@ static int open_session(struct far_link *l)
 
 #define KEPT "treaty"
 
-static int send(struct far_link *l, const struct far_statement *s)
+static int send(struct remote_link *l, const struct remote_statement *s)
 {
-	static const int binary[FAR_ARGS_MAX] = { 1, 1, 1, 1, 1, 1, 1, 1,
-						  1, 1, 1, 1, 1, 1, 1, 1 };
-	static const struct far_args none = { 0 };
-	const struct far_args *a = s->args ? s->args : &none;
+	static const int binary[REMOTE_ARGS_MAX] = { 1, 1, 1, 1, 1, 1, 1, 1,
+						     1, 1, 1, 1, 1, 1, 1, 1 };
+	static const struct remote_args none = { 0 };
+	const struct remote_args *a = s->args ? s->args : &none;
 
 	if (!s->keep)
 		return PQsendQueryParams(l->session, s->sql, a->n, NULL,
@@ -202,7 +203,7 @@ static int send(struct far_link *l, const struct far_statement *s)
 }
 
 /* Until libpq has a result. False: the session is of no use any more. */
-static bool await(struct far_link *l, const char *doing)
+static bool await(struct remote_link *l, const char *doing)
 {
 	uint64_t until = now_ms() + l->timeout_ms;
 	int left = PQflush(l->session);
@@ -221,7 +222,7 @@ static bool await(struct far_link *l, const char *doing)
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n <= 0 || fds[1].revents) {
-			(void)farlink_refuse(
+			(void)remote_link_refuse(
 				l, E_CLOSED, doing,
 				n == 0 ? "no answer within store_timeout"
 				       : "stopped",
@@ -237,7 +238,7 @@ static bool await(struct far_link *l, const char *doing)
 }
 
 /* The next result of the pipeline; NULL: the session is over. */
-static PGresult *next_result(struct far_link *l, const char *doing)
+static PGresult *next_result(struct remote_link *l, const char *doing)
 {
 	PGresult *r = NULL;
 
@@ -264,7 +265,8 @@ static uint64_t changed(PGresult *r)
 }
 
 /* Take what belongs to one statement. */
-static int take(struct far_link *l, const char *doing, struct far_statement *s)
+static int take(struct remote_link *l, const char *doing,
+		struct remote_statement *s)
 {
 	PGresult *r = next_result(l, doing);
 	ExecStatusType status;
@@ -279,10 +281,10 @@ static int take(struct far_link *l, const char *doing, struct far_statement *s)
 	}
 	status = PQresultStatus(r);
 	if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-		s->result = (struct far_result){ .kind = &pg_kind,
-						 .native = r,
-						 .n = PQntuples(r),
-						 .changed = changed(r) };
+		s->result = (struct remote_result){ .kind = &pg_kind,
+						    .native = r,
+						    .n = PQntuples(r),
+						    .changed = changed(r) };
 		return OK;
 	}
 	rc = fail(l, doing, r);
@@ -291,7 +293,7 @@ static int take(struct far_link *l, const char *doing, struct far_statement *s)
 }
 
 /* Up to where the next call may begin. */
-static int end_pipeline(struct far_link *l, const char *doing, int rc)
+static int end_pipeline(struct remote_link *l, const char *doing, int rc)
 {
 	ExecStatusType status = PGRES_PIPELINE_ABORTED;
 
@@ -308,8 +310,8 @@ static int end_pipeline(struct far_link *l, const char *doing, int rc)
 	return rc;
 }
 
-static int run(struct far_link *l, const char *doing, struct far_statement *s,
-	       size_t n)
+static int run(struct remote_link *l, const char *doing,
+	       struct remote_statement *s, size_t n)
 {
 	int sent = 1, rc = OK;
 
@@ -325,7 +327,7 @@ static int run(struct far_link *l, const char *doing, struct far_statement *s,
 
 /* ---- results ---- */
 
-static struct bytes value(const struct far_result *r, int row, int column)
+static struct bytes value(const struct remote_result *r, int row, int column)
 {
 	return (struct bytes){ (const uint8_t *)PQgetvalue(r->native, row,
 							   column),
@@ -352,7 +354,7 @@ static void close_session(void *session)
 	PQfinish(session);
 }
 
-const struct far_kind pg_kind = {
+const struct remote_kind pg_kind = {
 	.sql = &pg_sql,
 	.read_url = pg_read_url,
 	.open = open_session,

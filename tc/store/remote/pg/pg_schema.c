@@ -13,7 +13,7 @@
  *                  last number of the audit log.
  *  treaty_row, treaty_archive, treaty_history, treaty_audit
  *                  as in the SQLite store. Texts are bytes, since names may have
- *                  any; a line of history is as turn.h writes it.
+ *                  any; a line of history is as batch.h writes it.
  *  treaty_node     the nodes, as they say themselves.
  */
 static const char *const tables[] = {
@@ -64,48 +64,48 @@ static const char *const tables[] = {
 };
 
 /* Who may use a schema need not be allowed to make one. */
-static int make_schema(struct far_link *l)
+static int make_schema(struct remote_link *l)
 {
-	struct far_args args = { 0 };
-	struct far_statement look = {
+	struct remote_args args = { 0 };
+	struct remote_statement look = {
 		.sql = "SELECT 1 FROM pg_namespace WHERE nspname = $1::text",
 		.args = &args
 	};
-	struct far_statement make = { 0 };
+	struct remote_statement make = { 0 };
 	struct buf sql;
 	int rc;
 
-	farargs_bytes(&args, bytes_of(l->place->schema));
-	rc = farlink_run(l, "looking for its schema", &look, 1);
+	remote_args_bytes(&args, bytes_of(l->place->schema));
+	rc = remote_link_run(l, "looking for its schema", &look, 1);
 	if (rc != OK || look.result.n > 0) {
-		farstatements_clear(&look, 1);
+		remote_statements_clear(&look, 1);
 		return rc;
 	}
-	farstatements_clear(&look, 1);
+	remote_statements_clear(&look, 1);
 	buf_init(&sql, l->place->mem);
 	buf_printf(&sql, "CREATE SCHEMA \"%s\"", l->place->schema);
 	make.sql = buf_text(&sql);
 	rc = buf_error(&sql) == OK
-		     ? farlink_run(l, "making its schema", &make, 1)
+		     ? remote_link_run(l, "making its schema", &make, 1)
 		     : E_NOMEM;
-	farstatements_clear(&make, 1);
+	remote_statements_clear(&make, 1);
 	buf_fini(&sql);
 	return rc;
 }
 
-int pg_make_tables(struct far_link *l)
+int pg_make_tables(struct remote_link *l)
 {
-	struct far_statement all[ARRAY_LEN(tables)] = { { .sql = NULL } };
-	struct far_args format = { 0 };
+	struct remote_statement all[ARRAY_LEN(tables)] = { { .sql = NULL } };
+	struct remote_args format = { 0 };
 	int rc = make_schema(l);
 
 	if (rc != OK)
 		return rc;
 	for (size_t i = 0; i < ARRAY_LEN(tables); i++)
 		all[i].sql = tables[i];
-	farargs_number(&format, STORE_FAR_FORMAT);
+	remote_args_number(&format, STORE_REMOTE_FORMAT);
 	all[ARRAY_LEN(tables) - 1].args = &format;
-	rc = farlink_run(l, "making its tables", all, ARRAY_LEN(tables));
-	farstatements_clear(all, ARRAY_LEN(tables));
+	rc = remote_link_run(l, "making its tables", all, ARRAY_LEN(tables));
+	remote_statements_clear(all, ARRAY_LEN(tables));
 	return rc;
 }

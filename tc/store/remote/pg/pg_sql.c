@@ -1,4 +1,4 @@
-/* What PostgreSQL is told; far_sql.h says what each text is for. */
+/* What PostgreSQL is told; remote_sql.h says what each text is for. */
 #include "tc/store/remote/pg/pg.h"
 
 /* $1: the epoch that this node saw last; how far it went here, and its mark. */
@@ -63,7 +63,7 @@
 	"WHERE g.epoch = $1::int8 "                                            \
 	"RETURNING g.mark, g.turn, m.turn, g.coordinator, m.audit"
 
-#define TURNS                                                                  \
+#define BATCHES                                                                \
 	"SELECT turn, wall_ms, checksum, body FROM treaty_turn "               \
 	"WHERE turn > $1::int8 ORDER BY turn LIMIT $2::int8"
 
@@ -193,7 +193,7 @@
 	"WHERE gtx = $1::int8 UNION ALL SELECT 9223372036854775807, story "    \
 	"FROM treaty_archive WHERE gtx = $1::int8) l ORDER BY line"
 
-const struct far_sql pg_sql = {
+const struct remote_sql pg_sql = {
 	.look = LOOK,
 	.take = TAKE,
 	.release = "UPDATE treaty_group SET released = true, next = $2::text "
@@ -204,7 +204,7 @@ const struct far_sql pg_sql = {
 	.write = WRITE,
 	.make_sure = MAKE_SURE,
 	.enter = ENTER,
-	.turns = TURNS,
+	.batches = BATCHES,
 	.by_key = BY_KEY,
 	.rows = ROWS,
 	.fence = FENCE,

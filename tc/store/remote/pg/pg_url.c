@@ -87,7 +87,7 @@ static char *name_of(const struct mem *mem, const PQconninfoOption *all)
 	return text;
 }
 
-static int read_url(struct far_place *p, const char *url, struct buf *error)
+static int read_url(struct remote_place *p, const char *url, struct buf *error)
 {
 	PQconninfoOption *all = PQconninfoParse(url, NULL);
 	int rc = check(all, error);
@@ -100,7 +100,7 @@ static int read_url(struct far_place *p, const char *url, struct buf *error)
 	return rc;
 }
 
-int pg_read_url(struct far_place *p, const char *text, struct buf *error)
+int pg_read_url(struct remote_place *p, const char *text, struct buf *error)
 {
 	struct buf url, schema;
 	int rc = E_INVALID;

@@ -1,5 +1,5 @@
-#ifndef TESTS_LIVE_SUPPORT_FAR_CONTRACT_H
-#define TESTS_LIVE_SUPPORT_FAR_CONTRACT_H
+#ifndef TESTS_LIVE_SUPPORT_REMOTE_CONTRACT_H
+#define TESTS_LIVE_SUPPORT_REMOTE_CONTRACT_H
 
 /*
  * What a store on a server keeps to, whatever database that is, beside the contract of
@@ -9,7 +9,7 @@
  *   void end_sessions(void) { … all that treatyd has there … }
  *   void let_a_week_pass(const char *url) { … since the nodes were heard of … }
  *   …
- *   STORE_CONTRACT(T), FAR_CONTRACT(T), …
+ *   STORE_CONTRACT(T), REMOTE_CONTRACT(T), …
  */
 
 #include <pthread.h>
@@ -28,14 +28,14 @@ void let_a_week_pass(const char *url);
 struct fixture {
 	struct store_life life; /* first */
 	char url[256];
-	struct store_far_options options;
+	struct store_remote_options options;
 	struct buf error;
 };
 
 static int reopen(struct store_life *l)
 {
 	struct fixture *f = CONTAINER_OF(l, struct fixture, life);
-	struct store_far_options *o = &f->options;
+	struct store_remote_options *o = &f->options;
 
 	o->window_ms = l->limits.window_ms;
 	o->archive_max = l->limits.archive_max;
@@ -49,7 +49,7 @@ static int reopen(struct store_life *l)
 	l->s = NULL;
 	buf_clear(&l->seen);
 	buf_clear(&f->error);
-	if (store_far_new(&l->s, &mem_heap, o, &f->error) != OK)
+	if (store_remote_new(&l->s, &mem_heap, o, &f->error) != OK)
 		fail_msg("%s", buf_text(&f->error));
 	return store_load(l->s, see, &l->seen, &l->epoch);
 }
@@ -73,7 +73,7 @@ static inline int set_up(void **state)
 		.audit_max = 100000,
 		.audit_keep_ms = 365ull * 24 * 3600 * 1000,
 	};
-	f->options = (struct store_far_options){
+	f->options = (struct store_remote_options){
 		.place = { .url = f->url,
 			   .password = "treaty",
 			   .timeout_ms = 10000 },
@@ -153,9 +153,9 @@ static inline void test_who_is_overtaken_while_it_loads_is_told_so(void **state)
 		struct store *slow;
 		uint64_t epoch;
 
-		assert_int_equal(
-			store_far_new(&slow, &mem_heap, &f->options, &f->error),
-			OK);
+		assert_int_equal(store_remote_new(&slow, &mem_heap, &f->options,
+						  &f->error),
+				 OK);
 		assert_int_equal(store_load(slow, read_slowly, &r, &epoch),
 				 r.overtaken ? E_STATE : r.says);
 		if (r.overtaken)
@@ -210,7 +210,7 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	struct group_node node = { .name = BYTES("a") };
 	struct store_group *a, *b;
 	struct group_view view;
-	struct seen_turn last;
+	struct seen_batch last;
 	char path[300];
 	uint64_t epoch;
 
@@ -223,7 +223,7 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	a = open_group(f);
 	assert_int_equal(store_group_look(a, &view), OK);
 	last = seen_last(f->options.place.seen);
-	last.turn += 109;
+	last.batch += 109;
 	assert_int_equal(seen_raise(f->options.place.seen, &last), OK);
 	assert_int_equal(store_group_look(a, &view), E_CORRUPT);
 	assert_int_equal(store_group_put_node(a, &node), OK);
@@ -233,17 +233,17 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 
 	for (int i = 0; i < 2; i++) { /* also after a second thought */
 		assert_int_equal(store_group_look(b, &view), OK);
-		assert_int_equal(store_group_take(b, view.epoch, view.turn,
+		assert_int_equal(store_group_take(b, view.epoch, view.batch,
 						  BYTES("b"), &epoch),
 				 E_CORRUPT);
 		assert_non_null(
 			strstr(store_group_error(b), "missing: a saw turn"));
 	}
 	store_group_close(b);
-	f->options.place.accepted = last.turn;
+	f->options.place.accepted = last.batch;
 	b = open_group(f);
 	assert_int_equal(
-		store_group_take(b, view.epoch, view.turn, BYTES("b"), &epoch),
+		store_group_take(b, view.epoch, view.batch, BYTES("b"), &epoch),
 		OK);
 	store_group_close(b);
 	(void)unlink(path);
@@ -266,7 +266,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	uint64_t epoch = 0, none;
 
 	assert_int_equal(store_group_look(a, &view), OK);
-	assert_int_equal(view.epoch + view.turn, 0);
+	assert_int_equal(view.epoch + view.batch, 0);
 	assert_int_equal(store_group_take(a, 0, 0, node.name, &epoch), OK);
 	assert_int_equal(epoch, 1);
 	assert_int_equal(store_group_take(b, 0, 0, BYTES("b"), &none),
@@ -281,7 +281,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	assert_int_equal(seen.lease_ms, 7000);
 	assert_int_equal(store_apply(f->life.s, &fx, 1, epoch, true), OK);
 	assert_int_equal(
-		store_group_take(b, seen.epoch, seen.turn, BYTES("b"), &none),
+		store_group_take(b, seen.epoch, seen.batch, BYTES("b"), &none),
 		E_CONFLICT);
 	assert_int_equal(store_apply(f->life.s, NULL, 0, epoch, true), OK);
 	store_close(f->life.s);
@@ -289,7 +289,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	assert_int_equal(store_group_release(a, epoch, BYTES("b")), OK);
 	assert_int_equal(store_group_look(b, &seen), OK);
 	assert_true(seen.released && bytes_equal(seen.next, BYTES("b")));
-	assert_int_equal(store_group_take(b, seen.epoch, seen.turn, BYTES("b"),
+	assert_int_equal(store_group_take(b, seen.epoch, seen.batch, BYTES("b"),
 					  &f->options.epoch),
 			 OK);
 	assert_int_equal(store_group_release(a, epoch, BYTES("")), E_CONFLICT);
@@ -323,7 +323,7 @@ static inline void test_who_was_silent_for_a_week_is_forgotten(void **state)
 
 	assert_int_equal(store_group_take(g, 0, 0, BYTES("a"), &epoch), OK);
 	assert_int_equal(store_group_put_node(g, &node), OK);
-	node = (struct group_node){ .name = BYTES("witness"), .seen_turn = 9 };
+	node = (struct group_node){ .name = BYTES("witness"), .seen_batch = 9 };
 	assert_int_equal(store_group_put_node(g, &node), OK);
 	let_a_week_pass(f->url);
 	node = (struct group_node){ .name = BYTES("a") };
@@ -396,10 +396,10 @@ static inline void test_a_question_survives_its_session(void **state)
 static inline void test_a_late_pruning_drops_nothing_more(void **state)
 {
 	struct fixture *f = *state;
-	struct far_args args = { 0 };
-	struct far_statement late = { .args = &args };
-	struct far_place p;
-	struct far_link l;
+	struct remote_args args = { 0 };
+	struct remote_statement late = { .args = &args };
+	struct remote_place p;
+	struct remote_link l;
 
 	f->life.limits.archive_max = 10;
 	assert_int_equal(reopen(&f->life), OK);
@@ -413,19 +413,20 @@ static inline void test_a_late_pruning_drops_nothing_more(void **state)
 	settle(f->life.s);
 	assert_int_equal(n_archived(f->life.s), 10);
 	assert_int_equal(
-		farplace_init(&p, &mem_heap, &f->options.place, &f->error), OK);
-	farlink_init(&l, &p, -1);
+		remote_place_init(&p, &mem_heap, &f->options.place, &f->error),
+		OK);
+	remote_link_init(&l, &p, -1);
 	late.sql = p.kind->sql->prune_archive;
-	farargs_number(&args, 10); /* too many */
-	farargs_number(&args, 0);
-	farargs_number(&args, 4096);
-	farargs_number(&args, f->life.epoch);
-	farargs_number(&args, 0);
-	assert_true(farlink_run(&l, "dropping late", &late, 1) == OK ||
-		    l.why == FAR_FENCED);
-	farstatements_clear(&late, 1);
-	farlink_fini(&l);
-	farplace_fini(&p);
+	remote_args_number(&args, 10); /* too many */
+	remote_args_number(&args, 0);
+	remote_args_number(&args, 4096);
+	remote_args_number(&args, f->life.epoch);
+	remote_args_number(&args, 0);
+	assert_true(remote_link_run(&l, "dropping late", &late, 1) == OK ||
+		    l.why == REMOTE_FENCED);
+	remote_statements_clear(&late, 1);
+	remote_link_fini(&l);
+	remote_place_fini(&p);
 	assert_int_equal(n_archived(f->life.s), 10);
 }
 
@@ -482,7 +483,7 @@ static inline void assert_loads(struct fixture *f, size_t rows, size_t bytes)
 	store_close(f->life.s);
 	f->life.s = NULL;
 	assert_int_equal(
-		store_far_new(&f->life.s, &mem_heap, &f->options, &f->error),
+		store_remote_new(&f->life.s, &mem_heap, &f->options, &f->error),
 		OK);
 	if (store_load(f->life.s, see_long_row, &seen, &f->life.epoch) != OK)
 		fail_msg("%s", store_error(f->life.s));
@@ -612,13 +613,13 @@ static inline void test_half_a_window_is_taken_over(void **state)
 			       put(ROW_GTX, 2, 0, "b"),
 			       put(ROW_GTX, 1, 0, "c"),
 			       { .type = FX_DELETE } };
-	struct far_statement s[3] = { { .sql = NULL } };
-	struct far_args args[3] = { 0 };
-	struct far_column ids;
+	struct remote_statement s[3] = { { .sql = NULL } };
+	struct remote_args args[3] = { 0 };
+	struct remote_column ids;
 	struct store_group *g = open_group(f);
 	struct group_view view;
-	struct far_place p;
-	struct far_link l;
+	struct remote_place p;
+	struct remote_link l;
 
 	fx[3].row = fx[1].row;
 	assert_int_equal(reopen(&f->life), OK);
@@ -629,29 +630,30 @@ static inline void test_half_a_window_is_taken_over(void **state)
 	f->life.s = NULL;
 	assert_int_equal(store_group_look(g, &view), OK);
 	assert_int_equal(
-		farplace_init(&p, &mem_heap, &f->options.place, &f->error), OK);
-	farlink_init(&l, &p, -1);
+		remote_place_init(&p, &mem_heap, &f->options.place, &f->error),
+		OK);
+	remote_link_init(&l, &p, -1);
 	s[0].sql = p.kind->sql->fence;
-	farargs_number(&args[0], f->life.epoch);
-	farargs_number(&args[0], view.turn);
-	farargs_number(&args[0], 0);
-	farargs_number(&args[0], view.turn - 1);
+	remote_args_number(&args[0], f->life.epoch);
+	remote_args_number(&args[0], view.batch);
+	remote_args_number(&args[0], 0);
+	remote_args_number(&args[0], view.batch - 1);
 	s[1].sql = p.kind->sql->gone;
-	farargs_number(&args[1], ROW_GTX);
-	farcolumn_init(&ids, &mem_heap, true);
-	farcolumn_number(&ids, 2);
-	farargs_column(&args[1], &ids);
+	remote_args_number(&args[1], ROW_GTX);
+	remote_column_init(&ids, &mem_heap, true);
+	remote_column_number(&ids, 2);
+	remote_args_column(&args[1], &ids);
 	s[2].sql = p.kind->sql->forget;
-	farargs_number(&args[2], view.turn - 1);
-	farargs_number(&args[2], view.turn - 1);
+	remote_args_number(&args[2], view.batch - 1);
+	remote_args_number(&args[2], view.batch - 1);
 	for (int i = 0; i < 3; i++)
 		s[i].args = &args[i];
-	if (farlink_run(&l, "moving a portion", s, 3) != OK)
-		fail_msg("%s", farlink_error(&l));
-	farstatements_clear(s, 3);
-	farcolumn_fini(&ids);
-	farlink_fini(&l);
-	farplace_fini(&p);
+	if (remote_link_run(&l, "moving a portion", s, 3) != OK)
+		fail_msg("%s", remote_link_error(&l));
+	remote_statements_clear(s, 3);
+	remote_column_fini(&ids);
+	remote_link_fini(&l);
+	remote_place_fini(&p);
 	store_group_close(g);
 	for (int i = 0; i < 2; i++) {
 		assert_int_equal(reopen(&f->life), OK);
@@ -704,7 +706,7 @@ static bool live_a_life(struct fixture *f, const struct mem *mem)
 
 	fx[1].history.says = SAYS_DELIVERED;
 	buf_init(&seen, &mem_heap);
-	rc = store_far_new(&s, mem, &f->options, &f->error);
+	rc = store_remote_new(&s, mem, &f->options, &f->error);
 	if (rc == OK)
 		rc = store_load(s, see, &seen, &epoch);
 	if (rc == OK)
@@ -753,7 +755,7 @@ static inline void assert_refused(struct fixture *f, const char *url,
 
 /* ---- all of them ---- */
 
-#define FAR_CONTRACT(T)                                                        \
+#define REMOTE_CONTRACT(T)                                                     \
 	T(test_the_old_coordinator_is_refused),                                \
 		T(test_who_is_overtaken_while_it_loads_is_told_so),            \
 		T(test_another_name_is_refused),                               \

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/guides/sagas.md names every member and state that the readers know.
+"""docs/reference/saga-language.md names every member and state of the readers.
 
 usage: saga.py SOURCE_DIR
 """
@@ -23,7 +23,7 @@ def known(text):
 
 
 def main(root):
-    page = read(root, "docs/guides/sagas.md")
+    page = read(root, "docs/reference/saga-language.md")
     said = set(re.findall(r"`([A-Za-z_]+)`", page))
     keys = {key for path in SOURCES for key in known(read(root, path))}
     missing = sorted(keys - said)
@@ -31,7 +31,7 @@ def main(root):
         print("saga.py: only", len(keys), "members were found in", SOURCES)
         return 1
     for key in missing:
-        print("docs/guides/sagas.md: does not name", key)
+        print("docs/reference/saga-language.md: does not name", key)
     return 1 if missing else 0
 
 

@@ -13,7 +13,12 @@ if(TARGET unit_consume_event_test)
 endif()
 if(TARGET unit_saga_page_test)
   target_compile_definitions(unit_saga_page_test PRIVATE
-    SAGA_PAGE="${treaty_SOURCE_DIR}/docs/guides/sagas.md")
+    SAGA_PAGE="${treaty_SOURCE_DIR}/docs/reference/saga-language.md"
+    SAGA_GUIDE="${treaty_SOURCE_DIR}/docs/guides/sagas.md")
+endif()
+if(TARGET unit_barrier_test)
+  target_compile_definitions(unit_barrier_test PRIVATE
+    BARRIER_PAGE="${treaty_SOURCE_DIR}/docs/reference/barrier.md")
 endif()
 # A part of what may be left out.
 if(TARGET unit_my_text_test AND NOT TREATY_STORE_MY)

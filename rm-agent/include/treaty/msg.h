@@ -110,8 +110,9 @@ struct treaty_msg_delivery {
 	/* A JSON object of texts, for a URL or treaty_delivery_headers(); at
 	 * most 32, and none that HTTP or the coordinator writes. */
 	const char *headers;
-	/* Deliveries with the same key reach a target in the order of their
-	 * commits, one after another; a dead letter holds those behind it.
+	/* Deliveries with the same key reach a target one after another, in the
+	 * order of the coordinator's commit decisions (the submits, not the
+	 * local commits); a dead letter holds those behind it.
 	 * NULL: no order. Not in a message that is .ordered. */
 	const char *key;
 };

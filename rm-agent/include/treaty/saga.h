@@ -153,9 +153,9 @@ struct treaty_saga_machine {
 
 /*
  * Give the coordinator a version of a definition: a state machine in Seata's
- * language or a graph of steps, JSON (docs/guides/sagas.md has every member). Versions
- * live side by side; runs keep theirs. Sub-machines must be there before. `out`
- * may be NULL.
+ * language or a graph of steps, JSON (see docs/reference/saga-language.md).
+ * Versions live side by side; runs keep theirs. Sub-machines must be there
+ * before. `out` may be NULL.
  *
  * TREATY_E_INVALID   the document is wrong; treaty_last_error() says where and
  *                    why: "$.States.Pay.Next: no state is called 'Shpi'"

@@ -2,6 +2,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -40,6 +41,31 @@ static enum treaty_barrier_verdict once(sqlite3 *db, struct treaty_barrier b)
 static const struct treaty_barrier a_try = {
 	.trans_type = "tcc", .gid = "h:1:2", .branch_id = "7", .op = "try"
 };
+
+static void test_the_manual_has_the_text_of_the_table(void **state)
+{
+	static const char *const headings[] = {
+		[TREATY_POSTGRESQL] = "PostgreSQL",
+		[TREATY_MYSQL] = "MariaDB and MySQL",
+		[TREATY_SQLITE] = "SQLite",
+	};
+	static char page[1 << 16];
+	FILE *f = fopen(BARRIER_PAGE, "r");
+	char section[2048];
+
+	(void)state;
+	assert_non_null(f);
+	page[fread(page, 1, sizeof page - 1, f)] = '\0';
+	(void)fclose(f);
+	for (int i = 0; treaty_barrier_ddl(i); i++) {
+		assert_in_range(i, 0, ARRAY_LEN(headings) - 1);
+		(void)snprintf(section, sizeof section,
+			       "\n### %s\n\n```sql\n%s```\n", headings[i],
+			       treaty_barrier_ddl(i));
+		if (!strstr(page, section))
+			fail_msg("%s lacks:%s", BARRIER_PAGE, section);
+	}
+}
 
 static void test_the_text_of_the_table_makes_the_table(void **state)
 {
@@ -211,6 +237,7 @@ static void test_verdicts_have_a_word(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_the_manual_has_the_text_of_the_table),
 		cmocka_unit_test(test_the_text_of_the_table_makes_the_table),
 		cmocka_unit_test(test_a_table_may_have_another_name_and_schema),
 		cmocka_unit_test(test_a_name_that_could_be_sql_is_refused),

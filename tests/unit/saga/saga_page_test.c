@@ -10,19 +10,24 @@
 
 #include <cmocka.h>
 
-/* What docs/guides/sagas.md shows is read by the coordinator's own readers. */
+/* What docs/reference/saga-language.md and docs/guides/sagas.md show is read by
+ * the coordinator's own readers. */
 
 static char page[1 << 16];
 
 static int read_page(void **state)
 {
-	FILE *f = fopen(SAGA_PAGE, "r");
-	size_t n;
+	const char *const paths[] = { SAGA_PAGE, SAGA_GUIDE };
+	size_t n = 0;
 
 	(void)state;
-	assert_non_null(f);
-	n = fread(page, 1, sizeof page - 1, f);
-	(void)fclose(f);
+	for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+		FILE *f = fopen(paths[i], "r");
+
+		assert_non_null(f);
+		n += fread(page + n, 1, sizeof page - 1 - n, f);
+		(void)fclose(f);
+	}
 	assert_true(n < sizeof page - 1);
 	page[n] = '\0';
 	return 0;
@@ -144,6 +149,26 @@ static void test_the_machine_on_the_page_runs(void **state)
 	buf_fini(&why);
 }
 
+static void test_the_graphs_in_the_guide_are_accepted(void **state)
+{
+	const char *const headings[] = {
+		"\n## Defining and starting a saga\n",
+		"\n## Waiting for a person or an event\n"
+	};
+	struct saga_def *def;
+	struct buf why;
+
+	(void)state;
+	buf_init(&why, &mem_heap);
+	for (size_t i = 0; i < ARRAY_LEN(headings); i++) {
+		if (saga_def_new(&def, &mem_heap, block(headings[i]), NULL,
+				 &why))
+			fail_msg("%s", buf_text(&why));
+		saga_def_free(def);
+	}
+	buf_fini(&why);
+}
+
 static void compiles(struct bytes source)
 {
 	const struct expr *e;
@@ -187,6 +212,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_graph_on_the_page_runs),
 		cmocka_unit_test(test_the_machine_on_the_page_runs),
+		cmocka_unit_test(test_the_graphs_in_the_guide_are_accepted),
 		cmocka_unit_test(test_the_expressions_on_the_page_are_right),
 	};
 

@@ -22,14 +22,14 @@
 static const char usage[] =
 	"usage: treaty-relay [--config FILE] [--check-config | --print-config | --version]\n"
 	"\n"
-	"Takes Treaty's messages to Redis streams, Kafka topics, NATS JetStream and RabbitMQ.\n"
+	"Publishes Treaty's messages to Redis streams, Kafka, NATS JetStream and RabbitMQ.\n"
 	"\n"
-	"  -c, --config FILE   what to relay (" DEFAULT_FILE ")\n"
-	"  --check-config      say whether the file is good, and end\n"
-	"  --print-config      show all settings with their defaults, and end\n"
-	"  --version           show the version, and end\n"
+	"  -c, --config FILE   the configuration (" DEFAULT_FILE ")\n"
+	"  --check-config      validate the configuration and exit\n"
+	"  --print-config      print all settings with their defaults and exit\n"
+	"  --version           print the version and exit\n"
 	"\n"
-	"SIGHUP reads the file again. See treaty-relay(8).\n";
+	"SIGHUP reloads the configuration. See treaty-relay(8).\n";
 
 /* Passwords are in its memory, so that is to be nobody's to read. */
 static void hide_memory(void)

@@ -9,62 +9,61 @@
 const struct relay_setting head_settings[] = {
 	{ "tcp://127.0.0.1:7090", NULL,
 	  { "address", NULL, SET_TEXT, HEAD(address), 0, 0, false,
-	  "Where treatyd listens for agents; several, separated by commas, are tried in\n"
-	  "turn." } },
+	  "The coordinator's agent listener. Several comma-separated addresses are tried\n"
+	  "in order." } },
 	{ "relay", NULL,
 	  { "application", NULL, SET_TEXT, HEAD(application), 0, 0, false,
-	  "The name by which treatyd knows the relay." } },
+	  "The relay's application name." } },
 	{ "", NULL,
 	  { "key_file", NULL, SET_TEXT, HEAD(key_file), 0, 0, false,
-	  "The application's key (treaty key create --out), if treatyd wants one." } },
+	  "The application's key (treaty key create --out), if treatyd requires one." } },
 	{ "info", NULL,
 	  { "log_level", NULL, SET_LEVEL, HEAD(log_level), 0, 0, false,
 	  "debug, info, warn, error or off." } },
 	{ "1min", NULL,
 	  { "status_every", NULL, SET_TIME, HEAD(status_every_ms), SECOND, DAY, false,
-	  "How often the log says what was delivered." } },
+	  "The interval at which delivery counters are logged." } },
 	{ "", NULL,
 	  { "metrics_listen", NULL, SET_TEXT, HEAD(metrics_listen), 0, 0, false,
-	  "host:port for GET /metrics, in Prometheus' format; empty: none. Whoever reaches\n"
-	  "it may read it." } },
+	  "The host:port that serves GET /metrics for Prometheus, without authentication.\n"
+	  "Off if empty." } },
 };
 const size_t n_head_settings = ARRAY_LEN(head_settings);
 
 const struct relay_setting cluster_settings[] = {
 	{ NULL, NULL,
 	  { "address", NULL, SET_TEXT, CLUSTER(address), 0, 0, false,
-	  "Redis: host:port, or the path of a socket. Others: host:port of some brokers,\n"
-	  "separated by commas." } },
+	  "For Redis, host:port or the path of a Unix socket; otherwise a comma-separated\n"
+	  "list of host:port." } },
 	{ NULL, NULL,
 	  { "topics", NULL, SET_WORDS, CLUSTER(words), 0, 0, false,
-	  "The streams, topics or subjects that may be sent to, separated by blanks, on as\n"
-	  "many lines as needed; for RabbitMQ queues, and EXCHANGE/KEY. Messages to others\n"
-	  "wait until a relay lists them." } },
+	  "The streams, topics or subjects to serve, separated by spaces, on one or more\n"
+	  "lines. For RabbitMQ, QUEUE or EXCHANGE/KEY. Messages to unlisted targets wait." } },
 	{ "", NULL,
 	  { "user", NULL, SET_TEXT, CLUSTER(user), 0, 0, false,
-	  "Of the broker; empty: its default user, or none." } },
+	  "The user name at the broker. If empty, the broker's default user, if any." } },
 	{ "", NULL,
 	  { "password_file", NULL, SET_TEXT, CLUSTER(password_file), 0, 0, false,
-	  "A file whose first line is the password; only its owner may read it. NATS, without\n"
-	  "a user: a token, or a file of credentials." } },
+	  "A file, readable only by its owner, whose first line is the password. For NATS\n"
+	  "without a user, a token or a credentials file." } },
 	{ "20s", NULL,
 	  { "timeout", NULL, SET_TIME, CLUSTER(timeout_ms), 100, HOUR, false,
-	  "How long the broker may take to acknowledge a message. Less than treatyd's\n"
-	  "command_timeout, which would deliver it again meanwhile." } },
+	  "How long to wait for the broker's acknowledgement. Keep it below treatyd's\n"
+	  "command_timeout, after which the message is redelivered." } },
 	{ "no", NULL,
 	  { "cloudevents", NULL, SET_YES_NO, CLUSTER(cloudevents), 0, 1, false,
-	  "yes: each message is a CloudEvent (structured mode, JSON), with the sender's\n"
-	  "headers ce-type, ce-subject and so on as its attributes." } },
+	  "Publish each message as a structured-mode CloudEvent in JSON. The sender's\n"
+	  "ce- headers become its attributes." } },
 	{ "/", "amqp",
 	  { "vhost", NULL, SET_TEXT, CLUSTER(vhost), 0, 0, false,
 	  "The virtual host of RabbitMQ." } },
 	{ "1h", "redis",
 	  { "dedup_keep", NULL, SET_TIME, CLUSTER(dedup_keep_ms), SECOND, 365 * DAY, false,
-	  "How long Redis remembers what it has got, so that a delivery that is repeated\n"
-	  "makes no second entry. Takes about 200 bytes for each message meanwhile." } },
+	  "How long Redis keeps delivery ids to suppress duplicates, at about 200 bytes\n"
+	  "each." } },
 	{ "0", "redis",
 	  { "database", NULL, SET_NUMBER, CLUSTER(database), 0, 1000000, false,
-	  "The number of the database." } },
+	  "The Redis database number." } },
 };
 const size_t n_cluster_settings = ARRAY_LEN(cluster_settings);
 /* clang-format on */
@@ -95,26 +94,25 @@ static void print_all(struct buf *out, const struct relay_setting *all,
 
 void relay_settings_print(struct buf *out)
 {
-	buf_put_text(
-		out,
-		"# treaty-relay: what Treaty's messages reach in brokers; see treaty-relay(8).\n"
-		"# SIGHUP reads this file again.\n");
+	buf_put_text(out,
+		     "# Configuration of treaty-relay; see treaty-relay(8).\n"
+		     "# SIGHUP reloads this file.\n");
 	print_all(out, head_settings, n_head_settings, NULL, "");
 	buf_put_text(
 		out,
-		"\n# A section is one cluster. Messages go to redis://cache/STREAM,\n"
-		"# kafka://prod/TOPIC, nats://hub/SUBJECT, amqp://shop/QUEUE and\n"
-		"# amqp://shop/EXCHANGE/KEY, and wait if that is not listed.\n#\n"
+		"\n# Each section is one broker cluster. Targets have the form redis://cache/STREAM,\n"
+		"# kafka://prod/TOPIC, nats://hub/SUBJECT, amqp://shop/QUEUE or\n"
+		"# amqp://shop/EXCHANGE/KEY.\n#\n"
 		"# [redis://cache]\n");
 	print_all(out, cluster_settings, n_cluster_settings, "redis", "# ");
 	buf_put_text(
 		out,
-		"\n# [kafka://prod] has address, topics, user, password_file and timeout, too, and\n"
-		"# any property of librdkafka whose name has a dot, e.g.\n"
+		"\n# [kafka://prod] also takes address, topics, user, password_file and timeout, and\n"
+		"# any librdkafka property whose name contains a dot, such as:\n"
 		"#\n# security.protocol = SASL_SSL\n# sasl.mechanism = SCRAM-SHA-512\n"
-		"\n# [nats://hub] has the same settings. With tls://host:port, or one of tls.ca_file,\n"
-		"# tls.cert_file and tls.key_file, nothing is sent without TLS.\n"
-		"\n# [amqp://shop] has them, too, and:\n"
+		"\n# [nats://hub] takes the same settings. With tls://host:port, or any of tls.ca_file,\n"
+		"# tls.cert_file and tls.key_file, TLS is mandatory.\n"
+		"\n# [amqp://shop] takes the same settings, and:\n"
 		"#\n# vhost = /\n#\n"
-		"# With tls.ca_file, or tls.verify = none, nothing is sent without TLS.\n");
+		"# With tls.ca_file, or tls.verify = none, TLS is mandatory.\n");
 }

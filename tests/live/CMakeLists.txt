@@ -86,6 +86,7 @@ set(treaty $<TARGET_FILE:treaty_cli>)
 live_script(protocol_docs ${source} ${treatyd})
 live_script(group_docs ${source} ${treatyd} ${treaty})
 live_script(http_participant_docs ${source} ${treatyd})
+live_script(testing_docs ${source} ${treatyd} ${treaty})
 live_script(runbook_docs ${source} ${treatyd} ${treaty})
 
 # live_page(name page steps): the commands of a page, at least so many, print what it

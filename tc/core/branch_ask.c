@@ -41,7 +41,7 @@ static int check_delivery(const struct core *c, const struct gtx *g,
 		return E_INVALID;
 	*what = "a saga run by a service's own engine accepts only steps and "
 		"AT branches";
-	if (g->engine && rq->mode != MODE_SAGA && rq->mode != MODE_AT)
+	if (g->hooks->by_engine && rq->mode != MODE_SAGA && rq->mode != MODE_AT)
 		return E_INVALID;
 	*what = "only a delivery (mode MSG) has a topic, a key, a delay or a schedule";
 	if (has && rq->mode != MODE_MSG)

@@ -1,9 +1,6 @@
 #include "tc/core/core.h"
 
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
 #include "tc/core/model.h"
-#include "tc/core/saga_load.h"
 
 /*
  * The invariants of the whole, for tests and the simulator.
@@ -26,23 +23,6 @@
  *   I11 of what goes in order, one after another, only the first that is open does
  *       not wait for another; that one does not
  */
-
-void job_check(const struct job *j)
-{
-	bool timed = j->place == PLACE_FLIGHT || j->place == PLACE_DUE;
-	bool listed = j->place == PLACE_FLIGHT || j->place == PLACE_QUEUED ||
-		      j->place == PLACE_SILENT;
-
-	REQUIRE((j->timer.node.at != 0) == timed); /* I6 */
-	REQUIRE(!list_empty(&j->at) == listed);
-	if (j->stopped) /* I9 */
-		REQUIRE(j->place == PLACE_NONE || j->place == PLACE_FLIGHT ||
-			j->place == PLACE_STOPPED || j->place == PLACE_HUNG ||
-			j->place == PLACE_BLOCKED);
-	else
-		REQUIRE(j->place != PLACE_STOPPED);
-	REQUIRE((j->peer != NULL) == (j->place == PLACE_FLIGHT));
-}
 
 static void check_place(const struct branch *b)
 {
@@ -96,18 +76,18 @@ static void check_any(const struct core *c, const struct gtx *g)
 
 static void check_message(const struct gtx *g)
 {
-	if (g->check) {
-		job_check(&g->check->job);
-		REQUIRE(g->kind == KIND_MESSAGE && g->check->gtx == g);
+	const struct inquiry *q = g->inquiry;
+
+	if (q) {
+		job_check(&q->job);
+		REQUIRE(q->gtx == g &&
+			g->kind == (g->hooks->by_engine ? KIND_PLAIN
+							: KIND_MESSAGE));
 	}
-	REQUIRE(!check_is_asked(g) || g->status == GTX_BEGIN); /* I7 */
-	if (g->engine) {
-		job_check(&g->engine->job);
-		REQUIRE(g->engine->gtx == g && g->kind == KIND_PLAIN &&
-			g->status == GTX_BEGIN && g->stored && !g->check);
-		REQUIRE(engine_is_asked(g) ==
-			(g->engine->job.place != PLACE_NONE));
-	}
+	REQUIRE(!inquiry_is_open(g) || g->status == GTX_BEGIN); /* I7 */
+	if (g->hooks->by_engine)
+		REQUIRE(q && g->status == GTX_BEGIN && g->stored &&
+			(q->way != GTX_BEGIN) == (q->job.place != PLACE_NONE));
 	LIST_EACH(node, &g->branches) {
 		struct branch *b = CONTAINER_OF(node, struct branch, of_gtx);
 
@@ -173,13 +153,12 @@ static void check_gtx(const struct core *c, const struct gtx *g)
 		hung == g->n_hung && held == g->party.n_held);
 	REQUIRE(g->n_branches >= listed);
 	REQUIRE(g->status != GTX_BEGIN || g->stopped.len == 0 ||
-		engine_is_asked(g));                 /* I9 */
-	REQUIRE(g->status == GTX_BEGIN || open > 0); /* I5 */
+		(g->hooks->by_engine && inquiry_is_open(g))); /* I9 */
+	REQUIRE(g->status == GTX_BEGIN || open > 0);          /* I5 */
 	REQUIRE(g->status != GTX_BEGIN || hung == 0);
 	REQUIRE(gtx_status_hung((int)g->status) == (hung > 0));
 	REQUIRE((g->timer.node.at != 0) ==
-		(g->status == GTX_BEGIN && !check_is_asked(g) &&
-		 !engine_is_asked(g))); /* I6 */
+		(g->status == GTX_BEGIN && !inquiry_is_open(g))); /* I6 */
 	check_message(g);
 	if (g->started)
 		check_order(g);
@@ -192,14 +171,8 @@ static void count_jobs(const struct gtx *g, size_t jobs[PLACES])
 {
 	LIST_EACH(node, &g->branches)
 		jobs[CONTAINER_OF(node, struct branch, of_gtx)->job.place]++;
-	if (g->check)
-		jobs[g->check->job.place]++;
-	if (g->engine)
-		jobs[g->engine->job.place]++;
-	if (!g->saga)
-		return;
-	LIST_EACH(node, &g->saga->calls)
-		jobs[CONTAINER_OF(node, struct call, of_run)->job.place]++;
+	if (g->inquiry)
+		jobs[g->inquiry->job.place]++;
 }
 
 void core_check(const struct core *c)
@@ -212,10 +185,10 @@ void core_check(const struct core *c)
 	for (struct gtx *g = roll_after(&c->roll, 0); g && c->ready;
 	     g = roll_after(&c->roll, g->party.number)) {
 		check_any(c, g);
-		if (g->saga)
-			saga_check(c, g);
-		else
+		if (g->kind != KIND_SAGA)
 			check_gtx(c, g);
+		if (g->hooks->check)
+			g->hooks->check(c, g, jobs);
 		count_jobs(g, jobs);
 		branches += g->n_listed;
 		dead += dead_letters(g);
@@ -228,7 +201,7 @@ void core_check(const struct core *c)
 	for (int p = PLACE_NONE + 1; p < PLACES && c->ready; p++)
 		REQUIRE(jobs[p] == c->n_jobs[p]); /* I8 */
 	if (c->ready)
-		sagas_check(c);
+		c->wiring->sagas->check(c);
 	REQUIRE(waiters == c->n_waiters);
 	REQUIRE(c->stored <= c->seq);
 	REQUIRE(c->ids.first > 0 && c->ids.first <= c->ids.next);

@@ -3,13 +3,11 @@
 #include "tc/core/answer.h"
 #include "tc/core/config.h"
 #include "tc/core/load.h"
-#include "tc/core/message.h"
 #include "tc/core/model.h"
 #include "tc/core/operate.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/register.h"
 #include "tc/core/request.h"
-#include "tc/core/saga_load.h"
 
 /*
  * One event in, effects out. How a step is built is written in model.h.
@@ -24,7 +22,6 @@
 
 static void init_lists(struct core *c)
 {
-	sagas_lists(c);
 	list_init(&c->silent);
 	list_init(&c->promises);
 	list_init(&c->answers);
@@ -52,7 +49,9 @@ static int init_parts(struct core *c)
 	    map_init(&c->client_keys, c->mem) != OK ||
 	    lock_table_init(&c->locks, c->mem, seed) != OK ||
 	    peers_init(&c->peers, c->mem, seed) != OK ||
-	    tombs_init(&c->tombs, c->mem, seed) != OK || sagas_init(c) != OK ||
+	    tombs_init(&c->tombs, c->mem, seed) != OK ||
+	    c->wiring->sagas->init(c) != OK ||
+	    saga_keys_init(&c->keys, c->mem, seed) != OK ||
 	    topics_init(&c->topics, c->mem, seed) != OK ||
 	    key_lines_init(&c->lines, c->mem, seed) != OK)
 		return E_NOMEM;
@@ -72,6 +71,7 @@ int core_new(struct core **out, const struct mem *mem,
 	if (!c)
 		return E_NOMEM;
 	c->mem = mem;
+	c->wiring = &core_wiring;
 	c->config = *config;
 	c->jitter = config->seed;
 	init_lists(c);
@@ -166,7 +166,8 @@ void core_free(struct core *c)
 	if (!c)
 		return;
 	free_all(c);
-	sagas_fini(c);
+	c->wiring->sagas->fini(c);
+	saga_keys_fini(&c->keys);
 	tombs_fini(&c->tombs);
 	topics_fini(&c->topics);
 	key_lines_fini(&c->lines);
@@ -206,6 +207,7 @@ static int unit_timer(struct core *c)
 {
 	struct heap_node *first = heap_first(&c->timers);
 	struct timer *t;
+	struct gtx *g;
 	int rc = OK;
 
 	if (!first || first->due > c->now_ms)
@@ -213,10 +215,8 @@ static int unit_timer(struct core *c)
 	t = CONTAINER_OF(first, struct timer, node);
 	switch ((enum timer_kind)t->node.kind) {
 	case TIMER_GTX:
-		rc = gtx_timeout(c, CONTAINER_OF(t, struct gtx, timer));
-		break;
-	case TIMER_SAGA:
-		rc = saga_timer(c, CONTAINER_OF(t, struct gtx, timer));
+		g = CONTAINER_OF(t, struct gtx, timer);
+		rc = g->hooks->timeout(c, g);
 		break;
 	case TIMER_JOB:
 		rc = job_timer(c, CONTAINER_OF(t, struct job, timer));
@@ -231,13 +231,18 @@ static int unit_timer(struct core *c)
 	return rc == OK ? 1 : rc;
 }
 
+static int unit_sagas(struct core *c)
+{
+	return c->wiring->sagas->unit(c);
+}
+
 /* Each is done until it has nothing to do; then all again, as one may have
  * made work for another. Grants come before timers: who can have its rows now
  * is not refused because its time is over now. */
 static int (*const units[])(struct core *) = {
-	unit_promise, unit_ids,  unit_parked, unit_grant,
-	unit_timer,   unit_saga, unit_silent, unit_refused,
-	unit_answer,  unit_send, unit_tombs,
+	unit_promise, unit_ids,   unit_parked, unit_grant,
+	unit_timer,   unit_sagas, unit_silent, unit_refused,
+	unit_answer,  unit_send,  unit_tombs,
 };
 
 /* True if something was done; false with c->retry_ms set on no memory. */

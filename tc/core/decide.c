@@ -1,8 +1,6 @@
 #include "tc/core/decide.h"
 
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
 #include "tc/core/operation.h"
 #include "tc/core/register.h"
 #include "tc/core/rows.h"
@@ -64,7 +62,8 @@ static struct decision plan(const struct gtx *g, enum gtx_event event)
 	rule = gtx_rule(g->status, event);
 	REQUIRE(rule.verdict == VERDICT_MOVE);
 	d.status = rule.next;
-	d.ends = g->n_open == 0 || g->engine; /* which has done the work */
+	d.ends = g->n_open == 0 ||
+		 g->hooks->by_engine; /* which has done the work */
 	if (d.ends)
 		d.status = gtx_rule(d.status, GTX_EV_DONE).next;
 	return d;
@@ -156,10 +155,9 @@ static int carry_out(struct core *c, struct gtx *g, enum gtx_event event,
 		g->turn = ++c->turns;
 	g->decision.seq = g->stored ? row_seq(c) : 0;
 	timer_stop(c, &g->timer);
-	check_stop(c, g);
-	engine_stop(c, g);
+	inquiry_stop(c, g);
 	c->stats.timed_out += event == GTX_EV_TIMEOUT;
-	if (d.commit || g->engine) {
+	if (d.commit || g->hooks->by_engine) {
 		free_locks(c, g);
 	} else {
 		g->party.closing = true;
@@ -204,3 +202,10 @@ int decide_against(struct core *c, struct gtx *g, const struct request *rq)
 	d.why = BYTES("commit was asked, but an XA branch failed in phase one");
 	return carry_out(c, g, GTX_EV_ROLLBACK, d);
 }
+
+static int plain_timeout(struct core *c, struct gtx *g)
+{
+	return decide(c, g, GTX_EV_TIMEOUT, NULL);
+}
+
+const struct kind_hooks plain_kind = { .timeout = plain_timeout };

@@ -9,6 +9,8 @@
 
 #include "tc/core/model.h"
 
+extern const struct kind_hooks plain_kind;
+
 /* Commit, roll back or time out. With a request it is answered, else NULL. */
 MUST_CHECK int decide(struct core *c, struct gtx *g, enum gtx_event event,
 		      const struct request *rq);

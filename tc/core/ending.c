@@ -2,12 +2,10 @@
 
 #include "base/json.h"
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
 #include "tc/core/model.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_wait.h"
 
 /*
  * The end: a tombstone for those who ask again, a line in the archive, and
@@ -34,7 +32,7 @@ static void put_saga(struct json *j, const struct gtx *g, struct bytes why)
 {
 	json_object(j, NULL);
 	json_text(j, "saga", bytes_of(gtx_status_name((int)gtx_shown(g))));
-	json_text(j, "error", g->saga ? g->saga->error : g->engine->error);
+	json_text(j, "error", gtx_facts(g).error);
 	json_text(j, "why", why);
 	json_end(j);
 }
@@ -58,7 +56,7 @@ static struct bytes unconfirmed(struct core *c, const struct gtx *g,
 		else if (by && !branch_finished(b->status))
 			put_branch(&j, b, by->why);
 	}
-	if ((g->saga || g->engine) && by)
+	if ((g->kind == KIND_SAGA || g->hooks->by_engine) && by)
 		put_saga(&j, g, by->why);
 	json_end(&j);
 	return fx_take(&c->fx, &out);
@@ -94,7 +92,7 @@ static enum branch_status end_of(const struct branch *b, const struct ender *by,
 				 enum gtx_status end)
 {
 	/* A step that cannot be undone stays, and its engine says no more. */
-	if (b->gtx->engine && !by && end != GTX_COMMITTED)
+	if (b->gtx->hooks->by_engine && !by && end != GTX_COMMITTED)
 		return b->status;
 	if (branch_trouble(b)->given_up.len > 0 ||
 	    (by && !branch_finished(b->status)))
@@ -149,23 +147,22 @@ static void keep_branches(struct json *j, const struct gtx *g,
 static struct bytes summary_of(struct core *c, const struct gtx *g,
 			       const struct ender *by, enum gtx_status end)
 {
-	struct bytes key = gtx_key(g);
+	const struct gtx_facts f = gtx_facts(g);
+	bool saga = g->kind == KIND_SAGA;
 	struct json j;
 	struct buf out;
 
-	if (!g->saga && key.len == 0 && list_empty(&g->branches))
+	if (!saga && f.key.len == 0 && list_empty(&g->branches))
 		return (struct bytes){ 0 };
 	buf_init(&out, &c->fx.arena.as_mem);
 	json_init(&j, &out);
 	json_array(&j, NULL);
 	keep_branches(&j, g, by, end);
-	if (g->saga || key.len > 0)
-		json_text_or_null(&j, NULL, key);
-	if (g->saga) {
-		const struct saga_def *def = g->saga->machine->def;
-
-		json_text(&j, NULL, saga_def_name(def));
-		json_text_or_null(&j, NULL, saga_def_version(def));
+	if (saga || f.key.len > 0)
+		json_text_or_null(&j, NULL, f.key);
+	if (saga) {
+		json_text(&j, NULL, f.machine);
+		json_text_or_null(&j, NULL, f.version);
 	}
 	json_end(&j);
 	return fx_take(&c->fx, &out);
@@ -176,22 +173,19 @@ static struct bytes summary_of(struct core *c, const struct gtx *g,
 int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 		 bool forced, const struct ender *by, struct ending *out)
 {
-	struct tomb_keys keys;
-
 	*out = (struct ending){ .status = status, .lazy = !forced };
 	mark(c, g, by, out);
 	out->summary = summary_of(c, g, by, status);
 	out->tomb = mem_alloc(c->mem, sizeof *out->tomb);
 	if (!out->tomb)
 		return E_NOMEM;
-	if (g->saga && saga_keep_answers(c, g, out->tomb) != OK) {
+	if (g->hooks->end && g->hooks->end(c, g, by, out) != OK) {
 		ending_discard(c, g, out);
 		return E_NOMEM;
 	}
-	keys.request = request_key_left(g, status);
-	keys.business = g->saga ? g->saga->key : NULL;
-	row_put_tombstone(c, g->party.number, status, out->mark, &keys,
-			  out->tomb->answers, forced);
+	out->tomb->keys.request = request_key_left(g, status);
+	row_put_tombstone(c, g->party.number, status, out->mark,
+			  &out->tomb->keys, out->tomb->answers, forced);
 	LIST_EACH(node, &g->branches) {
 		struct branch *b = CONTAINER_OF(node, struct branch, of_gtx);
 
@@ -200,10 +194,6 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 	}
 	if (g->stored)
 		row_delete_gtx(c, g);
-	if (g->saga && saga_ending_stage(c, g, &out->detail) != OK) {
-		ending_discard(c, g, out);
-		return E_NOMEM;
-	}
 	row_archive(c, g, out);
 	if (fx_ok(&c->fx))
 		return OK;
@@ -236,9 +226,7 @@ void ending_commit(struct core *c, struct gtx *g, struct ending *e)
 	tomb->status = e->status;
 	tomb->mark = e->mark;
 	tomb->seq = g->decision.seq;
-	tomb->lazy = g->saga && e->lazy;
-	if (g->saga)
-		saga_ending_commit(c, g, tomb);
+	tomb->lazy = g->kind == KIND_SAGA && e->lazy;
 	request_key_ending(c, g, tomb);
 	LIST_EACH(node, &g->asks)
 		CONTAINER_OF(node, struct ask, of_gtx)->answer.mark = e->mark;
@@ -265,7 +253,7 @@ int unit_tombs(struct core *c)
 		return E_NOMEM;
 	keys = tomb->keys;
 	tombs_remove(&c->tombs, tomb);
-	saga_keys_drop(&c->sagas.keys, keys.business);
-	saga_keys_drop(&c->sagas.keys, keys.request);
+	saga_keys_drop(&c->keys, keys.business);
+	saga_keys_drop(&c->keys, keys.request);
 	return 1;
 }

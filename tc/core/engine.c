@@ -1,6 +1,5 @@
 #include "tc/core/engine.h"
 
-#include "base/xid.h"
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
 #include "tc/core/operation.h"
@@ -13,14 +12,10 @@
 #define UNDONE   "the saga engine reported a complete rollback"
 #define DOUBTFUL "the saga engine reported success, but may be compensating"
 
-static struct engine *engine_of(const struct job *j)
-{
-	return CONTAINER_OF((struct job *)(uintptr_t)j, struct engine, job);
-}
-
 /* ---- being ---- */
 
-bool engine_way_is(enum gtx_status way)
+/* Can it stand there? For rows. */
+static bool engine_way_is(enum gtx_status way)
 {
 	return way == GTX_BEGIN || way == GTX_COMMIT_RETRYING ||
 	       way == GTX_ROLLBACKING || way == GTX_ROLLBACK_RETRYING ||
@@ -28,67 +23,47 @@ bool engine_way_is(enum gtx_status way)
 	       way == GTX_TIMEOUT_ROLLBACK_RETRYING;
 }
 
-static void free_engine(struct core *c, struct engine *e)
+static int engine_init(struct core *c, struct gtx *g,
+		       const struct gtx_record *r)
 {
-	job_fini(c, &e->job);
-	model_free_bytes(c->mem, e->error);
-	mem_free(c->mem, e);
-}
-
-int engine_new(struct core *c, struct gtx *g, struct bytes resource,
-	       enum gtx_status way)
-{
-	struct engine *e = mem_alloc(c->mem, sizeof *e);
-
-	if (!e)
+	if (r->status != GTX_BEGIN || r->kind != KIND_PLAIN ||
+	    r->check.len > 0 || !engine_way_is(r->way))
+		return E_CORRUPT;
+	if (inquiry_new(c, g, JOB_ENGINE, r->engine) != OK)
 		return E_NOMEM;
-	if (job_init(c, &e->job, JOB_ENGINE) != OK) {
-		mem_free(c->mem, e);
-		return E_NOMEM;
-	}
-	e->gtx = g;
-	e->way = way;
-	e->undoing = gtx_deciding_rollback(way); /* told by an earlier life */
-	if (lane_get(&e->job.lane, &c->peers, resource, g->application,
-		     false) != OK) {
-		free_engine(c, e);
-		return E_NOMEM;
-	}
-	g->engine = e;
+	g->inquiry->way = r->way;
+	/* told by an earlier life */
+	g->inquiry->undoing = gtx_deciding_rollback(r->way);
 	return OK;
 }
 
-void engine_free(struct core *c, struct gtx *g)
+static void engine_record(const struct gtx *g, struct gtx_record *r)
 {
-	if (g->engine)
-		free_engine(c, g->engine);
-	g->engine = NULL;
+	r->engine = g->inquiry->job.lane->resource->name;
+	r->way = g->inquiry->way;
 }
 
-bool engine_is_asked(const struct gtx *g)
+static void engine_describe(const struct gtx *g, struct gtx_facts *f)
 {
-	return g->engine && g->engine->way != GTX_BEGIN;
+	const struct job *j = &g->inquiry->job;
+
+	f->error = g->inquiry->error;
+	f->stalled = true;
+	if (!inquiry_is_open(g))
+		return;
+	f->asked = j->lane;
+	f->timer = &j->timer;
+	f->next = j->place == PLACE_FLIGHT ? NEXT_ANSWER : NEXT_ATTEMPT;
 }
 
-void engine_stop(struct core *c, struct gtx *g)
+static void engine_pause(struct core *c, struct gtx *g, bool paused)
 {
-	if (g->engine)
-		job_place(c, &g->engine->job, PLACE_NONE);
-}
+	struct job *j = &g->inquiry->job;
 
-bool engine_resume(struct core *c, struct gtx *g)
-{
-	if (!engine_is_asked(g))
-		return false;
-	g->engine->job.stopped = g->stopped.len > 0;
-	job_queue(c, &g->engine->job);
-	return true;
-}
-
-void engine_go_on(struct core *c, struct gtx *g)
-{
-	struct job *j = &g->engine->job;
-
+	if (paused) {
+		job_stop(c, j);
+		return;
+	}
 	job_go_on(j);
 	if (j->place == PLACE_STOPPED)
 		job_queue(c, j);
@@ -114,7 +89,7 @@ static enum gtx_status back_again(enum gtx_status way)
 			      : GTX_ROLLBACK_RETRYING;
 }
 
-static struct bytes say_way(struct core *c, const struct engine *e,
+static struct bytes say_way(struct core *c, const struct inquiry *e,
 			    enum gtx_status way)
 {
 	struct bytes who = e->job.lane->resource->name;
@@ -126,7 +101,7 @@ static struct bytes say_way(struct core *c, const struct engine *e,
 }
 
 /* Forced: the engine may have been answered, and rests on it. */
-static int stage_way(struct core *c, const struct engine *e,
+static int stage_way(struct core *c, const struct inquiry *e,
 		     enum gtx_status way, struct bytes why)
 {
 	const struct gtx *g = e->gtx;
@@ -145,7 +120,7 @@ static int stage_way(struct core *c, const struct engine *e,
 }
 
 /* It is told so after this time, or when who is at it has answered. */
-static void commit_way(struct core *c, struct engine *e, enum gtx_status way,
+static void commit_way(struct core *c, struct inquiry *e, enum gtx_status way,
 		       uint64_t in_ms)
 {
 	struct gtx *g = e->gtx;
@@ -165,14 +140,14 @@ static void commit_way(struct core *c, struct engine *e, enum gtx_status way,
 		job_queue(c, &e->job);
 }
 
-int engine_timeout(struct core *c, struct gtx *g)
+static int engine_timeout(struct core *c, struct gtx *g)
 {
 	struct bytes why = fx_printf(&c->fx, "timed out after %" PRIu64 " ms",
 				     gtx_age_ms(g, c->now_ms));
-	int rc = stage_way(c, g->engine, GTX_TIMEOUT_ROLLBACKING, why);
+	int rc = stage_way(c, g->inquiry, GTX_TIMEOUT_ROLLBACKING, why);
 
 	if (rc == OK)
-		commit_way(c, g->engine, GTX_TIMEOUT_ROLLBACKING, 0);
+		commit_way(c, g->inquiry, GTX_TIMEOUT_ROLLBACKING, 0);
 	return rc;
 }
 
@@ -183,7 +158,7 @@ int engine_timeout(struct core *c, struct gtx *g)
 static void engine_command(struct core *c, const struct job *j,
 			   struct command *out)
 {
-	enum gtx_status way = engine_of(j)->way;
+	enum gtx_status way = inquiry_of(j)->way;
 
 	(void)c;
 	out->type = goes_back(way) ? COMMAND_ROLLBACK : COMMAND_COMMIT;
@@ -193,20 +168,15 @@ static void engine_command(struct core *c, const struct job *j,
 
 static void engine_sent(struct core *c, struct job *j)
 {
-	struct engine *e = engine_of(j);
+	struct inquiry *e = inquiry_of(j);
 
 	(void)c;
 	e->undoing = e->undoing || goes_back(e->way);
 }
 
-static uint64_t engine_gtx(const struct job *j)
-{
-	return engine_of(j)->gtx->party.number;
-}
-
 /* ---- what it says ---- */
 
-static enum gtx_event end_of(const struct engine *e, bool done)
+static enum gtx_event end_of(const struct inquiry *e, bool done)
 {
 	return done                ? GTX_EV_COMMIT
 	       : timed_out(e->way) ? GTX_EV_TIMEOUT
@@ -214,7 +184,7 @@ static enum gtx_event end_of(const struct engine *e, bool done)
 }
 
 /* One unit. The history hears the same once. */
-static int try_again(struct core *c, struct engine *e, enum gtx_status way,
+static int try_again(struct core *c, struct inquiry *e, enum gtx_status way,
 		     struct bytes text)
 {
 	struct gtx_record r = gtx_record(e->gtx);
@@ -254,30 +224,17 @@ static int try_again(struct core *c, struct engine *e, enum gtx_status way,
 
 static int engine_lost(struct core *c, struct job *j, struct bytes error)
 {
-	struct engine *e = engine_of(j);
+	struct inquiry *e = inquiry_of(j);
 	enum gtx_status way = goes_back(e->way) ? back_again(e->way) : e->way;
 
 	return try_again(c, e, way, error);
-}
-
-static struct engine *told(const struct core *c, struct bytes xid)
-{
-	struct bytes coordinator;
-	uint64_t number;
-	struct gtx *g;
-
-	if (xid_parse(xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return NULL;
-	g = gtx_find(c, number);
-	return g && engine_is_asked(g) ? g->engine : NULL;
 }
 
 /*
  * Either command may be answered with either way: it is the engine's strategy. But
  * what could not be undone, when it is not to be undone any more, says nothing.
  */
-static enum gtx_status next_way(const struct engine *e,
+static enum gtx_status next_way(const struct inquiry *e,
 				const struct branch_done *done)
 {
 	bool was_back = done->type == COMMAND_ROLLBACK;
@@ -296,7 +253,7 @@ static enum gtx_status next_way(const struct engine *e,
 }
 
 /* As of one that reports its end (handle_outcome): only a look tells. */
-static int doubt(struct core *c, struct engine *e)
+static int doubt(struct core *c, struct inquiry *e)
 {
 	int rc;
 
@@ -308,12 +265,12 @@ static int doubt(struct core *c, struct engine *e)
 	return rc;
 }
 
-int engine_answered(struct core *c, const struct branch_done *done)
+static int engine_answered(struct core *c, const struct branch_done *done)
 {
-	struct engine *e = told(c, done->xid);
+	struct inquiry *e = inquiry_answered(c, JOB_ENGINE, done);
 	int rc;
 
-	if (!e || e->job.attempts == 0 || !job_may_answer(c, &e->job, done))
+	if (!e)
 		return OK;
 	switch (done->status) {
 	case BRANCH_COMMITTED:
@@ -341,7 +298,7 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 		    enum gtx_status way)
 {
 	struct answer a = answer_about(rq, OK, g);
-	struct engine *e = g->engine;
+	struct inquiry *e = g->inquiry;
 	struct bytes why = request_why(c, rq);
 	bool stuck = rq->type == RQ_OUTCOME && rq->outcome == way;
 	struct ask *ask;
@@ -369,7 +326,7 @@ static int stay(struct core *c, struct gtx *g, const struct request *rq)
 {
 	struct answer a = answer_about(rq, OK, g);
 	struct ask *ask;
-	int rc = answer_stage(c, &a, g->engine->job.held.seq,
+	int rc = answer_stage(c, &a, g->inquiry->job.held.seq,
 			      answer_until(c, rq), &ask);
 
 	if (rc == OK)
@@ -377,14 +334,15 @@ static int stay(struct core *c, struct gtx *g, const struct request *rq)
 	return rc;
 }
 
-int engine_decision(struct core *c, struct gtx *g, const struct request *rq)
+static int engine_decision(struct core *c, struct gtx *g,
+			   const struct request *rq)
 {
 	if (rq->type == RQ_COMMIT)
 		return request_refuse(c, rq, g, E_STATE,
 				      "only the engine that runs this saga can "
 				      "report its success");
-	return goes_back(g->engine->way) ? stay(c, g, rq)
-					 : take_way(c, g, rq, GTX_ROLLBACKING);
+	return goes_back(g->inquiry->way) ? stay(c, g, rq)
+					  : take_way(c, g, rq, GTX_ROLLBACKING);
 }
 
 static int end_said(struct core *c, struct gtx *g, const struct request *rq,
@@ -393,7 +351,7 @@ static int end_said(struct core *c, struct gtx *g, const struct request *rq,
 	struct request said = *rq;
 
 	said.reason = done ? BYTES(DONE) : BYTES(UNDONE);
-	return decide(c, g, end_of(g->engine, done), &said);
+	return decide(c, g, end_of(g->inquiry, done), &said);
 }
 
 int handle_outcome(struct core *c, const struct request *rq)
@@ -403,25 +361,25 @@ int handle_outcome(struct core *c, const struct request *rq)
 
 	if (rc != OK || !g)
 		return rc;
-	if (!g->engine)
+	if (!g->hooks->by_engine)
 		return request_refuse(
 			c, rq, g, E_STATE,
 			"it is not a saga run by a service's own engine");
 	switch (rq->outcome) {
 	case GTX_COMMITTED:
-		if (!g->engine->undoing)
+		if (!g->inquiry->undoing)
 			return end_said(c, g, rq, true);
-		return goes_back(g->engine->way)
+		return goes_back(g->inquiry->way)
 			       ? take_way(c, g, rq, GTX_COMMIT_RETRYING)
 			       : stay(c, g, rq);
 	case GTX_ROLLBACKED:
 		return end_said(c, g, rq, false);
 	case GTX_COMMIT_RETRYING:
-		return g->engine->way == rq->outcome
+		return g->inquiry->way == rq->outcome
 			       ? stay(c, g, rq)
 			       : take_way(c, g, rq, rq->outcome);
 	case GTX_ROLLBACK_RETRYING:
-		return goes_back(g->engine->way)
+		return goes_back(g->inquiry->way)
 			       ? stay(c, g, rq)
 			       : take_way(c, g, rq, rq->outcome);
 	default:
@@ -444,7 +402,8 @@ static bool is_step_status(enum branch_status s)
 }
 
 /* For people: nothing rests on it, so nothing waits for the disk. */
-int engine_step(struct core *c, struct branch *b, const struct request *rq)
+static int engine_step(struct core *c, struct branch *b,
+		       const struct request *rq)
 {
 	struct gtx *g = b->gtx;
 	struct branch_record r = branch_record(b);
@@ -473,9 +432,33 @@ int engine_step(struct core *c, struct branch *b, const struct request *rq)
 	return OK;
 }
 
+static int engine_request(struct core *c, struct gtx *g,
+			  const struct request *rq)
+{
+	struct branch *b =
+		rq->type == RQ_REPORT ? branch_find(c, rq->branch) : NULL;
+
+	if (rq->type == RQ_COMMIT || rq->type == RQ_ROLLBACK)
+		return engine_decision(c, g, rq);
+	if (b && b->gtx == g && b->mode == MODE_SAGA)
+		return engine_step(c, b, rq);
+	return KIND_PASS;
+}
+
+const struct kind_hooks engine_kind = {
+	.by_engine = true,
+	.init = engine_init,
+	.record = engine_record,
+	.request = engine_request,
+	.timeout = engine_timeout,
+	.pause = engine_pause,
+	.describe = engine_describe,
+};
+
 const struct job_hooks engine_job = {
 	.command = engine_command,
 	.sent = engine_sent,
+	.answered = engine_answered,
 	.lost = engine_lost,
-	.gtx = engine_gtx,
+	.gtx = inquiry_gtx,
 };

@@ -2,29 +2,17 @@
 
 #include "base/hash.h"
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
 #include "tc/core/model.h"
-#include "tc/core/phase_two.h"
 #include "tc/core/register.h"
 #include "tc/core/request.h"
-#include "tc/core/saga_call.h"
 
 #include <inttypes.h>
 
-/* ---- the kinds ---- */
-
-static const struct job_hooks *const hooks[JOB_KINDS] = {
-	[JOB_BRANCH] = &branch_job,
-	[JOB_CALL] = &call_job,
-	[JOB_CHECK] = &message_job,
-	[JOB_ENGINE] = &engine_job,
-};
-
-static const struct job_hooks *hooks_of(const struct job *j)
+static const struct job_hooks *hooks_of(const struct core *c,
+					const struct job *j)
 {
-	REQUIRE(j->kind < JOB_KINDS && hooks[j->kind]);
-	return hooks[j->kind];
+	REQUIRE(j->kind < JOB_KINDS);
+	return c->wiring->jobs[j->kind];
 }
 
 /* ---- being ---- */
@@ -166,17 +154,17 @@ static void stage_command(struct core *c, const struct job *j,
 		.peer = to->id,
 		.id = next_id(c, j),
 		.xid = fx_xid(&c->fx, c->config.coordinator,
-			      hooks_of(j)->gtx(j)),
+			      hooks_of(c, j)->gtx(j)),
 		.resource = j->lane->resource->name,
 		.attempt = j->attempts + 1,
 		.timeout_ms = patience(c, j),
 	};
 	const struct gtx *g;
 
-	g = gtx_find(c, hooks_of(j)->gtx(j));
+	g = gtx_find(c, hooks_of(c, j)->gtx(j));
 	if (g)
 		command.trace = *g->trace;
-	hooks_of(j)->command(c, j, &command);
+	hooks_of(c, j)->command(c, j, &command);
 	fx_add(&c->fx, FX_COMMAND)->command = command;
 }
 
@@ -202,8 +190,8 @@ int unit_send(struct core *c)
 	c->stats.retries += j->attempts > 0;
 	j->attempts++;
 	timer_set(c, &j->timer, c->now_ms + patience(c, j));
-	if (hooks_of(j)->sent)
-		hooks_of(j)->sent(c, j);
+	if (hooks_of(c, j)->sent)
+		hooks_of(c, j)->sent(c, j);
 	return 1;
 }
 
@@ -211,15 +199,17 @@ int unit_send(struct core *c)
 
 static int pass_on(struct core *c, const struct branch_done *done)
 {
+	const struct job_hooks *const *jobs = c->wiring->jobs;
+
 	switch (done->type) {
 	case COMMAND_COMMIT:
 	case COMMAND_ROLLBACK:
-		return done->branch ? branch_answered(c, done)
-				    : engine_answered(c, done);
+		return jobs[done->branch ? JOB_BRANCH : JOB_ENGINE]->answered(
+			c, done);
 	case COMMAND_CHECK:
-		return check_answered(c, done);
+		return jobs[JOB_CHECK]->answered(c, done);
 	case COMMAND_CALL:
-		return saga_answered(c, done);
+		return jobs[JOB_CALL]->answered(c, done);
 	default:
 		return OK;
 	}
@@ -279,7 +269,7 @@ static int lost(struct core *c, struct job *j)
 	if (rc != OK)
 		return rc;
 	j->unheard = true;
-	rc = hooks_of(j)->lost(c, j, error);
+	rc = hooks_of(c, j)->lost(c, j, error);
 	if (rc == OK)
 		health_did_not(&p->health, c->mem, c->wall_ms, copy);
 	else
@@ -296,8 +286,8 @@ int job_timer(struct core *c, struct job *j)
 	if (j->place == PLACE_FLIGHT)
 		return lost(c, j);
 	REQUIRE(j->place == PLACE_DUE);
-	if (hooks_of(j)->due)
-		return hooks_of(j)->due(c, j);
+	if (hooks_of(c, j)->due)
+		return hooks_of(c, j)->due(c, j);
 	job_queue(c, j);
 	return OK;
 }
@@ -329,10 +319,27 @@ void handle_peer_gone(struct core *c, uint64_t id)
 		struct job *j = CONTAINER_OF(node, struct job, at);
 
 		j->unheard = true;
-		if (hooks_of(j)->gone)
-			hooks_of(j)->gone(c, j);
+		if (hooks_of(c, j)->gone)
+			hooks_of(c, j)->gone(c, j);
 		else
 			job_queue(c, j);
 	}
 	peers_gone(&c->peers, p);
+}
+
+void job_check(const struct job *j)
+{
+	bool timed = j->place == PLACE_FLIGHT || j->place == PLACE_DUE;
+	bool listed = j->place == PLACE_FLIGHT || j->place == PLACE_QUEUED ||
+		      j->place == PLACE_SILENT;
+
+	REQUIRE((j->timer.node.at != 0) == timed); /* I6 */
+	REQUIRE(!list_empty(&j->at) == listed);
+	if (j->stopped) /* I9 */
+		REQUIRE(j->place == PLACE_NONE || j->place == PLACE_FLIGHT ||
+			j->place == PLACE_STOPPED || j->place == PLACE_HUNG ||
+			j->place == PLACE_BLOCKED);
+	else
+		REQUIRE(j->place != PLACE_STOPPED);
+	REQUIRE((j->peer != NULL) == (j->place == PLACE_FLIGHT));
 }

@@ -22,11 +22,11 @@
  * QUEUED, DUE and HELD; what is in FLIGHT stays there until it ends.
  *
  * A kind of job is added like this:
- *  1. a value of enum job_kind, and a row of the table in job.c: its hooks;
+ *  1. a value of enum job_kind, and a row of the table in wiring.c: its hooks;
  *  2. a struct that has the job in it: job_init() when it is made (the lane is
  *     the owner's to get, job.lane, and job_fini() puts it back), job_fini()
  *     when it is freed;
- *  3. a line in handle_done() (job.c): who hears the answer. The owner finds
+ *  3. a line in pass_on() (job.c): whose hook hears the answer. The owner finds
  *     the object, asks job_answered_by() whether the answer is that of the
  *     attempt under way, and in its own unit moves the job on: job_place(),
  *     job_due() or job_queue(). The peer is trusted again by job.c.
@@ -94,6 +94,8 @@ struct job_hooks {
 			struct command *out);
 	/* It has left: .peer, .command and .attempts are new. Or NULL. */
 	void (*sent)(struct core *c, struct job *j);
+	/* Hears every answer to this kind of command. One unit. */
+	int (*answered)(struct core *c, const struct branch_done *done);
 	/* No answer in time; `error` says so. One unit: OK, and it is not in
 	 * PLACE_FLIGHT any more, or E_NOMEM and nothing has happened. */
 	int (*lost)(struct core *c, struct job *j, struct bytes error);
@@ -127,7 +129,7 @@ void job_go_on(struct job *j);
 /* Its promise is kept (unit_promise). */
 void job_held(struct core *c, struct job *j);
 
-/* Invariants; for tests and the simulator (check.c). */
+/* Invariants; for tests and the simulator. */
 void job_check(const struct job *j);
 
 /* Is this the answer of the attempt under way? */

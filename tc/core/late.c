@@ -1,7 +1,5 @@
 #include "tc/core/late.h"
 
-#include "tc/core/engine.h"
-
 static uint64_t since(uint64_t wall_ms, uint64_t then_ms)
 {
 	return wall_ms > then_ms ? wall_ms - then_ms : 0;
@@ -27,23 +25,14 @@ static uint64_t branch_waited_ms(const struct branch *b, uint64_t decided_ms)
 	return since(decided_ms, after);
 }
 
-static uint64_t saga_waited_ms(const struct gtx *g, uint64_t decided_ms)
-{
-	bool failing = g->status == GTX_ROLLBACK_RETRYING;
-
-	return failing && g->saga->waits.n == 0 ? decided_ms : 0;
-}
-
 uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms)
 {
 	uint64_t decided_ms = since(wall_ms, g->decided_wall_ms), waited = 0;
 
 	if (g->decided_wall_ms == 0)
 		return 0;
-	if (g->engine)
+	if (gtx_facts(g).stalled)
 		return decided_ms;
-	if (g->saga)
-		return saga_waited_ms(g, decided_ms);
 	LIST_EACH(node, &g->branches) {
 		uint64_t ms = branch_waited_ms(branch_at(node), decided_ms);
 
@@ -98,15 +87,12 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 {
 	uint64_t decided_ms = since(wall_ms, g->decided_wall_ms);
 	uint64_t after_ms = c->config.late_after_ms;
+	const struct gtx_facts f = gtx_facts(g);
 
-	if (g->stopped.len > 0 || (g->saga && gtx_status_hung((int)g->status)))
+	if (g->stopped.len > 0)
 		return;
-	if (engine_is_asked(g))
-		count(g->engine->job.lane->resource, g, late_by(c, g, wall_ms),
-		      g->engine->error);
-	if (g->saga && g->saga->asked && g->saga->waits.n == 0)
-		count(g->saga->asked->resource, g, late_by(c, g, wall_ms),
-		      g->saga->error);
+	if (f.asked)
+		count(f.asked->resource, g, late_by(c, g, wall_ms), f.error);
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
 		uint64_t waited = branch_waited_ms(b, decided_ms);

@@ -3,13 +3,10 @@
 #include "base/hash.h"
 #include "tc/core/answer.h"
 #include "tc/core/branch_ask.h"
-#include "tc/core/engine.h"
 #include "tc/core/load_lines.h"
-#include "tc/core/message.h"
 #include "tc/core/register.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_load.h"
 
 /*
  * Start: rows come back in any order, and then the work goes on. There is no
@@ -36,18 +33,9 @@ static int load_gtx(struct core *c, const struct row *row)
 	if (!(r.status == GTX_BEGIN || gtx_deciding_commit(r.status) ||
 	      gtx_deciding_rollback(r.status)))
 		return E_CORRUPT;
-	if (r.engine.len > 0 &&
-	    (r.status != GTX_BEGIN || r.kind != KIND_PLAIN || r.check.len > 0 ||
-	     !engine_way_is(r.way)))
-		return E_CORRUPT;
-	rc = gtx_new(&g, c, row->id, r.name, r.application, &r.trace);
+	rc = gtx_new(&g, c, row->id, &r);
 	if (rc != OK)
 		return rc;
-	g->status = r.status;
-	g->kind = r.kind;
-	g->ordered = r.ordered;
-	g->timeout_ms = r.timeout_ms;
-	g->began_wall_ms = r.began_wall_ms;
 	g->n_branches = (uint32_t)r.n_branches;
 	g->decided_wall_ms = r.decided_wall_ms;
 	g->turn = r.turn;
@@ -59,13 +47,6 @@ static int load_gtx(struct core *c, const struct row *row)
 				     g->kind == KIND_MESSAGE ? r.business_key
 							     : r.request_key,
 				     r.content);
-	if (rc == OK && r.check.len > 0)
-		rc = check_new(c, g,
-			       &(struct back_check_spec){ r.check,
-							  r.participant,
-							  r.call_timeout_ms });
-	if (rc == OK && r.engine.len > 0)
-		rc = engine_new(c, g, r.engine, r.way);
 	if (rc != OK) {
 		request_key_discard(c, g);
 		gtx_free(c, g);
@@ -84,7 +65,7 @@ static bool fits(const struct gtx *g, const struct branch *b)
 {
 	if (g->kind != KIND_PLAIN && b->mode != MODE_MSG)
 		return false;
-	if (g->engine && b->mode == MODE_SAGA)
+	if (g->hooks->by_engine && b->mode == MODE_SAGA)
 		return !branch_hung(b->status); /* as the engine said */
 	switch (b->status) {
 	case BRANCH_COMMITTED:
@@ -123,7 +104,8 @@ static bool good_marks(const struct gtx *g, const struct branch *b)
 	if (t->given_up.len > 0 && !counts)
 		return false;
 	return g->status != GTX_BEGIN ||
-	       (t->stopped.len == 0 && (t->n_released == 0 || g->engine));
+	       (t->stopped.len == 0 &&
+		(t->n_released == 0 || g->hooks->by_engine));
 }
 
 /* A commit has given up the locks; else they are the transaction's. */
@@ -266,11 +248,10 @@ static int load_branch(struct core *c, const struct row *row)
 static struct saga_key *load_key(struct core *c, const struct tomb *tomb,
 				 struct bytes name, struct bytes key)
 {
-	struct saga_key *k =
-		saga_key_new(&c->sagas.keys, tomb->number, name, key);
+	struct saga_key *k = saga_key_new(&c->keys, tomb->number, name, key);
 
 	if (k)
-		saga_keys_add(&c->sagas.keys, k);
+		saga_keys_add(&c->keys, k);
 	return k;
 }
 
@@ -316,7 +297,7 @@ static int load_tombstone(struct core *c, const struct row *row)
 	tomb->mark = r.mark;
 	if (model_dup(&tomb->answers, c->mem, r.answers) != OK ||
 	    load_keys(c, &r, tomb) != OK) {
-		saga_keys_drop(&c->sagas.keys, tomb->keys.business);
+		saga_keys_drop(&c->keys, tomb->keys.business);
 		model_free_bytes(c->mem, tomb->answers);
 		mem_free(c->mem, tomb);
 		return E_NOMEM;
@@ -390,9 +371,8 @@ int handle_loaded(struct core *c, const struct row *row)
 	case ROW_TOMBSTONE:
 		return load_tombstone(c, row);
 	case ROW_SAGA:
-		return load_saga(c, row);
 	case ROW_MACHINE:
-		return load_machine(c, row);
+		return c->wiring->sagas->load(c, row);
 	case ROW_TOPIC:
 		return load_topic(c, row);
 	case ROW_USER:
@@ -411,7 +391,7 @@ static void resume(struct core *c, struct gtx *g)
 	g->began_ms = g->decided_ms = c->now_ms;
 	if (g->began_wall_ms && c->wall_ms > g->began_wall_ms)
 		g->began_ms -= c->wall_ms - g->began_wall_ms;
-	if (g->saga)
+	if (g->kind == KIND_SAGA)
 		return; /* it is on its list */
 	if (g->decided_wall_ms && c->wall_ms > g->decided_wall_ms)
 		g->decided_ms -= c->wall_ms - g->decided_wall_ms;
@@ -420,10 +400,14 @@ static void resume(struct core *c, struct gtx *g)
 		waiters_for_gtx(c, g); /* who comes to wait is told at once */
 	if (g->n_branches < g->n_listed)
 		g->n_branches = g->n_listed;
-	if (g->status != GTX_BEGIN)
+	if (g->status != GTX_BEGIN) {
 		promise_add(c, &g->decision, PROMISE_DECISION, 0);
-	else if (!engine_resume(c, g))
+	} else if (inquiry_is_open(g)) {
+		g->inquiry->job.stopped = g->stopped.len > 0;
+		job_queue(c, &g->inquiry->job);
+	} else {
 		timer_set(c, &g->timer, c->now_ms + g->timeout_ms);
+	}
 }
 
 static bool sound_branches(const struct core *c)
@@ -452,7 +436,7 @@ static bool sound(const struct core *c, const struct gtx *g)
 		return false;
 	if (g->kind == KIND_SAGA)
 		return g->saga && g->n_listed == 0;
-	if (g->status == GTX_BEGIN && g->stopped.len > 0 && !engine_is_asked(g))
+	if (g->status == GTX_BEGIN && g->stopped.len > 0 && !inquiry_is_open(g))
 		return false;
 	if (gtx_status_hung((int)g->status) != (g->n_hung > 0))
 		return false;
@@ -505,7 +489,7 @@ int handle_ready(struct core *c, const struct core_start *start)
 		return E_CORRUPT;
 	if (!roll_sort(&c->roll) || !sound_topics(c) || !sound_branches(c))
 		return E_CORRUPT;
-	rc = sagas_ready(c);
+	rc = c->wiring->sagas->ready(c);
 	if (rc != OK)
 		return rc;
 	LIST_EACH(node, &c->orphans) {

@@ -3,6 +3,7 @@
 #include "tc/core/answer.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
+#include "tc/core/saga_keep.h"
 
 #include <inttypes.h>
 
@@ -47,12 +48,12 @@ static int add(struct core *c, const struct request *rq, struct machine *m)
 	a.version = saga_def_version(m->def);
 	row_put_machine(c, m, true);
 	if (!fx_ok(&c->fx) || answer_stage(c, &a, row_seq(c), 0, &ask) != OK) {
-		machine_free(&c->sagas.machines, m);
+		machine_free(&c->sagas->machines, m);
 		return E_NOMEM;
 	}
 	REQUIRE(ids_take(&c->ids, 1) == m->id);
 	m->seq = row_seq(c);
-	machines_add(&c->sagas.machines, m);
+	machines_add(&c->sagas->machines, m);
 	answer_commit(c, ask);
 	return OK;
 }
@@ -84,7 +85,7 @@ static const char *bad_machine(const struct core *c, const struct machine *m)
 
 int handle_machine_put(struct core *c, const struct request *rq)
 {
-	struct machines *ms = &c->sagas.machines;
+	struct machines *ms = &c->sagas->machines;
 	struct machine *m, *old;
 	const char *bad, *large;
 	struct buf why;
@@ -152,7 +153,7 @@ static int refuse_drop(struct core *c, const struct request *rq,
 int handle_machine_drop(struct core *c, const struct request *rq)
 {
 	struct machine *m =
-		machines_version(&c->sagas.machines, rq->name, rq->version);
+		machines_version(&c->sagas->machines, rq->name, rq->version);
 	struct answer a = answer_to(rq, OK);
 	struct ask *ask;
 
@@ -163,8 +164,8 @@ int handle_machine_drop(struct core *c, const struct request *rq)
 	row_delete_machine(c, m, true);
 	if (!fx_ok(&c->fx) || answer_stage(c, &a, row_seq(c), 0, &ask) != OK)
 		return E_NOMEM;
-	machines_remove(&c->sagas.machines, m);
-	list_append(&c->sagas.dead_machines, &m->dead);
+	machines_remove(&c->sagas->machines, m);
+	list_append(&c->sagas->dead_machines, &m->dead);
 	answer_commit(c, ask);
 	return OK;
 }
@@ -174,7 +175,7 @@ int handle_machine_drop(struct core *c, const struct request *rq)
 void core_machines(const struct core *c,
 		   bool (*each)(void *ctx, struct machine_view), void *ctx)
 {
-	LIST_EACH(node, &c->sagas.machines.put) {
+	LIST_EACH(node, &c->sagas->machines.put) {
 		const struct machine *m =
 			CONTAINER_OF(node, struct machine, put);
 		struct machine_view v = { .name = saga_def_name(m->def),

@@ -5,7 +5,7 @@
  * State machines are put and dropped.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 MUST_CHECK int handle_machine_put(struct core *c, const struct request *rq);
 MUST_CHECK int handle_machine_drop(struct core *c, const struct request *rq);

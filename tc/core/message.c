@@ -1,8 +1,6 @@
 #include "tc/core/message.h"
 
-#include "base/xid.h"
 #include "tc/core/decide.h"
-#include "tc/core/engine.h"
 #include "tc/core/rows.h"
 
 #include <inttypes.h>
@@ -21,59 +19,35 @@
  * up, as neither outcome may be guessed.
  */
 
-static struct back_check *check_of(const struct job *j)
+static int message_init(struct core *c, struct gtx *g,
+			const struct gtx_record *r)
 {
-	return CONTAINER_OF((struct job *)(uintptr_t)j, struct back_check, job);
-}
-
-/* ---- being ---- */
-
-static void free_check(struct core *c, struct back_check *ch)
-{
-	job_fini(c, &ch->job);
-	model_free_bytes(c->mem, ch->participant);
-	model_free_bytes(c->mem, ch->error);
-	mem_free(c->mem, ch);
-}
-
-int check_new(struct core *c, struct gtx *g, const struct back_check_spec *spec)
-{
-	struct back_check *ch = mem_alloc(c->mem, sizeof *ch);
-
-	if (!ch)
+	if (r->check.len == 0)
+		return OK;
+	if (inquiry_new(c, g, JOB_CHECK, r->check) != OK)
 		return E_NOMEM;
-	if (job_init(c, &ch->job, JOB_CHECK) != OK) {
-		mem_free(c->mem, ch);
-		return E_NOMEM;
-	}
-	ch->gtx = g;
-	ch->job.timeout_ms = spec->call_timeout_ms;
-	if (lane_get(&ch->job.lane, &c->peers, spec->resource, BYTES(""),
-		     true) != OK ||
-	    model_dup(&ch->participant, c->mem, spec->participant) != OK) {
-		free_check(c, ch);
-		return E_NOMEM;
-	}
-	g->check = ch;
-	return OK;
+	g->inquiry->job.timeout_ms = r->call_timeout_ms;
+	return model_dup(&g->inquiry->participant, c->mem, r->participant);
 }
 
-void check_free(struct core *c, struct gtx *g)
+static void message_record(const struct gtx *g, struct gtx_record *r)
 {
-	if (g->check)
-		free_check(c, g->check);
-	g->check = NULL;
+	if (!g->inquiry)
+		return;
+	r->check = g->inquiry->job.lane->resource->name;
+	r->participant = g->inquiry->participant;
+	r->call_timeout_ms = g->inquiry->job.timeout_ms;
 }
 
-bool check_is_asked(const struct gtx *g)
+static void message_describe(const struct gtx *g, struct gtx_facts *f)
 {
-	return g->check && g->check->job.place != PLACE_NONE;
-}
-
-void check_stop(struct core *c, struct gtx *g)
-{
-	if (g->check)
-		job_place(c, &g->check->job, PLACE_NONE);
+	if (g->key)
+		f->key = g->key->key;
+	if (!g->inquiry)
+		return;
+	f->next = NEXT_CHECK;
+	if (g->inquiry->job.place == PLACE_DUE)
+		f->timer = &g->inquiry->job.timer;
 }
 
 /* ---- asking ---- */
@@ -81,7 +55,7 @@ void check_stop(struct core *c, struct gtx *g)
 /* One unit: ask at once. It has not been decided. */
 static int check_ask(struct core *c, struct gtx *g)
 {
-	struct back_check *ch = g->check;
+	struct inquiry *ch = g->inquiry;
 	struct bytes who = ch->job.lane->resource->name;
 
 	row_history(c, &(struct history){
@@ -102,11 +76,9 @@ static int check_ask(struct core *c, struct gtx *g)
 }
 
 /* Who has deliveries is in doubt, the others have nothing to lose. */
-int gtx_timeout(struct core *c, struct gtx *g)
+static int message_timeout(struct core *c, struct gtx *g)
 {
-	if (g->engine)
-		return engine_timeout(c, g);
-	if (g->check && g->n_open > 0)
+	if (g->inquiry && g->n_open > 0)
 		return check_ask(c, g);
 	return decide(c, g, GTX_EV_TIMEOUT, NULL);
 }
@@ -114,7 +86,7 @@ int gtx_timeout(struct core *c, struct gtx *g)
 static void check_command(struct core *c, const struct job *j,
 			  struct command *out)
 {
-	const struct back_check *ch = check_of(j);
+	const struct inquiry *ch = inquiry_of(j);
 
 	(void)c;
 	out->type = COMMAND_CHECK;
@@ -128,15 +100,10 @@ static void check_sent(struct core *c, struct job *j)
 	c->stats.checks++;
 }
 
-static uint64_t check_gtx(const struct job *j)
-{
-	return check_of(j)->gtx->party.number;
-}
-
 /* ---- answers ---- */
 
 /* Not known. The history hears it once, until something else is said. */
-static int ask_again(struct core *c, struct back_check *ch, struct bytes text)
+static int ask_again(struct core *c, struct inquiry *ch, struct bytes text)
 {
 	struct bytes error;
 
@@ -165,7 +132,7 @@ static int ask_again(struct core *c, struct back_check *ch, struct bytes text)
 
 static int check_lost(struct core *c, struct job *j, struct bytes error)
 {
-	return ask_again(c, check_of(j), error);
+	return ask_again(c, inquiry_of(j), error);
 }
 
 static struct bytes what_it_said(const struct branch_done *done)
@@ -178,7 +145,7 @@ static struct bytes what_it_said(const struct branch_done *done)
 	return BYTES("the response gave no outcome");
 }
 
-static int settle(struct core *c, struct back_check *ch, bool committed)
+static int settle(struct core *c, struct inquiry *ch, bool committed)
 {
 	struct bytes who = ch->job.lane->resource->name;
 	struct bytes why = fx_printf(
@@ -192,24 +159,11 @@ static int settle(struct core *c, struct back_check *ch, bool committed)
 			      committed ? GTX_EV_COMMIT : GTX_EV_ROLLBACK, why);
 }
 
-static struct back_check *asked_about(const struct core *c, struct bytes xid)
+static int check_answered(struct core *c, const struct branch_done *done)
 {
-	struct bytes coordinator;
-	uint64_t number;
-	struct gtx *g;
+	struct inquiry *ch = inquiry_answered(c, JOB_CHECK, done);
 
-	if (xid_parse(xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return NULL;
-	g = gtx_find(c, number);
-	return g && check_is_asked(g) ? g->check : NULL;
-}
-
-int check_answered(struct core *c, const struct branch_done *done)
-{
-	struct back_check *ch = asked_about(c, done->xid);
-
-	if (!ch || ch->job.attempts == 0 || !job_may_answer(c, &ch->job, done))
+	if (!ch)
 		return OK;
 	if (!done->in_progress && done->status == BRANCH_COMMITTED)
 		return settle(c, ch, true);
@@ -223,6 +177,14 @@ int check_answered(struct core *c, const struct branch_done *done)
 const struct job_hooks message_job = {
 	.command = check_command,
 	.sent = check_sent,
+	.answered = check_answered,
 	.lost = check_lost,
-	.gtx = check_gtx,
+	.gtx = inquiry_gtx,
+};
+
+const struct kind_hooks message_kind = {
+	.init = message_init,
+	.record = message_record,
+	.timeout = message_timeout,
+	.describe = message_describe,
 };

@@ -1,11 +1,8 @@
 #include "tc/core/model.h"
 
 #include "base/hash.h"
+#include "base/xid.h"
 #include "tc/core/answer.h"
-#include "tc/core/branch_ask.h"
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
-#include "tc/core/saga_load.h"
 
 int model_dup(struct bytes *out, const struct mem *mem, struct bytes b)
 {
@@ -78,18 +75,18 @@ struct trace gtx_trace(const struct request *rq)
 }
 
 int gtx_new(struct gtx **out, struct core *c, uint64_t number,
-	    struct bytes name, struct bytes application,
-	    const struct trace *trace)
+	    const struct gtx_record *r)
 {
 	static const struct trace none;
-	size_t trace_len = trace_is_none(trace) ? 0 : sizeof *trace;
-	struct bytes traced = { (const uint8_t *)trace, trace_len };
+	size_t trace_len = trace_is_none(&r->trace) ? 0 : sizeof r->trace;
+	struct bytes traced = { (const uint8_t *)&r->trace, trace_len };
 	struct gtx *g;
+	int rc;
 
 	if (timer_reserve(c) != OK || roll_reserve(&c->roll) != OK)
 		return E_NOMEM;
 	g = mem_alloc(c->mem,
-		      sizeof *g + name.len + application.len + trace_len);
+		      sizeof *g + r->name.len + r->application.len + trace_len);
 	if (!g)
 		return E_NOMEM;
 	lock_party_init(&g->party, number);
@@ -98,14 +95,26 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	list_init(&g->asks);
 	g->timer.node.kind = TIMER_GTX;
 	c->n_timers++;
-	g->name = name;
-	g->application = application;
+	g->status = r->status;
+	g->kind = r->kind;
+	g->ordered = r->ordered;
+	g->timeout_ms = r->timeout_ms;
+	g->began_ms = c->now_ms;
+	g->began_wall_ms = r->began_wall_ms;
+	g->name = r->name;
+	g->application = r->application;
 	(void)pack(&traced,
 		   pack(&g->application, pack(&g->name, (uint8_t *)(g + 1))));
 	g->trace = trace_len ? (const struct trace *)(const void *)traced.data
 			     : &none;
-	*out = g;
-	return OK;
+	g->hooks = r->engine.len > 0 ? c->wiring->engine
+				     : c->wiring->kinds[r->kind];
+	rc = g->hooks->init ? g->hooks->init(c, g, r) : OK;
+	if (rc == OK)
+		*out = g;
+	else
+		gtx_free(c, g);
+	return rc;
 }
 
 void gtx_becomes(const struct core *c, struct gtx *g, enum gtx_status next)
@@ -122,11 +131,16 @@ void gtx_becomes(const struct core *c, struct gtx *g, enum gtx_status next)
 void gtx_free(struct core *c, struct gtx *g)
 {
 	timer_stop(c, &g->timer);
-	check_free(c, g);
-	engine_free(c, g);
+	if (g->hooks->free)
+		g->hooks->free(c, g);
+	if (g->inquiry) {
+		job_fini(c, &g->inquiry->job);
+		model_free_bytes(c->mem, g->inquiry->participant);
+		model_free_bytes(c->mem, g->inquiry->error);
+		mem_free(c->mem, g->inquiry);
+	}
 	lock_party_fini(&g->party, c->mem);
 	model_free_bytes(c->mem, g->stopped);
-	saga_run_free(c, g->saga);
 	mem_free(c->mem, g);
 	c->n_timers--;
 }
@@ -142,23 +156,83 @@ enum gtx_status gtx_as_stopped(enum gtx_status status)
 					     : GTX_STOP_COMMIT;
 }
 
-struct bytes gtx_key(const struct gtx *g)
+struct gtx_facts gtx_facts(const struct gtx *g)
 {
-	const struct saga_key *key = g->saga                   ? g->saga->key
-				     : g->kind == KIND_MESSAGE ? g->key
-							       : NULL;
+	struct gtx_facts f = { .timer = &g->timer, .next = NEXT_ROLLBACK };
 
-	return key ? key->key : (struct bytes){ 0 };
+	if (g->hooks->describe)
+		g->hooks->describe(g, &f);
+	return f;
 }
 
 enum gtx_status gtx_way(const struct gtx *g)
 {
-	return g->engine ? g->engine->way : g->status;
+	return g->hooks->by_engine ? g->inquiry->way : g->status;
 }
 
 enum gtx_status gtx_shown(const struct gtx *g)
 {
 	return g->stopped.len > 0 ? gtx_as_stopped(gtx_way(g)) : gtx_way(g);
+}
+
+/* ---- inquiries ---- */
+
+int inquiry_new(struct core *c, struct gtx *g, enum job_kind kind,
+		struct bytes resource)
+{
+	struct inquiry *q = mem_alloc(c->mem, sizeof *q);
+	bool anyone = kind == JOB_CHECK;
+
+	if (!q || job_init(c, &q->job, kind) != OK) {
+		mem_free(c->mem, q);
+		return E_NOMEM;
+	}
+	q->gtx = g;
+	q->way = GTX_BEGIN;
+	g->inquiry = q;
+	return lane_get(&q->job.lane, &c->peers, resource,
+			anyone ? BYTES("") : g->application, anyone);
+}
+
+struct inquiry *inquiry_of(const struct job *j)
+{
+	return CONTAINER_OF((struct job *)(uintptr_t)j, struct inquiry, job);
+}
+
+uint64_t inquiry_gtx(const struct job *j)
+{
+	return inquiry_of(j)->gtx->party.number;
+}
+
+/* A loaded one has its way before its job is queued. */
+bool inquiry_is_open(const struct gtx *g)
+{
+	const struct inquiry *q = g->inquiry;
+
+	return q && (q->job.place != PLACE_NONE || q->way != GTX_BEGIN);
+}
+
+struct inquiry *inquiry_answered(const struct core *c, enum job_kind kind,
+				 const struct branch_done *done)
+{
+	struct bytes coordinator;
+	uint64_t number;
+	struct gtx *g;
+
+	if (xid_parse(done->xid, &coordinator, &number) != OK ||
+	    !bytes_equal(coordinator, c->config.coordinator))
+		return NULL;
+	g = gtx_find(c, number);
+	if (!g || !inquiry_is_open(g) || g->inquiry->job.kind != kind ||
+	    g->inquiry->job.attempts == 0)
+		return NULL;
+	return job_may_answer(c, &g->inquiry->job, done) ? g->inquiry : NULL;
+}
+
+void inquiry_stop(struct core *c, struct gtx *g)
+{
+	if (g->inquiry)
+		job_place(c, &g->inquiry->job, PLACE_NONE);
 }
 
 /* ---- branches ---- */
@@ -533,11 +607,10 @@ void gtx_retire(struct core *c, struct gtx *g)
 		forget_key(c, b);
 		list_append(&c->dead_branches, &b->job.held.node);
 	}
-	if (g->saga)
-		saga_run_retire(c, g);
+	if (g->hooks->retire)
+		g->hooks->retire(c, g);
 	timer_stop(c, &g->timer);
-	check_stop(c, g);
-	engine_stop(c, g);
+	inquiry_stop(c, g);
 	list_remove(&g->decision.node);
 	list_append(&c->dead_gtxs, &g->decision.node);
 }
@@ -550,7 +623,8 @@ void gtx_bury(struct core *c, struct gtx *g)
 
 void model_sweep(struct core *c)
 {
-	sagas_sweep(c);
+	if (c->sagas)
+		c->wiring->sagas->sweep(c);
 	LIST_EACH(node, &c->dead_branches)
 		branch_free(c,
 			    CONTAINER_OF(node, struct branch, job.held.node));

@@ -13,10 +13,8 @@
  *   ends                  ending.h
  *   is answered           answer.h
  *   is operated on        operation.h: revisions, audit; operate.h: each action
- *   messages              message.h, request_key.h
- *   sagas                 saga_run.h, saga_call.h, saga_ask.h, machine_ask.h
- *   sagas of engines      engine.h
- *   is stored, comes back rows.h, load.h, saga_load.h
+ *   differs by kind       kind.h; message.h, and sagas/ for both kinds of saga
+ *   is stored, comes back rows.h, load.h, request_key.h
  *
  * How a step is built
  * -------------------
@@ -36,6 +34,7 @@
 #include "tc/core/core.h"
 #include "tc/core/core_view.h"
 #include "tc/core/job.h"
+#include "tc/core/kind.h"
 #include "tc/core/parts/await.h"
 #include "tc/core/parts/branch.h"
 #include "tc/core/parts/fx.h"
@@ -46,9 +45,9 @@
 #include "tc/core/parts/peers.h"
 #include "tc/core/parts/record.h"
 #include "tc/core/parts/roll.h"
+#include "tc/core/parts/saga_key.h"
 #include "tc/core/parts/tombs.h"
 #include "tc/core/parts/topics.h"
-#include "tc/core/saga_run.h"
 
 /* ROW_META */
 #define META_IDS   1 /* the end of the reserved numbers */
@@ -88,13 +87,15 @@ struct ask {
 	char *what; /* owned; .answer.what */
 };
 
-/* Who says whether a message's local transaction was committed, and how far
- * the asking is (message.c). */
-struct back_check {
+/* A job that asks a participant for the outcome of an undecided transaction: the
+ * check-back of a message, or the command that has an engine end its saga. */
+struct inquiry {
 	struct job job;
 	struct gtx *gtx;
 	struct bytes participant; /* owned */
 	struct bytes error;       /* owned; what the last attempt brought */
+	enum gtx_status way;      /* where an engine is sent; else GTX_BEGIN */
+	bool undoing;             /* a command to undo it has no answer yet */
 };
 
 /* There are many of these and of branches, so each is one piece of memory with
@@ -120,8 +121,8 @@ struct gtx {
 	uint64_t hung_wall_ms; /* since then; 0: it does not, or not known */
 	/* 0: not yet. Of an engine's saga: since others have to end it. */
 	uint64_t decided_wall_ms;
-	struct back_check *check; /* NULL: nobody is asked */
-	struct engine *engine;    /* NULL: no saga that an engine runs */
+	const struct kind_hooks *hooks;
+	struct inquiry *inquiry; /* NULL: there is no one to ask */
 	struct saga_key
 		*key; /* it was begun with; NULL: none (request_key.h) */
 	struct promise
@@ -139,7 +140,7 @@ struct gtx {
 	 * one. 0 until then. */
 	uint64_t turn;
 	struct list asks;
-	struct saga_run *saga; /* KIND_SAGA */
+	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
 	 * is what it would be, gtx_shown() what people see. */
 	struct bytes stopped;
@@ -229,6 +230,7 @@ struct loaded {
 
 struct core {
 	const struct mem *mem;
+	const struct wiring *wiring;
 	struct core_config config; /* .coordinator is owned */
 	bool ready;
 	bool failed; /* the store did */
@@ -252,6 +254,7 @@ struct core {
 	struct lock_table locks;
 	struct peers peers;
 	struct tombs tombs;
+	struct saga_keys keys; /* request keys and business keys */
 	struct topics topics;
 	struct key_lines lines; /* of deliveries */
 	uint64_t turns;         /* given to transactions and deliveries */
@@ -272,8 +275,8 @@ struct core {
 	struct list answers;  /* asks whose time has come */
 	struct list refused;  /* waiters to be told */
 	struct list parked;
-	struct list orphans; /* loading: branches, by .of_gtx */
-	struct saga_core sagas;
+	struct list orphans;     /* loading: branches, by .of_gtx */
+	struct saga_core *sagas; /* opaque outside sagas/ */
 
 	struct list dead_gtxs;
 	struct list dead_branches;
@@ -303,18 +306,32 @@ uint64_t gtx_age_ms(const struct gtx *g, uint64_t now_ms);
 enum gtx_status gtx_way(const struct gtx *g);
 /* Where people see it: a stopped one has a status of its own. */
 enum gtx_status gtx_shown(const struct gtx *g);
-/* What a service calls it by, of a saga or a message; or empty. */
-struct bytes gtx_key(const struct gtx *g);
+struct gtx_facts gtx_facts(const struct gtx *g);
 /* As what one in this status is shown while it is stopped. */
 enum gtx_status gtx_as_stopped(enum gtx_status status);
+/* A new or a loaded one, not on the roll yet. OK, E_NOMEM or E_CORRUPT. */
 MUST_CHECK int gtx_new(struct gtx **out, struct core *c, uint64_t number,
-		       struct bytes name, struct bytes application,
-		       const struct trace *trace);
+		       const struct gtx_record *r);
 /* The one that a request names; another one than the specification's is none. */
 struct trace gtx_trace(const struct request *rq);
 void gtx_free(struct core *c, struct gtx *g);
 /* Another status, with what goes with hanging. */
 void gtx_becomes(const struct core *c, struct gtx *g, enum gtx_status next);
+
+/* Gives g an inquiry, which gtx_free() frees. A check-back may go to any
+ * application, an engine's command only to g's. OK or E_NOMEM. */
+MUST_CHECK int inquiry_new(struct core *c, struct gtx *g, enum job_kind kind,
+			   struct bytes resource);
+struct inquiry *inquiry_of(const struct job *j);
+/* For job_hooks.gtx. */
+uint64_t inquiry_gtx(const struct job *j);
+/* Is the outcome being asked for? */
+bool inquiry_is_open(const struct gtx *g);
+/* The open inquiry of this kind that `done` may answer, or NULL. */
+struct inquiry *inquiry_answered(const struct core *c, enum job_kind kind,
+				 const struct branch_done *done);
+/* Stops asking; g need not have one. */
+void inquiry_stop(struct core *c, struct gtx *g);
 
 struct branch_spec {
 	uint64_t id;

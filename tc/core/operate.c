@@ -1,13 +1,10 @@
 #include "tc/core/operate.h"
 
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
 #include "tc/core/operation.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_ask.h"
 
 #include <inttypes.h>
 
@@ -134,12 +131,8 @@ int handle_retry(struct core *c, const struct request *rq)
 
 	if (rc != OK || !g)
 		return rc;
-	if (g->saga)
-		return saga_retry(c, rq, g);
-	if (check_is_asked(g))
-		return ask_now(c, g, &g->check->job, rq);
-	if (engine_is_asked(g) && g->stopped.len == 0)
-		return ask_now(c, g, &g->engine->job, rq);
+	if (inquiry_is_open(g) && g->stopped.len == 0)
+		return ask_now(c, g, &g->inquiry->job, rq);
 	if (undecided(g) && g->stopped.len == 0)
 		return operate_refuse(c, rq, g, E_STATE,
 				      "there is nothing to retry before it is "

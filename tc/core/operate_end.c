@@ -74,14 +74,10 @@ static int stage_end(struct core *c, const struct request *rq, struct gtx *g,
 	struct ender by = { mark, operate_text(c, rq, verb_of(mark)) };
 	enum gtx_status status = gtx_rule(gtx_way(g), GTX_EV_DONE).next;
 	struct answer a = answer_about(rq, OK, g);
-	int rc = OK;
+	int rc;
 
-	if (g->saga)
-		rc = saga_run_look(c, g->saga);
-	REQUIRE(rc == OK || rc == E_NOMEM);
 	say(c, g, by.why);
-	if (rc == OK)
-		rc = ending_stage(c, g, status, true, &by, e);
+	rc = ending_stage(c, g, status, true, &by, e);
 	if (rc != OK)
 		return rc;
 	a.branch = rq->branch;

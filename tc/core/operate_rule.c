@@ -178,7 +178,7 @@ static enum stand gtx_stand(const struct gtx *g)
 		return STAND_HUNG;
 	switch (gtx_way(g)) {
 	case GTX_BEGIN:
-		return g->saga ? STAND_FORWARD : STAND_OPEN;
+		return g->kind == KIND_SAGA ? STAND_FORWARD : STAND_OPEN;
 	case GTX_COMMIT_RETRYING:
 	case GTX_ROLLBACK_RETRYING:
 	case GTX_TIMEOUT_ROLLBACK_RETRYING:

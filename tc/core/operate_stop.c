@@ -1,7 +1,6 @@
 #include "tc/core/operate.h"
 
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/rows.h"
 
@@ -93,10 +92,8 @@ static void stop_all(struct core *c, struct gtx *g, struct bytes text)
 	LIST_EACH(node, &g->branches)
 		if (!branch_finished(branch_at(node)->status))
 			job_stop(c, &branch_at(node)->job);
-	if (g->saga)
-		saga_stop(c, g);
-	if (g->engine)
-		job_stop(c, &g->engine->job);
+	if (g->hooks->pause)
+		g->hooks->pause(c, g, true);
 	asks_release(c, g, gtx_shown(g));
 }
 
@@ -193,10 +190,8 @@ int handle_resume(struct core *c, const struct request *rq)
 	LIST_EACH(node, &g->branches)
 		if (!only || branch_at(node) == only)
 			go_on(c, branch_at(node));
-	if (g->saga && was_stopped)
-		saga_go_on(c, g);
-	if (g->engine && was_stopped)
-		engine_go_on(c, g);
+	if (was_stopped && g->hooks->pause)
+		g->hooks->pause(c, g, false);
 	answer_commit(c, s.ask);
 	return OK;
 }

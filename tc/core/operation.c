@@ -4,14 +4,11 @@
 #include "base/json.h"
 #include "base/xid.h"
 #include "tc/core/answer.h"
-#include "tc/core/engine.h"
-#include "tc/core/message.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/sentence.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_wait.h"
 
 #include <inttypes.h>
 
@@ -41,19 +38,10 @@ uint64_t gtx_revision(const struct gtx *g)
 		if (t->n_released > 0)
 			h = hash_u64(h, t->n_released);
 	}
-	if (g->saga) {
-		h = hash_u64(h, (uint64_t)g->saga->status);
-		h = hash_u64(h, g->saga->backward);
-		h = hash_u64(h, g->saga->tasks);
-		if (g->saga->waits.n > 0) {
-			h = hash_u64(h, g->saga->waits.n);
-			h = hash_u64(h, g->saga->waits.task);
-		}
-	}
-	if (check_is_asked(g))
-		h = hash_u64(h, 1);
-	if (engine_is_asked(g))
-		h = hash_u64(h, (uint64_t)g->engine->way);
+	if (g->hooks->revision)
+		h = g->hooks->revision(g, h);
+	if (inquiry_is_open(g))
+		h = hash_u64(h, (uint64_t)g->inquiry->way);
 	return h ? h : 1;
 }
 
@@ -61,6 +49,12 @@ uint64_t gtx_revision(const struct gtx *g)
 static bool operators_only(enum request_type type)
 {
 	return type >= RQ_STOP && type <= RQ_RELEASE;
+}
+
+bool saga_is_answer(const struct request *rq)
+{
+	return rq->type == RQ_SAGA_MOVE &&
+	       (rq->move == MOVE_COMPLETE || rq->move == MOVE_REFUSE);
 }
 
 bool is_operated(const struct request *rq)

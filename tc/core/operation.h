@@ -26,6 +26,8 @@ struct operation {
 	struct answer *answer; /* of a dry run, in the step's arena; or NULL */
 };
 
+/* The answer of a saga's step, and not an operator's move. */
+bool saga_is_answer(const struct request *rq);
 /* Does it say who asks, what was seen, or that it is only tried? */
 bool is_operated(const struct request *rq);
 /* handle_request() for those that do. One unit. */

@@ -623,7 +623,7 @@ static bool names(const struct core *c, struct bytes xid, const struct gtx *g)
 	       bytes_equal(coordinator, c->config.coordinator);
 }
 
-int branch_answered(struct core *c, const struct branch_done *done)
+static int branch_answered(struct core *c, const struct branch_done *done)
 {
 	struct branch *b = branch_find(c, done->branch);
 	enum branch_event event;
@@ -652,6 +652,7 @@ static int branch_lost(struct core *c, struct job *j, struct bytes error)
 const struct job_hooks branch_job = {
 	.command = branch_command,
 	.sent = branch_sent,
+	.answered = branch_answered,
 	.lost = branch_lost,
 	.due = branch_due,
 	.gtx = branch_gtx,

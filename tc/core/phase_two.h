@@ -25,7 +25,6 @@ void phase_two_again(struct core *c, struct branch *b);
 void phase_two_go_on(struct core *c, struct branch *b);
 /* One branch that has nothing to do is finished. */
 MUST_CHECK int unit_silent(struct core *c);
-MUST_CHECK int branch_answered(struct core *c, const struct branch_done *done);
 
 /* How long a delivery still has to wait for its time. */
 uint64_t delivery_rest_ms(const struct core *c, const struct branch *b);

@@ -4,7 +4,6 @@
 #include "tc/core/branch_ask.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_ask.h"
 #include "tc/core/topic_ask.h"
 
 #include "base/lock_key.h"
@@ -439,8 +438,6 @@ int register_in(struct core *c, struct gtx *g, const struct request *rq)
 	const char *bad;
 	int err;
 
-	if (g->saga)
-		return saga_refuse(c, rq, g);
 	if (g->status != GTX_BEGIN)
 		return request_refuse(c, rq, g, E_STATE,
 				      "it accepts no more branches");
@@ -514,8 +511,6 @@ int handle_lock_check(struct core *c, const struct request *rq)
 	rc = request_gtx(c, rq, &g);
 	if (rc != OK || !g)
 		return rc;
-	if (g->saga)
-		return saga_refuse(c, rq, g);
 	if (g->status != GTX_BEGIN)
 		return request_refuse(c, rq, g, E_STATE, "it has been decided");
 	bad = bad_keys(c, rq, &err);

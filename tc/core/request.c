@@ -3,16 +3,11 @@
 #include "base/xid.h"
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
-#include "tc/core/engine.h"
-#include "tc/core/machine_ask.h"
-#include "tc/core/message.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
 #include "tc/core/register.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_ask.h"
-#include "tc/core/saga_wait.h"
 #include "tc/core/target.h"
 #include "tc/core/topic_ask.h"
 
@@ -137,7 +132,7 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 {
 	struct answer a = answer_to(rq, OK);
 	bool committed = tomb->status == GTX_COMMITTED;
-	int known = saga_answer_known(c, rq, tomb);
+	int known = c->wiring->sagas->repeats(c, rq, tomb);
 
 	if (known == E_NOMEM)
 		return known;
@@ -180,6 +175,7 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 	struct answer a = answer_to(rq, E_NOTFOUND);
 	struct tomb *tomb;
 	uint64_t number;
+	struct gtx *g;
 
 	*out = NULL;
 	if (request_is_deferred(rq)) {
@@ -197,9 +193,14 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 		return request_deny(c, rq, E_NOTFOUND,
 				    "the xid belongs to another coordinator");
 	}
-	*out = gtx_find(c, number);
-	if (*out)
-		return OK;
+	g = gtx_find(c, number);
+	if (g) {
+		int rc = g->hooks->request ? g->hooks->request(c, g, rq)
+					   : KIND_PASS;
+
+		*out = rc == KIND_PASS ? g : NULL;
+		return *out ? OK : rc;
+	}
 	tomb = tombs_find(&c->tombs, number);
 	if (tomb)
 		return answer_from_tomb(c, rq, tomb);
@@ -252,24 +253,29 @@ static int check_begin(struct core *c, const struct request *rq,
 static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 {
 	const struct peer *p = peers_find(&c->peers, rq->peer);
-	const struct back_check_spec check = { rq->check, rq->participant,
-					       rq->call_timeout_ms };
-	const struct trace trace = gtx_trace(rq);
-	int rc = gtx_new(out, c, c->ids.next, rq->name,
-			 p ? p->application : rq->application, &trace);
+	const struct gtx_record r = {
+		.status = GTX_BEGIN,
+		.kind = rq->kind,
+		.name = rq->name,
+		.application = p ? p->application : rq->application,
+		.trace = gtx_trace(rq),
+		.ordered = rq->ordered,
+		.timeout_ms = rq->timeout_ms ? rq->timeout_ms
+					     : c->config.timeout_ms_default,
+		.began_wall_ms = c->wall_ms,
+		.check = rq->check,
+		.participant = rq->participant,
+		.call_timeout_ms = rq->call_timeout_ms,
+		.engine = rq->engine,
+		.way = GTX_BEGIN,
+	};
+	int rc = gtx_new(out, c, c->ids.next, &r);
 
 	if (rc != OK)
 		return rc;
-	(*out)->kind = rq->kind;
 	rc = request_key_new(c, *out, rq->business_key, rq->content);
-	if (rc == OK && rq->check.len > 0)
-		rc = check_new(c, *out, &check);
-	if (rc == OK && rq->engine.len > 0)
-		rc = engine_new(c, *out, rq->engine, GTX_BEGIN);
-	if (rc == OK)
-		return OK;
-	request_key_discard(c, *out);
-	gtx_free(c, *out);
+	if (rc != OK)
+		gtx_free(c, *out);
 	return rc;
 }
 
@@ -280,7 +286,7 @@ static int give_begun(struct core *c, struct gtx *g, const struct answer *a)
 	struct gtx_record r = gtx_record(g);
 	int rc;
 
-	if (!g->engine)
+	if (!g->hooks->by_engine)
 		return answer_give(c, a, 0);
 	row_put_gtx(c, g, &r, true);
 	rc = fx_ok(&c->fx) ? answer_give(c, a, row_seq(c)) : E_NOMEM;
@@ -309,12 +315,6 @@ static int handle_begin(struct core *c, const struct request *rq)
 	rc = begin_gtx(&g, c, rq);
 	if (rc != OK)
 		return rc;
-	g->status = GTX_BEGIN;
-	g->ordered = rq->ordered;
-	g->timeout_ms =
-		rq->timeout_ms ? rq->timeout_ms : c->config.timeout_ms_default;
-	g->began_ms = c->now_ms;
-	g->began_wall_ms = c->wall_ms;
 	a = answer_about(rq, OK, g);
 	REQUIRE(ids_take(&c->ids, 1) == g->party.number);
 	rc = rq->type == RQ_REGISTER ? register_in(c, g, rq)
@@ -372,11 +372,6 @@ static int handle_decision(struct core *c, const struct request *rq)
 
 	if (rc != OK || !g)
 		return rc;
-	if (g->saga)
-		return event == GTX_EV_COMMIT ? saga_refuse(c, rq, g)
-					      : saga_rollback(c, rq, g);
-	if (g->engine)
-		return engine_decision(c, g, rq);
 	switch (gtx_rule(g->status, event).verdict) {
 	case VERDICT_MOVE:
 		if (event == GTX_EV_COMMIT && failed_for_all(g))
@@ -514,8 +509,6 @@ static int handle_report(struct core *c, const struct request *rq)
 
 	if (rc != OK || !g)
 		return rc;
-	if (g->engine && b && b->gtx == g && b->mode == MODE_SAGA)
-		return engine_step(c, b, rq);
 	a = answer_about(rq, err, g);
 	a.branch = rq->branch;
 	a.what = bad;
@@ -598,8 +591,6 @@ int handle_plain(struct core *c, const struct request *rq)
 	case RQ_COMMIT:
 	case RQ_ROLLBACK:
 		return handle_decision(c, rq);
-	case RQ_OUTCOME:
-		return handle_outcome(c, rq);
 	case RQ_STATUS:
 		return handle_status(c, rq);
 	case RQ_LOCK_CHECK:
@@ -621,15 +612,12 @@ int handle_plain(struct core *c, const struct request *rq)
 	case RQ_RELEASE:
 		return handle_release(c, rq);
 	case RQ_SAGA_START:
-		return handle_saga_start(c, rq);
 	case RQ_SAGA_MOVE:
-		return handle_saga_move(c, rq);
 	case RQ_SAGA_SHOW:
-		return handle_saga_show(c, rq);
 	case RQ_MACHINE_PUT:
-		return handle_machine_put(c, rq);
 	case RQ_MACHINE_DROP:
-		return handle_machine_drop(c, rq);
+	case RQ_OUTCOME:
+		return c->wiring->sagas->request(c, rq);
 	case RQ_SUBSCRIBE:
 		return handle_subscribe(c, rq);
 	case RQ_UNSUBSCRIBE:
@@ -637,6 +625,17 @@ int handle_plain(struct core *c, const struct request *rq)
 	default:
 		return request_deny(c, rq, E_INVALID, "unknown request");
 	}
+}
+
+/* Who gave a step's answer if no actor is named, in the step's arena. */
+static struct bytes saga_who_answers(struct core *c, const struct request *rq)
+{
+	const struct peer *p = peers_find(&c->peers, rq->peer);
+
+	if (!p)
+		return BYTES("local");
+	return fx_printf(&c->fx, "application %.*s", (int)p->application.len,
+			 (const char *)p->application.data);
 }
 
 int handle_request(struct core *c, const struct request *rq)

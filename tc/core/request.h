@@ -11,7 +11,8 @@
 MUST_CHECK int handle_request(struct core *c, const struct request *rq);
 /* The same, whoever asks. */
 MUST_CHECK int handle_plain(struct core *c, const struct request *rq);
-/* Answers itself if it can't be found. *out NULL: it is answered. */
+/* The transaction that it names. *out NULL: it is answered, because there is none
+ * or because the transaction's kind has handled it (kind_hooks.request). */
 MUST_CHECK int request_gtx(struct core *c, const struct request *rq,
 			   struct gtx **out);
 /* The answer is no. `what` as in struct answer. */

@@ -48,7 +48,7 @@ int request_key_known(struct core *c, const struct request *rq,
 		return OK;
 	rc = marked(c, kind, name, &name);
 	if (rc == OK)
-		*out = saga_keys_find(&c->sagas.keys, name, key);
+		*out = saga_keys_find(&c->keys, name, key);
 	return rc;
 }
 
@@ -94,9 +94,9 @@ int request_key_new(struct core *c, struct gtx *g, struct bytes key,
 		return OK;
 	if (marked(c, g->kind, name, &name) != OK)
 		return E_NOMEM;
-	if (saga_keys_find(&c->sagas.keys, name, key))
+	if (saga_keys_find(&c->keys, name, key))
 		return E_CORRUPT;
-	g->key = saga_key_new(&c->sagas.keys, g->party.number, name, key);
+	g->key = saga_key_new(&c->keys, g->party.number, name, key);
 	if (!g->key)
 		return E_NOMEM;
 	g->key->content = content;
@@ -106,7 +106,7 @@ int request_key_new(struct core *c, struct gtx *g, struct bytes key,
 void request_key_add(struct core *c, struct gtx *g)
 {
 	if (g->key)
-		saga_keys_add(&c->sagas.keys, g->key);
+		saga_keys_add(&c->keys, g->key);
 }
 
 void request_key_discard(struct core *c, struct gtx *g)
@@ -117,13 +117,12 @@ void request_key_discard(struct core *c, struct gtx *g)
 
 struct saga_key *request_key_left(const struct gtx *g, enum gtx_status status)
 {
-	return g->saga || status == GTX_COMMITTED ? g->key : NULL;
+	return g->kind == KIND_SAGA || status == GTX_COMMITTED ? g->key : NULL;
 }
 
 void request_key_ending(struct core *c, struct gtx *g, struct tomb *tomb)
 {
-	tomb->keys.request = request_key_left(g, tomb->status);
 	if (!tomb->keys.request)
-		saga_keys_drop(&c->sagas.keys, g->key);
+		saga_keys_drop(&c->keys, g->key);
 	g->key = NULL;
 }

@@ -1,7 +1,5 @@
 #include "tc/core/rows.h"
 
-#include "tc/core/engine.h"
-
 /*
  * Rows and history lines as effects. Bodies are encoded from a record, not
  * from the object: the caller writes down what will be before it is.
@@ -12,8 +10,8 @@ uint64_t row_seq(const struct core *c)
 	return c->seq + 1;
 }
 
-static struct row *put(struct core *c, enum row_table table, uint64_t id,
-		       struct bytes body, bool forced)
+struct row *row_put(struct core *c, enum row_table table, uint64_t id,
+		    struct bytes body, bool forced)
 {
 	struct effect *e = fx_add(&c->fx, FX_PUT);
 
@@ -24,7 +22,7 @@ static struct row *put(struct core *c, enum row_table table, uint64_t id,
 	return &e->row;
 }
 
-static void drop(struct core *c, enum row_table table, uint64_t id)
+void row_delete(struct core *c, enum row_table table, uint64_t id)
 {
 	struct effect *e = fx_add(&c->fx, FX_DELETE);
 
@@ -56,15 +54,8 @@ struct gtx_record gtx_record(const struct gtx *g)
 			g->key->key;
 		r.content = g->key->content;
 	}
-	if (g->engine) {
-		r.engine = g->engine->job.lane->resource->name;
-		r.way = g->engine->way;
-	}
-	if (g->check) {
-		r.check = g->check->job.lane->resource->name;
-		r.participant = g->check->participant;
-		r.call_timeout_ms = g->check->job.timeout_ms;
-	}
+	if (g->hooks->record)
+		g->hooks->record(g, &r);
 	return r;
 }
 
@@ -86,13 +77,14 @@ void row_put_gtx(struct core *c, const struct gtx *g,
 		 const struct gtx_record *r, bool forced)
 {
 	struct gtx_record next = when_hung(c, g, r);
-	enum gtx_status way = g->engine ? r->way : r->status;
+	enum gtx_status way = g->hooks->by_engine ? r->way : r->status;
 	struct buf body;
 	struct row *row;
 
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_gtx(&body, &next);
-	row = put(c, ROW_GTX, g->party.number, fx_take(&c->fx, &body), forced);
+	row = row_put(c, ROW_GTX, g->party.number, fx_take(&c->fx, &body),
+		      forced);
 	row->gtx = g->party.number;
 	row->status = (int)(r->stopped.len > 0 ? gtx_as_stopped(way) : way);
 	row->name = g->name;
@@ -100,7 +92,7 @@ void row_put_gtx(struct core *c, const struct gtx *g,
 
 void row_delete_gtx(struct core *c, const struct gtx *g)
 {
-	drop(c, ROW_GTX, g->party.number);
+	row_delete(c, ROW_GTX, g->party.number);
 }
 
 struct branch_record branch_record(const struct branch *b)
@@ -164,7 +156,7 @@ void row_put_branch(struct core *c, const struct branch *b, const struct gtx *g,
 
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_branch(&body, r);
-	row = put(c, ROW_BRANCH, b->id, fx_take(&c->fx, &body), forced);
+	row = row_put(c, ROW_BRANCH, b->id, fx_take(&c->fx, &body), forced);
 	row->gtx = g->party.number;
 	row->status = (int)shown(r);
 	row->name = b->job.lane->resource->name;
@@ -172,7 +164,7 @@ void row_put_branch(struct core *c, const struct branch *b, const struct gtx *g,
 
 void row_delete_branch(struct core *c, const struct branch *b)
 {
-	drop(c, ROW_BRANCH, b->id);
+	row_delete(c, ROW_BRANCH, b->id);
 }
 
 void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
@@ -201,14 +193,14 @@ void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
 		r.content = request->content;
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_tombstone(&body, &r);
-	row = put(c, ROW_TOMBSTONE, number, fx_take(&c->fx, &body), forced);
+	row = row_put(c, ROW_TOMBSTONE, number, fx_take(&c->fx, &body), forced);
 	row->gtx = number;
 	row->status = (int)status;
 }
 
 void row_delete_tombstone(struct core *c, uint64_t number)
 {
-	drop(c, ROW_TOMBSTONE, number);
+	row_delete(c, ROW_TOMBSTONE, number);
 }
 
 static void put_number(struct core *c, uint64_t which, uint64_t number)
@@ -217,7 +209,7 @@ static void put_number(struct core *c, uint64_t which, uint64_t number)
 
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_number(&body, number);
-	put(c, ROW_META, which, fx_take(&c->fx, &body), true);
+	row_put(c, ROW_META, which, fx_take(&c->fx, &body), true);
 }
 
 static void put_gaps(struct core *c)
@@ -231,7 +223,7 @@ static void put_gaps(struct core *c)
 	}
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_numbers(&body, numbers, 2 * c->ids.n_gaps);
-	put(c, ROW_META, META_GAPS, fx_take(&c->fx, &body), true);
+	row_put(c, ROW_META, META_GAPS, fx_take(&c->fx, &body), true);
 }
 
 void row_put_topic(struct core *c, uint64_t id, const struct topic_record *r)
@@ -241,7 +233,7 @@ void row_put_topic(struct core *c, uint64_t id, const struct topic_record *r)
 
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_topic(&body, r);
-	row = put(c, ROW_TOPIC, id, fx_take(&c->fx, &body), true);
+	row = row_put(c, ROW_TOPIC, id, fx_take(&c->fx, &body), true);
 	row->name = fx_copy(&c->fx, r->topic);
 }
 
@@ -263,78 +255,6 @@ void row_put_ids(struct core *c, uint64_t end)
 	if (c->place != c->loaded.place)
 		put_number(c, META_PLACE, c->place);
 	put_number(c, META_IDS, end);
-}
-
-void row_put_saga(struct core *c, const struct gtx *g,
-		  const struct saga_move_staged *m)
-{
-	const struct saga_run *run = g->saga;
-	struct saga_record r = {
-		.machine = run->machine->id,
-		.state = m->state,
-		.participant = run->participant,
-		.tasks = m->tasks,
-		.now_ms = saga_now(c),
-	};
-	struct buf body;
-	struct row *row;
-
-	if (run->key)
-		r.business_key = run->key->key;
-	buf_init(&body, &c->fx.arena.as_mem);
-	record_put_saga(&body, &r);
-	row = put(c, ROW_SAGA, g->party.number, fx_take(&c->fx, &body),
-		  m->forced);
-	row->gtx = g->party.number;
-	row->status =
-		(int)(g->stopped.len > 0 ? gtx_as_stopped(m->next) : m->next);
-	row->name = g->name;
-}
-
-void row_put_saga_part(struct core *c, const struct gtx *g,
-		       const struct saga_stored *part, bool forced)
-{
-	struct saga_record r = { .state = part->bytes,
-				 .part = (uint64_t)part->index + 1 };
-	struct buf body;
-	struct row *row;
-
-	buf_init(&body, &c->fx.arena.as_mem);
-	record_put_saga(&body, &r);
-	row = put(c, ROW_SAGA, part->id, fx_take(&c->fx, &body), forced);
-	row->gtx = g->party.number;
-	row->name = g->name;
-}
-
-void row_delete_saga(struct core *c, const struct gtx *g)
-{
-	for (size_t i = 0; i < g->saga->n_parts; i++)
-		drop(c, ROW_SAGA, g->saga->parts[i].id);
-	drop(c, ROW_SAGA, g->party.number);
-}
-
-void row_put_machine(struct core *c, const struct machine *m, bool forced)
-{
-	struct machine_record r = { .document = m->document,
-				    .added_wall_ms = m->added_wall_ms,
-				    .edition = m->edition };
-	struct buf body;
-	struct row *row;
-
-	buf_init(&body, &c->fx.arena.as_mem);
-	record_put_machine(&body, &r);
-	row = put(c, ROW_MACHINE, m->id, fx_take(&c->fx, &body), forced);
-	row->gtx = m->owner;
-	row->name = saga_def_name(m->def);
-}
-
-void row_delete_machine(struct core *c, const struct machine *m, bool forced)
-{
-	struct effect *e = fx_add(&c->fx, FX_DELETE);
-
-	e->forced = forced;
-	e->row.table = ROW_MACHINE;
-	e->row.id = m->id;
 }
 
 void row_archive(struct core *c, const struct gtx *g,

@@ -9,6 +9,9 @@
 
 /* The number that this step's rows will have. */
 uint64_t row_seq(const struct core *c);
+struct row *row_put(struct core *c, enum row_table table, uint64_t id,
+		    struct bytes body, bool forced);
+void row_delete(struct core *c, enum row_table table, uint64_t id);
 struct gtx_record gtx_record(const struct gtx *g);
 void row_put_gtx(struct core *c, const struct gtx *g,
 		 const struct gtx_record *r, bool forced);
@@ -30,14 +33,6 @@ void row_delete_topic(struct core *c, uint64_t id);
 void row_put_ids(struct core *c, uint64_t end);
 /* Its texts stay until the next step. */
 void row_archive(struct core *c, const struct gtx *g, const struct ending *e);
-void row_put_saga(struct core *c, const struct gtx *g,
-		  const struct saga_move_staged *m);
-void row_put_saga_part(struct core *c, const struct gtx *g,
-		       const struct saga_stored *part, bool forced);
-/* And its parts. */
-void row_delete_saga(struct core *c, const struct gtx *g);
-void row_put_machine(struct core *c, const struct machine *m, bool forced);
-void row_delete_machine(struct core *c, const struct machine *m, bool forced);
 /* Its .wall_ms is filled in. */
 void row_history(struct core *c, const struct history *line);
 

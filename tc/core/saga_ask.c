@@ -8,6 +8,7 @@
 #include "tc/core/request.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
+#include "tc/core/saga_keep.h"
 #include "tc/core/saga_say.h"
 #include "tc/core/saga_wait.h"
 
@@ -94,7 +95,7 @@ static const char *bad_input(const struct request *rq)
 static int find_machine(struct core *c, const struct request *rq,
 			struct machine **out)
 {
-	const struct machines *ms = &c->sagas.machines;
+	const struct machines *ms = &c->sagas->machines;
 	struct bytes what;
 
 	*out = rq->version.len ? machines_version(ms, rq->name, rq->version)
@@ -137,7 +138,7 @@ static const struct saga_key *known_key(const struct core *c,
 {
 	if (rq->business_key.len == 0)
 		return NULL;
-	return saga_keys_find(&c->sagas.keys, machine, rq->business_key);
+	return saga_keys_find(&c->keys, machine, rq->business_key);
 }
 
 struct begin { /* a run that is staged */
@@ -159,7 +160,7 @@ static void discard(struct core *c, struct begin *b)
 		gtx_free(c, b->g);
 	}
 	if (b->own)
-		machine_free(&c->sagas.machines, b->machine);
+		machine_free(&c->sagas->machines, b->machine);
 }
 
 static int stage_objects(struct core *c, const struct request *rq,
@@ -167,20 +168,21 @@ static int stage_objects(struct core *c, const struct request *rq,
 {
 	const struct peer *p = peers_find(&c->peers, rq->peer);
 	struct bytes name = saga_def_name(b->machine->def);
-	const struct trace trace = gtx_trace(rq);
+	const struct gtx_record r = {
+		.status = GTX_BEGIN,
+		.kind = KIND_SAGA,
+		.name = name,
+		.application = p ? p->application : rq->application,
+		.trace = gtx_trace(rq),
+		.timeout_ms = rq->timeout_ms,
+		.began_wall_ms = c->wall_ms,
+	};
 	struct gtx *g;
-	int rc = gtx_new(&g, c, c->ids.next, name,
-			 p ? p->application : rq->application, &trace);
+	int rc = gtx_new(&g, c, c->ids.next, &r);
 
 	if (rc != OK)
 		return rc;
 	b->g = g;
-	g->kind = KIND_SAGA;
-	g->status = GTX_BEGIN;
-	g->timer.node.kind = TIMER_SAGA;
-	g->timeout_ms = rq->timeout_ms;
-	g->began_ms = c->now_ms;
-	g->began_wall_ms = c->wall_ms;
 	rc = saga_run_new(&g->saga, c, b->machine, rq->participant);
 	if (rc != OK)
 		return rc;
@@ -188,8 +190,8 @@ static int stage_objects(struct core *c, const struct request *rq,
 	rc = request_key_new(c, g, rq->request_key, rq->content);
 	if (rc != OK || rq->business_key.len == 0)
 		return rc;
-	g->saga->key = saga_key_new(&c->sagas.keys, g->party.number, name,
-				    rq->business_key);
+	g->saga->key =
+		saga_key_new(&c->keys, g->party.number, name, rq->business_key);
 	return g->saga->key ? OK : E_NOMEM;
 }
 
@@ -229,11 +231,11 @@ static void commit_begin(struct core *c, struct begin *b)
 	roll_add(&c->roll, g->party.number, g);
 	if (b->own) {
 		b->machine->seq = row_seq(c);
-		machines_add(&c->sagas.machines, b->machine);
+		machines_add(&c->sagas->machines, b->machine);
 	}
 	b->machine->n_runs++;
 	if (g->saga->key)
-		saga_keys_add(&c->sagas.keys, g->saga->key);
+		saga_keys_add(&c->keys, g->saga->key);
 	request_key_add(c, g);
 	c->stats.begun++;
 	saga_run_commit(c, g, &b->move);
@@ -289,7 +291,7 @@ static int begin_own(struct core *c, const struct request *rq)
 	int rc;
 
 	buf_init(&why, &c->fx.arena.as_mem);
-	rc = machine_new(&b.machine, &c->sagas.machines, c->ids.next,
+	rc = machine_new(&b.machine, &c->sagas->machines, c->ids.next,
 			 c->ids.next, rq->text, &why);
 	if (rc == E_INVALID && buf_error(&why) == OK)
 		return request_deny(c, rq, rc, buf_text(&why));
@@ -299,7 +301,7 @@ static int begin_own(struct core *c, const struct request *rq)
 	key = known_key(c, rq, saga_def_name(b.machine->def));
 	if (!key)
 		return begin(c, rq, &b);
-	machine_free(&c->sagas.machines, b.machine);
+	machine_free(&c->sagas->machines, b.machine);
 	return answer_known(c, rq, key);
 }
 
@@ -427,7 +429,7 @@ static int move(struct core *c, const struct request *rq, struct gtx *g,
 	if (rc == E_STATE)
 		return say_no(c, rq, g, E_STATE, nothing_to_do(how));
 	if (rc == E_INVALID) {
-		no = fx_copy(&c->fx, c->sagas.turn.no);
+		no = fx_copy(&c->fx, c->sagas->turn.no);
 		return fx_ok(&c->fx)
 			       ? say_no(c, rq, g, rc, (const char *)no.data)
 			       : E_NOMEM;
@@ -457,17 +459,7 @@ int handle_saga_move(struct core *c, const struct request *rq)
 	return move(c, rq, g, rq->move);
 }
 
-int saga_rollback(struct core *c, const struct request *rq, struct gtx *g)
-{
-	return move(c, rq, g, MOVE_COMPENSATE);
-}
-
-int saga_retry(struct core *c, const struct request *rq, struct gtx *g)
-{
-	return move(c, rq, g, MOVE_FORWARD);
-}
-
-int saga_refuse(struct core *c, const struct request *rq, struct gtx *g)
+static int saga_refuse(struct core *c, const struct request *rq, struct gtx *g)
 {
 	return say_no(c, rq, g, E_STATE,
 		      rq->type == RQ_COMMIT
@@ -477,11 +469,27 @@ int saga_refuse(struct core *c, const struct request *rq, struct gtx *g)
 				"by the coordinator");
 }
 
+int saga_request(struct core *c, struct gtx *g, const struct request *rq)
+{
+	switch (rq->type) {
+	case RQ_ROLLBACK:
+		return move(c, rq, g, MOVE_COMPENSATE);
+	case RQ_RETRY:
+		return move(c, rq, g, MOVE_FORWARD);
+	case RQ_COMMIT:
+	case RQ_REGISTER:
+	case RQ_LOCK_CHECK:
+		return saga_refuse(c, rq, g);
+	default:
+		return KIND_PASS;
+	}
+}
+
 /* ---- looking ---- */
 
 int handle_saga_show(struct core *c, const struct request *rq)
 {
-	struct saga_turn *turn = &c->sagas.turn;
+	struct saga_turn *turn = &c->sagas->turn;
 	struct answer a;
 	struct gtx *g;
 	int rc = request_gtx(c, rq, &g);

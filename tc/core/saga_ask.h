@@ -5,7 +5,7 @@
  * What is asked about sagas: a start, a move of an operator, a look.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 MUST_CHECK int handle_saga_start(struct core *c, const struct request *rq);
 MUST_CHECK int handle_saga_move(struct core *c, const struct request *rq);
@@ -14,11 +14,7 @@ MUST_CHECK int handle_saga_show(struct core *c, const struct request *rq);
 MUST_CHECK int saga_move_and_answer(struct core *c, const struct request *rq,
 				    struct gtx *g);
 /* The same requests as of a plain transaction. */
-MUST_CHECK int saga_rollback(struct core *c, const struct request *rq,
-			     struct gtx *g);
-MUST_CHECK int saga_retry(struct core *c, const struct request *rq,
-			  struct gtx *g);
-MUST_CHECK int saga_refuse(struct core *c, const struct request *rq,
-			   struct gtx *g);
+MUST_CHECK int saga_request(struct core *c, struct gtx *g,
+			    const struct request *rq);
 
 #endif

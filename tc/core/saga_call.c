@@ -110,7 +110,7 @@ void call_add(struct core *c, struct call *call)
 	struct saga_run *run = call->gtx->saga;
 
 	list_append(&run->calls, &call->of_run);
-	map_insert(&c->sagas.calls, &call->by_branch,
+	map_insert(&c->sagas->calls, &call->by_branch,
 		   hash_of(c, call->gtx, branch_of(call)));
 	if (call->lost_ms && call->lost_ms < run->silent_ms)
 		run->silent_ms = call->lost_ms;
@@ -123,8 +123,8 @@ void call_bury(struct core *c, struct call *call)
 	list_remove(&call->job.held.node);
 	list_remove(&call->lost);
 	list_remove(&call->of_run);
-	map_remove(&c->sagas.calls, &call->by_branch);
-	list_append(&c->sagas.dead_calls, &call->dead);
+	map_remove(&c->sagas->calls, &call->by_branch);
+	list_append(&c->sagas->dead_calls, &call->dead);
 }
 
 /* ---- over ---- */
@@ -135,7 +135,7 @@ static struct call *call_after(const struct core *c, const struct gtx *g,
 {
 	struct map_node *node =
 		call ? map_find_next(&call->by_branch)
-		     : map_find(&c->sagas.calls, hash_of(c, g, branch));
+		     : map_find(&c->sagas->calls, hash_of(c, g, branch));
 
 	for (; node; node = map_find_next(node)) {
 		struct call *next = CONTAINER_OF(node, struct call, by_branch);
@@ -249,7 +249,7 @@ static void on_gone(struct core *c, struct job *j)
 	struct call *call = CONTAINER_OF(j, struct call, job);
 
 	job_place(c, j, PLACE_NONE);
-	list_append(&c->sagas.lost, &call->lost);
+	list_append(&c->sagas->lost, &call->lost);
 }
 
 static uint64_t gtx_of(const struct job *j)
@@ -257,16 +257,9 @@ static uint64_t gtx_of(const struct job *j)
 	return call_at(j)->gtx->party.number;
 }
 
-const struct job_hooks call_job = {
-	.command = command_of,
-	.lost = on_lost,
-	.gone = on_gone,
-	.gtx = gtx_of,
-};
-
 int unit_lost_call(struct core *c)
 {
-	struct list *first = list_first(&c->sagas.lost);
+	struct list *first = list_first(&c->sagas->lost);
 	struct saga_event event = {
 		.type = SAGA_EV_ANSWER,
 		.answer = SAGA_UNKNOWN,
@@ -382,7 +375,7 @@ static int answered(struct core *c, struct gtx *g, struct call *call,
 	return OK;
 }
 
-int saga_answered(struct core *c, const struct branch_done *done)
+static int saga_answered(struct core *c, const struct branch_done *done)
 {
 	struct gtx *g = run_of_xid(c, done->xid);
 	struct call *call = g ? find_call(c, g, done) : NULL;
@@ -396,3 +389,11 @@ int saga_answered(struct core *c, const struct branch_done *done)
 			     "longer than saga_data_max");
 	return answered(c, g, call, &e);
 }
+
+const struct job_hooks call_job = {
+	.command = command_of,
+	.answered = saga_answered,
+	.lost = on_lost,
+	.gone = on_gone,
+	.gtx = gtx_of,
+};

@@ -5,7 +5,7 @@
  * The calls of a run: a job for each attempt.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 extern const struct job_hooks call_job;
 MUST_CHECK int call_new(struct call **out, struct core *c, struct gtx *g,
@@ -23,8 +23,6 @@ bool call_is_silent(const struct core *c, const struct call *call);
 /* Nobody was there who could have been told. */
 bool call_is_unsent(const struct call *call);
 void calls_give_up(struct core *c, struct saga_run *run);
-/* Hears every answer to a COMMAND_CALL, late and repeated ones, too. */
-MUST_CHECK int saga_answered(struct core *c, const struct branch_done *done);
 /* A unit: a call whose peer went away. */
 MUST_CHECK int unit_lost_call(struct core *c);
 

@@ -1,5 +1,7 @@
 #include "tc/core/saga_keep.h"
 
+#include "tc/core/rows.h"
+
 #include "base/hash.h"
 
 /* Memory for what the runs mean that were busy lately. */
@@ -20,7 +22,7 @@ void saga_sleep(struct core *c, struct saga_run *run)
 	saga_live_free(run->live);
 	run->live = NULL;
 	run->ahead = false;
-	c->sagas.awake_size -= run->live_size;
+	c->sagas->awake_size -= run->live_size;
 	run->live_size = 0;
 	list_remove(&run->awake);
 }
@@ -29,14 +31,14 @@ static void note_size(struct core *c, struct saga_run *run)
 {
 	size_t size = saga_live_size(run->live);
 
-	c->sagas.awake_size += size - run->live_size;
+	c->sagas->awake_size += size - run->live_size;
 	run->live_size = size;
 	list_remove(&run->awake);
-	list_append(&c->sagas.awake, &run->awake);
-	while (c->sagas.awake_size > AWAKE_MAX &&
-	       c->sagas.awake.next != &run->awake)
-		saga_sleep(c, CONTAINER_OF(c->sagas.awake.next, struct saga_run,
-					   awake));
+	list_append(&c->sagas->awake, &run->awake);
+	while (c->sagas->awake_size > AWAKE_MAX &&
+	       c->sagas->awake.next != &run->awake)
+		saga_sleep(c, CONTAINER_OF(c->sagas->awake.next,
+					   struct saga_run, awake));
 }
 
 static int read_run(struct core *c, struct saga_run *run)
@@ -50,7 +52,7 @@ static int read_run(struct core *c, struct saga_run *run)
 	for (size_t i = 0; i < run->n_parts; i++)
 		parts[i] = run->parts[i].bytes;
 	rc = saga_live_read(run->live, run->machine->def, run->state, parts,
-			    run->n_parts, &c->sagas.turn);
+			    run->n_parts, &c->sagas->turn);
 	mem_free(c->mem, parts);
 	return rc;
 }
@@ -79,7 +81,7 @@ int saga_wake(struct core *c, struct saga_run *run)
 int saga_parts_stage(struct core *c, const struct saga_run *run, uint64_t first,
 		     struct saga_move_staged *m)
 {
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 
 	m->all_parts = turn->all_parts;
 	if (turn->all_parts > run->cap_parts) {
@@ -119,7 +121,7 @@ void saga_parts_discard(struct core *c, struct saga_move_staged *m)
 void saga_parts_commit(struct core *c, struct saga_run *run,
 		       const struct saga_move_staged *m)
 {
-	struct saga_part *now = c->sagas.turn.parts;
+	struct saga_part *now = c->sagas->turn.parts;
 
 	if (m->room) {
 		if (run->n_parts > 0)
@@ -174,7 +176,7 @@ int saga_part_load(struct core *c, const struct row *row,
 	p->index = r->part - 1;
 	memcpy(bytes, r->state.data, r->state.len);
 	p->bytes = (struct bytes){ bytes, r->state.len };
-	map_insert(&c->sagas.parts, &p->node, hash_of(c, p->gtx));
+	map_insert(&c->sagas->parts, &p->node, hash_of(c, p->gtx));
 	return OK;
 }
 
@@ -219,7 +221,7 @@ static int take_part(struct core *c, struct saga_run *run,
 
 int saga_parts_take(struct core *c, struct saga_run *run)
 {
-	struct map *all = &c->sagas.parts;
+	struct map *all = &c->sagas->parts;
 	struct map_node *next;
 
 	for (struct map_node *node = map_find(all, hash_of(c, run->number));
@@ -242,7 +244,7 @@ int saga_parts_take(struct core *c, struct saga_run *run)
 
 void saga_parts_fini(struct core *c)
 {
-	struct map *all = &c->sagas.parts;
+	struct map *all = &c->sagas->parts;
 	struct map_node *next;
 
 	if (!all->buckets)
@@ -269,4 +271,78 @@ void saga_keep_check(const struct core *c, const struct saga_run *run)
 		REQUIRE(saga_live_same(run->live, run->state, parts,
 				       run->n_parts));
 	mem_free(c->mem, parts);
+}
+
+/* ---- rows ---- */
+
+void row_put_saga(struct core *c, const struct gtx *g,
+		  const struct saga_move_staged *m)
+{
+	const struct saga_run *run = g->saga;
+	struct saga_record r = {
+		.machine = run->machine->id,
+		.state = m->state,
+		.participant = run->participant,
+		.tasks = m->tasks,
+		.now_ms = saga_now(c),
+	};
+	struct buf body;
+	struct row *row;
+
+	if (run->key)
+		r.business_key = run->key->key;
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_saga(&body, &r);
+	row = row_put(c, ROW_SAGA, g->party.number, fx_take(&c->fx, &body),
+		      m->forced);
+	row->gtx = g->party.number;
+	row->status =
+		(int)(g->stopped.len > 0 ? gtx_as_stopped(m->next) : m->next);
+	row->name = g->name;
+}
+
+void row_put_saga_part(struct core *c, const struct gtx *g,
+		       const struct saga_stored *part, bool forced)
+{
+	struct saga_record r = { .state = part->bytes,
+				 .part = (uint64_t)part->index + 1 };
+	struct buf body;
+	struct row *row;
+
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_saga(&body, &r);
+	row = row_put(c, ROW_SAGA, part->id, fx_take(&c->fx, &body), forced);
+	row->gtx = g->party.number;
+	row->name = g->name;
+}
+
+void row_delete_saga(struct core *c, const struct gtx *g)
+{
+	for (size_t i = 0; i < g->saga->n_parts; i++)
+		row_delete(c, ROW_SAGA, g->saga->parts[i].id);
+	row_delete(c, ROW_SAGA, g->party.number);
+}
+
+void row_put_machine(struct core *c, const struct machine *m, bool forced)
+{
+	struct machine_record r = { .document = m->document,
+				    .added_wall_ms = m->added_wall_ms,
+				    .edition = m->edition };
+	struct buf body;
+	struct row *row;
+
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_machine(&body, &r);
+	row = row_put(c, ROW_MACHINE, m->id, fx_take(&c->fx, &body), forced);
+	row->gtx = m->owner;
+	row->name = saga_def_name(m->def);
+}
+
+void row_delete_machine(struct core *c, const struct machine *m, bool forced)
+{
+	struct effect *e = fx_add(&c->fx, FX_DELETE);
+
+	e->forced = forced;
+	e->row.table = ROW_MACHINE;
+	e->row.id = m->id;
 }

@@ -7,7 +7,7 @@
  * lately, what they mean.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 /* run->live is as it is stored. Errors as of saga_live_read(). */
 MUST_CHECK int saga_wake(struct core *c, struct saga_run *run);
@@ -30,5 +30,14 @@ void saga_parts_fini(struct core *c); /* those that found no run */
 
 /* Does it mean what is stored? */
 void saga_keep_check(const struct core *c, const struct saga_run *run);
+
+void row_put_saga(struct core *c, const struct gtx *g,
+		  const struct saga_move_staged *m);
+void row_put_saga_part(struct core *c, const struct gtx *g,
+		       const struct saga_stored *part, bool forced);
+/* And its parts. */
+void row_delete_saga(struct core *c, const struct gtx *g);
+void row_put_machine(struct core *c, const struct machine *m, bool forced);
+void row_delete_machine(struct core *c, const struct machine *m, bool forced);
 
 #endif

@@ -15,62 +15,57 @@
  *   S4  a key is that of an unfinished run or of a tombstone
  */
 
-void sagas_lists(struct core *c)
+int sagas_init(struct core *c)
 {
-	struct saga_core *s = &c->sagas;
+	struct saga_core *s = mem_alloc(c->mem, sizeof *s);
 
+	if (!s)
+		return E_NOMEM;
+	c->sagas = s;
 	list_init(&s->resumes);
 	list_init(&s->lost);
 	list_init(&s->orphans);
 	list_init(&s->awake);
 	list_init(&s->dead_calls);
 	list_init(&s->dead_machines);
-}
-
-int sagas_init(struct core *c)
-{
-	struct saga_core *s = &c->sagas;
-
 	saga_turn_init(&s->turn, c->mem);
 	if (map_init(&s->parts, c->mem) != OK ||
 	    map_init(&s->calls, c->mem) != OK)
 		return E_NOMEM;
-	if (machines_init(&s->machines, c->mem, c->config.seed) != OK)
-		return E_NOMEM;
-	return saga_keys_init(&s->keys, c->mem, c->config.seed);
+	return machines_init(&s->machines, c->mem, c->config.seed);
 }
 
 void sagas_sweep(struct core *c)
 {
-	LIST_EACH(node, &c->sagas.dead_calls) {
+	LIST_EACH(node, &c->sagas->dead_calls) {
 		list_remove(node);
 		call_free(c, CONTAINER_OF(node, struct call, dead));
 	}
-	LIST_EACH(node, &c->sagas.dead_machines) {
+	LIST_EACH(node, &c->sagas->dead_machines) {
 		list_remove(node);
-		machine_free(&c->sagas.machines,
+		machine_free(&c->sagas->machines,
 			     CONTAINER_OF(node, struct machine, dead));
 	}
 }
 
 void sagas_fini(struct core *c)
 {
-	struct saga_core *s = &c->sagas;
+	struct saga_core *s = c->sagas;
 
+	if (!s)
+		return;
 	LIST_EACH(node, &s->orphans)
 		saga_run_free(c, CONTAINER_OF(node, struct saga_run, resumes));
 	saga_parts_fini(c);
 	map_fini(&s->calls);
-	if (!s->turn.arena.mem)
-		return; /* not even begun */
-	saga_keys_fini(&s->keys);
 	machines_fini(&s->machines);
 	saga_turn_fini(&s->turn);
+	mem_free(c->mem, s);
 }
 
 /* ---- rows ---- */
 
-int load_machine(struct core *c, const struct row *row)
+static int load_machine(struct core *c, const struct row *row)
 {
 	struct machine_record r;
 	int rc = record_get_machine(&r, row->body);
@@ -79,7 +74,7 @@ int load_machine(struct core *c, const struct row *row)
 		return rc;
 	if (row->gtx != 0 && row->gtx != row->id)
 		return E_CORRUPT;
-	return machines_load(&c->sagas.machines, row->id, row->gtx, r.document,
+	return machines_load(&c->sagas->machines, row->id, row->gtx, r.document,
 			     r.edition, r.added_wall_ms);
 }
 
@@ -101,13 +96,13 @@ static int load_run(struct core *c, const struct row *row,
 		return E_NOMEM;
 	}
 	c->data_len += run->state.len;
-	list_append(&c->sagas.orphans, &run->resumes);
-	if (c->sagas.latest_ms < r->now_ms)
-		c->sagas.latest_ms = r->now_ms;
+	list_append(&c->sagas->orphans, &run->resumes);
+	if (c->sagas->latest_ms < r->now_ms)
+		c->sagas->latest_ms = r->now_ms;
 	return OK;
 }
 
-int load_saga(struct core *c, const struct row *row)
+static int load_saga(struct core *c, const struct row *row)
 {
 	struct saga_record r;
 	int rc = record_get_saga(&r, row->body);
@@ -119,6 +114,12 @@ int load_saga(struct core *c, const struct row *row)
 	return r.part ? saga_part_load(c, row, &r) : load_run(c, row, &r);
 }
 
+int sagas_load(struct core *c, const struct row *row)
+{
+	return row->table == ROW_SAGA ? load_saga(c, row)
+				      : load_machine(c, row);
+}
+
 /* ---- putting it together ---- */
 
 static int take_key(struct core *c, struct saga_run *run)
@@ -127,20 +128,19 @@ static int take_key(struct core *c, struct saga_run *run)
 
 	if (run->loaded_key.len == 0 || run->key)
 		return OK;
-	if (saga_keys_find(&c->sagas.keys, name, run->loaded_key))
+	if (saga_keys_find(&c->keys, name, run->loaded_key))
 		return E_CORRUPT; /* given twice */
-	run->key = saga_key_new(&c->sagas.keys, run->number, name,
-				run->loaded_key);
+	run->key = saga_key_new(&c->keys, run->number, name, run->loaded_key);
 	if (!run->key)
 		return E_NOMEM;
-	saga_keys_add(&c->sagas.keys, run->key);
+	saga_keys_add(&c->keys, run->key);
 	return OK;
 }
 
 /* Does this program understand the state, and is it one that goes on? */
 static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 {
-	struct saga_turn *turn = &c->sagas.turn;
+	struct saga_turn *turn = &c->sagas->turn;
 	int rc = saga_run_look(c, run);
 
 	if (rc != OK)
@@ -157,7 +157,8 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 static int attach(struct core *c, struct saga_run *run)
 {
 	struct gtx *g = gtx_find(c, run->number);
-	struct machine *m = machines_by_id(&c->sagas.machines, run->machine_id);
+	struct machine *m =
+		machines_by_id(&c->sagas->machines, run->machine_id);
 	int rc;
 
 	if (!g || g->kind != KIND_SAGA || g->saga || !m ||
@@ -175,17 +176,16 @@ static int attach(struct core *c, struct saga_run *run)
 	run->loaded_key = (struct bytes){ 0 };
 	m->n_runs++;
 	g->saga = run;
-	g->timer.node.kind = TIMER_SAGA;
 	list_remove(&run->resumes);
 	if (g->stopped.len == 0)
-		list_append(&c->sagas.resumes, &run->resumes);
+		list_append(&c->sagas->resumes, &run->resumes);
 	return OK;
 }
 
 /* Every machine of a run's own has that run. */
 static bool complete(const struct core *c)
 {
-	const struct roll *machines = &c->sagas.machines.by_id;
+	const struct roll *machines = &c->sagas->machines.by_id;
 
 	for (struct machine *m = roll_after(machines, 0); m;
 	     m = roll_after(machines, m->id))
@@ -196,12 +196,12 @@ static bool complete(const struct core *c)
 
 int sagas_ready(struct core *c)
 {
-	uint64_t latest = c->sagas.latest_ms;
-	int rc = machines_build(&c->sagas.machines);
+	uint64_t latest = c->sagas->latest_ms;
+	int rc = machines_build(&c->sagas->machines);
 
 	if (rc != OK)
 		return rc;
-	LIST_EACH(node, &c->sagas.orphans) {
+	LIST_EACH(node, &c->sagas->orphans) {
 		rc = attach(c, CONTAINER_OF(node, struct saga_run, resumes));
 		if (rc != OK)
 			return rc;
@@ -209,8 +209,8 @@ int sagas_ready(struct core *c)
 	/* A calendar that was set back gives no saga back what it has used up. */
 	if (latest < c->wall_ms)
 		latest = c->wall_ms;
-	c->sagas.offset_ms = latest - c->now_ms;
-	return complete(c) && c->sagas.parts.count == 0 ? OK : E_CORRUPT;
+	c->sagas->offset_ms = latest - c->now_ms;
+	return complete(c) && c->sagas->parts.count == 0 ? OK : E_CORRUPT;
 }
 
 /* ---- invariants ---- */
@@ -234,12 +234,12 @@ static void check_call(const struct gtx *g, const struct call *call)
 	}
 }
 
-void saga_check(const struct core *c, const struct gtx *g)
+void saga_check(const struct core *c, const struct gtx *g, size_t jobs[PLACES])
 {
 	const struct saga_run *run = g->saga;
 
 	REQUIRE(run->machine && run->state.len > 0); /* S2 */
-	REQUIRE(machines_by_id(&c->sagas.machines, run->machine->id) ==
+	REQUIRE(machines_by_id(&c->sagas->machines, run->machine->id) ==
 		run->machine); /* S1 */
 	REQUIRE(run->machine->owner == 0 ||
 		run->machine->owner == g->party.number);
@@ -249,8 +249,13 @@ void saga_check(const struct core *c, const struct gtx *g)
 	REQUIRE(gtx_status_hung((int)g->status) == (run->status == SAGA_HUNG));
 	if (g->stopped.len > 0)
 		REQUIRE(g->timer.node.at == 0 && list_empty(&run->resumes));
-	LIST_EACH(node, &run->calls)
-		check_call(g, CONTAINER_OF(node, struct call, of_run));
+	LIST_EACH(node, &run->calls) {
+		const struct call *call =
+			CONTAINER_OF(node, struct call, of_run);
+
+		check_call(g, call);
+		jobs[call->job.place]++;
+	}
 }
 
 static size_t count_runs(const struct core *c, const struct machine *m)
@@ -269,17 +274,16 @@ static bool check_key(const struct core *c, const struct saga_key *key,
 	if (!key)
 		return false;
 	REQUIRE(key->number == number);
-	REQUIRE(saga_keys_find(&c->sagas.keys, key->name, key->key) ==
-		key); /* S4 */
+	REQUIRE(saga_keys_find(&c->keys, key->name, key->key) == key); /* S4 */
 	return true;
 }
 
 void sagas_check(const struct core *c)
 {
-	const struct roll *machines = &c->sagas.machines.by_id;
+	const struct roll *machines = &c->sagas->machines.by_id;
 	size_t keys = 0;
 
-	machines_check(&c->sagas.machines);
+	machines_check(&c->sagas->machines);
 	for (struct machine *m = roll_after(machines, 0); m;
 	     m = roll_after(machines, m->id)) {
 		REQUIRE(m->n_runs == count_runs(c, m)); /* S1 */
@@ -297,5 +301,5 @@ void sagas_check(const struct core *c)
 		keys += check_key(c, t->keys.business, t->number);
 		keys += check_key(c, t->keys.request, t->number);
 	}
-	REQUIRE(keys == c->sagas.keys.map.count); /* S4 */
+	REQUIRE(keys == c->keys.map.count); /* S4 */
 }

@@ -5,17 +5,15 @@
  * Sagas at start and in the end, and their invariants.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 /* Rows, then all of it at EV_READY. */
-MUST_CHECK int load_saga(struct core *c, const struct row *row);
-MUST_CHECK int load_machine(struct core *c, const struct row *row);
+MUST_CHECK int sagas_load(struct core *c, const struct row *row);
 MUST_CHECK int sagas_ready(struct core *c);
-void sagas_lists(struct core *c);
 MUST_CHECK int sagas_init(struct core *c);
 void sagas_fini(struct core *c); /* after every transaction */
 void sagas_sweep(struct core *c);
 void sagas_check(const struct core *c);
-void saga_check(const struct core *c, const struct gtx *g);
+void saga_check(const struct core *c, const struct gtx *g, size_t jobs[PLACES]);
 
 #endif

@@ -1,7 +1,6 @@
 #include "tc/core/saga_run.h"
 
 #include "tc/core/answer.h"
-#include "tc/core/model.h"
 #include "tc/core/rows.h"
 #include "tc/core/saga_call.h"
 #include "tc/core/saga_keep.h"
@@ -55,9 +54,19 @@ void saga_run_free(struct core *c, struct saga_run *run)
 
 void saga_run_retire(struct core *c, struct gtx *g)
 {
-	LIST_EACH(node, &g->saga->calls)
+	struct saga_run *run = g->saga;
+
+	if (!run)
+		return; /* loading has failed */
+	LIST_EACH(node, &run->calls)
 		call_bury(c, CONTAINER_OF(node, struct call, of_run));
-	list_remove(&g->saga->resumes);
+	list_remove(&run->resumes);
+	run->key = NULL; /* the tombstone has it */
+	run->machine->n_runs--;
+	if (!run->machine->owner)
+		return;
+	machines_remove(&c->sagas->machines, run->machine);
+	list_append(&c->sagas->dead_machines, &run->machine->dead);
 }
 
 /* ---- what tc/saga is asked ---- */
@@ -85,7 +94,7 @@ static struct saga_limits limits_of(const struct core *c)
 
 uint64_t saga_now(const struct core *c)
 {
-	return c->now_ms + c->sagas.offset_ms;
+	return c->now_ms + c->sagas->offset_ms;
 }
 
 int saga_run_begin(struct core *c, const struct gtx *g,
@@ -107,7 +116,7 @@ int saga_run_begin(struct core *c, const struct gtx *g,
 		return rc;
 	run->ahead = true;
 	return saga_live_begin(run->live, run->machine->def, &limits, &start,
-			       &c->sagas.turn);
+			       &c->sagas->turn);
 }
 
 int saga_run_step(struct core *c, const struct gtx *g, struct saga_event *event)
@@ -119,14 +128,14 @@ int saga_run_step(struct core *c, const struct gtx *g, struct saga_event *event)
 		return rc;
 	event->now_ms = saga_now(c);
 	g->saga->ahead = true; /* until it is taken, or read again */
-	return saga_live_step(g->saga->live, &limits, event, &c->sagas.turn);
+	return saga_live_step(g->saga->live, &limits, event, &c->sagas->turn);
 }
 
 int saga_run_look(struct core *c, struct saga_run *run)
 {
 	int rc = saga_wake(c, run);
 
-	return rc == OK ? saga_live_look(run->live, &c->sagas.turn) : rc;
+	return rc == OK ? saga_live_look(run->live, &c->sagas->turn) : rc;
 }
 
 /* ---- the transaction's status ---- */
@@ -170,7 +179,7 @@ static bool is_news(enum gtx_status from, enum gtx_status to)
 
 static int stage_texts(struct core *c, struct saga_move_staged *m)
 {
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 	struct bytes error = { 0 };
 
 	if (turn->hindrance.len > 0)
@@ -191,7 +200,7 @@ static int stage_state(struct core *c, const struct gtx *g,
 		       struct saga_move_staged *m)
 {
 	uint64_t first = c->ids.next + (g->stored ? 0 : 1);
-	int rc = model_dup(&m->state, c->mem, c->sagas.turn.state);
+	int rc = model_dup(&m->state, c->mem, c->sagas->turn.state);
 
 	return rc == OK ? saga_parts_stage(c, g->saga, first, m) : rc;
 }
@@ -199,7 +208,7 @@ static int stage_state(struct core *c, const struct gtx *g,
 static int stage_calls(struct core *c, struct gtx *g,
 		       struct saga_move_staged *m)
 {
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 
 	for (size_t i = 0; i < turn->n_calls; i++) {
 		struct call *call;
@@ -247,7 +256,7 @@ static int stage_rows(struct core *c, struct gtx *g, struct saga_move_staged *m)
 /* Was it all heard before? */
 static bool is_idle(const struct core *c, const struct gtx *g)
 {
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 
 	return g->stored && turn->n_calls == 0 && turn->n_parts == 0 &&
 	       bytes_equal(turn->state, g->saga->state);
@@ -256,7 +265,7 @@ static bool is_idle(const struct core *c, const struct gtx *g)
 int saga_run_stage(struct core *c, struct gtx *g, bool force,
 		   struct saga_move_staged *m)
 {
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 	int rc;
 
 	*m = (struct saga_move_staged){ .next = saga_gtx_status(turn),
@@ -302,7 +311,7 @@ void saga_run_discard(struct core *c, struct gtx *g, struct saga_move_staged *m)
 /* Not sooner than in so many milliseconds. */
 static void set_timer(struct core *c, struct gtx *g, uint64_t least_ms)
 {
-	uint64_t due = c->sagas.turn.due_ms, now = saga_now(c);
+	uint64_t due = c->sagas->turn.due_ms, now = saga_now(c);
 	uint64_t in_ms = due > now ? due - now : 0;
 
 	if (due == UINT64_MAX || g->stopped.len > 0)
@@ -326,9 +335,9 @@ static void take_state(struct core *c, struct saga_run *run,
 	saga_waits_free(c, &run->waits);
 	run->error = m->error;
 	run->waits = m->waits;
-	run->status = c->sagas.turn.status;
-	run->backward = c->sagas.turn.backward;
-	run->retrying = c->sagas.turn.retrying;
+	run->status = c->sagas->turn.status;
+	run->backward = c->sagas->turn.backward;
+	run->retrying = c->sagas->turn.retrying;
 	run->tasks = m->tasks;
 }
 
@@ -384,7 +393,7 @@ void saga_run_commit(struct core *c, struct gtx *g, struct saga_move_staged *m)
 
 /* ---- stopped by an operator ---- */
 
-void saga_stop(struct core *c, struct gtx *g)
+static void saga_stop(struct core *c, struct gtx *g)
 {
 	timer_stop(c, &g->timer);
 	list_remove(&g->saga->resumes);
@@ -394,11 +403,19 @@ void saga_stop(struct core *c, struct gtx *g)
 
 /* Calls are made anew by the resume, with the same numbers: it cannot be told
  * any more which of them were heard. */
-void saga_go_on(struct core *c, struct gtx *g)
+static void saga_go_on(struct core *c, struct gtx *g)
 {
 	LIST_EACH(node, &g->saga->calls)
 		call_bury(c, CONTAINER_OF(node, struct call, of_run));
-	list_append(&c->sagas.resumes, &g->saga->resumes);
+	list_append(&c->sagas->resumes, &g->saga->resumes);
+}
+
+void saga_pause(struct core *c, struct gtx *g, bool paused)
+{
+	if (paused)
+		saga_stop(c, g);
+	else
+		saga_go_on(c, g);
 }
 
 /* ---- what happens by itself ---- */
@@ -468,37 +485,32 @@ static int resume_one(struct core *c, struct list *node)
 
 int unit_saga(struct core *c)
 {
-	struct list *first = list_first(&c->sagas.resumes);
+	struct list *first = list_first(&c->sagas->resumes);
 
 	return first ? resume_one(c, first) : unit_lost_call(c);
 }
 
 /* ---- the end ---- */
 
-int saga_ending_stage(struct core *c, struct gtx *g, struct bytes *detail)
+int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
+		      struct ending *e)
 {
 	const struct machine *machine = g->saga->machine;
-	int rc = saga_detail(c, g, &c->sagas.turn, detail);
+	int rc = by ? saga_run_look(c, g->saga)
+		    : OK; /* else it has just moved */
 
+	REQUIRE(rc == OK || rc == E_NOMEM);
+	if (rc == OK)
+		rc = saga_keep_answers(c, g, e->tomb);
+	if (rc == OK)
+		rc = saga_detail(c, g, &c->sagas->turn, &e->detail);
 	if (rc != OK)
 		return rc;
+	e->tomb->keys.business = g->saga->key;
 	if (g->stored) {
 		row_delete_saga(c, g);
 		if (machine->owner)
 			row_delete_machine(c, machine, false);
 	}
-	return asks_stage(c, g, *detail);
-}
-
-void saga_ending_commit(struct core *c, struct gtx *g, struct tomb *tomb)
-{
-	struct machine *machine = g->saga->machine;
-
-	tomb->keys.business = g->saga->key;
-	g->saga->key = NULL;
-	machine->n_runs--;
-	if (!machine->owner)
-		return;
-	machines_remove(&c->sagas.machines, machine);
-	list_append(&c->sagas.dead_machines, &machine->dead);
+	return asks_stage(c, g, e->detail);
 }

@@ -34,20 +34,8 @@
  *    which is looked at once, when the core is ready.
  */
 
-#include "tc/core/ending.h"
-#include "tc/core/job.h"
+#include "tc/core/model.h"
 #include "tc/core/parts/machines.h"
-#include "tc/core/parts/saga_key.h"
-
-/* Steps that wait for an answer from outside (saga_turn.waiting), and that as a
- * sentence. Its texts are owned. */
-struct saga_waits {
-	size_t n;
-	uint32_t task;
-	uint64_t until_wall_ms;
-	struct bytes step;
-	struct bytes why;
-};
 
 /* A part of a run's state that has a row of its own. */
 struct saga_stored {
@@ -72,11 +60,11 @@ struct saga_run {
 	struct bytes error;       /* owned; "name: message" of what hinders */
 	enum saga_status status;
 	bool backward;
-	bool retrying; /* something failed, and is tried again */
-	struct saga_waits waits;
-	uint32_t tasks;     /* called up to here */
-	struct list calls;  /* attempts, oldest first */
-	uint64_t silent_ms; /* none of them is taken for lost before */
+	bool retrying;           /* something failed, and is tried again */
+	struct saga_waits waits; /* its texts are owned */
+	uint32_t tasks;          /* called up to here */
+	struct list calls;       /* attempts, oldest first */
+	uint64_t silent_ms;      /* none of them is taken for lost before */
 	/* Of the last call. It is held between attempts, too: so it is known
 	 * whom the run waits for, and how that one is. NULL: none yet. */
 	struct lane *asked;
@@ -110,7 +98,6 @@ struct call {
 /* What the core has for sagas. */
 struct saga_core {
 	struct machines machines;
-	struct saga_keys keys;
 	struct saga_turn turn; /* of the unit that is at work */
 	uint64_t offset_ms; /* tc/saga's clock less the core's, modulo 2^64 */
 	uint64_t latest_ms; /* loading: that clock, in the newest row */
@@ -176,12 +163,10 @@ MUST_CHECK int saga_timer(struct core *c, struct gtx *g);
 MUST_CHECK int unit_saga(struct core *c);
 /* What an end has in a saga besides. */
 MUST_CHECK int saga_ending_stage(struct core *c, struct gtx *g,
-				 struct bytes *detail);
-void saga_ending_commit(struct core *c, struct gtx *g, struct tomb *tomb);
+				 const struct ender *by, struct ending *e);
 
 /* No call is made, and no time comes, until it goes on: then what was not
  * answered is called again, as after a restart. */
-void saga_stop(struct core *c, struct gtx *g);
-void saga_go_on(struct core *c, struct gtx *g);
+void saga_pause(struct core *c, struct gtx *g, bool paused);
 
 #endif

@@ -134,7 +134,7 @@ void saga_say_status(struct core *c, const struct gtx *g)
 		[SAGA_FAILED] = HISTORY_ENDED,
 		[SAGA_COMPENSATED] = HISTORY_ENDED,
 	};
-	const struct saga_turn *turn = &c->sagas.turn;
+	const struct saga_turn *turn = &c->sagas->turn;
 
 	row_history(c, &(struct history){
 			       .gtx = g->party.number,

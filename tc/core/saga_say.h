@@ -5,7 +5,7 @@
  * What people read of a saga: its story line by line, and its state as JSON.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
 void saga_say_start(struct core *c, const struct gtx *g);
 void saga_say_call(struct core *c, const struct call *call);

@@ -10,22 +10,6 @@
 
 #define RESULT_SHOWN 200 /* bytes of it in the history */
 
-bool saga_is_answer(const struct request *rq)
-{
-	return rq->type == RQ_SAGA_MOVE &&
-	       (rq->move == MOVE_COMPLETE || rq->move == MOVE_REFUSE);
-}
-
-struct bytes saga_who_answers(struct core *c, const struct request *rq)
-{
-	const struct peer *p = peers_find(&c->peers, rq->peer);
-
-	if (!p)
-		return BYTES("local");
-	return fx_printf(&c->fx, "application %.*s", (int)p->application.len,
-			 (const char *)p->application.data);
-}
-
 /* ---- the answer ---- */
 
 static struct saga_event event_of(const struct request *rq)
@@ -63,12 +47,12 @@ static void say_answer(struct core *c, const struct gtx *g,
 				    : rq->text;
 
 	if (rq->task != TASK_ALL)
-		name = c->sagas.turn.answered_step;
+		name = c->sagas->turn.answered_step;
 	row_history(
 		c, &(struct history){
 			   .gtx = g->party.number,
 			   .kind = HISTORY_OPERATOR,
-			   .task = c->sagas.turn.answered + 1,
+			   .task = c->sagas->turn.answered + 1,
 			   .text = fx_printf(
 				   &c->fx, "step \"%.*s\" is %s%s%.*s%s%.*s",
 				   (int)name.len, (const char *)name.data,
@@ -83,7 +67,7 @@ static void say_answer(struct core *c, const struct gtx *g,
 static int refuse(struct core *c, const struct request *rq, const struct gtx *g,
 		  int err)
 {
-	struct bytes no = c->sagas.turn.no;
+	struct bytes no = c->sagas->turn.no;
 	struct bytes what =
 		fx_printf(&c->fx, "%.*s", (int)no.len, (const char *)no.data);
 
@@ -109,9 +93,9 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	if (rc != OK)
 		return rc;
-	if (!c->sagas.turn.repeated)
+	if (!c->sagas->turn.repeated)
 		say_answer(c, g, rq);
-	task = c->sagas.turn.answered;
+	task = c->sagas->turn.answered;
 	rc = saga_move_and_answer(c, rq, g);
 	if (rc == OK && gtx_find(c, g->party.number) == g)
 		calls_bury(c, g, task, false); /* nobody need take note */

@@ -6,13 +6,8 @@
  * read of it, and what is remembered when the run has ended.
  */
 
-#include "tc/core/model.h"
+#include "tc/core/saga_run.h"
 
-/* The step's answer, and not an operator's move. */
-bool saga_is_answer(const struct request *rq);
-/* "application shop", "local": who says it if no actor is named, in the step's
- * arena. */
-struct bytes saga_who_answers(struct core *c, const struct request *rq);
 MUST_CHECK int saga_take_answer(struct core *c, const struct request *rq,
 				struct gtx *g);
 

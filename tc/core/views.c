@@ -1,9 +1,7 @@
 #include "tc/core/core_view.h"
 
 #include "base/xid.h"
-#include "tc/core/engine.h"
 #include "tc/core/late.h"
-#include "tc/core/message.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
 #include "tc/core/phase_two.h"
@@ -30,16 +28,6 @@ struct due {
 	enum next_event what;
 };
 
-/* A run's timer is for its next attempt or for an answer that is wanted. */
-static enum next_event next_of_saga(const struct saga_run *run)
-{
-	LIST_EACH(node, &run->calls)
-		if (CONTAINER_OF(node, struct call, of_run)->job.place !=
-		    PLACE_NONE)
-			return NEXT_ANSWER;
-	return run->retrying ? NEXT_ATTEMPT : NEXT_ANSWER;
-}
-
 static struct due due_of_branch(const struct core *c, const struct branch *b,
 				uint64_t now_ms)
 {
@@ -54,20 +42,10 @@ static struct due due_of_branch(const struct core *c, const struct branch *b,
 
 /* What happens next by itself: the time-out, or the earliest branch. */
 static struct due next_due(const struct core *c, const struct gtx *g,
-			   uint64_t now_ms)
+			   const struct gtx_facts *f, uint64_t now_ms)
 {
-	struct due due = { until(&g->timer, now_ms),
-			   g->saga    ? next_of_saga(g->saga)
-			   : g->check ? NEXT_CHECK
-				      : NEXT_ROLLBACK };
+	struct due due = { until(f->timer, now_ms), f->next };
 
-	if (check_is_asked(g) && g->check->job.place == PLACE_DUE)
-		due.in_ms = until(&g->check->job.timer, now_ms);
-	if (engine_is_asked(g))
-		due = (struct due){ until(&g->engine->job.timer, now_ms),
-				    g->engine->job.place == PLACE_FLIGHT
-					    ? NEXT_ANSWER
-					    : NEXT_ATTEMPT };
 	LIST_EACH(node, &g->branches) {
 		struct due d = due_of_branch(c, branch_at(node), now_ms);
 
@@ -79,18 +57,14 @@ static struct due next_due(const struct core *c, const struct gtx *g,
 	return due;
 }
 
-static struct bytes last_error(const struct gtx *g)
+static struct bytes last_error(const struct gtx *g, const struct gtx_facts *f)
 {
-	struct bytes error = { 0 };
+	struct bytes error = f->error;
 
-	if (g->saga)
-		return g->saga->error;
 	LIST_EACH(node, &g->branches)
 		if (branch_trouble(branch_at(node))->error.len)
 			error = branch_trouble(branch_at(node))->error;
-	return check_is_asked(g)    ? g->check->error
-	       : engine_is_asked(g) ? g->engine->error
-				    : error;
+	return inquiry_is_open(g) ? g->inquiry->error : error;
 }
 
 /* ---- why it is not finished yet ---- */
@@ -181,29 +155,18 @@ static const char *why_engine(const struct job *j)
 	return "waiting for the service that runs this saga to end it";
 }
 
-static const char *why_gtx(const struct gtx *g)
+static const char *why_gtx(const struct gtx *g, const struct gtx_facts *f)
 {
 	if (g->stopped.len > 0)
 		return (const char *)g->stopped.data;
 	if (g->status != GTX_BEGIN)
 		return NULL; /* see its branches */
-	if (check_is_asked(g))
-		return why_check(&g->check->job);
-	if (engine_is_asked(g))
-		return why_engine(&g->engine->job);
-	if (g->saga && g->saga->waits.n > 0)
-		return (const char *)g->saga->waits.why.data;
+	if (inquiry_is_open(g))
+		return g->hooks->by_engine ? why_engine(&g->inquiry->job)
+					   : why_check(&g->inquiry->job);
+	if (f->waits.n > 0)
+		return (const char *)f->waits.why.data;
 	return "waiting for commit or rollback";
-}
-
-static void view_saga(const struct saga_run *run, struct gtx_view *v)
-{
-	v->machine = saga_def_name(run->machine->def);
-	v->version = saga_def_version(run->machine->def);
-	v->n_awaited = run->waits.n;
-	v->awaited_task = run->waits.task;
-	v->awaited_step = run->waits.step;
-	v->awaited_until_wall_ms = run->waits.until_wall_ms;
 }
 
 /* Alone, not with the whole. */
@@ -232,7 +195,8 @@ static size_t n_given_up(const struct gtx *g)
 static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 			       uint64_t now_ms)
 {
-	struct due due = next_due(c, g, now_ms);
+	const struct gtx_facts f = gtx_facts(g);
+	struct due due = next_due(c, g, &f, now_ms);
 	struct gtx_view v = {
 		.number = g->party.number,
 		.status = gtx_shown(g),
@@ -246,25 +210,29 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.n_locks = g->party.n_held,
 		.next_due_ms = due.in_ms,
 		.next = due.what,
-		.last_error = last_error(g),
+		.last_error = last_error(g, &f),
 		.kind = g->kind,
-		.by_engine = g->engine != NULL,
-		.why = why_gtx(g),
+		.by_engine = g->hooks->by_engine,
+		.why = why_gtx(g, &f),
 		.trace = *g->trace,
 		.late_ms = late_by(c, g, late_wall_ms(c, now_ms)),
 		.hung_wall_ms = g->hung_wall_ms,
 		.told = g->told,
 		.revision = gtx_revision(g),
-		.business_key = gtx_key(g),
+		.business_key = f.key,
+		.machine = f.machine,
+		.version = f.version,
+		.n_awaited = f.waits.n,
+		.awaited_task = f.waits.task,
+		.awaited_step = f.waits.step,
+		.awaited_until_wall_ms = f.waits.until_wall_ms,
 		.stopped = g->stopped.len > 0,
 		.n_stopped = n_stopped(g),
 		.n_given_up = n_given_up(g),
 	};
 
-	if (g->saga)
-		view_saga(g->saga, &v);
-	if (g->check)
-		v.check = g->check->job.lane->resource->name;
+	if (g->inquiry && !v.by_engine)
+		v.check = g->inquiry->job.lane->resource->name;
 	return v;
 }
 
@@ -329,12 +297,16 @@ static bool is_called(const struct core *c, const struct gtx *g,
 static bool matches_text(const struct core *c, const struct gtx *g,
 			 const struct gtx_filter *f)
 {
+	struct bytes key = { 0 };
+
+	if (f->business_key.len > 0 || f->text.len > 0)
+		key = gtx_facts(g).key;
 	return is_text(f->name, g->name) &&
 	       is_text(f->application, g->application) &&
-	       is_text(f->business_key, gtx_key(g)) &&
+	       is_text(f->business_key, key) &&
 	       (f->text.len == 0 || contains(g->name, f->text) ||
-		contains(g->application, f->text) ||
-		contains(gtx_key(g), f->text) || is_called(c, g, f->text));
+		contains(g->application, f->text) || contains(key, f->text) ||
+		is_called(c, g, f->text));
 }
 
 static bool matches_age(const struct gtx *g, const struct gtx_filter *f,

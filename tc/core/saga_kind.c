@@ -1,0 +1,101 @@
+#include "tc/core/saga_kind.h"
+
+#include "base/hash.h"
+#include "tc/core/engine.h"
+#include "tc/core/machine_ask.h"
+#include "tc/core/saga_ask.h"
+#include "tc/core/saga_load.h"
+#include "tc/core/saga_wait.h"
+
+/* The timer of a run stands for its next attempt, or for an awaited answer. */
+static enum next_event next_event_of(const struct saga_run *run)
+{
+	if (!run->retrying)
+		return NEXT_ANSWER;
+	LIST_EACH(node, &run->calls)
+		if (CONTAINER_OF(node, struct call, of_run)->job.place !=
+		    PLACE_NONE)
+			return NEXT_ANSWER;
+	return NEXT_ATTEMPT;
+}
+
+static void describe_saga(const struct gtx *g, struct gtx_facts *f)
+{
+	const struct saga_run *run = g->saga;
+
+	if (!run)
+		return; /* still loading */
+	if (run->key)
+		f->key = run->key->key;
+	f->machine = saga_def_name(run->machine->def);
+	f->version = saga_def_version(run->machine->def);
+	f->error = run->error;
+	f->waits = run->waits;
+	f->next = next_event_of(run);
+	if (run->waits.n == 0 && !gtx_status_hung((int)g->status)) {
+		f->asked = run->asked;
+		f->stalled = g->status == GTX_ROLLBACK_RETRYING;
+	}
+}
+
+static uint64_t saga_revision(const struct gtx *g, uint64_t h)
+{
+	const struct saga_run *run = g->saga;
+
+	if (!run)
+		return h;
+	h = hash_u64(h, (uint64_t)run->status);
+	h = hash_u64(h, run->backward);
+	h = hash_u64(h, run->tasks);
+	if (run->waits.n > 0)
+		h = hash_u64(hash_u64(h, run->waits.n), run->waits.task);
+	return h;
+}
+
+static void free_saga(struct core *c, struct gtx *g)
+{
+	saga_run_free(c, g->saga);
+}
+
+const struct kind_hooks saga_kind = {
+	.request = saga_request,
+	.timeout = saga_timer,
+	.pause = saga_pause,
+	.end = saga_ending_stage,
+	.retire = saga_run_retire,
+	.free = free_saga,
+	.describe = describe_saga,
+	.revision = saga_revision,
+	.check = saga_check,
+};
+
+static int dispatch_request(struct core *c, const struct request *rq)
+{
+	switch (rq->type) {
+	case RQ_SAGA_START:
+		return handle_saga_start(c, rq);
+	case RQ_SAGA_MOVE:
+		return handle_saga_move(c, rq);
+	case RQ_SAGA_SHOW:
+		return handle_saga_show(c, rq);
+	case RQ_MACHINE_PUT:
+		return handle_machine_put(c, rq);
+	case RQ_MACHINE_DROP:
+		return handle_machine_drop(c, rq);
+	default:
+		REQUIRE(rq->type == RQ_OUTCOME);
+		return handle_outcome(c, rq);
+	}
+}
+
+const struct sagas_hooks sagas_hooks = {
+	.init = sagas_init,
+	.fini = sagas_fini,
+	.load = sagas_load,
+	.ready = sagas_ready,
+	.request = dispatch_request,
+	.repeats = saga_answer_known,
+	.unit = unit_saga,
+	.sweep = sagas_sweep,
+	.check = sagas_check,
+};

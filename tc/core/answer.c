@@ -1,7 +1,6 @@
 #include "tc/core/answer.h"
 
 #include "tc/core/operation.h"
-#include "tc/core/phase_two.h"
 
 #include <inttypes.h>
 
@@ -323,14 +322,6 @@ void ask_timeout(struct core *c, struct ask *ask)
 
 /* ---- promises ---- */
 
-void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
-		 uint64_t seq)
-{
-	p->kind = kind;
-	p->seq = seq;
-	list_append(&c->promises, &p->node);
-}
-
 /* It has ended while the answer stood in line. Who started a saga is told how it
  * was then: the document of its end is gone. */
 static void say_end(const struct core *c, struct answer *a)
@@ -343,8 +334,7 @@ static void say_end(const struct core *c, struct answer *a)
 	a->mark = tomb->mark;
 }
 
-/* Its row is durable. Wait for phase two, or answer now. */
-static void keep_ask(struct core *c, struct ask *ask)
+void keep_ask(struct core *c, struct ask *ask)
 {
 	struct gtx *g = gtx_find(c, ask->answer.gtx);
 
@@ -359,34 +349,6 @@ static void keep_ask(struct core *c, struct ask *ask)
 	else if (ask->until_ms)
 		say_end(c, &ask->answer);
 	list_append(&c->answers, &ask->of_gtx);
-}
-
-int unit_promise(struct core *c)
-{
-	struct list *first = list_first(&c->promises);
-	struct promise *p;
-
-	if (!first)
-		return 0;
-	p = CONTAINER_OF(first, struct promise, node);
-	if (p->seq > c->stored)
-		return 0;
-	list_remove(first);
-	switch (p->kind) {
-	case PROMISE_ASK:
-		keep_ask(c, CONTAINER_OF(p, struct ask, promise));
-		break;
-	case PROMISE_DECISION:
-		phase_two_start(c, CONTAINER_OF(p, struct gtx, decision));
-		break;
-	case PROMISE_JOB:
-		job_held(c, CONTAINER_OF(p, struct job, held));
-		break;
-	case PROMISE_IDS:
-		ids_stored(&c->ids);
-		break;
-	}
-	return 1;
 }
 
 int unit_answer(struct core *c)

@@ -37,14 +37,12 @@ void asks_discard(struct core *c, struct gtx *g);
  * for a transaction's phase two. */
 void asks_release(struct core *c, struct gtx *g, enum gtx_status status);
 
+/* Its row is durable. Wait for phase two, or answer now. */
+void keep_ask(struct core *c, struct ask *ask);
 /* It waited as long as it wanted. */
 void ask_timeout(struct core *c, struct ask *ask);
 
-void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
-		 uint64_t seq);
-
 /* Units: 1 did something, 0 nothing to do, E_NOMEM. */
-MUST_CHECK int unit_promise(struct core *c);
 MUST_CHECK int unit_answer(struct core *c);
 
 #endif

@@ -2,12 +2,12 @@
 
 #include "tc/core/answer.h"
 #include "tc/core/config.h"
+#include "tc/core/dispatch.h"
 #include "tc/core/load.h"
 #include "tc/core/model.h"
 #include "tc/core/operate.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/register.h"
-#include "tc/core/request.h"
 
 /*
  * One event in, effects out. How a step is built is written in model.h.
@@ -142,6 +142,24 @@ static void free_orphans(struct core *c)
 	}
 }
 
+/* Frees what the previous step buried. */
+static void model_sweep(struct core *c)
+{
+	if (c->sagas)
+		c->wiring->sagas->sweep(c);
+	LIST_EACH(node, &c->dead_branches)
+		branch_free(c,
+			    CONTAINER_OF(node, struct branch, job.held.node));
+	list_init(&c->dead_branches);
+	LIST_EACH(node, &c->dead_gtxs)
+		gtx_free(c, CONTAINER_OF(node, struct gtx, decision.node));
+	list_init(&c->dead_gtxs);
+	LIST_EACH(node, &c->dead_asks) {
+		answer_discard(c, CONTAINER_OF(node, struct ask, of_gtx));
+	}
+	list_init(&c->dead_asks);
+}
+
 static void free_all(struct core *c)
 {
 	free_orphans(c);
@@ -202,6 +220,34 @@ int core_reconfigure(struct core *c, const struct core_config *config)
 }
 
 /* ---- what follows ---- */
+
+static int unit_promise(struct core *c)
+{
+	struct list *first = list_first(&c->promises);
+	struct promise *p;
+
+	if (!first)
+		return 0;
+	p = CONTAINER_OF(first, struct promise, node);
+	if (p->seq > c->stored)
+		return 0;
+	list_remove(first);
+	switch (p->kind) {
+	case PROMISE_ASK:
+		keep_ask(c, CONTAINER_OF(p, struct ask, promise));
+		break;
+	case PROMISE_DECISION:
+		phase_two_start(c, CONTAINER_OF(p, struct gtx, decision));
+		break;
+	case PROMISE_JOB:
+		job_held(c, CONTAINER_OF(p, struct job, held));
+		break;
+	case PROMISE_IDS:
+		ids_stored(&c->ids);
+		break;
+	}
+	return 1;
+}
 
 static int unit_timer(struct core *c)
 {
@@ -282,6 +328,19 @@ static void follow(struct core *c)
 }
 
 /* ---- the step ---- */
+
+static void handle_peer_gone(struct core *c, uint64_t id)
+{
+	struct peer *p = peers_find(&c->peers, id);
+
+	REQUIRE(!peer_is_url(id));
+	parked_of_peer(c, id);
+	if (!p)
+		return;
+	waiters_of_peer(c, p);
+	jobs_of_peer(c, p);
+	peers_gone(&c->peers, p);
+}
 
 static int handle(struct core *c, const struct event *event)
 {

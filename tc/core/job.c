@@ -1,10 +1,7 @@
 #include "tc/core/job.h"
 
 #include "base/hash.h"
-#include "tc/core/answer.h"
 #include "tc/core/model.h"
-#include "tc/core/register.h"
-#include "tc/core/request.h"
 
 #include <inttypes.h>
 
@@ -304,15 +301,8 @@ int handle_peer_up(struct core *c, const struct peer_up *up)
 	return rc;
 }
 
-void handle_peer_gone(struct core *c, uint64_t id)
+void jobs_of_peer(struct core *c, struct peer *p)
 {
-	struct peer *p = peers_find(&c->peers, id);
-
-	REQUIRE(!peer_is_url(id));
-	parked_of_peer(c, id);
-	if (!p)
-		return;
-	waiters_of_peer(c, p);
 	peers_suspect(p); /* gets nothing back */
 	drain(c, p);
 	LIST_EACH(node, &p->flight) {
@@ -324,7 +314,6 @@ void handle_peer_gone(struct core *c, uint64_t id)
 		else
 			job_queue(c, j);
 	}
-	peers_gone(&c->peers, p);
 }
 
 void job_check(const struct job *j)

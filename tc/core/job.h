@@ -147,7 +147,7 @@ uint64_t job_back_off(struct core *c, uint32_t failures);
 /* What the caller of core_step() says. */
 MUST_CHECK int handle_done(struct core *c, const struct branch_done *done);
 MUST_CHECK int handle_peer_up(struct core *c, const struct peer_up *up);
-void handle_peer_gone(struct core *c, uint64_t id);
+void jobs_of_peer(struct core *c, struct peer *p); /* it is gone */
 
 /* Units: 1 did something, 0 nothing to do, E_NOMEM. */
 MUST_CHECK int unit_send(struct core *c);

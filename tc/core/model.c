@@ -2,7 +2,6 @@
 
 #include "base/hash.h"
 #include "base/xid.h"
-#include "tc/core/answer.h"
 
 int model_dup(struct bytes *out, const struct mem *mem, struct bytes b)
 {
@@ -41,7 +40,7 @@ struct bytes model_cut(struct bytes b, size_t limit)
 	return (struct bytes){ b.data, limit };
 }
 
-/* ---- timers ---- */
+/* ---- timers and promises ---- */
 
 int timer_reserve(struct core *c)
 {
@@ -56,6 +55,14 @@ void timer_set(struct core *c, struct timer *t, uint64_t due_ms)
 void timer_stop(struct core *c, struct timer *t)
 {
 	heap_remove(&c->timers, &t->node);
+}
+
+void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
+		 uint64_t seq)
+{
+	p->kind = kind;
+	p->seq = seq;
+	list_append(&c->promises, &p->node);
 }
 
 /* ---- transactions ---- */
@@ -406,6 +413,15 @@ enum branch_status branch_shown(const struct branch *b)
 	return branch_is_stopped(b) ? BRANCH_STOP_RETRY : b->status;
 }
 
+uint64_t delivery_rest_ms(const struct core *c, const struct branch *b)
+{
+	const struct gtx *g = b->gtx;
+	uint64_t gone = c->now_ms - g->decided_ms;
+	uint64_t after = b->delivery ? b->delivery->after_ms : 0;
+
+	return b->job.attempts == 0 && after > gone ? after - gone : 0;
+}
+
 static void count_hung(struct core *c, const struct branch *b, bool more)
 {
 	if (!branch_hung(b->status))
@@ -619,21 +635,4 @@ void gtx_bury(struct core *c, struct gtx *g)
 {
 	roll_remove(&c->roll, g->party.number);
 	gtx_retire(c, g);
-}
-
-void model_sweep(struct core *c)
-{
-	if (c->sagas)
-		c->wiring->sagas->sweep(c);
-	LIST_EACH(node, &c->dead_branches)
-		branch_free(c,
-			    CONTAINER_OF(node, struct branch, job.held.node));
-	list_init(&c->dead_branches);
-	LIST_EACH(node, &c->dead_gtxs)
-		gtx_free(c, CONTAINER_OF(node, struct gtx, decision.node));
-	list_init(&c->dead_gtxs);
-	LIST_EACH(node, &c->dead_asks) {
-		answer_discard(c, CONTAINER_OF(node, struct ask, of_gtx));
-	}
-	list_init(&c->dead_asks);
 }

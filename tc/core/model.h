@@ -7,7 +7,7 @@
  *
  * Where to look
  * -------------
- *   begins, registers     request.h, register.h, branch_ask.h, topic_ask.h
+ *   begins, registers     dispatch.h, register.h, branch_ask.h, topic_ask.h
  *   is decided            decide.h: also where a commit gives up row locks
  *   is carried out        phase_two.h; job.h: who is told, and when again
  *   ends                  ending.h
@@ -297,6 +297,8 @@ struct bytes model_cut(struct bytes b, size_t limit);
 MUST_CHECK int timer_reserve(struct core *c);
 void timer_set(struct core *c, struct timer *t, uint64_t due_ms);
 void timer_stop(struct core *c, struct timer *t);
+void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
+		 uint64_t seq);
 
 struct gtx *gtx_find(const struct core *c, uint64_t number);
 /* Since it began, restarts included. */
@@ -362,6 +364,8 @@ MUST_CHECK int branch_released(struct bytes **out, const struct mem *mem,
 enum branch_status branch_shown(const struct branch *b);
 /* It, or the whole transaction, and it is not finished. */
 bool branch_is_stopped(const struct branch *b);
+/* How long a delivery still has to wait for its time. */
+uint64_t delivery_rest_ms(const struct core *c, const struct branch *b);
 void branch_join(struct core *c, struct branch *b, struct gtx *g);
 /* Another status, with what is counted by it. It has joined. */
 void branch_becomes(struct core *c, struct branch *b, enum branch_status next);
@@ -374,6 +378,5 @@ struct request *request_dup(const struct mem *mem, const struct request *rq,
 void gtx_bury(struct core *c, struct gtx *g);
 /* The same, but it stays on the roll: for core_free(). */
 void gtx_retire(struct core *c, struct gtx *g);
-void model_sweep(struct core *c);
 
 #endif

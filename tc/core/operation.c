@@ -6,7 +6,6 @@
 #include "tc/core/answer.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/sentence.h"
-#include "tc/core/phase_two.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
 
@@ -372,7 +371,8 @@ static struct gtx *changed(const struct core *c, const struct request *rq)
 	return g && gtx_revision(g) != rq->revision ? g : NULL;
 }
 
-int operate(struct core *c, const struct request *rq)
+int operate(struct core *c, const struct request *rq,
+	    int (*handle)(struct core *, const struct request *))
 {
 	struct operation op = { .rq = rq, .mark = c->fx.n };
 	struct gtx *g = changed(c, rq);
@@ -386,7 +386,7 @@ int operate(struct core *c, const struct request *rq)
 	rc = g ? request_refuse(c, rq, g, E_CONFLICT,
 				"the transaction has changed since that "
 				"revision: review it and try again")
-	       : handle_plain(c, rq);
+	       : handle(c, rq);
 	c->operation = NULL;
 	if (!op.answer)
 		return rc;

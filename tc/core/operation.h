@@ -31,7 +31,8 @@ bool saga_is_answer(const struct request *rq);
 /* Does it say who asks, what was seen, or that it is only tried? */
 bool is_operated(const struct request *rq);
 /* handle_request() for those that do. One unit. */
-MUST_CHECK int operate(struct core *c, const struct request *rq);
+MUST_CHECK int operate(struct core *c, const struct request *rq,
+		       int (*handle)(struct core *, const struct request *));
 /* One operation is under way and will be answered so. OK, with what it adds to
  * the answer and which row that rests on; or E_NOMEM. */
 MUST_CHECK int operation_note(struct core *c, struct answer *a,

@@ -101,15 +101,6 @@ static bool is_silent(const struct branch *b)
 	return b->mode == MODE_SAGA || b->mode == MODE_SAGA_ANNOTATION;
 }
 
-uint64_t delivery_rest_ms(const struct core *c, const struct branch *b)
-{
-	const struct gtx *g = b->gtx;
-	uint64_t gone = c->now_ms - g->decided_ms;
-	uint64_t after = b->delivery ? b->delivery->after_ms : 0;
-
-	return b->job.attempts == 0 && after > gone ? after - gone : 0;
-}
-
 bool phase_two_skipped(const struct core *c, const struct branch *b)
 {
 	return b->delivery && branch_hung(b->status) &&

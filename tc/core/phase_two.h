@@ -26,7 +26,4 @@ void phase_two_go_on(struct core *c, struct branch *b);
 /* One branch that has nothing to do is finished. */
 MUST_CHECK int unit_silent(struct core *c);
 
-/* How long a delivery still has to wait for its time. */
-uint64_t delivery_rest_ms(const struct core *c, const struct branch *b);
-
 #endif

@@ -2,15 +2,12 @@
 #define TC_CORE_REQUEST_H
 
 /*
- * What is asked goes to its handler; transactions begin and end here, numbers
- * are handed out, and what needs one waits for it.
+ * What all request handlers share: finding the transaction, refusing, and waiting
+ * for numbers.
  */
 
 #include "tc/core/model.h"
 
-MUST_CHECK int handle_request(struct core *c, const struct request *rq);
-/* The same, whoever asks. */
-MUST_CHECK int handle_plain(struct core *c, const struct request *rq);
 /* The transaction that it names. *out NULL: it is answered, because there is none
  * or because the transaction's kind has handled it (kind_hooks.request). */
 MUST_CHECK int request_gtx(struct core *c, const struct request *rq,
@@ -26,8 +23,5 @@ MUST_CHECK int request_refuse(struct core *c, const struct request *rq,
 			      const struct gtx *g, int err, const char *what);
 /* Keep it until there are numbers. */
 MUST_CHECK int request_park(struct core *c, const struct request *rq);
-MUST_CHECK int unit_ids(struct core *c);
-MUST_CHECK int unit_parked(struct core *c);
-void parked_of_peer(struct core *c, uint64_t peer);
 
 #endif

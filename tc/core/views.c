@@ -4,7 +4,6 @@
 #include "tc/core/late.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
-#include "tc/core/phase_two.h"
 
 /*
  * Questions that change nothing.

@@ -79,7 +79,7 @@
  * Sagas of engines
  * ----------------
  *  - One that was begun with .engine is run by a service itself, as Apache Seata's
- *    clients do (tc/core/engine.h). It is durable when BEGIN is answered. RQ_OUTCOME
+ *    clients do (tc/core/sagas/engine.h). It is durable when BEGIN is answered. RQ_OUTCOME
  *    says how it ended; RQ_COMMIT is refused.
  *  - After timeout_ms, or if its engine got stuck, its application is told to take
  *    it up: COMMAND_ROLLBACK, to undo it, or COMMAND_COMMIT, to go on, both of mode

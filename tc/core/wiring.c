@@ -1,11 +1,11 @@
 #include "tc/core/kind.h"
 
 #include "tc/core/decide.h"
-#include "tc/core/engine.h"
 #include "tc/core/message.h"
 #include "tc/core/phase_two.h"
-#include "tc/core/saga_call.h"
-#include "tc/core/saga_kind.h"
+#include "tc/core/sagas/engine.h"
+#include "tc/core/sagas/saga_call.h"
+#include "tc/core/sagas/saga_kind.h"
 
 /*
  * Plugs the kinds of transactions and jobs into the generic core. No other file

@@ -1,3 +1,4 @@
+#include "tc/core/sagas/saga_run.h"
 #include "tests/fakes/life.h"
 #include "tests/fakes/saga_desk.h"
 
@@ -265,7 +266,7 @@ static struct core_config small(void)
 static void live_tight(struct life *s)
 {
 	s->d->core->fx.arena.chunk_size = 1;
-	s->d->core->sagas.turn.arena.chunk_size = 1;
+	s->d->core->sagas->turn.arena.chunk_size = 1;
 	live(s);
 }
 

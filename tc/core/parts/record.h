@@ -48,7 +48,8 @@ struct gtx_record {
 	uint64_t hung_wall_ms; /* since then; 0: it does not hang */
 	bool told;             /* of that, whoever wants to know it */
 	struct bytes stopped;  /* by whom and why; empty: it is not */
-	struct bytes engine; /* of a saga (tc/core/engine.h): who has it, … */
+	struct bytes
+		engine; /* of a saga (tc/core/sagas/engine.h): who has it, … */
 	enum gtx_status way; /* … and where it was sent */
 };
 

@@ -17,7 +17,7 @@
  *  - Some do not even look at that (tc/door/seata/heed.h). They must not take a refused
  *    commit for done either.
  *  - A status that not every client knows is given as the nearest one.
- *  - Seata's saga engine runs in the client (tc/core/engine.h). It begins a
+ *  - Seata's saga engine runs in the client (tc/core/sagas/engine.h). It begins a
  *    transaction with a name of its own, says how the saga ended with
  *    GLOBAL_REPORT, and can be told to take one up: with the command for a branch of
  *    mode SAGA whose number is of no importance. Only if it is configured so it

@@ -1,8 +1,8 @@
-#include "tc/core/saga_say.h"
+#include "tc/core/sagas/saga_say.h"
 
 #include "base/json.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_call.h"
+#include "tc/core/sagas/saga_call.h"
 
 #include <inttypes.h>
 

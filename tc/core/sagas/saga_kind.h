@@ -1,5 +1,5 @@
-#ifndef TC_CORE_SAGA_KIND_H
-#define TC_CORE_SAGA_KIND_H
+#ifndef TC_CORE_SAGAS_SAGA_KIND_H
+#define TC_CORE_SAGAS_SAGA_KIND_H
 
 /*
  * The tables (kind.h) of the sagas that the coordinator runs itself.

@@ -1,5 +1,5 @@
-#ifndef TC_CORE_SAGA_RUN_H
-#define TC_CORE_SAGA_RUN_H
+#ifndef TC_CORE_SAGAS_SAGA_RUN_H
+#define TC_CORE_SAGAS_SAGA_RUN_H
 
 /*
  * Runs of sagas: a transaction of kind SAGA is decided by tc/saga. What happens
@@ -35,7 +35,7 @@
  */
 
 #include "tc/core/model.h"
-#include "tc/core/parts/machines.h"
+#include "tc/core/sagas/machines.h"
 
 /* A part of a run's state that has a row of its own. */
 struct saga_stored {

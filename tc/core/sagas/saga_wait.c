@@ -1,12 +1,12 @@
-#include "tc/core/saga_wait.h"
+#include "tc/core/sagas/saga_wait.h"
 
 #include "base/instant.h"
 #include "tc/core/answer.h"
 #include "tc/core/operation.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_ask.h"
-#include "tc/core/saga_call.h"
+#include "tc/core/sagas/saga_ask.h"
+#include "tc/core/sagas/saga_call.h"
 
 #define RESULT_SHOWN 200 /* bytes of it in the history */
 

@@ -1,11 +1,11 @@
-#include "tc/core/saga_kind.h"
+#include "tc/core/sagas/saga_kind.h"
 
 #include "base/hash.h"
-#include "tc/core/engine.h"
-#include "tc/core/machine_ask.h"
-#include "tc/core/saga_ask.h"
-#include "tc/core/saga_load.h"
-#include "tc/core/saga_wait.h"
+#include "tc/core/sagas/engine.h"
+#include "tc/core/sagas/machine_ask.h"
+#include "tc/core/sagas/saga_ask.h"
+#include "tc/core/sagas/saga_load.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /* The timer of a run stands for its next attempt, or for an awaited answer. */
 static enum next_event next_event_of(const struct saga_run *run)

@@ -1,4 +1,4 @@
-#include "tc/core/saga_ask.h"
+#include "tc/core/sagas/saga_ask.h"
 
 #include "base/json.h"
 #include "tc/core/answer.h"
@@ -8,9 +8,9 @@
 #include "tc/core/request.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_keep.h"
-#include "tc/core/saga_say.h"
-#include "tc/core/saga_wait.h"
+#include "tc/core/sagas/saga_keep.h"
+#include "tc/core/sagas/saga_say.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /*
  * What is asked about sagas: a start, a move of an operator, a look.

@@ -1,11 +1,11 @@
-#ifndef TC_CORE_SAGA_LOAD_H
-#define TC_CORE_SAGA_LOAD_H
+#ifndef TC_CORE_SAGAS_SAGA_LOAD_H
+#define TC_CORE_SAGAS_SAGA_LOAD_H
 
 /*
  * Sagas at start and in the end, and their invariants.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 /* Rows, then all of it at EV_READY. */
 MUST_CHECK int sagas_load(struct core *c, const struct row *row);

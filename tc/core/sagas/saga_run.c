@@ -1,11 +1,11 @@
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 #include "tc/core/answer.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_call.h"
-#include "tc/core/saga_keep.h"
-#include "tc/core/saga_say.h"
-#include "tc/core/saga_wait.h"
+#include "tc/core/sagas/saga_call.h"
+#include "tc/core/sagas/saga_keep.h"
+#include "tc/core/sagas/saga_say.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /*
  * One unit of a run: tc/saga makes a turn of an event (saga_run_step), the turn

@@ -1,9 +1,9 @@
-#include "tc/core/saga_call.h"
+#include "tc/core/sagas/saga_call.h"
 
 #include "base/hash.h"
 #include "base/url.h"
 #include "base/xid.h"
-#include "tc/core/saga_say.h"
+#include "tc/core/sagas/saga_say.h"
 
 /*
  * The calls of a run as jobs, and what becomes of them.

@@ -1,11 +1,11 @@
-#ifndef TC_CORE_SAGA_SAY_H
-#define TC_CORE_SAGA_SAY_H
+#ifndef TC_CORE_SAGAS_SAGA_SAY_H
+#define TC_CORE_SAGAS_SAGA_SAY_H
 
 /*
  * What people read of a saga: its story line by line, and its state as JSON.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 void saga_say_start(struct core *c, const struct gtx *g);
 void saga_say_call(struct core *c, const struct call *call);

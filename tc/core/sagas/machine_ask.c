@@ -1,9 +1,9 @@
-#include "tc/core/machine_ask.h"
+#include "tc/core/sagas/machine_ask.h"
 
 #include "tc/core/answer.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
-#include "tc/core/saga_keep.h"
+#include "tc/core/sagas/saga_keep.h"
 
 #include <inttypes.h>
 

@@ -1,4 +1,4 @@
-#include "tc/core/saga_keep.h"
+#include "tc/core/sagas/saga_keep.h"
 
 #include "tc/core/rows.h"
 

@@ -1,5 +1,5 @@
-#ifndef TC_CORE_SAGA_KEEP_H
-#define TC_CORE_SAGA_KEEP_H
+#ifndef TC_CORE_SAGAS_SAGA_KEEP_H
+#define TC_CORE_SAGAS_SAGA_KEEP_H
 
 /*
  * What is kept of a run: in the store a row with its state, and one for each part
@@ -7,7 +7,7 @@
  * lately, what they mean.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 /* run->live is as it is stored. Errors as of saga_live_read(). */
 MUST_CHECK int saga_wake(struct core *c, struct saga_run *run);

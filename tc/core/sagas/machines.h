@@ -1,5 +1,5 @@
-#ifndef TC_CORE_PARTS_MACHINES_H
-#define TC_CORE_PARTS_MACHINES_H
+#ifndef TC_CORE_SAGAS_MACHINES_H
+#define TC_CORE_SAGAS_MACHINES_H
 
 /*
  * State machines and graphs that sagas run: those that were put, found by name

@@ -1,8 +1,8 @@
-#include "tc/core/saga_load.h"
+#include "tc/core/sagas/saga_load.h"
 
-#include "tc/core/saga_call.h"
-#include "tc/core/saga_keep.h"
-#include "tc/core/saga_wait.h"
+#include "tc/core/sagas/saga_call.h"
+#include "tc/core/sagas/saga_keep.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /*
  * Sagas at start, in the end, and their invariants:

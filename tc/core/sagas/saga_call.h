@@ -1,11 +1,11 @@
-#ifndef TC_CORE_SAGA_CALL_H
-#define TC_CORE_SAGA_CALL_H
+#ifndef TC_CORE_SAGAS_SAGA_CALL_H
+#define TC_CORE_SAGAS_SAGA_CALL_H
 
 /*
  * The calls of a run: a job for each attempt.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 extern const struct job_hooks call_job;
 MUST_CHECK int call_new(struct call **out, struct core *c, struct gtx *g,

@@ -1,4 +1,4 @@
-#include "tc/core/engine.h"
+#include "tc/core/sagas/engine.h"
 
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"

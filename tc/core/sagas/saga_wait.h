@@ -1,12 +1,12 @@
-#ifndef TC_CORE_SAGA_WAIT_H
-#define TC_CORE_SAGA_WAIT_H
+#ifndef TC_CORE_SAGAS_SAGA_WAIT_H
+#define TC_CORE_SAGAS_SAGA_WAIT_H
 
 /*
  * Steps of sagas that wait for an answer from outside: who gives it, what people
  * read of it, and what is remembered when the run has ended.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 MUST_CHECK int saga_take_answer(struct core *c, const struct request *rq,
 				struct gtx *g);

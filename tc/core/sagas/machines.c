@@ -1,4 +1,4 @@
-#include "tc/core/parts/machines.h"
+#include "tc/core/sagas/machines.h"
 
 #include "base/hash.h"
 #include "base/url.h"

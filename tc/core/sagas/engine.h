@@ -1,5 +1,5 @@
-#ifndef TC_CORE_ENGINE_H
-#define TC_CORE_ENGINE_H
+#ifndef TC_CORE_SAGAS_ENGINE_H
+#define TC_CORE_SAGAS_ENGINE_H
 
 /*
  * Sagas that an engine in a service runs, as Apache Seata's does: it makes the

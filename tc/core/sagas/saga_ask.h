@@ -1,11 +1,11 @@
-#ifndef TC_CORE_SAGA_ASK_H
-#define TC_CORE_SAGA_ASK_H
+#ifndef TC_CORE_SAGAS_SAGA_ASK_H
+#define TC_CORE_SAGAS_SAGA_ASK_H
 
 /*
  * What is asked about sagas: a start, a move of an operator, a look.
  */
 
-#include "tc/core/saga_run.h"
+#include "tc/core/sagas/saga_run.h"
 
 MUST_CHECK int handle_saga_start(struct core *c, const struct request *rq);
 MUST_CHECK int handle_saga_move(struct core *c, const struct request *rq);

@@ -10,7 +10,7 @@ const definition = {
 export async function answerSteps(world, web, page) {
 	const { xid } = await world.api('sagas', { definition });
 	await web.go(page, '/sagas', 'tbody tr');
-	assert.match(await text(page, 'tbody'), /waits for an answer to "approve"/);
+	assert.match(await text(page, 'tbody'), /waiting for an answer to "approve"/);
 	await web.go(page, `/sagas/${xid}`, 'section:has(#awaited) button');
 	await page.locator('section:has(#awaited) button', { hasText: 'Complete' }).click();
 	await page.locator('dialog .plan li').first().waitFor();
@@ -24,12 +24,12 @@ export async function answerSteps(world, web, page) {
 	await web.audit(page, 'complete dialog');
 	await page.locator('dialog button[type=submit]').click();
 	await page.locator('section:has(#awaited) strong', { hasText: 'ship' }).waitFor();
-	await page.locator('section:has(#awaited) button', { hasText: 'Refuse' }).click();
+	await page.locator('section:has(#awaited) button', { hasText: 'Reject' }).click();
 	await page.locator('dialog input').fill('too_late');
 	await page.locator('dialog .plan li', { hasText: 'too_late' }).first().waitFor();
 	await page.locator('dialog textarea').fill('the customer has left');
 	await page.locator('dialog button[type=submit]').click();
-	await page.locator('.facts .badge', { hasText: /^Rollbacked$/ }).waitFor();
+	await page.locator('.facts .badge', { hasText: /^Rolled back$/ }).waitFor();
 	const { run } = await world.api(`sagas/${xid}`);
 	assert.deepEqual([run.data.approve, run.error, run.message], [{ by: 'Ann' }, 'too_late', 'the customer has left']);
 }

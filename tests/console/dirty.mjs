@@ -5,8 +5,8 @@ import { login } from './browser.mjs';
 import { until } from './world.mjs';
 
 const WORDS = {
-	en: { overview: 'Hung', resolve: 'Resolve', rolled: /^Rollbacked$/, reason: 'the wallet was written by mistake' },
-	zh: { overview: '挂起', resolve: '处理', rolled: /^已回滚$/, reason: '钱包被误改' },
+	en: { overview: 'Needs attention', resolve: 'Resolve', rolled: /^Rolled back$/, reason: 'the wallet was written by mistake' },
+	zh: { overview: '待人工处理', resolve: '处理', rolled: /^已回滚$/, reason: '钱包被误改' },
 };
 
 const GIVE_BACK = 0;

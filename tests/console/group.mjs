@@ -77,13 +77,13 @@ async function look() {
 
 	await page.goto(`${a.base}/console`);
 	await logIn(page, true, once);
-	const tile = page.locator('.tile', { hasText: 'Nodes of the group' });
+	const tile = page.locator('.tile', { hasText: 'Cluster nodes' });
 	await tile.filter({ hasText: '2' }).waitFor();
 	await tile.click();
 	const row = (it) => page.locator('tbody tr').filter({ has: page.locator(`td:first-child:text-is("${it.name}")`) });
 	await row(a).locator('.badge', { hasText: 'Leader' }).waitFor();
-	await row(b).locator('.badge', { hasText: 'standby' }).waitFor();
-	assert.match(await text(page, '.facts'), /no replica is connected/);
+	await row(b).locator('.badge', { hasText: 'Standby' }).waitFor();
+	assert.match(await text(page, '.facts'), /No replica connected/);
 	assert.equal(await page.locator('.notice.warn').count(), 0);
 	await web.picture(page, 'group-en');
 	await web.audit(page, 'group');
@@ -96,8 +96,8 @@ async function look() {
 	await logIn(page, false, PASSWORD);
 	await row(b).locator('.badge', { hasText: 'Leader' }).waitFor();
 	await stop(a.child);
-	await row(a).locator('.badge', { hasText: 'silent' }).waitFor();
-	await page.locator('.notice.warn', { hasText: 'nobody takes over' }).waitFor();
+	await row(a).locator('.badge', { hasText: 'Unresponsive' }).waitFor();
+	await page.locator('.notice.warn', { hasText: 'No standby is available' }).waitFor();
 }
 
 for (const signal of ['SIGTERM', 'SIGINT']) process.once(signal, () => end().then(() => process.exit(1)));

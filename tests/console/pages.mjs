@@ -66,7 +66,7 @@ async function look(lang, colours, things, [user, password]) {
 	await locks(page, shot);
 	if (lang === 'zh') await allChinese(page, things);
 	await web.go(page, '/nothing', 'h1');
-	assert.equal(await text(page, 'h1'), lang === 'zh' ? '此处没有内容' : 'Nothing is here');
+	assert.equal(await text(page, 'h1'), lang === 'zh' ? '页面不存在' : 'Page not found');
 	await web.go(page, '/transactions/127.0.0.1:7090:1', '[role=alert]');
 	await page.context().close();
 }
@@ -217,7 +217,7 @@ async function retryByKeyboard(xid, [user, password]) {
 	assert.match(await text(page, 'section:has(#story) .table'), /the bank is back/);
 	assert.equal(await page.locator('.notice.bad').count(), 0);
 	assert.equal(await page.evaluate(() => document.activeElement.tagName), 'H1'); // the button is gone
-	assert.match(await page.locator('[role=status]').allInnerTexts().then((t) => t.join()), /Retry now/);
+	assert.match(await page.locator('[role=status]').allInnerTexts().then((t) => t.join()), /Retry: /);
 	await page.context().close();
 }
 
@@ -230,7 +230,7 @@ async function stopAndResume(page, xid) {
 	};
 	const verb = page.locator('dialog button[type=submit]');
 	await web.go(page, `/transactions/${xid}`, '.head .actions button');
-	await act('Stop');
+	await act('Pause');
 	await world.api(`transactions/${xid}/stop`, { reason: 'somebody else was faster' });
 	web.expected = true; // the browser tells of the 409, too
 	await verb.click();
@@ -244,12 +244,12 @@ async function stopAndResume(page, xid) {
 	await page.locator('dialog').waitFor({ state: 'detached' });
 	// Where it was, and when that is not there any more at the page's head: never
 	// on another button that took its place.
-	assert.ok(['Stop', xid].includes(await page.evaluate(() => document.activeElement.innerText)));
-	await page.locator('.facts .badge', { hasText: 'Stopped' }).waitFor();
+	assert.ok(['Pause', xid].includes(await page.evaluate(() => document.activeElement.innerText)));
+	await page.locator('.facts .badge', { hasText: 'Paused' }).waitFor();
 	assert.equal(await page.evaluate(() => document.activeElement.innerText), xid);
 	await act('Resume');
 	await verb.click();
-	await page.locator('.facts .badge', { hasText: 'Stopped' }).waitFor({ state: 'detached' });
+	await page.locator('.facts .badge', { hasText: 'Paused' }).waitFor({ state: 'detached' });
 	const said = await text(page, 'section:has(#story) .table');
 	assert.match(said, /somebody else was faster/);
 	assert.match(said, /resumed by user admin: Resume for a test/);

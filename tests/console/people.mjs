@@ -77,7 +77,7 @@ export async function makeUsers(world, web, admin) {
 	await page.keyboard.press('Escape');
 	await page.locator('section.sub tbody tr').first().waitFor();
 	assert.match(await text(page, 'section.sub'), /till/);
-	for (const [deaf, said] of [[false, /was taken/], [true, /not taken[^]*HTTP 500/]]) {
+	for (const [deaf, said] of [[false, /Delivered in/], [true, /Delivery failed[^]*HTTP 500/]]) {
 		world.deaf = deaf;
 		await page.locator('section:has(#webhook) button').click();
 		await page.locator('section:has(#webhook) .notice', { hasText: said }).waitFor();
@@ -115,7 +115,7 @@ export async function roles(world, web, things, people) {
 	await web.picture(page, 'viewer-en');
 	assert.equal(await page.locator('nav a', { hasText: 'Audit' }).count(), 0);
 	await web.go(page, '/access', 'h1');
-	assert.match(await text(page, 'main'), /needs the role admin/);
+	assert.match(await text(page, 'main'), /Requires the role admin/);
 	// It is not the page alone that refuses.
 	const status = await page.evaluate(async (xid) => {
 		const { csrf } = await (await fetch('/api/v1/me')).json();

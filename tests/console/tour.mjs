@@ -78,12 +78,12 @@ async function dirty(page) {
 	await page.locator('.difference tr.outside').first().waitFor();
 	await picture(page, 'dirty');
 	await page.locator('.trouble .next button', { hasText: 'Resolve' }).click();
-	await page.locator('dialog .choice', { hasText: 'Use the undo record' }).locator('input').check();
+	await page.locator('dialog .choice', { hasText: 'Restore the before image' }).locator('input').check();
 	await page.locator('dialog .plan li').first().waitFor();
 	await page.locator('dialog textarea').fill('the wallet was written by mistake');
 	await picture(page, 'resolve');
 	await page.locator('dialog button[type=submit]').click();
-	await page.locator('.facts .badge', { hasText: 'Rollbacked' }).waitFor();
+	await page.locator('.facts .badge', { hasText: 'Rolled back' }).waitFor();
 	await page.evaluate(() => document.getElementById('story').scrollIntoView());
 	await picture(page, 'timeline');
 }
@@ -97,7 +97,7 @@ async function letter(page) {
 	const notify = found(/notify +(http:\/\/\S+)/);
 	await fetch(`${notify}/down`, { method: 'POST', body: '{"down":0}' });
 	await menu(page, 'Dead letters', 'tbody tr');
-	await page.locator('td.acts button', { hasText: 'Deliver again' }).click();
+	await page.locator('td.acts button', { hasText: 'Replay' }).click();
 	await page.locator('dialog .plan li').first().waitFor();
 	await page.locator('dialog textarea').fill('notify is back');
 	await picture(page, 'replay');
@@ -116,7 +116,7 @@ async function saga(page) {
 }
 
 async function audit(page) {
-	await menu(page, 'Audit', 'tbody tr');
+	await menu(page, 'Audit log', 'tbody tr');
 	assert.match(await page.locator('tbody').innerText(), /the wallet was written by mistake/);
 	await picture(page, 'audit');
 }

@@ -22,15 +22,21 @@ export function toneOfStatus(status: string, hung: boolean): Tone {
 	return 'info';
 }
 
-export function Status({ status, hung = false, kind = 'status' }: {
+/* The API reports a delayed message as AsyncCommitting, as it does an AT commit. */
+export function statusText(kind: string, status: string, due?: string | null): string {
+	return status === 'AsyncCommitting' && due === 'delivery' ? t('scheduled') : word(kind, status);
+}
+
+export function Status({ status, hung = false, kind = 'status', due }: {
 	status: string;
 	hung?: boolean;
 	kind?: 'status' | 'branch' | 'run' | 'is';
+	due?: string | null;
 }) {
 	return (
 		<span class={`badge ${toneOfStatus(status, hung)}`} title={status}>
 			{hung && <span class="sr">{t('hung')}: </span>}
-			{word(kind, status)}
+			{statusText(kind, status, due)}
 		</span>
 	);
 }

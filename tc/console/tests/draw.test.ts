@@ -305,4 +305,9 @@ test('what hangs has a next step, told by all of it or by its row in a list', ()
 	assert.equal(row({ kind: 'message' }), 'letter');
 	assert.equal(row({ status: 'CommitRetryTimeout' }), 'attempts');
 	assert.equal(row({ status: 'CommitFailed' }), 'refused');
+	for (const kind of ['plain', 'message', 'saga']) {
+		const paused = { kind, status: 'StopCommitOrCommitRetry' };
+		assert.equal(row(paused), 'paused');
+		assert.deepEqual(steps({ ...paused, branches: [branch({})] }), [['resume', undefined]]);
+	}
 });

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { fill, languageOf, translate } from '../src/i18n';
+import { fill, language, languageOf, translate } from '../src/i18n';
 import { en } from '../src/i18n/en';
 import { zh } from '../src/i18n/zh';
 import { said } from '../src/i18n/said';
 import { duration, instant, number, shortXid } from '../src/lib/format';
+import { statusText } from '../src/ui';
 
 const places = (text: string) => [...text.matchAll(/\{(\w+)/g)].map((m) => m[1]);
 
@@ -35,6 +36,13 @@ test('names are filled in, and the plural follows the number', () => {
 	assert.equal(fill('{n} lock {n|key|keys}', { n: 2 }), '2 lock keys');
 	assert.equal(fill('{who} is unknown', {}), '{who} is unknown');
 	assert.equal(translate('zh', 'branch.n', { id: '7' }), '分支 7');
+});
+
+test('only a message that waits for its delay is shown as scheduled', () => {
+	language.set('en');
+	assert.equal(statusText('status', 'AsyncCommitting', 'delivery'), 'Scheduled');
+	assert.equal(statusText('status', 'AsyncCommitting', 'answer'), 'Committing (async)');
+	assert.equal(statusText('status', 'CommitRetrying', 'delivery'), 'Retrying commit');
 });
 
 test('the language is the first that we know', () => {
@@ -73,7 +81,7 @@ test('what the coordinator says is Chinese in Chinese', () => {
 		['POST http://a/b answered 409: short: not enough', 'POST http://a/b 返回 409：short: not enough'],
 		['POST http://a/b answered 502', 'POST http://a/b 返回 502'],
 		['waiting for commit or rollback', '等待提交或回滚'],
-		['branch 7: Registered -> PhaseTwo_Committed', '分支 7：已登记 → 二阶段已提交'],
+		['branch 7: Registered -> PhaseTwo_Committed', '分支 7：已注册 → 二阶段已提交'],
 		['branch 7 attempt 2 failed: PhaseTwo_CommitFailed_Retryable: no response within 50 ms',
 			'分支 7 第 2 次尝试失败：二阶段提交失败，将重试：50 毫秒内没有响应'],
 		['branch 7 paused by user ann: wait: for Bob', '分支 7 已暂停，操作者 user ann：wait: for Bob'],

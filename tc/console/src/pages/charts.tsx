@@ -10,11 +10,17 @@ const COUNTED = ['begun', 'committed', 'rolled_back'] as const;
 const TROUBLES = ['retries', 'lock_conflicts', 'hung'] as const;
 const TIMED = ['begin', 'decide', 'commit', 'rollback'] as const;
 
+function heading(trend: Trend | undefined): string {
+	if (!trend) return t('rates');
+	const { points, steps } = windowOf(trend);
+	return t('rates.last', { n: Math.round((points * steps * trend.step_ms) / 60_000) });
+}
+
 export function Charts() {
 	const live = useLive<Trend>('trend', { every: 5000 });
 	return (
 		<section aria-labelledby="rates">
-			<h2 id="rates">{t('rates')}</h2>
+			<h2 id="rates">{heading(live.data)}</h2>
 			<Shown live={live}>
 				{(trend) => {
 					const until = trend.until ? Date.parse(trend.until) : Date.now();

@@ -162,7 +162,7 @@ function Census({ live }: { live: Live<Unfinished> }) {
 					if (all === 0) return <Empty good>{t('unfinished.none')}</Empty>;
 					return (
 						<div class="pair">
-							<Table small label={t('status')} heads={[t('status'), '', right(t('unfinished'))]}>
+							<Table small label={t('status')} heads={[t('status'), '', right(t('how.many'))]}>
 								{[...u.statuses]
 									.sort((a, b) => Number(b.hung) - Number(a.hung) || b.count - a.count)
 									.map((s) => (
@@ -182,7 +182,7 @@ function Census({ live }: { live: Live<Unfinished> }) {
 							<Table
 								small
 								label={t('older.than')}
-								heads={[t('older.than'), '', right(t('unfinished')), right(t('of.these.hung'))]}
+								heads={[t('older.than'), '', right(t('how.many')), right(t('of.these.hung'))]}
 							>
 								{u.ages.filter((a, i) => i === 0 || a.count > 0).map((a) => (
 									<tr class={a.hung > 0 ? 'hung' : ''}>
@@ -259,7 +259,7 @@ function Latencies() {
 					<Table
 						small
 						label={t('latencies')}
-						heads={[t('what'), right(t('how.many')), right(t('median')), right('95 %'), right('99 %')]}
+						heads={[t('operation'), right(t('how.many')), right('p50'), right('p95'), right('p99')]}
 					>
 						{TIMES.map(([key, label]) => {
 							const h = now!.get(key);

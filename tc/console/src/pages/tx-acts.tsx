@@ -72,15 +72,17 @@ export function branchWays(tx: TxDetail, b: Branch): What[] {
 	return b.stopped ? ['resume', 'give-up'] : ['retry', 'stop', 'give-up'];
 }
 
-export type Trouble = 'dirty' | 'letter' | 'saga' | 'undo' | 'attempts' | 'refused';
+export type Trouble = 'dirty' | 'letter' | 'saga' | 'undo' | 'attempts' | 'refused' | 'paused';
 
 /* Which of the ways out the reader needs; a row of a list tells no branches. */
 export function troubleOf(tx: Tx & { branches?: Branch[] }): Trouble {
-	if (tx.kind === 'saga') return isUndoing(tx) ? 'undo' : 'saga';
+	const paused = /^Stop/.test(tx.status);
+	if (tx.kind === 'saga' && !paused) return isUndoing(tx) ? 'undo' : 'saga';
 	const dirty = tx.branches
 		? tx.branches.some((b) => differenceOf(b.detail))
 		: /changed from outside/.test(tx.last_error ?? '');
-	if (dirty) return 'dirty';
+	if (dirty && tx.kind !== 'saga') return 'dirty';
+	if (paused) return 'paused';
 	if (tx.kind === 'message') return 'letter';
 	return /RetryTimeout$/.test(tx.status) ? 'attempts' : 'refused';
 }
@@ -90,6 +92,7 @@ export function nextOf(tx: TxDetail): Chosen[] {
 	const trouble = troubleOf(tx);
 	if (trouble === 'saga') return [{ what: 'forward' }];
 	if (trouble === 'undo') return [{ what: 'undo' }];
+	if (trouble === 'paused') return [{ what: 'resume' }];
 	if (trouble === 'dirty')
 		return tx.branches.filter((b) => differenceOf(b.detail)).map((branch) => ({ what: 'resolve', branch }));
 	if (trouble === 'letter')

@@ -92,7 +92,7 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 	return (
 		<form class="filters" role="search" onSubmit={(e) => e.preventDefault()}>
 			<Choice
-				name="state" label={t('state')} query={query} change={change}
+				name="state" label={t('show')} query={query} change={change}
 				options={[['', t('state.unfinished')], ['finished', t('state.finished')]]}
 			/>
 			<Choice
@@ -137,7 +137,7 @@ function Row({ tx, saga, finished }: { tx: Tx; saga: boolean; finished: boolean 
 				<XidLink xid={tx.xid} kind={tx.kind} />
 			</td>
 			<td>
-				<Status status={tx.status} hung={tx.hung} />
+				<Status status={tx.status} hung={tx.hung} due={tx.next_due} />
 				{!!tx.late_ms && <span class="badge bad">{t('late.by', { span: duration(tx.late_ms) })}</span>}
 				{!!tx.stopped_count && <span class="tag">{t('stopped.n', { n: tx.stopped_count })}</span>}
 				{tx.ended && tx.ended !== 'confirmed' && <span class="tag">{word('end', tx.ended)}</span>}

@@ -142,7 +142,7 @@ function Head({ tx }: { tx: TxDetail }) {
 	return (
 		<Facts
 			items={[
-				[t('status'), <Status status={tx.status} hung={tx.hung} />],
+				[t('status'), <Status status={tx.status} hung={tx.hung} due={tx.next_due} />],
 				[t('run'), tx.run && <Status kind="run" status={tx.run.status} hung={tx.run.status === 'hung'} />],
 				[t('kind'), tx.kind && word('kind', tx.kind)],
 				[t('name'), tx.name],

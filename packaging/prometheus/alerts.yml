@@ -1,6 +1,7 @@
-# Alerts for treatyd; what each metric means is in docs/reference/metrics.md, what to do
-# in docs/operate/runbook.md. Thresholds are for a coordinator whose transactions
-# take seconds: change those of time if yours take longer.
+# Alerting rules for treatyd. docs/operate/monitoring.md explains the setup,
+# docs/reference/metrics.md the metrics, docs/operate/runbook.md the remedies.
+# The thresholds assume transactions that last seconds; raise them if yours
+# run longer.
 groups:
   - name: treaty
     rules:
@@ -9,90 +10,91 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: treatyd on {{ $labels.instance }} does not answer
+          summary: treatyd on {{ $labels.instance }} is down
           description: >-
-            Nothing can begin, and nothing decided goes on. Nothing is lost
-            either: start it, see its log and `systemctl status treatyd`.
+            No transaction can start and phase two is paused; no data is lost.
+            Check `systemctl status treatyd` and the log, then start it.
 
       - alert: TreatyTransactionHangs
         expr: sum by (instance) (treaty_transactions_hung{status!~"Stop.*"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} transactions wait for an operator"
+          summary: "{{ $value }} transactions need an operator"
           description: >-
-            `treaty tx list --hung` names them, `treaty tx show XID` says why
-            and what the branches' last errors were.
+            `treaty tx list --hung` lists them. `treaty tx show XID` gives the
+            cause and each branch's last error. See docs/operate/runbook.md.
 
       - alert: TreatyTransactionStopped
         expr: sum by (instance) (treaty_transactions_hung{status=~"Stop.*"}) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} transactions are stopped by an operator"
+          summary: "{{ $value }} transactions are paused by an operator"
           description: >-
-            They keep their locks until somebody goes on: `treaty tx resume`.
-            `treaty tx show XID` says who stopped it, and why.
+            They keep their locks until `treaty tx resume`. `treaty tx show XID`
+            shows the operator and the reason.
 
       - alert: TreatyDecisionNotCarriedOut
         expr: treaty_transaction_oldest_decided_seconds > 300
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: a decision is {{ $value | humanizeDuration }} old and not carried out everywhere
+          summary: phase two has been pending for {{ $value | humanizeDuration }}
           description: >-
-            A participant does not answer or keeps failing. It is tried again
-            by itself; `treaty tx list` shows which branch waits, and for whom.
+            A participant is unresponsive or keeps failing. treatyd retries
+            automatically; `treaty tx list --late` lists the overdue
+            transactions.
 
       - alert: TreatyTransactionIsOld
         expr: sum by (instance) (treaty_transactions_older{seconds="3600"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} transactions are unfinished after an hour"
+          summary: "{{ $value }} transactions have been active for over an hour"
           description: >-
-            Sagas and delayed messages may be meant so; a plain transaction
-            is not. `treaty tx list` has the oldest first.
+            This can be normal for sagas and delayed messages, but not for plain
+            transactions. `treaty tx list` shows the oldest first.
 
       - alert: TreatyResourceUnserved
         expr: treaty_resources_unserved > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: nobody is connected for {{ $value }} resources that have work
+          summary: "{{ $value }} resources have pending tasks and no agent connected"
           description: >-
-            The applications that have them are down or cannot reach the
-            agents' door. `treaty tx list` shows which resources wait.
+            The services that own them are down or cannot reach the agent
+            listener. `treaty agent list` shows the resources.
 
       - alert: TreatyAgentsSilent
         expr: treaty_agents_silent > 0 or treaty_http_participants_silent > 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} participants let commands time out"
+          summary: "{{ $value }} participants are unresponsive"
           description: >-
-            They are connected but do not answer in time; see their logs and
-            their databases. They get one command at a time until they answer.
+            Their commands time out. Check their logs and databases. treatyd
+            sends them one command at a time until they respond.
 
       - alert: TreatyNoAgents
         expr: treaty_agents == 0 and max_over_time(treaty_agents[1h]) > 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: no agent is connected any more
+          summary: all agents have disconnected
           description: >-
-            There were some within the last hour. The network, a firewall, or
-            the agents' keys or certificates.
+            Agents were connected within the last hour. Check the network,
+            firewalls, and the agents' keys and certificates.
 
       - alert: TreatyDeadLetters
         expr: treaty_dead_letters > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} deliveries were given up"
+          summary: "{{ $value }} dead letters need an operator"
           description: >-
-            `treaty message dead` lists them with the consumers' last errors;
-            `treaty message replay` delivers again when the cause is gone.
+            `treaty message dead` lists them with the consumers' last errors.
+            Fix the cause, then run `treaty message replay`.
 
       - alert: TreatyStoreSyncSlow
         expr: >-
@@ -101,10 +103,10 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: the disk needs {{ $value | humanizeDuration }} to sync
+          summary: p99 fsync latency is {{ $value | humanizeDuration }}
           description: >-
-            Every begin and every commit waits for that. Look for what else
-            writes to the disk of treatyd's data directory.
+            Branch registrations and commit decisions wait for fsync. Look for
+            other processes that write to the disk of treatyd's data directory.
 
       - alert: TreatyLoopStalls
         expr: >-
@@ -113,41 +115,42 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: treatyd answers nobody for {{ $value | humanizeDuration }}
+          summary: p99 event loop iteration takes {{ $value | humanizeDuration }}
           description: >-
-            One thread does everything in turns, and they take too long: too
-            much load, or a slow disk (see TreatyStoreSyncSlow).
+            One thread serves all requests, so long iterations delay every
+            client. The usual causes are overload and a slow disk (see
+            TreatyStoreSyncSlow).
 
       - alert: TreatyLockWaiters
         expr: treaty_lock_waiters > 100
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} requests wait for row locks"
+          summary: "{{ $value }} requests are waiting for global locks"
           description: >-
-            One transaction holds what many want, or something slow holds a
-            lot. Old transactions first: `treaty tx list`.
+            A row is hot, or a slow transaction holds many locks. See `treaty
+            lock waits`, and the oldest transactions in `treaty tx list`.
 
       - alert: TreatyWebhookFailed
         expr: increase(treaty_webhook_failed_total[1h]) > 0
         for: 0m
         labels: {severity: page}
         annotations:
-          summary: a hung transaction could not be told of
+          summary: a webhook alert could not be delivered
           description: >-
-            The receiver of webhook_url did not take it within webhook_keep.
-            `treaty webhook test` says what it answers, `treaty tx list
-            --hung` what hangs.
+            The receiver at webhook_url did not accept it within webhook_keep.
+            Run `treaty webhook test`, then `treaty tx list --hung` and `treaty
+            tx list --late`. See docs/operate/alerts.md.
 
       - alert: TreatySpansLost
         expr: rate(treaty_spans_lost_total[10m]) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: spans are lost
+          summary: trace spans are being dropped
           description: >-
-            The collector of otlp_url is down or too slow, or there are more
-            transactions than otlp_transactions_max. Transactions are not
+            The collector at otlp_url is down or too slow, or active
+            transactions exceed otlp_transactions_max. Transactions are not
             affected. See docs/operate/traces.md.
 
       - alert: TreatyRefuses
@@ -158,38 +161,38 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: requests are refused for want of room
+          summary: treatyd is rejecting requests at a resource limit
           description: >-
-            A limit of treaty.conf(5) is reached, or memory; treatyd's log and
-            the answers name which.
+            A limit in treaty.conf(5) is reached, or treatyd is out of memory.
+            The log and the error responses name the limit.
 
       - alert: TreatyGroupHasNoLeader
         expr: sum by (job) (treaty_group_leader) == 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: no coordinator of the group leads
+          summary: the cluster has no leader
           description: >-
-            Nothing can begin, and nothing decided goes on; nothing is lost. The
-            log of each node says what keeps it from taking over, mostly that the
-            store does not answer: `treaty group`.
+            No transaction can start and phase two is paused; no data is lost.
+            Run `treaty group` and read each node's log for the reason that it
+            cannot take over. Usually the store is unreachable.
 
       - alert: TreatyGroupIsAlone
         expr: max by (job) (treaty_group_nodes) < 2
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: only one coordinator of the group is up
+          summary: only one cluster node is up
           description: >-
-            If it fails nobody takes over. `treaty group` says which nodes are
-            silent, and since when.
+            Failover is not possible if it fails. `treaty group` shows the
+            unresponsive nodes and when they were last seen.
 
       - alert: TreatyGroupStoreNotReplicated
         expr: max by (job) (treaty_group_replicated) == 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: the group's store commits without a replica
+          summary: the cluster's store has no synchronous replica
           description: >-
-            If the database fails over now, what was promised last is lost. See
-            "What the database must do" in docs/operate/high-availability.md.
+            A database failover would lose the most recent acknowledged writes.
+            See docs/operate/high-availability.md.

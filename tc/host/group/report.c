@@ -155,16 +155,16 @@ void watch_metrics(struct watch *w, struct buf *out)
 		there += roster_silent_ms(r, &r->nodes[i], now) <
 			 2 * w->lease.lease_ms;
 	gauge(out, "treaty_group_leader", lease_holds(&w->lease, now),
-	      "1 if this node leads its group, and surely so.");
+	      "1 if this node is the leader and its lease is valid.");
 	gauge(out, "treaty_group_nodes", there,
-	      "Nodes of the group that gave a sign of life lately.");
+	      "Cluster nodes seen within twice the lease time.");
 	gauge(out, "treaty_group_epoch", leads(w) ? w->epoch : w->lease.epoch,
-	      "How often the group had a new leader.");
+	      "Leadership epoch; increases with each new leader.");
 	gauge(out, "treaty_group_replicated",
 	      w->copies_known && w->copies == COPIES_AT_ONCE,
-	      "1 if the store commits to a replica, too, before it answers.");
+	      "1 if the store replicates synchronously.");
 	gauge(out, "treaty_group_store_up",
 	      w->err == OK && watch_late_ms(w, now) == 0,
-	      "0 if this node cannot ask the store who leads.");
+	      "1 if this node can query the store for the leader.");
 	(void)pthread_mutex_unlock(&w->lock);
 }

@@ -88,19 +88,19 @@ static void put_process(struct writer *w, const struct metrics_facts *f)
 							       f->version } };
 
 	head(w, "treaty_build_info", METRIC_GAUGE,
-	     "Always 1; which version this is.");
+	     "Always 1; the label holds the version.");
 	metric_put(w->out, w->name, version, 1, 1);
 	head(w, "treaty_state", METRIC_GAUGE,
-	     "1 for the state in which treatyd is.");
+	     "1 for the current state of treatyd, 0 for the others.");
 	for (size_t i = 0; i < ARRAY_LEN(states); i++)
 		put_for(w, "state", states[i], (int)f->state == (int)i);
 	gauge_ms(w, "treaty_uptime_seconds", f->uptime_ms,
-		 "Time since the start.");
+		 "Time since treatyd started.");
 	counter_us(w, "process_cpu_seconds_total", f->cpu_us,
 		   "CPU time used, user and system.");
 	if (f->memory > 0)
 		gauge(w, "process_resident_memory_bytes", f->memory,
-		      "Memory in use.");
+		      "Resident memory size.");
 }
 
 /* ---- requests, phase two, ends ---- */
@@ -151,7 +151,7 @@ static const char *const outcomes[ENDS] = {
 static void put_commands(struct writer *w, const struct metrics *m)
 {
 	head(w, "treaty_command_seconds", METRIC_HISTOGRAM,
-	     "From a command's leaving to a participant's answer.");
+	     "Latency from sending a command to the participant's response.");
 	for (size_t i = 0; i < TELLS; i++) {
 		const struct metric_label labels[METRIC_LABELS] = {
 			{ "mode", bytes_of(commands[i][0]) },
@@ -166,7 +166,7 @@ static void put_commands(struct writer *w, const struct metrics *m)
 static void put_ends(struct writer *w, const struct metrics *m)
 {
 	head(w, "treaty_transaction_seconds", METRIC_HISTOGRAM,
-	     "From the begin to the end of phase two, by the wall clock.");
+	     "Transaction duration from begin to the end of phase two.");
 	for (size_t kind = 0; kind < CENSUS_KINDS; kind++)
 		for (size_t i = 0; i < ENDS; i++) {
 			const struct metric_label labels[METRIC_LABELS] = {
@@ -182,7 +182,7 @@ static void put_ends(struct writer *w, const struct metrics *m)
 static void put_replies(struct writer *w, const struct metrics *m)
 {
 	head(w, "treaty_replies_total", METRIC_COUNTER,
-	     "Answers of the coordinator's core, by what they said.");
+	     "Responses to requests, by result.");
 	for (int err = OK; err > -METRICS_ERRORS; err--)
 		put_for(w, "error", err_name(err), m->replies[-err]);
 }
@@ -192,18 +192,18 @@ static void put_times(struct writer *w, const struct metrics *m)
 	static const char *const decisions[] = { "commit", "rollback" };
 
 	head(w, "treaty_request_seconds", METRIC_HISTOGRAM,
-	     "From a request's arrival to its answer's leaving.");
+	     "Request latency, from arrival to response.");
 	for (size_t i = 0; i < ASKS; i++)
 		put_histogram(w, "request", requests[i], &m->request[i]);
 	put_replies(w, m);
 	head(w, "treaty_phase_two_seconds", METRIC_HISTOGRAM,
-	     "From the decision to the end of the last branch.");
+	     "Phase-two duration, from the decision to the last branch.");
 	for (size_t i = 0; i < 2; i++)
 		put_histogram(w, "decision", decisions[i], &m->phase_two[i]);
 	put_commands(w, m);
 	put_ends(w, m);
 	head(w, "treaty_measurements_lost_total", METRIC_COUNTER,
-	     "Begins of a measurement that were forgotten for want of room.");
+	     "Latency samples dropped because the timing table was full.");
 	put_for(w, "of", "request", m->requests.lost);
 	put_for(w, "of", "command", m->commands.lost);
 	put_for(w, "of", "phase_two", m->decisions.lost);
@@ -221,7 +221,7 @@ static bool may_be_unfinished(int status)
 static void put_by_status(struct writer *w, const struct core_census *c)
 {
 	head(w, "treaty_transactions_unfinished", METRIC_GAUGE,
-	     "Unfinished transactions, by what they are for and where.");
+	     "Active transactions, by kind and status.");
 	for (size_t kind = 0; kind < CENSUS_KINDS; kind++)
 		for (int s = 0; s < GTX_STATUSES; s++) {
 			const struct metric_label labels[METRIC_LABELS] = {
@@ -234,7 +234,7 @@ static void put_by_status(struct writer *w, const struct core_census *c)
 					   c->gtx[kind][s], 1);
 		}
 	head(w, "treaty_transactions_hung", METRIC_GAUGE,
-	     "Of these, those that wait for an operator.");
+	     "Transactions that need an operator or are paused, by status.");
 	for (int s = 0; s < GTX_STATUSES; s++)
 		if (gtx_status_hung(s))
 			put_for(w, "status", gtx_status_name(s),
@@ -268,8 +268,7 @@ static void put_sagas(struct writer *w,
 			hung += gtx[KIND_SAGA][s];
 		else if (s != GTX_BEGIN)
 			back += gtx[KIND_SAGA][s];
-	head(w, "treaty_sagas", METRIC_GAUGE,
-	     "Unfinished sagas: on their way, compensating, hung.");
+	head(w, "treaty_sagas", METRIC_GAUGE, "Active sagas, by state.");
 	put_for(w, "state", "forward", gtx[KIND_SAGA][GTX_BEGIN]);
 	put_for(w, "state", "compensating", back);
 	put_for(w, "state", "hung", hung);
@@ -281,24 +280,24 @@ static void put_unfinished(struct writer *w, const struct metrics_facts *f)
 
 	put_by_status(w, c);
 	put_ages(w, "treaty_transactions_older", c->older,
-		 "Unfinished transactions that began longer ago than this.");
+		 "Active transactions at least this old (age buckets).");
 	put_ages(w, "treaty_transactions_hung_older", c->hung_older,
-		 "Hung transactions that began longer ago than this.");
+		 "Hung transactions at least this old (age buckets).");
 	gauge_ms(w, "treaty_transaction_oldest_seconds", c->oldest_ms,
-		 "Age of the oldest unfinished transaction; 0: none.");
+		 "Age of the oldest active transaction; 0 if none.");
 	gauge_ms(w, "treaty_transaction_oldest_hung_seconds", c->oldest_hung_ms,
-		 "Age of the oldest hung transaction; 0: none.");
-	gauge_ms(w, "treaty_transaction_oldest_decided_seconds",
-		 c->oldest_decided_ms,
-		 "Time since the oldest decision that is not carried out "
-		 "everywhere; 0: none.");
+		 "Age of the oldest hung transaction; 0 if none.");
+	gauge_ms(
+		w, "treaty_transaction_oldest_decided_seconds",
+		c->oldest_decided_ms,
+		"Longest time that a decided transaction has waited for phase two; 0 if none.");
 	put_sagas(w, c->gtx);
 	gauge(w, "treaty_dead_letters", f->core.dead_letters_now,
-	      "Deliveries that were given up and wait for an operator.");
+	      "Dead letters waiting for an operator.");
 	gauge(w, "treaty_topic_subscribers", f->core.subscribers_now,
-	      "Subscribers of all topics.");
+	      "Subscribers across all topics.");
 	gauge(w, "treaty_tombstones", f->core.tombstones_now,
-	      "Outcomes of finished transactions that are remembered.");
+	      "Retained outcomes of completed transactions.");
 }
 
 /* ---- participants, locks ---- */
@@ -306,7 +305,7 @@ static void put_unfinished(struct writer *w, const struct metrics_facts *f)
 static void put_work(struct writer *w, const struct core_census *c)
 {
 	head(w, "treaty_work", METRIC_GAUGE,
-	     "What participants have to be told, by what it waits for.");
+	     "Pending tasks for participants, by wait reason (place: queued).");
 	put_for(w, "waits_for", "another_branch", c->blocked);
 	put_for(w, "waits_for", "place", c->queued);
 	put_for(w, "waits_for", "answer", c->in_flight);
@@ -321,18 +320,18 @@ static void put_participants(struct writer *w, const struct metrics_facts *f)
 	const struct core_census *c = &f->census;
 
 	put_work(w, c);
-	gauge(w, "treaty_agents", c->agents, "Agents that are connected.");
+	gauge(w, "treaty_agents", c->agents, "Connected agents.");
 	gauge(w, "treaty_agents_silent", c->agents_suspect,
-	      "Of these, those that let their last command time out.");
+	      "Unresponsive agents: their last command timed out.");
 	gauge(w, "treaty_http_participants", c->origins,
-	      "Origins of participants that are called now.");
+	      "HTTP participants (origins) with pending calls.");
 	gauge(w, "treaty_http_participants_silent", c->origins_suspect,
-	      "Of these, those that let their last call time out.");
+	      "Unresponsive HTTP participants: their last call timed out.");
 	gauge(w, "treaty_resources_unserved", c->resources_unserved,
-	      "Resources for which work waits and that nobody connected has.");
-	gauge(w, "treaty_locks", f->core.locks_now, "Lock keys that are held.");
+	      "Resources with pending tasks and no agent connected.");
+	gauge(w, "treaty_locks", f->core.locks_now, "Global locks held.");
 	gauge(w, "treaty_lock_waiters", f->core.waiters_now,
-	      "Requests that wait for a lock key.");
+	      "Requests waiting for a global lock.");
 }
 
 /* ---- counters of the core ---- */
@@ -340,17 +339,17 @@ static void put_participants(struct writer *w, const struct metrics_facts *f)
 static void put_ended(struct writer *w, const struct core_stats *s)
 {
 	counter(w, "treaty_transactions_begun_total", s->begun,
-		"Transactions begun, messages and sagas among them.");
+		"Transactions started, including messages and sagas.");
 	head(w, "treaty_transactions_ended_total", METRIC_COUNTER,
-	     "Transactions finished, by their outcome.");
+	     "Transactions completed, by outcome.");
 	put_for(w, "outcome", "committed", s->committed);
 	put_for(w, "outcome", "rolled_back", s->rolled_back);
 	counter(w, "treaty_transactions_timed_out_total", s->timed_out,
-		"Transactions rolled back because their time was over.");
+		"Transactions rolled back by their timeout.");
 	counter(w, "treaty_transactions_hung_total", s->hung,
-		"Times that a transaction came to wait for an operator.");
+		"Times that a transaction became hung (needs an operator).");
 	head(w, "treaty_transactions_unconfirmed_total", METRIC_COUNTER,
-	     "Ends that not every participant confirmed, by why.");
+	     "Transactions force-completed or deleted by an operator.");
 	put_for(w, "why", "given_up", s->given_up);
 	put_for(w, "why", "deleted", s->deleted);
 	counter(w, "treaty_branches_total", s->branches,
@@ -358,25 +357,25 @@ static void put_ended(struct writer *w, const struct core_stats *s)
 	counter(w, "treaty_commands_total", s->commands,
 		"Commands sent to participants.");
 	counter(w, "treaty_command_retries_total", s->retries,
-		"Of these, second and later attempts.");
+		"Commands that were retries.");
 }
 
 static void put_counters(struct writer *w, const struct core_stats *s)
 {
 	put_ended(w, s);
 	counter(w, "treaty_lock_conflicts_total", s->lock_conflicts,
-		"Requests that met a lock key of another transaction.");
+		"Requests that hit a global lock of another transaction.");
 	counter(w, "treaty_lock_waits_total", s->lock_waits,
-		"Requests that waited for a lock key.");
+		"Requests that waited for a global lock.");
 	counter(w, "treaty_deadlocks_total", s->deadlocks,
-		"Requests refused because waiting would never end.");
-	counter(w, "treaty_messages_total", s->messages, "Messages begun.");
+		"Requests rejected to break a deadlock.");
+	counter(w, "treaty_messages_total", s->messages, "Messages started.");
 	counter(w, "treaty_deliveries_total", s->delivered,
-		"Deliveries that a consumer confirmed.");
+		"Deliveries acknowledged by a consumer.");
 	counter(w, "treaty_message_checks_total", s->checks,
-		"Times that a producer was asked for its outcome.");
+		"Check-backs sent to producers.");
 	counter(w, "treaty_dead_letters_total", s->dead_letters,
-		"Deliveries given up.");
+		"Deliveries that became dead letters.");
 }
 
 /* ---- store, loop ---- */
@@ -387,25 +386,24 @@ static void put_store(struct writer *w, const struct metrics *m,
 	static const char *const durable[] = { "no", "yes" };
 
 	head(w, "treaty_store_batch_seconds", METRIC_HISTOGRAM,
-	     "Time to store a batch of rows, without or with a sync.");
+	     "Batch write latency, without or with fsync.");
 	for (size_t i = 0; i < 2; i++)
 		put_histogram(w, "durable", durable[i], &m->batch[i]);
-	head(w, "treaty_store_batch_rows", METRIC_HISTOGRAM,
-	     "Rows of a batch.");
+	head(w, "treaty_store_batch_rows", METRIC_HISTOGRAM, "Rows per batch.");
 	metric_put_histogram(w->out, w->name, NULL, &m->batch_rows, 1);
 	head(w, "treaty_store_sync_seconds", METRIC_HISTOGRAM,
-	     "Of this, the time the disk took to sync.");
+	     "fsync latency of a batch.");
 	metric_put_histogram(w->out, w->name, NULL, &m->sync, SECONDS_OF_US);
 	head(w, "treaty_store_rows_total", METRIC_COUNTER,
-	     "Rows made by the core; a promise waits for a forced one.");
+	     "Rows written; forced rows are synced before the response.");
 	put_for(w, "forced", "no", f->core.rows_lazy);
 	put_for(w, "forced", "yes", f->core.rows_forced);
 	counter(w, "treaty_store_syncs_total", f->store.syncs,
-		"Syncs of the store's files, checkpoints among them.");
+		"fsync calls on the store's files, including checkpoints.");
 	counter_us(w, "treaty_store_syncing_seconds_total",
-		   f->store.sync_us_total, "Time spent in them.");
+		   f->store.sync_us_total, "Time spent in fsync.");
 	head(w, "treaty_loop_turn_seconds", METRIC_HISTOGRAM,
-	     "Time that one turn of the loop worked without a pause.");
+	     "Duration of one event loop iteration.");
 	metric_put_histogram(w->out, w->name, NULL, &m->turn, SECONDS_OF_US);
 }
 
@@ -443,36 +441,38 @@ static void put_door(struct writer *w, const struct metrics_facts *f,
 static void put_doors(struct writer *w, const struct metrics_facts *f)
 {
 	head(w, "treaty_door_connections", METRIC_GAUGE,
-	     "Connections that are open.");
+	     "Open connections, by listener.");
 	for (size_t i = 0; i < doors_used(f); i++)
 		put_for(w, "door", doors[i].word,
 			f->doors[doors[i].door].connections_now);
-	DOOR("treaty_door_accepted_total", accepted, "Connections accepted.");
+	DOOR("treaty_door_accepted_total", accepted,
+	     "Connections accepted, by listener.");
 	DOOR("treaty_door_refused_total", refused,
-	     "Connections refused, e.g. for a limit.");
-	DOOR("treaty_door_closed_total", closed, "Connections ended.");
+	     "Connections rejected, e.g. at a limit, by listener.");
+	DOOR("treaty_door_closed_total", closed,
+	     "Connections closed, by listener.");
 	DOOR("treaty_door_messages_in_total", messages_in,
-	     "Requests and messages that arrived.");
+	     "Requests and messages received, by listener.");
 	DOOR("treaty_door_messages_out_total", messages_out,
-	     "Answers and messages that left.");
+	     "Responses and messages sent, by listener.");
 	DOOR("treaty_door_malformed_total", malformed,
-	     "Requests and messages that could not be read.");
+	     "Malformed requests and messages, by listener.");
 	gauge(w, "treaty_http_streams", f->doors[DOOR_HTTP].streams_now,
-	      "Clients that listen to events.");
+	      "Open event streams.");
 	counter(w, "treaty_http_limited_total", f->doors[DOOR_HTTP].limited,
-		"Requests and connections refused by http_rate.");
+		"Requests and connections rejected by rate limiting.");
 }
 
 static void put_caller(struct writer *w, const struct door_stats *s)
 {
 	counter(w, "treaty_http_calls_total", s->messages_out,
-		"Calls of HTTP participants.");
+		"Calls to HTTP participants.");
 	counter(w, "treaty_http_answers_total", s->messages_in,
-		"Answers of HTTP participants.");
+		"Complete responses from HTTP participants.");
 	counter(w, "treaty_http_call_failures_total", s->malformed,
-		"Calls without an answer that could be understood.");
+		"Calls that got no valid HTTP response.");
 	counter(w, "treaty_http_calls_refused_total", s->refused,
-		"Calls that http_targets or a limit did not allow.");
+		"Calls blocked by http_targets or a limit.");
 	counter(w, "treaty_http_connections_opened_total", s->accepted,
 		"Connections opened to HTTP participants.");
 }
@@ -482,28 +482,26 @@ static void put_caller(struct writer *w, const struct door_stats *s)
 static void put_traces(struct writer *w, const struct otlp_stats *s)
 {
 	counter(w, "treaty_spans_sent_total", s->sent,
-		"Spans that the collector of traces took.");
+		"Spans accepted by the trace collector.");
 	counter(w, "treaty_spans_lost_total", s->lost,
-		"Spans for which there was no room, or that it did not take.");
-	gauge(w, "treaty_spans_queued", s->queued,
-	      "Spans that wait to be sent.");
+		"Spans dropped: queue full, or not accepted by the collector.");
+	gauge(w, "treaty_spans_queued", s->queued, "Spans queued for export.");
 	counter(w, "treaty_span_requests_total", s->requests,
-		"Requests to the collector of traces.");
+		"Export requests to the trace collector.");
 	counter(w, "treaty_span_request_failures_total", s->failures,
-		"Of these, those that it did not answer 2xx.");
+		"Export requests that got no 2xx response.");
 }
 
 static void put_alerts(struct writer *w, const struct webhook_stats *s)
 {
 	counter(w, "treaty_webhook_sent_total", s->sent,
-		"Alerts that the webhook took: of hung transactions, and of "
-		"whom late decisions wait for.");
+		"Alerts delivered to the webhook.");
 	counter(w, "treaty_webhook_failed_total", s->failed,
-		"Alerts that it did not take in time.");
+		"Alerts dropped because delivery failed until webhook_keep.");
 	counter(w, "treaty_webhook_requests_total", s->attempts,
-		"Requests to the webhook, tests too.");
+		"Requests to the webhook, including tests.");
 	gauge(w, "treaty_webhook_waiting", s->waiting,
-	      "Alerts that it has yet to be told.");
+	      "Alerts queued for delivery.");
 }
 
 void metrics_write(const struct metrics *m, const struct metrics_facts *facts,

@@ -301,8 +301,8 @@ static int read_headers(struct otlp *o, struct buf *error)
 		if (*line != '\0') {
 			if (!strchr(line, ':') || o->n_headers > HEADERS_MAX) {
 				buf_printf(error,
-					   "%s: lines \"Name: value\", at "
-					   "most %d of them, are wanted",
+					   "%s: expected at most %d lines "
+					   "of the form \"Name: value\"",
 					   o->config->headers_file,
 					   HEADERS_MAX);
 				return E_INVALID;

@@ -32,8 +32,8 @@ int outlets_check(const struct outlets_config *config, struct buf *error)
 	    webhook->secret_file[0] != '\0')
 		return rc;
 	buf_put_text(error, "webhook_url needs webhook_secret_file: a file "
-			    "with at least 16 bytes by which the receiver "
-			    "knows that it is us");
+			    "with a secret of at least 16 bytes, used to "
+			    "sign alerts");
 	return E_INVALID;
 }
 

@@ -255,7 +255,7 @@ static void end_attempt(struct spans *s, const struct entry *e, struct item *it,
 		sp.message = done->error;
 	} else {
 		sp.failed = true;
-		sp.message = BYTES("no answer");
+		sp.message = BYTES("no response");
 	}
 	it->attempt.open = false;
 	hand_over(s, &sp);
@@ -407,7 +407,7 @@ static void end_gtx(struct spans *s, const struct archive *a, uint64_t wall_us)
 	say_number(&sp, "treaty.branches", a->n_branches);
 	sp.failed = a->status == GTX_TIMEOUT_ROLLBACKED;
 	if (sp.failed)
-		sp.message = BYTES("rolled back after its time-out");
+		sp.message = BYTES("rolled back after timeout");
 	hand_over(s, &sp);
 }
 

@@ -491,10 +491,11 @@ static int read_secret(struct buf *out, const struct webhook_config *config,
 
 	if (rc != OK || out->len >= SECRET_MIN)
 		return rc;
-	buf_printf(error,
-		   "%s: a secret of at least %d bytes is wanted; `openssl rand "
-		   "-hex 32` makes one",
-		   config->secret_file, SECRET_MIN);
+	buf_printf(
+		error,
+		"%s: the secret must be at least %d bytes; generate one with "
+		"`openssl rand -hex 32`",
+		config->secret_file, SECRET_MIN);
 	return E_INVALID;
 }
 

@@ -120,10 +120,11 @@ static void put_document(struct buf *out, const struct core *core,
 	json_number(&j, "branches_left_out", b.left_out);
 	if (b.error.len == 0)
 		b.error = v->last_error;
-	json_text(&j, "why",
-		  b.error.len ? b.error
-			      : BYTES("it will not finish by itself; see its "
-				      "branches"));
+	json_text(
+		&j, "why",
+		b.error.len
+			? b.error
+			: BYTES("the transaction needs an operator; see its branches"));
 	json_end(&j);
 	if (buf_error(&id) != OK || buf_error(&xid) != OK)
 		out->error = E_NOMEM;
@@ -193,9 +194,9 @@ static void put_oldest(struct json *j, struct bytes coordinator,
 static struct bytes why_late(const struct resource_view *v)
 {
 	if (!v->served)
-		return BYTES("nobody who has this resource is connected");
+		return BYTES("no agent is connected for this resource");
 	return v->last_error.len ? v->last_error
-				 : BYTES("its participant has not answered");
+				 : BYTES("the participant has not responded");
 }
 
 int webhook_put_late(struct buf *out, const struct core *core,
@@ -245,7 +246,7 @@ void webhook_put_test(struct buf *out, struct bytes coordinator,
 	json_text(&j, "coordinator", coordinator);
 	json_text(&j, "asked_by", actor);
 	json_text(&j, "text",
-		  BYTES("a test of Treaty's webhook; nothing is wrong"));
+		  BYTES("test alert from Treaty; no action is needed"));
 	json_end(&j);
 }
 

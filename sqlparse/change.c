@@ -60,12 +60,13 @@ static bool or_action(struct parser *p)
 	} else if (accept_word(p, W_REPLACE)) {
 		p->st->on_conflict = SQL_CONFLICT_REPLACE;
 	} else if (accept_word(p, W_ROLLBACK)) {
-		parse_refuse(p, "OR ROLLBACK ends the transaction behind the "
-				"agent's back: use OR ABORT");
+		parse_refuse(
+			p,
+			"OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT");
 	} else if (accept_word(p, W_FAIL)) {
-		parse_refuse(p,
-			     "OR FAIL keeps a part of the statement's changes: "
-			     "use OR ABORT");
+		parse_refuse(
+			p,
+			"OR FAIL keeps the changes of a statement that failed partway: use OR ABORT");
 	} else if (!accept_word(p, W_ABORT)) {
 		return parse_fail(p, "an action behind OR");
 	}
@@ -136,9 +137,9 @@ static const struct sql_table *resolve(const struct parser *p,
 static void set_joined_target(struct parser *p, const struct sql_table *t)
 {
 	if (!t || t->name.text.len == 0 || is_cte(p, t))
-		parse_refuse(p,
-			     "which table it changes is not clear: name one of "
-			     "its tables by its alias");
+		parse_refuse(
+			p,
+			"the target table is ambiguous: name it by its alias");
 	else
 		p->st->target = *t;
 }
@@ -157,15 +158,15 @@ static void joined_update_target(struct parser *p, const struct refs *refs)
 
 		if (named.name.text.len == 0) {
 			parse_refuse(
-				p, "which table a column in SET belongs to is "
-				   "not clear: put the table's alias in front");
+				p,
+				"a column in SET is ambiguous: qualify it with its table's alias");
 			return;
 		}
 		t = resolve(p, refs, &named);
 		if (target && t != target) {
-			parse_refuse(p,
-				     "it changes several tables: use an UPDATE "
-				     "for each");
+			parse_refuse(
+				p,
+				"the statement updates several tables: use one UPDATE per table");
 			return;
 		}
 		set_joined_target(p, t);
@@ -283,9 +284,9 @@ static bool delete_joined(struct parser *p, enum word before_refs)
 	    !from_list(p, &refs, &p->st->from))
 		return false;
 	if (named.n > 1)
-		parse_refuse(p,
-			     "it deletes from several tables: use a DELETE for "
-			     "each");
+		parse_refuse(
+			p,
+			"the statement deletes from several tables: use one DELETE per table");
 	set_joined_target(p, resolve(p, &refs, &named.tables[0]));
 	unread_target(p);
 	return where_clause(p, p->st) && returning_clause(p) &&

@@ -33,7 +33,7 @@ static void skip_block(struct lexer *l, bool nests)
 		}
 	}
 	if (l->dialect != SQL_SQLITE)
-		l->error = "a comment has no end";
+		l->error = "unterminated comment";
 }
 
 enum answer { NO, YES, UNSURE };
@@ -82,7 +82,7 @@ static void enter_version(struct lexer *l)
 	unsigned version;
 
 	if (l->in_version) {
-		l->error = "a version comment stands in another one";
+		l->error = "nested version comment";
 		return;
 	}
 	l->at += m ? 2 : 1;
@@ -145,5 +145,5 @@ void skip_blank(struct lexer *l)
 		}
 	}
 	if (l->in_version && !l->error)
-		l->error = "a version comment has no end";
+		l->error = "unterminated version comment";
 }

@@ -17,12 +17,11 @@ static bool insert_words(struct parser *p)
 		else if (accept_word(p, W_ROLLBACK))
 			parse_refuse(
 				p,
-				"OR ROLLBACK ends the transaction behind the "
-				"agent's back: use OR ABORT");
+				"OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT");
 		else if (accept_word(p, W_FAIL))
-			parse_refuse(p,
-				     "OR FAIL keeps a part of the statement's "
-				     "changes: use OR ABORT");
+			parse_refuse(
+				p,
+				"OR FAIL keeps the changes of a statement that failed partway: use OR ABORT");
 		else if (!accept_word(p, W_ABORT))
 			return parse_fail(p, "an action behind OR");
 	}
@@ -32,7 +31,7 @@ static bool insert_words(struct parser *p)
 		} else if (accept_word(p, W_DELAYED)) {
 			parse_refuse(
 				p,
-				"DELAYED rows are written after the transaction: leave it out");
+				"INSERT DELAYED writes its rows outside the transaction: remove DELAYED");
 		} else if (!accept_word(p, W_LOW_PRIORITY) &&
 			   !accept_word(p, W_HIGH_PRIORITY)) {
 			accept_word(p, W_INTO);

@@ -55,7 +55,7 @@ static bool cte_body(struct parser *p, bool own, struct sql_with *out)
 	if (out->write != SQL_UNKNOWN && (!own || p->dialect != SQL_POSTGRES))
 		parse_refuse(
 			p,
-			"a write stands inside a query, where no image covers its rows: put it into the statement's own WITH, or make it a statement of its own");
+			"a write nested in a query cannot be tracked: move it to the top-level WITH, or run it as a separate statement");
 	ok = parse_group(p);
 	out->body =
 		span_of(p, from + 1, p->pos > from + 1 ? p->pos - 1 : p->pos);
@@ -212,8 +212,8 @@ bool where_clause(struct parser *p, struct sql_statement *out)
 		return true;
 	if (is_word(p, W_CURRENT) && is_word_at(p, 1, W_OF)) {
 		parse_refuse(
-			p, "WHERE CURRENT OF names a row that only the cursor "
-			   "knows: use its primary key");
+			p,
+			"WHERE CURRENT OF does not tell Treaty which row changes: select the row by its primary key");
 		p->pos += 2;
 	}
 	from = p->pos;

@@ -23,8 +23,8 @@ static void skip_quoted(struct lexer *l, uint8_t close, bool doubles, bool back)
 		}
 	}
 	l->at = from;
-	l->error = close == '\'' ? "a string has no end"
-				 : "a quoted name or string has no end";
+	l->error = close == '\'' ? "unterminated string"
+				 : "unterminated quoted name or string";
 }
 
 /* PostgreSQL goes on with a string after a line break, in the same manner. */
@@ -82,7 +82,7 @@ static bool lex_dollar(struct lexer *l)
 		}
 	}
 	l->at = from;
-	l->error = "a dollar-quoted string has no end";
+	l->error = "unterminated dollar-quoted string";
 	return true;
 }
 

@@ -46,7 +46,7 @@ static void check_charset(struct parser *p)
 			return;
 	parse_refuse(
 		p,
-		"statements may not be readable in this character set: write utf8mb4 (PostgreSQL: UTF8)");
+		"Treaty cannot reliably parse SQL in this character set: use utf8mb4 (PostgreSQL: UTF8)");
 }
 
 /* ---- PostgreSQL ---- */
@@ -71,7 +71,7 @@ static bool set_postgres(struct parser *p)
 		 !is_plain(p, "origin"))
 		parse_refuse(
 			p,
-			"it turns off triggers and foreign keys: set it before the global transaction begins");
+			"this setting turns off triggers and foreign keys: set it before the global transaction begins");
 	return skip_rest(p);
 }
 
@@ -151,7 +151,8 @@ static bool set_autocommit(struct parser *p, const struct sql_expr *value)
 	if (!p->st->txn.autocommit && !same(text, "0") && !same(text, "off") &&
 	    !same(text, "false") && !same(text, "'off'"))
 		parse_refuse(
-			p, "autocommit's new value is not plain: write 0 or 1");
+			p,
+			"the new value of autocommit is not a literal: write 0 or 1");
 	return true;
 }
 
@@ -184,12 +185,12 @@ static void check_variable(struct parser *p, struct bytes name, size_t from,
 	if (same(name, "sql_auto_is_null") && !is_off(value))
 		parse_refuse(
 			p,
-			"it makes IS NULL find the last inserted row: leave it off and use LAST_INSERT_ID()");
+			"this setting makes IS NULL match the last inserted row: leave it off and use LAST_INSERT_ID()");
 	if (same(name, "completion_type") && !same(value, "0") &&
 	    !same(value, "no_chain") && !same(value, "'no_chain'"))
 		parse_refuse(
 			p,
-			"it makes COMMIT do more than commit: leave it at NO_CHAIN");
+			"this setting makes COMMIT start a transaction or disconnect: leave it at NO_CHAIN");
 }
 
 /* One a = b of the list. */
@@ -216,7 +217,7 @@ static bool set_variable(struct parser *p, size_t *autocommits)
 	if (global)
 		parse_refuse(
 			p,
-			"SET GLOBAL changes the server for everybody: run it outside of the global transaction");
+			"SET GLOBAL affects all sessions: run it outside the global transaction");
 	check_variable(p, name, from, sql_text(p->script, value.span));
 	if (!same(name, "autocommit"))
 		return true;
@@ -372,7 +373,6 @@ bool pragma_statement(struct parser *p)
 		 !sets_journal(p, name))
 		parse_refuse(
 			p,
-			"this PRAGMA changes the database or what statements "
-			"do: use it before the global transaction begins");
+			"this PRAGMA changes the database or the behaviour of statements: run it before the global transaction begins");
 	return skip_rest(p);
 }

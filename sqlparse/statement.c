@@ -7,32 +7,29 @@
 enum { P = 1 << SQL_POSTGRES, M = 1 << SQL_MYSQL, S = 1 << SQL_SQLITE };
 
 static const char ddl[] =
-	"a change of the schema cannot be undone with the global transaction: "
-	"run it outside of one";
+	"schema changes are not allowed in a global transaction: run the statement outside it";
 static const char admin[] =
-	"administration cannot be part of a global transaction: run it outside of one";
+	"administrative statements are not allowed in a global transaction: run the statement outside it";
 static const char bulk[] =
-	"bulk loading takes no images of the rows: use INSERT";
+	"Treaty cannot record the rows of a bulk load: use INSERT";
 static const char call[] =
-	"what a procedure or an anonymous block changes cannot be seen: send "
-	"its statements themselves";
+	"Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly";
 static const char prepare[] =
-	"a statement prepared in SQL hides what it changes: send the statement itself, or use the agent's prepare call";
+	"Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call";
 static const char truncated[] = "TRUNCATE cannot be undone: use DELETE";
 static const char merge[] =
 	"MERGE is not protected: use INSERT with ON CONFLICT, or UPDATE and "
 	"INSERT";
 static const char notify[] =
-	"a notification cannot be called back: send it after the global "
-	"transaction";
+	"a notification cannot be recalled: send it after the global transaction";
 static const char tables[] =
-	"LOCK TABLES commits what was done before: use SELECT FOR UPDATE";
+	"LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE";
 static const char attach[] =
 	"attach and detach databases before the global transaction begins";
 static const char discard[] =
-	"DISCARD resets what the agent relies on: use RESET";
+	"DISCARD resets session state that Treaty relies on: use RESET";
 static const char procedure_only[] =
-	"this statement has a meaning in stored procedures only: report the error in the program";
+	"this statement is only meaningful in a stored procedure: report the error from the application";
 
 /* Statements that are known by their first word and looked at no further.
  * Without a reason they pass. */
@@ -173,14 +170,13 @@ static void judge_query(struct parser *p)
 		if (st->n_locks > 0)
 			parse_refuse(
 				p,
-				"it locks rows and writes others in its WITH: lock them by a statement of their own");
+				"the statement both locks rows and writes in its WITH clause: lock the rows in a separate statement");
 	} else if (st->n_locks > 0 || (p->flags & SQL_HAS_LOCK))
 		st->kind = SQL_SELECT_LOCK;
 	if (st->n_locks == 0 && st->kind == SQL_SELECT_LOCK)
-		parse_refuse(p,
-			     "rows are locked inside a sub-query, where their "
-			     "global locks cannot be checked: lock them in the "
-			     "outermost SELECT");
+		parse_refuse(
+			p,
+			"global locks cannot be checked for rows locked in a subquery: lock them in the outermost SELECT");
 	if (p->into == INTO_TABLE || p->into == INTO_FILE)
 		st->target = (struct sql_table){ 0 };
 	if (p->into == INTO_TABLE) {
@@ -190,8 +186,8 @@ static void judge_query(struct parser *p)
 	if (p->into == INTO_FILE) {
 		st->kind = SQL_BULK;
 		parse_refuse(
-			p, "a file cannot be called back: write it outside of "
-			   "the global transaction");
+			p,
+			"a rollback cannot remove a file: write it outside the global transaction");
 	}
 }
 
@@ -212,8 +208,8 @@ static bool declare_statement(struct parser *p)
 		return false;
 	if (p->st->kind != SQL_READ)
 		parse_refuse(
-			p, "which rows a cursor locks is not known before they "
-			   "are fetched: use SELECT FOR UPDATE itself");
+			p,
+			"the rows that a cursor locks are unknown until they are fetched: use SELECT FOR UPDATE without a cursor");
 	return true;
 }
 
@@ -336,7 +332,7 @@ static bool explain_analyzed(struct parser *p)
 	if (p->st->kind != SQL_READ)
 		parse_refuse(
 			p,
-			"EXPLAIN ANALYZE runs the statement: leave ANALYZE out");
+			"EXPLAIN ANALYZE executes the statement: remove ANALYZE");
 	return true;
 }
 
@@ -467,7 +463,7 @@ static bool other(struct parser *p)
 	}
 
 	if (!s)
-		return parse_fail(p, "a statement that is known here");
+		return parse_fail(p, "a supported statement");
 	p->st->kind = s->kind;
 	if (s->reason)
 		parse_refuse(p, s->reason);

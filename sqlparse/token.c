@@ -57,7 +57,7 @@ static bool lex_sqlite_param(struct lexer *l)
 		while (c && c != ')' && !is_space(c))
 			c = look(l, ++n);
 		if (c != ')')
-			l->error = "a parameter's ( has no end";
+			l->error = "unterminated ( in a parameter";
 		n += c == ')';
 	}
 	l->at += n;

@@ -85,21 +85,22 @@ static bool chain(struct parser *p)
 		p->st->txn.chain = !no;
 		if (!no)
 			parse_refuse(
-				p, "AND CHAIN begins a transaction that nobody "
-				   "asked the agent for: use BEGIN");
+				p,
+				"AND CHAIN starts a local transaction that Treaty does not track: use BEGIN");
 	}
 	if (p->dialect == SQL_MYSQL && accept_words(p, W_NO, W_RELEASE))
 		return true;
 	if (p->dialect == SQL_MYSQL && accept_word(p, W_RELEASE))
-		parse_refuse(p, "RELEASE closes the connection: leave it out");
+		parse_refuse(p,
+			     "RELEASE closes the connection: remove RELEASE");
 	return true;
 }
 
 static bool prepared(struct parser *p)
 {
-	parse_refuse(p,
-		     "a prepared transaction's end belongs to the coordinator: "
-		     "use XA mode");
+	parse_refuse(
+		p,
+		"only the coordinator may run two-phase commit: use XA mode");
 	skip_rest(p);
 	return done(p, SQL_TXN_PREPARE);
 }
@@ -156,12 +157,12 @@ static bool set_transaction(struct parser *p, size_t words, bool *is)
 	if (is_word_at(p, 1, W_GLOBAL))
 		parse_refuse(
 			p,
-			"SET GLOBAL changes the server for everybody: run it outside of the global transaction");
+			"SET GLOBAL affects all sessions: run it outside the global transaction");
 	p->pos += words + 1;
 	if (p->dialect == SQL_POSTGRES && accept_word(p, W_SNAPSHOT)) {
 		parse_refuse(
 			p,
-			"a snapshot of another transaction hides what this one must check: begin without it");
+			"an imported snapshot hides rows that Treaty must check: begin the transaction without it");
 		accept_kind(p, T_STRING);
 		return done(p, sort);
 	}
@@ -212,9 +213,9 @@ bool txn_statement(struct parser *p, bool *is)
 	case W_XA:
 		if (p->dialect != SQL_MYSQL)
 			break;
-		parse_refuse(p,
-			     "XA statements belong to the coordinator: use XA "
-			     "mode");
+		parse_refuse(
+			p,
+			"only the coordinator may run XA statements: use XA mode");
 		skip_rest(p);
 		return done(p, SQL_TXN_XA);
 	case W_SET:

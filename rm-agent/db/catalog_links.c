@@ -45,7 +45,7 @@ static void judge(struct build *b, const struct catalog_link *l,
 		return;
 	build_hidden(
 		b, on,
-		"%sforeign key%s%.*s of table %.*s%s%.*s changes rows there when one is %s here",
+		"%sforeign key%s%.*s of table %.*s%s%.*s changes that table when a referenced row is %s",
 		constraint.data.len ? "" : "a ", constraint.data.len ? " " : "",
 		TEXT(constraint), (int)schema.len, (const char *)schema.data,
 		here ? "" : ".", (int)l->name.len, (const char *)l->name.data,

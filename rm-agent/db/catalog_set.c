@@ -75,15 +75,16 @@ static void judge_update(struct build *b, const struct setter *s,
 	size_t c = build_find(b, name);
 
 	if (c == b->table->n_columns || b->columns[c].generated)
-		refuse(b, ON_UPDATE, s, name, ", which is not there to be set");
+		refuse(b, ON_UPDATE, s, name,
+		       ", which is generated or does not exist");
 	else if (table_is_key(b->table, c))
 		refuse(b, ON_UPDATE, s, name, ", which is part of the key");
 	else if (is_every_time(set) && build_is_constrained(b, c))
 		refuse(b, ON_UPDATE, s, name,
-		       " to another value each time, and a constraint is about it");
+		       " to a new value each time, and a constraint uses that column");
 	else if (set->frozen && set->when != SQL_ALWAYS)
 		refuse(b, ON_UPDATE, s, name,
-		       " back to what it was, but not always");
+		       " back to its old value under a condition");
 	else if (is_every_time(set))
 		b->columns[c].stamped = true;
 }
@@ -96,7 +97,7 @@ static void judge_insert(struct build *b, const struct setter *s,
 
 	if (c == b->table->n_columns || b->columns[c].generated) {
 		refuse(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
-		       ", which is not there to be set");
+		       ", which is generated or does not exist");
 		return;
 	}
 	if (table_is_key(b->table, c)) {
@@ -106,7 +107,7 @@ static void judge_insert(struct build *b, const struct setter *s,
 	}
 	if (build_is_constrained(b, c))
 		refuse(b, set->clock ? ON_DELETE_UNDONE : 0, s, name,
-		       ", by which an INSERT with a conflict clause finds rows");
+		       ", which a constraint uses");
 	b->columns[c].overwritten = !b->columns[c].stamped;
 	b->out->refills = b->out->refills || b->columns[c].overwritten;
 }
@@ -133,12 +134,12 @@ static void judge_frozen(struct build *b, const struct setter *s)
 		if (set->frozen && c < b->table->n_columns &&
 		    b->columns[c].overwritten)
 			refuse(b, ON_DELETE_UNDONE, s, set->column.text,
-			       " back to what it was, so that a deleted row could not be put back as it was");
+			       " back to its old value, so a deleted row could not be restored exactly");
 		/* A version that somebody remembers would be there again, for
 		 * another row than he saw. */
 		if (set->counts && is_set_at_insert(b, c))
 			refuse(b, ON_DELETE_UNDONE, s, set->column.text,
-			       ", which counts anew when a deleted row is put back");
+			       ", a counter that would restart when a deleted row is restored");
 	}
 }
 
@@ -152,7 +153,7 @@ static void judge_reads(struct build *b, unsigned events,
 		if (c == b->table->n_columns || b->columns[c].generated ||
 		    b->columns[c].stamped)
 			refuse(b, events, s, t->reads[i].text,
-			       " or others by it, and its value is not known before");
+			       " or reads it to set others, and its value is not known in advance");
 	}
 }
 

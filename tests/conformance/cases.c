@@ -209,6 +209,20 @@ static void read_param(struct reading *r, const char *text)
 	wrong(r, "not a type", text);
 }
 
+static void read_because(struct reading *r, const char *text)
+{
+	char *first = keep(r, text), *rest = strstr(first, ": ");
+	enum dialect d;
+
+	if (rest)
+		*rest = '\0';
+	d = dialect_of(first);
+	if (rest && d)
+		r->now->because_on[d] = rest + 2;
+	else
+		r->now->because = keep(r, text);
+}
+
 static bool is_yes(struct reading *r, const char *text)
 {
 	if (strcmp(text, "yes") != 0)
@@ -226,7 +240,7 @@ static bool read_word(struct reading *r, const char *word, const char *text)
 	else if (strcmp(word, "expect") == 0)
 		read_expect(r, text);
 	else if (strcmp(word, "because") == 0)
-		c->because = keep(r, text);
+		read_because(r, text);
 	else if (strcmp(word, "param") == 0)
 		read_param(r, text);
 	else if (strcmp(word, "steps") == 0)

@@ -10,7 +10,8 @@
  *   -- case: with an expression         one statement
  *   -- on: postgresql mariadb sqlite    where; all unless said
  *   -- expect: protected, update, account, balance note
- *   -- because: the key column          refused: a part of the reason
+ *   -- because: refused: the target …   the whole message of a refusal
+ *   -- because: sqlite: refused: …      the same, where a database has another
  *   -- param: int 5                     one a parameter, in order
  *   UPDATE account SET …
  *
@@ -58,6 +59,7 @@ struct conf_case {
 	enum expect expect;
 	const char *kind, *table, *columns; /* NULL: not said */
 	const char *because;
+	const char *because_on[DIALECT_SQLITE + 1]; /* NULL: .because */
 	bool steps, together, nothing, is_volatile, counts;
 	const char *before, *after;
 	struct treaty_value params[CASE_PARAMS];
@@ -89,7 +91,7 @@ bool case_is_parsed(const struct conf_case *c, enum dialect dialect);
 
 /* ---- statements.c ---- */
 
-/* The Markdown page of statement kinds × dialects. */
+/* The Markdown page of statement kinds × dialects, and of refusals. */
 void cases_document(const struct cases *c, struct buf *out);
 
 #endif

@@ -375,9 +375,20 @@ static void play_running(struct ground *g, const struct conf_case *c,
 
 /* ---- refused and failed ---- */
 
+/* The page of statements prints the reason, so it must be the whole message.
+ * Only the place in the text, which the parser adds, is not compared. */
+static bool is_whole_reason(const char *said, const char *because)
+{
+	size_t n = strlen(because);
+
+	return strncmp(said, because, n) == 0 &&
+	       (said[n] == '\0' || strncmp(said + n, " (line ", 7) == 0);
+}
+
 static void play_refused(struct ground *g, const struct conf_case *c,
 			 struct buf *why)
 {
+	const char *here = c->because_on[g->dialect];
 	struct treaty_tx *tx = begin(g, why);
 	struct run run;
 
@@ -388,7 +399,8 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 	if (run.rc != TREATY_E_UNSUPPORTED)
 		buf_printf(why, "    not refused but \"%s\": %s\n",
 			   treaty_error_text(run.rc), buf_text(&run.said));
-	else if (!strstr(buf_text(&run.said), c->because))
+	else if (!is_whole_reason(buf_text(&run.said),
+				  here ? here : c->because))
 		buf_printf(why, "    refused for another reason: %s\n",
 			   buf_text(&run.said));
 	if (!c->steps)

@@ -1,174 +1,162 @@
 #include "tests/conformance/cases.h"
 
 /*
- * docs/reference/statements.md, out of the cases.
+ * docs/reference/statements.md, out of the cases. Each section has a table of
+ * verdicts, and one of refusals if there are any. A refusal is printed as the
+ * case has it, and play.c compares that with the product's whole message.
  */
 
 static const char intro[] =
-	"# Which statements are protected\n"
+	"# SQL statements in AT mode\n"
 	"\n"
-	"What happens to a statement that runs on a wrapped connection inside "
-	"of\n"
-	"a global transaction, for each kind of statement and each database.\n"
-	"This page is made from the cases in `tests/conformance/cases`, and a "
-	"test\n"
-	"plays each of them on a real PostgreSQL, MariaDB and SQLite: once "
-	"past\n"
-	"Treaty, once with a global rollback (every byte of every table must "
-	"be as\n"
-	"before) and once with a global commit (everything must be as without\n"
-	"Treaty). Outside of a global transaction every statement passes.\n"
+	"This page shows how [AT mode](../guides/at.md) treats each kind of statement inside a global transaction. Outside one, every statement\n"
+	"runs unchanged. MySQL [refuses a few more](../operate/databases.md#mysql) than MariaDB.\n"
 	"\n"
-	"- **protected**: it runs and gives what it gives without Treaty; a "
-	"global\n"
-	"  rollback brings every row back.\n"
-	"- **passes**: it runs as it is, there is nothing to undo.\n"
-	"- **refused**: it does not run. The call returns "
-	"`TREATY_E_UNSUPPORTED`,\n"
-	"  and `treaty_last_error()` has the reason that stands here.\n"
-	"- **fails**: the database itself does not take it, with Treaty or "
-	"without.\n"
+	"- **protected**: the statement returns the same result as without Treaty, and a global rollback restores every row.\n"
+	"- **passes**: the statement runs unchanged, and there is nothing to undo.\n"
+	"- **fails**: the database itself rejects the statement, with or without Treaty.\n"
+	"- **refused**: the statement has no effect. The call returns `TREATY_E_UNSUPPORTED`, and `treaty_last_error()` returns the message shown,\n"
+	"  with your own table and column names. The parser's refusals also give a line and column.\n"
 	"- –: the database has no such statement.\n"
 	"\n"
-	"Three things are left as any rollback of a database leaves them or as "
-	"SQL\n"
-	"does not promise them: numbers that a sequence or AUTO_INCREMENT has "
-	"given\n"
-	"out stay used, rows may come in another order where nothing orders "
-	"them,\n"
-	"and in SQLite a row of a table without an INTEGER PRIMARY KEY may "
-	"get\n"
-	"another hidden rowid. `changes()` of SQLite and `ROW_COUNT()` of "
-	"MySQL, asked\n"
-	"in SQL behind a protected statement, count Treaty's own row in "
-	"undo_log: take\n"
-	"the count that the call gives.\n"
+	"Where a cell has several verdicts, the result depends on the exact statement. The refused forms follow each table.\n"
 	"\n"
-	"The number behind a word says how many cases show it. Do not edit "
-	"this\n"
-	"page; run `conformance_test --write-docs docs/reference/statements.md`.\n";
+	"A rollback does not restore temporary tables, sequence or `AUTO_INCREMENT` counters, the order of rows in a query without `ORDER BY`, or the\n"
+	"hidden rowid of a SQLite table without an `INTEGER PRIMARY KEY`. After a protected statement, the SQL functions `changes()` (SQLite) and\n"
+	"`ROW_COUNT()` (MySQL) count Treaty's write to `undo_log`; use the row count that the call returns.\n"
+	"\n"
+	"The page is generated from `tests/conformance/cases` by `conformance_test --write-docs docs/reference/statements.md`. That test runs each\n"
+	"case on PostgreSQL, MariaDB and SQLite: without Treaty, with a global commit (the data must be the same) and with a global rollback (every\n"
+	"table must be restored byte for byte).\n";
 
-static const enum dialect order[] = { DIALECT_POSTGRES, DIALECT_MYSQL,
-				      DIALECT_SQLITE };
+static const struct {
+	enum dialect dialect;
+	const char *title;
+} databases[] = { { DIALECT_POSTGRES, "PostgreSQL" },
+		  { DIALECT_MYSQL, "MariaDB" },
+		  { DIALECT_SQLITE, "SQLite" } };
 
-/* In Markdown tables a bar ends the cell. */
+/* In Markdown tables a bar ends the cell, and a newline the row. */
 static void put_cell_text(struct buf *out, const char *text)
 {
 	for (; *text; text++) {
 		if (*text == '|')
 			buf_put_char(out, '\\');
-		buf_put_char(out, *text);
+		buf_put_char(out, *text == '\n' ? ' ' : *text);
 	}
 }
 
-static bool is_of(const struct conf_case *c, const char *group,
-		  const char *section, enum dialect d)
+static bool same_section(const struct conf_case *a, const struct conf_case *b)
 {
-	return (c->on & 1u << d) && c->in_docs &&
-	       strcmp(c->group, group) == 0 && strcmp(c->section, section) == 0;
+	return a->in_docs && b->in_docs && strcmp(a->section, b->section) == 0;
 }
 
-static bool same_reason(const struct conf_case *a, const struct conf_case *b)
+static bool same_group(const struct conf_case *a, const struct conf_case *b)
 {
-	if (a->expect != b->expect)
-		return false;
-	return a->expect != EXPECT_REFUSED ||
+	return same_section(a, b) && strcmp(a->group, b->group) == 0;
+}
+
+static bool same_refusal(const struct conf_case *a, const struct conf_case *b)
+{
+	return same_section(a, b) && a->expect == EXPECT_REFUSED &&
+	       b->expect == EXPECT_REFUSED &&
 	       strcmp(a->because, b->because) == 0;
 }
 
-static const char *word_of(enum expect e)
+/* True if `me` is the first of the cases that are the same as it. */
+static bool is_first(const struct cases *c, const struct conf_case *me,
+		     bool (*same)(const struct conf_case *,
+				  const struct conf_case *))
 {
-	switch (e) {
-	case EXPECT_PROTECTED:
-		return "protected";
-	case EXPECT_PASSED:
-		return "passes";
-	case EXPECT_REFUSED:
-		return "refused";
-	case EXPECT_FAILED:
-	default:
-		return "fails";
-	}
+	for (size_t i = 0; i < c->n; i++)
+		if (same(&c->list[i], me))
+			return &c->list[i] == me;
+	return false;
 }
 
-/* One verdict of a cell, counted where it comes first. */
-static bool put_verdict(const struct cases *c, size_t i, enum dialect d,
-			bool first, struct buf *out)
+static void put_verdicts(const struct cases *c, const struct conf_case *group,
+			 enum dialect d, struct buf *out)
 {
-	const struct conf_case *me = &c->list[i];
-	unsigned n = 0;
+	static const struct {
+		enum expect expect;
+		const char *word;
+	} verdicts[] = { { EXPECT_PROTECTED, "protected" },
+			 { EXPECT_PASSED, "passes" },
+			 { EXPECT_FAILED, "fails" },
+			 { EXPECT_REFUSED, "refused" } };
+	unsigned seen = 0;
+	const char *comma = "";
 
-	for (size_t k = 0; k < c->n; k++) {
-		if (!is_of(&c->list[k], me->group, me->section, d) ||
-		    !same_reason(&c->list[k], me))
-			continue;
-		if (k < i)
-			return false;
-		n++;
-	}
-	buf_put_text(out, first ? "" : "; ");
-	buf_printf(out, "%s (%u)", word_of(me->expect), n);
-	if (me->expect == EXPECT_REFUSED) {
-		buf_put_text(out, ": ");
-		put_cell_text(out, me->because);
-	}
-	return true;
+	for (size_t i = 0; i < c->n; i++)
+		if (same_group(&c->list[i], group) && (c->list[i].on & 1u << d))
+			seen |= 1u << c->list[i].expect;
+	buf_put_text(out, seen ? " | " : " | –");
+	for (size_t v = 0; v < ARRAY_LEN(verdicts); v++)
+		if (seen & 1u << verdicts[v].expect) {
+			buf_printf(out, "%s%s", comma, verdicts[v].word);
+			comma = ", ";
+		}
 }
 
-static void put_cell(const struct cases *c, const struct conf_case *group,
-		     enum dialect d, struct buf *out)
+static void put_refusal(const struct cases *c, const struct conf_case *me,
+			struct buf *out)
 {
-	static const enum expect ranks[] = { EXPECT_PROTECTED, EXPECT_PASSED,
-					     EXPECT_FAILED, EXPECT_REFUSED };
-	bool first = true;
+	unsigned on = 0;
+	const char *comma = "";
 
-	for (size_t r = 0; r < ARRAY_LEN(ranks); r++)
-		for (size_t i = 0; i < c->n; i++)
-			if (is_of(&c->list[i], group->group, group->section,
-				  d) &&
-			    c->list[i].expect == ranks[r] &&
-			    put_verdict(c, i, d, first, out))
-				first = false;
-	buf_put_text(out, first ? "–" : "");
+	for (size_t i = 0; i < c->n; i++)
+		if (same_refusal(&c->list[i], me))
+			on |= c->list[i].on;
+	buf_put_text(out, "| `");
+	put_cell_text(out, me->sql);
+	buf_put_text(out, "` | ");
+	for (size_t d = 0; d < ARRAY_LEN(databases); d++)
+		if (on & 1u << databases[d].dialect) {
+			buf_printf(out, "%s%s", comma, databases[d].title);
+			comma = ", ";
+		}
+	buf_put_text(out, " | ");
+	put_cell_text(out, me->because);
+	buf_put_text(out, " |\n");
 }
 
-static bool is_first_of_group(const struct cases *c, size_t i)
+static void put_section(const struct cases *c, const struct conf_case *section,
+			struct buf *out)
 {
-	for (size_t k = 0; k < i; k++)
-		if (c->list[k].in_docs &&
-		    strcmp(c->list[k].group, c->list[i].group) == 0 &&
-		    strcmp(c->list[k].section, c->list[i].section) == 0)
-			return false;
-	return true;
-}
+	const char *heading = "\n| Refused example | Tested on | Message |\n"
+			      "|---|---|---|\n";
 
-static void put_heading(struct buf *out, const char *section)
-{
 	buf_printf(out,
-		   "\n## %s\n\n| statement | PostgreSQL | MySQL, MariaDB | "
-		   "SQLite |\n|---|---|---|---|\n",
-		   section);
+		   "\n## %s\n\n| Statement | PostgreSQL | MariaDB | SQLite |\n"
+		   "|---|---|---|---|\n",
+		   section->section);
+	for (size_t i = 0; i < c->n; i++) {
+		const struct conf_case *me = &c->list[i];
+
+		if (!same_section(me, section) || !is_first(c, me, same_group))
+			continue;
+		buf_put_text(out, "| ");
+		put_cell_text(out, me->group);
+		for (size_t d = 0; d < ARRAY_LEN(databases); d++)
+			put_verdicts(c, me, databases[d].dialect, out);
+		buf_put_text(out, " |\n");
+	}
+	for (size_t i = 0; i < c->n; i++) {
+		const struct conf_case *me = &c->list[i];
+
+		if (!same_section(me, section) ||
+		    !is_first(c, me, same_refusal))
+			continue;
+		buf_put_text(out, heading);
+		heading = "";
+		put_refusal(c, me, out);
+	}
 }
 
 void cases_document(const struct cases *c, struct buf *out)
 {
-	const char *section = NULL;
-
 	buf_put_text(out, intro);
-	for (size_t i = 0; i < c->n; i++) {
-		const struct conf_case *g = &c->list[i];
-
-		if (!g->in_docs || !is_first_of_group(c, i))
-			continue;
-		if (!section || strcmp(section, g->section) != 0)
-			put_heading(out, g->section);
-		section = g->section;
-		buf_put_text(out, "| ");
-		put_cell_text(out, g->group);
-		for (size_t d = 0; d < ARRAY_LEN(order); d++) {
-			buf_put_text(out, " | ");
-			put_cell(c, g, order[d], out);
-		}
-		buf_put_text(out, " |\n");
-	}
+	for (size_t i = 0; i < c->n; i++)
+		if (is_first(c, &c->list[i], same_section))
+			put_section(c, &c->list[i], out);
 }

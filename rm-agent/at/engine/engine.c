@@ -283,8 +283,8 @@ static int check_setting(struct treaty_at *at, const struct sql_statement *st)
 	return at_fail(
 		at, E_UNSUPPORTED,
 		st->txn.together
-			? "refused: autocommit is set together with other things while the local transaction has changed rows; set it alone"
-			: "refused: constraints were checked otherwise when the local transaction changed its first rows; set this before them, or after COMMIT");
+			? "refused: autocommit is set together with other variables after the local transaction changed rows; set it alone"
+			: "refused: constraint checking cannot change after the local transaction changed rows; set it before the first write, or after COMMIT");
 }
 
 static int pass(struct treaty_at *at, struct at_run *run,
@@ -649,9 +649,9 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 			return pass_all(at, run, script);
 		if (run->several)
 			return several_run(at, run, script);
-		return at_fail(at, E_UNSUPPORTED,
-			       "refused: several statements in one text inside "
-			       "of a global transaction; give them one by one");
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: this call takes one statement at a time in a global transaction; send them one by one");
 	}
 	if (st->kind == SQL_TXN && st->verdict != SQL_REFUSE)
 		return transaction_control(at, run, st);

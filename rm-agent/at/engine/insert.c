@@ -266,14 +266,14 @@ static int insert_keyless(struct work *w)
 	if (own_returning(w))
 		return refuse(
 			w,
-			"its table has no key and it has a RETURNING of its own; add a key, or leave RETURNING out");
+			"the table has no key and the INSERT has a RETURNING clause; add a key, or leave RETURNING out");
 	if (w->at->dialect == DIALECT_POSTGRES)
 		return returning_run_aside(w, &w->after);
 	if (w->run->must_return)
 		return returning_run(w, &w->after);
 	return refuse(
 		w,
-		"its table has no key, and this call cannot tell which rows it makes; add a key, or send the statement with its values in the text");
+		"the table has no key, and this call cannot identify the inserted rows; add a key, or send the statement with literal values");
 }
 
 static int run_returning(struct work *w, const struct insert *in)
@@ -304,13 +304,14 @@ static int insert_and_read(struct work *w, const struct insert *in)
 	if (own_returning(w))
 		return refuse(
 			w,
-			"its keys are made up by the database and it has a RETURNING of its own; give the keys in VALUES or leave RETURNING out");
+			"the database generates the keys and the INSERT has a RETURNING clause; give the keys in VALUES or leave RETURNING out");
 	if (w->at->dialect == DIALECT_POSTGRES)
 		return returning_run_aside(w, &w->after);
 	if (w->run->must_return)
 		return run_returning(w, in);
-	return refuse(w, "the keys of its rows cannot be known on this "
-			 "database; give them in VALUES");
+	return refuse(
+		w,
+		"this database does not report the keys of the inserted rows; give them in VALUES");
 }
 
 static int insert_plain(struct work *w, const struct insert *in)
@@ -517,7 +518,7 @@ static int key_changed(struct work *w)
 {
 	return refuse(
 		w,
-		"it met a row by another key and changed the key of that row; leave the key out of what is updated");
+		"the statement conflicted on another unique key and changed the primary key of that row; do not update the primary key");
 }
 
 static bool updates_key(const struct work *w)
@@ -573,7 +574,7 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 	if (rc == E_AGAIN && asks_about_made_up(w, in))
 		return refuse(
 			w,
-			"the database made up a key that a row has already; set its sequence behind the highest one, or give the key");
+			"the database generated a key that already exists; advance the sequence past the highest key, or give the key");
 	return rc == OK ? after_returned(w, &returned) : rc;
 }
 
@@ -626,19 +627,20 @@ static int refuse_what_is_loose(struct work *w, const struct insert *in,
 
 	if (w->at->dialect == DIALECT_MYSQL) {
 		if (loose)
-			return refuse(w, "a row that it inserts could not be "
-					 "found again: give a value for every "
-					 "column of a unique key");
+			return refuse(
+				w,
+				"an inserted row could not be found again: give a value for every column of a unique key");
 		if (!found)
-			return refuse(w, "it selects from the table that it "
-					 "writes to");
+			return refuse(
+				w,
+				"the statement has a conflict clause and selects from the table that it writes to");
 		return OK;
 	}
 	if (own_returning(w) && w->run->split == AT_SPLIT_NO &&
 	    (loose || !found || moves_away(w)))
 		return refuse(
 			w,
-			"it has a RETURNING of its own, and which rows its conflict clause meets could not be told; give a value for every column of a unique key, and do not update these");
+			"the statement has a RETURNING clause, and its conflicting rows cannot be determined; give a value for every column of a unique key, and do not update those columns");
 	return OK;
 }
 
@@ -653,8 +655,9 @@ static int refuse_upserts(struct work *w)
 					     st->upserts[i].n_assigns);
 	if (rc == OK && w->target->cat.partitioned &&
 	    action_of(st) == SQL_CONFLICT_UPDATE)
-		rc = refuse(w, "on a partitioned table PostgreSQL does not "
-			       "tell which rows ON CONFLICT DO UPDATE found");
+		rc = refuse(
+			w,
+			"on a partitioned table, PostgreSQL does not report which rows ON CONFLICT DO UPDATE updated");
 	return rc;
 }
 
@@ -682,13 +685,14 @@ static int no_fit(struct work *w, const struct insert *in,
 	bool mysql = w->at->dialect == DIALECT_MYSQL;
 
 	if (mysql && in->n_rows > w->after.n_rows)
-		return refuse(w, "several of its rows meet the same row; give "
-				 "them one by one");
+		return refuse(
+			w,
+			"several of the inserted rows conflict with the same row; insert them one by one");
 	if (mysql && in->n_rows != 1 &&
 	    w->done.affected > n->fresh + 2 * n->changed + n->same)
 		return refuse(
 			w,
-			"several of its rows meet the same row, or one that has just come; give them one by one");
+			"several of the inserted rows conflict with the same row, or with a row inserted concurrently; insert them one by one");
 	if (n->gone > 0 && updates_key(w))
 		return key_changed(w);
 	return at_fail(w->at, E_AGAIN,
@@ -732,9 +736,8 @@ static int check_replaced(struct work *w, const struct insert *in)
 		if ((!was || !row_equal(w->target->table, was, now)) &&
 		    !find_row(&found, now))
 			rc = refuse(
-				w, "a row does not have the value that it gave "
-				   "for a unique key; give it as the column "
-				   "keeps it");
+				w,
+				"the database converted a value given for a unique key; give the value exactly as the column stores it");
 	}
 	return rc;
 }
@@ -751,8 +754,9 @@ static int insert_conflict(struct work *w, const struct insert *in)
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading unique keys");
 	if (w->st->query.flags & (SQL_HAS_VOLATILE | SQL_HAS_VARIABLE))
-		return refuse(w, "its query may give other rows when it is "
-				 "read again");
+		return refuse(
+			w,
+			"the statement has a conflict clause, and its query may return different rows when it is run again");
 	rc = read_conflicts(w, in, true, &w->before, &loose);
 	if (rc == OK)
 		rc = work_check_target(w);

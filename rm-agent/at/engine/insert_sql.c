@@ -343,8 +343,7 @@ static int refuse_generated(const struct insert *in, const struct unique *u,
 {
 	if (!changes_met(in, u))
 		return OK;
-	*why = "a unique key has a generated column; which rows it would meet "
-	       "cannot be told, use INSERT and UPDATE";
+	*why = "a unique key has a generated column, so the conflicting rows cannot be determined; use INSERT and UPDATE";
 	return E_UNSUPPORTED;
 }
 
@@ -562,9 +561,7 @@ int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
 
 	*loose = false;
 	if (in->target->odd_unique) {
-		*why = "the table has a unique index over an expression or a "
-		       "part of a column; which rows it would meet cannot be "
-		       "told";
+		*why = "the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined";
 		return E_UNSUPPORTED;
 	}
 	if (in->st->source == SQL_FROM_SELECT) {

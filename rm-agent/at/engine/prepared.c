@@ -130,6 +130,6 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 	if (rc != OK)
 		return at_fail(
 			at, rc,
-			"refused: EXECUTE needs a plain value for each parameter; send the statement itself");
+			"refused: EXECUTE needs a plain value for each parameter; run the statement directly");
 	return several_run_one(at, run, buf_bytes(&text));
 }

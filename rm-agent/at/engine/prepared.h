@@ -23,8 +23,7 @@ MUST_CHECK int prepared_run_my(struct treaty_at *at, struct at_run *run,
 bool prepared_anywhere(const struct sql_statement *st);
 #define PREPARED_ELSEWHERE                                                     \
 	"refused: the statement was prepared in the database %.*s, which is "  \
-	"not the present one; prepare it again, or name the databases of its " \
-	"tables"
+	"not the current one; prepare it again, or qualify its table names"
 
 /* MySQL: before PREPARE, or DEALLOCATE, runs. Codes as db_exec(). */
 MUST_CHECK int prepared_keep(struct treaty_at *at,

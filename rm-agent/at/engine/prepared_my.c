@@ -142,7 +142,7 @@ int prepared_run_my(struct treaty_at *at, struct at_run *run,
 	if (r.n_rows != 1 || db_value(&r, 0, 0).type == VALUE_NULL)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: Treaty has not seen what was prepared as %.*s; prepare it by a call of Treaty's, or send the statement itself",
+			"refused: the statement \"%.*s\" was not prepared through Treaty; prepare it with a Treaty call, or run it directly",
 			(int)name.len, (const char *)name.data);
 	rc = sql_parse(at->mem, at->scripts.dialect, &at->scripts.options,
 		       db_value(&r, 0, 0).data, &s);

@@ -239,7 +239,7 @@ int protect_read(struct work *w)
 	if (w->st->kind == SQL_SELECT_LOCK && w->st->n_locked == 0)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: it locks rows that it groups, or those of a sub-query; lock them by a SELECT of their own, or name the tables by FOR UPDATE OF");
+			"refused: the statement locks grouped rows or the rows of a subquery; lock them in a separate SELECT, or name the tables with FOR UPDATE OF");
 	for (;;) {
 		struct agent_conflict c = { 0 };
 		int rc = home_enter(at, w->tx), back;

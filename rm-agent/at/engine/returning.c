@@ -219,11 +219,9 @@ int returning_run_own(struct work *w, struct image *img)
 	buf_init(&list, &w->arena->as_mem);
 	if (w->run->split == AT_SPLIT_TEXT) {
 		if (!key_texts_are_plain(t))
-			return at_fail(w->at, E_UNSUPPORTED,
-				       "refused: its keys are made up by the "
-				       "database, have a type whose text is "
-				       "not always the same, and it has a "
-				       "RETURNING of its own");
+			return at_fail(
+				w->at, E_UNSUPPORTED,
+				"refused: the INSERT has a RETURNING clause, and the database generates keys of a type whose text form can vary");
 		put_key_texts(w, &list);
 		rc = run_with(w, buf_bytes(&list), t->n_key + 1);
 		return rc == OK ? add_key_rows(w, img) : rc;
@@ -440,7 +438,7 @@ static int run_in_with(struct work *w, struct image *img)
 	if (!returns_key(w))
 		return at_fail(
 			w->at, E_UNSUPPORTED,
-			"refused: the INSERT into %.*s in its WITH has a RETURNING that leaves out the table's key; add the key to it",
+			"refused: the INSERT into %.*s in the WITH clause has a RETURNING without the table's key; add the key to RETURNING",
 			(int)t->name.len, (const char *)t->name.data);
 	rc = work_run(w, BYTES(""), false);
 	return rc == OK ? read_aside(w, w->run->aside, img) : rc;

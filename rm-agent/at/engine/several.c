@@ -67,7 +67,7 @@ static const char *judge(const struct sql_script *s, bool in_tx, bool apart)
 
 		/* The server has read all of them by then. */
 		if (st->changes_syntax && !last)
-			return "refused: a setting changes how the statements behind it in the same text are read; send it alone";
+			return "refused: a setting changes how the following statements in the same string are parsed; send it alone";
 		if (st->changes_checks && lite && !in_tx)
 			return "refused: several statements in one text are one transaction, in which SQLite does not change whether constraints are checked; send the PRAGMA alone";
 		if (apart)
@@ -78,7 +78,7 @@ static const char *judge(const struct sql_script *s, bool in_tx, bool apart)
 			 (!in_tx || sort == SQL_TXN_BEGIN ||
 			  (!last && (sort == SQL_TXN_COMMIT ||
 				     sort == SQL_TXN_ROLLBACK))))
-			return "refused: a transaction begins or ends in the midst of several statements in one text; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last";
+			return "refused: a transaction begins or ends in the middle of a multi-statement string; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last";
 	}
 	return NULL;
 }

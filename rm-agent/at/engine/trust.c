@@ -164,7 +164,7 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 		if (at->opt.triggers != TREATY_WARN)
 			return at_fail(
 				at, E_UNSUPPORTED,
-				"refused: the function %s may change rows that cannot be undone; send its statements themselves, declare it as one that only reads, or name it to treaty_at_trust_function()",
+				"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()",
 				f->text);
 		LOG_WARN(
 			"statement calls a function that may change rows that cannot be undone",

@@ -64,7 +64,7 @@ static int refuse_broken_checks(struct work *w)
 		return rc;
 	return at_fail(
 		w->at, E_UNSUPPORTED,
-		"refused: a row that it changes breaks a NOT VALID check of %.*s and could not be written back; mend such rows outside of global transactions",
+		"refused: an affected row breaks a NOT VALID check of %.*s and could not be written back; fix such rows outside global transactions",
 		(int)t->name.len, (const char *)t->name.data);
 }
 
@@ -85,7 +85,7 @@ static int refuse_what_triggers_change(struct work *w, bool update)
 		return rc;
 	return at_fail(
 		w->at, E_UNSUPPORTED,
-		"refused: a trigger of %.*s would give a row that it changes other values when it is written back; update such rows once outside of global transactions",
+		"refused: a trigger of %.*s would give an affected row other values when it is written back; update such rows once outside global transactions",
 		(int)t->name.len, (const char *)t->name.data);
 }
 
@@ -203,7 +203,7 @@ static int refuse_orphans(struct work *w, const struct catalog_link *l)
 		if (!is_ours(w, l, &r.values[i * r.n_columns]))
 			return at_fail(
 				w->at, E_UNSUPPORTED,
-				"refused: a row of %.*s refers to a row of %.*s that does not exist, and could not be written back; mend such rows outside of global transactions%s",
+				"refused: a row of %.*s refers to a row of %.*s that does not exist, and could not be written back; fix such rows outside global transactions%s",
 				(int)t->name.len, (const char *)t->name.data,
 				(int)l->name.len, (const char *)l->name.data,
 				pg ? ""

@@ -350,7 +350,7 @@ int values_note(struct work *w, size_t first)
 	if (rc == E_UNSUPPORTED)
 		return at_fail(
 			w->at, rc,
-			"refused: a constraint is about a column that the database gave no text to lock by");
+			"refused: the database returned no lock key for a column that a constraint uses");
 	if (rc != OK)
 		return at_fail(w->at, rc, "out of memory for lock keys");
 	return note_derived(w, first);

@@ -293,7 +293,7 @@ static int refuse_shared_rows(const struct part *p)
 		if (shared)
 			return at_fail(
 				p->w.at, E_UNSUPPORTED,
-				"refused: two of its writes are for the same row of %.*s, and PostgreSQL does only one of them; make them statements of their own",
+				"refused: the statement writes the same row of %.*s twice, and PostgreSQL applies only one write; use separate statements",
 				(int)t->name.len, (const char *)t->name.data);
 	}
 	return OK;
@@ -444,7 +444,7 @@ static int look_at(struct part *p, struct bytes text)
 	if (hidden && reads_before(p->w.st))
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: which rows of %.*s it writes depends on what the write %.*s gives back; make that a statement of its own and give its values as parameters",
+			"refused: the rows written to %.*s depend on the result of the WITH query \"%.*s\"; run that write as a separate statement and pass its results as parameters",
 			(int)p->w.st->target.name.text.len,
 			(const char *)p->w.st->target.name.text.data,
 			(int)hidden->text.len, (const char *)hidden->text.data);
@@ -556,7 +556,7 @@ static int put_in_order(const struct all *x, size_t first)
 		if (next == r->n_items)
 			return at_fail(
 				x->w->at, E_UNSUPPORTED,
-				"refused: its writes could not be undone one after the other, because their rows refer to each other; make them statements of their own");
+				"refused: the statement's writes could not be undone one after the other, because their rows refer to each other; use separate statements");
 		item = r->items[at];
 		r->items[at] = r->items[next];
 		r->items[next] = item;

@@ -93,7 +93,7 @@ static int judge_sight(struct work *w)
 	if (blind)
 		return at_fail(
 			w->at, E_UNSUPPORTED,
-			"refused: row level security may hide rows of %.*s from the second phase, which could not undo them; have it connect as a role with BYPASSRLS, see treaty_at_options.dsn",
+			"refused: row level security may hide rows of %.*s from phase two, which could not undo them; set treaty_at_options.dsn to a role with BYPASSRLS",
 			(int)t->name.len, (const char *)t->name.data);
 	w->target->whole = true;
 	return OK;

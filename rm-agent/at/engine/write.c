@@ -140,7 +140,7 @@ static int run_between(struct work *w)
 	if (w->run->fixed_text)
 		return at_fail(
 			w->at, E_UNSUPPORTED,
-			"refused: which rows it changes cannot be tied down in a statement that is prepared already (LIMIT, or a function in the condition); choose the rows by their key");
+			"refused: the rows that this prepared statement changes cannot be determined in advance (LIMIT, or a function in the condition); choose the rows by their key");
 	buf_init(&text, &w->arena->as_mem);
 	rc = work_pinned_text(w, &text);
 	if (rc == OK && returns_after(w))
@@ -260,12 +260,10 @@ int write_refuse_key_change(struct work *w, const struct sql_assign *assigns,
 
 			if (is_key(w, name) && !only_tells(w, &assigns[i]) &&
 			    !write_keeps(w, &assigns[i]))
-				return at_fail(w->at, E_UNSUPPORTED,
-					       "refused: the key column %.*s "
-					       "is changed; delete the row "
-					       "and insert it anew",
-					       (int)name.len,
-					       (const char *)name.data);
+				return at_fail(
+					w->at, E_UNSUPPORTED,
+					"refused: the statement changes the key column %.*s; delete the row and insert a new one",
+					(int)name.len, (const char *)name.data);
 		}
 	return OK;
 }
@@ -277,7 +275,7 @@ int write_update(struct work *w)
 	if (rc == OK && w->st->on_conflict == SQL_CONFLICT_REPLACE)
 		rc = at_fail(
 			w->at, E_UNSUPPORTED,
-			"refused: UPDATE OR REPLACE deletes rows that no image can see; delete them first and use UPDATE");
+			"refused: UPDATE OR REPLACE deletes rows that Treaty cannot track; delete them first and use UPDATE");
 	if (rc == OK)
 		rc = run_between(w);
 	if (rc != OK)

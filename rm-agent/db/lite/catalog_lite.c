@@ -112,20 +112,20 @@ static void judge_table(struct build *b, const struct db_result *r)
 		strncasecmp((const char *)b->table->schema.data, "temp", 4) ==
 			0;
 	if (value_is(type, "view"))
-		build_refuse(b, ON_ALL, "it is a view; write to its tables");
+		build_refuse(b, ON_ALL,
+			     "the target is a view; write to its base tables");
 	else if (!value_is(type, "table"))
-		build_refuse(b, ON_ALL, "it is a virtual table");
+		build_refuse(b, ON_ALL, "the target is a virtual table");
 	if (value_starts(name, "sqlite_"))
-		build_refuse(b, ON_ALL, "it belongs to the database itself");
+		build_refuse(b, ON_ALL, "the target is a system table");
 	if (b->out->temporary)
-		build_refuse(b, ON_ALL,
-			     "it is temporary: no other connection "
-			     "could undo a change of it");
+		build_refuse(
+			b, ON_ALL,
+			"the table is temporary, so no other connection could undo a change to it");
 	else if (!bytes_equal(b->table->schema, BYTES("main")))
-		build_refuse(b, ON_ALL,
-			     "it is in an attached database, which "
-			     "is not this resource; open that file "
-			     "as one of its own");
+		build_refuse(
+			b, ON_ALL,
+			"the table is in an attached database; open and wrap that file as a separate connection");
 }
 
 /* ---- columns ---- */
@@ -467,11 +467,10 @@ static int judge_conflict_clauses(struct build *b)
 			at++;
 		for (size_t k = 0; k < ARRAY_LEN(actions); k++)
 			if (is_word_at(text, at, actions[k]))
-				build_refuse(b, ON_INSERT | ON_UPDATE,
-					     "a constraint of it has ON "
-					     "CONFLICT %s, which changes rows "
-					     "behind the statement's back",
-					     actions[k]);
+				build_refuse(
+					b, ON_INSERT | ON_UPDATE,
+					"a constraint of the table has ON CONFLICT %s, whose changes Treaty cannot track",
+					actions[k]);
 	}
 	return OK;
 }

@@ -92,20 +92,21 @@ static void judge_table(struct build *b, const struct db_result *r)
 	struct value schema = db_value(r, 0, 0);
 
 	if (value_contains(type, "VIEW"))
-		build_refuse(b, ON_ALL, "it is a view; write to its tables");
+		build_refuse(b, ON_ALL,
+			     "the target is a view; write to its base tables");
 	else if (value_is(type, "SYSTEM VERSIONED"))
-		build_refuse(b, ON_ALL,
-			     "it is system-versioned: an undo would "
-			     "leave a trace in its history");
+		build_refuse(
+			b, ON_ALL,
+			"the table is system-versioned: a rollback would remain visible in its history");
 	else if (!value_is(type, "BASE TABLE"))
-		build_refuse(b, ON_ALL, "it is not a table");
+		build_refuse(b, ON_ALL, "the target is not a table");
 	else if (!value_is(db_value(r, 0, 4), "YES"))
-		build_refuse(b, ON_ALL,
-			     "its engine %.*s has no transactions; "
-			     "ALTER TABLE … ENGINE = InnoDB",
-			     TEXT(db_value(r, 0, 3)));
+		build_refuse(
+			b, ON_ALL,
+			"the table's engine %.*s has no transactions; use ALTER TABLE … ENGINE = InnoDB",
+			TEXT(db_value(r, 0, 3)));
 	if (value_is(schema, "mysql") || value_is(schema, "performance_schema"))
-		build_refuse(b, ON_ALL, "it belongs to the database itself");
+		build_refuse(b, ON_ALL, "the target is a system table");
 }
 
 static void put_name(struct buf *sql, const struct build *b)
@@ -164,9 +165,9 @@ static int judge_rights(struct build *b)
 
 	if (rc != E_DENIED)
 		return rc;
-	build_refuse(b, ON_ALL,
-		     "this user may not read all of its columns; GRANT SELECT "
-		     "on the whole table");
+	build_refuse(
+		b, ON_ALL,
+		"this user may not read all columns of the table; GRANT SELECT on the whole table");
 	return OK;
 }
 
@@ -521,8 +522,9 @@ static int load_unlisted(struct build *b, struct bytes schema,
 
 	b->table->schema = schema;
 	b->table->name = name;
-	rc = judge_temporary(b, "it is temporary: no other session could undo "
-				"a change of it");
+	rc = judge_temporary(
+		b,
+		"the table is temporary, so no other session could undo a change to it");
 	if (rc == E_NOMEM || rc == E_CLOSED)
 		return rc;
 	if (rc != OK || b->out->verdict == CATALOG_OK)

@@ -256,33 +256,33 @@ static void judge_table(struct build *b, const struct db_result *r)
 	b->out->unproven = db_value(r, 0, 9).data;
 	b->out->temporary = persistence == 't';
 	if (kind == 'v' || kind == 'm')
-		build_refuse(b, ON_ALL, "it is a view; write to its tables");
+		build_refuse(b, ON_ALL,
+			     "the target is a view; write to its base tables");
 	else if (kind == 'f')
-		build_refuse(b, ON_ALL,
-			     "it is a foreign table; its rows are "
-			     "in another database");
+		build_refuse(
+			b, ON_ALL,
+			"the target is a foreign table; its rows are in another database");
 	else if (kind != 'r' && kind != 'p')
-		build_refuse(b, ON_ALL, "it is not a table");
+		build_refuse(b, ON_ALL, "the target is not a table");
 	if (persistence == 't')
-		build_refuse(b, ON_ALL,
-			     "it is temporary: no other session "
-			     "could undo a change of it");
+		build_refuse(
+			b, ON_ALL,
+			"the table is temporary, so no other session could undo a change to it");
 	if (persistence == 'u')
-		build_refuse(b, ON_ALL, "it is unlogged: a crash empties it");
-	if (value_is(db_value(r, 0, 5), "t"))
 		build_refuse(b, ON_ALL,
-			     "it is a partition; write through the "
-			     "partitioned table, so that a row has "
-			     "one name");
+			     "the table is unlogged: a crash empties it");
+	if (value_is(db_value(r, 0, 5), "t"))
+		build_refuse(
+			b, ON_ALL,
+			"the target is a partition; write through the partitioned table, so that each row has one lock key");
 	if (kind == 'r' && value_is(db_value(r, 0, 6), "t"))
-		build_refuse(b, ON_ALL, "other tables inherit from it");
+		build_refuse(b, ON_ALL, "other tables inherit from this table");
 	if (value_is(db_value(r, 0, 7), "t"))
 		build_refuse(b, ON_ALL,
-			     "some of its partitions are foreign "
-			     "tables");
+			     "some partitions of the table are foreign tables");
 	if (value_is(db_value(r, 0, 1), "pg_catalog") ||
 	    value_is(db_value(r, 0, 1), "information_schema"))
-		build_refuse(b, ON_ALL, "it belongs to the database itself");
+		build_refuse(b, ON_ALL, "the target is a system table");
 }
 
 /* The type under domains. */

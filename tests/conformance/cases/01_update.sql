@@ -55,7 +55,7 @@ UPDATE big SET s = 'short' WHERE id > 10
 -- expect: protected, update, wide_row, s
 UPDATE wide_row SET s = 'small'
 
--- group: `UPDATE` that meets or changes no row
+-- group: `UPDATE` that matches or changes no row
 -- case: no such key
 -- expect: protected, update, account, balance
 -- nothing: yes
@@ -123,7 +123,7 @@ UPDATE types_odd SET ia[2] = 7 WHERE id = 1
 -- expect: protected, update, types_odd, p2
 UPDATE types_odd SET p2.x = 7 WHERE id = 1
 
--- group: `UPDATE` with a sub-query
+-- group: `UPDATE` with a subquery
 -- case: IN
 -- expect: protected, update, account, note
 UPDATE account SET note = 'rich' WHERE id IN (SELECT acc FROM other WHERE x > 6)
@@ -201,7 +201,7 @@ UPDATE account a JOIN (SELECT acc, SUM(x) total FROM other GROUP BY acc) s ON s.
 -- case: two tables changed
 -- on: mariadb
 -- expect: refused
--- because: it changes several tables: use an UPDATE for each
+-- because: refused, cannot be undone: the statement updates several tables: use one UPDATE per table
 UPDATE account a JOIN other o ON o.acc = a.id SET a.note = 'both', o.x = 0
 
 -- group: `UPDATE … ORDER BY … LIMIT`
@@ -263,7 +263,7 @@ UPDATE account SET balance = balance + 1 WHERE id < 3 RETURNING id, balance * 2 
 -- nothing: yes
 UPDATE account SET balance = 1 WHERE id = 99 RETURNING id
 
--- group: `UPDATE` whose values differ at each call
+-- group: `UPDATE` with non-deterministic values
 -- case: now
 -- on: postgresql mariadb
 -- expect: protected, update, deflt, made
@@ -298,14 +298,14 @@ UPDATE other SET x = twice(x) WHERE twice(id) > 2
 -- expect: protected, update, other, x
 UPDATE other SET x = (@n := 6) WHERE id = 1
 
--- group: `UPDATE` of a key column
+-- group: `UPDATE` of a primary key column
 -- case: the primary key
 -- expect: refused, update, account, id
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column id; delete the row and insert a new one
 UPDATE account SET id = 9 WHERE id = 1
 -- case: a part of it
 -- expect: refused, update, pair, b
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column b; delete the row and insert a new one
 UPDATE pair SET b = 'z' WHERE a = 1
 -- case: to itself, as ORMs write all columns
 -- expect: protected, update, account, id note
@@ -313,17 +313,17 @@ UPDATE account SET id = id, note = 'x'
 -- case: the rowid
 -- on: sqlite
 -- expect: refused, update, account, rowid
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column rowid; delete the row and insert a new one
 UPDATE account SET rowid = 77 WHERE id = 1
 -- case: the rowid, where it is no key
 -- on: sqlite
 -- expect: refused, update, pair, rowid
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column rowid; delete the row and insert a new one
 UPDATE pair SET rowid = 77 WHERE a = 2
 -- case: the rowid, where it is the only key
 -- on: sqlite
 -- expect: refused, update, nokey, rowid
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column rowid; delete the row and insert a new one
 UPDATE nokey SET rowid = 77 WHERE a = 2
 
 -- group: `UPDATE` of another unique column
@@ -392,20 +392,20 @@ UPDATE OR IGNORE account SET name = 'bob', note = 'i' WHERE id < 3
 -- case: OR REPLACE
 -- on: sqlite
 -- expect: refused, update, account, name
--- because: UPDATE OR REPLACE deletes rows that no image can see
+-- because: refused: UPDATE OR REPLACE deletes rows that Treaty cannot track; delete them first and use UPDATE
 UPDATE OR REPLACE account SET name = 'bob' WHERE id = 1
 -- case: OR ROLLBACK
 -- on: sqlite
 -- expect: refused
--- because: OR ROLLBACK ends the transaction behind the agent's back: use OR ABORT
+-- because: refused, cannot be undone: OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT
 UPDATE OR ROLLBACK account SET note = 'x' WHERE id = 1
 -- case: OR FAIL
 -- on: sqlite
 -- expect: refused
--- because: OR FAIL keeps a part of the statement's changes: use OR ABORT
+-- because: refused, cannot be undone: OR FAIL keeps the changes of a statement that failed partway: use OR ABORT
 UPDATE OR FAIL account SET note = 'x' WHERE id = 1
 
--- group: `UPDATE` that breaks a constraint
+-- group: `UPDATE` that violates a constraint
 -- case: CHECK
 -- expect: failed, update, checked, v
 UPDATE checked SET v = 0
@@ -431,5 +431,5 @@ UPDATE other SET x = x / 0 WHERE id = 1
 -- case: a cursor
 -- on: postgresql
 -- expect: refused
--- because: WHERE CURRENT OF names a row that only the cursor knows: use its primary key
+-- because: refused, cannot be undone: WHERE CURRENT OF does not tell Treaty which row changes: select the row by its primary key
 UPDATE account SET note = 'c' WHERE CURRENT OF cur

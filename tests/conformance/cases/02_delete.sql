@@ -31,7 +31,7 @@ DELETE FROM account WHERE balance * 2 > 100.5
 -- expect: protected, delete, account
 DELETE FROM account WHERE note IS NULL OR note = ''
 
--- group: `DELETE` that meets no row
+-- group: `DELETE` that matches no row
 -- case: no such key
 -- expect: protected, delete, account
 -- nothing: yes
@@ -58,7 +58,7 @@ DELETE a FROM account a WHERE a.id = 1
 -- expect: protected, delete, account
 DELETE FROM ONLY account WHERE id = 1
 
--- group: `DELETE` with a sub-query
+-- group: `DELETE` with a subquery
 -- case: IN
 -- expect: protected, delete, account
 DELETE FROM account WHERE id IN (SELECT acc FROM other WHERE x > 6)
@@ -100,7 +100,7 @@ DELETE account FROM account LEFT JOIN other o ON o.acc = account.id WHERE o.id I
 -- case: from several tables
 -- on: mariadb
 -- expect: refused
--- because: it deletes from several tables: use a DELETE for each
+-- because: refused, cannot be undone: the statement deletes from several tables: use one DELETE per table
 DELETE a, o FROM account a JOIN other o ON o.acc = a.id
 
 -- group: `DELETE … ORDER BY … LIMIT`
@@ -143,7 +143,7 @@ DELETE FROM account WHERE id = 1 RETURNING id + 1 AS n, name
 -- nothing: yes
 DELETE FROM account WHERE id = 99 RETURNING id
 
--- group: `DELETE` of rows that others refer to
+-- group: `DELETE` of rows referenced by a foreign key
 -- case: refused by the database
 -- expect: failed, delete, customer
 DELETE FROM customer WHERE id = 1

@@ -1,6 +1,6 @@
 -- section: INSERT
 
--- group: `INSERT … VALUES` with the key
+-- group: `INSERT … VALUES` with an explicit key
 -- case: all columns
 -- expect: protected, insert, account
 INSERT INTO account VALUES (5, 'eve', 1.5, NULL)
@@ -69,7 +69,7 @@ INSERT INTO item () VALUES ()
 -- expect: protected, insert, deflt, id a
 INSERT INTO deflt (id, a) VALUES (3, DEFAULT(a))
 
--- group: `INSERT` whose key the database makes
+-- group: `INSERT` with a generated key
 -- case: serial, AUTO_INCREMENT, rowid; left out
 -- expect: protected, insert, item, code n
 INSERT INTO item (code, n) VALUES ('d', 4)
@@ -228,7 +228,7 @@ INSERT INTO item (code) VALUES ('z') RETURNING id
 -- expect: protected, insert, item, code
 INSERT INTO item (code) VALUES ('z') RETURNING *
 
--- group: `INSERT` that meets an existing key
+-- group: `INSERT` of a duplicate key
 -- case: the primary key
 -- expect: failed, insert, account
 INSERT INTO account VALUES (1, 'new', 0, NULL)
@@ -239,7 +239,7 @@ INSERT INTO account VALUES (9, 'bob', 0, NULL)
 -- expect: failed, insert, account, id name
 INSERT INTO account (id, name) VALUES (8, 'new'), (1, 'dup')
 
--- group: `INSERT` that breaks a constraint
+-- group: `INSERT` that violates a constraint
 -- case: CHECK
 -- expect: failed, insert, checked
 INSERT INTO checked VALUES (3, -1, 1)
@@ -256,7 +256,7 @@ INSERT INTO account (id, nix) VALUES (5, 1)
 -- expect: failed, insert, nowhere
 INSERT INTO nowhere VALUES (1)
 
--- group: `INSERT` of rows that refer to rows
+-- group: `INSERT` of rows with foreign keys
 -- case: to an existing one
 -- expect: protected, insert, orders
 INSERT INTO orders VALUES (9, 2, 1)
@@ -280,7 +280,7 @@ INSERT HIGH_PRIORITY INTO account (id, name) VALUES (5, 'eve')
 -- case: DELAYED
 -- on: mariadb
 -- expect: refused
--- because: DELAYED rows are written after the transaction: leave it out
+-- because: refused, cannot be undone: INSERT DELAYED writes its rows outside the transaction: remove DELAYED
 INSERT DELAYED INTO account (id, name) VALUES (5, 'eve')
 -- case: a partition
 -- on: mariadb

@@ -45,7 +45,7 @@ INSERT INTO partial VALUES (4, 1, 1), (5, 1, 0) ON CONFLICT DO NOTHING
 -- case: an index on an expression
 -- on: postgresql sqlite
 -- expect: refused, insert, expr_key
--- because: the table has a unique index over an expression or a part of a column; which rows it would meet cannot be told
+-- because: refused: the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined
 INSERT INTO expr_key VALUES (4, 'ANN'), (5, 'Cid') ON CONFLICT DO NOTHING
 -- case: an exclusion constraint
 -- on: postgresql
@@ -113,12 +113,12 @@ INSERT INTO account VALUES (1, 'ann', 5, 'u'), (8, 'new', 6, 'u') ON CONFLICT (i
 -- case: another key, of a row met by its name
 -- on: postgresql sqlite
 -- expect: refused, insert, account, id
--- because: changed the key of that row
+-- because: refused: the statement conflicted on another unique key and changed the primary key of that row; do not update the primary key
 INSERT INTO account VALUES (8, 'ann', 5, 'u') ON CONFLICT (name) DO UPDATE SET id = excluded.id
 -- case: the key itself
 -- on: postgresql sqlite
 -- expect: refused, insert, account, id
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column id; delete the row and insert a new one
 INSERT INTO account VALUES (1, 'ann', 5, 'u') ON CONFLICT (id) DO UPDATE SET id = 77
 -- case: RETURNING
 -- on: postgresql sqlite
@@ -191,7 +191,7 @@ INSERT INTO item (code, n) SELECT code, n FROM src ON DUPLICATE KEY UPDATE n = V
 -- case: from a query of the table itself
 -- on: mariadb
 -- expect: refused, insert, item, code n n
--- because: it selects from the table that it writes to
+-- because: refused: the statement has a conflict clause and selects from the table that it writes to
 INSERT INTO item (code, n) SELECT code, n + 100 FROM item ON DUPLICATE KEY UPDATE n = VALUES(n)
 -- case: the key to itself
 -- on: mariadb
@@ -208,12 +208,12 @@ INSERT INTO account (id, name, balance) VALUES (1, 'bob', 5) ON DUPLICATE KEY UP
 -- case: the key changed
 -- on: mariadb
 -- expect: refused, insert, item, code n id
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column id; delete the row and insert a new one
 INSERT INTO item (code, n) VALUES ('a', 50) ON DUPLICATE KEY UPDATE id = id + 100
 -- case: the same row twice
 -- on: mariadb
 -- expect: refused, insert, item, code n n
--- because: several of its rows meet the same row; give them one by one
+-- because: refused: several of the inserted rows conflict with the same row; insert them one by one
 INSERT INTO item (code, n) VALUES ('a', 50), ('a', 60) ON DUPLICATE KEY UPDATE n = n + VALUES(n)
 -- case: SET
 -- on: mariadb
@@ -234,7 +234,7 @@ INSERT INTO price VALUES (9, 2.504, 1) ON DUPLICATE KEY UPDATE v = 9
 -- case: a unique key of a prefix
 -- on: mariadb
 -- expect: refused, insert, prefix_key, v
--- because: the table has a unique index over an expression or a part of a column; which rows it would meet cannot be told
+-- because: refused: the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined
 INSERT INTO prefix_key VALUES (9, 'anton') ON DUPLICATE KEY UPDATE v = 'anx'
 
 -- group: `INSERT IGNORE`, `INSERT OR IGNORE`
@@ -329,17 +329,17 @@ REPLACE INTO price SELECT 9, 2.504, 1 RETURNING id
 -- case: a unique value that becomes another number, RETURNING
 -- on: mariadb
 -- expect: refused, replace, perm
--- because: a row does not have the value that it gave for a unique key
+-- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
 REPLACE INTO perm VALUES (9, 2.4) RETURNING id
 -- case: the same from a query
 -- on: mariadb
 -- expect: refused, replace, perm
--- because: a row does not have the value that it gave for a unique key
+-- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
 REPLACE INTO perm SELECT 9, 2.4 RETURNING id
 -- case: a key that is rounded
 -- on: sqlite
 -- expect: refused, replace, key_float
--- because: a row does not have the value that it gave for a unique key
+-- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
 REPLACE INTO key_float VALUES (9007199254740993, 9)
 -- case: the table itself, its rows under other keys
 -- on: sqlite
@@ -352,17 +352,18 @@ REPLACE INTO nick VALUES (9, 'ANN', 1)
 -- case: a parent whose children would go
 -- on: mariadb sqlite
 -- expect: refused, replace, parent
--- because: changes rows there when one is deleted here
+-- because: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted
+-- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted
 REPLACE INTO parent VALUES (1, 9)
 -- case: a unique column that is generated
 -- on: mariadb sqlite
 -- expect: refused, replace, gen_key
--- because: a unique key has a generated column
+-- because: refused: a unique key has a generated column, so the conflicting rows cannot be determined; use INSERT and UPDATE
 REPLACE INTO gen_key (id, a) VALUES (9, 2)
 -- case: a table that replaces by its definition
 -- on: sqlite
 -- expect: refused, insert, replacing
--- because: a constraint of it has ON CONFLICT replace, which changes rows behind the statement's back
+-- because: refused: a constraint of the table has ON CONFLICT replace, whose changes Treaty cannot track
 INSERT INTO replacing VALUES (1, 9)
 
 -- group: `INSERT OR ABORT`, `OR FAIL`, `OR ROLLBACK`
@@ -373,17 +374,17 @@ INSERT OR ABORT INTO account VALUES (8, 'hal', 0, NULL)
 -- case: OR FAIL
 -- on: sqlite
 -- expect: refused
--- because: OR FAIL keeps a part of the statement's changes: use OR ABORT
+-- because: refused, cannot be undone: OR FAIL keeps the changes of a statement that failed partway: use OR ABORT
 INSERT OR FAIL INTO account VALUES (8, 'hal', 0, NULL)
 -- case: OR ROLLBACK
 -- on: sqlite
 -- expect: refused
--- because: OR ROLLBACK ends the transaction behind the agent's back: use OR ABORT
+-- because: refused, cannot be undone: OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT
 INSERT OR ROLLBACK INTO account VALUES (8, 'hal', 0, NULL)
 
 -- group: `MERGE`
 -- case: MERGE
 -- on: postgresql
 -- expect: refused, merge
--- because: MERGE is not protected
+-- because: refused, cannot be undone: MERGE is not protected: use INSERT with ON CONFLICT, or UPDATE and INSERT
 MERGE INTO account a USING other o ON o.id = a.id WHEN MATCHED THEN UPDATE SET note = 'm'

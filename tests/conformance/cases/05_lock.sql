@@ -1,4 +1,4 @@
--- section: SELECT that locks
+-- section: Locking reads
 
 -- group: `SELECT … FOR UPDATE`
 -- case: one row
@@ -59,7 +59,7 @@ SELECT balance, id FROM account ORDER BY 1 LIMIT 1 FOR UPDATE
 -- expect: protected, select for update, account
 SELECT id, 0 - balance AS debt FROM account ORDER BY debt LIMIT 2 FOR UPDATE
 
--- group: `SELECT … FOR SHARE` and relatives
+-- group: `SELECT … FOR SHARE` and other lock modes
 -- case: FOR SHARE
 -- on: postgresql
 -- expect: protected, select for update, account
@@ -103,21 +103,22 @@ SELECT a.id, o.x FROM account a LEFT JOIN other o ON o.acc = a.id ORDER BY a.id,
 -- expect: protected, select for update
 WITH rich AS (SELECT acc FROM other WHERE x > 4) SELECT a.id FROM account a, rich WHERE rich.acc = a.id ORDER BY a.id FOR UPDATE
 
--- group: `SELECT … FOR UPDATE` of groups and sub-queries
+-- group: `SELECT … FOR UPDATE` with grouping or in a subquery
 -- case: a sub-query beside the table
 -- on: postgresql mariadb
 -- expect: refused, select for update
--- because: it locks rows that it groups, or those of a sub-query; lock them by a SELECT of their own, or name the tables by FOR UPDATE OF
+-- because: refused: the statement locks grouped rows or the rows of a subquery; lock them in a separate SELECT, or name the tables with FOR UPDATE OF
 SELECT a.id FROM account a JOIN (SELECT acc FROM other) o ON o.acc = a.id FOR UPDATE
 -- case: in a sub-query
 -- on: postgresql mariadb
 -- expect: refused
--- because: rows are locked inside a sub-query, where their global locks cannot be checked: lock them in the outermost SELECT
+-- because: refused, cannot be undone: global locks cannot be checked for rows locked in a subquery: lock them in the outermost SELECT
 SELECT * FROM (SELECT * FROM account FOR UPDATE) x
 
 -- group: `SELECT … FOR UPDATE` of a table without a key
 -- case: no key
 -- on: postgresql mariadb
 -- expect: refused, select for update, nokey
--- because: no primary key and no unique key over NOT NULL columns
+-- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 SELECT * FROM nokey FOR UPDATE

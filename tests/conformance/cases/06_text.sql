@@ -59,7 +59,7 @@ UPDATE "account" SET "balance" = 5 WHERE "account"."id" = 1
 -- case: a name by code points
 -- on: postgresql
 -- expect: refused
--- because: expected a name without UESCAPE
+-- because: refused, cannot be undone: line 1, column 24: expected a name without UESCAPE, found "UESCAPE"
 UPDATE U&"\0061ccount" UESCAPE '\' SET balance = 1
 
 -- group: Schema-qualified names

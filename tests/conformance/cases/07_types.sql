@@ -11,7 +11,7 @@ DELETE FROM tag WHERE code <> 'blue'
 -- expect: protected, insert, tag
 INSERT INTO tag VALUES ('red', 'another row'), ('it''s', NULL), ('', 'empty')
 
--- group: Text keys without regard to case
+-- group: Case-insensitive text keys
 -- case: update by another case
 -- expect: protected, update, tag_ci, label
 UPDATE tag_ci SET label = 'new' WHERE code = 'rED'
@@ -27,7 +27,7 @@ INSERT INTO tag_ci VALUES ('RED', 'dup')
 -- case: the key written in another case
 -- on: postgresql mariadb sqlite
 -- expect: refused, update, tag_ci, code
--- because: is changed; delete the row and insert it anew
+-- because: refused: the statement changes the key column code; delete the row and insert a new one
 UPDATE tag_ci SET code = 'RED' WHERE code = 'red'
 -- case: blanks at the end do not count
 -- on: sqlite
@@ -130,16 +130,18 @@ DELETE FROM uniq
 -- expect: protected, insert, uniq
 INSERT INTO uniq VALUES (3, 'c'), (4, NULL)
 
--- group: No key that is unique and not NULL
+-- group: No primary key and no unique NOT NULL key
 -- case: update
 -- on: postgresql mariadb
 -- expect: refused, update, nokey, a
--- because: no primary key and no unique key over NOT NULL columns
+-- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 UPDATE nokey SET a = 1
 -- case: delete
 -- on: postgresql mariadb
 -- expect: refused, delete, nokey
--- because: no primary key and no unique key over NOT NULL columns
+-- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 DELETE FROM nokey
 -- case: insert
 -- on: postgresql mariadb
@@ -156,12 +158,13 @@ INSERT INTO loose VALUES ('a', 'x', 1.10, 0.1, 0.1, NULL, '2026-01-01 00:00:00',
 -- case: ON CONFLICT
 -- on: postgresql
 -- expect: refused, insert, nokey
--- because: no primary key and no unique key over NOT NULL columns
+-- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 INSERT INTO nokey VALUES (1, 1) ON CONFLICT DO NOTHING
 -- case: a unique key that may be NULL
 -- on: postgresql mariadb
 -- expect: refused, update, uniq_null, v
--- because: no primary key and no unique key over NOT NULL columns
+-- because: refused: table public.uniq_null has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- because: mariadb: refused: table test.uniq_null has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 UPDATE uniq_null SET v = 'z'
 -- case: the rowid serves: update
 -- on: sqlite
@@ -180,7 +183,7 @@ DELETE FROM uniq_null
 -- expect: protected, update, text_key_null, v
 UPDATE text_key_null SET v = v + 1
 
--- group: Every type of column
+-- group: Columns of every type
 -- case: names of objects, seen from another schema
 -- on: postgresql
 -- before: SET search_path = shop, public

@@ -1,9 +1,9 @@
--- section: What a table is
+-- section: Kinds of table
 
 -- group: A table with a trigger
 -- case: on this kind of statement
 -- expect: refused, update, audited, v
--- because: trigger audit_u may change other rows
+-- because: refused: trigger audit_u may change other rows
 UPDATE audited SET v = 9
 -- case: on another kind: insert
 -- expect: protected, insert, audited
@@ -13,11 +13,11 @@ INSERT INTO audited VALUES (5, 5)
 DELETE FROM audited WHERE id = 1
 -- case: on DELETE, which is the undo of an insert
 -- expect: refused, insert, audited_d
--- because: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone
+-- because: refused: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone
 INSERT INTO audited_d VALUES (5, 5)
 -- case: on INSERT, which is the undo of a delete
 -- expect: refused, delete, audited_i
--- because: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone
+-- because: refused: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone
 DELETE FROM audited_i WHERE id = 1
 -- case: on INSERT and DELETE: update
 -- expect: protected, update, audited_d, v
@@ -25,10 +25,10 @@ UPDATE audited_d SET v = 9
 -- case: an insert that may update
 -- on: postgresql sqlite
 -- expect: refused, insert, audited, v
--- because: trigger audit_u may change other rows
+-- because: refused: trigger audit_u may change other rows
 INSERT INTO audited VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = 5
 
--- group: A trigger that only sets columns of the row, some of them to the time
+-- group: A trigger that only sets columns of its own row, such as timestamps
 -- case: update
 -- on: postgresql mariadb
 -- expect: protected, update, article, title
@@ -67,14 +67,18 @@ UPDATE counted SET v = 5
 -- expect: protected, delete, counted
 DELETE FROM counted WHERE id = 1
 
--- group: A table that cascading foreign keys refer to
+-- group: A table referenced by cascading foreign keys
 -- case: delete, ON DELETE CASCADE
 -- expect: refused, delete, parent
--- because: changes rows there when one is deleted here
+-- because: refused: foreign key child_parent_id_fkey of table child changes that table when a referenced row is deleted
+-- because: mariadb: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted
+-- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted
 DELETE FROM parent WHERE id = 1
 -- case: delete, ON DELETE SET NULL
 -- expect: refused, delete, parent_null
--- because: changes rows there when one is deleted here
+-- because: refused: foreign key child_null_parent_id_fkey of table child_null changes that table when a referenced row is deleted
+-- because: mariadb: refused: foreign key child_null_ibfk_1 of table child_null changes that table when a referenced row is deleted
+-- because: sqlite: refused: a foreign key of table child_null changes that table when a referenced row is deleted
 DELETE FROM parent_null WHERE id = 1
 -- case: update of another column
 -- expect: protected, update, parent, v
@@ -86,7 +90,7 @@ INSERT INTO parent VALUES (7, 7)
 -- expect: protected, delete, child
 DELETE FROM child WHERE parent_id = 1
 
--- group: A table whose foreign keys only check
+-- group: A table referenced by non-cascading foreign keys
 -- case: update
 -- expect: protected, update, customer, name
 UPDATE customer SET name = 'new'
@@ -94,7 +98,7 @@ UPDATE customer SET name = 'new'
 -- expect: protected, update, orders, customer_id
 UPDATE orders SET customer_id = 2
 
--- group: A unique index over an expression, or over the beginning of a column
+-- group: A unique index on an expression or a column prefix
 -- case: update
 -- on: postgresql sqlite
 -- expect: protected, update, expr_key, v
@@ -127,15 +131,15 @@ COMMIT;
 -- group: A view
 -- case: update
 -- expect: refused, update, account_v, balance
--- because: it is a view; write to its tables
+-- because: refused: the target is a view; write to its base tables
 UPDATE account_v SET balance = 1
 -- case: insert
 -- expect: refused, insert, account_v, id name
--- because: it is a view; write to its tables
+-- because: refused: the target is a view; write to its base tables
 INSERT INTO account_v (id, name) VALUES (9, 'v')
 -- case: delete
 -- expect: refused, delete, account_v
--- because: it is a view; write to its tables
+-- because: refused: the target is a view; write to its base tables
 DELETE FROM account_v
 
 -- group: A partitioned table
@@ -158,7 +162,7 @@ INSERT INTO measure VALUES (1, '2026-01-01', 9), (8, '2026-02-01', 8) ON CONFLIC
 -- case: ON CONFLICT DO UPDATE
 -- on: postgresql
 -- expect: refused, insert, measure, v
--- because: on a partitioned table PostgreSQL does not tell which rows ON CONFLICT DO UPDATE found
+-- because: refused: on a partitioned table, PostgreSQL does not report which rows ON CONFLICT DO UPDATE updated
 INSERT INTO measure VALUES (1, '2026-01-01', 9) ON CONFLICT (id, day) DO UPDATE SET v = 9
 -- case: no partition for the row
 -- on: postgresql mariadb
@@ -167,7 +171,7 @@ INSERT INTO measure VALUES (9, '2031-01-01', 9)
 -- case: one partition by its name
 -- on: postgresql
 -- expect: refused, update, measure_a, v
--- because: it is a partition; write through the partitioned table, so that a row has one name
+-- because: refused: the target is a partition; write through the partitioned table, so that each row has one lock key
 UPDATE measure_a SET v = 1
 -- case: one partition by its name, MySQL
 -- on: mariadb
@@ -178,7 +182,7 @@ UPDATE measure PARTITION (p26) SET v = 1
 -- case: the parent
 -- on: postgresql
 -- expect: refused, update, animal, name
--- because: other tables inherit from it
+-- because: refused: other tables inherit from this table
 UPDATE animal SET name = 'x'
 -- case: the child
 -- on: postgresql
@@ -203,51 +207,51 @@ INSERT INTO worowid VALUES (7, 'x', 1)
 -- expect: protected, replace, worowid
 REPLACE INTO worowid VALUES (1, 'x', 99), (7, 'x', 1)
 
--- group: Tables that cannot be protected
+-- group: Special tables: temporary, unlogged, virtual, system and others
 -- case: unlogged
 -- on: postgresql
 -- expect: refused, update, unlogged, v
--- because: it is unlogged: a crash empties it
+-- because: refused: the table is unlogged: a crash empties it
 UPDATE unlogged SET v = 2
 -- case: with a rule
 -- on: postgresql
 -- expect: refused, insert, ruled
--- because: rule ruled_i rewrites statements
+-- because: refused: rule ruled_i rewrites statements
 INSERT INTO ruled VALUES (5, 5)
 -- case: of a catalog
 -- on: postgresql
 -- expect: refused, update, pg_catalog.pg_description, description
--- because: it belongs to the database itself
+-- because: refused: the target is a system table
 UPDATE pg_catalog.pg_description SET description = 'x'
 -- case: without transactions
 -- on: mariadb
 -- expect: refused, update, myisam, v
--- because: has no transactions; ALTER TABLE … ENGINE = InnoDB
+-- because: refused: the table's engine MyISAM has no transactions; use ALTER TABLE … ENGINE = InnoDB
 UPDATE myisam SET v = 2
 -- case: with a history
 -- on: mariadb
 -- expect: refused, update, versioned, v
--- because: it is system-versioned: an undo would leave a trace in its history
+-- because: refused: the table is system-versioned: a rollback would remain visible in its history
 UPDATE versioned SET v = 2
 -- case: of the server
 -- on: mariadb
 -- expect: refused, update, mysql.help_topic, url
--- because: it belongs to the database itself
+-- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table
 UPDATE mysql.help_topic SET url = 'x'
 -- case: with a character set that loses bytes
 -- on: mariadb
 -- expect: refused, update, big5, v
--- because: does not survive a round trip; use utf8mb4
+-- because: refused: column v has character set big5, whose text does not survive a round trip; use utf8mb4
 UPDATE big5 SET v = 'z'
 -- case: virtual
 -- on: sqlite
 -- expect: refused, insert, words, w
--- because: it is a virtual table
+-- because: refused: the target is a virtual table
 INSERT INTO words (w) VALUES ('x')
 -- case: of the database itself
 -- on: sqlite
 -- expect: refused, update, sqlite_sequence, seq
--- because: it belongs to the database itself
+-- because: refused: the target is a system table
 UPDATE sqlite_sequence SET seq = 7
 -- case: temporary
 -- on: postgresql
@@ -279,5 +283,5 @@ UPDATE mine SET id = id + 1
 UPDATE account SET id = id + 1
 -- case: Treaty's own
 -- expect: refused, delete, undo_log
--- because: undo_log is Treaty's own table
+-- because: refused: undo_log is Treaty's own table
 DELETE FROM undo_log

@@ -250,21 +250,21 @@ SAVEPOINT outer_one;
 UPDATE account SET note = 'x' WHERE id = 1;
 RELEASE outer_one;
 
--- group: A refused statement inside of a local transaction
+-- group: A refused statement inside a local transaction
 -- case: the writes before it are not lost, the whole is rolled back at the end
 -- expect: refused
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 -- steps: yes
 BEGIN;
 UPDATE account SET note = 'x' WHERE id = 1;
 DROP TABLE pair;
 COMMIT;
 
--- group: Transaction control that Treaty cannot follow
+-- group: Chained and two-phase transaction control
 -- case: COMMIT AND CHAIN
 -- on: postgresql mariadb
 -- expect: refused
--- because: AND CHAIN begins a transaction that nobody asked the agent for: use BEGIN
+-- because: refused, cannot be undone: AND CHAIN starts a local transaction that Treaty does not track: use BEGIN
 -- steps: yes
 BEGIN;
 UPDATE account SET note = 'x' WHERE id = 1;
@@ -272,7 +272,7 @@ COMMIT AND CHAIN;
 -- case: PREPARE TRANSACTION
 -- on: postgresql
 -- expect: refused
--- because: a prepared transaction's end belongs to the coordinator: use XA mode
+-- because: refused, cannot be undone: only the coordinator may run two-phase commit: use XA mode
 -- steps: yes
 BEGIN;
 UPDATE account SET note = 'x' WHERE id = 1;
@@ -280,15 +280,15 @@ PREPARE TRANSACTION 'x';
 -- case: XA
 -- on: mariadb
 -- expect: refused
--- because: XA statements belong to the coordinator: use XA mode
+-- because: refused, cannot be undone: only the coordinator may run XA statements: use XA mode
 XA START 'x'
 -- case: RELEASE of the connection
 -- on: mariadb
 -- expect: refused
--- because: RELEASE closes the connection: leave it out
+-- because: refused, cannot be undone: RELEASE closes the connection: remove RELEASE
 COMMIT RELEASE
 
--- group: What the database tells about the last statement
+-- group: Last insert id and other state of the previous statement
 -- case: the last key, SQLite
 -- on: sqlite
 -- expect: protected

@@ -1,4 +1,4 @@
--- section: Everything else
+-- section: Other statements
 
 -- group: `SELECT`
 -- case: all rows
@@ -78,7 +78,7 @@ DESCRIBE account
 -- expect: passed, read
 PRAGMA table_info(account)
 
--- group: Settings of the session
+-- group: Session settings
 -- case: SET
 -- on: postgresql
 -- after: RESET ALL
@@ -107,7 +107,7 @@ UPDATE account SET balance = 7 WHERE id = 1;
 PRAGMA foreign_keys = ON;
 COMMIT;
 
--- group: Settings that drivers send when they connect
+-- group: Settings that drivers send on connect
 -- case: standard_conforming_strings
 -- on: postgresql
 -- steps: yes
@@ -196,119 +196,119 @@ SET foreign_key_checks = 1;
 -- on: mariadb
 -- steps: yes
 -- expect: refused
--- because: set this before them, or after COMMIT
+-- because: refused: constraint checking cannot change after the local transaction changed rows; set it before the first write, or after COMMIT
 START TRANSACTION;
 UPDATE account SET note = 'all';
 SET foreign_key_checks = 0;
 -- case: a character set that hides quotes
 -- on: mariadb
 -- expect: refused, session
--- because: statements may not be readable in this character set: write utf8mb4
+-- because: refused, cannot be undone: Treaty cannot reliably parse SQL in this character set: use utf8mb4 (PostgreSQL: UTF8)
 SET NAMES gbk
 
--- group: Settings that cannot be changed inside
+-- group: Global settings, session resets and writing `PRAGMA`s
 -- case: SET GLOBAL
 -- on: mariadb
 -- expect: refused
--- because: SET GLOBAL changes the server for everybody
+-- because: refused, cannot be undone: SET GLOBAL affects all sessions: run it outside the global transaction
 SET GLOBAL max_connections = 50
 -- case: DISCARD
 -- on: postgresql
 -- expect: refused
--- because: DISCARD resets what the agent relies on
+-- because: refused, cannot be undone: DISCARD resets session state that Treaty relies on: use RESET
 DISCARD ALL
 -- case: an unsafe pragma
 -- on: sqlite
 -- expect: refused
--- because: this PRAGMA changes the database or what statements do: use it before the global transaction begins
+-- because: refused, cannot be undone: this PRAGMA changes the database or the behaviour of statements: run it before the global transaction begins
 PRAGMA journal_mode = OFF
 
--- group: A change of the schema
+-- group: Schema changes (DDL)
 -- case: CREATE TABLE
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 CREATE TABLE made (id int PRIMARY KEY)
 -- case: CREATE TABLE AS
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 CREATE TABLE made AS SELECT * FROM account
 -- case: SELECT INTO
 -- on: postgresql
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 SELECT * INTO made FROM account
 -- case: ALTER TABLE
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 ALTER TABLE account ADD COLUMN extra int
 -- case: DROP TABLE
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 DROP TABLE pair
 -- case: CREATE INDEX
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 CREATE INDEX made_i ON account (balance)
 -- case: CREATE VIEW
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 CREATE VIEW made_v AS SELECT 1 AS one
 -- case: GRANT
 -- on: postgresql mariadb
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 GRANT SELECT ON account TO PUBLIC
 -- case: RENAME
 -- on: mariadb
 -- expect: refused, ddl
--- because: a change of the schema cannot be undone with the global transaction: run it outside of one
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 RENAME TABLE pair TO pairs
 
 -- group: `TRUNCATE`
 -- case: TRUNCATE
 -- on: postgresql mariadb
 -- expect: refused, truncate
--- because: TRUNCATE cannot be undone: use DELETE
+-- because: refused, cannot be undone: TRUNCATE cannot be undone: use DELETE
 TRUNCATE TABLE pair
 -- case: TRUNCATE of several
 -- on: postgresql
 -- expect: refused, truncate
--- because: TRUNCATE cannot be undone: use DELETE
+-- because: refused, cannot be undone: TRUNCATE cannot be undone: use DELETE
 TRUNCATE pair, other RESTART IDENTITY CASCADE
 
 -- group: Functions that may write
 -- case: in a SELECT
 -- on: postgresql mariadb
 -- expect: refused, read
--- because: the function take may change rows
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 SELECT take(5)
 -- case: with its schema
 -- on: postgresql
 -- expect: refused, read
--- because: the function shop.pay may change rows
+-- because: refused: the function shop.pay may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 SELECT shop.pay()
 -- case: in a condition
 -- on: postgresql mariadb
 -- expect: refused, update
--- because: the function take may change rows
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 UPDATE other SET x = 1 WHERE take(1) > 0
 -- case: in a value
 -- on: postgresql mariadb
 -- expect: refused, insert
--- because: the function take may change rows
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 INSERT INTO other VALUES (9, take(1), 1)
 -- case: a notification
 -- on: postgresql
 -- expect: refused, read
--- because: the function pg_notify may change rows
+-- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 SELECT pg_notify('stock', 'low')
 -- case: a large object
 -- on: postgresql
 -- expect: refused, read
--- because: the function lo_create may change rows
+-- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
 SELECT lo_create(0)
 
--- group: Functions that write nothing
+-- group: Read-only functions
 -- case: declared so
 -- on: postgresql mariadb
 -- expect: passed, read
@@ -332,17 +332,17 @@ SELECT uuid_generate_v4()
 -- case: COPY FROM
 -- on: postgresql
 -- expect: refused, bulk
--- because: bulk loading takes no images of the rows: use INSERT
+-- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT
 COPY pair FROM STDIN
 -- case: LOAD DATA
 -- on: mariadb
 -- expect: refused, bulk
--- because: bulk loading takes no images of the rows: use INSERT
+-- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT
 LOAD DATA INFILE '/tmp/none' INTO TABLE pair
 -- case: into a file
 -- on: mariadb
 -- expect: refused, bulk
--- because: a file cannot be called back: write it outside of the global transaction
+-- because: refused, cannot be undone: a rollback cannot remove a file: write it outside the global transaction
 SELECT * FROM pair INTO OUTFILE '/tmp/treaty-none'
 
 -- group: `PREPARE` and `EXECUTE`
@@ -362,14 +362,14 @@ EXECUTE IMMEDIATE 'UPDATE account SET balance = 0 ORDER BY id LIMIT ?' USING 2;
 -- case: a change of the schema, MySQL
 -- on: mariadb
 -- expect: refused, call
--- because: a change of the schema cannot be undone
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 EXECUTE IMMEDIATE 'DROP TABLE pair'
 -- case: in another database, MySQL
 -- on: mariadb
 -- steps: yes
 -- after: USE test
 -- expect: refused
--- because: the statement was prepared in the database test, which is not the present one
+-- because: refused: the statement was prepared in the database test, which is not the current one; prepare it again, or qualify its table names
 PREPARE gone FROM 'DELETE FROM account WHERE id = 1';
 USE shop;
 EXECUTE gone;
@@ -378,7 +378,7 @@ EXECUTE gone;
 -- steps: yes
 -- after: USE test
 -- expect: refused
--- because: the statement was prepared in the database test, which is not the present one
+-- because: refused: the statement was prepared in the database test, which is not the current one; prepare it again, or qualify its table names
 PREPARE look FROM 'SELECT * FROM account';
 USE shop;
 EXECUTE look;
@@ -394,7 +394,7 @@ DEALLOCATE PREPARE gone;
 -- case: gone, MySQL
 -- on: mariadb
 -- expect: refused, call
--- because: Treaty has not seen what was prepared as nobody
+-- because: refused: the statement "nobody" was not prepared through Treaty; prepare it with a Treaty call, or run it directly
 EXECUTE nobody
 -- case: a write
 -- on: postgresql
@@ -433,7 +433,7 @@ DEALLOCATE twice;
 -- before: PREPARE note (text) AS UPDATE account SET note = $1
 -- after: DEALLOCATE ALL
 -- expect: refused
--- because: EXECUTE needs a plain value for each parameter; send the statement itself
+-- because: refused: EXECUTE needs a plain value for each parameter; run the statement directly
 EXECUTE note (now()::text);
 -- case: what cannot be undone
 -- on: postgresql
@@ -441,97 +441,97 @@ EXECUTE note (now()::text);
 -- before: PREPARE clear AS DELETE FROM nokey
 -- after: DEALLOCATE ALL
 -- expect: refused
--- because: no primary key
+-- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 EXECUTE clear;
 
--- group: Procedures and blocks
+-- group: Procedures, anonymous blocks and locking cursors
 -- case: CALL
 -- on: postgresql mariadb
 -- expect: refused, call
--- because: what a procedure or an anonymous block changes cannot be seen
+-- because: refused, cannot be undone: Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly
 CALL raise_all()
 -- case: DO
 -- on: postgresql
 -- expect: refused, call
--- because: what a procedure or an anonymous block changes cannot be seen
+-- because: refused, cannot be undone: Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly
 DO $$ BEGIN UPDATE account SET balance = 0; END $$
 -- case: a cursor that locks
 -- on: postgresql
 -- expect: refused
--- because: which rows a cursor locks is not known before they are fetched: use SELECT FOR UPDATE itself
+-- because: refused, cannot be undone: the rows that a cursor locks are unknown until they are fetched: use SELECT FOR UPDATE without a cursor
 DECLARE c CURSOR FOR SELECT * FROM account FOR UPDATE
 
 -- group: `LOCK TABLES`
 -- case: LOCK TABLES
 -- on: mariadb
 -- expect: refused, lock tables
--- because: LOCK TABLES commits what was done before
+-- because: refused, cannot be undone: LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE
 LOCK TABLES account WRITE
 
--- group: Maintenance and the server
+-- group: Maintenance and administration
 -- case: VACUUM
 -- on: postgresql sqlite
 -- expect: refused, administration
--- because: administration cannot be part of a global transaction: run it outside of one
+-- because: refused, cannot be undone: administrative statements are not allowed in a global transaction: run the statement outside it
 VACUUM
 -- case: FLUSH
 -- on: mariadb
 -- expect: refused, administration
--- because: administration cannot be part of a global transaction: run it outside of one
+-- because: refused, cannot be undone: administrative statements are not allowed in a global transaction: run the statement outside it
 FLUSH TABLES
 -- case: NOTIFY
 -- on: postgresql
 -- expect: refused
--- because: a notification cannot be called back
+-- because: refused, cannot be undone: a notification cannot be recalled: send it after the global transaction
 NOTIFY channel, 'x'
 -- case: ATTACH
 -- on: sqlite
 -- expect: refused
--- because: attach and detach databases before the global transaction begins
+-- because: refused, cannot be undone: attach and detach databases before the global transaction begins
 ATTACH ':memory:' AS more
 
--- group: What no parser knows
+-- group: Syntax errors and hidden writes
 -- case: nonsense
 -- expect: refused, unknown
--- because: expected a statement that is known here
+-- because: refused, cannot be undone: line 1, column 1: expected a supported statement, found "FROB"
 FROB pair
 -- case: a broken statement
 -- expect: refused, unknown
--- because: expected a column name
+-- because: refused, cannot be undone: line 1, column 20: expected a column name, found "WHERE"
 UPDATE account SET WHERE id = 1
 -- case: a string without end
 -- expect: refused, unknown
--- because: a string has no end
+-- because: refused, cannot be undone: line 1, column 27: unterminated string
 UPDATE account SET note = 'never
 -- case: EXPLAIN ANALYZE of a write
 -- on: postgresql
 -- expect: refused
--- because: EXPLAIN ANALYZE runs the statement: leave ANALYZE out
+-- because: refused, cannot be undone: EXPLAIN ANALYZE executes the statement: remove ANALYZE
 EXPLAIN ANALYZE UPDATE account SET balance = 0
 -- case: EXPLAIN ANALYZE of a write, the option in quotes
 -- on: postgresql
 -- expect: refused
--- because: EXPLAIN ANALYZE runs the statement: leave ANALYZE out
+-- because: refused, cannot be undone: EXPLAIN ANALYZE executes the statement: remove ANALYZE
 EXPLAIN ("analyze" 'on') DELETE FROM pair
 -- case: EXPLAIN ANALYZE of a prepared write
 -- on: postgresql
 -- before: PREPARE clear_it AS DELETE FROM pair
 -- after: DEALLOCATE ALL
 -- expect: refused
--- because: a statement prepared in SQL hides what it changes
+-- because: refused, cannot be undone: Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call
 EXPLAIN ANALYZE EXECUTE clear_it
 -- case: ANALYZE of a write
 -- on: mariadb
 -- expect: refused
--- because: EXPLAIN ANALYZE runs the statement: leave ANALYZE out
+-- because: refused, cannot be undone: EXPLAIN ANALYZE executes the statement: remove ANALYZE
 ANALYZE UPDATE account SET balance = 0
 -- case: a write inside of a sub-query
 -- on: postgresql
 -- expect: refused
--- because: a write stands inside a query, where no image covers its rows
+-- because: refused, cannot be undone: a write nested in a query cannot be tracked: move it to the top-level WITH, or run it as a separate statement
 SELECT * FROM account WHERE id IN (WITH gone AS (DELETE FROM account RETURNING id) SELECT id FROM gone)
 
--- group: Several statements in one text
+-- group: Multi-statement strings
 -- case: two writes
 -- expect: protected
 -- together: yes
@@ -561,11 +561,11 @@ UPDATE account SET note = 'x';
 INSERT INTO account (id, name) VALUES (1, 'twice')
 -- case: the second one is refused
 -- expect: refused
--- because: a change of the schema cannot be undone
+-- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 UPDATE account SET note = 'x'; DROP TABLE pair
 -- case: a transaction ends in the midst
 -- expect: refused
--- because: send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last
+-- because: refused: a transaction begins or ends in the middle of a multi-statement string; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last
 UPDATE account SET note = 'x'; COMMIT; DELETE FROM pair
 -- case: a semicolon in a string is none
 -- expect: protected, update, account, note

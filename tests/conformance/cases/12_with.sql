@@ -1,4 +1,4 @@
--- section: Writes inside of WITH
+-- section: Data-modifying WITH
 
 -- group: `WITH … DELETE … RETURNING`, then `SELECT`
 -- case: taken from a queue
@@ -63,12 +63,12 @@ WITH one AS (UPDATE account SET note = 'both' WHERE id = 1 RETURNING id) UPDATE 
 -- case: what it has changed chooses other rows
 -- on: postgresql
 -- expect: refused, update, other
--- because: depends on what the write one gives back
+-- because: refused: the rows written to other depend on the result of the WITH query "one"; run that write as a separate statement and pass its results as parameters
 WITH one AS (UPDATE account SET balance = 2 WHERE id = 1 RETURNING balance) UPDATE other SET x = 0 FROM one WHERE other.acc = one.balance
 -- case: the same row twice
 -- on: postgresql
 -- expect: refused, update, account
--- because: two of its writes are for the same row of account
+-- because: refused: the statement writes the same row of account twice, and PostgreSQL applies only one write; use separate statements
 WITH one AS (UPDATE account SET note = 'a' WHERE id = 1) UPDATE account SET note = 'b' WHERE id < 3
 
 -- group: `WITH … INSERT …`
@@ -104,7 +104,7 @@ RETURNING id) INSERT INTO orders SELECT 70 + id, id, 1 FROM c
 -- case: without its key
 -- on: postgresql
 -- expect: refused
--- because: has a RETURNING that leaves out the table's key; add the key to it
+-- because: refused: the INSERT into item in the WITH clause has a RETURNING without the table's key; add the key to RETURNING
 WITH i AS (INSERT INTO item (code, n) VALUES ('w', 1) RETURNING code) SELECT * FROM i
 -- case: rows that refer go with theirs
 -- on: postgresql

@@ -135,8 +135,9 @@ static void test_a_row_that_would_come_back_otherwise_is_refused(void **state)
 		world_exec(&w, "UPDATE d SET n = 5 WHERE id = 1", OK);
 		world_exec(&w, "UPDATE d SET n = 5 WHERE id = 2",
 			   TREATY_E_UNSUPPORTED);
-		assert_non_null(strstr(treaty_last_error(),
-				       "a trigger of d would give a row"));
+		assert_non_null(
+			strstr(treaty_last_error(),
+			       "a trigger of d would give an affected row"));
 		/* Nothing fires that could change it. */
 		world_exec(&w, "DELETE FROM d WHERE id = 2", OK);
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
@@ -217,7 +218,8 @@ static void test_a_version_counts_on(void **state)
 		world_exec(&w, "UPDATE d SET slug = 'x' WHERE id = 1", OK);
 		world_exec(&w, "DELETE FROM d WHERE id = 2",
 			   TREATY_E_UNSUPPORTED);
-		assert_non_null(strstr(treaty_last_error(), "counts anew"));
+		assert_non_null(strstr(treaty_last_error(),
+				       "a counter that would restart"));
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 		expect(&w, ROWS, "1|3|a|once\n2|2|B|once\n");
 	}

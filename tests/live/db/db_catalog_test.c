@@ -260,7 +260,7 @@ static void test_postgresql_refuses_what_it_cannot_undo(void **state)
 		" FROM (0) TO (9)");
 	refused(db, "part1", "partition");
 	verdicts(db, "part", 0, 0, 0);
-	refused(db, "pg_class", "itself");
+	refused(db, "pg_class", "system table");
 	run(db, "CREATE TABLE ruled (id int PRIMARY KEY)");
 	run(db, "CREATE RULE r AS ON DELETE TO ruled DO INSTEAD NOTHING");
 	verdicts(db, "ruled", 0, 0, CATALOG_REFUSED);
@@ -687,7 +687,7 @@ static void test_sqlite_refuses_what_it_cannot_undo(void **state)
 	refused(db, "a_view", "view");
 	run(db, "CREATE VIRTUAL TABLE fts USING fts5 (x)");
 	refused(db, "fts", "virtual");
-	refused(db, "sqlite_schema", "itself");
+	refused(db, "sqlite_schema", "system table");
 	verdicts(db, "base", 0, 0, 0);
 	run(db, "CREATE TEMP TABLE base (id INTEGER PRIMARY KEY)");
 	refused(db, "base", "temporary");

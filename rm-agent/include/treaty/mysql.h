@@ -2,7 +2,7 @@
 #define TREATY_MYSQL_H
 
 /*
- * libmysqlclient's (MariaDB Connector/C's) calls, protected. A program puts
+ * MariaDB Connector/C's calls, protected. A program puts
  * treaty_ in front of the names below and wraps the connection after opening:
  *
  *   mysql_real_connect(mysql, …);

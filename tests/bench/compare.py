@@ -1,20 +1,23 @@
 #!/usr/bin/env python3
-"""treatyd beside an earlier release and the bare limit, in one run.
+"""Benchmarks treatyd against a baseline commit and a minimal server, in one run.
 
-usage: compare.py BUILD [--seconds N] [--rounds N] [--only TEXT]
-                  [--unfinished N] [--json FILE] [--page FILE]
+usage: compare.py BUILD [--baseline COMMIT] [--seconds N] [--rounds N]
+                  [--only TEXT] [--unfinished N] [--json FILE] [--page FILE]
                   [--growth FILE]
 
-The same client, `treaty bench` of BUILD, drives all of them in turns on this
-machine: this build, the release OLD, which is built once and kept beside BUILD,
-`bare`, which does nothing but answer and sync, and `group`: this build with its
-store on a PostgreSQL whose commits wait for a standby. Nothing is asserted. Each
-figure is the median of the rounds; CPU time a transaction says more than
-transactions a second on a machine that does other work.
+One client, `treaty bench` of BUILD, drives four servers alternately:
 
-Behind that comes what it takes to be large (size.py), with --unfinished others.
+  new    the treatyd of BUILD
+  old    the treatyd of the baseline, built once and kept beside BUILD
+  bare   a minimal server that only answers and calls fsync
+  group  the treatyd of BUILD with its store on a PostgreSQL that has a
+         synchronous standby
 
---growth measures only how a group grows (group.py), and writes that into FILE.
+Nothing is asserted. Each figure is the median of the rounds. On a machine that
+does other work, CPU time per transaction is more reliable than throughput.
+
+The capacity measurements (size.py) follow, with --unfinished active transactions.
+--growth runs only the cluster measurements (group.py).
 """
 import argparse
 import contextlib
@@ -25,7 +28,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +37,7 @@ import measure  # noqa: E402
 import size  # noqa: E402
 from measure import FIGURES, ROOT, Row, Server, median, write_page  # noqa: E402
 
-OLD = "d7b9a56"
+BASELINE = "d7b9a56"  # release 0.1.0
 
 ROWS = (
     measure.MANY,
@@ -44,33 +46,36 @@ ROWS = (
     Row("rollback, one AT branch", "rollback"),
     Row("saga, one step", "saga"),
     Row("one TCC branch over HTTP", "tcc", 1, 64, 1, "http"),
-    Row("one AT branch, Seata's clients", "at", door="seata"),
+    Row("one AT branch, Seata protocol", "at", door="seata"),
     Row("no branch", "empty"),
     measure.ALONE,
     Row("one AT branch, deferred begin", "at", more=("--deferred",)),
-    Row("one client alone, deferred begin", "at", 1, 1, 1, more=("--deferred",)),
+    Row("single client, deferred begin", "at", 1, 1, 1, more=("--deferred",)),
 )
 
 
-def build_old(build: Path) -> Path | None:
-    """treatyd of OLD; None after saying why there is none."""
-    kept = build.parent / ("treatyd-" + OLD)
+def build_baseline(build: Path, baseline: str) -> Path | None:
+    """The treatyd of that commit; None after printing why there is none."""
+    found = subprocess.run(
+        ["git", "-C", ROOT, "rev-parse", "--verify", baseline + "^{commit}"],
+        capture_output=True, text=True, check=False)
+    if found.returncode:
+        print("The baseline %s is not in this clone (try git fetch --unshallow), "
+              "so there is nothing to compare with." % baseline)
+        return None
+    commit = found.stdout[:7]
+    kept = build.parent / ("treatyd-" + commit)
     if kept.exists():
         return kept
-    if subprocess.run(["git", "-C", ROOT, "cat-file", "-e", OLD + "^{commit}"],
-                      capture_output=True, check=False).returncode:
-        print("The release %s is not in this clone (git fetch --unshallow gets "
-              "it), so there is nothing to compare with." % OLD)
-        return None
-    tree = build.parent / ("tree-" + OLD)
+    tree = build.parent / ("tree-" + commit)
     git = ["git", "-C", str(ROOT), "worktree"]
-    log = build.parent / (OLD + ".log")
-    print("building the release %s, once; see %s" % (OLD, log), flush=True)
+    log = build.parent / (commit + ".log")
+    print("building the baseline %s, once; see %s" % (commit, log), flush=True)
     with open(log, "wb") as out:
         subprocess.run([*git, "remove", "--force", str(tree)], check=False,
                        stdout=out, stderr=out)
         for command in (
-                [*git, "add", "--detach", str(tree), OLD],
+                [*git, "add", "--detach", str(tree), found.stdout.strip()],
                 ["cmake", "--preset", "release", "-S", str(tree),
                  "-DTREATY_CONSOLE=OFF", "-DBUILD_TESTING=OFF"],
                 ["cmake", "--build", str(tree / "build/release"),
@@ -78,7 +83,7 @@ def build_old(build: Path) -> Path | None:
             if subprocess.run(command, stdout=out, stderr=out, cwd=tree if
                               command[0] == "cmake" else ROOT,
                               check=False).returncode:
-                print("It does not build here: " + " ".join(command))
+                print("The baseline does not build here: " + " ".join(command))
                 return None
         shutil.copy(tree / "build/release/tc/host/treatyd", kept)
         subprocess.run([*git, "remove", "--force", str(tree)], check=False,
@@ -88,7 +93,7 @@ def build_old(build: Path) -> Path | None:
 
 def show(row: Row, measured: dict[str, list[dict[str, Any]]]) -> None:
     """A table of its servers, and how they stand to the first one."""
-    print("\n%s: %d x %d at once" % (row.what, row.clients, row.in_flight))
+    print("\n%s: %d clients x %d in flight" % (row.what, row.clients, row.in_flight))
     print("  %-9s" % "" + "".join("%11s" % f[0] for f in FIGURES))
     medians = {}
     for name, runs in measured.items():
@@ -128,15 +133,11 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
 
 def markdown(found: list[dict[str, Any]], large: dict[str, Any],
              load: float) -> str:
-    """What docs/reference/performance.md shows of it."""
-    with open("/proc/cpuinfo", encoding="utf-8") as f:
-        processor = next(line.split(": ")[1].strip() for line in f
-                         if line.startswith("model name"))
-    lines = ["%d processors (%s), %s, beside other programs with a load of %.0f."
-             % (os.cpu_count() or 1, processor, time.strftime("%Y-%m-%d"), load),
-             "",
-        "| | clients × at once | tx/s | half, ms | 99 %, ms | CPU, µs/tx | "
-        "syncs/tx | bare limit: tx/s, µs/tx |", "|---|---|---|---|---|---|---|---|"]
+    """The single-coordinator tables of docs/reference/performance.md."""
+    lines = [measure.machine(load), "",
+             "| workload | clients × in flight | tx/s | p50, ms | p99, ms | "
+             "CPU, µs/tx | fsyncs/tx | minimal server: tx/s, µs/tx |",
+             "|---|---|---|---|---|---|---|---|"]
     for one in found:
         row = Row(**one["row"])
         cells = []
@@ -149,9 +150,10 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any],
         lines.append("| %s | %d × %d | %s | %s, %s |" % (
             row.what, row.clients, row.in_flight, " | ".join(cells[0]),
             cells[1][0], cells[1][3]))
-    lines += ["", *group.beside_a_file(found)]
+    lines += ["", *group.store_table(found)]
     if large:
-        lines += ["", "| how large it may be | |", "|---|---|"]
+        lines += ["", "### Capacity", "", "| capacity measurement | value |",
+                  "|---|---|"]
         lines += ["| %s | %.4g |" % item for item in large["new"].items()]
     return "\n".join(lines)
 
@@ -159,7 +161,7 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any],
 def everything(options: argparse.Namespace, build: Path, folder: Path,
                database: group.Database) -> None:
     load = os.getloadavg()[0]
-    old = build_old(build)
+    old = build_baseline(build, options.baseline)
     program = build / "tc/host/treatyd"
     programs = {"new": program, "old": old,
                 "bare": build / "tests/bench/bare"}
@@ -170,8 +172,8 @@ def everything(options: argparse.Namespace, build: Path, folder: Path,
     try:
         for server in servers:
             server.start()
-        print("new: this build; old: %s; bare: answers and syncs, no more; "
-              "group: this build, its store on PostgreSQL" % OLD)
+        print("new: this build; old: %s; bare: minimal server; "
+              "group: this build, its store on PostgreSQL" % options.baseline)
         found = compare(servers, [r for r in ROWS if options.only in r.what],
                         options.seconds, options.rounds)
     finally:
@@ -186,24 +188,27 @@ def everything(options: argparse.Namespace, build: Path, folder: Path,
         options.json.write_text(json.dumps({"rows": found, "size": large}),
                                 encoding="utf-8")
     if options.page:
-        write_page(options.page, markdown(found, large, load))
+        write_page(options.page, "figures", markdown(found, large, load))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("build", type=Path)
+    parser.add_argument("--baseline", default=BASELINE, metavar="COMMIT",
+                        help="the commit to compare with (%(default)s)")
     parser.add_argument("--seconds", type=float, default=2)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", default="", metavar="TEXT",
-                        help="rows with this in their name")
+                        help="only workloads with this in their name")
     parser.add_argument("--unfinished", type=int, default=100000, metavar="N",
-                        help="0: leave out how large it may be")
+                        help="0 skips the capacity measurements")
     parser.add_argument("--json", type=Path, metavar="FILE",
-                        help="keep all that was measured")
+                        help="save the raw results")
     parser.add_argument("--page", type=Path, metavar="FILE",
-                        help="write the figures into docs/reference/performance.md")
+                        help="write the tables into this page")
     parser.add_argument("--growth", type=Path, metavar="FILE",
-                        help="write how a group grows into docs/operate/high-availability.md")
+                        help="measure only clusters, and write their tables into "
+                        "this page")
     options = parser.parse_args()
     build = options.build.resolve()
     measure.treaty = str(build / "tc/cli/treaty")
@@ -213,7 +218,7 @@ def main() -> None:
             prefix="bench-", dir=build.parent)))
         database = stack.enter_context(group.Database(folder))
         if options.growth:
-            write_page(options.growth, group.growth(
+            write_page(options.growth, "cluster figures", group.growth(
                 build, database, options.seconds, options.rounds,
                 options.unfinished))
         else:

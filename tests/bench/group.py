@@ -1,8 +1,7 @@
-"""What a store on PostgreSQL costs, and how a group of coordinators grows.
+"""Measures the cost of a store on PostgreSQL, and how a cluster scales.
 
-The database has a standby that every commit waits for. Everything is on one machine,
-so the tables show how things stand to each other, not what a group does on machines
-of its own.
+Every commit waits for a synchronous standby. Everything runs on one machine, so the
+tables show ratios, not what a cluster achieves on dedicated machines.
 """
 import contextlib
 import os
@@ -16,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, Any
 
-from measure import ALONE, MANY, ROOT, Row, Server, free_port, median
+from measure import ALONE, MANY, ROOT, Row, Server, free_port, machine, median
 
 CLIENTS = (8, 64, 256)
 DELAYS_MS = (0, 2, 10, 40)
@@ -147,11 +146,15 @@ def cells(server: Server, rows: tuple[Row, ...], seconds: float,
     return found
 
 
-def store_lines(many: dict[str, list[dict[str, Any]]],
-                alone: dict[str, list[dict[str, Any]]]) -> list[str]:
-    """SQLite beside PostgreSQL, and how they stand to each other."""
-    lines = ["| store | 64 clients × 8 at once: tx/s | CPU of `treatyd`, µs/tx | "
-             "one client alone: half, ms |", "|---|---|---|---|"]
+def store_table(found: list[dict[str, Any]]) -> list[str]:
+    """SQLite beside PostgreSQL, from the runs of compare.py; empty if it skipped
+    those workloads."""
+    by_row = {one["row"]["what"]: one["runs"] for one in found}
+    many, alone = by_row.get(MANY.what), by_row.get(ALONE.what)
+    if not (many and alone and many.get("group")):
+        return []
+    lines = ["| store | 64 clients × 8 in flight: tx/s | treatyd CPU, µs/tx | "
+             "single client: p50, ms |", "|---|---|---|---|"]
     for name, what in (("new", "SQLite"),
                        ("group", "PostgreSQL with a synchronous standby")):
         lines.append("| %s | %s | %s | %s |" % (
@@ -164,15 +167,7 @@ def store_lines(many: dict[str, list[dict[str, Any]]],
                        (alone, ("latency_us", "p50"))):
         file, shared = median(runs["new"], *path), median(runs["group"], *path)
         ratios.append("%.2f" % (shared / file) if file and shared else "-")
-    return [*lines, "| the second to the first | %s |" % " | ".join(ratios)]
-
-
-def beside_a_file(found: list[dict[str, Any]]) -> list[str]:
-    """The same of what compare.py has measured; nothing if it left that out."""
-    runs = {one["row"]["what"]: one["runs"] for one in found}
-    many, alone = runs.get(MANY.what), runs.get(ALONE.what)
-    return store_lines(many, alone) if many and alone and many.get("group") \
-        else []
+    return [*lines, "| ratio, PostgreSQL to SQLite | %s |" % " | ".join(ratios)]
 
 
 def by_clients(program: Path, database: Database, folder: Path, seconds: float,
@@ -188,8 +183,8 @@ def by_clients(program: Path, database: Database, folder: Path, seconds: float,
             for i, name in enumerate(names)]
         with running(*servers) as leader:
             found[standbys] = cells(leader, rows, seconds, rounds)
-    lines = ["| clients × 8 at once, tx/s | the leader alone | one standby | "
-             "two standbys |", "|---|---|---|---|"]
+    lines = ["| clients × 8 in flight | no standby: tx/s | one standby: tx/s | "
+             "two standbys: tx/s |", "|---|---|---|---|"]
     for i, clients in enumerate(CLIENTS):
         lines.append("| %d | %s |" % (clients, " | ".join(
             cell(found[n][i], "transactions_per_second") for n in found)))
@@ -198,8 +193,8 @@ def by_clients(program: Path, database: Database, folder: Path, seconds: float,
 
 def by_delay(program: Path, database: Database, folder: Path, seconds: float,
              rounds: int) -> list[str]:
-    lines = ["| the database answers later by | 64 clients × 8 at once: tx/s | "
-             "one client alone: half, ms |", "|---|---|---|"]
+    lines = ["| added database latency | 64 clients × 8 in flight: tx/s | "
+             "single client: p50, ms |", "|---|---|---|"]
     for ms in DELAYS_MS:
         with delayed(database, ms) as port, running(Server(
                 "delay-%d" % ms, program, folder,
@@ -214,8 +209,8 @@ def by_delay(program: Path, database: Database, folder: Path, seconds: float,
 def by_unfinished(program: Path, database: Database, folder: Path,
                   most: int) -> list[str]:
     """How long after kill -9 of the leader the other one is ready."""
-    lines = ["| unfinished transactions | the next leader is ready after | of that "
-             "its CPU time |", "|---|---|---|"]
+    lines = ["| active transactions | failover time after kill -9 | CPU time of "
+             "the new leader |", "|---|---|---|"]
     for n in (most // 100, most // 10, most):
         old = Server("old-%d" % n, program, folder, *database.settings("old"))
         heir = Server("heir-%d" % n, program, folder, *database.settings(
@@ -236,15 +231,9 @@ def by_unfinished(program: Path, database: Database, folder: Path,
 
 def growth(build: Path, database: Database, seconds: float, rounds: int,
            unfinished: int) -> str:
-    """The tables of docs/operate/high-availability.md."""
+    """The cluster tables of docs/reference/performance.md."""
     program, folder = build / "tc/host/treatyd", database.folder.parent
-    many: dict[str, list[dict[str, Any]]] = {}
-    alone: dict[str, list[dict[str, Any]]] = {}
-    for name, settings in (("new", []), ("group", database.settings())):
-        with running(Server(name, program, folder, *settings)) as server:
-            many[name], alone[name] = cells(server, (MANY, ALONE), seconds,
-                                            rounds)
-    tables = [store_lines(many, alone),
+    tables = [[machine(os.getloadavg()[0])],
               by_clients(program, database, folder, seconds, rounds),
               by_delay(program, database, folder, seconds, rounds)]
     if unfinished:

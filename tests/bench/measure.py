@@ -1,5 +1,5 @@
-"""What the measurements share: a coordinator of their own, driven by `treaty
-bench`, and what it says."""
+"""Shared by the benchmarks: a private coordinator driven by `treaty bench`, and
+helpers for its results."""
 import json
 import os
 import statistics
@@ -29,7 +29,7 @@ class Row(NamedTuple):
 
 
 MANY = Row("one AT branch", "at")
-ALONE = Row("one client alone, one AT branch", "at", 1, 1, 1)
+ALONE = Row("single client, one AT branch", "at", 1, 1, 1)
 GROUP_ROWS = (MANY, ALONE)
 
 
@@ -44,6 +44,9 @@ class Server:
         self.http, self.agents = free_port(), free_port()
         self.called = "127.0.0.1:%d" % free_port()  # where participants are
         self.process: subprocess.Popen[bytes] | None = None
+        # Release 0.1.0 has neither the Seata listener nor the deferred begin.
+        self.first_release = name == "old" and b"seata" not in subprocess.run(
+            [program, "--print-config"], capture_output=True, check=True).stdout
 
     def begin(self, *more: str) -> None:
         """Without waiting for it."""
@@ -58,7 +61,7 @@ class Server:
                        "--locks-max=10000000", "--http-rate-known=0",
                        "--http-targets", "http://%s/" % self.called,
                        *self.settings, *more]
-        if self.name.startswith("new"):  # the release has no such door
+        if self.name in ("new", "old") and not self.first_release:
             command += ["--seata-listen", "tcp://127.0.0.1:0"]
         with open(self.data.parent / (self.name + ".log"), "ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -134,10 +137,10 @@ class Server:
             return None  # it differs by what is stored, and how
         if self.name == "bare" and (row.mode == "saga" or row.door != "agents"):
             return None  # what it would have to know is what treatyd is
-        if self.name == "old" and row.door == "seata":
+        if self.first_release and row.door == "seata":
             return None
-        # As libtreaty does where the coordinator is too old for it.
-        more = [m for m in row.more if self.name != "old" or m != "--deferred"]
+        # libtreaty falls back to a plain begin in the same way.
+        more = [m for m in row.more if not self.first_release or m != "--deferred"]
         done = subprocess.run(
             [treaty, "bench", *self.where(row.door), "--json", "-m", row.mode,
              "-b", str(row.branches), "-c", str(row.clients),
@@ -176,17 +179,25 @@ def median(runs: list[dict[str, Any]], *path: str) -> float | None:
 
 FIGURES = (
     ("tx/s", "%.0f", ("transactions_per_second",)),
-    ("median ms", "%.1f", ("latency_us", "p50")),
-    ("99 % ms", "%.1f", ("latency_us", "p99")),
+    ("p50 ms", "%.1f", ("latency_us", "p50")),
+    ("p99 ms", "%.1f", ("latency_us", "p99")),
     ("CPU us/tx", "%.0f", ("cpu_us_per_transaction",)),
-    ("syncs/tx", "%.3f", ("syncs_per_transaction",)),
+    ("fsyncs/tx", "%.3f", ("syncs_per_transaction",)),
 )
 
 
-def write_page(path: Path, table: str) -> None:
-    """Put it between the two comments of the page that are there for it."""
-    text = path.read_text(encoding="utf-8")
-    head, rest = text.split("<!-- figures -->\n")
-    _, tail = rest.split("<!-- end of figures -->\n")
-    path.write_text(head + "<!-- figures -->\n" + table +
-                    "\n<!-- end of figures -->\n" + tail, encoding="utf-8")
+def machine(load: float) -> str:
+    """The sentence in front of a block of tables."""
+    with open("/proc/cpuinfo", encoding="utf-8") as f:
+        processor = next(line.split(": ")[1].strip() for line in f
+                         if line.startswith("model name"))
+    return "Measured on %s with %d CPUs (%s); load average before the run: %.0f." \
+        % (time.strftime("%Y-%m-%d"), os.cpu_count() or 1, processor, load)
+
+
+def write_page(path: Path, block: str, tables: str) -> None:
+    """Replaces the text between the page's two comments that name the block."""
+    begin, end = "<!-- %s -->\n" % block, "<!-- end of %s -->\n" % block
+    head, rest = path.read_text(encoding="utf-8").split(begin)
+    _, tail = rest.split(end)
+    path.write_text(head + begin + tables + "\n" + end + tail, encoding="utf-8")

@@ -52,8 +52,8 @@ def fill_archive(server: Server) -> None:
 def at_rate(server: Server, rate: int, what: str) -> Figures:
     os.sync()  # or what the build and earlier servers wrote holds up a sync
     times = run(server, "--rate", str(rate))["latency_us"]
-    return {what + ": half within, ms": times["p50"] / 1000,
-            what + ": 99 % within, ms": times["p99"] / 1000}
+    return {what + ": p50, ms": times["p50"] / 1000,
+            what + ": p99, ms": times["p99"] / 1000}
 
 
 def on_one_processor(server: Server) -> Figures:
@@ -65,7 +65,7 @@ def on_one_processor(server: Server) -> Figures:
         with running(server):
             fill_archive(server)
             return at_rate(server, half_of(run(server)),
-                           "half load, pruned, one CPU")
+                           "50 % load, full archive, one CPU")
     finally:
         os.sched_setaffinity(0, allowed)
 
@@ -84,18 +84,19 @@ def beside_unfinished(server: Server, n: int) -> Figures:
     _, before = server.cpu_and_memory()
     bench = server.fill(n)
     try:
-        found["memory of an unfinished one, bytes"] = \
+        found["memory per active transaction, bytes"] = \
             (server.cpu_and_memory()[1] - before) / n
-        found["CPU us/tx beside %d unfinished" % n] = cpu_us_each(server)
+        found["CPU with %d active, µs/tx" % n] = cpu_us_each(server)
         with server.listen():
-            found["the same while a console listens"] = cpu_us_each(server)
+            found["CPU with %d active and a console, µs/tx" % n] = \
+                cpu_us_each(server)
         server.kill()
     finally:
         bench.kill()
         bench.wait()
     ready_s, cpu_s = server.restart()
-    found["ready after kill -9 with %d unfinished, s" % n] = ready_s
-    found["of that CPU time, s"] = cpu_s
+    found["restart after kill -9 with %d active, s" % n] = ready_s
+    found["CPU time of that restart, s"] = cpu_s
     return found
 
 
@@ -106,22 +107,23 @@ def one_round(name: str, programs: dict[str, Path], folder: Path,
     with running(Server(name, programs[name], folder, *KEEP_ALL)) as server:
         found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
         fresh = run(server)
-        found["CPU us/tx, new store"] = fresh["cpu_us_per_transaction"]
+        found["CPU with a new store, µs/tx"] = fresh["cpu_us_per_transaction"]
         rate = half_of(fresh)
-        found |= at_rate(server, rate, "half load")
+        found |= at_rate(server, rate, "50 % load")
     with running(Server("bare", programs["bare"], folder)) as server:
-        found |= at_rate(server, rate, "half load, bare limit")
+        found |= at_rate(server, rate, "50 % load, minimal server")
     found |= on_one_processor(Server(name, programs[name], folder))
     with running(Server(name, programs[name], folder)) as server:
         fill_archive(server)
-        found |= at_rate(server, rate, "half load, archive pruned")
-        found["CPU us/tx, full archive"] = run(server)["cpu_us_per_transaction"]
+        found |= at_rate(server, rate, "50 % load, full archive")
+        found["CPU with a full archive, µs/tx"] = \
+            run(server)["cpu_us_per_transaction"]
         return found | beside_unfinished(server, n)
 
 
 def compare(programs: dict[str, Path], folder: Path, n: int,
             rounds: int) -> dict[str, Figures]:
-    print("\nHow large it may be", flush=True)
+    print("\nCapacity", flush=True)
     folder /= "size"
     folder.mkdir()
     measured: dict[str, list[Figures]] = {

@@ -104,8 +104,7 @@ static int on_pair(struct ini_state *st, const char *section, const char *name,
 	buf_printf(&where, "%s:%d", st->path, st->line);
 	if (section[0] != '\0') {
 		buf_printf(st->error,
-			   "%s: there are no [sections]; take out "
-			   "[%s]",
+			   "%s: there are no [sections]; remove [%s]",
 			   buf_text(&where), section);
 		st->rc = E_INVALID;
 	} else if (!s) {
@@ -376,7 +375,7 @@ static int read_flag(struct flags *f, int *i)
 	value = eq ? eq + 1 : *i + 1 < f->argc ? f->argv[++*i] : NULL;
 	if (value)
 		return set_flag(f, name, value);
-	buf_printf(f->error, "%s wants a value", arg);
+	buf_printf(f->error, "%s needs a value", arg);
 	return E_INVALID;
 }
 
@@ -444,15 +443,10 @@ static int check_open(const struct config *c, struct buf *error)
 		    c->agents.allow_unauthenticated ||
 		    !stream_address_is_open(c->addresses[i]))
 			continue;
-		buf_printf(error,
-			   "agents_listen = %s: other machines can reach it "
-			   "and agents need not prove who they are; set "
-			   "agents_auth = required and give each application "
-			   "a key (treaty key create), or listen on "
-			   "127.0.0.1, ::1 or ipc://, or set "
-			   "allow_unauthenticated = yes if the network itself "
-			   "keeps strangers out",
-			   c->addresses[i]);
+		buf_printf(
+			error,
+			"agents_listen = %s: other machines can reach it and agents are not authenticated; set agents_auth = required and give each application a key (treaty key create), or listen on 127.0.0.1, ::1 or ipc://, or set allow_unauthenticated = yes on a trusted network",
+			c->addresses[i]);
 		return E_INVALID;
 	}
 	if (config_has_seata(c) && !c->agents.auth_required &&
@@ -460,11 +454,7 @@ static int check_open(const struct config *c, struct buf *error)
 	    stream_address_is_open(c->seata_listen))
 		return refuse(
 			error,
-			"seata_listen: other machines can reach this "
-			"address and clients need not prove who they are; "
-			"set agents_auth = required, or listen on "
-			"127.0.0.1, or set allow_unauthenticated = yes if "
-			"the network itself keeps strangers out");
+			"seata_listen: other machines can reach this address and clients are not authenticated; set agents_auth = required, or listen on 127.0.0.1, or set allow_unauthenticated = yes on a trusted network");
 	if (c->http.tls.cert[0] || c->http.behind_proxy)
 		return OK;
 	buf_init(&http, c->arena.mem);
@@ -499,10 +489,9 @@ static int check_tls(const struct config *c, struct buf *error)
 		return refuse(error, "http_tls_cert and http_tls_key belong "
 				     "together: set both, or none");
 	if (tls->client_ca[0] && !tls->cert[0])
-		return refuse(error, "http_tls_client_ca: without "
-				     "http_tls_cert and http_tls_key there is "
-				     "no TLS that a client could show its "
-				     "certificate in");
+		return refuse(
+			error,
+			"http_tls_client_ca: client certificates require TLS; set http_tls_cert and http_tls_key");
 	return OK;
 }
 
@@ -525,10 +514,9 @@ static int check_store(const struct config *c, struct buf *error)
 
 	if (rc != OK || kind == STORE_SQLITE || c->coordinator[0] != '\0')
 		return rc;
-	return refuse(error, "store: several coordinators can take over from "
-			     "each other there, so all of them need the same "
-			     "name in front of their xids; set coordinator = "
-			     "host:port, e.g. orders:1");
+	return refuse(
+		error,
+		"store: all coordinators that share a remote store need the same xid prefix; set coordinator = host:port, e.g. orders:1");
 }
 
 static int check_names(const struct config *c, struct buf *error)
@@ -546,9 +534,9 @@ static int check_names(const struct config *c, struct buf *error)
 	if (rc == OK && config_has_seata(c))
 		rc = stream_address_check(c->seata_listen, error);
 	if (rc == OK && !seata_shared_check(c->seata_databases))
-		return refuse(error, "seata_databases: words such as "
-				     "jdbc:postgresql://db/shop=RESOURCE, or "
-				     "of jdbc:mysql: and jdbc:mariadb:");
+		return refuse(
+			error,
+			"seata_databases: each entry must look like jdbc:postgresql://db/shop=RESOURCE (or jdbc:mysql:, jdbc:mariadb:)");
 	if (rc == OK && strcmp(c->http_listen, "off") != 0)
 		rc = http_listen_check(c->http_listen, error);
 	return rc;
@@ -580,8 +568,7 @@ static int check_core(const struct config *c, struct buf *error)
 	core.coordinator = BYTES("tc:1");
 	if (core_config_check(&core) == OK)
 		return OK;
-	return refuse(error, "a limit or time of the configuration makes no "
-			     "sense");
+	return refuse(error, "a limit or time in the configuration is invalid");
 }
 
 static int check(struct config *c, struct buf *error)
@@ -673,9 +660,10 @@ int config_reload(struct config *c, const struct config *from, struct buf *out)
 
 void config_print(struct buf *out, const struct config *c)
 {
-	buf_put_text(out, "# treatyd's configuration. A flag (--name=value) "
-			  "goes before the environment\n# (TREATY_NAME), that "
-			  "before this file, and that before the default.\n");
+	buf_put_text(
+		out,
+		"# treatyd's configuration. A flag (--name=value) overrides the environment\n"
+		"# (TREATY_NAME), which overrides this file.\n");
 	for (size_t i = 0; i < n_settings; i++) {
 		const struct setting *s = &settings[i];
 
@@ -686,7 +674,7 @@ void config_print(struct buf *out, const struct config *c)
 		if (!setting_is_text(s)) {
 			buf_put_text(out, "# Allowed: ");
 			setting_print_allowed(out, s);
-			buf_put_text(out, s->reload ? "; SIGHUP takes it.\n"
+			buf_put_text(out, s->reload ? "; reloaded on SIGHUP.\n"
 						    : "; needs a restart.\n");
 		}
 		setting_print_lines(out, c, s);
@@ -695,20 +683,20 @@ void config_print(struct buf *out, const struct config *c)
 
 void config_print_help(struct buf *out, const struct config *c)
 {
-	buf_put_text(out,
-		     "treatyd - coordinator of distributed transactions\n\n"
-		     "usage: treatyd [--config FILE] [--port N] "
-		     "[--name=value ...]\n\n"
-		     "  --config FILE     read it (default " SYSTEM_FILE
-		     " if it is there)\n"
-		     "  --port N          agents on 127.0.0.1:N, operators on "
-		     "N+1; 0: free ones,\n"
-		     "                    written to DATA_DIR/address\n"
-		     "  --check-config    say whether it could start with "
-		     "this configuration\n"
-		     "  --print-config    the commented configuration file\n"
-		     "  --help, --version\n\n"
-		     "Settings (default):\n");
+	buf_put_text(
+		out,
+		"treatyd - coordinator of distributed transactions\n\n"
+		"usage: treatyd [--config FILE] [--port N] "
+		"[--name=value ...]\n\n"
+		"  --config FILE     read FILE (default: " SYSTEM_FILE
+		", if present)\n"
+		"  --port N          agents on 127.0.0.1:N, HTTP on "
+		"N+1; 0: free ports,\n"
+		"                    written to DATA_DIR/address\n"
+		"  --check-config    validate the configuration\n"
+		"  --print-config    print the configuration as a commented file\n"
+		"  --help, --version\n\n"
+		"Settings (default):\n");
 	for (size_t i = 0; i < n_settings; i++) {
 		buf_put_text(out, "  --");
 		for (const char *p = settings[i].name; *p; p++)

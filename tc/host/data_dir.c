@@ -51,11 +51,11 @@ static int make_folder(struct data_dir *d, const char *path, struct buf *error)
 			    "choose another with --data-dir");
 	/* E.g. one that lay in /tmp already, with a store and an admin in it. */
 	if ((st.st_mode & 0002) || (st.st_uid != 0 && st.st_uid != geteuid()))
-		LOG_WARN("somebody else can change the data directory, and "
-			 "with it what is decided; chown it, chmod o-w",
-			 LOG_S("data_dir", path));
+		LOG_WARN(
+			"another user can write to the data directory, and so change decisions; chown it, chmod o-w",
+			LOG_S("data_dir", path));
 	else if (st.st_mode & 0007)
-		LOG_WARN("everybody can read the data directory; chmod o-rwx",
+		LOG_WARN("the data directory is world-readable; chmod o-rwx",
 			 LOG_S("data_dir", path));
 	return OK;
 }
@@ -158,7 +158,7 @@ int data_dir_open(struct data_dir *d, const struct mem *mem, const char *path,
 	buf_printf(&d->store, "%s/treaty.db", path);
 	if (buf_error(&d->path) || buf_error(&d->store))
 		rc = fail(error, E_NOMEM, path, "out of memory",
-			  "give the process more");
+			  "give the process more memory");
 	else
 		rc = make_folder(d, path, error);
 	if (rc == OK)

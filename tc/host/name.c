@@ -93,14 +93,11 @@ int name_keep(const struct name *n, struct data_dir *dir, size_t unfinished,
 		return OK;
 	if (was.len > 0 && unfinished > 0) {
 		buf_clear(error);
-		buf_printf(error,
-			   "coordinator = %.*s: the %zu unfinished "
-			   "transactions of this data directory were begun "
-			   "under another name, by which their participants "
-			   "know them; set coordinator = %.*s, at least until "
-			   "they are finished",
-			   (int)text.len, (const char *)text.data, unfinished,
-			   (int)was.len, (const char *)was.data);
+		buf_printf(
+			error,
+			"coordinator = %.*s: the %zu active transactions of this data directory were begun under another name, which is part of their xids; set coordinator = %.*s, at least until they have completed",
+			(int)text.len, (const char *)text.data, unfinished,
+			(int)was.len, (const char *)was.data);
 		return E_INVALID;
 	}
 	buf_init(&line, n->text.mem);

@@ -68,8 +68,9 @@ int people_open(struct people *p, const struct mem *mem, struct loop *loop,
 
 	*p = (struct people){ .mem = mem };
 	if (rc != OK)
-		return refuse(error, rc,
-			      "this machine gives no random numbers");
+		return refuse(
+			error, rc,
+			"the system's random number source is unavailable");
 	auth_config_default(&config);
 	password_cost_default(&cost);
 	rc = auth_new(&p->auth, mem, &config, &entropy_system);
@@ -79,7 +80,7 @@ int people_open(struct people *p, const struct mem *mem, struct loop *loop,
 		rc = loop_watch(loop, hasher_fd(p->hasher), on_ready, p);
 	if (rc != OK)
 		return refuse(error, rc,
-			      "no thread for passwords could be had");
+			      "cannot start the password hashing thread");
 	p->passwords = (struct passwords){ .ctx = p, .submit = submit };
 	loop_set_kept(loop, drop_admin_file, p);
 	loop_port(loop)->auth = p->auth;
@@ -162,10 +163,10 @@ static int make_admin(struct loop *loop, struct bytes password,
 	if (rc == OK) /* a crash must not undo what people were told */
 		rc = loop_store_now(loop);
 	secret_wipe(hash, sizeof hash);
-	return rc == OK ? OK
-			: refuse(error, rc,
-				 "the first user could not be made: memory or "
-				 "the disk is full");
+	return rc == OK
+		       ? OK
+		       : refuse(error, rc,
+				"cannot create the first user: out of memory or disk space");
 }
 
 /* *password is within *text. */
@@ -234,9 +235,9 @@ static int tell_file(struct data_dir *dir, const char *password,
 			      "cannot write the file `" ADMIN_FILE
 			      "` into the data directory; check that the disk "
 			      "isn't full");
-	LOG_WARN("the user \"admin\" was made; its one-time password is in a "
-		 "file of the data directory",
-		 LOG_S("file", ADMIN_FILE));
+	LOG_WARN(
+		"created the user \"admin\"; its one-time password is in a file of the data directory",
+		LOG_S("file", ADMIN_FILE));
 	return OK;
 }
 
@@ -247,10 +248,9 @@ static int tell_person(const char *password)
 	buf_init(&text, &mem_heap);
 	buf_printf(
 		&text,
-		"\nThere was no user yet, so \"admin\" was made.\n"
+		"\nCreated the first user, \"admin\".\n"
 		"    one-time password: %s\n"
-		"It is shown only now, and another one is to be chosen at "
-		"the first login\n(the console, or: treaty login admin).\n\n",
+		"It is shown only once. Choose a new one at the first login\n(in the console, or with: treaty login admin).\n\n",
 		password);
 	put_out(STDERR_FILENO, buf_bytes(&text));
 	secret_wipe(text.data, text.len);

@@ -125,9 +125,10 @@ static void reload_files(struct server *s)
 	buf_init(&error, s->mem);
 	rc = loop_reload(s->loop, &error);
 	if (rc != OK)
-		LOG_ERROR("files not read again; what was read before stays",
-			  LOG_S("error",
-				error.len ? buf_text(&error) : err_name(rc)));
+		LOG_ERROR(
+			"TLS files not reloaded; the previous ones stay in use",
+			LOG_S("error",
+			      error.len ? buf_text(&error) : err_name(rc)));
 	buf_fini(&error);
 }
 
@@ -377,9 +378,9 @@ static void say_ready(const struct server *s)
 		 LOG_S("data_dir", s->config->data_dir));
 	if (s->config->agents.allow_unauthenticated &&
 	    !s->config->agents.auth_required)
-		LOG_WARN("agents are not authenticated: whoever reaches the "
-			 "address can commit and roll back",
-			 LOG_S("agents_listen", s->config->agents_listen));
+		LOG_WARN(
+			"agents are not authenticated: any host that reaches the address can commit and roll back",
+			LOG_S("agents_listen", s->config->agents_listen));
 	(void)sd_notify(0, "READY=1");
 }
 
@@ -509,7 +510,7 @@ static bool run(struct config *config, const struct server_args *args,
 	if (s.ends && rc == OK)
 		member_leave(&s.member);
 	if (again && rc == OK)
-		log_write(LOG_LEVEL_INFO, "the lead is given away; standing by",
+		log_write(LOG_LEVEL_INFO, "leadership transferred; standing by",
 			  NULL, 0);
 	else if (again)
 		LOG_WARN(rc == E_IO

@@ -5,304 +5,377 @@
 
 /* clang-format off */
 const struct setting settings[] = {
-	{ "data_dir", "Where", SET_TEXT, AT(data_dir), 0, 0, false,
-	  "Folder of the store. Created with mode 0700 if it isn't there." },
+	{ "data_dir", "General", SET_TEXT, AT(data_dir), 0, 0, false,
+	  "Directory of the local store. Created with mode 0700 if it is missing." },
 	{ "agents_listen", NULL, SET_TEXT, AT(agents_listen), 0, 0, false,
-	  "Addresses for agents, up to 8, separated by blanks:\n"
-	  "tcp://host:port, tcp://[v6]:port (port 0: any free one), ipc:///path." },
+	  "Up to 8 addresses for agents, separated by spaces: tcp://host:port,\n"
+	  "tcp://[v6]:port or ipc:///path. Port 0 selects a free port." },
 	{ "agents_auth", NULL, SET_REQUIRED, AT(agents.auth_required), 0, 1, false,
-	  "required: each application has a key (treaty key create), and its agents\n"
-	  "sign their hello with it. optional: only those that have one must sign, and\n"
-	  "addresses that other machines can reach are refused in agents_listen." },
+	  "required: every agent must sign its handshake with an application key\n"
+	  "(treaty key create). optional: only applications that have a key must\n"
+	  "sign, and agents_listen must not be reachable from other machines." },
 	{ "allow_unauthenticated", NULL, SET_YES_NO,
 	  AT(agents.allow_unauthenticated), 0, 1, false,
-	  "\"yes\" allows such addresses with agents_auth = optional, too: only where\n"
-	  "the network itself keeps strangers out." },
+	  "Allow addresses that other machines can reach even with agents_auth =\n"
+	  "optional. Use this only on a trusted network." },
 	{ "seata_listen", NULL, SET_TEXT, AT(seata_listen), 0, 0, false,
-	  "An address for clients of Apache Seata (theirs is port 8091), as\n"
-	  "tcp://127.0.0.1:8091; or \"off\"." },
+	  "Address for Apache Seata clients, such as tcp://127.0.0.1:8091, or \"off\"." },
 	{ "seata_databases", NULL, SET_WORDS, AT(seata_databases), 0, 0, false,
-	  "Databases that such clients write and agents, too, as\n"
-	  "jdbc:mysql://db/shop=RESOURCE, with the resource that `treaty agent show`\n"
-	  "has for the agents. Then their row locks are the same." },
+	  "Databases that both Seata clients and agents write, so that they share row\n"
+	  "locks. Each entry is jdbc:mysql://db/shop=RESOURCE, where RESOURCE is the\n"
+	  "agents' resource in `treaty agent show`." },
 	{ "http_listen", NULL, SET_TEXT, AT(http_listen), 0, 0, false,
-	  "host:port for operators (REST); or \"off\". An address that other machines\n"
-	  "can reach needs http_tls_cert, or http_behind_proxy." },
+	  "host:port of the HTTP API and the console, or \"off\". An address that other\n"
+	  "machines can reach requires http_tls_cert or http_behind_proxy." },
 	{ "admin_password_file", NULL, SET_TEXT, AT(admin_password_file), 0, 0,
 	  false,
-	  "Read when there is no user yet: its first line becomes the password of the\n"
-	  "new user \"admin\"; others must not be able to read it\n"
-	  "(chmod 600). Empty: a one-time password is printed, or\n"
-	  "under systemd put into the file admin-password in the data directory." },
+	  "File (mode 0600) whose first line becomes the password of the user\n"
+	  "\"admin\", if no user exists yet. Empty: a one-time password is printed, or\n"
+	  "under systemd written to the file admin-password in the data directory." },
 	{ "coordinator", NULL, SET_TEXT, AT(coordinator), 0, 0, false,
-	  "host:port in front of every xid. Empty: that of the last start, at first the\n"
-	  "first agents' address. Another one is refused while something is unfinished." },
+	  "Name of this coordinator, as host:port; the prefix of every xid. Empty:\n"
+	  "the name of the last start, initially the first address of agents_listen.\n"
+	  "It cannot be changed while transactions are active." },
 	{ "core_dumps", NULL, SET_YES_NO, AT(core_dumps), 0, 1, false,
-	  "\"no\": if it crashes it leaves no image of its memory, where the keys of\n"
-	  "applications are, and no debugger but root's can be attached." },
+	  "Allow core dumps, and debuggers other than root's. The memory contains\n"
+	  "application keys." },
 	{ "log_level", NULL, SET_LEVEL, AT(log_level), 0, 0, true,
-	  "Lines below it are not written." },
+	  "Minimum level of the lines that are logged." },
 
 	{ "timeout", "Transactions", SET_TIME, AT(core.timeout_ms_default),
-	  1, YEAR, true, "Of a transaction that names none; after it, the transaction rolls back." },
+	  1, YEAR, true,
+	  "Default timeout of a transaction. When it expires, the transaction rolls\n"
+	  "back." },
 	{ "timeout_max", NULL, SET_TIME, AT(core.timeout_ms_max),
-	  1, YEAR, true, "The longest that a transaction may ask for." },
+	  1, YEAR, true,
+	  "Maximum timeout that a transaction may request." },
 	{ "transactions_max", NULL, SET_NUMBER, AT(core.gtx_max),
-	  1, MANY, true, "Unfinished transactions." },
+	  1, MANY, true,
+	  "Maximum number of active transactions." },
 	{ "branches_max", NULL, SET_NUMBER, AT(core.branches_per_gtx_max),
-	  1, MANY, true, "Branches of one transaction." },
+	  1, MANY, true,
+	  "Maximum branches per transaction. A message to a topic counts as one." },
 	{ "text_max", NULL, SET_BYTES, AT(core.text_max),
-	  64, MIB, true, "A name, resource or error text." },
+	  64, MIB, true,
+	  "Maximum size of a name, resource or error text." },
 	{ "application_data_max", NULL, SET_BYTES, AT(core.application_data_max),
-	  0, GIB, true, "Application data of one branch." },
+	  0, GIB, true,
+	  "Maximum application data per branch." },
 	{ "application_data_total_max", NULL, SET_BYTES,
 	  AT(core.application_data_total_max),
 	  0, 1024 * GIB, true,
-	  "The same, of all unfinished branches and deliveries; it is kept in memory." },
+	  "Maximum application data of all active branches, deliveries and sagas; it\n"
+	  "is held in memory." },
 	{ "participant_max", NULL, SET_BYTES, AT(core.participant_max),
-	  KIB, MIB, true, "URLs and headers of one HTTP participant." },
+	  KIB, MIB, true,
+	  "Maximum size of one HTTP participant's URLs and headers." },
 
 	{ "machines_max", "Sagas", SET_NUMBER, AT(core.machines_max),
-	  0, MANY, true, "Versions of all machines that were put." },
+	  0, MANY, true,
+	  "Maximum number of deployed state machines, counting each version." },
 	{ "saga_data_max", NULL, SET_BYTES, AT(core.saga_data_max),
-	  KIB, GIB, true, "Data of one run: its input and what its steps gave back." },
+	  KIB, GIB, true,
+	  "Maximum data of one saga: its input and the outputs of its steps." },
 	{ "saga_tasks_max", NULL, SET_NUMBER, AT(core.saga_tasks_max),
-	  1, MANY, true, "States that one run enters, loops and repetitions counted." },
+	  1, MANY, true,
+	  "Maximum number of states that one saga enters, including loops and\n"
+	  "repetitions." },
 	{ "saga_attempts", NULL, SET_NUMBER, AT(core.saga_attempts),
 	  0, MANY, true,
-	  "Retries of a step of which nobody knows whether it is done, where the\n"
-	  "machine says nothing; then the saga is undone. 0: no end. What undoes, and\n"
-	  "steps that recover forward, are retried as attempts_max says." },
+	  "Default number of retries of a step whose outcome is unknown, before the\n"
+	  "saga is compensated. 0: unlimited. Compensations and steps that recover\n"
+	  "forward follow attempts_max instead." },
 	{ "saga_ask_again", NULL, SET_TIME, AT(core.saga_ask_again_ms),
-	  1, HOUR, true, "Pause after a step that says it is in progress." },
+	  1, HOUR, true,
+	  "Delay before a step that reported \"in progress\" is polled again." },
 
 	{ "delay_max", "Messages", SET_TIME, AT(core.delay_ms_max),
 	  0, 10 * YEAR, true,
-	  "The longest delay of a delivery, and pause in its schedule." },
+	  "Maximum delay of a delivery, and maximum interval in its retry schedule." },
 	{ "schedule_max", NULL, SET_NUMBER, AT(core.schedule_max),
-	  0, 10000, true, "Pauses in the schedule of a delivery." },
+	  0, 10000, true,
+	  "Maximum number of intervals in a delivery's retry schedule." },
 	{ "subscribers_max", NULL, SET_NUMBER, AT(core.subscribers_max),
-	  0, MANY, true, "Of all topics." },
+	  0, MANY, true,
+	  "Maximum number of subscribers across all topics." },
 
 	{ "skip_dead_letters", NULL, SET_WORDS, AT(core.skip_dead_letters),
 	  0, 0, true,
-	  "Targets whose dead letters don't hold back later messages with the same\n"
-	  "key, as msg:redis://cache/orders or https://shop.example; * at the end: all\n"
-	  "that begin so. Empty: none." },
+	  "Targets whose dead letters do not block later messages with the same key,\n"
+	  "such as msg:redis://cache/orders or https://shop.example. A trailing *\n"
+	  "matches a prefix. Empty: none." },
 
 	{ "locks_max", "Row locks", SET_NUMBER, AT(core.locks_max),
-	  1, MANY, true, "Held in all." },
+	  1, MANY, true,
+	  "Maximum number of row locks held in total." },
 	{ "lock_keys_max", NULL, SET_NUMBER, AT(core.lock_keys_per_branch_max),
-	  1, MANY, true, "Of one branch." },
+	  1, MANY, true,
+	  "Maximum row locks per branch." },
 	{ "lock_waiters_max", NULL, SET_NUMBER, AT(core.waiters_max),
-	  0, MANY, true, "Requests waiting for a lock." },
+	  0, MANY, true,
+	  "Maximum number of requests waiting for a lock." },
 	{ "lock_wait_max", NULL, SET_TIME, AT(core.lock_wait_ms_max),
-	  0, YEAR, true, "The longest that a request may wait for a lock." },
+	  0, YEAR, true,
+	  "Maximum time that a request may wait for a lock." },
 
 	{ "command_timeout", "Phase two", SET_TIME, AT(core.command_timeout_ms),
-	  1, DAY, true, "After it, a commit or rollback command counts as lost." },
+	  1, DAY, true,
+	  "Time after which an unanswered commit or rollback command counts as lost." },
 	{ "retry_first", NULL, SET_TIME, AT(core.retry_ms_first),
-	  1, DAY, true, "Pause before the first retry; it doubles each time." },
+	  1, DAY, true,
+	  "Backoff before the first retry; it doubles with each attempt." },
 	{ "retry_max", NULL, SET_TIME, AT(core.retry_ms_max),
-	  1, DAY, true, "The longest pause between retries." },
+	  1, DAY, true,
+	  "Maximum backoff between retries." },
 	{ "late_after", NULL, SET_TIME, AT(core.late_after_ms),
 	  1, YEAR, true,
-	  "A decision that is not carried out by then is shown as trouble, and the\n"
-	  "webhook is told whom it waits for." },
+	  "Time after which an incomplete phase two is shown as overdue, and the\n"
+	  "webhook is told which participant it waits for." },
 	{ "attempts_max", NULL, SET_NUMBER, AT(core.attempts_max),
-	  0, MANY, true, "After so many failures a branch hangs and waits for an operator. 0: never." },
+	  0, MANY, true,
+	  "Number of failures after which a branch hangs and needs an operator. 0:\n"
+	  "unlimited." },
 	{ "reply_wait_max", NULL, SET_TIME, AT(core.reply_wait_ms_max),
-	  0, HOUR, true, "The longest that a commit may wait for phase two." },
+	  0, HOUR, true,
+	  "Maximum time that a commit request may wait for phase two." },
 	{ "in_flight_max", NULL, SET_NUMBER, AT(core.in_flight_per_peer_max),
-	  1, MANY, true, "Commands on their way to one agent." },
+	  1, MANY, true,
+	  "Maximum unanswered commands per agent." },
 
-	{ "tombstones_max", "Memory of what finished", SET_NUMBER,
+	{ "tombstones_max", "Retention", SET_NUMBER,
 	  AT(core.tombstones_max), 1, MANY, true,
-	  "Outcomes remembered, so that a repeated request hears the true one." },
+	  "Maximum number of tombstones: outcomes that are remembered so that a\n"
+	  "repeated request gets the true answer." },
 	{ "tombstone_keep", NULL, SET_TIME, AT(core.tombstone_keep_ms),
-	  0, YEAR, true, "How long they are remembered." },
+	  0, YEAR, true,
+	  "Retention time of tombstones." },
 	{ "archive_max", NULL, SET_NUMBER, AT(store.archive_max),
-	  0, MANY, false, "Finished transactions kept for people." },
+	  0, MANY, false,
+	  "Maximum number of completed transactions in the archive." },
 	{ "archive_keep", NULL, SET_TIME, AT(store.archive_keep_ms),
-	  0, 10 * YEAR, false, "How long they are kept." },
+	  0, 10 * YEAR, false,
+	  "Retention time of the archive." },
 	{ "history_max", NULL, SET_NUMBER, AT(store.history_max),
-	  0, MANY, false, "Lines of history in all. Those of a finished transaction go with it." },
+	  0, MANY, false,
+	  "Maximum number of history lines in total. Those of a completed transaction\n"
+	  "are deleted with it." },
 	{ "history_lines_max", NULL, SET_NUMBER, AT(store.history_per_gtx_max),
-	  1, MANY, false, "Lines of history of one transaction; failed attempts go first." },
+	  1, MANY, false,
+	  "Maximum history lines per transaction. Failed attempts are dropped first." },
 	{ "history_keep", NULL, SET_TIME, AT(store.history_keep_ms),
-	  0, 10 * YEAR, false, "How long they are kept." },
+	  0, 10 * YEAR, false,
+	  "Retention time of history lines." },
 	{ "audit_max", NULL, SET_NUMBER, AT(store.audit_max),
-	  0, MANY, false, "Entries of the audit log." },
+	  0, MANY, false,
+	  "Maximum number of audit log entries." },
 	{ "audit_keep", NULL, SET_TIME, AT(store.audit_keep_ms),
-	  0, 10 * YEAR, false, "How long they are kept." },
+	  0, 10 * YEAR, false,
+	  "Retention time of the audit log." },
 
 	{ "connections_max", "Agents", SET_NUMBER, AT(agents.connections_max),
-	  1, MANY, false, "Agents connected at the same time." },
+	  1, MANY, false,
+	  "Maximum concurrent agent connections." },
 	{ "peers_max", NULL, SET_NUMBER, AT(core.peers_max),
-	  1, MANY, true, "Agents that said hello." },
+	  1, MANY, true,
+	  "Maximum number of agents that have completed the handshake." },
 	{ "message_max", NULL, SET_BYTES, AT(agents.message_max),
-	  KIB, GIB, false, "One message." },
+	  KIB, GIB, false,
+	  "Maximum size of one protocol message." },
 	{ "output_max", NULL, SET_BYTES, AT(agents.output_max),
 	  4 * KIB, GIB, false,
-	  "Waiting for an agent that reads slowly; more disconnects it." },
+	  "Maximum output queued for an agent that reads slowly. Beyond it the agent\n"
+	  "is disconnected." },
 	{ "heartbeat", NULL, SET_TIME, AT(agents.heartbeat_ms),
-	  10, HOUR, false, "How often agents ping; after three missed pings they count as gone." },
+	  10, HOUR, false,
+	  "Interval of the agents' pings. An agent that misses three is disconnected." },
 	{ "hello_timeout", NULL, SET_TIME, AT(agents.hello_ms),
-	  10, HOUR, false, "From connecting to the hello." },
+	  10, HOUR, false,
+	  "Time allowed from connecting to completing the handshake." },
 
-	{ "http_connections_max", "Operators", SET_NUMBER,
+	{ "http_connections_max", "HTTP listener", SET_NUMBER,
 	  AT(http.connections_max), 1, 100000, false,
-	  "Connections at the same time; by TLS half of them from one address." },
+	  "Maximum concurrent HTTP connections. With TLS, one address may use half of\n"
+	  "them." },
 	{ "http_streams_max", NULL, SET_NUMBER, AT(http.streams_max),
 	  0, 100000, false,
-	  "Of them, clients that listen to events (pages of the console do); never\n"
-	  "more than half." },
+	  "Maximum number of those connections that are event streams, which the\n"
+	  "console uses; never more than half." },
 	{ "http_tls_cert", NULL, SET_TEXT, AT(http.tls.cert), 0, 0, false,
-	  "Certificate (PEM, with its chain) for https; empty: plain http. SIGHUP\n"
-	  "reads the file again." },
+	  "Server certificate (PEM, with its chain). Empty: plain HTTP. SIGHUP\n"
+	  "reloads the file." },
 	{ "http_tls_key", NULL, SET_TEXT, AT(http.tls.key), 0, 0, false,
-	  "Its key (PEM), a file that only root, treatyd's user and at most a group\n"
-	  "can read. SIGHUP reads it again." },
+	  "Private key of the certificate (PEM, unencrypted). Only root, treatyd's\n"
+	  "user and at most one group may be able to read it. SIGHUP reloads the\n"
+	  "file." },
 	{ "http_tls_client_ca", NULL, SET_TEXT, AT(http.tls.client_ca), 0, 0,
 	  false,
-	  "Certificates (PEM) of the authorities that sign those of clients (mutual\n"
-	  "TLS). Empty: clients show none. A certificate only lets a client connect; it\n"
-	  "still needs a login or token. SIGHUP reads it again." },
+	  "CA certificates (PEM) for mutual TLS. Empty: no client certificates. A\n"
+	  "client with a certificate still needs a login or token. SIGHUP reloads the\n"
+	  "file." },
 	{ "http_tls_client", NULL, SET_REQUIRED, AT(http.tls.client_required),
-	  0, 1, false, "With http_tls_client_ca: whether a client must show one." },
+	  0, 1, false,
+	  "With http_tls_client_ca: whether clients must present a certificate." },
 	{ "http_names", NULL, SET_WORDS, AT(http.names), 0, 0, false,
-	  "Names by which clients call this door (Host), separated by blanks, besides\n"
-	  "localhost and the address of http_listen. Others are refused." },
+	  "Names accepted in the Host header, separated by spaces, in addition to\n"
+	  "localhost and the address of http_listen." },
 	{ "http_behind_proxy", NULL, SET_YES_NO, AT(http.behind_proxy), 0, 1,
 	  false,
-	  "Only a proxy of yours that speaks TLS can reach http_listen: plain http is\n"
-	  "allowed on any address, and its X-Forwarded-For and -Proto are believed." },
+	  "Set this if only your TLS-terminating proxy can reach http_listen. It\n"
+	  "allows plain HTTP on any address, and trusts X-Forwarded-Proto and the\n"
+	  "last address in X-Forwarded-For." },
 	{ "http_rate", NULL, SET_NUMBER,
 	  AT(http.rate.of[RATE_STRANGER].per_s), 0, MANY, false,
-	  "Requests a second from one client address (IPv6: its /64) without valid\n"
-	  "credentials, and handshakes of https. More are refused (429). 0: no\n"
-	  "limit." },
+	  "Unauthenticated requests and TLS handshakes per second from one client\n"
+	  "address (IPv6: its /64). Excess requests get 429. 0: no limit." },
 	{ "http_burst", NULL, SET_NUMBER,
 	  AT(http.rate.of[RATE_STRANGER].burst), 0, MANY, false,
-	  "How many of them may come at once after a while of silence. 0: twice\n"
-	  "http_rate." },
+	  "Burst size for http_rate. 0: twice that rate." },
 	{ "http_rate_known", NULL, SET_NUMBER,
 	  AT(http.rate.of[RATE_KNOWN].per_s), 0, MANY, false,
-	  "The same for requests with a valid login or token; twice as many at\n"
-	  "once. 0: no limit." },
+	  "Authenticated requests per second from one client address, with bursts of\n"
+	  "twice as many. 0: no limit." },
 	{ "http_body_max", NULL, SET_BYTES, AT(http.body_max),
-	  KIB, GIB, false, "The body of one request." },
+	  KIB, GIB, false,
+	  "Maximum size of a request body." },
 	{ "http_request_timeout", NULL, SET_TIME, AT(http.request_ms),
-	  10, HOUR, false, "For a request to arrive, and for its answer to leave." },
+	  10, HOUR, false,
+	  "Time allowed for receiving a request, and for sending its response." },
 	{ "http_reply_timeout", NULL, SET_TIME, AT(http.reply_ms),
-	  10, HOUR, false, "For the coordinator to act; then the answer is \"unknown\"." },
+	  10, HOUR, false,
+	  "Time allowed for the coordinator to act on a request. After it, the\n"
+	  "response says that the outcome is unknown." },
 
 	{ "http_targets", "HTTP participants", SET_WORDS, AT(http_targets),
 	  0, 0, true,
-	  "Which URLs may be called, separated by blanks, on as many lines as\n"
-	  "needed; empty: none.\n"
-	  "http://host:port/path/ also allows what is below the path;\n"
-	  "https://*.example/ every name that ends so. Names must lead to public\n"
-	  "addresses, or to ranges that are listed, too: net:10.0.0.0/8\n"
-	  "SIGHUP takes it." },
+	  "URLs that treatyd may call, separated by spaces or on several lines.\n"
+	  "Empty: none. http://host:port/path/ also allows everything below the path,\n"
+	  "and https://*.example/ every host in that domain. Host names must resolve\n"
+	  "to public addresses, or into a listed range such as net:10.0.0.0/8.\n"
+	  "Reloaded on SIGHUP." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
-	  1, DAY, false, "The longest that one call may take; command_timeout limits it, too." },
+	  1, DAY, false,
+	  "Maximum duration of one call; command_timeout also applies." },
 	{ "connect_timeout", NULL, SET_TIME, AT(caller.connect_ms),
-	  1, HOUR, false, "The part of it that connecting may take." },
+	  1, HOUR, false,
+	  "Maximum time to establish the connection of a call." },
 	{ "calls_max", NULL, SET_NUMBER, AT(caller.calls_max),
-	  1, 100000, false, "Calls and kept connections at the same time." },
+	  1, 100000, false,
+	  "Maximum concurrent calls and idle connections." },
 	{ "calls_per_target_max", NULL, SET_NUMBER,
 	  AT(caller.calls_per_target_max), 1, 100000, false,
-	  "The same, to one scheme, host and port." },
+	  "Maximum concurrent calls and idle connections per scheme, host and port." },
 	{ "call_answer_max", NULL, SET_BYTES, AT(caller.answer_max),
-	  KIB, GIB, false, "The body of one answer." },
+	  KIB, GIB, false,
+	  "Maximum size of a response body." },
 	{ "call_ca_file", NULL, SET_TEXT, AT(caller.ca_file), 0, 0, false,
-	  "Certificates (PEM) of the authorities for https; empty: the system's." },
+	  "CA certificates (PEM) for HTTPS participants. Empty: the system's." },
 
 	{ "otlp_url", "Traces and alerts", SET_TEXT, AT(outlets.otlp.url),
 	  0, 0, false,
-	  "Where spans go by OTLP/HTTP (JSON), e.g. http://127.0.0.1:4318/v1/traces.\n"
-	  "Empty: nowhere; traceparents are passed on all the same." },
+	  "OTLP/HTTP (JSON) endpoint for spans, such as\n"
+	  "http://127.0.0.1:4318/v1/traces. Empty: no spans are exported, but\n"
+	  "traceparents are still propagated." },
 	{ "otlp_begin_traces", NULL, SET_YES_NO, AT(outlets.otlp.begins),
-	  0, 1, false, "\"yes\": what begins without a traceparent starts a trace." },
+	  0, 1, false,
+	  "Start a trace for a transaction that begins without a traceparent." },
 	{ "otlp_headers_file", NULL, SET_TEXT, AT(outlets.otlp.headers_file),
-	  0, 0, false, "Lines \"Name: value\" that go along, e.g. a token. Mode 0600." },
+	  0, 0, false,
+	  "File (mode 0600) of \"Name: value\" headers for the collector, such as a\n"
+	  "token." },
 	{ "otlp_ca_file", NULL, SET_TEXT, AT(outlets.otlp.ca_file), 0, 0, false,
-	  "Certificates (PEM) of the collector's authority; empty: the system's." },
+	  "CA certificates (PEM) for the collector. Empty: the system's." },
 	{ "otlp_timeout", NULL, SET_TIME, AT(outlets.otlp.timeout_ms),
-	  10, MINUTE, false, "Of one request to it." },
+	  10, MINUTE, false,
+	  "Timeout of one request to the collector." },
 	{ "otlp_keep", NULL, SET_TIME, AT(outlets.otlp.keep_ms),
-	  0, DAY, false, "How long treatyd tries to send spans; after that they are lost." },
+	  0, DAY, false,
+	  "How long treatyd retries sending a span before it drops it." },
 	{ "otlp_queue_max", NULL, SET_NUMBER, AT(outlets.otlp.queue_max),
-	  1, 1000000, false, "Spans that wait to be sent; more are lost." },
+	  1, 1000000, false,
+	  "Maximum number of queued spans. Further ones are dropped." },
 	{ "otlp_transactions_max", NULL, SET_NUMBER, AT(outlets.otlp.gtx_max),
-	  1, 1000000, false, "Unfinished transactions that have spans." },
+	  1, 1000000, false,
+	  "Maximum number of active transactions that are traced." },
 	{ "webhook_url", NULL, SET_TEXT, AT(outlets.webhook.url), 0, 0, false,
-	  "Gets a POST for each transaction that becomes hung, and for each participant\n"
-	  "that decisions wait for too long (late_after). Empty: no alerts." },
+	  "URL that receives a POST for each transaction that hangs, and for each\n"
+	  "participant that keeps phase two waiting beyond late_after. Empty: no\n"
+	  "alerts." },
 	{ "webhook_secret_file", NULL, SET_TEXT,
 	  AT(outlets.webhook.secret_file), 0, 0, false,
-	  "The key by which that is signed (HMAC-SHA256), at least 16 bytes. Mode 0600." },
+	  "File (mode 0600) with the key that signs alerts (HMAC-SHA256); at least 16\n"
+	  "bytes." },
 	{ "webhook_ca_file", NULL, SET_TEXT, AT(outlets.webhook.ca_file),
 	  0, 0, false,
-	  "Certificates (PEM) of the receiver's authority; empty: the system's." },
+	  "CA certificates (PEM) for the webhook. Empty: the system's." },
 	{ "webhook_timeout", NULL, SET_TIME, AT(outlets.webhook.timeout_ms),
-	  10, MINUTE, false, "Of one request to it." },
+	  10, MINUTE, false,
+	  "Timeout of one request to the webhook." },
 	{ "webhook_keep", NULL, SET_TIME, AT(outlets.webhook.keep_ms),
 	  0, 30 * DAY, false,
-	  "How long after a transaction hung treatyd tries to send its alert." },
+	  "How long after a transaction hangs treatyd retries sending its alert." },
 	{ "console_url", NULL, SET_TEXT, AT(outlets.webhook.console_url),
 	  0, 0, false,
-	  "Where people open the console, e.g. https://treaty.example; alerts link there." },
+	  "Public URL of the console, such as https://treaty.example, for links in\n"
+	  "alerts." },
 
-	{ "store", "Store and loop", SET_TEXT, AT(store_url), 0, 0, false,
-	  "sqlite: a file in data_dir. Or a database on servers of yours, which several\n"
-	  "coordinators share, one of them at work:\n"
-	  "postgresql://USER@HOST,HOST/DATABASE, with libpq's parameters and schema=NAME, or\n"
+	{ "store", "Store and cluster", SET_TEXT, AT(store_url), 0, 0, false,
+	  "\"sqlite\" for a local store in data_dir, or the URL of a remote store that\n"
+	  "a cluster of coordinators can share: postgresql://USER@HOST,HOST/DATABASE,\n"
+	  "with libpq's parameters and schema=NAME, or\n"
 	  "mysql://USER@HOST,HOST:PORT/DATABASE for MariaDB, MySQL and Galera." },
 	{ "store_password_file", NULL, SET_TEXT, AT(store_password_file), 0, 0,
-	  false, "Its user's password. Mode 0600. Empty: libpq finds it, or none is needed." },
+	  false,
+	  "File (mode 0600) with the password for the remote store. Empty: libpq\n"
+	  "finds the password, or none is needed." },
 	{ "store_timeout", NULL, SET_TIME, AT(store_timeout_ms),
 	  100, HOUR, false,
-	  "For its server to connect and to answer; then the next host is tried, or the\n"
-	  "same once more." },
+	  "Timeout for connecting to the remote store and for its responses. After\n"
+	  "it, treatyd tries the next host, or the same one again." },
 	{ "store_accept_loss", NULL, SET_NUMBER, AT(store_accept_loss),
 	  0, INT64_MAX, false,
-	  "When treatyd refuses a store that lost its last turns: the number that it names.\n"
-	  "It goes on without them, and what was promised in them is not known any more." },
+	  "Accept a remote store that has lost its last batches, and with them the\n"
+	  "decisions that they held. Set it to the number in treatyd's error message." },
 	{ "node", NULL, SET_TEXT, AT(node), 0, 0, false,
-	  "With a database as the store: the name of this coordinator among those that\n"
-	  "share it. Empty: the machine's." },
+	  "Name of this node in its cluster. Empty: the host name." },
 	{ "advertise_agents", NULL, SET_TEXT, AT(advertise_agents), 0, 0, false,
-	  "Where agents reach it, as tcp://HOST:PORT. Empty: the first address of\n"
-	  "agents_listen, with the machine's name in place of 0.0.0.0." },
+	  "Address at which agents reach this node, as tcp://HOST:PORT. Empty: the\n"
+	  "first address of agents_listen, with the host name in place of 0.0.0.0." },
 	{ "advertise_http", NULL, SET_TEXT, AT(advertise_http), 0, 0, false,
-	  "Where operators reach it, as https://HOST:PORT. Empty: http_listen, likewise." },
+	  "URL at which HTTP clients reach this node, as https://HOST:PORT. Empty:\n"
+	  "derived from http_listen in the same way." },
 	{ "lease", NULL, SET_TIME, AT(lease_ms),
 	  500, HOUR, false,
-	  "A leader that is silent for so long is followed by another node." },
+	  "A standby takes over when the leader has not responded for this long." },
 
 	{ "lazy", NULL, SET_TIME, AT(lazy_ms),
 	  0, MINUTE, true,
-	  "Rows that no promise waits for are written together after that time." },
+	  "Maximum delay of asynchronous writes: rows that no acknowledgement depends\n"
+	  "on." },
 	{ "first_id", NULL, SET_NUMBER, AT(core.first_id),
 	  0, INT64_MAX / 2, false,
-	  "The first number that a new, empty store gives. 0: drawn at random, as it\n"
-	  "should be: then xids of a store that was lost are not given again." },
+	  "First transaction number of a new, empty store. Keep 0, which picks a\n"
+	  "random one, so that the xids of a lost store are never reused." },
 	{ "rows_max", NULL, SET_NUMBER, AT(rows_max),
-	  1, MANY, true, "How many of them are written at once, at most." },
+	  1, MANY, true,
+	  "Number of pending rows at which a batch is written without waiting\n"
+	  "further." },
 	{ "busy_poll_us", NULL, SET_NUMBER, AT(busy_poll_us),
 	  0, 1000, true,
-	  "Microseconds that treatyd looks for the next request before it sleeps. It\n"
-	  "does so only while requests mostly come within that time. 0: never." },
+	  "Microseconds that treatyd polls for the next request before it sleeps. It\n"
+	  "polls only while most requests arrive within that time. 0: never." },
 	{ "drain", NULL, SET_TIME, AT(drain_ms),
-	  0, HOUR, true, "How long SIGTERM waits for unfinished transactions." },
+	  0, HOUR, true,
+	  "How long treatyd waits for active transactions after SIGTERM." },
 	{ "id_block", NULL, SET_NUMBER, AT(core.id_block),
-	  1, MANY, false, "Numbers reserved by one stored row." },
+	  1, MANY, false,
+	  "Number of ids that one write to the store reserves." },
 	{ "wal_pages_max", NULL, SET_NUMBER, AT(store.wal_pages_max),
-	  16, 10000000, false, "4-KiB pages of WAL; then a checkpoint comes at once." },
+	  16, 10000000, false,
+	  "Size of SQLite's WAL, in 4 KiB pages, that forces a checkpoint." },
 	{ "wal_pages_idle", NULL, SET_NUMBER, AT(store.wal_pages_idle),
-	  1, 10000000, false, "Enough for a checkpoint at a quiet moment." },
+	  1, 10000000, false,
+	  "Size of the WAL, in pages, that triggers a checkpoint when treatyd is\n"
+	  "idle." },
 };
 /* clang-format on */
 const size_t n_settings = ARRAY_LEN(settings);

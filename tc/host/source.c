@@ -71,7 +71,7 @@ static int open_seen(struct source *s, struct data_dir *dir, struct buf *error)
 	if (rc != OK || accepted == 0 ||
 	    seen_last(s->place.seen).batch != accepted)
 		return rc;
-	LOG_WARN("an operator accepted that the store lost turns",
+	LOG_WARN("an operator accepted that the store lost batches",
 		 LOG_U("last", accepted));
 	rc = seen_forget(s->place.seen);
 	if (rc != OK)

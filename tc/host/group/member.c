@@ -97,7 +97,7 @@ int member_join(struct member *m, const struct source *source,
 	if (rc == OK)
 		rc = loop_join(loop, m->watch);
 	if (rc != OK)
-		buf_put_text(error, "no thread for the group could be had");
+		buf_put_text(error, "cannot start the cluster thread");
 	return rc;
 }
 
@@ -120,9 +120,9 @@ static void hand_over(struct member *m, struct loop *loop, struct bytes node)
 	watch_hear(m->watch, LEASE_EV_GIVEN);
 	rc = watch_give(m->watch, node);
 	if (rc != OK)
-		LOG_WARN("the group could not be told that it is free; another "
-			 "node takes it when the lease is over",
-			 LOG_S("code", err_name(rc)));
+		LOG_WARN(
+			"cannot release leadership; another node takes over when the lease expires",
+			LOG_S("code", err_name(rc)));
 	else
 		loop_part(loop, next.agents, next.http);
 }

@@ -67,7 +67,7 @@ static void note_error(struct watch *w, int rc)
 	if (rc != OK && rc != w->err) {
 		buf_clear(&w->error);
 		buf_put_text(&w->error, store_group_error(w->group));
-		LOG_WARN("the group's store does not say who leads",
+		LOG_WARN("cannot read the cluster's leader from the store",
 			 LOG_S("code", err_name(rc)),
 			 LOG_S("error", buf_text(&w->error)));
 	} else if (rc == OK && w->err != OK) {
@@ -127,19 +127,17 @@ static bool belongs(struct watch *w, const struct group_view *v)
 	w->err = stranger ? E_INVALID : E_CONFLICT;
 	buf_clear(&w->error);
 	if (stranger)
-		buf_printf(&w->error,
-			   "the transactions of this group are those of "
-			   "coordinator %.*s, and this node's name is %.*s; "
-			   "set coordinator = %.*s on every node",
-			   (int)v->coordinator.len, v->coordinator.data,
-			   (int)w->coordinator.len, w->coordinator.data,
-			   (int)v->coordinator.len, v->coordinator.data);
+		buf_printf(
+			&w->error,
+			"this cluster's transactions belong to coordinator %.*s, but this node is configured as %.*s; set coordinator = %.*s on every node",
+			(int)v->coordinator.len, v->coordinator.data,
+			(int)w->coordinator.len, w->coordinator.data,
+			(int)v->coordinator.len, v->coordinator.data);
 	else
-		buf_printf(&w->error,
-			   "another coordinator of the group is called "
-			   "\"%.*s\", too, and leads; give each one a name of "
-			   "its own (node)",
-			   (int)w->self.name.len, w->self.name.data);
+		buf_printf(
+			&w->error,
+			"the cluster's leader is also named \"%.*s\"; give each node a unique name (setting node)",
+			(int)w->self.name.len, w->self.name.data);
 	return false;
 }
 
@@ -626,9 +624,8 @@ void watch_warn(struct watch *w)
 		rc = store_group_put_node(w->group, &w->self);
 	} while (rc != OK && watch_clock() < end && !nanosleep(&pause, NULL));
 	if (rc != OK)
-		LOG_WARN(
-			"the other nodes cannot be told that turns are missing",
-			LOG_S("error", store_group_error(w->group)));
+		LOG_WARN("cannot record the lost batches for the other nodes",
+			 LOG_S("error", store_group_error(w->group)));
 }
 
 int watch_give(struct watch *w, struct bytes next)
@@ -648,6 +645,7 @@ void watch_leave(struct watch *w)
 	if (w->err == OK && rc == OK)
 		rc = store_group_put_node(w->group, &w->self);
 	if (rc != OK)
-		LOG_INFO("the other nodes learn of the stop from the silence",
-			 LOG_S("error", store_group_error(w->group)));
+		LOG_INFO(
+			"cannot record this shutdown; the other nodes will detect it by timeout",
+			LOG_S("error", store_group_error(w->group)));
 }

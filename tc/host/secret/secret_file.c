@@ -59,7 +59,8 @@ int secret_file_read(struct buf *out, const char *path, struct buf *error)
 		return refuse(error, path, strerror(errno), E_IO);
 	if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
 	    st.st_size > SECRET_FILE_MAX)
-		rc = refuse(error, path, "this is not a file of a few lines",
+		rc = refuse(error, path,
+			    "it is not a regular file, or is too large",
 			    E_INVALID);
 	else if (st.st_mode & (S_IRWXO | S_IWGRP))
 		rc = refuse(error, path,

@@ -330,7 +330,7 @@ def reload(d):
     old.close()
     shutil.copy(path("ca.pem"), path("server.pem"))  # not of this key
     d.process.send_signal(signal.SIGHUP)
-    check(d.says("files not read again"), "a bad certificate is told")
+    check(d.says("TLS files not reloaded"), "a bad certificate is told")
     check(status(d, context(ca="ca2")) == 200, "the good one stays")
     for name in ("server.pem", "server.key"):
         os.rename(path("kept." + name), path(name))
@@ -547,7 +547,7 @@ def starts():
     refuses("http_tls_cert and http_tls_key", "--http-listen", "0.0.0.0:0")
     refuses("belong together", *here, *pair[:2])
     refuses("belong together", *here, *pair[2:])
-    refuses("there is no TLS", *here, "--http-tls-client-ca", path("ca.pem"))
+    refuses("client certificates require TLS", *here, "--http-tls-client-ca", path("ca.pem"))
     refuses("cannot be read", *here, *pair[:3], path("nothing"))
     refuses("contains no certificate", *here, *pair, "--http-tls-client-ca",
             path("server.key"))

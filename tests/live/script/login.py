@@ -232,7 +232,7 @@ def from_a_file(folder):
     d.start("--admin-password-file", secret)
     check("the token is nobody else's", not os.path.islink(d.data + "/token")
           and os.stat(d.data + "/token").st_mode & 0o777 == 0o600)
-    check("it warns", "somebody else can change" in d.said())
+    check("it warns", "another user can write to" in d.said())
     check("by the file", d.log_in("admin", OTHER))
     check("nothing printed", "one-time" not in d.said())
     d.stop()

@@ -366,7 +366,7 @@ static void test_a_move_is_hardly_noticed(void **state)
 	}
 	await_deals(&g.s, 50);
 	assert_int_equal(leader_but(old), next);
-	assert_true(treatyd_says(&g.d[old], "the lead is given away"));
+	assert_true(treatyd_says(&g.d[old], "leadership transferred"));
 	assert_int_equal(treaty_tcc_try(g.s.t, "deal", "{\"n\":199999}", NULL),
 			 TREATY_OK);
 	assert_int_equal(treaty_commit(tx), TREATY_OK);

@@ -305,7 +305,7 @@ static void test_the_second_of_a_name_ends(void **state)
 	enough = true;
 	assert_int_equal(pthread_join(busy, NULL), 0);
 	assert_int_equal(treatyd_wait(&twin), 1);
-	assert_true(treatyd_said(&twin, "a name of its own"));
+	assert_true(treatyd_said(&twin, "a unique name"));
 	treatyd_remove(&twin);
 }
 

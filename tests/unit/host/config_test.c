@@ -234,7 +234,7 @@ static void test_what_is_out_of_bounds_or_no_number_is_refused(void **state)
 		assert_refused(f, NULL, LIST(bad[i]), NULL, "must be");
 	assert_refused(f, NULL, LIST("--nonsense=1"), NULL, "--nonsense");
 	assert_refused(f, NULL, LIST("file.conf"), NULL, "not a flag");
-	assert_refused(f, NULL, LIST("--retry-max"), NULL, "wants a value");
+	assert_refused(f, NULL, LIST("--retry-max"), NULL, "needs a value");
 	assert_refused(f, NULL, NULL, LIST("TREATY_RETRY_MAX=x"),
 		       "environment");
 	assert_refused(f, NULL, LIST("--config=/nowhere/at.all"), NULL,

@@ -262,7 +262,7 @@ static void test_two_nodes_of_one_name_are_noticed(void **state)
 		(void)watch_lead(twin);
 		(void)poll(NULL, 0, 10);
 	}
-	assert_non_null(strstr(buf_text(&error), "a name of its own"));
+	assert_non_null(strstr(buf_text(&error), "a unique name"));
 	assert_int_equal(watch_refuses(a, &error), OK);
 	buf_fini(&error);
 	watch_free(a);

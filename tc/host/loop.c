@@ -55,9 +55,9 @@ static void break_down(struct loop *l, int err, const char *what,
 /* What is half in it must not be stored. */
 static void lose_turn(struct loop *l)
 {
-	break_down(l, E_NOMEM, "out of memory",
-		   "give the process more, then start again; nothing "
-		   "acknowledged is lost");
+	break_down(
+		l, E_NOMEM, "out of memory",
+		"give the process more memory, then start again; nothing acknowledged is lost");
 }
 
 /* ---- steps ---- */

@@ -107,7 +107,7 @@ void loop_move(struct loop *l, struct bytes next)
 	p->on = true;
 	p->until_ms = l->now_ms + PART_MS;
 	p->over_ms = p->until_ms + l->config->drain_ms;
-	LOG_INFO("giving the lead of the group away", LOG_S("to", p->next));
+	LOG_INFO("transferring leadership", LOG_S("to", p->next));
 }
 
 /* What is unfinished goes on there, so nobody need wait for it here. */

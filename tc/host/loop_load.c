@@ -90,13 +90,12 @@ static int load_row(void *ctx, const struct row *row)
 	if (++ld->all % TICK_ROWS == 0)
 		look_up(ld);
 	if (rc != OK)
-		buf_printf(ld->error,
-			   "a stored row cannot be taken over (%s): table %d, "
-			   "id %llu of transaction %llu; if a newer treatyd "
-			   "wrote it start that one, else restore a backup",
-			   err_name(rc), (int)row->table,
-			   (unsigned long long)row->id,
-			   (unsigned long long)row->gtx);
+		buf_printf(
+			ld->error,
+			"a stored row cannot be loaded (%s): table %d, id %llu of transaction %llu; if a newer treatyd wrote it, start that version; otherwise restore a backup",
+			err_name(rc), (int)row->table,
+			(unsigned long long)row->id,
+			(unsigned long long)row->gtx);
 	return rc;
 }
 
@@ -167,10 +166,10 @@ int loop_load(struct loop *l, struct store *store,
 	loop_read_clocks(l);
 	rc = core_new(&l->core, l->mem, config);
 	if (rc != OK) {
-		buf_printf(error,
-			   "a limit or time of the configuration makes no "
-			   "sense: %s",
-			   err_name(rc));
+		buf_printf(
+			error,
+			"a limit or time in the configuration is invalid: %s",
+			err_name(rc));
 		return rc;
 	}
 	l->port.coordinator = config->coordinator;

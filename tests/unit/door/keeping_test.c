@@ -420,7 +420,7 @@ static void test_a_row_that_cannot_be_read_stops_the_start(void **state)
 		buf_init(&error, &mem_heap);
 		assert_int_not_equal(
 			loop_load(f->loop, store, &core, 0, &error), OK);
-		assert_non_null(strstr(buf_text(&error), "cannot be taken"));
+		assert_non_null(strstr(buf_text(&error), "cannot be loaded"));
 		buf_fini(&error);
 	}
 }

@@ -114,8 +114,7 @@ static int run_help(struct cli *c, int argc, char **argv)
 	print_help(c, buf_text(&name));
 	if (c->out.len > 0)
 		return EXIT_OK;
-	complain("there is no command \"%s\"; see treaty --help",
-		 buf_text(&name));
+	complain("unknown command \"%s\"; see treaty --help", buf_text(&name));
 	return EXIT_USAGE;
 }
 
@@ -130,9 +129,9 @@ static int run_group(struct cli *c, int argc, char **argv)
 		print_help(c, argv[0]);
 		return help ? EXIT_OK : EXIT_USAGE;
 	}
-	complain("there is no command \"%s%s%s\"; see treaty%s%s --help",
-		 argv[0], argc > 1 ? " " : "", argc > 1 ? argv[1] : "",
-		 group ? " " : "", group ? argv[0] : "");
+	complain("unknown command \"%s%s%s\"; see treaty%s%s --help", argv[0],
+		 argc > 1 ? " " : "", argc > 1 ? argv[1] : "", group ? " " : "",
+		 group ? argv[0] : "");
 	return EXIT_USAGE;
 }
 
@@ -179,7 +178,7 @@ int cli_flush(struct cli *c)
 	if (text.len > 0 &&
 	    (fwrite(text.data, 1, text.len, stdout) != text.len ||
 	     fflush(stdout) != 0)) {
-		complain("cannot write the result");
+		complain("cannot write the output");
 		rc = EXIT_FAILED;
 	}
 	buf_clear(&c->out);
@@ -189,7 +188,7 @@ int cli_flush(struct cli *c)
 static int write_out(struct cli *c, int rc)
 {
 	if (buf_error(&c->out) != OK) {
-		complain("out of memory; what was shown is not all");
+		complain("out of memory; the output is incomplete");
 		rc = EXIT_FAILED;
 	}
 	return cli_flush(c) == EXIT_OK ? rc : EXIT_FAILED;

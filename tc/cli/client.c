@@ -196,21 +196,22 @@ static CURLcode set_up(CURL *curl, struct url *u, const struct buf *body,
 static int no_answer(struct cli *c, CURLcode rc, const struct answer *a)
 {
 	const char *why = rc == CURLE_ABORTED_BY_CALLBACK
-				  ? "it was not waited for"
+				  ? "interrupted"
 				  : curl_easy_strerror(rc);
 
 	if (rc == CURLE_URL_MALFORMAT || rc == CURLE_UNSUPPORTED_PROTOCOL) {
-		complain("\"%s\" is not a server; one looks like %s", c->server,
-			 SERVER_DEFAULT);
+		complain("\"%s\" is not a valid server URL; for example: %s",
+			 c->server, SERVER_DEFAULT);
 		return EXIT_USAGE;
 	}
 	if (!c->quiet && a->unknown)
-		complain("no answer from %s (%s): whether it was done is not "
-			 "known; look before asking again",
+		complain("no response from %s (%s): the outcome is unknown; "
+			 "check the current state before you retry",
 			 c->server, why);
 	else if (!c->quiet)
-		complain("cannot reach %s: %s; is treatyd running, and is this "
-			 "its http address? (--server, TREATY_SERVER)",
+		complain("cannot reach %s: %s; check that treatyd is running "
+			 "and that this is its HTTP address (--server, "
+			 "TREATY_SERVER)",
 			 c->server, why);
 	return a->unknown ? EXIT_FAILED : EXIT_UNREACHABLE;
 }
@@ -241,12 +242,13 @@ static int judge(struct cli *c, struct answer *a, bool order)
 		/* A proxy says so of who is behind it. */
 		a->unknown = order && (rc == EXIT_OK || rc == EXIT_FAILED);
 		if (!c->quiet)
-			complain("%s answered %ld without JSON; is it a "
+			complain("%s returned HTTP %ld without JSON; is it a "
 				 "treatyd?%s",
 				 c->server, a->status,
-				 a->unknown ? " Whether it was done is not "
-					      "known; look before asking again"
-					    : "");
+				 a->unknown
+					 ? " The outcome is unknown; check the "
+					   "current state before you retry"
+					 : "");
 		return EXIT_FAILED;
 	}
 	a->unknown = order && a->status == 504;
@@ -259,14 +261,14 @@ static int judge(struct cli *c, struct answer *a, bool order)
 		return rc;
 	complain("%s", detail.len > 0 ? buf_text(&safe) : "refused");
 	if (a->status == 401 && !c->token && !c->cookie)
-		complain(
-			"who asks? `treaty login USER`, or on the machine itself --data-dir of its treatyd (as the user that runs it)");
+		complain("log in with `treaty login USER`; on the "
+			 "coordinator's host, you can instead pass --data-dir "
+			 "as the user that runs treatyd");
 	if (a->status == 401 && a->led && c->token)
-		complain(
-			"%s is a standby, and the leader of its group does not "
-			"know this token: log in (treaty login USER), or use "
-			"one that treaty token create made",
-			c->server);
+		complain("%s is a standby, and the cluster's leader does not "
+			 "accept this token: log in (treaty login USER), or "
+			 "use an API token (treaty token create)",
+			 c->server);
 	if (c->json)
 		answer_pass(c, a);
 	return rc;

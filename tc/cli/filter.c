@@ -25,7 +25,9 @@ static int put_max_age(struct url *u, const char *span)
 	if (!span)
 		return EXIT_OK;
 	if (!parse_span(span, &ms) || ms == 0) {
-		complain("\"%s\" is not a time: 500ms, 30s, 5m, 2h, 1d", span);
+		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
+			 "5m, 2h, 1d",
+			 span);
 		return EXIT_USAGE;
 	}
 	buf_init(&text, u->text.mem);

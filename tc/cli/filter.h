@@ -7,6 +7,8 @@
 
 #include "tc/cli/client.h"
 
+#define TOTAL_MAX 100000 /* the coordinator counts no further */
+
 struct filter {
 	const char *status, *kind, *mode, *application, *resource, *name;
 	const char *business_key, *text, *min_age, *max_age, *limit;

@@ -1,43 +1,40 @@
 #include "tc/cli/help.h"
 
-#define ORDER_HELP                                                              \
-	"  -r, --reason TEXT   why, for the audit log; needed, asked for at "   \
-	"a\n"                                                                   \
-	"                      terminal\n"                                      \
-	"  --revision N        only if it is still this one (tx show --json)\n" \
-	"  --dry-run           only say what would be done\n"                   \
-	"  -y, --yes           do not ask\n"
+#define ORDER_HELP                                                             \
+	"  -r, --reason TEXT   audit log reason (required, or prompted for)\n" \
+	"  --revision N        act only on this revision (tx show --json)\n"   \
+	"  --dry-run           show what would change, and do nothing\n"       \
+	"  -y, --yes           do not ask for confirmation\n"
 
 #define FILTER_HELP                                                            \
-	"  --hung              only those that wait for an operator\n"         \
-	"  --late              only those that are decided, and not carried\n" \
-	"                      out in time (late_after)\n"                     \
-	"  --stopped           only those that an operator stopped\n"          \
-	"  --status STATUS     a name such as RollbackRetrying, or a number\n" \
+	"  --hung              only those that need attention\n"               \
+	"  --late              only overdue ones: phase two has taken\n"       \
+	"                      longer than late_after\n"                       \
+	"  --stopped           only paused ones\n"                             \
+	"  --status STATUS     a name such as RollbackRetrying, or a code\n"   \
 	"  --kind plain|message|saga\n"                                        \
-	"  --mode AT|TCC|XA|SAGA|MSG  with a branch of this mode\n"            \
-	"  --application NAME  begun by it\n"                                  \
+	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"            \
+	"  --application NAME  begun by this application\n"                    \
 	"  --resource ID       with a branch on this resource\n"               \
 	"  --name NAME         with exactly this name\n"                       \
 	"  --business-key TEXT  with exactly this business key\n"              \
-	"  --text TEXT         part of name, application or business key,\n"   \
-	"                      or a whole xid\n"                               \
+	"  --text TEXT         with this text in the name, application or\n"   \
+	"                      business key, or with this xid\n"               \
 	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"    \
 	"  --max-age SPAN      at most this old\n"
 
-#define MANY_HELP                                                              \
-	"\n"                                                                   \
-	"  --all-matching      all that these describe, instead of an "        \
-	"XID:\n" FILTER_HELP                                                   \
-	"  -n, --limit N       at most this many, up to 1000 (100)\n"
+#define MANY_HELP                                                                  \
+	"\n"                                                                       \
+	"  --all-matching      act on all that match these filters:\n" FILTER_HELP \
+	"  -n, --limit N       at most this many, up to 1000 (default: 100)\n"
 
 #define PAGE_HELP                                                              \
-	"  --finished          finished ones, newest first\n"                  \
-	"  --sort number|-number|age  the order\n"                             \
-	"  -n, --limit N       at most this many, up to 1000 (50)\n"           \
-	"  --after CURSOR      the next page\n"                                \
-	"  --all               all pages\n"                                    \
-	"  -q, --quiet         xids only, one a line\n"
+	"  --finished          list completed ones instead, newest first\n"    \
+	"  --sort number|-number|age  sort order\n"                            \
+	"  -n, --limit N       page size, up to 1000 (default: 50)\n"          \
+	"  --after CURSOR      show the next page\n"                           \
+	"  --all               show all pages\n"                               \
+	"  -q, --quiet         print only xids, one per line\n"
 
 /*
  * Also what the shells complete (complete.c), so each option stands on a line
@@ -50,531 +47,484 @@ static const struct {
 	{ "",
 	  "usage: treaty COMMAND …\n"
 	  "\n"
-	  "Operate a Treaty coordinator (treatyd) over its HTTP door.\n"
+	  "Operate a Treaty coordinator (treatyd) through its HTTP API.\n"
 	  "\n"
-	  "  treaty tx list      list transactions, those that hang first\n"
-	  "  treaty tx show      one transaction: branches, errors, dirty "
-	  "rows,\n"
-	  "                      and what to do about it\n"
-	  "  treaty tx watch     follow one to its end, or what changes\n"
+	  "Transactions:\n"
+	  "  treaty tx list      list transactions, those that need attention first\n"
+	  "  treaty tx show      show branches, errors, dirty rows and suggested actions\n"
+	  "  treaty tx watch     follow one transaction, or all changes\n"
 	  "  treaty tx retry, stop, resume, commit, rollback, give-up, delete\n"
-	  "                      order something, of one or of all that match\n"
-	  "  treaty tx resolve   decide about a dirty branch\n"
-	  "  treaty saga         list, show, start, forward, compensate, "
-	  "skip;\n"
-	  "                      complete, refuse: answer a step that waits\n"
-	  "  treaty machine      list, show, put, drop: state machines\n"
-	  "  treaty message      list, show, dead, replay, give-up: messages\n"
-	  "                      and dead letters\n"
-	  "  treaty lock         list, waits, release: row locks\n"
-	  "  treaty agent        list, show: who is connected\n"
-	  "  treaty audit        what operators did, and why\n"
+	  "                      operator actions, on one transaction or in bulk\n"
+	  "  treaty tx resolve   resolve dirty rows or a heuristic XA outcome\n"
+	  "  treaty saga         list, show, start, forward, compensate, skip;\n"
+	  "                      complete, refuse: answer a waiting step\n"
+	  "  treaty machine      list, show, put, drop: saga state machines\n"
+	  "  treaty message      list, show, dead, replay, give-up: messages and\n"
+	  "                      dead letters\n"
 	  "  treaty topic        list, subscribe, unsubscribe\n"
-	  "  treaty key          list, create, revoke: keys of "
-	  "applications\n"
-	  "  treaty webhook      test: does the receiver of alerts answer?\n"
-	  "  treaty group        list, move: the coordinators that share a store\n"
-	  "  treaty store        check, dump, compact, copy: what a treatyd "
-	  "has\n"
-	  "                      that does not run\n"
-	  "  treaty top          a live view, with keys\n"
-	  "  treaty bench        what it can do on its machine\n"
-	  "  treaty login        log in; password, logout, whoami\n"
-	  "  treaty user         list, add, set, remove: who may log in\n"
-	  "  treaty token        list, create, revoke: tokens of programs\n"
-	  "  treaty status       counters, and how many need you\n"
-	  "  treaty ping         is it up and ready?\n"
-	  "  treaty completion   completions for a shell\n"
+	  "  treaty lock         list, waits, release: global locks\n"
 	  "\n"
-	  "Everywhere:\n"
-	  "  -s, --server URL    the coordinator; else TREATY_SERVER, else\n"
-	  "                      " SERVER_DEFAULT "\n"
-	  "  --ca-file FILE      https: who signed its certificate "
-	  "(TREATY_CA_FILE)\n"
+	  "Monitoring:\n"
+	  "  treaty status       counters, latency, and what needs attention\n"
+	  "  treaty top          interactive live view\n"
+	  "  treaty ping         check that the coordinator is ready\n"
+	  "  treaty agent        list, show: connected agents and HTTP participants\n"
+	  "  treaty audit        the audit log\n"
+	  "  treaty webhook      test: send a test alert\n"
+	  "  treaty bench        measure throughput and latency\n"
+	  "\n"
+	  "Administration:\n"
+	  "  treaty login        log in; see also password, logout, whoami\n"
+	  "  treaty user         list, add, set, remove: user accounts\n"
+	  "  treaty token        list, create, revoke: API tokens\n"
+	  "  treaty key          list, create, revoke: application keys\n"
+	  "  treaty group        list, move: cluster nodes and leadership\n"
+	  "  treaty store        check, dump, compact, copy: offline store tools\n"
+	  "  treaty completion   print shell completions\n"
+	  "\n"
+	  "Global options:\n"
+	  "  -s, --server URL    coordinator URL (default: TREATY_SERVER, then\n"
+	  "                      " SERVER_DEFAULT ")\n"
+	  "  --ca-file FILE      CA certificate for HTTPS (TREATY_CA_FILE)\n"
 	  "  --cert FILE, --key FILE\n"
-	  "                      https: our own (TREATY_CERT, TREATY_KEY)\n"
-	  "  --token-file FILE   the token to send; else TREATY_TOKEN, "
-	  "TREATY_TOKEN_FILE,\n"
-	  "                      what treaty login keeps, or the local token\n"
-	  "  --data-dir DIR      address and local token of the treatyd that "
-	  "runs\n"
-	  "                      there; else TREATY_DATA_DIR\n"
-	  "  --json              the coordinator's JSON as it is\n"
-	  "  --no-color          no colours (also: NO_COLOR; never on pipes)\n"
-	  "  -h, --help          about one command\n"
+	  "                      client certificate for HTTPS (TREATY_CERT, TREATY_KEY)\n"
+	  "  --token-file FILE   API token (default: TREATY_TOKEN, TREATY_TOKEN_FILE,\n"
+	  "                      the session of treaty login, then the local token)\n"
+	  "  --data-dir DIR      read the address and local token from this data\n"
+	  "                      directory (TREATY_DATA_DIR)\n"
+	  "  --json              print the coordinator's JSON response\n"
+	  "  --no-color          disable colour (NO_COLOR; always off in pipes)\n"
+	  "  -h, --help          show help for a command\n"
 	  "\n"
-	  "Exit codes: 0 done, 1 failed or outcome unknown, 2 wrong usage,\n"
-	  "3 not found, 4 not reachable, 5 refused, 6 some of many were "
-	  "refused.\n"
+	  "Exit status: 0 success, 1 failure or outcome unknown, 2 usage error,\n"
+	  "3 not found, 4 unreachable, 5 refused, 6 bulk action partly refused.\n"
 	  "See treaty(1).\n" },
-	{ "tx list", "usage: treaty tx list [OPTION …]\n"
-		     "\n"
-		     "List unfinished transactions: those that wait for an "
-		     "operator, then the\n"
-		     "others, oldest first.\n"
-		     "\n" FILTER_HELP PAGE_HELP },
+	{ "tx list",
+	  "usage: treaty tx list [OPTION …]\n"
+	  "\n"
+	  "List active transactions. Those that need attention come first, then the\n"
+	  "others, oldest first.\n"
+	  "\n" FILTER_HELP PAGE_HELP },
 	{ "tx show",
 	  "usage: treaty tx show XID [--undo DSN|@FILE]\n"
 	  "\n"
-	  "Show a transaction: its branches, attempts, last errors, the "
-	  "difference\n"
-	  "of dirty rows, its history, and the commands that help.\n"
-	  "XID may be the number alone.\n"
+	  "Show a transaction: its branches, attempts, errors, dirty rows, history and\n"
+	  "suggested actions. XID may be just the transaction number.\n"
 	  "\n"
-	  "  --undo DSN|@FILE    also what it wrote to this database and may undo\n"
-	  "                      there: the records of agents and of Seata's\n"
-	  "                      clients. The DSN is as agents take it; one with a\n"
-	  "                      password is better in a file\n" },
+	  "  --undo DSN|@FILE    also show its undo records in this database, written\n"
+	  "                      by agents or Seata clients; put a DSN that contains\n"
+	  "                      a password in a file\n" },
 	{ "tx watch",
 	  "usage: treaty tx watch XID [OPTION …]\n"
 	  "       treaty tx watch [OPTION …]\n"
 	  "\n"
-	  "Print the history of a transaction as it grows, to its end; exits "
-	  "with 0\n"
-	  "if it is committed, 7 if it is rolled back, 8 when it hangs. "
-	  "Without an\n"
-	  "XID: what changes among the unfinished ones.\n"
+	  "Follow a transaction until it completes. Exits with 0 if it commits, 7 if it\n"
+	  "rolls back and 8 if it needs attention. Without an XID, prints status changes\n"
+	  "of all active transactions.\n"
 	  "\n"
-	  "  --timeout SPAN      stop watching after this time, with exit code 1\n"
-	  "  --keep              go on watching when it hangs\n" FILTER_HELP },
+	  "  --timeout SPAN      stop watching after this time, with exit status 1\n"
+	  "  --keep              keep watching when it needs attention\n" FILTER_HELP },
 	{ "tx retry",
 	  "usage: treaty tx retry XID [OPTION …]\n"
 	  "       treaty tx retry --all-matching [OPTION …]\n"
 	  "\n"
-	  "Phase two of all branches, or of one, is tried again at once. One\n"
-	  "that hangs is taken up again.\n"
+	  "Retry phase two immediately. This also restarts the retries of a hung\n"
+	  "transaction.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx stop",
 	  "usage: treaty tx stop XID [OPTION …]\n"
 	  "       treaty tx stop --all-matching [OPTION …]\n"
 	  "\n"
-	  "Nothing more is sent to the participants until it is resumed. "
-	  "Answers\n"
-	  "that are under way count.\n"
+	  "Pause a transaction. Nothing is sent to its participants until it is resumed;\n"
+	  "responses to requests in flight are still applied.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx resume",
 	  "usage: treaty tx resume XID [OPTION …]\n"
 	  "       treaty tx resume --all-matching [OPTION …]\n"
 	  "\n"
-	  "Go on with what was stopped.\n"
+	  "Resume a paused transaction.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx commit",
 	  "usage: treaty tx commit XID [OPTION …]\n"
 	  "       treaty tx commit --all-matching [OPTION …]\n"
 	  "\n"
-	  "Commit it on behalf of the program that began it. This is possible\n"
-	  "until it is decided.\n"
+	  "Commit an undecided transaction. Acts for the application that began it.\n"
 	  "\n" ORDER_HELP MANY_HELP },
 	{ "tx rollback",
 	  "usage: treaty tx rollback XID [OPTION …]\n"
 	  "       treaty tx rollback --all-matching [OPTION …]\n"
 	  "\n"
-	  "Roll it back on behalf of the program that began it. This is possible\n"
-	  "until it is decided.\n"
+	  "Roll back an undecided transaction. Acts for the application that began it.\n"
 	  "\n" ORDER_HELP MANY_HELP },
 	{ "tx give-up",
 	  "usage: treaty tx give-up XID [OPTION …]\n"
 	  "       treaty tx give-up --all-matching [OPTION …]\n"
 	  "\n"
-	  "What is not finished counts as done from now on, though nobody has\n"
-	  "confirmed it: look at the data first.\n"
+	  "Force-complete a transaction. Its remaining branches count as done without\n"
+	  "confirmation and its locks are released, so repair the data first.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
 	{ "tx delete",
 	  "usage: treaty tx delete XID [OPTION …]\n"
 	  "       treaty tx delete --all-matching [OPTION …]\n"
 	  "\n"
-	  "Forget a transaction that hangs or is stopped, with its locks. Its\n"
-	  "participants are told nothing.\n"
+	  "Delete a hung or paused transaction. Its locks are released, and its\n"
+	  "participants are not notified.\n"
 	  "\n" ORDER_HELP MANY_HELP },
 	{ "tx resolve",
-	  "usage: treaty tx resolve XID BRANCH WAY [OPTION …]\n"
+	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "\n"
-	  "Decide about a branch whose undo found rows that somebody else has\n"
-	  "changed. Shows them and asks, unless --yes is given.\n"
+	  "Resolve dirty rows or a heuristic XA outcome. Shows the rows that changed\n"
+	  "outside Treaty and asks for confirmation, unless --yes is given.\n"
 	  "\n"
-	  "WAY is one of\n"
-	  "  --give-back         take back only what the branch changed\n"
-	  "  --use-undo          put the values from before the branch back\n"
-	  "  --keep-current      leave the rows as they are\n"
-	  "  --values FILE       write what this JSON says (- reads standard input)\n"
+	  "RESOLUTION is one of\n"
+	  "  --give-back         revert only the branch's own change\n"
+	  "  --use-undo          restore the before image\n"
+	  "  --keep-current      keep the current values (the only choice for XA)\n"
+	  "  --values FILE       write the values in this JSON file (- for stdin)\n"
 	  "\n" ORDER_HELP },
 	{ "saga list",
 	  "usage: treaty saga list [OPTION …]\n"
 	  "\n"
-	  "List unfinished sagas: those that wait for an operator, then the\n"
-	  "others, oldest first.\n"
+	  "List active sagas. Those that need attention come first, then the others,\n"
+	  "oldest first.\n"
 	  "\n" FILTER_HELP PAGE_HELP },
-	{ "saga show", "usage: treaty saga show XID\n"
-		       "\n"
-		       "Show a run: the path it took, its data, its history, "
-		       "and what can be\n"
-		       "done if it hangs.\n" },
+	{ "saga show",
+	  "usage: treaty saga show XID\n"
+	  "\n"
+	  "Show a saga: its tasks, data, history and suggested actions.\n" },
 	{ "saga start",
 	  "usage: treaty saga start MACHINE [OPTION …]\n"
 	  "       treaty saga start --definition FILE [OPTION …]\n"
 	  "\n"
-	  "Start a run of a state machine, or of a definition of its own.\n"
+	  "Start a saga. It runs a deployed state machine or an inline definition.\n"
 	  "\n"
-	  "  --definition FILE   a JSON document (- reads standard input)\n"
-	  "  --version V         of the machine; else the newest\n"
-	  "  -k, --key TEXT      business key: the same key again is the same run\n"
-	  "  -i, --input FILE    a JSON object to begin with\n"
-	  "  --deadline SPAN     undo it after this time: 500ms, 30s, 5m, 2h, 1d\n"
-	  "  -w, --wait SPAN     wait this long for its end, up to 60s\n" },
+	  "  --definition FILE   inline definition, in JSON (- for stdin)\n"
+	  "  --version V         version of the machine (default: the newest)\n"
+	  "  -k, --key TEXT      business key; repeating a key returns the same saga\n"
+	  "  -i, --input FILE    initial data, a JSON object\n"
+	  "  --deadline SPAN     compensate after this time: 500ms, 30s, 5m, 2h, 1d\n"
+	  "  -w, --wait SPAN     wait up to this long for the saga to end (at most 60s)\n" },
 	{ "saga forward",
 	  "usage: treaty saga forward XID [--task N --input JSON] [OPTION …]\n"
 	  "\n"
-	  "Go on now; what hangs is tried again.\n"
+	  "Retry a saga's failing steps or compensations now.\n"
 	  "\n"
-	  "  -t, --task N        this one of its path gets another input\n"
-	  "  --input JSON        that one; @FILE reads a file\n" ORDER_HELP },
-	{ "saga compensate",
-	  "usage: treaty saga compensate XID [OPTION …]\n"
-	  "\n"
-	  "Undo what was done, including what has succeeded.\n"
-	  "\n" ORDER_HELP },
+	  "  -t, --task N        the task whose input is replaced\n"
+	  "  --input JSON        its new input; @FILE reads a file\n" ORDER_HELP },
+	{ "saga compensate", "usage: treaty saga compensate XID [OPTION …]\n"
+			     "\n"
+			     "Roll back a saga by compensating its steps.\n"
+			     "\n" ORDER_HELP },
 	{ "saga skip",
 	  "usage: treaty saga skip XID [--task N] [--result JSON] [OPTION …]\n"
 	  "\n"
-	  "Take what fails as done, and go on.\n"
+	  "Mark a saga's failing tasks as done and continue.\n"
 	  "\n"
-	  "  -t, --task N        only this one of its path\n"
-	  "  --result JSON       as if it had answered this; @FILE reads a "
-	  "file\n" ORDER_HELP },
+	  "  -t, --task N        only this task\n"
+	  "  --result JSON       use this as the task's result; @FILE reads a file\n" ORDER_HELP },
 	{ "saga complete",
 	  "usage: treaty saga complete XID STEP [--result JSON] [OPTION …]\n"
 	  "       treaty saga complete XID --task N …\n"
 	  "\n"
-	  "Answer a step that waits for a person or an event: it is done. The\n"
-	  "first answer counts; the same again is harmless.\n"
+	  "Complete a step that waits for a person or an event. The first answer stands;\n"
+	  "repeating it is harmless.\n"
 	  "\n"
-	  "  -t, --task N        the number of the step in the saga's path\n"
-	  "  --result JSON       the output of the step; @FILE reads a "
-	  "file\n" ORDER_HELP },
+	  "  -t, --task N        the step's task number, as in saga show\n"
+	  "  --result JSON       the step's output; @FILE reads a file\n" ORDER_HELP },
 	{ "saga refuse",
 	  "usage: treaty saga refuse XID STEP [--error NAME] [OPTION …]\n"
 	  "       treaty saga refuse XID --task N …\n"
 	  "\n"
-	  "Answer a step that waits for a person or an event: no. What the saga\n"
-	  "has done is undone, unless its machine catches the error.\n"
+	  "Refuse a step that waits for a person or an event. The saga compensates,\n"
+	  "unless its machine catches the error.\n"
 	  "\n"
-	  "  -t, --task N        the number of the step in the saga's path\n"
-	  "  --error NAME        what the machine catches; else refused\n" ORDER_HELP },
-	{ "machine list", "usage: treaty machine list\n"
-			  "\n"
-			  "List state machines, each version, and how many "
-			  "unfinished runs use it.\n" },
-	{ "machine show", "usage: treaty machine show NAME [--version V]\n"
-			  "\n"
-			  "Print its document.\n"
-			  "\n"
-			  "  --version V         else the newest\n" },
+	  "  -t, --task N        the step's task number, as in saga show\n"
+	  "  --error NAME        error name for the machine to catch (default: refused)\n" ORDER_HELP },
+	{ "machine list",
+	  "usage: treaty machine list\n"
+	  "\n"
+	  "List state machines. Shows each version and its number of active sagas.\n" },
+	{ "machine show",
+	  "usage: treaty machine show NAME [--version V]\n"
+	  "\n"
+	  "Print a state machine's definition.\n"
+	  "\n"
+	  "  --version V         version to print (default: the newest)\n" },
 	{ "machine put",
 	  "usage: treaty machine put FILE\n"
 	  "\n"
-	  "Check a document and keep it, so that runs of it can be started.\n"
-	  "FILE may be - for standard input.\n" },
-	{ "machine drop", "usage: treaty machine drop NAME --version V\n"
-			  "\n"
-			  "Forget a version that no unfinished run uses.\n"
-			  "\n"
-			  "  --version V         needed\n" },
-	{ "message list", "usage: treaty message list [OPTION …]\n"
-			  "\n"
-			  "List unfinished messages: those that wait for an "
-			  "operator, then the\n"
-			  "others, oldest first.\n"
-			  "\n" FILTER_HELP PAGE_HELP },
+	  "Validate and deploy a state machine. FILE may be - for stdin.\n" },
+	{ "machine drop",
+	  "usage: treaty machine drop NAME --version V\n"
+	  "\n"
+	  "Delete a version of a state machine. No active saga may be using it.\n"
+	  "\n"
+	  "  --version V         version to delete (required)\n" },
+	{ "message list",
+	  "usage: treaty message list [OPTION …]\n"
+	  "\n"
+	  "List active messages. Those that need attention come first, then the others,\n"
+	  "oldest first.\n"
+	  "\n" FILTER_HELP PAGE_HELP },
 	{ "message show", "usage: treaty message show XID\n"
 			  "\n"
 			  "Show a message with its deliveries and history.\n" },
 	{ "message dead",
 	  "usage: treaty message dead [--limit N] [--after CURSOR]\n"
 	  "\n"
-	  "List dead letters: deliveries that were refused, or given up.\n"
+	  "List dead letters: deliveries that were refused or ran out of attempts.\n"
 	  "\n"
-	  "  -n, --limit N       about this many, up to 1000 (50)\n"
-	  "  --after CURSOR      the next page\n" },
+	  "  -n, --limit N       approximate page size, up to 1000 (default: 50)\n"
+	  "  --after CURSOR      show the next page\n" },
 	{ "message replay",
 	  "usage: treaty message replay XID BRANCH [OPTION …]\n"
 	  "\n"
-	  "Deliver a dead letter again, now.\n"
+	  "Redeliver a dead letter now.\n"
 	  "\n" ORDER_HELP },
 	{ "message give-up",
 	  "usage: treaty message give-up XID BRANCH [OPTION …]\n"
 	  "\n"
-	  "Never deliver a dead letter: it counts as done.\n"
+	  "Force-complete a dead letter without delivering it.\n"
 	  "\n" ORDER_HELP },
 	{ "lock list",
 	  "usage: treaty lock list [OPTION …]\n"
 	  "\n"
-	  "List row locks, those of the oldest transaction first.\n"
+	  "List global locks, oldest transaction first.\n"
 	  "\n"
-	  "  --resource ID       only of this resource\n"
-	  "  --key TEXT          only with this in the key as it is shown\n"
-	  "  --waited-for        only those that somebody waits for\n"
-	  "  -n, --limit N       about this many, up to 1000 (50)\n"
-	  "  --after CURSOR      the next page\n" },
-	{ "lock waits",
-	  "usage: treaty lock waits\n"
-	  "\n"
-	  "List who waits for whom, over which row: the wait-for graph.\n" },
+	  "  --resource ID       only locks on this resource\n"
+	  "  --key TEXT          only keys that contain this text\n"
+	  "  --waited-for        only locks that have waiters\n"
+	  "  -n, --limit N       approximate page size, up to 1000 (default: 50)\n"
+	  "  --after CURSOR      show the next page\n" },
+	{ "lock waits", "usage: treaty lock waits\n"
+			"\n"
+			"List lock waits: the edges of the wait-for graph.\n" },
 	{ "lock release",
 	  "usage: treaty lock release XID BRANCH KEY [OPTION …]\n"
 	  "\n"
-	  "Let others have a row whose transaction hangs or is stopped: it is "
-	  "not\n"
-	  "protected any more. KEY is as tx show or lock list show it.\n"
+	  "Release a lock of a hung or paused transaction. Other transactions can then\n"
+	  "change the row. Write KEY as tx show or lock list prints it.\n"
 	  "\n" ORDER_HELP },
-	{ "agent list",
-	  "usage: treaty agent list\n"
-	  "\n"
-	  "List who is connected, and the origins that are called.\n" },
+	{ "agent list", "usage: treaty agent list\n"
+			"\n"
+			"List connected agents and HTTP participants.\n" },
 	{ "agent show",
-	  "usage: treaty agent show WHO\n"
+	  "usage: treaty agent show NAME\n"
 	  "\n"
-	  "Show an agent in full. WHO is a peer, an application, an instance,\n"
-	  "an address or a resource.\n" },
-	{ "audit", "usage: treaty audit [OPTION …]\n"
-		   "\n"
-		   "List what operators did, newest first.\n"
-		   "\n"
-		   "  --actor WHO         as it is shown: \"user alice\"\n"
-		   "  --action WHAT       retry, resolve, login, …\n"
-		   "  --xid XID           about this transaction\n"
-		   "  --changes           with what each has changed\n"
-		   "  -n, --limit N       at most this many, up to 1000 (50)\n"
-		   "  --before ID         the next page\n" },
+	  "Show an agent's details. NAME is a peer, application, instance, address or\n"
+	  "resource.\n" },
+	{ "audit",
+	  "usage: treaty audit [OPTION …]\n"
+	  "\n"
+	  "Show the audit log, newest entry first.\n"
+	  "\n"
+	  "  --actor ACTOR       only this actor, such as \"user alice\"\n"
+	  "  --action ACTION     only this action: retry, resolve, login, …\n"
+	  "  --xid XID           only this transaction\n"
+	  "  --changes           also show what each action changed\n"
+	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
+	  "  --before ID         show the next page\n" },
 	{ "topic list", "usage: treaty topic list [TOPIC]\n"
 			"\n"
-			"List the subscribers of a topic, or of all.\n" },
+			"List the subscribers of one topic or all topics.\n" },
 	{ "topic subscribe",
 	  "usage: treaty topic subscribe TOPIC SUBSCRIBER TO\n"
 	  "\n"
-	  "SUBSCRIBER gets what is sent to TOPIC from now on. TO is a URL, or\n"
-	  "msg:NAME for what an agent consumes; it replaces an earlier "
-	  "one.\n" },
+	  "Subscribe to a topic. TO is a URL, or msg:NAME for an agent's consumer; it\n"
+	  "replaces the subscriber's previous destination.\n" },
 	{ "topic unsubscribe",
 	  "usage: treaty topic unsubscribe TOPIC SUBSCRIBER\n"
 	  "\n"
-	  "SUBSCRIBER gets nothing more, except what is under way.\n" },
+	  "Unsubscribe from a topic. Pending deliveries are still made.\n" },
 	{ "login",
 	  "usage: treaty login USER\n"
 	  "\n"
-	  "Log in. The password is asked for, or is the first line of "
-	  "standard\n"
-	  "input. One that was made for the first login must be changed: the "
-	  "new\n"
-	  "one is asked for, too (or is the second line). The session is kept "
-	  "in\n"
-	  "~/.config/treaty/token until it is over, or treaty logout.\n" },
+	  "Log in. Prompts for the password, or reads it from the first line of stdin.\n"
+	  "A one-time password must be changed: the new one is prompted for, or read\n"
+	  "from the second line. The session is kept in ~/.config/treaty/token until it\n"
+	  "expires or you run treaty logout.\n" },
 	{ "password",
 	  "usage: treaty password\n"
 	  "\n"
-	  "Change the password of the user who is logged in; the other sessions\n"
-	  "end. The old and the new one are asked for, or are lines of standard\n"
-	  "input.\n" },
+	  "Change your password and end your other sessions. Prompts for the current and\n"
+	  "the new password, or reads them as lines from stdin.\n" },
 	{ "logout", "usage: treaty logout\n"
 		    "\n"
-		    "End the session of treaty login.\n" },
+		    "End the session that treaty login started.\n" },
 	{ "whoami", "usage: treaty whoami\n"
 		    "\n"
-		    "Show who is logged in, and what that user may do.\n" },
+		    "Show the current identity and its permissions.\n" },
 	{ "user list", "usage: treaty user list\n"
 		       "\n"
-		       "List who may log in.\n" },
+		       "List users.\n" },
 	{ "user add",
 	  "usage: treaty user add NAME [OPTION …]\n"
 	  "\n"
-	  "Make a user. Without --password a one-time password is made and "
-	  "shown;\n"
-	  "it must be changed at the first login.\n"
+	  "Create a user. Without --password, prints a one-time password that must be\n"
+	  "changed at the first login.\n"
 	  "\n"
-	  "  --role ROLE         viewer, operator or admin (viewer)\n"
-	  "  -p, --password      ask for a password, or take a line of "
-	  "standard input\n" },
+	  "  --role ROLE         viewer, operator or admin (default: viewer)\n"
+	  "  -p, --password      prompt for a password, or read it from stdin\n" },
 	{ "user set",
 	  "usage: treaty user set NAME [OPTION …]\n"
 	  "\n"
 	  "Change a user, with immediate effect.\n"
 	  "\n"
 	  "  --role ROLE         viewer, operator or admin\n"
-	  "  --disable           no more logins; sessions end\n"
-	  "  --enable            logins are possible again\n"
-	  "  --reset-password    make a one-time password; sessions end\n"
-	  "  -r, --reason TEXT   why; needed, and kept in the audit log\n" },
-	{ "user remove", "usage: treaty user remove NAME\n"
-			 "\n"
-			 "Remove a user, and end the sessions. Tokens that "
-			 "were made stay.\n" },
-	{ "token list",
-	  "usage: treaty token list\n"
+	  "  --disable           block logins and end the user's sessions\n"
+	  "  --enable            allow logins again\n"
+	  "  --reset-password    issue a one-time password and end the user's sessions\n"
+	  "  -r, --reason TEXT   reason for the audit log (required)\n" },
+	{ "user remove",
+	  "usage: treaty user remove NAME\n"
 	  "\n"
-	  "List the API tokens, without the tokens themselves.\n" },
+	  "Remove a user and end their sessions. Tokens that they created stay valid.\n" },
+	{ "token list", "usage: treaty token list\n"
+			"\n"
+			"List API tokens, without their secrets.\n" },
 	{ "token create",
 	  "usage: treaty token create LABEL --scope SCOPE[,SCOPE] [OPTION …]\n"
 	  "\n"
-	  "Make an API token for a program. It is shown once, here.\n"
+	  "Create an API token. It is shown only once.\n"
 	  "\n"
-	  "  --scope SCOPES      read; operate; admin; service: begin, "
-	  "register,\n"
-	  "                      decide, send, start\n"
-	  "  --expires SPAN      e.g. 30d, at most a year; without it: never\n"
-	  "  -o, --out FILE      write it to this file (mode 600)\n" },
+	  "  --scope SCOPES      read, operate, admin or service (begin, register,\n"
+	  "                      decide, send, start)\n"
+	  "  --expires SPAN      lifetime, such as 30d; at most a year (default: never)\n"
+	  "  -o, --out FILE      write the token to this file (mode 600)\n" },
 	{ "token revoke", "usage: treaty token revoke ID\n"
 			  "\n"
 			  "Revoke an API token, with immediate effect.\n" },
-	{ "webhook test", "usage: treaty webhook test\n"
-			  "\n"
-			  "Send a test to the webhook (webhook_url of treatyd) "
-			  "and say what was\n"
-			  "answered. Exits 1 if that was not 2xx.\n" },
+	{ "webhook test",
+	  "usage: treaty webhook test\n"
+	  "\n"
+	  "Send a test alert to webhook_url. Prints the response, and exits with 1 unless\n"
+	  "its status is 2xx.\n" },
 	{ "group list",
 	  "usage: treaty group [list]\n"
 	  "\n"
-	  "List the coordinators that share a store, which of them leads, and\n"
-	  "whether the store commits to a replica.\n" },
-	{ "group move", "usage: treaty group move NODE\n"
-			"\n"
-			"Let another node of the group lead, and wait until it "
-			"does.\n" },
+	  "List the cluster's nodes. Also shows the leader, and whether the store commits\n"
+	  "to a replica.\n" },
+	{ "group move",
+	  "usage: treaty group move NODE\n"
+	  "\n"
+	  "Transfer leadership to another node. Waits until that node is the leader.\n" },
 	{ "key list",
 	  "usage: treaty key list [APPLICATION]\n"
 	  "\n"
-	  "List the keys of an application (never their secrets), or all\n"
-	  "applications that have one or are connected.\n" },
+	  "List an application's keys, without their secrets. Without APPLICATION, lists\n"
+	  "the applications that have a key or are connected.\n" },
 	{ "key create",
 	  "usage: treaty key create APPLICATION [OPTION …]\n"
 	  "\n"
-	  "Make a key by which the agents of an application prove who they "
-	  "are;\n"
-	  "from then on they must. An application has two at most: make the\n"
-	  "second, give it to every process, revoke the first. The secret is\n"
-	  "shown once, here.\n"
+	  "Create an application key. Once an application has a key, its agents must\n"
+	  "authenticate with one. The secret is shown only once. An application has at\n"
+	  "most two keys; to rotate, create the second, deploy it to every process, then\n"
+	  "revoke the first.\n"
 	  "\n"
-	  "  -o, --out FILE      write it there, for nobody else to read\n"
-	  "  --resources LIST    only these, with commas: db1,msg:*\n"
-	  "  --own-transactions  it may end only what it began itself\n"
-	  "  --expires SPAN      valid for this long: 12h, 30d\n"
-	  "  -r, --reason TEXT   for the audit log\n" },
+	  "  -o, --out FILE      write the key to this file (mode 600)\n"
+	  "  --resources LIST    allow only these resources: db1,msg:*\n"
+	  "  --own-transactions  allow it to end only transactions that it began\n"
+	  "  --expires SPAN      lifetime: 12h, 30d\n"
+	  "  -r, --reason TEXT   reason for the audit log\n" },
 	{ "key revoke",
 	  "usage: treaty key revoke APPLICATION KEY [--allow-unsigned]\n"
 	  "\n"
-	  "The key is no longer valid; agents that used it are disconnected at\n"
-	  "once. Make another one before you revoke the last one.\n"
+	  "Revoke an application key. Agents that use it are disconnected immediately.\n"
+	  "Create a replacement before you revoke the last key.\n"
 	  "\n"
-	  "  --allow-unsigned  also the last one: then agents need no key to be\n"
-	  "                    this application\n" },
+	  "  --allow-unsigned    revoke even the last key; any agent can then act as\n"
+	  "                      this application\n" },
 	{ "store check",
 	  "usage: treaty store check [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Would treatyd start with this store? Every page and row is checked, "
-	  "and\n"
-	  "whether the rows contradict each other. Nothing is changed. Exits "
-	  "with 1\n"
-	  "if there is a problem.\n"
+	  "Check that treatyd can start with a store. Verifies every page and row, and\n"
+	  "that the rows are consistent. Changes nothing; exits with 1 on any problem.\n"
 	  "\n"
-	  "  --data-dir DIR      the folder of a treatyd that is not running\n" },
+	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
 	{ "store dump",
 	  "usage: treaty store dump [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Print the store as lines of JSON. Passwords, tokens, keys,\n"
-	  "participants' URLs and headers, and business data are never in it.\n"
+	  "Print a store as JSON lines. Passwords, tokens, keys, participants' URLs and\n"
+	  "headers, and business data are omitted.\n"
 	  "\n"
-	  "  --data-dir DIR      the folder of a treatyd that is not running\n"
-	  "  --xid XID           only what is about this transaction\n" },
+	  "  --data-dir DIR      data directory of a stopped treatyd\n"
+	  "  --xid XID           only this transaction\n" },
 	{ "store compact",
 	  "usage: treaty store compact [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Write the file anew, without the gaps that finished transactions "
-	  "left.\n"
-	  "Needs room for both.\n"
+	  "Rewrite a store to reclaim free space. Needs disk space for both copies.\n"
 	  "\n"
-	  "  --data-dir DIR      the folder of a treatyd that is not running\n" },
+	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
 	{ "store copy",
 	  "usage: treaty store copy FROM TO [--password-file FILE]\n"
 	  "\n"
-	  "Copy everything into a new store: unfinished work, users, keys, what "
-	  "is\n"
-	  "finished, and the audit log. FROM and TO are data directories or\n"
-	  "databases, postgresql://USER@HOST/DATABASE or mysql://…, and no "
-	  "treatyd\n"
-	  "may be at work on them. Afterwards start treatyd with TO only.\n"
+	  "Copy a store into a new one: active transactions, users, keys, the archive and\n"
+	  "the audit log. FROM and TO are data directories or database URLs\n"
+	  "(postgresql://USER@HOST/DATABASE or mysql://…). No treatyd may be running on\n"
+	  "either. Afterwards, start treatyd with TO only.\n"
 	  "\n"
-	  "  --password-file FILE  of the database's user\n" },
+	  "  --password-file FILE  password of the database user\n" },
 	{ "top",
 	  "usage: treaty top [OPTION …]\n"
 	  "\n"
-	  "A live view of what is unfinished: those that hang first. The keys "
-	  "are\n"
-	  "shown at the bottom. Without a terminal it is printed once.\n"
+	  "Show a live view of active transactions. Those that need attention come first,\n"
+	  "and the bottom line lists the keys. Without a terminal, prints once.\n"
 	  "\n"
-	  "  --hung              begin with only those that wait for an "
-	  "operator\n"
-	  "  --text TEXT         begin with those with this in their name\n"
-	  "  --interval SPAN     between refreshes: 500ms, 2s (1s)\n"
-	  "  --once              print it once\n" },
+	  "  --hung              show only transactions that need attention\n"
+	  "  --text TEXT         show only transactions that match this text\n"
+	  "  --interval SPAN     refresh interval: 500ms, 2s (default: 1s)\n"
+	  "  --once              print once and exit\n" },
 	{ "bench",
 	  "usage: treaty bench [OPTION …]\n"
 	  "\n"
-	  "Measure what a coordinator can do on its machine. This process "
-	  "begins\n"
-	  "transactions and plays their participants, all named "
-	  "treaty-bench; at the\n"
-	  "end none may be unfinished, and no lock held. A coordinator that "
-	  "others\n"
-	  "use is left alone.\n"
+	  "Measure a coordinator's throughput and latency. This process begins the\n"
+	  "transactions and acts as their participants, all named treaty-bench. At the\n"
+	  "end it verifies that no transaction is active and no lock is held. It refuses\n"
+	  "to run against a coordinator that is in use.\n"
 	  "\n"
-	  "  -m, --mode LIST     empty, at, tcc, xa, message, saga, rollback,\n"
-	  "                      hot-row; several with commas, or all (at)\n"
-	  "  -c, --clients N     connections (64)\n"
-	  "  --in-flight N       transactions of each at the same time (8;\n"
-	  "                      with HTTP 1)\n"
-	  "  -b, --branches N    of each transaction; steps of a saga (1)\n"
-	  "  --rate N            begin so many a second, whether the last ones\n"
-	  "                      have ended or not; else as fast as they end\n"
-	  "  -d, --duration SPAN  of each mode: 500ms, 30s, 5m (5s)\n"
-	  "  --deferred          the begin travels with the first branch\n"
-	  "  --unfinished N      beside so many that stay undecided\n"
-	  "  --door agents|http|seata  by which interface (agents)\n"
-	  "  --listen ADDRESS    HTTP: where treatyd finds the participants\n"
-	  "                      (127.0.0.1:7099); its http_targets must allow "
-	  "it\n"
-	  "  --agents ADDRESS    the agents' door, tcp://host:port or "
-	  "ipc:///path;\n"
-	  "                      else what the data directory says, else port "
-	  "7090\n"
-	  "  --seata ADDRESS     the door for Seata's clients, tcp://host:port; "
-	  "else\n"
-	  "                      what the data directory says\n"
-	  "  --agent-key FILE    a key of the application treaty-bench, if it "
-	  "needs\n"
-	  "                      one: treaty key create treaty-bench --out FILE\n"
-	  "  --in-use            also if others use it\n"
-	  "  --html FILE         write a page with plots, too\n" },
+	  "  -m, --mode LIST     empty, at, tcc, xa, message, saga, rollback, hot-row;\n"
+	  "                      a comma-separated list, or all (default: at)\n"
+	  "  -c, --clients N     connections (default: 64)\n"
+	  "  --in-flight N       concurrent transactions per connection (default: 8;\n"
+	  "                      1 over HTTP)\n"
+	  "  -b, --branches N    branches per transaction, or saga steps (default: 1)\n"
+	  "  --rate N            open loop: begin N transactions per second (default:\n"
+	  "                      closed loop, as fast as they complete)\n"
+	  "  -d, --duration SPAN  time per mode: 500ms, 30s, 5m (default: 5s)\n"
+	  "  --deferred          send the begin together with the first branch\n"
+	  "  --unfinished N      keep N undecided transactions open during the run\n"
+	  "  --door agents|http|seata  protocol to measure (default: agents)\n"
+	  "  --listen ADDRESS    HTTP: address on which to serve the participants\n"
+	  "                      (default: 127.0.0.1:7099); http_targets must allow it\n"
+	  "  --agents ADDRESS    agent listener, tcp://host:port or ipc:///path\n"
+	  "                      (default: from the data directory, then port 7090)\n"
+	  "  --seata ADDRESS     Seata listener, tcp://host:port (default: from the\n"
+	  "                      data directory)\n"
+	  "  --agent-key FILE    key of the application treaty-bench, if required:\n"
+	  "                      treaty key create treaty-bench --out FILE\n"
+	  "  --in-use            run even if the coordinator is in use\n"
+	  "  --html FILE         also write an HTML report with plots\n" },
 	{ "status",
 	  "usage: treaty status\n"
 	  "\n"
-	  "Show the coordinator's state and counters, how long things "
-	  "take, and\n"
-	  "what is unfinished by status and age.\n" },
+	  "Show the coordinator's state, counters and latency. Also counts active\n"
+	  "transactions by status and age.\n" },
 	{ "ping",
 	  "usage: treaty ping\n"
 	  "\n"
-	  "Exit 0 if the coordinator takes work, 1 if it is starting or\n"
-	  "stopping, 4 if it cannot be reached.\n" },
+	  "Check that the coordinator is ready. Exits with 0 if it is, 1 if it is starting\n"
+	  "or stopping, and 4 if it is unreachable.\n" },
 	{ "completion",
 	  "usage: treaty completion bash|zsh|fish\n"
 	  "\n"
-	  "Print completions for the shell.\n"
+	  "Print shell completions.\n"
 	  "  in ~/.bashrc:  source <(treaty completion bash)\n"
-	  "  in ~/.zshrc, behind compinit:  source <(treaty completion zsh)\n"
-	  "  in ~/.config/fish/config.fish:  treaty completion fish | "
-	  "source\n" },
+	  "  in ~/.zshrc, after compinit:  source <(treaty completion zsh)\n"
+	  "  in ~/.config/fish/config.fish:  treaty completion fish | source\n" },
 };
 
 size_t help_pages(void)

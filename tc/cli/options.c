@@ -44,7 +44,7 @@ static int take_option(const char *command, struct args *a,
 		return usage(command, "unknown option", arg);
 	if (o->flag) {
 		*o->flag = true;
-		return equals ? usage(command, "no value belongs to", arg)
+		return equals ? usage(command, "unexpected value for", arg)
 			      : EXIT_OK;
 	}
 	if (equals)
@@ -52,7 +52,7 @@ static int take_option(const char *command, struct args *a,
 	else if (*i + 1 < a->argc)
 		*o->value = a->argv[++*i];
 	else
-		return usage(command, "a value is missing behind", arg);
+		return usage(command, "missing value for", arg);
 	return EXIT_OK;
 }
 
@@ -136,7 +136,7 @@ int args_parse(struct cli *c, const char *command, struct args *a)
 	}
 	take_global(c, &g);
 	if (rc == EXIT_OK && !c->help && a->n_words < a->words_min)
-		rc = usage(command, "an argument is missing", "");
+		rc = usage(command, "missing argument", "");
 	if (rc != EXIT_OK || c->help)
 		return rc;
 	return a->anonymous ? find_server(c) : find_credentials(c);

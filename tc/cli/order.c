@@ -44,7 +44,8 @@ void order_text(struct order *o, const char *key, const char *value)
 
 static int nobody(const struct order *o, const char *option)
 {
-	complain("there is nobody to ask: give %s; see treaty %s --help",
+	complain("cannot ask for confirmation without a terminal: pass %s; see "
+		 "treaty %s --help",
 		 option, o->command);
 	return EXIT_USAGE;
 }
@@ -70,15 +71,15 @@ int order_reason(struct order *o)
 	if (o->reason && *o->reason)
 		return EXIT_OK;
 	if (!isatty(STDIN_FILENO)) {
-		complain("--reason TEXT is needed: it stands in the audit log, "
-			 "and who reads that will want to know why");
+		complain("--reason TEXT is required; it is recorded in the "
+			 "audit log");
 		return EXIT_USAGE;
 	}
 	if (cli_flush(o->cli) != EXIT_OK)
 		return EXIT_FAILED;
 	(void)fputs("Reason: ", stderr);
 	if (!read_line(line, (int)sizeof line)) {
-		complain("no reason was given, nothing was done");
+		complain("no reason given; nothing was done");
 		return EXIT_FAILED;
 	}
 	o->reason = arena_text(&o->cli->arena, bytes_of(line));
@@ -97,7 +98,7 @@ int order_confirm(struct order *o, const char *question)
 		return EXIT_FAILED;
 	(void)fprintf(stderr, "%s Type yes: ", question);
 	if (!read_line(line, (int)sizeof line) || strcmp(line, "yes") != 0) {
-		complain("nothing was done");
+		complain("cancelled; nothing was done");
 		return EXIT_FAILED;
 	}
 	return EXIT_OK;
@@ -162,7 +163,7 @@ static void print_would(struct order *o, const cJSON *answer)
 	put_safe(&c->out, json_string(answer, "xid"));
 	buf_put_text(&c->out, " is ");
 	put_safe(&c->out, json_string(answer, "status"));
-	buf_printf(&c->out, "; to %s it would make it ", o->what);
+	buf_printf(&c->out, "; %s would make it ", o->what);
 	put_safe(&c->out, json_string(after, "status"));
 	buf_put_text(&c->out, ":\n");
 	order_print(c, answer);
@@ -198,8 +199,8 @@ static int preview(struct order *o)
 
 static const char *outcome(const cJSON *answer)
 {
-	return json_flag(answer, "finished") ? " has finished: "
-	       : json_flag(answer, "hung")   ? " still hangs: "
+	return json_flag(answer, "finished") ? " has completed: "
+	       : json_flag(answer, "hung")   ? " still needs attention: "
 					     : " is now ";
 }
 
@@ -230,7 +231,7 @@ static int look_first(struct order *o)
 	if (rc != EXIT_OK || o->dry_run)
 		return rc;
 	buf_init(&question, &o->cli->arena.as_mem);
-	buf_printf(&question, "%c%s?", o->what[0] - 'a' + 'A', o->what + 1);
+	buf_printf(&question, "Proceed with %s?", o->command);
 	return order_confirm(o, buf_text(&question));
 }
 

@@ -97,7 +97,7 @@ int screen_open(struct screen *s, bool color)
 	resized = paused = quit = 0;
 	if (take(s) == 0)
 		return EXIT_OK;
-	complain("this terminal cannot be read: %s", strerror(errno));
+	complain("cannot read from the terminal: %s", strerror(errno));
 	return EXIT_FAILED;
 }
 

@@ -92,7 +92,7 @@ const char *read_password(struct cli *c, const char *prompt)
 				   : read_line(c, STDIN_FILENO);
 
 	if (!text)
-		complain("no password was given");
+		complain("no password given");
 	return text;
 }
 
@@ -102,12 +102,12 @@ const char *read_new_password(struct cli *c, const char *prompt)
 
 	if (!first || !isatty(STDIN_FILENO))
 		return first;
-	second = read_password(c, "once more: ");
+	second = read_password(c, "repeat password: ");
 	if (!second)
 		return NULL;
 	if (strcmp(first, second) == 0)
 		return first;
-	complain("that was not the same twice");
+	complain("the passwords do not match");
 	return NULL;
 }
 

@@ -60,8 +60,8 @@ int read_object(const char *file, struct buf *out)
 		return rc;
 	buf_init(&why, out->mem);
 	json_explain(&why, buf_bytes(out));
-	complain("%s is not a JSON object%s%s; treaty(1) shows one", file,
-		 why.len ? ": " : "", buf_text(&why));
+	complain("%s is not a JSON object%s%s; see treaty(1) for an example",
+		 file, why.len ? ": " : "", buf_text(&why));
 	buf_fini(&why);
 	return EXIT_USAGE;
 }

@@ -148,12 +148,12 @@ static const char *env(const char *name)
 static int no_server(const char *path)
 {
 	if (access(path, R_OK) == 0)
-		complain("%s: this treatyd lets no operators in (http_listen "
-			 "is off)",
-			 path);
+		complain(
+			"%s: this treatyd has no HTTP API (http_listen is off)",
+			path);
 	else
-		complain("%s: %s; treatyd writes it when it has started, and "
-			 "removes it at the end: its log says how far it is",
+		complain("%s: %s; this file exists only while treatyd is "
+			 "running: check its log",
 			 path, strerror(errno));
 	return EXIT_UNREACHABLE;
 }
@@ -248,7 +248,8 @@ static int from_file(struct cli *c, const char *path)
 	c->token = first_word(c, read_text(c, path));
 	if (c->token)
 		return EXIT_OK;
-	complain("%s: %s", path, errno ? strerror(errno) : "there is no token");
+	complain("%s: %s", path,
+		 errno ? strerror(errno) : "the file contains no token");
 	return EXIT_USAGE;
 }
 

@@ -188,7 +188,7 @@ static int serve(struct load *l, struct conn *c)
 			on_command(l, c, &m);
 		else if (m.type == MSG_BYE)
 			return load_fail(l, E_CLOSED,
-					 "treatyd ends the connection: %.*s",
+					 "treatyd closed the connection: %.*s",
 					 (int)m.text.len,
 					 (const char *)m.text.data);
 	}
@@ -196,8 +196,7 @@ static int serve(struct load *l, struct conn *c)
 		rc = conn_push(c);
 	return rc == E_AGAIN || rc == OK
 		       ? OK
-		       : load_fail(l, rc,
-				   "the connection to treatyd is lost (%s)",
+		       : load_fail(l, rc, "lost the connection to treatyd (%s)",
 				   err_name(rc));
 }
 
@@ -278,7 +277,7 @@ static int prove(struct load *l, struct conn *c, const struct msg *hello,
 		rc = proof_answer(&proof, &c->arena, buf_bytes(&body), m, &why);
 	if (rc == OK) {
 		conn_put_body(c, hello->id, buf_bytes(&proof.answer));
-		why = "there is no answer to the signed hello";
+		why = "no response to the signed hello";
 		rc = await(c, m);
 	}
 	if (rc == OK && m->type == MSG_WELCOME)
@@ -312,7 +311,8 @@ static int hello(struct load *l, struct conn *c, size_t i)
 	conn_put(c, &ours);
 	rc = await(c, &m);
 	if (rc != OK)
-		return load_fail(l, rc, "%s does not answer as a treatyd (%s)",
+		return load_fail(l, rc,
+				 "%s does not respond like a treatyd (%s)",
 				 l->plan->agents, err_name(rc));
 	if (m.type == MSG_CHALLENGE)
 		rc = prove(l, c, &ours, &m);
@@ -320,11 +320,12 @@ static int hello(struct load *l, struct conn *c, size_t i)
 		return rc;
 	if (m.type != MSG_WELCOME)
 		return load_fail(l, E_DENIED,
-				 "treatyd does not let us in: %.*s",
+				 "treatyd refused the connection: %.*s",
 				 (int)m.text.len, (const char *)m.text.data);
 	if (l->plan->deferred && m.level < LEVEL_DEFERRED)
-		return load_fail(l, E_VERSION,
-				 "this treatyd is too old for --deferred");
+		return load_fail(
+			l, E_VERSION,
+			"this treatyd does not support --deferred; upgrade it");
 	a->ping_us = m.heartbeat_ms ? m.heartbeat_ms * 1000 : PING_US;
 	buf_clear(&l->coordinator);
 	buf_put(&l->coordinator, m.coordinator);
@@ -344,7 +345,8 @@ static int connect_one(struct load *l, size_t i)
 	if (rc != OK)
 		return load_fail(
 			l, rc,
-			"\"%s\" is not an agents' door; one looks like tcp://127.0.0.1:7090 or ipc:///run/treaty/agents",
+			"\"%s\" is not an agent listener address; for example: "
+			"tcp://127.0.0.1:7090 or ipc:///run/treaty/agents",
 			l->plan->agents);
 	rc = hello(l, c, i);
 	if (rc == OK && epoll_ctl(a->epoll, EPOLL_CTL_ADD, c->fd, &ev) != 0)
@@ -382,10 +384,11 @@ static int put_machine(struct load *l)
 	} while (rc == OK && m.type == MSG_COMMAND);
 	buf_fini(&text);
 	if (rc != OK || m.err != 0)
-		return load_fail(l, rc != OK ? rc : E_INVALID,
-				 "cannot put the saga's machine: %.*s",
-				 rc == OK ? (int)m.text.len : 0,
-				 rc == OK ? (const char *)m.text.data : "");
+		return load_fail(
+			l, rc != OK ? rc : E_INVALID,
+			"cannot deploy the benchmark's state machine: %.*s",
+			rc == OK ? (int)m.text.len : 0,
+			rc == OK ? (const char *)m.text.data : "");
 	return OK;
 }
 
@@ -426,7 +429,8 @@ static int agents_open(struct load *l)
 	}
 	a->conns = mem_array(&mem_heap, l->plan->clients, sizeof *a->conns);
 	if (!a->conns || a->epoll < 0)
-		return load_fail(l, E_NOMEM, "out of memory, or of files");
+		return load_fail(l, E_NOMEM,
+				 "out of memory or file descriptors");
 	for (; a->n < l->plan->clients && rc == OK; a->n++) {
 		conn_init(&a->conns[a->n]);
 		rc = connect_one(l, a->n);

@@ -361,7 +361,9 @@ static int http_turn(struct load *l, uint64_t wait_us)
 		} else if (rc != OK) {
 			rc = load_fail(
 				l, rc,
-				"a connection to treatyd is lost (%s); it takes http_connections_max (256) of them, and this wants %zu",
+				"lost a connection to treatyd (%s); it accepts "
+				"http_connections_max (default 256) "
+				"connections, and this run needs %zu",
 				err_name(rc), h->n);
 		}
 	}
@@ -388,7 +390,7 @@ static int ask_alone(struct load *l, const char *method, const char *path,
 		rc = poll(&p, 1, ANSWER_MS) > 0 ? conn_fill(&c->conn)
 						: E_TIMEOUT;
 	if (rc != OK)
-		return load_fail(l, rc, "%s does not answer (%s)",
+		return load_fail(l, rc, "%s does not respond (%s)",
 				 l->plan->http, err_name(rc));
 	if (m.head.len > 9 && m.head.data[9] == '2')
 		return OK;
@@ -427,7 +429,8 @@ static int listen_there(struct load *l)
 	if (h->listens < 0)
 		return load_fail(
 			l, errno == EINVAL ? E_INVALID : E_IO,
-			"cannot listen on %s for treatyd's calls: %s; --listen HOST:PORT takes another address",
+			"cannot listen on %s for treatyd's calls: %s; choose "
+			"another address with --listen HOST:PORT",
 			l->plan->listen, strerror(errno));
 	if (epoll_ctl(h->epoll, EPOLL_CTL_ADD, h->listens, &ev) != 0)
 		return load_fail(l, E_IO, "epoll: %s", strerror(errno));
@@ -453,7 +456,8 @@ static int http_open(struct load *l)
 	h->epoll = epoll_create1(EPOLL_CLOEXEC);
 	h->callers = mem_array(&mem_heap, l->n_places, sizeof *h->callers);
 	if (!h->callers || h->epoll < 0)
-		return load_fail(l, E_NOMEM, "out of memory, or of files");
+		return load_fail(l, E_NOMEM,
+				 "out of memory or file descriptors");
 	rc = write_parts(l);
 	if (rc == OK)
 		rc = listen_there(l);

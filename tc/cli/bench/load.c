@@ -137,7 +137,8 @@ void load_answered(struct load *l, size_t place, const struct load_answer *a)
 		return;
 	}
 	if (!p->xid[0]) {
-		(void)load_fail(l, E_CORRUPT, "a begin without an xid");
+		(void)load_fail(l, E_CORRUPT,
+				"the response to a begin has no xid");
 		return;
 	}
 	if (p->step == STEP_BRANCH)

@@ -84,8 +84,8 @@ static const struct plot {
 	const char *title;
 	double (*values[2])(const struct moment *m);
 } plots[] = {
-	{ "Transactions a second", { rate_of, NULL } },
-	{ "Until decided, ms: <b class=a>half</b>, <b class=b>99 %</b>",
+	{ "Transactions per second", { rate_of, NULL } },
+	{ "Latency to the decision, ms: <b class=a>p50</b>, <b class=b>p99</b>",
 	  { half_of, most_of } },
 	{ "CPU time of treatyd, % of a core", { cpu_of, NULL } },
 	{ "Memory of treatyd, MB", { memory_of, NULL } },
@@ -186,7 +186,7 @@ static void put_row(struct buf *out, const struct outcome *o)
 	if (is_clean(o))
 		buf_put_text(out, "<td>clean\n");
 	else
-		buf_printf(out, "<td class=bad>%llu unfinished, %llu locks\n",
+		buf_printf(out, "<td class=bad>%llu active, %llu locks\n",
 			   (unsigned long long)o->left.unfinished,
 			   (unsigned long long)o->left.locks);
 }
@@ -199,30 +199,32 @@ void report_page(struct buf *out, const char *server, const struct outcome *all,
 	buf_put_text(out, head);
 	buf_put_text(out, "<p>");
 	put_html(out, bytes_of(server));
-	buf_printf(out, ", by the %s door: %zu clients, %zu at once each",
-		   p->agents  ? "agents'"
-		   : p->seata ? "Seata clients'"
+	buf_printf(out, ", %s protocol: %zu clients, %zu in flight each",
+		   p->agents  ? "agent"
+		   : p->seata ? "Seata"
 			      : "HTTP",
 		   p->clients, p->in_flight);
 	if (p->rate > 0)
-		buf_printf(out, ", %llu begun a second",
+		buf_printf(out, ", target rate %llu tx/s",
 			   (unsigned long long)p->rate);
 	if (all[0].held > 0)
-		buf_printf(out, ", beside %llu undecided ones",
+		buf_printf(out, ", with %llu undecided transactions open",
 			   (unsigned long long)all[0].held);
-	buf_put_text(out,
-		     "\n<div class=scroll><table>\n<tr><th>Mode<th>Branches"
-		     "<th>tx/s<th>half, ms<th>99 %, ms<th>99.9 %, ms"
-		     "<th>longest, ms<th>CPU, µs/tx<th>syncs/tx"
-		     "<th>memory, MB<th>audit\n");
+	buf_put_text(out, "\n"
+			  "<div class=scroll><table>\n"
+			  "<tr><th>Mode<th>Branches<th>tx/s<th>p50, ms<th>p99, "
+			  "ms<th>p99.9, ms<th>max, ms<th>CPU, "
+			  "µs/tx<th>fsyncs/tx<th>memory, MB<th>audit\n");
 	for (size_t i = 0; i < n; i++)
 		put_row(out, &all[i]);
 	buf_put_text(out, "</table></div>\n");
 	for (size_t i = 0; i < n; i++) {
 		buf_printf(out, "<h2>%s</h2>\n", mode_name(all[i].plan.mode));
 		if (all[i].refused > 0) {
-			buf_printf(out, "<p class=bad>%llu were refused: ",
-				   (unsigned long long)all[i].refused);
+			buf_printf(
+				out,
+				"<p class=bad>%llu transactions were refused: ",
+				(unsigned long long)all[i].refused);
 			put_html(out, buf_bytes(&all[i].why));
 			buf_put_text(out, "</p>\n");
 		}

@@ -75,25 +75,27 @@ static void print_notes(struct cli *c, const struct outcome *o)
 
 	if (held_bytes(o) >= 0)
 		buf_printf(&c->out,
-			   "%s: beside %llu undecided ones, for each of which "
-			   "treatyd grew by %.0f bytes\n",
+			   "%s: with %llu undecided transactions open, using "
+			   "%.0f bytes of treatyd's memory each\n",
 			   mode, (unsigned long long)o->held, held_bytes(o));
 	if (o->refused > 0) {
-		buf_printf(&c->out, "%s: %llu were refused a branch: ", mode,
-			   (unsigned long long)o->refused);
+		buf_printf(&c->out,
+			   "%s: %llu transactions were refused a branch: ",
+			   mode, (unsigned long long)o->refused);
 		put_safe(&c->out, buf_bytes(&o->why));
 		buf_put_char(&c->out, '\n');
 	}
 	if (o->late > o->plan.rate / 20)
-		buf_printf(&c->out,
-			   "%s: %llu that were due had not begun at the end: "
-			   "this is more than it can do\n",
-			   mode, (unsigned long long)o->late);
+		buf_printf(
+			&c->out,
+			"%s: %llu scheduled transactions had not begun by the "
+			"end: the coordinator cannot sustain this rate\n",
+			mode, (unsigned long long)o->late);
 	if (is_clean(o))
 		return;
 	paint(c, PAINT_RED);
 	buf_printf(&c->out,
-		   "%s: %llu transactions are unfinished, %llu locks held; "
+		   "%s: %llu transactions are still active, %llu locks held; "
 		   "see treaty tx list --application " LOAD_NAME,
 		   mode, (unsigned long long)o->left.unfinished,
 		   (unsigned long long)o->left.locks);
@@ -103,18 +105,18 @@ static void print_notes(struct cli *c, const struct outcome *o)
 
 void report_text(struct cli *c, const struct outcome *all, size_t n)
 {
-	static const char *const heads[] = { "MODE",    "BRANCHES", "TX/S",
-					     "HALF",    "99 %",     "99.9 %",
-					     "LONGEST", "CPU/TX",   "SYNCS/TX",
+	static const char *const heads[] = { "MODE",  "BRANCHES", "TX/S",
+					     "p50",   "p99",      "p99.9",
+					     "MAX",   "CPU/TX",   "FSYNCS/TX",
 					     "MEMORY" };
 	const struct load_plan *p = &all[0].plan;
 	struct table t;
 	bool clean = true;
 
-	buf_printf(&c->out, "%zu %s, %zu at once each", p->clients,
+	buf_printf(&c->out, "%zu %s, %zu in flight each", p->clients,
 		   p->clients == 1 ? "client" : "clients", p->in_flight);
 	if (p->rate > 0)
-		buf_printf(&c->out, ", %llu begun a second",
+		buf_printf(&c->out, ", target rate %llu tx/s",
 			   (unsigned long long)p->rate);
 	if (p->deferred)
 		buf_put_text(&c->out, ", deferred begin");
@@ -130,7 +132,7 @@ void report_text(struct cli *c, const struct outcome *all, size_t n)
 	}
 	if (clean)
 		buf_put_text(&c->out,
-			     "audit: nothing is unfinished, no lock is held\n");
+			     "audit: no active transactions, no locks held\n");
 }
 
 /* ---- for programs ---- */

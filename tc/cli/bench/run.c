@@ -59,9 +59,10 @@ static int check_same(struct cli *c, struct load *l)
 	name = json_string(a.json, "coordinator");
 	if (rc == EXIT_OK && l->coordinator.len > 0 &&
 	    !bytes_equal(name, buf_bytes(&l->coordinator))) {
-		complain(
-			"%s belongs to the coordinator %s, and %s to another one; give --agents and --server of the same",
-			l->plan->agents, buf_text(&l->coordinator), c->server);
+		complain("%s belongs to the coordinator %s, and %s to a "
+			 "different one; point --agents and --server at the "
+			 "same coordinator",
+			 l->plan->agents, buf_text(&l->coordinator), c->server);
 		rc = EXIT_USAGE;
 	}
 	answer_free(&a);
@@ -128,9 +129,9 @@ static int sweep_before(struct cli *c, const struct load_plan *plan)
 		rc = sweep_by(c, &seata, false, &left);
 	if (rc != EXIT_OK || left.unfinished == 0)
 		return rc;
-	complain(
-		"%llu transactions of an earlier measurement do not end; look at them: treaty tx list --application " LOAD_NAME,
-		(unsigned long long)left.unfinished);
+	complain("%llu transactions of an earlier benchmark do not complete; "
+		 "list them with: treaty tx list --application " LOAD_NAME,
+		 (unsigned long long)left.unfinished);
 	return EXIT_FAILED;
 }
 
@@ -238,7 +239,7 @@ static int begin_held(struct run *r, uint64_t n)
 		return trouble(&r->load);
 	if (r->load.why.len == 0)
 		return watch_usage(r->cli, &o->before);
-	complain("%llu were to stay undecided, and some were refused: %s",
+	complain("could not open %llu undecided transactions: %s",
 		 (unsigned long long)n, buf_text(&r->load.why));
 	return EXIT_REFUSED;
 }
@@ -267,7 +268,7 @@ static int run_all(struct run *r, uint64_t ms, uint64_t hold)
 		interrupt_end(r->cli, false);
 	progress_end(&r->progress);
 	if (o->interrupted)
-		complain("ending what is open");
+		complain("completing open transactions");
 	if (rc == OK)
 		rc = let_end(r);
 	buf_put(&o->why, buf_bytes(&r->load.why));
@@ -294,7 +295,7 @@ int bench_run(struct cli *c, const struct load_plan *plan, uint64_t ms,
 	out->moments = mem_array(&mem_heap, (size_t)(ms / 1000) + 2,
 				 sizeof *out->moments);
 	if (!r || !out->moments) {
-		complain("out of memory; nothing was begun");
+		complain("out of memory; the benchmark did not start");
 		mem_free(&mem_heap, r);
 		return EXIT_FAILED;
 	}

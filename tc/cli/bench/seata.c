@@ -212,7 +212,7 @@ static void on_answer(struct load *l, const struct seata_frame *f,
 	if (f->id >= l->n_places)
 		return;
 	if (a.err == E_STATE)
-		a.text = BYTES("it ended otherwise than it was to");
+		a.text = BYTES("the transaction had an unexpected outcome");
 	if (a.err != OK && m->code == SEATA_CODE_LOCK_CONFLICT &&
 	    try_again(l, f->id))
 		return;
@@ -235,7 +235,7 @@ static int on_frame(struct load *l, struct conn *c, const struct seata_frame *f)
 		rc = seata_msg_take(&r, f->version, &m);
 	}
 	if (rc != OK)
-		return load_fail(l, rc, "treatyd said what cannot be read");
+		return load_fail(l, rc, "treatyd sent a malformed message");
 	if (m.type == SEATA_BRANCH_COMMIT || m.type == SEATA_BRANCH_ROLLBACK)
 		on_command(l, c, f, &m);
 	else if (f->kind == SEATA_ANSWER)
@@ -263,10 +263,10 @@ static int serve(struct load *l, struct conn *c)
 		rc = on_frame(l, c, &f);
 	if (rc == E_AGAIN)
 		rc = c->out.len > 0 ? conn_push(c) : OK;
-	return rc == OK ? OK
-			: load_fail(l, rc,
-				    "the connection to treatyd is lost (%s)",
-				    err_name(rc));
+	return rc == OK
+		       ? OK
+		       : load_fail(l, rc, "lost the connection to treatyd (%s)",
+				   err_name(rc));
 }
 
 /* ---- turns ---- */
@@ -372,13 +372,14 @@ static int join(struct load *l, struct conn *c, bool branches)
 	}
 	if (rc != OK)
 		return load_fail(l, rc,
-				 "%s does not answer as a treatyd does to "
-				 "Seata's clients (%s)",
+				 "%s does not respond like treatyd's Seata "
+				 "listener (%s)",
 				 l->plan->seata, err_name(rc));
-	return answer.yes ? OK
-			  : load_fail(l, E_DENIED,
-				      "treatyd does not let us in; its log "
-				      "says why");
+	return answer.yes
+		       ? OK
+		       : load_fail(
+				 l, E_DENIED,
+				 "treatyd refused the connection; see its log");
 }
 
 static int connect_one(struct load *l, size_t i)
@@ -393,8 +394,8 @@ static int connect_one(struct load *l, size_t i)
 				 l->plan->seata, strerror(errno));
 	if (rc != OK)
 		return load_fail(l, rc,
-				 "\"%s\" is not an address for Seata's "
-				 "clients; one looks like tcp://127.0.0.1:8091",
+				 "\"%s\" is not a Seata listener address; for "
+				 "example: tcp://127.0.0.1:8091",
 				 l->plan->seata);
 	rc = join(l, c, i % 2 == 1);
 	if (rc == OK && epoll_ctl(s->epoll, EPOLL_CTL_ADD, c->fd, &ev) != 0)
@@ -418,7 +419,8 @@ static int seata_open(struct load *l)
 	s->agains = mem_array(&mem_heap, l->n_places, sizeof *s->agains);
 	s->tries = mem_array(&mem_heap, l->n_places, sizeof *s->tries);
 	if (!s->conns || !s->agains || !s->tries || s->epoll < 0)
-		return load_fail(l, E_NOMEM, "out of memory, or of files");
+		return load_fail(l, E_NOMEM,
+				 "out of memory or file descriptors");
 	for (; s->n < n && rc == OK; s->n++) {
 		conn_init(&s->conns[s->n]);
 		rc = connect_one(l, s->n);

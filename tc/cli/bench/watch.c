@@ -132,9 +132,9 @@ int watch_http(struct cli *c, struct load_plan *plan)
 	struct buf address, head;
 
 	if (strncmp(c->server, scheme, sizeof scheme - 1) != 0) {
-		complain(
-			"--door http measures plain http, on the machine itself; %s is another one",
-			c->server);
+		complain("--door http supports only plain HTTP on the "
+			 "coordinator's host, not %s",
+			 c->server);
 		return EXIT_USAGE;
 	}
 	buf_init(&address, &c->arena.as_mem);
@@ -193,10 +193,12 @@ int watch_others(struct cli *c)
 			   "transactions", &finished);
 	if (rc != EXIT_OK || agents + unfinished + finished == 0)
 		return rc;
-	complain(
-		"%s is used by others: %llu agents, %llu unfinished and %llu finished transactions among the last thousand. A measurement takes all that the machine can do, and its outcomes push theirs out of what treatyd remembers. Measure another treatyd, or add --in-use",
-		c->server, (unsigned long long)agents,
-		(unsigned long long)unfinished, (unsigned long long)finished);
+	complain("%s is in use: %llu agents, %llu active and %llu completed "
+		 "transactions among the last thousand. A benchmark saturates "
+		 "the machine and evicts the outcomes of other transactions. "
+		 "Use another treatyd, or add --in-use",
+		 c->server, (unsigned long long)agents,
+		 (unsigned long long)unfinished, (unsigned long long)finished);
 	return EXIT_REFUSED;
 }
 
@@ -212,9 +214,9 @@ int watch_alone(struct cli *c)
 			return rc;
 		(void)poll(NULL, 0, 100);
 	}
-	complain(
-		"another measurement of %s is under way; they would end each other's transactions",
-		c->server);
+	complain("another benchmark is running against %s; the two would end "
+		 "each other's transactions",
+		 c->server);
 	return rc == EXIT_OK ? EXIT_REFUSED : rc;
 }
 

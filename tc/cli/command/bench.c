@@ -40,7 +40,7 @@ static bool take_number(const char *option, const char *text, uint64_t max,
 	if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && *out > 0 &&
 	    *out <= max)
 		return true;
-	complain("--%s is a number from 1 to %llu, not \"%s\"", option,
+	complain("--%s must be a number from 1 to %llu, not \"%s\"", option,
 		 (unsigned long long)max, text);
 	return false;
 }
@@ -71,9 +71,9 @@ static bool take_modes(struct wishes *w, const char *text)
 		size_t n = strcspn(text, ",");
 
 		if (!take_mode(w, (struct bytes){ (const uint8_t *)text, n })) {
-			complain(
-				"there is no mode \"%.*s\": empty, at, tcc, xa, message, saga, rollback, hot-row, or all",
-				(int)n, text);
+			complain("unknown mode \"%.*s\"; use empty, at, tcc, "
+				 "xa, message, saga, rollback, hot-row or all",
+				 (int)n, text);
 			return false;
 		}
 		if (text[n] == '\0')
@@ -108,7 +108,7 @@ static int write_page(struct cli *c, const struct wishes *w,
 	buf_fini(&page);
 	good = fclose(w->page) == 0 && good;
 	if (!good)
-		complain("%s: cannot be written", w->html);
+		complain("cannot write %s", w->html);
 	return good ? EXIT_OK : EXIT_FAILED;
 }
 
@@ -119,7 +119,7 @@ static int measure_all(struct cli *c, const struct wishes *w)
 	size_t n = 0, done = 0;
 
 	if (!all)
-		complain("out of memory; nothing was begun");
+		complain("out of memory; the benchmark did not start");
 	while (rc == EXIT_OK && n < w->n_modes) {
 		struct load_plan plan = w->plan;
 
@@ -157,15 +157,17 @@ static int find_seata(struct cli *c, struct wishes *w)
 	struct load_plan *p = &w->plan;
 
 	if (has_mode(w, LOAD_MESSAGE) || has_mode(w, LOAD_SAGA)) {
-		complain(
-			"Seata's clients have no messages, and run sagas themselves; --door seata has empty, at, tcc, xa, rollback and hot-row");
+		complain("Seata clients have no messages and run sagas "
+			 "themselves; --door seata supports empty, at, tcc, "
+			 "xa, rollback and hot-row");
 		return EXIT_USAGE;
 	}
 	p->seata = p->seata ? p->seata : watch_seata(c);
 	if (p->seata)
 		return EXIT_OK;
-	complain(
-		"it is not known where treatyd lets Seata's clients in; set its seata_listen, and give --seata tcp://HOST:PORT if it is on another machine");
+	complain("the address of treatyd's Seata listener is unknown; set "
+		 "seata_listen, and pass --seata tcp://HOST:PORT if treatyd is "
+		 "on another host");
 	return EXIT_USAGE;
 }
 
@@ -177,22 +179,23 @@ static int find_door(struct cli *c, struct wishes *w, const char *door)
 	bool seata = strcmp(door, "seata") == 0;
 
 	if (!agents && !seata && strcmp(door, "http") != 0) {
-		complain("--door is agents, http or seata, not \"%s\"", door);
+		complain("--door must be agents, http or seata, not \"%s\"",
+			 door);
 		return EXIT_USAGE;
 	}
 	if (p->agents && !agents) {
-		complain("--agents belongs to --door agents");
+		complain("--agents requires --door agents");
 		return EXIT_USAGE;
 	}
 	if (p->seata && !seata) {
-		complain("--seata belongs to --door seata");
+		complain("--seata requires --door seata");
 		return EXIT_USAGE;
 	}
 	if (p->deferred &&
 	    (!agents || has_mode(w, LOAD_EMPTY) || has_mode(w, LOAD_MESSAGE) ||
 	     has_mode(w, LOAD_SAGA))) {
-		complain(
-			"--deferred belongs to --door agents, and to at, tcc, xa, rollback and hot-row");
+		complain("--deferred requires --door agents and mode at, tcc, "
+			 "xa, rollback or hot-row");
 		return EXIT_USAGE;
 	}
 	if (agents)
@@ -202,8 +205,8 @@ static int find_door(struct cli *c, struct wishes *w, const char *door)
 	if (seata)
 		return find_seata(c, w);
 	if (has_mode(w, LOAD_AT)) {
-		complain(
-			"AT needs agents; --door http has empty, tcc, xa, message, saga, rollback and hot-row");
+		complain("AT needs agents; --door http supports empty, tcc, "
+			 "xa, message, saga, rollback and hot-row");
 		return EXIT_USAGE;
 	}
 	return watch_http(c, p);
@@ -254,9 +257,9 @@ int command_bench(struct cli *c, int argc, char **argv)
 	    !take_number("unfinished", unfinished, HELD_MAX, &w.unfinished))
 		return EXIT_USAGE;
 	if (!parse_span(duration, &w.ms) || w.ms == 0 || w.ms > SPAN_MS_MAX) {
-		complain(
-			"--duration is a span such as 500ms, 30s, 5m, at most a day, not \"%s\"",
-			duration);
+		complain("--duration must be at most a day (for example 500ms, "
+			 "30s, 5m), not \"%s\"",
+			 duration);
 		return EXIT_USAGE;
 	}
 	w.plan.clients = (size_t)n_clients;

@@ -166,7 +166,7 @@ static void offer_commands(struct completion *x)
 			      : bytes_of(""));
 	}
 	if (!x->group)
-		offer(x, BYTES("help"), BYTES("about one command"));
+		offer(x, BYTES("help"), BYTES("show help for a command"));
 }
 
 /* ---- values ---- */

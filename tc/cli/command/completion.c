@@ -84,7 +84,6 @@ int command_completion(struct cli *c, int argc, char **argv)
 		buf_put_text(&c->out, shells[i].script);
 		return EXIT_OK;
 	}
-	complain("no completions for %s; there are some for bash, zsh and fish",
-		 a.words[0]);
+	complain("no completions for %s; use bash, zsh or fish", a.words[0]);
 	return EXIT_USAGE;
 }

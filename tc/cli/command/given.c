@@ -20,8 +20,8 @@ int give_json(struct order *o, const char *member, const char *given)
 			return rc;
 	}
 	if (!json_valid(buf_bytes(&text))) {
-		complain("the %s is not JSON: a text has quotes, '\"Ann\"'; "
-			 "@FILE reads a file",
+		complain("the %s is not valid JSON; quote a string as "
+			 "'\"Ann\"', or read a file with @FILE",
 			 member);
 		return EXIT_USAGE;
 	}
@@ -35,7 +35,7 @@ bool give_task(struct order *o, const char *task)
 		return true;
 	if (!*task || strlen(task) > 10 ||
 	    task[strspn(task, "0123456789")] != '\0') {
-		complain("\"%s\" is not a task, which is a number", task);
+		complain("\"%s\" is not a task number", task);
 		return false;
 	}
 	order_json(o, "task", bytes_of(task));

@@ -133,8 +133,7 @@ static void check_place(struct check *x, const struct row *row)
 	if ((row->table == ROW_BRANCH || row->table == ROW_SAGA) &&
 	    !is_number(x, row->gtx))
 		problem(x,
-			"%s %llu belongs to transaction %llu, of which "
-			"there is no row",
+			"%s %llu belongs to transaction %llu, which has no row",
 			store_table_name(row->table),
 			(unsigned long long)row->id,
 			(unsigned long long)row->gtx);
@@ -148,9 +147,7 @@ static int check_row(void *ctx, const struct row *row, bool sound)
 	progress_at(&x->bar, ++x->seen);
 	check_place(x, row);
 	if (!sound) {
-		problem(x,
-			"row %llu of table %s is damaged: its checksum is "
-			"wrong",
+		problem(x, "row %llu of table %s is damaged: checksum mismatch",
 			(unsigned long long)row->id,
 			store_table_name(row->table));
 		return OK; /* what it says is of no use */
@@ -159,7 +156,7 @@ static int check_row(void *ctx, const struct row *row, bool sound)
 	if (rc == E_NOMEM)
 		return rc;
 	if (rc != OK)
-		problem(x, "row %llu of table %s cannot be taken over: %s",
+		problem(x, "row %llu of table %s cannot be loaded: %s",
 			(unsigned long long)row->id,
 			store_table_name(row->table), err_name(rc));
 	return OK;
@@ -178,8 +175,8 @@ static int check_rows(struct check *x)
 	rc = store_reader_rows(x->o.reader, check_row, x, &whole);
 	progress_end(&x->bar);
 	if (rc == OK && !whole)
-		problem(x, "rows are missing, or old ones came back: the sum "
-			   "of all checksums is wrong");
+		problem(x, "rows are missing or stale: the store's total "
+			   "checksum does not match");
 	return rc;
 }
 
@@ -197,9 +194,9 @@ static int begin(struct check *x)
 		return rc;
 	if (rc != OK)
 		problem(x,
-			"the rows contradict each other (%s): a branch or "
-			"run without its transaction, a lock held twice, a "
-			"status that no branch agrees with",
+			"the rows are inconsistent (%s): for example, a branch "
+			"or saga without its transaction, a lock held twice, "
+			"or a status that contradicts the branches",
 			err_name(rc));
 	return OK;
 }
@@ -212,12 +209,13 @@ static int check_archive(void *ctx, const struct archive *a)
 
 	if ((int)a->status < 0 || a->status >= GTX_STATUSES)
 		problem(x,
-			"finished transaction %llu has status %d, which does not exist",
+			"completed transaction %llu has the invalid status %d",
 			(unsigned long long)a->gtx, (int)a->status);
 	if ((a->detail.len > 0 && !json_valid(a->detail)) ||
 	    (a->summary.len > 0 && !json_valid(a->summary)))
 		problem(x,
-			"finished transaction %llu has a document that is not JSON",
+			"completed transaction %llu has a document that is not "
+			"JSON",
 			(unsigned long long)a->gtx);
 	return OK;
 }
@@ -261,11 +259,10 @@ static void print_size(struct check *x)
 	struct buf *out = &x->o.cli->out;
 
 	buf_printf(out,
-		   "format %d%s, opened %llu times, %llu KiB, %llu KiB "
-		   "of them unused\n",
+		   "format %d%s, opened %llu times, %llu KiB, %llu KiB free\n",
 		   store_reader_format(x->o.reader),
 		   store_reader_format(x->o.reader) < STORE_SQLITE_VERSION
-			   ? " (the next start brings it to a newer one)"
+			   ? " (upgraded at the next start)"
 			   : "",
 		   (unsigned long long)s->epoch,
 		   (unsigned long long)s->bytes / 1024,
@@ -291,9 +288,9 @@ static void print_verdict(struct check *x)
 	paint(c, x->problems > 0 ? PAINT_RED : PAINT_BOLD);
 	buf_printf(&c->out,
 		   x->problems > 0
-			   ? "%s has problems; keep a copy of its folder, then "
-			     "restore a backup"
-			   : "%s is sound: treatyd can start with it",
+			   ? "%s has problems; keep a copy of its directory, "
+			     "then restore a backup"
+			   : "%s is consistent: treatyd can start with it",
 		   buf_text(&x->o.path));
 	paint(c, PAINT_PLAIN);
 	buf_put_char(&c->out, '\n');

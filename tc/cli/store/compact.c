@@ -36,7 +36,7 @@ static void report(struct compact *x, uint64_t before, uint64_t after)
 	struct json j;
 
 	if (!c->json) {
-		buf_printf(&c->out, "%s: %llu KiB before, %llu KiB now\n",
+		buf_printf(&c->out, "%s: %llu KiB before, %llu KiB after\n",
 			   buf_text(&x->o.path),
 			   (unsigned long long)before / 1024,
 			   (unsigned long long)after / 1024);

@@ -73,7 +73,8 @@ static int lock_folder(struct side *s, bool make)
 	if (s->lock < 0)
 		return refuse(path, strerror(errno));
 	if (flock(s->lock, LOCK_EX | LOCK_NB) != 0)
-		return refuse(s->where, "a treatyd runs there; stop it first");
+		return refuse(s->where,
+			      "a treatyd is running there; stop it first");
 	return EXIT_OK;
 }
 
@@ -120,8 +121,8 @@ static int take_group(struct side *s, const struct store_place *place,
 	}
 	rc = store_group_look(s->group, &view);
 	if (rc == OK && view.session) {
-		complain("%s: a coordinator is at work there (%.*s); stop all "
-			 "of its group first",
+		complain("%s: a coordinator is using this store (%.*s); stop "
+			 "all nodes of its cluster first",
 			 s->where, (int)view.leader.len,
 			 (const char *)view.leader.data);
 		return EXIT_REFUSED;
@@ -131,8 +132,9 @@ static int take_group(struct side *s, const struct store_place *place,
 		rc = store_group_take(s->group, view.epoch, view.batch,
 				      BYTES(NODE), &s->epoch);
 	if (rc == E_CONFLICT)
-		return refuse(s->where, "a coordinator has just taken it over; "
-					"stop all of its group first");
+		return refuse(s->where,
+			      "a coordinator has just taken over this store; "
+			      "stop all nodes of its cluster first");
 	if (rc == OK && s->coordinator)
 		return EXIT_OK;
 	complain("%s", store_group_error(s->group));
@@ -228,18 +230,19 @@ static void report(const struct copy_run *x)
 		buf_put_char(&c->out, '\n');
 		return;
 	}
-	buf_printf(
-		&c->out,
-		"copied %llu rows that a start needs, %llu finished "
-		"transactions, %llu lines of history, %llu of the audit log\n"
-		"Start treatyd with the new store only: with both there are "
-		"two that go on with the same transactions.\n",
-		(unsigned long long)n->rows, (unsigned long long)n->archived,
-		(unsigned long long)n->history, (unsigned long long)n->audits);
+	buf_printf(&c->out,
+		   "copied %llu live rows, %llu completed transactions, %llu "
+		   "history lines, %llu audit log entries\n"
+		   "Start treatyd with the new store only: if both stores are "
+		   "used, two coordinators drive the same transactions.\n",
+		   (unsigned long long)n->rows, (unsigned long long)n->archived,
+		   (unsigned long long)n->history,
+		   (unsigned long long)n->audits);
 	if (name[0])
-		buf_printf(&c->out, "It needs coordinator = %s\n", name);
+		buf_printf(&c->out, "Set coordinator = %s\n", name);
 	else
-		buf_put_text(&c->out, "Leave coordinator as it was.\n");
+		buf_put_text(&c->out,
+			     "Keep the coordinator setting unchanged.\n");
 }
 
 /* The name that xids begin with is beside the file, and there before the first row. Whoever
@@ -252,7 +255,8 @@ static int name_folder(struct side *to, const char *coordinator)
 	if (!to->coordinator[0])
 		return write_private(to->cli, in_folder(to, "coordinator"),
 				     bytes_of(coordinator));
-	complain("%s: the coordinator %s has this folder; give a new one",
+	complain("%s: this directory belongs to the coordinator %s; use a new "
+		 "one",
 		 to->where, to->coordinator);
 	return EXIT_REFUSED;
 }
@@ -307,7 +311,7 @@ int command_store_copy(struct cli *c, int argc, char **argv)
 	if (!args_begin(c, "store copy", &a, &rc))
 		return rc;
 	if (file && !(password = text_in_file(c, file))) {
-		complain("%s: it cannot be read, or is empty", file);
+		complain("%s: the file is unreadable or empty", file);
 		return EXIT_USAGE;
 	}
 	side_init(&x.from, c, a.words[0], password);

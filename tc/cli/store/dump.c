@@ -237,7 +237,7 @@ static int dump_row(void *ctx, const struct row *row, bool sound)
 	put_status(x, row);
 	json_number(&x->j, "body_bytes", row->body.len);
 	if (!sound)
-		json_text(&x->j, "problem", BYTES("its checksum is wrong"));
+		json_text(&x->j, "problem", BYTES("checksum mismatch"));
 	else if (bodies[row->table])
 		rc = bodies[row->table](x, row);
 	if (rc != OK)
@@ -358,8 +358,8 @@ static int dump(struct dump *x)
 	if (rc != OK)
 		return offline_complain(&x->o, rc);
 	if (!whole)
-		complain("the sum of all checksums is wrong: see treaty store "
-			 "check");
+		complain("the store's total checksum does not match: see "
+			 "treaty store check");
 	return whole ? EXIT_OK : EXIT_FAILED;
 }
 
@@ -375,7 +375,7 @@ static int take_number(struct dump *x, const char *xid)
 	if (*digits >= '1' && *digits <= '9' && *end == '\0' &&
 	    x->number <= INT64_MAX)
 		return EXIT_OK;
-	complain("\"%s\" is neither an xid nor the number of one", xid);
+	complain("\"%s\" is neither an xid nor a transaction number", xid);
 	return EXIT_USAGE;
 }
 

@@ -12,8 +12,8 @@
 
 static int no_store(void)
 {
-	complain("which store? Name the data directory (--data-dir DIR, or "
-		 "TREATY_DATA_DIR) or the file");
+	complain("no store given: pass a FILE or --data-dir DIR, or set "
+		 "TREATY_DATA_DIR");
 	return EXIT_USAGE;
 }
 
@@ -23,7 +23,7 @@ static int find_path(struct offline *o, const char *where, const char *data_dir)
 	struct stat st;
 
 	if (where && data_dir) {
-		complain("give --data-dir DIR or a FILE, not both");
+		complain("pass --data-dir DIR or a FILE, not both");
 		return EXIT_USAGE;
 	}
 	/* A folder is what people name; so is the file in it. */
@@ -52,8 +52,8 @@ static int take_lock(struct offline *o, bool make)
 	o->lock = open(buf_text(&path),
 		       O_RDWR | O_CLOEXEC | (make ? O_CREAT : 0), 0600);
 	if (o->lock >= 0 && flock(o->lock, LOCK_EX | LOCK_NB) != 0) {
-		complain("a treatyd runs in the folder of %s; stop it first, "
-			 "or look at a copy of the folder",
+		complain("a treatyd is using %s; stop it first, or use a copy "
+			 "of its directory",
 			 buf_text(&o->path));
 		return EXIT_REFUSED;
 	}

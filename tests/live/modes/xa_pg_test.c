@@ -620,9 +620,9 @@ static void test_a_replaced_store_leaves_prepared_branches_to_people(
 	assert_int_equal(stats.listed, 1);
 	assert_int_equal(treaty_status(w->t, treaty_xid(w->tx), &status),
 			 TREATY_E_UNKNOWN);
-	assert_says("another life");
+	assert_says("store was replaced or restored");
 	assert_int_equal(treaty_commit(w->tx), TREATY_E_UNKNOWN);
-	assert_says("another life");
+	assert_says("store was replaced or restored");
 	assert_int_equal(xa_listed(w), 1);
 	xa_sql(w, "UPDATE t SET v = 1 WHERE id = 2"); /* it works again */
 	xa_release(w);

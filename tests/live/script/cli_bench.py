@@ -86,7 +86,7 @@ check("2500 are rolled back", run["unfinished"] == 2500 and
 
 text = w.good(*WHERE, "-m", "empty,at", "-d", "300ms", "--rate", "200")
 check("for people", re.search(r"^empty +0 .*\nat +1 ", text, re.M) and
-      "200 begun a second" in text and "nothing is unfinished" in text, text)
+      "target rate 200 tx/s" in text and "no active transactions" in text, text)
 
 # A page by itself, which a browser would take for what it says.
 class Page(HTMLParser):
@@ -142,10 +142,10 @@ def begin(*more: str) -> "subprocess.Popen[str]":
 bench = begin()
 done = w.treaty(*WHERE, "-d", "200ms")
 check("two at a time", done.returncode == 5 and
-      "another measurement" in done.stderr, done)
+      "another benchmark" in done.stderr, done)
 bench.send_signal(signal.SIGINT)
 said, complaint = bench.communicate(timeout=90)
-check("^C", bench.returncode == 1 and "nothing is unfinished" in said, said,
+check("^C", bench.returncode == 1 and "no active transactions" in said, said,
       complaint)
 check("^C leaves nothing", left() == 0)
 
@@ -159,7 +159,7 @@ for door in (), ("--door", "seata"):
 bench = begin()
 w.stop(signal.SIGKILL)
 said, complaint = bench.communicate(timeout=90)
-check("treatyd is gone", bench.returncode == 1 and "is lost" in complaint,
+check("treatyd is gone", bench.returncode == 1 and "lost the connection" in complaint,
       bench.returncode, said, complaint)
 w.start()
 
@@ -194,14 +194,14 @@ xid = w.begin("real money")
 begun = core()["begun"]
 done = w.treaty(*WHERE, "-d", "100ms")
 check("it is in use", done.returncode == 5 and
-      "1 unfinished" in done.stderr and core()["begun"] == begun, done)
+      "1 active" in done.stderr and core()["begun"] == begun, done)
 w.decide(xid, "commit")
 until("it is among the finished", lambda: any(
     one["xid"] == xid for one in
     w.api("transactions?state=finished&limit=20")["transactions"]))
 done = w.treaty(*WHERE, "-d", "100ms")
 check("its outcome is not pushed out", done.returncode == 5 and
-      "1 finished" in done.stderr, done)
+      "1 completed" in done.stderr, done)
 xid = w.begin("more of it")
 w.good(*WHERE, "-d", "200ms", "--in-use")
 check("the other's stays", w.status(xid) == "Begin")

@@ -88,17 +88,17 @@ for how in "closed", "proxy":
     xid = w.begin("lost")
     done = w.treaty("-s", URL, "tx", "rollback", xid, *WHY, "--yes")
     check("it is said to be unknown: " + how, done.returncode == 1 and
-          "hether it was done is not known" in done.stderr, done)
+          "he outcome is unknown" in done.stderr, done)
     until("it was done", lambda: w.status(xid) == "Rollbacked")
 
 # Nothing left, nothing was done; a question changes nothing.
 done = w.treaty("-s", "http://127.0.0.1:%d" % free_port(), "tx", "rollback", xid, *WHY, "-y")
-check("nobody there", done.returncode == 4 and "not known" not in done.stderr,
+check("nobody there", done.returncode == 4 and "is unknown" not in done.stderr,
       done)
 losing("dry_run|GET ")
 for argv in (["tx", "list"], ["tx", "rollback", xid, "--dry-run"]):
     done = w.treaty("-s", URL, *argv)
-    check("no order", done.returncode == 4 and "not known" not in done.stderr,
+    check("no order", done.returncode == 4 and "is unknown" not in done.stderr,
           argv, done)
 
 # ---- many: the first is done, of the second nobody knows ----
@@ -109,9 +109,9 @@ argv = ["-s", URL, "tx", "rollback", "--all-matching", "--text", "many", *WHY,
         "--yes"]
 done = w.treaty(*argv)
 check("many", done.returncode == 1 and
-      "1 done, 0 refused, 1 unknown, 2 not asked, 4 matched" in done.stdout and
+      "1 done, 0 refused, 1 unknown, 2 not sent, 4 matched" in done.stdout and
       re.search(many[1] + "  unknown", done.stdout) and
-      'what is "unknown" was ordered' in done.stderr, done)
+      'requests marked "unknown" were sent' in done.stderr, done)
 until("both were done", lambda: [w.status(x) for x in many[:2]] ==
       ["Rollbacked"] * 2)
 check("the others were left", w.status(many[3]) == "Begin")
@@ -137,12 +137,12 @@ def at_terminal(*argv):
 xid = w.begin("waited for")
 losing("/rollback ", "silent")
 out = at_terminal("tx", "rollback", xid, *WHY, "--yes")
-check("unknown after ^C", "whether it was done is not known" in out, out)
+check("unknown after ^C", "the outcome is unknown" in out, out)
 many = [w.begin("broken off %d" % i) for i in range(4)]
 losing("/rollback ", "silent", after=1)
 out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
                   *WHY, "--yes")
-check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not asked" in out, out)
+check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not sent" in out, out)
 
 # ---- top ----
 
@@ -155,14 +155,14 @@ t = Terminal([w.program, "-s", URL, "top", "--text", "slow"],
              w.environment(), 12, 100)
 t.until(xid)
 t.type("t")
-t.until("Stop it, because: ")
+t.until("Reason for pausing: ")
 t.type("it is slow\r")
-t.until("whether it was done is not known")
+t.until("the outcome is unknown")
 for _ in range(5):
     t.read(0.2)
-check("it stays there to be read", "is not known" in t.text(), t.text())
+check("it stays there to be read", "is unknown" in t.text(), t.text())
 t.type("enter")
-t.until("stopped by an operator")
+t.until("paused by an operator")
 t.type("qq")
 check("top ends", t.ends() == 0)
 

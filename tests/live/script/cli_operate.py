@@ -47,7 +47,7 @@ xid = w.begin("stopped")
 w.decide(xid, "commit")
 until("it is tried again", lambda: w.status(xid) == "CommitRetrying")
 order("tx", "stop", xid)
-check("it is stopped", "stopped by an operator" in show(xid), show(xid))
+check("it is stopped", "paused by an operator" in show(xid), show(xid))
 check("it is found", w.good("tx", "list", "--stopped", "-q").split() == [xid])
 check("and what helps", "treaty tx resume " + xid in show(xid), show(xid))
 w.answers.clear()
@@ -98,7 +98,7 @@ xid = w.hang("given up", "/never")
 order("tx", "give-up", xid)
 until("it is over", lambda: w.api("transactions/" + xid)["finished"])
 out = show(xid)
-check("given up, and by whom", "given up by an operator" in out and
+check("given up, and by whom", "force-completed by an operator" in out and
       "UNCONFIRMED" in out and "ticket 4711" in out, out)
 check("watch says so", w.treaty("tx", "watch", xid).returncode == 1)
 xid = w.hang("deleted", "/never")
@@ -163,7 +163,7 @@ check("dry run of many", (done["matched"], done["done"], done["dry_run"]) ==
 check("nothing was done", w.good("tx", "list", "--stopped", "-q") == "")
 out = w.good("tx", "stop", "--all-matching", "--text", "many", "--limit", "10",
              *WHY, "--yes")
-check("ten of them", "10 done, 0 refused, 10 matched of more" in out, out)
+check("ten of them", "10 done, 0 refused, 10 of 12 matched" in out, out)
 check("ten are stopped", len(w.good("tx", "list", "--stopped", "-q").split())
       == 10)
 done = w.treaty("tx", "delete", "--all-matching", "--text", "many", *WHY,
@@ -206,8 +206,8 @@ check("all", len(w.good("tx", "list", "-q", "--text", "page", "--all").split())
 
 out = w.good("status")
 check("latencies", all(re.search("^%s +[1-9]" % what, out, re.M) for what in (
-    "begin", "register", "commit, to the decision", "phase two, commit",
-    "phase two, rollback", "sync to disk")), out)
+    "begin", "register", "commit .decision.", "phase two .commit.",
+    "phase two .rollback.", "fsync")), out)
 check("unfinished", re.search("^Begin +[1-9]", out, re.M), out)
 
 # ---- what is written down ----

@@ -40,7 +40,7 @@ key = w.api("applications/order/keys", {"own_transactions": False})
 for command in "check", "dump", "compact":
     done = w.treaty("store", command, "--data-dir", w.data)
     check(command + " of a running one", done.returncode == 5 and
-          "a treatyd runs in the folder" in done.stderr, done)
+          "a treatyd is using" in done.stderr, done)
 w.stop(signal.SIGKILL)
 wal = os.path.getsize(os.path.join(w.data, "treaty.db-wal"))
 check("it left a WAL", wal > 0)
@@ -57,7 +57,7 @@ def dump():
 
 before, text = dump()
 out = w.good("store", "check", w.data)
-check("it is sound", "is sound" in out, out)
+check("it is sound", "is consistent" in out, out)
 check("nothing at pipes", "\033" not in out and "%" not in out, out)
 check("check left the WAL alone",
       os.path.getsize(os.path.join(w.data, "treaty.db-wal")) == wal)
@@ -147,20 +147,20 @@ def damaged(sql):
 
 
 for sql, word in (
-        ("UPDATE branch SET body = zeroblob(20)", "its checksum is wrong"),
+        ("UPDATE branch SET body = zeroblob(20)", "checksum mismatch"),
         ("DELETE FROM tombstone", "rows are missing"),
-        ("DELETE FROM gtx", "of which there is no row"),
+        ("DELETE FROM gtx", "which has no row"),
         ("UPDATE archive SET finished = replace(finished, ':[9,', ':[99,')",
-         "has status 99"),
-        ("UPDATE app_key SET body = x'ff'", "its checksum is wrong"),
+         "invalid status 99"),
+        ("UPDATE app_key SET body = x'ff'", "checksum mismatch"),
         ("INSERT INTO user SELECT 9, 0, 0, 'x', 0, 0, x'ff', ''",
-         "its checksum is wrong"),
+         "checksum mismatch"),
         ("PRAGMA user_version = 4000", "newer treatyd")):
     done = damaged(sql)
     check(sql, done.returncode in (1, 5) and
           word in done.stdout + done.stderr, done)
     done = w.treaty("store", "compact", copy)
-    check("compact after " + sql, word == "has status 99" or
+    check("compact after " + sql, word == "invalid status 99" or
           done.returncode in (1, 5), done)
 damaged("SELECT 1")
 with open(os.path.join(copy, "treaty.db"), "r+b") as f:

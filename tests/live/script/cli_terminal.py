@@ -59,7 +59,7 @@ check("watch of one that hangs", done.returncode == 8 and "\033" not in
 xid = w.begin("slow")
 done = w.treaty("tx", "watch", xid, "--timeout", "700ms")
 check("watch for a time", done.returncode == 1 and
-      "has not finished in that time" in done.stderr, done)
+      "did not complete before the timeout" in done.stderr, done)
 done = w.treaty("tx", "watch", hung, "--json")
 check("watch as JSON", json.loads(done.stdout.splitlines()[-1])["hung"], done)
 
@@ -72,15 +72,15 @@ w.stop(signal.SIGKILL)
 t.until("cannot reach")
 w.start()
 w.decide(xid, "rollback")
-t.until(xid + ".*ended: Rollbacked")
+t.until(xid + ".*completed: Rollbacked")
 os.kill(t.pid, signal.SIGINT)
 check("^C ends it", t.ends() == -signal.SIGINT)
 
 # ---- questions ----
 
 t = at_terminal("tx", "rollback", other)
-t.until("Begin; to rollback it would make it")
-t.until("Rollback\\? Type yes: ")
+t.until("Begin; rollback would make it")
+t.until("Proceed with tx rollback\\? Type yes: ")
 t.type("no\n")
 check("no", t.ends() == 1 and "nothing was done" in t.text(), t.text())
 check("nothing was done", w.status(other) == "Begin")
@@ -101,7 +101,7 @@ w.api("transactions/%s/branches" % xid,
 t.type("yes\n")
 check("it has changed", t.ends() == 5 and w.status(xid) == "Begin", t.text())
 done = w.treaty("tx", "rollback", xid, "--reason", "r")
-check("nobody to ask", done.returncode == 2 and "give --yes" in done.stderr,
+check("nobody to ask", done.returncode == 2 and "pass --yes" in done.stderr,
       done)
 check("still there", w.status(xid) == "Begin")
 w.good("tx", "rollback", xid, "--reason", "r", "--yes")
@@ -112,10 +112,10 @@ many = [w.begin("many %d" % i) for i in range(40)]
 done = w.treaty("tx", "rollback", "--all-matching", "--text", "many",
                 "--dry-run", "--limit", "5")
 check("a dry run of many", done.returncode == 0 and
-      "5 would be done, 0 refused, 5 matched of more" in done.stdout, done)
+      "5 would be done, 0 refused, 5 of 40 matched" in done.stdout, done)
 t = at_terminal("tx", "rollback", "--all-matching", "--text", "many",
                 "--limit", "30", "--reason", "too many")
-t.until("Rollback these 30\\? Type yes: ")
+t.until("Proceed with tx rollback on these 30\\? Type yes: ")
 t.type("yes\n")
 check("many", t.ends() == 0 and "30 done, 0 refused" in t.text(), t.text())
 until("30 are rolled back",
@@ -138,7 +138,7 @@ for i in range(30):
     w.begin("row %02d" % i)
 t = at_terminal("top", "--interval", "200ms", rows=20, columns=120)
 t.until("^treaty top, 127.0.0.1:7090")
-t.until("unfinished 31, hung 1 ")
+t.until("active 31, need attention 1 ")
 until("all of it", lambda: t.read(0.5) and len(t.lines) == 20 and
       t.lines[19].startswith("q quit"))
 text, lines = t.text(), t.lines
@@ -162,44 +162,44 @@ t.type("page-down")
 t.type("\033[F")            # End
 t.until("row 29")
 t.type("h")
-t.until("hung only")
+t.until("needs attention only")
 t.gone("row 2")
 t.type("h")
 t.until("row 2")
 t.type("/")
-t.until("Only with this")
+t.until("Filter by name")
 t.type("row 1x\x7f7\r")
-t.until('with "row 17"')
+t.until('matching "row 17"')
 t.gone("row 18")
 t.type("/")
 t.type("\r")
 t.until("row 18")
 t.type("s")
-t.until("shown, by age")
+t.until("shown, sorted by age")
 for _ in range(4):
     t.type("s")
-t.until("shown, by hung first")
+t.until("shown, sorted by attention")
 t.type("\033[H")            # Home
 t.type("enter")
-t.until("what you can do")
+t.until("suggested actions")
 check("in full", "POST" in t.text() and hung in t.text(), t.text())
 w.answers.clear()
 t.type("r")
-t.until("Retry it, because: ")
+t.until("Reason for retrying: ")
 t.type("escape")
 time.sleep(0.2)
 t.type("r")
-t.until("Retry it, because: ")
+t.until("Reason for retrying: ")
 t.type("ticket 4711 \u4f60\r")
-t.until("done; it is now|Committed")
+t.until("done; status is now|Committed")
 until("it is done", lambda: t.read(0.2) or w.status(hung) == "Committed")
 t.type("q")
-t.until("shown, by hung first")
+t.until("shown, sorted by attention")
 t.gone("hung 1 ")
 w.stop(signal.SIGKILL)
-t.until("cannot be read just now")
+t.until("cannot refresh from")
 w.start()
-t.gone("cannot be read just now")
+t.gone("cannot refresh from")
 t.type("q")
 check("top ends", t.ends() == 0)
 check("the terminal is as it was", not t.other and not t.hidden)
@@ -238,13 +238,13 @@ t.leave()  # "exit" might come before the shell listens again
 t = at_terminal("top", rows=3, columns=40)
 t.until("^q quit")
 t.type("/")
-t.until("^Only with this")
+t.until("^Filter by name")
 t.type("escape")
 t.until("^q quit")
 
 # A coordinator that says nothing at all does not hold up who wants to leave.
 os.kill(w.process.pid, signal.SIGSTOP)
-t.until("^cannot be read just now")
+t.until("^cannot refresh from")
 time.sleep(1.2)
 began = time.monotonic()
 t.type("\x03")
@@ -262,7 +262,7 @@ t.ends()
 
 done = w.treaty("top")
 check("top on a pipe", done.returncode == 0 and "\033" not in done.stdout and
-      "unfinished 30" in done.stdout and "row 29" in done.stdout, done)
+      "active 30" in done.stdout and "row 29" in done.stdout, done)
 said = json.loads(w.good("top", "--json"))
 check("top as JSON", len(said["transactions"]) == 30 and said["stats"], said)
 check("top of nothing", w.treaty(
@@ -288,15 +288,15 @@ threading.Thread(target=lambda: subprocess.run(
     check=False), daemon=True).start()
 out = until("somebody waits", lambda: holder in w.good("lock", "waits") and
             w.good("lock", "waits"))
-check("who waits for whom", waiter in out and "goods(7)" in out and "has it"
+check("who waits for whom", waiter in out and "goods(7)" in out and " holder "
       in out, out)
 out = w.good("lock", "list", "--waited-for")
 check("locks", "goods(7)" in out and holder in out and
-      re.search(" 1 +alone\n", out), out)
-check("no such lock", "no row locks" in w.good("lock", "list", "--resource",
+      re.search(" 1 +exclusive\n", out), out)
+check("no such lock", "no global locks" in w.good("lock", "list", "--resource",
                                                "elsewhere"))
 out = w.good("agent", "list")
-check("agents", "(called)" in out and w.url in out, out)
+check("agents", "(HTTP)" in out and w.url in out, out)
 check("an agent", "in flight" in w.good("agent", "show", w.url))
 check("no such agent", w.treaty("agent", "show", "nobody").returncode == 3)
 out = w.good("audit")

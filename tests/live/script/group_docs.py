@@ -72,8 +72,8 @@ def run(where: str, url: str, nodes: list[subprocess.Popen[bytes]]) -> None:
             words[0] = treaty
             said.append(until(line, words, where))
     print("\n".join(said))
-    if len(said) != 2 or " leads" not in said[0] or \
-            not said[1].startswith("b leads, after "):
+    if len(said) != 2 or " leader" not in said[0] or \
+            not said[1].startswith("b became the leader after "):
         sys.exit("that is not what they are to say")
 
 

@@ -58,7 +58,7 @@ w.good("token", "create", "robot", "--scope", "read")
 
 done = copy(w.data, postgresql)
 check("a running one is refused", done.returncode == 5 and
-      "a treatyd runs there" in done.stderr, done)
+      "a treatyd is running there" in done.stderr, done)
 w.stop()
 
 
@@ -78,12 +78,12 @@ check("only into an empty one", done.returncode == 5 and
 back = os.path.join(w.folder, "back")
 copied(postgresql, database)
 out = copied(database, back)
-check("it warns of two", "two that go on with the same" in out, out)
+check("it warns of two", "two coordinators drive the same" in out, out)
 after = dump(back)
 check("as many lines", len(before) == len(after), len(before), len(after))
 for a, b in zip(before, after, strict=True):
     check("the same line", a == b, a, b)
-check("it is sound", "is sound" in w.good("store", "check", back))
+check("it is sound", "is consistent" in w.good("store", "check", back))
 
 # ---- the work goes on there ----
 
@@ -92,7 +92,7 @@ w.answers.clear()
 w.start("--store", database, "--store-password-file", password)
 done = copy(database, os.path.join(w.folder, "no"))
 check("a database in use is refused", done.returncode == 5 and
-      "a coordinator is at work there" in done.stderr, done)
+      "a coordinator is using this store" in done.stderr, done)
 for xid in open_ones:
     w.decide(xid, "commit")
     until("it is done", lambda one=xid: w.status(one) == "Committed")

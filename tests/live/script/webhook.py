@@ -232,13 +232,13 @@ def check_test(t, hook):
     check(test["coordinator"] == "127.0.0.1:7090" and test["asked_by"],
           str(test))
     run = cli(t, "webhook", "test")
-    check(run.returncode == 0 and "taken: it answered 200" in run.stdout,
+    check(run.returncode == 0 and "delivered: HTTP 200" in run.stdout,
           run.stdout + run.stderr)
     run = cli(t, "webhook", "test", "--json")
     check(json.loads(run.stdout)["http"] == 200, run.stdout + run.stderr)
     hook.status = 403
     run = cli(t, "webhook", "test")
-    check(run.returncode == 1 and "not taken: it answered 403" in run.stdout,
+    check(run.returncode == 1 and "not delivered: HTTP 403" in run.stdout,
           run.stdout + run.stderr)
     hook.status, hook.delay = 200, 12
     answers = []

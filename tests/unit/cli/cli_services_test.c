@@ -106,7 +106,7 @@ static void test_sagas_are_listed(void **state)
 	EXPECT(0, "saga list -q");
 	assert_string_equal(t.out, "10.0.0.1:8091:7\n");
 	EXPECT(0, "saga list --finished");
-	assert_string_equal(t.out, "no finished sagas\n");
+	assert_string_equal(t.out, "no completed sagas\n");
 	EXPECT(2, "saga list --min-age 5");
 }
 
@@ -128,11 +128,12 @@ static void test_a_saga_is_shown_with_its_path(void **state)
 	EXPECT_IN(t.out, "machine       buy\n"
 			 "version       1.0\n"
 			 "business key  o-7\\x1b[31m\n");
-	EXPECT_IN(t.out,
-		  "TASK  STATE  UNDOES  IS       ATTEMPTS  ERROR\n"
-		  "0     take           done     1\n"
-		  "1     pay            refused  3         short: no money\n"
-		  "2     back   0       running  1\n");
+	EXPECT_IN(
+		t.out,
+		"TASK  STATE  COMPENSATES  STATUS   ATTEMPTS  ERROR\n"
+		"0     take                done     1\n"
+		"1     pay                 refused  3         short: no money\n"
+		"2     back   0            running  1\n");
 	EXPECT_IN(t.out, "data\n  {\"n\":1,\"t\":\"\\u001b\"}\n");
 	EXPECT_IN(t.out, "treaty saga compensate 10.0.0.1:8091:7 --reason");
 	EXPECT(3, "saga show 9");
@@ -141,7 +142,7 @@ static void test_a_saga_is_shown_with_its_path(void **state)
 	restart();
 	EXPECT(0, "saga show 7");
 	EXPECT_IN(t.out,
-		  "  let it go on:\n"
+		  "  resume it:\n"
 		  "    treaty tx resume 10.0.0.1:8091:7 --reason TEXT\n");
 	assert_null(strstr(t.out, "saga compensate"));
 }
@@ -191,7 +192,7 @@ static void test_a_saga_is_started(void **state)
 	EXPECT(2, "saga start buy --input - </dev/null");
 	EXPECT_IN(t.err, "is not a JSON object");
 	EXPECT(0, "saga start buy --version 1.0 -k o-7 --deadline 5m -w 2s");
-	assert_string_equal(t.out, "10.0.0.1:8091:7 is started, now Begin\n");
+	assert_string_equal(t.out, "10.0.0.1:8091:7 started, now Begin\n");
 	EXPECT_ASKED(w, RQ_SAGA_START);
 	assert_string_equal((char *)w.name, "buy");
 	assert_string_equal((char *)w.version, "1.0");
@@ -201,12 +202,12 @@ static void test_a_saga_is_started(void **state)
 	t.reply.existed = true;
 	restart();
 	EXPECT(0, "saga start buy -k o-7");
-	EXPECT_IN(t.out, "was started before, now Begin\n");
+	EXPECT_IN(t.out, "was already started, now Begin\n");
 	EXPECT(2, "saga start");
 	EXPECT(2, "saga start buy --definition x.json");
 	EXPECT(2, "saga start --definition /nowhere/x.json");
 	EXPECT(2, "saga start buy --wait 5");
-	EXPECT_IN(t.err, "\"5\" is not a time");
+	EXPECT_IN(t.err, "\"5\" is not a duration");
 	t.reply.err = E_NOTFOUND;
 	restart();
 	EXPECT(3, "saga start sell");
@@ -236,7 +237,7 @@ static void test_input_and_definition_come_from_files(void **state)
 	assert_int_equal(w.request.name.len, 0);
 	EXPECT(0, "machine put /tmp/treaty-cli-services.json");
 	EXPECT_ASKED(w, RQ_MACHINE_PUT);
-	assert_string_equal(t.out, "buy, version 2.0 is there now\n");
+	assert_string_equal(t.out, "buy, version 2.0 deployed\n");
 	(void)remove("/tmp/treaty-cli-services.json");
 }
 
@@ -259,9 +260,9 @@ static void test_a_step_that_waits_is_answered(void **state)
 	assert_int_equal(w.request.task, 4);
 	assert_string_equal((char *)w.text, "too_large");
 	EXPECT(2, "saga complete 7 -r r");
-	EXPECT_IN(t.err, "which step");
+	EXPECT_IN(t.err, "specify the step");
 	EXPECT(2, "saga complete 7 approve --result Ann -r r");
-	EXPECT_IN(t.err, "is not JSON");
+	EXPECT_IN(t.err, "is not valid JSON");
 	EXPECT(2, "saga complete 7 approve --task 1 -r r");
 	EXPECT(2, "saga refuse 7 approve");
 	t.reply.err = E_STATE;
@@ -312,17 +313,18 @@ static void test_machines_are_listed_shown_and_dropped(void **state)
 
 	(void)state;
 	EXPECT(0, "machine list");
-	assert_string_equal(t.out,
-			    "NAME  VERSION  RUNS  ADDED\n"
-			    "buy   1.0      0     1970-01-01T00:00:01.000Z\n"
-			    "buy   2.0      1     1970-01-01T00:00:01.000Z\n");
+	assert_string_equal(
+		t.out,
+		"NAME  VERSION  ACTIVE SAGAS  DEPLOYED\n"
+		"buy   1.0      0             1970-01-01T00:00:01.000Z\n"
+		"buy   2.0      1             1970-01-01T00:00:01.000Z\n");
 	EXPECT(0, "machine show buy --version 1.0");
 	assert_string_equal(t.out, "{\n  \"Name\": \"b\\u001b\",\n"
 				   "  \"a\": [1, \"x\\ty\"]\n}\n");
 	EXPECT(3, "machine show sell");
 	EXPECT(2, "machine drop buy");
 	EXPECT(0, "machine drop buy --version 1.0");
-	assert_string_equal(t.out, "buy, version 1.0 is gone\n");
+	assert_string_equal(t.out, "buy, version 1.0 deleted\n");
 	EXPECT_ASKED(w, RQ_MACHINE_DROP);
 	assert_string_equal((char *)w.name, "buy");
 	EXPECT(2, "machine put /nowhere");
@@ -349,7 +351,7 @@ static void test_messages_and_dead_letters(void **state)
 		       "10.0.0.1:8091:9  CommitFailed  2s   -     1           "
 		       "order paid  shop\n");
 	EXPECT(0, "message show 9");
-	EXPECT_IN(t.out, "back-check    http://shop:80\n");
+	EXPECT_IN(t.out, "check-back    http://shop:80\n");
 	EXPECT_IN(t.out, "  20: a dead letter\n"
 			 "    data: {\"order\": \"o-7\\x1b\"}\n");
 	EXPECT_IN(t.out, "treaty message replay 10.0.0.1:8091:9 20 --reason");
@@ -357,7 +359,7 @@ static void test_messages_and_dead_letters(void **state)
 	EXPECT(0, "message dead");
 	assert_string_equal(
 		t.out,
-		"XID              BRANCH  TO               TOPIC   NAME        "
+		"XID              BRANCH  DESTINATION      TOPIC   NAME        "
 		"ATTEMPTS  LAST ERROR\n"
 		"10.0.0.1:8091:9  20      http://stock:80  orders  order paid  "
 		"4         503\n");
@@ -383,12 +385,12 @@ static void test_topics(void **state)
 
 	(void)state;
 	EXPECT(0, "topic list");
-	assert_string_equal(t.out, "TOPIC   SUBSCRIBER  TO\n"
+	assert_string_equal(t.out, "TOPIC   SUBSCRIBER  DESTINATION\n"
 				   "orders  stock       http://stock/in\n"
 				   "orders  mail        msg:mail\n");
 	EXPECT(3, "topic list payments");
 	EXPECT(0, "topic subscribe a/b s msg:stock");
-	assert_string_equal(t.out, "s gets what is sent to a/b\n");
+	assert_string_equal(t.out, "s subscribed to a/b\n");
 	EXPECT_ASKED(w, RQ_SUBSCRIBE);
 	assert_string_equal((char *)w.name, "a/b");
 	assert_string_equal((char *)w.subscriber, "s");
@@ -396,13 +398,13 @@ static void test_topics(void **state)
 	EXPECT(5, "topic subscribe a s http://stock/");
 	EXPECT_IN(t.err, "http_targets");
 	EXPECT(0, "topic unsubscribe a/b s");
-	assert_string_equal(t.out, "s no longer gets what is sent to a/b\n");
+	assert_string_equal(t.out, "s unsubscribed from a/b\n");
 	EXPECT_ASKED(w, RQ_UNSUBSCRIBE);
 	EXPECT(2, "topic subscribe a s");
 	world.n_topics = 0;
 	restart();
 	EXPECT(0, "topic list");
-	assert_string_equal(t.out, "nobody has subscribed to anything\n");
+	assert_string_equal(t.out, "no subscribers\n");
 }
 
 static void test_each_has_its_help(void **state)

@@ -23,7 +23,7 @@ static const char difference_printed[] =
 	"  stock (id = 1, shop = b\\x1b[2Jx): before present, after present, "
 	"now present\n"
 	"    somebody wrote it\n"
-	"    COLUMN  TYPE  BEFORE  AFTER  NOW\n"
+	"    COLUMN  TYPE  BEFORE  AFTER  CURRENT\n"
 	"    amount  int   10      9      5\n"
 	"    note    text  NULL    \xe4\xbd\xa0\xe5\xa5\xbd   base64:AAE=\n"
 	"  \xe2\x80\xa6 and 1 more dirty rows\n";
@@ -125,11 +125,11 @@ static void test_a_time_out_is_no_next_attempt(void **state)
 	EXPECT(0, "tx list");
 	EXPECT_IN(t.out, "rollback 4s");
 	EXPECT(0, "tx show 10");
-	EXPECT_IN(t.out, "rolls back    4s from now, if it is not decided\n");
+	EXPECT_IN(t.out, "rolls back    in 4s, unless it is decided first\n");
 	world.gtx[0].next = NEXT_ATTEMPT;
 	restart();
 	EXPECT(0, "tx show 10");
-	EXPECT_IN(t.out, "next attempt  4s from now\n");
+	EXPECT_IN(t.out, "next attempt  in 4s\n");
 }
 
 static void test_what_is_no_transaction_is_said_with_how_one_looks(void **state)
@@ -184,7 +184,7 @@ static void test_a_list_passes_filters_and_pages(void **state)
 	world.n_gtx = 0;
 	restart();
 	EXPECT(0, "tx list");
-	assert_string_equal(t.out, "no unfinished transactions\n");
+	assert_string_equal(t.out, "no active transactions\n");
 	EXPECT(0, "tx list -q");
 	assert_string_equal(t.out, "");
 }
@@ -211,44 +211,25 @@ static void test_show_says_what_is_wrong_and_what_to_do(void **state)
 	EXPECT(0, "tx show 10.0.0.1:8091:11");
 	(void)snprintf(
 		want, sizeof want,
-		"transaction   10.0.0.1:8091:11\n"
-		"status        RollbackFailed (hung: it waits for an "
-		"operator)\n"
-		"name          checkout\n"
-		"application   shop\n"
-		"began         2025-11-21T12:34:56.789Z\n"
-		"age           3m12s\n"
-		"timeout       1m00s\n"
-		"last error    dirty rows\n"
-		"\n"
-		"BRANCH  MODE  STATUS                               RESOURCE  "
-		"AT    ATTEMPTS  NEXT  LAST ERROR\n"
-		"7       AT    PhaseTwo_RollbackFailed_Unretryable  goods     "
-		"shop  3         -     dirty\n"
-		"\n"
-		"branch 7 locks: stock(1)\n"
-		"\n"
-		"branch 7 found rows that somebody else has changed; nothing "
-		"was overwritten:\n"
-		"%s"
-		"\n"
-		"history\n"
-		"  2025-11-21T12:34:56.789Z  begun\n"
-		"\n"
-		"what you can do\n"
-		"  put the values from before the branch back, over the "
-		"present "
-		"ones:\n"
-		"    treaty tx resolve 10.0.0.1:8091:11 7 --use-undo --reason "
-		"TEXT\n"
-		"  leave the rows as they are now:\n"
-		"    treaty tx resolve 10.0.0.1:8091:11 7 --keep-current "
-		"--reason TEXT\n"
-		"  write other values (a JSON file, see treaty(1)):\n"
-		"    treaty tx resolve 10.0.0.1:8091:11 7 --values FILE "
-		"--reason TEXT\n"
-		"  try again, when the rows are as the branch left them:\n"
-		"    treaty tx retry 10.0.0.1:8091:11 --reason TEXT\n",
+		"transaction   10.0.0.1:8091:11\nstatus        RollbackFailed "
+		"(needs attention)\nname          checkout\napplication   "
+		"shop\nstarted       2025-11-21T12:34:56.789Z\nage           "
+		"3m12s\ntimeout       1m00s\nlast error    dirty "
+		"rows\n\nBRANCH  MODE  STATUS                               "
+		"RESOURCE  APPLICATION  ATTEMPTS  NEXT  LAST ERROR\n7       AT "
+		"   PhaseTwo_RollbackFailed_Unretryable  goods     shop        "
+		" 3         -     dirty\n\nbranch 7 locks: stock(1)\n\nbranch "
+		"7 has dirty rows (changed outside Treaty); nothing was "
+		"overwritten:\n%s\nhistory\n  2025-11-21T12:34:56.789Z  "
+		"begun\n\nsuggested actions\n  restore the before image, "
+		"overwriting the current values:\n    treaty tx resolve "
+		"10.0.0.1:8091:11 7 --use-undo --reason TEXT\n  keep the "
+		"current values:\n    treaty tx resolve 10.0.0.1:8091:11 7 "
+		"--keep-current --reason TEXT\n  write custom values (a JSON "
+		"file, see treaty(1)):\n    treaty tx resolve 10.0.0.1:8091:11 "
+		"7 --values FILE --reason TEXT\n  retry, once the rows match "
+		"the after image again:\n    treaty tx retry 10.0.0.1:8091:11 "
+		"--reason TEXT\n",
 		difference_printed);
 	assert_string_equal(t.out, want);
 }
@@ -258,9 +239,9 @@ static void test_show_of_a_finished_one_advises_nothing(void **state)
 	(void)state;
 	EXPECT(0, "tx show 9");
 	assert_string_equal(t.out, "transaction   10.0.0.1:8091:9\n"
-				   "status        Committed (finished)\n"
+				   "status        Committed (completed)\n"
 				   "name          done\n"
-				   "began         1970-01-01T00:00:01.000Z\n"
+				   "started       1970-01-01T00:00:01.000Z\n"
 				   "ended         1970-01-01T00:00:02.000Z\n"
 				   "age           1s\n");
 }
@@ -312,7 +293,7 @@ static void test_retry_asks_the_coordinator(void **state)
 	assert_true(noted(&w));
 	assert_int_equal(w.request.revision, 99);
 	EXPECT(2, "tx retry 11");
-	EXPECT_IN(t.err, "--reason TEXT is needed");
+	EXPECT_IN(t.err, "--reason TEXT is required");
 	EXPECT(2, "tx retry 11 --reason ''");
 	EXPECT(2, "tx retry --reason r");
 	EXPECT(2, "tx retry 11 --hung --reason r");
@@ -340,16 +321,16 @@ static void test_a_dry_run_says_what_would_be_done(void **state)
 	restart();
 	EXPECT(0, "tx rollback 10 --dry-run");
 	assert_string_equal(
-		t.out, "10.0.0.1:8091:10 is Begin; to rollback it would make "
-		       "it Rollbacking:\n"
-		       "  branch 7 of \\x1bgoods is rolled back\n");
+		t.out,
+		"10.0.0.1:8091:10 is Begin; rollback would make it "
+		"Rollbacking:\n  branch 7 of \\x1bgoods is rolled back\n");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.type, RQ_ROLLBACK);
 	assert_true(w.request.dry_run);
 	EXPECT(0, "tx rollback 10 --dry-run --json");
 	EXPECT_IN(t.out, "\"changes\":[");
 	EXPECT(2, "tx rollback 10 --reason r");
-	EXPECT_IN(t.err, "nobody to ask: give --yes");
+	EXPECT_IN(t.err, "without a terminal: pass --yes");
 	EXPECT(0, "tx rollback 10 --reason r --yes");
 	EXPECT_IN(t.out, "  branch 7 of ");
 }
@@ -364,13 +345,13 @@ static void test_what_was_shown_is_what_is_ordered(void **state)
 	t.reply.revision = 5;
 	restart();
 	assert_int_equal(run_at_terminal("tx rollback 10", "no\n"), 1);
-	EXPECT_IN(t.out, "it would make it Rollbacking");
-	EXPECT_IN(t.out, "Rollback? Type yes: ");
+	EXPECT_IN(t.out, "would make it Rollbacking");
+	EXPECT_IN(t.out, "Proceed with tx rollback? Type yes: ");
 	EXPECT_IN(t.out, "nothing was done");
 	assert_true(noted(&w));
 	assert_true(w.request.dry_run);
 	assert_int_equal(run_at_terminal("tx rollback 10", "yes\n\n"), 1);
-	EXPECT_IN(t.out, "no reason was given, nothing was done");
+	EXPECT_IN(t.out, "no reason given; nothing was done");
 	assert_true(noted(&w));
 	assert_true(w.request.dry_run);
 	assert_int_equal(run_at_terminal("tx rollback 10", "yes\nold age\n"),
@@ -391,11 +372,11 @@ static void test_many_are_ordered_one_by_one(void **state)
 	t.reply.change = bytes_of(change);
 	restart();
 	EXPECT(2, "tx retry --all-matching --reason r");
-	EXPECT_IN(t.err, "nobody to ask: give --yes");
+	EXPECT_IN(t.err, "without a terminal: pass --yes");
 	assert_false(noted(&w));
 	EXPECT(0, "tx retry --all-matching --reason r --yes");
-	EXPECT_IN(t.out, "10.0.0.1:8091:10  done  RollbackRetrying\n"
-			 "10.0.0.1:8091:11  done  RollbackRetrying\n"
+	EXPECT_IN(t.out, "10.0.0.1:8091:10  done    RollbackRetrying\n"
+			 "10.0.0.1:8091:11  done    RollbackRetrying\n"
 			 "2 done, 0 refused, 2 matched\n");
 	assert_string_equal(t.err, "");
 	assert_true(noted(&w));
@@ -408,7 +389,7 @@ static void test_many_are_ordered_one_by_one(void **state)
 	EXPECT_IN(t.out, "{\"matched\":1,\"more\":true,\"done\":1,");
 	EXPECT(2, "tx retry --all-matching -n 1001 -r r -y");
 	assert_int_equal(run_at_terminal("tx retry --all-matching", "no\n"), 1);
-	EXPECT_IN(t.out, "Retry these 2? Type yes: ");
+	EXPECT_IN(t.out, "Proceed with tx retry on these 2? Type yes: ");
 	t.reply = (struct reply){ .err = E_CONFLICT, .status = GTX_BEGIN };
 	restart();
 	EXPECT(6, "tx retry --all-matching -r r -y");
@@ -417,7 +398,7 @@ static void test_many_are_ordered_one_by_one(void **state)
 	world.n_gtx = 0;
 	restart();
 	EXPECT(0, "tx retry --all-matching -r r -y");
-	assert_string_equal(t.out, "none match\n");
+	assert_string_equal(t.out, "no matching transactions\n");
 }
 
 static void test_refusals_have_their_exit_codes(void **state)
@@ -426,11 +407,11 @@ static void test_refusals_have_their_exit_codes(void **state)
 	t.reply.status = GTX_ROLLBACKED;
 	restart();
 	EXPECT(0, "tx retry 11 -r r");
-	EXPECT_IN(t.out, " has finished: Rollbacked\n");
+	EXPECT_IN(t.out, " has completed: Rollbacked\n");
 	t.reply.status = GTX_ROLLBACK_FAILED;
 	restart();
 	EXPECT(0, "tx retry 11 -b 7 -r r");
-	EXPECT_IN(t.out, " still hangs: RollbackFailed\n");
+	EXPECT_IN(t.out, " still needs attention: RollbackFailed\n");
 	t.reply = (struct reply){ .err = E_STATE, .status = GTX_COMMITTING };
 	restart();
 	EXPECT(5, "tx retry 11 -r r");
@@ -462,7 +443,7 @@ static void test_nobody_there_is_said(void **state)
 	EXPECT(4, text);
 	EXPECT(2, "ping -s 'not a url'");
 	EXPECT(2, "ping -s file:///etc/passwd");
-	EXPECT_IN(t.err, "is not a server");
+	EXPECT_IN(t.err, "is not a valid server URL");
 }
 
 static void test_resolve_sends_what_was_decided(void **state)
@@ -527,7 +508,7 @@ static void test_the_difference_is_given_back_where_it_can_be(void **state)
 		      "\"back_why\":\"balance is NULL\"}]}");
 	restart();
 	EXPECT(5, "tx resolve 11 7 --give-back -r r -y");
-	EXPECT_IN(t.err, "in every dirty row; t: balance is NULL");
+	EXPECT_IN(t.err, "for every dirty row; t: balance is NULL");
 	assert_false(noted(&w));
 	world.branches[0].detail =
 		BYTES("{\"dirty\":1,\"rows\":[{\"table\":\"t\",\"key\":"
@@ -538,7 +519,7 @@ static void test_the_difference_is_given_back_where_it_can_be(void **state)
 	EXPECT(0, "tx show 11");
 	EXPECT_IN(t.out, "7 --give-back --reason TEXT\n");
 	EXPECT(0, "tx resolve 11 7 --give-back -r r -y");
-	EXPECT_IN(t.out, "GIVEN BACK\n");
+	EXPECT_IN(t.out, "NEW VALUE\n");
 	EXPECT_IN(t.out, "137\n");
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_VALUES);
@@ -555,13 +536,13 @@ static void test_resolve_without_clear_orders_does_nothing(void **state)
 
 	(void)state;
 	EXPECT(2, "tx resolve 11 7 --use-undo --reason r");
-	EXPECT_IN(t.err, "nobody to ask");
+	EXPECT_IN(t.err, "without a terminal");
 	EXPECT(2, "tx resolve 11 7 --use-undo --yes");
-	EXPECT_IN(t.err, "--reason TEXT is needed");
+	EXPECT_IN(t.err, "--reason TEXT is required");
 	EXPECT(2, "tx resolve 11 7 --reason r --yes");
 	EXPECT(2, "tx resolve 11 7 --use-undo --keep-current -r r --yes");
 	EXPECT(2, "tx resolve 11 --use-undo -r r --yes");
-	EXPECT_IN(t.err, "an argument is missing");
+	EXPECT_IN(t.err, "missing argument");
 	EXPECT(2, "tx resolve 11 7 --values /nowhere -r r --yes");
 	EXPECT(2, "tx resolve 11 7 --values - -r r --yes <<X\n[1]\nX\n");
 	EXPECT(3, "tx resolve 11 8 --use-undo -r r --yes");
@@ -605,19 +586,15 @@ static void test_status_and_ping_tell_how_it_is(void **state)
 	EXPECT(0, "status");
 	EXPECT_IN(t.out, "coordinator 10.0.0.1:8091, treatyd 1.2.3, ready, "
 			 "up 0ms\n");
-	EXPECT_IN(t.out, "  unfinished now         3\n");
-	EXPECT_IN(t.out, "  dead letters now       2\n");
-	EXPECT_IN(t.out, "WITHIN        HOW MANY  HALF   95 %  99 %\n"
-			 "sync to disk  100       250us  10ms  longer\n");
-	EXPECT_IN(t.out, "STATUS        UNFINISHED\n"
-			 "Begin         4\n"
-			 "CommitFailed  3           hung\n"
-			 "\n"
-			 "OLDER THAN  UNFINISHED  HUNG\n"
-			 "10s         5           2\n"
-			 "\n"
-			 "3 transactions wait for an operator: treaty tx list "
-			 "--hung\n");
+	EXPECT_IN(t.out, "  active                 3\n");
+	EXPECT_IN(t.out, "  dead letters           2\n");
+	EXPECT_IN(t.out, "OPERATION  COUNT  p50    p95   p99\nfsync      100   "
+			 " 250us  10ms  >0.01s\n");
+	EXPECT_IN(t.out,
+		  "STATUS        ACTIVE  NOTE\nBegin         4\nCommitFailed  "
+		  "3       needs attention\n\nOLDER THAN  ACTIVE  NEED "
+		  "ATTENTION\n10s         5       2\n\n3 transactions need "
+		  "attention: treaty tx list --hung\n");
 	EXPECT(0, "ping");
 	EXPECT_IN(t.out, " is ready, ");
 	world.state = HOST_DRAINING;
@@ -645,18 +622,18 @@ static void test_each_command_has_its_help(void **state)
 		EXPECT(0, line);
 	}
 	EXPECT(0, "--help");
-	EXPECT_IN(t.out, "Exit codes:");
+	EXPECT_IN(t.out, "Exit status:");
 	EXPECT(0, "--version");
 	EXPECT_IN(t.out, "treaty 0.");
 	EXPECT(2, "");
 	EXPECT(2, "tx");
-	EXPECT_IN(t.out, "  treaty tx list              List unfinished "
-			 "transactions\n");
+	EXPECT_IN(t.out,
+		  "  treaty tx list              List active transactions\n");
 	EXPECT(0, "tx -h");
 	EXPECT(0, "help saga");
 	EXPECT_IN(t.out, "usage: treaty saga COMMAND");
 	EXPECT(2, "tx frobnicate");
-	EXPECT_IN(t.err, "there is no command \"tx frobnicate\"; see treaty "
+	EXPECT_IN(t.err, "unknown command \"tx frobnicate\"; see treaty "
 			 "tx --help");
 	EXPECT(2, "help frobnicate");
 	EXPECT(2, "tx list --frobnicate");
@@ -717,12 +694,12 @@ static void test_completion_says_what_the_words_are(void **state)
 	assert_string_equal(t.out, "10.0.0.1:8091:10\tRollbackRetrying\n"
 				   "10.0.0.1:8091:11\tRollbackFailed\n");
 	EXPECT(0, "__complete tx list --qu");
-	assert_string_equal(t.out, "--quiet\txids only, one a line\n");
+	assert_string_equal(t.out, "--quiet\tprint only xids, one per line\n");
 	EXPECT(0, "__complete machine put ''");
 	assert_string_equal(t.out, ":files\n");
 	EXPECT(0, "__complete tx show 11 --limit ''");
 	EXPECT(0, "__complete");
-	EXPECT_IN(t.out, "\nping\tExit 0 if the coordinator takes work");
+	EXPECT_IN(t.out, "\nping\tCheck that the coordinator is ready");
 	EXPECT(0, "completion zsh");
 	EXPECT(0, "completion fish");
 }
@@ -746,7 +723,8 @@ static void test_a_token_goes_where_it_belongs(void **state)
 	assert_memory_equal(text, "tty_", 4);
 	EXPECT(1, "token create cd --scope read -o /dev/null/token");
 	assert_null(strstr(t.out, "tty_"));
-	EXPECT_IN(t.err, "it exists, and nobody has it: treaty token revoke ");
+	EXPECT_IN(t.err,
+		  "created but not saved; revoke it: treaty token revoke ");
 }
 
 static void test_a_data_dir_without_a_server_says_why(void **state)
@@ -759,14 +737,14 @@ static void test_a_data_dir_without_a_server_says_why(void **state)
 	(void)snprintf(line, sizeof line, "--data-dir %s status", dir);
 	(void)snprintf(path, sizeof path, "%s/address", dir);
 	EXPECT(4, line);
-	EXPECT_IN(t.err, "/address: No such file or directory; treatyd writes "
-			 "it when it has started, and removes it at the end");
+	EXPECT_IN(t.err, "/address: No such file or directory; this file "
+			 "exists only while treatyd is running");
 	f = fopen(path, "w");
 	assert_non_null(f);
 	(void)fputs("agents tcp://127.0.0.1:1\npid 1\n", f);
 	(void)fclose(f);
 	EXPECT(4, line);
-	EXPECT_IN(t.err, "/address: this treatyd lets no operators in "
+	EXPECT_IN(t.err, "/address: this treatyd has no HTTP API "
 			 "(http_listen is off)");
 	(void)remove(path);
 	(void)rmdir(dir);

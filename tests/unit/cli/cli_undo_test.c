@@ -127,18 +127,18 @@ static void test_records_of_both_kinds_are_read(void **state)
 	(void)state;
 	fill();
 	expect_undo(0, "");
-	EXPECT_IN(t.out, "branch 7, by its record in undo_log\n  TABLE  KEY ");
+	EXPECT_IN(t.out, "branch 7, undo record in undo_log\n  TABLE  KEY ");
 	EXPECT_IN(t.out,
 		  "acc    id = 9007199254740993  UPDATE     money   1.50 ");
 	EXPECT_IN(t.out,
 		  "acc    id = 9007199254740993  DELETE     money   NULL ");
 	EXPECT_IN(t.out, "(java.time.LocalDateTime) [1797847200123,123456000]");
-	EXPECT_IN(t.out, "branch 8, by its record in undo_log: only Java can "
+	EXPECT_IN(t.out, "branch 8, undo record in undo_log: only Java can "
 			 "read the serializer kryo\n");
-	EXPECT_IN(t.out, "branch 10, by its record in undo_log: a compressed "
+	EXPECT_IN(t.out, "branch 10, undo record in undo_log: a compressed "
 			 "message that is damaged\n");
 	EXPECT_IN(t.out,
-		  "branch 9, by its record in treaty_undo_log\n"
+		  "branch 9, undo record in treaty_undo_log\n"
 		  "  TABLE       KEY     STATEMENT  COLUMN  BEFORE  AFTER\n"
 		  "  main.stock  id = 5  INSERT     id      -       5\n"
 		  "  main.stock  id = 5  INSERT     note    -       NULL\n");
@@ -174,8 +174,8 @@ static void test_a_record_in_several_rows_is_put_together(void **state)
 	expect_undo(0, "");
 	EXPECT_IN(t.out,
 		  "acc    id = 9007199254740993  DELETE     money   NULL ");
-	EXPECT_IN(t.out, "branch 8, by its record in undo_log: a part of it is "
-			 "missing\n");
+	EXPECT_IN(t.out, "branch 8, undo record in undo_log: part of the "
+			 "record is missing\n");
 	assert_null(strstr(t.out, "branch 9"));
 }
 
@@ -185,7 +185,7 @@ static void test_a_database_without_them_is_called_so(void **state)
 	expect_undo(1, "");
 	EXPECT_IN(t.err, "no undo table");
 	EXPECT(1, "tx show 11 --undo sqlite:/nowhere/shop.db");
-	EXPECT_IN(t.err, "the database of --undo: ");
+	EXPECT_IN(t.err, "cannot open the --undo database: ");
 	EXPECT(2, "tx show 11 --undo @/nowhere/dsn");
 	EXPECT(2, "message show 11 --undo x");
 }

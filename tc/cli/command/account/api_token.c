@@ -36,13 +36,14 @@ static struct bytes when(const cJSON *token, const char *name)
 
 static void print_tokens(struct cli *c, const cJSON *tokens)
 {
-	static const char *const heads[] = { "ID",      "LABEL", "SCOPES",
-					     "EXPIRES", "USED",  "BY" };
+	static const char *const heads[] = { "ID",        "LABEL",
+					     "SCOPES",    "EXPIRES",
+					     "LAST USED", "CREATED BY" };
 	const cJSON *token;
 	struct table t;
 
 	if (cJSON_GetArraySize(tokens) == 0) {
-		buf_put_text(&c->out, "there are no tokens\n");
+		buf_put_text(&c->out, "no API tokens\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -104,12 +105,13 @@ static int put_order(struct buf *body, const struct order *o)
 	struct json j;
 
 	if (!o->scopes) {
-		complain("--scope: read, operate, admin or service, or several "
-			 "with commas");
+		complain("--scope is required: read, operate, admin or "
+			 "service, or a comma-separated list");
 		return EXIT_USAGE;
 	}
 	if (o->expires && (!parse_span(o->expires, &ms) || ms == 0)) {
-		complain("--expires wants a span such as 30d, at most a year");
+		complain("--expires must be a duration of at most a year, such "
+			 "as 30d");
 		return EXIT_USAGE;
 	}
 	json_init(&j, body);
@@ -138,10 +140,10 @@ static int hand_out(struct cli *c, const struct order *o,
 	else
 		rc = write_private(c, o->file, buf_bytes(&text));
 	if (o->file && rc == EXIT_OK)
-		buf_printf(&c->out, "the token is in %s\n", o->file);
+		buf_printf(&c->out, "token written to %s\n", o->file);
 	else if (o->file)
-		complain("it exists, and nobody has it: treaty token revoke "
-			 "%.*s",
+		complain("the token was created but not saved; revoke it: "
+			 "treaty token revoke %.*s",
 			 (int)json_string(a->json, "id").len,
 			 (const char *)json_string(a->json, "id").data);
 	if (text.data)
@@ -207,7 +209,7 @@ int command_token_revoke(struct cli *c, int argc, char **argv)
 	} else if (rc == EXIT_OK) {
 		buf_put_text(&c->out, "token ");
 		put_safe(&c->out, json_string(answer.json, "label"));
-		buf_put_text(&c->out, " is revoked\n");
+		buf_put_text(&c->out, " revoked\n");
 	}
 	answer_free(&answer);
 	return rc;

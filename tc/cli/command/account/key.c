@@ -58,14 +58,14 @@ static struct bytes resources_of(struct cli *c, const cJSON *key)
 
 static void print_keys(struct cli *c, const cJSON *keys)
 {
-	static const char *const heads[] = {
-		"KEY", "CREATED", "BY", "EXPIRES", "MAY END", "RESOURCES"
-	};
+	static const char *const heads[] = { "KEY",          "CREATED",
+					     "CREATED BY",   "EXPIRES",
+					     "TRANSACTIONS", "RESOURCES" };
 	const cJSON *k;
 	struct table t;
 
 	if (cJSON_GetArraySize(keys) == 0) {
-		buf_put_text(&c->out, "it has no key\n");
+		buf_put_text(&c->out, "no keys\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -77,9 +77,8 @@ static void print_keys(struct cli *c, const cJSON *keys)
 		table_cell(&t, json_is_null(k, "expires_at")
 				       ? BYTES("never")
 				       : json_string(k, "expires_at"));
-		table_cell(&t, json_flag(k, "own_transactions")
-				       ? BYTES("its own")
-				       : BYTES("all"));
+		table_cell(&t, json_flag(k, "own_transactions") ? BYTES("own")
+								: BYTES("all"));
 		table_cell(&t, resources_of(c, k));
 	}
 	table_print(&t);
@@ -151,8 +150,8 @@ static int make_body(struct cli *c, const struct order *o, struct buf *body)
 	struct json j;
 
 	if (o->expires && (!parse_span(o->expires, &ms) || ms == 0))
-		return bad_order("--expires wants a span such as 30d, at most "
-				 "a year");
+		return bad_order("--expires must be a duration of at most a "
+				 "year, such as 30d");
 	buf_init(body, &c->arena.as_mem);
 	json_init(&j, body);
 	json_object(&j, NULL);
@@ -202,9 +201,8 @@ static void put_file(struct buf *out, const cJSON *key)
 	static const char *const names[] = { "application", "key_id",
 					     "secret" };
 
-	buf_put_text(
-		out,
-		"# Whoever has this file can act as the application. Only its agents should (mode 600).\n");
+	buf_put_text(out, "# This file authenticates as the application. Only "
+			  "its agents should read it (mode 600).\n");
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
 		buf_printf(out, "%s = ", names[i]);
 		buf_put(out, json_string(key, names[i]));
@@ -228,7 +226,7 @@ static int keep(struct cli *c, const struct order *o, int fd,
 	buf_init(&text, &c->arena.as_mem);
 	put_file(&text, a->json);
 	if (buf_error(&text) != OK || !write_all(fd, buf_bytes(&text))) {
-		complain("%s: the key could not be written: %s. It exists; "
+		complain("%s: cannot write the key: %s. The key was created; "
 			 "revoke it: treaty key revoke %s %.*s",
 			 o->file, strerror(errno), o->application,
 			 (int)json_string(a->json, "key_id").len,
@@ -237,7 +235,7 @@ static int keep(struct cli *c, const struct order *o, int fd,
 	} else {
 		buf_put_text(&c->out, "key ");
 		put_safe(&c->out, json_string(a->json, "key_id"));
-		buf_printf(&c->out, " of %s is in %s\n", o->application,
+		buf_printf(&c->out, " of %s written to %s\n", o->application,
 			   o->file);
 	}
 	wipe(&text);
@@ -329,7 +327,7 @@ int command_key_revoke(struct cli *c, int argc, char **argv)
 		buf_put_text(&c->out, "key ");
 		put_safe(&c->out, json_string(answer.json, "key_id"));
 		buf_printf(&c->out,
-			   " of %s is revoked; who came with it is "
+			   " of %s revoked; agents that used it are "
 			   "disconnected\n",
 			   a.words[0]);
 	}

@@ -16,8 +16,7 @@
 
 static int no_home(void)
 {
-	complain("there is no home directory to keep the session in (HOME, "
-		 "XDG_CONFIG_HOME)");
+	complain("cannot save the session: set HOME or XDG_CONFIG_HOME");
 	return EXIT_FAILED;
 }
 
@@ -93,8 +92,8 @@ static int log_in(struct cli *c, const char *user, const char *password)
 	answer_free(&a);
 	if (rc != EXIT_OK || !must_change)
 		return rc;
-	complain("this password was for the first login only: choose another "
-		 "one, of 12 bytes at least");
+	complain("this is a one-time password: choose a new one of at least 12 "
+		 "bytes");
 	return choose_another(c, password);
 }
 
@@ -131,7 +130,7 @@ static int find_session(struct cli *c)
 	use_session(c);
 	if (c->cookie)
 		return EXIT_OK;
-	complain("nobody is logged in at %s from here", c->server);
+	complain("not logged in at %s", c->server);
 	return EXIT_NOT_FOUND;
 }
 
@@ -148,12 +147,12 @@ int command_password(struct cli *c, int argc, char **argv)
 	rc = find_session(c);
 	if (rc != EXIT_OK)
 		return rc;
-	old = read_password(c, "present password: ");
+	old = read_password(c, "current password: ");
 	if (!old)
 		return EXIT_USAGE;
 	rc = choose_another(c, old);
 	if (rc == EXIT_OK)
-		buf_put_text(&c->out, "the password is changed\n");
+		buf_put_text(&c->out, "password changed\n");
 	return rc;
 }
 
@@ -201,7 +200,7 @@ static void print_list(struct cli *c, const cJSON *list)
 		first = false;
 	}
 	if (first)
-		buf_put_text(&c->out, " nothing");
+		buf_put_text(&c->out, " none");
 	buf_put_char(&c->out, '\n');
 }
 
@@ -228,7 +227,7 @@ int command_whoami(struct cli *c, int argc, char **argv)
 			buf_put_text(&c->out, ", ");
 			put_safe(&c->out, json_string(answer.json, "role"));
 		}
-		buf_printf(&c->out, ", at %s\nmay", c->server);
+		buf_printf(&c->out, ", at %s\npermissions:", c->server);
 		print_list(c, json_member(answer.json, "may"));
 	}
 	answer_free(&answer);

@@ -24,14 +24,14 @@ static struct bytes state_of(const cJSON *user)
 {
 	if (json_flag(user, "disabled"))
 		return BYTES("disabled");
-	return json_flag(user, "must_change") ? BYTES("first login to come")
+	return json_flag(user, "must_change") ? BYTES("must change password")
 					      : BYTES("");
 }
 
 static void print_users(struct cli *c, const cJSON *users)
 {
 	static const char *const heads[] = { "NAME", "ROLE", "CREATED",
-					     "PASSWORD OF", "STATE" };
+					     "PASSWORD CHANGED", "STATE" };
 	const cJSON *user;
 	struct table t;
 
@@ -132,7 +132,7 @@ int command_user_add(struct cli *c, int argc, char **argv)
 		json_text(&j, "password", bytes_of(password));
 	json_end(&j);
 	users_url(&u, c, NULL);
-	return send(c, &u, &body, "may log in");
+	return send(c, &u, &body, "created");
 }
 
 /* ---- set ---- */
@@ -145,11 +145,12 @@ struct change {
 static int check(const struct change *o)
 {
 	if (!o->reason) {
-		complain("why? --reason TEXT; it stands in the audit log");
+		complain("--reason TEXT is required; it is recorded in the "
+			 "audit log");
 		return EXIT_USAGE;
 	}
 	if (o->disable && o->enable) {
-		complain("--disable or --enable, not both");
+		complain("use --disable or --enable, not both");
 		return EXIT_USAGE;
 	}
 	if (!o->role && !o->disable && !o->enable && !o->reset) {
@@ -203,7 +204,7 @@ int command_user_set(struct cli *c, int argc, char **argv)
 	buf_init(&body, &c->arena.as_mem);
 	put_change(&body, &o);
 	users_url(&u, c, a.words[0]);
-	return send(c, &u, &body, "is changed");
+	return send(c, &u, &body, "updated");
 }
 
 int command_user_remove(struct cli *c, int argc, char **argv)
@@ -218,5 +219,5 @@ int command_user_remove(struct cli *c, int argc, char **argv)
 		return rc;
 	users_url(&u, c, a.words[0]);
 	u.drop = true;
-	return send(c, &u, NULL, "is removed, and logged out everywhere");
+	return send(c, &u, NULL, "removed and logged out");
 }

@@ -38,15 +38,16 @@ static void cell_ago(struct table *t, const cJSON *agent, const char *member)
 
 static struct bytes state(const cJSON *agent)
 {
-	return json_flag(agent, "suspect")                   ? BYTES("silent")
+	return json_flag(agent, "suspect") ? BYTES("unresponsive")
 	       : json_string(agent, "failing_since").len > 0 ? BYTES("failing")
-							     : BYTES("well");
+							     : BYTES("healthy");
 }
 
 /* What transactions wait for, and nobody has. */
 static void print_missing(struct cli *c, const cJSON *missing)
 {
-	static const char *const heads[] = { "NOBODY HAS", "WAITING", "LATE" };
+	static const char *const heads[] = { "NO AGENT CONNECTED", "WAITING",
+					     "OVERDUE" };
 	const cJSON *one;
 	struct table t;
 
@@ -68,7 +69,7 @@ static void print_agents(struct cli *c, const cJSON *answer)
 {
 	static const char *const heads[] = {
 		"PEER",      "APPLICATION", "STATE",      "ADDRESS", "VERSION",
-		"CONNECTED", "HEARD",       "IN FLIGHT",  "QUEUED",  "WAITING",
+		"CONNECTED", "LAST SEEN",   "IN FLIGHT",  "QUEUED",  "WAITING",
 		"KEY",       "RESOURCES",   "LAST ERROR",
 	};
 	const cJSON *agents = json_member(answer, "agents"), *a;
@@ -84,7 +85,7 @@ static void print_agents(struct cli *c, const cJSON *answer)
 	{
 		table_cell(&t, json_string(a, "peer"));
 		table_cell(&t, json_flag(a, "url")
-				       ? BYTES("(called)")
+				       ? BYTES("(HTTP)")
 				       : json_string(a, "application"));
 		table_cell(&t, state(a));
 		table_cell(&t, json_string(a, "address"));
@@ -99,7 +100,7 @@ static void print_agents(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_string(a, "failing_since").len > 0
 				       ? json_string(a, "last_error")
 				       : BYTES(""));
-		if (!bytes_equal(state(a), BYTES("well")))
+		if (!bytes_equal(state(a), BYTES("healthy")))
 			table_row_paint(&t, PAINT_RED);
 	}
 	table_print(&t);
@@ -172,13 +173,12 @@ static void print_agent(struct cli *c, const cJSON *agent)
 	line(c, "version", json_string(agent, "version"));
 	line(c, "key", json_string(agent, "key_id"));
 	line_span(c, "connected", agent, "connected_ms");
-	line_span(c, "last heard", agent, "last_heard_ms");
-	buf_printf(&c->out, "%-14s%llu in flight, %llu wait for a place%s\n",
-		   "commands",
+	line_span(c, "last seen", agent, "last_heard_ms");
+	buf_printf(&c->out, "%-14s%llu in flight, %llu queued%s\n", "commands",
 		   (unsigned long long)json_count(agent, "in_flight"),
 		   (unsigned long long)json_count(agent, "queued"),
 		   json_flag(agent, "suspect")
-			   ? "; it let one time out, and has not answered since"
+			   ? "; unresponsive since a command timed out"
 			   : "");
 	buf_printf(&c->out, "%-14s%llu transactions\n", "waiting",
 		   (unsigned long long)json_count(agent, "waiting"));
@@ -220,8 +220,8 @@ int command_agent_show(struct cli *c, int argc, char **argv)
 	answer_free(&answer);
 	if (rc != EXIT_OK || n > 0)
 		return rc;
-	complain("nobody like %s is connected or called; treaty agent list "
-		 "lists who is",
+	complain("no agent or HTTP participant matches %s; see treaty agent "
+		 "list",
 		 a.words[0]);
 	return EXIT_NOT_FOUND;
 }

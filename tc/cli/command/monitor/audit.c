@@ -12,14 +12,14 @@
 
 static void print_audit(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "AT",    "WHO",    "WHAT",
+	static const char *const heads[] = { "TIME",  "ACTOR",  "ACTION",
 					     "XID",   "BRANCH", "OUTCOME",
 					     "REASON" };
 	const cJSON *entries = json_member(answer, "audit"), *e;
 	struct table t;
 
 	if (cJSON_GetArraySize(entries) == 0 && json_is_null(answer, "next")) {
-		buf_put_text(&c->out, "nothing is written down\n");
+		buf_put_text(&c->out, "no entries\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));

@@ -17,9 +17,23 @@
 #define AGAIN_MS 20
 #define ASK_MS   1000
 
+/* The API's state of a node, in the words of the console. */
+static struct bytes node_state(const cJSON *node)
+{
+	struct bytes state = json_string(node, "state");
+
+	if (json_flag(node, "leads"))
+		return BYTES("leader");
+	if (bytes_equal(state, BYTES("silent")))
+		return BYTES("unresponsive");
+	if (bytes_equal(state, BYTES("misses turns")))
+		return BYTES("lagging");
+	return state;
+}
+
 static void print_nodes(struct cli *c, const cJSON *nodes)
 {
-	static const char *const heads[] = { "NODE",    "STATE",  "HEARD",
+	static const char *const heads[] = { "NODE",    "STATE",  "LAST SEEN",
 					     "VERSION", "AGENTS", "HTTP" };
 	const cJSON *n;
 	struct table t;
@@ -28,8 +42,7 @@ static void print_nodes(struct cli *c, const cJSON *nodes)
 	cJSON_ArrayForEach(n, nodes)
 	{
 		table_cell(&t, json_string(n, "node"));
-		table_cell(&t, json_flag(n, "leads") ? BYTES("leads")
-						     : json_string(n, "state"));
+		table_cell(&t, node_state(n));
 		table_span(&t, json_count(n, "silent_ms"));
 		table_cell(&t, json_string(n, "version"));
 		table_cell(&t, json_string(n, "agents"));
@@ -47,14 +60,14 @@ static void print_group(struct cli *c, const cJSON *group)
 	print_nodes(c, json_member(group, "nodes"));
 	buf_put_text(&c->out, "epoch ");
 	put_safe(&c->out, json_string(group, "epoch"));
-	buf_put_text(&c->out, ", turn ");
+	buf_put_text(&c->out, ", commit sequence ");
 	put_safe(&c->out, json_string(group, "turn"));
-	buf_put_text(&c->out, "; replication of the store: ");
+	buf_put_text(&c->out, "; store replication: ");
 	put_safe(&c->out, json_string(group, "replication"));
 	buf_put_char(&c->out, '\n');
 	if (error.len == 0)
 		return;
-	buf_put_text(&c->out, "this node cannot ask the store: ");
+	buf_put_text(&c->out, "this node cannot query the store: ");
 	put_safe(&c->out, error);
 	buf_put_char(&c->out, '\n');
 }
@@ -134,15 +147,15 @@ static int await_lead(struct cli *c, const char *node)
 	c->timeout_ms = ASK_MS;
 	while (!leads(c)) {
 		if (now_ms() - from > MOVE_MS) {
-			complain("%s was asked to lead and does not yet; see "
-				 "treaty group",
+			complain("%s has not become the leader yet; see treaty "
+				 "group",
 				 node);
 			return EXIT_FAILED;
 		}
 		(void)nanosleep(&pause, NULL);
 	}
 	put_safe(&c->out, bytes_of(node));
-	buf_put_text(&c->out, " leads, after ");
+	buf_put_text(&c->out, " became the leader after ");
 	put_span(&c->out, now_ms() - from);
 	buf_put_char(&c->out, '\n');
 	return EXIT_OK;

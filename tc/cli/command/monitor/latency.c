@@ -27,13 +27,13 @@ static const struct {
 	{ "begin", "\ntreaty_request_seconds_bucket{request=\"begin\",le=\"" },
 	{ "register",
 	  "\ntreaty_request_seconds_bucket{request=\"register\",le=\"" },
-	{ "commit, to the decision",
+	{ "commit (decision)",
 	  "\ntreaty_request_seconds_bucket{request=\"commit\",le=\"" },
-	{ "phase two, commit",
+	{ "phase two (commit)",
 	  "\ntreaty_phase_two_seconds_bucket{decision=\"commit\",le=\"" },
-	{ "phase two, rollback",
+	{ "phase two (rollback)",
 	  "\ntreaty_phase_two_seconds_bucket{decision=\"rollback\",le=\"" },
-	{ "sync to disk", "\ntreaty_store_sync_seconds_bucket{le=\"" },
+	{ "fsync", "\ntreaty_store_sync_seconds_bucket{le=\"" },
 };
 
 static void read_histogram(struct histogram *h, const char *text,
@@ -63,7 +63,7 @@ static void cell_share(struct table *t, const struct histogram *h,
 		i++;
 	buf_init(&text, &t->cli->arena.as_mem);
 	if (i + 1 == h->n)
-		buf_put_text(&text, "longer");
+		buf_printf(&text, ">%gs", i > 0 ? h->seconds[i - 1] : 0);
 	else if (h->seconds[i] < 0.001)
 		buf_printf(&text, "%.0fus", h->seconds[i] * 1e6);
 	else if (h->seconds[i] < 1)
@@ -75,8 +75,8 @@ static void cell_share(struct table *t, const struct histogram *h,
 
 static void print(struct cli *c, const char *text)
 {
-	static const char *const heads[] = { "WITHIN", "HOW MANY", "HALF",
-					     "95 %", "99 %" };
+	static const char *const heads[] = { "OPERATION", "COUNT", "p50", "p95",
+					     "p99" };
 	struct histogram h;
 	struct table t;
 

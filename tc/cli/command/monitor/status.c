@@ -21,11 +21,11 @@ static void line(struct cli *c, const char *name, const cJSON *object,
 static void print_core(struct cli *c, const cJSON *core)
 {
 	static const char *const lines[][2] = {
-		{ "unfinished now", "transactions_now" },
-		{ "row locks now", "locks_now" },
-		{ "waiting for locks now", "waiters_now" },
-		{ "agents now", "peers_now" },
-		{ "dead letters now", "dead_letters_now" },
+		{ "active", "transactions_now" },
+		{ "global locks held", "locks_now" },
+		{ "waiting for locks", "waiters_now" },
+		{ "agents connected", "peers_now" },
+		{ "dead letters", "dead_letters_now" },
 		{ "begun", "begun" },
 		{ "committed", "committed" },
 		{ "rolled back", "rolled_back" },
@@ -47,10 +47,10 @@ static void print_store(struct cli *c, const cJSON *store)
 
 	buf_put_text(&c->out, "store\n");
 	line(c, "batches", store, "batches");
-	line(c, "of these synced", store, "batches_durable");
+	line(c, "fsynced batches", store, "batches_durable");
 	line(c, "rows", store, "rows");
 	if (syncs > 0)
-		buf_printf(&c->out, "  %-22s %llu us\n", "a sync takes",
+		buf_printf(&c->out, "  %-22s %llu us\n", "mean fsync time",
 			   (unsigned long long)(json_count(store,
 							   "sync_us_total") /
 						syncs));
@@ -74,7 +74,7 @@ static void print_status(struct cli *c, const cJSON *stats)
 /* Unfinished ones by status; those that hang are named as such. */
 static uint64_t print_statuses(struct cli *c, const cJSON *statuses)
 {
-	static const char *const heads[] = { "STATUS", "UNFINISHED", "" };
+	static const char *const heads[] = { "STATUS", "ACTIVE", "NOTE" };
 	uint64_t hung = 0;
 	const cJSON *s;
 	struct table t;
@@ -84,8 +84,8 @@ static uint64_t print_statuses(struct cli *c, const cJSON *statuses)
 	{
 		table_cell(&t, json_string(s, "status"));
 		table_count(&t, json_count(s, "count"));
-		table_cell(&t,
-			   json_flag(s, "hung") ? BYTES("hung") : BYTES(""));
+		table_cell(&t, json_flag(s, "hung") ? BYTES("needs attention")
+						    : BYTES(""));
 		if (!json_flag(s, "hung"))
 			continue;
 		hung += json_count(s, "count");
@@ -98,8 +98,8 @@ static uint64_t print_statuses(struct cli *c, const cJSON *statuses)
 
 static void print_ages(struct cli *c, const cJSON *ages)
 {
-	static const char *const heads[] = { "OLDER THAN", "UNFINISHED",
-					     "HUNG" };
+	static const char *const heads[] = { "OLDER THAN", "ACTIVE",
+					     "NEED ATTENTION" };
 	const cJSON *a;
 	struct table t;
 
@@ -126,7 +126,7 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 	if (n == 0)
 		return;
 	paint(c, PAINT_RED);
-	buf_printf(&c->out, "%llu decided %s not carried out, the oldest for ",
+	buf_printf(&c->out, "%llu %s overdue, the oldest for ",
 		   (unsigned long long)n,
 		   n == 1 ? "transaction is" : "transactions are");
 	put_span(&c->out, json_count(unfinished, "oldest_late_ms"));
@@ -154,9 +154,9 @@ static int print_unfinished(struct cli *c)
 		}
 		buf_put_char(&c->out, '\n');
 		paint(c, n > 0 ? PAINT_RED : PAINT_PLAIN);
-		buf_printf(&c->out, "%llu %s for an operator%s",
+		buf_printf(&c->out, "%llu %s attention%s",
 			   (unsigned long long)n,
-			   n == 1 ? "transaction waits" : "transactions wait",
+			   n == 1 ? "transaction needs" : "transactions need",
 			   n > 0 ? ": treaty tx list --hung" : "");
 		paint(c, PAINT_PLAIN);
 		buf_put_char(&c->out, '\n');

@@ -84,11 +84,11 @@ static void put_trouble(struct top_view *v, const struct answer *a)
 {
 	if (a->unknown)
 		put_message(v, true,
-			    "no answer: whether it was done is not known, "
-			    "look before asking again",
+			    "no response: the outcome is unknown; check before "
+			    "you retry",
 			    bytes_of(""));
 	else if (!a->json)
-		put_message(v, true, "no answer from ",
+		put_message(v, true, "no response from ",
 			    bytes_of(v->cli->server));
 	else
 		put_message(v, true, "", json_string(a->json, "detail"));
@@ -196,12 +196,12 @@ static void draw_filter(struct top_view *v)
 	struct buf line;
 
 	buf_init(&line, &v->turn.arena.as_mem);
-	buf_printf(&line, "%zu%s shown, by %s", v->data.n,
-		   v->data.more ? " of more" : "", top_sort_name(v->sort));
+	buf_printf(&line, "%zu shown%s, sorted by %s", v->data.n,
+		   v->data.more ? " (more match)" : "", top_sort_name(v->sort));
 	if (v->filter.hung)
-		buf_put_text(&line, ", hung only");
+		buf_put_text(&line, ", needs attention only");
 	if (v->filter.text) {
-		buf_put_text(&line, ", with \"");
+		buf_put_text(&line, ", matching \"");
 		put_safe(&line, bytes_of(v->filter.text));
 		buf_put_char(&line, '"');
 	}
@@ -262,9 +262,9 @@ static void draw_detail(struct top_view *v)
 
 static void draw_bottom(struct top_view *v)
 {
-	static const char list[] = "q quit  enter show  r retry  t stop  "
-				   "c continue  h hung only  s sort  / filter";
-	static const char detail[] = "q back  r retry  t stop  c continue";
+	static const char list[] = "q quit  enter show  r retry  t pause  c "
+				   "resume  h attention  s sort  / filter";
+	static const char detail[] = "q back  r retry  t pause  c resume";
 	struct buf line;
 
 	buf_init(&line, &v->turn.arena.as_mem);
@@ -280,7 +280,7 @@ static void draw_bottom(struct top_view *v)
 		screen_line(&v->screen, v->bad ? PAINT_RED : PAINT_BOLD,
 			    bytes_of(v->message));
 	} else if (v->away) {
-		buf_put_text(&line, "cannot be read just now: ");
+		buf_put_text(&line, "cannot refresh from ");
 		put_safe(&line, bytes_of(v->cli->server));
 		screen_line(&v->screen, PAINT_RED, buf_bytes(&line));
 	} else {
@@ -356,7 +356,7 @@ static void give_order(struct top_view *v)
 	int rc;
 
 	if (!v->typing.len || !tx) {
-		put_message(v, true, "no reason was given, nothing was done",
+		put_message(v, true, "no reason given; nothing was done",
 			    bytes_of(""));
 		return;
 	}
@@ -371,7 +371,7 @@ static void give_order(struct top_view *v)
 	v->turn.timeout_ms = READ_MS;
 	v->unknown = a.unknown && screen_over();
 	if (rc == EXIT_OK)
-		put_message(v, false, "done; it is now ",
+		put_message(v, false, "done; status is now ",
 			    json_string(a.json, "status"));
 	else
 		put_trouble(v, &a);
@@ -391,11 +391,11 @@ static void ask_why(struct top_view *v, const char *action,
 static bool order_key(struct top_view *v, int key)
 {
 	if (key == 'r')
-		ask_why(v, "tx retry", "Retry it, because: ");
+		ask_why(v, "tx retry", "Reason for retrying: ");
 	else if (key == 't')
-		ask_why(v, "tx stop", "Stop it, because: ");
+		ask_why(v, "tx stop", "Reason for pausing: ");
 	else if (key == 'c')
-		ask_why(v, "tx resume", "Let it continue, because: ");
+		ask_why(v, "tx resume", "Reason for resuming: ");
 	else
 		return false;
 	return true;
@@ -456,8 +456,7 @@ static void list_key(struct top_view *v, int key)
 		(void)refresh(v);
 		break;
 	case '/':
-		type(v,
-		     "Only with this in the name or application: ", set_filter);
+		type(v, "Filter by name or application: ", set_filter);
 		break;
 	default:
 		if (!order_key(v, key))
@@ -512,9 +511,7 @@ static int watch(struct top_view *v)
 	screen_close(&v->screen);
 	if (!v->unknown)
 		return rc;
-	complain("whether the last order was carried out is not known: look at "
-		 "%s",
-		 v->xid);
+	complain("the outcome of the last action is unknown: check %s", v->xid);
 	return EXIT_FAILED;
 }
 
@@ -553,7 +550,8 @@ static int print_once(struct top_view *v)
 		top_print_rows(&v->turn, &v->data, 0, v->data.n, false);
 	}
 	if (v->data.more)
-		buf_put_text(&v->turn.out, "and more\n");
+		buf_put_text(&v->turn.out,
+			     "more transactions match: see treaty tx list\n");
 	return turn_end(&v->turn);
 }
 
@@ -596,7 +594,8 @@ int command_top(struct cli *c, int argc, char **argv)
 		return rc;
 	if (interval &&
 	    (!parse_span(interval, &v.every_ms) || v.every_ms < 100)) {
-		complain("\"%s\" is not a time of 100ms or more: 500ms, 2s",
+		complain("\"%s\" is not a duration of at least 100ms; for "
+			 "example: 500ms, 2s",
 			 interval);
 		return EXIT_USAGE;
 	}

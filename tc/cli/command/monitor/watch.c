@@ -71,9 +71,9 @@ static bool over(const struct watch *w)
 
 static int timed_out(const struct watch *w)
 {
-	complain("%s%s", w->xid ? w->xid : "the list",
-		 w->xid ? " has not finished in that time"
-			: " was watched for that time");
+	complain("%s%s", w->xid ? w->xid : "watching the list",
+		 w->xid ? " did not complete before the timeout"
+			: " ended at the timeout");
 	return EXIT_FAILED;
 }
 
@@ -99,7 +99,7 @@ static void print_status(struct cli *c, const cJSON *tx)
 	put_safe(&c->out, json_string(tx, "status"));
 	paint(c, PAINT_PLAIN);
 	if (hung)
-		buf_put_text(&c->out, " (hung: it waits for an operator)");
+		buf_put_text(&c->out, " (needs attention)");
 	else if (json_string(tx, "why").len > 0) {
 		buf_put_text(&c->out, ": ");
 		put_safe(&c->out, json_string(tx, "why"));
@@ -258,7 +258,7 @@ static int part(struct watch *w, struct cli *turn, struct known *k)
 	turn->quiet = false;
 	if (rc == EXIT_OK)
 		say(turn, bytes_of(k->xid),
-		    json_flag(a.json, "finished") ? "ended: " : "is now ",
+		    json_flag(a.json, "finished") ? "completed: " : "is now ",
 		    a.json);
 	answer_free(&a);
 	w->lost = rc != EXIT_OK && rc != EXIT_NOT_FOUND; /* asked again */
@@ -345,7 +345,8 @@ int command_watch(struct cli *c, int argc, char **argv)
 	if (!args_begin(c, "tx watch", &a, &rc))
 		return rc;
 	if (timeout && !parse_span(timeout, &ms)) {
-		complain("\"%s\" is not a time: 500ms, 30s, 5m, 2h, 1d",
+		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
+			 "5m, 2h, 1d",
 			 timeout);
 		return EXIT_USAGE;
 	}

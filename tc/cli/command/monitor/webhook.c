@@ -18,12 +18,13 @@ static void say(struct cli *c, const cJSON *test)
 	struct bytes answer = json_string(test, "answer");
 
 	if (cJSON_IsNumber(http))
-		buf_printf(&c->out, "%s: it answered %d after %d ms\n",
-			   cJSON_IsTrue(json_member(test, "ok")) ? "taken"
-								 : "not taken",
+		buf_printf(&c->out, "%s: HTTP %d after %d ms\n",
+			   cJSON_IsTrue(json_member(test, "ok"))
+				   ? "delivered"
+				   : "not delivered",
 			   http->valueint, took ? took->valueint : 0);
 	else {
-		buf_put_text(&c->out, "not taken: ");
+		buf_put_text(&c->out, "not delivered: ");
 		put_safe(&c->out, json_string(test, "error"));
 		buf_put_char(&c->out, '\n');
 	}

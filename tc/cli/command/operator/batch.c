@@ -38,7 +38,8 @@ struct batch {
 	struct cli *cli;
 	struct found *found;
 	size_t n, limit;
-	bool more; /* match than the limit lets */
+	bool more;      /* match than the limit lets */
+	uint64_t total; /* how many match; 0: not counted */
 	size_t fates[FATES];
 };
 
@@ -53,7 +54,7 @@ static int take_limit(struct batch *b)
 	if (strlen(text) < 5 && text[strspn(text, "0123456789")] == '\0' &&
 	    b->limit >= 1 && b->limit <= LIMIT_MAX)
 		return EXIT_OK;
-	complain("--limit is a number from 1 to %d, not \"%s\"", LIMIT_MAX,
+	complain("--limit must be a number from 1 to %d, not \"%s\"", LIMIT_MAX,
 		 text);
 	return EXIT_USAGE;
 }
@@ -97,6 +98,7 @@ static int find(struct batch *b)
 	if (rc != EXIT_OK)
 		return rc;
 	url_param(&u, "limit", buf_text(&limit));
+	url_param(&u, "total", b->cli->json ? NULL : "true");
 	rc = ask(b->cli, &u, NULL, &a);
 	if (rc == EXIT_OK) {
 		cJSON_ArrayForEach(
@@ -104,10 +106,21 @@ static int find(struct batch *b)
 								     b->limit)
 			keep(b, tx);
 		b->more = !json_is_null(a.json, "next");
+		b->total = json_count(a.json, "total");
 	}
 	answer_free(&a);
 	return rc == EXIT_OK ? buf_error(&b->cli->out) == OK ? rc : EXIT_FAILED
 			     : rc;
+}
+
+/* "100 of 3200", or "12" if the limit left none out. */
+static void put_matched(struct batch *b)
+{
+	buf_printf(&b->cli->out, "%zu", b->n);
+	if (b->more && b->total > b->n)
+		buf_printf(&b->cli->out, " of %llu%s",
+			   (unsigned long long)b->total,
+			   b->total < TOTAL_MAX ? "" : " or more");
 }
 
 static void print_found(struct batch *b)
@@ -122,10 +135,11 @@ static void print_found(struct batch *b)
 		table_cell(&t, b->found[i].name);
 	}
 	table_print(&t);
-	if (b->more)
-		buf_printf(&b->cli->out,
-			   "more match: these are the first %zu (--limit)\n",
-			   b->n);
+	if (!b->more)
+		return;
+	buf_put_text(&b->cli->out, "these are the first ");
+	put_matched(b);
+	buf_put_text(&b->cli->out, " matches (see --limit)\n");
 }
 
 /* ---- one by one ---- */
@@ -195,12 +209,13 @@ static void order_all(struct batch *b)
 	for (size_t i = 0; i < b->n; i++)
 		b->fates[b->found[i].fate]++;
 	if (!answered && !b->cli->over())
-		complain("%s does not answer any more; the others were not "
-			 "asked",
+		complain("%s stopped responding; the remaining requests were "
+			 "not sent",
 			 b->cli->server);
 	if (b->fates[FATE_UNKNOWN] > 0)
-		complain("what is \"unknown\" was ordered, and may have been "
-			 "done or not: look before asking again");
+		complain("requests marked \"unknown\" were sent and may have "
+			 "taken effect: check those transactions before you "
+			 "retry");
 }
 
 /* ---- what came of it ---- */
@@ -214,7 +229,7 @@ static const char *const fate_names[FATES] = {
 
 static void print_results(struct batch *b)
 {
-	static const char *const heads[] = { "XID", "", "NOW" };
+	static const char *const heads[] = { "XID", "RESULT", "DETAIL" };
 	struct buf *out = &b->cli->out;
 	bool dry = b->order->dry_run;
 	struct table t;
@@ -224,9 +239,12 @@ static void print_results(struct batch *b)
 		const struct found *f = &b->found[i];
 
 		table_cell(&t, bytes_of(f->xid));
-		table_cell(&t, dry && f->fate == FATE_DONE
-				       ? BYTES("would")
-				       : bytes_of(fate_names[f->fate]));
+		if (dry && f->fate == FATE_DONE)
+			table_cell(&t, BYTES("would be done"));
+		else if (f->fate == FATE_NOT_ASKED)
+			table_cell(&t, BYTES("not sent"));
+		else
+			table_cell(&t, bytes_of(fate_names[f->fate]));
 		table_cell(&t, f->now);
 		if (f->fate != FATE_DONE)
 			table_row_paint(&t, PAINT_RED);
@@ -237,8 +255,10 @@ static void print_results(struct batch *b)
 	if (b->fates[FATE_UNKNOWN] > 0)
 		buf_printf(out, ", %zu unknown", b->fates[FATE_UNKNOWN]);
 	if (b->fates[FATE_NOT_ASKED] > 0)
-		buf_printf(out, ", %zu not asked", b->fates[FATE_NOT_ASKED]);
-	buf_printf(out, ", %zu matched%s\n", b->n, b->more ? " of more" : "");
+		buf_printf(out, ", %zu not sent", b->fates[FATE_NOT_ASKED]);
+	buf_put_text(out, ", ");
+	put_matched(b);
+	buf_put_text(out, " matched\n");
 }
 
 static void pass_results(struct batch *b)
@@ -285,8 +305,8 @@ static int ask_first(struct batch *b)
 	if (b->order->dry_run)
 		return EXIT_OK;
 	buf_init(&question, &b->cli->arena.as_mem);
-	buf_printf(&question, "%c%s these %zu?", b->order->what[0] - 'a' + 'A',
-		   b->order->what + 1, b->n);
+	buf_printf(&question, "Proceed with %s on these %zu?",
+		   b->order->command, b->n);
 	/* Many at once are never harmless. */
 	if (b->order->care == CARE_NONE)
 		b->order->care = CARE_SURE;
@@ -311,7 +331,7 @@ int batch_run(struct order *o, const struct filter *filter)
 		rc = find(&b);
 	if (rc == EXIT_OK && b.n == 0) {
 		if (!b.cli->json)
-			buf_put_text(&b.cli->out, "none match\n");
+			buf_put_text(&b.cli->out, "no matching transactions\n");
 		else
 			pass_results(&b);
 		return EXIT_OK;

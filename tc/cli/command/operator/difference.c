@@ -70,8 +70,8 @@ void difference_cell(struct table *t, const cJSON *value)
 static void print_columns(struct cli *c, const cJSON *columns,
 			  const cJSON *back)
 {
-	static const char *const heads[] = { "COLUMN", "TYPE", "BEFORE",
-					     "AFTER",  "NOW",  "GIVEN BACK" };
+	static const char *const heads[] = { "COLUMN", "TYPE",    "BEFORE",
+					     "AFTER",  "CURRENT", "NEW VALUE" };
 	const cJSON *column;
 	struct table t;
 

@@ -22,7 +22,6 @@
  * coordinator looks at some thousand a page. */
 #define SEARCH_MAX 200
 #define LIMIT      50
-#define TOTAL_MAX  100000 /* the coordinator counts no further */
 
 /* What is listed, and in which columns. */
 struct listing {
@@ -217,9 +216,9 @@ static void print_rest(struct list *l)
 	if (l->quiet)
 		return;
 	if (l->table.n_cells == 0)
-		buf_printf(
-			out, l->next.len ? "no %s %s so far\n" : "no %s %s\n",
-			l->finished ? "finished" : "unfinished", l->of->what);
+		buf_printf(out,
+			   l->next.len ? "no %s %s so far\n" : "no %s %s\n",
+			   l->finished ? "completed" : "active", l->of->what);
 	else
 		table_print(&l->table);
 	if (l->next.len == 0)
@@ -228,7 +227,7 @@ static void print_rest(struct list *l)
 		buf_printf(out, "%llu%s match; ", (unsigned long long)l->total,
 			   l->total < TOTAL_MAX ? "" : " or more");
 	if (l->finished && l->rows < l->rows_max)
-		buf_put_text(out, "not all were looked through; to go on");
+		buf_put_text(out, "the search is incomplete; to continue");
 	else
 		buf_put_text(out, "more:");
 	buf_printf(out, " add %s--after ", l->next_hung ? "--hung " : "");

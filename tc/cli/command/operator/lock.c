@@ -13,13 +13,13 @@
 static void print_locks(struct cli *c, const cJSON *answer)
 {
 	static const char *const heads[] = { "RESOURCE", "KEY",    "HELD BY",
-					     "BRANCH",   "STATUS", "AGE",
-					     "WAITERS",  "HOW" };
+					     "BRANCH",   "STATUS", "HELD FOR",
+					     "WAITERS",  "MODE" };
 	const cJSON *locks = json_member(answer, "locks"), *l;
 	struct table t;
 
 	if (cJSON_GetArraySize(locks) == 0 && json_is_null(answer, "next")) {
-		buf_put_text(&c->out, "no row locks\n");
+		buf_put_text(&c->out, "no global locks\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -33,7 +33,7 @@ static void print_locks(struct cli *c, const cJSON *answer)
 		table_span(&t, json_count(l, "age_ms"));
 		table_count(&t, json_count(l, "waiters"));
 		table_cell(&t, json_flag(l, "shared") ? BYTES("shared")
-						      : BYTES("alone"));
+						      : BYTES("exclusive"));
 		if (json_flag(l, "hung"))
 			table_row_paint(&t, PAINT_RED);
 		else if (json_count(l, "waiters") > 0)
@@ -74,14 +74,15 @@ int command_lock_list(struct cli *c, int argc, char **argv)
 
 static void print_waits(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "WAITER",   "WAITS FOR", "WHO",
-					     "RESOURCE", "KEY",       "SINCE",
-					     "AT MOST" };
+	static const char *const heads[] = { "WAITER",   "BLOCKED BY",
+					     "BLOCKER",  "RESOURCE",
+					     "KEY",      "WAITED",
+					     "TIME LEFT" };
 	const cJSON *edges = json_member(answer, "edges"), *e;
 	struct table t;
 
 	if (cJSON_GetArraySize(edges) == 0) {
-		buf_put_text(&c->out, "nobody waits for a row lock\n");
+		buf_put_text(&c->out, "no lock waits\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -89,10 +90,10 @@ static void print_waits(struct cli *c, const cJSON *answer)
 	{
 		table_cell(&t, json_string(e, "waiter"));
 		table_cell(&t, json_string(e, "holder"));
-		table_cell(&t, !json_flag(e, "held") ? BYTES("was first")
+		table_cell(&t, !json_flag(e, "held") ? BYTES("earlier waiter")
 			       : json_count(e, "holders") > 1
-				       ? BYTES("shares it")
-				       : BYTES("has it"));
+				       ? BYTES("shared holder")
+				       : BYTES("holder"));
 		table_cell(&t, json_string(e, "resource"));
 		table_cell(&t, json_string(e, "key"));
 		table_span(&t, json_count(e, "waited_ms"));
@@ -100,7 +101,7 @@ static void print_waits(struct cli *c, const cJSON *answer)
 	}
 	table_print(&t);
 	if (json_flag(answer, "more"))
-		buf_put_text(&c->out, "and more: these waited longest\n");
+		buf_put_text(&c->out, "only the longest waits are shown\n");
 }
 
 int command_lock_waits(struct cli *c, int argc, char **argv)

@@ -22,8 +22,8 @@ static int begin(struct cli *c, const char *command, struct args *a)
 
 static void print_machines(struct cli *c, const cJSON *machines)
 {
-	static const char *const heads[] = { "NAME", "VERSION", "RUNS",
-					     "ADDED" };
+	static const char *const heads[] = { "NAME", "VERSION", "ACTIVE SAGAS",
+					     "DEPLOYED" };
 	const cJSON *m;
 	struct table t;
 
@@ -157,8 +157,9 @@ int command_machine_put(struct cli *c, int argc, char **argv)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
 		say(c, answer.json,
-		    json_flag(answer.json, "existed") ? " was there already\n"
-						      : " is there now\n");
+		    json_flag(answer.json, "existed")
+			    ? " was already deployed\n"
+			    : " deployed\n");
 	answer_free(&answer);
 	return rc;
 }
@@ -180,7 +181,7 @@ int command_machine_drop(struct cli *c, int argc, char **argv)
 	if (rc != EXIT_OK || c->help)
 		return rc;
 	if (!version) {
-		complain("say which: --version V; see treaty machine list");
+		complain("--version V is required; see treaty machine list");
 		return EXIT_USAGE;
 	}
 	url_init(&u, c, "/api/v1/machines");
@@ -191,7 +192,7 @@ int command_machine_drop(struct cli *c, int argc, char **argv)
 	if (rc == EXIT_OK && c->json)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
-		say(c, answer.json, " is gone\n");
+		say(c, answer.json, " deleted\n");
 	answer_free(&answer);
 	return rc;
 }

@@ -12,8 +12,9 @@
 
 static void print_letters(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "XID",       "BRANCH", "TO",
-					     "TOPIC",     "NAME",   "ATTEMPTS",
+	static const char *const heads[] = { "XID",         "BRANCH",
+					     "DESTINATION", "TOPIC",
+					     "NAME",        "ATTEMPTS",
 					     "LAST ERROR" };
 	const cJSON *letters = json_member(answer, "dead_letters"), *l;
 	struct table t;

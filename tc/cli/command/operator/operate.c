@@ -65,13 +65,12 @@ static int operate(struct cli *c, const struct operation *op, int argc,
 	if (!args_begin(c, op->command, &a, &rc))
 		return rc;
 	if (all == (a.n_words == 1))
-		return usage(&o, "give an XID, or --all-matching with what "
-				 "they have in common");
+		return usage(&o, "pass an XID, or --all-matching with filters");
 	if (all && (branch || o.revision))
-		return usage(&o, "--branch and --revision are about one "
+		return usage(&o, "--branch and --revision apply to a single "
 				 "transaction");
 	if (!all && filter_given(&filter))
-		return usage(&o, "filters go with --all-matching");
+		return usage(&o, "filters require --all-matching");
 	return all ? batch_run(&o, &filter) : about_one(&o, a.words[0], branch);
 }
 

@@ -30,8 +30,8 @@ static int bad_order(const char *what)
 static int check_order(struct resolve *o)
 {
 	if (o->undo + o->keep + o->back + (o->file != NULL) != 1)
-		return bad_order(
-			"give one of --give-back, --use-undo, --keep-current, --values FILE");
+		return bad_order("pass exactly one of --give-back, --use-undo, "
+				 "--keep-current, --values FILE");
 	return o->file ? read_object(o->file, &o->values) : EXIT_OK;
 }
 
@@ -52,11 +52,11 @@ static int confirm(struct resolve *o)
 	if (o->order.dry_run)
 		return EXIT_OK;
 	buf_init(&question, &o->cli->arena.as_mem);
-	buf_printf(&question, "%s, in branch %s of %s?",
-		   o->undo   ? "Put the old values back"
-		   : o->back ? "Write what is GIVEN BACK"
-		   : o->keep ? "Leave the rows as they are"
-			     : "Write the values of the file",
+	buf_printf(&question, "%s for branch %s of %s?",
+		   o->undo   ? "Restore the before image"
+		   : o->back ? "Write the NEW VALUE column"
+		   : o->keep ? "Keep the current values"
+			     : "Write the values from the file",
 		   o->branch, o->xid);
 	return order_confirm(&o->order, buf_text(&question));
 }
@@ -117,7 +117,7 @@ static int refuse_back(const struct resolve *o, const cJSON *rows)
 		buf_put_text(&why, ": ");
 		put_safe(&why, json_string(row, "back_why"));
 	}
-	complain("the difference cannot be given back in every dirty row%s",
+	complain("--give-back is not possible for every dirty row%s",
 		 buf_text(&why));
 	return EXIT_REFUSED;
 }

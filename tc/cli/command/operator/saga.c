@@ -55,8 +55,9 @@ static void cell_error(struct table *t, const cJSON *entry)
 
 static void print_path(struct cli *c, const cJSON *path)
 {
-	static const char *const heads[] = { "TASK", "STATE",    "UNDOES",
-					     "IS",   "ATTEMPTS", "ERROR" };
+	static const char *const heads[] = { "TASK",        "STATE",
+					     "COMPENSATES", "STATUS",
+					     "ATTEMPTS",    "ERROR" };
 	const cJSON *entry;
 	struct table t;
 
@@ -79,16 +80,16 @@ static void print_path(struct cli *c, const cJSON *path)
 static void advise_answer(struct cli *c, const cJSON *tx)
 {
 	static const char *const ways[][3] = {
-		{ "say yes, with a result if it has one:", "saga complete",
-		  "[--result JSON]" },
-		{ "say no:", "saga refuse", "[--error NAME]" },
+		{ "complete the step, optionally with a result:",
+		  "saga complete", "[--result JSON]" },
+		{ "refuse the step:", "saga refuse", "[--error NAME]" },
 	};
 	struct bytes step = json_string(json_member(tx, "awaited"), "step");
 	struct buf word;
 
 	buf_init(&word, &c->arena.as_mem);
 	put_quoted(&word, (const char *)step.data);
-	buf_put_text(&c->out, "\nwhat you can do\n");
+	buf_put_text(&c->out, "\nsuggested actions\n");
 	for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
 		buf_printf(&c->out, "  %s\n", ways[i][0]);
 		put_command(c, ways[i][1], tx);
@@ -110,14 +111,13 @@ static void advise_way(struct cli *c, const cJSON *tx, const char *what,
 static void advise_undo(struct cli *c, const cJSON *tx)
 {
 	advise_way(c, tx,
-		   json_flag(tx, "hung")
-			   ? "try the undo again:"
-			   : "try the undo again now, not when it is due:",
+		   json_flag(tx, "hung") ? "retry the compensation:"
+					 : "retry the compensation now:",
 		   "saga forward");
 	if (json_flag(tx, "hung"))
 		advise_way(
 			c, tx,
-			"take what cannot be undone as undone (look first!):",
+			"skip the compensation (undo the step manually first):",
 			"saga skip");
 }
 
@@ -131,17 +131,18 @@ static void advise(struct cli *c, const cJSON *tx)
 	if (!json_flag(tx, "hung") && !json_flag(tx, "stopped") &&
 	    status != GTX_ROLLBACK_RETRYING)
 		return;
-	buf_put_text(&c->out, "\nwhat you can do\n");
+	buf_put_text(&c->out, "\nsuggested actions\n");
 	if (json_flag(tx, "stopped")) {
-		advise_way(c, tx, "let it go on:", "tx resume");
+		advise_way(c, tx, "resume it:", "tx resume");
 	} else if (status == GTX_ROLLBACK_RETRYING ||
 		   status == GTX_ROLLBACK_FAILED) {
 		advise_undo(c, tx);
 	} else {
-		advise_way(c, tx, "go on now, and try again what hangs:",
-			   "saga forward");
-		advise_way(c, tx, "undo what is done:", "saga compensate");
-		advise_way(c, tx, "take what fails as done (look first!):",
+		advise_way(c, tx, "retry the failing step:", "saga forward");
+		advise_way(c, tx, "roll the saga back:", "saga compensate");
+		advise_way(c, tx,
+			   "skip the failing step (verify first that its work "
+			   "is done):",
 			   "saga skip");
 	}
 }
@@ -194,7 +195,9 @@ static int put_wait(struct json *j, const char *name, const char *span,
 	if (!span)
 		return EXIT_OK;
 	if (!parse_span(span, ms)) {
-		complain("\"%s\" is not a time: 500ms, 30s, 5m, 2h, 1d", span);
+		complain("\"%s\" is not a duration; for example: 500ms, 30s, "
+			 "5m, 2h, 1d",
+			 span);
 		return EXIT_USAGE;
 	}
 	json_number(j, name, *ms);
@@ -241,8 +244,8 @@ static int start(struct cli *c, const struct buf *body)
 	} else if (rc == EXIT_OK) {
 		put_safe(&c->out, json_string(a.json, "xid"));
 		buf_put_text(&c->out, json_flag(a.json, "existed")
-					      ? " was started before, now "
-					      : " is started, now ");
+					      ? " was already started, now "
+					      : " started, now ");
 		put_safe(&c->out, json_string(a.json, "status"));
 		buf_put_char(&c->out, '\n');
 	}
@@ -276,8 +279,8 @@ int command_saga_start(struct cli *c, int argc, char **argv)
 		return EXIT_OK;
 	}
 	if ((a.n_words == 1) == (o.definition != NULL)) {
-		complain("give the name of a MACHINE, or --definition FILE; "
-			 "see treaty saga start --help");
+		complain("pass either a MACHINE or --definition FILE; see "
+			 "treaty saga start --help");
 		return EXIT_USAGE;
 	}
 	buf_init(&body, &c->arena.as_mem);
@@ -311,8 +314,7 @@ static int move(struct cli *c, const char *command, enum care care, int argc,
 	if (!args_begin(c, command, &a, &rc))
 		return rc;
 	if (!skip && (task != NULL) != (given != NULL)) {
-		complain("--task N and --input JSON belong together: this task "
-			 "is called with that");
+		complain("--task N and --input JSON must be used together");
 		return EXIT_USAGE;
 	}
 	order_path(&o, "sagas");

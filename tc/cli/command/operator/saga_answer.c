@@ -31,7 +31,7 @@ static int answer(struct cli *c, const char *command, const char *member,
 	if (!args_begin(c, command, &a, &rc))
 		return rc;
 	if ((a.n_words == 2) == (task != NULL)) {
-		complain("say which step is answered: its name, or --task N; "
+		complain("specify the step either by name or with --task N; "
 			 "see treaty %s --help",
 			 command);
 		return EXIT_USAGE;

@@ -43,11 +43,11 @@ static void field(struct cli *c, const char *name, const cJSON *tx,
 static void print_due(struct cli *c, const cJSON *tx)
 {
 	static const char *const says[][3] = {
-		{ "rollback", "rolls back", " from now, if it is not decided" },
-		{ "check", "asked", " from now, whether it was committed" },
-		{ "delivery", "delivered", " from now" },
-		{ "answer", "answer due", " from now" },
-		{ "", "next attempt", " from now" }, /* an older treatyd */
+		{ "rollback", "rolls back", ", unless it is decided first" },
+		{ "check", "next check", "" },
+		{ "delivery", "delivery", "" },
+		{ "answer", "response due", "" },
+		{ "", "next attempt", "" }, /* also if "next_due" is missing */
 	};
 	struct bytes next = json_string(tx, "next_due");
 	size_t i = 0;
@@ -57,6 +57,7 @@ static void print_due(struct cli *c, const cJSON *tx)
 	while (says[i][0][0] && !bytes_equal(next, bytes_of(says[i][0])))
 		i++;
 	label(c, says[i][1]);
+	buf_put_text(&c->out, "in ");
 	put_span(&c->out, json_count(tx, "next_due_ms"));
 	buf_put_text(&c->out, says[i][2]);
 	buf_put_char(&c->out, '\n');
@@ -78,11 +79,11 @@ static void put_end(struct cli *c, const cJSON *tx)
 	struct bytes ended = json_string(tx, "ended");
 
 	if (bytes_equal(ended, BYTES("given_up")))
-		buf_put_text(&c->out, " (given up by an operator: not all of "
-				      "it is confirmed)");
+		buf_put_text(&c->out, " (force-completed by an operator: some "
+				      "work is unconfirmed)");
 	else if (bytes_equal(ended, BYTES("deleted")))
 		buf_put_text(&c->out, " (deleted by an operator: its "
-				      "participants were not told)");
+				      "participants were not notified)");
 }
 
 void print_head(struct cli *c, const cJSON *tx)
@@ -94,18 +95,19 @@ void print_head(struct cli *c, const cJSON *tx)
 	paint(c, hung ? PAINT_RED : PAINT_BOLD);
 	put_safe(&c->out, json_string(tx, "status"));
 	paint(c, PAINT_PLAIN);
-	buf_put_text(&c->out, hung ? " (hung: it waits for an operator)"
-			      : json_flag(tx, "finished") ? " (finished)"
-							  : "");
 	if (json_flag(tx, "stopped"))
-		buf_put_text(&c->out, " (stopped by an operator)");
+		buf_put_text(&c->out, " (paused by an operator)");
+	else if (hung)
+		buf_put_text(&c->out, " (needs attention)");
+	else if (json_flag(tx, "finished"))
+		buf_put_text(&c->out, " (completed)");
 	put_end(c, tx);
 	buf_put_char(&c->out, '\n');
 	if (!bytes_equal(json_string(tx, "kind"), BYTES("plain")))
 		field(c, "kind", tx, "kind");
 	field(c, "name", tx, "name");
 	field(c, "application", tx, "application");
-	field(c, "began", tx, "began_at");
+	field(c, "started", tx, "began_at");
 	field(c, "ended", tx, "ended_at");
 	span_field(c, "age", tx, "age_ms");
 	span_field(c, "timeout", tx, "timeout_ms");
@@ -113,7 +115,7 @@ void print_head(struct cli *c, const cJSON *tx)
 	field(c, "machine", tx, "machine");
 	field(c, "version", tx, "version");
 	field(c, "business key", tx, "business_key");
-	field(c, "back-check", tx, "check");
+	field(c, "check-back", tx, "check");
 	field(c, "last error", tx, "last_error");
 	field(c, "why", tx, "why");
 }
@@ -144,7 +146,7 @@ static void cell_due(struct table *t, const cJSON *branch)
 
 	buf_init(&text, &t->cli->arena.as_mem);
 	if (json_flag(branch, "in_flight"))
-		buf_put_text(&text, "asked");
+		buf_put_text(&text, "in flight");
 	else if (json_is_null(branch, "next_due_ms"))
 		buf_put_char(&text, '-');
 	else
@@ -193,10 +195,10 @@ static void print_about(struct cli *c, const cJSON *branch)
 
 static void print_branches(struct cli *c, const cJSON *branches)
 {
-	static const char *const heads[] = { "BRANCH", "MODE",
-					     "STATUS", "RESOURCE",
-					     "AT",     "ATTEMPTS",
-					     "NEXT",   "LAST ERROR" };
+	static const char *const heads[] = { "BRANCH",      "MODE",
+					     "STATUS",      "RESOURCE",
+					     "APPLICATION", "ATTEMPTS",
+					     "NEXT",        "LAST ERROR" };
 	const cJSON *branch;
 	struct table t;
 
@@ -246,7 +248,7 @@ static void print_dirty(struct cli *c, const cJSON *branch)
 		return;
 	buf_put_text(&c->out, "\nbranch ");
 	put_safe(&c->out, json_string(branch, "id"));
-	buf_put_text(&c->out, " found rows that somebody else has changed; "
+	buf_put_text(&c->out, " has dirty rows (changed outside Treaty); "
 			      "nothing was overwritten:\n");
 	print_difference(c, branch);
 }
@@ -254,8 +256,8 @@ static void print_dirty(struct cli *c, const cJSON *branch)
 /* What was ended by hand: whose data somebody must have looked at. */
 void print_unconfirmed(struct cli *c, const cJSON *list)
 {
-	static const char *const heads[] = { "UNCONFIRMED", "MODE", "STATUS",
-					     "RESOURCE",    "WHY",  "ERROR" };
+	static const char *const heads[] = { "UNCONFIRMED", "MODE",   "STATUS",
+					     "RESOURCE",    "REASON", "ERROR" };
 	const cJSON *one;
 	struct table t;
 
@@ -266,8 +268,8 @@ void print_unconfirmed(struct cli *c, const cJSON *list)
 	{
 		bool saga = json_member(one, "saga") != NULL;
 
-		table_cell(&t, saga ? BYTES("the run")
-				    : json_string(one, "branch"));
+		table_cell(&t,
+			   saga ? BYTES("saga") : json_string(one, "branch"));
 		table_cell(&t, json_string(one, "mode"));
 		table_cell(&t, json_string(one, saga ? "saga" : "status"));
 		table_cell(&t, json_string(one, "resource"));
@@ -357,13 +359,12 @@ static bool is_dead_letter(const cJSON *branch)
 static void advise_dirty(struct cli *c, const cJSON *tx, const cJSON *branch)
 {
 	static const char *const ways[][2] = {
-		{ "take back only what the branch changed, see GIVEN BACK:",
+		{ "revert only the branch's own change (writes NEW VALUE):",
 		  "--give-back" },
-		{ "put the values from before the branch back, over the "
-		  "present ones:",
+		{ "restore the before image, overwriting the current values:",
 		  "--use-undo" },
-		{ "leave the rows as they are now:", "--keep-current" },
-		{ "write other values (a JSON file, see treaty(1)):",
+		{ "keep the current values:", "--keep-current" },
+		{ "write custom values (a JSON file, see treaty(1)):",
 		  "--values FILE" },
 	};
 
@@ -385,8 +386,7 @@ static void advise_letters(struct cli *c, const cJSON *tx)
 	{
 		if (!is_dead_letter(branch))
 			continue;
-		buf_put_text(&c->out, "  deliver it again, when the cause is "
-				      "gone:\n");
+		buf_put_text(&c->out, "  fix the cause, then redeliver it:\n");
 		put_command(c, "message replay", tx);
 		buf_put_char(&c->out, ' ');
 		put_safe(&c->out, json_string(branch, "id"));
@@ -401,10 +401,10 @@ static void advise_undecided(struct cli *c, const cJSON *tx)
 
 	if (message && json_string(tx, "check").len == 0)
 		return;
-	buf_put_text(&c->out, "\nwhat you can do\n");
-	buf_put_text(&c->out, message ? "  ask its producer again, now:\n"
-				      : "  roll it back, if who began it will "
-					"never end it:\n");
+	buf_put_text(&c->out, "\nsuggested actions\n");
+	buf_put_text(&c->out, message ? "  repeat the check-back now:\n"
+				      : "  roll it back, if its application "
+					"will never end it:\n");
 	put_command(c, message ? "tx retry" : "tx rollback", tx);
 	buf_put_text(&c->out, " --reason TEXT\n");
 }
@@ -420,7 +420,7 @@ static void print_advice(struct cli *c, const cJSON *tx)
 		advise_undecided(c, tx);
 		return;
 	}
-	buf_put_text(&c->out, "\nwhat you can do\n");
+	buf_put_text(&c->out, "\nsuggested actions\n");
 	cJSON_ArrayForEach(branch, json_member(tx, "branches"))
 	{
 		if (!has_difference(branch))
@@ -429,12 +429,11 @@ static void print_advice(struct cli *c, const cJSON *tx)
 		dirty = true;
 	}
 	advise_letters(c, tx);
-	buf_put_text(&c->out,
-		     dirty ? "  try again, when the rows are as the "
-			     "branch left them:\n"
-		     : json_flag(tx, "stopped")
-			     ? "  let it go on:\n"
-			     : "  try again now, not when it is due:\n");
+	buf_put_text(
+		&c->out,
+		dirty ? "  retry, once the rows match the after image again:\n"
+		: json_flag(tx, "stopped") ? "  resume it:\n"
+					   : "  retry now:\n");
 	put_command(c, json_flag(tx, "stopped") ? "tx resume" : "tx retry", tx);
 	buf_put_text(&c->out, " --reason TEXT\n");
 }

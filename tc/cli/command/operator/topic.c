@@ -13,12 +13,13 @@
 
 static void print_subscribers(struct cli *c, const cJSON *subscribers)
 {
-	static const char *const heads[] = { "TOPIC", "SUBSCRIBER", "TO" };
+	static const char *const heads[] = { "TOPIC", "SUBSCRIBER",
+					     "DESTINATION" };
 	const cJSON *s;
 	struct table t;
 
 	if (cJSON_GetArraySize(subscribers) == 0) {
-		buf_put_text(&c->out, "nobody has subscribed to anything\n");
+		buf_put_text(&c->out, "no subscribers\n");
 		return;
 	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
@@ -107,7 +108,7 @@ int command_topic_subscribe(struct cli *c, int argc, char **argv)
 	json_text(&j, "subscriber", bytes_of(a.words[1]));
 	json_text(&j, "to", bytes_of(a.words[2]));
 	json_end(&j);
-	return act(c, &u, &body, " gets what is sent to ");
+	return act(c, &u, &body, " subscribed to ");
 }
 
 int command_topic_unsubscribe(struct cli *c, int argc, char **argv)
@@ -129,5 +130,5 @@ int command_topic_unsubscribe(struct cli *c, int argc, char **argv)
 	url_segment(&u, "subscribers");
 	url_segment(&u, a.words[1]);
 	u.drop = true;
-	return act(c, &u, NULL, " no longer gets what is sent to ");
+	return act(c, &u, NULL, " unsubscribed from ");
 }

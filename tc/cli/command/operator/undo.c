@@ -129,7 +129,7 @@ static void read_seatas(const struct undo *u, size_t row, struct buf *out,
 	struct bytes context = cell(u, row, u->context);
 	struct bytes serializer = setting(context, "serializer");
 	struct bytes packed = setting(context, "compressorType");
-	const char *damage = "it is damaged";
+	const char *damage = "the record is damaged";
 	struct buf info, plain;
 	uint8_t compressor;
 
@@ -140,10 +140,10 @@ static void read_seatas(const struct undo *u, size_t row, struct buf *out,
 		buf_put_text(why, "only Java can read the serializer ");
 		buf_put(why, serializer);
 	} else if (!find_compressor(packed, &compressor)) {
-		buf_put_text(why, "its compression is not known here: ");
+		buf_put_text(why, "unsupported compression: ");
 		buf_put(why, packed);
 	} else if (!put_together(u, row, &info)) {
-		buf_put_text(why, "a part of it is missing");
+		buf_put_text(why, "part of the record is missing");
 	} else if (compressor != SEATA_PLAIN &&
 		   seata_unpack(&plain, compressor, buf_bytes(&info),
 				RECORD_MAX, &damage) != OK) {
@@ -183,8 +183,9 @@ static void put_record(struct undo *u, size_t row, size_t n)
 	buf_init(&rows, &u->cli->arena.as_mem);
 	buf_init(&why, &u->cli->arena.as_mem);
 	if (!bytes_equal(cell(u, row, u->status), BYTES("0")))
-		buf_put_text(&why, "it was rolled back before it wrote "
-				   "anything");
+		buf_put_text(
+			&why,
+			"the branch was rolled back before it wrote anything");
 	else if (ours)
 		read_ours(u, row, n, &rows, &why);
 	else
@@ -196,7 +197,8 @@ static void put_record(struct undo *u, size_t row, size_t n)
 		json_raw(&u->j, "rows", buf_bytes(&rows));
 	else
 		json_text(&u->j, "why",
-			  why.len ? buf_bytes(&why) : BYTES("it is damaged"));
+			  why.len ? buf_bytes(&why)
+				  : BYTES("the record is damaged"));
 	json_end(&u->j);
 }
 
@@ -286,7 +288,7 @@ int undo_read(struct cli *c, const char *database, struct bytes xid,
 	while (dsn.len > 0 && dsn.data[dsn.len - 1] == '\n')
 		dsn.len--;
 	if (db_open(&u.db, &mem_heap, buf_text(&dsn), &error) != OK) {
-		complain("the database of --undo: %s", error.message);
+		complain("cannot open the --undo database: %s", error.message);
 		return EXIT_FAILED;
 	}
 	json_init(&u.j, out);

@@ -31,13 +31,13 @@ void undo_print(struct cli *c, const cJSON *records)
 	const cJSON *record;
 
 	if (cJSON_GetArraySize(records) == 0)
-		buf_put_text(&c->out, "\nno undo records of it are in that "
-				      "database\n");
+		buf_put_text(&c->out, "\nthat database has no undo records of "
+				      "this transaction\n");
 	cJSON_ArrayForEach(record, records)
 	{
 		buf_put_text(&c->out, "\nbranch ");
 		put_safe(&c->out, json_string(record, "branch"));
-		buf_put_text(&c->out, ", by its record in ");
+		buf_put_text(&c->out, ", undo record in ");
 		put_safe(&c->out, json_string(record, "log"));
 		if (json_member(record, "rows")) {
 			buf_put_text(&c->out, "\n");

@@ -1,16 +1,15 @@
 #!/usr/bin/env python3
 """docs/operate/runbook.md is true: its commands print what it shows.
 
-usage: runbook_docs.py SOURCE_DIR TREATYD TREATY [--write]
+usage: runbook_docs.py SOURCE_DIR TREATYD TREATY
 
-Starts a treatyd and a service whose answers can be chosen, makes the trouble
-that the page's comments "<!-- trouble ... -->" ask for, runs every line behind
-"$ " of its console blocks in one shell, and compares what comes out. Numbers
-and times differ from run to run and are made the same first, all but the
-statuses that services answer with. --write puts what comes out into the page
-instead.
+Starts a treatyd and a service whose responses can be chosen. Then it goes
+through the page in one shell: a comment "<!-- set up: NAME -->" runs SETUPS[NAME],
+and every line after "$ " in a console block is run and its output compared.
+Numbers and times differ from run to run and are masked first, except for the
+HTTP statuses of services. On the page, a line "…" stands for any lines, and
+" …" for the rest of a line. After each repair the transaction must complete.
 """
-import itertools
 import os
 import re
 import signal
@@ -18,7 +17,6 @@ import subprocess
 import sys
 import tempfile
 
-write = "--write" in sys.argv
 source, treatyd, treaty = map(os.path.abspath, sys.argv[1:4])
 sys.dont_write_bytecode = True
 import doc_page  # noqa: E402
@@ -53,7 +51,7 @@ class Handler(BaseHTTPRequestHandler):
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 '''
 
-# What the comments of the page may call.
+# What SETUPS may call.
 TROUBLE = r'''
 export TREATY_DATA_DIR=$PWD/data NO_COLOR=1
 api() {
@@ -144,6 +142,10 @@ dirty() {	# somebody writes the wallet past Treaty; then TOKEN is refused
 	until_is .hung
 	branch=$(api "transactions/$xid" | jq -r '.branches[] | select(.detail != null) | .id')
 }
+balance_is() {	# SUM: of u7's wallet
+	now=$(sqlite3 -cmd '.timeout 9000' user.db "SELECT balance FROM wallet WHERE user_id = 'u7'")
+	[ "$now" = "$1" ] || echo "the balance is $now, not $1"
+}
 until_is() {	# JQ-EXPRESSION of the transaction
 	for _ in $(seq 2000); do
 		api "transactions/$xid" | jq -e "$1" >/dev/null 2>&1 && return
@@ -154,26 +156,133 @@ until_is() {	# JQ-EXPRESSION of the transaction
 '''
 
 
+STEPS = """[
+    {"name": "take", "action": "http://127.0.0.1:8081/stock/take",
+     "compensation": "http://127.0.0.1:8081/stock/back"},
+    {"name": "pay", "action": "http://127.0.0.1:8081/wallet/try",
+     "compensation": "http://127.0.0.1:8081/wallet/cancel"}]"""
+MAIL = '[{"to": "http://127.0.0.1:8081/mail", "data": {"text": "thank you"}}]'
+RETRYING = """until_is '.branches[0].attempts >= 1 and .status == "CommitRetrying"'"""
+
+# The faults of the page, and the repairs outside Treaty. They print nothing.
+SETUPS = {
+    "undecided": """
+        begin checkout /wallet
+        until_is '.branches | length == 1'""",
+    "failing": """
+        say /wallet/confirm 500 '{"error": "down", "message": "the database is in recovery"}'
+        decide commit
+        """ + RETRYING,
+    "wallet confirms": "say /wallet/confirm 200",
+    "no agent": """
+        message '{"name": "points", "submit": true,
+            "deliveries": [{"to": "msg:points", "data": {"sum": 40}}]}'
+        until_is '.status_code != 1'""",
+    "retry limit": """
+        reload "attempts_max = 3" "retry_first = 10ms" "retry_max = 20ms"
+        say /shelf/confirm 503 '{"error": "down", "message": "no connection"}'
+        begin checkout /shelf
+        decide commit
+        until_is '.hung and .branches[0].attempts == 3'
+        reload""",
+    "shelf confirms": "say /shelf/confirm 200",
+    "refused": """
+        say /wallet/cancel 409 '{"error": "closed", "message": "the account is closed"}'
+        begin checkout /wallet
+        decide rollback
+        until_is .hung""",
+    "wallet cancels": "say /wallet/cancel 200",
+    "not allowed": """
+        begin checkout /wallet
+        reload "http_targets = https://pay.example.com/"
+        decide commit
+        """ + RETRYING,
+    "allowed": "reload",
+    "paused": """
+        say /wallet/confirm 503 '{"error": "moving"}'
+        begin checkout /wallet
+        decide commit
+        """ + RETRYING + """
+        treaty tx stop "$xid" --reason "wallet migration until 6:00" >/dev/null""",
+    "participant gone": """
+        say /wallet/cancel 409 '{"error": "gone"}'
+        begin checkout /wallet
+        decide rollback
+        until_is .hung
+        say /wallet/cancel 200""",
+    "dirty": """
+        dsn=sqlite:$PWD/%s.db
+        checkout
+        buy dirty at
+        dirty dirty""",
+    "dirty again": """
+        balance_is 10000
+        buy again at
+        dirty again""",
+    "lock held": """
+        balance_is 137
+        buy first at""",
+    "heuristic": """
+        refuse first
+        postgres
+        checkout
+        buy ended xa
+        gid=$(psql -qXAt "${dsn%%%s}user" -c "SELECT gid FROM pg_prepared_xacts WHERE database = 'user'")
+        psql -qX "${dsn%%%s}user" -c "ROLLBACK PREPARED '$gid'"
+        agree ended
+        until_is .hung
+        branch=$(api "transactions/$xid" | jq -r '.branches[] | select(.last_error != null) | .id')""",
+    "in doubt": """
+        say /orders/check 500 '{"error": "down"}'
+        message '{"name": "order paid", "check": "http://127.0.0.1:8081/orders/check",
+            "timeout_ms": 100, "submit": false, "deliveries": """ + MAIL + """}'
+        until_is '.last_error != null'""",
+    "check-back works": "say /orders/check 200",
+    "dead letter": """
+        say /mail 409 '{"error": "unknown", "message": "no such address"}'
+        message '{"name": "order paid", "submit": true, "deliveries": """ + MAIL + """}'
+        until_is .hung""",
+    "mail works": "say /mail 200",
+    "step fails": """
+        reload "attempts_max = 3" "saga_attempts = 1" "retry_first = 10ms" "retry_max = 20ms"
+        say /wallet/try 503 '{"error": "down", "message": "the bank is offline"}'
+        saga '{"definition": {"name": "buy", "recovery": "forward", "steps": """ + STEPS + """}}'
+        until_is .hung
+        reload""",
+    "compensation fails": """
+        say /stock/back 409 '{"error": "sealed", "message": "the pallet is sealed"}'
+        say /wallet/try 409 '{"error": "short", "message": "not enough money"}'
+        saga '{"definition": {"name": "buy", "steps": """ + STEPS + """}}'
+        until_is '.status == "RollbackRetrying" and .last_error != null'""",
+    "compensation works": "say /stock/back 200",
+    "store replaced": """
+        begin checkout /wallet
+        kill $pid; wait $pid
+        rm -rf data
+        start""",
+}
+
 # After these the transaction is soon at its end.
 ENDS = re.compile(r"treaty \w+ (retry|replay|forward|compensate|resolve|resume|"
                   "give-up) ")
 
 
 def steps():
-    """[(hidden commands, command, [what it prints])] and the page in pieces."""
+    """[(set-up, command, what it prints)]"""
     with open(PAGE, encoding="utf-8") as f:
         text = f.read()
-    pieces, found, hidden = [], [], ""
-    for part in re.split(r"(<!-- trouble\n.*?-->\n|```console\n.*?```)", text,
-                         flags=re.S):
-        pieces.append(part)
-        if part.startswith("<!-- trouble"):
-            hidden += part[len("<!-- trouble"):-len("-->\n")]
-        elif part.startswith("```console"):
-            for command, said in doc_page.commands([part[11:-3]]):
-                found.append((hidden, command, said, len(pieces) - 1))
-                hidden = ""
-    return pieces, found
+    found, hidden, unused = [], "", set(SETUPS)
+    for name, block in re.findall(r"<!-- set up: (.*?) -->|```console\n(.*?)```",
+                                  text, flags=re.S):
+        if name:
+            hidden += SETUPS[name] + "\n"
+            unused.discard(name)
+        for command, said in doc_page.commands([block]) if block else []:
+            found.append((hidden, command, said))
+            hidden = ""
+    if unused:
+        sys.exit("docs/operate/runbook.md does not show: %s" % sorted(unused))
+    return found
 
 
 def same(text):
@@ -181,20 +290,25 @@ def same(text):
     text = re.sub(r"\d{4}-\d\d-\d\dT[0-9:.]+Z", "T", text)
     text = re.sub(r"(?<!answered )(?<!refused it \()\b(\d+(ms|s|m|h|d)?)+\b",
                   "N", text)
-    lines = [" ".join(line.split()) for line in text.strip().split("\n")]
-    # Branches are told at the same time, so any may answer first.
-    parts = itertools.groupby(lines, lambda line: line.startswith("T branch"))
-    return "\n".join(line for answers, some in parts
-                     for line in (sorted(some) if answers else some))
+    return "".join(" ".join(line.split()) + "\n"
+                   for line in text.strip().split("\n"))
+
+
+def is_excerpt(said, really):
+    pattern = "".join(
+        r"(?:.*\n)*" if line == "…" else
+        re.escape(line[:-1]) + r".*\n" if line.endswith(" …") else
+        re.escape(line) + r"\n" for line in same(said).splitlines())
+    return re.fullmatch(pattern, same(really))
 
 
 def script(found):
+    """Each command's output stands between <<< and >>>."""
     out = TROUBLE + "start\n"
-    for i, (hidden, command, _, _) in enumerate(found):
+    for hidden, command, _ in found:
         command = re.sub(r"tc:7090:\d+ (\d+)", "$xid $branch", command)
         command = re.sub(r"tc:7090:\d+", "$xid", command)
-        out += "%s\necho \"<<<%d $xid $branch>>>\"\n{ %s\n} 2>&1\n" % (
-            hidden, i, command)
+        out += "%s\necho '<<<'\n{ %s\n} 2>&1\necho '>>>'\n" % (hidden, command)
         if ENDS.search(command) and "--dry-run" not in command:
             out += "until_is .finished\n"
     return out + "kill $(jobs -p); wait\n"
@@ -238,47 +352,32 @@ def run(found, folder):
     for ours, theirs in ports.items():
         out = out.replace("127.0.0.1:" + theirs, "127.0.0.1:" + ours)
     out = out.replace(folder, "/srv/databases")  # as long, for columns
-    before, *parts = re.split(r"<<<\d+ (\S*) (\S*)>>>\n", out)
-    return before, list(zip(parts[::3], parts[1::3], parts[2::3]))
+    parts = re.split(r"<<<\n(.*?)>>>\n", out, flags=re.S)
+    return "".join(parts[::2]), parts[1::2]
 
 
 def compare(found, parts):
     wrong = 0
-    for (_, command, said, _), (_, _, really) in zip(found, parts):
-        if same(said) != same(really):
+    for (_, command, said), really in zip(found, parts):
+        if not is_excerpt(said, really):
             wrong += 1
-            print("$ %s\ndocs/runbook.md says:\n%s\nbut it is:\n%s\n" %
-                  (command, same(said), same(really)))
+            print("$ %s\ndocs/operate/runbook.md says:\n%s\nbut it is:\n%s\n" %
+                  (command, said, really))
     return wrong
 
 
-def put(pieces, found, parts):
-    blocks = {}
-    for (_, command, _, piece), (xid, branch, really) in zip(found, parts):
-        command = re.sub(r"tc:7090:\d+ \d+", xid + " " + branch, command)
-        command = re.sub(r"tc:7090:\d+", xid, command)
-        lines = "$ " + command.replace("\n", "\n> ") + "\n" + really.rstrip()
-        blocks[piece] = blocks.get(piece, "") + lines.rstrip() + "\n"
-    for piece, text in blocks.items():
-        pieces[piece] = "```console\n" + re.sub(
-            r"[ \t]+$", "", text, flags=re.M) + "```"
-    with open(PAGE, "w", encoding="utf-8") as f:
-        f.write("".join(pieces))
-
-
 def main():
-    pieces, found = steps()
+    found = steps()
     if len(found) < 20:
         sys.exit("docs/operate/runbook.md has only %d commands" % len(found))
     with tempfile.TemporaryDirectory(prefix="r") as folder:
         os.chmod(folder, 0o711)  # PostgreSQL's user must get through
-        before, parts = run(found, folder)
-    if before.strip() or len(parts) != len(found):
-        sys.exit("%d commands, %d were run:\n%s" %
-                 (len(found), len(parts), before))
-    if write:
-        return put(pieces, found, parts)
-    return 1 if compare(found, parts) else 0
+        noise, parts = run(found, folder)
+    wrong = compare(found, parts)
+    if noise.strip() or len(parts) != len(found):
+        sys.exit("%d commands, %d were run; between them:\n%s" %
+                 (len(found), len(parts), noise))
+    return 1 if wrong else 0
 
 
 sys.exit(main())

@@ -98,6 +98,7 @@ function(live_page name page steps)
   set_tests_properties(live/${name} PROPERTIES LABELS live TIMEOUT 600)
 endfunction()
 
+live_page(readme_docs README.md 1)
 live_page(first_transaction_docs docs/start/first-transaction.md 10)
 live_page(http_docs docs/reference/http-api.md 70)
 

@@ -7,11 +7,14 @@ Both have the same sections in number and depth, the same code blocks (but for
 comments behind a command), the same tables and the same links to files, and
 link to each other. The links of every page lead to a file, and to a heading in
 it, each file or folder that a page names is there, and README.md leads to every
-page in docs/.
+page in docs/. Every column of a table has a heading, and every page that code, a
+man page or a dashboard names exists.
 """
 
+import glob
 import os
 import re
+import subprocess
 import sys
 
 source = sys.argv[1]
@@ -51,8 +54,8 @@ def shape(text):
 
 def files(text):
     return sorted(set(re.findall(
-        r"`((?:samples|docs|tc|rm-agent|tests|base|wire|undo|sqlparse|scripts)"
-        r"/[^` …]*)`", text)))
+        r"`((?:samples|docs|tc|rm-agent|tests|base|wire|undo|sqlparse|scripts"
+        r"|packaging)/[^` …]*)`", text)))
 
 
 english, chinese = (read(name) for name in PAGES)
@@ -93,15 +96,24 @@ def dead_links(name):
             yield link
 
 
-pages = sorted("docs/" + name for name in os.listdir(source + "/docs")
-               if name.endswith(".md"))
-for name in [*PAGES, *pages, "samples/checkout/README.md"]:
+pages = sorted(glob.glob("docs/**/*.md", root_dir=source, recursive=True))
+for name in [*PAGES, *pages, "CHANGELOG.md", "CONTRIBUTING.md",
+             "samples/checkout/README.md", "tc/store/README.md"]:
+    wrong += ["%s: a column has no heading: %s" % (name, head) for head in
+              re.findall(r"^ *(\|.*)\n *\|[-:| ]+$", prose(read(name)), re.M)
+              if re.search(r"\|\s*\|", head)]
     wrong += ["%s: %s leads nowhere" % (name, link)
               for link in dead_links(name)]
     wrong += ["%s: there is no %s" % (name, path) for path in files(read(name))
               if not os.path.exists(os.path.join(source, path))]
 wrong += ["README.md does not lead to " + name
           for name in pages if name not in links(english)]
+named = subprocess.run(["git", "-C", source, "grep", "-oE", r"\bdocs/[a-z/-]+\.md"],
+                       check=True, capture_output=True, text=True).stdout
+for line in sorted(set(named.splitlines())):
+    name, path = line.split(":")
+    if path not in pages:
+        wrong.append("%s: there is no %s" % (name, path))
 
 for line in wrong:
     print(line)

@@ -7,7 +7,8 @@
 #                   and 45 MB of jars); KEEP=1: stays up; MODE=at: only one;
 #                   DB=servers STORE=group: three treatyds share a PostgreSQL, and
 #                   whoever leads is killed, frozen, cut off and relieved
-#   make test       every suite
+#   make test       the suites for every change, in about ten minutes
+#   make test-slow  the others: long live runs, browser, linters, sanitizers
 #   make bench      measurements, beside an earlier release (nothing is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
 #                   PAGE=docs/reference/performance.md: writes the figures there;
@@ -67,8 +68,12 @@ ifeq ($(DB)$(STORE),servers)
 endif
 
 test:
+	@scripts/setup $(build) databases tests
+	@scripts/test quick
+
+test-slow:
 	@scripts/setup $(build) databases tests slow
-	@scripts/test
+	@scripts/test slow
 
 bench:
 	@scripts/setup build databases kafka
@@ -101,4 +106,4 @@ install: deps
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev demo-deps demo test bench cov fuzz soak install clean
+.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install clean

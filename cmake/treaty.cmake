@@ -82,6 +82,21 @@ function(treaty_long_first test)
   endif()
 endfunction()
 
+# Live tests and demos that `make test` leaves to `make test-slow`.
+set(TREATY_SLOW demo/valgrind demo/servers demo/group demo/keep)
+# treaty_label_slow(): gives those of this folder the label `long` in place of theirs.
+function(treaty_label_slow)
+  foreach(test IN LISTS TREATY_SLOW)
+    string(REGEX MATCH "^[a-z]+" folder ${test})
+    if(NOT CMAKE_CURRENT_SOURCE_DIR MATCHES "/tests/${folder}$")
+      continue()
+    endif()
+    get_test_property(${test} LABELS labels)
+    list(TRANSFORM labels REPLACE "^(live|demo)$" long)
+    set_tests_properties(${test} PROPERTIES LABELS "${labels}")
+  endforeach()
+endfunction()
+
 # treaty_tests(LABEL label [LIBS lib…]): every *_test.c of the folder, and of
 # those in it, is one program and one test, named by label and file. The limit is
 # for what never ends: a busy machine needs many times as long as an idle one.

@@ -28,3 +28,5 @@ set_tests_properties(demo/embedded demo/servers demo/group
                      PROPERTIES LABELS demo TIMEOUT 1500)
 treaty_long_first(demo/valgrind)
 treaty_long_first(demo/servers)
+
+treaty_label_slow()

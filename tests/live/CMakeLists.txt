@@ -147,3 +147,5 @@ live_script(webhook ${treatyd} ${treaty})
 # Django and SQLAlchemy, unmodified.
 live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
             $<TARGET_FILE:orm_preload>)
+
+treaty_label_slow()

@@ -68,6 +68,6 @@ foreach(language IN LISTS languages)
                      ${CMAKE_CURRENT_SOURCE_DIR}/${script}.py
                      ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR} ${language})
     set_tests_properties(tidy_${script}_${language} PROPERTIES
-                         LABELS tidy TIMEOUT 600)
+                         LABELS lint TIMEOUT 600)
   endforeach()
 endforeach()

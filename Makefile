@@ -12,7 +12,8 @@
 #   make bench      measurements, beside an earlier release (nothing is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
 #                   PAGE=docs/reference/performance.md: writes the figures there;
-#                   GROWTH=docs/operate/high-availability.md: only how a group grows, into that page
+#                   GROWTH=docs/reference/performance.md: only a cluster's figures;
+#                   BASELINE=COMMIT: compares with it instead of release 0.1.0
 #   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
 #                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
 #   make cov        line and branch coverage of tc/core
@@ -80,6 +81,7 @@ bench:
 	@CONSOLE=no scripts/build release bench -DBUILD_TESTING=ON
 	@tests/bench/$(if $(GROWTH),compare.py,run) build/release \
 		$(if $(UNFINISHED),--unfinished $(UNFINISHED)) \
+		$(if $(BASELINE),--baseline $(BASELINE)) \
 		$(if $(PAGE),--page $(PAGE)) \
 		$(if $(GROWTH),--growth $(GROWTH))
 

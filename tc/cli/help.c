@@ -50,16 +50,21 @@ static const struct {
 	  "Operate a Treaty coordinator (treatyd) through its HTTP API.\n"
 	  "\n"
 	  "Transactions:\n"
-	  "  treaty tx list      list transactions, those that need attention first\n"
-	  "  treaty tx show      show branches, errors, dirty rows and suggested actions\n"
+	  "  treaty tx list      list transactions, those that need attention "
+	  "first\n"
+	  "  treaty tx show      show branches, errors, dirty rows and "
+	  "suggested actions\n"
 	  "  treaty tx watch     follow one transaction, or all changes\n"
 	  "  treaty tx retry, stop, resume, commit, rollback, give-up, delete\n"
-	  "                      operator actions, on one transaction or in bulk\n"
+	  "                      operator actions, on one transaction or in "
+	  "bulk\n"
 	  "  treaty tx resolve   resolve dirty rows or a heuristic XA outcome\n"
-	  "  treaty saga         list, show, start, forward, compensate, skip;\n"
+	  "  treaty saga         list, show, start, forward, compensate, "
+	  "skip;\n"
 	  "                      complete, refuse: answer a waiting step\n"
 	  "  treaty machine      list, show, put, drop: saga state machines\n"
-	  "  treaty message      list, show, dead, replay, give-up: messages and\n"
+	  "  treaty message      list, show, dead, replay, give-up: messages "
+	  "and\n"
 	  "                      dead letters\n"
 	  "  treaty topic        list, subscribe, unsubscribe\n"
 	  "  treaty lock         list, waits, release: global locks\n"
@@ -68,7 +73,8 @@ static const struct {
 	  "  treaty status       counters, latency, and what needs attention\n"
 	  "  treaty top          interactive live view\n"
 	  "  treaty ping         check that the coordinator is ready\n"
-	  "  treaty agent        list, show: connected agents and HTTP participants\n"
+	  "  treaty agent        list, show: connected agents and HTTP "
+	  "participants\n"
 	  "  treaty audit        the audit log\n"
 	  "  treaty webhook      test: send a test alert\n"
 	  "  treaty bench        measure throughput and latency\n"
@@ -79,56 +85,72 @@ static const struct {
 	  "  treaty token        list, create, revoke: API tokens\n"
 	  "  treaty key          list, create, revoke: application keys\n"
 	  "  treaty group        list, move: cluster nodes and leadership\n"
-	  "  treaty store        check, dump, compact, copy: offline store tools\n"
+	  "  treaty store        check, dump, compact, copy: offline store "
+	  "tools\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
-	  "  -s, --server URL    coordinator URL (default: TREATY_SERVER, then\n"
+	  "  -s, --server URL    coordinator URL (default: TREATY_SERVER, "
+	  "then\n"
 	  "                      " SERVER_DEFAULT ")\n"
 	  "  --ca-file FILE      CA certificate for HTTPS (TREATY_CA_FILE)\n"
 	  "  --cert FILE, --key FILE\n"
-	  "                      client certificate for HTTPS (TREATY_CERT, TREATY_KEY)\n"
-	  "  --token-file FILE   API token (default: TREATY_TOKEN, TREATY_TOKEN_FILE,\n"
-	  "                      the session of treaty login, then the local token)\n"
-	  "  --data-dir DIR      read the address and local token from this data\n"
+	  "                      client certificate for HTTPS (TREATY_CERT, "
+	  "TREATY_KEY)\n"
+	  "  --token-file FILE   API token (default: TREATY_TOKEN, "
+	  "TREATY_TOKEN_FILE,\n"
+	  "                      the session of treaty login, then the local "
+	  "token)\n"
+	  "  --data-dir DIR      read the address and local token from this "
+	  "data\n"
 	  "                      directory (TREATY_DATA_DIR)\n"
 	  "  --json              print the coordinator's JSON response\n"
-	  "  --no-color          disable colour (NO_COLOR; always off in pipes)\n"
+	  "  --no-color          disable colour (NO_COLOR; always off in "
+	  "pipes)\n"
 	  "  -h, --help          show help for a command\n"
 	  "\n"
-	  "Exit status: 0 success, 1 failure or outcome unknown, 2 usage error,\n"
-	  "3 not found, 4 unreachable, 5 refused, 6 bulk action partly refused.\n"
+	  "Exit status: 0 success, 1 failure or outcome unknown, 2 usage "
+	  "error,\n"
+	  "3 not found, 4 unreachable, 5 refused, 6 bulk action partly "
+	  "refused.\n"
 	  "See treaty(1).\n" },
-	{ "tx list",
-	  "usage: treaty tx list [OPTION …]\n"
-	  "\n"
-	  "List active transactions. Those that need attention come first, then the\n"
-	  "others, oldest first.\n"
-	  "\n" FILTER_HELP PAGE_HELP },
+	{ "tx list", "usage: treaty tx list [OPTION …]\n"
+		     "\n"
+		     "List active transactions. Those that need attention come "
+		     "first, then the\n"
+		     "others, oldest first.\n"
+		     "\n" FILTER_HELP PAGE_HELP },
 	{ "tx show",
 	  "usage: treaty tx show XID [--undo DSN|@FILE]\n"
 	  "\n"
-	  "Show a transaction: its branches, attempts, errors, dirty rows, history and\n"
+	  "Show a transaction: its branches, attempts, errors, dirty rows, "
+	  "history and\n"
 	  "suggested actions. XID may be just the transaction number.\n"
 	  "\n"
-	  "  --undo DSN|@FILE    also show its undo records in this database, written\n"
-	  "                      by agents or Seata clients; put a DSN that contains\n"
+	  "  --undo DSN|@FILE    also show its undo records in this database, "
+	  "written\n"
+	  "                      by agents or Seata clients; put a DSN that "
+	  "contains\n"
 	  "                      a password in a file\n" },
-	{ "tx watch",
-	  "usage: treaty tx watch XID [OPTION …]\n"
-	  "       treaty tx watch [OPTION …]\n"
-	  "\n"
-	  "Follow a transaction until it completes. Exits with 0 if it commits, 7 if it\n"
-	  "rolls back and 8 if it needs attention. Without an XID, prints status changes\n"
-	  "of all active transactions.\n"
-	  "\n"
-	  "  --timeout SPAN      stop watching after this time, with exit status 1\n"
-	  "  --keep              keep watching when it needs attention\n" FILTER_HELP },
+	{ "tx watch", "usage: treaty tx watch XID [OPTION …]\n"
+		      "       treaty tx watch [OPTION …]\n"
+		      "\n"
+		      "Follow a transaction until it completes. Exits with 0 "
+		      "if it commits, 7 if it\n"
+		      "rolls back and 8 if it needs attention. Without an XID, "
+		      "prints status changes\n"
+		      "of all active transactions.\n"
+		      "\n"
+		      "  --timeout SPAN      stop watching after this time, "
+		      "with exit status 1\n"
+		      "  --keep              keep watching when it needs "
+		      "attention\n" FILTER_HELP },
 	{ "tx retry",
 	  "usage: treaty tx retry XID [OPTION …]\n"
 	  "       treaty tx retry --all-matching [OPTION …]\n"
 	  "\n"
-	  "Retry phase two immediately. This also restarts the retries of a hung\n"
+	  "Retry phase two immediately. This also restarts the retries of a "
+	  "hung\n"
 	  "transaction.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
@@ -136,7 +158,8 @@ static const struct {
 	  "usage: treaty tx stop XID [OPTION …]\n"
 	  "       treaty tx stop --all-matching [OPTION …]\n"
 	  "\n"
-	  "Pause a transaction. Nothing is sent to its participants until it is resumed;\n"
+	  "Pause a transaction. Nothing is sent to its participants until it "
+	  "is resumed;\n"
 	  "responses to requests in flight are still applied.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
@@ -147,51 +170,55 @@ static const struct {
 	  "Resume a paused transaction.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
-	{ "tx commit",
-	  "usage: treaty tx commit XID [OPTION …]\n"
-	  "       treaty tx commit --all-matching [OPTION …]\n"
-	  "\n"
-	  "Commit an undecided transaction. Acts for the application that began it.\n"
-	  "\n" ORDER_HELP MANY_HELP },
-	{ "tx rollback",
-	  "usage: treaty tx rollback XID [OPTION …]\n"
-	  "       treaty tx rollback --all-matching [OPTION …]\n"
-	  "\n"
-	  "Roll back an undecided transaction. Acts for the application that began it.\n"
-	  "\n" ORDER_HELP MANY_HELP },
+	{ "tx commit", "usage: treaty tx commit XID [OPTION …]\n"
+		       "       treaty tx commit --all-matching [OPTION …]\n"
+		       "\n"
+		       "Commit an undecided transaction. Acts for the "
+		       "application that began it.\n"
+		       "\n" ORDER_HELP MANY_HELP },
+	{ "tx rollback", "usage: treaty tx rollback XID [OPTION …]\n"
+			 "       treaty tx rollback --all-matching [OPTION …]\n"
+			 "\n"
+			 "Roll back an undecided transaction. Acts for the "
+			 "application that began it.\n"
+			 "\n" ORDER_HELP MANY_HELP },
 	{ "tx give-up",
 	  "usage: treaty tx give-up XID [OPTION …]\n"
 	  "       treaty tx give-up --all-matching [OPTION …]\n"
 	  "\n"
-	  "Force-complete a transaction. Its remaining branches count as done without\n"
+	  "Force-complete a transaction. Its remaining branches count as done "
+	  "without\n"
 	  "confirmation and its locks are released, so repair the data first.\n"
 	  "\n"
 	  "  -b, --branch BRANCH  only this branch\n" ORDER_HELP MANY_HELP },
-	{ "tx delete",
-	  "usage: treaty tx delete XID [OPTION …]\n"
-	  "       treaty tx delete --all-matching [OPTION …]\n"
-	  "\n"
-	  "Delete a hung or paused transaction. Its locks are released, and its\n"
-	  "participants are not notified.\n"
-	  "\n" ORDER_HELP MANY_HELP },
+	{ "tx delete", "usage: treaty tx delete XID [OPTION …]\n"
+		       "       treaty tx delete --all-matching [OPTION …]\n"
+		       "\n"
+		       "Delete a hung or paused transaction. Its locks are "
+		       "released, and its\n"
+		       "participants are not notified.\n"
+		       "\n" ORDER_HELP MANY_HELP },
 	{ "tx resolve",
 	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "\n"
-	  "Resolve dirty rows or a heuristic XA outcome. Shows the rows that changed\n"
+	  "Resolve dirty rows or a heuristic XA outcome. Shows the rows that "
+	  "changed\n"
 	  "outside Treaty and asks for confirmation, unless --yes is given.\n"
 	  "\n"
 	  "RESOLUTION is one of\n"
 	  "  --give-back         revert only the branch's own change\n"
 	  "  --use-undo          restore the before image\n"
-	  "  --keep-current      keep the current values (the only choice for XA)\n"
-	  "  --values FILE       write the values in this JSON file (- for stdin)\n"
+	  "  --keep-current      keep the current values (the only choice for "
+	  "XA)\n"
+	  "  --values FILE       write the values in this JSON file (- for "
+	  "stdin)\n"
 	  "\n" ORDER_HELP },
-	{ "saga list",
-	  "usage: treaty saga list [OPTION …]\n"
-	  "\n"
-	  "List active sagas. Those that need attention come first, then the others,\n"
-	  "oldest first.\n"
-	  "\n" FILTER_HELP PAGE_HELP },
+	{ "saga list", "usage: treaty saga list [OPTION …]\n"
+		       "\n"
+		       "List active sagas. Those that need attention come "
+		       "first, then the others,\n"
+		       "oldest first.\n"
+		       "\n" FILTER_HELP PAGE_HELP },
 	{ "saga show",
 	  "usage: treaty saga show XID\n"
 	  "\n"
@@ -200,21 +227,26 @@ static const struct {
 	  "usage: treaty saga start MACHINE [OPTION …]\n"
 	  "       treaty saga start --definition FILE [OPTION …]\n"
 	  "\n"
-	  "Start a saga. It runs a deployed state machine or an inline definition.\n"
+	  "Start a saga. It runs a deployed state machine or an inline "
+	  "definition.\n"
 	  "\n"
 	  "  --definition FILE   inline definition, in JSON (- for stdin)\n"
 	  "  --version V         version of the machine (default: the newest)\n"
-	  "  -k, --key TEXT      business key; repeating a key returns the same saga\n"
+	  "  -k, --key TEXT      business key; repeating a key returns the "
+	  "same saga\n"
 	  "  -i, --input FILE    initial data, a JSON object\n"
-	  "  --deadline SPAN     compensate after this time: 500ms, 30s, 5m, 2h, 1d\n"
-	  "  -w, --wait SPAN     wait up to this long for the saga to end (at most 60s)\n" },
+	  "  --deadline SPAN     compensate after this time: 500ms, 30s, 5m, "
+	  "2h, 1d\n"
+	  "  -w, --wait SPAN     wait up to this long for the saga to end (at "
+	  "most 60s)\n" },
 	{ "saga forward",
 	  "usage: treaty saga forward XID [--task N --input JSON] [OPTION …]\n"
 	  "\n"
 	  "Retry a saga's failing steps or compensations now.\n"
 	  "\n"
 	  "  -t, --task N        the task whose input is replaced\n"
-	  "  --input JSON        its new input; @FILE reads a file\n" ORDER_HELP },
+	  "  --input JSON        its new input; @FILE reads a "
+	  "file\n" ORDER_HELP },
 	{ "saga compensate", "usage: treaty saga compensate XID [OPTION …]\n"
 			     "\n"
 			     "Roll back a saga by compensating its steps.\n"
@@ -225,29 +257,33 @@ static const struct {
 	  "Mark a saga's failing tasks as done and continue.\n"
 	  "\n"
 	  "  -t, --task N        only this task\n"
-	  "  --result JSON       use this as the task's result; @FILE reads a file\n" ORDER_HELP },
+	  "  --result JSON       use this as the task's result; @FILE reads a "
+	  "file\n" ORDER_HELP },
 	{ "saga complete",
 	  "usage: treaty saga complete XID STEP [--result JSON] [OPTION …]\n"
 	  "       treaty saga complete XID --task N …\n"
 	  "\n"
-	  "Complete a step that waits for a person or an event. The first answer stands;\n"
+	  "Complete a waiting step, such as an approval. The first answer "
+	  "stands;\n"
 	  "repeating it is harmless.\n"
 	  "\n"
 	  "  -t, --task N        the step's task number, as in saga show\n"
-	  "  --result JSON       the step's output; @FILE reads a file\n" ORDER_HELP },
+	  "  --result JSON       the step's output; @FILE reads a "
+	  "file\n" ORDER_HELP },
 	{ "saga refuse",
 	  "usage: treaty saga refuse XID STEP [--error NAME] [OPTION …]\n"
 	  "       treaty saga refuse XID --task N …\n"
 	  "\n"
-	  "Refuse a step that waits for a person or an event. The saga compensates,\n"
+	  "Refuse a waiting step, such as an approval. The saga compensates,\n"
 	  "unless its machine catches the error.\n"
 	  "\n"
 	  "  -t, --task N        the step's task number, as in saga show\n"
-	  "  --error NAME        error name for the machine to catch (default: refused)\n" ORDER_HELP },
-	{ "machine list",
-	  "usage: treaty machine list\n"
-	  "\n"
-	  "List state machines. Shows each version and its number of active sagas.\n" },
+	  "  --error NAME        error name for the machine to catch (default: "
+	  "refused)\n" ORDER_HELP },
+	{ "machine list", "usage: treaty machine list\n"
+			  "\n"
+			  "List state machines. Shows each version and its "
+			  "number of active sagas.\n" },
 	{ "machine show",
 	  "usage: treaty machine show NAME [--version V]\n"
 	  "\n"
@@ -261,24 +297,27 @@ static const struct {
 	{ "machine drop",
 	  "usage: treaty machine drop NAME --version V\n"
 	  "\n"
-	  "Delete a version of a state machine. No active saga may be using it.\n"
+	  "Delete a version of a state machine. No active saga may be using "
+	  "it.\n"
 	  "\n"
 	  "  --version V         version to delete (required)\n" },
-	{ "message list",
-	  "usage: treaty message list [OPTION …]\n"
-	  "\n"
-	  "List active messages. Those that need attention come first, then the others,\n"
-	  "oldest first.\n"
-	  "\n" FILTER_HELP PAGE_HELP },
+	{ "message list", "usage: treaty message list [OPTION …]\n"
+			  "\n"
+			  "List active messages. Those that need attention "
+			  "come first, then the others,\n"
+			  "oldest first.\n"
+			  "\n" FILTER_HELP PAGE_HELP },
 	{ "message show", "usage: treaty message show XID\n"
 			  "\n"
 			  "Show a message with its deliveries and history.\n" },
 	{ "message dead",
 	  "usage: treaty message dead [--limit N] [--after CURSOR]\n"
 	  "\n"
-	  "List dead letters: deliveries that were refused or ran out of attempts.\n"
+	  "List dead letters: deliveries that were refused or ran out of "
+	  "attempts.\n"
 	  "\n"
-	  "  -n, --limit N       approximate page size, up to 1000 (default: 50)\n"
+	  "  -n, --limit N       approximate page size, up to 1000 (default: "
+	  "50)\n"
 	  "  --after CURSOR      show the next page\n" },
 	{ "message replay",
 	  "usage: treaty message replay XID BRANCH [OPTION …]\n"
@@ -298,7 +337,8 @@ static const struct {
 	  "  --resource ID       only locks on this resource\n"
 	  "  --key TEXT          only keys that contain this text\n"
 	  "  --waited-for        only locks that have waiters\n"
-	  "  -n, --limit N       approximate page size, up to 1000 (default: 50)\n"
+	  "  -n, --limit N       approximate page size, up to 1000 (default: "
+	  "50)\n"
 	  "  --after CURSOR      show the next page\n" },
 	{ "lock waits", "usage: treaty lock waits\n"
 			"\n"
@@ -306,17 +346,18 @@ static const struct {
 	{ "lock release",
 	  "usage: treaty lock release XID BRANCH KEY [OPTION …]\n"
 	  "\n"
-	  "Release a lock of a hung or paused transaction. Other transactions can then\n"
+	  "Release a lock of a hung or paused transaction. Other transactions "
+	  "can then\n"
 	  "change the row. Write KEY as tx show or lock list prints it.\n"
 	  "\n" ORDER_HELP },
 	{ "agent list", "usage: treaty agent list\n"
 			"\n"
 			"List connected agents and HTTP participants.\n" },
-	{ "agent show",
-	  "usage: treaty agent show NAME\n"
-	  "\n"
-	  "Show an agent's details. NAME is a peer, application, instance, address or\n"
-	  "resource.\n" },
+	{ "agent show", "usage: treaty agent show NAME\n"
+			"\n"
+			"Show an agent's details. NAME is a peer, application, "
+			"instance, address or\n"
+			"resource.\n" },
 	{ "audit",
 	  "usage: treaty audit [OPTION …]\n"
 	  "\n"
@@ -334,23 +375,27 @@ static const struct {
 	{ "topic subscribe",
 	  "usage: treaty topic subscribe TOPIC SUBSCRIBER TO\n"
 	  "\n"
-	  "Subscribe to a topic. TO is a URL, or msg:NAME for an agent's consumer; it\n"
+	  "Subscribe to a topic. TO is a URL, or msg:NAME for an agent's "
+	  "consumer; it\n"
 	  "replaces the subscriber's previous destination.\n" },
 	{ "topic unsubscribe",
 	  "usage: treaty topic unsubscribe TOPIC SUBSCRIBER\n"
 	  "\n"
 	  "Unsubscribe from a topic. Pending deliveries are still made.\n" },
-	{ "login",
-	  "usage: treaty login USER\n"
-	  "\n"
-	  "Log in. Prompts for the password, or reads it from the first line of stdin.\n"
-	  "A one-time password must be changed: the new one is prompted for, or read\n"
-	  "from the second line. The session is kept in ~/.config/treaty/token until it\n"
-	  "expires or you run treaty logout.\n" },
+	{ "login", "usage: treaty login USER\n"
+		   "\n"
+		   "Log in. Prompts for the password, or reads it from the "
+		   "first line of stdin.\n"
+		   "A one-time password must be changed: the new one is "
+		   "prompted for, or read\n"
+		   "from the second line. The session is kept in "
+		   "~/.config/treaty/token until it\n"
+		   "expires or you run treaty logout.\n" },
 	{ "password",
 	  "usage: treaty password\n"
 	  "\n"
-	  "Change your password and end your other sessions. Prompts for the current and\n"
+	  "Change your password and end your other sessions. Prompts for the "
+	  "current and\n"
 	  "the new password, or reads them as lines from stdin.\n" },
 	{ "logout", "usage: treaty logout\n"
 		    "\n"
@@ -364,11 +409,13 @@ static const struct {
 	{ "user add",
 	  "usage: treaty user add NAME [OPTION …]\n"
 	  "\n"
-	  "Create a user. Without --password, prints a one-time password that must be\n"
+	  "Create a user. Without --password, prints a one-time password that "
+	  "must be\n"
 	  "changed at the first login.\n"
 	  "\n"
 	  "  --role ROLE         viewer, operator or admin (default: viewer)\n"
-	  "  -p, --password      prompt for a password, or read it from stdin\n" },
+	  "  -p, --password      prompt for a password, or read it from "
+	  "stdin\n" },
 	{ "user set",
 	  "usage: treaty user set NAME [OPTION …]\n"
 	  "\n"
@@ -377,12 +424,13 @@ static const struct {
 	  "  --role ROLE         viewer, operator or admin\n"
 	  "  --disable           block logins and end the user's sessions\n"
 	  "  --enable            allow logins again\n"
-	  "  --reset-password    issue a one-time password and end the user's sessions\n"
+	  "  --reset-password    issue a one-time password and end the user's "
+	  "sessions\n"
 	  "  -r, --reason TEXT   reason for the audit log (required)\n" },
-	{ "user remove",
-	  "usage: treaty user remove NAME\n"
-	  "\n"
-	  "Remove a user and end their sessions. Tokens that they created stay valid.\n" },
+	{ "user remove", "usage: treaty user remove NAME\n"
+			 "\n"
+			 "Remove a user and end their sessions. Tokens that "
+			 "they created stay valid.\n" },
 	{ "token list", "usage: treaty token list\n"
 			"\n"
 			"List API tokens, without their secrets.\n" },
@@ -391,64 +439,75 @@ static const struct {
 	  "\n"
 	  "Create an API token. It is shown only once.\n"
 	  "\n"
-	  "  --scope SCOPES      read, operate, admin or service (begin, register,\n"
+	  "  --scope SCOPES      read, operate, admin or service (begin, "
+	  "register,\n"
 	  "                      decide, send, start)\n"
-	  "  --expires SPAN      lifetime, such as 30d; at most a year (default: never)\n"
+	  "  --expires SPAN      lifetime, such as 30d; at most a year "
+	  "(default: never)\n"
 	  "  -o, --out FILE      write the token to this file (mode 600)\n" },
 	{ "token revoke", "usage: treaty token revoke ID\n"
 			  "\n"
 			  "Revoke an API token, with immediate effect.\n" },
-	{ "webhook test",
-	  "usage: treaty webhook test\n"
-	  "\n"
-	  "Send a test alert to webhook_url. Prints the response, and exits with 1 unless\n"
-	  "its status is 2xx.\n" },
-	{ "group list",
-	  "usage: treaty group [list]\n"
-	  "\n"
-	  "List the cluster's nodes. Also shows the leader, and whether the store commits\n"
-	  "to a replica.\n" },
-	{ "group move",
-	  "usage: treaty group move NODE\n"
-	  "\n"
-	  "Transfer leadership to another node. Waits until that node is the leader.\n" },
-	{ "key list",
-	  "usage: treaty key list [APPLICATION]\n"
-	  "\n"
-	  "List an application's keys, without their secrets. Without APPLICATION, lists\n"
-	  "the applications that have a key or are connected.\n" },
+	{ "webhook test", "usage: treaty webhook test\n"
+			  "\n"
+			  "Send a test alert to webhook_url. Prints the "
+			  "response, and exits with 1 unless\n"
+			  "its status is 2xx.\n" },
+	{ "group list", "usage: treaty group [list]\n"
+			"\n"
+			"List the cluster's nodes. Also shows the leader, and "
+			"whether the store commits\n"
+			"to a replica.\n" },
+	{ "group move", "usage: treaty group move NODE\n"
+			"\n"
+			"Transfer leadership to another node. Waits until that "
+			"node is the leader.\n" },
+	{ "key list", "usage: treaty key list [APPLICATION]\n"
+		      "\n"
+		      "List an application's keys, without their secrets. "
+		      "Without APPLICATION, lists\n"
+		      "the applications that have a key or are connected.\n" },
 	{ "key create",
 	  "usage: treaty key create APPLICATION [OPTION …]\n"
 	  "\n"
-	  "Create an application key. Once an application has a key, its agents must\n"
-	  "authenticate with one. The secret is shown only once. An application has at\n"
-	  "most two keys; to rotate, create the second, deploy it to every process, then\n"
+	  "Create an application key. Once an application has a key, its "
+	  "agents must\n"
+	  "authenticate with one. The secret is shown only once. An "
+	  "application has at\n"
+	  "most two keys; to rotate, create the second, deploy it to every "
+	  "process, then\n"
 	  "revoke the first.\n"
 	  "\n"
 	  "  -o, --out FILE      write the key to this file (mode 600)\n"
 	  "  --resources LIST    allow only these resources: db1,msg:*\n"
-	  "  --own-transactions  allow it to end only transactions that it began\n"
+	  "  --own-transactions  allow it to end only transactions that it "
+	  "began\n"
 	  "  --expires SPAN      lifetime: 12h, 30d\n"
 	  "  -r, --reason TEXT   reason for the audit log\n" },
 	{ "key revoke",
 	  "usage: treaty key revoke APPLICATION KEY [--allow-unsigned]\n"
 	  "\n"
-	  "Revoke an application key. Agents that use it are disconnected immediately.\n"
+	  "Revoke an application key. Agents that use it are disconnected "
+	  "immediately.\n"
 	  "Create a replacement before you revoke the last key.\n"
 	  "\n"
-	  "  --allow-unsigned    revoke even the last key; any agent can then act as\n"
+	  "  --allow-unsigned    revoke even the last key; any agent can then "
+	  "act as\n"
 	  "                      this application\n" },
 	{ "store check",
 	  "usage: treaty store check [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Check that treatyd can start with a store. Verifies every page and row, and\n"
-	  "that the rows are consistent. Changes nothing; exits with 1 on any problem.\n"
+	  "Check that treatyd can start with a store. Verifies every page and "
+	  "row, and\n"
+	  "that the rows are consistent. Changes nothing; exits with 1 on any "
+	  "problem.\n"
 	  "\n"
 	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
 	{ "store dump",
 	  "usage: treaty store dump [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Print a store as JSON lines. Passwords, tokens, keys, participants' URLs and\n"
+	  "Print a store as JSON lines. Passwords, tokens, keys, participants' "
+	  "URLs and\n"
 	  "headers, and business data are omitted.\n"
 	  "\n"
 	  "  --data-dir DIR      data directory of a stopped treatyd\n"
@@ -456,23 +515,28 @@ static const struct {
 	{ "store compact",
 	  "usage: treaty store compact [FILE] [--data-dir DIR]\n"
 	  "\n"
-	  "Rewrite a store to reclaim free space. Needs disk space for both copies.\n"
+	  "Rewrite a store to reclaim free space. Needs disk space for both "
+	  "copies.\n"
 	  "\n"
 	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
 	{ "store copy",
 	  "usage: treaty store copy FROM TO [--password-file FILE]\n"
 	  "\n"
-	  "Copy a store into a new one: active transactions, users, keys, the archive and\n"
+	  "Copy a store into a new one: active transactions, users, keys, the "
+	  "archive and\n"
 	  "the audit log. FROM and TO are data directories or database URLs\n"
-	  "(postgresql://USER@HOST/DATABASE or mysql://…). No treatyd may be running on\n"
+	  "(postgresql://USER@HOST/DATABASE or mysql://…). No treatyd may be "
+	  "running on\n"
 	  "either. Afterwards, start treatyd with TO only.\n"
 	  "\n"
 	  "  --password-file FILE  password of the database user\n" },
 	{ "top",
 	  "usage: treaty top [OPTION …]\n"
 	  "\n"
-	  "Show a live view of active transactions. Those that need attention come first,\n"
-	  "and the bottom line lists the keys. Without a terminal, prints once.\n"
+	  "Show a live view of active transactions. Those that need attention "
+	  "come first,\n"
+	  "and the bottom line lists the keys. Without a terminal, prints "
+	  "once.\n"
 	  "\n"
 	  "  --hung              show only transactions that need attention\n"
 	  "  --text TEXT         show only transactions that match this text\n"
@@ -481,50 +545,66 @@ static const struct {
 	{ "bench",
 	  "usage: treaty bench [OPTION …]\n"
 	  "\n"
-	  "Measure a coordinator's throughput and latency. This process begins the\n"
-	  "transactions and acts as their participants, all named treaty-bench. At the\n"
-	  "end it verifies that no transaction is active and no lock is held. It refuses\n"
+	  "Measure a coordinator's throughput and latency. This process begins "
+	  "the\n"
+	  "transactions and acts as their participants, all named "
+	  "treaty-bench. At the\n"
+	  "end it verifies that no transaction is active and no lock is held. "
+	  "It refuses\n"
 	  "to run against a coordinator that is in use.\n"
 	  "\n"
-	  "  -m, --mode LIST     empty, at, tcc, xa, message, saga, rollback, hot-row;\n"
+	  "  -m, --mode LIST     empty, at, tcc, xa, message, saga, rollback, "
+	  "hot-row;\n"
 	  "                      a comma-separated list, or all (default: at)\n"
 	  "  -c, --clients N     connections (default: 64)\n"
-	  "  --in-flight N       concurrent transactions per connection (default: 8;\n"
+	  "  --in-flight N       concurrent transactions per connection "
+	  "(default: 8;\n"
 	  "                      1 over HTTP)\n"
-	  "  -b, --branches N    branches per transaction, or saga steps (default: 1)\n"
-	  "  --rate N            open loop: begin N transactions per second (default:\n"
+	  "  -b, --branches N    branches per transaction, or saga steps "
+	  "(default: 1)\n"
+	  "  --rate N            open loop: begin N transactions per second "
+	  "(default:\n"
 	  "                      closed loop, as fast as they complete)\n"
 	  "  -d, --duration SPAN  time per mode: 500ms, 30s, 5m (default: 5s)\n"
-	  "  --deferred          send the begin together with the first branch\n"
-	  "  --unfinished N      keep N undecided transactions open during the run\n"
+	  "  --deferred          send the begin together with the first "
+	  "branch\n"
+	  "  --unfinished N      keep N undecided transactions open during the "
+	  "run\n"
 	  "  --door agents|http|seata  protocol to measure (default: agents)\n"
-	  "  --listen ADDRESS    HTTP: address on which to serve the participants\n"
-	  "                      (default: 127.0.0.1:7099); http_targets must allow it\n"
-	  "  --agents ADDRESS    agent listener, tcp://host:port or ipc:///path\n"
-	  "                      (default: from the data directory, then port 7090)\n"
-	  "  --seata ADDRESS     Seata listener, tcp://host:port (default: from the\n"
+	  "  --listen ADDRESS    HTTP: address on which to serve the "
+	  "participants\n"
+	  "                      (default: 127.0.0.1:7099); http_targets must "
+	  "allow it\n"
+	  "  --agents ADDRESS    agent listener, tcp://host:port or "
+	  "ipc:///path\n"
+	  "                      (default: from the data directory, then port "
+	  "7090)\n"
+	  "  --seata ADDRESS     Seata listener, tcp://host:port (default: "
+	  "from the\n"
 	  "                      data directory)\n"
-	  "  --agent-key FILE    key of the application treaty-bench, if required:\n"
+	  "  --agent-key FILE    key of the application treaty-bench, if "
+	  "required:\n"
 	  "                      treaty key create treaty-bench --out FILE\n"
 	  "  --in-use            run even if the coordinator is in use\n"
 	  "  --html FILE         also write an HTML report with plots\n" },
-	{ "status",
-	  "usage: treaty status\n"
-	  "\n"
-	  "Show the coordinator's state, counters and latency. Also counts active\n"
-	  "transactions by status and age.\n" },
-	{ "ping",
-	  "usage: treaty ping\n"
-	  "\n"
-	  "Check that the coordinator is ready. Exits with 0 if it is, 1 if it is starting\n"
-	  "or stopping, and 4 if it is unreachable.\n" },
+	{ "status", "usage: treaty status\n"
+		    "\n"
+		    "Show the coordinator's state, counters and latency. Also "
+		    "counts active\n"
+		    "transactions by status and age.\n" },
+	{ "ping", "usage: treaty ping\n"
+		  "\n"
+		  "Check that the coordinator is ready. Exits with 0 if it is, "
+		  "1 if it is starting\n"
+		  "or stopping, and 4 if it is unreachable.\n" },
 	{ "completion",
 	  "usage: treaty completion bash|zsh|fish\n"
 	  "\n"
 	  "Print shell completions.\n"
 	  "  in ~/.bashrc:  source <(treaty completion bash)\n"
 	  "  in ~/.zshrc, after compinit:  source <(treaty completion zsh)\n"
-	  "  in ~/.config/fish/config.fish:  treaty completion fish | source\n" },
+	  "  in ~/.config/fish/config.fish:  treaty completion fish | "
+	  "source\n" },
 };
 
 size_t help_pages(void)

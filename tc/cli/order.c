@@ -197,8 +197,10 @@ static int preview(struct order *o)
 
 /* ---- the whole ---- */
 
-static const char *outcome(const cJSON *answer)
+static const char *outcome(const struct order *o, const cJSON *answer)
 {
+	if (json_flag(answer, "hung") && strcmp(o->what, "stop") == 0)
+		return " is paused: ";
 	return json_flag(answer, "finished") ? " has completed: "
 	       : json_flag(answer, "hung")   ? " still needs attention: "
 					     : " is now ";
@@ -214,7 +216,7 @@ static int carry_out(struct order *o)
 		answer_pass(c, &a);
 	} else if (rc == EXIT_OK) {
 		put_safe(&c->out, json_string(a.json, "xid"));
-		buf_put_text(&c->out, outcome(a.json));
+		buf_put_text(&c->out, outcome(o, a.json));
 		put_safe(&c->out, json_string(a.json, "status"));
 		buf_put_char(&c->out, '\n');
 		order_print(c, a.json);

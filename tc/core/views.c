@@ -165,7 +165,8 @@ static const char *why_gtx(const struct gtx *g, const struct gtx_facts *f)
 					   : why_check(&g->inquiry->job);
 	if (f->waits.n > 0)
 		return (const char *)f->waits.why.data;
-	return "waiting for commit or rollback";
+	return g->kind == KIND_SAGA ? "the saga is running"
+				    : "waiting for commit or rollback";
 }
 
 /* Alone, not with the whole. */

@@ -138,7 +138,7 @@ for i in range(30):
     w.begin("row %02d" % i)
 t = at_terminal("top", "--interval", "200ms", rows=20, columns=120)
 t.until("^treaty top, 127.0.0.1:7090")
-t.until("active 31, need attention 1 ")
+t.until("active 31, attention 1 ")
 until("all of it", lambda: t.read(0.5) and len(t.lines) == 20 and
       t.lines[19].startswith("q quit"))
 text, lines = t.text(), t.lines

@@ -298,7 +298,7 @@ def check_late(folder):
     wait_for("all to be late", lambda: t.request(
         "GET", "/api/v1/unfinished")[1]["late"] == 5)
     run = cli(t, "status")
-    check("5 decided transactions are not carried out" in run.stdout,
+    check("5 transactions are overdue" in run.stdout,
           run.stdout + run.stderr)
     run = cli(t, "tx", "list", "--late", "-q")
     check(run.stdout.split() == xids, run.stdout + run.stderr)

@@ -237,7 +237,7 @@ static void print_now(struct cli *c, const struct top_data *d)
 	struct buf *out = &c->out;
 
 	put_number(out, "active", json_count(core, "transactions_now"));
-	put_number(out, ", need attention", hung);
+	put_number(out, ", attention", hung);
 	if (hung > 0) {
 		buf_put_text(out, " (oldest ");
 		put_span(out, json_count(d->unfinished.json, "oldest_hung_ms"));
@@ -245,7 +245,7 @@ static void print_now(struct cli *c, const struct top_data *d)
 	}
 	put_number(out, ", dead letters", json_count(core, "dead_letters_now"));
 	put_number(out, ", locks", json_count(core, "locks_now"));
-	put_number(out, ", lock waits", json_count(core, "waiters_now"));
+	put_number(out, ", waiters", json_count(core, "waiters_now"));
 	put_number(out, ", agents", json_count(core, "peers_now"));
 	buf_put_char(out, '\n');
 }

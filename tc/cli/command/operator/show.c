@@ -351,6 +351,7 @@ static bool is_dead_letter(const cJSON *branch)
 	struct bytes status = json_string(branch, "status");
 
 	return bytes_equal(json_string(branch, "mode"), BYTES("MSG")) &&
+	       !json_flag(branch, "stopped") &&
 	       (bytes_equal(status, BYTES("STOP_RETRY")) ||
 		bytes_equal(status,
 			    BYTES("PhaseTwo_CommitFailed_Unretryable")));

@@ -1,5 +1,5 @@
 #include "rm-agent/session/session.h"
-#include "tc/door/agents/auth.h"
+#include "tc/door/auth.h"
 #include "tests/fakes/sp_client.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -13,7 +13,7 @@
  *    heartbeats, also with half a message, is gone.
  *  - Malformed input is answered with MSG_BYE and the reason, then the
  *    connection is closed. It cost the others nothing.
- *  - Who has a key proves it by a signed hello (tc/door/agents/auth.h), and may
+ *  - Who has a key proves it by a signed hello (tc/door/auth.h), and may
  *    ask for what the key allows (tc/door/agents/limits.h). When the key goes,
  *    so do the connections that it let in, in the same turn.
  *  - An address that other machines can reach is refused unless every hello must

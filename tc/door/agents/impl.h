@@ -7,59 +7,27 @@
  * says.
  */
 
-#include "base/arena.h"
-#include "base/map.h"
 #include "tc/door/agents/agents.h"
-#include "tc/door/agents/auth.h"
 #include "tc/door/agents/sp.h"
-#include "tc/door/stream.h"
+#include "tc/door/listener.h"
 #include "wire/msg.h"
 
-#define VERSION_MAX 32
-#define LINGER_MS   2000 /* for a farewell to leave */
-
 struct agents {
-	const struct mem *mem;
-	const struct door_port *port;
+	struct listener base;
 	struct agents_config config;
-	struct streams *streams;
-	struct map peers;   /* by number */
-	struct arena arena; /* of the message at hand */
-	struct buf address;
-	uint64_t serial;
-	uint64_t messages_in, messages_out, malformed;
-	uint64_t book_changes; /* that were looked at */
-	size_t held;           /* agents with a hello that waits */
-	bool led;              /* we did when that was looked at last */
+	size_t held; /* agents with a hello that waits */
+	bool led;    /* we did when that was looked at last */
 };
 
 struct agent {
-	struct map_node node;
+	struct connection conn;
 	struct agents *door;
-	struct stream *stream;
 	struct sp sp;
-	uint64_t peer;
-	bool up; /* said hello */
 	uint64_t level;
-	uint64_t heard_ms;
-	struct agent_id id;
-	uint64_t up_ms;            /* since when it is up */
-	char version[VERSION_MAX]; /* of its library, as far as it fits */
 	struct buf
 		held; /* its hello and what came behind, until it is known who
 			  * leads */
 };
-
-static inline uint64_t agents_now(const struct agents *d)
-{
-	return d->port->now_ms(d->port->ctx);
-}
-
-/* Only where there are keys. */
-static inline uint64_t agents_wall(const struct agents *d)
-{
-	return d->port->auth ? d->port->wall_ms(d->port->ctx) : 0;
-}
 
 /* ---- agents/talk.c ---- */
 

@@ -16,7 +16,8 @@ int agent_hold(struct agent *a, struct bytes body)
 {
 	if (a->held.len == 0) {
 		a->door->held++;
-		stream_set_due(a->stream, agents_now(a->door) + HOLD_MS);
+		stream_set_due(a->conn.stream,
+			       listener_now(&a->door->base) + HOLD_MS);
 	}
 	buf_put_bytes(&a->held, body);
 	return buf_error(&a->held);
@@ -33,10 +34,10 @@ bool agent_hold_on(struct agent *a)
 {
 	const struct msg m = { .type = MSG_PONG };
 
-	if (a->held.len == 0 || stream_closing(a->stream))
+	if (a->held.len == 0 || stream_closing(a->conn.stream))
 		return false;
 	agent_send(a, &m);
-	stream_set_due(a->stream, agents_now(a->door) + HOLD_MS);
+	stream_set_due(a->conn.stream, listener_now(&a->door->base) + HOLD_MS);
 	return true;
 }
 
@@ -47,17 +48,16 @@ static void send_on(struct agent *a, uint64_t level, const char *leader)
 			       .text = bytes_of(not_leading),
 			       .leader = bytes_of(leader) };
 
-	if (stream_closing(a->stream))
+	if (stream_closing(a->conn.stream))
 		return;
 	if (level >= LEVEL_GROUPS)
 		agent_send(a, &m);
-	stream_set_due(a->stream, agents_now(a->door) + LINGER_MS);
-	stream_close(a->stream, not_leading, true);
+	connection_close(&a->conn, &a->door->base, not_leading);
 }
 
 int agent_refer(struct agent *a, uint64_t level, struct bytes hello)
 {
-	struct door_lead lead = door_lead(a->door->port);
+	struct door_lead lead = door_lead(a->door->base.port);
 
 	if (!lead.agents)
 		return agent_hold(a, hello);
@@ -74,11 +74,12 @@ static void hear_again(struct agent *a)
 	int rc = OK;
 
 	a->door->held--;
-	buf_init(&a->held, a->door->mem);
+	buf_init(&a->held, a->door->base.mem);
 	a->held.limit = held.limit;
-	stream_set_due(a->stream,
-		       agents_now(a->door) + a->door->config.hello_ms);
-	while (rc == OK && reader_left(&r) > 0 && !stream_closing(a->stream))
+	stream_set_due(a->conn.stream,
+		       listener_now(&a->door->base) + a->door->config.hello_ms);
+	while (rc == OK && reader_left(&r) > 0 &&
+	       !stream_closing(a->conn.stream))
 		rc = a->held.len > 0 ? agent_hold(a, read_bytes(&r))
 				     : agent_hear(a, read_bytes(&r), &why);
 	if (rc != OK)
@@ -88,7 +89,7 @@ static void hear_again(struct agent *a)
 
 void agents_look_who_leads(struct agents *d)
 {
-	struct door_lead lead = door_lead(d->port);
+	struct door_lead lead = door_lead(d->base.port);
 	bool resigned = d->led && !lead.ours;
 
 	if (!lead.ours && !lead.agents)
@@ -96,13 +97,13 @@ void agents_look_who_leads(struct agents *d)
 	d->led = lead.ours;
 	if (d->held == 0 && !resigned)
 		return;
-	for (struct map_node *n = map_next(&d->peers, NULL); n;
-	     n = map_next(&d->peers, n)) {
-		struct agent *a = CONTAINER_OF(n, struct agent, node);
+	for (struct map_node *n = map_next(&d->base.connections, NULL); n;
+	     n = map_next(&d->base.connections, n)) {
+		struct agent *a = CONTAINER_OF(n, struct agent, conn.node);
 
-		if (a->held.len > 0 && !stream_closing(a->stream))
+		if (a->held.len > 0 && !stream_closing(a->conn.stream))
 			hear_again(a);
-		else if (resigned && a->up)
+		else if (resigned && a->conn.up)
 			send_on(a, a->level, lead.agents);
 	}
 }

@@ -14,15 +14,15 @@
 
 void agent_send(struct agent *a, const struct msg *m)
 {
-	struct buf *out = stream_out(a->stream);
+	struct buf *out = stream_out(a->conn.stream);
 	size_t begin = sp_put_begin(out, a->sp.transport, m->id);
 	int rc = msg_encode(out, m);
 
 	sp_put_end(out, begin);
-	a->door->messages_out++;
+	a->door->base.messages_out++;
 	if (rc == OK || buf_error(out) != OK)
 		return; /* the stream closes by itself when its buffer broke */
-	stream_close(a->stream, "an answer could not be encoded", false);
+	stream_close(a->conn.stream, "an answer could not be encoded", false);
 }
 
 void agent_bye(struct agent *a, int err, const char *why)
@@ -31,11 +31,10 @@ void agent_bye(struct agent *a, int err, const char *why)
 			 .err = (uint64_t)-err,
 			 .text = bytes_of(why) };
 
-	if (stream_closing(a->stream))
+	if (stream_closing(a->conn.stream))
 		return;
 	agent_send(a, &m);
-	stream_set_due(a->stream, agents_now(a->door) + LINGER_MS);
-	stream_close(a->stream, why, true);
+	connection_close(&a->conn, &a->door->base, why);
 }
 
 static uint64_t beat_ms(const struct agents_config *c)
@@ -52,13 +51,13 @@ static void welcome(struct agent *a, uint64_t id, struct bytes signature)
 			 .id = id,
 			 .level = LEVEL_OURS,
 			 .heartbeat_ms = beat_ms(&a->door->config),
-			 .coordinator = a->door->port->coordinator,
+			 .coordinator = a->door->base.port->coordinator,
 			 .lock_keys_max = keys ? *keys : 0,
 			 .application_data_max = data ? *data : 0,
 			 .signature = signature };
 
 	m.list = seata_shared_resources(a->door->config.beside_seata,
-					&a->door->arena, &m.n_list);
+					&a->door->base.arena, &m.n_list);
 	agent_send(a, &m);
 }
 
@@ -66,8 +65,8 @@ static void challenge(struct agent *a, uint64_t id)
 {
 	struct msg m = { .type = MSG_CHALLENGE,
 			 .id = id,
-			 .coordinator = a->door->port->coordinator,
-			 .nonce = { a->id.challenge.nonce, SECRET_LEN } };
+			 .coordinator = a->door->base.port->coordinator,
+			 .nonce = { a->conn.id.challenge.nonce, SECRET_LEN } };
 
 	agent_send(a, &m);
 }
@@ -97,28 +96,29 @@ static void note_hello(struct agent *a, const struct msg *m)
 {
 	struct bytes version = m->version;
 
-	if (!a->up)
-		a->up_ms = agents_now(a->door);
-	a->up = true;
-	stream_know(a->stream);
+	if (!a->conn.up)
+		a->conn.up_ms = listener_now(&a->door->base);
+	a->conn.up = true;
+	stream_know(a->conn.stream);
 	a->level = m->level;
-	if (version.len > sizeof a->version - 1)
-		version.len = sizeof a->version - 1;
-	memset(a->version, 0, sizeof a->version);
+	if (version.len > sizeof a->conn.version - 1)
+		version.len = sizeof a->conn.version - 1;
+	memset(a->conn.version, 0, sizeof a->conn.version);
 	if (version.len > 0)
-		memcpy(a->version, version.data, version.len);
+		memcpy(a->conn.version, version.data, version.len);
 }
 
 static const struct app_key_record *key_of(const struct agent *a)
 {
-	return agent_id_key(&a->id, a->door->port->auth, agents_wall(a->door));
+	return agent_id_key(&a->conn.id, a->door->base.port->auth,
+			    listener_wall(&a->door->base));
 }
 
 static void join(struct agent *a, const struct msg *m, struct event *ev,
 		 struct bytes signature)
 {
 	struct agents *d = a->door;
-	int rc = d->port->event(d->port->ctx, ev);
+	int rc = d->base.port->event(d->base.port->ctx, ev);
 
 	if (rc != OK) {
 		agent_bye(
@@ -128,13 +128,14 @@ static void join(struct agent *a, const struct msg *m, struct event *ev,
 				: "the coordinator is out of memory");
 		return;
 	}
-	if (!a->up)
-		LOG_INFO("agent connected", LOG_U("peer", a->peer),
+	if (!a->conn.up)
+		LOG_INFO("agent connected", LOG_U("peer", a->conn.peer),
 			 LOG_B("application", m->application),
 			 LOG_B("instance", m->instance),
-			 LOG_S("address", stream_address(a->stream)),
+			 LOG_S("address", stream_address(a->conn.stream)),
 			 LOG_U("resources", m->n_list),
-			 LOG_S("key", a->id.is_signed ? a->id.key_id : "none"));
+			 LOG_S("key", a->conn.id.is_signed ? a->conn.id.key_id
+							   : "none"));
 	note_hello(a, m);
 	welcome(a, m->id, signature);
 }
@@ -143,10 +144,10 @@ static void turn_away(struct agent *a, const struct msg *m, int err,
 		      const char *why)
 {
 	if (err == E_DENIED)
-		LOG_WARN("agent refused", LOG_U("peer", a->peer),
+		LOG_WARN("agent refused", LOG_U("peer", a->conn.peer),
 			 LOG_B("application", m->application),
 			 LOG_B("instance", m->instance),
-			 LOG_S("address", stream_address(a->stream)),
+			 LOG_S("address", stream_address(a->conn.stream)),
 			 LOG_S("error", why));
 	agent_bye(a, err,
 		  err == E_DENIED ? why : "the coordinator is out of memory");
@@ -156,26 +157,26 @@ static void on_hello(struct agent *a, const struct msg *m, struct event *ev)
 {
 	struct agents *d = a->door;
 	const struct agent_hello at = {
-		.auth = d->port->auth,
+		.auth = d->base.port->auth,
 		.required = d->config.auth_required,
-		.coordinator = d->port->coordinator,
-		.now_ms = agents_now(d),
-		.wall_ms = agents_wall(d),
+		.coordinator = d->base.port->coordinator,
+		.now_ms = listener_now(&d->base),
+		.wall_ms = listener_wall(&d->base),
 		.keep_ms = d->config.hello_ms,
-		.arena = &d->arena,
+		.arena = &d->base.arena,
 	};
 	struct bytes signature;
 	const char *why = "";
 	struct buf text;
 	int rc;
 
-	buf_init(&text, &d->arena.as_mem);
-	rc = agent_id_hello(&a->id, &at, m, &signature, &why);
+	buf_init(&text, &d->base.arena.as_mem);
+	rc = agent_id_hello(&a->conn.id, &at, m, &signature, &why);
 	if (rc == E_AGAIN) {
 		challenge(a, m->id);
 		return;
 	}
-	if (rc == OK && a->id.is_signed) {
+	if (rc == OK && a->conn.id.is_signed) {
 		rc = agents_limits_offer(key_of(a), m->list, m->n_list, &text);
 		why = buf_text(&text);
 	}
@@ -190,7 +191,7 @@ static int check_limits(const struct agent *a, struct request *rq,
 			struct buf *why)
 {
 	const struct app_key_record *key = key_of(a);
-	const struct door_port *port = a->door->port;
+	const struct door_port *port = a->door->base.port;
 
 	if (!key)
 		return OK;
@@ -204,11 +205,11 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 	struct buf why;
 	int rc;
 
-	buf_init(&why, &d->arena.as_mem);
+	buf_init(&why, &d->base.arena.as_mem);
 	rc = check_limits(a, &ev->request, &why);
 	if (rc == OK)
-		rc = agents_target_check(d->port->allow_list, &d->arena,
-					 &ev->request, &why);
+		rc = agents_target_check(d->base.port->allow_list,
+					 &d->base.arena, &ev->request, &why);
 	if (rc == OK &&
 	    seata_shared_misses(d->config.beside_seata, &ev->request)) {
 		rc = E_UNSUPPORTED;
@@ -217,7 +218,7 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 				   "program would not see their row locks: "
 				   "renew its libtreaty");
 	}
-	if (rc == OK && d->port->event(d->port->ctx, ev) != OK)
+	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)
 		refuse(a, m->id, rc, buf_bytes(&why));
@@ -236,28 +237,31 @@ static int on_msg(struct agent *a, const struct msg *m, struct bytes body,
 
 	/* Also a ping: an agent that did not notice that its connection is a
 	 * new one learns it from nothing else while it is idle. */
-	if (!a->up && m->type != MSG_HELLO) {
+	if (!a->conn.up && m->type != MSG_HELLO) {
 		answer(a, MSG_HELLO_WANTED, m->id);
 		return OK;
 	}
-	if (!door_lead(d->port).ours)
-		return a->up ? OK : agent_refer(a, m->level, body);
-	if (!agent_id_good(&a->id, d->port->auth, agents_wall(d))) {
+	if (!door_lead(d->base.port).ours)
+		return a->conn.up ? OK : agent_refer(a, m->level, body);
+	if (!agent_id_good(&a->conn.id, d->base.port->auth,
+			   listener_wall(&d->base))) {
 		agent_bye(a, E_DENIED, agents_key_is_gone);
 		return OK;
 	}
 	if (m->type == MSG_PING) {
-		if (!door_lead(d->port).stale)
+		if (!door_lead(d->base.port).stale)
 			answer(a, MSG_PONG, m->id);
 		return OK;
 	}
-	rc = event_of_msg(&ev, m, a->peer, stream_address(a->stream), why);
+	rc = event_of_msg(&ev, m, a->conn.peer, stream_address(a->conn.stream),
+			  why);
 	if (rc != OK)
 		return rc;
 	if (m->type == MSG_HELLO)
 		on_hello(a, m, &ev);
 	else if (m->type == MSG_BRANCH_DONE)
-		(void)d->port->event(d->port->ctx, &ev); /* lost: asked again */
+		(void)d->base.port->event(d->base.port->ctx,
+					  &ev); /* lost: asked again */
 	else
 		on_request(a, m, &ev);
 	return OK;
@@ -283,14 +287,14 @@ int agent_hear(struct agent *a, struct bytes body, const char **why)
 	struct msg m;
 	int rc;
 
-	arena_reset(&d->arena);
-	rc = msg_decode(&m, &d->arena.as_mem, body);
+	arena_reset(&d->base.arena);
+	rc = msg_decode(&m, &d->base.arena.as_mem, body);
 	if (rc != OK) {
 		*why = why_undecodable(rc);
 		return rc;
 	}
-	d->messages_in++;
-	a->heard_ms = agents_now(d);
+	d->base.messages_in++;
+	a->conn.heard_ms = listener_now(&d->base);
 	return on_msg(a, &m, body, why);
 }
 
@@ -315,8 +319,8 @@ int agent_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used)
 	}
 	if (rc == OK || rc == E_AGAIN)
 		return OK;
-	d->malformed++;
-	LOG_WARN("malformed input from an agent", LOG_U("peer", a->peer),
+	d->base.malformed++;
+	LOG_WARN("malformed input from an agent", LOG_U("peer", a->conn.peer),
 		 LOG_S("address", stream_address(s)), LOG_S("error", why));
 	agent_bye(a, rc, why);
 	return OK;

@@ -36,7 +36,7 @@ struct warp *warp_new(struct client *c, const struct seata_frame *head,
 {
 	struct seata *d = c->door;
 	struct warp *w =
-		mem_alloc(d->mem, sizeof *w + n * sizeof(struct bytes));
+		mem_alloc(d->base.mem, sizeof *w + n * sizeof(struct bytes));
 
 	if (!w)
 		return NULL;
@@ -49,13 +49,14 @@ struct warp *warp_new(struct client *c, const struct seata_frame *head,
 static void warp_free(struct warp *w)
 {
 	for (size_t i = 0; i < w->n; i++)
-		mem_free(w->door->mem, (void *)(uintptr_t)w->answers[i].data);
-	mem_free(w->door->mem, w);
+		mem_free(w->door->base.mem,
+			 (void *)(uintptr_t)w->answers[i].data);
+	mem_free(w->door->base.mem, w);
 }
 
 static void warp_send(const struct warp *w, struct client *c)
 {
-	struct buf *out = stream_out(c->stream);
+	struct buf *out = stream_out(c->conn.stream);
 	size_t frame = seata_frame_begin(out, &w->head);
 	size_t many = seata_many_begin(out, SEATA_MERGED_DONE, w->n);
 
@@ -63,7 +64,7 @@ static void warp_send(const struct warp *w, struct client *c)
 		buf_put(out, w->answers[i]);
 	seata_many_end(out, many);
 	seata_frame_end(out, frame);
-	c->door->messages_out++;
+	c->door->base.messages_out++;
 }
 
 /* One place is done with: the last one sends all, if somebody is there. */
@@ -81,7 +82,7 @@ static void warp_fill(struct warp *w, struct client *c, size_t index,
 {
 	struct buf b;
 
-	buf_init(&b, w->door->mem);
+	buf_init(&b, w->door->base.mem);
 	if (m && seata_msg_put(&b, w->head.version, m) == OK) {
 		w->answers[index] = buf_bytes(&b); /* the warp's now */
 	} else {
@@ -96,17 +97,17 @@ static void warp_fill(struct warp *w, struct client *c, size_t index,
 static void send_batch(struct client *c, const struct ask_place *place,
 		       const struct seata_msg *m)
 {
-	struct buf *out = stream_out(c->stream);
+	struct buf *out = stream_out(c->conn.stream);
 	size_t frame = seata_frame_begin(out, &place->head);
 	size_t many = seata_many_begin(out, SEATA_BATCH_DONE, 1);
 
 	if (seata_msg_put(out, place->head.version, m) != OK)
-		stream_close(c->stream, "an answer could not be encoded",
+		stream_close(c->conn.stream, "an answer could not be encoded",
 			     false);
 	buf_put_u32(out, place->id);
 	seata_many_end(out, many);
 	seata_frame_end(out, frame);
-	c->door->messages_out++;
+	c->door->base.messages_out++;
 }
 
 /* NULL: nothing true can be said. */
@@ -137,7 +138,7 @@ static struct ask *ask_new(struct client *c, const struct ask_place *place,
 			   uint64_t type)
 {
 	struct seata *d = c->door;
-	struct ask *a = mem_alloc(d->mem, sizeof *a);
+	struct ask *a = mem_alloc(d->base.mem, sizeof *a);
 
 	if (!a)
 		return NULL;
@@ -157,7 +158,7 @@ static void ask_free(struct ask *a)
 
 	list_remove(&a->of_client);
 	map_remove(&d->asks, &a->node);
-	mem_free(d->mem, a);
+	mem_free(d->base.mem, a);
 }
 
 static struct ask *ask_find(const struct seata *d, uint64_t id)
@@ -202,8 +203,8 @@ static bool show(const struct seata *d, struct bytes xid, struct gtx_view *g,
 	*others = false;
 	if (xid_parse(xid, &coordinator, &number) != OK)
 		return false;
-	return core_show(d->port->core(d->port->ctx), number, seata_now(d), g,
-			 note_mode, others) == OK;
+	return core_show(d->base.port->core(d->base.port->ctx), number,
+			 listener_now(&d->base), g, note_mode, others) == OK;
 }
 
 /*
@@ -282,13 +283,13 @@ static int check_limits(const struct client *c, struct request *rq,
 			const char **why)
 {
 	const struct app_key_record *key = client_key(c);
-	const struct door_port *port = c->door->port;
+	const struct door_port *port = c->door->base.port;
 	struct buf text;
 	int rc;
 
 	if (!key)
 		return OK;
-	buf_init(&text, &c->door->arena.as_mem);
+	buf_init(&text, &c->door->base.arena.as_mem);
 	rc = agents_limits_request(key, port->core(port->ctx), rq, &text);
 	*why = buf_text(&text);
 	return rc;
@@ -305,7 +306,7 @@ void ask_core(struct client *c, const struct ask_place *place,
 	struct event ev = { .type = EV_REQUEST };
 	const char *why = "";
 	struct ask *a = NULL;
-	int rc = seata_request_of(&ev.request, m, &rules, &d->arena, &why);
+	int rc = seata_request_of(&ev.request, m, &rules, &d->base.arena, &why);
 
 	if (rc == OK && is_stray_step(d, m)) {
 		rc = E_INVALID;
@@ -317,14 +318,14 @@ void ask_core(struct client *c, const struct ask_place *place,
 	if (rc == OK)
 		a = ask_new(c, place, m->type);
 	if (a) {
-		ev.request.peer = c->peer;
+		ev.request.peer = c->conn.peer;
 		ev.request.id = a->id;
 		ev.request.wait_ms = wait_of(d, &ev.request);
 		a->asked.waited = ev.request.wait_ms > 0;
 		/* Clients before 1.5 cannot read that code. */
 		a->holds_rows = holds_rows(m) &&
-				seata_is_since(bytes_of(c->release), 1, 5);
-		rc = d->port->event(d->port->ctx, &ev);
+				seata_is_since(bytes_of(c->conn.version), 1, 5);
+		rc = d->base.port->event(d->base.port->ctx, &ev);
 		if (rc == OK)
 			return;
 		ask_free(a);

@@ -35,7 +35,7 @@ static void call_free(struct seata *d, struct call *call)
 {
 	map_remove(&d->calls, &call->node);
 	list_remove(&call->link);
-	mem_free(d->mem, call);
+	mem_free(d->base.mem, call);
 }
 
 void calls_forget(struct seata *d)
@@ -46,7 +46,7 @@ void calls_forget(struct seata *d)
 
 static void forget_old(struct seata *d)
 {
-	uint64_t now = seata_now(d);
+	uint64_t now = listener_now(&d->base);
 
 	LIST_EACH(node, &d->called) {
 		struct call *call = CONTAINER_OF(node, struct call, link);
@@ -88,17 +88,17 @@ void call_command(struct seata *d, const struct command *command)
 	struct seata_frame head;
 	struct call *call;
 
-	if (!c || stream_closing(c->stream) || !can_be_told(command))
+	if (!c || stream_closing(c->conn.stream) || !can_be_told(command))
 		return;
 	forget_old(d);
-	call = mem_alloc(d->mem, sizeof *call);
+	call = mem_alloc(d->base.mem, sizeof *call);
 	if (!call)
 		return;
 	*call = (struct call){ .id = next_id(d),
 			       .command = command->id,
 			       .branch = command->branch,
 			       .type = command->type,
-			       .due_ms = seata_now(d) +
+			       .due_ms = listener_now(&d->base) +
 					 PATIENCE * command->timeout_ms };
 	list_init(&call->link);
 	list_append(&d->called, &call->link);
@@ -168,14 +168,15 @@ static enum branch_status judge(const struct seata *d,
 
 	if ((said != BRANCH_COMMIT_NOTA && said != BRANCH_ROLLBACK_NOTA) ||
 	    xid_parse(m->xid, &coordinator, &number) != OK ||
-	    core_show(d->port->core(d->port->ctx), number, seata_now(d), &g,
-		      find_branch, &s) != OK ||
+	    core_show(d->base.port->core(d->base.port->ctx), number,
+		      listener_now(&d->base), &g, find_branch, &s) != OK ||
 	    is_early(&g, said))
 		return said;
 	if (said == BRANCH_ROLLBACK_NOTA)
 		return BRANCH_ROLLBACKED;
 	/* Of an earlier life nobody knows what was sent. */
-	return s.found.unheard || g.age_ms > seata_now(d) - d->opened_ms
+	return s.found.unheard ||
+			       g.age_ms > listener_now(&d->base) - d->opened_ms
 		       ? BRANCH_COMMITTED
 		       : said;
 }
@@ -200,7 +201,7 @@ void call_answered(struct client *c, const struct seata_frame *f,
 	bool known = m->ok && m->status < BRANCH_STATUSES;
 	struct event ev = {
 		.type = EV_BRANCH_DONE,
-		.done = { .peer = c->peer,
+		.done = { .peer = c->conn.peer,
 			  .command = call ? call->command : 0,
 			  .type = m->type == SEATA_BRANCH_COMMIT_DONE
 					  ? COMMAND_COMMIT
@@ -213,7 +214,8 @@ void call_answered(struct client *c, const struct seata_frame *f,
 
 	if (call)
 		call_free(d, call);
-	(void)d->port->event(d->port->ctx, &ev); /* lost: told again */
+	(void)d->base.port->event(d->base.port->ctx,
+				  &ev); /* lost: told again */
 }
 
 /* ---- undo logs ---- */
@@ -255,7 +257,7 @@ static void clean_for(struct client *c, struct seen **seen)
 		if (name.len < 5 || memcmp(name.data, "jdbc:", 5) != 0 ||
 		    !is_new(*seen, name))
 			continue;
-		s = arena_alloc(&c->door->arena, sizeof *s);
+		s = arena_alloc(&c->door->base.arena, sizeof *s);
 		if (!s)
 			return; /* another day */
 		*s = (struct seen){ *seen, name };
@@ -279,8 +281,8 @@ static bool still_needed(const struct seata *d)
 					.limit = 1 };
 	uint64_t number = 0;
 
-	(void)core_list(d->port->core(d->port->ctx), &old, seata_now(d),
-			note_number, &number);
+	(void)core_list(d->base.port->core(d->base.port->ctx), &old,
+			listener_now(&d->base), note_number, &number);
 	if (number != 0)
 		LOG_WARN("old undo records of Seata's clients are kept, for a "
 			 "transaction that may need them is still unfinished",
@@ -292,17 +294,17 @@ void call_clean(struct seata *d)
 {
 	struct seen *seen = NULL;
 
-	if (seata_now(d) < d->clean_due_ms)
+	if (listener_now(&d->base) < d->clean_due_ms)
 		return;
-	d->clean_due_ms = seata_now(d) + DAY_MS;
+	d->clean_due_ms = listener_now(&d->base) + DAY_MS;
 	if (still_needed(d))
 		return;
-	arena_reset(&d->arena);
-	for (struct map_node *n = map_next(&d->clients, NULL); n;
-	     n = map_next(&d->clients, n)) {
-		struct client *c = CONTAINER_OF(n, struct client, node);
+	arena_reset(&d->base.arena);
+	for (struct map_node *n = map_next(&d->base.connections, NULL); n;
+	     n = map_next(&d->base.connections, n)) {
+		struct client *c = CONTAINER_OF(n, struct client, conn.node);
 
-		if (c->up && !stream_closing(c->stream))
+		if (c->conn.up && !stream_closing(c->conn.stream))
 			clean_for(c, &seen);
 	}
 }

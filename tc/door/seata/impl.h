@@ -7,69 +7,39 @@
  * call.c what clients were told to do.
  */
 
-#include "base/arena.h"
 #include "base/list.h"
-#include "base/map.h"
-#include "tc/door/agents/auth.h"
+#include "tc/door/listener.h"
 #include "tc/door/seata/seata.h"
 #include "tc/door/seata/wire.h"
-#include "tc/door/stream.h"
 #include "wire/seata/frame.h"
 #include "wire/seata/msg.h"
 
-#define VERSION_MAX 32
-
 struct seata {
-	const struct mem *mem;
-	const struct door_port *port;
+	struct listener base;
 	struct seata_config config;
-	struct streams *streams;
-	struct map clients; /* by number */
 	struct map asks;    /* by their id in the core */
 	struct map calls;   /* by their id on the wire */
 	struct list called; /* the same, oldest first */
-	struct arena arena; /* of the frame at hand */
 	struct buf body;    /* unpacked */
-	struct buf address;
-	uint64_t serial;
 	uint64_t last_ask;
 	uint32_t last_call;
 	uint64_t opened_ms;
 	uint64_t clean_due_ms; /* undo logs */
-	uint64_t book_changes; /* that were looked at */
-	uint64_t messages_in, messages_out, malformed;
 };
 
 struct client {
-	struct map_node node;
+	struct connection conn;
 	struct seata *door;
-	struct stream *stream;
-	uint64_t peer;
-	bool up;         /* registered */
 	bool ends;       /* begins and ends transactions */
 	uint8_t version; /* of the protocol, as it speaks it */
 	enum seata_heed heed;
-	uint64_t heard_ms, up_ms;
 	char *application;    /* owned */
 	char *instance;       /* owned */
 	char *saga;           /* owned; what its processes have for sagas */
 	struct buf resources; /* each with a NUL behind it */
 	size_t n_resources;
 	struct list asks;
-	struct agent_id id;        /* the key that let it in */
-	char release[VERSION_MAX]; /* of its library, as far as it fits */
 };
-
-static inline uint64_t seata_now(const struct seata *d)
-{
-	return d->port->now_ms(d->port->ctx);
-}
-
-/* Only where there are keys. */
-static inline uint64_t seata_wall(const struct seata *d)
-{
-	return d->port->auth ? d->port->wall_ms(d->port->ctx) : 0;
-}
 
 struct client *client_find(const struct seata *d, uint64_t peer);
 /* A frame of its own. */
@@ -89,8 +59,6 @@ bool client_resource(const struct client *c, struct bytes *last);
 
 /* Its key; NULL: it did not sign. */
 const struct app_key_record *client_key(const struct client *c);
-/* Keys may be gone since the last turn, and with them who came with one. */
-void clients_look_at_keys(struct seata *d);
 
 /* ---- talk.c ---- */
 

@@ -68,7 +68,7 @@ static int add_all(struct client *c, struct bytes names)
 /* As the core has them. */
 static int list_all(const struct client *c, const struct bytes **out, size_t *n)
 {
-	struct arena *arena = &c->door->arena;
+	struct arena *arena = &c->door->base.arena;
 	struct bytes r = { 0 };
 	struct bytes *list;
 	struct buf name;
@@ -96,7 +96,7 @@ static int list_all(const struct client *c, const struct bytes **out, size_t *n)
 /* Its address without the port. */
 static struct bytes host_of(const struct client *c)
 {
-	const char *address = stream_address(c->stream);
+	const char *address = stream_address(c->conn.stream);
 	const char *colon = strrchr(address, ':');
 
 	return (struct bytes){ (const uint8_t *)address,
@@ -109,7 +109,8 @@ static bool is_instance(const struct client *c, struct bytes application,
 {
 	const char *end;
 
-	if (!c->up || !bytes_equal(bytes_of(c->application), application) ||
+	if (!c->conn.up ||
+	    !bytes_equal(bytes_of(c->application), application) ||
 	    strncmp(c->instance, (const char *)prefix.data, prefix.len) != 0)
 		return false;
 	end = c->instance + prefix.len;
@@ -131,29 +132,29 @@ static void name_instance(const struct client *c, struct bytes application,
 	buf_put_text(out, ends ? "/tm" : "/rm");
 	if (buf_error(out) != OK)
 		return;
-	for (struct map_node *n = map_next(&c->door->clients, NULL); n;
-	     n = map_next(&c->door->clients, n))
-		if (is_instance(CONTAINER_OF(n, struct client, node),
+	for (struct map_node *n = map_next(&c->door->base.connections, NULL); n;
+	     n = map_next(&c->door->base.connections, n))
+		if (is_instance(CONTAINER_OF(n, struct client, conn.node),
 				application, buf_bytes(out), &number))
 			taken |= UINT64_C(1) << (number - 1);
 	for (number = 1; number <= NUMBERS && (taken & 1); number++)
 		taken >>= 1;
 	buf_printf(out, "%llu",
 		   number <= NUMBERS ? (unsigned long long)number
-				     : (unsigned long long)c->peer);
+				     : (unsigned long long)c->conn.peer);
 }
 
 static int take_names(struct client *c, const struct seata_msg *m)
 {
-	const struct mem *mem = c->door->mem;
+	const struct mem *mem = c->door->base.mem;
 	struct buf instance, saga;
 
 	if (c->application)
 		return OK;
-	buf_init(&instance, &c->door->arena.as_mem);
+	buf_init(&instance, &c->door->base.arena.as_mem);
 	name_instance(c, m->application, m->type == SEATA_JOIN_TM, &instance);
 	/* The engine of a process registers this name. */
-	buf_init(&saga, &c->door->arena.as_mem);
+	buf_init(&saga, &c->door->base.arena.as_mem);
 	buf_put(&saga, m->application);
 	buf_put_char(&saga, '#');
 	buf_put(&saga, m->group);
@@ -169,42 +170,27 @@ static int take_names(struct client *c, const struct seata_msg *m)
 
 const struct app_key_record *client_key(const struct client *c)
 {
-	return agent_id_key(&c->id, c->door->port->auth, seata_wall(c->door));
-}
-
-void clients_look_at_keys(struct seata *d)
-{
-	const struct auth *auth = d->port->auth;
-
-	if (!auth || d->book_changes == book_changes(auth->book))
-		return;
-	d->book_changes = book_changes(auth->book);
-	for (struct map_node *n = map_next(&d->clients, NULL); n;
-	     n = map_next(&d->clients, n)) {
-		struct client *c = CONTAINER_OF(n, struct client, node);
-
-		if (!agent_id_good(&c->id, auth, seata_wall(d)))
-			client_bye(c, "the application's key was revoked or "
-				      "has expired");
-	}
+	return agent_id_key(&c->conn.id, c->door->base.port->auth,
+			    listener_wall(&c->door->base));
 }
 
 /* The same process's other connection, or one beside it, that signed. */
 static const struct book_entry *key_beside(const struct client *c,
 					   struct bytes application)
 {
-	const struct auth *auth = c->door->port->auth;
+	const struct auth *auth = c->door->base.port->auth;
 	struct bytes host = host_of(c);
 
-	for (struct map_node *n = map_next(&c->door->clients, NULL); n && auth;
-	     n = map_next(&c->door->clients, n)) {
-		const struct client *o = CONTAINER_OF(n, struct client, node);
+	for (struct map_node *n = map_next(&c->door->base.connections, NULL);
+	     n && auth; n = map_next(&c->door->base.connections, n)) {
+		const struct client *o =
+			CONTAINER_OF(n, struct client, conn.node);
 
-		if (o->up && o->ends && client_key(o) &&
+		if (o->conn.up && o->ends && client_key(o) &&
 		    bytes_equal(bytes_of(o->application), application) &&
 		    bytes_equal(host_of(o), host))
 			return book_key(auth->book, application,
-					bytes_of(o->id.key_id));
+					bytes_of(o->conn.id.key_id));
 	}
 	return NULL;
 }
@@ -212,21 +198,21 @@ static const struct book_entry *key_beside(const struct client *c,
 static int prove(struct client *c, const struct seata_msg *m, const char **why)
 {
 	struct seata *d = c->door;
-	const struct seata_proof at = { .auth = d->port->auth,
+	const struct seata_proof at = { .auth = d->base.port->auth,
 					.required = d->config.auth_required,
-					.wall_ms = seata_wall(d),
-					.arena = &d->arena };
+					.wall_ms = listener_wall(&d->base),
+					.arena = &d->base.arena };
 	const struct book_entry *e;
 
 	if (client_key(c) || seata_proof_free(&at, m->application))
 		return OK;
 	if (m->type == SEATA_JOIN_TM)
-		return seata_proof_check(&at, m, &c->id, why);
+		return seata_proof_check(&at, m, &c->conn.id, why);
 	e = key_beside(c, m->application);
 	*why = "this application has a key, or keys are required: its connection "
 	       "for transactions must sign, from the same host, before the one "
 	       "for branches";
-	return e ? agent_id_take(&c->id, e) : E_DENIED;
+	return e ? agent_id_take(&c->conn.id, e) : E_DENIED;
 }
 
 /* ---- joining ---- */
@@ -240,7 +226,7 @@ static int check_offer(const struct client *c, const struct peer_up *up,
 
 	if (!key)
 		return OK;
-	buf_init(&text, &c->door->arena.as_mem);
+	buf_init(&text, &c->door->base.arena.as_mem);
 	rc = agents_limits_offer(key, up->resources, up->n_resources, &text);
 	*why = buf_text(&text);
 	return rc;
@@ -253,15 +239,15 @@ static int tell_core(struct client *c, const char **why)
 	int rc;
 
 	ev.up = (struct peer_up){
-		.peer = c->peer,
+		.peer = c->conn.peer,
 		.application = bytes_of(c->application),
 		.instance = bytes_of(c->instance),
-		.address = bytes_of(stream_address(c->stream)),
+		.address = bytes_of(stream_address(c->conn.stream)),
 	};
 	rc = list_all(c, &ev.up.resources, &ev.up.n_resources);
 	if (rc == OK)
 		rc = check_offer(c, &ev.up, why);
-	return rc == OK ? d->port->event(d->port->ctx, &ev) : rc;
+	return rc == OK ? d->base.port->event(d->base.port->ctx, &ev) : rc;
 }
 
 static void answer(struct client *c, const struct seata_frame *f,
@@ -293,9 +279,9 @@ static const char *say_error(int err)
 static void turn_away(struct client *c, const struct seata_frame *f,
 		      const struct seata_msg *m, const char *why)
 {
-	LOG_WARN("Seata client refused", LOG_U("peer", c->peer),
+	LOG_WARN("Seata client refused", LOG_U("peer", c->conn.peer),
 		 LOG_B("application", m->application),
-		 LOG_S("address", stream_address(c->stream)),
+		 LOG_S("address", stream_address(c->conn.stream)),
 		 LOG_S("error", why));
 	answer(c, f, m, why);
 	client_bye(c, why);
@@ -303,11 +289,11 @@ static void turn_away(struct client *c, const struct seata_frame *f,
 
 static void note_release(struct client *c, struct bytes release)
 {
-	if (release.len > sizeof c->release - 1)
-		release.len = sizeof c->release - 1;
-	memset(c->release, 0, sizeof c->release);
+	if (release.len > sizeof c->conn.version - 1)
+		release.len = sizeof c->conn.version - 1;
+	memset(c->conn.version, 0, sizeof c->conn.version);
 	if (release.len > 0)
-		memcpy(c->release, release.data, release.len);
+		memcpy(c->conn.version, release.data, release.len);
 }
 
 static const char *why_not(const struct client *c, const struct seata_msg *m)
@@ -340,17 +326,18 @@ void client_join(struct client *c, const struct seata_frame *f,
 							    : say_error(rc));
 		return;
 	}
-	if (!c->up) {
-		c->up_ms = seata_now(c->door);
-		LOG_INFO("Seata client connected", LOG_U("peer", c->peer),
+	if (!c->conn.up) {
+		c->conn.up_ms = listener_now(&c->door->base);
+		LOG_INFO("Seata client connected", LOG_U("peer", c->conn.peer),
 			 LOG_S("application", c->application),
 			 LOG_S("instance", c->instance),
-			 LOG_S("address", stream_address(c->stream)),
+			 LOG_S("address", stream_address(c->conn.stream)),
 			 LOG_B("version", m->version),
-			 LOG_S("key", c->id.is_signed ? c->id.key_id : "none"));
+			 LOG_S("key", c->conn.id.is_signed ? c->conn.id.key_id
+							   : "none"));
 	}
-	c->up = true;
-	stream_know(c->stream);
+	c->conn.up = true;
+	stream_know(c->conn.stream);
 	if (m->type == SEATA_JOIN_TM) {
 		c->ends = true;
 		c->heed = seata_heed_of(m);

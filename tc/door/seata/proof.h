@@ -17,7 +17,7 @@
  * Pure.
  */
 
-#include "tc/door/agents/auth.h"
+#include "tc/door/auth.h"
 #include "wire/seata/msg.h"
 
 struct seata_proof {

@@ -1,97 +1,64 @@
 #include "tc/door/seata/impl.h"
 
-#include "base/hash.h"
 #include "base/log.h"
 
-#include <stdio.h>
-
-#define LINGER_MS      2000 /* for the last answer to leave */
 #define BEAT_MS        5000 /* that clients are silent before they ping */
-#define SILENT_BEATS   3
 #define FIRST_CLEAN_MS UINT64_C(180000) /* until clients are here again */
 
 /* ---- coming and going ---- */
 
 struct client *client_find(const struct seata *d, uint64_t peer)
 {
-	struct map_node *n = map_find(&d->clients, hash_number(0, peer));
-
-	for (; n; n = map_find_next(n)) {
-		struct client *c = CONTAINER_OF(n, struct client, node);
-
-		if (c->peer == peer)
-			return c;
-	}
-	return NULL;
+	return (struct client *)listener_find(&d->base, peer);
 }
 
 void client_bye(struct client *c, const char *why)
 {
-	if (stream_closing(c->stream))
-		return;
-	stream_set_due(c->stream, seata_now(c->door) + LINGER_MS);
-	stream_close(c->stream, why, true);
+	if (!stream_closing(c->conn.stream))
+		connection_close(&c->conn, &c->door->base, why);
+}
+
+/* Seata's protocol has no message for it. */
+static void on_bye(struct connection *c, int err, const char *why)
+{
+	(void)err;
+	client_bye((struct client *)c, why);
 }
 
 static int on_opened(void *ctx, struct stream *s)
 {
 	struct seata *d = ctx;
-	struct client *c = mem_alloc(d->mem, sizeof *c);
+	struct client *c = mem_alloc(d->base.mem, sizeof *c);
 
 	if (!c)
 		return E_NOMEM;
 	c->door = d;
-	c->stream = s;
-	c->peer = door_peer(DOOR_SEATA, ++d->serial);
+	connection_init(&c->conn, &d->base, s);
 	c->version = 1;
-	c->heard_ms = seata_now(d);
-	c->id.mem = d->mem;
-	buf_init(&c->resources, d->mem);
+	buf_init(&c->resources, d->base.mem);
 	list_init(&c->asks);
-	map_insert(&d->clients, &c->node, hash_number(0, c->peer));
-	stream_set_data(s, c);
-	stream_set_due(s, c->heard_ms + d->config.hello_ms);
 	return OK;
-}
-
-static void on_due(void *ctx, struct stream *s)
-{
-	struct client *c = stream_data(s);
-	struct seata *d = ctx;
-	uint64_t due = c->heard_ms + d->config.heartbeat_ms * SILENT_BEATS;
-
-	if (!c->up)
-		client_bye(c, "it did not register in time");
-	else if (seata_now(d) >= due)
-		client_bye(c, "silent for three heartbeats");
-	else
-		stream_set_due(s, due);
 }
 
 static void on_closed(void *ctx, struct stream *s, const char *why)
 {
 	struct client *c = stream_data(s);
 	struct seata *d = ctx;
-	struct event ev = { .type = EV_PEER_GONE, .peer = c->peer };
 
-	map_remove(&d->clients, &c->node);
 	asks_forget(c);
-	if (c->up) {
-		LOG_INFO("Seata client gone", LOG_U("peer", c->peer),
+	if (c->conn.up)
+		LOG_INFO("Seata client gone", LOG_U("peer", c->conn.peer),
 			 LOG_S("address", stream_address(s)),
 			 LOG_S("reason", why));
-		/* Without memory the core learns of it by time-outs. */
-		if (d->port->event(d->port->ctx, &ev) != OK)
-			LOG_WARN("out of memory: a client's going could not be "
-				 "noted; its commands will time out",
-				 LOG_U("peer", c->peer));
-	}
-	agent_id_fini(&c->id);
+	if (!connection_fini(&c->conn, &d->base))
+		LOG_WARN("out of memory: a client's going could not be "
+			 "noted; its commands will time out",
+			 LOG_U("peer", c->conn.peer));
 	buf_fini(&c->resources);
-	mem_free(d->mem, c->application);
-	mem_free(d->mem, c->instance);
-	mem_free(d->mem, c->saga);
-	mem_free(d->mem, c);
+	mem_free(d->base.mem, c->application);
+	mem_free(d->base.mem, c->instance);
+	mem_free(d->base.mem, c->saga);
+	mem_free(d->base.mem, c);
 }
 
 /* ---- the door ---- */
@@ -99,7 +66,7 @@ static void on_closed(void *ctx, struct stream *s, const char *why)
 static bool process(void *self, uint64_t now_ms)
 {
 	struct seata *d = self;
-	bool more = streams_process(d->streams, now_ms);
+	bool more = streams_process(d->base.streams, now_ms);
 
 	call_clean(d);
 	return more;
@@ -108,7 +75,7 @@ static bool process(void *self, uint64_t now_ms)
 static uint64_t deadline(const void *self)
 {
 	const struct seata *d = self;
-	uint64_t due = streams_deadline(d->streams);
+	uint64_t due = streams_deadline(d->base.streams);
 
 	return due < d->clean_due_ms ? due : d->clean_due_ms;
 }
@@ -123,75 +90,27 @@ static void command(void *self, const struct command *c)
 	call_command(self, c);
 }
 
-static void flush(void *self)
-{
-	struct seata *d = self;
-
-	clients_look_at_keys(d);
-	streams_flush(d->streams);
-}
-
-static void drain(void *self)
-{
-	streams_stop(((struct seata *)self)->streams);
-}
-
-static bool idle(const void *self)
-{
-	return streams_idle(((const struct seata *)self)->streams);
-}
-
-static struct door_stats stats(const void *self)
-{
-	const struct seata *d = self;
-	struct streams_stats s = streams_stats(d->streams);
-
-	return (struct door_stats){ .accepted = s.accepted,
-				    .refused = s.refused,
-				    .closed = s.closed,
-				    .messages_in = d->messages_in,
-				    .messages_out = d->messages_out,
-				    .malformed = d->malformed,
-				    .connections_now = s.connections_now };
-}
-
-static void each_client(const void *self, agent_each_fn *each, void *each_ctx)
-{
-	const struct seata *d = self;
-
-	for (struct map_node *n = map_next(&d->clients, NULL); n;
-	     n = map_next(&d->clients, n)) {
-		const struct client *c = CONTAINER_OF(n, struct client, node);
-		char version[VERSION_MAX + 8];
-		struct agent_view v = { .peer = c->peer,
-					.address = stream_address(c->stream),
-					.connected_ms = c->up_ms,
-					.heard_ms = c->heard_ms };
-
-		(void)snprintf(version, sizeof version, "Seata %s", c->release);
-		v.version = bytes_of(version);
-		if (c->id.is_signed)
-			v.key_id = bytes_of(c->id.key_id);
-		if (c->up && !each(each_ctx, &v))
-			return;
-	}
-}
-
 static void close_door(void *self)
 {
 	struct seata *d = self;
 
-	streams_free(d->streams);
+	listener_fini(&d->base);
 	if (d->called.next)
 		calls_forget(d);
-	map_fini(&d->clients);
 	map_fini(&d->asks);
 	map_fini(&d->calls);
-	arena_fini(&d->arena);
 	buf_fini(&d->body);
-	buf_fini(&d->address);
-	mem_free(d->mem, d);
+	mem_free(d->base.mem, d);
 }
+
+static const struct listener_protocol protocol = {
+	.number = DOOR_SEATA,
+	.name = "seata",
+	.version_prefix = "Seata ",
+	.no_hello = "it did not register in time",
+	.key_gone = "the application's key was revoked or has expired",
+	.bye = on_bye,
+};
 
 static int make(struct seata **out, const struct mem *mem,
 		const struct seata_config *config, const struct door_port *port)
@@ -202,30 +121,29 @@ static int make(struct seata **out, const struct mem *mem,
 		.input_max = config->frame_max,
 		.output_max = config->output_max,
 	};
-	const struct stream_user user = { d, on_opened, client_on_input, on_due,
-					  on_closed };
+	const struct stream_user user = { d, on_opened, client_on_input,
+					  connection_due, on_closed };
 	int rc;
 
 	if (!d)
 		return E_NOMEM;
-	d->mem = mem;
-	d->port = port;
 	d->config = *config;
 	if (d->config.heartbeat_ms < BEAT_MS)
 		d->config.heartbeat_ms = BEAT_MS;
-	d->opened_ms = seata_now(d);
+	d->base = (struct listener){ .protocol = &protocol,
+				     .mem = mem,
+				     .port = port,
+				     .hello_ms = config->hello_ms,
+				     .heartbeat_ms = d->config.heartbeat_ms };
+	d->opened_ms = listener_now(&d->base);
 	d->clean_due_ms = d->opened_ms + FIRST_CLEAN_MS;
 	list_init(&d->called);
-	arena_init(&d->arena, mem, 0);
 	buf_init(&d->body, mem);
-	buf_init(&d->address, mem);
-	rc = map_init(&d->clients, mem);
+	rc = listener_init(&d->base, &options, &user);
 	if (rc == OK)
 		rc = map_init(&d->asks, mem);
 	if (rc == OK)
 		rc = map_init(&d->calls, mem);
-	if (rc == OK)
-		rc = streams_new(&d->streams, mem, &options, &user);
 	if (rc == OK)
 		*out = d;
 	else
@@ -275,26 +193,17 @@ int seata_open(struct door *out, const struct mem *mem,
 	}
 	rc = check_address(config, error);
 	if (rc == OK)
-		rc = streams_listen(d->streams, config->address, &d->address,
-				    error);
+		rc = streams_listen(d->base.streams, config->address,
+				    &d->base.address, error);
 	if (rc != OK) {
 		close_door(d);
 		return rc;
 	}
-	*out = (struct door){ .self = d,
-			      .number = DOOR_SEATA,
-			      .name = "seata",
-			      .address = buf_text(&d->address),
-			      .fd = streams_fd(d->streams),
-			      .process = process,
-			      .deadline = deadline,
-			      .reply = reply,
-			      .command = command,
-			      .flush = flush,
-			      .drain = drain,
-			      .idle = idle,
-			      .stats = stats,
-			      .agents = each_client,
-			      .close = close_door };
+	*out = listener_door(&d->base);
+	out->process = process;
+	out->deadline = deadline;
+	out->reply = reply;
+	out->command = command;
+	out->close = close_door;
 	return OK;
 }

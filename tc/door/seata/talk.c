@@ -13,20 +13,20 @@
 void client_send(struct client *c, const struct seata_frame *head,
 		 const struct seata_msg *m)
 {
-	struct buf *out = stream_out(c->stream);
+	struct buf *out = stream_out(c->conn.stream);
 	size_t begin = seata_frame_begin(out, head);
 	int rc = seata_msg_put(out, head->version, m);
 
 	seata_frame_end(out, begin);
-	c->door->messages_out++;
+	c->door->base.messages_out++;
 	if (rc == OK || buf_error(out) != OK)
 		return; /* the stream closes by itself when its buffer broke */
-	stream_close(c->stream, "a message could not be encoded", false);
+	stream_close(c->conn.stream, "a message could not be encoded", false);
 }
 
 static void pong(struct client *c, const struct seata_frame *f)
 {
-	struct buf *out = stream_out(c->stream);
+	struct buf *out = stream_out(c->conn.stream);
 	struct seata_frame head = *f;
 
 	head.kind = SEATA_PONG;
@@ -61,10 +61,10 @@ static void refuse_damaged(struct client *c, const struct ask_place *place,
 {
 	const char *why = why_damaged(err);
 
-	c->door->malformed++;
+	c->door->base.malformed++;
 	LOG_WARN("a Seata client's message cannot be read",
-		 LOG_U("peer", c->peer),
-		 LOG_S("address", stream_address(c->stream)),
+		 LOG_U("peer", c->conn.peer),
+		 LOG_S("address", stream_address(c->conn.stream)),
 		 LOG_U("type", type), LOG_S("error", why));
 	ask_refuse(c, place, seata_answer_type(type) ? type : SEATA_STATUS,
 		   why);
@@ -179,8 +179,8 @@ static void on_body(struct client *c, const struct seata_frame *f,
 	struct seata_msg m;
 	int rc = seata_msg_take(&r, f->version, &m);
 
-	c->door->messages_in++;
-	if (!c->up && !is_join(m.type))
+	c->door->base.messages_in++;
+	if (!c->conn.up && !is_join(m.type))
 		client_bye(c, "it did not register before it asked");
 	else if (m.type == SEATA_MERGED)
 		on_merged(c, f, &r);
@@ -224,7 +224,7 @@ static int on_frame(struct client *c, const struct seata_frame *f,
 	struct seata *d = c->door;
 	int rc;
 
-	c->heard_ms = seata_now(d);
+	c->conn.heard_ms = listener_now(&d->base);
 	if (f->kind == SEATA_PING)
 		pong(c, f);
 	if (f->kind == SEATA_PING || f->kind == SEATA_PONG)
@@ -232,7 +232,7 @@ static int on_frame(struct client *c, const struct seata_frame *f,
 	*why = check_codec(f->codec);
 	if (*why)
 		return E_UNSUPPORTED;
-	arena_reset(&d->arena);
+	arena_reset(&d->base.arena);
 	if (f->compressor == SEATA_PLAIN) {
 		on_body(c, f, f->body);
 		return OK;
@@ -267,10 +267,10 @@ int client_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used)
 	}
 	if (rc == OK || rc == E_AGAIN)
 		return OK;
-	d->malformed++;
+	d->base.malformed++;
 	LOG_WARN("a client at the address for Seata's is turned away",
-		 LOG_U("peer", c->peer), LOG_S("address", stream_address(s)),
-		 LOG_S("error", why));
+		 LOG_U("peer", c->conn.peer),
+		 LOG_S("address", stream_address(s)), LOG_S("error", why));
 	client_bye(c, why);
 	return OK;
 }

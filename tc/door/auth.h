@@ -1,5 +1,5 @@
-#ifndef TC_DOOR_AGENTS_AUTH_H
-#define TC_DOOR_AGENTS_AUTH_H
+#ifndef TC_DOOR_AUTH_H
+#define TC_DOOR_AUTH_H
 
 /*
  * Which application an agent's connection is of, by the signed hello of

@@ -1,4 +1,4 @@
-#include "tc/door/agents/auth.h"
+#include "tc/door/auth.h"
 
 void agent_id_fini(struct agent_id *id)
 {

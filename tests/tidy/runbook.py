@@ -3,7 +3,7 @@
 
 usage: runbook.py SOURCE_DIR
 
-The reasons are the texts of `why_…` in tc/core/views.c, what an XA branch says
+The reasons are the texts of `why_…` in tc/core/inspect/views.c, what an XA branch says
 (rm-agent/xa/verdict.c), and the statuses that hang. The page quotes them, cut
 by "…" if they are long.
 """
@@ -27,7 +27,7 @@ def texts(code):
 
 
 def reasons(root):
-    views = read(root, "tc/core/views.c")
+    views = read(root, "tc/core/inspect/views.c")
     for why in re.findall(r"^static const char \*why_.*?^}", views, re.M | re.S):
         yield from texts(why)
     yield from texts(read(root, "rm-agent/xa/verdict.c"))

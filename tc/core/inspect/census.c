@@ -1,6 +1,6 @@
 #include "tc/core/core_view.h"
 
-#include "tc/core/late.h"
+#include "tc/core/inspect/late.h"
 
 /*
  * How many there are of what, for people who watch.

@@ -1,7 +1,7 @@
 #include "tc/core/core_view.h"
 
 #include "base/xid.h"
-#include "tc/core/late.h"
+#include "tc/core/inspect/late.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
 

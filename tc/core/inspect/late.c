@@ -1,4 +1,4 @@
-#include "tc/core/late.h"
+#include "tc/core/inspect/late.h"
 
 static uint64_t since(uint64_t wall_ms, uint64_t then_ms)
 {

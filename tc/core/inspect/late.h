@@ -1,5 +1,5 @@
-#ifndef TC_CORE_LATE_H
-#define TC_CORE_LATE_H
+#ifndef TC_CORE_INSPECT_LATE_H
+#define TC_CORE_INSPECT_LATE_H
 
 /*
  * Decisions that are not carried out: how long they have been waiting for it,

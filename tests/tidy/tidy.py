@@ -2,18 +2,25 @@
 """The house style as a test: tidy.py SOURCE BUILD CC.
 
 Formatting, the include arrow, purity of the pure folders, banned functions,
-function length, headers that stand alone, file names, the list of old files.
+function length, folder size, headers that stand alone, file names, the list of
+old files.
 Prints each breach as file:line: what, and exits 1 if there is one.
 """
+import collections
 import os
 import re
 import subprocess
 import sys
 from concurrent import futures
 
-# Who may include from where. A longer folder name wins over a shorter one.
+# Who may include from where. The longest key, a folder or a file, wins.
 # FOLDER/* stands for the headers in that folder itself, without its subfolders.
-STORE_TOP = ["tc/store/*", "tc/core", "base"]
+CORE = ["tc/core/*", "tc/core/parts", "base"]
+CORE_API = ["tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
+            "tc/core/config.h", "tc/core/parts"]
+STORE_TOP = ["tc/store/*", *CORE_API, "base"]
+DRIVER = ["rm-agent/db/*", "undo", "base"]
+CHECKOUT = ["samples/checkout/common", "treaty"]
 ARROW = {
     "base": ["base"],
     "wire": ["wire", "base"],
@@ -21,10 +28,18 @@ ARROW = {
     "undo": ["undo", "base"],
     "rm-agent/session": ["rm-agent/session", "wire", "base"],
     "rm-agent": ["rm-agent", "treaty", "sqlparse", "undo", "wire", "base"],
+    # a driver sees the interface, and no other driver
+    **{f"rm-agent/db/{d}": [f"rm-agent/db/{d}", *DRIVER]
+       for d in ("pg", "my", "lite")},
+    "rm-agent/db": ["rm-agent/db", "sqlparse", "undo", "base"],
     "rm-agent/include": ["treaty"],
     "tc/saga": ["tc/saga", "base"],
     "tc/auth": ["tc/auth", "base"],
-    "tc/core": ["tc/core", "tc/saga", "base"],
+    # sagas -> core -> parts; the core calls sagas through the tables of kind.h
+    "tc/core": CORE,
+    "tc/core/sagas": ["tc/core/sagas", "tc/saga", *CORE],
+    "tc/core/wiring.c": ["tc/core/sagas", *CORE],
+    "tc/core/inspect": ["tc/core/inspect", *CORE],
     # tables that know no struct core, only what the contract is made of
     "tc/core/parts": ["tc/core/parts", "tc/core/core.h", "tc/saga", "base"],
     # a back end sees the store's top level, which sees no back end
@@ -35,10 +50,10 @@ ARROW = {
     "tc/store/remote/pg": ["tc/store/remote/pg", "tc/store/remote/*", *STORE_TOP],
     "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", *STORE_TOP],
     # the HTTP door shows what the store's archive keeps
-    "tc/door": ["tc/door", "tc/store/store.h", "tc/core",
+    "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "wire", "base"],
     "tc/console": ["tc/console", "base"],
-    "tc/host": ["tc", "base"],
+    "tc/host": ["tc/host", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
     # `treaty store` reads the file of a coordinator that does not run, and
     # asks the core and the book whether its rows fit, or copies it; `treaty bench` is a
     # program with agents, speaks as they do and signs with their keys; `treaty tx show`
@@ -49,6 +64,9 @@ ARROW = {
                "wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "undo", "tc/door/seata/unpack.h", "base"],
     "samples": ["samples", "treaty"],
+    # the checkout's services share only common/
+    **{f"samples/checkout/{s}": [f"samples/checkout/{s}", *CHECKOUT]
+       for s in ("common", "order", "user", "goods", "events")},
     # an agent like any other: it has the public headers
     "relay": ["relay", "treaty", "base"],
     # likewise; what it has in common with the relay is a clock, and how
@@ -95,17 +113,18 @@ BANNED = {
 OLD = "tests/tidy/old_files.txt"
 NAME = re.compile(r"^[a-z0-9_]+\.[ch]$")
 LIMIT = 70
+MODULES_MAX = 30
 
 
-def sources(root):
+def tracked(root):
     out = subprocess.run(["git", "-C", root, "ls-files", "-co",
-                          "--exclude-standard", "*.c", "*.h"],
+                          "--exclude-standard"],
                          check=True, capture_output=True, text=True).stdout
     return [f for f in out.split() if os.path.exists(os.path.join(root, f))]
 
 
 def folder_of(path, table):
-    fits = [f for f in table if path.startswith(f + "/")]
+    fits = [f for f in table if path == f or path.startswith(f + "/")]
     return max(fits, key=len) if fits else None
 
 
@@ -167,6 +186,20 @@ def check_text(path, text):
     for i, line in enumerate(text.split("\n"), 1):
         if re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line):
             yield i, "unfinished by its own words"
+
+
+def check_folders(paths):
+    """A module is a file, or a .c with its .h. A subfolder counts by itself."""
+    modules = collections.defaultdict(set)
+    for path in paths:
+        folder, name = os.path.split(path)
+        if not (path.startswith(("tests/", "docs/"))
+                or name in ("CMakeLists.txt", "README.md")):
+            modules[folder].add(re.sub(r"\.[ch]$", "", name))
+    for folder, names in modules.items():
+        if len(names) > MODULES_MAX:
+            yield folder or ".", 0, (f"{len(names)} modules; {MODULES_MAX} at "
+                                     "most, so give a subject its own folder")
 
 
 def check_format(root, files):
@@ -243,8 +276,9 @@ def check_pure(root, build):
 
 
 def main(root, build, cc):
-    files = sources(root)
-    breaches = []
+    paths = tracked(root)
+    files = [p for p in paths if p.endswith((".c", ".h"))]
+    breaches = list(check_folders(paths))
     for path in files:
         with open(os.path.join(root, path), errors="replace") as f:
             raw = f.read()

@@ -24,6 +24,34 @@ class Notices(unittest.TestCase):
         self.assertFalse(what(tidy.check_includes(
             "tc/host/loop.c", '#include "tc/store/store.h"\n')))
 
+    def test_an_include_against_the_arrow_within_a_component(self):
+        for path, header, allowed in (
+                ("tc/core/ending.c", "tc/core/sagas/saga_run.h", False),
+                ("tc/core/ending.c", "tc/saga/saga.h", False),
+                ("tc/core/ending.c", "tc/core/inspect/late.h", False),
+                ("tc/core/inspect/views.c", "tc/core/sagas/engine.h", False),
+                ("tc/core/parts/gtx.c", "tc/core/model.h", False),
+                ("tc/host/loop.c", "tc/core/model.h", False),
+                ("rm-agent/db/pg/a.c", "rm-agent/db/my/my.h", False),
+                ("samples/checkout/user/a.c", "samples/checkout/order/a.h", False),
+                ("tc/core/wiring.c", "tc/core/sagas/engine.h", True),
+                ("tc/core/sagas/engine.c", "tc/core/model.h", True),
+                ("rm-agent/db/pg/a.c", "rm-agent/db/db.h", True)):
+            found = what(tidy.check_includes(path, f'#include "{header}"\n'))
+            self.assertEqual(not found, allowed, (path, header))
+
+    def test_a_folder_with_too_many_modules(self):
+        def crowded(paths):
+            return [folder for folder, _, _ in tidy.check_folders(paths)]
+        full = [f"base/m{i}.{end}" for i in range(30) for end in "ch"]
+        self.assertFalse(crowded(full + ["base/CMakeLists.txt", "base/sub/a.c"]))
+        self.assertEqual(crowded(full + ["base/more.h"]), ["base"])
+        for folder, end in (("samples/a", "py"), ("tc/console/src", "tsx")):
+            self.assertEqual(
+                crowded([f"{folder}/m{i}.{end}" for i in range(31)]), [folder])
+        self.assertFalse(crowded([f"{top}/m{i}.c" for i in range(31)
+                                  for top in ("tests/unit", "docs")]))
+
     def test_a_banned_call_but_not_a_word_in_a_string(self):
         self.assertEqual(what(tidy.check_banned(
             "undo/a.c", tidy.strip("\tp = malloc(3);\n"))),

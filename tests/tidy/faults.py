@@ -24,12 +24,11 @@ def missing_tests(root, text):
 
 
 def missing_faults(text):
-    """A fault has a row, and that names a test or says that it is open."""
-    rows = dict(re.findall(r"^\| (\d+) (\|.*)$", text, re.M))
-    for n in range(1, FAULTS + 1):
-        row = rows.get(str(n), "")
-        if ": test_" not in row and "**Open:**" not in row:
-            yield f"fault {n} has neither a test nor the word open"
+    """Each numbered fault has a row, and each row names a test."""
+    rows = dict(re.findall(r"^\| ([A-Z]?\d+) (\|.*)$", text, re.M))
+    for n in sorted({*map(str, range(1, FAULTS + 1)), *rows}):
+        if ": test_" not in rows.get(n, ""):
+            yield f"fault {n} names no test"
 
 
 def main(root):

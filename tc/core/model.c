@@ -72,6 +72,17 @@ struct gtx *gtx_find(const struct core *c, uint64_t number)
 	return roll_find(&c->roll, number);
 }
 
+struct gtx *gtx_of_xid(const struct core *c, struct bytes xid)
+{
+	struct bytes coordinator;
+	uint64_t number;
+
+	if (xid_parse(xid, &coordinator, &number) != OK ||
+	    !bytes_equal(coordinator, c->config.coordinator))
+		return NULL;
+	return gtx_find(c, number);
+}
+
 struct trace gtx_trace(const struct request *rq)
 {
 	struct trace trace;
@@ -222,14 +233,8 @@ bool inquiry_is_open(const struct gtx *g)
 struct inquiry *inquiry_answered(const struct core *c, enum job_kind kind,
 				 const struct branch_done *done)
 {
-	struct bytes coordinator;
-	uint64_t number;
-	struct gtx *g;
+	struct gtx *g = gtx_of_xid(c, done->xid);
 
-	if (xid_parse(done->xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return NULL;
-	g = gtx_find(c, number);
 	if (!g || !inquiry_is_open(g) || g->inquiry->job.kind != kind ||
 	    g->inquiry->job.attempts == 0)
 		return NULL;
@@ -429,11 +434,6 @@ static void count_hung(struct core *c, const struct branch *b, bool more)
 	b->gtx->n_hung += more ? 1 : UINT32_MAX;
 	if (b->mode == MODE_MSG)
 		c->n_dead_letters += more ? 1 : (size_t)-1;
-}
-
-static struct branch *branch_at(struct list *node)
-{
-	return CONTAINER_OF(node, struct branch, of_gtx);
 }
 
 static uint64_t key_hash(const struct core *c, const struct gtx *g,

@@ -301,6 +301,8 @@ void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
 		 uint64_t seq);
 
 struct gtx *gtx_find(const struct core *c, uint64_t number);
+/* NULL also if the xid is malformed or another coordinator's. */
+struct gtx *gtx_of_xid(const struct core *c, struct bytes xid);
 /* Since it began, restarts included. */
 uint64_t gtx_age_ms(const struct gtx *g, uint64_t now_ms);
 /* Where it would be if nobody had stopped it; of an engine's saga: which way it is
@@ -344,6 +346,13 @@ struct branch_spec {
 	uint64_t call_timeout_ms;
 	struct delivery delivery; /* mode MSG */
 };
+
+/* The branch at a node of gtx.branches. */
+static inline struct branch *branch_at(const struct list *node)
+{
+	return CONTAINER_OF((struct list *)(uintptr_t)node, struct branch,
+			    of_gtx);
+}
 
 struct branch *branch_find(const struct core *c, uint64_t id);
 /* The first one that this key made; NULL: none, or the key is 0. */

@@ -10,11 +10,6 @@
  * Stop, and go on.
  */
 
-static struct branch *branch_at(struct list *node)
-{
-	return CONTAINER_OF(node, struct branch, of_gtx);
-}
-
 /* Staged; the texts are owned. */
 struct change {
 	struct bytes text; /* of a stop */

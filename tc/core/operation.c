@@ -2,7 +2,6 @@
 
 #include "base/hash.h"
 #include "base/json.h"
-#include "base/xid.h"
 #include "tc/core/answer.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/sentence.h"
@@ -360,14 +359,8 @@ static const char *bad_operation(const struct core *c, const struct request *rq,
 /* The transaction, if it is there and not what the operator saw. */
 static struct gtx *changed(const struct core *c, const struct request *rq)
 {
-	struct bytes coordinator;
-	struct gtx *g;
-	uint64_t number;
+	struct gtx *g = rq->revision ? gtx_of_xid(c, rq->xid) : NULL;
 
-	if (!rq->revision || xid_parse(rq->xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return NULL;
-	g = gtx_find(c, number);
 	return g && gtx_revision(g) != rq->revision ? g : NULL;
 }
 

@@ -29,11 +29,6 @@ static bool rolls_back(const struct gtx *g)
 	return gtx_deciding_rollback(g->status);
 }
 
-static struct branch *branch_at(struct list *node)
-{
-	return CONTAINER_OF(node, struct branch, of_gtx);
-}
-
 /* The next in the order of this decision; NULL at the end. */
 static struct branch *next_in_order(const struct gtx *g, struct list *node)
 {

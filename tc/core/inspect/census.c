@@ -90,24 +90,12 @@ static void count_peers(const struct peers *ps, struct core_census *out)
 	}
 }
 
-static bool is_unserved(const struct resource *r)
-{
-	LIST_EACH(node, &r->lanes) {
-		const struct lane *lane =
-			CONTAINER_OF(node, struct lane, of_resource);
-
-		if (!list_empty(&lane->waiting) && !lane_served(lane))
-			return true;
-	}
-	return false;
-}
-
 static void count_resources(const struct peers *ps, struct core_census *out)
 {
 	for (struct map_node *n = map_next(&ps->resources, NULL); n;
 	     n = map_next(&ps->resources, n))
-		out->resources_unserved +=
-			is_unserved(CONTAINER_OF(n, struct resource, by_name));
+		out->resources_unserved += late_unserved(
+			CONTAINER_OF(n, struct resource, by_name));
 }
 
 void core_census(const struct core *c, uint64_t wall_ms,

@@ -5,12 +5,6 @@ static uint64_t since(uint64_t wall_ms, uint64_t then_ms)
 	return wall_ms > then_ms ? wall_ms - then_ms : 0;
 }
 
-static const struct branch *branch_at(const struct list *node)
-{
-	return CONTAINER_OF((struct list *)(uintptr_t)node, struct branch,
-			    of_gtx);
-}
-
 uint64_t late_wall_ms(const struct core *c, uint64_t now_ms)
 {
 	return c->wall_ms + (now_ms - c->now_ms);
@@ -105,16 +99,16 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 	}
 }
 
-static bool is_served(const struct resource *r)
+bool late_unserved(const struct resource *r)
 {
 	LIST_EACH(node, &r->lanes) {
 		const struct lane *lane =
 			CONTAINER_OF(node, struct lane, of_resource);
 
 		if (!list_empty(&lane->waiting) && !lane_served(lane))
-			return false;
+			return true;
 	}
-	return true;
+	return false;
 }
 
 static struct resource *next_resource(const struct core *c, struct resource *r)
@@ -145,7 +139,7 @@ void core_resources(const struct core *c, uint64_t now_ms,
 			.late_ms = r->tally.late_ms,
 			.gtx = r->tally.gtx,
 			.last_error = r->tally.error,
-			.served = is_served(r),
+			.served = !late_unserved(r),
 		};
 
 		if (!each(ctx, v))

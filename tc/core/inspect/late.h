@@ -25,5 +25,7 @@ uint64_t late_wall_ms(const struct core *c, uint64_t now_ms);
 uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms);
 /* The same if that is longer than late_after_ms, and it does not hang; else 0. */
 uint64_t late_by(const struct core *c, const struct gtx *g, uint64_t wall_ms);
+/* Does work wait for this resource while no participant serves it? */
+bool late_unserved(const struct resource *r);
 
 #endif

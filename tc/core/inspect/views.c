@@ -16,12 +16,6 @@ static uint64_t until(const struct timer *t, uint64_t now_ms)
 	return t->node.due > now_ms ? t->node.due - now_ms : 0;
 }
 
-static struct branch *branch_at(const struct list *node)
-{
-	return CONTAINER_OF((struct list *)(uintptr_t)node, struct branch,
-			    of_gtx);
-}
-
 struct due {
 	uint64_t in_ms; /* UINT64_MAX: never */
 	enum next_event what;
@@ -460,13 +454,7 @@ void core_numbers(const struct core *c, uint64_t *first, uint64_t *skipped)
 static int find_by_xid(const struct core *c, struct bytes xid, uint64_t branch,
 		       const struct gtx **g, const struct branch **b)
 {
-	struct bytes coordinator;
-	uint64_t number;
-
-	if (xid_parse(xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return E_NOTFOUND;
-	*g = gtx_find(c, number);
+	*g = gtx_of_xid(c, xid);
 	*b = *g && branch != 0 ? branch_find(c, branch) : NULL;
 	if (!*g || (branch != 0 && (!*b || (*b)->gtx != *g)))
 		return E_NOTFOUND;

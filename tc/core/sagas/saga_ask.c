@@ -345,15 +345,6 @@ int handle_saga_start(struct core *c, const struct request *rq)
 
 /* ---- moves ---- */
 
-static int say_no(struct core *c, const struct request *rq, struct gtx *g,
-		  int err, const char *what)
-{
-	struct answer a = answer_about(rq, err, g);
-
-	a.what = what;
-	return answer_give(c, &a, answer_rests_on(c, g));
-}
-
 static const char *nothing_to_do(enum saga_move move)
 {
 	switch (move) {
@@ -412,27 +403,28 @@ static int move(struct core *c, const struct request *rq, struct gtx *g,
 	if (rq->type == RQ_SAGA_MOVE && how == MOVE_SKIP)
 		e.output = rq->input;
 	if (rq->input.len > c->config.saga_data_max)
-		return say_no(c, rq, g, E_LIMIT,
-			      "input or result longer than saga_data_max");
+		return request_refuse(
+			c, rq, g, E_LIMIT,
+			"input or result longer than saga_data_max");
 
 	if (g->stopped.len > 0)
-		return say_no(c, rq, g, E_STATE,
-			      "it is paused: resume it first");
+		return request_refuse(c, rq, g, E_STATE,
+				      "it is paused: resume it first");
 	if (!list_empty(&g->saga->resumes))
 		return E_NOMEM; /* it is not taken up yet */
 	rc = saga_run_step(c, g, &e);
 	if (rc == E_NOTFOUND)
-		return say_no(c, rq, g, E_NOTFOUND,
-			      "the saga has no such task");
+		return request_refuse(c, rq, g, E_NOTFOUND,
+				      "the saga has no such task");
 	if (rc == E_STATE && rq->type == RQ_ROLLBACK)
 		return answer_now(c, rq, g, answer_about(rq, OK, g));
 	if (rc == E_STATE)
-		return say_no(c, rq, g, E_STATE, nothing_to_do(how));
+		return request_refuse(c, rq, g, E_STATE, nothing_to_do(how));
 	if (rc == E_INVALID) {
 		no = fx_copy(&c->fx, c->sagas->turn.no);
-		return fx_ok(&c->fx)
-			       ? say_no(c, rq, g, rc, (const char *)no.data)
-			       : E_NOMEM;
+		return fx_ok(&c->fx) ? request_refuse(c, rq, g, rc,
+						      (const char *)no.data)
+				     : E_NOMEM;
 	}
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	if (rc != OK)
@@ -451,22 +443,23 @@ int handle_saga_move(struct core *c, const struct request *rq)
 	if (rc != OK || !g)
 		return rc;
 	if (!g->saga)
-		return say_no(c, rq, g, E_STATE, "it is not a saga");
+		return request_refuse(c, rq, g, E_STATE, "it is not a saga");
 	if (rq->move == MOVE_COMPLETE || rq->move == MOVE_REFUSE)
 		return saga_take_answer(c, rq, g);
 	if ((int)rq->move < MOVE_FORWARD || rq->move > MOVE_SKIP)
-		return say_no(c, rq, g, E_INVALID, "unknown move");
+		return request_refuse(c, rq, g, E_INVALID, "unknown move");
 	return move(c, rq, g, rq->move);
 }
 
 static int saga_refuse(struct core *c, const struct request *rq, struct gtx *g)
 {
-	return say_no(c, rq, g, E_STATE,
-		      rq->type == RQ_COMMIT
-			      ? "a saga cannot be committed by request: it "
-				"commits when its last step succeeds"
-			      : "a saga has no branches: its steps are called "
-				"by the coordinator");
+	return request_refuse(
+		c, rq, g, E_STATE,
+		rq->type == RQ_COMMIT
+			? "a saga cannot be committed by request: it "
+			  "commits when its last step succeeds"
+			: "a saga has no branches: its steps are called "
+			  "by the coordinator");
 }
 
 int saga_request(struct core *c, struct gtx *g, const struct request *rq)
@@ -497,7 +490,7 @@ int handle_saga_show(struct core *c, const struct request *rq)
 	if (rc != OK || !g)
 		return rc;
 	if (!g->saga)
-		return say_no(c, rq, g, E_STATE, "it is not a saga");
+		return request_refuse(c, rq, g, E_STATE, "it is not a saga");
 	rc = saga_run_look(c, g->saga);
 	a = answer_about(rq, OK, g);
 	if (rc == OK)

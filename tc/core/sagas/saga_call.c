@@ -2,7 +2,6 @@
 
 #include "base/hash.h"
 #include "base/url.h"
-#include "base/xid.h"
 #include "tc/core/sagas/saga_say.h"
 
 /*
@@ -304,14 +303,8 @@ static struct call *find_call(const struct core *c, const struct gtx *g,
 
 static struct gtx *run_of_xid(const struct core *c, struct bytes xid)
 {
-	struct bytes coordinator;
-	uint64_t number;
-	struct gtx *g;
+	struct gtx *g = gtx_of_xid(c, xid);
 
-	if (xid_parse(xid, &coordinator, &number) != OK ||
-	    !bytes_equal(coordinator, c->config.coordinator))
-		return NULL;
-	g = gtx_find(c, number);
 	return g && g->saga ? g : NULL;
 }
 

@@ -52,8 +52,8 @@ compare("error", {int(n): name.lower() for name, n in
                   re.findall(r"^\tE_(\w+) = -(\d+),", read("base/base.h"),
                              re.M)}, table("## Errors"))
 compare("transaction status", enum(status_h, "GTX"),
-        table("### Of a transaction"))
-compare("branch status", enum(status_h, "BRANCH"), table("### Of a branch"))
+        table("### Transaction statuses"))
+compare("branch status", enum(status_h, "BRANCH"), table("### Branch statuses"))
 compare("mode", enum(status_h, "MODE"), table("### Modes"))
 compare("level", enum(read("wire/msg.h"), "LEVEL"), table("### Levels"))
 

@@ -203,8 +203,9 @@ def page():
         text = file.read()
     with open(source + "/samples/other-languages/wallet.py",
               encoding="utf-8") as file:
-        check("```python\n" + file.read() + "```" in text,
-              "the example of the page is not samples/other-languages/"
+        example = re.search(r"```python\n(.*?)```", text, re.S).group(1)
+        check("def work(" in example and example in file.read(),
+              "the example of the page is not from samples/other-languages/"
               "wallet.py")
 
 

@@ -6,7 +6,7 @@
  * Runs the demo so that it stays up, and does in a browser what the page tells
  * its reader to do. A picture is taken where the page shows one, and its name
  * must be one of the page's. To renew the pictures of the page copy them from
- * PICTURES to docs/start/tour/.
+ * PICTURES to docs/start/tour/, and shrink them with pngquant.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -104,6 +104,7 @@ async function letter(page) {
 	await page.locator('dialog button[type=submit]').click();
 	await page.locator('dialog').waitFor({ state: 'detached' });
 	await page.locator('.empty').waitFor(); // delivered
+	await menu(page, 'Transactions', 'tbody .badge:text-is("Scheduled")');
 }
 
 async function saga(page) {

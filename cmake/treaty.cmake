@@ -64,7 +64,7 @@ endfunction()
 
 # What has threads runs under the thread sanitizer too.
 set(TREATY_TSAN unit/agent_test unit/watch_test unit/msg_later_test unit/hasher_test
-                unit/store_test live/agent_test live/treatyd_test
+                unit/store_test unit/worker_test live/agent_test live/treatyd_test
                 live/crash_test live/store_pg_test live/seata_join_test)
 add_custom_target(tsan_tests)
 

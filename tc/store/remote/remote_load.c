@@ -172,13 +172,12 @@ static int find_long(struct store_remote *s, struct row *row, struct buf *whole)
 
 	if (!q)
 		return store_refuse(&s->base, E_NOMEM, "out of memory");
-	while (!remote_reader_await(&s->reader, q, 1000))
-		; /* its session knows when to give up */
+	(void)remote_query_wait(q, WORKER_FOREVER); /* the link times out */
 	if (q->rc != OK)
 		rc = remote_store_refuse_query(s, q);
 	for (int i = 0; rc == OK && i < q->result.n; i++)
 		buf_put(whole, remote_bytes(&q->result, i, 0));
-	remote_reader_forget(&s->reader, q);
+	remote_query_free(q);
 	if (rc == OK && buf_error(whole) != OK)
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	r = reader_of(buf_bytes(whole));
@@ -260,19 +259,18 @@ static int load_portion(struct loading *ld, const struct remote_query *q,
 
 static int load_portions(struct loading *ld)
 {
-	struct remote_reader *a = &ld->s->reader;
 	struct remote_query *q = query_rows(ld->s, 0, 0), *next;
 	int rc = OK;
 
 	if (!q)
 		return store_refuse(&ld->s->base, E_NOMEM, "out of memory");
 	for (; q; q = next) {
-		while (!remote_reader_await(a, q, 1000))
-			; /* its session knows when to give up */
+		(void)remote_query_wait(
+			q, WORKER_FOREVER); /* the link times out */
 		rc = load_portion(ld, q, &next);
-		remote_reader_forget(a, q);
+		remote_query_free(q);
 		if (rc != OK && next) {
-			remote_reader_forget(a, next);
+			remote_query_free(next);
 			next = NULL;
 		}
 	}
@@ -395,7 +393,7 @@ int remote_store_load(struct store *base,
 		find_place(s, state.mark);
 		look_at_copies(s);
 	}
-	if (rc == OK && remote_reader_start(&s->reader) != OK)
+	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
 		rc = no_thread(s);
 	if (rc == OK)
 		rc = load_rows(&ld);
@@ -410,7 +408,7 @@ int remote_store_load(struct store *base,
 	count_audits(s);
 	s->history_line = state.epoch << 32; /* above those of before */
 	s->epoch = *epoch = state.epoch;
-	base->fd = s->writer.fd;
-	base->answers_fd = s->reader.fd;
+	base->fd = s->writer.worker.fd;
+	base->answers_fd = s->reader.worker.fd;
 	return OK;
 }

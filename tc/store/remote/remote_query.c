@@ -40,9 +40,8 @@ void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 	struct store_remote *s = self(base);
 
 	LIST_EACH(node, &q->queries)
-		remote_reader_forget(
-			&s->reader,
-			CONTAINER_OF(node, struct remote_query, behind));
+		remote_query_free(
+			CONTAINER_OF(node, struct remote_query, link));
 	remote_checkpointer_release(&s->checkpointer, q->side);
 	mem_free(base->mem, q);
 }
@@ -50,7 +49,8 @@ void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 bool remote_store_inquiry_waits(struct store *base,
 				const struct store_inquiry *q)
 {
-	return q->last && !remote_reader_answered(&self(base)->reader, q->last);
+	(void)base;
+	return q->last && !remote_query_wait(q->last, 0);
 }
 
 /* Asked now, or when this was done before. NULL: no memory. */
@@ -60,7 +60,7 @@ static struct remote_query *ask(struct store_remote *s,
 {
 	LIST_EACH(node, &in->queries) {
 		struct remote_query *q =
-			CONTAINER_OF(node, struct remote_query, behind);
+			CONTAINER_OF(node, struct remote_query, link);
 
 		if (q->sql == sql &&
 		    memcmp(q->numbers, numbers, n * sizeof *numbers) == 0)
@@ -69,7 +69,7 @@ static struct remote_query *ask(struct store_remote *s,
 	in->last = remote_reader_submit(&s->reader, "reading the archive", sql,
 					numbers, n);
 	if (in->last)
-		list_append(&in->queries, &in->last->behind);
+		list_append(&in->queries, &in->last->link);
 	return in->last;
 }
 
@@ -105,8 +105,7 @@ static int find(struct store *base, const char *sql, uint64_t number,
 		q = ask(s, *in, sql, numbers, limit > 0 ? 2 : 1);
 	if (!q)
 		return store_refuse(base, E_NOMEM, "out of memory");
-	if (!remote_reader_await(&s->reader, q,
-				 base->inquiry ? 0 : s->place.timeout_ms)) {
+	if (!remote_query_wait(q, base->inquiry ? 0 : s->place.timeout_ms)) {
 		base->inquiry_again = base->inquiry && !base->inquiry_last;
 		return base->inquiry_again
 			       ? E_AGAIN

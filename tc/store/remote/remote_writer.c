@@ -2,9 +2,6 @@
 
 #include "base/log.h"
 
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
 #include <xxhash.h>
 
 #define ALIVE_MS    1000 /* between empty turns */
@@ -145,134 +142,63 @@ static int write_next(struct remote_writer *w, struct batch *b)
 	return OK;
 }
 
-/* ---- the thread ---- */
+/* ---- the worker's jobs ---- */
 
-/* With the lock, which is given up meanwhile. An error waits for the first
- * batch. */
-static void show_life(struct remote_writer *w)
+/* An error is reported with the first real batch. */
+static void send_heartbeats(struct store_job *job)
 {
-	struct batch *b = batch_new(w->link.place->mem, 0, 0, 0);
+	struct remote_writer *w =
+		CONTAINER_OF(job, struct remote_writer, heartbeat);
 
-	if (!b)
-		return;
-	(void)pthread_mutex_unlock(&w->lock);
-	w->rc = write_next(w, b);
-	batch_free(b);
-	(void)pthread_mutex_lock(&w->lock);
+	while (w->rc == OK && store_worker_sleep(&w->worker, ALIVE_MS)) {
+		struct batch *b = batch_new(w->link.place->mem, 0, 0, 0);
+
+		if (b)
+			w->rc = write_next(w, b);
+		batch_free(b);
+	}
 }
 
-static void wait_for_work(struct remote_writer *w)
+static void write_job(struct store_job *job)
 {
-	struct timespec until;
+	struct remote_writer *w =
+		CONTAINER_OF(job, struct remote_writer, write);
 
-	if (w->state != REMOTE_WRITER_LOADING || w->rc != OK) {
-		(void)pthread_cond_wait(&w->changed, &w->lock);
-		return;
-	}
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += ALIVE_MS / 1000;
-	if (pthread_cond_timedwait(&w->changed, &w->lock, &until) != 0 &&
-	    w->state == REMOTE_WRITER_LOADING)
-		show_life(w);
-}
-
-static void *run(void *arg)
-{
-	struct remote_writer *w = arg;
-	int rc;
-
-	(void)pthread_mutex_lock(&w->lock);
-	while (!w->stop) {
-		if (!w->batch) {
-			wait_for_work(w);
-			continue;
-		}
-		(void)pthread_mutex_unlock(&w->lock);
-		rc = w->rc == OK ? write_next(w, w->batch) : w->rc;
-		(void)pthread_mutex_lock(&w->lock);
-		w->rc = rc;
-		w->batch = NULL;
-		w->state = REMOTE_WRITER_IDLE;
-		(void)pthread_cond_broadcast(&w->changed);
-		(void)eventfd_write(w->fd, 1);
-	}
-	(void)pthread_mutex_unlock(&w->lock);
-	return NULL;
+	if (w->rc == OK)
+		w->rc = write_next(w, w->batch);
 }
 
 int remote_writer_start(struct remote_writer *w,
 			const struct remote_place *place, int stop_fd,
 			const struct remote_state *last)
 {
-	pthread_condattr_t clock;
-
-	*w = (struct remote_writer){ .last = *last };
+	*w = (struct remote_writer){
+		.heartbeat = { .run = send_heartbeats, .quiet = true },
+		.write = { .run = write_job },
+		.last = *last,
+	};
 	remote_link_init(&w->link, place, stop_fd);
-	w->fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	(void)pthread_mutex_init(&w->lock, NULL);
-	(void)pthread_condattr_init(&clock);
-	(void)pthread_condattr_setclock(&clock, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&w->changed, &clock);
-	(void)pthread_condattr_destroy(&clock);
-	if (w->fd >= 0 && pthread_create(&w->thread, NULL, run, w) == 0)
-		return OK;
-	if (w->fd >= 0)
-		(void)close(w->fd);
-	w->fd = -1;
-	remote_link_fini(&w->link);
-	return E_NOMEM;
+	if (store_worker_start(&w->worker) != OK)
+		return E_NOMEM;
+	store_worker_submit(&w->worker, &w->heartbeat);
+	return OK;
 }
 
 void remote_writer_stop(struct remote_writer *w)
 {
-	if (w->fd < 0)
-		return;
-	(void)pthread_mutex_lock(&w->lock);
-	w->stop = true;
-	(void)pthread_cond_broadcast(&w->changed);
-	(void)pthread_mutex_unlock(&w->lock);
-	(void)pthread_join(w->thread, NULL);
-	(void)pthread_cond_destroy(&w->changed);
-	(void)pthread_mutex_destroy(&w->lock);
-	(void)close(w->fd);
-	w->fd = -1;
+	store_worker_stop(&w->worker);
 	remote_link_fini(&w->link);
 }
 
 void remote_writer_begin(struct remote_writer *w, struct batch *batch)
 {
-	REQUIRE(!w->pending);
-	w->pending = true;
-	(void)pthread_mutex_lock(&w->lock);
-	/* While it loads the thread may be writing a turn just now. */
-	w->state = REMOTE_WRITER_WORK;
 	w->batch = batch;
-	(void)pthread_cond_broadcast(&w->changed);
-	(void)pthread_mutex_unlock(&w->lock);
+	store_worker_submit(&w->worker, &w->write);
 }
 
 int remote_writer_end(struct remote_writer *w, uint64_t timeout_ms)
 {
-	struct timespec until;
-	eventfd_t n;
-	int rc = 0;
-
-	REQUIRE(w->pending);
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += (time_t)(timeout_ms / 1000);
-	until.tv_nsec += (long)(timeout_ms % 1000) * 1000000;
-	until.tv_sec += until.tv_nsec / 1000000000;
-	until.tv_nsec %= 1000000000;
-	(void)pthread_mutex_lock(&w->lock);
-	while (w->state == REMOTE_WRITER_WORK && rc == 0)
-		rc = pthread_cond_timedwait(&w->changed, &w->lock, &until);
-	if (w->state == REMOTE_WRITER_WORK) {
-		(void)pthread_mutex_unlock(&w->lock);
-		return E_TIMEOUT;
-	}
-	rc = w->rc;
-	(void)pthread_mutex_unlock(&w->lock);
-	(void)eventfd_read(w->fd, &n);
-	w->pending = false;
-	return rc;
+	return store_worker_collect(&w->worker, &w->write, timeout_ms)
+		       ? w->rc
+		       : E_TIMEOUT;
 }

@@ -1,9 +1,8 @@
 #include "tc/store/remote/remote_impl.h"
 
-#include "tc/store/batch.h"
+#include "tc/store/clock.h"
 
 #include <sys/eventfd.h>
-#include <time.h>
 #include <unistd.h>
 
 #define EFFECT_LEN    150        /* bytes, as most are */
@@ -13,14 +12,6 @@
 static struct store_remote *self(struct store *s)
 {
 	return CONTAINER_OF(s, struct store_remote, base);
-}
-
-static uint64_t clock_us(clockid_t id)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(id, &ts);
-	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 
 int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc)
@@ -35,7 +26,7 @@ int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc)
 static struct batch *encode(struct store_remote *s,
 			    const struct effect *effects, size_t n)
 {
-	uint64_t wall_ms = clock_us(CLOCK_REALTIME) / 1000;
+	uint64_t wall_ms = wall_now_ms();
 	struct batch *b = batch_new(s->base.mem, 0, wall_ms, n * EFFECT_LEN);
 
 	for (size_t i = 0; b && i < n; i++) {
@@ -72,7 +63,7 @@ static int begin(struct store *base, const struct effect *effects, size_t n,
 	if (!s->begun)
 		return base->failed =
 			       store_refuse(base, E_NOMEM, "out of memory");
-	s->begun_us = clock_us(CLOCK_MONOTONIC);
+	s->begun_us = now_us();
 	window_add(s->checkpointer.ahead, s->begun);
 	remote_writer_begin(&s->writer, s->begun);
 	return OK;
@@ -92,7 +83,7 @@ static int end(struct store *base)
 	int rc = remote_writer_end(&s->writer, s->place.timeout_ms);
 
 	base->stats.syncs++;
-	base->stats.sync_us_total += clock_us(CLOCK_MONOTONIC) - s->begun_us;
+	base->stats.sync_us_total += now_us() - s->begun_us;
 	if (rc == E_TIMEOUT) /* the writer still has the batch */
 		return base->failed = store_refuse(
 			       base, E_IO,
@@ -107,7 +98,7 @@ static int end(struct store *base)
 	base->stats.batches_durable++;
 	s->checkpointer.ahead->last_batch = s->begun->number;
 	s->begun = NULL;
-	if (window_is_full(s, clock_us(CLOCK_REALTIME) / 1000))
+	if (window_is_full(s, wall_now_ms()))
 		(void)remote_checkpointer_hand_over(&s->checkpointer, 0);
 	return OK;
 }
@@ -143,7 +134,7 @@ static uint64_t waits_ms(const struct store *base)
 	const struct store_remote *s =
 		CONTAINER_OF(base, struct store_remote, base);
 
-	return s->begun ? (clock_us(CLOCK_MONOTONIC) - s->begun_us) / 1000 : 0;
+	return s->begun ? (now_us() - s->begun_us) / 1000 : 0;
 }
 
 /* ---- life ---- */
@@ -157,7 +148,8 @@ static void close_store(struct store *base)
 		(void)eventfd_write(s->stop_fd, 1);
 	remote_writer_stop(&s->writer);
 	remote_checkpointer_fini(&s->checkpointer);
-	remote_reader_fini(&s->reader);
+	store_worker_stop(&s->reader.worker);
+	remote_link_fini(&s->reader.link);
 	remote_place_fini(&s->place);
 	if (s->stop_fd >= 0)
 		(void)close(s->stop_fd);
@@ -194,7 +186,6 @@ int store_remote_new(struct store **out, const struct mem *mem,
 		return E_NOMEM;
 	store_init(&s->base, &ops, mem);
 	s->options = *options;
-	s->writer.fd = -1;
 	s->stop_fd = eventfd(0, EFD_CLOEXEC);
 	s->node = mem_text(mem, bytes_of(options->node));
 	s->coordinator = mem_text(mem, bytes_of(options->coordinator));
@@ -208,7 +199,7 @@ int store_remote_new(struct store **out, const struct mem *mem,
 		close_store(&s->base);
 		return rc;
 	}
-	remote_reader_init(&s->reader, &s->place, s->stop_fd);
+	remote_link_init(&s->reader.link, &s->place, s->stop_fd);
 	*out = &s->base;
 	return OK;
 }

@@ -1,7 +1,7 @@
 /* A batch: into the journal, and on the disk before anybody hears of it. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
-#include <time.h>
+#include "tc/store/clock.h"
 
 #define TIDY_EVERY_MS 1000
 #define WINDOW_ENOUGH (8u << 20)  /* bytes; then it goes early */
@@ -11,14 +11,6 @@
 static struct store_sqlite *self(struct store *s)
 {
 	return CONTAINER_OF(s, struct store_sqlite, base);
-}
-
-static uint64_t wall_ms_now(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_REALTIME, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
 }
 
 static int fenced_off(struct store_sqlite *s)
@@ -76,10 +68,10 @@ static uint64_t count_rows(const struct effect *effects, size_t n)
 static int write_batch(struct store_sqlite *s, const struct effect *effects,
 		       size_t n, uint64_t epoch)
 {
-	uint64_t now = wall_ms_now();
+	uint64_t now = wall_now_ms();
 	int rc;
 
-	REQUIRE(s->epoch != 0 && !s->syncer.pending);
+	REQUIRE(s->epoch != 0 && !s->syncing);
 	if (epoch != s->epoch)
 		return fenced_off(s);
 	rc = sqlite_judge(s);
@@ -114,7 +106,7 @@ static int pass_on(struct store_sqlite *s)
 	int rc = OK;
 
 	if (w->size < WINDOW_ENOUGH &&
-	    wall_ms_now() - w->since_ms < s->options.window_ms)
+	    wall_now_ms() - w->since_ms < s->options.window_ms)
 		return OK;
 	if (w->size >= WINDOW_FULL || !atomic_load(&s->checkpointer.busy)) {
 		late = w->size >= WINDOW_LATE;
@@ -136,22 +128,36 @@ int sqlite_apply(struct store *base, const struct effect *effects, size_t n,
 	return rc == OK ? pass_on(s) : rc;
 }
 
+static void sync_journal(struct store_job *job)
+{
+	struct store_sqlite *s = CONTAINER_OF(job, struct store_sqlite, sync);
+
+	s->sync_rc = journal_sync(s->journal);
+}
+
 int sqlite_begin(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch)
 {
 	struct store_sqlite *s = self(base);
 	int rc = write_batch(s, effects, n, epoch);
 
-	if (rc == OK)
-		syncer_begin(&s->syncer);
-	return rc;
+	if (rc != OK)
+		return rc;
+	s->syncing = true;
+	s->sync.run = sync_journal;
+	store_worker_submit(&s->log_writer, &s->sync);
+	return OK;
 }
 
 int sqlite_end(struct store *base)
 {
 	struct store_sqlite *s = self(base);
-	int rc = synced(s, syncer_end(&s->syncer));
+	int rc;
 
+	REQUIRE(s->syncing);
+	(void)store_worker_collect(&s->log_writer, &s->sync, WORKER_FOREVER);
+	s->syncing = false;
+	rc = synced(s, s->sync_rc);
 	return rc == OK ? pass_on(s) : rc;
 }
 
@@ -163,7 +169,7 @@ bool sqlite_idle(struct store *base, uint64_t wall_ms)
 
 	if (!s->epoch || sqlite_judge(s) != OK)
 		return false;
-	if (atomic_load(&s->checkpointer.busy) || s->syncer.pending)
+	if (atomic_load(&s->checkpointer.busy) || s->syncing)
 		return true;
 	if (wall_ms - s->tidied_ms >= TIDY_EVERY_MS || s->prune_more ||
 	    s->ahead->size > 0 || s->checker.planned) {
@@ -173,6 +179,6 @@ bool sqlite_idle(struct store *base, uint64_t wall_ms)
 	}
 	/* First whether they are at work: what they met is to be seen then. */
 	more = atomic_load(&s->checkpointer.busy) || s->prune_more ||
-	       checker_busy(s);
+	       s->checker.planned || checker_running(s);
 	return sqlite_judge(s) == OK && more;
 }

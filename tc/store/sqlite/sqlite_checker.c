@@ -1,11 +1,9 @@
 #include "tc/store/sqlite/sqlite_impl.h"
 
-#include <time.h>
-
 /* ---- the check ---- */
 
-/* SQLite's code. *found: what is wrong, for sqlite3_free(); NULL: nothing. */
-static int look(sqlite3 *db, char **found)
+/* Returns an SQLite code. *found describes the damage, for sqlite3_free(), or is NULL. */
+static int quick_check(sqlite3 *db, char **found)
 {
 	sqlite3_stmt *st;
 	const char *text = NULL;
@@ -23,7 +21,7 @@ static int look(sqlite3 *db, char **found)
 	return rc;
 }
 
-static int judge(struct store_sqlite *s, int rc, const char *found)
+static int report_check(struct store_sqlite *s, int rc, const char *found)
 {
 	if (rc != SQLITE_OK)
 		return sqlite_refuse_code(s, rc, "checking it");
@@ -41,26 +39,27 @@ static int judge(struct store_sqlite *s, int rc, const char *found)
 int checker_run(struct store_sqlite *s)
 {
 	char *found;
-	int rc = look(s->db, &found);
+	int rc = quick_check(s->db, &found);
 
-	rc = judge(s, rc, found);
+	rc = report_check(s, rc, found);
 	sqlite3_free(found);
 	return rc;
 }
 
 /* ---- the thread ---- */
 
-static void *run(void *arg)
+static void check_in_background(struct store_job *job)
 {
-	struct store_sqlite *s = arg;
+	struct store_sqlite *s =
+		CONTAINER_OF(job, struct store_sqlite, checker.job);
 	char *found;
-	int rc = look(s->checker.db, &found);
+	int rc = quick_check(s->checker.db, &found);
 
 	sqlite_lock(s);
-	/* Without memory, or time to finish, nothing is known: the next start asks. */
+	/* An unfinished check proves nothing: the next start repeats it. */
 	if (rc != SQLITE_NOMEM && rc != SQLITE_INTERRUPT &&
 	    !atomic_load(&s->checkpointer.broken)) {
-		s->checkpointer.fault = judge(s, rc, found);
+		s->checkpointer.fault = report_check(s, rc, found);
 		if (s->checkpointer.fault != OK) {
 			sqlite_checkpoint_on_close(s, false);
 			atomic_store(&s->checkpointer.broken, true);
@@ -68,11 +67,9 @@ static void *run(void *arg)
 	}
 	sqlite_unlock(s);
 	sqlite3_free(found);
-	atomic_store(&s->checker.busy, false);
-	return NULL;
 }
 
-/* As a URI, for its parameter. */
+/* Opens a URI, because only that can say immutable=1. */
 static int open_file(struct store_sqlite *s)
 {
 	struct buf uri;
@@ -96,52 +93,41 @@ static int open_file(struct store_sqlite *s)
 	return rc;
 }
 
-void checker_plan(struct store_sqlite *s)
+int checker_plan(struct store_sqlite *s)
 {
 	struct checker *c = &s->checker;
 
-	c->planned = s->options.threaded && !atomic_load(&c->sound);
-	atomic_store(&c->busy, c->planned);
+	c->planned = !atomic_load(&c->sound);
+	c->job.run = check_in_background;
+	return c->planned ? store_worker_start(&c->worker) : OK;
 }
 
-/* If that can't be had now, the next start checks first. */
 void checker_start(struct store_sqlite *s)
 {
 	struct checker *c = &s->checker;
 
 	c->planned = false;
-	if (open_file(s) == SQLITE_OK &&
-	    pthread_create(&c->thread, NULL, run, s) == 0)
-		return;
-	atomic_store(&c->busy, false);
-	(void)sqlite3_close(c->db);
-	c->db = NULL;
+	/* If this fails, the next start checks before it loads. */
+	if (open_file(s) == SQLITE_OK)
+		store_worker_submit(&c->worker, &c->job);
 }
 
 void checker_stop(struct store_sqlite *s)
 {
 	struct checker *c = &s->checker;
-	const struct timespec pause = { .tv_nsec = 1000000 };
 
-	/* The mover may be about to begin it. */
-	sqlite_lock(s);
+	sqlite_lock(s); /* the checkpointer may be about to begin it */
 	c->planned = false;
 	sqlite_unlock(s);
-	if (!c->db)
-		return;
-	for (; checker_busy(s); (void)nanosleep(&pause, NULL))
-		sqlite3_interrupt(c->db); /* it may not have begun */
-	(void)pthread_join(c->thread, NULL);
+	/* Repeated, because an interrupt before the statement begins is lost. */
+	while (!store_worker_wait(&c->worker, &c->job, 1))
+		sqlite3_interrupt(c->db);
+	store_worker_stop(&c->worker);
 	(void)sqlite3_close(c->db);
 	c->db = NULL;
 }
 
-bool checker_busy(const struct store_sqlite *s)
+bool checker_running(struct store_sqlite *s)
 {
-	return atomic_load(&s->checker.busy);
-}
-
-bool checker_works(const struct store_sqlite *s)
-{
-	return !s->checker.planned && checker_busy(s);
+	return !store_worker_wait(&s->checker.worker, &s->checker.job, 0);
 }

@@ -2,48 +2,45 @@
 #define TC_STORE_SQLITE_SQLITE_CHECKER_H
 
 /*
- * Whether the pages of the file are sound: SQLite reads all of them for it, which takes
- * longer than to load the rows when the archive is full. So a thread of its own does it
- * behind the start.
+ * Runs SQLite's quick_check in the background, once after each start. With a full archive
+ * it takes longer than recovery itself, so the start does not wait for it.
  *
  * Rules
  * -----
- *  - The rows that the coordinator needs have been read by then, and their checksums
- *    were right. What is left to find is damage in what is kept for people, and pages
- *    that would do harm later.
- *  - The thread has a connection of its own, which sees the file without its WAL. So the
- *    mover moves that into the file first, and not again while checker_works().
- *  - What it finds is final, as what the mover can't write.
- *  - The fence's row says whether the last life found its pages sound. If not (they were
- *    damaged, or it ended early) the next one checks before it loads: a damaged store
- *    does not begin again and again.
+ *  - Recovery has already verified the checksums of the rows that the coordinator needs.
+ *    This check finds damage in archive, history and audit log, and in the b-trees.
+ *  - The checker has its own read-only connection, which sees the file without its WAL.
+ *    So the checkpointer copies the WAL into the file first, and not again while
+ *    checker_running().
+ *  - Damage is fatal, like a failed checkpoint.
+ *  - fence.sound records whether the previous run completed the check. If not, the next
+ *    start checks before it loads, so a damaged store cannot crash-loop through service.
  */
 
-#include <pthread.h>
+#include "tc/store/worker.h"
+
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct sqlite3;
 struct store_sqlite;
 
 struct checker {
 	struct sqlite3 *db;
-	pthread_t thread;
-	bool planned;     /* the mover's, once it runs */
-	atomic_bool busy; /* planned, or at work */
+	struct store_worker worker;
+	struct store_job job;
+	bool planned; /* not begun yet; under the checkpointer's lock */
 	atomic_bool sound;
 };
 
-/* Check before anything else: OK, E_CORRUPT, E_IO or E_NOMEM with a story. */
+/* Checks in the calling thread. OK, or E_CORRUPT, E_IO, E_NOMEM with an error text. */
 int checker_run(struct store_sqlite *s);
-/* Nothing was checked yet: it is to be done, and to wait for. */
-void checker_plan(struct store_sqlite *s);
-/* Begin: it is planned, and the file has all of the WAL. Who has just connected again goes
- * first, so this is for when there is little to do. */
+/* Plans a background check, unless checker_run() has passed. E_NOMEM: no thread. */
+MUST_CHECK int checker_plan(struct store_sqlite *s);
+/* Begins the planned check; the file must contain the whole WAL. The checkpointer calls
+ * it when the store is idle, so that reconnecting agents go first. */
 void checker_start(struct store_sqlite *s);
-/* Wherever it is, and for good: the mover still runs. Fine if it was never started. */
+/* Cancels the check for good. Call it before the checkpointer stops. */
 void checker_stop(struct store_sqlite *s);
-bool checker_busy(const struct store_sqlite *s);
-bool checker_works(const struct store_sqlite *s);
+bool checker_running(struct store_sqlite *s);
 
 #endif

@@ -101,7 +101,7 @@ static int move(struct store_sqlite *s)
 	sqlite_breathe(s);
 	rc = OK;
 	check = idle && s->checker.planned; /* nobody breathes from here on */
-	if (check || (s->wal_pages > (int)pages && !checker_works(s)))
+	if (check || (s->wal_pages > (int)pages && !checker_running(s)))
 		rc = sqlite_checkpoint(s, SQLITE_CHECKPOINT_PASSIVE);
 	if (rc == OK && check)
 		checker_start(s);

@@ -4,7 +4,6 @@
 /* What the files of the SQLite store share. */
 
 #include "tc/store/journal/journal.h"
-#include "tc/store/journal/syncer.h"
 #include "tc/store/sqlite/sqlite_checker.h"
 #include "tc/store/sqlite/sqlite_checkpointer.h"
 #include "tc/store/sqlite/sqlite_vfs.h"
@@ -61,7 +60,11 @@ struct store_sqlite {
 	uint64_t history_line; /* the next line's place */
 	uint64_t next_audit;
 	uint64_t tidied_ms;
-	struct syncer syncer;
+	struct store_worker
+		log_writer; /* syncs the journal for store_begin() */
+	struct store_job sync;
+	int sync_rc;
+	bool syncing; /* begun, and not ended: the journal is the log writer's */
 	struct checker checker;
 
 	/* What the mover writes (sqlite_checkpointer.h) */

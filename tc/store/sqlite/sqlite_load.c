@@ -244,17 +244,16 @@ int sqlite_load(struct store *base,
 	if (rc == OK && sqlite_run(s, "PRAGMA cache_size=-16384") != SQLITE_OK)
 		rc = sqlite_refuse(s, "preparing statements");
 	if (rc == OK && s->options.threaded &&
-	    (sqlite_checkpointer_start(s) != 0 ||
-	     syncer_start(&s->syncer, s->journal) != 0))
+	    (checker_plan(s) != OK || sqlite_checkpointer_start(s) != OK ||
+	     store_worker_start(&s->log_writer) != OK))
 		rc = store_refuse(base, E_NOMEM,
 				  "%s: no thread can be started for it; look "
 				  "at the limits of this user and service",
 				  s->path);
 	if (rc == OK) {
 		*epoch = s->epoch;
-		base->fd = s->syncer.fd;
+		base->fd = s->log_writer.started ? s->log_writer.fd : -1;
 		sqlite_checkpoint_on_close(s, true);
-		checker_plan(s);
 	} else {
 		base->failed = rc;
 	}

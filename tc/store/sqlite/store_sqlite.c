@@ -220,9 +220,9 @@ static void close_store(struct store *base)
 {
 	struct store_sqlite *s = self(base);
 
-	if (s->syncer.pending)
+	if (s->syncing)
 		(void)sqlite_end(base);
-	syncer_stop(&s->syncer);
+	store_worker_stop(&s->log_writer);
 	checker_stop(s);
 	sqlite_checkpointer_stop(s);
 	if (s->epoch && sqlite_judge(s) == OK)
@@ -255,7 +255,6 @@ int sqlite_init(struct store_sqlite *s, const char *path)
 	buf_init(&s->heads, s->base.mem);
 	buf_init(&s->finished, s->base.mem);
 	buf_init(&s->stories, s->base.mem);
-	s->syncer.fd = -1;
 	s->ahead = &s->windows[0];
 	s->behind = &s->windows[1];
 	s->path = mem_text(s->base.mem, bytes_of(path));

@@ -1,17 +1,10 @@
 #include "tc/store/remote/my/my.h"
 
+#include "tc/store/clock.h"
+
 #include <errmsg.h>
 #include <errno.h>
 #include <poll.h>
-#include <time.h>
-
-static uint64_t now_ms(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
 
 /* ---- errors ---- */
 

@@ -1,5 +1,9 @@
 #include "tc/store/batch.h"
 
+#include "tc/store/clock.h"
+
+#define RECORD_TYPICAL 150 /* bytes */
+
 struct batch *batch_new(const struct mem *mem, uint64_t number,
 			uint64_t wall_ms, size_t room)
 {
@@ -125,6 +129,39 @@ void batch_put(struct buf *body, const struct effect *fx, uint64_t line)
 	case FX_COMMAND:
 		break;
 	}
+}
+
+struct batch_sequences batch_sequences_for(uint64_t epoch, uint64_t last_audit)
+{
+	return (struct batch_sequences){ epoch << 32, last_audit + 1 };
+}
+
+int batch_encode(struct batch **out, const struct mem *mem,
+		 struct batch_sequences *sequences,
+		 const struct effect *effects, size_t n, size_t record_max)
+{
+	struct batch *b = batch_new(mem, 0, wall_now_ms(), n * RECORD_TYPICAL);
+	int rc = b ? OK : E_NOMEM;
+
+	for (size_t i = 0; i < n && rc == OK; i++) {
+		size_t before = b->bytes.len;
+		struct effect fx = effects[i];
+
+		if (fx.type == FX_AUDIT)
+			fx.audit.id = sequences->next_audit++;
+		batch_put(&b->bytes, &fx,
+			  fx.type == FX_HISTORY ? sequences->next_line++ : 0);
+		b->records += b->bytes.len > before;
+		if (b->bytes.len - before > record_max)
+			rc = E_LIMIT;
+	}
+	if (rc == OK && buf_error(&b->bytes) != OK)
+		rc = E_NOMEM;
+	if (rc == OK)
+		*out = b;
+	else
+		batch_free(b);
+	return rc;
 }
 
 static enum row_table read_table(struct reader *r)

@@ -25,6 +25,7 @@ struct batch {
 	struct list link; /* for its owner */
 	uint64_t number;  /* consecutive within a store; stored as "turn" */
 	uint64_t wall_ms;
+	size_t records;   /* set by batch_encode() */
 	struct buf bytes; /* the header, then the body */
 };
 
@@ -35,6 +36,21 @@ struct batch *batch_new(const struct mem *mem, uint64_t number,
 /* Accepts NULL. */
 void batch_free(struct batch *b);
 struct bytes batch_body(const struct batch *b);
+
+/* The numbers that a store gives to history lines and audit entries. */
+struct batch_sequences {
+	uint64_t next_line, next_audit;
+};
+
+/* The sequences of a new epoch: above every number given before. */
+struct batch_sequences batch_sequences_for(uint64_t epoch, uint64_t last_audit);
+
+/* Encodes the effects as a new batch with the present time and no number. E_NOMEM;
+ * E_LIMIT: a record is longer than `record_max`. */
+MUST_CHECK int batch_encode(struct batch **out, const struct mem *mem,
+			    struct batch_sequences *sequences,
+			    const struct effect *effects, size_t n,
+			    size_t record_max);
 
 /* `line` is the sequence number of an FX_HISTORY; other effects have none. */
 void batch_put(struct buf *body, const struct effect *fx, uint64_t line);

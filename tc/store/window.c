@@ -1,7 +1,6 @@
 #include "tc/store/window.h"
 
 #include "base/hash.h"
-#include "tc/store/batch.h"
 
 #define CHUNK 65536
 
@@ -15,7 +14,7 @@ int window_init(struct window *w, const struct mem *mem)
 	*w = (struct window){ .mem = mem };
 	list_init(&w->batches);
 	list_init(&w->entries);
-	w->looked = &w->batches;
+	w->indexed = &w->batches;
 	arena_init(&w->arena, mem, CHUNK);
 	return map_init(&w->by_key, mem);
 }
@@ -43,8 +42,8 @@ void window_clear(struct window *w)
 	arena_reset(&w->arena);
 	list_init(&w->batches);
 	list_init(&w->entries);
-	w->looked = &w->batches;
-	w->looked_at = NULL;
+	w->indexed = &w->batches;
+	w->indexed_to = NULL;
 	w->size = 0;
 	w->since_ms = 0;
 }
@@ -175,46 +174,79 @@ static int take_in(struct window *w, const struct effect *fx, struct bytes at,
 }
 
 /* Up to its end, or to where memory ran out. */
-static int look_at(struct window *w, const struct batch *f)
+static int index_batch(struct window *w, const struct batch *f)
 {
 	struct reader r = reader_of(batch_body(f));
 	struct effect fx;
 	uint64_t line = 0;
 
-	if (w->looked_at)
-		r.p = w->looked_at;
-	w->looked_at = r.p;
+	if (w->indexed_to)
+		r.p = w->indexed_to;
+	w->indexed_to = r.p;
 	while (batch_next(&r, &fx, &line)) {
-		struct bytes at = { w->looked_at,
-				    (size_t)(r.p - w->looked_at) };
+		struct bytes at = { w->indexed_to,
+				    (size_t)(r.p - w->indexed_to) };
 
 		if (take_in(w, &fx, at, f->wall_ms) != OK)
 			return E_NOMEM;
-		w->looked_at = r.p;
+		w->indexed_to = r.p;
 	}
-	w->looked_at = NULL;
+	w->indexed_to = NULL;
 	return reader_done(&r) ? OK : E_CORRUPT;
 }
 
-int window_look_once(struct window *w)
+int window_index_one(struct window *w)
 {
-	struct list *next = w->looked->next;
+	struct list *next = w->indexed->next;
 	int rc;
 
 	if (next == &w->batches)
 		return OK;
-	rc = look_at(w, CONTAINER_OF(next, struct batch, link));
+	rc = index_batch(w, CONTAINER_OF(next, struct batch, link));
 	if (rc != OK)
 		return rc;
-	w->looked = next;
+	w->indexed = next;
 	return E_AGAIN;
 }
 
-int window_look(struct window *w)
+int window_index(struct window *w)
 {
 	int rc = E_AGAIN;
 
 	while (rc == E_AGAIN)
-		rc = window_look_once(w);
+		rc = window_index_one(w);
 	return rc;
+}
+
+/* ---- recovery ---- */
+
+int window_each_row(const struct window *w,
+		    int (*each)(void *ctx, const struct row *row), void *ctx)
+{
+	int rc = OK;
+
+	LIST_EACH(node, &w->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+		struct effect fx;
+		uint64_t line;
+
+		if (rc != OK || e->kind != ENTRY_ROW || e->gone)
+			continue;
+		fx = entry_effect(e->at, &line);
+		rc = each(ctx, &fx.row);
+	}
+	return rc;
+}
+
+uint64_t window_last_audit(const struct window *w, uint64_t at_least)
+{
+	LIST_EACH(node, &w->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+
+		if (e->kind == ENTRY_AUDIT && e->id > at_least)
+			at_least = e->id;
+	}
+	return at_least;
 }

@@ -79,8 +79,8 @@ static bool is_checkpointed(struct remote_checkpointer *m)
 	remote_args_number(&args, 1);
 	if (remote_link_run(&m->link, "looking for its turns", &s, 1) == OK) {
 		checkpointed =
-			s.result.n == 0 ||
-			remote_number(&s.result, 0, 0) > m->behind->last_batch;
+			s.result.n == 0 || remote_number(&s.result, 0, 0) >
+						   m->base.behind->last_batch;
 		m->link.why = REMOTE_FENCED;
 	}
 	remote_statements_clear(&s, 1);
@@ -92,7 +92,7 @@ static int write_columns(struct remote_checkpointer *m,
 			 struct remote_columns *f, bool last)
 {
 	const struct remote_sql *sql = m->link.place->kind->sql;
-	uint64_t reached = last ? m->behind->last_batch : m->checkpointed;
+	uint64_t reached = last ? m->base.behind->last_batch : m->checkpointed;
 	struct remote_column *c = f->c;
 	struct checkpoint_sql w = { .n = 0 };
 	struct remote_args *args = say(&w, sql->fence);
@@ -100,7 +100,7 @@ static int write_columns(struct remote_checkpointer *m,
 	int rc;
 
 	remote_args_number(args, m->epoch);
-	remote_args_number(args, m->behind->last_batch);
+	remote_args_number(args, m->base.behind->last_batch);
 	remote_args_number(args, m->audit);
 	remote_args_number(args, reached);
 	for (int i = 0; i < ROW_TABLES; i++)
@@ -129,14 +129,14 @@ static int write_columns(struct remote_checkpointer *m,
 
 static int write_window(struct remote_checkpointer *m)
 {
-	const struct list *end = &m->behind->entries;
+	const struct list *end = &m->base.behind->entries;
 	struct remote_columns f;
 	struct list *next;
 	int rc;
 
-	(void)pthread_mutex_lock(&m->lock);
-	rc = window_look(m->behind);
-	(void)pthread_mutex_unlock(&m->lock);
+	checkpointer_lock(&m->base);
+	rc = window_index(m->base.behind);
+	checkpointer_unlock(&m->base);
 	if (rc != OK)
 		return rc;
 	next = end->next;
@@ -151,14 +151,18 @@ static int write_window(struct remote_checkpointer *m)
 	return rc;
 }
 
-/* With the lock. Who comes from now on finds in the tables what was written. */
-static void wait_for_readers(struct remote_checkpointer *m)
+/* Waits for the queries that may have read the tables before the window was written. */
+static void clear_window(struct remote_checkpointer *m)
 {
-	int before = m->side;
+	int before;
 
+	checkpointer_lock(&m->base);
+	before = m->side;
 	m->side = !before;
-	while (m->holds[before] > 0 && !m->stop)
-		(void)pthread_cond_wait(&m->work, &m->lock);
+	while (m->pins[before] > 0 && !m->closing)
+		checkpointer_yield(&m->base);
+	window_clear(m->base.behind);
+	checkpointer_unlock(&m->base);
 }
 
 /* After trouble: a session that was given up may be moving them yet, for as long as a
@@ -182,36 +186,32 @@ static int write_again(struct remote_checkpointer *m)
 	return checkpointed ? OK : write_window(m);
 }
 
-static int move(struct remote_checkpointer *m)
+static int try_checkpoint(struct remote_checkpointer *m)
 {
-	int rc = OK;
+	if (m->base.behind->last_batch > m->checkpointed) {
+		int rc = m->counted ? write_window(m) : write_again(m);
 
-	if (m->behind->last_batch > m->checkpointed) {
-		rc = m->counted ? write_window(m) : write_again(m);
-		if (rc == OK)
-			m->checkpointed = m->behind->last_batch;
+		if (rc != OK)
+			return rc;
+		m->checkpointed = m->base.behind->last_batch;
 	}
-	if (rc == OK && !list_empty(&m->behind->batches)) {
-		(void)pthread_mutex_lock(&m->lock);
-		wait_for_readers(m);
-		window_clear(m->behind);
-		(void)pthread_mutex_unlock(&m->lock);
-	}
-	return rc == OK ? remote_checkpointer_prune(m) : rc;
+	if (!list_empty(&m->base.behind->batches))
+		clear_window(m);
+	return remote_checkpointer_prune(m);
 }
 
-/* ---- the thread ---- */
-
-/* False: the epoch is over, or the process ends. The writer tells that. */
-static bool move_all(struct remote_checkpointer *m)
+/* Fails only if the epoch is over or the store is closing. The writer reports that. */
+static int checkpoint(struct checkpointer *base)
 {
+	struct remote_checkpointer *m =
+		CONTAINER_OF(base, struct remote_checkpointer, base);
 	uint64_t tries = 0;
 	int rc;
 
-	while ((rc = move(m)) != OK) {
+	while ((rc = try_checkpoint(m)) != OK) {
 		if (m->link.why == REMOTE_FENCED ||
 		    remote_link_rest(&m->link, PAUSE_MS))
-			return false;
+			break;
 		if (tries++ % COMPLAIN_EVERY == 0)
 			LOG_WARN("the store's tables lag behind; trying again",
 				 LOG_S("error",
@@ -219,64 +219,27 @@ static bool move_all(struct remote_checkpointer *m)
 					       ? "out of memory"
 					       : remote_link_error(&m->link)));
 	}
-	return true;
+	return rc;
 }
 
-static void *run(void *arg)
-{
-	struct remote_checkpointer *m = arg;
-	bool go_on = true;
+/* ---- for the caller's thread ---- */
 
-	(void)pthread_mutex_lock(&m->lock);
-	while (!m->stop && go_on) {
-		if (!atomic_load(&m->busy)) {
-			(void)pthread_cond_wait(&m->work, &m->lock);
-			continue;
-		}
-		(void)pthread_mutex_unlock(&m->lock);
-		go_on = move_all(m);
-		(void)pthread_mutex_lock(&m->lock);
-		if (go_on)
-			atomic_store(&m->busy, false);
-	}
-	(void)pthread_mutex_unlock(&m->lock);
-	return NULL;
-}
-
-int remote_checkpointer_hold(struct remote_checkpointer *m)
+int remote_checkpointer_pin(struct remote_checkpointer *m)
 {
 	int side;
 
-	(void)pthread_mutex_lock(&m->lock);
+	checkpointer_lock(&m->base);
 	side = m->side;
-	m->holds[side]++;
-	(void)pthread_mutex_unlock(&m->lock);
+	m->pins[side]++;
+	checkpointer_unlock(&m->base);
 	return side;
 }
 
-void remote_checkpointer_release(struct remote_checkpointer *m, int side)
+void remote_checkpointer_unpin(struct remote_checkpointer *m, int side)
 {
-	(void)pthread_mutex_lock(&m->lock);
-	m->holds[side]--;
-	(void)pthread_cond_signal(&m->work);
-	(void)pthread_mutex_unlock(&m->lock);
-}
-
-bool remote_checkpointer_hand_over(struct remote_checkpointer *m,
-				   uint64_t wall_ms)
-{
-	struct window *full = m->ahead;
-
-	if (atomic_load(&m->busy))
-		return false;
-	(void)pthread_mutex_lock(&m->lock);
-	m->ahead = m->behind;
-	m->behind = full;
-	m->wall_ms = wall_ms;
-	atomic_store(&m->busy, true);
-	(void)pthread_cond_signal(&m->work);
-	(void)pthread_mutex_unlock(&m->lock);
-	return true;
+	checkpointer_lock(&m->base);
+	m->pins[side]--;
+	checkpointer_unlock(&m->base);
 }
 
 int remote_checkpointer_init(struct remote_checkpointer *m,
@@ -285,14 +248,8 @@ int remote_checkpointer_init(struct remote_checkpointer *m,
 {
 	*m = (struct remote_checkpointer){ .options = options };
 	remote_link_init(&m->link, place, stop_fd);
-	m->ahead = &m->windows[0];
-	m->behind = &m->windows[1];
-	(void)pthread_mutex_init(&m->lock, NULL);
-	(void)pthread_cond_init(&m->work, NULL);
-	if (window_init(m->ahead, place->mem) != OK ||
-	    window_init(m->behind, place->mem) != OK)
-		return E_NOMEM;
-	return OK;
+	return checkpointer_init(&m->base, place->mem, options->window_ms,
+				 checkpoint);
 }
 
 int remote_checkpointer_start(struct remote_checkpointer *m, uint64_t epoch,
@@ -300,25 +257,16 @@ int remote_checkpointer_start(struct remote_checkpointer *m, uint64_t epoch,
 {
 	m->epoch = epoch;
 	m->checkpointed = checkpointed;
-	m->started = pthread_create(&m->thread, NULL, run, m) == 0;
-	return m->started ? OK : E_NOMEM;
+	return store_worker_start(&m->base.worker);
 }
 
 void remote_checkpointer_fini(struct remote_checkpointer *m)
 {
 	if (!m->options)
 		return;
-	if (m->started) {
-		(void)pthread_mutex_lock(&m->lock);
-		m->stop = true;
-		(void)pthread_cond_signal(&m->work);
-		(void)pthread_mutex_unlock(&m->lock);
-		(void)pthread_join(m->thread, NULL);
-	}
-	window_fini(m->ahead);
-	window_fini(m->behind);
+	checkpointer_lock(&m->base);
+	m->closing = true;
+	checkpointer_unlock(&m->base);
+	checkpointer_fini(&m->base);
 	remote_link_fini(&m->link);
-	(void)pthread_cond_destroy(&m->work);
-	(void)pthread_mutex_destroy(&m->lock);
-	*m = (struct remote_checkpointer){ 0 };
 }

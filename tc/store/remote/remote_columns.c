@@ -164,7 +164,7 @@ int remote_columns_init(struct remote_columns *f, struct remote_checkpointer *m,
 	for (int i = 0; i < REMOTE_COLUMNS; i++)
 		remote_column_init(&f->c[i], mem, !is_text(i));
 	buf_init(&story, mem);
-	for (; *next != &m->behind->entries && f->size < REMOTE_PORTION;
+	for (; *next != &m->base.behind->entries && f->size < REMOTE_PORTION;
 	     *next = (*next)->next) {
 		const struct entry *e =
 			CONTAINER_OF(*next, struct entry, by_age);

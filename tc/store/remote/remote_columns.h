@@ -5,8 +5,8 @@
  * The entries of a window as columns, as remote_sql.h wants them: for one transaction
  * after another, so that none outgrows what a server takes at once.
  *
- *   struct list *next = m->behind->entries.next;
- *   while (next != &m->behind->entries) {
+ *   struct list *next = m->base.behind->entries.next;
+ *   while (next != &m->base.behind->entries) {
  *           rc = remote_columns_init(&f, m, &next);
  *           …
  *           remote_columns_fini(&f);

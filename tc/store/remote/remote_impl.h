@@ -14,11 +14,9 @@ struct store_remote {
 	struct store_remote_options options;
 	struct remote_place place;
 	char *node, *coordinator;
-	int stop_fd;           /* readable: the threads are to end */
-	uint64_t epoch;        /* 0: not loaded */
-	uint64_t history_line; /* the next line's place */
-	uint64_t next_audit;
-	uint64_t tidied_ms;
+	int stop_fd;    /* readable: the threads are to end */
+	uint64_t epoch; /* 0: not loaded */
+	struct batch_sequences sequences;
 	struct remote_writer writer;
 	struct batch *begun; /* the writer reads it; the window has it */
 	uint64_t begun_us;   /* since when */

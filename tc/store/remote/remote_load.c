@@ -114,7 +114,7 @@ static int take_batch(struct store_remote *s, const struct remote_result *r,
 		 checksum != remote_batch_checksum(number, batch_body(b)))
 		rc = damaged(s, number);
 	if (rc == OK)
-		window_add(s->checkpointer.ahead, b);
+		window_add(s->checkpointer.base.ahead, b);
 	else
 		batch_free(b);
 	return rc;
@@ -143,7 +143,7 @@ static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 			rc = take_batch(s, &st.result, &i, ++from);
 		remote_statements_clear(&st, 1);
 	}
-	if (rc == OK && window_look(s->checkpointer.ahead) != OK)
+	if (rc == OK && window_index(s->checkpointer.base.ahead) != OK)
 		rc = damaged(s, to);
 	return rc;
 }
@@ -217,7 +217,7 @@ static int take_row(struct loading *ld, const struct remote_result *r, int i)
 	if (rc == OK) {
 		s->checkpointer.top[row.table] = row.id;
 		/* The turns behind know better. */
-		if (!window_row(s->checkpointer.ahead, row.table, row.id))
+		if (!window_row(s->checkpointer.base.ahead, row.table, row.id))
 			rc = ld->each(ld->ctx, &row);
 	}
 	buf_fini(&whole);
@@ -277,24 +277,6 @@ static int load_portions(struct loading *ld)
 	return rc;
 }
 
-static int load_rows(struct loading *ld)
-{
-	int rc = load_portions(ld);
-
-	LIST_EACH(node, &ld->s->checkpointer.ahead->entries) {
-		const struct entry *e =
-			CONTAINER_OF(node, struct entry, by_age);
-		uint64_t line;
-
-		if (rc == OK && e->kind == ENTRY_ROW && !e->gone) {
-			struct effect fx = entry_effect(e->at, &line);
-
-			rc = ld->each(ld->ctx, &fx.row);
-		}
-	}
-	return rc;
-}
-
 /* A load takes many statements. Whoever takes over meanwhile moves turns into the rows
  * and drops them: then what was read has gaps or is of two times, and says nothing about
  * damage. `rc` is how the load went. */
@@ -318,23 +300,6 @@ static int check_still_ours(struct store_remote *s,
 				  s->place.name);
 	remote_link_fini(&link);
 	return rc;
-}
-
-/* ---- numbers of the audit log ---- */
-
-/* What was dropped gives its number to nobody. */
-static void count_audits(struct store_remote *s)
-{
-	uint64_t last = s->checkpointer.audit;
-
-	LIST_EACH(node, &s->checkpointer.ahead->entries) {
-		const struct entry *e =
-			CONTAINER_OF(node, struct entry, by_age);
-
-		if (e->kind == ENTRY_AUDIT && e->id > last)
-			last = e->id;
-	}
-	s->next_audit = last + 1;
 }
 
 /* A backup is put back into another cluster, or with an operator's word for it. */
@@ -396,7 +361,9 @@ int remote_store_load(struct store *base,
 	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
 		rc = no_thread(s);
 	if (rc == OK)
-		rc = load_rows(&ld);
+		rc = load_portions(&ld);
+	if (rc == OK)
+		rc = window_each_row(s->checkpointer.base.ahead, each, ctx);
 	if (rc == OK || rc == E_CORRUPT)
 		rc = check_still_ours(s, &state, rc);
 	if (rc == OK && remote_checkpointer_start(&s->checkpointer, state.epoch,
@@ -405,8 +372,9 @@ int remote_store_load(struct store *base,
 	base->failed = rc;
 	if (rc != OK)
 		return rc;
-	count_audits(s);
-	s->history_line = state.epoch << 32; /* above those of before */
+	s->sequences = batch_sequences_for(
+		state.epoch, window_last_audit(s->checkpointer.base.ahead,
+					       s->checkpointer.audit));
 	s->epoch = *epoch = state.epoch;
 	base->fd = s->writer.worker.fd;
 	base->answers_fd = s->reader.worker.fd;

@@ -49,8 +49,9 @@ struct shelf {
 static int clear(struct remote_checkpointer *m, const struct shelf *shelf)
 {
 	uint64_t surplus = *shelf->n > shelf->max ? *shelf->n - shelf->max : 0;
-	uint64_t before =
-		m->wall_ms > shelf->keep_ms ? m->wall_ms - shelf->keep_ms : 0;
+	uint64_t before = m->base.prune_wall_ms > shelf->keep_ms
+				  ? m->base.prune_wall_ms - shelf->keep_ms
+				  : 0;
 	struct remote_args args = { 0 };
 	struct remote_statement s = { .sql = shelf->sql, .args = &args };
 	uint64_t gone;
@@ -76,7 +77,7 @@ static int clear(struct remote_checkpointer *m, const struct shelf *shelf)
 	if (shelf->from_ms && remote_number(&s.result, 0, 2) > *shelf->from_ms)
 		*shelf->from_ms = remote_number(&s.result, 0, 2);
 	if (gone >= surplus + PORTION)
-		atomic_store(&m->prune_more, true);
+		m->base.prune_more = true;
 	remote_statements_clear(&s, 1);
 	return OK;
 }
@@ -97,7 +98,7 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 	};
 	int rc = count(m);
 
-	atomic_store(&m->prune_more, false);
+	m->base.prune_more = false;
 	for (size_t i = 0; i < ARRAY_LEN(shelves) && rc == OK; i++)
 		rc = clear(m, &shelves[i]);
 	return rc;

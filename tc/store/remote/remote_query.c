@@ -21,7 +21,7 @@ static const struct remote_sql *sql_of(struct store *s)
 struct store_inquiry {
 	struct list queries;       /* struct remote_query */
 	struct remote_query *last; /* that was asked */
-	int side;                  /* see remote_checkpointer_hold() */
+	int side;                  /* see remote_checkpointer_pin() */
 };
 
 static struct store_inquiry *begin_inquiry(struct store_remote *s)
@@ -31,7 +31,7 @@ static struct store_inquiry *begin_inquiry(struct store_remote *s)
 	if (!q)
 		return NULL;
 	list_init(&q->queries);
-	q->side = remote_checkpointer_hold(&s->checkpointer);
+	q->side = remote_checkpointer_pin(&s->checkpointer);
 	return q;
 }
 
@@ -42,7 +42,7 @@ void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 	LIST_EACH(node, &q->queries)
 		remote_query_free(
 			CONTAINER_OF(node, struct remote_query, link));
-	remote_checkpointer_release(&s->checkpointer, q->side);
+	remote_checkpointer_unpin(&s->checkpointer, q->side);
 	mem_free(base->mem, q);
 }
 
@@ -116,11 +116,11 @@ static int find(struct store *base, const char *sql, uint64_t number,
 	if (q->rc != OK)
 		return remote_store_refuse_query(s, q);
 	*found = &q->result;
-	(void)pthread_mutex_lock(&s->checkpointer.lock);
-	if (window_look(s->checkpointer.ahead) == OK &&
-	    window_look(s->checkpointer.behind) == OK)
+	checkpointer_lock(&s->checkpointer.base);
+	if (window_index(s->checkpointer.base.ahead) == OK &&
+	    window_index(s->checkpointer.base.behind) == OK)
 		return OK;
-	(void)pthread_mutex_unlock(&s->checkpointer.lock);
+	checkpointer_unlock(&s->checkpointer.base);
 	return store_refuse(base, E_NOMEM, "out of memory");
 }
 
@@ -140,7 +140,7 @@ static int query(struct store *base, const char *sql, uint64_t number,
 
 static void query_end(struct store *base)
 {
-	(void)pthread_mutex_unlock(&self(base)->checkpointer.lock);
+	checkpointer_unlock(&self(base)->checkpointer.base);
 	end_own(self(base));
 }
 
@@ -157,8 +157,8 @@ static int find_newest(struct store *base, int kind, uint64_t before,
 		       size_t limit, struct merged *out)
 {
 	struct store_remote *s = self(base);
-	const struct window *const windows[] = { s->checkpointer.ahead,
-						 s->checkpointer.behind };
+	const struct window *const windows[] = { s->checkpointer.base.ahead,
+						 s->checkpointer.base.behind };
 
 	buf_init(&out->whole, base->mem);
 	return newest_find(&out->list, base->mem, windows, kind, before,
@@ -269,10 +269,11 @@ int remote_store_archived(struct store *base, uint64_t before, size_t limit,
 static const struct entry *find_story(const struct store_remote *s,
 				      uint64_t number)
 {
-	const struct entry *e = window_story(s->checkpointer.ahead, number);
+	const struct entry *e =
+		window_story(s->checkpointer.base.ahead, number);
 
 	if (!e || e->at.len == 0)
-		e = window_story(s->checkpointer.behind, number);
+		e = window_story(s->checkpointer.base.behind, number);
 	return e && e->at.len > 0 ? e : NULL;
 }
 
@@ -384,8 +385,8 @@ int remote_store_history(struct store *base, uint64_t number,
 	if (rc != OK)
 		return rc;
 	tell_tables(&t, found);
-	tell_window(&t, self(base)->checkpointer.behind, number);
-	tell_window(&t, self(base)->checkpointer.ahead, number);
+	tell_window(&t, self(base)->checkpointer.base.behind, number);
+	tell_window(&t, self(base)->checkpointer.base.ahead, number);
 	query_end(base);
 	return OK;
 }

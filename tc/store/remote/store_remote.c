@@ -5,10 +5,6 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#define EFFECT_LEN    150        /* bytes, as most are */
-#define WINDOW_ENOUGH (8u << 20) /* bytes; then it goes early */
-#define TIDY_EVERY_MS 1000       /* what is too old is dropped that often */
-
 static struct store_remote *self(struct store *s)
 {
 	return CONTAINER_OF(s, struct store_remote, base);
@@ -23,30 +19,6 @@ int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc)
 
 /* ---- a batch ---- */
 
-static struct batch *encode(struct store_remote *s,
-			    const struct effect *effects, size_t n)
-{
-	uint64_t wall_ms = wall_now_ms();
-	struct batch *b = batch_new(s->base.mem, 0, wall_ms, n * EFFECT_LEN);
-
-	for (size_t i = 0; b && i < n; i++) {
-		struct effect fx = effects[i];
-		uint64_t line = 0;
-
-		if (fx.type == FX_HISTORY)
-			line = s->history_line++;
-		if (fx.type == FX_AUDIT)
-			fx.audit.id = s->next_audit++;
-		s->base.stats.rows +=
-			fx.type != FX_REPLY && fx.type != FX_COMMAND;
-		batch_put(&b->bytes, &fx, line);
-	}
-	if (b && buf_error(&b->bytes) == OK)
-		return b;
-	batch_free(b);
-	return NULL;
-}
-
 static int begin(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch)
 {
@@ -59,27 +31,21 @@ static int begin(struct store *base, const struct effect *effects, size_t n,
 			       "%s: another coordinator took over (epoch %llu "
 			       "is over); stop this process",
 			       s->place.name, (unsigned long long)epoch);
-	s->begun = encode(s, effects, n);
-	if (!s->begun)
+	if (batch_encode(&s->begun, base->mem, &s->sequences, effects, n,
+			 SIZE_MAX) != OK)
 		return base->failed =
 			       store_refuse(base, E_NOMEM, "out of memory");
+	base->stats.rows += s->begun->records;
 	s->begun_us = now_us();
-	window_add(s->checkpointer.ahead, s->begun);
+	window_add(s->checkpointer.base.ahead, s->begun);
 	remote_writer_begin(&s->writer, s->begun);
 	return OK;
-}
-
-static bool window_is_full(const struct store_remote *s, uint64_t wall_ms)
-{
-	const struct window *w = s->checkpointer.ahead;
-
-	return w->size >= WINDOW_ENOUGH ||
-	       wall_ms - w->since_ms >= s->options.window_ms;
 }
 
 static int end(struct store *base)
 {
 	struct store_remote *s = self(base);
+	struct checkpointer *c = &s->checkpointer.base;
 	int rc = remote_writer_end(&s->writer, s->place.timeout_ms);
 
 	base->stats.syncs++;
@@ -96,10 +62,10 @@ static int end(struct store *base)
 			       remote_store_refuse(s, &s->writer.link, rc);
 	base->stats.batches++;
 	base->stats.batches_durable++;
-	s->checkpointer.ahead->last_batch = s->begun->number;
+	c->ahead->last_batch = s->begun->number;
 	s->begun = NULL;
-	if (window_is_full(s, wall_now_ms()))
-		(void)remote_checkpointer_hand_over(&s->checkpointer, 0);
+	if (checkpointer_is_due(c) && !checkpointer_busy(c))
+		checkpointer_hand_over(c, 0);
 	return OK;
 }
 
@@ -116,17 +82,16 @@ static int apply(struct store *base, const struct effect *effects, size_t n,
 static bool idle(struct store *base, uint64_t wall_ms)
 {
 	struct store_remote *s = self(base);
+	struct checkpointer *c = &s->checkpointer.base;
 
 	if (!s->epoch)
 		return false;
-	if (atomic_load(&s->checkpointer.busy) || s->begun)
+	if (checkpointer_busy(c) || s->begun)
 		return true;
-	if (s->checkpointer.ahead->size == 0 &&
-	    !atomic_load(&s->checkpointer.prune_more) &&
-	    wall_ms - s->tidied_ms < TIDY_EVERY_MS)
+	if (!checkpointer_claim_chores(c, wall_ms))
 		return false;
-	s->tidied_ms = wall_ms;
-	return remote_checkpointer_hand_over(&s->checkpointer, wall_ms);
+	checkpointer_hand_over(c, wall_ms);
+	return true;
 }
 
 static uint64_t waits_ms(const struct store *base)

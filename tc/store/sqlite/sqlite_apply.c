@@ -1,97 +1,96 @@
-/* A batch: into the journal, and on the disk before anybody hears of it. */
+/* The local store's write path: append a batch to the journal, fsync it if required, and
+ * schedule checkpoints. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
-#include "tc/store/clock.h"
-
-#define TIDY_EVERY_MS 1000
-#define WINDOW_ENOUGH (8u << 20)  /* bytes; then it goes early */
-#define WINDOW_LATE   (10u << 20) /* bytes; then it is written without a rest */
-#define WINDOW_FULL   (64u << 20) /* bytes; then who writes more has to wait */
+/* Sizes of `ahead` in bytes, for when checkpoints fall behind */
+#define WINDOW_LATE (10u << 20) /* its checkpoint is not throttled */
+#define WINDOW_FULL                                                            \
+	(64u << 20) /* the caller waits for the running checkpoint */
 
 static struct store_sqlite *self(struct store *s)
 {
 	return CONTAINER_OF(s, struct store_sqlite, base);
 }
 
-static int fenced_off(struct store_sqlite *s)
-{
-	s->base.failed = E_STATE;
-	return store_refuse(&s->base, E_STATE,
-			    "%s: another coordinator took over (epoch %llu is "
-			    "over); stop this process",
-			    s->path, (unsigned long long)s->epoch);
-}
-
 int sqlite_judge(struct store_sqlite *s)
 {
-	if (atomic_load(&s->checkpointer.broken) && !s->base.failed) {
-		sqlite_lock(s); /* it has told its story */
-		s->base.failed =
-			s->checkpointer.fault ? s->checkpointer.fault : E_IO;
-		sqlite_unlock(s);
+	if (atomic_load(&s->broken) && !s->base.failed) {
+		checkpointer_lock(
+			&s->checkpointer); /* the error text is complete then */
+		s->base.failed = s->fault ? s->fault : E_IO;
+		checkpointer_unlock(&s->checkpointer);
 	}
 	return s->base.failed;
 }
 
+/* Breaks the store. The first error keeps its text. */
 static int fail(struct store_sqlite *s, int code, const char *doing)
 {
-	sqlite_lock(s);
-	if (!atomic_load(&s->checkpointer.broken)) {
-		(void)sqlite_refuse_code(s, code, doing);
-		atomic_store(&s->checkpointer.broken, true);
-		sqlite_checkpoint_on_close(s, false);
-	}
-	sqlite_unlock(s);
+	checkpointer_lock(&s->checkpointer);
+	if (!atomic_load(&s->broken))
+		(void)sqlite_fail(s, code, doing);
+	checkpointer_unlock(&s->checkpointer);
 	return sqlite_judge(s);
 }
 
-static int hand_over(struct store_sqlite *s, uint64_t wall_ms)
+static int hand_over(struct store_sqlite *s, uint64_t prune_wall_ms)
 {
-	int rc = sqlite_hand_over(s, wall_ms);
+	int rc = sqlite_hand_over(s, prune_wall_ms);
 
 	if (rc != SQLITE_OK)
 		return fail(s, rc, "syncing its journal");
 	return sqlite_judge(s);
 }
 
-static uint64_t count_rows(const struct effect *effects, size_t n)
+/* Returns an SQLite code. */
+static int append_batch(struct store_sqlite *s, const struct effect *effects,
+			size_t n)
 {
-	uint64_t rows = 0;
+	struct batch *b;
+	int rc = batch_encode(&b, s->base.mem, &s->sequences, effects, n,
+			      s->options.row_max);
 
-	for (size_t i = 0; i < n; i++)
-		rows += effects[i].type != FX_REPLY &&
-			effects[i].type != FX_COMMAND;
-	return rows;
+	if (rc != OK)
+		return rc == E_LIMIT ? SQLITE_TOOBIG : SQLITE_NOMEM;
+	b->number = s->last_batch + 1;
+	rc = journal_append(s->journal, b);
+	if (rc != SQLITE_OK) {
+		batch_free(b);
+		return rc;
+	}
+	window_add(s->checkpointer.ahead, b);
+	s->last_batch++;
+	s->base.stats.batches++;
+	s->base.stats.rows += b->records;
+	return SQLITE_OK;
 }
 
-/* Everything but the sync. */
+/* Everything but the fsync. */
 static int write_batch(struct store_sqlite *s, const struct effect *effects,
 		       size_t n, uint64_t epoch)
 {
-	uint64_t now = wall_now_ms();
 	int rc;
 
 	REQUIRE(s->epoch != 0 && !s->syncing);
 	if (epoch != s->epoch)
-		return fenced_off(s);
+		return s->base.failed = store_refuse(
+			       &s->base, E_STATE,
+			       "%s: another coordinator took over (epoch %llu is "
+			       "over); stop this process",
+			       s->path, (unsigned long long)s->epoch);
 	rc = sqlite_judge(s);
 	if (rc != OK)
 		return rc;
-	rc = sqlite_append_batch(s, effects, n, now);
-	/* What the windows keep is memory that can be had. */
+	rc = append_batch(s, effects, n);
+	/* Two checkpoints free the memory of both windows. */
 	for (int i = 0; i < 2 && rc == SQLITE_NOMEM; i++)
-		rc = hand_over(s, 0) == OK
-			     ? sqlite_append_batch(s, effects, n, now)
-			     : SQLITE_NOMEM;
-	if (rc != SQLITE_OK)
-		return fail(s, rc, "writing its journal");
-	s->base.stats.batches++;
-	s->base.stats.rows += count_rows(effects, n);
-	return OK;
+		rc = hand_over(s, 0) == OK ? append_batch(s, effects, n)
+					   : SQLITE_NOMEM;
+	return rc == SQLITE_OK ? OK : fail(s, rc, "writing its journal");
 }
 
-/* What the journal's sync said. */
-static int synced(struct store_sqlite *s, int rc)
+/* `rc` is the result of the journal's fsync. */
+static int after_sync(struct store_sqlite *s, int rc)
 {
 	if (rc == SQLITE_OK)
 		rc = journal_put_marker(s->journal, s->last_batch);
@@ -99,21 +98,20 @@ static int synced(struct store_sqlite *s, int rc)
 	return rc == SQLITE_OK ? OK : fail(s, rc, "writing its journal");
 }
 
-static int pass_on(struct store_sqlite *s)
+static int checkpoint_if_due(struct store_sqlite *s)
 {
-	const struct window *w = s->ahead;
+	size_t size = s->checkpointer.ahead->size;
 	bool late = true;
 	int rc = OK;
 
-	if (w->size < WINDOW_ENOUGH &&
-	    wall_now_ms() - w->since_ms < s->options.window_ms)
+	if (!checkpointer_is_due(&s->checkpointer))
 		return OK;
-	if (w->size >= WINDOW_FULL || !atomic_load(&s->checkpointer.busy)) {
-		late = w->size >= WINDOW_LATE;
+	if (size >= WINDOW_FULL || !checkpointer_busy(&s->checkpointer)) {
+		late = size >= WINDOW_LATE;
 		rc = hand_over(s, 0);
 	}
 	if (late)
-		pace_hurry(&s->checkpointer.pace);
+		pace_hurry(&s->pace);
 	return rc;
 }
 
@@ -124,8 +122,8 @@ int sqlite_apply(struct store *base, const struct effect *effects, size_t n,
 	int rc = write_batch(s, effects, n, epoch);
 
 	if (rc == OK && durable)
-		rc = synced(s, journal_sync(s->journal));
-	return rc == OK ? pass_on(s) : rc;
+		rc = after_sync(s, journal_sync(s->journal));
+	return rc == OK ? checkpoint_if_due(s) : rc;
 }
 
 static void sync_journal(struct store_job *job)
@@ -157,28 +155,25 @@ int sqlite_end(struct store *base)
 	REQUIRE(s->syncing);
 	(void)store_worker_collect(&s->log_writer, &s->sync, WORKER_FOREVER);
 	s->syncing = false;
-	rc = synced(s, s->sync_rc);
-	return rc == OK ? pass_on(s) : rc;
+	rc = after_sync(s, s->sync_rc);
+	return rc == OK ? checkpoint_if_due(s) : rc;
 }
 
-/* Nobody is waiting, so the tables get everything, whatever its age. */
 bool sqlite_idle(struct store *base, uint64_t wall_ms)
 {
 	struct store_sqlite *s = self(base);
+	struct checkpointer *c = &s->checkpointer;
 	bool more;
 
 	if (!s->epoch || sqlite_judge(s) != OK)
 		return false;
-	if (atomic_load(&s->checkpointer.busy) || s->syncing)
+	if (checkpointer_busy(c) || s->syncing)
 		return true;
-	if (wall_ms - s->tidied_ms >= TIDY_EVERY_MS || s->prune_more ||
-	    s->ahead->size > 0 || s->checker.planned) {
-		s->tidied_ms = wall_ms;
-		if (hand_over(s, wall_ms) != OK)
-			return false;
-	}
-	/* First whether they are at work: what they met is to be seen then. */
-	more = atomic_load(&s->checkpointer.busy) || s->prune_more ||
-	       s->checker.planned || checker_running(s);
+	if ((checkpointer_claim_chores(c, wall_ms) || s->checker.planned) &&
+	    hand_over(s, wall_ms) != OK)
+		return false;
+	/* In this order, so that a worker that has just failed is not missed. */
+	more = checkpointer_busy(c) || c->prune_more || s->checker.planned ||
+	       checker_running(s);
 	return sqlite_judge(s) == OK && more;
 }

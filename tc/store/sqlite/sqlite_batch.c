@@ -1,50 +1,7 @@
-/* Batches: into the journal at once, into the tables a moment later. */
+/* Writes a window to the tables, and reads the journal into a window after a crash. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
-#include "tc/store/batch.h"
-
 #include <stdlib.h>
-
-#define EFFECT_LEN 150 /* bytes, as most are */
-
-/* ---- into the journal ---- */
-
-static int put_all(struct store_sqlite *s, const struct effect *effects,
-		   size_t n, struct batch *f)
-{
-	for (size_t i = 0; i < n; i++) {
-		size_t before = f->bytes.len;
-		struct effect fx = effects[i];
-		uint64_t line = 0;
-
-		if (fx.type == FX_HISTORY)
-			line = s->history_line++;
-		if (fx.type == FX_AUDIT)
-			fx.audit.id = s->next_audit++;
-		batch_put(&f->bytes, &fx, line);
-		if (f->bytes.len - before > s->options.row_max)
-			return SQLITE_TOOBIG; /* no table would take it */
-	}
-	return buf_error(&f->bytes) == OK ? SQLITE_OK : SQLITE_NOMEM;
-}
-
-int sqlite_append_batch(struct store_sqlite *s, const struct effect *effects,
-			size_t n, uint64_t wall_ms)
-{
-	struct batch *f = batch_new(s->base.mem, s->last_batch + 1, wall_ms,
-				    n * EFFECT_LEN);
-	int rc = f ? put_all(s, effects, n, f) : SQLITE_NOMEM;
-
-	if (rc == SQLITE_OK)
-		rc = journal_append(s->journal, f);
-	if (rc != SQLITE_OK) {
-		batch_free(f);
-		return rc;
-	}
-	window_add(s->ahead, f);
-	s->last_batch++;
-	return SQLITE_OK;
-}
 
 /* ---- from a window into the tables ---- */
 
@@ -116,7 +73,7 @@ int sqlite_put_window(struct store_sqlite *s, struct window *w)
 	size_t n = 0;
 	int rc;
 
-	while ((rc = window_look_once(w)) == E_AGAIN)
+	while ((rc = window_index_one(w)) == E_AGAIN)
 		sqlite_breathe(s);
 	changes = arena_array(&w->arena, w->by_key.count + 1, sizeof *changes);
 	rc = rc == OK && changes ? SQLITE_OK : SQLITE_NOMEM;
@@ -146,7 +103,7 @@ static int keep(void *ctx, struct batch *f)
 {
 	struct store_sqlite *s = ctx;
 
-	window_add(s->ahead, f);
+	window_add(s->checkpointer.ahead, f);
 	return SQLITE_OK;
 }
 
@@ -180,7 +137,7 @@ static int read_journal(struct store_sqlite *s, uint64_t key)
 		return damaged(s);
 	if (rc != SQLITE_OK)
 		return sqlite_refuse_code(s, rc, "reading its last batches");
-	rc = window_look(s->ahead);
+	rc = window_index(s->checkpointer.ahead);
 	if (rc == E_CORRUPT)
 		return damaged(s);
 	return rc == OK ? OK
@@ -213,8 +170,8 @@ int sqlite_replay_journal(struct store_sqlite *s)
 		s->top[t] = INT64_MAX;
 		s->top_long[t] = UINT64_MAX;
 	}
-	rc = sqlite_put_window(s, s->ahead);
-	window_clear(s->ahead);
+	rc = sqlite_put_window(s, s->checkpointer.ahead);
+	window_clear(s->checkpointer.ahead);
 	return rc == SQLITE_OK
 		       ? OK
 		       : sqlite_refuse_code(s, rc, "writing the last batches");

@@ -55,17 +55,17 @@ static void check_in_background(struct store_job *job)
 	char *found;
 	int rc = quick_check(s->checker.db, &found);
 
-	sqlite_lock(s);
+	checkpointer_lock(&s->checkpointer);
 	/* An unfinished check proves nothing: the next start repeats it. */
 	if (rc != SQLITE_NOMEM && rc != SQLITE_INTERRUPT &&
-	    !atomic_load(&s->checkpointer.broken)) {
-		s->checkpointer.fault = report_check(s, rc, found);
-		if (s->checkpointer.fault != OK) {
+	    !atomic_load(&s->broken)) {
+		s->fault = report_check(s, rc, found);
+		if (s->fault != OK) {
 			sqlite_checkpoint_on_close(s, false);
-			atomic_store(&s->checkpointer.broken, true);
+			atomic_store(&s->broken, true);
 		}
 	}
-	sqlite_unlock(s);
+	checkpointer_unlock(&s->checkpointer);
 	sqlite3_free(found);
 }
 
@@ -116,9 +116,10 @@ void checker_stop(struct store_sqlite *s)
 {
 	struct checker *c = &s->checker;
 
-	sqlite_lock(s); /* the checkpointer may be about to begin it */
+	checkpointer_lock(
+		&s->checkpointer); /* the checkpointer may be about to begin it */
 	c->planned = false;
-	sqlite_unlock(s);
+	checkpointer_unlock(&s->checkpointer);
 	/* Repeated, because an interrupt before the statement begins is lost. */
 	while (!store_worker_wait(&c->worker, &c->job, 1))
 		sqlite3_interrupt(c->db);

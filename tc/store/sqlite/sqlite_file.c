@@ -102,7 +102,7 @@ void sqlite_checkpoint_on_close(struct store_sqlite *s, bool on)
 int sqlite_fail(struct store_sqlite *s, int code, const char *doing)
 {
 	(void)sqlite_refuse_code(s, code, doing);
-	atomic_store(&s->checkpointer.broken, true);
+	atomic_store(&s->broken, true);
 	/* What is in the WAL now is for the next load to judge. */
 	sqlite_checkpoint_on_close(s, false);
 	return E_IO;

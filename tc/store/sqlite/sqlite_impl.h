@@ -4,12 +4,12 @@
 /* What the files of the SQLite store share. */
 
 #include "tc/store/journal/journal.h"
+#include "tc/store/sqlite/pace.h"
 #include "tc/store/sqlite/sqlite_checker.h"
 #include "tc/store/sqlite/sqlite_checkpointer.h"
 #include "tc/store/sqlite/sqlite_vfs.h"
 #include "tc/store/sqlite/store_sqlite.h"
 #include "tc/store/store_impl.h"
-#include "tc/store/window.h"
 
 #include <sqlite3.h>
 
@@ -53,13 +53,9 @@ struct store_sqlite {
 
 	/* What the caller's thread writes */
 	struct journal *journal;
-	uint64_t key; /* the journal's */
-	struct window windows[2];
-	struct window *ahead;  /* takes in new batches */
-	uint64_t last_batch;   /* the last batch */
-	uint64_t history_line; /* the next line's place */
-	uint64_t next_audit;
-	uint64_t tidied_ms;
+	uint64_t key;        /* the journal's */
+	uint64_t last_batch; /* the last batch */
+	struct batch_sequences sequences;
 	struct store_worker
 		log_writer; /* syncs the journal for store_begin() */
 	struct store_job sync;
@@ -67,9 +63,11 @@ struct store_sqlite {
 	bool syncing; /* begun, and not ended: the journal is the log writer's */
 	struct checker checker;
 
-	/* What the mover writes (sqlite_checkpointer.h) */
-	struct sqlite_checkpointer checkpointer;
-	struct window *behind;
+	/* What the checkpointer writes (sqlite_checkpointer.h) */
+	struct checkpointer checkpointer;
+	struct pace pace;
+	atomic_bool broken;
+	int fault;             /* why it is broken; 0: E_IO */
 	uint64_t checkpointed; /* up to that one the tables have it all */
 	uint64_t digest;       /* sum of the checksums of all rows */
 	/* No row had a higher id yet, and none below zero a lower one. */
@@ -87,7 +85,6 @@ struct store_sqlite {
 	size_t n_audit;
 	uint64_t
 		stories_from; /* rows of the archive before have no lines left */
-	bool prune_more;
 };
 
 /* ---- who finished (sqlite_finished.c says how it is kept) ----
@@ -291,10 +288,6 @@ struct archive sqlite_column_archive(sqlite3_stmt *st);
 
 /* ---- batches (sqlite_batch.c) ---- */
 
-/* Write all that a batch changes into the journal, without a sync. SQLite's
- * code. */
-int sqlite_append_batch(struct store_sqlite *s, const struct effect *effects,
-			size_t n, uint64_t wall_ms);
 /* Write what a window has into the tables. SQLite's code. */
 int sqlite_put_window(struct store_sqlite *s, struct window *w);
 /* Have the window `ahead` take in what no table has yet, and know the fence's row. OK,
@@ -318,7 +311,7 @@ int sqlite_begin(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch);
 int sqlite_end(struct store *base);
 bool sqlite_idle(struct store *base, uint64_t wall_ms);
-/* OK, or why this store has failed; what the mover met counts. */
+/* OK, or why this store has failed; what the checkpointer met counts. */
 int sqlite_judge(struct store_sqlite *s);
 
 /* ---- archive and history (sqlite_archive.c) ---- */

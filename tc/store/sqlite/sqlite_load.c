@@ -43,7 +43,7 @@ static void find_changed(struct loading *ld)
 {
 	for (int t = 0; t < ROW_TABLES; t++)
 		ld->changed[t] = UINT64_MAX;
-	LIST_EACH(node, &ld->s->ahead->entries) {
+	LIST_EACH(node, &ld->s->checkpointer.ahead->entries) {
 		const struct entry *e =
 			CONTAINER_OF(node, struct entry, by_age);
 
@@ -59,7 +59,7 @@ static int load_row(void *ctx, const struct row *row, bool sound)
 
 	REQUIRE(sound);
 	if (row->id >= ld->changed[row->table] &&
-	    window_row(ld->s->ahead, row->table, row->id))
+	    window_row(ld->s->checkpointer.ahead, row->table, row->id))
 		return OK;
 	rc = ld->each(ld->ctx, row);
 	if (rc == E_CORRUPT) /* if nobody says more */
@@ -90,25 +90,6 @@ static int load_table(struct loading *ld, enum row_table table)
 	return rc;
 }
 
-/* Rows that changed since, and new ones. */
-static int load_window(struct loading *ld)
-{
-	int rc = OK;
-
-	LIST_EACH(node, &ld->s->ahead->entries) {
-		const struct entry *e =
-			CONTAINER_OF(node, struct entry, by_age);
-		struct effect fx;
-		uint64_t line;
-
-		if (rc != OK || e->kind != ENTRY_ROW || e->gone)
-			continue;
-		fx = entry_effect(e->at, &line);
-		rc = ld->each(ld->ctx, &fx.row);
-	}
-	return rc;
-}
-
 static int load_all_rows(struct loading *ld)
 {
 	struct store_sqlite *s = ld->s;
@@ -119,23 +100,12 @@ static int load_all_rows(struct loading *ld)
 		rc = load_table(ld, (enum row_table)t);
 	if (rc == OK && ld->digest != s->digest)
 		rc = sqlite_rows_missing(s);
-	return rc == OK ? load_window(ld) : rc;
+	return rc == OK ? window_each_row(s->checkpointer.ahead, ld->each,
+					  ld->ctx)
+			: rc;
 }
 
 /* ---- the next epoch ---- */
-
-/* Above what the batches have that wait for the mover. */
-static uint64_t last_audit(const struct store_sqlite *s, uint64_t last)
-{
-	LIST_EACH(node, &s->ahead->entries) {
-		const struct entry *e =
-			CONTAINER_OF(node, struct entry, by_age);
-
-		if (e->kind == ENTRY_AUDIT && e->id > last)
-			last = e->id;
-	}
-	return last;
-}
 
 static int take_epoch(struct store_sqlite *s)
 {
@@ -147,8 +117,9 @@ static int take_epoch(struct store_sqlite *s)
 		    s, "SELECT seq FROM sqlite_sequence WHERE name = 'audit'",
 		    &audit))
 		return sqlite_refuse(s, "taking the next epoch");
-	s->next_audit = last_audit(s, (uint64_t)audit) + 1;
-	s->history_line = (uint64_t)epoch << 32; /* above those of before */
+	s->sequences = batch_sequences_for(
+		(uint64_t)epoch,
+		window_last_audit(s->checkpointer.ahead, (uint64_t)audit));
 	s->epoch = (uint64_t)epoch;
 	return OK;
 }
@@ -166,7 +137,7 @@ static int take_journal(struct store_sqlite *s)
 	s->key |= 1; /* 0 is for none */
 	if (rc != SQLITE_OK)
 		return sqlite_refuse_code(s, rc, "opening its journal");
-	rc = journal_renew(s->journal, s->key, &s->ahead->batches);
+	rc = journal_renew(s->journal, s->key, &s->checkpointer.ahead->batches);
 	if (rc != SQLITE_OK)
 		return sqlite_refuse_code(s, rc, "renewing its journal");
 	if (sqlite_pass_fence(s, s->checkpointed, s->key) != SQLITE_OK ||

@@ -12,15 +12,16 @@ static int query(struct store *base, const char *sql, uint64_t number,
 
 	if (!s->epoch)
 		return E_STATE;
-	sqlite_lock(s);
-	if (window_look(s->ahead) != OK || window_look(s->behind) != OK)
+	checkpointer_lock(&s->checkpointer);
+	if (window_index(s->checkpointer.ahead) != OK ||
+	    window_index(s->checkpointer.behind) != OK)
 		rc = store_refuse(base, rc, "out of memory");
 	else if (sqlite3_prepare_v2(s->db, sql, -1, st, NULL) != SQLITE_OK)
 		rc = sqlite_refuse(s, "reading the archive");
 	else
 		rc = OK;
 	if (rc != OK) {
-		sqlite_unlock(s);
+		checkpointer_unlock(&s->checkpointer);
 		return rc;
 	}
 	(void)sqlite3_bind_int64(*st, 1, (sqlite3_int64)number);
@@ -36,7 +37,7 @@ static int query_end(struct store *base, sqlite3_stmt *st)
 			 ? OK
 			 : sqlite_refuse(s, "reading the archive");
 
-	sqlite_unlock(s);
+	checkpointer_unlock(&s->checkpointer);
 	return rc;
 }
 
@@ -59,7 +60,8 @@ static int find_newest(struct store *base, sqlite3_stmt *st, int kind,
 		       uint64_t before, size_t limit, struct merged *out)
 {
 	struct store_sqlite *s = CONTAINER_OF(base, struct store_sqlite, base);
-	const struct window *const windows[] = { s->ahead, s->behind };
+	const struct window *const windows[] = { s->checkpointer.ahead,
+						 s->checkpointer.behind };
 
 	*out = (struct merged){
 		.st = st, .there = true, .given = true, .s = s
@@ -165,10 +167,10 @@ int sqlite_archived(struct store *s, uint64_t before, size_t limit,
 static const struct entry *find_story(const struct store_sqlite *s,
 				      uint64_t number)
 {
-	const struct entry *e = window_story(s->ahead, number);
+	const struct entry *e = window_story(s->checkpointer.ahead, number);
 
 	if (!e || e->at.len == 0)
-		e = window_story(s->behind, number);
+		e = window_story(s->checkpointer.behind, number);
 	return e && e->at.len > 0 ? e : NULL;
 }
 
@@ -233,8 +235,8 @@ int sqlite_history(struct store *base, uint64_t number,
 		next = (uint64_t)sqlite3_column_int64(st, 0) + 1;
 		each(ctx, &h);
 	}
-	each_line(s->behind, number, next, each, ctx);
-	each_line(s->ahead, number, next, each, ctx);
+	each_line(s->checkpointer.behind, number, next, each, ctx);
+	each_line(s->checkpointer.ahead, number, next, each, ctx);
 	return query_end(base, st);
 }
 

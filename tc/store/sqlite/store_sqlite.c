@@ -200,7 +200,7 @@ int sqlite_delete_row(struct store_sqlite *s, const struct row *row)
 static void settle(struct store_sqlite *s)
 {
 	if (sqlite_run_bound(s->statements[SQL_BEGIN]) == SQLITE_OK &&
-	    sqlite_put_window(s, s->ahead) == SQLITE_OK &&
+	    sqlite_put_window(s, s->checkpointer.ahead) == SQLITE_OK &&
 	    sqlite_pass_fence(s, s->last_batch, 0) == SQLITE_OK &&
 	    sqlite_run_bound(s->statements[SQL_COMMIT]) == SQLITE_OK) {
 		journal_remove(s->journal);
@@ -224,7 +224,7 @@ static void close_store(struct store *base)
 		(void)sqlite_end(base);
 	store_worker_stop(&s->log_writer);
 	checker_stop(s);
-	sqlite_checkpointer_stop(s);
+	sqlite_checkpointer_wait(s);
 	if (s->epoch && sqlite_judge(s) == OK)
 		settle(s);
 	journal_close(s->journal);
@@ -255,18 +255,18 @@ int sqlite_init(struct store_sqlite *s, const char *path)
 	buf_init(&s->heads, s->base.mem);
 	buf_init(&s->finished, s->base.mem);
 	buf_init(&s->stories, s->base.mem);
-	s->ahead = &s->windows[0];
-	s->behind = &s->windows[1];
 	s->path = mem_text(s->base.mem, bytes_of(path));
-	if (!s->path || window_init(s->ahead, s->base.mem) != OK)
-		return E_NOMEM;
-	return window_init(s->behind, s->base.mem);
+	return checkpointer_init(&s->checkpointer, s->base.mem,
+				 s->options.window_ms,
+				 sqlite_write_window) == OK &&
+			       s->path
+		       ? OK
+		       : E_NOMEM;
 }
 
 void sqlite_fini(struct store_sqlite *s)
 {
-	window_fini(s->ahead);
-	window_fini(s->behind);
+	checkpointer_fini(&s->checkpointer);
 	buf_fini(&s->block);
 	buf_fini(&s->heads);
 	buf_fini(&s->finished);

@@ -9,6 +9,8 @@
 #include "base/buf.h"
 #include "tc/store/store.h"
 
+struct store_query;
+
 struct store_ops {
 	int (*load)(struct store *s,
 		    int (*each)(void *ctx, const struct row *row), void *ctx,
@@ -33,6 +35,8 @@ struct store_ops {
 		       void *ctx);
 	int (*audits)(struct store *s, uint64_t before, size_t limit,
 		      bool (*each)(void *ctx, const struct audit *), void *ctx);
+	/* Only of a store that has the four above from query.h. */
+	int (*query)(struct store *s, const struct store_query *q);
 	/* Only of a store on a server, where `s->inquiry` says who asks. */
 	bool (*inquiry_waits)(struct store *s, const struct store_inquiry *q);
 	void (*inquiry_end)(struct store *s, struct store_inquiry *q);

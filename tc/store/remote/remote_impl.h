@@ -3,11 +3,11 @@
 
 /* What the files of a store on a server (store_remote.h) share. */
 
+#include "tc/store/query.h"
 #include "tc/store/remote/remote_checkpointer.h"
 #include "tc/store/remote/remote_reader.h"
 #include "tc/store/remote/remote_writer.h"
 #include "tc/store/remote/store_remote.h"
-#include "tc/store/store_impl.h"
 
 struct store_remote {
 	struct store base;
@@ -22,7 +22,6 @@ struct store_remote {
 	uint64_t begun_us;   /* since when */
 	struct remote_checkpointer checkpointer;
 	struct remote_reader reader; /* its link loads, too */
-	struct store_inquiry *own;   /* of who waits for the answer */
 };
 
 /* The story of a link becomes the store's. Returns `rc`, or E_IO for what only a
@@ -39,20 +38,9 @@ int remote_store_load(struct store *base,
 		      uint64_t *epoch);
 
 /* remote_query.c */
-int remote_store_archived(struct store *base, uint64_t before, size_t limit,
-			  bool (*each)(void *ctx, const struct archive *),
-			  void *ctx);
-int remote_store_archived_one(struct store *base, uint64_t number,
-			      void (*each)(void *ctx, const struct archive *),
-			      void *ctx);
-int remote_store_history(struct store *base, uint64_t number,
-			 void (*each)(void *ctx, const struct history *),
-			 void *ctx);
+int remote_store_query(struct store *base, const struct store_query *q);
 bool remote_store_inquiry_waits(struct store *base,
 				const struct store_inquiry *q);
 void remote_store_inquiry_end(struct store *base, struct store_inquiry *q);
-int remote_store_audits(struct store *base, uint64_t before, size_t limit,
-			bool (*each)(void *ctx, const struct audit *),
-			void *ctx);
 
 #endif

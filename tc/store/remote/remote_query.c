@@ -1,26 +1,16 @@
-/* Questions about what is finished and what was done, on a session of their own.
- * The windows have what no table has yet; what is being written just now may be in
- * both. And what has just been written stays in the window until the inquiries that
- * asked the tables before that are over. */
-#include "tc/store/newest.h"
+/* The remote store's part in the queries of tc/store/query.h: runs the SQL on the reader,
+ * keeps the results for an inquiry that is repeated, and decodes the rows. */
 #include "tc/store/remote/remote_impl.h"
-
-#include "tc/store/batch.h"
 
 static struct store_remote *self(struct store *s)
 {
 	return CONTAINER_OF(s, struct store_remote, base);
 }
 
-static const struct remote_sql *sql_of(struct store *s)
-{
-	return self(s)->place.kind->sql;
-}
-
-/* What somebody has asked, until it is over. */
+/* The queries of one request, with their results; see store_inquire(). */
 struct store_inquiry {
 	struct list queries;       /* struct remote_query */
-	struct remote_query *last; /* that was asked */
+	struct remote_query *last; /* the newest of them */
 	int side;                  /* see remote_checkpointer_pin() */
 };
 
@@ -53,10 +43,11 @@ bool remote_store_inquiry_waits(struct store *base,
 	return q->last && !remote_query_wait(q->last, 0);
 }
 
-/* Asked now, or when this was done before. NULL: no memory. */
-static struct remote_query *ask(struct store_remote *s,
-				struct store_inquiry *in, const char *sql,
-				const uint64_t numbers[], size_t n)
+/* Submits the query unless the inquiry has it already. NULL: out of memory. */
+static struct remote_query *find_or_submit(struct store_remote *s,
+					   struct store_inquiry *in,
+					   const char *sql,
+					   const uint64_t numbers[], size_t n)
 {
 	LIST_EACH(node, &in->queries) {
 		struct remote_query *q =
@@ -84,139 +75,35 @@ int remote_store_refuse_query(struct store_remote *s,
 				      (const char *)q->error.data);
 }
 
-static void end_own(struct store_remote *s)
-{
-	store_inquiry_end(&s->base, &s->own);
-}
+/* ---- decoding ---- */
 
-static int find(struct store *base, const char *sql, uint64_t number,
-		size_t limit, const struct remote_result **found)
-{
-	const uint64_t numbers[] = { number, limit };
-	struct store_remote *s = self(base);
-	struct store_inquiry **in = base->inquiry ? base->inquiry : &s->own;
-	struct remote_query *q = NULL;
-
-	if (!s->epoch)
-		return E_STATE;
-	if (!*in)
-		*in = begin_inquiry(s);
-	if (*in)
-		q = ask(s, *in, sql, numbers, limit > 0 ? 2 : 1);
-	if (!q)
-		return store_refuse(base, E_NOMEM, "out of memory");
-	if (!remote_query_wait(q, base->inquiry ? 0 : s->place.timeout_ms)) {
-		base->inquiry_again = base->inquiry && !base->inquiry_last;
-		return base->inquiry_again
-			       ? E_AGAIN
-			       : store_refuse(base, E_TIMEOUT,
-					      "%s: it does not answer just now",
-					      s->place.name);
-	}
-	if (q->rc != OK)
-		return remote_store_refuse_query(s, q);
-	*found = &q->result;
-	checkpointer_lock(&s->checkpointer.base);
-	if (window_index(s->checkpointer.base.ahead) == OK &&
-	    window_index(s->checkpointer.base.behind) == OK)
-		return OK;
-	checkpointer_unlock(&s->checkpointer.base);
-	return store_refuse(base, E_NOMEM, "out of memory");
-}
-
-/* With OK the windows stay as they are until query_end(), and so does *found. */
-static int query(struct store *base, const char *sql, uint64_t number,
-		 size_t limit, const struct remote_result **found)
-{
-	static const struct remote_result none;
-	int rc;
-
-	*found = &none;
-	rc = find(base, sql, number, limit, found);
-	if (rc != OK)
-		end_own(self(base));
-	return rc;
-}
-
-static void query_end(struct store *base)
-{
-	checkpointer_unlock(&self(base)->checkpointer.base);
-	end_own(self(base));
-}
-
-/* ---- what the windows have and what a table has, newest first ---- */
-
-struct merged {
-	struct newest list;
-	const struct remote_result *table; /* its first column is the number */
-	int row;                           /* the next one */
-	struct buf whole;                  /* see read_long() */
+struct remote_rows {
+	struct query_rows base;
+	enum query_kind kind;
+	const struct remote_result *result;
+	int at, end;
+	struct buf whole;    /* a long record, reassembled */
+	struct reader lines; /* the rest of the history value being read */
+	struct bytes
+		story; /* the lines in the archive's row, until they are read */
 };
 
-static int find_newest(struct store *base, int kind, uint64_t before,
-		       size_t limit, struct merged *out)
+/* Moves on to the next record. One that is too long for its row comes as several rows,
+ * each with a piece in `column`. False: this one is not long, so decode its row. */
+static bool read_long(struct remote_rows *r, int column, struct effect *fx)
 {
-	struct store_remote *s = self(base);
-	const struct window *const windows[] = { s->checkpointer.base.ahead,
-						 s->checkpointer.base.behind };
-
-	buf_init(&out->whole, base->mem);
-	return newest_find(&out->list, base->mem, windows, kind, before,
-			   limit) == OK
-		       ? OK
-		       : store_refuse(base, E_NOMEM, "out of memory");
-}
-
-/* The next one: *e, or the table's row *row if that is NULL. */
-static bool next_newest(struct merged *m, const struct entry **e, int *row)
-{
-	bool there = m->row < m->table->n;
-	uint64_t id = there ? remote_number(m->table, m->row, 0) : 0;
-
-	*e = newest_next(&m->list, id);
-	*row = m->row;
-	if (there && (!*e || (*e)->id == id))
-		while (m->row < m->table->n &&
-		       remote_number(m->table, m->row, 0) == id)
-			m->row++;
-	return *e || there;
-}
-
-/* What was too long for the table, from its pieces in this column of the row and of
- * those behind it with the same number. False: it is in the row. */
-static bool read_long(const struct remote_result *r, int row, int column,
-		      struct buf *whole, struct effect *out)
-{
-	uint64_t id = remote_number(r, row, 0), line;
+	uint64_t id = remote_number(r->result, r->at, 0), line;
 	struct reader from;
 
-	buf_clear(whole);
-	for (; row < r->n && remote_number(r, row, 0) == id; row++)
-		buf_put(whole, remote_bytes(r, row, column));
-	from = reader_of(buf_bytes(whole));
-	return batch_next(&from, out, &line);
+	buf_clear(&r->whole);
+	while (r->at < r->end && remote_number(r->result, r->at, 0) == id)
+		buf_put(&r->whole, remote_bytes(r->result, r->at++, column));
+	from = reader_of(buf_bytes(&r->whole));
+	return batch_next(&from, fx, &line);
 }
 
-/* Returns `rc`, or that there was no memory for what was long. */
-static int merge_end(struct store *base, struct merged *m, int rc)
+static struct archive read_archive(const struct remote_result *r, int row)
 {
-	if (rc == OK && buf_error(&m->whole) != OK)
-		rc = store_refuse(base, E_NOMEM, "out of memory");
-	buf_fini(&m->whole);
-	newest_free(&m->list, base->mem);
-	return rc;
-}
-
-/* ---- finished transactions ---- */
-
-/* `whole`: where it may stay. */
-static struct archive read_archive(const struct remote_result *r, int row,
-				   struct buf *whole)
-{
-	struct effect fx;
-
-	if (read_long(r, row, 12, whole, &fx) && fx.type == FX_ARCHIVE)
-		return fx.archive;
 	return (struct archive){
 		.gtx = remote_number(r, row, 0),
 		.status = (enum gtx_status)remote_number(r, row, 1),
@@ -233,173 +120,8 @@ static struct archive read_archive(const struct remote_result *r, int row,
 	};
 }
 
-int remote_store_archived(struct store *base, uint64_t before, size_t limit,
-			  bool (*each)(void *ctx, const struct archive *),
-			  void *ctx)
+static struct audit read_audit(const struct remote_result *r, int row)
 {
-	const struct remote_result *found;
-	struct merged m = { .row = 0 };
-	const struct entry *e;
-	int rc, row;
-
-	if (before == 0 || before > INT64_MAX)
-		before = INT64_MAX;
-	if (limit == 0)
-		return OK;
-	rc = query(base, sql_of(base)->archived, before, limit, &found);
-	if (rc != OK)
-		return rc;
-	m.table = found;
-	rc = find_newest(base, ENTRY_STORY, before, limit, &m);
-	for (; rc == OK && limit > 0 && next_newest(&m, &e, &row); limit--) {
-		uint64_t line;
-		struct archive a = e ? entry_effect(e->at, &line).archive
-				     : read_archive(found, row, &m.whole);
-
-		a.detail = a.unconfirmed = BYTES(""); /* they may be long */
-		if (buf_error(&m.whole) != OK || !each(ctx, &a))
-			break;
-	}
-	rc = merge_end(base, &m, rc);
-	query_end(base);
-	return rc;
-}
-
-/* In a window, or NULL. */
-static const struct entry *find_story(const struct store_remote *s,
-				      uint64_t number)
-{
-	const struct entry *e =
-		window_story(s->checkpointer.base.ahead, number);
-
-	if (!e || e->at.len == 0)
-		e = window_story(s->checkpointer.base.behind, number);
-	return e && e->at.len > 0 ? e : NULL;
-}
-
-int remote_store_archived_one(struct store *base, uint64_t number,
-			      void (*each)(void *ctx, const struct archive *),
-			      void *ctx)
-{
-	const struct remote_result *found;
-	const struct entry *e;
-	struct archive a;
-	struct buf whole;
-	uint64_t line;
-	int rc;
-
-	rc = query(base, sql_of(base)->archived_one, number, 0, &found);
-	if (rc != OK)
-		return rc;
-	buf_init(&whole, base->mem);
-	e = find_story(self(base), number);
-	if (e || found->n > 0) {
-		a = e ? entry_effect(e->at, &line).archive
-		      : read_archive(found, 0, &whole);
-		if (buf_error(&whole) == OK)
-			each(ctx, &a);
-		else
-			rc = store_refuse(base, E_NOMEM, "out of memory");
-	} else {
-		rc = E_NOTFOUND;
-	}
-	buf_fini(&whole);
-	query_end(base);
-	return rc;
-}
-
-/* ---- stories ---- */
-
-struct telling {
-	void (*each)(void *ctx, const struct history *);
-	void *ctx;
-	uint64_t next; /* lines before it are told */
-};
-
-static void tell_lines(struct telling *t, struct bytes lines)
-{
-	struct reader r = reader_of(lines);
-	struct effect fx;
-	uint64_t line;
-
-	while (batch_next(&r, &fx, &line)) {
-		if (fx.type != FX_HISTORY || line < t->next)
-			continue;
-		/* One that a later version wrote is still its text. */
-		if (fx.history.kind <= 0 || fx.history.kind >= HISTORY_KINDS)
-			fx.history.kind = HISTORY_NOTE;
-		t->next = line + 1;
-		t->each(t->ctx, &fx.history);
-	}
-}
-
-/* Where a story of an archive's own row begins. Lines that came after the end are in
- * the other table. */
-static uint64_t first_place(struct bytes story)
-{
-	struct reader r = reader_of(story);
-	uint64_t line = 0;
-	struct effect fx;
-
-	return batch_next(&r, &fx, &line) ? line : UINT64_MAX;
-}
-
-static void tell_tables(struct telling *t, const struct remote_result *found)
-{
-	int n = found->n;
-	struct bytes story = { NULL, 0 };
-	uint64_t first;
-
-	if (n > 0 && remote_number(found, n - 1, 0) == INT64_MAX)
-		story = remote_bytes(found, --n, 1);
-	first = first_place(story);
-	for (int i = 0; i < n; i++) {
-		if (remote_number(found, i, 0) > first) {
-			tell_lines(t, story);
-			first = UINT64_MAX;
-		}
-		tell_lines(t, remote_bytes(found, i, 1));
-	}
-	if (first != UINT64_MAX)
-		tell_lines(t, story);
-}
-
-static void tell_window(struct telling *t, const struct window *w,
-			uint64_t number)
-{
-	const struct entry *e = window_story(w, number);
-
-	for (const struct line *l = e ? e->first : NULL; l; l = l->next)
-		tell_lines(t, l->at);
-}
-
-int remote_store_history(struct store *base, uint64_t number,
-			 void (*each)(void *ctx, const struct history *),
-			 void *ctx)
-{
-	struct telling t = { .each = each, .ctx = ctx };
-	const struct remote_result *found;
-	int rc;
-
-	rc = query(base, sql_of(base)->history, number, 0, &found);
-	if (rc != OK)
-		return rc;
-	tell_tables(&t, found);
-	tell_window(&t, self(base)->checkpointer.base.behind, number);
-	tell_window(&t, self(base)->checkpointer.base.ahead, number);
-	query_end(base);
-	return OK;
-}
-
-/* ---- the audit log ---- */
-
-static struct audit read_audit(const struct remote_result *r, int row,
-			       struct buf *whole)
-{
-	struct effect fx;
-
-	if (read_long(r, row, 9, whole, &fx) && fx.type == FX_AUDIT)
-		return fx.audit;
 	return (struct audit){
 		.id = remote_number(r, row, 0),
 		.wall_ms = remote_number(r, row, 1),
@@ -413,33 +135,125 @@ static struct audit read_audit(const struct remote_result *r, int row,
 	};
 }
 
-int remote_store_audits(struct store *base, uint64_t before, size_t limit,
-			bool (*each)(void *ctx, const struct audit *),
-			void *ctx)
+static bool next_record(struct query_rows *base, struct effect *fx,
+			uint64_t *line)
 {
-	const struct remote_result *found;
-	struct merged m = { .row = 0 };
-	const struct entry *e;
-	int rc, row;
+	struct remote_rows *r = CONTAINER_OF(base, struct remote_rows, base);
+	int row = r->at;
 
-	if (before == 0 || before > INT64_MAX)
-		before = INT64_MAX;
-	if (limit == 0)
-		return OK;
-	rc = query(base, sql_of(base)->audits, before, limit, &found);
-	if (rc != OK)
-		return rc;
-	m.table = found;
-	rc = find_newest(base, ENTRY_AUDIT, before, limit, &m);
-	for (; rc == OK && limit > 0 && next_newest(&m, &e, &row); limit--) {
-		uint64_t line;
-		struct audit a = e ? entry_effect(e->at, &line).audit
-				   : read_audit(found, row, &m.whole);
-
-		if (buf_error(&m.whole) != OK || !each(ctx, &a))
-			break;
+	(void)line;
+	if (row == r->end)
+		return false;
+	if (r->kind == QUERY_AUDITS) {
+		if (!read_long(r, 9, fx) || fx->type != FX_AUDIT)
+			fx->audit = read_audit(r->result, row);
+	} else if (!read_long(r, 12, fx) || fx->type != FX_ARCHIVE) {
+		fx->archive = read_archive(r->result, row);
 	}
-	rc = merge_end(base, &m, rc);
-	query_end(base);
+	return buf_error(&r->whole) == OK;
+}
+
+/* Rows of treaty_history may come before the lines in the archive's row, or after. */
+static bool story_is_next(const struct remote_rows *r)
+{
+	struct reader from = reader_of(r->story);
+	struct effect fx;
+	uint64_t first = 0;
+
+	return batch_next(&from, &fx, &first) &&
+	       (r->at == r->end || remote_number(r->result, r->at, 0) > first);
+}
+
+static bool next_line(struct query_rows *base, struct effect *fx,
+		      uint64_t *line)
+{
+	struct remote_rows *r = CONTAINER_OF(base, struct remote_rows, base);
+
+	for (;;) {
+		while (batch_next(&r->lines, fx, line))
+			if (fx->type == FX_HISTORY)
+				return true;
+		if (story_is_next(r)) {
+			r->lines = reader_of(r->story);
+			r->story = BYTES("");
+		} else if (r->at < r->end) {
+			r->lines =
+				reader_of(remote_bytes(r->result, r->at++, 1));
+		} else {
+			return false;
+		}
+	}
+}
+
+/* ---- a query ---- */
+
+static int merge_result(struct store_remote *s, const struct store_query *q,
+			const struct remote_result *result)
+{
+	struct remote_rows r = { .base = { next_record },
+				 .kind = q->kind,
+				 .result = result,
+				 .end = result->n,
+				 .lines = reader_of(BYTES("")),
+				 .story = BYTES("") };
+	int rc;
+
+	if (q->kind == QUERY_HISTORY) {
+		r.base.next = next_line;
+		if (r.end > 0 &&
+		    remote_number(result, r.end - 1, 0) == INT64_MAX)
+			r.story = remote_bytes(result, --r.end, 1);
+	}
+	buf_init(&r.whole, s->base.mem);
+	checkpointer_lock(&s->checkpointer.base);
+	rc = query_merge(&s->base, q, &s->checkpointer.base, &r.base);
+	checkpointer_unlock(&s->checkpointer.base);
+	if (buf_error(&r.whole) != OK)
+		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
+	buf_fini(&r.whole);
+	return rc;
+}
+
+static int query_within(struct store_remote *s, struct store_inquiry **in,
+			const struct store_query *q)
+{
+	const struct remote_sql *sql = s->place.kind->sql;
+	const char *const texts[] = { [QUERY_ARCHIVED] = sql->archived,
+				      [QUERY_ARCHIVED_ONE] = sql->archived_one,
+				      [QUERY_HISTORY] = sql->history,
+				      [QUERY_AUDITS] = sql->audits };
+	const uint64_t numbers[] = { q->number, q->limit };
+	struct remote_query *run = NULL;
+	struct store *base = &s->base;
+
+	if (!*in)
+		*in = begin_inquiry(s);
+	if (*in)
+		run = find_or_submit(s, *in, texts[q->kind], numbers,
+				     q->limit > 0 ? 2 : 1);
+	if (!run)
+		return store_refuse(base, E_NOMEM, "out of memory");
+	if (!remote_query_wait(run, base->inquiry ? 0 : s->place.timeout_ms)) {
+		base->inquiry_again = base->inquiry && !base->inquiry_last;
+		return base->inquiry_again
+			       ? E_AGAIN
+			       : store_refuse(base, E_TIMEOUT,
+					      "%s: it does not answer just now",
+					      s->place.name);
+	}
+	return run->rc == OK ? merge_result(s, q, &run->result)
+			     : remote_store_refuse_query(s, run);
+}
+
+/* A caller without an inquiry blocks, within one that lasts for this call. */
+int remote_store_query(struct store *base, const struct store_query *q)
+{
+	struct store_inquiry *own = NULL;
+	int rc;
+
+	if (!self(base)->epoch)
+		return E_STATE;
+	rc = query_within(self(base), base->inquiry ? base->inquiry : &own, q);
+	store_inquiry_end(base, &own);
 	return rc;
 }

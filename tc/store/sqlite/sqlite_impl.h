@@ -4,12 +4,12 @@
 /* What the files of the SQLite store share. */
 
 #include "tc/store/journal/journal.h"
+#include "tc/store/query.h"
 #include "tc/store/sqlite/pace.h"
 #include "tc/store/sqlite/sqlite_checker.h"
 #include "tc/store/sqlite/sqlite_checkpointer.h"
 #include "tc/store/sqlite/sqlite_vfs.h"
 #include "tc/store/sqlite/store_sqlite.h"
-#include "tc/store/store_impl.h"
 
 #include <sqlite3.h>
 
@@ -334,16 +334,7 @@ int sqlite_prune_for(struct store_sqlite *s, size_t coming);
 int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 		 bool *more);
 
-/* ---- questions (sqlite_query.c) ---- */
-
-int sqlite_archived(struct store *s, uint64_t before, size_t limit,
-		    bool (*each)(void *ctx, const struct archive *), void *ctx);
-int sqlite_archived_one(struct store *s, uint64_t number,
-			void (*each)(void *ctx, const struct archive *),
-			void *ctx);
-int sqlite_history(struct store *s, uint64_t number,
-		   void (*each)(void *ctx, const struct history *), void *ctx);
-int sqlite_audits(struct store *s, uint64_t before, size_t limit,
-		  bool (*each)(void *ctx, const struct audit *), void *ctx);
+/* store_ops.query (sqlite_query.c) */
+int sqlite_query(struct store *base, const struct store_query *q);
 
 #endif

@@ -242,10 +242,11 @@ static const struct store_ops ops = {
 	.begin = sqlite_begin,
 	.end = sqlite_end,
 	.idle = sqlite_idle,
-	.archived = sqlite_archived,
-	.archived_one = sqlite_archived_one,
-	.history = sqlite_history,
-	.audits = sqlite_audits,
+	.archived = query_archived,
+	.archived_one = query_archived_one,
+	.history = query_history,
+	.audits = query_audits,
+	.query = sqlite_query,
 	.close = close_store,
 };
 

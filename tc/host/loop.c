@@ -520,15 +520,6 @@ static bool drained(struct loop *l)
 	return core_stats(l->core).gtx_now == 0 || (looks && !at_work(l));
 }
 
-/* What was kept back until now goes to the disk before the process ends. */
-static void store_rest(struct loop *l)
-{
-	if (l->syncing)
-		end_sync(l);
-	if (!l->broken && l->turn.rows.n > 0)
-		store_batch(l, true);
-}
-
 static void look_back(struct loop *l)
 {
 	struct core_stats core = core_stats(l->core);
@@ -602,8 +593,7 @@ int loop_run(struct loop *l, struct buf *error)
 		outlets_process(&l->outlets, l->now_ms);
 		metrics_turn_end(&l->metrics, clock_us());
 	}
-	store_rest(l);
-	if (l->broken)
+	if (loop_store_now(l) != OK) /* what was kept back until now */
 		buf_put(error, buf_bytes(&l->why));
 	return l->broken;
 }

@@ -235,7 +235,8 @@ static struct audit read_audit(struct reader *r)
 	return a;
 }
 
-/* Only what it has is set: to clear a whole effect takes longer than to read one. */
+/* Sets only the members that the record has: clearing a whole effect takes longer than
+ * decoding one. */
 bool batch_next(struct reader *r, struct effect *fx, uint64_t *line)
 {
 	if (r->failed || reader_left(r) == 0)

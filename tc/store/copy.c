@@ -3,7 +3,7 @@
 #include "base/arena.h"
 #include "tc/store/store_impl.h"
 
-#define AT_ONCE 500 /* finished transactions, or rows, in one batch */
+#define AT_ONCE 500 /* completed transactions, or rows, per batch */
 #define CHUNK   262144
 
 struct numbers {
@@ -15,17 +15,17 @@ struct copy {
 	struct store *from, *to;
 	const struct mem *mem;
 	uint64_t from_epoch, to_epoch;
-	struct arena arena; /* of the effects that wait */
+	struct arena arena; /* of `waiting` */
 	struct effect *waiting;
 	size_t n, max;
-	struct arena last; /* rows that come last */
+	struct arena last; /* of `meta`, which is written last */
 	struct effect *meta;
 	size_t n_meta, max_meta;
 	struct numbers unfinished, finished;
 	struct store_copied copied;
 	bool (*tick)(void *ctx, const struct store_copied *);
 	void *ctx;
-	int rc; /* of a callback that can return none */
+	int rc; /* of a callback that cannot return an error */
 };
 
 /* ---- lists that grow ---- */
@@ -88,7 +88,7 @@ static struct effect *add(struct copy *c, enum effect_type type)
 	return &items[c->n++];
 }
 
-/* Into an arena. True: there was no memory. */
+/* Copies it into the arena. True: out of memory. */
 static bool keep(struct arena *a, struct bytes *b)
 {
 	*b = arena_bytes(a, *b);
@@ -140,7 +140,7 @@ static int copy_row(void *ctx, const struct row *row)
 	return c->n < AT_ONCE ? OK : write_out(c);
 }
 
-/* ---- what is kept for people ---- */
+/* ---- archive and history ---- */
 
 static void copy_line(void *ctx, const struct history *h)
 {
@@ -170,7 +170,7 @@ static void copy_finished(void *ctx, const struct archive *a)
 	c->copied.archived++;
 }
 
-/* As codes: nobody reads it here. */
+/* Calls the ops directly, to copy codes instead of their wording. */
 static int copy_story(struct copy *c, uint64_t number, bool finished)
 {
 	const struct store_ops *from = c->from->ops;
@@ -254,7 +254,7 @@ static int copy_audits(struct copy *c)
 
 /* ---- all of it ---- */
 
-/* An empty turn of ours says that nobody took the old store over meanwhile. */
+/* The empty batch proves that no coordinator has taken the source over meanwhile. */
 static int finish(struct copy *c)
 {
 	int rc = store_apply(c->from, NULL, 0, c->from_epoch, true);
@@ -264,7 +264,7 @@ static int finish(struct copy *c)
 			: rc;
 }
 
-static void tell(struct copy *c, int rc, bool full, struct buf *error)
+static void report_error(struct copy *c, int rc, bool full, struct buf *error)
 {
 	const char *from = store_error(c->from), *to = store_error(c->to);
 
@@ -302,7 +302,7 @@ int store_copy(struct store *from, struct store *to, const struct mem *mem,
 	if (rc == OK)
 		rc = finish(&c);
 	if (rc != OK)
-		tell(&c, rc, full, error);
+		report_error(&c, rc, full, error);
 	*copied = c.copied;
 	arena_fini(&c.arena);
 	arena_fini(&c.last);

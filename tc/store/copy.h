@@ -2,17 +2,17 @@
 #define TC_STORE_COPY_H
 
 /*
- * Everything that a store has, into an empty one of whatever kind: unfinished work,
- * users and keys, numbers, and what is kept for people.
+ * Copies a whole store into an empty one of either kind: active transactions, users and
+ * keys, number blocks, archive, history and audit log.
  *
  * Rules
  * -----
- *  - Both are loaded here, and become ours: no coordinator is at work on them. If one
- *    takes over meanwhile the copy fails.
- *  - What a start cannot do without, the numbers that were given, comes last: a copy
- *    that was interrupted is refused by treatyd.
- *  - The old store stays as it is. Whoever starts coordinators on both has two that go
- *    on with the same transactions.
+ *  - The copy loads both stores and so takes a new epoch in each. It fails if a coordinator
+ *    takes one of them over meanwhile.
+ *  - The meta rows, without which treatyd does not start, are written last. So treatyd
+ *    refuses an interrupted copy.
+ *  - The source keeps its data. Coordinators started on both stores would drive the same
+ *    transactions.
  */
 
 #include "base/buf.h"
@@ -24,8 +24,8 @@ struct store_copied {
 
 /*
  * E_STATE     `to` is not empty
- * E_CLOSED    `tick` said so; it is called every now and then
- * or what the stores say. *error has the story.
+ * E_CLOSED    `tick`, which is called after each batch, returned false
+ * or an error of either store. *error has the text.
  */
 MUST_CHECK int store_copy(struct store *from, struct store *to,
 			  const struct mem *mem,

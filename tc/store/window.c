@@ -94,7 +94,7 @@ struct entry *window_row(const struct window *w, enum row_table table,
 	return find(w, (int)table, id);
 }
 
-/* The one with that key, made if there is none. */
+/* Finds or creates the entry. NULL: out of memory. */
 static struct entry *entry_of(struct window *w, int table, uint64_t id)
 {
 	struct entry *e = find(w, table, id);
@@ -173,7 +173,7 @@ static int take_in(struct window *w, const struct effect *fx, struct bytes at,
 	return OK;
 }
 
-/* Up to its end, or to where memory ran out. */
+/* After E_NOMEM the next call resumes at the same record. */
 static int index_batch(struct window *w, const struct batch *f)
 {
 	struct reader r = reader_of(batch_body(f));

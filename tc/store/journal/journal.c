@@ -4,21 +4,21 @@
 #include <sqlite3.h>
 #include <xxhash.h>
 
-#define FILES     3
-#define MARK_FILE FILES               /* PATH-mark, which only 0.2.0 writes */
-#define STAMP     24                  /* bytes: magic, number, checksum */
-#define MAGIC     0x5472547966726d31u /* of a frame */
-#define MARKED    0x547254796d61726bu /* of a mark, with a turn */
-#define HEADED    0x5472547968656164u /* of a file's head, with an epoch */
-#define GROW_MAX  262144              /* bytes by which a file grows at once */
-#define SCAN_STEP 65536
-#define PIECE     65536 /* SQLite's file layer takes less than 128 KiB at once */
-#define TO_WRITE  (SQLITE_OPEN_READWRITE | SQLITE_OPEN_WAL)
+#define FILES        3
+#define MARK_FILE    FILES /* PATH-mark, which only 0.2.0 writes */
+#define STAMP        24    /* bytes of a file header or a commit marker */
+#define BATCH_MAGIC  0x5472547966726d31u /* "TrTyfrm1": a batch */
+#define MARKER_MAGIC 0x547254796d61726bu /* "TrTymark": a commit marker */
+#define HEADER_MAGIC 0x5472547968656164u /* "TrTyhead": a file header */
+#define GROW_MAX     262144 /* bytes by which a file grows at once */
+#define SCAN_STEP    65536
+#define PIECE        65536 /* a VFS takes less than 128 KiB at once */
+#define TO_WRITE     (SQLITE_OPEN_READWRITE | SQLITE_OPEN_WAL)
 
 struct journal {
 	const struct mem *mem;
 	struct store_stats *stats; /* the caller's */
-	struct store_stats synced; /* not told there yet */
+	struct store_stats synced; /* not added to *stats yet */
 	sqlite3_vfs *vfs;
 	sqlite3_file *files[FILES + 1];
 	char *paths[FILES + 1];
@@ -30,14 +30,14 @@ struct journal {
 	uint64_t key;
 };
 
-/* ---- frames ---- */
+/* ---- batches ---- */
 
 static uint64_t sum_of(uint64_t key, struct bytes b)
 {
 	return XXH3_64bits_withSeed(b.data, b.len, key);
 }
 
-/* Over the head but for the checksum itself, and the body. */
+/* Covers the header without its checksum, and the body. */
 static uint64_t batch_sum(const struct journal *j, const struct buf *b)
 {
 	struct bytes head = { b->data, BATCH_HEADER - 8 };
@@ -46,18 +46,18 @@ static uint64_t batch_sum(const struct journal *j, const struct buf *b)
 	return sum_of(sum_of(j->key, head), body);
 }
 
-static void put_head(const struct journal *j, struct batch *f)
+static void put_batch_header(const struct journal *j, struct batch *f)
 {
 	struct buf *b = &f->bytes;
 
-	buf_set_u64(b, 0, MAGIC);
+	buf_set_u64(b, 0, BATCH_MAGIC);
 	buf_set_u64(b, 8, f->number);
 	buf_set_u64(b, 16, f->wall_ms);
 	buf_set_u32(b, 24, (uint32_t)(b->len - BATCH_HEADER));
 	buf_set_u64(b, 28, batch_sum(j, b));
 }
 
-/* ---- stamps: marks, and the heads of files ---- */
+/* ---- stamps: commit markers and file headers ---- */
 
 static void put_stamp(uint8_t *p, uint64_t magic, uint64_t number, uint64_t key)
 {
@@ -81,9 +81,9 @@ static bool is_stamp(const uint8_t *p, uint64_t magic, uint64_t key)
 	       u64_at(p + 16) == sum_of(key, (struct bytes){ p, STAMP - 8 });
 }
 
-static bool is_mark(const struct journal *j, const uint8_t *p)
+static bool is_marker(const struct journal *j, const uint8_t *p)
 {
-	return is_stamp(p, MARKED, j->key);
+	return is_stamp(p, MARKER_MAGIC, j->key);
 }
 
 /* ---- files ---- */
@@ -99,14 +99,14 @@ static int sync_file(struct journal *j, sqlite3_file *f)
 	return rc;
 }
 
-static void tell_stats(struct journal *j)
+static void flush_stats(struct journal *j)
 {
 	j->stats->syncs += j->synced.syncs;
 	j->stats->sync_us_total += j->synced.sync_us_total;
 	j->synced = (struct store_stats){ 0 };
 }
 
-/* SQLite's file layer wants two NULs behind a name. */
+/* A VFS wants two NULs after a file name. */
 static char *name_of(struct journal *j, const char *path, int which)
 {
 	struct buf b;
@@ -171,7 +171,7 @@ int journal_open(struct journal **out, const struct mem *mem, const char *vfs,
 		if ((rc & 0xff) == SQLITE_CANTOPEN)
 			rc = SQLITE_OK;
 	}
-	tell_stats(j);
+	flush_stats(j);
 	if (rc == SQLITE_OK)
 		*out = j;
 	else
@@ -218,13 +218,14 @@ static int read_head(sqlite3_file *f, uint64_t *epoch)
 	uint8_t head[STAMP];
 	int rc = f->pMethods->xRead(f, head, sizeof head, 0);
 
-	if (rc == SQLITE_OK && is_stamp(head, HEADED, 0) &&
+	if (rc == SQLITE_OK && is_stamp(head, HEADER_MAGIC, 0) &&
 	    u64_at(head + 8) > *epoch)
 		*epoch = u64_at(head + 8);
 	return rc == SQLITE_IOERR_SHORT_READ ? SQLITE_OK : rc;
 }
 
-/* A WAL can only be opened beside the store's own file, and that may be missing. */
+/* Opens the files as super-journals: a WAL can only be opened beside its database, which
+ * may be missing. */
 int journal_epoch(const struct mem *mem, const char *vfs, const char *path,
 		  uint64_t *epoch)
 {
@@ -246,13 +247,13 @@ int journal_epoch(const struct mem *mem, const char *vfs, const char *path,
 
 /* ---- reading ---- */
 
-struct place {
+struct cursor {
 	sqlite3_file *f;
 	sqlite3_int64 at, size;
 };
 
-/* n bytes more of the frame from `at` on. */
-static int more(struct place *p, struct buf *b, size_t n)
+/* Appends the next n bytes of the batch at p->at. */
+static int read_more(struct cursor *p, struct buf *b, size_t n)
 {
 	sqlite3_int64 from = p->at + (sqlite3_int64)b->len;
 	uint8_t *to = buf_room(b, n);
@@ -265,8 +266,8 @@ static int more(struct place *p, struct buf *b, size_t n)
 	return rc;
 }
 
-/* SQLITE_DONE: no frame stands there, or it is damaged. */
-static int fill_batch(struct journal *j, struct place *p, struct batch *f)
+/* Skips commit markers. SQLITE_DONE: there is no batch here, or a damaged one. */
+static int fill_batch(struct journal *j, struct cursor *p, struct batch *f)
 {
 	struct reader r;
 	uint32_t len;
@@ -275,20 +276,20 @@ static int fill_batch(struct journal *j, struct place *p, struct batch *f)
 	buf_clear(&f->bytes);
 	if (p->at + BATCH_HEADER > p->size)
 		return SQLITE_DONE;
-	rc = more(p, &f->bytes, BATCH_HEADER);
-	if (rc == SQLITE_OK && is_mark(j, f->bytes.data)) {
+	rc = read_more(p, &f->bytes, BATCH_HEADER);
+	if (rc == SQLITE_OK && is_marker(j, f->bytes.data)) {
 		p->at += STAMP;
 		return fill_batch(j, p, f);
 	}
 	r = reader_of(buf_bytes(&f->bytes));
-	if (rc != SQLITE_OK || read_u64(&r) != MAGIC)
+	if (rc != SQLITE_OK || read_u64(&r) != BATCH_MAGIC)
 		return rc == SQLITE_OK ? SQLITE_DONE : rc;
 	f->number = read_u64(&r);
 	f->wall_ms = read_u64(&r);
 	len = read_u32(&r);
 	if (len > p->size - p->at - BATCH_HEADER)
 		return SQLITE_DONE;
-	rc = more(p, &f->bytes, len);
+	rc = read_more(p, &f->bytes, len);
 	if (rc != SQLITE_OK)
 		return rc;
 	return u64_at(f->bytes.data + BATCH_HEADER - 8) ==
@@ -297,8 +298,8 @@ static int fill_batch(struct journal *j, struct place *p, struct batch *f)
 		       : SQLITE_DONE;
 }
 
-/* NULL: with what fill_frame() says. */
-static struct batch *read_batch(struct journal *j, struct place *p, int *rc)
+/* NULL: *rc says why, as for fill_batch(). */
+static struct batch *read_batch(struct journal *j, struct cursor *p, int *rc)
 {
 	struct batch *f = batch_new(j->mem, 0, 0, 0);
 
@@ -309,18 +310,18 @@ static struct batch *read_batch(struct journal *j, struct place *p, int *rc)
 	return NULL;
 }
 
-static int place_of(const struct journal *j, int which, struct place *p)
+static int cursor_of(const struct journal *j, int which, struct cursor *p)
 {
-	*p = (struct place){ .f = j->files[which], .at = STAMP };
+	*p = (struct cursor){ .f = j->files[which], .at = STAMP };
 	return p->f->pMethods->xFileSize(p->f, &p->size);
 }
 
-/* The turn at the start of a file; 0: none. */
+/* The number of a file's first batch; 0: none. */
 static int first_batch(struct journal *j, int which, uint64_t *number)
 {
 	struct batch *f;
-	struct place p;
-	int rc = place_of(j, which, &p);
+	struct cursor p;
+	int rc = cursor_of(j, which, &p);
 
 	*number = 0;
 	if (rc != SQLITE_OK)
@@ -332,8 +333,8 @@ static int first_batch(struct journal *j, int which, uint64_t *number)
 	return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
-/* What follows *last, as far as it goes; before that, what the tables have. */
-static int read_file(struct journal *j, struct place *p, uint64_t *last,
+/* Reads consecutive batches, skipping those up to *last, which the tables have. */
+static int read_file(struct journal *j, struct cursor *p, uint64_t *last,
 		     int (*each)(void *ctx, struct batch *f), void *ctx)
 {
 	struct batch *f = NULL;
@@ -357,19 +358,19 @@ static int read_file(struct journal *j, struct place *p, uint64_t *last,
 	return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
-/* Where one may stand, from `at` on; NULL: nowhere. */
-static const uint8_t *next_mark(const struct buf *block, const uint8_t *at)
+/* The next position at which a marker may begin, or NULL. */
+static const uint8_t *next_marker(const struct buf *block, const uint8_t *at)
 {
 	size_t left = (size_t)(block->data + block->len - at);
 
-	return left < STAMP
-		       ? NULL
-		       : memchr(at, (uint8_t)(MARKED >> 56), left - STAMP + 1);
+	return left < STAMP ? NULL
+			    : memchr(at, (uint8_t)(MARKER_MAGIC >> 56),
+				     left - STAMP + 1);
 }
 
-/* The latest turn that a mark names from there on. */
-static int find_marks(struct journal *j, struct place *p, struct buf *block,
-		      uint64_t *number)
+/* Raises *number to the highest one in any commit marker in the rest of the file. */
+static int find_markers(struct journal *j, struct cursor *p, struct buf *block,
+			uint64_t *number)
 {
 	int rc = SQLITE_OK;
 
@@ -381,11 +382,11 @@ static int find_marks(struct journal *j, struct place *p, struct buf *block,
 		if ((sqlite3_int64)n > left)
 			n = (size_t)left;
 		buf_clear(block);
-		rc = more(p, block, n);
+		rc = read_more(p, block, n);
 		for (const uint8_t *at = block->data;
-		     rc == SQLITE_OK && (at = next_mark(block, at)) != NULL;
+		     rc == SQLITE_OK && (at = next_marker(block, at)) != NULL;
 		     at++)
-			if (is_mark(j, at) && u64_at(at + 8) > *number)
+			if (is_marker(j, at) && u64_at(at + 8) > *number)
 				*number = u64_at(at + 8);
 	}
 	return rc;
@@ -393,22 +394,22 @@ static int find_marks(struct journal *j, struct place *p, struct buf *block,
 
 /* 0.2.0 keeps the last commit marker in PATH-mark. That file is never synced, so it may
  * be empty or missing. */
-static int read_mark(struct journal *j, uint64_t *number)
+static int read_marker_file(struct journal *j, uint64_t *number)
 {
 	sqlite3_file *f = j->files[MARK_FILE];
-	uint8_t mark[STAMP];
+	uint8_t marker[STAMP];
 	int rc;
 
 	if (!is_open(f))
 		return SQLITE_OK;
-	rc = f->pMethods->xRead(f, mark, sizeof mark, 0);
-	if (rc == SQLITE_OK && is_mark(j, mark))
-		*number = u64_at(mark + 8);
+	rc = f->pMethods->xRead(f, marker, sizeof marker, 0);
+	if (rc == SQLITE_OK && is_marker(j, marker))
+		*number = u64_at(marker + 8);
 	return rc == SQLITE_IOERR_SHORT_READ ? SQLITE_OK : rc;
 }
 
-/* By their first turns. The first of them is free: it has none, or only what the tables
- * have. */
+/* Sorts the files by their first batches. The first file is the free one: it is empty or
+ * fully checkpointed. */
 static int sort_files(struct journal *j, int order[FILES])
 {
 	uint64_t first[FILES];
@@ -428,7 +429,7 @@ static int sort_files(struct journal *j, int order[FILES])
 int journal_read(struct journal *j, uint64_t key, uint64_t *last,
 		 int (*each)(void *ctx, struct batch *f), void *ctx)
 {
-	struct place places[FILES]; /* up to where each was read */
+	struct cursor cursors[FILES]; /* up to where each was read */
 	uint64_t durable = 0;
 	int order[FILES], rc;
 	struct buf block;
@@ -436,15 +437,15 @@ int journal_read(struct journal *j, uint64_t key, uint64_t *last,
 	j->key = key;
 	rc = sort_files(j, order);
 	for (int i = 0; i < FILES && rc == SQLITE_OK; i++)
-		rc = place_of(j, order[i], &places[i]);
+		rc = cursor_of(j, order[i], &cursors[i]);
 	for (int i = 1; i < FILES && rc == SQLITE_OK; i++)
-		rc = read_file(j, &places[i], last, each, ctx);
+		rc = read_file(j, &cursors[i], last, each, ctx);
 	if (rc == SQLITE_OK)
-		rc = read_mark(j, &durable);
-	/* Marks between the frames that were read name these. */
+		rc = read_marker_file(j, &durable);
+	/* Markers between the batches that were read cannot name a later batch. */
 	buf_init(&block, j->mem);
 	for (int i = 0; i < FILES && rc == SQLITE_OK; i++)
-		rc = find_marks(j, &places[i], &block, &durable);
+		rc = find_markers(j, &cursors[i], &block, &durable);
 	buf_fini(&block);
 	j->at = order[0];
 	return rc == SQLITE_OK && durable > *last ? SQLITE_CORRUPT : rc;
@@ -490,7 +491,7 @@ int journal_append(struct journal *j, struct batch *f)
 
 	if (buf_error(&f->bytes) != OK)
 		return SQLITE_NOMEM;
-	put_head(j, f);
+	put_batch_header(j, f);
 	j->unsynced = true;
 	if (j->end == 0)
 		rc = write_at_end(j, (struct bytes){ j->head, sizeof j->head });
@@ -509,18 +510,18 @@ int journal_sync(struct journal *j)
 
 int journal_put_marker(struct journal *j, uint64_t number)
 {
-	uint8_t mark[STAMP];
+	uint8_t marker[STAMP];
 
-	tell_stats(j);
-	put_stamp(mark, MARKED, number, j->key);
-	return write_at_end(j, (struct bytes){ mark, sizeof mark });
+	flush_stats(j);
+	put_stamp(marker, MARKER_MAGIC, number, j->key);
+	return write_at_end(j, (struct bytes){ marker, sizeof marker });
 }
 
 int journal_switch(struct journal *j)
 {
 	int rc = j->unsynced ? journal_sync(j) : SQLITE_OK;
 
-	tell_stats(j);
+	flush_stats(j);
 	j->at = (j->at + 1) % FILES;
 	j->end = j->size = 0;
 	j->unsynced = false;
@@ -555,7 +556,7 @@ int journal_forget(struct journal *j, uint64_t epoch)
 	sqlite3_file *f = j->files[j->at];
 	int rc;
 
-	put_stamp(j->head, HEADED, epoch, 0);
+	put_stamp(j->head, HEADER_MAGIC, epoch, 0);
 	rc = f->pMethods->xWrite(f, j->head, sizeof j->head, 0);
 	j->unsynced = true;
 	for (int i = 0; i < FILES && rc == SQLITE_OK; i++)

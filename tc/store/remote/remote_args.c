@@ -1,4 +1,4 @@
-/* Values for the server, in PostgreSQL's binary format. */
+/* Encodes statement parameters in PostgreSQL's binary format. */
 #include "tc/store/remote/remote_link.h"
 
 #define OID_BYTEA 17
@@ -28,7 +28,7 @@ void remote_args_bytes(struct remote_args *a, struct bytes v)
 
 /* ---- columns ---- */
 
-#define AT_SIZE 12 /* where an array says how many it has */
+#define AT_SIZE 12 /* offset of an array's element count */
 
 /* One dimension, no NULLs. */
 void remote_column_init(struct remote_column *c, const struct mem *mem,

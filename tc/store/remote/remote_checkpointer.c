@@ -17,14 +17,15 @@ static void count_written(struct remote_checkpointer *m,
 	m->n_history -= gone < m->n_history ? gone : m->n_history;
 }
 
-/* What one transaction does. Each statement has arguments of its own. */
+/* The statements of one transaction, each with its parameters. */
 struct checkpoint_sql {
 	struct remote_statement s[ROW_TABLES + 8];
 	struct remote_args args[ROW_TABLES + 8];
 	size_t n;
 };
 
-static struct remote_args *say(struct checkpoint_sql *w, const char *sql)
+static struct remote_args *add_statement(struct checkpoint_sql *w,
+					 const char *sql)
 {
 	REQUIRE(w->n < ARRAY_LEN(w->s));
 	w->s[w->n] =
@@ -32,19 +33,19 @@ static struct remote_args *say(struct checkpoint_sql *w, const char *sql)
 	return &w->args[w->n++];
 }
 
-static void say_columns(struct checkpoint_sql *w, const char *sql,
+static void add_columns(struct checkpoint_sql *w, const char *sql,
 			struct remote_column *first, int n)
 {
-	struct remote_args *args = first->n > 0 ? say(w, sql) : NULL;
+	struct remote_args *args = first->n > 0 ? add_statement(w, sql) : NULL;
 
 	for (int i = 0; args && i < n; i++)
 		remote_args_column(args, &first[i]);
 }
 
-static void say_gone(struct checkpoint_sql *w, const char *sql, uint64_t table,
-		     struct remote_column *ids)
+static void add_deletes(struct checkpoint_sql *w, const char *sql,
+			uint64_t table, struct remote_column *ids)
 {
-	struct remote_args *args = ids->n > 0 ? say(w, sql) : NULL;
+	struct remote_args *args = ids->n > 0 ? add_statement(w, sql) : NULL;
 
 	if (!args)
 		return;
@@ -52,12 +53,12 @@ static void say_gone(struct checkpoint_sql *w, const char *sql, uint64_t table,
 	remote_args_column(args, ids);
 }
 
-/* The oldest attempts go first, then what is oldest. */
-static void say_trim(const struct remote_checkpointer *m,
+/* Trimming deletes the oldest attempts first, then the oldest other lines. */
+static void add_trim(const struct remote_checkpointer *m,
 		     struct checkpoint_sql *w, const char *sql,
 		     struct remote_column *gtx)
 {
-	struct remote_args *args = say(w, sql);
+	struct remote_args *args = add_statement(w, sql);
 
 	remote_args_column(args, gtx);
 	remote_args_number(args, m->options->history_per_gtx_max);
@@ -66,8 +67,8 @@ static void say_trim(const struct remote_checkpointer *m,
 	remote_args_number(args, HISTORY_FAILED);
 }
 
-/* A session that was given up may have gone on, and moved them after all. Then these
- * turns are not there any more. */
+/* An abandoned session may have committed the checkpoint after all. Then the window's
+ * batches are gone. */
 static bool is_checkpointed(struct remote_checkpointer *m)
 {
 	struct remote_args args = { 0 };
@@ -87,7 +88,7 @@ static bool is_checkpointed(struct remote_checkpointer *m)
 	return checkpointed;
 }
 
-/* `last`: then the tables have the whole window, and its turns go. */
+/* With `last`, this transaction completes the window and deletes its batches. */
 static int write_columns(struct remote_checkpointer *m,
 			 struct remote_columns *f, bool last)
 {
@@ -95,7 +96,7 @@ static int write_columns(struct remote_checkpointer *m,
 	uint64_t reached = last ? m->base.behind->last_batch : m->checkpointed;
 	struct remote_column *c = f->c;
 	struct checkpoint_sql w = { .n = 0 };
-	struct remote_args *args = say(&w, sql->fence);
+	struct remote_args *args = add_statement(&w, sql->fence);
 	size_t trimmed = 0;
 	int rc;
 
@@ -104,17 +105,17 @@ static int write_columns(struct remote_checkpointer *m,
 	remote_args_number(args, m->audit);
 	remote_args_number(args, reached);
 	for (int i = 0; i < ROW_TABLES; i++)
-		say_gone(&w, sql->gone, (uint64_t)i, &c[GONE + i]);
-	say_columns(&w, sql->put_rows, &c[PUT_TABLE], 8);
-	say_columns(&w, sql->put_archive, &c[END_GTX], 14);
-	say_columns(&w, sql->put_history, &c[LINE_GTX], 4);
-	say_columns(&w, sql->put_audits, &c[AUDIT_ID], 9);
-	say_columns(&w, sql->put_long, &c[LONG_TABLE], 4);
+		add_deletes(&w, sql->gone, (uint64_t)i, &c[GONE + i]);
+	add_columns(&w, sql->put_rows, &c[PUT_TABLE], 8);
+	add_columns(&w, sql->put_archive, &c[END_GTX], 14);
+	add_columns(&w, sql->put_history, &c[LINE_GTX], 4);
+	add_columns(&w, sql->put_audits, &c[AUDIT_ID], 9);
+	add_columns(&w, sql->put_long, &c[LONG_TABLE], 4);
 	if (c[LINE_GTX].n > 0) {
 		trimmed = w.n;
-		say_trim(m, &w, sql->trim, &c[LINE_GTX]);
+		add_trim(m, &w, sql->trim, &c[LINE_GTX]);
 	}
-	args = say(&w, sql->forget);
+	args = add_statement(&w, sql->forget);
 	remote_args_number(args, reached);
 	remote_args_number(args, m->checkpointed);
 	rc = remote_link_run(&m->link, "moving turns into its tables", w.s,
@@ -165,9 +166,9 @@ static void clear_window(struct remote_checkpointer *m)
 	checkpointer_unlock(&m->base);
 }
 
-/* After trouble: a session that was given up may be moving them yet, for as long as a
- * slow network or replica takes. To send them all again beside it would take even longer,
- * so that has to end first. */
+/* After an error an abandoned session may still be writing the window, for as long as a
+ * slow network or replica takes. Writing it again at the same time would take even
+ * longer, so this waits for that session first. */
 static int write_again(struct remote_checkpointer *m)
 {
 	struct remote_args epoch = { 0 };

@@ -22,7 +22,7 @@ static bool is_text(int column)
 	}
 }
 
-/* True: it went there whole. */
+/* True: the record is long, and was stored in pieces. */
 static bool put_long(const struct remote_checkpointer *m,
 		     struct remote_column *c, uint64_t table,
 		     const struct entry *e)
@@ -53,7 +53,7 @@ static void put_row(struct remote_checkpointer *m, struct remote_column *c,
 
 	if (e->gone) {
 		if (e->id > m->top[e->table])
-			return; /* it never came here */
+			return; /* it never reached the table */
 		remote_column_number(&c[GONE + e->table], e->id);
 		return;
 	}
@@ -86,8 +86,8 @@ static void put_lines(struct remote_column *c, const struct entry *e)
 	}
 }
 
-/* Who finished has its lines in its own row. Those that are too many or too long go the
- * other way: there they are trimmed. */
+/* A completed transaction keeps its history in its archive row. Too many or too long
+ * lines go to treaty_history instead, where they are trimmed. */
 static void put_story(struct remote_checkpointer *m, struct remote_columns *f,
 		      const struct entry *e, struct buf *story)
 {

@@ -2,8 +2,8 @@
 #define TC_STORE_REMOTE_REMOTE_COLUMNS_H
 
 /*
- * The entries of a window as columns, as remote_sql.h wants them: for one transaction
- * after another, so that none outgrows what a server takes at once.
+ * Turns the entries of a window into the column arrays of remote_sql.h, one portion for each
+ * transaction, so that none exceeds what a server accepts.
  *
  *   struct list *next = m->base.behind->entries.next;
  *   while (next != &m->base.behind->entries) {
@@ -12,14 +12,14 @@
  *           remote_columns_fini(&f);
  *   }
  *
- * An entry longer than REMOTE_LONG goes whole, as batch.h has it, into the pieces of
- * .put_long, if the kind has that; its own row is left without its texts.
+ * If the dialect has .put_long, a record longer than REMOTE_LONG is stored there in pieces,
+ * encoded as in batch.h, and its own row is left without its texts.
  */
 
 #include "tc/store/remote/remote_checkpointer.h"
 
-#define REMOTE_LONG    (1u << 20)  /* bytes; a piece has that many, too */
-#define REMOTE_PORTION (32u << 20) /* then the next transaction begins */
+#define REMOTE_LONG    (1u << 20)  /* bytes; also the size of a piece */
+#define REMOTE_PORTION (32u << 20) /* bytes per transaction */
 
 enum {
 	GONE, /* ids, a column for each table */
@@ -68,11 +68,11 @@ enum {
 struct remote_columns {
 	struct remote_column c[REMOTE_COLUMNS];
 	size_t size;      /* of the entries, bytes */
-	uint64_t stories; /* lines that are in rows of the archive */
+	uint64_t stories; /* history lines that went into archive rows */
 };
 
-/* From *next on, which then stands behind the last one that found room. To be given to
- * remote_columns_fini() in any case. E_NOMEM. */
+/* Fills the columns from *next on, and advances *next past the last entry that fits.
+ * E_NOMEM; call remote_columns_fini() in either case. */
 MUST_CHECK int remote_columns_init(struct remote_columns *f,
 				   struct remote_checkpointer *m,
 				   struct list **next);

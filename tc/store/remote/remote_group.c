@@ -4,7 +4,7 @@
 
 #include <sys/random.h>
 
-#define TRIES 3 /* to take over from a session that holds the row */
+#define TRIES 3 /* to take over from a session that locks the row */
 
 /* ---- looking ---- */
 
@@ -26,11 +26,11 @@ int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
 	return E_CORRUPT;
 }
 
-/* What this node had seen when it asked is there, and becomes what the store says
- * now. (Another thread may have seen more since.) */
-static int compare(struct remote_link *l, const struct seen_batch *seen,
-		   const struct remote_state *state, uint64_t mark,
-		   uint64_t reach)
+/* Checks that the store has everything up to `seen`, and raises the high-water mark.
+ * `seen` was read before the query, because another thread may have raised it since. */
+static int check_seen(struct remote_link *l, const struct seen_batch *seen,
+		      const struct remote_state *state, uint64_t mark,
+		      uint64_t reach)
 {
 	const struct seen_batch now = { state->epoch, state->mark,
 					state->batch };
@@ -46,7 +46,7 @@ static int no_tables(struct remote_link *l, const struct seen_batch *seen)
 {
 	const struct remote_state none = { 0 };
 
-	return compare(l, seen, &none, 0, 0);
+	return check_seen(l, seen, &none, 0, 0);
 }
 
 int remote_group_look(struct remote_link *l, struct remote_state *state,
@@ -66,7 +66,7 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 		return no_tables(l, &seen);
 	if (rc != OK)
 		return rc;
-	if (s.result.n == 0) { /* they are being made */
+	if (s.result.n == 0) { /* the tables are being created */
 		remote_statements_clear(&s, 1);
 		return no_tables(l, &seen);
 	}
@@ -82,8 +82,8 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 	state->epoch = remote_number(&s.result, 0, 1);
 	state->mark = remote_number(&s.result, 0, 2);
 	state->batch = remote_number(&s.result, 0, 3);
-	rc = compare(l, &seen, state, remote_number(&s.result, 0, 4),
-		     remote_number(&s.result, 0, 5));
+	rc = check_seen(l, &seen, state, remote_number(&s.result, 0, 4),
+			remote_number(&s.result, 0, 5));
 	*found = s.result;
 	if (rc != OK) {
 		remote_statements_clear(&s, 1);
@@ -123,14 +123,13 @@ int remote_group_take(struct remote_link *l, const struct remote_state *seen,
 	while (getrandom(&next.mark, sizeof next.mark, 0) !=
 	       (ssize_t)sizeof next.mark)
 		;
-	*taken = next; /* also if the answer is lost */
+	*taken = next; /* also if the response is lost */
 	if (seen->epoch == 0)
 		rc = l->place->kind->make_tables(l);
 	if (rc != OK)
 		return rc;
 	rc = try_take(l, seen, node, taken);
-	/* A turn that was sent half, by a leader that stands still, keeps its
-	 * row. */
+	/* A frozen leader's half-sent batch keeps the row locked. */
 	for (int i = 1; i < TRIES && l->why == REMOTE_LOCKED; i++) {
 		rc = l->place->kind->end_sessions(l, seen->epoch);
 		if (rc == OK)
@@ -149,7 +148,7 @@ struct remote_group {
 	struct store_group base;
 	struct remote_place place;
 	struct remote_link link;
-	struct remote_result found; /* what the last look gave away */
+	struct remote_result found; /* backs the last view */
 	uint64_t our_mark; /* of the epoch that it took, or may have taken */
 };
 
@@ -163,8 +162,8 @@ static const struct remote_sql *sql_of(struct store_group *g)
 	return self(g)->place.kind->sql;
 }
 
-/* What callers hear, with the story. */
-static int tell(struct remote_group *g, int rc)
+/* Maps a link's error to that of store_group.h, and copies its text. */
+static int report(struct remote_group *g, int rc)
 {
 	if (rc == OK || rc == E_CONFLICT || rc == E_NOTFOUND)
 		return rc;
@@ -183,7 +182,7 @@ static int look(struct store_group *base, struct group_view *out)
 	remote_result_clear(&g->found);
 	rc = remote_group_look(&g->link, &state, &g->found);
 	if (rc != OK)
-		return tell(g, rc);
+		return report(g, rc);
 	*out = (struct group_view){ .epoch = state.epoch,
 				    .batch = state.batch };
 	if (g->found.n == 0)
@@ -200,7 +199,7 @@ static int look(struct store_group *base, struct group_view *out)
 	return OK;
 }
 
-/* One statement that changes something, or `none`. */
+/* Runs one statement. Returns `none` if it changes no row. */
 static int change(struct remote_group *g, const char *doing, const char *sql,
 		  const struct remote_args *args, int none)
 {
@@ -210,7 +209,7 @@ static int change(struct remote_group *g, const char *doing, const char *sql,
 	if (rc == OK && s.result.changed == 0)
 		rc = none;
 	remote_statements_clear(&s, 1);
-	return tell(g, rc);
+	return report(g, rc);
 }
 
 static int release(struct store_group *base, uint64_t epoch, struct bytes next)
@@ -250,7 +249,7 @@ static int drop_node(struct store_group *base, struct bytes name)
 		      &args, E_NOTFOUND);
 }
 
-/* Of those that saw more than there is, who saw the most. */
+/* The node that saw the highest batch beyond `batch`, or -1. */
 static int find_witness(const struct remote_result *nodes, uint64_t batch)
 {
 	int found = -1;
@@ -265,7 +264,7 @@ static int find_witness(const struct remote_result *nodes, uint64_t batch)
 	return found;
 }
 
-/* An operator's word counts more than that of any node. */
+/* Removes those nodes, once an operator has accepted the loss. */
 static int drop_witnesses(struct remote_group *g,
 			  const struct remote_result *nodes, uint64_t batch)
 {
@@ -277,8 +276,9 @@ static int drop_witnesses(struct remote_group *g,
 	return rc == E_NOTFOUND ? OK : rc;
 }
 
-/* Who misses turns says so in the store before it ends (watch_warn()). A later turn
- * than ours may also mean that somebody is at work. */
+/* A node that finds batches missing records that in the store before it exits
+ * (watch_warn()). But a node that saw a later batch may also mean that the leader is
+ * alive. */
 static int check_nodes(struct remote_group *g, uint64_t batch)
 {
 	struct remote_statement s = { .sql = g->place.kind->sql->nodes };
@@ -313,13 +313,13 @@ static int take(struct store_group *base, uint64_t epoch, uint64_t batch,
 	int rc = epoch > 0 ? check_nodes(g, batch) : OK;
 
 	if (rc != OK)
-		return tell(g, rc);
+		return report(g, rc);
 	rc = remote_group_take(&g->link, &seen, node, &next);
 	if (rc != E_CONFLICT)
 		g->our_mark = next.mark;
 	if (rc == OK)
 		*taken = next.epoch;
-	return tell(g, rc);
+	return report(g, rc);
 }
 
 static int nodes(struct store_group *base,
@@ -344,14 +344,14 @@ static int nodes(struct store_group *base,
 		each(ctx, &node);
 	}
 	remote_statements_clear(&s, 1);
-	return tell(g, rc);
+	return report(g, rc);
 }
 
 static int copies(struct store_group *base, enum group_copies *out)
 {
 	struct remote_group *g = self(base);
 
-	return tell(g, g->place.kind->copies(&g->link, out));
+	return report(g, g->place.kind->copies(&g->link, out));
 }
 
 static void close_group(struct store_group *base)

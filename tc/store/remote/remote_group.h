@@ -1,7 +1,7 @@
 #ifndef TC_STORE_REMOTE_REMOTE_GROUP_H
 #define TC_STORE_REMOTE_REMOTE_GROUP_H
 
-/* A group in its database: who leads. */
+/* Implements store_group.h on a database, and gives the store the same operations. */
 
 #include "tc/store/remote/remote_kind.h"
 
@@ -13,12 +13,12 @@ MUST_CHECK int remote_group_open(struct store_group **out,
 				 const struct store_place *place,
 				 struct buf *error);
 
-/* Where the store stands. */
+/* The position of the store's log. */
 struct remote_state {
 	uint64_t epoch, mark, batch;
 };
 
-/* Columns of what remote_group_look() found, beside the state. */
+/* Further columns of the row that remote_group_look() returns. */
 enum remote_look {
 	LOOK_LEADER = 6, /* text, as all but the next two */
 	LOOK_AGENTS,
@@ -30,8 +30,8 @@ enum remote_look {
 	LOOK_LEASE, /* a number */
 };
 
-/* As store_group_look() and store_group_take(). *found is to be cleared; no
- * rows: there are no tables yet, and the state is all 0. */
+/* As store_group_look() and store_group_take(). The caller clears *found. It has no row,
+ * and the state is zero, if there are no tables yet. */
 MUST_CHECK int remote_group_look(struct remote_link *l,
 				 struct remote_state *state,
 				 struct remote_result *found);
@@ -39,7 +39,7 @@ MUST_CHECK int remote_group_take(struct remote_link *l,
 				 const struct remote_state *seen,
 				 struct bytes node, struct remote_state *taken);
 
-/* The store lacks turns after `has`; E_CORRUPT, with the story. */
+/* Reports that `who` saw `batch`, but the store ends at `has`. Returns E_CORRUPT. */
 int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
 		      uint64_t has);
 

@@ -1,7 +1,7 @@
 #ifndef TC_STORE_REMOTE_REMOTE_IMPL_H
 #define TC_STORE_REMOTE_REMOTE_IMPL_H
 
-/* What the files of a store on a server (store_remote.h) share. */
+/* The internals of the remote store (store_remote.h). */
 
 #include "tc/store/query.h"
 #include "tc/store/remote/remote_checkpointer.h"
@@ -14,18 +14,18 @@ struct store_remote {
 	struct store_remote_options options;
 	struct remote_place place;
 	char *node, *coordinator;
-	int stop_fd;    /* readable: the threads are to end */
+	int stop_fd;    /* readable: the workers must end */
 	uint64_t epoch; /* 0: not loaded */
 	struct batch_sequences sequences;
 	struct remote_writer writer;
-	struct batch *begun; /* the writer reads it; the window has it */
+	struct batch *begun; /* in flight; the window owns it */
 	uint64_t begun_us;   /* since when */
 	struct remote_checkpointer checkpointer;
-	struct remote_reader reader; /* its link loads, too */
+	struct remote_reader reader; /* recovery uses its link too */
 };
 
-/* The story of a link becomes the store's. Returns `rc`, or E_IO for what only a
- * link says. */
+/* Make the error text of a link or query the store's. They return its code, with E_IO for
+ * E_CLOSED and E_AGAIN. */
 int remote_store_refuse(struct store_remote *s, struct remote_link *l, int rc);
 int remote_store_refuse_query(struct store_remote *s,
 			      const struct remote_query *q);

@@ -2,7 +2,7 @@
 
 #include <poll.h>
 
-/* ---- where ---- */
+/* ---- the location ---- */
 
 int remote_place_init(struct remote_place *p, const struct mem *mem,
 		      const struct store_place *place, struct buf *error)
@@ -58,7 +58,7 @@ const char *remote_link_error(struct remote_link *l)
 	return l->error.error ? "out of memory" : buf_text(&l->error);
 }
 
-/* ---- a session ---- */
+/* ---- the connection ---- */
 
 void remote_link_init(struct remote_link *l, const struct remote_place *place,
 		      int stop_fd)

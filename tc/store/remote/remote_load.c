@@ -1,4 +1,5 @@
-/* A load: the tables' rows, and the turns behind them. */
+/* Recovery of the remote store: loads the tables' rows, and the pending batches over
+ * them. */
 #include "tc/store/remote/remote_impl.h"
 
 #include "base/log.h"
@@ -10,7 +11,7 @@
 
 /* ---- taking it over ---- */
 
-/* Another name in front of every xid would make them unknown. */
+/* A different coordinator name would make every stored xid unknown. */
 static int check_name(struct store_remote *s, struct bytes stored)
 {
 	if (stored.len == 0 || s->coordinator[0] == '\0' ||
@@ -24,8 +25,8 @@ static int check_name(struct store_remote *s, struct bytes stored)
 			    s->coordinator, (int)stored.len, stored.data);
 }
 
-/* Whoever leads is told with its next turn. One that has just ended may have had a turn on
- * the way, which comes between our look and our take. */
+/* The leader finds out with its next batch. Retries, because a batch of a leader that has
+ * just exited may arrive between the look and the take. */
 static int take_over(struct store_remote *s, struct remote_state *state)
 {
 	struct remote_state seen;
@@ -46,8 +47,8 @@ static int take_over(struct store_remote *s, struct remote_state *state)
 	return rc == OK ? OK : remote_store_refuse(s, &s->reader.link, rc);
 }
 
-/* After a failover without our epoch somebody else may have taken one with the same
- * number. */
+/* After a database failover that lost our epoch, another node may have taken one with the
+ * same number. */
 static bool is_ours(struct store_remote *s, const struct remote_state *state)
 {
 	const struct seen_batch seen = seen_last(s->place.seen);
@@ -55,8 +56,8 @@ static bool is_ours(struct store_remote *s, const struct remote_state *state)
 	return seen.epoch != state->epoch || seen.mark == state->mark;
 }
 
-/* That epoch is ours: from now on by this store's session. *moved: where the
- * tables are. */
+/* Records this store's session as the leader of the epoch, and reads where the log and
+ * the tables stand. */
 static int enter(struct store_remote *s, struct remote_state *state,
 		 uint64_t *checkpointed)
 {
@@ -86,7 +87,7 @@ static int enter(struct store_remote *s, struct remote_state *state,
 	return rc;
 }
 
-/* ---- turns ---- */
+/* ---- pending batches ---- */
 
 static int damaged(struct store_remote *s, uint64_t number)
 {
@@ -96,7 +97,7 @@ static int damaged(struct store_remote *s, uint64_t number)
 			    s->place.name, (unsigned long long)number);
 }
 
-/* The one that begins with the row *i, which goes behind it. */
+/* Reads the batch that begins at row *i, and advances *i past it. */
 static int take_batch(struct store_remote *s, const struct remote_result *r,
 		      int *i, uint64_t number)
 {
@@ -120,7 +121,7 @@ static int take_batch(struct store_remote *s, const struct remote_result *r,
 	return rc;
 }
 
-/* All behind `from`, up to `to`, into the window. */
+/* Loads the batches after `from`, up to `to`, into the window. */
 static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 {
 	int rc = OK;
@@ -157,8 +158,8 @@ struct loading {
 	uint64_t table; /* of the last row */
 };
 
-/* Its own row has no texts, so that its checksum is wrong there. From its pieces, which
- * `whole` keeps; if they are not there it is left as it is. */
+/* Reassembles a long row from its pieces into `whole`. Its own row has no texts, and so a
+ * wrong checksum. Without pieces the row is left as it is. */
 static int find_long(struct store_remote *s, struct row *row, struct buf *whole)
 {
 	const uint64_t numbers[] = { (uint64_t)row->table, row->id };
@@ -216,7 +217,7 @@ static int take_row(struct loading *ld, const struct remote_result *r, int i)
 			(unsigned long long)ld->table);
 	if (rc == OK) {
 		s->checkpointer.top[row.table] = row.id;
-		/* The turns behind know better. */
+		/* A pending change overrides the row. */
 		if (!window_row(s->checkpointer.base.ahead, row.table, row.id))
 			rc = ld->each(ld->ctx, &row);
 	}
@@ -224,7 +225,7 @@ static int take_row(struct loading *ld, const struct remote_result *r, int i)
 	return rc;
 }
 
-/* Those behind that row. NULL: no memory. */
+/* Queries the rows after that one. NULL: out of memory. */
 static struct remote_query *query_rows(struct store_remote *s, uint64_t table,
 				       uint64_t id)
 {
@@ -234,8 +235,8 @@ static struct remote_query *query_rows(struct store_remote *s, uint64_t table,
 				    s->place.kind->sql->rows, numbers, 3);
 }
 
-/* The database works on the next portion while this one is taken over. *next: that,
- * or NULL. */
+/* Submits the query for the next page (*next, or NULL) before it loads this one, so that
+ * the database works meanwhile. */
 static int load_portion(struct loading *ld, const struct remote_query *q,
 			struct remote_query **next)
 {
@@ -277,9 +278,9 @@ static int load_portions(struct loading *ld)
 	return rc;
 }
 
-/* A load takes many statements. Whoever takes over meanwhile moves turns into the rows
- * and drops them: then what was read has gaps or is of two times, and says nothing about
- * damage. `rc` is how the load went. */
+/* A load takes many statements. A node that takes over meanwhile checkpoints and deletes
+ * batches, so the load may have seen gaps or a mix of two states, which are not damage.
+ * `rc` is the load's result. */
 static int check_still_ours(struct store_remote *s,
 			    const struct remote_state *ours, int rc)
 {
@@ -302,8 +303,9 @@ static int check_still_ours(struct store_remote *s,
 	return rc;
 }
 
-/* A backup is put back into another cluster, or with an operator's word for it. */
-static void find_place(struct store_remote *s, uint64_t mark)
+/* The store's identity changes when a backup is restored: either into another database
+ * cluster, or with an operator accepting the loss. */
+static void find_identity(struct store_remote *s, uint64_t mark)
 {
 	uint64_t number = 0;
 
@@ -313,8 +315,8 @@ static void find_place(struct store_remote *s, uint64_t mark)
 	s->base.place = number ? number : 1;
 }
 
-/* A failover without them would lose what was promised. */
-static void look_at_copies(struct store_remote *s)
+/* With asynchronous replication a failover can lose acknowledged batches. */
+static void warn_if_asynchronous(struct store_remote *s)
 {
 	enum group_copies copies;
 
@@ -355,8 +357,8 @@ int remote_store_load(struct store *base,
 	if (rc == OK)
 		rc = load_batches(s, checkpointed, state.batch);
 	if (rc == OK) {
-		find_place(s, state.mark);
-		look_at_copies(s);
+		find_identity(s, state.mark);
+		warn_if_asynchronous(s);
 	}
 	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
 		rc = no_thread(s);

@@ -1,18 +1,18 @@
-/* Finished transactions, their stories and the audit log: for people, bounded. Who
- * finished first goes first; the lines of the unfinished stay. */
+/* Keeps archive, history and audit log within their limits. The transactions that ended
+ * first are deleted first; the history of active ones stays. */
 #include "tc/store/remote/remote_checkpointer.h"
 
 #include "tc/store/remote/store_remote.h"
 
-#define PORTION 4096 /* more than what is too much, at once */
+#define PORTION 4096 /* rows per statement, beyond the excess */
 
 static void less(uint64_t *n, uint64_t gone)
 {
 	*n -= gone < *n ? gone : *n;
 }
 
-/* What is there already: once, and after each trouble. A session that was given up then
- * may have dropped something, and must not do so after it was counted. */
+/* Counts the rows, at the start and after each error. It fences earlier sessions first,
+ * so that none deletes rows after they were counted. */
 static int count(struct remote_checkpointer *m)
 {
 	const struct remote_sql *sql = m->link.place->kind->sql;
@@ -36,7 +36,7 @@ static int count(struct remote_checkpointer *m)
 	return OK;
 }
 
-struct shelf {
+struct prune_rule {
 	const char *doing;
 	const char *sql;
 	uint64_t *from_ms; /* or NULL */
@@ -45,15 +45,16 @@ struct shelf {
 	uint64_t keep_ms;
 };
 
-/* One portion of a shelf. */
-static int clear(struct remote_checkpointer *m, const struct shelf *shelf)
+/* Prunes one portion of a table. */
+static int prune_portion(struct remote_checkpointer *m,
+			 const struct prune_rule *rule)
 {
-	uint64_t surplus = *shelf->n > shelf->max ? *shelf->n - shelf->max : 0;
-	uint64_t before = m->base.prune_wall_ms > shelf->keep_ms
-				  ? m->base.prune_wall_ms - shelf->keep_ms
+	uint64_t surplus = *rule->n > rule->max ? *rule->n - rule->max : 0;
+	uint64_t before = m->base.prune_wall_ms > rule->keep_ms
+				  ? m->base.prune_wall_ms - rule->keep_ms
 				  : 0;
 	struct remote_args args = { 0 };
-	struct remote_statement s = { .sql = shelf->sql, .args = &args };
+	struct remote_statement s = { .sql = rule->sql, .args = &args };
 	uint64_t gone;
 	int rc;
 
@@ -63,19 +64,19 @@ static int clear(struct remote_checkpointer *m, const struct shelf *shelf)
 	remote_args_number(&args, before);
 	remote_args_number(&args, surplus + PORTION);
 	remote_args_number(&args, m->epoch);
-	if (shelf->from_ms)
-		remote_args_number(&args, *shelf->from_ms);
-	rc = remote_link_run(&m->link, shelf->doing, &s, 1);
+	if (rule->from_ms)
+		remote_args_number(&args, *rule->from_ms);
+	rc = remote_link_run(&m->link, rule->doing, &s, 1);
 	if (rc != OK) {
 		m->counted = false;
 		return rc;
 	}
 	gone = remote_number(&s.result, 0, 0);
-	if (shelf->n != &m->n_history)
-		less(shelf->n, gone);
+	if (rule->n != &m->n_history)
+		less(rule->n, gone);
 	less(&m->n_history, remote_number(&s.result, 0, 1));
-	if (shelf->from_ms && remote_number(&s.result, 0, 2) > *shelf->from_ms)
-		*shelf->from_ms = remote_number(&s.result, 0, 2);
+	if (rule->from_ms && remote_number(&s.result, 0, 2) > *rule->from_ms)
+		*rule->from_ms = remote_number(&s.result, 0, 2);
 	if (gone >= surplus + PORTION)
 		m->base.prune_more = true;
 	remote_statements_clear(&s, 1);
@@ -86,7 +87,7 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 {
 	const struct store_remote_options *o = m->options;
 	const struct remote_sql *sql = m->link.place->kind->sql;
-	const struct shelf shelves[] = {
+	const struct prune_rule rules[] = {
 		{ "dropping what finished long ago", sql->prune_archive,
 		  &m->archive_from_ms, &m->n_archive, o->archive_max,
 		  o->archive_keep_ms },
@@ -99,7 +100,7 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 	int rc = count(m);
 
 	m->base.prune_more = false;
-	for (size_t i = 0; i < ARRAY_LEN(shelves) && rc == OK; i++)
-		rc = clear(m, &shelves[i]);
+	for (size_t i = 0; i < ARRAY_LEN(rules) && rc == OK; i++)
+		rc = prune_portion(m, &rules[i]);
 	return rc;
 }

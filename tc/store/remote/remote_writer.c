@@ -4,17 +4,17 @@
 
 #include <xxhash.h>
 
-#define ALIVE_MS    1000 /* between empty turns */
-#define PAUSE_MIN   20   /* ms, before a turn is sent again */
+#define ALIVE_MS    1000 /* between heartbeats */
+#define PAUSE_MIN   20   /* ms of exponential backoff */
 #define PAUSE_MAX   1000
-#define COMPLAIN_MS 10000 /* between two words about the same trouble */
+#define COMPLAIN_MS 10000 /* between warnings about one outage */
 
 uint64_t remote_batch_checksum(uint64_t number, struct bytes body)
 {
 	return XXH3_64bits_withSeed(body.data, body.len, number);
 }
 
-/* ---- one turn ---- */
+/* ---- one batch ---- */
 
 static int send_batch(struct remote_writer *w, const struct batch *b,
 		      bool *written)
@@ -38,8 +38,8 @@ static int send_batch(struct remote_writer *w, const struct batch *b,
 	return w->link.why == REMOTE_FENCED ? OK : rc;
 }
 
-/* One more commit of our own. It changes nothing that anybody reads. */
-static int commit_behind(struct remote_writer *w, uint64_t number)
+/* One more commit, with no visible effect, which waits for the replica. */
+static int confirm_commit(struct remote_writer *w, uint64_t number)
 {
 	struct remote_args args = { 0 };
 	struct remote_statement s = {
@@ -71,9 +71,9 @@ static int taken_over(struct remote_writer *w,
 	return E_STATE;
 }
 
-/* The turn was refused. Is it there already, is its epoch over, or does the store
- * lack turns that it had? That is said by remote_group_look(), since we have seen them. */
-static int find_out(struct remote_writer *w, uint64_t number, bool sent)
+/* The batch was refused: it is there already, or the epoch is over, or the store has lost
+ * batches. */
+static int explain_refusal(struct remote_writer *w, uint64_t number, bool sent)
 {
 	struct remote_state now;
 	struct remote_result found;
@@ -86,14 +86,15 @@ static int find_out(struct remote_writer *w, uint64_t number, bool sent)
 				       w->last.batch, now.batch);
 	else if (now.epoch == w->last.epoch && now.mark == w->last.mark &&
 		 now.batch == number && sent)
-		rc = commit_behind(w, number);
+		rc = confirm_commit(w, number);
 	else
 		rc = taken_over(w, &found);
 	remote_result_clear(&found);
 	return rc;
 }
 
-/* Once the last commit is known to be on a replica, if there is one. */
+/* Returns OK once the batch is known to be on the synchronous replica, if there is
+ * one. */
 static int write_batch(struct remote_writer *w, const struct batch *b)
 {
 	uint64_t pause = PAUSE_MIN, silent = COMPLAIN_MS;
@@ -104,9 +105,9 @@ static int write_batch(struct remote_writer *w, const struct batch *b)
 		rc = send_batch(w, b, &written);
 		sent = sent || rc == E_CLOSED || written;
 		if (rc == OK && !written)
-			rc = find_out(w, b->number, sent);
+			rc = explain_refusal(w, b->number, sent);
 		else if (rc == OK && w->link.warned)
-			rc = commit_behind(w, b->number);
+			rc = confirm_commit(w, b->number);
 		if (rc != E_CLOSED && rc != E_AGAIN && rc != E_NOMEM)
 			break;
 		if (remote_link_rest(&w->link, pause))

@@ -16,7 +16,7 @@ struct seen {
 	struct seen_batch last;
 };
 
-/* The file as a whole. It never leaves the machine. */
+/* The whole file, in native byte order: it never leaves the machine. */
 struct seen_file {
 	uint64_t magic;
 	struct seen_batch last;
@@ -29,7 +29,7 @@ static uint64_t checksum(const struct seen_batch *t)
 			  (struct bytes){ (const uint8_t *)t, sizeof *t });
 }
 
-/* An empty file is one that was just made. */
+/* An empty file has just been created. */
 static int read_file(struct seen *s, const char *path, struct buf *error)
 {
 	struct seen_file file;

@@ -2,18 +2,17 @@
 #define TC_STORE_REMOTE_SEEN_H
 
 /*
- * The last turn of a shared store that this node saw, in a file of its own. A
- * replica that was promoted without the last turns would otherwise be taken for
- * the whole truth, and what was promised in them forgotten.
+ * This node's high-water mark: the last batch of the remote store that it has seen, kept in
+ * the file `seen`. Without it, a promoted replica that lacks the last batches would be
+ * accepted, and the decisions in them forgotten.
  *
  * Rules
  * -----
- *  - Epochs have a mark, drawn at random by who takes them: two epochs with the
- *    same number, one of them lost, are not taken for each other.
- *  - It goes up only. The file is written at each step, without a sync: it
- *    survives the process, and after a loss of power may be a little behind,
- *    which refuses nothing.
- *  - Any thread.
+ *  - The node that takes an epoch draws a random mark for it. That tells two epochs with
+ *    the same number apart, of which one was lost.
+ *  - The high-water mark only rises. Each change is written without an fsync: it survives a
+ *    crash of the process, and after a power failure may lag, which rejects no store.
+ *  - Thread-safe.
  */
 
 #include "base/buf.h"
@@ -26,17 +25,16 @@ struct seen_batch {
 	uint64_t batch;
 };
 
-/* Open or create the file. E_IO: *error; E_CORRUPT: it is no such file; E_NOMEM. */
+/* Opens or creates the file. E_IO, E_CORRUPT, E_NOMEM; *error has the text. */
 MUST_CHECK int seen_open(struct seen **out, const struct mem *mem,
 			 const char *path, struct buf *error);
-/* NULL is fine, here and below. */
+/* Accepts NULL, as do the functions below. */
 void seen_close(struct seen *s);
 
 struct seen_batch seen_last(struct seen *s);
-/* A later turn of the same epoch, or one of a later epoch; others are passed
- * over. E_IO: it is not in the file. */
+/* Ignores a batch that is not later than the mark. E_IO: the file was not updated. */
 int seen_raise(struct seen *s, const struct seen_batch *batch);
-/* An operator accepted that it is lost. E_IO. */
+/* Resets the mark, after an operator has accepted the loss. E_IO. */
 MUST_CHECK int seen_forget(struct seen *s);
 
 #endif

@@ -2,59 +2,53 @@
 #define TC_STORE_REMOTE_STORE_GROUP_H
 
 /*
- * Who leads a group of coordinators that share a store: what a standby watches,
- * and how it takes over. In tests: tests/fakes/group_memory.h.
+ * Leader election for a cluster of coordinators that share a remote store: what a standby
+ * watches, and how it takes over. Tests use tests/fakes/group_memory.h.
  *
- * A takeover, by the standby:
- *
- *   store_group_look(g, &view);           every half second, until view.turn
- *                                         stood still for the lease
- *   store_group_take(g, view.epoch, view.turn, node, &epoch);
- *   store_load(), of a store that was made with that epoch
+ *   store_group_look(g, &view);           every half second, until view.batch has not
+ *                                         changed for a lease
+ *   store_group_take(g, view.epoch, view.batch, node, &epoch);
+ *   store_load(), of a store that was created with that epoch
  *
  * Rules
  * -----
- *  - Each call blocks, for up to the time-out of the place: they are for a
- *    thread of the caller's own, never for the loop's. One thread at a time;
- *    who wants two opens two.
- *  - It has a connection of its own, and connects anew by itself when that is
- *    lost. Opening connects to nothing.
- *  - Safety rests on epoch and turn alone. Each turn that is written names the
- *    epoch and the turn before it, so once an epoch is taken nothing of an older
- *    one is written any more. The lease only says when to try.
- *  - The leader's sign of life is any turn. Without work it writes an empty one:
- *    store_begin() or store_apply() with no effects, through the loop like any
- *    other batch.
- *  - Names and addresses that are given back are borrowed until the next call.
+ *  - Each call blocks for up to the place's timeout, so never call it from the event
+ *    loop. A handle is used by one thread at a time.
+ *  - A handle has its own connection, which it opens on demand and reopens when lost.
+ *  - Safety rests on epoch and batch number alone. Each write names its epoch and the
+ *    previous batch, so nothing of an older epoch is written after a takeover. The lease
+ *    only says when to try.
+ *  - Every batch is a heartbeat of the leader. An idle leader writes empty ones, with
+ *    store_begin() or store_apply() like any other.
+ *  - Returned names and addresses are borrowed until the next call.
  *
- * Each call says:
+ * Errors of every call; store_group_error() says why, and what to do:
  *
- * E_IO       the database cannot be reached or refuses; nothing is known about
- *            who leads. store_group_error() says why, and what to do
- * E_TIMEOUT  no answer in time; the same
- * E_CORRUPT  the store has lost turns that this node saw (seen.h): it must not be
- *            taken over. store_group_error() says how many, and what to do
- * E_VERSION  a newer version made its tables
+ * E_IO       the database is unreachable or refuses, so the leader is unknown
+ * E_TIMEOUT  the same, for lack of a response
+ * E_CORRUPT  the store has lost batches that this node saw (seen.h), and must not be
+ *            taken over
+ * E_VERSION  a later version created the tables
  * E_NOMEM
  */
 
 #include "base/buf.h"
 #include "tc/store/remote/seen.h"
 
-/* A store that several machines reach. Everything is copied but .seen. */
+/* The location of a remote store. Everything but .seen is copied. */
 struct store_place {
 	const char *url;      /* postgresql://USER@HOST,HOST/DATABASE */
 	const char *password; /* NULL or "": none */
-	uint64_t timeout_ms;  /* of connecting, and of each answer */
-	struct seen *seen;    /* what this node knows; NULL: nothing */
-	/* An operator accepted that the turns up to this one are lost; 0: none. */
+	uint64_t timeout_ms;  /* for connecting, and for each response */
+	struct seen *seen;    /* this node's high-water mark, or NULL */
+	/* An operator accepted the loss of the batches up to this one; 0: none. */
 	uint64_t accepted;
 };
 
 enum store_kind { STORE_SQLITE, STORE_REMOTE /* on a server */ };
 
-/* What the setting `store` asks for. E_INVALID, or E_UNSUPPORTED: this treatyd was
- * built without it; *error. */
+/* The kind that the setting `store` names. E_INVALID, or E_UNSUPPORTED if this build
+ * lacks it; *error has the text. */
 MUST_CHECK int store_kind(const char *url, enum store_kind *kind,
 			  struct buf *error);
 
@@ -65,51 +59,48 @@ struct store_group;
 MUST_CHECK int store_group_open(struct store_group **out, const struct mem *mem,
 				const struct store_place *place,
 				struct buf *error);
-/* NULL is fine. */
+/* Accepts NULL. */
 void store_group_close(struct store_group *g);
-/* What went wrong last. Never NULL, and never with a password in it. */
+/* The text of the last error. Never NULL, and never contains a password. */
 const char *store_group_error(const struct store_group *g);
 
 struct group_view {
-	uint64_t epoch; /* 0: nobody has ever led */
+	uint64_t epoch; /* 0: there has been no leader */
 	uint64_t batch;
 	struct bytes coordinator; /* the name in its xids; empty: none yet */
 	struct bytes leader;      /* the node that took that epoch */
-	struct bytes agents; /* where it listens, as it told; may be empty */
+	struct bytes agents;      /* its advertised addresses; may be empty */
 	struct bytes http;
-	uint64_t lease_ms; /* as it is set there; 0: it has not told */
-	/* Its session with the database is there. If not, and its ports refuse
-	 * connections, its process is gone: no need to wait for the lease. */
+	uint64_t lease_ms; /* the leader's setting; 0: unknown */
+	/* The leader has a database session. If not, and its ports refuse connections,
+	 * its process is gone, and a standby need not wait for the lease. */
 	bool session;
-	bool released; /* it gave the group up in order: take it at once … */
-	struct bytes next; /* … if this is empty or names the node that asks */
-	bool ours; /* store_group_take() of this very `g` took that epoch */
+	bool released;     /* the leader resigned: take over at once … */
+	struct bytes next; /* … if this is empty or names this node */
+	bool ours; /* store_group_take() on this handle took the epoch */
 };
 
-/* OK, also of a database that has no tables yet; then all is 0. */
+/* If the database has no tables yet, returns OK and a zeroed view. */
 MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
 
 /*
- * Begin the next epoch, if epoch and turn are still what they were. *taken is
- * what the store is made with (store_remote_options .epoch). A database without tables
- * gets them. If a half-sent turn of the old leader keeps the row locked for more
- * than a second, the old leader's session is ended.
+ * Begins the next epoch, if epoch and batch are still as given. *taken is the value for
+ * store_remote_options.epoch. Creates the tables if they are missing. If a half-sent batch
+ * of the old leader locks the row for more than a second, ends that leader's session.
  *
  * OK
- * E_CONFLICT  somebody else was quicker, or the leader lives: look again
- * E_CORRUPT   a node says in the store that it saw turns which are not there
- * E_IO, E_TIMEOUT  perhaps it is taken, perhaps not: look again, .ours says it
+ * E_CONFLICT  another node was quicker, or the leader is alive: look again
+ * E_CORRUPT   a node has recorded in the store that it saw batches which are missing
+ * E_IO, E_TIMEOUT  the outcome is unknown: look again, and read .ours
  */
 MUST_CHECK int store_group_take(struct store_group *g, uint64_t epoch,
 				uint64_t batch, struct bytes node,
 				uint64_t *taken);
 
-/*
- * Give the group up, behind the last turn: the store is closed by now, or will
- * write nothing more. With `next` only that node takes it at once, the others
- * after the lease. E_CONFLICT: that epoch is over, or was not taken by `g`: where a
- * database lost turns another node can have one of the same number.
- */
+/* Resigns as leader. The store must be closed or write nothing more. With `next`, only
+ * that node takes over at once, and the others after the lease. E_CONFLICT: the epoch is
+ * over, or this handle did not take it (after a loss of batches, another node may hold an
+ * epoch with the same number). */
 MUST_CHECK int store_group_release(struct store_group *g, uint64_t epoch,
 				   struct bytes next);
 
@@ -117,38 +108,36 @@ MUST_CHECK int store_group_release(struct store_group *g, uint64_t epoch,
 
 struct group_node {
 	struct bytes name;
-	struct bytes agents; /* addresses for others, as `advertise_…` says */
+	struct bytes agents; /* from the `advertise_…` settings */
 	struct bytes http;
 	struct bytes version;
-	struct bytes state; /* a word for people: "leader", "standby", … */
-	uint64_t
-		seen_batch; /* the last that it saw; what store_place.seen has is put if
-			     * that is more */
+	struct bytes state;  /* for display: "leader", "standby", … */
+	uint64_t seen_batch; /* store_place.seen is stored if that is higher */
 	uint64_t lease_ms;
-	uint64_t silent_ms; /* since it was put last, by the database's clock */
+	uint64_t silent_ms; /* since its last update, by the database's clock */
 };
 
-/* Add the node, or say what is new about it. .silent_ms counts for nothing. Others that
- * were silent for a week are forgotten, unless they saw turns that are missing. */
+/* Inserts or updates the node; .silent_ms is ignored. Deletes other nodes that have been
+ * silent for a week, unless they saw batches that are missing. */
 MUST_CHECK int store_group_put_node(struct store_group *g,
 				    const struct group_node *node);
-/* Every node, by name. They are borrowed for the call. */
+/* Lists the nodes by name. Each is borrowed for the call. */
 MUST_CHECK int store_group_nodes(struct store_group *g,
 				 void (*each)(void *ctx,
 					      const struct group_node *),
 				 void *ctx);
-/* One that will not come back. E_NOTFOUND. */
+/* Removes a node for good. E_NOTFOUND. */
 MUST_CHECK int store_group_drop_node(struct store_group *g, struct bytes name);
 
-/* ---- what the database does with a turn ---- */
+/* ---- replication ---- */
 
 enum group_copies {
-	COPIES_NONE,  /* no replica is connected */
-	COPIES_LATER, /* replicas get it after the commit: they may lack turns */
-	COPIES_AT_ONCE, /* a commit waits for at least one replica */
+	COPIES_NONE,    /* no replica is connected */
+	COPIES_LATER,   /* asynchronous: a replica may lack batches */
+	COPIES_AT_ONCE, /* synchronous, to at least one replica */
 };
 
-/* As far as the database itself tells: what copies its disk is not seen. */
+/* As far as the database knows. It cannot see replication of its disk. */
 MUST_CHECK int store_group_copies(struct store_group *g,
 				  enum group_copies *out);
 

@@ -1,8 +1,8 @@
 #ifndef TC_STORE_REMOTE_STORE_GROUP_IMPL_H
 #define TC_STORE_REMOTE_STORE_GROUP_IMPL_H
 
-/* What every group is inside. An adapter embeds struct store_group as its first
- * member. */
+/* The interface behind store_group.h. An implementation embeds struct store_group as its
+ * first member. */
 
 #include "tc/store/remote/store_group.h"
 

@@ -69,7 +69,7 @@ static int end(struct store *base)
 	return OK;
 }
 
-/* Every turn is durable: it costs no more. */
+/* Every batch is durable, because that costs nothing extra. */
 static int apply(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch, bool durable)
 {
@@ -102,9 +102,9 @@ static uint64_t waits_ms(const struct store *base)
 	return s->begun ? (now_us() - s->begun_us) / 1000 : 0;
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
-/* What is begun and not ended may be stored or not; nobody was told. */
+/* A batch that was begun may be stored or not; it was not acknowledged. */
 static void close_store(struct store *base)
 {
 	struct store_remote *s = self(base);

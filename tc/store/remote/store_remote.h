@@ -2,23 +2,12 @@
 #define TC_STORE_REMOTE_STORE_REMOTE_H
 
 /*
- * A store that several machines reach: a database server, with a coordinator
- * that leads and others that wait (store_group.h).
+ * The remote store: tables on a PostgreSQL or MariaDB server, shared by a leader and its
+ * standbys (store_group.h). tc/store/README.md has the design and the tables.
  *
- * How it keeps its word
- * ---------------------
- *  - What a batch changes is one value (batch.h) in one row, written in one round
- *    trip and one transaction, by a thread of its own (remote_writer.h). It is refused
- *    as soon as another coordinator has taken over.
- *  - The tables take over the turns of window_ms together, by another thread
- *    (remote_checkpointer.h). A row that came and went in between never reaches them; most do.
- *  - A load is the rows of the tables, then the turns behind them.
- *  - It never fails because the database is away: a turn that was begun is given to
- *    it when it is back, however long that takes. store_apply() waits for as long
- *    as the place's time-out says; then the store has failed.
- *
- * In psql: SET search_path = treaty. Texts are bytes; encode(name, 'escape') shows
- * them.
+ * The store does not fail while the database is down: the writer retries a batch that was
+ * begun until the database is back. Only store_apply() and store_end() give up, after the
+ * place's timeout, and then the store has failed.
  */
 
 #include "tc/store/remote/store_group.h"
@@ -26,15 +15,15 @@
 
 struct store_remote_options {
 	struct store_place place;
-	/* As store_group_take() gave it. 0: the load takes over by itself, from
-	 * whoever leads. */
+	/* From store_group_take(). 0: the load itself takes over from the current
+	 * leader. */
 	uint64_t epoch;
-	bool lost;        /* an operator accepted that turns are gone */
-	const char *node; /* who takes over; copied */
-	/* All nodes have the same name; "": whichever there is. Copied. */
+	bool lost;        /* an operator accepted the loss of batches */
+	const char *node; /* this node's name; copied */
+	/* The same on all nodes; "": accept the stored name. Copied. */
 	const char *coordinator;
 
-	/* As struct store_sqlite_options has them. */
+	/* As in struct store_sqlite_options. */
 	uint64_t window_ms;
 	size_t archive_max;
 	uint64_t archive_keep_ms;
@@ -45,8 +34,8 @@ struct store_remote_options {
 	uint64_t audit_keep_ms;
 };
 
-/* A store that has connected to nothing yet: store_load() does. E_INVALID, E_NOMEM,
- * E_UNSUPPORTED: this build has no such database; *error. */
+/* Does not connect; store_load() does. E_INVALID, E_NOMEM, or E_UNSUPPORTED if this build
+ * lacks the driver; *error has the text. */
 MUST_CHECK int store_remote_new(struct store **out, const struct mem *mem,
 				const struct store_remote_options *options,
 				struct buf *error);

@@ -4,7 +4,7 @@
 
 #define WORK_US     250
 #define REST_FACTOR 2
-#define REST_MAX_US 4000 /* pace_hurry() is not heard meanwhile */
+#define REST_MAX_US 4000 /* pace_hurry() does not cut a sleep short */
 
 void pace_begin(struct pace *p)
 {

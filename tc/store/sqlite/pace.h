@@ -2,25 +2,24 @@
 #define TC_STORE_SQLITE_PACE_H
 
 /*
- * Work for which nobody waits, done in short stretches.
+ * Throttles the checkpointer to a third of a CPU or of the disk, so that it does not delay
+ * the event loop.
  *
- * A thread that computes keeps its processor until the kernel's next tick or longer: 4 to
- * 10 ms. If the loop wants the same processor, every request waits that long, and a
- * transaction has several. A thread that rests for a moment lets the loop in, and wakes up
- * on a free processor if there is one. A lower priority would not do: a process without
- * privileges cannot take it back when the work becomes urgent.
+ * A computing thread keeps its CPU until the kernel's next tick or longer: 4 to 10 ms. If
+ * the loop needs that CPU, every request waits as long, and a transaction makes several.
+ * A short sleep lets the loop in, and the thread wakes up on a free CPU if there is one.
+ * A lower priority would not do: an unprivileged process cannot raise it again when the
+ * work becomes urgent.
  *
- * A rest is twice as long as the work before it, a wait for the disk included. So the work
- * takes a third of a processor or of the disk. With more, what is left is too little for
- * half load, and requests pile up for as long as the work lasts.
+ * Each sleep is twice as long as the work before it, including waits for the disk. With a
+ * larger share, requests pile up at half load for as long as the checkpoint lasts.
  *
  * Rules
  * -----
- *  - Who works calls pace_keep() as often as it likes; most calls cost a look at the
- *    clock.
- *  - After pace_hurry() there is no rest until the next pace_begin(). So who comes to wait
- *    for the work says so first.
- *  - A zeroed one never rests.
+ *  - The worker calls pace_keep() as often as it likes; most calls only read the clock.
+ *  - pace_hurry() ends the throttling until the next pace_begin(). Call it before waiting
+ *    for the work.
+ *  - A zeroed pace never sleeps.
  */
 
 #include <stdatomic.h>
@@ -29,7 +28,7 @@
 
 struct pace {
 	atomic_bool easy;
-	uint64_t rested_us; /* when the last rest ended */
+	uint64_t rested_us; /* when the last sleep ended */
 };
 
 /* Before the work is handed to its thread. */

@@ -24,7 +24,8 @@ static int put_entry(struct store_sqlite *s, const struct entry *e)
 	struct effect fx;
 	uint64_t line;
 
-	/* Too many lines go the long way: there they are trimmed. */
+	/* Lines of active transactions, and long histories, go to the table `history`,
+	 * where they are trimmed. */
 	if (e->kind == ENTRY_STORY)
 		return e->first && !sqlite_has_short_story(s, e)
 			       ? put_lines(s, e)
@@ -47,7 +48,7 @@ static int by_number(const void *a, const void *b)
 				    : (x->id > y->id) - (x->id < y->id);
 }
 
-/* Those that share rows with their neighbours, table by table. */
+/* Writes the records that share rows with their neighbours, table by table. */
 static int put_neighbours(struct store_sqlite *s, struct change *changes,
 			  size_t n)
 {

@@ -1,5 +1,5 @@
-/* Transactions, branches and tombstones: many, most of them small, and they come and go in
- * the order of their numbers. */
+/* Packs transactions, branches and tombstones into blocks. There are many of them, most
+ * are small, and they come and go in the order of their numbers. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
 #include "base/decimal.h"
@@ -7,22 +7,22 @@
 #include "tc/store/batch.h"
 
 /*
- * Those whose numbers are neighbours share one row of their table, a *block*. So a few
- * statements do what took a hundred, and a start reads as many fewer rows.
+ * Records with neighbouring numbers share one table row, a block. That saves most of a
+ * checkpoint's statements, and most of the rows that a start reads.
  *
- *   id      number / BLOCK of each of them
- *   status  how many they are
- *   body    their rows by number, each as batch_put() has it, behind its changed_ms
- *   heads   for the views, which cannot read that:
- *           {"NUMBER": [gtx, status, name, changed_ms], …}; tombstones have no view
+ *   id      the records' number / BLOCK
+ *   status  how many records there are
+ *   body    for each record, by number: changed_ms, then the record as batch_put() has it
+ *   heads   for the views, which cannot decode the body (tombstones have none):
+ *           {"NUMBER": [gtx, status, name, changed_ms], …}
  *
- * A block is written anew as a whole, once for all that changes in it together. Its
- * checksum is looked at before: damage is not copied. Who is long has a block to itself, and
- * its id is the number below zero: neighbours are not written again with it.
+ * A checkpoint rewrites a changed block once, as a whole. It verifies the checksum first,
+ * so that damage is not copied. A long record has a block to itself, whose id is its
+ * negated number, so that it is not rewritten with its neighbours.
  */
 
-/* Numbers; transactions and branches have half of them each, or less. With many a block is
- * costly to write for one that comes late. */
+/* Numbers per block; transactions and branches use at most half of them each. A larger
+ * block would be costly to rewrite for one late change. */
 #define BLOCK 64
 #define LONG  4096 /* bytes */
 
@@ -32,7 +32,7 @@ bool sqlite_shares_rows(enum row_table table)
 	       table == ROW_TOMBSTONE;
 }
 
-/* The next one of a body. */
+/* Decodes the next record of a block's body. */
 static bool next_row(struct reader *r, struct row *row, uint64_t *changed_ms)
 {
 	struct effect fx = { .type = FX_DELETE };
@@ -73,7 +73,7 @@ static void put_heads(struct buf *out, const struct row *block)
 	json_end(&j);
 }
 
-/* Of what is in s->block. */
+/* The body is in s->block. */
 static int write_block(struct store_sqlite *s, struct row *block)
 {
 	if (buf_error(&s->block) != OK)
@@ -91,7 +91,7 @@ static void put(struct buf *out, uint64_t changed_ms, struct bytes row)
 	buf_put(out, row);
 }
 
-/* And back. */
+/* Its own inverse. */
 static uint64_t id_of_long(uint64_t number)
 {
 	return (uint64_t) - (int64_t)number;
@@ -112,7 +112,7 @@ static int write_long(struct store_sqlite *s, enum row_table table,
 
 /* ---- changing one ---- */
 
-/* Does it stay in a block, or come there? */
+/* Does the record belong in a shared block? */
 static bool is_shared(const struct entry *e)
 {
 	return !e->gone && e->at.len <= LONG;
@@ -135,7 +135,7 @@ static int change_long(struct store_sqlite *s, enum row_table table,
 	return rc;
 }
 
-/* What is left of `old` and what is new, by number. False: it cannot be read. */
+/* Applies the changes to the body `old`. False: that is malformed. */
 static bool merge(struct buf *out, struct bytes old,
 		  const struct change *changes, size_t n_changes, int *n)
 {
@@ -162,7 +162,7 @@ static bool merge(struct buf *out, struct bytes old,
 	}
 }
 
-/* The block as it stands, until the statement is reset; SQLITE_DONE: none. */
+/* The block is borrowed until the statement is reset. SQLITE_DONE: there is none. */
 static int read_block(struct store_sqlite *s, struct row *block)
 {
 	sqlite3_stmt *st = s->statements[SQL_BLOCK + block->table];
@@ -238,7 +238,7 @@ int sqlite_put_blocks(struct store_sqlite *s, enum row_table table,
 
 /* ---- reading a table ---- */
 
-/* Rows of the file, and in them who comes next. */
+/* A cursor over table rows, and over the records in each. */
 struct stream {
 	sqlite3_stmt *st;
 	struct row file, row;
@@ -266,14 +266,14 @@ static int next_of_file(struct walk *w, struct stream *in)
 				       : sqlite_row_damaged(w->s, &in->file);
 }
 
-/* Not there: that was the last one. */
+/* At the end, in->there is false. */
 static int next(struct walk *w, struct stream *in)
 {
 	uint64_t changed_ms;
 	int rc = OK;
 
 	while (!next_row(&in->left, &in->row, &changed_ms)) {
-		if (in->left.failed) { /* no more can be read of it */
+		if (in->left.failed) { /* the rest of the block is malformed */
 			in->row = in->file;
 			in->sound = false;
 			in->left = reader_of(BYTES(""));
@@ -314,7 +314,7 @@ int sqlite_walk(struct walk *w)
 	return rc;
 }
 
-/* ---- from formats that had a row for each ---- */
+/* ---- upgrade from formats 1 to 7, which had a row for each record ---- */
 
 static int renew_block(struct store_sqlite *s, struct row *block,
 		       struct buf *body)

@@ -1,5 +1,5 @@
-/* Finished transactions: for people, and many of them. They come in the order in which they
- * ended, and go in that order, too (sqlite_archive.c). */
+/* Writes the archive of completed transactions. They arrive in the order in which they
+ * ended, and are pruned in that order (sqlite_archive.c). */
 #include "tc/store/sqlite/sqlite_impl.h"
 
 #include "base/decimal.h"
@@ -7,25 +7,25 @@
 #include "tc/core/parts/summary.h"
 
 /*
- * Neighbours share a row of the table `archive`, so that one statement does what took a
- * hundred. It is JSON, and the views take it apart:
+ * Neighbours share a row of the table `archive`, so that one statement writes dozens of
+ * them. The contents are JSON, which the views take apart:
  *
- *   id            goes up: the oldest row is the lowest
- *   first         the lowest number in it; the others are less than ARCHIVE_SPAN above
+ *   id            ascending: the oldest row has the lowest
+ *   first         the lowest number in the row; the others are less than ARCHIVE_SPAN above
  *   ended_ms      when the last of them ended
- *   n, lines      how many there are, and how many lines they have together
+ *   n, lines      how many transactions, and how many history lines in all
  *   finished      {"NUMBER": [status, name, application, began_ms, ended_ms, branches,
  *                             kind, mark, summary, detail, unconfirmed], …}
  *   stories       {"NUMBER": [[line, wall_ms, kind, branch, task, attempt, says, code,
- *                              number, text], …], …}: codes, as parts/sentence.h has them
- *   detail,       of one that stands alone because these texts are long: as they are;
- *   unconfirmed   else empty
+ *                              number, text], …], …}, with the codes of parts/sentence.h
+ *   detail,       as plain text, if they are so long that the transaction has a row to
+ *   unconfirmed   itself; otherwise empty
  */
 
 #define SHARED_MAX  64
-#define SHARED_SIZE 65536 /* bytes; then it takes no more */
+#define SHARED_SIZE 65536 /* bytes at which a row is full */
 #define LONG        4096  /* bytes */
-/* Nobody who ended that much earlier or later: ages are kept to. */
+/* The ends in one row lie this close together, so that pruning by age stays accurate. */
 #define SHARED_MS 5000
 
 struct shared {
@@ -37,7 +37,7 @@ struct shared {
 	struct bytes detail, unconfirmed;
 };
 
-/* A small archive is kept to its limit exactly, a large one to a thousandth. */
+/* Keeps a small archive to its limit exactly, and a large one to a thousandth. */
 static size_t shared_max(const struct store_sqlite *s)
 {
 	size_t max = s->options.archive_max / 1024;
@@ -78,8 +78,8 @@ static void begin(struct shared *row, const struct archive *a)
 	json_object(&row->stories, NULL);
 }
 
-/* SQLite ends a text of JSON's at its first NUL. So a NUL is written as a byte that is no
- * UTF-8 either, which JSON shows as U+FFFD. */
+/* SQLite truncates a JSON string at its first NUL. So a NUL is written as an invalid
+ * UTF-8 byte, which JSON shows as U+FFFD. */
 static void put_text(struct json *j, struct bytes text)
 {
 	struct buf shown;
@@ -182,7 +182,7 @@ static int end(struct shared *row)
 	return rc;
 }
 
-/* `lines`: NULL, or who has them. SQLite's code. */
+/* `lines` is the entry with the history, or NULL. Returns an SQLite code. */
 static int add(struct shared *row, const struct archive *a,
 	       const struct entry *lines)
 {
@@ -246,7 +246,7 @@ struct archive sqlite_column_archive(sqlite3_stmt *st)
 	};
 }
 
-/* ---- from formats that had a row for each ---- */
+/* ---- upgrade from formats 1 to 7, which had a row for each ---- */
 
 int sqlite_renew_finished(struct store_sqlite *s, sqlite3_stmt *old)
 {

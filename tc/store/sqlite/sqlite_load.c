@@ -1,11 +1,10 @@
-/* The start: every row as the last batch left it, and the next epoch. */
+/* Recovery of the local store: loads every row as the last batch left it, and takes the
+ * next epoch. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
-/*
- * Batches that no table had yet when the last process ended stay what they are. Their
- * rows are laid over those of the tables while these are read, and the mover writes
- * them later, as if they had just come: nobody waits for it.
- */
+/* Batches that were pending when the last process ended stay pending. Their rows override
+ * those of the tables during the load, and the checkpointer writes them later, so the
+ * start does not wait for that. */
 
 /* ---- the tables ---- */
 
@@ -34,8 +33,7 @@ struct loading {
 	int (*each)(void *ctx, const struct row *row);
 	void *ctx;
 	uint64_t digest; /* of the tables' rows */
-	/* The lowest id that the window has of each table: most rows are older, and
-	 * need not be looked for there. */
+	/* The lowest pending id of each table. Most rows are older and need no lookup. */
 	uint64_t changed[ROW_TABLES];
 };
 
@@ -62,7 +60,7 @@ static int load_row(void *ctx, const struct row *row, bool sound)
 	    window_row(ld->s->checkpointer.ahead, row->table, row->id))
 		return OK;
 	rc = ld->each(ld->ctx, row);
-	if (rc == E_CORRUPT) /* if nobody says more */
+	if (rc == E_CORRUPT) /* a default text */
 		(void)sqlite_row_damaged(ld->s, row);
 	return rc;
 }
@@ -124,8 +122,7 @@ static int take_epoch(struct store_sqlite *s)
 	return OK;
 }
 
-/* The journal begins anew with what no table has, durably, before the tables name its
- * key. */
+/* Rewrites the pending batches durably under a new key, and only then stores the key. */
 static int take_journal(struct store_sqlite *s)
 {
 	int rc = SQLITE_OK;
@@ -149,10 +146,10 @@ static int take_journal(struct store_sqlite *s)
 		       : sqlite_refuse_code(s, rc, "emptying its journal");
 }
 
-/* A start that was broken off may have left half a page behind the WAL's end that names
- * its own key. Half a write of ours could complete it, and then its journal is wanted, in
- * the file that take_journal() writes again. So something else has to stand there first,
- * durably: the file's first page, which is written though nothing changes. */
+/* An interrupted start may have left a torn page after the end of the WAL, with that
+ * start's key in it. A torn write of this start could complete the page, and recovery
+ * would then want that start's journal, which take_journal() overwrites. So another page
+ * is written there first, durably: the file's first page, unchanged. */
 static int bury_last_start(struct store_sqlite *s)
 {
 	char sql[40];
@@ -211,7 +208,7 @@ int sqlite_load(struct store *base,
 	}
 	if (rc == OK)
 		rc = load_all(s, each, ctx);
-	/* Each page was wanted once. From now on they are wanted again. */
+	/* Recovery read each page once. From here on pages are reused. */
 	if (rc == OK && sqlite_run(s, "PRAGMA cache_size=-16384") != SQLITE_OK)
 		rc = sqlite_refuse(s, "preparing statements");
 	if (rc == OK && s->options.threaded &&

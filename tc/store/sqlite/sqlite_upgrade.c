@@ -1,5 +1,5 @@
-/* Rows of a file up to format 7: each is checked by the checksum of its time, and gets
- * today's. SQL does it, in the transaction of the upgrade, by two functions. */
+/* Converts the row checksums of formats 1 to 7: verifies the old one and computes the new
+ * one. The upgrade's transaction calls these as SQL functions. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
 int sqlite_renew_row(struct renewal *r, const struct row *row, uint64_t was)
@@ -39,7 +39,7 @@ static void renew_row(sqlite3_context *ctx, int n, sqlite3_value **v)
 	sqlite3_result_int64(ctx, (sqlite3_int64)sum);
 }
 
-/* renewed(digest), behind all rows */
+/* renewed(digest), after all rows */
 static void renew_digest(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
 	struct renewal *r = sqlite3_user_data(ctx);

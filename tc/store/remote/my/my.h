@@ -1,7 +1,7 @@
 #ifndef TC_STORE_REMOTE_MY_MY_H
 #define TC_STORE_REMOTE_MY_MY_H
 
-/* A store on MariaDB or MySQL, Galera included: what remote_kind.h asks for. */
+/* The dialect (remote_kind.h) for MariaDB and MySQL, including Galera. */
 
 #include "base/mysql_url.h"
 #include "tc/store/remote/remote_kind.h"
@@ -15,7 +15,7 @@ struct my_session {
 	MYSQL *conn;
 	size_t packet;   /* no text may be longer (max_allowed_packet) */
 	struct buf text; /* what is sent next */
-	bool waits; /* for what other nodes of its cluster have committed */
+	bool waits;      /* wsrep_sync_wait is on */
 };
 
 /* ---- my_url.c ---- */
@@ -25,15 +25,15 @@ int my_read_url(struct remote_place *p, const char *url, struct buf *error);
 /* ---- my_text.c ---- */
 
 /*
- * A statement with its values in it. In a text of my_sql.c
+ * Expands a statement of my_sql.c with its parameters:
  *
- *   ;    parts statements, which are sent together
- *   $2   is the second argument; a column gives its values with commas between
- *   $*   is all columns, as rows: (a, b), (c, d)
- *   $6#  is a piece of the sixth; $# says which one, from 0 on
+ *   ;    separates statements, which are sent together
+ *   $2   the second parameter; a column becomes a comma-separated list
+ *   $*   all columns, as rows: (a, b), (c, d)
+ *   $6#  a piece of the sixth parameter; $# is the piece's index, from 0
  *
- * With columns and pieces a statement comes as often as it takes, so that none is
- * too long.
+ * A statement with columns or pieces is repeated as often as needed to stay within
+ * max_allowed_packet.
  */
 struct my_writing {
 	const char *sql; /* the next one */
@@ -50,11 +50,10 @@ bool mytext_next(struct my_writing *w, struct buf *out);
 
 /* ---- my_link.c ---- */
 
-/* From an error of the connection. Whatever was done since the last COMMIT goes with
- * the session. */
+/* Reports the connection's error. The connection is then closed, which rolls back. */
 int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn);
-/* What the client library waits for, `*wanted`, has happened. False: it is too late,
- * and the session is of no use any more. */
+/* Waits for the events in *wanted. False: timed out or stopped; the connection is
+ * unusable. */
 bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
 		  uint64_t patience_ms, int *wanted);
 

@@ -1,18 +1,13 @@
-/* The tables, and what the server knows about who leads, its replicas and itself. */
+/* Creates the tables, and queries the server about sessions, replicas and identity. */
 #include "tc/store/remote/my/my.h"
 #include "tc/store/remote/remote_group.h"
 
 #include "base/hash.h"
 #include "base/log.h"
 
-/* As pg_schema.c describes them, but for
- *
- *  treaty_turn     a long body is in several parts, since no statement may be longer
- *                  than max_allowed_packet.
- *  treaty_long     what is too long for a row of the other tables, in parts, too.
- *  leader_at       the server that leader_pid is a session of.
- *  sure            changes with no meaning but that something changes.
- */
+/* tc/store/README.md describes the tables. Two columns exist only here: leader_at names
+ * the server of the session leader_pid, and `sure` is incremented so that an update
+ * changes its row. */
 #define TABLE(name, columns)                                                   \
 	"CREATE TABLE IF NOT EXISTS treaty_" name "(" columns                  \
 	") ENGINE = InnoDB CHARACTER SET binary"
@@ -54,7 +49,8 @@ static const char *const tables[] = {
 	      "node VARBINARY(255) PRIMARY KEY, agents " NAME ", http " NAME
 	      ", version " NAME ", state " NAME ", seen_turn " NUMBER
 	      ", lease_ms " NUMBER ", told DATETIME(3) NOT NULL"),
-	/* Each CREATE is a commit, so what says that there are tables comes last. */
+	/* Each CREATE commits, so treaty_group, which marks the schema as complete, comes
+	 * last. */
 	TABLE("group", "one INT PRIMARY KEY, format INT NOT NULL, epoch " NUMBER
 		       ", mark " NUMBER ", turn " NUMBER ", done " NUMBER
 		       ", sure " NUMBER ", coordinator " NAME ", leader " NAME
@@ -81,7 +77,7 @@ int my_make_tables(struct remote_link *l)
 	return rc;
 }
 
-/* Those of this server: other nodes of a Galera cluster let nobody wait. */
+/* Only sessions of this server: those on other Galera nodes hold no lock here. */
 #define SESSIONS                                                               \
 	"SELECT p.id FROM information_schema.processlist p, treaty_group g, "  \
 	"treaty_moved m WHERE p.id IN (g.leader_pid, m.pid) "                  \
@@ -122,8 +118,8 @@ static struct bytes shown(const struct remote_result *r, const char *name)
 	return BYTES("");
 }
 
-/* A node of a cluster has a commit when every other one has received it. */
-static enum group_copies judge(const struct remote_result *r)
+/* Galera commits once every other node has received the transaction. */
+static enum group_copies replication_of(const struct remote_result *r)
 {
 	if (bytes_equal(shown(r, "wsrep_ready"), BYTES("ON")))
 		return my_number(shown(r, "wsrep_cluster_size")) > 1
@@ -147,15 +143,16 @@ int my_copies(struct remote_link *l, enum group_copies *out)
 	int rc = remote_link_run(l, "looking for its replicas", &s, 1);
 
 	if (rc == OK)
-		*out = judge(&s.result);
+		*out = replication_of(&s.result);
 	remote_statements_clear(&s, 1);
 	return rc;
 }
 
-/* Unless another node has them. Nothing of a session can change that. */
-static void look_at_syncs(const struct remote_link *l,
-			  const struct remote_result *status,
-			  const struct remote_result *settings)
+/* Warns of server settings that lose commits on a power failure, unless Galera replicates
+ * them. A session cannot override these. */
+static void warn_if_not_durable(const struct remote_link *l,
+				const struct remote_result *status,
+				const struct remote_result *settings)
 {
 	uint64_t log =
 		my_number(shown(settings, "innodb_flush_log_at_trx_commit"));
@@ -197,7 +194,7 @@ int my_identity(struct remote_link *l, uint64_t *out)
 
 	if (rc == OK) {
 		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));
-		look_at_syncs(l, &s[0].result, &s[1].result);
+		warn_if_not_durable(l, &s[0].result, &s[1].result);
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
 	return rc;

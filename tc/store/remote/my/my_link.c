@@ -16,7 +16,7 @@ static const struct {
 	unsigned number;
 	int err;
 	enum remote_why why;
-	const char *advice; /* "": the server's words say it */
+	const char *advice; /* appended to the server's message */
 } errors[] = {
 	{ 1048, E_IO, REMOTE_FENCED, "" }, /* a fence sets NULL */
 	{ 1146, E_IO, REMOTE_NO_TABLES,
@@ -24,7 +24,7 @@ static const struct {
 	{ 1205, E_AGAIN, REMOTE_LOCKED, "" },
 	{ 1213, E_AGAIN, REMOTE_OTHER, "" }, /* Galera's conflicts, too */
 	{ 1020, E_AGAIN, REMOTE_OTHER, "" },
-	{ 1412, E_AGAIN, REMOTE_OTHER, "" }, /* somebody optimizes the table */
+	{ 1412, E_AGAIN, REMOTE_OTHER, "" }, /* OPTIMIZE TABLE is running */
 	/* Interrupted */
 	{ 1317, E_AGAIN, REMOTE_OTHER, "" },
 	{ 1969, E_AGAIN, REMOTE_OTHER, "" },
@@ -46,8 +46,8 @@ static const struct {
 	  "; put the password into store_password_file" },
 	{ 1049, E_IO, REMOTE_OTHER, "; make it: CREATE DATABASE" },
 	{ 1665, E_IO, REMOTE_OTHER, "; set binlog_format = ROW" },
-	/* It stops, or the session has ended: by somebody, for its idleness, or because
-	 * of the network between. */
+	/* The server is stopping, or the session was killed, timed out or lost its
+	 * network. */
 	{ 1053, E_CLOSED, REMOTE_OTHER, "" },
 	{ 1152, E_CLOSED, REMOTE_OTHER, "" },
 	{ 1156, E_CLOSED, REMOTE_OTHER, "" },
@@ -67,7 +67,7 @@ int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn)
 	size_t i = 0;
 
 	l->over = true;
-	/* Its own: the connection, or no memory. */
+	/* The client library's errors: the connection, or memory. */
 	if (number == 0 || (number >= CR_MIN_ERROR && number <= CR_MAX_ERROR))
 		return remote_link_refuse(l, E_CLOSED, doing, mysql_error(conn),
 					  "");
@@ -78,7 +78,7 @@ int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn)
 				  errors[i].advice);
 }
 
-/* ---- calls that end in time ---- */
+/* ---- calls with a timeout ---- */
 
 bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
 		  uint64_t patience_ms, int *wanted)
@@ -107,7 +107,7 @@ bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
 	return false;
 }
 
-/* The first answer, too. */
+/* Sends the text, and waits for the first response. */
 static int query(struct remote_link *l, const char *doing, MYSQL *conn,
 		 struct bytes text)
 {
@@ -285,8 +285,8 @@ static int send(struct remote_link *l, const char *doing,
 	return rc == OK ? take_answers(l, doing, statements, n) : rc;
 }
 
-/* Who writes turns, and has written one here, is alone with them: for each to ask the
- * other nodes first takes as long as the commit. Questions still do. */
+/* A session that has written a batch is the only writer, so it turns wsrep_sync_wait off:
+ * that wait would take as long as the commit. Queries keep it. */
 static void wait_no_more(struct remote_link *l)
 {
 	struct my_session *s = l->session;

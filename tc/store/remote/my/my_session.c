@@ -2,7 +2,7 @@
 
 #include <sys/socket.h>
 
-/* It says goodbye, and must not wait for who does not listen. */
+/* mysql_close() sends COM_QUIT, which must not block on a dead peer. */
 static void disconnect(struct my_session *s)
 {
 	if (!s->conn)
@@ -44,8 +44,8 @@ static int connect_to(struct remote_link *l, const struct mysql_url *u,
 		      size_t host)
 {
 	struct my_session *s = l->session;
-	/* A third, so that a host that swallows everything leaves time for the
-	 * next one. */
+	/* A third of the timeout, so that an unresponsive host leaves time for the next
+	 * one. */
 	uint64_t patience_ms = 2000 + l->place->timeout_ms / 3;
 	unsigned port = u->hosts[host].port ? u->hosts[host].port : 3306;
 	MYSQL *done = NULL;
@@ -83,10 +83,10 @@ static int connect_to(struct remote_link *l, const struct mysql_url *u,
 #define PACKET_LEAST                                                           \
 	(16u << 20) /* what every row of ours fits into, see my_text.c */
 
-/* Whatever the server or the user have set: texts are bytes, a value that does not fit is
- * an error, no statement is ended behind our back, and who waits for a row waits no longer
- * than a second. Each call is a transaction, and sees what is committed. (The character
- * set that a client asked for is overruled by init_connect, or not listened to.) */
+/* Overrides the settings of server and user: texts are bytes, a value that does not fit
+ * is an error, no timeout cancels a statement, and a lock wait ends after a second. Each
+ * call is one READ COMMITTED transaction. SET NAMES is needed because init_connect or the
+ * server may override the client's character set. */
 #define SET_UP                                                                 \
 	"SET NAMES binary;"                                                    \
 	"SET SESSION autocommit = 0, sql_mode = 'STRICT_ALL_TABLES,"           \
@@ -105,9 +105,9 @@ static bool is_on(const struct remote_statement *s)
 	       bytes_equal(remote_bytes(&s->result, 0, 1), BYTES("ON"));
 }
 
-/* Replicas and nodes that lost their cluster take no writes. Others would take a turn, but
- * not the rows that it becomes. */
-static int judge(struct remote_link *l, const struct remote_statement *s)
+/* Rejects replicas, Galera nodes without a cluster, and servers whose limits would accept
+ * a batch but not its checkpoint. */
+static int check_server(struct remote_link *l, const struct remote_statement *s)
 {
 	const char *wrong = NULL, *advice = "";
 	bool galera = is_on(&s[2]);
@@ -149,7 +149,7 @@ static int set_up(struct remote_link *l)
 	if (rc == OK) {
 		session->packet = remote_number(&s[1].result, 0, 0);
 		galera = is_on(&s[2]);
-		rc = judge(l, s);
+		rc = check_server(l, s);
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
 	if (rc == OK && galera) {
@@ -162,8 +162,8 @@ static int set_up(struct remote_link *l)
 	return rc;
 }
 
-/* The first host that takes writes. Nothing of the caller's was sent yet, so whatever
- * is wrong may be better in a moment. */
+/* Connects to the first host that accepts writes. No statement of the caller has been
+ * sent yet, so every error is retryable. */
 static int try_hosts(struct remote_link *l, const struct mysql_url *u)
 {
 	int rc = E_AGAIN;

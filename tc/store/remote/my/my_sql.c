@@ -1,19 +1,19 @@
-/* What MariaDB and MySQL are told; remote_sql.h says what each text is for, and my.h what
- * stands for values. */
+/* The statements of MariaDB and MySQL; remote_sql.h describes each, and my.h their
+ * placeholders. */
 #include "tc/store/remote/my/my.h"
 
 /*
- * How the fence holds, on Galera, too
- * -----------------------------------
- * Two nodes of a Galera cluster both let a transaction begin. Only at its commit does
- * one of two that changed the same row fail, and a transaction that another node broke
- * off may lose its first statements. So a row that says whose turn it is (treaty_group,
- * treaty_moved) is changed first and last: first to a number that only the right epoch
- * may set, last to one that fits only if the first change is still there. A number that
- * does not fit is NULL, which the column refuses, and that ends the transaction.
+ * Fencing on Galera
+ * -----------------
+ * Two Galera nodes both let a transaction begin. Of two that changed the same row, one fails
+ * only at its commit, and a transaction that another node aborted may lose its first
+ * statements. So a fence row (treaty_group, treaty_moved) is updated both first and last:
+ * first to a value that only the right epoch may set, last to one that is valid only if the
+ * first update is still there. An invalid value is NULL, which the column rejects, and that
+ * aborts the transaction.
  */
 
-/* The server that a session is on: connection ids are its own. */
+/* Names the server, because connection ids are unique only within one. */
 #define HERE "CONCAT(@@hostname, ':', @@port)"
 
 #define LOOK                                                                                                                              \
@@ -26,7 +26,7 @@
 	"g.released, g.next_node, g.coordinator, COALESCE(n.lease_ms, 0) "                                                                \
 	"FROM treaty_group g LEFT JOIN treaty_node n ON n.node = g.leader"
 
-/* The mark is drawn at random: who finds its own was first. */
+/* The mark is random, so the node that finds its own has won. */
 #define TAKE                                                                   \
 	"UPDATE treaty_group SET epoch = epoch + 1, mark = $3, leader = $4, "  \
 	"leader_pid = 0, leader_at = '', released = 0, next_node = '' "        \
@@ -54,7 +54,7 @@
 	"SELECT g.mark, g.turn, m.turn, g.coordinator, m.audit "               \
 	"FROM treaty_group g, treaty_moved m WHERE g.epoch = $1"
 
-/* Turns have no gaps. */
+/* Batch numbers have no gaps. */
 #define BATCHES                                                                \
 	"SELECT turn, wall_ms, checksum, body FROM treaty_turn "               \
 	"WHERE turn > $1 AND turn <= $1 + $2 ORDER BY turn, part"
@@ -63,7 +63,7 @@
 	"SELECT tab, id, gtx, status, name, checksum, body FROM treaty_row "   \
 	"WHERE tab > $1 OR (tab = $1 AND id > $2) ORDER BY tab, id LIMIT $3"
 
-/* ---- turns become rows ---- */
+/* ---- a checkpoint ---- */
 
 #define DIGITS(n)    #n
 #define DIGITS_OF(n) DIGITS(n)
@@ -77,7 +77,7 @@
 #define STILL_FENCED                                                           \
 	"UPDATE treaty_moved SET sure = IF(sure = moves - 1, moves, NULL)"
 
-/* The pieces of those whose own rows have gone: next to never are there any. */
+/* Deletes the pieces whose rows are gone; there are almost never any. */
 #define DROP_LONG                                                              \
 	"DELETE l FROM treaty_long l WHERE NOT EXISTS(SELECT 1 "               \
 	"FROM treaty_row r WHERE r.tab = l.tab AND r.id = l.id) "              \
@@ -105,10 +105,8 @@
 	"(SELECT COALESCE(SUM(n_lines), 0) FROM treaty_archive), "             \
 	"(SELECT COUNT(*) FROM treaty_audit)"
 
-/*
- * What goes is the beginning of a list. The variables say how many that are, how many
- * lines they have, and which one is the last. If there are none nothing is written.
- */
+/* Pruning deletes the beginning of a list. Variables hold how many rows that is, how many
+ * lines they have, and the last one. If there are none, nothing is written. */
 #define FIND "SET @n = 0, @lines = 0, @ms = -1, @id = -1;"
 #define PRUNE                                                                  \
 	";UPDATE treaty_moved SET moves = IF(epoch = $4 AND "                  \
@@ -156,7 +154,7 @@
 	     "DELETE FROM treaty_audit WHERE id <= @id "                       \
 	     "AND (id <= @surplus OR wall_ms < $2)" PRUNED "0"
 
-/* ---- questions ---- */
+/* ---- queries ---- */
 
 #define SELECT_ARCHIVE(detail, unconfirmed, which)                                \
 	"SELECT a.*, COALESCE(l.body, '') FROM (SELECT gtx, status, kind, "       \

@@ -1,7 +1,7 @@
 #ifndef TC_STORE_REMOTE_PG_PG_H
 #define TC_STORE_REMOTE_PG_PG_H
 
-/* A store on PostgreSQL 12 or newer: what remote_kind.h asks for. */
+/* The dialect (remote_kind.h) for PostgreSQL 12 or newer. */
 
 #include "tc/store/remote/remote_kind.h"
 

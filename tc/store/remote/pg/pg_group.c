@@ -1,8 +1,9 @@
-/* What PostgreSQL knows about who leads, about its replicas and itself. */
+/* Queries about PostgreSQL itself: sessions, replicas and identity. */
 #include "tc/store/remote/pg/pg.h"
 
-/* Who has changed one of the rows, and has not committed that: what the rows themselves
- * say of their session may be of an earlier one. Other standbys wait as we do. */
+/* Ends the sessions that hold an uncommitted change of a fence row; the pid in the row
+ * may be that of an earlier session. Spares other standbys, which wait for the lock as we
+ * do. */
 #define END_SESSIONS                                                           \
 	"SELECT pg_terminate_backend(a.pid) FROM pg_stat_activity a "          \
 	"JOIN treaty_group g ON g.epoch = $1::int8 "                           \
@@ -26,7 +27,7 @@ int pg_end_sessions(struct remote_link *l, uint64_t epoch)
 	return rc;
 }
 
-/* Who may not see the replicas' state sees at least that there are some. */
+/* A user who may not see the replicas' state still sees that they exist. */
 int pg_copies(struct remote_link *l, enum group_copies *out)
 {
 	struct remote_statement s = {

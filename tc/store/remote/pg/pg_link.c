@@ -9,19 +9,19 @@
 
 /* ---- errors ---- */
 
-/* SQLSTATE by its beginning; the first that fits. */
+/* By SQLSTATE prefix; the first match counts. */
 static const struct {
 	const char *prefix;
 	int err;
 	enum remote_why why;
-	const char *advice; /* what to do; "": the server's words say it */
+	const char *advice; /* appended to the server's message */
 } states[] = {
 	{ "08", E_CLOSED, REMOTE_OTHER, "" },
-	/* It stops, or somebody ended the session. */
+	/* The server is stopping, or the session was terminated. */
 	{ "57P", E_CLOSED, REMOTE_OTHER, "" },
 	{ "25P03", E_CLOSED, REMOTE_OTHER, "" },
 	{ "25P04", E_CLOSED, REMOTE_OTHER, "" },
-	/* It does not know the outcome itself. */
+	/* The server itself does not know the outcome. */
 	{ "40003", E_CLOSED, REMOTE_OTHER, "" },
 	{ "40", E_AGAIN, REMOTE_OTHER, "" }, /* serialization, deadlock */
 	{ "55P03", E_AGAIN, REMOTE_LOCKED, "" },
@@ -41,7 +41,7 @@ static const struct {
 	{ "", E_IO, REMOTE_OTHER, "" },
 };
 
-/* libpq's own words. */
+/* Reports libpq's message. */
 static int lost(struct remote_link *l, const char *doing)
 {
 	return remote_link_refuse(l, E_CLOSED, doing,
@@ -75,7 +75,7 @@ static void on_notice(void *ctx, const PGresult *r)
 		((struct remote_link *)ctx)->warned = true;
 }
 
-/* What the URL says counts more, but for the password. */
+/* The URL overrides these, except for the password. */
 static PGconn *connect_to(const struct remote_place *p)
 {
 	static const char *const names[] = {
@@ -95,20 +95,22 @@ static PGconn *connect_to(const struct remote_place *p)
 		"read-write", p->url,  p->password, NULL,
 	};
 
-	/* A third, so that a host that swallows everything leaves time for the
-	 * next one. */
+	/* A third of the timeout, so that an unresponsive host leaves time for the next
+	 * one. */
 	(void)snprintf(timeout, sizeof timeout, "%llu",
 		       (unsigned long long)(2 + p->timeout_ms / 3000));
 	return PQconnectdbParams(names, values, 1);
 }
 
-/* Whatever database, user or pooler have set:
+/*
+ * Overrides the settings of database, user and pooler:
  *
- *  - A commit waits for its replicas, and no statement is ended behind our back: while
- *    it waits for a replica, that would count as committed, with only a warning.
- *  - Who waits for a row gives up before we do. A session that we gave up would go on
- *    waiting, the next one behind it, until the server takes no more of them.
- *  - Nothing is compiled: for what remote_sql.h has that takes a hundred times as long. */
+ *  - A commit waits for its replicas, and no timeout cancels a statement: a commit that is
+ *    cancelled while it waits for a replica succeeds with only a warning.
+ *  - A lock wait times out before the link does. Otherwise abandoned sessions would queue up
+ *    behind the lock until the server accepts no more connections.
+ *  - JIT is off: it makes these statements a hundred times slower.
+ */
 #define SET_UP                                                                 \
 	"SELECT set_config('search_path', $1::text, false), "                  \
 	"set_config('synchronous_commit', CASE "                               \
@@ -195,7 +197,7 @@ static int send(struct remote_link *l, const struct remote_statement *s)
 				   a->lengths, binary, 1);
 }
 
-/* Until libpq has a result. False: the session is of no use any more. */
+/* Waits until libpq has a result. False: the connection is unusable. */
 static bool await(struct remote_link *l, const char *doing)
 {
 	uint64_t until = now_ms() + l->timeout_ms;
@@ -224,7 +226,8 @@ static bool await(struct remote_link *l, const char *doing)
 		}
 		if (!PQconsumeInput(l->session))
 			break;
-		until = now_ms() + l->timeout_ms; /* what is long takes long */
+		until = now_ms() +
+			l->timeout_ms; /* the timeout is per response part */
 		left = PQflush(l->session);
 	}
 	return true;
@@ -257,7 +260,7 @@ static uint64_t changed(PGresult *r)
 	return n;
 }
 
-/* Take what belongs to one statement. */
+/* Reads the result of one statement. */
 static int take(struct remote_link *l, const char *doing,
 		struct remote_statement *s)
 {
@@ -285,7 +288,7 @@ static int take(struct remote_link *l, const char *doing,
 	return rc;
 }
 
-/* Up to where the next call may begin. */
+/* Reads up to the pipeline's sync point. */
 static int end_pipeline(struct remote_link *l, const char *doing, int rc)
 {
 	ExecStatusType status = PGRES_PIPELINE_ABORTED;

@@ -1,21 +1,8 @@
 #include "tc/store/remote/pg/pg.h"
 #include "tc/store/remote/remote_group.h"
 
-/*
- * What the tables are for
- * -----------------------
- *  treaty_group    one row: who leads, and the last turn. Every turn changes it,
- *                  so it has room for its versions.
- *  treaty_epoch    where each epoch began, and its mark: by that a node sees
- *                  whether turns that it knows are gone.
- *  treaty_turn     what the last turns changed, one value each.
- *  treaty_moved    one row: up to which turn the tables below have it all, and the
- *                  last number of the audit log.
- *  treaty_row, treaty_archive, treaty_history, treaty_audit
- *                  as in the SQLite store. Texts are bytes, since names may have
- *                  any; a line of history is as batch.h writes it.
- *  treaty_node     the nodes, as they say themselves.
- */
+/* tc/store/README.md describes the tables. Every batch updates the row of treaty_group,
+ * so its low fillfactor leaves room for row versions. */
 static const char *const tables[] = {
 	"CREATE TABLE IF NOT EXISTS treaty_group("
 	"one int PRIMARY KEY CHECK (one = 1), format int NOT NULL, "
@@ -63,7 +50,7 @@ static const char *const tables[] = {
 	"'') ON CONFLICT DO NOTHING",
 };
 
-/* Who may use a schema need not be allowed to make one. */
+/* Checks first, because a user who may use a schema need not be allowed to create one. */
 static int make_schema(struct remote_link *l)
 {
 	struct remote_args args = { 0 };

@@ -1,4 +1,4 @@
-/* What PostgreSQL is told; remote_sql.h says what each text is for. */
+/* PostgreSQL's statements; remote_sql.h describes each. */
 #include "tc/store/remote/pg/pg.h"
 
 /* $1: the epoch that this node saw last; how far it went here, and its mark. */
@@ -72,7 +72,7 @@
 	"WHERE (tab, id) > ($1::int8, $2::int8) ORDER BY tab, id "             \
 	"LIMIT $3::int8"
 
-/* The division ends the transaction. */
+/* A division by zero aborts the transaction. */
 #define FENCE                                                                  \
 	"WITH f AS (UPDATE treaty_moved SET turn = $4::int8, "                 \
 	"audit = greatest(audit, $3::int8), pid = pg_backend_pid() "           \
@@ -127,8 +127,8 @@
 	"(SELECT COALESCE(sum(lines), 0)::int8 FROM treaty_archive), "         \
 	"(SELECT count(*) FROM treaty_audit)"
 
-/* With its lock, so that the next one to sweep waits for the end. That is a commit; mostly
- * there is nothing to drop, and it costs none. */
+/* Locks the row, so that the next session that prunes waits for this one. The lock costs
+ * a commit, so it is only taken if there is something to delete. */
 #define SWEEPS(old)                                                            \
 	"CASE WHEN $1::int8 > 0 OR EXISTS(SELECT 1 FROM " old                  \
 	") THEN (SELECT epoch FROM treaty_moved WHERE pid = pg_backend_pid() " \

@@ -1,4 +1,4 @@
-/* What `store` says, read once. */
+/* Parses a PostgreSQL URL in the setting `store`. */
 #include "tc/store/remote/pg/pg.h"
 
 #include <ctype.h>
@@ -50,7 +50,7 @@ static const char *option(const PQconninfoOption *all, const char *name)
 	return all->val ? all->val : "";
 }
 
-/* libpq's words about a bad URL could have a password in them. */
+/* libpq's message about a bad URL could contain a password. */
 static int check(const PQconninfoOption *all, struct buf *error)
 {
 	const char *wrong = NULL;

@@ -78,7 +78,8 @@ static bool is_checkpointed(struct remote_checkpointer *m)
 
 	remote_args_number(&args, m->checkpointed);
 	remote_args_number(&args, 1);
-	if (remote_link_run(&m->link, "looking for its turns", &s, 1) == OK) {
+	if (remote_link_run(&m->link, "checking for pending batches", &s, 1) ==
+	    OK) {
 		checkpointed =
 			s.result.n == 0 || remote_number(&s.result, 0, 0) >
 						   m->base.behind->last_batch;
@@ -118,8 +119,7 @@ static int write_columns(struct remote_checkpointer *m,
 	args = add_statement(&w, sql->forget);
 	remote_args_number(args, reached);
 	remote_args_number(args, m->checkpointed);
-	rc = remote_link_run(&m->link, "moving turns into its tables", w.s,
-			     w.n);
+	rc = remote_link_run(&m->link, "writing a checkpoint", w.s, w.n);
 	m->counted = m->counted && rc == OK;
 	if (rc == OK)
 		count_written(m, f,
@@ -214,7 +214,7 @@ static int checkpoint(struct checkpointer *base)
 		    remote_link_rest(&m->link, PAUSE_MS))
 			break;
 		if (tries++ % COMPLAIN_EVERY == 0)
-			LOG_WARN("the store's tables lag behind; trying again",
+			LOG_WARN("a checkpoint of the store failed; retrying",
 				 LOG_S("error",
 				       rc == E_NOMEM
 					       ? "out of memory"

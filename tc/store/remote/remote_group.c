@@ -14,15 +14,15 @@ int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
 	unsigned long long last = batch, there = has;
 
 	buf_clear(&l->error);
-	buf_printf(
-		&l->error,
-		"%s: turns are missing: %.*s saw turn %llu, and there it "
-		"ends with %llu. Probably a replica was promoted that did not "
-		"have them yet, or a backup was restored. Bring the database "
-		"back that has them. If it is gone for good: what was promised "
-		"in them is not known any more, and to go on all the same start "
-		"treatyd once with --store-accept-loss=%llu",
-		l->place->name, (int)who.len, who.data, last, there, last);
+	buf_printf(&l->error,
+		   "%s: batches are missing: %.*s saw batch %llu, but "
+		   "the store ends at batch %llu. Probably a lagging "
+		   "replica was promoted or a backup was restored. "
+		   "Bring back the database that has them. If it is "
+		   "gone for good, the decisions in them are lost; to "
+		   "continue anyway, start treatyd once with "
+		   "--store-accept-loss=%llu",
+		   l->place->name, (int)who.len, who.data, last, there, last);
 	return E_CORRUPT;
 }
 
@@ -61,7 +61,7 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 	*found = (struct remote_result){ 0 };
 	*state = (struct remote_state){ 0 };
 	remote_args_number(&args, seen.epoch);
-	rc = remote_link_run(l, "looking who leads", &s, 1);
+	rc = remote_link_run(l, "reading the leader", &s, 1);
 	if (l->why == REMOTE_NO_TABLES)
 		return no_tables(l, &seen);
 	if (rc != OK)
@@ -73,8 +73,8 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 	if (remote_number(&s.result, 0, 0) > STORE_REMOTE_FORMAT) {
 		buf_clear(&l->error);
 		buf_printf(&l->error,
-			   "%s: a newer treatyd made its tables; update this "
-			   "one",
+			   "%s: its tables have the schema of a later treatyd "
+			   "release; upgrade this node",
 			   l->place->name);
 		remote_statements_clear(&s, 1);
 		return E_VERSION;
@@ -219,7 +219,7 @@ static int release(struct store_group *base, uint64_t epoch, struct bytes next)
 	remote_args_number(&args, epoch);
 	remote_args_bytes(&args, next);
 	remote_args_number(&args, self(base)->our_mark);
-	return change(self(base), "giving the group up", sql_of(base)->release,
+	return change(self(base), "resigning as leader", sql_of(base)->release,
 		      &args, E_CONFLICT);
 }
 
@@ -236,7 +236,7 @@ static int put_node(struct store_group *base, const struct group_node *node)
 	remote_args_number(&args,
 			   seen > node->seen_batch ? seen : node->seen_batch);
 	remote_args_number(&args, node->lease_ms);
-	return change(self(base), "telling of this node",
+	return change(self(base), "registering this node",
 		      sql_of(base)->put_node, &args, E_IO);
 }
 
@@ -282,7 +282,8 @@ static int drop_witnesses(struct remote_group *g,
 static int check_nodes(struct remote_group *g, uint64_t batch)
 {
 	struct remote_statement s = { .sql = g->place.kind->sql->nodes };
-	int rc = remote_link_run(&g->link, "asking what its nodes saw", &s, 1);
+	int rc = remote_link_run(&g->link, "reading the nodes' last batches",
+				 &s, 1);
 	int witness = rc == OK ? find_witness(&s.result, batch) : -1;
 	struct remote_state now;
 

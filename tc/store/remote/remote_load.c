@@ -18,9 +18,9 @@ static int check_name(struct store_remote *s, struct bytes stored)
 	    bytes_equal(stored, bytes_of(s->coordinator)))
 		return OK;
 	return store_refuse(&s->base, E_INVALID,
-			    "%s: its transactions are those of coordinator "
-			    "%.*s, and this node's name is %s; set coordinator "
-			    "= %.*s on every node of the group",
+			    "%s: it belongs to coordinator %.*s, but this node "
+			    "is configured as %s; set coordinator = %.*s on "
+			    "every node of the cluster",
 			    s->place.name, (int)stored.len, stored.data,
 			    s->coordinator, (int)stored.len, stored.data);
 }
@@ -41,9 +41,10 @@ static int take_over(struct store_remote *s, struct remote_state *state)
 					       bytes_of(s->node), state);
 	}
 	if (rc == E_CONFLICT)
-		return store_refuse(&s->base, rc,
-				    "%s: another coordinator is at work there",
-				    s->place.name);
+		return store_refuse(
+			&s->base, rc,
+			"%s: another coordinator is using this store",
+			s->place.name);
 	return rc == OK ? OK : remote_store_refuse(s, &s->reader.link, rc);
 }
 
@@ -92,7 +93,7 @@ static int enter(struct store_remote *s, struct remote_state *state,
 static int damaged(struct store_remote *s, uint64_t number)
 {
 	return store_refuse(&s->base, E_CORRUPT,
-			    "%s: turn %llu is missing or damaged in its table "
+			    "%s: batch %llu is missing or damaged in the table "
 			    "treaty_turn; restore a backup",
 			    s->place.name, (unsigned long long)number);
 }
@@ -134,7 +135,7 @@ static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 
 		remote_args_number(&args, from);
 		remote_args_number(&args, BATCHES_AT_ONCE);
-		rc = remote_link_run(&s->reader.link, "reading its last turns",
+		rc = remote_link_run(&s->reader.link, "reading pending batches",
 				     &st, 1);
 		if (rc != OK)
 			return remote_store_refuse(s, &s->reader.link, rc);
@@ -322,18 +323,17 @@ static void warn_if_asynchronous(struct store_remote *s)
 
 	if (s->place.kind->copies(&s->reader.link, &copies) == OK &&
 	    copies == COPIES_LATER)
-		LOG_WARN(
-			"no commit of the store waits for a replica: a "
-			"failover may lose what was promised; "
-			"docs/operate/high-availability.md says how to make it wait",
-			LOG_S("store", s->place.name));
+		LOG_WARN("the store's replication is asynchronous, so a "
+			 "database failover may lose acknowledged decisions; "
+			 "see docs/operate/high-availability.md",
+			 LOG_S("store", s->place.name));
 }
 
 static int no_thread(struct store_remote *s)
 {
 	return store_refuse(&s->base, E_NOMEM,
-			    "no thread can be started; look at the limits of "
-			    "this user and service");
+			    "cannot start a thread; check the resource limits "
+			    "of this user and service");
 }
 
 int remote_store_load(struct store *base,

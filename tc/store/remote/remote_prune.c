@@ -88,14 +88,14 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 	const struct store_remote_options *o = m->options;
 	const struct remote_sql *sql = m->link.place->kind->sql;
 	const struct prune_rule rules[] = {
-		{ "dropping what finished long ago", sql->prune_archive,
+		{ "pruning the archive", sql->prune_archive,
 		  &m->archive_from_ms, &m->n_archive, o->archive_max,
 		  o->archive_keep_ms },
-		{ "dropping old stories", sql->prune_stories,
+		{ "pruning the history", sql->prune_stories,
 		  &m->stories_from_ms, &m->n_history, o->history_max,
 		  o->history_keep_ms },
-		{ "dropping old entries of the audit log", sql->prune_audits,
-		  NULL, &m->n_audit, o->audit_max, o->audit_keep_ms },
+		{ "pruning the audit log", sql->prune_audits, NULL, &m->n_audit,
+		  o->audit_max, o->audit_keep_ms },
 	};
 	int rc = count(m);
 

@@ -238,7 +238,7 @@ static int query_within(struct store_remote *s, struct store_inquiry **in,
 		return base->inquiry_again
 			       ? E_AGAIN
 			       : store_refuse(base, E_TIMEOUT,
-					      "%s: it does not answer just now",
+					      "%s: the query timed out",
 					      s->place.name);
 	}
 	return run->rc == OK ? merge_result(s, q, &run->result)

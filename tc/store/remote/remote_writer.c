@@ -32,7 +32,7 @@ static int send_batch(struct remote_writer *w, const struct batch *b,
 	remote_args_number(&args, b->wall_ms);
 	remote_args_number(&args, remote_batch_checksum(b->number, body));
 	remote_args_bytes(&args, body);
-	rc = remote_link_run(&w->link, "writing a turn", &s, 1);
+	rc = remote_link_run(&w->link, "writing a batch", &s, 1);
 	*written = rc == OK && s.result.changed > 0;
 	remote_statements_clear(&s, 1);
 	return w->link.why == REMOTE_FENCED ? OK : rc;
@@ -50,7 +50,7 @@ static int confirm_commit(struct remote_writer *w, uint64_t number)
 	remote_args_number(&args, w->last.epoch);
 	remote_args_number(&args, number);
 	remote_args_number(&args, w->last.mark);
-	rc = remote_link_run(&w->link, "making sure of a turn", &s, 1);
+	rc = remote_link_run(&w->link, "confirming a batch", &s, 1);
 	if (rc == OK && (w->link.warned || s.result.changed == 0))
 		rc = E_CLOSED; /* again */
 	remote_statements_clear(&s, 1);
@@ -64,8 +64,8 @@ static int taken_over(struct remote_writer *w,
 
 	buf_clear(&w->link.error);
 	buf_printf(&w->link.error,
-		   "%s: another coordinator took over (%.*s); epoch %llu is "
-		   "over, and this process has to end",
+		   "%s: another coordinator took over (%.*s); epoch "
+		   "%llu is over",
 		   w->link.place->name, (int)leader.len, leader.data,
 		   (unsigned long long)w->last.epoch);
 	return E_STATE;
@@ -113,7 +113,7 @@ static int write_batch(struct remote_writer *w, const struct batch *b)
 		if (remote_link_rest(&w->link, pause))
 			return E_CLOSED;
 		if (silent >= COMPLAIN_MS && pause > PAUSE_MIN) {
-			LOG_WARN("the store does not take a turn; trying again",
+			LOG_WARN("cannot write a batch to the store; retrying",
 				 LOG_S("error", remote_link_error(&w->link)),
 				 LOG_U("turn", b->number));
 			silent = 0;
@@ -123,7 +123,7 @@ static int write_batch(struct remote_writer *w, const struct batch *b)
 		pause = pause * 2 < PAUSE_MAX ? pause * 2 : PAUSE_MAX;
 	}
 	if (rc == OK && trouble)
-		LOG_INFO("the store takes turns again",
+		LOG_INFO("the store accepts batches again",
 			 LOG_U("turn", b->number));
 	return rc;
 }

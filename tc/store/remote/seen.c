@@ -43,9 +43,10 @@ static int read_file(struct seen *s, const char *path, struct buf *error)
 		return OK;
 	}
 	buf_printf(error,
-		   "%s: it should say which turn of the shared store this node "
-		   "saw last, and is damaged; if you are sure that the store "
-		   "has lost nothing, remove the file",
+		   "%s: this file records the last batch of the store "
+		   "that this node saw, and it is damaged; if you are "
+		   "sure that the store has lost nothing, remove the "
+		   "file",
 		   path);
 	return E_CORRUPT;
 }

@@ -25,7 +25,9 @@ int store_group_open(struct store_group **out, const struct mem *mem,
 	if (rc == OK && kind == STORE_REMOTE)
 		return remote_group_open(out, mem, place, error);
 	if (rc == OK)
-		buf_put_text(error, "store: a file has no group");
+		buf_put_text(error,
+			     "store: a cluster needs a PostgreSQL or MariaDB "
+			     "store, not sqlite");
 	return rc == OK ? E_INVALID : rc;
 }
 

@@ -28,8 +28,8 @@ static int begin(struct store *base, const struct effect *effects, size_t n,
 	if (epoch != s->epoch)
 		return base->failed = store_refuse(
 			       base, E_STATE,
-			       "%s: another coordinator took over (epoch %llu "
-			       "is over); stop this process",
+			       "%s: another coordinator took over; epoch %llu is "
+			       "over",
 			       s->place.name, (unsigned long long)epoch);
 	if (batch_encode(&s->begun, base->mem, &s->sequences, effects, n,
 			 SIZE_MAX) != OK)
@@ -53,9 +53,8 @@ static int end(struct store *base)
 	if (rc == E_TIMEOUT) /* the writer still has the batch */
 		return base->failed = store_refuse(
 			       base, E_IO,
-			       "%s: no answer within store_timeout; whether "
-			       "the last turn is stored is seen when the "
-			       "database answers and it is loaded again",
+			       "%s: no answer within store_timeout; the next load "
+			       "will show whether the last batch was stored",
 			       s->place.name);
 	if (rc != OK)
 		return base->failed =

@@ -214,10 +214,11 @@ int sqlite_load(struct store *base,
 	if (rc == OK && s->options.threaded &&
 	    (checker_plan(s) != OK || sqlite_checkpointer_start(s) != OK ||
 	     store_worker_start(&s->log_writer) != OK))
-		rc = store_refuse(base, E_NOMEM,
-				  "%s: no thread can be started for it; look "
-				  "at the limits of this user and service",
-				  s->path);
+		rc = store_refuse(
+			base, E_NOMEM,
+			"%s: cannot start a thread; check the resource "
+			"limits of this user and service",
+			s->path);
 	if (rc == OK) {
 		*epoch = s->epoch;
 		base->fd = s->log_writer.started ? s->log_writer.fd : -1;

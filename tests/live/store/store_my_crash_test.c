@@ -91,7 +91,7 @@ static void test_a_killed_server_is_waited_for(void **state)
 	(void)sql_ask(servers.mariadb,
 		      "SET GLOBAL innodb_flush_log_at_trx_commit = 2");
 	begin();
-	assert_true(treatyd_says(&l.d, "a loss of power may cost"));
+	assert_true(treatyd_says(&l.d, "batches on a power failure"));
 	run_for(200);
 	assert_int_equal(servers_kill(&servers, "mariadb"), 0);
 	assert_int_equal(servers_again(&servers, "mariadb"), 0);

@@ -304,7 +304,7 @@ static void test_a_store_that_went_backwards_is_refused(void **state)
 	assert_int_equal(treatyd_wait(&l.d), 1);
 	live_print(flag, sizeof flag, "--store-accept-loss=%lld",
 		   (long long)batch);
-	assert_true(treatyd_said(&l.d, "turns are missing"));
+	assert_true(treatyd_said(&l.d, "batches are missing"));
 	assert_true(treatyd_said(&l.d, flag));
 	assert_true(treatyd_start(&l.d, flag, FLAGS));
 	assert_true(treatyd_said(&l.d, "an operator accepted"));

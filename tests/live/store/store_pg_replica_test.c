@@ -98,7 +98,7 @@ static void test_a_replica_without_the_last_turns_is_refused(void **state)
 	(void)state;
 	use_both("part");
 	assert_true(treatyd_start(&l.d, "--store-timeout=3s", NULL));
-	assert_true(treatyd_says(&l.d, "no commit of the store waits"));
+	assert_true(treatyd_says(&l.d, "replication is asynchronous"));
 	load_connect(&l);
 	run_for(100);
 	sql_do(db, "ALTER SYSTEM SET primary_conninfo = ''");
@@ -110,13 +110,13 @@ static void test_a_replica_without_the_last_turns_is_refused(void **state)
 	assert_int_equal(servers_promote(&servers), 0);
 	load_run_out(&l);
 	assert_int_equal(treatyd_wait(&l.d), 1);
-	assert_true(treatyd_said(&l.d, "turns are missing"));
+	assert_true(treatyd_said(&l.d, "batches are missing"));
 	assert_false(treatyd_start(&l.d, NULL));
 	assert_int_equal(treatyd_wait(&l.d), 1);
 	/* Nor does a node that never saw them. */
 	(void)treatyd_start(&other, "--node=other", NULL); /* it stands by */
 	assert_int_equal(treatyd_wait(&other), 1);
-	assert_true(treatyd_said(&other, "turns are missing"));
+	assert_true(treatyd_said(&other, "batches are missing"));
 	assert_false(treatyd_said(&other, "this node saw"));
 	treatyd_remove(&other);
 	db_free(db);

@@ -237,7 +237,7 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 						  BYTES("b"), &epoch),
 				 E_CORRUPT);
 		assert_non_null(
-			strstr(store_group_error(b), "missing: a saw turn"));
+			strstr(store_group_error(b), "missing: a saw batch"));
 	}
 	store_group_close(b);
 	f->options.place.accepted = last.batch;

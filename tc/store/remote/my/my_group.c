@@ -71,7 +71,7 @@ int my_make_tables(struct remote_link *l)
 		struct remote_statement s = { .sql = tables[i],
 					      .args = &format };
 
-		rc = remote_link_run(l, "making its tables", &s, 1);
+		rc = remote_link_run(l, "creating its tables", &s, 1);
 		remote_statements_clear(&s, 1);
 	}
 	return rc;
@@ -140,7 +140,7 @@ int my_copies(struct remote_link *l, enum group_copies *out)
 		       "'Rpl_semi_sync_master_status', "
 		       "'Rpl_semi_sync_source_status', 'Slaves_connected')"
 	};
-	int rc = remote_link_run(l, "looking for its replicas", &s, 1);
+	int rc = remote_link_run(l, "checking its replication", &s, 1);
 
 	if (rc == OK)
 		*out = replication_of(&s.result);
@@ -164,7 +164,8 @@ static void warn_if_not_durable(const struct remote_link *l,
 	else if (binlog && my_number(shown(settings, "sync_binlog")) != 1)
 		set = "sync_binlog = 1";
 	if (set && my_number(shown(status, "wsrep_cluster_size")) < 2)
-		LOG_WARN("a loss of power may cost the store its last turns",
+		LOG_WARN("the database's settings may lose acknowledged "
+			 "batches on a power failure",
 			 LOG_S("store", l->place->name), LOG_S("set", set));
 }
 
@@ -189,8 +190,8 @@ int my_identity(struct remote_link *l, uint64_t *out)
 			 "('server_uid', 'server_uuid', 'log_bin', "
 			 "'sync_binlog', 'innodb_flush_log_at_trx_commit')" },
 	};
-	int rc = remote_link_run(l, "asking which database it is", s,
-				 ARRAY_LEN(s));
+	int rc =
+		remote_link_run(l, "identifying the database", s, ARRAY_LEN(s));
 
 	if (rc == OK) {
 		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));

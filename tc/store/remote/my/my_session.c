@@ -115,7 +115,8 @@ static int check_server(struct remote_link *l, const struct remote_statement *s)
 	if (remote_number(&s[1].result, 0, 1) != 0) {
 		wrong = "it is a replica (read_only)";
 	} else if (galera && !is_on(&s[3])) {
-		wrong = "this node has no cluster";
+		wrong = "this Galera node is not part of a cluster "
+			"(wsrep_ready is off)";
 	} else if (remote_number(&s[1].result, 0, 0) < PACKET_LEAST) {
 		wrong = "its max_allowed_packet is too small";
 		advice = "; SET GLOBAL max_allowed_packet = 16777216, and in "

@@ -34,7 +34,7 @@ int pg_copies(struct remote_link *l, enum group_copies *out)
 		.sql = "SELECT current_setting('synchronous_standby_names') "
 		       "<> '', EXISTS(SELECT 1 FROM pg_stat_replication)"
 	};
-	int rc = remote_link_run(l, "looking for its replicas", &s, 1);
+	int rc = remote_link_run(l, "checking its replication", &s, 1);
 
 	if (rc == OK)
 		*out = remote_number(&s.result, 0, 0)   ? COPIES_AT_ONCE
@@ -49,7 +49,7 @@ int pg_identity(struct remote_link *l, uint64_t *out)
 	struct remote_statement s = {
 		.sql = "SELECT system_identifier FROM pg_control_system()"
 	};
-	int rc = remote_link_run(l, "asking which database it is", &s, 1);
+	int rc = remote_link_run(l, "identifying the database", &s, 1);
 
 	if (rc == OK)
 		*out = remote_number(&s.result, 0, 0);

@@ -73,7 +73,7 @@ static int make_schema(struct remote_link *l)
 	buf_printf(&sql, "CREATE SCHEMA \"%s\"", l->place->schema);
 	make.sql = buf_text(&sql);
 	rc = buf_error(&sql) == OK
-		     ? remote_link_run(l, "making its schema", &make, 1)
+		     ? remote_link_run(l, "creating its schema", &make, 1)
 		     : E_NOMEM;
 	remote_statements_clear(&make, 1);
 	buf_fini(&sql);
@@ -92,7 +92,7 @@ int pg_make_tables(struct remote_link *l)
 		all[i].sql = tables[i];
 	remote_args_number(&format, STORE_REMOTE_FORMAT);
 	all[ARRAY_LEN(tables) - 1].args = &format;
-	rc = remote_link_run(l, "making its tables", all, ARRAY_LEN(tables));
+	rc = remote_link_run(l, "creating its tables", all, ARRAY_LEN(tables));
 	remote_statements_clear(all, ARRAY_LEN(tables));
 	return rc;
 }

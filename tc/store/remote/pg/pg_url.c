@@ -56,9 +56,10 @@ static int check(const PQconninfoOption *all, struct buf *error)
 	const char *wrong = NULL;
 
 	if (!all)
-		wrong = "it is no URL as postgresql://USER@HOST,HOST/DATABASE, "
-			"or has a parameter that libpq does not know; write "
-			"special characters as %XX";
+		wrong = "not a URL of the form "
+			"postgresql://USER@HOST,HOST/DATABASE, or it has a "
+			"parameter that libpq does not know; write special "
+			"characters as %XX";
 	else if (option(all, "password")[0])
 		wrong = "others can read the configuration; put the password "
 			"into a file of its own and name it in "

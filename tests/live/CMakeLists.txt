@@ -100,6 +100,8 @@ endfunction()
 
 live_page(readme_docs README.md 1)
 live_page(first_transaction_docs docs/start/first-transaction.md 10)
+live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
+            ${CMAKE_C_FLAGS})
 live_page(http_docs docs/reference/http-api.md 70)
 
 # What starts the databases of all these.

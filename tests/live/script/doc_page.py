@@ -140,7 +140,8 @@ def run(steps, source, build, variables=None):
         env = {name: value for name, value in os.environ.items()
                if not name.startswith("TREATY_")}
         env.update(TREATY_SERVER="http://127.0.0.1:" + ports[HTTP],
-                   XDG_CONFIG_HOME=folder, TMPDIR=folder, **(variables or {}))
+                   XDG_CONFIG_HOME=folder, TMPDIR=folder)
+        env.update(variables or {})
         shell = subprocess.Popen(
             ["bash", "-c", script], stdin=subprocess.DEVNULL, stdout=out,
             stderr=out, cwd=folder + "/clone", env=env, start_new_session=True)

@@ -8,6 +8,7 @@ void core_config_default(struct core_config *config)
 		.gtx_max = 100 * 1000,
 		.branches_per_gtx_max = 1000,
 		.locks_max = 1000 * 1000,
+		.lock_bytes_max = 256 * 1024 * 1024,
 		.lock_keys_per_branch_max = 10 * 1000,
 		.waiters_max = 10 * 1000,
 		.tombstones_max = 100 * 1000,

@@ -70,7 +70,8 @@ struct core_config {
 
 	size_t gtx_max; /* unfinished transactions */
 	size_t branches_per_gtx_max;
-	size_t locks_max; /* lock keys held in all */
+	size_t locks_max;        /* lock keys held in all */
+	uint64_t lock_bytes_max; /* of the keys of all branches and waiters */
 	size_t lock_keys_per_branch_max;
 	size_t waiters_max; /* lock requests waiting in all */
 	/* Outcomes remembered, and as many with a key; oldest go first */

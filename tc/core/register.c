@@ -15,6 +15,8 @@
 /* Limits count rows. A row may have some constraints, each with a key. */
 #define CONSTRAINTS_PER_ROW 16
 
+#define LOCK_BYTES_FULL "the lock keys in use would exceed lock_bytes_max"
+
 static const char *bad_keys(const struct core *c, const struct request *rq,
 			    int *err)
 {
@@ -37,6 +39,12 @@ static const char *bad_keys(const struct core *c, const struct request *rq,
 	return NULL;
 }
 
+/* The set of the request is pinned already, so it is counted. */
+static bool lock_bytes_fit(const struct core *c)
+{
+	return c->locks.key_bytes <= c->config.lock_bytes_max;
+}
+
 /* Why there is no room for it; NULL if there is. */
 static const char *no_room(const struct core *c, const struct gtx *g,
 			   const struct request *rq, const struct lock_set *set)
@@ -51,6 +59,8 @@ static const char *no_room(const struct core *c, const struct gtx *g,
 		return BRANCH_DATA_FULL;
 	if (!set)
 		return NULL;
+	if (!lock_bytes_fit(c))
+		return LOCK_BYTES_FULL;
 	fresh = lock_set_fresh(set, &c->locks, &g->party);
 	if (held->rows + fresh.rows > max)
 		return "more row locks than locks_max";
@@ -378,10 +388,13 @@ static int conflict(struct core *c, struct gtx *g, const struct request *rq,
 	struct answer a = answer_about(rq, E_CONFLICT, g);
 
 	if (rq->wait_ms > 0 && !block->closing) {
-		if (c->n_waiters < c->config.waiters_max)
+		if (c->n_waiters < c->config.waiters_max && lock_bytes_fit(c))
 			return start_waiting(c, g, rq, set);
 		a.err = E_LIMIT;
-		a.what = "more lock requests wait than lock_waiters_max";
+		a.what =
+			lock_bytes_fit(c)
+				? "more lock requests wait than lock_waiters_max"
+				: LOCK_BYTES_FULL;
 	}
 	name_holder(c, &a, block->by, set->keys[block->key]);
 	if (answer_give(c, &a, 0) != OK)

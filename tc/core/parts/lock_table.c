@@ -88,6 +88,7 @@ static struct lock *pin(struct lock_table *t, struct bytes key)
 		map_insert(&t->by_key, &l->node, hash);
 	}
 	l->pins++;
+	t->key_bytes += l->len;
 	return l;
 }
 
@@ -120,6 +121,7 @@ static void crowd_free(struct lock_crowd *crowd, const struct mem *mem)
 static void unpin(struct lock_table *t, struct lock *l)
 {
 	REQUIRE(l->pins > l->holds);
+	t->key_bytes -= l->len;
 	if (--l->pins > 0)
 		return;
 	crowd_free(l->crowd, t->mem);
@@ -511,6 +513,7 @@ static size_t check_queue(const struct lock *l)
 void lock_table_check(const struct lock_table *t)
 {
 	size_t held = 0, shares = 0, spare = 0;
+	uint64_t key_bytes = 0;
 
 	for (struct map_node *n = map_next(&t->by_key, NULL); n;
 	     n = map_next(&t->by_key, n)) {
@@ -524,7 +527,9 @@ void lock_table_check(const struct lock_table *t)
 			l->holds + mine + check_queue(l) <= l->pins); /* I3 */
 		held += mine + (l->owner != NULL);
 		shares += mine;
+		key_bytes += (uint64_t)l->pins * l->len;
 	}
+	REQUIRE(key_bytes == t->key_bytes);
 	REQUIRE(held == t->held.rows + t->held.constraints); /* I4 */
 	REQUIRE(shares == t->shares.count);                  /* I5 */
 	LIST_EACH(node, &t->spare)

@@ -111,7 +111,8 @@ struct lock_table {
 	struct lock_count
 		held; /* a shared key counts for each of its parties */
 	size_t n_spare;
-	uint64_t marks; /* of sets and searches so far */
+	uint64_t key_bytes; /* of all sets; a key counts once for each */
+	uint64_t marks;     /* of sets and searches so far */
 };
 
 MUST_CHECK int lock_table_init(struct lock_table *t, const struct mem *mem,

@@ -322,6 +322,31 @@ static void test_a_number_of_another_branch_is_refused_while_that_waits(
 	assert_int_equal(err_of(d, first), OK);
 }
 
+static void test_the_bytes_of_lock_keys_are_limited(void **state)
+{
+	static const char *const refused[] = { "d", "a" }; /* free; must wait */
+	struct desk *d = *state;
+	struct bytes t1 = desk_begin(d), t2 = desk_begin(d);
+	uint64_t waiter;
+
+	d->config.lock_bytes_max = 3;
+	assert_int_equal(core_reconfigure(d->core, &d->config), OK);
+	desk_register(d, t1, 1, MODE_AT, "R", "ab");
+	waiter = want(d, t2, "b", 1000);
+	for (size_t i = 0; i < ARRAY_LEN(refused); i++) {
+		const struct reply *r =
+			desk_reply(d, want(d, t2, refused[i], 1000));
+
+		assert_int_equal(r->err, E_LIMIT);
+		assert_non_null(
+			strstr((const char *)r->text.data, "lock_bytes_max"));
+	}
+	/* The waiter was within the limit, and a commit makes room. */
+	desk_ask_end(d, t1, true, 0);
+	assert_int_equal(err_of(d, waiter), OK);
+	assert_int_equal(err_of(d, want(d, t2, "d", 0)), OK);
+}
+
 static void test_limits_of_locks_say_which(void **state)
 {
 	struct desk *d = *state;
@@ -583,6 +608,7 @@ int main(void)
 		T(test_a_repeated_request_keeps_its_place),
 		T(test_a_number_of_another_branch_is_refused_while_that_waits),
 		T(test_limits_of_locks_say_which),
+		T(test_the_bytes_of_lock_keys_are_limited),
 		T(test_a_limit_is_looked_at_again_when_the_wait_ends),
 		T(test_a_failed_branch_gives_its_locks_back),
 		T(test_a_look_after_a_commit_waits_for_the_disk),

@@ -140,6 +140,7 @@ int agent_saga_start(struct treaty *t, const struct agent_saga *s,
 	if (m.business_key.len == 0) {
 		make_key(t, &key);
 		m.business_key = buf_bytes(&key);
+		m.generated_key = true;
 	}
 	rc = buf_error(&key) == OK
 		     ? start(t, &m, out, detail)

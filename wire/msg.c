@@ -70,6 +70,7 @@ static const struct field fields[] = {
 	[56] = { KIND_BYTES, offsetof(struct msg, message_key) },
 	[57] = { KIND_U64, offsetof(struct msg, application_data_max) },
 	[58] = { KIND_BYTES, offsetof(struct msg, leader) },
+	[59] = { KIND_FLAG, offsetof(struct msg, generated_key) },
 };
 
 static const char *const names[] = {

@@ -7,6 +7,7 @@
 #include "tc/core/model.h"
 #include "tc/core/operate.h"
 #include "tc/core/phase_two.h"
+#include "tc/core/recall.h"
 #include "tc/core/register.h"
 
 /*
@@ -27,6 +28,7 @@ static void init_lists(struct core *c)
 	list_init(&c->answers);
 	list_init(&c->refused);
 	list_init(&c->parked);
+	list_init(&c->recalls.waiting);
 	list_init(&c->orphans);
 	list_init(&c->dead_gtxs);
 	list_init(&c->dead_branches);
@@ -175,6 +177,7 @@ static void free_all(struct core *c)
 		mem_free(c->mem, p->rq);
 		mem_free(c->mem, p);
 	}
+	recalls_fini(c);
 	free_gtxs(c);
 	model_sweep(c);
 }
@@ -209,6 +212,7 @@ int core_reconfigure(struct core *c, const struct core_config *config)
 	fresh.coordinator = c->config.coordinator;
 	fresh.seed = c->config.seed;
 	fresh.first_id = c->config.first_id;
+	fresh.recall = c->config.recall;
 	if (core_config_check(&fresh) != OK)
 		return E_INVALID;
 	c->config = fresh;
@@ -288,7 +292,7 @@ static int unit_sagas(struct core *c)
 static int (*const units[])(struct core *) = {
 	unit_promise, unit_ids,   unit_parked, unit_grant,
 	unit_timer,   unit_sagas, unit_silent, unit_refused,
-	unit_answer,  unit_send,  unit_tombs,
+	unit_answer,  unit_send,  unit_tombs,  unit_recall,
 };
 
 /* True if something was done; false with c->retry_ms set on no memory. */
@@ -335,6 +339,7 @@ static void handle_peer_gone(struct core *c, uint64_t id)
 
 	REQUIRE(!peer_is_url(id));
 	parked_of_peer(c, id);
+	recalls_of_peer(c, id);
 	if (!p)
 		return;
 	waiters_of_peer(c, p);
@@ -372,6 +377,8 @@ static int handle(struct core *c, const struct event *event)
 		return handle_told(c, &event->told);
 	case EV_HAND_OVER:
 		return handle_hand_over(c);
+	case EV_RECALLED:
+		return handle_recalled(c, &event->recalled);
 	default:
 		REQUIRE(event->type == EV_TIME); /* no other is left */
 		return E_INVALID;
@@ -445,5 +452,7 @@ uint64_t core_deadline(const struct core *c)
 		return UINT64_MAX;
 	if (first && first->due < due)
 		due = first->due;
+	if (recall_due(c) < due)
+		due = recall_due(c);
 	return c->retry_ms ? c->retry_ms : due;
 }

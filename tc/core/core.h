@@ -76,6 +76,8 @@ struct core_config {
 	size_t waiters_max; /* lock requests waiting in all */
 	/* Outcomes remembered, and as many with a key; oldest go first */
 	size_t tombstones_max;
+	/* The host answers core_recalls(), and callers' keys become key rows. */
+	bool recall;
 	size_t peers_max;
 	size_t text_max; /* name, resource, error …, bytes */
 	size_t application_data_max;
@@ -148,6 +150,28 @@ struct row {
 	struct bytes name; /* transaction name, or resource of a branch */
 	struct bytes body;
 };
+
+/*
+ * A key row: a caller's key whose tombstone was evicted. .id is the transaction, .gtx a hash
+ * of the key, and .body a tombstone record with that one key. The store keeps it in a table
+ * of its own, and never loads it. In a batch it is a put of the tombstone, with a name, and
+ * the tombstone's FX_DELETE follows in the same step; so version 0.2.0 can replay the batch.
+ */
+static inline struct row row_of_key(uint64_t number, uint64_t hash,
+				    struct bytes body)
+{
+	return (struct row){ .table = ROW_TOMBSTONE,
+			     .id = number,
+			     .gtx = hash,
+			     .name = BYTES("key"),
+			     .body = body };
+}
+
+static inline bool row_is_key(const struct row *row)
+{
+	return row->table == ROW_TOMBSTONE &&
+	       bytes_equal(row->name, BYTES("key"));
+}
 
 /* ---- commands: phase two, and what else participants are told ---- */
 
@@ -241,6 +265,7 @@ enum event_type {
 	/* Another coordinator goes on with the store: it shall have what is only
 	 * in memory, too. Nothing but EV_STORED comes after it. */
 	EV_HAND_OVER,
+	EV_RECALLED, /* the store's answer to one of core_recalls() */
 	EV_TYPES, /* how many */
 };
 
@@ -254,6 +279,23 @@ struct core_start {
 	/* Where the store is: the same as long as nobody can have put an older
 	 * copy of it there. 0: not known, so nobody has. */
 	uint64_t place;
+	bool has_keys; /* the store has key rows */
+};
+
+/* A question to the store, about what is not in memory (recall.h). */
+struct recall {
+	uint64_t id;
+	uint64_t gtx;     /* its archive record; 0: none */
+	uint64_t keys[2]; /* the key rows with this .gtx; 0: none */
+};
+
+struct recalled {
+	uint64_t id; /* the question's */
+	int err;     /* not OK: the store cannot answer */
+	/* FX_ARCHIVE (only .gtx, .status and .mark count) and FX_PUT of key rows. All
+	 * that match and were durable when the question was taken; others are ignored. */
+	const struct effect *found;
+	size_t n_found;
 };
 
 /* Since when it hangs: if that is another time now, it was not told of. */
@@ -277,6 +319,7 @@ struct event {
 		struct branch_done done; /* BRANCH_DONE */
 		uint64_t seq;            /* STORED */
 		struct hung_told told;   /* TOLD */
+		struct recalled recalled; /* RECALLED */
 	};
 };
 
@@ -396,8 +439,12 @@ MUST_CHECK int core_step(struct core *c, const struct event *event,
 /* When EV_TIME is next wanted, on the clock of now_ms; UINT64_MAX: never. */
 uint64_t core_deadline(const struct core *c);
 
+/* The oldest questions that requests are waiting for, at most `max`; returns how many. Each
+ * is listed until EV_RECALLED answers it, or its request is refused after three seconds. */
+size_t core_recalls(const struct core *c, struct recall *out, size_t max);
+
 /* Take limits and times from a new configuration; what exists already stays
- * even above a lowered limit. .coordinator, .seed, .first_id are ignored. */
+ * even above a lowered limit. .coordinator, .seed, .first_id and .recall are ignored. */
 MUST_CHECK int core_reconfigure(struct core *c,
 				const struct core_config *config);
 

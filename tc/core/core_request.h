@@ -245,6 +245,8 @@ struct request {
 	 * is), until that was rolled back. */
 	struct bytes version;
 	struct bytes business_key;
+	/* SAGA_START: libtreaty made that key up, for its own retries. */
+	bool generated_key;
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;
@@ -291,6 +293,13 @@ static inline bool request_is_deferred(const struct request *rq)
 	       rq->xid.len == 0 && rq->business_key.len > 0;
 }
 
+/* Its key is not a caller's, and so is kept in memory only. */
+static inline bool request_key_is_generated(const struct request *rq)
+{
+	return request_is_deferred(rq) ||
+	       (rq->type == RQ_SAGA_START && rq->generated_key);
+}
+
 /* There may be one more transaction afterwards. */
 static inline bool request_begins(const struct request *rq)
 {
@@ -313,7 +322,8 @@ static inline bool request_begins(const struct request *rq)
  *   E_TIMEOUT     locks: waited as long as asked; holder as above
  *   E_LIMIT       a limit of the configuration; .text names it
  *   E_INVALID     .text says what is wrong with the request
- *   E_CLOSED      the store failed or the coordinator is stopping
+ *   E_CLOSED      ask again: the store failed or did not answer a lookup, or the
+ *                 coordinator is stopping
  */
 struct reply {
 	uint64_t peer;

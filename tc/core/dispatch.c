@@ -4,6 +4,7 @@
 #include "tc/core/decide.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
+#include "tc/core/recall.h"
 #include "tc/core/register.h"
 #include "tc/core/request.h"
 #include "tc/core/request_key.h"
@@ -137,6 +138,7 @@ static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 		.call_timeout_ms = rq->call_timeout_ms,
 		.engine = rq->engine,
 		.way = GTX_BEGIN,
+		.generated_key = request_key_is_generated(rq),
 	};
 	int rc = gtx_new(out, c, c->ids.next, &r);
 
@@ -508,7 +510,7 @@ static struct bytes saga_who_answers(struct core *c, const struct request *rq)
 			 (const char *)p->application.data);
 }
 
-int handle_request(struct core *c, const struct request *rq)
+static int route_request(struct core *c, const struct request *rq)
 {
 	struct request named;
 
@@ -524,4 +526,9 @@ int handle_request(struct core *c, const struct request *rq)
 		return request_deny(c, rq, E_INVALID,
 				    "this request does not support a dry run");
 	return handle_plain(c, rq);
+}
+
+int handle_request(struct core *c, const struct request *rq)
+{
+	return recall_around(c, rq, route_request);
 }

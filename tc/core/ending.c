@@ -184,8 +184,11 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 		return E_NOMEM;
 	}
 	out->tomb->keys.request = request_key_left(g, status);
-	row_put_tombstone(c, g->party.number, status, out->mark,
-			  &out->tomb->keys, out->tomb->answers, forced);
+	out->tomb->generated_key = g->generated_key;
+	out->tomb->number = g->party.number;
+	out->tomb->status = status;
+	out->tomb->mark = out->mark;
+	row_put_tombstone(c, out->tomb, forced);
 	LIST_EACH(node, &g->branches) {
 		struct branch *b = CONTAINER_OF(node, struct branch, of_gtx);
 
@@ -222,9 +225,7 @@ void ending_commit(struct core *c, struct gtx *g, struct ending *e)
 {
 	struct tomb *tomb = e->tomb;
 
-	tomb->number = g->party.number;
-	tomb->status = e->status;
-	tomb->mark = e->mark;
+	tomb->rows_seq = row_seq(c);
 	tomb->seq = g->decision.seq;
 	tomb->lazy = g->kind == KIND_SAGA && e->lazy;
 	request_key_ending(c, g, tomb);
@@ -238,22 +239,4 @@ void ending_commit(struct core *c, struct gtx *g, struct ending *e)
 	     g->has_keys && n != &g->branches; n = n->next)
 		phase_two_leave(c, CONTAINER_OF(n, struct branch, of_gtx));
 	gtx_bury(c, g);
-}
-
-int unit_tombs(struct core *c)
-{
-	struct tomb *tomb =
-		tombs_surplus(&c->tombs, c->config.tombstones_max, c->now_ms);
-	struct tomb_keys keys;
-
-	if (!tomb)
-		return 0;
-	row_delete_tombstone(c, tomb->number);
-	if (!fx_ok(&c->fx))
-		return E_NOMEM;
-	keys = tomb->keys;
-	tombs_remove(&c->tombs, tomb);
-	saga_keys_drop(&c->keys, keys.business);
-	saga_keys_drop(&c->keys, keys.request);
-	return 1;
 }

@@ -36,7 +36,5 @@ MUST_CHECK int ending_stage(struct core *c, struct gtx *g,
 			    const struct ender *by, struct ending *out);
 void ending_discard(struct core *c, struct gtx *g, struct ending *e);
 void ending_commit(struct core *c, struct gtx *g, struct ending *e);
-/* Tombstones beyond their number or age. */
-MUST_CHECK int unit_tombs(struct core *c);
 
 #endif

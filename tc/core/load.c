@@ -295,6 +295,7 @@ static int load_tombstone(struct core *c, const struct row *row)
 	tomb->number = row->id;
 	tomb->status = r.status;
 	tomb->mark = r.mark;
+	tomb->generated_key = r.generated_key;
 	if (model_dup(&tomb->answers, c->mem, r.answers) != OK ||
 	    load_keys(c, &r, tomb) != OK) {
 		saga_keys_drop(&c->keys, tomb->keys.business);
@@ -508,6 +509,7 @@ int handle_ready(struct core *c, const struct core_start *start)
 			return E_CORRUPT;
 		resume(c, g);
 	}
+	c->recalls.store_has_keys = c->config.recall && start->has_keys;
 	for (int i = 0; i < TOMB_LINES; i++)
 		LIST_EACH(node, &c->tombs.by_age[i])
 			CONTAINER_OF(node, struct tomb, by_age)->expires_ms =

@@ -115,6 +115,7 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	c->n_timers++;
 	g->status = r->status;
 	g->kind = r->kind;
+	g->generated_key = r->generated_key;
 	g->ordered = r->ordered;
 	g->timeout_ms = r->timeout_ms;
 	g->began_ms = c->now_ms;
@@ -574,6 +575,13 @@ static size_t texts_len(const struct request *rq, size_t n_keys)
 	for (size_t i = 0; i < n_keys; i++)
 		len += rq->lock_keys[i].len;
 	return len;
+}
+
+size_t request_size(const struct request *rq)
+{
+	return sizeof *rq + rq->n_lock_keys * sizeof *rq->lock_keys +
+	       rq->n_schedule * sizeof *rq->schedule_ms +
+	       texts_len(rq, rq->n_lock_keys);
 }
 
 struct request *request_dup(const struct mem *mem, const struct request *rq,

@@ -11,7 +11,7 @@
  *   is decided            decide.h: also where a commit gives up row locks
  *   is carried out        phase_two.h; job.h: who is told, and when again
  *   ends                  ending.h
- *   is answered           answer.h
+ *   is answered           answer.h; recall.h: when only the store still knows it
  *   is operated on        operation.h: revisions, audit; operate.h: each action
  *   differs by kind       kind.h; message.h, and sagas/ for both kinds of saga
  *   is stored, comes back rows.h, load.h, request_key.h
@@ -118,6 +118,7 @@ struct gtx {
 	bool started;          /* the decision is durable: phase two runs */
 	bool told;             /* whoever wants to know that it hangs */
 	bool has_keys;         /* of deliveries */
+	bool generated_key;    /* request_key_is_generated() */
 	uint64_t hung_wall_ms; /* since then; 0: it does not, or not known */
 	/* 0: not yet. Of an engine's saga: since others have to end it. */
 	uint64_t decided_wall_ms;
@@ -214,6 +215,19 @@ struct parked {
 	struct request *rq; /* owned */
 };
 
+/* Requests that wait for a lookup in the store (recall.h). */
+struct recalls {
+	struct list waiting;
+	size_t n, size;
+	uint64_t last_id;
+	bool store_has_keys;
+	/* Of the request that is being handled */
+	struct recall question;
+	const struct recalled *answer; /* NULL: not asked yet */
+	struct tomb tomb;              /* made of the answer */
+	struct saga_key key;
+};
+
 /* What the rows say of numbers; 0: no such row. */
 struct loaded {
 	uint64_t first;
@@ -255,6 +269,7 @@ struct core {
 	struct peers peers;
 	struct tombs tombs;
 	struct saga_keys keys; /* request keys and business keys */
+	struct recalls recalls;
 	struct topics topics;
 	struct key_lines lines; /* of deliveries */
 	uint64_t turns;         /* given to transactions and deliveries */
@@ -382,6 +397,9 @@ void branch_becomes(struct core *c, struct branch *b, enum branch_status next);
 /* A copy that owns what it points at, freed by mem_free(). NULL: no memory. */
 struct request *request_dup(const struct mem *mem, const struct request *rq,
 			    bool with_keys);
+
+/* The size of such a copy with its keys, in bytes. */
+size_t request_size(const struct request *rq);
 
 /* Take a finished transaction out of everything; freed at the next step. */
 void gtx_bury(struct core *c, struct gtx *g);

@@ -2,6 +2,7 @@
 
 #include "base/xid.h"
 #include "tc/core/answer.h"
+#include "tc/core/recall.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
 
@@ -42,8 +43,10 @@ static int answer_forced(struct core *c, const struct answer *a,
 	int rc;
 
 	if (tomb->lazy && seq > c->stored) {
-		row_put_tombstone(c, tomb->number, tomb->status, tomb->mark,
-				  &tomb->keys, tomb->answers, true);
+		if (tomb->leaving) /* its row must not come back */
+			row_delete_tombstone(c, tomb->number, true);
+		else
+			row_put_tombstone(c, tomb, true);
 		seq = row_seq(c);
 	}
 	rc = fx_ok(&c->fx) ? answer_give(c, a, seq) : E_NOMEM;
@@ -129,7 +132,7 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 		*out = rc == KIND_PASS ? g : NULL;
 		return *out ? OK : rc;
 	}
-	tomb = tombs_find(&c->tombs, number);
+	tomb = recall_tomb(c, number);
 	if (tomb)
 		return answer_from_tomb(c, rq, tomb);
 	a.gtx = number;

@@ -1,6 +1,7 @@
 #include "tc/core/request_key.h"
 
 #include "tc/core/answer.h"
+#include "tc/core/recall.h"
 #include "tc/core/request.h"
 
 static const uint8_t marks[] = {
@@ -47,9 +48,8 @@ int request_key_known(struct core *c, const struct request *rq,
 	if (key.len == 0)
 		return OK;
 	rc = marked(c, kind, name, &name);
-	if (rc == OK)
-		*out = saga_keys_find(&c->keys, name, key);
-	return rc;
+	return rc == OK ? recall_key(c, rq, RECALL_REQUEST_KEY, name, key, out)
+			: rc;
 }
 
 bool request_key_fits(const struct request *rq, const struct saga_key *key)
@@ -78,8 +78,7 @@ int request_key_answer(struct core *c, const struct request *rq,
 	if (!request_key_fits(rq, key))
 		return request_key_refuse(c, rq, key);
 	if (!g)
-		return answer_from_tomb(c, rq,
-					tombs_find(&c->tombs, key->number));
+		return answer_from_tomb(c, rq, recall_tomb(c, key->number));
 	a = answer_about(rq, OK, g);
 	a.existed = true;
 	return answer_give(c, &a, answer_rests_on(c, g));

@@ -10,7 +10,7 @@
  *  - The key of a message is known together with the message's name, that of a
  *    transaction or a saga together with the application.
  *  - It lives as long as what it began, and then as long as the tombstone tells
- *    how that ended. Only a saga's stays if it was rolled back: of the others
+ *    how that ended, or its key row (recall.h). Only a saga's stays if it was rolled back: of the others
  *    nothing was done, and they may be begun again.
  *  - It is as durable as what it began: BEGIN has no row, the first branch does.
  *  - With another content (request.content) it is refused: E_CONFLICT.
@@ -22,7 +22,8 @@
 
 #include "tc/core/model.h"
 
-/* What this BEGIN or SAGA_START was given before, or NULL. E_NOMEM. */
+/* What this BEGIN or SAGA_START was given before, or NULL. E_NOMEM; E_AGAIN of
+ * recall_key(). */
 MUST_CHECK int request_key_known(struct core *c, const struct request *rq,
 				 const struct saga_key **out);
 /* Is what it is given with now the same? Unknown content is. */

@@ -46,6 +46,7 @@ struct gtx_record gtx_record(const struct gtx *g)
 		.trace = *g->trace,
 		.hung_wall_ms = g->hung_wall_ms,
 		.told = g->told,
+		.generated_key = g->generated_key,
 		.stopped = g->stopped,
 	};
 
@@ -167,14 +168,13 @@ void row_delete_branch(struct core *c, const struct branch *b)
 	row_delete(c, ROW_BRANCH, b->id);
 }
 
-void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
-		       enum end_mark mark, const struct tomb_keys *keys,
-		       struct bytes answers, bool forced)
+void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 {
-	struct tombstone_record r = { .status = status,
+	struct tombstone_record r = { .status = tomb->status,
 				      .ended_wall_ms = c->wall_ms,
-				      .mark = mark,
-				      .answers = answers };
+				      .mark = tomb->mark,
+				      .answers = tomb->answers };
+	const struct tomb_keys *keys = &tomb->keys;
 	const struct saga_key *request = keys->request;
 	const struct saga_key *first =
 		keys->business ? keys->business : request;
@@ -184,6 +184,7 @@ void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
 	if (first) {
 		r.machine = first->name;
 		r.business_key = first->key;
+		r.generated_key = tomb->generated_key;
 	}
 	if (request && request != first) {
 		r.request_name = request->name;
@@ -193,14 +194,18 @@ void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
 		r.content = request->content;
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_tombstone(&body, &r);
-	row = row_put(c, ROW_TOMBSTONE, number, fx_take(&c->fx, &body), forced);
-	row->gtx = number;
-	row->status = (int)status;
+	row = row_put(c, ROW_TOMBSTONE, tomb->number, fx_take(&c->fx, &body), forced);
+	row->gtx = tomb->number;
+	row->status = (int)tomb->status;
 }
 
-void row_delete_tombstone(struct core *c, uint64_t number)
+void row_delete_tombstone(struct core *c, uint64_t number, bool forced)
 {
-	row_delete(c, ROW_TOMBSTONE, number);
+	struct effect *e = fx_add(&c->fx, FX_DELETE);
+
+	e->forced = forced;
+	e->row.table = ROW_TOMBSTONE;
+	e->row.id = number;
 }
 
 static void put_number(struct core *c, uint64_t which, uint64_t number)

@@ -22,10 +22,8 @@ int branch_row_status(const struct branch *b);
 void row_put_branch(struct core *c, const struct branch *b, const struct gtx *g,
 		    const struct branch_record *r, bool forced);
 void row_delete_branch(struct core *c, const struct branch *b);
-void row_put_tombstone(struct core *c, uint64_t number, enum gtx_status status,
-		       enum end_mark mark, const struct tomb_keys *keys,
-		       struct bytes answers, bool forced);
-void row_delete_tombstone(struct core *c, uint64_t number);
+void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced);
+void row_delete_tombstone(struct core *c, uint64_t number, bool forced);
 /* Forced. */
 void row_put_topic(struct core *c, uint64_t id, const struct topic_record *r);
 void row_delete_topic(struct core *c, uint64_t id);

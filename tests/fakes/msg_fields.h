@@ -33,7 +33,7 @@
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
-			&(m)->compensation, &(m)->signs                        \
+			&(m)->compensation, &(m)->signs, &(m)->generated_key   \
 	}
 #define MSG_N_NUMBERS 22
 #define MSG_N_TEXTS   27

@@ -25,6 +25,7 @@ enum gtx_tag {
 	GTX_TURN = 25,
 	GTX_ENGINE = 26,
 	GTX_WAY = 27,
+	GTX_GENERATED = 28,
 };
 
 enum branch_tag {
@@ -68,6 +69,7 @@ enum tombstone_tag {
 	TOMB_REQUEST_NAME = 7,
 	TOMB_REQUEST_KEY = 8,
 	TOMB_CONTENT = 9,
+	TOMB_GENERATED = 10,
 };
 
 enum saga_tag {
@@ -148,6 +150,7 @@ static const struct member of_gtx[] = {
 	[GTX_CONTENT] = { NUMBER, AT(content), UINT64_MAX },
 	[GTX_TURN] = { NUMBER, AT(turn), INT64_MAX },
 	[GTX_ENGINE] = { TEXT, AT(engine), 0 },
+	[GTX_GENERATED] = { FLAG, AT(generated_key), 1 },
 	[GTX_WAY] = { CHOICE, AT(way), GTX_STATUSES - 1 },
 };
 #undef AT
@@ -191,6 +194,7 @@ static const struct member of_tombstone[] = {
 	[TOMB_REQUEST_NAME] = { TEXT, AT(request_name), 0 },
 	[TOMB_REQUEST_KEY] = { TEXT, AT(request_key), 0 },
 	[TOMB_CONTENT] = { NUMBER, AT(content), UINT64_MAX },
+	[TOMB_GENERATED] = { FLAG, AT(generated_key), 1 },
 };
 #undef AT
 

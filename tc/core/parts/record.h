@@ -44,6 +44,7 @@ struct gtx_record {
 	struct bytes business_key; /* of a message */
 	struct bytes request_key;  /* of others; see request_key.h */
 	uint64_t content;          /* and with what it was given */
+	bool generated_key;        /* by libtreaty, not by the caller */
 	struct trace trace;
 	uint64_t hung_wall_ms; /* since then; 0: it does not hang */
 	bool told;             /* of that, whoever wants to know it */
@@ -95,7 +96,8 @@ struct tombstone_record {
 	/* … which stands here if there are both. */
 	struct bytes request_name;
 	struct bytes request_key;
-	uint64_t content; /* the request's */
+	uint64_t content;   /* the request's */
+	bool generated_key; /* by libtreaty, not by the caller */
 	enum end_mark mark;
 	struct bytes answers; /* to steps of a saga (tc/saga/saga.h) */
 };

@@ -47,9 +47,13 @@ struct tomb *tombs_find(const struct tombs *t, uint64_t number)
 
 static enum tomb_line line_of(const struct tomb *tomb)
 {
-	bool kept = tomb->keys.business || tomb->keys.request ||
+	/* A deferred begin is not repeated after its commit. */
+	bool kept = tomb->keys.business ||
+		    (tomb->keys.request && !tomb->generated_key) ||
 		    tomb->mark != END_CONFIRMED;
 
+	if (tomb->leaving)
+		return TOMBS_LEAVING;
 	return kept ? TOMBS_KEYED : TOMBS_PLAIN;
 }
 
@@ -76,7 +80,7 @@ void tombs_remove(struct tombs *t, struct tomb *tomb)
 static struct tomb *find_surplus(const struct tombs *t, size_t max,
 				 uint64_t now_ms)
 {
-	for (int i = 0; i < TOMB_LINES; i++) {
+	for (int i = 0; i < TOMBS_LEAVING; i++) {
 		struct tomb *first = oldest(t, i);
 
 		if (first && (t->n[i] > max || first->expires_ms <= now_ms))
@@ -100,13 +104,45 @@ struct tomb *tombs_surplus(struct tombs *t, size_t max, uint64_t now_ms)
 	return tomb;
 }
 
+void tombs_leave(struct tombs *t, struct tomb *tomb, uint64_t seq)
+{
+	list_remove(&tomb->by_age);
+	t->n[line_of(tomb)]--;
+	tomb->leaving = true;
+	tomb->rows_seq = seq;
+	list_append(&t->by_age[TOMBS_LEAVING], &tomb->by_age);
+	t->n[TOMBS_LEAVING]++;
+}
+
+struct tomb *tombs_leaving(const struct tombs *t)
+{
+	return oldest(t, TOMBS_LEAVING);
+}
+
+/* UINT64_MAX: nothing has to be forced. */
+static uint64_t leaving_due(const struct tombs *t)
+{
+	const struct tomb *first = tombs_leaving(t);
+
+	return first && first->rows_seq > t->forced_seq ? first->expires_ms
+							: UINT64_MAX;
+}
+
+bool tombs_leave_late(const struct tombs *t, size_t max, uint64_t now_ms)
+{
+	uint64_t due = leaving_due(t);
+
+	return due != UINT64_MAX &&
+	       (due <= now_ms || t->n[TOMBS_LEAVING] >= max);
+}
+
 uint64_t tombs_due(const struct tombs *t)
 {
-	uint64_t due = UINT64_MAX;
+	uint64_t due = leaving_due(t);
 
 	if (t->waits)
 		return t->portion_ms;
-	for (int i = 0; i < TOMB_LINES; i++)
+	for (int i = 0; i < TOMBS_LEAVING; i++)
 		if (oldest(t, i) && oldest(t, i)->expires_ms < due)
 			due = oldest(t, i)->expires_ms;
 	return due;

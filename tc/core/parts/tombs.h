@@ -12,6 +12,9 @@
  * They go in portions, so that nobody waits for them: some at a time, and one
  * for each new one.
  *
+ * An evicted one stays in a third line, and is still found, until the store has what
+ * replaces it (tc/core/recall.h).
+ *
  * Pure. One owner at a time.
  */
 
@@ -36,12 +39,15 @@ struct tomb {
 	enum end_mark mark;
 	uint64_t seq; /* of the row that it rests on; 0: on none */
 	bool lazy;    /* nothing forces that row: it must be put once more */
+	bool generated_key; /* request_key_is_generated() */
+	bool leaving;       /* evicted: its row is deleted */
+	uint64_t rows_seq;  /* of its end; when leaving, of its eviction */
 	struct tomb_keys keys;
 	struct bytes answers; /* of a saga (saga_answers()), or empty; owned */
 	uint64_t expires_ms;
 };
 
-enum tomb_line { TOMBS_PLAIN, TOMBS_KEYED, TOMB_LINES };
+enum tomb_line { TOMBS_PLAIN, TOMBS_KEYED, TOMBS_LEAVING, TOMB_LINES };
 
 struct tombs {
 	const struct mem *mem;
@@ -52,6 +58,7 @@ struct tombs {
 	size_t may_go;       /* so many before the next portion */
 	uint64_t portion_ms; /* when that comes */
 	bool waits;          /* some are left for it */
+	uint64_t forced_seq; /* the caller's: evictions up to it are forced */
 };
 
 MUST_CHECK int tombs_init(struct tombs *t, const struct mem *mem,
@@ -65,6 +72,12 @@ void tombs_remove(struct tombs *t, struct tomb *tomb); /* and free */
 /* One that is more than `max` of its line, or whose time is over, to be removed
  * now; or NULL. */
 struct tomb *tombs_surplus(struct tombs *t, size_t max, uint64_t now_ms);
+/* Moves it to TOMBS_LEAVING. */
+void tombs_leave(struct tombs *t, struct tomb *tomb, uint64_t seq);
+/* The first of that line, or NULL. */
+struct tomb *tombs_leaving(const struct tombs *t);
+/* Its eviction is not forced, though its time is over or `max` are leaving. */
+bool tombs_leave_late(const struct tombs *t, size_t max, uint64_t now_ms);
 /* When there may be another one; UINT64_MAX: there is none. */
 uint64_t tombs_due(const struct tombs *t);
 size_t tombs_count(const struct tombs *t);

@@ -5,6 +5,7 @@
 #include "tc/core/branch_ask.h"
 #include "tc/core/config.h"
 #include "tc/core/operation.h"
+#include "tc/core/recall.h"
 #include "tc/core/request.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
@@ -121,8 +122,7 @@ static int answer_known(struct core *c, const struct request *rq,
 	struct answer a;
 
 	if (!g)
-		return answer_from_tomb(c, rq,
-					tombs_find(&c->tombs, key->number));
+		return answer_from_tomb(c, rq, recall_tomb(c, key->number));
 	if (rq->own_only && p && !bytes_equal(p->application, g->application))
 		return request_deny(c, rq, E_DENIED,
 				    "another application's run has this "
@@ -132,13 +132,15 @@ static int answer_known(struct core *c, const struct request *rq,
 	return answer_now(c, rq, g, a);
 }
 
-static const struct saga_key *known_key(const struct core *c,
-					const struct request *rq,
-					struct bytes machine)
+/* As recall_key(). */
+static int known_key(struct core *c, const struct request *rq,
+		     struct bytes machine, const struct saga_key **out)
 {
+	*out = NULL;
 	if (rq->business_key.len == 0)
-		return NULL;
-	return saga_keys_find(&c->keys, machine, rq->business_key);
+		return OK;
+	return recall_key(c, rq, RECALL_BUSINESS_KEY, machine, rq->business_key,
+			  out);
 }
 
 struct begin { /* a run that is staged */
@@ -176,6 +178,7 @@ static int stage_objects(struct core *c, const struct request *rq,
 		.trace = gtx_trace(rq),
 		.timeout_ms = rq->timeout_ms,
 		.began_wall_ms = c->wall_ms,
+		.generated_key = request_key_is_generated(rq),
 	};
 	struct gtx *g;
 	int rc = gtx_new(&g, c, c->ids.next, &r);
@@ -298,11 +301,11 @@ static int begin_own(struct core *c, const struct request *rq)
 	if (rc != OK)
 		return E_NOMEM;
 	b.machine->added_wall_ms = c->wall_ms;
-	key = known_key(c, rq, saga_def_name(b.machine->def));
-	if (!key)
+	rc = known_key(c, rq, saga_def_name(b.machine->def), &key);
+	if (rc == OK && !key)
 		return begin(c, rq, &b);
 	machine_free(&c->sagas->machines, b.machine);
-	return answer_known(c, rq, key);
+	return rc == OK ? answer_known(c, rq, key) : rc;
 }
 
 int handle_saga_start(struct core *c, const struct request *rq)
@@ -323,9 +326,9 @@ int handle_saga_start(struct core *c, const struct request *rq)
 	if (key && !request_key_fits(rq, key))
 		return request_key_refuse(c, rq, key);
 	if (!key && rq->name.len > 0)
-		key = known_key(c, rq, rq->name);
-	if (key)
-		return answer_known(c, rq, key);
+		rc = known_key(c, rq, rq->name, &key);
+	if (rc != OK || key)
+		return rc == OK ? answer_known(c, rq, key) : rc;
 	if (c->roll.count >= c->config.gtx_max)
 		return request_deny(
 			c, rq, E_LIMIT,

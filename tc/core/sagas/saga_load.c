@@ -295,11 +295,13 @@ void sagas_check(const struct core *c)
 		if (g->saga)
 			keys += check_key(c, g->saga->key, g->party.number);
 	}
-	LIST_EACH(node, &c->tombs.by_age[TOMBS_KEYED]) {
-		const struct tomb *t = CONTAINER_OF(node, struct tomb, by_age);
+	for (int line = 0; line < TOMB_LINES; line++)
+		LIST_EACH(node, &c->tombs.by_age[line]) {
+			const struct tomb *t =
+				CONTAINER_OF(node, struct tomb, by_age);
 
-		keys += check_key(c, t->keys.business, t->number);
-		keys += check_key(c, t->keys.request, t->number);
-	}
+			keys += check_key(c, t->keys.business, t->number);
+			keys += check_key(c, t->keys.request, t->number);
+		}
 	REQUIRE(keys == c->keys.map.count); /* S4 */
 }

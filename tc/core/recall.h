@@ -1,0 +1,55 @@
+#ifndef TC_CORE_RECALL_H
+#define TC_CORE_RECALL_H
+
+/*
+ * Answers from the store when memory has no record: the outcome of a completed transaction
+ * from the archive, and a caller's key from the key table. core.h has the host's side.
+ *
+ * A request that needs such a record waits while the host looks it up. Then it is handled
+ * again from the start, and recall_tomb() and recall_key() also see what was found.
+ *
+ * Rules
+ * -----
+ *  - A tombstone leaves memory only when its archive record and its key rows are durable
+ *    (TOMBS_LEAVING). So a record is always in memory or in the store, and an answer from
+ *    the store needs no fsync.
+ *  - Memory is searched again after the lookup. So of two requests with one new key, the
+ *    second finds the first. If that key has left memory meanwhile, the lookup is repeated.
+ *  - A lookup that fails, takes too long or finds no room is refused with E_CLOSED, which
+ *    means "ask again". It never counts as "not found".
+ *
+ * Pure.
+ */
+
+#include "tc/core/model.h"
+
+/* The two keys that a request can have. */
+enum recall_slot { RECALL_REQUEST_KEY, RECALL_BUSINESS_KEY };
+
+/* Calls `handle`, or lets the request wait if its xid has to be looked up first, or if
+ * `handle` returns the E_AGAIN of recall_key(). OK or E_NOMEM. */
+MUST_CHECK int recall_around(struct core *c, const struct request *rq,
+			     int (*handle)(struct core *,
+					   const struct request *));
+
+/* The tombstone in memory, or one made of what was found, valid until the next call. NULL:
+ * there is none. */
+struct tomb *recall_tomb(struct core *c, uint64_t number);
+/* The same for a key of this request; *out NULL: it is new. E_AGAIN: it has to be looked
+ * up, so return that to recall_around() without any change. */
+MUST_CHECK int recall_key(struct core *c, const struct request *rq,
+			  enum recall_slot slot, struct bytes name,
+			  struct bytes key, const struct saga_key **out);
+
+MUST_CHECK int handle_recalled(struct core *c, const struct recalled *answer);
+/* Refuses a request whose lookup takes too long. */
+MUST_CHECK int unit_recall(struct core *c);
+uint64_t recall_due(const struct core *c);
+/* Drops the waiting requests of a peer, or all of them. */
+void recalls_of_peer(struct core *c, uint64_t peer);
+void recalls_fini(struct core *c);
+
+/* Evicts a tombstone beyond the limits, or removes one whose eviction is durable. */
+MUST_CHECK int unit_tombs(struct core *c);
+
+#endif

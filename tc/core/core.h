@@ -173,6 +173,14 @@ static inline bool row_is_key(const struct row *row)
 	       bytes_equal(row->name, BYTES("key"));
 }
 
+/* The id of the ROW_META that exists while the store is on hold (tc/core/hold.h). */
+#define META_HOLD (UINT64_C(1) << 62)
+
+struct buf;
+
+/* That row for a backup taken at this time. It borrows `body`; check buf_error(body). */
+struct row core_hold_row(struct buf *body, uint64_t backup_wall_ms);
+
 /* ---- commands: phase two, and what else participants are told ---- */
 
 /* Peers that are not connected to us but called: one for each origin, made by
@@ -266,7 +274,7 @@ enum event_type {
 	 * in memory, too. Nothing but EV_STORED comes after it. */
 	EV_HAND_OVER,
 	EV_RECALLED, /* the store's answer to one of core_recalls() */
-	EV_TYPES, /* how many */
+	EV_TYPES,    /* how many */
 };
 
 /*
@@ -274,6 +282,9 @@ enum event_type {
  * rolled back of which the store has only not heard (parts/ids.h).
  */
 struct core_start {
+	/* When an operator asked for a hold; 0: never. It is ignored if the store
+	 * has recorded a release at that time or later. */
+	uint64_t hold_wall_ms;
 	/* Random: numbers begin anew so far above the old ones; 0: they go on. */
 	uint64_t leap;
 	/* Where the store is: the same as long as nobody can have put an older
@@ -311,14 +322,14 @@ struct event {
 	 * delay was over at a restart, and where the clock of sagas goes on. */
 	uint64_t wall_ms;
 	union {
-		struct row row;          /* LOADED */
-		struct core_start start; /* READY */
-		struct peer_up up;       /* PEER_UP */
-		uint64_t peer;           /* PEER_GONE */
-		struct request request;  /* REQUEST */
-		struct branch_done done; /* BRANCH_DONE */
-		uint64_t seq;            /* STORED */
-		struct hung_told told;   /* TOLD */
+		struct row row;           /* LOADED */
+		struct core_start start;  /* READY */
+		struct peer_up up;        /* PEER_UP */
+		uint64_t peer;            /* PEER_GONE */
+		struct request request;   /* REQUEST */
+		struct branch_done done;  /* BRANCH_DONE */
+		uint64_t seq;             /* STORED */
+		struct hung_told told;    /* TOLD */
 		struct recalled recalled; /* RECALLED */
 	};
 };

@@ -159,7 +159,8 @@ enum request_type {
 	RQ_RELEASE, /* operator: one lock key is free */
 	RQ_WEBHOOK_TEST, /* not the core's: the host answers it */
 	RQ_OUTCOME,      /* what the engine of a saga says of its end */
-	RQ_TYPES,        /* how many */
+	RQ_END_HOLD, /* operator: release the hold (hold.h); OK if there is none */
+	RQ_TYPES,    /* how many */
 };
 
 struct request {
@@ -323,7 +324,7 @@ static inline bool request_begins(const struct request *rq)
  *   E_LIMIT       a limit of the configuration; .text names it
  *   E_INVALID     .text says what is wrong with the request
  *   E_CLOSED      ask again: the store failed or did not answer a lookup, or the
- *                 coordinator is stopping
+ *                 coordinator is stopping or on hold
  */
 struct reply {
 	uint64_t peer;

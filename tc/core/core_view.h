@@ -52,7 +52,8 @@ struct gtx_view {
 	/* Of its status and those of its branches; of a saga, of where it is:
 	 * another state, another number, never 0. Attempts don't count. */
 	uint64_t revision;
-	bool stopped;     /* by an operator, all of it; .why says by whom */
+	bool in_doubt; /* it waits for an operator, or for the end of the hold */
+	bool stopped;  /* by an operator, all of it; .why says by whom */
 	size_t n_stopped; /* else: branches of it that are stopped */
 	/* Branches that were given up, while others are still open. */
 	size_t n_given_up;
@@ -105,6 +106,7 @@ struct gtx_filter {
 	/* Only those that need an operator: stopped as a whole, too. */
 	bool hung;
 	bool late;      /* only those that are late (gtx_view.late_ms) */
+	bool in_doubt;  /* only those in doubt */
 	bool stopped;   /* only those of which something is stopped */
 	uint64_t modes; /* has a branch of one; bits 1 << enum branch_mode */
 	/* Part of name, application or business key, or its whole xid or
@@ -161,6 +163,20 @@ MUST_CHECK int core_outcome(const struct core *c, uint64_t number,
 			    enum gtx_status *status);
 /* How it ended; END_CONFIRMED also if there is no tombstone. */
 enum end_mark core_end_mark(const struct core *c, uint64_t number);
+
+/* The hold after a restore (tc/core/hold.h). Times are since 1970; 0: none. */
+struct hold_view {
+	bool on;
+	uint64_t since_wall_ms;
+	uint64_t backup_wall_ms;   /* 0: an operator asked for the hold */
+	uint64_t released_wall_ms; /* of the last hold */
+	size_t in_doubt;
+	/* The same transactions, by what a release does to them */
+	size_t timing_out, checked_back, sagas, paused;
+};
+
+/* During a hold it walks every unfinished transaction. */
+struct hold_view core_hold(const struct core *c);
 
 struct lock_view {
 	struct bytes resource;

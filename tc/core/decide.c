@@ -149,6 +149,7 @@ static int carry_out(struct core *c, struct gtx *g, enum gtx_event event,
 	if (rc != OK)
 		return rc;
 	gtx_becomes(c, g, d.status);
+	g->in_doubt = false;
 	g->decided_ms = c->now_ms;
 	g->decided_wall_ms = c->wall_ms;
 	if (g->has_keys)

@@ -2,6 +2,7 @@
 
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
+#include "tc/core/hold.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
 #include "tc/core/recall.h"
@@ -233,14 +234,23 @@ static bool failed_for_all(const struct gtx *g)
 	return false;
 }
 
+static bool is_saga_to_commit(const struct gtx *g)
+{
+	return g->in_doubt && (g->kind == KIND_SAGA || g->hooks->by_engine) &&
+	       !gtx_deciding_rollback(gtx_way(g));
+}
+
 static int handle_decision(struct core *c, const struct request *rq)
 {
 	enum gtx_event event =
 		rq->type == RQ_COMMIT ? GTX_EV_COMMIT : GTX_EV_ROLLBACK;
 	struct answer a;
-	struct gtx *g;
-	int rc = request_gtx(c, rq, &g);
+	struct gtx *g = c->hold.on ? gtx_of_xid(c, rq->xid) : NULL;
+	int rc;
 
+	if (g && rq->type == RQ_COMMIT && is_saga_to_commit(g))
+		return commit_saga_in_doubt(c, rq, g);
+	rc = request_gtx(c, rq, &g);
 	if (rc != OK || !g)
 		return rc;
 	switch (gtx_rule(g->status, event).verdict) {
@@ -490,6 +500,8 @@ static int handle_plain(struct core *c, const struct request *rq)
 	case RQ_MACHINE_DROP:
 	case RQ_OUTCOME:
 		return c->wiring->sagas->request(c, rq);
+	case RQ_END_HOLD:
+		return handle_end_hold(c, rq);
 	case RQ_SUBSCRIBE:
 		return handle_subscribe(c, rq);
 	case RQ_UNSUBSCRIBE:
@@ -514,6 +526,8 @@ static int route_request(struct core *c, const struct request *rq)
 {
 	struct request named;
 
+	if (c->hold.on && hold_defers(c, rq))
+		return hold_refuse(c, rq);
 	if (saga_is_answer(rq) && rq->actor.len == 0) {
 		named = *rq;
 		named.actor = saga_who_answers(c, rq);

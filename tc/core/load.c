@@ -3,7 +3,8 @@
 #include "base/hash.h"
 #include "tc/core/answer.h"
 #include "tc/core/branch_ask.h"
-#include "tc/core/load_lines.h"
+#include "tc/core/hold.h"
+#include "tc/core/phase_two.h"
 #include "tc/core/register.h"
 #include "tc/core/request_key.h"
 #include "tc/core/rows.h"
@@ -313,6 +314,8 @@ static int load_meta(struct core *c, const struct row *row)
 	uint64_t number;
 	int rc;
 
+	if (row->id == META_HOLD || row->id == META_RELEASED)
+		return hold_load(c, row);
 	if (row->id == META_GAPS)
 		return record_get_numbers(l->gaps, ARRAY_LEN(l->gaps),
 					  &l->n_gaps, row->body);
@@ -385,6 +388,73 @@ int handle_loaded(struct core *c, const struct row *row)
 	}
 }
 
+/* ---- deliveries with a key ---- */
+
+/*
+ * They stand in their lines as before, so that the first one of each leaves first again.
+ * The turns that order them are in the rows: a transaction's is given with its decision, a
+ * delayed delivery's when it is due.
+ */
+
+/* Its place in the order; 0: it has none, as it is not decided, is not due yet, is
+ * skipped, or became due when nobody could note that. */
+static uint64_t turn_of(const struct core *c, const struct branch *b)
+{
+	const struct delivery *d = b->delivery;
+
+	if (!d || d->key.len == 0 || branch_finished(b->status) ||
+	    !gtx_deciding_commit(b->gtx->status) || phase_two_skipped(c, b))
+		return 0;
+	return d->turn > 0 || d->after_ms > 0 ? d->turn : b->gtx->turn;
+}
+
+/* Which have one, into `order` if that is not NULL; how many. Until it is resumed a
+ * branch needs its timer for nothing else. */
+static size_t with_turns(struct core *c, struct heap *order)
+{
+	size_t n = 0, at = roll_above(&c->roll, 0);
+	struct gtx *g;
+
+	while ((g = roll_up(&c->roll, &at)))
+		LIST_EACH(node, &g->branches) {
+			struct branch *b =
+				CONTAINER_OF(node, struct branch, of_gtx);
+
+			if (turn_of(c, b) == 0)
+				continue;
+			n++;
+			if (order)
+				heap_set(order, &b->job.timer.node,
+					 turn_of(c, b));
+		}
+	return n;
+}
+
+/* As they stood before. Those of one transaction stay in the order of their ids. Every
+ * branch has its transaction, and none is resumed yet. E_NOMEM: nothing has changed. */
+static int load_lines(struct core *c)
+{
+	size_t n = with_turns(c, NULL);
+	struct heap_node *first;
+	struct heap order;
+
+	heap_init(&order, c->mem);
+	if (n > 0 && heap_reserve(&order, n) != OK)
+		return E_NOMEM;
+	if (n > 0)
+		(void)with_turns(c, &order);
+	while ((first = heap_first(&order)) != NULL) {
+		struct branch *b =
+			CONTAINER_OF(first, struct branch, job.timer.node);
+
+		heap_remove(&order, first);
+		(void)key_lines_join(&c->lines, &b->delivery->line);
+		c->turns = turn_of(c, b);
+	}
+	heap_fini(&order);
+	return OK;
+}
+
 /* ---- putting it together ---- */
 
 static void resume(struct core *c, struct gtx *g)
@@ -392,6 +462,10 @@ static void resume(struct core *c, struct gtx *g)
 	g->began_ms = g->decided_ms = c->now_ms;
 	if (g->began_wall_ms && c->wall_ms > g->began_wall_ms)
 		g->began_ms -= c->wall_ms - g->began_wall_ms;
+	g->in_doubt =
+		c->hold.on && (g->status == GTX_BEGIN || g->kind == KIND_SAGA);
+	if (g->kind == KIND_SAGA && g->in_doubt)
+		g->hooks->pause(c, g, true);
 	if (g->kind == KIND_SAGA)
 		return; /* it is on its list */
 	if (g->decided_wall_ms && c->wall_ms > g->decided_wall_ms)
@@ -401,14 +475,10 @@ static void resume(struct core *c, struct gtx *g)
 		waiters_for_gtx(c, g); /* who comes to wait is told at once */
 	if (g->n_branches < g->n_listed)
 		g->n_branches = g->n_listed;
-	if (g->status != GTX_BEGIN) {
+	if (g->status != GTX_BEGIN)
 		promise_add(c, &g->decision, PROMISE_DECISION, 0);
-	} else if (inquiry_is_open(g)) {
-		g->inquiry->job.stopped = g->stopped.len > 0;
-		job_queue(c, &g->inquiry->job);
-	} else {
-		timer_set(c, &g->timer, c->now_ms + g->timeout_ms);
-	}
+	else
+		gtx_await_decision(c, g);
 }
 
 static bool sound_branches(const struct core *c)
@@ -488,6 +558,7 @@ int handle_ready(struct core *c, const struct core_start *start)
 
 	if (!start_ids(c, start))
 		return E_CORRUPT;
+	hold_start(c, start);
 	if (!roll_sort(&c->roll) || !sound_topics(c) || !sound_branches(c))
 		return E_CORRUPT;
 	rc = c->wiring->sagas->ready(c);

@@ -13,6 +13,7 @@
  *   ends                  ending.h
  *   is answered           answer.h; recall.h: when only the store still knows it
  *   is operated on        operation.h: revisions, audit; operate.h: each action
+ *   is in doubt           hold.h: after a restore
  *   differs by kind       kind.h; message.h, and sagas/ for both kinds of saga
  *   is stored, comes back rows.h, load.h, request_key.h
  *
@@ -50,10 +51,11 @@
 #include "tc/core/parts/topics.h"
 
 /* ROW_META */
-#define META_IDS   1 /* the end of the reserved numbers */
-#define META_FIRST 2 /* the first number; not there: 1 */
-#define META_GAPS  3 /* from and to of each gap in them */
-#define META_PLACE 4 /* where it is; struct core_start */
+#define META_IDS      1  /* the end of the reserved numbers */
+#define META_FIRST    2  /* the first number; not there: 1 */
+#define META_GAPS     3  /* from and to of each gap in them */
+#define META_PLACE    4  /* where it is; struct core_start */
+#define META_RELEASED 16 /* when the last hold ended; META_HOLD is in core.h */
 
 /* What a reply says; its texts are made when it leaves. */
 struct answer {
@@ -118,6 +120,7 @@ struct gtx {
 	bool started;          /* the decision is durable: phase two runs */
 	bool told;             /* whoever wants to know that it hangs */
 	bool has_keys;         /* of deliveries */
+	bool in_doubt;         /* hold.h */
 	bool generated_key;    /* request_key_is_generated() */
 	uint64_t hung_wall_ms; /* since then; 0: it does not, or not known */
 	/* 0: not yet. Of an engine's saga: since others have to end it. */
@@ -242,6 +245,13 @@ struct loaded {
 	size_t n_gaps;                   /* numbers in it */
 };
 
+/* See hold.h, and struct hold_view. */
+struct hold {
+	bool on;
+	uint64_t since_wall_ms, backup_wall_ms, released_wall_ms;
+	uint64_t asked_wall_ms; /* the latest core_start.hold_wall_ms */
+};
+
 struct core {
 	const struct mem *mem;
 	const struct wiring *wiring;
@@ -274,6 +284,7 @@ struct core {
 	struct key_lines lines; /* of deliveries */
 	uint64_t turns;         /* given to transactions and deliveries */
 	struct ids ids;
+	struct hold hold;
 	struct loaded loaded;
 	uint64_t
 		place; /* struct core_start; stored with the next block of numbers */
@@ -325,6 +336,11 @@ uint64_t gtx_age_ms(const struct gtx *g, uint64_t now_ms);
 enum gtx_status gtx_way(const struct gtx *g);
 /* Where people see it: a stopped one has a status of its own. */
 enum gtx_status gtx_shown(const struct gtx *g);
+/* A saga that is paused or in doubt has no timer and makes no call. */
+static inline bool gtx_is_frozen(const struct gtx *g)
+{
+	return g->stopped.len > 0 || g->in_doubt;
+}
 struct gtx_facts gtx_facts(const struct gtx *g);
 /* As what one in this status is shown while it is stopped. */
 enum gtx_status gtx_as_stopped(enum gtx_status status);

@@ -50,6 +50,9 @@ MUST_CHECK int handle_stop(struct core *c, const struct request *rq);
 MUST_CHECK int handle_resume(struct core *c, const struct request *rq);
 MUST_CHECK int handle_give_up(struct core *c, const struct request *rq);
 MUST_CHECK int handle_delete(struct core *c, const struct request *rq);
+/* RQ_COMMIT of a saga in doubt (hold.h): it ends as Committed, force-completed. */
+MUST_CHECK int commit_saga_in_doubt(struct core *c, const struct request *rq,
+				    struct gtx *g);
 MUST_CHECK int handle_release(struct core *c, const struct request *rq);
 
 #endif

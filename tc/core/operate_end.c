@@ -72,7 +72,9 @@ static int stage_end(struct core *c, const struct request *rq, struct gtx *g,
 		     enum end_mark mark, struct ending *e, struct ask **ask)
 {
 	struct ender by = { mark, operate_text(c, rq, verb_of(mark)) };
-	enum gtx_status status = gtx_rule(gtx_way(g), GTX_EV_DONE).next;
+	enum gtx_status status =
+		rq->type == RQ_COMMIT ? GTX_COMMITTED
+				      : gtx_rule(gtx_way(g), GTX_EV_DONE).next;
 	struct answer a = answer_about(rq, OK, g);
 	int rc;
 
@@ -105,6 +107,12 @@ static int end(struct core *c, const struct request *rq, struct gtx *g,
 	ending_commit(c, g, &e);
 	answer_commit(c, ask);
 	return OK;
+}
+
+int commit_saga_in_doubt(struct core *c, const struct request *rq,
+			 struct gtx *g)
+{
+	return end(c, rq, g, END_GIVEN_UP);
 }
 
 /* ---- one branch, while others are open ---- */

@@ -185,7 +185,7 @@ int handle_resume(struct core *c, const struct request *rq)
 	LIST_EACH(node, &g->branches)
 		if (!only || branch_at(node) == only)
 			go_on(c, branch_at(node));
-	if (was_stopped && g->hooks->pause)
+	if (was_stopped && g->hooks->pause && !g->in_doubt)
 		g->hooks->pause(c, g, false);
 	answer_commit(c, s.ask);
 	return OK;

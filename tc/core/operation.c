@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/json.h"
 #include "tc/core/answer.h"
+#include "tc/core/hold.h"
 #include "tc/core/model.h"
 #include "tc/core/parts/sentence.h"
 #include "tc/core/request.h"
@@ -46,7 +47,7 @@ uint64_t gtx_revision(const struct gtx *g)
 /* Nobody else has a use for it. */
 static bool operators_only(enum request_type type)
 {
-	return type >= RQ_STOP && type <= RQ_RELEASE;
+	return (type >= RQ_STOP && type <= RQ_RELEASE) || type == RQ_END_HOLD;
 }
 
 bool saga_is_answer(const struct request *rq)
@@ -90,6 +91,7 @@ static const char *action_name(enum request_type type)
 		[RQ_GIVE_UP] = "give_up",
 		[RQ_DELETE] = "delete",
 		[RQ_RELEASE] = "release",
+		[RQ_END_HOLD] = "hold_release",
 	};
 
 	return names[type];
@@ -221,6 +223,15 @@ static void say_branches(struct sentences *s, const struct request *rq,
 	}
 }
 
+static void say_release(struct sentences *s)
+{
+	struct bytes texts[HOLD_SENTENCES_MAX];
+	size_t n = hold_consequences(s->c, texts);
+
+	for (size_t i = 0; i < n; i++)
+		say(s, texts[i]);
+}
+
 static void put_changes(struct sentences *s, const struct operation *op,
 			const struct answer *a, const struct gtx *g)
 {
@@ -237,6 +248,8 @@ static void put_changes(struct sentences *s, const struct operation *op,
 	}
 	if (g)
 		say_branches(s, op->rq, a, g);
+	if (op->rq->type == RQ_END_HOLD)
+		say_release(s);
 	if (s->n > CHANGES_MAX)
 		json_text(&s->json, NULL,
 			  fx_printf(fx, "and %zu more", s->n - CHANGES_MAX));

@@ -1,5 +1,7 @@
 #include "tc/core/rows.h"
 
+#include "tc/core/hold.h"
+
 /*
  * Rows and history lines as effects. Bodies are encoded from a record, not
  * from the object: the caller writes down what will be before it is.
@@ -194,7 +196,8 @@ void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 		r.content = request->content;
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_tombstone(&body, &r);
-	row = row_put(c, ROW_TOMBSTONE, tomb->number, fx_take(&c->fx, &body), forced);
+	row = row_put(c, ROW_TOMBSTONE, tomb->number, fx_take(&c->fx, &body),
+		      forced);
 	row->gtx = tomb->number;
 	row->status = (int)tomb->status;
 }
@@ -259,6 +262,8 @@ void row_put_ids(struct core *c, uint64_t end)
 		put_gaps(c);
 	if (c->place != c->loaded.place)
 		put_number(c, META_PLACE, c->place);
+	if (c->hold.on) /* every start reserves a block at once */
+		hold_put_row(c);
 	put_number(c, META_IDS, end);
 }
 

@@ -22,6 +22,7 @@
  *   I10 of deliveries with one target and one key only the first is sent
  *   I11 of what goes in order, one after another, only the first that is open does
  *       not wait for another; that one does not
+ *   I12 during a hold, and only then, every saga and all that is undecided is in doubt
  */
 
 static void check_place(const struct branch *b)
@@ -72,6 +73,9 @@ static void check_any(const struct core *c, const struct gtx *g)
 {
 	REQUIRE((g->kind == KIND_SAGA) == (g->saga != NULL));
 	REQUIRE(!tombs_find(&c->tombs, g->party.number)); /* I5 */
+	REQUIRE(g->in_doubt ==
+		(c->hold.on &&
+		 (g->status == GTX_BEGIN || g->kind == KIND_SAGA))); /* I12 */
 }
 
 static void check_message(const struct gtx *g)
@@ -158,7 +162,8 @@ static void check_gtx(const struct core *c, const struct gtx *g)
 	REQUIRE(g->status != GTX_BEGIN || hung == 0);
 	REQUIRE(gtx_status_hung((int)g->status) == (hung > 0));
 	REQUIRE((g->timer.node.at != 0) ==
-		(g->status == GTX_BEGIN && !inquiry_is_open(g))); /* I6 */
+		(g->status == GTX_BEGIN && !inquiry_is_open(g) &&
+		 !g->in_doubt)); /* I6 */
 	check_message(g);
 	if (g->started)
 		check_order(g);

@@ -40,7 +40,7 @@ uint64_t late_by(const struct core *c, const struct gtx *g, uint64_t wall_ms)
 {
 	uint64_t waited;
 
-	if (g->stopped.len > 0 || gtx_status_hung((int)g->status))
+	if (gtx_is_frozen(g) || gtx_status_hung((int)g->status))
 		return 0;
 	waited = late_waited_ms(g, wall_ms);
 	return waited > c->config.late_after_ms ? waited : 0;
@@ -83,7 +83,7 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 	uint64_t after_ms = c->config.late_after_ms;
 	const struct gtx_facts f = gtx_facts(g);
 
-	if (g->stopped.len > 0)
+	if (gtx_is_frozen(g))
 		return;
 	if (f.asked)
 		count(f.asked->resource, g, late_by(c, g, wall_ms), f.error);

@@ -152,6 +152,8 @@ static const char *why_gtx(const struct gtx *g, const struct gtx_facts *f)
 {
 	if (g->stopped.len > 0)
 		return (const char *)g->stopped.data;
+	if (g->in_doubt)
+		return "in doubt: the coordinator is on hold after a restore";
 	if (g->status != GTX_BEGIN)
 		return NULL; /* see its branches */
 	if (inquiry_is_open(g))
@@ -220,6 +222,7 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.awaited_task = f.waits.task,
 		.awaited_step = f.waits.step,
 		.awaited_until_wall_ms = f.waits.until_wall_ms,
+		.in_doubt = g->in_doubt,
 		.stopped = g->stopped.len > 0,
 		.n_stopped = n_stopped(g),
 		.n_given_up = n_given_up(g),
@@ -319,6 +322,8 @@ static bool matches(const struct core *c, const struct gtx *g,
 	if (f->kinds && !(f->kinds & 1u << g->kind))
 		return false;
 	if (f->status >= 0 && f->status != (int)gtx_shown(g))
+		return false;
+	if (f->in_doubt && !g->in_doubt)
 		return false;
 	if (f->hung && !gtx_status_hung((int)gtx_shown(g)))
 		return false;

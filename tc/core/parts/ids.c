@@ -60,6 +60,15 @@ void ids_start(struct ids *ids, uint64_t known, uint64_t leap)
 	ids->leapt = true;
 }
 
+void ids_forget(struct ids *ids)
+{
+	if (ids_new(ids))
+		return;
+	ids->gaps[0] = (struct id_gap){ ids->first, ids->end };
+	ids->n_gaps = 1;
+	ids->leapt = true;
+}
+
 bool ids_gave(const struct ids *ids, uint64_t number)
 {
 	for (size_t i = 0; i < ids->n_gaps; i++)

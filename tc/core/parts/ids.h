@@ -68,6 +68,9 @@ bool ids_add_gap(struct ids *ids, struct id_gap gap);
  */
 void ids_start(struct ids *ids, uint64_t known, uint64_t leap);
 
+/* After ids_start(): all earlier numbers become one gap. */
+void ids_forget(struct ids *ids);
+
 /* May the number have been given, in this life or before a restart? False: it
  * is of another life. */
 bool ids_gave(const struct ids *ids, uint64_t number);

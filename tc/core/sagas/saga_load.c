@@ -219,7 +219,7 @@ static void check_call(const struct gtx *g, const struct call *call)
 {
 	REQUIRE(call->gtx == g && call->job.kind == JOB_CALL); /* S3 */
 	job_check(&call->job);
-	REQUIRE(call->job.stopped == (g->stopped.len > 0));
+	REQUIRE(call->job.stopped == gtx_is_frozen(g));
 	if (!list_empty(&call->lost))
 		REQUIRE(call->job.place == PLACE_NONE);
 	if (call->given_up)
@@ -247,7 +247,7 @@ void saga_check(const struct core *c, const struct gtx *g, size_t jobs[PLACES])
 	REQUIRE(g->n_listed == 0 && list_empty(&g->party.waits));
 	REQUIRE(g->stored && !gtx_status_finished((int)g->status));
 	REQUIRE(gtx_status_hung((int)g->status) == (run->status == SAGA_HUNG));
-	if (g->stopped.len > 0)
+	if (gtx_is_frozen(g))
 		REQUIRE(g->timer.node.at == 0 && list_empty(&run->resumes));
 	LIST_EACH(node, &run->calls) {
 		const struct call *call =

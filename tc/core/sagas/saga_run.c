@@ -314,7 +314,7 @@ static void set_timer(struct core *c, struct gtx *g, uint64_t least_ms)
 	uint64_t due = c->sagas->turn.due_ms, now = saga_now(c);
 	uint64_t in_ms = due > now ? due - now : 0;
 
-	if (due == UINT64_MAX || g->stopped.len > 0)
+	if (due == UINT64_MAX || gtx_is_frozen(g))
 		timer_stop(c, &g->timer);
 	else
 		timer_set(c, &g->timer,
@@ -386,7 +386,7 @@ void saga_run_commit(struct core *c, struct gtx *g, struct saga_move_staged *m)
 		call_add(c, call);
 		asks(c, g->saga, call->job.lane);
 		job_hold(c, &call->job, row_seq(c));
-		call->job.stopped = g->stopped.len > 0;
+		call->job.stopped = gtx_is_frozen(g);
 		job_queue(c, &call->job);
 	}
 }

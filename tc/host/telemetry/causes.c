@@ -71,7 +71,8 @@ int causes_load(struct causes *cs, const struct row *row)
 	struct cause *c;
 	int rc;
 
-	if (row->table != ROW_META || !(row->id & ID_BIT))
+	if (row->table != ROW_META || !(row->id & ID_BIT) ||
+	    row->id == META_HOLD)
 		return E_NOTFOUND;
 	rc = record_get_number(&since_wall_ms, row->body);
 	if (rc != OK)

@@ -15,6 +15,17 @@ groups:
             No transaction can start and phase two is paused; no data is lost.
             Check `systemctl status treatyd` and the log, then start it.
 
+      - alert: TreatyOnHold
+        expr: treaty_hold > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: treatyd on {{ $labels.instance }} is on hold after a restore
+          description: >-
+            No transaction can start. `treaty hold` lists the transactions in
+            doubt; decide them, then run `treaty hold release`. See
+            docs/operate/backup.md.
+
       - alert: TreatyTransactionHangs
         expr: sum by (instance) (treaty_transactions_hung{status!~"Stop.*"}) > 0
         for: 1m

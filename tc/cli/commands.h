@@ -86,6 +86,9 @@ command_fn command_group, command_group_list, command_group_move;
 /* command/webhook.c */
 command_fn command_webhook_test;
 
+/* command/operator/hold.c */
+command_fn command_hold, command_hold_show, command_hold_release;
+
 /* store/check.c */
 command_fn command_store_check;
 

@@ -11,7 +11,8 @@ bool filter_given(const struct filter *f)
 {
 	return f->status || f->kind || f->mode || f->application ||
 	       f->resource || f->name || f->business_key || f->text ||
-	       f->min_age || f->max_age || f->hung || f->late || f->stopped;
+	       f->min_age || f->max_age || f->hung || f->late || f->stopped ||
+	       f->in_doubt;
 }
 
 /* A parameter that is not needed is not sent: an older treatyd refuses what it
@@ -52,5 +53,6 @@ int filter_put(struct url *u, const struct filter *f)
 	url_param(u, "hung", f->hung ? "true" : NULL);
 	url_param(u, "late", f->late ? "true" : NULL);
 	url_param(u, "stopped", f->stopped ? "true" : NULL);
+	url_param(u, "in_doubt", f->in_doubt ? "true" : NULL);
 	return put_max_age(u, f->max_age);
 }

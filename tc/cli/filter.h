@@ -12,7 +12,7 @@
 struct filter {
 	const char *status, *kind, *mode, *application, *resource, *name;
 	const char *business_key, *text, *min_age, *max_age, *limit;
-	bool hung, late, stopped;
+	bool hung, late, stopped, in_doubt;
 };
 
 #define FILTER_OPTIONS(f)                                                      \
@@ -27,6 +27,7 @@ struct filter {
 		{ "max-age", 0, &(f)->max_age, NULL },                         \
 		{ "limit", 'n', &(f)->limit, NULL },                           \
 		{ "hung", 0, NULL, &(f)->hung },                               \
+		{ "in-doubt", 0, NULL, &(f)->in_doubt },                       \
 		{ "late", 0, NULL, &(f)->late },                               \
 	{                                                                      \
 		"stopped", 0, NULL, &(f)->stopped                              \

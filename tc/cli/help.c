@@ -11,6 +11,7 @@
 	"  --late              only overdue ones: phase two has taken\n"       \
 	"                      longer than late_after\n"                       \
 	"  --stopped           only paused ones\n"                             \
+	"  --in-doubt          only those in doubt during a hold\n"            \
 	"  --status STATUS     a name such as RollbackRetrying, or a code\n"   \
 	"  --kind plain|message|saga\n"                                        \
 	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"            \
@@ -85,6 +86,7 @@ static const struct {
 	  "  treaty token        list, create, revoke: API tokens\n"
 	  "  treaty key          list, create, revoke: application keys\n"
 	  "  treaty group        list, move: cluster nodes and leadership\n"
+	  "  treaty hold         show, release: the hold after a restore\n"
 	  "  treaty store        check, dump, compact, copy: offline store "
 	  "tools\n"
 	  "  treaty completion   print shell completions\n"
@@ -462,6 +464,19 @@ static const struct {
 			"\n"
 			"Transfer leadership to another node. Waits until that "
 			"node is the leader.\n" },
+	{ "hold show",
+	  "usage: treaty hold [show]\n"
+	  "\n"
+	  "Show the hold after a restore, and list the transactions in doubt.\n" },
+	{ "hold release",
+	  "usage: treaty hold release [OPTION …]\n"
+	  "\n"
+	  "Release the hold after a restore. Transactions begin and time out again, and\n"
+	  "sagas continue, so first decide those that are in doubt.\n"
+	  "\n"
+	  "  -r, --reason TEXT   audit log reason (required, or prompted for)\n"
+	  "  --dry-run           show what would change, and do nothing\n"
+	  "  -y, --yes           do not ask for confirmation\n" },
 	{ "key list", "usage: treaty key list [APPLICATION]\n"
 		      "\n"
 		      "List an application's keys, without their secrets. "

@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <ini.h>
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define ENV_PREFIX      "TREATY_"
@@ -571,6 +572,20 @@ static int check_core(const struct config *c, struct buf *error)
 	return refuse(error, "a limit or time in the configuration is invalid");
 }
 
+/* A time, so that a value that was left behind can be told from a new request. A release
+ * outdates all earlier values, so one in the future would disable later holds. */
+static int check_hold(const struct config *c, struct buf *error)
+{
+	const uint64_t earliest_s = 1000000000, skew_s = 60;
+
+	if (c->hold_s == 0 || (c->hold_s >= earliest_s &&
+			       c->hold_s <= (uint64_t)time(NULL) + skew_s))
+		return OK;
+	return refuse(error,
+		      "hold: set it to the current time in seconds since "
+		      "1970, as in --hold=$(date +%s)");
+}
+
 static int check(struct config *c, struct buf *error)
 {
 	int rc = split_addresses(c, error);
@@ -581,6 +596,8 @@ static int check(struct config *c, struct buf *error)
 		rc = check_targets(c, error);
 	if (rc == OK)
 		rc = check_tls(c, error);
+	if (rc == OK)
+		rc = check_hold(c, error);
 	if (rc == OK)
 		rc = outlets_check(&c->outlets, error);
 	if (rc == OK)

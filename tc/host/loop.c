@@ -497,9 +497,12 @@ static bool at_work(const struct loop *l)
 	struct core_census c;
 
 	core_census(l->core, l->wall_ms, &c);
-	return c.gtx[KIND_PLAIN][GTX_BEGIN] > 0 ||
-	       c.gtx[KIND_MESSAGE][GTX_BEGIN] > 0 ||
-	       c.queued + c.in_flight + c.held > 0;
+	if (c.queued + c.in_flight + c.held > 0)
+		return true;
+	/* No client can end a transaction that is in doubt. */
+	return c.gtx[KIND_PLAIN][GTX_BEGIN] + c.gtx[KIND_MESSAGE][GTX_BEGIN] >
+		       0 &&
+	       !core_hold(l->core).on;
 }
 
 static bool drained(struct loop *l)

@@ -122,6 +122,24 @@ static void log_numbers(const struct loop *l)
 		 LOG_U("skipped", skipped));
 }
 
+static void log_hold(const struct loop *l)
+{
+	struct hold_view hold = core_hold(l->core);
+
+	if (hold.on)
+		LOG_WARN(
+			"on hold after a restore: no transaction begins or times "
+			"out; see treaty hold and docs/operate/backup.md",
+			LOG_U("in_doubt", hold.in_doubt));
+	else if (l->config->hold_s > 0)
+		LOG_WARN(
+			"not on hold: the setting `hold` is older than the last "
+			"release; remove it, or after another restore restart "
+			"at once with the current time",
+			LOG_U("hold", l->config->hold_s),
+			LOG_U("released", hold.released_wall_ms / 1000));
+}
+
 static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 {
 	struct loading ld = { .l = l,
@@ -140,6 +158,8 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 		return rc;
 	}
 	ready.start.place = find_place(l);
+	if (l->config->hold_s > 0) /* the end of that second */
+		ready.start.hold_wall_ms = l->config->hold_s * 1000 + 999;
 	rc = loop_step(l, &ready);
 	if (rc == OK)
 		rc = loop_watch_store(l);
@@ -153,6 +173,8 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 		 LOG_U("users", ld.n[ROW_USER]));
 	if (rc == OK)
 		log_numbers(l);
+	if (rc == OK)
+		log_hold(l);
 	return rc;
 }
 

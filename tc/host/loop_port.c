@@ -259,6 +259,7 @@ static void port_metrics(void *ctx, struct buf *out)
 
 	if (l->core) {
 		facts.core = core_stats(l->core);
+		facts.hold = core_hold(l->core);
 		facts.store = store_stats(l->store);
 	}
 	if (l->core && l->now_ms >= l->census_due_ms) {

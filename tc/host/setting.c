@@ -338,6 +338,10 @@ const struct setting settings[] = {
 	  0, INT64_MAX, false,
 	  "Accept a remote store that has lost its last batches, and with them the\n"
 	  "decisions that they held. Set it to the number in treatyd's error message." },
+	{ "hold", NULL, SET_NUMBER, AT(hold_s), 0, INT64_MAX, false,
+	  "Start on hold, after a snapshot of the store was rolled back. Set it to the\n"
+	  "current time in seconds: --hold=$(date +%s). After `treaty hold release`\n"
+	  "that value has no effect, so every restore needs a new one."},
 	{ "node", NULL, SET_TEXT, AT(node), 0, 0, false,
 	  "Name of this node in its cluster. Empty: the host name." },
 	{ "advertise_agents", NULL, SET_TEXT, AT(advertise_agents), 0, 0, false,

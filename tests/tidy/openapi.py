@@ -32,6 +32,7 @@ TABLES = {
     ("http/route/user.c", "change_members"): ["UserChange"],
     ("http/route/token.c", "members"): ["NewToken"],
     ("http/route/group.c", "members"): ["GroupMove"],
+    ("http/route/hold.c", "members"): ["HoldRelease"],
     ("http/route/tx.c", "begin_members"): ["Begin"],
     ("http/route/tx.c", "report_members"): ["Report"],
     ("http/route/tx.c", "decision_members"): ["Decision"],

@@ -101,6 +101,17 @@ function Offline() {
 	);
 }
 
+/* After a restore, until an operator releases the hold. */
+function Hold() {
+	const stats = useLive<Stats>('stats', { every: 10_000 });
+	if (!stats.data?.held) return null;
+	return (
+		<div class="notice warn offline" role="alert">
+			{t('hold')} <Link to={urlOf(['transactions'], { in_doubt: '1' })}>{t('hold.list')}</Link>
+		</div>
+	);
+}
+
 function Flow() {
 	const is = useStore(stream);
 	if (is === 'closed') return null;
@@ -298,6 +309,7 @@ export function App() {
 			</header>
 			{inside && <Menu page={place.parts[0] ?? ''} me={me} />}
 			<Offline />
+			{inside && <Hold />}
 			<main id="main" tabIndex={-1}>
 				<Body me={me} error={error} place={place} />
 			</main>

@@ -12,7 +12,8 @@ struct gtx_filter filter_any(void)
 bool filter_is_any(const struct gtx_filter *f)
 {
 	return f->status < 0 && !f->kinds && !f->modes && !f->hung &&
-	       !f->late && !f->stopped && !f->age_ms_min && !f->age_ms_max &&
+	       !f->late && !f->stopped && !f->in_doubt && !f->age_ms_min &&
+	       !f->age_ms_max &&
 	       f->name.len + f->application.len + f->text.len +
 			       f->resource.len + f->business_key.len ==
 		       0;
@@ -72,6 +73,9 @@ static const char *take_value(struct gtx_filter *f, struct target_param p,
 	if (bytes_equal(p.name, BYTES("stopped")))
 		return http_flag(p.value, &f->stopped) ? NULL
 						       : QUERY_FLAG_WANTED;
+	if (bytes_equal(p.name, BYTES("in_doubt")))
+		return http_flag(p.value, &f->in_doubt) ? NULL
+							: QUERY_FLAG_WANTED;
 	if (bytes_equal(p.name, BYTES("min_age")))
 		return query_span(p.value, &f->age_ms_min)
 			       ? NULL
@@ -116,8 +120,9 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 
 const char *filter_only_unfinished(const struct gtx_filter *f)
 {
-	return f->hung      ? "hung"
-	       : f->late    ? "late"
-	       : f->stopped ? "stopped"
-			    : NULL;
+	return f->hung       ? "hung"
+	       : f->late     ? "late"
+	       : f->stopped  ? "stopped"
+	       : f->in_doubt ? "in_doubt"
+			     : NULL;
 }

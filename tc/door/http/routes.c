@@ -42,6 +42,9 @@ const struct http_route http_routes[] = {
 
 	{ "POST", "/api/v1/batch?", false, ACTION_OPERATE, .serve = http_batch,
 	  .reply = http_batched, .give_up = http_batch_give_up },
+	{ "GET", "/api/v1/hold", false, ACTION_READ, .serve = http_hold },
+	{ "POST", "/api/v1/hold/release?", false, ACTION_OPERATE,
+	  .serve = http_hold_release, .reply = http_hold_released },
 	{ "GET", "/api/v1/locks?", false, ACTION_READ, .serve = http_locks },
 	{ "GET", "/api/v1/waits", false, ACTION_READ, .serve = http_waits },
 	{ "GET", "/api/v1/agents", false, ACTION_READ, .serve = http_agents },

@@ -67,6 +67,9 @@ http_reply_fn http_branched;
 http_serve_fn http_letters, http_letter_replay, http_letter_forgo;
 /* http/route/group.c */
 http_serve_fn http_group, http_group_move;
+/* http/route/hold.c */
+http_serve_fn http_hold, http_hold_release;
+http_reply_fn http_hold_released;
 /* http/route/key.c */
 http_serve_fn http_application_list, http_key_list, http_key_create,
 	http_key_drop;

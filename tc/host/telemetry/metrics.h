@@ -110,6 +110,7 @@ struct metrics_facts {
 	uint64_t memory; /* resident bytes of it; 0: not known */
 	struct core_stats core;
 	struct core_census census;
+	struct hold_view hold;
 	struct store_stats store;
 	struct door_stats doors[DOORS];
 	struct otlp_stats otlp;

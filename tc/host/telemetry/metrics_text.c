@@ -292,6 +292,10 @@ static void put_unfinished(struct writer *w, const struct metrics_facts *f)
 		c->oldest_decided_ms,
 		"Longest time that a decided transaction has waited for phase two; 0 if none.");
 	put_sagas(w, c->gtx);
+	gauge(w, "treaty_hold", f->hold.on,
+	      "1 while the coordinator is on hold after a restore.");
+	gauge(w, "treaty_hold_transactions", f->hold.in_doubt,
+	      "Transactions in doubt during a hold.");
 	gauge(w, "treaty_dead_letters", f->core.dead_letters_now,
 	      "Dead letters waiting for an operator.");
 	gauge(w, "treaty_topic_subscribers", f->core.subscribers_now,

@@ -876,8 +876,10 @@ def events():
 
 
 def probes():
-    for name in ("health", "ready", "stats", "unfinished", "trend"):
+    for name in ("health", "ready", "stats", "unfinished", "trend", "hold"):
         call(name, expect=200)
+    call("releaseHold", examples("releaseHold")["reason"], 200)
+    call("releaseHold", {}, 200, query="?dry_run=1")
     call("group", expect="not_found")
     call("moveGroup", examples("moveGroup")["node"], "not_found")
     answer = call("openapi", expect=200)

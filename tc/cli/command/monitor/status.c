@@ -67,6 +67,14 @@ static void print_status(struct cli *c, const cJSON *stats)
 	buf_put_text(&c->out, ", up ");
 	put_span(&c->out, json_count(stats, "uptime_ms"));
 	buf_put_char(&c->out, '\n');
+	if (json_flag(stats, "held")) {
+		paint(c, PAINT_RED);
+		buf_put_text(
+			&c->out,
+			"on hold after a restore: no transaction begins or times out; see treaty hold");
+		paint(c, PAINT_PLAIN);
+		buf_put_char(&c->out, '\n');
+	}
 	print_core(c, json_member(stats, "core"));
 	print_store(c, json_member(stats, "store"));
 }

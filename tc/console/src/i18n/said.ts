@@ -65,6 +65,7 @@ const RULES: Rule[] = [
 	[/^paused by an operator$/, '已被操作员暂停'],
 	[/^the whole transaction is paused$/, '整个事务已暂停'],
 	[/^waiting for commit or rollback$/, '等待提交或回滚'],
+	[/^in doubt: the coordinator is on hold/, '存疑：存储恢复后协调器处于挂起状态'],
 	[/^the saga is running$/, 'Saga 正在执行'],
 	[/^dead letter: /, '死信：等待操作员重试'],
 	[/^the producer did not commit or roll back, and no agent/, '生产者未提交也未回滚，且没有可供回查的客户端连接'],

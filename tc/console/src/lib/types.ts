@@ -175,6 +175,7 @@ export interface Stats {
 	core: Record<string, number>;
 	store: Record<string, number>;
 	caller: Record<string, number>;
+	held?: boolean; /* on hold after a restore */
 	group?: boolean; /* its store is shared with others */
 }
 

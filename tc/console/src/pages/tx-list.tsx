@@ -28,9 +28,9 @@ const TOTAL_MAX = 100_000; /* the coordinator counts no further */
 const MODES = ['AT', 'TCC', 'SAGA', 'XA', 'MSG'];
 const NAMES = [
 	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'text',
-	'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'sort',
+	'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'sort',
 ];
-const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'sort'];
+const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'sort'];
 const RARE = ['mode', 'application', 'resource', 'name', 'age_ms_max', 'sort'];
 
 /* What may be asked together. */
@@ -118,6 +118,7 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 			<Typed name="text" label={t('name.or.application')} search query={query} change={change} />
 			{!finished && <Check name="hung" label={t('hung.only')} query={query} change={change} />}
 			{!finished && <Check name="late" label={t('late.only')} query={query} change={change} />}
+			{query.in_doubt && <Check name="in_doubt" label={t('hold.only')} query={query} change={change} />}
 			{!finished && <Check name="stopped" label={t('stopped.only')} query={query} change={change} />}
 			<Rare finished={finished} query={query} change={change} />
 			{Object.keys(query).length > 0 && (

@@ -75,6 +75,7 @@ enum http_verdict http_stats(const struct http_api *api, struct http_call *call,
 	view_core_stats(&j, "core", &core);
 	view_store_stats(&j, "store", &store);
 	view_caller_stats(&j, "caller", &caller);
+	json_bool(&j, "held", core_hold(port->core(port->ctx)).on);
 	json_bool(&j, "group", port->group != NULL);
 	json_end(&j);
 	return HTTP_ANSWERED;

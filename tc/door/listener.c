@@ -18,6 +18,18 @@ void connection_init(struct connection *c, struct listener *l, struct stream *s)
 	stream_set_due(s, c->heard_ms + l->hello_ms);
 }
 
+void connection_set_version(struct connection *c, const struct listener *l,
+			    struct bytes version)
+{
+	size_t len = version.len < VERSION_MAX ? version.len : VERSION_MAX - 1;
+
+	if (len > 0)
+		memcpy(c->version, version.data, len);
+	c->version[len] = '\0';
+	(void)snprintf(c->shown_version, sizeof c->shown_version, "%s%s",
+		       l->protocol->version_prefix, c->version);
+}
+
 void connection_due(void *listener, struct stream *s)
 {
 	const struct listener *l = listener;
@@ -123,15 +135,12 @@ static void listener_agents(const void *self, agent_each_fn *each, void *ctx)
 	     n = map_next(&l->connections, n)) {
 		const struct connection *c =
 			CONTAINER_OF(n, struct connection, node);
-		char version[2 * VERSION_MAX];
 		struct agent_view v = { .peer = c->peer,
 					.address = stream_address(c->stream),
+					.version = bytes_of(c->shown_version),
 					.connected_ms = c->up_ms,
 					.heard_ms = c->heard_ms };
 
-		(void)snprintf(version, sizeof version, "%s%s",
-			       l->protocol->version_prefix, c->version);
-		v.version = bytes_of(version);
 		if (c->id.is_signed)
 			v.key_id = bytes_of(c->id.key_id);
 		if (c->up && !each(ctx, &v))

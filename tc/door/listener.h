@@ -27,6 +27,8 @@ struct connection {
 	uint64_t heard_ms;  /* of its last message; the door sets this */
 	struct agent_id id; /* the key that let it in */
 	char version[VERSION_MAX]; /* of its library, as far as it fits */
+	/* With the prefix. An agent_view borrows it beyond the callback. */
+	char shown_version[2 * VERSION_MAX];
 };
 
 struct listener_protocol {
@@ -82,6 +84,8 @@ static inline uint64_t listener_wall(const struct listener *l)
 /* For stream_user.opened; *c must be zeroed. Starts the hello timeout. */
 void connection_init(struct connection *c, struct listener *l,
 		     struct stream *s);
+void connection_set_version(struct connection *c, const struct listener *l,
+			    struct bytes version);
 /* A stream_user.due: disconnects a client that sent no hello in time, or nothing
  * for three heartbeats. */
 void connection_due(void *listener, struct stream *s);

@@ -94,18 +94,12 @@ static void refuse(struct agent *a, uint64_t id, int err, struct bytes why)
 
 static void note_hello(struct agent *a, const struct msg *m)
 {
-	struct bytes version = m->version;
-
 	if (!a->conn.up)
 		a->conn.up_ms = listener_now(&a->door->base);
 	a->conn.up = true;
 	stream_know(a->conn.stream);
 	a->level = m->level;
-	if (version.len > sizeof a->conn.version - 1)
-		version.len = sizeof a->conn.version - 1;
-	memset(a->conn.version, 0, sizeof a->conn.version);
-	if (version.len > 0)
-		memcpy(a->conn.version, version.data, version.len);
+	connection_set_version(&a->conn, &a->door->base, m->version);
 }
 
 static const struct app_key_record *key_of(const struct agent *a)

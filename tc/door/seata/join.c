@@ -287,15 +287,6 @@ static void turn_away(struct client *c, const struct seata_frame *f,
 	client_bye(c, why);
 }
 
-static void note_release(struct client *c, struct bytes release)
-{
-	if (release.len > sizeof c->conn.version - 1)
-		release.len = sizeof c->conn.version - 1;
-	memset(c->conn.version, 0, sizeof c->conn.version);
-	if (release.len > 0)
-		memcpy(c->conn.version, release.data, release.len);
-}
-
 static const char *why_not(const struct client *c, const struct seata_msg *m)
 {
 	if (m->application.len == 0)
@@ -343,6 +334,6 @@ void client_join(struct client *c, const struct seata_frame *f,
 		c->heed = seata_heed_of(m);
 	}
 	c->version = f->version;
-	note_release(c, m->version);
+	connection_set_version(&c->conn, &c->door->base, m->version);
 	answer(c, f, m, NULL);
 }

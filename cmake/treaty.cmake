@@ -83,7 +83,15 @@ function(treaty_long_first test)
 endfunction()
 
 # Live tests and demos that `make test` leaves to `make test-slow`.
-set(TREATY_SLOW demo/valgrind demo/servers demo/group demo/keep)
+set(TREATY_SLOW
+    demo/group demo/keep demo/servers demo/valgrind
+    live/at_fault_test live/at_home_test live/at_keys_my_test live/at_lost_test
+    live/cli_bench live/cli_terminal live/consume_kafka_test live/db_values_test
+    live/fault_coordinator_test live/fault_database_test live/fault_kill_test
+    live/fault_network_test live/http_abuse live/http_tls live/msg_test live/openapi
+    live/orm live/partition_test live/relay_amqp_test live/stand_still_test
+    live/store_galera_test live/store_my_test live/store_pg_crash_test live/traces
+    live/webhook live/xa_my_test)
 # treaty_label_slow(): gives those of this folder the label `long` in place of theirs.
 function(treaty_label_slow)
   foreach(test IN LISTS TREATY_SLOW)

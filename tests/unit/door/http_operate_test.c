@@ -416,7 +416,7 @@ static void test_a_service_gives_no_orders(void **state)
 			HTTP_ANSWERED);
 		assert_int_equal(x.answer.status, 403);
 		EXPECT_SAYS("token shop may not do this");
-		EXPECT_SAYS("a service says \\\"why\\\"");
+		EXPECT_SAYS("a service uses \\\"why\\\"");
 		end();
 	}
 }

@@ -50,6 +50,7 @@ struct config {
 	uint64_t lazy_ms;      /* rows that nobody waits for wait that long */
 	uint64_t drain_ms;     /* how long SIGTERM lets work go on */
 	uint64_t rows_max;     /* of one batch; more are written at once */
+	uint64_t keys_max;     /* in the store's key table */
 	uint64_t busy_poll_us; /* before the loop sleeps; 0: never */
 
 	struct core_config core;

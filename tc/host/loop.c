@@ -236,7 +236,7 @@ static void on_synced(void *ctx, int fd)
 		end_sync(l);
 }
 
-/* The http door has asked. */
+/* The http door has asked, or the core (loop_take_answers()). */
 static void on_answers(void *ctx, int fd)
 {
 	struct loop *l = ctx;
@@ -584,13 +584,16 @@ int loop_run(struct loop *l, struct buf *error)
 		look_back(l);
 		l->retry_due_ms = UINT64_MAX;
 		announce(l);
+		loop_take_answers(l);
 		more = process_doors(l);
 		if (!l->parting.on)
 			tell_time(l);
+		more |= loop_ask_store(l); /* it runs during the fsync */
 		settle(l);
 		if (l->broken)
 			break;
 		deliver(l);
+		more |= loop_ask_store(l);
 		keep_house(l);
 		loop_tick(l);
 		outlets_process(&l->outlets, l->now_ms);
@@ -698,6 +701,9 @@ void loop_set_kept(struct loop *l, void (*kept)(void *ctx), void *ctx)
 
 int loop_reconfigure(struct loop *l)
 {
+	if (l->store)
+		store_limit_keys(l->store, l->config->keys_max,
+				 l->config->core.tombstone_keep_ms);
 	return l->core ? core_reconfigure(l->core, &l->config->core) : OK;
 }
 

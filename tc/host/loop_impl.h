@@ -60,6 +60,9 @@ struct loop {
 	uint64_t syncing_kept;
 	void (*on_kept)(void *ctx);
 	void *on_kept_ctx;
+	struct recall questions[STORE_LOOKUP_MAX]; /* being looked up */
+	size_t n_questions;
+	uint64_t recall_warn_ms;
 	struct store_stats before; /* that batch, or the last one */
 	uint64_t batch_us;
 	uint64_t retry_due_ms; /* a step found no memory; UINT64_MAX */
@@ -117,6 +120,12 @@ bool loop_parted(const struct loop *l, bool idle);
 uint64_t loop_part_due_ms(const struct loop *l);
 /* False: no other node could lead. */
 bool loop_move_to_any(struct loop *l);
+
+/* loop_recall.c */
+/* Steps the core with the answers of a lookup that is done. */
+void loop_take_answers(struct loop *l);
+/* Begins a lookup if the core has questions. True: it is done, and no fd will say so. */
+bool loop_ask_store(struct loop *l);
 
 /* loop_port.c */
 void loop_port_init(struct loop *l);

@@ -160,6 +160,7 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 	ready.start.place = find_place(l);
 	if (l->config->hold_s > 0) /* the end of that second */
 		ready.start.hold_wall_ms = l->config->hold_s * 1000 + 999;
+	ready.start.has_keys = store_has_keys(l->store);
 	rc = loop_step(l, &ready);
 	if (rc == OK)
 		rc = loop_watch_store(l);
@@ -182,11 +183,14 @@ int loop_load(struct loop *l, struct store *store,
 	      const struct core_config *config, uint64_t leap,
 	      struct buf *error)
 {
+	struct core_config with_store = *config;
 	int rc;
 
 	l->store = store;
+	with_store.recall = store_can_look_up(store);
+	store_limit_keys(store, l->config->keys_max, config->tombstone_keep_ms);
 	loop_read_clocks(l);
-	rc = core_new(&l->core, l->mem, config);
+	rc = core_new(&l->core, l->mem, &with_store);
 	if (rc != OK) {
 		buf_printf(
 			error,

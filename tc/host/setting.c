@@ -147,11 +147,15 @@ const struct setting settings[] = {
 
 	{ "tombstones_max", "Retention", SET_NUMBER,
 	  AT(core.tombstones_max), 1, MANY, true,
-	  "Maximum number of tombstones: outcomes that are remembered so that a\n"
-	  "repeated request gets the true answer." },
+	  "Maximum number of tombstones: outcomes that are kept in memory to answer a\n"
+	  "repeated request. Older ones are looked up in the store." },
 	{ "tombstone_keep", NULL, SET_TIME, AT(core.tombstone_keep_ms),
 	  0, YEAR, true,
-	  "Retention time of tombstones." },
+	  "Retention time of tombstones, business keys and idempotency keys." },
+	{ "keys_max", NULL, SET_NUMBER, AT(keys_max),
+	  1, 100000000, true,
+	  "Maximum number of business keys and idempotency keys that the store keeps\n"
+	  "after their tombstones. Beyond it the oldest are forgotten, with a warning." },
 	{ "archive_max", NULL, SET_NUMBER, AT(store.archive_max),
 	  0, MANY, false,
 	  "Maximum number of completed transactions in the archive." },

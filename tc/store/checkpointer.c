@@ -10,6 +10,11 @@ static void run_checkpoint(struct store_job *job)
 	struct checkpointer *c = CONTAINER_OF(job, struct checkpointer, job);
 
 	c->failed = c->checkpoint(c) != OK;
+	if (c->failed)
+		return;
+	checkpointer_lock(c);
+	atomic_store(&c->writing, NULL);
+	checkpointer_unlock(c);
 }
 
 int checkpointer_init(struct checkpointer *c, const struct mem *mem,
@@ -64,7 +69,7 @@ bool checkpointer_claim_chores(struct checkpointer *c, uint64_t wall_ms)
 	return true;
 }
 
-/* No lock: the worker is idle, and no other thread reads the windows. */
+/* No lock: the worker is idle, and other threads read only `writing`. */
 void checkpointer_hand_over(struct checkpointer *c, uint64_t prune_wall_ms)
 {
 	struct window *full = c->ahead;
@@ -72,6 +77,7 @@ void checkpointer_hand_over(struct checkpointer *c, uint64_t prune_wall_ms)
 	REQUIRE(!checkpointer_busy(c));
 	c->ahead = c->behind;
 	c->behind = full;
+	atomic_store(&c->writing, full);
 	c->prune_wall_ms = prune_wall_ms;
 	store_worker_submit(&c->worker, &c->job);
 }
@@ -87,6 +93,11 @@ void checkpointer_unlock(struct checkpointer *c)
 {
 	(void)pthread_cond_signal(&c->unlocked);
 	(void)pthread_mutex_unlock(&c->lock);
+}
+
+struct window *checkpointer_writing(struct checkpointer *c)
+{
+	return atomic_load(&c->writing);
 }
 
 void checkpointer_yield(struct checkpointer *c)

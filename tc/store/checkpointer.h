@@ -32,6 +32,7 @@ struct checkpointer {
 	uint64_t window_ms, chores_ms;
 	int (*checkpoint)(struct checkpointer *c);
 	struct store_job job;
+	struct window *_Atomic writing;
 	bool failed;
 	pthread_mutex_t lock;
 	pthread_cond_t unlocked;
@@ -62,6 +63,9 @@ void checkpointer_hand_over(struct checkpointer *c, uint64_t prune_wall_ms);
 
 void checkpointer_lock(struct checkpointer *c);
 void checkpointer_unlock(struct checkpointer *c);
+/* For another worker, with the lock: `behind`, or NULL if no checkpoint is running. That
+ * worker must not read the member itself, which a hand-over changes without the lock. */
+struct window *checkpointer_writing(struct checkpointer *c);
 /* For the checkpoint, with the lock: gives it up until another thread has had it. May
  * return early, so call it in a loop. */
 void checkpointer_yield(struct checkpointer *c);

@@ -1,6 +1,7 @@
 #include "tc/store/copy.h"
 
 #include "base/arena.h"
+#include "tc/store/lookup.h"
 #include "tc/store/store_impl.h"
 
 #define AT_ONCE 500 /* completed transactions, or rows, per batch */
@@ -252,6 +253,63 @@ static int copy_audits(struct copy *c)
 	return rc == OK ? write_out(c) : rc;
 }
 
+/* ---- callers' keys ---- */
+
+_Static_assert(AT_ONCE % 2 == 0, "a key and its delete go in one batch");
+
+static int copy_key(void *ctx, const struct row *key, bool sound)
+{
+	struct copy *c = ctx;
+	struct effect *fx;
+
+	if (!sound)
+		return store_refuse(
+			c->from, E_CORRUPT,
+			"the key of transaction %llu is damaged (its "
+			"checksum is wrong); restore a backup",
+			(unsigned long long)key->id);
+	fx = add(c, FX_PUT);
+	if (!fx)
+		return E_NOMEM;
+	fx->row = row_of_key(key->id, key->gtx, key->body);
+	if (keep(&c->arena, &fx->row.body))
+		return E_NOMEM;
+	fx = add(c, FX_DELETE);
+	if (!fx)
+		return E_NOMEM;
+	fx->row = (struct row){ .table = ROW_TOMBSTONE, .id = key->id };
+	c->copied.keys++;
+	return OK;
+}
+
+/* Nothing was applied to the source, so its pending batches are still `ahead`. */
+static int copy_keys(struct copy *c)
+{
+	uint64_t after = 0, before;
+	int rc;
+
+	if (!store_has_keys(c->from))
+		return OK;
+	do {
+		before = after;
+		rc = c->from->ops->key_page(c->from, &after, copy_key, c);
+		if (rc == OK)
+			rc = write_out(c);
+	} while (rc == OK && after > before);
+	LIST_EACH(node, &c->from->lookup->checkpointer->ahead->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+		struct effect fx;
+		uint64_t line;
+
+		if (rc != OK || e->kind != ENTRY_KEY)
+			continue;
+		fx = entry_effect(e->at, &line);
+		rc = copy_key(c, &fx.row, true);
+	}
+	return rc == OK ? write_out(c) : rc;
+}
+
 /* ---- all of it ---- */
 
 /* The empty batch proves that no coordinator has taken the source over meanwhile. */
@@ -299,6 +357,8 @@ int store_copy(struct store *from, struct store *to, const struct mem *mem,
 		rc = copy_stories(&c);
 	if (rc == OK)
 		rc = copy_audits(&c);
+	if (rc == OK)
+		rc = copy_keys(&c);
 	if (rc == OK)
 		rc = finish(&c);
 	if (rc != OK)

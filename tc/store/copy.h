@@ -3,7 +3,7 @@
 
 /*
  * Copies a whole store into an empty one of either kind: active transactions, users and
- * keys, number blocks, archive, history and audit log.
+ * keys, number blocks, archive, history, audit log and callers' keys.
  *
  * Rules
  * -----
@@ -19,7 +19,7 @@
 #include "tc/store/store.h"
 
 struct store_copied {
-	uint64_t rows, archived, history, audits;
+	uint64_t rows, archived, history, audits, keys;
 };
 
 /*

@@ -42,7 +42,7 @@ static void add_matches(struct candidates *list, const struct store_query *q,
 			continue;
 		while (i > 0 && list->items[i - 1].id < e->id)
 			i--;
-		if (i == list->max)
+		if (i == list->max || (i > 0 && list->items[i - 1].id == e->id))
 			continue;
 		if (list->n < list->max)
 			list->n++;
@@ -61,20 +61,33 @@ static bool emit_item(const struct store_query *q, struct effect *fx)
 	return q->each.archived(q->ctx, &fx->archive);
 }
 
-static int merge_list(struct store *s, const struct store_query *q,
-		      const struct checkpointer *c, struct query_rows *rows)
+/* The caller frees .items. False: out of memory. */
+static bool find_candidates(struct candidates *list,
+			    const struct store_query *q,
+			    const struct window *ahead,
+			    const struct window *behind)
 {
-	size_t n = count_matches(q, c->ahead) + count_matches(q, c->behind);
-	struct candidates list = { .max = n < q->limit ? n : q->limit };
+	size_t n = count_matches(q, ahead) + count_matches(q, behind);
+
+	*list = (struct candidates){ .max = n < q->limit ? n : q->limit };
+	list->items = mem_array(ahead->mem, list->max + 1, sizeof *list->items);
+	if (!list->items)
+		return false;
+	add_matches(list, q, ahead);
+	add_matches(list, q, behind);
+	return true;
+}
+
+static int merge_list(const struct store_query *q, const struct window *ahead,
+		      const struct window *behind, struct query_rows *rows)
+{
+	struct candidates list;
 	bool has_row = true, used = true;
 	uint64_t line, row_id = 0;
 	struct effect row, fx;
 
-	list.items = mem_array(s->mem, list.max + 1, sizeof *list.items);
-	if (!list.items)
-		return store_refuse(s, E_NOMEM, "out of memory");
-	add_matches(&list, q, c->ahead);
-	add_matches(&list, q, c->behind);
+	if (!find_candidates(&list, q, ahead, behind))
+		return E_NOMEM;
 	for (size_t left = q->limit, i = 0; left > 0; left--) {
 		if (has_row && used &&
 		    (has_row = rows->next(rows, &row, &line)))
@@ -92,21 +105,21 @@ static int merge_list(struct store *s, const struct store_query *q,
 		if (!emit_item(q, &fx))
 			break;
 	}
-	mem_free(s->mem, list.items);
+	mem_free(ahead->mem, list.items);
 	return OK;
 }
 
 /* ---- one transaction ---- */
 
-static int merge_one(const struct store_query *q, const struct checkpointer *c,
-		     struct query_rows *rows)
+static int merge_one(const struct store_query *q, const struct window *ahead,
+		     const struct window *behind, struct query_rows *rows)
 {
-	const struct entry *e = window_story(c->ahead, q->number);
+	const struct entry *e = window_story(ahead, q->number);
 	struct effect fx;
 	uint64_t line;
 
 	if (!e || e->at.len == 0)
-		e = window_story(c->behind, q->number);
+		e = window_story(behind, q->number);
 	if (e && e->at.len > 0)
 		fx = entry_effect(e->at, &line);
 	else if (!rows->next(rows, &fx, &line))
@@ -129,10 +142,11 @@ static void emit_line(const struct store_query *q, struct history *h,
 }
 
 static void merge_history(const struct store_query *q,
-			  const struct checkpointer *c, struct query_rows *rows)
+			  const struct window *ahead,
+			  const struct window *behind, struct query_rows *rows)
 {
-	const struct entry *pending[] = { window_story(c->behind, q->number),
-					  window_story(c->ahead, q->number) };
+	const struct entry *pending[] = { window_story(behind, q->number),
+					  window_story(ahead, q->number) };
 	uint64_t line = 0, next = 0;
 	struct effect fx;
 
@@ -148,16 +162,44 @@ static void merge_history(const struct store_query *q,
 	}
 }
 
-int query_merge(struct store *s, const struct store_query *q,
-		struct checkpointer *c, struct query_rows *rows)
+int query_merge(const struct store_query *q, struct window *ahead,
+		struct window *behind, struct query_rows *rows)
 {
-	if (window_index(c->ahead) != OK || window_index(c->behind) != OK)
-		return store_refuse(s, E_NOMEM, "out of memory");
+	if (window_index(ahead) != OK || window_index(behind) != OK)
+		return E_NOMEM;
 	if (q->kind == QUERY_ARCHIVED_ONE)
-		return merge_one(q, c, rows);
+		return merge_one(q, ahead, behind, rows);
 	if (q->kind != QUERY_HISTORY)
-		return merge_list(s, q, c, rows);
-	merge_history(q, c, rows);
+		return merge_list(q, ahead, behind, rows);
+	merge_history(q, ahead, behind, rows);
+	return OK;
+}
+
+int query_snapshot(const struct store_query *q, struct window *from,
+		   struct window *to)
+{
+	struct batch *b = batch_new(to->mem, 0, 0, 0);
+	struct candidates list = { 0 };
+	const struct entry *e = NULL;
+	bool ok = b && window_index(from) == OK;
+
+	if (ok && q->limit > 0)
+		ok = find_candidates(&list, q, from, to);
+	else if (ok)
+		e = window_story(from, q->number);
+	for (size_t i = list.n; ok && i > 0; i--)
+		buf_put(&b->bytes, list.items[i - 1].at);
+	mem_free(to->mem, list.items);
+	if (e && q->kind == QUERY_ARCHIVED_ONE)
+		buf_put(&b->bytes, e->at);
+	else if (e)
+		for (const struct line *l = e->first; l; l = l->next)
+			buf_put(&b->bytes, l->at);
+	if (!ok || buf_error(&b->bytes) != OK) {
+		batch_free(b);
+		return E_NOMEM;
+	}
+	window_add(to, b);
 	return OK;
 }
 

@@ -41,9 +41,14 @@ struct query_rows {
 		     uint64_t *line);
 };
 
-/* Call it with the checkpointer's lock. E_NOMEM; E_NOTFOUND for QUERY_ARCHIVED_ONE. */
-MUST_CHECK int query_merge(struct store *s, const struct store_query *q,
-			   struct checkpointer *c, struct query_rows *rows);
+/* Call it with the checkpointer's lock. E_NOMEM, without an error text; E_NOTFOUND for
+ * QUERY_ARCHIVED_ONE. */
+MUST_CHECK int query_merge(const struct store_query *q, struct window *ahead,
+			   struct window *behind, struct query_rows *rows);
+/* Copies the records of `from` that the query may return into the empty window `to`, which
+ * another thread can then merge. E_NOMEM. */
+MUST_CHECK int query_snapshot(const struct store_query *q, struct window *from,
+			      struct window *to);
 
 int query_archived(struct store *s, uint64_t before, size_t limit,
 		   bool (*each)(void *ctx, const struct archive *), void *ctx);

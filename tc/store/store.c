@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "tc/core/parts/sentence.h"
 #include "tc/core/parts/summary.h"
+#include "tc/store/lookup.h"
 
 #include <endian.h>
 #include <xxhash.h>
@@ -15,6 +16,7 @@ void store_init(struct store *s, const struct store_ops *ops,
 	s->ops = ops;
 	s->mem = mem;
 	s->fd = s->answers_fd = -1;
+	key_table_init(&s->keys);
 	buf_init(&s->error, mem);
 }
 
@@ -233,9 +235,26 @@ int store_answers_fd(const struct store *s)
 	return s->answers_fd;
 }
 
+void store_limit_keys(struct store *s, uint64_t max, uint64_t keep_ms)
+{
+	atomic_store(&s->keys.max, max);
+	atomic_store(&s->keys.keep_ms, keep_ms);
+}
+
+bool store_has_keys(const struct store *s)
+{
+	return s->lookup && (atomic_load(&s->keys.count) > 0 ||
+			     s->lookup->checkpointer->ahead->n_keys > 0);
+}
+
 struct store_stats store_stats(const struct store *s)
 {
-	return s->stats;
+	struct store_stats stats = s->stats;
+
+	stats.keys = atomic_load(&s->keys.count);
+	stats.keys_dropped = atomic_load(&s->keys.dropped);
+	stats.key_retention_ms = key_table_retention_ms(&s->keys);
+	return stats;
 }
 
 const char *store_error(const struct store *s)

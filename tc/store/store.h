@@ -104,7 +104,7 @@ MUST_CHECK int store_audits(struct store *s, uint64_t before, size_t limit,
 			    void *ctx);
 
 /*
- * The four questions above may take long if the store is on a server. Who cannot wait
+ * The four questions above may take long. Who cannot wait
  * asks them within an inquiry:
  *
  *   struct store_inquiry *mine = NULL;
@@ -126,12 +126,40 @@ bool store_inquiry_waits(struct store *s, const struct store_inquiry *mine);
 void store_inquiry_end(struct store *s, struct store_inquiry **mine);
 int store_answers_fd(const struct store *s);
 
+/*
+ * Looks up the core's questions (core_recalls()) in the archive and the key table, on
+ * another thread. One lookup runs at a time; store_answers_fd() counts it when it is done.
+ *
+ * store_lookup_end() waits for it and fills in *out but for .id. It returns out->err, whose
+ * text is then in *error. Both are borrowed until the next lookup. A failed lookup does not
+ * fail the store.
+ */
+#define STORE_LOOKUP_MAX 256
+
+bool store_can_look_up(const struct store *s);
+void store_lookup_begin(struct store *s, const struct recall *questions,
+			size_t n);
+bool store_lookup_done(const struct store *s);
+int store_lookup_end(struct store *s, struct recalled *out,
+		     struct bytes *error);
+
+/* Limits the key table by count and by age; at any time. By default it has no limits. */
+void store_limit_keys(struct store *s, uint64_t max, uint64_t keep_ms);
+/* Right after the load: does it have any key row? */
+bool store_has_keys(const struct store *s);
+/* Gets a key row; `sound`: its checksum is right. An error ends the walk. */
+typedef int store_key_fn(void *ctx, const struct row *key, bool sound);
+
 struct store_stats {
 	uint64_t batches;         /* applied transactions */
 	uint64_t batches_durable; /* of these, with a sync */
 	uint64_t rows;
 	uint64_t syncs; /* calls that waited for a file to be durable */
 	uint64_t sync_us_total;
+	uint64_t keys;         /* in the key table */
+	uint64_t keys_dropped; /* before their time, because of its limit */
+	uint64_t
+		key_retention_ms; /* less than configured if that limit is reached */
 };
 
 struct store_stats store_stats(const struct store *s);

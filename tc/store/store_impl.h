@@ -7,8 +7,10 @@
  */
 
 #include "base/buf.h"
+#include "tc/store/keys.h"
 #include "tc/store/store.h"
 
+struct store_lookup;
 struct store_query;
 
 struct store_ops {
@@ -37,7 +39,11 @@ struct store_ops {
 		      bool (*each)(void *ctx, const struct audit *), void *ctx);
 	/* Only of a store that has the four above from query.h. */
 	int (*query)(struct store *s, const struct store_query *q);
-	/* Only of a store on a server, where `s->inquiry` says who asks. */
+	/* Only of a store with .lookup: gives the next keys of the table, those with a
+	 * number above *after, and advances that. At the end it gives none. */
+	int (*key_page)(struct store *s, uint64_t *after, store_key_fn *each,
+			void *ctx);
+	/* Only of a store with .answers_fd, where `s->inquiry` says who asks. */
 	bool (*inquiry_waits)(struct store *s, const struct store_inquiry *q);
 	void (*inquiry_end)(struct store *s, struct store_inquiry *q);
 	void (*close)(struct store *s);
@@ -52,6 +58,8 @@ struct store {
 	int answers_fd;                 /* see store_answers_fd() */
 	struct store_inquiry **inquiry; /* under way; NULL: who asks waits */
 	bool inquiry_last, inquiry_again;
+	struct store_lookup *lookup; /* NULL: it has no key table either */
+	struct key_table keys;
 	uint64_t place; /* see store_place() */
 	int failed;     /* OK, or what every call answers from now on */
 };

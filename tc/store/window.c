@@ -44,7 +44,7 @@ void window_clear(struct window *w)
 	list_init(&w->entries);
 	w->indexed = &w->batches;
 	w->indexed_to = NULL;
-	w->size = 0;
+	w->size = w->n_keys = 0;
 	w->since_ms = 0;
 }
 
@@ -75,7 +75,7 @@ static struct entry *find(const struct window *w, int table, uint64_t id)
 	for (; n; n = map_find_next(n)) {
 		struct entry *e = CONTAINER_OF(n, struct entry, by_key);
 
-		if (e->id == id &&
+		if (e->id == id && e->kind != ENTRY_KEY &&
 		    (e->kind == ENTRY_STORY ? ROW_TABLES : e->table) ==
 			    (unsigned int)table)
 			return e;
@@ -92,6 +92,21 @@ struct entry *window_row(const struct window *w, enum row_table table,
 			 uint64_t id)
 {
 	return find(w, (int)table, id);
+}
+
+const struct entry *window_key(const struct window *w, uint64_t hash,
+			       const struct entry *after)
+{
+	struct map_node *n = after ? map_find_next(&after->by_key)
+				   : map_find(&w->by_key, hash >> 1);
+
+	for (; n; n = map_find_next(n)) {
+		const struct entry *e = CONTAINER_OF(n, struct entry, by_key);
+
+		if (e->kind == ENTRY_KEY && e->id == hash)
+			return e;
+	}
+	return NULL;
 }
 
 /* Finds or creates the entry. NULL: out of memory. */
@@ -130,16 +145,38 @@ static struct entry *add_line(struct window *w, uint64_t gtx, struct bytes at)
 	return e;
 }
 
-static struct entry *add_audit(struct window *w, const struct audit *a)
+/* An entry that no later record replaces. */
+static struct entry *add_entry(struct window *w, uint64_t id)
 {
 	struct entry *e = arena_alloc(&w->arena, sizeof *e);
 
 	if (!e)
 		return NULL;
-	e->kind = ENTRY_AUDIT;
-	e->id = a->id;
+	e->id = id;
 	list_init(&e->by_age);
 	list_append(&w->entries, &e->by_age);
+	return e;
+}
+
+static struct entry *add_audit(struct window *w, const struct audit *a)
+{
+	struct entry *e = add_entry(w, a->id);
+
+	if (e)
+		e->kind = ENTRY_AUDIT;
+	return e;
+}
+
+static struct entry *add_key(struct window *w, const struct row *key)
+{
+	struct entry *e = add_entry(w, key->gtx);
+
+	if (!e)
+		return NULL;
+	e->kind = ENTRY_KEY;
+	e->ordinal = w->n_keys++;
+	map_insert(&w->by_key, &e->by_key,
+		   key->gtx >> 1); /* it is always odd */
 	return e;
 }
 
@@ -151,7 +188,9 @@ static int take_in(struct window *w, const struct effect *fx, struct bytes at,
 	switch (fx->type) {
 	case FX_PUT:
 	case FX_DELETE:
-		e = entry_of(w, (int)fx->row.table, fx->row.id);
+		e = row_is_key(&fx->row)
+			    ? add_key(w, &fx->row)
+			    : entry_of(w, (int)fx->row.table, fx->row.id);
 		break;
 	case FX_HISTORY:
 		return add_line(w, fx->history.gtx, at) ? OK : E_NOMEM;

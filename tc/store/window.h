@@ -27,17 +27,19 @@ struct line {
 struct entry {
 	struct list by_age;
 	struct map_node by_key;
-	/* STORY: the history lines of a transaction, and its archive record if it ended. */
-	enum { ENTRY_ROW, ENTRY_STORY, ENTRY_AUDIT } kind;
+	/* STORY: the history lines of a transaction, and its archive record if it ended.
+	 * KEY: a key row, which the deletion of its tombstone does not cancel. */
+	enum { ENTRY_ROW, ENTRY_STORY, ENTRY_AUDIT, ENTRY_KEY } kind;
 	enum row_table table; /* ROW */
-	uint64_t id;          /* STORY: the transaction's number */
-	uint64_t wall_ms;     /* of the last change */
-	bool gone;            /* ROW: deleted */
+	uint64_t id;      /* STORY: the transaction's number; KEY: the hash */
+	uint64_t wall_ms; /* of the last change */
+	bool gone;        /* ROW: deleted */
 	struct bytes
 		at; /* the last FX_PUT, FX_ARCHIVE or FX_AUDIT, encoded; or empty */
 	/* STORY */
 	struct line *first, *last;
 	size_t n_lines;
+	size_t ordinal; /* KEY: how many keys came before it in this window */
 };
 
 struct window {
@@ -48,6 +50,7 @@ struct window {
 	size_t size;               /* of the batches, in bytes */
 	uint64_t since_ms;         /* wall time of the first batch; 0: none */
 	uint64_t last_batch;
+	size_t n_keys; /* entries of kind KEY */
 	struct arena arena;
 	struct map by_key;
 	struct list entries;
@@ -69,6 +72,9 @@ MUST_CHECK int window_index_one(struct window *w);
 struct entry *window_story(const struct window *w, uint64_t gtx);
 struct entry *window_row(const struct window *w, enum row_table table,
 			 uint64_t id);
+/* The first key with this hash, or the one after `after`. */
+const struct entry *window_key(const struct window *w, uint64_t hash,
+			       const struct entry *after);
 /* Decodes an entry's or a line's `at`. */
 struct effect entry_effect(struct bytes at, uint64_t *line);
 

@@ -46,6 +46,7 @@ static void change(struct desk *d, const struct effect *e, uint64_t seq)
 	*ch = (struct desk_change){
 		.seq = seq,
 		.put = e->type == FX_PUT,
+		.key = row_is_key(&e->row),
 		.row = { e->row.table, e->row.id, e->row.gtx,
 			 dup_body(e->row.body) },
 	};
@@ -55,6 +56,12 @@ static void apply(struct desk *d, struct desk_change *ch)
 {
 	struct desk_row *row = NULL;
 
+	if (ch->key) {
+		REQUIRE(d->n_keys < DESK_MAX);
+		keep(d, (void *)(uintptr_t)ch->row.body.data);
+		d->keys[d->n_keys++] = ch->row;
+		return;
+	}
 	for (size_t i = 0; i < d->n_rows; i++)
 		if (d->rows[i].table == ch->row.table &&
 		    d->rows[i].id == ch->row.id)
@@ -71,6 +78,24 @@ static void apply(struct desk *d, struct desk_change *ch)
 	free_body(&ch->row);
 	if (row)
 		*row = d->rows[--d->n_rows];
+}
+
+struct event desk_recalled(const struct desk *d, uint64_t question)
+{
+	static struct effect found[2 * DESK_MAX];
+	size_t n = 0;
+
+	for (size_t i = 0; i < d->n_keys; i++)
+		found[n++] =
+			(struct effect){ .type = FX_PUT,
+					 .row = row_of_key(d->keys[i].id,
+							   d->keys[i].gtx,
+							   d->keys[i].body) };
+	for (size_t i = 0; i < d->n_archives; i++)
+		found[n++] = (struct effect){ .type = FX_ARCHIVE,
+					      .archive = d->archives[i] };
+	return (struct event){ .type = EV_RECALLED,
+			       .recalled = { question, OK, found, n } };
 }
 
 size_t desk_count(const struct desk *d, enum row_table table)

@@ -26,6 +26,7 @@ struct desk_row {
 struct desk_change { /* a put or delete that is not durable yet */
 	uint64_t seq;
 	bool put;
+	bool key; /* row_is_key() */
 	struct desk_row row;
 };
 
@@ -45,6 +46,8 @@ struct desk {
 
 	struct desk_row rows[DESK_MAX]; /* durable */
 	size_t n_rows;
+	struct desk_row keys[DESK_MAX]; /* durable key rows */
+	size_t n_keys;
 	struct desk_change changes[DESK_MAX]; /* not yet */
 	size_t n_changes;
 
@@ -82,6 +85,9 @@ int desk_crash(struct desk *d);
 /* Forget the durable rows, and have those of another desk: a backup is taken,
  * or put back. The core hears of it when it crashes. */
 void desk_put_back(struct desk *d, const struct desk *from);
+/* The store's answer to a question: every durable key row and every archive record that
+ * was collected. It lasts until the next call. */
+struct event desk_recalled(const struct desk *d, uint64_t question);
 /* Rows in this table that are durable. */
 size_t desk_count(const struct desk *d, enum row_table table);
 

@@ -14,9 +14,11 @@
 
 #include <cmocka.h>
 #include <poll.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "tc/core/parts/record.h"
 #include "tc/store/store.h"
 #include "tests/fakes/sentences.h"
 #include "tests/fakes/store_audit.h"
@@ -676,6 +678,189 @@ static inline void test_a_late_line_stands_last(void **state)
 
 /* ---- all of them ---- */
 
+/* ---- lookups and callers' keys ---- */
+
+/* Evicts transaction n, whose key has the hash 2n + 1 unless `hash` says otherwise. */
+static inline int evict_key(struct store *s, uint64_t epoch, uint64_t n,
+			    uint64_t hash, uint64_t ended_ms, bool durable)
+{
+	struct effect fx[] = { { .type = FX_PUT }, { .type = FX_DELETE } };
+	struct buf body;
+	int rc;
+
+	buf_init(&body, &mem_heap);
+	record_put_tombstone(&body, &(struct tombstone_record){
+					    .status = GTX_COMMITTED,
+					    .ended_wall_ms = ended_ms,
+					    .business_key = BYTES("order") });
+	fx[0].row = row_of_key(n, hash ? hash : 2 * n + 1, buf_bytes(&body));
+	fx[1].row = (struct row){ .table = ROW_TOMBSTONE, .id = n };
+	rc = store_apply(s, fx, 2, epoch, durable);
+	buf_fini(&body);
+	return rc;
+}
+
+/* For the transactions 1 to 31: bit n if the key of n is found, bit 32 + n for its outcome. */
+static inline uint64_t look_up_all(struct store *s)
+{
+	struct recall questions[31];
+	struct recalled answer;
+	struct bytes error;
+	uint64_t bits = 0;
+
+	for (uint64_t n = 1; n <= ARRAY_LEN(questions); n++) {
+		questions[n - 1] = (struct recall){ .gtx = n };
+		questions[n - 1].keys[n % 2] = 2 * n + 1;
+	}
+	store_lookup_begin(s, questions, ARRAY_LEN(questions));
+	if (store_lookup_end(s, &answer, &error) != OK)
+		fail_msg("%.*s", (int)error.len, (const char *)error.data);
+	for (size_t i = 0; i < answer.n_found; i++) {
+		const struct effect *fx = &answer.found[i];
+
+		if (fx->type == FX_PUT) {
+			assert_true(row_is_key(&fx->row) && fx->row.id < 32);
+			bits |= UINT64_C(1) << fx->row.id;
+			continue;
+		}
+		assert_int_equal(fx->archive.status, GTX_COMMITTED);
+		assert_int_equal(fx->archive.mark, END_GIVEN_UP);
+		bits |= UINT64_C(1) << (32 + fx->archive.gtx);
+	}
+	return bits;
+}
+
+static inline void checkpoint_at(struct store *s, uint64_t wall_ms)
+{
+	while (store_idle(s, wall_ms))
+		(void)usleep(200);
+}
+
+/* In the pending batches, while they are written, in the tables, and after a start. */
+static inline void test_a_lookup_finds_a_record_wherever_it_is(void **state)
+{
+	struct store_life *l = *state;
+	uint64_t want = 0;
+
+	l->limits.threaded = true;
+	assert_int_equal(l->reopen(l), OK);
+	assert_false(store_has_keys(l->s));
+	assert_int_equal(look_up_all(l->s), 0);
+	for (uint64_t n = 1; n < 30; n++) {
+		const struct effect ended[] = { put(ROW_TOMBSTONE, n, n, "t"),
+						archive(n, 10) };
+
+		assert_int_equal(store_apply(l->s, ended, 2, l->epoch, false),
+				 OK);
+		/* Two keys may have one hash. */
+		assert_int_equal(
+			evict_key(l->s, l->epoch, n, n == 9 ? 3 : 0, 10, true),
+			OK);
+		want |= (UINT64_C(1) << 32 | 1) << n;
+		do
+			assert_int_equal(look_up_all(l->s), want);
+		while (n % 5 == 0 && store_idle(l->s, 1));
+	}
+	for (int i = 0; i < 2; i++) {
+		assert_int_equal(l->reopen(l), OK);
+		assert_string_equal(buf_text(&l->seen), "");
+		assert_true(store_has_keys(l->s));
+		assert_int_equal(look_up_all(l->s), want);
+		checkpoint_at(l->s, 1);
+		assert_int_equal(store_stats(l->s).keys, 29);
+	}
+}
+
+static inline void test_keys_are_bounded_by_count_and_age(void **state)
+{
+	const uint64_t day = 86400000, now = (uint64_t)time(NULL) * 1000;
+	struct store_life *l = *state;
+	struct store_stats stats;
+
+	assert_int_equal(l->reopen(l), OK);
+	store_limit_keys(l->s, 4, day);
+	for (uint64_t n = 1; n <= 7; n++) { /* one a minute */
+		assert_int_equal(evict_key(l->s, l->epoch, n, 0,
+					   now - (10 - n) * 60000, true),
+				 OK);
+		checkpoint_at(l->s, now);
+		stats = store_stats(l->s);
+		assert_int_equal(stats.key_retention_ms == day, n < 4);
+	}
+	assert_int_equal(look_up_all(l->s), 0xf0);
+	assert_int_equal(stats.keys, 4);
+	assert_int_equal(stats.keys_dropped, 3);
+	assert_in_range(stats.key_retention_ms, 6 * 60000, 60 * 60000);
+
+	assert_int_equal(l->reopen(l), OK);
+	store_limit_keys(l->s, 4, day);
+	checkpoint_at(l->s, now + day - 4 * 60000);
+	assert_int_equal(look_up_all(l->s), 0xc0);
+	checkpoint_at(l->s, now + day);
+	assert_int_equal(look_up_all(l->s), 0);
+	stats = store_stats(l->s);
+	assert_int_equal(stats.keys + stats.keys_dropped, 0);
+
+	assert_int_equal(l->reopen(l), OK);
+	assert_false(store_has_keys(l->s));
+	assert_int_equal(evict_key(l->s, l->epoch, 8, 0, now, true), OK);
+	checkpoint_at(l->s, now);
+	assert_int_equal(look_up_all(l->s), 0x100);
+}
+
+/* Asks within an inquiry until nothing waits. */
+static inline void inquire_about_7(struct store *s, struct buf *seen)
+{
+	struct store_inquiry *mine = NULL;
+	int rc;
+
+	do {
+		while (store_inquiry_waits(s, mine))
+			(void)usleep(100);
+		buf_clear(seen);
+		store_inquire(s, &mine, false);
+		rc = store_archived(s, 9, 3, see_page, seen);
+		if (rc == OK)
+			rc = store_history(s, 7, see_text, seen);
+	} while (store_inquired(s));
+	assert_int_equal(rc, OK);
+	store_inquiry_end(s, &mine);
+}
+
+/* The reader's result is that of the same queries by a caller that waits. */
+static inline void test_an_inquiry_sees_each_record_once(void **state)
+{
+	struct store_life *l = *state;
+	struct store_inquiry *abandoned = NULL;
+	struct buf want;
+
+	l->limits.threaded = true;
+	assert_int_equal(l->reopen(l), OK);
+	assert_true(store_answers_fd(l->s) >= 0);
+	buf_init(&want, &mem_heap);
+	for (uint64_t n = 1; n <= 10; n++) {
+		const struct effect fx[] = { line(7, n, n % 2 ? "odd" : "even"),
+					     archive(n, 10) };
+
+		assert_int_equal(store_apply(l->s, fx, 2, l->epoch, true), OK);
+		buf_clear(&want);
+		assert_int_equal(store_archived(l->s, 9, 3, see_page, &want),
+				 OK);
+		assert_int_equal(store_history(l->s, 7, see_text, &want), OK);
+		do {
+			inquire_about_7(l->s, &l->seen);
+			assert_string_equal(buf_text(&l->seen),
+					    buf_text(&want));
+		} while (n % 3 == 0 && store_idle(l->s, 1));
+	}
+	assert_non_null(strstr(buf_text(&want), "8:order;7:order;6:order;"));
+	store_inquire(l->s, &abandoned, false);
+	(void)!store_archived(l->s, 0, 9, see_page, &want);
+	(void)store_inquired(l->s);
+	store_inquiry_end(l->s, &abandoned);
+	buf_fini(&want);
+}
+
 #define STORE_CONTRACT(T)                                                      \
 	T(test_a_store_gives_back_what_it_was_given),                          \
 		T(test_an_epoch_that_is_over_is_refused_for_good),             \
@@ -689,6 +874,9 @@ static inline void test_a_late_line_stands_last(void **state)
 		T(test_a_late_line_stands_last),                               \
 		T(test_a_store_that_is_never_idle_keeps_to_its_limits),        \
 		T(test_one_large_batch_keeps_to_the_limits),                   \
+		T(test_a_lookup_finds_a_record_wherever_it_is),                \
+		T(test_keys_are_bounded_by_count_and_age),                     \
+		T(test_an_inquiry_sees_each_record_once),                      \
 		T(test_a_batch_may_be_synced_meanwhile),                       \
 		T(test_a_thread_and_its_callers_do_not_wait_for_each_other)
 

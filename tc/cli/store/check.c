@@ -220,6 +220,15 @@ static int check_archive(void *ctx, const struct archive *a)
 	return OK;
 }
 
+static int check_key(void *ctx, const struct row *key, bool sound)
+{
+	if (!sound)
+		problem(ctx,
+			"the key of transaction %llu is damaged: checksum mismatch",
+			(unsigned long long)key->id);
+	return OK;
+}
+
 /* ---- the whole ---- */
 
 static int set_up(struct check *x)
@@ -250,6 +259,8 @@ static int run_all(struct check *x)
 		rc = begin(x);
 	if (rc == OK && x->problems == 0)
 		rc = store_reader_archive(x->o.reader, check_archive, x);
+	if (rc == OK && x->problems == 0)
+		rc = store_reader_keys(x->o.reader, check_key, x);
 	return rc;
 }
 
@@ -276,6 +287,8 @@ static void print_size(struct check *x)
 		   "archive", (unsigned long long)s->archived, "history",
 		   (unsigned long long)s->history, "audit",
 		   (unsigned long long)s->audits);
+	buf_printf(out, "  %-10s %10llu\n", "caller_key",
+		   (unsigned long long)s->keys);
 }
 
 static void print_verdict(struct check *x)
@@ -316,6 +329,7 @@ static void print_json(struct check *x)
 	json_number(&j, "archive", s->archived);
 	json_number(&j, "history", s->history);
 	json_number(&j, "audit", s->audits);
+	json_number(&j, "caller_key", s->keys);
 	json_end(&j);
 	json_number(&j, "problem_count", x->problems);
 	json_raw(&j, "problems", buf_bytes(&x->text));

@@ -207,7 +207,7 @@ static bool tick(void *ctx, const struct store_copied *copied)
 	struct copy_run *x = ctx;
 
 	progress_at(&x->bar, copied->rows + copied->archived + copied->history +
-				     copied->audits);
+				     copied->audits + copied->keys);
 	return true;
 }
 
@@ -225,6 +225,7 @@ static void report(const struct copy_run *x)
 		json_number(&j, "finished", n->archived);
 		json_number(&j, "history", n->history);
 		json_number(&j, "audits", n->audits);
+		json_number(&j, "keys", n->keys);
 		json_text(&j, "coordinator", bytes_of(name));
 		json_end(&j);
 		buf_put_char(&c->out, '\n');
@@ -232,12 +233,12 @@ static void report(const struct copy_run *x)
 	}
 	buf_printf(&c->out,
 		   "copied %llu live rows, %llu completed transactions, %llu "
-		   "history lines, %llu audit log entries\n"
+		   "history lines, %llu audit log entries, %llu keys\n"
 		   "Start treatyd with the new store only: if both stores are "
 		   "used, two coordinators drive the same transactions.\n",
 		   (unsigned long long)n->rows, (unsigned long long)n->archived,
 		   (unsigned long long)n->history,
-		   (unsigned long long)n->audits);
+		   (unsigned long long)n->audits, (unsigned long long)n->keys);
 	if (name[0])
 		buf_printf(&c->out, "Set coordinator = %s\n", name);
 	else

@@ -310,6 +310,21 @@ static int dump_audit(void *ctx, const struct audit *a)
 	return close_line(x);
 }
 
+static int dump_key(void *ctx, const struct row *key, bool sound)
+{
+	struct dump *x = ctx;
+
+	if (!wanted(x, key->id))
+		return OK;
+	open_line(x, "caller_key");
+	json_id(&x->j, "gtx", key->id);
+	if (!sound)
+		json_text(&x->j, "problem", BYTES("checksum mismatch"));
+	else if (put_tombstone(x, key) != OK)
+		json_text(&x->j, "problem", BYTES("cannot be decoded"));
+	return close_line(x);
+}
+
 /* ---- the whole ---- */
 
 static void dump_head(struct dump *x)
@@ -325,7 +340,7 @@ static void dump_head(struct dump *x)
 
 static uint64_t total(const struct store_size *s)
 {
-	uint64_t n = s->archived + s->history + s->audits;
+	uint64_t n = s->archived + s->history + s->audits + s->keys;
 
 	for (int t = 0; t < ROW_TABLES; t++)
 		n += s->rows[t];
@@ -348,6 +363,8 @@ static int dump(struct dump *x)
 		rc = store_reader_archive(x->o.reader, dump_archive, x);
 	if (rc == OK)
 		rc = store_reader_history(x->o.reader, dump_history, x);
+	if (rc == OK)
+		rc = store_reader_keys(x->o.reader, dump_key, x);
 	if (rc == OK && x->number == 0)
 		rc = store_reader_audits(x->o.reader, dump_audit, x);
 	progress_end(&x->bar);

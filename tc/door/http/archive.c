@@ -73,8 +73,11 @@ static bool is_text(struct bytes wanted, struct bytes text)
 static bool has_text(const struct archive_filter *f, const struct archive *gtx)
 {
 	struct bytes text = f->filter->text;
-	struct bytes key = archive_member(gtx, "business_key");
+	struct bytes key;
 
+	if (text.len == 0 && f->business_key.len == 0)
+		return true;
+	key = archive_member(gtx, "business_key");
 	if (f->business_key.len > 0 && !bytes_equal(key, f->business_key))
 		return false;
 	if (gtx->gtx == f->number || query_contains(gtx->name, text) ||

@@ -19,8 +19,8 @@ static void count_written(struct remote_checkpointer *m,
 
 /* The statements of one transaction, each with its parameters. */
 struct checkpoint_sql {
-	struct remote_statement s[ROW_TABLES + 8];
-	struct remote_args args[ROW_TABLES + 8];
+	struct remote_statement s[ROW_TABLES + 9];
+	struct remote_args args[ROW_TABLES + 9];
 	size_t n;
 };
 
@@ -111,6 +111,7 @@ static int write_columns(struct remote_checkpointer *m,
 	add_columns(&w, sql->put_archive, &c[END_GTX], 14);
 	add_columns(&w, sql->put_history, &c[LINE_GTX], 4);
 	add_columns(&w, sql->put_audits, &c[AUDIT_ID], 9);
+	add_columns(&w, sql->put_keys, &c[KEY_SEQ], 6);
 	add_columns(&w, sql->put_long, &c[LONG_TABLE], 4);
 	if (c[LINE_GTX].n > 0) {
 		trimmed = w.n;
@@ -195,6 +196,8 @@ static int try_checkpoint(struct remote_checkpointer *m)
 		if (rc != OK)
 			return rc;
 		m->checkpointed = m->base.behind->last_batch;
+		key_table_added(m->keys, m->base.behind->n_keys);
+		m->keys_added += m->base.behind->n_keys;
 	}
 	if (!list_empty(&m->base.behind->batches))
 		clear_window(m);

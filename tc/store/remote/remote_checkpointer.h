@@ -17,6 +17,7 @@
  */
 
 #include "tc/store/checkpointer.h"
+#include "tc/store/keys.h"
 #include "tc/store/remote/remote_group.h"
 
 struct store_remote_options;
@@ -40,6 +41,8 @@ struct remote_checkpointer {
 	uint64_t n_archive, n_history, n_audit; /* upper bounds */
 	/* Transactions that ended earlier have no archive row left, or no history. */
 	uint64_t archive_from_ms, stories_from_ms;
+	struct key_table *keys; /* the store's */
+	uint64_t keys_added;    /* since they were last pruned */
 };
 
 /* E_NOMEM. */
@@ -58,5 +61,7 @@ void remote_checkpointer_unpin(struct remote_checkpointer *m, int side);
 
 /* remote_prune.c: deletes what exceeds the limits. Errors of remote_link_run(). */
 MUST_CHECK int remote_checkpointer_prune(struct remote_checkpointer *m);
+/* remote_keys.c: its part of that. */
+MUST_CHECK int remote_prune_keys(struct remote_checkpointer *m);
 
 #endif

@@ -15,6 +15,7 @@ static bool is_text(int column)
 	case END_UNCONFIRMED:
 	case END_STORY:
 	case LINE_BODY:
+	case KEY_BODY:
 	case LONG_BODY:
 		return true;
 	default:
@@ -153,6 +154,21 @@ static void put_audit(struct remote_checkpointer *m, struct remote_column *c,
 	remote_column_bytes(&c[AUDIT_DETAIL], a->detail);
 }
 
+/* A repeated checkpoint gives it the same number. */
+static void put_key(const struct remote_checkpointer *m,
+		    struct remote_column *c, const struct entry *e)
+{
+	uint64_t line;
+	const struct row key = entry_effect(e->at, &line).row;
+
+	remote_column_number(&c[KEY_SEQ], m->keys->next + e->ordinal);
+	remote_column_number(&c[KEY_HASH], key.gtx);
+	remote_column_number(&c[KEY_GTX], key.id);
+	remote_column_number(&c[KEY_ENDED], key_ended_ms(&key));
+	remote_column_number(&c[KEY_SUM], row_checksum(&key));
+	remote_column_bytes(&c[KEY_BODY], key.body);
+}
+
 int remote_columns_init(struct remote_columns *f, struct remote_checkpointer *m,
 			struct list **next)
 {
@@ -174,6 +190,8 @@ int remote_columns_init(struct remote_columns *f, struct remote_checkpointer *m,
 			put_row(m, f->c, e);
 		else if (e->kind == ENTRY_STORY)
 			put_story(m, f, e, &story);
+		else if (e->kind == ENTRY_KEY)
+			put_key(m, f->c, e);
 		else
 			put_audit(m, f->c, e);
 	}

@@ -3,6 +3,7 @@
 
 /* The internals of the remote store (store_remote.h). */
 
+#include "tc/store/lookup.h"
 #include "tc/store/query.h"
 #include "tc/store/remote/remote_checkpointer.h"
 #include "tc/store/remote/remote_reader.h"
@@ -22,6 +23,7 @@ struct store_remote {
 	uint64_t begun_us;   /* since when */
 	struct remote_checkpointer checkpointer;
 	struct remote_reader reader; /* recovery uses its link too */
+	struct store_lookup lookup;
 };
 
 /* Make the error text of a link or query the store's. They return its code, with E_IO for
@@ -36,6 +38,13 @@ int remote_store_refuse_query(struct store_remote *s,
 int remote_store_load(struct store *base,
 		      int (*each)(void *ctx, const struct row *row), void *ctx,
 		      uint64_t *epoch);
+
+/* remote_keys.c */
+/* Reads the range of the key table, which it creates if necessary. */
+MUST_CHECK int remote_load_keys(struct store_remote *s);
+int remote_look_up(struct store_lookup *l);
+int remote_key_page(struct store *base, uint64_t *after, store_key_fn *each,
+		    void *ctx);
 
 /* remote_query.c */
 int remote_store_query(struct store *base, const struct store_query *q);

@@ -350,6 +350,8 @@ int remote_store_load(struct store *base,
 	if (state.epoch == 0)
 		rc = take_over(s, &state);
 	if (rc == OK)
+		rc = remote_load_keys(s);
+	if (rc == OK)
 		rc = enter(s, &state, &checkpointed);
 	if (rc == OK && remote_writer_start(&s->writer, &s->place, s->stop_fd,
 					    &state) != OK)

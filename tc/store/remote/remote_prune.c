@@ -102,5 +102,5 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 	m->base.prune_more = false;
 	for (size_t i = 0; i < ARRAY_LEN(rules) && rc == OK; i++)
 		rc = prune_portion(m, &rules[i]);
-	return rc;
+	return rc == OK ? remote_prune_keys(m) : rc;
 }

@@ -206,9 +206,10 @@ static int merge_result(struct store_remote *s, const struct store_query *q,
 	}
 	buf_init(&r.whole, s->base.mem);
 	checkpointer_lock(&s->checkpointer.base);
-	rc = query_merge(&s->base, q, &s->checkpointer.base, &r.base);
+	rc = query_merge(q, s->checkpointer.base.ahead,
+			 s->checkpointer.base.behind, &r.base);
 	checkpointer_unlock(&s->checkpointer.base);
-	if (buf_error(&r.whole) != OK)
+	if (rc == E_NOMEM || buf_error(&r.whole) != OK)
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	buf_fini(&r.whole);
 	return rc;

@@ -2,28 +2,38 @@
 
 #include "tc/store/remote/remote_kind.h"
 
+int remote_reader_run(struct remote_reader *r, const char *doing,
+		      const char *sql, const struct remote_args *args,
+		      struct remote_result *out, struct buf *error)
+{
+	struct remote_link *link = &r->link;
+	const char *by_key = link->place->kind->sql->by_key;
+	struct remote_statement s[] = { { .sql = by_key },
+					{ .sql = sql, .args = args } };
+	size_t from = by_key ? 0 : 1;
+	bool reused = link->session != NULL;
+	int rc = remote_link_run(link, doing, &s[from], 2 - from);
+
+	/* The server may have closed a connection that was idle for long. */
+	if (rc == E_CLOSED && reused && !remote_link_rest(link, 0))
+		rc = remote_link_run(link, doing, &s[from], 2 - from);
+	*out = s[1].result;
+	s[1].result = (struct remote_result){ 0 };
+	remote_statements_clear(s, 2);
+	if (rc != OK)
+		buf_put_text(error, remote_link_error(link));
+	return rc;
+}
+
 static void run_query(struct store_job *job)
 {
 	struct remote_query *q = CONTAINER_OF(job, struct remote_query, job);
-	struct remote_link *link = &q->reader->link;
 	struct remote_args args = { 0 };
-	const char *by_key = link->place->kind->sql->by_key;
-	struct remote_statement s[] = { { .sql = by_key },
-					{ .sql = q->sql, .args = &args } };
-	size_t from = by_key ? 0 : 1;
-	bool reused = link->session != NULL;
 
 	for (size_t i = 0; i < q->n; i++)
 		remote_args_number(&args, q->numbers[i]);
-	q->rc = remote_link_run(link, q->doing, &s[from], 2 - from);
-	/* The server may have closed a connection that was idle for long. */
-	if (q->rc == E_CLOSED && reused && !remote_link_rest(link, 0))
-		q->rc = remote_link_run(link, q->doing, &s[from], 2 - from);
-	q->result = s[1].result;
-	s[1].result = (struct remote_result){ 0 };
-	remote_statements_clear(s, 2);
-	if (q->rc != OK)
-		buf_put_text(&q->error, remote_link_error(link));
+	q->rc = remote_reader_run(q->reader, q->doing, q->sql, &args,
+				  &q->result, &q->error);
 }
 
 struct remote_query *remote_reader_submit(struct remote_reader *r,

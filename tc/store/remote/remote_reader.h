@@ -34,6 +34,12 @@ struct remote_query {
 	struct buf error;
 };
 
+/* For a job on the reader's worker: runs one query. Errors of remote_link_run(), whose text
+ * is appended to *error; *out is empty then. */
+int remote_reader_run(struct remote_reader *r, const char *doing,
+		      const char *sql, const struct remote_args *args,
+		      struct remote_result *out, struct buf *error);
+
 /* NULL: out of memory. */
 struct remote_query *remote_reader_submit(struct remote_reader *r,
 					  const char *doing, const char *sql,

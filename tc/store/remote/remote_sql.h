@@ -103,6 +103,21 @@ struct remote_sql {
 	const char *history;
 	/* Number, n: as read_audit(). */
 	const char *audits;
+	const char
+		*outcomes; /* Transactions (a column): number, status, mark */
+
+	/* ---- callers' keys ---- */
+
+	const char *make_keys[2]; /* the DDL; the second may be NULL */
+	/* No row, or the lowest and highest number and when the first key ended. */
+	const char *key_range;
+	const char *put_keys; /* Columns, in the order of the table's. */
+	/* Struct key_pruning: no row, or the number and end of the first that stays. */
+	const char *key_stays;
+	const char *drop_keys; /* From, below */
+	/* Both return transaction, hash, body, checksum, number. */
+	const char *find_keys; /* Hashes (a column) */
+	const char *key_page;  /* Number, n: the next n keys in order */
 };
 
 #endif

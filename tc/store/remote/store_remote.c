@@ -111,8 +111,10 @@ static void close_store(struct store *base)
 	if (s->stop_fd >= 0)
 		(void)eventfd_write(s->stop_fd, 1);
 	remote_writer_stop(&s->writer);
+	store_worker_stop(
+		&s->reader.worker); /* it uses the checkpointer's lock */
 	remote_checkpointer_fini(&s->checkpointer);
-	store_worker_stop(&s->reader.worker);
+	lookup_fini(&s->lookup);
 	remote_link_fini(&s->reader.link);
 	remote_place_fini(&s->place);
 	if (s->stop_fd >= 0)
@@ -135,6 +137,7 @@ static const struct store_ops ops = {
 	.history = query_history,
 	.audits = query_audits,
 	.query = remote_store_query,
+	.key_page = remote_key_page,
 	.inquiry_waits = remote_store_inquiry_waits,
 	.inquiry_end = remote_store_inquiry_end,
 	.close = close_store,
@@ -165,6 +168,10 @@ int store_remote_new(struct store **out, const struct mem *mem,
 		return rc;
 	}
 	remote_link_init(&s->reader.link, &s->place, s->stop_fd);
+	lookup_init(&s->lookup, mem, &s->reader.worker, &s->checkpointer.base,
+		    remote_look_up);
+	s->base.lookup = &s->lookup;
+	s->checkpointer.keys = &s->base.keys;
 	*out = &s->base;
 	return OK;
 }

@@ -35,6 +35,8 @@ static int put_entry(struct store_sqlite *s, const struct entry *e)
 		return sqlite_delete_row(s, &fx.row);
 	}
 	fx = entry_effect(e->at, &line);
+	if (e->kind == ENTRY_KEY)
+		return sqlite_put_key(s, &fx.row);
 	return e->kind == ENTRY_AUDIT
 		       ? sqlite_put_audit(s, &fx.audit)
 		       : sqlite_put_row(s, &fx.row, e->wall_ms, BYTES(""));
@@ -153,7 +155,8 @@ int sqlite_read_journal(struct store_sqlite *s)
 	if (sqlite_number(s, "SELECT epoch FROM fence", &epoch) ||
 	    sqlite_number(s, "SELECT digest FROM fence", &digest) ||
 	    sqlite_number(s, "SELECT turn FROM fence", &number) ||
-	    sqlite_number(s, "SELECT journal FROM fence", &key))
+	    sqlite_number(s, "SELECT journal FROM fence", &key) ||
+	    sqlite_load_keys(s))
 		return sqlite_refuse(s, "reading its last batches");
 	s->epoch = (uint64_t)epoch;
 	s->digest = (uint64_t)digest;

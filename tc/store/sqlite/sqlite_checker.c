@@ -3,11 +3,11 @@
 /* ---- the check ---- */
 
 /* Returns an SQLite code. *found describes the damage, for sqlite3_free(), or is NULL. */
-static int quick_check(sqlite3 *db, char **found)
+static int run_check(sqlite3 *db, const char *sql, char **found)
 {
 	sqlite3_stmt *st;
 	const char *text = NULL;
-	int rc = sqlite3_prepare_v2(db, "PRAGMA quick_check(1)", -1, &st, NULL);
+	int rc = sqlite3_prepare_v2(db, sql, -1, &st, NULL);
 
 	*found = NULL;
 	if (rc != SQLITE_OK)
@@ -19,6 +19,33 @@ static int quick_check(sqlite3 *db, char **found)
 	rc = text ? SQLITE_OK : sqlite3_extended_errcode(db);
 	(void)sqlite3_finalize(st);
 	return rc;
+}
+
+/* The same. It leaves the key table out, so that its time does not grow with that. A check
+ * of sqlite_master covers the free pages too. */
+static int quick_check(sqlite3 *db, char **found)
+{
+	sqlite3_stmt *tables = NULL;
+	bool has_keys;
+	int end, rc = sqlite_has_key_table(db, &has_keys);
+
+	*found = NULL;
+	if (rc != SQLITE_OK || !has_keys)
+		return run_check(db, "PRAGMA quick_check(1)", found);
+	rc = sqlite3_prepare_v2(
+		db,
+		"SELECT printf('PRAGMA quick_check(%Q)', name) FROM (SELECT name "
+		"FROM sqlite_master WHERE type = 'table' AND name <> 'caller_key' "
+		"UNION ALL SELECT 'sqlite_master')",
+		-1, &tables, NULL);
+	while (rc == SQLITE_OK && !*found &&
+	       sqlite3_step(tables) == SQLITE_ROW) {
+		const char *sql = (const char *)sqlite3_column_text(tables, 0);
+
+		rc = sql ? run_check(db, sql, found) : SQLITE_NOMEM;
+	}
+	end = sqlite3_finalize(tables);
+	return rc == SQLITE_OK && !*found ? end : rc;
 }
 
 static int report_check(struct store_sqlite *s, int rc, const char *found)

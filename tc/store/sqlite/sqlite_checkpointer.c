@@ -34,6 +34,9 @@ static int write_tables(struct store_sqlite *s)
 		rc = sqlite_prune(s, c->prune_wall_ms,
 				  PRUNE_STEP + c->behind->by_key.count,
 				  &c->prune_more);
+	if (rc == SQLITE_OK)
+		rc = sqlite_prune_keys(s, c->prune_wall_ms, c->behind->n_keys,
+				       &c->prune_more);
 	if (rc != SQLITE_OK)
 		return rc;
 	if (last < s->checkpointed)

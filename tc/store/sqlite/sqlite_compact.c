@@ -128,7 +128,8 @@ static bool same_size(const struct store_size *a, const struct store_size *b)
 {
 	return memcmp(a->rows, b->rows, sizeof a->rows) == 0 &&
 	       a->archived == b->archived && a->history == b->history &&
-	       a->audits == b->audits && a->epoch == b->epoch;
+	       a->audits == b->audits && a->keys == b->keys &&
+	       a->epoch == b->epoch;
 }
 
 /* Everything of it is there, sound, and adds up to the sum that the old file
@@ -142,6 +143,8 @@ static int judge(struct store_reader *r, const struct store_watch *watch,
 
 	if (rc == OK)
 		rc = store_reader_rows(r, tally, &t, &whole);
+	if (rc == OK)
+		rc = store_reader_keys(r, tally, &t);
 	if (rc == OK)
 		rc = store_reader_size(r, size);
 	*good = pages && whole && t.sound;

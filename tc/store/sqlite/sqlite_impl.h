@@ -4,6 +4,7 @@
 /* What the files of the SQLite store share. */
 
 #include "tc/store/journal/journal.h"
+#include "tc/store/lookup.h"
 #include "tc/store/query.h"
 #include "tc/store/sqlite/pace.h"
 #include "tc/store/sqlite/sqlite_checker.h"
@@ -39,6 +40,13 @@ enum sql {
 	SQL_DROP_AUDIT,
 	SQL_DROP_STORIES, /* the lines that the archive has */
 	SQL_DROP_LINES,   /* of the same ones, those that history has */
+	/* Prepared at their first use (sqlite_keys.c) */
+	SQL_KEY_PUT,
+	SQL_KEY_FIND,
+	SQL_KEY_PAGE,
+	SQL_KEY_STAYS,
+	SQL_KEY_DROP,
+	SQL_OUTCOME,
 	SQL_STATEMENTS,
 };
 
@@ -62,6 +70,8 @@ struct store_sqlite {
 	int sync_rc;
 	bool syncing; /* begun, and not ended: the journal is the log writer's */
 	struct checker checker;
+	struct store_worker reader; /* runs lookups and inquiries */
+	struct store_lookup lookup;
 
 	/* What the checkpointer writes (sqlite_checkpointer.h) */
 	struct checkpointer checkpointer;
@@ -334,7 +344,24 @@ int sqlite_prune_for(struct store_sqlite *s, size_t coming);
 int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 		 bool *more);
 
-/* store_ops.query (sqlite_query.c) */
+/* struct store_ops (sqlite_query.c) */
 int sqlite_query(struct store *base, const struct store_query *q);
+bool sqlite_inquiry_waits(struct store *base, const struct store_inquiry *q);
+void sqlite_inquiry_end(struct store *base, struct store_inquiry *q);
+
+/* ---- callers' keys (sqlite_keys.c) ---- */
+
+/* These four return SQLite's code. */
+int sqlite_has_key_table(sqlite3 *db, bool *has);
+int sqlite_load_keys(struct store_sqlite *s);
+int sqlite_put_key(struct store_sqlite *s, const struct row *key);
+/* Sets *more if there may be more to prune. */
+int sqlite_prune_keys(struct store_sqlite *s, uint64_t wall_ms, uint64_t added,
+		      bool *more);
+/* store_lookup.read_tables */
+int sqlite_look_up(struct store_lookup *l);
+/* store_ops.key_page */
+int sqlite_key_page(struct store *base, uint64_t *after, store_key_fn *each,
+		    void *ctx);
 
 #endif

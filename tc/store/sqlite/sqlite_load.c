@@ -213,7 +213,8 @@ int sqlite_load(struct store *base,
 		rc = sqlite_refuse(s, "preparing statements");
 	if (rc == OK && s->options.threaded &&
 	    (checker_plan(s) != OK || sqlite_checkpointer_start(s) != OK ||
-	     store_worker_start(&s->log_writer) != OK))
+	     store_worker_start(&s->log_writer) != OK ||
+	     store_worker_start(&s->reader) != OK))
 		rc = store_refuse(
 			base, E_NOMEM,
 			"%s: cannot start a thread; check the resource "
@@ -222,6 +223,7 @@ int sqlite_load(struct store *base,
 	if (rc == OK) {
 		*epoch = s->epoch;
 		base->fd = s->log_writer.started ? s->log_writer.fd : -1;
+		base->answers_fd = s->reader.started ? s->reader.fd : -1;
 		sqlite_checkpoint_on_close(s, true);
 	} else {
 		base->failed = rc;

@@ -1,6 +1,8 @@
 /* The local store's SQL for the queries of tc/store/query.h. */
 #include "tc/store/sqlite/sqlite_impl.h"
 
+#include "tc/core/parts/summary.h"
+
 #define SPAN  AS_TEXT(ARCHIVE_SPAN)
 #define BRIEF FINISHED_COLUMNS("''", "''")
 
@@ -82,36 +84,219 @@ static bool next_row(struct query_rows *base, struct effect *fx, uint64_t *line)
 	return true;
 }
 
-static int query_locked(struct store_sqlite *s, const struct store_query *q)
+/* With the lock. As query_merge(), or E_IO with SQLite's code in *code. */
+static int run_locked(struct store_sqlite *s, const struct store_query *q,
+		      struct window *ahead, struct window *behind, int *code)
 {
 	struct sqlite_rows r = { .base = { next_row }, .s = s, .q = q };
 	int rc;
 
-	if (sqlite3_prepare_v2(s->db, texts[q->kind], -1, &r.st, NULL) !=
-	    SQLITE_OK)
-		return sqlite_refuse(s, "reading the archive");
+	*code = sqlite3_prepare_v2(s->db, texts[q->kind], -1, &r.st, NULL);
+	if (*code != SQLITE_OK)
+		return E_IO;
 	if (q->kind == QUERY_ARCHIVED)
 		r.low = q->number; /* the first range is empty */
 	(void)sqlite3_bind_int64(r.st, 1, (sqlite3_int64)q->number);
 	if (q->limit > 0)
 		(void)sqlite3_bind_int64(
 			r.st, 2, (sqlite3_int64)(r.low ? r.low : q->limit));
-	rc = query_merge(&s->base, q, &s->checkpointer, &r.base);
-	if (sqlite3_finalize(r.st) == SQLITE_OK)
+	rc = query_merge(q, ahead, behind, &r.base);
+	*code = sqlite3_finalize(r.st);
+	return *code == SQLITE_OK ? rc : E_IO;
+}
+
+/* Gives a result of run_locked() its error text. */
+static int report_query(struct store_sqlite *s, const struct store_query *q,
+			int rc, int code)
+{
+	if (rc == OK || rc == E_NOTFOUND)
 		return rc;
-	rc = sqlite_refuse(s, "reading the archive");
-	return q->limit > 0 ? E_IO : rc;
+	checkpointer_lock(&s->checkpointer);
+	if (rc == E_NOMEM)
+		(void)store_refuse(&s->base, rc, "out of memory");
+	else
+		rc = sqlite_refuse_code(s, code, "reading the archive");
+	checkpointer_unlock(&s->checkpointer);
+	return q->limit > 0 && rc != E_NOMEM ? E_IO : rc;
+}
+
+/* ---- inquiries: the same on the reader ---- */
+
+/* One query of an inquiry; the store_inquiry itself is its newest one. The reader cannot
+ * read `ahead`, so it gets a snapshot. It encodes the result for the loop to replay. */
+struct sqlite_search {
+	struct store_job job;
+	struct sqlite_search *older;
+	struct store_sqlite *s;
+	struct store_query q;
+	struct window ahead;
+	struct buf result; /* batch records */
+	struct buf words;
+	int rc, code;
+};
+
+static bool keep_archived(void *ctx, const struct archive *gtx)
+{
+	struct sqlite_search *x = ctx;
+	/* The wording is most of what the loop would do with a record. */
+	const struct effect fx = { .type = FX_ARCHIVE,
+				   .archive = summary_whole(gtx, &x->words) };
+
+	if (buf_error(&x->words) != OK)
+		x->result.error = E_NOMEM;
+	batch_put(&x->result, &fx, 0);
+	return buf_error(&x->result) == OK;
+}
+
+static void keep_one(void *ctx, const struct archive *gtx)
+{
+	(void)keep_archived(ctx, gtx);
+}
+
+static void keep_line(void *ctx, const struct history *line)
+{
+	batch_put(&((struct sqlite_search *)ctx)->result,
+		  &(struct effect){ .type = FX_HISTORY, .history = *line }, 0);
+}
+
+static bool keep_audit(void *ctx, const struct audit *audit)
+{
+	batch_put(&((struct sqlite_search *)ctx)->result,
+		  &(struct effect){ .type = FX_AUDIT, .audit = *audit }, 0);
+	return true;
+}
+
+static void run_search(struct store_job *job)
+{
+	struct sqlite_search *x = CONTAINER_OF(job, struct sqlite_search, job);
+	struct checkpointer *c = &x->s->checkpointer;
+	struct store_query q = x->q;
+	struct window *behind;
+
+	q.ctx = x;
+	if (q.kind == QUERY_ARCHIVED)
+		q.each.archived = keep_archived;
+	else if (q.kind == QUERY_ARCHIVED_ONE)
+		q.each.one = keep_one;
+	else if (q.kind == QUERY_HISTORY)
+		q.each.line = keep_line;
+	else
+		q.each.audit = keep_audit;
+	checkpointer_lock(c);
+	behind = checkpointer_writing(c);
+	/* A record that is in both windows is returned once. */
+	x->rc = run_locked(x->s, &q, &x->ahead, behind ? behind : &x->ahead,
+			   &x->code);
+	checkpointer_unlock(c);
+	if (buf_error(&x->result) != OK)
+		x->rc = E_NOMEM;
+}
+
+static void free_search(struct store_job *job)
+{
+	struct sqlite_search *x = CONTAINER_OF(job, struct sqlite_search, job);
+
+	window_fini(&x->ahead);
+	buf_fini(&x->result);
+	buf_fini(&x->words);
+	mem_free(x->s->base.mem, x);
+}
+
+/* Submits the query unless the inquiry has it already. NULL: out of memory. */
+static struct sqlite_search *find_search(struct store_sqlite *s,
+					 const struct store_query *q)
+{
+	struct sqlite_search *newest = (void *)*s->base.inquiry, *x;
+	const struct mem *mem = s->base.mem;
+
+	for (x = newest; x; x = x->older)
+		if (x->q.kind == q->kind && x->q.number == q->number &&
+		    x->q.limit == q->limit)
+			return x;
+	x = mem_alloc(mem, sizeof *x);
+	if (!x)
+		return NULL;
+	*x = (struct sqlite_search){
+		.job.run = run_search, .older = newest, .s = s, .q = *q
+	};
+	buf_init(&x->result, mem);
+	buf_init(&x->words, mem);
+	if (window_init(&x->ahead, mem) != OK ||
+	    query_snapshot(q, s->checkpointer.ahead, &x->ahead) != OK) {
+		free_search(&x->job);
+		return NULL;
+	}
+	*s->base.inquiry = (void *)x;
+	store_worker_submit(&s->reader, &x->job);
+	return x;
+}
+
+static void replay_result(const struct store_query *q, struct bytes result)
+{
+	struct reader r = reader_of(result);
+	struct effect fx;
+	bool more = true;
+	uint64_t line;
+
+	while (more && batch_next(&r, &fx, &line))
+		if (q->kind == QUERY_ARCHIVED)
+			more = q->each.archived(q->ctx, &fx.archive);
+		else if (q->kind == QUERY_ARCHIVED_ONE)
+			q->each.one(q->ctx, &fx.archive);
+		else if (q->kind == QUERY_HISTORY)
+			q->each.line(q->ctx, &fx.history);
+		else
+			more = q->each.audit(q->ctx, &fx.audit);
+}
+
+static int query_on_reader(struct store_sqlite *s, const struct store_query *q)
+{
+	struct sqlite_search *x = find_search(s, q);
+
+	if (!x)
+		return report_query(s, q, E_NOMEM, SQLITE_OK);
+	if (!store_worker_wait(&s->reader, &x->job, 0)) {
+		s->base.inquiry_again = !s->base.inquiry_last;
+		return s->base.inquiry_again
+			       ? E_AGAIN
+			       : store_refuse(&s->base, E_TIMEOUT,
+					      "%s: the query timed out",
+					      s->path);
+	}
+	if (x->rc == OK)
+		replay_result(q, buf_bytes(&x->result));
+	return report_query(s, q, x->rc, x->code);
+}
+
+bool sqlite_inquiry_waits(struct store *base, const struct store_inquiry *q)
+{
+	const struct sqlite_search *newest = (const void *)q;
+
+	(void)base;
+	return !store_worker_wait(&newest->s->reader, &newest->job, 0);
+}
+
+void sqlite_inquiry_end(struct store *base, struct store_inquiry *q)
+{
+	(void)base;
+	for (struct sqlite_search *x = (void *)q, *older; x; x = older) {
+		older = x->older;
+		store_worker_cancel(&x->s->reader, &x->job, free_search);
+	}
 }
 
 int sqlite_query(struct store *base, const struct store_query *q)
 {
 	struct store_sqlite *s = CONTAINER_OF(base, struct store_sqlite, base);
-	int rc;
+	struct checkpointer *c = &s->checkpointer;
+	int rc, code;
 
 	if (!s->epoch)
 		return E_STATE;
-	checkpointer_lock(&s->checkpointer);
-	rc = query_locked(s, q);
-	checkpointer_unlock(&s->checkpointer);
-	return rc;
+	if (base->inquiry)
+		return query_on_reader(s, q);
+	checkpointer_lock(c);
+	rc = run_locked(s, q, c->ahead, c->behind, &code);
+	checkpointer_unlock(c);
+	return report_query(s, q, rc, code);
 }

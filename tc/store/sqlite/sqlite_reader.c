@@ -101,6 +101,8 @@ static int find_tables(struct store_reader *r)
 
 	for (int t = 0; t < ROW_TABLES && rc == OK; t++)
 		rc = has_table(r, table_names[t], &r->has[t]);
+	if (rc == OK && sqlite_load_keys(&r->s) != SQLITE_OK)
+		rc = sqlite_refuse(&r->s, "reading its keys");
 	return rc == OK ? has_table(r, "audit", &r->has_audit) : rc;
 }
 
@@ -249,6 +251,8 @@ int store_reader_size(struct store_reader *r, struct store_size *out)
 		rc = count_finished(r, out);
 	if (rc == OK && r->has_audit)
 		rc = count(r, "count(*)", "audit", &out->audits);
+	if (rc == OK && r->s.base.keys.first < r->s.base.keys.next)
+		rc = count(r, "count(*)", "caller_key", &out->keys);
 	return rc;
 }
 
@@ -385,6 +389,19 @@ int store_reader_rows(struct store_reader *r,
 		return sqlite_refuse(&r->s, "reading the fence row");
 	*whole = (uint64_t)want == w.digest && !r->torn;
 	return OK;
+}
+
+int store_reader_keys(struct store_reader *r, store_key_fn *each, void *ctx)
+{
+	uint64_t after = 0, before;
+	int rc;
+
+	do {
+		before = after;
+		rc = sqlite_key_page(&r->s.base, &after, each, ctx);
+	} while (rc == OK && after > before);
+	sqlite_unprepare(&r->s);
+	return rc;
 }
 
 /* ---- what is kept for people ---- */

@@ -46,7 +46,7 @@ bool store_reader_has(const struct store_reader *r, enum row_table table);
 
 struct store_size {
 	uint64_t rows[ROW_TABLES];
-	uint64_t archived, history, audits;
+	uint64_t archived, history, audits, keys;
 	uint64_t bytes; /* of the file */
 	uint64_t free;  /* of these, in pages that hold nothing */
 	uint64_t epoch; /* how often it was opened for work */
@@ -88,6 +88,10 @@ MUST_CHECK int store_reader_history(struct store_reader *r,
 MUST_CHECK int store_reader_audits(struct store_reader *r,
 				   int (*each)(void *ctx, const struct audit *),
 				   void *ctx);
+
+/* Callers' keys, oldest first. */
+MUST_CHECK int store_reader_keys(struct store_reader *r, store_key_fn *each,
+				 void *ctx);
 
 /*
  * Write the file anew, without gaps. The reader is of no use afterwards but for

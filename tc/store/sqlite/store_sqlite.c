@@ -223,6 +223,8 @@ static void close_store(struct store *base)
 	if (s->syncing)
 		(void)sqlite_end(base);
 	store_worker_stop(&s->log_writer);
+	store_worker_stop(&s->reader);
+	lookup_fini(&s->lookup);
 	checker_stop(s);
 	sqlite_checkpointer_wait(s);
 	if (s->epoch && sqlite_judge(s) == OK)
@@ -247,6 +249,9 @@ static const struct store_ops ops = {
 	.history = query_history,
 	.audits = query_audits,
 	.query = sqlite_query,
+	.key_page = sqlite_key_page,
+	.inquiry_waits = sqlite_inquiry_waits,
+	.inquiry_end = sqlite_inquiry_end,
 	.close = close_store,
 };
 
@@ -302,6 +307,9 @@ int store_sqlite_new(struct store **out, const struct mem *mem,
 		return E_NOMEM;
 	store_init(&s->base, &ops, mem);
 	s->options = *options;
+	lookup_init(&s->lookup, mem, &s->reader, &s->checkpointer,
+		    sqlite_look_up);
+	s->base.lookup = &s->lookup;
 	rc = sqlite_init(s, options->path);
 	if (rc == OK)
 		rc = sqlite_vfs_new(&s->vfs, mem, options->vfs, &s->moved);

@@ -122,7 +122,11 @@ enum http_verdict http_audit(const struct http_api *api, struct http_call *call,
 	json_object(&j, NULL);
 	json_array(&j, "audit");
 	rc = store_audits(api->port->store(api->port->ctx), q.before,
-			  QUERY_SCAN_MAX + 1, each_entry, &page);
+			  (q.actor.len + q.action.len + q.xid.len > 0
+				   ? QUERY_SCAN_MAX
+				   : q.limit) +
+				  1,
+			  each_entry, &page);
 	json_end(&j);
 	if (page.more)
 		json_id(&j, "next", page.last);

@@ -161,13 +161,16 @@ static bool each_finished(void *ctx, const struct archive *gtx)
 static int list_finished(const struct http_api *api, struct arena *arena,
 			 struct page *page)
 {
+	/* The store reads all that it is asked for before the first is looked at. */
+	size_t scan = filter_is_any(page->filter) ? page->filter->limit
+						  : QUERY_SCAN_MAX;
 	int rc = archive_filter_init(&page->past, page->filter, arena);
 
 	if (rc != OK)
 		return rc;
 	return store_archived(api->port->store(api->port->ctx),
-			      page->filter->after, QUERY_SCAN_MAX + 1,
-			      each_finished, page);
+			      page->filter->after, scan + 1, each_finished,
+			      page);
 }
 
 static bool means_one(const struct http_api *api, const struct question *q,

@@ -164,6 +164,14 @@
 	"LEFT JOIN treaty_long l ON l.tab = " ARCHIVE " AND l.id = a.gtx "        \
 	"ORDER BY a.gtx DESC, l.part"
 
+#define MAKE_KEYS                                                               \
+	"CREATE TABLE IF NOT EXISTS treaty_key(seq BIGINT PRIMARY KEY, "        \
+	"hash BIGINT NOT NULL, gtx BIGINT NOT NULL, ended_ms BIGINT NOT NULL, " \
+	"checksum BIGINT NOT NULL, body LONGBLOB NOT NULL, "                    \
+	"KEY treaty_key_hash (hash)) ENGINE = InnoDB CHARACTER SET binary"
+
+#define SELECT_KEYS "SELECT gtx, hash, body, checksum, seq FROM treaty_key "
+
 const struct remote_sql my_sql = {
 	.look = LOOK,
 	.take = TAKE,
@@ -203,6 +211,17 @@ const struct remote_sql my_sql = {
 	.prune_archive = PRUNE_ARCHIVE,
 	.prune_audits = PRUNE_AUDITS,
 	.prune_stories = PRUNE_STORIES,
+	.outcomes =
+		"SELECT gtx, status, mark FROM treaty_archive WHERE gtx IN ($1)",
+	.make_keys = { MAKE_KEYS },
+	.key_range = "SELECT seq, (SELECT MAX(seq) FROM treaty_key), ended_ms "
+		     "FROM treaty_key ORDER BY seq LIMIT 1",
+	.put_keys = "REPLACE INTO treaty_key VALUES $*",
+	.key_stays = "SELECT seq, ended_ms FROM treaty_key WHERE seq >= $1 AND "
+		     "(seq + 0 >= $2 OR ended_ms >= $3) ORDER BY seq LIMIT 1",
+	.drop_keys = "DELETE FROM treaty_key WHERE seq >= $1 AND seq < $2",
+	.find_keys = SELECT_KEYS "WHERE hash IN ($1)",
+	.key_page = SELECT_KEYS "WHERE seq > $1 ORDER BY seq LIMIT $2",
 	.archived = SELECT_ARCHIVE("''", "''",
 				   "gtx < $1 ORDER BY gtx DESC LIMIT $2"),
 	.archived_one = SELECT_ARCHIVE("detail", "unconfirmed", "gtx = $1"),

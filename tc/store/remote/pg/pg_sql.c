@@ -193,6 +193,20 @@
 	"WHERE gtx = $1::int8 UNION ALL SELECT 9223372036854775807, story "    \
 	"FROM treaty_archive WHERE gtx = $1::int8) l ORDER BY line"
 
+#define MAKE_KEYS                                                              \
+	"CREATE TABLE IF NOT EXISTS treaty_key(seq int8 PRIMARY KEY, "         \
+	"hash int8 NOT NULL, gtx int8 NOT NULL, ended_ms int8 NOT NULL, "      \
+	"checksum int8 NOT NULL, body bytea NOT NULL)"
+#define INDEX_KEYS                                                             \
+	"CREATE INDEX IF NOT EXISTS treaty_key_hash ON treaty_key(hash)"
+
+#define PUT_KEYS                                                               \
+	"INSERT INTO treaty_key SELECT * FROM unnest($1::int8[], "             \
+	"$2::int8[], $3::int8[], $4::int8[], $5::int8[], $6::bytea[]) "        \
+	"ON CONFLICT DO NOTHING"
+
+#define SELECT_KEYS "SELECT gtx, hash, body, checksum, seq FROM treaty_key "
+
 const struct remote_sql pg_sql = {
 	.look = LOOK,
 	.take = TAKE,
@@ -228,6 +242,20 @@ const struct remote_sql pg_sql = {
 	.archived_one =
 		SELECT_ARCHIVE("detail", "unconfirmed") "WHERE gtx = $1::int8",
 	.history = HISTORY,
+	.outcomes = "SELECT gtx, status, mark FROM treaty_archive "
+		    "WHERE gtx = ANY($1::int8[])",
+	.make_keys = { MAKE_KEYS, INDEX_KEYS },
+	.key_range = "SELECT seq, (SELECT max(seq) FROM treaty_key), ended_ms "
+		     "FROM treaty_key ORDER BY seq LIMIT 1",
+	.put_keys = PUT_KEYS,
+	.key_stays = "SELECT seq, ended_ms FROM treaty_key "
+		     "WHERE seq >= $1::int8 AND (seq + 0 >= $2::int8 "
+		     "OR ended_ms >= $3::int8) ORDER BY seq LIMIT 1",
+	.drop_keys = "DELETE FROM treaty_key "
+		     "WHERE seq >= $1::int8 AND seq < $2::int8",
+	.find_keys = SELECT_KEYS "WHERE hash = ANY($1::int8[])",
+	.key_page =
+		SELECT_KEYS "WHERE seq > $1::int8 ORDER BY seq LIMIT $2::int8",
 	.audits =
 		"SELECT id, wall_ms, branch, err, actor, action, xid, "
 		"reason, detail, ''::bytea FROM treaty_audit WHERE id < $1::int8 "

@@ -77,6 +77,10 @@ static bool parse_parameter(struct mysql_url *u, char *name,
 
 	if (!value || !decode(value))
 		return false;
+	if (use == MYSQL_URL_STORE && strcmp(name, "allow_replica") == 0) {
+		u->allow_replica = strcmp(value, "1") == 0;
+		return u->allow_replica || strcmp(value, "0") == 0;
+	}
 	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++) {
 		if (strcmp(name, mysql_url_tls[i].name) != 0)
 			continue;

@@ -55,6 +55,7 @@ struct mysql_url {
 		*tls[MYSQL_URL_TLS_COUNT]; /* in the order of mysql_url_tls */
 	bool has_secret; /* a password, or the passphrase of a key */
 	bool wants_tls;  /* the connection must not go on without TLS */
+	bool allow_replica; /* allow_replica=1, which only a store's URL may have */
 };
 
 enum mysql_url_use {

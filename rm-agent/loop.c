@@ -35,7 +35,13 @@ static void reconnect(struct agent *a, struct bytes leader)
 {
 	const char *why;
 
-	if (leader.len == 0)
+	if (leader.len == 0 && transport_unresolved(a->transport))
+		LOG_WARN(
+			"the coordinator's host name cannot be resolved; check "
+			"DNS, this service's address list and treatyd's "
+			"advertise_agents",
+			LOG_S("address", transport_address(a->transport)));
+	else if (leader.len == 0)
 		LOG_WARN("the coordinator is silent, connecting anew",
 			 LOG_S("address", transport_address(a->transport)));
 	if (transport_reconnect(a->transport, leader, &why) != OK)

@@ -3,8 +3,10 @@
 #include "base/buf.h"
 #include "rm-agent/seata/cluster.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <poll.h>
+#include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -41,6 +43,7 @@ struct transport {
 	int wake_call;
 	uint64_t connections; /* made so far, as nanomsg counts */
 	uint64_t errors;      /* in connecting, until we came to this address */
+	uint64_t attempts;    /* to connect, until then */
 	bool said_lost;
 	size_t n_addresses;
 	size_t address;
@@ -159,6 +162,13 @@ static int connect_to(struct transport *t, const char *address)
 static uint64_t count(const struct transport *t, int statistic)
 {
 	return nn_get_statistic(t->socket, statistic);
+}
+
+static uint64_t count_attempts(const struct transport *t)
+{
+	return count(t, NN_STAT_INPROGRESS_CONNECTIONS) +
+	       count(t, NN_STAT_ESTABLISHED_CONNECTIONS) +
+	       count(t, NN_STAT_CONNECT_ERRORS);
 }
 
 static struct transport *transport_new(void)
@@ -345,6 +355,25 @@ bool transport_renewed(struct transport *t)
 	return renewed;
 }
 
+/* nanomsg does not report a failed lookup, and one of our own could block. But it counts
+ * every attempt to connect, and makes none only without an IP address or a socket. */
+bool transport_unresolved(const struct transport *t)
+{
+	const char *address = transport_address(t);
+	char host[NN_SOCKADDR_MAX];
+	struct in_addr literal;
+	int spare;
+
+	if (t->cluster || t->endpoint < 0 || count_attempts(t) != t->attempts ||
+	    sscanf(address, "tcp://%127[^:[]", host) != 1 ||
+	    inet_pton(AF_INET, host, &literal) == 1)
+		return false;
+	spare = eventfd(0, EFD_CLOEXEC);
+	if (spare >= 0)
+		(void)close(spare);
+	return spare >= 0;
+}
+
 bool transport_has_choice(const struct transport *t)
 {
 	return t->n_addresses > 1 || t->elsewhere[0];
@@ -389,6 +418,7 @@ int transport_reconnect(struct transport *t, struct bytes address,
 	rc = disconnect(t);
 	if (rc == OK) {
 		choose(t, address);
+		t->attempts = count_attempts(t);
 		t->errors = count(t, NN_STAT_CONNECT_ERRORS);
 		t->said_lost = false;
 		t->endpoint = connect_to(t, transport_address(t));

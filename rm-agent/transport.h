@@ -53,6 +53,8 @@ bool transport_renewed(struct transport *t);
 /* True once for each address that was tried: nobody is there, and there is
  * another one to try. */
 bool transport_lost(struct transport *t);
+/* Has the host name of the address in use failed to resolve so far? */
+bool transport_unresolved(const struct transport *t);
 /* Are there several addresses? */
 bool transport_has_choice(const struct transport *t);
 /* Go to that address; no bytes, or none that is valid: to the next one. E_IO:

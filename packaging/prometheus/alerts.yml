@@ -198,6 +198,26 @@ groups:
             Failover is not possible if it fails. `treaty group` shows the
             unresponsive nodes and when they were last seen.
 
+      - alert: TreatyGroupWaitsForReplica
+        expr: max by (job) (treaty_group_replica_wait_seconds) > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: the cluster's store is waiting for a synchronous replica
+          description: >-
+            No transaction can start and phase two is paused; no data is lost.
+            Bring the replica back, or stop the primary and promote the replica.
+
+      - alert: TreatyGroupClockSkew
+        expr: treaty_group_clock_skew_seconds > 2
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: a node's clock differs from the database's
+          description: >-
+            Delays and timeouts follow the database's clock. Check time
+            synchronization on the node and on the database servers.
+
       - alert: TreatyGroupStoreNotReplicated
         expr: max by (job) (treaty_group_replicated) == 0
         for: 10m

@@ -39,6 +39,8 @@ void loop_read_clocks(struct loop *l)
 	l->now_ms = now_us / 1000;
 	l->wall_us = clock_us_of(CLOCK_REALTIME);
 	l->wall_ms = l->wall_us / 1000;
+	if (l->watch) /* spans keep wall_us, like those of the services */
+		l->wall_ms += (uint64_t)watch_clock_offset_ms(l->watch);
 	metrics_turn(&l->metrics, now_us);
 }
 

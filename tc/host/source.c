@@ -20,10 +20,16 @@ static int read_password(struct buf *out, const struct config *config,
 static struct store_place place_of_store(const struct config *config,
 					 struct buf *password)
 {
-	return (struct store_place){ .url = config->store_url,
-				     .password = buf_text(password),
-				     .timeout_ms = config->store_timeout_ms,
-				     .accepted = config->store_accept_loss };
+	return (struct store_place){
+		.url = config->store_url,
+		.password = buf_text(password),
+		.timeout_ms = config->store_timeout_ms,
+		.password_file = config->store_password_file[0]
+					 ? config->store_password_file
+					 : NULL,
+		.read_secret = secret_file_read,
+		.accepted = config->store_accept_loss
+	};
 }
 
 static void forget(struct buf *password)

@@ -107,6 +107,10 @@ live_page(http_docs docs/reference/http-api.md 70)
 # What starts the databases of all these.
 live_script(servers ${source})
 
+# Clusters whose database is in trouble: replicas, passwords, poolers and clocks.
+live_script(cluster_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:trouble>)
+live_script(cluster_my ${source} ${treatyd} ${treaty})
+
 # The treaty command: on files of stores, and at terminals.
 live_script(cli_store ${treatyd} ${treaty})
 live_script(store_0_2_0 ${treatyd} ${treaty})

@@ -76,7 +76,7 @@ static void watch(struct lease *l, const struct lease_sight *s)
 	bool moved = s->epoch != l->epoch || s->batch != l->batch;
 	bool missed = s->asked_ms - l->looked_ms > l->lease_ms / GAP_PART;
 
-	if (moved || missed || l->blind) {
+	if (moved || missed || l->blind || s->replica_wait) {
 		l->since_ms = s->now_ms;
 		l->gone_ms = NEVER;
 	}
@@ -94,6 +94,8 @@ static void watch(struct lease *l, const struct lease_sight *s)
 static enum lease_event judge(const struct lease *l,
 			      const struct lease_sight *s)
 {
+	if (s->replica_wait)
+		return LEASE_EV_LIVES;
 	if (s->ours)
 		return LEASE_EV_OURS;
 	if (s->epoch == 0 || s->released)

@@ -21,6 +21,8 @@
  *    still for `lease_ms` of our own time, while we looked. What happened while we
  *    could not look, or were suspended ourselves, counts for nothing: the store
  *    may have been away for everybody.
+ *  - Nor does time count in which the store's commits wait for a replica: no node could
+ *    write then, so none takes over, not even from a leader that is gone.
  *  - While a new lease is set on one node after the other, the longer one of ours and
  *    the leader's counts: it goes by its own.
  *  - A leader without work writes an empty turn each fifth of the lease.
@@ -86,6 +88,7 @@ struct lease_sight {
 	/* The leader has no session with the database, and where it listened
 	 * connections are refused. */
 	bool gone;
+	bool replica_wait; /* a commit waits for the store's replica */
 };
 
 struct lease {

@@ -4,6 +4,7 @@
 #include "base/metric.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 static const char *state_name(enum lease_state state)
 {
@@ -49,7 +50,7 @@ static struct bytes state_of(const struct watch *w, const struct group_node *n,
 	if (bytes_equal(n->state, BYTES("stopped")) ||
 	    bytes_equal(n->state, BYTES("misses turns")))
 		return n->state;
-	return silent_ms > 2 * w->lease.lease_ms ||
+	return (silent_ms > 2 * w->lease.lease_ms && !w->reports_wait) ||
 			       (leads && !bytes_equal(n->name, leader(w)))
 		       ? BYTES("silent")
 		       : n->state;
@@ -131,6 +132,7 @@ void watch_write(struct watch *w, struct buf *out)
 	json_id(&j, "turn", w->lease.batch);
 	json_number(&j, "lease_ms", w->lease.lease_ms);
 	json_text(&j, "replication", bytes_of(copies_name(w)));
+	json_number(&j, "replica_wait_ms", w->replica_wait_ms);
 	put_error(w, &j);
 	put_nodes(w, &j);
 	json_end(&j);
@@ -142,6 +144,13 @@ static void gauge(struct buf *out, const char *name, uint64_t value,
 {
 	metric_head(out, name, METRIC_GAUGE, help);
 	metric_put(out, name, NULL, value, 1);
+}
+
+static void gauge_ms(struct buf *out, const char *name, uint64_t ms,
+		     const char *help)
+{
+	metric_head(out, name, METRIC_GAUGE, help);
+	metric_put(out, name, NULL, ms, 1000);
 }
 
 void watch_metrics(struct watch *w, struct buf *out)
@@ -166,5 +175,11 @@ void watch_metrics(struct watch *w, struct buf *out)
 	gauge(out, "treaty_group_store_up",
 	      w->err == OK && watch_late_ms(w, now) == 0,
 	      "1 if this node can query the store for the leader.");
+	gauge_ms(
+		out, "treaty_group_replica_wait_seconds", w->replica_wait_ms,
+		"How long a commit of the store has been waiting for a synchronous replica.");
+	gauge_ms(out, "treaty_group_clock_skew_seconds",
+		 (uint64_t)llabs(watch_clock_offset_ms(w)),
+		 "Difference between this machine's clock and the database's.");
 	(void)pthread_mutex_unlock(&w->lock);
 }

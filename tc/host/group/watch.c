@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -13,6 +14,10 @@
 #define FRESH_MS 100            /* what is so old is good enough for who asks */
 #define LATE_MS  1000 /* the store does not answer: say what was known */
 #define PROBE_MS 200  /* for a connection to be refused */
+
+#define REPLICA_LATE_MS 1000 /* a shorter wait for a replica is not reported */
+#define CLOCK_SLACK_MS  100  /* a smaller error of the clock is not corrected */
+#define CLOCK_WARN_MS   2000
 
 uint64_t watch_clock(void)
 {
@@ -61,10 +66,12 @@ static void copy(char to[WATCH_ADDRESS_MAX], struct bytes from)
 	to[n] = '\0';
 }
 
-/* Say once that the store cannot be asked, and once that it can again. */
+/* Logs each new reason why the store cannot be queried, and once that it can again. */
 static void note_error(struct watch *w, int rc)
 {
-	if (rc != OK && rc != w->err) {
+	if (rc != OK && (rc != w->err ||
+			 !bytes_equal(buf_bytes(&w->error),
+				      bytes_of(store_group_error(w->group))))) {
 		buf_clear(&w->error);
 		buf_put_text(&w->error, store_group_error(w->group));
 		LOG_WARN("cannot read the cluster's leader from the store",
@@ -75,6 +82,50 @@ static void note_error(struct watch *w, int rc)
 			  NULL, 0);
 	}
 	w->err = rc;
+	if (rc != OK)
+		w->replica_wait_ms = 0; /* unknown */
+}
+
+/* Call it before the lease gets the view's batch. */
+static void note_replica(struct watch *w, const struct group_view *v)
+{
+	bool late = v->replica_wait_ms >= REPLICA_LATE_MS &&
+		    v->batch == w->lease.batch;
+
+	if (late && w->replica_wait_ms == 0)
+		LOG_WARN("the store's commits wait for a synchronous replica; "
+			 "bring one back, or promote one",
+			 LOG_U("waited_ms", v->replica_wait_ms));
+	else if (!late && w->replica_wait_ms > 0)
+		log_write(LOG_LEVEL_INFO,
+			  "the store's commits no longer wait for a replica",
+			  NULL, 0);
+	w->replica_wait_ms = late ? v->replica_wait_ms : 0;
+	w->reports_wait = late && v->put_node_waits;
+	if (late)
+		w->moved_ms =
+			watch_clock(); /* no lease runs out: see may_list() */
+}
+
+/* Changes the offset only when a measurement disproves it, so that the network's jitter
+ * does not reach the timestamps. */
+static void note_clock(struct watch *w, const struct group_view *v)
+{
+	int64_t old = watch_clock_offset_ms(w), offset = v->clock_offset_ms;
+	int64_t slack = v->clock_error_ms + CLOCK_SLACK_MS;
+
+	if (llabs(offset - old) <= slack)
+		return;
+	if (llabs(offset) <= slack)
+		offset = 0;
+	atomic_store_explicit(&w->clock_offset_ms, offset,
+			      memory_order_relaxed);
+	if (llabs(offset) >= CLOCK_WARN_MS &&
+	    llabs(offset - old) >= CLOCK_WARN_MS)
+		LOG_WARN("this machine's clock differs from the database's; "
+			 "transactions follow the database's",
+			 LOG_U(offset < 0 ? "ahead_ms" : "behind_ms",
+			       (uint64_t)llabs(offset)));
 }
 
 static void note_leader(struct watch *w, const struct group_view *v)
@@ -196,6 +247,9 @@ static void look(struct watch *w)
 	s.lease_ms = v.lease_ms;
 	s.ours = v.ours;
 	s.released = is_free(w, &v);
+	s.replica_wait = v.replica_wait_ms > 0;
+	note_replica(w, &v);
+	note_clock(w, &v);
 	note_life(w, &v);
 	if (!belongs(w, &v)) {
 		lease_blind(&w->lease, watch_clock());
@@ -226,9 +280,11 @@ static void list(struct watch *w)
 	w->self.state = bytes_of(states[w->lease.state]);
 	w->self.seen_batch = w->lease.batch;
 	ask(w);
-	rc = store_group_put_node(w->group, &w->self);
-	if (rc == OK)
-		rc = store_group_look(w->group, &v);
+	rc = store_group_look(w->group, &v);
+	/* A write that hangs would blind this thread, which has to report why. */
+	if (rc == OK &&
+	    !(v.put_node_waits && v.replica_wait_ms >= REPLICA_LATE_MS))
+		rc = store_group_put_node(w->group, &w->self);
 	if (rc == OK)
 		rc = roster_read(spare, w->group, watch_clock());
 	if (rc == OK)
@@ -240,8 +296,11 @@ static void list(struct watch *w)
 	if (rc != OK)
 		return;
 	w->newest = !w->newest;
-	if (w->lease.state != LEASE_STANDBY)
+	if (w->lease.state != LEASE_STANDBY) {
+		note_replica(w, &v);
+		note_clock(w, &v);
 		w->lease.batch = v.batch; /* for people */
+	}
 	w->copies = copies;
 	w->copies_known = true;
 }
@@ -404,6 +463,11 @@ void watch_free(struct watch *w)
 }
 
 /* ---- the loop's ---- */
+
+int64_t watch_clock_offset_ms(const struct watch *w)
+{
+	return atomic_load_explicit(&w->clock_offset_ms, memory_order_relaxed);
+}
 
 int watch_fd(const struct watch *w)
 {

@@ -62,6 +62,9 @@ void watch_hear(struct watch *w, enum lease_event event);
 /* ---- the leader's turns; see lease.h ---- */
 
 uint64_t watch_clock(void); /* ms of CLOCK_BOOTTIME */
+/* What to add to this machine's wall clock to get the database's. All nodes stamp and read
+ * stored times by that one clock, so a failover shortens no delay or timeout. */
+int64_t watch_clock_offset_ms(const struct watch *w);
 void watch_sent(struct watch *w, uint64_t now_ms);
 void watch_confirmed(struct watch *w, uint64_t sent_ms);
 /* How long until an empty turn is due. */

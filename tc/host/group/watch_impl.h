@@ -9,6 +9,7 @@
 #include "tc/host/group/watch.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #define WATCH_ADDRESS_MAX 256
 
@@ -26,6 +27,7 @@ struct watch {
 	int fd;
 	pthread_t thread;
 	bool started;
+	_Atomic int64_t clock_offset_ms; /* see watch_clock_offset_ms() */
 
 	/* the thread's */
 	struct store_group *group;
@@ -50,6 +52,9 @@ struct watch {
 	int newest; /* of them; the other is the thread's */
 	bool copies_known;
 	enum group_copies copies;
+	uint64_t
+		replica_wait_ms; /* as in the last view, if that is long; else 0 */
+	bool reports_wait;       /* so nodes cannot update their rows either */
 
 	struct watch_leader told; /* the loop's: what watch_lead() gave away */
 };

@@ -64,7 +64,8 @@ int secret_file_read(struct buf *out, const char *path, struct buf *error)
 			    E_INVALID);
 	else if (st.st_mode & (S_IRWXO | S_IWGRP))
 		rc = refuse(error, path,
-			    "others may read it, or write to it; chmod 600",
+			    "others may read it, or write to it; chmod 600, "
+			    "or mount it with defaultMode 0440 and an fsGroup",
 			    E_INVALID);
 	else
 		rc = read_all(out, fd);

@@ -1,5 +1,6 @@
 #include "tc/store/remote/remote_group.h"
 
+#include "tc/store/clock.h"
 #include "tc/store/remote/store_group_impl.h"
 
 #include <sys/random.h>
@@ -173,6 +174,26 @@ static int report(struct remote_group *g, int rc)
 	return rc == E_CLOSED || rc == E_AGAIN ? E_IO : rc;
 }
 
+/* Adds the server's clock and its wait for a replica to the view. A server that refuses
+ * the query leaves both unknown, and the election works without them. */
+static int read_status(struct remote_group *g, struct group_view *out)
+{
+	struct remote_status status;
+	uint64_t began_ms = now_ms();
+	int rc = g->place.kind->status(&g->link, &status);
+	int64_t half_trip_ms = (int64_t)(now_ms() - began_ms) / 2 + 1;
+
+	out->clock_error_ms = INT64_MAX / 2;
+	if (rc != OK)
+		return rc == E_IO ? OK : rc;
+	out->replica_wait_ms = status.replica_wait_ms;
+	out->put_node_waits = g->place.kind->put_node_waits;
+	out->clock_offset_ms = (int64_t)status.wall_ms -
+			       ((int64_t)wall_now_ms() - half_trip_ms);
+	out->clock_error_ms = half_trip_ms;
+	return OK;
+}
+
 static int look(struct store_group *base, struct group_view *out)
 {
 	struct remote_group *g = self(base);
@@ -185,8 +206,9 @@ static int look(struct store_group *base, struct group_view *out)
 		return report(g, rc);
 	*out = (struct group_view){ .epoch = state.epoch,
 				    .batch = state.batch };
-	if (g->found.n == 0)
-		return OK;
+	rc = read_status(g, out);
+	if (rc != OK || g->found.n == 0)
+		return report(g, rc);
 	out->coordinator = remote_bytes(&g->found, 0, LOOK_COORDINATOR);
 	out->leader = remote_bytes(&g->found, 0, LOOK_LEADER);
 	out->agents = remote_bytes(&g->found, 0, LOOK_AGENTS);

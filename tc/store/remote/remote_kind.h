@@ -7,14 +7,21 @@
 #include "tc/store/remote/remote_link.h"
 #include "tc/store/remote/remote_sql.h"
 
+/* The database server's present condition. */
+struct remote_status {
+	uint64_t wall_ms;         /* its clock */
+	uint64_t replica_wait_ms; /* as in struct group_view */
+};
+
 struct remote_kind {
 	const struct remote_sql *sql;
+	bool put_node_waits; /* for a synchronous replica, like other commits */
 	/* Fill in .url, .schema and .name. E_INVALID with *error, E_NOMEM. */
 	int (*read_url)(struct remote_place *p, const char *url,
 			struct buf *error);
 
-	/* Sets l->session. E_AGAIN, E_IO, E_NOMEM. */
-	int (*open)(struct remote_link *l);
+	/* Sets l->session; `password` may be NULL. E_AGAIN, E_IO, E_INVALID, E_NOMEM. */
+	int (*open)(struct remote_link *l, const char *password);
 	void (*close)(void *session);
 	/* As remote_link_run(), on an open connection. After an error, results of earlier
 	 * statements may be left. */
@@ -31,6 +38,8 @@ struct remote_kind {
 	int (*make_tables)(struct remote_link *l);
 	/* End the sessions of the coordinator that leads with this epoch. */
 	int (*end_sessions)(struct remote_link *l, uint64_t epoch);
+	/* Works without the store's tables, too. */
+	int (*status)(struct remote_link *l, struct remote_status *out);
 	/* As store_group_copies(). */
 	int (*copies)(struct remote_link *l, enum group_copies *out);
 	/* Called once in each load: a number that identifies the database server or

@@ -13,12 +13,18 @@ int remote_place_init(struct remote_place *p, const struct mem *mem,
 	*p = (struct remote_place){ .mem = mem,
 				    .timeout_ms = place->timeout_ms,
 				    .seen = place->seen,
-				    .accepted = place->accepted };
+				    .accepted = place->accepted,
+				    .read_secret = place->read_secret };
 	rc = remote_kind_find(place->url, &p->kind, error);
 	if (rc == OK)
 		rc = p->kind->read_url(p, place->url, error);
 	if (rc == OK && secret)
 		p->password = mem_text(mem, bytes_of(place->password));
+	if (rc == OK && place->password_file) {
+		p->password_file =
+			mem_text(mem, bytes_of(place->password_file));
+		rc = p->password_file ? OK : E_NOMEM;
+	}
 	if (rc == OK &&
 	    (!p->url || !p->schema || !p->name || (secret && !p->password)))
 		rc = E_NOMEM;
@@ -34,6 +40,7 @@ void remote_place_fini(struct remote_place *p)
 	if (p->password)
 		explicit_bzero(p->password, strlen(p->password));
 	mem_free(p->mem, p->password);
+	mem_free(p->mem, p->password_file);
 	mem_free(p->mem, p->url);
 	mem_free(p->mem, p->schema);
 	mem_free(p->mem, p->name);
@@ -92,6 +99,37 @@ bool remote_link_rest(const struct remote_link *l, uint64_t ms)
 	return poll(&stop, 1, (int)ms) > 0;
 }
 
+/* Connects with the password that the file holds now, so that a rotation needs no
+ * restart. */
+static int open_with_password(struct remote_link *l)
+{
+	const struct remote_place *p = l->place;
+	const char *password = p->password;
+	struct buf secret, unreadable;
+	int rc;
+
+	buf_init(&secret, p->mem);
+	buf_init(&unreadable, p->mem);
+	if (p->password_file &&
+	    p->read_secret(&secret, p->password_file, &unreadable) == OK) {
+		const char *text = buf_text(&secret);
+
+		if (buf_error(&secret) == OK)
+			password = text[0] ? text : NULL;
+	}
+	rc = p->kind->open(l, password);
+	if (rc != OK && unreadable.len > 0)
+		buf_printf(&l->error,
+			   "; the password from the start was used, because "
+			   "store_password_file is unusable: %s",
+			   buf_text(&unreadable));
+	if (secret.len > 0)
+		explicit_bzero(secret.data, secret.len);
+	buf_fini(&secret);
+	buf_fini(&unreadable);
+	return rc;
+}
+
 int remote_link_run(struct remote_link *l, const char *doing,
 		    struct remote_statement *statements, size_t n)
 {
@@ -100,7 +138,7 @@ int remote_link_run(struct remote_link *l, const char *doing,
 	l->why = REMOTE_OTHER;
 	l->warned = l->over = false;
 	if (!l->session)
-		rc = l->place->kind->open(l);
+		rc = open_with_password(l);
 	if (rc == OK)
 		rc = l->place->kind->run(l, doing, statements, n);
 	if (rc == OK)

@@ -35,7 +35,10 @@ struct remote_place {
 	char *password; /* or NULL */
 	uint64_t timeout_ms;
 	struct seen *seen;
-	uint64_t accepted; /* as struct store_place has it */
+	uint64_t accepted; /* as struct store_place has it, and the next two */
+	char *password_file;
+	int (*read_secret)(struct buf *out, const char *path,
+			   struct buf *error);
 };
 
 /* E_INVALID, E_UNSUPPORTED, E_NOMEM; *error. */
@@ -144,7 +147,8 @@ const char *remote_link_error(struct remote_link *l);
  *
  * E_CLOSED   the connection was lost or timed out; the outcome is unknown
  * E_AGAIN    nothing was committed, and a retry may succeed
- * E_IO       nothing was committed, and an operator has to act
+ * E_IO       the database refused, or reported an unknown error; an operator may have to act
+ * E_INVALID  nothing was sent, because a pooler shares the session with other clients
  * E_NOMEM
  */
 MUST_CHECK int remote_link_run(struct remote_link *l, const char *doing,

@@ -23,8 +23,9 @@ struct remote_sql {
 	const char *take;
 	/* Epoch, next (text), the mark. Changes a row, if that epoch is not over. */
 	const char *release;
-	/* Name, agents, http, version, state (texts), seen batch, lease_ms. Also deletes
-	 * nodes that were silent for a week, unless they saw missing batches. */
+	/* Name, agents, http, version, state (texts), seen batch, lease_ms. Keeps a higher
+	 * seen batch. Also deletes nodes that were silent for a week, unless they saw
+	 * missing batches. */
 	const char *put_node;
 	const char *drop_node; /* its name */
 	/* Returns the same columns, and the ms since each node's last update. */

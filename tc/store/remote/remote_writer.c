@@ -1,13 +1,15 @@
 #include "tc/store/remote/remote_writer.h"
 
+#include "base/hash.h"
 #include "base/log.h"
+#include "tc/store/clock.h"
 
 #include <xxhash.h>
 
 #define ALIVE_MS    1000 /* between heartbeats */
 #define PAUSE_MIN   20   /* ms of exponential backoff */
 #define PAUSE_MAX   1000
-#define COMPLAIN_MS 10000 /* between warnings about one outage */
+#define COMPLAIN_MS 10000 /* between warnings with one reason */
 
 uint64_t remote_batch_checksum(uint64_t number, struct bytes body)
 {
@@ -93,36 +95,45 @@ static int explain_refusal(struct remote_writer *w, uint64_t number, bool sent)
 	return rc;
 }
 
+/* Waiting is always safe, so only an error that no wait can cure ends the leader. */
+static bool is_final(const struct remote_writer *w, int rc)
+{
+	return rc == E_STATE || rc == E_CORRUPT || rc == E_VERSION ||
+	       rc == E_INVALID || w->link.why == REMOTE_NO_TABLES;
+}
+
 /* Returns OK once the batch is known to be on the synchronous replica, if there is
  * one. */
 static int write_batch(struct remote_writer *w, const struct batch *b)
 {
-	uint64_t pause = PAUSE_MIN, silent = COMPLAIN_MS;
-	bool sent = false, written, trouble = false;
+	uint64_t pause = PAUSE_MIN, logged_ms = 0, logged_reason = 0, reason;
+	bool sent = false, written;
 	int rc;
 
 	for (;;) {
 		rc = send_batch(w, b, &written);
-		sent = sent || rc == E_CLOSED || written;
+		sent = sent || rc != OK || written;
 		if (rc == OK && !written)
 			rc = explain_refusal(w, b->number, sent);
 		else if (rc == OK && w->link.warned)
 			rc = confirm_commit(w, b->number);
-		if (rc != E_CLOSED && rc != E_AGAIN && rc != E_NOMEM)
+		if (rc == OK || is_final(w, rc))
 			break;
 		if (remote_link_rest(&w->link, pause))
 			return E_CLOSED;
-		if (silent >= COMPLAIN_MS && pause > PAUSE_MIN) {
+		reason = hash_bytes(0, buf_bytes(&w->link.error));
+		if (pause > PAUSE_MIN &&
+		    (reason != logged_reason ||
+		     now_ms() >= logged_ms + COMPLAIN_MS)) {
 			LOG_WARN("cannot write a batch to the store; retrying",
 				 LOG_S("error", remote_link_error(&w->link)),
 				 LOG_U("turn", b->number));
-			silent = 0;
-			trouble = true;
+			logged_ms = now_ms();
+			logged_reason = reason;
 		}
-		silent += pause;
 		pause = pause * 2 < PAUSE_MAX ? pause * 2 : PAUSE_MAX;
 	}
-	if (rc == OK && trouble)
+	if (rc == OK && logged_ms > 0)
 		LOG_INFO("the store accepts batches again",
 			 LOG_U("turn", b->number));
 	return rc;

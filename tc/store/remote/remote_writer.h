@@ -15,6 +15,9 @@
  *    database may show rows that no replica has yet. The same holds after a warning,
  *    which may mean that the wait for the replica was cancelled.
  *
+ * The writer retries after every error of the database, known or not, unless the tables are
+ * gone. It logs each new reason.
+ *
  * Until the first batch comes the writer sends empty ones as heartbeats, so that a leader
  * keeps its lease during a long recovery.
  */
@@ -51,6 +54,7 @@ void remote_writer_begin(struct remote_writer *w, struct batch *batch);
  * E_TIMEOUT   the writer is still trying
  * E_STATE     another coordinator took over
  * E_CORRUPT   the store has lost batches
+ * E_INVALID, E_VERSION   as in store_group.h
  * E_IO, E_CLOSED
  */
 MUST_CHECK int remote_writer_end(struct remote_writer *w, uint64_t timeout_ms);

@@ -29,6 +29,7 @@
  * E_CORRUPT  the store has lost batches that this node saw (seen.h), and must not be
  *            taken over
  * E_VERSION  a later version created the tables
+ * E_INVALID  the URL leads to a pooler that shares sessions between its clients
  * E_NOMEM
  */
 
@@ -43,6 +44,11 @@ struct store_place {
 	struct seen *seen;    /* this node's high-water mark, or NULL */
 	/* An operator accepted the loss of the batches up to this one; 0: none. */
 	uint64_t accepted;
+	/* If set, each new connection reads its password from this file with read_secret(),
+	 * on any thread. .password is the fallback while the file is unreadable. */
+	const char *password_file;
+	int (*read_secret)(struct buf *out, const char *path,
+			   struct buf *error);
 };
 
 enum store_kind { STORE_SQLITE, STORE_REMOTE /* on a server */ };
@@ -78,6 +84,14 @@ struct group_view {
 	bool released;     /* the leader resigned: take over at once … */
 	struct bytes next; /* … if this is empty or names this node */
 	bool ours; /* store_group_take() on this handle took the epoch */
+
+	/* For how long a commit on the store's tables has been waiting for a synchronous
+	 * replica; 0: none is. No leader could write meanwhile. */
+	uint64_t replica_wait_ms;
+	bool put_node_waits; /* store_group_put_node() would then wait, too */
+	/* The database's wall clock minus this machine's, give or take the error. */
+	int64_t clock_offset_ms;
+	int64_t clock_error_ms;
 };
 
 /* If the database has no tables yet, returns OK and a zeroed view. */
@@ -86,7 +100,8 @@ MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
 /*
  * Begins the next epoch, if epoch and batch are still as given. *taken is the value for
  * store_remote_options.epoch. Creates the tables if they are missing. If a half-sent batch
- * of the old leader locks the row for more than a second, ends that leader's session.
+ * of the old leader locks the row for more than a second, ends that leader's session. It
+ * spares a session that waits for a replica: ending that would publish an unreplicated commit.
  *
  * OK
  * E_CONFLICT  another node was quicker, or the leader is alive: look again
@@ -117,7 +132,8 @@ struct group_node {
 	uint64_t silent_ms; /* since its last update, by the database's clock */
 };
 
-/* Inserts or updates the node; .silent_ms is ignored. Deletes other nodes that have been
+/* Inserts or updates the node; .silent_ms is ignored. Its stored .seen_batch never falls,
+ * because it may be the only record of lost batches. Deletes other nodes that have been
  * silent for a week, unless they saw batches that are missing. */
 MUST_CHECK int store_group_put_node(struct store_group *g,
 				    const struct group_node *node);

@@ -230,6 +230,8 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	store_group_close(a);
 	seen_close(f->options.place.seen);
 	f->options.place.seen = NULL;
+	/* The node comes back with an empty data directory. */
+	assert_int_equal(store_group_put_node(b, &node), OK);
 
 	for (int i = 0; i < 2; i++) { /* also after a second thought */
 		assert_int_equal(store_group_look(b, &view), OK);

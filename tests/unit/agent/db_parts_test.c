@@ -181,6 +181,26 @@ static void test_a_mysql_dsn_comes_apart(void **state)
 	arena_fini(&a);
 }
 
+static void test_only_the_url_of_a_store_allows_a_replica(void **state)
+{
+	const char *url = "mysql://u@a/d?allow_replica=1";
+	struct mysql_url d;
+	struct arena a;
+
+	(void)state;
+	arena_init(&a, &mem_heap, 0);
+	assert_int_equal(mysql_url_parse(&d, &a, url, MYSQL_URL_STORE, NULL),
+			 OK);
+	assert_true(d.allow_replica);
+	assert_int_equal(mysql_url_parse(&d, &a, url, MYSQL_URL_AGENT, NULL),
+			 E_INVALID);
+	assert_int_equal(mysql_url_parse(&d, &a,
+					 "mysql://u@a/d?allow_replica=yes",
+					 MYSQL_URL_STORE, NULL),
+			 E_INVALID);
+	arena_fini(&a);
+}
+
 static void test_only_the_url_of_a_store_has_a_list_of_hosts(void **state)
 {
 	struct mysql_url d;
@@ -294,6 +314,7 @@ int main(void)
 		cmocka_unit_test(test_text_changes_its_character_set_and_back),
 		cmocka_unit_test(test_the_oldest_kept_statement_goes_first),
 		cmocka_unit_test(test_a_mysql_dsn_comes_apart),
+		cmocka_unit_test(test_only_the_url_of_a_store_allows_a_replica),
 		cmocka_unit_test(
 			test_only_the_url_of_a_store_has_a_list_of_hosts),
 		cmocka_unit_test(test_a_value_cut_short_is_an_error),

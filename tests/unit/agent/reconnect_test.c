@@ -1,5 +1,6 @@
 #include "base/arena.h"
 #include "base/buf.h"
+#include "base/log.h"
 #include "rm-agent/transport.h"
 #include "tests/fakes/patience.h"
 #include "wire/msg.h"
@@ -429,12 +430,56 @@ static void test_it_finds_the_leader_and_the_next_one(void **state)
 	server_stop(&next);
 }
 
+static void keep_line(void *ctx, struct bytes line)
+{
+	buf_put(ctx, line);
+}
+
+/* The lines that the agent logs up to the first with these words. */
+static void log_until(struct server *s, const char *words, struct buf *log)
+{
+	struct treaty *t = open_agent(s);
+
+	buf_clear(log);
+	log_set_sink(keep_line, log);
+	for (uint64_t end = now_ms() + PATIENCE_MS;
+	     !strstr(buf_text(log), words) && now_ms() < end;)
+		work(s, t);
+	log_set_sink(NULL, NULL);
+	assert_non_null(strstr(buf_text(log), words));
+	assert_int_equal(treaty_close(t), TREATY_OK);
+}
+
+static void test_a_name_that_does_not_resolve_is_not_called_silent(void **state)
+{
+	struct server standby, down;
+	struct buf log;
+
+	(void)state;
+	buf_init(&log, &mem_heap);
+	server_start(&standby);
+	standby.leader = BYTES("tcp://leader.invalid:7090");
+	log_until(&standby, "cannot be resolved", &log);
+	assert_non_null(strstr(strstr(buf_text(&log), "cannot be resolved"),
+			       "leader.invalid"));
+	assert_null(strstr(buf_text(&log), "is silent"));
+
+	server_start_as(&down, "localhost");
+	server_stop(&down);
+	standby.leader = bytes_of(down.address);
+	log_until(&standby, "is silent", &log);
+	server_stop(&standby);
+	buf_fini(&log);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_addresses_of_both_kinds_are_reached),
 		cmocka_unit_test(test_it_changes_between_ipv6_and_ipv4),
 		cmocka_unit_test(test_it_finds_the_leader_and_the_next_one),
+		cmocka_unit_test(
+			test_a_name_that_does_not_resolve_is_not_called_silent),
 		cmocka_unit_test(
 			test_bytes_of_an_old_connection_do_not_keep_it_out),
 		cmocka_unit_test(

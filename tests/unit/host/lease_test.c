@@ -121,6 +121,22 @@ static void test_what_was_not_seen_does_not_count(void **state)
 	assert_in_range(until_take(&w), LEASE, LEASE + 510);
 }
 
+/* No node could write meanwhile, and a takeover would only wait as well. */
+static void test_a_wait_for_the_replica_does_not_count(void **state)
+{
+	struct watcher w;
+
+	(void)state;
+	watcher_init(&w);
+	w.next.replica_wait = true;
+	for (int i = 0; i < 100; i++) {
+		w.next.gone = w.next.released = i >= 50;
+		assert_int_equal(look(&w), LEASE_WAIT);
+	}
+	w.next.gone = w.next.released = w.next.replica_wait = false;
+	assert_in_range(until_take(&w), LEASE, LEASE + 510);
+}
+
 /* The machine slept, perhaps the leader's with it. */
 static void test_after_a_pause_of_its_own_it_counts_anew(void **state)
 {
@@ -255,6 +271,7 @@ int main(void)
 		cmocka_unit_test(
 			test_a_leader_that_is_gone_must_be_seen_so_twice),
 		cmocka_unit_test(test_what_was_not_seen_does_not_count),
+		cmocka_unit_test(test_a_wait_for_the_replica_does_not_count),
 		cmocka_unit_test(test_after_a_pause_of_its_own_it_counts_anew),
 		cmocka_unit_test(test_a_late_answer_counts_from_its_question),
 		cmocka_unit_test(test_a_lost_answer_to_a_takeover_is_found_out),

@@ -65,6 +65,13 @@ static void print_group(struct cli *c, const cJSON *group)
 	buf_put_text(&c->out, "; store replication: ");
 	put_safe(&c->out, json_string(group, "replication"));
 	buf_put_char(&c->out, '\n');
+	if (json_count(group, "replica_wait_ms") > 0) {
+		buf_put_text(
+			&c->out,
+			"commits have been waiting for a synchronous replica for ");
+		put_span(&c->out, json_count(group, "replica_wait_ms"));
+		buf_put_text(&c->out, "; bring one back, or promote one\n");
+	}
 	if (error.len == 0)
 		return;
 	buf_put_text(&c->out, "this node cannot query the store: ");

@@ -655,6 +655,7 @@ export const en = {
 	'group.alone': 'No standby is available: failover is not possible if this node fails.',
 	'group.asynchronous':
 		'The store replicates asynchronously. A database failover may lose the most recent acknowledged writes.',
+	'group.replica.down': 'Commits of the store are waiting for a synchronous replica. Bring one back, or promote one.',
 	'group.store.down': 'This node cannot query the store for the current leader: {error}',
 	'copies.none': 'No replica connected',
 	'copies.asynchronous': 'Asynchronous',

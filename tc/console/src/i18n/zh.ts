@@ -641,6 +641,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'group.move.explain': '该节点将立即接管全部进行中的事务。各服务会自动重连，本页面将跳转到新的主节点。',
 	'group.alone': '没有可用的备节点：本节点故障时无法切换。',
 	'group.asynchronous': '存储采用异步复制。数据库主备切换时，最近已确认的写入可能丢失。',
+	'group.replica.down': '存储的提交正在等待同步副本。请恢复副本，或将副本提升为主库。',
 	'group.store.down': '本节点无法从存储查询当前主节点：{error}',
 	'copies.none': '没有已连接的副本',
 	'copies.asynchronous': '异步',

@@ -198,6 +198,7 @@ export interface Group {
 	turn: string;
 	lease_ms: number;
 	replication: 'none' | 'asynchronous' | 'synchronous' | 'unknown';
+	replica_wait_ms: number;
 	error: string | null;
 	nodes: GroupNode[];
 }

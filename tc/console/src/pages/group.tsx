@@ -15,6 +15,7 @@ const standsBy = (node: GroupNode) => !node.leads && node.state === 'standby';
 export function troubles(group: Group): string[] {
 	return [
 		...(group.error ? [t('group.store.down', { error: group.error })] : []),
+		...(group.replica_wait_ms > 0 ? [t('group.replica.down')] : []),
 		...(group.replication === 'asynchronous' ? [t('group.asynchronous')] : []),
 		// Without the store nobody is heard of.
 		...(group.error || group.nodes.some(standsBy) ? [] : [t('group.alone')]),

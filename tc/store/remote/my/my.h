@@ -16,6 +16,11 @@ struct my_session {
 	size_t packet;   /* no text may be longer (max_allowed_packet) */
 	struct buf text; /* what is sent next */
 	bool waits;      /* wsrep_sync_wait is on */
+	/* For my_replica.c */
+	bool allow_replica;   /* as the URL says */
+	bool channels_hidden; /* the user may not list the replication channels */
+	uint64_t
+		checked_ms; /* when the server was last found to be no replica */
 };
 
 /* ---- my_url.c ---- */
@@ -63,11 +68,23 @@ int my_run(struct remote_link *l, const char *doing,
 struct bytes my_value(const struct remote_result *r, int row, int column);
 uint64_t my_number(struct bytes digits);
 void my_clear(void *native);
+/* The value in the column of that name; empty if there is none. */
+struct bytes my_named(const struct remote_result *r, int row, const char *name);
+/* The value of a variable in the result of SHOW STATUS or SHOW VARIABLES; likewise. */
+struct bytes my_shown(const struct remote_result *r, const char *name);
+
+/* ---- my_replica.c; on an open connection, with the errors of my_run() ---- */
+
+/* E_AGAIN if the server replicates from another one. */
+int myreplica_refuse(struct remote_link *l);
+/* Logs a warning if the server might be a replica. */
+int myreplica_warn(struct remote_link *l);
 
 /* ---- my_group.c ---- */
 
 int my_make_tables(struct remote_link *l);
 int my_end_sessions(struct remote_link *l, uint64_t epoch);
+int my_status(struct remote_link *l, struct remote_status *out);
 int my_copies(struct remote_link *l, enum group_copies *out);
 int my_identity(struct remote_link *l, uint64_t *out);
 

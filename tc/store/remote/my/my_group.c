@@ -77,6 +77,35 @@ int my_make_tables(struct remote_link *l)
 	return rc;
 }
 
+/* The server sends the commits of several sessions together. Only one of them then shows
+ * that it waits for a replica, perhaps another application's, and the others show COMMIT. */
+#define OLDEST_COMMIT                                                          \
+	"SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(3)) "   \
+	"DIV 1000, COALESCE(MAX(GREATEST(time, 0)) * 1000 + 1, 0) "            \
+	"FROM information_schema.processlist "                                 \
+	"WHERE db = DATABASE() AND id <> CONNECTION_ID() "                     \
+	"AND (state LIKE 'Waiting for semi-sync%' OR info = 'COMMIT')"
+
+int my_status(struct remote_link *l, struct remote_status *out)
+{
+	struct remote_statement s[] = {
+		{ .sql = OLDEST_COMMIT },
+		{ .sql = "SHOW GLOBAL STATUS LIKE "
+			 "'Rpl_semi_sync_%_wait_sessions'" },
+	};
+	int rc = remote_link_run(l, "reading the server's status", s,
+				 ARRAY_LEN(s));
+
+	if (rc != OK)
+		return rc;
+	*out = (struct remote_status){ .wall_ms = remote_number(&s[0].result, 0,
+								0) };
+	if (s[1].result.n > 0 && remote_number(&s[1].result, 0, 1) > 0)
+		out->replica_wait_ms = remote_number(&s[0].result, 0, 1);
+	remote_statements_clear(s, ARRAY_LEN(s));
+	return OK;
+}
+
 /* Only sessions of this server: those on other Galera nodes hold no lock here. */
 #define SESSIONS                                                               \
 	"SELECT p.id FROM information_schema.processlist p, treaty_group g, "  \
@@ -89,8 +118,11 @@ int my_end_sessions(struct remote_link *l, uint64_t epoch)
 	static const char doing[] = "ending the old leader's session";
 	struct remote_args args = { 0 };
 	struct remote_statement s = { .sql = SESSIONS, .args = &args };
-	int rc;
+	struct remote_status status;
+	int rc = my_status(l, &status);
 
+	if (rc != OK || status.replica_wait_ms > 0)
+		return rc;
 	remote_args_number(&args, epoch);
 	rc = remote_link_run(l, doing, &s, 1);
 	for (int i = 0; rc == OK && i < s.result.n; i++) {
@@ -110,26 +142,23 @@ int my_end_sessions(struct remote_link *l, uint64_t epoch)
 
 /* ---- what SHOW shows ---- */
 
-static struct bytes shown(const struct remote_result *r, const char *name)
-{
-	for (int i = 0; i < r->n; i++)
-		if (bytes_equal(remote_bytes(r, i, 0), bytes_of(name)))
-			return remote_bytes(r, i, 1);
-	return BYTES("");
-}
-
-/* Galera commits once every other node has received the transaction. */
+/* Galera commits once every other node has received the transaction. The semi-synchronous
+ * status is ON even without a binary log or a replica, so the clients count, too. */
 static enum group_copies replication_of(const struct remote_result *r)
 {
-	if (bytes_equal(shown(r, "wsrep_ready"), BYTES("ON")))
-		return my_number(shown(r, "wsrep_cluster_size")) > 1
+	if (bytes_equal(my_shown(r, "wsrep_ready"), BYTES("ON")))
+		return my_number(my_shown(r, "wsrep_cluster_size")) > 1
 			       ? COPIES_AT_ONCE
 			       : COPIES_NONE;
-	if (bytes_equal(shown(r, "Rpl_semi_sync_master_status"), BYTES("ON")) ||
-	    bytes_equal(shown(r, "Rpl_semi_sync_source_status"), BYTES("ON")))
+	if ((bytes_equal(my_shown(r, "Rpl_semi_sync_master_status"),
+			 BYTES("ON")) &&
+	     my_number(my_shown(r, "Rpl_semi_sync_master_clients")) > 0) ||
+	    (bytes_equal(my_shown(r, "Rpl_semi_sync_source_status"),
+			 BYTES("ON")) &&
+	     my_number(my_shown(r, "Rpl_semi_sync_source_clients")) > 0))
 		return COPIES_AT_ONCE;
-	return my_number(shown(r, "Slaves_connected")) > 0 ? COPIES_LATER
-							   : COPIES_NONE;
+	return my_number(my_shown(r, "Slaves_connected")) > 0 ? COPIES_LATER
+							      : COPIES_NONE;
 }
 
 int my_copies(struct remote_link *l, enum group_copies *out)
@@ -138,6 +167,8 @@ int my_copies(struct remote_link *l, enum group_copies *out)
 		.sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
 		       "('wsrep_ready', 'wsrep_cluster_size', "
 		       "'Rpl_semi_sync_master_status', "
+		       "'Rpl_semi_sync_master_clients', "
+		       "'Rpl_semi_sync_source_clients', "
 		       "'Rpl_semi_sync_source_status', 'Slaves_connected')"
 	};
 	int rc = remote_link_run(l, "checking its replication", &s, 1);
@@ -155,15 +186,15 @@ static void warn_if_not_durable(const struct remote_link *l,
 				const struct remote_result *settings)
 {
 	uint64_t log =
-		my_number(shown(settings, "innodb_flush_log_at_trx_commit"));
-	bool binlog = bytes_equal(shown(settings, "log_bin"), BYTES("ON"));
+		my_number(my_shown(settings, "innodb_flush_log_at_trx_commit"));
+	bool binlog = bytes_equal(my_shown(settings, "log_bin"), BYTES("ON"));
 	const char *set = NULL;
 
 	if (log != 1 && log != 3)
 		set = "innodb_flush_log_at_trx_commit = 1";
-	else if (binlog && my_number(shown(settings, "sync_binlog")) != 1)
+	else if (binlog && my_number(my_shown(settings, "sync_binlog")) != 1)
 		set = "sync_binlog = 1";
-	if (set && my_number(shown(status, "wsrep_cluster_size")) < 2)
+	if (set && my_number(my_shown(status, "wsrep_cluster_size")) < 2)
 		LOG_WARN("the database's settings may lose acknowledged "
 			 "batches on a power failure",
 			 LOG_S("store", l->place->name), LOG_S("set", set));
@@ -174,11 +205,11 @@ static void warn_if_not_durable(const struct remote_link *l,
 static struct bytes identity_of(const struct remote_result *status,
 				const struct remote_result *settings)
 {
-	struct bytes id = shown(status, "wsrep_cluster_state_uuid");
+	struct bytes id = my_shown(status, "wsrep_cluster_state_uuid");
 
 	if (id.len == 0)
-		id = shown(settings, "server_uid");
-	return id.len > 0 ? id : shown(settings, "server_uuid");
+		id = my_shown(settings, "server_uid");
+	return id.len > 0 ? id : my_shown(settings, "server_uuid");
 }
 
 int my_identity(struct remote_link *l, uint64_t *out)
@@ -196,6 +227,8 @@ int my_identity(struct remote_link *l, uint64_t *out)
 	if (rc == OK) {
 		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));
 		warn_if_not_durable(l, &s[0].result, &s[1].result);
+		if (myreplica_warn(l) != OK)
+			remote_link_close(l);
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
 	return rc;

@@ -39,6 +39,7 @@ static const struct {
 	{ 1114, E_AGAIN, REMOTE_OTHER, ROOM },
 	{ 1040, E_AGAIN, REMOTE_OTHER, "; raise max_connections" },
 	{ 1203, E_AGAIN, REMOTE_OTHER, "" },
+	{ 1226, E_AGAIN, REMOTE_OTHER, "; lift that limit with ALTER USER" },
 	{ 1044, E_IO, REMOTE_OTHER, GRANT },
 	{ 1142, E_IO, REMOTE_OTHER, GRANT },
 	{ 1227, E_IO, REMOTE_OTHER, GRANT },
@@ -180,6 +181,25 @@ struct bytes my_value(const struct remote_result *r, int row, int column)
 	}
 	return (struct bytes){ (const uint8_t *)rows->row[column],
 			       rows->lengths[column] };
+}
+
+struct bytes my_named(const struct remote_result *r, int row, const char *name)
+{
+	MYSQL_RES *all = ((struct my_rows *)r->native)->all;
+	const MYSQL_FIELD *fields = mysql_fetch_fields(all);
+
+	for (unsigned i = 0; i < mysql_num_fields(all); i++)
+		if (strcmp(fields[i].name, name) == 0)
+			return my_value(r, row, (int)i);
+	return BYTES("");
+}
+
+struct bytes my_shown(const struct remote_result *r, const char *name)
+{
+	for (int i = 0; i < r->n; i++)
+		if (bytes_equal(my_value(r, i, 0), bytes_of(name)))
+			return my_value(r, i, 1);
+	return BYTES("");
 }
 
 /* Its digits. */

@@ -1,6 +1,10 @@
 #include "tc/store/remote/my/my.h"
 
+#include "tc/store/clock.h"
+
 #include <sys/socket.h>
+
+#define RECHECK_MS 1000 /* whether the server has become a replica */
 
 /* mysql_close() sends COM_QUIT, which must not block on a dead peer. */
 static void disconnect(struct my_session *s)
@@ -40,14 +44,18 @@ static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
 	       mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
 }
 
+static unsigned port_of(const struct mysql_url *u, size_t host)
+{
+	return u->hosts[host].port ? u->hosts[host].port : 3306;
+}
+
 static int connect_to(struct remote_link *l, const struct mysql_url *u,
-		      size_t host)
+		      size_t host, const char *password)
 {
 	struct my_session *s = l->session;
 	/* A third of the timeout, so that an unresponsive host leaves time for the next
 	 * one. */
 	uint64_t patience_ms = 2000 + l->place->timeout_ms / 3;
-	unsigned port = u->hosts[host].port ? u->hosts[host].port : 3306;
 	MYSQL *done = NULL;
 	int wait;
 
@@ -64,8 +72,8 @@ static int connect_to(struct remote_link *l, const struct mysql_url *u,
 			"the client library rejects a TLS parameter of the URL",
 			"");
 	wait = mysql_real_connect_start(
-		&done, s->conn, u->hosts[host].name, u->user,
-		l->place->password, u->database, port, u->socket,
+		&done, s->conn, u->hosts[host].name, u->user, password,
+		u->database, port_of(u, host), u->socket,
 		CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS);
 	while (wait) {
 		if (!mylink_await(l, "connecting", s->conn, patience_ms, &wait))
@@ -153,6 +161,10 @@ static int set_up(struct remote_link *l)
 		rc = check_server(l, s);
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
+	session->channels_hidden = false;
+	session->checked_ms = now_ms();
+	if (rc == OK)
+		rc = myreplica_refuse(l);
 	if (rc == OK && galera) {
 		/* What another node has committed is there. */
 		s[0].sql = "SET SESSION wsrep_sync_wait = 15";
@@ -164,21 +176,36 @@ static int set_up(struct remote_link *l)
 }
 
 /* Connects to the first host that accepts writes. No statement of the caller has been
- * sent yet, so every error is retryable. */
-static int try_hosts(struct remote_link *l, const struct mysql_url *u)
+ * sent yet, so every error is retryable. The error text has each host's reason. */
+static int try_hosts(struct remote_link *l, const struct mysql_url *u,
+		     const char *password)
 {
+	size_t prefix = strlen(l->place->name) + strlen(": ");
+	struct buf reasons;
 	int rc = E_AGAIN;
 
+	buf_init(&reasons, l->place->mem);
 	for (size_t i = 0; i < u->n_hosts && rc != OK && rc != E_NOMEM; i++) {
 		disconnect(l->session);
-		rc = connect_to(l, u, i);
+		rc = connect_to(l, u, i, password);
 		if (rc == OK)
 			rc = set_up(l);
+		if (rc != OK && u->n_hosts > 1 && buf_error(&l->error) == OK)
+			buf_printf(&reasons, "%s%s:%u: %s", i > 0 ? "; " : "",
+				   u->hosts[i].name, port_of(u, i),
+				   remote_link_error(l) + prefix);
 	}
+	if (rc != OK && reasons.len > 0 && buf_error(&reasons) == OK) {
+		buf_clear(&l->error);
+		buf_printf(&l->error, "%s: %s", l->place->name,
+			   buf_text(&reasons));
+	}
+	buf_fini(&reasons);
+	l->over = false; /* that was about an earlier host */
 	return rc == OK || rc == E_NOMEM ? rc : E_AGAIN;
 }
 
-static int open_session(struct remote_link *l)
+static int open_session(struct remote_link *l, const char *password)
 {
 	const struct mem *mem = l->place->mem;
 	struct my_session *s = mem_alloc(mem, sizeof *s);
@@ -194,25 +221,45 @@ static int open_session(struct remote_link *l)
 	l->session = s;
 	arena_init(&arena, mem, 1024);
 	rc = mysql_url_parse(&u, &arena, l->place->url, MYSQL_URL_STORE, NULL);
-	if (rc == OK)
-		rc = try_hosts(l, &u);
+	if (rc == OK) {
+		s->allow_replica = u.allow_replica;
+		rc = try_hosts(l, &u, password);
+	}
 	arena_fini(&arena);
 	if (rc != OK)
 		remote_link_close(l);
 	return rc;
 }
 
+/* A switchover can turn the server into a replica without ending our session. */
+static int run_on_primary(struct remote_link *l, const char *doing,
+			  struct remote_statement *statements, size_t n)
+{
+	struct my_session *s = l->session;
+	uint64_t now = now_ms();
+	int rc = OK;
+
+	if (now >= s->checked_ms + RECHECK_MS) {
+		rc = myreplica_refuse(l);
+		if (rc == OK)
+			s->checked_ms = now;
+	}
+	return rc == OK ? my_run(l, doing, statements, n) : rc;
+}
+
 const struct remote_kind my_kind = {
 	.sql = &my_sql,
+	.put_node_waits = true,
 	.read_url = my_read_url,
 	.open = open_session,
 	.close = close_session,
-	.run = my_run,
+	.run = run_on_primary,
 	.value = my_value,
 	.number = my_number,
 	.clear = my_clear,
 	.make_tables = my_make_tables,
 	.end_sessions = my_end_sessions,
+	.status = my_status,
 	.copies = my_copies,
 	.identity = my_identity,
 };

@@ -180,9 +180,13 @@ const struct remote_sql my_sql = {
 	.put_node = "SET @turn = (SELECT turn FROM treaty_group);"
 		    "DELETE FROM treaty_node WHERE seen_turn <= @turn "
 		    "AND told < UTC_TIMESTAMP(3) - INTERVAL 7 DAY;"
-		    "REPLACE INTO treaty_node(node, agents, http, version, "
+		    "INSERT INTO treaty_node(node, agents, http, version, "
 		    "state, seen_turn, lease_ms, told) "
-		    "VALUES($1, $2, $3, $4, $5, $6, $7, UTC_TIMESTAMP(3))",
+		    "VALUES($1, $2, $3, $4, $5, $6, $7, UTC_TIMESTAMP(3)) "
+		    "ON DUPLICATE KEY UPDATE agents = $2, http = $3, "
+		    "version = $4, state = $5, "
+		    "seen_turn = GREATEST(seen_turn, $6), lease_ms = $7, "
+		    "told = UTC_TIMESTAMP(3)",
 	.drop_node = "DELETE FROM treaty_node WHERE node = $1",
 	.nodes = "SELECT node, agents, http, version, state, seen_turn, "
 		 "lease_ms, "

@@ -9,6 +9,8 @@
 
 /* ---- errors ---- */
 
+#define NO_POOLER "; connect to PostgreSQL directly, or set pool_mode = session"
+
 /* By SQLSTATE prefix; the first match counts. */
 static const struct {
 	const char *prefix;
@@ -24,7 +26,8 @@ static const struct {
 	/* The server itself does not know the outcome. */
 	{ "40003", E_CLOSED, REMOTE_OTHER, "" },
 	{ "40", E_AGAIN, REMOTE_OTHER, "" }, /* serialization, deadlock */
-	{ "55P03", E_AGAIN, REMOTE_LOCKED, "" },
+	{ "55P03", E_AGAIN, REMOTE_LOCKED,
+	  "; an earlier commit may still be waiting for a replica" },
 	{ "57014", E_AGAIN, REMOTE_OTHER, "" },
 	/* A primary that became a replica: the next session finds the new one. */
 	{ "25006", E_AGAIN, REMOTE_OTHER, "" },
@@ -35,6 +38,9 @@ static const struct {
 	  "; let treatyd's user own the schema: CREATE SCHEMA … AUTHORIZATION …" },
 	{ "42P01", E_IO, REMOTE_NO_TABLES,
 	  "; its tables were removed: restore a backup" },
+	/* Our prepared statement is missing, or another client's is there. */
+	{ "26000", E_IO, REMOTE_OTHER, NO_POOLER },
+	{ "42P05", E_IO, REMOTE_OTHER, NO_POOLER },
 	{ "22012", E_IO, REMOTE_FENCED, "" }, /* a fence divides by 0 */
 	{ "XX", E_IO, REMOTE_OTHER,
 	  "; the database is damaged: look into its log" },
@@ -59,7 +65,9 @@ static int fail(struct remote_link *l, const char *doing, const PGresult *r)
 	while (strncmp(states[i].prefix, state, strlen(states[i].prefix)) != 0)
 		i++;
 	l->why = states[i].why;
-	l->over = strcmp(state, "25006") == 0;
+	/* The session itself may be the cause, so a retry gets a new one. */
+	l->over = strcmp(state, "25006") == 0 ||
+		  (states[i].err == E_IO && l->why == REMOTE_OTHER);
 	return remote_link_refuse(l, states[i].err, doing, text ? text : state,
 				  states[i].advice);
 }
@@ -76,7 +84,7 @@ static void on_notice(void *ctx, const PGresult *r)
 }
 
 /* The URL overrides these, except for the password. */
-static PGconn *connect_to(const struct remote_place *p)
+static PGconn *connect_to(const struct remote_place *p, const char *password)
 {
 	static const char *const names[] = {
 		"application_name",
@@ -91,8 +99,8 @@ static PGconn *connect_to(const struct remote_place *p)
 	};
 	char timeout[24];
 	const char *const values[] = {
-		"treatyd",    timeout, "10",        "5",  "3",
-		"read-write", p->url,  p->password, NULL,
+		"treatyd",    timeout, "10",     "5",  "3",
+		"read-write", p->url,  password, NULL,
 	};
 
 	/* A third of the timeout, so that an unresponsive host leaves time for the next
@@ -111,25 +119,28 @@ static PGconn *connect_to(const struct remote_place *p)
  *    behind the lock until the server accepts no more connections.
  *  - JIT is off: it makes these statements a hundred times slower.
  */
-#define SET_UP                                                                 \
-	"SELECT set_config('search_path', $1::text, false), "                  \
-	"set_config('synchronous_commit', CASE "                               \
-	"current_setting('synchronous_commit') WHEN 'off' THEN 'on' "          \
-	"WHEN 'local' THEN 'on' ELSE "                                         \
-	"current_setting('synchronous_commit') END, false), "                  \
-	"set_config('client_min_messages', 'warning', false), "                \
-	"set_config('lock_timeout', $2::text, false), "                        \
-	"(SELECT count(set_config(name, '0', false)) FROM pg_settings "        \
-	"WHERE name IN ('statement_timeout', 'transaction_timeout', "          \
-	"'idle_session_timeout', 'jit')), "                                    \
-	"set_config('default_transaction_isolation', 'read committed', false)"
+#define SET_UP                                                                   \
+	"SELECT set_config('search_path', $1::text, false), "                    \
+	"set_config('synchronous_commit', CASE "                                 \
+	"current_setting('synchronous_commit') WHEN 'off' THEN 'on' "            \
+	"WHEN 'local' THEN 'on' ELSE "                                           \
+	"current_setting('synchronous_commit') END, false), "                    \
+	"set_config('client_min_messages', 'warning', false), "                  \
+	"set_config('lock_timeout', $2::text, false), "                          \
+	"(SELECT count(set_config(name, '0', false)) FROM pg_settings "          \
+	"WHERE name IN ('statement_timeout', 'transaction_timeout', "            \
+	"'idle_session_timeout', 'jit')), "                                      \
+	"set_config('default_transaction_isolation', 'read committed', false), " \
+	"pg_backend_pid()"
+#define SET_UP_PID 6 /* its column */
 
 #define LOCK_MS 1000
+#define POOL_MS 1000 /* for a pooler to find a free session */
 
 static int run(struct remote_link *l, const char *doing,
 	       struct remote_statement *s, size_t n);
 
-static int set_up(struct remote_link *l)
+static int set_up(struct remote_link *l, uint64_t *pid)
 {
 	uint64_t half = l->place->timeout_ms / 2;
 	struct remote_args args = { 0 };
@@ -142,35 +153,94 @@ static int set_up(struct remote_link *l)
 	remote_args_bytes(&args, bytes_of(l->place->schema));
 	remote_args_bytes(&args, bytes_of(lock_ms));
 	rc = run(l, "connecting", &s, 1);
+	if (rc == OK)
+		*pid = remote_number(&s.result, 0, SET_UP_PID);
 	remote_statements_clear(&s, 1);
 	return rc;
 }
 
-static int open_session(struct remote_link *l)
+/* libpq's message has a line for each host, and indented hints. The reason that matters
+ * may be that of any host. */
+static int refuse_connection(struct remote_link *l)
 {
-	const char *text;
-	int rc;
+	const char *line = PQerrorMessage(l->session);
+	int rc = remote_link_refuse(l, E_AGAIN, "connecting", line, "");
 
-	l->session = connect_to(l->place);
+	while ((line = strchr(line, '\n')) && *++line)
+		if (*line != '\t')
+			buf_printf(&l->error, "; %.*s",
+				   (int)strcspn(line, "\n"), line);
+	if (PQconnectionNeedsPassword(l->session))
+		buf_put_text(&l->error,
+			     "; put the password into store_password_file");
+	return rc;
+}
+
+/* Leaves l->session to the caller, also after an error. */
+static int connect_link(struct remote_link *l, const char *password)
+{
+	l->session = connect_to(l->place, password);
 	if (!l->session)
 		return remote_link_refuse(l, E_NOMEM, "connecting",
 					  "out of memory", "");
-	if (PQstatus(l->session) != CONNECTION_OK) {
-		text = PQconnectionNeedsPassword(l->session)
-			       ? "; put the password into store_password_file"
-			       : "";
-		rc = remote_link_refuse(l, E_AGAIN, "connecting",
-					PQerrorMessage(l->session), text);
-		remote_link_close(l);
-		return rc;
-	}
+	if (PQstatus(l->session) != CONNECTION_OK)
+		return refuse_connection(l);
 	(void)PQsetNoticeReceiver(l->session, on_notice, l);
 	if (PQsetnonblocking(l->session, 1) != 0 ||
 	    PQenterPipelineMode(l->session) != 1)
-		rc = remote_link_refuse(l, E_NOMEM, "connecting",
-					PQerrorMessage(l->session), "");
-	else
-		rc = set_up(l);
+		return remote_link_refuse(l, E_NOMEM, "connecting",
+					  PQerrorMessage(l->session), "");
+	return OK;
+}
+
+static int read_pid(struct remote_link *l, uint64_t *pid)
+{
+	struct remote_statement s = { .sql = "SELECT pg_backend_pid()" };
+	int rc = run(l, "connecting", &s, 1);
+
+	if (rc == OK)
+		*pid = remote_number(&s.result, 0, 0);
+	remote_statements_clear(&s, 1);
+	return rc;
+}
+
+/*
+ * The store needs a session of its own for its settings, its prepared statement and its
+ * pid. A pooler in transaction mode gives itself away: it either lends our session to a
+ * second client, or gives us another one afterwards. If the second client gets no session,
+ * the pool is merely full.
+ */
+static int check_pooler(struct remote_link *l, const char *password,
+			uint64_t pid)
+{
+	struct remote_link second;
+	uint64_t theirs = 0, ours = 0;
+	int rc;
+
+	remote_link_init(&second, l->place, l->stop_fd);
+	second.timeout_ms = POOL_MS;
+	if (connect_link(&second, password) == OK)
+		(void)read_pid(&second, &theirs);
+	rc = read_pid(l, &ours);
+	remote_link_fini(&second);
+	if (rc != OK || (ours == pid && theirs != pid))
+		return rc;
+	return remote_link_refuse(l, E_INVALID, "connecting",
+				  "a pooler in transaction mode shares this "
+				  "session with other clients",
+				  NO_POOLER);
+}
+
+static int open_session(struct remote_link *l, const char *password)
+{
+	uint64_t pid = 0;
+	int rc = connect_link(l, password);
+
+	if (rc == OK)
+		rc = set_up(l, &pid);
+	/* A pooler invents the pid that it reports at login. */
+	if (rc == OK && pid != (uint64_t)PQbackendPID(l->session))
+		rc = check_pooler(l, password, pid);
 	if (rc != OK)
 		remote_link_close(l);
 	/* Nothing of the caller's was sent yet. */
@@ -361,6 +431,7 @@ const struct remote_kind pg_kind = {
 	.clear = clear,
 	.make_tables = pg_make_tables,
 	.end_sessions = pg_end_sessions,
+	.status = pg_status,
 	.copies = pg_copies,
 	.identity = pg_identity,
 };

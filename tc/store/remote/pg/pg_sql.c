@@ -22,16 +22,18 @@
 	"INSERT INTO treaty_epoch(epoch, mark, turn, node) "                   \
 	"SELECT f.epoch, $3::int8, f.turn, $4::text FROM f, m"
 
+/* The commit waits for no replica, so nodes keep reporting while it is down. */
 #define PUT_NODE                                                               \
 	"WITH silent AS (DELETE FROM treaty_node WHERE node <> $1::text "      \
 	"AND told < now() - interval '7 days' "                                \
 	"AND seen_turn <= (SELECT turn FROM treaty_group)) "                   \
-	"INSERT INTO treaty_node VALUES($1::text, $2::text, $3::text, "        \
-	"$4::text, $5::text, $6::int8, $7::int8, now()) "                      \
+	"INSERT INTO treaty_node SELECT $1::text, $2::text, $3::text, "        \
+	"$4::text, $5::text, $6::int8, $7::int8, now() "                       \
+	"FROM set_config('synchronous_commit', 'local', true) "                \
 	"ON CONFLICT (node) DO UPDATE "                                        \
 	"SET agents = excluded.agents, http = excluded.http, "                 \
 	"version = excluded.version, state = excluded.state, "                 \
-	"seen_turn = excluded.seen_turn, "                                     \
+	"seen_turn = greatest(treaty_node.seen_turn, excluded.seen_turn), "    \
 	"lease_ms = excluded.lease_ms, told = excluded.told"
 
 #define NODES                                                                  \

@@ -1,0 +1,192 @@
+"""Throwaway database servers and cluster nodes, for the tests cluster_*.py.
+
+Their first arguments are SOURCE_DIR TREATYD TREATY. Everything that is started here
+ends with the test, and a failure prints the nodes' logs.
+"""
+import atexit
+import http.client
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+from cli_world import check, until
+from free_port import free_port
+
+source, treatyd, treaty = sys.argv[1:4]
+LEASE_S = 1
+folder = tempfile.mkdtemp(prefix="treaty-cluster-")
+os.chmod(folder, 0o711)
+atexit.register(shutil.rmtree, folder, ignore_errors=True)
+nodes = []
+
+
+def output(*argv, **more):
+    done = subprocess.run(argv, capture_output=True, text=True, check=False,
+                          timeout=200, **more)
+    check(" ".join(argv), done.returncode == 0, done.stdout, done.stderr)
+    return done.stdout.strip()
+
+
+def write_secret(path, text, mode=0o600):
+    with open(path, "w", encoding="ascii") as file:
+        file.write(text + "\n")
+    os.chmod(path, mode)
+    return path
+
+
+class Servers:
+    """A folder of scripts/servers."""
+
+    def __init__(self, name):
+        self.folder = os.path.join(folder, name)
+        os.makedirs(self.folder)
+        atexit.register(self.do, "kill")
+
+    def do(self, command, *more):
+        return output(os.path.join(source, "scripts/servers"), command,
+                      self.folder, *more)
+
+    def port(self, name):
+        with open(f"{self.folder}/{name}.port", encoding="ascii") as file:
+            return int(file.read())
+
+
+class Node:
+    def __init__(self, name, store, *flags, env=None):
+        self.name, self.store, self.flags, self.env = name, store, flags, env or {}
+        self.data = tempfile.mkdtemp(prefix=name, dir=folder)
+        self.log = self.data + ".log"
+        self.agents, self.http = free_port(), free_port()
+        nodes.append(self)
+        self.start()
+
+    def start(self, *more):
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(
+                [treatyd, f"--data-dir={self.data}", f"--node={self.name}",
+                 f"--store={self.store}", "--coordinator=orders:1",
+                 f"--lease={LEASE_S}s", "--store-timeout=2s",
+                 f"--agents-listen=tcp://127.0.0.1:{self.agents}",
+                 f"--http-listen=127.0.0.1:{self.http}", *self.flags, *more],
+                stderr=log, env=os.environ | self.env)
+        atexit.register(self.kill)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def runs(self):
+        return self.process.poll() is None
+
+    def text(self):
+        with open(self.log, encoding="utf-8", errors="replace") as file:
+            return file.read()
+
+    def says(self, words):
+        until(f"{self.name} logs: {words}", lambda: words in self.text())
+
+    def refuses(self, words):
+        until(f"{self.name} exits or leads", lambda: not self.runs() or self.leads())
+        check(f"{self.name} refuses: {words}",
+              self.process.poll() == 1 and words in self.text())
+
+    def request(self, path, body=None):
+        """The status and the text of the response; status 0 if there is none."""
+        headers = {"Content-Type": "application/json"}
+        connection = http.client.HTTPConnection("127.0.0.1", self.http, timeout=90)
+        try:
+            if os.path.exists(self.data + "/token"):
+                with open(self.data + "/token", encoding="ascii") as file:
+                    headers["Authorization"] = "Bearer " + file.read().strip()
+            connection.request("GET" if body is None else "POST", path,
+                               None if body is None else json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+        except (OSError, http.client.HTTPException):
+            return 0, ""
+        finally:
+            connection.close()
+
+    def api(self, path, body=None):
+        """Repeats the request until this node leads and serves it."""
+        def attempt():
+            status, text = self.request("/api/v1/" + path, body)
+            check(path, status in (0, 200, 201, 202, 307, 401, 503), status, text)
+            return status // 100 == 2 and json.loads(text)
+        return until(f"{self.name} serves {path}", attempt)
+
+    def leads(self):
+        return self.request("/readyz")[0] == 200
+
+    def metric(self, name):
+        lines = self.request("/metrics")[1].splitlines()
+        return next((float(line.split()[1]) for line in lines
+                     if line.startswith(name + " ")), 0)
+
+    def cli(self, *argv):
+        return output(treaty, f"--data-dir={self.data}", *argv)
+
+    def commit(self, xid):
+        self.api(f"transactions/{xid}/commit", {})
+        until("it is committed", lambda: self.committed(xid))
+
+    def committed(self, xid):
+        return self.api("transactions/" + xid)["status"] == "Committed"
+
+    def begin(self, participant):
+        """A transaction that is in the store, because it has a branch; its xid."""
+        xid = self.api("transactions", {"name": "pay", "timeout_ms": 600000})["xid"]
+        self.api(f"transactions/{xid}/branches", {
+            "mode": "TCC", "confirm": participant + "/confirm",
+            "cancel": participant + "/cancel"})
+        return xid
+
+
+def leader(*among):
+    return until("a node leads", lambda: next((n for n in among if n.leads()), None))
+
+
+def cluster(names, store, *flags):
+    """Its nodes; the first one leads, and the others stand by."""
+    first = leader(Node(names[0], store, *flags))
+    others = [Node(name, store, *flags) for name in names[1:]]
+    for node in others:
+        node.says("standing by")
+    return [first, *others]
+
+
+def check_replica_wait(members, read_epoch):
+    """With the replica down: every node names the cause, and none takes over."""
+    for node in members:
+        node.says("commits wait for a synchronous replica")
+    epoch, logs = read_epoch(), [len(node.text()) for node in members]
+    for node in members:
+        until("the wait outlasts several leases, and store_timeout",
+              lambda node=node: node.metric("treaty_group_replica_wait_seconds") >= 3 * LEASE_S)
+        check("treaty group names the cause",
+              "waiting for a synchronous replica" in node.cli("group"))
+    check("the epoch stays", read_epoch() == epoch)
+    for node, start in zip(members, logs, strict=True):
+        check(node.name + " does not try to take over",
+              node.runs() and "taking over" not in node.text()[start:])
+
+
+def run(*cases):
+    """Runs the cases in order; CASE=NAME in the environment picks one."""
+    for case in cases:
+        if os.environ.get("CASE", case.__name__) != case.__name__:
+            continue
+        began = time.monotonic()
+        try:
+            case()
+        except BaseException:
+            for node in nodes:
+                print(f"---- {node.name}\n{node.text()}")
+            raise
+        while nodes:
+            nodes.pop().kill()
+        print(f"{case.__name__}: {time.monotonic() - began:.1f} s", flush=True)

@@ -578,9 +578,11 @@ static int check_core(const struct config *c, struct buf *error)
 static int check_hold(const struct config *c, struct buf *error)
 {
 	const uint64_t earliest_s = 1000000000, skew_s = 60;
+	struct timespec now;
 
+	(void)clock_gettime(CLOCK_REALTIME, &now);
 	if (c->hold_s == 0 || (c->hold_s >= earliest_s &&
-			       c->hold_s <= (uint64_t)time(NULL) + skew_s))
+			       c->hold_s <= (uint64_t)now.tv_sec + skew_s))
 		return OK;
 	return refuse(error,
 		      "hold: set it to the current time in seconds since "

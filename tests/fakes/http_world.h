@@ -417,6 +417,12 @@ void core_census(const struct core *c, uint64_t wall_ms,
 	out->hung_older[1] = 2;
 }
 
+struct hold_view core_hold(const struct core *c)
+{
+	(void)c;
+	return (struct hold_view){ .on = false };
+}
+
 struct core_stats core_stats(const struct core *c)
 {
 	(void)c;

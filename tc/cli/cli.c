@@ -82,6 +82,7 @@ static const struct {
 	{ "store", "dump", command_store_dump },
 	{ "store", "compact", command_store_compact },
 	{ "store", "copy", command_store_copy },
+	{ "store", "unseal", command_store_unseal },
 	{ "top", NULL, command_top },
 	{ "bench", NULL, command_bench },
 	{ "status", NULL, command_status },

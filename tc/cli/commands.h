@@ -97,6 +97,7 @@ command_fn command_store_compact;
 
 /* store/copy.c */
 command_fn command_store_copy;
+command_fn command_store_unseal;
 
 /* store/dump.c */
 command_fn command_store_dump;

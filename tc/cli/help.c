@@ -87,7 +87,7 @@ static const struct {
 	  "  treaty key          list, create, revoke: application keys\n"
 	  "  treaty group        list, move: cluster nodes and leadership\n"
 	  "  treaty hold         show, release: the hold after a restore\n"
-	  "  treaty store        check, dump, compact, copy: offline store "
+	  "  treaty store        check, dump, compact, copy, unseal: store "
 	  "tools\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
@@ -542,9 +542,17 @@ static const struct {
 	  "the audit log. FROM and TO are data directories or database URLs\n"
 	  "(postgresql://USER@HOST/DATABASE or mysql://…). No treatyd may be "
 	  "running on\n"
-	  "either. Afterwards, start treatyd with TO only.\n"
+	  "either. FROM is then sealed, and treatyd starts only with TO.\n"
 	  "\n"
 	  "  --password-file FILE  password of the database user\n" },
+	{ "store unseal",
+	  "usage: treaty store unseal FROM [TO] [OPTION …]\n"
+	  "\n"
+	  "Revert `treaty store copy FROM TO`: disable TO, and let treatyd start with FROM\n"
+	  "again. Refused if a coordinator has run on TO.\n"
+	  "\n"
+	  "  --password-file FILE  password of the database user\n"
+	  "  --force               in place of TO, if it was never used and no longer exists\n" },
 	{ "top",
 	  "usage: treaty top [OPTION …]\n"
 	  "\n"

@@ -146,17 +146,22 @@ static int take_lock(struct data_dir *d, struct buf *error)
 	return rc;
 }
 
-int data_dir_open(struct data_dir *d, const struct mem *mem, const char *path,
-		  struct buf *error)
+int data_dir_init(struct data_dir *d, const struct mem *mem, const char *path)
 {
-	int rc;
-
 	*d = (struct data_dir){ .mem = mem, .lock = -1 };
 	buf_init(&d->path, mem);
 	buf_init(&d->store, mem);
 	buf_put_text(&d->path, path);
 	buf_printf(&d->store, "%s/treaty.db", path);
-	if (buf_error(&d->path) || buf_error(&d->store))
+	return buf_error(&d->path) || buf_error(&d->store) ? E_NOMEM : OK;
+}
+
+int data_dir_open(struct data_dir *d, const struct mem *mem, const char *path,
+		  struct buf *error)
+{
+	int rc = data_dir_init(d, mem, path);
+
+	if (rc != OK)
 		rc = fail(error, E_NOMEM, path, "out of memory",
 			  "give the process more memory");
 	else

@@ -8,6 +8,7 @@
  *                 it runs)
  *   lock          held while it runs; the process id
  *   coordinator   host:port in front of its xids (name.h)
+ *   store-id      the store that it is bound to (binding.h)
  *   address       where it listens just now, one `name address` a line;
  *                 written when it is ready, removed when it stops
  *   token         by which whoever can read the folder may ask for everything
@@ -29,6 +30,11 @@ struct data_dir {
  */
 MUST_CHECK int data_dir_open(struct data_dir *d, const struct mem *mem,
 			     const char *path, struct buf *error);
+
+/* Only for data_dir_read(): neither creates nor locks the folder. E_NOMEM; close it in either
+ * case. */
+MUST_CHECK int data_dir_init(struct data_dir *d, const struct mem *mem,
+			     const char *path);
 
 /* Whether data_dir_open() could have it, as far as that can be seen without
  * changing anything. E_IO, with *error. */

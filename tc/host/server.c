@@ -340,6 +340,9 @@ static int load(struct server *s)
 		loop_set_tick(s->loop, 0, NULL, NULL);
 	s->ours = s->ours || rc == OK;
 	if (rc == OK && s->source.kind == STORE_SQLITE)
+		rc = binding_keep(&s->source.binding, store_identity(store),
+				  &s->error);
+	if (rc == OK && s->source.kind == STORE_SQLITE)
 		rc = keep_name(s);
 	if (rc == OK)
 		member_lead(&s->member);

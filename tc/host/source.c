@@ -39,6 +39,18 @@ static void forget(struct buf *password)
 	buf_fini(password);
 }
 
+static int check_binding(const struct config *config, struct buf *error)
+{
+	struct binding binding;
+	struct data_dir dir;
+	int rc = data_dir_init(&dir, &mem_heap, config->data_dir);
+
+	if (rc == OK)
+		rc = binding_open(&binding, config, &dir, error);
+	data_dir_close(&dir);
+	return rc;
+}
+
 int source_check(const struct config *config, struct buf *error)
 {
 	struct store_group *group = NULL;
@@ -47,6 +59,8 @@ int source_check(const struct config *config, struct buf *error)
 	struct buf password;
 	int rc = store_kind(config->store_url, &kind, error);
 
+	if (rc == OK)
+		rc = check_binding(config, error);
 	if (rc != OK || kind == STORE_SQLITE)
 		return rc;
 	buf_init(&password, &mem_heap);
@@ -72,6 +86,8 @@ static int open_seen(struct source *s, struct data_dir *dir, struct buf *error)
 	if (rc == OK)
 		rc = seen_open(&s->place.seen, s->mem, buf_text(&path), error);
 	buf_fini(&path);
+	s->binding.seen = s->place.seen;
+	s->place.guard = &s->binding.guard;
 	/* Whichever node saw them, their numbers are not given again. */
 	s->lost = accepted != 0;
 	if (rc != OK || accepted == 0 ||
@@ -97,6 +113,8 @@ int source_open(struct source *s, const struct mem *mem,
 			      .path = buf_text(&dir->store) };
 	buf_init(&s->password, mem);
 	rc = store_kind(config->store_url, &s->kind, error);
+	if (rc == OK)
+		rc = binding_open(&s->binding, config, dir, error);
 	if (rc != OK || s->kind == STORE_SQLITE)
 		return rc;
 	rc = read_password(&s->password, config, error);

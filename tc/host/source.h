@@ -6,8 +6,7 @@
  * a server its password, and what this node saw of it last.
  */
 
-#include "tc/host/config.h"
-#include "tc/host/data_dir.h"
+#include "tc/host/binding.h"
 #include "tc/store/remote/store_group.h"
 
 struct source {
@@ -15,6 +14,7 @@ struct source {
 	const struct config *config;
 	const char *path; /* of a file; borrowed from the data directory */
 	enum store_kind kind;
+	struct binding binding;
 	struct buf password;
 	struct store_place place; /* of one on a server */
 	bool lost;                /* an operator accepted that turns are gone */

@@ -15,7 +15,9 @@ struct numbers {
 struct copy {
 	struct store *from, *to;
 	const struct mem *mem;
+	const char *location; /* of `to` in a move; NULL: seal nothing */
 	uint64_t from_epoch, to_epoch;
+	bool full;          /* `to` is not empty */
 	struct arena arena; /* of `waiting` */
 	struct effect *waiting;
 	size_t n, max;
@@ -62,9 +64,17 @@ static int add_number(struct copy *c, struct numbers *list, uint64_t number)
 
 /* ---- batches ---- */
 
+static int set_state(struct store *s, enum store_state state)
+{
+	struct store_identity identity = s->identity;
+
+	identity.state = state;
+	return s->identity.state == state ? OK : store_relabel(s, &identity);
+}
+
 static int write_out(struct copy *c)
 {
-	int rc = OK;
+	int rc = set_state(c->to, STORE_INCOMPLETE);
 
 	for (size_t at = 0, n; at < c->n && rc == OK; at += n) {
 		n = c->n - at < AT_ONCE ? c->n - at : AT_ONCE;
@@ -98,11 +108,22 @@ static bool keep(struct arena *a, struct bytes *b)
 
 /* ---- rows ---- */
 
+/* An incomplete target may lack only its activation, and is loaded for that. */
 static int refuse_row(void *ctx, const struct row *row)
 {
+	struct copy *c = ctx;
+
 	(void)row;
-	*(bool *)ctx = true;
+	if (c->location && c->to->identity.state == STORE_INCOMPLETE)
+		return OK;
+	c->full = true;
 	return E_STATE;
+}
+
+static bool may_copy(const struct copy *c)
+{
+	return !c->full &&
+	       (!c->location || c->from->identity.state == STORE_ACTIVE);
 }
 
 static int keep_for_last(struct copy *c, const struct row *row)
@@ -127,6 +148,8 @@ static int copy_row(void *ctx, const struct row *row)
 	struct effect *fx;
 
 	c->copied.rows++;
+	if (!may_copy(c))
+		return OK;
 	if (row->table == ROW_META)
 		return keep_for_last(c, row);
 	if (row->table == ROW_GTX &&
@@ -312,57 +335,112 @@ static int copy_keys(struct copy *c)
 
 /* ---- all of it ---- */
 
+static bool is_copy_of(const struct store *copy, const struct store *sealed)
+{
+	return sealed->identity.state == STORE_SEALED &&
+	       copy->identity.id == sealed->identity.id &&
+	       copy->identity.generation == sealed->identity.moved_generation;
+}
+
+static int seal_source(struct copy *c)
+{
+	struct store_identity sealed = c->from->identity;
+
+	sealed.state = STORE_SEALED;
+	sealed.moved_generation = c->to->identity.generation;
+	store_location(sealed.moved_to, bytes_of(c->location));
+	return store_relabel(c->from, &sealed);
+}
+
 /* The empty batch proves that no coordinator has taken the source over meanwhile. */
 static int finish(struct copy *c)
 {
+	struct store_identity next = store_identity_successor(
+		c->from->identity.id ? &c->from->identity : &c->to->identity);
 	int rc = store_apply(c->from, NULL, 0, c->from_epoch, true);
 
-	return rc == OK ? store_apply(c->to, c->meta, c->n_meta, c->to_epoch,
-				      true)
-			: rc;
+	next.state = STORE_INCOMPLETE;
+	if (rc == OK)
+		rc = store_apply(c->to, c->meta, c->n_meta, c->to_epoch, true);
+	if (rc == OK)
+		rc = store_relabel(c->to, &next);
+	c->copied.complete = rc == OK;
+	if (rc == OK && c->location)
+		rc = seal_source(c);
+	return rc == OK ? set_state(c->to, STORE_ACTIVE) : rc;
 }
 
-static void report_error(struct copy *c, int rc, bool full, struct buf *error)
+static int copy_rest(struct copy *c)
 {
-	const char *from = store_error(c->from), *to = store_error(c->to);
+	int rc = write_out(c);
 
+	if (rc == OK)
+		rc = copy_stories(c);
+	if (rc == OK)
+		rc = copy_audits(c);
+	if (rc == OK)
+		rc = copy_keys(c);
+	return rc == OK ? finish(c) : rc;
+}
+
+/* Only a move that was interrupted after the seal can go on. */
+static int resume(struct copy *c)
+{
+	if (!c->location || c->to->identity.state != STORE_INCOMPLETE ||
+	    !is_copy_of(c->to, c->from))
+		return E_STATE;
+	c->full = false;
+	c->copied.complete = true;
+	return set_state(c->to, STORE_ACTIVE);
+}
+
+static const char *error_of(const struct store *a, const struct store *b)
+{
+	return strcmp(store_error(a), "no error") != 0 ? store_error(a)
+						       : store_error(b);
+}
+
+static void report_error(struct copy *c, int rc, struct buf *error)
+{
 	if (rc == E_NOMEM)
 		buf_put_text(error, "out of memory");
 	else if (rc == E_CLOSED)
 		buf_put_text(error, "stopped");
-	else if (full)
-		buf_put_text(error, "the new store is not empty");
-	else
-		buf_put_text(error, strcmp(to, "no error") != 0 ? to : from);
+	else if (rc == E_STATE && c->full)
+		buf_printf(
+			error, "the new store is not empty%s",
+			c->to->identity.state == STORE_ACTIVE
+				? ""
+				: ": it is a sealed store or an unfinished copy; remove it first");
+	else if (rc != E_STATE || c->copied.complete || may_copy(c) ||
+		 store_identity_check(&c->from->identity, "the source",
+				      error) == OK)
+		buf_put_text(error, error_of(c->to, c->from));
 }
 
-int store_copy(struct store *from, struct store *to, const struct mem *mem,
+int store_move(struct store *from, struct store *to, const char *location,
+	       const struct mem *mem,
 	       bool (*tick)(void *ctx, const struct store_copied *), void *ctx,
 	       struct store_copied *copied, struct buf *error)
 {
-	struct copy c = {
-		.from = from, .to = to, .mem = mem, .tick = tick, .ctx = ctx
-	};
-	bool full = false;
+	struct copy c = { .from = from,
+			  .to = to,
+			  .location = location,
+			  .mem = mem,
+			  .tick = tick,
+			  .ctx = ctx };
 	int rc;
 
 	arena_init(&c.arena, mem, CHUNK);
 	arena_init(&c.last, mem, 0);
-	rc = store_load(to, refuse_row, &full, &c.to_epoch);
+	rc = store_load(to, refuse_row, &c, &c.to_epoch);
+	c.full = c.full || to->identity.state != STORE_ACTIVE;
 	if (rc == OK)
 		rc = store_load(from, copy_row, &c, &c.from_epoch);
 	if (rc == OK)
-		rc = write_out(&c);
-	if (rc == OK)
-		rc = copy_stories(&c);
-	if (rc == OK)
-		rc = copy_audits(&c);
-	if (rc == OK)
-		rc = copy_keys(&c);
-	if (rc == OK)
-		rc = finish(&c);
+		rc = may_copy(&c) ? copy_rest(&c) : resume(&c);
 	if (rc != OK)
-		report_error(&c, rc, full, error);
+		report_error(&c, rc, error);
 	*copied = c.copied;
 	arena_fini(&c.arena);
 	arena_fini(&c.last);
@@ -370,5 +448,65 @@ int store_copy(struct store *from, struct store *to, const struct mem *mem,
 	mem_free(mem, c.meta);
 	mem_free(mem, c.unfinished.items);
 	mem_free(mem, c.finished.items);
+	return rc;
+}
+
+int store_copy(struct store *from, struct store *to, const struct mem *mem,
+	       bool (*tick)(void *ctx, const struct store_copied *), void *ctx,
+	       struct store_copied *copied, struct buf *error)
+{
+	return store_move(from, to, NULL, mem, tick, ctx, copied, error);
+}
+
+/* ---- the way back ---- */
+
+static int sum_row(void *ctx, const struct row *row)
+{
+	const struct row kept = { .table = row->table,
+				  .id = row->id,
+				  .body = row->body };
+
+	*(uint64_t *)ctx += row_checksum(&kept);
+	return OK;
+}
+
+/* A coordinator of any version reserves numbers before it issues an xid, so a copy with the
+ * same rows as its source was never used. */
+static const char *why_not_unseal(const struct store *sealed,
+				  const struct store *copy, bool same_rows)
+{
+	if (sealed->identity.state != STORE_SEALED)
+		return "the first store is not sealed";
+	if (copy && !is_copy_of(copy, sealed))
+		return "the second store is not the copy that sealed the first";
+	if (copy && copy->identity.state == STORE_SEALED)
+		return "the copy has itself been moved; move the current store with `treaty store copy` instead";
+	if (copy && !same_rows)
+		return "a coordinator has run on the copy, so the sealed store is out of date; move the copy with `treaty store copy` instead";
+	return NULL;
+}
+
+int store_unseal(struct store *sealed, struct store *copy, struct buf *error)
+{
+	uint64_t epoch, sums[2] = { 0, 0 };
+	struct store_identity next;
+	const char *wrong;
+	int rc = store_load(sealed, sum_row, &sums[0], &epoch);
+
+	if (rc == OK && copy)
+		rc = store_load(copy, sum_row, &sums[1], &epoch);
+	wrong = why_not_unseal(sealed, copy, sums[0] == sums[1]);
+	if (rc == OK && wrong) {
+		buf_put_text(error, wrong);
+		return E_STATE;
+	}
+	/* A later generation, for the nodes that have already seen the copy. */
+	next = store_identity_successor(&sealed->identity);
+	if (rc == OK && copy)
+		rc = set_state(copy, STORE_INCOMPLETE);
+	if (rc == OK)
+		rc = store_relabel(sealed, &next);
+	if (rc != OK)
+		buf_put_text(error, error_of(copy ? copy : sealed, sealed));
 	return rc;
 }

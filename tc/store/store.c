@@ -101,6 +101,20 @@ uint64_t store_place(const struct store *s)
 	return s->place;
 }
 
+const struct store_identity *store_identity(const struct store *s)
+{
+	return &s->identity;
+}
+
+int store_relabel(struct store *s, const struct store_identity *identity)
+{
+	if (!s->failed && s->ops->relabel)
+		s->failed = s->ops->relabel(s, identity);
+	if (!s->failed)
+		s->identity = *identity;
+	return s->failed;
+}
+
 int store_begin(struct store *s, const struct effect *effects, size_t n,
 		uint64_t epoch)
 {

@@ -19,6 +19,7 @@
  */
 
 #include "tc/core/core.h"
+#include "tc/store/identity.h"
 
 struct store;
 
@@ -33,6 +34,7 @@ struct store;
  *             and what can be done
  * E_VERSION   written by a newer version
  * E_CONFLICT  another process has it open
+ * E_INVALID   it is sealed or an incomplete copy, or belongs to another coordinator
  * E_STATE     another coordinator took over meanwhile; drop the rows
  * E_IO
  * or what `each` returned
@@ -73,6 +75,13 @@ uint64_t store_waits_ms(const struct store *s);
 /* Where it is: the same as long as nobody can have put an older copy of it there. 0:
  * a file, of which tc/host/place.h knows more. */
 uint64_t store_place(const struct store *s);
+
+/* Valid after the load. */
+const struct store_identity *store_identity(const struct store *s);
+/* Replaces the identity durably. Blocks; no batch may be in flight. Errors of store_apply();
+ * after E_IO the store may have either identity. */
+MUST_CHECK int store_relabel(struct store *s,
+			     const struct store_identity *identity);
 
 /* Housekeeping when there's nothing else to do: checkpoint, drop from archive,
  * history and audit log what is beyond the configured age. (The numbers are

@@ -46,6 +46,8 @@ struct store_ops {
 	/* Only of a store with .answers_fd, where `s->inquiry` says who asks. */
 	bool (*inquiry_waits)(struct store *s, const struct store_inquiry *q);
 	void (*inquiry_end)(struct store *s, struct store_inquiry *q);
+	/* NULL: the identity is not stored. */
+	int (*relabel)(struct store *s, const struct store_identity *identity);
 	void (*close)(struct store *s);
 };
 
@@ -53,6 +55,8 @@ struct store {
 	const struct store_ops *ops;
 	const struct mem *mem;
 	struct store_stats stats;
+	/* Its state is set before the load gives the first row. */
+	struct store_identity identity;
 	struct buf error;
 	int fd;                         /* see store_fd() */
 	int answers_fd;                 /* see store_answers_fd() */

@@ -293,8 +293,14 @@ static void print_size(struct check *x)
 
 static void print_verdict(struct check *x)
 {
+	const struct store_identity *identity =
+		store_reader_identity(x->o.reader);
 	struct cli *c = x->o.cli;
+	struct buf closed;
 
+	buf_init(&closed, &c->arena.as_mem);
+	if (store_identity_check(identity, buf_text(&x->o.path), &closed) != OK)
+		buf_printf(&c->out, "%s\n", buf_text(&closed));
 	if (x->problems > SHOWN_MAX)
 		buf_printf(&c->out, "and %zu more problems\n",
 			   x->problems - SHOWN_MAX);
@@ -303,6 +309,8 @@ static void print_verdict(struct check *x)
 		   x->problems > 0
 			   ? "%s has problems; keep a copy of its directory, "
 			     "then restore a backup"
+		   : closed.len > 0
+			   ? "%s is consistent"
 			   : "%s is consistent: treatyd can start with it",
 		   buf_text(&x->o.path));
 	paint(c, PAINT_PLAIN);

@@ -13,13 +13,15 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 /*
- * treaty store copy: everything of one store into a new one, between files and
- * databases.
+ * treaty store copy: moves a store into a new one, between files and databases, and seals
+ * the source. treaty store unseal: reverts that.
  */
 
 #define TIMEOUT_MS 30000
@@ -97,6 +99,7 @@ static int open_folder(struct side *s, bool make)
 	s->coordinator = name ? name : "";
 	store_sqlite_defaults(&options);
 	options.path = path;
+	options.any_state = true;
 	/* What is too much or too old the next treatyd drops, as configured. */
 	options.archive_max = options.history_max = options.audit_max =
 		SIZE_MAX;
@@ -146,7 +149,8 @@ static int open_database(struct side *s, const char *coordinator)
 	struct store_remote_options options = {
 		.place = { .url = s->where,
 			   .password = s->password,
-			   .timeout_ms = TIMEOUT_MS },
+			   .timeout_ms = TIMEOUT_MS,
+			   .any_state = true },
 		.node = NODE,
 		.window_ms = 2000,
 		.archive_max = SIZE_MAX,
@@ -234,8 +238,8 @@ static void report(const struct copy_run *x)
 	buf_printf(&c->out,
 		   "copied %llu live rows, %llu completed transactions, %llu "
 		   "history lines, %llu audit log entries, %llu keys\n"
-		   "Start treatyd with the new store only: if both stores are "
-		   "used, two coordinators drive the same transactions.\n",
+		   "The old store is sealed, so that no two coordinators drive "
+		   "the same transactions. Start treatyd with the new one.\n",
 		   (unsigned long long)n->rows, (unsigned long long)n->archived,
 		   (unsigned long long)n->history,
 		   (unsigned long long)n->audits, (unsigned long long)n->keys);
@@ -271,6 +275,8 @@ static void forget_name(struct side *to)
 
 static int copy(struct copy_run *x)
 {
+	const char *location = x->to.where;
+	char path[PATH_MAX];
 	struct buf error;
 	int rc = name_folder(&x->to, x->from.coordinator);
 
@@ -278,14 +284,21 @@ static int copy(struct copy_run *x)
 		return rc;
 	buf_init(&error, &x->from.cli->arena.as_mem);
 	progress_begin(&x->bar, x->from.cli, "copying", 0);
-	rc = store_copy(x->from.store, x->to.store, &mem_heap, tick, x,
-			&x->copied, &error);
+	if (!is_database(location) && realpath(location, path))
+		location = path;
+	rc = store_move(x->from.store, x->to.store, location, &mem_heap, tick,
+			x, &x->copied, &error);
 	progress_end(&x->bar);
 	if (rc == OK) {
 		report(x);
 		return EXIT_OK;
 	}
 	complain("%s", buf_text(&error));
+	if (x->copied.complete) {
+		complain(
+			"the move is unfinished, and the old store may already be sealed: repeat this command");
+		return rc == E_STATE ? EXIT_REFUSED : EXIT_FAILED;
+	}
 	if (rc == E_STATE) {
 		forget_name(&x->to);
 		return EXIT_REFUSED;
@@ -293,6 +306,80 @@ static int copy(struct copy_run *x)
 	complain("%s is incomplete: remove it before you try again",
 		 x->to.where);
 	return EXIT_FAILED;
+}
+
+static bool read_password_file(struct cli *c, const char *file,
+			       const char **password)
+{
+	*password = file ? text_in_file(c, file) : NULL;
+	if (file && !*password)
+		complain("%s: the file is unreadable or empty", file);
+	return !file || *password;
+}
+
+static int open_existing(struct side *s)
+{
+	return is_database(s->where) ? open_database(s, "")
+				     : open_folder(s, false);
+}
+
+static int unseal(struct side *sealed, struct side *abandoned)
+{
+	struct cli *c = sealed->cli;
+	struct buf error;
+	int rc;
+
+	buf_init(&error, &c->arena.as_mem);
+	rc = store_unseal(sealed->store, abandoned->store, &error);
+	if (rc != OK) {
+		complain("%s", buf_text(&error));
+		return rc == E_STATE ? EXIT_REFUSED : EXIT_FAILED;
+	}
+	if (c->json)
+		buf_put_text(&c->out, "{\"unsealed\":true}\n");
+	else
+		buf_printf(&c->out, "The store is unsealed. %s\n",
+			   abandoned->store
+				   ? "Its copy can no longer run; remove it."
+				   : "Never start treatyd with its copy.");
+	return EXIT_OK;
+}
+
+int command_store_unseal(struct cli *c, int argc, char **argv)
+{
+	const char *file = NULL, *password;
+	bool force = false;
+	const struct option options[] = { { "password-file", 0, &file, NULL },
+					  { "force", 0, NULL, &force } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 2,
+			  .anonymous = true };
+	struct side sealed, abandoned;
+	int rc;
+
+	if (!args_begin(c, "store unseal", &a, &rc))
+		return rc;
+	if (force == (a.n_words == 2)) {
+		complain(
+			"name the copy, so that it can be checked and disabled; or, if it no longer exists, pass --force instead");
+		return EXIT_USAGE;
+	}
+	if (!read_password_file(c, file, &password))
+		return EXIT_USAGE;
+	side_init(&sealed, c, a.words[0], password);
+	side_init(&abandoned, c, force ? "" : a.words[1], password);
+	rc = open_existing(&sealed);
+	if (rc == EXIT_OK && !force)
+		rc = open_existing(&abandoned);
+	if (rc == EXIT_OK)
+		rc = unseal(&sealed, &abandoned);
+	side_close(&abandoned);
+	side_close(&sealed);
+	return rc;
 }
 
 int command_store_copy(struct cli *c, int argc, char **argv)
@@ -311,14 +398,11 @@ int command_store_copy(struct cli *c, int argc, char **argv)
 
 	if (!args_begin(c, "store copy", &a, &rc))
 		return rc;
-	if (file && !(password = text_in_file(c, file))) {
-		complain("%s: the file is unreadable or empty", file);
+	if (!read_password_file(c, file, &password))
 		return EXIT_USAGE;
-	}
 	side_init(&x.from, c, a.words[0], password);
 	side_init(&x.to, c, a.words[1], password);
-	rc = is_database(x.from.where) ? open_database(&x.from, "")
-				       : open_folder(&x.from, false);
+	rc = open_existing(&x.from);
 	if (rc == EXIT_OK)
 		rc = is_database(x.to.where)
 			     ? open_database(&x.to, x.from.coordinator)

@@ -19,8 +19,8 @@ static void count_written(struct remote_checkpointer *m,
 
 /* The statements of one transaction, each with its parameters. */
 struct checkpoint_sql {
-	struct remote_statement s[ROW_TABLES + 9];
-	struct remote_args args[ROW_TABLES + 9];
+	struct remote_statement s[2 * ROW_TABLES + 12];
+	struct remote_args args[2 * ROW_TABLES + 12];
 	size_t n;
 };
 
@@ -42,7 +42,7 @@ static void add_columns(struct checkpoint_sql *w, const char *sql,
 		remote_args_column(args, &first[i]);
 }
 
-static void add_deletes(struct checkpoint_sql *w, const char *sql,
+static void add_for_ids(struct checkpoint_sql *w, const char *sql,
 			uint64_t table, struct remote_column *ids)
 {
 	struct remote_args *args = ids->n > 0 ? add_statement(w, sql) : NULL;
@@ -105,8 +105,14 @@ static int write_columns(struct remote_checkpointer *m,
 	remote_args_number(args, m->base.behind->last_batch);
 	remote_args_number(args, m->audit);
 	remote_args_number(args, reached);
-	for (int i = 0; i < ROW_TABLES; i++)
-		add_deletes(&w, sql->gone, (uint64_t)i, &c[GONE + i]);
+	for (int i = 0; i < ROW_TABLES; i++) {
+		add_for_ids(&w, sql->digest_subtract, (uint64_t)i,
+			    &c[CHANGED + i]);
+		add_for_ids(&w, sql->gone, (uint64_t)i, &c[GONE + i]);
+	}
+	args = add_statement(&w, sql->digest_add);
+	remote_args_number(args, f->checksums);
+	remote_args_number(args, reached);
 	add_columns(&w, sql->put_rows, &c[PUT_TABLE], 8);
 	add_columns(&w, sql->put_archive, &c[END_GTX], 14);
 	add_columns(&w, sql->put_history, &c[LINE_GTX], 4);

@@ -45,13 +45,16 @@ static bool put_long(const struct remote_checkpointer *m,
 	return true;
 }
 
-static void put_row(struct remote_checkpointer *m, struct remote_column *c,
+static void put_row(struct remote_checkpointer *m, struct remote_columns *f,
 		    const struct entry *e)
 {
+	struct remote_column *c = f->c;
 	struct row *row;
 	struct effect fx;
-	uint64_t line;
+	uint64_t line, checksum;
 
+	if (e->id <= m->top[e->table])
+		remote_column_number(&c[CHANGED + e->table], e->id);
 	if (e->gone) {
 		if (e->id > m->top[e->table])
 			return; /* it never reached the table */
@@ -67,7 +70,9 @@ static void put_row(struct remote_checkpointer *m, struct remote_column *c,
 	remote_column_number(&c[PUT_OF_GTX], row->gtx);
 	remote_column_number(&c[PUT_STATUS], (uint64_t)(int64_t)row->status);
 	remote_column_number(&c[PUT_CHANGED], e->wall_ms);
-	remote_column_number(&c[PUT_SUM], row_checksum(row));
+	checksum = row_checksum(row);
+	remote_column_number(&c[PUT_SUM], checksum);
+	f->checksums += checksum;
 	if (put_long(m, c, (uint64_t)row->table, e))
 		row->name = row->body = BYTES("");
 	remote_column_bytes(&c[PUT_NAME], row->name);
@@ -176,7 +181,7 @@ int remote_columns_init(struct remote_columns *f, struct remote_checkpointer *m,
 	struct buf story;
 	int rc = OK;
 
-	f->size = f->stories = 0;
+	f->size = f->stories = f->checksums = 0;
 	for (int i = 0; i < REMOTE_COLUMNS; i++)
 		remote_column_init(&f->c[i], mem, !is_text(i));
 	buf_init(&story, mem);
@@ -187,7 +192,7 @@ int remote_columns_init(struct remote_columns *f, struct remote_checkpointer *m,
 
 		f->size += e->at.len;
 		if (e->kind == ENTRY_ROW)
-			put_row(m, f->c, e);
+			put_row(m, f, e);
 		else if (e->kind == ENTRY_STORY)
 			put_story(m, f, e, &story);
 		else if (e->kind == ENTRY_KEY)

@@ -23,7 +23,9 @@
 
 enum {
 	GONE, /* ids, a column for each table */
-	PUT_TABLE = GONE + ROW_TABLES,
+	CHANGED = GONE +
+		  ROW_TABLES, /* likewise: those, and the ones to be replaced */
+	PUT_TABLE = CHANGED + ROW_TABLES,
 	PUT_ID,
 	PUT_OF_GTX,
 	PUT_STATUS,
@@ -73,8 +75,9 @@ enum {
 
 struct remote_columns {
 	struct remote_column c[REMOTE_COLUMNS];
-	size_t size;      /* of the entries, bytes */
-	uint64_t stories; /* history lines that went into archive rows */
+	size_t size;        /* of the entries, bytes */
+	uint64_t checksums; /* the sum of PUT_SUM */
+	uint64_t stories;   /* history lines that went into archive rows */
 };
 
 /* Fills the columns from *next on, and advances *next past the last entry that fits.

@@ -1,6 +1,7 @@
 #include "tc/store/remote/remote_group.h"
 
 #include "tc/store/clock.h"
+#include "tc/store/remote/remote_identity.h"
 #include "tc/store/remote/store_group_impl.h"
 
 #include <sys/random.h>
@@ -71,7 +72,8 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 		remote_statements_clear(&s, 1);
 		return no_tables(l, &seen);
 	}
-	if (remote_number(&s.result, 0, 0) > STORE_REMOTE_FORMAT) {
+	if (store_format_of((int64_t)remote_number(&s.result, 0, 0)) >
+	    STORE_REMOTE_FORMAT) {
 		buf_clear(&l->error);
 		buf_printf(&l->error,
 			   "%s: its tables have the schema of a later treatyd "
@@ -98,19 +100,23 @@ int remote_group_look(struct remote_link *l, struct remote_state *state,
 static int try_take(struct remote_link *l, const struct remote_state *seen,
 		    struct bytes node, struct remote_state *taken)
 {
-	struct remote_args args = { 0 };
-	struct remote_statement s = { .sql = l->place->kind->sql->take,
-				      .args = &args };
+	struct remote_args args = { 0 }, carry = { 0 };
+	struct remote_statement s[] = {
+		{ .sql = l->place->kind->sql->take, .args = &args },
+		{ .sql = l->place->kind->sql->digest_carry, .args = &carry },
+	};
 	int rc;
 
 	remote_args_number(&args, seen->epoch);
 	remote_args_number(&args, seen->batch);
 	remote_args_number(&args, taken->mark);
 	remote_args_bytes(&args, node);
-	rc = remote_link_run(l, "taking over", &s, 1);
-	if (rc == OK && s.result.changed == 0)
+	remote_args_number(&carry, seen->epoch);
+	remote_args_number(&carry, taken->mark);
+	rc = remote_link_run(l, "taking over", s, ARRAY_LEN(s));
+	if (rc == OK && s[0].result.changed == 0)
 		rc = E_CONFLICT;
-	remote_statements_clear(&s, 1);
+	remote_statements_clear(s, ARRAY_LEN(s));
 	return rc;
 }
 
@@ -127,6 +133,8 @@ int remote_group_take(struct remote_link *l, const struct remote_state *seen,
 	*taken = next; /* also if the response is lost */
 	if (seen->epoch == 0)
 		rc = l->place->kind->make_tables(l);
+	if (rc == OK)
+		rc = remote_identity_admit(l, ADMIT_TAKE);
 	if (rc != OK)
 		return rc;
 	rc = try_take(l, seen, node, taken);
@@ -151,6 +159,8 @@ struct remote_group {
 	struct remote_link link;
 	struct remote_result found; /* backs the last view */
 	uint64_t our_mark; /* of the epoch that it took, or may have taken */
+	bool admitted;     /* the store's identity was checked … */
+	uint64_t admitted_mark; /* … in this epoch */
 };
 
 static struct remote_group *self(struct store_group *g)
@@ -194,6 +204,30 @@ static int read_status(struct remote_group *g, struct group_view *out)
 	return OK;
 }
 
+/* The identity changes only in an epoch that a tool took. The first check comes before the
+ * look, because the high-water mark does not apply to a copy of the store. The node is bound
+ * after it, because only that mark tells whether a node of 0.2.0 has the right store. */
+static int look_and_admit(struct remote_group *g, struct remote_state *state)
+{
+	int rc =
+		g->admitted ? OK : remote_identity_admit(&g->link, ADMIT_CHECK);
+
+	if (rc == OK)
+		rc = remote_group_look(&g->link, state, &g->found);
+	if (rc == E_CORRUPT && !g->admitted)
+		buf_put_text(
+			&g->link.error,
+			" (but first check that the setting store names the right database)");
+	if (rc != OK || (g->admitted && g->admitted_mark == state->mark))
+		return rc;
+	rc = remote_identity_admit(&g->link, ADMIT_BIND);
+	if (rc == OK) {
+		g->admitted = true;
+		g->admitted_mark = state->mark;
+	}
+	return rc;
+}
+
 static int look(struct store_group *base, struct group_view *out)
 {
 	struct remote_group *g = self(base);
@@ -201,7 +235,7 @@ static int look(struct store_group *base, struct group_view *out)
 	int rc;
 
 	remote_result_clear(&g->found);
-	rc = remote_group_look(&g->link, &state, &g->found);
+	rc = look_and_admit(g, &state);
 	if (rc != OK)
 		return report(g, rc);
 	*out = (struct group_view){ .epoch = state.epoch,

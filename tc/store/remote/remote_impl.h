@@ -17,6 +17,7 @@ struct store_remote {
 	char *node, *coordinator;
 	int stop_fd;    /* readable: the workers must end */
 	uint64_t epoch; /* 0: not loaded */
+	uint64_t mark;  /* of that epoch */
 	struct batch_sequences sequences;
 	struct remote_writer writer;
 	struct batch *begun; /* in flight; the window owns it */

@@ -13,6 +13,8 @@ int remote_place_init(struct remote_place *p, const struct mem *mem,
 	*p = (struct remote_place){ .mem = mem,
 				    .timeout_ms = place->timeout_ms,
 				    .seen = place->seen,
+				    .guard = place->guard,
+				    .any_state = place->any_state,
 				    .accepted = place->accepted,
 				    .read_secret = place->read_secret };
 	rc = remote_kind_find(place->url, &p->kind, error);

@@ -35,10 +35,12 @@ struct remote_place {
 	char *password; /* or NULL */
 	uint64_t timeout_ms;
 	struct seen *seen;
-	uint64_t accepted; /* as struct store_place has it, and the next two */
+	uint64_t accepted; /* as struct store_place has it, and the rest */
 	char *password_file;
 	int (*read_secret)(struct buf *out, const char *path,
 			   struct buf *error);
+	struct store_guard *guard;
+	bool any_state;
 };
 
 /* E_INVALID, E_UNSUPPORTED, E_NOMEM; *error. */

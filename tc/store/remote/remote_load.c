@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "tc/store/batch.h"
+#include "tc/store/remote/remote_identity.h"
 
 #define ROWS_AT_ONCE    5000
 #define BATCHES_AT_ONCE 256
@@ -127,6 +128,13 @@ static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 {
 	int rc = OK;
 
+	/* No later batch would ever be checkpointed. */
+	if (from > to)
+		return store_refuse(
+			&s->base, E_CORRUPT,
+			"%s: the tables have batch %llu, but treaty_group ends at batch %llu; they are from different times: restore a backup",
+			s->place.name, (unsigned long long)from,
+			(unsigned long long)to);
 	while (from < to && rc == OK) {
 		struct remote_args args = { 0 };
 		struct remote_statement st = {
@@ -157,6 +165,7 @@ struct loading {
 	int (*each)(void *ctx, const struct row *row);
 	void *ctx;
 	uint64_t table; /* of the last row */
+	struct remote_digest stored, found;
 };
 
 /* Reassembles a long row from its pieces into `whole`. Its own row has no texts, and so a
@@ -218,6 +227,7 @@ static int take_row(struct loading *ld, const struct remote_result *r, int i)
 			(unsigned long long)ld->table);
 	if (rc == OK) {
 		s->checkpointer.top[row.table] = row.id;
+		ld->found.sum += remote_number(r, i, 5);
 		/* A pending change overrides the row. */
 		if (!window_row(s->checkpointer.base.ahead, row.table, row.id))
 			rc = ld->each(ld->ctx, &row);
@@ -279,6 +289,42 @@ static int load_portions(struct loading *ld)
 	return rc;
 }
 
+/* ---- identity and digest (remote_identity.h) ---- */
+
+static int load_identity(struct loading *ld)
+{
+	struct store_remote *s = ld->s;
+	int rc = remote_identity_read(&s->reader.link, &s->base.identity,
+				      &ld->stored);
+
+	return rc == OK ? OK : remote_store_refuse(s, &s->reader.link, rc);
+}
+
+static int check_digest(struct loading *ld)
+{
+	const struct remote_digest *stored = &ld->stored, *found = &ld->found;
+
+	if (stored->epoch != found->epoch ||
+	    (stored->sum == found->sum && stored->batch == found->batch))
+		return OK;
+	return store_refuse(
+		&ld->s->base, E_CORRUPT,
+		"%s: rows are missing from treaty_row, or old ones came back (the sum of all checksums is wrong): the table was edited, or restored in part; put the rows back or restore a backup, see docs/operate/backup.md",
+		ld->s->place.name);
+}
+
+/* The checkpointer has not started, so its link is free. */
+static int renew_digest(struct loading *ld, uint64_t mark)
+{
+	struct remote_link *link = &ld->s->checkpointer.link;
+	int rc;
+
+	if (ld->stored.epoch == ld->found.epoch)
+		return OK;
+	rc = remote_digest_write(link, mark, &ld->found);
+	return rc == OK ? OK : remote_store_refuse(ld->s, link, rc);
+}
+
 /* A load takes many statements. A node that takes over meanwhile checkpoints and deletes
  * batches, so the load may have seen gaps or a mix of two states, which are not damage.
  * `rc` is the load's result. */
@@ -304,9 +350,9 @@ static int check_still_ours(struct store_remote *s,
 	return rc;
 }
 
-/* The store's identity changes when a backup is restored: either into another database
+/* The store's place changes when a backup is restored: either into another database
  * cluster, or with an operator accepting the loss. */
-static void find_identity(struct store_remote *s, uint64_t mark)
+static void find_place(struct store_remote *s, uint64_t mark)
 {
 	uint64_t number = 0;
 
@@ -353,13 +399,17 @@ int remote_store_load(struct store *base,
 		rc = remote_load_keys(s);
 	if (rc == OK)
 		rc = enter(s, &state, &checkpointed);
+	if (rc == OK)
+		rc = load_identity(&ld);
+	ld.found.epoch = state.epoch;
+	ld.found.batch = checkpointed;
 	if (rc == OK && remote_writer_start(&s->writer, &s->place, s->stop_fd,
 					    &state) != OK)
 		rc = no_thread(s);
 	if (rc == OK)
 		rc = load_batches(s, checkpointed, state.batch);
 	if (rc == OK) {
-		find_identity(s, state.mark);
+		find_place(s, state.mark);
 		warn_if_asynchronous(s);
 	}
 	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
@@ -367,9 +417,13 @@ int remote_store_load(struct store *base,
 	if (rc == OK)
 		rc = load_portions(&ld);
 	if (rc == OK)
+		rc = check_digest(&ld);
+	if (rc == OK)
 		rc = window_each_row(s->checkpointer.base.ahead, each, ctx);
 	if (rc == OK || rc == E_CORRUPT)
 		rc = check_still_ours(s, &state, rc);
+	if (rc == OK)
+		rc = renew_digest(&ld, state.mark);
 	if (rc == OK && remote_checkpointer_start(&s->checkpointer, state.epoch,
 						  checkpointed) != OK)
 		rc = no_thread(s);
@@ -380,6 +434,7 @@ int remote_store_load(struct store *base,
 		state.epoch, window_last_audit(s->checkpointer.base.ahead,
 					       s->checkpointer.audit));
 	s->epoch = *epoch = state.epoch;
+	s->mark = state.mark;
 	base->fd = s->writer.worker.fd;
 	base->answers_fd = s->reader.worker.fd;
 	return OK;

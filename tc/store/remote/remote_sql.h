@@ -31,6 +31,26 @@ struct remote_sql {
 	/* Returns the same columns, and the ms since each node's last update. */
 	const char *nodes;
 
+	/* ---- identity and digest (remote_identity.h) ---- */
+
+	const char *make_identity; /* creates the table, if it is missing */
+	const char *
+		add_identity; /* Id, generation: inserts the row, if it is missing. */
+	/* Returns id, generation, state, moved_generation, moved_to (text), and the digest's
+	 * epoch, batch and sum. */
+	const char *identity;
+	/* Epoch, mark, format, then the first five of those. */
+	const char *relabel;
+	/* Follows .take, with its expected epoch and the next epoch's mark. */
+	const char *digest_carry;
+	/* Epoch, mark, batch, sum. */
+	const char *digest_set;
+	/* In a checkpoint, before the rows change. Table, ids (a column): subtracts the
+	 * checksums of those rows. */
+	const char *digest_subtract;
+	/* Sum, the batch as in .fence. */
+	const char *digest_add;
+
 	/* ---- batches ---- */
 
 	/* Epoch, batch, mark, wall_ms, checksum, body (text). Changes rows only if the

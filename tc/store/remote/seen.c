@@ -139,6 +139,8 @@ int seen_forget(struct seen *s)
 		return OK;
 	(void)pthread_mutex_lock(&s->lock);
 	rc = put(s, &none);
+	if (rc == OK && fsync(s->fd) != 0)
+		rc = E_IO;
 	(void)pthread_mutex_unlock(&s->lock);
 	return rc;
 }

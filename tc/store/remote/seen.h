@@ -34,7 +34,7 @@ void seen_close(struct seen *s);
 struct seen_batch seen_last(struct seen *s);
 /* Ignores a batch that is not later than the mark. E_IO: the file was not updated. */
 int seen_raise(struct seen *s, const struct seen_batch *batch);
-/* Resets the mark, after an operator has accepted the loss. E_IO. */
+/* Resets the mark durably, after an accepted loss or a move of the store. E_IO. */
 MUST_CHECK int seen_forget(struct seen *s);
 
 #endif

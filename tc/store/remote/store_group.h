@@ -29,11 +29,13 @@
  * E_CORRUPT  the store has lost batches that this node saw (seen.h), and must not be
  *            taken over
  * E_VERSION  a later version created the tables
- * E_INVALID  the URL leads to a pooler that shares sessions between its clients
+ * E_INVALID  the URL leads to a pooler that shares sessions between its clients, the store
+ *            is sealed or incomplete, or the place's guard refuses it
  * E_NOMEM
  */
 
 #include "base/buf.h"
+#include "tc/store/identity.h"
 #include "tc/store/remote/seen.h"
 
 /* The location of a remote store. Everything but .seen is copied. */
@@ -49,6 +51,8 @@ struct store_place {
 	const char *password_file;
 	int (*read_secret)(struct buf *out, const char *path,
 			   struct buf *error);
+	struct store_guard *guard; /* borrowed; or NULL */
+	bool any_state; /* for tools: also accept a sealed or incomplete store */
 };
 
 enum store_kind { STORE_SQLITE, STORE_REMOTE /* on a server */ };

@@ -1,6 +1,7 @@
 #include "tc/store/remote/remote_impl.h"
 
 #include "tc/store/clock.h"
+#include "tc/store/remote/remote_identity.h"
 
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -101,6 +102,21 @@ static uint64_t waits_ms(const struct store *base)
 	return s->begun ? (now_us() - s->begun_us) / 1000 : 0;
 }
 
+static int relabel(struct store *base, const struct store_identity *identity)
+{
+	struct store_remote *s = self(base);
+	struct remote_link link;
+	int rc;
+
+	REQUIRE(s->epoch != 0 && !s->begun);
+	remote_link_init(&link, &s->place, s->stop_fd);
+	rc = remote_identity_write(&link, s->epoch, s->mark, identity);
+	if (rc != OK)
+		rc = remote_store_refuse(s, &link, rc);
+	remote_link_fini(&link);
+	return rc;
+}
+
 /* ---- opening and closing ---- */
 
 /* A batch that was begun may be stored or not; it was not acknowledged. */
@@ -140,6 +156,7 @@ static const struct store_ops ops = {
 	.key_page = remote_key_page,
 	.inquiry_waits = remote_store_inquiry_waits,
 	.inquiry_end = remote_store_inquiry_end,
+	.relabel = relabel,
 	.close = close_store,
 };
 

@@ -267,7 +267,7 @@ static int check_identity(struct store_sqlite *s, bool *fresh)
 				    "(application_id %lld), left untouched; "
 				    "choose another data directory",
 				    s->path, (long long)app);
-	if (version > STORE_SQLITE_VERSION)
+	if (store_format_of(version) > STORE_SQLITE_VERSION)
 		return store_refuse(&s->base, E_VERSION,
 				    "%s: written by a newer treatyd (format "
 				    "%lld, this one reads up to %d), left "
@@ -320,7 +320,7 @@ static bool can_wait(struct store_sqlite *s)
 
 	return s->options.threaded &&
 	       sqlite_number(s, "PRAGMA user_version", &version) == SQLITE_OK &&
-	       version == STORE_SQLITE_VERSION &&
+	       store_format_of(version) == STORE_SQLITE_VERSION &&
 	       sqlite_number(s, "SELECT sound FROM fence", &sound) ==
 		       SQLITE_OK &&
 	       sound == 1;
@@ -363,6 +363,8 @@ int sqlite_open_file(struct store_sqlite *s)
 	rc = check_identity(s, &fresh);
 	if (rc == OK)
 		rc = sqlite_check_age(s, fresh);
+	if (rc == OK)
+		rc = sqlite_read_identity(s);
 	if (rc == OK)
 		rc = set_modes(s);
 	if (rc == OK && fresh)

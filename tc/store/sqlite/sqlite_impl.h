@@ -193,6 +193,21 @@ MUST_CHECK int sqlite_open_file(struct store_sqlite *s);
 /* E_CORRUPT: its tables are older than its journal. A fresh file has none. */
 MUST_CHECK int sqlite_check_age(struct store_sqlite *s, bool fresh);
 
+/* ---- the identity (sqlite_identity.c) ---- */
+
+#define CREATE_IDENTITY                                                        \
+	"CREATE TABLE IF NOT EXISTS identity(id, generation, state, "          \
+	"moved_generation, moved_to);"
+
+/* Sets s->base.identity. E_INVALID: no coordinator may run on the store. */
+MUST_CHECK int sqlite_read_identity(struct store_sqlite *s);
+/* These two return SQLite's code. The second writes the format number for that state. */
+int sqlite_put_identity(struct store_sqlite *s,
+			const struct store_identity *identity);
+int sqlite_put_format(struct store_sqlite *s, enum store_state state);
+/* store_ops.relabel */
+int sqlite_relabel(struct store *base, const struct store_identity *identity);
+
 /* ---- tables and views (sqlite_schema.c); errors with a story ---- */
 
 /* In an empty file. */

@@ -152,11 +152,7 @@ static int take_journal(struct store_sqlite *s)
  * is written there first, durably: the file's first page, unchanged. */
 static int bury_last_start(struct store_sqlite *s)
 {
-	char sql[40];
-
-	(void)sqlite3_snprintf(sizeof sql, sql, "PRAGMA user_version=%d",
-			       STORE_SQLITE_VERSION);
-	return sqlite_run(s, sql) == SQLITE_OK
+	return sqlite_put_format(s, s->base.identity.state) == SQLITE_OK
 		       ? OK
 		       : sqlite_refuse(s, "taking the next epoch");
 }
@@ -176,7 +172,16 @@ static int load_all(struct store_sqlite *s,
 		rc = load_all_rows(&ld);
 	if (rc == OK)
 		rc = take_epoch(s);
-	return rc == OK ? take_journal(s) : rc;
+	if (rc == OK && s->base.identity.id == 0) {
+		s->base.identity = store_identity_draw();
+		if (sqlite_put_identity(s, &s->base.identity) != SQLITE_OK)
+			rc = sqlite_refuse(s, "writing its identity");
+	}
+	if (rc == OK)
+		rc = take_journal(s);
+	/* From here on the file itself says that it has a journal. Otherwise a copy of the file
+	 * alone would pass for a new store, or for one that was shut down cleanly. */
+	return rc == OK ? sqlite_checkpoint(s, SQLITE_CHECKPOINT_PASSIVE) : rc;
 }
 
 /* ---- all of it ---- */

@@ -19,6 +19,11 @@ const char *store_reader_error(const struct store_reader *r)
 	return store_error(&r->s.base);
 }
 
+const struct store_identity *store_reader_identity(const struct store_reader *r)
+{
+	return &r->s.base.identity;
+}
+
 int store_reader_format(const struct store_reader *r)
 {
 	return r->format;
@@ -64,15 +69,16 @@ static int identify(struct store_reader *r)
 				    "%s: not a store of treatyd's "
 				    "(application_id %lld)",
 				    s->path, (long long)app);
-	if (version > STORE_SQLITE_VERSION)
+	if (store_format_of(version) > STORE_SQLITE_VERSION)
 		return store_refuse(&s->base, E_VERSION,
 				    "%s: written by a newer treatyd (format "
 				    "%lld, this one reads up to %d); use the "
 				    "treaty that came with it",
 				    s->path, (long long)version,
 				    STORE_SQLITE_VERSION);
-	r->format = (int)version;
-	return OK;
+	r->format = (int)store_format_of(version);
+	s->options.any_state = true;
+	return sqlite_read_identity(s);
 }
 
 static int has_table(struct store_reader *r, const char *name, bool *has)

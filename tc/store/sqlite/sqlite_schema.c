@@ -120,6 +120,7 @@ static void put_tables(struct buf *b)
 			" sound INTEGER NOT NULL DEFAULT 0);"
 			"INSERT INTO fence(epoch, digest) VALUES(0, 0);");
 	put_audit(b);
+	buf_put_text(b, CREATE_IDENTITY);
 }
 
 /* ---- views ---- */
@@ -416,7 +417,7 @@ int sqlite_upgrade(struct store_sqlite *s)
 
 	if (sqlite_number(s, "PRAGMA user_version", &version) != SQLITE_OK)
 		return sqlite_refuse(s, "reading its header");
-	if (version == STORE_SQLITE_VERSION)
+	if (store_format_of(version) == STORE_SQLITE_VERSION)
 		return OK;
 	rc = sqlite_renew(s, &renewal);
 	if (rc != OK)

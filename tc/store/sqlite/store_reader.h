@@ -39,6 +39,8 @@ void store_reader_close(struct store_reader *r);
 const char *store_reader_error(const struct store_reader *r);
 /* The file's; store_sqlite.h says which one this version writes. */
 int store_reader_format(const struct store_reader *r);
+const struct store_identity *store_reader_identity(
+	const struct store_reader *r);
 
 /* "branch", and whether the file's format has that table. */
 const char *store_table_name(enum row_table table);

@@ -252,6 +252,7 @@ static const struct store_ops ops = {
 	.key_page = sqlite_key_page,
 	.inquiry_waits = sqlite_inquiry_waits,
 	.inquiry_end = sqlite_inquiry_end,
+	.relabel = sqlite_relabel,
 	.close = close_store,
 };
 

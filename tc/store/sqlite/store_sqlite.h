@@ -57,6 +57,7 @@ struct store_sqlite_options {
 	/* Whether a thread writes the tables, or whoever calls (tests). Then
 	 * `mem` must bear two threads. */
 	bool threaded;
+	bool any_state; /* for tools: also load a sealed or incomplete store */
 
 	size_t archive_max; /* finished transactions kept for people */
 	uint64_t archive_keep_ms;
@@ -76,5 +77,15 @@ void store_sqlite_defaults(struct store_sqlite_options *options);
  */
 MUST_CHECK int store_sqlite_new(struct store **out, const struct mem *mem,
 				const struct store_sqlite_options *options);
+
+/*
+ * Reads the identity of a store that is not open, and changes nothing. It is zero if the store
+ * has none yet, and after an error.
+ *
+ * E_NOTFOUND  the file is missing or empty
+ * E_STATE     it has no tables
+ * E_IO        it is unreadable or in use
+ */
+MUST_CHECK int store_sqlite_peek(const char *path, struct store_identity *out);
 
 #endif

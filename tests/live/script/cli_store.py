@@ -200,6 +200,7 @@ new = os.path.join(w.folder, "new")
 w.good("store", "copy", w.data, new)
 check("a new one gets the name", name(new).strip() == "orders:1", name(new))
 os.unlink(os.path.join(w.data, "coordinator"))
+w.good("store", "unseal", w.data, new)
 
 # Nobody asks who it is: a token that cannot be read is no hindrance.
 done = w.treaty("store", "check", w.data, TREATY_TOKEN_FILE="/nowhere")

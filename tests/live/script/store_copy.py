@@ -87,6 +87,7 @@ check("it is sound", "is consistent" in w.good("store", "check", back))
 
 # ---- the work goes on there ----
 
+w.good("store", "unseal", "--password-file", password, database, back)
 w.data = os.path.join(w.folder, "other")
 w.answers.clear()
 w.start("--store", database, "--store-password-file", password)

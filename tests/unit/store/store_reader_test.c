@@ -383,15 +383,62 @@ static void test_a_damaged_last_batch_is_told_after_a_kill(void **state)
 	assert_not_believed(f, "is missing or damaged");
 }
 
-/* What is left is a sound store, as it was at its last orderly end. */
-static void test_tables_without_their_wal_are_not_believed(void **state)
+static void in_folder(struct fixture *f, const char *command)
+{
+	char line[400];
+
+	(void)snprintf(line, sizeof line, "cd %s && %s", f->dir, command);
+	assert_int_equal(system(line), 0);
+}
+
+/* The file itself is a sound store, as it was at its last orderly end. */
+static void test_tables_of_an_earlier_run_are_not_believed(void **state)
 {
 	struct fixture *f = *state;
 
 	make(f);
+	in_folder(f, "cp treaty.db earlier");
+	make_killed(f);
+	in_folder(f, "mv earlier treaty.db && rm treaty.db-wal");
+	assert_not_believed(f, "is older than what was written last");
+}
+
+/* Each batch is checkpointed into the WAL, and the journal is overwritten. */
+static void test_tables_without_their_wal_are_not_believed(void **state)
+{
+	struct fixture *f = *state;
+	uint64_t epoch;
+	struct store *s = open_store(f, 0, &epoch);
+
+	for (uint64_t id = 1; id <= 8; id++) {
+		const struct effect fx = put(ROW_GTX, id, "acknowledged");
+
+		assert_int_equal(store_apply(s, &fx, 1, epoch, true), OK);
+	}
+	kill_store(f, s);
+	assert_int_equal(unlink(beside(f, "-wal")), 0);
+	assert_not_believed(f, "is missing or damaged");
+}
+
+static void test_a_lost_wal_costs_nothing_that_the_journal_has(void **state)
+{
+	struct fixture *f = *state;
+	bool whole;
+
 	make_killed(f);
 	assert_int_equal(unlink(beside(f, "-wal")), 0);
-	assert_not_believed(f, "is older than what was written last");
+	assert_int_equal(open_reader(f), OK);
+	assert_string_equal(rows(f, &whole), "gtx 1;branch 300;machine 9;");
+	assert_true(whole);
+}
+
+static void test_the_file_of_a_first_run_is_not_believed_alone(void **state)
+{
+	struct fixture *f = *state;
+
+	make_killed(f);
+	in_folder(f, "rm treaty.db-*");
+	assert_not_believed(f, "one of them is missing");
 }
 
 /* SQLite would delete the WAL of a file that is not there. */
@@ -666,7 +713,10 @@ int main(void)
 		TEST(test_reading_changes_nothing),
 		TEST(test_a_damaged_batch_is_told_and_never_passed_over),
 		TEST(test_a_damaged_last_batch_is_told_after_a_kill),
+		TEST(test_tables_of_an_earlier_run_are_not_believed),
 		TEST(test_tables_without_their_wal_are_not_believed),
+		TEST(test_a_lost_wal_costs_nothing_that_the_journal_has),
+		TEST(test_the_file_of_a_first_run_is_not_believed_alone),
 		TEST(test_a_missing_file_costs_the_others_nothing),
 		TEST(test_what_is_no_store_is_refused),
 		TEST(test_a_running_coordinator_keeps_its_file),

@@ -63,6 +63,38 @@
 	"SELECT tab, id, gtx, status, name, checksum, body FROM treaty_row "   \
 	"WHERE tab > $1 OR (tab = $1 AND id > $2) ORDER BY tab, id LIMIT $3"
 
+/* ---- identity and digest ---- */
+
+/* The digest is exact, so that no sum overflows; my_number() reads it modulo 2^64. */
+#define MAKE_IDENTITY                                                             \
+	"CREATE TABLE IF NOT EXISTS treaty_identity(one INT PRIMARY KEY, "        \
+	"id BIGINT NOT NULL, generation BIGINT NOT NULL, state BIGINT NOT NULL, " \
+	"moved_generation BIGINT NOT NULL, moved_to VARBINARY(1024) NOT NULL, "   \
+	"digest_epoch BIGINT NOT NULL, digest_turn BIGINT NOT NULL, "             \
+	"digest DECIMAL(60) NOT NULL) ENGINE = InnoDB CHARACTER SET binary"
+
+#define RELABEL                                                                \
+	"UPDATE treaty_group g, treaty_identity i SET g.format = $3, "         \
+	"g.sure = g.sure + 1, i.id = $4, i.generation = $5, i.state = $6, "    \
+	"i.moved_generation = $7, i.moved_to = $8 "                            \
+	"WHERE g.epoch = $1 AND g.mark = $2"
+
+#define DIGEST_CARRY                                                           \
+	"UPDATE treaty_identity SET digest_epoch = $1 + 1 "                    \
+	"WHERE digest_epoch = $1 AND EXISTS(SELECT 1 FROM treaty_epoch "       \
+	"WHERE epoch = $1 + 1 AND mark = $2)"
+
+/* It repeats the fence before it, which Galera may have lost. */
+#define DIGEST_SET                                                             \
+	"UPDATE treaty_identity SET digest_epoch = $1, digest_turn = $3, "     \
+	"digest = $4 WHERE EXISTS(SELECT 1 FROM treaty_epoch "                 \
+	"WHERE epoch = $1 AND mark = $2) AND digest_epoch < $1"
+
+#define DIGEST_SUBTRACT                                                        \
+	"UPDATE treaty_identity SET digest = digest - "                        \
+	"(SELECT COALESCE(SUM(r.checksum), 0) FROM treaty_row r "              \
+	"WHERE r.tab = $1 AND r.id IN ($2))"
+
 /* ---- a checkpoint ---- */
 
 #define DIGITS(n)    #n
@@ -192,6 +224,17 @@ const struct remote_sql my_sql = {
 		 "lease_ms, "
 		 "GREATEST(0, TIMESTAMPDIFF(MICROSECOND, told, "
 		 "UTC_TIMESTAMP(3)) DIV 1000) FROM treaty_node ORDER BY node",
+	.make_identity = MAKE_IDENTITY,
+	.add_identity = "INSERT IGNORE INTO treaty_identity "
+			"VALUES(1, $1, $2, 0, 0, '', 0, 0, 0)",
+	.identity = "SELECT id, generation, state, moved_generation, moved_to, "
+		    "digest_epoch, digest_turn, digest FROM treaty_identity",
+	.relabel = RELABEL,
+	.digest_carry = DIGEST_CARRY,
+	.digest_set = DIGEST_SET,
+	.digest_subtract = DIGEST_SUBTRACT,
+	.digest_add = "UPDATE treaty_identity SET digest = digest + $1, "
+		      "digest_turn = $2",
 	.write = WRITE,
 	.make_sure = "UPDATE treaty_group SET sure = sure + 1 "
 		     "WHERE epoch = $1 AND turn = $2 AND mark = $3",

@@ -41,6 +41,47 @@
 	"greatest(0, (EXTRACT(epoch FROM now() - told) * 1000)::int8) "        \
 	"FROM treaty_node ORDER BY node"
 
+/* The digest is exact, so that no sum overflows, and is read modulo 2^64. */
+#define MAKE_IDENTITY                                                          \
+	"CREATE TABLE IF NOT EXISTS treaty_identity("                          \
+	"one int PRIMARY KEY CHECK (one = 1), id int8 NOT NULL, "              \
+	"generation int8 NOT NULL, state int8 NOT NULL, "                      \
+	"moved_generation int8 NOT NULL, moved_to bytea NOT NULL, "            \
+	"digest_epoch int8 NOT NULL, digest_turn int8 NOT NULL, "              \
+	"digest numeric NOT NULL)"
+
+#define ADD_IDENTITY                                                           \
+	"INSERT INTO treaty_identity "                                         \
+	"VALUES(1, $1::int8, $2::int8, 0, 0, '', 0, 0, 0) ON CONFLICT DO NOTHING"
+
+#define IDENTITY                                                               \
+	"SELECT id, generation, state, moved_generation, moved_to, "           \
+	"digest_epoch, digest_turn, "                                          \
+	"(mod(mod(digest, 2 * half) + 3 * half, 2 * half) - half)::int8 "      \
+	"FROM treaty_identity, (SELECT 9223372036854775808 AS half) h"
+
+#define RELABEL                                                                \
+	"WITH f AS (UPDATE treaty_group SET format = $3::int8 "                \
+	"WHERE epoch = $1::int8 AND mark = $2::int8 RETURNING 1) "             \
+	"UPDATE treaty_identity SET id = $4::int8, generation = $5::int8, "    \
+	"state = $6::int8, moved_generation = $7::int8, moved_to = $8::bytea " \
+	"FROM f"
+
+#define DIGEST_CARRY                                                           \
+	"UPDATE treaty_identity SET digest_epoch = $1::int8 + 1 "              \
+	"WHERE digest_epoch = $1::int8 AND EXISTS(SELECT 1 FROM treaty_epoch " \
+	"WHERE epoch = $1::int8 + 1 AND mark = $2::int8)"
+
+#define DIGEST_SET                                                             \
+	"UPDATE treaty_identity SET digest_epoch = $1::int8, "                 \
+	"digest_turn = $3::int8, digest = $4::int8 WHERE EXISTS(SELECT 1 "     \
+	"FROM treaty_epoch WHERE epoch = $1::int8 AND mark = $2::int8)"
+
+#define DIGEST_SUBTRACT                                                        \
+	"UPDATE treaty_identity SET digest = digest - "                        \
+	"(SELECT COALESCE(sum(r.checksum), 0) FROM treaty_row r "              \
+	"WHERE r.tab = $1::int8 AND r.id = ANY($2::int8[]))"
+
 #define WRITE                                                                  \
 	"WITH f AS (UPDATE treaty_group SET turn = $2::int8, "                 \
 	"leader_pid = pg_backend_pid() "                                       \
@@ -217,6 +258,15 @@ const struct remote_sql pg_sql = {
 	.put_node = PUT_NODE,
 	.drop_node = "DELETE FROM treaty_node WHERE node = $1::text",
 	.nodes = NODES,
+	.make_identity = MAKE_IDENTITY,
+	.add_identity = ADD_IDENTITY,
+	.identity = IDENTITY,
+	.relabel = RELABEL,
+	.digest_carry = DIGEST_CARRY,
+	.digest_set = DIGEST_SET,
+	.digest_subtract = DIGEST_SUBTRACT,
+	.digest_add = "UPDATE treaty_identity SET digest = digest + $1::int8, "
+		      "digest_turn = $2::int8",
 	.write = WRITE,
 	.make_sure = MAKE_SURE,
 	.enter = ENTER,

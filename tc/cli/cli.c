@@ -78,6 +78,8 @@ static const struct {
 	{ "hold", "show", command_hold_show },
 	{ "hold", "release", command_hold_release },
 	{ "hold", NULL, command_hold },
+	{ "store", "backup", command_store_backup },
+	{ "store", "restore", command_store_restore },
 	{ "store", "check", command_store_check },
 	{ "store", "dump", command_store_dump },
 	{ "store", "compact", command_store_compact },

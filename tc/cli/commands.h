@@ -89,6 +89,9 @@ command_fn command_webhook_test;
 /* command/operator/hold.c */
 command_fn command_hold, command_hold_show, command_hold_release;
 
+/* store/backup.c */
+command_fn command_store_backup, command_store_restore;
+
 /* store/check.c */
 command_fn command_store_check;
 

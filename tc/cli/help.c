@@ -87,8 +87,8 @@ static const struct {
 	  "  treaty key          list, create, revoke: application keys\n"
 	  "  treaty group        list, move: cluster nodes and leadership\n"
 	  "  treaty hold         show, release: the hold after a restore\n"
-	  "  treaty store        check, dump, compact, copy, unseal: store "
-	  "tools\n"
+	  "  treaty store        backup, restore, check, dump, compact, copy, "
+	  "unseal\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
@@ -509,6 +509,22 @@ static const struct {
 	  "  --allow-unsigned    revoke even the last key; any agent can then "
 	  "act as\n"
 	  "                      this application\n" },
+	{ "store backup",
+	  "usage: treaty store backup FROM TO [--password-file FILE]\n"
+	  "\n"
+	  "Back up a store while its treatyd runs. FROM is a data directory or a database\n"
+	  "URL. TO is a new or empty directory; it will hold credentials, so only its\n"
+	  "owner can read it.\n"
+	  "\n"
+	  "  --password-file FILE  password of the database user\n" },
+	{ "store restore",
+	  "usage: treaty store restore FROM TO [--password-file FILE]\n"
+	  "\n"
+	  "Restore a backup into an empty store. FROM is the backup, and TO a data\n"
+	  "directory or a database URL. Stop every treatyd of the old store first. The\n"
+	  "restored coordinator starts on hold; see treaty hold.\n"
+	  "\n"
+	  "  --password-file FILE  password of the database user\n" },
 	{ "store check",
 	  "usage: treaty store check [FILE] [--data-dir DIR]\n"
 	  "\n"

@@ -4,7 +4,7 @@
  * group.mjs CONSOLE_OUT TREATYD SHOTS SERVERS
  *
  * Which node leads and which stands by; the other one is told to lead, and the
- * page that was open goes on there.
+ * page that was open goes on there. The cluster is on hold, and both show that.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -37,7 +37,7 @@ async function postgres() {
 async function node(name, store) {
 	const port = await freePort();
 	const child = spawn(treatyd, ['--data-dir', join(folder, name), '--node', name, '--store', store,
-		'--coordinator', 'shop:1', '--agents-listen', 'tcp://127.0.0.1:0',
+		'--coordinator', 'shop:1', `--hold=${Math.floor(Date.now() / 1000)}`, '--agents-listen', 'tcp://127.0.0.1:0',
 		'--http-listen', `127.0.0.1:${port}`, '--log-level', 'error'], { stdio: ['ignore', 'inherit', 'pipe'] });
 	const it = { child, name, base: `http://127.0.0.1:${port}`, said: '' };
 	child.stderr.on('data', (more) => {
@@ -84,7 +84,9 @@ async function look() {
 	await row(a).locator('.badge', { hasText: 'Leader' }).waitFor();
 	await row(b).locator('.badge', { hasText: 'Standby' }).waitFor();
 	assert.match(await text(page, '.facts'), /No replica connected/);
-	assert.equal(await page.locator('.notice.warn').count(), 0);
+	assert.equal(await page.locator('main .notice.warn').count(), 0);
+	const banner = page.locator('.notice.warn', { hasText: 'on hold after a restore' });
+	await banner.waitFor();
 	await web.picture(page, 'group-en');
 	await web.audit(page, 'group');
 
@@ -98,6 +100,8 @@ async function look() {
 	await stop(a.child);
 	await row(a).locator('.badge', { hasText: 'Unresponsive' }).waitFor();
 	await page.locator('.notice.warn', { hasText: 'No standby is available' }).waitFor();
+	await banner.locator('a').click();
+	await page.getByLabel('In doubt').waitFor();
 }
 
 for (const signal of ['SIGTERM', 'SIGINT']) process.once(signal, () => end().then(() => process.exit(1)));

@@ -60,6 +60,7 @@ ARROW = {
     # reads undo records
     "tc/cli": ["tc/cli", "tc/store/sqlite/store_reader.h", "tc/store/sqlite/store_sqlite.h",
                "tc/store/remote/store_remote.h", "tc/store/remote/store_group.h", "tc/store/copy.h",
+               "tc/store/sqlite/sqlite_snapshot.h",
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
                "wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "undo", "tc/door/seata/unpack.h", "base"],

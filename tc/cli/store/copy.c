@@ -1,12 +1,12 @@
-#include "tc/cli/commands.h"
+#include "tc/cli/store/copy.h"
 
 #include "base/json.h"
+#include "tc/cli/commands.h"
 #include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/secret.h"
 #include "tc/cli/token.h"
-#include "tc/store/copy.h"
 #include "tc/store/remote/store_group.h"
 #include "tc/store/remote/store_remote.h"
 #include "tc/store/sqlite/store_sqlite.h"
@@ -80,9 +80,22 @@ static int lock_folder(struct side *s, bool make)
 	return EXIT_OK;
 }
 
-static int open_folder(struct side *s, bool make)
+int open_local_store(struct store **out, const char *path, bool any_state)
 {
 	struct store_sqlite_options options;
+
+	store_sqlite_defaults(&options);
+	options.path = path;
+	options.any_state = any_state;
+	/* What is too much or too old the next treatyd drops, as configured. */
+	options.archive_max = options.history_max = options.audit_max =
+		SIZE_MAX;
+	options.history_per_gtx_max = SIZE_MAX;
+	return store_sqlite_new(out, &mem_heap, &options);
+}
+
+static int open_folder(struct side *s, bool make)
+{
 	const char *path, *name;
 	int rc;
 
@@ -97,14 +110,7 @@ static int open_folder(struct side *s, bool make)
 		return rc;
 	name = text_in_file(s->cli, in_folder(s, "coordinator"));
 	s->coordinator = name ? name : "";
-	store_sqlite_defaults(&options);
-	options.path = path;
-	options.any_state = true;
-	/* What is too much or too old the next treatyd drops, as configured. */
-	options.archive_max = options.history_max = options.audit_max =
-		SIZE_MAX;
-	options.history_per_gtx_max = SIZE_MAX;
-	if (store_sqlite_new(&s->store, &mem_heap, &options) == OK)
+	if (open_local_store(&s->store, path, true) == OK)
 		return EXIT_OK;
 	complain("out of memory");
 	return EXIT_FAILED;
@@ -178,7 +184,7 @@ static int open_database(struct side *s, const char *coordinator)
 
 /* ---- both ---- */
 
-static bool is_database(const char *where)
+bool is_database(const char *where)
 {
 	return strstr(where, "://") != NULL;
 }
@@ -308,8 +314,7 @@ static int copy(struct copy_run *x)
 	return EXIT_FAILED;
 }
 
-static bool read_password_file(struct cli *c, const char *file,
-			       const char **password)
+bool read_store_password(struct cli *c, const char *file, const char **password)
 {
 	*password = file ? text_in_file(c, file) : NULL;
 	if (file && !*password)
@@ -368,7 +373,7 @@ int command_store_unseal(struct cli *c, int argc, char **argv)
 			"name the copy, so that it can be checked and disabled; or, if it no longer exists, pass --force instead");
 		return EXIT_USAGE;
 	}
-	if (!read_password_file(c, file, &password))
+	if (!read_store_password(c, file, &password))
 		return EXIT_USAGE;
 	side_init(&sealed, c, a.words[0], password);
 	side_init(&abandoned, c, force ? "" : a.words[1], password);
@@ -398,7 +403,7 @@ int command_store_copy(struct cli *c, int argc, char **argv)
 
 	if (!args_begin(c, "store copy", &a, &rc))
 		return rc;
-	if (!read_password_file(c, file, &password))
+	if (!read_store_password(c, file, &password))
 		return EXIT_USAGE;
 	side_init(&x.from, c, a.words[0], password);
 	side_init(&x.to, c, a.words[1], password);
@@ -409,6 +414,92 @@ int command_store_copy(struct cli *c, int argc, char **argv)
 			     : open_folder(&x.to, true);
 	if (rc == EXIT_OK)
 		rc = copy(&x);
+	side_close(&x.to);
+	side_close(&x.from);
+	return rc;
+}
+
+/* ---- for backup and restore (backup.c) ---- */
+
+static int open_snapshot(struct side *s)
+{
+	const struct store_remote_options options = {
+		.place = { .url = s->where,
+			   .password = s->password,
+			   .timeout_ms = TIMEOUT_MS },
+		.snapshot = true,
+		.node = NODE,
+		.coordinator = "",
+	};
+	struct group_view view = { .epoch = 0 };
+	struct buf error;
+
+	buf_init(&error, &s->cli->arena.as_mem);
+	if (store_group_open(&s->group, &mem_heap, &options.place, &error) !=
+		    OK ||
+	    store_remote_new(&s->store, &mem_heap, &options, &error) != OK) {
+		complain("%s", error.len ? buf_text(&error) : "out of memory");
+		return EXIT_USAGE;
+	}
+	if (store_group_look(s->group, &view) != OK) {
+		complain("%s", store_group_error(s->group));
+		return EXIT_FAILED;
+	}
+	if (view.epoch == 0) {
+		complain("no coordinator has a store in this database");
+		return EXIT_NOT_FOUND;
+	}
+	s->coordinator = arena_text(&s->cli->arena, view.coordinator);
+	return s->coordinator ? EXIT_OK : EXIT_FAILED;
+}
+
+/* `file` is the side that is not open yet. */
+static int copy_with_file(struct copy_run *x, struct side *file)
+{
+	struct buf error;
+	int rc = open_local_store(&file->store, file->where, true);
+
+	buf_init(&error, &file->cli->arena.as_mem);
+	progress_begin(&x->bar, file->cli, "copying", 0);
+	if (rc == OK)
+		rc = store_copy(x->from.store, x->to.store, &mem_heap, tick, x,
+				&x->copied, &error);
+	progress_end(&x->bar);
+	if (rc == OK)
+		return EXIT_OK;
+	complain("%s", error.len ? buf_text(&error) : "out of memory");
+	return rc == E_STATE || rc == E_INVALID ? EXIT_REFUSED : EXIT_FAILED;
+}
+
+int copy_from_snapshot(struct cli *c, const char *url, const char *password,
+		       const char *path, const char **coordinator)
+{
+	struct copy_run x = { .copied = { 0 } };
+	int rc;
+
+	side_init(&x.from, c, url, password);
+	side_init(&x.to, c, path, NULL);
+	rc = open_snapshot(&x.from);
+	if (rc == EXIT_OK)
+		rc = copy_with_file(&x, &x.to);
+	if (rc == EXIT_OK)
+		*coordinator = x.from.coordinator;
+	side_close(&x.from);
+	side_close(&x.to);
+	return rc;
+}
+
+int copy_into_database(struct cli *c, const char *path, const char *coordinator,
+		       const char *url, const char *password)
+{
+	struct copy_run x = { .copied = { 0 } };
+	int rc;
+
+	side_init(&x.from, c, path, NULL);
+	side_init(&x.to, c, url, password);
+	rc = open_database(&x.to, coordinator);
+	if (rc == EXIT_OK)
+		rc = copy_with_file(&x, &x.from);
 	side_close(&x.to);
 	side_close(&x.from);
 	return rc;

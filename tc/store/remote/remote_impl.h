@@ -39,6 +39,9 @@ int remote_store_refuse_query(struct store_remote *s,
 int remote_store_load(struct store *base,
 		      int (*each)(void *ctx, const struct row *row), void *ctx,
 		      uint64_t *epoch);
+int remote_store_load_snapshot(struct store *base,
+			       int (*each)(void *ctx, const struct row *row),
+			       void *ctx, uint64_t *epoch);
 
 /* remote_keys.c */
 /* Reads the range of the key table, which it creates if necessary. */

@@ -9,7 +9,8 @@ static struct row key_at(const struct remote_result *r, int row)
 			  remote_bytes(r, row, 2));
 }
 
-/* A store of version 0.2.0 has no such table, and keeps its format with it. */
+/* A store of version 0.2.0 has no such table, and keeps its format with it. A snapshot
+ * creates none, and gets E_NOTFOUND. */
 int remote_load_keys(struct store_remote *s)
 {
 	static const char doing[] = "reading the range of its keys";
@@ -20,6 +21,8 @@ int remote_load_keys(struct store_remote *s)
 	struct remote_link *link = &s->reader.link;
 	int rc = remote_link_run(link, doing, &range, 1);
 
+	if (rc != OK && link->why == REMOTE_NO_TABLES && s->options.snapshot)
+		return E_NOTFOUND;
 	if (rc != OK && link->why == REMOTE_NO_TABLES) {
 		rc = remote_link_run(link, "creating the table treaty_key",
 				     make, make[1].sql ? 2 : 1);

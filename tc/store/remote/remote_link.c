@@ -139,6 +139,11 @@ int remote_link_run(struct remote_link *l, const char *doing,
 
 	l->why = REMOTE_OTHER;
 	l->warned = l->over = false;
+	if (!l->session && l->one_transaction)
+		return remote_link_refuse(
+			l, E_IO, doing,
+			"the connection was lost, and with it the snapshot",
+			"");
 	if (!l->session)
 		rc = open_with_password(l);
 	if (rc == OK)

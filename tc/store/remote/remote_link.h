@@ -128,6 +128,9 @@ struct remote_link {
 	/* The last call succeeded with a warning: its commit may not be on any
 	 * replica. */
 	bool warned;
+	/* Set on an open session: from now on all calls are one transaction, which the first
+	 * of them must begin. The link does not connect again. */
+	bool one_transaction;
 	/* About the last error */
 	enum remote_why why;
 	bool over; /* the connection is unusable */

@@ -439,3 +439,65 @@ int remote_store_load(struct store *base,
 	base->answers_fd = s->reader.worker.fd;
 	return OK;
 }
+
+/* ---- a snapshot, beside the leader ---- */
+
+/* A missing table would abort PostgreSQL's transaction, so those that version 0.2.0 lacks are
+ * looked for before it begins. */
+static int begin_snapshot(struct loading *ld, struct remote_state *state)
+{
+	struct store_remote *s = ld->s;
+	struct remote_link *link = &s->reader.link;
+	struct remote_statement st[] = {
+		{ .sql = s->place.kind->sql->snapshot },
+		{ .sql = "SELECT turn FROM treaty_moved" }
+	};
+	struct remote_result found = { 0 };
+	int rc = load_identity(ld);
+	int keys = rc == OK ? remote_load_keys(s) : rc;
+
+	if (keys != OK && keys != E_NOTFOUND)
+		return keys;
+	link->one_transaction = true;
+	rc = remote_link_run(link, "taking a snapshot", st, ARRAY_LEN(st));
+	if (rc == OK && st[1].result.n == 1)
+		ld->found.batch = remote_number(&st[1].result, 0, 0);
+	remote_statements_clear(st, ARRAY_LEN(st));
+	if (rc == OK)
+		rc = remote_group_look(link, state, &found);
+	remote_result_clear(&found);
+	if (rc != OK)
+		return remote_store_refuse(s, link, rc);
+	if (state->epoch == 0)
+		return store_refuse(&s->base, E_NOTFOUND,
+				    "%s: there is no store", s->place.name);
+	ld->found.epoch = state->epoch;
+	if (s->base.identity.id)
+		rc = load_identity(ld);
+	return rc == OK && keys == OK ? remote_load_keys(s) : rc;
+}
+
+int remote_store_load_snapshot(struct store *base,
+			       int (*each)(void *ctx, const struct row *row),
+			       void *ctx, uint64_t *epoch)
+{
+	struct store_remote *s = CONTAINER_OF(base, struct store_remote, base);
+	struct loading ld = { .s = s, .each = each, .ctx = ctx };
+	struct remote_state state = { .epoch = 0 };
+	int rc = begin_snapshot(&ld, &state);
+
+	if (rc == OK)
+		rc = load_batches(s, ld.found.batch, state.batch);
+	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
+		rc = no_thread(s);
+	if (rc == OK)
+		rc = load_portions(&ld);
+	if (rc == OK)
+		rc = check_digest(&ld);
+	if (rc == OK)
+		rc = window_each_row(s->checkpointer.base.ahead, each, ctx);
+	base->failed = rc;
+	if (rc == OK)
+		s->epoch = *epoch = state.epoch;
+	return rc;
+}

@@ -65,6 +65,8 @@ struct remote_sql {
 	 * epoch is over, returns one row: mark, batch, the last checkpointed batch,
 	 * coordinator, the last audit id. */
 	const char *enter;
+	/* Begins a read-only transaction that sees the store as of its next statement. */
+	const char *snapshot;
 	/* Batch, n: the next n batches in order: number, wall_ms, checksum, body. A long
 	 * body may come in several rows. */
 	const char *batches;

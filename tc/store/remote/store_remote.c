@@ -73,9 +73,14 @@ static int end(struct store *base)
 static int apply(struct store *base, const struct effect *effects, size_t n,
 		 uint64_t epoch, bool durable)
 {
-	int rc = begin(base, effects, n, epoch);
+	int rc;
 
 	(void)durable;
+	if (self(base)->options.snapshot) {
+		REQUIRE(n == 0);
+		return OK;
+	}
+	rc = begin(base, effects, n, epoch);
 	return rc == OK ? end(base) : rc;
 }
 
@@ -141,8 +146,17 @@ static void close_store(struct store *base)
 	mem_free(base->mem, s);
 }
 
+static int load(struct store *base,
+		int (*each)(void *ctx, const struct row *row), void *ctx,
+		uint64_t *epoch)
+{
+	return self(base)->options.snapshot
+		       ? remote_store_load_snapshot(base, each, ctx, epoch)
+		       : remote_store_load(base, each, ctx, epoch);
+}
+
 static const struct store_ops ops = {
-	.load = remote_store_load,
+	.load = load,
 	.apply = apply,
 	.begin = begin,
 	.end = end,

@@ -23,6 +23,10 @@ struct store_remote_options {
 	/* The same on all nodes; "": accept the stored name. Copied. */
 	const char *coordinator;
 
+	/* Only read it, as it is at the load, while its leader goes on: for store_copy().
+	 * Takes no epoch, and accepts only empty batches. */
+	bool snapshot;
+
 	/* As in struct store_sqlite_options. */
 	uint64_t window_ms;
 	size_t archive_max;

@@ -1,7 +1,10 @@
 #include "tc/store/sqlite/sqlite_impl.h"
 
+#include "tc/store/sqlite/sqlite_snapshot.h"
+
 #define PRUNE_STEP                                                             \
 	4096 /* rows to prune in one checkpoint, beyond as many as came */
+#define WAL_PAGES_IN_BACKUP 262144 /* 1 GiB */
 
 /* Sleeps with the lock held, because SQLite calls this too, in the middle of a write. */
 static void throttle(void *store)
@@ -50,6 +53,13 @@ static int write_tables(struct store_sqlite *s)
 			       : rc;
 }
 
+/* A backup has to start over whenever the WAL does. The limit is for one that is stuck. */
+static bool yields_to_backup(const struct store_sqlite *s)
+{
+	return s->wal_pages < WAL_PAGES_IN_BACKUP &&
+	       sqlite_snapshot_running(s->path);
+}
+
 static int checkpoint_locked(struct store_sqlite *s)
 {
 	bool idle = s->checkpointer.prune_wall_ms > 0, check;
@@ -63,7 +73,8 @@ static int checkpoint_locked(struct store_sqlite *s)
 	sqlite_breathe(s);
 	rc = OK;
 	check = idle && s->checker.planned; /* the lock is kept from here on */
-	if (check || (s->wal_pages > (int)pages && !checker_running(s)))
+	if (check || (s->wal_pages > (int)pages && !checker_running(s) &&
+		      !yields_to_backup(s)))
 		rc = sqlite_checkpoint(s, SQLITE_CHECKPOINT_PASSIVE);
 	if (rc == OK && check)
 		checker_start(s);

@@ -322,6 +322,7 @@ static void wait_no_more(struct remote_link *l)
 int my_run(struct remote_link *l, const char *doing,
 	   struct remote_statement *statements, size_t n)
 {
+	const char *last = l->one_transaction ? "DO 0" : "COMMIT";
 	struct my_session *s = l->session;
 	struct my_writing w;
 	int rc = OK;
@@ -338,8 +339,8 @@ int my_run(struct remote_link *l, const char *doing,
 	}
 	if (rc != OK)
 		return rc;
-	buf_put_text(&s->text, "COMMIT");
-	if (s->text.len == strlen("COMMIT")) /* the rest went already */
+	buf_put_text(&s->text, last);
+	if (s->text.len == strlen(last)) /* the rest went already */
 		return query(l, doing, s->conn, buf_bytes(&s->text)) == OK
 			       ? OK
 			       : E_CLOSED;

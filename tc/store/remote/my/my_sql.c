@@ -239,6 +239,8 @@ const struct remote_sql my_sql = {
 	.make_sure = "UPDATE treaty_group SET sure = sure + 1 "
 		     "WHERE epoch = $1 AND turn = $2 AND mark = $3",
 	.enter = ENTER,
+	.snapshot = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;"
+		    "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
 	.batches = BATCHES,
 	.rows = ROWS,
 	.row_long = "SELECT body FROM treaty_long WHERE tab = $1 AND id = $2 "

@@ -270,6 +270,7 @@ const struct remote_sql pg_sql = {
 	.write = WRITE,
 	.make_sure = MAKE_SURE,
 	.enter = ENTER,
+	.snapshot = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY",
 	.batches = BATCHES,
 	.by_key = BY_KEY,
 	.rows = ROWS,

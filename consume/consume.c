@@ -105,13 +105,26 @@ static bool again(struct treaty_consume *c)
 	return true;
 }
 
-/* Submitted is submitted, even if the first answers are lost. */
+/* The coordinator answers, and has no record: another submit would tell no more. */
+static bool is_forgotten(struct treaty_consume *c, struct treaty_msg *m)
+{
+	int status;
+	int rc = treaty_status(c->t, treaty_msg_xid(m), &status);
+
+	return rc == TREATY_E_NOTFOUND || rc == TREATY_E_UNKNOWN;
+}
+
+/* Submitted is submitted, even if the first answers are lost. If the outcome stays
+ * unknown the caller hands the event over again: twice is better than never. */
 static int submit(struct treaty_consume *c, struct treaty_msg *m)
 {
 	int rc = treaty_msg_submit(m);
 
-	while ((rc == TREATY_E_UNKNOWN || rc == TREATY_E_TIMEOUT) && again(c))
+	while ((rc == TREATY_E_UNKNOWN || rc == TREATY_E_TIMEOUT) && again(c)) {
 		rc = treaty_msg_submit(m);
+		if (rc == TREATY_E_UNKNOWN && is_forgotten(c, m))
+			break;
+	}
 	return rc;
 }
 

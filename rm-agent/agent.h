@@ -59,11 +59,21 @@ void agent_tx_ended(struct treaty_tx *tx, bool voted_no);
  * it is of another life, so asking again, or waiting, will not help. */
 bool agent_tx_other_life(const struct treaty_tx *tx);
 
-/* What has become of a transaction, by its own coordinator's word: as
- * treaty_status(), but E_UNKNOWN if the coordinator that answers is not the
- * one that the xid names, or its store was replaced since. So E_NOTFOUND means:
- * rolled back; E_UNKNOWN: nobody knows, and nobody may presume. */
-MUST_CHECK int agent_verdict(struct treaty *t, const char *xid, int *status);
+/* A prepared XA branch that recovery has found. */
+struct agent_prepared {
+	const char *xid;
+	uint64_t id;
+	struct bytes resource;
+	/* If its outcome is unknown, the coordinator lists it for so long. */
+	uint64_t again_within_ms;
+};
+
+/* What has become of its transaction, by its own coordinator's word: as
+ * treaty_status(), but E_UNKNOWN also if the coordinator that answers is not the
+ * one that the xid names. So E_NOTFOUND means that it has ended, with every branch
+ * that it waited for; E_UNKNOWN that nobody knows, and nobody may presume. */
+MUST_CHECK int agent_verdict(struct treaty *t,
+			     const struct agent_prepared *branch, int *status);
 /* "host:port" of the coordinator that welcomed us last; out has XID_LEN_MAX
  * bytes. False if there was none yet. */
 bool agent_coordinator(struct treaty *t, char *out);
@@ -147,7 +157,7 @@ MUST_CHECK int agent_headers(const char *headers, struct buf *participant);
  *             the coordinator's rollback of the branch must find nothing
  * E_STATE     the transaction takes no more branches (rolled back, timed out,
  *             committed), or misuse
- * E_NOTFOUND  the coordinator does not know the transaction: it is rolled back
+ * E_NOTFOUND  the coordinator has no record of the transaction; no branch was made
  * E_LIMIT, E_INVALID, E_CLOSED, E_DENIED, E_NOMEM
  */
 MUST_CHECK int agent_register(struct treaty_tx *tx,

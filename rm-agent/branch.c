@@ -234,6 +234,7 @@ int agent_register(struct treaty_tx *tx, const struct agent_branch *branch,
 	if (rc != OK)
 		return rc;
 	rc = hooked_register(tx, branch, branch_id, conflict);
+	tx->has_branch = tx->has_branch || rc == OK;
 	handle_leave(tx->t);
 	return rc;
 }

@@ -16,7 +16,6 @@ static void call_init(struct call *c, struct treaty *t)
 	list_init(&c->link);
 	c->done = false;
 	c->err = OK;
-	c->again = false;
 	buf_init(&c->body, &mem_heap);
 	arena_init(&c->arena, &mem_heap, 1024);
 	REQUIRE(pthread_cond_init(&c->ended, NULL) == 0);
@@ -50,7 +49,6 @@ void call_end(struct call *c, const struct session_output *end)
 		return;
 	}
 	c->err = end->err;
-	c->again = end->again;
 	/* What was done and could not be understood is unknown. */
 	if (keep(c, end) != OK && end->err == OK)
 		c->err = E_UNKNOWN;

@@ -17,7 +17,6 @@ struct call {
 	pthread_cond_t ended;
 	bool done;
 	int err;
-	bool again;      /* as the session says */
 	struct buf body; /* what .reply borrows from */
 	struct arena arena;
 	struct msg reply;

@@ -312,14 +312,13 @@ static void stays_unknown(struct treaty_tx *tx, enum ask ask)
 					      : TX_ROLLBACK_UNKNOWN;
 }
 
-/* Presumed rolled back: what is not known was never decided. Only after a
- * commit that may have been done and forgotten nothing can be presumed: a busy
- * coordinator remembers the last outcomes for seconds. */
-static int not_known(struct treaty_tx *tx, enum ask ask, bool again)
+/* The coordinator has no record: the transaction is over, and how is no longer known.
+ * Even a first commit may come after an operator's, or after a message's check-back. */
+static int not_known(struct treaty_tx *tx, enum ask ask)
 {
 	const char *verb = ask == ASK_COMMIT ? "commit" : "rollback";
 
-	if (ask == ASK_COMMIT && again)
+	if (ask == ASK_COMMIT)
 		stays_unknown(tx, ask);
 	if (!asked_the_right_one(tx)) {
 		stays_unknown(tx, ask);
@@ -330,18 +329,17 @@ static int not_known(struct treaty_tx *tx, enum ask ask, bool again)
 				  verb, tx->xid);
 	}
 	if (tx->state == TX_COMMIT_UNKNOWN)
-		return agent_fail(E_UNKNOWN,
-				  "%s of %s: the coordinator knows nothing of "
-				  "it any more; whether the first commit was "
-				  "done must be seen from the data",
-				  verb, tx->xid);
+		return agent_fail(
+			E_UNKNOWN,
+			"%s of %s: the coordinator has no record of it, "
+			"so its outcome is no longer known; whether it "
+			"was committed must be seen from the data",
+			verb, tx->xid);
+	/* Presumed abort is sound here: the commit is this handle's to send, and it sent
+	 * none. A message's check-back agrees, as its local transaction is rolled back. */
 	tx->state = TX_ROLLED_BACK;
 	tx->status = GTX_ROLLBACKED;
-	return agent_fail(E_NOTFOUND,
-			  "%s of %s: the coordinator knows nothing of it: it "
-			  "was rolled back long ago, or the coordinator was "
-			  "restarted before the first branch",
-			  verb, tx->xid);
+	return OK;
 }
 
 static int answered(struct treaty_tx *tx, enum ask ask, const struct call *c)
@@ -351,8 +349,12 @@ static int answered(struct treaty_tx *tx, enum ask ask, const struct call *c)
 	const struct bytes text = c->reply.text;
 
 	if (o == OUTCOME_NONE && c->reply.err == (uint64_t)-E_NOTFOUND)
-		return not_known(tx, ask, c->again);
+		return not_known(tx, ask);
 	if (o == OUTCOME_NONE && c->reply.err == (uint64_t)-E_UNKNOWN) {
+		/* A crash loses a transaction before its first branch. If this handle
+		 * has a branch, the store was restored, and only an operator can undo it. */
+		if (ask == ASK_ROLLBACK && !tx->has_branch)
+			return not_known(tx, ask);
 		tx->other_life = true;
 		stays_unknown(tx, ask);
 	}
@@ -470,9 +472,6 @@ int treaty_rollback(struct treaty_tx *tx, const char *reason)
 	if (rc != OK)
 		return rc;
 	rc = end(tx, ASK_ROLLBACK, reason);
-	/* What nobody knows is rolled back; that is what was asked for. */
-	if (rc == E_NOTFOUND && tx->state == TX_ROLLED_BACK)
-		rc = OK;
 	handle_leave(tx->t);
 	return rc;
 }
@@ -547,17 +546,16 @@ const char *treaty_status_name(int status)
 	return gtx_status_name(status);
 }
 
-static int ask_status(struct treaty *t, const char *xid, int *status)
+static int ask_status(struct treaty *t, const struct msg *m, int *status)
 {
-	const struct msg m = { .type = MSG_STATUS, .xid = bytes_of(xid) };
 	struct call c = { 0 };
-	int rc = call_wait(t, &m, t->agent->options.request_timeout_ms,
+	int rc = call_wait(t, m, t->agent->options.request_timeout_ms,
 			   "status of", &c);
 
 	if (rc == E_UNKNOWN)
 		rc = E_TIMEOUT; /* a question leaves nothing behind */
 	if (rc == OK && c.reply.err != 0 && c.reply.status == GTX_UNKNOWN)
-		rc = call_refused(&c, "status of", m.xid);
+		rc = call_refused(&c, "status of", m->xid);
 	else if (rc == OK)
 		*status = (int)c.reply.status;
 	call_fini(&c);
@@ -566,13 +564,14 @@ static int ask_status(struct treaty *t, const char *xid, int *status)
 
 int treaty_status(struct treaty *t, const char *xid, int *status)
 {
+	const struct msg m = { .type = MSG_STATUS, .xid = bytes_of(xid) };
 	int rc = handle_enter(t);
 
 	if (rc != OK)
 		return rc;
 	rc = treaty_xid_check(xid);
 	if (rc == OK)
-		rc = ask_status(t, xid, status);
+		rc = ask_status(t, &m, status);
 	handle_leave(t);
 	return rc;
 }
@@ -617,25 +616,30 @@ void agent_tx_ended(struct treaty_tx *tx, bool voted_no)
 	tx->doomed = tx->doomed || voted_no;
 }
 
-int agent_verdict(struct treaty *t, const char *xid, int *status)
+int agent_verdict(struct treaty *t, const struct agent_prepared *branch,
+		  int *status)
 {
+	const struct msg m = { .type = MSG_STATUS,
+			       .xid = bytes_of(branch->xid),
+			       .mode = MODE_XA,
+			       .branch = branch->id,
+			       .resource = branch->resource,
+			       .timeout_ms = branch->again_within_ms };
 	struct treaty_tx asked = { .t = t };
-	int rc = tx_set_xid(&asked, bytes_of(xid));
+	int rc = tx_set_xid(&asked, m.xid);
 
 	if (rc == OK)
-		rc = treaty_status(t, xid, status);
-	if (rc == OK && *status == GTX_FINISHED)
-		return agent_fail(E_UNKNOWN,
-				  "status of %s: Seata's server knows that it "
-				  "has ended, and not how",
-				  xid);
-	if (rc != E_NOTFOUND)
-		return rc;
-	/* "Not known" is only presumed abort from who would know. */
-	rc = handle_enter(t);
+		rc = handle_enter(t);
 	if (rc != OK)
 		return rc;
-	rc = asked_the_right_one(&asked) ? E_NOTFOUND : E_UNKNOWN;
+	rc = ask_status(t, &m, status);
+	if (rc == OK && *status == GTX_FINISHED)
+		rc = agent_fail(E_UNKNOWN,
+				"status of %s: Seata's server knows that it "
+				"has ended, and not how",
+				branch->xid);
+	if (rc == E_NOTFOUND && !asked_the_right_one(&asked))
+		rc = E_UNKNOWN;
 	handle_leave(t);
 	return rc;
 }

@@ -39,9 +39,10 @@ struct treaty_tx {
 	enum tx_state state;
 	int status;
 	uint64_t serial;
-	unsigned open; /* branches that must be ended before a commit */
-	bool doomed;   /* a branch has voted no: it may only be rolled back */
-	/* The coordinator will never know it: its store was replaced. */
+	unsigned open;   /* branches that must be ended before a commit */
+	bool doomed;     /* a branch has voted no: it may only be rolled back */
+	bool has_branch; /* one was registered through this handle */
+	/* The coordinator will never know it: a restart or a restore has lost it. */
 	bool other_life;
 	_Atomic uint64_t bound;  /* number of the thread; 0: none */
 	struct treaty_tx *next;  /* bound to the same thread, other handles */

@@ -51,17 +51,24 @@ static int committed(struct treaty_msg *m)
 {
 	int rc = treaty_msg_submit(m);
 
-	/* Without an answer the producer will be asked; not by one that has
-	 * lost the message. */
-	if (rc != E_ROLLED_BACK && rc != E_NOTFOUND &&
-	    !agent_tx_other_life(m->tx))
+	/* Without an answer the producer will be asked. A message that has no record any
+	 * more was ended by such a check-back, which found this commit. Only a restored
+	 * or replaced store may have lost it. */
+	if (agent_tx_other_life(m->tx))
+		return agent_fail(
+			E_CORRUPT,
+			"message %s: the local transaction is committed and "
+			"the coordinator has no record of the message; it "
+			"may be lost, if the coordinator's store was "
+			"replaced or restored",
+			treaty_msg_xid(m));
+	if (rc != E_ROLLED_BACK)
 		return OK;
 	return agent_fail(E_CORRUPT,
 			  "message %s: the local transaction is committed and "
 			  "the coordinator has dropped the message. Does the "
 			  "producer answer from this database and barrier "
-			  "table, is the barrier purged too early, was the "
-			  "coordinator's store lost?",
+			  "table, is the barrier purged too early?",
 			  treaty_msg_xid(m));
 }
 

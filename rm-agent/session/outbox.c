@@ -157,7 +157,6 @@ void outbox_sent(struct outbox *o, uint64_t now_ms)
 		pending_free(o, p);
 		return;
 	}
-	p->again = p->sent;
 	p->sent = true;
 	wait(o, p, now_ms);
 }

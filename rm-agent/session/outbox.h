@@ -32,7 +32,6 @@ struct pending {
 	uint64_t patience_ms; /* until it is sent again */
 	enum msg_level level; /* who understands less does not get it */
 	bool sent;            /* at least once */
-	bool again;           /* more than once */
 	bool queued;          /* on fresh */
 	void *tag;
 	int err; /* once it has ended */

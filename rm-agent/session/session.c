@@ -313,7 +313,6 @@ static void reply(struct session *s, const struct msg *m, struct bytes body,
 	}
 	put_msg(s, SESSION_DONE, m, body);
 	s->msg.tag = p->tag;
-	s->msg.again = p->again;
 	outbox_end(&s->outbox, p, OK);
 	outbox_forget(&s->outbox, p);
 }

@@ -96,9 +96,6 @@ struct session_output {
 	 * BYE:  what the coordinator said; DISTRUST: what we say of it
 	 */
 	int err;
-	/* DONE, OK: it was sent more than once. The first time it may have been
-	 * done, and the reply say what was so afterwards. */
-	bool again;
 	struct bytes text;   /* of a refusal */
 	struct bytes leader; /* RECONNECT, BYE: who leads the group */
 	struct msg msg;      /* OK, COMMAND, WELCOMED */

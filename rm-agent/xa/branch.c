@@ -300,6 +300,13 @@ static int report(struct treaty_xa *xa, struct treaty_tx *tx)
 	return rc;
 }
 
+/* The coordinator refused the report. Without a record the transaction has ended, and
+ * cannot have committed: the commit is sent only after this branch's work returns. */
+static int report_refused(int rc)
+{
+	return rc == E_STATE || rc == E_NOTFOUND ? E_ROLLED_BACK : rc;
+}
+
 /* Prepared, but the coordinator did not take it: nobody was promised anything
  * yet, so take it back at once. What fails here is done by recovery. */
 static int take_back(struct treaty_xa *xa, struct treaty_tx *tx, int rc)
@@ -317,7 +324,7 @@ static int take_back(struct treaty_xa *xa, struct treaty_tx *tx, int rc)
 		move(xa, XA_PINNED);
 	else
 		move(xa, XA_IDLE);
-	return rc == E_STATE || rc == E_NOTFOUND ? E_ROLLED_BACK : rc;
+	return report_refused(rc);
 }
 
 static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
@@ -356,7 +363,7 @@ static int end_read_only(struct treaty_xa *xa, struct treaty_tx *tx)
 	agent_tx_ended(tx, rc != OK);
 	count(xa, &xa->r->stats.read_only);
 	move(xa, XA_IDLE);
-	return rc == E_STATE || rc == E_NOTFOUND ? E_ROLLED_BACK : rc;
+	return report_refused(rc);
 }
 
 /* Told first, so that the second phase can look what became of it. */
@@ -365,9 +372,7 @@ static int one_phase(struct treaty_xa *xa, struct treaty_tx *tx)
 	int rc = report(xa, tx);
 
 	if (rc != OK)
-		return vote_no(xa, rc == E_STATE || rc == E_NOTFOUND
-					   ? E_ROLLED_BACK
-					   : rc);
+		return vote_no(xa, report_refused(rc));
 	rc = xa->r->server->commit(xa->db, &xa->gid);
 	if (rc == E_UNKNOWN) {
 		/* The decision itself is in doubt: the commit may be asked

@@ -14,7 +14,10 @@
 
 enum xa_duty xa_duty_of(int rc, int status)
 {
-	if (rc == E_NOTFOUND) /* by its own coordinator's word */
+	/* Presumed abort. A commit is remembered until each of its branches has confirmed
+	 * it, so this branch was prepared too late to be a part of one. Where the store
+	 * may have lost the transaction, the answer is E_UNKNOWN instead. */
+	if (rc == E_NOTFOUND)
 		return XA_ROLL_BACK;
 	if (rc != OK)
 		return XA_LEAVE;
@@ -78,7 +81,7 @@ static void seen_forget(struct xa_resource *r)
 
 /* ---- one scan ---- */
 
-/* Its coordinator's store was replaced: a person must decide. Said once. */
+/* Its coordinator's store was restored or replaced: a person must decide. Said once. */
 static void leave_to_people(struct xa_resource *r, const struct xa_gid *gid)
 {
 	struct xa_seen *s = seen_find(r, gid);
@@ -96,12 +99,19 @@ static void leave_to_people(struct xa_resource *r, const struct xa_gid *gid)
 
 static void settle(struct xa_resource *r, const struct xa_gid *gid)
 {
+	const struct agent_prepared branch = {
+		.xid = gid->gtrid,
+		.id = gid->branch,
+		.resource = bytes_of(r->id),
+		/* Two scans may fail, or be slow. */
+		.again_within_ms = 3 * (uint64_t)r->opt.recover_every_ms + 2000,
+	};
 	const struct xa_mark none = { .xact = "" };
 	enum branch_status status;
 	int verdict = GTX_UNKNOWN;
 	enum xa_duty duty;
 	struct buf why;
-	int rc = agent_verdict(r->t, gid->gtrid, &verdict);
+	int rc = agent_verdict(r->t, &branch, &verdict);
 
 	if (rc == E_UNKNOWN)
 		leave_to_people(r, gid);
@@ -117,9 +127,9 @@ static void settle(struct xa_resource *r, const struct xa_gid *gid)
 	}
 	LOG_WARN("recovery met a prepared XA branch", LOG_S("xid", gid->gtrid),
 		 LOG_U("branch", gid->branch), LOG_S("resource", r->id),
-		 LOG_S("transaction", rc == E_NOTFOUND
-					      ? "unknown, so rolled back"
-					      : gtx_status_name(verdict)),
+		 LOG_S("transaction",
+		       rc == E_NOTFOUND ? "no record, so presumed rolled back"
+					: gtx_status_name(verdict)),
 		 LOG_S("branch_status", branch_status_name((int)status)),
 		 LOG_S("why", buf_text(&why)));
 	buf_fini(&why);

@@ -158,12 +158,12 @@ static int purge_defence(struct at_resource *r, struct db *db,
 struct left_over {
 	size_t skip; /* rows in front that stay */
 	bool more;
-	size_t unknown; /* of a coordinator whose store was replaced */
+	size_t unknown; /* whose outcome the coordinator cannot know */
 	char xid[XID_LEN_MAX + 1]; /* one of them */
 };
 
 /* E_NOTFOUND: the coordinator knows nothing of it any more. E_UNKNOWN: and
- * cannot know, as its store was replaced. Either row stays. */
+ * cannot know, as its store may have been restored. Either row stays. */
 static int ask_committed(const struct at_resource *r, const char *xid,
 			 struct left_over *l, bool *committed)
 {
@@ -239,7 +239,7 @@ static int purge_left_over(struct at_resource *r, struct db *db,
 		rc = purge_some(r, db, arena, &l);
 	}
 	if (l.unknown > 0)
-		LOG_ERROR("undo rows of a coordinator whose store was replaced "
+		LOG_ERROR("undo rows of transactions with an unknown outcome "
 			  "stay until a person decides",
 			  LOG_S("resource", r->id), LOG_U("rows", l.unknown),
 			  LOG_S("xid", l.xid));

@@ -162,10 +162,10 @@ TREATY_API int treaty_msg_barrier_sqlite(struct treaty_msg *m,
  *
  * TREATY_OK             it will be delivered, whatever happens
  * TREATY_E_UNKNOWN, TREATY_E_TIMEOUT  not answered, not sent: submit again, or
- *                       leave it to the producer's answer
+ *                       leave it to the producer's answer. UNKNOWN also if the
+ *                       coordinator has no record of it: it may have been delivered
  * TREATY_E_ROLLED_BACK  it is dropped: aborted, timed out without a producer,
  *                       or the producer said so
- * TREATY_E_NOTFOUND     the coordinator knows nothing of it: dropped long ago
  * TREATY_E_STATE        misuse: nothing was added, an add is in doubt, it was
  *                       aborted
  */

@@ -60,16 +60,16 @@ struct treaty_tx; /* a global transaction, begun or joined */
 
 enum treaty_error {
 	TREATY_OK = 0,
-	TREATY_E_NOMEM = -1,    /* out of memory; nothing changed */
-	TREATY_E_LIMIT = -2,    /* a configured limit is reached */
-	TREATY_E_CONFLICT = -3, /* another transaction holds the row */
-	TREATY_E_INVALID = -4,  /* an argument makes no sense */
-	TREATY_E_NOTFOUND = -5, /* the coordinator knows no such transaction */
-	TREATY_E_STATE = -6,    /* not allowed now; misuse */
-	TREATY_E_CORRUPT = -7,  /* damaged data */
-	TREATY_E_IO = -8,       /* network or database failed */
-	TREATY_E_TIMEOUT = -9,  /* not in time; nothing was done */
-	TREATY_E_UNKNOWN = -10, /* sent, but no answer: may or may not be */
+	TREATY_E_NOMEM = -1,        /* out of memory; nothing changed */
+	TREATY_E_LIMIT = -2,        /* a configured limit is reached */
+	TREATY_E_CONFLICT = -3,     /* another transaction holds the row */
+	TREATY_E_INVALID = -4,      /* an argument makes no sense */
+	TREATY_E_NOTFOUND = -5,     /* no record; says nothing of the outcome */
+	TREATY_E_STATE = -6,        /* not allowed now; misuse */
+	TREATY_E_CORRUPT = -7,      /* damaged data */
+	TREATY_E_IO = -8,           /* network or database failed */
+	TREATY_E_TIMEOUT = -9,      /* not in time; nothing was done */
+	TREATY_E_UNKNOWN = -10,     /* sent, but no answer: may or may not be */
 	TREATY_E_UNSUPPORTED = -11, /* cannot be done safely */
 	TREATY_E_CLOSED = -12,      /* the handle, or the coordinator, closes */
 	TREATY_E_DENIED = -13,      /* the coordinator refuses this program */
@@ -306,14 +306,12 @@ TREATY_API int treaty_join(struct treaty *t, const char *xid,
  * TREATY_OK             committed: it will be in every branch, whatever happens
  * TREATY_E_ROLLED_BACK  it is (or is being) rolled back; the text says why,
  *                       e.g. timed out
- * TREATY_E_UNKNOWN      sent, but not answered in time. The coordinator knows:
- *                       call again, or treaty_status() later. If it has
- *                       forgotten it by then, which takes a very busy one only
- *                       seconds, this stays the answer: look at the data
+ * TREATY_E_UNKNOWN      sent, but not answered in time: call again, or
+ *                       treaty_status() later. Or the coordinator has no record of
+ *                       it (expired, or lost in a restart or restore); then this
+ *                       stays the answer: look at the data
  * TREATY_E_TIMEOUT      could not even be sent: call again; if nobody does, it
  *                       is rolled back at its time-out
- * TREATY_E_NOTFOUND     the coordinator knows nothing of it: rolled back long
- *                       ago, or begun and lost in a crash with no branch
  * TREATY_E_STATE        misuse: committed or rolled back before, joined and not
  *                       begun here, bound to another thread, after fork
  * TREATY_E_CLOSED, TREATY_E_NOMEM   nothing was done
@@ -326,7 +324,9 @@ TREATY_API int treaty_commit(struct treaty_tx *tx);
  * TREATY_OK  it is (or is being) rolled back; treaty_tx_status() says how far
  * TREATY_E_UNKNOWN, TREATY_E_TIMEOUT  not answered, not sent. Nobody will
  *            commit it any more, so it is rolled back at its time-out at the
- *            latest (not if a commit before was TREATY_E_UNKNOWN)
+ *            latest (not if a commit before was TREATY_E_UNKNOWN). Also UNKNOWN: the
+ *            coordinator's store was restored and has lost a branch that was
+ *            registered here; an operator must undo it
  * TREATY_E_STATE  it is committed; or misuse as above
  */
 TREATY_API int treaty_rollback(struct treaty_tx *tx, const char *reason);
@@ -355,7 +355,9 @@ TREATY_API bool treaty_tx_began(const struct treaty_tx *tx);
 
 /*
  * Ask the coordinator for the present status of any transaction.
- * TREATY_E_NOTFOUND  it knows nothing of it: finished long ago or never begun
+ * TREATY_E_NOTFOUND  no record: its outcome is no longer known; it may have committed
+ * TREATY_E_UNKNOWN   the same, and it began before a restart or restore, so it may
+ *                    have left branches behind
  * TREATY_E_TIMEOUT   no answer
  */
 TREATY_API int treaty_status(struct treaty *t, const char *xid, int *status);

@@ -48,6 +48,8 @@ static void answer_known(struct app *app, struct exchange *x, int64_t id,
 	else if ((rc == TREATY_OK && is_committed(status)) ||
 		 (rc == TREATY_E_NOTFOUND && strcmp(state, "paid") == 0))
 		put_id(x->answer, "order", id);
+	else if (rc == TREATY_E_UNKNOWN)
+		answer_error(x, 503, "the outcome of this checkout is unknown");
 	else
 		answer_error(x, 503,
 			     "this checkout is not decided yet; ask again");

@@ -112,7 +112,7 @@ static void decide(struct exchange *x, struct treaty_tx *tx,
 	}
 	if (rc == TREATY_OK)
 		put_id(x->answer, "order", co->id);
-	else if (rc == TREATY_E_ROLLED_BACK || rc == TREATY_E_NOTFOUND)
+	else if (rc == TREATY_E_ROLLED_BACK)
 		answer_error(x,
 			     strstr(treaty_status_name(treaty_tx_status(tx)),
 				    "Timeout")

@@ -237,6 +237,8 @@ static bool commit_status(uint64_t *out, const struct seata_asked *asked,
 	case E_STATE:
 		*out = not_committed(r->status);
 		return true;
+	/* Seata's client takes Unknown after a commit for success. Of Finished it makes a
+	 * CommitHeuristic exception: the outcome is not known. */
 	case E_NOTFOUND:
 	case E_UNKNOWN:
 	case E_INVALID: /* no xid of ours */
@@ -254,6 +256,8 @@ static bool rollback_status(uint64_t *out, const struct reply *r)
 	case E_STATE:
 		*out = known(r->status);
 		return true;
+	/* The client reads Finished as "rolled back", which is sound: it sends a rollback
+	 * only in place of a commit. */
 	case E_NOTFOUND:
 		*out = is_foreign(r) ? GTX_ROLLBACK_FAILED : GTX_FINISHED;
 		return true;

@@ -298,7 +298,7 @@ static void transfer(struct teller *t, uint64_t id)
 	rc = decide(tx, commit);
 	if (rc == TREATY_OK)
 		note(t, commit ? 'C' : 'R', id);
-	else if (rc == TREATY_E_ROLLED_BACK || rc == TREATY_E_NOTFOUND)
+	else if (rc == TREATY_E_ROLLED_BACK)
 		note(t, 'R', id);
 	(void)treaty_release(tx);
 }

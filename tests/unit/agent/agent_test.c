@@ -343,7 +343,8 @@ static void test_an_unanswered_commit_is_unknown_and_asked_again(void **state)
 	assert_int_equal(fake_seen(&r.fake, MSG_ROLLBACK), 1);
 }
 
-static void test_what_nobody_knows_is_rolled_back(void **state)
+static void test_without_a_record_a_commit_is_unknown_and_a_rollback_done(
+	void **state)
 {
 	struct script s = { MSG_COMMIT,
 			    FAKE_REPLY,
@@ -357,10 +358,11 @@ static void test_what_nobody_knows_is_rolled_back(void **state)
 	r.fake.ctx = &s;
 	rig_open(&r);
 	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
-	assert_int_equal(treaty_commit(tx), TREATY_E_NOTFOUND);
-	assert_int_equal(treaty_tx_status(tx), TREATY_STATUS_ROLLBACKED);
-	assert_int_equal(treaty_release(tx), TREATY_OK);
+	assert_int_equal(treaty_commit(tx), TREATY_E_UNKNOWN);
+	assert_int_equal(treaty_tx_status(tx), TREATY_STATUS_BEGIN);
 	s.type = MSG_ROLLBACK;
+	assert_int_equal(treaty_rollback(tx, NULL), TREATY_E_UNKNOWN);
+	assert_int_equal(treaty_release(tx), TREATY_OK);
 	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
 	assert_int_equal(treaty_rollback(tx, NULL), TREATY_OK);
 	assert_int_equal(treaty_release(tx), TREATY_OK);
@@ -1424,7 +1426,8 @@ int main(void)
 			test_a_commit_that_came_too_late_is_told_apart),
 		cmocka_unit_test(
 			test_an_unanswered_commit_is_unknown_and_asked_again),
-		cmocka_unit_test(test_what_nobody_knows_is_rolled_back),
+		cmocka_unit_test(
+			test_without_a_record_a_commit_is_unknown_and_a_rollback_done),
 		cmocka_unit_test(
 			test_a_commit_that_was_forgotten_is_not_rolled_back),
 		cmocka_unit_test(

@@ -77,6 +77,15 @@ groups:
             The services that own them are down or cannot reach the agent
             listener. `treaty agent list` shows the resources.
 
+      - alert: TreatyOrphanedBranches
+        expr: treaty_orphaned_branches > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} prepared XA branches have an unknown outcome"
+          description: >-
+            They hold their database locks until an operator commits or rolls
+            them back. `treaty status` lists them.
+
       - alert: TreatyAgentsSilent
         expr: treaty_agents_silent > 0 or treaty_http_participants_silent > 0
         for: 2m

@@ -79,17 +79,17 @@ static struct bytes say(struct fx *fx, const struct answer *a,
 					 "transaction %.*s has no branch "
 					 "%" PRIu64,
 					 len, xid, a->branch);
-		return fx_printf(fx,
-				 "no transaction %.*s: it never began on this "
-				 "coordinator, was rolled back by a restart, "
-				 "or completed too long ago",
-				 len, xid);
+		return fx_printf(
+			fx,
+			"no record of transaction %.*s: it is not active, "
+			"and its outcome is no longer known",
+			len, xid);
 	case E_UNKNOWN:
 		return fx_printf(
 			fx,
-			"transaction %.*s began before this coordinator's "
-			"store was replaced or restored: its outcome is "
-			"unknown and must be decided manually (see "
+			"the outcome of transaction %.*s is unknown: it is not "
+			"recorded, and began before treatyd restarted or its "
+			"store was replaced or restored (see "
 			"docs/operate/backup.md)",
 			len, xid);
 	case E_STATE:

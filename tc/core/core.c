@@ -191,6 +191,7 @@ void core_free(struct core *c)
 	saga_keys_fini(&c->keys);
 	tombs_fini(&c->tombs);
 	topics_fini(&c->topics);
+	orphaned_fini(&c->orphaned, c->mem);
 	key_lines_fini(&c->lines);
 	peers_fini(&c->peers);
 	if (c->locks.mem)

@@ -287,9 +287,6 @@ struct core_start {
 	uint64_t hold_wall_ms;
 	/* Random: numbers begin anew so far above the old ones; 0: they go on. */
 	uint64_t leap;
-	/* Where the store is: the same as long as nobody can have put an older
-	 * copy of it there. 0: not known, so nobody has. */
-	uint64_t place;
 	bool has_keys; /* the store has key rows */
 };
 

@@ -139,6 +139,8 @@ enum request_type {
 	RQ_REPORT,   /* end of a branch's phase one */
 	RQ_COMMIT,
 	RQ_ROLLBACK,
+	/* With .mode MODE_XA: for the prepared .branch on .resource. If the outcome is
+	 * unknown, that is listed for .timeout_ms (core_orphaned()). */
 	RQ_STATUS,
 	/* Are these rows free for this transaction? Without .xid: for anybody, now. */
 	RQ_LOCK_CHECK,

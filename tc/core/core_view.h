@@ -141,13 +141,24 @@ MUST_CHECK int core_show(const struct core *c, uint64_t number, uint64_t now_ms,
 			 void (*branch)(void *ctx, struct branch_view),
 			 void *ctx);
 
-/* Whether this store may have given out the number. If not, it is of another
- * life of this coordinator, and that it is not found says nothing. */
+/* Whether this store would have heard if that transaction had committed. If not, the
+ * number is of another life of this coordinator, and nothing may be presumed. */
 bool core_gave(const struct core *c, uint64_t number);
 
 /* After EV_READY: the first number that this life gives, and how many below it
  * are of another one since the last start. */
 void core_numbers(const struct core *c, uint64_t *first, uint64_t *skipped);
+
+struct orphaned_view {
+	uint64_t gtx, branch;
+	struct bytes resource;
+	uint64_t since_wall_ms; /* of the first report since this start */
+};
+
+/* Prepared XA branches whose outcome is unknown, as agents report them
+ * (parts/orphaned.h), oldest first. `each` may be NULL. Returns how many there are. */
+size_t core_orphaned(const struct core *c, uint64_t now_ms,
+		     void (*each)(void *ctx, struct orphaned_view), void *ctx);
 
 /* Whose transaction it is (`branch` 0), or whose branch; one that is for any
  * application is of who began the transaction. Borrowed. E_NOTFOUND: not among

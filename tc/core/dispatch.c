@@ -76,7 +76,6 @@ int unit_ids(struct core *c)
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	ids_ask(&c->ids, end);
-	c->loaded.place = c->place;
 	promise_add(c, &c->ids_promise, PROMISE_IDS, row_seq(c));
 	return 1;
 }

@@ -232,6 +232,7 @@ void ending_commit(struct core *c, struct gtx *g, struct ending *e)
 	LIST_EACH(node, &g->asks)
 		CONTAINER_OF(node, struct ask, of_gtx)->answer.mark = e->mark;
 	tomb->expires_ms = c->now_ms + c->config.tombstone_keep_ms;
+	tomb->in_gap = tomb_is_in_gap(tomb, &c->ids);
 	tombs_add(&c->tombs, tomb);
 	count_end(c, e);
 	asks_release(c, g, e->status);

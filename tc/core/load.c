@@ -23,6 +23,12 @@ static bool good_id(uint64_t id)
 	return id > 0 && id <= INT64_MAX;
 }
 
+static void note_watermark(struct loaded *l, uint64_t watermark)
+{
+	if (watermark > l->watermark)
+		l->watermark = watermark;
+}
+
 static int load_gtx(struct core *c, const struct row *row)
 {
 	struct gtx_record r;
@@ -56,6 +62,7 @@ static int load_gtx(struct core *c, const struct row *row)
 	request_key_add(c, g);
 	g->stored = true;
 	roll_append(&c->roll, row->id, g);
+	note_watermark(&c->loaded, r.watermark);
 	return OK;
 }
 
@@ -305,6 +312,7 @@ static int load_tombstone(struct core *c, const struct row *row)
 		return E_NOMEM;
 	}
 	tombs_add(&c->tombs, tomb);
+	note_watermark(&c->loaded, r.watermark);
 	return OK;
 }
 
@@ -320,21 +328,20 @@ static int load_meta(struct core *c, const struct row *row)
 		return record_get_numbers(l->gaps, ARRAY_LEN(l->gaps),
 					  &l->n_gaps, row->body);
 	if (row->id != META_IDS && row->id != META_FIRST &&
-	    row->id != META_PLACE)
-		return OK; /* of a later version */
+	    row->id != META_WATERMARK)
+		return OK; /* of another version */
 	rc = record_get_number(&number, row->body);
 	if (rc != OK)
 		return rc;
-	if (row->id == META_PLACE) {
-		l->place = number;
-		return OK;
-	}
 	if (!good_id(number))
 		return E_CORRUPT;
 	if (row->id == META_IDS)
 		l->end = number;
-	else
+	else if (row->id == META_FIRST)
 		l->first = number;
+	else
+		c->meta_watermark = number;
+	note_watermark(l, c->meta_watermark);
 	return OK;
 }
 
@@ -362,9 +369,6 @@ int handle_loaded(struct core *c, const struct row *row)
 {
 	if (!good_id(row->id))
 		return E_CORRUPT;
-	if (row->table > ROW_META && row->table <= ROW_TOPIC &&
-	    row->id > c->loaded.highest)
-		c->loaded.highest = row->id;
 	switch (row->table) {
 	case ROW_META:
 		return load_meta(c, row);
@@ -518,14 +522,13 @@ static bool sound(const struct core *c, const struct gtx *g)
  * A new store begins where the configuration says, another one above what it
  * gave. One that has no first number is of a version that always began with 1.
  *
- * If it may have been put back from a copy, all that it can have heard of are
- * its rows: the rest of its last block may have been given after the copy.
+ * Every start assumes that the store may be a restored copy: nothing tells a snapshot
+ * that was rolled back from a crash.
  */
 static bool start_ids(struct core *c, const struct core_start *start)
 {
 	const struct loaded *l = &c->loaded;
-	uint64_t first = l->first, end = l->end, known;
-	bool moved = start->place != l->place && start->place && l->place;
+	uint64_t first = l->first, end = l->end;
 
 	if (end == 0 && first != 0)
 		return false; /* they are stored together */
@@ -535,18 +538,14 @@ static bool start_ids(struct core *c, const struct core_start *start)
 		first = 1;
 	if (end == 0)
 		end = 1;
-	if (first > end)
+	if (first > end || l->watermark > end)
 		return false;
-	known = end - 1;
 	ids_init(&c->ids, first, end, c->config.id_block);
 	for (size_t i = 0; i + 1 < l->n_gaps; i += 2)
 		if (!ids_add_gap(&c->ids,
 				 (struct id_gap){ l->gaps[i], l->gaps[i + 1] }))
 			return false;
-	if (moved && l->highest < end)
-		known = l->highest;
-	ids_start(&c->ids, known, start->leap);
-	c->place = start->place;
+	ids_start(&c->ids, l->watermark, start->leap);
 	return l->n_gaps % 2 == 0;
 }
 
@@ -581,6 +580,7 @@ int handle_ready(struct core *c, const struct core_start *start)
 		resume(c, g);
 	}
 	c->recalls.store_has_keys = c->config.recall && start->has_keys;
+	tombs_note_gaps(&c->tombs, &c->ids);
 	for (int i = 0; i < TOMB_LINES; i++)
 		LIST_EACH(node, &c->tombs.by_age[i])
 			CONTAINER_OF(node, struct tomb, by_age)->expires_ms =
@@ -593,7 +593,7 @@ int handle_ready(struct core *c, const struct core_start *start)
 
 /* ---- the end ---- */
 
-/* What has begun and has no branch yet: after a crash it counts as rolled back, but
+/* What has begun and has no branch yet: after a crash it is lost, but
  * nobody needs to notice an orderly end. */
 int handle_hand_over(struct core *c)
 {

@@ -43,6 +43,7 @@
 #include "tc/core/parts/ids.h"
 #include "tc/core/parts/key_lines.h"
 #include "tc/core/parts/lock_wait.h"
+#include "tc/core/parts/orphaned.h"
 #include "tc/core/parts/peers.h"
 #include "tc/core/parts/record.h"
 #include "tc/core/parts/roll.h"
@@ -51,11 +52,12 @@
 #include "tc/core/parts/topics.h"
 
 /* ROW_META */
-#define META_IDS      1  /* the end of the reserved numbers */
-#define META_FIRST    2  /* the first number; not there: 1 */
-#define META_GAPS     3  /* from and to of each gap in them */
-#define META_PLACE    4  /* where it is; struct core_start */
-#define META_RELEASED 16 /* when the last hold ended; META_HOLD is in core.h */
+#define META_IDS   1 /* the end of the reserved numbers */
+#define META_FIRST 2 /* the first number; not there: 1 */
+#define META_GAPS  3 /* from and to of each gap in them */
+/* 4 is taken: version 0.2.0 keeps the inode of its store there. */
+#define META_WATERMARK 5  /* parts/ids.h; other rows may have a higher one */
+#define META_RELEASED  16 /* when the last hold ended; META_HOLD is in core.h */
 
 /* What a reply says; its texts are made when it leaves. */
 struct answer {
@@ -235,8 +237,7 @@ struct recalls {
 struct loaded {
 	uint64_t first;
 	uint64_t end;
-	uint64_t place;
-	uint64_t highest;      /* of a transaction, branch, … */
+	uint64_t watermark;    /* the highest in any row */
 	uint64_t first_branch; /* the lowest number of one */
 	uint64_t last_branch;  /* and the highest */
 	size_t at;             /* the last one's transaction on the roll */
@@ -283,11 +284,11 @@ struct core {
 	struct topics topics;
 	struct key_lines lines; /* of deliveries */
 	uint64_t turns;         /* given to transactions and deliveries */
+	struct orphaned orphaned;
 	struct ids ids;
 	struct hold hold;
 	struct loaded loaded;
-	uint64_t
-		place; /* struct core_start; stored with the next block of numbers */
+	uint64_t meta_watermark; /* in its own row; 0: there is none */
 	struct promise ids_promise;
 	struct heap timers;
 	size_t n_timers; /* objects that have one */

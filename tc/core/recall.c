@@ -317,6 +317,7 @@ static int hurry_leaving(struct core *c, const struct tomb *first)
 int unit_tombs(struct core *c)
 {
 	struct tomb *leaving = tombs_leaving(&c->tombs), *tomb;
+	uint64_t watermark;
 	bool keeps, early;
 
 	if (leaving && leaving->rows_seq <= c->stored) {
@@ -334,9 +335,11 @@ int unit_tombs(struct core *c)
 		put_key_row(c, tomb, tomb->keys.business);
 	if (keeps && tomb->keys.request)
 		put_key_row(c, tomb, tomb->keys.request);
+	watermark = row_keep_watermark(c, tomb->number);
 	row_delete_tombstone(c, tomb->number, early);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
+	c->meta_watermark = watermark;
 	c->recalls.store_has_keys |= keeps;
 	if (early)
 		c->tombs.forced_seq = row_seq(c);

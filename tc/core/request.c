@@ -100,6 +100,36 @@ int request_refuse(struct core *c, const struct request *rq,
 	return answer_give(c, &a, answer_rests_on(c, g));
 }
 
+/* Of a transaction without a record. A branch that comes after a restart asks for no
+ * outcome, and is just refused; "unknown" would say that it may have been registered. */
+static bool is_unknown(const struct core *c, const struct request *rq,
+		       uint64_t number)
+{
+	bool of_branch = rq->type == RQ_REGISTER || rq->type == RQ_REPORT ||
+			 rq->type == RQ_LOCK_CHECK;
+
+	return !ids_gave(&c->ids, number) &&
+	       !(of_branch && ids_in_tail(&c->ids, number));
+}
+
+/* An agent's XA recovery names the prepared branch for which it asks. */
+static int note_orphaned(struct core *c, const struct request *rq,
+			 uint64_t number)
+{
+	const struct orphaned_report report = {
+		.gtx = number,
+		.branch = rq->branch,
+		.resource = model_cut(rq->resource, ORPHANED_TEXT_MAX),
+		.now_ms = c->now_ms,
+		.wall_ms = c->wall_ms,
+		.valid_ms = rq->timeout_ms,
+	};
+
+	if (rq->type != RQ_STATUS || rq->mode != MODE_XA)
+		return OK;
+	return orphaned_note(&c->orphaned, c->mem, &report);
+}
+
 int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 {
 	struct bytes coordinator;
@@ -136,7 +166,9 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 	if (tomb)
 		return answer_from_tomb(c, rq, tomb);
 	a.gtx = number;
-	if (!ids_gave(&c->ids, number))
+	if (is_unknown(c, rq, number))
 		a.err = E_UNKNOWN;
+	if (a.err == E_UNKNOWN && note_orphaned(c, rq, number) != OK)
+		return E_NOMEM;
 	return answer_give(c, &a, 0);
 }

@@ -32,6 +32,40 @@ void row_delete(struct core *c, enum row_table table, uint64_t id)
 	e->row.id = id;
 }
 
+/* The lowest number from `from` on of a transaction without a row; 0: none. */
+static uint64_t first_unstored(const struct core *c, uint64_t from)
+{
+	size_t at = roll_above(&c->roll, from - 1);
+	const struct gtx *g;
+
+	while ((g = roll_up(&c->roll, &at)))
+		if (!g->stored)
+			return g->party.number;
+	return 0;
+}
+
+/* The watermark (parts/ids.h) once this step has written a row of the transaction
+ * `number`. Moving the cursor keeps the walk short, and is true even if the unit
+ * fails: it stops below `number`, and below a number that may be given back. */
+static uint64_t watermark(struct core *c, uint64_t number)
+{
+	uint64_t lowest;
+
+	if (c->ids.leapt) /* it must not pass a gap that is not stored yet */
+		return 0;
+	lowest = first_unstored(c, c->ids.watermark);
+	if (lowest != 0)
+		c->ids.watermark = lowest;
+	else if (c->ids.next - 1 > c->ids.watermark)
+		c->ids.watermark = c->ids.next - 1;
+	if (lowest == number)
+		lowest = first_unstored(c, number + 1);
+	if (lowest != 0)
+		return lowest;
+	/* A saga takes its number only after staging its rows. */
+	return c->ids.next > number ? c->ids.next : number + 1;
+}
+
 struct gtx_record gtx_record(const struct gtx *g)
 {
 	struct gtx_record r = {
@@ -84,6 +118,7 @@ void row_put_gtx(struct core *c, const struct gtx *g,
 	struct buf body;
 	struct row *row;
 
+	next.watermark = watermark(c, g->party.number);
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_gtx(&body, &next);
 	row = row_put(c, ROW_GTX, g->party.number, fx_take(&c->fx, &body),
@@ -175,7 +210,8 @@ void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 	struct tombstone_record r = { .status = tomb->status,
 				      .ended_wall_ms = c->wall_ms,
 				      .mark = tomb->mark,
-				      .answers = tomb->answers };
+				      .answers = tomb->answers,
+				      .watermark = watermark(c, tomb->number) };
 	const struct tomb_keys *keys = &tomb->keys;
 	const struct saga_key *request = keys->request;
 	const struct saga_key *first =
@@ -220,6 +256,22 @@ static void put_number(struct core *c, uint64_t which, uint64_t number)
 	row_put(c, ROW_META, which, fx_take(&c->fx, &body), true);
 }
 
+uint64_t row_keep_watermark(struct core *c, uint64_t number)
+{
+	uint64_t now;
+	struct buf body;
+
+	if (number < c->meta_watermark)
+		return c->meta_watermark;
+	now = watermark(c, number);
+	if (now <= c->meta_watermark)
+		return c->meta_watermark;
+	buf_init(&body, &c->fx.arena.as_mem);
+	record_put_number(&body, now);
+	row_put(c, ROW_META, META_WATERMARK, fx_take(&c->fx, &body), false);
+	return now;
+}
+
 static void put_gaps(struct core *c)
 {
 	uint64_t numbers[2 * IDS_GAPS_MAX];
@@ -260,8 +312,6 @@ void row_put_ids(struct core *c, uint64_t end)
 		put_number(c, META_FIRST, c->ids.first);
 	if (c->ids.leapt)
 		put_gaps(c);
-	if (c->place != c->loaded.place)
-		put_number(c, META_PLACE, c->place);
 	if (c->hold.on) /* every start reserves a block at once */
 		hold_put_row(c);
 	put_number(c, META_IDS, end);

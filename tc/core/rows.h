@@ -24,6 +24,10 @@ void row_put_branch(struct core *c, const struct branch *b, const struct gtx *g,
 void row_delete_branch(struct core *c, const struct branch *b);
 void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced);
 void row_delete_tombstone(struct core *c, uint64_t number, bool forced);
+/* Before this tombstone is deleted: tombstones carry the watermark (parts/ids.h),
+ * so it gets a row of its own, unless that covers the number already. Returns the
+ * new value of core.meta_watermark. */
+uint64_t row_keep_watermark(struct core *c, uint64_t number);
 /* Forced. */
 void row_put_topic(struct core *c, uint64_t id, const struct topic_record *r);
 void row_delete_topic(struct core *c, uint64_t id);

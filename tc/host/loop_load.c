@@ -2,7 +2,6 @@
 
 #include "base/log.h"
 #include "tc/door/keeping.h"
-#include "tc/host/place.h"
 
 #include <sys/mman.h>
 #include <unistd.h>
@@ -99,20 +98,6 @@ static int load_row(void *ctx, const struct row *row)
 	return rc;
 }
 
-static uint64_t find_place(const struct loop *l)
-{
-	struct buf path;
-	uint64_t place = store_place(l->store);
-
-	if (place != 0)
-		return place;
-	buf_init(&path, l->mem);
-	buf_printf(&path, "%s/treaty.db", l->config->data_dir);
-	place = buf_error(&path) ? 0 : place_of(buf_text(&path));
-	buf_fini(&path);
-	return place;
-}
-
 static void log_numbers(const struct loop *l)
 {
 	uint64_t first, skipped;
@@ -157,7 +142,6 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 			buf_put_text(error, store_error(l->store));
 		return rc;
 	}
-	ready.start.place = find_place(l);
 	if (l->config->hold_s > 0) /* the end of that second */
 		ready.start.hold_wall_ms = l->config->hold_s * 1000 + 999;
 	ready.start.has_keys = store_has_keys(l->store);

@@ -261,6 +261,7 @@ static void port_metrics(void *ctx, struct buf *out)
 		facts.core = core_stats(l->core);
 		facts.hold = core_hold(l->core);
 		facts.store = store_stats(l->store);
+		facts.orphaned = core_orphaned(l->core, l->now_ms, NULL, NULL);
 	}
 	if (l->core && l->now_ms >= l->census_due_ms) {
 		core_census(l->core, l->wall_ms, &l->census);

@@ -88,8 +88,6 @@ static int open_seen(struct source *s, struct data_dir *dir, struct buf *error)
 	buf_fini(&path);
 	s->binding.seen = s->place.seen;
 	s->place.guard = &s->binding.guard;
-	/* Whichever node saw them, their numbers are not given again. */
-	s->lost = accepted != 0;
 	if (rc != OK || accepted == 0 ||
 	    seen_last(s->place.seen).batch != accepted)
 		return rc;
@@ -143,7 +141,6 @@ int source_store(const struct source *s, struct store **out, uint64_t epoch,
 	struct store_sqlite_options file = s->config->store;
 	const struct store_remote_options shared = {
 		.place = s->place,
-		.lost = s->lost,
 		.epoch = epoch,
 		.node = node,
 		.coordinator = coordinator,

@@ -17,7 +17,6 @@ struct source {
 	struct binding binding;
 	struct buf password;
 	struct store_place place; /* of one on a server */
-	bool lost;                /* an operator accepted that turns are gone */
 };
 
 /* Whether source_open() would go well, without changing anything. */

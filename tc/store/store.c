@@ -96,11 +96,6 @@ uint64_t store_waits_ms(const struct store *s)
 	return s->ops->waits_ms ? s->ops->waits_ms(s) : 0;
 }
 
-uint64_t store_place(const struct store *s)
-{
-	return s->place;
-}
-
 const struct store_identity *store_identity(const struct store *s)
 {
 	return &s->identity;

@@ -72,9 +72,6 @@ bool store_is_remote(const struct store *s);
 /* How long the batch that was begun has been waited for, ms; 0: there is none, or it
  * is done. */
 uint64_t store_waits_ms(const struct store *s);
-/* Where it is: the same as long as nobody can have put an older copy of it there. 0:
- * a file, of which tc/host/place.h knows more. */
-uint64_t store_place(const struct store *s);
 
 /* Valid after the load. */
 const struct store_identity *store_identity(const struct store *s);

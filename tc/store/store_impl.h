@@ -64,8 +64,7 @@ struct store {
 	bool inquiry_last, inquiry_again;
 	struct store_lookup *lookup; /* NULL: it has no key table either */
 	struct key_table keys;
-	uint64_t place; /* see store_place() */
-	int failed;     /* OK, or what every call answers from now on */
+	int failed; /* OK, or what every call answers from now on */
 };
 
 void store_init(struct store *s, const struct store_ops *ops,

@@ -423,6 +423,16 @@ struct hold_view core_hold(const struct core *c)
 	return (struct hold_view){ .on = false };
 }
 
+size_t core_orphaned(const struct core *c, uint64_t now_ms,
+		     void (*each)(void *ctx, struct orphaned_view), void *ctx)
+{
+	(void)c;
+	(void)now_ms;
+	(void)each;
+	(void)ctx;
+	return 0;
+}
+
 struct core_stats core_stats(const struct core *c)
 {
 	(void)c;

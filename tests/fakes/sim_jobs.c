@@ -256,7 +256,8 @@ static void ended(int job, const struct reply *r)
 	sim.commits += yes && j->commit;
 	sim.rollbacks += yes && !j->commit;
 	if (r->err != OK)
-		REQUIRE(r->err == E_STATE || r->err == E_NOTFOUND);
+		REQUIRE(r->err == E_STATE || r->err == E_NOTFOUND ||
+			r->err == E_UNKNOWN);
 }
 
 void sim_on_reply(int job, const struct ev *e)

@@ -221,7 +221,8 @@ void sim_operator_take(const struct reply *r)
 	sim_trace("eve hears %s, %s", err_name(r->err),
 		  gtx_status_name((int)r->status));
 	REQUIRE(r->err == OK || r->err == E_STATE || r->err == E_NOTFOUND ||
-		r->err == E_INVALID || r->err == E_CLOSED);
+		r->err == E_UNKNOWN || r->err == E_INVALID ||
+		r->err == E_CLOSED);
 	if (r->err != OK)
 		return;
 	sim.stops += a->type == RQ_STOP;

@@ -189,9 +189,8 @@ void sim_start(void)
 	REQUIRE(core_new(&sim.core, &sim.mem, &sim.config) == OK);
 	give_rows();
 	do
-		rc = try_step((struct event){
-			.type = EV_READY,
-			.start = { .leap = leap, .place = 1 } });
+		rc = try_step((struct event){ .type = EV_READY,
+					      .start = { .leap = leap } });
 	while (rc == E_NOMEM);
 	REQUIRE(rc == OK);
 	plan_wake();

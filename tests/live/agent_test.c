@@ -135,7 +135,7 @@ static enum told one(struct treaty *t, size_t at)
 		rc = treaty_commit(tx);
 	if (rc == TREATY_OK)
 		told = TOLD_COMMITTED;
-	else if (rc == TREATY_E_ROLLED_BACK || rc == TREATY_E_NOTFOUND)
+	else if (rc == TREATY_E_ROLLED_BACK)
 		told = TOLD_ROLLED_BACK;
 	(void)treaty_release(tx);
 	return told;
@@ -456,10 +456,16 @@ static void test_what_was_begun_and_lost_is_told(void **state)
 	assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
 	treatyd_kill(&r.d); /* an empty transaction is not stored */
 	assert_true(treatyd_start(&r.d, NULL, NULL));
-	/* First a question: a commit that went to the dead one may be done. */
+	/* The same store could be a snapshot from before its commit. */
 	assert_int_equal(treaty_status(r.t, treaty_xid(tx), &status),
-			 TREATY_E_NOTFOUND);
-	assert_int_equal(treaty_commit(tx), TREATY_E_NOTFOUND);
+			 TREATY_E_UNKNOWN);
+	assert_int_equal(treaty_commit(tx), TREATY_E_UNKNOWN);
+	assert_int_equal(treaty_rollback(tx, NULL), TREATY_E_UNKNOWN);
+	assert_int_equal(treaty_release(tx), TREATY_OK);
+	assert_int_equal(treaty_begin(r.t, "b", 0, &tx), TREATY_OK);
+	treatyd_kill(&r.d);
+	assert_true(treatyd_start(&r.d, NULL, NULL));
+	assert_int_equal(treaty_rollback(tx, NULL), TREATY_OK);
 	assert_int_equal(treaty_release(tx), TREATY_OK);
 	rig_stop(&r);
 }

@@ -228,7 +228,9 @@ static void audit(void)
 					(k->state == WORK_DONE &&
 					 sim_marked(j->gtx)));
 		}
-		for (int n = 0; j->err == E_NOTFOUND && n < j->n; n++) {
+		for (int n = 0;
+		     (j->err == E_NOTFOUND || j->err == E_UNKNOWN) && n < j->n;
+		     n++) {
 			struct work *k =
 				bank_find(&sim.bank, j->work[n].branch);
 

@@ -446,6 +446,29 @@ bool core_gave(const struct core *c, uint64_t number)
 	return ids_gave(&c->ids, number);
 }
 
+size_t core_orphaned(const struct core *c, uint64_t now_ms,
+		     void (*each)(void *ctx, struct orphaned_view), void *ctx)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < c->orphaned.n; i++) {
+		const struct orphaned_entry *e = &c->orphaned.entries[i];
+		const struct orphaned_view view = {
+			.gtx = e->gtx,
+			.branch = e->branch,
+			.resource = { e->resource, e->resource_len },
+			.since_wall_ms = e->since_wall_ms,
+		};
+
+		if (e->expires_ms <= now_ms)
+			continue;
+		n++;
+		if (each)
+			each(ctx, view);
+	}
+	return n;
+}
+
 void core_numbers(const struct core *c, uint64_t *first, uint64_t *skipped)
 {
 	const struct id_gap *last =

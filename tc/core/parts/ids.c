@@ -31,32 +31,45 @@ bool ids_add_gap(struct ids *ids, struct id_gap gap)
 	return true;
 }
 
-static void merge_oldest(struct ids *ids)
+/* Gives up the fewest numbers, so that a crash loop does not cost the outcomes of the
+ * long run before it. */
+static void merge_nearest(struct ids *ids)
 {
-	ids->gaps[0].to = ids->gaps[1].to;
+	struct id_gap *gaps = ids->gaps;
+	size_t best = 1;
+
+	for (size_t i = 2; i < ids->n_gaps; i++)
+		if (gaps[i].from - gaps[i - 1].to <
+		    gaps[best].from - gaps[best - 1].to)
+			best = i;
+	gaps[best - 1].to = gaps[best].to;
 	ids->n_gaps--;
-	memmove(&ids->gaps[1], &ids->gaps[2],
-		(ids->n_gaps - 1) * sizeof ids->gaps[0]);
+	memmove(&gaps[best], &gaps[best + 1],
+		(ids->n_gaps - best) * sizeof *gaps);
 }
 
-void ids_start(struct ids *ids, uint64_t known, uint64_t leap)
+void ids_start(struct ids *ids, uint64_t watermark, uint64_t leap)
 {
-	struct id_gap *last = ids->n_gaps ? &ids->gaps[ids->n_gaps - 1] : NULL;
-	uint64_t begun = last ? last->to : ids->first;
-	struct id_gap gap = { .from = known + 1 > begun ? known + 1 : begun,
+	struct id_gap gap = { .from = watermark > ids->first ? watermark
+							     : ids->first,
 			      .to = leap_from(ids->end, leap) };
 
-	REQUIRE(known < ids->end && ids->next == ids->end);
+	REQUIRE(watermark <= ids->end && ids->next == ids->end);
 	if (ids_new(ids) || gap.from == gap.to)
 		return;
-	if (last && last->to == gap.from) {
-		last->to = gap.to; /* that life gave nothing we know of */
-	} else {
-		if (ids->n_gaps == IDS_GAPS_MAX)
-			merge_oldest(ids);
-		ids->gaps[ids->n_gaps++] = gap;
+	ids->tail = (struct id_gap){ gap.from, ids->end };
+	if (ids->n_gaps > 0 && ids->gaps[ids->n_gaps - 1].to > gap.from)
+		ids->tail.from = ids->gaps[ids->n_gaps - 1].to;
+	/* Lives that stored no watermark become a part of it. */
+	while (ids->n_gaps > 0 && ids->gaps[ids->n_gaps - 1].to >= gap.from) {
+		ids->n_gaps--;
+		if (ids->gaps[ids->n_gaps].from < gap.from)
+			gap.from = ids->gaps[ids->n_gaps].from;
 	}
-	ids->next = ids->end = ids->asked = gap.to;
+	if (ids->n_gaps == IDS_GAPS_MAX)
+		merge_nearest(ids);
+	ids->gaps[ids->n_gaps++] = gap;
+	ids->watermark = ids->next = ids->end = ids->asked = gap.to;
 	ids->leapt = true;
 }
 

@@ -12,12 +12,17 @@
  *  - next … end - 1 may be used: the row that says `end` is durable.
  *  - One reservation at a time may be under way. It is made before the numbers
  *    run out: when half a block is left.
- *  - What a start leaps over is a gap. A store that was put back has never heard
- *    of the numbers that were given after the backup; they are in a gap, or
- *    beyond the end. So such a number is of another life: nothing is known of
- *    it, and nothing may be presumed.
+ *  - Of a number in a gap, or beyond the end, nothing may be presumed: a store that
+ *    was restored may not have heard that its transaction committed.
+ *  - The watermark is the lowest number of a transaction that has begun and has no
+ *    row yet, or else the next number. Each transaction below it has a row or has
+ *    ended, in this store and in every copy that holds that watermark. The highest
+ *    stored number would not do: a transaction gets its row with its first branch,
+ *    which may come after the rows of later transactions.
+ *  - Each start makes a gap from the stored watermark up to its own first number.
+ *    A store without a watermark, as version 0.2.0 leaves it, is one gap.
  *  - The gaps are stored with the first block of a life. There are at most
- *    IDS_GAPS_MAX: then the two oldest become one, and what was given between
+ *    IDS_GAPS_MAX: then the two nearest become one, and what was given between
  *    them counts as unknown, too.
  *  - The first number that a store ever gives is drawn at random and stored
  *    with the first block: so numbers of a former store are told from its own.
@@ -43,6 +48,10 @@ struct ids {
 	uint64_t block;
 	struct id_gap gaps[IDS_GAPS_MAX]; /* by number */
 	size_t n_gaps;
+	/* The part of the last gap that the store had reserved: an ordinary crash
+	 * loses transactions only there. */
+	struct id_gap tail;
+	uint64_t watermark; /* at most the true one; where its search begins */
 	bool leapt; /* the last gap has not been sent to the store yet */
 };
 
@@ -55,6 +64,7 @@ static inline void ids_init(struct ids *ids, uint64_t first, uint64_t end,
 			     .next = end,
 			     .end = end,
 			     .asked = end,
+			     .watermark = end,
 			     .block = block };
 }
 
@@ -62,18 +72,22 @@ static inline void ids_init(struct ids *ids, uint64_t first, uint64_t end,
 bool ids_add_gap(struct ids *ids, struct id_gap gap);
 
 /*
- * A start, before any number is given. `known`: the last number of which the
- * store can have heard; what it gave above it may have been used, and what
- * became of that is not known. `leap` is random; 0: don't leap.
+ * A start, before any number is given. `watermark`: the highest stored one, at most
+ * the end; 0: there is none. `leap` is random; 0: don't leap.
  */
-void ids_start(struct ids *ids, uint64_t known, uint64_t leap);
+void ids_start(struct ids *ids, uint64_t watermark, uint64_t leap);
 
 /* After ids_start(): all earlier numbers become one gap. */
 void ids_forget(struct ids *ids);
 
-/* May the number have been given, in this life or before a restart? False: it
- * is of another life. */
+/* Would the store have heard if a transaction with this number had committed? False:
+ * it is in a gap, or none of this store's. */
 bool ids_gave(const struct ids *ids, uint64_t number);
+
+static inline bool ids_in_tail(const struct ids *ids, uint64_t number)
+{
+	return number >= ids->tail.from && number < ids->tail.to;
+}
 
 /* A row may have it, even if ids_gave() has forgotten. */
 static inline bool ids_within(const struct ids *ids, uint64_t number)

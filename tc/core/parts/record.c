@@ -26,6 +26,7 @@ enum gtx_tag {
 	GTX_ENGINE = 26,
 	GTX_WAY = 27,
 	GTX_GENERATED = 28,
+	GTX_WATERMARK = 29,
 };
 
 enum branch_tag {
@@ -70,6 +71,7 @@ enum tombstone_tag {
 	TOMB_REQUEST_KEY = 8,
 	TOMB_CONTENT = 9,
 	TOMB_GENERATED = 10,
+	TOMB_WATERMARK = 11,
 };
 
 enum saga_tag {
@@ -152,6 +154,7 @@ static const struct member of_gtx[] = {
 	[GTX_ENGINE] = { TEXT, AT(engine), 0 },
 	[GTX_GENERATED] = { FLAG, AT(generated_key), 1 },
 	[GTX_WAY] = { CHOICE, AT(way), GTX_STATUSES - 1 },
+	[GTX_WATERMARK] = { NUMBER, AT(watermark), INT64_MAX },
 };
 #undef AT
 
@@ -194,6 +197,7 @@ static const struct member of_tombstone[] = {
 	[TOMB_REQUEST_NAME] = { TEXT, AT(request_name), 0 },
 	[TOMB_REQUEST_KEY] = { TEXT, AT(request_key), 0 },
 	[TOMB_CONTENT] = { NUMBER, AT(content), UINT64_MAX },
+	[TOMB_WATERMARK] = { NUMBER, AT(watermark), INT64_MAX },
 	[TOMB_GENERATED] = { FLAG, AT(generated_key), 1 },
 };
 #undef AT

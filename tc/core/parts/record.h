@@ -52,6 +52,7 @@ struct gtx_record {
 	struct bytes
 		engine; /* of a saga (tc/core/sagas/engine.h): who has it, … */
 	enum gtx_status way; /* … and where it was sent */
+	uint64_t watermark;  /* when it was written (ids.h); 0: not known */
 };
 
 struct branch_record {
@@ -100,6 +101,7 @@ struct tombstone_record {
 	bool generated_key; /* by libtreaty, not by the caller */
 	enum end_mark mark;
 	struct bytes answers; /* to steps of a saga (tc/saga/saga.h) */
+	uint64_t watermark;   /* when it was written (ids.h); 0: not known */
 };
 
 struct saga_record {

@@ -54,7 +54,7 @@ static enum tomb_line line_of(const struct tomb *tomb)
 
 	if (tomb->leaving)
 		return TOMBS_LEAVING;
-	return kept ? TOMBS_KEYED : TOMBS_PLAIN;
+	return kept ? TOMBS_KEYED : tomb->in_gap ? TOMBS_IN_GAP : TOMBS_PLAIN;
 }
 
 void tombs_add(struct tombs *t, struct tomb *tomb)
@@ -75,6 +75,26 @@ void tombs_remove(struct tombs *t, struct tomb *tomb)
 	map_remove(&t->by_number, &tomb->by_number);
 	mem_free(t->mem, (void *)(uintptr_t)tomb->answers.data);
 	mem_free(t->mem, tomb);
+}
+
+bool tomb_is_in_gap(const struct tomb *tomb, const struct ids *ids)
+{
+	return tomb->status != GTX_COMMITTED && !ids_gave(ids, tomb->number);
+}
+
+void tombs_note_gaps(struct tombs *t, const struct ids *ids)
+{
+	LIST_EACH(node, &t->by_age[TOMBS_PLAIN]) {
+		struct tomb *tomb = CONTAINER_OF(node, struct tomb, by_age);
+
+		if (!tomb_is_in_gap(tomb, ids))
+			continue;
+		tomb->in_gap = true;
+		list_remove(node);
+		list_append(&t->by_age[TOMBS_IN_GAP], node);
+		t->n[TOMBS_PLAIN]--;
+		t->n[TOMBS_IN_GAP]++;
+	}
 }
 
 static struct tomb *find_surplus(const struct tombs *t, size_t max,

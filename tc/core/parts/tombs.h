@@ -8,11 +8,14 @@
  * must not push out what keeps a saga from being run twice, or what a participant
  * that nobody waited for has to be told when it comes back.
  *
+ * So do rollbacks whose number is in a gap (ids.h). Once such a tombstone is gone the
+ * answer is "unknown", and an XA branch that is prepared late needs an operator.
+ *
  * A hundred thousand can have had their time at once, as after a lowered limit.
  * They go in portions, so that nobody waits for them: some at a time, and one
  * for each new one.
  *
- * An evicted one stays in a third line, and is still found, until the store has what
+ * An evicted one stays in a last line, and is still found, until the store has what
  * replaces it (tc/core/recall.h).
  *
  * Pure. One owner at a time.
@@ -21,6 +24,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/status.h"
+#include "tc/core/parts/ids.h"
 #include "tc/core/parts/names.h"
 
 struct saga_key;
@@ -42,12 +46,19 @@ struct tomb {
 	bool generated_key; /* request_key_is_generated() */
 	bool leaving;       /* evicted: its row is deleted */
 	uint64_t rows_seq;  /* of its end; when leaving, of its eviction */
+	bool in_gap;        /* tomb_is_in_gap() */
 	struct tomb_keys keys;
 	struct bytes answers; /* of a saga (saga_answers()), or empty; owned */
 	uint64_t expires_ms;
 };
 
-enum tomb_line { TOMBS_PLAIN, TOMBS_KEYED, TOMBS_LEAVING, TOMB_LINES };
+enum tomb_line {
+	TOMBS_PLAIN,
+	TOMBS_KEYED,
+	TOMBS_IN_GAP,
+	TOMBS_LEAVING,
+	TOMB_LINES
+};
 
 struct tombs {
 	const struct mem *mem;
@@ -69,6 +80,10 @@ struct tomb *tombs_find(const struct tombs *t, uint64_t number);
 /* Take it over; allocated from the same memory. */
 void tombs_add(struct tombs *t, struct tomb *tomb);
 void tombs_remove(struct tombs *t, struct tomb *tomb); /* and free */
+/* Is it a rollback that could not be presumed without it? */
+bool tomb_is_in_gap(const struct tomb *tomb, const struct ids *ids);
+/* After a start, when the gaps are known: moves those to their line. */
+void tombs_note_gaps(struct tombs *t, const struct ids *ids);
 /* One that is more than `max` of its line, or whose time is over, to be removed
  * now; or NULL. */
 struct tomb *tombs_surplus(struct tombs *t, size_t max, uint64_t now_ms);

@@ -30,7 +30,7 @@ static const struct {
 	[PROBLEM_DEADLOCK] = { 409, "deadlock", "Deadlock detected" },
 	[PROBLEM_LOCK_TIMEOUT] = { 409, "lock_timeout", "Lock wait timed out" },
 	[PROBLEM_OTHER_LIFE] = { 410, "other_life",
-				 "Transaction from an earlier store" },
+				 "Unrecorded transaction from an earlier start" },
 	[PROBLEM_LENGTH_REQUIRED] = { 411, "length_required",
 				      "Length required" },
 	[PROBLEM_TOO_LARGE] = { 413, "too_large", "Request body too large" },

@@ -464,6 +464,12 @@ void view_unfinished(struct json *j, const char *key,
 		     const struct core_census *census)
 {
 	json_object(j, key);
+	view_census(j, census);
+	json_end(j);
+}
+
+void view_census(struct json *j, const struct core_census *census)
+{
 	put_statuses(j, census);
 	json_array(j, "ages");
 	for (size_t i = 0; i < CENSUS_AGES; i++) {
@@ -479,5 +485,4 @@ void view_unfinished(struct json *j, const char *key,
 	json_number(j, "oldest_decided_ms", census->oldest_decided_ms);
 	json_number(j, "late", census->late);
 	json_number(j, "oldest_late_ms", census->oldest_late_ms);
-	json_end(j);
 }

@@ -52,6 +52,8 @@ void view_caller_stats(struct json *j, const char *key,
 /* What /api/v1/unfinished answers, as a member or as the whole. */
 void view_unfinished(struct json *j, const char *key,
 		     const struct core_census *census);
+/* Its members, into an open object. */
+void view_census(struct json *j, const struct core_census *census);
 
 /* "2026-11-21T12:34:56.789Z" */
 void view_instant(struct buf *out, uint64_t wall_ms);

@@ -111,6 +111,7 @@ struct metrics_facts {
 	struct core_stats core;
 	struct core_census census;
 	struct hold_view hold;
+	size_t orphaned; /* core_orphaned() */
 	struct store_stats store;
 	struct door_stats doors[DOORS];
 	struct otlp_stats otlp;

@@ -42,9 +42,9 @@ struct remote_kind {
 	int (*status)(struct remote_link *l, struct remote_status *out);
 	/* As store_group_copies(). */
 	int (*copies)(struct remote_link *l, enum group_copies *out);
-	/* Called once in each load: a number that identifies the database server or
-	 * cluster. Logs server settings that may lose commits. */
-	int (*identity)(struct remote_link *l, uint64_t *out);
+	/* Optional; called once in each load. Logs server settings that may lose
+	 * commits. */
+	void (*check_settings)(struct remote_link *l);
 };
 
 /* Finds the dialect of a URL. E_INVALID: unknown; E_UNSUPPORTED: not in this build;

@@ -350,18 +350,6 @@ static int check_still_ours(struct store_remote *s,
 	return rc;
 }
 
-/* The store's place changes when a backup is restored: either into another database
- * cluster, or with an operator accepting the loss. */
-static void find_place(struct store_remote *s, uint64_t mark)
-{
-	uint64_t number = 0;
-
-	(void)s->place.kind->identity(&s->reader.link, &number);
-	if (s->options.lost)
-		number ^= mark;
-	s->base.place = number ? number : 1;
-}
-
 /* With asynchronous replication a failover can lose acknowledged batches. */
 static void warn_if_asynchronous(struct store_remote *s)
 {
@@ -408,10 +396,10 @@ int remote_store_load(struct store *base,
 		rc = no_thread(s);
 	if (rc == OK)
 		rc = load_batches(s, checkpointed, state.batch);
-	if (rc == OK) {
-		find_place(s, state.mark);
+	if (rc == OK && s->place.kind->check_settings)
+		s->place.kind->check_settings(&s->reader.link);
+	if (rc == OK)
 		warn_if_asynchronous(s);
-	}
 	if (rc == OK && store_worker_start(&s->reader.worker) != OK)
 		rc = no_thread(s);
 	if (rc == OK)

@@ -18,7 +18,6 @@ struct store_remote_options {
 	/* From store_group_take(). 0: the load itself takes over from the current
 	 * leader. */
 	uint64_t epoch;
-	bool lost;        /* an operator accepted the loss of batches */
 	const char *node; /* this node's name; copied */
 	/* The same on all nodes; "": accept the stored name. Copied. */
 	const char *coordinator;

@@ -279,8 +279,7 @@ static bool one(struct world *w, uint64_t *random)
 		treatyd_kill(&w->d);
 		start_daemon(w);
 	}
-	if (rc != TREATY_OK && rc != TREATY_E_ROLLED_BACK &&
-	    rc != TREATY_E_NOTFOUND)
+	if (rc != TREATY_OK && rc != TREATY_E_ROLLED_BACK)
 		fail_msg("%s", treaty_last_error());
 	OKAY(treaty_release(tx));
 	return rc == TREATY_OK;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 
 #include <cmocka.h>
 
@@ -636,6 +637,77 @@ static void test_a_replaced_store_leaves_prepared_branches_to_people(
 	xa_release(w);
 }
 
+static bool http_says(const struct xa_world *w, const char *request,
+		      const char *text)
+{
+	char *answer = live_http(&w->d, request, NULL);
+	bool says = answer && strstr(answer, text);
+
+	free(answer);
+	return says;
+}
+
+static void until_http_says(const struct xa_world *w, const char *request,
+			    const char *text)
+{
+	const uint64_t end = live_now_ms() + PATIENCE_MS;
+
+	while (!http_says(w, request, text)) {
+		if (live_now_ms() > end)
+			fail_msg("%s never said %s", request, text);
+		live_nap(20);
+	}
+}
+
+/* Overwrites the files in place, so that device and inode stay, as with a snapshot. */
+static void copy_files(const struct xa_world *w, const char *from,
+		       const char *to)
+{
+	char line[300];
+
+	live_print(line, sizeof line,
+		   "cd '%s' && mkdir -p %s && cp -p %s/treaty.db* %s", w->d.dir,
+		   to, from, to);
+	assert_int_equal(system(line), 0);
+}
+
+/* The transaction begins before the snapshot's last write, and gets its row after it. */
+static void test_a_rolled_back_snapshot_leaves_a_prepared_branch_listed(
+	void **state)
+{
+	struct xa_world *w = *state;
+	char request[200], *later;
+	int stopped;
+
+	OKAY(treaty_begin(w->t, "xa", 60000, &w->tx));
+	later = live_http(
+		&w->d, "POST /api/v1/sagas",
+		"{\"definition\":{\"Name\":\"n\",\"StartState\":\"s\",\"States\":{\"s\":{\"Type\":\"Succeed\"}}},\"wait_ms\":10000}");
+	assert_has(later, "Committed");
+	free(later);
+	treatyd_signal(&w->d, SIGSTOP);
+	assert_int_equal(waitpid(w->d.pid, &stopped, WUNTRACED), w->d.pid);
+	copy_files(w, "data", "snapshot");
+	treatyd_signal(&w->d, SIGCONT);
+	OKAY(treaty_xa_start(w->xa));
+	xa_work(w, "UPDATE t SET v = 5 WHERE id = 1");
+	OKAY(treaty_xa_end(w->xa));
+	treatyd_kill(&w->d);
+	copy_files(w, "snapshot", "data");
+	assert_true(treatyd_start(&w->d, NULL, NULL));
+	until_http_says(w, "GET /api/v1/unfinished", treaty_xid(w->tx));
+	assert_true(
+		http_says(w, "GET /metrics", "\ntreaty_orphaned_branches 1\n"));
+	live_print(request, sizeof request, "GET /api/v1/transactions/%s",
+		   treaty_xid(w->tx));
+	assert_true(http_says(w, request, "\"other_life\""));
+	assert_int_equal(treaty_rollback(w->tx, NULL), TREATY_E_UNKNOWN);
+	assert_int_equal(xa_listed(w), 1);
+	xa_release(w);
+	xa_by_hand(w, true);
+	until_http_says(w, "GET /metrics", "\ntreaty_orphaned_branches 0\n");
+}
+
 static void test_a_timeout_while_the_program_works_makes_it_vote_no(
 	void **state)
 {
@@ -682,6 +754,7 @@ int main(void)
 		XA_OPEN(test_P15_an_orphan_backend_that_prepares_is_found),
 		XA_OPEN(test_recovery_leaves_what_is_not_ours_or_not_decided),
 		XA_OPEN(test_a_replaced_store_leaves_prepared_branches_to_people),
+		XA_OPEN(test_a_rolled_back_snapshot_leaves_a_prepared_branch_listed),
 		XA_PREPARED(
 			test_an_agent_killed_before_the_decision_leaves_nothing),
 		XA_PREPARED(

@@ -138,7 +138,7 @@ def finished(shop):
     total = commits = 0
     for xid, amount in shop.xids.items():
         status, answer = ask("%s/%s" % (shop.api, xid))
-        if status == 404:
+        if status in (404, 410):  # lost in a restart before its first branch
             continue
         if answer["status"] == "Committed":
             total += amount

@@ -206,6 +206,11 @@ void load_connect(struct load *l)
 
 /* ---- judging ---- */
 
+static bool unrecorded(const struct msg *reply)
+{
+	return reply->err == -E_NOTFOUND || reply->err == -E_UNKNOWN;
+}
+
 static bool finished(uint64_t status)
 {
 	return gtx_status_finished((int)status);
@@ -243,7 +248,7 @@ static void decide_lost(struct load *l, struct gtx *g)
 	if (g->stage != LOST || g->xid[0] == '\0')
 		return;
 	r = ask(l, g, MSG_ROLLBACK);
-	if (r.err == -E_NOTFOUND) /* begin was never stored: fine if alone */
+	if (unrecorded(&r)) /* begin was never stored: fine if alone */
 		assert_int_equal(n_registered(g), 0);
 	else
 		assert_true(r.err == 0 || r.err == -E_STATE);
@@ -257,12 +262,12 @@ static void await_end(struct load *l, struct gtx *g)
 
 	do {
 		r = ask(l, g, MSG_STATUS);
-		if (r.err == -E_NOTFOUND || finished(r.status))
+		if (unrecorded(&r) || finished(r.status))
 			break;
 		assert_true(live_now_ms() < end);
 		(void)hear(l, 5);
 	} while (true);
-	if (r.err == -E_NOTFOUND) {
+	if (unrecorded(&r)) {
 		/* Empty ones need no row; everything else must be known. */
 		assert_int_equal(n_registered(g), 0);
 		g->final = g->commit ? GTX_COMMITTED : GTX_ROLLBACKED;

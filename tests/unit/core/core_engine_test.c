@@ -342,10 +342,13 @@ static void keep_branch(void *ctx, struct branch_view v)
 
 static enum branch_status step_status(struct desk *d, uint64_t step)
 {
-	const uint64_t number = d->rows[d->n_rows - 1].gtx;
 	struct branch_view b = { .id = step };
+	uint64_t number = 0;
 	struct gtx_view g;
 
+	for (size_t i = 0; i < d->n_rows; i++)
+		if (d->rows[i].table == ROW_GTX)
+			number = d->rows[i].gtx;
 	assert_int_equal(
 		core_show(d->core, number, d->now_ms, &g, keep_branch, &b), OK);
 	return b.status;

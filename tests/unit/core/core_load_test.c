@@ -198,13 +198,14 @@ static void test_damaged_rows_stop_the_start(void **state)
 static void test_a_store_without_a_first_number_began_with_one(void **state)
 {
 	struct start *s = *state;
+	uint64_t first, skipped;
 
 	assert_int_equal(load_ids(s, 100), OK);
 	assert_int_equal(load_gtx(s, 1, GTX_BEGIN), OK);
 	assert_int_equal(ready(s), OK);
-	assert_true(core_gave(s->core, 1));
-	assert_true(core_gave(s->core, 99));
-	assert_false(core_gave(s->core, 100));
+	core_numbers(s->core, &first, &skipped);
+	assert_int_equal(first, 100);
+	assert_int_equal(skipped, 99); /* it has no watermark either */
 }
 
 static void test_what_was_there_before_the_first_number_stops_the_start(

@@ -180,7 +180,7 @@ static void test_no_promise_leaves_before_it_is_durable(void **state)
 	assert_int_equal(d->n_commands, 1);
 }
 
-static void test_what_was_never_stored_was_never_begun(void **state)
+static void test_what_was_never_stored_is_unknown(void **state)
 {
 	struct desk *d = *state;
 	struct bytes xid = desk_begin(d), other;
@@ -189,7 +189,7 @@ static void test_what_was_never_stored_was_never_begun(void **state)
 	assert_int_equal(
 		answer(d, (struct request){ .type = RQ_COMMIT, .xid = xid })
 			->err,
-		E_NOTFOUND);
+		E_UNKNOWN);
 	other = desk_begin(d); /* and its number is not given again */
 	assert_false(bytes_equal(other, xid));
 }
@@ -703,7 +703,7 @@ static void test_numbers_of_another_life_are_not_presumed_rolled_back(
 						 .xid = BYTES("tc:1:"
 							      "7000000099") })
 				->err,
-			E_NOTFOUND);
+			life ? E_UNKNOWN : E_NOTFOUND);
 		/* A restart goes on, whatever is drawn then. */
 		d->config.first_id = 9000000001;
 		assert_int_equal(desk_crash(d), OK);
@@ -845,7 +845,7 @@ int main(void)
 		T(test_a_database_of_two_kinds_of_services_is_one_stack),
 		T(test_n_branches_force_n_plus_one_steps_and_none_forces_none),
 		T(test_no_promise_leaves_before_it_is_durable),
-		T(test_what_was_never_stored_was_never_begun),
+		T(test_what_was_never_stored_is_unknown),
 		T(test_a_repeated_end_hears_the_truth),
 		T(test_a_branch_is_the_same_after_a_restart),
 		T(test_a_branch_comes_only_in_begin),

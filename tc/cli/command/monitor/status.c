@@ -150,6 +150,34 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 	buf_put_char(&c->out, '\n');
 }
 
+static void print_orphaned(struct cli *c, const cJSON *branches)
+{
+	static const char *const heads[] = { "XID", "BRANCH", "RESOURCE",
+					     "LISTED FOR" };
+	int n = cJSON_GetArraySize(branches);
+	const cJSON *b;
+	struct table t;
+
+	if (n == 0)
+		return;
+	paint(c, PAINT_RED);
+	buf_printf(
+		&c->out,
+		"%d orphaned XA %s an operator: prepared, and the outcome is unknown",
+		n, n == 1 ? "branch needs" : "branches need");
+	paint(c, PAINT_PLAIN);
+	buf_put_text(&c->out, "\n\n");
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(b, branches)
+	{
+		table_cell(&t, json_string(b, "xid"));
+		table_cell(&t, json_string(b, "branch"));
+		table_cell(&t, json_string(b, "resource"));
+		table_span(&t, json_count(b, "age_ms"));
+	}
+	table_print(&t);
+}
+
 /* What is open, and how much of it waits for an operator. */
 static int print_unfinished(struct cli *c)
 {
@@ -176,6 +204,7 @@ static int print_unfinished(struct cli *c)
 		paint(c, PAINT_PLAIN);
 		buf_put_char(&c->out, '\n');
 		print_late(c, a.json);
+		print_orphaned(c, json_member(a.json, "orphaned_branches"));
 	}
 	answer_free(&a);
 	return rc;

@@ -260,6 +260,8 @@ static int part(struct watch *w, struct cli *turn, struct known *k)
 		say(turn, bytes_of(k->xid),
 		    json_flag(a.json, "finished") ? "completed: " : "is now ",
 		    a.json);
+	if (a.status == 410) /* it had no branch, and a restart lost it */
+		rc = EXIT_NOT_FOUND;
 	answer_free(&a);
 	w->lost = rc != EXIT_OK && rc != EXIT_NOT_FOUND; /* asked again */
 	if (w->lost)

@@ -77,7 +77,7 @@ const RULES: Rule[] = [
 	[/^the store is not responding, so leadership cannot be transferred/, '存储没有响应，无法切换主节点；未执行任何操作'],
 	[/^the store has not confirmed the change in time/, '存储未及时确认；再次操作前请先检查是否已执行'],
 	[/^the request was applied, but treatyd ran out of memory/, '已执行，但内存不足，无法给出响应；请查看当前状态'],
-	[/^transaction (\S+) is from another incarnation of this coordinator/, (xid) => `事务 ${xid} 属于协调器更换存储之前，已无从得知，请人工判断`],
+	[/^the outcome of transaction (\S+) is unknown: it is not recorded/, (xid) => `事务 ${xid} 的结果未知：没有它的记录，且它开始于 treatyd 重启或存储被替换、恢复之前`],
 	[/^the store is not responding, or has failed/, '存储没有响应，或已出错且 treatyd 即将退出；恢复后请检查操作是否已执行'],
 	// what went wrong
 	[/^rows were changed from outside since the branch committed/, '分支提交后，数据行被外部修改；未覆盖任何数据，等待处理'],

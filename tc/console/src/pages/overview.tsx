@@ -304,18 +304,45 @@ function Silent() {
 	);
 }
 
+/* Prepared XA branches whose outcome is unknown. Their xids have no page to link to. */
+function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
+	if (!list?.length) return null;
+	return (
+		<section aria-labelledby="orphaned">
+			<h2 id="orphaned">{t('orphaned.title')}</h2>
+			<p>{t('orphaned.why')}</p>
+			<Table
+				label={t('orphaned.title')}
+				heads={[t('transaction'), t('branch'), t('resource'), right(t('orphaned.for'))]}
+			>
+				{list.map((b) => (
+					<tr key={`${b.xid} ${b.branch}`} class="hung">
+						<td class="mono">{b.xid}</td>
+						<td class="mono">{b.branch}</td>
+						<td class="mono">{b.resource}</td>
+						<td class="right">
+							<Span ms={b.age_ms} />
+						</td>
+					</tr>
+				))}
+			</Table>
+		</section>
+	);
+}
+
 export function Overview() {
 	const stats = useLive<Stats>('stats', { on: ['overview'], every: 2000, quiet: 4000 });
 	const unfinished = useLive<Unfinished>('unfinished', { on: ['overview'], quiet: 10_000 });
 	return (
 		<Page title={t('menu.overview')} aside={stats.data && <About stats={stats.data} />}>
 			<Shown live={stats}>{(s) => <Tiles stats={s} unfinished={unfinished.data} />}</Shown>
+			<Orphaned list={unfinished.data?.orphaned_branches} />
 			{!!unfinished.data?.late && (
 				<List id="late" title={t('late.title')} query={{ late: '1' }} none={t('late.none')} />
 			)}
 			<List
 				id="hung" title={t('hung.title')} query={{ hung: '1' }} none={t('hung.none')}
-				good={unfinished.data && !unfinished.data.late}
+				good={unfinished.data && !unfinished.data.late && !unfinished.data.orphaned_branches?.length}
 			/>
 			<Silent />
 			<Charts />

@@ -107,6 +107,25 @@ enum http_verdict http_trend(const struct http_api *api, struct http_call *call,
 	return HTTP_ANSWERED;
 }
 
+struct orphaned_list {
+	struct json *j;
+	const struct door_port *port;
+};
+
+static void put_orphaned(void *ctx, struct orphaned_view v)
+{
+	const struct orphaned_list *list = ctx;
+	uint64_t wall_ms = list->port->wall_ms(list->port->ctx);
+
+	json_object(list->j, NULL);
+	view_xid(list->j, "xid", list->port->coordinator, v.gtx);
+	json_id(list->j, "branch", v.branch);
+	json_text(list->j, "resource", v.resource);
+	json_number(list->j, "age_ms",
+		    wall_ms > v.since_wall_ms ? wall_ms - v.since_wall_ms : 0);
+	json_end(list->j);
+}
+
 enum http_verdict http_unfinished(const struct http_api *api,
 				  struct http_call *call,
 				  struct http_answer *answer,
@@ -114,11 +133,18 @@ enum http_verdict http_unfinished(const struct http_api *api,
 {
 	const struct door_port *port = api->port;
 	struct json j = http_answer_json(answer, 200);
+	struct orphaned_list list = { &j, port };
 	struct core_census census;
 
 	(void)call;
 	(void)request;
 	core_census(port->core(port->ctx), port->wall_ms(port->ctx), &census);
-	view_unfinished(&j, NULL, &census);
+	json_object(&j, NULL);
+	view_census(&j, &census);
+	json_array(&j, "orphaned_branches");
+	(void)core_orphaned(port->core(port->ctx), port->now_ms(port->ctx),
+			    put_orphaned, &list);
+	json_end(&j);
+	json_end(&j);
 	return HTTP_ANSWERED;
 }

@@ -223,11 +223,12 @@ static void say_unknown(const struct http_api *api,
 			"also accepted",
 			SHORT(text), SHORT(port->coordinator));
 	else
-		http_problem(answer, PROBLEM_OTHER_LIFE,
-			     "transaction %.*s is from another incarnation of "
-			     "this coordinator, whose store has since been "
-			     "replaced or restored; its outcome is unknown",
-			     SHORT(call->xid));
+		http_problem(
+			answer, PROBLEM_OTHER_LIFE,
+			"the outcome of transaction %.*s is unknown: it is "
+			"not recorded, and began before treatyd restarted "
+			"or its store was replaced or restored",
+			SHORT(call->xid));
 }
 
 /* Everything but the history, as long as it is of the right kind. */

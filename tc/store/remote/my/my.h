@@ -86,6 +86,6 @@ int my_make_tables(struct remote_link *l);
 int my_end_sessions(struct remote_link *l, uint64_t epoch);
 int my_status(struct remote_link *l, struct remote_status *out);
 int my_copies(struct remote_link *l, enum group_copies *out);
-int my_identity(struct remote_link *l, uint64_t *out);
+void my_check_settings(struct remote_link *l);
 
 #endif

@@ -1,8 +1,7 @@
-/* Creates the tables, and queries the server about sessions, replicas and identity. */
+/* Creates the tables, and queries the server about sessions, replicas and settings. */
 #include "tc/store/remote/my/my.h"
 #include "tc/store/remote/remote_group.h"
 
-#include "base/hash.h"
 #include "base/log.h"
 
 /* tc/store/README.md describes the tables. Two columns exist only here: leader_at names
@@ -200,36 +199,21 @@ static void warn_if_not_durable(const struct remote_link *l,
 			 LOG_S("store", l->place->name), LOG_S("set", set));
 }
 
-/* A Galera cluster's own, MariaDB's server_uid (of 10.6.11 on), or MySQL's
- * server_uuid. */
-static struct bytes identity_of(const struct remote_result *status,
-				const struct remote_result *settings)
-{
-	struct bytes id = my_shown(status, "wsrep_cluster_state_uuid");
-
-	if (id.len == 0)
-		id = my_shown(settings, "server_uid");
-	return id.len > 0 ? id : my_shown(settings, "server_uuid");
-}
-
-int my_identity(struct remote_link *l, uint64_t *out)
+void my_check_settings(struct remote_link *l)
 {
 	struct remote_statement s[] = {
-		{ .sql = "SHOW GLOBAL STATUS WHERE Variable_name IN "
-			 "('wsrep_cluster_state_uuid', 'wsrep_cluster_size')" },
+		{ .sql = "SHOW GLOBAL STATUS WHERE Variable_name = "
+			 "'wsrep_cluster_size'" },
 		{ .sql = "SHOW GLOBAL VARIABLES WHERE Variable_name IN "
-			 "('server_uid', 'server_uuid', 'log_bin', "
-			 "'sync_binlog', 'innodb_flush_log_at_trx_commit')" },
+			 "('log_bin', 'sync_binlog', "
+			 "'innodb_flush_log_at_trx_commit')" },
 	};
-	int rc =
-		remote_link_run(l, "identifying the database", s, ARRAY_LEN(s));
 
-	if (rc == OK) {
-		*out = hash_bytes(0, identity_of(&s[0].result, &s[1].result));
+	if (remote_link_run(l, "checking its settings", s, ARRAY_LEN(s)) ==
+	    OK) {
 		warn_if_not_durable(l, &s[0].result, &s[1].result);
 		if (myreplica_warn(l) != OK)
 			remote_link_close(l);
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
-	return rc;
 }

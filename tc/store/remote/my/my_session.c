@@ -261,5 +261,5 @@ const struct remote_kind my_kind = {
 	.end_sessions = my_end_sessions,
 	.status = my_status,
 	.copies = my_copies,
-	.identity = my_identity,
+	.check_settings = my_check_settings,
 };

@@ -12,6 +12,5 @@ int pg_make_tables(struct remote_link *l);
 int pg_end_sessions(struct remote_link *l, uint64_t epoch);
 int pg_status(struct remote_link *l, struct remote_status *out);
 int pg_copies(struct remote_link *l, enum group_copies *out);
-int pg_identity(struct remote_link *l, uint64_t *out);
 
 #endif

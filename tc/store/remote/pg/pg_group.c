@@ -1,4 +1,4 @@
-/* Queries about PostgreSQL itself: sessions, replicas and identity. */
+/* Queries about PostgreSQL itself: sessions and replicas. */
 #include "tc/store/remote/pg/pg.h"
 
 /* Ends the sessions that hold an uncommitted change of a fence row; the pid in the row
@@ -66,19 +66,6 @@ int pg_copies(struct remote_link *l, enum group_copies *out)
 		*out = remote_number(&s.result, 0, 0)   ? COPIES_AT_ONCE
 		       : remote_number(&s.result, 0, 1) ? COPIES_LATER
 							: COPIES_NONE;
-	remote_statements_clear(&s, 1);
-	return rc;
-}
-
-int pg_identity(struct remote_link *l, uint64_t *out)
-{
-	struct remote_statement s = {
-		.sql = "SELECT system_identifier FROM pg_control_system()"
-	};
-	int rc = remote_link_run(l, "identifying the database", &s, 1);
-
-	if (rc == OK)
-		*out = remote_number(&s.result, 0, 0);
 	remote_statements_clear(&s, 1);
 	return rc;
 }

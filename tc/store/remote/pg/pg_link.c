@@ -433,5 +433,4 @@ const struct remote_kind pg_kind = {
 	.end_sessions = pg_end_sessions,
 	.status = pg_status,
 	.copies = pg_copies,
-	.identity = pg_identity,
 };

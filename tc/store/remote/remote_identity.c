@@ -20,12 +20,17 @@ static int select_identity(struct remote_link *l,
 		identity->state = (enum store_state)remote_number(r, 0, 2);
 		identity->moved_generation = remote_number(r, 0, 3);
 		store_location(identity->moved_to, remote_bytes(r, 0, 4));
-		digest->epoch = remote_number(r, 0, 5);
+		digest->mark = remote_number(r, 0, 5);
 		digest->batch = remote_number(r, 0, 6);
 		digest->sum = remote_number(r, 0, 7);
+		if (remote_number(r, 0, 8) == 0)
+			rc = remote_link_refuse(
+				l, E_CORRUPT, "reading its identity",
+				"the row of treaty_group or treaty_moved is missing",
+				"; restore a backup");
 	}
 	remote_statements_clear(&s, 1);
-	return OK;
+	return rc;
 }
 
 int remote_identity_read(struct remote_link *l, struct store_identity *identity,
@@ -133,22 +138,22 @@ int remote_identity_write(struct remote_link *l, uint64_t epoch, uint64_t mark,
 	return rc;
 }
 
-int remote_digest_write(struct remote_link *l, uint64_t mark,
+int remote_digest_write(struct remote_link *l, uint64_t epoch,
 			const struct remote_digest *digest)
 {
 	static const char doing[] = "writing the digest of its rows";
 	const struct remote_sql *sql = l->place->kind->sql;
-	struct remote_args epoch = { 0 }, args = { 0 };
+	struct remote_args fence = { 0 }, args = { 0 };
 	/* A takeover ends a frozen session only if it has locked a fence row. */
 	struct remote_statement s[] = {
-		{ .sql = sql->sweep, .args = &epoch },
+		{ .sql = sql->sweep, .args = &fence },
 		{ .sql = sql->digest_set, .args = &args },
 	};
 	int rc;
 
-	remote_args_number(&epoch, digest->epoch);
-	remote_args_number(&args, digest->epoch);
-	remote_args_number(&args, mark);
+	remote_args_number(&fence, epoch);
+	remote_args_number(&args, epoch);
+	remote_args_number(&args, digest->mark);
 	remote_args_number(&args, digest->batch);
 	remote_args_number(&args, digest->sum);
 	rc = remote_link_run(l, doing, s, ARRAY_LEN(s));

@@ -304,7 +304,7 @@ static int check_digest(struct loading *ld)
 {
 	const struct remote_digest *stored = &ld->stored, *found = &ld->found;
 
-	if (stored->epoch != found->epoch ||
+	if (stored->mark != found->mark ||
 	    (stored->sum == found->sum && stored->batch == found->batch))
 		return OK;
 	return store_refuse(
@@ -314,14 +314,14 @@ static int check_digest(struct loading *ld)
 }
 
 /* The checkpointer has not started, so its link is free. */
-static int renew_digest(struct loading *ld, uint64_t mark)
+static int renew_digest(struct loading *ld, uint64_t epoch)
 {
 	struct remote_link *link = &ld->s->checkpointer.link;
 	int rc;
 
-	if (ld->stored.epoch == ld->found.epoch)
+	if (ld->stored.mark == ld->found.mark)
 		return OK;
-	rc = remote_digest_write(link, mark, &ld->found);
+	rc = remote_digest_write(link, epoch, &ld->found);
 	return rc == OK ? OK : remote_store_refuse(ld->s, link, rc);
 }
 
@@ -389,7 +389,7 @@ int remote_store_load(struct store *base,
 		rc = enter(s, &state, &checkpointed);
 	if (rc == OK)
 		rc = load_identity(&ld);
-	ld.found.epoch = state.epoch;
+	ld.found.mark = state.mark;
 	ld.found.batch = checkpointed;
 	if (rc == OK && remote_writer_start(&s->writer, &s->place, s->stop_fd,
 					    &state) != OK)
@@ -411,7 +411,7 @@ int remote_store_load(struct store *base,
 	if (rc == OK || rc == E_CORRUPT)
 		rc = check_still_ours(s, &state, rc);
 	if (rc == OK)
-		rc = renew_digest(&ld, state.mark);
+		rc = renew_digest(&ld, state.epoch);
 	if (rc == OK && remote_checkpointer_start(&s->checkpointer, state.epoch,
 						  checkpointed) != OK)
 		rc = no_thread(s);
@@ -459,7 +459,7 @@ static int begin_snapshot(struct loading *ld, struct remote_state *state)
 	if (state->epoch == 0)
 		return store_refuse(&s->base, E_NOTFOUND,
 				    "%s: there is no store", s->place.name);
-	ld->found.epoch = state->epoch;
+	ld->found.mark = state->mark;
 	if (s->base.identity.id)
 		rc = load_identity(ld);
 	return rc == OK && keys == OK ? remote_load_keys(s) : rc;

@@ -37,7 +37,7 @@ struct remote_sql {
 	const char *
 		add_identity; /* Id, generation: inserts the row, if it is missing. */
 	/* Returns id, generation, state, moved_generation, moved_to (text), and the digest's
-	 * epoch, batch and sum. */
+	 * mark, batch and sum; then 0 if the row of treaty_group or treaty_moved is missing. */
 	const char *identity;
 	/* Epoch, mark, format, then the first five of those. */
 	const char *relabel;

@@ -130,7 +130,7 @@ def damage_rows(url):
     start(url)
     w.stop()
     change("INSERT INTO treaty_row SELECT * FROM good WHERE tab = 9")
-    sql(url, "UPDATE treaty_identity SET digest_epoch = 0")  # as the manual says
+    sql(url, "UPDATE treaty_identity SET digest_mark = 0")  # as the manual says
     start(url)
     w.stop()
 
@@ -139,7 +139,10 @@ def damage_rows(url):
     sql(url, "UPDATE treaty_group SET turn = turn - 1; DELETE FROM treaty_node; "
         "UPDATE treaty_moved SET turn = turn + 1000")
     refused("they are from different times", url)
-    sql(url, "UPDATE treaty_moved SET turn = turn - 1000")
+    sql(url, "UPDATE treaty_moved SET turn = turn - 1000; "
+        "CREATE TABLE moved AS SELECT * FROM treaty_moved; DELETE FROM treaty_moved")
+    refused("treaty_moved is missing", url)
+    sql(url, "INSERT INTO treaty_moved SELECT * FROM moved")
 
 
 # ---- a file without its journal: in the first run, and after a clean shutdown ----
@@ -227,8 +230,16 @@ w.stop()
 shutil.copy(before + "/treaty.db", home)
 refused("an outdated copy", offline=True)
 
-# A remote store of 0.2.0 has no identity, and gets one.
+# A dump of 0.2.0 is restored over all tables but treaty_identity, so the next epoch has the
+# number of the one whose digest is still there.
 other = os.path.join(w.folder, "other")
+sql(postgresql, "SET search_path = other; DELETE FROM treaty_epoch; DELETE FROM treaty_node; "
+    "UPDATE treaty_group SET epoch = 0; UPDATE treaty_identity SET digest = digest + 1")
+os.unlink(other + "/seen")
+start(postgresql + "?schema=other", other)
+w.stop()
+
+# A remote store of 0.2.0 has no identity, and gets one.
 sql(postgresql, "DROP TABLE other.treaty_identity")
 os.unlink(other + "/store-id")
 start(postgresql + "?schema=other", other)

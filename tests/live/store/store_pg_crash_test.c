@@ -300,6 +300,13 @@ static void test_a_store_that_went_backwards_is_refused(void **state)
 	live_print(sql, sizeof sql,
 		   "UPDATE %s.treaty_group SET turn = turn - 1", schema);
 	(void)sql_ask(servers.postgresql, sql);
+	/* The replica lacks that batch's checkpoint, too. */
+	live_print(
+		sql, sizeof sql,
+		"WITH m AS (UPDATE %s.treaty_moved SET turn = least(turn, %lld) RETURNING turn) "
+		"UPDATE %s.treaty_identity SET digest_turn = m.turn FROM m",
+		schema, (long long)batch - 1, schema);
+	(void)sql_ask(servers.postgresql, sql);
 	assert_false(treatyd_start(&l.d, FLAGS));
 	assert_int_equal(treatyd_wait(&l.d), 1);
 	live_print(flag, sizeof flag, "--store-accept-loss=%lld",

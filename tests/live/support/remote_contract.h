@@ -615,7 +615,7 @@ static inline void test_half_a_window_is_taken_over(void **state)
 			       put(ROW_GTX, 2, 0, "b"),
 			       put(ROW_GTX, 1, 0, "c"),
 			       { .type = FX_DELETE } };
-	struct remote_statement s[3] = { { .sql = NULL } };
+	struct remote_statement s[4] = { { .sql = NULL } };
 	struct remote_args args[3] = { 0 };
 	struct remote_column ids;
 	struct store_group *g = open_group(f);
@@ -640,19 +640,21 @@ static inline void test_half_a_window_is_taken_over(void **state)
 	remote_args_number(&args[0], view.batch);
 	remote_args_number(&args[0], 0);
 	remote_args_number(&args[0], view.batch - 1);
-	s[1].sql = p.kind->sql->gone;
+	s[1].sql = p.kind->sql->digest_subtract;
+	s[2].sql = p.kind->sql->gone;
 	remote_args_number(&args[1], ROW_GTX);
 	remote_column_init(&ids, &mem_heap, true);
 	remote_column_number(&ids, 2);
 	remote_args_column(&args[1], &ids);
-	s[2].sql = p.kind->sql->forget;
+	s[3].sql = p.kind->sql->forget;
 	remote_args_number(&args[2], view.batch - 1);
 	remote_args_number(&args[2], view.batch - 1);
-	for (int i = 0; i < 3; i++)
-		s[i].args = &args[i];
-	if (remote_link_run(&l, "moving a portion", s, 3) != OK)
+	s[0].args = &args[0];
+	s[1].args = s[2].args = &args[1];
+	s[3].args = &args[2];
+	if (remote_link_run(&l, "moving a portion", s, 4) != OK)
 		fail_msg("%s", remote_link_error(&l));
-	remote_statements_clear(s, 3);
+	remote_statements_clear(s, 4);
 	remote_column_fini(&ids);
 	remote_link_fini(&l);
 	remote_place_fini(&p);

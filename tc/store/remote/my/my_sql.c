@@ -70,7 +70,7 @@
 	"CREATE TABLE IF NOT EXISTS treaty_identity(one INT PRIMARY KEY, "        \
 	"id BIGINT NOT NULL, generation BIGINT NOT NULL, state BIGINT NOT NULL, " \
 	"moved_generation BIGINT NOT NULL, moved_to VARBINARY(1024) NOT NULL, "   \
-	"digest_epoch BIGINT NOT NULL, digest_turn BIGINT NOT NULL, "             \
+	"digest_mark BIGINT NOT NULL, digest_turn BIGINT NOT NULL, "              \
 	"digest DECIMAL(60) NOT NULL) ENGINE = InnoDB CHARACTER SET binary"
 
 #define RELABEL                                                                \
@@ -80,15 +80,15 @@
 	"WHERE g.epoch = $1 AND g.mark = $2"
 
 #define DIGEST_CARRY                                                           \
-	"UPDATE treaty_identity SET digest_epoch = $1 + 1 "                    \
-	"WHERE digest_epoch = $1 AND EXISTS(SELECT 1 FROM treaty_epoch "       \
+	"UPDATE treaty_identity SET digest_mark = $2 WHERE digest_mark = "     \
+	"COALESCE((SELECT mark FROM treaty_epoch WHERE epoch = $1), 0) "       \
+	"AND EXISTS(SELECT 1 FROM treaty_epoch "                               \
 	"WHERE epoch = $1 + 1 AND mark = $2)"
 
-/* It repeats the fence before it, which Galera may have lost. */
 #define DIGEST_SET                                                             \
-	"UPDATE treaty_identity SET digest_epoch = $1, digest_turn = $3, "     \
-	"digest = $4 WHERE EXISTS(SELECT 1 FROM treaty_epoch "                 \
-	"WHERE epoch = $1 AND mark = $2) AND digest_epoch < $1"
+	"UPDATE treaty_identity SET digest_mark = $2, "                        \
+	"digest_turn = $3, digest = $4 WHERE EXISTS(SELECT 1 "                 \
+	"FROM treaty_group WHERE epoch = $1 AND mark = $2)"
 
 #define DIGEST_SUBTRACT                                                        \
 	"UPDATE treaty_identity SET digest = digest - "                        \
@@ -228,7 +228,9 @@ const struct remote_sql my_sql = {
 	.add_identity = "INSERT IGNORE INTO treaty_identity "
 			"VALUES(1, $1, $2, 0, 0, '', 0, 0, 0)",
 	.identity = "SELECT id, generation, state, moved_generation, moved_to, "
-		    "digest_epoch, digest_turn, digest FROM treaty_identity",
+		    "digest_mark, digest_turn, digest, "
+		    "(SELECT COUNT(*) FROM treaty_group, treaty_moved) "
+		    "FROM treaty_identity",
 	.relabel = RELABEL,
 	.digest_carry = DIGEST_CARRY,
 	.digest_set = DIGEST_SET,

@@ -47,7 +47,7 @@
 	"one int PRIMARY KEY CHECK (one = 1), id int8 NOT NULL, "              \
 	"generation int8 NOT NULL, state int8 NOT NULL, "                      \
 	"moved_generation int8 NOT NULL, moved_to bytea NOT NULL, "            \
-	"digest_epoch int8 NOT NULL, digest_turn int8 NOT NULL, "              \
+	"digest_mark int8 NOT NULL, digest_turn int8 NOT NULL, "               \
 	"digest numeric NOT NULL)"
 
 #define ADD_IDENTITY                                                           \
@@ -56,8 +56,9 @@
 
 #define IDENTITY                                                               \
 	"SELECT id, generation, state, moved_generation, moved_to, "           \
-	"digest_epoch, digest_turn, "                                          \
-	"(mod(mod(digest, 2 * half) + 3 * half, 2 * half) - half)::int8 "      \
+	"digest_mark, digest_turn, "                                           \
+	"(mod(mod(digest, 2 * half) + 3 * half, 2 * half) - half)::int8, "     \
+	"(SELECT count(*) FROM treaty_group, treaty_moved) "                   \
 	"FROM treaty_identity, (SELECT 9223372036854775808 AS half) h"
 
 #define RELABEL                                                                \
@@ -67,15 +68,16 @@
 	"state = $6::int8, moved_generation = $7::int8, moved_to = $8::bytea " \
 	"FROM f"
 
-#define DIGEST_CARRY                                                           \
-	"UPDATE treaty_identity SET digest_epoch = $1::int8 + 1 "              \
-	"WHERE digest_epoch = $1::int8 AND EXISTS(SELECT 1 FROM treaty_epoch " \
+#define DIGEST_CARRY                                                             \
+	"UPDATE treaty_identity SET digest_mark = $2::int8 WHERE digest_mark = " \
+	"COALESCE((SELECT mark FROM treaty_epoch WHERE epoch = $1::int8), 0) "   \
+	"AND EXISTS(SELECT 1 FROM treaty_epoch "                                 \
 	"WHERE epoch = $1::int8 + 1 AND mark = $2::int8)"
 
 #define DIGEST_SET                                                             \
-	"UPDATE treaty_identity SET digest_epoch = $1::int8, "                 \
+	"UPDATE treaty_identity SET digest_mark = $2::int8, "                  \
 	"digest_turn = $3::int8, digest = $4::int8 WHERE EXISTS(SELECT 1 "     \
-	"FROM treaty_epoch WHERE epoch = $1::int8 AND mark = $2::int8)"
+	"FROM treaty_group WHERE epoch = $1::int8 AND mark = $2::int8)"
 
 #define DIGEST_SUBTRACT                                                        \
 	"UPDATE treaty_identity SET digest = digest - "                        \

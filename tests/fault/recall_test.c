@@ -124,7 +124,7 @@ static void test_after_a_power_failure_a_key_is_in_exactly_one_place(
 	(void)state;
 	while (cut_the_power_at(op, FAULT_LOSE_ALL, &random))
 		(void)cut_the_power_at(op++, FAULT_LOSE_SOME, &random);
-	assert_true(op > 2 * KEYS);
+	assert_true(op > 2L * KEYS);
 }
 
 int main(void)

@@ -144,6 +144,43 @@ static void test_branches_and_locks_outlive_the_coordinator(void **state)
 	treatyd_remove(&d);
 }
 
+static void test_the_archive_answers_clients_and_agents(void **state)
+{
+	struct seata_msg m = { .type = SEATA_COMMIT };
+	struct treatyd d = { 0 };
+	struct service s;
+	struct treaty *t;
+	char xids[3][64];
+
+	(void)state;
+	seata_client_init(&s.tm);
+	seata_client_init(&s.rm);
+	assert_true(treatyd_start(&d, FLAG, "--tombstones-max=1", NULL));
+	join(&s, &d);
+	for (int i = 0; i < 3; i++) {
+		begin(&s, xids[i]);
+		m.xid = bytes_of(xids[i]);
+		assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+	}
+	/* It waits for an fsync, after which the first tombstone is gone. */
+	begin(&s, xids[2]);
+	assert_int_equal(add_branch(&s, xids[2], "orders:1").ok, 1);
+
+	m.xid = bytes_of(xids[0]);
+	assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+	m.type = SEATA_STATUS;
+	assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+	assert_int_equal(add_branch(&s, xids[0], "orders:2").code,
+			 SEATA_CODE_NOT_ACTIVE);
+	t = live_open(d.agents, "stock", 1);
+	assert_int_equal(live_settled(t, xids[0]), GTX_COMMITTED);
+
+	treaty_close(t);
+	seata_client_fini(&s.tm);
+	seata_client_fini(&s.rm);
+	treatyd_remove(&d);
+}
+
 static void test_nobody_listens_unless_told_to(void **state)
 {
 	struct treatyd d = { 0 };
@@ -343,6 +380,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
 			test_branches_and_locks_outlive_the_coordinator),
+		cmocka_unit_test(test_the_archive_answers_clients_and_agents),
 		cmocka_unit_test(test_nobody_listens_unless_told_to),
 		cmocka_unit_test(test_an_agent_shares_its_rows),
 		cmocka_unit_test(test_clients_go_on_with_the_next_leader),

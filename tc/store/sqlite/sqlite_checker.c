@@ -1,5 +1,7 @@
 #include "tc/store/sqlite/sqlite_impl.h"
 
+#define CHECKED_KEYS_MAX 250000 /* about 40 MB */
+
 /* ---- the check ---- */
 
 /* Returns an SQLite code. *found describes the damage, for sqlite3_free(), or is NULL. */
@@ -21,16 +23,31 @@ static int run_check(sqlite3 *db, const char *sql, char **found)
 	return rc;
 }
 
-/* The same. It leaves the key table out, so that its time does not grow with that. A check
- * of sqlite_master covers the free pages too. */
+static bool has_many_keys(sqlite3 *db)
+{
+	sqlite3_stmt *st;
+	bool many =
+		sqlite3_prepare_v2(db,
+				   "SELECT (SELECT max(seq) FROM caller_key) - "
+				   "(SELECT min(seq) FROM caller_key)",
+				   -1, &st, NULL) == SQLITE_OK &&
+		sqlite3_step(st) == SQLITE_ROW &&
+		sqlite3_column_int64(st, 0) > CHECKED_KEYS_MAX;
+
+	(void)sqlite3_finalize(st);
+	return many;
+}
+
+/* The same for the file. A start may have to wait for it, so a large key table is left out.
+ * The others are then checked one by one, which misses pages that two tables share. The
+ * check of sqlite_master covers the free pages. */
 static int quick_check(sqlite3 *db, char **found)
 {
 	sqlite3_stmt *tables = NULL;
-	bool has_keys;
-	int end, rc = sqlite_has_key_table(db, &has_keys);
+	int end, rc;
 
 	*found = NULL;
-	if (rc != SQLITE_OK || !has_keys)
+	if (!has_many_keys(db))
 		return run_check(db, "PRAGMA quick_check(1)", found);
 	rc = sqlite3_prepare_v2(
 		db,

@@ -366,8 +366,7 @@ void sqlite_inquiry_end(struct store *base, struct store_inquiry *q);
 
 /* ---- callers' keys (sqlite_keys.c) ---- */
 
-/* These four return SQLite's code. */
-int sqlite_has_key_table(sqlite3 *db, bool *has);
+/* These three return SQLite's code. */
 int sqlite_load_keys(struct store_sqlite *s);
 int sqlite_put_key(struct store_sqlite *s, const struct row *key);
 /* Sets *more if there may be more to prune. */

@@ -11,7 +11,6 @@
 
 #define GENERATION_BITS 19
 #define GENERATION      "seq >> " AS_TEXT(GENERATION_BITS)
-#define PAGE_OF_KEYS    "1000"
 
 #define CREATE_KEYS                                                            \
 	"CREATE TABLE IF NOT EXISTS caller_key(seq INTEGER PRIMARY KEY, "      \
@@ -24,19 +23,20 @@
 
 static const char *const key_texts[SQL_STATEMENTS] = {
 	[SQL_KEY_PUT] = "INSERT INTO caller_key VALUES(?1, ?2, ?3, ?4, ?5, ?6)",
-	[SQL_KEY_FIND] = SELECT_KEYS "WHERE " GENERATION " = ?1 AND hash = ?2",
-	[SQL_KEY_PAGE] =
-		SELECT_KEYS "WHERE seq > ?1 ORDER BY seq LIMIT " PAGE_OF_KEYS,
+	[SQL_KEY_FIND] =
+		(SELECT_KEYS "WHERE " GENERATION " = ?1 AND hash = ?2"),
+	[SQL_KEY_PAGE] = (SELECT_KEYS "WHERE seq > ?1 ORDER BY seq LIMIT 1000"),
 	[SQL_KEY_STAYS] =
-		"SELECT seq, ended_ms FROM caller_key WHERE seq >= ?1 AND "
-		"(+seq >= ?2 OR ended_ms >= ?3) ORDER BY seq LIMIT 1",
+		("SELECT seq, ended_ms FROM caller_key WHERE seq >= ?1 AND "
+		 "(+seq >= ?2 OR ended_ms >= ?3) ORDER BY seq LIMIT 1"),
 	[SQL_KEY_DROP] = "DELETE FROM caller_key WHERE seq < ?1",
 	/* instr() spares the rows of other transactions the JSON parser. */
 	[SQL_OUTCOME] =
-		"SELECT json_extract(value, '$[0]'), json_extract(value, '$[7]') "
-		"FROM archive, json_each(finished) "
-		"WHERE " ARCHIVE_ROWS_OF("?1") " AND instr(finished, ?1) > 0 "
-					       "AND CAST(key AS INTEGER) = ?1",
+		("SELECT json_extract(value, '$[0]'), json_extract(value, '$[7]') "
+		 "FROM archive, json_each(finished) "
+		 "WHERE " ARCHIVE_ROWS_OF(
+			 "?1") " AND instr(finished, ?1) > 0 "
+			       "AND CAST(key AS INTEGER) = ?1"),
 };
 
 /* Prepares it at its first use, because the table may not exist before. */
@@ -69,22 +69,13 @@ static struct row column_key(sqlite3_stmt *st)
 			  sqlite_text(st, 2));
 }
 
-int sqlite_has_key_table(sqlite3 *db, bool *has)
-{
-	sqlite3_stmt *st;
-	int rc = sqlite3_prepare_v2(
-		db, "SELECT 1 FROM sqlite_master WHERE name = 'caller_key'", -1,
-		&st, NULL);
-
-	*has = rc == SQLITE_OK && sqlite3_step(st) == SQLITE_ROW;
-	return rc == SQLITE_OK ? sqlite3_finalize(st) : rc;
-}
-
 int sqlite_load_keys(struct store_sqlite *s)
 {
-	int64_t first = 0, last = 0, oldest_ms = 0;
-	bool has;
-	int rc = sqlite_has_key_table(s->db, &has);
+	int64_t has = 0, first = 0, last = 0, oldest_ms = 0;
+	int rc = sqlite_number(
+		s,
+		"SELECT count(*) FROM sqlite_master WHERE name = 'caller_key'",
+		&has);
 
 	if (rc == SQLITE_OK && has)
 		rc = sqlite_number(s, "SELECT min(seq) FROM caller_key",

@@ -292,6 +292,29 @@ static void test_damaged_pages_are_found_behind_the_start(void **state)
 		assert_refused(f, E_CORRUPT, "the file is damaged");
 }
 
+/* Their numbers make it look as if a million keys lay between the two. */
+static void test_a_large_key_table_is_searched_and_the_rest_checked(
+	void **state)
+{
+	struct fixture *f = *state;
+
+	assert_int_equal(reopen(f), OK);
+	for (uint64_t n = 1; n <= 2; n++)
+		assert_int_equal(
+			evict_key(f->life.s, f->life.epoch, n, 0, 1, true), OK);
+	store_close(f->life.s);
+	f->life.s = NULL;
+	sql(f, "UPDATE caller_key SET seq = 1048576 WHERE seq = 2");
+	assert_int_equal(reopen(f), OK);
+	assert_int_equal(look_up_all(f->life.s), 0x6);
+	store_close(f->life.s);
+	f->life.s = NULL;
+	sql(f, "CREATE TABLE extra(a); INSERT INTO extra VALUES(NULL);"
+	       "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql ="
+	       " 'CREATE TABLE extra(a NOT NULL)' WHERE name = 'extra';");
+	assert_refused(f, E_CORRUPT, "the file is damaged");
+}
+
 static size_t open_files(void)
 {
 	DIR *dir = opendir("/proc/self/fd");
@@ -592,6 +615,7 @@ int main(void)
 		T(test_a_file_that_is_no_database_is_refused),
 		T(test_two_processes_cannot_have_it),
 		T(test_a_missing_folder_is_named),
+		T(test_a_large_key_table_is_searched_and_the_rest_checked),
 		T(test_an_edited_row_is_named),
 		T(test_a_deleted_row_is_missed),
 		T(test_damaged_pages_are_found_behind_the_start),

@@ -6,17 +6,16 @@ usage: cluster_my.py SOURCE_DIR TREATYD TREATY
 With SERVERS_MYSQLD=PROGRAM it runs on that MySQL 8.4 instead.
 """
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from cli_world import World, check, until
+from cli_world import check, until
 from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
                            output, run, write_secret)
 
 MYSQL = "SERVERS_MYSQLD" in os.environ
 SOURCE, REPLICA = ("source", "replica") if MYSQL else ("master", "slave")
-shop = World(None, None).url
-FLAGS = (f"--http-targets={shop}/",
-         "--store-password-file=" + write_secret(folder + "/password", "plain"))
+PASSWORD = "--store-password-file=" + write_secret(folder + "/password", "plain")
 
 
 def start_server(number):
@@ -28,13 +27,16 @@ def start_server(number):
             file.write("plugin_load_add=semisync_source.so;semisync_replica.so\n")
         file.write(f"rpl_semi_sync_{SOURCE}_wait_point=AFTER_SYNC\n"
                    f"rpl_semi_sync_{SOURCE}_timeout=4294967295\n")
-    servers.do("start", "mariadb")
-    return servers.port("mariadb")
+    return servers, servers.start("mariadb")
+
+
+def client(port, text):
+    return ["env", "MYSQL_PWD=treaty", "mariadb", "--no-defaults", "-N", "-h127.0.0.1",
+            f"-P{port}", "-utreaty", "-e", text]
 
 
 def sql(port, text):
-    return output("mariadb", "--no-defaults", "-N", "-h127.0.0.1", f"-P{port}", "-utreaty",
-                  "-e", text, env=os.environ | {"MYSQL_PWD": "treaty"})
+    return output(*client(port, text))
 
 
 def store(database, *ports):
@@ -57,17 +59,18 @@ def follow(port, other):
 
 
 def shows_replication(node, kind):
-    until("the replication is " + kind, lambda: node.api("group")["replication"] == kind)
+    until("the replication is " + kind, lambda: f"replication: {kind}" in node.cli("group"))
 
 
 def a_limit_of_the_user_is_waited_out():
     create("limited")
-    node = leader(Node("a", store("limited", primary), *FLAGS))
-    xid = node.begin(shop)
+    node = leader(Node("a", store("limited", primary), PASSWORD))
+    xid = node.begin()
     sql(primary, "ALTER USER plain WITH MAX_UPDATES_PER_HOUR 1")
     for session in sql(primary, "SELECT id FROM information_schema.processlist "
                                 "WHERE user = 'plain'").split():
-        sql(primary, "KILL " + session)
+        # It may have ended by itself.
+        subprocess.run(client(primary, "KILL " + session), capture_output=True, check=False)
     until("the leader logs the reason", lambda: any(
         "cannot write a batch" in line and "max_updates" in line
         for line in node.text().splitlines()))
@@ -79,16 +82,16 @@ def a_replica_is_never_written_to():
     create("orders")
     until("the replica has the grant",
           lambda: "orders" in sql(replica, "SELECT db FROM mysql.db"))
-    node = Node("a", store("orders", replica), *FLAGS)
+    node = Node("a", store("orders", replica), PASSWORD)
     node.says("it replicates from another server")
     check("nothing was written", sql(replica, "SHOW TABLES FROM orders") == "")
     node.kill()
-    node = leader(Node("a", store("orders", replica, primary), *FLAGS))
+    node = leader(Node("a", store("orders", replica, primary), PASSWORD))
     node.kill()
     check("the primary was found", "treaty_group" in sql(primary, "SHOW TABLES FROM orders"))
     create("own")
     until("the replica has the grant", lambda: "own" in sql(replica, "SELECT db FROM mysql.db"))
-    leader(Node("a", store("own", replica) + "?allow_replica=1", *FLAGS))
+    leader(Node("a", store("own", replica) + "?allow_replica=1", PASSWORD))
 
 
 def a_privileged_user_sees_every_replication_thread():
@@ -98,7 +101,7 @@ def a_privileged_user_sees_every_replication_thread():
           lambda: sql(replica, "SHOW GRANTS FOR plain") == sql(primary, "SHOW GRANTS FOR plain"))
     sql(replica, f"STOP REPLICA; SET GLOBAL rpl_semi_sync_{REPLICA}_enabled = OFF;"
                  "START REPLICA IO_THREAD")
-    node = Node("a", store("seen", replica), *FLAGS)
+    node = Node("a", store("seen", replica), PASSWORD)
     node.says("it replicates from another server")
     sql(replica, "STOP REPLICA")
     leader(node).says("its replication is configured but stopped")
@@ -109,25 +112,28 @@ def a_privileged_user_sees_every_replication_thread():
 def a_missing_replica_is_waited_for():
     create("away")
     sql(primary, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON")
-    members = cluster("ab", store("away", primary, replica), *FLAGS)
+    members = cluster("ab", store("away", primary, replica), PASSWORD)
     shows_replication(members[0], "synchronous")
-    xid = leader(*members).begin(shop)
+    xid = leader(*members).begin()
     sql(replica, "STOP REPLICA IO_THREAD")
     check_replica_wait(members, lambda: sql(primary, "SELECT epoch FROM away.treaty_group"))
     shows_replication(members[0], "none")
-    members.pop(0).kill()
+    dead = next(node for node in members if node.name == sql(
+        primary, "SELECT leader FROM away.treaty_group"))
+    dead.kill()
+    members.remove(dead)
     sql(replica, "START REPLICA IO_THREAD")
     leader(*members).commit(xid)
 
 
-def a_switchover_is_followed():
+def a_switchover_and_a_failover_are_followed():
     """The old primary keeps its sessions, and stays writable."""
     def batch(port):
         return int(sql(port, "SELECT turn FROM switched.treaty_group"))
 
     create("switched")
-    node = leader(Node("a", store("switched", primary, replica), *FLAGS))
-    xid = node.begin(shop)
+    node = leader(Node("a", store("switched", primary, replica), PASSWORD))
+    xid = node.begin()
     sql(primary, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = OFF")
     follow(primary, replica)
     until("the leader finds only replicas", lambda: any(
@@ -140,11 +146,24 @@ def a_switchover_is_followed():
     node.commit(xid)
     check("the promoted server has the writes", batch(replica) > last)
 
+    # And back: the new primary loses its replica, and then fails.
+    sql(replica, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON")
+    sql(primary, "STOP REPLICA IO_THREAD; START REPLICA IO_THREAD")
+    shows_replication(node, "synchronous")
+    xid = node.begin()
+    sql(primary, "STOP REPLICA IO_THREAD")
+    node.says("commits wait for a synchronous replica")
+    last = batch(replica)
+    second_server.do("kill")
+    until("the replica has applied its relay log", lambda: batch(primary) >= last)
+    sql(primary, "STOP REPLICA; RESET REPLICA ALL")
+    node.commit(xid)
+
 
 with ThreadPoolExecutor() as pool:
-    primary, replica = pool.map(start_server, (1, 2))
+    (_, primary), (second_server, replica) = pool.map(start_server, (1, 2))
 follow(replica, primary)
 sql(primary, "CREATE USER plain IDENTIFIED BY 'plain'")
 run(a_limit_of_the_user_is_waited_out, a_replica_is_never_written_to,
     a_privileged_user_sees_every_replication_thread, a_missing_replica_is_waited_for,
-    a_switchover_is_followed)
+    a_switchover_and_a_failover_are_followed)

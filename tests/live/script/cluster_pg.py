@@ -11,16 +11,13 @@ import struct
 import subprocess
 import sys
 
-from cli_world import World, check, until
+from cli_world import check, until
 from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
-                           output, run, write_secret)
+                           output, run, shop, write_secret)
 from free_port import free_port
 
-shop = World(None, None).url
-TARGETS = f"--http-targets={shop}/"
 servers = Servers("pg")
-servers.do("start", "postgresql")
-PORT = servers.port("postgresql")
+PORT = servers.start("postgresql")
 
 
 def sql(*statements, port=PORT):
@@ -55,9 +52,9 @@ def a_rotated_password_needs_no_restart():
         "SELECT pg_reload_conf()")
     path = mount_secret("one")
     # The first host is down, and its error must not hide that of the second.
-    members = cluster("ab", store("rotated", free_port(), PORT, user="rotated"), TARGETS,
+    members = cluster("ab", store("rotated", free_port(), PORT, user="rotated"),
                       "--store-password-file=" + path)
-    xid = leader(*members).begin(shop)
+    xid = leader(*members).begin()
     sql("ALTER ROLE rotated PASSWORD 'two'",
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'rotated'")
     for node in members:
@@ -71,8 +68,8 @@ def a_rotated_password_needs_no_restart():
 
 
 def an_unknown_error_is_waited_out():
-    node = leader(Node("a", store("unknown"), TARGETS))
-    xid = node.begin(shop)
+    node = leader(Node("a", store("unknown")))
+    xid = node.begin()
     sql("CREATE FUNCTION unknown.refuse() RETURNS trigger LANGUAGE plpgsql "
         "AS $$ BEGIN RAISE 'closed for stocktaking'; END $$",
         "CREATE TRIGGER refuse BEFORE INSERT ON unknown.treaty_turn "
@@ -96,8 +93,8 @@ def start_pooler(mode):
 def a_pooler_must_keep_sessions():
     Node("a", store("pooled", start_pooler("transaction"))).refuses("pool_mode = session")
     check("nothing was written", sql("SELECT to_regclass('pooled.treaty_group')") == "")
-    node = leader(Node("a", store("pooled", start_pooler("session")), TARGETS))
-    node.commit(node.begin(shop))
+    node = leader(Node("a", store("pooled", start_pooler("session"))))
+    node.commit(node.begin())
 
 
 def clock_off_by(seconds):
@@ -114,9 +111,9 @@ def clock_skew_shortens_no_delay():
         return node.api("messages", {"name": "reminder", "submit": True, "deliveries": [
             {"to": shop + "/mail", "deliver_after_ms": delay_ms}]})["xid"]
 
-    slow = leader(Node("slow", store("skew"), TARGETS, env=clock_off_by(-7200)))
-    message, xid = send(slow, 1800000), slow.begin(shop)
-    fast = Node("fast", store("skew"), TARGETS, env=clock_off_by(7200))
+    slow = leader(Node("slow", store("skew"), env=clock_off_by(-7200)))
+    message, xid = send(slow, 1800000), slow.begin()
+    fast = Node("fast", store("skew"), env=clock_off_by(7200))
     for node, direction in (slow, "behind_ms"), (fast, "ahead_ms"):
         node.says(direction)
         until("the metric has the skew",
@@ -129,10 +126,10 @@ def clock_skew_shortens_no_delay():
 
 
 def lost_batches_are_remembered_by_the_store():
-    node = leader(Node("a", store("lost"), TARGETS))
+    node = leader(Node("a", store("lost")))
     sql("CREATE TABLE lost.backup AS SELECT * FROM lost.treaty_group")
     for _ in range(20):
-        node.begin(shop)
+        node.begin()
     # The node's own row goes back too, as on a lagging replica.
     sql("UPDATE lost.treaty_group SET turn = (SELECT turn FROM lost.backup);"
         "UPDATE lost.treaty_node SET seen_turn = 0")
@@ -159,8 +156,8 @@ def a_missing_replica_is_waited_for():
     commits_wait_for("*")
     until("the replica is synchronous",
           lambda: sql("SELECT sync_state FROM pg_stat_replication") == "sync")
-    members = cluster("abc", store("away", PORT, replica), TARGETS)
-    xid = leader(*members).begin(shop)
+    members = cluster("abc", store("away", PORT, replica))
+    xid = leader(*members).begin()
 
     # A leader that dies meanwhile is replaced when the replica is back.
     dead = leader(*members)

@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 
-from cli_world import check, until
+from cli_world import World, check, until
 from free_port import free_port
 
 source, treatyd, treaty = sys.argv[1:4]
@@ -22,6 +22,10 @@ folder = tempfile.mkdtemp(prefix="treaty-cluster-")
 os.chmod(folder, 0o711)
 atexit.register(shutil.rmtree, folder, ignore_errors=True)
 nodes = []
+participant = World(treatyd, treaty)
+atexit.register(os.rmdir, participant.folder)
+shop = participant.url
+TARGETS = f"--http-targets={shop}/"
 
 
 def output(*argv, **more):
@@ -44,7 +48,17 @@ class Servers:
     def __init__(self, name):
         self.folder = os.path.join(folder, name)
         os.makedirs(self.folder)
-        atexit.register(self.do, "kill")
+
+    def start(self, kind):
+        """Returns the port."""
+        process = subprocess.Popen(
+            [os.path.join(source, "scripts/servers"), "run", self.folder,
+             str(os.getpid()), kind], stdout=subprocess.PIPE, text=True)
+        atexit.register(process.wait)
+        atexit.register(process.terminate)
+        with process.stdout as said:
+            check(kind + " starts", said.read().endswith("ready\n"))
+        return self.port(kind)
 
     def do(self, command, *more):
         return output(os.path.join(source, "scripts/servers"), command,
@@ -69,7 +83,7 @@ class Node:
             self.process = subprocess.Popen(
                 [treatyd, f"--data-dir={self.data}", f"--node={self.name}",
                  f"--store={self.store}", "--coordinator=orders:1",
-                 f"--lease={LEASE_S}s", "--store-timeout=2s",
+                 f"--lease={LEASE_S}s", "--store-timeout=2s", TARGETS,
                  f"--agents-listen=tcp://127.0.0.1:{self.agents}",
                  f"--http-listen=127.0.0.1:{self.http}", *self.flags, *more],
                 stderr=log, env=os.environ | self.env)
@@ -112,9 +126,11 @@ class Node:
             connection.close()
 
     def api(self, path, body=None):
-        """Repeats the request until this node leads and serves it."""
+        """Repeats the request until the cluster's leader serves it. With so short a lease,
+        a busy machine may cause a failover at any time."""
         def attempt():
-            status, text = self.request("/api/v1/" + path, body)
+            node = next((n for n in nodes if n.store == self.store and n.leads()), self)
+            status, text = node.request("/api/v1/" + path, body)
             check(path, status in (0, 200, 201, 202, 307, 401, 503), status, text)
             return status // 100 == 2 and json.loads(text)
         return until(f"{self.name} serves {path}", attempt)
@@ -137,12 +153,11 @@ class Node:
     def committed(self, xid):
         return self.api("transactions/" + xid)["status"] == "Committed"
 
-    def begin(self, participant):
+    def begin(self):
         """A transaction that is in the store, because it has a branch; its xid."""
         xid = self.api("transactions", {"name": "pay", "timeout_ms": 600000})["xid"]
         self.api(f"transactions/{xid}/branches", {
-            "mode": "TCC", "confirm": participant + "/confirm",
-            "cancel": participant + "/cancel"})
+            "mode": "TCC", "confirm": shop + "/confirm", "cancel": shop + "/cancel"})
         return xid
 
 
@@ -151,7 +166,7 @@ def leader(*among):
 
 
 def cluster(names, store, *flags):
-    """Its nodes; the first one leads, and the others stand by."""
+    """Its nodes, once the first one leads and the others stand by."""
     first = leader(Node(names[0], store, *flags))
     others = [Node(name, store, *flags) for name in names[1:]]
     for node in others:

@@ -22,6 +22,10 @@ int remote_place_init(struct remote_place *p, const struct mem *mem,
 		rc = p->kind->read_url(p, place->url, error);
 	if (rc == OK && secret)
 		p->password = mem_text(mem, bytes_of(place->password));
+	if (rc == OK) {
+		p->last_host = mem_alloc(mem, sizeof *p->last_host);
+		rc = p->last_host ? OK : E_NOMEM;
+	}
 	if (rc == OK && place->password_file) {
 		p->password_file =
 			mem_text(mem, bytes_of(place->password_file));
@@ -43,6 +47,7 @@ void remote_place_fini(struct remote_place *p)
 		explicit_bzero(p->password, strlen(p->password));
 	mem_free(p->mem, p->password);
 	mem_free(p->mem, p->password_file);
+	mem_free(p->mem, (void *)p->last_host);
 	mem_free(p->mem, p->url);
 	mem_free(p->mem, p->schema);
 	mem_free(p->mem, p->name);

@@ -33,6 +33,8 @@ struct remote_place {
 	char *schema;   /* of the group's tables */
 	char *name;     /* "database D on HOST,HOST", for messages */
 	char *password; /* or NULL */
+	/* The URL's host that a link of this place connected to last; the dialect's. */
+	_Atomic size_t *last_host;
 	uint64_t timeout_ms;
 	struct seen *seen;
 	uint64_t accepted; /* as struct store_place has it, and the rest */

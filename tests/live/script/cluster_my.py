@@ -145,17 +145,19 @@ def a_switchover_and_a_failover_are_followed():
     sql(replica, "STOP REPLICA; RESET REPLICA ALL")
     node.commit(xid)
     check("the promoted server has the writes", batch(replica) > last)
+    node.says("the group's store answers again")
 
-    # And back: the new primary loses its replica, and then fails.
+    # And back. The paused replica looks promoted, and comes first in the URL.
     sql(replica, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON")
-    sql(primary, "STOP REPLICA IO_THREAD; START REPLICA IO_THREAD")
-    shows_replication(node, "synchronous")
     xid = node.begin()
-    sql(primary, "STOP REPLICA IO_THREAD")
+    sql(primary, "STOP REPLICA")
+    paused, start = batch(primary), len(node.text())
     node.says("commits wait for a synchronous replica")
-    last = batch(replica)
+    until("the writer has reconnected", lambda: "Lock wait timeout" in node.text()[start:])
+    check("the paused replica has no writes", batch(primary) == paused)
+    sql(primary, "START REPLICA SQL_THREAD")
+    until("it has applied its relay log", lambda: batch(primary) >= batch(replica))
     second_server.do("kill")
-    until("the replica has applied its relay log", lambda: batch(primary) >= last)
     sql(primary, "STOP REPLICA; RESET REPLICA ALL")
     node.commit(xid)
 

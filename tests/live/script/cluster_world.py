@@ -18,7 +18,9 @@ from free_port import free_port
 
 source, treatyd, treaty = sys.argv[1:4]
 LEASE_S = 1
-folder = tempfile.mkdtemp(prefix="treaty-cluster-")
+# In memory if there is room, because a slow fsync would outlast the lease.
+folder = tempfile.mkdtemp(prefix="treaty-cluster-", dir="/dev/shm" if os.path.isdir(
+    "/dev/shm") and shutil.disk_usage("/dev/shm").free > 2 << 30 else None)
 os.chmod(folder, 0o711)
 atexit.register(shutil.rmtree, folder, ignore_errors=True)
 nodes = []

@@ -175,23 +175,35 @@ static int set_up(struct remote_link *l)
 	return rc;
 }
 
-/* Connects to the first host that accepts writes. No statement of the caller has been
- * sent yet, so every error is retryable. The error text has each host's reason. */
+/*
+ * Connects to a host that accepts writes. It stays with the last one for as long as that
+ * qualifies, because an earlier one may be a paused replica, which looks like a primary.
+ * Galera nodes are equal, and coordinators meet on the first one.
+ *
+ * No statement of the caller has been sent yet, so every error is retryable. The error text
+ * has each host's reason.
+ */
 static int try_hosts(struct remote_link *l, const struct mysql_url *u,
 		     const char *password)
 {
 	size_t prefix = strlen(l->place->name) + strlen(": ");
+	const struct my_session *s = l->session;
+	size_t first = *l->place->last_host;
 	struct buf reasons;
 	int rc = E_AGAIN;
 
 	buf_init(&reasons, l->place->mem);
-	for (size_t i = 0; i < u->n_hosts && rc != OK && rc != E_NOMEM; i++) {
+	for (size_t n = 0; n < u->n_hosts && rc != OK && rc != E_NOMEM; n++) {
+		size_t i = (first + n) % u->n_hosts;
+
 		disconnect(l->session);
 		rc = connect_to(l, u, i, password);
 		if (rc == OK)
 			rc = set_up(l);
+		if (rc == OK && !s->waits) /* no Galera node */
+			*l->place->last_host = i;
 		if (rc != OK && u->n_hosts > 1 && buf_error(&l->error) == OK)
-			buf_printf(&reasons, "%s%s:%u: %s", i > 0 ? "; " : "",
+			buf_printf(&reasons, "%s%s:%u: %s", n > 0 ? "; " : "",
 				   u->hosts[i].name, port_of(u, i),
 				   remote_link_error(l) + prefix);
 	}

@@ -79,6 +79,7 @@ groups:
 
       - alert: TreatyOrphanedBranches
         expr: treaty_orphaned_branches > 0
+        for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} prepared XA branches have an unknown outcome"

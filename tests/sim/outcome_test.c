@@ -110,6 +110,7 @@ static struct world {
 	struct mem mem;
 	uint64_t life, next_rq, restores, hold_wall_ms, last_recall;
 	uint64_t last_seq, store_due_ms;
+	uint64_t recovery_due_ms; /* until then no agent scans */
 	struct log_entry log[16384];
 	size_t n_log, durable, backup;
 	struct packet packets[4096];
@@ -413,6 +414,7 @@ static void restore(void)
 	sim_trace("restore, from %zu entries to %zu", w.n_log, w.backup);
 	counts.restores++;
 	w.restores++;
+	w.recovery_due_ms = sim.now + sim_dice(2) * sim_dice(15000);
 	core_free(w.core);
 	truncate_log(w.backup);
 	if (w.trouble == HELD_RESTORES)
@@ -827,7 +829,7 @@ static bool tick(void)
 	take_recalls();
 	if (sim_dice(300 / TICK_MS) == 0 && core_hold(w.core).on)
 		work_off_hold();
-	if (sim.now % RECOVER_MS != 0)
+	if (sim.now % RECOVER_MS != 0 || sim.now < w.recovery_due_ms)
 		return true;
 	(void)core_orphaned(w.core, sim.now, finish_orphaned, NULL);
 	return scan_prepared() > 0 || busy;

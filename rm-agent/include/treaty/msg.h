@@ -198,8 +198,8 @@ TREATY_API void treaty_msg_free(struct treaty_msg *m);
  *                       answer will find out, and the message goes with it
  * TREATY_E_STATE        also: work has ended the local transaction, or an
  *                       earlier one has committed the message's row; likewise
- * TREATY_E_CORRUPT      it is committed, and the coordinator has dropped the
- *                       message all the same: another barrier table, one that
+ * TREATY_E_CORRUPT      it is committed, and the coordinator has dropped or lost
+ *                       the message: another barrier table, one that
  *                       was purged too early, a coordinator without its store
  * else                  what work returned (not TREATY_OK), or why the local
  *                       transaction failed: rolled back, the message dropped

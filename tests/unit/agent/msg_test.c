@@ -960,7 +960,10 @@ static void test_a_message_that_may_be_committed_is_left_alone(void **state)
 	/* Nor will the producer be asked by one whose store was replaced. */
 	r.refusals[MSG_COMMIT] = (struct msg){ .err = (uint64_t)-E_UNKNOWN };
 	assert_int_equal(locally(&r, "shop", SELL), TREATY_E_CORRUPT);
-	assert_says("dropped the message");
+	assert_says("it may be lost");
+	/* A check-back has ended it, and its record has expired. */
+	r.refusals[MSG_COMMIT] = (struct msg){ .err = (uint64_t)-E_NOTFOUND };
+	assert_int_equal(locally(&r, "shop", SELL), TREATY_OK);
 	rig_stop(&r);
 	assert_int_equal(fake_seen(&r.fake, MSG_ROLLBACK), 0);
 }

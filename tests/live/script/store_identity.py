@@ -46,7 +46,8 @@ def sql(url, text):
         argv = ["mariadb", "--no-defaults", "-N", "-h", at.hostname, "-P",
                 str(at.port), "-u", "treaty", at.path[1:], "-e", text]
     return subprocess.run(argv, check=True, stdout=subprocess.PIPE, text=True, env={
-        **os.environ, "MYSQL_PWD": "treaty", "PGOPTIONS": "-c search_path=treaty"
+        **os.environ, "MYSQL_PWD": "treaty",
+        "PGOPTIONS": "-c search_path=treaty -c client_min_messages=warning"
     }).stdout.strip()
 
 
@@ -56,7 +57,7 @@ def flags(url):
 
 def start(url=None, data=home):
     w.data = data
-    w.start("--lease", "1s", *flags(url))
+    w.start("--lease", "1s", "--drain", "1ms", *flags(url))
     until("it leads", lambda: w.treaty("tx", "list").returncode == 0)
 
 
@@ -110,6 +111,7 @@ def damage_rows(url):
         until(what, lambda: sql(url, query) != "0")
         w.stop()
 
+    run_until("a checkpoint", "SELECT count(*) FROM treaty_row WHERE tab = 0")
     sql(url, "CREATE TABLE old AS SELECT * FROM treaty_row")
     run_until("a checkpoint replaces a row", "SELECT count(*) FROM treaty_row r, old o "
               "WHERE r.tab = o.tab AND r.id = o.id AND r.checksum <> o.checksum")
@@ -214,10 +216,8 @@ damage_rows(postgresql)
 store("copy", postgresql, mariadb)
 refused("moved it to " + mariadb, postgresql)
 check("0.2.0 refuses it", int(sql(postgresql, "SELECT format FROM treaty_group")) > 1)
-start(mariadb)
-w.stop()
 store("unseal", postgresql, "--force")
-store("copy", postgresql, folder("fork"))
+check("it is unsealed", sql(postgresql, "SELECT format FROM treaty_group") == "1")
 start(mariadb, folder("new node"))
 w.stop()
 damage_rows(mariadb)

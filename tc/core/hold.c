@@ -41,6 +41,9 @@ void hold_put_row(struct core *c)
 int hold_load(struct core *c, const struct row *row)
 {
 	struct hold *h = &c->hold;
+	uint64_t *const fields[] = { [TAG_SINCE] = &h->since_wall_ms,
+				     [TAG_ASKED] = &h->asked_wall_ms,
+				     [TAG_BACKUP] = &h->backup_wall_ms };
 	struct tagged t;
 	struct reader r;
 	int rc;
@@ -50,15 +53,10 @@ int hold_load(struct core *c, const struct row *row)
 	rc = tagged_open(&r, row->body, HOLD_VERSION);
 	if (rc != OK)
 		return rc;
-	while (tagged_next(&r, &t)) {
-		uint64_t *to = t.tag == TAG_SINCE    ? &h->since_wall_ms
-			       : t.tag == TAG_ASKED  ? &h->asked_wall_ms
-			       : t.tag == TAG_BACKUP ? &h->backup_wall_ms
-						     : NULL;
-
-		if (to && !tagged_number(&t, UINT64_MAX, to))
+	while (tagged_next(&r, &t))
+		if (t.tag >= TAG_SINCE && t.tag <= TAG_BACKUP &&
+		    !tagged_number(&t, UINT64_MAX, fields[t.tag]))
 			return E_CORRUPT;
-	}
 	h->on = true;
 	return r.failed ? E_CORRUPT : OK;
 }

@@ -500,6 +500,9 @@ int copy_into_database(struct cli *c, const char *path, const char *coordinator,
 	rc = open_database(&x.to, coordinator);
 	if (rc == EXIT_OK)
 		rc = copy_with_file(&x, &x.from);
+	if (rc == EXIT_FAILED && x.copied.rows > 0)
+		complain(
+			"the restored store is incomplete: remove its tables before you try again");
 	side_close(&x.to);
 	side_close(&x.from);
 	return rc;

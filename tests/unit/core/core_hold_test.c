@@ -9,7 +9,7 @@
 #include "tc/core/parts/record.h"
 #include "tests/fakes/saga_desk.h"
 
-#define DAY_MS (24 * 3600 * 1000)
+#define DAY_MS UINT64_C(86400000)
 
 static struct desk *d;
 

@@ -207,6 +207,25 @@ static int copy_story(struct copy *c, uint64_t number, bool finished)
 	return rc == OK && c->n >= AT_ONCE ? write_out(c) : rc;
 }
 
+static int copy_each_story(struct copy *c, const struct numbers *list,
+			   bool finished)
+{
+	int rc = OK;
+
+	for (size_t i = 0; i < list->n && rc == OK; i++) {
+		size_t left = list->n - i;
+
+		if (i % STORE_PREFETCH_MAX == 0 && c->from->ops->prefetch)
+			rc = c->from->ops->prefetch(
+				c->from, &list->items[i],
+				left < STORE_PREFETCH_MAX ? left
+							  : STORE_PREFETCH_MAX);
+		if (rc == OK)
+			rc = copy_story(c, list->items[i], finished);
+	}
+	return rc;
+}
+
 static bool note_finished(void *ctx, const struct archive *a)
 {
 	struct copy *c = ctx;
@@ -229,10 +248,17 @@ static int copy_stories(struct copy *c)
 		if (c->finished.n > had)
 			before = c->finished.items[c->finished.n - 1];
 	} while (rc == OK && c->finished.n > had);
-	for (size_t i = c->finished.n; i > 0 && rc == OK; i--)
-		rc = copy_story(c, c->finished.items[i - 1], true);
-	for (size_t i = 0; i < c->unfinished.n && rc == OK; i++)
-		rc = copy_story(c, c->unfinished.items[i], false);
+	for (size_t i = 0, j = c->finished.n; i + 1 < j;
+	     i++) { /* oldest first */
+		uint64_t number = c->finished.items[i];
+
+		c->finished.items[i] = c->finished.items[--j];
+		c->finished.items[j] = number;
+	}
+	if (rc == OK)
+		rc = copy_each_story(c, &c->finished, true);
+	if (rc == OK)
+		rc = copy_each_story(c, &c->unfinished, false);
 	return rc == OK ? write_out(c) : rc;
 }
 

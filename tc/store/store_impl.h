@@ -13,6 +13,8 @@
 struct store_lookup;
 struct store_query;
 
+#define STORE_PREFETCH_MAX 128
+
 struct store_ops {
 	int (*load)(struct store *s,
 		    int (*each)(void *ctx, const struct row *row), void *ctx,
@@ -48,6 +50,9 @@ struct store_ops {
 	void (*inquiry_end)(struct store *s, struct store_inquiry *q);
 	/* NULL: the identity is not stored. */
 	int (*relabel)(struct store *s, const struct store_identity *identity);
+	/* Optional, for a copy: .history and .archived_one of these transactions, at most
+	 * STORE_PREFETCH_MAX, come next. */
+	int (*prefetch)(struct store *s, const uint64_t *numbers, size_t n);
 	void (*close)(struct store *s);
 };
 

@@ -23,7 +23,8 @@ struct store_remote {
 	struct batch *begun; /* in flight; the window owns it */
 	uint64_t begun_us;   /* since when */
 	struct remote_checkpointer checkpointer;
-	struct remote_reader reader; /* recovery uses its link too */
+	struct remote_prefetch *prefetch; /* of a snapshot, or NULL */
+	struct remote_reader reader;      /* recovery uses its link too */
 	struct store_lookup lookup;
 };
 
@@ -52,6 +53,9 @@ int remote_key_page(struct store *base, uint64_t *after, store_key_fn *each,
 
 /* remote_query.c */
 int remote_store_query(struct store *base, const struct store_query *q);
+int remote_store_prefetch(struct store *base, const uint64_t *numbers,
+			  size_t n);
+void remote_prefetch_free(struct store_remote *s);
 bool remote_store_inquiry_waits(struct store *base,
 				const struct store_inquiry *q);
 void remote_store_inquiry_end(struct store *base, struct store_inquiry *q);

@@ -246,14 +246,82 @@ static int query_within(struct store_remote *s, struct store_inquiry **in,
 			     : remote_store_refuse_query(s, run);
 }
 
+/* ---- many queries in one round trip, to keep a snapshot short ---- */
+
+struct remote_prefetch {
+	size_t n;
+	uint64_t numbers[STORE_PREFETCH_MAX];
+	struct remote_args args[STORE_PREFETCH_MAX];
+	/* For each number: its history, and its archive row. */
+	struct remote_statement statements[2 * STORE_PREFETCH_MAX];
+};
+
+void remote_prefetch_free(struct store_remote *s)
+{
+	if (s->prefetch)
+		remote_statements_clear(s->prefetch->statements,
+					2 * s->prefetch->n);
+	mem_free(s->base.mem, s->prefetch);
+	s->prefetch = NULL;
+}
+
+/* A snapshot's results never go stale, and its reader is idle between two calls. */
+int remote_store_prefetch(struct store *base, const uint64_t *numbers, size_t n)
+{
+	struct store_remote *s = self(base);
+	const struct remote_sql *sql = s->place.kind->sql;
+	struct remote_prefetch *p;
+	int rc;
+
+	if (!s->options.snapshot)
+		return OK;
+	REQUIRE(n <= STORE_PREFETCH_MAX);
+	remote_prefetch_free(s);
+	p = s->prefetch = mem_alloc(base->mem, sizeof *p);
+	if (!p)
+		return store_refuse(base, E_NOMEM, "out of memory");
+	for (size_t i = 0; i < n; i++) {
+		p->numbers[i] = numbers[i];
+		remote_args_number(&p->args[i], numbers[i]);
+		p->statements[2 * i] =
+			(struct remote_statement){ .sql = sql->history,
+						   .args = &p->args[i] };
+		p->statements[2 * i + 1] =
+			(struct remote_statement){ .sql = sql->archived_one,
+						   .args = &p->args[i] };
+	}
+	rc = remote_link_run(&s->reader.link, "reading the archive",
+			     p->statements, 2 * n);
+	if (rc != OK)
+		return remote_store_refuse(s, &s->reader.link, rc);
+	p->n = n;
+	return OK;
+}
+
+static const struct remote_result *prefetched(const struct remote_prefetch *p,
+					      const struct store_query *q)
+{
+	if (!p || (q->kind != QUERY_HISTORY && q->kind != QUERY_ARCHIVED_ONE))
+		return NULL;
+	for (size_t i = 0; i < p->n; i++)
+		if (p->numbers[i] == q->number)
+			return &p->statements[2 * i +
+					      (q->kind == QUERY_ARCHIVED_ONE)]
+					.result;
+	return NULL;
+}
+
 /* A caller without an inquiry blocks, within one that lasts for this call. */
 int remote_store_query(struct store *base, const struct store_query *q)
 {
+	const struct remote_result *known = prefetched(self(base)->prefetch, q);
 	struct store_inquiry *own = NULL;
 	int rc;
 
 	if (!self(base)->epoch)
 		return E_STATE;
+	if (known)
+		return merge_result(self(base), q, known);
 	rc = query_within(self(base), base->inquiry ? base->inquiry : &own, q);
 	store_inquiry_end(base, &own);
 	return rc;

@@ -136,6 +136,7 @@ static void close_store(struct store *base)
 		&s->reader.worker); /* it uses the checkpointer's lock */
 	remote_checkpointer_fini(&s->checkpointer);
 	lookup_fini(&s->lookup);
+	remote_prefetch_free(s);
 	remote_link_fini(&s->reader.link);
 	remote_place_fini(&s->place);
 	if (s->stop_fd >= 0)
@@ -167,6 +168,7 @@ static const struct store_ops ops = {
 	.history = query_history,
 	.audits = query_audits,
 	.query = remote_store_query,
+	.prefetch = remote_store_prefetch,
 	.key_page = remote_key_page,
 	.inquiry_waits = remote_store_inquiry_waits,
 	.inquiry_end = remote_store_inquiry_end,

@@ -204,6 +204,7 @@ def recover(acknowledged: list[str], surely_in_doubt: list[str]) -> None:
     for xid in acknowledged:
         check("what was acknowledged before is in the backup",
               xid not in in_doubt and outcome_of(xid) == bank.outcomes[xid], xid)
+    check("with its history", w.api("transactions/" + acknowledged[0])["history"])
     for xid in in_doubt:
         check("a client cannot decide it",
               ask(f"transactions/{xid}/rollback", {})[0] == 503)

@@ -83,8 +83,8 @@ const struct setting settings[] = {
 	{ "saga_attempts", NULL, SET_NUMBER, AT(core.saga_attempts),
 	  0, MANY, true,
 	  "Default number of retries of a step whose outcome is unknown, before the\n"
-	  "saga is compensated. 0: unlimited. Compensations and steps that recover\n"
-	  "forward follow attempts_max instead." },
+	  "saga is compensated. 0: unlimited. Compensations follow attempts_max\n"
+	  "instead, and so does forward recovery once these retries are used up." },
 	{ "saga_ask_again", NULL, SET_TIME, AT(core.saga_ask_again_ms),
 	  1, HOUR, true,
 	  "Delay before a step that reported \"in progress\" is polled again." },

@@ -135,8 +135,8 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any],
              load: float) -> str:
     """The single-coordinator tables of docs/reference/performance.md."""
     lines = [measure.machine(load), "",
-             "| workload | clients × in flight | tx/s | p50, ms | p99, ms | "
-             "CPU, µs/tx | fsyncs/tx | minimal server: tx/s, µs/tx |",
+             "| Workload | Clients × in flight | tx/s | p50, ms | p99, ms | "
+             "CPU, µs/tx | fsyncs/tx | Minimal server: tx/s, µs/tx |",
              "|---|---|---|---|---|---|---|---|"]
     for one in found:
         row = Row(**one["row"])
@@ -152,7 +152,7 @@ def markdown(found: list[dict[str, Any]], large: dict[str, Any],
             cells[1][0], cells[1][3]))
     lines += ["", *group.store_table(found)]
     if large:
-        lines += ["", "### Capacity", "", "| capacity measurement | value |",
+        lines += ["", "### Capacity", "", "| Capacity measurement | Value |",
                   "|---|---|"]
         lines += ["| %s | %.4g |" % item for item in large["new"].items()]
     return "\n".join(lines)

@@ -153,8 +153,8 @@ def store_table(found: list[dict[str, Any]]) -> list[str]:
     many, alone = by_row.get(MANY.what), by_row.get(ALONE.what)
     if not (many and alone and many.get("group")):
         return []
-    lines = ["| store | 64 clients × 8 in flight: tx/s | treatyd CPU, µs/tx | "
-             "single client: p50, ms |", "|---|---|---|---|"]
+    lines = ["| Store | 64 clients × 8 in flight: tx/s | treatyd CPU, µs/tx | "
+             "Single client: p50, ms |", "|---|---|---|---|"]
     for name, what in (("new", "SQLite"),
                        ("group", "PostgreSQL with a synchronous standby")):
         lines.append("| %s | %s | %s | %s |" % (
@@ -183,8 +183,8 @@ def by_clients(program: Path, database: Database, folder: Path, seconds: float,
             for i, name in enumerate(names)]
         with running(*servers) as leader:
             found[standbys] = cells(leader, rows, seconds, rounds)
-    lines = ["| clients × 8 in flight | no standby: tx/s | one standby: tx/s | "
-             "two standbys: tx/s |", "|---|---|---|---|"]
+    lines = ["| Clients × 8 in flight | No standby: tx/s | One standby: tx/s | "
+             "Two standbys: tx/s |", "|---|---|---|---|"]
     for i, clients in enumerate(CLIENTS):
         lines.append("| %d | %s |" % (clients, " | ".join(
             cell(found[n][i], "transactions_per_second") for n in found)))
@@ -193,8 +193,8 @@ def by_clients(program: Path, database: Database, folder: Path, seconds: float,
 
 def by_delay(program: Path, database: Database, folder: Path, seconds: float,
              rounds: int) -> list[str]:
-    lines = ["| added database latency | 64 clients × 8 in flight: tx/s | "
-             "single client: p50, ms |", "|---|---|---|"]
+    lines = ["| Added database latency | 64 clients × 8 in flight: tx/s | "
+             "Single client: p50, ms |", "|---|---|---|"]
     for ms in DELAYS_MS:
         with delayed(database, ms) as port, running(Server(
                 "delay-%d" % ms, program, folder,
@@ -209,7 +209,7 @@ def by_delay(program: Path, database: Database, folder: Path, seconds: float,
 def by_unfinished(program: Path, database: Database, folder: Path,
                   most: int) -> list[str]:
     """How long after kill -9 of the leader the other one is ready."""
-    lines = ["| active transactions | failover time after kill -9 | CPU time of "
+    lines = ["| Active transactions | Failover time after kill -9 | CPU time of "
              "the new leader |", "|---|---|---|"]
     for n in (most // 100, most // 10, most):
         old = Server("old-%d" % n, program, folder, *database.settings("old"))

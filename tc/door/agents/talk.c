@@ -210,7 +210,7 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 		buf_put_text(&why, "services on Seata's client write this "
 				   "database, too (seata_databases), and this "
 				   "program would not see their row locks: "
-				   "renew its libtreaty");
+				   "upgrade its libtreaty");
 	}
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;

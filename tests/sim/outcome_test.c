@@ -547,7 +547,7 @@ static void on_request(const struct packet *p)
 		rq.mode = MODE_XA;
 		rq.resource = BYTES("db");
 		rq.branch = p->id;
-		rq.timeout_ms = 3 * RECOVER_MS;
+		rq.timeout_ms = UINT64_C(3) * RECOVER_MS;
 	}
 	step((struct event){ .type = EV_REQUEST, .request = rq });
 }
@@ -876,11 +876,12 @@ static uint64_t number(const char *name, uint64_t otherwise)
 
 static void test_nobody_is_told_the_opposite_of_another(void **state)
 {
+	const struct sigaction trace = { .sa_handler = sim_print };
 	const struct counts *c = &counts;
 	uint64_t one = number("SEED", 0), n = number("SEEDS", 300);
 
 	(void)state;
-	(void)signal(SIGABRT, sim_print);
+	assert_int_equal(sigaction(SIGABRT, &trace, NULL), 0);
 	for (uint64_t seed = one ? one : 1; seed <= (one ? one : n); seed++)
 		run(seed);
 	print_message(

@@ -332,6 +332,45 @@ static void test_no_event_is_skipped_while_treaty_is_away(void **state)
 	treaty_consume_close(w->c);
 }
 
+static _Atomic enum { GATE_OPEN, GATE_SHUT, GATE_REACHED } submit_gate;
+
+static int wait_at_gate(void *ctx, const struct treaty_hook_event *e)
+{
+	(void)ctx;
+	if (e->step != TREATY_STEP_COMMIT || submit_gate != GATE_SHUT)
+		return TREATY_OK;
+	submit_gate = GATE_REACHED;
+	while (submit_gate != GATE_OPEN)
+		live_nap(5);
+	return TREATY_OK;
+}
+
+/* Submitting it again would be answered "unknown" for ever. */
+static void test_a_message_without_a_record_is_handed_over_anew(void **state)
+{
+	const uint64_t end = live_now_ms() + PATIENCE_MS;
+	struct world *w = *state;
+	char wipe[200];
+
+	submit_gate = GATE_SHUT;
+	OKAY(treaty_hook_add(w->t, wait_at_gate, NULL));
+	consume(w, "lost", (struct treaty_consume_options){ 0 });
+	w->refuse = 1;
+	freeReplyObject(redis_ask(w->port, "XADD lost 1-1 payload 1"));
+	while (submit_gate != GATE_REACHED && live_now_ms() < end)
+		live_nap(5);
+	treatyd_kill(&w->d);
+	live_print(wipe, sizeof wipe, "rm -r '%s'", w->d.data);
+	assert_int_equal(system(wipe), 0);
+	start_daemon(w);
+	submit_gate = GATE_OPEN;
+	want_acknowledged(w, "lost");
+	replay(w, "no such customer");
+	assert_string_equal(heard(w, 1).payload, "1");
+	assert_true(live_quiet(&w->d));
+	treaty_consume_close(w->c);
+}
+
 /* Its group is gone with it, and so is what Redis lost in a crash. */
 static void test_a_stream_that_is_made_anew_is_consumed(void **state)
 {
@@ -620,6 +659,8 @@ int main(int argc, char **argv)
 			test_what_fails_for_long_is_tried_on_by_treaty),
 		cmocka_unit_test(test_a_poisoned_event_is_a_dead_letter),
 		cmocka_unit_test(test_no_event_is_skipped_while_treaty_is_away),
+		cmocka_unit_test(
+			test_a_message_without_a_record_is_handed_over_anew),
 		cmocka_unit_test(test_a_stream_that_is_made_anew_is_consumed),
 		cmocka_unit_test(test_a_deleted_entry_holds_nobody_up),
 		cmocka_unit_test(test_a_missing_right_is_waited_for),

@@ -126,7 +126,7 @@ static void begin_again(bool submit, enum gtx_status status)
 					      .status = status,
 					      .existed = true,
 					      .xid = BYTES(XID) }),
-			 status == GTX_BEGIN || submit ? 0 : 200);
+			 status == GTX_COMMITTED ? 200 : 0);
 }
 
 static void test_a_repeat_goes_on_where_the_first_stopped(void **state)
@@ -142,15 +142,18 @@ static void test_a_repeat_goes_on_where_the_first_stopped(void **state)
 		    .type = RQ_COMMIT, .status = GTX_COMMITTING);
 	end();
 	/* It is submitted already: only its end is waited for. */
-	begin_again(true, GTX_COMMITTED);
+	begin_again(true, GTX_COMMITTING);
 	assert_int_equal(x.request.type, RQ_COMMIT);
 	EXPECT_TOLD(200, "\"existed\":true,\"branches\":null}",
 		    .type = RQ_COMMIT, .status = GTX_COMMITTED);
 	end();
-	begin_again(false, GTX_COMMITTED);
-	EXPECT_SAYS("\"status\":\"Committed\"");
-	EXPECT_SAYS("\"existed\":true,\"branches\":null}");
-	end();
+	/* It is delivered, and perhaps only its key still says so. */
+	for (int submit = 0; submit < 2; submit++) {
+		begin_again(submit, GTX_COMMITTED);
+		EXPECT_SAYS("\"status\":\"Committed\"");
+		EXPECT_SAYS("\"existed\":true,\"branches\":null}");
+		end();
+	}
 	/* Without a key nothing is known again. */
 	ask_two(true);
 	assert_int_equal(x.request.business_key.len, 0);

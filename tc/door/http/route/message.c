@@ -231,6 +231,10 @@ static enum http_verdict next(struct http_call *call, struct work *w,
 			return http_no_memory(answer);
 		w->existed = reply->existed;
 		w->decided = reply->status != GTX_BEGIN;
+		/* A key outlives the record of its xid, so a submit could be
+		 * answered with "not found". */
+		if (reply->status == GTX_COMMITTED)
+			return prepared(call, w, reply, answer);
 		break;
 	case STEP_REGISTER:
 		w->branches[w->next++] = reply->branch;

@@ -91,7 +91,7 @@ static int ask_begin(struct treaty_tx *tx, const struct msg *m)
 
 int tx_begin_now(struct treaty_tx *tx)
 {
-	struct msg m = { .type = MSG_BEGIN };
+	struct msg m = { .type = MSG_BEGIN, .generated_key = true };
 
 	if (!tx->deferred)
 		return OK;

@@ -136,7 +136,7 @@ struct msg {
 	uint64_t task;
 	struct bytes subscriber;
 	bool existed;
-	bool generated_key; /* SAGA_START: the agent made .business_key up */
+	bool generated_key; /* the agent made .business_key up */
 	bool in_progress;   /* BRANCH_DONE */
 	struct bytes error_name;
 	struct bytes service; /* COMMAND to call */

@@ -248,7 +248,7 @@ struct request {
 	 * is), until that was rolled back. */
 	struct bytes version;
 	struct bytes business_key;
-	/* SAGA_START: libtreaty made that key up, for its own retries. */
+	/* BEGIN, SAGA_START: libtreaty made that key up, for its own retries. */
 	bool generated_key;
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
@@ -300,7 +300,8 @@ static inline bool request_is_deferred(const struct request *rq)
 static inline bool request_key_is_generated(const struct request *rq)
 {
 	return request_is_deferred(rq) ||
-	       (rq->type == RQ_SAGA_START && rq->generated_key);
+	       (rq->generated_key &&
+		(rq->type == RQ_BEGIN || rq->type == RQ_SAGA_START));
 }
 
 /* There may be one more transaction afterwards. */
@@ -313,11 +314,11 @@ static inline bool request_begins(const struct request *rq)
 /*
  * .err says:
  *   OK
- *   E_NOTFOUND    no such transaction or branch (presumed rolled back; a
- *                 finished one is known by its tombstone and answers OK or
- *                 E_STATE with its true status)
- *   E_UNKNOWN     this store never gave such a number: it was replaced by a new
- *                 or an older one since. Nothing may be presumed
+ *   E_NOTFOUND    no such transaction or branch (it may have committed; a
+ *                 finished one that is still recorded answers OK or E_STATE
+ *                 with its true status)
+ *   E_UNKNOWN     no record, and the store may not have heard of it
+ *                 (parts/ids.h). Nothing may be presumed
  *   E_STATE       not in .status: e.g. commit of one that rolled back
  *   E_CONFLICT    locks: the holder is in .holder, .key, .holder_age_ms;
  *                 an operator's: the transaction has changed, see .revision

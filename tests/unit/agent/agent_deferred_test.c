@@ -117,6 +117,7 @@ static void test_who_needs_the_xid_begins_it(void **state)
 	(void)state;
 	assert_string_equal(treaty_current_xid(t), "fake:1:1");
 	assert_string_equal(treaty_xid(tx), "fake:1:1");
+	assert_true(fake_told(&fake, MSG_BEGIN).generated_key);
 	begin();
 	assert_int_equal(
 		agent_lock_check(t, tx, BYTES("r"), NULL, 0, 0, 0, NULL), OK);

@@ -305,12 +305,15 @@ static void test_only_callers_keys_cost_a_row_or_a_lookup(void **state)
 				 .text = BYTES(TRIP),
 				 .business_key = BYTES("run-1"),
 				 .generated_key = true };
+	struct request begin = keyed("its xid was asked for");
 
 	(void)state;
+	begin.generated_key = true;
 	saga_agents();
 	assert_non_null(
 		desk_find_reply(d, desk_ask(d, keyed("none is evicted"))));
 	(void)commit_new(deferred);
+	(void)commit_new(begin);
 	(void)ask(start);
 	saga_done("book", "1");
 	saga_done("fly", "2");
@@ -322,6 +325,7 @@ static void test_only_callers_keys_cost_a_row_or_a_lookup(void **state)
 	desk_pass(d, d->config.tombstone_keep_ms);
 	assert_int_equal(d->n_keys, KEPT); /* expired keys are not written */
 	(void)desk_ask(d, deferred);
+	(void)desk_ask(d, begin);
 	(void)desk_ask(d, start);
 	(void)desk_ask(d, keyed(""));
 	assert_int_equal(questions(), 0);

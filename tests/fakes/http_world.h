@@ -47,6 +47,7 @@ struct world {
 	bool again;     /* and there was none */
 	uint64_t begun, unfinished; /* more than at first */
 	size_t hung;
+	bool orphaned; /* there is such a branch */
 
 	struct gtx_filter filter; /* the last one asked for */
 	struct lock_filter lock_filter;
@@ -428,9 +429,12 @@ size_t core_orphaned(const struct core *c, uint64_t now_ms,
 {
 	(void)c;
 	(void)now_ms;
-	(void)each;
-	(void)ctx;
-	return 0;
+	if (world.orphaned && each)
+		each(ctx,
+		     (struct orphaned_view){ .gtx = 81,
+					     .branch = 82,
+					     .resource = BYTES("xa:bank") });
+	return world.orphaned;
 }
 
 struct core_stats core_stats(const struct core *c)

@@ -580,6 +580,19 @@ static void test_colours_are_for_terminals_only(void **state)
 	assert_null(strchr(t.out, '\033'));
 }
 
+static void test_status_lists_orphaned_branches(void **state)
+{
+	(void)state;
+	EXPECT(0, "status");
+	assert_null(strstr(t.out, "orphaned"));
+	world.orphaned = true;
+	restart();
+	world.orphaned = false; /* the server has its own copy */
+	EXPECT(0, "status");
+	EXPECT_IN(t.out, "1 orphaned XA branch needs an operator");
+	EXPECT_IN(t.out, "10.0.0.1:8091:81  82      xa:bank");
+}
+
 static void test_status_and_ping_tell_how_it_is(void **state)
 {
 	(void)state;
@@ -776,6 +789,7 @@ int main(void)
 		CLI_TEST(test_resolve_asks_at_a_terminal),
 		CLI_TEST(test_colours_are_for_terminals_only),
 		CLI_TEST(test_status_and_ping_tell_how_it_is),
+		CLI_TEST(test_status_lists_orphaned_branches),
 		CLI_TEST(test_each_command_has_its_help),
 		CLI_TEST(test_bash_completes_commands_options_and_xids),
 		CLI_TEST(test_a_token_goes_where_it_belongs),

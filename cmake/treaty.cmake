@@ -91,7 +91,8 @@ set(TREATY_SLOW
     live/fault_network_test live/http_abuse live/http_tls live/msg_test live/openapi
     live/orm live/partition_test live/relay_amqp_test live/stand_still_test
     live/store_galera_test live/store_my_test live/store_pg_crash_test live/traces
-    live/webhook live/xa_my_test)
+    live/webhook live/xa_my_test
+    live/backup live/cluster_my live/cluster_pg live/recall live/store_identity)
 # treaty_label_slow(): gives those of this folder the label `long` in place of theirs.
 function(treaty_label_slow)
   foreach(test IN LISTS TREATY_SLOW)

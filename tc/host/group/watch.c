@@ -15,9 +15,10 @@
 #define LATE_MS  1000 /* the store does not answer: say what was known */
 #define PROBE_MS 200  /* for a connection to be refused */
 
-#define REPLICA_LATE_MS 1000 /* a shorter wait for a replica is not reported */
-#define CLOCK_SLACK_MS  100  /* a smaller error of the clock is not corrected */
-#define CLOCK_WARN_MS   2000
+#define REPLICA_LATE_MS  1000 /* a shorter wait for a replica is not reported */
+#define REPLICA_DOUBT_MS 2500 /* see is_replica_wait() */
+#define CLOCK_SLACK_MS   100 /* a smaller error of the clock is not corrected */
+#define CLOCK_WARN_MS    2000
 
 uint64_t watch_clock(void)
 {
@@ -200,6 +201,14 @@ static void note_life(struct watch *w, const struct group_view *v)
 		w->moved_ms = watch_clock();
 }
 
+/* A short wait may be the start of an outage, which then grows long and renews moved_ms. Later
+ * it is an ordinary commit, of an application that shares the database. */
+static bool is_replica_wait(const struct watch *w, const struct group_view *v)
+{
+	return v->replica_wait_ms > 0 &&
+	       watch_clock() < w->moved_ms + REPLICA_DOUBT_MS;
+}
+
 static enum lease_action take(struct watch *w, uint64_t epoch, uint64_t batch)
 {
 	uint64_t taken = 0;
@@ -247,10 +256,10 @@ static void look(struct watch *w)
 	s.lease_ms = v.lease_ms;
 	s.ours = v.ours;
 	s.released = is_free(w, &v);
-	s.replica_wait = v.replica_wait_ms > 0;
 	note_replica(w, &v);
 	note_clock(w, &v);
 	note_life(w, &v);
+	s.replica_wait = is_replica_wait(w, &v);
 	if (!belongs(w, &v)) {
 		lease_blind(&w->lease, watch_clock());
 		return;

@@ -6,7 +6,9 @@ usage: cluster_my.py SOURCE_DIR TREATYD TREATY
 With SERVERS_MYSQLD=PROGRAM it runs on that MySQL 8.4 instead.
 """
 import os
+import signal
 import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from cli_world import check, until
@@ -126,6 +128,35 @@ def a_missing_replica_is_waited_for():
     leader(*members).commit(xid)
 
 
+def commits_of_an_application_prevent_no_failover():
+    """It shares the database and the user. At any time one of its commits awaits the replica."""
+    def commit_on(number):
+        with subprocess.Popen(["mariadb", "--no-defaults", "-h127.0.0.1", f"-P{primary}", "-uplain",
+                               "-pplain", "shared"], stdin=subprocess.PIPE, bufsize=0) as session:
+            while not over.is_set():
+                session.stdin.write(b"BEGIN; REPLACE INTO stock VALUES(%d, UUID()); COMMIT;\n"
+                                    % number)
+            session.kill()
+
+    create("shared")
+    sql(primary, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON;"
+                 "CREATE TABLE shared.stock(id INT PRIMARY KEY, state TEXT)")
+    members = cluster("ab", store("shared", primary), PASSWORD)
+    over = threading.Event()
+    with ThreadPoolExecutor(8) as sessions:
+        done = [sessions.submit(commit_on, number) for number in range(8)]
+        try:
+            until("it commits", lambda: sql(primary, "SELECT COUNT(*) FROM shared.stock") == "8")
+            frozen = leader(*members)
+            members.remove(frozen)
+            frozen.process.send_signal(signal.SIGSTOP)
+            until("the standby takes over", members[0].leads, 30)
+        finally:
+            over.set()
+    for session in done:
+        session.result()
+
+
 def a_switchover_and_a_failover_are_followed():
     """The old primary keeps its sessions, and stays writable."""
     def batch(port):
@@ -168,4 +199,4 @@ follow(replica, primary)
 sql(primary, "CREATE USER plain IDENTIFIED BY 'plain'")
 run(a_limit_of_the_user_is_waited_out, a_replica_is_never_written_to,
     a_privileged_user_sees_every_replication_thread, a_missing_replica_is_waited_for,
-    a_switchover_and_a_failover_are_followed)
+    commits_of_an_application_prevent_no_failover, a_switchover_and_a_failover_are_followed)

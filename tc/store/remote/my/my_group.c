@@ -120,7 +120,9 @@ int my_end_sessions(struct remote_link *l, uint64_t epoch)
 	struct remote_status status;
 	int rc = my_status(l, &status);
 
-	if (rc != OK || status.replica_wait_ms > 0)
+	/* A commit that made our lock wait time out has waited for a second. A younger one is
+	 * another session's. */
+	if (rc != OK || status.replica_wait_ms > 1000)
 		return rc;
 	remote_args_number(&args, epoch);
 	rc = remote_link_run(l, doing, &s, 1);

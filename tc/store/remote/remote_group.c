@@ -161,6 +161,7 @@ struct remote_group {
 	uint64_t our_mark; /* of the epoch that it took, or may have taken */
 	bool admitted;     /* the store's identity was checked … */
 	uint64_t admitted_mark; /* … in this epoch */
+	bool witness_dropped;   /* see drop_own_witness() */
 };
 
 static struct remote_group *self(struct store_group *g)
@@ -279,11 +280,44 @@ static int release(struct store_group *base, uint64_t epoch, struct bytes next)
 		      &args, E_CONFLICT);
 }
 
+static int drop_node(struct store_group *base, struct bytes name)
+{
+	struct remote_args args = { 0 };
+
+	remote_args_bytes(&args, name);
+	return change(self(base), "removing a node", sql_of(base)->drop_node,
+		      &args, E_NOTFOUND);
+}
+
+/* A node may have recorded a loss after the leader's takeover removed the other witnesses.
+ * Once it has accepted that loss, its row must not stop the next takeover. Without a leader
+ * the row stays, for check_nodes(). */
+static int drop_own_witness(struct remote_group *g, struct bytes name)
+{
+	struct remote_statement s = { .sql = g->place.kind->sql->nodes };
+	int rc;
+
+	if (!g->place.accepted || g->witness_dropped || g->found.n == 0 ||
+	    remote_number(&g->found, 0, LOOK_SESSION) == 0)
+		return OK;
+	rc = report(g, remote_link_run(&g->link, "reading its nodes", &s, 1));
+	for (int i = 0; rc == OK && i < s.result.n; i++)
+		if (bytes_equal(remote_bytes(&s.result, i, 0), name) &&
+		    remote_number(&s.result, i, 5) == g->place.accepted)
+			rc = drop_node(&g->base, name);
+	remote_statements_clear(&s, 1);
+	g->witness_dropped = rc == OK || rc == E_NOTFOUND;
+	return g->witness_dropped ? OK : rc;
+}
+
 static int put_node(struct store_group *base, const struct group_node *node)
 {
 	uint64_t seen = seen_last(self(base)->place.seen).batch;
 	struct remote_args args = { 0 };
+	int rc = drop_own_witness(self(base), node->name);
 
+	if (rc != OK)
+		return rc;
 	remote_args_bytes(&args, node->name);
 	remote_args_bytes(&args, node->agents);
 	remote_args_bytes(&args, node->http);
@@ -294,15 +328,6 @@ static int put_node(struct store_group *base, const struct group_node *node)
 	remote_args_number(&args, node->lease_ms);
 	return change(self(base), "registering this node",
 		      sql_of(base)->put_node, &args, E_IO);
-}
-
-static int drop_node(struct store_group *base, struct bytes name)
-{
-	struct remote_args args = { 0 };
-
-	remote_args_bytes(&args, name);
-	return change(self(base), "removing a node", sql_of(base)->drop_node,
-		      &args, E_NOTFOUND);
 }
 
 /* The node that saw the highest batch beyond `batch`, or -1. */

@@ -141,6 +141,20 @@ def lost_batches_are_remembered_by_the_store():
         node.refuses("batches are missing: a saw batch")
 
 
+def an_accepted_loss_stops_no_later_takeover():
+    """Node b was cut off, and recorded the loss only after node a had accepted it."""
+    first = leader(Node("a", store("late")))
+    sql("INSERT INTO late.treaty_node VALUES('b', '', '', '', 'misses turns', 999999, 0, now())")
+    second = Node("b", store("late"), "--store-accept-loss=999999")
+    until("b has registered", lambda: sql(
+        "SELECT state FROM late.treaty_node WHERE node = 'b'") not in ("", "misses turns"))
+    second.kill()
+    first.kill()
+    first.start()
+    until("a exits or leads", lambda: not first.runs() or first.leads())
+    check("a takes over", first.runs())
+
+
 def a_missing_replica_is_waited_for():
     def commits_wait_for(names):
         sql(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'", "SELECT pg_reload_conf()")
@@ -186,4 +200,5 @@ def a_missing_replica_is_waited_for():
 sql("CREATE ROLE plain LOGIN", "GRANT CREATE ON DATABASE postgres TO plain")
 run(a_rotated_password_needs_no_restart, an_unknown_error_is_waited_out,
     a_pooler_must_keep_sessions, clock_skew_shortens_no_delay,
-    lost_batches_are_remembered_by_the_store, a_missing_replica_is_waited_for)
+    lost_batches_are_remembered_by_the_store, an_accepted_loss_stops_no_later_takeover,
+    a_missing_replica_is_waited_for)

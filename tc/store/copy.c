@@ -306,17 +306,35 @@ static int copy_audits(struct copy *c)
 
 _Static_assert(AT_ONCE % 2 == 0, "a key and its delete go in one batch");
 
+static int verify_key(void *store, const struct row *key, bool sound)
+{
+	if (sound)
+		return OK;
+	return store_refuse(store, E_CORRUPT,
+			    "the key of transaction %llu is damaged (its "
+			    "checksum is wrong); restore a backup",
+			    (unsigned long long)key->id);
+}
+
+int store_verify_keys(struct store *s)
+{
+	uint64_t after = 0, before;
+	int rc;
+
+	do {
+		before = after;
+		rc = s->ops->key_page(s, &after, verify_key, s);
+	} while (rc == OK && after > before);
+	return rc;
+}
+
 static int copy_key(void *ctx, const struct row *key, bool sound)
 {
 	struct copy *c = ctx;
 	struct effect *fx;
 
 	if (!sound)
-		return store_refuse(
-			c->from, E_CORRUPT,
-			"the key of transaction %llu is damaged (its "
-			"checksum is wrong); restore a backup",
-			(unsigned long long)key->id);
+		return verify_key(c->from, key, sound);
 	fx = add(c, FX_PUT);
 	if (!fx)
 		return E_NOMEM;

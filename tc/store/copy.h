@@ -44,6 +44,10 @@ MUST_CHECK int store_move(struct store *from, struct store *to,
 			  void *ctx, struct store_copied *copied,
 			  struct buf *error);
 
+/* Reads the key table of a loaded store, which the load leaves out. E_CORRUPT: a key is
+ * damaged; or an error of the store. store_error() has the text. */
+MUST_CHECK int store_verify_keys(struct store *s);
+
 /*
  * Reverts a move: marks `copy` as incomplete, and then activates `sealed`. With a NULL `copy`
  * the caller vouches that it was never used and never will be.

@@ -218,6 +218,8 @@ static int verify_and_hold(struct backup *b, struct buf *error)
 	rc = buf_error(&body);
 	if (rc == OK)
 		rc = store_load(store, note_row, b, &epoch);
+	if (rc == OK)
+		rc = store_verify_keys(store);
 	if (rc == OK && !b->held)
 		rc = store_apply(store, &hold, 1, epoch, true);
 	if (rc == OK) {

@@ -149,6 +149,8 @@ with sqlite3.connect(os.path.join(w.data, "treaty.db")) as db:
 db.close()
 said = w.treaty("store", "check", "--data-dir", w.data)
 check("check finds it", said.returncode == 1 and "the key of" in said.stdout, said)
+said = w.treaty("store", "backup", w.data, os.path.join(w.folder, "backup"))
+check("so does a backup", said.returncode == 1 and "the key of" in said.stderr, said)
 start(w.data)
 status, answer = post(*done[0][:3])
 check("its request is told to ask again", status == 503, answer)

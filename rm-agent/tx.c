@@ -351,9 +351,10 @@ static int answered(struct treaty_tx *tx, enum ask ask, const struct call *c)
 	if (o == OUTCOME_NONE && c->reply.err == (uint64_t)-E_NOTFOUND)
 		return not_known(tx, ask);
 	if (o == OUTCOME_NONE && c->reply.err == (uint64_t)-E_UNKNOWN) {
-		/* A crash loses a transaction before its first branch. If this handle
-		 * has a branch, the store was restored, and only an operator can undo it. */
-		if (ask == ASK_ROLLBACK && !tx->has_branch)
+		/* A crash loses a transaction before its first branch. Otherwise the
+		 * store was restored or replaced, and only an operator can undo the branches. */
+		if (ask == ASK_ROLLBACK && c->reply.maybe_crash &&
+		    !tx->has_branch)
 			return not_known(tx, ask);
 		tx->other_life = true;
 		stays_unknown(tx, ask);

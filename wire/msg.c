@@ -71,6 +71,7 @@ static const struct field fields[] = {
 	[57] = { KIND_U64, offsetof(struct msg, application_data_max) },
 	[58] = { KIND_BYTES, offsetof(struct msg, leader) },
 	[59] = { KIND_FLAG, offsetof(struct msg, generated_key) },
+	[60] = { KIND_FLAG, offsetof(struct msg, maybe_crash) },
 };
 
 static const char *const names[] = {

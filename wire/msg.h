@@ -137,6 +137,7 @@ struct msg {
 	struct bytes subscriber;
 	bool existed;
 	bool generated_key; /* the agent made .business_key up */
+	bool maybe_crash;   /* a crash would explain this E_UNKNOWN */
 	bool in_progress;   /* BRANCH_DONE */
 	struct bytes error_name;
 	struct bytes service; /* COMMAND to call */

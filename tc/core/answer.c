@@ -126,6 +126,7 @@ static int emit(struct core *c, const struct answer *a)
 		.holder_age_ms = a->holder_age_ms,
 		.detail = a->detail,
 		.existed = a->existed,
+		.maybe_crash = a->maybe_crash,
 		.change = a->change,
 		.mark = a->mark,
 	};

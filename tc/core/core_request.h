@@ -353,6 +353,8 @@ struct reply {
 	struct bytes detail;
 	struct bytes name, version; /* MACHINE_PUT */
 	bool existed; /* BEGIN, SAGA_START, MACHINE_PUT, SUBSCRIBE */
+	/* With E_UNKNOWN: an ordinary crash would explain the missing record. */
+	bool maybe_crash;
 	/* Of a request with .actor, .revision or .dry_run. What was done, or
 	 * would be: {"before": {"status", "revision"}, "after": {"status"},
 	 * "changes": [sentences]}; and where the transaction is when this

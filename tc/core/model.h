@@ -77,7 +77,7 @@ struct answer {
 	const char *what; /* is wrong, or which limit */
 	struct bytes detail, name, version, change;
 	enum end_mark mark;
-	bool existed;
+	bool existed, maybe_crash;
 	bool operated; /* with the revision of when it leaves */
 };
 

@@ -168,6 +168,7 @@ int request_gtx(struct core *c, const struct request *rq, struct gtx **out)
 	a.gtx = number;
 	if (is_unknown(c, rq, number))
 		a.err = E_UNKNOWN;
+	a.maybe_crash = a.err == E_UNKNOWN && ids_in_tail(&c->ids, number);
 	if (a.err == E_UNKNOWN && note_orphaned(c, rq, number) != OK)
 		return E_NOMEM;
 	return answer_give(c, &a, 0);

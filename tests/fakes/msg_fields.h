@@ -33,7 +33,8 @@
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
-			&(m)->compensation, &(m)->signs, &(m)->generated_key   \
+			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
+			&(m)->maybe_crash                                      \
 	}
 #define MSG_N_NUMBERS 22
 #define MSG_N_TEXTS   27

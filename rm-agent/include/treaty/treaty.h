@@ -325,8 +325,8 @@ TREATY_API int treaty_commit(struct treaty_tx *tx);
  * TREATY_E_UNKNOWN, TREATY_E_TIMEOUT  not answered, not sent. Nobody will
  *            commit it any more, so it is rolled back at its time-out at the
  *            latest (not if a commit before was TREATY_E_UNKNOWN). Also UNKNOWN: the
- *            coordinator's store was restored and has lost a branch that was
- *            registered here; an operator must undo it
+ *            coordinator's store was restored or replaced and has lost the
+ *            transaction; an operator must undo its branches
  * TREATY_E_STATE  it is committed; or misuse as above
  */
 TREATY_API int treaty_rollback(struct treaty_tx *tx, const char *reason);

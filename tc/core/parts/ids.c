@@ -79,6 +79,7 @@ void ids_forget(struct ids *ids)
 		return;
 	ids->gaps[0] = (struct id_gap){ ids->first, ids->end };
 	ids->n_gaps = 1;
+	ids->tail = (struct id_gap){ 0, 0 }; /* this was no ordinary crash */
 	ids->leapt = true;
 }
 

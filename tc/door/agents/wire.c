@@ -212,6 +212,7 @@ struct msg msg_of_reply(const struct reply *r)
 		.name = r->name,
 		.version = r->version,
 		.existed = r->existed,
+		.maybe_crash = r->maybe_crash,
 	};
 }
 

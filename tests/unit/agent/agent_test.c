@@ -369,6 +369,30 @@ static void test_without_a_record_a_commit_is_unknown_and_a_rollback_done(
 	rig_stop(&r);
 }
 
+/* Other services may have branches, which a restored store will never undo. */
+static void test_a_lost_transaction_is_rolled_back_only_by_a_crash(void **state)
+{
+	(void)state;
+	for (int crash = 0; crash < 2; crash++) {
+		struct script s = { MSG_ROLLBACK,
+				    FAKE_REPLY,
+				    { .err = (uint64_t)-E_UNKNOWN,
+				      .maybe_crash = crash } };
+		struct treaty_tx *tx;
+		struct rig r;
+
+		rig_prepare(&r);
+		r.fake.answer = scripted;
+		r.fake.ctx = &s;
+		rig_open(&r);
+		assert_int_equal(treaty_begin(r.t, "a", 0, &tx), TREATY_OK);
+		assert_int_equal(treaty_rollback(tx, NULL),
+				 crash ? TREATY_OK : TREATY_E_UNKNOWN);
+		assert_int_equal(treaty_release(tx), TREATY_OK);
+		rig_stop(&r);
+	}
+}
+
 struct forgetful {
 	_Atomic int commits;
 };
@@ -1428,6 +1452,8 @@ int main(void)
 			test_an_unanswered_commit_is_unknown_and_asked_again),
 		cmocka_unit_test(
 			test_without_a_record_a_commit_is_unknown_and_a_rollback_done),
+		cmocka_unit_test(
+			test_a_lost_transaction_is_rolled_back_only_by_a_crash),
 		cmocka_unit_test(
 			test_a_commit_that_was_forgotten_is_not_rolled_back),
 		cmocka_unit_test(

@@ -188,9 +188,11 @@ static void test_a_transaction_without_a_row_is_unknown_for_good(void **state)
 	desk_register(d, later, 9, MODE_TCC, "R", "");
 	restart(1);
 	assert_int_equal(ask(status)->err, E_UNKNOWN);
+	assert_false(ask(status)->maybe_crash);
 	release();
 	restart(0);
 	assert_int_equal(ask(status)->err, E_UNKNOWN);
+	assert_false(ask(status)->maybe_crash);
 	assert_int_equal(desk_status(d, later), GTX_BEGIN);
 }
 

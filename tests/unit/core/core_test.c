@@ -691,6 +691,7 @@ static void test_numbers_of_another_life_are_not_presumed_rolled_back(
 			assert_int_equal(r->status, GTX_UNKNOWN);
 			assert_true(
 				mentions(r, "store was replaced or restored"));
+			assert_false(r->maybe_crash);
 			r = answer(d, (struct request){
 					      .type = all[i],
 					      .xid = BYTES("tc:1:"

@@ -96,7 +96,7 @@ static void test_the_field_lists_of_this_test_are_complete(void **state)
 
 	(void)state;
 	/* type, id, and the flags (all but id padded to 8): ordered; topic;
-	 * existed, generated_key and in_progress; compensation; signs. List, how many of it are shared, and
+	 * existed, generated_key, maybe_crash and in_progress; compensation; signs. List, how many of it are shared, and
 	 * schedule. */
 	assert_int_equal(sizeof(struct msg), bytes + 12 * 8);
 }

@@ -227,7 +227,7 @@ static int verify_and_hold(struct backup *b, struct buf *error)
 		rc = store_relabel(store, &next);
 	}
 	if (rc != OK)
-		buf_printf(error, "the copy of %s is unusable: %s", b->from,
+		buf_printf(error, "the copy is unusable: %s",
 			   store_error(store));
 	store_close(store);
 	if (rc != OK || sqlite_is_one_file(file_of(b, PARTIAL)))

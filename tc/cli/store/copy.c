@@ -47,9 +47,15 @@ struct copy_run {
 	struct store_copied copied;
 };
 
+/* How much of a place to show: a URL's parameters may hold a key's passphrase. */
+static int shown_length(const char *where)
+{
+	return (int)(is_database(where) ? strcspn(where, "?") : strlen(where));
+}
+
 static int refuse(const char *where, const char *why)
 {
-	complain("%s: %s", where, why);
+	complain("%.*s: %s", shown_length(where), where, why);
 	return EXIT_REFUSED;
 }
 
@@ -130,9 +136,9 @@ static int take_group(struct side *s, const struct store_place *place,
 	}
 	rc = store_group_look(s->group, &view);
 	if (rc == OK && view.session) {
-		complain("%s: a coordinator is using this store (%.*s); stop "
+		complain("%.*s: a coordinator is using this store (%.*s); stop "
 			 "all nodes of its cluster first",
-			 s->where, (int)view.leader.len,
+			 shown_length(s->where), s->where, (int)view.leader.len,
 			 (const char *)view.leader.data);
 		return EXIT_REFUSED;
 	}
@@ -206,7 +212,7 @@ static void side_close(struct side *s)
 	store_close(s->store);
 	if (s->epoch > 0 &&
 	    store_group_release(s->group, s->epoch, BYTES("")) != OK)
-		complain("%s: %s", s->where, store_group_error(s->group));
+		(void)refuse(s->where, store_group_error(s->group));
 	store_group_close(s->group);
 	if (s->lock >= 0)
 		(void)close(s->lock);
@@ -309,8 +315,8 @@ static int copy(struct copy_run *x)
 		forget_name(&x->to);
 		return EXIT_REFUSED;
 	}
-	complain("%s is incomplete: remove it before you try again",
-		 x->to.where);
+	complain("%.*s is incomplete: remove it before you try again",
+		 shown_length(x->to.where), x->to.where);
 	return EXIT_FAILED;
 }
 

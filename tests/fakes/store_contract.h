@@ -794,7 +794,7 @@ static inline void test_keys_are_bounded_by_count_and_age(void **state)
 
 	assert_int_equal(l->reopen(l), OK);
 	store_limit_keys(l->s, 4, day);
-	checkpoint_at(l->s, now + day - 4 * 60000);
+	checkpoint_at(l->s, now + day - 4 * UINT64_C(60000));
 	assert_int_equal(look_up_all(l->s), 0xc0);
 	checkpoint_at(l->s, now + day);
 	assert_int_equal(look_up_all(l->s), 0);

@@ -223,6 +223,8 @@ struct command {
 	struct trace trace;
 };
 
+#define RETRY_AFTER_MS_MAX (UINT64_C(3600) * 1000)
+
 struct branch_done {
 	uint64_t peer;
 	uint64_t command; /* struct command .id; late answers are known by it */
@@ -239,6 +241,9 @@ struct branch_done {
 	/* Nothing of the command ever left: no connection, no such name. Only
 	 * with what may be tried again. */
 	bool unsent;
+	/* The participant's Retry-After: the next attempt, if there is one, waits at
+	 * least this long. At most RETRY_AFTER_MS_MAX; 0: it named no time. */
+	uint64_t retry_after_ms;
 	struct bytes error;      /* for people */
 	struct bytes error_name; /* CALL: what Catch and Retry look at */
 	struct bytes detail; /* JSON: the difference of a dirty row; output */

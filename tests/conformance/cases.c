@@ -9,24 +9,71 @@
 static const struct {
 	const char *name;
 	enum dialect dialect;
-} dialects[] = { { "postgresql", DIALECT_POSTGRES },
-		 { "mariadb", DIALECT_MYSQL },
-		 { "sqlite", DIALECT_SQLITE } };
+	enum database base;
+} databases[] = {
+	[ON_POSTGRESQL] = { "postgresql", DIALECT_POSTGRES, ON_POSTGRESQL },
+	[ON_POSTGRESQL_18] = { "postgresql18", DIALECT_POSTGRES,
+			       ON_POSTGRESQL },
+	[ON_MARIADB] = { "mariadb", DIALECT_MYSQL, ON_MARIADB },
+	[ON_MYSQL] = { "mysql", DIALECT_MYSQL, ON_MARIADB },
+	[ON_SQLITE] = { "sqlite", DIALECT_SQLITE, ON_SQLITE },
+};
 
-enum dialect dialect_of(const char *name)
+enum database database_of(struct bytes name)
 {
-	for (size_t i = 0; i < ARRAY_LEN(dialects); i++)
-		if (strcmp(name, dialects[i].name) == 0)
-			return dialects[i].dialect;
-	return (enum dialect)0;
+	enum database d = ON_POSTGRESQL;
+
+	while (d < DATABASES && !bytes_equal(name, bytes_of(databases[d].name)))
+		d++;
+	return d;
 }
 
-const char *dialect_name(enum dialect dialect)
+const char *database_name(enum database database)
 {
-	for (size_t i = 0; i < ARRAY_LEN(dialects); i++)
-		if (dialect == dialects[i].dialect)
-			return dialects[i].name;
-	return "?";
+	return databases[database].name;
+}
+
+enum dialect database_dialect(enum database database)
+{
+	return databases[database].dialect;
+}
+
+enum database database_base(enum database database)
+{
+	return databases[database].base;
+}
+
+unsigned databases_in(struct bytes list)
+{
+	unsigned bits = 0;
+
+	for (size_t at = 0, end; at < list.len; at = end + 1) {
+		enum database named;
+
+		for (end = at; end < list.len && list.data[end] != ' ';)
+			end++;
+		named = database_of((struct bytes){ list.data + at, end - at });
+		if (named == DATABASES)
+			return 0;
+		for (enum database d = ON_POSTGRESQL; d < DATABASES; d++)
+			if (d == named || databases[d].base == named)
+				bits |= 1u << d;
+	}
+	return bits;
+}
+
+struct conf_case case_on(const struct conf_case *c, enum database database)
+{
+	const enum database order[] = { database_base(database), database };
+	struct conf_case here = *c;
+
+	for (size_t i = 0; i < ARRAY_LEN(order); i++) {
+		if (c->differs[order[i]].has_expect)
+			here.expect = c->differs[order[i]].expect;
+		if (c->differs[order[i]].because)
+			here.because = c->differs[order[i]].because;
+	}
+	return here;
 }
 
 static const char *const expects[] = {
@@ -92,8 +139,13 @@ static void end_case(struct reading *r)
 		return;
 	c->sql = arena_text(&r->cases->arena, trimmed(buf_bytes(&r->sql)));
 	REQUIRE(c->sql);
-	if (c->expect == EXPECT_REFUSED && !c->because)
-		wrong(r, "refused without a reason", c->name);
+	for (enum database d = ON_POSTGRESQL; d < DATABASES; d++) {
+		struct conf_case here = case_on(c, d);
+
+		if ((c->on & 1u << d) && here.expect == EXPECT_REFUSED &&
+		    !here.because)
+			wrong(r, "refused without a reason", c->name);
+	}
 	buf_clear(&r->sql);
 	r->now = NULL;
 }
@@ -116,19 +168,27 @@ static void begin_case(struct reading *r, const char *name)
 				      .on = ~0u };
 }
 
-static void read_on(struct reading *r, const char *text)
+static unsigned read_databases(struct reading *r, const char *text)
 {
-	char *word = keep(r, text), *rest = NULL;
+	unsigned bits = databases_in(bytes_of(text));
 
-	r->now->on = 0;
-	for (word = strtok_r(word, " ", &rest); word;
-	     word = strtok_r(NULL, " ", &rest)) {
-		enum dialect d = dialect_of(word);
+	if (!bits)
+		wrong(r, "not a list of databases", text);
+	return bits;
+}
 
-		if (!d)
-			wrong(r, "not a database", word);
-		r->now->on |= 1u << d;
-	}
+/* Skips a leading "database: " and returns that database, else DATABASES. */
+static enum database read_prefix(const char **text)
+{
+	const char *colon = strstr(*text, ": ");
+	enum database d = DATABASES;
+
+	if (colon)
+		d = database_of((struct bytes){ (const uint8_t *)*text,
+						(size_t)(colon - *text) });
+	if (d != DATABASES)
+		*text = colon + 2;
+	return d;
 }
 
 /* The next of a list with commas; NULL if there is none. */
@@ -149,17 +209,23 @@ static const char *next_part(char **rest)
 
 static void read_expect(struct reading *r, const char *text)
 {
+	enum database d = read_prefix(&text);
 	char *rest = keep(r, text);
 	const char *verdict = next_part(&rest);
-	bool known = false;
+	size_t i = 0;
 
-	for (size_t i = 0; i < ARRAY_LEN(expects); i++)
-		if (strcmp(verdict, expects[i]) == 0) {
-			r->now->expect = (enum expect)i;
-			known = true;
-		}
-	if (!known)
+	while (i < ARRAY_LEN(expects) && strcmp(verdict, expects[i]) != 0)
+		i++;
+	if (i == ARRAY_LEN(expects)) {
 		wrong(r, "not a verdict", verdict);
+		return;
+	}
+	if (d != DATABASES) {
+		r->now->differs[d].has_expect = true;
+		r->now->differs[d].expect = (enum expect)i;
+		return;
+	}
+	r->now->expect = (enum expect)i;
 	r->now->kind = next_part(&rest);
 	r->now->table = next_part(&rest);
 	r->now->columns = next_part(&rest);
@@ -211,14 +277,10 @@ static void read_param(struct reading *r, const char *text)
 
 static void read_because(struct reading *r, const char *text)
 {
-	char *first = keep(r, text), *rest = strstr(first, ": ");
-	enum dialect d;
+	enum database d = read_prefix(&text);
 
-	if (rest)
-		*rest = '\0';
-	d = dialect_of(first);
-	if (rest && d)
-		r->now->because_on[d] = rest + 2;
+	if (d != DATABASES)
+		r->now->differs[d].because = keep(r, text);
 	else
 		r->now->because = keep(r, text);
 }
@@ -236,7 +298,9 @@ static bool read_word(struct reading *r, const char *word, const char *text)
 	struct conf_case *c = r->now;
 
 	if (strcmp(word, "on") == 0)
-		read_on(r, text);
+		c->on &= read_databases(r, text);
+	else if (strcmp(word, "except") == 0)
+		c->on &= ~read_databases(r, text);
 	else if (strcmp(word, "expect") == 0)
 		read_expect(r, text);
 	else if (strcmp(word, "because") == 0)

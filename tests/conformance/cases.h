@@ -9,11 +9,17 @@
  *   -- group: UPDATE by the key         row of the table in docs
  *   -- case: with an expression         one statement
  *   -- on: postgresql mariadb sqlite    where; all unless said
+ *   -- except: mysql                    where not
  *   -- expect: protected, update, account, balance note
+ *   -- expect: mysql: refused           where a database has another verdict
  *   -- because: refused: the target …   the whole message of a refusal
  *   -- because: sqlite: refused: …      the same, where a database has another
  *   -- param: int 5                     one a parameter, in order
  *   UPDATE account SET …
+ *
+ * The databases are postgresql, postgresql18, mariadb, mysql and sqlite. What a
+ * case says of postgresql also holds for postgresql18, and what it says of
+ * mariadb for mysql, unless it says otherwise for those.
  *
  * expect: the verdict, the parser's name of the kind, the table as the parser
  * names it, the columns written; from the second on they may be left out. The
@@ -48,6 +54,15 @@
 
 #define CASE_PARAMS 40
 
+enum database {
+	ON_POSTGRESQL,
+	ON_POSTGRESQL_18,
+	ON_MARIADB,
+	ON_MYSQL,
+	ON_SQLITE,
+	DATABASES
+};
+
 enum expect { EXPECT_PROTECTED, EXPECT_PASSED, EXPECT_REFUSED, EXPECT_FAILED };
 
 struct conf_case {
@@ -55,11 +70,16 @@ struct conf_case {
 	unsigned line;
 	const char *section, *group, *name;
 	bool in_docs;
-	unsigned on; /* 1 << enum dialect */
+	unsigned on; /* 1 << enum database */
 	enum expect expect;
 	const char *kind, *table, *columns; /* NULL: not said */
 	const char *because;
-	const char *because_on[DIALECT_SQLITE + 1]; /* NULL: .because */
+	/* What differs on one database; case_on() applies it. */
+	struct {
+		bool has_expect;
+		enum expect expect;
+		const char *because;
+	} differs[DATABASES];
 	bool steps, together, nothing, is_volatile, counts;
 	const char *before, *after;
 	struct treaty_value params[CASE_PARAMS];
@@ -78,16 +98,25 @@ struct cases {
 bool cases_read(struct cases *out, const char *folder);
 void cases_free(struct cases *c);
 
-/* "postgresql", "mariadb" or "sqlite"; 0 if it is none. */
-enum dialect dialect_of(const char *name);
-const char *dialect_name(enum dialect dialect);
+/* The case with the verdict and the reason that it has on this database. */
+struct conf_case case_on(const struct conf_case *c, enum database database);
+
+/* DATABASES if the name is none. */
+enum database database_of(struct bytes name);
+const char *database_name(enum database database);
+enum dialect database_dialect(enum database database);
+/* The database whose cases and schema this one shares; itself for most. */
+enum database database_base(enum database database);
+/* The bits of the databases in a list, and of those based on them. 0 if a word
+ * names none. */
+unsigned databases_in(struct bytes list);
 const char *expect_name(enum expect expect);
 
 /* ---- parsed.c ---- */
 
 /* Compare what the parser says with what the case expects. False with a word
  * on standard error if it differs. */
-bool case_is_parsed(const struct conf_case *c, enum dialect dialect);
+bool case_is_parsed(const struct conf_case *c, enum database database);
 
 /* ---- statements.c ---- */
 

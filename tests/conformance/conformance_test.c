@@ -6,8 +6,9 @@
 #include <unistd.h>
 
 /*
- *   conformance_test postgresql|mariadb|sqlite [part of a case's name]…
- *       Play the cases on that database. Exit 1 if one is not as expected.
+ *   conformance_test DATABASE [part of a case's name]…
+ *       Play the cases on postgresql, postgresql18, mariadb, mysql or sqlite.
+ *       Exit 1 if one is not as expected.
  *   conformance_test --write-docs FILE     write the page of statements
  *   conformance_test --check-docs FILE     exit 1 if the page is not that
  *   conformance_test --count               how many there are
@@ -73,16 +74,14 @@ static int check_docs(const struct cases *c, const char *path)
 
 static int count(const struct cases *c)
 {
-	static const enum dialect all[] = { DIALECT_POSTGRES, DIALECT_MYSQL,
-					    DIALECT_SQLITE };
 	unsigned sum = 0;
 
-	for (size_t d = 0; d < ARRAY_LEN(all); d++) {
+	for (enum database d = ON_POSTGRESQL; d < DATABASES; d++) {
 		unsigned n = 0;
 
 		for (size_t i = 0; i < c->n; i++)
-			n += (c->list[i].on >> all[d]) & 1;
-		printf("%s %u\n", dialect_name(all[d]), n);
+			n += (c->list[i].on >> d) & 1;
+		printf("%s %u\n", database_name(d), n);
 		sum += n;
 	}
 	printf("cases %zu, on all databases %u\n", c->n, sum);
@@ -106,16 +105,17 @@ static void print_group(struct score *s)
 	s->group_played = s->group_wrong = 0;
 }
 
-static void play_one(struct ground *g, const struct conf_case *c,
+static void play_one(struct ground *g, const struct conf_case *written,
 		     struct score *s)
 {
+	const struct conf_case here = case_on(written, g->database), *c = &here;
 	struct buf why;
 
 	if (!s->group || strcmp(s->group, c->group) != 0)
 		print_group(s);
 	s->group = c->group;
 	buf_init(&why, &mem_heap);
-	if (!case_is_parsed(c, g->dialect))
+	if (!case_is_parsed(c, g->database))
 		buf_put_text(&why, "    parsed otherwise\n");
 	play(g, c, &why);
 	s->played++;
@@ -129,7 +129,7 @@ static void play_one(struct ground *g, const struct conf_case *c,
 	buf_fini(&why);
 }
 
-static bool is_wanted(const struct conf_case *c, enum dialect d, char **only,
+static bool is_wanted(const struct conf_case *c, enum database d, char **only,
 		      int n)
 {
 	if (!(c->on & 1u << d))
@@ -160,27 +160,28 @@ static unsigned check_clean(struct ground *g)
 	return 1;
 }
 
-static int play_all(const struct cases *c, enum dialect dialect, char **only,
+static int play_all(const struct cases *c, enum database database, char **only,
 		    int n_only)
 {
 	uint64_t began = now_ms(), ready;
 	struct score s = { 0 };
 	struct ground g;
 
-	if (!ground_open(&g, dialect, CONFORMANCE_DIR)) {
+	if (!ground_open(&g, database, CONFORMANCE_DIR)) {
 		ground_close(&g);
 		return 1;
 	}
 	ready = now_ms();
-	printf("%s, ready after %llu ms\n", dialect_name(dialect),
+	printf("%s, ready after %llu ms\n", database_name(database),
 	       (unsigned long long)(ready - began));
 	for (size_t i = 0; i < c->n; i++)
-		if (is_wanted(&c->list[i], dialect, only, n_only))
+		if (is_wanted(&c->list[i], database, only, n_only))
 			play_one(&g, &c->list[i], &s);
 	print_group(&s);
 	s.wrong += check_clean(&g);
-	printf("%s: %u statements, %u wrong, %llu ms\n", dialect_name(dialect),
-	       s.played, s.wrong, (unsigned long long)(now_ms() - ready));
+	printf("%s: %u statements, %u wrong, %llu ms\n",
+	       database_name(database), s.played, s.wrong,
+	       (unsigned long long)(now_ms() - ready));
 	ground_close(&g);
 	return s.wrong || s.played == 0 ? 1 : 0;
 }
@@ -188,16 +189,16 @@ static int play_all(const struct cases *c, enum dialect dialect, char **only,
 int main(int argc, char **argv)
 {
 	struct cases cases;
-	enum dialect dialect;
+	enum database database;
 	int rc = 2;
 
 	if (!cases_read(&cases, CONFORMANCE_DIR "/cases")) {
 		cases_free(&cases);
 		return 1;
 	}
-	dialect = argc > 1 ? dialect_of(argv[1]) : (enum dialect)0;
-	if (dialect)
-		rc = play_all(&cases, dialect, argv + 2, argc - 2);
+	database = argc > 1 ? database_of(bytes_of(argv[1])) : DATABASES;
+	if (database != DATABASES)
+		rc = play_all(&cases, database, argv + 2, argc - 2);
 	else if (argc == 3 && strcmp(argv[1], "--write-docs") == 0)
 		rc = write_docs(&cases, argv[2]);
 	else if (argc == 3 && strcmp(argv[1], "--check-docs") == 0)
@@ -205,9 +206,10 @@ int main(int argc, char **argv)
 	else if (argc == 2 && strcmp(argv[1], "--count") == 0)
 		rc = count(&cases);
 	else
-		fprintf(stderr, "usage: conformance_test postgresql|mariadb|"
-				"sqlite [word]… | --write-docs FILE | "
-				"--check-docs FILE | --count\n");
+		fprintf(stderr,
+			"usage: conformance_test postgresql|postgresql18|"
+			"mariadb|mysql|sqlite [word]… | --write-docs FILE | "
+			"--check-docs FILE | --count\n");
 	cases_free(&cases);
 	return rc;
 }

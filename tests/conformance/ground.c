@@ -2,6 +2,7 @@
 
 #include "rm-agent/db/my/my.h"
 
+#include <glob.h>
 #include <libpq-fe.h>
 #include <mysql.h>
 #include <sqlite3.h>
@@ -173,13 +174,34 @@ static bool run_one(struct ground *g, const char *sql)
 	return rc == OK;
 }
 
+/* False if a comment line in front of the statement excludes this database. */
+static bool applies(const struct ground *g, const char *sql)
+{
+	for (; strncmp(sql, "--", 2) == 0; sql += strspn(sql, "\n")) {
+		bool on = strncmp(sql, "-- on: ", 7) == 0;
+		const char *end = sql + strcspn(sql, "\n");
+
+		if (on || strncmp(sql, "-- except: ", 11) == 0) {
+			const char *list = strchr(sql, ':') + 2;
+			unsigned bits = databases_in((struct bytes){
+				(const uint8_t *)list, (size_t)(end - list) });
+
+			REQUIRE(bits);
+			if (on != ((bits >> g->database) & 1))
+				return false;
+		}
+		sql = end;
+	}
+	return true;
+}
+
 static bool run_all(struct ground *g, const char *sql)
 {
 	char *copy = mem_text(&mem_heap, bytes_of(sql)), *rest = copy, *one;
 	bool ok = copy != NULL;
 
 	while (ok && (one = next_statement(&rest)))
-		ok = run_one(g, one);
+		ok = !applies(g, one) || run_one(g, one);
 	mem_free(&mem_heap, copy);
 	return ok;
 }
@@ -269,6 +291,10 @@ static bool make_look(struct ground *g)
 {
 	if (g->dialect == DIALECT_MYSQL &&
 	    !run_one(g, "SET SESSION group_concat_max_len = 1000000"))
+		return false;
+	/* MySQL caches AUTO_INCREMENT in information_schema for a day. */
+	if (g->database == ON_MYSQL &&
+	    !run_one(g, "SET SESSION information_schema_stats_expiry = 0"))
 		return false;
 	g->look = ask_text(g, look_maker[g->dialect]);
 	if (g->look.len == 0)
@@ -396,6 +422,14 @@ static bool check_fits(struct ground *g)
 				  : "SET SESSION foreign_key_checks = 0");
 }
 
+static bool run_sequences(struct ground *g)
+{
+	for (size_t i = 0; i < g->n_sequences; i++)
+		if (!run_all(g, g->sequences[i]))
+			return false;
+	return true;
+}
+
 /* MariaDB: an ALTER for each generator is dear; only those that moved. */
 static bool reset_sequences(struct ground *g)
 {
@@ -407,10 +441,8 @@ static bool reset_sequences(struct ground *g)
 		"t.auto_increment <> s.next";
 	struct bytes sql;
 
-	if (!g->sequences)
-		return true;
 	if (g->dialect != DIALECT_MYSQL)
-		return run_all(g, g->sequences);
+		return run_sequences(g);
 	sql = ask_text(g, moved);
 	return sql.len == 0 || run_all(g, (const char *)sql.data);
 }
@@ -515,29 +547,33 @@ static void cut(struct ground *g, char *text)
 			at = nl + 1;
 		} else if (strncmp(line, "sequences:", 10) == 0) {
 			line[-4] = '\0';
-			g->sequences = nl;
+			REQUIRE(g->n_sequences < GROUND_FILES);
+			g->sequences[g->n_sequences++] = nl;
 		}
 	}
 }
 
 static bool make_tables(struct ground *g, const char *folder)
 {
-	char path[1024];
-	char *text;
+	char pattern[1024];
+	glob_t files;
 	bool ok;
 
-	(void)snprintf(path, sizeof path, "%s/schema/%s.sql", folder,
-		       dialect_name(g->dialect));
-	text = read_whole(g, path);
-	if (!text)
-		return false;
-	cut(g, text);
-	ok = run_all(g, text) && check_fits(g);
+	(void)snprintf(pattern, sizeof pattern, "%s/schema/%s*.sql", folder,
+		       database_name(database_base(g->database)));
+	ok = glob(pattern, 0, NULL, &files) == 0;
+	for (size_t i = 0; ok && i < files.gl_pathc; i++) {
+		char *text = read_whole(g, files.gl_pathv[i]);
+
+		if (text)
+			cut(g, text);
+		ok = text && run_all(g, text);
+	}
+	globfree(&files);
+	ok = ok && check_fits(g);
 	for (size_t i = 0; ok && i < g->n_fills; i++)
 		ok = run_all(g, g->fills[i].sql);
-	if (ok && g->sequences)
-		ok = run_all(g, g->sequences);
-	ok = ok && make_look(g);
+	ok = ok && run_sequences(g) && make_look(g);
 	if (ok)
 		ground_look(g, &g->pristine);
 	return ok;
@@ -547,24 +583,23 @@ static bool make_tables(struct ground *g, const char *folder)
 
 static bool start_server(struct ground *g)
 {
-	const char *dsn = NULL;
+	const struct {
+		int which;
+		const char *dsn;
+	} kinds[] = {
+		[ON_POSTGRESQL] = { SERVERS_POSTGRESQL, g->servers.postgresql },
+		[ON_POSTGRESQL_18] = { SERVERS_POSTGRESQL_18,
+				       g->servers.postgresql },
+		[ON_MARIADB] = { SERVERS_MARIADB, g->servers.mariadb },
+		[ON_MYSQL] = { SERVERS_MYSQL, g->servers.mysql },
+		[ON_SQLITE] = { 0, g->servers.sqlite },
+	};
 
-	if (g->dialect == DIALECT_POSTGRES) {
-		if (servers_start_in(&g->servers, servers_memory(),
-				     SERVERS_POSTGRESQL) == 0)
-			dsn = g->servers.postgresql;
-	} else if (g->dialect == DIALECT_MYSQL) {
-		if (servers_start_in(&g->servers, servers_memory(),
-				     SERVERS_MARIADB) == 0)
-			dsn = g->servers.mariadb;
-	} else if (servers_start_in(&g->servers, servers_memory(), 0) == 0) {
-		(void)snprintf(g->dsn, sizeof g->dsn, "sqlite:%s/ground.db",
-			       g->servers.dir);
-		return true;
-	}
-	if (dsn)
-		(void)snprintf(g->dsn, sizeof g->dsn, "%s", dsn);
-	return dsn != NULL;
+	if (servers_start_in(&g->servers, servers_memory(),
+			     kinds[g->database].which) != 0)
+		return false;
+	(void)snprintf(g->dsn, sizeof g->dsn, "%s", kinds[g->database].dsn);
+	return true;
 }
 
 static bool open_eye(struct ground *g)
@@ -578,10 +613,11 @@ static bool open_eye(struct ground *g)
 		    error.message);
 }
 
-bool ground_open(struct ground *g, enum dialect dialect, const char *folder)
+bool ground_open(struct ground *g, enum database database, const char *folder)
 {
 	memset(g, 0, sizeof *g);
-	g->dialect = dialect;
+	g->database = database;
+	g->dialect = database_dialect(database);
 	arena_init(&g->arena, &mem_heap, 0);
 	buf_init(&g->pristine, &mem_heap);
 	return start_server(g) && open_eye(g) && make_tables(g, folder) &&

@@ -9,10 +9,12 @@
  *   twin  the same kind of connection, past Treaty
  *   eye   sets the tables up and takes snapshots, past Treaty
  *
- * The tables come from schema/NAME.sql: statements, each ended by ";" at the
+ * The tables come from schema/NAME*.sql, in the order of the files' names; MySQL
+ * uses MariaDB's, and PostgreSQL 18 PostgreSQL's. A file has statements, each ended by ";" at the
  * end of a line, then "-- fill: TABLE+…" in front of the statements that empty
  * and fill these tables again, and "-- sequences:" in front of those that set
- * number generators back.
+ * number generators back. A line "-- on: DATABASE…" or "-- except: DATABASE…"
+ * limits the one statement that follows it.
  */
 
 #include "rm-agent/db/db.h"
@@ -20,7 +22,8 @@
 #include "tests/fakes/treatyd_proc.h"
 #include "tests/live/support/servers.h"
 
-#define GROUND_FILLS 80
+#define GROUND_FILES 16
+#define GROUND_FILLS 300
 
 struct ground_fill {
 	const char *tables; /* as snapshots name them, + between */
@@ -28,6 +31,7 @@ struct ground_fill {
 };
 
 struct ground {
+	enum database database;
 	enum dialect dialect;
 	struct servers servers;
 	struct treatyd treatyd;
@@ -41,13 +45,14 @@ struct ground {
 	struct arena arena;
 	struct ground_fill fills[GROUND_FILLS];
 	size_t n_fills;
-	const char *sequences;
+	const char *sequences[GROUND_FILES];
+	size_t n_sequences;
 	struct bytes look; /* the query of a snapshot */
 	struct buf pristine;
 };
 
 /* Start everything and make the tables. False with a word on stderr. */
-bool ground_open(struct ground *g, enum dialect dialect, const char *folder);
+bool ground_open(struct ground *g, enum database database, const char *folder);
 void ground_close(struct ground *g);
 /* A transaction hangs: forget the coordinator and its undo rows. */
 bool ground_renew(struct ground *g);

@@ -101,10 +101,12 @@ static bool check(const struct conf_case *c, const struct sql_statement *st)
 	return ok;
 }
 
-bool case_is_parsed(const struct conf_case *c, enum dialect dialect)
+bool case_is_parsed(const struct conf_case *c, enum database database)
 {
-	const struct sql_options options = { .mariadb = true,
-					     .version = 101100 };
+	const struct sql_options options = { .mariadb = database != ON_MYSQL,
+					     .version = database == ON_MYSQL
+								? 90000
+								: 101100 };
 	struct sql_script *script = NULL;
 	bool ok;
 
@@ -112,8 +114,8 @@ bool case_is_parsed(const struct conf_case *c, enum dialect dialect)
 	 * read by other rules. */
 	if (c->steps || c->before)
 		return true;
-	REQUIRE(sql_parse(&mem_heap, parser_of(dialect), &options,
-			  bytes_of(c->sql), &script) == OK);
+	REQUIRE(sql_parse(&mem_heap, parser_of(database_dialect(database)),
+			  &options, bytes_of(c->sql), &script) == OK);
 	ok = script->n_statements > 1 || check(c, &script->statements[0]);
 	sql_script_free(script);
 	return ok;

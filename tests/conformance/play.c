@@ -388,7 +388,6 @@ static bool is_whole_reason(const char *said, const char *because)
 static void play_refused(struct ground *g, const struct conf_case *c,
 			 struct buf *why)
 {
-	const char *here = c->because_on[g->dialect];
 	struct treaty_tx *tx = begin(g, why);
 	struct run run;
 
@@ -399,8 +398,7 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 	if (run.rc != TREATY_E_UNSUPPORTED)
 		buf_printf(why, "    not refused but \"%s\": %s\n",
 			   treaty_error_text(run.rc), buf_text(&run.said));
-	else if (!is_whole_reason(buf_text(&run.said),
-				  here ? here : c->because))
+	else if (!is_whole_reason(buf_text(&run.said), c->because))
 		buf_printf(why, "    refused for another reason: %s\n",
 			   buf_text(&run.said));
 	if (!c->steps)

@@ -10,7 +10,7 @@ static const char intro[] =
 	"# SQL statements in AT mode\n"
 	"\n"
 	"This page shows how [AT mode](../guides/at.md) treats each kind of statement inside a global transaction. Outside one, every statement\n"
-	"runs unchanged. MySQL [refuses a few more](../operate/databases.md#mysql) than MariaDB.\n"
+	"runs unchanged.\n"
 	"\n"
 	"- **protected**: the statement returns the same result as without Treaty, and a global rollback restores every row.\n"
 	"- **passes**: the statement runs unchanged, and there is nothing to undo.\n"
@@ -26,15 +26,17 @@ static const char intro[] =
 	"`ROW_COUNT()` (MySQL) count Treaty's write to `undo_log`; use the row count that the call returns.\n"
 	"\n"
 	"The page is generated from `tests/conformance/cases` by `conformance_test --write-docs docs/reference/statements.md`. That test runs each\n"
-	"case on PostgreSQL, MariaDB and SQLite: without Treaty, with a global commit (the data must be the same) and with a global rollback (every\n"
+	"case on PostgreSQL, MariaDB, MySQL and SQLite: without Treaty, with a global commit (the data must be the same) and with a global rollback (every\n"
 	"table must be restored byte for byte).\n";
 
 static const struct {
-	enum dialect dialect;
+	unsigned on; /* 1 << enum database */
 	const char *title;
-} databases[] = { { DIALECT_POSTGRES, "PostgreSQL" },
-		  { DIALECT_MYSQL, "MariaDB" },
-		  { DIALECT_SQLITE, "SQLite" } };
+} databases[] = { { 1u << ON_POSTGRESQL | 1u << ON_POSTGRESQL_18,
+		    "PostgreSQL" },
+		  { 1u << ON_MARIADB, "MariaDB" },
+		  { 1u << ON_MYSQL, "MySQL" },
+		  { 1u << ON_SQLITE, "SQLite" } };
 
 /* In Markdown tables a bar ends the cell, and a newline the row. */
 static void put_cell_text(struct buf *out, const char *text)
@@ -75,7 +77,7 @@ static bool is_first(const struct cases *c, const struct conf_case *me,
 }
 
 static void put_verdicts(const struct cases *c, const struct conf_case *group,
-			 enum dialect d, struct buf *out)
+			 unsigned on, struct buf *out)
 {
 	static const struct {
 		enum expect expect;
@@ -88,7 +90,7 @@ static void put_verdicts(const struct cases *c, const struct conf_case *group,
 	const char *comma = "";
 
 	for (size_t i = 0; i < c->n; i++)
-		if (same_group(&c->list[i], group) && (c->list[i].on & 1u << d))
+		if (same_group(&c->list[i], group) && (c->list[i].on & on))
 			seen |= 1u << c->list[i].expect;
 	buf_put_text(out, seen ? " | " : " | –");
 	for (size_t v = 0; v < ARRAY_LEN(verdicts); v++)
@@ -111,7 +113,7 @@ static void put_refusal(const struct cases *c, const struct conf_case *me,
 	put_cell_text(out, me->sql);
 	buf_put_text(out, "` | ");
 	for (size_t d = 0; d < ARRAY_LEN(databases); d++)
-		if (on & 1u << databases[d].dialect) {
+		if (on & databases[d].on) {
 			buf_printf(out, "%s%s", comma, databases[d].title);
 			comma = ", ";
 		}
@@ -126,10 +128,11 @@ static void put_section(const struct cases *c, const struct conf_case *section,
 	const char *heading = "\n| Refused example | Tested on | Message |\n"
 			      "|---|---|---|\n";
 
-	buf_printf(out,
-		   "\n## %s\n\n| Statement | PostgreSQL | MariaDB | SQLite |\n"
-		   "|---|---|---|---|\n",
-		   section->section);
+	buf_printf(
+		out,
+		"\n## %s\n\n| Statement | PostgreSQL | MariaDB | MySQL | SQLite |\n"
+		"|---|---|---|---|---|\n",
+		section->section);
 	for (size_t i = 0; i < c->n; i++) {
 		const struct conf_case *me = &c->list[i];
 
@@ -138,7 +141,7 @@ static void put_section(const struct cases *c, const struct conf_case *section,
 		buf_put_text(out, "| ");
 		put_cell_text(out, me->group);
 		for (size_t d = 0; d < ARRAY_LEN(databases); d++)
-			put_verdicts(c, me, databases[d].dialect, out);
+			put_verdicts(c, me, databases[d].on, out);
 		buf_put_text(out, " |\n");
 	}
 	for (size_t i = 0; i < c->n; i++) {
@@ -153,10 +156,43 @@ static void put_section(const struct cases *c, const struct conf_case *section,
 	}
 }
 
-void cases_document(const struct cases *c, struct buf *out)
+/* One entry for each verdict that a case has on some database. */
+static void split_by_verdict(const struct cases *all, struct cases *out)
 {
+	arena_init(&out->arena, &mem_heap, 0);
+	out->n = 0;
+	out->list =
+		arena_array(&out->arena, all->n * DATABASES, sizeof *out->list);
+	REQUIRE(out->list);
+	for (size_t i = 0; i < all->n; i++) {
+		size_t first = out->n;
+
+		for (enum database d = ON_POSTGRESQL; d < DATABASES; d++) {
+			struct conf_case here = case_on(&all->list[i], d);
+			size_t at = first;
+
+			if (!(here.on & 1u << d))
+				continue;
+			while (at < out->n &&
+			       out->list[at].expect != here.expect)
+				at++;
+			if (at == out->n) {
+				here.on = 0;
+				out->list[out->n++] = here;
+			}
+			out->list[at].on |= 1u << d;
+		}
+	}
+}
+
+void cases_document(const struct cases *all, struct buf *out)
+{
+	struct cases c;
+
+	split_by_verdict(all, &c);
 	buf_put_text(out, intro);
-	for (size_t i = 0; i < c->n; i++)
-		if (is_first(c, &c->list[i], same_section))
-			put_section(c, &c->list[i], out);
+	for (size_t i = 0; i < c.n; i++)
+		if (is_first(&c, &c.list[i], same_section))
+			put_section(&c, &c.list[i], out);
+	cases_free(&c);
 }

@@ -7,7 +7,10 @@ CREATE TABLE pair (a int, b varchar(10), v int, PRIMARY KEY (a, b));
 CREATE TABLE other (id int PRIMARY KEY, acc int, x int);
 CREATE TABLE tag (code varchar(20) COLLATE utf8mb4_bin PRIMARY KEY, label varchar(40));
 CREATE TABLE tag_ci (code varchar(20) COLLATE utf8mb4_general_ci PRIMARY KEY, label varchar(40));
+-- except: mysql
 CREATE TABLE doc (uid uuid PRIMARY KEY DEFAULT uuid(), body json);
+-- on: mysql
+CREATE TABLE doc (uid char(36) PRIMARY KEY DEFAULT (uuid()), body json);
 CREATE TABLE nokey (a int, b int);
 CREATE TABLE loose (a varchar(9), b char(3), c decimal(9,2), r float, d double, f varbinary(9), t timestamp NULL, j json);
 CREATE TABLE uniq (u int NOT NULL UNIQUE, v text);
@@ -16,7 +19,7 @@ CREATE TABLE multi (id int PRIMARY KEY, email varchar(40) NOT NULL UNIQUE,
   nick varchar(40) UNIQUE, a int, b int, UNIQUE (a, b));
 CREATE TABLE gen (id int PRIMARY KEY, a int, b int, total int GENERATED ALWAYS AS (a * b) STORED, twice int AS (a * 2) VIRTUAL);
 CREATE TABLE gen_key (id int PRIMARY KEY, a int, twice int GENERATED ALWAYS AS (a * 2) STORED UNIQUE);
-CREATE TABLE deflt (id int PRIMARY KEY, a int DEFAULT 7, b text DEFAULT 'none',
+CREATE TABLE deflt (id int PRIMARY KEY, a int DEFAULT 7, b text DEFAULT ('none'),
   made datetime(3) DEFAULT '2020-01-01 00:00:00', kind char(3) DEFAULT 'abc');
 CREATE TABLE stamped (id int PRIMARY KEY, v int, t timestamp(6) NOT NULL DEFAULT current_timestamp(6) ON UPDATE current_timestamp(6));
 CREATE TABLE audited (id int PRIMARY KEY, v int);
@@ -54,7 +57,10 @@ CREATE TABLE types_number (id int PRIMARY KEY, t tinyint, u1 tinyint unsigned, i
 CREATE TABLE types_text (id int PRIMARY KEY, c char(5), v varchar(10), t text, lt longtext, bin binary(4), vbin varbinary(10), bl blob, lb longblob,
   e enum('sad','ok','happy'), s set('a','b','c'), latin varchar(10) CHARACTER SET latin1, wide varchar(10) CHARACTER SET utf32, j json);
 CREATE TABLE types_time (id int PRIMARY KEY, d date, t time(6), dt datetime(6), ts timestamp(6) NULL, t0 time, dt0 datetime);
+-- except: mysql
 CREATE TABLE types_odd (id int PRIMARY KEY, u uuid, i6 inet6, g point, ge geometry);
+-- on: mysql
+CREATE TABLE types_odd (id int PRIMARY KEY, u char(36), i6 varchar(45), g point, ge geometry);
 CREATE TABLE key_time (t timestamp(6) PRIMARY KEY, v int);
 CREATE TABLE key_num (k decimal(10,2) PRIMARY KEY, v int);
 CREATE TABLE key_float (k double PRIMARY KEY, v int);
@@ -63,6 +69,7 @@ CREATE TABLE key_date (k date, w enum('sad','ok'), v int, PRIMARY KEY (k, w));
 CREATE TABLE big (id int PRIMARY KEY, s text);
 CREATE TABLE wide_row (id int PRIMARY KEY, s longtext);
 CREATE TABLE myisam (id int PRIMARY KEY, v int) ENGINE = MyISAM;
+-- except: mysql
 CREATE TABLE versioned (id int PRIMARY KEY, v int) WITH SYSTEM VERSIONING;
 CREATE TABLE prefix_key (id int PRIMARY KEY, v varchar(40), UNIQUE (v(2)));
 CREATE TABLE hidden (id int PRIMARY KEY, v int, h int INVISIBLE DEFAULT 5);
@@ -70,6 +77,7 @@ CREATE TABLE big5 (id int PRIMARY KEY, v varchar(20) CHARACTER SET big5);
 CREATE TABLE price (id int PRIMARY KEY, p decimal(9,2) UNIQUE, v int);
 CREATE TABLE key_latin (a int, b varchar(9) CHARACTER SET latin1, v int, PRIMARY KEY (a, b));
 CREATE TABLE src (id int PRIMARY KEY, code varchar(20), n int);
+-- except: mysql
 CREATE SEQUENCE seq START WITH 1;
 CREATE FUNCTION twice(n int) RETURNS int NO SQL RETURN n * 2;
 CREATE FUNCTION take(n int) RETURNS int MODIFIES SQL DATA BEGIN UPDATE account SET balance = balance - n WHERE id = 1; RETURN 1; END;
@@ -254,7 +262,7 @@ DELETE FROM types_time;
 INSERT INTO types_time VALUES
   (1, '2026-02-28', '23:59:59.999999', '2026-02-28 23:59:59.999999', '2026-02-28 23:59:59.999999', '12:00:00', '2026-01-01 00:00:00'),
   (2, '1000-01-01', '-838:59:59', '1000-01-01 00:00:00', '1970-01-01 00:00:01', '838:59:59', '9999-12-31 23:59:59'),
-  (3, '9999-12-31', '838:59:59.000001', '9999-12-31 23:59:59.999999', '2038-01-19 03:14:07', '00:00:00', '1000-01-01'),
+  (3, '9999-12-31', '838:59:58.000001', '9999-12-31 23:59:59.999999', '2038-01-19 03:14:07', '00:00:00', '1000-01-01'),
   (4, NULL, NULL, NULL, NULL, NULL, NULL);
 
 -- fill: test.types_odd
@@ -286,7 +294,10 @@ INSERT INTO key_date VALUES ('2026-01-01', 'sad', 1), ('2026-01-01', 'ok', 2);
 
 -- fill: test.big
 DELETE FROM big;
+-- except: mysql
 INSERT INTO big SELECT seq, repeat(md5(seq), 8) FROM seq_1_to_300;
+-- on: mysql
+INSERT INTO big WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 300) SELECT n, repeat(sha2(n, 256), 4) FROM s;
 
 -- fill: test.wide_row
 DELETE FROM wide_row;
@@ -297,7 +308,9 @@ DELETE FROM myisam;
 INSERT INTO myisam VALUES (1, 1);
 
 -- fill: test.versioned
+-- except: mysql
 DELETE FROM versioned;
+-- except: mysql
 INSERT INTO versioned VALUES (1, 1);
 
 -- fill: test.prefix_key
@@ -313,5 +326,5 @@ DELETE FROM big5;
 INSERT INTO big5 VALUES (1, 'x');
 
 -- sequences:
-CREATE OR REPLACE TABLE sequences_at_start (name varchar(64) COLLATE utf8mb4_general_ci PRIMARY KEY, next bigint) ENGINE = MEMORY;
+CREATE TABLE sequences_at_start (name varchar(64) COLLATE utf8mb4_general_ci PRIMARY KEY, next bigint) ENGINE = MEMORY;
 INSERT INTO sequences_at_start VALUES ('item', 4), ('audit', 2);

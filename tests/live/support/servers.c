@@ -30,9 +30,18 @@ static void read_line(struct servers *s, char *line)
 		to = s->postgresql;
 	else if (strcmp(line, "mariadb") == 0)
 		to = s->mariadb;
+	else if (strcmp(line, "mysql") == 0)
+		to = s->mysql;
 	len = strlen(space);
 	if (to && len < sizeof(s->mariadb))
 		memcpy(to, space, len + 1);
+}
+
+/* Called in a child, before it runs the script. */
+static void choose_version(const struct servers *s)
+{
+	if (s->which & SERVERS_POSTGRESQL_18)
+		(void)setenv("SERVERS_POSTGRESQL", "postgresql18", 1);
 }
 
 /* The script watches our pid and ends the servers when it is gone. */
@@ -45,10 +54,13 @@ static void become_supervisor(struct servers *s, int which, int out, int parent)
 	buf_init(&pid, &mem_heap);
 	buf_printf(&pid, "%d", parent);
 	argv[n++] = buf_text(&pid);
-	if (which & SERVERS_POSTGRESQL)
+	choose_version(s);
+	if (which & (SERVERS_POSTGRESQL | SERVERS_POSTGRESQL_18))
 		argv[n++] = "postgresql";
 	if (which & SERVERS_MARIADB)
 		argv[n++] = "mariadb";
+	if (which & SERVERS_MYSQL)
+		argv[n++] = "mysql";
 	(void)dup2(out, STDOUT_FILENO);
 	(void)close(out);
 	/* A group of its own: a Ctrl-C ends the test, and that ends us. */
@@ -79,7 +91,7 @@ int servers_start_in(struct servers *s, const char *folder, int which)
 	int fds[2], self = (int)getpid();
 	FILE *in;
 
-	*s = (struct servers){ .supervisor = 0 };
+	*s = (struct servers){ .which = which };
 	(void)snprintf(s->dir, sizeof s->dir, "%s/treaty-live-XXXXXX", folder);
 	/* The servers run as users of their own and must get through. */
 	if (!mkdtemp(s->dir) || chmod(s->dir, 0711) != 0 || pipe(fds) != 0) {
@@ -118,6 +130,7 @@ static int script(const char *verb, struct servers *s, const char *name)
 	pid_t pid = fork();
 
 	if (pid == 0) {
+		choose_version(s);
 		(void)dup2(STDERR_FILENO, STDOUT_FILENO);
 		(void)execl(TREATY_SERVERS, TREATY_SERVERS, verb, s->dir, name,
 			    (char *)NULL);

@@ -15,13 +15,19 @@ struct servers {
 	char dir[128];        /* also room for SQLite files */
 	char postgresql[160]; /* DSN; "" if not asked for */
 	char mariadb[160];
+	char mysql[160];
 	char sqlite[160]; /* the same for a file in .dir, if you make it */
+	int which;        /* what was asked for */
 	int supervisor;   /* pid of scripts/servers run */
 };
 
 enum {
 	SERVERS_POSTGRESQL = 1,
 	SERVERS_MARIADB = 2,
+	/* These two need `scripts/setup mysql postgresql18`, so a test that asks
+	 * for one belongs in TREATY_SLOW. */
+	SERVERS_MYSQL = 4,
+	SERVERS_POSTGRESQL_18 = 8, /* in .postgresql, instead of the default */
 };
 
 /* Start what is asked for (0: only the folder). 0, or -1 with a word on
@@ -34,7 +40,7 @@ int servers_start_in(struct servers *s, const char *folder, int which);
 const char *servers_memory(void);
 void servers_stop(struct servers *s);
 
-/* kill -9 of one server ("postgresql", "mariadb"), and start it again with its
+/* kill -9 of one server ("postgresql", "mariadb", "mysql"), and start it again with its
  * data on its port. 0 or -1. */
 int servers_kill(struct servers *s, const char *name);
 int servers_again(struct servers *s, const char *name);

@@ -215,16 +215,20 @@ INSERT INTO item (id, code, n) TABLE src OFFSET 0 LIMIT 2
 
 -- group: `INSERT … RETURNING`
 -- case: keys given
+-- except: mysql
 -- expect: protected, insert, account, id name
 INSERT INTO account (id, name) VALUES (5, 'eve') RETURNING id, name, balance
 -- case: all columns
+-- except: mysql
 -- expect: protected, insert, pair
 INSERT INTO pair VALUES (7, 'r', 1), (8, 'r', 2) RETURNING *
 -- case: keys made by the database
+-- except: mysql
 -- on: postgresql mariadb sqlite
 -- expect: protected, insert, item, code
 INSERT INTO item (code) VALUES ('z') RETURNING id
 -- case: all columns, keys made by the database
+-- except: mysql
 -- expect: protected, insert, item, code
 INSERT INTO item (code) VALUES ('z') RETURNING *
 

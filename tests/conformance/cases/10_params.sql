@@ -32,6 +32,7 @@ UPDATE account SET balance = ?, note = ? WHERE id = ?
 -- param: int 60
 UPDATE account SET note = $1 WHERE id = (SELECT id FROM account WHERE balance < $2 ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)
 -- case: in front of SKIP LOCKED and in it
+-- except: mysql
 -- on: mariadb
 -- expect: protected, update, account, note
 -- param: text mine

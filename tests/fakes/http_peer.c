@@ -194,11 +194,26 @@ static void act_badly(struct conn *c, const char *path)
 	c->end = true; /* and /close */
 }
 
+static void answer_busy(struct conn *c, const char *when)
+{
+	char head[256];
+
+	(void)snprintf(head, sizeof head,
+		       "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n"
+		       "Retry-After: %.100s\r\n\r\n",
+		       when);
+	for (char *at = head; (at = strchr(at, '_'));)
+		*at = ' ';
+	put_text(c, head);
+}
+
 static void act(struct conn *c, const char *path, const char *body)
 {
 	if (is(path, "/s/"))
 		answer(c, (int)strtol(path + 3, NULL, 10), "text/plain",
 		       "as told");
+	else if (is(path, "/busy/"))
+		answer_busy(c, path + 6);
 	else if (is(path, "/echo"))
 		answer(c, 200, "application/json", body);
 	else if (is(path, "/json/"))

@@ -10,6 +10,7 @@
  *   /json/…        200, application/json, the rest of the path as the body
  *   /refuse        409 {"error":"NoMoney","message":"the wallet is empty"}
  *   /slow/NNN      200 after NNN ms
+ *   /busy/…        503 with the rest of the path as Retry-After, "_" for a space
  *   /never         no answer
  *   /trickle       a header that never ends, byte by byte
  *   /drip          a body byte by byte

@@ -73,6 +73,7 @@ static int on_request(void *ctx, char *there, char *here, int port,
 	    !address_allowed(call, &a))
 		return CURL_PREREQFUNC_ABORT;
 	call->left++;
+	caller_queue_connected(call->caller, call);
 	return CURL_PREREQFUNC_OK;
 }
 
@@ -408,7 +409,7 @@ static const char *sentence(CURLcode code)
 	}
 }
 
-enum opinion caller_call_opinion(CURLcode code)
+enum opinion caller_call_opinion(const struct call *call, CURLcode code)
 {
 	switch (code) {
 	case CURLE_OK:
@@ -416,8 +417,9 @@ enum opinion caller_call_opinion(CURLcode code)
 		return TARGET_ANSWERS;
 	case CURLE_COULDNT_RESOLVE_HOST:
 	case CURLE_COULDNT_CONNECT:
+		return TARGET_UNREACHABLE;
 	case CURLE_OPERATION_TIMEDOUT:
-		return TARGET_SUSPECT;
+		return call->left > 0 ? TARGET_PATH_HANGS : TARGET_UNREACHABLE;
 	default:
 		return TARGET_AS_BEFORE;
 	}
@@ -454,6 +456,19 @@ static void read_answer(struct call *call, struct caller_answer *a)
 				     .cut = call->cut };
 }
 
+/* libcurl reads both forms of the header, and turns a date into seconds from now. */
+static uint64_t retry_after_ms(const struct call *call)
+{
+	curl_off_t seconds = 0;
+
+	(void)curl_easy_getinfo(call->easy, CURLINFO_RETRY_AFTER, &seconds);
+	if (seconds <= 0)
+		return 0;
+	return (uint64_t)seconds < RETRY_AFTER_MS_MAX / 1000
+		       ? (uint64_t)seconds * 1000
+		       : RETRY_AFTER_MS_MAX;
+}
+
 static void log_end(const struct call *call, int http)
 {
 	if (!log_wanted(LOG_LEVEL_DEBUG))
@@ -473,6 +488,7 @@ void caller_call_end(struct call *call, CURLcode code)
 	buf_init(&why, &call->arena.as_mem);
 	if (is_whole(call, code) && buf_error(&call->body) == OK) {
 		read_answer(call, &a);
+		call->done.retry_after_ms = retry_after_ms(call);
 		call->caller->stats.messages_in++;
 	} else {
 		put_why(&why, call, code);

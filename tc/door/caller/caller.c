@@ -113,7 +113,7 @@ static void end_done(struct caller *c)
 			continue;
 		(void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &call);
 		(void)curl_multi_remove_handle(c->multi, easy);
-		caller_queue_done(c, call, caller_call_opinion(code));
+		caller_queue_done(c, call, caller_call_opinion(call, code));
 		caller_call_end(call, code);
 	}
 }
@@ -125,8 +125,11 @@ static void start_waiting(struct caller *c)
 	while ((call = caller_queue_late(c)))
 		caller_call_fail(
 			call,
-			"timed out in the call queue: too many concurrent "
-			"calls to this target, or in total");
+			call->suspect
+				? "timed out in the call queue: this path gets "
+				  "one call at a time until it responds again"
+				: "timed out in the call queue: too many "
+				  "concurrent calls to this target, or in total");
 	while ((call = caller_queue_next(c))) {
 		if (caller_call_start(call) == OK)
 			continue;
@@ -297,7 +300,7 @@ static struct caller *caller_new(const struct mem *mem,
 	c->now_ms = port->now_ms(port->ctx);
 	c->timer_due_ms = c->retry_due_ms = UINT64_MAX;
 	list_init(&c->ready);
-	list_init(&c->suspects);
+	list_init(&c->ailing);
 	list_init(&c->active);
 	list_init(&c->finished);
 	list_init(&c->idle);

@@ -16,6 +16,9 @@
  *  - A target (an origin) has a limit of calls at once, and so has everything
  *    together; what waits for a place does so first-come within its target,
  *    targets in turn. So one that never answers holds up nobody else.
+ *    Nor does a path that never answers hold up its target's other paths: see
+ *    queue.c.
+ *  - A response's Retry-After goes to the core, which schedules the retries.
  *  - Each command ends in EV_BRANCH_DONE, at the latest when its time is over;
  *    but for one that finds no memory, which is lost (the core's own time-out
  *    takes it up again), and for those under way when the door is closed.

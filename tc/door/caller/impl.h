@@ -12,21 +12,42 @@
 
 #include <curl/curl.h>
 
+#define SUSPECTS_MAX 32 /* paths of one target; the oldest is forgotten */
+
+/* A method and path whose last call timed out. */
+struct suspect {
+	uint64_t hash;
+	const struct call *probe; /* its one active call, or NULL */
+};
+
 struct target {
 	struct map_node by_origin;
 	struct bytes origin; /* owned, behind the struct */
 	struct list waiting;
+	struct list held; /* waiting calls to suspect paths */
+	size_t n_held;
 	struct list ready; /* on caller.ready: has one waiting and a place */
 	size_t n_active;
-	bool suspect;     /* gave no answer in time: one call at once */
-	struct list idle; /* on caller.suspects: kept only to remember that */
+	size_t n_connecting; /* active calls without a connection yet */
+	size_t n_probes;     /* active calls to suspect paths */
+	bool unreachable;    /* the last attempt to connect failed */
+	struct suspect suspects[SUSPECTS_MAX]; /* oldest first */
+	size_t n_suspects;
+	size_t n_silent;    /* paths that timed out since the last response */
+	uint64_t probed_ms; /* when the last probe began */
+	struct list idle;   /* on caller.ailing: kept only for its failures */
 };
 
 /* What a call says about its target. */
-enum opinion { TARGET_AS_BEFORE, TARGET_ANSWERS, TARGET_SUSPECT };
+enum opinion {
+	TARGET_AS_BEFORE,
+	TARGET_ANSWERS,
+	TARGET_UNREACHABLE,
+	TARGET_PATH_HANGS,
+};
 
 /* WAITING -> ACTIVE -> FINISHED -> idle; a call may skip some of them.
- * WAITING: on target->waiting and on caller.due. ACTIVE: on caller.active, its
+ * WAITING: on target->waiting or ->held, and on caller.due. ACTIVE: on caller.active, its
  * handle in the multi. FINISHED: on caller.finished. Idle: on caller.idle. */
 enum call_state { CALL_IDLE, CALL_WAITING, CALL_ACTIVE, CALL_FINISHED };
 
@@ -38,6 +59,8 @@ struct call {
 	uint64_t due_ms;
 	uint64_t began_ms;
 	struct target *target;
+	bool suspect;    /* it is held, or active as a probe */
+	bool connecting; /* it counts in target->n_connecting */
 
 	struct arena arena;
 	struct caller_request request;
@@ -68,8 +91,8 @@ struct caller {
 	uint64_t seed;
 	struct map targets;
 	struct list ready; /* targets, first come */
-	struct list suspects;
-	size_t n_suspects;
+	struct list ailing;
+	size_t n_ailing;
 	struct heap due; /* of waiting calls */
 	struct list active;
 	struct list finished;
@@ -92,6 +115,8 @@ struct call *caller_queue_next(struct caller *c);
 struct call *caller_queue_late(struct caller *c);
 /* Take a waiting one from its queue. */
 void caller_queue_leave(struct caller *c, struct call *call);
+/* An active one has a connection. */
+void caller_queue_connected(struct caller *c, struct call *call);
 /* An active one gives its place back. */
 void caller_queue_done(struct caller *c, struct call *call,
 		       enum opinion opinion);
@@ -106,7 +131,7 @@ void caller_queue_fini(struct caller *c);
 struct call *caller_call_new(struct caller *c, const struct command *command);
 /* Hand it to libcurl. E_NOMEM. */
 MUST_CHECK int caller_call_start(struct call *call);
-enum opinion caller_call_opinion(CURLcode code);
+enum opinion caller_call_opinion(const struct call *call, CURLcode code);
 /* libcurl is done with it: what came of it, into call->done. */
 void caller_call_end(struct call *call, CURLcode code);
 /* It never got that far. The sentence is copied. */

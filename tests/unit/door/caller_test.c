@@ -36,6 +36,7 @@ struct done {
 	enum branch_status status;
 	bool in_progress;
 	bool unsent;
+	uint64_t retry_after_ms;
 	char error[600];
 	char error_name[64];
 	char detail[256];
@@ -100,6 +101,7 @@ static int port_event(void *ctx, struct event *ev)
 			    .status = ev->done.status,
 			    .in_progress = ev->done.in_progress,
 			    .unsent = ev->done.unsent,
+			    .retry_after_ms = ev->done.retry_after_ms,
 			    .ms = clock_ms() - w->began_ms };
 	keep(d->error, sizeof d->error, ev->done.error);
 	keep(d->error_name, sizeof d->error_name, ev->done.error_name);
@@ -666,7 +668,7 @@ static void test_a_black_hole_holds_up_nobody(void **state)
 	}
 	assert_int_equal(late, 96);
 	assert_int_equal(http_peer_requests(hole), 4);
-	/* From now on it is asked by one at a time, until it answers. */
+	/* From now on that path gets one call at a time. */
 	after = http_peer_requests(hole);
 	for (int i = 0; i < 10; i++)
 		(void)send_to(w, COMMAND_COMMIT, origin, "/never", 1600);
@@ -678,7 +680,7 @@ static void test_a_black_hole_holds_up_nobody(void **state)
 	run_until(w, 220);
 	for (size_t i = 210; i < 220; i++)
 		assert_int_equal(w->dones[i].status, BRANCH_COMMITTED);
-	/* Then by as many as before. */
+	/* Other paths get all the slots. */
 	w->began_ms = clock_ms();
 	for (int i = 0; i < 8; i++)
 		(void)send_to(w, COMMAND_COMMIT, origin, "/slow/1000",
@@ -686,6 +688,122 @@ static void test_a_black_hole_holds_up_nobody(void **state)
 	run_until(w, 228);
 	assert_true(w->dones[227].ms < 6000); /* not one by one */
 	http_peer_stop(hole);
+}
+
+static void run_until_requests(struct world *w, size_t n)
+{
+	uint64_t until = clock_ms() + PATIENCE_MS;
+
+	while (http_peer_requests(w->peer) < n && clock_ms() < until)
+		turn(w, clock_ms() + 5);
+	assert_int_equal(http_peer_requests(w->peer), n);
+}
+
+/* Makes the path suspect. Under load a short call can time out before it is sent. */
+static void time_out(struct world *w, const char *path)
+{
+	for (uint64_t ms = 150; call(w, COMMAND_COMMIT, path, ms)->unsent;)
+		ms *= 2;
+}
+
+static void test_a_hanging_path_does_not_stall_the_other_paths(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	size_t before, dones;
+
+	config.calls_per_target_max = 8;
+	open_caller(w, &config);
+	time_out(w, "/never");
+	before = http_peer_requests(w->peer);
+	dones = w->n_dones;
+	for (int i = 0; i < 30; i++)
+		(void)send_command(w, COMMAND_COMMIT, "/never", 60000);
+	/* One probe is sent and seven calls wait. The rest return to the core. */
+	run_until(w, dones + 22);
+	for (size_t i = dones; i < w->n_dones; i++) {
+		assert_true(w->dones[i].unsent);
+		assert_non_null(
+			strstr(w->dones[i].error, "one call at a time"));
+	}
+	run_until_requests(w, before + 1);
+	for (int i = 0; i < 20; i++)
+		(void)send_command(w, COMMAND_COMMIT, "/s/200", TIMEOUT_MS);
+	run_until(w, dones + 42);
+	for (size_t i = dones + 22; i < w->n_dones; i++)
+		assert_int_equal(w->dones[i].status, BRANCH_COMMITTED);
+	assert_int_equal(http_peer_requests(w->peer), before + 21);
+}
+
+static void test_a_slow_path_recovers_beside_a_hanging_one(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	size_t before;
+
+	open_caller(w, &config);
+	time_out(w, "/never");
+	time_out(w, "/slow/700");
+	(void)send_command(w, COMMAND_COMMIT, "/never", 60000);
+	expect(w, COMMAND_COMMIT, "/slow/700", BRANCH_COMMITTED, "");
+	before = http_peer_requests(w->peer);
+	for (int i = 0; i < 10; i++)
+		(void)send_command(w, COMMAND_COMMIT, "/slow/700", TIMEOUT_MS);
+	before += 10;
+	run_until_requests(w, before);
+	assert_true(http_peer_at_once(w->peer) > 5);
+}
+
+static void test_a_host_that_hangs_on_every_path_is_not_flooded(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	char path[32];
+	size_t before;
+
+	config.calls_per_target_max = 16;
+	open_caller(w, &config);
+	for (int i = 0; i < 3; i++) {
+		(void)snprintf(path, sizeof path, "/never/%d", i);
+		time_out(w, path);
+	}
+	before = http_peer_requests(w->peer);
+	for (int i = 0; i < 40; i++) {
+		(void)snprintf(path, sizeof path, "/never/%d", i);
+		(void)send_command(w, COMMAND_COMMIT, path, 60000);
+	}
+	run_until_requests(w, before + 4);
+	assert_true(call(w, COMMAND_COMMIT, "/never/40", 300)->unsent);
+	assert_int_equal(http_peer_requests(w->peer), before + 4);
+}
+
+static uint64_t retry_after(struct world *w, const char *path)
+{
+	return call(w, COMMAND_COMMIT, path, TIMEOUT_MS)->retry_after_ms;
+}
+
+static void test_retry_after_is_read_as_seconds_or_as_a_date(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	time_t then = time(NULL) + 1800;
+	char path[64];
+	struct tm tm;
+
+	open_caller(w, &config);
+	assert_int_equal(retry_after(w, "/busy/120"), 120000);
+	assert_int_equal(retry_after(w, "/s/503"), 0); /* the same handle */
+	assert_int_equal(retry_after(w, "/busy/2030"), 2030000);
+	assert_int_equal(retry_after(w, "/busy/0"), 0);
+	assert_int_equal(retry_after(w, "/busy/-5"), 0);
+	assert_int_equal(retry_after(w, "/busy/soon"), 0);
+	assert_int_equal(retry_after(w, "/busy/86400"), 3600000);
+	assert_int_equal(retry_after(w, "/busy/9223372036854775807"), 3600000);
+	assert_int_equal(retry_after(w, "/busy/Sun,_06_Nov_1994_08:49:37_GMT"),
+			 0);
+	assert_true(strftime(path, sizeof path, "/busy/%a,_%d_%b_%Y_%T_GMT",
+			     gmtime_r(&then, &tm)) > 0);
+	assert_in_range(retry_after(w, path), 1700000, 1800000);
 }
 
 static void test_targets_take_turns(void **state)
@@ -1070,6 +1188,10 @@ int main(void)
 		T(test_a_connection_closed_too_late_is_no_failure),
 		T(test_many_calls_share_the_places),
 		T(test_a_thousand_calls_at_once),
+		T(test_a_hanging_path_does_not_stall_the_other_paths),
+		T(test_a_slow_path_recovers_beside_a_hanging_one),
+		T(test_a_host_that_hangs_on_every_path_is_not_flooded),
+		T(test_retry_after_is_read_as_seconds_or_as_a_date),
 		T(test_a_black_hole_holds_up_nobody),
 		T(test_targets_take_turns),
 		T(test_nothing_is_called_that_is_not_listed),

@@ -76,6 +76,14 @@ void job_due(struct core *c, struct job *j, uint64_t in_ms)
 		timer_set(c, &j->timer, c->now_ms + in_ms);
 }
 
+void job_retry(struct core *c, struct job *j, uint64_t in_ms,
+	       const struct branch_done *done)
+{
+	if (done && done->retry_after_ms > in_ms)
+		in_ms = done->retry_after_ms;
+	job_due(c, j, in_ms);
+}
+
 void job_stop(struct core *c, struct job *j)
 {
 	j->stopped = true;

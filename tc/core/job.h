@@ -119,6 +119,9 @@ void job_place(struct core *c, struct job *j, enum place place);
 void job_queue(struct core *c, struct job *j);
 /* The same, so long from now. */
 void job_due(struct core *c, struct job *j, uint64_t in_ms);
+/* The same after an answer: no sooner than its Retry-After. `done` may be NULL. */
+void job_retry(struct core *c, struct job *j, uint64_t in_ms,
+	       const struct branch_done *done);
 /* No command leaves before every row up to `seq` is durable. What is queued
  * already must be queued again; what is under way stays so. */
 void job_hold(struct core *c, struct job *j, uint64_t seq);

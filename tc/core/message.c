@@ -103,7 +103,8 @@ static void check_sent(struct core *c, struct job *j)
 /* ---- answers ---- */
 
 /* Not known. The history hears it once, until something else is said. */
-static int ask_again(struct core *c, struct inquiry *ch, struct bytes text)
+static int ask_again(struct core *c, struct inquiry *ch, struct bytes text,
+		     const struct branch_done *done)
 {
 	struct bytes error;
 
@@ -126,13 +127,13 @@ static int ask_again(struct core *c, struct inquiry *ch, struct bytes text)
 	model_free_bytes(c->mem, ch->error);
 	ch->error = error;
 	ch->job.failures++;
-	job_due(c, &ch->job, job_back_off(c, ch->job.failures));
+	job_retry(c, &ch->job, job_back_off(c, ch->job.failures), done);
 	return OK;
 }
 
 static int check_lost(struct core *c, struct job *j, struct bytes error)
 {
-	return ask_again(c, inquiry_of(j), error);
+	return ask_again(c, inquiry_of(j), error, NULL);
 }
 
 static struct bytes what_it_said(const struct branch_done *done)
@@ -171,7 +172,7 @@ static int check_answered(struct core *c, const struct branch_done *done)
 		return settle(c, ch, false);
 	if (!job_answered_by(&ch->job, done))
 		return OK;
-	return ask_again(c, ch, what_it_said(done));
+	return ask_again(c, ch, what_it_said(done), done);
 }
 
 const struct job_hooks message_job = {

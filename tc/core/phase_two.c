@@ -291,6 +291,7 @@ struct outcome {
 	struct bytes error; /* staged copies */
 	struct bytes detail;
 	struct ending ending;
+	const struct branch_done *answer; /* NULL: there was none */
 };
 
 static bool is_failure(enum branch_event e)
@@ -492,7 +493,7 @@ static void commit_outcome(struct core *c, struct branch *b, struct outcome *o)
 		if (phase_two_skipped(c, b))
 			phase_two_leave(c, b);
 	} else {
-		job_due(c, &b->job, pause(c, b));
+		job_retry(c, &b->job, pause(c, b), o->answer);
 	}
 	if (o->ends) {
 		ending_commit(c, g, &o->ending);
@@ -504,9 +505,11 @@ static void commit_outcome(struct core *c, struct branch *b, struct outcome *o)
 
 /* One unit: an attempt ended in this way. */
 static int settle(struct core *c, struct branch *b, enum branch_event event,
-		  struct bytes error, struct bytes detail)
+		  struct bytes error, struct bytes detail,
+		  const struct branch_done *answer)
 {
 	struct outcome o = { .event = weigh(c, b, event),
+			     .answer = answer,
 			     .silent = b->job.place == PLACE_SILENT };
 	struct branch_rule rule = branch_rule(b->status, o.event);
 	int rc;
@@ -543,7 +546,7 @@ int unit_silent(struct core *c)
 	rc = settle(c, b,
 		    rolls_back(b->gtx) ? BRANCH_EV_ROLLBACKED
 				       : BRANCH_EV_COMMITTED,
-		    BYTES(""), BYTES(""));
+		    BYTES(""), BYTES(""), NULL);
 	return rc == OK ? 1 : rc;
 }
 
@@ -551,8 +554,10 @@ int unit_silent(struct core *c)
  * It is under way: no failure, whatever the limit of attempts is. People see
  * why it waits; no row is worth that.
  */
-static int still_busy(struct core *c, struct branch *b, struct bytes text)
+static int still_busy(struct core *c, struct branch *b,
+		      const struct branch_done *done)
 {
+	struct bytes text = done->error;
 	const char *colon = text.len ? ": " : "";
 	struct bytes error = { 0 };
 	struct bytes said;
@@ -580,7 +585,7 @@ static int still_busy(struct core *c, struct branch *b, struct bytes text)
 	model_free_bytes(c->mem, b->trouble->error);
 	b->trouble->error = error;
 	b->job.busy++;
-	job_due(c, &b->job, job_back_off(c, b->job.busy));
+	job_retry(c, &b->job, job_back_off(c, b->job.busy), done);
 	return OK;
 }
 
@@ -622,8 +627,8 @@ static int branch_answered(struct core *c, const struct branch_done *done)
 	if (!counts(b, done, event))
 		return OK;
 	if (done->in_progress && is_later(event))
-		return still_busy(c, b, done->error);
-	return settle(c, b, event, done->error, done->detail);
+		return still_busy(c, b, done);
+	return settle(c, b, event, done->error, done->detail, done);
 }
 
 static int branch_lost(struct core *c, struct job *j, struct bytes error)
@@ -632,7 +637,7 @@ static int branch_lost(struct core *c, struct job *j, struct bytes error)
 	enum branch_event e =
 		branch_answer(!rolls_back(b->gtx), BRANCH_UNKNOWN);
 
-	return settle(c, b, e, error, branch_trouble(b)->detail);
+	return settle(c, b, e, error, branch_trouble(b)->detail, NULL);
 }
 
 const struct job_hooks branch_job = {

@@ -226,6 +226,10 @@ MUST_CHECK int agent_begin_message(struct treaty *t,
 /* Free the object and tell nobody: who began it is silent. */
 void agent_tx_free(struct treaty_tx *tx);
 
+/* See treaty_msg_cancel(). */
+MUST_CHECK int agent_cancel_message(struct treaty *t, struct bytes xid,
+				    struct bytes reason);
+
 /* E_NOTFOUND: unsubscribe: nobody of that name (or a lost answer before). */
 MUST_CHECK int agent_subscribe(struct treaty *t, struct bytes topic,
 			       struct bytes subscriber, struct bytes resource,

@@ -50,7 +50,15 @@ static int given(const struct buf *out)
 			  treaty_error_text(buf_error(out)));
 }
 
-/* ---- topics ---- */
+/* ---- messages and topics ---- */
+
+int agent_cancel_message(struct treaty *t, struct bytes xid,
+			 struct bytes reason)
+{
+	const struct msg m = { .type = MSG_CANCEL, .xid = xid, .text = reason };
+
+	return order(t, &m, "cancel", xid);
+}
 
 int agent_subscribe(struct treaty *t, struct bytes topic,
 		    struct bytes subscriber, struct bytes resource,

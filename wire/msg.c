@@ -93,6 +93,7 @@ static const char *const names[] = {
 	[MSG_SAGA_SHOW] = "saga_show",
 	[MSG_MACHINE_PUT] = "machine_put",
 	[MSG_MACHINE_DROP] = "machine_drop",
+	[MSG_CANCEL] = "cancel",
 	[MSG_WELCOME] = "welcome",
 	[MSG_PONG] = "pong",
 	[MSG_REPLY] = "reply",
@@ -302,6 +303,8 @@ enum msg_level msg_level(const struct msg *m)
 	case MSG_MACHINE_PUT:
 	case MSG_MACHINE_DROP:
 		return LEVEL_SERVICES;
+	case MSG_CANCEL:
+		return LEVEL_CANCEL;
 	case MSG_SAGA_MOVE:
 		/* Who does not know of it would skip without the result. */
 		return m->input.len ? LEVEL_REPAIRS : LEVEL_SERVICES;

@@ -45,13 +45,14 @@ enum msg_type {
 	MSG_LOCK_CHECK = 9,
 	MSG_IDS = 10,
 	MSG_BRANCH_DONE = 11, /* the end of a MSG_COMMAND; not answered */
-	MSG_SUBSCRIBE = 12,   /* from here to MSG_MACHINE_DROP: by MSG_REPLY */
+	MSG_SUBSCRIBE = 12,   /* from here to MSG_CANCEL: by MSG_REPLY */
 	MSG_UNSUBSCRIBE = 13,
 	MSG_SAGA_START = 14,
 	MSG_SAGA_MOVE = 15,
 	MSG_SAGA_SHOW = 16,
 	MSG_MACHINE_PUT = 17,
 	MSG_MACHINE_DROP = 18,
+	MSG_CANCEL = 19,
 
 	/* coordinator -> agent */
 	MSG_WELCOME = 64, /* answers MSG_HELLO */
@@ -83,7 +84,8 @@ enum msg_level {
 	LEVEL_KEYS = 3,     /* messages with a key go in order */
 	LEVEL_GROUPS = 4,   /* a BYE may say who leads */
 	LEVEL_DEFERRED = 5, /* a REGISTER may begin its transaction */
-	LEVEL_OURS = LEVEL_DEFERRED,
+	LEVEL_CANCEL = 6,   /* a delayed message can be cancelled */
+	LEVEL_OURS = LEVEL_CANCEL,
 };
 
 struct msg {

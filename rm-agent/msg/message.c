@@ -233,6 +233,15 @@ int treaty_msg_abort(struct treaty_msg *m, const char *reason)
 	return treaty_rollback(m->tx, reason);
 }
 
+int treaty_msg_cancel(struct treaty *t, const char *xid, const char *reason)
+{
+	int rc = treaty_xid_check(xid);
+
+	return rc == OK ? agent_cancel_message(t, bytes_of(xid),
+					       bytes_of(reason))
+			: rc;
+}
+
 /* ---- at once ---- */
 
 /* Nobody will submit what is in doubt, so it is not sent: no doubt about

@@ -69,6 +69,9 @@
  *    (xid, branch) is the consumer's idempotency key.
  *  - deliver_after_ms counts from the decision; over a restart by the wall
  *    clock, never more than all of it.
+ *  - RQ_CANCEL ends a submitted message as Rollbacked while every delivery still
+ *    waits for its delay; later it is E_STATE. This is the only case in which a
+ *    decision changes. Of one that is not submitted it is RQ_ROLLBACK.
  *  - A schedule takes the place of back-off and of attempts_max: the i-th
  *    failure waits for the i-th time of it, the one after the last gives up.
  *    After a restart what failed before is tried at once.
@@ -162,7 +165,8 @@ enum request_type {
 	RQ_WEBHOOK_TEST, /* not the core's: the host answers it */
 	RQ_OUTCOME,      /* what the engine of a saga says of its end */
 	RQ_END_HOLD, /* operator: release the hold (hold.h); OK if there is none */
-	RQ_TYPES,    /* how many */
+	RQ_CANCEL, /* a message, before any of its deliveries is due */
+	RQ_TYPES,  /* how many */
 };
 
 struct request {
@@ -231,8 +235,7 @@ struct request {
 		report; /* REPORT: PHASE_ONE_DONE, …_FAILED, RDONLY */
 	uint64_t count; /* IDS */
 	enum resolution resolution; /* RESOLVE */
-	struct bytes
-		text; /* RESOLVE: values; ROLLBACK, RETRY: why, for history */
+	struct bytes text;   /* RESOLVE: values; ROLLBACK, RETRY, CANCEL: why */
 	struct bytes reason; /* RESOLVE, SAGA_MOVE, and with .actor: why */
 
 	/* SAGA_START: .name is the machine and .version its version (empty:

@@ -3,6 +3,7 @@
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
+#include "tc/core/message.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
 #include "tc/core/recall.h"
@@ -472,6 +473,8 @@ static int handle_plain(struct core *c, const struct request *rq)
 	case RQ_COMMIT:
 	case RQ_ROLLBACK:
 		return handle_decision(c, rq);
+	case RQ_CANCEL:
+		return handle_cancel(c, rq);
 	case RQ_STATUS:
 		return handle_status(c, rq);
 	case RQ_LOCK_CHECK:

@@ -178,11 +178,16 @@ int unit_send(struct core *c)
 	struct peer *p;
 	struct list *node = peers_next(&c->peers, &p);
 	struct job *j;
+	int rc;
 
 	if (!node)
 		return 0;
 	j = CONTAINER_OF(node, struct job, at);
 	REQUIRE(j->place == PLACE_QUEUED);
+	rc = hooks_of(c, j)->before_send ? hooks_of(c, j)->before_send(c, j)
+					 : 0;
+	if (rc != 0)
+		return rc;
 	stage_command(c, j, p);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;

@@ -87,6 +87,9 @@ struct job {
 
 /* What is particular to a kind. */
 struct job_hooks {
+	/* It is about to be sent. 0: go ahead. 1: one unit has made it wait for a
+	 * row instead. E_NOMEM. May be NULL. */
+	int (*before_send)(struct core *c, struct job *j);
 	/* Fill in the rest: .peer, .id, .attempt, .resource, .xid and
 	 * .timeout_ms are there. Texts may come from the step's arena; no
 	 * memory is noticed by the caller (fx_ok). Changes nothing. */

@@ -1,6 +1,8 @@
 #include "tc/core/message.h"
 
+#include "tc/core/answer.h"
 #include "tc/core/decide.h"
+#include "tc/core/request.h"
 #include "tc/core/rows.h"
 
 #include <inttypes.h>
@@ -173,6 +175,76 @@ static int check_answered(struct core *c, const struct branch_done *done)
 	if (!job_answered_by(&ch->job, done))
 		return OK;
 	return ask_again(c, ch, what_it_said(done), done);
+}
+
+/* ---- cancelling ---- */
+
+/* A completed delivery has no row, so after a restart only the count shows it. */
+static bool nothing_is_due(const struct core *c, const struct gtx *g)
+{
+	LIST_EACH(node, &g->branches)
+		if (delivery_rest_ms(c, branch_at(node)) == 0)
+			return false;
+	return g->n_open == g->n_branches;
+}
+
+static int cancel(struct core *c, struct gtx *g, const struct request *rq)
+{
+	struct bytes why = model_cut(rq->text, c->config.text_max);
+	struct answer a = answer_about(rq, OK, g);
+	struct ending ending;
+	struct ask *ask;
+	int rc;
+
+	row_history(
+		c,
+		&(struct history){
+			.gtx = g->party.number,
+			.kind = HISTORY_DECIDED,
+			.text = fx_printf(
+				&c->fx,
+				"cancelled before any delivery was due%s%.*s",
+				why.len ? ": " : "", (int)why.len,
+				(const char *)why.data),
+		});
+	rc = ending_stage(c, g, GTX_ROLLBACKED, true, NULL, &ending);
+	if (rc != OK)
+		return rc;
+	a.status = GTX_ROLLBACKED;
+	rc = answer_stage(c, &a, row_seq(c), 0, &ask);
+	if (rc != OK) {
+		ending_discard(c, g, &ending);
+		return rc;
+	}
+	g->decision.seq = row_seq(c); /* later answers wait for this row too */
+	ending_commit(c, g, &ending);
+	answer_commit(c, ask);
+	return OK;
+}
+
+int handle_cancel(struct core *c, const struct request *rq)
+{
+	struct gtx *g;
+	int rc = request_gtx(c, rq, &g);
+
+	if (rc != OK || !g)
+		return rc;
+	if (g->kind != KIND_MESSAGE)
+		return request_refuse(
+			c, rq, g, E_NOTFOUND,
+			"this transaction is not a message, so it cannot be cancelled");
+	if (g->status == GTX_BEGIN)
+		return decide(c, g, GTX_EV_ROLLBACK, rq);
+	if (gtx_deciding_rollback(g->status)) {
+		struct answer a = answer_about(rq, OK, g);
+
+		return answer_give(c, &a, answer_rests_on(c, g));
+	}
+	if (!nothing_is_due(c, g))
+		return request_refuse(
+			c, rq, g, E_STATE,
+			"it is too late to cancel: a delivery is due or has been sent");
+	return cancel(c, g, rq);
 }
 
 const struct job_hooks message_job = {

@@ -423,7 +423,9 @@ uint64_t delivery_rest_ms(const struct core *c, const struct branch *b)
 {
 	const struct gtx *g = b->gtx;
 	uint64_t gone = c->now_ms - g->decided_ms;
-	uint64_t after = b->delivery ? b->delivery->after_ms : 0;
+	uint64_t after = b->delivery && !b->delivery->dispatched
+				 ? b->delivery->after_ms
+				 : 0;
 
 	return b->job.attempts == 0 && after > gone ? after - gone : 0;
 }

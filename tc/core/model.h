@@ -155,6 +155,7 @@ struct gtx {
 /* What is particular to a branch of mode MSG; one piece of memory. */
 struct delivery {
 	uint64_t after_ms;
+	bool dispatched;       /* its row says that the delay is over */
 	struct bytes schedule; /* record_schedule() */
 	struct bytes topic;
 	struct bytes subscriber;

@@ -117,7 +117,7 @@ static struct bytes reason_of(const struct request *rq)
 	if (rq->reason.len > 0)
 		return rq->reason;
 	if (rq->type == RQ_ROLLBACK || rq->type == RQ_RETRY ||
-	    rq->type == RQ_COMMIT)
+	    rq->type == RQ_COMMIT || rq->type == RQ_CANCEL)
 		return rq->text;
 	return (struct bytes){ 0 };
 }

@@ -229,6 +229,27 @@ static struct branch *branch_of(const struct job *j)
 	return CONTAINER_OF((struct job *)(uintptr_t)j, struct branch, job);
 }
 
+/* A delayed delivery is sent only after its row says so. Otherwise a restart with
+ * an earlier wall clock would take it for pending, and let it be cancelled. */
+static int branch_before_send(struct core *c, struct job *j)
+{
+	struct branch *b = branch_of(j);
+	struct branch_record r;
+
+	if (!b->delivery || b->delivery->after_ms == 0 ||
+	    b->delivery->dispatched)
+		return 0;
+	r = branch_record(b);
+	r.dispatched = true;
+	row_put_branch(c, b, b->gtx, &r, true);
+	if (!fx_ok(&c->fx))
+		return E_NOMEM;
+	b->delivery->dispatched = true;
+	job_hold(c, j, row_seq(c));
+	job_queue(c, j);
+	return 1;
+}
+
 static void branch_command(struct core *c, const struct job *j,
 			   struct command *out)
 {
@@ -641,6 +662,7 @@ static int branch_lost(struct core *c, struct job *j, struct bytes error)
 }
 
 const struct job_hooks branch_job = {
+	.before_send = branch_before_send,
 	.command = branch_command,
 	.sent = branch_sent,
 	.answered = branch_answered,

@@ -79,7 +79,7 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	    (rq->type == RQ_OUTCOME &&
 	     rq->outcome != (committed ? GTX_COMMITTED : GTX_ROLLBACKED)) ||
 	    (rq->type == RQ_COMMIT && !committed) ||
-	    (rq->type == RQ_ROLLBACK && committed)) {
+	    ((rq->type == RQ_ROLLBACK || rq->type == RQ_CANCEL) && committed)) {
 		a.err = E_STATE;
 		a.what = "it has already completed";
 	}

@@ -116,7 +116,13 @@ void request_key_discard(struct core *c, struct gtx *g)
 
 struct saga_key *request_key_left(const struct gtx *g, enum gtx_status status)
 {
-	return g->kind == KIND_SAGA || status == GTX_COMMITTED ? g->key : NULL;
+	/* A cancelled message keeps its key, or a late repeat of the request that
+	 * sent it would send it again. */
+	bool cancelled = gtx_deciding_commit(g->status);
+
+	return g->kind == KIND_SAGA || status == GTX_COMMITTED || cancelled
+		       ? g->key
+		       : NULL;
 }
 
 void request_key_ending(struct core *c, struct gtx *g, struct tomb *tomb)

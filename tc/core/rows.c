@@ -150,6 +150,7 @@ struct branch_record branch_record(const struct branch *b)
 		.participant = b->participant,
 		.call_timeout_ms = b->job.timeout_ms,
 		.deliver_after_ms = d->after_ms,
+		.dispatched = d->dispatched,
 		.schedule = d->schedule,
 		.topic = d->topic,
 		.subscriber = d->subscriber,

@@ -281,6 +281,22 @@ TREATY_API int treaty_msg_publish(struct treaty *t, const char *name,
 				  const struct treaty_msg_delivery *delivery,
 				  char *xid);
 
+/*
+ * Cancel a message, from any process, before any of its deliveries is due
+ * (.deliver_after_ms). It ends as rolled back. A message that is not submitted yet
+ * is aborted. `reason` is kept in the history; NULL is fine. Repeating the call is
+ * safe.
+ *
+ * TREATY_OK          durable: nothing was delivered, and nothing will be
+ * TREATY_E_STATE     too late, and nothing has changed: every delivery is made
+ * TREATY_E_NOTFOUND  the xid is not a message, or its outcome is forgotten; it
+ *                    may have been delivered
+ * TREATY_E_UNKNOWN   it may be cancelled or not: call again
+ * TREATY_E_VERSION   the coordinator is older than 0.3.0
+ */
+TREATY_API int treaty_msg_cancel(struct treaty *t, const char *xid,
+				 const char *reason);
+
 /* ---- topics ---- */
 
 /*

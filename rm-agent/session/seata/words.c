@@ -148,6 +148,10 @@ int words_ask(const struct msg *m, struct buf *rows, struct seata_msg *out,
 		return refuse(E_UNSUPPORTED, why,
 			      "Seata's server has no topics; this needs "
 			      "treatyd");
+	case MSG_CANCEL:
+		return refuse(E_UNSUPPORTED, why,
+			      "Seata's server has no messages; this needs "
+			      "treatyd");
 	default:
 		return refuse(E_UNSUPPORTED, why,
 			      "Seata's server runs no sagas for others; this "

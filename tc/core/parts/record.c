@@ -58,6 +58,7 @@ enum branch_tag {
 	BR_SHARED_KEY = 24,
 	BR_KEY = 25,
 	BR_TURN = 26,
+	BR_DISPATCHED = 27,
 };
 
 enum tombstone_tag {
@@ -175,6 +176,7 @@ static const struct member of_branch[] = {
 	[BR_SUBSCRIBER] = { TEXT, AT(subscriber), 0 },
 	[BR_KEY] = { TEXT, AT(key), 0 },
 	[BR_TURN] = { NUMBER, AT(turn), INT64_MAX },
+	[BR_DISPATCHED] = { FLAG, AT(dispatched), 1 },
 	[BR_ATTEMPTS] = { NUMBER, AT(attempts), UINT32_MAX },
 	[BR_FAILURES] = { NUMBER, AT(failures), UINT32_MAX },
 	[BR_RESOLUTION] = { CHOICE, AT(resolution), RESOLVE_VALUES },

@@ -66,6 +66,7 @@ struct branch_record {
 	struct bytes participant;
 	uint64_t call_timeout_ms;
 	uint64_t deliver_after_ms;
+	bool dispatched;       /* a delayed delivery may have been sent */
 	struct bytes schedule; /* u64 each, big-endian; record_schedule() */
 	struct bytes topic;
 	struct bytes subscriber;

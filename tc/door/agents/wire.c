@@ -97,6 +97,7 @@ static bool request_type_of(enum msg_type type, enum request_type *out)
 		{ MSG_SAGA_SHOW, RQ_SAGA_SHOW },
 		{ MSG_MACHINE_PUT, RQ_MACHINE_PUT },
 		{ MSG_MACHINE_DROP, RQ_MACHINE_DROP },
+		{ MSG_CANCEL, RQ_CANCEL },
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {

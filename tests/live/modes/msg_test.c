@@ -596,6 +596,28 @@ static void test_a_delay_counts_on_over_a_crash(void **state)
 	assert_int_equal(cashier_arrived(CASHIER_PG), 10);
 }
 
+static void test_a_delayed_message_is_cancelled_only_in_time(void **state)
+{
+	struct world *w = *state;
+	struct treaty_msg_delivery d = post_delivery(&w->p[0]);
+	char early[TREATY_XID_MAX + 1], late[TREATY_XID_MAX + 1];
+
+	d.deliver_after_ms = 3600000;
+	assert_int_equal(treaty_msg_publish(w->t, "gift", &d, early),
+			 TREATY_OK);
+	assert_int_equal(treaty_msg_cancel(w->t, early, "paid"), TREATY_OK);
+	treatyd_kill(&w->d);
+	start_daemon(w);
+	assert_int_equal(live_settled(w->t, early), TREATY_STATUS_ROLLBACKED);
+	assert_int_equal(treaty_msg_cancel(w->t, early, NULL), TREATY_OK);
+	d.deliver_after_ms = 1;
+	assert_int_equal(treaty_msg_publish(w->t, "gift", &d, late), TREATY_OK);
+	assert_int_equal(live_settled(w->t, late), TREATY_STATUS_COMMITTED);
+	assert_int_equal(treaty_msg_cancel(w->t, late, NULL), TREATY_E_STATE);
+	assert_int_equal(treaty_msg_cancel(w->t, NULL, NULL), TREATY_E_INVALID);
+	assert_int_equal(cashier_arrived(CASHIER_PG), 10);
+}
+
 /* ---- topics ---- */
 
 static int publish_to(struct world *w, const char *topic,
@@ -987,6 +1009,7 @@ int main(int argc, char **argv)
 		OPEN(test_ordered_deliveries_keep_the_order),
 		OPEN(test_deliveries_with_a_key_keep_the_order),
 		OPEN(test_a_delay_counts_on_over_a_crash),
+		OPEN(test_a_delayed_message_is_cancelled_only_in_time),
 		OPEN(test_every_subscriber_of_a_topic_gets_its_own),
 		OPEN(test_an_outbox_goes_with_its_global_transaction),
 		PREPARED(test_killed_before_the_local_commit),

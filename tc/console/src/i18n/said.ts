@@ -113,6 +113,7 @@ const RULES: Rule[] = [
 	[/^register branch (\d+) (\w+) on (.*), to be delivered$/s, (id, mode, on) => `注册分支 ${id}（${mode}，${on}），待投递`],
 	[/^(commit|rollback) decided, (\d+) branches(?:: (.*))?$/s, (what, n, why) => `决定${word(what)}，${n} 个分支${more(why)}`],
 	[/^rollback (?:decided after timeout|after time-out decided), (\d+) branches(?:: (.*))?$/s, (n, why) => `决定超时回滚，${n} 个分支${more(why)}`],
+	[/^cancelled before any delivery was due(?:: (.*))?$/s, (why) => `在任何投递到期之前已取消${why ? `：${why}` : ''}`],
 	[/^branch (\d+): (\w+) -> (\w+)$/, (id, from, to) => `分支 ${id}：${branch(from)} → ${branch(to)}`],
 	[/^transaction: (\w+) -> (\w+)(, completed|, it has ended)?$/,
 		(from, to, end) => `事务：${status(from)} → ${status(to)}${end ? '，已结束' : ''}`],

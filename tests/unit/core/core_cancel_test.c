@@ -1,0 +1,197 @@
+/* Cancelling a delayed message: "cancelled" and "delivered" exclude each other. */
+
+#include "base/hash.h"
+#include "tests/fakes/desk.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define DELAY_MS 10000
+
+static int setup(void **state)
+{
+	struct core_config config = desk_config();
+
+	*state = desk_new(&config, true);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	desk_free(*state);
+	return 0;
+}
+
+static const struct reply *ask(struct desk *d, struct request rq)
+{
+	return desk_reply(d, desk_ask(d, rq));
+}
+
+static const struct reply *begin(struct desk *d, const char *key)
+{
+	return ask(d, (struct request){ .type = RQ_BEGIN,
+					.kind = KIND_MESSAGE,
+					.name = BYTES("reminder"),
+					.business_key = bytes_of(key) });
+}
+
+static uint64_t add(struct desk *d, struct bytes xid, uint64_t after_ms,
+		    const char *key)
+{
+	const struct reply *r =
+		ask(d, (struct request){ .type = RQ_REGISTER,
+					 .xid = xid,
+					 .mode = MODE_MSG,
+					 .resource = BYTES("http://mail:80"),
+					 .deliver_after_ms = after_ms,
+					 .key = bytes_of(key) });
+
+	assert_int_equal(r->err, OK);
+	return r->branch;
+}
+
+static void submit(struct desk *d, struct bytes xid)
+{
+	assert_int_equal(desk_reply(d, desk_ask_end(d, xid, true, 0))->err, OK);
+}
+
+static struct request cancel(struct bytes xid)
+{
+	return (struct request){ .type = RQ_CANCEL,
+				 .xid = xid,
+				 .text = BYTES("paid") };
+}
+
+static void test_a_cancel_is_answered_when_it_is_durable(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = begin(d, "order-7")->xid;
+	uint64_t first, again;
+
+	(void)add(d, xid, DELAY_MS, "");
+	(void)add(d, xid, DELAY_MS + 1, "k");
+	submit(d, xid);
+	desk_pass(d, DELAY_MS - 1);
+	d->auto_store = false;
+	first = desk_ask(d, cancel(xid));
+	again = desk_ask(d, cancel(xid));
+	desk_pass(d, DELAY_MS);
+	assert_null(desk_find_reply(d, first));
+	assert_null(desk_find_reply(d, again));
+	d->auto_store = true;
+	desk_store(d);
+	assert_int_equal(desk_reply(d, first)->err, OK);
+	assert_int_equal(desk_reply(d, again)->status, GTX_ROLLBACKED);
+	assert_true(
+		desk_said(d, "cancelled before any delivery was due: paid"));
+	assert_int_equal(desk_crash(d), OK);
+	desk_pass(d, DELAY_MS);
+	assert_int_equal(d->n_commands, 0);
+	assert_int_equal(ask(d, cancel(xid))->err, OK);
+	/* A late repeat of the send does not bring it back. */
+	assert_true(begin(d, "order-7")->existed);
+	assert_int_equal(desk_reply(d, desk_ask_end(d, xid, true, 0))->err,
+			 E_STATE);
+}
+
+static void test_one_delivery_that_left_makes_it_too_late(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = begin(d, "")->xid;
+	uint64_t now = add(d, xid, 0, ""), later = add(d, xid, DELAY_MS, "");
+
+	submit(d, xid);
+	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+	desk_done(d, desk_command(d, now), BRANCH_COMMITTED, "");
+	desk_store(d);
+	assert_int_equal(desk_crash(d), OK);
+	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+	desk_pass(d, DELAY_MS);
+	desk_done(d, desk_command(d, later), BRANCH_COMMITTED, "");
+	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+}
+
+static void test_only_messages_are_cancelled_and_a_prepared_one_is_aborted(
+	void **state)
+{
+	struct desk *d = *state;
+	struct bytes plain = desk_begin(d), xid = begin(d, "")->xid;
+
+	(void)add(d, plain, DELAY_MS, "");
+	submit(d, plain);
+	assert_int_equal(ask(d, cancel(plain))->err, E_NOTFOUND);
+	(void)add(d, xid, 0, "");
+	assert_int_equal(ask(d, cancel(xid))->err, OK);
+	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
+	assert_int_equal(d->n_commands, 0);
+}
+
+/* Crashes, a slow store, a wall clock that jumps, and an operator who sends a
+ * delivery early. The oracle is whether a command ever left. */
+static bool race(uint64_t seed)
+{
+	struct core_config config = desk_config();
+	struct desk *d = desk_new(&config, true);
+	struct bytes xid = begin(d, "")->xid;
+	uint64_t branch = add(d, xid, DELAY_MS, seed % 2 ? "k" : "");
+	struct request retry = { .type = RQ_RETRY,
+				 .xid = xid,
+				 .branch = branch };
+	bool cancelled;
+
+	submit(d, xid);
+	d->auto_store = false;
+	for (int i = 0; i < 10; i++) {
+		uint64_t what = random_next(&seed) % 16;
+
+		if (what < 6) {
+			desk_pass(d, DELAY_MS / 2);
+		} else if (what < 10) {
+			desk_store(d);
+		} else if (what < 13) {
+			d->wall_skew_ms -=
+				(int64_t)(random_next(&seed) % DELAY_MS);
+			assert_int_equal(desk_crash(d), OK);
+		} else {
+			(void)desk_ask(d, what == 13 ? retry : cancel(xid));
+		}
+	}
+	d->auto_store = true;
+	desk_store(d);
+	cancelled = ask(d, cancel(xid))->err == OK;
+	desk_pass(d, DELAY_MS);
+	assert_int_equal(d->n_commands == 0, cancelled);
+	for (size_t i = 0; i < d->n_replies; i++)
+		if (d->replies[i].type == RQ_CANCEL && d->replies[i].err == OK)
+			assert_true(cancelled);
+	desk_free(d);
+	return cancelled;
+}
+
+static void test_a_message_is_either_cancelled_or_delivered(void **state)
+{
+	int cancelled = 0;
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 300; seed++)
+		cancelled += race(seed);
+	assert_in_range(cancelled, 30, 270);
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+	const struct CMUnitTest tests[] = {
+		T(test_a_cancel_is_answered_when_it_is_durable),
+		T(test_one_delivery_that_left_makes_it_too_late),
+		T(test_only_messages_are_cancelled_and_a_prepared_one_is_aborted),
+		cmocka_unit_test(
+			test_a_message_is_either_cancelled_or_delivered),
+	};
+
+	return cmocka_run_group_tests_name("core cancel", tests, NULL, NULL);
+}

@@ -48,63 +48,63 @@ int build_columns(struct build *b, size_t n)
 	return OK;
 }
 
-static void raise_to(enum catalog_verdict *to, enum catalog_verdict v)
+void *build_grow(struct build *b, const void *items, size_t n, size_t size)
 {
-	if (*to < v)
-		*to = v;
+	void *list;
+
+	/* The capacity is the next power of two. */
+	if (n & (n - 1))
+		return (void *)(uintptr_t)items;
+	list = arena_array(b->arena, n ? 2 * n : 1, size);
+	if (list && n > 0)
+		memcpy(list, items, n * size);
+	return list;
 }
 
-static void judge(struct build *b, unsigned events, enum catalog_verdict v,
-		  const char *fmt, va_list args)
+bool *build_no_flags(struct build *b)
 {
-	if (events & ON_INSERT)
-		raise_to(&b->out->on_insert, v);
-	if (events & ON_UPDATE)
-		raise_to(&b->out->on_update, v);
-	if (events & ON_DELETE)
-		raise_to(&b->out->on_delete_kept, v);
-	if (events & (ON_DELETE | ON_DELETE_UNDONE))
-		raise_to(&b->out->on_delete, v);
-	raise_to(&b->out->verdict, v);
-	if (b->why.len > 0)
-		buf_put_text(&b->why, "; ");
-	buf_vprintf(&b->why, fmt, args);
+	bool *flags =
+		arena_array(b->arena, b->table->n_columns + 1, sizeof *flags);
+
+	b->nomem = b->nomem || !flags;
+	return flags;
 }
 
-void build_refuse(struct build *b, unsigned events, const char *fmt, ...)
+bool *build_flags(struct build *b, struct value text)
 {
-	va_list args;
+	bool *flags = text.type == VALUE_NULL ? NULL : build_no_flags(b);
 
-	va_start(args, fmt);
-	judge(b, events, CATALOG_REFUSED, fmt, args);
-	va_end(args);
+	for (size_t i = 0; flags && i < b->table->n_columns; i++)
+		flags[i] = i >= text.data.len || text.data.data[i] == '1';
+	return flags;
 }
 
-void build_hidden(struct build *b, unsigned events, const char *fmt, ...)
+size_t build_group_end(const struct db_result *r, size_t from)
 {
-	va_list args;
+	size_t to = from + 1;
 
-	va_start(args, fmt);
-	judge(b, events, CATALOG_HIDDEN_CHANGES, fmt, args);
-	va_end(args);
+	while (to < r->n_rows &&
+	       bytes_equal(db_value(r, to, 0).data, db_value(r, from, 0).data))
+		to++;
+	return to;
 }
 
 void build_trigger(struct build *b, unsigned events, struct value name)
 {
 	/* The undo of an INSERT is a DELETE, that of a DELETE an INSERT. */
 	if (events & ON_DELETE)
-		build_hidden(
-			b, events | ON_INSERT,
+		build_reason(
+			b, CATALOG_WHY_TRIGGER, events | ON_INSERT_UNDONE,
 			"trigger %.*s may change other rows, when a row is deleted and when an INSERT is undone",
 			TEXT(name));
 	else if (events & ON_INSERT)
-		build_hidden(
-			b, events | ON_DELETE_UNDONE,
+		build_reason(
+			b, CATALOG_WHY_TRIGGER, events | ON_DELETE_UNDONE,
 			"trigger %.*s may change other rows, when a row is inserted and when a DELETE is undone",
 			TEXT(name));
 	else if (events)
-		build_hidden(b, events, "trigger %.*s may change other rows",
-			     TEXT(name));
+		build_reason(b, CATALOG_WHY_TRIGGER, events,
+			     "trigger %.*s may change other rows", TEXT(name));
 }
 
 void build_fold(struct build *b, size_t column, const char *lock)
@@ -257,25 +257,29 @@ static int finish(struct build *b)
 
 	b->out->table = b->table;
 	drop_key(b);
-	if (b->table->n_columns == 0 || b->out->verdict == CATALOG_REFUSED)
-		goto done;
+	if (b->table->n_columns == 0 && !build_is_refused(b))
+		build_reason(b, CATALOG_WHY_NO_KEY, ON_ALL,
+			     "the table has no columns, and so no key");
+	if (build_is_refused(b))
+		return build_verdicts(b);
 	buf_init(&why, &b->arena->as_mem);
 	rc = table_check(b->table, &why);
 	if (rc != OK) {
+		/* The sentence ends with the same remedy as the reason. */
+		const char *text = buf_text(&why),
+			   *remedy = strstr(text, "; add one");
+
 		b->out->keyless = rc == E_UNSUPPORTED && !is_referred_to(b) &&
 				  !b->out->partitioned;
-		build_refuse(b,
-			     b->out->keyless ? ON_UPDATE | ON_DELETE : ON_ALL,
-			     "%s", buf_text(&why));
+		build_reason(b, CATALOG_WHY_NO_KEY,
+			     b->out->keyless ? ON_UPDATE | ON_DELETE | ON_LOCK
+					     : ON_ALL,
+			     "%.*s",
+			     (int)(remedy ? (size_t)(remedy - text) : why.len),
+			     text);
 	}
 	rc = build_setters(b);
-	if (rc != OK)
-		return rc;
-done:
-	if (buf_error(&b->why) != OK)
-		return E_NOMEM;
-	b->out->why = buf_bytes(&b->why);
-	return OK;
+	return rc == OK ? build_verdicts(b) : rc;
 }
 
 int catalog_load(struct db *db, struct bytes schema, struct bytes name,
@@ -285,7 +289,6 @@ int catalog_load(struct db *db, struct bytes schema, struct bytes name,
 	struct build b = { .db = db, .arena = arena, .out = &result };
 	int rc = E_NOMEM;
 
-	buf_init(&b.why, &arena->as_mem);
 	b.table = arena_alloc(arena, sizeof(*b.table));
 	if (!b.table || build_columns(&b, 0) != OK)
 		return E_NOMEM;

@@ -17,7 +17,8 @@
 
 #include "rm-agent/db/db.h"
 
-struct table; /* undo/table.h */
+struct table;      /* undo/table.h */
+struct value_rule; /* rm-agent/db/value_rule.h */
 
 enum catalog_verdict {
 	CATALOG_OK = 0,
@@ -25,6 +26,55 @@ enum catalog_verdict {
 	 * cannot see; a setting may turn the refusal into a warning. */
 	CATALOG_HIDDEN_CHANGES = 1,
 	CATALOG_REFUSED = 2, /* no key, not a table, not transactional, … */
+};
+
+/* What happens to a table's rows. */
+enum catalog_event {
+	ON_INSERT = 1,
+	ON_UPDATE = 2,
+	ON_DELETE = 4,
+	/* Existing rows are locked by their key: SELECT … FOR UPDATE, and an
+	 * INSERT with a conflict clause. */
+	ON_LOCK = 8,
+	ON_ALL = 15,
+	ON_INSERT_UNDONE = 16, /* by a DELETE */
+	ON_UPDATE_UNDONE = 32, /* by an UPDATE of the columns that changed */
+	ON_DELETE_UNDONE = 64, /* by an INSERT of all columns */
+};
+
+/* The kinds of reasons; catalog_code_name() gives their released names. */
+enum catalog_code {
+	CATALOG_WHY_NOT_A_TABLE, /* a view; a foreign, virtual or system table */
+	CATALOG_WHY_STORAGE, /* temporary, unlogged, versioned, no transactions */
+	CATALOG_WHY_PARTITION,
+	CATALOG_WHY_INHERITANCE,
+	CATALOG_WHY_NO_KEY,
+	CATALOG_WHY_COLUMN, /* its values would not come back exactly */
+	CATALOG_WHY_RULE,
+	CATALOG_WHY_CONFLICT_CLAUSE, /* SQLite: in the table's definition */
+	CATALOG_WHY_UNREADABLE,      /* this user may not read every column */
+	CATALOG_WHY_RIGHTS,  /* this user cannot see triggers or foreign keys */
+	CATALOG_WHY_TRIGGER, /* it may write */
+	CATALOG_WHY_GUARD,   /* a trigger may reject the undo */
+	CATALOG_WHY_FUNCTION, /* a default, check, index or policy may write */
+	CATALOG_WHY_CASCADE,  /* ON DELETE CASCADE, SET NULL or SET DEFAULT */
+	CATALOG_WHY_UPDATE_CASCADE, /* the same actions ON UPDATE */
+	CATALOG_WHY_UNKNOWN, /* the server reports something that is not known here */
+};
+
+/* One reason why some writes are not protected; see catalog_judge.h. */
+struct catalog_reason {
+	enum catalog_code code;
+	enum catalog_verdict verdict;
+	unsigned events; /* of enum catalog_event */
+	/* One flag per column, or NULL. An UPDATE is affected only if it
+	 * assigns one of them. With .by_default, any write is affected only if
+	 * one of them gets its DEFAULT. */
+	const bool *columns;
+	bool by_default;
+	/* CATALOG_WHY_FUNCTION: the function, which the application may trust. */
+	struct bytes function_schema, function;
+	struct bytes what, remedy; /* sentences without capital and full stop */
 };
 
 /* How a column is spelled in SQL so that no setting of the session (time zone,
@@ -42,9 +92,23 @@ struct catalog_column {
 	 * takes as equal; else, or if the value itself serves, empty. SQLite:
 	 * also an expression. */
 	struct bytes lock;
+	/* MySQL: SELECT * and an INSERT without a column list leave it out. */
+	bool invisible;
+	/* A trigger or ON UPDATE may change it in an UPDATE that does not assign it. */
+	bool set_by_update;
 };
 
-/* A foreign key between this table and another one, or itself. */
+/* What a foreign key does to the referencing rows. */
+enum catalog_action {
+	CATALOG_NO_ACTION,
+	CATALOG_RESTRICT,
+	CATALOG_CASCADE,
+	CATALOG_SET_NULL,
+	CATALOG_SET_DEFAULT,
+};
+
+/* A foreign key between this table and another one, or itself. One that is on a
+ * partition, at either end, is listed as if it were on the partitioned table. */
 struct catalog_link {
 	bool refers; /* this table's own; else the other one refers to this */
 	struct bytes schema, name;  /* the other table */
@@ -54,6 +118,13 @@ struct catalog_link {
 	/* What becomes of the rows that refer when the other one is deleted or
 	 * gets another value: they are changed or deleted, too. */
 	bool on_delete, on_update;
+	/* MySQL and SQLite report the actions only where .refers is false. */
+	enum catalog_action delete_action, update_action;
+	struct bytes constraint; /* its name; SQLite: empty */
+	/* Beside .theirs: whether ON DELETE SET NULL or SET DEFAULT sets the
+	 * referencing column. PostgreSQL's column list may leave some out. */
+	const bool *sets;
+	bool deferrable; /* only PostgreSQL reports it */
 	/* Of this table's own: there may be rows that refer to nothing, and this
 	 * user could see that. */
 	bool unproven;
@@ -77,7 +148,9 @@ struct catalog_unique {
 struct catalog_table {
 	const struct table *table; /* for CATALOG_REFUSED as much as is known */
 	const struct catalog_column *columns; /* beside table->columns */
-	enum catalog_verdict verdict;         /* the worst that applies */
+	const struct catalog_reason *reasons;
+	size_t n_reasons;
+	enum catalog_verdict verdict; /* the worst of them */
 	/* Verdicts for each kind of statement, by what it and its undo set
 	 * off: a trigger on UPDATE says nothing about DELETE, but one on
 	 * INSERT fires when a DELETE is undone. Each at most .verdict. */
@@ -87,6 +160,9 @@ struct catalog_table {
 	size_t n_uniques;
 	const struct catalog_derived *derived;
 	size_t n_derived;
+	/* Value locks that .uniques and .links do not express. */
+	const struct value_rule *rules;
+	size_t n_rules;
 	const struct catalog_link *links; /* as far as this user sees them */
 	size_t n_links;
 	bool unseen; /* others may refer to its key, and this user cannot tell */
@@ -140,6 +216,16 @@ MUST_CHECK int catalog_load(struct db *db, struct bytes schema,
 /* True in *same if the definition is as it was. Codes as db_exec(). */
 MUST_CHECK int catalog_unchanged(struct db *db, const struct catalog_table *t,
 				 struct arena *arena, bool *same);
+
+struct catalog_name {
+	struct bytes schema, name;
+};
+
+/* The application's tables, sorted by name: no views, partitions, system tables
+ * or tables of extensions. MySQL: those of the current database, or of all if
+ * there is none. Codes as db_exec(). */
+MUST_CHECK int catalog_list(struct db *db, struct arena *arena,
+			    const struct catalog_name **out, size_t *n);
 
 struct buf;
 /* Append a spelling with its %C and %P filled in, both quoted already. */

@@ -10,16 +10,6 @@
 #include "rm-agent/db/catalog.h"
 #include "undo/table.h"
 
-enum {
-	ON_INSERT = 1,
-	ON_UPDATE = 2,
-	ON_DELETE = 4,
-	ON_ALL = 7,
-	/* Nothing happens at a DELETE, but when it is undone, which is an
-	 * INSERT. */
-	ON_DELETE_UNDONE = 8,
-};
-
 struct build {
 	struct db *db;
 	struct arena *arena;
@@ -31,7 +21,11 @@ struct build {
 	bool unchecked; /* this session has foreign keys off */
 	struct setter *setters;
 	size_t n_setters;
-	struct buf why;
+	struct catalog_reason *reasons; /* out->reasons */
+	/* An allocation failed in a function that returns no code;
+	 * build_verdicts() reports it. */
+	bool nomem;
+	struct catalog_reason spare;
 };
 
 /* Run a catalog query; its parameters are texts. Codes as db_exec(). */
@@ -42,13 +36,28 @@ MUST_CHECK int build_query(struct build *b, const char *sql,
 /* Make room for n columns, spelled plainly and none in the key. E_NOMEM. */
 MUST_CHECK int build_columns(struct build *b, size_t n);
 
-/* The table cannot be protected, for all or some events. The reason is a
- * sentence without capital and full stop. */
-void build_refuse(struct build *b, unsigned events, const char *fmt, ...)
-	PRINTF_LIKE(3, 4);
-/* Changes that images cannot see. */
-void build_hidden(struct build *b, unsigned events, const char *fmt, ...)
-	PRINTF_LIKE(3, 4);
+/* A list of n items with room for one more, or NULL. */
+void *build_grow(struct build *b, const void *items, size_t n, size_t size);
+
+/* One flag per column from a text of '0' and '1'; NULL for SQL's NULL. */
+bool *build_flags(struct build *b, struct value text);
+/* One flag per column, none of them set; NULL only with .nomem. */
+bool *build_no_flags(struct build *b);
+
+/* The end of the run of rows whose first value equals that of row `from`. */
+size_t build_group_end(const struct db_result *r, size_t from);
+
+/* Add a reason, with the verdict and the usual remedy of its code. The result is
+ * never NULL, and may be refined until the next call. */
+struct catalog_reason *build_reason(struct build *b, enum catalog_code code,
+				    unsigned events, const char *fmt, ...)
+	PRINTF_LIKE(4, 5);
+void build_remedy(struct build *b, struct catalog_reason *r, const char *fmt,
+		  ...) PRINTF_LIKE(3, 4);
+/* Whether every kind of statement is refused, so that reading on is useless. */
+bool build_is_refused(const struct build *b);
+/* Sum up the reasons, once all are known. E_NOMEM. */
+MUST_CHECK int build_verdicts(struct build *b);
 
 /* A trigger that fires on these events, and so when their opposite is undone.
  * `name` is for TEXT(). */
@@ -74,10 +83,10 @@ MUST_CHECK int build_unique(struct build *b, const struct db_result *r,
 /*
  * Foreign keys, a row for each pair of columns, those of one key together:
  * an id, the constraint's name or "", whether it is this table's own, the other
- * table's schema and name, the column there and the one here, whether a DELETE
- * and an UPDATE of what is referred to change the rows that refer; there may be
- * one more, whether all rows are known to refer to something. Those of other
- * tables are judged. Calls add up. E_NOMEM.
+ * table's schema and name, the column there and the one here, the actions ON
+ * DELETE and ON UPDATE, as PostgreSQL's letters or SQL's words. PostgreSQL adds
+ * more; see catalog_links.c. Those of other tables are judged. Calls add up.
+ * E_NOMEM.
  */
 MUST_CHECK int build_links(struct build *b, const struct db_result *r);
 
@@ -88,7 +97,9 @@ void build_fold(struct build *b, size_t column, const char *lock);
 size_t build_find(const struct build *b, struct bytes name);
 
 /* printf's "%.*s" for a text value. */
-#define TEXT(v) (int)(v).data.len, (const char *)(v).data.data
+#define TEXT(v) SPAN((v).data)
+#define SPAN(bytes)                                                            \
+	(int)(bytes).len, (bytes).len ? (const char *)(bytes).data : ""
 
 bool value_is(struct value v, const char *text);
 bool value_starts(struct value v, const char *with);

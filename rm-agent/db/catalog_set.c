@@ -58,9 +58,9 @@ int build_setter(struct build *b, unsigned events, struct value name,
 static void refuse(struct build *b, unsigned events, const struct setter *s,
 		   struct bytes column, const char *why)
 {
-	build_hidden(b, events, "trigger %.*s sets the column %.*s%s",
-		     TEXT(s->name), (int)column.len, (const char *)column.data,
-		     why);
+	build_reason(b, CATALOG_WHY_TRIGGER, events,
+		     "trigger %.*s sets the column %.*s%s", TEXT(s->name),
+		     (int)column.len, (const char *)column.data, why);
 }
 
 static bool is_every_time(const struct sql_set *set)
@@ -74,6 +74,8 @@ static void judge_update(struct build *b, const struct setter *s,
 	struct bytes name = set->column.text;
 	size_t c = build_find(b, name);
 
+	if (c < b->table->n_columns)
+		b->spelled[c].set_by_update = true;
 	if (c == b->table->n_columns || b->columns[c].generated)
 		refuse(b, ON_UPDATE, s, name,
 		       ", which is generated or does not exist");
@@ -231,7 +233,7 @@ static int put_conditions(struct build *b)
 
 int build_setters(struct build *b)
 {
-	if (b->n_setters == 0 || b->out->verdict == CATALOG_REFUSED)
+	if (b->n_setters == 0 || build_is_refused(b))
 		return OK;
 	for (size_t i = 0; i < b->n_setters; i++)
 		for (size_t k = 0; k < b->setters[i].update.n_sets; k++)

@@ -2,7 +2,9 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/catalog_judge.h"
 #include "rm-agent/db/function.h"
 
 enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
@@ -171,6 +173,158 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 			LOG_S("function", f->text));
 	}
 	return OK;
+}
+
+/* ---- tables ---- */
+
+static bool is_waived(const struct work *w, const struct catalog_table *t,
+		      const struct catalog_reason *r)
+{
+	const struct trust *trust = &w->at->trust;
+
+	if (r->verdict != CATALOG_HIDDEN_CHANGES)
+		return false;
+	/* Nothing is to be undone; only its keys are asked about. */
+	if (!w->tx && (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
+		return true;
+	return trust_has_table(trust, t->table->schema, t->table->name) ||
+	       (r->function.len && is_trusted(trust, TRUSTED_FUNCTION,
+					      r->function_schema, r->function));
+}
+
+int trust_check_write(struct work *w, const struct catalog_table *t,
+		      const struct catalog_write *write)
+{
+	enum catalog_verdict worst = CATALOG_OK;
+	struct buf why;
+
+	buf_init(&why, &w->arena->as_mem);
+	for (size_t i = 0; !t->temporary && i < t->n_reasons; i++) {
+		const struct catalog_reason *r = &t->reasons[i];
+
+		if (!catalog_reason_applies(t, r, write) || is_waived(w, t, r))
+			continue;
+		catalog_put_reason(&why, r);
+		if (r->verdict > worst)
+			worst = r->verdict;
+	}
+	if (worst == CATALOG_OK)
+		return OK;
+	if (buf_error(&why) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	if (worst == CATALOG_REFUSED || w->at->opt.triggers != TREATY_WARN)
+		return at_fail(w->at, E_UNSUPPORTED, "refused: %s",
+			       buf_text(&why));
+	LOG_WARN("statement changes rows that cannot be undone",
+		 LOG_B("table", t->table->name), LOG_B("why", buf_bytes(&why)));
+	return OK;
+}
+
+/* The place of a column, or n_columns. */
+static size_t place_of(const struct work *w, const struct sql_column *column)
+{
+	const struct table *t = w->target->table;
+	size_t c = 0;
+
+	while (c < t->n_columns &&
+	       !sql_same_name(w->script->dialect, column->name.text,
+			      t->columns[c].name))
+		c++;
+	return c;
+}
+
+/* A name that is no column's sets the flag behind the last column. */
+static void flag_assigns(const struct work *w, const struct sql_assign *assigns,
+			 size_t n, bool *assigned, bool *defaulted)
+{
+	for (size_t i = 0; i < n; i++)
+		for (size_t k = 0; k < assigns[i].n_columns; k++) {
+			size_t c = place_of(w, &assigns[i].columns[k]);
+
+			assigned[c] = true;
+			if (assigns[i].value.flags & SQL_HAS_DEFAULT)
+				defaulted[c] = true;
+		}
+}
+
+/* Flags the columns to which some row of an INSERT gives no value. Only
+ * PostgreSQL has defaults that can write, so MySQL's forms count as all. */
+static void flag_defaults(const struct work *w, bool *defaulted)
+{
+	const struct sql_statement *st = w->st;
+	size_t n = w->target->table->n_columns;
+	size_t given = st->has_columns ? st->n_columns
+		       : st->n_rows    ? st->rows[0].n_values
+				       : 0;
+
+	for (size_t c = 0; c < n; c++)
+		defaulted[c] = true;
+	for (size_t i = 0; i < given && i < n; i++) {
+		size_t c = st->has_columns ? place_of(w, &st->columns[i]) : i;
+
+		defaulted[c] = false;
+		for (size_t r = 0; r < st->n_rows; r++)
+			if (i < st->rows[r].n_values &&
+			    st->rows[r].values[i].flags & SQL_HAS_DEFAULT)
+				defaulted[c] = true;
+	}
+}
+
+static bool replaces(const struct sql_statement *st)
+{
+	return st->kind == SQL_REPLACE ||
+	       st->on_conflict == SQL_CONFLICT_REPLACE;
+}
+
+static unsigned events_of(const struct sql_statement *st)
+{
+	unsigned events = ON_INSERT;
+
+	if (st->kind == SQL_UPDATE)
+		return ON_UPDATE;
+	if (st->kind == SQL_DELETE)
+		return ON_DELETE;
+	if (st->kind != SQL_INSERT && st->kind != SQL_REPLACE)
+		return ON_LOCK;
+	/* A replaced row that kept its key is restored by an UPDATE. */
+	if (replaces(st))
+		return ON_ALL;
+	if (st->n_upserts > 0 || st->on_conflict != SQL_CONFLICT_FAILS)
+		events |= ON_LOCK;
+	for (size_t i = 0; i < st->n_upserts; i++)
+		if (st->upserts[i].n_assigns > 0)
+			events |= ON_UPDATE;
+	return events;
+}
+
+int trust_check_statement(struct work *w)
+{
+	const struct catalog_table *t = &w->target->cat;
+	const struct sql_statement *st = w->st;
+	size_t n = t->table->n_columns;
+	struct catalog_write write = { .events = events_of(st),
+				       .follows_cascades = false };
+	bool *assigned, *defaulted;
+
+	if (t->n_reasons == 0)
+		return OK;
+	assigned = arena_array(w->arena, n + 1, sizeof *assigned);
+	defaulted = arena_array(w->arena, n + 1, sizeof *defaulted);
+	if (!assigned || !defaulted)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	if (write.events & ON_INSERT)
+		flag_defaults(w, defaulted);
+	if (st->kind == SQL_UPDATE)
+		flag_assigns(w, st->assigns, st->n_assigns, assigned,
+			     defaulted);
+	for (size_t i = 0; i < st->n_upserts; i++)
+		flag_assigns(w, st->upserts[i].assigns,
+			     st->upserts[i].n_assigns, assigned, defaulted);
+	write.assigned = assigned[n] || replaces(st) ? NULL : assigned;
+	write.defaulted = defaulted;
+	if (w->tx)
+		write.events = catalog_with_undo(write.events);
+	return trust_check_write(w, t, &write);
 }
 
 /* ---- the public calls ---- */

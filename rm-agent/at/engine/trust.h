@@ -16,7 +16,10 @@
 #include "base/map.h"
 #include "sqlparse/sql.h"
 
+struct catalog_table;
+struct catalog_write;
 struct treaty_at;
+struct work;
 
 struct trust {
 	const struct mem *mem;
@@ -37,5 +40,13 @@ bool trust_has_table(const struct trust *t, struct bytes schema,
  * E_UNSUPPORTED with the connection's error, or as db_exec(). */
 MUST_CHECK int trust_check_calls(struct treaty_at *at,
 				 const struct sql_statement *st);
+
+/* May the statement write to its target? OK, or E_UNSUPPORTED or E_NOMEM with
+ * the connection's error, which names the reasons that apply. */
+MUST_CHECK int trust_check_statement(struct work *w);
+
+/* The same for any write to any table, such as one that a cascade makes. */
+MUST_CHECK int trust_check_write(struct work *w, const struct catalog_table *t,
+				 const struct catalog_write *write);
 
 #endif

@@ -7,57 +7,6 @@
 #include "rm-agent/clock.h"
 #include "undo/quote.h"
 
-#include "base/log.h"
-
-static enum catalog_verdict verdict_of(const struct work *w)
-{
-	const struct catalog_table *c = &w->target->cat;
-
-	switch (w->st->kind) {
-	case SQL_UPDATE:
-		return c->on_update;
-	case SQL_DELETE:
-		return w->tx ? c->on_delete : c->on_delete_kept;
-	case SQL_INSERT:
-	case SQL_REPLACE:
-		if (w->st->on_conflict == SQL_CONFLICT_FAILS &&
-		    w->st->n_upserts == 0)
-			return c->on_insert;
-		return c->verdict;
-	default:
-		/* A lock changes nothing; it only needs a key. */
-		return c->verdict == CATALOG_HIDDEN_CHANGES ? CATALOG_OK
-							    : c->verdict;
-	}
-}
-
-/* ON CONFLICT DO UPDATE never deletes, but its verdict is on both others; the
- * whole table's is a little stricter than need be. */
-static int judge(struct work *w)
-{
-	struct treaty_at *at = w->at;
-	const struct catalog_table *c = &w->target->cat;
-	enum catalog_verdict v = verdict_of(w);
-	int why = (int)c->why.len;
-
-	if (v == CATALOG_OK || c->temporary)
-		return OK;
-	if (v == CATALOG_HIDDEN_CHANGES &&
-	    trust_has_table(&at->trust, c->table->schema, c->table->name))
-		return OK;
-	/* Nothing is to be undone; only its keys are asked about. */
-	if (v == CATALOG_HIDDEN_CHANGES && !w->tx &&
-	    (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
-		return OK;
-	if (v == CATALOG_HIDDEN_CHANGES && at->opt.triggers == TREATY_WARN) {
-		LOG_WARN("statement changes rows that cannot be undone",
-			 LOG_B("table", w->target->name), LOG_B("why", c->why));
-		return OK;
-	}
-	return at_fail(at, E_UNSUPPORTED, "refused: %.*s", why,
-		       (const char *)c->why.data);
-}
-
 /* As the database says it. */
 static int no_table(struct treaty_at *at, struct bytes name)
 {
@@ -186,7 +135,7 @@ int work_target(struct work *w)
 		return at_fail_db(at, rc, "reading the catalog");
 	rc = check_old(w);
 	if (rc == OK)
-		rc = judge(w);
+		rc = trust_check_statement(w);
 	if (rc == OK)
 		rc = judge_sight(w);
 	return rc == OK ? judge_definition_there(w) : rc;

@@ -36,18 +36,17 @@ static const char about_triggers[] =
 	" AND ?1 = ?1 ORDER BY name";
 
 /* See build_links(). Without columns a key refers to the primary key. */
-#define CHANGES(rule) rule " = 'CASCADE' OR " rule " LIKE 'SET %'"
 #define NAMED(table)                                                           \
 	"coalesce(f.\"to\", (SELECT i.name FROM pragma_table_info(" table      \
 	", ?1) i WHERE i.pk = f.seq + 1))"
 
 static const char about_own_keys[] = "SELECT f.id, '', 1, ?1, f.\"table\", " NAMED(
 	"f.\"table\"") ", f.\"from\","
-		       " 0, 0 FROM pragma_foreign_key_list(?2, ?1) f ORDER BY f.id, f.seq";
+		       " 'a', 'a' FROM pragma_foreign_key_list(?2, ?1) f ORDER BY f.id, f.seq";
 
 static const char foreign_key[] =
 	"m.name || '/' || f.id, '', 0, ?1, m.name, f.\"from\", " NAMED(
-		"?2") ", " CHANGES("f.on_delete") ", " CHANGES("f.on_update");
+		"?2") ", f.on_delete, f.on_update";
 static const char about_foreign_keys[] =
 	" m JOIN pragma_foreign_key_list(m.name, ?1) f"
 	" WHERE m.type = 'table' AND f.\"table\" = ?2 COLLATE NOCASE"
@@ -112,20 +111,26 @@ static void judge_table(struct build *b, const struct db_result *r)
 		strncasecmp((const char *)b->table->schema.data, "temp", 4) ==
 			0;
 	if (value_is(type, "view"))
-		build_refuse(b, ON_ALL,
-			     "the target is a view; write to its base tables");
+		build_remedy(b,
+			     build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+					  "the target is a view"),
+			     "write to its base tables");
 	else if (!value_is(type, "table"))
-		build_refuse(b, ON_ALL, "the target is a virtual table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is a virtual table");
 	if (value_starts(name, "sqlite_"))
-		build_refuse(b, ON_ALL, "the target is a system table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is a system table");
 	if (b->out->temporary)
-		build_refuse(
-			b, ON_ALL,
+		build_reason(
+			b, CATALOG_WHY_STORAGE, ON_ALL,
 			"the table is temporary, so no other connection could undo a change to it");
 	else if (!bytes_equal(b->table->schema, BYTES("main")))
-		build_refuse(
-			b, ON_ALL,
-			"the table is in an attached database; open and wrap that file as a separate connection");
+		build_remedy(
+			b,
+			build_reason(b, CATALOG_WHY_STORAGE, ON_ALL,
+				     "the table is in an attached database"),
+			"open and wrap that file as a separate connection");
 }
 
 /* ---- columns ---- */
@@ -467,8 +472,9 @@ static int judge_conflict_clauses(struct build *b)
 			at++;
 		for (size_t k = 0; k < ARRAY_LEN(actions); k++)
 			if (is_word_at(text, at, actions[k]))
-				build_refuse(
-					b, ON_INSERT | ON_UPDATE,
+				build_reason(
+					b, CATALOG_WHY_CONFLICT_CLAUSE,
+					ON_INSERT | ON_UPDATE,
 					"a constraint of the table has ON CONFLICT %s, whose changes Treaty cannot track",
 					actions[k]);
 	}
@@ -511,7 +517,7 @@ int catalog_load_lite(struct build *b, struct bytes schema, struct bytes name)
 		rc = build_columns(b, cols.n_rows);
 	for (size_t i = 0; rc == OK && i < cols.n_rows; i++)
 		read_column(&cols, i, &b->columns[i]);
-	if (rc == OK && b->out->verdict == CATALOG_OK)
+	if (rc == OK && !build_is_refused(b))
 		rc = read_keys(b, &cols, names, without_rowid);
 	if (rc == OK)
 		rc = judge_conflict_clauses(b);

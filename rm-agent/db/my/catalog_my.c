@@ -92,21 +92,28 @@ static void judge_table(struct build *b, const struct db_result *r)
 	struct value schema = db_value(r, 0, 0);
 
 	if (value_contains(type, "VIEW"))
-		build_refuse(b, ON_ALL,
-			     "the target is a view; write to its base tables");
+		build_remedy(b,
+			     build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+					  "the target is a view"),
+			     "write to its base tables");
 	else if (value_is(type, "SYSTEM VERSIONED"))
-		build_refuse(
-			b, ON_ALL,
+		build_reason(
+			b, CATALOG_WHY_STORAGE, ON_ALL,
 			"the table is system-versioned: a rollback would remain visible in its history");
 	else if (!value_is(type, "BASE TABLE"))
-		build_refuse(b, ON_ALL, "the target is not a table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is not a table");
 	else if (!value_is(db_value(r, 0, 4), "YES"))
-		build_refuse(
-			b, ON_ALL,
-			"the table's engine %.*s has no transactions; use ALTER TABLE … ENGINE = InnoDB",
-			TEXT(db_value(r, 0, 3)));
+		build_remedy(
+			b,
+			build_reason(
+				b, CATALOG_WHY_STORAGE, ON_ALL,
+				"the table's engine %.*s has no transactions",
+				TEXT(db_value(r, 0, 3))),
+			"use ALTER TABLE … ENGINE = InnoDB");
 	if (value_is(schema, "mysql") || value_is(schema, "performance_schema"))
-		build_refuse(b, ON_ALL, "the target is a system table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is a system table");
 }
 
 static void put_name(struct buf *sql, const struct build *b)
@@ -151,7 +158,7 @@ static int judge_temporary(struct build *b, const char *why)
 	if (rc == OK && r.n_rows == 1 && r.n_columns >= 2 &&
 	    value_starts(db_value(&r, 0, 1), "CREATE TEMPORARY")) {
 		b->out->temporary = true;
-		build_refuse(b, ON_ALL, "%s", why);
+		build_reason(b, CATALOG_WHY_STORAGE, ON_ALL, "%s", why);
 	}
 	return rc;
 }
@@ -165,9 +172,11 @@ static int judge_rights(struct build *b)
 
 	if (rc != E_DENIED)
 		return rc;
-	build_refuse(
-		b, ON_ALL,
-		"this user may not read all columns of the table; GRANT SELECT on the whole table");
+	build_remedy(
+		b,
+		build_reason(b, CATALOG_WHY_UNREADABLE, ON_ALL,
+			     "this user may not read all columns of the table"),
+		"GRANT SELECT on the whole table");
 	return OK;
 }
 
@@ -319,10 +328,15 @@ static void read_column(struct build *b, const struct db_result *r, size_t i)
 		if (value_is(db_value(r, i, 2), types[k].name))
 			t = types[k];
 	if (is_lossy(db_value(r, i, 5)))
-		build_refuse(b, ON_ALL,
-			     "column %.*s has character set %.*s, whose text "
-			     "does not survive a round trip; use utf8mb4",
-			     TEXT(db_value(r, i, 0)), TEXT(db_value(r, i, 5)));
+		build_remedy(
+			b,
+			build_reason(
+				b, CATALOG_WHY_COLUMN, ON_ALL,
+				"column %.*s has character set %.*s, whose text "
+				"does not survive a round trip",
+				TEXT(db_value(r, i, 0)),
+				TEXT(db_value(r, i, 5))),
+			"use utf8mb4");
 	b->columns[i] = (struct column){
 		.name = db_value(r, i, 0).data,
 		.type = db_value(r, i, 1).data,
@@ -335,6 +349,8 @@ static void read_column(struct build *b, const struct db_result *r, size_t i)
 		.own_letters = t.class == VALUE_TEXT &&
 			       has_own_letters(db_value(r, i, 7)),
 	};
+	b->spelled[i].invisible = value_contains(extra, "INVISIBLE");
+	b->spelled[i].set_by_update = value_contains(extra, "on update");
 	spell(b, &b->spelled[i], t, db_value(r, i, 6));
 }
 
@@ -527,7 +543,7 @@ static int load_unlisted(struct build *b, struct bytes schema,
 		"the table is temporary, so no other session could undo a change to it");
 	if (rc == E_NOMEM || rc == E_CLOSED)
 		return rc;
-	if (rc != OK || b->out->verdict == CATALOG_OK)
+	if (rc != OK || !build_is_refused(b))
 		return E_NOTFOUND;
 	return make_probe(b, schema, MY_BLIND);
 }
@@ -542,7 +558,7 @@ static int load_columns(struct build *b, const struct bytes names[2],
 		rc = build_columns(b, columns.n_rows);
 	for (size_t i = 0; rc == OK && i < columns.n_rows; i++)
 		read_column(b, &columns, i);
-	if (rc != OK || b->out->verdict == CATALOG_REFUSED)
+	if (rc != OK || build_is_refused(b))
 		return rc;
 	rc = build_query(b, about_keys, names, 2, &keys);
 	if (rc == OK)
@@ -576,9 +592,9 @@ int catalog_load_my(struct build *b, struct bytes schema, struct bytes name)
 	rc = my_look(b, db_value(&r, 0, 3), &sight);
 	if (rc == OK)
 		rc = make_probe(b, schema, sight);
-	if (rc == OK && b->out->verdict == CATALOG_OK)
+	if (rc == OK && !build_is_refused(b))
 		rc = judge_rights(b);
-	if (rc == OK && b->out->verdict == CATALOG_OK)
+	if (rc == OK && !build_is_refused(b))
 		rc = judge_temporary(b, "a temporary table of this name hides "
 					"it");
 	return rc == OK ? load_columns(b, names, sight) : rc;

@@ -21,16 +21,16 @@
 
 /* See build_links(). The bits of TYPE: 1 and 2, on delete cascade and set null;
  * 4 and 8, on update. */
-#define LIST_OF(list, ref, decoded)                                                                  \
-	"SELECT f.ID, " PART("f.ID", "-1") ", 0, " decoded(PART(                                     \
-		"f.FOR_NAME",                                                                        \
-		"1")) ", " decoded(PART("f.FOR_NAME",                                                \
-					"-1")) ","                                                   \
-					       " c.FOR_COL_NAME, c.REF_COL_NAME, (f.TYPE & 3) <> 0," \
-					       " (f.TYPE & 12) <> 0 FROM " list                      \
-					       " f LEFT JOIN " list                                  \
-					       "_COLS c ON c.ID = f.ID WHERE" REFERS(                \
-						       ref) " ORDER BY f.ID, c.POS"
+/* clang-format off */
+#define ACTION(cascade, set_null) \
+	"CASE WHEN f.TYPE & " cascade " THEN 'c' WHEN f.TYPE & " set_null " THEN 'n' ELSE 'r' END"
+#define LIST_OF(list, ref, decoded) \
+	"SELECT f.ID, " PART("f.ID", "-1") ", 0, " \
+	decoded(PART("f.FOR_NAME", "1")) ", " decoded(PART("f.FOR_NAME", "-1")) \
+	", c.FOR_COL_NAME, c.REF_COL_NAME, " ACTION("1", "2") ", " ACTION("4", "8") \
+	" FROM " list " f LEFT JOIN " list "_COLS c ON c.ID = f.ID" \
+	" WHERE" REFERS(ref) " ORDER BY f.ID, c.POS"
+/* clang-format on */
 
 static const char mariadb_list[] =
 	LIST_OF(MARIADB_LIST, MARIADB_REF, FROM_FILE);
@@ -40,8 +40,7 @@ static const char listed[] =
 	"SELECT CONCAT(r.CONSTRAINT_SCHEMA, '/', r.CONSTRAINT_NAME),"
 	" r.CONSTRAINT_NAME, 0, r.CONSTRAINT_SCHEMA, r.TABLE_NAME,"
 	" k.COLUMN_NAME, k.REFERENCED_COLUMN_NAME,"
-	" r.DELETE_RULE = 'CASCADE' OR r.DELETE_RULE LIKE 'SET %',"
-	" r.UPDATE_RULE = 'CASCADE' OR r.UPDATE_RULE LIKE 'SET %'"
+	" r.DELETE_RULE, r.UPDATE_RULE"
 	" FROM information_schema.REFERENTIAL_CONSTRAINTS r"
 	" LEFT JOIN information_schema.KEY_COLUMN_USAGE k"
 	" ON k.CONSTRAINT_SCHEMA = r.CONSTRAINT_SCHEMA"
@@ -53,7 +52,7 @@ static const char listed[] =
 
 static const char own[] =
 	"SELECT CONSTRAINT_NAME, CONSTRAINT_NAME, 1, REFERENCED_TABLE_SCHEMA,"
-	" REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME, COLUMN_NAME, 0, 0"
+	" REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME, COLUMN_NAME, 'a', 'a'"
 	" FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = %1"
 	" AND TABLE_NAME = %2 AND REFERENCED_TABLE_NAME IS NOT NULL"
 	" ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION";
@@ -231,10 +230,13 @@ static int judge_unseen(struct build *b, bool more_indexed)
 
 	if (rc != OK)
 		return rc;
-	build_hidden(
-		b, more_indexed ? ON_DELETE | ON_UPDATE : ON_DELETE,
-		"foreign keys of other tables may change rows there, and this user lacks the rights to see them; GRANT PROCESS ON *.* TO %.*s and reconnect",
-		TEXT(user));
+	build_remedy(
+		b,
+		build_reason(
+			b, CATALOG_WHY_RIGHTS,
+			more_indexed ? ON_DELETE | ON_UPDATE : ON_DELETE,
+			"foreign keys of other tables may change rows there, and this user lacks the rights to see them"),
+		"GRANT PROCESS ON *.* TO %.*s and reconnect", TEXT(user));
 	return OK;
 }
 
@@ -250,7 +252,7 @@ int my_judge_foreign_keys(struct build *b, enum my_sight sight,
 		rc = ask(b, own, "", &r);
 	if (rc == OK)
 		rc = build_links(b, &r);
-	if (rc == OK && sight == MY_BLIND && b->out->verdict != CATALOG_REFUSED)
+	if (rc == OK && sight == MY_BLIND && !build_is_refused(b))
 		rc = judge_unseen(b, more_indexed);
 	return rc;
 }
@@ -274,9 +276,13 @@ static int judge_unseen_triggers(struct build *b)
 	int rc = name_user(b, &user);
 
 	if (rc == OK)
-		build_hidden(
-			b, ON_ALL,
-			"triggers may change other rows, and this user lacks the right to see them; GRANT TRIGGER ON `%.*s`.`%.*s` TO %.*s",
+		build_remedy(
+			b,
+			build_reason(
+				b, CATALOG_WHY_RIGHTS,
+				ON_INSERT | ON_UPDATE | ON_DELETE,
+				"triggers may change other rows, and this user lacks the right to see them"),
+			"GRANT TRIGGER ON `%.*s`.`%.*s` TO %.*s",
 			(int)b->table->schema.len,
 			(const char *)b->table->schema.data,
 			(int)b->table->name.len,
@@ -301,9 +307,9 @@ int my_judge_triggers(struct build *b)
 				  db_value(&r, i, 0), db_value(&r, i, 2).data,
 				  false);
 	}
-	if (rc == OK && b->out->verdict != CATALOG_REFUSED)
+	if (rc == OK && !build_is_refused(b))
 		rc = sees_triggers(b, &sees);
-	if (rc == OK && !sees && b->out->verdict != CATALOG_REFUSED)
+	if (rc == OK && !sees && !build_is_refused(b))
 		rc = judge_unseen_triggers(b);
 	return rc;
 }

@@ -1,4 +1,5 @@
-#include "rm-agent/db/catalog_build.h"
+#include "rm-agent/db/pg/catalog_pg.h"
+
 #include "rm-agent/db/pg/pg.h"
 #include "undo/quote.h"
 
@@ -109,30 +110,35 @@ static const char about_triggers[] =
 	" AND NOT g.tgisinternal AND g.tgenabled IN ('O', 'A')"
 	" AND n.nspname <> 'pg_catalog' ORDER BY g.tgname";
 
-/* Seen from both ends; see build_links(). */
+/* clang-format off */
+/* Seen from both ends; see build_links(). Catalog columns that not every
+ * supported version has are read through to_jsonb(). */
 static const char about_foreign_keys[] =
 	"SELECT f.oid || l.refers::pg_catalog.text, f.conname, l.refers,"
 	" n.nspname, r.relname, t.attname, o.attname,"
-	" f.confdeltype IN ('c', 'n', 'd'), f.confupdtype IN ('c', 'n', 'd'),"
-	" f.convalidated"
-	" OR NOT pg_catalog.has_table_privilege(r.oid, 'SELECT')"
+	" f.confdeltype::pg_catalog.text, f.confupdtype::pg_catalog.text,"
+	" f.convalidated OR NOT pg_catalog.has_table_privilege(r.oid, 'SELECT'),"
+	" f.condeferrable, coalesce(nullif(pg_catalog.to_jsonb(f) -> 'confdelsetcols',"
+	" 'null') @> pg_catalog.to_jsonb(f.conkey[k.ord]), true)"
 	" FROM pg_catalog.pg_constraint f CROSS JOIN LATERAL (VALUES"
 	" (true, f.conrelid, f.conkey, f.confrelid, f.confkey),"
 	" (false, f.confrelid, f.confkey, f.conrelid, f.conkey))"
 	" l(refers, here, ours, there, theirs)"
 	" CROSS JOIN LATERAL ROWS FROM (pg_catalog.unnest(l.ours),"
 	" pg_catalog.unnest(l.theirs)) WITH ORDINALITY k(our, their, ord)"
-	" JOIN pg_catalog.pg_class r ON r.oid = l.there"
+	" JOIN pg_catalog.pg_class r ON r.oid = coalesce("
+	"pg_catalog.pg_partition_root(l.there)::pg_catalog.oid, l.there)"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace"
 	" JOIN pg_catalog.pg_attribute o"
 	" ON o.attrelid = l.here AND o.attnum = k.our"
 	" JOIN pg_catalog.pg_attribute t"
 	" ON t.attrelid = l.there AND t.attnum = k.their"
 	" WHERE f.contype = 'f' AND f.conparentid = 0"
-	" AND (f.conrelid = $1::pg_catalog.oid"
-	" OR f.confrelid = $1::pg_catalog.oid)"
-	" AND l.here = $1::pg_catalog.oid"
+	" AND (f.conrelid = ANY " THE_TREE " OR f.confrelid = ANY " THE_TREE ")"
+	" AND l.here = ANY " THE_TREE
+	" AND pg_catalog.to_jsonb(f) ->> 'conenforced' IS DISTINCT FROM 'false'"
 	" ORDER BY l.refers, f.conname, f.oid, k.ord";
+/* clang-format on */
 
 static const char about_rules[] =
 	"SELECT r.rulename, r.ev_type FROM pg_catalog.pg_rewrite r"
@@ -230,7 +236,7 @@ static int make_glance(struct build *b, struct bytes schema, struct bytes name)
 	int rc = pg_kept_look(p);
 
 	if (rc != OK || !p->keeps || b->out->partitioned ||
-	    b->out->row_security || b->out->verdict == CATALOG_REFUSED)
+	    b->out->row_security || build_is_refused(b))
 		return rc;
 	buf_init(&sql, &b->arena->as_mem);
 	buf_put_text(
@@ -256,33 +262,41 @@ static void judge_table(struct build *b, const struct db_result *r)
 	b->out->unproven = db_value(r, 0, 9).data;
 	b->out->temporary = persistence == 't';
 	if (kind == 'v' || kind == 'm')
-		build_refuse(b, ON_ALL,
-			     "the target is a view; write to its base tables");
+		build_remedy(b,
+			     build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+					  "the target is a view"),
+			     "write to its base tables");
 	else if (kind == 'f')
-		build_refuse(
-			b, ON_ALL,
-			"the target is a foreign table; its rows are in another database");
+		build_remedy(b,
+			     build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+					  "the target is a foreign table"),
+			     "its rows are in another database");
 	else if (kind != 'r' && kind != 'p')
-		build_refuse(b, ON_ALL, "the target is not a table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is not a table");
 	if (persistence == 't')
-		build_refuse(
-			b, ON_ALL,
+		build_reason(
+			b, CATALOG_WHY_STORAGE, ON_ALL,
 			"the table is temporary, so no other session could undo a change to it");
 	if (persistence == 'u')
-		build_refuse(b, ON_ALL,
+		build_reason(b, CATALOG_WHY_STORAGE, ON_ALL,
 			     "the table is unlogged: a crash empties it");
 	if (value_is(db_value(r, 0, 5), "t"))
-		build_refuse(
-			b, ON_ALL,
-			"the target is a partition; write through the partitioned table, so that each row has one lock key");
+		build_remedy(
+			b,
+			build_reason(b, CATALOG_WHY_PARTITION, ON_ALL,
+				     "the target is a partition"),
+			"write through the partitioned table, so that each row has one lock key");
 	if (kind == 'r' && value_is(db_value(r, 0, 6), "t"))
-		build_refuse(b, ON_ALL, "other tables inherit from this table");
+		build_reason(b, CATALOG_WHY_INHERITANCE, ON_ALL,
+			     "other tables inherit from this table");
 	if (value_is(db_value(r, 0, 7), "t"))
-		build_refuse(b, ON_ALL,
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
 			     "some partitions of the table are foreign tables");
 	if (value_is(db_value(r, 0, 1), "pg_catalog") ||
 	    value_is(db_value(r, 0, 1), "information_schema"))
-		build_refuse(b, ON_ALL, "the target is a system table");
+		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
+			     "the target is a system table");
 }
 
 /* The type under domains. */
@@ -499,7 +513,7 @@ static int judge_rules(struct build *b, struct bytes oid)
 		struct value event = db_value(&r, i, 1);
 
 		/* A view's INSTEAD rules are covered by its being a view. */
-		build_refuse(b,
+		build_reason(b, CATALOG_WHY_RULE,
 			     value_is(event, "2")   ? ON_UPDATE
 			     : value_is(event, "3") ? ON_INSERT
 						    : ON_DELETE,

@@ -352,8 +352,8 @@ REPLACE INTO nick VALUES (9, 'ANN', 1)
 -- case: a parent whose children would go
 -- on: mariadb sqlite
 -- expect: refused, replace, parent
--- because: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted
--- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted
+-- because: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
 REPLACE INTO parent VALUES (1, 9)
 -- case: a unique column that is generated
 -- on: mariadb sqlite
@@ -363,7 +363,7 @@ REPLACE INTO gen_key (id, a) VALUES (9, 2)
 -- case: a table that replaces by its definition
 -- on: sqlite
 -- expect: refused, insert, replacing
--- because: refused: a constraint of the table has ON CONFLICT replace, whose changes Treaty cannot track
+-- because: refused: a constraint of the table has ON CONFLICT replace, whose changes Treaty cannot track; move the clause from the table into the statement
 INSERT INTO replacing VALUES (1, 9)
 
 -- group: `INSERT OR ABORT`, `OR FAIL`, `OR ROLLBACK`

@@ -3,7 +3,7 @@
 -- group: A table with a trigger
 -- case: on this kind of statement
 -- expect: refused, update, audited, v
--- because: refused: trigger audit_u may change other rows
+-- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
 UPDATE audited SET v = 9
 -- case: on another kind: insert
 -- expect: protected, insert, audited
@@ -13,11 +13,11 @@ INSERT INTO audited VALUES (5, 5)
 DELETE FROM audited WHERE id = 1
 -- case: on DELETE, which is the undo of an insert
 -- expect: refused, insert, audited_d
--- because: refused: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone
+-- because: refused: trigger audit_d may change other rows, when a row is deleted and when an INSERT is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
 INSERT INTO audited_d VALUES (5, 5)
 -- case: on INSERT, which is the undo of a delete
 -- expect: refused, delete, audited_i
--- because: refused: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone
+-- because: refused: trigger audit_i may change other rows, when a row is inserted and when a DELETE is undone; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
 DELETE FROM audited_i WHERE id = 1
 -- case: on INSERT and DELETE: update
 -- expect: protected, update, audited_d, v
@@ -25,7 +25,7 @@ UPDATE audited_d SET v = 9
 -- case: an insert that may update
 -- on: postgresql sqlite
 -- expect: refused, insert, audited, v
--- because: refused: trigger audit_u may change other rows
+-- because: refused: trigger audit_u may change other rows; move the trigger's work into the application, use TCC, or pass the table to treaty_at_trust_table()
 INSERT INTO audited VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = 5
 
 -- group: A trigger that only sets columns of its own row, such as timestamps
@@ -70,15 +70,15 @@ DELETE FROM counted WHERE id = 1
 -- group: A table referenced by cascading foreign keys
 -- case: delete, ON DELETE CASCADE
 -- expect: refused, delete, parent
--- because: refused: foreign key child_parent_id_fkey of table child changes that table when a referenced row is deleted
--- because: mariadb: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted
--- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted
+-- because: refused: foreign key child_parent_id_fkey of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: mariadb: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
 DELETE FROM parent WHERE id = 1
 -- case: delete, ON DELETE SET NULL
 -- expect: refused, delete, parent_null
--- because: refused: foreign key child_null_parent_id_fkey of table child_null changes that table when a referenced row is deleted
--- because: mariadb: refused: foreign key child_null_ibfk_1 of table child_null changes that table when a referenced row is deleted
--- because: sqlite: refused: a foreign key of table child_null changes that table when a referenced row is deleted
+-- because: refused: foreign key child_null_parent_id_fkey of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: mariadb: refused: foreign key child_null_ibfk_1 of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- because: sqlite: refused: a foreign key of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
 DELETE FROM parent_null WHERE id = 1
 -- case: update of another column
 -- expect: protected, update, parent, v
@@ -182,7 +182,7 @@ UPDATE measure PARTITION (p26) SET v = 1
 -- case: the parent
 -- on: postgresql
 -- expect: refused, update, animal, name
--- because: refused: other tables inherit from this table
+-- because: refused: other tables inherit from this table; write to the child tables, or use declarative partitioning
 UPDATE animal SET name = 'x'
 -- case: the child
 -- on: postgresql
@@ -211,17 +211,17 @@ REPLACE INTO worowid VALUES (1, 'x', 99), (7, 'x', 1)
 -- case: unlogged
 -- on: postgresql
 -- expect: refused, update, unlogged, v
--- because: refused: the table is unlogged: a crash empties it
+-- because: refused: the table is unlogged: a crash empties it; use an ordinary, durable table, or use TCC
 UPDATE unlogged SET v = 2
 -- case: with a rule
 -- on: postgresql
 -- expect: refused, insert, ruled
--- because: refused: rule ruled_i rewrites statements
+-- because: refused: rule ruled_i rewrites statements; drop the rule and run its statements in the application, or use TCC
 INSERT INTO ruled VALUES (5, 5)
 -- case: of a catalog
 -- on: postgresql
 -- expect: refused, update, pg_catalog.pg_description, description
--- because: refused: the target is a system table
+-- because: refused: the target is a system table; write to ordinary tables, or use TCC
 UPDATE pg_catalog.pg_description SET description = 'x'
 -- case: without transactions
 -- on: mariadb
@@ -231,12 +231,12 @@ UPDATE myisam SET v = 2
 -- case: with a history
 -- on: mariadb
 -- expect: refused, update, versioned, v
--- because: refused: the table is system-versioned: a rollback would remain visible in its history
+-- because: refused: the table is system-versioned: a rollback would remain visible in its history; use an ordinary, durable table, or use TCC
 UPDATE versioned SET v = 2
 -- case: of the server
 -- on: mariadb
 -- expect: refused, update, mysql.help_topic, url
--- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table
+-- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table; write to ordinary tables, or use TCC
 UPDATE mysql.help_topic SET url = 'x'
 -- case: with a character set that loses bytes
 -- on: mariadb
@@ -246,12 +246,12 @@ UPDATE big5 SET v = 'z'
 -- case: virtual
 -- on: sqlite
 -- expect: refused, insert, words, w
--- because: refused: the target is a virtual table
+-- because: refused: the target is a virtual table; write to ordinary tables, or use TCC
 INSERT INTO words (w) VALUES ('x')
 -- case: of the database itself
 -- on: sqlite
 -- expect: refused, update, sqlite_sequence, seq
--- because: refused: the target is a system table
+-- because: refused: the target is a system table; write to ordinary tables, or use TCC
 UPDATE sqlite_sequence SET seq = 7
 -- case: temporary
 -- on: postgresql

@@ -274,6 +274,19 @@ static PGresult *without(const PGresult *r, int hidden)
 	return NULL;
 }
 
+/* The result of a statement that has no RETURNING of its own. libpq cannot set a
+ * command tag, but PQcmdStatus() returns the buffer inside the result, which has the
+ * same size in every result. */
+static PGresult *without_rows(PGconn *conn, PGresult *r)
+{
+	PGresult *out = PQmakeEmptyPGresult(conn, PGRES_COMMAND_OK);
+	const char *tag = PQcmdStatus(r);
+
+	if (out)
+		memcpy(PQcmdStatus(out), tag, strlen(tag) + 1);
+	return out;
+}
+
 static int split(struct call *c, size_t hidden, struct arena *arena,
 		 struct at_done *out)
 {
@@ -282,7 +295,9 @@ static int split(struct call *c, size_t hidden, struct arena *arena,
 
 	if (rc != OK)
 		return rc;
-	rest = without(c->result, (int)hidden);
+	rest = (int)hidden == PQnfields(c->result)
+		       ? without_rows(c->conn, c->result)
+		       : without(c->result, (int)hidden);
 	if (!rest)
 		return E_NOMEM;
 	PQclear(c->result);

@@ -71,8 +71,14 @@ static int take(struct screen *s)
 
 	if (take_keys() != 0)
 		return -1;
-	for (size_t i = 0; i < ARRAY_LEN(signals); i++)
+	for (size_t i = 0; i < ARRAY_LEN(signals); i++) {
+		/* A failed write ends the program, so a signal that it survives
+		 * must not interrupt one. poll() returns in either case. */
+		bool survives = signals[i] == SIGWINCH || signals[i] == SIGTSTP;
+
+		action.sa_flags = survives ? SA_RESTART : 0;
 		(void)sigaction(signals[i], &action, &actions_before[i]);
+	}
 	taken = true;
 	measure(s);
 	say("\033[?1049h\033[?25l\033[2J");

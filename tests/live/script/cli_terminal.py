@@ -150,7 +150,16 @@ check("no line is too long", all(len(x) <= 120 for x in lines), text)
 check("as many as fit", "row 12" in text and "row 13" not in text, text)
 t.type("down")
 until("the next one is chosen",
-      lambda: t.read(0.5) or t.marks.get(6) == "\033[7m")
+      lambda: t.read(0.5) and t.marks.get(6) == "\033[7m")
+# A resize may interrupt a write. The terminal reads nothing here, so top's
+# writes block and the signals arrive in the middle of one.
+for _ in range(200):
+    os.kill(t.pid, signal.SIGWINCH)
+    time.sleep(0.005)
+t.type("/")
+t.until("Filter by name")
+t.type("\r")
+t.gone("Filter by name")
 t.resize(12, 60)
 os.kill(t.pid, signal.SIGWINCH)
 until("it is drawn anew", lambda: t.read(0.5) and

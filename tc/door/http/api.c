@@ -148,13 +148,20 @@ static bool admit_origin(struct http_call *call, struct http_answer *answer)
 	return false;
 }
 
+/* RFC 9112, 6.3: without either header a request has no body. */
+static bool has_body(const struct http_call *call)
+{
+	return call->transfer_encoding.len > 0 ||
+	       (call->content_length.len > 0 &&
+		!bytes_equal(call->content_length, BYTES("0")));
+}
+
 static bool admit_type(struct http_call *call, struct http_answer *answer)
 {
-	if (is_json(call->content_type))
+	if (!has_body(call) || is_json(call->content_type))
 		return true;
 	http_problem(answer, PROBLEM_MEDIA_TYPE,
-		     "send Content-Type: application/json, even with an "
-		     "empty body");
+		     "send the body with Content-Type: application/json");
 	return false;
 }
 
@@ -168,32 +175,35 @@ static bool admit_change(struct http_call *call, struct http_answer *answer)
 	       admit_type(call, answer);
 }
 
+void http_too_large(const struct http_api *api, struct http_answer *answer)
+{
+	http_problem(answer, PROBLEM_TOO_LARGE,
+		     "the body may have at most %zu bytes", api->body_max);
+}
+
 static bool admit_body(const struct http_api *api, struct http_call *call,
 		       struct http_answer *answer)
 {
-	bool post = is_method(call, "POST");
 	uint64_t len = 0;
 
 	if (call->ambiguous) {
 		http_problem(answer, PROBLEM_BAD_REQUEST,
 			     "Content-Length, Transfer-Encoding, Host or "
-			     "Authorization is given twice");
+			     "Authorization is given twice, or the body has "
+			     "both a length and an encoding");
 		return false;
 	}
-	if (call->transfer_encoding.len > 0 ||
-	    (post && call->content_length.len == 0)) {
-		http_problem(
-			answer, PROBLEM_LENGTH_REQUIRED,
-			"Content-Length is required and chunked encoding is "
-			"not supported; send {} as an empty body");
+	if (call->transfer_encoding.data &&
+	    !same_word(call->transfer_encoding, "chunked")) {
+		http_problem(answer, PROBLEM_LENGTH_REQUIRED,
+			     "the only supported Transfer-Encoding is chunked; "
+			     "use it, or send a Content-Length");
 		return false;
 	}
 	if (call->content_length.len > 0 &&
 	    (!http_number(call->content_length, SIZE_MAX, &len) ||
 	     len > api->body_max)) {
-		http_problem(answer, PROBLEM_TOO_LARGE,
-			     "the body may have at most %zu bytes",
-			     api->body_max);
+		http_too_large(api, answer);
 		return false;
 	}
 	return true;

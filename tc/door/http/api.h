@@ -66,7 +66,7 @@ struct http_call {
 	struct bytes
 		address; /* whose it is, see tc/door/http/server/client.h */
 	/* A header that says where the request ends, or whom it is for, is there
-	 * twice: another reader could understand it in another way. */
+	 * twice, or two such headers compete: a proxy could read it in another way. */
 	bool ambiguous;
 	bool secure; /* it came by TLS, here or at our proxy */
 
@@ -94,6 +94,9 @@ struct http_call {
  */
 bool http_admit(const struct http_api *api, struct http_call *call,
 		struct http_answer *answer);
+
+/* Refuse a body that exceeds body_max. A chunked one shows that only while it is read. */
+void http_too_large(const struct http_api *api, struct http_answer *answer);
 
 /* An admitted call with its body. What *request points at lives in the call's
  * arena and the call's body; its .id is the caller's business. */

@@ -132,7 +132,7 @@ static bool take_number(const struct place *p, struct bytes value)
 {
 	struct buf want;
 
-	if (http_number(value, p->field->max, p->out))
+	if (http_json_integer(value, p->field->max, p->out))
 		return true;
 	buf_init(&want, &p->call->arena->as_mem);
 	buf_printf(&want, "an integer from 0 to %" PRIu64, p->field->max);

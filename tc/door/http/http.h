@@ -25,7 +25,7 @@
  *  - A stream of events (http/stream.h) has no end of its own; who does not
  *    take what it says in time is cut off like anybody else.
  *  - Who asks too much is told 429 and when to come again (http/rate.h).
- *  - Bodies need a Content-Length, and never exceed body_max.
+ *  - A body has a Content-Length or is chunked, and never exceeds body_max.
  */
 
 #include "base/buf.h"

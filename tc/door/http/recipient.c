@@ -205,7 +205,7 @@ static bool read_schedule(struct http_call *call, struct http_answer *answer,
 		return false;
 	}
 	for (size_t i = 0; i < n; i++)
-		if (!http_number(items[i], SPAN_MAX, &spans[i]))
+		if (!http_json_integer(items[i], SPAN_MAX, &spans[i]))
 			return body_refuse(
 				call, answer, at, "schedule_ms",
 				"a list of integers: the delay in milliseconds "

@@ -1,5 +1,13 @@
 #include "tc/door/http/value.h"
 
+static bool append_digit(uint64_t *n, uint64_t digit, uint64_t max)
+{
+	if (digit > max || *n > (max - digit) / 10)
+		return false;
+	*n = *n * 10 + digit;
+	return true;
+}
+
 bool http_number(struct bytes text, uint64_t max, uint64_t *number)
 {
 	uint64_t n = 0;
@@ -10,12 +18,54 @@ bool http_number(struct bytes text, uint64_t max, uint64_t *number)
 	for (size_t i = 0; i < text.len; i++) {
 		uint64_t digit = (uint64_t)text.data[i] - '0';
 
-		if (digit > 9 || digit > max || n > (max - digit) / 10)
+		if (digit > 9 || !append_digit(&n, digit, max))
 			return false;
-		n = n * 10 + digit;
 	}
 	*number = n;
-	return n <= max;
+	return true;
+}
+
+/* What stands behind the "e" of a JSON number; it saturates far beyond the length of
+ * any body. */
+static int64_t exponent_of(struct bytes text)
+{
+	int64_t n = 0;
+
+	for (size_t i = 0; i < text.len && n < INT64_MAX / 100; i++)
+		if (text.data[i] >= '0')
+			n = n * 10 + (text.data[i] - '0');
+	return text.data[0] == '-' ? -n : n;
+}
+
+bool http_json_integer(struct bytes value, uint64_t max, uint64_t *number)
+{
+	size_t end = 0;
+	int64_t whole = 0; /* digits in front of the point */
+	bool point = false;
+	uint64_t n = 0;
+
+	if (value.len == 0 || value.data[0] < '0' || value.data[0] > '9')
+		return false;
+	for (; end < value.len && (value.data[end] | 0x20) != 'e'; end++) {
+		point = point || value.data[end] == '.';
+		whole += !point;
+	}
+	if (end < value.len)
+		whole += exponent_of((struct bytes){ value.data + end + 1,
+						     value.len - end - 1 });
+	for (size_t i = 0; i < end; i++) {
+		uint64_t digit = (uint64_t)value.data[i] - '0';
+
+		if (value.data[i] == '.')
+			continue;
+		if (whole-- > 0 ? !append_digit(&n, digit, max) : digit != 0)
+			return false;
+	}
+	for (; whole > 0 && n > 0; whole--)
+		if (!append_digit(&n, 0, max))
+			return false;
+	*number = n;
+	return true;
 }
 
 bool http_flag(struct bytes text, bool *flag)

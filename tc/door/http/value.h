@@ -12,6 +12,9 @@
 /* A decimal number without sign, blanks or leading zeros. */
 bool http_number(struct bytes text, uint64_t max, uint64_t *number);
 
+/* A JSON value that is a whole number, however it is spelled: 30000, 30000.0, 3e4. */
+bool http_json_integer(struct bytes value, uint64_t max, uint64_t *number);
+
 /* "true" or "1", "false" or "0". */
 bool http_flag(struct bytes text, bool *flag);
 

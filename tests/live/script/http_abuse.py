@@ -185,7 +185,24 @@ def oversized(d):
 
 
 def chunked(d):
-    for more in ((), ("Content-Length: 12",), ("Content-Length: 0",)):
+    def chunks(*parts):
+        return b"".join(b"%x\r\n%s\r\n" % (len(p), p) for p in (*parts, b""))
+
+    head = d.head("POST /api/v1/transactions HTTP/1.1",
+                  "Content-Type: application/json", "Transfer-Encoding: chunked")
+    small, blanks = (b'{"na', b'me":"t"}'), [b" " * 65536]
+    for what, text, expect in (
+            ("in parts", chunks(*small), [201, 200]),
+            ("just within the limit", chunks(*small, *blanks * 15), [201, 200]),
+            ("too large", chunks(*small, *blanks * 17), [413, 200]),
+            ("without an end", chunks(*small, *blanks * 200), []),
+            ("of no size", b"x\r\n{}\r\n0\r\n\r\n", [400])):
+        with d.dial() as s:
+            send_all(s, head + text +
+                     d.head("GET /healthz HTTP/1.1", "Connection: close"))
+            got = statuses(rest(s))
+            check(got == expect, "chunks %s: %s" % (what, got))
+    for more in (("Content-Length: 12",), ("Content-Length: 0",)):
         with d.dial() as s:
             s.sendall(d.head("POST /api/v1/transactions HTTP/1.1",
                              "Content-Type: application/json",
@@ -218,7 +235,8 @@ def smuggled(d):
             ("an encoding of its own", d.head(post, json_type,
                                               "Content-Length: 2",
                                               "Transfer-Encoding: xchunked")),
-            ("no length", d.head(post, json_type))):
+            ("an encoding alone", d.head(post, json_type,
+                                         "Transfer-Encoding: xchunked"))):
         with d.dial() as s:
             send_all(s, text + b"{}" + inner)
             s.shutdown(socket.SHUT_WR)
@@ -413,7 +431,8 @@ def main(where):
     check(d.metric('treaty_door_connections{door="http"}') == 1, "all are gone")
     check(d.metric("treaty_http_streams") == 0, "nobody listens")
     stats = json.loads(d.ask("/api/v1/stats").text)["core"]
-    check(stats["begun"] == 0, "%d transactions began" % stats["begun"])
+    # Only the two well-formed requests of chunked() began a transaction.
+    check(stats["begun"] == 2, "%d transactions began" % stats["begun"])
     grown = d.rss_kb() - before
     check(grown < 20000 or d.is_sanitized(), "it has grown by %d kB" % grown)
     streams(d)

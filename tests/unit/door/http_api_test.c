@@ -677,17 +677,32 @@ static void test_a_page_of_another_site_cannot_act(void **state)
 	end();
 }
 
-static void test_a_body_needs_a_length_within_the_limit(void **state)
+static void test_a_body_is_optional_and_within_the_limit(void **state)
 {
 	static const char retry[] = "/api/v1/transactions/12/retry";
 	static const char why[] = "{\"reason\":\"r\"}";
 
 	(void)state;
-	begin("POST", retry, NULL);
-	assert_int_equal(run(), 411);
+	begin("POST", "/api/v1/transactions/12/commit", NULL);
+	x.call.content_type = BYTES("application/x-www-form-urlencoded");
+	assert_int_equal(run(), 0);
+	end();
+	begin("POST", "/api/v1/transactions/12/commit", NULL);
+	x.call.origin = BYTES("http://elsewhere.example");
+	assert_int_equal(run(), 403);
 	end();
 	begin("POST", retry, why);
+	x.call.content_length = (struct bytes){ 0 };
+	x.call.transfer_encoding = BYTES("Chunked");
+	assert_int_equal(run(), 0);
+	end();
+	begin("POST", retry, why);
+	x.call.content_length = x.call.content_type = (struct bytes){ 0 };
 	x.call.transfer_encoding = BYTES("chunked");
+	assert_int_equal(run(), 415);
+	end();
+	begin("POST", retry, why);
+	x.call.transfer_encoding = BYTES("gzip, chunked");
 	assert_int_equal(run(), 411);
 	end();
 	begin("POST", retry, why);
@@ -1025,7 +1040,7 @@ int main(void)
 		cmocka_unit_test_setup(test_a_page_of_another_site_cannot_act,
 				       setup),
 		cmocka_unit_test_setup(
-			test_a_body_needs_a_length_within_the_limit, setup),
+			test_a_body_is_optional_and_within_the_limit, setup),
 		cmocka_unit_test_setup(
 			test_what_two_readers_could_understand_in_two_ways_is_refused,
 			setup),

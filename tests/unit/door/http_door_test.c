@@ -437,7 +437,7 @@ static void test_an_oversized_body_is_refused_before_it_comes(void **state)
 	fd = dial();
 	text = ask(fd,
 		   "POST /api/v1/transactions/12/retry HTTP/1.1\r\n" HOST JSON
-		   "Transfer-Encoding: chunked\r\n\r\n");
+		   "Transfer-Encoding: gzip, chunked\r\n\r\n");
 	assert_true(begins(text, "HTTP/1.1 411 "));
 	close(fd);
 	assert_int_equal(world.events, 0);

@@ -5,6 +5,7 @@
 #include "tc/door/http/filter.h"
 #include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
 /*
@@ -82,13 +83,19 @@ static int member_text(struct arena *arena, struct bytes value,
 		       struct bytes *out)
 {
 	struct buf text;
+	uint64_t whole;
 
 	*out = value;
+	buf_init(&text, &arena->as_mem);
+	if (http_json_integer(value, UINT64_MAX, &whole)) {
+		buf_printf(&text, "%llu", (unsigned long long)whole);
+		*out = buf_bytes(&text);
+		return buf_error(&text);
+	}
 	if (json_type(value) == JSON_NUMBER || json_type(value) == JSON_BOOL)
 		return OK;
 	if (json_type(value) != JSON_TEXT || !json_text_whole(value))
 		return E_INVALID;
-	buf_init(&text, &arena->as_mem);
 	json_get_text(&text, value);
 	*out = buf_bytes(&text);
 	return buf_error(&text);

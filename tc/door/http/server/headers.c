@@ -104,7 +104,7 @@ void http_headers_read(struct call *call, const char *method)
 	http->secure = call->door->tls != NULL;
 	(void)MHD_get_connection_values_n(call->connection, MHD_HEADER_KIND,
 					  see_header, &h);
-	http->ambiguous = h.lengths > 1 || h.encodings > 1 || h.hosts > 1 ||
+	http->ambiguous = h.lengths + h.encodings > 1 || h.hosts > 1 ||
 			  h.authorizations > 1;
 	if (call->door->behind_proxy)
 		read_forwarded(call, &h);

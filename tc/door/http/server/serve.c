@@ -553,11 +553,13 @@ static enum MHD_Result serve(struct call *call)
 	return MHD_YES;
 }
 
-/* A body that is not worth reading to its end. */
+/* A body that is not worth reading to its end, or whose end is not known. */
 static bool too_much(const struct call *call)
 {
 	return http_problem_status(PROBLEM_TOO_LARGE) == call->answer.status ||
-	       call->http.transfer_encoding.len > 0 || call->http.ambiguous;
+	       http_problem_status(PROBLEM_LENGTH_REQUIRED) ==
+		       call->answer.status ||
+	       call->http.ambiguous;
 }
 
 /* Who has said who it is has a right to the connection, too. */
@@ -610,17 +612,28 @@ static enum MHD_Result admit(struct call *call, const char *method)
 	return too_much(call) ? send_answer(call) : MHD_YES;
 }
 
+/* The library cannot answer in the middle of a body. So a refused one is read and
+ * dropped up to this multiple of body_max; then the connection is closed. */
+#define DRAIN_FACTOR 8
+
 static enum MHD_Result take_body(struct call *call, const char *data,
 				 size_t *len)
 {
+	const struct http_api *api = &call->door->api;
 	struct bytes part = { (const uint8_t *)data, *len };
 
+	call->received += part.len;
+	if (call->state == CALL_ADMITTED && call->received > api->body_max) {
+		http_too_large(api, &call->answer);
+		call->door->stats.malformed++;
+		call->state = CALL_REFUSED;
+	}
 	if (call->state == CALL_REFUSED) {
 		*len = 0;
-		return MHD_YES;
+		return call->received / DRAIN_FACTOR <= api->body_max ? MHD_YES
+								      : MHD_NO;
 	}
-	if (call->state != CALL_ADMITTED ||
-	    part.len > call->door->api.body_max - call->body.len)
+	if (call->state != CALL_ADMITTED)
 		return MHD_NO;
 	buf_put(&call->body, part);
 	*len = 0;

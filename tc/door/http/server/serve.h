@@ -55,6 +55,7 @@ struct call {
 	uint64_t due_ms;
 	struct arena arena;
 	struct buf body;
+	uint64_t received; /* bytes of the body, the dropped ones included */
 	struct http_call http;
 	struct http_answer answer;
 	struct http_client forwarded; /* behind a proxy */

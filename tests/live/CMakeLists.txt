@@ -143,6 +143,11 @@ add_custom_target(on_store DEPENDS live_fault_kill_test live_tcc_test live_saga_
 live_script(http_abuse ${treatyd})
 # Each operation of docs/openapi.json, called well and badly.
 live_script(openapi ${source} ${treatyd})
+# Clients for Python, Go and TypeScript, generated from it.
+add_test(NAME live/generated_clients
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/clients/clients.py
+                 ${treatyd} ${treaty} ${treaty_BINARY_DIR})
+set_tests_properties(live/generated_clients PROPERTIES LABELS long TIMEOUT 900 COST 100)
 # https with certificates of all kinds; people who log in.
 live_script(http_tls ${treatyd} ${treaty})
 live_script(login ${treatyd} ${treaty})

@@ -121,10 +121,11 @@ def lint_typescript(root, build, files):
     with tempfile.TemporaryDirectory(prefix="lint-", dir=out) as copy:
         shutil.copytree(console, copy, dirs_exist_ok=True,
                         ignore=shutil.ignore_patterns("node_modules", "dist"))
+        inside = [os.path.relpath(f, "tc/console") if f.startswith("tc/console/")
+                  else shutil.copy(os.path.join(root, f), copy + "/tests")
+                  for f in files]
         fine, said = run([out + "/node_modules/.bin/eslint",
-                          "--max-warnings=0",
-                          *(os.path.relpath(f, "tc/console") for f in files)],
-                         copy)
+                          "--max-warnings=0", *inside], copy)
         yield fine, said.replace(copy, "tc/console")
 
 

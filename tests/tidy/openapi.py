@@ -21,7 +21,7 @@ source, = sys.argv[1:]
 wrong = []
 PREFIX, PROBES = "/api/v1/", ("/healthz", "/readyz")
 # Said of no operation: of paths and methods that are none, and of any request.
-EVERYWHERE = {"NotFound", "MethodNotAllowed", "TooMany"}
+EVERYWHERE = {"NotFound", "MethodNotAllowed"}
 METHODS = ("get", "post", "delete")
 # Which schema a table of members in the door is: (file, table) to its name, or
 # to those that share it.
@@ -73,7 +73,14 @@ def compare(what, here, there):
                      (what, name))
 
 
-doc = json.loads(read("docs/openapi.json"))
+def unique(pairs):
+    names = [name for name, _ in pairs]
+    wrong.extend("%s is there twice" % name for name in set(names)
+                 if names.count(name) > 1)
+    return dict(pairs)
+
+
+doc = json.loads(read("docs/openapi.json"), object_pairs_hook=unique)
 schemas = doc["components"]["schemas"]
 responses = doc["components"]["responses"]
 operations = [(method, path, item[method]) for path, item in
@@ -138,9 +145,10 @@ def check_security():
 
 def codes_of(response):
     """Status and codes of a problem."""
-    says = response["content"]["application/problem+json"]["schema"]
-    says = says["allOf"][1]["properties"]
-    return says["status"]["const"], says["code"]["enum"]
+    if response["content"] != {"application/problem+json": {
+            "schema": {"$ref": "#/components/schemas/Problem"}}}:
+        wrong.append("%s: this error is no Problem" % response["description"])
+    return response["x-problem"]["status"], response["x-problem"]["codes"]
 
 
 def check_codes():
@@ -338,8 +346,10 @@ def check_operation(method, path, operation):
         response = of(response)
         if "description" not in response:
             wrong.append("%s: %s says nothing" % (where, status))
-        if status >= "4" and codes_of(response)[0] != int(status):
+        if "4" <= status < "6" and codes_of(response)[0] != int(status):
             wrong.append("%s: %s is another status" % (where, status))
+    if "default" not in operation["responses"]:
+        wrong.append(where + ": a generated client would drop a 429")
     if not any(s.startswith("2") for s in operation["responses"]):
         wrong.append(where + ": no good answer")
 

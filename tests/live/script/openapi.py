@@ -171,6 +171,10 @@ def check(where, response, answer, operation):
         complain(where, "%d, at %s: %s" % (
             answer.status, "/".join(map(str, error.absolute_path)) or "/",
             error.message[:300]))
+    problem = of(response).get("x-problem")
+    if problem and (answer.json["status"] != problem["status"] or
+                    answer.code not in problem["codes"]):
+        complain(where, "%d %s is not listed" % (answer.status, answer.code))
     if answer.code == "bad_query" and "parameter" not in answer.json:
         complain(where, "it is not said which parameter")
     for name, header in of(response).get("headers", {}).items():
@@ -1138,10 +1142,8 @@ def names_of(name):
 def codes_of(operation):
     codes = set()
     for status, response in operation["responses"].items():
-        if status >= "4":
-            schema = of(response)["content"]["application/problem+json"]
-            codes |= set(schema["schema"]["allOf"][1]["properties"]["code"]
-                         ["enum"])
+        if "4" <= status < "6":
+            codes |= set(of(response)["x-problem"]["codes"])
     return codes
 
 
@@ -1213,7 +1215,7 @@ def envelopes():
             refused("unauthenticated", Authorization=None,
                     Cookie="treaty_session=" + "A" * 43)
             forbidden(name, body, names)
-        chunked(name, method, path, operation, names)
+        compressed(name, method, path, operation, names)
         misplaced(name, path, names)
         if method == "GET":
             head(name, path, names)
@@ -1232,10 +1234,10 @@ def forbidden(name, body, names):
              headers=world.fresh, **names)
 
 
-def chunked(name, method, path, operation, names):
+def compressed(name, method, path, operation, names):
     answer = send(method, target_of(path, names), None, {
-        "Transfer-Encoding": "chunked", "Content-Type": "application/json"},
-        chunked=True)
+        "Transfer-Encoding": "gzip, chunked",
+        "Content-Type": "application/json"}, chunked=True)
     check(name, operation["responses"].get("411", {}), answer, name)
 
 

@@ -41,6 +41,7 @@ TABLES = {
     ("http/route/branch.c", "lock_members"): ["LockKey"],
     ("http/recipient.c", "delivery_members"): ["Delivery"],
     ("http/route/message.c", "members"): ["Message"],
+    ("http/route/message.c", "cancel_members"): ["Cancellation"],
     ("http/route/topic.c", "members"): ["Subscribe"],
     ("http/route/key.c", "members"): ["KeyOrder"],
     ("http/route/saga.c", "start_members"): ["SagaStart"],

@@ -589,6 +589,11 @@ def messages():
         {"to": world.url + "/ok"}] * 50), "limit_reached")
     call("submit", {}, "transaction_not_found", xid=world.kept)
     call("abort", {}, "transaction_not_found", xid=world.kept)
+    for delay_ms, answer in ((3600000, 200), (0, "wrong_state")):
+        later = call("message", {"name": "m", "submit": True, "deliveries": [
+            {"to": world.url + "/ok", "deliver_after_ms": delay_ms}]}, 201)
+        call("cancelMessage", {"why": "paid"}, answer, xid=later.json["xid"])
+    call("cancelMessage", {}, "transaction_not_found", xid=world.kept)
     call("showMessage", expect="transaction_not_found", xid=world.kept)
     asked = call("message", dict(say["prepare"], timeout_ms=50,
                                  check=world.url + "/later"), 201).json["xid"]

@@ -383,6 +383,12 @@ static void test_messages_are_told_from_others(void **state)
 	end();
 	ask_core("POST", MESSAGES "/6/submit", "", RQ_COMMIT);
 	end();
+	ask_core("POST", MESSAGES "/9/cancel", "{\"why\":\"paid\"}", RQ_CANCEL);
+	EXPECT_TOLD(200, "\"status\":\"Rollbacked\"", .type = RQ_CANCEL,
+		    .status = GTX_ROLLBACKED);
+	EXPECT_TOLD(409, "\"code\":\"wrong_state\"", .type = RQ_CANCEL,
+		    .err = E_STATE, .status = GTX_ASYNC_COMMITTING);
+	end();
 	expect_post(MESSAGES "/7/submit", "", 404, "its kind is plain");
 	expect_post(MESSAGES "/7/abort", "", 404, "its kind is plain");
 }

@@ -159,6 +159,7 @@ static const char *const services[] = {
 	"POST /api/v1/messages",
 	"POST /api/v1/messages/{}/submit",
 	"POST /api/v1/messages/{}/abort",
+	"POST /api/v1/messages/{}/cancel",
 	"POST /api/v1/sagas",
 	"POST /api/v1/sagas/{}/complete",
 	"POST /api/v1/sagas/{}/refuse",

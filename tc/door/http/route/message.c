@@ -384,6 +384,14 @@ enum http_verdict http_message_said(const struct http_api *api,
 
 /* ---- one that is there ---- */
 
+struct cancel {
+	struct bytes why;
+};
+
+static const struct field cancel_members[] = {
+	FIELD(struct cancel, why, FIELD_TEXT, false, REASON_MAX),
+};
+
 static bool is_message(const struct http_api *api, struct http_call *call,
 		       struct http_answer *answer)
 {
@@ -417,6 +425,21 @@ enum http_verdict http_message_abort(const struct http_api *api,
 
 	return v == HTTP_ASKED && !is_message(api, call, answer) ? HTTP_ANSWERED
 								 : v;
+}
+
+enum http_verdict http_message_cancel(const struct http_api *api,
+				      struct http_call *call,
+				      struct http_answer *answer,
+				      struct request *request)
+{
+	struct cancel cancel = { .why = { 0 } };
+
+	if (!http_about(api, call, answer, RQ_CANCEL, request) ||
+	    !body_read(call, answer, cancel_members, ARRAY_LEN(cancel_members),
+		       &cancel))
+		return HTTP_ANSWERED;
+	request->text = cancel.why;
+	return HTTP_ASKED;
 }
 
 enum http_verdict http_message_list(const struct http_api *api,

@@ -29,6 +29,9 @@ static enum meaning meant(const struct caller_request *rq,
 	struct bytes body = a->cut ? (struct bytes){ 0 } : a->body;
 	int refused;
 
+	/* The list has only statuses, so no body is read and nothing can fail. */
+	if (refusals_have(rq->done, a->http, BYTES(""), &arena->as_mem) == 1)
+		return DONE;
 	if (a->http == 0 || m == REFUSED)
 		return m;
 	refused = refusals_have(rq->refused, a->http, body, &arena->as_mem);
@@ -97,8 +100,8 @@ static bool ends_in_json(struct bytes type)
 	return true;
 }
 
-/* "application/json; charset=utf-8", "application/problem+json" */
-static bool is_json(struct bytes type)
+/* A Content-Type without its parameters. */
+static struct bytes media_type(struct bytes type)
 {
 	size_t n = 0;
 
@@ -106,7 +109,24 @@ static bool is_json(struct bytes type)
 		n++;
 	while (n > 0 && (type.data[n - 1] == ' ' || type.data[n - 1] == '\t'))
 		n--;
-	return ends_in_json((struct bytes){ type.data, n });
+	return (struct bytes){ type.data, n };
+}
+
+/* Go's net/http labels JSON as text/plain unless the handler sets a type. */
+static bool has_output(const struct caller_answer *a)
+{
+	struct bytes type = media_type(a->type), plain = BYTES("text/plain");
+
+	if (meaning_of(a->http) != DONE || a->body.len == 0)
+		return false;
+	if (ends_in_json(type))
+		return true;
+	if (type.len != 0 && type.len != plain.len)
+		return false;
+	for (size_t i = 0; i < type.len; i++)
+		if (lower(type.data[i]) != plain.data[i])
+			return false;
+	return !a->cut && json_valid(a->body);
 }
 
 /* A key comes with its quotes. */
@@ -225,8 +245,7 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 {
 	bool call = done->type == COMMAND_CALL;
 	enum meaning m = meant(rq, answer, arena);
-	bool output = call && m == DONE && answer->body.len > 0 &&
-		      is_json(answer->type);
+	bool output = call && m == DONE && has_output(answer);
 	bool broken = output && (answer->cut || !json_valid(answer->body));
 	struct buf text;
 

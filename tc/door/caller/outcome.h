@@ -10,7 +10,8 @@
  *   425      in progress     in progress       in progress      in progress
  *   others   retryable       retryable         retryable        retryable
  *
- * What the participant's "refused" names counts as 409 (base/refusal.h).
+ * What the participant's "refused" names counts as 409 (base/refusal.h), and
+ * what a compensation's "done" names as a 2xx without a body.
  *
  * Rules
  * -----
@@ -19,7 +20,8 @@
  *    cut, as its status has been said.
  *  - The output of a CALL is a body of type application/json (or …+json). One
  *    that says so and is not JSON, or is too long, is no answer either: done
- *    without its output would be a guess. Bodies of other types are passed over.
+ *    without its output would be a guess. A body of type text/plain, or without a
+ *    type, is the output if it is valid JSON. Other bodies are ignored.
  *  - A refused CALL may say {"error": NAME, "message": TEXT}.
  *
  * Pure.

@@ -294,6 +294,7 @@ int caller_request_make(struct caller_request *out, struct arena *arena,
 	rq.get = strcmp(rq.method, "GET") == 0 ||
 		 strcmp(rq.method, "DELETE") == 0;
 	rq.refused = p.refused;
+	rq.done = rest.done;
 
 	if (rc == E_LIMIT)
 		rc = E_INVALID;

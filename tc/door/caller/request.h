@@ -39,6 +39,7 @@ struct caller_request {
 	size_t n_headers;
 	struct bytes body;
 	struct bytes refused; /* which answers besides 409 say so; or empty */
+	struct bytes done; /* statuses besides 2xx that mean done; or empty */
 };
 
 /*

@@ -174,6 +174,8 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 		rc = member(arena, http, BYTES("headers"), &headers);
 	if (rc == OK)
 		rc = member(arena, http, BYTES("refused"), &refused);
+	if (rc == OK)
+		rc = member(arena, http, BYTES("done"), &rest.done);
 	if (rc == OK && method.len > 0)
 		rc = text_of(arena, method, &method);
 	if (rc == OK && path.len > 0)
@@ -185,6 +187,10 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 	if (rc == OK && refused.len > 0) {
 		p->refused = arena_bytes(arena, refused);
 		rc = p->refused.data ? OK : E_NOMEM;
+	}
+	if (rc == OK && rest.done.len > 0) {
+		rest.done = arena_bytes(arena, rest.done);
+		rc = rest.done.data ? OK : E_NOMEM;
 	}
 	if (rc != OK)
 		return rc;

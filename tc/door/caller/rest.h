@@ -22,6 +22,7 @@
 struct caller_rest {
 	const char *method; /* NULL: as usual */
 	struct bytes path;  /* to come behind the URL's own; may be empty */
+	struct bytes done;  /* JSON list of statuses, or empty */
 };
 
 /*

@@ -461,7 +461,7 @@ static void test_services_may_refuse_otherwise(void **state)
 		       BRANCH_COMMIT_RETRYABLE);
 }
 
-static void test_the_output_of_a_call_is_json_that_says_so(void **state)
+static void test_the_output_of_a_call_is_its_json_body(void **state)
 {
 	struct bytes json = BYTES("{\"a\":1}");
 
@@ -476,10 +476,14 @@ static void test_the_output_of_a_call_is_json_that_says_so(void **state)
 		    "7");
 	expect_call("application/json", BYTES(""), false, BRANCH_COMMITTED,
 		    NULL);
-	expect_call("text/plain", json, false, BRANCH_COMMITTED, NULL);
+	expect_call("Text/Plain; charset=utf-8", BYTES("[1]\n"), false,
+		    BRANCH_COMMITTED, "[1]\n");
+	expect_call("text/plain", BYTES("OK"), false, BRANCH_COMMITTED, NULL);
+	expect_call("text/plain", BYTES("12"), true, BRANCH_COMMITTED, NULL);
+	expect_call("text/html", json, false, BRANCH_COMMITTED, NULL);
 	expect_call("text/plain", BYTES("x"), true, BRANCH_COMMITTED, NULL);
 	expect_call("application/xjson", json, false, BRANCH_COMMITTED, NULL);
-	expect_call(NULL, json, false, BRANCH_COMMITTED, NULL);
+	expect_call(NULL, BYTES("[1]"), false, BRANCH_COMMITTED, "[1]");
 	/* Done without its output would be a guess. */
 	expect_call("application/json", BYTES("{\"a\":"), false,
 		    BRANCH_COMMIT_RETRYABLE, NULL);
@@ -487,6 +491,30 @@ static void test_the_output_of_a_call_is_json_that_says_so(void **state)
 		    NULL);
 	expect_call("application/json", BYTES("\"\xff\""), false,
 		    BRANCH_COMMIT_RETRYABLE, NULL);
+}
+
+static void test_a_compensation_may_find_it_already_gone(void **state)
+{
+	struct command c =
+		rest("{\"method\":\"DELETE\",\"done\":[404,409]}", "{}");
+	struct caller_answer a = { .type = BYTES("application/json"),
+				   .body = BYTES("{\"title\":") };
+	struct fixture f;
+
+	(void)state;
+	setup(&f);
+	c.compensation = true;
+	assert_int_equal(caller_request_make(&f.rq, &f.arena, &c, &f.why), OK);
+	for (a.http = 400; a.http <= 504; a.http++) {
+		struct branch_done done = outcome(&f, COMMAND_CALL, a);
+
+		assert_int_equal(done.status,
+				 a.http == 404 || a.http == 409
+					 ? BRANCH_COMMITTED
+					 : BRANCH_COMMIT_RETRYABLE);
+		assert_int_equal(done.detail.len, 0);
+	}
+	teardown(&f);
 }
 
 static void test_bodies_mean_nothing_but_for_calls(void **state)
@@ -671,8 +699,8 @@ int main(void)
 		cmocka_unit_test(test_what_cannot_be_called_is_said),
 		cmocka_unit_test(test_a_request_without_memory_is_none),
 		cmocka_unit_test(test_the_table_of_outcomes),
-		cmocka_unit_test(
-			test_the_output_of_a_call_is_json_that_says_so),
+		cmocka_unit_test(test_the_output_of_a_call_is_its_json_body),
+		cmocka_unit_test(test_a_compensation_may_find_it_already_gone),
 		cmocka_unit_test(test_bodies_mean_nothing_but_for_calls),
 		cmocka_unit_test(test_a_refusal_has_a_name_and_a_message),
 		cmocka_unit_test(test_a_refusal_without_memory_is_not_known),

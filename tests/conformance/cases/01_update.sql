@@ -140,6 +140,7 @@ UPDATE account SET balance = (SELECT sum(x) FROM other WHERE acc = account.id) W
 -- expect: protected, update, other, x
 UPDATE other SET x = 0 WHERE acc = (SELECT min(id) FROM account)
 -- case: of the table itself
+-- except: mysql
 -- on: postgresql sqlite mariadb
 -- expect: protected, update, account, note
 UPDATE account SET note = 'top' WHERE balance = (SELECT max(balance) FROM account)

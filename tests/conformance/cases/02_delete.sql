@@ -66,6 +66,7 @@ DELETE FROM account WHERE id IN (SELECT acc FROM other WHERE x > 6)
 -- expect: protected, delete, account
 DELETE FROM account WHERE NOT EXISTS (SELECT 1 FROM other o WHERE o.acc = account.id)
 -- case: of the table itself
+-- except: mysql
 -- on: postgresql sqlite mariadb
 -- expect: protected, delete, account
 DELETE FROM account WHERE balance < (SELECT avg(balance) FROM account)
@@ -133,12 +134,15 @@ WITH gone AS (DELETE FROM other RETURNING acc) DELETE FROM account WHERE id IN (
 
 -- group: `DELETE … RETURNING`
 -- case: all columns
+-- except: mysql
 -- expect: protected, delete, pair
 DELETE FROM pair WHERE a = 1 RETURNING *
 -- case: an expression
+-- except: mysql
 -- expect: protected, delete, account
 DELETE FROM account WHERE id = 1 RETURNING id + 1 AS n, name
 -- case: no row
+-- except: mysql
 -- expect: protected, delete, account
 -- nothing: yes
 DELETE FROM account WHERE id = 99 RETURNING id

@@ -168,6 +168,7 @@ INSERT INTO account (id, name, balance) VALUES (1, 'ann', 5), (2, 'bob', 6) ON D
 -- expect: protected, insert, account, id name balance
 INSERT INTO account (id, name) VALUES (8, 'hal') ON DUPLICATE KEY UPDATE balance = 7
 -- case: VALUE instead of VALUES
+-- except: mysql
 -- on: mariadb
 -- expect: protected, insert, item, code n n
 INSERT INTO item (code, n) VALUES ('a', 50) ON DUPLICATE KEY UPDATE n = VALUE(n)
@@ -198,10 +199,12 @@ INSERT INTO item (code, n) SELECT code, n + 100 FROM item ON DUPLICATE KEY UPDAT
 -- expect: protected, insert, account, id balance
 INSERT INTO account VALUES (1, 'ann', 5, 'u'), (8, 'new', 6, 'u') ON DUPLICATE KEY UPDATE id = VALUES(id), balance = VALUES(balance)
 -- case: RETURNING, MariaDB
+-- except: mysql
 -- on: mariadb
 -- expect: protected, insert, account, balance
 INSERT INTO account VALUES (1, 'ann', 5, 'u') ON DUPLICATE KEY UPDATE balance = VALUES(balance) RETURNING id
 -- case: RETURNING, two unique keys that meet two rows
+-- except: mysql
 -- on: mariadb
 -- expect: protected, insert, account, id name balance balance
 INSERT INTO account (id, name, balance) VALUES (1, 'bob', 5) ON DUPLICATE KEY UPDATE balance = VALUES(balance) RETURNING id
@@ -319,19 +322,23 @@ REPLACE INTO pair VALUES (1, 'x', 10)
 -- expect: protected, replace, price
 REPLACE INTO price VALUES (9, 2.504, 1)
 -- case: a unique value that is rounded, RETURNING
+-- except: mysql
 -- on: mariadb
 -- expect: protected, replace, price
 REPLACE INTO price VALUES (9, '2.504', 1), (10, 7, 1) RETURNING id
 -- case: a unique value that is rounded, from a query
+-- except: mysql
 -- on: mariadb
 -- expect: protected, replace, price
 REPLACE INTO price SELECT 9, 2.504, 1 RETURNING id
 -- case: a unique value that becomes another number, RETURNING
+-- except: mysql
 -- on: mariadb
 -- expect: refused, replace, perm
 -- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
 REPLACE INTO perm VALUES (9, 2.4) RETURNING id
 -- case: the same from a query
+-- except: mysql
 -- on: mariadb
 -- expect: refused, replace, perm
 -- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it

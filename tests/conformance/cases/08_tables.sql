@@ -229,11 +229,13 @@ UPDATE pg_catalog.pg_description SET description = 'x'
 -- because: refused: the table's engine MyISAM has no transactions; use ALTER TABLE … ENGINE = InnoDB
 UPDATE myisam SET v = 2
 -- case: with a history
+-- except: mysql
 -- on: mariadb
 -- expect: refused, update, versioned, v
 -- because: refused: the table is system-versioned: a rollback would remain visible in its history; use an ordinary, durable table, or use TCC
 UPDATE versioned SET v = 2
 -- case: of the server
+-- because: mysql: refused: the target is a system table
 -- on: mariadb
 -- expect: refused, update, mysql.help_topic, url
 -- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table; write to ordinary tables, or use TCC

@@ -7,8 +7,6 @@
 #include "rm-agent/db/catalog_judge.h"
 #include "rm-agent/db/function.h"
 
-enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
-
 /* On .names: a name that was given. On .functions: one that was asked about. */
 struct named {
 	struct map_node node;
@@ -106,6 +104,13 @@ static bool is_trusted(const struct trust *t, enum trusted what,
 	return is || find(&t->names, what, name);
 }
 
+int trust_add(struct trust *t, enum trusted what, struct bytes name)
+{
+	return find(&t->names, what, name) || add(t, &t->names, what, name)
+		       ? OK
+		       : E_NOMEM;
+}
+
 bool trust_has_table(const struct trust *t, struct bytes schema,
 		     struct bytes name)
 {
@@ -177,19 +182,24 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 
 /* ---- tables ---- */
 
+bool trust_waives(const struct trust *t, const struct catalog_table *table,
+		  const struct catalog_reason *r)
+{
+	if (r->verdict != CATALOG_HIDDEN_CHANGES)
+		return false;
+	return trust_has_table(t, table->table->schema, table->table->name) ||
+	       (r->function.len && is_trusted(t, TRUSTED_FUNCTION,
+					      r->function_schema, r->function));
+}
+
 static bool is_waived(const struct work *w, const struct catalog_table *t,
 		      const struct catalog_reason *r)
 {
-	const struct trust *trust = &w->at->trust;
-
-	if (r->verdict != CATALOG_HIDDEN_CHANGES)
-		return false;
 	/* Nothing is to be undone; only its keys are asked about. */
-	if (!w->tx && (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
+	if (r->verdict == CATALOG_HIDDEN_CHANGES && !w->tx &&
+	    (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
 		return true;
-	return trust_has_table(trust, t->table->schema, t->table->name) ||
-	       (r->function.len && is_trusted(trust, TRUSTED_FUNCTION,
-					      r->function_schema, r->function));
+	return trust_waives(&w->at->trust, t, r);
 }
 
 int trust_check_write(struct work *w, const struct catalog_table *t,
@@ -335,8 +345,7 @@ static int trust_name(struct treaty_at *at, enum trusted what, const char *name)
 
 	if (!at || text.len == 0)
 		return agent_fail(E_INVALID, "an argument is NULL or empty");
-	if (!find(&at->trust.names, what, text) &&
-	    !add(&at->trust, &at->trust.names, what, text))
+	if (trust_add(&at->trust, what, text) != OK)
 		return agent_fail(E_NOMEM, "out of memory");
 	return OK;
 }

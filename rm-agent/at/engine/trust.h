@@ -16,10 +16,13 @@
 #include "base/map.h"
 #include "sqlparse/sql.h"
 
+struct catalog_reason;
 struct catalog_table;
 struct catalog_write;
 struct treaty_at;
 struct work;
+
+enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
 
 struct trust {
 	const struct mem *mem;
@@ -31,6 +34,14 @@ MUST_CHECK int trust_init(struct trust *t, const struct mem *mem);
 void trust_fini(struct trust *t);
 /* What is known of functions may be wrong by now. */
 void trust_forget_functions(struct trust *t);
+
+/* `name` is "name" or "schema.name". OK or E_NOMEM. */
+MUST_CHECK int trust_add(struct trust *t, enum trusted what, struct bytes name);
+
+/* Whether the application has accepted the reason, by naming its table or its
+ * function. */
+bool trust_waives(const struct trust *t, const struct catalog_table *table,
+		  const struct catalog_reason *r);
 
 /* Whether the application has named it, with its schema or without. */
 bool trust_has_table(const struct trust *t, struct bytes schema,

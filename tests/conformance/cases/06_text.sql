@@ -253,6 +253,7 @@ SET note = 'c' WHERE id = 1
 -- expect: protected, update, account, note
 UPDATE /*!50000 LOW_PRIORITY */ account SET note = 'c' WHERE id = 1
 -- case: a version comment of MariaDB
+-- except: mysql
 -- on: mariadb
 -- expect: protected, update, account, note balance
 UPDATE account SET note = 'c' /*M!100000 , balance = 5 */ WHERE id = 1

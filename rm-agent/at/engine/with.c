@@ -406,6 +406,11 @@ static int run_all(struct at_run *run, struct bytes text, bool rows,
 	return rc;
 }
 
+bool with_is_part(const struct work *w)
+{
+	return w->run->run == run_part || w->run->run == run_all;
+}
+
 static void drop_nothing(struct at_run *run)
 {
 	(void)run;

@@ -12,28 +12,24 @@
 
 #include "base/arena.h"
 
-/*
- * The TLS parameters, named as in the client library's option files:
- * X(name, enum mysql_option, whether the value is 1 or 0). A macro, because
- * only the callers that connect include <mysql.h>.
- */
+/* The TLS parameters, named as in Connector/C's option files:
+ * X(name, index, whether the value is 1 or 0). */
 #define MYSQL_URL_TLS(X)                                                       \
-	X("ssl", MYSQL_OPT_SSL_ENFORCE, true)                                  \
-	X("ssl_verify_server_cert", MYSQL_OPT_SSL_VERIFY_SERVER_CERT, true)    \
-	X("ssl_ca", MYSQL_OPT_SSL_CA, false)                                   \
-	X("ssl_capath", MYSQL_OPT_SSL_CAPATH, false)                           \
-	X("ssl_cert", MYSQL_OPT_SSL_CERT, false)                               \
-	X("ssl_key", MYSQL_OPT_SSL_KEY, false)                                 \
-	X("ssl_cipher", MYSQL_OPT_SSL_CIPHER, false)                           \
-	X("ssl_crl", MYSQL_OPT_SSL_CRL, false)                                 \
-	X("ssl_crlpath", MYSQL_OPT_SSL_CRLPATH, false)                         \
-	X("tls_version", MARIADB_OPT_TLS_VERSION, false)                       \
-	X("tls_passphrase", MARIADB_OPT_TLS_PASSPHRASE, false)                 \
-	X("tls_peer_fp", MARIADB_OPT_TLS_PEER_FP, false)                       \
-	X("tls_peer_fp_list", MARIADB_OPT_TLS_PEER_FP_LIST, false)
-#define MYSQL_URL_TLS_COUNT 13
-/* An X for an array of enum mysql_option. */
-#define MYSQL_URL_OPTION(name, option, is_switch) option,
+	X("ssl", MYSQL_URL_SSL, true)                                          \
+	X("ssl_verify_server_cert", MYSQL_URL_VERIFY, true)                    \
+	X("ssl_ca", MYSQL_URL_CA, false)                                       \
+	X("ssl_capath", MYSQL_URL_CAPATH, false)                               \
+	X("ssl_cert", MYSQL_URL_CERT, false)                                   \
+	X("ssl_key", MYSQL_URL_KEY, false)                                     \
+	X("ssl_cipher", MYSQL_URL_CIPHER, false)                               \
+	X("ssl_crl", MYSQL_URL_CRL, false)                                     \
+	X("ssl_crlpath", MYSQL_URL_CRLPATH, false)                             \
+	X("tls_version", MYSQL_URL_VERSION, false)                             \
+	X("tls_passphrase", MYSQL_URL_PASSPHRASE, false)                       \
+	X("tls_peer_fp", MYSQL_URL_PEER_FP, false)                             \
+	X("tls_peer_fp_list", MYSQL_URL_PEER_FP_LIST, false)
+#define MYSQL_URL_INDEX(name, index, is_switch) index,
+enum { MYSQL_URL_TLS(MYSQL_URL_INDEX) MYSQL_URL_TLS_COUNT };
 
 struct mysql_url_tls {
 	const char *name;

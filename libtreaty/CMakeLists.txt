@@ -5,7 +5,8 @@
 # marked TREATY_API, and linking the static one cannot clash with a program's
 # own `buf_put` or `map_find`.
 
-set(parts treaty_agent treaty_undo treaty_sqlparse treaty_wire treaty_base)
+set(parts treaty_agent treaty_undo treaty_sqlparse treaty_wire treaty_myclient
+          treaty_base)
 
 add_library(treaty_version OBJECT version.c)
 target_include_directories(treaty_version
@@ -40,8 +41,13 @@ set_target_properties(treaty treaty_static PROPERTIES LINKER_LANGUAGE C
                                                       OUTPUT_NAME treaty)
 set_target_properties(treaty PROPERTIES VERSION ${PROJECT_VERSION}
                                         SOVERSION ${PROJECT_VERSION_MAJOR})
+if(TREATY_LIBMYSQLCLIENT)
+  # Another soname: a program linked with one build must never load the other.
+  set_target_properties(treaty PROPERTIES VERSION ${PROJECT_VERSION}.mysql
+                                          SOVERSION ${PROJECT_VERSION_MAJOR}.mysql)
+endif()
 target_link_libraries(treaty PRIVATE
-  PkgConfig::PQ PkgConfig::MARIADB PkgConfig::SQLITE PkgConfig::NANOMSG
+  PkgConfig::PQ PkgConfig::MYSQL PkgConfig::SQLITE PkgConfig::NANOMSG
   PkgConfig::CJSON PkgConfig::ZSTD PkgConfig::SODIUM Threads::Threads)
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_link_options(treaty PRIVATE -Wl,-z,defs)
@@ -49,15 +55,22 @@ endif()
 
 # What the static library needs, by name: whoever only uses the shared one needs
 # no development packages of others.
-set(needs ${PQ_LIBRARIES} ${MARIADB_LIBRARIES} ${SQLITE_LIBRARIES}
+set(needs ${PQ_LIBRARIES} ${MYSQL_LIBRARIES} ${SQLITE_LIBRARIES}
           ${NANOMSG_LIBRARIES} ${CJSON_LIBRARIES} ${ZSTD_LIBRARIES}
           ${SODIUM_LIBRARIES})
 list(REMOVE_DUPLICATES needs)
 target_link_libraries(treaty_static INTERFACE ${needs} -pthread)
+if(TREATY_LIBMYSQLCLIENT) # often outside the linker's default path
+  target_link_directories(treaty_static INTERFACE ${MYSQL_LIBRARY_DIRS})
+endif()
 foreach(library treaty treaty_static)
   target_include_directories(${library} INTERFACE
     $<BUILD_INTERFACE:${treaty_SOURCE_DIR}/rm-agent/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+  if(TREATY_LIBMYSQLCLIENT)
+    target_compile_definitions(${library} INTERFACE
+                               $<BUILD_INTERFACE:TREATY_LIBMYSQLCLIENT=1>)
+  endif()
   add_library(treaty::${library} ALIAS ${library})
 endforeach()
 
@@ -83,7 +96,18 @@ install(TARGETS treaty treaty_static EXPORT treaty
         LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}
         ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(DIRECTORY ${treaty_SOURCE_DIR}/rm-agent/include/treaty
-        DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} FILES_MATCHING PATTERN "*.h")
+        DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} FILES_MATCHING PATTERN "*.h"
+        PATTERN build.h EXCLUDE)
+# The installed build.h names the client library of this build.
+set(build_h ${treaty_SOURCE_DIR}/rm-agent/include/treaty/build.h)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${build_h})
+file(READ ${build_h} text)
+if(TREATY_LIBMYSQLCLIENT)
+  string(REPLACE "TREATY_LIBMYSQLCLIENT 0" "TREATY_LIBMYSQLCLIENT 1" text "${text}")
+endif()
+file(CONFIGURE OUTPUT build.h CONTENT "${text}" @ONLY)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/build.h
+        DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/treaty)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/treaty.pc
         DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 

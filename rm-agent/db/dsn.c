@@ -70,9 +70,9 @@ int dsn_of_mysql(struct buf *out, struct st_mysql *conn)
 	if (conn->unix_socket && conn->unix_socket[0])
 		put_option(out, &sign, "socket", conn->unix_socket);
 	for (size_t i = 0; i < MYSQL_URL_TLS_COUNT; i++)
-		if (my_tls_of(conn, i))
+		if (myclient_tls(conn, i))
 			put_option(out, &sign, mysql_url_tls[i].name,
-				   my_tls_of(conn, i));
+				   myclient_tls(conn, i));
 	return buf_error(out);
 }
 

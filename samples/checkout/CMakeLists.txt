@@ -7,7 +7,7 @@ add_library(checkout STATIC ${common})
 target_include_directories(checkout PUBLIC ${treaty_SOURCE_DIR})
 target_link_libraries(checkout PUBLIC
   treaty PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON PkgConfig::PQ
-  PkgConfig::MARIADB PkgConfig::SQLITE Threads::Threads)
+  PkgConfig::MYSQL PkgConfig::SQLITE Threads::Threads)
 
 # A service's folder has one file for each mode; notify is a single file.
 foreach(service order user goods notify)

@@ -4,7 +4,7 @@ treaty_folder(tc_store LIBS tc_core treaty_base PkgConfig::SQLITE PkgConfig::XXH
 # The stores on servers, for groups of coordinators. Without one of them treatyd says,
 # if it is asked for, what to install.
 option(TREATY_STORE_PG "a store on PostgreSQL, by libpq 14 or newer" ON)
-option(TREATY_STORE_MY "a store on MariaDB or MySQL, by libmariadb" ON)
+option(TREATY_STORE_MY "a store on MariaDB or MySQL" ON)
 function(store_needs kind library)
   string(TOLOWER ${kind} files)
   if(TREATY_STORE_${kind})
@@ -17,4 +17,4 @@ function(store_needs kind library)
   endif()
 endfunction()
 store_needs(PG PkgConfig::PQ)
-store_needs(MY PkgConfig::MARIADB)
+store_needs(MY treaty_myclient)

@@ -213,8 +213,8 @@ bool mysql_shape_returns(const MYSQL *native)
 {
 	MYSQL *mysql = (MYSQL *)(uintptr_t)native; /* it only looks */
 
-	return mysql_get_server_version(mysql) >= 100500 &&
-	       strstr(mysql_get_server_info(mysql), "MariaDB");
+	return myclient_is_mariadb(mysql) &&
+	       myclient_server_version(mysql) >= 100500;
 }
 
 /* What the application is to hear of a statement. */

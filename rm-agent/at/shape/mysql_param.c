@@ -1,7 +1,9 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
+#include <stdlib.h>
+
 /*
- * Parameters in the application's own buffers, as Connector/C reads them.
+ * Parameters in the application's own buffers, as the client library reads them.
  */
 
 static int put_time(struct treaty_at *at, const MYSQL_BIND *b,
@@ -9,6 +11,7 @@ static int put_time(struct treaty_at *at, const MYSQL_BIND *b,
 {
 	const MYSQL_TIME *t = b->buffer;
 	struct buf text;
+	int offset;
 
 	buf_init(&text, &at->call_arena.as_mem);
 	if (b->buffer_type == MYSQL_TYPE_TIME)
@@ -22,6 +25,11 @@ static int put_time(struct treaty_at *at, const MYSQL_BIND *b,
 			   t->second);
 	if (b->buffer_type != MYSQL_TYPE_DATE && t->second_part)
 		buf_printf(&text, ".%06lu", t->second_part);
+	if (b->buffer_type != MYSQL_TYPE_DATE &&
+	    b->buffer_type != MYSQL_TYPE_TIME &&
+	    myclient_time_offset(t, &offset))
+		buf_printf(&text, "%s%02d:%02d", offset < 0 ? "-" : "+",
+			   abs(offset) / 3600, abs(offset) / 60 % 60);
 	if (buf_error(&text) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
 	*out = (struct value){ VALUE_TEXT, buf_bytes(&text) };
@@ -150,10 +158,9 @@ static size_t width_of(enum enum_field_types type)
 }
 
 /* Column by column, or, with STMT_ATTR_ROW_SIZE, in an array of structs. */
-static void *place_of(const MYSQL_STMT *stmt, const MYSQL_BIND *b, size_t row)
+static void *place_of(size_t row_size, const MYSQL_BIND *b, size_t row)
 {
-	size_t width =
-		stmt->row_size ? stmt->row_size : width_of(b->buffer_type);
+	size_t width = row_size ? row_size : width_of(b->buffer_type);
 
 	if (!b->buffer)
 		return NULL;
@@ -161,37 +168,37 @@ static void *place_of(const MYSQL_STMT *stmt, const MYSQL_BIND *b, size_t row)
 		     : ((void **)b->buffer)[row];
 }
 
-static unsigned long length_of(const MYSQL_STMT *stmt, const MYSQL_BIND *b,
-			       size_t row)
+static unsigned long length_of(size_t row_size, const MYSQL_BIND *b, size_t row)
 {
 	if (!b->length)
 		return b->buffer_length;
-	return stmt->row_size ? *(unsigned long *)(void *)((char *)b->length +
-							   row * stmt->row_size)
-			      : b->length[row];
+	return row_size ? *(unsigned long *)(void *)((char *)b->length +
+						     row * row_size)
+			: b->length[row];
 }
 
 int mysql_param_of_row(struct treaty_at *at, const MYSQL_STMT *stmt,
 		       const MYSQL_BIND *b, size_t row, MYSQL_BIND *out,
 		       unsigned long *len, my_bool *null, bool *skip)
 {
-	size_t step = stmt->row_size ? stmt->row_size : 1;
-	int indicator = b->u.indicator ? (signed char)b->u.indicator[row * step]
-				       : STMT_INDICATOR_NONE;
+	size_t row_size = myclient_array_of(stmt).row_size;
+	const char *indicators = myclient_indicators(b);
+	size_t step = row_size ? row_size : 1;
+	int indicator = indicators ? (signed char)indicators[row * step]
+				   : MYCLIENT_VALUE;
 
-	if (indicator == STMT_INDICATOR_DEFAULT ||
-	    indicator == STMT_INDICATOR_IGNORE)
+	if (indicator == MYCLIENT_DEFAULT || indicator == MYCLIENT_KEEP)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: an array of parameters asks for a column's default or old value; leave the column out of the statement");
-	*skip = *skip || indicator == STMT_INDICATOR_IGNORE_ROW;
+	*skip = *skip || indicator == MYCLIENT_SKIP_ROW;
 	*out = *b;
-	out->buffer = place_of(stmt, b, row);
-	out->u.indicator = NULL;
-	*null = indicator == STMT_INDICATOR_NULL || !out->buffer;
-	*len = length_of(stmt, b, row);
+	out->buffer = place_of(row_size, b, row);
+	myclient_set_indicators(out, NULL);
+	*null = indicator == MYCLIENT_NULL || !out->buffer;
+	*len = length_of(row_size, b, row);
 	if (!*null && !width_of(b->buffer_type) &&
-	    (indicator == STMT_INDICATOR_NTS || *len == (unsigned long)-1))
+	    (indicator == MYCLIENT_NUL_TERMINATED || *len == (unsigned long)-1))
 		*len = (unsigned long)strlen(out->buffer);
 	out->length = len;
 	out->is_null = null;

@@ -1,8 +1,8 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
 /*
- * Errors and counts of the application's statement. Connector/C has no calls to
- * set them, but its MYSQL is a public struct, and the calls that ask read its
+ * Errors and counts of the application's statement. The client libraries have no
+ * calls to set them, but their MYSQL is a public struct, and the calls that ask read its
  * fields.
  */
 

@@ -5,6 +5,7 @@
  * What the files of libmysqlclient's calls share.
  */
 
+#include "myclient/myclient.h"
 #include "rm-agent/at/shape/shape.h"
 
 #include <treaty/mysql.h>

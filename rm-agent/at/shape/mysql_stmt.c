@@ -90,7 +90,7 @@ static bool has_room(struct my_stmt *s)
 
 static const char *database_of(const MYSQL_STMT *stmt)
 {
-	return stmt->mysql->db ? stmt->mysql->db : "";
+	return stmt->mysql && stmt->mysql->db ? stmt->mysql->db : "";
 }
 
 static int remember(MYSQL_STMT *stmt, const char *query, unsigned long len)
@@ -144,7 +144,7 @@ static int note(struct call *c, struct at_run *run)
 
 	/* Some errors are the client library's own: they aren't on the
 	 * connection. */
-	mysql_said_note(said, stmt->mysql);
+	mysql_said_note(said, db_mysql(c->at->db));
 	said->number = stmt->last_errno;
 	memcpy(said->sqlstate, stmt->sqlstate, sizeof(said->sqlstate));
 	memcpy(said->message, stmt->last_error, sizeof(said->message) - 1);
@@ -383,10 +383,11 @@ static int run_rows(struct call *c)
 {
 	MYSQL_STMT *stmt = c->s->stmt;
 	struct treaty_at *at = c->at;
-	unsigned n = stmt->array_size;
+	struct myclient_array array = myclient_array_of(stmt);
+	unsigned n = array.rows;
 	int rc;
 
-	if (stmt->param_callback)
+	if (array.has_callback)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: parameters come from a callback; bind them as arrays");
@@ -394,12 +395,12 @@ static int run_rows(struct call *c)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: a statement that gives rows has an array of parameters; run it row by row");
-	stmt->array_size = 0;
+	myclient_set_array_rows(stmt, 0);
 	if (db_state(at->db) == DB_IDLE && db_autocommit(at->db))
 		rc = run_alone(c, n);
 	else
 		rc = run_in_tx(c, n);
-	stmt->array_size = n;
+	myclient_set_array_rows(stmt, n);
 	(void)mysql_stmt_bind_param(stmt, c->s->binds);
 	return rc;
 }
@@ -410,17 +411,17 @@ static int run_rows(struct call *c)
 static int say(struct call *c, MYSQL_STMT *stmt, int rc)
 {
 	struct mysql_said *said = &c->shape->said;
+	/* libmysqlclient clears stmt->mysql when the connection is lost. */
+	MYSQL *mysql = db_mysql(c->at->db);
 
 	if (rc != OK && !said->number)
 		mysql_said_failed(said, c->at, rc, false);
-	mysql_said_put(said, stmt->mysql);
+	mysql_said_put(said, mysql);
 	stmt->last_errno = said->number;
-	memcpy(stmt->sqlstate, stmt->mysql->net.sqlstate,
-	       sizeof(stmt->sqlstate));
+	memcpy(stmt->sqlstate, mysql->net.sqlstate, sizeof(stmt->sqlstate));
 	memcpy(stmt->last_error, said->message, sizeof(said->message));
-	stmt->upsert_status.affected_rows = said->affected;
-	stmt->upsert_status.last_insert_id = said->insert_id;
-	stmt->upsert_status.warning_count = said->warnings;
+	myclient_stmt_set_counts(stmt, said->affected, said->insert_id,
+				 said->warnings);
 	return rc != OK;
 }
 
@@ -476,7 +477,7 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 	if (rc != OK)
 		return say(&c, stmt, rc);
 	take_binds(c.s);
-	rc = stmt->array_size ? run_rows(&c) : run_row(&c);
+	rc = myclient_array_of(stmt).rows ? run_rows(&c) : run_row(&c);
 	drop_longs(c.s);
 	return say(&c, stmt, rc);
 }

@@ -1,5 +1,7 @@
 #include "rm-agent/db/my/my.h"
 
+#include <stdio.h>
+
 /* Exact reads and writes, whatever is set server-wide: an instant is UTC, text
  * is UTF-8, a value that does not fit is an error, and what was stored before
  * (zero dates, an id of 0) is accepted; all rows are read. A row or table that
@@ -22,7 +24,7 @@ static enum db_state my_state(struct db *db)
 	struct my_db *m = my_of(db);
 	unsigned status = m->conn->server_status;
 
-	if (m->lost || !m->conn->net.pvio)
+	if (m->lost || myclient_socket(m->conn) < 0)
 		return DB_GONE;
 	if (m->conn->status != MYSQL_STATUS_READY ||
 	    mysql_more_results(m->conn))
@@ -224,11 +226,19 @@ static const struct driver my_driver = {
 int db_of_mysql(struct db **out, const struct mem *mem, struct st_mysql *conn,
 		struct db_error *error)
 {
-	my_bool reconnect = 0;
 	struct my_db *m;
+	int rc = myclient_check_handle(conn);
 
-	(void)mysql_get_option(conn, MYSQL_OPT_RECONNECT, &reconnect);
-	if (reconnect)
+	if (rc == E_CLOSED)
+		return error_set(error, rc, DB_LOST, "", 0,
+				 "the MYSQL handle is not connected");
+	if (rc != OK)
+		return error_set(
+			error, rc, DB_OTHER, "", 0,
+			"the MYSQL handle comes from " MYCLIENT_OTHER
+			", but this libtreaty was built with " MYCLIENT_NAME
+			"; build both with the same library (see docs/guides/porting.md)");
+	if (myclient_reconnects(conn))
 		return error_set(error, E_UNSUPPORTED, DB_OTHER, "", 0,
 				 "MYSQL_OPT_RECONNECT is on: a lost "
 				 "transaction would go unnoticed; turn it off");
@@ -239,7 +249,7 @@ int db_of_mysql(struct db **out, const struct mem *mem, struct st_mysql *conn,
 				 "out of memory");
 	}
 	m->conn = conn;
-	m->db.mariadb = mariadb_connection(conn);
+	m->db.mariadb = myclient_is_mariadb(conn);
 	m->db.stale = true;
 	*out = &m->db;
 	return OK;
@@ -256,16 +266,21 @@ static int connect_to(MYSQL *conn, const struct mysql_url *d,
 		      struct db_error *error)
 {
 	unsigned int no = 0, connect_s = 10, silent_s = 60;
+	const char *unsupported = myclient_set_tls(conn, d);
+	char why[120];
 
 	(void)mysql_options(conn, MYSQL_OPT_CONNECT_TIMEOUT, &connect_s);
 	(void)mysql_options(conn, MYSQL_OPT_READ_TIMEOUT, &silent_s);
 	(void)mysql_options(conn, MYSQL_OPT_WRITE_TIMEOUT, &silent_s);
 	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
 	(void)mysql_options(conn, MYSQL_OPT_LOCAL_INFILE, &no);
-	if (my_tls_ask(conn, d) != OK)
-		return error_set(
-			error, E_UNSUPPORTED, DB_OTHER, "", 0,
-			"the client library of MariaDB does not know a TLS option of the DSN");
+	if (unsupported) {
+		(void)snprintf(why, sizeof why,
+			       MYCLIENT_NAME
+			       " does not support the DSN's parameter %s",
+			       unsupported);
+		return error_set(error, E_UNSUPPORTED, DB_OTHER, "", 0, why);
+	}
 	if (!mysql_real_connect(conn, d->hosts[0].name, d->user, d->password,
 				d->database, d->hosts[0].port, d->socket,
 				CLIENT_FOUND_ROWS))
@@ -297,7 +312,7 @@ int my_open(struct db **out, const struct mem *mem, const char *dsn,
 			error, rc, DB_OTHER, "", 0,
 			"expected mysql://user:password@host:port/database?socket=/path&ssl_ca=/path");
 	}
-	conn = mysql_init(NULL);
+	conn = myclient_new();
 	rc = conn ? connect_to(conn, &d, error)
 		  : error_set(error, E_NOMEM, DB_OTHER, "", 0, "out of memory");
 	arena_fini(&arena);

@@ -8,10 +8,8 @@
  * six digits.
  */
 
-#include "base/mysql_url.h"
+#include "myclient/myclient.h"
 #include "rm-agent/db/driver.h"
-
-#include <mysql.h>
 
 struct my_db {
 	struct db db;
@@ -82,12 +80,5 @@ int my_commit_after(struct db *db, const struct db_stmt *stmt,
 
 /* A COMMIT has failed, as db.error says: E_UNKNOWN, or rolled back. */
 int my_not_committed(struct my_db *m);
-
-/* ---- my_tls.c: the options of TLS, by number ---- */
-
-/* Its value on a connection; NULL: none, or the connection has no TLS. */
-const char *my_tls_of(MYSQL *conn, size_t i);
-/* Before connecting. E_UNSUPPORTED: the client library has no such option. */
-MUST_CHECK int my_tls_ask(MYSQL *conn, const struct mysql_url *d);
 
 #endif

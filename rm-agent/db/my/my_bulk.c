@@ -10,18 +10,6 @@
  * have by itself is made first, and then put into arrays.
  */
 
-/* Whether the server can; the macro of the client library needs its insides. */
-static bool is_known(struct my_db *m)
-{
-	unsigned int more = 0;
-
-	return m->db.mariadb &&
-	       !mariadb_get_infov(
-		       m->conn, MARIADB_CONNECTION_EXTENDED_SERVER_CAPABILITIES,
-		       &more) &&
-	       more & (MARIADB_CLIENT_STMT_BULK_OPERATIONS >> 32);
-}
-
 static bool is_fixed(enum enum_field_types type)
 {
 	return type == MYSQL_TYPE_LONGLONG || type == MYSQL_TYPE_DOUBLE;
@@ -42,7 +30,7 @@ static int join(const MYSQL_BIND *each, size_t times, size_t width,
 	*out = (MYSQL_BIND){ .buffer_type = MYSQL_TYPE_NULL };
 	for (size_t i = 0; i < times; i++, each += width) {
 		if (each->buffer_type == MYSQL_TYPE_NULL) {
-			null[i] = STMT_INDICATOR_NULL;
+			null[i] = MYCLIENT_NULL;
 			continue;
 		}
 		if (out->buffer_type == MYSQL_TYPE_NULL) {
@@ -61,7 +49,7 @@ static int join(const MYSQL_BIND *each, size_t times, size_t width,
 		out->buffer_type = MYSQL_TYPE_STRING;
 	out->buffer = is_fixed(out->buffer_type) ? (void *)fixed : text;
 	out->length = len;
-	out->u.indicator = null;
+	myclient_set_indicators(out, null);
 	return OK;
 }
 
@@ -89,17 +77,16 @@ static int bind_all(struct my_db *m, const struct db_stmt *stmt, size_t times,
 static int run(struct my_db *m, MYSQL_STMT *handle, MYSQL_BIND *binds,
 	       size_t times, uint64_t *affected)
 {
-	unsigned int n = (unsigned int)times, one = 0;
 	int rc = OK;
 
-	if (mysql_stmt_attr_set(handle, STMT_ATTR_ARRAY_SIZE, &n) ||
-	    mysql_stmt_bind_param(handle, binds) || mysql_stmt_execute(handle))
+	myclient_set_array_rows(handle, (unsigned)times);
+	if (mysql_stmt_bind_param(handle, binds) || mysql_stmt_execute(handle))
 		rc = my_fail(m, mysql_stmt_errno(handle),
 			     mysql_stmt_sqlstate(handle),
 			     mysql_stmt_error(handle));
 	else
 		*affected = mysql_stmt_affected_rows(handle);
-	(void)mysql_stmt_attr_set(handle, STMT_ATTR_ARRAY_SIZE, &one);
+	myclient_set_array_rows(handle, 0);
 	return rc;
 }
 
@@ -112,7 +99,8 @@ int my_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 	bool kept;
 	int rc;
 
-	if (!is_known(m) || stmt->n_params == 0 || times > UINT_MAX)
+	if (!db->mariadb || !myclient_has_arrays(m->conn) ||
+	    stmt->n_params == 0 || times > UINT_MAX)
 		return E_UNSUPPORTED;
 	rc = bind_all(m, stmt, times, arena, &binds);
 	if (rc == OK)

@@ -1,7 +1,5 @@
 #include "rm-agent/db/my/my.h"
 
-#include <errmsg.h>
-
 static const struct known {
 	unsigned native;
 	int err;
@@ -24,6 +22,7 @@ static const struct known {
 	{ 1160, E_CLOSED, DB_LOST },
 	{ 1161, E_CLOSED, DB_LOST },
 	{ 1927, E_CLOSED, DB_LOST }, /* killed */
+	{ 4031, E_CLOSED, DB_LOST }, /* MySQL's wait_timeout */
 	{ CR_CONNECTION_ERROR, E_CLOSED, DB_LOST },
 	{ CR_CONN_HOST_ERROR, E_CLOSED, DB_LOST },
 	{ CR_SERVER_GONE_ERROR, E_CLOSED, DB_LOST },

@@ -1,6 +1,5 @@
 #include "rm-agent/db/my/my.h"
 
-#include <errmsg.h>
 #include <strings.h>
 
 #define BINARY_CHARSET 63
@@ -336,7 +335,7 @@ static int fetch(struct my_db *m, MYSQL_STMT *stmt, struct arena *arena,
 
 	/* With rows the client goes on telling an older one. */
 	out->last_insert_id = meta ? 0 : mysql_stmt_insert_id(stmt);
-	out->warnings = (unsigned)mysql_stmt_warning_count(stmt);
+	out->warnings = mysql_warning_count(m->conn);
 	if (meta)
 		rc = fetch_rows(m, stmt, mysql_fetch_fields(meta),
 				mysql_num_fields(meta), arena, out);
@@ -346,9 +345,9 @@ static int fetch(struct my_db *m, MYSQL_STMT *stmt, struct arena *arena,
 	if (meta)
 		mysql_free_result(meta);
 	(void)mysql_stmt_free_result(stmt);
+	myclient_unbind_result(stmt);
 	/* CALL: a status follows its rows. */
-	while (mysql_stmt_more_results(stmt) &&
-	       mysql_stmt_next_result(stmt) == 0)
+	while (mysql_more_results(m->conn) && mysql_stmt_next_result(stmt) == 0)
 		(void)mysql_stmt_free_result(stmt);
 	return rc;
 }
@@ -445,7 +444,7 @@ int my_receive(struct my_db *m, MYSQL_STMT *handle, struct arena *arena,
 	if (!handle->mysql)
 		return driver_fail(&m->db, E_CLOSED, DB_LOST, "", 0,
 				   "the connection was lost");
-	if (m->conn->methods->db_read_execute_response(handle))
+	if (myclient_read_reply(handle))
 		return stmt_fail(m, handle);
 	return fetch(m, handle, arena, out);
 }

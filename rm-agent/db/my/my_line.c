@@ -1,11 +1,9 @@
 #include "rm-agent/db/my/my.h"
 
-#include <errmsg.h>
-
 /*
  * Several statements in one round trip, on MariaDB: all are sent, then all
- * answers are read. For that its client library can be told not to read them
- * (MARIADB_OPT_SKIP_READ_RESPONSE). The server takes one statement after the
+ * answers are read. For that Connector/C can be told not to read them
+ * (myclient_defer_replies). The server takes one statement after the
  * other, and unlike PostgreSQL in a pipeline goes on behind one that failed; so
  * these only read. A COMMIT behind an INSERT is in a block with it, which ends
  * with the first error.
@@ -73,22 +71,13 @@ static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 	return bytes <= BYTES_AT_ONCE;
 }
 
-/* False: the client library is older than the option. */
-static bool read_answers(struct my_db *m, bool yes)
-{
-	my_bool skip = !yes;
-
-	return mysql_options(m->conn, MARIADB_OPT_SKIP_READ_RESPONSE, &skip) ==
-	       0;
-}
-
 /* Read what nobody wants, so that the next answer is the next statement's. */
-static void pass_over(struct my_db *m, MYSQL_STMT *handle, bool answered)
+static void pass_over(MYSQL_STMT *handle, bool answered)
 {
 	if (!handle->mysql) /* the connection is lost */
 		return;
 	if (!answered)
-		(void)m->conn->methods->db_read_execute_response(handle);
+		(void)myclient_read_reply(handle);
 	if (handle->mysql)
 		(void)mysql_stmt_free_result(handle);
 }
@@ -106,21 +95,21 @@ static int line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 		rc = my_send(m, &stmts[sent], arena, handles[sent]);
 		sent += rc == OK;
 	}
-	(void)read_answers(m, true);
+	(void)myclient_defer_replies(m->conn, false);
 	if (rc != OK)
 		why = m->db.error;
 	for (size_t i = 0; i < sent; i++) {
 		int got;
 
 		if (*done < i) {
-			pass_over(m, handles[i], false);
+			pass_over(handles[i], false);
 			continue;
 		}
 		got = my_receive(m, handles[i], arena, &results[i]);
 		if (got != OK) {
 			rc = got;
 			why = m->db.error;
-			pass_over(m, handles[i], true);
+			pass_over(handles[i], true);
 			continue;
 		}
 		m->ours |= begins(&stmts[i]);
@@ -140,7 +129,8 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 
 	if (!handles)
 		return driver_nomem(db);
-	if (!may_line_up(m, stmts, n, handles) || !read_answers(m, false))
+	if (!may_line_up(m, stmts, n, handles) ||
+	    !myclient_defer_replies(m->conn, true))
 		return one_by_one(m, stmts, n, arena, results, done);
 	rc = line_up(m, stmts, n, handles, arena, results, done);
 	/* Prepared for what is no more: that one and the rest again. */

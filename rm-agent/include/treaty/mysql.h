@@ -2,7 +2,8 @@
 #define TREATY_MYSQL_H
 
 /*
- * MariaDB Connector/C's calls, protected. A program puts
+ * The calls of MariaDB Connector/C or of Oracle's libmysqlclient, protected; the
+ * program must use the one that libtreaty was built with. It puts
  * treaty_ in front of the names below and wraps the connection after opening:
  *
  *   mysql_real_connect(mysql, …);
@@ -30,7 +31,8 @@
  *    the next query, which does not run then.
  *  - Long data of a prepared statement is sent by
  *    treaty_mysql_stmt_send_long_data(); what was sent past it is refused.
- *  - Arrays of parameters (STMT_ATTR_ARRAY_SIZE) are run row by row, all or none.
+ *  - Connector/C's arrays of parameters (STMT_ATTR_ARRAY_SIZE) are run row by row,
+ *    all or none.
  *  - mysql_stmt_init, mysql_stmt_bind_result, mysql_stmt_fetch and so on stay
  *    as they are.
  */
@@ -38,6 +40,20 @@
 #include <treaty/at.h>
 
 #include <mysql.h>
+
+/* Only Connector/C defines MARIADB_BASE_VERSION. */
+#if TREATY_LIBMYSQLCLIENT && defined(MARIADB_BASE_VERSION)
+#error "<mysql.h> is MariaDB Connector/C's, but this libtreaty was built with Oracle's libmysqlclient: use that library, or build Treaty with MYSQL_CLIENT=libmariadb"
+#elif !TREATY_LIBMYSQLCLIENT && !defined(MARIADB_BASE_VERSION)
+#error "<mysql.h> is Oracle's, but this libtreaty was built with MariaDB Connector/C: use that library, or build Treaty with MYSQL_CLIENT=libmysqlclient"
+#endif
+
+/* The client library's own type for truth values. */
+#ifdef MARIADB_BASE_VERSION
+typedef my_bool treaty_my_bool;
+#else
+typedef bool treaty_my_bool;
+#endif
 
 #ifdef __cplusplus
 extern "C" {
@@ -52,7 +68,7 @@ TREATY_API int treaty_mysql_query(MYSQL *mysql, const char *query);
 TREATY_API MYSQL_RES *treaty_mysql_store_result(MYSQL *mysql);
 TREATY_API MYSQL_RES *treaty_mysql_use_result(MYSQL *mysql);
 /* Of several statements in one text (CLIENT_MULTI_STATEMENTS). */
-TREATY_API my_bool treaty_mysql_more_results(MYSQL *mysql);
+TREATY_API treaty_my_bool treaty_mysql_more_results(MYSQL *mysql);
 TREATY_API int treaty_mysql_next_result(MYSQL *mysql);
 TREATY_API unsigned int treaty_mysql_field_count(MYSQL *mysql);
 TREATY_API my_ulonglong treaty_mysql_affected_rows(MYSQL *mysql);
@@ -60,22 +76,22 @@ TREATY_API my_ulonglong treaty_mysql_insert_id(MYSQL *mysql);
 TREATY_API unsigned int treaty_mysql_errno(MYSQL *mysql);
 TREATY_API const char *treaty_mysql_error(MYSQL *mysql);
 
-TREATY_API my_bool treaty_mysql_autocommit(MYSQL *mysql, my_bool mode);
-TREATY_API my_bool treaty_mysql_commit(MYSQL *mysql);
-TREATY_API my_bool treaty_mysql_rollback(MYSQL *mysql);
+TREATY_API treaty_my_bool treaty_mysql_autocommit(MYSQL *mysql,
+						  treaty_my_bool mode);
+TREATY_API treaty_my_bool treaty_mysql_commit(MYSQL *mysql);
+TREATY_API treaty_my_bool treaty_mysql_rollback(MYSQL *mysql);
 
 TREATY_API int treaty_mysql_stmt_prepare(MYSQL_STMT *stmt, const char *query,
 					 unsigned long length);
-TREATY_API my_bool treaty_mysql_stmt_bind_param(MYSQL_STMT *stmt,
-						MYSQL_BIND *bind);
-TREATY_API my_bool treaty_mysql_stmt_send_long_data(MYSQL_STMT *stmt,
-						    unsigned int param,
-						    const char *data,
-						    unsigned long length);
+TREATY_API treaty_my_bool treaty_mysql_stmt_bind_param(MYSQL_STMT *stmt,
+						       MYSQL_BIND *bind);
+TREATY_API treaty_my_bool
+treaty_mysql_stmt_send_long_data(MYSQL_STMT *stmt, unsigned int param,
+				 const char *data, unsigned long length);
 TREATY_API int treaty_mysql_stmt_execute(MYSQL_STMT *stmt);
-TREATY_API my_bool treaty_mysql_stmt_reset(MYSQL_STMT *stmt);
+TREATY_API treaty_my_bool treaty_mysql_stmt_reset(MYSQL_STMT *stmt);
 TREATY_API int treaty_mysql_stmt_store_result(MYSQL_STMT *stmt);
-TREATY_API my_bool treaty_mysql_stmt_close(MYSQL_STMT *stmt);
+TREATY_API treaty_my_bool treaty_mysql_stmt_close(MYSQL_STMT *stmt);
 TREATY_API unsigned int treaty_mysql_stmt_errno(MYSQL_STMT *stmt);
 TREATY_API const char *treaty_mysql_stmt_error(MYSQL_STMT *stmt);
 

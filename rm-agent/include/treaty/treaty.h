@@ -41,6 +41,8 @@
  *  - SIGPIPE is never raised by this library.
  */
 
+#include <treaty/build.h>
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>

@@ -482,6 +482,8 @@ static void test_mysql_statements_belong_to_their_database(void **state)
 	world_close(&w);
 }
 
+#if !TREATY_LIBMYSQLCLIENT /* it has no arrays */
+
 /* Column by column, bound past Treaty. */
 static void run_columns(MYSQL *m, const char *sql)
 {
@@ -593,6 +595,8 @@ static void test_mysql_arrays_are_run_whole_or_not_at_all(void **state)
 	world_close(&w);
 }
 
+#endif
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -605,8 +609,10 @@ int main(void)
 			test_mysql_statements_belong_to_their_database),
 		cmocka_unit_test(test_mysql_long_data_arrives),
 		cmocka_unit_test(test_mysql_long_data_past_treaty_is_refused),
+#if !TREATY_LIBMYSQLCLIENT
 		cmocka_unit_test(test_mysql_arrays_arrive_row_by_row),
 		cmocka_unit_test(test_mysql_arrays_are_run_whole_or_not_at_all),
+#endif
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -109,13 +109,20 @@ static void test_tls_that_was_asked_for_is_there_or_nothing(void **state)
 	refused("ssl_ca=%C/none.pem", E_IO, "ssl_ca");
 }
 
+#if TREATY_LIBMYSQLCLIENT
+static const enum mysql_option verify_option = MYSQL_OPT_SSL_MODE;
+static const unsigned verify_on = SSL_MODE_VERIFY_IDENTITY;
+#else
+static const enum mysql_option verify_option = MYSQL_OPT_SSL_VERIFY_SERVER_CERT;
+static const my_bool verify_on = 1;
+#endif
+
 /* How an application connects; NULL for what it does not give. */
 static MYSQL *connect_as(const char *user, const char *ca, const char *name)
 {
 	const char *dsn = dsn_of(user, "ssl=1");
 	MYSQL *conn = mysql_init(NULL);
 	char path[3][200] = { "" };
-	my_bool on = 1;
 	struct arena arena;
 	struct mysql_url d;
 
@@ -123,15 +130,15 @@ static MYSQL *connect_as(const char *user, const char *ca, const char *name)
 	assert_int_equal(
 		mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL), OK);
 	(void)snprintf(path[0], sizeof path[0], "%s/%s.pem", certs, ca);
-	(void)mysql_optionsv(conn, MYSQL_OPT_SSL_CA, path[0]);
-	(void)mysql_optionsv(conn, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &on);
+	(void)mysql_options(conn, MYSQL_OPT_SSL_CA, path[0]);
+	(void)mysql_options(conn, verify_option, &verify_on);
 	if (name) {
 		(void)snprintf(path[1], sizeof path[1], "%s/%s.pem", certs,
 			       name);
 		(void)snprintf(path[2], sizeof path[2], "%s/%s.key", certs,
 			       name);
-		(void)mysql_optionsv(conn, MYSQL_OPT_SSL_CERT, path[1]);
-		(void)mysql_optionsv(conn, MYSQL_OPT_SSL_KEY, path[2]);
+		(void)mysql_options(conn, MYSQL_OPT_SSL_CERT, path[1]);
+		(void)mysql_options(conn, MYSQL_OPT_SSL_KEY, path[2]);
 	}
 	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
 				d.database, d.hosts[0].port, NULL, 0))
@@ -145,7 +152,7 @@ static void follows(MYSQL *conn)
 {
 	struct db_error error = { 0 };
 	struct db *db;
-	my_bool verify = 0;
+	unsigned verify = 0;
 	struct buf dsn;
 
 	buf_init(&dsn, &mem_heap);
@@ -153,9 +160,8 @@ static void follows(MYSQL *conn)
 	if (db_open(&db, &mem_heap, buf_text(&dsn), &error) != OK)
 		fail_msg("%s", error.message);
 	assert_non_null(mysql_get_ssl_cipher(db_mysql(db)));
-	(void)mysql_get_optionv(db_mysql(db), MYSQL_OPT_SSL_VERIFY_SERVER_CERT,
-				&verify);
-	assert_true(verify);
+	(void)mysql_get_option(db_mysql(db), verify_option, &verify);
+	assert_memory_equal(&verify, &verify_on, sizeof verify_on);
 	db_free(db);
 	buf_fini(&dsn);
 	mysql_close(conn);

@@ -3,10 +3,8 @@
 
 /* The dialect (remote_kind.h) for MariaDB and MySQL, including Galera. */
 
-#include "base/mysql_url.h"
+#include "myclient/myclient.h"
 #include "tc/store/remote/remote_kind.h"
-
-#include <mysql.h>
 
 extern const struct remote_sql my_sql;
 
@@ -57,10 +55,9 @@ bool mytext_next(struct my_writing *w, struct buf *out);
 
 /* Reports the connection's error. The connection is then closed, which rolls back. */
 int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn);
-/* Waits for the events in *wanted. False: timed out or stopped; the connection is
- * unusable. */
-bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
-		  uint64_t patience_ms, int *wanted);
+/* The same for the outcome of a call of myclient.h; OK if it is done. */
+int mylink_check(struct remote_link *l, const char *doing, MYSQL *conn,
+		 enum myclient_outcome outcome);
 
 /* As remote_kind.h has them. */
 int my_run(struct remote_link *l, const char *doing,

@@ -1,11 +1,5 @@
 #include "tc/store/remote/my/my.h"
 
-#include "tc/store/clock.h"
-
-#include <errmsg.h>
-#include <errno.h>
-#include <poll.h>
-
 /* ---- errors ---- */
 
 #define GRANT                                                                  \
@@ -81,81 +75,41 @@ int mylink_fail(struct remote_link *l, const char *doing, MYSQL *conn)
 
 /* ---- calls with a timeout ---- */
 
-bool mylink_await(struct remote_link *l, const char *doing, MYSQL *conn,
-		  uint64_t patience_ms, int *wanted)
+int mylink_check(struct remote_link *l, const char *doing, MYSQL *conn,
+		 enum myclient_outcome outcome)
 {
-	uint64_t until = now_ms() + patience_ms, now;
-	struct pollfd fds[] = {
-		{ mysql_get_socket(conn), 0, 0 },
-		{ l->stop_fd, POLLIN, 0 },
-	};
-	int n;
+	if (outcome == MYCLIENT_DONE)
+		return OK;
+	if (outcome == MYCLIENT_FAILED)
+		return mylink_fail(l, doing, conn);
+	return remote_link_refuse(l, E_CLOSED, doing,
+				  outcome == MYCLIENT_TIMED_OUT
+					  ? "no answer within store_timeout"
+					  : "stopped",
+				  "");
+}
 
-	if (*wanted & MYSQL_WAIT_READ)
-		fds[0].events |= POLLIN;
-	if (*wanted & MYSQL_WAIT_WRITE)
-		fds[0].events |= POLLOUT;
-	do {
-		now = now_ms();
-		n = now < until ? poll(fds, 2, (int)(until - now)) : 0;
-	} while (n < 0 && errno == EINTR);
-	*wanted &= MYSQL_WAIT_READ | MYSQL_WAIT_WRITE;
-	if (n > 0 && !fds[1].revents)
-		return true;
-	(void)remote_link_refuse(
-		l, E_CLOSED, doing,
-		n == 0 ? "no answer within store_timeout" : "stopped", "");
-	return false;
+static struct myclient_limit limit_of(const struct remote_link *l)
+{
+	return (struct myclient_limit){ l->timeout_ms, l->stop_fd };
 }
 
 /* Sends the text, and waits for the first response. */
 static int query(struct remote_link *l, const char *doing, MYSQL *conn,
 		 struct bytes text)
 {
-	int failed = 0;
-	int wait =
-		mysql_real_query_start(&failed, conn, (const char *)text.data,
-				       (unsigned long)text.len);
-
-	while (wait) {
-		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
-			return E_CLOSED;
-		wait = mysql_real_query_cont(&failed, conn, wait);
-	}
-	return failed ? mylink_fail(l, doing, conn) : OK;
+	return mylink_check(l, doing, conn,
+			    myclient_query(conn, limit_of(l), text));
 }
 
 /* The answer to the next statement of the text. */
 static int next_answer(struct remote_link *l, const char *doing, MYSQL *conn)
 {
-	int failed = 0;
-	int wait = mysql_next_result_start(&failed, conn);
-
-	while (wait) {
-		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
-			return E_CLOSED;
-		wait = mysql_next_result_cont(&failed, conn, wait);
-	}
-	if (failed < 0)
+	if (!mysql_more_results(conn))
 		return remote_link_refuse(l, E_CLOSED, doing,
 					  "an answer is missing", "");
-	return failed ? mylink_fail(l, doing, conn) : OK;
-}
-
-/* Its rows, if it has some; *out is NULL without. */
-static int read_rows(struct remote_link *l, const char *doing, MYSQL *conn,
-		     MYSQL_RES **out)
-{
-	int wait = mysql_store_result_start(out, conn);
-
-	while (wait) {
-		if (!mylink_await(l, doing, conn, l->timeout_ms, &wait))
-			return E_CLOSED;
-		wait = mysql_store_result_cont(out, conn, wait);
-	}
-	return !*out && mysql_field_count(conn) > 0
-		       ? mylink_fail(l, doing, conn)
-		       : OK;
+	return mylink_check(l, doing, conn,
+			    myclient_next_result(conn, limit_of(l)));
 }
 
 /* ---- results ---- */
@@ -174,7 +128,7 @@ struct bytes my_value(const struct remote_result *r, int row, int column)
 
 	if (rows->next != row + 1) {
 		if (rows->next != row)
-			mysql_data_seek(rows->all, (unsigned long long)row);
+			mysql_data_seek(rows->all, (unsigned)row);
 		rows->row = mysql_fetch_row(rows->all);
 		rows->lengths = mysql_fetch_lengths(rows->all);
 		rows->next = row + 1;
@@ -228,7 +182,9 @@ static int take_answer(struct remote_link *l, const char *doing,
 	struct my_session *s = l->session;
 	MYSQL_RES *all = NULL;
 	struct my_rows *rows;
-	int rc = read_rows(l, doing, s->conn, &all);
+	int rc =
+		mylink_check(l, doing, s->conn,
+			     myclient_store_result(s->conn, limit_of(l), &all));
 
 	if (rc != OK)
 		return rc;

@@ -11,8 +11,8 @@ static void disconnect(struct my_session *s)
 {
 	if (!s->conn)
 		return;
-	if (mysql_get_socket(s->conn) != MARIADB_INVALID_SOCKET)
-		(void)shutdown(mysql_get_socket(s->conn), SHUT_RDWR);
+	if (myclient_socket(s->conn) >= 0)
+		(void)shutdown(myclient_socket(s->conn), SHUT_RDWR);
 	mysql_close(s->conn);
 	s->conn = NULL;
 }
@@ -26,24 +26,6 @@ static void close_session(void *session)
 	mem_free(s->mem, s);
 }
 
-static bool set_tls_options(MYSQL *conn, const struct mysql_url *u)
-{
-	static const enum mysql_option options[] = { MYSQL_URL_TLS(
-		MYSQL_URL_OPTION) };
-	const my_bool on = 1, off = 0;
-
-	for (size_t i = 0; i < ARRAY_LEN(options); i++) {
-		const void *value = u->tls[i];
-
-		if (value && mysql_url_tls[i].is_switch)
-			value = u->tls[i][0] == '1' ? &on : &off;
-		if (value && mysql_optionsv(conn, options[i], value) != 0)
-			return false;
-	}
-	return !u->wants_tls ||
-	       mysql_optionsv(conn, MYSQL_OPT_SSL_ENFORCE, &on) == 0;
-}
-
 static unsigned port_of(const struct mysql_url *u, size_t host)
 {
 	return u->hosts[host].port ? u->hosts[host].port : 3306;
@@ -55,35 +37,39 @@ static int connect_to(struct remote_link *l, const struct mysql_url *u,
 	struct my_session *s = l->session;
 	/* A third of the timeout, so that an unresponsive host leaves time for the next
 	 * one. */
-	uint64_t patience_ms = 2000 + l->place->timeout_ms / 3;
-	MYSQL *done = NULL;
-	int wait;
+	const struct myclient_limit limit = { 2000 + l->place->timeout_ms / 3,
+					      l->stop_fd };
+	const struct myclient_login login = {
+		.host = u->hosts[host].name,
+		.port = port_of(u, host),
+		.socket = u->socket,
+		.user = u->user,
+		.password = password,
+		.database = u->database,
+		.flags = CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS,
+	};
+	const char *unsupported;
+	int rc;
 
-	s->conn = mysql_init(NULL);
-	if (!s->conn || mysql_optionsv(s->conn, MYSQL_OPT_NONBLOCK, 0) != 0)
+	s->conn = myclient_new();
+	if (!s->conn)
 		return remote_link_refuse(l, E_NOMEM, "connecting",
 					  "out of memory", "");
-	(void)mysql_optionsv(s->conn, MYSQL_SET_CHARSET_NAME, "binary");
-	(void)mysql_optionsv(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
+	(void)mysql_options(s->conn, MYSQL_SET_CHARSET_NAME, "binary");
+	(void)mysql_options4(s->conn, MYSQL_OPT_CONNECT_ATTR_ADD,
 			     "program_name", "treatyd");
-	if (!set_tls_options(s->conn, u))
+	unsupported = myclient_set_tls(s->conn, u);
+	if (unsupported)
 		return remote_link_refuse(
 			l, E_AGAIN, "connecting",
-			"the client library rejects a TLS parameter of the URL",
-			"");
-	wait = mysql_real_connect_start(
-		&done, s->conn, u->hosts[host].name, u->user, password,
-		u->database, port_of(u, host), u->socket,
-		CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS);
-	while (wait) {
-		if (!mylink_await(l, "connecting", s->conn, patience_ms, &wait))
-			return E_AGAIN;
-		wait = mysql_real_connect_cont(&done, s->conn, wait);
-	}
-	if (done && u->wants_tls && !mysql_get_ssl_cipher(s->conn))
+			MYCLIENT_NAME " does not support the URL's parameter ",
+			unsupported);
+	rc = mylink_check(l, "connecting", s->conn,
+			  myclient_connect(s->conn, limit, &login));
+	if (rc == OK && u->wants_tls && !mysql_get_ssl_cipher(s->conn))
 		return remote_link_refuse(l, E_AGAIN, "connecting",
 					  "the server offers no TLS", "");
-	return done ? OK : mylink_fail(l, "connecting", s->conn);
+	return rc;
 }
 
 #define PACKET_MIN   4096 /* until the server has said how much it takes */

@@ -11,7 +11,7 @@ target_link_options(trouble PRIVATE -fno-sanitize=all)
 file(GLOB preload CONFIGURE_DEPENDS orm/preload*.c)
 add_library(orm_preload MODULE ${preload})
 target_include_directories(orm_preload PRIVATE ${treaty_SOURCE_DIR})
-target_link_libraries(orm_preload PRIVATE treaty PkgConfig::PQ PkgConfig::MARIADB
+target_link_libraries(orm_preload PRIVATE treaty PkgConfig::PQ PkgConfig::MYSQL
                                           PkgConfig::SQLITE)
 
 treaty_tests(LABEL live LIBS fakes live_servers ${TREATY_ALL})
@@ -63,7 +63,7 @@ endforeach()
 # Beside services on Seata's client, for `make soak` (seata/clients.py).
 add_executable(seata_agent seata/agent.c)
 target_link_libraries(seata_agent PRIVATE treaty_agent PkgConfig::PQ
-                                          PkgConfig::MARIADB)
+                                          PkgConfig::MYSQL)
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 

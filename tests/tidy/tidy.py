@@ -27,10 +27,12 @@ ARROW = {
     "sqlparse": ["sqlparse", "base"],
     "undo": ["undo", "base"],
     "rm-agent/session": ["rm-agent/session", "wire", "base"],
-    "rm-agent": ["rm-agent", "treaty", "sqlparse", "undo", "wire", "base"],
+    "myclient": ["myclient", "treaty/build.h", "base"],
+    "rm-agent": ["rm-agent", "treaty", "myclient", "sqlparse", "undo", "wire", "base"],
     # a driver sees the interface, and no other driver
     **{f"rm-agent/db/{d}": [f"rm-agent/db/{d}", *DRIVER]
-       for d in ("pg", "my", "lite")},
+       for d in ("pg", "lite")},
+    "rm-agent/db/my": ["rm-agent/db/my", "myclient", *DRIVER],
     "rm-agent/db": ["rm-agent/db", "sqlparse", "undo", "base"],
     "rm-agent/include": ["treaty"],
     "tc/saga": ["tc/saga", "base"],
@@ -48,7 +50,8 @@ ARROW = {
     "tc/store/sqlite": ["tc/store/sqlite", "tc/store/journal", *STORE_TOP],
     "tc/store/remote": ["tc/store/remote/*", *STORE_TOP],
     "tc/store/remote/pg": ["tc/store/remote/pg", "tc/store/remote/*", *STORE_TOP],
-    "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", *STORE_TOP],
+    "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", "myclient",
+                           *STORE_TOP],
     # the HTTP door shows what the store's archive keeps
     "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "wire", "base"],

@@ -1,10 +1,10 @@
 # Generated tables, statements and transactions, beside a twin without Treaty.
-file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
 add_executable(random_test ${sources})
 target_link_libraries(random_test PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
 foreach(database postgresql mariadb sqlite)
-  add_test(NAME random/${database} COMMAND random_test ${database})
+  add_test(NAME random/${database} COMMAND random_test ${database} statements)
   set_tests_properties(random/${database} PROPERTIES LABELS live TIMEOUT 300)
 endforeach()

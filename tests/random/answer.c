@@ -1,5 +1,7 @@
 #include "tests/random/answer.h"
 
+#include "tests/random/case.h"
+
 #include <stdlib.h>
 
 void answer_init(struct answer *a)
@@ -56,4 +58,18 @@ void sort_lines(struct buf *b)
 	}
 	free(lines);
 	mem_free(&mem_heap, copy);
+}
+
+void mask_keys(struct buf *b)
+{
+	const char *text = buf_text(b);
+
+	for (size_t i = 0; i < b->len; i++) {
+		size_t digits = strspn(text + i, "0123456789");
+
+		if (digits == 7 && text[i] == '0' + CASE_FIRST_KEY / 1000000)
+			memset(b->data + i, '#', digits);
+		i += digits;
+	}
+	sort_lines(b);
 }

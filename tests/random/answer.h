@@ -21,5 +21,7 @@ void answer_fini(struct answer *a);
 void put_datum(struct buf *out, int type, struct bytes data);
 /* Nothing orders the rows of most statements. */
 void sort_lines(struct buf *b);
+/* Gives all keys from CASE_FIRST_KEY on the same spelling, and sorts the lines. */
+void mask_keys(struct buf *b);
 
 #endif

@@ -38,7 +38,7 @@ static struct value value_of(struct arena *arena, struct bytes literal)
 }
 
 void bound_of(struct bound *out, struct arena *arena, enum dialect dialect,
-	      const char *text)
+	      const char *schema, const char *text)
 {
 	struct buf b;
 
@@ -47,6 +47,10 @@ void bound_of(struct bound *out, struct arena *arena, enum dialect dialect,
 	for (; *text; text++) {
 		const char *to;
 
+		if (*text == BOUND_SCHEMA) {
+			buf_printf(&b, "%s.", schema);
+			continue;
+		}
 		if (*text != BOUND_FROM) {
 			buf_put_char(&b, *text);
 			continue;
@@ -69,6 +73,8 @@ void bound_of(struct bound *out, struct arena *arena, enum dialect dialect,
 void put_unbound(struct buf *out, const char *text)
 {
 	for (; *text; text++)
-		if (*text != BOUND_FROM && *text != BOUND_TO)
+		if (*text == BOUND_SCHEMA)
+			buf_put_text(out, "SCHEMA.");
+		else if (*text != BOUND_FROM && *text != BOUND_TO)
 			buf_put_char(out, *text);
 }

@@ -3,7 +3,8 @@
 
 /*
  * Statements with bound parameters. In a case's text a value that is to be bound
- * stands between BOUND_FROM and BOUND_TO, so that a case stays text.
+ * stands between BOUND_FROM and BOUND_TO, so that a case stays text. BOUND_SCHEMA
+ * stands for the schema in front of a table's name, which differs between the sides.
  */
 
 #include "base/arena.h"
@@ -11,9 +12,10 @@
 #include "base/dialect.h"
 #include "undo/value.h"
 
-#define BOUND_FROM '\x01'
-#define BOUND_TO   '\x02'
-#define BOUND_MAX  60
+#define BOUND_FROM   '\x01'
+#define BOUND_TO     '\x02'
+#define BOUND_SCHEMA '\x03'
+#define BOUND_MAX    60
 
 struct bound {
 	const char *sql; /* with the database's placeholders */
@@ -22,7 +24,7 @@ struct bound {
 };
 
 void bound_of(struct bound *out, struct arena *arena, enum dialect dialect,
-	      const char *text);
+	      const char *schema, const char *text);
 /* The text with the values in it. */
 void put_unbound(struct buf *out, const char *text);
 

@@ -8,11 +8,13 @@
  */
 
 #include "base/arena.h"
-#include "base/dialect.h"
+#include "base/buf.h"
+#include "tests/random/trait.h"
 
 /* Connections: three for the branches of the first global transaction, one for
- * the others. */
-enum { CASE_BRANCHES = 3, CASE_OTHER = 3, CASE_HANDS = 4 };
+ * the others, and a stranger that any of them may use. The stranger has another
+ * default database on MariaDB and MySQL, and no TEMP privilege on PostgreSQL. */
+enum { CASE_BRANCHES = 3, CASE_OTHER = 3, CASE_STRANGER = 4, CASE_HANDS = 5 };
 
 /* By which calls a statement goes. */
 enum case_call {
@@ -31,6 +33,10 @@ struct case_step {
 	bool frame;
 	enum case_call call;
 	const char *sql; /* see bound.h */
+	uint64_t traits; /* none: Treaty has promised nothing about it */
+	bool may_refuse;
+	bool reads_others; /* its effect depends on rows that it does not write */
+	bool unordered;    /* it may fail on any of several rows first */
 };
 
 struct case_global {
@@ -40,6 +46,7 @@ struct case_global {
 	bool early;
 };
 
+#define CASE_STEPS   160
 #define CASE_BLOCKS  7
 #define CASE_GLOBALS (2 + CASE_BLOCKS)
 
@@ -48,12 +55,23 @@ struct case_list {
 	size_t n;
 };
 
+/* Starts a clause of CREATE TABLE that the reducer may drop. */
+#define CASE_CLAUSE ",\n\t"
+/* With .masks_keys, the database generates keys from here on. */
+#define CASE_FIRST_KEY 7000000
+
 struct random_case {
 	uint64_t seed, number;
 	enum dialect dialect;
-	uint64_t tables_number;  /* cases of one number share their tables */
-	struct case_list tables; /* CREATE …, one statement each */
-	struct case_list rows;   /* INSERT … */
+	struct case_list tables; /* CREATE …; consecutive cases share them */
+	struct case_list
+		resets;        /* run before the tables are emptied; may fail */
+	struct case_list rows; /* INSERT …; may fail */
+	bool alters_tables;    /* .resets and .rows contain DDL */
+	/* All generated keys count as equal, so the two databases need not keep
+	 * their sequences in step. */
+	bool masks_keys;
+	bool one_trip;
 	struct case_step *steps;
 	size_t n_steps;
 	struct case_global globals[CASE_GLOBALS];
@@ -61,9 +79,27 @@ struct random_case {
 	bool last_first; /* those that are left end in this order */
 };
 
-/* The case of this number; always the same. Lives in the arena. */
-void case_draw(struct random_case *c, struct arena *arena, enum dialect dialect,
-	       uint64_t seed, uint64_t number);
+struct case_source {
+	enum server server;
+	uint64_t seed;
+	uint64_t without; /* traits to leave out */
+};
+
+/*
+ * The two generators. Each gives the same case for the same source and number, and
+ * the case lives in the arena. The first varies column types and SQL syntax on
+ * simple tables; the second varies constraints, triggers and foreign keys.
+ */
+void statement_case_draw(struct random_case *c, struct arena *arena,
+			 const struct case_source *source, uint64_t number);
+void schema_case_draw(struct random_case *c, struct arena *arena,
+		      const struct case_source *source, uint64_t number);
+
+/* For the generators. */
+void case_init(struct random_case *c, struct arena *arena,
+	       const struct case_source *source, uint64_t number);
+void case_list_add(struct case_list *l, struct arena *arena, const char *fmt,
+		   ...) PRINTF_LIKE(3, 4);
 
 /* Tables are called t0, t1, … */
 #define CASE_TABLES 4

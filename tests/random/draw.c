@@ -2,7 +2,6 @@
 
 /* How many cases have their tables in common: to make tables is dear. */
 #define CASES_A_TABLE 40
-#define STEPS_MAX     160
 
 /* ---- transactions ---- */
 
@@ -11,7 +10,7 @@ static struct case_step *add(struct draw *w, unsigned global, unsigned block,
 {
 	struct case_step *s = &w->c->steps[w->c->n_steps++];
 
-	REQUIRE(w->c->n_steps <= STEPS_MAX);
+	REQUIRE(w->c->n_steps <= CASE_STEPS);
 	*s = (struct case_step){ .global = global,
 				 .who = global ? CASE_OTHER : w->branch,
 				 .block = block,
@@ -95,22 +94,17 @@ static void draw_rows(struct draw *w)
 	}
 }
 
-void case_draw(struct random_case *c, struct arena *arena, enum dialect dialect,
-	       uint64_t seed, uint64_t number)
+void statement_case_draw(struct random_case *c, struct arena *arena,
+			 const struct case_source *source, uint64_t number)
 {
 	struct draw w = { .c = c, .arena = arena };
 
-	*c = (struct random_case){ .seed = seed,
-				   .number = number,
-				   .dialect = dialect,
-				   .tables_number = number / CASES_A_TABLE };
-	c->steps = arena_array(arena, STEPS_MAX, sizeof *c->steps);
-	REQUIRE(c->steps);
+	case_init(c, arena, source, number);
 	buf_init(&w.text, &mem_heap);
 	/* Tables and cases each have a row of numbers of their own. */
-	w.dice = dice_of(~seed, c->tables_number);
-	shapes_draw(&w.shapes, &w.dice, arena, dialect, &c->tables);
-	w.dice = dice_of(seed, number);
+	w.dice = dice_of(~c->seed, number / CASES_A_TABLE);
+	shapes_draw(&w.shapes, &w.dice, arena, c->dialect, &c->tables);
+	w.dice = dice_of(c->seed, number);
 	draw_rows(&w);
 	draw_steps(&w);
 	buf_fini(&w.text);

@@ -14,6 +14,8 @@ void eye_open(struct eye *e, enum dialect dialect, const char *dsn)
 	sqlite3 *lite = NULL;
 
 	e->dialect = dialect;
+	buf_init(&e->look, &mem_heap);
+	buf_init(&e->empty, &mem_heap);
 	if (dialect == DIALECT_POSTGRES) {
 		e->native = native_pg(dsn);
 		(void)eye_run(e, "SET client_min_messages = warning", NULL);
@@ -31,11 +33,14 @@ void eye_open(struct eye *e, enum dialect dialect, const char *dsn)
 	REQUIRE(sqlite3_open(file, &lite) == SQLITE_OK);
 	sqlite3_busy_timeout(lite, 2000);
 	e->native = lite;
-	(void)eye_run(e, "PRAGMA foreign_keys = ON", NULL);
+	(void)eye_run(e, "PRAGMA foreign_keys = ON;\nPRAGMA synchronous = OFF",
+		      NULL);
 }
 
 void eye_close(struct eye *e)
 {
+	buf_fini(&e->look);
+	buf_fini(&e->empty);
 	if (e->dialect == DIALECT_POSTGRES)
 		PQfinish(e->native);
 	else if (e->dialect == DIALECT_MYSQL)
@@ -155,25 +160,93 @@ static bool run_buf(struct eye *e, struct buf *sql, struct buf *out)
 
 /* ---- tables ---- */
 
+/* Runs a query whose rows are statements, and appends those to *out. */
+static void put_statements(struct eye *e, const char *query, struct buf *out)
+{
+	char *copy, *rest, *line;
+	struct buf said;
+
+	buf_init(&said, &mem_heap);
+	REQUIRE(eye_run(e, query, &said));
+	copy = rest = mem_text(&mem_heap, buf_bytes(&said));
+	REQUIRE(copy);
+	/* "type:statement|" */
+	while ((line = strsep(&rest, "\n")) && *line) {
+		line[strlen(line) - 1] = '\0';
+		buf_printf(out, "%s;\n", strchr(line, ':') + 1);
+	}
+	mem_free(&mem_heap, copy);
+	buf_fini(&said);
+}
+
+#define PG_TABLES                                                              \
+	" FROM pg_class WHERE relnamespace = 'public'::regnamespace AND "      \
+	"relname NOT LIKE 'undo_log%' AND NOT relispartition AND relkind IN "
+#define MY_TABLES                                                              \
+	" FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND " \
+	"TABLE_NAME NOT LIKE 'undo_log%'"
+#define LITE_TABLES                                                            \
+	" FROM sqlite_master WHERE name NOT LIKE 'undo_log%' AND name NOT "    \
+	"LIKE 'sqlite%' AND type IN "
+
+/* Queries of the catalog that give statements. Tables are emptied in descending
+ * order, so that those which triggers write come last. */
+static const struct {
+	const char *no_checks, *checks, *drop, *empty, *look;
+} catalog[] = {
+	[DIALECT_POSTGRES] = {
+		"", "",
+		"SELECT 'DROP ' || CASE relkind WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END "
+		"|| ' IF EXISTS ' || relname || ' CASCADE'" PG_TABLES "('r', 'p', 'v') "
+		"UNION ALL SELECT 'DROP FUNCTION ' || proname || ' CASCADE' "
+		"FROM pg_proc WHERE pronamespace = 'public'::regnamespace",
+		"SELECT 'DELETE FROM ' || relname" PG_TABLES "('r', 'p')",
+		"SELECT format('SELECT %L, * FROM %s', relname, relname)"
+		PG_TABLES "('r', 'p')",
+	},
+	[DIALECT_MYSQL] = {
+		"SET foreign_key_checks = 0;\n", "SET foreign_key_checks = 1;\n",
+		"SELECT CONCAT('DROP ', IF(TABLE_TYPE = 'VIEW', 'VIEW ', 'TABLE '), "
+		"TABLE_NAME)" MY_TABLES ";\n"
+		"SELECT CONCAT('DROP FUNCTION ', ROUTINE_NAME) FROM "
+		"information_schema.ROUTINES WHERE ROUTINE_SCHEMA = DATABASE()",
+		"SELECT CONCAT('DELETE FROM ', TABLE_NAME)" MY_TABLES
+		" AND TABLE_TYPE <> 'VIEW' ORDER BY TABLE_NAME DESC",
+		/* MySQL prints the DECIMAL 2.5 and the DOUBLE 2.5 alike. */
+		"SELECT CONCAT('SELECT ''', TABLE_NAME, ''', ', GROUP_CONCAT("
+		"COLUMN_NAME, IF(DATA_TYPE = 'json', CONCAT(', JSON_TYPE(', "
+		"COLUMN_NAME, '->''$.p'')'), '') ORDER BY ORDINAL_POSITION), "
+		"' FROM ', TABLE_NAME) FROM information_schema.COLUMNS WHERE "
+		"TABLE_SCHEMA = DATABASE() AND TABLE_NAME IN (SELECT TABLE_NAME"
+		MY_TABLES " AND TABLE_TYPE <> 'VIEW') GROUP BY TABLE_NAME",
+	},
+	[DIALECT_SQLITE] = {
+		"PRAGMA foreign_keys = OFF;\n", "PRAGMA foreign_keys = ON;\n",
+		"SELECT 'DROP ' || type || ' ' || name" LITE_TABLES "('table', 'view')",
+		"SELECT 'DELETE FROM ' || name" LITE_TABLES "('table') ORDER BY name DESC",
+		"SELECT 'SELECT ''' || name || ''', * FROM ' || name" LITE_TABLES "('table')",
+	},
+};
+
 const char *eye_make(struct eye *e, const struct case_list *tables)
 {
+	const char *failed = NULL;
 	struct buf sql;
 
 	buf_init(&sql, &mem_heap);
-	if (e->dialect == DIALECT_SQLITE) /* a DROP deletes */
-		buf_put_text(&sql, "PRAGMA foreign_keys = OFF;\n");
-	/* Children come after their parents. */
-	for (int t = CASE_TABLES - 1; t >= 0; t--)
-		buf_printf(&sql, "DROP TABLE IF EXISTS t%d%s;\n", t,
-			   e->dialect == DIALECT_POSTGRES ? " CASCADE" : "");
-	if (e->dialect == DIALECT_SQLITE)
-		buf_put_text(&sql, "PRAGMA foreign_keys = ON");
+	buf_put_text(&sql, catalog[e->dialect].no_checks);
+	put_statements(e, catalog[e->dialect].drop, &sql);
 	REQUIRE(run_buf(e, &sql, NULL));
-	buf_fini(&sql);
-	for (size_t i = 0; i < tables->n; i++)
+	for (size_t i = 0; i < tables->n && !failed; i++)
 		if (!eye_run(e, tables->at[i], NULL))
-			return tables->at[i];
-	return NULL;
+			failed = tables->at[i];
+	buf_fini(&sql);
+	REQUIRE(eye_run(e, catalog[e->dialect].checks, NULL));
+	buf_clear(&e->empty);
+	buf_clear(&e->look);
+	put_statements(e, catalog[e->dialect].empty, &e->empty);
+	put_statements(e, catalog[e->dialect].look, &e->look);
+	return failed;
 }
 
 /* The number of the table that the statement makes, or -1. */
@@ -189,69 +262,78 @@ static bool is_numbered(const char *sql)
 	       strstr(sql, "AUTOINCREMENT");
 }
 
-static const struct {
-	const char *begin, *again, *between, *row, *behind_row, *end;
-} fill[] = {
-	[DIALECT_POSTGRES] = { "DO $fill$ BEGIN\n",
-			       "PERFORM setval('t%d_c0_seq', 100, false);\n",
-			       "", "BEGIN ",
-			       "; EXCEPTION WHEN OTHERS THEN NULL; END;\n",
-			       "END $fill$" },
-	[DIALECT_MYSQL] = { "SET foreign_key_checks = 0;\n",
-			    "ALTER TABLE t%d AUTO_INCREMENT = 100;\n",
-			    "SET foreign_key_checks = 1;\n"
-			    "DROP PROCEDURE IF EXISTS fill;\n"
-			    "CREATE PROCEDURE fill() BEGIN "
-			    "DECLARE CONTINUE HANDLER FOR "
-			    "SQLEXCEPTION BEGIN END;\nSTART TRANSACTION;\n",
-			    "", ";\n", "COMMIT;\nEND;\nCALL fill()" },
-	[DIALECT_SQLITE] = { "PRAGMA foreign_keys = OFF;\nBEGIN;\n",
-			     "DELETE FROM sqlite_sequence WHERE name = "
-			     "'t%d';\n",
-			     "COMMIT;\nPRAGMA foreign_keys = ON;\nBEGIN;\n", "",
-			     ";\n", "COMMIT" },
-};
-
-void eye_fill(struct eye *e, const struct case_list *tables,
-	      const struct case_list *rows)
+/* Runs each statement, whether or not the ones before it fail. */
+static void run_each(struct eye *e, const struct case_list *list)
 {
 	struct buf sql;
 
 	buf_init(&sql, &mem_heap);
-	buf_put_text(&sql, fill[e->dialect].begin);
-	for (size_t i = tables->n; i > 0; i--) {
-		int t = table_of(tables->at[i - 1]);
+	for (size_t i = 0; i < list->n;) {
+		int more;
 
-		if (t < 0)
+		if (e->dialect == DIALECT_SQLITE) {
+			(void)eye_run(e, list->at[i++], NULL);
 			continue;
-		buf_printf(&sql, "DELETE FROM t%d;\n", t);
-		if (is_numbered(tables->at[i - 1]))
-			buf_printf(&sql, fill[e->dialect].again, t);
+		}
+		if (e->dialect == DIALECT_POSTGRES) {
+			buf_put_text(
+				&sql,
+				"DO $fill$ BEGIN SET CONSTRAINTS ALL IMMEDIATE;\n");
+			while (i < list->n)
+				buf_printf(
+					&sql,
+					"BEGIN %s; EXCEPTION WHEN OTHERS THEN NULL; END;\n",
+					list->at[i++]);
+			buf_put_text(&sql, "END $fill$");
+			REQUIRE(run_buf(e, &sql, NULL));
+			break;
+		}
+		/* MySQL stops at a failure; the next round continues behind it. */
+		buf_clear(&sql);
+		for (size_t k = i; k < list->n; k++)
+			buf_printf(&sql, "%s;\n", list->at[k]);
+		for (more = mysql_query(e->native, buf_text(&sql)); more == 0;
+		     i++)
+			more = mysql_next_result(e->native);
+		i++;
 	}
-	buf_put_text(&sql, fill[e->dialect].between);
-	for (size_t i = 0; i < rows->n; i++)
-		buf_printf(&sql, "%s%s%s", fill[e->dialect].row, rows->at[i],
-			   fill[e->dialect].behind_row);
-	buf_put_text(&sql, fill[e->dialect].end);
-	REQUIRE(run_buf(e, &sql, NULL) || e->dialect == DIALECT_SQLITE);
 	buf_fini(&sql);
 }
 
-void eye_look(struct eye *e, const struct case_list *tables, struct buf *out)
+void eye_fill(struct eye *e, const struct random_case *c)
 {
 	struct buf sql;
 
+	run_each(e, &c->resets);
 	buf_init(&sql, &mem_heap);
-	for (size_t i = 0; i < tables->n; i++) {
-		int t = table_of(tables->at[i]);
+	buf_put_text(&sql,
+		     e->dialect == DIALECT_POSTGRES
+			     ? "SET LOCAL session_replication_role = replica;\n"
+			     : catalog[e->dialect].no_checks);
+	buf_put(&sql, buf_bytes(&e->empty));
+	for (size_t i = 0; i < c->tables.n && !c->masks_keys; i++) {
+		int t = table_of(c->tables.at[i]);
 
-		if (t >= 0)
-			buf_printf(&sql, "SELECT 't%d', t%d.* FROM t%d;\n", t,
-				   t, t);
+		if (t < 0 || !is_numbered(c->tables.at[i]))
+			continue;
+		buf_printf(
+			&sql,
+			e->dialect == DIALECT_POSTGRES
+				? "SELECT setval('t%d_c0_seq', 100, false);\n"
+			: e->dialect == DIALECT_MYSQL
+				? "ALTER TABLE t%d AUTO_INCREMENT = 100;\n"
+				: "DELETE FROM sqlite_sequence WHERE name = 't%d';\n",
+			t);
 	}
-	REQUIRE(run_buf(e, &sql, out));
+	buf_put_text(&sql, catalog[e->dialect].checks);
+	REQUIRE(run_buf(e, &sql, NULL));
 	buf_fini(&sql);
-	sort_lines(out);
+	run_each(e, &c->rows);
+}
+
+void eye_look(struct eye *e, struct buf *out)
+{
+	REQUIRE(e->look.len == 0 || eye_run(e, buf_text(&e->look), out));
 }
 
 /* Statements that give statements. */
@@ -272,26 +354,15 @@ static const char *const numbers[] = {
 
 void eye_numbers(struct eye *e, const struct case_list *tables, struct buf *out)
 {
-	struct buf sql, said;
-	char *copy, *rest, *line;
+	struct buf sql;
 
 	buf_init(&sql, &mem_heap);
-	buf_init(&said, &mem_heap);
 	for (size_t i = 0; i < tables->n; i++)
 		if (table_of(tables->at[i]) >= 0 && is_numbered(tables->at[i]))
 			buf_printf(&sql, numbers[e->dialect],
 				   table_of(tables->at[i]),
 				   table_of(tables->at[i]));
 	if (sql.len)
-		REQUIRE(run_buf(e, &sql, &said));
-	copy = rest = mem_text(&mem_heap, buf_bytes(&said));
-	REQUIRE(copy);
-	/* "type:statement|" */
-	while ((line = strsep(&rest, "\n")) && *line) {
-		line[strlen(line) - 1] = '\0';
-		buf_printf(out, "%s;\n", strchr(line, ':') + 1);
-	}
-	mem_free(&mem_heap, copy);
-	buf_fini(&said);
+		put_statements(e, buf_text(&sql), out);
 	buf_fini(&sql);
 }

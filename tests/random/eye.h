@@ -12,6 +12,7 @@
 struct eye {
 	enum dialect dialect;
 	void *native;
+	struct buf look, empty; /* SQL for all tables that eye_make() left */
 };
 
 void eye_open(struct eye *e, enum dialect dialect, const char *dsn);
@@ -21,14 +22,13 @@ void eye_close(struct eye *e);
  * not sorted. False: one failed; SQLite goes on, the others do not. */
 bool eye_run(struct eye *e, const char *sql, struct buf *out);
 
-/* Drop all tables, make these. NULL, or what failed. */
+/* Drop all tables, views and functions, and make these. NULL, or what failed. */
 const char *eye_make(struct eye *e, const struct case_list *tables);
 /* Empty the tables, begin the numbers that the database gives out again, and put
  * these rows in, as far as they fit. */
-void eye_fill(struct eye *e, const struct case_list *tables,
-	      const struct case_list *rows);
-/* Every value of every table, in order. */
-void eye_look(struct eye *e, const struct case_list *tables, struct buf *out);
+void eye_fill(struct eye *e, const struct random_case *c);
+/* Appends every value of every table, invisible columns included. */
+void eye_look(struct eye *e, struct buf *out);
 /* SQL by which the other side gives out the same numbers next as this one. */
 void eye_numbers(struct eye *e, const struct case_list *tables,
 		 struct buf *out);

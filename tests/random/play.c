@@ -1,5 +1,6 @@
 #include "tests/random/play.h"
 
+#include "base/hash.h"
 #include "tests/random/bound.h"
 
 #include <sqlite3.h>
@@ -25,56 +26,6 @@ static void differ(struct round *r, enum play_result result)
 {
 	if (r->result == PLAY_SAME)
 		r->result = result;
-}
-
-/* ---- counting ---- */
-
-/* Names and numbers taken out, so that one reason is one kind. */
-static void put_kind(char *out, size_t size, const char *message)
-{
-	size_t n = 0;
-
-	for (; *message && n + 1 < size; message++) {
-		if (*message >= '0' && *message <= '9') {
-			if (n == 0 || out[n - 1] != '#')
-				out[n++] = '#';
-		} else {
-			out[n++] = *message;
-		}
-	}
-	out[n] = '\0';
-}
-
-static void count_refusal(struct play_counts *c, const char *sql,
-			  struct answer *a)
-{
-	char why[sizeof c->refusals[0].why];
-	size_t i = 0;
-
-	put_kind(why, sizeof why, buf_text(&a->said));
-	while (i < c->n_refusals && strcmp(c->refusals[i].why, why) != 0)
-		i++;
-	if (i == ARRAY_LEN(c->refusals))
-		return;
-	if (i == c->n_refusals) {
-		memcpy(c->refusals[i].why, why, sizeof why);
-		(void)snprintf(c->refusals[i].example,
-			       sizeof c->refusals[i].example, "%s", sql);
-		c->n_refusals++;
-	}
-	c->refusals[i].n++;
-}
-
-static void count(struct play_counts *c, const char *sql, struct answer *a)
-{
-	if (a->rc == TREATY_OK) {
-		c->done++;
-	} else if (a->rc == TREATY_E_UNSUPPORTED) {
-		c->refused++;
-		count_refusal(c, sql, a);
-	} else {
-		c->failed++;
-	}
 }
 
 /* ---- through Treaty ---- */
@@ -133,9 +84,9 @@ static void check_conflict(struct round *r, size_t i)
 	for (unsigned g = 0; g < r->c->n_globals; g++)
 		if (r->open[g] && g != r->c->steps[i].global)
 			return;
-	buf_printf(r->why,
-		   "A conflict, and nobody else is there:\n  %s\n  %s\n",
-		   r->c->steps[i].sql, buf_text(&r->answers[i].said));
+	put_unbound(r->why, r->c->steps[i].sql);
+	buf_printf(r->why, "\n  has a conflict, and nobody else is there: %s\n",
+		   buf_text(&r->answers[i].said));
 	differ(r, PLAY_ANSWER);
 }
 
@@ -155,7 +106,7 @@ static void note_numbers(struct round *r, size_t end)
 
 	for (size_t i = 0; i <= end; i++)
 		left |= r->c->steps[i].block == block && is_left_out(r, i);
-	if (left)
+	if (left && !r->c->masks_keys)
 		eye_numbers(&r->p->sides.eye, &r->c->tables,
 			    &r->numbers[block]);
 }
@@ -165,6 +116,9 @@ static void play_treaty(struct round *r)
 	const struct random_case *c = r->c;
 	struct sides *s = &r->p->sides;
 
+	for (int i = 0; i < CASE_HANDS && c->dialect == DIALECT_POSTGRES; i++)
+		REQUIRE(treaty_at_one_trip(s->worlds[i].at, c->one_trip) ==
+			TREATY_OK);
 	for (size_t i = 0; i < c->n_steps; i++) {
 		const struct case_step *step = &c->steps[i];
 		struct answer *a = &r->answers[i];
@@ -174,7 +128,10 @@ static void play_treaty(struct round *r)
 			r->open[g] = at_desk_begin(desk_of(r));
 		at_desk_bind(r->open[g]);
 		sides_ask(s, step, a);
-		count(&r->p->counts, step->sql, a);
+		if (c->masks_keys)
+			mask_keys(&a->rows);
+		if (!r->p->reducing)
+			tally_add(&r->p->tally, step, a);
 		if (is_conflict(a))
 			check_conflict(r, i);
 		if (!ends_block(c, i))
@@ -202,8 +159,17 @@ static void put_answer(struct buf *out, const char *who, struct answer *a)
 			   a->sqlstate, a->native, buf_text(&a->said));
 }
 
-static bool same_answer(const struct answer *a, const struct answer *b)
+static bool violates_constraint(const struct answer *a)
 {
+	return a->rc != OK && (strncmp(a->sqlstate, "23", 2) == 0 ||
+			       strcmp(a->sqlstate, "P0001") == 0);
+}
+
+static bool same_answer(const struct case_step *step, const struct answer *a,
+			const struct answer *b)
+{
+	if (step->unordered && violates_constraint(a) && violates_constraint(b))
+		return true;
 	if (a->rc != OK || b->rc != OK)
 		return a->rc != OK && b->rc != OK &&
 		       strcmp(a->sqlstate, b->sqlstate) == 0 &&
@@ -260,7 +226,7 @@ static void leave_keys_out(struct round *r, size_t i)
 	for (size_t j = i; j > 0 && r->c->steps[j - 1].block == set.block; j--)
 		left_out |= is_left_out(r, j - 1);
 	if (r->c->dialect != DIALECT_MYSQL || !left_out || id == 0 ||
-	    !takes_keys(r->c, set.sql))
+	    r->c->masks_keys || !takes_keys(r->c, set.sql))
 		return;
 	(void)snprintf(sql, sizeof sql, "SET insert_id = %llu", id);
 	set.sql = sql;
@@ -288,9 +254,11 @@ static void ask_twin(struct round *r, size_t i)
 	leave_keys_out(r, i);
 	answer_init(&twin);
 	sides_ask_twin(&r->p->sides, step, &twin);
+	if (r->c->masks_keys)
+		mask_keys(&twin.rows);
 	if (is_luck(step->sql, &r->answers[i], &twin)) {
 		r->luck = true;
-	} else if (!same_answer(&r->answers[i], &twin)) {
+	} else if (!same_answer(step, &r->answers[i], &twin)) {
 		put_unbound(r->why, step->sql);
 		buf_put_char(r->why, '\n');
 		put_answer(r->why, "with Treaty", &r->answers[i]);
@@ -346,6 +314,12 @@ static void fail_as_refused(struct round *r, size_t i)
 	answer_fini(&a);
 }
 
+static bool ends_local(struct answer *a)
+{
+	return is_conflict(a) &&
+	       strstr(buf_text(&a->said), "transaction is rolled back");
+}
+
 /* The steps of one block. */
 static void ask_block(struct round *r, size_t i)
 {
@@ -354,8 +328,7 @@ static void ask_block(struct round *r, size_t i)
 	for (;; i++) {
 		struct answer *a = &r->answers[i];
 
-		if (is_conflict(a) &&
-		    strstr(buf_text(&a->said), "transaction is rolled back")) {
+		if (ends_local(a)) {
 			if (!ends_block(r->c, i))
 				expect_failures(r, i + 1);
 			break;
@@ -378,29 +351,108 @@ static void play_twin(struct round *r, struct buf *before, struct buf *after)
 {
 	const struct random_case *c = r->c;
 	struct sides *s = &r->p->sides;
-	unsigned before_this = CASE_GLOBALS;
+	bool undone = false; /* the twin's last block */
 
 	for (size_t i = 0; i < c->n_steps; i++) {
-		unsigned g = c->steps[i].global;
-		const struct case_global *global = &c->globals[g];
+		const struct case_global *g = &c->globals[c->steps[i].global];
 		struct buf *numbers = &r->numbers[c->steps[i].block];
 
 		if (!begins_block(c, i))
 			continue;
-		if (global->commit || !global->early) {
-			if (!global->commit && g != before_this)
-				eye_look(&s->twin_eye, &c->tables, before);
+		if (g->commit || !g->early) {
+			if (undone == g->commit)
+				eye_look(&s->twin_eye, undone ? after : before);
+			undone = !g->commit;
 			ask_block(r, i);
 		}
 		if (numbers->len)
 			REQUIRE(eye_run(&s->twin_eye, buf_text(numbers), NULL));
-		before_this = g;
-		while (!ends_block(c, i))
-			i++;
-		if (!global->commit && !global->early &&
-		    (i + 1 == c->n_steps || c->steps[i + 1].global != g))
-			eye_look(&s->twin_eye, &c->tables, after);
 	}
+	if (undone)
+		eye_look(&s->twin_eye, after);
+}
+
+/* ---- the committed transactions alone ---- */
+
+/* Whether a committed write ran while a write that is undone later was visible,
+ * and every committed write depends only on its own rows. */
+static bool is_worth_replay(const struct round *r)
+{
+	bool undone = false, overlaps = false;
+
+	for (size_t i = 0; i < r->c->n_steps; i++) {
+		const struct case_step *step = &r->c->steps[i];
+		const struct answer *a = &r->answers[i];
+
+		if (!step->traits || a->rc != OK)
+			continue;
+		if (!r->c->globals[step->global].commit)
+			undone |= a->affected > 0;
+		else if (undone && step->reads_others)
+			return false;
+		else
+			overlaps |= undone && a->affected > 0;
+	}
+	return overlaps;
+}
+
+/* Runs a step that Treaty accepted. Returns false if it meets other rows now. */
+static bool replay_step(struct round *r, size_t i)
+{
+	const struct case_step *step = &r->c->steps[i];
+	struct answer alone;
+	bool same;
+
+	answer_init(&alone);
+	sides_ask_twin(&r->p->sides, step, &alone);
+	same = alone.rc == OK && alone.affected == r->answers[i].affected;
+	/* It has committed, and needs something that is undone. */
+	if (alone.rc != OK && r->answers[i].affected > 0 && !step->unordered &&
+	    begins_block(r->c, i) && ends_block(r->c, i)) {
+		put_unbound(r->why, step->sql);
+		buf_put_text(r->why, "\n");
+		put_answer(r->why, "with Treaty", &r->answers[i]);
+		put_answer(r->why, "without the undone transaction", &alone);
+		differ(r, PLAY_CONTENT);
+	}
+	answer_fini(&alone);
+	return same;
+}
+
+/* Whether the block that begins at step i ended in a local commit. */
+static bool block_commits(const struct round *r, size_t i)
+{
+	for (;; i++) {
+		if (ends_local(&r->answers[i]))
+			return false;
+		if (ends_block(r->c, i))
+			break;
+	}
+	/* PostgreSQL answers the COMMIT of a failed transaction with that tag. */
+	return r->answers[i].rc == OK &&
+	       strcmp(r->c->steps[i].sql, "ROLLBACK") != 0 &&
+	       !strstr(buf_text(&r->answers[i].rows), "ROLLBACK");
+}
+
+/* Returns false if a statement had read a change that was later undone, which the
+ * isolation level allows. */
+static bool replay_committed(struct round *r)
+{
+	const struct random_case *c = r->c;
+	bool same = true, commits = false;
+
+	eye_fill(&r->p->sides.twin_eye, c);
+	for (size_t i = 0; i < c->n_steps && same; i++) {
+		if (begins_block(c, i))
+			commits = c->globals[c->steps[i].global].commit &&
+				  block_commits(r, i);
+		if (commits && r->answers[i].rc == OK)
+			same = replay_step(r, i);
+		if (!same || ends_block(c, i))
+			REQUIRE(db_rollback(r->p->sides.twins[c->steps[i].who]
+						    .db) == OK);
+	}
+	return same;
 }
 
 /* ---- a case ---- */
@@ -434,13 +486,14 @@ static void compare_tables(struct round *r, struct buf *before,
 {
 	struct sides *s = &r->p->sides;
 
-	eye_look(&s->eye, &r->c->tables, after);
+	eye_look(&s->eye, after);
 	/* Undo records of what has ended are gone. */
-	REQUIRE(eye_run(&s->eye,
-			"SELECT 'undo_log', xid, branch_id FROM undo_log "
-			"WHERE log_status = 0",
-			after));
-	eye_look(&s->twin_eye, &r->c->tables, before);
+	sides_undo_records(s, after);
+	eye_look(&s->twin_eye, before);
+	if (r->c->masks_keys) {
+		mask_keys(before);
+		mask_keys(after);
+	}
 	sort_lines(before);
 	sort_lines(after);
 	if (bytes_equal(buf_bytes(before), buf_bytes(after)))
@@ -449,10 +502,26 @@ static void compare_tables(struct round *r, struct buf *before,
 	differ(r, PLAY_CONTENT);
 }
 
+static void check_refusals(struct round *r)
+{
+	for (size_t i = 0; i < r->c->n_steps && r->result == PLAY_SAME; i++) {
+		const struct case_step *step = &r->c->steps[i];
+		const char *said = buf_text(&r->answers[i].said);
+
+		/* After a refusal, libpq's later errors keep Treaty's code. */
+		if (r->answers[i].rc != TREATY_E_UNSUPPORTED || !step->traits ||
+		    step->may_refuse || strstr(said, "transaction is aborted"))
+			continue;
+		put_unbound(r->why, step->sql);
+		buf_printf(r->why, "\n  must be protected: %s\n", said);
+		differ(r, PLAY_REFUSED);
+	}
+}
+
 /* The tables are new, and connections know the old ones. In the middle of a
  * transaction PostgreSQL lets nobody find that out without failing it; what was
  * looked at in the last second is not compared before. */
-static void let_tables_age(const struct play *p)
+static void let_tables_age(struct play *p, const struct random_case *c)
 {
 	const struct timespec pause = { 1, 50000000 };
 
@@ -468,17 +537,33 @@ static void let_tables_age(const struct play *p)
 				   NULL);
 	}
 
-	if (p->made && p->sides.dialect == DIALECT_POSTGRES)
+	if (p->tables == 0 || p->sides.dialect != DIALECT_POSTGRES)
+		return;
+	if (p->reducing || c->masks_keys)
+		sides_reconnect(&p->sides);
+	else
 		(void)nanosleep(&pause, NULL);
 }
 
-static void open_sides(struct play *p, enum dialect dialect)
+/* Creates the tables unless they exist. Returns the statement that failed, or NULL. */
+static const char *make_tables(struct play *p, const struct random_case *c)
 {
-	if (p->open)
-		return;
-	sides_open(&p->sides, dialect);
-	p->open = true;
-	p->made = false;
+	const char *failed;
+	uint64_t hash = 1;
+
+	for (size_t i = 0; i < c->tables.n; i++)
+		hash = hash_bytes(hash, bytes_of(c->tables.at[i]));
+	if (hash == p->tables) {
+		if (c->alters_tables)
+			let_tables_age(p, c);
+		return NULL;
+	}
+	failed = eye_make(&p->sides.eye, &c->tables);
+	if (!failed)
+		failed = eye_make(&p->sides.twin_eye, &c->tables);
+	let_tables_age(p, c);
+	p->tables = failed ? 1 : hash;
+	return failed;
 }
 
 static void play_round(struct round *r)
@@ -490,11 +575,19 @@ static void play_round(struct round *r)
 	buf_init(&after, &mem_heap);
 	for (size_t i = 0; i < CASE_BLOCKS; i++)
 		buf_init(&r->numbers[i], &mem_heap);
-	eye_fill(&s->eye, &r->c->tables, &r->c->rows);
-	eye_fill(&s->twin_eye, &r->c->tables, &r->c->rows);
+	eye_fill(&s->eye, r->c);
+	eye_fill(&s->twin_eye, r->c);
 	play_treaty(r);
 	play_twin(r, &before, &after);
 	compare_tables(r, &before, &after);
+	if (r->result == PLAY_SAME && is_worth_replay(r) &&
+	    replay_committed(r)) {
+		r->p->tally.replayed += !r->p->reducing;
+		buf_clear(&before);
+		buf_clear(&after);
+		compare_tables(r, &before, &after);
+	}
+	check_refusals(r);
 	for (size_t i = 0; i < CASE_BLOCKS; i++)
 		buf_fini(&r->numbers[i]);
 	buf_fini(&before);
@@ -508,20 +601,13 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 	const char *failed;
 
 	buf_clear(why);
-	open_sides(p, c->dialect);
-	if (!p->made || p->tables_number != c->tables_number ||
-	    p->seed != c->seed) {
-		failed = eye_make(&p->sides.eye, &c->tables);
-		if (!failed)
-			failed = eye_make(&p->sides.twin_eye, &c->tables);
-		if (failed) {
-			buf_printf(why, "%s\n", failed);
-			return PLAY_TABLES_FAIL;
-		}
-		let_tables_age(p);
-		p->made = true;
-		p->tables_number = c->tables_number;
-		p->seed = c->seed;
+	if (!p->open)
+		sides_open(&p->sides, c->dialect);
+	p->open = true;
+	failed = make_tables(p, c);
+	if (failed) {
+		buf_printf(why, "%s\n", failed);
+		return PLAY_TABLES_FAIL;
 	}
 	r.answers = calloc(c->n_steps + 1, sizeof *r.answers);
 	REQUIRE(r.answers);
@@ -531,9 +617,11 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 	for (size_t i = 0; i < c->n_steps; i++)
 		answer_fini(&r.answers[i]);
 	free(r.answers);
-	p->counts.luck += r.luck;
-	if (r.luck || r.result != PLAY_SAME)
+	p->tally.luck += r.luck && !p->reducing;
+	if (r.luck)
 		play_fini(p);
+	else if (r.result == PLAY_UNFINISHED)
+		sides_reconnect(&p->sides);
 	return r.luck ? PLAY_SAME : r.result;
 }
 
@@ -542,4 +630,5 @@ void play_fini(struct play *p)
 	if (p->open)
 		sides_close(&p->sides);
 	p->open = false;
+	p->tables = 0;
 }

@@ -11,11 +11,15 @@
  *  - Without Treaty nothing is undone. What a global transaction that was rolled
  *    back did to the rows is known by looking before and after its steps: its
  *    rows from before are there in the end, and those from after are not.
+ *  - The result must also equal a serial replay of the committed transactions alone,
+ *    unless one of their statements may have read a change that was later undone.
+ *  - A refusal is wrong if the generator says that Treaty protects the statement.
  *  - Where the order of a statement's parts decides whether it fails, the two go on
  *    with other rows, and the case counts as luck.
  */
 
 #include "tests/random/sides.h"
+#include "tests/random/tally.h"
 
 enum play_result {
 	PLAY_SAME = 0,
@@ -23,30 +27,21 @@ enum play_result {
 	PLAY_ANSWER,      /* a statement answers otherwise */
 	PLAY_UNFINISHED,  /* the global transaction does not end */
 	PLAY_CONTENT,     /* the tables differ */
-};
-
-/* What happened to statements, over all cases. */
-struct play_counts {
-	unsigned long done, failed, conflicts, refused;
-	unsigned long luck; /* cases */
-	struct {
-		char why[160], example[300];
-		unsigned long n;
-	} refusals[100];
-	size_t n_refusals;
+	PLAY_REFUSED, /* all is the same, but a protected statement is refused */
 };
 
 struct play {
 	struct sides sides;
-	bool open, made;
-	uint64_t seed, tables_number; /* of the tables that are there */
-	struct play_counts counts;
+	bool open;
+	bool reducing; /* do not wait for cached tables to age, and do not count */
+	uint64_t tables; /* a hash of the tables that exist; 0: none */
+	struct tally tally;
 };
 
-/* *why (emptied) gets what differs. After anything but PLAY_SAME the next one
- * begins with new connections. */
+/* *why (emptied) gets what differs. */
 enum play_result play_case(struct play *p, const struct random_case *c,
 			   struct buf *why);
+/* The next case begins with new connections and tables. */
 void play_fini(struct play *p);
 
 #endif

@@ -1,22 +1,63 @@
 /*
  * Random tables, statements and global transactions, with Treaty and without.
  *
- *   random_test postgresql|mariadb|sqlite
+ *   random_test postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas]
  *
- * SEED=n    other cases (1)
- * COUNT=n   how many cases, of one global transaction or several
- * FIRST=n   begin with this one, to see a failure again (0)
+ * Runs the cases of both generators (see case.h) unless one is named.
+ *
+ * SEED=n      other cases (1)
+ * COUNT=n     how many cases of each generator
+ * FIRST=n     begin with this one, to see a failure again (0)
+ * WITHOUT=a,b leave these traits (see trait.c) out of the schema cases
+ * FAILURES=n  stop after so many (5)
+ * REDUCE=0    report failures without reducing them
  */
 
 #include "tests/live/support/live.h"
 #include "tests/random/reduce.h"
 
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
-/* About half a minute. */
-#define COUNT 200
+/* A case takes a fraction of a second; its reduction, on a busy machine, minutes. */
+#define CASE_LIMIT_S      120
+#define REDUCTION_LIMIT_S 1200
+
+static const struct database {
+	const char *name;
+	enum server server;
+	int start;
+} databases[] = {
+	{ "postgresql", SERVER_POSTGRES, SERVERS_POSTGRESQL },
+	{ "postgresql18", SERVER_POSTGRES_18, SERVERS_POSTGRESQL_18 },
+	{ "mariadb", SERVER_MARIADB, SERVERS_MARIADB },
+	{ "mysql", SERVER_MYSQL, SERVERS_MYSQL },
+	{ "sqlite", SERVER_SQLITE, 0 },
+};
+
+static const struct generator {
+	const char *name;
+	void (*draw)(struct random_case *c, struct arena *arena,
+		     const struct case_source *source, uint64_t number);
+	uint64_t count; /* by default */
+} generators[] = {
+	{ "statements", statement_case_draw, 200 },
+	{ "schemas", schema_case_draw, 200 },
+};
+
+struct run {
+	const struct database *database;
+	const struct generator *generator;
+	struct case_source source;
+	const char *without;
+	struct play play;
+};
+
+/* The command that repeats the current case. */
+static char command[1000];
 
 static uint64_t number_of(const char *name, uint64_t otherwise)
 {
@@ -25,110 +66,128 @@ static uint64_t number_of(const char *name, uint64_t otherwise)
 	return text && *text ? strtoull(text, NULL, 0) : otherwise;
 }
 
-static void tell(struct play *p, struct random_case *c, const char *database,
-		 enum play_result result, struct buf *why)
+static void report_hang(int number)
 {
-	struct buf text;
+	static const char hangs[] = " fails:\nIt hangs.\n";
 
-	printf("SEED=%llu FIRST=%llu COUNT=1 random_test %s fails:\n%s\n",
-	       (unsigned long long)c->seed, (unsigned long long)c->number,
-	       database, buf_text(why));
-	(void)fflush(stdout);
-	reduce_case(p, c, result);
+	(void)number;
+	if (write(STDOUT_FILENO, command, strlen(command)) < 0 ||
+	    write(STDOUT_FILENO, hangs, sizeof hangs - 1) < 0)
+		_exit(2);
+	_exit(1);
+}
+
+static void print_reduced(struct play *p, struct random_case *c,
+			  struct arena *arena, enum play_result result)
+{
+	struct buf text, why;
+
 	buf_init(&text, &mem_heap);
+	buf_init(&why, &mem_heap);
+	(void)alarm(REDUCTION_LIMIT_S);
+	p->reducing = true;
+	reduce_case(p, c, arena, result);
 	put_case(&text, c);
 	play_fini(p);
-	if (play_case(p, c, why) == PLAY_SAME)
-		buf_put_text(why, "It fails only after those before it.\n");
-	printf("Reduced:\n\n%s\n%s\n", buf_text(&text), buf_text(why));
+	if (play_case(p, c, &why) == PLAY_SAME)
+		buf_put_text(&why, "It fails only after those before it.\n");
+	p->reducing = false;
+	printf("Reduced:\n\n%s\n%s\n", buf_text(&text), buf_text(&why));
+	play_fini(p);
 	buf_fini(&text);
+	buf_fini(&why);
 }
 
-static void tell_counts(const struct play_counts *c)
-{
-	printf("%lu statements done, %lu failed, %lu refused; %lu cases of luck\n",
-	       c->done, c->failed, c->refused, c->luck);
-	for (size_t i = 0; i < c->n_refusals; i++)
-		printf("%6lu  %s\n        %s\n", c->refusals[i].n,
-		       c->refusals[i].why, c->refusals[i].example);
-}
-
-static bool one(struct play *p, const char *database, enum dialect dialect,
-		uint64_t seed, uint64_t number)
+static bool run_case(struct run *r, uint64_t number)
 {
 	enum play_result result;
 	struct random_case c;
 	struct arena arena;
 	struct buf why;
 
+	(void)snprintf(command, sizeof command,
+		       "%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s %s",
+		       *r->without ? "WITHOUT=" : "", r->without,
+		       *r->without ? " " : "",
+		       (unsigned long long)r->source.seed,
+		       (unsigned long long)number, r->database->name,
+		       r->generator->name);
+	(void)alarm(CASE_LIMIT_S);
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&why, &mem_heap);
-	case_draw(&c, &arena, dialect, seed, number);
-	result = play_case(p, &c, &why);
+	r->generator->draw(&c, &arena, &r->source, number);
+	result = play_case(&r->play, &c, &why);
 	if (result != PLAY_SAME)
-		tell(p, &c, database, result, &why);
+		printf("%s fails:\n%s\n", command, buf_text(&why));
+	if (result != PLAY_SAME && result != PLAY_TABLES_FAIL &&
+	    number_of("REDUCE", 1))
+		print_reduced(&r->play, &c, &arena, result);
+	(void)alarm(0);
 	buf_fini(&why);
 	arena_fini(&arena);
 	return result == PLAY_SAME;
 }
 
-/* Now and then in a long run. */
-static void tell_time(uint64_t played, time_t began)
+static bool run_generator(struct run *r)
 {
-	printf("%llu cases played in %lld s\n", (unsigned long long)played,
-	       (long long)(time(NULL) - began));
-	(void)fflush(stdout);
-}
-
-static int run(const char *database, enum dialect dialect)
-{
+	const struct tally_row *all = &r->play.tally.all;
+	uint64_t first = number_of("FIRST", 0), played = 0, failed = 0;
+	uint64_t count = number_of("COUNT", r->generator->count);
 	time_t began = time(NULL);
-	uint64_t seed = live_seed(1), first = number_of("FIRST", 0);
-	uint64_t count = number_of("COUNT", COUNT);
-	struct play play = { .open = false };
-	unsigned failed = 0;
 
-	for (uint64_t i = 0; i < count && failed < 5; i++) {
-		if (i > 0 && i % 1000 == 0)
-			tell_time(i, began);
-		failed += !one(&play, database, dialect, seed, first + i);
+	r->play.tally = (struct tally){ 0 };
+	while (played < count && failed < number_of("FAILURES", 5)) {
+		failed += !run_case(r, first + played++);
+		if (played % 1000 == 0 || played == count)
+			printf("%s: %llu cases played in %lld s, %llu failed\n",
+			       r->generator->name, (unsigned long long)played,
+			       (long long)(time(NULL) - began),
+			       (unsigned long long)failed);
 	}
-	play_fini(&play);
-	if (failed < 5)
-		tell_time(count, began);
-	tell_counts(&play.counts);
-	if (count > 50 && play.counts.done < play.counts.refused) {
-		printf("Treaty refuses most of what is generated\n");
+	play_fini(&r->play);
+	tally_print(&r->play.tally);
+	if (count > 50 && all->done < all->refused + all->conflicts) {
+		printf("Treaty refuses or blocks most of what is generated\n");
 		failed++;
 	}
-	return failed != 0;
+	return failed == 0;
 }
 
 int main(int argc, char **argv)
 {
-	static const struct {
-		const char *name;
-		enum dialect dialect;
-		int server;
-	} databases[] = {
-		{ "postgresql", DIALECT_POSTGRES, SERVERS_POSTGRESQL },
-		{ "mariadb", DIALECT_MYSQL, SERVERS_MARIADB },
-		{ "sqlite", DIALECT_SQLITE, 0 },
-	};
+	static struct run r;
+	const struct generator *only = NULL;
+	bool passed = true;
 
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
-	for (size_t i = 0; argc == 2 && i < ARRAY_LEN(databases); i++) {
-		int rc;
-
-		if (strcmp(argv[1], databases[i].name) != 0)
-			continue;
-		if (servers_start_in(&servers, servers_memory(),
-				     databases[i].server) != 0)
-			return 1;
-		rc = run(databases[i].name, databases[i].dialect);
-		servers_stop(&servers);
-		return rc;
+	for (size_t i = 0; argc >= 2 && i < ARRAY_LEN(databases); i++)
+		if (strcmp(argv[1], databases[i].name) == 0)
+			r.database = &databases[i];
+	for (size_t i = 0; argc == 3 && i < ARRAY_LEN(generators); i++)
+		if (strcmp(argv[2], generators[i].name) == 0)
+			only = &generators[i];
+	r.without = getenv("WITHOUT");
+	if (!r.without)
+		r.without = "";
+	if (!r.database || (argc > 2 && !only) ||
+	    !traits_parse(r.without, &r.source.without)) {
+		(void)fprintf(stderr,
+			      "usage: [WITHOUT=trait,…] random_test "
+			      "postgresql|postgresql18|mariadb|mysql|sqlite "
+			      "[statements|schemas]\n");
+		return 2;
 	}
-	(void)fprintf(stderr, "random_test postgresql|mariadb|sqlite\n");
-	return 2;
+	r.source.server = r.database->server;
+	r.source.seed = live_seed(1);
+	if (servers_start_in(&servers, servers_memory(), r.database->start) !=
+	    0)
+		return 1;
+	(void)signal(SIGALRM, report_hang);
+	for (size_t i = 0; i < ARRAY_LEN(generators); i++) {
+		r.generator = &generators[i];
+		if (!only || only == r.generator)
+			passed &= run_generator(&r);
+	}
+	servers_stop(&servers);
+	return !passed;
 }

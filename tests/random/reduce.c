@@ -9,7 +9,6 @@ static bool still(struct play *p, const struct random_case *c,
 	bool same;
 
 	buf_init(&why, &mem_heap);
-	p->made = false;
 	same = play_case(p, c, &why) == result;
 	buf_fini(&why);
 	return same;
@@ -19,7 +18,7 @@ static bool still(struct play *p, const struct random_case *c,
 static bool drop_steps(struct play *p, struct random_case *c, size_t from,
 		       size_t to, enum play_result result)
 {
-	struct case_step kept[200];
+	struct case_step kept[CASE_STEPS];
 	size_t n = c->n_steps, rest = n - to;
 
 	REQUIRE(n <= ARRAY_LEN(kept));
@@ -84,11 +83,12 @@ static bool reduce_steps(struct play *p, struct random_case *c,
 /* A statement on a table that is not there fails in another way. */
 static bool is_needed(const struct random_case *c, const char *table)
 {
-	char name[8] = " ";
+	char name[3] = "";
 
-	if (strncmp(table, "CREATE TABLE ", 13) != 0)
+	table = strstr(table, "CREATE TABLE t");
+	if (!table)
 		return false;
-	memcpy(name, table + 12, 3);
+	memcpy(name, table + 13, 2);
 	for (size_t i = 0; i < c->rows.n; i++)
 		if (strstr(c->rows.at[i], name))
 			return true;
@@ -98,26 +98,60 @@ static bool is_needed(const struct random_case *c, const char *table)
 	return false;
 }
 
+/* Drops runs of `run` statements at a time. */
 static bool reduce_list(struct play *p, struct random_case *c,
-			struct case_list *l, enum play_result result)
+			struct case_list *l, size_t run,
+			enum play_result result)
 {
+	const char *kept[CASE_STEPS];
 	bool any = false;
 
-	for (size_t i = l->n; i > 0; i--) {
-		const char *dropped = l->at[i - 1];
-		size_t rest = l->n - i;
+	for (size_t end = l->n; end >= run; end -= run) {
+		size_t n = l->n;
 
-		if (is_needed(c, dropped))
+		if (is_needed(c, l->at[end - 1]))
 			continue;
-		memmove(l->at + i - 1, l->at + i, rest * sizeof *l->at);
-		l->n--;
+		memcpy(kept, l->at, n * sizeof *kept);
+		memmove(l->at + end - run, l->at + end,
+			(n - end) * sizeof *kept);
+		l->n -= run;
 		if (still(p, c, result)) {
 			any = true;
 			continue;
 		}
-		memmove(l->at + i, l->at + i - 1, rest * sizeof *l->at);
-		l->at[i - 1] = dropped;
-		l->n++;
+		memcpy(l->at, kept, n * sizeof *kept);
+		l->n = n;
+	}
+	return any;
+}
+
+/* Drops the constraints of CREATE TABLE statements, one at a time. */
+static bool reduce_clauses(struct play *p, struct random_case *c,
+			   struct arena *arena, enum play_result result)
+{
+	bool any = false;
+
+	for (size_t i = 0; i < c->tables.n; i++) {
+		const char *sql = c->tables.at[i],
+			   *clause = strstr(sql, CASE_CLAUSE);
+
+		while (clause) {
+			const char *end = strchr(clause + 2, '\n');
+			size_t head = (size_t)(clause - sql);
+			struct case_list shorter = { 0 };
+
+			end -= end[-1] == ',';
+			case_list_add(&shorter, arena, "%.*s%s", (int)head, sql,
+				      end);
+			c->tables.at[i] = shorter.at[0];
+			if (still(p, c, result)) {
+				any = true;
+				sql = shorter.at[0];
+				end = sql + head;
+			}
+			c->tables.at[i] = sql;
+			clause = strstr(end, CASE_CLAUSE);
+		}
 	}
 	return any;
 }
@@ -141,17 +175,18 @@ static bool reduce_calls(struct play *p, struct random_case *c,
 	return any;
 }
 
-void reduce_case(struct play *p, struct random_case *c, enum play_result result)
+void reduce_case(struct play *p, struct random_case *c, struct arena *arena,
+		 enum play_result result)
 {
-	bool any = true;
+	bool any = still(p, c, result);
 
-	if (!still(p, c, result))
-		return;
 	while (any) {
 		any = reduce_steps(p, c, result);
 		any |= reduce_calls(p, c, result);
-		any |= reduce_list(p, c, &c->rows, result);
-		any |= reduce_list(p, c, &c->tables, result);
+		for (size_t run = 9; run > 0; run /= 3)
+			any |= reduce_list(p, c, &c->rows, run, result);
+		any |= reduce_clauses(p, c, arena, result);
+		any |= reduce_list(p, c, &c->tables, 1, result);
 	}
 }
 
@@ -172,8 +207,10 @@ void put_case(struct buf *out, const struct random_case *c)
 	for (size_t i = 0; i < c->n_steps; i++) {
 		const struct case_step *s = &c->steps[i];
 
-		buf_printf(out, "/* G%u connection %d%s%s */ ", s->global,
-			   s->who, calls[s->call],
+		buf_printf(out, "/* G%u connection %d%s%s%s%s */ ", s->global,
+			   s->who,
+			   s->who == CASE_STRANGER ? " (the stranger)" : "",
+			   c->one_trip ? ", one trip" : "", calls[s->call],
 			   strchr(s->sql, BOUND_FROM) ? ", bound values" : "");
 		put_unbound(out, s->sql);
 		buf_put_text(out, ";\n");

@@ -11,16 +11,22 @@
 
 /* No test here ends a server: nothing must reach the disk. */
 static const char *const calm[] = {
-	[DIALECT_POSTGRES] = "ALTER SYSTEM SET fsync = off;\n"
-			     "ALTER SYSTEM SET full_page_writes = off;\n"
-			     "SELECT pg_reload_conf();\n"
-			     "ALTER ROLE treaty SET synchronous_commit = off;\n"
-			     "ALTER ROLE treaty SET lock_timeout = '2s';\n"
-			     "CREATE DATABASE twin",
-	[DIALECT_MYSQL] = "SET GLOBAL innodb_flush_log_at_trx_commit = 0;\n"
-			  "SET GLOBAL innodb_lock_wait_timeout = 2 /*!80000 , "
-			  "GLOBAL information_schema_stats_expiry = 0 */;\n"
-			  "CREATE DATABASE twin",
+	[DIALECT_POSTGRES] =
+		"ALTER SYSTEM SET fsync = off;\n"
+		"ALTER SYSTEM SET full_page_writes = off;\n"
+		"SELECT pg_reload_conf();\n"
+		"ALTER ROLE treaty SET synchronous_commit = off;\n"
+		"ALTER ROLE treaty SET lock_timeout = '2s';\n"
+		"CREATE ROLE stranger IN ROLE pg_read_all_data, pg_write_all_data;\n"
+		"REVOKE TEMP ON DATABASE postgres FROM PUBLIC;\n"
+		"CREATE DATABASE twin",
+	[DIALECT_MYSQL] =
+		"SET GLOBAL innodb_flush_log_at_trx_commit = 0;\n"
+		"SET GLOBAL innodb_lock_wait_timeout = 2 /*!80000 , "
+		"GLOBAL information_schema_stats_expiry = 0 */;\n"
+		"SET GLOBAL sync_binlog = 0, GLOBAL log_bin_trust_function_creators = 1;\n"
+		"CREATE DATABASE elsewhere;\n"
+		"CREATE DATABASE twin",
 };
 
 static void do_all(struct db *db, const char *sql)
@@ -43,6 +49,7 @@ static void prepare(struct sides *s)
 {
 	static bool done;
 	const char *base = s->dialect == DIALECT_POSTGRES ? servers.postgresql
+			   : servers.mysql[0]             ? servers.mysql
 							  : servers.mariadb;
 	const char *slash = strrchr(base, '/');
 	struct db *db;
@@ -50,6 +57,8 @@ static void prepare(struct sides *s)
 	(void)snprintf(s->dsn, sizeof s->dsn, "%s", base);
 	(void)snprintf(s->twin_dsn, sizeof s->twin_dsn, "%.*s/twin",
 		       (int)(slash - base), base);
+	s->schema = s->dialect == DIALECT_POSTGRES ? "public" : slash + 1;
+	s->twin_schema = s->dialect == DIALECT_POSTGRES ? "public" : "twin";
 	if (done)
 		return;
 	db = sql_open(base);
@@ -66,6 +75,7 @@ static void prepare_files(struct sides *s)
 		       servers.dir, n);
 	(void)snprintf(s->twin_dsn, sizeof s->twin_dsn,
 		       "sqlite:%s/twin%d.db?create=1", servers.dir, n);
+	s->schema = s->twin_schema = "main";
 	n++;
 }
 
@@ -109,7 +119,7 @@ static void close_twin(const struct sides *s, struct side_hand *h)
 		(void)sqlite3_close(h->native);
 }
 
-void sides_open(struct sides *s, enum dialect dialect)
+static void open_worlds(struct sides *s)
 {
 	/* Nobody gives up a lock while another one waits. */
 	static const struct treaty_at_options options = {
@@ -118,33 +128,72 @@ void sides_open(struct sides *s, enum dialect dialect)
 		.retries = 1,
 		.retry_for_ms = 1,
 	};
+	struct at_world *first = &s->worlds[0];
 
+	world_open(first, s->dsn, &options);
+	first->desk.alone = true;
+	for (int i = 1; i < CASE_STRANGER; i++)
+		world_open_second(&s->worlds[i], first, &options);
+	/* The next connection copies this DSN. */
+	if (s->dialect == DIALECT_MYSQL)
+		memcpy(strrchr(first->dsn, '/'), "/elsewhere",
+		       sizeof "/elsewhere");
+	world_open_second(&s->worlds[CASE_STRANGER], first, &options);
+	if (s->dialect == DIALECT_POSTGRES)
+		world_exec(&s->worlds[CASE_STRANGER], "SET ROLE stranger",
+			   TREATY_OK);
+	world_sql(first, "DELETE FROM undo_log");
+	world_sql(&s->worlds[CASE_STRANGER], "DELETE FROM undo_log");
+}
+
+static void close_worlds(struct sides *s)
+{
+	for (int i = CASE_HANDS - 1; i > 0; i--)
+		world_close_second(&s->worlds[i]);
+	world_close(&s->worlds[0]);
+}
+
+void sides_open(struct sides *s, enum dialect dialect)
+{
 	memset(s, 0, sizeof *s);
 	s->dialect = dialect;
 	if (dialect == DIALECT_SQLITE)
 		prepare_files(s);
 	else
 		prepare(s);
-	world_open(&s->worlds[0], s->dsn, &options);
-	s->worlds[0].desk.alone = true;
-	for (int i = 1; i < CASE_HANDS; i++)
-		world_open_second(&s->worlds[i], &s->worlds[0], &options);
+	open_worlds(s);
 	eye_open(&s->eye, dialect, s->dsn);
 	eye_open(&s->twin_eye, dialect, s->twin_dsn);
 	for (int i = 0; i < CASE_HANDS; i++)
 		open_twin(s, &s->twins[i]);
-	(void)eye_run(&s->eye, "DELETE FROM undo_log", NULL);
+}
+
+void sides_reconnect(struct sides *s)
+{
+	close_worlds(s);
+	open_worlds(s);
 }
 
 void sides_close(struct sides *s)
 {
 	for (int i = 0; i < CASE_HANDS; i++)
 		close_twin(s, &s->twins[i]);
-	for (int i = CASE_HANDS - 1; i > 0; i--)
-		world_close_second(&s->worlds[i]);
-	world_close(&s->worlds[0]);
+	close_worlds(s);
 	eye_close(&s->eye);
 	eye_close(&s->twin_eye);
+}
+
+void sides_undo_records(struct sides *s, struct buf *out)
+{
+#define RECORDS(table)                                                         \
+	"SELECT 'undo_log', xid, branch_id FROM " table                        \
+	" WHERE log_status = 0;\n"
+	REQUIRE(eye_run(&s->eye,
+			s->dialect == DIALECT_MYSQL
+				? RECORDS("undo_log")
+					  RECORDS("elsewhere.undo_log")
+				: RECORDS("undo_log"),
+			out));
 }
 
 /* ---- statements ---- */
@@ -239,7 +288,7 @@ void sides_ask(struct sides *s, const struct case_step *step,
 	struct bound b;
 
 	arena_init(&arena, &mem_heap, 0);
-	bound_of(&b, &arena, s->dialect, step->sql);
+	bound_of(&b, &arena, s->dialect, s->schema, step->sql);
 	if (step->call == CALL_NEUTRAL) {
 		ask_neutral(w->at, &b, out);
 	} else {
@@ -260,7 +309,7 @@ void sides_ask_twin(struct sides *s, const struct case_step *step,
 	struct bound b;
 
 	arena_init(&arena, &mem_heap, 0);
-	bound_of(&b, &arena, s->dialect, step->sql);
+	bound_of(&b, &arena, s->dialect, s->twin_schema, step->sql);
 	if (step->call == CALL_NEUTRAL)
 		ask_db(h->db, &arena, &b, out);
 	else

@@ -18,6 +18,7 @@ struct side_hand {
 struct sides {
 	enum dialect dialect;
 	char dsn[300], twin_dsn[300];
+	const char *schema, *twin_schema;
 	struct at_world worlds[CASE_HANDS]; /* Treaty's; one desk */
 	struct side_hand twins[CASE_HANDS];
 	struct eye eye, twin_eye; /* set up and look */
@@ -26,6 +27,10 @@ struct sides {
 /* Connect to the started servers; ends the program if that fails. */
 void sides_open(struct sides *s, enum dialect dialect);
 void sides_close(struct sides *s);
+/* Replaces the wrapped connections and the desk, and deletes all undo records. */
+void sides_reconnect(struct sides *s);
+/* Appends a line for each undo record. */
+void sides_undo_records(struct sides *s, struct buf *out);
 
 /* The same statement on one of the sides. */
 void sides_ask(struct sides *s, const struct case_step *step,

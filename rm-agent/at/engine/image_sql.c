@@ -177,47 +177,127 @@ static void put_placeholder(struct buf *out, enum dialect dialect, size_t n)
 		buf_put_char(out, '?');
 }
 
-/* column = parameter, the parameter as the catalog wants it. */
-static void put_equal(struct buf *out, const struct target *t, size_t column,
-		      struct bytes q, struct bytes param)
+/* Terms in one pair of brackets, and values in one IN list. SQLite limits the depth of an
+ * expression to 1000, and MariaDB turns a list of 1000 values into a subquery. */
+#define GROUP_MAX 100
+
+struct key_rows {
+	const struct target *target;
+	struct bytes qualifier;
+	const struct image *literals; /* NULL: the values are parameters */
+	size_t n;
+};
+
+/* Key column k of a row, spelled as the catalog wants it. */
+static void put_key_value(struct buf *out, const struct key_rows *rows,
+			  size_t row, size_t k)
 {
-	const struct catalog_column *c = &t->cat.columns[column];
-	struct buf name;
+	const struct table *t = rows->target->table;
+	struct buf name, value;
 
 	buf_init(&name, out->mem);
-	put_column(&name, t->table->dialect, q, t->table->columns[column].name);
-	if (buf_error(&name) != OK) {
-		out->error = buf_error(&name);
-	} else {
-		buf_put(out, buf_bytes(&name));
-		buf_put_text(out, " = ");
-		catalog_put_sql(out, c->param, buf_bytes(&name), param);
-	}
+	buf_init(&value, out->mem);
+	put_column(&name, t->dialect, rows->qualifier,
+		   t->columns[t->key[k]].name);
+	if (rows->literals)
+		image_sql_literal(&value, t->dialect,
+				  row_key(t, &rows->literals->rows[row], k));
+	else
+		put_placeholder(&value, t->dialect, 1 + row * t->n_key + k);
+	if (buf_error(&name) != OK || buf_error(&value) != OK)
+		out->error = E_NOMEM;
+	else
+		catalog_put_sql(out, rows->target->cat.columns[t->key[k]].param,
+				buf_bytes(&name), buf_bytes(&value));
+	buf_fini(&value);
 	buf_fini(&name);
+}
+
+bool image_sql_needs_list(const struct table *t, size_t column)
+{
+	return t->dialect == DIALECT_MYSQL &&
+	       t->columns[column].class == VALUE_TEXT;
+}
+
+static void put_comparison(struct buf *out, const struct key_rows *rows,
+			   size_t row, size_t k, bool list)
+{
+	const struct table *t = rows->target->table;
+
+	put_column(out, t->dialect, rows->qualifier,
+		   t->columns[t->key[k]].name);
+	buf_put_text(out, list ? " IN (" : " = ");
+	put_key_value(out, rows, row, k);
+	buf_put_text(out, list ? ", NULL)" : "");
+}
+
+static void put_key_row(struct buf *out, const struct key_rows *rows,
+			size_t row)
+{
+	const struct table *t = rows->target->table;
+
+	for (size_t k = 0; k < t->n_key; k++) {
+		bool list = rows->n > 1 && image_sql_needs_list(t, t->key[k]);
+
+		buf_put_text(out, k ? " AND " : "(");
+		put_comparison(out, rows, row, k, list);
+		/* A pin may be negated, so it must not be NULL for other rows. */
+		if (list && rows->literals) {
+			buf_put_text(out, " AND (");
+			put_comparison(out, rows, row, k, false);
+			buf_put_text(out, ") IS TRUE");
+		}
+	}
+	buf_put_char(out, ')');
+}
+
+/* MySQL compares the values of a list by other rules than those of =, which is known
+ * to be harmless only for these types. */
+static bool key_fits_list(const struct table *t)
+{
+	enum value_type class = t->columns[t->key[0]].class;
+
+	return t->n_key == 1 &&
+	       (t->dialect != DIALECT_MYSQL || class == VALUE_INT ||
+		class == VALUE_TEXT || class == VALUE_BYTES);
+}
+
+/* The condition for n rows from `first` on. */
+static void put_key_rows(struct buf *out, const struct key_rows *rows,
+			 size_t first, size_t n)
+{
+	const struct table *t = rows->target->table;
+	size_t step = 1;
+
+	if (n == 1) {
+		put_key_row(out, rows, first);
+		return;
+	}
+	if (n <= GROUP_MAX && key_fits_list(t)) {
+		put_column(out, t->dialect, rows->qualifier,
+			   t->columns[t->key[0]].name);
+		for (size_t i = 0; i < n; i++) {
+			buf_put_text(out, i ? ", " : " IN (");
+			put_key_value(out, rows, first + i, 0);
+		}
+		buf_put_char(out, ')');
+		return;
+	}
+	while (n > step * GROUP_MAX)
+		step *= GROUP_MAX;
+	for (size_t i = 0; i < n; i += step) {
+		buf_put_text(out, i ? " OR " : "(");
+		put_key_rows(out, rows, first + i, n - i < step ? n - i : step);
+	}
+	buf_put_char(out, ')');
 }
 
 static void key_condition(struct buf *out, const struct target *t, size_t n,
 			  struct bytes q)
 {
-	const struct table *table = t->table;
-	struct buf param;
+	const struct key_rows rows = { .target = t, .qualifier = q, .n = n };
 
-	buf_init(&param, out->mem);
-	for (size_t r = 0; r < n; r++) {
-		buf_put_text(out, r ? " OR (" : "(");
-		for (size_t i = 0; i < table->n_key; i++) {
-			if (i)
-				buf_put_text(out, " AND ");
-			buf_clear(&param);
-			put_placeholder(&param, table->dialect,
-					1 + r * table->n_key + i);
-			put_equal(out, t, table->key[i], q, buf_bytes(&param));
-		}
-		buf_put_char(out, ')');
-	}
-	if (buf_error(&param) != OK)
-		out->error = buf_error(&param);
-	buf_fini(&param);
+	put_key_rows(out, &rows, 0, n);
 }
 
 void image_sql_by_key(struct buf *out, const struct target *t, size_t n)
@@ -310,31 +390,12 @@ void image_sql_literal(struct buf *out, enum dialect dialect, struct value v)
 void image_sql_pin(struct buf *out, const struct image *img,
 		   const struct target *t, struct bytes q)
 {
-	const struct table *table = t->table;
-	struct buf literal;
+	const struct key_rows rows = { t, q, img, img->n_rows };
 
-	if (img->n_rows == 0) {
+	if (rows.n == 0)
 		buf_put_text(out, "1 = 0");
-		return;
-	}
-	buf_init(&literal, out->mem);
-	for (size_t r = 0; r < img->n_rows; r++) {
-		buf_put_text(out, r ? " OR (" : "(");
-		for (size_t i = 0; i < table->n_key; i++) {
-			size_t k = table->key[i];
-
-			if (i)
-				buf_put_text(out, " AND ");
-			buf_clear(&literal);
-			image_sql_literal(&literal, table->dialect,
-					  img->rows[r].values[k]);
-			put_equal(out, t, k, q, buf_bytes(&literal));
-		}
-		buf_put_char(out, ')');
-	}
-	if (buf_error(&literal) != OK)
-		out->error = buf_error(&literal);
-	buf_fini(&literal);
+	else
+		put_key_rows(out, &rows, 0, rows.n);
 }
 
 void image_sql_absent(struct buf *out, const struct target *t, struct bytes q)

@@ -42,6 +42,11 @@ void image_sql_list(struct buf *out, const struct target *t, struct bytes q);
 MUST_CHECK int image_sql_before(struct buf *out, struct sql_binds *binds,
 				const struct image_source *s);
 
+/* Whether the column must be compared by "IN (value, NULL)" where several comparisons
+ * are joined by OR. MariaDB's optimizer takes k = f('aB') OR k = f('Ab') for one value,
+ * whatever the column's collation is, and finds one row. */
+bool image_sql_needs_list(const struct table *t, size_t column);
+
 /* Rows by key: n rows, one parameter for each key value, row by row. */
 void image_sql_by_key(struct buf *out, const struct target *t, size_t n);
 

@@ -75,6 +75,8 @@ static bool table_fits(struct work *w)
 	if (!w->target->checked || c->on_update != CATALOG_OK || c->sets ||
 	    c->temporary || c->row_security || c->n_derived > 0 ||
 	    unproven_may_refuse(w) ||
+	    (c->partitioned && /* pg_partition_tree() */
+	     PQserverVersion(pg_of(at->db)->conn) < 120000) ||
 	    may_change(w, c->table->key, c->table->n_key))
 		return false;
 	for (size_t i = 0; i < c->n_uniques; i++)

@@ -15,6 +15,8 @@
  *  - The agent sees no answer before the COMMIT. So the server checks, and the undo row
  *    fails if the table has changed, the home has moved, the row has appeared meanwhile or
  *    a rollback has come first. Then nothing is committed.
+ *  - It fails unless the statement updated the remembered row and no other, or no row at
+ *    all. The server's own count of updated rows decides, not the text of the condition.
  *  - It fails, too, if a later branch of the transaction has written first: branches are
  *    undone in the order of their numbers, which must be that of their writes.
  *  - Only who began the transaction goes this way. Anybody else might be overtaken by the

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/one_trip_sql.h"
 
+#include "rm-agent/at/engine/image_sql.h"
 #include "undo/quote.h"
 #include "undo/record.h"
 
@@ -133,13 +134,38 @@ static void put_row(struct buf *out, const struct target *t, size_t first_param,
 	buf_fini(&name);
 }
 
-/* A row that was not written needs no record. OFFSET 0 has each part computed once. */
+/* How many rows of the table this session has updated. The server resets the counter only
+ * between transactions, and does not count with track_counts off: then this is NULL. */
+static void put_updated(struct buf *out, const struct target *t)
+{
+	struct buf name;
+
+	buf_init(&name, out->mem);
+	quote_table(&name, DIALECT_POSTGRES, t->table->schema, t->table->name);
+	if (buf_error(&name) != OK)
+		out->error = buf_error(&name);
+	buf_put_text(
+		out,
+		"CASE WHEN pg_catalog.current_setting('track_counts') = 'on' THEN ");
+	buf_put_text(
+		out,
+		t->cat.partitioned
+			? "(SELECT pg_catalog.sum(pg_catalog.pg_stat_get_xact_tuples_updated(relid)) FROM pg_catalog.pg_partition_tree("
+			: "(pg_catalog.pg_stat_get_xact_tuples_updated(");
+	image_sql_literal(out, DIALECT_POSTGRES,
+			  (struct value){ VALUE_TEXT, buf_bytes(&name) });
+	buf_put_text(out, "::pg_catalog.regclass)) END");
+	buf_fini(&name);
+}
+
+/* The insert fails on a NULL body. No record is needed only if no row was written.
+ * OFFSET 0 has each part computed once. */
 static void put_undo(struct buf *out, const struct target *t,
 		     const char *insert)
 {
 	buf_put_text(
 		out,
-		"WITH treaty_record AS (SELECT CASE WHEN same AND b <> '' AND a <> '' ");
+		"WITH treaty_record AS (SELECT CASE WHEN same AND n = 1 AND a <> b AND b <> '' AND a <> '' ");
 	buf_printf(out, "AND pg_catalog.octet_length(b || a) <= %d THEN ",
 		   IMAGES_MAX);
 	buf_printf(
@@ -151,11 +177,15 @@ static void put_undo(struct buf *out, const struct target *t,
 		out,
 		"FROM (SELECT pg_catalog.current_setting('treaty.before') AS b, ");
 	put_row(out, t, TRIP_KEY, "");
-	buf_put_text(out, " AS a, (");
+	buf_put_text(out, " AS a, ");
+	put_updated(out, t);
+	buf_put_text(
+		out,
+		" - pg_catalog.current_setting('treaty.updated')::bigint AS n, (");
 	buf_put(out, t->cat.probe_sql);
 	buf_printf(
 		out,
-		") = $%d AS same OFFSET 0) seen WHERE a <> b OR same IS NOT TRUE OFFSET 0) %s",
+		") = $%d AS same OFFSET 0) seen WHERE (same AND n = 0 AND a = b) IS NOT TRUE OFFSET 0) %s",
 		TRIP_PROBE + 1, insert);
 }
 
@@ -172,7 +202,11 @@ bool one_trip_sql(struct target *t, const char *insert)
 	buf_put_text(&remember,
 		     "SELECT pg_catalog.set_config('treaty.before', ");
 	put_row(&remember, t, 0, " FOR NO KEY UPDATE NOWAIT");
-	buf_put_text(&remember, ", true) IS NULL");
+	buf_put_text(
+		&remember,
+		", true) IS NULL, pg_catalog.set_config('treaty.updated', COALESCE(");
+	put_updated(&remember, t);
+	buf_put_text(&remember, ", 0)::pg_catalog.text, true) IS NULL");
 	buf_init(&undo, &t->arena.as_mem);
 	put_undo(&undo, t, insert);
 	if (buf_error(&remember) != OK || buf_error(&undo) != OK)

@@ -525,6 +525,42 @@ static void test_partitions_and_narrow_rights(void **state)
 	world_sql(&w, "DROP OWNED BY narrow;\nDROP ROLE narrow");
 }
 
+/* N'ab ' is of type character, whose trailing blanks do not count. So the statement does
+ * not update the row that its text names, or not only that row. */
+static void test_a_statement_that_updates_other_rows_fails_its_trip(
+	void **state)
+{
+	static const char *const tables[] = {
+		"(id text PRIMARY KEY, n int);\nINSERT INTO t VALUES ('ab', 1)",
+		"(id text PRIMARY KEY, n int);\n"
+		"INSERT INTO t VALUES ('ab', 1), ('ab ', 2)",
+		"(id varchar PRIMARY KEY, n int);\n"
+		"INSERT INTO t VALUES ('ab', 1), ('ab ', 2)",
+		"(id varchar PRIMARY KEY, n int) PARTITION BY LIST (id);\n"
+		"CREATE TABLE t_ab PARTITION OF t FOR VALUES IN ('ab');\n"
+		"CREATE TABLE t_rest PARTITION OF t DEFAULT;\n"
+		"INSERT INTO t VALUES ('ab', 1), ('ab ', 2)",
+	};
+	char sql[400];
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
+		live_print(sql, sizeof sql, "DROP TABLE t;\nCREATE TABLE t %s",
+			   tables[i]);
+		define(sql);
+		there_and_back("UPDATE t SET n = 7 WHERE id = 'ab'", true);
+		there_and_back("UPDATE t SET n = 7 WHERE id = N'ab '", false);
+	}
+}
+
+static void test_it_needs_the_servers_count_of_rows(void **state)
+{
+	(void)state;
+	run("SET track_counts = off", OK);
+	define("SELECT 1");
+	there_and_back(ADD, false);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -542,6 +578,8 @@ int main(void)
 		T(test_it_waits_for_a_row_without_the_global_lock),
 		T(test_a_row_that_appears_meanwhile_gets_its_image),
 		T(test_partitions_and_narrow_rights),
+		T(test_a_statement_that_updates_other_rows_fails_its_trip),
+		T(test_it_needs_the_servers_count_of_rows),
 		T(test_another_home_keeps_it_out),
 		T(test_damage_and_dirty_rows_stop_the_undo),
 	};

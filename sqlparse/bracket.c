@@ -8,9 +8,13 @@
 void note_name(struct parser *p, const struct token *t)
 {
 	struct bytes name = token_text(p, t);
+	bool qualified = t > p->tokens && t[-1].kind == T_DOT;
 
 	if (t->kind == T_NAME && name.len >= 2)
 		name = (struct bytes){ name.data + 1, name.len - 2 };
+	if (is_kind(p, T_LEFT) && t->kind == T_WORD && !qualified &&
+	    is_deterministic(p, name))
+		return;
 	if (is_kind(p, T_LEFT))
 		p->flags |= function_flags(p->dialect, name);
 	else if (t->kind == T_NAME)
@@ -19,6 +23,26 @@ void note_name(struct parser *p, const struct token *t)
 		p->flags |= SQL_HAS_DEFAULT;
 	else
 		p->flags |= bare_word_flags(p->dialect, name);
+}
+
+bool is_literal_prefix(const struct parser *p, const struct token *t)
+{
+	return p->dialect == SQL_MYSQL && t->kind == T_WORD &&
+	       (is_kind(p, T_STRING) || is_kind(p, T_BYTES)) &&
+	       (t->word == W_DATE || t->word == W_TIME ||
+		t->word == W_TIMESTAMP || token_text(p, t).data[0] == '_');
+}
+
+/* MySQL: the word, which was passed, is a constant or a part of a cast. */
+static bool is_no_name(const struct parser *p, const struct token *t)
+{
+	static const enum word words[] = { W_TRUE, W_FALSE, W_NULL,
+					   W_AS,   W_USING, W_NONE };
+
+	return p->dialect == SQL_MYSQL && t->kind == T_WORD &&
+	       (is_one_of(t->word, words) || is_literal_prefix(p, t) ||
+		(!is_kind(p, T_LEFT) &&
+		 (t[-1].word == W_AS || t[-1].word == W_USING)));
 }
 
 /* CASE ... END; CASE was not passed yet. */
@@ -87,7 +111,7 @@ bool parse_loose(struct parser *p)
 		break;
 	}
 	take_token(p);
-	if (t->kind == T_WORD || t->kind == T_NAME)
+	if ((t->kind == T_WORD || t->kind == T_NAME) && !is_no_name(p, t))
 		note_name(p, t);
 	return true;
 }
@@ -112,7 +136,12 @@ bool parse_group(struct parser *p)
 		p->flags |= SQL_HAS_SUBQUERY;
 		if (!parse_query(p, NULL))
 			return false;
-		if (!is_kind(p, T_RIGHT))
+		/* JSON_ARRAY(SELECT … FORMAT JSON RETURNING type); FORMAT may
+		 * have been taken for an alias. */
+		if (!is_kind(p, T_RIGHT) &&
+		    !(p->dialect == SQL_POSTGRES &&
+		      (is_word(p, W_FORMAT) || is_word(p, W_JSON) ||
+		       is_word(p, W_RETURNING))))
 			return parse_fail(p, "the end of the sub-query");
 	}
 	while (!accept_kind(p, T_RIGHT)) {

@@ -146,10 +146,29 @@ static void set_joined_target(struct parser *p, const struct sql_table *t)
 
 /* ---- UPDATE ---- */
 
+static bool list_joined_tables(struct parser *p, const struct refs *refs)
+{
+	struct sql_statement *st = p->st;
+
+	st->joined_tables =
+		arena_array(p->arena, refs->n, sizeof *st->joined_tables);
+	if (!st->joined_tables)
+		return out_of_memory(p);
+	for (size_t i = 0; i < refs->n; i++)
+		if (refs->tables[i].name.text.len &&
+		    !is_cte(p, &refs->tables[i]))
+			st->joined_tables[st->n_joined_tables++] =
+				refs->tables[i];
+	if (st->n_joined_tables == 0)
+		set_joined_target(p, NULL);
+	return true;
+}
+
 /* MySQL: the table of a joined update, by the qualifiers in SET. */
-static void joined_update_target(struct parser *p, const struct refs *refs)
+static bool joined_update_target(struct parser *p, const struct refs *refs)
 {
 	const struct sql_table *target = NULL, *t;
+	bool unqualified = false;
 
 	for (size_t i = 0; i < p->st->n_assigns; i++) {
 		struct sql_table named = {
@@ -157,21 +176,20 @@ static void joined_update_target(struct parser *p, const struct refs *refs)
 		};
 
 		if (named.name.text.len == 0) {
-			parse_refuse(
-				p,
-				"a column in SET is ambiguous: qualify it with its table's alias");
-			return;
+			unqualified = true;
+			continue;
 		}
 		t = resolve(p, refs, &named);
 		if (target && t != target) {
 			parse_refuse(
 				p,
 				"the statement updates several tables: use one UPDATE per table");
-			return;
+			return true;
 		}
 		set_joined_target(p, t);
 		target = t;
 	}
+	return !unqualified || list_joined_tables(p, refs);
 }
 
 /* Reads are noted while the references are parsed; the target is none. */
@@ -207,10 +225,10 @@ static bool update_mysql(struct parser *p)
 	if (!assign_list(p, &st->assigns, &st->n_assigns))
 		return false;
 	st->set = span_of(p, from, p->pos);
-	if (st->joined)
-		joined_update_target(p, &refs);
-	else
+	if (!st->joined)
 		st->target = refs.tables[0];
+	else if (!joined_update_target(p, &refs))
+		return false;
 	unread_target(p);
 	return check_target(p) && behind_where(p);
 }

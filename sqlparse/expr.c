@@ -103,6 +103,7 @@ static const enum word value_words[] = { W_NULL,
 					 W_CURRENT_ROLE,
 					 W_LOCALTIME,
 					 W_LOCALTIMESTAMP,
+					 W_SESSION_USER,
 					 W_USER,
 					 W_NONE };
 
@@ -131,7 +132,8 @@ static bool chain(struct parser *p)
 		if (!parse_group(p))
 			return false;
 	} else if (!parts) {
-		note_name(p, last);
+		if (!is_literal_prefix(p, first))
+			note_name(p, last);
 	} else {
 		p->flags |= SQL_HAS_COLUMN;
 		/* s.nextval and the like */
@@ -147,11 +149,7 @@ static bool chain(struct parser *p)
 	}
 	if (p->dialect == SQL_POSTGRES && is_kind(p, T_STRING))
 		take_token(p);
-	if (p->dialect == SQL_MYSQL &&
-	    (is_kind(p, T_STRING) || is_kind(p, T_BYTES)) &&
-	    (first->word == W_DATE || first->word == W_TIME ||
-	     first->word == W_TIMESTAMP ||
-	     (first->kind == T_WORD && token_text(p, first).data[0] == '_')))
+	if (is_literal_prefix(p, first))
 		take_token(p);
 	return true;
 }
@@ -186,6 +184,15 @@ static bool word_operand(struct parser *p)
 
 	if (t->word == W_CASE)
 		return case_expr(p);
+	if (p->dialect == SQL_POSTGRES && is_text_at(p, 0, "collation") &&
+	    is_word_at(p, 1, W_FOR)) {
+		p->pos += 2;
+		return parse_group(p);
+	}
+	if (t->word == W_GROUPING && is_word_at(p, 1, W_SETS)) {
+		p->pos += 2;
+		return parse_group(p);
+	}
 	if (t->word == W_INTERVAL && p->dialect == SQL_POSTGRES &&
 	    (token_ahead(p, 1)->kind == T_STRING || call))
 		return interval(p);
@@ -245,6 +252,21 @@ static enum after more_if(bool ok)
 	return ok ? AFTER_MORE : AFTER_FAILED;
 }
 
+/* PostgreSQL, behind IS: JSON [VALUE | SCALAR | ARRAY | OBJECT] [WITH | WITHOUT UNIQUE
+ * [KEYS]] */
+static bool accept_is_json(struct parser *p)
+{
+	if (p->dialect != SQL_POSTGRES || !accept_word(p, W_JSON))
+		return false;
+	if (is_word(p, W_VALUE) || is_word(p, W_ARRAY) ||
+	    is_text_at(p, 0, "scalar") || is_text_at(p, 0, "object"))
+		take_token(p);
+	if (accept_words(p, W_WITH, W_UNIQUE) ||
+	    accept_words(p, W_WITHOUT, W_UNIQUE))
+		accept_word(p, W_KEYS);
+	return true;
+}
+
 static enum after after_is(struct parser *p)
 {
 	static const enum word states[] = { W_NULL,    W_TRUE,     W_FALSE,
@@ -253,6 +275,12 @@ static enum after after_is(struct parser *p)
 
 	take_token(p);
 	accept_word(p, W_NOT);
+	if (accept_is_json(p))
+		return AFTER_MORE;
+	if (p->dialect == SQL_POSTGRES && is_word_at(p, 1, W_NORMALIZED) &&
+	    (is_text_at(p, 0, "nfc") || is_text_at(p, 0, "nfd") ||
+	     is_text_at(p, 0, "nfkc") || is_text_at(p, 0, "nfkd")))
+		take_token(p);
 	if (is_kind(p, T_WORD) && is_one_of(peek_token(p)->word, states)) {
 		take_token(p);
 		return AFTER_MORE;

@@ -219,8 +219,10 @@ static bool one_ref(struct parser *p, struct refs *refs)
 			return false;
 	} else if (is_word(p, W_ROWS) && is_word_at(p, 1, W_FROM)) {
 		p->pos += 2;
-		if (!parse_group(p) || !alias_take(p, &t.alias) ||
-		    !alias_columns(p))
+		if (!parse_group(p))
+			return false;
+		accept_words(p, W_WITH, W_ORDINALITY);
+		if (!alias_take(p, &t.alias) || !alias_columns(p))
 			return false;
 	} else {
 		if (!table_ref(p, false, &t) || !alias_columns(p) || !sample(p))

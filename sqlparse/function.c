@@ -18,6 +18,8 @@ static const struct function volatiles[] = {
 	{ "rand", M },
 	{ "setseed", P },
 	{ "random_normal", P },
+	{ "array_sample", P },
+	{ "array_shuffle", P },
 	{ "gen_random_uuid", P },
 	{ "uuidv4", P },
 	{ "uuidv7", P },
@@ -95,12 +97,14 @@ static const char *const aggregates[] = {
 	"every",
 	"group_concat",
 	"json_agg",
+	"json_agg_strict",
 	"json_arrayagg",
 	"json_group_array",
 	"json_group_object",
 	"json_object_agg",
 	"json_objectagg",
 	"jsonb_agg",
+	"jsonb_agg_strict",
 	"jsonb_object_agg",
 	"max",
 	"min",
@@ -275,6 +279,31 @@ unsigned function_flags(enum sql_dialect dialect, struct bytes name)
 	if (in_list(name, plain, ARRAY_LEN(plain)))
 		return 0;
 	return SQL_HAS_CALL;
+}
+
+bool is_deterministic(const struct parser *p, struct bytes name)
+{
+	static const char *const both[] = {
+		"ascii",         "binary",
+		"conv",          "crc32",
+		"date",          "date_format",
+		"day",           "from_base64",
+		"from_unixtime", "inet6_aton",
+		"inet6_ntoa",    "inet_aton",
+		"inet_ntoa",     "json_unquote",
+		"last_day",      "lcase",
+		"month",         "sha",
+		"str_to_date",   "substring_index",
+		"to_base64",     "to_days",
+		"ucase",         "year",
+	};
+	/* On MariaDB these would be stored functions. */
+	static const char *const mysql[] = { "bin_to_uuid", "uuid_to_bin" };
+
+	return p->dialect == SQL_MYSQL &&
+	       (in_list(name, both, ARRAY_LEN(both)) ||
+		(!p->options->mariadb &&
+		 in_list(name, mysql, ARRAY_LEN(mysql))));
 }
 
 unsigned bare_word_flags(enum sql_dialect dialect, struct bytes name)

@@ -4,12 +4,20 @@
  * Numbers, and where the dialects disagree about what may touch them.
  */
 
-/* How many bytes from `from` on are digits (or hex digits). */
-static size_t run(const struct lexer *l, size_t from, bool hex)
+static bool is_digit_of(uint8_t c, unsigned base)
+{
+	return base == 16 ? is_hex(c) : c >= '0' && c < '0' + base;
+}
+
+/* How many bytes from `from` on are digits. PostgreSQL 16 and SQLite 3.46 allow single
+ * underscores between them. */
+static size_t run(const struct lexer *l, size_t from, unsigned base)
 {
 	size_t n = 0;
 
-	while (hex ? is_hex(look(l, from + n)) : is_digit(look(l, from + n)))
+	while (is_digit_of(look(l, from + n), base) ||
+	       (n > 0 && l->dialect != SQL_MYSQL && look(l, from + n) == '_' &&
+		is_digit_of(look(l, from + n + 1), base)))
 		n++;
 	return n;
 }
@@ -22,7 +30,7 @@ static size_t exponent(const struct lexer *l, size_t from)
 	if ((look(l, from) | 0x20) != 'e')
 		return 0;
 	sign = look(l, from + 1) == '+' || look(l, from + 1) == '-';
-	digits = run(l, from + 1 + sign, false);
+	digits = run(l, from + 1 + sign, 10);
 	return digits ? 1 + sign + digits : 0;
 }
 
@@ -43,17 +51,14 @@ static bool lex_radix(struct lexer *l, uint8_t *kind)
 			     ? c == 'b'
 			     : l->dialect == SQL_POSTGRES &&
 				       (small == 'b' || small == 'o');
-	size_t n = 2;
+	size_t n = 2, digits;
 
 	if (look(l, 0) != '0' || (!hex && !other))
 		return false;
-	if (hex)
-		n += run(l, 2, true);
-	else
-		while (look(l, n) >= '0' &&
-		       look(l, n) <= (small == 'b' ? '1' : '7'))
-			n++;
-	if (n == 2 || name_char(l, n))
+	n += l->dialect == SQL_POSTGRES && look(l, n) == '_';
+	digits = run(l, n, hex ? 16 : small == 'b' ? 2 : 8);
+	n += digits;
+	if (digits == 0 || name_char(l, n))
 		return false;
 	*kind = l->dialect == SQL_MYSQL ? T_BYTES : T_NUMBER;
 	l->at += n;
@@ -76,7 +81,7 @@ static bool digit_name(struct lexer *l, size_t digits)
 
 bool lex_number(struct lexer *l, uint8_t *kind)
 {
-	size_t n = run(l, 0, false);
+	size_t n = run(l, 0, 10);
 
 	*kind = T_NUMBER;
 	if (n == 0 && !(look(l, 0) == '.' && is_digit(look(l, 1))))
@@ -89,7 +94,7 @@ bool lex_number(struct lexer *l, uint8_t *kind)
 	}
 	/* PostgreSQL's a[1..2] does not exist, so a dot is the number's. */
 	if (look(l, n) == '.')
-		n += 1 + run(l, n + 1, false);
+		n += 1 + run(l, n + 1, 10);
 	n += exponent(l, n);
 	if (name_char(l, n) && l->dialect != SQL_MYSQL)
 		l->error = "a number runs into a name";

@@ -110,6 +110,9 @@ bool is_cte(const struct parser *p, const struct sql_table *t);
 
 /* A name was passed; flag what it means, as a call if ( follows. */
 void note_name(struct parser *p, const struct token *t);
+/* MySQL: the token, which was passed, makes a typed literal of the one here: DATE '…',
+ * _binary '…'. */
+bool is_literal_prefix(const struct parser *p, const struct token *t);
 /* CASE ... END and [ ... ], from their first token on. */
 bool case_expr(struct parser *p);
 bool brackets(struct parser *p);
@@ -138,6 +141,9 @@ bool type_name(struct parser *p);
 
 /* Flags for a call of the function, or for the bare word. */
 unsigned function_flags(enum sql_dialect dialect, struct bytes name);
+/* MySQL: a built-in function whose result depends only on its arguments and the session's
+ * settings, beside those for which function_flags() says so. */
+bool is_deterministic(const struct parser *p, struct bytes name);
 unsigned bare_word_flags(enum sql_dialect dialect, struct bytes name);
 
 /* ---- call.c ---- */
@@ -168,11 +174,17 @@ bool table_ref(struct parser *p, bool target, struct sql_table *out);
 bool where_clause(struct parser *p, struct sql_statement *out);
 /* ORDER BY and LIMIT, and what else a dialect has there. */
 bool tail_clauses(struct parser *p, struct sql_statement *out, bool locks);
-bool returning_clause(struct parser *p);
 /* INTO a table, file or variables, if it is there. */
 bool into_clause(struct parser *p);
 /* The rows behind VALUES; `out` may be NULL. */
 bool value_rows(struct parser *p, struct sql_statement *out);
+
+/* An alias behind an item of a select list, if there is one. */
+bool column_alias(struct parser *p);
+
+/* ---- returning.c ---- */
+
+bool returning_clause(struct parser *p);
 
 /* ---- statements ---- */
 

@@ -75,6 +75,47 @@ static bool keep_with(struct parser *p, const struct sql_with *with)
 	return true;
 }
 
+/* a, b, c */
+static bool skip_names(struct parser *p)
+{
+	struct sql_name name;
+
+	do {
+		if (!name_expect(p, "a column name", &name))
+			return false;
+	} while (accept_kind(p, T_COMMA));
+	return true;
+}
+
+/* PostgreSQL: SEARCH DEPTH FIRST BY a SET b, CYCLE a SET b [TO x DEFAULT y] USING c */
+static bool search_and_cycle(struct parser *p)
+{
+	struct sql_name name;
+	struct sql_expr value;
+
+	if (p->dialect != SQL_POSTGRES)
+		return true;
+	if (is_text_at(p, 0, "search") && is_word_at(p, 2, W_FIRST)) {
+		p->pos += 3;
+		if (!expect_word(p, W_BY) || !skip_names(p) ||
+		    !expect_word(p, W_SET) ||
+		    !name_expect(p, "a column name", &name))
+			return false;
+	}
+	if (!is_text_at(p, 0, "cycle"))
+		return true;
+	take_token(p);
+	if (!skip_names(p) || !expect_word(p, W_SET) ||
+	    !name_expect(p, "a column name", &name))
+		return false;
+	if (accept_word(p, W_TO) &&
+	    (!parse_expr(p, &value) || !expect_word(p, W_DEFAULT) ||
+	     !parse_expr(p, &value)))
+		return false;
+	return expect_word(p, W_USING) &&
+	       name_expect(p, "a column name", &name);
+}
+
 static bool one_cte(struct parser *p, bool recursive, bool own)
 {
 	struct sql_with with = { 0 };
@@ -89,7 +130,7 @@ static bool one_cte(struct parser *p, bool recursive, bool own)
 		return false;
 	accept_word(p, W_NOT);
 	accept_word(p, W_MATERIALIZED);
-	if (!cte_body(p, own, &with))
+	if (!cte_body(p, own, &with) || !search_and_cycle(p))
 		return false;
 	with.span = span_of(p, from, p->pos);
 	return (recursive || add_cte(p, with.name)) &&
@@ -148,7 +189,7 @@ static bool modifiers(struct parser *p, bool *one_table)
 	return true;
 }
 
-static bool column_alias(struct parser *p)
+bool column_alias(struct parser *p)
 {
 	struct sql_name alias = { 0 };
 
@@ -231,8 +272,6 @@ static bool grouping(struct parser *p, bool *one_table)
 	if (accept_words(p, W_GROUP, W_BY)) {
 		if (!accept_word(p, W_ALL))
 			accept_word(p, W_DISTINCT);
-		if (is_word(p, W_GROUPING) && is_word_at(p, 1, W_SETS))
-			take_token(p);
 		if (!parse_expr_list(p, &list))
 			return false;
 		accept_words(p, W_WITH, W_ROLLUP);
@@ -329,55 +368,6 @@ bool value_rows(struct parser *p, struct sql_statement *out)
 		if (!one_row(p, &rows[out->n_rows++]))
 			return false;
 	} while (accept_kind(p, T_COMMA));
-	return true;
-}
-
-/* ---- RETURNING ---- */
-
-/* What the item that begins here gives back; it is still to be read. */
-static bool look_at_item(struct parser *p, struct sql_returned *out)
-{
-	size_t from = p->pos;
-	bool ok = true;
-
-	if (is_name(p, 0) && token_ahead(p, 1)->kind == T_DOT) {
-		ok = name_take(p, &out->qualifier);
-		take_token(p);
-	}
-	out->star = is_op(p, "*");
-	if (ok && !out->star && is_name(p, 0) &&
-	    (token_ahead(p, 1)->kind == T_COMMA ||
-	     token_ahead(p, 1)->kind == T_END || is_name(p, 1)))
-		ok = name_take(p, &out->name);
-	p->pos = from;
-	return ok;
-}
-
-/* As item_list(), and what each item is. */
-bool returning_clause(struct parser *p)
-{
-	struct sql_statement *st = p->st;
-	struct sql_expr item;
-	size_t from;
-
-	if (!accept_word(p, W_RETURNING))
-		return true;
-	from = p->pos;
-	do {
-		struct sql_returned *items = list_room(
-			p, st->returned, st->n_returned, sizeof *items);
-
-		if (!items)
-			return false;
-		st->returned = items;
-		if (!look_at_item(p, &items[st->n_returned++]))
-			return false;
-		if (accept_op(p, "*"))
-			continue;
-		if (!parse_expr(p, &item) || !column_alias(p))
-			return false;
-	} while (accept_kind(p, T_COMMA));
-	st->returning = span_of(p, from, p->pos);
 	return true;
 }
 

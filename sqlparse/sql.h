@@ -193,7 +193,8 @@ struct sql_with {
 struct sql_returned {
 	struct sql_name qualifier;
 	struct sql_name name;
-	bool star;
+	bool star;      /* also that of (expression).* */
+	bool of_target; /* unqualified, or of the target's row as written */
 };
 
 /* A function that may be one of the application's own. */
@@ -346,6 +347,11 @@ struct sql_statement {
 	 * included. SELECT: the list behind FROM. */
 	struct sql_expr from;
 	bool joined; /* MySQL UPDATE a JOIN b, DELETE a FROM a JOIN b */
+	/* MySQL's joined UPDATE with an unqualified column in SET: the tables that it
+	 * may belong to, which only the catalog can tell apart. .target is empty
+	 * unless another column is qualified. */
+	struct sql_table *joined_tables;
+	size_t n_joined_tables;
 	struct sql_expr where;
 	struct sql_equal *equals; /* top-level conditions of where */
 	size_t n_equals;
@@ -358,6 +364,7 @@ struct sql_statement {
 	struct sql_span returning; /* the list behind RETURNING */
 	struct sql_returned *returned;
 	size_t n_returned;
+	bool returns_versions; /* PostgreSQL: the list may name OLD or NEW */
 	enum sql_on_conflict
 		on_conflict; /* the statement's own word, e.g. OR */
 

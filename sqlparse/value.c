@@ -16,6 +16,8 @@ static bool number(struct parser *p, const struct token *sign,
 	if (text.len > 1 && text.data[0] == '0' &&
 	    (text.data[1] | 0x20) >= 'a' && (text.data[1] | 0x20) != 'e')
 		return true; /* 0x..: signs and sizes differ too much */
+	if (memchr(text.data, '_', text.len))
+		return true;
 	copy = arena_alloc(p->arena, text.len + 1);
 	if (!copy)
 		return out_of_memory(p);

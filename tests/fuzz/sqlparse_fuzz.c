@@ -113,6 +113,7 @@ static void check_verdict(const struct sql_script *s,
 	/* What only reads may have a write in its WITH. */
 	if (st->verdict == SQL_PROTECT && st->kind != SQL_SELECT_LOCK)
 		REQUIRE(st->target.name.text.len > 0 ||
+			st->n_joined_tables > 0 ||
 			(st->n_withs > 0 && st->verb.len == 0));
 }
 

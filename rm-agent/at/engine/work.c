@@ -3,6 +3,7 @@
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/lookup/joined.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/quote.h"
@@ -113,10 +114,13 @@ static bool is_own_table(const struct work *w, struct bytes name)
 
 int work_target(struct work *w)
 {
-	const struct sql_table *t = &w->st->target;
+	const struct sql_table *t;
 	struct treaty_at *at = w->at;
-	int rc;
+	int rc = joined_resolve(w);
 
+	if (rc != OK)
+		return rc;
+	t = &w->st->target;
 	if (is_own_table(w, t->name.text))
 		return at_fail(at, E_UNSUPPORTED,
 			       "refused: %.*s is Treaty's own table",

@@ -67,6 +67,7 @@ static void check_statement(const struct sql_script *s,
 	/* A SELECT may write in its WITH only. */
 	if (st->verdict == SQL_PROTECT && st->kind != SQL_SELECT_LOCK)
 		assert_true(st->target.name.text.len > 0 ||
+			    st->n_joined_tables > 0 ||
 			    (st->n_withs > 0 && st->verb.len == 0));
 	for (size_t i = 0; i < st->n_withs; i++)
 		check_within(st->withs[i].body, st->withs[i].span);

@@ -1,0 +1,15 @@
+#ifndef RM_AGENT_AT_LOOKUP_JOINED_H
+#define RM_AGENT_AT_LOOKUP_JOINED_H
+
+/*
+ * Finds the table that MySQL's UPDATE over a join writes when a column in SET has no
+ * qualifier. As in the server, the column belongs to the only joined table that has it.
+ */
+
+#include "rm-agent/at/engine/work.h"
+
+/* Replace w->st by a copy with that table as its target, valid until the call ends. Other
+ * statements stay as they are. E_UNSUPPORTED: not exactly one table; or as catalog_load(). */
+MUST_CHECK int joined_resolve(struct work *w);
+
+#endif

@@ -11,28 +11,75 @@ struct seen {
 	size_t row;
 };
 
-/* The row's key is on the map already, or it is put there. */
-static int seen_before(struct map *seen, struct image *img, bool *before)
+/* Whether a row of `img` that is on the map has the key of this row. */
+static bool is_seen(const struct map *seen, const struct image *img,
+		    const struct row *row)
 {
-	const struct row *row = &img->rows[img->n_rows - 1];
-	uint64_t hash = row_key_hash(img->table, row);
-	struct map_node *n = map_find(seen, hash);
-	struct seen *s;
+	struct map_node *n = map_find(seen, row_key_hash(img->table, row));
 
 	for (; n; n = map_find_next(n)) {
-		s = CONTAINER_OF(n, struct seen, node);
-		if (row_same_key(img->table, &img->rows[s->row], row)) {
-			*before = true;
-			return OK;
-		}
+		size_t other = CONTAINER_OF(n, struct seen, node)->row;
+
+		if (row_same_key(img->table, &img->rows[other], row))
+			return true;
 	}
-	s = arena_alloc(img->arena, sizeof *s);
+	return false;
+}
+
+static int see(struct map *seen, const struct image *img, size_t row)
+{
+	struct seen *s = arena_alloc(img->arena, sizeof *s);
+
 	if (!s)
 		return E_NOMEM;
-	s->row = img->n_rows - 1;
-	map_insert(seen, &s->node, hash);
-	*before = false;
+	s->row = row;
+	map_insert(seen, &s->node, row_key_hash(img->table, &img->rows[row]));
 	return OK;
+}
+
+int image_read_move(struct treaty_at *at, struct image *img,
+		    const struct image *which, struct image *to)
+{
+	struct map seen;
+	size_t n = 0;
+	int rc;
+
+	if (img->n_rows == 0 || which->n_rows == 0)
+		return OK;
+	rc = map_init(&seen, at->mem);
+	for (size_t i = 0; rc == OK && i < which->n_rows; i++)
+		rc = see(&seen, which, i);
+	if (to)
+		to->n_more = img->n_more;
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
+		struct row row = img->rows[i];
+
+		if (!is_seen(&seen, which, &row))
+			img->rows[n++] = row;
+		else if (to)
+			rc = image_add(to, row.values, row.lock_text);
+	}
+	map_fini(&seen);
+	img->n_rows = n;
+	return rc == OK ? OK : at_fail(at, rc, "out of memory for an image");
+}
+
+int image_read_merge(struct treaty_at *at, struct image *img,
+		     const struct image *from)
+{
+	struct map seen;
+	int rc = map_init(&seen, at->mem);
+
+	if (from->n_rows > 0)
+		img->n_more = from->n_more;
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++)
+		rc = see(&seen, img, i);
+	for (size_t i = 0; rc == OK && i < from->n_rows; i++)
+		if (!is_seen(&seen, img, &from->rows[i]))
+			rc = image_add(img, from->rows[i].values,
+				       from->rows[i].lock_text);
+	map_fini(&seen);
+	return rc == OK ? OK : at_fail(at, rc, "out of memory for an image");
 }
 
 static int add_row(struct image *img, const struct target *t,
@@ -41,7 +88,6 @@ static int add_row(struct image *img, const struct target *t,
 {
 	const struct table *table = t->table;
 	size_t next = table->n_columns;
-	bool before = false;
 	int rc;
 
 	for (size_t i = 0; i < table->n_key; i++)
@@ -50,11 +96,12 @@ static int add_row(struct image *img, const struct target *t,
 	for (size_t i = 0; i < t->n_more; i++)
 		lock[table->n_key + i] = values[next++].data;
 	rc = image_add(img, values, lock);
-	if (rc == OK && table->n_key > 0)
-		rc = seen_before(seen, img, &before);
-	if (rc == OK && before)
-		img->n_rows--;
-	return rc;
+	if (rc != OK || table->n_key == 0)
+		return rc;
+	if (!is_seen(seen, img, &img->rows[img->n_rows - 1]))
+		return see(seen, img, img->n_rows - 1);
+	img->n_rows--;
+	return OK;
 }
 
 /* The image's columns begin at `from`. */

@@ -20,6 +20,13 @@ MUST_CHECK int image_read_result(struct treaty_at *at, const struct target *t,
 /* The image's are the last columns; their types come from the catalog. */
 MUST_CHECK int image_read_last(struct treaty_at *at, const struct target *t,
 			       const struct db_result *r, struct image *img);
+/* Add the rows of `from` whose keys *img does not have. */
+MUST_CHECK int image_read_merge(struct treaty_at *at, struct image *img,
+				const struct image *from);
+/* Remove from *img the rows whose keys `which` has, and add them to *to unless that is
+ * NULL. */
+MUST_CHECK int image_read_move(struct treaty_at *at, struct image *img,
+			       const struct image *which, struct image *to);
 /* Read rows again by the keys of `of`. */
 MUST_CHECK int image_read_again(struct treaty_at *at, const struct target *t,
 				const struct image *of, struct image *img);

@@ -7,18 +7,16 @@
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/write.h"
+#include "rm-agent/at/lookup/insert_select.h"
+#include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/wrap.h"
-#include "undo/quote.h"
-
-#include <sqlite3.h>
 
 /*
  * INSERT and REPLACE: which rows the statement made, and which rows that were
  * there it changed or deleted.
  *
- * Plain ones make new rows only. Their keys come from the text, or from
- * RETURNING, or (PostgreSQL's native calls, whose result must not change) by
- * way of a temporary table, or (MySQL) from LAST_INSERT_ID().
+ * Plain ones make new rows only. RETURNING reports them where the server and the
+ * call allow it; otherwise they are looked up (lookup/inserted.h).
  *
  * With a conflict clause the rows in the way are found by all unique keys
  * before, and locked. A row that comes in between is found out afterwards by
@@ -36,67 +34,14 @@ bool insert_may_meet_rows(const struct sql_statement *st)
 	       st->on_conflict != SQL_CONFLICT_FAILS;
 }
 
-/* Run an image select that is made of pieces of the statement. */
-static int read_pieces(struct work *w, struct buf *sql,
-		       const struct sql_binds *b, struct image *img)
-{
-	struct db_stmt stmt = { .as = w->target->as,
-				.n_as = w->target->n_select,
-				.n_params = b->n };
-	struct value *params;
-	int rc = buf_error(sql);
-
-	if (rc == OK)
-		rc = image_sql_values(b, w->run->params, w->run->n_params,
-				      w->arena, &params);
-	if (rc != OK)
-		return at_fail(w->at, rc, "no image of the inserted rows: %s",
-			       err_name(rc));
-	stmt.sql = buf_bytes(sql);
-	stmt.params = params;
-	return image_read(w->at, &stmt, w->target, img);
-}
-
-/* SELECT list FROM the table WHERE … */
-static void put_select(struct work *w, struct buf *sql)
-{
-	const struct table *t = w->target->table;
-	struct buf q;
-
-	buf_init(&q, &w->arena->as_mem);
-	quote_table(&q, t->dialect, BYTES(""), t->name);
-	buf_put_text(sql, "SELECT ");
-	image_sql_list(sql, w->target, buf_bytes(&q));
-	buf_put_text(sql, " FROM ");
-	quote_table(sql, t->dialect, t->schema, t->name);
-	buf_put_text(sql, " WHERE ");
-}
-
 /* ---- plain ---- */
 
 static int mismatch(struct work *w)
 {
 	return at_fail(w->at, E_UNSUPPORTED,
-		       "refused: the statement inserted %llu rows, only %zu "
-		       "of them could be found again; it is rolled back",
+		       "refused: the statement inserted %llu rows, but Treaty "
+		       "found %zu by their keys; it is rolled back",
 		       (unsigned long long)w->done.affected, w->after.n_rows);
-}
-
-static int read_by_known_keys(struct work *w, const struct insert *in)
-{
-	struct sql_binds b;
-	struct buf sql;
-	int rc;
-
-	buf_init(&sql, &w->arena->as_mem);
-	sql_binds_init(&b, &w->arena->as_mem, 1);
-	put_select(w, &sql);
-	rc = insert_put_keys(in, &b, &sql);
-	if (w->at->dialect == DIALECT_MYSQL)
-		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	if (rc != OK)
-		return at_fail(w->at, rc, "out of memory");
-	return read_pieces(w, &sql, &b, &w->after);
 }
 
 /* The database makes up every key. */
@@ -115,78 +60,6 @@ static bool own_returning(const struct work *w)
 	return w->st->returning.len != 0 && !w->run->lays_aside;
 }
 
-/* MySQL hands out a run of numbers to an INSERT with a known count of rows. Of
- * one that gives rows back MariaDB's client hears no number and goes on telling
- * an older one, but the session knows it. */
-static int read_by_insert_id(struct work *w, const struct insert *in)
-{
-	const struct table *t = w->target->table;
-	struct db_stmt stmt = { .as = w->target->as,
-				.n_as = w->target->n_select };
-	struct buf first, sql;
-	size_t k = t->key[0];
-
-	buf_init(&first, &w->arena->as_mem);
-	if (w->done.insert_id && !own_returning(w))
-		buf_printf(&first, "%llu",
-			   (unsigned long long)w->done.insert_id);
-	else
-		buf_put_text(&first, "LAST_INSERT_ID()");
-	buf_init(&sql, &w->arena->as_mem);
-	put_select(w, &sql);
-	quote_name(&sql, t->dialect, t->columns[k].name);
-	buf_put_text(&sql, " IN (");
-	for (size_t r = 0; r < in->n_rows; r++)
-		buf_printf(&sql, "%s%s + %zu * @@auto_increment_increment",
-			   r ? ", " : "", buf_text(&first), r);
-	buf_put_text(&sql, ")" MY_ALL_ROWS " FOR UPDATE");
-	if (buf_error(&sql) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	stmt.sql = buf_bytes(&sql);
-	return image_read(w->at, &stmt, w->target, &w->after);
-}
-
-/* SQLite numbers the rows of one INSERT without a gap, and its write lock is
- * ours: nobody else's row can be among them. */
-static int read_by_rowid(struct work *w, const struct insert *in)
-{
-	int64_t last = sqlite3_last_insert_rowid(db_sqlite(w->at->db));
-	uint64_t n = w->run->unfinished ? in->n_rows : w->done.affected;
-	struct db_stmt stmt = { .as = w->target->as,
-				.n_as = w->target->n_select };
-	struct buf sql;
-
-	if (n == 0)
-		return OK;
-	buf_init(&sql, &w->arena->as_mem);
-	put_select(w, &sql);
-	buf_printf(&sql, "_rowid_ BETWEEN %lld AND %lld",
-		   (long long)(last - (int64_t)n + 1), (long long)last);
-	if (buf_error(&sql) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	stmt.sql = buf_bytes(&sql);
-	return image_read(w->at, &stmt, w->target, &w->after);
-}
-
-static bool can_return(const struct work *w)
-{
-	return w->run->can_return && !own_returning(w);
-}
-
-/* By keys that the application's own RETURNING brings along. */
-static int read_by_own_returning(struct work *w)
-{
-	struct image keys;
-	int rc;
-
-	if (w->run->split == AT_SPLIT_TYPED)
-		return returning_run_own(w, &w->after);
-	image_init(&keys, w->arena, w->target->table);
-	rc = returning_run_own(w, &keys);
-	return rc == OK ? image_read_again(w->at, w->target, &keys, &w->after)
-			: rc;
-}
-
 static uint64_t number_of(struct bytes text)
 {
 	uint64_t n = 0;
@@ -199,12 +72,23 @@ static uint64_t number_of(struct bytes text)
 	return n;
 }
 
-static size_t auto_column(const struct table *t)
+/* The first of the query's rows that the server numbered, by LAST_INSERT_ID(); *row stays
+ * as it is if there is none. */
+static int find_first_numbered(struct work *w, size_t column, size_t *row)
 {
-	for (size_t c = 0; c < t->n_columns; c++)
-		if (t->columns[c].auto_increment)
-			return c;
-	return t->n_columns;
+	const struct db_stmt ask = {
+		.sql = BYTES("SELECT LAST_INSERT_ID()" MY_ALL_ROWS)
+	};
+	struct db_result r;
+	int rc = db_exec(w->at->db, &ask, w->arena, &r);
+
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the insert id");
+	for (size_t i = 0; i < w->after.n_rows; i++)
+		if (number_of(w->after.rows[i].values[column].data) ==
+		    number_of(db_value(&r, 0, 0).data))
+			*row = i;
+	return OK;
 }
 
 /*
@@ -212,113 +96,106 @@ static size_t auto_column(const struct table *t)
  * first number that the database made up, else the last one that was given; but
  * none that a query gave to a table with triggers.
  */
-static void note_insert_id(struct work *w, const struct insert *in)
+static int note_insert_id(struct work *w, const struct insert *in)
 {
 	const struct table *t = w->target->table;
-	size_t c = auto_column(t), n = w->after.n_rows, row = n;
+	size_t c = insert_auto_column(t), n = w->after.n_rows, row = n;
 	const struct sql_expr *e;
+	int rc = OK;
 
-	if (t->dialect != DIALECT_MYSQL || n == 0 || c == t->n_columns)
-		return;
+	if (t->dialect != DIALECT_MYSQL || own_returning(w) || n == 0 ||
+	    c == t->n_columns)
+		return OK;
 	for (size_t i = 0; i < in->n_rows && i < n && row == n; i++)
 		if (insert_given(in, i, c, &e) == GIVEN_AUTO)
 			row = i;
 	if (in->n_rows == 0 && in->places[c] == SIZE_MAX)
 		row = 0;
-	else if (in->n_rows == 0 && w->target->cat.triggers)
-		return;
+	else if (in->n_rows == 0)
+		rc = find_first_numbered(w, c, &row);
+	if (row == n && in->n_rows == 0 && w->target->cat.triggers)
+		return rc;
 	if (row == n)
 		row = n - 1;
 	w->run->insert_id = number_of(w->after.rows[row].values[c].data);
+	return rc;
 }
 
-/* Whether the rows can be found by the numbers that the database gives them. */
-static bool is_numbered(const struct work *w, const struct insert *in)
+/* Whether SQLite's rows can be found by the rowids that it gives them. */
+static bool has_new_rowids(const struct work *w, const struct insert *in)
 {
 	const struct table *t = w->target->table;
 	size_t k = t->key[0];
 
-	if (w->at->dialect == DIALECT_MYSQL)
-		return t->n_key == 1 && t->columns[k].auto_increment &&
-		       all_auto(in, k);
-	if (w->at->dialect != DIALECT_SQLITE || w->target->cat.without_rowid)
+	if (w->at->dialect != DIALECT_SQLITE || w->target->cat.without_rowid ||
+	    in->n_rows == 0)
 		return false;
 	/* The rowid is the key, or goes along with another one. */
 	return !(t->columns[k].auto_increment || t->columns[k].rowid) ||
 	       all_auto(in, k);
 }
 
-static int run_numbered(struct work *w, const struct insert *in)
+/* RETURNING is exact by construction, but MariaDB's native calls lose a part of their
+ * result by it (at_run.must_return). */
+static bool prefers_returning(const struct work *w)
 {
-	int rc = work_run(w, BYTES(""), false);
-
-	if (rc != OK)
-		return rc;
-	return w->at->dialect == DIALECT_MYSQL ? read_by_insert_id(w, in)
-					       : read_by_rowid(w, in);
-}
-
-/* Without a key nothing but the database tells what a row came to be. */
-static int insert_keyless(struct work *w)
-{
-	if (own_returning(w) && w->run->split == AT_SPLIT_TYPED)
-		return returning_run_own(w, &w->after);
-	if (own_returning(w))
-		return refuse(
-			w,
-			"the table has no key and the INSERT has a RETURNING clause; add a key, or leave RETURNING out");
-	if (w->at->dialect == DIALECT_POSTGRES)
-		return returning_run_aside(w, &w->after);
-	if (w->run->must_return)
-		return returning_run(w, &w->after);
-	return refuse(
-		w,
-		"the table has no key, and this call cannot identify the inserted rows; add a key, or send the statement with literal values");
+	return returning_is_possible(w) && !w->run->must_return;
 }
 
 static int run_returning(struct work *w, const struct insert *in)
 {
 	int rc = returning_run(w, &w->after);
 
-	if (rc == OK)
-		note_insert_id(w, in);
-	return rc;
+	return rc == OK ? note_insert_id(w, in) : rc;
+}
+
+static int run_determined(struct work *w, const struct insert *in)
+{
+	int rc = work_run(w, BYTES(""), false);
+
+	return rc == OK ? inserted_read(w, in, &w->after) : rc;
 }
 
 static int insert_and_read(struct work *w, const struct insert *in)
 {
+	bool keyless = w->target->cat.keyless;
 	int rc;
 
-	if (can_return(w))
+	if (prefers_returning(w))
 		return run_returning(w, in);
-	if (w->target->cat.keyless)
-		return insert_keyless(w);
-	if (insert_knows_keys(in)) {
+	if (!keyless && insert_is_determined(in))
+		return run_determined(w, in);
+	if (returning_is_possible(w))
+		return run_returning(w, in);
+	if (keyless)
+		return refuse(
+			w,
+			own_returning(w)
+				? "the table has no key and the INSERT has a RETURNING clause; add a key, or leave RETURNING out"
+				: "the table has no key, and this database does not report the inserted rows; add a primary key");
+	if (has_new_rowids(w, in)) {
 		rc = work_run(w, BYTES(""), false);
-		return rc == OK ? read_by_known_keys(w, in) : rc;
+		return rc == OK ? inserted_read_rowids(w, in, &w->after) : rc;
 	}
-	if (own_returning(w) && w->run->split != AT_SPLIT_NO)
-		return read_by_own_returning(w);
-	if (in->n_rows > 0 && is_numbered(w, in))
-		return run_numbered(w, in);
 	if (own_returning(w))
 		return refuse(
 			w,
 			"the database generates the keys and the INSERT has a RETURNING clause; give the keys in VALUES or leave RETURNING out");
-	if (w->at->dialect == DIALECT_POSTGRES)
-		return returning_run_aside(w, &w->after);
-	if (w->run->must_return)
-		return run_returning(w, in);
+	if (w->at->dialect == DIALECT_MYSQL && in->n_rows == 0)
+		return insert_select_run(w, in);
+	rc = target_load_unique(w->target, w->at->db);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading unique keys");
+	if (insert_is_determined(in))
+		return run_determined(w, in);
 	return refuse(
 		w,
-		"this database does not report the keys of the inserted rows; give them in VALUES");
+		"this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters");
 }
 
 static int insert_plain(struct work *w, const struct insert *in)
 {
-	bool next = can_return(w) ||
-		    (!own_returning(w) && !w->target->cat.keyless &&
-		     insert_knows_keys(in));
+	bool next = prefers_returning(w) && !own_returning(w);
 	const struct catalog_table *c = &w->target->cat;
 	/* Its triggers may leave rows out. */
 	int rc =
@@ -345,7 +222,7 @@ static int insert_plain(struct work *w, const struct insert *in)
 /* ---- with a conflict clause ---- */
 
 static int read_conflicts(struct work *w, const struct insert *in, bool lock,
-			  struct image *img, bool *loose)
+			  struct image *img, size_t *loose)
 {
 	const char *why = "";
 	struct sql_binds b;
@@ -353,10 +230,10 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 	int rc = OK;
 
 	buf_init(&sql, &w->arena->as_mem);
-	sql_binds_init(&b, &w->arena->as_mem, 1);
+	inserted_binds_init(w, &b);
 	if (in->st->source == SQL_FROM_SELECT)
-		rc = insert_put_with(in, &b, &sql);
-	put_select(w, &sql);
+		rc = insert_put_with(in, "", &b, &sql);
+	inserted_put_select(w, &sql);
 	if (rc == OK)
 		rc = insert_put_conflicts(in, &b, &sql, loose, &why);
 	if (rc == E_UNSUPPORTED)
@@ -367,7 +244,7 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	if (w->at->dialect == DIALECT_POSTGRES && lock)
 		buf_put_text(&sql, " FOR UPDATE");
-	return read_pieces(w, &sql, &b, img);
+	return inserted_query(w, &sql, &b, img);
 }
 
 static const struct row *find_row(const struct image *img,
@@ -561,12 +438,7 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 	int rc;
 
 	image_init(&returned, w->arena, w->target->table);
-	if (own_returning(w))
-		rc = returning_run_own(w, &returned);
-	else if (can_return(w))
-		rc = returning_run(w, &returned);
-	else
-		rc = returning_run_aside(w, &returned);
+	rc = returning_run(w, &returned);
 	if (rc == OK)
 		rc = returning_check_fresh(w, &returned);
 	if (rc == E_AGAIN && updates_key(w))
@@ -578,14 +450,37 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 	return rc == OK ? after_returned(w, &returned) : rc;
 }
 
+/* MySQL: the `loose` rows that can meet no other are new, and the server numbered them. */
+static int add_numbered(struct work *w, const struct insert *in, size_t loose)
+{
+	size_t found = w->after.n_rows;
+	struct image numbered;
+	int rc = OK;
+
+	image_init(&numbered, w->arena, w->target->table);
+	if (w->done.insert_id || own_returning(w))
+		rc = inserted_read_numbered(w, in, &numbered);
+	if (rc == OK)
+		rc = image_read_merge(w->at, &w->after, &numbered);
+	found = w->after.n_rows - found;
+	if (rc != OK || found == loose ||
+	    (found < loose && action_of(w->st) == SQL_CONFLICT_IGNORE))
+		return rc;
+	return refuse(
+		w,
+		"the server did not number the new rows consecutively; insert rows with given and with generated keys by separate statements");
+}
+
 static int run_conflict_found(struct work *w, const struct insert *in)
 {
-	bool ignored;
+	size_t loose = 0;
 	int rc = work_run(w, BYTES(""), false);
 
 	if (rc == OK)
-		rc = read_conflicts(w, in, false, &w->after, &ignored);
-	return rc == OK ? add_rest(w, &w->after) : rc;
+		rc = read_conflicts(w, in, false, &w->after, &loose);
+	if (rc == OK)
+		rc = add_rest(w, &w->after);
+	return rc == OK && loose > 0 ? add_numbered(w, in, loose) : rc;
 }
 
 static bool in_unique_key(const struct work *w, struct bytes name)
@@ -621,12 +516,12 @@ static bool moves_away(const struct work *w)
 }
 
 static int refuse_what_is_loose(struct work *w, const struct insert *in,
-				bool loose)
+				size_t loose)
 {
 	bool found = in->n_rows > 0 || !reads_itself(w);
 
 	if (w->at->dialect == DIALECT_MYSQL) {
-		if (loose)
+		if (loose > insert_count_numbered(in))
 			return refuse(
 				w,
 				"an inserted row could not be found again: give a value for every column of a unique key");
@@ -718,17 +613,17 @@ static int check_replaced(struct work *w, const struct insert *in)
 		return OK;
 	image_init(&found, w->arena, w->target->table);
 	buf_init(&sql, &w->arena->as_mem);
-	sql_binds_init(&b, &w->arena->as_mem, 1);
+	inserted_binds_init(w, &b);
 	if (in->n_rows == 0)
-		rc = insert_put_with(in, &b, &sql);
-	put_select(w, &sql);
+		rc = insert_put_with(in, "", &b, &sql);
+	inserted_put_select(w, &sql);
 	if (rc == OK)
 		rc = insert_put_made(in, &b, &sql);
 	if (rc != OK)
 		return at_fail(w->at, rc, "out of memory");
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	rc = read_pieces(w, &sql, &b, &found);
+	rc = inserted_query(w, &sql, &b, &found);
 	for (size_t i = 0; rc == OK && i < w->after.n_rows; i++) {
 		const struct row *now = &w->after.rows[i];
 		const struct row *was = find_row(&w->before, now);
@@ -744,7 +639,7 @@ static int check_replaced(struct work *w, const struct insert *in)
 
 static int insert_conflict(struct work *w, const struct insert *in)
 {
-	bool loose = false;
+	size_t loose = 0;
 	struct tally n;
 	int rc = refuse_upserts(w);
 

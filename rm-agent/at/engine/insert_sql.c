@@ -4,13 +4,14 @@
 
 /* ---- columns and places ---- */
 
-static bool in_implicit_list(const struct table *t, size_t c)
+/* Whether an INSERT without a column list has a value for the column. */
+static bool in_implicit_list(const struct target *t, size_t c)
 {
-	const struct column *col = &t->columns[c];
+	const struct column *col = &t->table->columns[c];
 
-	if (col->rowid)
+	if (col->rowid || t->cat.columns[c].invisible)
 		return false;
-	return !(col->generated && t->dialect == DIALECT_SQLITE);
+	return !(col->generated && t->table->dialect == DIALECT_SQLITE);
 }
 
 static size_t find_column(const struct insert *in, struct bytes name)
@@ -65,7 +66,7 @@ static int place_all(struct insert *in, struct bytes *what)
 		return rc;
 	}
 	for (size_t c = 0; c < t->n_columns; c++)
-		if (in_implicit_list(t, c))
+		if (in_implicit_list(in->target, c))
 			in->places[c] = next++;
 	return OK;
 }
@@ -150,6 +151,32 @@ static bool looks_zero(const struct insert *in, const struct sql_expr *e)
 	return true;
 }
 
+static bool is_constant_default(struct bytes sql)
+{
+	size_t n = strlen(CONSTANT_DEFAULT);
+
+	return sql.len > n && memcmp(sql.data, CONSTANT_DEFAULT, n) == 0;
+}
+
+/* PostgreSQL: a new random UUID conflicts with no row, like a sequence's next value. If it
+ * does, RETURNING shows that. */
+static bool is_random_uuid(const struct insert *in, struct bytes sql)
+{
+	static const char *const calls[] = { "gen_random_uuid()", "uuidv4()",
+					     "uuidv7()", "uuid_generate_v4()" };
+	const uint8_t *dot = memchr(sql.data, '.', sql.len);
+
+	if (dot) { /* behind the schema */
+		sql.len -= (size_t)(dot + 1 - sql.data);
+		sql.data = dot + 1;
+	}
+	for (size_t i = 0; i < ARRAY_LEN(calls); i++)
+		if (sql_same_name(SQL_MYSQL /* in any case */, sql,
+				  bytes_of(calls[i])))
+			return in->script->dialect == SQL_POSTGRES;
+	return false;
+}
+
 static enum insert_given absent(const struct insert *in, size_t column)
 {
 	const struct target *t = in->target;
@@ -162,9 +189,10 @@ static enum insert_given absent(const struct insert *in, size_t column)
 	d = t->defaults[column];
 	if (!d.data || (d.len == 4 && memcmp(d.data, "NULL", 4) == 0))
 		return GIVEN_NULL;
-	if (d.len > strlen(CONSTANT_DEFAULT) &&
-	    memcmp(d.data, CONSTANT_DEFAULT, strlen(CONSTANT_DEFAULT)) == 0)
+	if (is_constant_default(d))
 		return GIVEN_DEFAULT;
+	if (is_random_uuid(in, d))
+		return GIVEN_AUTO;
 	return memchr(d.data, '(', d.len) ? GIVEN_UNKNOWN : GIVEN_DEFAULT;
 }
 
@@ -181,7 +209,9 @@ enum insert_given insert_given(const struct insert *in, size_t row,
 		return is_auto(c) && dialect != DIALECT_POSTGRES ? GIVEN_AUTO
 								 : GIVEN_NULL;
 	if (e->flags != 0)
-		return GIVEN_UNKNOWN;
+		return is_random_uuid(in, sql_text(in->script, e->span))
+			       ? GIVEN_AUTO
+			       : GIVEN_UNKNOWN;
 	if (dialect == DIALECT_MYSQL && is_auto(c) && !in->zero_is_value &&
 	    looks_zero(in, e))
 		return e->simple == SQL_EXPR ? GIVEN_UNKNOWN : GIVEN_AUTO;
@@ -270,41 +300,6 @@ static void put_collation(struct buf *out, const struct unique *u, size_t i)
 	quote_name(out, DIALECT_SQLITE, u->collations[i]);
 }
 
-bool insert_knows_keys(const struct insert *in)
-{
-	const struct table *t = in->target->table;
-	const struct sql_expr *e;
-
-	for (size_t r = 0; r < in->n_rows; r++)
-		for (size_t k = 0; k < t->n_key; k++)
-			if (insert_given(in, r, t->key[k], &e) != GIVEN_VALUE)
-				return false;
-	return in->n_rows > 0;
-}
-
-int insert_put_keys(const struct insert *in, struct sql_binds *b,
-		    struct buf *out)
-{
-	const struct table *t = in->target->table;
-	int rc = OK;
-
-	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
-		buf_put_text(out, r ? " OR (" : "(");
-		for (size_t k = 0; rc == OK && k < t->n_key; k++) {
-			const struct sql_expr *e = NULL;
-
-			(void)insert_given(in, r, t->key[k], &e);
-			if (k)
-				buf_put_text(out, " AND ");
-			put_name(in, out, t->key[k]);
-			buf_put_text(out, " = ");
-			rc = put_value(in, out, b, t->key[k], e);
-		}
-		buf_put_char(out, ')');
-	}
-	return rc;
-}
-
 static bool has_generated(const struct insert *in, const struct unique *u)
 {
 	for (size_t i = 0; i < u->n; i++)
@@ -385,20 +380,119 @@ static int put_match(const struct insert *in, size_t row,
 	for (size_t i = 0; rc == OK && i < u->n; i++) {
 		const struct sql_expr *e = NULL;
 		size_t c = u->columns[i];
+		bool given = insert_given(in, row, c, &e) == GIVEN_VALUE;
+		bool list = given && e->simple == SQL_EXPR &&
+			    image_sql_needs_list(in->target->table, c);
 
 		if (i)
 			buf_put_text(out, " AND ");
 		put_name(in, out, c);
-		buf_put_text(out, " = ");
-		if (insert_given(in, row, c, &e) == GIVEN_VALUE)
+		buf_put_text(out, list ? " IN (" : " = ");
+		if (given)
 			rc = put_value(in, out, b, c, e);
 		else
 			buf_put(out, in->target->defaults[c]);
+		buf_put_text(out, list ? ", NULL)" : "");
 		put_collation(out, u, i);
 	}
 	buf_put_char(out, ')');
 	return rc;
 }
+
+/* ---- the rows of a plain INSERT ---- */
+
+size_t insert_auto_column(const struct table *t)
+{
+	size_t c = 0;
+
+	while (c < t->n_columns && !t->columns[c].auto_increment)
+		c++;
+	return c;
+}
+
+static bool is_numbered(const struct insert *in, size_t row)
+{
+	const struct table *t = in->target->table;
+	size_t c = insert_auto_column(t);
+	const struct sql_expr *e;
+
+	return t->dialect == DIALECT_MYSQL && c < t->n_columns &&
+	       insert_given(in, row, c, &e) == GIVEN_AUTO;
+}
+
+size_t insert_count_numbered(const struct insert *in)
+{
+	size_t n = 0;
+
+	for (size_t r = 0; r < in->n_rows; r++)
+		n += is_numbered(in, r);
+	return n;
+}
+
+/* Whether the text determines the row's value of this unique key. */
+static bool is_determined(const struct insert *in, size_t row,
+			  const struct unique *u)
+{
+	for (size_t i = 0; i < u->n; i++) {
+		size_t c = u->columns[i];
+		const struct column *column = &in->target->table->columns[c];
+		const struct sql_expr *e;
+		enum insert_given given = insert_given(in, row, c, &e);
+
+		if (column->generated || column->overwritten)
+			return false;
+		if (given != GIVEN_VALUE &&
+		    !(given == GIVEN_DEFAULT &&
+		      is_constant_default(in->target->defaults[c])))
+			return false;
+	}
+	return u->n > 0;
+}
+
+/* The unique key that finds the row, the table's key if possible. */
+static bool find_determined(const struct insert *in, size_t row,
+			    struct unique *out)
+{
+	const struct target *t = in->target;
+
+	*out = (struct unique){ .columns = t->table->key,
+				.n = t->table->n_key };
+	for (size_t i = 0; !is_determined(in, row, out); i++) {
+		if (!t->loaded_unique || i == t->n_uniques)
+			return false;
+		*out = t->uniques[i];
+	}
+	return true;
+}
+
+bool insert_is_determined(const struct insert *in)
+{
+	struct unique u;
+
+	for (size_t r = 0; r < in->n_rows; r++)
+		if (!is_numbered(in, r) && !find_determined(in, r, &u))
+			return false;
+	return in->n_rows > 0;
+}
+
+int insert_put_keys(const struct insert *in, struct sql_binds *b,
+		    struct buf *out, size_t *n)
+{
+	int rc = OK;
+
+	*n = 0;
+	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
+		struct unique u;
+
+		if (!find_determined(in, r, &u))
+			continue;
+		buf_put_text(out, (*n)++ ? " OR " : "");
+		rc = put_match(in, r, &u, b, out);
+	}
+	return rc;
+}
+
+/* ---- the rows that a conflict clause meets ---- */
 
 /* The database refuses it: the key has no NULL. */
 static bool is_impossible(const struct insert *in, size_t row)
@@ -446,8 +540,8 @@ static size_t query_width(const struct insert *in)
 	return n;
 }
 
-int insert_put_with(const struct insert *in, struct sql_binds *b,
-		    struct buf *out)
+int insert_put_with(const struct insert *in, const char *lock,
+		    struct sql_binds *b, struct buf *out)
 {
 	int rc = OK;
 
@@ -463,8 +557,16 @@ int insert_put_with(const struct insert *in, struct sql_binds *b,
 	buf_put_text(out, ") AS (");
 	if (rc == OK)
 		rc = sql_copy(in->script, in->st, in->st->query.span, b, out);
-	buf_put_text(out, ") ");
+	buf_printf(out, "%s) ", lock);
 	return rc;
+}
+
+void insert_put_selected(const struct insert *in, size_t column,
+			 struct buf *out)
+{
+	begin_cast(in, out, column);
+	buf_printf(out, "treaty_s.c%zu", in->places[column]);
+	end_cast(in, out, column);
 }
 
 /* One unique key: EXISTS, unless a column is always NULL or made up. */
@@ -495,13 +597,10 @@ static int put_exists(const struct insert *in, const struct unique *u,
 		buf_put_text(out, i ? " AND " : "");
 		put_name(in, out, c);
 		buf_put_text(out, " = ");
-		if (g == GIVEN_VALUE) {
-			begin_cast(in, out, c);
-			buf_printf(out, "treaty_s.c%zu", in->places[c]);
-			end_cast(in, out, c);
-		} else {
+		if (g == GIVEN_VALUE)
+			insert_put_selected(in, c, out);
+		else
 			buf_put(out, in->target->defaults[c]);
-		}
 		put_collation(out, u, i);
 	}
 	buf_put_char(out, ')');
@@ -554,12 +653,12 @@ int insert_put_made(const struct insert *in, struct sql_binds *b,
 }
 
 int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
-			 struct buf *out, bool *loose, const char **why)
+			 struct buf *out, size_t *loose, const char **why)
 {
 	bool any = false;
 	int rc = OK;
 
-	*loose = false;
+	*loose = 0;
 	if (in->target->odd_unique) {
 		*why = "the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined";
 		return E_UNSUPPORTED;
@@ -573,7 +672,7 @@ int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
 	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
 		rc = put_row(in, r, b, out, &any, why);
 		if (rc == E_NOTFOUND) {
-			*loose = true;
+			++*loose;
 			rc = OK;
 		}
 	}

@@ -46,29 +46,39 @@ enum insert_given {
 enum insert_given insert_given(const struct insert *in, size_t row,
 			       size_t column, const struct sql_expr **expr);
 
-/* All key columns of all rows are known. */
-bool insert_knows_keys(const struct insert *in);
-/* Append the condition that finds the rows by key. As sql_copy(). */
+/* The place of the AUTO_INCREMENT column, or n_columns. */
+size_t insert_auto_column(const struct table *t);
+/* MySQL: how many rows of values get an AUTO_INCREMENT number from the server. */
+size_t insert_count_numbered(const struct insert *in);
+
+/* Whether each row of values is numbered or has known values for a whole unique key.
+ * Before target_load_unique() only the table's key counts. */
+bool insert_is_determined(const struct insert *in);
+/* Append the condition that finds the *n rows with known values for a unique key; nothing
+ * if there are none. As sql_copy(). */
 MUST_CHECK int insert_put_keys(const struct insert *in, struct sql_binds *b,
-			       struct buf *out);
+			       struct buf *out, size_t *n);
 
 /*
  * Append the condition that finds every row that may be in the way of this
  * INSERT by any unique key.
- * E_UNSUPPORTED: cannot be said; *why is a sentence. *loose: some row of the
- * INSERT has no key by which it could be found afterwards.
+ * E_UNSUPPORTED: cannot be said; *why is a sentence. *loose: how many rows of the
+ * INSERT this condition will not find afterwards; for a query, 1 stands for all.
  */
 MUST_CHECK int insert_put_conflicts(const struct insert *in,
 				    struct sql_binds *b, struct buf *out,
-				    bool *loose, const char **why);
+				    size_t *loose, const char **why);
 
 /* Append the condition that finds the rows that it has made, if each of their unique keys
  * is as it was given. As insert_put_conflicts(), which went well before. */
 MUST_CHECK int insert_put_made(const struct insert *in, struct sql_binds *b,
 			       struct buf *out);
 
-/* Append "WITH … treaty_s (c1, c2, …) AS (query) ", for INSERT … SELECT. */
-MUST_CHECK int insert_put_with(const struct insert *in, struct sql_binds *b,
-			       struct buf *out);
+/* Append "WITH … treaty_s (c0, c1, …) AS (query lock) ", for INSERT … SELECT. */
+MUST_CHECK int insert_put_with(const struct insert *in, const char *lock,
+			       struct sql_binds *b, struct buf *out);
+/* Append the value that treaty_s has for the column, as the column will store it. */
+void insert_put_selected(const struct insert *in, size_t column,
+			 struct buf *out);
 
 #endif

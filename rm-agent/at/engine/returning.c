@@ -80,11 +80,6 @@ static struct bytes own_text(const struct work *w)
 	return sql_text(w->script, w->st->span);
 }
 
-int returning_run(struct work *w, struct image *img)
-{
-	return returning_run_text(w, own_text(w), img);
-}
-
 static bool was_there(const struct work *w, const struct row *row)
 {
 	for (size_t i = 0; i < w->before.n_rows; i++)
@@ -126,7 +121,7 @@ static void put_star_owner(struct work *w, struct buf *out, uint8_t first)
 	buf_put_char(out, '.');
 }
 
-/* The statement with `list` in front of its own RETURNING list. */
+/* The statement with `list` in front of its own RETURNING list, if it has one. */
 static int run_with(struct work *w, struct bytes list, size_t columns)
 {
 	struct sql_span own = w->st->span, returning = w->st->returning;
@@ -135,12 +130,20 @@ static int run_with(struct work *w, struct bytes list, size_t columns)
 	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
-	buf_put(&sql, (struct bytes){ text + own.at, returning.at - own.at });
-	buf_put(&sql, list);
-	buf_put_text(&sql, ", ");
-	put_star_owner(w, &sql, text[returning.at]);
-	buf_put(&sql, (struct bytes){ text + returning.at,
-				      own.at + own.len - returning.at });
+	if (returning.len == 0) {
+		buf_put(&sql, own_text(w));
+		buf_put_text(&sql, "\nRETURNING ");
+		buf_put(&sql, list);
+	} else {
+		buf_put(&sql,
+			(struct bytes){ text + own.at, returning.at - own.at });
+		buf_put(&sql, list);
+		buf_put_text(&sql, ", ");
+		put_star_owner(w, &sql, text[returning.at]);
+		buf_put(&sql,
+			(struct bytes){ text + returning.at,
+					own.at + own.len - returning.at });
+	}
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	w->run->as = w->target->as;
@@ -151,82 +154,16 @@ static int run_with(struct work *w, struct bytes list, size_t columns)
 	return rc;
 }
 
-static void put_key_texts(struct work *w, struct buf *out)
+static int run_own_typed(struct work *w, struct image *img)
 {
-	const struct table *t = w->target->table;
-	const struct image_source source = { .script = w->script,
-					     .st = w->st,
-					     .target = w->target };
-	struct bytes q = image_sql_qualifier(&source);
-
-	for (size_t k = 0; k < t->n_key; k++) {
-		buf_put_text(out, "CAST(");
-		buf_put(out, q);
-		buf_put_char(out, '.');
-		quote_name(out, t->dialect, t->columns[t->key[k]].name);
-		buf_put_text(out, " AS text), ");
-	}
-	if (!asks_fresh(w)) {
-		buf_put_text(out, "CAST('t' AS text)");
-		return;
-	}
-	buf_put_text(out, "CAST((");
-	buf_put(out, q);
-	buf_put_text(out, ".xmax = 0) AS text)");
-}
-
-/* A key as text is spelled as the session likes; where that is not the only
- * way it cannot be compared. */
-static bool key_texts_are_plain(const struct table *t)
-{
-	for (size_t k = 0; k < t->n_key; k++) {
-		enum value_type class = t->columns[t->key[k]].class;
-
-		if (class == VALUE_FLOAT || class == VALUE_BYTES ||
-		    class == VALUE_DATE || class == VALUE_TIME ||
-		    class == VALUE_TIMESTAMP || class == VALUE_TIMESTAMPTZ ||
-		    class == VALUE_BOOL)
-			return false;
-	}
-	return true;
-}
-
-static int add_key_rows(struct work *w, struct image *img)
-{
-	const struct table *t = w->target->table;
-	const struct db_result *r = &w->done.rows;
-	struct value *v = arena_array(w->arena, t->n_columns, sizeof *v);
-	int rc = v ? OK : E_NOMEM;
-
-	for (size_t i = 0; rc == OK && i < r->n_rows; i++) {
-		for (size_t k = 0; k < t->n_key; k++)
-			v[t->key[k]] =
-				(struct value){ t->columns[t->key[k]].class,
-						db_value(r, i, k).data };
-		rc = image_add(img, v, NULL);
-	}
-	return rc == OK ? keep_fresh(w, r, t->n_key)
-			: at_fail(w->at, rc, "no keys of the returned rows");
-}
-
-int returning_run_own(struct work *w, struct image *img)
-{
-	const struct table *t = w->target->table;
 	bool fresh = asks_fresh(w);
 	struct buf list;
 	int rc;
 
 	buf_init(&list, &w->arena->as_mem);
-	if (w->run->split == AT_SPLIT_TEXT) {
-		if (!key_texts_are_plain(t))
-			return at_fail(
-				w->at, E_UNSUPPORTED,
-				"refused: the INSERT has a RETURNING clause, and the database generates keys of a type whose text form can vary");
-		put_key_texts(w, &list);
-		rc = run_with(w, buf_bytes(&list), t->n_key + 1);
-		return rc == OK ? add_key_rows(w, img) : rc;
-	}
 	put_list(w, &list);
+	if (buf_error(&list) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
 	rc = run_with(w, buf_bytes(&list), w->target->n_select + fresh);
 	if (rc == OK && fresh)
 		rc = keep_fresh(w, &w->done.rows, w->target->n_select);
@@ -235,95 +172,65 @@ int returning_run_own(struct work *w, struct image *img)
 		       : rc;
 }
 
-/* ---- PostgreSQL: aside ---- */
+/* ---- PostgreSQL: keys as JSON ---- */
 
-#define ASIDE "pg_temp.treaty_keys"
+/*
+ * Each written row is named by a JSON array: whether it is new, then its key, or its ctid
+ * if the table has no key. The same session reads the texts back, so its settings do not
+ * change their meaning.
+ */
 
-int returning_make_aside(struct treaty_at *at, struct arena *arena)
+static size_t count_key_texts(const struct table *t)
 {
-	struct db_stmt ask = { .sql = BYTES("SELECT to_regclass('" ASIDE
-					    "') IS NOT NULL"),
-			       .keep = true };
-	struct db_result r;
-	int rc = db_exec(at->db, &ask, arena, &r);
-
-	if (rc == OK && r.n_rows == 1 && db_value(&r, 0, 0).data.len == 1 &&
-	    db_value(&r, 0, 0).data.data[0] == 't')
-		return OK;
-	if (rc == OK)
-		rc = db_command(at->db,
-				"CREATE TEMP TABLE treaty_keys (n bigint, "
-				"fresh boolean, k text[]) "
-				"ON COMMIT DELETE ROWS");
-	return rc == OK ? OK : at_fail_db(at, rc, "making a temporary table");
+	return t->n_key ? t->n_key : 1;
 }
 
-static void put_key_array(struct work *w, struct buf *out)
+/* JSON spells times in ISO 8601; a cast may use an ambiguous zone abbreviation. */
+static const char *key_cast(const struct table *t, size_t k)
 {
-	const struct table *t = w->target->table;
-	const struct image_source source = { .script = w->script,
-					     .st = w->st,
-					     .target = w->target };
-	struct bytes q = image_sql_qualifier(&source);
+	enum value_type class =
+		t->n_key ? t->columns[t->key[k]].class : VALUE_OTHER;
 
-	if (asks_fresh(w)) {
-		buf_put(out, q);
-		buf_put_text(out, ".xmax = 0");
-	} else {
-		buf_put_text(out, "TRUE");
-	}
-	buf_put_text(out, " AS fresh, ARRAY[");
-	for (size_t k = 0; k < t->n_key; k++) {
-		buf_put_text(out, k ? ", CAST(" : "CAST(");
-		buf_put(out, q);
-		buf_put_char(out, '.');
+	return class == VALUE_TIMESTAMPTZ ? "" : "::pg_catalog.text";
+}
+
+static void put_key_name(struct buf *out, const struct table *t, size_t k)
+{
+	if (t->n_key)
 		quote_name(out, t->dialect, t->columns[t->key[k]].name);
-		buf_put_text(out, " AS text)");
-	}
-	/* Where the row stands is good for this transaction. */
-	if (t->n_key == 0) {
-		buf_put_text(out, "CAST(");
-		buf_put(out, q);
-		buf_put_text(out, ".ctid AS text)");
-	}
-	buf_put_text(out, "] AS k");
+	else
+		buf_put_text(out, "ctid");
 }
 
-/* The rows by the keys laid aside; .fresh as the last column. */
-static void put_aside_select(struct work *w, struct buf *out, uint64_t n)
+/* Read the rows that `keys` names: SQL for a JSON array of such arrays. */
+static int read_by_json(struct work *w, struct bytes keys,
+			const struct value *param, struct image *img)
 {
 	const struct table *t = w->target->table;
-
-	buf_put_text(out, "SELECT ");
-	image_sql_list(out, w->target, BYTES("treaty_t"));
-	buf_put_text(out, ", treaty_k.fresh FROM ");
-	quote_table(out, t->dialect, t->schema, t->name);
-	buf_put_text(out, " AS treaty_t JOIN " ASIDE " AS treaty_k ON ");
-	buf_printf(out, "treaty_k.n = %llu", (unsigned long long)n);
-	for (size_t k = 0; k < t->n_key; k++) {
-		const struct column *c = &t->columns[t->key[k]];
-
-		buf_put_text(out, " AND treaty_t.");
-		quote_name(out, t->dialect, c->name);
-		buf_printf(out, " = CAST(treaty_k.k[%zu] AS ", k + 1);
-		buf_put(out, c->type);
-		buf_put_char(out, ')');
-	}
-	if (t->n_key == 0)
-		buf_put_text(out,
-			     " AND treaty_t.ctid = CAST(treaty_k.k[1] AS tid)");
-}
-
-static int read_aside(struct work *w, uint64_t n, struct image *img)
-{
-	struct db_stmt stmt = { .as = w->target->as,
+	struct db_stmt stmt = { .params = param,
+				.n_params = 1,
+				.as = w->target->as,
 				.n_as = w->target->n_select };
 	struct db_result r;
 	struct buf sql;
 	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
-	put_aside_select(w, &sql, n);
+	buf_put_text(&sql, "SELECT ");
+	image_sql_list(&sql, w->target, BYTES("treaty_t"));
+	buf_put_text(&sql, ", treaty_k.k ->> 0 FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_put_text(&sql, " AS treaty_t, pg_catalog.json_array_elements(");
+	buf_put(&sql, keys);
+	buf_put_text(&sql, "::pg_catalog.json) AS treaty_k (k)");
+	for (size_t k = 0; k < count_key_texts(t); k++) {
+		buf_put_text(&sql, k ? " AND treaty_t." : " WHERE treaty_t.");
+		put_key_name(&sql, t, k);
+		buf_printf(&sql, " = CAST(treaty_k.k ->> %zu AS ", k + 1);
+		buf_put(&sql, t->n_key ? t->columns[t->key[k]].type
+				       : BYTES("pg_catalog.tid"));
+		buf_put_char(&sql, ')');
+	}
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	stmt.sql = buf_bytes(&sql);
@@ -334,36 +241,75 @@ static int read_aside(struct work *w, uint64_t n, struct image *img)
 	return rc == OK ? image_read_result(w->at, w->target, &r, img) : rc;
 }
 
+/* The shape hands over one text column in the session's encoding. */
+static int run_for_keys(struct work *w, struct image *img)
+{
+	const struct table *t = w->target->table;
+	const struct image_source source = { .script = w->script,
+					     .st = w->st,
+					     .target = w->target };
+	const struct db_result *r = &w->done.rows;
+	struct bytes q = image_sql_qualifier(&source);
+	struct value keys = { .type = VALUE_TEXT };
+	struct buf list, json;
+	int rc;
+
+	buf_init(&list, &w->arena->as_mem);
+	buf_put_text(&list, "pg_catalog.json_build_array(");
+	buf_put(&list, asks_fresh(w) ? q : BYTES("TRUE"));
+	buf_put_text(&list, asks_fresh(w) ? ".xmax = 0" : "");
+	for (size_t k = 0; k < count_key_texts(t); k++) {
+		buf_put_text(&list, ", ");
+		buf_put(&list, q);
+		buf_put_char(&list, '.');
+		put_key_name(&list, t, k);
+		buf_put_text(&list, key_cast(t, k));
+	}
+	buf_put_text(&list, ")::pg_catalog.text");
+	if (buf_error(&list) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	rc = run_with(w, buf_bytes(&list), 1);
+	if (rc != OK || r->n_rows == 0)
+		return rc;
+	buf_init(&json, &w->arena->as_mem);
+	for (size_t i = 0; i < r->n_rows; i++) {
+		buf_put_char(&json, i ? ',' : '[');
+		buf_put(&json, db_value(r, i, 0).data);
+	}
+	buf_put_char(&json, ']');
+	rc = buf_error(&json);
+	if (rc == OK)
+		rc = db_to_utf8(w->at->db, w->arena, buf_bytes(&json),
+				&keys.data);
+	if (rc != OK)
+		return at_fail(w->at, rc, "reading the inserted keys: %s",
+			       err_name(rc));
+	return read_by_json(w, BYTES("$1::pg_catalog.text"), &keys, img);
+}
+
 /* ---- PostgreSQL: a write in WITH ---- */
 
-static bool is_target(const struct work *w, const struct sql_name *qualifier)
-{
-	const struct sql_table *t = &w->st->target;
-
-	return qualifier->text.len == 0 ||
-	       bytes_equal(qualifier->text,
-			   t->alias.text.len ? t->alias.text : t->name.text);
-}
+/*
+ * Its keys wait in a setting of the transaction, named after the write's place in the
+ * statement. PostgreSQL runs a WITH query that nobody reads only if it writes, so
+ * set_config() stands in an INSERT into the undo table that inserts no row.
+ */
+#define ASIDE "treaty.keys_%llu"
 
 /* Which column of an INSERT's own RETURNING has this one; SIZE_MAX: none. */
 static size_t place_of(const struct work *w, size_t column)
 {
 	const struct table *t = w->target->table;
 	const struct sql_statement *st = w->st;
-	size_t place = 0;
 
 	for (size_t i = 0; i < st->n_returned; i++) {
 		const struct sql_returned *r = &st->returned[i];
 
-		if (!is_target(w, &r->qualifier)) {
-			place++;
-		} else if (r->star) {
-			return place + column;
-		} else {
-			if (bytes_equal(r->name.text, t->columns[column].name))
-				return place;
-			place++;
-		}
+		if (r->star) /* the width of another star is not known */
+			return r->of_target ? i + column : SIZE_MAX;
+		if (r->of_target &&
+		    bytes_equal(r->name.text, t->columns[column].name))
+			return i;
 	}
 	return SIZE_MAX;
 }
@@ -387,11 +333,9 @@ void returning_put_missing(const struct work *w, struct buf *out)
 	if (w->st->returning.len)
 		return;
 	buf_put_text(out, "\nRETURNING ");
-	if (t->n_key == 0)
-		buf_put_text(out, "ctid");
-	for (size_t k = 0; k < t->n_key; k++) {
+	for (size_t k = 0; k < count_key_texts(t); k++) {
 		buf_put_text(out, k ? ", " : "");
-		quote_name(out, t->dialect, t->columns[t->key[k]].name);
+		put_key_name(out, t, k);
 	}
 }
 
@@ -399,40 +343,47 @@ void returning_put_aside(const struct work *w, struct buf *out,
 			 struct bytes name, uint64_t n)
 {
 	const struct table *t = w->target->table;
-	size_t n_key = t->n_key ? t->n_key : 1, last = 0;
+	bool keys = w->st->kind == SQL_INSERT && returns_key(w);
+	size_t last = 0;
+	struct buf list;
 
-	buf_printf(out, "INSERT INTO " ASIDE " SELECT %llu, TRUE, ",
-		   (unsigned long long)n);
-	if (w->st->kind != SQL_INSERT || !returns_key(w)) {
-		buf_put_text(out, "NULL FROM ");
-		buf_put(out, name);
-		return;
-	}
-	for (size_t k = 0; k < n_key; k++) {
+	buf_init(&list, &w->arena->as_mem);
+	buf_put_text(&list, "TRUE");
+	for (size_t k = 0; keys && k < count_key_texts(t); k++) {
 		size_t place =
 			w->st->returning.len ? place_of(w, t->key[k]) : k;
 
-		buf_printf(out, "%sCAST(treaty_x.c%zu AS text)",
-			   k ? ", " : "ARRAY[", place);
+		buf_printf(&list, ", treaty_x.c%zu%s", place, key_cast(t, k));
 		last = place > last ? place : last;
 	}
-	buf_put_text(out, "] FROM ");
+	if (buf_error(&list) != OK)
+		out->error = buf_error(&list);
+	buf_printf(out, "INSERT INTO %s (xid) SELECT NULL FROM ",
+		   at_resource_sql(w->at->resource)->table);
 	buf_put(out, name);
 	buf_put_text(out, " AS treaty_x (");
 	for (size_t i = 0; i <= last; i++)
 		buf_printf(out, i ? ", c%zu" : "c%zu", i);
-	buf_put_char(out, ')');
+	buf_printf(out,
+		   ") HAVING pg_catalog.set_config('" ASIDE "', COALESCE("
+		   "pg_catalog.json_agg(pg_catalog.json_build_array(%s))"
+		   "::pg_catalog.text, '[]'), true) IS NULL",
+		   (unsigned long long)n, buf_text(&list));
 }
 
 void returning_put_count(struct buf *out, uint64_t n)
 {
-	buf_printf(out, "SELECT count(*) FROM " ASIDE " WHERE n = %llu",
+	buf_printf(out,
+		   "SELECT pg_catalog.json_array_length("
+		   "pg_catalog.current_setting('" ASIDE "')::pg_catalog.json)",
 		   (unsigned long long)n);
 }
 
 static int run_in_with(struct work *w, struct image *img)
 {
 	const struct table *t = w->target->table;
+	struct value setting = { .type = VALUE_TEXT };
+	struct buf name;
 	int rc;
 
 	if (!returns_key(w))
@@ -441,43 +392,36 @@ static int run_in_with(struct work *w, struct image *img)
 			"refused: the INSERT into %.*s in the WITH clause has a RETURNING without the table's key; add the key to RETURNING",
 			(int)t->name.len, (const char *)t->name.data);
 	rc = work_run(w, BYTES(""), false);
-	return rc == OK ? read_aside(w, w->run->aside, img) : rc;
-}
-
-/* ---- aside, the statement itself ---- */
-
-/* The INSERT becomes a query of WITH, behind those that it has. */
-static void put_as_query(const struct work *w, struct buf *out)
-{
-	struct bytes text = own_text(w);
-	size_t with = w->st->with.len;
-
-	buf_put(out, with ? (struct bytes){ text.data, with } : BYTES("WITH "));
-	buf_put_text(out, with ? ", treaty_i AS (" : "treaty_i AS (");
-	buf_put(out, (struct bytes){ text.data + with, text.len - with });
-}
-
-int returning_run_aside(struct work *w, struct image *img)
-{
-	uint64_t n = ++w->at->aside_count;
-	struct buf sql;
-	int rc;
-
-	if (w->run->lays_aside)
-		return run_in_with(w, img);
-	rc = returning_make_aside(w->at, w->arena);
 	if (rc != OK)
 		return rc;
-	buf_init(&sql, &w->arena->as_mem);
-	put_as_query(w, &sql);
-	buf_put_text(&sql, "\nRETURNING ");
-	put_key_array(w, &sql);
-	buf_printf(&sql,
-		   ") INSERT INTO " ASIDE " SELECT %llu, fresh, k "
-		   "FROM treaty_i",
-		   (unsigned long long)n);
-	if (buf_error(&sql) != OK)
+	buf_init(&name, &w->arena->as_mem);
+	buf_printf(&name, ASIDE, (unsigned long long)w->run->aside);
+	if (buf_error(&name) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
-	rc = work_run(w, buf_bytes(&sql), false);
-	return rc == OK ? read_aside(w, n, img) : rc;
+	setting.data = buf_bytes(&name);
+	return read_by_json(w, BYTES("pg_catalog.current_setting($1)"),
+			    &setting, img);
+}
+
+/* ---- whichever way the call allows ---- */
+
+bool returning_is_possible(const struct work *w)
+{
+	const struct at_run *run = w->run;
+
+	if (run->lays_aside || run->split == AT_SPLIT_TEXT)
+		return true;
+	return w->st->returning.len ? run->split == AT_SPLIT_TYPED
+				    : run->can_return || run->must_return;
+}
+
+int returning_run(struct work *w, struct image *img)
+{
+	if (w->run->lays_aside)
+		return run_in_with(w, img);
+	if (w->run->split == AT_SPLIT_TEXT)
+		return run_for_keys(w, img);
+	if (w->st->returning.len)
+		return run_own_typed(w, img);
+	return returning_run_text(w, own_text(w), img);
 }

@@ -13,34 +13,22 @@
 
 #include "rm-agent/at/engine/work.h"
 
-/* Run it with RETURNING; at_run.can_return must be true. Rows go to *img.
- * Codes as work_run() and image_read(). */
+/* Whether the call can report the statement's rows to the engine. */
+bool returning_is_possible(const struct work *w);
+
+/* Run the statement and add the rows that it wrote to *img. The application's result is
+ * what it would be without Treaty's columns. Codes as work_run() and image_read(). */
 MUST_CHECK int returning_run(struct work *w, struct image *img);
-/* The same for text that is changed already: RETURNING is put at its end. */
+/* The same for a changed text without RETURNING; at_run.can_return must be true. */
 MUST_CHECK int returning_run_text(struct work *w, struct bytes text,
 				  struct image *img);
 
-/*
- * A statement that has a RETURNING of its own: ours goes in front of it and is
- * hidden from the application; at_run.split must not be AT_SPLIT_NO. With
- * AT_SPLIT_TEXT the rows of *img have their keys only: read them again.
- */
-MUST_CHECK int returning_run_own(struct work *w, struct image *img);
-
-/*
- * PostgreSQL: an INSERT whose result must stay that of an INSERT without
- * RETURNING. The rows' keys go to a temporary table and are read from it.
- */
-MUST_CHECK int returning_run_aside(struct work *w, struct image *img);
-
 /* ---- a write in WITH; see with.h ---- */
 
-/* The temporary table is there. */
-MUST_CHECK int returning_make_aside(struct treaty_at *at, struct arena *arena);
 /* " RETURNING …" for a write that has none. */
 void returning_put_missing(const struct work *w, struct buf *out);
-/* INSERT INTO the temporary table a row, under the number n, for each that the
- * write `name` gives back: with its key, if it is new and the key is there. */
+/* A WITH query's body that saves, under the number n, an entry for each row that the write
+ * `name` returns. The entries of an INSERT hold the keys. */
 void returning_put_aside(const struct work *w, struct buf *out,
 			 struct bytes name, uint64_t n);
 /* SELECT how many they are. */

@@ -21,11 +21,11 @@
  *   INSERT INTO b SELECT * FROM gone
  *
  * What runs is the text as it is, each write pinned to its rows; and beside each
- * an INSERT into a temporary table, which counts its rows and has their keys:
+ * a query that saves the number of its rows and their keys (see returning.h):
  *
  *   WITH treaty_w AS (SELECT 1),
  *   gone AS (DELETE FROM a WHERE (old) AND (id = 1 OR id = 4) RETURNING *),
- *   treaty_7 AS (INSERT INTO treaty_keys SELECT 7, NULL, NULL FROM gone)
+ *   treaty_0 AS (… FROM gone HAVING set_config(…) IS NULL)
  *   INSERT INTO b SELECT * FROM gone
  *
  * A DO UPDATE counts the rows that it finds, in a setting of the transaction. Behind
@@ -129,6 +129,8 @@ static bool returns_old(const struct part *p)
 	const struct sql_statement *st = p->w.st;
 	const struct table *t = p->w.target->table;
 
+	if (st->returns_versions) /* a SELECT has no OLD and NEW */
+		return false;
 	if (st->kind == SQL_DELETE)
 		return true;
 	if (st->kind != SQL_UPDATE || p->w.target->cat.sets)
@@ -357,13 +359,11 @@ static int run_part(struct at_run *run, struct bytes text, bool rows,
 	struct part *p = run->ctx;
 	struct all *x = p->all;
 	const struct sql_with *with = &x->w->st->withs[p->place];
-	uint64_t n = ++x->w->at->aside_count;
+	uint64_t n = p->place;
 	int rc = refuse_shared_rows(p);
 
 	(void)rows;
 	(void)arena;
-	if (rc == OK)
-		rc = returning_make_aside(x->w->at, p->w.arena);
 	if (rc == OK) {
 		put_write(x, p, with, behind_with(p, text), n);
 		put_seen(x, p, with);

@@ -73,8 +73,10 @@ int at_undo_sql_init(struct at_undo_sql *u, const struct undo_log *log)
 	quote_table(&b, log->dialect, log->schema, log->name);
 	buf_put_text(&b, " WHERE 1 = 0");
 	u->touch = text_in(&b);
+	quote_table(&b, log->dialect, log->schema, log->name);
+	u->table = text_in(&b);
 	buf_fini(&b);
-	if (whole && u->touch)
+	if (whole && u->touch && u->table)
 		return OK;
 	at_undo_sql_fini(u);
 	return E_NOMEM;
@@ -85,5 +87,6 @@ void at_undo_sql_fini(struct at_undo_sql *u)
 	for (int i = 0; i < UNDO_LOG_TEXTS; i++)
 		mem_free(&mem_heap, u->text[i]);
 	mem_free(&mem_heap, u->touch);
+	mem_free(&mem_heap, u->table);
 	*u = (struct at_undo_sql){ 0 };
 }

@@ -48,6 +48,7 @@ void at_options_fini(struct at_options *o);
 struct at_undo_sql {
 	char *text[UNDO_LOG_TEXTS];
 	char *touch; /* changes nothing, takes SQLite's write lock */
+	char *table; /* its quoted name, with the schema */
 };
 MUST_CHECK int at_undo_sql_init(struct at_undo_sql *u,
 				const struct undo_log *log);
@@ -74,6 +75,14 @@ void at_resource_release(struct at_resource *r);
 MUST_CHECK int at_resource_is_blind(struct at_resource *r, struct bytes schema,
 				    struct bytes table, bool *blind,
 				    struct db_error *error);
+
+/* MySQL: run a query in another session than the application's, which sees committed rows
+ * only. Codes as db_open() and db_exec(); *error says why. */
+MUST_CHECK int at_resource_read_committed(struct at_resource *r,
+					  const struct db_stmt *stmt,
+					  struct arena *arena,
+					  struct db_result *out,
+					  struct db_error *error);
 
 /* SQLite: can another connection than the application's write to the table?
  *

@@ -21,6 +21,8 @@ INSERT INTO account (id, name) VALUES (2 + 3, 'eve'), (10 * 2, 'fay')
 INSERT INTO account (id, name, balance) VALUES (5, 'eve', (SELECT sum(x) FROM other))
 -- case: a sub-query as the key
 -- expect: protected, insert, other, id acc
+-- expect: mysql: refused
+-- because: mysql: refused: this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters
 INSERT INTO other (id, acc) VALUES ((SELECT max(id) + 1 FROM account), 1)
 -- case: negative and zero keys
 -- expect: protected, insert, other, id acc
@@ -131,6 +133,8 @@ INSERT INTO ident (id, v) VALUES (77, 'c')
 -- on: postgresql mariadb
 -- expect: protected, insert, doc, body
 -- volatile: yes
+-- expect: mysql: refused
+-- because: mysql: refused: this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters
 INSERT INTO doc (body) VALUES ('{"n": 1}')
 -- case: a uuid by a function
 -- on: postgresql
@@ -141,6 +145,8 @@ INSERT INTO doc VALUES (gen_random_uuid(), NULL)
 -- on: mariadb
 -- expect: protected, insert, doc
 -- volatile: yes
+-- expect: mysql: refused
+-- because: mysql: refused: this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters
 INSERT INTO doc VALUES (uuid(), NULL)
 -- case: a random key
 -- on: sqlite

@@ -146,14 +146,20 @@ DELETE FROM nokey
 -- case: insert
 -- on: postgresql mariadb
 -- expect: protected, insert, nokey
+-- expect: mysql: refused
+-- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
 INSERT INTO nokey VALUES (1, 1), (1, 1), (2, NULL), (7, 7)
 -- case: insert of what is selected
 -- on: postgresql mariadb
 -- expect: protected, insert, nokey
+-- expect: mysql: refused
+-- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
 INSERT INTO nokey SELECT * FROM nokey
 -- case: insert of values that are equal only nearly
 -- on: postgresql mariadb
 -- expect: protected, insert, loose
+-- expect: mysql: refused
+-- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
 INSERT INTO loose VALUES ('a', 'x', 1.10, 0.1, 0.1, NULL, '2026-01-01 00:00:00', '{"b":  1}'), ('A', 'X ', 1.1, -0.0, 1e300, 'q', NULL, '{"b": 1}')
 -- case: ON CONFLICT
 -- on: postgresql

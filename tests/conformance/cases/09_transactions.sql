@@ -323,6 +323,8 @@ SELECT LAST_INSERT_ID();
 -- on: mariadb
 -- expect: protected
 -- steps: yes
+-- expect: mysql: refused
+-- because: mysql: refused: this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters
 INSERT INTO item (code, n) VALUES ('d', 4);
 INSERT INTO other (id, acc) VALUES (LAST_INSERT_ID() + 100, 1);
 -- case: the last key, PostgreSQL

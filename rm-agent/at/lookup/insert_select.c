@@ -1,0 +1,249 @@
+#include "rm-agent/at/lookup/insert_select.h"
+
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/engine/limit.h"
+#include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/wrap.h"
+#include "undo/quote.h"
+
+#include <strings.h>
+
+static int refuse_keys(struct work *w, const char *why)
+{
+	struct bytes name = w->target->table->name;
+
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: MySQL does not report the keys that INSERT … SELECT writes to %.*s, and %s; run the query first and insert its rows with VALUES",
+		(int)name.len, (const char *)name.data, why);
+}
+
+/* ---- candidates ---- */
+
+/* The statement reads the latest rows, so the query should not read an older snapshot.
+ * Where it does, the keys are not found and the statement is tried again. */
+static const char *lock_of_query(const struct work *w)
+{
+	struct bytes text = sql_text(w->script, w->st->query.span);
+
+	if ((w->st->query.flags & SQL_HAS_LOCK) ||
+	    strncasecmp((const char *)text.data, "SELECT", 6) != 0)
+		return "";
+	return " LOCK IN SHARE MODE";
+}
+
+/* Run the query for its key columns alone. */
+static int select_keys(struct work *w, const struct insert *in,
+		       struct db_result *out)
+{
+	const struct table *t = w->target->table;
+	enum value_type *as = arena_array(w->arena, t->n_key, sizeof *as);
+	struct db_stmt stmt = { .as = as, .n_as = t->n_key };
+	struct sql_binds binds;
+	struct buf sql, value;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_init(&value, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	rc = as ? insert_put_with(in, lock_of_query(w), &binds, &sql) : E_NOMEM;
+	for (size_t k = 0; rc == OK && k < t->n_key; k++) {
+		size_t c = t->key[k];
+
+		/* The value for an integer column may be of any type. */
+		if (t->columns[c].class != VALUE_INT)
+			as[k] = t->columns[c].class;
+		buf_clear(&value);
+		insert_put_selected(in, c, &value);
+		rc = buf_error(&value);
+		buf_put_text(&sql, k ? ", " : "SELECT ");
+		catalog_put_sql(&sql, w->target->cat.columns[c].read,
+				buf_bytes(&value), BYTES(""));
+	}
+	if (rc != OK)
+		return at_fail(w->at, rc, "out of memory");
+	buf_printf(&sql, " FROM treaty_s LIMIT %llu",
+		   w->at->opt.rows_max + 1ULL);
+	rc = inserted_bind(w, &sql, &binds, &stmt);
+	if (rc == OK)
+		rc = local_begun(w->at);
+	if (rc != OK)
+		return rc;
+	rc = db_exec(w->at->db, &stmt, w->arena, out);
+	return rc == OK ? OK
+			: at_fail_db(w->at, rc, "reading the keys to insert");
+}
+
+/* The keys that the query gives. *numbered: it leaves some to the server. */
+static int predict_keys(struct work *w, const struct insert *in,
+			struct image *keys, bool *numbered)
+{
+	const struct table *t = w->target->table;
+	const unsigned assigns = SQL_HAS_VARIABLE | SQL_HAS_VOLATILE;
+	struct value *row = arena_array(w->arena, t->n_columns, sizeof *row);
+	struct db_result r = { 0 };
+	int rc;
+
+	if ((w->st->query.flags & assigns) == assigns)
+		return refuse_keys(w, "the query may assign to variables");
+	for (size_t k = 0; k < t->n_key; k++)
+		if (in->places[t->key[k]] == SIZE_MAX ||
+		    t->columns[t->key[k]].generated)
+			return refuse_keys(w, "the query omits a key column");
+	rc = row ? select_keys(w, in, &r)
+		 : at_fail(w->at, E_NOMEM, "out of memory");
+	if (rc == OK && r.n_rows > w->at->opt.rows_max)
+		return at_fail(
+			w->at, E_LIMIT,
+			"the statement inserts more rows than .rows_max allows (%u)",
+			w->at->opt.rows_max);
+	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
+		bool given = true;
+
+		for (size_t k = 0; k < t->n_key; k++) {
+			struct value v = db_value(&r, i, k);
+			bool counts = t->columns[t->key[k]].auto_increment;
+
+			row[t->key[k]] = v;
+			if (v.type != VALUE_NULL &&
+			    (!counts || in->zero_is_value ||
+			     !bytes_equal(v.data, BYTES("0"))))
+				continue;
+			given = false;
+			*numbered = *numbered || counts;
+		}
+		if (given && image_add(keys, row, NULL) != OK)
+			rc = at_fail(w->at, E_NOMEM, "out of memory");
+	}
+	return rc == OK ? limit_image(w->at, keys) : rc;
+}
+
+/* A locking read would wait for the new rows of other sessions, and its gap lock would
+ * stop their inserts until this transaction ends. */
+static int read_from_insert_id(struct work *w, struct image *img)
+{
+	const struct table *t = w->target->table;
+	const struct sql_binds none = { 0 };
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	quote_name(&sql, t->dialect, t->columns[insert_auto_column(t)].name);
+	buf_printf(&sql, " >= %llu" MY_ALL_ROWS,
+		   (unsigned long long)w->done.insert_id);
+	return inserted_query(w, &sql, &none, img);
+}
+
+/* ---- whose rows they are ---- */
+
+static int read_committed(struct work *w, const struct image *of,
+			  struct image *img)
+{
+	struct db_stmt stmt = { .as = w->target->as,
+				.n_as = w->target->n_select };
+	struct db_error error = { 0 };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	if (of->n_rows == 0)
+		return OK;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	image_sql_pin(&sql, of, w->target, BYTES(""));
+	buf_put_text(&sql, MY_ALL_ROWS);
+	if (buf_error(&sql) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	stmt.sql = buf_bytes(&sql);
+	rc = at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
+					&error);
+	if (rc != OK)
+		return at_fail(
+			w->at, rc,
+			"checking the rows inserted into %.*s on phase two's connection: %s",
+			(int)of->table->name.len,
+			(const char *)of->table->name.data, error.message);
+	return image_read_result(w->at, w->target, &r, img);
+}
+
+/* Remove the rows that existed before the statement, or that another session inserted: the
+ * committed rows, with this transaction's earlier writes applied to them. */
+static int drop_other_rows(struct work *w, struct image *img)
+{
+	const struct record *record = &w->at->local.record;
+	const struct table *t = w->target->table;
+	struct image others, unwritten;
+	int rc;
+
+	image_init(&others, w->arena, t);
+	image_init(&unwritten, w->arena, t);
+	rc = image_read_merge(w->at, &unwritten, img);
+	/* The last write of a row tells whether it was there. */
+	for (size_t i = record->n_items; rc == OK && i-- > 0;) {
+		const struct record_item *item = &record->items[i];
+
+		if (!table_equal(item->after.table, t))
+			continue;
+		rc = image_read_move(w->at, &unwritten, &item->after, &others);
+		if (rc == OK)
+			rc = image_read_move(w->at, &unwritten, &item->before,
+					     NULL);
+	}
+	if (rc == OK)
+		rc = read_committed(w, &unwritten, &others);
+	return rc == OK ? image_read_move(w->at, img, &others, NULL) : rc;
+}
+
+/* `all`: the server numbered every row. */
+static int add_numbered(struct work *w, bool all)
+{
+	struct image seen, locked;
+	int rc;
+
+	image_init(&seen, w->arena, w->target->table);
+	image_init(&locked, w->arena, w->target->table);
+	rc = read_from_insert_id(w, &seen);
+	if (rc == OK && (!all || seen.n_rows != w->done.affected)) {
+		rc = drop_other_rows(w, &seen);
+		/* Another session may have deleted its row between the two reads. */
+		if (rc == OK)
+			rc = image_read_again(w->at, w->target, &seen, &locked);
+		seen = locked;
+	}
+	return rc == OK ? image_read_merge(w->at, &w->after, &seen) : rc;
+}
+
+int insert_select_run(struct work *w, const struct insert *in)
+{
+	const struct table *t = w->target->table;
+	size_t counter = insert_auto_column(t);
+	bool all = counter < t->n_columns && in->places[counter] == SIZE_MAX;
+	bool numbered = all;
+	struct image keys, found;
+	int rc;
+
+	image_init(&keys, w->arena, t);
+	image_init(&found, w->arena, t);
+	rc = all ? OK : predict_keys(w, in, &keys, &numbered);
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
+	if (rc != OK || w->done.affected == 0)
+		return rc;
+	rc = image_read_again(w->at, w->target, &keys, &found);
+	if (rc == OK)
+		rc = drop_other_rows(w, &found);
+	if (rc == OK)
+		rc = image_read_merge(w->at, &w->after, &found);
+	if (rc == OK && numbered && w->done.insert_id)
+		rc = add_numbered(w, all);
+	if (rc != OK || w->after.n_rows == w->done.affected)
+		return rc;
+	if (!all && (w->st->query.flags & SQL_HAS_VOLATILE))
+		return refuse_keys(
+			w, "the query gave other keys when it ran again");
+	return at_fail(
+		w->at, E_AGAIN,
+		"the statement inserted %llu rows into %.*s, but Treaty found %zu: the rows of its query changed meanwhile; run the transaction again",
+		(unsigned long long)w->done.affected, (int)t->name.len,
+		(const char *)t->name.data, w->after.n_rows);
+}

@@ -1,0 +1,129 @@
+#include "rm-agent/at/lookup/inserted.h"
+
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/wrap.h"
+#include "undo/quote.h"
+
+#include <sqlite3.h>
+
+void inserted_binds_init(struct work *w, struct sql_binds *binds)
+{
+	sql_binds_init(binds, &w->arena->as_mem, 1);
+	binds->types = w->run->types;
+	binds->n_types = w->run->types ? w->run->n_params : 0;
+}
+
+void inserted_put_select(struct work *w, struct buf *sql)
+{
+	const struct table *t = w->target->table;
+	struct buf q;
+
+	buf_init(&q, &w->arena->as_mem);
+	quote_table(&q, t->dialect, BYTES(""), t->name);
+	if (buf_error(&q) != OK)
+		sql->error = buf_error(&q);
+	buf_put_text(sql, "SELECT ");
+	image_sql_list(sql, w->target, buf_bytes(&q));
+	buf_put_text(sql, " FROM ");
+	quote_table(sql, t->dialect, t->schema, t->name);
+	buf_put_text(sql, " WHERE ");
+}
+
+int inserted_bind(struct work *w, const struct buf *sql,
+		  const struct sql_binds *binds, struct db_stmt *out)
+{
+	struct value *params;
+	int rc = buf_error(sql);
+
+	if (rc == OK)
+		rc = image_sql_values(binds, w->run->params, w->run->n_params,
+				      w->arena, &params);
+	if (rc != OK)
+		return at_fail(w->at, rc, "no image of the inserted rows: %s",
+			       err_name(rc));
+	out->sql = buf_bytes(sql);
+	out->params = params;
+	out->n_params = binds->n;
+	return OK;
+}
+
+int inserted_query(struct work *w, const struct buf *sql,
+		   const struct sql_binds *binds, struct image *img)
+{
+	struct db_stmt stmt = { .as = w->target->as,
+				.n_as = w->target->n_select };
+	int rc = inserted_bind(w, sql, binds, &stmt);
+
+	return rc == OK ? image_read(w->at, &stmt, w->target, img) : rc;
+}
+
+/* After RETURNING, MariaDB's client library still reports the insert id of an older
+ * statement; the session knows the right one. */
+static void put_numbers(struct work *w, size_t n, struct buf *sql)
+{
+	const struct table *t = w->target->table;
+
+	quote_name(sql, t->dialect, t->columns[insert_auto_column(t)].name);
+	for (size_t r = 0; r < n; r++) {
+		buf_put_text(sql, r ? ", " : " IN (");
+		if (w->done.insert_id && !w->st->returning.len)
+			buf_printf(sql, "%llu",
+				   (unsigned long long)w->done.insert_id);
+		else
+			buf_put_text(sql, "LAST_INSERT_ID()");
+		buf_printf(sql, " + %zu * @@auto_increment_increment", r);
+	}
+	buf_put_char(sql, ')');
+}
+
+int inserted_read_numbered(struct work *w, const struct insert *in,
+			   struct image *img)
+{
+	const struct sql_binds none = { 0 };
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	put_numbers(w, insert_count_numbered(in), &sql);
+	buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
+	return inserted_query(w, &sql, &none, img);
+}
+
+int inserted_read(struct work *w, const struct insert *in, struct image *img)
+{
+	struct sql_binds binds;
+	struct buf sql;
+	size_t by_key;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	inserted_put_select(w, &sql);
+	if (insert_put_keys(in, &binds, &sql, &by_key) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	if (by_key < in->n_rows) {
+		buf_put_text(&sql, by_key > 0 ? " OR " : "");
+		put_numbers(w, insert_count_numbered(in), &sql);
+	}
+	if (w->at->dialect == DIALECT_MYSQL)
+		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
+	return inserted_query(w, &sql, &binds, img);
+}
+
+/* SQLite numbers the rows of one INSERT without a gap, and this connection holds the
+ * write lock. */
+int inserted_read_rowids(struct work *w, const struct insert *in,
+			 struct image *img)
+{
+	int64_t last = sqlite3_last_insert_rowid(db_sqlite(w->at->db));
+	uint64_t n = w->run->unfinished ? in->n_rows : w->done.affected;
+	const struct sql_binds none = { 0 };
+	struct buf sql;
+
+	if (n == 0)
+		return OK;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	buf_printf(&sql, "_rowid_ BETWEEN %lld AND %lld",
+		   (long long)(last - (int64_t)n + 1), (long long)last);
+	return inserted_query(w, &sql, &none, img);
+}

@@ -12,6 +12,13 @@ static uint64_t limit_of(const struct treaty_at *at)
 	return max == at->limit_was ? 0 : max;
 }
 
+uint64_t limit_rows(const struct treaty_at *at)
+{
+	uint64_t max = limit_of(at);
+
+	return max > 0 && max < at->opt.rows_max ? max : at->opt.rows_max;
+}
+
 static int refused_by(struct treaty_at *at, const struct lock_keys *k)
 {
 	struct agent_conflict c = { 0 };
@@ -140,22 +147,26 @@ static int count(struct work *w, size_t fresh, struct lock_keys *k)
 	return rc;
 }
 
-int limit_branch(struct work *w, size_t fresh)
+static int limit_with(struct work *w, size_t fresh, const struct image *images,
+		      size_t n_images)
 {
 	struct treaty_at *at = w->at;
 	uint64_t max = limit_of(at);
 	struct lock_keys k = { 0 };
 	struct arena arena;
-	size_t n;
+	size_t n = w->before.n_rows + fresh;
 	int rc;
 
-	if (max == 0 || !w->tx ||
-	    rows_at_most(&at->local) + w->before.n_rows + fresh <= max)
+	for (size_t i = 0; i < n_images; i++)
+		n += images[i].n_rows;
+	if (max == 0 || !w->tx || rows_at_most(&at->local) + n <= max)
 		return OK;
 	arena_init(&arena, at->mem, 0);
 	rc = lock_keys_init(&k, &arena, bytes_of(at_resource_id(at->resource)));
 	if (rc == OK)
 		rc = count(w, fresh, &k);
+	for (size_t i = 0; rc == OK && i < n_images; i++)
+		rc = lock_keys_add(&k, &images[i]);
 	n = k.n;
 	if (rc == OK && n > max)
 		rc = refused_by(at, &k);
@@ -164,6 +175,16 @@ int limit_branch(struct work *w, size_t fresh)
 	return rc == E_LIMIT
 		       ? too_many(at, "the local transaction would change", n)
 		       : limit_whole(at);
+}
+
+int limit_branch(struct work *w, size_t fresh)
+{
+	return limit_with(w, fresh, NULL, 0);
+}
+
+int limit_cascade(struct work *w, const struct image *images, size_t n)
+{
+	return limit_with(w, 0, images, n);
 }
 
 /* ---- INSERT … SELECT ---- */

@@ -24,6 +24,13 @@ MUST_CHECK int limit_image(struct treaty_at *at, const struct image *img);
  * target. E_LIMIT. */
 MUST_CHECK int limit_branch(struct work *w, size_t fresh);
 
+/* The same without new rows, but with those of n images of a cascade. */
+MUST_CHECK int limit_cascade(struct work *w, const struct image *images,
+			     size_t n);
+
+/* The most rows that one image may have, as far as the agent knows. */
+uint64_t limit_rows(const struct treaty_at *at);
+
 /*
  * A plain INSERT … SELECT whose query has no limit gets one that is just too high:
  * it stops early instead of writing a million rows for nothing. What was cut that

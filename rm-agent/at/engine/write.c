@@ -1,13 +1,17 @@
 #include "rm-agent/at/engine/write.h"
 
+#include "rm-agent/at/cascade/cascade.h"
+#include "rm-agent/at/cascade/referenced.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/engine/returning.h"
 #include "rm-agent/at/engine/skip.h"
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
+#include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/wrap.h"
 
 #include <strings.h>
@@ -26,7 +30,55 @@
  * In a transaction of our own on PostgreSQL both go in one round trip, in this
  * order, if the statement need not be pinned: what speaks against it is found
  * out when it has run, and takes it back with everything else.
+ *
+ * Some refusals depend on what the statement did: see cascade.h and referenced.h.
+ * In the application's transaction, such a statement runs behind a savepoint.
  */
+
+/* What one UPDATE or DELETE has to check after it ran. */
+struct write_checks {
+	struct cascade *cascade;
+	struct bytes doubtful_key; /* see referenced_judge_key() */
+	bool saved;                /* it runs behind the savepoint */
+};
+
+#define SAVEPOINT "treaty_checked"
+
+static int set_savepoint(struct work *w, struct write_checks *checks)
+{
+	int rc;
+
+	/* SQLite releases no savepoint while a statement still returns rows. */
+	if (!w->at->local.open || !w->tx || with_is_part(w) ||
+	    (w->at->dialect == DIALECT_SQLITE && w->st->returning.len))
+		return OK;
+	rc = db_savepoint(w->at->db, SAVEPOINT);
+	checks->saved = rc == OK;
+	return rc == OK ? OK : at_fail_db(w->at, rc, "setting a savepoint");
+}
+
+/* Takes a refused statement back, so that the transaction can go on. */
+static int end_savepoint(struct work *w, const struct write_checks *checks,
+			 int rc)
+{
+	struct local *l = &w->at->local;
+	struct db *db = w->at->db;
+
+	if (!checks->saved || db_state(db) != DB_IN_TX)
+		return rc;
+	if (rc == E_UNSUPPORTED && w->ran && !w->failed &&
+	    db_rollback_to(db, SAVEPOINT) == OK) {
+		w->run->drop(w->run);
+		w->ran = false;
+		record_truncate(&l->record, w->n_items);
+		while (l->n_values > 0 &&
+		       l->values[l->n_values - 1].item >= w->n_items)
+			l->n_values--;
+	}
+	if (db_release(db, SAVEPOINT) != OK)
+		l->failed = true;
+	return rc;
+}
 
 #define PIN_FLAGS                                                              \
 	((unsigned)(SQL_HAS_SUBQUERY | SQL_HAS_VOLATILE | SQL_HAS_CALL |       \
@@ -58,7 +110,9 @@ static bool may_run_at_once(const struct work *w)
 {
 	return w->run->takes_ahead && w->at->local.begin_due && !must_pin(w) &&
 	       !w->st->returning.len && w->target->cat.n_derived == 0 &&
-	       !unproven_may_refuse(w);
+	       !unproven_may_refuse(w) &&
+	       !(w->st->kind == SQL_DELETE && w->target->cat.cascades) &&
+	       !write_names_key(w, w->st->assigns, w->st->n_assigns);
 }
 
 static int run_at_once(struct work *w)
@@ -116,8 +170,31 @@ static int read_after(struct work *w)
 	return image_read_last(w->at, w->target, &b->result, &w->after);
 }
 
+/* Judges the rows of the before image, and follows their foreign keys. */
+static int judge_rows(struct work *w, struct write_checks *checks)
+{
+	const struct cascade *c;
+	int rc = limit_branch(w, 0);
+
+	if (rc == OK && w->st->kind == SQL_UPDATE)
+		rc = referenced_judge_key(w, &checks->doubtful_key);
+	/* In a WITH, only a table that the application trusts gets this far. */
+	if (rc == OK && w->st->kind == SQL_DELETE && !with_is_part(w))
+		rc = cascade_walk(w, &checks->cascade);
+	c = checks->cascade;
+	/* A cascade with children does both for all its tables. */
+	if (rc == OK && !cascade_has_children(c))
+		rc = unproven_refuse(w, w->st->assigns, w->st->n_assigns);
+	if (rc == OK && !cascade_has_children(c))
+		rc = values_read_before(w);
+	if (rc == OK && (checks->doubtful_key.len || referenced_may_change(w) ||
+			 cascade_has_hidden(c) || cascade_updates_target(c)))
+		rc = set_savepoint(w, checks);
+	return rc;
+}
+
 /* Before image, check of the table, the statement. */
-static int run_between(struct work *w)
+static int run_between(struct work *w, struct write_checks *checks)
 {
 	struct buf text;
 	int rc;
@@ -125,16 +202,13 @@ static int run_between(struct work *w)
 	if (may_run_at_once(w))
 		return run_at_once(w);
 	rc = skip_read_before(w);
-
 	if (rc == OK)
-		rc = limit_branch(w, 0);
-	if (rc == OK)
-		rc = unproven_refuse(w, w->st->assigns, w->st->n_assigns);
-	if (rc == OK)
-		rc = values_read_before(w);
+		rc = judge_rows(w, checks);
 	if (rc != OK)
 		return rc;
-	if (!must_pin(w))
+	/* MySQL's count proves nothing if the cascade deletes some of the rows. */
+	if (!must_pin(w) && !(w->at->dialect == DIALECT_MYSQL &&
+			      cascade_overtakes(checks->cascade)))
 		return returns_after(w) ? returning_run(w, &w->after)
 					: run_and_read(w, BYTES(""));
 	if (w->run->fixed_text)
@@ -260,51 +334,94 @@ int write_refuse_key_change(struct work *w, const struct sql_assign *assigns,
 
 			if (is_key(w, name) && !only_tells(w, &assigns[i]) &&
 			    !write_keeps(w, &assigns[i]))
-				return at_fail(
-					w->at, E_UNSUPPORTED,
-					"refused: the statement changes the key column %.*s; delete the row and insert a new one",
-					(int)name.len, (const char *)name.data);
+				return referenced_refuse_key(w, name);
 		}
 	return OK;
 }
 
-int write_update(struct work *w)
+/* A key column may be assigned a value that is the same for all rows, such as a
+ * literal or a parameter; the images show whether that changes it. */
+static int refuse_computed_key(struct work *w)
 {
-	int rc = write_refuse_key_change(w, w->st->assigns, w->st->n_assigns);
+	const unsigned computed = PIN_FLAGS | SQL_HAS_COLUMN | SQL_HAS_DEFAULT;
+	int rc = OK;
 
-	if (rc == OK && w->st->on_conflict == SQL_CONFLICT_REPLACE)
-		rc = at_fail(
-			w->at, E_UNSUPPORTED,
-			"refused: UPDATE OR REPLACE deletes rows that Treaty cannot track; delete them first and use UPDATE");
-	if (rc == OK)
-		rc = run_between(w);
-	if (rc != OK)
-		return rc;
+	for (size_t i = 0; rc == OK && i < w->st->n_assigns; i++) {
+		const struct sql_assign *a = &w->st->assigns[i];
+		bool constant = !(a->value.flags & computed);
+
+		for (size_t c = 0; c < a->n_columns; c++)
+			if (is_rowid(w->target->table, a->columns[c].name.text))
+				constant = false;
+		if (!constant || with_is_part(w))
+			rc = write_refuse_key_change(w, a, 1);
+	}
+	return rc;
+}
+
+static int record_update(struct work *w, const struct write_checks *checks)
+{
+	int rc = OK;
+
 	if (w->done.matched != w->before.n_rows &&
 	    !(ignores(w->st) && w->done.matched < w->before.n_rows))
 		return other_rows(w);
 	if (!returns_after(w))
 		rc = read_after(w);
+	if (rc == OK && checks->doubtful_key.len)
+		rc = referenced_check_key(w, checks->doubtful_key);
 	if (rc == OK && w->after.n_rows != w->before.n_rows)
 		rc = other_rows(w);
 	if (rc != OK)
 		return rc;
 	rc = record_add(&w->at->local.record, ITEM_UPDATE, &w->before,
 			&w->after);
-	return rc == OK ? OK : at_fail(w->at, rc, "no undo record");
+	return rc == OK ? referenced_check(w, w->n_items)
+			: at_fail(w->at, rc, "no undo record");
 }
 
-int write_delete(struct work *w)
+int write_update(struct work *w)
+{
+	struct write_checks checks = { 0 };
+	int rc = refuse_computed_key(w);
+
+	if (rc == OK && w->st->on_conflict == SQL_CONFLICT_REPLACE)
+		rc = at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: UPDATE OR REPLACE deletes rows that Treaty cannot track; delete them first and use UPDATE");
+	if (rc == OK)
+		rc = run_between(w, &checks);
+	if (rc == OK)
+		rc = record_update(w, &checks);
+	return end_savepoint(w, &checks, rc);
+}
+
+static int check_deleted_count(struct work *w, const struct cascade *c)
+{
+	bool pg = w->at->dialect == DIALECT_POSTGRES;
+
+	if (w->done.affected == w->before.n_rows ||
+	    (w->done.affected < w->before.n_rows &&
+	     (ignores(w->st) || (!pg && cascade_overtakes(c)))))
+		return OK;
+	/* MySQL runs the action after each row, and tests the next row then. */
+	if (w->at->dialect == DIALECT_MYSQL && cascade_updates_target(c))
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: ON DELETE SET NULL changes which rows meet the statement's condition; choose the rows by their key");
+	return other_rows(w);
+}
+
+static int record_delete(struct work *w, struct cascade *c)
 {
 	enum item_kind kind = ITEM_DELETE;
-	int rc = run_between(w);
+	int rc = check_deleted_count(w, c);
 
-	if (rc != OK)
-		return rc;
-	if (w->done.affected > w->before.n_rows ||
-	    (w->done.affected < w->before.n_rows && !ignores(w->st)))
-		return other_rows(w);
-	if (w->done.affected < w->before.n_rows) {
+	if (rc == OK && c)
+		rc = cascade_verify(c);
+	if (rc == OK && cascade_has_children(c))
+		return cascade_record(c);
+	if (rc == OK && w->done.affected < w->before.n_rows) {
 		kind = ITEM_MIXED;
 		rc = image_read_again(w->at, w->target, &w->before, &w->after);
 	}
@@ -312,4 +429,26 @@ int write_delete(struct work *w)
 		return rc;
 	rc = record_add(&w->at->local.record, kind, &w->before, &w->after);
 	return rc == OK ? OK : at_fail(w->at, rc, "no undo record");
+}
+
+int write_delete(struct work *w)
+{
+	struct write_checks checks = { 0 };
+	int rc = run_between(w, &checks);
+
+	if (rc == OK)
+		rc = record_delete(w, checks.cascade);
+	return end_savepoint(w, &checks, rc);
+}
+
+int write_insert(struct work *w)
+{
+	struct write_checks checks = { 0 };
+	int rc = referenced_may_change(w) ? set_savepoint(w, &checks) : OK;
+
+	if (rc == OK)
+		rc = insert_run(w);
+	if (rc == OK)
+		rc = referenced_check(w, w->n_items);
+	return end_savepoint(w, &checks, rc);
 }

@@ -12,6 +12,8 @@
  * and try again. */
 MUST_CHECK int write_update(struct work *w);
 MUST_CHECK int write_delete(struct work *w);
+/* insert_run(), but an upsert that sets off an ON UPDATE action is refused. */
+MUST_CHECK int write_insert(struct work *w);
 
 /* E_UNSUPPORTED: one of the assignments changes a key column. */
 MUST_CHECK int write_refuse_key_change(struct work *w,

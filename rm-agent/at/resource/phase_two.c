@@ -492,6 +492,8 @@ static int undo_record(struct undoing *u, const struct db_result *rows)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
 				   err_name(rc));
 	rc = write_all(u);
+	if (rc == OK)
+		rc = undoing_check_hidden(u);
 	/* An operator may want other values. */
 	if (rc == OK && (u->lax || u->record.sets) &&
 	    u->command->resolution == RESOLVE_NONE)

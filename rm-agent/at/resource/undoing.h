@@ -5,6 +5,7 @@
  * One try to undo one branch, for phase_two.c and look.c.
  */
 
+#include "rm-agent/at/cascade/counters.h"
 #include "rm-agent/at/resource/resource_impl.h"
 #include "rm-agent/db/catalog.h"
 #include "undo/compensate.h"
@@ -27,6 +28,11 @@ struct undoing {
 	 * and all is read again. */
 	bool lax;
 	bool spoiled; /* the session is not as others expect it */
+	/* PostgreSQL: foreign keys with an ON DELETE action into tables that phase
+	 * two may not read, and their counters before the first write. */
+	const struct catalog_link **hidden;
+	struct counters *counters;
+	size_t n_hidden;
 };
 
 /* Keys of a read, rows of a write; see undo/compensate.h. */
@@ -49,5 +55,8 @@ MUST_CHECK int guard_defend(struct undoing *u);
  * become dirty. All rows are read, none is written. Codes as db_exec().
  */
 MUST_CHECK int undoing_look(struct undoing *u);
+/* After the last write. E_DIRTY: a DELETE of the undo cascaded into rows that
+ * undoing_look() could not see. Other codes as db_exec(). */
+MUST_CHECK int undoing_check_hidden(struct undoing *u);
 
 #endif

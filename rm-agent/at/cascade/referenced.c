@@ -1,0 +1,255 @@
+#include "rm-agent/at/cascade/referenced.h"
+
+#include "rm-agent/at/cascade/cascade.h"
+#include "rm-agent/at/engine/write.h"
+#include "rm-agent/at/wrap.h"
+
+/* ---- finding a row of an image by its key ---- */
+
+struct keyed_row {
+	struct map_node node;
+	const struct row *row;
+};
+
+static int index_rows(struct work *w, const struct image *img, struct map *out)
+{
+	struct keyed_row *rows =
+		arena_array(w->arena, img->n_rows + 1, sizeof *rows);
+
+	if (!rows || map_init(out, &w->arena->as_mem) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	for (size_t i = 0; i < img->n_rows; i++) {
+		rows[i].row = &img->rows[i];
+		map_insert(out, &rows[i].node,
+			   row_key_hash(img->table, rows[i].row));
+	}
+	return OK;
+}
+
+static const struct row *find_row(const struct map *index,
+				  const struct table *t, const struct row *key)
+{
+	struct map_node *n = map_find(index, row_key_hash(t, key));
+
+	for (; n; n = map_find_next(n)) {
+		const struct row *row =
+			CONTAINER_OF(n, struct keyed_row, node)->row;
+
+		if (row_same_key(t, row, key))
+			return row;
+	}
+	return NULL;
+}
+
+static size_t find_column(const struct work *w, struct bytes name)
+{
+	const struct table *t = w->target->table;
+	size_t c = 0;
+
+	while (c < t->n_columns &&
+	       !sql_same_name(w->script->dialect, name, t->columns[c].name))
+		c++;
+	return c;
+}
+
+/* ---- columns that an ON UPDATE action watches ---- */
+
+/* The foreign key that watches a column outside the key, or NULL. */
+static const struct catalog_link *watcher_of(const struct work *w,
+					     size_t column)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	for (size_t i = 0; i < cat->n_links; i++) {
+		const struct catalog_link *l = &cat->links[i];
+
+		for (size_t k = 0; !l->refers && l->on_update && k < l->n; k++)
+			if (l->ours[k] == column &&
+			    !table_is_key(cat->table, column))
+				return l;
+	}
+	return NULL;
+}
+
+static bool assigns_watched(const struct work *w,
+			    const struct sql_assign *assigns, size_t n)
+{
+	for (size_t i = 0; i < n; i++)
+		for (size_t k = 0; k < assigns[i].n_columns; k++) {
+			struct bytes name = assigns[i].columns[k].name.text;
+
+			if (watcher_of(w, find_column(w, name)))
+				return true;
+		}
+	return false;
+}
+
+bool referenced_may_change(const struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	const struct sql_statement *st = w->st;
+	bool updates = st->kind == SQL_UPDATE || st->n_upserts > 0;
+
+	for (size_t c = 0; updates && c < cat->table->n_columns; c++)
+		if ((cat->table->columns[c].generated ||
+		     cat->columns[c].set_by_update) &&
+		    watcher_of(w, c))
+			return true;
+	for (size_t i = 0; i < st->n_upserts; i++)
+		if (assigns_watched(w, st->upserts[i].assigns,
+				    st->upserts[i].n_assigns))
+			return true;
+	return st->kind == SQL_UPDATE &&
+	       assigns_watched(w, st->assigns, st->n_assigns);
+}
+
+static int check_column(struct work *w, const struct record_item *item,
+			size_t column, const struct catalog_link *l)
+{
+	const struct table *t = w->target->table;
+	struct map after = { 0 };
+	int rc = index_rows(w, &item->after, &after);
+
+	for (size_t i = 0; rc == OK && i < item->before.n_rows; i++) {
+		const struct row *was = &item->before.rows[i];
+		const struct row *now = find_row(&after, t, was);
+
+		if (now &&
+		    !value_equal(was->values[column], now->values[column]))
+			rc = at_fail(
+				w->at, E_UNSUPPORTED,
+				"refused: the statement changes column %.*s, which table %.*s references with an ON UPDATE action; insert a row with the new value, move the referencing rows to it, and delete the old one",
+				(int)t->columns[column].name.len,
+				(const char *)t->columns[column].name.data,
+				(int)l->name.len, (const char *)l->name.data);
+	}
+	return rc;
+}
+
+int referenced_check(struct work *w, size_t first)
+{
+	const struct record *r = &w->at->local.record;
+	int rc = OK;
+
+	if (w->target->cat.n_links == 0)
+		return OK;
+	for (size_t c = 0; rc == OK && c < w->target->table->n_columns; c++) {
+		const struct catalog_link *l = watcher_of(w, c);
+
+		for (size_t i = first; rc == OK && l && i < r->n_items; i++)
+			rc = check_column(w, &r->items[i], c, l);
+	}
+	if (rc != E_UNSUPPORTED)
+		return rc;
+	if (!cascade_is_enabled(w))
+		at_error_clear(w->at);
+	else if (cascade_is_waived(w))
+		cascade_waive(w);
+	else
+		return rc;
+	return OK;
+}
+
+/* ---- the key ---- */
+
+int referenced_refuse_key(struct work *w, struct bytes column)
+{
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: the statement changes the key column %.*s; delete the row and insert a new one",
+		(int)column.len, (const char *)column.data);
+}
+
+/* The text of a literal or parameter; empty for any other expression. */
+static struct bytes text_of_constant(const struct work *w,
+				     const struct sql_assign *a)
+{
+	const struct sql_expr *e = &a->value;
+	size_t number;
+
+	if (a->row)
+		return BYTES("");
+	if (e->simple == SQL_NUMBER || e->simple == SQL_STRING)
+		return e->text;
+	if (e->simple != SQL_PARAM)
+		return BYTES("");
+	number = w->st->params[e->param].number;
+	if (number == 0 || number > w->run->n_params)
+		return BYTES("");
+	return w->run->params[number - 1].data;
+}
+
+/* An integer as the databases print it. */
+static bool is_plain_integer(struct bytes b)
+{
+	size_t from = b.len > 0 && b.data[0] == '-';
+
+	for (size_t i = from; i < b.len; i++)
+		if (b.data[i] < '0' || b.data[i] > '9')
+			return false;
+	return b.len > from && (b.data[from] != '0' || b.len == 1);
+}
+
+enum key_fate { KEY_KEPT, KEY_DOUBTFUL, KEY_CHANGED };
+
+/* The assigned value is the same for all rows. Only integers are compared here:
+ * other types have several spellings of one value. */
+static enum key_fate fate_of(const struct work *w, const struct sql_assign *a,
+			     size_t column)
+{
+	const struct table *t = w->target->table;
+	struct value old = w->before.rows[0].values[column];
+	struct bytes text = text_of_constant(w, a);
+
+	for (size_t i = 1; i < w->before.n_rows; i++)
+		if (!value_equal(old, w->before.rows[i].values[column]))
+			return KEY_CHANGED;
+	if (old.type == VALUE_INT && is_plain_integer(text))
+		return bytes_equal(text, old.data) ? KEY_KEPT : KEY_CHANGED;
+	/* A larger value would advance MySQL's counter, even if rolled back. */
+	if (t->dialect == DIALECT_MYSQL && t->columns[column].auto_increment)
+		return KEY_CHANGED;
+	return KEY_DOUBTFUL;
+}
+
+int referenced_judge_key(struct work *w, struct bytes *doubtful)
+{
+	const struct table *t = w->target->table;
+	bool spelled_otherwise = false;
+
+	*doubtful = BYTES("");
+	for (size_t i = 0; w->before.n_rows > 0 && i < w->st->n_assigns; i++) {
+		const struct sql_assign *a = &w->st->assigns[i];
+
+		for (size_t k = 0; k < a->n_columns; k++) {
+			struct bytes name = a->columns[k].name.text;
+			size_t c = find_column(w, name);
+			enum key_fate fate;
+
+			if (!table_is_key(t, c) || write_keeps(w, a))
+				continue;
+			fate = fate_of(w, a, c);
+			if (fate == KEY_CHANGED)
+				return referenced_refuse_key(w, name);
+			if (fate == KEY_KEPT || spelled_otherwise)
+				continue;
+			/* A refusal names the column that most likely changed. */
+			*doubtful = name;
+			spelled_otherwise =
+				!bytes_equal(text_of_constant(w, a),
+					     w->before.rows[0].values[c].data);
+		}
+	}
+	return OK;
+}
+
+int referenced_check_key(struct work *w, struct bytes column)
+{
+	struct map after = { 0 };
+	int rc = index_rows(w, &w->after, &after);
+
+	for (size_t i = 0; rc == OK && i < w->before.n_rows; i++)
+		if (!find_row(&after, w->target->table, &w->before.rows[i]))
+			rc = referenced_refuse_key(w, column);
+	return rc;
+}

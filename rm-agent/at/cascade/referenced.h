@@ -1,0 +1,36 @@
+#ifndef RM_AGENT_AT_CASCADE_REFERENCED_H
+#define RM_AGENT_AT_CASCADE_REFERENCED_H
+
+/*
+ * Writes to the columns that identify a row: its key, and columns that a foreign
+ * key with an ON UPDATE action references. A statement may assign them, as an ORM
+ * does when it saves a whole row, but must not change their values. The images
+ * decide that, so the caller must be able to roll the statement back.
+ *
+ * Functions that return E_UNSUPPORTED have set the connection's error.
+ */
+
+#include "rm-agent/at/engine/work.h"
+
+/* Whether one of the statement's assignments, also those of an upsert, can change a
+ * column that an ON UPDATE action watches. */
+bool referenced_may_change(const struct work *w);
+
+/* E_UNSUPPORTED if such a column changed in the record's items from `first` on,
+ * which are all of w->target. */
+MUST_CHECK int referenced_check(struct work *w, size_t first);
+
+/*
+ * Judges an UPDATE's assignments to key columns against w->before. E_UNSUPPORTED
+ * if a key would change. *doubtful is the name of a column for which only the
+ * after image can tell, and is empty if there is none.
+ */
+MUST_CHECK int referenced_judge_key(struct work *w, struct bytes *doubtful);
+
+/* E_UNSUPPORTED, naming `column`, if a key of w->before is missing in w->after. */
+MUST_CHECK int referenced_check_key(struct work *w, struct bytes column);
+
+/* Always E_UNSUPPORTED. */
+int referenced_refuse_key(struct work *w, struct bytes column);
+
+#endif

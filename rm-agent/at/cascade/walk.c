@@ -1,0 +1,389 @@
+#include "rm-agent/at/cascade/graph.h"
+
+#include "rm-agent/at/cascade/reach.h"
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/engine/limit.h"
+#include "rm-agent/at/wrap.h"
+
+/*
+ * A breadth-first walk along the foreign keys. Each round takes the deleted rows
+ * that the last one found, asks which child tables have a row that references
+ * them, and reads the images of those tables. A row is followed once, so cycles
+ * end.
+ */
+
+/* One foreign key in one round. */
+struct walk_step {
+	struct graph_table *parent;
+	const struct catalog_link *link;
+	struct bytes join; /* see graph_put_join() */
+	bool lockable;
+};
+
+struct walk {
+	struct cascade *c;
+	struct walk_step *steps;
+	size_t n_steps;
+	struct image *found; /* every image read, for limit.h */
+	size_t n_found, cap_found;
+};
+
+static int refuse_step(const struct walk *k, const struct walk_step *s,
+		       const char *why)
+{
+	return graph_refuse(k->c, s->parent->target->table, s->link, why);
+}
+
+static void put_lock(struct buf *sql, enum dialect dialect)
+{
+	if (dialect == DIALECT_POSTGRES)
+		buf_put_text(sql, " FOR UPDATE OF " GRAPH_CHILD);
+	if (dialect == DIALECT_MYSQL)
+		buf_put_text(sql, " FOR UPDATE");
+}
+
+/* ---- the steps of a round ---- */
+
+static bool is_unfollowed(const struct graph_row *r)
+{
+	return r->deleted && !r->followed;
+}
+
+static int add_steps(struct walk *k, struct graph_table *t)
+{
+	const struct catalog_table *cat = &t->target->cat;
+	struct image rows;
+	int rc = graph_image(k->c, t, is_unfollowed, &rows);
+
+	for (struct graph_row *r = t->first; r; r = r->next)
+		r->followed = r->deleted;
+	t->n_followed = t->n_deleted;
+	for (size_t i = 0; rc == OK && i < cat->n_links; i++) {
+		struct buf join;
+
+		if (!cascade_follows(&cat->links[i]))
+			continue;
+		buf_init(&join, &k->c->w->arena->as_mem);
+		graph_put_join(&join, t, &cat->links[i], &rows);
+		if (buf_error(&join) != OK)
+			return graph_no_memory(k->c);
+		k->steps[k->n_steps++] =
+			(struct walk_step){ t, &cat->links[i], buf_bytes(&join),
+					    true };
+	}
+	return rc;
+}
+
+static int list_steps(struct walk *k)
+{
+	struct cascade *c = k->c;
+	size_t n = 1;
+	int rc = OK;
+
+	for (const struct graph_table *t = c->tables; t; t = t->next)
+		if (t->n_followed < t->n_deleted)
+			n += t->target->cat.n_links;
+	k->n_steps = 0;
+	k->steps = arena_array(c->w->arena, n, sizeof *k->steps);
+	if (!k->steps)
+		return graph_no_memory(c);
+	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
+		if (t->n_followed < t->n_deleted)
+			rc = add_steps(k, t);
+	return rc;
+}
+
+/* ---- PostgreSQL: what the session can see of the children ---- */
+
+static const struct graph_watch *find_watch(const struct cascade *c,
+					    const struct catalog_link *l)
+{
+	const struct graph_watch *watch = c->watches;
+
+	while (watch && watch->link != l)
+		watch = watch->next;
+	return watch;
+}
+
+/* A child table or its column was renamed, which the parent's probe misses. */
+static int reload_parent(const struct walk *k, const struct walk_step *s)
+{
+	struct treaty_at *at = k->c->w->at;
+
+	targets_drop(&at->targets, s->parent->target);
+	db_tables_changed(at->db);
+	return at_fail(at, E_AGAIN, "the table's definition has just changed");
+}
+
+static int add_watch(struct walk *k, const struct walk_step *s,
+		     const struct counters *counters)
+{
+	struct cascade *c = k->c;
+	struct graph_watch *watch = arena_alloc(c->w->arena, sizeof *watch);
+
+	if (!watch)
+		return graph_no_memory(c);
+	if (!counters->found)
+		return reload_parent(k, s);
+	*watch = (struct graph_watch){ c->watches, s->parent, s->link,
+				       *counters };
+	c->watches = watch;
+	c->n_watches++;
+	/* Only cascade_verify() can tell whether hidden rows were reached. */
+	if (counters->counting && c->w->tx)
+		return OK;
+	if (!counters->readable)
+		return refuse_step(k, s, CASCADE_NO_PRIVILEGE);
+	return counters->filtered ? refuse_step(k, s, CASCADE_ROW_SECURITY)
+				  : OK;
+}
+
+/* Reads the counters of new foreign keys, and drops the steps into tables that a
+ * SELECT would fail on: that error would abort the application's transaction. */
+static int watch_children(struct walk *k)
+{
+	struct work *w = k->c->w;
+	const struct catalog_link **links =
+		arena_array(w->arena, k->n_steps, sizeof *links);
+	struct counters *counters =
+		arena_array(w->arena, k->n_steps, sizeof *counters);
+	size_t n = 0, next = 0, kept = 0;
+	int rc;
+
+	if (!links || !counters)
+		return graph_no_memory(k->c);
+	for (size_t i = 0; i < k->n_steps; i++)
+		if (!find_watch(k->c, k->steps[i].link))
+			links[n++] = k->steps[i].link;
+	rc = counters_read(w->at->db, links, n, w->arena, counters);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the catalog");
+	for (size_t i = 0; i < k->n_steps; i++) {
+		struct walk_step s = k->steps[i];
+		const struct graph_watch *watch;
+
+		if (next < n && links[next] == s.link)
+			rc = add_watch(k, &s, &counters[next++]);
+		if (rc != OK)
+			return rc;
+		watch = find_watch(k->c, s.link);
+		s.lockable = watch->before.lockable;
+		if (watch->before.readable)
+			k->steps[kept++] = s;
+	}
+	k->n_steps = kept;
+	return OK;
+}
+
+/* ---- reading the children ---- */
+
+static int read_failed(const struct walk *k, const struct walk_step *s, int rc)
+{
+	struct treaty_at *at = k->c->w->at;
+	enum db_class class = db_error(at->db)->class;
+
+	if (class == DB_PERMISSION && db_state(at->db) == DB_IN_TX)
+		return refuse_step(k, s, CASCADE_NO_PRIVILEGE);
+	/* The child may have been altered; the next statement describes it anew. */
+	if (class == DB_SYNTAX)
+		at->stale = true;
+	return at_fail_db(at, rc,
+			  "reading the rows that the DELETE cascades to");
+}
+
+/* Drops the steps that reach no row. One round trip on PostgreSQL. */
+static int probe_children(struct walk *k)
+{
+	struct work *w = k->c->w;
+	struct db_stmt *stmts =
+		arena_array(w->arena, k->n_steps, sizeof *stmts);
+	struct db_result *results =
+		arena_array(w->arena, k->n_steps, sizeof *results);
+	size_t done = 0, kept = 0;
+	int rc;
+
+	if (!stmts || !results)
+		return graph_no_memory(k->c);
+	for (size_t i = 0; i < k->n_steps; i++) {
+		struct buf sql;
+
+		buf_init(&sql, &w->arena->as_mem);
+		buf_put_text(&sql, "SELECT 1");
+		buf_put(&sql, k->steps[i].join);
+		buf_put_text(&sql, " LIMIT 1");
+		/* A plain read of InnoDB misses rows newer than its snapshot.
+		 * PostgreSQL fails the DELETE if the snapshot hides a child. */
+		if (w->at->dialect == DIALECT_MYSQL)
+			put_lock(&sql, DIALECT_MYSQL);
+		if (buf_error(&sql) != OK)
+			return graph_no_memory(k->c);
+		stmts[i].sql = buf_bytes(&sql);
+	}
+	rc = db_exec_all(w->at->db, stmts, k->n_steps, w->arena, results,
+			 &done);
+	if (rc != OK)
+		return read_failed(k, &k->steps[done < k->n_steps ? done : 0],
+				   rc);
+	for (size_t i = 0; i < k->n_steps; i++)
+		if (results[i].n_rows > 0)
+			k->steps[kept++] = k->steps[i];
+	k->n_steps = kept;
+	return OK;
+}
+
+/* Describes the child table, and judges the foreign key's action on it. */
+static int enter_child(struct walk *k, const struct walk_step *s,
+		       struct graph_table **out)
+{
+	const struct catalog_link *l = s->link;
+	bool deletes = l->delete_action == CATALOG_CASCADE;
+	struct cascade *c = k->c;
+	struct treaty_at *at = c->w->at;
+	struct bytes *columns = arena_array(c->w->arena, l->n, sizeof *columns);
+	struct work child;
+	struct buf why;
+	size_t n = 0;
+	int rc;
+
+	if (!columns)
+		return graph_no_memory(c);
+	if (!s->lockable)
+		return refuse_step(k, s, CASCADE_NO_PRIVILEGE);
+	for (size_t i = 0; i < l->n; i++)
+		if (l->sets[i])
+			columns[n++] = l->theirs[i];
+	rc = graph_statement(c, l->schema, l->name, deletes ? NULL : columns, n,
+			     l->delete_action == CATALOG_SET_DEFAULT ? "DEFAULT"
+								     : "NULL",
+			     &child);
+	if (rc == OK)
+		rc = work_target(&child);
+	if (rc == OK)
+		rc = work_check_target(&child);
+	else
+		rc = work_explain(&child, rc);
+	if (rc == E_UNSUPPORTED)
+		return refuse_step(k, s, at->error.shown.message);
+	if (rc != OK)
+		return rc;
+	*out = graph_add_table(c, child.target);
+	if (!*out)
+		return graph_no_memory(c);
+	c->trusted = c->trusted || cascade_is_waived(&child);
+	buf_init(&why, &c->w->arena->as_mem);
+	if (!deletes && cascade_flag_columns(&(*out)->target->cat, l,
+					     (*out)->set, &why) != OK)
+		return refuse_step(k, s, buf_text(&why));
+	return OK;
+}
+
+/* Reads one row more than a branch may have, so that a huge cascade is refused
+ * without reading it. *cut: there may be further rows. */
+static int read_children(struct walk *k, const struct walk_step *s,
+			 const struct target *t, uint64_t most,
+			 struct image *out, bool *cut)
+{
+	struct work *w = k->c->w;
+	struct db_stmt stmt = { .as = t->as, .n_as = t->n_select };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "SELECT ");
+	image_sql_list(&sql, t, BYTES(GRAPH_CHILD));
+	buf_put(&sql, s->join);
+	buf_printf(&sql, " LIMIT %llu", (unsigned long long)most + 1);
+	put_lock(&sql, w->at->dialect);
+	if (buf_error(&sql) != OK)
+		return graph_no_memory(k->c);
+	stmt.sql = buf_bytes(&sql);
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return read_failed(k, s, rc);
+	*cut = r.n_rows > most;
+	image_init(out, w->arena, t->table);
+	return image_read_last(w->at, t, &r, out);
+}
+
+static int note_found(struct walk *k, const struct image *img)
+{
+	if (k->n_found == k->cap_found) {
+		size_t cap = 2 * k->cap_found + 8;
+		struct image *more =
+			arena_array(k->c->w->arena, cap, sizeof *more);
+
+		if (!more)
+			return graph_no_memory(k->c);
+		if (k->n_found > 0)
+			memcpy(more, k->found, k->n_found * sizeof *more);
+		k->found = more;
+		k->cap_found = cap;
+	}
+	k->found[k->n_found++] = *img;
+	return limit_cascade(k->c->w, k->found, k->n_found);
+}
+
+static int follow(struct walk *k, const struct walk_step *s)
+{
+	bool deletes = s->link->delete_action == CATALOG_CASCADE, cut = false;
+	struct cascade *c = k->c;
+	struct graph_table *t = NULL;
+	struct image img = { 0 };
+	int rc = enter_child(k, s, &t);
+
+	if (rc != OK)
+		return rc;
+	rc = read_children(k, s, t->target, limit_rows(c->w->at), &img, &cut);
+	/* The coordinator's limit was raised, or the join repeats rows. More than
+	 * .rows_max is always refused. */
+	if (rc == OK && cut)
+		rc = read_children(k, s, t->target, c->w->at->opt.rows_max,
+				   &img, &cut);
+	if (rc != OK)
+		return rc;
+	for (size_t i = 0; i < img.n_rows; i++) {
+		struct graph_row *r = graph_add_row(c, t, &img.rows[i]);
+
+		if (!r)
+			return graph_no_memory(c);
+		c->reached = true;
+		c->overtakes = c->overtakes || (deletes && r->own);
+		t->n_updates += !deletes;
+		t->n_deleted += deletes && !r->deleted;
+		r->deleted = r->deleted || deletes;
+	}
+	return note_found(k, &img);
+}
+
+int graph_walk(struct cascade *c)
+{
+	struct work *w = c->w;
+	struct graph_table *root = graph_add_table(c, w->target);
+	struct walk k = { .c = c };
+	int rc;
+
+	if (!root)
+		return graph_no_memory(c);
+	for (size_t i = 0; i < w->before.n_rows; i++) {
+		struct graph_row *r =
+			graph_add_row(c, root, &w->before.rows[i]);
+
+		if (!r)
+			return graph_no_memory(c);
+		r->own = r->deleted = true;
+	}
+	root->n_deleted = root->n_rows;
+	while ((rc = list_steps(&k)) == OK && k.n_steps > 0) {
+		if (w->at->dialect == DIALECT_POSTGRES)
+			rc = watch_children(&k);
+		if (rc == OK && k.n_steps > 0)
+			rc = probe_children(&k);
+		for (size_t i = 0; rc == OK && i < k.n_steps; i++)
+			rc = follow(&k, &k.steps[i]);
+		if (rc != OK)
+			break;
+	}
+	return rc;
+}

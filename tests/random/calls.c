@@ -1,5 +1,7 @@
 #include "tests/random/calls.h"
 
+#include "myclient/myclient.h"
+
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
 #include <treaty/sqlite.h>
@@ -278,7 +280,7 @@ static void call_lite(const struct call *c, sqlite3 *conn,
 /* MySQL, unlike MariaDB, prepares none of these. */
 static bool can_prepare_my(MYSQL *conn, const char *sql)
 {
-	return mariadb_connection(conn) ||
+	return myclient_is_mariadb(conn) ||
 	       !(strcmp(sql, "BEGIN") == 0 || strstr(sql, "SAVEPOINT"));
 }
 

@@ -30,6 +30,7 @@ SELECT id FROM account WHERE id IN (SELECT acc FROM other) ORDER BY id FOR UPDAT
 -- expect: protected, select for update, account
 SELECT id FROM account WHERE id = 2 FOR UPDATE NOWAIT
 -- case: SKIP LOCKED in a sub-query of an UPDATE
+-- except: mysql
 -- on: postgresql mariadb
 -- expect: protected, update, account, note
 UPDATE account SET note = 'taken' WHERE id = (SELECT id FROM account WHERE balance < 60 ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)
@@ -38,6 +39,7 @@ UPDATE account SET note = 'taken' WHERE id = (SELECT id FROM account WHERE balan
 -- expect: protected, select for update, account
 SELECT id FROM account ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED
 -- case: WAIT
+-- except: mysql
 -- on: mariadb
 -- expect: protected, select for update, account
 SELECT id FROM account WHERE id = 2 FOR UPDATE WAIT 5

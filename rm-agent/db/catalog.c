@@ -1,4 +1,5 @@
 #include "rm-agent/db/catalog_build.h"
+#include "rm-agent/db/value_rule.h"
 
 #include <strings.h>
 
@@ -306,6 +307,8 @@ int catalog_load(struct db *db, struct bytes schema, struct bytes name,
 	}
 	if (rc == OK)
 		rc = finish(&b);
+	if (rc == OK)
+		rc = value_rules_load(&b);
 	if (rc == OK)
 		rc = probe(db, result.probe_sql, arena, &result.probe);
 	if (rc == OK)

@@ -31,7 +31,8 @@ struct savepoint {
 /* A value of a constraint that a statement frees, takes or relies on. */
 struct value_lock {
 	struct bytes key;
-	size_t item; /* of the record */
+	struct bytes schema; /* of the table that has the value */
+	size_t item;         /* of the record */
 	bool shared;
 };
 

@@ -1,192 +1,16 @@
 #include "rm-agent/at/engine/values.h"
 
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/lock/value_key.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
 
-/* ---- the constraints of a table ---- */
-
-/* Names differ by case only in PostgreSQL, and in MySQL those of tables. */
-static struct bytes folded(struct arena *arena, struct bytes name, bool fold)
+static int keep(struct local *l, struct value_lock lock)
 {
-	struct bytes copy = arena_bytes(arena, name);
-	uint8_t *p = (uint8_t *)(uintptr_t)copy.data;
-
-	for (size_t i = 0; p && fold && i < copy.len; i++)
-		if (p[i] >= 'A' && p[i] <= 'Z')
-			p[i] |= 0x20;
-	return copy;
-}
-
-static int compare(struct bytes a, struct bytes b)
-{
-	size_t n = a.len < b.len ? a.len : b.len;
-	int c = n ? memcmp(a.data, b.data, n) : 0;
-
-	return c ? c : (a.len > b.len) - (a.len < b.len);
-}
-
-/* Add one; `names` are those of the columns there. */
-static int add_key(struct target *t, struct bytes schema, struct bytes table,
-		   const struct bytes *names, const size_t *columns, size_t n,
-		   bool refers)
-{
-	enum dialect dialect = t->table->dialect;
-	struct table there = { .schema = schema, .name = table };
-	struct bytes *sorted = arena_array(&t->arena, n, sizeof *sorted);
-	size_t *here = arena_array(&t->arena, n, sizeof *here);
-	struct buf name;
-
-	buf_init(&name, &t->arena.as_mem);
-	table_put_name(&name, &there);
-	if (!sorted || !here || buf_error(&name) != OK)
+	lock.key = arena_bytes(&l->arena, lock.key);
+	lock.schema = arena_bytes(&l->arena, lock.schema);
+	if (!lock.key.data || !lock.schema.data)
 		return E_NOMEM;
-	for (size_t i = 0; i < n; i++) {
-		struct bytes b = folded(&t->arena, names[i],
-					dialect != DIALECT_POSTGRES);
-		size_t at = i;
-
-		if (!b.data)
-			return E_NOMEM;
-		for (; at > 0 && compare(sorted[at - 1], b) > 0; at--) {
-			sorted[at] = sorted[at - 1];
-			here[at] = here[at - 1];
-		}
-		sorted[at] = b;
-		here[at] = columns[i];
-	}
-	t->values[t->n_values] =
-		(struct value_key){ folded(&t->arena, buf_bytes(&name),
-					   dialect == DIALECT_SQLITE),
-				    sorted, here, n, refers };
-	return t->values[t->n_values++].table.data ? OK : E_NOMEM;
-}
-
-/* Values of the table itself. */
-static int add_own(struct target *t, const size_t *columns, size_t n)
-{
-	struct bytes *names = arena_array(&t->arena, n, sizeof *names);
-
-	if (!names)
-		return E_NOMEM;
-	for (size_t i = 0; i < n; i++)
-		names[i] = t->table->columns[columns[i]].name;
-	return add_key(t, t->table->schema, t->table->name, names, columns, n,
-		       false);
-}
-
-static int describe(struct target *t)
-{
-	const struct catalog_table *c = &t->cat;
-	int rc = OK;
-
-	if (t->values)
-		return OK;
-	t->n_values = 0;
-	t->values = arena_array(&t->arena, c->n_uniques + c->n_links + 1,
-				sizeof *t->values);
-	if (!t->values)
-		return E_NOMEM;
-	if (c->unseen)
-		rc = add_own(t, t->table->key, t->table->n_key);
-	for (size_t i = 0; rc == OK && i < c->n_uniques; i++)
-		rc = add_own(t, c->uniques[i].columns, c->uniques[i].n);
-	for (size_t i = 0; rc == OK && i < c->n_links; i++) {
-		const struct catalog_link *l = &c->links[i];
-
-		rc = l->refers ? add_key(t, l->schema, l->name, l->theirs,
-					 l->ours, l->n, true)
-			       : add_own(t, l->ours, l->n);
-	}
-	if (rc != OK)
-		t->values = NULL;
-	return rc;
-}
-
-/* ---- the values of rows ---- */
-
-/* The lock text of a column; .data NULL: the value itself serves. */
-static struct bytes text_of(const struct target *t, const struct row *row,
-			    size_t column)
-{
-	if (!row->lock_text)
-		return (struct bytes){ 0 };
-	for (size_t i = 0; i < t->table->n_key; i++)
-		if (t->table->key[i] == column &&
-		    t->table->columns[column].folds)
-			return row->lock_text[i];
-	for (size_t i = 0; i < t->n_more; i++)
-		if (t->more[i] == column)
-			return row->lock_text[t->table->n_key + i];
-	return (struct bytes){ 0 };
-}
-
-/* E_NOTFOUND: there is a NULL in it, so the constraint says nothing. */
-static int put_key(struct buf *out, struct bytes resource,
-		   const struct target *t, const struct value_key *key,
-		   const struct row *row)
-{
-	int rc = OK;
-
-	buf_clear(out);
-	for (size_t i = 0; i < key->n; i++)
-		if (row->values[key->columns[i]].type == VALUE_NULL)
-			return E_NOTFOUND;
-	lock_key_begin_constraint(out, resource, key->table, key->names,
-				  key->n);
-	for (size_t i = 0; rc == OK && i < key->n; i++) {
-		size_t c = key->columns[i];
-		struct bytes text = text_of(t, row, c);
-
-		if (text.data)
-			lock_key_value(out, text);
-		else if (t->cat.columns[c].lock.len > 0)
-			rc = E_UNSUPPORTED;
-		else
-			rc = lock_keys_put_value(out, row->values[c]);
-	}
-	return rc == OK ? buf_error(out) : rc;
-}
-
-static bool same_values(const struct value_key *key, const struct row *a,
-			const struct row *b)
-{
-	for (size_t i = 0; i < key->n; i++)
-		if (!value_equal(a->values[key->columns[i]],
-				 b->values[key->columns[i]]))
-			return false;
-	return true;
-}
-
-/* The values in rows of `img`, but for rows that `other` has in the same place
- * with the same value: most UPDATEs change none. */
-static int list(struct lock_keys *k, const struct target *t,
-		const struct value_key *key, const struct image *img,
-		const struct image *other)
-{
-	struct buf one;
-	int rc = OK;
-
-	buf_init(&one, k->arena->mem);
-	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
-		const struct row *row = &img->rows[i];
-
-		if (i < other->n_rows &&
-		    row_same_key(t->table, row, &other->rows[i]) &&
-		    same_values(key, row, &other->rows[i]))
-			continue;
-		rc = put_key(&one, k->resource, t, key, row);
-		if (rc == OK)
-			rc = lock_keys_add_key(k, buf_bytes(&one), false);
-		else if (rc == E_NOTFOUND)
-			rc = OK;
-	}
-	buf_fini(&one);
-	return rc;
-}
-
-static int keep(struct local *l, struct bytes key, size_t item, bool shared)
-{
 	if (l->n_values == l->cap_values) {
 		size_t cap = l->cap_values ? 2 * l->cap_values : 16;
 		struct value_lock *p = arena_array(&l->arena, cap, sizeof *p);
@@ -198,34 +22,108 @@ static int keep(struct local *l, struct bytes key, size_t item, bool shared)
 		l->values = p;
 		l->cap_values = cap;
 	}
-	l->values[l->n_values++] = (struct value_lock){ key, item, shared };
+	l->values[l->n_values++] = lock;
 	return OK;
 }
 
-/* What is only in one of the images. */
+/* ---- constraints over columns ---- */
+
+static bool same_values(const struct table *t, const struct value_key *key,
+			const struct row *a, const struct row *b)
+{
+	for (size_t i = 0; i < key->n_all; i++)
+		if (!value_equal(a->values[key->parts[i].column],
+				 b->values[key->parts[i].column]))
+			return false;
+	return row_same_key(t, a, b);
+}
+
+/* Most UPDATEs change no column of a constraint, and keep the order of rows. */
+static bool is_untouched(const struct value_key *key,
+			 const struct record_item *it)
+{
+	if (it->before.n_rows != it->after.n_rows)
+		return false;
+	for (size_t i = 0; i < it->before.n_rows; i++)
+		if (!same_values(it->before.table, key, &it->before.rows[i],
+				 &it->after.rows[i]))
+			return false;
+	return true;
+}
+
+static void put_exactly(struct buf *out, struct value v)
+{
+	buf_put_u8(out, (uint8_t)v.type);
+	buf_put_bytes(out, v.type == VALUE_NULL ? BYTES("") : v.data);
+}
+
+/* The row's key, and everything that the constraint sees of it. Lock keys cannot
+ * tell whether that has changed, because different values may share one. */
+static int put_state(struct buf *out, const struct table *t,
+		     const struct value_key *key, const struct row *row)
+{
+	buf_clear(out);
+	for (size_t i = 0; i < t->n_key; i++)
+		put_exactly(out, row_key(t, row, i));
+	for (size_t i = 0; i < key->n_all; i++)
+		put_exactly(out, row->values[key->parts[i].column]);
+	return buf_error(out);
+}
+
+/* Lock the values of the rows that `img` has and `other` has not, or not so. */
+static int note_rows(struct work *w, const struct value_key *key,
+		     const struct image *img, const struct image *other,
+		     struct value_lock lock)
+{
+	struct bytes resource = bytes_of(at_resource_id(w->at->resource));
+	const struct table *t = w->target->table;
+	struct lock_keys states = { 0 };
+	struct arena scratch;
+	struct buf one;
+	int rc;
+
+	if (img->n_rows == 0)
+		return OK;
+	arena_init(&scratch, w->at->mem, 0);
+	buf_init(&one, w->at->mem);
+	rc = lock_keys_init(&states, &scratch, resource);
+	for (size_t i = 0; rc == OK && i < other->n_rows; i++) {
+		rc = put_state(&one, t, key, &other->rows[i]);
+		if (rc == OK)
+			rc = lock_keys_add_key(&states, buf_bytes(&one), false);
+	}
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
+		rc = put_state(&one, t, key, &img->rows[i]);
+		if (rc != OK || lock_keys_has(&states, buf_bytes(&one)))
+			continue;
+		rc = value_key_put(&one, resource, w->target, key,
+				   &img->rows[i]);
+		lock.key = buf_bytes(&one);
+		if (rc == OK)
+			rc = keep(&w->at->local, lock);
+		else if (rc == E_NOTFOUND)
+			rc = OK;
+	}
+	lock_keys_fini(&states);
+	buf_fini(&one);
+	arena_fini(&scratch);
+	return rc;
+}
+
 static int note(struct work *w, size_t item, const struct value_key *key)
 {
 	const struct record_item *it = &w->at->local.record.items[item];
-	struct bytes resource = bytes_of(at_resource_id(w->at->resource));
-	struct local *l = &w->at->local;
-	struct lock_keys was = { 0 }, now = { 0 };
-	int rc = lock_keys_init(&was, &l->arena, resource);
+	struct value_lock freed = { .schema = key->schema, .item = item };
+	struct value_lock taken = freed;
+	int rc;
 
-	if (rc == OK)
-		rc = lock_keys_init(&now, &l->arena, resource);
-	if (rc == OK)
-		rc = list(&was, w->target, key, &it->before, &it->after);
-	if (rc == OK)
-		rc = list(&now, w->target, key, &it->after, &it->before);
-	for (size_t i = 0; rc == OK && i < was.n; i++)
-		if (!lock_keys_has(&now, was.keys[i]))
-			rc = keep(l, was.keys[i], item, key->refers);
-	for (size_t i = 0; rc == OK && i < now.n; i++)
-		if (!lock_keys_has(&was, now.keys[i]))
-			rc = keep(l, now.keys[i], item, key->refers);
-	lock_keys_fini(&was);
-	lock_keys_fini(&now);
-	return rc;
+	if (is_untouched(key, it))
+		return OK;
+	freed.shared = key->role == ROLE_REFERS;
+	taken.shared = key->role != ROLE_OWNS;
+	rc = note_rows(w, key, &it->before, &it->after, freed);
+	return rc == OK ? note_rows(w, key, &it->after, &it->before, taken)
+			: rc;
 }
 
 /* ---- unique indexes over expressions ---- */
@@ -274,44 +172,60 @@ int values_read_before(struct work *w)
 	return read_derived(w, &w->before, r);
 }
 
-static bool has_text(const struct db_result *r, size_t column,
-		     struct bytes text)
-{
-	for (size_t i = 0; r && i < r->n_rows; i++)
-		if (db_value(r, i, column).type != VALUE_NULL &&
-		    bytes_equal(db_value(r, i, column).data, text))
-			return true;
-	return false;
-}
-
-/* What only one of the results has. */
-static int keep_derived(struct work *w, size_t item, const struct db_result *r,
-			const struct db_result *other)
+/* Add the lock keys of a result of read_derived(), which may be NULL. */
+static int list_derived(struct work *w, const struct db_result *r,
+			struct lock_keys *k)
 {
 	const struct catalog_table *c = &w->target->cat;
-	struct local *l = &w->at->local;
 	struct buf table, key;
 	int rc = OK;
 
-	buf_init(&table, &l->arena.as_mem);
+	buf_init(&table, &k->arena->as_mem);
+	buf_init(&key, &k->arena->as_mem);
 	table_put_name(&table, w->target->table);
 	for (size_t i = 0; rc == OK && r && i < r->n_rows * c->n_derived; i++) {
-		size_t k = i % c->n_derived;
-		struct value v = db_value(r, i / c->n_derived, k);
+		size_t index = i % c->n_derived;
+		struct value v = db_value(r, i / c->n_derived, index);
 
-		if (v.type == VALUE_NULL || has_text(other, k, v.data))
+		if (v.type == VALUE_NULL)
 			continue;
-		buf_init(&key, &l->arena.as_mem);
-		lock_key_begin_constraint(
-			&key, bytes_of(at_resource_id(w->at->resource)),
-			buf_bytes(&table), &c->derived[k].name, 1);
+		buf_clear(&key);
+		lock_key_begin_constraint(&key, k->resource, buf_bytes(&table),
+					  &c->derived[index].name, 1);
 		lock_key_value(&key, v.data);
 		rc = buf_error(&key);
 		if (rc == OK)
-			rc = keep(l, buf_bytes(&key), item, false);
+			rc = lock_keys_add_key(k, buf_bytes(&key), false);
 	}
-	if (rc == OK)
-		rc = buf_error(&table);
+	return rc == OK ? buf_error(&table) : rc;
+}
+
+/* Lock the values that only one of the two results has. */
+static int keep_derived(struct work *w, size_t item,
+			const struct db_result *now)
+{
+	struct bytes resource = bytes_of(at_resource_id(w->at->resource));
+	struct value_lock lock = { .schema = w->target->table->schema,
+				   .item = item };
+	struct lock_keys k[2] = { 0 };
+	struct arena scratch;
+	int rc = OK;
+
+	arena_init(&scratch, w->at->mem, 0);
+	for (size_t side = 0; rc == OK && side < 2; side++) {
+		rc = lock_keys_init(&k[side], &scratch, resource);
+		if (rc == OK)
+			rc = list_derived(w, side ? now : w->derived, &k[side]);
+	}
+	for (size_t side = 0; side < 2; side++)
+		for (size_t i = 0; rc == OK && i < k[side].n; i++) {
+			lock.key = k[side].keys[i];
+			if (!lock_keys_has(&k[1 - side], lock.key))
+				rc = keep(&w->at->local, lock);
+		}
+	lock_keys_fini(&k[0]);
+	lock_keys_fini(&k[1]);
+	arena_fini(&scratch);
 	return rc == OK ? OK
 			: at_fail(w->at, rc, "out of memory for lock keys");
 }
@@ -329,22 +243,20 @@ static int note_derived(struct work *w, size_t first)
 		return OK;
 	if (r->items[first].after.n_rows > 0)
 		rc = read_derived(w, &r->items[first].after, &now);
-	if (rc == OK)
-		rc = keep_derived(w, first, w->derived, &now);
-	return rc == OK ? keep_derived(w, first, &now, w->derived) : rc;
+	return rc == OK ? keep_derived(w, first, &now) : rc;
 }
 
 int values_note(struct work *w, size_t first)
 {
 	const struct record *r = &w->at->local.record;
-	int rc = describe(w->target);
+	int rc = value_keys_load(w->target);
 
 	for (size_t i = first; rc == OK && i < r->n_items; i++)
 		for (size_t k = 0; rc == OK && k < w->target->n_values; k++) {
 			const struct value_key *key = &w->target->values[k];
 
 			/* Nobody checks it, nobody relies on it. */
-			if (!key->refers || !r->unchecked)
+			if (key->role != ROLE_REFERS || !r->unchecked)
 				rc = note(w, i, key);
 		}
 	if (rc == E_UNSUPPORTED)

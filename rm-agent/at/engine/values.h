@@ -12,20 +12,13 @@
  *    another value.
  *  - Who inserts, deletes or re-points a row that refers holds the value that
  *    it refers to shared: orders of one customer do not wait for each other.
- *  - A value with NULL in it is none. One that a statement both frees and takes
- *    stays with rows that are held anyway.
+ *  - A value with NULL in it is none, unless the index says NULLS NOT DISTINCT.
+ *  - A row whose columns of a constraint stay as they are takes no lock for it.
+ *  - rm-agent/db/value_rule.h covers partial indexes, exclusion constraints and
+ *    foreign keys between different types.
  */
 
 #include "rm-agent/at/engine/work.h"
-
-/* A constraint of a table: its own values, or those of another table. */
-struct value_key {
-	struct bytes table;        /* as lock keys name it */
-	const struct bytes *names; /* its columns there, in order of bytes */
-	const size_t *columns;     /* their partners here */
-	size_t n;
-	bool refers; /* wanted shared */
-};
 
 /* Read what unique indexes over expressions have of the rows in .before. Codes as
  * db_exec(). */

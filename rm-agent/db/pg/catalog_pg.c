@@ -76,20 +76,6 @@ static const char about_keys[] =
 	" AND k.ord <= i.indnkeyatts"
 	" ORDER BY NOT i.indisprimary, i.indnkeyatts, i.indexrelid, k.ord";
 
-#define PARTS                                                                  \
-	"pg_catalog.string_agg('(' || pg_catalog.pg_get_indexdef("             \
-	"i.indexrelid, k, false) || ')::pg_catalog.text', ', ' ORDER BY k)"
-
-static const char about_derived[] =
-	"SELECT c.relname, 'CASE WHEN pg_catalog.num_nulls(' || " PARTS
-	" || ') = 0 THEN ARRAY[' || " PARTS " || ']::pg_catalog.text END'"
-	" FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c"
-	" ON c.oid = i.indexrelid CROSS JOIN LATERAL"
-	" pg_catalog.generate_series(1, i.indnkeyatts::int) k"
-	" WHERE i.indrelid = $1::pg_catalog.oid AND i.indisunique"
-	" AND i.indisvalid AND i.indexprs IS NOT NULL"
-	" GROUP BY c.relname ORDER BY c.relname";
-
 /* Functions of pg_catalog change the row itself only, which images see. The text
  * is that of a function in plpgsql that runs for each row before it is written,
  * unless the trigger's own condition calls another one. */
@@ -458,25 +444,6 @@ static int choose_key(struct build *b, const struct db_result *columns,
 	return rc;
 }
 
-static int read_derived(struct build *b, struct bytes oid)
-{
-	struct catalog_derived *list;
-	struct db_result r;
-	int rc = build_query(b, about_derived, &oid, 1, &r);
-
-	if (rc != OK)
-		return rc;
-	list = arena_array(b->arena, r.n_rows + 1, sizeof *list);
-	if (!list)
-		return E_NOMEM;
-	for (size_t i = 0; i < r.n_rows; i++)
-		list[i] = (struct catalog_derived){ db_value(&r, i, 0).data,
-						    db_value(&r, i, 1).data };
-	b->out->derived = list;
-	b->out->n_derived = r.n_rows;
-	return OK;
-}
-
 static int judge_triggers(struct build *b, struct bytes oid, bool *any)
 {
 	struct db_result r;
@@ -548,8 +515,6 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 		rc = read_column(b, &columns, i);
 	if (rc == OK)
 		rc = choose_key(b, &columns, oid);
-	if (rc == OK)
-		rc = read_derived(b, oid);
 	if (rc == OK)
 		rc = judge_triggers(b, oid, &triggers);
 	if (rc == OK)

@@ -1,7 +1,6 @@
+#include "myclient/myclient.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/wrap.h"
-
-#include <mysql.h>
 
 /*
  * treaty_at_exec(): the shape of a call that the library runs itself.
@@ -172,7 +171,7 @@ static bool has_returning(struct db *db)
 	if (db_dialect(db) != DIALECT_MYSQL)
 		return true;
 	return db_is_mariadb(db) &&
-	       mysql_get_server_version(db_mysql(db)) >= 100500;
+	       myclient_server_version(db_mysql(db)) >= 100500;
 }
 
 /* A semicolon with something behind it; it may turn out to be in a string. */

@@ -348,6 +348,17 @@ static struct seen_key *find(const struct lock_keys *k, struct bytes key)
 	return NULL;
 }
 
+void lock_keys_clear(struct lock_keys *k)
+{
+	for (size_t i = 0; i < k->n; i++) {
+		struct seen_key *seen = find(k, k->keys[i]);
+
+		if (seen) /* a key may be listed twice */
+			map_remove(&k->seen, &seen->node);
+	}
+	k->n = k->n_shared = 0;
+}
+
 static bool reserve(struct lock_keys *k)
 {
 	size_t cap = k->cap ? 2 * k->cap : 16;
@@ -403,44 +414,103 @@ bool lock_keys_has(const struct lock_keys *k, struct bytes key)
 	return find(k, key) != NULL;
 }
 
-static int add_common(struct lock_keys *k, const struct table *t,
-		      const struct row *row, struct buf *key)
+/* The resource of another database on the same server; empty if `schema` belongs
+ * to .resource. */
+static int other_resource(const struct lock_keys *k, struct bytes schema,
+			  struct buf *out)
+{
+	if (k->server.len == 0)
+		return OK;
+	buf_put(out, k->server);
+	buf_put(out, schema);
+	if (buf_error(out) == OK && bytes_equal(buf_bytes(out), k->resource))
+		buf_clear(out);
+	return buf_error(out);
+}
+
+int lock_keys_add_in(struct lock_keys *k, struct bytes schema, struct bytes key,
+		     bool shared)
+{
+	struct reader rest = reader_of(key);
+	struct buf other, twin;
+	int rc = lock_keys_add_key(k, key, shared);
+
+	buf_init(&other, k->arena->mem);
+	buf_init(&twin, k->arena->mem);
+	if (rc == OK)
+		rc = other_resource(k, schema, &other);
+	if (rc == OK && other.len > 0) {
+		(void)read_bytes(&rest); /* the resource comes first */
+		buf_put_bytes(&twin, buf_bytes(&other));
+		buf_put(&twin, (struct bytes){ rest.p, reader_left(&rest) });
+		rc = buf_error(&twin);
+		if (rc == OK)
+			rc = lock_keys_add_key(k, buf_bytes(&twin), shared);
+	}
+	buf_fini(&other);
+	buf_fini(&twin);
+	return rc;
+}
+
+static int add_common(struct lock_keys *k, struct bytes resource,
+		      const struct table *t, const struct row *row,
+		      struct buf *key)
 {
 	bool whole;
 	int rc;
 
 	buf_clear(key);
-	rc = lock_keys_put_common(key, k->resource, t, row, &whole);
+	rc = lock_keys_put_common(key, resource, t, row, &whole);
 	if (rc == OK)
 		rc = lock_keys_add_key(k, buf_bytes(key), false);
 	if (rc != OK || whole)
 		return rc;
 	buf_clear(key);
-	common_key_table(key, k->resource, t->name);
+	common_key_table(key, resource, t->name);
 	rc = buf_error(key);
 	return rc == OK ? lock_keys_add_key(k, buf_bytes(key), true) : rc;
 }
 
-int lock_keys_add(struct lock_keys *k, const struct image *img)
+static int add_rows(struct lock_keys *k, struct bytes resource, bool common,
+		    const struct image *img)
 {
 	struct buf key;
 	int rc = OK;
 
+	buf_init(&key, k->arena->mem);
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
+		const struct row *row = &img->rows[i];
+
+		buf_clear(&key);
+		rc = k->stored ? lock_keys_put_stored(&key, resource,
+						      img->table, row)
+			       : lock_keys_put(&key, resource, img->table, row);
+		if (rc == OK)
+			rc = lock_keys_add_key(k, buf_bytes(&key), false);
+		if (rc == OK && common)
+			rc = add_common(k, resource, img->table, row, &key);
+	}
+	buf_fini(&key);
+	return rc;
+}
+
+int lock_keys_add(struct lock_keys *k, const struct image *img)
+{
+	struct buf other;
+	int rc;
+
 	/* Only inserted rows, and one of them is as good as another. */
 	if (img->table->n_key == 0)
 		return OK;
-	buf_init(&key, k->arena->mem);
-	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
-		buf_clear(&key);
-		rc = k->stored ? lock_keys_put_stored(&key, k->resource,
-						      img->table, &img->rows[i])
-			       : lock_keys_put(&key, k->resource, img->table,
-					       &img->rows[i]);
-		if (rc == OK)
-			rc = lock_keys_add_key(k, buf_bytes(&key), false);
-		if (rc == OK && k->common)
-			rc = add_common(k, img->table, &img->rows[i], &key);
-	}
-	buf_fini(&key);
+	buf_init(&other, k->arena->mem);
+	rc = add_rows(k, k->resource, k->common, img);
+	if (rc == OK)
+		rc = other_resource(k, img->table->schema, &other);
+	if (rc == OK && other.len > 0)
+		rc = add_rows(k, buf_bytes(&other),
+			      k->is_common &&
+				      k->is_common(k->ctx, buf_bytes(&other)),
+			      img);
+	buf_fini(&other);
 	return rc;
 }

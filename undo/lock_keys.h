@@ -11,6 +11,10 @@
  *  - Equal for the database, equal bytes: numbers are brought to one spelling
  *    here (1 = 1.0 = 1e0, -0 = 0), for columns that fold the row's lock text
  *    is taken. A fold that was not delivered is refused, never guessed.
+ *  - On MySQL a resource is one database of a server, and a connection can
+ *    write to the others. Their rows and values get two keys: one in the
+ *    connection's resource, as agents of 0.2.0 take it, and one in the resource
+ *    of the table's own database, on which all connections agree.
  *  - Order is that of first appearance, but those that are wanted shared are last.
  */
 
@@ -31,6 +35,12 @@ struct lock_keys {
 	bool common;
 	/* They are for a Seata server: rows get lock_keys_put_stored(). */
 	bool stored;
+	/* With a database's name behind it, this is that database's resource.
+	 * Empty: every table belongs to .resource. */
+	struct bytes server;
+	/* What .common would be for another resource; may be NULL. */
+	bool (*is_common)(void *ctx, struct bytes resource);
+	void *ctx;
 };
 
 /* Copies resource. E_NOMEM. */
@@ -38,6 +48,8 @@ MUST_CHECK int lock_keys_init(struct lock_keys *k, struct arena *arena,
 			      struct bytes resource);
 /* Gives back what is not the arena's. Fine on a zeroed struct. */
 void lock_keys_fini(struct lock_keys *k);
+/* Empty the set. The bytes of its keys stay in the arena. */
+void lock_keys_clear(struct lock_keys *k);
 
 /*
  * Add the rows of an image; call it for before and after. Those of a table
@@ -51,6 +63,10 @@ MUST_CHECK int lock_keys_add(struct lock_keys *k, const struct image *img);
  * alone from now on. E_NOMEM. */
 MUST_CHECK int lock_keys_add_key(struct lock_keys *k, struct bytes key,
 				 bool shared);
+/* Add a key of .resource that is about a table in `schema`, and the same key in
+ * that database's own resource if it has one. E_NOMEM. */
+MUST_CHECK int lock_keys_add_in(struct lock_keys *k, struct bytes schema,
+				struct bytes key, bool shared);
 bool lock_keys_has(const struct lock_keys *k, struct bytes key);
 
 /* One part of a key: a value that has no lock text, not NULL. E_NOMEM. */

@@ -150,6 +150,38 @@ static int attach(struct treaty_at *at, const struct treaty_at_options *options,
 	return rc;
 }
 
+/* MySQL's default resource is "mysql:SERVER/DATABASE", and both parts may contain
+ * slashes. A Seata server keeps all locks of a branch in the branch's resource. */
+static int find_server(struct treaty_at *at)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES("SELECT DATABASE()" MY_ALL_ROWS)
+	};
+	const char *id = at_resource_id(at->resource);
+	size_t slashes = 1, len = strlen(id);
+	struct bytes identity, database;
+	struct db_result r;
+	int rc;
+
+	if (at->dialect != DIALECT_MYSQL || at->link.seata)
+		return OK;
+	rc = db_identity(at->db, &at->call_arena, &identity);
+	if (rc == OK)
+		rc = db_exec(at->db, &stmt, &at->call_arena, &r);
+	if (rc != OK)
+		return agent_fail(rc, "asking which database it is: %s",
+				  db_error(at->db)->message);
+	if (!bytes_equal(identity, bytes_of(id))) /* the application named it */
+		return OK;
+	database = db_value(&r, 0, 0).data;
+	for (size_t i = 0; i < database.len; i++)
+		slashes += database.data[i] == '/';
+	while (slashes > 0 && len > 0)
+		slashes -= id[--len] == '/';
+	at->server_len = len + 1;
+	return OK;
+}
+
 int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	    const struct treaty_at_options *options, const char *dsn,
 	    struct treaty_at **out)
@@ -164,6 +196,8 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	if (!at)
 		return agent_fail(E_NOMEM, "out of memory");
 	rc = attach(at, options, dsn);
+	if (rc == OK)
+		rc = find_server(at);
 	if (rc == OK) {
 		rc = registry_add(at);
 		if (rc == E_STATE)

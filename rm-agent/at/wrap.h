@@ -21,6 +21,9 @@ struct treaty_at {
 	const struct mem *mem;
 	struct at_link link;
 	struct at_resource *resource;
+	/* MySQL: the resource's id without the database's name is this long. 0:
+	 * the id does not name a database; see lock_keys.server. */
+	size_t server_len;
 	struct at_options opt;
 	struct db *db;
 	enum dialect dialect;

@@ -17,25 +17,45 @@
 
 #define LOCK_BYTES_FULL "the lock keys in use would exceed lock_bytes_max"
 
+static bool is_of_other_resource(const struct request *rq, struct bytes key)
+{
+	struct bytes resource, table, values;
+
+	return lock_key_parse(key, &resource, &table, &values) == OK &&
+	       !bytes_equal(resource, rq->resource);
+}
+
+/* A row of another MySQL database has one key in the request's resource and one
+ * in its own. The two kinds are limited separately, so the row counts once. */
 static const char *bad_keys(const struct core *c, const struct request *rq,
 			    int *err)
 {
 	const size_t max = c->config.lock_keys_per_branch_max;
-	size_t rows = 0;
+	struct lock_count count[2] = { 0 };
 
 	*err = E_INVALID;
 	if (rq->n_shared_keys > rq->n_lock_keys)
 		return "more shared lock keys than lock keys";
 	for (size_t i = 0; i < rq->n_lock_keys; i++) {
-		if (rq->lock_keys[i].len == 0)
+		struct bytes key = rq->lock_keys[i];
+		struct lock_count *n;
+
+		if (key.len == 0)
 			return "an empty lock key";
-		rows += lock_key_is_row(rq->lock_keys[i]);
+		n = &count[rq->n_lock_keys > max &&
+			   is_of_other_resource(rq, key)];
+		if (lock_key_is_row(key))
+			n->rows++;
+		else
+			n->constraints++;
 	}
 	*err = E_LIMIT;
-	if (rows > max)
-		return "more lock keys than lock_keys_max";
-	if ((rq->n_lock_keys - rows) / CONSTRAINTS_PER_ROW > max)
-		return "more lock keys of constraints than 16 times lock_keys_max";
+	for (size_t i = 0; i < ARRAY_LEN(count); i++) {
+		if (count[i].rows > max)
+			return "more lock keys than lock_keys_max";
+		if (count[i].constraints / CONSTRAINTS_PER_ROW > max)
+			return "more lock keys of constraints than 16 times lock_keys_max";
+	}
 	return NULL;
 }
 

@@ -118,6 +118,9 @@ int local_lock_keys(const struct treaty_at *at, struct arena *arena,
 
 	k->common = at->link.beside_seata(at->link.ctx, resource);
 	k->stored = at->link.seata;
+	k->server = (struct bytes){ resource.data, at->server_len };
+	k->is_common = at->link.beside_seata;
+	k->ctx = at->link.ctx;
 	return rc;
 }
 
@@ -170,7 +173,8 @@ static int collect_keys(struct treaty_at *at, struct lock_keys *k)
 			const struct value_lock *v = &at->local.values[i];
 
 			if (v->shared == shared)
-				rc = lock_keys_add_key(k, v->key, shared);
+				rc = lock_keys_add_in(k, v->schema, v->key,
+						      shared);
 		}
 	if (rc == E_UNSUPPORTED)
 		return at_fail(at, rc,

@@ -49,55 +49,43 @@ static void put_rows(struct work *w, struct buf *out, const struct image *img,
 /* ---- what others hold ---- */
 
 struct keys {
-	struct bytes *keys; /* one for each row, or two */
+	struct bytes *keys; /* one or more for each row */
 	size_t *rows;
 	size_t n;
 };
 
-static int add_key(struct work *w, struct keys *k, size_t row, bool common)
-{
-	const struct bytes resource = bytes_of(at_resource_id(w->at->resource));
-	const struct image *img = &w->before;
-	struct buf key;
-	bool whole;
-	int rc;
+/* Two resources, each with a key of Treaty's and one in common with Seata. */
+#define KEYS_PER_ROW 4
 
-	buf_init(&key, &w->arena->as_mem);
-	if (common)
-		rc = lock_keys_put_common(&key, resource, img->table,
-					  &img->rows[row], &whole);
-	else if (w->at->link.seata)
-		rc = lock_keys_put_stored(&key, resource, img->table,
-					  &img->rows[row]);
-	else
-		rc = lock_keys_put(&key, resource, img->table, &img->rows[row]);
-	if (rc != OK)
-		return at_fail(w->at, rc, "no lock keys of the rows: %s",
-			       err_name(rc));
-	k->keys[k->n] = buf_bytes(&key);
-	k->rows[k->n++] = row;
-	return OK;
-}
-
+/* The exclusive keys of the rows in .before. A key that several rows have is
+ * listed for each of them. */
 static int collect(struct work *w, struct keys *k)
 {
-	const struct at_link *link = &w->at->link;
-	const bool common = link->beside_seata(
-		link->ctx, bytes_of(at_resource_id(w->at->resource)));
 	const size_t n = w->before.n_rows;
-	int rc = OK;
+	struct image one = w->before;
+	struct lock_keys set = { 0 };
+	int rc = local_lock_keys(w->at, w->arena, &set);
 
 	k->n = 0;
-	k->keys = arena_array(w->arena, 2 * n + 1, sizeof *k->keys);
-	k->rows = arena_array(w->arena, 2 * n + 1, sizeof *k->rows);
+	k->keys = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->keys);
+	k->rows = arena_array(w->arena, KEYS_PER_ROW * n + 1, sizeof *k->rows);
 	if (!k->keys || !k->rows)
-		return at_fail(w->at, E_NOMEM, "out of memory for lock keys");
+		rc = E_NOMEM;
+	one.n_rows = 1;
 	for (size_t i = 0; rc == OK && i < n; i++) {
-		rc = add_key(w, k, i, false);
-		if (rc == OK && common)
-			rc = add_key(w, k, i, true);
+		one.rows = &w->before.rows[i];
+		lock_keys_clear(&set);
+		rc = lock_keys_add(&set, &one);
+		for (size_t j = 0; rc == OK && j < set.n - set.n_shared; j++) {
+			REQUIRE(j < KEYS_PER_ROW);
+			k->keys[k->n] = set.keys[j];
+			k->rows[k->n++] = i;
+		}
 	}
-	return rc;
+	lock_keys_fini(&set);
+	return rc == OK ? OK
+			: at_fail(w->at, rc, "no lock keys of the rows: %s",
+				  err_name(rc));
 }
 
 static int ask(struct work *w, const struct bytes *keys, size_t n,

@@ -85,6 +85,7 @@ static const struct {
 	{ "store", "compact", command_store_compact },
 	{ "store", "copy", command_store_copy },
 	{ "store", "unseal", command_store_unseal },
+	{ "at", "check", command_at_check },
 	{ "top", NULL, command_top },
 	{ "bench", NULL, command_bench },
 	{ "status", NULL, command_status },

@@ -16,6 +16,9 @@ command_fn command_agent_list, command_agent_show;
 /* command/api_token.c */
 command_fn command_token_list, command_token_create, command_token_revoke;
 
+/* command/at_check.c */
+command_fn command_at_check;
+
 /* command/audit.c */
 command_fn command_audit;
 

@@ -89,6 +89,7 @@ static const struct {
 	  "  treaty hold         show, release: the hold after a restore\n"
 	  "  treaty store        backup, restore, check, dump, compact, copy, "
 	  "unseal\n"
+	  "  treaty at check     check a database's tables and privileges for AT mode\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
@@ -525,6 +526,18 @@ static const struct {
 	  "restored coordinator starts on hold; see treaty hold.\n"
 	  "\n"
 	  "  --password-file FILE  password of the database user\n" },
+	{ "at check",
+	  "usage: treaty at check DSN|@FILE [OPTION …]\n"
+	  "\n"
+	  "Report which writes AT mode protects on each table of a service's database,\n"
+	  "and which privileges the DSN's user lacks. Only reads, and needs no\n"
+	  "coordinator. Exits with 9 if a write is refused or a privilege is missing.\n"
+	  "\n"
+	  "  --tables LIST       only these tables, separated by commas\n"
+	  "  --trust-tables LIST  those passed to treaty_at_trust_table()\n"
+	  "  --trust-functions LIST  those passed to treaty_at_trust_function()\n"
+	  "  --undo-table NAME   the service's option undo_table\n"
+	  "  --strict            also exit with 9 if a write is only partly protected\n" },
 	{ "store check",
 	  "usage: treaty store check [FILE] [--data-dir DIR]\n"
 	  "\n"

@@ -3,19 +3,10 @@
 #include "tc/cli/say.h"
 
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
 #define EVERY_MS 100
 #define BLOCKS   30
-
-uint64_t clock_ms(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
 
 void progress_begin(struct progress *p, const struct cli *c, const char *what,
 		    uint64_t total)

@@ -6,6 +6,7 @@
  * only when it takes longer than a moment, and gone at the end.
  */
 
+#include "rm-agent/clock.h"
 #include "tc/cli/cli.h"
 
 struct progress {
@@ -21,8 +22,5 @@ void progress_begin(struct progress *p, const struct cli *c, const char *what,
 void progress_at(struct progress *p, uint64_t done);
 /* Also in front of anything else that is printed. */
 void progress_end(struct progress *p);
-
-/* A clock that never goes back. */
-uint64_t clock_ms(void);
 
 #endif

@@ -112,6 +112,7 @@ live_script(cluster_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:trouble>)
 live_script(cluster_my ${source} ${treatyd} ${treaty})
 
 # The treaty command: on files of stores, and at terminals.
+live_script(at_check ${source} ${treaty})
 live_script(cli_store ${treatyd} ${treaty})
 live_script(store_0_2_0 ${treatyd} ${treaty})
 live_script(store_copy ${source} ${treatyd} ${treaty})

@@ -1,9 +1,8 @@
 #include "tc/cli/command/operator/undo.h"
 
 #include "base/json.h"
-#include "rm-agent/db/db.h"
+#include "tc/cli/database.h"
 #include "tc/cli/say.h"
-#include "tc/cli/send.h"
 #include "tc/door/seata/unpack.h"
 #include "undo/quote.h"
 #include "undo/record_show.h"
@@ -274,23 +273,10 @@ int undo_read(struct cli *c, const char *database, struct bytes xid,
 	      struct buf *out)
 {
 	struct undo u = { .cli = c, .xid = xid };
-	struct db_error error = { 0 };
-	struct buf dsn;
-	int rc = EXIT_OK;
+	int rc = database_open(c, database, "the --undo database", &u.db);
 
-	buf_init(&dsn, &c->arena.as_mem);
-	if (*database == '@')
-		rc = read_file(database + 1, &dsn);
-	else
-		buf_put_text(&dsn, database);
 	if (rc != EXIT_OK)
 		return rc;
-	while (dsn.len > 0 && dsn.data[dsn.len - 1] == '\n')
-		dsn.len--;
-	if (db_open(&u.db, &mem_heap, buf_text(&dsn), &error) != OK) {
-		complain("cannot open the --undo database: %s", error.message);
-		return EXIT_FAILED;
-	}
 	json_init(&u.j, out);
 	rc = read_logs(&u);
 	db_free(u.db);

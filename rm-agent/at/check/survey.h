@@ -1,0 +1,47 @@
+#ifndef RM_AGENT_AT_CHECK_SURVEY_H
+#define RM_AGENT_AT_CHECK_SURVEY_H
+
+/*
+ * The state of one at_check(): the tables that it has described so far.
+ */
+
+#include "rm-agent/at/check/check.h"
+#include "rm-agent/at/engine/trust.h"
+#include "rm-agent/db/catalog.h"
+
+/* The arguments of "%.*s". */
+#define SPAN(b) (int)(b).len, (const char *)(b).data
+
+struct surveyed {
+	struct map_node node;
+	struct catalog_name name;
+	struct catalog_table cat; /* without the reasons that trust waives */
+	bool hides_rows;          /* row level security applies to this user */
+	/* Sets of privileges; see privileges.c. */
+	unsigned granted, needed;
+	bool cascaded; /* the needs of a DELETE's children are counted */
+	struct surveyed *next;
+};
+
+struct survey {
+	struct db *db;
+	struct arena *arena;
+	struct trust trust;
+	struct map by_name;
+	struct surveyed *first, **last;
+	struct check_report *report;
+};
+
+/* Describes a table, once. Codes as catalog_load(). */
+MUST_CHECK int survey_table(struct survey *s, struct bytes schema,
+			    struct bytes name, struct surveyed **out);
+
+/* Formats a text in the arena; .data is NULL if memory ran out. */
+struct bytes survey_text(struct survey *s, const char *fmt, ...)
+	PRINTF_LIKE(2, 3);
+
+/* Adds a missing privilege to the report, unless it has that remedy already. */
+MUST_CHECK int survey_missing(struct survey *s, struct bytes what,
+			      struct bytes remedy);
+
+#endif

@@ -1,0 +1,289 @@
+#include "tc/cli/commands.h"
+
+#include "base/json.h"
+#include "rm-agent/at/check/check.h"
+#include "tc/cli/database.h"
+#include "tc/cli/options.h"
+#include "tc/cli/table.h"
+
+/*
+ * treaty at check: prints the report of rm-agent/at/check.
+ */
+
+static const char *const writes[CHECK_WRITES] = { "INSERT", "UPDATE",
+						  "DELETE" };
+static const char *const members[CHECK_WRITES] = { "insert", "update",
+						   "delete" };
+static const char *const states[] = { [CHECK_PROTECTED] = "protected",
+				      [CHECK_PARTLY] = "partly",
+				      [CHECK_REFUSED] = "refused" };
+
+struct summary {
+	size_t tables[ARRAY_LEN(states)]; /* by their worst verdict */
+	bool ready;
+};
+
+static enum check_state worst_of(const struct check_table *t)
+{
+	enum check_state worst = CHECK_PROTECTED;
+
+	for (size_t w = 0; w < CHECK_WRITES; w++)
+		if (t->writes[w].state > worst)
+			worst = t->writes[w].state;
+	return worst;
+}
+
+static struct summary sum_up(const struct check_report *r, bool strict)
+{
+	struct summary s = { .ready = false };
+
+	for (size_t i = 0; i < r->n_tables; i++)
+		s.tables[worst_of(&r->tables[i])]++;
+	s.ready = !r->missing && s.tables[CHECK_REFUSED] == 0 &&
+		  !(strict && s.tables[CHECK_PARTLY] > 0);
+	return s;
+}
+
+/* ---- JSON ---- */
+
+static void put_verdict(struct json *j, const char *member,
+			const struct check_verdict *v)
+{
+	json_object(j, member);
+	json_text(j, "state", bytes_of(states[v->state]));
+	json_array(j, "reasons");
+	for (const struct check_reason *r = v->reasons; r; r = r->next) {
+		json_object(j, NULL);
+		json_text(j, "code", bytes_of(r->code));
+		json_text_or_null(j, "when", r->when);
+		json_text(j, "what", r->what);
+		json_text_or_null(j, "remedy", r->remedy);
+		json_end(j);
+	}
+	json_end(j);
+	json_end(j);
+}
+
+static void print_json(struct cli *c, const struct check_report *r,
+		       const struct summary *s)
+{
+	struct json j;
+
+	json_init(&j, &c->out);
+	json_object(&j, NULL);
+	json_bool(&j, "ready", s->ready);
+	for (size_t i = 0; i < ARRAY_LEN(states); i++)
+		json_number(&j, states[i], s->tables[i]);
+	json_array(&j, "tables");
+	for (const struct check_table *t = r->tables;
+	     t < r->tables + r->n_tables; t++) {
+		json_object(&j, NULL);
+		json_text(&j, "schema", t->schema);
+		json_text(&j, "name", t->name);
+		json_bool(&j, "read_only", t->read_only);
+		for (size_t w = 0; w < CHECK_WRITES; w++)
+			put_verdict(&j, members[w], &t->writes[w]);
+		json_end(&j);
+	}
+	json_end(&j);
+	json_array(&j, "missing_privileges");
+	for (const struct check_privilege *p = r->missing; p; p = p->next) {
+		json_object(&j, NULL);
+		json_text(&j, "what", p->what);
+		json_text(&j, "remedy", p->remedy);
+		json_end(&j);
+	}
+	json_end(&j);
+	json_end(&j);
+	buf_put_char(&c->out, '\n');
+}
+
+/* ---- text ---- */
+
+static struct bytes full_name(struct cli *c, const struct check_table *t)
+{
+	struct buf name;
+
+	buf_init(&name, &c->arena.as_mem);
+	buf_put(&name, t->schema);
+	buf_put_text(&name, t->schema.len ? "." : "");
+	buf_put(&name, t->name);
+	return buf_bytes(&name);
+}
+
+static void print_tables(struct cli *c, const struct check_report *r)
+{
+	static const char *const heads[] = { "TABLE", "INSERT", "UPDATE",
+					     "DELETE", "" };
+	static const enum paint paints[] = { PAINT_PLAIN, PAINT_YELLOW,
+					     PAINT_RED };
+	struct table table;
+
+	table_init(&table, c, heads, ARRAY_LEN(heads));
+	for (const struct check_table *t = r->tables;
+	     t < r->tables + r->n_tables; t++) {
+		table_cell(&table, full_name(c, t));
+		for (size_t w = 0; w < CHECK_WRITES; w++)
+			table_cell(&table,
+				   bytes_of(states[t->writes[w].state]));
+		table_cell(&table,
+			   bytes_of(t->read_only ? "read-only for this user"
+						 : ""));
+		table_row_paint(&table, paints[worst_of(t)]);
+	}
+	table_print(&table);
+}
+
+static bool has_reason(const struct check_verdict *v,
+		       const struct check_reason *like)
+{
+	for (const struct check_reason *r = v->reasons; r; r = r->next)
+		if (bytes_equal(r->what, like->what) &&
+		    bytes_equal(r->when, like->when))
+			return true;
+	return false;
+}
+
+static void print_problem(struct cli *c, struct bytes what, struct bytes remedy)
+{
+	put_safe(&c->out, what);
+	buf_put_text(&c->out, remedy.len ? "\n    fix: " : "");
+	put_safe(&c->out, remedy);
+	buf_put_char(&c->out, '\n');
+}
+
+/* A reason is printed once, with all the writes that share it. */
+static void print_reason(struct cli *c, const struct check_table *t,
+			 size_t first, const struct check_reason *r)
+{
+	for (size_t w = 0; w < first; w++)
+		if (has_reason(&t->writes[w], r))
+			return;
+	buf_printf(&c->out, "  %s", writes[first]);
+	for (size_t w = first + 1; w < CHECK_WRITES; w++)
+		if (has_reason(&t->writes[w], r))
+			buf_printf(&c->out, ", %s", writes[w]);
+	buf_put_text(&c->out, r->when.len ? " refused " : " refused");
+	put_safe(&c->out, r->when);
+	buf_put_text(&c->out, ": ");
+	print_problem(c, r->what, r->remedy);
+}
+
+static void print_heading(struct cli *c, struct bytes text)
+{
+	buf_put_char(&c->out, '\n');
+	paint(c, PAINT_BOLD);
+	put_safe(&c->out, text);
+	paint(c, PAINT_PLAIN);
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_text(struct cli *c, const struct check_report *r,
+		       const struct summary *s)
+{
+	print_tables(c, r);
+	for (const struct check_table *t = r->tables;
+	     t < r->tables + r->n_tables; t++) {
+		if (worst_of(t) != CHECK_PROTECTED)
+			print_heading(c, full_name(c, t));
+		for (size_t w = 0; w < CHECK_WRITES; w++)
+			for (const struct check_reason *why =
+				     t->writes[w].reasons;
+			     why; why = why->next)
+				print_reason(c, t, w, why);
+	}
+	if (r->missing)
+		print_heading(c, BYTES("Missing privileges"));
+	for (const struct check_privilege *p = r->missing; p; p = p->next) {
+		buf_put_text(&c->out, "  ");
+		print_problem(c, p->what, p->remedy);
+	}
+	buf_printf(
+		&c->out,
+		"\n%s for AT mode. Tables: %zu protected, %zu partly, %zu with a refused write.\n",
+		s->ready ? "Ready" : "Not ready", s->tables[CHECK_PROTECTED],
+		s->tables[CHECK_PARTLY], s->tables[CHECK_REFUSED]);
+}
+
+/* ---- the command ---- */
+
+/* "a,b" as a list that ends with NULL. False: out of memory. */
+static bool split(struct cli *c, const char *given, const char *const **out)
+{
+	char *rest, **names;
+	size_t n = 0;
+
+	if (!given)
+		return true;
+	rest = arena_text(&c->arena, bytes_of(given));
+	names = arena_array(&c->arena, strlen(given) + 2, sizeof *names);
+	while (names && rest)
+		names[n++] = strsep(&rest, ",");
+	*out = (const char *const *)names;
+	return n > 0;
+}
+
+static int check(struct cli *c, struct db *db, const struct check_options *o,
+		 bool strict)
+{
+	struct check_report report;
+	struct summary summary;
+	int rc = at_check(db, o, &c->arena, &report);
+
+	if (rc == E_NOTFOUND && report.unknown) {
+		complain("this user sees no table \"%s\" in the database",
+			 report.unknown);
+		return EXIT_NOT_FOUND;
+	}
+	if (rc != OK) {
+		complain("the database was not checked: %s",
+			 rc == E_NOMEM ? "out of memory"
+				       : db_error(db)->message);
+		return EXIT_FAILED;
+	}
+	if (report.n_tables == 0) {
+		complain(
+			"this user sees no table in the database; check the DSN and the user's privileges");
+		return EXIT_NOT_FOUND;
+	}
+	summary = sum_up(&report, strict);
+	(c->json ? print_json : print_text)(c, &report, &summary);
+	return summary.ready ? EXIT_OK : EXIT_NOT_READY;
+}
+
+int command_at_check(struct cli *c, int argc, char **argv)
+{
+	const char *tables = NULL, *trusted = NULL, *functions = NULL;
+	struct check_options o = { 0 };
+	bool strict = false;
+	const struct option options[] = {
+		{ "tables", 0, &tables, NULL },
+		{ "trust-tables", 0, &trusted, NULL },
+		{ "trust-functions", 0, &functions, NULL },
+		{ "undo-table", 0, &o.undo_table, NULL },
+		{ "strict", 0, NULL, &strict },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1,
+			  .anonymous = true };
+	struct db *db = NULL;
+	int rc;
+
+	if (!args_begin(c, "at check", &a, &rc))
+		return rc;
+	if (!split(c, tables, &o.tables) ||
+	    !split(c, trusted, &o.trusted_tables) ||
+	    !split(c, functions, &o.trusted_functions)) {
+		complain("out of memory");
+		return EXIT_FAILED;
+	}
+	rc = database_open(c, a.words[0], "the database", &db);
+	if (rc == EXIT_OK)
+		rc = check(c, db, &o, strict);
+	db_free(db);
+	return rc;
+}

@@ -1,0 +1,27 @@
+#include "tc/cli/database.h"
+
+#include "tc/cli/say.h"
+#include "tc/cli/send.h"
+
+int database_open(struct cli *c, const char *given, const char *what,
+		  struct db **out)
+{
+	struct db_error error = { 0 };
+	struct buf dsn;
+	int rc = EXIT_OK;
+
+	buf_init(&dsn, &c->arena.as_mem);
+	if (*given == '@')
+		rc = read_file(given + 1, &dsn);
+	else
+		buf_put_text(&dsn, given);
+	if (rc != EXIT_OK)
+		return rc;
+	while (dsn.len > 0 &&
+	       (dsn.data[dsn.len - 1] == '\n' || dsn.data[dsn.len - 1] == '\r'))
+		dsn.len--;
+	if (db_open(out, &mem_heap, buf_text(&dsn), &error) == OK)
+		return EXIT_OK;
+	complain("cannot open %s: %s", what, error.message);
+	return EXIT_FAILED;
+}

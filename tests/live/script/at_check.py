@@ -1,0 +1,152 @@
+#!/usr/bin/env python3
+"""treaty at check, on real servers.
+
+usage: at_check.py SOURCE TREATY
+
+Verdicts for tables of each kind; the options; missing privileges, and that the
+printed GRANT statements supply them; and that the check writes nothing.
+"""
+import atexit
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from urllib.parse import urlsplit
+
+sys.dont_write_bytecode = True
+from cli_world import check  # noqa: E402
+
+source, treaty = sys.argv[1:]
+folder = tempfile.mkdtemp(prefix="treaty-check-")
+os.chmod(folder, 0o711)  # the servers run as users of their own
+servers = subprocess.Popen([source + "/scripts/servers", "run", folder + "/servers",
+                            str(os.getpid()), "postgresql", "mariadb"],
+                           stdout=subprocess.PIPE, text=True)
+atexit.register(lambda: (servers.terminate(), servers.wait(60),
+                         shutil.rmtree(folder, ignore_errors=True)))
+postgresql, mariadb = (servers.stdout.readline().split()[1] for _ in range(2))
+check("the servers are up", servers.stdout.readline() == "ready\n")
+sqlite = "sqlite:" + folder + "/shop.db"
+
+TABLES = """
+CREATE TABLE plain (id int NOT NULL PRIMARY KEY, n int);
+CREATE TABLE keyless (n int);
+CREATE TABLE cart (id int NOT NULL PRIMARY KEY);
+CREATE TABLE item (id int NOT NULL PRIMARY KEY, cart int,
+                   FOREIGN KEY (cart) REFERENCES cart (id) ON DELETE CASCADE ON UPDATE CASCADE);
+CREATE TABLE owner (id int NOT NULL PRIMARY KEY);
+CREATE TABLE audited (id int NOT NULL PRIMARY KEY, owner int,
+                      FOREIGN KEY (owner) REFERENCES owner (id) ON DELETE CASCADE);
+CREATE TABLE product (id int NOT NULL PRIMARY KEY, sku int NOT NULL UNIQUE);
+CREATE TABLE offer (id int NOT NULL PRIMARY KEY, sku int,
+                    FOREIGN KEY (sku) REFERENCES product (sku) ON UPDATE CASCADE);
+"""
+TRIGGER = "CREATE TRIGGER note AFTER DELETE ON audited FOR EACH ROW "
+TRIGGERS = {
+    postgresql: "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS "
+                "$$BEGIN INSERT INTO keyless VALUES (1); RETURN NULL; END$$;" +
+                TRIGGER + "EXECUTE FUNCTION note();",
+    mariadb: TRIGGER + "INSERT INTO keyless VALUES (1);",
+    sqlite: TRIGGER + "BEGIN INSERT INTO keyless VALUES (1); END;"}
+FINE = ("protected",) * 3
+EXPECTED = {
+    "plain": FINE, "cart": FINE, "item": FINE, "offer": FINE,
+    "keyless": ("protected", "refused no_key", "refused no_key"),
+    # The undo of an INSERT is a DELETE, which fires the trigger.
+    "audited": ("refused trigger", "protected", "refused trigger"),
+    "owner": ("protected", "protected", "partly cascade"),
+    "product": ("protected", "partly update_cascade", "protected")}
+
+
+def sql(dsn, text):
+    url = urlsplit(dsn)
+    command = {"postgresql": ["psql", "-qAtX", "-v", "ON_ERROR_STOP=1", dsn],
+               "mysql": ["mariadb", "--no-defaults", "-N", "-h", "127.0.0.1", "-utreaty",
+                         "-ptreaty", "-P", str(url.port), "test"],
+               "sqlite": ["sqlite3", "-bail", url.path]}[url.scheme]
+    done = subprocess.run(command, input=text, text=True, capture_output=True, check=False)
+    check(text, done.returncode == 0, done.stderr)
+    return done.stdout
+
+
+def run(expect, *argv):
+    done = subprocess.run([treaty, "at", "check", *argv], text=True, capture_output=True,
+                          timeout=120, check=False)
+    check("exit status of %s" % (argv,), done.returncode == expect, done.returncode,
+          done.stdout, done.stderr)
+    return json.loads(done.stdout) if "--json" in argv else done.stdout + done.stderr
+
+
+def verdicts(report):
+    return {t["name"]: tuple(" ".join([t[w]["state"], *(r["code"] for r in t[w]["reasons"])])
+                             for w in ("insert", "update", "delete"))
+            for t in report["tables"]}
+
+
+def tables(dsn):
+    sql(dsn, TABLES + TRIGGERS[dsn])
+    # SQLite finds the rows of a table without a key by their rowid.
+    expected = EXPECTED | ({"keyless": FINE} if dsn == sqlite else {})
+    report = run(9, dsn, "--json")
+    check("the verdicts", verdicts(report) == expected, dsn, verdicts(report))
+    check("the summary", (report["ready"], report["partly"], report["missing_privileges"])
+          == (False, 2, []), report)
+    text = run(9, dsn)
+    for part in ("INSERT, DELETE refused: ", "note", "fix: ", "UPDATE refused if it changes sku",
+                 "Not ready for AT mode"):
+        check("the text says " + part, part in text, text)
+    check("only some", "Ready" in run(0, dsn, "--tables", "plain,owner"))
+    run(9, dsn, "--tables", "plain,owner", "--strict")
+    run(0, dsn, "--tables", "audited,owner", "--strict", "--trust-tables", "audited")
+    check("a misspelt table", '"plane"' in run(3, dsn, "--tables", "plane"))
+    listing = "SELECT count(*) FROM " + (
+        "sqlite_master WHERE name" if dsn == sqlite
+        else "information_schema.tables WHERE table_name") + " LIKE '%undo%';"
+    check("it created no undo table", sql(dsn, listing) == "0\n")
+
+
+def privileges(admin, user, dsn, expected):
+    sql(admin, "GRANT SELECT, INSERT, UPDATE ON plain TO {0}; GRANT SELECT ON product TO {0};"
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON cart TO {0}; GRANT SELECT ON item TO {0};"
+        .format(user))
+    options = (dsn, "--json", "--tables", "plain,cart,product")
+    report = run(9, *options)
+    check("no undo table", any("undo_log" in p["what"] for p in report["missing_privileges"]),
+          report)
+    check("a table that is only read",
+          [t["name"] for t in report["tables"] if t["read_only"]] == ["product"], report)
+    sql(admin, "CREATE TABLE undo_log (xid int PRIMARY KEY, part int);"
+        "GRANT SELECT, INSERT, DELETE ON undo_log TO %s;" % user)
+    grants = [p["remedy"].removesuffix(" and reconnect")
+              for p in run(9, *options)["missing_privileges"]]
+    check("what is missing", sorted(grants) == sorted(expected), grants)
+    sql(admin, ";".join(grants) + ";")
+    run(0, *options)
+
+
+for dsn in TRIGGERS:
+    tables(dsn)
+
+sql(postgresql, "CREATE ROLE shop LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC;")
+shop = postgresql.replace("treaty@", "shop@")
+privileges(postgresql, "shop", shop, [
+    'GRANT DELETE ON "public"."plain" TO shop', 'GRANT UPDATE ON "public"."undo_log" TO shop',
+    'GRANT INSERT, UPDATE ON "public"."item" TO shop'])
+sql(postgresql, "ALTER TABLE plain ENABLE ROW LEVEL SECURITY;")
+check("row level security", verdicts(run(9, shop, "--json", "--tables", "plain")) ==
+      {"plain": ("refused row_security",) * 3})
+
+sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
+privileges(mariadb, "shop", mariadb.replace("treaty:treaty", "shop:hunter2"), [
+    "GRANT PROCESS ON *.* TO 'shop'@'%'", "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",
+    "GRANT UPDATE ON `test`.`undo_log` TO 'shop'@'%'",
+    "GRANT INSERT, UPDATE ON `test`.`item` TO 'shop'@'%'"])
+said = run(1, mariadb.replace("treaty:treaty", "shop:hunter3"))
+check("a wrong password is not shown", "cannot open" in said and "hunter3" not in said, said)
+
+sql(sqlite, 'CREATE TABLE "a\033[2Jb" (id integer PRIMARY KEY);')
+with open(folder + "/dsn", "w", encoding="utf-8") as f:
+    f.write(sqlite + "\n")
+check("a name cannot steer the terminal", "a\\x1b[2Jb" in run(9, "@" + folder + "/dsn"))

@@ -44,4 +44,3 @@ if(MYSQL_MODULE_NAME STREQUAL mysqlclient)
   # What <treaty/build.h> says once it is installed, for the files that do not include it.
   add_compile_definitions(TREATY_LIBMYSQLCLIENT=1 st_mysql=MYSQL)
 endif()
-add_library(PkgConfig::MARIADB ALIAS PkgConfig::MYSQL)

@@ -172,10 +172,9 @@ void myclient_unbind_result(MYSQL_STMT *stmt)
 	(void)stmt;
 }
 
-bool myclient_time_offset(const MYSQL_TIME *time, int *seconds)
+bool myclient_has_offset(const MYSQL_TIME *time)
 {
 	(void)time;
-	*seconds = 0;
 	return false;
 }
 

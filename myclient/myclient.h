@@ -95,8 +95,8 @@ void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 /* Call before the buffers of mysql_stmt_bind_result() are freed: libmysqlclient
  * writes to them again when the statement is next executed. */
 void myclient_unbind_result(MYSQL_STMT *stmt);
-/* False: the time has no offset from UTC; only libmysqlclient can bind one. */
-bool myclient_time_offset(const MYSQL_TIME *time, int *seconds);
+/* Whether the time has an offset from UTC; only libmysqlclient can bind one. */
+bool myclient_has_offset(const MYSQL_TIME *time);
 
 /* Pipelining. While replies are deferred, mysql_stmt_execute() only sends, and
  * myclient_read_reply() later reads each reply (non-zero: the statement failed).

@@ -1,6 +1,6 @@
 #include "myclient/myclient.h"
 
-/* myclient.h with Oracle's libmysqlclient, 8.0.16 or later. */
+/* myclient.h with Oracle's libmysqlclient, 8.0.22 or later. */
 
 #if TREATY_LIBMYSQLCLIENT
 
@@ -219,16 +219,9 @@ void myclient_unbind_result(MYSQL_STMT *stmt)
 	stmt->bind_result_done = 0;
 }
 
-bool myclient_time_offset(const MYSQL_TIME *time, int *seconds)
+bool myclient_has_offset(const MYSQL_TIME *time)
 {
-#if MYSQL_VERSION_ID >= 80019
-	*seconds = time->time_zone_displacement;
 	return time->time_type == MYSQL_TIMESTAMP_DATETIME_TZ;
-#else
-	(void)time;
-	*seconds = 0;
-	return false;
-#endif
 }
 
 bool myclient_defer_replies(MYSQL *conn, bool defer)

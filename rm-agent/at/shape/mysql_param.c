@@ -1,7 +1,5 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
-#include <stdlib.h>
-
 /*
  * Parameters in the application's own buffers, as the client library reads them.
  */
@@ -11,8 +9,13 @@ static int put_time(struct treaty_at *at, const MYSQL_BIND *b,
 {
 	const MYSQL_TIME *t = b->buffer;
 	struct buf text;
-	int offset;
 
+	/* Some versions apply the offset and others ignore it, so an image might be of
+	 * other rows than the statement changes. */
+	if (myclient_has_offset(t))
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: a MYSQL_TIME parameter has a time zone offset; bind it as a string");
 	buf_init(&text, &at->call_arena.as_mem);
 	if (b->buffer_type == MYSQL_TYPE_TIME)
 		buf_printf(&text, "%s%02u:%02u:%02u", t->neg ? "-" : "",
@@ -25,11 +28,6 @@ static int put_time(struct treaty_at *at, const MYSQL_BIND *b,
 			   t->second);
 	if (b->buffer_type != MYSQL_TYPE_DATE && t->second_part)
 		buf_printf(&text, ".%06lu", t->second_part);
-	if (b->buffer_type != MYSQL_TYPE_DATE &&
-	    b->buffer_type != MYSQL_TYPE_TIME &&
-	    myclient_time_offset(t, &offset))
-		buf_printf(&text, "%s%02d:%02d", offset < 0 ? "-" : "+",
-			   abs(offset) / 3600, abs(offset) / 60 % 60);
 	if (buf_error(&text) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
 	*out = (struct value){ VALUE_TEXT, buf_bytes(&text) };

@@ -153,13 +153,57 @@ static int note(struct call *c, struct at_run *run)
 		       said->message);
 }
 
+/* A copy of the application's result bindings. Where it gave no length, NULL flag
+ * or error flag, the library has put a pointer into the binding itself. */
+static MYSQL_BIND *dup_result_binds(const MYSQL_STMT *stmt)
+{
+	MYSQL_BIND *copy =
+		mem_array(&mem_heap, stmt->field_count, sizeof *copy);
+
+	for (size_t i = 0; copy && i < stmt->field_count; i++) {
+		const MYSQL_BIND *b = &stmt->bind[i];
+
+		copy[i] = *b;
+		if (b->length == &b->length_value)
+			copy[i].length = NULL;
+		if (b->is_null == &b->is_null_value)
+			copy[i].is_null = NULL;
+		if (b->error == &b->error_value)
+			copy[i].error = NULL;
+	}
+	return copy;
+}
+
+static int fail_without_memory(MYSQL_STMT *stmt)
+{
+	static const char message[] = "out of memory";
+
+	stmt->last_errno = CR_OUT_OF_MEMORY;
+	memcpy(stmt->sqlstate, "HY001", sizeof stmt->sqlstate);
+	memcpy(stmt->last_error, message, sizeof message);
+	return 1;
+}
+
+/* Preparing a handle again drops its bindings, so both kinds are put back. */
 static int prepare_as(struct my_stmt *s, struct bytes text, bool other)
 {
-	if (mysql_stmt_prepare(s->stmt, (const char *)text.data,
-			       (unsigned long)text.len))
-		return 1;
-	s->other_text = other;
-	return s->n_binds ? mysql_stmt_bind_param(s->stmt, s->row) : 0;
+	unsigned n_results =
+		s->stmt->bind_result_done ? s->stmt->field_count : 0;
+	MYSQL_BIND *results = n_results ? dup_result_binds(s->stmt) : NULL;
+	int failed;
+
+	if (n_results && !results)
+		return fail_without_memory(s->stmt);
+	failed = mysql_stmt_prepare(s->stmt, (const char *)text.data,
+				    (unsigned long)text.len);
+	if (!failed)
+		s->other_text = other;
+	if (!failed && s->n_binds)
+		failed = mysql_stmt_bind_param(s->stmt, s->row) != 0;
+	if (!failed && results && s->stmt->field_count == n_results)
+		failed = mysql_stmt_bind_result(s->stmt, results) != 0;
+	mem_free(&mem_heap, results);
+	return failed;
 }
 
 /* In pieces, because a packet has a limit. */

@@ -318,6 +318,7 @@ int plan_new(struct plan **out, struct arena *arena,
 	p->arena = arena;
 	p->record = record;
 	sql_init(&p->sql, arena);
+	p->sql.json_types = record->json_types;
 	rc = fill(p, now, why);
 	if (rc != OK)
 		return rc;

@@ -118,6 +118,9 @@ static size_t batch_max(const struct plan *p, const struct table *t,
 	size_t each = group_now(p) == GROUP_DELETE ? t->n_key : t->n_columns;
 	size_t most = SQL_PARAMS_MAX / each;
 
+	/* The statement's text depends on the row's typed scalars. */
+	if (is_update(p) && p->record->json_types)
+		return 1;
 	if (is_update(p) && !is_joint(p, t, rows))
 		rows = UPDATES_MAX;
 	if (rows == 0)

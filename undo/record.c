@@ -1,6 +1,7 @@
 #include "undo/record.h"
 
 #include "base/xid.h"
+#include "undo/mysql_json.h"
 
 int record_init(struct record *r, struct arena *arena, struct bytes xid,
 		uint64_t branch)
@@ -108,6 +109,8 @@ int record_add(struct record *r, enum item_kind kind,
 	r->items[r->n_items].after.table = r->tables[at];
 	r->n_items++;
 	r->keyless = r->keyless || table->n_key == 0;
+	r->json_types = r->json_types || mysql_json_has_types(before) ||
+			mysql_json_has_types(after);
 	return OK;
 }
 

@@ -48,6 +48,7 @@ static const struct {
 	{ "looks", offsetof(struct record, looks) },
 	{ "sets", offsetof(struct record, sets) },
 	{ "keyless", offsetof(struct record, keyless) },
+	{ "json_types", offsetof(struct record, json_types) },
 };
 
 static bool has_rule(const struct record *r, size_t i)
@@ -122,7 +123,7 @@ static void put_item(struct buf *out, const struct record_item *item)
 
 uint64_t record_version(const struct record *r)
 {
-	if (r->sets || r->keyless)
+	if (r->sets || r->keyless || r->json_types)
 		return RECORD_VERSION_RULES;
 	return r->looks ? RECORD_VERSION_LOOKS : RECORD_VERSION;
 }

@@ -1,6 +1,7 @@
 #include "undo/sql.h"
 
 #include "undo/compensate.h"
+#include "undo/mysql_json.h"
 #include "undo/quote.h"
 
 void sql_init(struct sql *s, struct arena *arena)
@@ -51,6 +52,10 @@ static void add_param(struct sql *s, struct value v)
 static void put_param(struct sql *s, const struct table *t, size_t column,
 		      struct value v)
 {
+	if (mysql_json_is(t, column)) {
+		add_param(s, mysql_json_put_value(&s->text, v));
+		return;
+	}
 	add_param(s, v);
 	quote_param(&s->text, t->dialect, &t->columns[column], s->n);
 }
@@ -148,15 +153,23 @@ static void put_where(struct sql *s, const struct table *t,
 
 /* ---- statements ---- */
 
+static void put_read(struct sql *s, const struct table *t, size_t column)
+{
+	if (s->json_types && mysql_json_is(t, column)) {
+		mysql_json_put_read(&s->text, t->columns[column].name);
+		return;
+	}
+	put_name(s, t, column);
+	buf_put_text(&s->text, column_read_as(t->dialect, &t->columns[column]));
+}
+
 int sql_select(struct sql *s, const struct table *t,
 	       const struct row *const *keys, size_t n)
 {
 	start(s, "SELECT ");
 	for (size_t i = 0; i < t->n_columns; i++) {
 		buf_put_text(&s->text, i ? ", " : "");
-		put_name(s, t, i);
-		buf_put_text(&s->text,
-			     column_read_as(t->dialect, &t->columns[i]));
+		put_read(s, t, i);
 	}
 	buf_put_text(&s->text, " FROM ");
 	put_table(s, t);

@@ -9,7 +9,7 @@
  * -----
  *  - Each call starts a new text; the text, the parameters and the struct
  *    statement made of them are borrowed until the next one.
- *  - Values are never part of the text.
+ *  - Values are never part of the text, except the typed scalars of MySQL's JSON.
  */
 
 #include "undo/image.h"
@@ -24,6 +24,7 @@ struct sql {
 	size_t n;
 	size_t cap;
 	bool no_memory;
+	bool json_types; /* the record's rule: read JSON with its types */
 };
 
 /* How many parameters the most modest of the databases admits. */

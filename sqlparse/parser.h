@@ -191,6 +191,7 @@ bool returning_clause(struct parser *p);
 bool insert_statement(struct parser *p);
 bool update_statement(struct parser *p);
 bool delete_statement(struct parser *p);
+bool merge_statement(struct parser *p);
 /* a = 1, (b, c) = (2, 3) */
 bool assign_list(struct parser *p, struct sql_assign **items, size_t *n);
 /* SET, RESET, PRAGMA */

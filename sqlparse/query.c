@@ -50,8 +50,9 @@ static bool cte_body(struct parser *p, bool own, struct sql_with *out)
 	if (out->write != SQL_UNKNOWN)
 		p->with_write = out->write;
 	if (out->write == SQL_MERGE)
-		parse_refuse(p, "MERGE is not protected: use INSERT with ON "
-				"CONFLICT, or UPDATE and INSERT");
+		parse_refuse(
+			p,
+			"MERGE is not protected inside WITH: run it as a separate statement");
 	if (out->write != SQL_UNKNOWN && (!own || p->dialect != SQL_POSTGRES))
 		parse_refuse(
 			p,

@@ -203,6 +203,7 @@ static void judge(struct sql_statement *st)
 	case SQL_REPLACE:
 	case SQL_UPDATE:
 	case SQL_DELETE:
+	case SQL_MERGE:
 	case SQL_SELECT_LOCK:
 		st->verdict = SQL_PROTECT;
 		break;

@@ -228,6 +228,15 @@ struct sql_upsert {
 	struct sql_expr where;
 };
 
+/* MERGE. The statement has the source in .from, and the UPDATE actions in .upserts. */
+struct sql_merge {
+	struct sql_expr on; /* span.len 0: the statement is no MERGE */
+	/* Of each NOT MATCHED BY SOURCE clause that writes: the condition, if any. */
+	struct sql_expr *by_source;
+	size_t n_by_source;
+	bool deletes;
+};
+
 enum sql_lock_strength {
 	SQL_FOR_KEY_SHARE,
 	SQL_FOR_SHARE, /* and LOCK IN SHARE MODE */
@@ -382,6 +391,8 @@ struct sql_statement {
 	bool overriding_user;      /* OVERRIDING USER VALUE */
 	struct sql_span row_alias; /* MySQL: AS new (a, b) */
 	struct sql_name row_name;
+
+	struct sql_merge merge;
 
 	/* SQL_SELECT_LOCK and SQL_READ. */
 	struct sql_span select_list;

@@ -17,9 +17,6 @@ static const char call[] =
 static const char prepare[] =
 	"Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call";
 static const char truncated[] = "TRUNCATE cannot be undone: use DELETE";
-static const char merge[] =
-	"MERGE is not protected: use INSERT with ON CONFLICT, or UPDATE and "
-	"INSERT";
 static const char notify[] =
 	"a notification cannot be recalled: send it after the global transaction";
 static const char tables[] =
@@ -74,7 +71,6 @@ static const struct starter {
 	{ W_DO, P | M, SQL_CALL, call },
 	{ W_EXECUTE, P | M, SQL_CALL, prepare },
 	{ W_PREPARE, P | M, SQL_CALL, prepare },
-	{ W_MERGE, P, SQL_MERGE, merge },
 	{ W_LOCK, P, SQL_LOCK_TABLES, NULL },
 	{ W_LOCK, M, SQL_LOCK_TABLES, tables },
 	{ W_UNLOCK, M, SQL_LOCK_TABLES, tables },
@@ -393,6 +389,10 @@ static bool write_or_query(struct parser *p, bool *is)
 		return update_statement(p);
 	case W_DELETE:
 		return delete_statement(p);
+	case W_MERGE:
+		if (p->dialect == SQL_POSTGRES)
+			return merge_statement(p);
+		break;
 	case W_SELECT:
 	case W_VALUES:
 		return select_statement(p);
@@ -417,11 +417,6 @@ static bool with_statement(struct parser *p)
 	if (!with_clause(p, true))
 		return false;
 	p->st->with = span_of(p, from, p->pos);
-	if (is_word(p, W_MERGE) && p->dialect == SQL_POSTGRES) {
-		p->st->kind = SQL_MERGE;
-		parse_refuse(p, merge);
-		return skip_rest(p);
-	}
 	if (!write_or_query(p, &is))
 		return false;
 	return is ||

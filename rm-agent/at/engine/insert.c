@@ -9,6 +9,7 @@
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lookup/insert_select.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/wrap.h"
 
 /*
@@ -696,6 +697,8 @@ int insert_run(struct work *w)
 
 	image_init(&w->before, w->arena, w->target->table);
 	image_init(&w->after, w->arena, w->target->table);
+	if (w->st->merge.on.span.len)
+		return merge_run(w);
 	rc = insert_init(&in, &source, w->run->params, w->run->n_params,
 			 w->arena, &what);
 	if (rc == E_INVALID)

@@ -19,15 +19,44 @@ static int keep_fresh(struct work *w, const struct db_result *r, size_t column)
 	return OK;
 }
 
-/* Only DO UPDATE can return rows that were there before; and an INSERT into a
- * partitioned table cannot return system columns. */
+/* Only MERGE and DO UPDATE can return rows that were there before; and an INSERT into
+ * a partitioned table cannot return system columns. */
 static bool asks_fresh(const struct work *w)
 {
 	const struct sql_statement *st = w->st;
 
-	return w->at->dialect == DIALECT_POSTGRES && st->n_upserts &&
-	       st->upserts[0].action == SQL_CONFLICT_UPDATE &&
-	       !w->target->cat.partitioned;
+	return st->merge.on.span.len ||
+	       (w->at->dialect == DIALECT_POSTGRES && st->n_upserts &&
+		st->upserts[0].action == SQL_CONFLICT_UPDATE &&
+		!w->target->cat.partitioned);
+}
+
+/* Whether the returned row is new. */
+static void put_fresh(const struct work *w, struct bytes q, struct buf *out)
+{
+	if (w->st->merge.on.span.len) {
+		buf_put_text(out, "merge_action() = 'INSERT'");
+	} else if (asks_fresh(w)) {
+		buf_put(out, q);
+		buf_put_text(out, ".xmax = 0");
+	} else {
+		buf_put_text(out, "TRUE");
+	}
+}
+
+/* The image's columns come first in `r`, and the column of put_fresh() follows them. */
+static int read_returned(struct work *w, const struct db_result *r,
+			 struct image *img)
+{
+	int rc = image_read_result(w->at, w->target, r, img);
+
+	if (rc != OK || !asks_fresh(w))
+		return rc;
+	if (img->n_rows != r->n_rows)
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: the statement writes two rows with the same key; use separate statements");
+	return keep_fresh(w, r, w->target->n_select);
 }
 
 static void put_list(struct work *w, struct buf *out)
@@ -42,15 +71,12 @@ static void put_list(struct work *w, struct buf *out)
 	image_sql_list(out, w->target, q);
 	if (!asks_fresh(w))
 		return;
-	buf_put_text(out, ", (");
-	buf_put(out, q);
-	buf_put_text(out, ".xmax = 0)");
+	buf_put_text(out, ", ");
+	put_fresh(w, q, out);
 }
 
 int returning_run_text(struct work *w, struct bytes text, struct image *img)
 {
-	struct db_result *r = &w->done.rows;
-	size_t n = w->target->n_select;
 	struct buf sql;
 	int rc;
 
@@ -61,17 +87,9 @@ int returning_run_text(struct work *w, struct bytes text, struct image *img)
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	w->run->as = w->target->as;
-	w->run->n_as = n;
+	w->run->n_as = w->target->n_select;
 	rc = work_run(w, buf_bytes(&sql), true);
-	if (rc != OK)
-		return rc;
-	if (asks_fresh(w))
-		rc = keep_fresh(w, r, n);
-	if (rc == OK)
-		rc = image_read_result(w->at, w->target, r, img);
-	if (rc == OK && w->fresh && img->n_rows != r->n_rows)
-		return at_fail(w->at, E_CORRUPT, "a row was given back twice");
-	return rc;
+	return rc == OK ? read_returned(w, &w->done.rows, img) : rc;
 }
 
 /* The statement's own text, without a semicolon behind it. */
@@ -80,27 +98,26 @@ static struct bytes own_text(const struct work *w)
 	return sql_text(w->script, w->st->span);
 }
 
-static bool was_there(const struct work *w, const struct row *row)
-{
-	for (size_t i = 0; i < w->before.n_rows; i++)
-		if (row_same_key(w->target->table, &w->before.rows[i], row))
-			return true;
-	return false;
-}
-
 int returning_check_fresh(struct work *w, const struct image *img)
 {
-	size_t met = 0;
-	bool known = true;
+	bool counted = w->run->lays_aside;
+	struct image old;
+	size_t n;
+	int rc = OK;
 
-	for (size_t i = 0; i < img->n_rows && known; i++)
-		if (w->run->lays_aside)
-			met += w->run->met > 0 && was_there(w, &img->rows[i]);
-		else
-			known = !w->fresh || w->fresh[i] ||
-				was_there(w, &img->rows[i]);
-	if (known && (!w->run->lays_aside || met == w->run->met))
+	if (counted ? w->run->met == 0 : !w->fresh)
 		return OK;
+	/* In WITH no row is marked; only the number of updated rows is known. */
+	image_init(&old, w->arena, img->table);
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++)
+		if (counted || !w->fresh[i])
+			rc = image_add(&old, img->rows[i].values, NULL);
+	if (rc != OK)
+		return at_fail(w->at, rc, "out of memory for an image");
+	n = old.n_rows;
+	rc = image_read_move(w->at, &old, &w->before, NULL);
+	if (rc != OK || n - old.n_rows == (counted ? w->run->met : n))
+		return rc;
 	return at_fail(w->at, E_AGAIN,
 		       "a row that the statement updated came into being after "
 		       "its image was taken");
@@ -165,11 +182,7 @@ static int run_own_typed(struct work *w, struct image *img)
 	if (buf_error(&list) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	rc = run_with(w, buf_bytes(&list), w->target->n_select + fresh);
-	if (rc == OK && fresh)
-		rc = keep_fresh(w, &w->done.rows, w->target->n_select);
-	return rc == OK
-		       ? image_read_result(w->at, w->target, &w->done.rows, img)
-		       : rc;
+	return rc == OK ? read_returned(w, &w->done.rows, img) : rc;
 }
 
 /* ---- PostgreSQL: keys as JSON ---- */
@@ -237,8 +250,7 @@ static int read_by_json(struct work *w, struct bytes keys,
 	rc = db_exec(w->at->db, &stmt, w->arena, &r);
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading the rows' image");
-	rc = keep_fresh(w, &r, r.n_columns - 1);
-	return rc == OK ? image_read_result(w->at, w->target, &r, img) : rc;
+	return read_returned(w, &r, img);
 }
 
 /* The shape hands over one text column in the session's encoding. */
@@ -256,8 +268,7 @@ static int run_for_keys(struct work *w, struct image *img)
 
 	buf_init(&list, &w->arena->as_mem);
 	buf_put_text(&list, "pg_catalog.json_build_array(");
-	buf_put(&list, asks_fresh(w) ? q : BYTES("TRUE"));
-	buf_put_text(&list, asks_fresh(w) ? ".xmax = 0" : "");
+	put_fresh(w, q, &list);
 	for (size_t k = 0; k < count_key_texts(t); k++) {
 		buf_put_text(&list, ", ");
 		buf_put(&list, q);

@@ -7,8 +7,8 @@
  *
  * Rules
  * -----
- *  - PostgreSQL, with a conflict clause: one more column says whether a row is
- *    new (xmax = 0), since an INSERT … ON CONFLICT DO UPDATE does not tell.
+ *  - For PostgreSQL's MERGE and ON CONFLICT DO UPDATE, one more column says
+ *    whether a row is new.
  */
 
 #include "rm-agent/at/engine/work.h"

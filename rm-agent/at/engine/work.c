@@ -4,6 +4,7 @@
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/lookup/joined.h"
+#include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/quote.h"
@@ -118,6 +119,8 @@ int work_target(struct work *w)
 	struct treaty_at *at = w->at;
 	int rc = joined_resolve(w);
 
+	if (rc == OK)
+		rc = merge_resolve(w);
 	if (rc != OK)
 		return rc;
 	t = &w->st->target;

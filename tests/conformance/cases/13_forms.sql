@@ -289,8 +289,50 @@ UPDATE account SET note = COLLATION FOR (name) WHERE name IS NFKC NORMALIZED AND
 -- on: postgresql
 -- expect: protected, insert
 INSERT INTO other SELECT 10 * i, a, count(*) FROM ROWS FROM (generate_series(1, 2)) WITH ORDINALITY AS r (a, i) GROUP BY DISTINCT i, GROUPING SETS ((a))
--- case: MERGE with RETURNING
+
+-- group: `MERGE`
+-- case: before version 17
+-- on: postgresql
+-- expect: refused, merge
+-- expect: postgresql18: protected
+-- because: refused: before version 17, PostgreSQL does not report the rows that MERGE writes; use INSERT with ON CONFLICT, or UPDATE and INSERT
+MERGE INTO account a USING other o ON o.id = a.id WHEN MATCHED THEN UPDATE SET note = 'm'
+-- case: every action
+-- on: postgresql18
+-- expect: protected, merge
+MERGE INTO item AS t USING src s ON t.n = s.n WHEN MATCHED AND s.n = 1 THEN DELETE WHEN MATCHED THEN UPDATE SET code = s.code WHEN NOT MATCHED BY TARGET THEN INSERT (code, n) VALUES ('new', s.n) WHEN NOT MATCHED BY SOURCE AND t.id > 5 THEN DO NOTHING
+-- case: rows that the source does not have, with RETURNING
+-- on: postgresql18
+-- expect: protected, merge
+MERGE INTO other USING (VALUES (1)) v (n) ON other.id = v.n WHEN NOT MATCHED BY SOURCE AND acc = 1 THEN UPDATE SET x = 0 WHEN NOT MATCHED BY SOURCE THEN DELETE RETURNING merge_action(), old.id, *
+-- case: parameters and WITH
+-- on: postgresql18
+-- expect: protected, merge
+-- param: int 2
+-- param: int 40
+-- param: int 1
+WITH s AS (SELECT $1::int AS id, $2::int AS x) MERGE INTO other t USING s JOIN account a ON a.id = 1 ON t.id = s.id WHEN MATCHED THEN UPDATE SET x = s.x + $3 WHEN NOT MATCHED THEN INSERT VALUES (s.id, a.id, s.x)
+-- case: no row
+-- on: postgresql18
+-- expect: protected, merge
+-- nothing: yes
+MERGE INTO other USING src ON other.id = src.id WHEN MATCHED THEN DELETE
+-- case: a partitioned table
+-- on: postgresql18
+-- expect: protected, merge
+MERGE INTO measure m USING (SELECT id, day FROM measure UNION ALL SELECT 77, date '2026-03-03') s ON (m.id, m.day) = (s.id, s.day) WHEN MATCHED THEN UPDATE SET v = -1 WHEN NOT MATCHED THEN INSERT VALUES (s.id, s.day, 5)
+-- case: it changes the key
 -- on: postgresql18
 -- expect: refused
--- because: refused, cannot be undone: MERGE is not protected: use INSERT with ON CONFLICT, or UPDATE and INSERT
-MERGE INTO other USING src ON other.id = src.n WHEN NOT MATCHED BY SOURCE THEN DELETE RETURNING merge_action(), old.id
+-- because: refused: the statement changes the key column id; delete the row and insert a new one
+MERGE INTO other USING src ON other.id = src.n WHEN MATCHED THEN UPDATE SET id = src.id
+-- case: it deletes and inserts one key
+-- on: postgresql18
+-- expect: refused
+-- because: refused: the statement writes two rows with the same key; use separate statements
+MERGE INTO other USING (VALUES (1, 1), (1, -1)) v (id, n) ON other.id = v.n WHEN MATCHED THEN DELETE WHEN NOT MATCHED THEN INSERT VALUES (v.id, 0, 0)
+-- case: inside WITH
+-- on: postgresql18
+-- expect: refused
+-- because: refused, cannot be undone: MERGE is not protected inside WITH: run it as a separate statement
+WITH m AS (MERGE INTO other USING src ON other.id = src.n WHEN MATCHED THEN DELETE RETURNING other.id) SELECT * FROM m

@@ -16,7 +16,8 @@
 /*
  * Which rows an INSERT made, through the native calls. A rollback must delete all of them
  * and no row of another session. With SERVERS_MARIADB=mysql this runs on MySQL, which has
- * no RETURNING and interleaves AUTO_INCREMENT numbers.
+ * no RETURNING and interleaves AUTO_INCREMENT numbers. MERGE is protected only with
+ * SERVERS_POSTGRESQL=postgresql18.
  */
 
 static struct at_world w;
@@ -121,6 +122,44 @@ static void test_keys_are_found_in_any_session(void **state)
 	assert_int_equal(world_count(&w, "SELECT count(*) FROM event"), 2);
 	roll_back(tx);
 	assert_int_equal(world_count(&w, "SELECT count(*) FROM event"), 0);
+	world_close(&w);
+}
+
+/* The source's second run, that of the statement, names a row that the first did not. */
+static void test_merge_writes_only_rows_of_its_image(void **state)
+{
+	static const char *const actions[] = { "DELETE", "UPDATE SET n = 0" };
+	struct treaty_tx *tx;
+	char sql[300];
+	PGresult *r;
+	bool returns;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	returns = PQserverVersion(w.native) >= 170000;
+	world_sql(&w, "CREATE SEQUENCE run");
+	tx = at_desk_begin(&w.desk);
+	for (size_t i = 0; i < ARRAY_LEN(actions); i++) {
+		world_sql(&w, "ALTER SEQUENCE run RESTART");
+		live_print(
+			sql, sizeof sql,
+			"MERGE INTO t USING (SELECT nextval('run') AS id) s ON t.id = s.id WHEN MATCHED THEN %s",
+			actions[i]);
+		run_pg("BEGIN", PGRES_COMMAND_OK, "BEGIN");
+		r = treaty_PQexec(w.native, sql);
+		assert_int_equal(treaty_at_error(w.at)->code,
+				 returns ? E_CONFLICT : E_UNSUPPORTED);
+		PQclear(r);
+		run_pg("COMMIT", PGRES_COMMAND_OK, "ROLLBACK");
+	}
+	if (returns)
+		run_pg("MERGE INTO t USING (VALUES (1), (2), (3)) s (id) ON t.id = s.id "
+		       "WHEN MATCHED AND s.id = 1 THEN DELETE WHEN MATCHED THEN UPDATE SET n = 1 "
+		       "WHEN NOT MATCHED THEN INSERT VALUES (s.id, 2)",
+		       PGRES_COMMAND_OK, "MERGE 3");
+	assert_int_equal(world_sum(&w), returns ? 3 : 30);
+	roll_back(tx);
+	assert_rows("SELECT id, n FROM t ORDER BY 1", "1|10\n2|20\n");
 	world_close(&w);
 }
 
@@ -297,6 +336,7 @@ int main(void)
 		cmocka_unit_test(test_a_role_without_temp_inserts),
 		cmocka_unit_test(test_an_overridden_key_is_not_believed),
 		cmocka_unit_test(test_keys_are_found_in_any_session),
+		cmocka_unit_test(test_merge_writes_only_rows_of_its_image),
 		cmocka_unit_test(test_values_skip_an_invisible_key),
 		cmocka_unit_test(test_a_joined_update_finds_a_new_column),
 		cmocka_unit_test(test_numbers_interleave_with_those_of_others),

@@ -4,6 +4,7 @@
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/pg/pg.h"
+#include "rm-agent/db/value_rule.h"
 
 /* What is sent, in this order. */
 enum { BEGIN, REMEMBER, STATEMENT, UNDO, COMMIT };
@@ -85,6 +86,10 @@ static bool table_fits(struct work *w)
 	for (size_t i = 0; i < c->n_links; i++)
 		if (may_change(w, c->links[i].ours, c->links[i].n))
 			return false;
+	for (size_t i = 0; i < c->n_rules; i++)
+		for (size_t k = 0; k < c->rules[i].n; k++)
+			if (may_change(w, &c->rules[i].parts[k].column, 1))
+				return false;
 	return one_trip_sql(
 		w->target,
 		at_resource_sql(at->resource)->text[UNDO_LOG_INSERT_MADE]);

@@ -8,8 +8,8 @@
 /* Appends to c->tables and c->resets. */
 void ddl_write(struct random_case *c, struct arena *arena,
 	       const struct model *m);
-/* Appends to c->rows. */
-void seed_write(struct random_case *c, struct arena *arena,
-		const struct model *m, struct dice *d);
+/* Appends to c->rows, and notes the rows in the model. */
+void seed_write(struct random_case *c, struct arena *arena, struct model *m,
+		struct dice *d);
 
 #endif

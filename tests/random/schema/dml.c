@@ -3,8 +3,6 @@
 #include "tests/random/bound.h"
 #include "tests/random/schema/promise.h"
 
-enum { NULL_VALUE = MODEL_VALUES };
-
 /* ---- choices ---- */
 
 static bool one_in(struct dml *w, unsigned n)
@@ -24,25 +22,28 @@ static bool take(struct dml *w, enum trait trait, unsigned n)
 static unsigned draw_position(struct dml *w)
 {
 	if (w->rival)
-		return w->last_position;
+		return w->position;
 	if (one_in(w, 5))
 		return one_in(w, 2) ? w->hot[2] : dice_of_n(w->d, MODEL_VALUES);
 	return w->hot[one_in(w, 3)];
 }
 
 /* A position for a column; `previous` is that of the column before it. */
-static unsigned draw_value(struct dml *w, const struct model_column *c,
-			   unsigned previous)
+static unsigned draw_value(struct dml *w, const struct model_table *t,
+			   unsigned column, unsigned previous)
 {
+	const struct model_column *c = &t->columns[column];
 	bool reference = c->name[0] == 'r';
 
 	if (c->follows)
 		return previous;
+	if (w->model_row && !one_in(w, 12))
+		return w->model_row[column];
 	if (strcmp(c->name, "gone") == 0)
-		return !w->rival && one_in(w, 2);
-	if (!c->not_null && one_in(w, reference ? 3 : 8))
-		return NULL_VALUE;
-	if (reference || (w->rival && !one_in(w, 4)))
+		return !one_in(w, 3);
+	if (!c->not_null && !w->rival && one_in(w, reference ? 3 : 8))
+		return MODEL_NULL;
+	if (reference)
 		return draw_position(w);
 	/* Unique columns mostly get a value that no row starts with. */
 	return c->clause || one_in(w, 2) ? dice_of_n(w->d, MODEL_VALUES)
@@ -59,8 +60,7 @@ static bool are_linked(const struct model_table *child, unsigned parent)
 
 static const struct model_table *draw_table(struct dml *w)
 {
-	const struct model_table *focus =
-		&w->m->tables[w->rival ? w->last_table : w->focus];
+	const struct model_table *focus = &w->m->tables[w->focus];
 
 	for (unsigned tries = one_in(w, 2) ? 0 : 4; tries > 0; tries--) {
 		const struct model_table *t =
@@ -106,8 +106,7 @@ static void put_target(struct dml *w, const struct model_table *t)
 static void put_value(struct dml *w, const struct model_column *c,
 		      unsigned position)
 {
-	struct bytes v = position == NULL_VALUE ? BYTES("NULL")
-						: model_value(c, position);
+	struct bytes v = model_value(c, position);
 	bool bind = w->binds && v.data[v.len - 1] != ')';
 
 	if (bind)
@@ -139,7 +138,7 @@ static void put_where(struct dml *w, const struct model_table *t)
 	const struct model_link *l = draw_link(w, t);
 	const struct model_column *c = &t->columns[l ? l->column : 0];
 	unsigned position = draw_position(w);
-	unsigned form = dice_of_n(w->d, 12);
+	unsigned form = w->rival ? 11 : dice_of_n(w->d, 14);
 
 	w->step->unordered |= form < 4;
 	if (form == 0 && one_in(w, 2))
@@ -210,7 +209,7 @@ static uint32_t put_insert_columns(struct dml *w, const struct model_table *t,
 		const struct model_column *c = &t->columns[i];
 
 		if (!c->follows || i < t->n_key)
-			given = c->not_null || !one_in(w, 4) ||
+			given = c->not_null || w->rival || !one_in(w, 4) ||
 				(!columns && !c->generated);
 		if (!given || c->generated)
 			continue;
@@ -240,7 +239,7 @@ static void put_rows(struct dml *w, const struct model_table *t,
 			buf_put_text(&w->sql, separator);
 			separator = ", ";
 			if (i > 0)
-				position = draw_value(w, c, position);
+				position = draw_value(w, t, i, position);
 			if (c->generated)
 				buf_put_text(&w->sql, "DEFAULT");
 			else
@@ -363,7 +362,7 @@ static bool write_insert_select(struct dml *w, const struct model_table *t)
 		buf_put_text(&w->sql, separator);
 		separator = ", ";
 		if (i > 0)
-			position = draw_value(w, &t->columns[i], position);
+			position = draw_value(w, t, i, position);
 		if (l && i >= l->column && i < l->column + l->n)
 			buf_put_text(
 				&w->sql,
@@ -393,7 +392,7 @@ static uint32_t put_assignment(struct dml *w, const struct model_table *t,
 			       unsigned i)
 {
 	const struct model_column *c = &t->columns[i];
-	unsigned position = draw_value(w, c, 0);
+	unsigned position = draw_value(w, t, i, 0);
 
 	buf_printf(&w->sql, "%s = ", c->name);
 	if (i == t->n_key && one_in(w, 2))
@@ -420,11 +419,18 @@ static bool write_update(struct dml *w, const struct model_table *t)
 
 	buf_put_text(&w->sql, "UPDATE ");
 	put_target(w, t);
-	while (!columns || one_in(w, 3)) {
+	if (!w->rival && model_column_of(t, "gone") < MODEL_COLUMNS &&
+	    one_in(w, 2)) {
+		buf_put_text(&w->sql, " SET ");
+		columns = put_assignment(w, t, model_column_of(t, "gone"));
+	}
+	while (!columns || one_in(w, w->rival ? 2 : 4)) {
 		unsigned i =
 			t->n_key + dice_of_n(w->d, t->n_columns - t->n_key);
 
-		if (!is_assignable(&t->columns[i]) || columns >> i & 1)
+		/* The columns of constraints come after the state. */
+		if (!is_assignable(&t->columns[i]) || columns >> i & 1 ||
+		    (i <= t->state && one_in(w, 2)))
 			continue;
 		buf_put_text(&w->sql, columns ? ", " : " SET ");
 		columns |= put_assignment(w, t, i);
@@ -469,12 +475,9 @@ static bool write_new_key(struct dml *w, const struct model_table *t)
 static bool write_update_join(struct dml *w, const struct model_table *t)
 {
 	const struct model_link *l = draw_link(w, t);
-	unsigned state = t->n_key;
 
 	if (!l || l->parent == t->number)
 		return false;
-	while (strncmp(t->columns[state].name, "state", 5) != 0)
-		state++;
 	buf_put_text(&w->sql, "UPDATE ");
 	put_table(w, t->number, " AS a");
 	if (w->m->dialect == DIALECT_MYSQL) {
@@ -482,7 +485,7 @@ static bool write_update_join(struct dml *w, const struct model_table *t)
 		put_table(w, l->parent, " AS b");
 	}
 	buf_put_text(&w->sql, " SET ");
-	promise_update(w->step, w->m, t, put_assignment(w, t, state));
+	promise_update(w->step, w->m, t, put_assignment(w, t, t->state));
 	if (w->m->dialect != DIALECT_MYSQL) {
 		buf_put_text(&w->sql, " FROM ");
 		put_table(w, l->parent, " AS b");
@@ -577,15 +580,17 @@ static bool write_view_call(struct dml *w, const struct model_table *t)
 
 /* ---- any statement ---- */
 
+enum { FORM_INSERT, FORM_UPDATE, FORM_DELETE };
+
 /* A writer returns false, before it writes anything, if the table does not suit it. */
 static const struct {
 	enum trait trait;
 	unsigned weight;
 	bool (*write)(struct dml *w, const struct model_table *t);
 } forms[] = {
-	{ TRAIT_INSERT, 12, write_insert },
-	{ TRAIT_UPDATE, 12, write_update },
-	{ TRAIT_DELETE, 12, write_delete },
+	[FORM_INSERT] = { TRAIT_INSERT, 12, write_insert },
+	[FORM_UPDATE] = { TRAIT_UPDATE, 12, write_update },
+	[FORM_DELETE] = { TRAIT_DELETE, 12, write_delete },
 	{ TRAIT_INSERT_SELECT, 2, write_insert_select },
 	{ TRAIT_REPLACE, 2, write_replace },
 	{ TRAIT_UPSERT, 2, write_upsert },
@@ -599,24 +604,66 @@ static const struct {
 	{ TRAIT_WRITING_VIEW, 2, write_view_call },
 };
 
+/*
+ * Picks a table and a form (an index in forms[]) that would make the previous
+ * write impossible to undo: the statement takes the unique values which that write
+ * may have freed, references its row, or deletes the row that it referenced.
+ */
+static const struct model_table *draw_rival(struct dml *w, unsigned *form)
+{
+	const struct model_table *last = &w->m->tables[w->last_table];
+	const struct model_table *child =
+		&w->m->tables[dice_of_n(w->d, w->m->n_tables)];
+	const struct model_link *l = draw_link(w, last);
+	bool seeded = w->last_position < MODEL_SEEDED;
+
+	w->position = w->last_position;
+	*form = one_in(w, 4) ? FORM_UPDATE : FORM_INSERT;
+	for (unsigned i = 0;
+	     i < w->m->n_tables && !are_linked(child, last->number); i++)
+		child = &w->m->tables[i];
+	if (are_linked(child, last->number) && (!seeded || one_in(w, 4))) {
+		if (seeded &&
+		    one_in(w, 2)) /* a cascade may have freed its values */
+			w->model_row = child->rows[w->position];
+		return child;
+	}
+	if (l && seeded && one_in(w, last->unique ? 4 : 2)) {
+		w->position = last->rows[w->position][l->column] % MODEL_VALUES;
+		*form = one_in(w, 4) ? FORM_UPDATE : FORM_DELETE;
+		return &w->m->tables[l->parent];
+	}
+	if (seeded)
+		w->model_row = last->rows[w->position];
+	if (!one_in(w, 4)) /* else the same row */
+		w->position = dice_of_n(w->d, MODEL_SEEDED);
+	return last;
+}
+
 void dml_draw(struct dml *w, struct arena *arena, struct case_step *step)
 {
+	const struct model_table *t;
+	unsigned form;
+
 	w->step = step;
-	w->rival = step->global != w->last_global && !one_in(w, 3);
 	buf_clear(&w->sql);
 	for (;;) {
-		const struct model_table *t = draw_table(w);
-		unsigned i = dice_of_n(w->d, ARRAY_LEN(forms));
-
 		w->binds = one_in(w, 3);
-		if (dice_of_n(w->d, 12) < forms[i].weight &&
-		    w->m->allowed & TRAIT_BIT(forms[i].trait) &&
-		    forms[i].write(w, t)) {
-			step->traits |= TRAIT_BIT(forms[i].trait);
-			w->last_table = t->number;
-			break;
+		w->rival = step->global != w->last_global && one_in(w, 3);
+		w->model_row = NULL;
+		if (w->rival) {
+			t = draw_rival(w, &form);
+		} else {
+			t = draw_table(w);
+			form = dice_of_n(w->d, ARRAY_LEN(forms));
 		}
+		if (dice_of_n(w->d, 12) < forms[form].weight &&
+		    w->m->allowed & TRAIT_BIT(forms[form].trait) &&
+		    forms[form].write(w, t))
+			break;
 	}
+	step->traits |= TRAIT_BIT(forms[form].trait);
+	w->last_table = t->number;
 	w->last_global = step->global;
 	step->sql = arena_text(arena, buf_bytes(&w->sql));
 	REQUIRE(step->sql && buf_error(&w->sql) == OK);
@@ -625,7 +672,12 @@ void dml_draw(struct dml *w, struct arena *arena, struct case_step *step)
 void dml_init(struct dml *w, const struct model *m, struct dice *d)
 {
 	*w = (struct dml){ .m = m, .d = d };
-	w->focus = dice_of_n(d, m->n_tables);
+	/* Prefer a table that has the featured trait. */
+	for (unsigned tries = 0; tries < 3; tries++) {
+		w->focus = dice_of_n(d, m->n_tables);
+		if (model_has(&m->tables[w->focus], m->featured))
+			break;
+	}
 	w->hot[0] = dice_of_n(d, MODEL_PARTITION_A);
 	w->hot[1] = dice_of_n(d, MODEL_SEEDED);
 	w->hot[2] = MODEL_SEEDED + dice_of_n(d, MODEL_VALUES - MODEL_SEEDED);

@@ -11,13 +11,17 @@ struct dml {
 	/* Most statements of a case go to one table, its neighbours and a few
 	 * values, so that its transactions meet. */
 	unsigned focus, hot[3];
-	/* What the previous statement addressed. */
+	/* The row that the previous statement addressed. */
 	unsigned last_global, last_table, last_position;
 	/* The statement being written: */
 	struct case_step *step;
 	struct buf sql;
 	bool binds;
-	bool rival; /* it goes for the values of the other transaction's last write */
+	/* It contends with the other transaction's last write: it addresses or
+	 * references the row at .position, or takes the values of .model_row. */
+	bool rival;
+	unsigned position;
+	const unsigned *model_row;
 };
 
 void dml_init(struct dml *w, const struct model *m, struct dice *d);

@@ -77,6 +77,8 @@ struct bytes model_value(const struct model_column *c, unsigned position)
 {
 	const char *p = c->values;
 
+	if (position == MODEL_NULL)
+		return BYTES("NULL");
 	for (; position; position--) {
 		p = strchr(p, '~');
 		p = p ? p + 1 : c->values;
@@ -244,6 +246,7 @@ static void draw_columns(const struct model *m, struct model_table *t,
 	}
 	/* No other table has this name, so a join need not qualify it. */
 	(void)snprintf(name, sizeof name, "state%c", '0' + t->number);
+	t->state = t->n_columns;
 	add_column(t, name, "varchar(8)", "'new'~'paid'~'sent'");
 	draw_unique(m, t, d);
 	draw_trigger(m, t, d);

@@ -19,7 +19,8 @@ enum {
 	MODEL_COLUMNS = 20,
 	MODEL_LINKS = 3, /* of one table */
 	MODEL_VALUES = 8,
-	MODEL_SEEDED = 6, /* later positions start without a row */
+	MODEL_NULL = MODEL_VALUES, /* the position of NULL */
+	MODEL_SEEDED = 6,          /* later positions start without a row */
 	MODEL_PARTITION_A =
 		3, /* earlier positions are in the first partition */
 };
@@ -83,6 +84,8 @@ struct model_table {
 	unsigned number;
 	struct model_column columns[MODEL_COLUMNS];
 	unsigned n_columns, n_key;
+	unsigned
+		state; /* the column of UPDATE OF triggers and joined updates */
 	const struct model_key_type *key_type;
 	bool serial;     /* the database generates id */
 	bool no_primary; /* the key is not declared */
@@ -92,6 +95,7 @@ struct model_table {
 	enum model_unique unique;
 	enum model_trigger trigger;
 	bool trigger_on_partition;
+	unsigned rows[MODEL_SEEDED][MODEL_COLUMNS]; /* see seed_write() */
 	unsigned variant; /* picks among equivalent spellings */
 	uint64_t traits;
 };

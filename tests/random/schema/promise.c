@@ -30,15 +30,6 @@ void promise_insert(struct case_step *step, const struct model_table *t,
 			    !(columns >> model_column_of(t, "ticket") & 1);
 }
 
-static bool sets_state(const struct model_table *t, uint32_t columns)
-{
-	for (unsigned i = 0; i < t->n_columns; i++)
-		if (columns >> i & 1 &&
-		    strncmp(t->columns[i].name, "state", 5) == 0)
-			return true;
-	return false;
-}
-
 void promise_update(struct case_step *step, const struct model *m,
 		    const struct model_table *t, uint32_t columns)
 {
@@ -48,7 +39,7 @@ void promise_update(struct case_step *step, const struct model *m,
 		t->trigger == TRIGGER_CHECKS_UPDATE ||
 		t->trigger == TRIGGER_ONLY_UPWARDS ||
 		t->trigger == TRIGGER_LOGS_UPDATE ||
-		(t->trigger == TRIGGER_LOGS_STATE && sets_state(t, columns)) ||
+		(t->trigger == TRIGGER_LOGS_STATE && columns >> t->state & 1) ||
 		model_has(t, TRAIT_BUILTIN_TRIGGER);
 	for (unsigned i = 0; i < m->n_tables; i++)
 		for (unsigned k = 0; k < m->tables[i].n_links; k++) {

@@ -1,7 +1,5 @@
 #include "tests/random/schema/ddl.h"
 
-enum { NO_ROW = MODEL_VALUES };
-
 struct seeding {
 	const struct model *m;
 	struct dice *d;
@@ -17,14 +15,7 @@ static void emit(struct seeding *s)
 	buf_clear(&s->sql);
 }
 
-static void put_value(struct buf *out, const struct model_column *c,
-		      unsigned position)
-{
-	buf_put(out,
-		position == NO_ROW ? BYTES("NULL") : model_value(c, position));
-}
-
-/* One of the rows that a foreign key can reference so far, or NO_ROW. Often it is
+/* One of the rows that a foreign key can reference so far, or MODEL_NULL. Often it is
  * the one at the child's own position, so that statements find families of rows. */
 static unsigned draw_parent(struct seeding *s, const struct model_link *l,
 			    unsigned child)
@@ -35,13 +26,13 @@ static unsigned draw_parent(struct seeding *s, const struct model_link *l,
 	for (unsigned i = 0; i < limit; i++)
 		if (s->rows[l->parent] & 1U << (start + i) % limit)
 			return (start + i) % limit;
-	return NO_ROW;
+	return MODEL_NULL;
 }
 
-static void write_row(struct seeding *s, const struct model_table *t,
+static void write_row(struct seeding *s, struct model_table *t,
 		      unsigned position)
 {
-	unsigned at[MODEL_COLUMNS] = { 0 };
+	unsigned *at = t->rows[position];
 	const char *comma = "";
 
 	s->rows[t->number] |= 1U << position;
@@ -61,7 +52,7 @@ static void write_row(struct seeding *s, const struct model_table *t,
 		unsigned parent = draw_parent(s, l, position);
 
 		if (!t->columns[l->column].not_null && dice_one_in(s->d, 4))
-			parent = NO_ROW;
+			parent = MODEL_NULL;
 		for (unsigned i = 0; i < l->n && l->column > 0; i++)
 			at[l->column + i] = parent;
 	}
@@ -78,7 +69,7 @@ static void write_row(struct seeding *s, const struct model_table *t,
 	for (unsigned i = 0; i < t->n_columns; i++)
 		if (!t->columns[i].generated) {
 			buf_put_text(&s->sql, comma);
-			put_value(&s->sql, &t->columns[i], at[i]);
+			buf_put(&s->sql, model_value(&t->columns[i], at[i]));
 			comma = ", ";
 		}
 	buf_put_char(&s->sql, ')');
@@ -98,10 +89,10 @@ static void write_forward_reference(struct seeding *s,
 		const struct model_column *c = &t->columns[l->column + i];
 
 		buf_printf(&s->sql, "%s%s = ", i ? ", " : "", c->name);
-		put_value(&s->sql, c, parent);
+		buf_put(&s->sql, model_value(c, parent));
 	}
 	buf_put_text(&s->sql, " WHERE id = ");
-	put_value(&s->sql, &t->columns[0], row);
+	buf_put(&s->sql, model_value(&t->columns[0], row));
 	emit(s);
 }
 
@@ -131,8 +122,8 @@ static void write_late_objects(struct seeding *s, const struct model_table *t)
 			      n);
 }
 
-void seed_write(struct random_case *c, struct arena *arena,
-		const struct model *m, struct dice *d)
+void seed_write(struct random_case *c, struct arena *arena, struct model *m,
+		struct dice *d)
 {
 	struct seeding s = { .m = m, .d = d, .out = &c->rows, .arena = arena };
 	bool counter = m->writing_view;

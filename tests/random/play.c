@@ -79,14 +79,23 @@ static bool is_conflict(const struct answer *a)
 	return a->rc == TREATY_E_CONFLICT || a->rc == TREATY_E_TIMEOUT;
 }
 
+/* No two statements run at once, so only a global lock can cause a conflict. */
 static void check_conflict(struct round *r, size_t i)
 {
-	for (unsigned g = 0; g < r->c->n_globals; g++)
-		if (r->open[g] && g != r->c->steps[i].global)
+	const struct case_step *steps = r->c->steps;
+	bool held = strstr(buf_text(&r->answers[i].said), "global transaction");
+
+	/* Later errors of a failed local transaction may keep the code. */
+	for (size_t k = i; k > 0 && steps[k - 1].block == steps[i].block; k--)
+		held |= is_conflict(&r->answers[k - 1]);
+	for (unsigned g = 0; g < r->c->n_globals && held; g++)
+		if (r->open[g] && g != steps[i].global)
 			return;
 	put_unbound(r->why, r->c->steps[i].sql);
-	buf_printf(r->why, "\n  has a conflict, and nobody else is there: %s\n",
-		   buf_text(&r->answers[i].said));
+	buf_printf(
+		r->why,
+		"\n  has a conflict, but no other transaction holds a lock: %s\n",
+		buf_text(&r->answers[i].said));
 	differ(r, PLAY_ANSWER);
 }
 
@@ -246,6 +255,23 @@ static bool is_luck(const char *sql, const struct answer *a,
 	       strcmp(a->rc == OK ? b->sqlstate : a->sqlstate, "23505") == 0;
 }
 
+/* If a statement violates an immediate and a deferred foreign key, SQLite 3.40 may
+ * go on counting the second violation although the statement had no effect. */
+static bool is_stale_violation(const struct round *r, size_t i,
+			       const struct answer *twin)
+{
+	const struct case_step *steps = r->c->steps;
+
+	if (r->c->dialect != DIALECT_SQLITE ||
+	    strcmp(steps[i].sql, "COMMIT") != 0 || r->answers[i].rc != OK ||
+	    twin->native != SQLITE_CONSTRAINT_FOREIGNKEY)
+		return false;
+	for (size_t k = i; k > 0 && steps[k - 1].block == steps[i].block; k--)
+		if (r->answers[k - 1].native == SQLITE_CONSTRAINT_FOREIGNKEY)
+			return true;
+	return false;
+}
+
 static void ask_twin(struct round *r, size_t i)
 {
 	const struct case_step *step = &r->c->steps[i];
@@ -256,7 +282,8 @@ static void ask_twin(struct round *r, size_t i)
 	sides_ask_twin(&r->p->sides, step, &twin);
 	if (r->c->masks_keys)
 		mask_keys(&twin.rows);
-	if (is_luck(step->sql, &r->answers[i], &twin)) {
+	if (is_luck(step->sql, &r->answers[i], &twin) ||
+	    is_stale_violation(r, i, &twin)) {
 		r->luck = true;
 	} else if (!same_answer(step, &r->answers[i], &twin)) {
 		put_unbound(r->why, step->sql);

@@ -308,8 +308,10 @@ static void put_on_conflict(struct dml *w, const struct model_table *t,
 			   t->n_key == 2 ? ", tenant" : "", name, name);
 	promise_update(w->step, w->m, t, 1U << column);
 	w->step->reads_others = true;
-	/* The row may conflict on a unique key that is hard to look up. */
-	w->step->may_refuse |= t->unique != UNIQUE_NONE;
+	/* The row may conflict on a unique key that is hard to look up, and PostgreSQL
+	 * does not report which rows of a partitioned table it updated. */
+	w->step->may_refuse |=
+		t->unique != UNIQUE_NONE || model_has(t, TRAIT_PARTITIONS);
 }
 
 static bool write_upsert(struct dml *w, const struct model_table *t)
@@ -518,6 +520,10 @@ static bool write_with(struct dml *w, const struct model_table *t)
 	buf_put_text(&w->sql, "WITH gone AS (");
 	put_delete(w, t);
 	buf_put_text(&w->sql, " RETURNING n) SELECT count(*) FROM gone");
+	w->step->may_refuse |=
+		(w->step->traits &
+		 (TRAIT_BIT(TRAIT_CASCADE) | TRAIT_BIT(TRAIT_SET_NULL) |
+		  TRAIT_BIT(TRAIT_SET_DEFAULT))) != 0;
 	w->step->reads_others = true; /* its row count says nothing */
 	return true;
 }

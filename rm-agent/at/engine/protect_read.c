@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/protect.h"
 
+#include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/lock_rows.h"
@@ -47,6 +48,8 @@ static int look(struct work *w, struct agent_conflict *c)
 			rc = at_fail(w->at, rc, "no lock keys of the rows: %s",
 				     err_name(rc));
 	}
+	if (rc == OK)
+		rc = cascade_lock_keys(w, &k);
 	if (rc == OK)
 		rc = ask(w, &k, c);
 	lock_keys_fini(&k);

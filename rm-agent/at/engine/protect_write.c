@@ -1,7 +1,6 @@
 #include "rm-agent/at/engine/protect.h"
 
 #include "rm-agent/at/engine/home.h"
-#include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/one_trip.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
@@ -22,7 +21,7 @@ static int write_any(struct work *w)
 		return write_delete(w);
 	case SQL_INSERT:
 	case SQL_REPLACE:
-		return insert_run(w);
+		return write_insert(w);
 	default:
 		return at_fail(w->at, E_UNSUPPORTED,
 			       "refused: %s cannot be undone",

@@ -273,8 +273,8 @@ static const struct scene foreign_keys[] = {
 	WIDE_LINK(ON_MARIADB | ON_MYSQL, "binary(2)", "varbinary(2)", "'de'",
 		  "'de'", "'fr'", "'fr'"),
 	NARROW_LINK(ON_SQLITE, "int", "text", "1", "'01'", "2", "' 2.0'"),
-	NARROW_LINK(ON_SQLITE, "text", "real", "'0.3'", "0.1 + 0.2", "'2.0'",
-		    "2"),
+	NARROW_LINK(ON_SQLITE, "text", "real", "'2.0'", "2", "'0.3'",
+		    "0.1 + 0.2"),
 	NARROW_LINK(ON_SQLITE, "text COLLATE rtrim", "text", "'de'", "'de '",
 		    "'fr'", "'fr '"),
 	NARROW_LINK(ON_SQLITE, "text", "text COLLATE nocase", "'De'", "'De'",
@@ -319,7 +319,9 @@ static void play(struct at_world *w, const struct scene *s,
 	fill(w, s);
 	w->desk.lockless = lockless;
 	first = at_desk_begin(&w->desk);
-	world_exec(w, p->first, OK);
+	if (treaty_at_exec(w->at, p->first, NULL, 0, NULL) != OK)
+		fail_msg("%s\n%s\n%s", s->schema, p->first,
+			 treaty_at_error(w->at)->message);
 	second = at_desk_begin(&w->desk);
 	rc = treaty_at_exec(w->at, p->second, NULL, 0, NULL);
 	if (rc != expected)

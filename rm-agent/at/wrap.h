@@ -44,7 +44,6 @@ struct treaty_at {
 	struct at_error error;
 	struct treaty_at_stats stats;
 	uint64_t tx_count;
-	uint64_t aside_count; /* see returning.c */
 	/* SQLite: of the application's last write; -1: ask SQLite. */
 	int changes;
 	int64_t rowid;

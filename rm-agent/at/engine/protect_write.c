@@ -7,6 +7,7 @@
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
+#include "undo/mysql_json.h"
 
 /* ---- one statement, one try ---- */
 
@@ -45,6 +46,19 @@ static int lock_file(struct treaty_at *at)
 	return OK;
 }
 
+static int check_json(struct work *w)
+{
+	struct buf why;
+	int rc;
+
+	buf_init(&why, &w->arena->as_mem);
+	rc = mysql_json_check(&w->at->local.record, w->n_items, &why);
+	if (rc == OK)
+		return OK;
+	record_truncate(&w->at->local.record, w->n_items);
+	return at_fail(w->at, rc, "refused: %s", buf_text(&why));
+}
+
 static int write_one(struct work *w)
 {
 	int rc = work_target(w);
@@ -52,6 +66,8 @@ static int write_one(struct work *w)
 	w->n_items = w->at->local.record.n_items;
 	if (rc == OK)
 		rc = write_any(w);
+	if (rc == OK)
+		rc = check_json(w);
 	if (rc != OK)
 		return work_explain(w, rc);
 	/* An INSERT is undone by a DELETE, which would take others along. */

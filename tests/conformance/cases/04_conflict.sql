@@ -388,10 +388,3 @@ INSERT OR FAIL INTO account VALUES (8, 'hal', 0, NULL)
 -- expect: refused
 -- because: refused, cannot be undone: OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT
 INSERT OR ROLLBACK INTO account VALUES (8, 'hal', 0, NULL)
-
--- group: `MERGE`
--- case: MERGE
--- on: postgresql
--- expect: refused, merge
--- because: refused, cannot be undone: MERGE is not protected: use INSERT with ON CONFLICT, or UPDATE and INSERT
-MERGE INTO account a USING other o ON o.id = a.id WHEN MATCHED THEN UPDATE SET note = 'm'

@@ -46,8 +46,24 @@ void cascade_waive(struct work *w)
 
 /* ---- before the statement ---- */
 
-/* Refuses rows that could not be written back, and reads what the value locks need
- * while the rows still exist. */
+/* Refuses the table's deleted or updated rows if they could not be written back. */
+static int refuse_unproven(const struct cascade *c, const struct graph_table *t,
+			   struct work *w)
+{
+	bool deleted = w->st->kind == SQL_DELETE;
+	struct image rows;
+	int rc = graph_image(
+		c, t, deleted ? graph_is_deleted : graph_is_updated, &rows);
+
+	for (size_t i = 0;
+	     rc == OK && i < graph_slices(rows.table, rows.n_rows); i++) {
+		w->before = graph_slice(&rows, i);
+		rc = unproven_refuse(w, w->st->assigns, w->st->n_assigns);
+	}
+	return rc;
+}
+
+/* What needs the rows as they are before the statement. */
 static int prepare_table(const struct cascade *c, struct graph_table *t)
 {
 	const struct table *table = t->target->table;
@@ -58,17 +74,11 @@ static int prepare_table(const struct cascade *c, struct graph_table *t)
 
 	w->target = t->target;
 	if (rc == OK)
-		rc = graph_image(c, t, graph_is_deleted, &w->before);
-	if (rc == OK)
-		rc = unproven_refuse(w, NULL, 0);
+		rc = refuse_unproven(c, t, w);
 	if (rc == OK && t->n_deleted < t->n_rows) {
 		rc = graph_update(c, t, t->set, &update);
 		if (rc == OK)
-			rc = graph_image(c, t, graph_is_updated,
-					 &update.before);
-		if (rc == OK)
-			rc = unproven_refuse(&update, update.st->assigns,
-					     update.st->n_assigns);
+			rc = refuse_unproven(c, t, &update);
 	}
 	if (rc == OK)
 		rc = graph_image(c, t, NULL, &w->before);
@@ -216,8 +226,9 @@ int cascade_verify(struct cascade *c)
 }
 
 static int select_again(const struct cascade *c, const struct graph_table *t,
-			struct db_stmt *out)
+			size_t slice, struct db_stmt *out)
 {
+	const struct image rows = graph_slice(&t->values.before, slice);
 	const struct target *target = t->target;
 	const struct table *table = target->table;
 	struct buf sql;
@@ -228,7 +239,7 @@ static int select_again(const struct cascade *c, const struct graph_table *t,
 	buf_put_text(&sql, " FROM ");
 	quote_table(&sql, table->dialect, table->schema, table->name);
 	buf_put_text(&sql, " WHERE ");
-	image_sql_pin(&sql, &t->values.before, target, BYTES(""));
+	image_sql_pin(&sql, &rows, target, BYTES(""));
 	if (table->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	*out = (struct db_stmt){ .sql = buf_bytes(&sql),
@@ -237,16 +248,13 @@ static int select_again(const struct cascade *c, const struct graph_table *t,
 	return buf_error(&sql) == OK ? OK : graph_no_memory(c);
 }
 
-/* A row that was to be updated must still be there. Otherwise it has another key
- * now, or it was deleted and the walk has missed its children. */
 static int note_after(const struct cascade *c, const struct graph_table *t,
 		      const struct db_result *result)
 {
-	const struct table *table = t->target->table;
 	struct image now;
 	int rc;
 
-	image_init(&now, c->w->arena, table);
+	image_init(&now, c->w->arena, t->target->table);
 	rc = image_read_last(c->w->at, t->target, result, &now);
 	for (size_t i = 0; rc == OK && i < now.n_rows; i++) {
 		struct graph_row *r = graph_find_row(c, t, &now.rows[i]);
@@ -254,37 +262,57 @@ static int note_after(const struct cascade *c, const struct graph_table *t,
 		if (r)
 			r->after = &now.rows[i];
 	}
-	for (const struct graph_row *r = t->first; rc == OK && r; r = r->next)
+	return rc;
+}
+
+static size_t slices_of(const struct graph_table *t)
+{
+	return graph_slices(t->target->table, t->n_rows);
+}
+
+/* Sets .after of all rows, in one round trip on PostgreSQL. */
+static int read_again(const struct cascade *c)
+{
+	struct work *w = c->w;
+	struct db_result *results;
+	struct db_stmt *stmts;
+	size_t n = 0, done = 0;
+	int rc = OK;
+
+	for (const struct graph_table *t = c->tables; t; t = t->next)
+		n += slices_of(t);
+	stmts = arena_array(w->arena, n, sizeof *stmts);
+	results = arena_array(w->arena, n, sizeof *results);
+	if (!stmts || !results)
+		return graph_no_memory(c);
+	n = 0;
+	for (const struct graph_table *t = c->tables; t; t = t->next)
+		for (size_t i = 0; rc == OK && i < slices_of(t); i++)
+			rc = select_again(c, t, i, &stmts[n++]);
+	if (rc != OK)
+		return rc;
+	rc = db_exec_all(w->at->db, stmts, n, w->arena, results, &done);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the rows' image");
+	for (const struct graph_table *t = c->tables; t; t = t->next)
+		for (size_t i = 0; rc == OK && i < slices_of(t); i++)
+			rc = note_after(c, t, results++);
+	return rc;
+}
+
+/* A row that was to be updated must still be there. Otherwise it has another key
+ * now, or it was deleted and the walk has missed its children. */
+static int refuse_missing(const struct cascade *c, const struct graph_table *t)
+{
+	struct bytes name = t->target->table->name;
+
+	for (const struct graph_row *r = t->first; r; r = r->next)
 		if (!r->deleted && !r->after)
 			return at_fail(
 				c->w->at, E_UNSUPPORTED,
 				"refused: a row of %.*s that the DELETE was to set to NULL or its default cannot be found afterwards; update such rows first",
-				(int)table->name.len,
-				(const char *)table->name.data);
-	return rc;
-}
-
-static int read_again(const struct cascade *c)
-{
-	struct work *w = c->w;
-	struct db_stmt *stmts =
-		arena_array(w->arena, c->n_tables, sizeof *stmts);
-	struct db_result *results =
-		arena_array(w->arena, c->n_tables, sizeof *results);
-	size_t done = 0;
-	int rc = stmts && results ? OK : graph_no_memory(c);
-
-	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
-		rc = select_again(c, t, &stmts[t->number]);
-	if (rc != OK)
-		return rc;
-	rc = db_exec_all(w->at->db, stmts, c->n_tables, w->arena, results,
-			 &done);
-	if (rc != OK)
-		return at_fail_db(w->at, rc, "reading the rows' image");
-	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
-		rc = note_after(c, t, &results[t->number]);
-	return rc;
+				(int)name.len, (const char *)name.data);
+	return OK;
 }
 
 static int add_item(struct graph_table *t, const struct image *before,
@@ -355,6 +383,8 @@ int cascade_record(struct cascade *c)
 	struct graph_row *const *rows = c->sorted;
 	int rc = read_again(c);
 
+	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
+		rc = refuse_missing(c, t);
 	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
 		rc = record_unlinked(c, t);
 	for (size_t to = c->rows.count, from; rc == OK && to > 0; to = from) {

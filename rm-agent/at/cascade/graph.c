@@ -125,6 +125,28 @@ int graph_image(const struct cascade *c, const struct graph_table *t,
 	return rc;
 }
 
+#define SLICE_ROWS 250
+
+size_t graph_slices(const struct table *t, size_t n_rows)
+{
+	return t->n_key > 1 ? (n_rows + SLICE_ROWS - 1) / SLICE_ROWS
+			    : n_rows > 0;
+}
+
+struct image graph_slice(const struct image *img, size_t i)
+{
+	struct image slice = *img;
+
+	if (img->table->n_key > 1) {
+		slice.rows += i * SLICE_ROWS;
+		slice.n_rows -= i * SLICE_ROWS;
+		if (slice.n_rows > SLICE_ROWS)
+			slice.n_rows = SLICE_ROWS;
+	}
+	slice.cap = slice.n_rows;
+	return slice;
+}
+
 bool graph_is_deleted(const struct graph_row *r)
 {
 	return r->deleted;

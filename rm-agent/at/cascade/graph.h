@@ -92,6 +92,11 @@ void graph_append(struct image *img, const struct row *row);
 MUST_CHECK int graph_image(const struct cascade *c, const struct graph_table *t,
 			   bool (*wanted)(const struct graph_row *),
 			   struct image *out);
+/* The rows of an image that one query selects by key: slice i of graph_slices().
+ * The database tests each row against the whole condition, which for a composite
+ * key is a chain of ORs; one query for all rows would take quadratic time. */
+size_t graph_slices(const struct table *t, size_t n_rows);
+struct image graph_slice(const struct image *img, size_t i);
 bool graph_is_deleted(const struct graph_row *r);
 bool graph_is_updated(const struct graph_row *r);
 

@@ -34,6 +34,7 @@ struct graph_arc {
 
 /* One row references another. */
 struct graph_edge {
+	struct graph_edge *next;    /* of the same foreign key */
 	struct graph_edge *sibling; /* of the same parent */
 	struct graph_row *child;
 	bool live; /* the child still waits for the parent */
@@ -139,7 +140,7 @@ static struct graph_row *row_by_key(const struct cascade *c,
 }
 
 static int select_edges(const struct cascade *c, const struct graph_arc *a,
-			struct db_result *out)
+			const struct image *rows, struct db_result *out)
 {
 	const struct target *parent = a->parent->target;
 	const struct target *child = a->child->target;
@@ -148,17 +149,15 @@ static int select_edges(const struct cascade *c, const struct graph_arc *a,
 		w->arena, parent->table->n_key + child->table->n_key,
 		sizeof *as);
 	struct db_stmt stmt = { .as = as };
-	struct image rows;
 	struct buf sql;
-	int rc = graph_image(c, a->parent,
-			     a->to_updated ? NULL : graph_is_deleted, &rows);
+	int rc;
 
-	if (rc != OK || !as)
+	if (!as)
 		return graph_no_memory(c);
 	buf_init(&sql, &w->arena->as_mem);
 	put_key(&sql, parent, GRAPH_PARENT, as, &stmt.n_as);
 	put_key(&sql, child, GRAPH_CHILD, as, &stmt.n_as);
-	graph_put_join(&sql, a->parent, a->link, &rows);
+	graph_put_join(&sql, a->parent, a->link, rows);
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " LOCK IN SHARE MODE");
 	if (buf_error(&sql) != OK)
@@ -172,19 +171,22 @@ static int select_edges(const struct cascade *c, const struct graph_arc *a,
 				 "reading the references between the rows of a cascade");
 }
 
-static int read_edges(const struct cascade *c, struct graph_arc *a)
+/* Adds the edges from these parent rows. */
+static int add_edges(const struct cascade *c, struct graph_arc *a,
+		     const struct image *rows)
 {
 	const struct table *up = a->parent->target->table;
 	const struct table *down = a->child->target->table;
 	struct value *scratch = arena_array(
 		c->w->arena, up->n_columns + down->n_columns, sizeof *scratch);
+	struct graph_edge *e;
 	struct db_result r = { 0 };
-	int rc = select_edges(c, a, &r);
+	int rc = select_edges(c, a, rows, &r);
 
 	if (rc != OK)
 		return rc;
-	a->edges = arena_array(c->w->arena, r.n_rows + 1, sizeof *a->edges);
-	if (!a->edges || !scratch)
+	e = arena_array(c->w->arena, r.n_rows + 1, sizeof *e);
+	if (!e || !scratch)
 		return graph_no_memory(c);
 	for (size_t i = 0; i < r.n_rows; i++) {
 		const struct value *keys = &r.values[i * r.n_columns];
@@ -192,17 +194,32 @@ static int read_edges(const struct cascade *c, struct graph_arc *a)
 			row_by_key(c, a->parent, keys, scratch);
 		struct graph_row *child =
 			row_by_key(c, a->child, keys + up->n_key, scratch);
-		struct graph_edge *e = &a->edges[a->n_edges];
 
 		/* Every database can insert a row that references itself. */
 		if (!parent || !child || parent == child)
 			continue;
-		*e = (struct graph_edge){ parent->children, child, true };
-		parent->children = e;
-		child->n_parents++;
+		*e = (struct graph_edge){ a->edges, parent->children, child,
+					  true };
+		a->edges = parent->children = e++;
 		a->n_edges++;
+		child->n_parents++;
 	}
 	return OK;
+}
+
+static int read_edges(const struct cascade *c, struct graph_arc *a)
+{
+	struct image rows;
+	int rc = graph_image(c, a->parent,
+			     a->to_updated ? NULL : graph_is_deleted, &rows);
+
+	for (size_t i = 0;
+	     rc == OK && i < graph_slices(rows.table, rows.n_rows); i++) {
+		struct image slice = graph_slice(&rows, i);
+
+		rc = add_edges(c, a, &slice);
+	}
+	return rc;
 }
 
 static void release_edge(struct sorter *s, struct graph_edge *e)
@@ -310,6 +327,12 @@ static int set_null(const struct cascade *c, struct graph_row *r,
 	return OK;
 }
 
+/* A row that is only updated needs no NULL: it has one until its turn comes. */
+static bool can_unlink(const struct graph_edge *e)
+{
+	return e->live && e->child->deleted;
+}
+
 /* Has the undo insert the waiting children of this foreign key with NULL in it.
  * E_UNSUPPORTED: that is not possible. */
 static int unlink_children(const struct cascade *c, const struct graph_arc *a)
@@ -329,15 +352,11 @@ static int unlink_children(const struct cascade *c, const struct graph_arc *a)
 		rc = trust_check_statement(&update);
 	if (rc == OK)
 		rc = graph_new_image(c, t, a->n_edges, &update.before);
-	for (size_t i = 0; rc == OK && i < a->n_edges; i++) {
-		const struct graph_row *r = a->edges[i].child;
-
-		if (!a->edges[i].live)
-			continue;
-		if (!r->deleted)
-			return E_UNSUPPORTED;
-		graph_append(&update.before, &r->before);
-	}
+	for (const struct graph_edge *e = a->edges; rc == OK && e; e = e->next)
+		if (can_unlink(e))
+			graph_append(&update.before, &e->child->before);
+	if (rc == OK && update.before.n_rows == 0)
+		return E_UNSUPPORTED;
 	if (rc == OK)
 		rc = unproven_refuse(&update, update.st->assigns,
 				     update.st->n_assigns);
@@ -345,18 +364,19 @@ static int unlink_children(const struct cascade *c, const struct graph_arc *a)
 		return rc;
 	t->n_updates += update.before.n_rows;
 	rc = try_update(&update);
-	for (size_t i = 0; rc == OK && i < a->n_edges; i++)
-		if (a->edges[i].live)
-			rc = set_null(c, a->edges[i].child, flags);
+	for (const struct graph_edge *e = a->edges; rc == OK && e; e = e->next)
+		if (can_unlink(e))
+			rc = set_null(c, e->child, flags);
 	return rc;
 }
 
 static bool has_live_edge(const struct graph_arc *a)
 {
-	for (size_t i = 0; i < a->n_edges; i++)
-		if (a->edges[i].live)
-			return true;
-	return false;
+	const struct graph_edge *e = a->edges;
+
+	while (e && !e->live)
+		e = e->next;
+	return e != NULL;
 }
 
 /* All remaining rows wait for others: releases the edges of one foreign key. */
@@ -380,9 +400,11 @@ static int break_cycle(struct sorter *s)
 				at_error_clear(s->c->w->at);
 				continue;
 			}
-			for (size_t i = 0; rc == OK && i < a->n_edges; i++)
-				if (a->edges[i].live)
-					release_edge(s, &a->edges[i]);
+			for (struct graph_edge *e = a->edges; rc == OK && e;
+			     e = e->next)
+				if (how == BY_DEFERRING ? e->live
+							: can_unlink(e))
+					release_edge(s, e);
 			return rc;
 		}
 	}

@@ -13,7 +13,7 @@
  * end.
  */
 
-/* One foreign key in one round. */
+/* One foreign key, and the parent rows from which one query follows it. */
 struct walk_step {
 	struct graph_table *parent;
 	const struct catalog_link *link;
@@ -60,17 +60,21 @@ static int add_steps(struct walk *k, struct graph_table *t)
 		r->followed = r->deleted;
 	t->n_followed = t->n_deleted;
 	for (size_t i = 0; rc == OK && i < cat->n_links; i++) {
-		struct buf join;
+		const struct catalog_link *l = &cat->links[i];
+		size_t n = graph_slices(cat->table, rows.n_rows);
 
-		if (!cascade_follows(&cat->links[i]))
-			continue;
-		buf_init(&join, &k->c->w->arena->as_mem);
-		graph_put_join(&join, t, &cat->links[i], &rows);
-		if (buf_error(&join) != OK)
-			return graph_no_memory(k->c);
-		k->steps[k->n_steps++] =
-			(struct walk_step){ t, &cat->links[i], buf_bytes(&join),
-					    true };
+		for (size_t part = 0; cascade_follows(l) && part < n; part++) {
+			struct image slice = graph_slice(&rows, part);
+			struct buf join;
+
+			buf_init(&join, &k->c->w->arena->as_mem);
+			graph_put_join(&join, t, l, &slice);
+			if (buf_error(&join) != OK)
+				return graph_no_memory(k->c);
+			k->steps[k->n_steps++] =
+				(struct walk_step){ t, l, buf_bytes(&join),
+						    true };
+		}
 	}
 	return rc;
 }
@@ -82,8 +86,9 @@ static int list_steps(struct walk *k)
 	int rc = OK;
 
 	for (const struct graph_table *t = c->tables; t; t = t->next)
-		if (t->n_followed < t->n_deleted)
-			n += t->target->cat.n_links;
+		n += t->target->cat.n_links *
+		     graph_slices(t->target->table,
+				  t->n_deleted - t->n_followed);
 	k->n_steps = 0;
 	k->steps = arena_array(c->w->arena, n, sizeof *k->steps);
 	if (!k->steps)
@@ -154,7 +159,8 @@ static int watch_children(struct walk *k)
 	if (!links || !counters)
 		return graph_no_memory(k->c);
 	for (size_t i = 0; i < k->n_steps; i++)
-		if (!find_watch(k->c, k->steps[i].link))
+		if (!find_watch(k->c, k->steps[i].link) &&
+		    (n == 0 || links[n - 1] != k->steps[i].link))
 			links[n++] = k->steps[i].link;
 	rc = counters_read(w->at->db, links, n, w->arena, counters);
 	if (rc != OK)

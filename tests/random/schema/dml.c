@@ -421,7 +421,7 @@ static bool write_update(struct dml *w, const struct model_table *t)
 
 	buf_put_text(&w->sql, "UPDATE ");
 	put_target(w, t);
-	if (!w->rival && model_column_of(t, "gone") < MODEL_COLUMNS &&
+	if (!w->model_row && model_column_of(t, "gone") < MODEL_COLUMNS &&
 	    one_in(w, 2)) {
 		buf_put_text(&w->sql, " SET ");
 		columns = put_assignment(w, t, model_column_of(t, "gone"));
@@ -649,15 +649,25 @@ static const struct model_table *draw_rival(struct dml *w, unsigned *form)
 void dml_draw(struct dml *w, struct arena *arena, struct case_step *step)
 {
 	const struct model_table *t;
+	bool duel = w->duel && step->block < 2;
 	unsigned form;
 
 	w->step = step;
 	buf_clear(&w->sql);
 	for (;;) {
 		w->binds = one_in(w, 3);
-		w->rival = step->global != w->last_global && one_in(w, 3);
+		w->rival = duel ||
+			   (step->global != w->last_global && one_in(w, 4));
 		w->model_row = NULL;
-		if (w->rival) {
+		if (duel && step->block == 0) {
+			t = &w->m->tables[w->focus];
+			form = one_in(w, 4)   ? FORM_INSERT
+			       : one_in(w, 2) ? FORM_UPDATE
+					      : FORM_DELETE;
+			w->position = one_in(w, 2) ? w->hot[0]
+						   : MODEL_PARENTS +
+							     dice_of_n(w->d, 2);
+		} else if (w->rival) {
 			t = draw_rival(w, &form);
 		} else {
 			t = draw_table(w);
@@ -678,10 +688,12 @@ void dml_draw(struct dml *w, struct arena *arena, struct case_step *step)
 void dml_init(struct dml *w, const struct model *m, struct dice *d)
 {
 	*w = (struct dml){ .m = m, .d = d };
-	/* Prefer a table that has the featured trait. */
+	w->duel = model_wants(m, d, TRAIT_OVERLAP, 2);
+	/* Prefer a table with the featured trait or an unusual unique constraint. */
 	for (unsigned tries = 0; tries < 3; tries++) {
 		w->focus = dice_of_n(d, m->n_tables);
-		if (model_has(&m->tables[w->focus], m->featured))
+		if (model_has(&m->tables[w->focus], m->featured) ||
+		    (w->duel && m->tables[w->focus].unique >= UNIQUE_PARTIAL))
 			break;
 	}
 	w->hot[0] = dice_of_n(d, MODEL_PARTITION_A);

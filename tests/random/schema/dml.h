@@ -11,6 +11,8 @@ struct dml {
 	/* Most statements of a case go to one table, its neighbours and a few
 	 * values, so that its transactions meet. */
 	unsigned focus, hot[3];
+	/* The first two blocks are a write and its rival, one in each transaction. */
+	bool duel;
 	/* The row that the previous statement addressed. */
 	unsigned last_global, last_table, last_position;
 	/* The statement being written: */

@@ -21,6 +21,7 @@ enum {
 	MODEL_VALUES = 8,
 	MODEL_NULL = MODEL_VALUES, /* the position of NULL */
 	MODEL_SEEDED = 6,          /* later positions start without a row */
+	MODEL_PARENTS = 4,         /* later positions start without children */
 	MODEL_PARTITION_A =
 		3, /* earlier positions are in the first partition */
 };

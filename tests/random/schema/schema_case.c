@@ -41,8 +41,9 @@ static void draw_block(struct random_case *c, struct arena *arena,
 	enum trait stranger = c->dialect == DIALECT_MYSQL ? TRAIT_OTHER_DATABASE
 							  : TRAIT_NO_TEMP;
 	struct case_step block = { .block = number };
+	bool duel = w->duel && number < 2;
 
-	if (number > 0 && model_wants(w->m, w->d, TRAIT_OVERLAP, 2)) {
+	if (number > 0 && (duel || model_wants(w->m, w->d, TRAIT_OVERLAP, 2))) {
 		block.global = 1;
 		block.who = CASE_OTHER;
 		block.traits |= TRAIT_BIT(TRAIT_OVERLAP);
@@ -55,7 +56,7 @@ static void draw_block(struct random_case *c, struct arena *arena,
 		block.traits |= TRAIT_BIT(TRAIT_ONE_TRIP);
 	if (dice_one_in(w->d, 2))
 		block.call = dice_one_in(w->d, 2) ? CALL_NATIVE : CALL_PREPARED;
-	if (dice_one_in(w->d, 4))
+	if (!duel && dice_one_in(w->d, 4))
 		draw_local_transaction(c, arena, w, &block);
 	else
 		dml_draw(w, arena, add_step(c, &block, NULL));
@@ -74,7 +75,7 @@ void schema_case_draw(struct random_case *c, struct arena *arena,
 	ddl_write(c, arena, &m);
 	seed_write(c, arena, &m, &d);
 	c->n_globals = 2;
-	c->globals[0].commit = dice_one_in(&d, 3);
+	c->globals[0].commit = dice_one_in(&d, 4);
 	c->globals[1].commit = dice_one_in(&d, c->globals[0].commit ? 3 : 2);
 	c->globals[1].early = c->globals[1].commit && dice_one_in(&d, 4);
 	c->last_first = dice_one_in(&d, 2);

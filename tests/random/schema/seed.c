@@ -20,7 +20,7 @@ static void emit(struct seeding *s)
 static unsigned draw_parent(struct seeding *s, const struct model_link *l,
 			    unsigned child)
 {
-	unsigned limit = l->to_partition ? MODEL_PARTITION_A : MODEL_SEEDED;
+	unsigned limit = l->to_partition ? MODEL_PARTITION_A : MODEL_PARENTS;
 	unsigned start = dice_one_in(s->d, 2) ? child : dice_of_n(s->d, limit);
 
 	for (unsigned i = 0; i < limit; i++)
@@ -132,7 +132,7 @@ void seed_write(struct random_case *c, struct arena *arena, struct model *m,
 	for (unsigned i = 0; i < m->n_tables; i++) {
 		counter |= model_has(&m->tables[i], TRAIT_WRITING_DEFAULT);
 		for (unsigned row = 0; row < MODEL_SEEDED; row++)
-			if (!dice_one_in(d, row < 4 ? 12 : 2))
+			if (!dice_one_in(d, 12))
 				write_row(&s, &m->tables[i], row);
 	}
 	for (unsigned i = 0; i < m->n_tables; i++) {

@@ -10,6 +10,7 @@
  * FIRST=n     begin with this one, to see a failure again (0)
  * WITHOUT=a,b leave these traits (see trait.c) out of the schema cases
  * FAILURES=n  stop after so many (5)
+ * SHOW=1      print each case before it runs
  * REDUCE=0    report failures without reducing them
  */
 
@@ -116,6 +117,10 @@ static bool run_case(struct run *r, uint64_t number)
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&why, &mem_heap);
 	r->generator->draw(&c, &arena, &r->source, number);
+	if (number_of("SHOW", 0)) {
+		put_case(&why, &c);
+		printf("%s:\n%s\n", command, buf_text(&why));
+	}
 	result = play_case(&r->play, &c, &why);
 	if (result != PLAY_SAME)
 		printf("%s fails:\n%s\n", command, buf_text(&why));

@@ -53,6 +53,7 @@ static const struct {
 	[TRAIT_UPDATE_JOIN] = { "update-join", ALL },
 	[TRAIT_DELETE] = { "delete", ALL },
 	[TRAIT_DELETE_JOIN] = { "delete-join", ALL },
+	[TRAIT_MERGE] = { "merge", SERVER_POSTGRES_18 },
 	[TRAIT_WITH] = { "with", PG },
 	[TRAIT_SELECT] = { "select", ALL },
 	[TRAIT_PADDED_KEY] = { "padded-key", PG },

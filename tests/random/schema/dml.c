@@ -515,16 +515,44 @@ static bool write_delete(struct dml *w, const struct model_table *t)
 	return true;
 }
 
+/* Treaty follows cascades only from a plain DELETE. */
+static bool has_delete_actions(const struct case_step *step)
+{
+	return step->traits &
+	       (TRAIT_BIT(TRAIT_CASCADE) | TRAIT_BIT(TRAIT_SET_NULL) |
+		TRAIT_BIT(TRAIT_SET_DEFAULT));
+}
+
 static bool write_with(struct dml *w, const struct model_table *t)
 {
 	buf_put_text(&w->sql, "WITH gone AS (");
 	put_delete(w, t);
 	buf_put_text(&w->sql, " RETURNING n) SELECT count(*) FROM gone");
-	w->step->may_refuse |=
-		(w->step->traits &
-		 (TRAIT_BIT(TRAIT_CASCADE) | TRAIT_BIT(TRAIT_SET_NULL) |
-		  TRAIT_BIT(TRAIT_SET_DEFAULT))) != 0;
+	w->step->may_refuse |= has_delete_actions(w->step);
 	w->step->reads_others = true; /* its row count says nothing */
+	return true;
+}
+
+/* Updates or deletes the row with a key, or else inserts a row. */
+static bool write_merge(struct dml *w, const struct model_table *t)
+{
+	uint32_t columns;
+
+	buf_put_text(&w->sql, "MERGE INTO ");
+	put_table(w, t->number, " USING (VALUES (1)) AS one ON ");
+	put_key_equals(w, t, draw_position(w), " AND ");
+	if (one_in(w, 2)) {
+		buf_put_text(&w->sql, " WHEN MATCHED AND n < 4 THEN DELETE");
+		promise_delete(w->step, w->m, t);
+		w->step->may_refuse |= has_delete_actions(w->step);
+	}
+	buf_put_text(&w->sql, " WHEN MATCHED THEN UPDATE SET ");
+	promise_update(w->step, w->m, t, put_assignment(w, t, t->state));
+	buf_put_text(&w->sql, " WHEN NOT MATCHED THEN INSERT");
+	columns = put_insert_columns(w, t, true);
+	put_rows(w, t, columns, 1, true);
+	promise_insert(w->step, t, columns);
+	w->step->reads_others = w->step->unordered = true;
 	return true;
 }
 
@@ -605,6 +633,7 @@ static const struct {
 	{ TRAIT_NEW_KEY, 1, write_new_key },
 	{ TRAIT_UPDATE_JOIN, 2, write_update_join },
 	{ TRAIT_DELETE_JOIN, 1, write_delete_join },
+	{ TRAIT_MERGE, 3, write_merge },
 	{ TRAIT_WITH, 1, write_with },
 	{ TRAIT_SELECT, 1, write_select },
 	{ TRAIT_WRITING_VIEW, 2, write_view_call },

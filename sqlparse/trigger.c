@@ -1,265 +1,53 @@
-#include "sqlparse/trigger.h"
-
-#include "sqlparse/parser.h"
+#include "sqlparse/trigger_body.h"
 
 /* When a statement of the body runs. */
 struct path {
+	/* For assignments. */
 	enum sql_when when;
 	struct bytes condition;
+	/* For errors: it runs exactly if .exact is true for the row (empty:
+	 * always), unless that is .opaque, for it depends on more. */
+	struct bytes exact;
+	bool opaque;
+	bool never; /* not at this event */
+	bool ended; /* a RETURN or an error came before */
+	bool may_return;
 };
 
-struct body {
-	struct parser p;
-	struct sql_trigger *out;
-	bool inserted;
-	bool returned; /* RETURN NEW was there */
-};
-
-/* ---- what may stand in an expression ---- */
-
-enum {
-	USES_CLOCK = 1,
-	USES_OLD = 2,    /* the old row, or a row as a whole */
-	USES_LOCALE = 4, /* fine for a time, which nobody compares */
-};
-
-static const char *const words[] = {
-	"and",      "as",     "at",        "between", "case",     "day",
-	"distinct", "div",    "else",      "end",     "epoch",    "false",
-	"from",     "hour",   "ilike",     "in",      "interval", "is",
-	"like",     "minute", "month",     "not",     "null",     "or",
-	"second",   "then",   "time",      "true",    "when",     "year",
-	"zone",     "week",   "precision",
-};
-
-static const char *const types[] = {
-	"bigint", "boolean", "char",      "date",        "datetime", "decimal",
-	"double", "int",     "integer",   "numeric",     "signed",   "smallint",
-	"text",   "time",    "timestamp", "timestamptz", "unsigned", "varchar",
-};
-
-static const struct {
-	const char *name;
-	unsigned uses;
-} functions[] = {
-	{ "abs", 0 },
-	{ "btrim", 0 },
-	{ "cast", 0 },
-	{ "ceil", 0 },
-	{ "ceiling", 0 },
-	{ "char_length", 0 },
-	{ "coalesce", 0 },
-	{ "concat", 0 },
-	{ "concat_ws", 0 },
-	{ "floor", 0 },
-	{ "greatest", 0 },
-	{ "if", 0 },
-	{ "ifnull", 0 },
-	{ "initcap", 0 },
-	{ "lcase", 0 },
-	{ "least", 0 },
-	{ "left", 0 },
-	{ "length", 0 },
-	{ "lower", 0 },
-	{ "lpad", 0 },
-	{ "ltrim", 0 },
-	{ "md5", 0 },
-	{ "mod", 0 },
-	{ "nullif", 0 },
-	{ "regexp_replace", 0 },
-	{ "replace", 0 },
-	{ "right", 0 },
-	{ "round", 0 },
-	{ "rpad", 0 },
-	{ "rtrim", 0 },
-	{ "substr", 0 },
-	{ "substring", 0 },
-	{ "trim", 0 },
-	{ "trunc", 0 },
-	{ "truncate", 0 },
-	{ "ucase", 0 },
-	{ "upper", 0 },
-	{ "row", USES_OLD },
-	{ "date_trunc", USES_LOCALE },
-	{ "extract", USES_LOCALE },
-	{ "timezone", USES_LOCALE },
-	{ "to_char", USES_LOCALE },
-	{ "clock_timestamp", USES_CLOCK },
-	{ "curdate", USES_CLOCK },
-	{ "current_date", USES_CLOCK },
-	{ "current_time", USES_CLOCK },
-	{ "current_timestamp", USES_CLOCK },
-	{ "curtime", USES_CLOCK },
-	{ "localtime", USES_CLOCK },
-	{ "localtimestamp", USES_CLOCK },
-	{ "now", USES_CLOCK },
-	{ "statement_timestamp", USES_CLOCK },
-	{ "sysdate", USES_CLOCK },
-	{ "transaction_timestamp", USES_CLOCK },
-	{ "unix_timestamp", USES_CLOCK },
-	{ "utc_date", USES_CLOCK },
-	{ "utc_time", USES_CLOCK },
-	{ "utc_timestamp", USES_CLOCK },
-};
-
-/* Not MySQL's ||, which means one thing or another by its sql_mode. */
-static const char *const operators[] = {
-	"+", "-", "*",  "/",  "%",   "=",  "<>", "!=",
-	"<", ">", "<=", ">=", "<=>", "::", "||",
-};
-
-static bool is_among(const struct parser *p, const char *const list[], size_t n)
-{
-	for (size_t i = 0; i < n; i++)
-		if (is_text_at(p, 0, list[i]))
-			return true;
-	return false;
-}
-
-/* A function, or a clock that needs no brackets. */
-static bool call(const struct parser *p, unsigned *uses)
-{
-	bool bare = token_ahead(p, 1)->kind != T_LEFT;
-
-	for (size_t i = 0; i < ARRAY_LEN(functions); i++)
-		if (is_text_at(p, 0, functions[i].name) &&
-		    (!bare || functions[i].uses == USES_CLOCK)) {
-			*uses |= functions[i].uses;
-			return true;
-		}
-	return false;
-}
-
-/* In quotes that mean a string everywhere, without what may be an escape. */
-static bool is_plain_string(struct bytes text)
-{
-	return text.data[0] == '\'' && !memchr(text.data, '\\', text.len);
-}
-
-static bool is_harmless(const struct parser *p, unsigned *uses)
-{
-	switch (peek_token(p)->kind) {
-	case T_STRING:
-		return is_plain_string(token_text(p, peek_token(p)));
-	case T_NUMBER:
-	case T_LEFT:
-	case T_RIGHT:
-	case T_COMMA:
-		return true;
-	case T_OP:
-		return is_among(p, operators, ARRAY_LEN(operators)) &&
-		       !(p->dialect == SQL_MYSQL && is_op(p, "||"));
-	case T_WORD:
-		return call(p, uses) || is_among(p, words, ARRAY_LEN(words)) ||
-		       is_among(p, types, ARRAY_LEN(types));
-	default:
-		return false;
-	}
-}
-
-/* ---- expressions as texts ---- */
-
-static void put_column(struct buf *out, enum sql_dialect dialect,
-		       struct bytes name)
-{
-	char quote = dialect == SQL_MYSQL ? '`' : '"';
-
-	buf_put_char(out, quote);
-	for (size_t i = 0; i < name.len; i++) {
-		if (name.data[i] == (uint8_t)quote)
-			buf_put_char(out, quote);
-		buf_put_u8(out, name.data[i]);
-	}
-	buf_put_char(out, quote);
-}
-
-static bool add_read(struct body *b, const struct sql_name *name)
-{
-	struct sql_trigger *t = b->out;
-	struct sql_name *items =
-		list_room(&b->p, t->reads, t->n_reads, sizeof *items);
-
-	if (!items)
-		return false;
-	t->reads = items;
-	items[t->n_reads++] = *name;
-	return true;
-}
-
-/* NEW.c, OLD.c, NEW, OLD.* */
-static bool row(struct body *b, struct buf *out, unsigned *uses)
-{
-	struct parser *p = &b->p;
-	bool old = is_text_at(p, 0, "old");
-	struct sql_name name;
-
-	take_token(p);
-	if (old || !is_kind(p, T_DOT) || token_ahead(p, 1)->kind == T_OP)
-		*uses |= USES_OLD;
-	if (!accept_kind(p, T_DOT) || accept_op(p, "*"))
-		return true;
-	if (!is_name(p, 0) || !name_take(p, &name))
-		return false;
-	put_column(out, p->dialect, name.text);
-	return old || add_read(b, &name);
-}
-
-/* Tokens [from, to) as SQL about the table's columns. */
-static bool copy(struct body *b, size_t from, size_t to, struct bytes *out,
-		 unsigned *uses)
-{
-	struct parser *p = &b->p;
-	size_t back = p->pos, n_reads = b->out->n_reads;
-	struct buf text;
-
-	*uses = 0;
-	buf_init(&text, &p->arena->as_mem);
-	for (p->pos = from; p->pos < to;) {
-		const struct token *t = peek_token(p);
-
-		if (p->pos > from && t[-1].at + t[-1].len < t->at)
-			buf_put_char(&text, ' ');
-		if (is_text_at(p, 0, "new") || is_text_at(p, 0, "old")) {
-			if (!row(b, &text, uses))
-				return false;
-		} else if (is_harmless(p, uses)) {
-			buf_put(&text, token_text(p, take_token(p)));
-		} else {
-			return false;
-		}
-	}
-	p->pos = back;
-	/* What depends on more is not asked about. */
-	if (*uses & (USES_OLD | USES_CLOCK))
-		b->out->n_reads = n_reads;
-	else if (*uses)
-		return false;
-	*out = buf_bytes(&text);
-	return buf_error(&text) == OK || out_of_memory(p);
-}
-
-/* ---- statements ---- */
-
-/* Both conditions must hold. */
-static bool both(struct body *b, const struct path *outer, struct path *inner)
+/* "(a) word (b)", or the one of them that is not empty. */
+static bool join(struct body *b, struct bytes left, const char *word,
+		 struct bytes right, struct bytes *out)
 {
 	struct buf text;
 
-	if (outer->when == SQL_MAYBE || inner->when == SQL_MAYBE)
-		*inner = (struct path){ .when = SQL_MAYBE };
-	else if (inner->when == SQL_ALWAYS)
-		*inner = *outer;
-	if (inner->when != SQL_IF || outer->when != SQL_IF ||
-	    inner->condition.data == outer->condition.data)
+	if (left.len == 0 || right.len == 0) {
+		*out = left.len ? left : right;
 		return true;
+	}
 	buf_init(&text, &b->p.arena->as_mem);
 	buf_put_char(&text, '(');
-	buf_put(&text, outer->condition);
-	buf_put_text(&text, ") AND (");
-	buf_put(&text, inner->condition);
+	buf_put(&text, left);
+	buf_printf(&text, ") %s (", word);
+	buf_put(&text, right);
 	buf_put_char(&text, ')');
-	inner->condition = buf_bytes(&text);
+	*out = buf_bytes(&text);
 	return buf_error(&text) == OK || out_of_memory(&b->p);
+}
+
+/* ---- assignments ---- */
+
+/* For assignments: both conditions must hold. */
+static bool both(struct body *b, const struct path *outer, struct path *inner)
+{
+	if (outer->when == SQL_MAYBE || inner->when == SQL_MAYBE) {
+		inner->when = SQL_MAYBE;
+		inner->condition = (struct bytes){ 0 };
+		return true;
+	}
+	if (outer->when == SQL_IF)
+		inner->when = SQL_IF;
+	return join(b, outer->condition, "AND", inner->condition,
+		    &inner->condition);
 }
 
 /* COALESCE(NEW.c, now()) of column c is a condition, too; *from moves to what is
@@ -289,12 +77,13 @@ static bool only_if_null(struct body *b, const struct sql_name *column,
 	if (!sql_same_name(p->dialect, name.text, column->text))
 		return true;
 	buf_init(&text, &p->arena->as_mem);
-	put_column(&text, p->dialect, name.text);
+	body_put_column(&text, p->dialect, name.text);
 	buf_put_text(&text, " IS NULL");
 	null.condition = buf_bytes(&text);
 	if (buf_error(&text) != OK)
 		return out_of_memory(p);
-	if (!both(b, path, &null) || !add_read(b, &name))
+	if (!both(b, path, &null) ||
+	    !body_add_name(p, &b->out->reads, &b->out->n_reads, &name))
 		return false;
 	*path = null;
 	return true;
@@ -341,33 +130,50 @@ static bool counts(struct body *b, const struct sql_name *column, size_t from)
 		is = is_op(p, "+") || is_kind(p, T_NUMBER) ||
 		     is_kind(p, T_LEFT) || is_kind(p, T_RIGHT) ||
 		     is_kind(p, T_COMMA) ||
-		     is_among(p, others, ARRAY_LEN(others));
+		     body_is_among(p, others, ARRAY_LEN(others));
 		take_token(p);
 	}
 	p->pos = to;
 	return is && olds == 1 && sums == 1;
 }
 
+static bool add_set(struct body *b, struct sql_set *set,
+		    const struct path *path)
+{
+	struct sql_trigger *t = b->out;
+	struct sql_set *items =
+		list_room(&b->p, t->sets, t->n_sets, sizeof *items);
+
+	if (!items)
+		return false;
+	set->when = path->when;
+	set->condition = path->condition;
+	t->sets = items;
+	items[t->n_sets++] = *set;
+	return true;
+}
+
 /* NEW.column = value */
 static bool assignment(struct body *b, const struct path *path)
 {
 	struct parser *p = &b->p;
-	struct sql_trigger *t = b->out;
 	struct path own = *path;
-	struct sql_set *items, set = { 0 };
+	struct sql_set set = { 0 };
 	struct sql_expr value;
 	unsigned uses;
 	size_t from;
 
 	if (!is_text_at(p, 0, "new") || token_ahead(p, 1)->kind != T_DOT ||
-	    !is_name(p, 2))
+	    !is_name(p, 2) ||
+	    (!path->never && (b->after || b->event == SQL_ON_DELETE)))
 		return false;
 	p->pos += 2;
 	if (!name_take(p, &set.column) ||
 	    !(accept_op(p, ":=") || accept_op(p, "=")))
 		return false;
 	from = p->pos;
-	if (!parse_expr(p, &value) || !copy(b, from, p->pos, &set.value, &uses))
+	if (!parse_expr(p, &value) ||
+	    !body_copy(b, from, p->pos, &set.value, &uses))
 		return false;
 	set.frozen = is_old(b, &set.column, from);
 	set.counts = !set.frozen && counts(b, &set.column, from);
@@ -376,118 +182,312 @@ static bool assignment(struct body *b, const struct path *path)
 	set.clock = uses & USES_CLOCK;
 	if (set.clock && !only_if_null(b, &set.column, from, p->pos, &own))
 		return false;
-	set.when = own.when;
-	set.condition = own.condition;
-	items = list_room(p, t->sets, t->n_sets, sizeof *items);
-	if (!items)
+	return add_set(b, &set, &own);
+}
+
+/* Sets *name, or checks that it is the same as before. */
+static bool same_name_again(struct parser *p, struct sql_name *name)
+{
+	struct sql_name now;
+
+	if (!is_name(p, 0) || !name_take(p, &now) ||
+	    (name->text.len && !bytes_equal(name->text, now.text)))
 		return false;
-	t->sets = items;
-	items[t->n_sets++] = set;
+	*name = now;
 	return true;
 }
 
-/* TG_OP = 'INSERT': known here. */
-static bool is_about_event(struct body *b, bool *is)
+/* SQLite's way to keep a timestamp: UPDATE t SET c = a clock WHERE k = NEW.k */
+static bool own_row_update(struct body *b, const struct path *path)
 {
 	struct parser *p = &b->p;
-	bool brackets = is_kind(p, T_LEFT);
-	size_t n = brackets ? 1 : 0;
-	struct bytes event;
+	struct sql_trigger *t = b->out;
+	struct path own = { .when = path->when == SQL_ALWAYS ? SQL_ALWAYS
+							     : SQL_MAYBE };
 
-	if (p->dialect != SQL_POSTGRES || !is_text_at(p, n, "tg_op") ||
-	    !bytes_equal(token_text(p, token_ahead(p, n + 1)), BYTES("=")) ||
-	    token_ahead(p, n + 2)->kind != T_STRING ||
-	    !is_word_at(p, 2 * n + 3, W_THEN))
+	take_token(p);
+	if (!b->after || b->event == SQL_ON_DELETE ||
+	    !same_name_again(p, &t->own_table) || !accept_word(p, W_SET))
 		return false;
-	event = token_text(p, token_ahead(p, n + 2));
-	*is = bytes_equal(event,
-			  b->inserted ? BYTES("'INSERT'") : BYTES("'UPDATE'"));
-	p->pos += 2 * n + 3;
-	return true;
+	do {
+		struct sql_set set = { .clock = true };
+		struct sql_expr value;
+		unsigned uses;
+		size_t from;
+
+		if (!same_name_again(p, &set.column) || !accept_op(p, "="))
+			return false;
+		from = p->pos;
+		if (!parse_expr(p, &value) || value.flags & SQL_HAS_SUBQUERY ||
+		    !body_copy(b, from, p->pos, &set.value, &uses) ||
+		    uses != USES_CLOCK ||
+		    memchr(set.value.data, '"', set.value.len) || /* a column */
+		    !add_set(b, &set, &own))
+			return false;
+	} while (accept_kind(p, T_COMMA));
+	if (!accept_word(p, W_WHERE) || !same_name_again(p, &t->own_key) ||
+	    !accept_op(p, "=") ||
+	    !(is_text_at(p, 0, "new") ||
+	      (is_text_at(p, 0, "old") && b->event == SQL_ON_UPDATE)))
+		return false;
+	take_token(p);
+	return accept_kind(p, T_DOT) && same_name_again(p, &t->own_key);
 }
 
-static bool condition(struct body *b, struct path *out, bool *never)
-{
-	struct sql_expr e;
-	size_t from = b->p.pos;
-	unsigned uses;
-	bool is;
+/* ---- conditions ---- */
 
-	*out = (struct path){ .when = SQL_ALWAYS };
-	*never = false;
-	if (is_about_event(b, &is)) {
-		*never = !is;
+/* A condition that begins with TG_OP = 'X' or TG_OP <> 'X', and is false if that
+ * is. *alone: there is no more to it. */
+static bool is_about_event(struct body *b, size_t from, size_t to, bool *holds,
+			   bool *alone)
+{
+	struct parser *p = &b->p;
+	bool is, equal;
+
+	if (p->tokens[from].kind == T_LEFT && to - from == 5) {
+		from++;
+		to--;
+	}
+	p->pos = from;
+	equal = bytes_equal(token_text(p, token_ahead(p, 1)), BYTES("="));
+	*alone = to - from == 3;
+	is = p->dialect == SQL_POSTGRES && is_text_at(p, 0, "tg_op") &&
+	     (equal ||
+	      bytes_equal(token_text(p, token_ahead(p, 1)), BYTES("<>"))) &&
+	     token_ahead(p, 2)->kind == T_STRING &&
+	     token_text(p, token_ahead(p, 2)).data[0] == '\'' &&
+	     (*alone || is_text_at(p, 3, "and"));
+	*holds = equal == bytes_equal(token_text(p, token_ahead(p, 2)),
+				      body_event_literal(b));
+	for (size_t depth = 0; is && p->pos < to; take_token(p)) {
+		depth += is_kind(p, T_LEFT);
+		depth -= is_kind(p, T_RIGHT);
+		is = depth > 0 || !is_text_at(p, 0, "or");
+	}
+	return is;
+}
+
+/* Reads a condition. *taken: where it is true; *rest, which says when it is
+ * evaluated, becomes where it is not. */
+static bool condition(struct body *b, struct path *rest, struct path *taken)
+{
+	struct parser *p = &b->p;
+	size_t from = p->pos, to;
+	bool holds, alone, known, ok;
+	struct bytes text;
+	struct sql_expr e;
+	unsigned uses = 0;
+
+	if (!parse_expr(p, &e))
+		return false;
+	to = p->pos;
+	known = is_about_event(b, from, to, &holds, &alone);
+	p->pos = to;
+	*taken = *rest;
+	if (rest->never || (known && (!holds || alone))) {
+		taken->never = rest->never || !holds;
+		rest->never = rest->never || holds;
 		return true;
 	}
-	if (!parse_expr(&b->p, &e) ||
-	    !copy(b, from, b->p.pos, &out->condition, &uses))
+	b->testing = true;
+	ok = body_copy(b, from, to, &text, &uses);
+	b->testing = false;
+	if (!ok)
 		return false;
-	out->when = uses ? SQL_MAYBE : SQL_IF;
+	taken->when = uses ? SQL_MAYBE : SQL_IF;
+	taken->condition = text;
+	taken->opaque = rest->opaque = rest->opaque || uses;
+	if (!both(b, rest, taken) ||
+	    !join(b, rest->exact, "AND", text, &taken->exact) ||
+	    !join(b, text, "IS NOT TRUE AND",
+		  rest->exact.len ? rest->exact : BYTES("1 = 1"), &rest->exact))
+		return false;
+	rest->when = SQL_MAYBE;
+	rest->condition = (struct bytes){ 0 };
 	return true;
 }
 
-static bool block(struct body *b, const struct path *path);
+/* ---- errors ---- */
 
-/* What never runs is read all the same, and forgotten. */
-static bool branch(struct body *b, const struct path *path, bool never)
+static bool raise_error(struct body *b, struct path *path)
+{
+	path->ended = true;
+	if (path->never)
+		return true;
+	/* One that is always raised needs no look at the rows of an UPDATE:
+	 * the statement itself fails. */
+	if (path->opaque || path->exact.len == 0) {
+		b->out->compares = true;
+		return true;
+	}
+	return join(b, b->out->raises, "OR", path->exact, &b->out->raises);
+}
+
+/* Up to the end of the statement. False: there is a bracket in it. */
+static bool skip_statement(struct parser *p)
+{
+	bool plain = true;
+
+	while (p->pos < p->end && !is_kind(p, T_SEMICOLON))
+		plain = take_token(p)->kind != T_LEFT && plain;
+	return plain;
+}
+
+/* What the message of an error calls does not matter: it is rolled back. */
+static bool raise_statement(struct body *b, struct path *path)
+{
+	static const char *const notices[] = { "debug", "info", "log", "notice",
+					       "warning" };
+	struct parser *p = &b->p;
+
+	take_token(p);
+	if (body_is_among(p, notices, ARRAY_LEN(notices)))
+		return skip_statement(p) || path->never;
+	(void)skip_statement(p);
+	return raise_error(b, path);
+}
+
+/* SIGNAL SQLSTATE '45000' …; states that begin with 0 may be no errors. */
+static bool signal_statement(struct body *b, struct path *path)
+{
+	struct parser *p = &b->p;
+
+	if (!is_text_at(p, 1, "sqlstate"))
+		return false;
+	p->pos += is_text_at(p, 2, "value") ? 3 : 2;
+	if (!is_kind(p, T_STRING) ||
+	    token_text(p, peek_token(p)).data[1] == '0')
+		return false;
+	(void)skip_statement(p);
+	return raise_error(b, path);
+}
+
+/* SQLite's RAISE(ABORT, 'text'). FAIL keeps what was written, IGNORE skips the
+ * row, and ROLLBACK ends the transaction. */
+static bool accept_abort(struct parser *p)
+{
+	if (!is_text_at(p, 0, "raise") || token_ahead(p, 1)->kind != T_LEFT ||
+	    !is_text_at(p, 2, "abort") || token_ahead(p, 3)->kind != T_COMMA ||
+	    token_ahead(p, 5)->kind != T_RIGHT)
+		return false;
+	p->pos += 6;
+	return true;
+}
+
+/* SELECT RAISE(…) [WHERE …], or SELECT CASE WHEN … THEN RAISE(…) … END */
+static bool select_raise(struct body *b, const struct path *path)
+{
+	struct parser *p = &b->p;
+	struct path rest = *path, taken = *path;
+
+	take_token(p);
+	if (accept_abort(p))
+		return (!accept_word(p, W_WHERE) ||
+			condition(b, &rest, &taken)) &&
+		       raise_error(b, &taken);
+	if (!accept_word(p, W_CASE))
+		return false;
+	while (accept_word(p, W_WHEN))
+		if (!condition(b, &rest, &taken) || !expect_word(p, W_THEN) ||
+		    !accept_abort(p) || !raise_error(b, &taken))
+			return false;
+	return expect_word(p, W_END);
+}
+
+/* ---- statements ---- */
+
+static bool block(struct body *b, struct path *path);
+
+/* One branch of an IF. What never runs is read all the same, and forgotten. */
+static bool branch(struct body *b, struct path *path, struct path *whole)
 {
 	struct sql_trigger before = *b->out;
 
+	path->may_return = false;
 	if (!block(b, path))
 		return false;
-	if (never) {
-		b->out->n_sets = before.n_sets;
-		b->out->n_reads = before.n_reads;
+	if (path->never) {
+		*b->out = before;
+		return true;
 	}
+	whole->ended = whole->ended && path->ended;
+	whole->may_return = whole->may_return || path->may_return;
 	return true;
 }
 
 /* IF … THEN … [ELSIF … THEN …] [ELSE …] END IF */
-static bool if_statement(struct body *b, const struct path *outer)
+static bool if_statement(struct body *b, struct path *path)
 {
 	struct parser *p = &b->p;
-	bool first = true, done = false, never, sure;
+	struct path rest = *path, whole = { .ended = true }, taken;
 
 	do {
-		struct path own;
-
 		take_token(p);
-		if (!condition(b, &own, &never) || !expect_word(p, W_THEN))
+		if (!condition(b, &rest, &taken) || !expect_word(p, W_THEN) ||
+		    !branch(b, &taken, &whole))
 			return false;
-		/* A later one runs if those before do not. */
-		if (!first)
-			own = (struct path){ .when = SQL_MAYBE };
-		sure = !never && own.when == SQL_ALWAYS;
-		if (!both(b, outer, &own) || !branch(b, &own, never || done))
-			return false;
-		done = done || sure;
-		first = first && never;
 	} while (is_text_at(p, 0, "elsif") || is_text_at(p, 0, "elseif"));
-	if (accept_word(p, W_ELSE)) {
-		struct path rest = { first ? outer->when : SQL_MAYBE,
-				     first ? outer->condition
-					   : (struct bytes){ 0 } };
-
-		if (!branch(b, &rest, done))
-			return false;
+	if (!accept_word(p, W_ELSE))
+		whole.ended = whole.ended && rest.never;
+	else if (!branch(b, &rest, &whole))
+		return false;
+	if (!path->never && whole.ended)
+		path->ended = true;
+	/* What follows runs only if no branch has returned. */
+	if (whole.may_return) {
+		path->when = SQL_MAYBE;
+		path->condition = (struct bytes){ 0 };
+		path->opaque = path->may_return = true;
 	}
 	return expect_word(p, W_END) && expect_word(p, W_IF);
 }
 
-static bool statement(struct body *b, const struct path *path)
+/* A BEFORE trigger must return the row, or the statement skips or alters it. */
+static bool return_statement(struct body *b, struct path *path)
 {
 	struct parser *p = &b->p;
+	bool deleted = b->event == SQL_ON_DELETE;
+	bool either =
+		is_text_at(p, 1, "coalesce") &&
+		token_ahead(p, 2)->kind == T_LEFT && is_text_at(p, 3, "new") &&
+		token_ahead(p, 4)->kind == T_COMMA && is_text_at(p, 5, "old") &&
+		token_ahead(p, 6)->kind == T_RIGHT;
+	bool any = is_text_at(p, 1, "new") || is_text_at(p, 1, "old") ||
+		   is_text_at(p, 1, "null");
 
+	if (!either && !is_text_at(p, 1, deleted ? "old" : "new") &&
+	    !(any && (b->after || path->never)))
+		return false;
+	p->pos += either ? 7 : 2;
+	path->ended = path->may_return = true;
+	return true;
+}
+
+static bool statement(struct body *b, struct path *path)
+{
+	static const char *const queries[] = { "delete", "insert", "perform",
+					       "select", "update" };
+	struct parser *p = &b->p;
+
+	if (p->dialect == SQL_SQLITE)
+		return is_word(p, W_SELECT) ? select_raise(b, path)
+					    : is_word(p, W_UPDATE) &&
+						      own_row_update(b, path);
 	if (is_word(p, W_IF))
 		return if_statement(b, path);
+	if (path->never && body_is_among(p, queries, ARRAY_LEN(queries))) {
+		(void)skip_statement(p);
+		return true;
+	}
 	if (p->dialect == SQL_POSTGRES) {
-		if (is_word(p, W_RETURN) && is_text_at(p, 1, "new")) {
-			p->pos += 2;
-			b->returned = true;
-			return true;
-		}
+		if (is_word(p, W_RETURN))
+			return return_statement(b, path);
+		if (is_text_at(p, 0, "raise"))
+			return raise_statement(b, path);
 		return accept_word(p, W_NULL) || assignment(b, path);
 	}
+	if (is_text_at(p, 0, "signal"))
+		return signal_statement(b, path);
 	if (!accept_word(p, W_SET))
 		return false;
 	do {
@@ -497,24 +497,30 @@ static bool statement(struct body *b, const struct path *path)
 	return true;
 }
 
-/* Statements, each ended by a semicolon, up to END or ELSE. Behind RETURN none
- * would run. */
-static bool block(struct body *b, const struct path *path)
+/* Statements, each ended by a semicolon, up to END or ELSE. */
+static bool block(struct body *b, struct path *path)
 {
 	struct parser *p = &b->p;
 
 	if (!nest_enter(p))
 		return false;
 	while (!is_word(p, W_END) && !is_word(p, W_ELSE) &&
-	       !is_text_at(p, 0, "elsif") && !is_text_at(p, 0, "elseif"))
-		if (b->returned || !statement(b, path) ||
+	       !is_text_at(p, 0, "elsif") && !is_text_at(p, 0, "elseif")) {
+		struct sql_trigger before = *b->out;
+		struct path dead = { .never = true };
+		bool ended = path->ended;
+
+		if (!statement(b, ended ? &dead : path) ||
 		    !expect_kind(p, T_SEMICOLON))
 			return false;
+		if (ended)
+			*b->out = before;
+	}
 	nest_leave(p);
 	return true;
 }
 
-static bool whole(struct body *b, const struct path *path)
+static bool whole(struct body *b, struct path *path)
 {
 	struct parser *p = &b->p;
 
@@ -524,39 +530,45 @@ static bool whole(struct body *b, const struct path *path)
 	    !expect_word(p, W_END))
 		return false;
 	accept_kind(p, T_SEMICOLON);
-	return p->pos == p->end && (b->returned || p->dialect != SQL_POSTGRES);
+	return p->pos == p->end && (path->ended || p->dialect != SQL_POSTGRES);
+}
+
+/* Where the trigger's own condition lets the body run. PostgreSQL's
+ * reader checks the functions that it calls, so it need not be understood. */
+static int read_when(struct sql_trigger *out, struct arena *arena,
+		     const struct sql_trigger_def *def, enum sql_event event,
+		     struct path *path)
+{
+	struct body b = { .out = out, .event = event };
+	struct path rest = *path;
+	int rc = body_begin(&b, arena, def->dialect, def->when);
+
+	if (rc == OK)
+		rc = body_end(&b,
+			      condition(&b, &rest, path) && b.p.pos == b.p.end);
+	out->n_reads = 0;
+	if (rc != E_UNSUPPORTED || def->dialect == SQL_SQLITE)
+		return rc;
+	*path = (struct path){ .opaque = true };
+	out->unpredictable = true;
+	return OK;
 }
 
 int sql_trigger_read(struct sql_trigger *out, struct arena *arena,
-		     enum sql_dialect dialect, struct bytes body, bool inserted,
-		     bool maybe)
+		     const struct sql_trigger_def *def, enum sql_event event)
 {
-	static const struct sql_options limits = { .tokens_max = 10000,
-						   .depth_max = 50 };
-	struct path path = { .when = maybe ? SQL_MAYBE : SQL_ALWAYS };
-	struct sql_script script = { .dialect = dialect };
-	struct sql_statement st = { 0 };
-	struct body b = { .out = out, .inserted = inserted };
-	struct tokens cut;
-	bool ok;
-	int rc;
+	struct body b = { .out = out, .event = event, .after = def->after };
+	struct path path = { .when = SQL_ALWAYS };
+	int rc = OK;
 
 	*out = (struct sql_trigger){ 0 };
-	script.text = arena_bytes(arena, body);
-	if (!script.text.data)
-		return E_NOMEM;
-	rc = tokens_cut(&cut, &arena->as_mem, dialect, &limits, script.text);
-	if (rc != OK || cut.items[cut.n - 1].kind == T_BAD)
-		return rc == OK ? E_UNSUPPORTED : rc;
-	b.p = (struct parser){ .script = &script,
-			       .arena = arena,
-			       .dialect = dialect,
-			       .options = &limits,
-			       .tokens = cut.items,
-			       .end = cut.n - 1,
-			       .st = &st };
-	ok = whole(&b, &path);
-	if (b.p.nomem)
-		return E_NOMEM;
-	return ok ? OK : E_UNSUPPORTED;
+	if (def->when.len > 0)
+		rc = read_when(out, arena, def, event, &path);
+	if (def->when.len > 0 || def->n_of > 0) {
+		path.when = SQL_MAYBE;
+		path.condition = (struct bytes){ 0 };
+	}
+	if (rc == OK)
+		rc = body_begin(&b, arena, def->dialect, def->body);
+	return rc == OK ? body_end(&b, whole(&b, &path)) : rc;
 }

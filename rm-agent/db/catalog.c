@@ -71,15 +71,6 @@ bool *build_no_flags(struct build *b)
 	return flags;
 }
 
-bool *build_flags(struct build *b, struct value text)
-{
-	bool *flags = text.type == VALUE_NULL ? NULL : build_no_flags(b);
-
-	for (size_t i = 0; flags && i < b->table->n_columns; i++)
-		flags[i] = i >= text.data.len || text.data.data[i] == '1';
-	return flags;
-}
-
 size_t build_group_end(const struct db_result *r, size_t from)
 {
 	size_t to = from + 1;
@@ -88,24 +79,6 @@ size_t build_group_end(const struct db_result *r, size_t from)
 	       bytes_equal(db_value(r, to, 0).data, db_value(r, from, 0).data))
 		to++;
 	return to;
-}
-
-void build_trigger(struct build *b, unsigned events, struct value name)
-{
-	/* The undo of an INSERT is a DELETE, that of a DELETE an INSERT. */
-	if (events & ON_DELETE)
-		build_reason(
-			b, CATALOG_WHY_TRIGGER, events | ON_INSERT_UNDONE,
-			"trigger %.*s may change other rows, when a row is deleted and when an INSERT is undone",
-			TEXT(name));
-	else if (events & ON_INSERT)
-		build_reason(
-			b, CATALOG_WHY_TRIGGER, events | ON_DELETE_UNDONE,
-			"trigger %.*s may change other rows, when a row is inserted and when a DELETE is undone",
-			TEXT(name));
-	else if (events)
-		build_reason(b, CATALOG_WHY_TRIGGER, events,
-			     "trigger %.*s may change other rows", TEXT(name));
 }
 
 void build_fold(struct build *b, size_t column, const char *lock)
@@ -279,7 +252,7 @@ static int finish(struct build *b)
 			     (int)(remedy ? (size_t)(remedy - text) : why.len),
 			     text);
 	}
-	rc = build_setters(b);
+	rc = build_triggers(b);
 	return rc == OK ? build_verdicts(b) : rc;
 }
 

@@ -40,6 +40,7 @@ enum catalog_event {
 	ON_INSERT_UNDONE = 16, /* by a DELETE */
 	ON_UPDATE_UNDONE = 32, /* by an UPDATE of the columns that changed */
 	ON_DELETE_UNDONE = 64, /* by an INSERT of all columns */
+	ON_WRITE = 127 & ~ON_LOCK, /* any write, and its undo */
 };
 
 /* The kinds of reasons; catalog_code_name() gives their released names. */
@@ -49,7 +50,8 @@ enum catalog_code {
 	CATALOG_WHY_PARTITION,
 	CATALOG_WHY_INHERITANCE,
 	CATALOG_WHY_NO_KEY,
-	CATALOG_WHY_COLUMN, /* its values would not come back exactly */
+	CATALOG_WHY_COLUMN,    /* its values would not come back exactly */
+	CATALOG_WHY_NOT_VALID, /* old rows may break a constraint */
 	CATALOG_WHY_RULE,
 	CATALOG_WHY_CONFLICT_CLAUSE, /* SQLite: in the table's definition */
 	CATALOG_WHY_UNREADABLE,      /* this user may not read every column */
@@ -62,6 +64,13 @@ enum catalog_code {
 	CATALOG_WHY_UNKNOWN, /* the server reports something that is not known here */
 };
 
+/* Whether a reason holds for every row, or is checked when the statement runs. */
+enum catalog_check {
+	CATALOG_ALWAYS,
+	CATALOG_BEFORE, /* on the rows that it is about to change */
+	CATALOG_AFTER,  /* on the rows that it has written */
+};
+
 /* One reason why some writes are not protected; see catalog_judge.h. */
 struct catalog_reason {
 	enum catalog_code code;
@@ -72,6 +81,12 @@ struct catalog_reason {
 	 * one of them gets its DEFAULT. */
 	const bool *columns;
 	bool by_default;
+	/* Unless CATALOG_ALWAYS, it holds if .rows, a condition over unqualified
+	 * columns, is true for a row; or else if one of the columns flagged in
+	 * .fixed has changed. */
+	enum catalog_check check;
+	struct bytes rows;
+	const bool *fixed;
 	/* CATALOG_WHY_FUNCTION: the function, which the application may trust. */
 	struct bytes function_schema, function;
 	struct bytes what, remedy; /* sentences without capital and full stop */
@@ -176,6 +191,8 @@ struct catalog_table {
 	bool sets;
 	struct bytes kept_by_update, kept_by_insert;
 	bool refills; /* some columns are written again behind an INSERT */
+	/* PostgreSQL: a trigger skips the rows that an UPDATE would not change. */
+	bool skips_unchanged;
 	/* No key: rows can be inserted, but not found again to change them. */
 	bool keyless;
 	bool row_security; /* PostgreSQL: some users see some rows only */

@@ -18,9 +18,11 @@ struct build {
 	struct column *columns;
 	struct catalog_column *spelled;
 	size_t *key;
-	bool unchecked; /* this session has foreign keys off */
-	struct setter *setters;
-	size_t n_setters;
+	bool unchecked;           /* this session has foreign keys off */
+	struct trigger *triggers; /* catalog_trigger.h */
+	size_t n_triggers;
+	struct bytes primary; /* SQLite: the PRIMARY KEY, if it is one column */
+	bool insert_updates;  /* SQLite: a trigger updates each inserted row */
 	struct catalog_reason *reasons; /* out->reasons */
 	/* An allocation failed in a function that returns no code;
 	 * build_verdicts() reports it. */
@@ -39,8 +41,6 @@ MUST_CHECK int build_columns(struct build *b, size_t n);
 /* A list of n items with room for one more, or NULL. */
 void *build_grow(struct build *b, const void *items, size_t n, size_t size);
 
-/* One flag per column from a text of '0' and '1'; NULL for SQL's NULL. */
-bool *build_flags(struct build *b, struct value text);
 /* One flag per column, none of them set; NULL only with .nomem. */
 bool *build_no_flags(struct build *b);
 
@@ -59,17 +59,15 @@ bool build_is_refused(const struct build *b);
 /* Sum up the reasons, once all are known. E_NOMEM. */
 MUST_CHECK int build_verdicts(struct build *b);
 
-/* A trigger that fires on these events, and so when their opposite is undone.
- * `name` is for TEXT(). */
-void build_trigger(struct build *b, unsigned events, struct value name);
+/* Judge the triggers (see catalog_trigger.h), once the rest is known. E_NOMEM. */
+MUST_CHECK int build_triggers(struct build *b);
 
-/* The same for one that fires for each row before it is written. If its body
- * only sets columns of the row, nothing is refused; `maybe`: it has a condition.
- * An empty body is one that nobody knows. E_NOMEM. */
-MUST_CHECK int build_setter(struct build *b, unsigned events, struct value name,
-			    struct bytes body, bool maybe);
-/* Judge them all, once the rest is known. E_NOMEM. */
-MUST_CHECK int build_setters(struct build *b);
+/* Whether the database may change one of these columns in an UPDATE that does not
+ * assign it. The undo then assigns it. */
+bool build_changes_by_itself(const struct build *b, const bool *columns);
+/* Whether the INSERT that undoes a DELETE is followed by an UPDATE of one of these
+ * columns (NULL: of any), because of a trigger. */
+bool build_updates_restored(const struct build *b, const bool *columns);
 
 /* Whether a constraint other than the key is about the column. */
 bool build_is_constrained(const struct build *b, size_t column);

@@ -20,6 +20,8 @@ static const struct {
 	[CATALOG_WHY_NO_KEY] = { "no_key", CATALOG_REFUSED, "add one" },
 	[CATALOG_WHY_COLUMN] = { "column", CATALOG_REFUSED,
 				 "change the column, or use TCC" },
+	[CATALOG_WHY_NOT_VALID] = { "not_valid", CATALOG_REFUSED,
+				    "fix such rows outside global transactions, and validate the constraint" },
 	[CATALOG_WHY_RULE] = { "rule", CATALOG_REFUSED,
 			       "drop the rule and run its statements in the application, or use TCC" },
 	[CATALOG_WHY_CONFLICT_CLAUSE] = { "conflict_clause", CATALOG_REFUSED,
@@ -31,7 +33,7 @@ static const struct {
 	[CATALOG_WHY_TRIGGER] = { "trigger", CATALOG_HIDDEN_CHANGES,
 				  "move the trigger's work into the application" OR_TRUST },
 	[CATALOG_WHY_GUARD] = { "guard_trigger", CATALOG_HIDDEN_CHANGES,
-				"make the trigger's condition depend on the new row only" OR_TRUST },
+				"move the trigger's check into the application" OR_TRUST },
 	[CATALOG_WHY_FUNCTION] = { "function", CATALOG_HIDDEN_CHANGES,
 				   "declare the function read-only, or pass it to treaty_at_trust_function()" },
 	[CATALOG_WHY_CASCADE] = { "cascade", CATALOG_HIDDEN_CHANGES,
@@ -64,19 +66,30 @@ static bool overlap(const bool *a, const bool *b, size_t n)
 	return !a || !b;
 }
 
-bool catalog_reason_applies(const struct catalog_table *t,
-			    const struct catalog_reason *r,
-			    const struct catalog_write *w)
+bool catalog_reason_concerns(const struct catalog_table *t,
+			     const struct catalog_reason *r,
+			     const struct catalog_write *w)
 {
 	unsigned shared = r->events & w->events;
 	size_t n = t->table->n_columns;
 
 	if (!shared || (r->code == CATALOG_WHY_CASCADE && w->follows_cascades))
 		return false;
+	if (r->code == CATALOG_WHY_UPDATE_CASCADE && w->compares_referenced)
+		return false;
 	if (r->by_default)
 		return overlap(r->columns, w->defaulted, n);
 	return (shared & ~(unsigned)(ON_UPDATE | ON_UPDATE_UNDONE)) ||
 	       overlap(r->columns, w->assigned, n);
+}
+
+bool catalog_reason_applies(const struct catalog_table *t,
+			    const struct catalog_reason *r,
+			    const struct catalog_write *w)
+{
+	return (r->check == CATALOG_ALWAYS ||
+		(r->check == CATALOG_AFTER && !w->checks_after)) &&
+	       catalog_reason_concerns(t, r, w);
 }
 
 enum catalog_verdict catalog_judge(const struct catalog_table *t,
@@ -154,12 +167,12 @@ bool build_is_refused(const struct build *b)
 static enum catalog_verdict verdict_on(const struct catalog_table *t,
 				       unsigned events)
 {
-	return catalog_judge(t, &(struct catalog_write){ .events = events });
+	return catalog_judge(t,
+			     &(struct catalog_write){ .events = events,
+						      .checks_after = true });
 }
 
-/* A column that the database sets may change whatever the statement assigns,
- * and the undo then assigns it. */
-static bool changes_by_itself(const struct build *b, const bool *columns)
+bool build_changes_by_itself(const struct build *b, const bool *columns)
 {
 	for (size_t i = 0; i < b->table->n_columns; i++)
 		if (columns[i] &&
@@ -168,14 +181,13 @@ static bool changes_by_itself(const struct build *b, const bool *columns)
 	return false;
 }
 
-/* The undo of a DELETE updates the columns that a trigger overwrites at its
- * INSERT. */
-static bool is_refilled(const struct build *b, const bool *columns)
+bool build_updates_restored(const struct build *b, const bool *columns)
 {
 	for (size_t i = 0; i < b->table->n_columns; i++)
 		if (b->columns[i].overwritten && (!columns || columns[i]))
 			return true;
-	return false;
+	return b->insert_updates &&
+	       (!columns || build_changes_by_itself(b, columns));
 }
 
 int build_verdicts(struct build *b)
@@ -188,11 +200,15 @@ int build_verdicts(struct build *b)
 		struct catalog_reason *r = &b->reasons[i];
 
 		if (r->columns && !r->by_default &&
-		    changes_by_itself(b, r->columns))
+		    build_changes_by_itself(b, r->columns))
 			r->columns = NULL;
 		if (r->events & (ON_UPDATE | ON_UPDATE_UNDONE) &&
-		    !r->by_default && is_refilled(b, r->columns))
-			r->events |= ON_DELETE_UNDONE;
+		    !r->by_default && !r->fixed &&
+		    build_updates_restored(b, r->columns))
+			r->events |= ON_DELETE_UNDONE |
+				     (b->insert_updates && r->events & ON_UPDATE
+					      ? ON_INSERT
+					      : 0u);
 		catalog_put_reason(&why, r);
 	}
 	t->on_insert = verdict_on(t, catalog_with_undo(ON_INSERT));

@@ -20,11 +20,22 @@ struct catalog_write {
 	/* The caller images the rows that ON DELETE actions change, and judges
 	 * their tables, so CATALOG_WHY_CASCADE does not apply. */
 	bool follows_cascades;
+	/* The caller refuses the write if a referenced value really changes, so
+	 * CATALOG_WHY_UPDATE_CASCADE does not apply. */
+	bool compares_referenced;
+	/* The caller checks the reasons of CATALOG_AFTER on the written rows. */
+	bool checks_after;
 };
 
 /* The events, plus those of their undo. */
 unsigned catalog_with_undo(unsigned events);
 
+/* Whether the reason is about this write, at least for some rows. */
+bool catalog_reason_concerns(const struct catalog_table *t,
+			     const struct catalog_reason *r,
+			     const struct catalog_write *w);
+
+/* Whether it refuses the write, whatever the rows are. */
 bool catalog_reason_applies(const struct catalog_table *t,
 			    const struct catalog_reason *r,
 			    const struct catalog_write *w);

@@ -1,5 +1,4 @@
-#include "rm-agent/db/catalog_build.h"
-#include "sqlparse/trigger.h"
+#include "rm-agent/db/catalog_trigger.h"
 #include "undo/quote.h"
 
 /*
@@ -15,52 +14,18 @@
  * there (column.stamped).
  */
 
-/* One of them. */
-struct setter {
-	struct value name;
-	unsigned events;
-	struct sql_trigger insert, update;
-};
-
-int build_setter(struct build *b, unsigned events, struct value name,
-		 struct bytes body, bool maybe)
-{
-	enum sql_dialect dialect =
-		db_dialect(b->db) == DIALECT_MYSQL ? SQL_MYSQL : SQL_POSTGRES;
-	struct setter *list, s = { .name = name, .events = events };
-	int rc = body.len == 0 || events & ON_DELETE ? E_UNSUPPORTED : OK;
-
-	if (rc == OK && events & ON_INSERT)
-		rc = sql_trigger_read(&s.insert, b->arena, dialect, body, true,
-				      maybe);
-	if (rc == OK && events & ON_UPDATE)
-		rc = sql_trigger_read(&s.update, b->arena, dialect, body, false,
-				      maybe);
-	if (rc == E_UNSUPPORTED) {
-		build_trigger(b, events, name);
-		return OK;
-	}
-	if (rc != OK)
-		return rc;
-	list = arena_array(b->arena, b->n_setters + 1, sizeof *list);
-	if (!list)
-		return E_NOMEM;
-	if (b->n_setters > 0)
-		memcpy(list, b->setters, b->n_setters * sizeof *list);
-	list[b->n_setters++] = s;
-	b->setters = list;
-	b->out->sets = true;
-	return OK;
-}
-
 /* ---- which columns ---- */
 
-static void refuse(struct build *b, unsigned events, const struct setter *s,
+static void refuse(struct build *b, unsigned events, const struct trigger *s,
 		   struct bytes column, const char *why)
 {
-	build_reason(b, CATALOG_WHY_TRIGGER, events,
-		     "trigger %.*s sets the column %.*s%s", TEXT(s->name),
-		     (int)column.len, (const char *)column.data, why);
+	if (events & ON_UPDATE)
+		events |= ON_UPDATE_UNDONE;
+	if (events)
+		build_reason(b, CATALOG_WHY_TRIGGER, events,
+			     "trigger %.*s sets the column %.*s%s",
+			     TEXT(s->name), (int)column.len,
+			     (const char *)column.data, why);
 }
 
 static bool is_every_time(const struct sql_set *set)
@@ -68,7 +33,7 @@ static bool is_every_time(const struct sql_set *set)
 	return set->counts || (set->clock && set->when != SQL_IF);
 }
 
-static void judge_update(struct build *b, const struct setter *s,
+static void judge_update(struct build *b, const struct trigger *s,
 			 const struct sql_set *set)
 {
 	struct bytes name = set->column.text;
@@ -91,7 +56,7 @@ static void judge_update(struct build *b, const struct setter *s,
 		b->columns[c].stamped = true;
 }
 
-static void judge_insert(struct build *b, const struct setter *s,
+static void judge_insert(struct build *b, const struct trigger *s,
 			 const struct sql_set *set)
 {
 	struct bytes name = set->column.text;
@@ -107,6 +72,12 @@ static void judge_insert(struct build *b, const struct setter *s,
 		       ", which is part of the key");
 		return;
 	}
+	/* RETURNING does not show what a later UPDATE sets. */
+	if (s->insert.own_table.text.len > 0 && !b->columns[c].stamped) {
+		refuse(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
+		       " after the row is inserted");
+		return;
+	}
 	if (build_is_constrained(b, c))
 		refuse(b, set->clock ? ON_DELETE_UNDONE : 0, s, name,
 		       ", which a constraint uses");
@@ -114,20 +85,19 @@ static void judge_insert(struct build *b, const struct setter *s,
 	b->out->refills = b->out->refills || b->columns[c].overwritten;
 }
 
-static bool is_set_at_insert(const struct build *b, size_t column)
+bool build_is_set_at_insert(const struct build *b, size_t column)
 {
-	for (size_t i = 0; i < b->n_setters; i++)
-		for (size_t k = 0; k < b->setters[i].insert.n_sets; k++)
-			if (build_find(
-				    b,
-				    b->setters[i].insert.sets[k].column.text) ==
-			    column)
+	for (size_t i = 0; i < b->n_triggers; i++)
+		for (size_t k = 0; k < b->triggers[i].insert.n_sets; k++)
+			if (build_find(b, b->triggers[i]
+						  .insert.sets[k]
+						  .column.text) == column)
 				return true;
 	return false;
 }
 
 /* A column that an INSERT overwrites and no UPDATE can set right. */
-static void judge_frozen(struct build *b, const struct setter *s)
+static void judge_frozen(struct build *b, const struct trigger *s)
 {
 	for (size_t i = 0; i < s->update.n_sets; i++) {
 		const struct sql_set *set = &s->update.sets[i];
@@ -139,7 +109,7 @@ static void judge_frozen(struct build *b, const struct setter *s)
 			       " back to its old value, so a deleted row could not be restored exactly");
 		/* A version that somebody remembers would be there again, for
 		 * another row than he saw. */
-		if (set->counts && is_set_at_insert(b, c))
+		if (set->counts && build_is_set_at_insert(b, c))
 			refuse(b, ON_DELETE_UNDONE, s, set->column.text,
 			       ", a counter that would restart when a deleted row is restored");
 	}
@@ -147,9 +117,9 @@ static void judge_frozen(struct build *b, const struct setter *s)
 
 /* Conditions are asked about a row as it is stored. */
 static void judge_reads(struct build *b, unsigned events,
-			const struct setter *s, const struct sql_trigger *t)
+			const struct trigger *s, const struct sql_trigger *t)
 {
-	for (size_t i = 0; i < t->n_reads; i++) {
+	for (size_t i = 0; t->n_sets > 0 && i < t->n_reads; i++) {
 		size_t c = build_find(b, t->reads[i].text);
 
 		if (c == b->table->n_columns || b->columns[c].generated ||
@@ -212,8 +182,8 @@ static int put_conditions(struct build *b)
 
 	buf_init(&update, &b->arena->as_mem);
 	buf_init(&insert, &b->arena->as_mem);
-	for (size_t i = 0; i < b->n_setters; i++) {
-		const struct setter *s = &b->setters[i];
+	for (size_t i = 0; i < b->n_triggers; i++) {
+		const struct trigger *s = &b->triggers[i];
 
 		for (size_t k = 0; k < s->update.n_sets; k++)
 			put_kept(&update, b, &s->update.sets[k]);
@@ -233,20 +203,20 @@ static int put_conditions(struct build *b)
 
 int build_setters(struct build *b)
 {
-	if (b->n_setters == 0 || build_is_refused(b))
+	if (b->n_triggers == 0 || build_is_refused(b))
 		return OK;
-	for (size_t i = 0; i < b->n_setters; i++)
-		for (size_t k = 0; k < b->setters[i].update.n_sets; k++)
-			judge_update(b, &b->setters[i],
-				     &b->setters[i].update.sets[k]);
-	for (size_t i = 0; i < b->n_setters; i++)
-		for (size_t k = 0; k < b->setters[i].insert.n_sets; k++)
-			judge_insert(b, &b->setters[i],
-				     &b->setters[i].insert.sets[k]);
-	for (size_t i = 0; i < b->n_setters; i++) {
-		judge_reads(b, ON_UPDATE, &b->setters[i],
-			    &b->setters[i].update);
-		judge_frozen(b, &b->setters[i]);
+	for (size_t i = 0; i < b->n_triggers; i++)
+		for (size_t k = 0; k < b->triggers[i].update.n_sets; k++)
+			judge_update(b, &b->triggers[i],
+				     &b->triggers[i].update.sets[k]);
+	for (size_t i = 0; i < b->n_triggers; i++)
+		for (size_t k = 0; k < b->triggers[i].insert.n_sets; k++)
+			judge_insert(b, &b->triggers[i],
+				     &b->triggers[i].insert.sets[k]);
+	for (size_t i = 0; i < b->n_triggers; i++) {
+		judge_reads(b, ON_UPDATE, &b->triggers[i],
+			    &b->triggers[i].update);
+		judge_frozen(b, &b->triggers[i]);
 	}
 	return put_conditions(b);
 }

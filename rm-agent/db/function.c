@@ -1,14 +1,6 @@
 #include "rm-agent/db/function.h"
 
-/* Volatile functions of these extensions make up values and write nothing. */
-#define HARMLESS_EXTENSIONS "'uuid-ossp', 'pgcrypto', 'pg_uuidv7'"
-
-/* Those of the database itself that leave something behind. Sequences count
- * on, as they do after any rollback. */
-#define WRITING_BUILTINS                                                       \
-	"'setval', 'pg_notify', 'pg_logical_emit_message', 'lo_creat',"        \
-	" 'lo_create', 'lo_from_bytea', 'lo_import', 'lo_put', 'lo_truncate'," \
-	" 'lo_truncate64', 'lo_unlink', 'lowrite'"
+#include "rm-agent/db/pg/catalog_pg_sql.h"
 
 #define OF_THE_SYSTEM "n.nspname = 'pg_catalog'"
 
@@ -18,12 +10,12 @@
 	" JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace"            \
 	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name"              \
 	" AND n.nspname = " schema " AND CASE WHEN " OF_THE_SYSTEM             \
-	" THEN p.proname IN (" WRITING_BUILTINS ")"                            \
+	" THEN p.proname IN (" PG_WRITING_BUILTINS ")"                         \
 	" ELSE p.provolatile = 'v' AND NOT EXISTS (SELECT"                     \
 	" FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_extension e"          \
 	" ON e.oid = d.refobjid WHERE d.objid = p.oid AND d.deptype = 'e'"     \
 	" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass"           \
-	" AND e.extname IN (" HARMLESS_EXTENSIONS ")) END"
+	" AND e.extname IN (" PG_HARMLESS_EXTENSIONS ")) END"
 
 #define ABOUT_MY(schema)                                                       \
 	"SELECT COUNT(*) FROM information_schema.ROUTINES"                     \

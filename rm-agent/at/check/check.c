@@ -61,25 +61,27 @@ static int judge_catalog(struct survey *s, const struct catalog_table *t,
 	least = (struct catalog_write){ .events = catalog_with_undo(event),
 					.assigned = none,
 					.defaulted = none,
-					.follows_cascades = true };
+					.follows_cascades = true,
+					.checks_after = !t->keyless };
 	most = least;
 	most.assigned = none + n;
 	most.defaulted = NULL;
 	for (size_t i = 0; rc == OK && i < t->n_reasons; i++) {
 		const struct catalog_reason *r = &t->reasons[i];
-		bool always =
-			!r->columns || catalog_reason_applies(t, r, &least);
+		struct bytes when = ALWAYS;
 
-		if (!catalog_reason_applies(t, r, &most))
+		if (!catalog_reason_concerns(t, r, &most))
 			continue;
-		rc = add_reason(
-			s, v,
-			(struct check_reason){
-				.code = catalog_code_name(r->code),
-				.when = always ? ALWAYS
-					       : condition_of(s, t->table, r),
-				.what = r->what,
-				.remedy = r->remedy });
+		if (!catalog_reason_applies(t, r, &most))
+			when = BYTES("for some rows");
+		else if (r->columns && !catalog_reason_applies(t, r, &least))
+			when = condition_of(s, t->table, r);
+		rc = add_reason(s, v,
+				(struct check_reason){
+					.code = catalog_code_name(r->code),
+					.when = when,
+					.what = r->what,
+					.remedy = r->remedy });
 		if (rc == OK && r->code == CATALOG_WHY_RIGHTS)
 			rc = survey_missing(s, r->what, r->remedy);
 	}

@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/one_trip.h"
+#include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
@@ -61,13 +62,17 @@ static int check_json(struct work *w)
 
 static int write_one(struct work *w)
 {
-	int rc = work_target(w);
+	int rc;
 
+	w->checks_after = true;
+	rc = work_target(w);
 	w->n_items = w->at->local.record.n_items;
 	if (rc == OK)
 		rc = write_any(w);
 	if (rc == OK)
 		rc = check_json(w);
+	if (rc == OK)
+		rc = unproven_refuse_after(w);
 	if (rc != OK)
 		return work_explain(w, rc);
 	/* An INSERT is undone by a DELETE, which would take others along. */

@@ -90,7 +90,7 @@ static int load(struct target *t, struct db *db, struct bytes schema,
 	t->name = arena_bytes(&t->arena, name);
 	if (!t->schema.data || !t->name.data)
 		return E_NOMEM;
-	rc = catalog_load(db, schema, name, &t->arena, &t->cat);
+	rc = catalog_load(db, t->schema, t->name, &t->arena, &t->cat);
 	if (rc != OK)
 		return rc;
 	t->table = t->cat.table;

@@ -44,7 +44,7 @@ struct target {
 	bool whole; /* the second phase sees all rows, and can write them */
 	uint64_t checked; /* local transaction that has checked it */
 	uint64_t seen_ms; /* when it was read, or last compared */
-	char glance[80];  /* what .cat.glance_sql gave, or "" */
+	char glance[96];  /* what .cat.glance_sql gave, or "" */
 	struct bytes remember_sql, undo_sql; /* see one_trip_sql.h */
 	/* MySQL: see work.c. */
 	uint64_t full_check_ms;

@@ -2,16 +2,19 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "rm-agent/at/engine/work.h"
+#include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/clock.h"
 #include "rm-agent/db/catalog_judge.h"
 #include "rm-agent/db/function.h"
+#include "rm-agent/db/function_search.h"
 
 /* On .names: a name that was given. On .functions: one that was asked about. */
 struct named {
 	struct map_node node;
 	enum trusted what;
 	bool may_write;
+	uint64_t seen_ms; /* on .relations */
 	size_t len;
 	char text[]; /* "schema.name" or "name" */
 };
@@ -22,6 +25,8 @@ int trust_init(struct trust *t, const struct mem *mem)
 
 	*t = (struct trust){ .mem = mem };
 	rc = map_init(&t->names, mem);
+	if (rc == OK)
+		rc = map_init(&t->relations, mem);
 	return rc == OK ? map_init(&t->functions, mem) : rc;
 }
 
@@ -41,12 +46,14 @@ static void forget(struct trust *t, struct map *m)
 void trust_forget_functions(struct trust *t)
 {
 	forget(t, &t->functions);
+	forget(t, &t->relations);
 }
 
 void trust_fini(struct trust *t)
 {
-	forget(t, &t->functions);
+	trust_forget_functions(t);
 	forget(t, &t->names);
+	map_fini(&t->relations);
 	map_fini(&t->functions);
 	map_fini(&t->names);
 }
@@ -153,6 +160,94 @@ static int look_up(struct treaty_at *at, const struct sql_call *call,
 	return rc;
 }
 
+/* ---- views and policies ---- */
+
+/* A view can be redefined at any time, and a plain read has no round trip in which
+ * a check could ride along. */
+#define RELATION_CHECK_MS 1000
+
+static bool trusts_function(const void *trust, struct bytes schema,
+			    struct bytes name)
+{
+	return is_trusted(trust, TRUSTED_FUNCTION, schema, name);
+}
+
+static int refuse_read(struct treaty_at *at, struct bytes relation,
+		       const struct function_search *s)
+{
+	if (at->opt.triggers == TREATY_WARN) {
+		LOG_WARN(
+			"statement reads a view or policy that may change rows that cannot be undone",
+			LOG_B("table", relation), LOG_B("through", s->name));
+		return OK;
+	}
+	if (s->found == FUNCTION_UNSEEN)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: the view %.*s may call functions that change rows, and this user cannot read the definition of %.*s; GRANT SELECT, SHOW VIEW ON `%.*s`.*, or pass the view to treaty_at_trust_table()",
+			(int)relation.len, (const char *)relation.data,
+			(int)s->name.len, (const char *)s->name.data,
+			(int)s->schema.len, (const char *)s->schema.data);
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: reading %.*s calls the function %.*s, which may change rows that cannot be undone; declare it read-only, or pass it to treaty_at_trust_function()",
+		(int)relation.len, (const char *)relation.data,
+		(int)s->name.len, (const char *)s->name.data);
+}
+
+static int check_read(struct treaty_at *at, const struct sql_table *table,
+		      struct arena *arena)
+{
+	struct function_search s = { .db = at->db,
+				     .arena = arena,
+				     .trusts = trusts_function,
+				     .ctx = &at->trust };
+	struct trust *t = &at->trust;
+	uint64_t now = clock_ms();
+	struct named *known;
+	struct buf full;
+	int rc;
+
+	buf_init(&full, &arena->as_mem);
+	buf_init(&s.functions, &arena->as_mem);
+	buf_init(&s.relations, &arena->as_mem);
+	put_full_name(&full, table->schema.text, table->name.text);
+	if (buf_error(&full) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	known = find(&t->relations, TRUSTED_TABLE, buf_bytes(&full));
+	if ((known && now - known->seen_ms < RELATION_CHECK_MS) ||
+	    trust_has_table(t, table->schema.text, table->name.text))
+		return OK;
+	rc = function_search_relation(&s, table->schema.text, table->name.text);
+	if (rc != OK)
+		return at_fail_db(at, rc, "asking what a view calls");
+	if (s.found)
+		return refuse_read(at, table->name.text, &s);
+	if (!known)
+		known = add(t, &t->relations, TRUSTED_TABLE, buf_bytes(&full));
+	if (!known)
+		return at_fail(at, E_NOMEM, "out of memory");
+	known->seen_ms = now;
+	return OK;
+}
+
+static int check_reads(struct treaty_at *at, const struct sql_statement *st)
+{
+	struct arena arena;
+	int rc = OK;
+
+	/* In a failed transaction the statement cannot run. */
+	if (st->n_reads == 0 || st->verdict == SQL_REFUSE ||
+	    at->dialect == DIALECT_SQLITE || db_state(at->db) == DB_FAILED)
+		return OK;
+	arena_init(&arena, at->mem, 0);
+	for (size_t i = 0; rc == OK && i < st->n_reads; i++)
+		if (st->reads[i].name.text.len > 0)
+			rc = check_read(at, &st->reads[i], &arena);
+	arena_fini(&arena);
+	return rc;
+}
+
 int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 {
 	for (size_t i = 0; st->verdict != SQL_REFUSE && i < st->n_calls; i++) {
@@ -177,7 +272,7 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 			"statement calls a function that may change rows that cannot be undone",
 			LOG_S("function", f->text));
 	}
-	return OK;
+	return check_reads(at, st);
 }
 
 /* ---- tables ---- */
@@ -200,6 +295,13 @@ static bool is_waived(const struct work *w, const struct catalog_table *t,
 	    (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
 		return true;
 	return trust_waives(&w->at->trust, t, r);
+}
+
+bool trust_needs_check(const struct work *w, const struct catalog_reason *r)
+{
+	return r->verdict == CATALOG_REFUSED ||
+	       (w->at->opt.triggers != TREATY_WARN &&
+		!trust_waives(&w->at->trust, &w->target->cat, r));
 }
 
 int trust_check_write(struct work *w, const struct catalog_table *t,
@@ -243,16 +345,16 @@ static size_t place_of(const struct work *w, const struct sql_column *column)
 	return c;
 }
 
-/* A name that is no column's sets the flag behind the last column. */
-static void flag_assigns(const struct work *w, const struct sql_assign *assigns,
-			 size_t n, bool *assigned, bool *defaulted)
+void trust_flag_assigns(const struct work *w, const struct sql_assign *assigns,
+			size_t n, bool *assigned, bool *defaulted)
 {
 	for (size_t i = 0; i < n; i++)
 		for (size_t k = 0; k < assigns[i].n_columns; k++) {
 			size_t c = place_of(w, &assigns[i].columns[k]);
 
 			assigned[c] = true;
-			if (assigns[i].value.flags & SQL_HAS_DEFAULT)
+			if (defaulted &&
+			    assigns[i].value.flags & SQL_HAS_DEFAULT)
 				defaulted[c] = true;
 		}
 }
@@ -312,8 +414,11 @@ int trust_check_statement(struct work *w)
 	const struct catalog_table *t = &w->target->cat;
 	const struct sql_statement *st = w->st;
 	size_t n = t->table->n_columns;
-	struct catalog_write write = { .events = events_of(st),
-				       .follows_cascades = false };
+	struct catalog_write write = {
+		.events = events_of(st),
+		.follows_cascades = st->kind == SQL_DELETE && !with_is_part(w),
+		.compares_referenced = w->tx && !with_is_part(w),
+	};
 	bool *assigned, *defaulted;
 
 	if (t->n_reasons == 0)
@@ -325,13 +430,16 @@ int trust_check_statement(struct work *w)
 	if (write.events & ON_INSERT)
 		flag_defaults(w, defaulted);
 	if (st->kind == SQL_UPDATE)
-		flag_assigns(w, st->assigns, st->n_assigns, assigned,
-			     defaulted);
+		trust_flag_assigns(w, st->assigns, st->n_assigns, assigned,
+				   defaulted);
 	for (size_t i = 0; i < st->n_upserts; i++)
-		flag_assigns(w, st->upserts[i].assigns,
-			     st->upserts[i].n_assigns, assigned, defaulted);
+		trust_flag_assigns(w, st->upserts[i].assigns,
+				   st->upserts[i].n_assigns, assigned,
+				   defaulted);
 	write.assigned = assigned[n] || replaces(st) ? NULL : assigned;
 	write.defaulted = defaulted;
+	/* REPLACE fires no UPDATE trigger, though its undo may. */
+	write.checks_after = w->checks_after && !t->keyless && !replaces(st);
 	if (w->tx)
 		write.events = catalog_with_undo(write.events);
 	return trust_check_write(w, t, &write);

@@ -10,7 +10,8 @@
  *  - What the application named by treaty_at_trust_…() runs without a word.
  *    Everything else follows the option .triggers.
  *  - The database is asked once about each function, until something may have
- *    changed what its name means.
+ *    changed what its name means. About a table or view that a statement reads
+ *    it is asked again after a second.
  */
 
 #include "base/map.h"
@@ -28,6 +29,7 @@ struct trust {
 	const struct mem *mem;
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */
+	struct map relations; /* … and found to call nothing that writes */
 };
 
 MUST_CHECK int trust_init(struct trust *t, const struct mem *mem);
@@ -47,7 +49,7 @@ bool trust_waives(const struct trust *t, const struct catalog_table *table,
 bool trust_has_table(const struct trust *t, struct bytes schema,
 		     struct bytes name);
 
-/* May the functions that it calls run in a global transaction? OK,
+/* May the functions that it calls, also through views and policies, run in a global transaction? OK,
  * E_UNSUPPORTED with the connection's error, or as db_exec(). */
 MUST_CHECK int trust_check_calls(struct treaty_at *at,
 				 const struct sql_statement *st);
@@ -59,5 +61,13 @@ MUST_CHECK int trust_check_statement(struct work *w);
 /* The same for any write to any table, such as one that a cascade makes. */
 MUST_CHECK int trust_check_write(struct work *w, const struct catalog_table *t,
 				 const struct catalog_write *write);
+
+/* Flag the target's columns that are assigned, and (unless NULL) those that get
+ * their DEFAULT. A name that is no column's sets the flag behind the last one. */
+void trust_flag_assigns(const struct work *w, const struct sql_assign *assigns,
+			size_t n, bool *assigned, bool *defaulted);
+
+/* Whether a reason that depends on the rows must be checked. */
+bool trust_needs_check(const struct work *w, const struct catalog_reason *r);
 
 #endif

@@ -2,10 +2,12 @@
 
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/catalog_judge.h"
 #include "undo/quote.h"
 
-/* SELECT what FROM the table WHERE it is a row of the before image AND … */
-static void put_select(struct work *w, struct buf *sql, struct bytes what)
+/* SELECT what FROM the table WHERE it is a row of the image AND … */
+static void put_select(struct work *w, struct buf *sql,
+		       const struct image *rows, struct bytes what)
 {
 	const struct table *t = w->target->table;
 
@@ -14,7 +16,7 @@ static void put_select(struct work *w, struct buf *sql, struct bytes what)
 	buf_put_text(sql, " FROM ");
 	quote_table(sql, t->dialect, t->schema, t->name);
 	buf_put_text(sql, " WHERE (");
-	image_sql_pin(sql, &w->before, w->target, BYTES(""));
+	image_sql_pin(sql, rows, w->target, BYTES(""));
 	buf_put_text(sql, ") AND ");
 }
 
@@ -31,27 +33,33 @@ static int ask(struct work *w, const struct buf *sql, struct db_result *out)
 				     "reading rows by their constraints");
 }
 
-/* Whether a row breaks the condition; an empty one holds. */
-static int find_breaking(struct work *w, struct bytes condition, bool *found)
+/* Whether the condition is `truth` for a row of the image; an empty one never is. */
+static int find_row(struct work *w, const struct image *rows,
+		    struct bytes condition, const char *truth, bool *found)
 {
 	struct db_result r = { 0 };
 	struct buf sql;
 	int rc;
 
 	*found = false;
-	if (condition.len == 0)
+	if (condition.len == 0 || rows->n_rows == 0)
 		return OK;
 	buf_init(&sql, &w->arena->as_mem);
-	put_select(w, &sql, BYTES("1"));
+	put_select(w, &sql, rows, BYTES("1"));
 	buf_put_char(&sql, '(');
 	buf_put(&sql, condition);
-	buf_put_text(&sql, ") IS FALSE LIMIT 1");
+	buf_printf(&sql, ") IS %s LIMIT 1", truth);
 	/* As they are now, and not in a snapshot; they are locked already. */
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, " FOR UPDATE");
 	rc = ask(w, &sql, &r);
 	*found = rc == OK && r.n_rows > 0;
 	return rc;
+}
+
+static int find_breaking(struct work *w, struct bytes condition, bool *found)
+{
+	return find_row(w, &w->before, condition, "FALSE", found);
 }
 
 static int refuse_broken_checks(struct work *w)
@@ -87,6 +95,115 @@ static int refuse_what_triggers_change(struct work *w, bool update)
 		w->at, E_UNSUPPORTED,
 		"refused: a trigger of %.*s would give an affected row other values when it is written back; update such rows once outside global transactions",
 		(int)t->name.len, (const char *)t->name.data);
+}
+
+/* ---- the catalog's reasons that depend on the rows ---- */
+
+static int refuse_for(struct work *w, const struct catalog_reason *r)
+{
+	return at_fail(w->at, E_UNSUPPORTED, "refused: %.*s; %.*s",
+		       (int)r->what.len, (const char *)r->what.data,
+		       (int)r->remedy.len, (const char *)r->remedy.data);
+}
+
+static int refuse_before(struct work *w, const struct sql_assign *assigns,
+			 size_t n)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	const struct table *t = cat->table;
+	struct catalog_write write = { .events = ON_UPDATE_UNDONE };
+	bool *assigned =
+		arena_array(w->arena, t->n_columns + 1, sizeof *assigned);
+	int rc = OK;
+
+	if (!assigned)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	trust_flag_assigns(w, assigns, n, assigned, NULL);
+	if (n > 0 && !assigned[t->n_columns])
+		write.assigned = assigned;
+	if (n == 0)
+		write.events = w->st->kind == SQL_DELETE
+				       ? ON_DELETE_UNDONE
+				       : ON_DELETE_UNDONE | ON_UPDATE_UNDONE;
+	for (size_t i = 0; rc == OK && i < cat->n_reasons; i++) {
+		const struct catalog_reason *r = &cat->reasons[i];
+		bool found = false;
+
+		if (r->check == CATALOG_BEFORE && trust_needs_check(w, r) &&
+		    catalog_reason_concerns(cat, r, &write))
+			rc = find_row(w, &w->before, r->rows, "TRUE", &found);
+		if (found)
+			rc = refuse_for(w, r);
+	}
+	return rc;
+}
+
+/* Whether a row that is in both images differs in one of the columns. E_NOMEM. */
+static int find_change(struct work *w, const struct record_item *item,
+		       const bool *columns, bool *found)
+{
+	const struct table *t = w->target->table;
+	size_t size = 2 * item->after.n_rows + 1;
+	const struct row **after =
+		arena_array(w->arena, size, sizeof(const struct row *));
+
+	if (!after)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	for (size_t i = 0; i < item->after.n_rows; i++) {
+		size_t at = row_key_hash(t, &item->after.rows[i]) % size;
+
+		while (after[at])
+			at = (at + 1) % size;
+		after[at] = &item->after.rows[i];
+	}
+	for (size_t i = 0; !*found && i < item->before.n_rows; i++) {
+		const struct row *before = &item->before.rows[i];
+		size_t at = row_key_hash(t, before) % size;
+
+		while (after[at] && !row_same_key(t, before, after[at]))
+			at = (at + 1) % size;
+		for (size_t c = 0; after[at] && c < t->n_columns; c++)
+			*found = *found || (columns[c] &&
+					    !value_equal(before->values[c],
+							 after[at]->values[c]));
+	}
+	return OK;
+}
+
+static int refuse_item(struct work *w, const struct record_item *item,
+		       const struct catalog_reason *r)
+{
+	bool inserts = item->kind == ITEM_INSERT || item->kind == ITEM_MIXED;
+	bool found = false;
+	int rc = OK;
+
+	if (r->fixed)
+		rc = find_change(w, item, r->fixed, &found);
+	else if (inserts && w->st->kind != SQL_DELETE)
+		rc = find_row(w, &item->after, r->rows, "TRUE", &found);
+	return found ? refuse_for(w, r) : rc;
+}
+
+int unproven_refuse_after(struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	struct record *record = &w->at->local.record;
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < cat->n_reasons; i++) {
+		const struct catalog_reason *r = &cat->reasons[i];
+
+		if (r->check != CATALOG_AFTER || !trust_needs_check(w, r))
+			continue;
+		for (size_t k = w->n_items; rc == OK && k < record->n_items;
+		     k++)
+			if (table_equal(record->tables[record->items[k].table],
+					cat->table))
+				rc = refuse_item(w, &record->items[k], r);
+	}
+	if (rc != OK)
+		record_truncate(record, w->n_items);
+	return rc;
 }
 
 /* ---- rows that refer to nothing ---- */
@@ -132,7 +249,7 @@ static void put_orphans(struct work *w, struct buf *sql,
 		quote_name(&there, t->dialect, l->theirs[i]);
 		buf_printf(&there, " = %s", buf_text(&ours));
 	}
-	put_select(w, sql, buf_bytes(&what));
+	put_select(w, sql, &w->before, buf_bytes(&what));
 	buf_printf(sql, "%sNOT EXISTS (SELECT 1 FROM ", buf_text(&none));
 	quote_table(sql, t->dialect, l->schema, l->name);
 	buf_printf(sql, " treaty_there WHERE %s%s)", buf_text(&there),
@@ -219,6 +336,8 @@ bool unproven_may_refuse(const struct work *w)
 
 	for (size_t i = 0; !may && i < cat->n_links; i++)
 		may = cat->links[i].unproven;
+	for (size_t i = 0; !may && i < cat->n_reasons; i++)
+		may = cat->reasons[i].check != CATALOG_ALWAYS;
 	return may;
 }
 
@@ -232,6 +351,8 @@ int unproven_refuse(struct work *w, const struct sql_assign *assigns, size_t n)
 	rc = refuse_broken_checks(w);
 	if (rc == OK)
 		rc = refuse_what_triggers_change(w, n > 0);
+	if (rc == OK && cat->n_reasons > 0)
+		rc = refuse_before(w, assigns, n);
 	for (size_t i = 0; rc == OK && i < cat->n_links; i++)
 		if (cat->links[i].unproven && !w->at->local.record.unchecked &&
 		    is_written(w, &cat->links[i], assigns, n))

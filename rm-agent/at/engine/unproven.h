@@ -3,7 +3,7 @@
 
 /*
  * Rows that break a constraint, from a time when it was not there or not
- * checked, or that a trigger would not leave as they are. They may be changed and
+ * checked, or that a trigger would reject or not leave as they are. They may be changed and
  * deleted, but never written back.
  */
 
@@ -17,7 +17,11 @@
 MUST_CHECK int unproven_refuse(struct work *w, const struct sql_assign *assigns,
 			       size_t n);
 
-/* False: unproven_refuse() would ask nothing, whatever the rows are. */
+/* The statement has run, and its items are in the record. E_UNSUPPORTED: a trigger
+ * would reject their undo. Codes as db_exec() else. After a failure the items are gone. */
+MUST_CHECK int unproven_refuse_after(struct work *w);
+
+/* False: these two would ask nothing, whatever the rows are. */
 bool unproven_may_refuse(const struct work *w);
 
 #endif

@@ -34,6 +34,7 @@ struct work {
 	struct at_behind behind; /* MariaDB: one row's after image … */
 	struct db_stmt join;     /* … with the home; may be empty */
 	const struct db_result *derived; /* of .before; see values.h */
+	bool checks_after; /* unproven_refuse_after() will see its rows */
 	bool *fresh; /* PostgreSQL: which returned rows are new, by place */
 	bool ran;    /* the application's statement has run … */
 	bool failed; /* … and failed by itself, so that it changed nothing */

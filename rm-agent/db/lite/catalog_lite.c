@@ -1,6 +1,8 @@
 #include "rm-agent/db/lite/catalog_lite.h"
+#include "rm-agent/db/catalog_trigger.h"
 #include "undo/quote.h"
 
+#include <ctype.h>
 #include <sqlite3.h>
 #include <strings.h>
 
@@ -186,6 +188,21 @@ static void read_column(const struct db_result *r, size_t i, struct column *c)
 		.generated = value_is(db_value(r, i, 4), "2") ||
 			     value_is(db_value(r, i, 4), "3"),
 	};
+}
+
+/* pragma_table_xinfo.hidden: 0 is an ordinary column, 2 and 3 are generated. */
+static void judge_columns(struct build *b, const struct db_result *r)
+{
+	for (size_t i = 0; i < r->n_rows; i++) {
+		struct value kind = db_value(r, i, 4);
+
+		if (!value_is(kind, "0") && !value_is(kind, "2") &&
+		    !value_is(kind, "3"))
+			build_reason(
+				b, CATALOG_WHY_UNKNOWN, ON_WRITE,
+				"column %.*s is of the kind %.*s, which Treaty does not know",
+				TEXT(db_value(r, i, 0)), TEXT(kind));
+	}
 }
 
 /* ---- keys ---- */
@@ -379,6 +396,8 @@ static int read_keys(struct build *b, const struct db_result *cols,
 			if (!bytes_equal(db_value(&r, to, 0).data,
 					 db_value(&r, i, 0).data))
 				break;
+		if (to == i + 1 && value_is(db_value(&r, i, 1), "pk"))
+			b->primary = db_value(&r, i, 3).data;
 		rc = build_unique(b, &r, i, to, 3);
 	}
 	if (rc == OK)
@@ -389,36 +408,14 @@ static int read_keys(struct build *b, const struct db_result *cols,
 
 /* ---- what images cannot see ---- */
 
-/* CREATE [TEMP] TRIGGER name [BEFORE|AFTER|INSTEAD OF] event … ON table.
- * The event is the last such word before ON. */
-static unsigned trigger_events(struct bytes sql)
-{
-	unsigned on = 0;
-
-	for (;;) {
-		struct bytes w = lite_next_word(&sql);
-
-		if (w.len == 0)
-			return ON_ALL;
-		if (is_word(w, "insert"))
-			on = ON_INSERT;
-		else if (is_word(w, "update"))
-			on = ON_UPDATE;
-		else if (is_word(w, "delete"))
-			on = ON_DELETE;
-		else if (is_word(w, "on") && on)
-			return on;
-	}
-}
-
 static int judge_triggers(struct build *b, struct bytes schema)
 {
 	struct db_result r;
 	int rc = query_schema(b, "name, sql", schema, about_triggers, &r);
 
 	for (size_t i = 0; rc == OK && i < r.n_rows; i++)
-		build_trigger(b, trigger_events(db_value(&r, i, 1).data),
-			      db_value(&r, i, 0));
+		rc = build_trigger_text(b, db_value(&r, i, 0),
+					db_value(&r, i, 1).data, BYTES(""));
 	return rc;
 }
 
@@ -441,20 +438,31 @@ static int read_foreign_keys(struct build *b)
 
 /* ---- conflict clauses of the table itself ---- */
 
-static bool is_word_at(struct bytes text, size_t at, const char *word)
+/* The next word that is no comment. */
+static struct bytes next_token(struct bytes *sql)
 {
-	size_t n = strlen(word);
+	struct bytes w;
 
-	return at + n <= text.len &&
-	       strncasecmp((const char *)text.data + at, word, n) == 0;
+	do
+		w = lite_next_word(sql);
+	while (w.len > 1 && (w.data[0] == '-' || w.data[0] == '/'));
+	return w;
+}
+
+static const char *lower_case(struct build *b, struct bytes word)
+{
+	struct buf out;
+
+	buf_init(&out, &b->arena->as_mem);
+	for (size_t i = 0; i < word.len; i++)
+		buf_put_char(&out, (char)tolower(word.data[i]));
+	return buf_text(&out);
 }
 
 /* "… UNIQUE ON CONFLICT REPLACE": a plain INSERT or UPDATE then deletes rows,
  * or leaves out some, without saying so. */
 static int judge_conflict_clauses(struct build *b)
 {
-	static const char *const actions[] = { "replace", "ignore", "fail",
-					       "rollback" };
 	struct db_result r;
 	struct bytes text;
 	int rc = query_schema(b, "sql", b->table->schema,
@@ -463,20 +471,19 @@ static int judge_conflict_clauses(struct build *b)
 	if (rc != OK || r.n_rows == 0)
 		return rc;
 	text = db_value(&r, 0, 0).data;
-	for (size_t i = 0; i + 8 < text.len; i++) {
-		size_t at = i + 8;
+	for (struct bytes w = next_token(&text); w.len > 0;) {
+		bool on = is_word(w, "on");
 
-		if (!is_word_at(text, i, "conflict"))
+		w = next_token(&text);
+		if (!on || !is_word(w, "conflict"))
 			continue;
-		while (at < text.len && strchr(" \t\r\n", text.data[at]))
-			at++;
-		for (size_t k = 0; k < ARRAY_LEN(actions); k++)
-			if (is_word_at(text, at, actions[k]))
-				build_reason(
-					b, CATALOG_WHY_CONFLICT_CLAUSE,
-					ON_INSERT | ON_UPDATE,
-					"a constraint of the table has ON CONFLICT %s, whose changes Treaty cannot track",
-					actions[k]);
+		w = next_token(&text);
+		if (!is_word(w, "abort"))
+			build_reason(
+				b, CATALOG_WHY_CONFLICT_CLAUSE,
+				ON_INSERT | ON_UPDATE,
+				"a constraint of the table has ON CONFLICT %s, whose changes Treaty cannot track",
+				lower_case(b, w));
 	}
 	return OK;
 }
@@ -517,8 +524,10 @@ int catalog_load_lite(struct build *b, struct bytes schema, struct bytes name)
 		rc = build_columns(b, cols.n_rows);
 	for (size_t i = 0; rc == OK && i < cols.n_rows; i++)
 		read_column(&cols, i, &b->columns[i]);
-	if (rc == OK && !build_is_refused(b))
+	if (rc == OK && !build_is_refused(b)) {
+		judge_columns(b, &cols);
 		rc = read_keys(b, &cols, names, without_rowid);
+	}
 	if (rc == OK)
 		rc = judge_conflict_clauses(b);
 	if (rc == OK)

@@ -1,5 +1,6 @@
 #include "rm-agent/db/my/catalog_my.h"
 
+#include "undo/mysql_json.h"
 #include "undo/quote.h"
 
 #include "base/hex.h"
@@ -24,7 +25,7 @@ static const char about_columns[] =
 	" WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION";
 
 static const char about_keys[] =
-	"SELECT INDEX_NAME, COLUMN_NAME, NULLABLE, SUB_PART, NON_UNIQUE"
+	"SELECT INDEX_NAME, COLUMN_NAME, NULLABLE, SUB_PART, NON_UNIQUE, INDEX_TYPE"
 	" FROM information_schema.STATISTICS"
 	" WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
 	" ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX";
@@ -36,13 +37,13 @@ static const char probe_text[] =
 	" IS_NULLABLE, EXTRA, COLLATION_NAME, COLUMN_KEY))))"
 	" FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %1"
 	" AND TABLE_NAME = %2), (SELECT CONCAT(COUNT(*), '.', SUM(CRC32("
-	"CONCAT_WS('|', INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART))))"
+	"CONCAT_WS('|', INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE))))"
 	" FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %1"
 	" AND TABLE_NAME = %2 AND NON_UNIQUE = 0),"
 	" (SELECT CONCAT(COUNT(*), '.', SUM(CRC32(CONCAT_WS('|', TRIGGER_NAME,"
-	" EVENT_MANIPULATION, ACTION_STATEMENT))))"
+	" EVENT_MANIPULATION, ACTION_TIMING, ACTION_STATEMENT))))"
 	" FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %1"
-	" AND EVENT_OBJECT_TABLE = %2), (SELECT ENGINE"
+	" AND EVENT_OBJECT_TABLE = %2), (SELECT CONCAT_WS('|', ENGINE, TABLE_TYPE)"
 	" FROM information_schema.TABLES WHERE TABLE_SCHEMA = %1"
 	" AND TABLE_NAME = %2), ";
 
@@ -111,6 +112,14 @@ static void judge_table(struct build *b, const struct db_result *r)
 				"the table's engine %.*s has no transactions",
 				TEXT(db_value(r, 0, 3))),
 			"use ALTER TABLE … ENGINE = InnoDB");
+	else if (!value_is(db_value(r, 0, 3), "InnoDB"))
+		build_remedy(
+			b,
+			build_reason(
+				b, CATALOG_WHY_UNKNOWN, ON_WRITE,
+				"the table has the engine %.*s, which Treaty does not know",
+				TEXT(db_value(r, 0, 3))),
+			"use ALTER TABLE … ENGINE = InnoDB, or pass the table to treaty_at_trust_table()");
 	if (value_is(schema, "mysql") || value_is(schema, "performance_schema"))
 		build_reason(b, CATALOG_WHY_NOT_A_TABLE, ON_ALL,
 			     "the target is a system table");
@@ -234,6 +243,7 @@ static const struct type {
 	{ "multipolygon", VALUE_BYTES, PLAIN },
 	{ "geometrycollection", VALUE_BYTES, PLAIN },
 	{ "geomcollection", VALUE_BYTES, PLAIN },
+	{ "vector", VALUE_BYTES, PLAIN },
 	{ "uuid", VALUE_OTHER, PLAIN },
 	{ "inet4", VALUE_OTHER, PLAIN },
 	{ "inet6", VALUE_OTHER, PLAIN },
@@ -292,7 +302,7 @@ static void spell(struct build *b, struct catalog_column *s, struct type t,
 		s->read = BYTES(AS_UTF8(UNPADDED));
 		break;
 	case DOCUMENT:
-		s->read = BYTES(AS_UTF8("CAST(%C AS CHAR)"));
+		s->read = bytes_of(mysql_json_read);
 		break;
 	case BITS:
 		s->param = BYTES("CAST(CONV(%P, 2, 10) AS UNSIGNED)");
@@ -319,6 +329,65 @@ static bool has_own_letters(struct value collation)
 	return !value_starts(collation, "utf8mb4_0900_");
 }
 
+/* Whether every word of a column's EXTRA is understood. */
+static bool knows_attributes(struct bytes extra)
+{
+	static const char *const known[] = {
+		"auto_increment",
+		"DEFAULT_GENERATED",
+		"on",
+		"update",
+		"current_timestamp",
+		"VIRTUAL",
+		"STORED",
+		"PERSISTENT",
+		"GENERATED",
+		"INVISIBLE",
+		"NOT",
+		"SECONDARY",
+		"NULL",
+	};
+
+	for (size_t at = 0, end; at < extra.len; at = end + 1) {
+		struct bytes word;
+		bool is_known;
+
+		for (end = at; end < extra.len &&
+			       !strchr(" ,()0123456789", extra.data[end]);)
+			end++;
+		word = (struct bytes){ extra.data + at, end - at };
+		is_known = word.len == 0;
+		for (size_t i = 0; i < ARRAY_LEN(known); i++)
+			is_known =
+				is_known ||
+				(strlen(known[i]) == word.len &&
+				 strncasecmp(known[i], (const char *)word.data,
+					     word.len) == 0);
+		if (!is_known)
+			return false;
+	}
+	return true;
+}
+
+static void judge_column(struct build *b, const struct db_result *r, size_t i,
+			 bool known_type)
+{
+	struct value name = db_value(r, i, 0), extra = db_value(r, i, 4);
+
+	if (build_is_refused(b))
+		return;
+	if (!known_type)
+		build_reason(
+			b, CATALOG_WHY_UNKNOWN, ON_WRITE,
+			"column %.*s has the type %.*s, which Treaty does not know",
+			TEXT(name), TEXT(db_value(r, i, 2)));
+	if (!knows_attributes(extra.data))
+		build_reason(
+			b, CATALOG_WHY_UNKNOWN, ON_WRITE,
+			"column %.*s has the attributes '%.*s', which Treaty does not know",
+			TEXT(name), TEXT(extra));
+}
+
 static void read_column(struct build *b, const struct db_result *r, size_t i)
 {
 	struct value extra = db_value(r, i, 4);
@@ -327,6 +396,7 @@ static void read_column(struct build *b, const struct db_result *r, size_t i)
 	for (size_t k = 0; k < ARRAY_LEN(types); k++)
 		if (value_is(db_value(r, i, 2), types[k].name))
 			t = types[k];
+	judge_column(b, r, i, *t.name != '\0');
 	if (is_lossy(db_value(r, i, 5)))
 		build_remedy(
 			b,
@@ -501,6 +571,13 @@ static int choose_key(struct build *b, const struct db_result *columns,
 				 db_value(r, i + n, 1).type != VALUE_NULL &&
 				 !value_is(db_value(r, i + n, 2), "YES");
 		}
+		if (unique && !value_is(db_value(r, i, 5), "BTREE") &&
+		    !value_is(db_value(r, i, 5), "HASH"))
+			build_reason(
+				b, CATALOG_WHY_UNKNOWN, ON_WRITE,
+				"unique index %.*s has the type %.*s, which Treaty does not know",
+				TEXT(db_value(r, i, 0)),
+				TEXT(db_value(r, i, 5)));
 		if (unique)
 			rc = whole ? build_unique(b, r, i, i + n, 1)
 				   : add_derived(b, columns, r, i, i + n);
@@ -508,6 +585,28 @@ static int choose_key(struct build *b, const struct db_result *columns,
 			read_key(b, columns, r, i, n);
 	}
 	return rc;
+}
+
+/* MySQL's generated primary key, where show_gipk_in_create_table_and_information_schema
+ * hides it: no image has it, so a deleted row would come back with another one. */
+static int judge_hidden_key(struct build *b, const struct db_result *keys)
+{
+	struct db_result r;
+	int rc;
+
+	if (db_is_mariadb(b->db) ||
+	    (keys->n_rows > 0 && value_is(db_value(keys, 0, 0), "PRIMARY")) ||
+	    build_find(b, BYTES("my_row_id")) < b->table->n_columns)
+		return OK;
+	rc = ask_by_name(b, "SELECT my_row_id FROM ", " LIMIT 0", &r);
+	if (rc == OK)
+		build_remedy(
+			b,
+			build_reason(
+				b, CATALOG_WHY_COLUMN, ON_DELETE_UNDONE,
+				"the server hides the table's generated primary key, so a deleted row could not be restored with it"),
+			"SET GLOBAL show_gipk_in_create_table_and_information_schema = ON and reconnect");
+	return rc == E_INVALID && db_error(b->db)->class == DB_SYNTAX ? OK : rc;
 }
 
 /* Foreign keys can refer to whatever has an index. */
@@ -563,6 +662,8 @@ static int load_columns(struct build *b, const struct bytes names[2],
 	rc = build_query(b, about_keys, names, 2, &keys);
 	if (rc == OK)
 		rc = choose_key(b, &columns, &keys);
+	if (rc == OK)
+		rc = judge_hidden_key(b, &keys);
 	if (rc == OK)
 		rc = my_judge_triggers(b);
 	if (rc == OK)

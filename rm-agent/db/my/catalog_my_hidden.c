@@ -1,3 +1,4 @@
+#include "rm-agent/db/catalog_trigger.h"
 #include "rm-agent/db/my/catalog_my.h"
 #include "rm-agent/db/my/my.h"
 
@@ -99,7 +100,7 @@ static const char may_trigger_everywhere[] =
 
 static const char about_triggers[] =
 	"SELECT TRIGGER_NAME, EVENT_MANIPULATION,"
-	" IF(ACTION_TIMING = 'BEFORE', ACTION_STATEMENT, '')"
+	" ACTION_STATEMENT, ACTION_TIMING"
 	" FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %1"
 	" AND EVENT_OBJECT_TABLE = %2 ORDER BY TRIGGER_NAME";
 
@@ -266,7 +267,7 @@ int my_judge_foreign_keys(struct build *b, enum my_sight sight,
 static int sees_triggers(struct build *b, bool *sees)
 {
 	*sees = db_is_mariadb(b->db) &&
-		mysql_get_server_version(db_mysql(b->db)) >= SHOWS_TRIGGERS;
+		myclient_server_version(db_mysql(b->db)) >= SHOWS_TRIGGERS;
 	return *sees ? OK : my_may_trigger(b, sees);
 }
 
@@ -279,8 +280,7 @@ static int judge_unseen_triggers(struct build *b)
 		build_remedy(
 			b,
 			build_reason(
-				b, CATALOG_WHY_RIGHTS,
-				ON_INSERT | ON_UPDATE | ON_DELETE,
+				b, CATALOG_WHY_RIGHTS, ON_WRITE,
 				"triggers may change other rows, and this user lacks the right to see them"),
 			"GRANT TRIGGER ON `%.*s`.`%.*s` TO %.*s",
 			(int)b->table->schema.len,
@@ -290,6 +290,25 @@ static int judge_unseen_triggers(struct build *b)
 	return rc;
 }
 
+static int read_trigger(struct build *b, const struct db_result *r, size_t row)
+{
+	struct value event = db_value(r, row, 1), timing = db_value(r, row, 3);
+	struct sql_trigger_def def = { .dialect = SQL_MYSQL,
+				       .after = value_is(timing, "AFTER"),
+				       .body = db_value(r, row, 2).data };
+
+	def.events = value_is(event, "INSERT")   ? SQL_ON_INSERT
+		     : value_is(event, "UPDATE") ? SQL_ON_UPDATE
+		     : value_is(event, "DELETE") ? SQL_ON_DELETE
+						 : 0;
+	/* Such as MariaDB 12's triggers for several events. */
+	if (!def.events || (!def.after && !value_is(timing, "BEFORE")))
+		def = (struct sql_trigger_def){ .events = SQL_ON_INSERT |
+							  SQL_ON_UPDATE |
+							  SQL_ON_DELETE };
+	return build_trigger(b, db_value(r, row, 0), &def);
+}
+
 int my_judge_triggers(struct build *b)
 {
 	struct db_result r;
@@ -297,16 +316,8 @@ int my_judge_triggers(struct build *b)
 	int rc = ask(b, about_triggers, "", &r);
 
 	b->out->triggers = rc == OK && r.n_rows > 0;
-	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
-		struct value event = db_value(&r, i, 1);
-
-		rc = build_setter(b,
-				  value_is(event, "INSERT")   ? ON_INSERT
-				  : value_is(event, "UPDATE") ? ON_UPDATE
-							      : ON_DELETE,
-				  db_value(&r, i, 0), db_value(&r, i, 2).data,
-				  false);
-	}
+	for (size_t i = 0; rc == OK && i < r.n_rows; i++)
+		rc = read_trigger(b, &r, i);
 	if (rc == OK && !build_is_refused(b))
 		rc = sees_triggers(b, &sees);
 	if (rc == OK && !sees && !build_is_refused(b))

@@ -3,11 +3,29 @@
 #include "rm-agent/db/pg/pg.h"
 #include "undo/quote.h"
 
-/* $1 schema or "", $2 name: as the session's search_path finds it. */
-#define TABLE_OID                                                              \
-	"pg_catalog.to_regclass(CASE WHEN $1 = '' THEN ''"                     \
-	" ELSE pg_catalog.quote_ident($1) || '.' END"                          \
-	" || pg_catalog.quote_ident($2))"
+/* clang-format off */
+
+/* PostgreSQL 18 has NOT NULL … NOT VALID, and sets attnotnull for it. */
+#define NOT_NULL(a) \
+	"(" a ".attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint nn" \
+	" WHERE nn.conrelid = " a ".attrelid AND nn.contype = 'n' AND NOT nn.convalidated" \
+	" AND nn.conkey[1] = " a ".attnum))"
+
+/* The constraints that old rows may break, as one condition. A partition's own
+ * hold only for its rows. */
+#define NOT_VALID \
+	"(SELECT pg_catalog.string_agg('(' || CASE WHEN k.conrelid = c.oid THEN ''" \
+	" ELSE pg_catalog.format('tableoid <> ALL (%L) OR ', " TREE_OF("k.conrelid") ") END" \
+	" || CASE WHEN k.contype = 'n' THEN (SELECT 'pg_catalog.num_nulls('" \
+	" || pg_catalog.quote_ident(a.attname) || ') = 0' FROM pg_catalog.pg_attribute a" \
+	" WHERE a.attrelid = k.conrelid AND a.attnum = k.conkey[1])" \
+	" ELSE pg_catalog.pg_get_expr(k.conbin, k.conrelid) END || ')', ' AND ')" \
+	" FROM pg_catalog.pg_constraint k WHERE k.conrelid = ANY " TREE_OF("c.oid") \
+	" AND (k.conrelid = c.oid OR k.conislocal) AND k.contype IN ('c', 'n')" \
+	" AND NOT k.convalidated" \
+	" AND pg_catalog.to_jsonb(k) ->> 'conenforced' IS DISTINCT FROM 'false')"
+
+/* clang-format on */
 
 static const char about_table[] =
 	"SELECT c.oid, n.nspname, c.relname, c.relkind, c.relpersistence,"
@@ -15,13 +33,12 @@ static const char about_table[] =
 	" WHERE i.inhparent = c.oid), EXISTS (SELECT"
 	" FROM pg_catalog.pg_partition_tree(c.oid) p"
 	" JOIN pg_catalog.pg_class f ON f.oid = p.relid AND f.relkind = 'f'),"
-	" c.relrowsecurity, (SELECT pg_catalog.string_agg("
-	"'(' || pg_catalog.pg_get_expr(k.conbin, k.conrelid) || ')', ' AND ')"
-	" FROM pg_catalog.pg_constraint k WHERE k.conrelid = c.oid"
-	" AND k.contype = 'c' AND NOT k.convalidated)"
+	" c.relrowsecurity, " NOT_VALID ", EXISTS (SELECT"
+	" FROM pg_catalog.pg_partition_tree(c.oid) p JOIN pg_catalog.pg_class u"
+	" ON u.oid = p.relid AND p.level > 0 AND u.relpersistence = 'u')"
 	" FROM pg_catalog.pg_class c"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
-	" WHERE c.oid = " TABLE_OID;
+	" WHERE c.oid = " PG_TABLE_OID;
 
 /* quote_ident() and its like quote every name where the session says
  * quote_all_identifiers = on; what is compared later must not depend on it. */
@@ -35,6 +52,7 @@ static const char about_table[] =
 #define TYPE_NAME   QUOTED("t.typname")
 #define DEFAULT     "pg_catalog.pg_get_expr(d.adbin, d.adrelid)"
 
+/* clang-format off */
 /* A type outside of pg_catalog is named with its schema, because whoever reads
  * the name later has another search_path. Of those inside "char" needs its
  * quotes, and "bit" without a length: without them it has one bit. */
@@ -47,7 +65,7 @@ static const char about_columns[] =
 	" THEN pg_catalog.format_type(a.atttypid, a.atttypmod)"
 	" ELSE pg_catalog.replace("
 	"pg_catalog.format_type(a.atttypid, a.atttypmod), '\"', '')"
-	" END, a.atttypid, a.attnotnull, a.attgenerated <> '',"
+	" END, a.atttypid, " NOT_NULL("a") ", a.attgenerated <> '',"
 	" a.attidentity::pg_catalog.text, "
 	"coalesce(pg_catalog.replace(" DEFAULT ", '\"', ''),"
 	" ''), a.atttypmod, t.typname, coalesce(co.collisdeterministic, true)"
@@ -63,7 +81,7 @@ static const char about_columns[] =
 /* Unique indexes over whole columns; the last says whether one holds at once and
  * for all rows. */
 static const char about_keys[] =
-	"SELECT i.indexrelid, a.attname, a.attnotnull,"
+	"SELECT i.indexrelid, a.attname, " NOT_NULL("a") ","
 	" coalesce(co.collisdeterministic, true),"
 	" i.indimmediate AND i.indpred IS NULL FROM pg_catalog.pg_index i, LATERAL ROWS FROM ("
 	"pg_catalog.unnest(i.indkey::pg_catalog.int2[]),"
@@ -75,26 +93,7 @@ static const char about_keys[] =
 	" AND i.indisunique AND i.indisvalid AND i.indexprs IS NULL"
 	" AND k.ord <= i.indnkeyatts"
 	" ORDER BY NOT i.indisprimary, i.indnkeyatts, i.indexrelid, k.ord";
-
-/* Functions of pg_catalog change the row itself only, which images see. The text
- * is that of a function in plpgsql that runs for each row before it is written,
- * unless the trigger's own condition calls another one. */
-static const char about_triggers[] =
-	"SELECT DISTINCT g.tgname, g.tgtype, CASE WHEN g.tgtype & 67 = 3"
-	" AND l.lanname = 'plpgsql' AND NOT EXISTS (SELECT"
-	" FROM pg_catalog.pg_depend d WHERE d.objid = g.oid"
-	" AND d.classid = 'pg_catalog.pg_trigger'::pg_catalog.regclass"
-	" AND d.refclassid = 'pg_catalog.pg_proc'::pg_catalog.regclass"
-	" AND d.refobjid <> g.tgfoid) THEN p.prosrc ELSE '' END,"
-	" g.tgqual IS NOT NULL OR g.tgattr::pg_catalog.text <> ''"
-	" FROM pg_catalog.pg_trigger g"
-	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid"
-	" JOIN pg_catalog.pg_language l ON l.oid = p.prolang"
-	" JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace"
-	" WHERE (g.tgrelid = $1::pg_catalog.oid OR g.tgrelid IN (SELECT t.relid"
-	" FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid) t))"
-	" AND NOT g.tgisinternal AND g.tgenabled IN ('O', 'A')"
-	" AND n.nspname <> 'pg_catalog' ORDER BY g.tgname";
+/* clang-format on */
 
 /* clang-format off */
 /* Seen from both ends; see build_links(). Catalog columns that not every
@@ -126,118 +125,6 @@ static const char about_foreign_keys[] =
 	" ORDER BY l.refers, f.conname, f.oid, k.ord";
 /* clang-format on */
 
-static const char about_rules[] =
-	"SELECT r.rulename, r.ev_type FROM pg_catalog.pg_rewrite r"
-	" WHERE r.ev_class = $1::pg_catalog.oid AND r.ev_type <> '1'"
-	" AND r.ev_enabled <> 'D' ORDER BY r.rulename";
-
-/*
- * The xmin of a catalog row changes with every ALTER and not with ANALYZE. That of
- * pg_class changes with TRUNCATE and VACUUM FULL, too, which leave the table as it
- * is described, so of that row the values themselves are compared. This is asked
- * in each transaction, so it leaves out what pg_class says is not there: its flags
- * are set with the first index, trigger or rule, its count with each check.
- * Foreign keys show by their triggers, also those of other tables that refer to
- * this one; but before PostgreSQL 15 a partitioned table has none.
- */
-static const char probe_head[] =
-	"SELECT pg_catalog.concat_ws('/', c.oid, c.relnamespace, c.relowner,"
-	" c.relkind, c.relpersistence, c.relispartition, c.relhassubclass,"
-	" c.relrowsecurity, c.relforcerowsecurity, c.relnatts, c.relchecks, '') ||"
-	" pg_catalog.concat("
-	" ARRAY(SELECT a.xmin FROM pg_catalog.pg_attribute a"
-	" WHERE a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum), '/',"
-	" CASE WHEN c.relhasindex THEN ARRAY(SELECT i.xmin"
-	" FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid"
-	" ORDER BY i.indexrelid) END, '/',"
-	" CASE WHEN c.relhastriggers THEN ARRAY(SELECT g.xmin::pg_catalog.text"
-	" || '.' || p.xmin::pg_catalog.text FROM pg_catalog.pg_trigger g"
-	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid"
-	" WHERE g.tgrelid = c.oid ORDER BY g.oid) END, '/',"
-	" CASE WHEN c.relhasrules THEN ARRAY(SELECT r.xmin"
-	" FROM pg_catalog.pg_rewrite r WHERE r.ev_class = c.oid"
-	" ORDER BY r.oid) END, '/', ";
-static const char probe_constraints[] =
-	"CASE WHEN c.relchecks > 0 OR c.relhastriggers THEN"
-	" ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f"
-	" WHERE f.conrelid = c.oid ORDER BY f.oid) END";
-static const char probe_all_constraints[] =
-	"ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f"
-	" WHERE f.conrelid = c.oid OR f.confrelid = c.oid ORDER BY f.oid)";
-static const char probe_tail[] =
-	") FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass(";
-
-static void put_literal(struct buf *out, struct bytes text)
-{
-	/* E'': whatever standard_conforming_strings says. */
-	buf_put_text(out, "E'");
-	for (size_t i = 0; i < text.len; i++) {
-		if (text.data[i] == '\'' || text.data[i] == '\\')
-			buf_put_u8(out, text.data[i]);
-		buf_put_u8(out, text.data[i]);
-	}
-	buf_put_char(out, '\'');
-}
-
-/* An expression for it. */
-static void put_name(struct buf *sql, struct bytes schema, struct bytes name)
-{
-	if (schema.len > 0) {
-		buf_put_text(sql, "pg_catalog.quote_ident(");
-		put_literal(sql, schema);
-		buf_put_text(sql, ") || '.' || ");
-	}
-	buf_put_text(sql, "pg_catalog.quote_ident(");
-	put_literal(sql, name);
-	buf_put_char(sql, ')');
-}
-
-/* By the name as it was asked for, so that a change of search_path or another
- * table of that name shows, too. */
-static int make_probe(struct build *b, struct bytes schema, struct bytes name)
-{
-	struct buf sql;
-
-	buf_init(&sql, &b->arena->as_mem);
-	buf_put_text(&sql, probe_head);
-	buf_put_text(&sql, b->out->partitioned ? probe_all_constraints
-					       : probe_constraints);
-	buf_put_text(&sql, probe_tail);
-	put_name(&sql, schema, name);
-	buf_put_char(&sql, ')');
-	b->out->probe_sql = buf_bytes(&sql);
-	return buf_error(&sql);
-}
-
-/*
- * When PostgreSQL uses a prepared statement again and a table in it has changed, it
- * reads the text anew, and with it a constant 'now'. What the table's triggers call
- * may change without it, and a table of the same name may come to stand before
- * it in search_path; hence the oid.
- */
-static int make_glance(struct build *b, struct bytes schema, struct bytes name)
-{
-	struct pg_db *p = pg_of(b->db);
-	struct buf sql;
-	int rc = pg_kept_look(p);
-
-	if (rc != OK || !p->keeps || b->out->partitioned ||
-	    b->out->row_security || build_is_refused(b))
-		return rc;
-	buf_init(&sql, &b->arena->as_mem);
-	buf_put_text(
-		&sql,
-		"SELECT pg_catalog.concat_ws('/', pg_catalog.to_regclass(");
-	put_name(&sql, schema, name);
-	buf_put_text(&sql, ")::pg_catalog.oid, pg_catalog.timestamptz 'now', "
-			   "pg_catalog.timestamptz 'now' = pg_catalog.now()) "
-			   "WHERE NOT EXISTS (SELECT FROM ");
-	quote_table(&sql, DIALECT_POSTGRES, schema, name);
-	buf_put_text(&sql, " WHERE false)");
-	b->out->glance_sql = buf_bytes(&sql);
-	return buf_error(&sql);
-}
-
 static void judge_table(struct build *b, const struct db_result *r)
 {
 	char kind = (char)*db_value(r, 0, 3).data.data;
@@ -267,6 +154,10 @@ static void judge_table(struct build *b, const struct db_result *r)
 	if (persistence == 'u')
 		build_reason(b, CATALOG_WHY_STORAGE, ON_ALL,
 			     "the table is unlogged: a crash empties it");
+	if (value_is(db_value(r, 0, 10), "t"))
+		build_reason(
+			b, CATALOG_WHY_STORAGE, ON_ALL,
+			"some partitions of the table are unlogged: a crash empties them");
 	if (value_is(db_value(r, 0, 5), "t"))
 		build_remedy(
 			b,
@@ -444,25 +335,6 @@ static int choose_key(struct build *b, const struct db_result *columns,
 	return rc;
 }
 
-static int judge_triggers(struct build *b, struct bytes oid, bool *any)
-{
-	struct db_result r;
-	int rc = build_query(b, about_triggers, &oid, 1, &r);
-
-	*any = rc != OK || r.n_rows > 0;
-	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
-		uint64_t type = value_number(db_value(&r, i, 1));
-
-		rc = build_setter(b,
-				  (type & 4 ? ON_INSERT : 0u) |
-					  (type & 8 ? ON_DELETE : 0u) |
-					  (type & 16 ? ON_UPDATE : 0u),
-				  db_value(&r, i, 0), db_value(&r, i, 2).data,
-				  value_is(db_value(&r, i, 3), "t"));
-	}
-	return rc;
-}
-
 static int read_foreign_keys(struct build *b, struct bytes oid)
 {
 	struct db_result r;
@@ -471,30 +343,14 @@ static int read_foreign_keys(struct build *b, struct bytes oid)
 	return rc == OK ? build_links(b, &r) : rc;
 }
 
-static int judge_rules(struct build *b, struct bytes oid)
-{
-	struct db_result r;
-	int rc = build_query(b, about_rules, &oid, 1, &r);
-
-	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
-		struct value event = db_value(&r, i, 1);
-
-		/* A view's INSTEAD rules are covered by its being a view. */
-		build_reason(b, CATALOG_WHY_RULE,
-			     value_is(event, "2")   ? ON_UPDATE
-			     : value_is(event, "3") ? ON_INSERT
-						    : ON_DELETE,
-			     "rule %.*s rewrites statements",
-			     TEXT(db_value(&r, i, 0)));
-	}
-	return rc;
-}
+#define FIRST_USER_OID 16384
 
 int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 {
 	struct bytes names[] = { schema, name }, oid;
 	struct db_result r = { 0 }, columns = { 0 };
-	bool triggers = true;
+	struct pg_outside outside = { .search = { .db = b->db,
+						  .arena = b->arena } };
 	int rc = build_query(b, about_table, names, 2, &r);
 
 	if (rc == OK && r.n_rows == 0)
@@ -505,23 +361,27 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	b->table->schema = db_value(&r, 0, 1).data;
 	b->table->name = db_value(&r, 0, 2).data;
 	judge_table(b, &r);
-	rc = make_probe(b, schema, name);
-	if (rc != OK)
-		return rc;
+	buf_init(&outside.search.functions, &b->arena->as_mem);
+	buf_init(&outside.search.relations, &b->arena->as_mem);
+	buf_init(&outside.domains, &b->arena->as_mem);
 	rc = build_query(b, about_columns, &oid, 1, &columns);
 	if (rc == OK)
 		rc = build_columns(b, columns.n_rows);
-	for (size_t i = 0; rc == OK && i < columns.n_rows; i++)
+	for (size_t i = 0; rc == OK && i < columns.n_rows; i++) {
 		rc = read_column(b, &columns, i);
+		outside.user_types = outside.user_types ||
+				     value_number(db_value(&columns, i, 2)) >=
+					     FIRST_USER_OID;
+	}
 	if (rc == OK)
 		rc = choose_key(b, &columns, oid);
 	if (rc == OK)
-		rc = judge_triggers(b, oid, &triggers);
+		rc = pg_judge_code(b, oid, &outside);
 	if (rc == OK)
 		rc = read_foreign_keys(b, oid);
 	if (rc == OK)
 		rc = spell_locks(b, &columns);
 	if (rc == OK)
-		rc = judge_rules(b, oid);
-	return rc == OK && !triggers ? make_glance(b, schema, name) : rc;
+		rc = pg_judge_unknown(b, oid);
+	return rc == OK ? pg_make_probe(b, schema, name, &outside) : rc;
 }

@@ -8,28 +8,40 @@
  */
 
 #include "rm-agent/db/catalog_build.h"
+#include "rm-agent/db/function_search.h"
+#include "rm-agent/db/pg/catalog_pg_sql.h"
 
 #define THE_TABLE "$1::pg_catalog.oid"
 
-/* An array of the oids of the table and its partitions. */
-#define THE_TREE                                                               \
+/* An array of the oids of a table and its partitions. */
+#define TREE_OF(table)                                                         \
 	"(ARRAY(SELECT tree.relid::pg_catalog.oid"                             \
-	" FROM pg_catalog.pg_partition_tree(" THE_TABLE                        \
-	") tree) || " THE_TABLE ")"
+	" FROM pg_catalog.pg_partition_tree(" table ") tree) || " table ")"
+#define THE_TREE TREE_OF(THE_TABLE)
 
-/* A '0' or '1' for each column of the table, for build_flags(): whether
- * `condition` holds for the column pa of that name in `relation`. A partition
- * may number its columns differently. */
-#define FLAGS(relation, condition)                                             \
-	"(SELECT pg_catalog.string_agg(CASE WHEN " condition                   \
-	" THEN '1' ELSE '0' END, '' ORDER BY ta.attnum)"                       \
-	" FROM pg_catalog.pg_attribute ta JOIN pg_catalog.pg_attribute pa"     \
-	" ON pa.attrelid = " relation " AND pa.attname = ta.attname"           \
-	" WHERE ta.attrelid = " THE_TABLE                                      \
-	" AND ta.attnum > 0 AND NOT ta.attisdropped)"
+/* What the description depends on that is not part of the table, and so may
+ * change without it. */
+struct pg_outside {
+	struct function_search search; /* its functions and relations */
+	struct buf domains;            /* oids, each behind a comma */
+	bool triggers;                 /* the table has some */
+	bool user_types;               /* a column's type is not built in */
+};
 
-/* For FLAGS(): a stored expression reads the column, or the whole row. */
-#define READS(tree)                                                            \
-	tree "::pg_catalog.text ~ (':varattno (0|' || pa.attnum || ') ')"
+/* Triggers, rules, and the functions that defaults, checks, indexes, policies and
+ * domains call. */
+MUST_CHECK int pg_judge_code(struct build *b, struct bytes oid,
+			     struct pg_outside *outside);
+
+/* Refuses whatever the catalog says that this reader does not know. */
+MUST_CHECK int pg_judge_unknown(struct build *b, struct bytes oid);
+
+/* Sets .probe_sql and .glance_sql, for the name as it was asked for. */
+MUST_CHECK int pg_make_probe(struct build *b, struct bytes schema,
+			     struct bytes name,
+			     const struct pg_outside *outside);
+
+/* A string constant, whatever standard_conforming_strings says. */
+void pg_put_literal(struct buf *out, struct bytes text);
 
 #endif

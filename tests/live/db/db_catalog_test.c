@@ -263,7 +263,7 @@ static void test_postgresql_refuses_what_it_cannot_undo(void **state)
 	refused(db, "pg_class", "system table");
 	run(db, "CREATE TABLE ruled (id int PRIMARY KEY)");
 	run(db, "CREATE RULE r AS ON DELETE TO ruled DO INSTEAD NOTHING");
-	verdicts(db, "ruled", 0, 0, CATALOG_REFUSED);
+	verdicts(db, "ruled", CATALOG_REFUSED, 0, CATALOG_REFUSED);
 	db_free(db);
 }
 

@@ -9,8 +9,9 @@
 
 /* What a trigger sets, or that it does more than that. */
 
-#define PG(body) SQL_POSTGRES, "BEGIN " body " RETURN NEW; END"
-#define MY(body) SQL_MYSQL, body
+#define PG(body)   SQL_POSTGRES, "BEGIN " body " RETURN NEW; END"
+#define LITE(body) SQL_SQLITE, "BEGIN " body " END"
+#define MY(body)   SQL_MYSQL, body
 
 static const struct {
 	enum sql_dialect dialect;
@@ -63,7 +64,41 @@ static const struct {
 	{ PG("PERFORM f();"), NULL, NULL },
 	{ PG("IF f() THEN NEW.a := 1; END IF;"), NULL, NULL },
 	{ SQL_POSTGRES, "BEGIN NEW.a := 1; END", NULL, NULL },
-	{ SQL_POSTGRES, "BEGIN RETURN NEW; NEW.a := 1; END", NULL, NULL },
+	{ SQL_POSTGRES, "BEGIN RETURN NEW; NEW.a := 1; END", "", "" },
+	{ SQL_POSTGRES, "BEGIN IF NEW.a THEN RETURN NEW; END IF; END", NULL,
+	  NULL },
+	{ PG("IF NEW.x THEN RETURN NEW; END IF; NEW.a := 1;"),
+	  "a maybe := 1 reads x", "a maybe := 1 reads x" },
+	{ PG("IF NEW.x THEN RETURN NULL; END IF;"), NULL, NULL },
+	{ PG("IF TG_OP = 'INSERT' THEN INSERT INTO log VALUES (1); END IF;"),
+	  NULL, "" },
+	{ PG("IF TG_OP <> 'INSERT' THEN RETURN NEW; END IF; PERFORM f();"),
+	  NULL, "" },
+	{ PG("IF NEW.n < 0 THEN RAISE EXCEPTION 'low: %', f(NEW.n); END IF;"),
+	  " reads n raises \"n\" < 0", " reads n raises \"n\" < 0" },
+	{ PG("IF NEW.a THEN NULL; ELSE RAISE 'no'; END IF;"),
+	  " reads a raises (\"a\") IS NOT TRUE AND (1 = 1)",
+	  " reads a raises (\"a\") IS NOT TRUE AND (1 = 1)" },
+	{ PG("IF TG_OP = 'UPDATE' AND NEW.a <> OLD.b THEN RAISE 'no'; END IF;"),
+	  "", " compares a b" },
+	{ PG("IF TG_OP = 'UPDATE' AND NEW.a OR OLD.b THEN RAISE 'no'; END IF;"),
+	  " compares a b", " compares a b" },
+	{ PG("IF NEW.due < now() THEN RAISE 'late'; END IF;"),
+	  " compares due unpredictable", " compares due unpredictable" },
+	{ PG("RAISE NOTICE 'row %', NEW.a;"), "", "" },
+	{ PG("RAISE NOTICE 'row %', f();"), NULL, NULL },
+	{ SQL_POSTGRES, "BEGIN RAISE EXCEPTION 'never'; END", " compares",
+	  " compares" },
+	{ MY("IF NEW.n < 0 THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'low'; END IF"),
+	  " reads n raises `n` < 0", " reads n raises `n` < 0" },
+	{ MY("SIGNAL SQLSTATE '02TRG'"), NULL, NULL },
+	{ LITE("SELECT RAISE(ABORT, 'low') WHERE NEW.n < 0;"),
+	  " reads n raises (+\"n\") < 0", " reads n raises (+\"n\") < 0" },
+	{ LITE("SELECT CASE WHEN NEW.a <> OLD.a THEN RAISE(ABORT, 'no') END;"),
+	  " compares a a", " compares a a" },
+	{ LITE("SELECT RAISE(IGNORE);"), NULL, NULL },
+	{ LITE("SELECT RAISE(FAIL, 'no');"), NULL, NULL },
+	{ LITE("SELECT f();"), NULL, NULL },
 	{ SQL_POSTGRES, "BEGIN RETURN NULL; END", NULL, NULL },
 	{ SQL_POSTGRES, "", NULL, NULL },
 	{ MY("SET NEW.a = NOW()"), "a clock", "a clock" },
@@ -103,6 +138,8 @@ static void put_set(struct buf *out, const struct sql_set *set)
 
 static void check(size_t i, bool inserted, const char *want)
 {
+	struct sql_trigger_def def = { .dialect = cases[i].dialect,
+				       .body = bytes_of(cases[i].body) };
 	struct sql_trigger t;
 	struct arena arena;
 	struct buf text;
@@ -110,8 +147,8 @@ static void check(size_t i, bool inserted, const char *want)
 
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&text, &mem_heap);
-	rc = sql_trigger_read(&t, &arena, cases[i].dialect,
-			      bytes_of(cases[i].body), inserted, false);
+	rc = sql_trigger_read(&t, &arena, &def,
+			      inserted ? SQL_ON_INSERT : SQL_ON_UPDATE);
 	if (rc != (want ? OK : E_UNSUPPORTED))
 		fail_msg("%s: %s", cases[i].body, err_name(rc));
 	for (size_t k = 0; want && k < t.n_sets; k++)
@@ -120,6 +157,18 @@ static void check(size_t i, bool inserted, const char *want)
 		buf_put_text(&text, k ? " " : " reads ");
 		buf_put(&text, t.reads[k].text);
 	}
+	if (want && t.raises.len) {
+		buf_put_text(&text, " raises ");
+		buf_put(&text, t.raises);
+	}
+	buf_put_text(&text, want && t.compares ? " compares" : "");
+	for (size_t k = 0; want && t.compares && k < t.n_tested; k++) {
+		buf_put_char(&text, ' ');
+		buf_put(&text, t.tested[k].text);
+	}
+	buf_put_text(&text, want && t.compares && t.unpredictable
+				    ? " unpredictable"
+				    : "");
 	if (want)
 		assert_string_equal(buf_text(&text), want);
 	buf_fini(&text);
@@ -137,15 +186,90 @@ static void test_says_what_is_set(void **state)
 
 static void test_a_condition_of_the_trigger_makes_all_uncertain(void **state)
 {
+	struct sql_trigger_def def = {
+		.dialect = SQL_POSTGRES,
+		.when = BYTES("(new.b > 0)"),
+		.body = BYTES("BEGIN NEW.a := 1; RETURN NEW; END")
+	};
 	struct sql_trigger t;
 	struct arena arena;
 
 	(void)state;
 	arena_init(&arena, &mem_heap, 0);
-	assert_int_equal(sql_trigger_read(&t, &arena, SQL_MYSQL,
-					  BYTES("SET NEW.a = 1"), false, true),
-			 OK);
+	assert_int_equal(sql_trigger_read(&t, &arena, &def, SQL_ON_UPDATE), OK);
 	assert_int_equal(t.sets[0].when, SQL_MAYBE);
+	arena_fini(&arena);
+}
+
+static void test_a_definition_says_when_it_fires(void **state)
+{
+	static const struct {
+		enum sql_dialect dialect;
+		const char *text;
+		unsigned events;
+		bool after;
+		size_t n_of, n_changed;
+	} defs[] = {
+		{ SQL_POSTGRES,
+		  "CREATE TRIGGER \"on\" BEFORE INSERT OR UPDATE OF a, \"B\" ON public.execute FOR EACH ROW EXECUTE FUNCTION f()",
+		  SQL_ON_INSERT | SQL_ON_UPDATE, false, 2, 0 },
+		{ SQL_POSTGRES,
+		  "CREATE TRIGGER t BEFORE DELETE OR TRUNCATE ON x FOR EACH STATEMENT EXECUTE FUNCTION f()",
+		  SQL_ON_DELETE, true, 0, 0 },
+		{ SQL_POSTGRES,
+		  "CREATE TRIGGER t AFTER UPDATE ON x FOR EACH ROW WHEN (((old.a IS DISTINCT FROM new.a) OR ((new.b)::text <> (old.b)::text))) EXECUTE FUNCTION f()",
+		  SQL_ON_UPDATE, true, 0, 2 },
+		{ SQL_POSTGRES,
+		  "CREATE TRIGGER t AFTER UPDATE ON x FOR EACH ROW WHEN (((old.a <> new.a) OR new.b)) EXECUTE FUNCTION f()",
+		  SQL_ON_UPDATE, true, 0, 0 },
+		{ SQL_POSTGRES,
+		  "CREATE TRIGGER t AFTER UPDATE ON x FOR EACH ROW WHEN ((old.a <> new.b)) EXECUTE FUNCTION f()",
+		  SQL_ON_UPDATE, true, 0, 0 },
+		{ SQL_SQLITE,
+		  "CREATE TRIGGER after update of [a] on x when new.a is not old.a begin select 1; end",
+		  SQL_ON_UPDATE, false, 1, 1 },
+	};
+	struct sql_trigger_def def;
+	struct arena arena;
+
+	(void)state;
+	arena_init(&arena, &mem_heap, 0);
+	for (size_t i = 0; i < ARRAY_LEN(defs); i++) {
+		assert_int_equal(sql_trigger_def_read(&def, &arena,
+						      defs[i].dialect,
+						      bytes_of(defs[i].text)),
+				 OK);
+		assert_int_equal(def.events, defs[i].events);
+		assert_int_equal(def.after, defs[i].after);
+		assert_int_equal(def.n_of, defs[i].n_of);
+		assert_int_equal(def.n_changed, defs[i].n_changed);
+	}
+	arena_fini(&arena);
+}
+
+static void test_a_function_writes_by_its_statements_only(void **state)
+{
+	static const struct {
+		const char *body;
+		bool writes;
+	} bodies[] = {
+		{ "SELECT replace(a, 'update', '') -- insert", false },
+		{ "BEGIN RETURN r.comment; END", false },
+		{ "WITH x AS (UPDATE t SET a = 1) SELECT 1", true },
+		{ "BEGIN EXECUTE q; END", true },
+		{ "BEGIN CALL p(); END", true },
+	};
+	struct sql_routine r;
+	struct arena arena;
+
+	(void)state;
+	arena_init(&arena, &mem_heap, 0);
+	for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
+		assert_int_equal(sql_routine_read(&r, &arena, SQL_POSTGRES,
+						  bytes_of(bodies[i].body)),
+				 OK);
+		assert_int_equal(r.writes, bodies[i].writes);
+	}
 	arena_fini(&arena);
 }
 
@@ -153,6 +277,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_says_what_is_set),
+		cmocka_unit_test(test_a_definition_says_when_it_fires),
+		cmocka_unit_test(test_a_function_writes_by_its_statements_only),
 		cmocka_unit_test(
 			test_a_condition_of_the_trigger_makes_all_uncertain),
 	};

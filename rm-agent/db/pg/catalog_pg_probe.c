@@ -1,0 +1,171 @@
+#include "rm-agent/db/pg/catalog_pg.h"
+#include "rm-agent/db/pg/pg.h"
+#include "undo/quote.h"
+
+/* The statements that notice a change of anything that the description was read from. */
+
+/* clang-format off */
+
+#define INDEXES(c) \
+	"CASE WHEN " c ".relhasindex THEN ARRAY(SELECT i.xmin FROM pg_catalog.pg_index i" \
+	" WHERE i.indrelid = " c ".oid ORDER BY i.indexrelid) END"
+#define TRIGGERS(c) \
+	"CASE WHEN " c ".relhastriggers THEN ARRAY(SELECT g.xmin::pg_catalog.text" \
+	" || '.' || p.xmin::pg_catalog.text FROM pg_catalog.pg_trigger g" \
+	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid" \
+	" WHERE g.tgrelid = " c ".oid ORDER BY g.oid) END"
+#define CONSTRAINTS(c) \
+	"ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f" \
+	" WHERE f.conrelid = " c ".oid ORDER BY f.oid)"
+
+/*
+ * The xmin of a catalog row changes with every ALTER and not with ANALYZE. That of
+ * pg_class changes with TRUNCATE and VACUUM FULL, too, which leave the table as it
+ * is described, so of that row the values themselves are compared. This is asked
+ * in each transaction, so it leaves out what pg_class says is not there: its flags
+ * are set with the first index, trigger or rule, its count with each check.
+ * Foreign keys show by their triggers, also those of other tables that refer to
+ * this one; a new default or NOT NULL shows by its column.
+ */
+static const char probe_head[] =
+	"SELECT pg_catalog.concat_ws('/', c.oid, c.relnamespace, c.relowner,"
+	" c.relkind, c.relpersistence, c.relispartition, c.relhassubclass,"
+	" c.relrowsecurity, c.relforcerowsecurity, c.relnatts, c.relchecks, c.relam, '') ||"
+	" pg_catalog.concat("
+	" ARRAY(SELECT a.xmin FROM pg_catalog.pg_attribute a"
+	" WHERE a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum), '/', "
+	INDEXES("c") ", '/', " TRIGGERS("c") ", '/',"
+	" CASE WHEN c.relhasrules THEN ARRAY(SELECT r.xmin"
+	" FROM pg_catalog.pg_rewrite r WHERE r.ev_class = c.oid"
+	" ORDER BY r.oid) END, '/',"
+	" CASE WHEN c.relhassubclass THEN EXISTS (SELECT FROM pg_catalog.pg_inherits h"
+	" WHERE h.inhparent = c.oid) END, '/', ";
+static const char probe_constraints[] =
+	"CASE WHEN c.relchecks > 0 OR c.relhastriggers THEN " CONSTRAINTS("c") " END";
+static const char probe_all_constraints[] = CONSTRAINTS("c");
+static const char probe_policies[] =
+	", '/', ARRAY(SELECT y.xmin FROM pg_catalog.pg_policy y"
+	" WHERE y.polrelid = c.oid ORDER BY y.oid)";
+/* pg_partition_tree() would lock every partition. */
+static const char probe_partitions[] =
+	", '/', (WITH RECURSIVE tree(oid) AS (SELECT c.oid UNION ALL"
+	" SELECT pg_catalog.unnest(ARRAY(SELECT h.inhrelid FROM pg_catalog.pg_inherits h"
+	" WHERE h.inhparent = tree.oid)) FROM tree)"
+	" SELECT pg_catalog.sum(pg_catalog.hashtextextended((SELECT pg_catalog.concat_ws('/',"
+	" t.oid, t.relkind, t.relpersistence, t.relam, "
+	INDEXES("t") ", " TRIGGERS("t") ", " CONSTRAINTS("t") ")"
+	" FROM pg_catalog.pg_class t WHERE t.oid = tree.oid), 0)) FROM tree)";
+static const char probe_tail[] =
+	") FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass(";
+
+/* clang-format on */
+
+void pg_put_literal(struct buf *out, struct bytes text)
+{
+	/* E'': whatever standard_conforming_strings says. */
+	buf_put_text(out, "E'");
+	for (size_t i = 0; i < text.len; i++) {
+		if (text.data[i] == '\'' || text.data[i] == '\\')
+			buf_put_u8(out, text.data[i]);
+		buf_put_u8(out, text.data[i]);
+	}
+	buf_put_char(out, '\'');
+}
+
+/* An expression for it. */
+static void put_name(struct buf *sql, struct bytes schema, struct bytes name)
+{
+	if (schema.len > 0) {
+		buf_put_text(sql, "pg_catalog.quote_ident(");
+		pg_put_literal(sql, schema);
+		buf_put_text(sql, ") || '.' || ");
+	}
+	buf_put_text(sql, "pg_catalog.quote_ident(");
+	pg_put_literal(sql, name);
+	buf_put_char(sql, ')');
+}
+
+/* `oids` has a comma in front of each. */
+static void put_versions(struct buf *sql, const char *catalog,
+			 const char *column, const struct buf *oids)
+{
+	if (oids->len > 0)
+		buf_printf(
+			sql,
+			", ARRAY(SELECT x.xmin FROM pg_catalog.%s x WHERE x.%s = ANY ('{0%.*s}') ORDER BY x.oid)",
+			catalog, column, SPAN(buf_bytes(oids)));
+}
+
+/* One more argument of a function, if the table uses functions or domains. */
+static void put_outside(struct buf *sql, const struct pg_outside *o)
+{
+	const struct function_search *s = &o->search;
+
+	if (s->functions.len + s->relations.len + o->domains.len == 0)
+		return;
+	buf_put_text(sql,
+		     ", pg_catalog.hashtextextended(pg_catalog.concat('/'");
+	put_versions(sql, "pg_proc", "oid", &s->functions);
+	put_versions(sql, "pg_rewrite", "ev_class", &s->relations);
+	put_versions(sql, "pg_policy", "polrelid", &s->relations);
+	put_versions(sql, "pg_type", "oid", &o->domains);
+	put_versions(sql, "pg_constraint", "contypid", &o->domains);
+	buf_put_text(sql, "), 0)");
+}
+
+/*
+ * When PostgreSQL uses a prepared statement again and a table in it has changed, it
+ * reads the text anew, and with it a constant 'now'. What the table's triggers call
+ * may change without it, and a table of the same name may come to stand before
+ * it in search_path; hence the oid.
+ */
+static int make_glance(struct build *b, struct bytes schema, struct bytes name,
+		       const struct pg_outside *outside)
+{
+	struct pg_db *p = pg_of(b->db);
+	struct buf sql;
+	int rc = pg_kept_look(p);
+
+	if (rc != OK || !p->keeps || b->out->partitioned ||
+	    b->out->row_security || build_is_refused(b))
+		return rc;
+	buf_init(&sql, &b->arena->as_mem);
+	buf_put_text(
+		&sql,
+		"SELECT pg_catalog.concat_ws('/', pg_catalog.to_regclass(");
+	put_name(&sql, schema, name);
+	buf_put_text(&sql, ")::pg_catalog.oid");
+	put_outside(&sql, outside);
+	buf_put_text(&sql, ", pg_catalog.timestamptz 'now', "
+			   "pg_catalog.timestamptz 'now' = pg_catalog.now()) "
+			   "WHERE NOT EXISTS (SELECT FROM ");
+	quote_table(&sql, DIALECT_POSTGRES, schema, name);
+	buf_put_text(&sql, " WHERE false)");
+	b->out->glance_sql = buf_bytes(&sql);
+	return buf_error(&sql);
+}
+
+/* By the name as it was asked for, so that a change of search_path or another
+ * table of that name shows, too. */
+int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
+		  const struct pg_outside *outside)
+{
+	struct catalog_table *t = b->out;
+	struct buf sql;
+
+	buf_init(&sql, &b->arena->as_mem);
+	buf_put_text(&sql, probe_head);
+	/* Validating a NOT NULL changes only its row of pg_constraint. */
+	buf_put_text(&sql, t->unproven.len > 0 ? probe_all_constraints
+					       : probe_constraints);
+	buf_put_text(&sql, t->row_security ? probe_policies : "");
+	buf_put_text(&sql, t->partitioned ? probe_partitions : "");
+	put_outside(&sql, outside);
+	buf_put_text(&sql, probe_tail);
+	put_name(&sql, schema, name);
+	buf_put_char(&sql, ')');
+	t->probe_sql = buf_bytes(&sql);
+	if (buf_error(&sql) != OK)
+		return E_NOMEM;
+	return outside->triggers ? OK : make_glance(b, schema, name, outside);
+}

@@ -60,10 +60,19 @@ static bool array_bounds(struct parser *p)
 	return true;
 }
 
+/* NATIONAL CHARACTER is read as CHARACTER. */
+static void skip_national(struct parser *p)
+{
+	if (p->dialect == SQL_POSTGRES && is_word(p, W_NATIONAL) &&
+	    (is_word_at(p, 1, W_CHARACTER) || is_text_at(p, 1, "char")))
+		take_token(p);
+}
+
 bool type_name(struct parser *p)
 {
 	bool interval = is_word(p, W_INTERVAL);
 
+	skip_national(p);
 	do {
 		if (!is_name(p, 0))
 			return parse_fail(p, "a type name");
@@ -154,6 +163,20 @@ static bool chain(struct parser *p)
 	return true;
 }
 
+/* PostgreSQL: OPERATOR(+), OPERATOR(schema.+) */
+static bool accept_qualified_operator(struct parser *p)
+{
+	size_t op = is_name(p, 2) && token_ahead(p, 3)->kind == T_DOT ? 4 : 2;
+
+	if (p->dialect != SQL_POSTGRES || !is_word(p, W_OPERATOR) ||
+	    token_ahead(p, 1)->kind != T_LEFT ||
+	    token_ahead(p, op)->kind != T_OP ||
+	    token_ahead(p, op + 1)->kind != T_RIGHT)
+		return false;
+	p->pos += op + 2;
+	return true;
+}
+
 /* NOT, and what else stands before an operand. In MySQL INTERVAL does, and
  * its unit comes behind an operand. */
 static bool prefix(struct parser *p, size_t *units)
@@ -165,7 +188,7 @@ static bool prefix(struct parser *p, size_t *units)
 		take_token(p);
 		return true;
 	}
-	if (accept_word(p, W_NOT))
+	if (accept_word(p, W_NOT) || accept_qualified_operator(p))
 		return true;
 	if (p->dialect != SQL_MYSQL)
 		return false;
@@ -205,6 +228,7 @@ static bool word_operand(struct parser *p)
 	    !(call && is_one_of(t->word, call_words)) &&
 	    !(dot && t->word == W_VALUES))
 		return parse_fail(p, "an expression");
+	skip_national(p);
 	return chain(p);
 }
 
@@ -540,8 +564,11 @@ static void accept_order(struct parser *p)
 {
 	if (!accept_word(p, W_ASC) && !accept_word(p, W_DESC) &&
 	    p->dialect == SQL_POSTGRES && is_word(p, W_USING) &&
-	    token_ahead(p, 1)->kind == T_OP)
-		p->pos += 2;
+	    (token_ahead(p, 1)->kind == T_OP || is_word_at(p, 1, W_OPERATOR))) {
+		take_token(p);
+		if (!accept_qualified_operator(p))
+			take_token(p);
+	}
 	if (is_word(p, W_NULLS) &&
 	    (is_word_at(p, 1, W_FIRST) || is_word_at(p, 1, W_LAST)))
 		p->pos += 2;

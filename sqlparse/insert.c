@@ -123,12 +123,25 @@ static bool check_rows(struct parser *p)
 
 static bool insert_values(struct parser *p)
 {
+	static const enum word query_words[] = { W_UNION, W_INTERSECT, W_EXCEPT,
+						 W_ORDER, W_LIMIT,     W_OFFSET,
+						 W_FETCH, W_NONE };
 	struct sql_statement *st = p->st;
+	size_t from = p->pos, n_reads = st->n_reads;
 
 	take_token(p);
 	st->source = SQL_FROM_VALUES;
 	if (!value_rows(p, st))
 		return false;
+	if (p->dialect == SQL_POSTGRES && is_kind(p, T_WORD) &&
+	    is_one_of(peek_token(p)->word, query_words)) {
+		/* The list only begins a query. */
+		p->pos = from;
+		st->rows = NULL;
+		st->n_rows = 0;
+		st->n_reads = n_reads;
+		return insert_query(p);
+	}
 	if (st->rows[0].n_values == 0 && p->dialect != SQL_MYSQL)
 		return parse_fail(p, "a value");
 	if (st->rows[0].n_values == 0 && st->n_rows == 1 && st->n_columns == 0)

@@ -201,6 +201,11 @@ bool column_alias(struct parser *p)
 		take_token(p);
 		return true;
 	}
+	/* PostgreSQL also takes a reserved word, where no clause can begin. */
+	if (p->dialect == SQL_POSTGRES && is_kind(p, T_WORD) &&
+	    !is_word(p, W_AS) &&
+	    (token_ahead(p, 1)->kind == T_COMMA || is_word_at(p, 1, W_FROM)))
+		return name_take(p, &alias);
 	return alias_take(p, &alias);
 }
 
@@ -305,7 +310,8 @@ static bool select_core(struct parser *p, struct sql_statement *out)
 		return false;
 	from = p->pos;
 	if (!(p->dialect == SQL_POSTGRES &&
-	      (is_word(p, W_FROM) || is_word(p, W_INTO))) &&
+	      (is_word(p, W_FROM) || is_word(p, W_INTO) ||
+	       is_word(p, W_WHERE))) &&
 	    !item_list(p))
 		return false;
 	out->select_list = span_of(p, from, p->pos);

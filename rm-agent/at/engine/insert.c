@@ -451,15 +451,28 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 	return rc == OK ? after_returned(w, &returned) : rc;
 }
 
-/* MySQL: the `loose` rows that can meet no other are new, and the server numbered them. */
-static int add_numbered(struct work *w, const struct insert *in, size_t loose)
+/* Whether the `loose` rows, which can meet no other, can be found by the numbers that the
+ * database gives them. */
+static bool numbers_loose_rows(const struct work *w, const struct insert *in,
+			       size_t loose)
+{
+	if (w->at->dialect == DIALECT_SQLITE)
+		return loose == 0 ||
+		       (in->n_rows > 0 && !w->target->cat.without_rowid);
+	return loose <= insert_count_numbered(in);
+}
+
+static int add_numbered(struct work *w, const struct insert *in, size_t loose,
+			int64_t last_rowid)
 {
 	size_t found = w->after.n_rows;
 	struct image numbered;
 	int rc = OK;
 
 	image_init(&numbered, w->arena, w->target->table);
-	if (w->done.insert_id || own_returning(w))
+	if (w->at->dialect == DIALECT_SQLITE)
+		rc = inserted_read_above(w, last_rowid, &numbered);
+	else if (w->done.insert_id || own_returning(w))
 		rc = inserted_read_numbered(w, in, &numbered);
 	if (rc == OK)
 		rc = image_read_merge(w->at, &w->after, &numbered);
@@ -472,16 +485,22 @@ static int add_numbered(struct work *w, const struct insert *in, size_t loose)
 		"the server did not number the new rows consecutively; insert rows with given and with generated keys by separate statements");
 }
 
-static int run_conflict_found(struct work *w, const struct insert *in)
+static int run_conflict_found(struct work *w, const struct insert *in,
+			      size_t loose)
 {
-	size_t loose = 0;
-	int rc = work_run(w, BYTES(""), false);
+	int64_t last_rowid = 0;
+	int rc = OK;
 
+	if (loose > 0 && w->at->dialect == DIALECT_SQLITE)
+		rc = inserted_last_rowid(w, &last_rowid);
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
 	if (rc == OK)
 		rc = read_conflicts(w, in, false, &w->after, &loose);
 	if (rc == OK)
 		rc = add_rest(w, &w->after);
-	return rc == OK && loose > 0 ? add_numbered(w, in, loose) : rc;
+	return rc == OK && loose > 0 ? add_numbered(w, in, loose, last_rowid)
+				     : rc;
 }
 
 static bool in_unique_key(const struct work *w, struct bytes name)
@@ -522,7 +541,7 @@ static int refuse_what_is_loose(struct work *w, const struct insert *in,
 	bool found = in->n_rows > 0 || !reads_itself(w);
 
 	if (w->at->dialect == DIALECT_MYSQL) {
-		if (loose > insert_count_numbered(in))
+		if (!numbers_loose_rows(w, in, loose))
 			return refuse(
 				w,
 				"an inserted row could not be found again: give a value for every column of a unique key");
@@ -533,7 +552,7 @@ static int refuse_what_is_loose(struct work *w, const struct insert *in,
 		return OK;
 	}
 	if (own_returning(w) && w->run->split == AT_SPLIT_NO &&
-	    (loose || !found || moves_away(w)))
+	    (!numbers_loose_rows(w, in, loose) || !found || moves_away(w)))
 		return refuse(
 			w,
 			"the statement has a RETURNING clause, and its conflicting rows cannot be determined; give a value for every column of a unique key, and do not update those columns");
@@ -670,7 +689,7 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		return rc;
 	if (w->at->dialect == DIALECT_MYSQL ||
 	    (own_returning(w) && w->run->split == AT_SPLIT_NO))
-		rc = run_conflict_found(w, in);
+		rc = run_conflict_found(w, in, loose);
 	else
 		rc = run_conflict_returning(w, in);
 	if (rc != OK)

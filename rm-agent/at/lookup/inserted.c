@@ -5,6 +5,7 @@
 #include "undo/quote.h"
 
 #include <sqlite3.h>
+#include <stdlib.h>
 
 void inserted_binds_init(struct work *w, struct sql_binds *binds)
 {
@@ -125,5 +126,46 @@ int inserted_read_rowids(struct work *w, const struct insert *in,
 	inserted_put_select(w, &sql);
 	buf_printf(&sql, "_rowid_ BETWEEN %lld AND %lld",
 		   (long long)(last - (int64_t)n + 1), (long long)last);
+	return inserted_query(w, &sql, &none, img);
+}
+
+int inserted_last_rowid(struct work *w, int64_t *out)
+{
+	const struct table *t = w->target->table;
+	struct db_stmt stmt = { 0 };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "SELECT coalesce(max(_rowid_), 0) FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	if (buf_error(&sql) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	stmt.sql = buf_bytes(&sql);
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading the highest rowid");
+	buf_clear(&sql);
+	buf_put(&sql, db_value(&r, 0, 0).data);
+	if (buf_error(&sql) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	*out = strtoll(buf_text(&sql), NULL, 10);
+	if (*out < INT64_MAX)
+		return OK;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: %.*s has reached the highest rowid, so its new rows cannot be found; give their keys",
+		(int)t->name.len, (const char *)t->name.data);
+}
+
+int inserted_read_above(struct work *w, int64_t rowid, struct image *img)
+{
+	const struct sql_binds none = { 0 };
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	buf_printf(&sql, "_rowid_ > %lld", (long long)rowid);
 	return inserted_query(w, &sql, &none, img);
 }

@@ -24,6 +24,11 @@ MUST_CHECK int inserted_read_numbered(struct work *w, const struct insert *in,
 /* SQLite: rows that all got a new rowid. */
 MUST_CHECK int inserted_read_rowids(struct work *w, const struct insert *in,
 				    struct image *img);
+/* SQLite: the highest rowid before a statement, and the rows above it afterwards.
+ * E_UNSUPPORTED: there is no higher rowid, so SQLite would choose one at random. */
+MUST_CHECK int inserted_last_rowid(struct work *w, int64_t *out);
+MUST_CHECK int inserted_read_above(struct work *w, int64_t rowid,
+				   struct image *img);
 
 /* ---- queries that contain parts of the statement ---- */
 

@@ -289,6 +289,14 @@ UPDATE account SET note = COLLATION FOR (name) WHERE name IS NFKC NORMALIZED AND
 -- on: postgresql
 -- expect: protected, insert
 INSERT INTO other SELECT 10 * i, a, count(*) FROM ROWS FROM (generate_series(1, 2)) WITH ORDINALITY AS r (a, i) GROUP BY DISTINCT i, GROUPING SETS ((a))
+-- case: bare labels, qualified operators and NATIONAL CHARACTER
+-- on: postgresql
+-- expect: protected, update
+UPDATE account SET note = national character 'a' || 'b'::national char varying(3) WHERE id = (SELECT OPERATOR(pg_catalog.-) (-id) analyze FROM other ORDER BY id USING OPERATOR(pg_catalog.>) LIMIT 1) AND EXISTS (SELECT WHERE true)
+-- case: VALUES begins a query
+-- on: postgresql
+-- expect: protected, insert
+INSERT INTO other (id) VALUES (7), (1) UNION SELECT 8 ORDER BY 1 DESC LIMIT 2 ON CONFLICT DO NOTHING
 
 -- group: `MERGE`
 -- case: before version 17

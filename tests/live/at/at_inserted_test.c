@@ -4,6 +4,7 @@
 
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
+#include <treaty/sqlite.h>
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -163,6 +164,31 @@ static void test_merge_writes_only_rows_of_its_image(void **state)
 	world_close(&w);
 }
 
+/* ---- SQLite ---- */
+
+static void test_an_upsert_returns_generated_rowids(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	world_sql(
+		&w,
+		"CREATE TABLE line (id INTEGER PRIMARY KEY AUTOINCREMENT, n int);\n"
+		"INSERT INTO line VALUES (1, 1), (5, 5)");
+	tx = at_desk_begin(&w.desk);
+	if (treaty_sqlite3_exec(
+		    w.native,
+		    "INSERT INTO line VALUES (NULL, 10), (1, 20), (50, 30), (NULL, 40) "
+		    "ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING id",
+		    NULL, NULL, NULL))
+		fail_msg("%s", treaty_sqlite3_errmsg(w.native));
+	assert_int_equal(world_count(&w, "SELECT sum(n) FROM line"), 105);
+	roll_back(tx);
+	assert_rows("SELECT * FROM line ORDER BY 1", "1|1\n5|5\n");
+	world_close(&w);
+}
+
 /* ---- MariaDB and MySQL ---- */
 
 static void run_my(const char *sql)
@@ -269,7 +295,7 @@ static void test_numbers_interleave_with_those_of_others(void **state)
 	/* The sleeps let the rival in between the rows. */
 	static const char *const inserts[] = {
 		"INSERT INTO sold (n) SELECT a.n + SLEEP(0.002) FROM t a, t b, t c",
-		"INSERT INTO sold SELECT NULL, 0, a.n + SLEEP(0.002) FROM t a, t b",
+		"INSERT INTO sold SELECT NULL, 0, a.n + SLEEP(0.002), NULL FROM t a, t b",
 		"INSERT INTO sold (n) VALUES (1), (SLEEP(0.002)), (3), (SLEEP(0.002))",
 		"INSERT INTO sold (n) VALUES (1), (SLEEP(0.002)), (3) ON DUPLICATE KEY UPDATE n = VALUES(n)",
 	};
@@ -280,11 +306,16 @@ static void test_numbers_interleave_with_those_of_others(void **state)
 	world_sql(
 		&w,
 		"DROP TABLE IF EXISTS sold;\n"
-		"CREATE TABLE sold (id int AUTO_INCREMENT, shop int DEFAULT 0, n int, PRIMARY KEY (id, shop))");
+		"CREATE TABLE sold (id int AUTO_INCREMENT, shop int DEFAULT 0, n int, made datetime, PRIMARY KEY (id, shop))");
 	rival_start(&rival, "INSERT INTO sold (n) SELECT -1 FROM t");
 	for (int round = 0; round < 8 || rival.inserted < 20; round++) {
 		struct treaty_tx *tx;
 
+		/* With a trigger the server reserves its numbers by other code. */
+		if (round == 4)
+			world_sql(
+				&w,
+				"CREATE TRIGGER stamp BEFORE INSERT ON sold FOR EACH ROW SET NEW.made = NOW()");
 		run_my(levels[round % 2]);
 		tx = at_desk_begin(&w.desk);
 		run_my(round % 4 < 2 ? "BEGIN" : "SELECT 1");
@@ -337,6 +368,7 @@ int main(void)
 		cmocka_unit_test(test_an_overridden_key_is_not_believed),
 		cmocka_unit_test(test_keys_are_found_in_any_session),
 		cmocka_unit_test(test_merge_writes_only_rows_of_its_image),
+		cmocka_unit_test(test_an_upsert_returns_generated_rowids),
 		cmocka_unit_test(test_values_skip_an_invisible_key),
 		cmocka_unit_test(test_a_joined_update_finds_a_new_column),
 		cmocka_unit_test(test_numbers_interleave_with_those_of_others),

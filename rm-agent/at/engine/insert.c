@@ -160,6 +160,7 @@ static int run_determined(struct work *w, const struct insert *in)
 static int insert_and_read(struct work *w, const struct insert *in)
 {
 	bool keyless = w->target->cat.keyless;
+	struct insert by_unique = *in;
 	int rc;
 
 	if (prefers_returning(w))
@@ -187,8 +188,9 @@ static int insert_and_read(struct work *w, const struct insert *in)
 	rc = target_load_unique(w->target, w->at->db);
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading unique keys");
-	if (insert_is_determined(in))
-		return run_determined(w, in);
+	by_unique.by_any_unique = w->at->dialect == DIALECT_MYSQL;
+	if (insert_is_determined(&by_unique))
+		return run_determined(w, &by_unique);
 	return refuse(
 		w,
 		"this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters");

@@ -458,7 +458,8 @@ static bool find_determined(const struct insert *in, size_t row,
 	*out = (struct unique){ .columns = t->table->key,
 				.n = t->table->n_key };
 	for (size_t i = 0; !is_determined(in, row, out); i++) {
-		if (!t->loaded_unique || i == t->n_uniques)
+		if (!in->by_any_unique || is_numbered(in, row) ||
+		    i == t->n_uniques)
 			return false;
 		*out = t->uniques[i];
 	}

@@ -27,6 +27,8 @@ struct insert {
 	size_t *places;
 	size_t n_rows;      /* of values; 0 for INSERT … SELECT */
 	bool zero_is_value; /* MySQL: also for AUTO_INCREMENT */
+	/* MySQL, which has no partial indexes: any of target.uniques may find a row. */
+	bool by_any_unique;
 };
 
 /* E_NOMEM; E_INVALID: a column that the table does not have; *what is it. */
@@ -51,8 +53,8 @@ size_t insert_auto_column(const struct table *t);
 /* MySQL: how many rows of values get an AUTO_INCREMENT number from the server. */
 size_t insert_count_numbered(const struct insert *in);
 
-/* Whether each row of values is numbered or has known values for a whole unique key.
- * Before target_load_unique() only the table's key counts. */
+/* Whether each row of values is numbered or has known values for the table's key, or
+ * with .by_any_unique for any unique key. */
 bool insert_is_determined(const struct insert *in);
 /* Append the condition that finds the *n rows with known values for a unique key; nothing
  * if there are none. As sql_copy(). */

@@ -189,6 +189,30 @@ static void test_an_upsert_returns_generated_rowids(void **state)
 	world_close(&w);
 }
 
+/* The upsert makes the connection read the table's unique indexes. */
+static void test_a_partial_index_identifies_no_row(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	world_sql(
+		&w,
+		"CREATE TABLE tag (id INTEGER PRIMARY KEY, code text, gone int);\n"
+		"CREATE UNIQUE INDEX live ON tag (code) WHERE gone IS NULL;\n"
+		"INSERT INTO tag VALUES (1, 'a', 1)");
+	tx = at_desk_begin(&w.desk);
+	if (treaty_sqlite3_exec(
+		    w.native,
+		    "INSERT OR IGNORE INTO tag VALUES (2, 'b', NULL);"
+		    "INSERT INTO tag (code) VALUES ('a') RETURNING id",
+		    NULL, NULL, NULL))
+		fail_msg("%s", treaty_sqlite3_errmsg(w.native));
+	roll_back(tx);
+	assert_rows("SELECT id FROM tag", "1\n");
+	world_close(&w);
+}
+
 /* ---- MariaDB and MySQL ---- */
 
 static void run_my(const char *sql)
@@ -369,6 +393,7 @@ int main(void)
 		cmocka_unit_test(test_keys_are_found_in_any_session),
 		cmocka_unit_test(test_merge_writes_only_rows_of_its_image),
 		cmocka_unit_test(test_an_upsert_returns_generated_rowids),
+		cmocka_unit_test(test_a_partial_index_identifies_no_row),
 		cmocka_unit_test(test_values_skip_an_invisible_key),
 		cmocka_unit_test(test_a_joined_update_finds_a_new_column),
 		cmocka_unit_test(test_numbers_interleave_with_those_of_others),

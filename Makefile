@@ -8,7 +8,8 @@
 #                   DB=servers STORE=group: three treatyds share a PostgreSQL, and
 #                   whoever leads is killed, frozen, cut off and relieved
 #   make test       the suites for every change, in about ten minutes
-#   make test-slow  the others: long live runs, browser, linters, sanitizers
+#   make test-slow  the others: long live runs, MySQL, browser, linters, sanitizers;
+#                   needs micromamba, or your own servers (see scripts/conda)
 #   make bench      measurements, beside an earlier release (nothing is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
 #                   PAGE=docs/reference/performance.md: writes the figures there;
@@ -25,13 +26,16 @@
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
 #                   services on Seata's published clients, tests with the store
-#                   in a database, takeovers on Galera, and a group of coordinators
+#                   in a database, tests on MySQL, on PostgreSQL 18 and with
+#                   libmysqlclient, takeovers on Galera,
+#                   and a group of coordinators
 #                   in a network that is cut again and again. That takes hours;
-#                   PARTS="galera random-sqlite": only these, by the names that it says;
-#                   PARTS=mysql MYSQLD=/path/to/mysqld: on a MySQL server instead
+#                   PARTS="galera random-sqlite": only these, by the names that it says
 #
 # With any of them, CONSOLE=no leaves the web console out, which npm builds, and
 # CONSOLE=DIR takes one that was built before (the folder with its index.html).
+# MYSQL_CLIENT=libmysqlclient builds with Oracle's client library instead of MariaDB
+# Connector/C; MYSQL_PREFIX=DIR says where it is, if pkg-config does not find it.
 
 PREFIX ?= /usr/local
 SYSCONFDIR ?= $(if $(filter /usr,$(PREFIX)),/etc,etc)
@@ -73,7 +77,7 @@ test:
 	@scripts/test quick
 
 test-slow:
-	@scripts/setup $(build) databases tests slow
+	@scripts/setup $(build) databases tests slow mysql postgresql18 go
 	@scripts/test slow
 
 bench:
@@ -96,7 +100,7 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow kafka
+	@scripts/setup $(build) databases tests slow kafka mysql postgresql18
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

@@ -11,7 +11,7 @@
  * A rollback finds its rows by a key of any type, alone or beside a number, with and
  * without partitions. An inserted row that it did not find would count as undone.
  * Nor may the server take a parameter for another type than its column's.
- * All of it is valid on MySQL, too (scripts/servers, SERVERS_MYSQLD).
+ * All of it is valid on MySQL, too (scripts/servers, SERVERS_MARIADB).
  */
 
 static const struct treaty_at_options quick = { .lock_wait_ms = 300,

@@ -3,7 +3,7 @@
 
 usage: cluster_my.py SOURCE_DIR TREATYD TREATY
 
-With SERVERS_MYSQLD=PROGRAM it runs on that MySQL 8.4 instead.
+With SERVERS_MARIADB=mysql it runs on MySQL instead.
 """
 import os
 import signal
@@ -15,7 +15,7 @@ from cli_world import check, until
 from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
                            output, run, write_secret)
 
-MYSQL = "SERVERS_MYSQLD" in os.environ
+MYSQL = os.environ.get("SERVERS_MARIADB") == "mysql"
 SOURCE, REPLICA = ("source", "replica") if MYSQL else ("master", "slave")
 PASSWORD = "--store-password-file=" + write_secret(folder + "/password", "plain")
 

@@ -1,0 +1,37 @@
+# Tests that need `scripts/setup mysql postgresql18`. A missing server is a failure.
+# The label mysql is the suite of that name. The label oracle is the suite that the
+# preset oracle runs, which builds with Oracle's libmysqlclient.
+treaty_tests(LABEL mysql LIBS fakes live_servers ${TREATY_ALL} ${CMAKE_DL_LIBS})
+target_compile_definitions(mysql_client_test PRIVATE
+                           CONDA_SCRIPT="${treaty_SOURCE_DIR}/scripts/conda")
+
+add_test(NAME mysql/header_test
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/header_test ${treaty_SOURCE_DIR}
+                 ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER})
+set_tests_properties(mysql/client_test mysql/header_test PROPERTIES LABELS "mysql;oracle")
+
+add_test(NAME conformance/mysql COMMAND conformance_test mysql)
+set_tests_properties(conformance/mysql PROPERTIES LABELS mysql TIMEOUT 900 COST 100)
+
+add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18)
+set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 600)
+
+# Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
+foreach(test at_constraint_lock_test at_other_database_test)
+  add_test(NAME mysql/${test} COMMAND live_${test})
+  set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600
+    ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
+endforeach()
+
+# With libmysqlclient: the cases with parameters, and money with the store in MySQL.
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
+set(scripts ${treaty_SOURCE_DIR}/tests/live/script)
+add_test(NAME mysql/parameters COMMAND conformance_test mysql 10_params)
+add_test(NAME mysql/money
+         COMMAND ${Python3_EXECUTABLE} ${scripts}/on_store.py ${treaty_SOURCE_DIR} mariadb
+                 "${Python3_EXECUTABLE} ${scripts}/http_money.py ${treaty_SOURCE_DIR} \
+$<TARGET_FILE:treatyd>")
+set_tests_properties(mysql/money PROPERTIES ENVIRONMENT
+  "SERVERS_MARIADB=mysql;TREATY_TEMPLATES=${treaty_BINARY_DIR}/server-templates")
+set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEOUT 600)
+add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test)

@@ -242,7 +242,7 @@ static const char *const look_maker[] = {
 		"pg_namespace "
 		"n ON n.oid = c.relnamespace WHERE n.nspname !~ ''^pg_'' AND "
 		"n.nspname <> ''information_schema'' AND c.relname !~ "
-		"''^undo_log'' AND c.relname <> ''treaty_keys'' "
+		"''^undo_log'' "
 		"ORDER BY 1, 2' "
 		"FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace "
 		"WHERE c.relkind = 'r' AND n.nspname !~ '^pg_' "

@@ -7,6 +7,9 @@
  * (zero dates, an id of 0) is accepted; all rows are read. A row or table that
  * somebody holds must not hold a worker for long: the coordinator tries again. */
 static const char *const settings[] = {
+	/* A server ignores the handshake's collation if it does not know it, as
+	 * older MariaDB servers do not know libmysqlclient's. */
+	"SET NAMES utf8mb4",
 	"SET SESSION time_zone = '+00:00', autocommit = 1,"
 	" innodb_lock_wait_timeout = 2, lock_wait_timeout = 2,"
 	" sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,"

@@ -83,8 +83,10 @@ static bool says_commit_to_mysql(struct ends *e, const char *data, size_t n)
 		len = size[0] | (size_t)size[1] << 8 | (size_t)size[2] << 16;
 		if (e->prepared && *said == com_stmt_execute)
 			return true;
-		if (!memmem(said, len < n - at - head ? len : n - at - head,
-			    "COMMIT", 6))
+		len = len < n - at - head ? len : n - at - head;
+		/* libmysqlclient's mysql_commit() sends it in lower case. */
+		if (!memmem(said, len, "COMMIT", 6) &&
+		    !(len == 7 && memcmp(said + 1, "commit", 6) == 0))
 			continue;
 		if (*said != com_stmt_prepare || proxy.cut == CUT_PREPARING)
 			return true;

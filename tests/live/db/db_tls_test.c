@@ -99,7 +99,9 @@ static void encrypted(const char *options)
 static void test_tls_that_was_asked_for_is_there_or_nothing(void **state)
 {
 	(void)state;
-	refused("ssl=1", E_IO, "offers no TLS");
+	refused("ssl=1", E_IO,
+		TREATY_LIBMYSQLCLIENT ? "server doesn't support it"
+				      : "offers no TLS");
 	restart_with_tls();
 	encrypted("ssl=1");
 	encrypted("ssl_ca=%C/server.pem");

@@ -1,4 +1,6 @@
 /* The store on MariaDB: the contracts, and what is MariaDB's own. */
+#include <treaty/build.h>
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -302,7 +304,8 @@ static void test_tls_that_was_asked_for_is_there_or_nothing(void **state)
 
 	f->options.place.url = url;
 	live_print(url, sizeof url, "%s?ssl=1", f->url);
-	assert_says(f, "offers no TLS");
+	assert_says(f, TREATY_LIBMYSQLCLIENT ? "server doesn't support it"
+					     : "offers no TLS");
 	restart_with_tls();
 	(void)sql_ask(servers.mariadb,
 		      "CREATE USER safe IDENTIFIED BY 'treaty' REQUIRE SSL");

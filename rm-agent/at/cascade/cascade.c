@@ -9,6 +9,7 @@
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/wrap.h"
+#include "undo/mysql_json.h"
 #include "undo/quote.h"
 
 #include <sqlite3.h>
@@ -198,8 +199,8 @@ static const char *why_unseen(const struct graph_watch *watch)
 int cascade_verify(struct cascade *c)
 {
 	struct work *w = c->w;
-	const struct catalog_link **links =
-		arena_array(w->arena, c->n_watches + 1, sizeof *links);
+	const struct catalog_link **links = arena_array(
+		w->arena, c->n_watches + 1, sizeof(struct catalog_link *));
 	struct counters *now =
 		arena_array(w->arena, c->n_watches + 1, sizeof *now);
 	size_t n = 0;
@@ -321,6 +322,7 @@ static int add_item(struct graph_table *t, const struct image *before,
 	struct work *w = &t->values;
 	struct record *record = &w->at->local.record;
 	size_t first = record->n_items;
+	struct buf why;
 	int rc;
 
 	if (before->n_rows == 0)
@@ -330,6 +332,10 @@ static int add_item(struct graph_table *t, const struct image *before,
 	if (rc != OK)
 		return at_fail(w->at, rc, "no undo record");
 	record->sets = record->sets || t->target->cat.sets;
+	buf_init(&why, &w->arena->as_mem);
+	rc = mysql_json_check(record, first, &why);
+	if (rc != OK)
+		return at_fail(w->at, rc, "refused: %s", buf_text(&why));
 	rc = referenced_check(w, first);
 	if (rc == OK)
 		rc = values_note(w, first);
@@ -396,7 +402,8 @@ int cascade_record(struct cascade *c)
 			from--;
 		rc = record_run(c, from, to);
 	}
-	/* These items have their value locks; see work.n_items. */
+	/* write_one() checks and locks the items from .n_items on as rows of the
+	 * statement's own table; add_item() has done that for these. */
 	if (rc == OK)
 		c->w->n_items = c->w->at->local.record.n_items;
 	return rc;

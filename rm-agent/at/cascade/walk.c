@@ -149,8 +149,8 @@ static int add_watch(struct walk *k, const struct walk_step *s,
 static int watch_children(struct walk *k)
 {
 	struct work *w = k->c->w;
-	const struct catalog_link **links =
-		arena_array(w->arena, k->n_steps, sizeof *links);
+	const struct catalog_link **links = arena_array(
+		w->arena, k->n_steps, sizeof(struct catalog_link *));
 	struct counters *counters =
 		arena_array(w->arena, k->n_steps, sizeof *counters);
 	size_t n = 0, next = 0, kept = 0;
@@ -341,6 +341,7 @@ static int follow(struct walk *k, const struct walk_step *s)
 
 	if (rc != OK)
 		return rc;
+	REQUIRE(t);
 	rc = read_children(k, s, t->target, limit_rows(c->w->at), &img, &cut);
 	/* The coordinator's limit was raised, or the join repeats rows. More than
 	 * .rows_max is always refused. */

@@ -77,7 +77,8 @@ static int watch_hidden(struct undoing *u)
 
 	for (size_t i = 0; i < u->record.n_tables; i++)
 		n += u->tables[i].n_links;
-	u->hidden = arena_array(&u->arena, n + 1, sizeof *u->hidden);
+	u->hidden =
+		arena_array(&u->arena, n + 1, sizeof(struct catalog_link *));
 	u->counters = arena_array(&u->arena, n + 1, sizeof *u->counters);
 	if (!u->hidden || !u->counters)
 		return undoing_retry(u, E_NOMEM, "reading the catalog");

@@ -69,16 +69,10 @@ DELETE FROM counted WHERE id = 1
 
 -- group: A table referenced by cascading foreign keys
 -- case: delete, ON DELETE CASCADE
--- expect: refused, delete, parent
--- because: refused: foreign key child_parent_id_fkey of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
--- because: mariadb: refused: foreign key child_ibfk_1 of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
--- because: sqlite: refused: a foreign key of table child changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- expect: protected, delete, parent
 DELETE FROM parent WHERE id = 1
 -- case: delete, ON DELETE SET NULL
--- expect: refused, delete, parent_null
--- because: refused: foreign key child_null_parent_id_fkey of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
--- because: mariadb: refused: foreign key child_null_ibfk_1 of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
--- because: sqlite: refused: a foreign key of table child_null changes that table when a referenced row is deleted; change the referencing rows in the application, use TCC, or pass the table to treaty_at_trust_table()
+-- expect: protected, delete, parent_null
 DELETE FROM parent_null WHERE id = 1
 -- case: update of another column
 -- expect: protected, update, parent, v

@@ -95,7 +95,7 @@ static void test_what_goes_past_the_images_is_refused_at_once(void **state)
 	world_sql(&w, "DROP TRIGGER note ON t");
 	use(&w);
 	world_sql(&w, "CREATE TABLE part (id int REFERENCES t "
-		      "ON DELETE CASCADE)");
+		      "ON DELETE CASCADE);\nINSERT INTO part VALUES (1)");
 	change(&w, "DELETE FROM t WHERE id = 1", E_UNSUPPORTED);
 	expect(&w, "SELECT COUNT(*) FROM log", "0\n");
 	world_sql(&w, "DROP TABLE part, log;\nDROP FUNCTION note()");

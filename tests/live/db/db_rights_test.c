@@ -243,7 +243,7 @@ static void test_with_the_grant_it_is_protected_and_exact(void **state)
 	admin("GRANT PROCESS ON *.* TO few@'%'");
 	world_open(&w, few_dsn, NULL);
 	tx = at_desk_begin(&w.desk);
-	refused(&w, "DELETE FROM parent WHERE id = 1", "kin");
+	refused(&w, "DELETE FROM parent WHERE id = 1", "from parent to child");
 	world_exec(&w, "DELETE FROM lone WHERE id = 1", OK);
 	world_exec(&w, "UPDATE lone SET v = 0", OK);
 	assert_int_equal(count("lone"), 1);

@@ -1,0 +1,91 @@
+#include "tests/live/support/at_world.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+/*
+ * A write that changes a key, or a value that an ON UPDATE action references, is
+ * refused without a trace, even if only its after image shows the change.
+ * tests/conformance/cases/13_cascade.sql has the writes that keep these values.
+ */
+
+static void expect_rows(struct at_world *w, const char *sql, const char *want)
+{
+	char *rows = world_look(w, sql);
+
+	assert_string_equal(rows, want);
+	free(rows);
+}
+
+static void test_the_local_transaction_goes_on_after_a_refusal(void **state)
+{
+	static const char *const upsert[] = {
+		"INSERT INTO a VALUES ('x', 'r', 5) ON CONFLICT (id)"
+		" DO UPDATE SET sku = excluded.sku",
+		"INSERT INTO a VALUES ('x', 'r', 5)"
+		" ON DUPLICATE KEY UPDATE sku = 'r'",
+	};
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		struct treaty_tx *tx;
+
+		world_sql(&w,
+			  "CREATE TABLE a (id varchar(9) NOT NULL PRIMARY"
+			  " KEY, sku varchar(9) UNIQUE, n int);\n"
+			  "CREATE TABLE b (id int PRIMARY KEY,"
+			  " a varchar(9), sku varchar(9), FOREIGN KEY (a)"
+			  " REFERENCES a (id) ON UPDATE CASCADE, FOREIGN"
+			  " KEY (sku) REFERENCES a (sku) ON UPDATE SET NULL);\n"
+			  "INSERT INTO a VALUES ('x', 'p', 1);\n"
+			  "INSERT INTO b VALUES (1, 'x', 'p')");
+		tx = at_desk_begin(&w.desk);
+		assert_int_equal(treaty_at_begin(w.at), OK);
+		world_exec(&w, "UPDATE a SET id = 'x', sku = 'p', n = 2", OK);
+		world_exec(&w, "UPDATE a SET id = 'y', n = 3", E_UNSUPPORTED);
+		world_exec(&w, "UPDATE a SET id = 'X', n = 3", E_UNSUPPORTED);
+		world_exec(&w, "UPDATE a SET sku = 'q', n = 4", E_UNSUPPORTED);
+		world_exec(&w, upsert[which == 1], E_UNSUPPORTED);
+		world_exec(&w, "UPDATE a SET n = n + 10", OK);
+		assert_int_equal(treaty_at_commit(w.at), OK);
+		expect_rows(&w, "SELECT * FROM a, b", "x|p|12|1|x|p\n");
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect_rows(&w, "SELECT * FROM a, b", "x|p|1|1|x|p\n");
+	}
+}
+
+static void test_a_refused_key_does_not_advance_auto_increment(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "CREATE TABLE c (id int AUTO_INCREMENT PRIMARY KEY);\n"
+		      "INSERT INTO c VALUES (1)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE c SET id = 1", OK);
+	world_exec(&w, "UPDATE c SET id = 1000", E_UNSUPPORTED);
+	world_exec(&w, "UPDATE c SET id = 999 + 1", E_UNSUPPORTED);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_sql(&w, "INSERT INTO c VALUES (NULL)");
+	expect_rows(&w, "SELECT id FROM c ORDER BY id", "1\n2\n");
+	world_close(&w);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_the_local_transaction_goes_on_after_a_refusal),
+		cmocka_unit_test(
+			test_a_refused_key_does_not_advance_auto_increment),
+	};
+
+	return cmocka_run_group_tests(tests, servers_up, servers_down);
+}

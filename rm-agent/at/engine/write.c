@@ -84,6 +84,14 @@ static int end_savepoint(struct work *w, const struct write_checks *checks,
 	((unsigned)(SQL_HAS_SUBQUERY | SQL_HAS_VOLATILE | SQL_HAS_CALL |       \
 		    SQL_HAS_VARIABLE | SQL_HAS_SKIP_LOCKED))
 
+/* PostgreSQL's suppress_redundant_updates_trigger neither counts nor returns a row
+ * that would stay as it is. */
+static bool skips_unchanged(const struct work *w)
+{
+	return w->st->kind == SQL_UPDATE && w->target->cat.skips_unchanged &&
+	       !w->run->fixed_text;
+}
+
 static bool must_pin(const struct work *w)
 {
 	const struct sql_statement *st = w->st;
@@ -95,14 +103,15 @@ static bool must_pin(const struct work *w)
 		return (st->where.flags & flags) || st->tail.len;
 	}
 	return (st->where.flags & flags) || st->tail.len || st->joined ||
-	       st->from.span.len || st->with.len;
+	       st->from.span.len || st->with.len || skips_unchanged(w);
 }
 
 /* The after image of an UPDATE without another round trip. */
 static bool returns_after(const struct work *w)
 {
 	return w->st->kind == SQL_UPDATE && w->run->can_return &&
-	       w->at->dialect == DIALECT_POSTGRES && !w->st->returning.len;
+	       w->at->dialect == DIALECT_POSTGRES && !w->st->returning.len &&
+	       !skips_unchanged(w);
 }
 
 /* Whether nothing has to be asked between the image and the statement. */
@@ -364,7 +373,8 @@ static int record_update(struct work *w, const struct write_checks *checks)
 	int rc = OK;
 
 	if (w->done.matched != w->before.n_rows &&
-	    !(ignores(w->st) && w->done.matched < w->before.n_rows))
+	    !((ignores(w->st) || skips_unchanged(w)) &&
+	      w->done.matched < w->before.n_rows))
 		return other_rows(w);
 	if (!returns_after(w))
 		rc = read_after(w);

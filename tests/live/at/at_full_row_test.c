@@ -78,6 +78,25 @@ static void test_a_refused_key_does_not_advance_auto_increment(void **state)
 	world_close(&w);
 }
 
+static void test_rows_that_a_save_leaves_as_they_are_may_be_skipped(
+	void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	world_sql(&w, "CREATE TRIGGER lazy BEFORE UPDATE ON t FOR EACH ROW"
+		      " EXECUTE FUNCTION suppress_redundant_updates_trigger()");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE t SET id = 1, n = 10, s = 'a' WHERE id = 1", OK);
+	world_exec(&w, "UPDATE t SET n = 20", OK);
+	assert_int_equal(world_sum(&w), 40);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect_rows(&w, "SELECT * FROM t ORDER BY id", "1|10|a\n2|20|b\n");
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -85,6 +104,8 @@ int main(void)
 			test_the_local_transaction_goes_on_after_a_refusal),
 		cmocka_unit_test(
 			test_a_refused_key_does_not_advance_auto_increment),
+		cmocka_unit_test(
+			test_rows_that_a_save_leaves_as_they_are_may_be_skipped),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -299,11 +299,11 @@ static void fill(struct at_world *w, const struct scene *s)
 	world_sql(w, s->rows);
 }
 
-/* InnoDB matches some values that SQL's = does not, so the rollback of a parent
- * can miss its child. */
+/* InnoDB and SQLite match some values that SQL's = does not, so the rollback of a
+ * parent can miss its child. */
 static bool has_orphan(struct at_world *w)
 {
-	return w->dialect == DIALECT_MYSQL &&
+	return w->dialect != DIALECT_POSTGRES &&
 	       world_count(w, "SELECT count(*) FROM c") >
 		       world_count(w, "SELECT count(*) FROM p");
 }

@@ -590,6 +590,34 @@ static void test_keys_of_constraints_have_a_limit_of_their_own(void **state)
 		buf_fini(&b[i]);
 }
 
+static void test_a_row_with_keys_in_two_resources_counts_once(void **state)
+{
+	struct desk *d = *state;
+	struct bytes keys[2 * 4 + 1];
+	struct buf b[ARRAY_LEN(keys)];
+	struct request rq = { .type = RQ_LOCK_CHECK,
+			      .xid = desk_begin(d),
+			      .peer = 1,
+			      .resource = BYTES("R"),
+			      .lock_keys = keys,
+			      .n_lock_keys = ARRAY_LEN(keys) };
+
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+		uint8_t row = (uint8_t)(i / 2);
+
+		buf_init(&b[i], &mem_heap);
+		lock_key_begin(&b[i], i % 2 ? rq.resource : BYTES("S"),
+			       BYTES("pen"));
+		lock_key_value(&b[i], (struct bytes){ &row, 1 });
+		keys[i] = buf_bytes(&b[i]);
+	}
+	assert_int_equal(err_of(d, desk_ask(d, rq)), E_LIMIT);
+	rq.n_lock_keys--;
+	assert_int_equal(err_of(d, desk_ask(d, rq)), OK);
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+		buf_fini(&b[i]);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -608,6 +636,7 @@ int main(void)
 		T(test_a_repeated_request_keeps_its_place),
 		T(test_a_number_of_another_branch_is_refused_while_that_waits),
 		T(test_limits_of_locks_say_which),
+		T(test_a_row_with_keys_in_two_resources_counts_once),
 		T(test_the_bytes_of_lock_keys_are_limited),
 		T(test_a_limit_is_looked_at_again_when_the_wait_ends),
 		T(test_a_failed_branch_gives_its_locks_back),

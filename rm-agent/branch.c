@@ -93,16 +93,19 @@ static bool is_conflict(const struct msg *reply)
 					 reply->err == (uint64_t)-E_TIMEOUT);
 }
 
-/* Ask for locks, with a branch or without. tx and branch_id may be NULL. */
+/* Ask for locks, with a branch or without. tx, branch_id and pause may be
+ * NULL. */
 static int ask_locks(struct treaty *t, const struct msg *m, const char *what,
 		     struct treaty_tx *tx, uint64_t *branch_id,
+		     const struct agent_pause *pause,
 		     struct agent_conflict *conflict)
 {
+	const uint64_t timeout_ms =
+		t->agent->options.request_timeout_ms + m->wait_ms;
 	struct agent_conflict ignored;
 	struct call c = { 0 };
-	int rc = call_wait(t, m,
-			   t->agent->options.request_timeout_ms + m->wait_ms,
-			   what, &c);
+	int rc = pause ? call_poll(t, m, timeout_ms, what, pause, &c)
+		       : call_wait(t, m, timeout_ms, what, &c);
 
 	if (!conflict)
 		conflict = &ignored;
@@ -162,7 +165,7 @@ static int ask_register(struct treaty_tx *tx, struct msg m, uint64_t *branch_id,
 
 		deferred_put(tx->deferred, &both);
 		rc = ask_locks(tx->t, &both, "register the first branch", tx,
-			       branch_id, conflict);
+			       branch_id, NULL, conflict);
 		if (rc != E_VERSION)
 			return rc;
 		rc = tx_begin_now(tx); /* an older coordinator has taken over */
@@ -170,7 +173,7 @@ static int ask_register(struct treaty_tx *tx, struct msg m, uint64_t *branch_id,
 			return rc;
 	}
 	m.xid = bytes_of(tx->xid);
-	return ask_locks(tx->t, &m, "register a branch of", tx, branch_id,
+	return ask_locks(tx->t, &m, "register a branch of", tx, branch_id, NULL,
 			 conflict);
 }
 
@@ -313,6 +316,7 @@ int agent_data_check(struct treaty_tx *tx, struct bytes application_data)
 /* Whoever looks needs a place in the queue, and a place has a transaction: one
  * for the time of the look. It has no branch, so it costs no forced write. */
 static int look_for_nobody(struct treaty *t, struct msg *m,
+			   const struct agent_pause *pause,
 			   struct agent_conflict *conflict)
 {
 	const uint64_t timeout_ms = t->agent->options.request_timeout_ms;
@@ -328,7 +332,8 @@ static int look_for_nobody(struct treaty *t, struct msg *m,
 		rc = call_refused(&c, "look at rows", (struct bytes){ 0 });
 	if (rc == OK) {
 		m->xid = end.xid = c.reply.xid;
-		rc = ask_locks(t, m, "check rows for", NULL, NULL, conflict);
+		rc = ask_locks(t, m, "check rows for", NULL, NULL, pause,
+			       conflict);
 		call_forget(t, &end);
 	}
 	call_fini(&c);
@@ -339,6 +344,16 @@ int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 		     struct bytes resource, const struct bytes *lock_keys,
 		     size_t n_lock_keys, size_t n_shared_keys, uint64_t wait_ms,
 		     struct agent_conflict *conflict)
+{
+	return agent_lock_wait(t, tx, resource, lock_keys, n_lock_keys,
+			       n_shared_keys, wait_ms, NULL, conflict);
+}
+
+int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
+		    struct bytes resource, const struct bytes *lock_keys,
+		    size_t n_lock_keys, size_t n_shared_keys, uint64_t wait_ms,
+		    const struct agent_pause *pause,
+		    struct agent_conflict *conflict)
 {
 	struct msg m = {
 		.type = MSG_LOCK_CHECK,
@@ -358,10 +373,10 @@ int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 		rc = tx_begin_now(tx);
 		m.xid = bytes_of(tx->xid);
 		if (rc == OK)
-			rc = ask_locks(t, &m, "check rows for", tx, NULL,
+			rc = ask_locks(t, &m, "check rows for", tx, NULL, pause,
 				       conflict);
 	} else {
-		rc = look_for_nobody(t, &m, conflict);
+		rc = look_for_nobody(t, &m, pause, conflict);
 	}
 	if (rc == E_UNKNOWN)
 		rc = E_TIMEOUT; /* a question leaves nothing behind */

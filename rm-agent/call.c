@@ -189,6 +189,62 @@ int call_wait(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
 	return c->err == OK ? OK : failed(c, what, m->xid, timeout_ms);
 }
 
+/* Stands for a polling call in the session, and outlives it if it gives up. */
+struct proxy {
+	struct call call;
+	struct call *waiter; /* NULL: it has given up */
+};
+
+static void proxy_end(struct call *c, const struct session_output *end)
+{
+	struct proxy *p = CONTAINER_OF(c, struct proxy, call);
+
+	if (p->waiter)
+		call_end(p->waiter, end);
+	mem_free(&mem_heap, p);
+}
+
+/* Do one round of the loop's work, unless another call is doing it. Locked. */
+static void pump_once(struct treaty *t, const struct call *c)
+{
+	if (t->agent->pump)
+		return;
+	t->agent->pump = c;
+	loop_turn(t);
+	t->agent->pump = NULL;
+	hand_on(t->agent);
+}
+
+int call_poll(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
+	      const char *what, const struct agent_pause *pause, struct call *c)
+{
+	struct proxy *p = mem_alloc(&mem_heap, sizeof *p);
+	int rc = OK, sent;
+
+	call_init(c, t);
+	if (!p)
+		return agent_fail(E_NOMEM, "%s: out of memory", what);
+	*p = (struct proxy){ { .t = t, .then = proxy_end }, c };
+	handle_lock(t);
+	sent = call_later(t, m, timeout_ms, &p->call);
+	if (sent != OK) {
+		c->err = sent;
+		mem_free(&mem_heap, p);
+	}
+	while (sent == OK && rc == OK && !c->done) {
+		handle_unlock(t);
+		rc = pause->run(pause->ctx);
+		handle_lock(t);
+		pump_once(t, c);
+	}
+	if (sent == OK && !c->done)
+		p->waiter = NULL;
+	handle_unlock(t);
+	if (rc != OK)
+		return rc;
+	return c->err == OK ? OK : failed(c, what, m->xid, timeout_ms);
+}
+
 int call_later(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
 	       struct call *c)
 {

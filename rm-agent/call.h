@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "rm-agent/handle.h"
+#include "rm-agent/lock_wait.h"
 
 struct call {
 	struct treaty *t;
@@ -32,6 +33,12 @@ struct call {
 MUST_CHECK int call_wait(struct treaty *t, const struct msg *m,
 			 uint64_t timeout_ms, const char *what, struct call *c);
 void call_fini(struct call *c);
+
+/* call_wait() that runs `pause` between looks for the answer. If a pause fails,
+ * its code is returned and the answer is dropped when it comes. */
+MUST_CHECK int call_poll(struct treaty *t, const struct msg *m,
+			 uint64_t timeout_ms, const char *what,
+			 const struct agent_pause *pause, struct call *c);
 
 /* Ask; `then` is called with the end. On an error it is not. Locked. */
 MUST_CHECK int call_later(struct treaty *t, const struct msg *m,

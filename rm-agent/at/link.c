@@ -51,6 +51,15 @@ static int lock_check(void *ctx, struct treaty_tx *tx, struct bytes resource,
 				wait_ms, conflict);
 }
 
+static int lock_wait(void *ctx, struct treaty_tx *tx, struct bytes resource,
+		     const struct bytes *keys, size_t n_keys, size_t n_shared,
+		     uint64_t wait_ms, const struct agent_pause *pause,
+		     struct agent_conflict *conflict)
+{
+	return agent_lock_wait(ctx, tx, resource, keys, n_keys, n_shared,
+			       wait_ms, pause, conflict);
+}
+
 static uint64_t lock_keys_max(void *ctx)
 {
 	return agent_lock_keys_max(ctx);
@@ -94,6 +103,7 @@ struct at_link at_link_to(struct treaty *t)
 		.enlist = enlist,
 		.failed = failed,
 		.lock_check = lock_check,
+		.lock_wait = lock_wait,
 		.lock_keys_max = lock_keys_max,
 		.beside_seata = beside_seata,
 		.coordinator = coordinator,

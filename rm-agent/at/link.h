@@ -17,6 +17,7 @@
  */
 
 #include "rm-agent/agent.h"
+#include "rm-agent/lock_wait.h"
 
 struct at_link {
 	void *ctx;
@@ -34,6 +35,12 @@ struct at_link {
 			  struct bytes resource, const struct bytes *keys,
 			  size_t n_keys, size_t n_shared, uint64_t wait_ms,
 			  struct agent_conflict *conflict);
+	/* The same with agent_lock_wait()'s pause, which may be NULL. */
+	int (*lock_wait)(void *ctx, struct treaty_tx *tx, struct bytes resource,
+			 const struct bytes *keys, size_t n_keys,
+			 size_t n_shared, uint64_t wait_ms,
+			 const struct agent_pause *pause,
+			 struct agent_conflict *conflict);
 	uint64_t (*lock_keys_max)(void *ctx);
 	bool (*beside_seata)(void *ctx, struct bytes resource);
 	/* Its name, as agent_coordinator(). */

@@ -81,6 +81,7 @@ static void at_fini(struct treaty_at *at)
 	arena_fini(&at->local.key_arena);
 	mem_free(at->mem, at->local.saves);
 	buf_fini(&at->error.text);
+	buf_fini(&at->error.fields);
 	at_options_fini(&at->opt);
 	at_resource_release(at->resource);
 	mem_free(at->mem, at);
@@ -113,6 +114,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	arena_init(&at->local.arena, at->mem, 0);
 	arena_init(&at->local.key_arena, at->mem, 0);
 	buf_init(&at->error.text, at->mem);
+	buf_init(&at->error.fields, at->mem);
 	at_error_clear(at);
 	rc = scripts_init(&at->scripts, at->mem, parser_dialect(at->dialect),
 			  SCRIPTS_MAX);

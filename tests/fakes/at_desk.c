@@ -1,5 +1,7 @@
 #include "tests/fakes/at_desk.h"
 
+#include "rm-agent/clock.h"
+
 #include <stdlib.h>
 #include <time.h>
 
@@ -193,6 +195,27 @@ static int lock_check(void *ctx, struct treaty_tx *tx, struct bytes resource,
 	return rc;
 }
 
+static int lock_wait(void *ctx, struct treaty_tx *tx, struct bytes resource,
+		     const struct bytes *keys, size_t n, size_t n_shared,
+		     uint64_t wait_ms, const struct agent_pause *pause,
+		     struct agent_conflict *c)
+{
+	const struct at_desk *d = ctx;
+	uint64_t until_ms = clock_ms() + wait_ms;
+	int rc;
+
+	if (!pause || d->alone)
+		return lock_check(ctx, tx, resource, keys, n, n_shared, wait_ms,
+				  c);
+	while ((rc = lock_check(ctx, tx, resource, keys, n, n_shared, 0, c)) ==
+	       E_CONFLICT) {
+		rc = clock_ms() < until_ms ? pause->run(pause->ctx) : E_TIMEOUT;
+		if (rc != OK)
+			break;
+	}
+	return rc;
+}
+
 static uint64_t lock_keys_max(void *ctx)
 {
 	struct at_desk *d = ctx;
@@ -271,6 +294,7 @@ struct at_link at_desk_link(struct at_desk *d)
 				 .enlist = enlist,
 				 .failed = failed,
 				 .lock_check = lock_check,
+				 .lock_wait = lock_wait,
 				 .lock_keys_max = lock_keys_max,
 				 .beside_seata = beside_seata,
 				 .coordinator = coordinator,

@@ -4,13 +4,13 @@
 #include "rm-agent/at/engine/prepared.h"
 #include "rm-agent/at/engine/protect.h"
 #include "rm-agent/at/engine/several.h"
+#include "rm-agent/at/glance.h"
 #include "rm-agent/at/wrap.h"
 
 #include "base/log.h"
 
 #include <libpq-fe.h>
 #include <mysql.h>
-#include <strings.h>
 
 /*
  * What to do with a statement: by the parser's verdict, by the global
@@ -19,35 +19,18 @@
 
 /* ---- outside: calls that only pass ---- */
 
+/* Has the transaction failed, where the database itself would go on? */
+static bool has_failed(struct treaty_at *at)
+{
+	if (at->local.failed)
+		return db_state(at->db) != DB_IDLE;
+	return at->dialect != DIALECT_POSTGRES && db_state(at->db) == DB_FAILED;
+}
+
 bool at_concerned(struct treaty_at *at)
 {
 	return at->local.serial || at->opt.respect_global_locks ||
-	       at->link.current(at->link.ctx);
-}
-
-static bool starts_with(struct bytes sql, const char *word)
-{
-	size_t n = strlen(word);
-
-	return sql.len >= n &&
-	       strncasecmp((const char *)sql.data, word, n) == 0;
-}
-
-static struct bytes skip_space(struct bytes sql)
-{
-	while (sql.len && strchr(" \t\r\n\f\v(;", sql.data[0])) {
-		sql.data++;
-		sql.len--;
-	}
-	return sql;
-}
-
-static bool starts_with_any(struct bytes sql, const char *const *words)
-{
-	for (; *words; words++)
-		if (starts_with(sql, *words))
-			return true;
-	return false;
+	       at->link.current(at->link.ctx) || has_failed(at);
 }
 
 bool at_prepares(const struct treaty_at *at, struct bytes sql)
@@ -58,8 +41,8 @@ bool at_prepares(const struct treaty_at *at, struct bytes sql)
 	while (at->dialect == DIALECT_MYSQL && sql.len > 0) {
 		const uint8_t *next;
 
-		sql = skip_space(sql);
-		if (starts_with_any(sql, words))
+		sql = glance_skip(at->dialect, sql);
+		if (glance_starts(sql, words))
 			return true;
 		next = sql.len ? memchr(sql.data, ';', sql.len) : NULL;
 		sql.len -= next ? (size_t)(next - sql.data) : sql.len;
@@ -79,39 +62,33 @@ static void notice_setting(struct treaty_at *at)
 
 void at_passed_by(struct treaty_at *at, struct bytes sql)
 {
+	static const char *const rollback[] = { "ROLLBACK", NULL };
 	static const char *const ends[] = { "BEGIN", "START",    "COMMIT",
 					    "END",   "ROLLBACK", "ABORT",
 					    NULL };
-	static const char *const nothing[] = { "SAVEPOINT", "RELEASE", NULL };
-	static const char *const writes[] = { "INSERT",  "UPDATE", "DELETE",
-					      "REPLACE", "WITH",   NULL };
-	static const char *const settings[] = { "SET",   "SHOW",   "USE",
-						"RESET", "PRAGMA", "LISTEN",
-						NULL };
+	static const char *const no_writes[] = {
+		"SELECT", "SAVEPOINT", "RELEASE", "SET",    "SHOW",
+		"USE",    "RESET",     "PRAGMA",  "LISTEN", NULL
+	};
 
-	sql = skip_space(sql);
-	if (starts_with(sql, "SELECT")) {
-		/* set_config('search_path', …), and functions that write */
-		if (memmem(sql.data, sql.len, "set_config", 10))
-			notice_setting(at);
-		return;
-	}
-	if (starts_with_any(sql, ends)) {
+	sql = glance_skip(at->dialect, sql);
+	if (at->local.commit_refused && glance_starts(sql, rollback))
+		local_expect_rollback(at);
+	at->local.commit_refused = false;
+	if (at->local.failed) /* it was ended bypassing Treaty */
+		local_reset(at);
+	if (glance_starts(sql, ends)) {
 		local_unset(at);
 		/* ROLLBACK TO keeps what was written before the savepoint. */
 		if (!memmem(sql.data, sql.len, " TO ", 4) &&
 		    !memmem(sql.data, sql.len, " to ", 4))
 			at->local.wrote = false;
-		return;
+	} else if (sql.len > 0 && !glance_starts(sql, no_writes)) {
+		at->local.wrote =
+			db_state(at->db) == DB_IN_TX || !db_autocommit(at->db);
 	}
-	if (starts_with_any(sql, nothing))
-		return;
-	if (!starts_with_any(sql, writes))
+	if (glance_may_change_session(at->dialect, sql))
 		notice_setting(at);
-	if (starts_with_any(sql, settings))
-		return;
-	at->local.wrote =
-		db_state(at->db) == DB_IN_TX || !db_autocommit(at->db);
 }
 
 /* ---- what the engine knows of the session ---- */
@@ -185,7 +162,8 @@ static int refresh(struct treaty_at *at)
 
 	if (at->dialect == DIALECT_MYSQL)
 		notice_database(at);
-	if (!at->stale)
+	/* A failed transaction answers no query, and must hear its ROLLBACK. */
+	if (!at->stale || db_state(at->db) == DB_FAILED)
 		return OK;
 	scripts_clear(&at->scripts);
 	targets_clear(&at->targets);
@@ -211,6 +189,8 @@ static int sync_local(struct treaty_at *at)
 		return at_fail(at, E_STATE,
 			       "a statement with RETURNING has not been read "
 			       "to its end");
+	if (l->failed && db_state(at->db) == DB_IDLE)
+		l->failed = l->stand_in = false; /* ended bypassing Treaty */
 	if (l->failed && db_state(at->db) != DB_GONE)
 		return OK;
 	switch (db_state(at->db)) {
@@ -267,6 +247,21 @@ static bool calls_set_config(const struct sql_statement *st)
 	return false;
 }
 
+static bool changes_session(const struct treaty_at *at,
+			    const struct sql_script *script,
+			    const struct sql_statement *st)
+{
+	struct bytes text = sql_text(script, st->span);
+
+	if (st->changes_syntax || st->changes_checks)
+		return true;
+	if (calls_set_config(st))
+		return glance_may_set_config(text);
+	if (st->kind == SQL_SESSION || st->kind == SQL_TXN)
+		return glance_may_change_session(at->dialect, text);
+	return st->kind != SQL_READ && st->kind != SQL_EMPTY;
+}
+
 /* The undo record says once for all its rows whether constraints were checked,
  * and the undo does as the branch did. */
 static int check_setting(struct treaty_at *at, const struct sql_statement *st)
@@ -287,15 +282,20 @@ static int check_setting(struct treaty_at *at, const struct sql_statement *st)
 			: "refused: constraint checking cannot change after the local transaction changed rows; set it before the first write, or after COMMIT");
 }
 
+/* Run the whole text as it is. */
 static int pass(struct treaty_at *at, struct at_run *run,
-		const struct sql_statement *st)
+		const struct sql_script *script)
 {
-	bool sets = (st->kind != SQL_READ && st->kind != SQL_EMPTY) ||
-		    calls_set_config(st);
-	int rc = check_setting(at, st);
+	bool sets = false;
+	int rc;
 
-	if (rc != OK)
-		return rc;
+	for (size_t i = 0; i < script->n_statements; i++) {
+		rc = check_setting(at, &script->statements[i]);
+		if (rc != OK)
+			return rc;
+		sets = sets ||
+		       changes_session(at, script, &script->statements[i]);
+	}
 	rc = run_plain(at, run, "running the statement");
 	if (sets)
 		notice_setting(at);
@@ -370,6 +370,7 @@ static int txn_rollback(struct treaty_at *at, struct at_run *run)
 	int rc;
 
 	run->even_failed = true;
+	local_expect_rollback(at);
 	rc = run_plain(at, run, "rolling back");
 	if (db_state(at->db) == DB_FAILED && db_rollback(at->db) == OK &&
 	    !run->native)
@@ -479,7 +480,7 @@ static int refuse(struct treaty_at *at, struct at_run *run,
 		LOG_WARN("unprotected statement in a global transaction",
 			 LOG_S("kind", sql_kind_name(st->kind)),
 			 LOG_S("resource", at_resource_id(at->resource)));
-		return pass(at, run, st);
+		return pass(at, run, script);
 	}
 	return at_fail(at, E_UNSUPPORTED,
 		       "refused, cannot be undone: %s (line %zu, column %zu)",
@@ -505,7 +506,7 @@ static int protect(struct treaty_at *at, struct at_run *run,
 		/* Only there because locks are to be respected; which rows a
 		 * WITH writes is not looked at. */
 		if (st->n_withs)
-			return pass(at, run, st);
+			return pass(at, run, script);
 		if (st->kind == SQL_UPDATE || st->kind == SQL_DELETE ||
 		    st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
 			return protect_read(&w);
@@ -531,19 +532,14 @@ static bool all_read(const struct sql_script *script)
 static int pass_all(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
-	const struct sql_statement *setting = &script->statements[0];
-
 	for (size_t i = 0; i < script->n_statements; i++) {
-		int rc = check_setting(at, &script->statements[i]);
+		const struct sql_statement *st = &script->statements[i];
+		int rc = prepares(at, st) ? prepared_forget(at, st) : OK;
 
-		if (rc == OK && prepares(at, &script->statements[i]))
-			rc = prepared_forget(at, &script->statements[i]);
 		if (rc != OK)
 			return rc;
-		if (script->statements[i].kind == SQL_SESSION)
-			setting = &script->statements[i];
 	}
-	return pass(at, run, setting);
+	return pass(at, run, script);
 }
 
 /* The transaction of the thread must be that of the local transaction. */
@@ -570,13 +566,6 @@ static int check_same(struct treaty_at *at, struct treaty_tx *tx,
 		       (const char *)l->record.xid.data);
 }
 
-/* Has the transaction failed, where the database itself would go on? */
-static bool has_failed(struct treaty_at *at)
-{
-	return at->local.failed || (at->dialect != DIALECT_POSTGRES &&
-				    db_state(at->db) == DB_FAILED);
-}
-
 /* A statement in a transaction that can only be rolled back, wholly or, if the
  * database still has it, to a savepoint. */
 static int after_failure(struct treaty_at *at, struct at_run *run,
@@ -584,7 +573,9 @@ static int after_failure(struct treaty_at *at, struct at_run *run,
 {
 	enum sql_txn_sort sort =
 		st->kind == SQL_TXN ? st->txn.sort : SQL_TXN_NONE;
-	bool there = db_state(at->db) == DB_IN_TX;
+	/* The database still has the application's transaction. */
+	bool there = !at->local.stand_in && (at->dialect == DIALECT_POSTGRES ||
+					     db_state(at->db) == DB_IN_TX);
 	int rc;
 
 	if (sort == SQL_TXN_ROLLBACK || sort == SQL_TXN_COMMIT)
@@ -595,7 +586,8 @@ static int after_failure(struct treaty_at *at, struct at_run *run,
 		return rc;
 	}
 	/* What the database has rolled back is over with the next BEGIN. */
-	if (sort == SQL_TXN_BEGIN && !there && db_rollback(at->db) == OK) {
+	if (sort == SQL_TXN_BEGIN && !there && !at->local.stand_in &&
+	    db_rollback(at->db) == OK) {
 		local_reset(at);
 		return transaction_control(at, run, st);
 	}
@@ -633,11 +625,18 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	struct bytes text;
 	int rc = check_same(at, tx, st);
 
+	if (st->kind != SQL_TXN || st->txn.sort != SQL_TXN_ROLLBACK)
+		at->local.commit_refused = false;
+	/* What follows a ROLLBACK in the same text is judged by itself. */
 	if (rc == OK && has_failed(at))
-		return after_failure(at, run, st);
+		return script->n_statements > 1 && run->several
+			       ? several_run(at, run, script)
+			       : after_failure(at, run, st);
 	/* In a failed transaction PostgreSQL refuses everything itself. */
-	if (rc == OK && db_state(at->db) == DB_FAILED && st->kind != SQL_TXN)
+	if (rc == OK && db_state(at->db) == DB_FAILED && st->kind != SQL_TXN) {
+		run->even_failed = true;
 		return run_plain(at, run, "running the statement");
+	}
 	for (size_t i = 0; rc == OK && tx && i < script->n_statements; i++)
 		rc = trust_check_calls(at, &script->statements[i]);
 	if (rc != OK)
@@ -658,14 +657,14 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	if (prepares(at, st))
 		return prepare(at, run, script, st);
 	if (st->verdict == SQL_PASS)
-		return pass(at, run, st);
+		return pass(at, run, script);
 	if (st->verdict == SQL_PROTECT && tx &&
 	    limit_query(at, run, script, st, &text))
 		return run_cut(at, run, text);
 	if (st->verdict == SQL_PROTECT)
 		return protect(at, run, script, st, tx);
 	if (!tx)
-		return pass(at, run, st);
+		return pass(at, run, script);
 	if (st->kind == SQL_CALL && at->dialect == DIALECT_MYSQL &&
 	    (st->prepared.text.len || st->query.span.len))
 		return prepared_run_my(at, run, script, st);

@@ -1,6 +1,8 @@
 #include "rm-agent/at/engine/error.h"
 
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/pg/pg.h"
+#include "undo/quote.h"
 #include "wire/msg.h"
 
 void at_error_clear(struct treaty_at *at)
@@ -8,6 +10,7 @@ void at_error_clear(struct treaty_at *at)
 	struct at_error *e = &at->error;
 
 	buf_clear(&e->text);
+	buf_clear(&e->fields);
 	e->sqlstate[0] = '\0';
 	e->holder[0] = '\0';
 	e->class = DB_NONE;
@@ -36,19 +39,99 @@ int at_fail(struct treaty_at *at, int code, const char *fmt, ...)
 	return show(at, code);
 }
 
-int at_fail_db(struct treaty_at *at, int code, const char *what)
+static int fail_as(struct treaty_at *at, int code, const struct db_error *d,
+		   const char *what)
 {
-	const struct db_error *d = db_error(at->db);
+	struct at_error *e = &at->error;
 
 	at_error_clear(at);
-	buf_printf(&at->error.text, "%s: %s", what,
-		   code == E_NOMEM ? "out of memory" : d->message);
-	if (code != E_NOMEM) {
-		memcpy(at->error.sqlstate, d->sqlstate, sizeof d->sqlstate);
-		at->error.shown.native = d->native;
-		at->error.class = d->class;
-	}
-	return show(at, code);
+	if (!d->sqlstate[0] && !d->native) /* the driver's own */
+		buf_printf(&e->text, "%s: ", what);
+	buf_put_text(&e->text, d->message);
+	memcpy(e->sqlstate, d->sqlstate, sizeof d->sqlstate);
+	e->shown.native = d->native;
+	e->class = d->class;
+	if (at->dialect == DIALECT_POSTGRES && d == db_error(at->db))
+		buf_put(&e->fields, pg_error_fields(pg_of(at->db)));
+	(void)show(at, code);
+	return agent_fail(code, "%s: %s", what, d->message);
+}
+
+int at_fail_db(struct treaty_at *at, int code, const char *what)
+{
+	if (code == E_NOMEM)
+		return at_fail(at, code, "%s: out of memory", what);
+	return fail_as(at, code, db_error(at->db), what);
+}
+
+int at_fail_waiting(struct treaty_at *at, const struct db_error *error,
+		    const struct agent_conflict *c)
+{
+	struct buf what;
+	int rc;
+
+	buf_init(&what, at->mem);
+	buf_put_text(&what, "waiting for ");
+	if (c->key_len)
+		lock_key_print(&what, (struct bytes){ c->key, c->key_len });
+	else
+		buf_put_text(&what, "a row");
+	buf_printf(&what, ", which the global transaction %s holds", c->holder);
+	rc = fail_as(at, error->err, error, buf_text(&what));
+	buf_fini(&what);
+	memcpy(at->error.holder, c->holder, sizeof at->error.holder);
+	at->error.shown.holder_age_ms = c->holder_age_ms;
+	return rc;
+}
+
+/* Let the server word a mistake of the application: `sql` has the same mistake
+ * and no effect. Frees `sql`. OK if the server accepts it. */
+static int provoke(struct treaty_at *at, struct buf *sql)
+{
+	const struct db_stmt stmt = { .sql = buf_bytes(sql) };
+	struct db_result none;
+	int rc = buf_error(sql);
+
+	if (rc == OK)
+		rc = db_exec(at->db, &stmt, &at->call_arena, &none);
+	buf_fini(sql);
+	return rc == OK ? OK : at_fail_db(at, rc, "running the statement");
+}
+
+int at_fail_no_table(struct treaty_at *at, struct bytes schema,
+		     struct bytes name)
+{
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, at->mem);
+	buf_put_text(&sql, "SELECT 1 FROM ");
+	quote_table(&sql, at->dialect, schema, name);
+	buf_put_text(&sql, " LIMIT 0");
+	rc = provoke(at, &sql);
+	return rc != OK ? rc
+			: at_fail(at, E_INVALID, "there is no table %.*s",
+				  (int)name.len, (const char *)name.data);
+}
+
+int at_fail_no_column(struct treaty_at *at, struct bytes schema,
+		      struct bytes table, struct bytes name)
+{
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, at->mem);
+	buf_put_text(&sql, "EXPLAIN INSERT INTO ");
+	quote_table(&sql, at->dialect, schema, table);
+	buf_put_text(&sql, " (");
+	quote_name(&sql, at->dialect, name);
+	buf_put_text(&sql, at->dialect == DIALECT_SQLITE
+				   ? ") VALUES (NULL)"
+				   : ") VALUES (DEFAULT)");
+	rc = provoke(at, &sql);
+	return rc != OK ? rc
+			: at_fail(at, E_INVALID, "there is no column %.*s",
+				  (int)name.len, (const char *)name.data);
 }
 
 int at_fail_agent(struct treaty_at *at, int code)

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 
+#include <libpq-fe.h>
 #include <sqlite3.h>
 #include <strings.h>
 
@@ -26,7 +27,7 @@ void local_reset(struct treaty_at *at)
 	l->open = l->images = l->wrote = false;
 	l->begin_due = false;
 	l->synced = l->unfinished = l->by_savepoint = false;
-	l->failed = l->sealed = false;
+	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
 	l->serial = 0;
 	l->n_saves = 0;
 	l->home = (struct bytes){ 0 }; /* both in the arena */
@@ -52,10 +53,35 @@ void local_abandon(struct treaty_at *at)
 	local_reset(at);
 }
 
+void local_fail_on_server(struct treaty_at *at)
+{
+	/* There is no such portal. */
+	if (at->dialect == DIALECT_POSTGRES && db_state(at->db) == DB_IN_TX)
+		PQclear(PQdescribePortal(db_pg(at->db), "refused by Treaty"));
+}
+
 void local_fail(struct treaty_at *at)
 {
 	local_abandon(at);
-	at->local.open = at->local.failed = true;
+	/* If this fails, the connection is lost. */
+	if (db_command(at->db, at->dialect == DIALECT_MYSQL
+				       ? "START TRANSACTION READ ONLY"
+				       : "BEGIN") == OK)
+		local_fail_on_server(at);
+	at->local.open = at->local.failed = at->local.stand_in = true;
+}
+
+void local_expect_rollback(struct treaty_at *at)
+{
+	enum db_state state = db_state(at->db);
+
+	if (at->dialect != DIALECT_SQLITE ||
+	    !(state == DB_FAILED ||
+	      (state == DB_IDLE && at->local.commit_refused)))
+		return;
+	if (db_rollback(at->db) != OK || db_command(at->db, "BEGIN") != OK)
+		LOG_DEBUG("no transaction could be begun for a ROLLBACK",
+			  LOG_S("error", db_error(at->db)->message));
 }
 
 void local_unseal(struct treaty_at *at)
@@ -447,6 +473,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 {
 	struct local *l = &at->local;
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	const bool explicit = l->open;
 	bool branch_wanted = l->images && l->record.n_items > 0;
 	struct db_stmt *undo = NULL;
 	uint64_t branch = 0;
@@ -496,6 +523,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		else if (branch)
 			at->link.failed(at->link.ctx, tx, branch);
 		local_abandon(at);
+		l->commit_refused = explicit;
 		return rc;
 	}
 	at->stats.branches += branch_wanted;

@@ -53,6 +53,11 @@ struct local {
 	 * or another global transaction holds what it wants. Everything is
 	 * refused until the application rolls back. */
 	bool failed;
+	/* With .failed: Treaty has rolled it back, and the database's open
+	 * transaction is an empty one in its place; see local_fail(). */
+	bool stand_in;
+	/* SQLite: the last statement was a COMMIT that Treaty rolled back. */
+	bool commit_refused;
 	/* SQLite: branch and undo rows are there, but a reader kept the COMMIT
 	 * from its end; it may come again. */
 	bool sealed;
@@ -98,9 +103,16 @@ MUST_CHECK int local_check(struct treaty_at *at, struct treaty_tx *tx,
 			   struct agent_conflict *conflict);
 /* Roll back and forget. */
 void local_abandon(struct treaty_at *at);
-/* The same in the middle of the application's transaction, which stays failed
- * until it says ROLLBACK itself. */
+/* The same in the middle of the application's transaction. Drivers ask the
+ * connection whether a transaction is open, and would begin another one for the
+ * remaining statements. So an empty one stays open, and failed, until the
+ * application ends it. */
 void local_fail(struct treaty_at *at);
+/* PostgreSQL: put an open transaction into the state that follows an error. */
+void local_fail_on_server(struct treaty_at *at);
+/* The application is about to say ROLLBACK. SQLite rejects that without a
+ * transaction, so one is begun if the application's was rolled back for it. */
+void local_expect_rollback(struct treaty_at *at);
 /* A sealed one is rolled back after all: its branch does nothing. */
 void local_unseal(struct treaty_at *at);
 /* Forget images and keys; the database's transaction is over. */

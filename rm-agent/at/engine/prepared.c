@@ -110,10 +110,13 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 		a.n = execute->rows[0].n_values;
 	}
 	a.types = &known;
-	if (known.n_rows == 0)
-		return at_fail(at, E_INVALID,
-			       "there is no prepared statement %.*s",
-			       (int)name.len, (const char *)name.data);
+	if (known.n_rows == 0) { /* in the server's words */
+		rc = at_fail(at, E_INVALID,
+			     "prepared statement \"%.*s\" does not exist",
+			     (int)name.len, (const char *)name.data);
+		memcpy(at->error.sqlstate, "26000", 6);
+		return rc;
+	}
 	by_sql = bytes_equal(db_value(&known, 0, 1).data, BYTES("t"));
 	rc = sql_parse(at->mem, at->scripts.dialect, &at->scripts.options,
 		       db_value(&known, 0, 0).data, &s);

@@ -4,6 +4,7 @@
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/lock_rows.h"
+#include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
@@ -132,26 +133,19 @@ static int give_up(struct work *w, int rc, const struct agent_conflict *c)
 	return at_fail_conflict(w->at, rc, c);
 }
 
-static int wait_outside(struct work *w, uint64_t until_ms)
+/* OK: try again. */
+static int wait_outside(struct work *w, struct at_wait *wait, uint64_t until_ms,
+			struct agent_conflict *c)
 {
-	struct treaty_at *at = w->at;
-	struct agent_conflict c = { 0 };
 	uint64_t now = clock_ms();
-	int rc;
+	int rc = at_wait_for_keys(wait, now < until_ms ? until_ms - now : 0, 10,
+				  c);
 
-	if (now >= until_ms)
-		return E_TIMEOUT;
-	rc = at->link.lock_check(at->link.ctx, w->tx,
-				 bytes_of(at_resource_id(at->resource)),
-				 at->local.keys, at->local.n_keys,
-				 at->local.n_shared, until_ms - now, &c);
-	if (rc == OK)
-		return OK;
-	if (rc == E_CONFLICT) {
-		clock_sleep_ms(until_ms - now < 10 ? until_ms - now : 10);
-		return OK;
-	}
-	return at_fail_conflict(at, rc, &c);
+	if (wait->interrupted)
+		local_fail_on_server(w->at);
+	else if (rc != OK && c->holder[0])
+		return give_up(w, rc, c);
+	return rc;
 }
 
 static int step_in(struct treaty_at *at)
@@ -237,7 +231,11 @@ static void drop_result(struct work *w)
 int protect_read(struct work *w)
 {
 	struct treaty_at *at = w->at;
-	uint64_t until_ms = clock_ms() + patience_ms(at);
+	struct at_wait wait = { .at = at,
+				.tx = w->tx,
+				.reads = w->st->kind == SQL_SELECT_LOCK,
+				.began_ms = clock_ms() };
+	uint64_t until_ms = wait.began_ms + patience_ms(at);
 
 	if (w->st->kind == SQL_SELECT_LOCK && w->st->n_locked == 0)
 		return at_fail(
@@ -280,8 +278,8 @@ int protect_read(struct work *w)
 			return rc;
 		if (lock_rows_nowait(w->st))
 			return give_up(w, rc, &c);
-		back = wait_outside(w, until_ms);
+		back = wait_outside(w, &wait, until_ms, &c);
 		if (back != OK)
-			return back == E_TIMEOUT ? give_up(w, back, &c) : back;
+			return back;
 	}
 }

@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
+#include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/mysql_json.h"
@@ -164,8 +165,7 @@ static int write_in_tx(struct work *w)
 /* ---- in autocommit: try, and try again ---- */
 
 struct tries {
-	uint64_t began_ms;
-	uint64_t waited_ms; /* for other global transactions */
+	struct at_wait wait; /* for other global transactions */
 	uint32_t n;
 	uint64_t back_off_ms;
 };
@@ -173,29 +173,18 @@ struct tries {
 static bool may_retry(const struct treaty_at *at, const struct tries *t)
 {
 	return t->n < at->opt.retries &&
-	       clock_ms() - t->began_ms < at->opt.retry_for_ms;
+	       clock_ms() - t->wait.began_ms < at->opt.retry_for_ms;
 }
 
 /* Wait until the keys look free. OK: try again. */
-static int wait_for_keys(struct treaty_at *at, struct treaty_tx *tx,
-			 struct tries *t)
+static int wait_for_keys(struct tries *t, struct agent_conflict *c)
 {
-	struct agent_conflict c = { 0 };
-	uint64_t start = clock_ms(), left;
-	int rc;
+	uint64_t max_ms = t->wait.at->opt.lock_wait_ms,
+		 waited_ms = t->wait.waited_ms;
 
-	if (t->waited_ms >= at->opt.lock_wait_ms)
-		return E_TIMEOUT;
-	left = at->opt.lock_wait_ms - t->waited_ms;
-	rc = at->link.lock_check(
-		at->link.ctx, tx, bytes_of(at_resource_id(at->resource)),
-		at->local.keys, at->local.n_keys, at->local.n_shared, left, &c);
-	if (rc == E_CONFLICT) /* the holder is rolling back: soon free */
-		clock_sleep_ms(t->back_off_ms < left ? t->back_off_ms : left);
-	t->waited_ms += clock_ms() - start;
-	if (rc == OK || rc == E_CONFLICT)
-		return OK;
-	return at_fail_conflict(at, rc, &c);
+	return at_wait_for_keys(&t->wait,
+				waited_ms < max_ms ? max_ms - waited_ms : 0,
+				t->back_off_ms, c);
 }
 
 /* The database's own conflict, not one of global locks or of the network. */
@@ -210,8 +199,10 @@ static bool database_says_again(const struct work *w)
 }
 
 /* OK: try again; else the end. */
-static int after_failure(struct work *w, int rc, struct tries *t, bool locks)
+static int after_failure(struct work *w, int rc, struct tries *t,
+			 struct agent_conflict *c)
 {
+	const bool locks = c->holder[0] != '\0';
 	struct treaty_at *at = w->at;
 
 	/* Waiting for others is bounded by its time alone. */
@@ -225,7 +216,7 @@ static int after_failure(struct work *w, int rc, struct tries *t, bool locks)
 		w->run->drop(w->run);
 	w->run->native = false;
 	if (locks) {
-		rc = wait_for_keys(at, w->tx, t);
+		rc = wait_for_keys(t, c);
 		if (rc != OK)
 			return rc;
 	} else if (rc != E_AGAIN) {
@@ -285,7 +276,10 @@ static int try_alone(struct work *w, struct agent_conflict *c)
 static int write_alone(struct work *w)
 {
 	struct treaty_at *at = w->at;
-	struct tries tries = { .began_ms = clock_ms(), .back_off_ms = 4 };
+	struct tries tries = {
+		.wait = { .at = at, .tx = w->tx, .began_ms = clock_ms() },
+		.back_off_ms = 4
+	};
 	bool one_trip = at->one_trip;
 
 	for (;;) {
@@ -305,7 +299,7 @@ static int write_alone(struct work *w)
 		/* Not that way, or an old description. */
 		if (rc == E_AGAIN && !w->ran)
 			continue;
-		rc = after_failure(w, rc, &tries, c.holder[0] != '\0');
+		rc = after_failure(w, rc, &tries, &c);
 		if (rc != OK) {
 			if (w->ran && !w->run->native)
 				w->run->drop(w->run);

@@ -74,6 +74,9 @@ static const char *judge(const struct sql_script *s, bool in_tx, bool apart)
 			continue;
 		if (sort == SQL_TXN_BEGIN && i == 0)
 			in_tx = true;
+		else if (sort == SQL_TXN_ROLLBACK && i == 0 &&
+			 s->n_statements == 2)
+			break; /* the other one runs alone, as on the server */
 		else if (sort != SQL_TXN_NONE &&
 			 (!in_tx || sort == SQL_TXN_BEGIN ||
 			  (!last && (sort == SQL_TXN_COMMIT ||

@@ -202,8 +202,9 @@ static int exec(struct treaty_at *at, struct bytes sql, struct value *params,
 	struct at_done done;
 	int rc;
 
-	if (at_concerned(at) || at_prepares(at, sql) ||
-	    (n == 0 && may_be_several(sql))) {
+	/* In a failed transaction the engine lets ROLLBACK through. */
+	if (at_concerned(at) || db_state(at->db) == DB_FAILED ||
+	    at_prepares(at, sql) || (n == 0 && may_be_several(sql))) {
 		r.keep = true;
 		rc = at_run_statement(at, &r);
 		if (r.insert_id)

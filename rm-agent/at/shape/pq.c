@@ -521,14 +521,14 @@ static int protect(struct call *c, const char *sql)
 
 /* The error of the connection's last call, where programs look for it. With any
  * error PostgreSQL's transaction has failed, and who says COMMIT all the same
- * relies on that; so it fails here, too: there is no such portal. */
-static PGresult *error_result(struct treaty_at *at, PGconn *conn)
+ * relies on that; so it fails here, too. */
+static PGresult *error_result(struct treaty_at *at)
 {
-	PGresult *r = pq_error(shape_sqlstate(at), at->error.shown.message);
+	PGresult *r = pq_error(shape_sqlstate(at), at->error.shown.message,
+			       buf_bytes(&at->error.fields));
 
-	if (PQtransactionStatus(conn) == PQTRANS_INTRANS)
-		PQclear(PQdescribePortal(conn, "refused by Treaty"));
-	if (PQtransactionStatus(conn) == PQTRANS_INERROR)
+	local_fail_on_server(at);
+	if (db_state(at->db) == DB_FAILED && !at->local.stand_in)
 		at->local.failed = false; /* the database knows by itself */
 	return r;
 }
@@ -549,7 +549,7 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 		rc = protect(c, sql);
 	arena_reset(&c->at->call_arena);
 	if (rc != OK && !c->result)
-		c->result = error_result(c->at, c->conn);
+		c->result = error_result(c->at);
 	return c->result;
 }
 
@@ -608,7 +608,7 @@ PGresult *treaty_PQprepare(PGconn *conn, const char *stmtName,
 		return r;
 	PQclear(r);
 	(void)at_fail(at, E_NOMEM, "out of memory");
-	return error_result(at, conn);
+	return error_result(at);
 }
 
 PGresult *treaty_PQexecPrepared(PGconn *conn, const char *stmtName, int nParams,
@@ -641,7 +641,7 @@ PGresult *treaty_PQexecPrepared(PGconn *conn, const char *stmtName, int nParams,
 			      "refused: the statement \"%s\" was not prepared "
 			      "by treaty_PQprepare()",
 			      stmtName);
-		return error_result(c.at, conn);
+		return error_result(c.at);
 	}
 	if (p && p->n_types >= nParams)
 		c.types = p->types;

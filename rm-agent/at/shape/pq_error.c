@@ -1,7 +1,5 @@
 #include "rm-agent/at/shape/pq_error.h"
 
-#include "base/buf.h"
-
 #include <stddef.h>
 #include <stdio.h>
 #include <sys/random.h>
@@ -81,14 +79,18 @@ static bool greet(PGconn *conn, int fd)
 }
 
 static PGresult *raise(PGconn *conn, int fd, const char *sqlstate,
-		       const char *message)
+		       const char *message, struct bytes fields)
 {
 	PGresult *r = NULL;
 	struct buf b;
 
 	buf_init(&b, &mem_heap);
-	buf_printf(&b, "SERROR%cVERROR%cC%s%cM%s%c%c", 0, 0, sqlstate, 0,
-		   message, 0, 0);
+	if (fields.len > 0)
+		buf_put(&b, fields);
+	else
+		buf_printf(&b, "SERROR%cVERROR%cC%s%cM%s%c", 0, 0, sqlstate, 0,
+			   message, 0);
+	buf_put_u8(&b, 0);
 	if (buf_error(&b) == OK && PQsendQuery(conn, "?") &&
 	    say(fd, 'E', buf_bytes(&b)) && say(fd, 'Z', BYTES("I")))
 		r = PQgetResult(conn);
@@ -96,7 +98,8 @@ static PGresult *raise(PGconn *conn, int fd, const char *sqlstate,
 	return r;
 }
 
-PGresult *pq_error(const char *sqlstate, const char *message)
+PGresult *pq_error(const char *sqlstate, const char *message,
+		   struct bytes fields)
 {
 	char host[40], info[sizeof(options) + 120];
 	PGresult *r = NULL;
@@ -117,7 +120,7 @@ PGresult *pq_error(const char *sqlstate, const char *message)
 	if (conn && door >= 0)
 		fd = accept_own(door);
 	if (fd >= 0 && greet(conn, fd))
-		r = raise(conn, fd, sqlstate, message);
+		r = raise(conn, fd, sqlstate, message, fields);
 	if (conn && !r) {
 		/* An error without a text would look like a success. */
 		if (!*PQerrorMessage(conn))

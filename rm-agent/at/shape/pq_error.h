@@ -14,10 +14,14 @@
  * is an error all the same; its text says why then, and there is no SQLSTATE.
  */
 
+#include "base/buf.h"
+
 #include <libpq-fe.h>
 
 /* PGRES_FATAL_ERROR with severity ERROR; NULL: no memory, which libpq's
- * functions take for an error, too. */
-PGresult *pq_error(const char *sqlstate, const char *message);
+ * functions take for an error, too. `fields` are those of pg_error_fields(),
+ * which replace the other arguments, or empty. */
+PGresult *pq_error(const char *sqlstate, const char *message,
+		   struct bytes fields);
 
 #endif

@@ -209,6 +209,7 @@ static void pg_close(struct db *db)
 	if (db->owned)
 		PQfinish(p->conn);
 	pg_types_clear(p);
+	buf_fini(&p->error_fields);
 	driver_fini(db);
 	mem_free(db->mem, p);
 }
@@ -243,6 +244,7 @@ static int pg_new(struct pg_db **out, const struct mem *mem)
 		mem_free(mem, p);
 		return E_NOMEM;
 	}
+	buf_init(&p->error_fields, mem);
 	*out = p;
 	return OK;
 }

@@ -60,6 +60,7 @@ struct pg_db {
 	/* The unnamed prepared statement is one of ours, not the one that the
 	 * application prepared; who prepares it anew says false. */
 	bool took_unnamed;
+	struct buf error_fields; /* see pg_error_fields() */
 };
 
 static inline struct pg_db *pg_of(struct db *db)
@@ -71,6 +72,9 @@ static inline struct pg_db *pg_of(struct db *db)
 
 /* From a result that is an error, or NULL for the connection's message. */
 int pg_fail(struct pg_db *p, const PGresult *result);
+/* The fields of db_error() as the server's ErrorResponse has them, each a letter
+ * and a text with its NUL. Empty if the error is not the server's. */
+struct bytes pg_error_fields(const struct pg_db *p);
 
 /* ---- pg_value.c: types that the driver knows by heart ---- */
 

@@ -45,6 +45,32 @@ static bool fits(const char *prefix, const char *state, const char *function)
 	       (!bang || (function && strcmp(function, bang + 1) == 0));
 }
 
+/* The message comes first. A position is left out, because it may be one in
+ * Treaty's SQL. */
+static void keep_fields(struct pg_db *p, const PGresult *result)
+{
+	buf_clear(&p->error_fields);
+	for (const char *f = "MSVCDHWstcdnFLR"; *f; f++) {
+		const char *text = PQresultErrorField(result, *f);
+
+		if (text)
+			buf_printf(&p->error_fields, "%c%s%c", *f, text, 0);
+	}
+}
+
+struct bytes pg_error_fields(const struct pg_db *p)
+{
+	const struct buf *fields = &p->error_fields;
+	const struct db_error *e = &p->db.error;
+	size_t len = strlen(e->message);
+
+	/* The driver may have reported an error of its own since. */
+	if (buf_error(fields) != OK || !e->sqlstate[0] || fields->len <= len ||
+	    memcmp(fields->data + 1, e->message, len) != 0)
+		return (struct bytes){ 0 };
+	return buf_bytes(fields);
+}
+
 int pg_fail(struct pg_db *p, const PGresult *result)
 {
 	const char *state = NULL, *text = NULL, *function = NULL;
@@ -63,6 +89,7 @@ int pg_fail(struct pg_db *p, const PGresult *result)
 		return driver_fail(&p->db, E_CLOSED, DB_LOST, "", 0, text);
 	if (!state)
 		return driver_fail(&p->db, E_IO, DB_OTHER, "", 0, text);
+	keep_fields(p, result);
 	for (size_t i = 0; i < ARRAY_LEN(states); i++)
 		if (fits(states[i].prefix, state, function))
 			return driver_fail(&p->db, states[i].err,

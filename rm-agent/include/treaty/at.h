@@ -28,11 +28,14 @@
  *    rolled back and TREATY_E_CONFLICT or TREATY_E_TIMEOUT is returned.
  *    SELECT … FOR UPDATE NOWAIT does not wait, and SKIP LOCKED leaves the row
  *    out.
+ *  - A cancel, and the session's statement and lock timeouts, end a statement's
+ *    wait too: TREATY_E_TIMEOUT with the server's error.
  *  - A statement that fails or is refused inside of a local transaction changes
  *    nothing else: the transaction goes on, or can go back to a savepoint, as
  *    the database has it (PostgreSQL's has failed after an error). After a
- *    deadlock or a conflict of global locks it is rolled back; until the
- *    application says ROLLBACK every statement is refused, and COMMIT fails.
+ *    deadlock or a conflict of global locks it is rolled back, and stays failed
+ *    until the application ends it: every statement but ROLLBACK is refused, and
+ *    COMMIT fails.
  *  - TREATY_E_UNKNOWN from a commit: the connection was lost while committing.
  *    Nobody knows whether it happened; roll back the global transaction or ask
  *    for its status. Treaty finds out by looking when it undoes the branch.
@@ -160,9 +163,9 @@ struct treaty_at_options {
 	uint32_t retry_for_ms;   /* for all tries together; 0: 30 000 */
 	uint32_t rows_max;       /* rows of one image; 0: 100 000 */
 	uint32_t undo_keep_days; /* of defence rows; 0: 7 */
-	/* Tables with triggers, rules or cascading foreign keys that change
-	 * rows no image can see; and functions that may do so, called by any
-	 * statement: in PostgreSQL volatile ones that are not the database's
+	/* Tables with triggers, or with cascades that cannot be protected, which
+	 * change rows that no image can see; and functions that may do so, called
+	 * by any statement: in PostgreSQL volatile ones that are not the database's
 	 * own, in MariaDB stored ones that are not declared NO SQL or READS SQL
 	 * DATA. See treaty_at_trust_table() and treaty_at_trust_function(). */
 	enum treaty_policy triggers;
@@ -219,7 +222,8 @@ TREATY_API void treaty_at_unwrap(struct treaty_at *at);
  * What this function, or the triggers and foreign keys of this table, do beside
  * the rows of a statement is harmless, or need not be undone: let it run
  * without refusal or warning. "schema.name", or "name" in any schema, spelled as
- * the database stores it. TREATY_OK, TREATY_E_INVALID, TREATY_E_NOMEM.
+ * the database stores it. A cascade from this table is still undone where that is
+ * possible. TREATY_OK, TREATY_E_INVALID, TREATY_E_NOMEM.
  */
 TREATY_API int treaty_at_trust_function(struct treaty_at *at, const char *name);
 TREATY_API int treaty_at_trust_table(struct treaty_at *at, const char *name);
@@ -305,8 +309,9 @@ TREATY_API int treaty_at_release(struct treaty_at *at, const char *name);
 
 struct treaty_at_error {
 	int code; /* TREATY_E_… or TREATY_OK */
-	const char
-		*message; /* a sentence: what, which xid and row, what next */
+	/* An error of the database in its own words; else a sentence: what, which
+	 * xid and row, what next. */
+	const char *message;
 	const char *sqlstate; /* of the database, "" if it has none */
 	int native;           /* errno of MySQL, result code of SQLite, or 0 */
 	/* CONFLICT, TIMEOUT: xid of who holds the row; "?" if a Seata server

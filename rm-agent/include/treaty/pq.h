@@ -24,7 +24,8 @@
  *  - With any error the transaction has failed, as ever in PostgreSQL, be it an
  *    error of Treaty: go back to a savepoint or roll back. COMMIT is answered as
  *    PostgreSQL does it: no error, but the command tag ROLLBACK. Where Treaty
- *    itself has rolled back (40001), it is an error.
+ *    itself has rolled back (40001), it is an error; the connection's status is
+ *    PQTRANS_INERROR until then, but its savepoints are gone.
  *  - Several statements in one PQexec string run one after another, as one
  *    transaction, and the last result is given. In a global transaction BEGIN
  *    may only stand first in it, and COMMIT and ROLLBACK last.

@@ -1,0 +1,155 @@
+#include "rm-agent/at/glance.h"
+
+#include <strings.h>
+
+static struct bytes behind(struct bytes sql, size_t n)
+{
+	return (struct bytes){ sql.data + n, sql.len - n };
+}
+
+static bool starts(struct bytes sql, const char *word)
+{
+	size_t n = strlen(word);
+
+	return sql.len >= n &&
+	       strncasecmp((const char *)sql.data, word, n) == 0;
+}
+
+bool glance_starts(struct bytes sql, const char *const *words)
+{
+	for (; *words; words++)
+		if (starts(sql, *words))
+			return true;
+	return false;
+}
+
+/* PostgreSQL's comments nest. */
+static struct bytes skip_block_comment(enum dialect dialect, struct bytes sql)
+{
+	size_t depth = 1;
+
+	sql = behind(sql, 2);
+	while (sql.len > 0 && depth > 0) {
+		bool opens = dialect == DIALECT_POSTGRES && starts(sql, "/*");
+		bool closes = starts(sql, "*/");
+
+		depth = depth + opens - closes;
+		sql = behind(sql, opens || closes ? 2 : 1);
+	}
+	return sql;
+}
+
+static struct bytes skip_line(enum dialect dialect, struct bytes sql)
+{
+	while (sql.len > 0 && sql.data[0] != '\n' &&
+	       (dialect != DIALECT_POSTGRES || sql.data[0] != '\r'))
+		sql = behind(sql, 1);
+	return sql;
+}
+
+struct bytes glance_skip(enum dialect dialect, struct bytes sql)
+{
+	const bool mysql = dialect == DIALECT_MYSQL;
+
+	while (sql.len > 0) {
+		if (strchr(" \t\r\n\f\v(;", sql.data[0]))
+			sql = behind(sql, 1);
+		else if (starts(sql, "--") || (mysql && starts(sql, "#")))
+			sql = skip_line(dialect, sql);
+		else if (starts(sql, "/*") && !(mysql && (starts(sql, "/*!") ||
+							  starts(sql, "/*M!"))))
+			sql = skip_block_comment(dialect, sql);
+		else
+			break;
+	}
+	return sql;
+}
+
+/* Whether the text may name a setting on which the engine's caches depend. It
+ * looks for parts of names, also inside values, so it errs towards yes. */
+static bool names_setting(enum dialect dialect, struct bytes sql)
+{
+	static const char *const postgres[] = {
+		/* what names mean, and who may see what */
+		"search_path", "schema", "role", "authorization",
+		"row_security",
+		/* how SQL and the constants in the catalog are read */
+		"names", "encoding", "conforming", "backslash", "quote_all",
+		"style", "lc_", "array_nulls", "null_equals", "float_digits",
+		"u&", NULL
+	};
+	static const char *const mysql[] = {
+		"role",          "sql_mode",  "old_mode", "names",
+		"char",          "collation", "check",    "show_",
+		"set statement", "\\",        NULL
+	};
+
+	for (; sql.len > 0; sql = behind(sql, 1))
+		if (glance_starts(sql, dialect == DIALECT_POSTGRES ? postgres
+								   : mysql))
+			return true;
+	return false;
+}
+
+static const uint8_t *find_set_config(struct bytes sql)
+{
+	return sql.len > 0 ? memmem(sql.data, sql.len, "set_config", 10) : NULL;
+}
+
+/* A call is harmless only if it names its setting literally. */
+bool glance_may_set_config(struct bytes sql)
+{
+	const uint8_t *call = find_set_config(sql);
+
+	if (!call) /* it is spelled in another way */
+		return true;
+	for (; call; call = find_set_config(sql)) {
+		struct bytes name;
+
+		sql = behind(sql, (size_t)(call - sql.data));
+		if (!starts(sql, "set_config('"))
+			return true;
+		sql = behind(sql, strlen("set_config('"));
+		name = (struct bytes){ sql.data, 0 };
+		while (name.len < sql.len && sql.data[name.len] != '\'')
+			name.len++;
+		if (!starts(behind(sql, name.len), "',") ||
+		    names_setting(DIALECT_POSTGRES, name))
+			return true;
+	}
+	return false;
+}
+
+bool glance_may_change_session(enum dialect dialect, struct bytes sql)
+{
+	static const char *const queries[] = { "SELECT", "INSERT",  "UPDATE",
+					       "DELETE", "REPLACE", "WITH",
+					       NULL };
+	static const char *const harmless[] = {
+		"BEGIN",     "START",   "COMMIT", "END",    "ROLLBACK", "ABORT",
+		"SAVEPOINT", "RELEASE", "SHOW",   "LISTEN", "UNLISTEN", NULL
+	};
+
+	while ((sql = glance_skip(dialect, sql)).len > 0) {
+		const uint8_t *end;
+
+		if (glance_starts(sql, queries))
+			return dialect == DIALECT_POSTGRES &&
+			       find_set_config(sql) &&
+			       glance_may_set_config(sql);
+		if (starts(sql, "RESET")) {
+			if (starts(glance_skip(dialect, behind(sql, 5)), "ALL"))
+				return true;
+		} else if (!starts(sql, "SET") &&
+			   !glance_starts(sql, harmless)) {
+			return true;
+		}
+		if (!glance_starts(sql, harmless) &&
+		    names_setting(dialect, sql))
+			return true;
+		/* What follows a semicolon in a string is no known statement. */
+		end = memchr(sql.data, ';', sql.len);
+		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+	}
+	return false;
+}

@@ -1,0 +1,29 @@
+#ifndef RM_AGENT_AT_GLANCE_H
+#define RM_AGENT_AT_GLANCE_H
+
+/*
+ * Classifies SQL by its words, without parsing it. Statements outside a global
+ * transaction only pass through, and the engine needs to know just two things of
+ * them: whether they write, and whether they outdate what it has cached.
+ *
+ * Pure.
+ */
+
+#include "base/buf.h"
+#include "base/dialect.h"
+
+/* The text from its first word on, behind blanks, comments, "(" and ";". An
+ * executable comment of MySQL is not skipped. */
+struct bytes glance_skip(enum dialect dialect, struct bytes sql);
+
+/* Whether the text starts with one of the words, in any case. NULL ends them. */
+bool glance_starts(struct bytes sql, const char *const *words);
+
+/* False if the text is certain to leave alone what names mean, how SQL is
+ * parsed and which constraints and triggers apply. */
+bool glance_may_change_session(enum dialect dialect, struct bytes sql);
+
+/* The same for a PostgreSQL query that is known to call set_config(). */
+bool glance_may_set_config(struct bytes sql);
+
+#endif

@@ -160,7 +160,7 @@ static int run_determined(struct work *w, const struct insert *in)
 static int insert_and_read(struct work *w, const struct insert *in)
 {
 	bool keyless = w->target->cat.keyless;
-	struct insert by_unique = *in;
+	struct insert loosely = *in;
 	int rc;
 
 	if (prefers_returning(w))
@@ -179,18 +179,20 @@ static int insert_and_read(struct work *w, const struct insert *in)
 		rc = work_run(w, BYTES(""), false);
 		return rc == OK ? inserted_read_rowids(w, in, &w->after) : rc;
 	}
+	if (w->at->dialect == DIALECT_MYSQL && in->n_rows > 0) {
+		rc = target_load_unique(w->target, w->at->db);
+		if (rc != OK)
+			return at_fail_db(w->at, rc, "reading unique keys");
+		loosely.any_way = true;
+		if (insert_is_determined(&loosely))
+			return run_determined(w, &loosely);
+	}
 	if (own_returning(w))
 		return refuse(
 			w,
 			"the database generates the keys and the INSERT has a RETURNING clause; give the keys in VALUES or leave RETURNING out");
 	if (w->at->dialect == DIALECT_MYSQL && in->n_rows == 0)
 		return insert_select_run(w, in);
-	rc = target_load_unique(w->target, w->at->db);
-	if (rc != OK)
-		return at_fail_db(w->at, rc, "reading unique keys");
-	by_unique.by_any_unique = w->at->dialect == DIALECT_MYSQL;
-	if (insert_is_determined(&by_unique))
-		return run_determined(w, &by_unique);
 	return refuse(
 		w,
 		"this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters");

@@ -410,7 +410,7 @@ size_t insert_auto_column(const struct table *t)
 	return c;
 }
 
-static bool is_numbered(const struct insert *in, size_t row)
+bool insert_is_numbered(const struct insert *in, size_t row)
 {
 	const struct table *t = in->target->table;
 	size_t c = insert_auto_column(t);
@@ -425,7 +425,7 @@ size_t insert_count_numbered(const struct insert *in)
 	size_t n = 0;
 
 	for (size_t r = 0; r < in->n_rows; r++)
-		n += is_numbered(in, r);
+		n += insert_is_numbered(in, r);
 	return n;
 }
 
@@ -458,7 +458,7 @@ static bool find_determined(const struct insert *in, size_t row,
 	*out = (struct unique){ .columns = t->table->key,
 				.n = t->table->n_key };
 	for (size_t i = 0; !is_determined(in, row, out); i++) {
-		if (!in->by_any_unique || is_numbered(in, row) ||
+		if (!in->any_way || insert_is_numbered(in, row) ||
 		    i == t->n_uniques)
 			return false;
 		*out = t->uniques[i];
@@ -468,12 +468,39 @@ static bool find_determined(const struct insert *in, size_t row,
 
 bool insert_is_determined(const struct insert *in)
 {
+	const struct table *t = in->target->table;
+	size_t by_key = 0, by_number = 0;
 	struct unique u;
 
 	for (size_t r = 0; r < in->n_rows; r++)
-		if (!is_numbered(in, r) && !find_determined(in, r, &u))
-			return false;
-	return in->n_rows > 0;
+		if (find_determined(in, r, &u))
+			by_key++;
+		else if (insert_is_numbered(in, r))
+			by_number++;
+	if (in->n_rows == 0 || by_key + by_number < in->n_rows)
+		return false;
+	return in->any_way || by_number == 0 ||
+	       (by_key == 0 && t->n_key == 1 &&
+		t->key[0] == insert_auto_column(t));
+}
+
+int insert_put_given_parts(const struct insert *in, size_t row,
+			   struct sql_binds *b, struct buf *out)
+{
+	const struct table *t = in->target->table;
+	int rc = OK;
+
+	for (size_t k = 0; rc == OK && k < t->n_key; k++) {
+		const struct unique part = { .columns = &t->key[k], .n = 1 };
+		const struct sql_expr *e = expr_of(in, row, t->key[k]);
+
+		if (!e || e->simple == SQL_EXPR ||
+		    !is_determined(in, row, &part))
+			continue;
+		buf_put_text(out, " AND ");
+		rc = put_match(in, row, &part, b, out);
+	}
+	return rc;
 }
 
 int insert_put_keys(const struct insert *in, struct sql_binds *b,

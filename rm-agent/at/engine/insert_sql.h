@@ -27,8 +27,9 @@ struct insert {
 	size_t *places;
 	size_t n_rows;      /* of values; 0 for INSERT … SELECT */
 	bool zero_is_value; /* MySQL: also for AUTO_INCREMENT */
-	/* MySQL, which has no partial indexes: any of target.uniques may find a row. */
-	bool by_any_unique;
+	/* MySQL, where nothing else works: rows may be found in different ways, also by any
+	 * of target.uniques, none of which is partial there. */
+	bool any_way;
 };
 
 /* E_NOMEM; E_INVALID: a column that the table does not have; *what is it. */
@@ -53,13 +54,19 @@ size_t insert_auto_column(const struct table *t);
 /* MySQL: how many rows of values get an AUTO_INCREMENT number from the server. */
 size_t insert_count_numbered(const struct insert *in);
 
-/* Whether each row of values is numbered or has known values for the table's key, or
- * with .by_any_unique for any unique key. */
+/* Whether the text gives the key of every row, or the key is a number that the server gives
+ * to every row. With .any_way: whether each row is numbered or has a known unique key. */
 bool insert_is_determined(const struct insert *in);
 /* Append the condition that finds the *n rows with known values for a unique key; nothing
  * if there are none. As sql_copy(). */
 MUST_CHECK int insert_put_keys(const struct insert *in, struct sql_binds *b,
 			       struct buf *out, size_t *n);
+/* Whether the server numbers this row. */
+bool insert_is_numbered(const struct insert *in, size_t row);
+/* Append " AND column = value" for each key column that the row gives as a literal or a
+ * parameter. As sql_copy(). */
+MUST_CHECK int insert_put_given_parts(const struct insert *in, size_t row,
+				      struct sql_binds *b, struct buf *out);
 
 /*
  * Append the condition that finds every row that may be in the way of this

@@ -58,23 +58,48 @@ int inserted_query(struct work *w, const struct buf *sql,
 	return rc == OK ? image_read(w->at, &stmt, w->target, img) : rc;
 }
 
-/* After RETURNING, MariaDB's client library still reports the insert id of an older
- * statement; the session knows the right one. */
+/* The i-th number that the statement generated. After RETURNING, MariaDB's client library
+ * still reports the insert id of an older statement; the session knows the right one. */
+static void put_number(struct work *w, size_t i, struct buf *sql)
+{
+	if (w->done.insert_id && !w->st->returning.len)
+		buf_printf(sql, "%llu", (unsigned long long)w->done.insert_id);
+	else
+		buf_put_text(sql, "LAST_INSERT_ID()");
+	buf_printf(sql, " + %zu * @@auto_increment_increment", i);
+}
+
 static void put_numbers(struct work *w, size_t n, struct buf *sql)
 {
 	const struct table *t = w->target->table;
 
 	quote_name(sql, t->dialect, t->columns[insert_auto_column(t)].name);
-	for (size_t r = 0; r < n; r++) {
-		buf_put_text(sql, r ? ", " : " IN (");
-		if (w->done.insert_id && !w->st->returning.len)
-			buf_printf(sql, "%llu",
-				   (unsigned long long)w->done.insert_id);
-		else
-			buf_put_text(sql, "LAST_INSERT_ID()");
-		buf_printf(sql, " + %zu * @@auto_increment_increment", r);
+	for (size_t i = 0; i < n; i++) {
+		buf_put_text(sql, i ? ", " : " IN (");
+		put_number(w, i, sql);
 	}
 	buf_put_char(sql, ')');
+}
+
+/* A lookup by a part of the key would lock the gap in which others insert. */
+static int put_composite_keys(struct work *w, const struct insert *in,
+			      struct sql_binds *binds, struct buf *sql)
+{
+	const struct table *t = w->target->table;
+	size_t i = 0;
+	int rc = OK;
+
+	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
+		if (!insert_is_numbered(in, r))
+			continue;
+		buf_put_text(sql, i ? " OR " : "");
+		quote_name(sql, t->dialect,
+			   t->columns[insert_auto_column(t)].name);
+		buf_put_text(sql, " = ");
+		put_number(w, i++, sql);
+		rc = insert_put_given_parts(in, r, binds, sql);
+	}
+	return rc;
 }
 
 int inserted_read_numbered(struct work *w, const struct insert *in,
@@ -95,16 +120,21 @@ int inserted_read(struct work *w, const struct insert *in, struct image *img)
 	struct sql_binds binds;
 	struct buf sql;
 	size_t by_key;
+	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
 	inserted_binds_init(w, &binds);
 	inserted_put_select(w, &sql);
-	if (insert_put_keys(in, &binds, &sql, &by_key) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	if (by_key < in->n_rows) {
+	rc = insert_put_keys(in, &binds, &sql, &by_key);
+	if (rc == OK && by_key < in->n_rows) {
 		buf_put_text(&sql, by_key > 0 ? " OR " : "");
-		put_numbers(w, insert_count_numbered(in), &sql);
+		if (w->target->table->n_key > 1)
+			rc = put_composite_keys(w, in, &binds, &sql);
+		else
+			put_numbers(w, insert_count_numbered(in), &sql);
 	}
+	if (rc != OK)
+		return at_fail(w->at, rc, "out of memory");
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	return inserted_query(w, &sql, &binds, img);

@@ -245,6 +245,47 @@ static void test_values_skip_an_invisible_key(void **state)
 	world_close(&w);
 }
 
+/* Only RETURNING reports such rows, and MySQL has none. */
+static void test_a_given_key_moves_the_counter(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "ALTER TABLE t MODIFY id int AUTO_INCREMENT");
+	tx = at_desk_begin(&w.desk);
+	run_my("INSERT INTO t (id, n) VALUES (50, 1), (NULL, 1), (NULL, 1)");
+	(void)treaty_mysql_query(
+		w.native,
+		"INSERT INTO t (id, n) VALUES (NULL, 2), (100, 2), (NULL, 2)");
+	assert_int_equal(treaty_at_error(w.at)->code,
+			 db_is_mariadb(w.eye) ? OK : E_UNSUPPORTED);
+	assert_int_equal(world_sum(&w), db_is_mariadb(w.eye) ? 39 : 33);
+	roll_back(tx);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+static void test_a_composite_key_leaves_others_free_to_insert(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(
+		&w,
+		"ALTER TABLE t MODIFY id int AUTO_INCREMENT, DROP PRIMARY KEY, ADD PRIMARY KEY (id, n);\n"
+		"INSERT INTO t (n) SELECT 0 FROM t a, t b, t c, t d, t e, t f;\nANALYZE TABLE t");
+	tx = at_desk_begin(&w.desk);
+	run_my("BEGIN");
+	run_my("INSERT INTO t (n) VALUES (1), (2)");
+	world_sql(&w, "INSERT INTO t (n) VALUES (100)");
+	run_my("COMMIT");
+	roll_back(tx);
+	assert_int_equal(world_sum(&w), 130);
+	world_close(&w);
+}
+
 /* The cached description of t does not have the column yet. */
 static void test_a_joined_update_finds_a_new_column(void **state)
 {
@@ -395,6 +436,9 @@ int main(void)
 		cmocka_unit_test(test_an_upsert_returns_generated_rowids),
 		cmocka_unit_test(test_a_partial_index_identifies_no_row),
 		cmocka_unit_test(test_values_skip_an_invisible_key),
+		cmocka_unit_test(test_a_given_key_moves_the_counter),
+		cmocka_unit_test(
+			test_a_composite_key_leaves_others_free_to_insert),
 		cmocka_unit_test(test_a_joined_update_finds_a_new_column),
 		cmocka_unit_test(test_numbers_interleave_with_those_of_others),
 		cmocka_unit_test(test_a_predicted_key_is_taken_by_another),

@@ -615,6 +615,10 @@ static void play_round(struct round *r)
 		compare_tables(r, &before, &after);
 	}
 	check_refusals(r);
+	for (size_t i = 0; i < r->c->n_steps && r->result == PLAY_ANSWER; i++)
+		if (r->answers[i].rc == TREATY_E_UNSUPPORTED)
+			put_answer(r->why, "an earlier or later answer",
+				   &r->answers[i]);
 	for (size_t i = 0; i < CASE_BLOCKS; i++)
 		buf_fini(&r->numbers[i]);
 	buf_fini(&before);

@@ -551,7 +551,8 @@ static bool write_merge(struct dml *w, const struct model_table *t)
 	buf_put_text(&w->sql, " WHEN NOT MATCHED THEN INSERT");
 	columns = put_insert_columns(w, t, true);
 	put_rows(w, t, columns, 1, true);
-	promise_insert(w->step, t, columns);
+	/* Treaty assumes that a MERGE uses every default. */
+	promise_insert(w->step, t, 0);
 	w->step->reads_others = w->step->unordered = true;
 	return true;
 }
@@ -653,7 +654,12 @@ static const struct model_table *draw_rival(struct dml *w, unsigned *form)
 	bool seeded = w->last_position < MODEL_SEEDED;
 
 	w->position = w->last_position;
-	*form = one_in(w, 4) ? FORM_UPDATE : FORM_INSERT;
+	*form = one_in(w, 5) ? FORM_UPDATE : FORM_INSERT;
+	if (seeded && last->unique >= UNIQUE_PARTIAL && one_in(w, 2)) {
+		w->model_row = last->rows[w->position];
+		*form = FORM_INSERT;
+		return last;
+	}
 	for (unsigned i = 0;
 	     i < w->m->n_tables && !are_linked(child, last->number); i++)
 		child = &w->m->tables[i];

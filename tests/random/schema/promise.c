@@ -9,6 +9,9 @@ static void involve(struct case_step *step, const struct model_table *t)
 					      TRAIT_BIT(TRAIT_DEFERRED));
 	step->may_refuse |=
 		model_has(t, TRAIT_KEYLESS) || model_has(t, TRAIT_NOT_VALID);
+	/* Treaty applies one partition's check to the rows of all partitions. */
+	step->may_refuse |=
+		t->trigger == TRIGGER_CHECKS_NEW && t->trigger_on_partition;
 }
 
 /* An INSERT is undone by a DELETE and the reverse, so both fire the same triggers. */

@@ -564,11 +564,11 @@ static void let_tables_age(struct play *p, const struct random_case *c)
 				   NULL);
 	}
 
-	if (p->tables == 0 || p->sides.dialect != DIALECT_POSTGRES)
+	if (p->tables == 0)
 		return;
 	if (p->reducing || c->masks_keys)
 		sides_reconnect(&p->sides);
-	else
+	else if (p->sides.dialect == DIALECT_POSTGRES)
 		(void)nanosleep(&pause, NULL);
 }
 

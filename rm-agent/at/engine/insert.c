@@ -725,8 +725,8 @@ int insert_run(struct work *w)
 	rc = insert_init(&in, &source, w->run->params, w->run->n_params,
 			 w->arena, &what);
 	if (rc == E_INVALID)
-		return at_fail(w->at, E_INVALID, "there is no column %.*s",
-			       (int)what.len, (const char *)what.data);
+		return at_fail_no_column(w->at, w->target->schema,
+					 w->target->name, what);
 	if (rc != OK)
 		return at_fail(w->at, rc, "out of memory");
 	in.zero_is_value = w->at->zero_is_value;

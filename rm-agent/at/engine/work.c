@@ -9,19 +9,6 @@
 #include "rm-agent/clock.h"
 #include "undo/quote.h"
 
-/* As the database says it. */
-static int no_table(struct treaty_at *at, struct bytes name)
-{
-	bool mysql = at->dialect == DIALECT_MYSQL;
-	int rc = at_fail(at, E_INVALID, "there is no table %.*s", (int)name.len,
-			 (const char *)name.data);
-
-	if (at->dialect != DIALECT_SQLITE)
-		memcpy(at->error.sqlstate, mysql ? "42S02" : "42P01", 6);
-	at->error.shown.native = mysql ? 1146 : 0; /* ER_NO_SUCH_TABLE */
-	return rc;
-}
-
 /* The second phase has a session of its own, without the tenant that the
  * application may have set in this one. */
 static int judge_sight(struct work *w)
@@ -137,7 +124,7 @@ int work_target(struct work *w)
 	rc = targets_get(&at->targets, at->db, t->schema.text, t->name.text,
 			 &w->target);
 	if (rc == E_NOTFOUND)
-		return no_table(at, t->name.text);
+		return at_fail_no_table(at, t->schema.text, t->name.text);
 	if (rc != OK)
 		return at_fail_db(at, rc, "reading the catalog");
 	rc = check_old(w);

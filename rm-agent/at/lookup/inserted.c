@@ -145,7 +145,7 @@ int inserted_read(struct work *w, const struct insert *in, struct image *img)
 int inserted_read_rowids(struct work *w, const struct insert *in,
 			 struct image *img)
 {
-	int64_t last = sqlite3_last_insert_rowid(db_sqlite(w->at->db));
+	long long last = sqlite3_last_insert_rowid(db_sqlite(w->at->db));
 	uint64_t n = w->run->unfinished ? in->n_rows : w->done.affected;
 	const struct sql_binds none = { 0 };
 	struct buf sql;
@@ -155,7 +155,7 @@ int inserted_read_rowids(struct work *w, const struct insert *in,
 	buf_init(&sql, &w->arena->as_mem);
 	inserted_put_select(w, &sql);
 	buf_printf(&sql, "_rowid_ BETWEEN %lld AND %lld",
-		   (long long)(last - (int64_t)n + 1), (long long)last);
+		   last - (long long)n + 1, last);
 	return inserted_query(w, &sql, &none, img);
 }
 

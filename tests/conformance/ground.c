@@ -290,7 +290,9 @@ static const char *const look_maker[] = {
 static bool make_look(struct ground *g)
 {
 	if (g->dialect == DIALECT_MYSQL &&
-	    !run_one(g, "SET SESSION group_concat_max_len = 1000000"))
+	    !run_one(
+		    g,
+		    "SET SESSION group_concat_max_len = 1000000, sort_buffer_size = 8388608"))
 		return false;
 	/* MySQL caches AUTO_INCREMENT in information_schema for a day. */
 	if (g->database == ON_MYSQL &&

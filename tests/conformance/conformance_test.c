@@ -8,7 +8,8 @@
 /*
  *   conformance_test DATABASE [part of a case's name]…
  *       Play the cases on postgresql, postgresql18, mariadb, mysql or sqlite.
- *       Exit 1 if one is not as expected.
+ *       Exit 1 if one is not as expected. The word --own selects the cases that
+ *       say something of their own about postgresql18 or mysql.
  *   conformance_test --write-docs FILE     write the page of statements
  *   conformance_test --check-docs FILE     exit 1 if the page is not that
  *   conformance_test --count               how many there are
@@ -129,6 +130,12 @@ static void play_one(struct ground *g, const struct conf_case *written,
 	buf_fini(&why);
 }
 
+static bool differs_from_base(const struct conf_case *c, enum database d)
+{
+	return !(c->on & 1u << database_base(d)) || c->differs[d].has_expect ||
+	       c->differs[d].because;
+}
+
 static bool is_wanted(const struct conf_case *c, enum database d, char **only,
 		      int n)
 {
@@ -136,7 +143,8 @@ static bool is_wanted(const struct conf_case *c, enum database d, char **only,
 		return false;
 	for (int i = 0; i < n; i++)
 		if (strstr(c->name, only[i]) || strstr(c->group, only[i]) ||
-		    strstr(c->file, only[i]))
+		    strstr(c->file, only[i]) ||
+		    (strcmp(only[i], "--own") == 0 && differs_from_base(c, d)))
 			return true;
 	return n == 0;
 }

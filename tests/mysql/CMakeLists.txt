@@ -13,12 +13,13 @@ set_tests_properties(mysql/client_test mysql/header_test PROPERTIES LABELS "mysq
 add_test(NAME conformance/mysql COMMAND conformance_test mysql)
 set_tests_properties(conformance/mysql PROPERTIES LABELS mysql TIMEOUT 900 COST 100)
 
-add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18)
+# `make soak` runs all cases there.
+add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18 --own)
 set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 600)
 
 # Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
-foreach(test at_constraint_lock_test at_inserted_test at_other_database_test
-             at_wait_test)
+foreach(test at_cascade_test at_constraint_lock_test at_inserted_test
+             at_other_database_test at_wait_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")

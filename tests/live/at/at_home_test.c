@@ -297,6 +297,10 @@ static void test_the_after_image_holds_the_home_on_mariadb(void **state)
 
 	(void)state;
 	world_open_on(&w, 1, &at_once);
+	if (!db_is_mariadb(w.eye)) { /* MySQL reads the after image by itself */
+		world_close(&w);
+		return;
+	}
 	open_other(&other, &w);
 	world_open(&neighbour, w.dsn, &at_once);
 	neighbour.desk.next_number += 1000;

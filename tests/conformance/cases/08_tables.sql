@@ -229,7 +229,7 @@ UPDATE myisam SET v = 2
 -- because: refused: the table is system-versioned: a rollback would remain visible in its history; use an ordinary, durable table, or use TCC
 UPDATE versioned SET v = 2
 -- case: of the server
--- because: mysql: refused: the target is a system table
+-- because: mysql: refused: the target is a system table; write to ordinary tables, or use TCC
 -- on: mariadb
 -- expect: refused, update, mysql.help_topic, url
 -- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table; write to ordinary tables, or use TCC

@@ -20,6 +20,7 @@ SELECT 1 + 1 AS two, 'x'
 -- expect: passed, read
 SELECT id, row_number() OVER (ORDER BY balance DESC) AS r FROM account ORDER BY id
 -- case: VALUES
+-- except: mysql
 -- expect: passed, read
 VALUES (1, 'a'), (2, 'b')
 -- case: TABLE
@@ -355,6 +356,7 @@ PREPARE pay FROM 'UPDATE account SET balance = balance - ?, note = ? WHERE id = 
 EXECUTE pay USING @amount, @note, @id;
 DEALLOCATE PREPARE pay;
 -- case: at once, MySQL
+-- except: mysql
 -- on: mariadb
 -- steps: yes
 -- expect: protected

@@ -48,9 +48,7 @@ static int set_savepoint(struct work *w, struct write_checks *checks)
 {
 	int rc;
 
-	/* SQLite releases no savepoint while a statement still returns rows. */
-	if (!w->at->local.open || !w->tx || with_is_part(w) ||
-	    (w->at->dialect == DIALECT_SQLITE && w->st->returning.len))
+	if (!w->at->local.open || !w->tx || with_is_part(w))
 		return OK;
 	rc = db_savepoint(w->at->db, SAVEPOINT);
 	checks->saved = rc == OK;
@@ -66,16 +64,19 @@ static int end_savepoint(struct work *w, const struct write_checks *checks,
 
 	if (!checks->saved || db_state(db) != DB_IN_TX)
 		return rc;
-	if (rc == E_UNSUPPORTED && w->ran && !w->failed &&
-	    db_rollback_to(db, SAVEPOINT) == OK) {
+	if (rc == E_UNSUPPORTED && w->ran && !w->failed) {
 		w->run->drop(w->run);
-		w->ran = false;
+		w->ran = w->run->unfinished = false;
+		if (db_rollback_to(db, SAVEPOINT) != OK)
+			l->failed = true;
 		record_truncate(&l->record, w->n_items);
 		while (l->n_values > 0 &&
 		       l->values[l->n_values - 1].item >= w->n_items)
 			l->n_values--;
 	}
-	if (db_release(db, SAVEPOINT) != OK)
+	/* SQLite releases no savepoint while a statement still returns rows; that
+	 * one ends with the transaction. */
+	if (!w->run->unfinished && db_release(db, SAVEPOINT) != OK)
 		l->failed = true;
 	return rc;
 }

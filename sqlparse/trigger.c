@@ -570,5 +570,17 @@ int sql_trigger_read(struct sql_trigger *out, struct arena *arena,
 	}
 	if (rc == OK)
 		rc = body_begin(&b, arena, def->dialect, def->body);
-	return rc == OK ? body_end(&b, whole(&b, &path)) : rc;
+	if (rc != OK)
+		return rc;
+	rc = body_end(&b, whole(&b, &path));
+	if (rc == E_UNSUPPORTED && is_name(&b.p, 0)) {
+		size_t n =
+			token_ahead(&b.p, 1)->kind == T_DOT && is_name(&b.p, 2)
+				? 3
+				: 1;
+
+		out->stopped_at = sql_text(&b.script,
+					   span_of(&b.p, b.p.pos, b.p.pos + n));
+	}
+	return rc;
 }

@@ -77,6 +77,9 @@ struct sql_trigger {
 	struct sql_name *tested;
 	size_t n_tested;
 	bool tests_all;
+
+	struct bytes
+		stopped_at; /* E_UNSUPPORTED: the name there, if it is one */
 };
 
 /* Read a CREATE TRIGGER of SQLite, or as pg_get_triggerdef() prints it (without

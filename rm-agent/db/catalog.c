@@ -256,11 +256,21 @@ static int finish(struct build *b)
 	return rc == OK ? build_verdicts(b) : rc;
 }
 
-int catalog_load(struct db *db, struct bytes schema, struct bytes name,
-		 struct arena *arena, struct catalog_table *out)
+int build_probe_first(struct build *b)
+{
+	return b->shape_only ? OK
+			     : probe(b->db, b->out->probe_sql, b->arena,
+				     &b->out->probe);
+}
+
+static int load(struct db *db, struct bytes schema, struct bytes name,
+		bool shape_only, struct arena *arena, struct catalog_table *out)
 {
 	struct catalog_table result = { 0 };
-	struct build b = { .db = db, .arena = arena, .out = &result };
+	struct build b = { .db = db,
+			   .arena = arena,
+			   .out = &result,
+			   .shape_only = shape_only };
 	int rc = E_NOMEM;
 
 	b.table = arena_alloc(arena, sizeof(*b.table));
@@ -280,13 +290,23 @@ int catalog_load(struct db *db, struct bytes schema, struct bytes name,
 	}
 	if (rc == OK)
 		rc = finish(&b);
-	if (rc == OK)
+	if (rc == OK && !shape_only)
 		rc = value_rules_load(&b);
-	if (rc == OK)
-		rc = probe(db, result.probe_sql, arena, &result.probe);
 	if (rc == OK)
 		*out = result;
 	return rc;
+}
+
+int catalog_load(struct db *db, struct bytes schema, struct bytes name,
+		 struct arena *arena, struct catalog_table *out)
+{
+	return load(db, schema, name, false, arena, out);
+}
+
+int catalog_load_shape(struct db *db, struct bytes schema, struct bytes name,
+		       struct arena *arena, struct catalog_table *out)
+{
+	return load(db, schema, name, true, arena, out);
 }
 
 int catalog_unchanged(struct db *db, const struct catalog_table *t,

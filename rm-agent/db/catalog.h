@@ -207,7 +207,7 @@ struct catalog_table {
 	/* One statement with one text value that changes when the table's
 	 * definition does. May ride in a pipeline with others. */
 	struct bytes probe_sql;
-	struct bytes probe; /* its value when the description was read */
+	struct bytes probe; /* its value before the description was read */
 	/*
 	 * PostgreSQL, where it serves: a statement to keep prepared that takes a
 	 * fifth of the probe's time. Its text is another one after each change of the
@@ -229,6 +229,12 @@ struct catalog_table {
 MUST_CHECK int catalog_load(struct db *db, struct bytes schema,
 			    struct bytes name, struct arena *arena,
 			    struct catalog_table *out);
+
+/* The same, for phase two: only .table, .uniques, .links and .cascades are complete,
+ * and no column is marked as set by a trigger. */
+MUST_CHECK int catalog_load_shape(struct db *db, struct bytes schema,
+				  struct bytes name, struct arena *arena,
+				  struct catalog_table *out);
 
 /* True in *same if the definition is as it was. Codes as db_exec(). */
 MUST_CHECK int catalog_unchanged(struct db *db, const struct catalog_table *t,

@@ -18,6 +18,7 @@ struct build {
 	struct column *columns;
 	struct catalog_column *spelled;
 	size_t *key;
+	bool shape_only;          /* see catalog_load_shape() */
 	bool unchecked;           /* this session has foreign keys off */
 	struct trigger *triggers; /* catalog_trigger.h */
 	size_t n_triggers;
@@ -34,6 +35,10 @@ struct build {
 MUST_CHECK int build_query(struct build *b, const char *sql,
 			   const struct bytes *params, size_t n,
 			   struct db_result *out);
+
+/* Run .probe_sql for .probe. That comes before the rest is read, so that a change
+ * in between shows at the next probe. Codes as db_exec(). */
+MUST_CHECK int build_probe_first(struct build *b);
 
 /* Make room for n columns, spelled plainly and none in the key. E_NOMEM. */
 MUST_CHECK int build_columns(struct build *b, size_t n);

@@ -29,8 +29,20 @@ static bool *flags_of(struct build *b, const struct sql_name *names, size_t n)
 
 /* ---- triggers that may write ---- */
 
+/* Where a body that shows no write of its own was not understood; else empty. */
+static struct bytes obstacle_of(struct build *b,
+				const struct sql_trigger_def *def,
+				const struct sql_trigger *read)
+{
+	struct sql_routine routine;
+	int rc = sql_routine_read(&routine, b->arena, def->dialect, def->body);
+
+	b->nomem = b->nomem || rc == E_NOMEM;
+	return rc == OK && !routine.writes ? read->stopped_at : BYTES("");
+}
+
 static void add_writer(struct build *b, const struct trigger *t,
-		       unsigned events)
+		       unsigned events, struct bytes obstacle)
 {
 	const char *when = "";
 
@@ -42,8 +54,10 @@ static void add_writer(struct build *b, const struct trigger *t,
 		  (events & ON_UPDATE ? ON_UPDATE_UNDONE : 0u) |
 		  (events & ON_DELETE ? ON_INSERT_UNDONE : 0u);
 	build_reason(b, CATALOG_WHY_TRIGGER, events,
-		     "trigger %.*s may change other rows%s", TEXT(t->name),
-		     when)
+		     "trigger %.*s may change other rows%s%s%.*s%s",
+		     TEXT(t->name), when,
+		     obstacle.len ? " (Treaty cannot follow its body at " : "",
+		     SPAN(obstacle), obstacle.len ? ")" : "")
 		->columns = t->of;
 }
 
@@ -75,6 +89,7 @@ int build_trigger(struct build *b, struct value name,
 	} events[] = { { SQL_ON_INSERT, ON_INSERT, &t.insert },
 		       { SQL_ON_UPDATE, ON_UPDATE, &t.update },
 		       { SQL_ON_DELETE, ON_DELETE, &t.delete } };
+	struct bytes obstacle = { 0 };
 	unsigned writes = 0;
 
 	if (!list)
@@ -94,13 +109,15 @@ int build_trigger(struct build *b, struct value name,
 			return rc;
 		if (rc != OK ||
 		    (out->own_table.text.len > 0 && !updates_own_row(b, out))) {
+			if (out->stopped_at.len > 0)
+				obstacle = obstacle_of(b, def, out);
 			*out = (struct sql_trigger){ 0 };
 			writes |= events[i].ours;
 		}
 		b->out->sets = b->out->sets || out->n_sets > 0;
 	}
 	if (writes)
-		add_writer(b, &t, writes);
+		add_writer(b, &t, writes, obstacle);
 	b->insert_updates =
 		b->insert_updates || t.insert.own_table.text.len > 0;
 	list[b->n_triggers++] = t;

@@ -122,8 +122,8 @@ static int load_tables(struct undoing *u, const struct table ***out)
 				   "out of memory");
 	for (size_t i = 0; i < n; i++) {
 		const struct table *was = u->record.tables[i];
-		int rc = catalog_load(u->db, was->schema, was->name, &u->arena,
-				      &tables[i]);
+		int rc = catalog_load_shape(u->db, was->schema, was->name,
+					    &u->arena, &tables[i]);
 
 		if (rc == OK)
 			now[i] = tables[i].table;

@@ -410,8 +410,10 @@ static int read_keys(struct build *b, const struct db_result *cols,
 
 static int judge_triggers(struct build *b, struct bytes schema)
 {
-	struct db_result r;
-	int rc = query_schema(b, "name, sql", schema, about_triggers, &r);
+	struct db_result r = { 0 };
+	int rc = b->shape_only ? OK
+			       : query_schema(b, "name, sql", schema,
+					      about_triggers, &r);
 
 	for (size_t i = 0; rc == OK && i < r.n_rows; i++)
 		rc = build_trigger_text(b, db_value(&r, i, 0),
@@ -500,7 +502,7 @@ static int make_probe(struct build *b)
 			   "pragma_schema_version) || '/' || (SELECT count(*) "
 			   "FROM sqlite_temp_schema)");
 	b->out->probe_sql = buf_bytes(&sql);
-	return buf_error(&sql);
+	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;
 }
 
 int catalog_load_lite(struct build *b, struct bytes schema, struct bytes name)

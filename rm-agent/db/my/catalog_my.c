@@ -84,7 +84,7 @@ static int make_probe(struct build *b, struct bytes asked_schema,
 	my_put_sql(&sql, my_foreign_probe(b, sight), schema, name);
 	buf_put_text(&sql, ")" MY_ALL_ROWS);
 	b->out->probe_sql = buf_bytes(&sql);
-	return buf_error(&sql);
+	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;
 }
 
 static void judge_table(struct build *b, const struct db_result *r)
@@ -243,7 +243,6 @@ static const struct type {
 	{ "multipolygon", VALUE_BYTES, PLAIN },
 	{ "geometrycollection", VALUE_BYTES, PLAIN },
 	{ "geomcollection", VALUE_BYTES, PLAIN },
-	{ "vector", VALUE_BYTES, PLAIN },
 	{ "uuid", VALUE_OTHER, PLAIN },
 	{ "inet4", VALUE_OTHER, PLAIN },
 	{ "inet6", VALUE_OTHER, PLAIN },
@@ -662,9 +661,9 @@ static int load_columns(struct build *b, const struct bytes names[2],
 	rc = build_query(b, about_keys, names, 2, &keys);
 	if (rc == OK)
 		rc = choose_key(b, &columns, &keys);
-	if (rc == OK)
+	if (rc == OK && !b->shape_only)
 		rc = judge_hidden_key(b, &keys);
-	if (rc == OK)
+	if (rc == OK && !b->shape_only)
 		rc = my_judge_triggers(b);
 	if (rc == OK)
 		rc = my_judge_foreign_keys(b, sight,

@@ -351,8 +351,10 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	struct db_result r = { 0 }, columns = { 0 };
 	struct pg_outside outside = { .search = { .db = b->db,
 						  .arena = b->arena } };
-	int rc = build_query(b, about_table, names, 2, &r);
+	int rc = pg_begin_probe(b, schema, name);
 
+	if (rc == OK)
+		rc = build_query(b, about_table, names, 2, &r);
 	if (rc == OK && r.n_rows == 0)
 		return E_NOTFOUND;
 	if (rc != OK)
@@ -376,11 +378,12 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	if (rc == OK)
 		rc = choose_key(b, &columns, oid);
 	if (rc == OK)
-		rc = pg_judge_code(b, oid, &outside);
-	if (rc == OK)
 		rc = read_foreign_keys(b, oid);
 	if (rc == OK)
 		rc = spell_locks(b, &columns);
+	if (rc != OK || b->shape_only)
+		return rc;
+	rc = pg_judge_code(b, oid, &outside);
 	if (rc == OK)
 		rc = pg_judge_unknown(b, oid);
 	return rc == OK ? pg_make_probe(b, schema, name, &outside) : rc;

@@ -36,7 +36,11 @@ MUST_CHECK int pg_judge_code(struct build *b, struct bytes oid,
 /* Refuses whatever the catalog says that this reader does not know. */
 MUST_CHECK int pg_judge_unknown(struct build *b, struct bytes oid);
 
-/* Sets .probe_sql and .glance_sql, for the name as it was asked for. */
+/* Runs the part of the probe that every table has, before anything is read. */
+MUST_CHECK int pg_begin_probe(struct build *b, struct bytes schema,
+			      struct bytes name);
+
+/* Completes .probe_sql and .probe, and sets .glance_sql. */
 MUST_CHECK int pg_make_probe(struct build *b, struct bytes schema,
 			     struct bytes name,
 			     const struct pg_outside *outside);

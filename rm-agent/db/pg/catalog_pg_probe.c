@@ -39,10 +39,9 @@ static const char probe_head[] =
 	" FROM pg_catalog.pg_rewrite r WHERE r.ev_class = c.oid"
 	" ORDER BY r.oid) END, '/',"
 	" CASE WHEN c.relhassubclass THEN EXISTS (SELECT FROM pg_catalog.pg_inherits h"
-	" WHERE h.inhparent = c.oid) END, '/', ";
-static const char probe_constraints[] =
-	"CASE WHEN c.relchecks > 0 OR c.relhastriggers THEN " CONSTRAINTS("c") " END";
-static const char probe_all_constraints[] = CONSTRAINTS("c");
+	" WHERE h.inhparent = c.oid) END, '/',"
+	" CASE WHEN c.relchecks > 0 OR c.relhastriggers THEN " CONSTRAINTS("c") " END";
+static const char probe_all_constraints[] = ", '/', " CONSTRAINTS("c");
 static const char probe_policies[] =
 	", '/', ARRAY(SELECT y.xmin FROM pg_catalog.pg_policy y"
 	" WHERE y.polrelid = c.oid ORDER BY y.oid)";
@@ -147,25 +146,48 @@ static int make_glance(struct build *b, struct bytes schema, struct bytes name,
 
 /* By the name as it was asked for, so that a change of search_path or another
  * table of that name shows, too. */
-int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
-		  const struct pg_outside *outside)
+static int set_probe(struct build *b, struct bytes schema, struct bytes name,
+		     struct bytes more)
 {
-	struct catalog_table *t = b->out;
 	struct buf sql;
 
 	buf_init(&sql, &b->arena->as_mem);
 	buf_put_text(&sql, probe_head);
-	/* Validating a NOT NULL changes only its row of pg_constraint. */
-	buf_put_text(&sql, t->unproven.len > 0 ? probe_all_constraints
-					       : probe_constraints);
-	buf_put_text(&sql, t->row_security ? probe_policies : "");
-	buf_put_text(&sql, t->partitioned ? probe_partitions : "");
-	put_outside(&sql, outside);
+	buf_put(&sql, more);
 	buf_put_text(&sql, probe_tail);
 	put_name(&sql, schema, name);
 	buf_put_char(&sql, ')');
-	t->probe_sql = buf_bytes(&sql);
-	if (buf_error(&sql) != OK)
-		return E_NOMEM;
+	b->out->probe_sql = buf_bytes(&sql);
+	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;
+}
+
+int pg_begin_probe(struct build *b, struct bytes schema, struct bytes name)
+{
+	return set_probe(b, schema, name, BYTES(""));
+}
+
+int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
+		  const struct pg_outside *outside)
+{
+	struct catalog_table *t = b->out;
+	struct bytes first = t->probe;
+	struct buf more;
+	int rc;
+
+	buf_init(&more, &b->arena->as_mem);
+	/* Validating a NOT NULL changes only its row of pg_constraint. */
+	buf_put_text(&more, t->unproven.len > 0 ? probe_all_constraints : "");
+	buf_put_text(&more, t->row_security ? probe_policies : "");
+	buf_put_text(&more, t->partitioned ? probe_partitions : "");
+	put_outside(&more, outside);
+	rc = buf_error(&more);
+	if (rc == OK && more.len > 0)
+		rc = set_probe(b, schema, name, buf_bytes(&more));
+	if (rc != OK)
+		return rc;
+	/* The table has changed meanwhile: let the next probe differ. */
+	if (first.len == 0 || t->probe.len < first.len ||
+	    memcmp(t->probe.data, first.data, first.len) != 0)
+		t->probe = first;
 	return outside->triggers ? OK : make_glance(b, schema, name, outside);
 }

@@ -13,7 +13,8 @@
  * changes the table g; after the rollback, g and the table side are as before.
  */
 
-enum { PG, MY, LITE };
+/* PG_18 and MYSQL_ONLY are played only when the fixtures start those servers. */
+enum { PG, MY, LITE, PG_18, MYSQL_ONLY };
 
 struct step {
 	const char *sql;
@@ -26,6 +27,7 @@ struct story {
 	struct step steps[7];
 	/* Run by another session once the first step has cached the description. */
 	const char *change;
+	const char *session; /* run first on the wrapped connection */
 	const char *columns; /* of g, that are compared; NULL: all */
 };
 
@@ -178,6 +180,11 @@ static const struct story triggers[] = {
 	  "CREATE TRIGGER u AFTER UPDATE ON g BEGIN UPDATE g SET at = CURRENT_TIMESTAMP WHERE id = OLD.id; END" },
 	{ .database = LITE, .steps = { { SET_N(1), WRITES } }, .schema = G "ALTER TABLE g ADD at text;\n"
 	  "CREATE TRIGGER x AFTER UPDATE ON g BEGIN UPDATE g SET at = datetime('now') WHERE n = NEW.n; END" },
+	{ .database = PG, .steps = { { SET_N(1), "(Treaty cannot follow its body at public.w)" } },
+	  .schema = G TRIGGER("BEFORE UPDATE" ON_G, "NEW.n := public.w(); RETURN NEW;") },
+	{ .database = PG, .steps = { { SET_N(1), NULL } }, .columns = "id, n, state", .schema = G
+	  "CREATE EXTENSION moddatetime;\nALTER TABLE g ADD at timestamptz;\n"
+	  "CREATE TRIGGER x BEFORE UPDATE" ON_G " EXECUTE FUNCTION moddatetime(at)" },
 	/* The undo of an INSERT is a DELETE. */
 	{ .database = PG, .steps = { { SET_N(1), NULL }, { INSERT, "rule r rewrites" } },
 	  .schema = G "CREATE RULE r AS ON DELETE TO g DO ALSO UPDATE side SET n = n + 1" },
@@ -223,7 +230,7 @@ static const struct story functions[] = {
 	  "CREATE VIEW plain AS SELECT r() + count(*) AS n FROM side s LEFT JOIN t ON t.id = s.id" },
 };
 
-static const struct story partitions[] = {
+static const struct story tables[] = {
 	{ .database = PG, .steps = { { SET_N(2), NULL }, { SET_N(2), WRITES } }, .schema = PARTITIONED "SELECT 1",
 	  .change = TRIGGER("AFTER UPDATE ON g2 FOR EACH ROW", LOGS " RETURN NULL;") },
 	{ .database = PG, .steps = { { SET_N(1), NULL }, { SET_N(2), "NOT VALID" },
@@ -235,6 +242,23 @@ static const struct story partitions[] = {
 	{ .database = PG, .steps = { { SET_N(1), NULL }, { SET_N(1), "inherit" } },
 	  .schema = G "CREATE TABLE heir () INHERITS (g);\nDROP TABLE heir",
 	  .change = "CREATE TABLE heir () INHERITS (g)" },
+	{ .database = PG, .steps = { { DELETE(1), NULL }, { DELETE(2), NULL } }, .columns = "g.*, (SELECT count(*) FROM note)",
+	  .schema = PARTITIONED "CREATE TABLE note (id int PRIMARY KEY, g int);\nINSERT INTO note VALUES (1, 2)",
+	  .change = "ALTER TABLE note ADD FOREIGN KEY (g) REFERENCES g2 ON DELETE CASCADE" },
+	{ .database = PG_18, .steps = { { SET_N(1), NULL }, { SET_N(2), "NOT VALID" }, { DELETE(2), "NOT VALID" } },
+	  .schema = G "UPDATE g SET n = NULL WHERE id = 2", .change = "ALTER TABLE g ADD NOT NULL n NOT VALID" },
+	{ .database = PG_18, .steps = { { SET_N(2), NULL }, { DELETE(2), NULL } }, .schema = G
+	  "ALTER TABLE g ADD CHECK (n > 0) NOT ENFORCED, ADD twice int GENERATED ALWAYS AS (2 * n) VIRTUAL,"
+	  " ADD FOREIGN KEY (n) REFERENCES side NOT ENFORCED" },
+	/* Without the validation, id is no key. */
+	{ .database = PG_18, .steps = { { SET_N(1), "no primary key" } }, .schema =
+	  "CREATE TABLE g (id int UNIQUE, n int, state text);\n" ROWS "ALTER TABLE g ADD NOT NULL id NOT VALID" },
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), "column v has the type vector" } },
+	  .schema = G "ALTER TABLE g ADD v VECTOR(2)", .columns = "id, n" },
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), NULL }, { DELETE(1), "hides the table's generated primary key" } },
+	  .schema = "SET sql_generate_invisible_primary_key = ON;\n"
+	  "CREATE TABLE g (id int NOT NULL UNIQUE, n int, state text);\n" ROWS "SELECT 1",
+	  .session = "SET show_gipk_in_create_table_and_information_schema = OFF" },
 	/* As a newer server might report it. */
 	{ .database = PG, .steps = { { SET_N(1), "constraint k has contype 'z', which Treaty does not know" } },
 	  .schema = G "ALTER TABLE g ADD CONSTRAINT k UNIQUE (n);\n"
@@ -292,14 +316,33 @@ static void play_step(struct at_world *w, const struct story *s,
 	free(after);
 }
 
+static bool open_for(struct at_world *w, int database)
+{
+	world_open_on(w,
+		      database == PG_18        ? PG
+		      : database == MYSQL_ONLY ? MY
+					       : database,
+		      &quick);
+	if ((database == PG_18 &&
+	     world_count(w, "SHOW server_version_num") < 180000) ||
+	    (database == MYSQL_ONLY && db_is_mariadb(w->eye))) {
+		world_close(w);
+		return false;
+	}
+	return true;
+}
+
 static void play(const struct story *stories, size_t n)
 {
 	for (const struct story *s = stories; s < stories + n; s++) {
 		struct at_world w;
 
-		world_open_on(&w, s->database, &quick);
+		if (!open_for(&w, s->database))
+			continue;
 		clear(&w);
 		world_sql(&w, s->schema);
+		if (s->session)
+			world_exec(&w, s->session, OK);
 		for (size_t i = 0; i < ARRAY_LEN(s->steps) && s->steps[i].sql;
 		     i++) {
 			play_step(&w, s, &s->steps[i]);
@@ -333,10 +376,10 @@ static void test_functions_that_the_schema_calls_must_not_write(void **state)
 	play(functions, ARRAY_LEN(functions));
 }
 
-static void test_partitions_heirs_and_unknown_objects_are_noticed(void **state)
+static void test_partitions_constraints_and_columns_are_read(void **state)
 {
 	(void)state;
-	play(partitions, ARRAY_LEN(partitions));
+	play(tables, ARRAY_LEN(tables));
 }
 
 static void test_a_trusted_function_runs_in_a_default_and_a_view(void **state)
@@ -396,7 +439,7 @@ int main(void)
 		cmocka_unit_test(
 			test_functions_that_the_schema_calls_must_not_write),
 		cmocka_unit_test(
-			test_partitions_heirs_and_unknown_objects_are_noticed),
+			test_partitions_constraints_and_columns_are_read),
 		cmocka_unit_test(
 			test_a_trusted_function_runs_in_a_default_and_a_view),
 		cmocka_unit_test(

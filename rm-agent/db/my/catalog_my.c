@@ -281,16 +281,17 @@ static struct bytes instant(struct build *b, struct value precision)
 	return buf_bytes(&out);
 }
 
-/* MariaDB's EMPTY_STRING_IS_NULL makes NULL of a parameter, but not of this. */
-#define EMPTY_STAYS(set) "COALESCE(%P, " set "X'')"
+/* MariaDB's EMPTY_STRING_IS_NULL makes NULL of a parameter, but not of this.
+ * An empty text must have the connection's collation, as the parameter has. */
+#define EMPTY_STAYS(empty) "COALESCE(%P, " empty ")"
 
 static void spell(struct build *b, struct catalog_column *s, struct type t,
 		  struct value precision)
 {
 	if (db_is_mariadb(b->db) && t.class == VALUE_TEXT)
-		s->param = BYTES(EMPTY_STAYS("_utf8mb4 "));
+		s->param = BYTES(EMPTY_STAYS("LEFT('x', 0)"));
 	if (db_is_mariadb(b->db) && t.class == VALUE_BYTES)
-		s->param = BYTES(EMPTY_STAYS(""));
+		s->param = BYTES(EMPTY_STAYS("X''"));
 	switch (t.spelling) {
 	case PLAIN:
 		break;

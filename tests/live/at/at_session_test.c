@@ -136,6 +136,7 @@ static void test_mariadbs_settings_change_nothing(void **state)
 		"SET big_tables = 1",
 		"SET time_zone = '+05:30'",
 		"SET NAMES latin1",
+		"SET NAMES utf8mb4 COLLATE utf8mb4_unicode_ci",
 		"SET character_set_results = NULL",
 		"SET collation_connection = 'latin1_swedish_ci'",
 		"SET max_sort_length = 8",

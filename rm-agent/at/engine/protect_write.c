@@ -2,7 +2,6 @@
 
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/one_trip.h"
-#include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
@@ -72,8 +71,6 @@ static int write_one(struct work *w)
 		rc = write_any(w);
 	if (rc == OK)
 		rc = check_json(w);
-	if (rc == OK)
-		rc = unproven_refuse_after(w);
 	if (rc != OK)
 		return work_explain(w, rc);
 	/* An INSERT is undone by a DELETE, which would take others along. */

@@ -409,6 +409,18 @@ static unsigned events_of(const struct sql_statement *st)
 	return events;
 }
 
+static bool can_check_after(const struct work *w)
+{
+	/* A refusal must leave the application's transaction usable, and these
+	 * statements cannot run behind a savepoint. */
+	if (w->at->local.open &&
+	    (with_is_part(w) ||
+	     (w->at->dialect == DIALECT_SQLITE && w->st->returning.len)))
+		return false;
+	/* REPLACE fires no UPDATE trigger, though its undo may. */
+	return w->checks_after && !w->target->cat.keyless && !replaces(w->st);
+}
+
 int trust_check_statement(struct work *w)
 {
 	const struct catalog_table *t = &w->target->cat;
@@ -438,8 +450,7 @@ int trust_check_statement(struct work *w)
 				   defaulted);
 	write.assigned = assigned[n] || replaces(st) ? NULL : assigned;
 	write.defaulted = defaulted;
-	/* REPLACE fires no UPDATE trigger, though its undo may. */
-	write.checks_after = w->checks_after && !t->keyless && !replaces(st);
+	write.checks_after = can_check_after(w);
 	if (w->tx)
 		write.events = catalog_with_undo(write.events);
 	return trust_check_write(w, t, &write);

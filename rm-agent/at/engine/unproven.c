@@ -179,9 +179,28 @@ static int refuse_item(struct work *w, const struct record_item *item,
 
 	if (r->fixed)
 		rc = find_change(w, item, r->fixed, &found);
-	else if (inserts && w->st->kind != SQL_DELETE)
+	else if (inserts)
 		rc = find_row(w, &item->after, r->rows, "TRUE", &found);
 	return found ? refuse_for(w, r) : rc;
+}
+
+/* Whether the reason is to be checked on the rows that this statement writes. */
+static bool is_checked_after(const struct work *w,
+			     const struct catalog_reason *r)
+{
+	if (r->check != CATALOG_AFTER || w->st->kind == SQL_DELETE ||
+	    !trust_needs_check(w, r))
+		return false;
+	return w->st->kind == SQL_UPDATE ? r->fixed != NULL
+					 : !r->fixed || w->st->n_upserts > 0;
+}
+
+bool unproven_checks_after(const struct work *w)
+{
+	for (size_t i = 0; i < w->target->cat.n_reasons; i++)
+		if (is_checked_after(w, &w->target->cat.reasons[i]))
+			return true;
+	return false;
 }
 
 int unproven_refuse_after(struct work *w)
@@ -193,7 +212,7 @@ int unproven_refuse_after(struct work *w)
 	for (size_t i = 0; rc == OK && i < cat->n_reasons; i++) {
 		const struct catalog_reason *r = &cat->reasons[i];
 
-		if (r->check != CATALOG_AFTER || !trust_needs_check(w, r))
+		if (!is_checked_after(w, r))
 			continue;
 		for (size_t k = w->n_items; rc == OK && k < record->n_items;
 		     k++)

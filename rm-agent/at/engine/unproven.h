@@ -21,7 +21,10 @@ MUST_CHECK int unproven_refuse(struct work *w, const struct sql_assign *assigns,
  * would reject their undo. Codes as db_exec() else. After a failure the items are gone. */
 MUST_CHECK int unproven_refuse_after(struct work *w);
 
-/* False: these two would ask nothing, whatever the rows are. */
+/* False: unproven_refuse_after() cannot fail. */
+bool unproven_checks_after(const struct work *w);
+
+/* False: neither check would ask anything, whatever the rows are. */
 bool unproven_may_refuse(const struct work *w);
 
 #endif

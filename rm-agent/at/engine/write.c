@@ -31,7 +31,8 @@
  * order, if the statement need not be pinned: what speaks against it is found
  * out when it has run, and takes it back with everything else.
  *
- * Some refusals depend on what the statement did: see cascade.h and referenced.h.
+ * Some refusals depend on what the statement did: see cascade.h, referenced.h and
+ * unproven.h.
  * In the application's transaction, such a statement runs behind a savepoint.
  */
 
@@ -197,8 +198,9 @@ static int judge_rows(struct work *w, struct write_checks *checks)
 		rc = unproven_refuse(w, w->st->assigns, w->st->n_assigns);
 	if (rc == OK && !cascade_has_children(c))
 		rc = values_read_before(w);
-	if (rc == OK && (checks->doubtful_key.len || referenced_may_change(w) ||
-			 cascade_has_hidden(c) || cascade_updates_target(c)))
+	if (rc == OK && (checks->doubtful_key.len || unproven_checks_after(w) ||
+			 referenced_may_change(w) || cascade_has_hidden(c) ||
+			 cascade_updates_target(c)))
 		rc = set_savepoint(w, checks);
 	return rc;
 }
@@ -404,6 +406,8 @@ int write_update(struct work *w)
 		rc = run_between(w, &checks);
 	if (rc == OK)
 		rc = record_update(w, &checks);
+	if (rc == OK)
+		rc = unproven_refuse_after(w);
 	return end_savepoint(w, &checks, rc);
 }
 
@@ -455,10 +459,14 @@ int write_delete(struct work *w)
 int write_insert(struct work *w)
 {
 	struct write_checks checks = { 0 };
-	int rc = referenced_may_change(w) ? set_savepoint(w, &checks) : OK;
+	int rc = referenced_may_change(w) || unproven_checks_after(w)
+			 ? set_savepoint(w, &checks)
+			 : OK;
 
 	if (rc == OK)
 		rc = insert_run(w);
+	if (rc == OK)
+		rc = unproven_refuse_after(w);
 	if (rc == OK)
 		rc = referenced_check(w, w->n_items);
 	return end_savepoint(w, &checks, rc);

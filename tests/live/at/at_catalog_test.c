@@ -172,7 +172,8 @@ static const struct story triggers[] = {
 	  "CREATE TRIGGER x BEFORE INSERT OR UPDATE" ON_G " EXECUTE FUNCTION"
 	  " tsvector_update_trigger(words, 'pg_catalog.english', state);\n"
 	  "UPDATE g SET state = 'red doors' WHERE id = 1" },
-	{ .database = PG, .steps = { { SET_N(1), NULL } }, .schema = G "CREATE TRIGGER x BEFORE UPDATE"
+	{ .database = PG, .steps = { { SET_N(1), NULL }, { "UPDATE g SET n = 1", NULL } },
+	  .schema = G "CREATE TRIGGER x BEFORE UPDATE"
 	  ON_G " EXECUTE FUNCTION suppress_redundant_updates_trigger()" },
 	{ .database = LITE, .steps = { { SET_N(1), NULL }, { INSERT, NULL }, { DELETE(1), NULL } },
 	  .columns = "id, n, state", .schema = G "ALTER TABLE g ADD at text;\n"
@@ -382,6 +383,44 @@ static void test_partitions_constraints_and_columns_are_read(void **state)
 	play(tables, ARRAY_LEN(tables));
 }
 
+static void test_a_late_refusal_leaves_the_local_transaction_usable(
+	void **state)
+{
+	size_t played = 0;
+
+	(void)state;
+	for (const struct story *s = guards; s < guards + ARRAY_LEN(guards);
+	     s++) {
+		struct at_world w;
+		struct treaty_tx *tx;
+
+		if (!strstr(s->schema, "OLD.state = 'paid'"))
+			continue;
+		world_open_on(&w, s->database, &quick);
+		clear(&w);
+		world_sql(&w, s->schema);
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "BEGIN", OK);
+		world_exec(&w, SET_N(1), OK);
+		world_exec(&w,
+			   strstr(s->schema, "BEFORE DELETE")
+				   ? "INSERT INTO g VALUES (4, 4, 'paid')"
+				   : PAY,
+			   TREATY_E_UNSUPPORTED);
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(
+			world_count(
+				&w,
+				"SELECT sum(n) FROM g WHERE state = 'open' OR id = 4"),
+			5);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_count(&w, "SELECT sum(n) FROM g"), 0);
+		world_close(&w);
+		played++;
+	}
+	assert_int_equal(played, 6);
+}
+
 static void test_a_trusted_function_runs_in_a_default_and_a_view(void **state)
 {
 	struct at_world w;
@@ -432,6 +471,8 @@ static void test_a_policy_that_writes_is_refused_where_it_applies(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_late_refusal_leaves_the_local_transaction_usable),
 		cmocka_unit_test(
 			test_a_guard_is_refused_only_if_it_may_reject_the_undo),
 		cmocka_unit_test(

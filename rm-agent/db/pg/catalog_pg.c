@@ -35,7 +35,9 @@ static const char about_table[] =
 	" JOIN pg_catalog.pg_class f ON f.oid = p.relid AND f.relkind = 'f'),"
 	" c.relrowsecurity, " NOT_VALID ", EXISTS (SELECT"
 	" FROM pg_catalog.pg_partition_tree(c.oid) p JOIN pg_catalog.pg_class u"
-	" ON u.oid = p.relid AND p.level > 0 AND u.relpersistence = 'u')"
+	" ON u.oid = p.relid AND p.level > 0 AND u.relpersistence = 'u'),"
+	" pg_catalog.array_to_string(ARRAY(SELECT p.relid::pg_catalog.oid"
+	" FROM pg_catalog.pg_partition_tree(c.oid) p WHERE p.level > 0), ',')"
 	" FROM pg_catalog.pg_class c"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 	" WHERE c.oid = " PG_TABLE_OID;
@@ -363,6 +365,7 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	b->table->schema = db_value(&r, 0, 1).data;
 	b->table->name = db_value(&r, 0, 2).data;
 	judge_table(b, &r);
+	outside.partitions = db_value(&r, 0, 11).data;
 	buf_init(&outside.search.functions, &b->arena->as_mem);
 	buf_init(&outside.search.relations, &b->arena->as_mem);
 	buf_init(&outside.domains, &b->arena->as_mem);

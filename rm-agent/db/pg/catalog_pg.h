@@ -24,7 +24,7 @@
 struct pg_outside {
 	struct function_search search; /* its functions and relations */
 	struct buf domains;            /* oids, each behind a comma */
-	bool triggers;                 /* the table has some */
+	struct bytes partitions;       /* oids, separated by commas */
 	bool user_types;               /* a column's type is not built in */
 };
 

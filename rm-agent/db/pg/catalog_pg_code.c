@@ -16,7 +16,7 @@
 	state " <> 'D' AND (" state " <> 'R'" \
 	" OR pg_catalog.current_setting('session_replication_role') = 'replica')"
 
-enum { TRIGGER, DEFINITION, BODY, BUILT_IN, ARGUMENTS };
+enum { TRIGGER, DEFINITION, BODY, BUILT_IN, ARGUMENTS, TRIGGER_FUNCTION };
 
 /* The triggers of foreign keys and deferred unique constraints are left out, and a
  * partition's copy of a trigger that fires on its parent. BUILT_IN is the symbol of
@@ -25,7 +25,7 @@ static const char about_triggers[] =
 	"SELECT g.tgname, pg_catalog.pg_get_triggerdef(g.oid),"
 	" CASE WHEN l.lanname = 'plpgsql' AND w.plain THEN p.prosrc ELSE '' END,"
 	" CASE WHEN l.lanname IN ('c', 'internal') AND w.plain AND g.tgtype & 107 = 3"
-	" THEN p.prosrc ELSE '' END, g.tgargs"
+	" THEN p.prosrc ELSE '' END, g.tgargs, p.oid"
 	" FROM pg_catalog.pg_trigger g"
 	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid"
 	" JOIN pg_catalog.pg_language l ON l.oid = p.prolang"
@@ -341,9 +341,13 @@ int pg_judge_code(struct build *b, struct bytes oid, struct pg_outside *outside)
 	struct db_result r;
 	int rc = build_query(b, about_triggers, &oid, 1, &r);
 
-	outside->triggers = rc == OK && r.n_rows > 0;
-	for (size_t i = 0; rc == OK && i < r.n_rows; i++)
+	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
+		buf_printf(&outside->search.functions, ",%.*s",
+			   TEXT(db_value(&r, i, TRIGGER_FUNCTION)));
 		rc = judge_trigger(b, &r, i);
+	}
+	if (rc == OK)
+		rc = buf_error(&outside->search.functions);
 	if (rc == OK)
 		rc = judge_rules(b, oid);
 	if (rc == OK)

@@ -10,9 +10,7 @@
 	"CASE WHEN " c ".relhasindex THEN ARRAY(SELECT i.xmin FROM pg_catalog.pg_index i" \
 	" WHERE i.indrelid = " c ".oid ORDER BY i.indexrelid) END"
 #define TRIGGERS(c) \
-	"CASE WHEN " c ".relhastriggers THEN ARRAY(SELECT g.xmin::pg_catalog.text" \
-	" || '.' || p.xmin::pg_catalog.text FROM pg_catalog.pg_trigger g" \
-	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid" \
+	"CASE WHEN " c ".relhastriggers THEN ARRAY(SELECT g.xmin FROM pg_catalog.pg_trigger g" \
 	" WHERE g.tgrelid = " c ".oid ORDER BY g.oid) END"
 #define CONSTRAINTS(c) \
 	"ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f" \
@@ -112,11 +110,26 @@ static void put_outside(struct buf *sql, const struct pg_outside *o)
 	buf_put_text(sql, "), 0)");
 }
 
+/* A statement depends on each relation that it has as a constant of type regclass,
+ * without locking it or needing a privilege on it. */
+static void put_partitions(struct buf *sql, struct bytes oids)
+{
+	if (oids.len == 0)
+		return;
+	buf_put_text(sql, " AND ARRAY['");
+	for (size_t i = 0; i < oids.len; i++)
+		if (oids.data[i] == ',')
+			buf_put_text(sql, "'::pg_catalog.regclass, '");
+		else
+			buf_put_u8(sql, oids.data[i]);
+	buf_put_text(sql, "'::pg_catalog.regclass] IS NOT NULL");
+}
+
 /*
  * When PostgreSQL uses a prepared statement again and a table in it has changed, it
- * reads the text anew, and with it a constant 'now'. What the table's triggers call
- * may change without it, and a table of the same name may come to stand before
- * it in search_path; hence the oid.
+ * reads the text anew, and with it a constant 'now'. Functions and domains may change
+ * without that, and a table of the same name may come to stand before this one in
+ * search_path; hence their versions, and the oid.
  */
 static int make_glance(struct build *b, struct bytes schema, struct bytes name,
 		       const struct pg_outside *outside)
@@ -125,8 +138,8 @@ static int make_glance(struct build *b, struct bytes schema, struct bytes name,
 	struct buf sql;
 	int rc = pg_kept_look(p);
 
-	if (rc != OK || !p->keeps || b->out->partitioned ||
-	    b->out->row_security || build_is_refused(b))
+	if (rc != OK || !p->keeps || b->out->row_security ||
+	    build_is_refused(b))
 		return rc;
 	buf_init(&sql, &b->arena->as_mem);
 	buf_put_text(
@@ -140,6 +153,7 @@ static int make_glance(struct build *b, struct bytes schema, struct bytes name,
 			   "WHERE NOT EXISTS (SELECT FROM ");
 	quote_table(&sql, DIALECT_POSTGRES, schema, name);
 	buf_put_text(&sql, " WHERE false)");
+	put_partitions(&sql, outside->partitions);
 	b->out->glance_sql = buf_bytes(&sql);
 	return buf_error(&sql);
 }
@@ -189,5 +203,5 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 	if (first.len == 0 || t->probe.len < first.len ||
 	    memcmp(t->probe.data, first.data, first.len) != 0)
 		t->probe = first;
-	return outside->triggers ? OK : make_glance(b, schema, name, outside);
+	return make_glance(b, schema, name, outside);
 }

@@ -239,6 +239,9 @@ static const struct story tables[] = {
 	  .change = "ALTER TABLE g2 ADD CHECK (n > 1) NOT VALID" },
 	{ .database = PG, .steps = { { SET_N(1), NULL }, { SET_N(1), "unlogged" } },
 	  .schema = PARTITIONED "SELECT 1", .change = "ALTER TABLE g1 SET UNLOGGED" },
+	{ .database = PG, .steps = { { SET_N(2), NULL }, { SET_N(2), WRITES } },
+	  .schema = PARTITIONED TRIGGER("AFTER UPDATE ON g2 FOR EACH ROW", "RETURN NULL;"),
+	  .change = FUNCTION(LOGS " RETURN NULL;") "SELECT 1" },
 	/* relhassubclass stays set when the last child is dropped. */
 	{ .database = PG, .steps = { { SET_N(1), NULL }, { SET_N(1), "inherit" } },
 	  .schema = G "CREATE TABLE heir () INHERITS (g);\nDROP TABLE heir",

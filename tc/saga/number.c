@@ -1,6 +1,8 @@
 #include "tc/saga/number.h"
 
 #define EXPONENT_MAX 40
+/* Exponents saturate here. No text is long enough to make up for that much. */
+#define EXPONENT_HUGE (INT64_C(1) << 56)
 
 __extension__ typedef unsigned __int128 wide;
 
@@ -77,7 +79,7 @@ static int exponent(struct bytes text, int64_t *out)
 
 		if (c == '-')
 			minus = true;
-		else if (c != '+' && value < 10000)
+		else if (c != '+' && value < EXPONENT_HUGE)
 			value = value * 10 + (c - '0');
 	}
 	*out = minus ? -value : value;
@@ -164,6 +166,121 @@ int number_write(struct number n, struct buf *out)
 		buf_put_char(out, '-');
 	put_digits((uint64_t)(n.num < 0 ? -n.num : n.num), places, out);
 	return OK;
+}
+
+/* ---- comparing text ---- */
+
+/* sign * 0.DIGITS * 10^(shift + exponent), as a view of a number's text. */
+struct decimal {
+	int sign;            /* -1, 0 or 1 */
+	struct bytes digits; /* start with 1 to 9; may contain the point */
+	int64_t shift;
+	int exponent_sign;
+	struct bytes exponent; /* digits only */
+};
+
+static struct decimal decimal_of(struct bytes text)
+{
+	struct decimal d = { .exponent_sign = 1 };
+	size_t end = 0, first = 0, point = 0, at;
+
+	while (end < text.len && (text.data[end] | 0x20) != 'e')
+		end++;
+	while (point < end && text.data[point] != '.')
+		point++;
+	while (first < end &&
+	       (text.data[first] < '1' || text.data[first] > '9'))
+		first++;
+	if (first == end)
+		return d;
+	d.sign = text.data[0] == '-' ? -1 : 1;
+	d.digits = (struct bytes){ text.data + first, end - first };
+	d.shift = (int64_t)point - (int64_t)first + (first > point);
+	for (at = end; at < text.len; at++) {
+		if (text.data[at] >= '0' && text.data[at] <= '9')
+			break;
+		if (text.data[at] == '-')
+			d.exponent_sign = -1;
+	}
+	d.exponent = (struct bytes){ text.data + at, text.len - at };
+	return d;
+}
+
+/* Removes and returns the leading digit; 0 when none is left. */
+static int decimal_next(struct decimal *d)
+{
+	while (d->digits.len > 0) {
+		uint8_t c = *d->digits.data++;
+
+		d->digits.len--;
+		if (c != '.')
+			return c - '0';
+	}
+	return 0;
+}
+
+/* The signed digit of the exponent at `place`, where the units are place 1. */
+static int exponent_digit(const struct decimal *d, size_t place)
+{
+	if (place > d->exponent.len)
+		return 0;
+	return d->exponent_sign *
+	       (d->exponent.data[d->exponent.len - place] - '0');
+}
+
+/* By how many orders of magnitude a exceeds b. The exponents are subtracted digit
+ * by digit, because either may exceed 64 bits while the difference is small. */
+static int64_t magnitude_gap(const struct decimal *a, const struct decimal *b)
+{
+	size_t place = a->exponent.len > b->exponent.len ? a->exponent.len
+							 : b->exponent.len;
+	int64_t gap = 0;
+
+	for (; place > 0 && gap < EXPONENT_HUGE && gap > -EXPONENT_HUGE;
+	     place--)
+		gap = gap * 10 + exponent_digit(a, place) -
+		      exponent_digit(b, place);
+	return gap + a->shift - b->shift;
+}
+
+static int sign_of(int64_t n)
+{
+	return (n > 0) - (n < 0);
+}
+
+int number_compare_texts(struct bytes a, struct bytes b)
+{
+	struct decimal x = decimal_of(a), y = decimal_of(b);
+	int64_t gap;
+
+	if (x.sign != y.sign || x.sign == 0)
+		return x.sign - y.sign;
+	gap = magnitude_gap(&x, &y);
+	while (gap == 0 && x.digits.len + y.digits.len > 0)
+		gap = decimal_next(&x) - decimal_next(&y);
+	return x.sign * sign_of(gap);
+}
+
+/* Long division yields the fraction's digits, as many as the text has. */
+int number_compare_text(struct bytes a, struct number b)
+{
+	struct decimal x = decimal_of(a), y = { .sign = sign_of(b.num) };
+	wide rest = (uint64_t)(b.num < 0 ? -b.num : b.num);
+	wide den = (uint64_t)b.den;
+	int64_t gap;
+
+	if (x.sign != y.sign || x.sign == 0)
+		return x.sign - y.sign;
+	for (; rest >= den; y.shift++)
+		den *= 10;
+	for (; rest * 10 < den; y.shift--)
+		rest *= 10;
+	gap = magnitude_gap(&x, &y);
+	while (gap == 0 && x.digits.len > 0) {
+		gap = decimal_next(&x) - (int)(rest * 10 / den);
+		rest = rest * 10 % den;
+	}
+	return x.sign * (gap == 0 && rest > 0 ? -1 : sign_of(gap));
 }
 
 /* ---- computing ---- */

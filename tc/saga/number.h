@@ -2,7 +2,8 @@
 #define TC_SAGA_NUMBER_H
 
 /*
- * Exact arithmetic on the numbers of JSON: fractions of 64-bit integers.
+ * Exact arithmetic on the numbers of JSON: fractions of 64-bit integers. A number
+ * that does not fit can still be compared, as text.
  *
  * Rules
  * -----
@@ -28,6 +29,10 @@ MUST_CHECK int number_write(struct number n, struct buf *out);
 
 /* <0, 0, >0; always exact. */
 int number_compare(struct number a, struct number b);
+/* The same for valid JSON numbers of any length and exponent, in time linear in
+ * their length. */
+int number_compare_texts(struct bytes a, struct bytes b);
+int number_compare_text(struct bytes a, struct number b);
 /* op is one of + - * / %. E_LIMIT: does not fit; E_INVALID: division by 0, or
  * a remainder of what are no integers. */
 MUST_CHECK int number_compute(char op, struct number a, struct number b,

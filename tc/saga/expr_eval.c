@@ -49,16 +49,6 @@ static int truth(const struct eval *v, const struct expr *e, bool *out)
 	return rc;
 }
 
-static int number(const struct eval *v, size_t at, const struct val *value,
-		  struct number *out)
-{
-	if (value->type != JSON_NUMBER)
-		return fail(v, at, "this is not a number");
-	if (number_parse(value->text, out) != OK)
-		return fail(v, at, "this number is too big or too precise");
-	return OK;
-}
-
 static int from_number(const struct eval *v, size_t at, struct number n,
 		       const struct val **out)
 {
@@ -83,6 +73,9 @@ static int from_number(const struct eval *v, size_t at, struct number n,
 struct operand {
 	const struct val *text; /* NULL: a number */
 	struct number number;
+	/* A number that does not fit .number. It can be compared, negated and joined
+	 * to a string, but not computed with. */
+	const struct val *oversized;
 };
 
 static int put_operand(const struct eval *v, const struct expr *e,
@@ -90,6 +83,8 @@ static int put_operand(const struct eval *v, const struct expr *e,
 {
 	if (o->text)
 		buf_put(out, o->text->text);
+	else if (o->oversized)
+		buf_put(out, o->oversized->text);
 	else if (number_write(o->number, out) != OK)
 		return fail(v, e->at, "this has no exact decimal form");
 	return buf_error(out);
@@ -132,10 +127,32 @@ static int apply(const struct eval *v, const struct expr *e,
 	if (left->text || right.text)
 		return fail(v, left->text ? e->left->at : e->right->at,
 			    "this is not a number");
+	if (left->oversized || right.oversized)
+		return fail(v, left->oversized ? e->left->at : e->right->at,
+			    "this number is too big or too precise for exact "
+			    "arithmetic; it can only be compared");
 	rc = number_compute(e->sign, left->number, right.number, &out->number);
 	if (rc == E_LIMIT)
 		return fail(v, e->at, "the result is too big or too precise");
 	return rc == OK ? OK : fail(v, e->at, "there is no such quotient");
+}
+
+static int negate_text(const struct eval *v, struct bytes text,
+		       const struct val **out)
+{
+	struct val *value = arena_alloc(v->a, sizeof *value);
+	size_t minus = text.data[0] == '-';
+	struct buf b;
+
+	if (!value)
+		return E_NOMEM;
+	buf_init(&b, &v->a->as_mem);
+	buf_put_text(&b, minus ? "" : "-");
+	buf_put(&b, (struct bytes){ text.data + minus, text.len - minus });
+	value->type = JSON_NUMBER;
+	value->text = buf_bytes(&b);
+	*out = value;
+	return buf_error(&b);
 }
 
 static int compute(const struct eval *v, const struct expr *e,
@@ -148,11 +165,15 @@ static int compute(const struct eval *v, const struct expr *e,
 	*out = (struct operand){ .text = NULL };
 	if (e->op != EXPR_COMPUTE && e->op != EXPR_MINUS) {
 		rc = run(v, e, &value);
-		if (rc == OK && value->type == JSON_TEXT)
+		if (rc != OK)
+			return rc;
+		if (value->type == JSON_TEXT)
 			out->text = value;
-		else if (rc == OK)
-			rc = number(v, e->at, value, &out->number);
-		return rc;
+		else if (value->type != JSON_NUMBER)
+			return fail(v, e->at, "this is not a number");
+		else if (number_parse(value->text, &out->number) != OK)
+			out->oversized = value;
+		return OK;
 	}
 	rc = compute(v, e->left, &left);
 	if (rc != OK)
@@ -161,6 +182,8 @@ static int compute(const struct eval *v, const struct expr *e,
 		return apply(v, e, &left, out);
 	if (left.text)
 		return fail(v, e->left->at, "this is not a number");
+	if (left.oversized)
+		return negate_text(v, left.oversized->text, &out->oversized);
 	out->number = (struct number){ -left.number.num, left.number.den };
 	return OK;
 }
@@ -171,6 +194,18 @@ static bool is_arithmetic(const struct expr *e)
 }
 
 /* ---- comparing ---- */
+
+static int order_numbers(const struct operand *a, const struct operand *b)
+{
+	if (a->oversized && b->oversized)
+		return number_compare_texts(a->oversized->text,
+					    b->oversized->text);
+	if (a->oversized)
+		return number_compare_text(a->oversized->text, b->number);
+	if (b->oversized)
+		return -number_compare_text(b->oversized->text, a->number);
+	return number_compare(a->number, b->number);
+}
 
 static int order_computed(const struct eval *v, const struct expr *e, int *out)
 {
@@ -185,7 +220,7 @@ static int order_computed(const struct eval *v, const struct expr *e, int *out)
 		return fail(v, left.text ? e->left->at : e->right->at,
 			    "this is not a number");
 	*out = left.text ? bytes_compare(left.text->text, right.text->text)
-			 : number_compare(left.number, right.number);
+			 : order_numbers(&left, &right);
 	return OK;
 }
 
@@ -228,13 +263,6 @@ static int equal(const struct eval *v, const struct expr *e, bool *out)
 		rc = run(v, e->right, &right);
 	if (rc != OK)
 		return rc;
-	if (left->type == JSON_NUMBER && right->type == JSON_NUMBER &&
-	    !bytes_equal(left->text, right->text)) {
-		rc = order_computed(v, e, &sign);
-		if (rc == OK)
-			*out = sign == 0;
-		return rc;
-	}
 	*out = val_equal(left, right);
 	return OK;
 }
@@ -358,9 +386,9 @@ static int run(const struct eval *v, const struct expr *e,
 	case EXPR_MINUS:
 	case EXPR_COMPUTE:
 		rc = compute(v, e, &o);
-		if (rc != OK || !o.text)
+		if (rc != OK || (!o.text && !o.oversized))
 			return rc ? rc : from_number(v, e->at, o.number, out);
-		*out = o.text;
+		*out = o.text ? o.text : o.oversized;
 		return OK;
 	case EXPR_NOT:
 	case EXPR_AND:

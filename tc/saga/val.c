@@ -364,16 +364,6 @@ int val_table_add(struct val_table *t, struct arena *a, struct bytes key,
 
 /* ---- equality ---- */
 
-static bool numbers_equal(struct bytes a, struct bytes b)
-{
-	struct number x, y;
-
-	if (bytes_equal(a, b))
-		return true;
-	return number_parse(a, &x) == OK && number_parse(b, &y) == OK &&
-	       number_compare(x, y) == 0;
-}
-
 static bool objects_equal(const struct val *a, const struct val *b)
 {
 	for (size_t i = 0; i < a->n; i++) {
@@ -410,7 +400,7 @@ bool val_equal(const struct val *a, const struct val *b)
 	case JSON_TEXT:
 		return bytes_equal(a->text, b->text);
 	case JSON_NUMBER:
-		return numbers_equal(a->text, b->text);
+		return number_compare_texts(a->text, b->text) == 0;
 	case JSON_BOOL:
 		return a->truth == b->truth;
 	default:

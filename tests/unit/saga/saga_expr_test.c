@@ -258,7 +258,6 @@ static void test_errors_have_a_position(void **state)
 	fails("1.5 % 2", 4, "quotient");
 	fails("1 / 3", 2, "decimal");
 	fails("[huge] + 1", 0, "too big");
-	fails("[huge] == 1", 0, "too big");
 	fails("9223372036854775807 + 1 > 0", 20, "too big");
 	fails("\xff", 0, "UTF-8");
 }

@@ -256,6 +256,11 @@ struct request {
 	/* SAGA_START: given once by an .application, whatever the machine. BEGIN
 	 * of a plain transaction has the same in .business_key. */
 	struct bytes request_key;
+	/* SAGA_START: the token or user that finds the run by its business key
+	 * (core_sagas_by_key()); empty: the run's application does.
+	 * SAGA_SHOW with a .business_key, and a machine's .name or none, in place
+	 * of the xid answers with the xid of that run of the peer's application. */
+	struct bytes starter;
 	/* Of what has a key of its own: a digest of what is asked for. Another one
 	 * with the same key is refused: E_CONFLICT. 0: not told. */
 	uint64_t content;

@@ -160,6 +160,24 @@ struct orphaned_view {
 size_t core_orphaned(const struct core *c, uint64_t now_ms,
 		     void (*each)(void *ctx, struct orphaned_view), void *ctx);
 
+struct saga_search {
+	struct bytes business_key;
+	struct bytes machine; /* empty: any */
+	bool own_only;        /* only the runs of … */
+	struct bytes owner;   /* … this token, user or application */
+};
+
+/* The runs with a business key, in no order: unfinished ones, and finished ones
+ * whose tombstone is in memory. */
+void core_sagas_by_key(const struct core *c, const struct saga_search *search,
+		       void (*each)(void *ctx, uint64_t number, bool finished),
+		       void *ctx);
+/* The unfinished one of them, or else the newest. E_NOTFOUND; E_CONFLICT:
+ * several are unfinished. *why (a constant) says so. */
+MUST_CHECK int core_saga_by_key(const struct core *c,
+				const struct saga_search *search,
+				uint64_t *number, const char **why);
+
 /* Whose transaction it is (`branch` 0), or whose branch; one that is for any
  * application is of who began the transaction. Borrowed. E_NOTFOUND: not among
  * the unfinished ones, or no branch of it. */

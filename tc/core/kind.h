@@ -25,7 +25,7 @@ struct saga_waits {
 	uint32_t task; /* this and the following describe the first of them */
 	uint64_t until_wall_ms;
 	struct bytes step;
-	struct bytes why; /* a sentence for people */
+	struct bytes why; /* for people; with .n 0, about a step that sleeps */
 };
 
 /* What views, metrics and the archive show of a transaction beyond struct gtx.

@@ -555,6 +555,7 @@ static const size_t texts[] = {
 	offsetof(struct request, version),
 	offsetof(struct request, business_key),
 	offsetof(struct request, request_key),
+	offsetof(struct request, starter),
 	offsetof(struct request, input),
 	offsetof(struct request, subscriber),
 	offsetof(struct request, actor),

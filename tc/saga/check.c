@@ -8,6 +8,8 @@
 #define REACHED   1u /* from the start */
 #define CAN_END   2u /* reaches an end */
 #define GETS_AWAY 4u /* leaves the choices: to a state that does something */
+#define SUCCEEDS  8u /* can reach a successful end, without a Catch or trigger */
+#define HAS_WORK  16u /* and runs a task on that way, or is one */
 
 /* The states that lead to each state, or wait for it: of state s those from
  * from[first[s]] to from[first[s + 1]], without it. */
@@ -139,6 +141,9 @@ static void check_compensation(struct reading *r, const struct path *at,
 	else if (c->wait_ms > 0)
 		reading_fail(r, &here,
 			     "a compensation cannot wait for an answer");
+	else if (c->pivot == PIVOT_YES)
+		reading_fail(r, &here,
+			     "a compensation cannot be a point of no return");
 }
 
 static void check_followed(struct reading *r, const struct path *up)
@@ -151,7 +156,6 @@ static void check_followed(struct reading *r, const struct path *up)
 		if (c->compensate == NO_STATE)
 			continue;
 		c = &def->states[c->compensate];
-		c->compensates = true;
 		/* What follows one is the one before it, whatever it says. */
 		if (c->type == STATE_SERVICE)
 			c->next = NO_STATE;
@@ -182,6 +186,48 @@ static void check_followed(struct reading *r, const struct path *up)
 	}
 }
 
+/* As mark_back(), but not through a Catch or a CompensationTrigger. */
+static void mark_back_normally(const struct saga_def *def,
+			       const struct edges *e, struct spread *s,
+			       unsigned bit)
+{
+	while (s->n > 0) {
+		uint32_t to = s->todo[--s->n];
+
+		for (uint32_t i = e->first[to]; i < e->first[to + 1]; i++) {
+			const struct state *from = &def->states[e->from[i]];
+
+			if (from->type != STATE_TRIGGER &&
+			    (from->n_catches == 0 || from->next == to))
+				mark(s, e->from[i], bit);
+		}
+	}
+}
+
+static void find_final_states(struct saga_def *def, const struct edges *e,
+			      struct spread *s)
+{
+	for (uint32_t i = 0; i < def->n_states; i++)
+		if (is_end(&def->states[i]) &&
+		    def->states[i].type != STATE_FAIL &&
+		    def->states[i].type != STATE_TRIGGER)
+			mark(s, i, SUCCEEDS);
+	mark_back_normally(def, e, s, SUCCEEDS);
+	for (uint32_t i = 0; i < def->n_states; i++)
+		if ((s->marks[i] & SUCCEEDS) &&
+		    (def->states[i].type == STATE_SERVICE ||
+		     def->states[i].type == STATE_SUB))
+			mark(s, i, HAS_WORK);
+	mark_back_normally(def, e, s, HAS_WORK);
+	for (uint32_t i = 0; i < def->n_states; i++) {
+		uint32_t next = def->states[i].next;
+
+		def->states[i].final =
+			next == NO_STATE ||
+			(s->marks[next] & (SUCCEEDS | HAS_WORK)) == SUCCEEDS;
+	}
+}
+
 void check_machine(struct reading *r)
 {
 	struct path up = { NULL, BYTES("States"), 0 };
@@ -205,6 +251,7 @@ void check_machine(struct reading *r)
 		if (def->states[i].type != STATE_CHOICE)
 			mark(&s, i, GETS_AWAY);
 	mark_back(&e, &s, GETS_AWAY);
+	find_final_states(r->def, &e, &s);
 	for (uint32_t i = 0; i < def->n_states; i++) {
 		struct path here = { &up, def->states[i].name, 0 };
 

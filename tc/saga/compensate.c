@@ -63,22 +63,20 @@ size_t compensate_now(struct run *r)
 
 int compensate_settle(struct run *r, uint32_t frame)
 {
-	size_t active = 0;
+	const struct frame *f = r->frames[frame];
+	int rc = agenda_update(r);
 
-	ACTIVE_TASKS(r, t)
-	{
-		if (t->frame != frame || t->of != NONE)
-			continue;
-		if (task_waits(r, t) ||
-		    (t->st != TASK_CALL && t->st != TASK_LOOP))
-			settle_task(r, task_edit(r, t));
-		active += task_active(t);
-	}
-	if (active == 0) {
-		frame_edit(r, r->frames[frame])->mode = FRAME_COMPENSATING;
+	if (rc != OK)
+		return rc;
+	LIST_EACH(node, &f->stoppable)
+		settle_task(r, task_edit(r, CONTAINER_OF(node, struct task,
+							 filing.listed)));
+	rc = agenda_update(r);
+	if (rc == OK && f->actions == 0) {
+		frame_edit(r, f)->mode = FRAME_COMPENSATING;
 		r->moved = true;
 	}
-	return OK;
+	return rc;
 }
 
 /* ---- one after another ---- */
@@ -90,7 +88,7 @@ bool task_undoable(const struct run *r, const struct task *t)
 	if (t->undone || t->of != NONE || (s->loop && t->loop == NONE))
 		return false;
 	if (t->st != TASK_DONE && t->st != TASK_UNKNOWN &&
-	    t->st != TASK_SKIPPED)
+	    t->st != TASK_SKIPPED && !(t->acted && !task_active(t)))
 		return false;
 	if (s->type == STATE_SUB)
 		return t->child != NONE &&
@@ -332,19 +330,32 @@ void compensate_done(struct run *r, struct task *t, enum task_state st)
 
 /* ---- the end of a machine, and what it means to the one around it ---- */
 
+/* The task that runs the frame, or compensates it; NULL if there is none. */
+static const struct task *task_running(const struct run *r,
+				       const struct frame *f)
+{
+	if (f->by == NONE)
+		return NULL;
+	if (r->tasks[f->by]->st == TASK_SUB && r->tasks[f->by]->child == f->id)
+		return r->tasks[f->by];
+	ACTIVE_TASKS(r, t)
+	if (t->st == TASK_SUB && t->child == f->id)
+		return t;
+	return NULL;
+}
+
 int frame_ended(struct run *r, uint32_t frame, enum saga_status result)
 {
 	struct frame *f = frame_edit(r, r->frames[frame]);
-	struct task *t = NULL;
+	const struct task *around = task_running(r, f);
+	struct task *t;
 
 	r->moved = true;
 	f->mode = FRAME_ENDED;
 	f->result = result;
-	ACTIVE_TASKS(r, around)
-	if (around->st == TASK_SUB && around->child == frame)
-		t = task_edit(r, around);
-	if (!t)
+	if (!around)
 		return OK;
+	t = task_edit(r, around);
 	if (result == SAGA_SUCCEEDED || t->of != NONE)
 		return task_done(r, t, f->data);
 	return task_failed(

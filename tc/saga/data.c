@@ -29,53 +29,86 @@ int data_scope(struct run *r, const struct frame *f, const struct task *t,
 	       struct expr_scope *out)
 {
 	const struct task *element = t;
+	int rc = OK;
 
 	*out = (struct expr_scope){ .root = f->data };
-	if (t && t->of != NONE)
+	if (t && t->of != NONE) {
 		element = r->tasks[t->of];
-	if (!element || element->loop == NONE)
-		return OK;
+		rc = own_overlay(r, element, &out->root);
+	}
+	if (rc != OK || !element || element->loop == NONE)
+		return rc;
 	return add_element(r, element, &out->root);
 }
 
 /* ---- expressions ---- */
 
-static int explain(struct run *r, int rc, const struct expr_error *from,
-		   struct failure *why)
+struct evaluation {
+	struct expr_scope scope;
+	struct expr_error error;
+	const struct expr *absent;
+};
+
+static void evaluation_init(struct evaluation *ev, const struct run *r,
+			    const struct task *t,
+			    const struct expr_scope *scope)
+{
+	*ev = (struct evaluation){ .scope = *scope };
+	if (!t)
+		return;
+	ev->scope.strict = r->frames[t->frame]->def->strict;
+	ev->scope.absent = &ev->absent;
+}
+
+/* Explains an error in *why, and notes an absent value that was read as null. */
+static int report(struct run *r, const struct task *t, int rc,
+		  const struct evaluation *ev, struct failure *why)
 {
 	struct buf b;
 
-	if (rc != E_INVALID)
+	if (rc == E_NOMEM || (rc == OK && !ev->absent))
 		return rc;
 	buf_init(&b, &r->a->as_mem);
-	buf_printf(&b, "at %zu of the expression: %s", from->at, from->what);
+	if (rc != OK && !(ev->absent && ev->scope.strict))
+		buf_printf(&b, "at %zu of the expression: %s%s", ev->error.at,
+			   ev->error.what, ev->absent ? "; " : "");
+	if (ev->absent) {
+		expr_put_reference(ev->absent, &b);
+		buf_put_text(&b, ev->scope.strict
+					 ? " is absent, and has no default (?:)"
+					 : " is absent, and was read as null");
+	}
 	if (buf_error(&b) != OK)
 		return E_NOMEM;
+	if (rc == OK)
+		return run_note(r, t, buf_bytes(&b));
 	why->error = BYTES("expression");
 	why->message = buf_bytes(&b);
 	return E_INVALID;
 }
 
-int data_eval(struct run *r, const struct expr *e,
+int data_eval(struct run *r, const struct task *t, const struct expr *e,
 	      const struct expr_scope *scope, const struct val **out,
 	      struct failure *why)
 {
-	struct expr_error from;
-	int rc = expr_eval(e, scope, r->a, out, &from);
+	struct evaluation ev;
 
-	return explain(r, rc, &from, why);
+	evaluation_init(&ev, r, t, scope);
+	return report(r, t, expr_eval(e, &ev.scope, r->a, out, &ev.error), &ev,
+		      why);
 }
 
-int data_test(struct run *r, const struct expr *e,
+int data_test(struct run *r, const struct task *t, const struct expr *e,
 	      const struct expr_scope *scope, bool *out, struct failure *why)
 {
-	struct expr_error from;
-	int rc = expr_test(e, scope, r->a, out, &from);
+	struct evaluation ev;
 
-	return explain(r, rc, &from, why);
+	evaluation_init(&ev, r, t, scope);
+	return report(r, t, expr_test(e, &ev.scope, r->a, out, &ev.error), &ev,
+		      why);
 }
 
-static int nest(struct run *r, const struct form *form,
+static int nest(struct run *r, const struct task *t, const struct form *form,
 		const struct expr_scope *scope, const struct val **out,
 		struct failure *why)
 {
@@ -93,13 +126,13 @@ static int nest(struct run *r, const struct form *form,
 	for (size_t i = 0; rc == OK && i < form->n; i++) {
 		if (form->object)
 			v->keys[i] = form->keys[i];
-		rc = data_form(r, form->items[i], scope, &v->items[i], why);
+		rc = data_form(r, t, form->items[i], scope, &v->items[i], why);
 	}
 	*out = v;
 	return rc;
 }
 
-int data_form(struct run *r, const struct form *form,
+int data_form(struct run *r, const struct task *t, const struct form *form,
 	      const struct expr_scope *scope, const struct val **out,
 	      struct failure *why)
 {
@@ -108,8 +141,8 @@ int data_form(struct run *r, const struct form *form,
 		return OK;
 	}
 	if (form->expr)
-		return data_eval(r, form->expr, scope, out, why);
-	return nest(r, form, scope, out, why);
+		return data_eval(r, t, form->expr, scope, out, why);
+	return nest(r, t, form, scope, out, why);
 }
 
 /* ---- what is kept ---- */

@@ -32,6 +32,8 @@ static void read_document(struct reading *r, struct bytes json)
 		v = read_drawing(r, v);
 	if (r->rc == OK && !r->def->graph)
 		read_machine(r, v);
+	if (r->rc == OK)
+		find_own_members(r);
 }
 
 static uint64_t fingerprint(const struct saga_def *def, struct bytes json)

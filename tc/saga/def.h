@@ -16,6 +16,9 @@
 #define POLL_RATE_PERMILLE 1200
 #define POLL_CEILING_MS    60000
 
+/* The longest wait, sleep or deadline: a hundred years. */
+#define DURATION_MAX_MS (UINT64_C(36525) * 24 * 60 * 60 * 1000)
+
 enum state_type {
 	STATE_SERVICE,
 	STATE_CHOICE,
@@ -25,6 +28,7 @@ enum state_type {
 	STATE_TRIGGER,
 	STATE_SUCCEED,
 	STATE_FAIL,
+	STATE_SLEEP,
 	STATE_TYPES, /* how many */
 };
 
@@ -75,6 +79,19 @@ struct loop {
 	const struct expr *until; /* NULL: all of them */
 };
 
+/* What a definition says about a step as a point of no return. */
+enum pivot_mark { PIVOT_IF_FINAL, PIVOT_YES, PIVOT_NO };
+
+struct sleep {
+	const struct form *value;
+	uint32_t unit_ms; /* of a duration; 0: the value is a time */
+};
+
+struct member_names {
+	const struct bytes *names;
+	size_t n;
+};
+
 struct state {
 	struct bytes name;
 	enum state_type type;
@@ -82,6 +99,12 @@ struct state {
 	uint32_t compensate; /* state that undoes this one */
 	bool compensates;    /* is one */
 	bool async;
+	enum pivot_mark pivot;
+	bool final; /* no task follows it on a way to success */
+	/* The members of the data that its compensation reads and … */
+	struct member_names own_inputs;  /* … its input reads */
+	struct member_names own_outputs; /* … its output writes */
+	struct sleep sleep;
 	struct bytes service;
 	struct bytes method;
 	struct bytes http;         /* how a URL is called, as JSON; or empty */
@@ -116,6 +139,12 @@ struct named {
 	uint32_t state;
 };
 
+/* A member that a strict graph needs in the input of its start. */
+struct needed {
+	struct bytes name;
+	uint32_t step;
+};
+
 struct saga_def {
 	const struct mem *mem;
 	struct arena arena;
@@ -125,7 +154,10 @@ struct saga_def {
 	bool graph;
 	bool forward;         /* recovery */
 	bool waits;           /* a state, here or in a sub-machine, does */
+	bool strict;          /* an absent value is an error */
 	uint64_t deadline_ms; /* after the start; 0: none */
+	const struct needed *needs;
+	size_t n_needs;
 	uint32_t start;
 	struct state *states;
 	size_t n_states;
@@ -175,6 +207,19 @@ bool read_flag(struct reading *r, const struct path *at, const struct val *v,
 uint64_t read_number(struct reading *r, const struct path *at,
 		     const struct val *v, const char *key, uint32_t by,
 		     uint64_t missing);
+/* The same up to DURATION_MAX_MS; 0 if it isn't there. */
+uint64_t read_duration(struct reading *r, const struct path *at,
+		       const struct val *v, const char *key, uint32_t by);
+/* The state's service and compensation were read. */
+void read_pivot(struct reading *r, const struct path *at, const struct val *v,
+		const char *key, struct state *s);
+/* One of two keys: a duration in units of `by` ms, or a time. */
+void read_sleep(struct reading *r, const struct path *at, const struct val *v,
+		const char *duration_key, uint32_t by, const char *time_key,
+		struct state *s);
+/* When a sleep that begins now ends. NULL, or what is wrong with the value. */
+const char *sleep_end(const struct sleep *sleep, const struct val *value,
+		      uint64_t now_ms, uint64_t *out);
 /* How long an answer from outside is waited for, in ms; 0 if it isn't there. */
 uint64_t read_wait(struct reading *r, const struct path *at,
 		   const struct val *v, const char *key, uint32_t by);
@@ -201,7 +246,7 @@ void read_machine(struct reading *r, const struct val *v);
 /* How the service, a URL, is called; checked, and empty if it isn't there. */
 struct bytes read_http(struct reading *r, const struct path *at,
 		       const struct val *v, const char *key,
-		       struct bytes service);
+		       struct bytes service, bool compensation);
 /* The machine that a designer's drawing means; NULL on an error. */
 const struct val *read_drawing(struct reading *r, const struct val *v);
 void read_machine_state(struct reading *r, const struct path *at,
@@ -210,5 +255,12 @@ void read_graph(struct reading *r, const struct val *v);
 /* What is only visible in the whole: unreachable, endless. */
 void check_machine(struct reading *r);
 void check_graph(struct reading *r);
+
+/* ---- references.c: of a definition that passed those checks ---- */
+
+/* Fills .own_inputs and .own_outputs of each state. */
+void find_own_members(struct reading *r);
+/* A strict graph reads only steps that are awaited; fills .needs. */
+void check_references(struct reading *r);
 
 #endif

@@ -18,7 +18,9 @@
  * Rules
  * -----
  *  - [name], or name alone, is a member of the root; #root is the root itself.
- *    What isn't there is null, also below something that isn't there.
+ *    A member or element that does not exist is absent. It reads as null, but
+ *    is an error in a strict scope. On the left of ?: and in a comparison with
+ *    the literal null it is expected, and neither reported nor an error.
  *  - == and != compare any two values: numbers by value (1 == 1.0), objects
  *    whatever their order; values of different types differ.
  *  - < <= > >= order two numbers or two texts (by code point); + - * / % take
@@ -47,6 +49,9 @@ struct expr_error {
 struct expr_scope {
 	const struct val *root;
 	struct bytes exception; /* name of the error; empty for none */
+	bool strict;            /* an absent value is E_INVALID */
+	/* Receives the first reference to an absent value; may be NULL. */
+	const struct expr **absent;
 };
 
 /* E_INVALID: see *why; E_NOMEM. The source is copied. */
@@ -61,6 +66,19 @@ MUST_CHECK int expr_eval(const struct expr *e, const struct expr_scope *scope,
 /* The same for a condition; E_INVALID also if it is neither true nor false. */
 MUST_CHECK int expr_test(const struct expr *e, const struct expr_scope *scope,
 			 struct arena *a, bool *out, struct expr_error *why);
+
+/* Writes a reference as "[order].items[0]". */
+void expr_put_reference(const struct expr *e, struct buf *out);
+
+/* Visits each member of the root that an expression reads. `name` is empty for
+ * #root as a whole. `required` is false if the member may be absent, or if a
+ * condition decides whether it is read. */
+struct expr_visitor {
+	void (*visit)(void *ctx, struct bytes name, bool required);
+	void *ctx;
+};
+
+void expr_visit(const struct expr *e, const struct expr_visitor *visitor);
 
 /* Does an error of this name belong to what `pattern` stands for? */
 bool expr_names_error(struct bytes pattern, struct bytes name);

@@ -12,6 +12,7 @@ struct eval {
 	const struct expr_scope *scope;
 	struct arena *a;
 	struct expr_error *why;
+	bool optional; /* an absent value is expected here */
 };
 
 static int run(const struct eval *v, const struct expr *e,
@@ -275,7 +276,10 @@ static int compare(const struct eval *v, const struct expr *e,
 	int rc;
 
 	if (e->op == EXPR_EQUAL || e->op == EXPR_DIFFER) {
-		rc = equal(v, e, &same);
+		struct eval sides = *v;
+
+		sides.optional |= expr_tests_null(e);
+		rc = equal(&sides, e, &same);
 		if (rc == OK)
 			*out = of_bool(same == (e->op == EXPR_EQUAL));
 		return rc;
@@ -315,12 +319,19 @@ static int part(const struct eval *v, const struct expr *e,
 	if (rc != OK)
 		return rc;
 	if (e->op == EXPR_MEMBER)
-		*out = val_member(of, e->value->text);
+		*out = val_find(of, e->value->text);
 	else if (of->type == JSON_ARRAY && e->index < of->n)
 		*out = of->items[e->index];
 	else
-		*out = &val_null;
-	return OK;
+		*out = NULL;
+	if (*out)
+		return OK;
+	*out = &val_null;
+	if (v->optional)
+		return OK;
+	if (v->scope->absent && !*v->scope->absent)
+		*v->scope->absent = e;
+	return v->scope->strict ? fail(v, e->at, "this value is absent") : OK;
 }
 
 static int size(const struct eval *v, const struct expr *e,
@@ -347,6 +358,7 @@ static int size(const struct eval *v, const struct expr *e,
 static int choose(const struct eval *v, const struct expr *e,
 		  const struct val **out)
 {
+	struct eval left = *v;
 	bool yes;
 	int rc;
 
@@ -356,7 +368,8 @@ static int choose(const struct eval *v, const struct expr *e,
 			return rc;
 		return run(v, yes ? e->right->left : e->right->right, out);
 	}
-	rc = run(v, e->left, out);
+	left.optional = true;
+	rc = run(&left, e->left, out);
 	if (rc == OK && ((*out)->type == JSON_NULL ||
 			 ((*out)->type == JSON_TEXT && (*out)->text.len == 0)))
 		return run(v, e->right, out);
@@ -408,7 +421,7 @@ int expr_eval(const struct expr *e, const struct expr_scope *scope,
 	      struct arena *a, const struct val **out, struct expr_error *why)
 {
 	size_t joined = 0;
-	struct eval v = { &joined, scope, a, why };
+	struct eval v = { &joined, scope, a, why, false };
 
 	return run(&v, e, out);
 }
@@ -417,7 +430,7 @@ int expr_test(const struct expr *e, const struct expr_scope *scope,
 	      struct arena *a, bool *out, struct expr_error *why)
 {
 	size_t joined = 0;
-	struct eval v = { &joined, scope, a, why };
+	struct eval v = { &joined, scope, a, why, false };
 
 	return truth(&v, e, out);
 }

@@ -38,4 +38,7 @@ struct expr {
 	const struct expr *right;
 };
 
+/* Is it `x == null` or `x != null`, in either order? */
+bool expr_tests_null(const struct expr *e);
+
 #endif

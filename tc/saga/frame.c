@@ -4,7 +4,7 @@ void frame_fail(struct run *r, const struct frame *of, struct failure why)
 {
 	struct frame *f = frame_edit(r, of);
 
-	REQUIRE(f->mode == FRAME_FORWARD);
+	REQUIRE(f->mode == FRAME_FORWARD && f->pivots == 0);
 	r->moved = true;
 	f->mode = FRAME_SETTLING;
 	f->next = f->resume = NO_STATE;
@@ -34,6 +34,10 @@ int frame_new(struct run *r, struct task *t)
 static void fail_at(struct run *r, struct frame *f, struct task *t,
 		    struct failure why)
 {
+	if (f->pivots > 0) {
+		task_hang(t, why);
+		return;
+	}
 	t->error = why.error;
 	t->message = why.message;
 	task_settle(r, t, TASK_FAILED);
@@ -52,7 +56,8 @@ static int enter_choice(struct run *r, struct frame *f, struct task *t)
 
 	for (size_t i = 0; i < s->n_choices; i++) {
 		bool fits;
-		int rc = data_test(r, s->choices[i].when, &scope, &fits, &why);
+		int rc = data_test(r, t, s->choices[i].when, &scope, &fits,
+				   &why);
 
 		if (rc == E_INVALID)
 			fail_at(r, f, t, why);
@@ -72,31 +77,32 @@ static int enter_choice(struct run *r, struct frame *f, struct task *t)
 	return OK;
 }
 
-static int run_script(struct run *r, struct frame *f, const struct state *s,
+static int run_script(struct run *r, struct frame *f, const struct task *t,
 		      struct failure *why)
 {
+	const struct state *s = task_def(r, t);
 	struct expr_scope scope = { .root = f->data };
 	const struct val *v = &val_null;
 	int rc = OK;
 
 	if (s->input) {
-		rc = data_form(r, s->input, &scope, &v, why);
+		rc = data_form(r, t, s->input, &scope, &v, why);
 		if (rc == OK)
 			scope.root = v->n > 0 ? v->items[0] : &val_null;
 	}
 	if (rc == OK)
-		rc = data_eval(r, s->script, &scope, &v, why);
+		rc = data_eval(r, t, s->script, &scope, &v, why);
 	if (rc != OK || !s->output)
 		return rc;
 	scope.root = v;
-	rc = data_form(r, s->output, &scope, &v, why);
+	rc = data_form(r, t, s->output, &scope, &v, why);
 	return rc == OK ? data_assign(r, f, v, why) : rc;
 }
 
 static int enter_script(struct run *r, struct frame *f, struct task *t)
 {
 	struct failure why;
-	int rc = run_script(r, f, task_def(r, t), &why);
+	int rc = run_script(r, f, t, &why);
 
 	if (rc == E_INVALID) {
 		t->error = why.error;
@@ -111,54 +117,72 @@ static int enter_script(struct run *r, struct frame *f, struct task *t)
 	return OK;
 }
 
-static int enter_task(struct run *r, struct frame *f, struct task *t)
+static void pass_if_async(struct frame *f, const struct state *s)
 {
-	const struct state *s = task_def(r, t);
-
-	if (s->async) { /* the machine goes on at once */
-		f->next = s->next;
-		if (s->next == NO_STATE)
-			f->end = AT_LAST_STATE;
-	}
-	return s->loop ? loop_prepare(r, t) : task_prepare(r, t);
+	if (!s->async)
+		return;
+	f->next = s->next;
+	if (s->next == NO_STATE)
+		f->end = AT_LAST_STATE;
 }
 
 static void enter_fail(struct run *r, struct frame *f, struct task *t)
 {
 	const struct state *s = task_def(r, t);
+	bool fails = pivot_lets_fail(r, f);
 
 	fail_at(r, f, t,
 		(struct failure){ s->error.len ? s->error : BYTES("failed"),
 				  s->message });
-	t->st = TASK_DONE; /* it did what it is for */
+	if (fails)
+		t->st = TASK_DONE; /* it did what it is for */
+}
+
+static void enter_trigger(struct run *r, struct frame *f, struct task *t)
+{
+	if (!pivot_lets_fail(r, f)) {
+		task_hang(t,
+			  (struct failure){ BYTES("failed"),
+					    BYTES("the machine has reached a "
+						  "CompensationTrigger") });
+		return;
+	}
+	task_settle(r, t, TASK_DONE);
+	f->mode = FRAME_SETTLING;
+	f->resume = task_def(r, t)->next;
 }
 
 int frame_enter(struct run *r, uint32_t frame, uint32_t state)
 {
+	const struct failure limit = { BYTES("limit"),
+				       BYTES("too many tasks") };
 	struct frame *f = frame_edit(r, r->frames[frame]);
+	const struct state *s = &f->def->states[state];
+	bool too_many = r->n_tasks >= r->limits->tasks_max;
 	struct task *t;
 	int rc;
 
 	r->moved = true;
 	f->next = NO_STATE;
-	if (r->n_tasks >= r->limits->tasks_max) {
-		frame_fail(r, f,
-			   (struct failure){ BYTES("limit"),
-					     BYTES("too many tasks") });
+	if (too_many && f->pivots == 0) {
+		frame_fail(r, f, limit);
 		return OK;
 	}
 	rc = run_add_task(r, frame, state, &t);
 	if (rc != OK)
 		return rc;
-	switch (f->def->states[state].type) {
+	pass_if_async(f, s);
+	if (too_many && s->type != STATE_SUCCEED) {
+		task_hang(t, limit);
+		return OK;
+	}
+	switch (s->type) {
 	case STATE_CHOICE:
 		return enter_choice(r, f, t);
 	case STATE_SCRIPT:
 		return enter_script(r, f, t);
 	case STATE_TRIGGER:
-		task_settle(r, t, TASK_DONE);
-		f->mode = FRAME_SETTLING;
-		f->resume = f->def->states[state].next;
+		enter_trigger(r, f, t);
 		return OK;
 	case STATE_SUCCEED:
 		task_settle(r, t, TASK_DONE);
@@ -168,8 +192,16 @@ int frame_enter(struct run *r, uint32_t frame, uint32_t state)
 		enter_fail(r, f, t);
 		return OK;
 	default:
-		return enter_task(r, f, t);
+		return s->loop ? loop_prepare(r, t) : task_prepare(r, t);
 	}
+}
+
+int frame_reenter(struct run *r, struct task *t)
+{
+	t->st = TASK_DROPPED;
+	t->settled_ = r->settled;
+	r->settled = t;
+	return frame_enter(r, t->frame, t->state);
 }
 
 /* ---- moving ---- */
@@ -243,6 +275,7 @@ static bool trigger_behind(const struct run *r, const struct task *t)
 {
 	for (size_t i = t->id + 1; i < r->n_tasks; i++)
 		if (r->tasks[i]->frame == t->frame && r->tasks[i]->of == NONE &&
+		    r->tasks[i]->st == TASK_DONE &&
 		    task_def(r, r->tasks[i])->type == STATE_TRIGGER)
 			return true;
 	return false;
@@ -268,11 +301,23 @@ static bool is_open_failure(const struct run *r, const struct task *t)
 /* It may be done all the same. */
 static bool is_left_behind(const struct run *r, const struct task *t)
 {
-	return is_caught(r, t) && t->st == TASK_UNKNOWN && task_undoable(r, t);
+	return is_caught(r, t) && task_undoable(r, t) &&
+	       (t->st == TASK_UNKNOWN || (t->acted && t->st == TASK_FAILED));
 }
 
-static int fail_by_status(struct run *r, const struct frame *f,
-			  const struct task *t)
+const struct task *frame_open_failure(const struct run *r,
+				      const struct frame *f)
+{
+	size_t first = f->by == NONE ? 0 : f->by;
+
+	for (size_t i = first; !f->def->graph && i < r->n_tasks; i++)
+		if (r->tasks[i]->frame == f->id &&
+		    is_open_failure(r, r->tasks[i]))
+			return r->tasks[i];
+	return NULL;
+}
+
+int status_failure(struct run *r, const struct task *t, struct failure *out)
 {
 	struct buf message;
 
@@ -280,37 +325,33 @@ static int fail_by_status(struct run *r, const struct frame *f,
 	buf_printf(&message, "the state %.*s was not done, or perhaps not",
 		   (int)task_def(r, t)->name.len,
 		   (const char *)task_def(r, t)->name.data);
-	if (buf_error(&message) != OK)
-		return E_NOMEM;
-	frame_fail(r, f,
-		   (struct failure){ BYTES("status"), buf_bytes(&message) });
-	return OK;
+	*out = (struct failure){ BYTES("status"), buf_bytes(&message) };
+	return buf_error(&message);
 }
 
 /* The machine has come to its end: is all of it done, or undone? */
 static int end_machine(struct run *r, uint32_t frame)
 {
 	const struct frame *f = r->frames[frame];
-	const struct task *behind = NULL;
+	const struct task *failed;
+	struct failure why;
 	bool stands;
-	int rc;
+	int rc = agenda_update(r);
 
-	ACTIVE_TASKS(r, t)
-	if (t->frame == frame)
-		return OK;
-	for (size_t i = 0; i < r->n_tasks; i++) {
-		const struct task *t = r->tasks[i];
-
-		if (t->frame != frame)
-			continue;
-		if (is_open_failure(r, t))
-			return fail_by_status(r, f, t);
-		if (is_left_behind(r, t))
-			behind = t;
+	if (rc != OK || f->actions > 0 || f->compensations > 0)
+		return rc;
+	failed = f->pivots == 0 ? frame_open_failure(r, f) : NULL;
+	if (failed) {
+		rc = status_failure(r, failed, &why);
+		if (rc == OK)
+			frame_fail(r, f, why);
+		return rc;
 	}
-	if (behind)
-		return compensate_one(r, behind);
-	if (!f->undone)
+	for (size_t i = r->n_tasks; i > (f->by == NONE ? 0 : f->by); i--)
+		if (r->tasks[i - 1]->frame == frame &&
+		    is_left_behind(r, r->tasks[i - 1]))
+			return compensate_one(r, r->tasks[i - 1]);
+	if (!f->undone || f->pivots > 0)
 		return frame_ended(r, frame, SAGA_SUCCEEDED);
 	/* Behind a trigger another way may have led to the end. */
 	rc = compensate_could(r, frame, &stands);
@@ -342,18 +383,19 @@ static int frame_advance(struct run *r, struct frame *f)
 
 static int tasks_advance(struct run *r)
 {
-	int rc = OK;
+	const struct task **due = NULL;
+	size_t n = 0;
+	int rc = agenda_update(r);
 
-	ACTIVE_TASKS(r, t)
-	{
-		if (t->st == TASK_LOOP)
-			rc = loop_advance(r, t);
-		else if (t->st == TASK_WAIT && t->due_ms <= r->now_ms)
-			rc = task_call(r, task_edit(r, t));
-		if (rc != OK)
-			return rc;
-	}
-	return rc;
+	LIST_EACH(node, &r->agenda.loops)
+		if (rc == OK)
+			rc = loop_advance(r, CONTAINER_OF(node, struct task,
+							  filing.listed));
+	if (rc == OK)
+		rc = agenda_due(r, &r->agenda.calls, &due, &n);
+	for (size_t i = 0; rc == OK && i < n; i++)
+		rc = task_call(r, task_edit(r, due[i]));
+	return rc == OK ? agenda_update(r) : rc;
 }
 
 int frames_advance(struct run *r)
@@ -362,6 +404,9 @@ int frames_advance(struct run *r)
 
 	do {
 		r->moved = false;
+		rc = agenda_update(r);
+		if (rc == OK && r->released)
+			rc = pivot_release(r);
 		LIST_EACH(node, &r->moving)
 			if (rc == OK)
 				rc = frame_advance(r, CONTAINER_OF(node,
@@ -370,6 +415,6 @@ int frames_advance(struct run *r)
 		if (rc == OK)
 			rc = tasks_advance(r);
 		run_sweep(r);
-	} while (rc == OK && r->moved);
+	} while (rc == OK && (r->moved || r->released));
 	return rc;
 }

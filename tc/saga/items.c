@@ -2,12 +2,17 @@
 
 /* What a run is made of: how it comes to be, and who is told when it changes. */
 
+#define NOTES_MAX 32 /* of one turn */
+
 void run_init(struct run *r, const struct saga_def *def, struct arena *a,
 	      struct arena *keep)
 {
 	*r = (struct run){ .def = def, .a = a, .keep = keep, .touched = NONE };
 	list_init(&r->moving);
 	list_init(&r->active);
+	list_init(&r->pivots);
+	list_init(&r->early);
+	agenda_init(&r->agenda, keep);
 }
 
 int run_grow(struct run *r, void *list, size_t size, size_t n, size_t *cap)
@@ -64,6 +69,7 @@ int run_add_frame(struct run *r, const struct saga_def *def, struct frame **out)
 	f->data = &f->table.val;
 	list_init(&f->moving);
 	list_init(&f->completed);
+	list_init(&f->stoppable);
 	list_append(&r->moving, &f->moving);
 	add_item(r, &f->item, ITEM_FRAME);
 	r->frames[r->n_frames++] = f;
@@ -90,6 +96,10 @@ int run_add_task(struct run *r, uint32_t frame, uint32_t state,
 			    .due_ms = r->now_ms };
 	list_init(&t->active);
 	list_init(&t->completed);
+	list_init(&t->passed);
+	list_init(&t->filing.changed);
+	list_init(&t->filing.listed);
+	agenda_changed(r, t);
 	list_append(&r->active, &t->active);
 	add_item(r, &t->item, ITEM_TASK);
 	r->tasks[r->n_tasks++] = t;
@@ -114,6 +124,19 @@ int run_add_member(struct run *r, struct frame *f, struct member **out)
 	return OK;
 }
 
+int run_add_early(struct run *r, struct early **out)
+{
+	struct early *early = arena_alloc(r->keep, sizeof *early);
+
+	if (!early)
+		return E_NOMEM;
+	list_init(&early->kept);
+	list_append(&r->early, &early->kept);
+	add_item(r, &early->item, ITEM_EARLY);
+	*out = early;
+	return OK;
+}
+
 /* ---- changing ---- */
 
 void item_touch(struct run *r, const struct item *item)
@@ -130,8 +153,11 @@ void item_touch(struct run *r, const struct item *item)
 
 struct task *task_edit(struct run *r, const struct task *t)
 {
+	struct task *task = (struct task *)(uintptr_t)t;
+
 	item_touch(r, &t->item);
-	return (struct task *)(uintptr_t)t;
+	agenda_changed(r, task);
+	return task;
 }
 
 struct frame *frame_edit(struct run *r, const struct frame *f)
@@ -153,4 +179,37 @@ void run_sweep(struct run *r)
 	for (const struct task *t = r->settled; t; t = t->settled_)
 		list_remove((struct list *)(uintptr_t)&t->active);
 	r->settled = NULL;
+}
+
+/* ---- what a turn says ---- */
+
+int run_note(struct run *r, const struct task *t, struct bytes text)
+{
+	struct bytes name = task_def(r, t)->name;
+	struct buf line;
+
+	if (r->n_notes == NOTES_MAX)
+		return OK;
+	if (r->n_notes == 0)
+		r->notes = arena_array(r->a, NOTES_MAX, sizeof *r->notes);
+	buf_init(&line, &r->a->as_mem);
+	buf_printf(&line, "task %u \"%.*s\": ", (unsigned)t->id, (int)name.len,
+		   (const char *)name.data);
+	buf_put(&line, text);
+	if (!r->notes || buf_error(&line) != OK)
+		return E_NOMEM;
+	r->notes[r->n_notes++] = (struct saga_note){ t->id, buf_bytes(&line) };
+	return OK;
+}
+
+int run_refuse(struct run *r, int err, const char *before, struct bytes step,
+	       const char *behind)
+{
+	struct buf text;
+
+	buf_init(&text, &r->a->as_mem);
+	buf_printf(&text, "%s\"%.*s\"%s", before, (int)step.len,
+		   (const char *)step.data, behind);
+	r->no = buf_bytes(&text);
+	return buf_error(&text) == OK ? err : E_NOMEM;
 }

@@ -122,7 +122,7 @@ int saga_live_look(struct saga_live *live, struct saga_turn *turn)
 	begin_turn(turn);
 	live->run.a = &turn->arena;
 	live->run.calls = NULL;
-	live->run.n_calls = 0;
+	live->run.n_calls = live->run.n_notes = 0;
 	return run_say(&live->run, turn);
 }
 
@@ -206,15 +206,17 @@ int saga_look(const struct saga_def *def, struct bytes state,
 static void put_waiting(struct json *j, const struct run *r,
 			const struct task *t)
 {
+	bool sleeps = task_sleeps(r, t);
+	uint64_t until_ms = sleeps ? t->due_ms : t->lost_ms;
 	struct buf text;
 
-	json_text(j, "is", BYTES("awaiting"));
+	json_text(j, "is", bytes_of(sleeps ? "sleeping" : "awaiting"));
 	buf_init(&text, &r->a->as_mem);
 	wait_put_step(r, t, &text);
 	json_text(j, "step", buf_bytes(&text));
 	buf_clear(&text);
-	if (t->lost_ms)
-		instant_put(&text, t->lost_ms);
+	if (until_ms)
+		instant_put(&text, until_ms);
 	json_text_or_null(j, "until", buf_bytes(&text));
 	if (buf_error(&text) != OK)
 		j->out->error = E_NOMEM;
@@ -236,7 +238,7 @@ static void put_task(struct json *j, const struct run *r, const struct task *t)
 		json_number(j, "of", t->of);
 	if (t->loop != NONE)
 		json_number(j, "index", t->index);
-	if (t->st <= TASK_CALL && task_waits(r, t))
+	if (task_sleeps(r, t) || (t->st <= TASK_CALL && task_waits(r, t)))
 		put_waiting(j, r, t);
 	else
 		json_text(j, "is", bytes_of(names[t->st]));
@@ -263,6 +265,26 @@ static int put_path(const struct run *r, struct buf *out)
 int saga_live_path(struct saga_live *live, struct buf *out)
 {
 	return put_path(&live->run, out);
+}
+
+int saga_live_early(struct saga_live *live, struct buf *out)
+{
+	struct json j;
+
+	json_init(&j, out);
+	json_array(&j, NULL);
+	LIST_EACH(node, &live->run.early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+
+		json_object(&j, NULL);
+		json_text(&j, "step", early->step);
+		json_text(&j, "is",
+			  bytes_of(early->refusal ? "refused" : "done"));
+		json_end(&j);
+	}
+	json_end(&j);
+	return buf_error(out);
 }
 
 /* For what is only looked at. */

@@ -35,8 +35,8 @@ int loop_prepare(struct run *r, struct task *t)
 	const struct val *list;
 	struct expr_scope scope = { .root = f->data };
 	struct failure why;
-	int rc = data_eval(r, task_def(r, t)->loop->collection, &scope, &list,
-			   &why);
+	int rc = data_eval(r, t, task_def(r, t)->loop->collection, &scope,
+			   &list, &why);
 
 	if (rc == OK && list->type != JSON_ARRAY) {
 		why.error = BYTES("expression");
@@ -48,6 +48,8 @@ int loop_prepare(struct run *r, struct task *t)
 		rc = too_long(r, list->n, &why);
 	if (rc == OK)
 		rc = data_print(r, list, &t->output, &why);
+	if (rc == OK && t->own.len == 0)
+		rc = own_keep_inputs(r, t, &why);
 	t->list = NULL;
 	t->count = NULL;
 	if (rc == OK)
@@ -121,7 +123,7 @@ static int is_complete(struct run *r, const struct task *t, size_t all,
 	if (rc == OK)
 		rc = add_count(r, &scope.root, "nrOfCompletedInstances",
 			       c->done);
-	return rc == OK ? data_test(r, loop->until, &scope, out, why) : rc;
+	return rc == OK ? data_test(r, t, loop->until, &scope, out, why) : rc;
 }
 
 static int start_element(struct run *r, const struct task *t, size_t index)
@@ -229,9 +231,13 @@ static int start_elements(struct run *r, const struct task *t, size_t all)
 
 	while (rc == OK && has_room(r, t, all)) {
 		if (r->n_tasks >= r->limits->tasks_max) {
-			frame_fail(r, r->frames[t->frame],
-				   (struct failure){ BYTES("limit"),
-						     BYTES("too many tasks") });
+			struct failure why = { BYTES("limit"),
+					       BYTES("too many tasks") };
+
+			if (r->frames[t->frame]->pivots == 0)
+				frame_fail(r, r->frames[t->frame], why);
+			else if (t->count->active == 0)
+				task_hang(task_edit(r, t), why);
 			return OK;
 		}
 		rc = start_element(r, t, t->count->started);

@@ -277,8 +277,9 @@ int number_compare_text(struct bytes a, struct number b)
 		rest *= 10;
 	gap = magnitude_gap(&x, &y);
 	while (gap == 0 && x.digits.len > 0) {
-		gap = decimal_next(&x) - (int)(rest * 10 / den);
-		rest = rest * 10 % den;
+		gap = decimal_next(&x);
+		for (rest *= 10; rest >= den; rest -= den)
+			gap--;
 	}
 	return x.sign * (gap == 0 && rest > 0 ? -1 : sign_of(gap));
 }

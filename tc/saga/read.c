@@ -1,5 +1,6 @@
 #include "tc/saga/def.h"
 
+#include "base/instant.h"
 #include "tc/saga/number.h"
 
 /* ---- errors ---- */
@@ -128,9 +129,9 @@ bool read_flag(struct reading *r, const struct path *at, const struct val *v,
 	return flag ? flag->truth : missing;
 }
 
-uint64_t read_number(struct reading *r, const struct path *at,
-		     const struct val *v, const char *key, uint32_t by,
-		     uint64_t missing)
+static uint64_t read_up_to(struct reading *r, const struct path *at,
+			   const struct val *v, const char *key, uint32_t by,
+			   uint64_t missing, uint64_t max)
 {
 	const struct val *n = read_member(r, at, v, key, JSON_NUMBER, false);
 	struct path here = { at, bytes_of(key), 0 };
@@ -140,8 +141,10 @@ uint64_t read_number(struct reading *r, const struct path *at,
 	if (!n)
 		return missing;
 	if (number_parse(n->text, &number) != OK ||
-	    number_scale(number, by, &out) != OK || out > UINT32_MAX) {
-		reading_fail(r, &here, "this number is out of range");
+	    number_scale(number, by, &out) != OK || out > max) {
+		reading_fail(r, &here,
+			     "this number is out of range (0 to %llu)",
+			     (unsigned long long)(max / by));
 		return missing;
 	}
 	if (by == 1 && number.den != 1)
@@ -149,11 +152,39 @@ uint64_t read_number(struct reading *r, const struct path *at,
 	return out;
 }
 
+uint64_t read_number(struct reading *r, const struct path *at,
+		     const struct val *v, const char *key, uint32_t by,
+		     uint64_t missing)
+{
+	return read_up_to(r, at, v, key, by, missing, UINT32_MAX);
+}
+
+uint64_t read_duration(struct reading *r, const struct path *at,
+		       const struct val *v, const char *key, uint32_t by)
+{
+	return read_up_to(r, at, v, key, by, 0, DURATION_MAX_MS);
+}
+
+void read_pivot(struct reading *r, const struct path *at, const struct val *v,
+		const char *key, struct state *s)
+{
+	const struct val *mark = read_member(r, at, v, key, JSON_BOOL, false);
+	struct path here = { at, bytes_of(key), 0 };
+
+	if (!mark)
+		return;
+	s->pivot = mark->truth ? PIVOT_YES : PIVOT_NO;
+	if (mark->truth && s->compensate != NO_STATE)
+		reading_fail(r, &here,
+			     "a point of no return is never compensated: "
+			     "remove this mark or the compensation");
+}
+
 uint64_t read_wait(struct reading *r, const struct path *at,
 		   const struct val *v, const char *key, uint32_t by)
 {
 	struct path here = { at, bytes_of(key), 0 };
-	uint64_t ms = read_number(r, at, v, key, by, 0);
+	uint64_t ms = read_duration(r, at, v, key, by);
 
 	if (ms == 0 && val_find(v, here.key))
 		reading_fail(r, &here, "it must wait for some time");
@@ -368,4 +399,50 @@ const struct form *read_form(struct reading *r, const struct path *at,
 	const struct val *found = val_find(v, here.key);
 
 	return found ? form_of(r, &here, found) : NULL;
+}
+
+/* ---- sleeps ---- */
+
+const char *sleep_end(const struct sleep *sleep, const struct val *value,
+		      uint64_t now_ms, uint64_t *out)
+{
+	struct number n;
+	uint64_t ms;
+
+	if (sleep->unit_ms == 0) {
+		if (value->type != JSON_TEXT || !instant_read(value->text, out))
+			return "the end of a sleep must be an RFC 3339 time, "
+			       "such as 2030-01-31T08:00:00Z";
+		return NULL;
+	}
+	if (value->type != JSON_NUMBER || number_parse(value->text, &n) != OK ||
+	    number_scale(n, sleep->unit_ms, &ms) != OK || ms > DURATION_MAX_MS)
+		return "the duration of a sleep must be a number, from 0 to a "
+		       "hundred years";
+	*out = now_ms + ms;
+	return NULL;
+}
+
+void read_sleep(struct reading *r, const struct path *at, const struct val *v,
+		const char *duration_key, uint32_t by, const char *time_key,
+		struct state *s)
+{
+	const struct val *duration = val_find(v, bytes_of(duration_key));
+	const struct val *time = val_find(v, bytes_of(time_key));
+	const char *key = duration ? duration_key : time_key, *wrong;
+	struct path here = { at, bytes_of(key), 0 };
+	uint64_t end_ms;
+
+	if (!duration == !time) {
+		reading_fail(r, at, "a sleep has either %s or %s", duration_key,
+			     time_key);
+		return;
+	}
+	s->sleep.unit_ms = duration ? by : 0;
+	s->sleep.value = read_form(r, at, v, key);
+	if (r->rc != OK || s->sleep.value->expr)
+		return;
+	wrong = sleep_end(&s->sleep, duration ? duration : time, 0, &end_ms);
+	if (wrong)
+		reading_fail(r, &here, "%s", wrong);
 }

@@ -4,7 +4,7 @@
 
 static const char *const graph_keys[] = { "name",        "version",  "comment",
 					  "deadline_ms", "recovery", "retry",
-					  "steps",       NULL };
+					  "steps",       "strict",   NULL };
 static const char *const step_keys[] = { "name",
 					 "comment",
 					 "action",
@@ -18,7 +18,10 @@ static const char *const step_keys[] = { "name",
 					 "compensation_http",
 					 "wait_for_answer_ms",
 					 "poll",
+					 "point_of_no_return",
 					 NULL };
+static const char *const sleep_keys[] = { "name",     "comment",     "after",
+					  "sleep_ms", "sleep_until", NULL };
 /* Those of "poll" without the last one. */
 static const char *const retry_keys[] = { "attempts", "interval_ms", "rate",
 					  "ceiling_ms", NULL };
@@ -128,7 +131,7 @@ static void read_compensation(struct reading *r, const struct path *at,
 	c->next = c->compensate = NO_STATE;
 	c->compensates = true;
 	c->service = name;
-	c->http = read_http(r, at, v, "compensation_http", name);
+	c->http = read_http(r, at, v, "compensation_http", name, true);
 	c->input = input;
 	c->timeout_ms = s->timeout_ms;
 	c->retries = s->retries;
@@ -145,11 +148,14 @@ static void read_step(struct reading *r, const struct path *at,
 {
 	struct retry *retry;
 
+	if (s->type == STATE_SLEEP)
+		read_sleep(r, at, v, "sleep_ms", 1, "sleep_until", s);
 	s->wait_ms = read_wait(r, at, v, "wait_for_answer_ms", 1);
-	s->service = read_service(r, at, v, "action", s->wait_ms == 0);
-	s->http = read_http(r, at, v, "http", s->service);
+	s->service = read_service(r, at, v, "action",
+				  s->type == STATE_SERVICE && s->wait_ms == 0);
+	s->http = read_http(r, at, v, "http", s->service, false);
 	s->input = read_form(r, at, v, "input");
-	s->timeout_ms = read_number(r, at, v, "timeout_ms", 1, 0);
+	s->timeout_ms = read_duration(r, at, v, "timeout_ms", 1);
 	retry = read_retry(r, at, v);
 	if (!retry)
 		retry = common;
@@ -159,6 +165,7 @@ static void read_step(struct reading *r, const struct path *at,
 	s->poll = read_poll(r, at, v);
 	read_after(r, at, v, s);
 	read_compensation(r, at, v, s);
+	read_pivot(r, at, v, "point_of_no_return", s);
 }
 
 static void name_steps(struct reading *r, const struct path *up,
@@ -170,13 +177,17 @@ static void name_steps(struct reading *r, const struct path *up,
 	for (size_t i = 0; r->rc == OK && i < steps->n; i++) {
 		struct path here = { up, { 0 }, i };
 		struct state *s = &def->states[i];
+		bool sleeps = val_find(steps->items[i], BYTES("sleep_ms")) ||
+			      val_find(steps->items[i], BYTES("sleep_until"));
 		struct bytes name;
 
-		if (!read_keys(r, &here, steps->items[i], step_keys))
+		if (!read_keys(r, &here, steps->items[i],
+			       sleeps ? sleep_keys : step_keys))
 			return;
 		name = read_name(r, &here, steps->items[i], "name", true);
 		*s = (struct state){ .name = name,
-				     .type = STATE_SERVICE,
+				     .type = sleeps ? STATE_SLEEP
+						    : STATE_SERVICE,
 				     .graph_step = true,
 				     .next = NO_STATE,
 				     .compensate = NO_STATE };
@@ -205,7 +216,8 @@ static void read_head(struct reading *r, const struct val *v)
 	if (word.len > 0 && !r->def->forward &&
 	    !bytes_equal(word, BYTES("backward")))
 		reading_fail(r, &here, "this must be forward or backward");
-	r->def->deadline_ms = read_number(r, NULL, v, "deadline_ms", 1, 0);
+	r->def->deadline_ms = read_duration(r, NULL, v, "deadline_ms", 1);
+	r->def->strict = read_flag(r, NULL, v, "strict", false);
 	here.key = BYTES("deadline_ms");
 	if (r->def->forward && r->def->deadline_ms > 0)
 		reading_fail(r, &here, "recovery forward has no deadline");
@@ -239,6 +251,33 @@ static void read_before(struct reading *r, size_t steps)
 		}
 }
 
+/* A step is final if only sleeps come after it, or nothing. */
+static void find_final_steps(struct reading *r, size_t steps)
+{
+	struct state *states = r->def->states;
+	uint32_t *todo = reading_array(r, steps, sizeof *todo);
+	size_t n = 0;
+
+	if (!todo)
+		return;
+	for (uint32_t i = 0; i < steps; i++) {
+		states[i].final = true;
+		if (states[i].type != STATE_SLEEP)
+			todo[n++] = i;
+	}
+	while (n > 0) {
+		const struct state *s = &states[todo[--n]];
+
+		for (size_t k = 0; k < s->n_after; k++) {
+			struct state *earlier = &states[s->after[k]];
+
+			if (earlier->final && earlier->type == STATE_SLEEP)
+				todo[n++] = s->after[k];
+			earlier->final = false;
+		}
+	}
+}
+
 void read_graph(struct reading *r, const struct val *v)
 {
 	struct path up = { NULL, BYTES("steps"), 0 };
@@ -269,5 +308,9 @@ void read_graph(struct reading *r, const struct val *v)
 		check_graph(r);
 	if (r->rc == OK)
 		read_before(r, steps->n);
+	if (r->rc == OK)
+		find_final_steps(r, steps->n);
 	def->n_states = 2 * steps->n;
+	if (r->rc == OK && def->strict)
+		check_references(r);
 }

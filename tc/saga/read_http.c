@@ -13,8 +13,8 @@
  * again, and puts members of the input in the place of what is in braces.
  */
 
-static const char *const http_keys[] = { "method", "path", "headers", "refused",
-					 NULL };
+static const char *const http_keys[] = { "method",  "path", "headers",
+					 "refused", "done", NULL };
 
 /* Each { is closed around a name. */
 static bool good_braces(struct bytes text)
@@ -101,9 +101,47 @@ static void check_refused(struct reading *r, const struct path *at,
 		reading_fail(r, &here, "this %s", wrong);
 }
 
+static bool has_status(const struct val *list, const struct val *status)
+{
+	for (size_t i = 0; list && i < list->n; i++)
+		if (val_equal(list->items[i], status))
+			return true;
+	return false;
+}
+
+/* The statuses with which a compensation says that nothing is left to undo. */
+static void check_done(struct reading *r, const struct path *at,
+		       const struct val *http, bool compensation)
+{
+	const struct val *list =
+		read_member(r, at, http, "done", JSON_ARRAY, false);
+	struct path here = { at, BYTES("done"), 0 };
+	struct bytes text;
+	const char *wrong;
+
+	if (!list || r->rc != OK)
+		return;
+	r->rc = val_print(list, r->a, &text);
+	wrong = r->rc == OK ? refusals_wrong(text) : NULL;
+	if (!compensation)
+		reading_fail(r, &here, "only a compensation has this");
+	for (size_t i = 0; r->rc == OK && i < list->n; i++) {
+		if (wrong || list->items[i]->type != JSON_NUMBER)
+			reading_fail(r, &here,
+				     "this must list at most %d statuses from "
+				     "400 to 499, except 408, 425 and 429",
+				     REFUSALS_MAX);
+		else if (has_status(val_find(http, BYTES("refused")),
+				    list->items[i]))
+			reading_fail(r, &here,
+				     "a status cannot mean both done and "
+				     "refused");
+	}
+}
+
 struct bytes read_http(struct reading *r, const struct path *at,
 		       const struct val *v, const char *key,
-		       struct bytes service)
+		       struct bytes service, bool compensation)
 {
 	const struct val *http = read_member(r, at, v, key, JSON_OBJECT, false);
 	struct path here = { at, bytes_of(key), 0 };
@@ -117,6 +155,7 @@ struct bytes read_http(struct reading *r, const struct path *at,
 	check_path(r, &here, http);
 	check_headers(r, &here, http);
 	check_refused(r, &here, http);
+	check_done(r, &here, http, compensation);
 	if (r->rc == OK)
 		r->rc = val_print(http, r->a, &text);
 	return text;

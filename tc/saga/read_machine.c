@@ -17,6 +17,8 @@ static const char *const machine_keys[] = { "Name",
 					    "IsCompensatePersistModeUpdate",
 					    "Type",
 					    "DeadlineSeconds",
+					    "Strict",
+					    "strict",
 					    "Persist",
 					    "RetryPersistModeUpdate",
 					    "CompensatePersistModeUpdate",
@@ -47,6 +49,7 @@ static const char *const service_keys[] = { "Type",
 					    "WaitForAnswerSeconds",
 					    "Poll",
 					    "Http",
+					    "PointOfNoReturn",
 					    NULL };
 static const char *const choice_keys[] = { "Type", "Comment", "Choices",
 					   "Default", NULL };
@@ -72,6 +75,8 @@ static const char *const sub_keys[] = { "Type",
 					NULL };
 static const char *const plain_keys[] = { "Type", "Comment", "Input", "Next",
 					  NULL };
+static const char *const wait_keys[] = { "Type",      "Comment", "Seconds",
+					 "Timestamp", "Next",    NULL };
 static const char *const end_keys[] = { "Type", "Comment", NULL };
 static const char *const fail_keys[] = { "Type", "Comment", "ErrorCode",
 					 "Message", NULL };
@@ -89,6 +94,7 @@ static const struct {
 	{ "CompensationTrigger", STATE_TRIGGER, plain_keys },
 	{ "Succeed", STATE_SUCCEED, end_keys },
 	{ "Fail", STATE_FAIL, fail_keys },
+	{ "Wait", STATE_SLEEP, wait_keys },
 };
 
 static bool is_drawn(struct bytes key, size_t n)
@@ -423,7 +429,7 @@ static void read_task(struct reading *r, const struct path *at,
 	read_catches(r, at, v, s);
 	read_loop(r, at, v, s);
 	s->compensate = read_state(r, at, v, "CompensateState", false);
-	s->timeout_ms = read_number(r, at, v, "TimeoutSeconds", 1000, 0);
+	s->timeout_ms = read_duration(r, at, v, "TimeoutSeconds", 1000);
 	read_poll(r, at, v, s);
 }
 
@@ -465,8 +471,13 @@ void read_machine_state(struct reading *r, const struct path *at,
 			read_service(r, at, v, "ServiceName", s->wait_ms == 0);
 		s->method = read_name(r, at, v, "ServiceMethod",
 				      s->wait_ms == 0 || s->service.len > 0);
-		s->http = read_http(r, at, v, "Http", s->service);
+		s->http =
+			read_http(r, at, v, "Http", s->service, s->compensates);
 		read_task(r, at, v, s);
+		read_pivot(r, at, v, "PointOfNoReturn", s);
+		break;
+	case STATE_SLEEP:
+		read_sleep(r, at, v, "Seconds", 1000, "Timestamp", s);
 		break;
 	case STATE_SUB:
 		read_sub(r, at, v, s);
@@ -502,9 +513,22 @@ static void read_strategy(struct reading *r, const struct val *v)
 		reading_fail(r, &here, "this must be Compensate or Forward");
 	here.key = BYTES("DeadlineSeconds");
 	r->def->deadline_ms =
-		read_number(r, NULL, v, "DeadlineSeconds", 1000, 0);
+		read_duration(r, NULL, v, "DeadlineSeconds", 1000);
 	if (r->def->forward && r->def->deadline_ms > 0)
 		reading_fail(r, &here, "recovery forward has no deadline");
+}
+
+/* Marks the states that another state names as its CompensateState. */
+static void find_compensations(struct saga_def *def, const struct val *states)
+{
+	for (size_t i = 0; i < states->n; i++) {
+		const struct val *name =
+			val_member(states->items[i], BYTES("CompensateState"));
+		uint32_t c = def_find(def, name->text);
+
+		if (c != NO_STATE)
+			def->states[c].compensates = true;
+	}
 }
 
 void read_machine(struct reading *r, const struct val *v)
@@ -520,6 +544,8 @@ void read_machine(struct reading *r, const struct val *v)
 	def->name = read_name(r, NULL, v, "Name", true);
 	def->version = read_name(r, NULL, v, "Version", false);
 	read_strategy(r, v);
+	def->strict = read_flag(r, NULL, v, "Strict",
+				read_flag(r, NULL, v, "strict", false));
 	states = read_member(r, NULL, v, "States", JSON_OBJECT, true);
 	if (!states || r->rc != OK)
 		return;
@@ -540,6 +566,7 @@ void read_machine(struct reading *r, const struct val *v)
 
 		reading_fail(r, &here, "this key stands twice");
 	}
+	find_compensations(def, states);
 	for (size_t i = 0; r->rc == OK && i < states->n; i++) {
 		struct path here = { &up, states->keys[i], 0 };
 

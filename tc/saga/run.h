@@ -25,6 +25,7 @@
  *          DONE, FAILED, UNKNOWN, SKIPPED, DROPPED (settled, for good)
  */
 
+#include "base/heap.h"
 #include "base/list.h"
 #include "tc/saga/def.h"
 
@@ -62,7 +63,7 @@ enum task_state {
 	TASK_STATES,  /* how many */
 };
 
-enum item_kind { ITEM_FRAME, ITEM_TASK, ITEM_MEMBER, ITEM_KINDS };
+enum item_kind { ITEM_FRAME, ITEM_TASK, ITEM_MEMBER, ITEM_EARLY, ITEM_KINDS };
 
 struct item {
 	struct item *next; /* as they came to be */
@@ -76,6 +77,17 @@ struct member {
 	uint32_t frame;
 	uint32_t at;   /* which */
 	uint32_t size; /* as JSON, with its key */
+};
+
+/* An answer from outside that came before its step could take it. */
+struct early {
+	struct item item;
+	struct list kept; /* on run.early until it is taken */
+	uint64_t number;  /* as task.answer */
+	bool refusal;
+	bool taken;
+	struct bytes step; /* the whole way to it */
+	struct bytes output, error, message;
 };
 
 /* Items that are stored together. */
@@ -125,6 +137,11 @@ struct frame {
 	uint32_t by; /* task that it was made for; NONE */
 	struct list completed; /* tasks that can be undone, the last one last */
 	struct progress *progress; /* of a graph, once it was looked at */
+	size_t pivots;        /* passed ones, here and in its sub-machines */
+	size_t compensations; /* active ones */
+	size_t actions; /* active tasks but for compensations (agenda.c) … */
+	struct list
+		stoppable; /* … and those of them that a failure must stop */
 };
 
 /* The elements of a loop. */
@@ -135,11 +152,36 @@ struct count {
 	const struct task *lost; /* the first that failed */
 };
 
+/* A task's entries in the agenda. */
+struct filing {
+	struct list changed;
+	struct list listed; /* on agenda.loops or frame.stoppable */
+	struct heap_node due, hindrance, until;
+	struct heap *due_in, *hindrance_in, *until_in;
+	bool moves, retries, acts, undoes; /* it is counted as such */
+};
+
+/* An index of the active tasks (agenda.c). */
+struct agenda {
+	struct list changed;  /* tasks to be filed again */
+	struct list loops;    /* in TASK_LOOP */
+	struct heap calls;    /* in TASK_WAIT, by .due_ms */
+	struct heap timeouts; /* in TASK_CALL, by .due_ms */
+	struct heap
+		hindered; /* the oldest hung one, or the newest failing one */
+	struct heap awaiting; /* by .lost_ms */
+	struct heap sleeping; /* by .due_ms */
+	size_t moving;        /* in TASK_WAIT or TASK_CALL … */
+	size_t retrying;      /* … after a failure */
+};
+
 struct task {
 	struct item item;
 	struct list active; /* on run.active; settled ones leave it later … */
 	const struct task *settled_; /* … as this one will; NULL: no other */
 	struct list completed;       /* on that of its frame */
+	struct list passed;          /* on run.pivots if .pivot */
+	struct filing filing;
 	uint32_t id;
 	uint32_t frame;
 	uint32_t state;
@@ -155,6 +197,8 @@ struct task {
 	bool lost;    /* settled by a failure and not by a Status */
 	bool unsent;  /* the last attempt never left */
 	bool held;    /* loop: its condition did, so no more elements start */
+	bool pivot;   /* a point of no return that may have run */
+	bool acted;   /* it waits, and its action may have taken effect */
 	uint32_t attempt;
 	uint32_t failures; /* since it was last good */
 	uint32_t polls;    /* answers "in progress" one after another */
@@ -167,6 +211,7 @@ struct task {
 	uint32_t seen;
 	struct bytes input;
 	struct bytes output;    /* loop: the collection; element: its Output */
+	struct bytes own;       /* JSON object, for its compensation (own.c) */
 	const struct val *list; /* loop: .output, once it was looked at … */
 	struct count *count;    /* … and its elements counted */
 	struct bytes error;
@@ -190,7 +235,12 @@ struct run {
 	struct list moving;         /* frames that have not ended */
 	const struct task *settled; /* by .settled_: to leave .active */
 	struct list active;         /* tasks, the oldest first */
-	bool ranked;                /* frame.completed is there */
+	struct agenda agenda;
+	struct list pivots; /* tasks */
+	bool released;      /* a frame has just lost its last pivot */
+	struct list early;  /* answers that are not taken yet */
+	bool extended;      /* an item needs version 3 of the stored form */
+	bool ranked;        /* frame.completed is there */
 	struct page *pages;
 	size_t n_pages;
 	size_t cap_pages;
@@ -200,6 +250,8 @@ struct run {
 	struct saga_call *calls;
 	size_t n_calls;
 	size_t cap_calls;
+	struct saga_note *notes;
+	size_t n_notes;
 	bool moved;        /* something changed since it was cleared */
 	uint32_t answered; /* as in saga_turn, and so are these */
 	struct bytes answered_step;
@@ -218,6 +270,11 @@ static inline bool task_active(const struct task *t)
 	return t->st <= TASK_STUCK;
 }
 
+static inline bool state_calls(const struct state *s)
+{
+	return s->type == STATE_SERVICE || s->type == STATE_SUB;
+}
+
 /* Each attempt was refused, or never left. */
 static inline bool task_did_nothing(const struct task *t)
 {
@@ -234,6 +291,18 @@ static inline const struct state *task_def(const struct run *r,
 					   const struct task *t)
 {
 	return &r->frames[t->frame]->def->states[t->state];
+}
+
+static inline bool task_sleeps(const struct run *r, const struct task *t)
+{
+	return t->st == TASK_WAIT && task_def(r, t)->type == STATE_SLEEP;
+}
+
+/* NULL for the outermost one. */
+static inline const struct frame *frame_above(const struct run *r,
+					      const struct frame *f)
+{
+	return f->up == NONE ? NULL : r->frames[f->up];
 }
 
 /* for (each task that is active, also such as come to be in the body) */
@@ -264,6 +333,7 @@ MUST_CHECK int run_add_task(struct run *r, uint32_t frame, uint32_t state,
 			    struct task **out);
 MUST_CHECK int run_add_member(struct run *r, struct frame *f,
 			      struct member **out);
+MUST_CHECK int run_add_early(struct run *r, struct early **out);
 /* It will be changed. */
 void item_touch(struct run *r, const struct item *item);
 struct task *task_edit(struct run *r, const struct task *t);
@@ -273,6 +343,71 @@ void run_sweep(struct run *r);
 /* An array that grows in .keep. */
 MUST_CHECK int run_grow(struct run *r, void *list, size_t size, size_t n,
 			size_t *cap);
+
+/* Adds "task N "step": text" to the turn's notes, unless it has many. */
+MUST_CHECK int run_note(struct run *r, const struct task *t, struct bytes text);
+/* Sets r->no to before"step"behind, and returns err (or E_NOMEM). */
+MUST_CHECK int run_refuse(struct run *r, int err, const char *before,
+			  struct bytes step, const char *behind);
+
+/* ---- agenda.c; E_NOMEM all ---- */
+
+void agenda_init(struct agenda *agenda, struct arena *keep);
+void agenda_changed(struct run *r, struct task *t);
+/* Files the tasks that changed. Nobody may hold a task for editing across it. */
+MUST_CHECK int agenda_update(struct run *r);
+/* The tasks of .calls or .timeouts whose time has come, the oldest first. */
+MUST_CHECK int agenda_due(struct run *r, const struct heap *heap,
+			  const struct task ***out, size_t *n);
+/* The first task of one of the heaps; NULL if it is empty. */
+const struct task *agenda_first(const struct run *r, const struct heap *heap);
+
+/* ---- pivot.c ---- */
+
+/* Sets or clears t->pivot. */
+void pivot_set(struct run *r, struct task *t, bool passed);
+/* The task may have run: sets t->pivot if it is a point of no return. */
+MUST_CHECK int pivot_pass(struct run *r, struct task *t);
+/* Before a call. *allowed is false if the task is a point of no return and the
+ * run is bound to fail; the task is then dropped in this turn. */
+MUST_CHECK int pivot_admit(struct run *r, struct task *t, bool *allowed);
+/* The frame has reached a Fail or a CompensationTrigger: may it compensate? */
+bool pivot_lets_fail(struct run *r, const struct frame *f);
+/* Lets the failures take their course that hung only because of a pivot. */
+MUST_CHECK int pivot_release(struct run *r);
+/* An order to compensate. E_STATE (r->no) unless an operator may overrule the
+ * pivots; *message then says which step stands. */
+MUST_CHECK int pivot_overrule(struct run *r, bool cancel,
+			      struct bytes *message);
+/* The run's deadline, or 0 if none applies at present. */
+uint64_t run_deadline(const struct run *r);
+/* Fails the run if that deadline has passed. */
+bool run_expire(struct run *r);
+
+/* ---- own.c: E_INVALID means that *why is filled ---- */
+
+MUST_CHECK int own_keep_inputs(struct run *r, struct task *t,
+			       struct failure *why);
+/* `values` is what the task's output assigns. */
+MUST_CHECK int own_keep_outputs(struct run *r, struct task *t,
+				const struct val *values, struct failure *why);
+/* Turns the data in *root into what the compensation of `of` sees. */
+MUST_CHECK int own_overlay(struct run *r, const struct task *of,
+			   const struct val **root);
+
+/* ---- early.c ---- */
+
+/* The whole way to the waiting step that `step` names in the definition.
+ * E_NOTFOUND, E_STATE: r->no says why. */
+MUST_CHECK int early_resolve(struct run *r, struct bytes step,
+			     struct bytes *out);
+/* NULL if no answer is kept for it. */
+const struct early *early_find(const struct run *r, struct bytes step);
+/* E_LIMIT: r->no says why. */
+MUST_CHECK int early_keep(struct run *r, struct bytes step, uint64_t number,
+			  const struct saga_event *e);
+/* The answer is not kept any longer; returns it as an event. */
+struct saga_event early_take(struct run *r, const struct early *early);
 
 /* ---- state.c ---- */
 
@@ -299,15 +434,18 @@ MUST_CHECK int run_say(const struct run *r, struct saga_turn *turn);
 /* What the expressions of a task (or of a frame: task NULL) see. */
 MUST_CHECK int data_scope(struct run *r, const struct frame *f,
 			  const struct task *t, struct expr_scope *out);
-MUST_CHECK int data_form(struct run *r, const struct form *form,
+/* These three evaluate for task t, which decides what an absent value means.
+ * With t NULL it is null, without a note. */
+MUST_CHECK int data_form(struct run *r, const struct task *t,
+			 const struct form *form,
 			 const struct expr_scope *scope, const struct val **out,
 			 struct failure *why);
-MUST_CHECK int data_eval(struct run *r, const struct expr *e,
-			 const struct expr_scope *scope, const struct val **out,
-			 struct failure *why);
-MUST_CHECK int data_test(struct run *r, const struct expr *e,
-			 const struct expr_scope *scope, bool *out,
-			 struct failure *why);
+MUST_CHECK int data_eval(struct run *r, const struct task *t,
+			 const struct expr *e, const struct expr_scope *scope,
+			 const struct val **out, struct failure *why);
+MUST_CHECK int data_test(struct run *r, const struct task *t,
+			 const struct expr *e, const struct expr_scope *scope,
+			 bool *out, struct failure *why);
 /* The frame, which is new, has these data; E_INVALID: no object, and no *why. */
 MUST_CHECK int data_take(struct run *r, struct frame *f, struct bytes json);
 /* Set the members of `values` in the frame's data. */
@@ -356,6 +494,12 @@ MUST_CHECK int task_keep(struct run *r, struct task *t,
 /* It cannot be retried: catch, or fail the frame. */
 MUST_CHECK int task_give_up(struct run *r, struct task *t, enum task_state st);
 void task_settle(struct run *r, struct task *t, enum task_state st);
+/* It cannot go on, and cannot fail its frame: it waits for an operator. */
+void task_hang(struct task *t, struct failure why);
+/* What an output assigns in the data; t as for data_form(). */
+MUST_CHECK int task_values(struct run *r, const struct task *t,
+			   const struct state *s, const struct val *output,
+			   const struct val **out, struct failure *why);
 /* Let the world call its service. */
 MUST_CHECK int task_add_call(struct run *r, const struct task *t,
 			     uint64_t timeout_ms);
@@ -373,10 +517,15 @@ bool task_waits(const struct run *r, const struct task *t);
 /* In place of task_call(), of on_answer() and of what a call's silence means. */
 MUST_CHECK int wait_call(struct run *r, struct task *t, bool again);
 MUST_CHECK int wait_noted(struct run *r, struct task *t, enum saga_answer how,
-			  struct failure why);
+			  struct bytes output, struct failure why);
+/* Is its action in flight, so that a compensation could overtake it? */
+bool wait_is_acting(const struct run *r, const struct task *t);
+/* Has it neither an answer nor run out of time? */
+bool wait_may_call(const struct run *r, const struct task *t);
 void wait_drop(struct run *r, struct task *t);
 MUST_CHECK int wait_answer(struct run *r, const struct saga_event *e);
-MUST_CHECK int wait_look(const struct run *r, struct saga_waiting *out);
+MUST_CHECK int wait_look(const struct run *r, const struct heap *heap,
+			 struct saga_waiting *out);
 /* See saga_answers(). */
 MUST_CHECK int wait_put_answers(const struct run *r, struct buf *out);
 /* The step as people name it: "Parcels[2]/Approve". */
@@ -409,6 +558,14 @@ MUST_CHECK int frame_new(struct run *r, struct task *t);
 /* Move everything until only the world can move it. */
 MUST_CHECK int frames_advance(struct run *r);
 MUST_CHECK int frame_enter(struct run *r, uint32_t frame, uint32_t state);
+/* Drops a hung task that calls nothing, and enters its state again. */
+MUST_CHECK int frame_reenter(struct run *r, struct task *t);
+/* A task whose Status will fail the machine at its end; NULL if there is none. */
+const struct task *frame_open_failure(const struct run *r,
+				      const struct frame *f);
+/* The failure of such a task. E_NOMEM. */
+MUST_CHECK int status_failure(struct run *r, const struct task *t,
+			      struct failure *out);
 
 /* ---- compensate.c ---- */
 

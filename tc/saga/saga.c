@@ -4,15 +4,6 @@
 
 /* ---- what comes out ---- */
 
-/* What hangs before what is tried again. */
-static bool hinders_more(const struct task *t, const struct task *worst)
-{
-	if (t->st != TASK_STUCK &&
-	    (t->st > TASK_CALL || t->failures == 0 || t->asking))
-		return false;
-	return !worst || worst->st != TASK_STUCK;
-}
-
 static enum saga_status status_of(const struct frame *f, bool stuck, bool moves)
 {
 	if (f->mode == FRAME_ENDED)
@@ -22,29 +13,31 @@ static enum saga_status status_of(const struct frame *f, bool stuck, bool moves)
 	return f->mode == FRAME_FORWARD ? SAGA_RUNNING : SAGA_COMPENSATING;
 }
 
+static uint64_t next_due(const struct run *r)
+{
+	const struct heap_node *call = heap_first(&r->agenda.calls);
+	const struct heap_node *timeout = heap_first(&r->agenda.timeouts);
+	uint64_t due_ms = call ? call->due : UINT64_MAX;
+
+	if (timeout && timeout->due < due_ms)
+		due_ms = timeout->due;
+	if (run_deadline(r) && r->frames[0]->mode == FRAME_FORWARD &&
+	    r->deadline_ms < due_ms)
+		due_ms = r->deadline_ms;
+	return due_ms;
+}
+
 int run_say(const struct run *r, struct saga_turn *turn)
 {
 	const struct frame *f = r->frames[0];
-	const struct task *worst = NULL, *stuck = NULL;
-	bool moves = false;
+	const struct task *worst = agenda_first(r, &r->agenda.hindered);
+	const struct task *stuck =
+		worst && worst->st == TASK_STUCK ? worst : NULL;
+	int rc;
 
-	turn->retrying = false;
-	turn->due_ms = UINT64_MAX;
-	if (r->deadline_ms && f->mode == FRAME_FORWARD)
-		turn->due_ms = r->deadline_ms;
-	ACTIVE_TASKS(r, t)
-	{
-		moves |= t->st <= TASK_CALL;
-		turn->retrying |= t->st <= TASK_CALL && t->failures > 0;
-		if ((t->st == TASK_WAIT || (t->st == TASK_CALL && t->due_ms)) &&
-		    t->due_ms < turn->due_ms)
-			turn->due_ms = t->due_ms;
-		if (t->st == TASK_STUCK && !stuck)
-			stuck = t;
-		if (hinders_more(t, worst))
-			worst = t;
-	}
-	turn->status = status_of(f, stuck != NULL, moves);
+	turn->retrying = r->agenda.retrying > 0;
+	turn->due_ms = next_due(r);
+	turn->status = status_of(f, stuck != NULL, r->agenda.moving > 0);
 	turn->backward = f->mode != FRAME_FORWARD && f->resume == NO_STATE &&
 			 turn->status != SAGA_SUCCEEDED;
 	/* A failure that hangs is what people want to see first. */
@@ -57,7 +50,16 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	turn->answered = r->answered;
 	turn->answered_step = r->answered_step;
 	turn->repeated = r->repeated;
-	return wait_look(r, &turn->waiting);
+	turn->notes = r->notes;
+	turn->n_notes = r->n_notes;
+	turn->pivot = (struct bytes){ 0 };
+	if (!list_empty(&r->pivots))
+		turn->pivot = task_def(r, CONTAINER_OF(r->pivots.next,
+						       struct task, passed))
+				      ->name;
+	rc = wait_look(r, &r->agenda.awaiting, &turn->waiting);
+	return rc == OK ? wait_look(r, &r->agenda.sleeping, &turn->sleeping)
+			: rc;
 }
 
 static int finish(struct run *r, struct saga_turn *turn)
@@ -106,6 +108,28 @@ static int first_data(struct run *r, const struct saga_start *start,
 	return rc == OK ? data_take(r, f, json) : rc;
 }
 
+/* In a strict graph, a name that is not a step's must be in the input. */
+static int check_needs(const struct run *r, const struct frame *f,
+		       struct saga_turn *turn)
+{
+	for (size_t i = 0; i < r->def->n_needs; i++) {
+		const struct needed *needed = &r->def->needs[i];
+		struct buf text;
+
+		if (val_find(f->data, needed->name))
+			continue;
+		buf_init(&text, &r->a->as_mem);
+		buf_printf(&text,
+			   "$.steps[%u]: this step reads [%.*s], which is "
+			   "neither a step nor a member of the input",
+			   (unsigned)needed->step, (int)needed->name.len,
+			   (const char *)needed->name.data);
+		turn->no = buf_bytes(&text);
+		return buf_error(&text) == OK ? E_INVALID : E_NOMEM;
+	}
+	return OK;
+}
+
 int run_begin(struct run *r, const struct saga_start *start,
 	      struct saga_turn *turn)
 {
@@ -124,6 +148,8 @@ int run_begin(struct run *r, const struct saga_start *start,
 	rc = run_add_frame(r, def, &f);
 	if (rc == OK)
 		rc = first_data(r, start, f);
+	if (rc == OK)
+		rc = check_needs(r, f, turn);
 	if (rc == OK && data_only_grows(f))
 		f->up_state = DATA_ONLY_GROWS;
 	return rc == OK ? finish(r, turn) : rc;
@@ -142,10 +168,12 @@ static bool is_unsent(const struct saga_event *e, uint32_t task)
 static int no_answer(struct run *r, struct task *t, const struct saga_event *e)
 {
 	struct failure late = { BYTES("timeout"), BYTES("no answer in time") };
+	bool unsent = is_unsent(e, t->id);
 
 	if (task_waits(r, t))
-		return wait_noted(r, t, SAGA_UNKNOWN, late);
-	if (!is_unsent(e, t->id))
+		return wait_noted(r, t, unsent ? SAGA_UNSENT : SAGA_UNKNOWN,
+				  (struct bytes){ 0 }, late);
+	if (!unsent)
 		return task_failed(r, t, HOW_UNKNOWN, late);
 	late.message = BYTES("nobody was there to take it");
 	return task_failed(r, t, HOW_UNSENT, late);
@@ -153,22 +181,14 @@ static int no_answer(struct run *r, struct task *t, const struct saga_event *e)
 
 static int on_time(struct run *r, const struct saga_event *e)
 {
-	const struct frame *f = r->frames[0];
-	int rc = OK;
+	const struct task **late = NULL;
+	size_t n;
+	int rc;
 
-	if (r->deadline_ms && r->deadline_ms <= r->now_ms &&
-	    f->mode == FRAME_FORWARD)
-		frame_fail(
-			r, f,
-			(struct failure){ BYTES("deadline"),
-					  BYTES("the saga's time is over") });
-	ACTIVE_TASKS(r, t)
-	{
-		if (t->st == TASK_CALL && t->due_ms && t->due_ms <= r->now_ms)
-			rc = no_answer(r, task_edit(r, t), e);
-		if (rc != OK)
-			return rc;
-	}
+	(void)run_expire(r);
+	rc = agenda_due(r, &r->agenda.timeouts, &late, &n);
+	for (size_t i = 0; rc == OK && i < n; i++)
+		rc = no_answer(r, task_edit(r, late[i]), e);
 	return rc;
 }
 
@@ -183,7 +203,8 @@ static int on_resume(struct run *r, const struct saga_event *e)
 		if (t->st == TASK_CALL)
 			rc = task_call_again(r, task_edit(r, t),
 					     !is_unsent(e, t->id));
-		if (t->st == TASK_WAIT && t->due_ms > latest)
+		if (t->st == TASK_WAIT && t->due_ms > latest &&
+		    !task_sleeps(r, t))
 			task_edit(r, t)->due_ms =
 				latest; /* the clock was set */
 		if (rc != OK)
@@ -204,6 +225,18 @@ static int on_done(struct run *r, struct task *t, struct bytes output)
 	return rc == OK ? task_done(r, t, v) : rc;
 }
 
+/* The participant has asked for a longer pause (Retry-After). */
+static void postpone(const struct run *r, struct task *t, uint64_t pause_ms)
+{
+	uint64_t due_ms = r->now_ms + pause_ms;
+
+	if ((t->asking || task_waits(r, t)) && t->lost_ms &&
+	    t->lost_ms < due_ms)
+		due_ms = t->lost_ms;
+	if (t->st == TASK_WAIT && t->due_ms < due_ms)
+		t->due_ms = due_ms;
+}
+
 static int on_answer(struct run *r, const struct saga_event *e)
 {
 	static const enum how hows[SAGA_ANSWERS] = {
@@ -214,6 +247,7 @@ static int on_answer(struct run *r, const struct saga_event *e)
 	struct failure why = { e->error, e->message };
 	const struct task *of;
 	struct task *t;
+	int rc;
 
 	if (e->task >= r->n_tasks || e->answer >= SAGA_ANSWERS)
 		return E_NOTFOUND;
@@ -230,10 +264,13 @@ static int on_answer(struct run *r, const struct saga_event *e)
 	    (t->st != TASK_CALL || e->attempt != t->attempt))
 		return OK;
 	if (task_waits(r, t))
-		return wait_noted(r, t, e->answer, why);
-	if (e->answer == SAGA_IN_PROGRESS)
-		return task_busy(r, t);
-	return task_failed(r, t, hows[e->answer], why);
+		rc = wait_noted(r, t, e->answer, e->output, why);
+	else if (e->answer == SAGA_IN_PROGRESS)
+		rc = task_busy(r, t);
+	else
+		rc = task_failed(r, t, hows[e->answer], why);
+	postpone(r, t, e->retry_after_ms);
+	return rc;
 }
 
 /* ---- operators ---- */
@@ -258,18 +295,17 @@ static int again(struct run *r, bool compensation, size_t *n)
 			break;
 		if ((!task_failing(of) && !is_in_progress(r, of)) ||
 		    (of->of != NONE) != compensation ||
-		    (of->st == TASK_STUCK && task_waits(r, of)))
+		    (of->st == TASK_STUCK && task_waits(r, of) &&
+		     !wait_may_call(r, of)))
 			continue; /* who said no is not asked again */
 		t = task_edit(r, of);
 		++*n;
 		t->st = TASK_WAIT;
 		t->failures = t->polls = 0;
 		t->due_ms = r->now_ms;
-		if (task_def(r, t)->type == STATE_SCRIPT) {
-			t->st = TASK_DROPPED;
-			t->settled_ = r->settled;
-			r->settled = t;
-			rc = frame_enter(r, t->frame, t->state);
+		if (!compensation && !state_calls(task_def(r, t)) &&
+		    !task_sleeps(r, t)) {
+			rc = frame_reenter(r, t);
 		} else if (task_def(r, t)->loop && t->loop == NONE &&
 			   t->of == NONE) {
 			rc = loop_prepare(r, t);
@@ -287,6 +323,8 @@ static int on_compensate(struct run *r, const struct saga_event *e)
 	size_t n = 0;
 	int rc = data_copy(r, why, &why);
 
+	if (rc == OK)
+		rc = pivot_overrule(r, e->cancel, &why.message);
 	if (rc == OK)
 		rc = again(r, true, &n);
 	if (rc != OK)
@@ -320,7 +358,8 @@ static int on_skip(struct run *r, const struct saga_event *e)
 		if (e->task == SAGA_NO_TASK
 			    ? !task_failing(of)
 			    : e->task != of->id || (!task_failing(of) &&
-						    !is_in_progress(r, of)))
+						    !is_in_progress(r, of) &&
+						    !task_sleeps(r, of)))
 			continue;
 		if (e->output.len > 0 && n > 0) {
 			r->no = BYTES("more than one task is failing: specify "
@@ -330,6 +369,8 @@ static int on_skip(struct run *r, const struct saga_event *e)
 		n++;
 		t = task_edit(r, of);
 		rc = e->output.len ? repair_output(r, t, e->output) : OK;
+		if (rc == OK)
+			rc = pivot_pass(r, t);
 		if (rc != OK)
 			return rc;
 		if (t->of != NONE) {
@@ -360,6 +401,9 @@ static int on_event(struct run *r, const struct saga_event *e)
 			rc = again(r, false, &n);
 		if (rc == OK)
 			rc = again(r, true, &n);
+		if (rc == OK && n == 0 && r->agenda.hindered.count > 0)
+			r->no = BYTES("a step that waited for an answer is not "
+				      "asked twice: skip it, or compensate");
 		return rc == OK && n == 0 ? E_STATE : rc;
 	case SAGA_EV_COMPENSATE:
 		return on_compensate(r, e);
@@ -379,7 +423,7 @@ int run_step(struct run *r, const struct saga_event *event,
 
 	r->now_ms = event->now_ms;
 	r->calls = NULL;
-	r->n_calls = r->cap_calls = 0;
+	r->n_calls = r->cap_calls = r->n_notes = 0;
 	r->answered = 0;
 	r->answered_step = (struct bytes){ 0 };
 	r->repeated = false;

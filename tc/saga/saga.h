@@ -34,6 +34,9 @@
  *  - A sub-machine is started with the first object of its Input, and its data
  *    is the output of its state. Behind a Catch there is [exception] with name
  *    and message. A graph's step without "input" gets all data.
+ *  - A compensation sees what its own task read and wrote (own.c).
+ *  - An absent value fails the step of a strict definition. Otherwise it is
+ *    null, and the turn has a note about it.
  *
  * Answers
  * -------
@@ -58,12 +61,14 @@
  * --------------------
  *  - A step may wait for a person or an event (wait_for_answer_ms of a graph's
  *    step, WaitForAnswerSeconds of a ServiceTask). Its service, if it has one,
- *    is called first, and again until it says done: that it has taken note. Who
- *    answers the step is somebody else (SAGA_EV_OUTSIDE), also before that.
+ *    is called first, and again until it says done or refuses. The answer
+ *    (SAGA_EV_OUTSIDE) may come before that, and is kept if it comes before the
+ *    step is reached (early.c).
  *  - There is one answer to a task. The same again changes nothing
  *    (turn.repeated), another is E_STATE. A refusal, or no answer in time (error
  *    "timeout"), is final: no retry rule asks anew, and recovery forward hangs.
- *  - What waits when its machine is undone is dropped: nothing of it was done.
+ *  - A step that waits when its machine is undone is dropped. However the wait
+ *    ends, the step is compensated if its service may have acted.
  *
  * Failure
  * -------
@@ -84,6 +89,7 @@
  *    sub-machine undoes itself and then counts as refused in its parent, where
  *    a retry rule that names its error runs it anew; one that succeeded is
  *    undone in its place in the parent's order.
+ *  - Past a point of no return nothing is undone: a failure hangs (pivot.c).
  *
  * Pure. No function here reads a clock or keeps anything.
  */
@@ -202,6 +208,9 @@ struct saga_event {
 		input; /* FORWARD: .task gets this one, or empty: its own */
 	struct bytes error;   /* REFUSED, UNKNOWN, UNSENT: its name, or empty */
 	struct bytes message; /* for people */
+	uint64_t
+		retry_after_ms; /* ANSWER: the least pause before the next call */
+	bool cancel; /* COMPENSATE: by a service, not by an operator */
 	/* TIME, RESUME: tasks whose call under way never left. */
 	const uint32_t *unsent;
 	size_t n_unsent;
@@ -234,12 +243,18 @@ struct saga_call {
 	uint64_t timeout_ms;  /* 0: none */
 };
 
-/* The waiting step whose time is over first. */
+/* The waiting, or sleeping, step whose time is over first. */
 struct saga_waiting {
-	size_t n; /* steps that wait; 0: none, and nothing below */
+	size_t n; /* such steps; 0: none, and nothing below */
 	uint32_t task;
 	struct bytes step; /* as in saga_event */
 	uint64_t until_ms;
+};
+
+/* A line for the run's history. */
+struct saga_note {
+	uint32_t task;
+	struct bytes text;
 };
 
 /* Of a run that is kept: what is stored beside its state. */
@@ -268,11 +283,14 @@ struct saga_turn {
 	struct bytes hindrance;
 	struct bytes hindrance_message;
 	struct saga_waiting waiting;
-	uint32_t answered;          /* OUTSIDE: the task that it was for … */
+	struct saga_waiting sleeping;
+	struct bytes pivot; /* a point of no return that is passed; or empty */
+	const struct saga_note *notes;
+	size_t n_notes;
+	uint32_t answered; /* OUTSIDE: its task (SAGA_NO_TASK: it is kept) … */
 	struct bytes answered_step; /* … and its step, as in saga_event */
 	bool repeated;              /* OUTSIDE: it was answered so before */
-	/* OUTSIDE, SKIP, FORWARD that failed: a sentence that says why, or
-	 * empty. */
+	/* Of a start or an event that failed: why, or empty. */
 	struct bytes no;
 };
 
@@ -281,7 +299,7 @@ void saga_turn_init(struct saga_turn *turn, const struct mem *mem);
 void saga_turn_fini(struct saga_turn *turn);
 
 /* E_INVALID: the input is no JSON object, or there is a deadline and recovery
- * is forward; E_LIMIT: more data, or more steps, than allowed; E_NOMEM. */
+ * is forward, or a strict graph needs more input (turn.no); E_LIMIT: more data, or more steps, than allowed; E_NOMEM. */
 MUST_CHECK int saga_begin(const struct saga_def *def,
 			  const struct saga_limits *limits,
 			  const struct saga_start *start,
@@ -290,7 +308,9 @@ MUST_CHECK int saga_begin(const struct saga_def *def,
 /* `state` must not be the turn's own.
  * E_NOTFOUND  ANSWER, SKIP, OUTSIDE: no such task
  * E_STATE     operator: it ended, or there is nothing to do this to; OUTSIDE:
- *             it does not wait for this, see turn.no
+ *             it does not wait for this; COMPENSATE: it is past a point of no
+ *             return; see turn.no
+ * E_LIMIT     OUTSIDE: too many answers are kept already
  * E_INVALID   ANSWER: the output is no JSON (count it as unknown); OUTSIDE: it
  *             is none, or not one that the step can take; what SKIP or FORWARD
  *             are given, likewise: see turn.no
@@ -312,7 +332,7 @@ MUST_CHECK int saga_look(const struct saga_def *def, struct bytes state,
 /* The path taken, as a JSON array: one object for each state entered, in
  * order: task, machine, state, of (if it undoes that task), index (in a loop),
  * is, attempts, error, message; of one that waits for an answer from outside
- * ("awaiting") step and until. Errors as of saga_step(). */
+ * ("awaiting") or sleeps ("sleeping") step and until. Errors as of saga_step(). */
 MUST_CHECK int saga_path(const struct saga_def *def, struct bytes state,
 			 const struct mem *mem, struct buf *out);
 
@@ -356,6 +376,8 @@ void saga_live_stored(struct saga_live *live, struct bytes state,
 MUST_CHECK int saga_live_look(struct saga_live *live, struct saga_turn *turn);
 MUST_CHECK int saga_live_path(struct saga_live *live, struct buf *out);
 MUST_CHECK int saga_live_answers(struct saga_live *live, struct buf *out);
+/* The answers that are kept for later, as a JSON array: step, is. */
+MUST_CHECK int saga_live_early(struct saga_live *live, struct buf *out);
 /* What turn.data would be; in the turn's arena. */
 MUST_CHECK int saga_live_data(struct saga_live *live, struct bytes *out);
 /* For tests: does it mean what these say? */

@@ -10,14 +10,22 @@
  *   head  version, fingerprint of the definition, deadline, seq, how many
  *         pages, items, checksum
  *   page  items
- *   item  its kind, then what a frame, task or member has
+ *   item  its kind, then what a frame, task, member or early answer has
  *
  * Version 1 had no pages, but all frames with their data as one text, and then
  * all tasks. It is read, and written as version 2.
+ *
+ * Version 3 adds early answers, and an extension behind a task whose state has
+ * the bit TASK_EXTENDED: flags (pivot, acted) and its own data. A run has this
+ * version from the first such item on. Releases before 0.3.0 then refuse it,
+ * as they would compensate it by the wrong rules.
  */
 
-#define OLD_VERSION   1
-#define STATE_VERSION 2
+#define OLD_VERSION      1
+#define STATE_VERSION    2
+#define EXTENDED_VERSION 3
+
+#define TASK_EXTENDED 0x80
 
 /* ---- writing ---- */
 
@@ -35,6 +43,15 @@ static void put_frame(struct buf *b, const struct frame *f)
 	buf_put_bytes(b, f->message);
 }
 
+static bool is_extended(const struct item *item)
+{
+	const struct task *t = (const struct task *)item;
+
+	return item->kind == ITEM_EARLY ||
+	       (item->kind == ITEM_TASK &&
+		(t->pivot || t->acted || t->own.len));
+}
+
 static void put_task(struct buf *b, const struct task *t)
 {
 	buf_put_u32(b, t->frame);
@@ -43,7 +60,8 @@ static void put_task(struct buf *b, const struct task *t)
 	buf_put_u32(b, t->index);
 	buf_put_u32(b, t->of);
 	buf_put_u32(b, t->child);
-	buf_put_u8(b, (uint8_t)t->st);
+	buf_put_u8(b, (uint8_t)(t->st |
+				(is_extended(&t->item) ? TASK_EXTENDED : 0)));
 	buf_put_u8(b, (uint8_t)(t->undone | t->asking << 1 | t->refused << 2 |
 				t->lost << 3 | t->doubt << 4 |
 				(t->answer != 0) << 5 | t->unsent << 6 |
@@ -60,6 +78,20 @@ static void put_task(struct buf *b, const struct task *t)
 	buf_put_bytes(b, t->message);
 	if (t->answer)
 		buf_put_u64(b, t->answer);
+	if (is_extended(&t->item)) {
+		buf_put_u8(b, (uint8_t)(t->pivot | t->acted << 1));
+		buf_put_bytes(b, t->own);
+	}
+}
+
+static void put_early(struct buf *b, const struct early *early)
+{
+	buf_put_u64(b, early->number);
+	buf_put_u8(b, (uint8_t)(early->refusal | early->taken << 1));
+	buf_put_bytes(b, early->step);
+	buf_put_bytes(b, early->output);
+	buf_put_bytes(b, early->error);
+	buf_put_bytes(b, early->message);
 }
 
 static void put_member(struct buf *b, const struct run *r,
@@ -86,6 +118,8 @@ static void put_item(struct buf *b, const struct run *r,
 		put_frame(b, (const struct frame *)item);
 	else if (item->kind == ITEM_TASK)
 		put_task(b, (const struct task *)item);
+	else if (item->kind == ITEM_EARLY)
+		put_early(b, (const struct early *)item);
 	else
 		put_member(b, r, (const struct member *)item);
 }
@@ -159,6 +193,7 @@ static int write_open(struct run *r, struct saga_turn *turn, struct buf *rest,
 		size_t at = rest->len;
 
 		put_item(rest, r, i);
+		r->extended |= is_extended(i);
 		rc = buf_error(rest);
 		if (rc != OK || more < 2 || rest->len < l->part_min)
 			continue;
@@ -186,8 +221,10 @@ static int write_page(struct run *r, struct saga_turn *turn, uint32_t page,
 	struct buf b;
 
 	buf_init(&b, &r->a->as_mem);
-	for (uint32_t i = 0; i < p->n; i++, item = item->next)
+	for (uint32_t i = 0; i < p->n; i++, item = item->next) {
 		put_item(&b, r, item);
+		r->extended |= is_extended(item);
+	}
 	if (buf_error(&b) != OK)
 		return E_NOMEM;
 	if (bytes_equal(buf_bytes(&b), p->bytes))
@@ -199,6 +236,7 @@ int run_write(struct run *r, struct saga_turn *turn)
 {
 	struct buf b, rest;
 	size_t cap = 0;
+	uint8_t version;
 	int rc = OK;
 
 	for (uint32_t i = r->touched; rc == OK && i != NONE;
@@ -209,13 +247,14 @@ int run_write(struct run *r, struct saga_turn *turn)
 	if (rc != OK)
 		return rc;
 	buf_init(&b, &r->a->as_mem);
-	buf_put_u8(&b, STATE_VERSION);
+	version = r->extended ? EXTENDED_VERSION : STATE_VERSION;
+	buf_put_u8(&b, version);
 	buf_put_u64(&b, r->def->fingerprint);
 	buf_put_u64(&b, r->deadline_ms);
 	buf_put_u32(&b, r->seq);
 	buf_put_u32(&b, (uint32_t)r->n_pages);
 	buf_put(&b, buf_bytes(&rest));
-	buf_put_u64(&b, hash_bytes(STATE_VERSION, buf_bytes(&b)));
+	buf_put_u64(&b, hash_bytes(version, buf_bytes(&b)));
 	turn->state = buf_bytes(&b);
 	turn->all_parts = (uint32_t)r->n_pages;
 	return buf_error(&b);
@@ -273,13 +312,14 @@ static int take_frame(struct run *r, struct reader *in, bool old)
 
 static void get_task(struct task *t, struct reader *in, bool old)
 {
-	uint8_t flags;
+	uint8_t st, flags;
 
 	t->loop = read_u32(in);
 	t->index = read_u32(in);
 	t->of = read_u32(in);
 	t->child = read_u32(in);
-	t->st = (enum task_state)read_u8(in);
+	st = read_u8(in);
+	t->st = (enum task_state)(st & ~TASK_EXTENDED);
 	flags = read_u8(in);
 	t->undone = flags & 1;
 	t->asking = flags >> 1 & 1;
@@ -300,6 +340,38 @@ static void get_task(struct task *t, struct reader *in, bool old)
 	t->message = read_bytes(in);
 	if (flags >> 5 & 1)
 		t->answer = read_u64(in);
+	if (!(st & TASK_EXTENDED))
+		return;
+	flags = read_u8(in);
+	t->pivot = flags & 1;
+	t->acted = flags >> 1 & 1;
+	t->own = read_bytes(in);
+}
+
+static void get_early(struct early *early, struct reader *in)
+{
+	uint8_t flags = read_u8(in);
+
+	early->refusal = flags & 1;
+	early->taken = flags >> 1 & 1;
+	early->step = read_bytes(in);
+	early->output = read_bytes(in);
+	early->error = read_bytes(in);
+	early->message = read_bytes(in);
+}
+
+static int take_early(struct run *r, struct reader *in)
+{
+	struct early *early;
+	int rc = run_add_early(r, &early);
+
+	if (rc != OK)
+		return rc;
+	early->number = read_u64(in);
+	get_early(early, in);
+	if (early->taken)
+		list_remove(&early->kept);
+	return OK;
 }
 
 static int take_task(struct run *r, struct reader *in, bool old)
@@ -314,6 +386,7 @@ static int take_task(struct run *r, struct reader *in, bool old)
 	if (rc != OK)
 		return rc;
 	get_task(t, in, old);
+	pivot_set(r, t, t->pivot);
 	if (!task_active(t))
 		list_remove(&t->active);
 	return t->st < TASK_STATES && (t->loop == NONE || t->loop < t->id) &&
@@ -346,6 +419,8 @@ static int take_items(struct run *r, struct reader *in)
 			rc = take_frame(r, in, false);
 		else if (kind == ITEM_TASK)
 			rc = take_task(r, in, false);
+		else if (kind == ITEM_EARLY)
+			rc = take_early(r, in);
 		else
 			rc = kind == ITEM_MEMBER ? take_member(r, in)
 						 : E_CORRUPT;
@@ -405,7 +480,7 @@ static int bind(struct run *r)
 				t->id;
 	}
 	run_sweep(r);
-	return r->n_frames > 0 ? OK : E_CORRUPT;
+	return r->n_frames > 0 ? agenda_update(r) : E_CORRUPT;
 }
 
 static int check_head(const struct run *r, struct bytes head, struct reader *in,
@@ -418,7 +493,7 @@ static int check_head(const struct run *r, struct bytes head, struct reader *in,
 	*in = reader_of((struct bytes){ head.data, head.len - 8 });
 	tail = reader_of((struct bytes){ in->end, 8 });
 	*version = read_u8(in);
-	if (*version != OLD_VERSION && *version != STATE_VERSION)
+	if (*version < OLD_VERSION || *version > EXTENDED_VERSION)
 		return E_VERSION;
 	head.len -= 8;
 	if (read_u64(&tail) != hash_bytes(*version, head))
@@ -437,6 +512,7 @@ int run_read(struct run *r, struct bytes head, const struct bytes *pages,
 	if (rc != OK)
 		return rc;
 	r->a = r->keep; /* nothing of it is of this turn only */
+	r->extended = version == EXTENDED_VERSION;
 	r->deadline_ms = read_u64(&in);
 	r->seq = read_u32(&in);
 	if (version == OLD_VERSION) {
@@ -458,7 +534,8 @@ int run_read(struct run *r, struct bytes head, const struct bytes *pages,
 static void reread(const struct item *item, struct reader *in)
 {
 	(void)read_u8(in);
-	(void)read_u64(in); /* what it belongs to; a member's size */
+	(void)read_u64(
+		in); /* what it belongs to; a member's size; an answer's number */
 	if (item->kind == ITEM_FRAME) {
 		struct frame *f = (struct frame *)(uintptr_t)item;
 
@@ -467,6 +544,8 @@ static void reread(const struct item *item, struct reader *in)
 		f->message = read_bytes(in);
 	} else if (item->kind == ITEM_TASK) {
 		get_task((struct task *)(uintptr_t)item, in, false);
+	} else if (item->kind == ITEM_EARLY) {
+		get_early((struct early *)(uintptr_t)item, in);
 	} else {
 		(void)read_bytes(in);
 		(void)read_bytes(in);

@@ -30,7 +30,7 @@ static int input_of(struct run *r, struct task *t, struct failure *why)
 	if (rc != OK)
 		return rc;
 	t->seen = 0;
-	if (f->def->graph && !s->input && s->type == STATE_SERVICE) {
+	if (f->def->graph && !s->input && scope.root == f->data) {
 		/* A step without input gets all there is. */
 		t->input = (struct bytes){ 0 };
 		if (t->frame != 0 || f->up_state != DATA_ONLY_GROWS)
@@ -40,7 +40,7 @@ static int input_of(struct run *r, struct task *t, struct failure *why)
 	}
 	input = scope.root;
 	if (s->input) {
-		rc = data_form(r, s->input, &scope, &input, why);
+		rc = data_form(r, t, s->input, &scope, &input, why);
 	} else if (!f->def->graph) {
 		input = val_array(r->a, 0);
 		rc = input ? OK : E_NOMEM;
@@ -55,7 +55,7 @@ static int input_of(struct run *r, struct task *t, struct failure *why)
 static int input_of_all(struct run *r, const struct frame *f,
 			const struct task *of, struct bytes *out)
 {
-	const struct val *given;
+	const struct val *given, *root;
 	struct val all = { .type = JSON_OBJECT,
 			   .n = f->data->n,
 			   .keys = f->data->keys };
@@ -72,7 +72,9 @@ static int input_of_all(struct run *r, const struct frame *f,
 
 		all.items[i] = same ? given->items[i] : f->data->items[i];
 	}
-	return val_print(&all, r->a, out);
+	root = &all;
+	rc = own_overlay(r, of, &root);
+	return rc == OK ? val_print(root, r->a, out) : rc;
 }
 
 /* In a graph a compensation without an input of its own gets what its action
@@ -90,11 +92,40 @@ static int undoing_input(struct run *r, struct task *t, struct failure *why)
 	return OK;
 }
 
+/* A sleep is a task in TASK_WAIT whose .due_ms, which is stored, is its end. */
+static int sleep_prepare(struct run *r, struct task *t, struct failure *why)
+{
+	const struct sleep *sleep = &task_def(r, t)->sleep;
+	struct expr_scope scope = { .root = r->frames[t->frame]->data };
+	const struct val *value;
+	const char *wrong;
+	int rc = data_form(r, t, sleep->value, &scope, &value, why);
+
+	if (rc != OK)
+		return rc;
+	wrong = sleep_end(sleep, value, r->now_ms, &t->due_ms);
+	if (!wrong)
+		return OK;
+	*why = (struct failure){ BYTES("expression"), bytes_of(wrong) };
+	return E_INVALID;
+}
+
+static int prepare(struct run *r, struct task *t, struct failure *why)
+{
+	int rc;
+
+	if (t->of != NONE)
+		return undoing_input(r, t, why);
+	if (task_def(r, t)->type == STATE_SLEEP)
+		return sleep_prepare(r, t, why);
+	rc = own_keep_inputs(r, t, why);
+	return rc == OK ? input_of(r, t, why) : rc;
+}
+
 int task_prepare(struct run *r, struct task *t)
 {
 	struct failure why;
-	int rc = t->of != NONE ? undoing_input(r, t, &why)
-			       : input_of(r, t, &why);
+	int rc = prepare(r, t, &why);
 
 	if (rc != E_INVALID)
 		return rc;
@@ -168,7 +199,17 @@ static int call(struct run *r, struct task *t)
 
 int task_call(struct run *r, struct task *t)
 {
+	bool allowed;
+	int rc = pivot_admit(r, t, &allowed);
+
+	if (rc != OK || !allowed)
+		return rc;
 	r->moved = true;
+	if (task_sleeps(r, t)) {
+		task_settle(r, t, TASK_DONE);
+		task_route(r, t);
+		return OK;
+	}
 	if (task_waits(r, t))
 		return wait_call(r, t, false);
 	t->attempt++;
@@ -177,9 +218,15 @@ int task_call(struct run *r, struct task *t)
 
 int task_call_again(struct run *r, struct task *t, bool left)
 {
+	int rc = pivot_pass(r, t); /* an earlier release may have called it */
+
+	if (rc != OK)
+		return rc;
 	r->moved = true;
-	if (task_waits(r, t))
+	if (task_waits(r, t)) {
+		t->acted |= left;
 		return wait_call(r, t, true);
+	}
 	t->doubt |= left;
 	return call(r, t);
 }
@@ -210,6 +257,14 @@ void task_settle(struct run *r, struct task *t, enum task_state st)
 		t->input = (struct bytes){ 0 };
 }
 
+void task_hang(struct task *t, struct failure why)
+{
+	t->st = TASK_STUCK;
+	t->refused = true;
+	t->error = why.error;
+	t->message = why.message;
+}
+
 void task_route(struct run *r, const struct task *t)
 {
 	const struct state *s = task_def(r, t);
@@ -235,7 +290,9 @@ static int judge(struct run *r, const struct task *t,
 	*out = otherwise;
 	for (size_t i = 0; i < s->n_rules; i++) {
 		bool fits;
-		int rc = data_test(r, s->rules[i].when, scope, &fits, why);
+		/* A refusal has no output, so all of that is absent. */
+		int rc = data_test(r, scope->exception.len ? NULL : t,
+				   s->rules[i].when, scope, &fits, why);
 
 		if (rc != OK)
 			return rc;
@@ -247,19 +304,27 @@ static int judge(struct run *r, const struct task *t,
 	return OK;
 }
 
+int task_values(struct run *r, const struct task *t, const struct state *s,
+		const struct val *output, const struct val **out,
+		struct failure *why)
+{
+	struct expr_scope scope = { .root = output };
+
+	*out = &val_empty;
+	if (s->graph_step)
+		return val_set(r->a, out, s->name, output);
+	return s->output ? data_form(r, t, s->output, &scope, out, why) : OK;
+}
+
 int task_keep(struct run *r, struct task *t, const struct val *output,
 	      struct failure *why)
 {
-	struct expr_scope scope = { .root = output };
 	const struct frame *f = r->frames[t->frame];
-	const struct state *s = task_def(r, t);
-	const struct val *values = &val_empty;
-	int rc = OK;
+	const struct val *values;
+	int rc = task_values(r, t, task_def(r, t), output, &values, why);
 
-	if (s->output)
-		rc = data_form(r, s->output, &scope, &values, why);
-	if (rc == OK && s->graph_step)
-		rc = val_set(r->a, &values, s->name, output);
+	if (rc == OK)
+		rc = own_keep_outputs(r, t, values, why);
 	if (rc != OK)
 		return rc;
 	if (t->loop != NONE)
@@ -301,6 +366,20 @@ static int undone(struct run *r, struct task *t, const struct val *output)
 	return OK;
 }
 
+/* Its Status would fail the machine at its end, which a pivot forbids. */
+static int hang_by_status(struct run *r, struct task *t, enum task_state st)
+{
+	struct failure why;
+	int rc = status_failure(r, t, &why);
+
+	if (rc != OK)
+		return rc;
+	task_hang(t, why);
+	t->asking = false;
+	t->doubt |= st == TASK_UNKNOWN;
+	return OK;
+}
+
 int task_done(struct run *r, struct task *t, const struct val *output)
 {
 	struct failure why = { 0 };
@@ -317,8 +396,16 @@ int task_done(struct run *r, struct task *t, const struct val *output)
 		t->doubt = true; /* whatever a next attempt meets with */
 		return task_give_up(r, t, TASK_UNKNOWN);
 	}
+	if (rc == OK && st == TASK_FAILED && t->doubt)
+		st = TASK_UNKNOWN; /* an earlier attempt may have done it */
+	if (rc == OK && st == TASK_FAILED)
+		pivot_set(r, t, false);
+	else if (rc == OK)
+		rc = pivot_pass(r, t);
 	if (rc != OK)
 		return rc;
+	if (st != TASK_DONE && r->frames[t->frame]->pivots > 0)
+		return hang_by_status(r, t, st);
 	t->error = t->message = (struct bytes){ 0 };
 	task_settle(r, t, st);
 	task_route(r, t);
@@ -415,7 +502,13 @@ int task_busy(struct run *r, struct task *t)
 {
 	struct saga_policy poll = polling_of(r, t);
 
-	if (t->of == NONE && r->deadline_ms &&
+	if (t->of == NONE && !run_deadline(r) && r->deadline_ms &&
+	    t->lost_ms == r->deadline_ms) { /* a pivot was passed since */
+		uint64_t timeout_ms = task_def(r, t)->timeout_ms;
+
+		t->lost_ms = timeout_ms ? r->now_ms + timeout_ms : 0;
+	}
+	if (t->of == NONE && run_deadline(r) &&
 	    (!t->lost_ms || r->deadline_ms < t->lost_ms))
 		t->lost_ms = r->deadline_ms;
 	if (task_is_overdue(r, t))
@@ -477,6 +570,13 @@ int task_give_up(struct run *r, struct task *t, enum task_state st)
 	const struct catch *c = catch_of(task_def(r, t), t->error);
 	bool element = t->loop != NONE;
 
+	/* No Catch leads around a pivot that may have run. */
+	if (t->pivot || (t->child != NONE && r->frames[t->child]->pivots > 0))
+		c = NULL;
+	if (!c && f->pivots > 0 && !f->def->forward) {
+		t->st = TASK_STUCK;
+		return OK;
+	}
 	if (f->mode == FRAME_FORWARD && f->def->forward && !c) {
 		/* An expression fails again; only a call may get better. */
 		if (bytes_equal(t->error, BYTES("expression")) ||
@@ -504,7 +604,7 @@ int task_give_up(struct run *r, struct task *t, enum task_state st)
  * never left is not done, whatever a Status says of errors. */
 static int outcome_of(struct run *r, const struct task *t, enum task_state *st)
 {
-	struct expr_scope scope = { &val_null, t->error };
+	struct expr_scope scope = { .root = &val_null, .exception = t->error };
 	struct failure why;
 	int rc;
 
@@ -548,10 +648,18 @@ int task_failed(struct run *r, struct task *t, enum how how, struct failure why)
 		recover(r, t);
 		return OK;
 	}
+	if (task_did_nothing(t) && !task_waits(r, t))
+		pivot_set(r, t, false);
 	if (r->frames[t->frame]->mode == FRAME_FORWARD && how != HOW_OVERDUE &&
-	    !task_waits(r, t) && retry(r, t, policy_of(r, t), 0))
+	    (!task_waits(r, t) || wait_may_call(r, t)) &&
+	    retry(r, t, policy_of(r, t), 0)) {
+		if (task_waits(r, t) && t->due_ms > t->lost_ms)
+			t->due_ms = t->lost_ms;
 		return OK;
+	}
 	rc = outcome_of(r, t, &st);
+	if (rc == OK && st != TASK_FAILED)
+		rc = pivot_pass(r, t);
 	if (rc != OK || st != TASK_DONE)
 		return rc == OK ? task_give_up(r, t, st) : rc;
 	task_settle(r, t, st);

@@ -14,6 +14,11 @@
  *
  * The answer may come in each of these places, and settles the task. It is kept
  * as a number, .answer: the same once more is known by it.
+ *
+ * An answer that comes before the step is reached is kept (early.c). A completion
+ * is then taken once the action has succeeded, a refusal in place of the call. A
+ * refusal is also kept while an action that has a compensation is in flight, so
+ * that the compensation cannot overtake it.
  */
 
 bool task_waits(const struct run *r, const struct task *t)
@@ -23,9 +28,97 @@ bool task_waits(const struct run *r, const struct task *t)
 	return s->wait_ms > 0 && t->of == NONE && (!s->loop || t->loop != NONE);
 }
 
+bool wait_is_acting(const struct run *r, const struct task *t)
+{
+	return t->st == TASK_CALL && task_def(r, t)->compensate != NO_STATE;
+}
+
+bool wait_may_call(const struct run *r, const struct task *t)
+{
+	return !t->answer && (!t->lost_ms || t->lost_ms > r->now_ms);
+}
+
+static int step_of(const struct run *r, const struct task *t, struct bytes *out)
+{
+	struct buf text;
+
+	buf_init(&text, &r->a->as_mem);
+	wait_put_step(r, t, &text);
+	*out = buf_bytes(&text);
+	return buf_error(&text);
+}
+
+/* ---- the end of the wait ---- */
+
+/* Before the task leaves its present state. Releases before 0.3.0 did not store
+ * .acted; for their tasks it follows from the rest. */
+static void note_acted(struct task *t)
+{
+	t->acted |= t->attempt > 0 &&
+		    (t->asking || (t->failures && !t->unsent && !t->refused));
+}
+
+static int settle(struct run *r, struct task *t, const struct saga_event *e,
+		  uint64_t answer)
+{
+	const struct val *v = &val_null;
+	int rc = OK;
+
+	note_acted(t);
+	t->acted |= t->st == TASK_CALL;
+	t->answer = answer;
+	if (e->answer != SAGA_DONE) {
+		pivot_set(r, t, false);
+		return task_failed(r, t, HOW_REFUSED,
+				   (struct failure){ e->error, e->message });
+	}
+	if (e->output.len > 0)
+		rc = val_parse(r->a, e->output, &v);
+	if (rc == OK)
+		rc = pivot_pass(r, t);
+	return rc == OK ? task_done(r, t, v) : rc;
+}
+
+/* Settles the task by the answer that was kept for it, if there is one. */
+static int take_early(struct run *r, struct task *t, bool only_refusal)
+{
+	const struct early *early;
+	struct saga_event e;
+	struct bytes step;
+	int rc;
+
+	if (list_empty(&r->early) || r->frames[t->frame]->mode != FRAME_FORWARD)
+		return OK;
+	rc = step_of(r, t, &step);
+	early = rc == OK ? early_find(r, step) : NULL;
+	if (!early || (only_refusal && !early->refusal))
+		return rc;
+	rc = run_note(r, t, BYTES("takes the answer that was kept for it"));
+	e = early_take(r, early);
+	return rc == OK ? settle(r, t, &e, early->number) : rc;
+}
+
+/* No answer in time is a refusal. Only of a marked pivot it proves nothing. */
+static int time_out(struct run *r, struct task *t)
+{
+	if (!t->acted || task_def(r, t)->pivot != PIVOT_YES)
+		pivot_set(r, t, false);
+	return task_failed(
+		r, t, HOW_REFUSED,
+		(struct failure){ BYTES("timeout"),
+				  BYTES("nobody answered in time") });
+}
+
+void wait_drop(struct run *r, struct task *t)
+{
+	note_acted(t);
+	t->lost = true;
+	task_settle(r, t, t->st == TASK_STUCK ? TASK_FAILED : TASK_DROPPED);
+}
+
 /* ---- until it is answered ---- */
 
-static void wait_on(struct run *r, struct task *t)
+static int wait_on(struct run *r, struct task *t)
 {
 	r->moved = true;
 	t->asking = true;
@@ -33,24 +126,26 @@ static void wait_on(struct run *r, struct task *t)
 	t->due_ms = t->lost_ms;
 	t->failures = 0;
 	t->error = t->message = (struct bytes){ 0 };
+	return take_early(r, t, false);
 }
 
 int wait_call(struct run *r, struct task *t, bool again)
 {
-	const struct failure late = { BYTES("timeout"),
-				      BYTES("nobody answered in time") };
 	const struct state *s = task_def(r, t);
 	uint64_t timeout =
 		s->timeout_ms ? s->timeout_ms : r->limits->timeout_ms;
+	int rc;
 
+	note_acted(t);
 	if (t->lost_ms == 0)
 		t->lost_ms = r->now_ms + s->wait_ms;
+	rc = again ? OK : take_early(r, t, true);
+	if (rc != OK || t->answer)
+		return rc;
 	if (t->lost_ms <= r->now_ms)
-		return task_failed(r, t, HOW_REFUSED, late);
-	if (t->asking || s->service.len == 0) {
-		wait_on(r, t);
-		return OK;
-	}
+		return time_out(r, t);
+	if (t->asking || s->service.len == 0)
+		return wait_on(r, t);
 	if (!again)
 		t->attempt++;
 	if (timeout == 0 || timeout > t->lost_ms - r->now_ms)
@@ -60,38 +155,57 @@ int wait_call(struct run *r, struct task *t, bool again)
 	return task_add_call(r, t, timeout);
 }
 
+/* The action's response is not the step's output, but its compensation may need
+ * it. A response that the step's Output cannot read gives nothing. */
+static int keep_response(struct run *r, struct task *t, struct bytes json)
+{
+	const struct state *s = task_def(r, t);
+	const struct val *response, *values;
+	struct failure why;
+	int rc;
+
+	if (s->own_outputs.n == 0 || json.len == 0)
+		return OK;
+	rc = val_parse(r->a, json, &response);
+	if (rc == OK)
+		rc = task_values(r, NULL, s, response, &values, &why);
+	if (rc == OK)
+		rc = own_keep_outputs(r, t, values, &why);
+	return rc == E_INVALID ? OK : rc;
+}
+
 int wait_noted(struct run *r, struct task *t, enum saga_answer how,
-	       struct failure why)
+	       struct bytes output, struct failure why)
 {
 	int rc;
 
 	if (t->st > TASK_CALL || t->asking)
 		return OK;
+	t->acted |= how != SAGA_REFUSED && how != SAGA_UNSENT;
 	if (how == SAGA_DONE || how == SAGA_IN_PROGRESS) {
-		wait_on(r, t);
-		return OK;
+		rc = keep_response(r, t, output);
+		return rc == OK ? wait_on(r, t) : rc;
 	}
+	if (!t->acted)
+		pivot_set(r, t, false);
+	if (how == SAGA_REFUSED)
+		return task_failed(r, t, HOW_REFUSED, why);
 	if (why.error.len == 0)
-		why.error = how == SAGA_REFUSED ? BYTES("refused")
-						: BYTES("unknown");
+		why.error = BYTES("unknown");
 	rc = data_copy(r, why, &why);
 	if (rc != OK)
 		return rc;
 	r->moved = true;
 	t->error = why.error;
 	t->message = why.message;
+	t->refused = false;
+	t->unsent = how == SAGA_UNSENT;
 	t->failures++;
 	t->st = TASK_WAIT;
 	t->due_ms = r->now_ms + task_pause(r, t);
 	if (t->due_ms > t->lost_ms)
 		t->due_ms = t->lost_ms;
-	return OK;
-}
-
-void wait_drop(struct run *r, struct task *t)
-{
-	t->lost = true;
-	task_settle(r, t, t->st == TASK_STUCK ? TASK_FAILED : TASK_DROPPED);
+	return take_early(r, t, true);
 }
 
 /* ---- which one? ---- */
@@ -122,16 +236,6 @@ void wait_put_step(const struct run *r, const struct task *t, struct buf *out)
 		buf_printf(out, "[%u]", (unsigned)t->index);
 }
 
-static int step_of(const struct run *r, const struct task *t, struct bytes *out)
-{
-	struct buf text;
-
-	buf_init(&text, &r->a->as_mem);
-	wait_put_step(r, t, &text);
-	*out = buf_bytes(&text);
-	return buf_error(&text);
-}
-
 /* The last part of the way to it is enough for one of a machine that was run
  * again: there it is not known any more of which element it was. */
 static bool ends_with(struct bytes step, struct bytes name)
@@ -154,33 +258,7 @@ static int is_meant(const struct run *r, const struct task *t,
 	return rc;
 }
 
-static int say_no(struct run *r, int err, const char *before, struct bytes step,
-		  const char *behind)
-{
-	struct buf text;
-
-	buf_init(&text, &r->a->as_mem);
-	buf_printf(&text, "%s\"%.*s\"%s", before, (int)step.len,
-		   (const char *)step.data, behind);
-	r->no = buf_bytes(&text);
-	return buf_error(&text) == OK ? err : E_NOMEM;
-}
-
-/* None has come to it. Will one? */
-static int not_there(struct run *r, struct bytes step)
-{
-	for (size_t i = 0; i < r->n_frames; i++) {
-		const struct saga_def *def = r->frames[i]->def;
-		uint32_t s = def_find(def, step);
-
-		if (s != NO_STATE && def->states[s].wait_ms > 0)
-			return say_no(r, E_STATE, "the saga has not reached ",
-				      step, " yet, or took another path");
-	}
-	return say_no(r, E_NOTFOUND, "the saga has no step ", step,
-		      " that waits for an answer");
-}
-
+/* *out stays NULL if the run has not reached a step of that name. */
 static int find(struct run *r, const struct saga_event *e,
 		const struct task **out)
 {
@@ -202,12 +280,11 @@ static int find(struct run *r, const struct saga_event *e,
 		if (!meant)
 			continue;
 		if (*out)
-			return say_no(r, E_STATE, "the saga reached ", e->step,
-				      " more than once: specify the task");
+			return run_refuse(r, E_STATE, "the saga reached ",
+					  e->step,
+					  " more than once: specify the task");
 		*out = t;
 	}
-	if (rc == OK && !*out)
-		rc = not_there(r, e->step);
 	return rc;
 }
 
@@ -231,101 +308,115 @@ static int number_of(struct arena *a, const struct saga_event *e, uint64_t *out)
 	return rc;
 }
 
-/* It is settled: by the same, or by what else? */
-static int repeated(struct run *r, const struct task *t, struct bytes step,
-		    uint64_t answer)
+static int compare_answers(struct run *r, uint64_t first, uint64_t answer)
 {
-	if (t->answer == answer) {
-		r->repeated = true;
+	r->repeated = first == answer;
+	if (r->repeated)
 		return OK;
-	}
-	if (t->answer)
-		return say_no(r, E_STATE, "", step,
-			      " already has a different answer, and the first "
-			      "answer stands");
+	return run_refuse(r, E_STATE, "", r->answered_step,
+			  " already has a different answer, and the first "
+			  "answer stands");
+}
+
+static int refuse_compensating(struct run *r)
+{
+	return run_refuse(r, E_STATE, "the saga is compensating, and ",
+			  r->answered_step, " no longer accepts an answer");
+}
+
+/* The wait ended without an answer. */
+static int refuse_late(struct run *r, const struct task *t)
+{
+	struct bytes step = r->answered_step;
+
 	if (t->st == TASK_SKIPPED)
-		return say_no(r, E_STATE, "an operator has skipped ", step, "");
+		return run_refuse(r, E_STATE, "an operator has skipped ", step,
+				  "");
 	if (t->st == TASK_DROPPED)
-		return say_no(r, E_STATE, "the saga is compensating, and ",
-			      step, " no longer accepts an answer");
-	return say_no(r, E_STATE, "no answer to ", step,
-		      " arrived before its deadline, so it counts as refused");
+		return refuse_compensating(r);
+	if (!bytes_equal(t->error, BYTES("timeout")))
+		return run_refuse(r, E_STATE, "", step,
+				  " has failed, and accepts no answer");
+	return run_refuse(
+		r, E_STATE, "no answer to ", step,
+		" arrived before its deadline, so it counts as refused");
 }
 
 /* The step cannot take it: then it is not given, and another may be. */
 static bool is_unfit(const struct task *t, const struct saga_event *e)
 {
 	return e->answer == SAGA_DONE &&
+	       !bytes_equal(t->error, BYTES("status")) &&
 	       (t->st == TASK_STUCK || (t->st == TASK_UNKNOWN && t->lost));
 }
 
-static int settle(struct run *r, struct task *t, const struct saga_event *e)
+static int answer_task(struct run *r, const struct task *t,
+		       const struct saga_event *e, uint64_t answer)
 {
-	const struct val *v = &val_null;
-	int rc = OK;
+	int rc;
 
-	if (e->answer != SAGA_DONE)
-		return task_failed(r, t, HOW_REFUSED,
-				   (struct failure){ e->error, e->message });
-	if (e->output.len > 0)
-		rc = val_parse(r->a, e->output, &v);
-	return rc == OK ? task_done(r, t, v) : rc;
+	if (t->st > TASK_CALL)
+		return refuse_late(r, t);
+	if (r->frames[t->frame]->mode != FRAME_FORWARD)
+		return refuse_compensating(r);
+	if (t->lost_ms && t->lost_ms <= r->now_ms)
+		return run_refuse(r, E_STATE, "the deadline to answer ",
+				  r->answered_step,
+				  " has passed, so it counts as refused");
+	if (e->answer != SAGA_DONE && wait_is_acting(r, t))
+		return early_keep(r, r->answered_step, answer, e);
+	r->answered = t->id;
+	rc = settle(r, task_edit(r, t), e, answer);
+	if (rc == OK && is_unfit(t, e)) {
+		r->no = t->message;
+		return E_INVALID;
+	}
+	return rc;
 }
 
 int wait_answer(struct run *r, const struct saga_event *e)
 {
-	struct bytes step;
+	const struct frame *top = r->frames[0];
+	const struct early *early;
 	const struct task *t;
 	uint64_t answer;
 	int rc = find(r, e, &t);
 
-	if (rc != OK || !t)
-		return rc;
-	rc = step_of(r, t, &step);
+	if (rc == OK)
+		rc = t ? step_of(r, t, &r->answered_step)
+		       : early_resolve(r, e->step, &r->answered_step);
 	if (rc != OK)
 		return rc;
-	r->answered = t->id;
-	r->answered_step = step;
 	rc = number_of(r->a, e, &answer);
 	if (rc != OK) {
 		r->no = BYTES("the result is not JSON");
 		return rc;
 	}
-	if (t->st > TASK_CALL)
-		return repeated(r, t, step, answer);
-	if (t->lost_ms && t->lost_ms <= r->now_ms)
-		return say_no(r, E_STATE, "the deadline to answer ", step,
-			      " has passed, so it counts as refused");
-	rc = settle(r, task_edit(r, t), e);
-	if (rc == OK && is_unfit(t, e)) {
-		r->no = t->message;
-		return E_INVALID;
-	}
-	task_edit(r, t)->answer = answer;
-	return rc;
+	r->answered = t && t->answer ? t->id : SAGA_NO_TASK;
+	if (t && t->answer)
+		return compare_answers(r, t->answer, answer);
+	early = early_find(r, r->answered_step);
+	if (early)
+		return compare_answers(r, early->number, answer);
+	if (t)
+		return answer_task(r, t, e, answer);
+	if (top->mode != FRAME_FORWARD && top->resume == NO_STATE)
+		return refuse_compensating(r);
+	return early_keep(r, r->answered_step, answer, e);
 }
 
 /* ---- looking ---- */
 
-int wait_look(const struct run *r, struct saga_waiting *out)
+int wait_look(const struct run *r, const struct heap *heap,
+	      struct saga_waiting *out)
 {
-	const struct task *first = NULL;
+	const struct task *first = agenda_first(r, heap);
 
-	*out = (struct saga_waiting){ 0 };
-	if (!r->def->waits)
-		return OK;
-	ACTIVE_TASKS(r, t)
-	{
-		if (t->st > TASK_CALL || !task_waits(r, t))
-			continue;
-		out->n++;
-		if (!first || t->lost_ms < first->lost_ms)
-			first = t;
-	}
+	*out = (struct saga_waiting){ .n = heap->count };
 	if (!first)
 		return OK;
 	out->task = first->id;
-	out->until_ms = first->lost_ms;
+	out->until_ms = heap_first(heap)->due;
 	return step_of(r, first, &out->step);
 }
 
@@ -354,6 +445,12 @@ int wait_put_answers(const struct run *r, struct buf *out)
 		put_answer(out, name, t->answer);
 		if (!bytes_equal(step, name))
 			put_answer(out, step, t->answer);
+	}
+	LIST_EACH(node, &r->early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+
+		put_answer(out, early->step, early->number);
 	}
 	return buf_error(out);
 }

@@ -31,6 +31,7 @@ static const struct shape shapes[] = {
 	{ "a chain of 25,000 steps", 25000, 0, 0, true },
 	{ "200 steps beside 200 KB of data", 200, 0, 200000, true },
 	{ "2,000 steps at once", 2000, 1, 0, true },
+	{ "8,000 steps at once", 8000, 1, 0, true },
 	{ "25,000 steps at once", 25000, 1, 0, true },
 };
 

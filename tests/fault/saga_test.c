@@ -34,7 +34,8 @@ static const char *const whole =
 	"\"Default\":\"F\"},\"B\":{\"Type\":\"ServiceTask\",\"ServiceName\":"
 	"\"s\",\"ServiceMethod\":\"b\",\"Retry\":[{\"Exceptions\":[\"busy\"],"
 	"\"MaxAttempts\":1}],\"Status\":{\"$Exception{*}\":\"UN\"},\"Catch\":"
-	"[{\"Exceptions\":[\"*\"],\"Next\":\"T\"}]},\"T\":{\"Type\":"
+	"[{\"Exceptions\":[\"*\"],\"Next\":\"T\"}],"
+	"\"PointOfNoReturn\":false},\"T\":{\"Type\":"
 	"\"CompensationTrigger\",\"Next\":\"F\"},\"F\":{\"Type\":\"Fail\","
 	"\"ErrorCode\":\"E\"}}}";
 

@@ -44,7 +44,7 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 	uint64_t age_ms = since(wall_ms, g->began_wall_ms);
 
 	out->gtx[g->kind][gtx_shown(g)]++;
-	if (g->kind == KIND_SAGA && gtx_facts(g).waits.n > 0 &&
+	if (g->kind == KIND_SAGA && gtx_facts(g).waits.why.len > 0 &&
 	    g->stopped.len == 0)
 		return; /* as long as somebody likes: its age is no trouble */
 	count_ages(out->older, age_ms);

@@ -159,7 +159,7 @@ static const char *why_gtx(const struct gtx *g, const struct gtx_facts *f)
 	if (inquiry_is_open(g))
 		return g->hooks->by_engine ? why_engine(&g->inquiry->job)
 					   : why_check(&g->inquiry->job);
-	if (f->waits.n > 0)
+	if (f->waits.why.len > 0)
 		return (const char *)f->waits.why.data;
 	return g->kind == KIND_SAGA ? "the saga is running"
 				    : "waiting for commit or rollback";

@@ -83,6 +83,7 @@ enum saga_tag {
 	SAGA_TASKS = 5,
 	SAGA_PART = 6,
 	SAGA_NOW = 7,
+	SAGA_STARTER,
 };
 
 enum machine_tag {
@@ -213,6 +214,7 @@ static const struct member of_saga[] = {
 	[SAGA_TASKS] = { NUMBER, AT(tasks), UINT32_MAX },
 	[SAGA_PART] = { NUMBER, AT(part), UINT32_MAX },
 	[SAGA_NOW] = { NUMBER, AT(now_ms), INT64_MAX },
+	[SAGA_STARTER] = { TEXT, AT(starter), 0 },
 };
 #undef AT
 

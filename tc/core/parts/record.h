@@ -113,8 +113,9 @@ struct saga_record {
 	uint64_t part;
 	struct bytes participant;
 	struct bytes business_key;
-	uint64_t tasks;  /* called up to here; 0: of an older version */
-	uint64_t now_ms; /* tc/saga's clock then; 0: of an older version */
+	struct bytes starter; /* request.starter, if it has a business key */
+	uint64_t tasks;       /* called up to here; 0: of an older version */
+	uint64_t now_ms;      /* tc/saga's clock then; 0: of an older version */
 };
 
 struct machine_record {

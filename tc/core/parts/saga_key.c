@@ -19,24 +19,35 @@ void saga_keys_fini(struct saga_keys *ks)
 	map_fini(&ks->map);
 }
 
-static uint64_t hash(const struct saga_keys *ks, struct bytes name,
-		     struct bytes key)
+/* Of the key alone, so that it can be found without the name. */
+static uint64_t hash(const struct saga_keys *ks, struct bytes key)
 {
-	return hash_bytes(hash_bytes(ks->seed, name), key);
+	return hash_bytes(ks->seed, key);
+}
+
+struct saga_key *saga_keys_next(const struct saga_keys *ks, struct bytes key,
+				const struct saga_key *after)
+{
+	struct map_node *n = after ? map_find_next(&after->node)
+				   : map_find(&ks->map, hash(ks, key));
+
+	for (; n; n = map_find_next(n)) {
+		struct saga_key *k = CONTAINER_OF(n, struct saga_key, node);
+
+		if (bytes_equal(k->key, key))
+			return k;
+	}
+	return NULL;
 }
 
 struct saga_key *saga_keys_find(const struct saga_keys *ks, struct bytes name,
 				struct bytes key)
 {
-	struct map_node *n = map_find(&ks->map, hash(ks, name, key));
+	struct saga_key *k = saga_keys_next(ks, key, NULL);
 
-	for (; n; n = map_find_next(n)) {
-		struct saga_key *k = CONTAINER_OF(n, struct saga_key, node);
-
-		if (bytes_equal(k->name, name) && bytes_equal(k->key, key))
-			return k;
-	}
-	return NULL;
+	while (k && !bytes_equal(k->name, name))
+		k = saga_keys_next(ks, key, k);
+	return k;
 }
 
 struct saga_key *saga_key_new(const struct saga_keys *ks, uint64_t number,
@@ -60,7 +71,7 @@ struct saga_key *saga_key_new(const struct saga_keys *ks, uint64_t number,
 
 void saga_keys_add(struct saga_keys *ks, struct saga_key *k)
 {
-	map_insert(&ks->map, &k->node, hash(ks, k->name, k->key));
+	map_insert(&ks->map, &k->node, hash(ks, k->key));
 }
 
 void saga_keys_drop(struct saga_keys *ks, struct saga_key *k)

@@ -31,6 +31,9 @@ void saga_keys_fini(struct saga_keys *ks); /* and every key */
 
 struct saga_key *saga_keys_find(const struct saga_keys *ks, struct bytes name,
 				struct bytes key);
+/* The next one after `after` (NULL: the first) with this key and any name. */
+struct saga_key *saga_keys_next(const struct saga_keys *ks, struct bytes key,
+				const struct saga_key *after);
 /* Not among them yet. NULL: no memory. */
 struct saga_key *saga_key_new(const struct saga_keys *ks, uint64_t number,
 			      struct bytes name, struct bytes key);

@@ -193,6 +193,8 @@ static int stage_objects(struct core *c, const struct request *rq,
 	rc = request_key_new(c, g, rq->request_key, rq->content);
 	if (rc != OK || rq->business_key.len == 0)
 		return rc;
+	if (model_dup(&g->saga->starter, c->mem, rq->starter) != OK)
+		return E_NOMEM;
 	g->saga->key =
 		saga_key_new(&c->keys, g->party.number, name, rq->business_key);
 	return g->saga->key ? OK : E_NOMEM;
@@ -275,6 +277,13 @@ static int begin(struct core *c, const struct request *rq, struct begin *b)
 	discard(c, b);
 	if (rc == E_LIMIT)
 		return deny_size(c, rq, steps);
+	if (rc == E_INVALID && c->sagas->turn.no.len > 0) {
+		struct bytes no = fx_copy(&c->fx, c->sagas->turn.no);
+
+		return fx_ok(&c->fx)
+			       ? request_deny(c, rq, rc, (const char *)no.data)
+			       : E_NOMEM;
+	}
 	if (rc == E_INVALID)
 		return request_deny(c, rq, rc,
 				    rq->timeout_ms
@@ -397,6 +406,8 @@ static int move(struct core *c, const struct request *rq, struct gtx *g,
 		.type = events[how],
 		.task = rq->type == RQ_SAGA_MOVE ? rq->task : SAGA_NO_TASK,
 		.message = request_why(c, rq),
+		.cancel = rq->type == RQ_ROLLBACK && rq->actor.len == 0 &&
+			  !rq->dry_run,
 	};
 	struct bytes no;
 	int rc;
@@ -419,16 +430,16 @@ static int move(struct core *c, const struct request *rq, struct gtx *g,
 	if (rc == E_NOTFOUND)
 		return request_refuse(c, rq, g, E_NOTFOUND,
 				      "the saga has no such task");
-	if (rc == E_STATE && rq->type == RQ_ROLLBACK)
-		return answer_now(c, rq, g, answer_about(rq, OK, g));
-	if (rc == E_STATE)
-		return request_refuse(c, rq, g, E_STATE, nothing_to_do(how));
-	if (rc == E_INVALID) {
+	if ((rc == E_STATE || rc == E_INVALID) && c->sagas->turn.no.len > 0) {
 		no = fx_copy(&c->fx, c->sagas->turn.no);
 		return fx_ok(&c->fx) ? request_refuse(c, rq, g, rc,
 						      (const char *)no.data)
 				     : E_NOMEM;
 	}
+	if (rc == E_STATE && rq->type == RQ_ROLLBACK)
+		return answer_now(c, rq, g, answer_about(rq, OK, g));
+	if (rc == E_STATE)
+		return request_refuse(c, rq, g, E_STATE, nothing_to_do(how));
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	if (rc != OK)
 		return rc;

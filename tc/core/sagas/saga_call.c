@@ -317,7 +317,8 @@ static struct saga_event event_of(const struct core *c, const struct call *call,
 		.attempt = call->attempt,
 		.answer = SAGA_UNKNOWN,
 		.error = model_cut(done->error_name, c->config.text_max),
-		.message = model_cut(done->error, c->config.text_max)
+		.message = model_cut(done->error, c->config.text_max),
+		.retry_after_ms = done->retry_after_ms,
 	};
 
 	if (done->status == BRANCH_COMMITTED) {

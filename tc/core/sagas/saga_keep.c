@@ -283,6 +283,7 @@ void row_put_saga(struct core *c, const struct gtx *g,
 		.machine = run->machine->id,
 		.state = m->state,
 		.participant = run->participant,
+		.starter = run->starter,
 		.tasks = m->tasks,
 		.now_ms = saga_now(c),
 	};

@@ -4,6 +4,7 @@
 #include "tc/core/sagas/engine.h"
 #include "tc/core/sagas/machine_ask.h"
 #include "tc/core/sagas/saga_ask.h"
+#include "tc/core/sagas/saga_find.h"
 #include "tc/core/sagas/saga_load.h"
 #include "tc/core/sagas/saga_wait.h"
 
@@ -32,7 +33,7 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 	f->error = run->error;
 	f->waits = run->waits;
 	f->next = next_event_of(run);
-	if (run->waits.n == 0 && !gtx_status_hung((int)g->status)) {
+	if (run->waits.why.len == 0 && !gtx_status_hung((int)g->status)) {
 		f->asked = run->asked;
 		f->stalled = g->status == GTX_ROLLBACK_RETRYING;
 	}
@@ -77,7 +78,9 @@ static int dispatch_request(struct core *c, const struct request *rq)
 	case RQ_SAGA_MOVE:
 		return handle_saga_move(c, rq);
 	case RQ_SAGA_SHOW:
-		return handle_saga_show(c, rq);
+		return rq->xid.len == 0 && rq->business_key.len > 0
+			       ? handle_saga_find(c, rq)
+			       : handle_saga_show(c, rq);
 	case RQ_MACHINE_PUT:
 		return handle_machine_put(c, rq);
 	case RQ_MACHINE_DROP:

@@ -91,6 +91,7 @@ static int load_run(struct core *c, const struct row *row,
 	run->machine_id = r->machine;
 	run->tasks = (uint32_t)r->tasks;
 	if (model_dup(&run->loaded_key, c->mem, r->business_key) != OK ||
+	    model_dup(&run->starter, c->mem, r->starter) != OK ||
 	    model_dup(&run->state, c->mem, r->state) != OK) {
 		saga_run_free(c, run);
 		return E_NOMEM;
@@ -151,7 +152,7 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	g->status = saga_gtx_status(turn);
 	run->status = turn->status;
 	run->backward = turn->backward;
-	return saga_waits_of(c, &turn->waiting, &run->waits);
+	return saga_waits_of(c, turn, &run->waits);
 }
 
 static int attach(struct core *c, struct saga_run *run)

@@ -45,6 +45,7 @@ void saga_run_free(struct core *c, struct saga_run *run)
 	c->data_len -= run->state.len;
 	model_free_bytes(c->mem, run->state);
 	model_free_bytes(c->mem, run->participant);
+	model_free_bytes(c->mem, run->starter);
 	model_free_bytes(c->mem, run->error);
 	saga_waits_free(c, &run->waits);
 	model_free_bytes(c->mem, run->loaded_key);
@@ -192,7 +193,7 @@ static int stage_texts(struct core *c, struct saga_move_staged *m)
 	    model_dup(&m->error, c->mem,
 		      model_cut(error, c->config.text_max)) != OK)
 		return E_NOMEM;
-	return saga_waits_of(c, &turn->waiting, &m->waits);
+	return saga_waits_of(c, turn, &m->waits);
 }
 
 /* The numbers of new parts come behind that of a new transaction. */
@@ -239,7 +240,7 @@ static int stage_rows(struct core *c, struct gtx *g, struct saga_move_staged *m)
 
 	if (m->news)
 		saga_say_status(c, g);
-	if (m->waits.n > 0)
+	if (m->waits.why.len > 0)
 		saga_say_waits(c, g, &m->waits);
 	if (m->ends)
 		return ending_stage(c, g, m->next, m->forced, NULL, &m->ending);
@@ -278,6 +279,7 @@ int saga_run_stage(struct core *c, struct gtx *g, bool force,
 	m->news = !g->stored || is_news(g->status, m->next);
 	m->forced = force || turn->n_calls > 0 ||
 		    (m->ends ? !list_empty(&g->asks) : m->news);
+	saga_say_notes(c, g);
 	rc = stage_texts(c, m);
 	if (rc == OK && !m->ends)
 		rc = stage_state(c, g, m);

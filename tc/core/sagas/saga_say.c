@@ -124,6 +124,20 @@ void saga_say_silence(struct core *c, const struct gtx *g)
 	}
 }
 
+void saga_say_notes(struct core *c, const struct gtx *g)
+{
+	const struct saga_turn *turn = &c->sagas->turn;
+
+	for (size_t i = 0; i < turn->n_notes; i++)
+		row_history(
+			c, &(struct history){
+				   .gtx = g->party.number,
+				   .kind = HISTORY_NOTE,
+				   .task = turn->notes[i].task + 1,
+				   .text = fx_copy(&c->fx, turn->notes[i].text),
+			   });
+}
+
 void saga_say_status(struct core *c, const struct gtx *g)
 {
 	static const enum history_kind kinds[SAGA_STATUSES] = {
@@ -147,6 +161,16 @@ void saga_say_status(struct core *c, const struct gtx *g)
 				       bytes_of(turn->message.len ? ": " : ""),
 				       turn->message),
 		       });
+	if (turn->status == SAGA_HUNG && turn->pivot.len > 0)
+		row_history(
+			c,
+			&(struct history){
+				.gtx = g->party.number,
+				.kind = HISTORY_NOTE,
+				.text = FX_LINE(
+					&c->fx, BYTES("step \""), turn->pivot,
+					BYTES("\" is a point of no return and may have run, so nothing is compensated")),
+			});
 }
 
 void saga_say_start(struct core *c, const struct gtx *g)
@@ -251,13 +275,15 @@ static void put_calls(struct json *j, const struct saga_run *run,
 	json_end(j);
 }
 
-static int path_of(struct core *c, struct saga_live *live, struct bytes *out)
+static int json_of(struct core *c, struct saga_live *live,
+		   int (*put)(struct saga_live *live, struct buf *out),
+		   struct bytes *out)
 {
 	struct buf b;
 	int rc;
 
 	buf_init(&b, &c->fx.arena.as_mem);
-	rc = saga_live_path(live, &b);
+	rc = put(live, &b);
 	*out = buf_bytes(&b); /* stays in the arena */
 	return rc;
 }
@@ -267,11 +293,13 @@ int saga_detail(struct core *c, const struct gtx *g,
 {
 	const struct saga_run *run = g->saga;
 	const struct saga_def *def = run->machine->def;
-	struct bytes path, data;
+	struct bytes path, early, data;
 	struct buf b;
 	struct json j;
-	int rc = path_of(c, run->live, &path);
+	int rc = json_of(c, run->live, saga_live_path, &path);
 
+	if (rc == OK)
+		rc = json_of(c, run->live, saga_live_early, &early);
 	if (rc == OK)
 		rc = saga_live_data(run->live, &data);
 
@@ -288,6 +316,10 @@ int saga_detail(struct core *c, const struct gtx *g,
 	json_raw(&j, "data", data);
 	json_text_or_null(&j, "error", turn->error);
 	json_text_or_null(&j, "message", turn->message);
+	if (turn->pivot.len > 0)
+		json_text(&j, "point_of_no_return", turn->pivot);
+	if (!bytes_equal(early, BYTES("[]")))
+		json_raw(&j, "early_answers", early);
 	json_raw(&j, "path", path);
 	put_calls(&j, run, turn->status);
 	/* One that was put can be asked for by its name. */

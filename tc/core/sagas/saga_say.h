@@ -12,6 +12,8 @@ void saga_say_call(struct core *c, const struct call *call);
 void saga_say_answer(struct core *c, const struct call *call,
 		     const struct saga_event *e);
 void saga_say_silence(struct core *c, const struct gtx *g);
+/* The notes of core.sagas.turn. */
+void saga_say_notes(struct core *c, const struct gtx *g);
 void saga_say_status(struct core *c, const struct gtx *g);
 void saga_say_move(struct core *c, const struct gtx *g, enum saga_move move,
 		   struct bytes reason);

@@ -7,6 +7,7 @@
 #include "tc/core/rows.h"
 #include "tc/core/sagas/saga_ask.h"
 #include "tc/core/sagas/saga_call.h"
+#include "tc/core/sagas/saga_find.h"
 
 #define RESULT_SHOWN 200 /* bytes of it in the history */
 
@@ -42,6 +43,7 @@ static void say_answer(struct core *c, const struct gtx *g,
 		       const struct request *rq)
 {
 	struct bytes why = request_why(c, rq), name = rq->name;
+	bool kept = c->sagas->turn.answered == SAGA_NO_TASK;
 	struct bytes what = rq->move == MOVE_COMPLETE
 				    ? model_cut(rq->input, RESULT_SHOWN)
 				    : rq->text;
@@ -52,12 +54,13 @@ static void say_answer(struct core *c, const struct gtx *g,
 		c, &(struct history){
 			   .gtx = g->party.number,
 			   .kind = HISTORY_OPERATOR,
-			   .task = c->sagas->turn.answered + 1,
+			   .task = kept ? 0 : c->sagas->turn.answered + 1,
 			   .text = fx_printf(
-				   &c->fx, "step \"%.*s\" is %s%s%.*s%s%.*s",
+				   &c->fx, "step \"%.*s\" is %s%s%s%.*s%s%.*s",
 				   (int)name.len, (const char *)name.data,
 				   rq->move == MOVE_COMPLETE ? "completed"
 							     : "refused",
+				   kept ? " in advance" : "",
 				   what.len ? ": " : "", (int)what.len,
 				   (const char *)what.data, why.len ? ": " : "",
 				   (int)why.len, (const char *)why.data),
@@ -88,7 +91,8 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 	if (!list_empty(&g->saga->resumes))
 		return E_NOMEM; /* it is not taken up yet */
 	rc = saga_run_step(c, g, &e);
-	if (rc == E_NOTFOUND || rc == E_STATE || rc == E_INVALID)
+	if (rc == E_NOTFOUND || rc == E_STATE || rc == E_INVALID ||
+	    rc == E_LIMIT)
 		return refuse(c, rq, g, rc);
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	if (rc != OK)
@@ -97,29 +101,35 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 		say_answer(c, g, rq);
 	task = c->sagas->turn.answered;
 	rc = saga_move_and_answer(c, rq, g);
-	if (rc == OK && gtx_find(c, g->party.number) == g)
+	if (rc == OK && task != SAGA_NO_TASK &&
+	    gtx_find(c, g->party.number) == g)
 		calls_bury(c, g, task, false); /* nobody need take note */
 	return rc;
 }
 
 /* ---- what people read ---- */
 
-int saga_waits_of(struct core *c, const struct saga_waiting *from,
+int saga_waits_of(struct core *c, const struct saga_turn *turn,
 		  struct saga_waits *out)
 {
+	bool sleeps = turn->waiting.n == 0;
+	const struct saga_waiting *from =
+		sleeps ? &turn->sleeping : &turn->waiting;
 	struct buf why;
 
-	*out = (struct saga_waits){ .n = from->n,
+	*out = (struct saga_waits){ .n = turn->waiting.n,
 				    .task = from->task,
 				    .until_wall_ms = from->until_ms };
 	if (from->n == 0)
 		return OK;
 	buf_init(&why, c->mem);
-	buf_printf(&why, "waiting for an answer to \"%.*s\" until ",
+	buf_printf(&why, "%s \"%.*s\" until ",
+		   sleeps ? "sleeping in step" : "waiting for an answer to",
 		   (int)from->step.len, (const char *)from->step.data);
 	instant_put(&why, from->until_ms);
 	if (from->n > 1)
-		buf_printf(&why, ", and to %zu more", from->n - 1);
+		buf_printf(&why, ", and %s %zu more", sleeps ? "in" : "to",
+			   from->n - 1);
 	if (buf_error(&why) == OK &&
 	    model_dup(&out->step, c->mem, from->step) == OK &&
 	    model_dup(&out->why, c->mem, buf_bytes(&why)) == OK) {
@@ -143,7 +153,7 @@ void saga_say_waits(struct core *c, const struct gtx *g,
 {
 	const struct saga_waits *before = &g->saga->waits;
 
-	if (before->n > 0 && before->task == waits->task)
+	if (before->why.len > 0 && before->task == waits->task)
 		return;
 	row_history(c,
 		    &(struct history){ .gtx = g->party.number,
@@ -160,6 +170,7 @@ int saga_keep_answers(struct core *c, const struct gtx *g, struct tomb *tomb)
 	int rc;
 
 	buf_init(&answers, c->mem);
+	saga_put_owner(g, &answers);
 	rc = saga_live_answers(g->saga->live, &answers);
 	if (rc == OK)
 		rc = model_dup(&tomb->answers, c->mem, buf_bytes(&answers));

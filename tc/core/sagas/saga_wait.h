@@ -12,7 +12,7 @@ MUST_CHECK int saga_take_answer(struct core *c, const struct request *rq,
 				struct gtx *g);
 
 /* OK or E_NOMEM, and then there is nothing to be freed. */
-MUST_CHECK int saga_waits_of(struct core *c, const struct saga_waiting *from,
+MUST_CHECK int saga_waits_of(struct core *c, const struct saga_turn *turn,
 			     struct saga_waits *out);
 void saga_waits_free(struct core *c, struct saga_waits *waits);
 /* A line of history, if it has begun to wait for this one. */

@@ -281,6 +281,18 @@ static void answer(struct world *w)
 
 /* ---- running ---- */
 
+/* After a crash, a refusal does not prove that a point of no return never ran. */
+static bool hangs_in_doubt(struct world *w)
+{
+	const struct val *run;
+
+	if (!w->doubt || is_over(w))
+		return false;
+	run = look(w);
+	return bytes_equal(member(run, "status")->text, BYTES("hung")) &&
+	       member(run, "point_of_no_return")->type == JSON_TEXT;
+}
+
 static bool operate(struct world *w)
 {
 	const struct val *list = member(w->c, "operator");
@@ -288,7 +300,7 @@ static bool operate(struct world *w)
 	struct bytes what;
 	uint64_t id;
 
-	if (w->operated >= list->n)
+	if (w->operated >= list->n || hangs_in_doubt(w))
 		return false;
 	what = list->items[w->operated++]->text;
 	if (bytes_equal(what, BYTES("forward")))
@@ -304,12 +316,27 @@ static bool operate(struct world *w)
 	return true;
 }
 
+/* A state's Status may read its answer as a refusal. */
+static bool has_status(struct world *w, struct bytes step)
+{
+	const struct val *machines = member(w->c, "machines");
+
+	for (size_t i = 0; i < machines->n; i++)
+		if (member(val_member(member(machines->items[i], "States"),
+				      step),
+			   "Status")
+			    ->n > 0)
+			return true;
+	return false;
+}
+
 static void crash(struct world *w)
 {
 	for (size_t i = w->answered; i < w->d->n_commands; i++) {
-		const struct val *list =
-			answers_to(w, note(w, &w->d->commands[i]));
+		size_t seen = note(w, &w->d->commands[i]);
+		const struct val *list = answers_to(w, seen);
 
+		w->doubt |= has_status(w, bytes_of(w->seen[seen].text));
 		for (size_t k = 0; k < list->n; k++) {
 			const struct val *a = list->items[k];
 			struct bytes kind =
@@ -425,6 +452,8 @@ static void check(struct world *w, bool in_time)
 			: look(w);
 
 	assert_true(!is_over(w) || w->d->n_archives > 0);
+	if (hangs_in_doubt(w))
+		return;
 	same_calls(w);
 	if (member(w->c, "then")->type == JSON_TEXT)
 		return; /* its end is that of what was left out */

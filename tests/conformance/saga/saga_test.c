@@ -14,7 +14,9 @@
  *   status, data (members that must be there), error, ms (from start to end)
  *
  * Every case is run once as it is, and once for each step with a crash behind
- * it: calls under way are lost, and the state is taken up from its bytes.
+ * it: calls under way are lost, and the state is taken up from its bytes. If the
+ * lost call was that of a point of no return, a refusal proves nothing any more,
+ * and the run must hang.
  */
 
 #include "tc/saga/saga.h"
@@ -51,6 +53,7 @@ struct world {
 	uint64_t now_ms;
 	uint64_t due_ms;
 	enum saga_status status;
+	bool past_pivot;
 	size_t steps;
 	struct saga_call under_way[CALLS_MAX];
 	size_t n_under_way;
@@ -183,6 +186,7 @@ static void take(struct world *w, int rc, const struct saga_turn *turn)
 	assert_in_range(w->steps, 0, STEPS_MAX);
 	w->state = arena_bytes(&w->a, turn->state);
 	w->status = turn->status;
+	w->past_pivot = turn->pivot.len > 0;
 	w->due_ms = turn->due_ms;
 	for (size_t i = 0; i < turn->n_calls; i++) {
 		struct saga_call c = turn->calls[i];
@@ -267,6 +271,8 @@ static bool operator_acts(struct world *w)
 	const struct val *list = member(w->c, "operator");
 	const struct val *then = member(w->c, "then");
 
+	if (w->doubt && w->past_pivot && w->status == SAGA_HUNG)
+		return false;
 	if (w->status == SAGA_HUNG && w->operated < list->n) {
 		operate(w, list->items[w->operated++]->text);
 		return true;
@@ -279,6 +285,20 @@ static bool operator_acts(struct world *w)
 	return true;
 }
 
+/* A state's Status may read its answer as a refusal. */
+static bool has_status(struct world *w, struct bytes step)
+{
+	const struct val *machines = member(w->c, "machines");
+
+	for (size_t i = 0; i < machines->n; i++)
+		if (member(val_member(member(machines->items[i], "States"),
+				      step),
+			   "Status")
+			    ->n > 0)
+			return true;
+	return false;
+}
+
 /* A crash: nobody hears what was under way. */
 static void swallow(struct world *w)
 {
@@ -287,6 +307,7 @@ static void swallow(struct world *w)
 		const struct val *list =
 			val_member(member(w->c, "answers"), c->step);
 
+		w->doubt |= has_status(w, c->step);
 		for (size_t k = 0; k < list->n; k++) {
 			const struct val *a = list->items[k];
 			struct bytes kind =
@@ -440,7 +461,8 @@ static size_t run_case(const char *file, size_t crash_at)
 		same_calls(w);
 	else
 		same_set(w);
-	same_end(w, crash_at == 0);
+	if (!w->doubt || !w->past_pivot || w->status != SAGA_HUNG)
+		same_end(w, crash_at == 0);
 	steps = w->steps;
 	for (size_t i = w->n_defs; i > 0; i--)
 		saga_def_free(w->defs[i - 1]);

@@ -382,7 +382,7 @@ static void test_a_machine_keeps_the_meaning_it_was_put_with(void **state)
 		assert_int_equal(answer(&f, 0, 1, SAGA_UNKNOWN, ""), OK);
 		assert_int_equal(turn(&f)->status, edition == SAGA_EDITION_1
 							   ? SAGA_RUNNING
-							   : SAGA_FAILED);
+							   : SAGA_HUNG);
 		end(&f);
 		saga_def_free(def);
 	}

@@ -3,14 +3,7 @@
  * what its absence means, and that nothing of it is lost over a restart.
  */
 
-#include "tc/saga/saga.h"
-#include "tests/fakes/saga_limits.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdlib.h>
-
-#include <cmocka.h>
+#include "tests/unit/saga/flow.h"
 
 #define DAY_MS 86400000u
 
@@ -20,128 +13,6 @@ static const char *const order =
 	"{\"name\":\"approve\",\"wait_for_answer_ms\":86400000},"
 	"{\"name\":\"pay\",\"action\":\"bank\",\"input\":\"$.[approve].limit\"}"
 	"]}";
-
-static const struct saga_def *found; /* the machine that another one contains */
-
-static const struct saga_def *find_machine(void *ctx, struct bytes name)
-{
-	(void)ctx;
-	return found && bytes_equal(saga_def_name(found), name) ? found : NULL;
-}
-
-static struct saga_def *define(const char *json)
-{
-	static const struct saga_lookup lookup = { find_machine, NULL };
-	struct saga_def *def = NULL;
-	struct buf why;
-
-	buf_init(&why, &mem_heap);
-	if (saga_def_new(&def, &mem_heap, bytes_of(json), &lookup, &why) != OK)
-		fail_msg("%s", buf_text(&why));
-	buf_fini(&why);
-	return def;
-}
-
-static struct flow {
-	struct saga_def *def;
-	struct saga_limits limits;
-	struct saga_turn turns[2];
-	size_t now;
-	uint64_t now_ms;
-} f;
-
-static struct saga_turn *turn(void)
-{
-	return &f.turns[f.now];
-}
-
-static void begin(const char *json, const char *input)
-{
-	struct saga_start start = { .now_ms = 1000, .input = bytes_of(input) };
-
-	f = (struct flow){ .def = define(json),
-			   .limits = saga_limits_default(),
-			   .now_ms = 1000 };
-	saga_turn_init(&f.turns[0], &mem_heap);
-	saga_turn_init(&f.turns[1], &mem_heap);
-	assert_int_equal(saga_begin(f.def, &f.limits, &start, turn()), OK);
-}
-
-static void end(void)
-{
-	saga_turn_fini(&f.turns[0]);
-	saga_turn_fini(&f.turns[1]);
-	saga_def_free(f.def);
-}
-
-static int step(struct saga_event e)
-{
-	int rc;
-
-	e.now_ms = f.now_ms;
-	rc = saga_step(f.def, &f.limits, turn()->state, &e, &f.turns[!f.now]);
-	if (rc == OK)
-		f.now = !f.now;
-	return rc;
-}
-
-static int happens(enum saga_event_type type)
-{
-	return step((struct saga_event){ .type = type, .task = SAGA_NO_TASK });
-}
-
-/* The service's answer to the call under way. */
-static void called(enum saga_answer how, const char *output)
-{
-	assert_int_equal(turn()->n_calls, 1);
-	assert_int_equal(
-		step((struct saga_event){ .type = SAGA_EV_ANSWER,
-					  .task = turn()->calls[0].task,
-					  .attempt = turn()->calls[0].attempt,
-					  .answer = how,
-					  .output = bytes_of(output) }),
-		OK);
-}
-
-static int complete(const char *name, const char *result)
-{
-	return step((struct saga_event){ .type = SAGA_EV_OUTSIDE,
-					 .task = SAGA_NO_TASK,
-					 .step = bytes_of(name),
-					 .answer = SAGA_DONE,
-					 .output = bytes_of(result) });
-}
-
-static int refuse(const char *name, const char *error)
-{
-	return step((struct saga_event){ .type = SAGA_EV_OUTSIDE,
-					 .task = SAGA_NO_TASK,
-					 .step = bytes_of(name),
-					 .answer = SAGA_REFUSED,
-					 .error = bytes_of(error),
-					 .message = BYTES("too much") });
-}
-
-static void expect_no(int rc, int err, const char *part)
-{
-	const struct saga_turn *failed = &f.turns[!f.now];
-
-	assert_int_equal(rc, err);
-	if (!failed->no.data || !strstr((const char *)failed->no.data, part))
-		fail_msg("%.*s", (int)failed->no.len,
-			 (const char *)failed->no.data);
-}
-
-static void expect_path(const char *part)
-{
-	struct buf b;
-
-	buf_init(&b, &mem_heap);
-	assert_int_equal(saga_path(f.def, turn()->state, &mem_heap, &b), OK);
-	if (!strstr(buf_text(&b), part))
-		fail_msg("%s is not in %s", part, buf_text(&b));
-	buf_fini(&b);
-}
 
 /* ---- the answer ---- */
 
@@ -169,7 +40,6 @@ static void test_the_first_answer_counts(void **state)
 {
 	(void)state;
 	begin(order, "{}");
-	expect_no(complete("approve", "1"), E_STATE, "not reached \"approve\"");
 	expect_no(complete("pay", "1"), E_NOTFOUND, "no step \"pay\"");
 	called(SAGA_DONE, "1");
 	expect_no(complete("approve", "{"), E_INVALID, "not JSON");
@@ -242,10 +112,10 @@ static void test_a_service_takes_note_first(void **state)
 	begin(told, "{\"sum\":9}");
 	assert_true(bytes_equal(turn()->calls[0].input, BYTES("{\"sum\":9}")));
 	assert_int_equal(turn()->waiting.n, 1);
-	called(SAGA_REFUSED, "");
+	called(SAGA_UNKNOWN, "");
 	assert_int_equal(turn()->status, SAGA_RUNNING);
 	assert_int_equal(turn()->due_ms, 2000);
-	expect_path("\"error\":\"refused\"");
+	expect_path("\"error\":\"unknown\"");
 	f.now_ms = 2000;
 	assert_int_equal(happens(SAGA_EV_TIME), OK);
 	assert_int_equal(turn()->calls[0].attempt, 2);

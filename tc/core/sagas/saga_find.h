@@ -1,0 +1,19 @@
+#ifndef TC_CORE_SAGAS_SAGA_FIND_H
+#define TC_CORE_SAGAS_SAGA_FIND_H
+
+/*
+ * Finds runs by their business key; core_view.h has the functions for the doors.
+ *
+ * A run belongs to the token or user that started it over HTTP, and otherwise to
+ * its application. Its tombstone keeps a hash of that name among the hashes of
+ * its answers, so that an answer by key can be repeated after the run has ended.
+ */
+
+#include "tc/core/sagas/saga_run.h"
+
+/* Appends those hashes for a run that ends, if it has a business key. */
+void saga_put_owner(const struct gtx *g, struct buf *answers);
+/* RQ_SAGA_SHOW with a business key in place of the xid. */
+MUST_CHECK int handle_saga_find(struct core *c, const struct request *rq);
+
+#endif

@@ -1,0 +1,144 @@
+#include "tc/saga/run.h"
+
+/*
+ * A task's own data. Later tasks overwrite members of a machine's data, most
+ * often when a state is entered again. So a task keeps the members that its
+ * compensation reads (references.c): those that its input read, as they were
+ * then, and those that its output wrote.
+ *
+ * The inputs of a loop are kept once, by the loop's task. A task that was started
+ * by a release before 0.3.0 has no .own, and its compensation sees the present
+ * data.
+ */
+
+static int parse_kept(struct run *r, struct bytes json, const struct val **out)
+{
+	int rc = json.len ? val_parse(r->a, json, out) : OK;
+
+	if (json.len == 0)
+		*out = &val_empty;
+	return rc == E_INVALID ? E_CORRUPT : rc;
+}
+
+int own_keep_inputs(struct run *r, struct task *t, struct failure *why)
+{
+	const struct state *s = task_def(r, t);
+	const struct frame *f = r->frames[t->frame];
+	const struct val *own = &val_empty;
+	int rc = OK;
+
+	if (f->def->graph || t->loop != NONE ||
+	    s->own_inputs.n + s->own_outputs.n == 0)
+		return OK;
+	for (size_t i = 0; rc == OK && i < s->own_inputs.n; i++) {
+		struct bytes name = s->own_inputs.names[i];
+		const struct val *value = val_find(f->data, name);
+
+		if (value)
+			rc = val_set(r->a, &own, name, value);
+	}
+	return rc == OK ? data_print(r, own, &t->own, why) : rc;
+}
+
+static int set_all(struct run *r, const struct val **object,
+		   const struct val *values)
+{
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < values->n; i++)
+		rc = val_set(r->a, object, values->keys[i], values->items[i]);
+	return rc;
+}
+
+/* A waiting step has two outputs: its action's response, and then the answer,
+ * which adds to the response and erases nothing. */
+static int add_answer(struct run *r, const struct state *s,
+		      const struct val *response, const struct val **value)
+{
+	const struct val *answer = *value;
+
+	if (!response)
+		return OK;
+	if (answer->type == JSON_NULL)
+		*value = response;
+	if (!s->graph_step || answer->type != JSON_OBJECT ||
+	    response->type != JSON_OBJECT)
+		return OK;
+	*value = response;
+	return set_all(r, value, answer);
+}
+
+int own_keep_outputs(struct run *r, struct task *t, const struct val *values,
+		     struct failure *why)
+{
+	const struct state *s = task_def(r, t);
+	const struct val *own;
+	int rc;
+
+	/* An element's .output has them already. */
+	if (s->own_outputs.n == 0 || (t->loop != NONE && s->wait_ms == 0))
+		return OK;
+	rc = parse_kept(r, t->own, &own);
+	for (size_t i = 0; rc == OK && i < s->own_outputs.n; i++) {
+		struct bytes name = s->own_outputs.names[i];
+		const struct val *value = val_member(values, name);
+
+		if (s->wait_ms > 0)
+			rc = add_answer(r, s, val_find(own, name), &value);
+		if (rc == OK)
+			rc = val_set(r->a, &own, name, value);
+	}
+	return rc == OK ? data_print(r, own, &t->own, why) : rc;
+}
+
+static int remove_members(struct run *r, const struct val **object,
+			  const struct member_names *names)
+{
+	const struct val *from = *object;
+	struct val *to = arena_alloc(r->a, sizeof *to);
+
+	if (!to)
+		return E_NOMEM;
+	to->type = JSON_OBJECT;
+	to->keys = arena_array(r->a, from->n + 1, sizeof *to->keys);
+	to->items = arena_array(r->a, from->n + 1, sizeof(struct val *));
+	if (!to->keys || !to->items)
+		return E_NOMEM;
+	for (size_t i = 0; i < from->n; i++) {
+		size_t k = 0;
+
+		while (k < names->n &&
+		       !bytes_equal(names->names[k], from->keys[i]))
+			k++;
+		if (k < names->n)
+			continue;
+		to->keys[to->n] = from->keys[i];
+		to->items[to->n++] = from->items[i];
+	}
+	*object = to;
+	return OK;
+}
+
+static int overlay(struct run *r, struct bytes json, const struct val **root)
+{
+	const struct val *values;
+	int rc = parse_kept(r, json, &values);
+
+	return rc == OK ? set_all(r, root, values) : rc;
+}
+
+int own_overlay(struct run *r, const struct task *of, const struct val **root)
+{
+	const struct state *s = task_def(r, of);
+	bool element = of->loop != NONE;
+	int rc = OK;
+
+	/* A task without an output must not see that of another task. */
+	if (!s->graph_step && s->own_outputs.n > 0 && (element || of->own.len))
+		rc = remove_members(r, root, &s->own_outputs);
+	if (rc == OK && element)
+		rc = overlay(r, r->tasks[of->loop]->own, root);
+	if (rc == OK && element)
+		rc = overlay(r, of->output, root);
+	return rc == OK ? overlay(r, of->own, root) : rc;
+}

@@ -1,0 +1,204 @@
+/*
+ * Answers that overtake their step, and the compensation of steps that wait.
+ */
+
+#include "tests/unit/saga/flow.h"
+
+#include <stdio.h>
+
+static const char *const charging =
+	"{\"name\":\"g\",\"steps\":[{\"name\":\"charge\","
+	"\"action\":\"charge\",\"compensation\":\"uncharge\"},"
+	"{\"name\":\"paid\",\"wait_for_answer_ms\":2000},"
+	"{\"name\":\"ship\",\"action\":\"ship\","
+	"\"compensation\":\"unship\",\"input\":\"$.[paid]\"}]}";
+static const char *const opening =
+	"{\"name\":\"g\",\"steps\":[{\"name\":\"take\","
+	"\"action\":\"take\",\"compensation\":\"untake\"},"
+	"{\"name\":\"pay\",\"action\":\"pay\","
+	"\"compensation\":\"unpay\",\"wait_for_answer_ms\":5000,"
+	"\"compensation_input\":\"$.[pay]\"},{\"name\":\"ship\","
+	"\"action\":\"ship\",\"compensation\":\"unship\"}]}";
+
+static void test_an_early_answer_is_kept_until_its_step_waits(void **state)
+{
+	(void)state;
+	begin(charging, "{}");
+	assert_int_equal(complete("paid", "7"), OK);
+	assert_false(turn()->repeated);
+	assert_int_equal(complete("paid", "7"), OK);
+	assert_true(turn()->repeated);
+	expect_no(complete("paid", "8"), E_STATE, "first answer stands");
+	expect_no(complete("ship", "8"), E_NOTFOUND, "no step");
+	answer_task(0, SAGA_DONE);
+	expect_call("ship", "7");
+	assert_int_equal(complete("paid", "7"), OK);
+	assert_true(turn()->repeated);
+	end();
+}
+
+static void test_an_early_completion_waits_for_the_action(void **state)
+{
+	(void)state;
+	begin(opening, "{}");
+	assert_int_equal(complete("pay", "1"), OK);
+	answer_task(0, SAGA_DONE);
+	expect_call("pay", NULL);
+	called(SAGA_DONE, "");
+	expect_call("ship", NULL);
+	end();
+}
+
+static void test_an_early_refusal_replaces_the_action(void **state)
+{
+	(void)state;
+	begin(opening, "{}");
+	assert_int_equal(refuse("pay", "declined"), OK);
+	answer_task(0, SAGA_DONE);
+	expect_call("untake", NULL);
+	expect_text(turn()->error, "declined");
+	end();
+}
+
+static void test_a_compensating_run_keeps_no_answer(void **state)
+{
+	(void)state;
+	begin(charging, "{}");
+	assert_int_equal(happens(SAGA_EV_COMPENSATE), OK);
+	expect_no(complete("paid", "7"), E_STATE, "is compensating");
+	end();
+}
+
+static void test_elements_and_sub_machines_are_named_by_their_way(void **state)
+{
+	struct saga_def *part = define(
+		"{\"Name\":\"part\",\"StartState\":\"Approve\","
+		"\"States\":{\"Approve\":{\"Type\":\"ServiceTask\","
+		"\"WaitForAnswerSeconds\":5,\"Output\":{\"by\":\"$.#root\"}}}}");
+
+	(void)state;
+	found = part;
+	begin("{\"Name\":\"m\",\"StartState\":\"Take\","
+	      "\"States\":{\"Take\":{\"Type\":\"ServiceTask\","
+	      "\"ServiceName\":\"take\",\"ServiceMethod\":\"m\","
+	      "\"Next\":\"Parcels\"},"
+	      "\"Parcels\":{\"Type\":\"SubStateMachine\","
+	      "\"StateMachineName\":\"part\","
+	      "\"Loop\":{\"Collection\":\"[l]\"},"
+	      "\"Output\":{\"by\":\"$.[by]\"}}}}",
+	      "{\"l\":[0,0]}");
+	expect_no(complete("Approve", "1"), E_STATE, "specify its path");
+	expect_no(complete("Parcels[01]/Approve", "1"), E_NOTFOUND, "no step");
+	assert_int_equal(complete("Parcels[1]/Approve", "2"), OK);
+	assert_int_equal(complete("Parcels[0]/Approve", "1"), OK);
+	answer_task(0, SAGA_DONE);
+	assert_int_equal(turn()->status, SAGA_SUCCEEDED);
+	expect_text(turn()->data, "{\"l\":[0,0],\"by\":[1,2]}");
+	end();
+	found = NULL;
+	saga_def_free(part);
+}
+
+static void test_early_answers_are_bounded_in_number_and_size(void **state)
+{
+	char name[32];
+
+	(void)state;
+	begin("{\"Name\":\"m\",\"StartState\":\"Take\","
+	      "\"States\":{\"Take\":{\"Type\":\"ServiceTask\","
+	      "\"ServiceName\":\"take\",\"ServiceMethod\":\"m\","
+	      "\"Next\":\"Ok\"},\"Ok\":{\"Type\":\"ServiceTask\","
+	      "\"WaitForAnswerSeconds\":5,"
+	      "\"Loop\":{\"Collection\":\"[l]\"}}}}",
+	      "{}");
+	f.limits.data_max = 16;
+	assert_int_equal(complete("Ok[0]", "1234567890"), OK);
+	expect_no(complete("Ok[1]", "1234567890"), E_LIMIT, "too many");
+	for (int i = 1; i <= 256; i++) {
+		(void)snprintf(name, sizeof name, "Ok[%d]", i);
+		assert_int_equal(complete(name, ""), i < 256 ? OK : E_LIMIT);
+	}
+	end();
+}
+
+static void test_a_refusal_or_cancel_compensates_the_action(void **state)
+{
+	(void)state;
+	for (int cancel = 0; cancel < 2; cancel++) {
+		begin(opening, "{}");
+		called(SAGA_DONE, "");
+		called(SAGA_DONE, "{\"id\":4}");
+		assert_int_equal(cancel ? happens(SAGA_EV_COMPENSATE)
+					: refuse("pay", "no"),
+				 OK);
+		expect_call("unpay", "{\"id\":4}");
+		called(SAGA_DONE, "");
+		expect_call("untake", NULL);
+		end();
+	}
+}
+
+static void test_a_compensation_does_not_overtake_the_action(void **state)
+{
+	(void)state;
+	for (int cancel = 0; cancel < 2; cancel++) {
+		begin(opening, "{}");
+		called(SAGA_DONE, "");
+		assert_int_equal(cancel ? happens(SAGA_EV_COMPENSATE)
+					: refuse("pay", "no"),
+				 OK);
+		assert_int_equal(turn()->n_calls, 0);
+		expect_no(complete("pay", "1"), E_STATE, "answer");
+		answer_task(1, SAGA_DONE);
+		expect_call("unpay", NULL);
+		end();
+	}
+}
+
+static void test_an_action_that_never_left_is_not_compensated(void **state)
+{
+	(void)state;
+	begin(opening, "{}");
+	called(SAGA_DONE, "");
+	called(SAGA_UNSENT, "");
+	time_is(6000);
+	expect_call("untake", NULL);
+	end();
+}
+
+static void test_a_compensation_sees_the_response_and_the_answer(void **state)
+{
+	(void)state;
+	begin(opening, "{}");
+	called(SAGA_DONE, "");
+	called(SAGA_DONE, "{\"id\":4,\"is\":\"open\"}");
+	assert_int_equal(complete("pay", "{\"is\":\"paid\"}"), OK);
+	called(SAGA_REFUSED, "");
+	expect_call("unpay", "{\"id\":4,\"is\":\"paid\"}");
+	end();
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_an_early_answer_is_kept_until_its_step_waits),
+		cmocka_unit_test(test_an_early_completion_waits_for_the_action),
+		cmocka_unit_test(test_an_early_refusal_replaces_the_action),
+		cmocka_unit_test(test_a_compensating_run_keeps_no_answer),
+		cmocka_unit_test(
+			test_elements_and_sub_machines_are_named_by_their_way),
+		cmocka_unit_test(
+			test_early_answers_are_bounded_in_number_and_size),
+		cmocka_unit_test(
+			test_a_refusal_or_cancel_compensates_the_action),
+		cmocka_unit_test(
+			test_a_compensation_does_not_overtake_the_action),
+		cmocka_unit_test(
+			test_an_action_that_never_left_is_not_compensated),
+		cmocka_unit_test(
+			test_a_compensation_sees_the_response_and_the_answer),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -265,22 +265,28 @@ static const struct {
 	{ "saga complete",
 	  "usage: treaty saga complete XID STEP [--result JSON] [OPTION …]\n"
 	  "       treaty saga complete XID --task N …\n"
+	  "       treaty saga complete --business-key KEY STEP …\n"
 	  "\n"
 	  "Complete a waiting step, such as an approval. The first answer "
 	  "stands;\n"
 	  "repeating it is harmless.\n"
 	  "\n"
 	  "  -t, --task N        the step's task number, as in saga show\n"
+	  "  --business-key KEY  find the saga by its key, in place of XID\n"
+	  "  --machine NAME      the saga's machine, if several have that key\n"
 	  "  --result JSON       the step's output; @FILE reads a "
 	  "file\n" ORDER_HELP },
 	{ "saga refuse",
 	  "usage: treaty saga refuse XID STEP [--error NAME] [OPTION …]\n"
 	  "       treaty saga refuse XID --task N …\n"
+	  "       treaty saga refuse --business-key KEY STEP …\n"
 	  "\n"
 	  "Refuse a waiting step, such as an approval. The saga compensates,\n"
 	  "unless its machine catches the error.\n"
 	  "\n"
 	  "  -t, --task N        the step's task number, as in saga show\n"
+	  "  --business-key KEY  find the saga by its key, in place of XID\n"
+	  "  --machine NAME      the saga's machine, if several have that key\n"
 	  "  --error NAME        error name for the machine to catch (default: "
 	  "refused)\n" ORDER_HELP },
 	{ "machine list", "usage: treaty machine list\n"

@@ -437,6 +437,27 @@ size_t core_orphaned(const struct core *c, uint64_t now_ms,
 	return world.orphaned;
 }
 
+/* No saga of this world has a business key. */
+void core_sagas_by_key(const struct core *c, const struct saga_search *search,
+		       void (*each)(void *ctx, uint64_t number, bool finished),
+		       void *ctx)
+{
+	(void)c;
+	(void)search;
+	(void)each;
+	(void)ctx;
+}
+
+int core_saga_by_key(const struct core *c, const struct saga_search *search,
+		     uint64_t *number, const char **why)
+{
+	(void)c;
+	(void)search;
+	*number = 0;
+	*why = "no saga has this business key";
+	return E_NOTFOUND;
+}
+
 struct core_stats core_stats(const struct core *c)
 {
 	(void)c;

@@ -799,6 +799,14 @@ def answered_from_outside():
         call(name, body, 200, xid=saga)
         call(name, body, 200, xid=saga)
         call(name, dict(body, **another), "wrong_state", xid=saga)
+        by_key, body = name + "ByKey", dict(body, business_key=name)
+        call(by_key, body, "transaction_not_found")
+        start(business_key=name, definition={"name": "g", "steps": [
+            {"name": "approve", "wait_for_answer_ms": 600000}]})
+        call(by_key, dict(body, step="nobody"), "task_not_found")
+        call(by_key, dict(body, revision="1"), "changed")
+        call(by_key, body, 200)
+        call(by_key, dict(body, **another), "wrong_state")
 
 
 def sagas():

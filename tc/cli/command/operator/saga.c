@@ -139,11 +139,52 @@ static void advise(struct cli *c, const cJSON *tx)
 		advise_undo(c, tx);
 	} else {
 		advise_way(c, tx, "retry the failing step:", "saga forward");
-		advise_way(c, tx, "roll the saga back:", "saga compensate");
+		advise_way(
+			c, tx,
+			json_member(json_member(tx, "run"),
+				    "point_of_no_return")
+				? "roll the saga back (verify first that its point of no return "
+				  "had no effect, or undo it by hand):"
+				: "roll the saga back:",
+			"saga compensate");
 		advise_way(c, tx,
 			   "skip the failing step (verify first that its work "
 			   "is done):",
 			   "saga skip");
+	}
+}
+
+static void print_remark(struct cli *c, struct bytes step, const char *says,
+			 struct bytes value)
+{
+	buf_put_text(&c->out, "step ");
+	put_safe(&c->out, step);
+	buf_put_text(&c->out, says);
+	put_safe(&c->out, value);
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_remarks(struct cli *c, const cJSON *run)
+{
+	struct bytes pivot = json_string(run, "point_of_no_return");
+	const cJSON *entry;
+
+	if (pivot.len > 0)
+		print_remark(c, pivot,
+			     " is a point of no return, and may have run",
+			     BYTES(""));
+	cJSON_ArrayForEach(entry, json_member(run, "path"))
+	{
+		if (bytes_equal(json_string(entry, "is"), BYTES("sleeping")))
+			print_remark(c, json_string(entry, "step"),
+				     " sleeps until ",
+				     json_string(entry, "until"));
+	}
+	cJSON_ArrayForEach(entry, json_member(run, "early_answers"))
+	{
+		print_remark(
+			c, json_string(entry, "step"),
+			" was answered in advance: ", json_string(entry, "is"));
 	}
 }
 
@@ -153,6 +194,7 @@ static void print_saga(struct cli *c, const cJSON *tx)
 
 	print_head(c, tx);
 	print_path(c, json_member(run, "path"));
+	print_remarks(c, run);
 	put_raw(c, "data", json_member(run, "data"));
 	print_unconfirmed(c, json_member(tx, "unconfirmed"));
 	print_history(c, json_member(tx, "history"));

@@ -12,35 +12,51 @@ static int answer(struct cli *c, const char *command, const char *member,
 		  int argc, char **argv)
 {
 	bool complete = strcmp(member, "result") == 0;
-	const char *task = NULL, *given = NULL;
+	const char *task = NULL, *given = NULL, *key = NULL, *machine = NULL;
+	const char *step;
 	struct order o;
 	const struct option options[] = {
 		ORDER_OPTIONS(&o),
 		{ "task", 't', &task, NULL },
 		{ member, 0, &given, NULL },
+		{ "business-key", 0, &key, NULL },
+		{ "machine", 0, &machine, NULL },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
-			  .words_min = 1,
+			  .words_min = 0,
 			  .words_max = 2 };
 	int rc;
 
 	order_init(&o, c, command, CARE_SEEN);
 	if (!args_begin(c, command, &a, &rc))
 		return rc;
-	if ((a.n_words == 2) == (task != NULL)) {
+	if (key ? a.n_words > 1 : a.n_words == 0 || machine) {
+		complain("specify the saga either by its xid or with "
+			 "--business-key KEY [--machine NAME]; see treaty %s "
+			 "--help",
+			 command);
+		return EXIT_USAGE;
+	}
+	step = a.n_words == (key ? 1 : 2) ? a.words[a.n_words - 1] : NULL;
+	if (!step == !task) {
 		complain("specify the step either by name or with --task N; "
 			 "see treaty %s --help",
 			 command);
 		return EXIT_USAGE;
 	}
 	order_path(&o, "sagas");
-	order_path(&o, a.words[0]);
+	if (!key)
+		order_path(&o, a.words[0]);
 	order_path(&o, o.what);
-	if (a.n_words == 2)
-		order_text(&o, "step", a.words[1]);
+	if (key)
+		order_text(&o, "business_key", key);
+	if (machine)
+		order_text(&o, "machine", machine);
+	if (step)
+		order_text(&o, "step", step);
 	if (!give_task(&o, task))
 		return EXIT_USAGE;
 	if (complete)

@@ -18,6 +18,8 @@
  *
  * Who pastes a whole xid as `text` means that transaction, wherever it is: then
  * the rest of the question does not count.
+ *
+ * A token that may not list can still look up its own sagas by business key.
  */
 
 #define TOTAL_MAX 100000
@@ -236,6 +238,88 @@ static void put_total(const struct http_api *api, const struct question *q,
 		    core_count(port->core(port->ctx), &filter,
 			       port->now_ms(port->ctx)));
 }
+
+/* ---- a service's own sagas ---- */
+
+struct own_list {
+	const struct http_api *api;
+	struct page *page;
+	struct saga_search search;
+	bool finished;
+	int rc;
+};
+
+static const char *take_own(void *ctx, struct target_param p)
+{
+	struct own_list *own = ctx;
+
+	if (bytes_equal(p.name, BYTES("business_key")))
+		own->search.business_key = p.value;
+	else if (bytes_equal(p.name, BYTES("name")))
+		own->search.machine = p.value;
+	else if (bytes_equal(p.name, BYTES("state")))
+		return parse_state(p.value, &own->finished)
+			       ? NULL
+			       : "unfinished or finished";
+	else if (bytes_equal(p.name, BYTES("finished")))
+		return http_flag(p.value, &own->finished) ? NULL
+							  : QUERY_FLAG_WANTED;
+	else
+		return "one of business_key, name, state and finished, for a "
+		       "token that may not list all sagas";
+	return NULL;
+}
+
+static void each_own(void *ctx, uint64_t number, bool finished)
+{
+	struct own_list *own = ctx;
+
+	if (own->rc == OK && finished == own->finished)
+		own->rc = list_one(own->api, own->page, number);
+}
+
+enum http_verdict http_list_own_sagas(const struct http_api *api,
+				      struct http_call *call,
+				      struct http_answer *answer)
+{
+	const struct gtx_filter all = { .limit = SIZE_MAX };
+	struct page page = { .coordinator = api->port->coordinator,
+			     .filter = &all };
+	struct own_list own = {
+		.api = api,
+		.page = &page,
+		.search = { .own_only = true, .owner = call->actor.name },
+	};
+	bool understood = query_read(call, answer, take_own, &own);
+	struct json j;
+
+	if (own.search.business_key.len == 0) {
+		http_problem(
+			answer, PROBLEM_FORBIDDEN,
+			"this token may only look up its own sagas, with "
+			"?business_key=…; listing all of them requires the "
+			"scope read");
+		return HTTP_ANSWERED;
+	}
+	if (!understood)
+		return HTTP_ANSWERED;
+	j = http_answer_json(answer, 200);
+	page.json = &j;
+	json_object(&j, NULL);
+	json_array(&j, "transactions");
+	core_sagas_by_key(api->port->core(api->port->ctx), &own.search,
+			  each_own, &own);
+	json_end(&j);
+	json_null(&j, "next");
+	json_end(&j);
+	if (own.rc == E_NOMEM)
+		return http_no_memory(answer);
+	if (own.rc != OK)
+		http_store_problem(api, answer, own.rc);
+	return HTTP_ANSWERED;
+}
+
+/* ---- all ---- */
 
 enum http_verdict http_list_kinds(const struct http_api *api,
 				  struct http_call *call,

@@ -14,5 +14,9 @@
 enum http_verdict http_list_kinds(const struct http_api *api,
 				  struct http_call *call,
 				  struct http_answer *answer, unsigned kinds);
+/* The sagas of the call's actor that have the query's business key. */
+enum http_verdict http_list_own_sagas(const struct http_api *api,
+				      struct http_call *call,
+				      struct http_answer *answer);
 
 #endif

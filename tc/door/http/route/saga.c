@@ -84,6 +84,7 @@ enum http_verdict http_saga_start(const struct http_api *api,
 		.application = s.application,
 		.business_key = s.business_key,
 		.request_key = call->idempotency_key,
+		.starter = call->actor.name,
 		.traceparent = call->traceparent,
 		.content = content,
 		.input = s.input,
@@ -144,6 +145,8 @@ enum http_verdict http_saga_list(const struct http_api *api,
 				 struct request *request)
 {
 	(void)request;
+	if (!auth_allows(&call->actor, ACTION_READ))
+		return http_list_own_sagas(api, call, answer);
 	return http_list_kinds(api, call, answer, 1u << KIND_SAGA);
 }
 

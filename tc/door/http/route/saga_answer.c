@@ -1,6 +1,8 @@
 #include "tc/door/http/routes.h"
 
+#include "base/xid.h"
 #include "tc/door/http/order.h"
+#include "tc/door/http/reply.h"
 #include "tc/door/http/transaction.h"
 
 /*
@@ -11,12 +13,18 @@
  *                                    "reason","revision"}
  *   POST /api/v1/sagas/{}/refuse    {"step" | "task", "error",
  *                                    "reason","revision"}
+ *   POST /api/v1/sagas/complete, refuse
+ *                                   the same with "business_key" and "machine"
+ *
+ * A token that may not list sagas finds by key only those that it started.
  */
 
-#define ERROR_MAX 255
+#define ERROR_MAX   255
+#define KEY_MEMBERS 2 /* the last ones; only without an xid */
 
 struct said {
 	struct bytes step, result, error, reason, revision;
+	struct bytes business_key, machine;
 	uint64_t task;
 };
 
@@ -26,6 +34,8 @@ static const struct field complete_members[] = {
 	FIELD(struct said, result, FIELD_ANY, false, 0),
 	FIELD(struct said, reason, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct said, revision, FIELD_TEXT, false, REVISION_MAX),
+	FIELD(struct said, business_key, FIELD_TEXT, true, TEXT_MAX),
+	FIELD(struct said, machine, FIELD_TEXT, false, TEXT_MAX),
 };
 
 static const struct field refuse_members[] = {
@@ -34,7 +44,43 @@ static const struct field refuse_members[] = {
 	FIELD(struct said, error, FIELD_TEXT, false, ERROR_MAX),
 	FIELD(struct said, reason, FIELD_TEXT, false, REASON_MAX),
 	FIELD(struct said, revision, FIELD_TEXT, false, REVISION_MAX),
+	FIELD(struct said, business_key, FIELD_TEXT, true, TEXT_MAX),
+	FIELD(struct said, machine, FIELD_TEXT, false, TEXT_MAX),
 };
+
+/* As http_which(), for the saga with that key. */
+static bool find_by_key(const struct http_api *api, struct http_call *call,
+			struct http_answer *answer, const struct said *s)
+{
+	const struct saga_search search = {
+		.business_key = s->business_key,
+		.machine = s->machine,
+		.own_only = !auth_allows(&call->actor, ACTION_READ),
+		.owner = call->actor.name,
+	};
+	const char *why;
+	uint64_t number;
+	struct buf xid;
+	int rc = core_saga_by_key(api->port->core(api->port->ctx), &search,
+				  &number, &why);
+
+	if (rc != OK) {
+		http_problem(answer,
+			     rc == E_NOTFOUND ? PROBLEM_NO_TRANSACTION
+					      : PROBLEM_WRONG_STATE,
+			     "business key \"%.*s\": %s",
+			     SHORT(s->business_key), why);
+		return false;
+	}
+	buf_init(&xid, &call->arena->as_mem);
+	xid_format(&xid, api->port->coordinator, number);
+	if (buf_error(&xid) != OK) {
+		(void)http_no_memory(answer);
+		return false;
+	}
+	call->vars[0] = buf_bytes(&xid);
+	return http_which(api, call, answer);
+}
 
 static enum http_verdict take(const struct http_api *api,
 			      struct http_call *call,
@@ -43,12 +89,13 @@ static enum http_verdict take(const struct http_api *api,
 			      struct request *request)
 {
 	struct said s = { .task = TASK_ALL };
+	bool by_key = call->vars[0].len == 0, dry_run;
 	struct order order;
-	bool dry_run;
 
-	if (!http_about(api, call, answer, RQ_SAGA_MOVE, request) ||
+	*request = (struct request){ .type = RQ_SAGA_MOVE };
+	if ((!by_key && !http_which(api, call, answer)) ||
 	    !order_query(call, answer, &dry_run) ||
-	    !body_read(call, answer, members, n, &s))
+	    !body_read(call, answer, members, by_key ? n : n - KEY_MEMBERS, &s))
 		return HTTP_ANSWERED;
 	if ((s.step.len > 0) == (s.task != TASK_ALL)) {
 		(void)body_refuse(call, answer, NULL, "step",
@@ -56,8 +103,10 @@ static enum http_verdict take(const struct http_api *api,
 		return HTTP_ANSWERED;
 	}
 	order = (struct order){ s.reason, s.revision };
-	if (!order_take_any(call, answer, &order, request))
+	if (!order_take_any(call, answer, &order, request) ||
+	    (by_key && !find_by_key(api, call, answer, &s)))
 		return HTTP_ANSWERED;
+	request->xid = call->xid;
 	request->name = s.step;
 	request->task = (uint32_t)s.task;
 	request->input = s.result;

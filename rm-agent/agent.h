@@ -289,6 +289,11 @@ MUST_CHECK int agent_saga_answer(struct treaty *t, const char *xid,
 MUST_CHECK int agent_saga_show(struct treaty *t, const char *xid,
 			       struct buf *out, int *status);
 
+/* Appends the xid of this application's run with that business key; `machine`
+ * may be NULL. E_NOTFOUND, E_CONFLICT, E_VERSION. */
+MUST_CHECK int agent_saga_find(struct treaty *t, const char *machine,
+			       const char *business_key, struct buf *xid);
+
 /* Put a version of a machine; its name and version are appended (both
  * optional). *existed (optional): this very document was there. */
 MUST_CHECK int agent_machine_put(struct treaty *t, struct bytes document,

@@ -222,6 +222,27 @@ int agent_saga_show(struct treaty *t, const char *xid, struct buf *out,
 	return rc == E_UNKNOWN ? E_TIMEOUT : rc; /* only a question */
 }
 
+int agent_saga_find(struct treaty *t, const char *machine,
+		    const char *business_key, struct buf *xid)
+{
+	const struct msg m = { .type = MSG_SAGA_SHOW,
+			       .name = bytes_of(machine),
+			       .business_key = bytes_of(business_key) };
+	struct call c;
+	int rc = handle_enter(t);
+
+	if (rc != OK)
+		return rc;
+	rc = ask(t, &m, "find saga", m.business_key, &c);
+	if (rc == OK) {
+		give(xid, c.reply.xid);
+		rc = given(xid);
+	}
+	call_fini(&c);
+	handle_leave(t);
+	return rc == E_UNKNOWN ? E_TIMEOUT : rc; /* only a question */
+}
+
 /* ---- machines ---- */
 
 static int put(struct treaty *t, const struct msg *m, struct buf *name,

@@ -299,12 +299,13 @@ enum msg_level msg_level(const struct msg *m)
 	case MSG_SUBSCRIBE:
 	case MSG_UNSUBSCRIBE:
 	case MSG_SAGA_START:
-	case MSG_SAGA_SHOW:
 	case MSG_MACHINE_PUT:
 	case MSG_MACHINE_DROP:
 		return LEVEL_SERVICES;
 	case MSG_CANCEL:
 		return LEVEL_CANCEL;
+	case MSG_SAGA_SHOW:
+		return m->business_key.len ? LEVEL_CANCEL : LEVEL_SERVICES;
 	case MSG_SAGA_MOVE:
 		/* Who does not know of it would skip without the result. */
 		return m->input.len ? LEVEL_REPAIRS : LEVEL_SERVICES;

@@ -84,7 +84,7 @@ enum msg_level {
 	LEVEL_KEYS = 3,     /* messages with a key go in order */
 	LEVEL_GROUPS = 4,   /* a BYE may say who leads */
 	LEVEL_DEFERRED = 5, /* a REGISTER may begin its transaction */
-	LEVEL_CANCEL = 6,   /* a delayed message can be cancelled */
+	LEVEL_CANCEL = 6,   /* MSG_CANCEL; a saga is found by its key */
 	LEVEL_OURS = LEVEL_CANCEL,
 };
 

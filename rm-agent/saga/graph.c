@@ -105,7 +105,7 @@ static bool check_retry(struct treaty_saga_graph *g,
 	return false;
 }
 
-static void put_number(struct json *j, const char *key, uint32_t n)
+static void put_number(struct json *j, const char *key, uint64_t n)
 {
 	if (n > 0)
 		json_number(j, key, n);
@@ -191,8 +191,20 @@ void treaty_saga_graph_recover_forward(struct treaty_saga_graph *g)
 void treaty_saga_graph_deadline(struct treaty_saga_graph *g,
 				uint32_t deadline_ms)
 {
+	treaty_saga_graph_long_deadline(g, deadline_ms);
+}
+
+void treaty_saga_graph_long_deadline(struct treaty_saga_graph *g,
+				     uint64_t deadline_ms)
+{
 	if (g)
 		g->deadline_ms = deadline_ms;
+}
+
+void treaty_saga_graph_strict(struct treaty_saga_graph *g)
+{
+	if (g)
+		g->strict = true;
 }
 
 void treaty_saga_graph_retry(struct treaty_saga_graph *g,
@@ -225,6 +237,35 @@ static struct graph_step *find(const struct treaty_saga_graph *g,
 	return NULL;
 }
 
+static uint64_t wait_of(const struct treaty_saga_step *s)
+{
+	return s->long_wait_for_answer_ms ? s->long_wait_for_answer_ms
+					  : s->wait_for_answer_ms;
+}
+
+/* Why its members contradict each other, or NULL. */
+static const char *step_fault(const struct treaty_saga_step *s)
+{
+	if (s->compensation_input && !s->compensation)
+		return "there is no compensation for its compensation_input";
+	if (s->wait_for_answer_ms && s->long_wait_for_answer_ms)
+		return "it has both wait_for_answer_ms and "
+		       "long_wait_for_answer_ms";
+	if ((unsigned)s->point_of_no_return > TREATY_SAGA_NO_RETURN_NO)
+		return "its point_of_no_return is not a value of that enum";
+	if (s->point_of_no_return == TREATY_SAGA_NO_RETURN_YES &&
+	    s->compensation)
+		return "a point of no return has no compensation";
+	if (s->sleep_ms && s->sleep_until)
+		return "it has both sleep_ms and sleep_until";
+	if (s->sleep_until && text_fault(s->sleep_until))
+		return "its sleep_until is empty or not UTF-8";
+	if ((s->sleep_ms || s->sleep_until) &&
+	    (s->action || s->compensation || wait_of(s)))
+		return "a step that sleeps calls nothing and awaits no answer";
+	return NULL;
+}
+
 static bool check_step(struct treaty_saga_graph *g,
 		       const struct treaty_saga_step *s)
 {
@@ -240,20 +281,21 @@ static bool check_step(struct treaty_saga_graph *g,
 		fail(g, E_INVALID, "there are two steps %s", name);
 		return false;
 	}
-	if (s->compensation_input && !s->compensation) {
-		fail(g, E_INVALID,
-		     "step %s: there is no compensation for its "
-		     "compensation_input",
-		     name);
+	fault = step_fault(s);
+	if (fault) {
+		fail(g, E_INVALID, "step %s: %s", name, fault);
 		return false;
 	}
-	return ((s->wait_for_answer_ms && !s->action) ||
+	return (((wait_of(s) || s->sleep_ms || s->sleep_until) && !s->action) ||
 		check_service(g, name, "its action", s->action)) &&
 	       (!s->compensation ||
 		check_service(g, name, "its compensation", s->compensation)) &&
 	       check_json(g, name, "its input", s->input) &&
 	       check_json(g, name, "its compensation_input",
 			  s->compensation_input) &&
+	       check_json(g, name, "its http", s->http) &&
+	       check_json(g, name, "its compensation_http",
+			  s->compensation_http) &&
 	       (!s->retry || check_retry(g, s->retry)) &&
 	       (!s->poll || check_retry(g, s->poll));
 }
@@ -301,7 +343,18 @@ static void put_step(struct buf *out, const struct treaty_saga_step *s)
 		json_raw(&j, "compensation_input",
 			 bytes_of(s->compensation_input));
 	put_number(&j, "timeout_ms", s->timeout_ms);
-	put_number(&j, "wait_for_answer_ms", s->wait_for_answer_ms);
+	put_number(&j, "wait_for_answer_ms", wait_of(s));
+	put_number(&j, "sleep_ms", s->sleep_ms);
+	if (s->sleep_until)
+		json_text(&j, "sleep_until", bytes_of(s->sleep_until));
+	if (s->http)
+		json_raw(&j, "http", bytes_of(s->http));
+	if (s->compensation_http)
+		json_raw(&j, "compensation_http",
+			 bytes_of(s->compensation_http));
+	if (s->point_of_no_return != TREATY_SAGA_NO_RETURN_IF_FINAL)
+		json_bool(&j, "point_of_no_return",
+			  s->point_of_no_return == TREATY_SAGA_NO_RETURN_YES);
 	if (s->retry)
 		json_raw(&j, "retry", buf_bytes(&retry));
 	if (s->poll)
@@ -391,6 +444,8 @@ static void put_document(struct treaty_saga_graph *g, struct buf *out)
 	json_text(&j, "name", g->name);
 	if (g->version.len > 0)
 		json_text(&j, "version", g->version);
+	if (g->strict)
+		json_bool(&j, "strict", true);
 	if (g->forward)
 		json_text(&j, "recovery", BYTES("forward"));
 	put_number(&j, "deadline_ms", g->deadline_ms);

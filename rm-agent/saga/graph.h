@@ -27,7 +27,8 @@ struct treaty_saga_graph {
 	struct bytes name;
 	struct bytes version;
 	bool forward;
-	uint32_t deadline_ms;
+	bool strict;
+	uint64_t deadline_ms;
 	struct bytes retry; /* JSON, or empty */
 	struct buf document;
 	int err; /* the first one, and why */

@@ -268,6 +268,29 @@ int treaty_saga_show(struct treaty *t, const char *xid, char **json)
 	return rc;
 }
 
+int treaty_saga_find(struct treaty *t, const char *machine,
+		     const char *business_key, char xid[TREATY_XID_MAX + 1])
+{
+	struct buf b;
+	int rc;
+
+	if (!business_key || !business_key[0])
+		return agent_fail(E_INVALID,
+				  "find saga: the business key is missing");
+	buf_init(&b, &mem_heap);
+	rc = agent_saga_find(t, machine, business_key, &b);
+	if (rc == OK && (b.len == 0 || b.len > TREATY_XID_MAX))
+		rc = agent_fail(E_CORRUPT,
+				"find saga %s: the reply has no valid xid",
+				business_key);
+	if (rc == OK) {
+		memcpy(xid, b.data, b.len);
+		xid[b.len] = '\0';
+	}
+	buf_fini(&b);
+	return rc;
+}
+
 void treaty_saga_free(char *json)
 {
 	mem_free(&mem_heap, json);

@@ -119,6 +119,7 @@ static int sell(struct treaty *t, const char *pens, const char *order,
 	struct treaty_saga_graph *g = treaty_saga_graph_new("sell", "1");
 	int rc;
 
+	treaty_saga_graph_strict(g);
 	for (int i = 0; i < 2; i++)
 		treaty_saga_graph_step(
 			g, &(struct treaty_saga_step){

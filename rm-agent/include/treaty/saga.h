@@ -10,6 +10,7 @@
  *   treaty_saga_service_add(t, "stock", &service, shop);   who does the work
  *
  *   g = treaty_saga_graph_new("checkout", "1");            who wants it done
+ *   treaty_saga_graph_strict(g);
  *   treaty_saga_graph_step(g, &(struct treaty_saga_step){
  *           .size = sizeof(struct treaty_saga_step), .name = "stock",
  *           .action = "stock", .compensation = "stock" });
@@ -252,6 +253,20 @@ TREATY_API bool treaty_saga_ended(int status);
 TREATY_API int treaty_saga_show(struct treaty *t, const char *xid, char **json);
 TREATY_API void treaty_saga_free(char *json); /* NULL is fine */
 
+/*
+ * The xid of this application's run with a business key, for instance to answer
+ * one of its steps. `machine` may be NULL for any. An unfinished run is preferred
+ * to one that has ended, which is found while its tombstone lasts.
+ *
+ * TREATY_E_NOTFOUND  this application has no such run
+ * TREATY_E_CONFLICT  it has several: name the machine
+ * TREATY_E_VERSION   the coordinator is older than 0.3.0
+ * TREATY_E_INVALID, TREATY_E_TIMEOUT, TREATY_E_CLOSED, TREATY_E_NOMEM
+ */
+TREATY_API int treaty_saga_find(struct treaty *t, const char *machine,
+				const char *business_key,
+				char xid[TREATY_XID_MAX + 1]);
+
 /* ---- operations ---- */
 
 #define TREATY_SAGA_ALL UINT32_MAX
@@ -261,7 +276,8 @@ TREATY_API void treaty_saga_free(char *json); /* NULL is fine */
  * fine.
  *
  *   forward     what hangs or waits is called again now
- *   compensate  give up: undo all that is done
+ *   compensate  give up: undo all that is done; past a point of no return only
+ *               if the run hangs
  *   skip        take what fails (this task, or TREATY_SAGA_ALL) as done with
  *               the output null, and go on
  *
@@ -296,6 +312,7 @@ TREATY_API int treaty_saga_skip_result(struct treaty *t, const char *xid,
  * WaitForAnswerSeconds of a state): it is done, with a result that becomes its
  * output, or it is refused, and what the saga has done is undone. TREATY_OK: it
  * is durable. The first answer counts: the same once more is TREATY_OK, too.
+ * An answer to a step that the run has not reached yet is kept until it does.
  *
  * step: its name, or the way to it as treaty_saga_show() tells it
  * ("Parcels[2]/Approve"); NULL: the one with this task, which its service was
@@ -304,7 +321,8 @@ TREATY_API int treaty_saga_skip_result(struct treaty *t, const char *xid,
  * log, NULL is fine.
  *
  * TREATY_E_STATE     it was answered otherwise, its time is over, or the saga does
- *                    not wait for it (yet, or any more): the text says which
+ *                    not wait for it any more: the text says which
+ * TREATY_E_LIMIT     the saga keeps too many early answers already
  * TREATY_E_INVALID   the result is not JSON, or not what the step can take
  * TREATY_E_NOTFOUND  no such run or step
  * TREATY_E_UNKNOWN   sent and not answered: say the same again
@@ -332,11 +350,20 @@ struct treaty_saga_retry {
 	uint32_t attempts;
 };
 
+/* Is a step a point of no return? Once such a step may have run, the saga is
+ * not compensated; it goes forward or hangs. */
+enum treaty_saga_no_return {
+	TREATY_SAGA_NO_RETURN_IF_FINAL = 0, /* and without a compensation */
+	TREATY_SAGA_NO_RETURN_YES = 1,
+	TREATY_SAGA_NO_RETURN_NO = 2,
+};
+
 /* All zero is the default of what need not be given. */
 struct treaty_saga_step {
 	size_t size;      /* sizeof(struct treaty_saga_step) */
 	const char *name; /* unique; its result is $.[name] for later steps */
-	/* A service or a URL; must be given, but for a step that waits */
+	/* A service or a URL; must be given, but for a step that waits or
+	 * sleeps */
 	const char *action;
 	const char *compensation; /* NULL: there is nothing to undo */
 	/* JSON in which a text "$.…" is an expression over the data. NULL: all
@@ -356,6 +383,18 @@ struct treaty_saga_step {
 	 * (treaty_saga_complete()); .action may be NULL, or is told that the
 	 * waiting has begun. */
 	uint32_t wait_for_answer_ms;
+	/* The rest needs a coordinator of 0.3.0 or later. */
+	/* In place of .wait_for_answer_ms, for more than 49 days. */
+	uint64_t long_wait_for_answer_ms;
+	/* One of these two makes it a step that only sleeps, and has nothing
+	 * else but .name and .after: for so long, or until an RFC 3339 time or
+	 * the value of an expression such as "$.[due]". */
+	uint64_t sleep_ms;
+	const char *sleep_until;
+	/* How a URL is called, as JSON: {"method": "DELETE", "done": [404]}. */
+	const char *http;
+	const char *compensation_http;
+	enum treaty_saga_no_return point_of_no_return;
 };
 
 /*
@@ -372,6 +411,12 @@ TREATY_API void treaty_saga_graph_free(struct treaty_saga_graph *g);
 TREATY_API void treaty_saga_graph_recover_forward(struct treaty_saga_graph *g);
 TREATY_API void treaty_saga_graph_deadline(struct treaty_saga_graph *g,
 					   uint32_t deadline_ms);
+/* The same for more than 49 days. */
+TREATY_API void treaty_saga_graph_long_deadline(struct treaty_saga_graph *g,
+						uint64_t deadline_ms);
+/* A value that is absent fails its step, and a reference to a step that is not
+ * awaited is refused. Recommended; needs a coordinator of 0.3.0 or later. */
+TREATY_API void treaty_saga_graph_strict(struct treaty_saga_graph *g);
 /* Of the steps that have none of their own. */
 TREATY_API void treaty_saga_graph_retry(struct treaty_saga_graph *g,
 					const struct treaty_saga_retry *retry);

@@ -24,7 +24,7 @@
 
 static const char machine[] =
 	"{\"Name\": \"" ORDER_MACHINE "\", \"Version\": \"1\", "
-	"\"StartState\": \"Pick\", \"States\": {"
+	"\"Strict\": true, \"StartState\": \"Pick\", \"States\": {"
 	"\"Pick\": {\"Type\": \"ServiceTask\", "
 	"\"ServiceName\": \"checkout-goods\", \"ServiceMethod\": \"pick\", "
 	"\"Input\": [" PICK "], \"Output\": {\"amount\": \"$.#root.amount\"}, "

@@ -131,6 +131,7 @@ static struct treaty_saga_graph *graph_of(const struct app *app,
 	const struct writing w = { treaty_saga_graph_new("checkout", "1"),
 				   want->call_ms };
 
+	treaty_saga_graph_strict(w.g);
 	add_step(&w, "goods", "checkout-goods",
 		 "{\"item\": \"$.item\", \"quantity\": \"$.quantity\"}", NULL,
 		 0);

@@ -642,6 +642,68 @@ static void test_moves_say_what_to_move(void **state)
 	rig_stop(&r);
 }
 
+static void test_a_run_is_found_by_its_business_key(void **state)
+{
+	char xid[TREATY_XID_MAX + 1];
+	struct msg said;
+	struct rig r;
+
+	(void)state;
+	rig_start(&r);
+	answer_with(&r, (struct msg){ .xid = BYTES("fake:1:9") });
+	assert_int_equal(treaty_saga_find(r.t, "buy", "order-7", xid),
+			 TREATY_OK);
+	assert_string_equal(xid, "fake:1:9");
+	said = fake_told(&r.fake, MSG_SAGA_SHOW);
+	assert_text(said.business_key, "order-7");
+	assert_text(said.name, "buy");
+	assert_int_equal(treaty_saga_find(r.t, NULL, "", xid),
+			 TREATY_E_INVALID);
+	rig_stop(&r);
+}
+
+static void test_a_graph_sleeps_and_has_a_point_of_no_return(void **state)
+{
+	const struct treaty_saga_step steps[] = {
+		{ .size = sizeof steps[0],
+		  .name = "a",
+		  .sleep_ms = 5000000000 },
+		{ .size = sizeof steps[0],
+		  .name = "b",
+		  .sleep_until = "$.due" },
+		{ .size = sizeof steps[0],
+		  .name = "c",
+		  .action = "http://h/",
+		  .http = "{}",
+		  .long_wait_for_answer_ms = 6000000000,
+		  .point_of_no_return = TREATY_SAGA_NO_RETURN_YES },
+	};
+	struct treaty_saga_graph *g = treaty_saga_graph_new("g", NULL);
+	const char *json;
+
+	(void)state;
+	treaty_saga_graph_strict(g);
+	treaty_saga_graph_long_deadline(g, 20000000000);
+	for (size_t i = 0; i < ARRAY_LEN(steps); i++)
+		treaty_saga_graph_step(g, &steps[i]);
+	assert_int_equal(treaty_saga_graph_json(g, &json), TREATY_OK);
+	assert_string_equal(
+		json,
+		"{\"name\":\"g\",\"strict\":true,\"deadline_ms\":20000000000,"
+		"\"steps\":[{\"name\":\"a\",\"sleep_ms\":5000000000},"
+		"{\"name\":\"b\",\"sleep_until\":\"$.due\"},{\"name\":\"c\","
+		"\"action\":\"http://h/\",\"wait_for_answer_ms\":6000000000,"
+		"\"http\":{},\"point_of_no_return\":true}]}");
+	treaty_saga_graph_step(
+		g, &(struct treaty_saga_step){ .size = sizeof steps[0],
+					       .name = "d",
+					       .action = "x",
+					       .sleep_ms = 1 });
+	assert_int_equal(treaty_saga_graph_json(g, &json), TREATY_E_INVALID);
+	assert_says("a step that sleeps calls nothing");
+	treaty_saga_graph_free(g);
+}
+
 static void test_show_gives_the_whole(void **state)
 {
 	char *json = NULL;
@@ -827,6 +889,9 @@ int main(void)
 		cmocka_unit_test(test_what_the_coordinator_refuses_is_told),
 		cmocka_unit_test(test_machines_are_put_and_dropped),
 		cmocka_unit_test(test_moves_say_what_to_move),
+		cmocka_unit_test(test_a_run_is_found_by_its_business_key),
+		cmocka_unit_test(
+			test_a_graph_sleeps_and_has_a_point_of_no_return),
 		cmocka_unit_test(test_show_gives_the_whole),
 		cmocka_unit_test(test_a_wait_ends_with_the_run_or_its_time),
 		cmocka_unit_test(

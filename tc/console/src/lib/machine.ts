@@ -46,6 +46,16 @@ export function graphOf(document: Json | undefined): Graph | null {
 	return null;
 }
 
+/* How long a step sleeps, or until when; empty if it does not. */
+function sleepOf(duration: Json | undefined, unit: string, time: Json | undefined): string {
+	if (duration === undefined) return time === undefined ? '' : `⏱ ${text(time)}`;
+	return `⏱ ${typeof duration === 'number' ? duration : text(duration)} ${unit}`;
+}
+
+function markOf(pointOfNoReturn: Json | undefined): string {
+	return pointOfNoReturn === true ? '⚑ ' : '';
+}
+
 function ofSteps(steps: Obj[]): Graph {
 	const nodes: GraphNode[] = [];
 	const edges: GraphEdge[] = [];
@@ -59,7 +69,8 @@ function ofSteps(steps: Obj[]): Graph {
 			id,
 			label: id,
 			type: 'step',
-			note: text(step.action) + (step.compensation ? ` ↩ ${text(step.compensation)}` : ''),
+			note: sleepOf(step.sleep_ms, 'ms', step.sleep_until) + markOf(step.point_of_no_return) +
+				text(step.action) + (step.compensation ? ` ↩ ${text(step.compensation)}` : ''),
 			start: after.length === 0,
 		});
 		for (const from of after) edges.push({ from, to: id, kind: 'next', label: '' });
@@ -70,6 +81,7 @@ function ofSteps(steps: Obj[]): Graph {
 
 function noteOf(state: Obj): string {
 	if (state.StateMachineName) return text(state.StateMachineName);
+	if (state.Type === 'Wait') return sleepOf(state.Seconds, 's', state.Timestamp);
 	const service = text(state.ServiceName);
 	const method = text(state.ServiceMethod);
 	return service && method ? `${service}.${method}` : service || method;
@@ -102,7 +114,7 @@ function ofStates(states: Obj, start: string): Graph {
 			id,
 			label: id,
 			type: text(state.Type),
-			note: noteOf(state),
+			note: markOf(state.PointOfNoReturn) + noteOf(state),
 			start: id === start,
 			owner: owner.get(id),
 		});

@@ -107,8 +107,8 @@ export interface PathEntry {
 	attempts: number;
 	error?: string;
 	message?: string;
-	step?: string; /* of one that waits for an answer: its name … */
-	until?: string | null; /* … and then it counts as refused */
+	step?: string; /* of one that waits for an answer, or sleeps: its name … */
+	until?: string | null; /* … and when that ends */
 }
 
 export interface Call {
@@ -131,6 +131,8 @@ export interface Run {
 	message: string | null;
 	path: PathEntry[];
 	calls: Call[];
+	point_of_no_return?: string; /* a step that is one, and may have run */
+	early_answers?: { step: string; is: string }[];
 	definition?: Json;
 }
 

@@ -30,14 +30,25 @@ function useGraph(run: Run) {
 	};
 }
 
+function factsOf(run: Run): [string, string][] {
+	const facts: [string, string][] = [];
+	if (run.error) facts.push([t('error'), [run.error, run.message].filter(Boolean).join(': ')]);
+	if (run.point_of_no_return && run.status !== 'succeeded')
+		facts.push([t('no.return'), `${run.point_of_no_return}: ${t('no.return.passed')}`]);
+	const sleeping = run.path.filter((e) => e.is === 'sleeping').map((e) => `${e.until ?? ''} (${e.step ?? e.state})`);
+	if (sleeping.length > 0) facts.push([t('sleeps.until'), sleeping.join(', ')]);
+	const early = (run.early_answers ?? []).map((a) => `${a.step}: ${word('is', a.is)}`);
+	if (early.length > 0) facts.push([t('early.answer'), early.join(', ')]);
+	return facts;
+}
+
 export function RunView({ run, onGive }: { run: Run; onGive?: (step: Step) => void }) {
 	const { graph, known, loading } = useGraph(run);
 	const stateOf = new Map(run.path.map((e) => [e.task, e.state]));
+	const facts = factsOf(run);
 	return (
 		<>
-			{run.error && (
-				<Facts items={[[t('error'), [run.error, run.message].filter(Boolean).join(': ')]]} />
-			)}
+			{facts.length > 0 && <Facts items={facts} />}
 			<section aria-labelledby="graph">
 				<h2 id="graph">{t('graph')}</h2>
 				{!loading && !known && <p class="quiet">{t('graph.path.only')}</p>}

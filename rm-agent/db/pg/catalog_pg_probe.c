@@ -82,15 +82,16 @@ static void put_name(struct buf *sql, struct bytes schema, struct bytes name)
 	buf_put_char(sql, ')');
 }
 
-/* `oids` has a comma in front of each. */
+/* `oids` has a comma in front of each. Rows in another order only cause a reload. */
 static void put_versions(struct buf *sql, const char *catalog,
 			 const char *column, const struct buf *oids)
 {
 	if (oids->len > 0)
 		buf_printf(
 			sql,
-			", ARRAY(SELECT x.xmin FROM pg_catalog.%s x WHERE x.%s = ANY ('{0%.*s}') ORDER BY x.oid)",
-			catalog, column, SPAN(buf_bytes(oids)));
+			", '/', ARRAY(SELECT x.xmin FROM pg_catalog.%s x WHERE x.%s = ANY ('{%.*s}'))",
+			catalog, column, (int)oids->len - 1,
+			(const char *)oids->data + 1);
 }
 
 /* One more argument of a function, if the table uses functions or domains. */

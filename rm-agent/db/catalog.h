@@ -139,6 +139,9 @@ struct catalog_link {
 	/* Beside .theirs: whether ON DELETE SET NULL or SET DEFAULT sets the
 	 * referencing column. PostgreSQL's column list may leave some out. */
 	const bool *sets;
+	/* The oid of the partition to which the key applies at each end; empty: it
+	 * applies to the whole table. */
+	struct bytes our_partition, their_partition;
 	bool deferrable; /* only PostgreSQL reports it */
 	/* Of this table's own: there may be rows that refer to nothing, and this
 	 * user could see that. */

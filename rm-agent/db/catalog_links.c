@@ -17,6 +17,8 @@ enum {
 	PROVEN, /* every row is known to refer to something */
 	DEFERRABLE,
 	IS_SET,
+	OUR_PARTITION,
+	THEIR_PARTITION,
 };
 
 static bool is_true(struct value v)
@@ -132,6 +134,8 @@ static int read_link(struct build *b, const struct db_result *r, size_t from,
 		.n = to - from,
 		.constraint = field(r, from, CONSTRAINT).data,
 		.deferrable = is_true(field(r, from, DEFERRABLE)),
+		.our_partition = field(r, from, OUR_PARTITION).data,
+		.their_partition = field(r, from, THEIR_PARTITION).data,
 	};
 	int rc = links ? read_pairs(b, r, from, &l) : E_NOMEM;
 

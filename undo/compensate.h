@@ -118,6 +118,8 @@ struct referrer {
 	/* A DELETE of what is referred to changes or deletes the rows that
 	 * refer; else the database refuses it. */
 	bool changes;
+	/* PostgreSQL: oids of the partitions that it applies to; empty: all. */
+	struct bytes from_partition, to_partition;
 };
 
 /*

@@ -102,3 +102,12 @@ void quote_param_as(struct buf *out, enum dialect dialect, const char *type,
 	if (type)
 		buf_printf(out, "::%s", type);
 }
+
+void quote_in_partition(struct buf *out, const char *alias, struct bytes oid)
+{
+	if (oid.len > 0)
+		buf_printf(out,
+			   " AND %s.tableoid IN (SELECT relid"
+			   " FROM pg_catalog.pg_partition_tree('%.*s'))",
+			   alias, (int)oid.len, (const char *)oid.data);
+}

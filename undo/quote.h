@@ -22,6 +22,9 @@ void quote_name(struct buf *out, enum dialect dialect, struct bytes name);
 /* "schema"."name", or "name" if the schema is empty. */
 void quote_table(struct buf *out, enum dialect dialect, struct bytes schema,
 		 struct bytes name);
+/* PostgreSQL: " AND " and the condition that the row of `alias` is in the partition
+ * with this oid, or below it. Nothing if the oid is empty. */
+void quote_in_partition(struct buf *out, const char *alias, struct bytes oid);
 
 /* The n-th parameter (from 1) of a statement, for a value of this column,
  * with the cast that makes the database read it exactly. */

@@ -217,6 +217,8 @@ int sql_referring(struct sql *s, const struct table *t,
 		buf_put_text(&s->text, i ? " AND " : "");
 		put_pair(s, t->dialect, r->to_columns[i], r->from_columns[i]);
 	}
+	quote_in_partition(&s->text, "treaty_p", r->to_partition);
+	quote_in_partition(&s->text, "treaty_c", r->from_partition);
 	s->alias = "treaty_p";
 	put_where(s, t, keys, n);
 	s->alias = NULL;

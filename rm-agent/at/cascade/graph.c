@@ -179,6 +179,8 @@ void graph_put_join(struct buf *sql, const struct graph_table *parent,
 		buf_put_text(sql, " = " GRAPH_CHILD ".");
 		quote_name(sql, t->dialect, l->theirs[i]);
 	}
+	quote_in_partition(sql, GRAPH_PARENT, l->our_partition);
+	quote_in_partition(sql, GRAPH_CHILD, l->their_partition);
 	buf_put_text(sql, " WHERE (");
 	image_sql_pin(sql, rows, parent->target, BYTES(GRAPH_PARENT));
 	buf_put_char(sql, ')');

@@ -34,7 +34,9 @@ static int look(struct undoing *u, size_t table, const struct catalog_link *l)
 			      .from_columns = l->theirs,
 			      .to_columns = to,
 			      .n = l->n,
-			      .changes = l->on_delete };
+			      .changes = l->on_delete,
+			      .from_partition = l->their_partition,
+			      .to_partition = l->our_partition };
 	const enum value_type *types;
 	struct statement s;
 	size_t at = 0, n_types;

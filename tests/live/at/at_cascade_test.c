@@ -590,6 +590,33 @@ static void test_a_renamed_child_is_followed(void **state)
 	}
 }
 
+/* Rows 8 and 9 are in a partition that has no foreign key. */
+static void test_a_key_of_one_partition_leaves_the_others_alone(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	make_family(
+		&w,
+		"CREATE TABLE a" KEY ", up int) PARTITION BY RANGE (id);\n"
+		"CREATE TABLE a1 PARTITION OF a FOR VALUES FROM (1) TO (5);\n"
+		"CREATE TABLE a2 PARTITION OF a DEFAULT;\n"
+		"ALTER TABLE a1 ADD FOREIGN KEY (up) REFERENCES a1" CASCADE
+		";\n"
+		"INSERT INTO a VALUES (1, NULL), (2, 1), (9, 8), (7, 1)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "INSERT INTO a VALUES (8, NULL)", OK);
+	w.desk.lock_keys_max = 2;
+	world_exec(&w, "DELETE FROM a WHERE id = 1", OK);
+	expect_count(&w, "a", 3);
+	roll_back(&w, tx, "one partition");
+	expect_count(&w, "a WHERE id <> 8", 4);
+	expect_count(&w, "a WHERE id = 8", 0);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -607,6 +634,8 @@ int main(void)
 		cmocka_unit_test(
 			test_a_trusted_table_is_protected_where_possible),
 		cmocka_unit_test(test_a_renamed_child_is_followed),
+		cmocka_unit_test(
+			test_a_key_of_one_partition_leaves_the_others_alone),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <treaty/sqlite.h>
 
 /*
  * A write that changes a key, or a value that an ON UPDATE action references, is
@@ -97,6 +98,39 @@ static void test_rows_that_a_save_leaves_as_they_are_may_be_skipped(
 	world_close(&w);
 }
 
+/* SQLite's own calls leave the statement open while it returns rows. */
+static void test_a_refusal_with_returning_leaves_the_transaction(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	world_sql(&w, "CREATE TABLE a (id text NOT NULL PRIMARY KEY, n int);\n"
+		      "INSERT INTO a VALUES ('x', 1)");
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(
+		treaty_sqlite3_exec(w.native, "BEGIN", NULL, NULL, NULL),
+		SQLITE_OK);
+	assert_int_equal(
+		treaty_sqlite3_exec(w.native,
+				    "UPDATE a SET id = 'x', n = 2 RETURNING n",
+				    NULL, NULL, NULL),
+		SQLITE_OK);
+	assert_int_not_equal(
+		treaty_sqlite3_exec(w.native,
+				    "UPDATE a SET id = 'y', n = 3 RETURNING n",
+				    NULL, NULL, NULL),
+		SQLITE_OK);
+	assert_int_equal(
+		treaty_sqlite3_exec(w.native, "COMMIT", NULL, NULL, NULL),
+		SQLITE_OK);
+	expect_rows(&w, "SELECT * FROM a", "x|2\n");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect_rows(&w, "SELECT * FROM a", "x|1\n");
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -106,6 +140,8 @@ int main(void)
 			test_a_refused_key_does_not_advance_auto_increment),
 		cmocka_unit_test(
 			test_rows_that_a_save_leaves_as_they_are_may_be_skipped),
+		cmocka_unit_test(
+			test_a_refusal_with_returning_leaves_the_transaction),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

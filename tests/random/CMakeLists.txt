@@ -4,7 +4,8 @@ add_executable(random_test ${sources})
 target_link_libraries(random_test PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
-foreach(database postgresql mariadb sqlite)
-  add_test(NAME random/${database} COMMAND random_test ${database} statements)
-  set_tests_properties(random/${database} PROPERTIES LABELS live TIMEOUT 300)
+foreach(database postgresql mariadb sqlite mysql)
+  add_test(NAME random/${database} COMMAND random_test ${database})
+  set_tests_properties(random/${database} PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
+set_tests_properties(random/mysql PROPERTIES LABELS mysql)

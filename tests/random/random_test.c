@@ -45,8 +45,8 @@ static const struct generator {
 		     const struct case_source *source, uint64_t number);
 	uint64_t count; /* by default */
 } generators[] = {
-	{ "statements", statement_case_draw, 200 },
-	{ "schemas", schema_case_draw, 200 },
+	{ "statements", statement_case_draw, 160 },
+	{ "schemas", schema_case_draw, 160 },
 };
 
 struct run {

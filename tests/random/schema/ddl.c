@@ -267,7 +267,7 @@ static void write_triggers(struct ddl *w, const struct model_table *t)
 			      "EACH ROW EXECUTE FUNCTION "
 			      "suppress_redundant_updates_trigger()",
 			      n, n, part);
-	else if (t->trigger != TRIGGER_NONE)
+	else if (t->trigger < ARRAY_LEN(triggers) && triggers[t->trigger].event)
 		write_trigger(w, t, triggers[t->trigger].event,
 			      triggers[t->trigger].condition);
 	if (t->trigger == TRIGGER_CHECKS_NEW)

@@ -499,12 +499,23 @@ static bool write_update_join(struct dml *w, const struct model_table *t)
 
 /* ---- DELETE and SELECT ---- */
 
+/* MySQL applies SET NULL while it still searches for rows, so Treaty may refuse a
+ * condition that could depend on it. */
+static void promise_searched_delete(struct dml *w, const struct model_table *t)
+{
+	promise_delete(w->step, w->m, t);
+	w->step->may_refuse |= w->m->dialect == DIALECT_MYSQL &&
+			       w->step->unordered &&
+			       w->step->traits & (TRAIT_BIT(TRAIT_SET_NULL) |
+						  TRAIT_BIT(TRAIT_SET_DEFAULT));
+}
+
 static void put_delete(struct dml *w, const struct model_table *t)
 {
 	buf_put_text(&w->sql, "DELETE FROM ");
 	put_target(w, t);
 	put_where(w, t);
-	promise_delete(w->step, w->m, t);
+	promise_searched_delete(w, t);
 	w->step->unordered = true; /* the rows of a cascade */
 }
 
@@ -575,7 +586,7 @@ static bool write_delete_join(struct dml *w, const struct model_table *t)
 	put_table(w, l->parent, " AS b WHERE ");
 	put_join_condition(w, t, l);
 	buf_put_text(&w->sql, dialect == DIALECT_SQLITE ? ")" : "");
-	promise_delete(w->step, w->m, t);
+	promise_searched_delete(w, t);
 	return true;
 }
 

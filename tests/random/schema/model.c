@@ -199,7 +199,7 @@ static void draw_unique(const struct model *m, struct model_table *t,
 			add_column(t, "live", "varchar(8)", NULL);
 
 		c->generated = true;
-		c->clause = "AS (IF(gone IS NULL, code, NULL)) VIRTUAL";
+		c->clause = "AS (IF(gone IS NULL, code, NULL)) STORED";
 	}
 }
 
@@ -290,7 +290,9 @@ static void add_link_columns(const struct model *m, struct model_table *t,
 {
 	const struct model_table *parent = &m->tables[l->parent];
 	const struct model_key_type *k = parent->key_type;
-	bool not_null = l->parent < t->number && dice_one_in(d, 4);
+	/* MariaDB rejects ON UPDATE CASCADE from a nullable to a NOT NULL column. */
+	bool not_null = l->parent < t->number && l->parent_column == 0 &&
+			dice_one_in(d, 4);
 	bool mixed = l->parent_column == 0 && k->other_type &&
 		     take(m, d, &l->traits, TRAIT_MIXED_TYPES,
 			  k->trait == TRAIT_MIXED_TYPES ? 1 : 4);
@@ -341,6 +343,8 @@ static void draw_link(struct model *m, struct model_table *t, struct dice *d)
 	l.from_partition = model_has(t, TRAIT_PARTITIONS) && dice_one_in(d, 2);
 	l.to_partition =
 		model_has(parent, TRAIT_PARTITIONS) && dice_one_in(d, 2);
+	/* PostgreSQL 18 lets no table reference one of its own partitions. */
+	l.from_partition |= l.to_partition && parent == t;
 	if (l.n == 1 && l.parent_column == 0 && l.parent < t->number &&
 	    t->n_links == 0 && !t->serial && t->key_type == parent->key_type &&
 	    dice_one_in(d, 2))

@@ -81,4 +81,10 @@ void promise_delete(struct case_step *step, const struct model *m,
 			}
 		}
 	}
+	/* The undo closes a cycle of rows by an UPDATE. */
+	if (step->traits &
+	    (TRAIT_BIT(TRAIT_CYCLE) | TRAIT_BIT(TRAIT_SELF_REFERENCE)))
+		for (unsigned i = 0; i < m->n_tables; i++)
+			if (reached >> i & 1)
+				promise_update(step, m, &m->tables[i], 0);
 }

@@ -8,7 +8,7 @@
  */
 
 #include "rm-agent/db/catalog_build.h"
-#include "sqlparse/trigger.h"
+#include "sqlparse/trigger/trigger.h"
 
 struct trigger {
 	struct value name;

@@ -1,7 +1,7 @@
 #include "rm-agent/db/function_search.h"
 
 #include "rm-agent/db/pg/catalog_pg_sql.h"
-#include "sqlparse/trigger.h"
+#include "sqlparse/trigger/trigger.h"
 
 static bool is_trusted(const struct function_search *s, struct bytes schema,
 		       struct bytes name)

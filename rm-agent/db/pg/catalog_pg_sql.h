@@ -3,6 +3,8 @@
 
 /* Pieces of SQL that queries of PostgreSQL's catalog share. */
 
+#include "base/base.h"
+
 /* clang-format off */
 
 #define PG_FIRST_USER_OID "16384"

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "sqlparse/trigger.h"
+#include "sqlparse/trigger/trigger.h"
 
 /* What a trigger sets, or that it does more than that. */
 

@@ -1,5 +1,5 @@
-#ifndef SQLPARSE_TRIGGER_H
-#define SQLPARSE_TRIGGER_H
+#ifndef SQLPARSE_TRIGGER_TRIGGER_H
+#define SQLPARSE_TRIGGER_TRIGGER_H
 
 /*
  * Reads triggers that write no other row: those that set columns of the new row

@@ -1,4 +1,4 @@
-#include "sqlparse/trigger_body.h"
+#include "sqlparse/trigger/body.h"
 
 /* The expressions that may stand in a trigger, and their text for a query. */
 

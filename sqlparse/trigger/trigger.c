@@ -1,4 +1,4 @@
-#include "sqlparse/trigger_body.h"
+#include "sqlparse/trigger/body.h"
 
 /* When a statement of the body runs. */
 struct path {

@@ -3,13 +3,13 @@
 
 /*
  * What the files behind trigger.h share: trigger.c reads a body's statements,
- * trigger_expr.c its expressions, trigger_def.c a definition and a function.
+ * expression.c its expressions, definition.c a definition and a function.
  *
  * Pure.
  */
 
 #include "sqlparse/parser.h"
-#include "sqlparse/trigger.h"
+#include "sqlparse/trigger/trigger.h"
 
 /* A parser over a piece of stored code. It must not be moved once begun. */
 struct body {

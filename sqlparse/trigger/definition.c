@@ -1,4 +1,4 @@
-#include "sqlparse/trigger_body.h"
+#include "sqlparse/trigger/body.h"
 
 /* The head of a CREATE TRIGGER, and the names in a function's body. */
 

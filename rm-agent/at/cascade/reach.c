@@ -64,6 +64,15 @@ int cascade_flag_columns(const struct catalog_table *child,
 	return OK;
 }
 
+bool cascade_sets_fixed(const struct catalog_table *child,
+			const struct catalog_reason *r, const bool *flags)
+{
+	for (size_t c = 0; r->fixed && c < child->table->n_columns; c++)
+		if (r->fixed[c] && flags[c])
+			return true;
+	return false;
+}
+
 void cascade_put_step(struct buf *out, const struct table *parent,
 		      const struct catalog_link *l)
 {
@@ -102,9 +111,12 @@ static int judge_child(const struct catalog_table *child,
 	write.defaulted =
 		l->delete_action == CATALOG_SET_DEFAULT ? flags : flags + n;
 	for (size_t i = 0; i < child->n_reasons; i++) {
-		if (!catalog_reason_applies(child, &child->reasons[i], &write))
+		const struct catalog_reason *r = &child->reasons[i];
+
+		if (!catalog_reason_applies(child, r, &write) &&
+		    !cascade_sets_fixed(child, r, flags))
 			continue;
-		catalog_put_reason(why, &child->reasons[i]);
+		catalog_put_reason(why, r);
 		rc = E_UNSUPPORTED;
 	}
 	return rc;

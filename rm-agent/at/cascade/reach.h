@@ -41,6 +41,11 @@ MUST_CHECK int cascade_flag_columns(const struct catalog_table *child,
 				    const struct catalog_link *l, bool *flags,
 				    struct buf *why);
 
+/* Whether the reason is a trigger that forbids changing one of the flagged columns.
+ * MySQL's cascade does not fire that trigger, but the undo would. */
+bool cascade_sets_fixed(const struct catalog_table *child,
+			const struct catalog_reason *r, const bool *flags);
+
 #define CASCADE_NO_PRIVILEGE                                                   \
 	"this user may not read and lock that table; grant SELECT, INSERT and UPDATE on it"
 

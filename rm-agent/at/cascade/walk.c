@@ -5,6 +5,7 @@
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/catalog_judge.h"
 
 /*
  * A breadth-first walk along the foreign keys. Each round takes the deleted rows
@@ -238,6 +239,29 @@ static int probe_children(struct walk *k)
 	return OK;
 }
 
+/* Notes the columns that SET NULL or SET DEFAULT writes, and refuses those that the
+ * undo could not write back. */
+static int judge_columns(const struct walk *k, const struct walk_step *s,
+			 const struct work *child, struct graph_table *t)
+{
+	const struct catalog_table *cat = &t->target->cat;
+	struct buf why;
+
+	buf_init(&why, &child->arena->as_mem);
+	if (cascade_flag_columns(cat, s->link, t->set, &why) != OK)
+		return refuse_step(k, s, buf_text(&why));
+	for (size_t i = 0; i < cat->n_reasons; i++) {
+		const struct catalog_reason *r = &cat->reasons[i];
+
+		if (cascade_sets_fixed(cat, r, t->set) &&
+		    trust_needs_check(child, r)) {
+			catalog_put_reason(&why, r);
+			return refuse_step(k, s, buf_text(&why));
+		}
+	}
+	return OK;
+}
+
 /* Describes the child table, and judges the foreign key's action on it. */
 static int enter_child(struct walk *k, const struct walk_step *s,
 		       struct graph_table **out)
@@ -248,7 +272,6 @@ static int enter_child(struct walk *k, const struct walk_step *s,
 	struct treaty_at *at = c->w->at;
 	struct bytes *columns = arena_array(c->w->arena, l->n, sizeof *columns);
 	struct work child;
-	struct buf why;
 	size_t n = 0;
 	int rc;
 
@@ -277,11 +300,7 @@ static int enter_child(struct walk *k, const struct walk_step *s,
 	if (!*out)
 		return graph_no_memory(c);
 	c->trusted = c->trusted || cascade_is_waived(&child);
-	buf_init(&why, &c->w->arena->as_mem);
-	if (!deletes && cascade_flag_columns(&(*out)->target->cat, l,
-					     (*out)->set, &why) != OK)
-		return refuse_step(k, s, buf_text(&why));
-	return OK;
+	return deletes ? OK : judge_columns(k, s, &child, *out);
 }
 
 /* Reads one row more than a branch may have, so that a huge cascade is refused

@@ -197,6 +197,11 @@ static const struct family families[] = {
 	  A B_OF_A(SET_NULL) B_ROWS "CREATE TABLE c (id int);\n"
 	  "CREATE TRIGGER note AFTER UPDATE OF id ON b FOR EACH ROW EXECUTE FUNCTION note()",
 	  "DELETE FROM a WHERE id = 1", NULL },
+	{ "a child whose trigger would reject the undo of SET NULL", MY, "ab",
+	  A B_OF_A(SET_NULL) B_ROWS
+	  "CREATE TRIGGER fixed BEFORE UPDATE ON b FOR EACH ROW BEGIN"
+	  " IF NOT (NEW.a <=> OLD.a) THEN SIGNAL SQLSTATE '45000'; END IF; END",
+	  "DELETE FROM a WHERE id = 1", "from a to b: trigger fixed" },
 	{ "RETURNING", PG | LITE, "ab", A B_OF_A(CASCADE) "INSERT INTO b VALUES (1, 1)",
 	  "DELETE FROM a WHERE id = 1 RETURNING id", NULL },
 	{ "a subquery on the child", PG | LITE, "ab", A B_OF_A(CASCADE) "INSERT INTO b VALUES (1, 1)",

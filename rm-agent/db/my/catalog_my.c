@@ -587,26 +587,40 @@ static int choose_key(struct build *b, const struct db_result *columns,
 	return rc;
 }
 
-/* MySQL's generated primary key, where show_gipk_in_create_table_and_information_schema
- * hides it: no image has it, so a deleted row would come back with another one. */
-static int judge_hidden_key(struct build *b, const struct db_result *keys)
+#define SHOWS_KEY "show_gipk_in_create_table_and_information_schema"
+
+/* MySQL's generated primary key, which a setting can hide. Then no image has it, so a
+ * deleted row would come back with another one. Phase two has the global setting, and
+ * must see the same key as this session. */
+static int judge_generated_key(struct build *b, const struct db_result *keys)
 {
+	size_t c = build_find(b, BYTES("my_row_id"));
+	bool shown = c < b->table->n_columns, shown_later;
+	bool primary =
+		keys->n_rows > 0 && value_is(db_value(keys, 0, 0), "PRIMARY");
 	struct db_result r;
-	int rc;
+	int rc = OK;
 
 	if (db_is_mariadb(b->db) ||
-	    (keys->n_rows > 0 && value_is(db_value(keys, 0, 0), "PRIMARY")) ||
-	    build_find(b, BYTES("my_row_id")) < b->table->n_columns)
+	    (shown ? !b->spelled[c].invisible : primary))
 		return OK;
-	rc = ask_by_name(b, "SELECT my_row_id FROM ", " LIMIT 0", &r);
+	if (!shown)
+		rc = ask_by_name(b, "SELECT my_row_id FROM ", " LIMIT 0", &r);
 	if (rc == OK)
+		rc = build_query(b, "SELECT @@GLOBAL." SHOWS_KEY, NULL, 0, &r);
+	if (rc != OK) /* no such column, or a server without the setting */
+		return rc == E_INVALID ? OK : rc;
+	shown_later = value_is(db_value(&r, 0, 0), "1");
+	if (!shown || !shown_later)
 		build_remedy(
 			b,
 			build_reason(
-				b, CATALOG_WHY_COLUMN, ON_DELETE_UNDONE,
-				"the server hides the table's generated primary key, so a deleted row could not be restored with it"),
-			"SET GLOBAL show_gipk_in_create_table_and_information_schema = ON and reconnect");
-	return rc == E_INVALID && db_error(b->db)->class == DB_SYNTAX ? OK : rc;
+				b, CATALOG_WHY_COLUMN,
+				shown == shown_later ? ON_DELETE_UNDONE
+						     : ON_WRITE,
+				"the server hides the table's generated primary key, so rows could not be restored with it"),
+			"set " SHOWS_KEY " to ON, globally and in the session");
+	return OK;
 }
 
 /* Foreign keys can refer to whatever has an index. */
@@ -663,7 +677,7 @@ static int load_columns(struct build *b, const struct bytes names[2],
 	if (rc == OK)
 		rc = choose_key(b, &columns, &keys);
 	if (rc == OK && !b->shape_only)
-		rc = judge_hidden_key(b, &keys);
+		rc = judge_generated_key(b, &keys);
 	if (rc == OK && !b->shape_only)
 		rc = my_judge_triggers(b);
 	if (rc == OK)

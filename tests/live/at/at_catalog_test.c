@@ -206,6 +206,9 @@ static const struct story functions[] = {
 	{ .database = PG, .steps = { { OMITS_N, NULL }, { OMITS_N, CALLS } },
 	  .schema = G WRITER("w") "ALTER TABLE g ALTER n SET DEFAULT 1",
 	  .change = "ALTER TABLE g ALTER n SET DEFAULT w()" },
+	{ .database = PG, .steps = { { OMITS_N, NULL }, { OMITS_N, CALLS } }, .schema = G
+	  "CREATE FUNCTION w() RETURNS int RETURN 3;\nALTER TABLE g ALTER n SET DEFAULT w()",
+	  .change = "CREATE OR REPLACE FUNCTION w() RETURNS int BEGIN ATOMIC " LOGS " SELECT 3; END" },
 	{ .database = PG, .steps = { { OMITS_N, "calls the function setval" } },
 	  .schema = G "CREATE SEQUENCE q;\nALTER TABLE g ALTER n SET DEFAULT setval('q', 7)" },
 	{ .database = PG, .steps = { { SET_N(1), CALLS }, { DELETE(1), CALLS } },
@@ -230,6 +233,12 @@ static const struct story functions[] = {
 	  "CREATE VIEW outside AS SELECT i.n FROM side s JOIN inside i ON i.n > s.n;\n"
 	  "CREATE VIEW plain AS SELECT r() + count(*) AS n FROM side s LEFT JOIN t ON t.id = s.id" },
 };
+
+#define SHOWS_KEY "show_gipk_in_create_table_and_information_schema = "
+#define GENERATED_KEY \
+	"SET sql_generate_invisible_primary_key = ON;\n" \
+	"CREATE TABLE g (id int NOT NULL UNIQUE, n int, state text);\n" ROWS "SET GLOBAL " SHOWS_KEY
+#define HIDDEN "hides the table's generated primary key"
 
 static const struct story tables[] = {
 	{ .database = PG, .steps = { { SET_N(2), NULL }, { SET_N(2), WRITES } }, .schema = PARTITIONED "SELECT 1",
@@ -259,10 +268,12 @@ static const struct story tables[] = {
 	  "CREATE TABLE g (id int UNIQUE, n int, state text);\n" ROWS "ALTER TABLE g ADD NOT NULL id NOT VALID" },
 	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), "column v has the type vector" } },
 	  .schema = G "ALTER TABLE g ADD v VECTOR(2)", .columns = "id, n" },
-	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), NULL }, { DELETE(1), "hides the table's generated primary key" } },
-	  .schema = "SET sql_generate_invisible_primary_key = ON;\n"
-	  "CREATE TABLE g (id int NOT NULL UNIQUE, n int, state text);\n" ROWS "SELECT 1",
-	  .session = "SET show_gipk_in_create_table_and_information_schema = OFF" },
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), NULL }, { DELETE(1), NULL } }, .schema = GENERATED_KEY "ON" },
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), HIDDEN } }, .schema = GENERATED_KEY "ON",
+	  .session = "SET " SHOWS_KEY "OFF" },
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), HIDDEN } }, .schema = GENERATED_KEY "OFF" },
+	/* The connections of this story begin with the setting that the last one left. */
+	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), NULL }, { DELETE(1), HIDDEN } }, .schema = GENERATED_KEY "OFF" },
 	/* As a newer server might report it. */
 	{ .database = PG, .steps = { { SET_N(1), "constraint k has contype 'z', which Treaty does not know" } },
 	  .schema = G "ALTER TABLE g ADD CONSTRAINT k UNIQUE (n);\n"
@@ -471,9 +482,39 @@ static void test_a_policy_that_writes_is_refused_where_it_applies(void **state)
 	world_close(&w);
 }
 
+static void test_a_view_whose_definition_is_hidden_is_refused(void **state)
+{
+	struct at_world w, reader;
+	struct treaty_tx *tx;
+	char dsn[400];
+
+	(void)state;
+	world_open_on(&w, MY, &quick);
+	world_sql(
+		&w,
+		"CREATE VIEW hidden AS SELECT n FROM t;\n"
+		"CREATE USER reader@'127.0.0.1' IDENTIFIED BY 'x';\n"
+		"GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON test.* TO reader@'127.0.0.1'");
+	(void)snprintf(dsn, sizeof dsn, "mysql://reader:x%s",
+		       strchr(w.dsn, '@'));
+	world_open(&reader, dsn, &quick);
+	tx = at_desk_begin(&reader.desk);
+	world_exec(&reader, "SELECT n FROM t", OK);
+	world_exec(&reader, "SELECT n FROM hidden", TREATY_E_UNSUPPORTED);
+	assert_non_null(strstr(treaty_last_error(),
+			       "GRANT SELECT, SHOW VIEW ON `test`.*"));
+	assert_int_equal(treaty_at_trust_table(reader.at, "hidden"), OK);
+	world_exec(&reader, "SELECT n FROM hidden", OK);
+	assert_int_equal(at_desk_rollback(&reader.desk, tx), 0);
+	world_close(&reader);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_view_whose_definition_is_hidden_is_refused),
 		cmocka_unit_test(
 			test_a_late_refusal_leaves_the_local_transaction_usable),
 		cmocka_unit_test(

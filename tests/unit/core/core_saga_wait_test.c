@@ -238,6 +238,42 @@ static void test_who_was_to_take_note_is_not_told_after_the_answer(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
 }
 
+static const struct reply *find(uint64_t peer, const char *key)
+{
+	return desk_reply(
+		d,
+		desk_ask(d, (struct request){ .type = RQ_SAGA_SHOW,
+					      .peer = peer,
+					      .business_key = bytes_of(key) }));
+}
+
+static void test_an_agent_finds_only_its_applications_run(void **state)
+{
+	const struct reply *r;
+	struct bytes xid;
+
+	(void)state;
+	desk_peer(d, 9, "bank", "i", "saga:other");
+	r = desk_reply(
+		d, desk_ask(d, (struct request){ .type = RQ_SAGA_START,
+						 .peer = 1,
+						 .name = BYTES("order"),
+						 .business_key = BYTES("7") }));
+	xid = r->xid;
+	assert_true(bytes_equal(find(1, "7")->xid, xid));
+	assert_int_equal(find(1, "8")->err, E_NOTFOUND);
+	assert_int_equal(find(9, "7")->err, E_NOTFOUND);
+	assert_int_equal(desk_reply(d, desk_ask(d, complete(xid, "1")))->err,
+			 OK);
+	saga_done("book", "1");
+	saga_done("fly", "");
+	r = find(1, "7");
+	assert_int_equal(r->err, OK);
+	assert_int_equal(r->status, GTX_COMMITTED);
+	assert_true(bytes_equal(r->xid, xid));
+	assert_int_equal(find(9, "7")->err, E_NOTFOUND);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -245,6 +281,7 @@ int main(void)
 		TEST(test_an_answer_is_told_when_it_is_durable),
 		TEST(test_an_answer_that_a_crash_took_may_be_given_anew),
 		TEST(test_an_answer_is_known_until_the_run_is_forgotten),
+		TEST(test_an_agent_finds_only_its_applications_run),
 		TEST(test_who_answered_is_in_the_audit_log),
 		TEST(test_a_dry_run_answers_nothing),
 		TEST(test_it_is_said_what_is_waited_for),

@@ -50,45 +50,73 @@ static int set_all(struct run *r, const struct val **object,
 	return rc;
 }
 
-/* A waiting step has two outputs: its action's response, and then the answer,
- * which adds to the response and erases nothing. */
-static int add_answer(struct run *r, const struct state *s,
-		      const struct val *response, const struct val **value)
+static int keep_values(struct run *r, struct task *t, const struct val *values,
+		       struct failure *why)
 {
-	const struct val *answer = *value;
+	const struct member_names *outputs = &task_def(r, t)->own_outputs;
+	const struct val *own;
+	int rc = parse_kept(r, t->own, &own);
 
-	if (!response)
-		return OK;
-	if (answer->type == JSON_NULL)
-		*value = response;
-	if (!s->graph_step || answer->type != JSON_OBJECT ||
-	    response->type != JSON_OBJECT)
-		return OK;
-	*value = response;
-	return set_all(r, value, answer);
+	for (size_t i = 0; rc == OK && i < outputs->n; i++)
+		rc = val_set(r->a, &own, outputs->names[i],
+			     val_member(values, outputs->names[i]));
+	return rc == OK ? data_print(r, own, &t->own, why) : rc;
 }
 
-int own_keep_outputs(struct run *r, struct task *t, const struct val *values,
-		     struct failure *why)
+/* For the compensation of a waiting step; an absent value is null there. */
+static int keep_output(struct run *r, struct task *t, const struct val *output,
+		       struct failure *why)
 {
-	const struct state *s = task_def(r, t);
-	const struct val *own;
+	const struct val *values;
+	int rc = task_values(r, NULL, task_def(r, t), output, &values, why);
+
+	return rc == OK ? keep_values(r, t, values, why) : rc;
+}
+
+int own_keep_response(struct run *r, struct task *t, struct bytes json)
+{
+	const struct val *response;
+	struct failure why;
 	int rc;
 
+	if (task_def(r, t)->own_outputs.n == 0 || json.len == 0)
+		return OK;
+	rc = val_parse(r->a, json, &response);
+	if (rc == OK)
+		rc = data_print(r, response, &t->response, &why);
+	if (rc == OK)
+		rc = keep_output(r, t, response, &why);
+	return rc == E_INVALID ? OK : rc;
+}
+
+/* The answer adds its members to the response; a null answer erases nothing. */
+static int keep_answer(struct run *r, struct task *t, const struct val *answer,
+		       struct failure *why)
+{
+	const struct val *both;
+	int rc = parse_kept(r, t->response, &both);
+
+	t->response = (struct bytes){ 0 };
+	if (rc == OK && answer->type == JSON_OBJECT &&
+	    both->type == JSON_OBJECT)
+		rc = set_all(r, &both, answer);
+	else if (answer->type != JSON_NULL)
+		both = answer;
+	return rc == OK ? keep_output(r, t, both, why) : rc;
+}
+
+int own_keep_outputs(struct run *r, struct task *t, const struct val *output,
+		     const struct val *values, struct failure *why)
+{
+	const struct state *s = task_def(r, t);
+	int rc = t->response.len ? keep_answer(r, t, output, why) : E_INVALID;
+
+	if (rc != E_INVALID)
+		return rc;
 	/* An element's .output has them already. */
 	if (s->own_outputs.n == 0 || (t->loop != NONE && s->wait_ms == 0))
 		return OK;
-	rc = parse_kept(r, t->own, &own);
-	for (size_t i = 0; rc == OK && i < s->own_outputs.n; i++) {
-		struct bytes name = s->own_outputs.names[i];
-		const struct val *value = val_member(values, name);
-
-		if (s->wait_ms > 0)
-			rc = add_answer(r, s, val_find(own, name), &value);
-		if (rc == OK)
-			rc = val_set(r->a, &own, name, value);
-	}
-	return rc == OK ? data_print(r, own, &t->own, why) : rc;
+	return keep_values(r, t, values, why);
 }
 
 static int remove_members(struct run *r, const struct val **object,

@@ -210,8 +210,10 @@ struct task {
 	 * long (but for the last brace); 0: it is .input. */
 	uint32_t seen;
 	struct bytes input;
-	struct bytes output;    /* loop: the collection; element: its Output */
-	struct bytes own;       /* JSON object, for its compensation (own.c) */
+	struct bytes output; /* loop: the collection; element: its Output */
+	struct bytes own;    /* JSON object, for its compensation (own.c) */
+	struct bytes
+		response; /* of a waiting step's action, until the answer */
 	const struct val *list; /* loop: .output, once it was looked at … */
 	struct count *count;    /* … and its elements counted */
 	struct bytes error;
@@ -388,9 +390,13 @@ bool run_expire(struct run *r);
 
 MUST_CHECK int own_keep_inputs(struct run *r, struct task *t,
 			       struct failure *why);
-/* `values` is what the task's output assigns. */
+/* `values` is what `output` assigns. */
 MUST_CHECK int own_keep_outputs(struct run *r, struct task *t,
+				const struct val *output,
 				const struct val *values, struct failure *why);
+/* The response of a waiting step's action. One that is unusable gives nothing. */
+MUST_CHECK int own_keep_response(struct run *r, struct task *t,
+				 struct bytes json);
 /* Turns the data in *root into what the compensation of `of` sees. */
 MUST_CHECK int own_overlay(struct run *r, const struct task *of,
 			   const struct val **root);

@@ -16,7 +16,7 @@
  * all tasks. It is read, and written as version 2.
  *
  * Version 3 adds early answers, and an extension behind a task whose state has
- * the bit TASK_EXTENDED: flags (pivot, acted) and its own data. A run has this
+ * the bit TASK_EXTENDED: flags (pivot, acted), .own and .response. A run has this
  * version from the first such item on. Releases before 0.3.0 then refuse it,
  * as they would compensate it by the wrong rules.
  */
@@ -81,6 +81,7 @@ static void put_task(struct buf *b, const struct task *t)
 	if (is_extended(&t->item)) {
 		buf_put_u8(b, (uint8_t)(t->pivot | t->acted << 1));
 		buf_put_bytes(b, t->own);
+		buf_put_bytes(b, t->response);
 	}
 }
 
@@ -346,6 +347,7 @@ static void get_task(struct task *t, struct reader *in, bool old)
 	t->pivot = flags & 1;
 	t->acted = flags >> 1 & 1;
 	t->own = read_bytes(in);
+	t->response = read_bytes(in);
 }
 
 static void get_early(struct early *early, struct reader *in)

@@ -324,7 +324,7 @@ int task_keep(struct run *r, struct task *t, const struct val *output,
 	int rc = task_values(r, t, task_def(r, t), output, &values, why);
 
 	if (rc == OK)
-		rc = own_keep_outputs(r, t, values, why);
+		rc = own_keep_outputs(r, t, output, values, why);
 	if (rc != OK)
 		return rc;
 	if (t->loop != NONE)

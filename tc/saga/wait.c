@@ -155,25 +155,6 @@ int wait_call(struct run *r, struct task *t, bool again)
 	return task_add_call(r, t, timeout);
 }
 
-/* The action's response is not the step's output, but its compensation may need
- * it. A response that the step's Output cannot read gives nothing. */
-static int keep_response(struct run *r, struct task *t, struct bytes json)
-{
-	const struct state *s = task_def(r, t);
-	const struct val *response, *values;
-	struct failure why;
-	int rc;
-
-	if (s->own_outputs.n == 0 || json.len == 0)
-		return OK;
-	rc = val_parse(r->a, json, &response);
-	if (rc == OK)
-		rc = task_values(r, NULL, s, response, &values, &why);
-	if (rc == OK)
-		rc = own_keep_outputs(r, t, values, &why);
-	return rc == E_INVALID ? OK : rc;
-}
-
 int wait_noted(struct run *r, struct task *t, enum saga_answer how,
 	       struct bytes output, struct failure why)
 {
@@ -183,7 +164,7 @@ int wait_noted(struct run *r, struct task *t, enum saga_answer how,
 		return OK;
 	t->acted |= how != SAGA_REFUSED && how != SAGA_UNSENT;
 	if (how == SAGA_DONE || how == SAGA_IN_PROGRESS) {
-		rc = keep_response(r, t, output);
+		rc = own_keep_response(r, t, output);
 		return rc == OK ? wait_on(r, t) : rc;
 	}
 	if (!t->acted)

@@ -178,6 +178,23 @@ static void test_a_compensation_sees_the_response_and_the_answer(void **state)
 	end();
 }
 
+static void test_a_default_does_not_hide_the_response(void **state)
+{
+	(void)state;
+	begin("{\"Name\":\"m\",\"Strict\":true,\"StartState\":\"A\",\"Stat"
+	      "es\":{\"A\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"op"
+	      "en\",\"ServiceMethod\":\"m\",\"WaitForAnswerSeconds\":5"
+	      ",\"Output\":{\"id\":\"$.[id] ?: 'none'\"},\"CompensateS"
+	      "tate\":\"V\",\"Next\":\"F\"},\"F\":{\"Type\":\"Fail\"},\"V\":{\""
+	      "Type\":\"ServiceTask\",\"ServiceName\":\"void\",\"Servic"
+	      "eMethod\":\"m\",\"Input\":[\"$.[id]\"]}}}",
+	      "{}");
+	called(SAGA_DONE, "{\"id\":\"r0\"}");
+	assert_int_equal(complete("A", "{\"paid\":true}"), OK);
+	expect_call("void", "[\"r0\"]");
+	end();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -198,6 +215,7 @@ int main(void)
 			test_an_action_that_never_left_is_not_compensated),
 		cmocka_unit_test(
 			test_a_compensation_sees_the_response_and_the_answer),
+		cmocka_unit_test(test_a_default_does_not_hide_the_response),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -126,12 +127,45 @@ static void test_a_delivery_waits_for_the_later_of_it_and_its_schedule(
 	expect_pause(*state, false, 1000, 5000);
 }
 
+static void start_saga(struct desk *d, const char *more)
+{
+	char definition[400];
+
+	(void)snprintf(
+		definition, sizeof definition,
+		"{\"name\":\"g\",\"steps\":[{\"name\":\"a\",\"action\":\"" ORIGIN
+		"/a\","
+		"\"compensation\":\"" ORIGIN "/undo\"%s},"
+		"{\"name\":\"b\",\"action\":\"" ORIGIN "/b\"}]}",
+		more);
+	(void)ask(d, (struct request){ .type = RQ_SAGA_START,
+				       .text = bytes_of(definition) });
+}
+
+static void test_a_step_and_its_compensation_wait(void **state)
+{
+	start_saga(*state, "");
+	expect_honoured(*state, COMMAND_CALL);
+	saga_done(ORIGIN "/a", "{}");
+	saga_refused(ORIGIN "/b", "no");
+	assert_true(saga_called(ORIGIN "/undo")->compensation);
+	expect_honoured(*state, COMMAND_CALL);
+}
+
+static void test_the_action_of_a_waiting_step_waits(void **state)
+{
+	start_saga(*state, ",\"wait_for_answer_ms\":86400000");
+	expect_pause(*state, false, AFTER_MS, AFTER_MS);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 	const struct CMUnitTest tests[] = {
 		T(test_a_confirm_waits),
 		T(test_a_cancel_waits),
+		T(test_a_step_and_its_compensation_wait),
+		T(test_the_action_of_a_waiting_step_waits),
 		T(test_a_check_back_waits),
 		T(test_a_delivery_waits_for_the_later_of_it_and_its_schedule),
 	};

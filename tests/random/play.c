@@ -539,6 +539,13 @@ static void check_refusals(struct round *r)
 		if (r->answers[i].rc != TREATY_E_UNSUPPORTED || !step->traits ||
 		    step->may_refuse || strstr(said, "transaction is aborted"))
 			continue;
+		/* Treaty does not change a row whose reference dangles. A deferred
+		 * key allows such rows, and MySQL 9.6 leaves them behind when it
+		 * cascades from a VARCHAR to a CHAR column. */
+		if (step->traits & (TRAIT_BIT(TRAIT_DEFERRED) |
+				    TRAIT_BIT(TRAIT_MIXED_TYPES)) &&
+		    strstr(said, "that does not exist"))
+			continue;
 		put_unbound(r->why, step->sql);
 		buf_printf(r->why, "\n  must be protected: %s\n", said);
 		differ(r, PLAY_REFUSED);

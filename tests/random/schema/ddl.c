@@ -327,8 +327,8 @@ void ddl_write(struct random_case *c, struct arena *arena,
 		}
 		write_triggers(&w, t);
 		if (t->trigger == TRIGGER_KEEPS_ROW)
-			case_list_add(&c->resets, arena, "UPDATE t%u SET n = 1",
-				      i);
+			case_list_add(&c->resets, arena,
+				      "UPDATE t%u SET n = NULL", i);
 		if (model_has(t, TRAIT_NOT_VALID))
 			case_list_add(&c->resets, arena,
 				      "ALTER TABLE t%u DROP CONSTRAINT late",

@@ -24,16 +24,10 @@ static void draw_local_transaction(struct random_case *c, struct arena *arena,
 	add_step(c, block, "BEGIN")->frame = true;
 	for (unsigned left = 1 + dice_of_n(w->d, 3); left > 0; left--) {
 		bool savepoint = dice_one_in(w->d, 5);
-		struct case_step *step;
 
 		if (savepoint)
 			add_step(c, block, "SAVEPOINT s");
-		step = add_step(c, block, NULL);
-		dml_draw(w, arena, step);
-		/* An earlier statement may have left a reference dangling, and
-		 * Treaty does not change such a row on SQLite. */
-		step->may_refuse |= c->dialect == DIALECT_SQLITE &&
-				    step->traits & TRAIT_BIT(TRAIT_DEFERRED);
+		dml_draw(w, arena, add_step(c, block, NULL));
 		if (savepoint && dice_one_in(w->d, 2))
 			add_step(c, block, "ROLLBACK TO SAVEPOINT s");
 	}

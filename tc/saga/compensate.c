@@ -72,11 +72,12 @@ int compensate_settle(struct run *r, uint32_t frame)
 		settle_task(r, task_edit(r, CONTAINER_OF(node, struct task,
 							 filing.listed)));
 	rc = agenda_update(r);
-	if (rc == OK && f->actions == 0) {
-		frame_edit(r, f)->mode = FRAME_COMPENSATING;
-		r->moved = true;
-	}
-	return rc;
+	if (rc != OK || f->actions > 0)
+		return rc;
+	frame_edit(r, f)->mode = FRAME_COMPENSATING;
+	r->moved = true;
+	return frame == 0 && f->resume == NO_STATE ? wait_take_unreached(r)
+						   : OK;
 }
 
 /* ---- one after another ---- */

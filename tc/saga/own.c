@@ -20,6 +20,30 @@ static int parse_kept(struct run *r, struct bytes json, const struct val **out)
 	return rc == E_INVALID ? E_CORRUPT : rc;
 }
 
+static bool has_name(const struct member_names *names, struct bytes name)
+{
+	for (size_t i = 0; i < names->n; i++)
+		if (bytes_equal(names->names[i], name))
+			return true;
+	return false;
+}
+
+/* Has an earlier entry into the task's state written that state's Output? */
+static bool has_earlier_output(const struct run *r, const struct task *t)
+{
+	uint32_t by = r->frames[t->frame]->by;
+
+	for (size_t i = t->id; i > (by == NONE ? 0 : by); i--) {
+		const struct task *earlier = r->tasks[i - 1];
+
+		if (earlier->frame == t->frame && earlier->state == t->state &&
+		    earlier->loop == NONE && earlier->of == NONE &&
+		    !earlier->lost && earlier->st != TASK_DROPPED)
+			return true;
+	}
+	return false;
+}
+
 int own_keep_inputs(struct run *r, struct task *t, struct failure *why)
 {
 	const struct state *s = task_def(r, t);
@@ -34,7 +58,10 @@ int own_keep_inputs(struct run *r, struct task *t, struct failure *why)
 		struct bytes name = s->own_inputs.names[i];
 		const struct val *value = val_find(f->data, name);
 
-		if (value)
+		/* If this task gets no output, its compensation must not
+		 * undo the earlier entry a second time. */
+		if (value && !(has_name(&s->own_outputs, name) &&
+			       has_earlier_output(r, t)))
 			rc = val_set(r->a, &own, name, value);
 	}
 	return rc == OK ? data_print(r, own, &t->own, why) : rc;
@@ -133,12 +160,7 @@ static int remove_members(struct run *r, const struct val **object,
 	if (!to->keys || !to->items)
 		return E_NOMEM;
 	for (size_t i = 0; i < from->n; i++) {
-		size_t k = 0;
-
-		while (k < names->n &&
-		       !bytes_equal(names->names[k], from->keys[i]))
-			k++;
-		if (k < names->n)
+		if (has_name(names, from->keys[i]))
 			continue;
 		to->keys[to->n] = from->keys[i];
 		to->items[to->n++] = from->items[i];

@@ -109,6 +109,36 @@ int pivot_pass(struct run *r, struct task *t)
 	return rc;
 }
 
+/* Releases before 0.3.0 stored no pivots. A completed state of a machine is left
+ * alone unless its loop still runs: pivot_lets_fail() may have cleared it. */
+static bool may_have_run(const struct run *r, const struct task *t)
+{
+	if (t->attempt == 0)
+		return false;
+	if (t->st == TASK_STUCK && task_waits(r, t))
+		return false; /* it was refused, or has timed out */
+	if (task_active(t))
+		return t->doubt || t->asking ||
+		       (t->failures > 0 && !task_did_nothing(t));
+	if (t->st != TASK_DONE && t->st != TASK_SKIPPED)
+		return false;
+	return r->def->graph ||
+	       (t->loop != NONE && task_active(r->tasks[t->loop]));
+}
+
+int pivot_restore(struct run *r)
+{
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < r->n_tasks; i++) {
+		const struct task *t = r->tasks[i];
+
+		if (!t->pivot && is_pivot(r, t) && may_have_run(r, t))
+			rc = pivot_pass(r, task_edit(r, t));
+	}
+	return rc;
+}
+
 /* ---- before the call ---- */
 
 uint64_t run_deadline(const struct run *r)
@@ -193,13 +223,14 @@ static bool is_inside(const struct run *r, const struct task *t,
 }
 
 /* A machine may read the answer of an unmarked final step and choose to fail: to
- * its author that answer is a refusal. A Catch is no such choice. */
+ * its author that answer is a refusal. A Catch is no such choice. Nor can the
+ * choice stand for a step without an Output, or for several elements of a loop. */
 bool pivot_lets_fail(struct run *r, const struct frame *f)
 {
 	uint32_t caught_seq = 0;
 
-	if (f->pivots == 0)
-		return true;
+	if (f->pivots != 1)
+		return f->pivots == 0;
 	for (size_t i = 0; i < r->n_tasks; i++) {
 		const struct task *t = r->tasks[i];
 
@@ -208,17 +239,14 @@ bool pivot_lets_fail(struct run *r, const struct frame *f)
 	}
 	LIST_EACH(node, &r->pivots) {
 		const struct task *t = CONTAINER_OF(node, struct task, passed);
+		const struct state *s = task_def(r, t);
 
-		if (is_inside(r, t, f) &&
-		    (task_def(r, t)->pivot == PIVOT_YES || t->st != TASK_DONE ||
-		     t->seq < caught_seq))
+		if (!is_inside(r, t, f))
+			continue;
+		if (s->pivot == PIVOT_YES || !s->output || t->st != TASK_DONE ||
+		    t->seq < caught_seq)
 			return false;
-	}
-	LIST_EACH(node, &r->pivots) {
-		const struct task *t = CONTAINER_OF(node, struct task, passed);
-
-		if (is_inside(r, t, f))
-			pivot_set(r, task_edit(r, t), false);
+		pivot_set(r, task_edit(r, t), false);
 	}
 	return true;
 }

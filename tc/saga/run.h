@@ -370,6 +370,8 @@ const struct task *agenda_first(const struct run *r, const struct heap *heap);
 void pivot_set(struct run *r, struct task *t, bool passed);
 /* The task may have run: sets t->pivot if it is a point of no return. */
 MUST_CHECK int pivot_pass(struct run *r, struct task *t);
+/* After a restart: passes the pivots that an earlier release has called. */
+MUST_CHECK int pivot_restore(struct run *r);
 /* Before a call. *allowed is false if the task is a point of no return and the
  * run is bound to fail; the task is then dropped in this turn. */
 MUST_CHECK int pivot_admit(struct run *r, struct task *t, bool *allowed);
@@ -529,6 +531,9 @@ bool wait_is_acting(const struct run *r, const struct task *t);
 /* Has it neither an answer nor run out of time? */
 bool wait_may_call(const struct run *r, const struct task *t);
 void wait_drop(struct run *r, struct task *t);
+/* The run is about to be compensated: a step that was completed early, but never
+ * reached, gets a completed task if it has a compensation. */
+MUST_CHECK int wait_take_unreached(struct run *r);
 MUST_CHECK int wait_answer(struct run *r, const struct saga_event *e);
 MUST_CHECK int wait_look(const struct run *r, const struct heap *heap,
 			 struct saga_waiting *out);

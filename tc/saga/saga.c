@@ -194,8 +194,10 @@ static int on_time(struct run *r, const struct saga_event *e)
 
 static int on_resume(struct run *r, const struct saga_event *e)
 {
-	int rc = OK;
+	int rc = pivot_restore(r);
 
+	if (rc != OK)
+		return rc;
 	ACTIVE_TASKS(r, t)
 	{
 		uint64_t latest = r->now_ms + task_rest(r, t);

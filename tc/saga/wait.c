@@ -112,6 +112,7 @@ static int time_out(struct run *r, struct task *t)
 void wait_drop(struct run *r, struct task *t)
 {
 	note_acted(t);
+	t->acted |= t->answer && t->doubt; /* it hung after its completion */
 	t->lost = true;
 	task_settle(r, t, t->st == TASK_STUCK ? TASK_FAILED : TASK_DROPPED);
 }
@@ -187,6 +188,60 @@ int wait_noted(struct run *r, struct task *t, enum saga_answer how,
 	if (t->due_ms > t->lost_ms)
 		t->due_ms = t->lost_ms;
 	return take_early(r, t, true);
+}
+
+/* ---- completed, but never reached ---- */
+
+static bool has_run(const struct run *r, uint32_t state)
+{
+	for (size_t i = 0; i < r->n_tasks; i++) {
+		const struct task *t = r->tasks[i];
+
+		if (t->frame == 0 && t->state == state &&
+		    (t->acted || t->answer))
+			return true;
+	}
+	return false;
+}
+
+static int take_unreached(struct run *r, const struct early *early,
+			  uint32_t state)
+{
+	struct saga_event e = early_take(r, early);
+	struct task *t;
+	int rc = run_add_task(r, 0, state, &t);
+
+	if (rc != OK)
+		return rc;
+	t->acted = true;
+	t->answer = early->number;
+	rc = run_note(r, t, BYTES("was completed early, so it is compensated"));
+	if (rc == OK)
+		rc = task_prepare(r, t);
+	if (rc != OK)
+		return rc;
+	/* Its input may need a step that has failed; the task is settled then. */
+	return task_active(t) ? settle(r, t, &e, early->number)
+			      : own_keep_response(r, t, e.output);
+}
+
+int wait_take_unreached(struct run *r)
+{
+	int rc = OK;
+
+	LIST_EACH(node, &r->early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+		uint32_t state = def_find(r->def, early->step);
+
+		if (rc == OK && !early->refusal && state != NO_STATE &&
+		    r->def->states[state].wait_ms > 0 &&
+		    !r->def->states[state].loop &&
+		    r->def->states[state].compensate != NO_STATE &&
+		    !has_run(r, state))
+			rc = take_unreached(r, early, state);
+	}
+	return rc;
 }
 
 /* ---- which one? ---- */

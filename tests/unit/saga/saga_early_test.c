@@ -60,6 +60,65 @@ static void test_an_early_refusal_replaces_the_action(void **state)
 	end();
 }
 
+static void test_an_unreached_step_that_was_completed_is_compensated(
+	void **state)
+{
+	static const char *const graphs[] = {
+		"{\"name\":\"g\",\"steps\":[{\"name\":\"take\","
+		"\"action\":\"take\"},{\"name\":\"paid\","
+		"\"wait_for_answer_ms\":5000,\"compensation\":\"refund\","
+		"\"compensation_input\":\"$.[paid].id\"}]}",
+		/* The waiting step's own input cannot be evaluated. */
+		"{\"name\":\"g\",\"strict\":true,\"steps\":[{\"name\":\"take\","
+		"\"action\":\"take\"},{\"name\":\"paid\",\"input\":\"$.[take]\","
+		"\"wait_for_answer_ms\":5000,\"compensation\":\"refund\","
+		"\"compensation_input\":\"$.[paid].id\"}]}",
+		"{\"Name\":\"m\",\"StartState\":\"take\",\"States\":{"
+		"\"take\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"take\","
+		"\"ServiceMethod\":\"m\",\"Next\":\"paid\"},"
+		"\"paid\":{\"Type\":\"ServiceTask\",\"WaitForAnswerSeconds\":5,"
+		"\"Output\":{\"id\":\"$.[id]\"},\"CompensateState\":\"refund\"},"
+		"\"refund\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"refund\","
+		"\"ServiceMethod\":\"m\",\"Input\":[\"$.[id]\"]}}}",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(graphs); i++) {
+		begin(graphs[i], "{}");
+		assert_int_equal(complete("paid", "{\"id\":7}"), OK);
+		answer_task(0, SAGA_REFUSED);
+		expect_call("refund", i < 2 ? "7" : "[7]");
+		called(SAGA_DONE, "");
+		assert_int_equal(turn()->status, SAGA_COMPENSATED);
+		end();
+		begin(graphs[i], "{}");
+		assert_int_equal(refuse("paid", "declined"), OK);
+		answer_task(0, SAGA_REFUSED);
+		assert_int_equal(turn()->status, SAGA_FAILED);
+		end();
+	}
+}
+
+static void test_a_completed_wait_that_hangs_is_compensated(void **state)
+{
+	(void)state;
+	begin("{\"Name\":\"m\",\"StartState\":\"take\","
+	      "\"RecoverStrategy\":\"Forward\",\"Strict\":true,\"States\":{"
+	      "\"take\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"take\","
+	      "\"ServiceMethod\":\"m\",\"Next\":\"paid\"},"
+	      "\"paid\":{\"Type\":\"ServiceTask\",\"WaitForAnswerSeconds\":5,"
+	      "\"Output\":{\"id\":\"$.[id]\"},\"CompensateState\":\"refund\"},"
+	      "\"refund\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"refund\","
+	      "\"ServiceMethod\":\"m\"}}}",
+	      "{}");
+	assert_int_equal(complete("paid", "{}"), OK);
+	answer_task(0, SAGA_DONE);
+	assert_int_equal(turn()->status, SAGA_HUNG);
+	assert_int_equal(happens(SAGA_EV_COMPENSATE), OK);
+	expect_call("refund", NULL);
+	end();
+}
+
 static void test_a_compensating_run_keeps_no_answer(void **state)
 {
 	(void)state;
@@ -202,6 +261,10 @@ int main(void)
 			test_an_early_answer_is_kept_until_its_step_waits),
 		cmocka_unit_test(test_an_early_completion_waits_for_the_action),
 		cmocka_unit_test(test_an_early_refusal_replaces_the_action),
+		cmocka_unit_test(
+			test_an_unreached_step_that_was_completed_is_compensated),
+		cmocka_unit_test(
+			test_a_completed_wait_that_hangs_is_compensated),
 		cmocka_unit_test(test_a_compensating_run_keeps_no_answer),
 		cmocka_unit_test(
 			test_elements_and_sub_machines_are_named_by_their_way),

@@ -212,6 +212,60 @@ static void test_a_stored_run_gets_its_pivot(void **state)
 	end();
 }
 
+static void test_a_stored_final_step_between_calls_is_a_pivot(void **state)
+{
+	static const char *const runs[] = {
+		/* Its outcome was unknown. */
+		"0299bfe36926e0271d0000000000000bb8000000010000000000ffffffff0000"
+		"000000000000ffffffffffffffff0000000000000000010000000000000000ff"
+		"ffffff00000000ffffffffffffffff0500000000010000000000000001000000"
+		"0000000000000000000000000000000000000000000000000000000000000000"
+		"0002000000000000000a00000003706179000000046e756c6c01000000000000"
+		"0001ffffffff00000000ffffffffffffffff0010000000010000000100000000"
+		"00000000000007d000000000000000000000000b000000000000000000000007"
+		"756e6b6e6f776e0000000088cfcbd3b61fda0d",
+		/* It was in progress. */
+		"0299bfe36926e0271d0000000000000bb8000000010000000000ffffffff0000"
+		"000000000000ffffffffffffffff0000000000000000010000000000000000ff"
+		"ffffff00000000ffffffffffffffff0500000000010000000000000001000000"
+		"0000000000000000000000000000000000000000000000000000000000000000"
+		"0002000000000000000a00000003706179000000046e756c6c01000000000000"
+		"0001ffffffff00000000ffffffffffffffff0002000000010000000000000001"
+		"00000000000007d00000000000000bb80000000b000000000000000000000000"
+		"00000000bf5d4817a1507009",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(runs); i++) {
+		load(shipping, runs[i]);
+		expect_no(cancel(), E_STATE, "point of no return");
+		time_is(3000);
+		expect_call("ship", NULL);
+		called(SAGA_DONE, "");
+		assert_int_equal(turn()->status, SAGA_SUCCEEDED);
+		end();
+	}
+}
+
+static void test_a_stored_final_step_that_is_done_is_a_pivot(void **state)
+{
+	(void)state;
+	load("{\"name\":\"g\",\"steps\":[{\"name\":\"ship\",\"action\":\"ship\"},"
+	     "{\"name\":\"pay\",\"action\":\"pay\",\"compensation\":\"unpay\","
+	     "\"after\":[]}]}",
+	     "02f12f6e6b73d33b290000000000000000000000010000000000ffffffff0000"
+	     "000000000000ffffffffffffffff0000000000000000010000000000000000ff"
+	     "ffffff00000000ffffffffffffffff0500000000010000000000000001000000"
+	     "0000000000000000000000000000000000000000000000000000000000000000"
+	     "00010000000000000001ffffffff00000000ffffffffffffffff010000000001"
+	     "0000000000000000000000000000791800000000000000000000000100000000"
+	     "00000000000000000000000002000000000000000b0000000473686970000000"
+	     "046e756c6c444ff8be06b9af24");
+	called(SAGA_REFUSED, "");
+	assert_int_equal(turn()->status, SAGA_HUNG);
+	end();
+}
+
 static void test_a_stored_run_that_has_turned_back_goes_on(void **state)
 {
 	(void)state;
@@ -285,6 +339,10 @@ int main(void)
 		cmocka_unit_test(test_a_refusal_takes_back_a_waiting_pivot),
 		cmocka_unit_test(test_a_pivot_has_no_compensation),
 		cmocka_unit_test(test_a_stored_run_gets_its_pivot),
+		cmocka_unit_test(
+			test_a_stored_final_step_between_calls_is_a_pivot),
+		cmocka_unit_test(
+			test_a_stored_final_step_that_is_done_is_a_pivot),
 		cmocka_unit_test(
 			test_a_stored_run_that_has_turned_back_goes_on),
 		cmocka_unit_test(test_a_stored_waiting_step_is_compensated),

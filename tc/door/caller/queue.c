@@ -84,7 +84,7 @@ static struct suspect *suspect_of(const struct caller *c, struct target *t,
 
 	if (t->n_suspects == 0)
 		return NULL;
-	hash = hash_bytes(c->seed, call->request.display);
+	hash = hash_bytes(c->seed, call->request.route);
 	for (size_t i = 0; i < t->n_suspects; i++)
 		if (t->suspects[i].hash == hash)
 			return &t->suspects[i];
@@ -144,7 +144,7 @@ static void note_outcome(struct caller *c, struct target *t,
 		if (t->n_suspects == SUSPECTS_MAX)
 			suspect_remove(t, t->suspects);
 		t->suspects[t->n_suspects++] = (struct suspect){
-			.hash = hash_bytes(c->seed, call->request.display)
+			.hash = hash_bytes(c->seed, call->request.route)
 		};
 		t->n_silent++;
 	} else {

@@ -204,6 +204,22 @@ static int name_target(struct caller_request *rq, struct arena *arena)
 	return buf_error(&origin) == OK ? buf_error(&display) : E_NOMEM;
 }
 
+static int name_route(struct caller_request *rq, struct arena *arena,
+		      const struct command *c, const struct caller_rest *rest)
+{
+	struct buf route;
+
+	rq->route = rq->display;
+	if (bytes_equal(rest->pattern, rest->path))
+		return OK;
+	buf_init(&route, &arena->as_mem);
+	buf_printf(&route, "%s ", rq->method);
+	put_service(&route, c->service, c->method);
+	buf_put(&route, rest->pattern);
+	rq->route = buf_bytes(&route);
+	return buf_error(&route);
+}
+
 /* ---- headers ---- */
 
 static int add_header(struct caller_request *rq, struct buf *line)
@@ -302,6 +318,8 @@ int caller_request_make(struct caller_request *out, struct arena *arena,
 		rc = make_url(&rq, arena, c, &p, rest.path, why);
 	if (rc == OK)
 		rc = name_target(&rq, arena);
+	if (rc == OK)
+		rc = name_route(&rq, arena, c, &rest);
 	if (rc == OK && !rq.get && c->application_data.len > 0) {
 		rq.body = arena_bytes(arena, c->application_data);
 		rc = rq.body.data ? OK : E_NOMEM;

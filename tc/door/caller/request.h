@@ -35,6 +35,7 @@ struct caller_request {
 	struct url target;    /* of .url */
 	struct bytes origin;  /* "http://host:port" */
 	struct bytes display; /* "POST http://host:port/path": no query */
+	struct bytes route;   /* the same for all values of a path's {names} */
 	const char *headers[CALLER_HEADERS_MAX]; /* "Name: value" */
 	size_t n_headers;
 	struct bytes body;

@@ -194,6 +194,7 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 	}
 	if (rc != OK)
 		return rc;
+	rest.pattern = path;
 	rest.method = method.len > 0 ? (const char *)method.data : NULL;
 	*out = rest;
 	return participant_check(p, why);

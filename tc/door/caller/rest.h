@@ -20,9 +20,10 @@
 #include "tc/door/participant.h"
 
 struct caller_rest {
-	const char *method; /* NULL: as usual */
-	struct bytes path;  /* to come behind the URL's own; may be empty */
-	struct bytes done;  /* JSON list of statuses, or empty */
+	const char *method;   /* NULL: as usual */
+	struct bytes path;    /* to come behind the URL's own; may be empty */
+	struct bytes pattern; /* the same with its {names} unfilled */
+	struct bytes done;    /* JSON list of statuses, or empty */
 };
 
 /*

@@ -735,6 +735,45 @@ static void test_a_hanging_path_does_not_stall_the_other_paths(void **state)
 	assert_int_equal(http_peer_requests(w->peer), before + 21);
 }
 
+/* A saga's call to /never/{id}. */
+static void send_templated(struct world *w, int id, uint64_t timeout_ms)
+{
+	char origin[64], input[32];
+	struct command c = { .peer = PEER_URL | 3,
+			     .id = ++w->next_id,
+			     .type = COMMAND_CALL,
+			     .mode = MODE_SAGA,
+			     .xid = BYTES(XID),
+			     .branch = 5,
+			     .http = BYTES("{\"path\":\"never/{id}\"}"),
+			     .timeout_ms = timeout_ms };
+
+	(void)snprintf(origin, sizeof origin, "http://127.0.0.1:%u",
+		       http_peer_port(w->peer));
+	(void)snprintf(input, sizeof input, "{\"id\":%d}", id);
+	c.resource = c.service = bytes_of(origin);
+	c.application_data = bytes_of(input);
+	w->door.command(w->door.self, &c);
+}
+
+static void test_a_path_with_a_variable_hangs_as_one(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+	uint64_t ms = 75;
+
+	config.calls_per_target_max = 8;
+	open_caller(w, &config);
+	do {
+		ms *= 2;
+		send_templated(w, 0, ms);
+		run_until(w, w->n_dones + 1);
+	} while (w->dones[w->n_dones - 1].unsent && ms < TIMEOUT_MS);
+	for (int id = 1; id <= 8; id++)
+		send_templated(w, id, 60000);
+	expect(w, COMMAND_COMMIT, "/s/200", BRANCH_COMMITTED, "");
+}
+
 static void test_a_slow_path_recovers_beside_a_hanging_one(void **state)
 {
 	struct world *w = *state;
@@ -1189,6 +1228,7 @@ int main(void)
 		T(test_many_calls_share_the_places),
 		T(test_a_thousand_calls_at_once),
 		T(test_a_hanging_path_does_not_stall_the_other_paths),
+		T(test_a_path_with_a_variable_hangs_as_one),
 		T(test_a_slow_path_recovers_beside_a_hanging_one),
 		T(test_a_host_that_hangs_on_every_path_is_not_flooded),
 		T(test_retry_after_is_read_as_seconds_or_as_a_date),

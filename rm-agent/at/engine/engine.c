@@ -508,7 +508,8 @@ static int protect(struct treaty_at *at, struct at_run *run,
 		if (st->n_withs)
 			return pass(at, run, script);
 		if (st->kind == SQL_UPDATE || st->kind == SQL_DELETE ||
-		    st->kind == SQL_INSERT || st->kind == SQL_REPLACE)
+		    st->kind == SQL_INSERT || st->kind == SQL_REPLACE ||
+		    st->kind == SQL_MERGE)
 			return protect_read(&w);
 		at->local.wrote = at->local.open;
 		return run_plain(at, run, "running the statement");

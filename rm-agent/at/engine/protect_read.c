@@ -5,6 +5,7 @@
 #include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/lock_rows.h"
 #include "rm-agent/at/lock/wait.h"
+#include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
@@ -198,6 +199,28 @@ static int step_out(struct work *w)
 	return rc == OK ? OK : at_fail_db(at, rc, "committing");
 }
 
+static int run_unchecked(struct work *w)
+{
+	at_error_clear(w->at);
+	return work_run(w, BYTES(""), false);
+}
+
+/* A MERGE whose written rows cannot be imaged: check the existing rows that it can reach. */
+static int look_and_merge(struct work *w, struct agent_conflict *c)
+{
+	int rc;
+
+	at_error_clear(w->at);
+	image_init(&w->before, w->arena, w->target->table);
+	image_init(&w->after, w->arena, w->target->table);
+	rc = work_check_target(w);
+	if (rc == OK)
+		rc = merge_read_reachable(w);
+	if (rc == OK)
+		rc = look_back(w, c);
+	return rc == OK ? work_run(w, BYTES(""), false) : rc;
+}
+
 static int look_and_run(struct work *w, struct agent_conflict *c)
 {
 	int rc;
@@ -205,11 +228,14 @@ static int look_and_run(struct work *w, struct agent_conflict *c)
 	if (w->st->kind == SQL_SELECT_LOCK)
 		return lock_rows_run(w, c);
 	rc = work_target(w);
+	if (w->st->merge.on.span.len &&
+	    (rc == E_UNSUPPORTED || (rc == OK && !merge_reports_rows(w))))
+		return w->target && w->target->table->n_key > 0
+			       ? look_and_merge(w, c)
+			       : run_unchecked(w);
 	/* What AT never protects, no global transaction can hold a row of. */
-	if (rc == E_UNSUPPORTED && inserts(w)) {
-		at_error_clear(w->at);
-		return work_run(w, BYTES(""), false);
-	}
+	if (rc == E_UNSUPPORTED && inserts(w))
+		return run_unchecked(w);
 	if (rc == OK && w->target->cat.temporary)
 		return work_run(w, BYTES(""), false);
 	if (rc == OK && inserts(w))

@@ -11,13 +11,18 @@
 
 #include <libpq-fe.h>
 
+bool merge_reports_rows(const struct work *w)
+{
+	return PQserverVersion(db_pg(w->at->db)) >= 170000;
+}
+
 int merge_resolve(struct work *w)
 {
 	struct sql_statement *copy;
 
 	if (w->st->kind != SQL_MERGE)
 		return OK;
-	if (PQserverVersion(db_pg(w->at->db)) < 170000)
+	if (w->tx && !merge_reports_rows(w))
 		return at_fail(
 			w->at, E_UNSUPPORTED,
 			"refused: before version 17, PostgreSQL does not report the rows that MERGE writes; use INSERT with ON CONFLICT, or UPDATE and INSERT");
@@ -44,8 +49,7 @@ static void put_span(struct work *w, struct buf *sql, struct sql_binds *binds,
 		sql->error = rc;
 }
 
-/* The rows that match a source row, or the condition of a NOT MATCHED BY SOURCE clause. */
-static int read_reachable(struct work *w)
+int merge_read_reachable(struct work *w)
 {
 	const struct sql_statement *st = w->st;
 	const struct image_source source = { .script = w->script,
@@ -81,7 +85,7 @@ static int prepare_images(struct work *w)
 		rc = write_refuse_key_change(w, st->upserts[i].assigns,
 					     st->upserts[i].n_assigns);
 	if (rc == OK)
-		rc = read_reachable(w);
+		rc = merge_read_reachable(w);
 	if (rc == OK)
 		rc = work_check_target(w);
 	if (rc == OK && st->merge.deletes)

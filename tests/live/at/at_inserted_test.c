@@ -164,6 +164,45 @@ static void test_merge_writes_only_rows_of_its_image(void **state)
 	world_close(&w);
 }
 
+static void merge_outside(struct at_world *outside, int id, int expected)
+{
+	char sql[200];
+
+	live_print(
+		sql, sizeof sql,
+		"MERGE INTO t USING (VALUES (%d)) s (id) ON t.id = s.id WHEN MATCHED THEN UPDATE SET n = 1 "
+		"WHEN NOT MATCHED THEN INSERT VALUES (s.id, 2)",
+		id);
+	world_exec(outside, sql, expected);
+}
+
+static void test_merge_outside_respects_global_locks(void **state)
+{
+	const struct treaty_at_options respects = { .lock_wait_ms = 50,
+						    .respect_global_locks =
+							    true };
+	struct at_world outside;
+	struct treaty_tx *holder;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	world_sql(&w, "INSERT INTO t VALUES (3, 30)");
+	world_open_second(&outside, &w, &respects);
+	holder = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE t SET n = 11 WHERE id = 1", OK);
+	world_exec(&w, "DELETE FROM t WHERE id = 3", OK);
+	at_desk_bind(NULL);
+	merge_outside(&outside, 1, E_TIMEOUT);
+	if (PQserverVersion(w.native) >= 170000)
+		merge_outside(&outside, 3, E_TIMEOUT);
+	merge_outside(&outside, 2, OK);
+	merge_outside(&outside, 4, OK);
+	roll_back(holder);
+	assert_rows("SELECT id, n FROM t ORDER BY 1", "1|10\n2|1\n3|30\n4|2\n");
+	world_close_second(&outside);
+	world_close(&w);
+}
+
 /* ---- SQLite ---- */
 
 static void test_an_upsert_returns_generated_rowids(void **state)
@@ -433,6 +472,7 @@ int main(void)
 		cmocka_unit_test(test_an_overridden_key_is_not_believed),
 		cmocka_unit_test(test_keys_are_found_in_any_session),
 		cmocka_unit_test(test_merge_writes_only_rows_of_its_image),
+		cmocka_unit_test(test_merge_outside_respects_global_locks),
 		cmocka_unit_test(test_an_upsert_returns_generated_rowids),
 		cmocka_unit_test(test_a_partial_index_identifies_no_row),
 		cmocka_unit_test(test_values_skip_an_invisible_key),

@@ -275,8 +275,9 @@ static PGresult *without(const PGresult *r, int hidden)
 }
 
 /* The result of a statement that has no RETURNING of its own. libpq cannot set a
- * command tag, but PQcmdStatus() returns the buffer inside the result, which has the
- * same size in every result. */
+ * command tag, and PQcopyResult(), which copies one, always reports PGRES_TUPLES_OK. But
+ * PQcmdStatus() returns the array inside the result, which has the same size in every
+ * result; PQcopyResult() fills it with the same unbounded copy. */
 static PGresult *without_rows(PGconn *conn, PGresult *r)
 {
 	PGresult *out = PQmakeEmptyPGresult(conn, PGRES_COMMAND_OK);

@@ -153,3 +153,28 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql)
 	}
 	return false;
 }
+
+static bool contains(struct bytes sql, const char *word)
+{
+	while (sql.len > 0 && !starts(sql, word))
+		sql = behind(sql, 1);
+	return sql.len > 0;
+}
+
+bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql)
+{
+	static const char *const sets[] = { "SET", "/*", NULL };
+
+	while (dialect == DIALECT_MYSQL &&
+	       (sql = glance_skip(dialect, sql)).len > 0) {
+		const uint8_t *end = memchr(sql.data, ';', sql.len);
+
+		if (glance_starts(sql, sets))
+			return contains(sql, "isolation") &&
+			       (contains(sql, "committed") ||
+				!(contains(sql, "repeatable") ||
+				  contains(sql, "serializable")));
+		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+	}
+	return false;
+}

@@ -26,4 +26,7 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql);
 /* The same for a PostgreSQL query that is known to call set_config(). */
 bool glance_may_set_config(struct bytes sql);
 
+/* MySQL: whether the text may set an isolation level below REPEATABLE READ. */
+bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql);
+
 #endif

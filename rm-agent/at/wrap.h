@@ -35,6 +35,9 @@ struct treaty_at {
 	char database[200]; /* MySQL: in which names are looked up */
 	bool unchecked;     /* MySQL: foreign_key_checks is 0 */
 	bool zero_is_value; /* MySQL: NO_AUTO_VALUE_ON_ZERO */
+	/* MySQL: a transaction may run below REPEATABLE READ. It stays set, because
+	 * the server does not report the level of the current transaction. */
+	bool read_committed;
 	enum limit_cut cut; /* of the present statement */
 	/* A lock_keys_max that the coordinator has raised since; 0: none */
 	uint64_t limit_was;

@@ -72,6 +72,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	};
 
 	sql = glance_skip(at->dialect, sql);
+	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
 	if (at->local.commit_refused && glance_starts(sql, rollback))
 		local_expect_rollback(at);
 	at->local.commit_refused = false;
@@ -93,12 +94,18 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 
 /* ---- what the engine knows of the session ---- */
 
+#define SETTINGS(isolation)                                                    \
+	"SELECT @@sql_mode, VERSION(), @@foreign_key_checks, " isolation       \
+	" LIKE 'READ%'" MY_ALL_ROWS
+
 static int read_sql_mode(struct treaty_at *at)
 {
 	struct sql_options *o = &at->scripts.options;
-	struct db_stmt stmt = { .sql = BYTES(
-					"SELECT @@sql_mode, VERSION(), "
-					"@@foreign_key_checks" MY_ALL_ROWS) };
+	struct db_stmt stmt = {
+		.sql = db_is_mariadb(at->db)
+			       ? BYTES(SETTINGS("@@tx_isolation"))
+			       : BYTES(SETTINGS("@@transaction_isolation"))
+	};
 	struct arena arena;
 	struct db_result r;
 	int rc;
@@ -127,6 +134,8 @@ static int read_sql_mode(struct treaty_at *at)
 		o->mariadb = db_is_mariadb(at->db);
 		at->unchecked =
 			bytes_equal(db_value(&r, 0, 2).data, BYTES("0"));
+		at->read_committed |=
+			!bytes_equal(db_value(&r, 0, 3).data, BYTES("0"));
 		o->version = n[0] * 10000 + n[1] * 100 + n[2];
 	}
 	arena_fini(&arena);
@@ -685,6 +694,7 @@ int at_run_statement(struct treaty_at *at, struct at_run *run)
 		rc = refresh(at);
 	if (rc != OK)
 		return rc;
+	at->read_committed |= glance_may_lower_isolation(at->dialect, run->sql);
 	rc = scripts_get(&at->scripts, run->sql, &script, &at->repeated);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");

@@ -10,6 +10,7 @@
 #include "rm-agent/at/lookup/insert_select.h"
 #include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/lookup/merge.h"
+#include "rm-agent/at/lookup/upserted.h"
 #include "rm-agent/at/wrap.h"
 
 /*
@@ -21,7 +22,7 @@
  *
  * With a conflict clause the rows in the way are found by all unique keys
  * before, and locked. A row that comes in between is found out afterwards by
- * counting (MySQL, DO NOTHING) or by xmax (PostgreSQL, DO UPDATE).
+ * counting (DO NOTHING), by xmax (PostgreSQL, DO UPDATE) or by lookup/upserted.h.
  */
 
 static int refuse(struct work *w, const char *why)
@@ -336,6 +337,13 @@ static bool count_fits(const struct work *w, const struct tally *n)
 	}
 }
 
+/* MySQL: the lowest count that the writes in the images can have. */
+static uint64_t least_count(const struct work *w, const struct tally *n)
+{
+	return own_returning(w) ? n->fresh + n->changed
+				: n->fresh + n->gone + 2 * n->changed;
+}
+
 /* The same row for the database, however its key is spelled. */
 static bool same_for_database(const struct table *t, const struct row *a,
 			      const struct row *b)
@@ -489,9 +497,9 @@ static int add_numbered(struct work *w, const struct insert *in, size_t loose,
 		"the server did not number the new rows consecutively; insert rows with given and with generated keys by separate statements");
 }
 
-static int run_conflict_found(struct work *w, const struct insert *in,
-			      size_t loose)
+static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
 {
+	const struct insert *in = u->in;
 	int64_t last_rowid = 0;
 	int rc = OK;
 
@@ -499,8 +507,10 @@ static int run_conflict_found(struct work *w, const struct insert *in,
 		rc = inserted_last_rowid(w, &last_rowid);
 	if (rc == OK)
 		rc = work_run(w, BYTES(""), false);
-	if (rc == OK)
-		rc = read_conflicts(w, in, false, &w->after, &loose);
+	if (rc != OK)
+		return rc;
+	upserted_note_records(w, u);
+	rc = read_conflicts(w, in, false, &w->after, &loose);
 	if (rc == OK)
 		rc = add_rest(w, &w->after);
 	return rc == OK && loose > 0 ? add_numbered(w, in, loose, last_rowid)
@@ -663,6 +673,9 @@ static int check_replaced(struct work *w, const struct insert *in)
 
 static int insert_conflict(struct work *w, const struct insert *in)
 {
+	struct upserted u = { .in = in,
+			      .ignores =
+				      action_of(w->st) == SQL_CONFLICT_IGNORE };
 	size_t loose = 0;
 	struct tally n;
 	int rc = refuse_upserts(w);
@@ -676,7 +689,9 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		return refuse(
 			w,
 			"the statement has a conflict clause, and its query may return different rows when it is run again");
-	rc = read_conflicts(w, in, true, &w->before, &loose);
+	rc = upserted_prepare(w, &u);
+	if (rc == OK)
+		rc = read_conflicts(w, in, true, &w->before, &loose);
 	if (rc == OK)
 		rc = work_check_target(w);
 	if (rc == OK)
@@ -693,7 +708,7 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		return rc;
 	if (w->at->dialect == DIALECT_MYSQL ||
 	    (own_returning(w) && w->run->split == AT_SPLIT_NO))
-		rc = run_conflict_found(w, in, loose);
+		rc = run_conflict_found(w, &u, loose);
 	else
 		rc = run_conflict_returning(w, in);
 	if (rc != OK)
@@ -701,7 +716,11 @@ static int insert_conflict(struct work *w, const struct insert *in)
 	n = tally(w);
 	if (!count_fits(w, &n))
 		return no_fit(w, in, &n);
-	rc = check_replaced(w, in);
+	u.exact = w->done.affected == least_count(w, &n);
+	u.all_loose = in->n_rows > 0 && loose == in->n_rows;
+	rc = upserted_verify(w, &u);
+	if (rc == OK)
+		rc = check_replaced(w, in);
 	if (rc != OK)
 		return rc;
 	rc = record_add(&w->at->local.record, ITEM_MIXED, &w->before,

@@ -134,66 +134,6 @@ static int read_from_insert_id(struct work *w, struct image *img)
 	return inserted_query(w, &sql, &none, img);
 }
 
-/* ---- whose rows they are ---- */
-
-static int read_committed(struct work *w, const struct image *of,
-			  struct image *img)
-{
-	struct db_stmt stmt = { .as = w->target->as,
-				.n_as = w->target->n_select };
-	struct db_error error = { 0 };
-	struct db_result r;
-	struct buf sql;
-	int rc;
-
-	if (of->n_rows == 0)
-		return OK;
-	buf_init(&sql, &w->arena->as_mem);
-	inserted_put_select(w, &sql);
-	image_sql_pin(&sql, of, w->target, BYTES(""));
-	buf_put_text(&sql, MY_ALL_ROWS);
-	if (buf_error(&sql) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	stmt.sql = buf_bytes(&sql);
-	rc = at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
-					&error);
-	if (rc != OK)
-		return at_fail(
-			w->at, rc,
-			"checking the rows inserted into %.*s on phase two's connection: %s",
-			(int)of->table->name.len,
-			(const char *)of->table->name.data, error.message);
-	return image_read_result(w->at, w->target, &r, img);
-}
-
-/* Remove the rows that existed before the statement, or that another session inserted: the
- * committed rows, with this transaction's earlier writes applied to them. */
-static int drop_other_rows(struct work *w, struct image *img)
-{
-	const struct record *record = &w->at->local.record;
-	const struct table *t = w->target->table;
-	struct image others, unwritten;
-	int rc;
-
-	image_init(&others, w->arena, t);
-	image_init(&unwritten, w->arena, t);
-	rc = image_read_merge(w->at, &unwritten, img);
-	/* The last write of a row tells whether it was there. */
-	for (size_t i = record->n_items; rc == OK && i-- > 0;) {
-		const struct record_item *item = &record->items[i];
-
-		if (!table_equal(item->after.table, t))
-			continue;
-		rc = image_read_move(w->at, &unwritten, &item->after, &others);
-		if (rc == OK)
-			rc = image_read_move(w->at, &unwritten, &item->before,
-					     NULL);
-	}
-	if (rc == OK)
-		rc = read_committed(w, &unwritten, &others);
-	return rc == OK ? image_read_move(w->at, img, &others, NULL) : rc;
-}
-
 /* `all`: the server numbered every row. */
 static int add_numbered(struct work *w, bool all)
 {
@@ -204,7 +144,7 @@ static int add_numbered(struct work *w, bool all)
 	image_init(&locked, w->arena, w->target->table);
 	rc = read_from_insert_id(w, &seen);
 	if (rc == OK && (!all || seen.n_rows != w->done.affected)) {
-		rc = drop_other_rows(w, &seen);
+		rc = inserted_drop_others(w, &seen);
 		/* Another session may have deleted its row between the two reads. */
 		if (rc == OK)
 			rc = image_read_again(w->at, w->target, &seen, &locked);
@@ -231,7 +171,7 @@ int insert_select_run(struct work *w, const struct insert *in)
 		return rc;
 	rc = image_read_again(w->at, w->target, &keys, &found);
 	if (rc == OK)
-		rc = drop_other_rows(w, &found);
+		rc = inserted_drop_others(w, &found);
 	if (rc == OK)
 		rc = image_read_merge(w->at, &w->after, &found);
 	if (rc == OK && numbered && w->done.insert_id)

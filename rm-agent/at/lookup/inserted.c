@@ -199,3 +199,62 @@ int inserted_read_above(struct work *w, int64_t rowid, struct image *img)
 	buf_printf(&sql, "_rowid_ > %lld", (long long)rowid);
 	return inserted_query(w, &sql, &none, img);
 }
+
+/* ---- whose rows they are ---- */
+
+static int read_committed(struct work *w, const struct image *of,
+			  struct image *img)
+{
+	struct db_stmt stmt = { .as = w->target->as,
+				.n_as = w->target->n_select };
+	struct db_error error = { 0 };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	if (of->n_rows == 0)
+		return OK;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_put_select(w, &sql);
+	image_sql_pin(&sql, of, w->target, BYTES(""));
+	buf_put_text(&sql, MY_ALL_ROWS);
+	if (buf_error(&sql) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	stmt.sql = buf_bytes(&sql);
+	rc = at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
+					&error);
+	if (rc != OK)
+		return at_fail(
+			w->at, rc,
+			"checking the rows inserted into %.*s on phase two's connection: %s",
+			(int)of->table->name.len,
+			(const char *)of->table->name.data, error.message);
+	return image_read_result(w->at, w->target, &r, img);
+}
+
+/* The others are the committed rows, with this transaction's earlier writes applied. */
+int inserted_drop_others(struct work *w, struct image *img)
+{
+	const struct record *record = &w->at->local.record;
+	const struct table *t = w->target->table;
+	struct image others, unwritten;
+	int rc;
+
+	image_init(&others, w->arena, t);
+	image_init(&unwritten, w->arena, t);
+	rc = image_read_merge(w->at, &unwritten, img);
+	/* The last write of a row tells whether it was there. */
+	for (size_t i = record->n_items; rc == OK && i-- > 0;) {
+		const struct record_item *item = &record->items[i];
+
+		if (!table_equal(item->after.table, t))
+			continue;
+		rc = image_read_move(w->at, &unwritten, &item->after, &others);
+		if (rc == OK)
+			rc = image_read_move(w->at, &unwritten, &item->before,
+					     NULL);
+	}
+	if (rc == OK)
+		rc = read_committed(w, &unwritten, &others);
+	return rc == OK ? image_read_move(w->at, img, &others, NULL) : rc;
+}

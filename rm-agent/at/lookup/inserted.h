@@ -30,6 +30,10 @@ MUST_CHECK int inserted_last_rowid(struct work *w, int64_t *out);
 MUST_CHECK int inserted_read_above(struct work *w, int64_t rowid,
 				   struct image *img);
 
+/* MySQL: remove the rows that existed before the statement, or that another session
+ * inserted. It asks on a connection of phase two. */
+MUST_CHECK int inserted_drop_others(struct work *w, struct image *img);
+
 /* ---- queries that contain parts of the statement ---- */
 
 /* For sql_copy(): parameters keep the types that the application gave them. */

@@ -66,6 +66,29 @@ static void test_what_can_change_the_meaning_of_names_is_noticed(void **state)
 	      true);
 }
 
+static void test_a_lower_isolation_level_is_noticed(void **state)
+{
+	static const struct {
+		const char *sql;
+		bool lowers;
+	} cases[] = {
+		{ "set transaction isolation level read committed", true },
+		{ "DO 1; /* x */ SET tx_isolation = 'READ-UNCOMMITTED'", true },
+		{ "/*!50000 SET transaction_isolation = @level */", true },
+		{ "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+		  false },
+		{ "SET autocommit = 0", false },
+		{ "SELECT @@tx_isolation", false },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+		if (glance_may_lower_isolation(DIALECT_MYSQL,
+					       bytes_of(cases[i].sql)) !=
+		    cases[i].lowers)
+			fail_msg("%s", cases[i].sql);
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
@@ -73,6 +96,7 @@ int main(void)
 			test_comments_and_ordinary_settings_change_nothing),
 		cmocka_unit_test(
 			test_what_can_change_the_meaning_of_names_is_noticed),
+		cmocka_unit_test(test_a_lower_isolation_level_is_noticed),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

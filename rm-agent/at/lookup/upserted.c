@@ -1,0 +1,288 @@
+#include "rm-agent/at/lookup/upserted.h"
+
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/wrap.h"
+#include "undo/quote.h"
+
+#include <mysql.h>
+
+static bool applies(const struct work *w)
+{
+	return w->at->dialect == DIALECT_MYSQL && w->tx;
+}
+
+static int run_sql(struct work *w, const struct buf *sql,
+		   const struct sql_binds *binds, struct db_result *out)
+{
+	struct db_stmt stmt = { 0 };
+	int rc = inserted_bind(w, sql, binds, &stmt);
+
+	if (rc == OK)
+		rc = local_begun(w->at);
+	if (rc != OK)
+		return rc;
+	rc = db_exec(w->at->db, &stmt, w->arena, out);
+	return rc == OK ? OK
+			: at_fail_db(w->at, rc, "checking the inserted rows");
+}
+
+/* The first number in the text. */
+static uint64_t first_number(struct bytes text)
+{
+	uint64_t n = 0;
+	size_t i = 0;
+
+	while (i < text.len && (text.data[i] < '0' || text.data[i] > '9'))
+		i++;
+	for (; i < text.len && text.data[i] >= '0' && text.data[i] <= '9'; i++)
+		n = n * 10 + (uint64_t)(text.data[i] - '0');
+	return n;
+}
+
+/* ---- rows of other sessions ---- */
+
+static bool may_include_other_rows(const struct work *w,
+				   const struct upserted *u)
+{
+	const struct sql_statement *st = w->st;
+
+	if (!w->at->read_committed || u->all_loose)
+		return false;
+	/* A skipped row lowers the count, and only a query can make up for it. */
+	if (u->ignores)
+		return st->source == SQL_FROM_SELECT;
+	/* For a single row, a count of 1 means that it was inserted. */
+	return u->in->n_rows != 1 || st->n_upserts == 0 || st->returning.len ||
+	       (db_mysql(w->at->db)->client_flag & CLIENT_FOUND_ROWS);
+}
+
+static int check_new_rows(struct work *w)
+{
+	struct bytes name = w->target->table->name;
+	struct image fresh;
+	size_t n;
+	int rc;
+
+	image_init(&fresh, w->arena, w->target->table);
+	rc = image_read_merge(w->at, &fresh, &w->after);
+	if (rc == OK)
+		rc = image_read_move(w->at, &fresh, &w->before, NULL);
+	n = fresh.n_rows;
+	if (rc == OK && n > 0)
+		rc = inserted_drop_others(w, &fresh);
+	if (rc != OK || fresh.n_rows == n)
+		return rc;
+	return at_fail(
+		w->at, E_AGAIN,
+		"another session inserted a conflicting row into %.*s meanwhile; run the transaction again",
+		(int)name.len, (const char *)name.data);
+}
+
+/* ---- the rows of the query ---- */
+
+static bool has_query(const struct work *w)
+{
+	return w->st->source == SQL_FROM_SELECT && w->st->n_reads > 0;
+}
+
+/* The number of the query's rows, and an order-independent hash of their unique keys. */
+static void put_digest(const struct insert *in, struct buf *sql)
+{
+	const struct target *t = in->target;
+
+	buf_put_text(
+		sql,
+		"SELECT CAST(CONCAT_WS(' ', COUNT(*), SUM(CAST(CONV(LEFT(SHA2(CONCAT_WS(',', ''");
+	for (size_t u = 0; u < t->n_uniques; u++)
+		for (size_t i = 0; i < t->uniques[u].n; i++) {
+			size_t place = in->places[t->uniques[u].columns[i]];
+
+			if (place != SIZE_MAX)
+				buf_printf(
+					sql,
+					", IFNULL(HEX(CAST(treaty_s.c%zu AS BINARY)), '-')",
+					place);
+		}
+	buf_put_text(
+		sql,
+		"), 256), 15), 16, 10) AS UNSIGNED))) AS BINARY) FROM treaty_s" MY_ALL_ROWS);
+}
+
+/* `latest`: in SET, InnoDB reads the latest rows of every table and locks them. LOCK IN
+ * SHARE MODE would not reach subqueries, derived tables and the first parts of a UNION. */
+static int read_digest(struct work *w, const struct insert *in, bool latest,
+		       struct bytes *out)
+{
+	const struct sql_binds none = { 0 };
+	struct db_result r = { 0 };
+	struct sql_binds binds;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	buf_put_text(&sql, latest ? "SET @treaty_keys = (" : "");
+	rc = insert_put_with(in, "", &binds, &sql);
+	if (rc != OK)
+		return at_fail(w->at, rc, "out of memory");
+	put_digest(in, &sql);
+	buf_put_text(&sql, latest ? ")" : "");
+	rc = run_sql(w, &sql, &binds, &r);
+	if (rc == OK && latest) {
+		buf_clear(&sql);
+		buf_put_text(&sql, "SELECT @treaty_keys" MY_ALL_ROWS);
+		rc = run_sql(w, &sql, &none, &r);
+	}
+	*out = rc == OK && r.n_rows == 1 ? db_value(&r, 0, 0).data : BYTES("");
+	return rc;
+}
+
+/* Under REPEATABLE READ the statement has locked all that it read, so the latest rows are
+ * those that it saw. Under READ COMMITTED upserted_prepare() has locked the rows that
+ * existed, and a row that came and went since shows in the number of records. */
+static int check_query(struct work *w, const struct upserted *u)
+{
+	struct bytes name = w->target->table->name, latest = { 0 },
+		     imaged = { 0 };
+	int rc = read_digest(w, u->in, true, &latest);
+
+	if (rc == OK)
+		rc = read_digest(w, u->in, false, &imaged);
+	if (rc != OK ||
+	    (bytes_equal(latest, imaged) &&
+	     (!w->at->read_committed || (bytes_equal(latest, u->digest) &&
+					 u->records <= first_number(latest)))))
+		return rc;
+	return at_fail(
+		w->at, E_AGAIN,
+		"the rows that the statement selects for %.*s changed meanwhile; run the transaction again",
+		(int)name.len, (const char *)name.data);
+}
+
+/* ---- an exhausted AUTO_INCREMENT column ---- */
+
+/* The largest value of auto_increment_increment. */
+#define INCREMENT_MAX 65535
+
+static uint64_t highest_of_type(struct bytes type)
+{
+	static const struct {
+		const char *name;
+		unsigned bits;
+	} types[] = { { "tinyint", 8 },
+		      { "smallint", 16 },
+		      { "mediumint", 24 },
+		      { "int", 32 } };
+	unsigned bits = 64;
+
+	for (size_t i = 0; i < ARRAY_LEN(types); i++)
+		if (type.len >= strlen(types[i].name) &&
+		    memcmp(type.data, types[i].name, strlen(types[i].name)) ==
+			    0)
+			bits = types[i].bits;
+	if (!memmem(type.data, type.len, "unsigned", 8))
+		bits--;
+	return UINT64_MAX >> (64 - bits);
+}
+
+static uint64_t highest_in_image(const struct image *img, size_t column)
+{
+	uint64_t highest = 0;
+
+	for (size_t i = 0; i < img->n_rows; i++) {
+		struct bytes text = img->rows[i].values[column].data;
+
+		if (text.len > 0 && text.data[0] != '-' &&
+		    first_number(text) > highest)
+			highest = first_number(text);
+	}
+	return highest;
+}
+
+static bool generates_numbers(const struct insert *in, size_t column)
+{
+	return column < in->target->table->n_columns &&
+	       (in->n_rows == 0 ? in->places[column] == SIZE_MAX
+				: insert_count_numbered(in) > 0);
+}
+
+/* A row that the statement met by the last number is in the after image, or the statement
+ * changed it, and then even an old snapshot shows it. */
+static int check_numbers(struct work *w, const struct upserted *u)
+{
+	const struct table *t = w->target->table;
+	const struct sql_binds none = { 0 };
+	size_t c = insert_auto_column(t);
+	unsigned long long limit, highest;
+	struct db_result r = { 0 };
+	struct buf sql;
+	int rc;
+
+	if (u->ignores || !generates_numbers(u->in, c))
+		return OK;
+	limit = highest_of_type(t->columns[c].type);
+	highest = highest_in_image(&w->after, c);
+	if (u->exact && !w->st->returning.len && highest < limit &&
+	    limit - highest > INCREMENT_MAX)
+		return OK;
+	buf_init(&sql, &w->arena->as_mem);
+	buf_printf(
+		&sql,
+		"SELECT 1 FROM DUAL WHERE GREATEST(%llu.0, (SELECT COALESCE(MAX(",
+		highest);
+	quote_name(&sql, t->dialect, t->columns[c].name);
+	buf_put_text(&sql, "), 0) FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_printf(&sql, ")) + @@auto_increment_increment > %llu" MY_ALL_ROWS,
+		   limit);
+	rc = run_sql(w, &sql, &none, &r);
+	if (rc != OK || r.n_rows == 0)
+		return rc;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: the AUTO_INCREMENT column %.*s of %.*s has reached its highest value, so a new row may overwrite an existing one; give the column a larger type",
+		(int)t->columns[c].name.len,
+		(const char *)t->columns[c].name.data, (int)t->name.len,
+		(const char *)t->name.data);
+}
+
+/* ---- the three steps ---- */
+
+int upserted_prepare(struct work *w, struct upserted *u)
+{
+	if (!applies(w) || !w->at->read_committed || !has_query(w) ||
+	    u->ignores)
+		return OK;
+	return read_digest(w, u->in, true, &u->digest);
+}
+
+/* The summary is "Records: 3  Duplicates: 1  Warnings: 0", in the session's language. With
+ * RETURNING there is none, and the count is that of the records. */
+void upserted_note_records(struct work *w, struct upserted *u)
+{
+	const char *summary;
+
+	if (!applies(w))
+		return;
+	summary = mysql_info(db_mysql(w->at->db));
+	if (w->st->returning.len)
+		u->records = w->done.affected;
+	else if (summary)
+		u->records = first_number(bytes_of(summary));
+}
+
+int upserted_verify(struct work *w, const struct upserted *u)
+{
+	int rc;
+
+	if (!applies(w))
+		return OK;
+	rc = check_numbers(w, u);
+	if (rc == OK && may_include_other_rows(w, u))
+		rc = check_new_rows(w);
+	/* If the count is exact, the statement wrote no row beside those in the images. */
+	if (rc == OK && !u->exact && has_query(w))
+		rc = check_query(w, u);
+	return rc;
+}

@@ -1,0 +1,213 @@
+#include "tests/live/support/at_world.h"
+
+#include <treaty/mysql.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+#include <pthread.h>
+
+/*
+ * INSERT with a conflict clause on MariaDB and MySQL, in cases where the server's count fits
+ * images that are wrong. With SERVERS_MARIADB=mysql this runs on MySQL.
+ */
+
+#define UPDATE_N " ON DUPLICATE KEY UPDATE n = VALUES(n)"
+
+static struct at_world w;
+
+static void assert_rows(const char *expected)
+{
+	char *rows = world_look(&w, "SELECT id, n FROM t ORDER BY 1");
+
+	assert_string_equal(rows, expected);
+	free(rows);
+}
+
+static void roll_back(struct treaty_tx *tx)
+{
+	if (at_desk_rollback(&w.desk, tx) != 0)
+		fail_msg("%s %s", w.desk.error, w.desk.detail);
+}
+
+static void run(const char *sql)
+{
+	if (treaty_mysql_query(w.native, sql))
+		fail_msg("%s: %s", sql, treaty_mysql_error(w.native));
+	mysql_free_result(treaty_mysql_store_result(w.native));
+}
+
+static void run_failing(const char *sql, int code)
+{
+	if (treaty_mysql_query(w.native, sql) == 0)
+		fail_msg("it succeeded: %s", sql);
+	if (treaty_at_error(w.at)->code != code)
+		fail_msg("%s: %s", sql, treaty_mysql_error(w.native));
+}
+
+static const char *const copies[] = {
+	"INSERT INTO t SELECT * FROM source ON DUPLICATE KEY UPDATE t.n = VALUES(n)",
+	"REPLACE INTO t SELECT * FROM source",
+	"REPLACE INTO t SELECT * FROM (SELECT DISTINCT * FROM source) d",
+	"REPLACE INTO t SELECT * FROM source UNION SELECT 1, 10, 'a'",
+};
+
+static void open_with_source(void)
+{
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "DROP TABLE IF EXISTS source;\n"
+		      "CREATE TABLE source LIKE t;\n"
+		      "INSERT INTO source SELECT * FROM t");
+}
+
+/* The statement reads the row that the snapshot lacks, and two unchanged rows hide its count. */
+static void test_the_source_is_newer_than_the_snapshot(void **state)
+{
+	(void)state;
+	open_with_source();
+	for (size_t i = 0; i < ARRAY_LEN(copies); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		run("BEGIN");
+		run("SELECT * FROM source");
+		world_sql(&w, "INSERT INTO source VALUES (3, 30, 'c')");
+		run_failing(copies[i], E_CONFLICT);
+		run("COMMIT");
+		assert_rows("1|10\n2|20\n");
+		run(copies[i]);
+		assert_rows("1|10\n2|20\n3|30\n");
+		roll_back(tx);
+		assert_rows("1|10\n2|20\n");
+		world_sql(&w, "DELETE FROM source WHERE id = 3");
+	}
+	world_close(&w);
+}
+
+static void test_read_committed_copies_a_quiet_source(void **state)
+{
+	const struct treaty_value least = treaty_int(0);
+	struct treaty_tx *tx;
+
+	(void)state;
+	open_with_source();
+	world_sql(&w, "INSERT INTO source VALUES (3, 30, 'c')");
+	run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+	tx = at_desk_begin(&w.desk);
+	run("BEGIN");
+	for (size_t i = 0; i < ARRAY_LEN(copies); i++) {
+		run("DELETE FROM t WHERE id > 1");
+		run(copies[i]);
+	}
+	assert_int_equal(
+		treaty_at_exec(
+			w.at,
+			"REPLACE INTO t WITH c AS (SELECT * FROM source WHERE id > ?) SELECT * FROM c",
+			&least, 1, NULL),
+		OK);
+	run("COMMIT");
+	assert_rows("1|10\n2|20\n3|30\n");
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n");
+	world_close(&w);
+}
+
+/* Evaluates to 10 when the other session opens the gate. */
+#define GATE "9 + GET_LOCK('gate', 120) * RELEASE_LOCK('gate')"
+
+/* Inserts a row once the application's statement waits at the gate, after its before image. */
+static void *insert_and_open_the_gate(void *arg)
+{
+	(void)arg;
+	while (world_count(
+		       &w,
+		       "SELECT count(*) FROM information_schema.PROCESSLIST "
+		       "WHERE STATE = 'User lock'") == 0)
+		world_sql(&w, "DO SLEEP(0.01)");
+	world_sql(
+		&w,
+		"INSERT INTO t VALUES (3, 99, 'c');\nDO RELEASE_LOCK('gate')");
+	return NULL;
+}
+
+static void test_a_row_of_another_session_is_not_taken_for_new(void **state)
+{
+	static const struct {
+		const char *level, *sql;
+	} cases[] = {
+		{ "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+		  "INSERT INTO t VALUES (1, " GATE
+		  ", 'a'), (3, 30, 'c')" UPDATE_N },
+		{ "SET TRANSACTION ISOLATION LEVEL READ COMMITTED",
+		  "REPLACE INTO t VALUES (1, " GATE ", 'a'), (3, 99, 'c')" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx;
+		pthread_t other;
+
+		world_open_on(&w, 1, NULL);
+		world_sql(&w, "DO GET_LOCK('gate', 120)");
+		run(cases[i].level);
+		run("BEGIN");
+		tx = at_desk_begin(&w.desk);
+		assert_int_equal(pthread_create(&other, NULL,
+						insert_and_open_the_gate, NULL),
+				 0);
+		run_failing(cases[i].sql, E_CONFLICT);
+		assert_int_equal(pthread_join(other, NULL), 0);
+		run("COMMIT");
+		roll_back(tx);
+		assert_rows("1|10\n2|20\n3|99\n");
+		world_close(&w);
+	}
+}
+
+/* MySQL generates 127 again. MariaDB may also fail the statement itself. */
+static void test_an_exhausted_counter_overwrites_no_row(void **state)
+{
+	static const char *const upserts[] = {
+		"INSERT INTO t (id, n) VALUES (1, 10), (NULL, 5)" UPDATE_N,
+		"INSERT INTO t (id, n, s) VALUES (1, 10, 'a'), (2, 20, 'b'), (NULL, 5, 'c')" UPDATE_N,
+	};
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(
+		&w,
+		"ALTER TABLE t MODIFY id tinyint AUTO_INCREMENT, ADD UNIQUE (s)");
+	tx = at_desk_begin(&w.desk);
+	run(upserts[0]);
+	assert_int_equal(world_sum(&w), 35);
+	roll_back(tx);
+	world_sql(&w, "INSERT INTO t VALUES (127, 70, 'z')");
+	tx = at_desk_begin(&w.desk);
+	run("BEGIN");
+	for (size_t i = 0; i < ARRAY_LEN(upserts); i++)
+		if (db_is_mariadb(w.eye))
+			assert_int_not_equal(
+				treaty_mysql_query(w.native, upserts[i]), 0);
+		else
+			run_failing(upserts[i], E_UNSUPPORTED);
+	run("COMMIT");
+	assert_rows("1|10\n2|20\n127|70\n");
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n127|70\n");
+	world_close(&w);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_the_source_is_newer_than_the_snapshot),
+		cmocka_unit_test(test_read_committed_copies_a_quiet_source),
+		cmocka_unit_test(
+			test_a_row_of_another_session_is_not_taken_for_new),
+		cmocka_unit_test(test_an_exhausted_counter_overwrites_no_row),
+	};
+
+	return cmocka_run_group_tests(tests, servers_up, servers_down);
+}

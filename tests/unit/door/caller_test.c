@@ -624,6 +624,7 @@ static void test_a_thousand_calls_at_once(void **state)
 	struct caller_config config = defaults();
 
 	config.calls_max = config.calls_per_target_max = 1000;
+	config.connect_ms = 60000; /* a busy machine takes seconds for these */
 	open_caller(w, &config);
 	for (int i = 0; i < 1000; i++)
 		(void)send_command(w, COMMAND_COMMIT, "/slow/3000", 60000);

@@ -58,13 +58,33 @@ static bool add_call(struct parser *p, size_t from, size_t at)
 	return true;
 }
 
+/* MySQL: whether the name at `at` and its bracket are those of a WITH query or of a
+ * derived table. PostgreSQL's functions can stand in both places. */
+static bool has_column_list(const struct parser *p, size_t at, size_t to)
+{
+	const struct token *t = p->tokens;
+	size_t end = at + 2;
+
+	if (p->dialect != SQL_MYSQL)
+		return false;
+	while (end < to && (t[end].kind == T_NAME || t[end].kind == T_WORD ||
+			    t[end].kind == T_COMMA))
+		end++;
+	if (end == to || t[end].kind != T_RIGHT)
+		return false;
+	return (at > 0 && t[at - 1].kind == T_RIGHT) ||
+	       (end + 2 < to && t[end + 1].kind == T_WORD &&
+		t[end + 1].word == W_AS && t[end + 2].kind == T_LEFT);
+}
+
 bool find_calls(struct parser *p, size_t from, size_t to)
 {
 	for (size_t at = from; at + 1 < to; at++) {
 		enum token_kind kind = p->tokens[at].kind;
 
 		if ((kind == T_WORD || kind == T_NAME) &&
-		    p->tokens[at + 1].kind == T_LEFT && !add_call(p, from, at))
+		    p->tokens[at + 1].kind == T_LEFT &&
+		    !has_column_list(p, at, to) && !add_call(p, from, at))
 			return false;
 	}
 	return true;

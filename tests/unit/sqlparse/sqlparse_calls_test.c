@@ -28,6 +28,12 @@ static const struct {
 	{ SQL_MYSQL, "SELECT id FROM t WHERE shop.f_take(1) > 0",
 	  "shop.f_take" },
 	{ SQL_SQLITE, "SELECT 1", "" },
+	/* Column lists, as MySQL prints them in a view. */
+	{ SQL_MYSQL,
+	  "with `c` (`x`,`y`) as (select `f`(`a`) AS `x`, 1) select * from `c` join (select 1) `d` (`z`)",
+	  "f" },
+	{ SQL_POSTGRES, "SELECT DISTINCT ON (a) f(a) FROM g(b) AS (a int)",
+	  "f g" },
 };
 
 static void put_calls(struct buf *out, const struct sql_statement *st)

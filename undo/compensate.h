@@ -56,7 +56,8 @@
  * Triggers that set columns of the row fire again. A stamped column is written
  * back like any other, but may be another time or number by then; it counts as
  * equal in the comparison with `now`, so that branches can be undone one after the
- * other. Columns that an INSERT overwrites are written by an UPDATE behind it.
+ * other. Columns that an INSERT overwrites are written by an UPDATE behind it, and so
+ * are times that the undo's UPDATE may set though the branch's did not.
  *
  * Tables may have changed since. A new column is fine: it is not compared, an
  * inserted row gets its default. A column that is gone or has another type,
@@ -78,6 +79,9 @@ struct statement {
 			 CLIENT_FOUND_ROWS); a read: at most so many */
 	size_t times; /* a write: run it so often, each time with the next
 			 n_params, for .rows altogether */
+	/* A write that may find rows already right. It can match fewer than .rows,
+	 * because a trigger may skip an UPDATE that changes nothing. */
+	bool corrects;
 };
 
 /*

@@ -26,7 +26,11 @@ int plan_next_keyless(struct plan *p, size_t *at, struct statement *out,
 		if (sql_delete_equal(&p->sql, t, row->row) != OK)
 			return E_NOMEM;
 		*out = (struct statement){ buf_bytes(&p->sql.text),
-					   p->sql.params, p->sql.n, 1, 1 };
+					   p->sql.params,
+					   p->sql.n,
+					   1,
+					   1,
+					   false };
 		++*at;
 		return OK;
 	}

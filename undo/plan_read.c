@@ -41,8 +41,9 @@ int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 	p->strays = NULL;
 	p->asked = true;
 	*table = t->was;
-	*out = (struct statement){ buf_bytes(&p->sql.text), p->sql.params,
-				   p->sql.n, n, 0 };
+	*out = (struct statement){
+		buf_bytes(&p->sql.text), p->sql.params, p->sql.n, n, 0, false
+	};
 	return OK;
 }
 

@@ -68,8 +68,9 @@ int plan_next_look(struct plan *p, const struct referrer *r, size_t keys,
 	*types = types_of(p, t->was, from, n_types);
 	if (!*types || sql_referring(&p->sql, t->was, p->rows, n, r, from))
 		return E_NOMEM;
-	*out = (struct statement){ buf_bytes(&p->sql.text), p->sql.params,
-				   p->sql.n, 0, 0 };
+	*out = (struct statement){
+		buf_bytes(&p->sql.text), p->sql.params, p->sql.n, 0, 0, false
+	};
 	return OK;
 }
 

@@ -6,15 +6,23 @@
 /* Of those that run row by row in any case. */
 #define UPDATES_MAX 1000
 
-/* The order inside of an item. The last is an UPDATE of what was inserted, where
- * a trigger may have set columns. */
-enum group { GROUP_DELETE, GROUP_UPDATE, GROUP_INSERT, GROUP_REFILL, GROUPS };
+/* The order inside of an item. The last two correct what a trigger may have set
+ * when a row was inserted or updated by the groups before. */
+enum group {
+	GROUP_DELETE,
+	GROUP_UPDATE,
+	GROUP_INSERT,
+	GROUP_REFILL,
+	GROUP_RESTAMP,
+	GROUPS
+};
 
 /* What is to be done about one touch: bring the row from here to there. */
 struct step {
 	const struct row *from;
 	const struct row *to;
 	const bool *given; /* columns to insert; NULL: all */
+	const struct subject *subject;
 };
 
 /* False if there is nothing to do. A row that gets a value of an operator is
@@ -26,9 +34,9 @@ static bool step_of(const struct plan *p, const struct touch *t,
 
 	/* What undoing the later touch left; in a sound record, t->after. */
 	*out = (struct step){ t->next ? t->next->before : t->after, t->before,
-			      NULL };
+			      NULL, s };
 	if (s->verdict == VERDICT_SET && t == s->first)
-		*out = (struct step){ s->now, s->target, s->given };
+		*out = (struct step){ s->now, s->target, s->given, s };
 	else if (s->verdict != VERDICT_UNDO && s->verdict != VERDICT_REPAIR)
 		return false;
 	return !row_equal(p->tables[s->table].was, out->from, out->to);
@@ -49,14 +57,31 @@ static bool is_refilled(const struct table *t)
 	return false;
 }
 
+/* Not for a time that another program has set since the branch. */
+static bool is_restamped(const struct table *t, const struct step *s)
+{
+	const struct row *now = s->subject->now,
+			 *left = s->subject->last->after;
+
+	for (size_t i = 0; i < t->n_columns; i++)
+		if (sql_restamps(t, i, s->from, s->to) &&
+		    (!now || !left ||
+		     value_equal(now->values[i], left->values[i])))
+			return true;
+	return false;
+}
+
 /* Values that an operator gave are written by his INSERT alone. */
 static bool is_in_group(const struct plan *p, size_t item, int group,
 			const struct step *s)
 {
+	const struct table *t = p->tables[p->items[item].table].was;
+
+	if (group == GROUP_RESTAMP)
+		return group_of(s) == GROUP_UPDATE && is_restamped(t, s);
 	if (group != GROUP_REFILL)
 		return group_of(s) == group;
-	return group_of(s) == GROUP_INSERT && !s->given &&
-	       is_refilled(p->tables[p->items[item].table].was);
+	return group_of(s) == GROUP_INSERT && !s->given && is_refilled(t);
 }
 
 /* The group that is being written. */
@@ -100,9 +125,14 @@ static bool next_group(struct plan *p, struct step *out)
 	return false;
 }
 
+static bool is_correction(const struct plan *p)
+{
+	return p->group == GROUP_REFILL || p->group == GROUP_RESTAMP;
+}
+
 static bool is_update(const struct plan *p)
 {
-	return group_now(p) == GROUP_UPDATE || p->group == GROUP_REFILL;
+	return group_now(p) == GROUP_UPDATE || is_correction(p);
 }
 
 /* Whether one statement updates several rows: it gives values as typed as a
@@ -169,11 +199,13 @@ static size_t collect(struct plan *p, size_t max, size_t *at,
 static int make(struct plan *p, const struct plan_table *t,
 		const struct step *first, size_t n, bool joint)
 {
+	p->sql.restamp = p->group == GROUP_RESTAMP;
 	switch (group_now(p)) {
 	case GROUP_DELETE:
 		return sql_delete(&p->sql, t->was, p->rows, n);
 	case GROUP_UPDATE:
 	case GROUP_REFILL:
+	case GROUP_RESTAMP:
 		return (joint ? sql_update_all : sql_update)(
 			&p->sql, t->was, p->from, p->rows, n);
 	default:
@@ -211,7 +243,11 @@ int plan_next_write(struct plan *p, size_t rows, struct statement *out)
 		return E_NOMEM;
 	p->touch = at;
 	times = is_update(p) && !joint ? n : 1;
-	*out = (struct statement){ buf_bytes(&p->sql.text), p->sql.params,
-				   p->sql.n / times, n, times };
+	*out = (struct statement){ buf_bytes(&p->sql.text),
+				   p->sql.params,
+				   p->sql.n / times,
+				   n,
+				   times,
+				   is_correction(p) };
 	return OK;
 }

@@ -357,6 +357,32 @@ static bool sets_itself(const struct table *t, size_t column)
 	       (class == VALUE_TIMESTAMP || class == VALUE_TIMESTAMPTZ);
 }
 
+bool sql_restamps(const struct table *t, size_t column, const struct row *from,
+		  const struct row *to)
+{
+	const struct column *c = &t->columns[column];
+	struct value left = from->values[column];
+	/* A version must never go back. No trigger of SQLite counts. */
+	bool may_count = t->dialect != DIALECT_SQLITE &&
+			 (c->class == VALUE_INT || c->class == VALUE_NUMBER ||
+			  c->class == VALUE_FLOAT);
+
+	return c->stamped && !may_count &&
+	       (left.type == VALUE_NULL ||
+		value_equal(left, to->values[column]));
+}
+
+static bool is_updated(const struct sql *s, const struct table *t,
+		       size_t column, const struct row *from,
+		       const struct row *to)
+{
+	if (s->restamp)
+		return sql_restamps(t, column, from, to);
+	return from == to
+		       ? t->columns[column].overwritten
+		       : !value_equal(from->values[column], to->values[column]);
+}
+
 /* Which columns to write: those in which any of the rows differ. NULL: no
  * memory. */
 static const bool *changed_columns(struct sql *s, const struct table *t,
@@ -368,10 +394,7 @@ static const bool *changed_columns(struct sql *s, const struct table *t,
 	for (size_t c = 0; changed && c < t->n_columns; c++) {
 		changed[c] = sets_itself(t, c);
 		for (size_t i = 0; i < n && !changed[c]; i++)
-			changed[c] = from[i] == to[i]
-					     ? t->columns[c].overwritten
-					     : !value_equal(from[i]->values[c],
-							    to[i]->values[c]);
+			changed[c] = is_updated(s, t, c, from[i], to[i]);
 		changed[c] = changed[c] && !t->columns[c].generated;
 	}
 	return changed;

@@ -25,6 +25,7 @@ struct sql {
 	size_t cap;
 	bool no_memory;
 	bool json_types; /* the record's rule: read JSON with its types */
+	bool restamp; /* an UPDATE writes only the columns of sql_restamps() */
 };
 
 /* How many parameters the most modest of the databases admits. */
@@ -52,6 +53,13 @@ MUST_CHECK int sql_delete_equal(struct sql *s, const struct table *t,
 MUST_CHECK int sql_insert(struct sql *s, const struct table *t,
 			  const struct row *const *rows, size_t n,
 			  const bool *given, bool overriding);
+/*
+ * Whether a trigger's time is written once more after the UPDATE that turns `from`
+ * back into `to`. A trigger that sets paid_at when the state becomes 'paid' does not
+ * fire at a refund, but does at its undo. The second UPDATE changes no state.
+ */
+bool sql_restamps(const struct table *t, size_t column, const struct row *from,
+		  const struct row *to);
 /*
  * One UPDATE of one row, and parameters to run it for each of n rows: from[i]
  * becomes to[i]. Written are the columns in which any of them differ; at least

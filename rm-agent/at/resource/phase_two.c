@@ -418,7 +418,7 @@ static bool may_be_fewer(const struct undoing *u, const struct statement *s)
 
 	for (size_t i = 0; i < u->record.n_tables; i++)
 		cascades |= u->tables[i].cascades;
-	return cascades && is_delete(s);
+	return s->corrects || (cascades && is_delete(s));
 }
 
 static int write_all(struct undoing *u)

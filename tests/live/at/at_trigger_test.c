@@ -9,7 +9,7 @@
 
 /*
  * Triggers that only set columns of the row: they fire again when a change is
- * undone. PostgreSQL and MariaDB.
+ * undone.
  */
 
 static const struct treaty_at_options quick = { .lock_wait_ms = 300,
@@ -118,6 +118,79 @@ static void test_a_deleted_row_gets_its_old_times_back(void **state)
 		tx = at_desk_begin(&w.desk);
 		world_exec(&w, "DELETE FROM d", OK);
 		world_exec(&w, "INSERT INTO d (id, n) VALUES (1, 5)", OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect(&w, ROWS, "1|1|a|once\n2|2|B|once\n");
+	}
+}
+
+/* The column changed gets the time at which n becomes positive. */
+static void make_payments(struct at_world *w)
+{
+	const char *const triggers[] = {
+		[DIALECT_POSTGRES] =
+			"CREATE OR REPLACE FUNCTION d1() RETURNS trigger LANGUAGE plpgsql AS"
+			" $$BEGIN NEW.changed := now(); RETURN NEW; END$$;\n"
+			"CREATE TRIGGER d1 BEFORE UPDATE ON d FOR EACH ROW"
+			" WHEN (NEW.n > 0 AND OLD.n = 0) EXECUTE FUNCTION d1();\n"
+			"CREATE TRIGGER z BEFORE UPDATE ON d FOR EACH ROW"
+			" EXECUTE FUNCTION suppress_redundant_updates_trigger()",
+		[DIALECT_MYSQL] =
+			"CREATE TRIGGER d1 BEFORE UPDATE ON d FOR EACH ROW"
+			" IF NEW.n > 0 AND OLD.n = 0 THEN SET NEW.changed = now(); END IF",
+		[DIALECT_SQLITE] =
+			"CREATE TRIGGER d1 AFTER UPDATE OF n ON d WHEN NEW.n > 0 AND OLD.n = 0"
+			" BEGIN UPDATE d SET changed = CURRENT_TIMESTAMP WHERE id = NEW.id; END",
+	};
+
+	make(w, "", "");
+	world_sql(w, triggers[w->dialect]);
+}
+
+static void test_a_time_that_only_the_undo_sets_is_restored(void **state)
+{
+	static const char *const statements[] = {
+		"UPDATE d SET n = 0",
+		"UPDATE d SET n = 0, changed = NULL WHERE id = 1",
+		"UPDATE d SET slug = 'x'",
+	};
+	struct at_world w;
+	struct treaty_tx *tx;
+
+	(void)state;
+	EACH_WORLD(w, 3, &quick) {
+		make_payments(&w);
+		for (size_t i = 0; i < ARRAY_LEN(statements); i++) {
+			tx = at_desk_begin(&w.desk);
+			world_exec(&w, statements[i], OK);
+			world_exec(&w, "UPDATE d SET n = 7 WHERE id = 2", OK);
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+			expect(&w, "SELECT n, slug, changed FROM d ORDER BY id",
+			       "1|a|then\n2|B|then\n");
+		}
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE d SET slug = 'x'", OK);
+		world_sql(&w, "UPDATE d SET changed = 'theirs' WHERE id = 1");
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect(&w, "SELECT slug, changed FROM d ORDER BY id",
+		       "a|theirs\nB|then\n");
+	}
+}
+
+/* The UPDATE behind the undo's INSERT finds row 1 right, and is skipped. */
+static void test_a_skipped_correction_does_not_stop_the_undo(void **state)
+{
+	struct at_world w;
+	struct treaty_tx *tx;
+
+	(void)state;
+	EACH_WORLD(w, 1, &quick) {
+		make(&w, "NEW.slug = lower(NEW.slug)", "");
+		world_sql(
+			&w,
+			"CREATE TRIGGER z BEFORE UPDATE ON d FOR EACH ROW"
+			" EXECUTE FUNCTION suppress_redundant_updates_trigger()");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "DELETE FROM d", OK);
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 		expect(&w, ROWS, "1|1|a|once\n2|2|B|once\n");
 	}
@@ -239,6 +312,10 @@ int main(void)
 		cmocka_unit_test(
 			test_what_calls_a_function_of_the_program_is_refused),
 		cmocka_unit_test(test_a_version_counts_on),
+		cmocka_unit_test(
+			test_a_time_that_only_the_undo_sets_is_restored),
+		cmocka_unit_test(
+			test_a_skipped_correction_does_not_stop_the_undo),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

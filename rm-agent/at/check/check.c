@@ -117,15 +117,26 @@ static int judge_cascades(struct survey *s, const struct catalog_table *t,
 			.what = buf_bytes(&why) });
 }
 
+/* The other databases never say whether a foreign key holds for all rows. */
+static bool has_not_valid(const struct catalog_table *t)
+{
+	for (size_t i = 0; i < t->n_links; i++)
+		if (t->links[i].unproven &&
+		    t->table->dialect == DIALECT_POSTGRES)
+			return true;
+	return t->unproven.len > 0;
+}
+
 /* Rows that the undo could not write back as they are; see engine/unproven.h. */
 static int judge_rows(struct survey *s, const struct catalog_table *t,
 		      enum check_write write, struct check_verdict *v)
 {
-	struct bytes kept =
-		write == CHECK_UPDATE ? t->kept_by_update : t->kept_by_insert;
+	bool updates = write == CHECK_UPDATE || t->refills;
+	bool rewrites = (updates && t->kept_by_update.len > 0) ||
+			(write == CHECK_DELETE && t->kept_by_insert.len > 0);
 	int rc = OK;
 
-	if (t->unproven.len)
+	if (has_not_valid(t))
 		rc = add_reason(
 			s, v,
 			(struct check_reason){
@@ -135,7 +146,7 @@ static int judge_rows(struct survey *s, const struct catalog_table *t,
 					"the table has a NOT VALID constraint"),
 				.remedy = BYTES(
 					"repair the old rows and VALIDATE the constraint") });
-	if (rc == OK && kept.len)
+	if (rc == OK && rewrites)
 		rc = add_reason(
 			s, v,
 			(struct check_reason){

@@ -138,6 +138,18 @@ sql(postgresql, "ALTER TABLE plain ENABLE ROW LEVEL SECURITY;")
 check("row level security", verdicts(run(9, shop, "--json", "--tables", "plain")) ==
       {"plain": ("refused row_security",) * 3})
 
+sql(postgresql, """
+CREATE TABLE old (id int PRIMARY KEY, cart int);
+ALTER TABLE old ADD FOREIGN KEY (cart) REFERENCES cart NOT VALID;
+CREATE TABLE tag (id int PRIMARY KEY, name text);
+CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql
+  AS $$BEGIN NEW.name := lower(NEW.name); RETURN NEW; END$$;
+CREATE TRIGGER tidy BEFORE INSERT OR UPDATE ON tag FOR EACH ROW EXECUTE FUNCTION tidy();""")
+found = verdicts(run(0, postgresql, "--json", "--tables", "old,tag"))
+check("old rows that could not be restored", found == {
+    "old": ("protected", "partly not_valid", "partly not_valid"),
+    "tag": ("protected", "partly stale_rows", "partly stale_rows")}, found)
+
 sql(mariadb, "CREATE USER shop IDENTIFIED BY 'hunter2'; GRANT TRIGGER ON test.* TO shop;")
 privileges(mariadb, "shop", mariadb.replace("treaty:treaty", "shop:hunter2"), [
     "GRANT PROCESS ON *.* TO 'shop'@'%'", "GRANT DELETE ON `test`.`plain` TO 'shop'@'%'",

@@ -299,6 +299,8 @@ static int search_relation_my(struct function_search *s, struct bytes schema,
 	    is(db_value(&r, 0, 0), "sys") || is(db_value(&r, 0, 0), "mysql"))
 		return rc;
 	names[0] = db_value(&r, 0, 0).data;
+	if (depth == 0)
+		s->view_schema = names[0];
 	return search_view_my(s, names, depth);
 }
 

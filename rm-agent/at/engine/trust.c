@@ -221,7 +221,10 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	rc = function_search_relation(&s, table->schema.text, table->name.text);
 	if (rc != OK)
 		return at_fail_db(at, rc, "asking what a view calls");
-	if (s.found)
+	if (s.found &&
+	    !(at->dialect == DIALECT_MYSQL &&
+	      at_resource_view_only_reads(at->resource, s.view_schema,
+					  table->name.text, arena)))
 		return refuse_read(at, table->name.text, &s);
 	if (!known)
 		known = add(t, &t->relations, TRUSTED_TABLE, buf_bytes(&full));

@@ -84,6 +84,15 @@ MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  struct db_result *out,
 					  struct db_error *error);
 
+/*
+ * MySQL: whether the server confirms that a query of the view can write nothing. It
+ * opens the tables of all functions that a query may call before it runs the query,
+ * and refuses to open one for writing in a read-only transaction. That takes no
+ * privilege but SELECT on the view. False also if the server could not be asked.
+ */
+bool at_resource_view_only_reads(struct at_resource *r, struct bytes schema,
+				 struct bytes view, struct arena *arena);
+
 /* SQLite: can another connection than the application's write to the table?
  *
  * E_INVALID  no: its definition has a function or collation that only the program's

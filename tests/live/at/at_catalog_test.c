@@ -482,7 +482,8 @@ static void test_a_policy_that_writes_is_refused_where_it_applies(void **state)
 	world_close(&w);
 }
 
-static void test_a_view_whose_definition_is_hidden_is_refused(void **state)
+static void test_the_server_judges_a_view_whose_definition_is_hidden(
+	void **state)
 {
 	struct at_world w, reader;
 	struct treaty_tx *tx;
@@ -490,9 +491,13 @@ static void test_a_view_whose_definition_is_hidden_is_refused(void **state)
 
 	(void)state;
 	world_open_on(&w, MY, &quick);
+	clear(&w);
 	world_sql(
 		&w,
-		"CREATE VIEW hidden AS SELECT n FROM t;\n"
+		"CREATE FUNCTION bump() RETURNS int DETERMINISTIC BEGIN UPDATE side SET n = n + 1; RETURN 1; END;\n"
+		"CREATE FUNCTION peek() RETURNS int DETERMINISTIC RETURN (SELECT max(n) FROM side);\n"
+		"CREATE VIEW hidden AS SELECT n, bump() AS m FROM t;\n"
+		"CREATE VIEW harmless AS SELECT peek() AS n FROM t;\n"
 		"CREATE USER reader@'127.0.0.1' IDENTIFIED BY 'x';\n"
 		"GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON test.* TO reader@'127.0.0.1'");
 	(void)snprintf(dsn, sizeof dsn, "mysql://reader:x%s",
@@ -503,6 +508,8 @@ static void test_a_view_whose_definition_is_hidden_is_refused(void **state)
 	world_exec(&reader, "SELECT n FROM hidden", TREATY_E_UNSUPPORTED);
 	assert_non_null(strstr(treaty_last_error(),
 			       "GRANT SELECT, SHOW VIEW ON `test`.*"));
+	assert_int_equal(world_count(&w, "SELECT n FROM side"), 0);
+	world_exec(&reader, "SELECT n FROM harmless", OK);
 	assert_int_equal(treaty_at_trust_table(reader.at, "hidden"), OK);
 	world_exec(&reader, "SELECT n FROM hidden", OK);
 	assert_int_equal(at_desk_rollback(&reader.desk, tx), 0);
@@ -514,7 +521,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
-			test_a_view_whose_definition_is_hidden_is_refused),
+			test_the_server_judges_a_view_whose_definition_is_hidden),
 		cmocka_unit_test(
 			test_a_late_refusal_leaves_the_local_transaction_usable),
 		cmocka_unit_test(

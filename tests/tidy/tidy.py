@@ -228,7 +228,8 @@ def check_alone(root, cc, headers):
                                "-I/usr/include/mariadb",
                                "-I/usr/include/cjson", "-fsyntax-only", "-x",
                                "c", "-"],
-                              input=f'#include "{header}"\n', text=True,
+                              # ISO C wants a declaration; a header may be all macros.
+                              input=f'#include "{header}"\nextern int alone;\n', text=True,
                               cwd=root, capture_output=True)
 
     with futures.ThreadPoolExecutor(os.cpu_count()) as pool:

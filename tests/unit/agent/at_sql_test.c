@@ -23,11 +23,13 @@ static struct column columns[] = {
 };
 static const size_t key_id[] = { 0 }, key_both[] = { 0, 1 }, key_code[] = { 1 };
 static const struct catalog_column spellings[] = {
-	{ { (const uint8_t *)"%C", 2 }, { (const uint8_t *)"%P", 2 }, { 0 } },
-	{ { (const uint8_t *)"%C", 2 },
-	  { (const uint8_t *)"%P", 2 },
-	  { (const uint8_t *)"lower(%C)", 9 } },
-	{ { (const uint8_t *)"%C", 2 }, { (const uint8_t *)"%P", 2 }, { 0 } },
+	{ .read = { (const uint8_t *)"%C", 2 },
+	  .param = { (const uint8_t *)"%P", 2 } },
+	{ .read = { (const uint8_t *)"%C", 2 },
+	  .param = { (const uint8_t *)"%P", 2 },
+	  .lock = { (const uint8_t *)"lower(%C)", 9 } },
+	{ .read = { (const uint8_t *)"%C", 2 },
+	  .param = { (const uint8_t *)"%P", 2 } },
 };
 static const struct unique uniques[] = { { .columns = key_id, .n = 1 },
 					 { .columns = key_code, .n = 1 } };
@@ -195,7 +197,7 @@ static void test_no_rows_pin_to_nothing(void **state)
 	close_fixture(&f);
 }
 
-static int conflicts(struct fixture *f, struct insert *in, bool *loose,
+static int conflicts(struct fixture *f, struct insert *in, size_t *loose,
 		     const char **why)
 {
 	struct bytes what;
@@ -210,18 +212,18 @@ static void test_rows_in_the_way_are_found_by_every_unique_key(void **state)
 	const char *why = "";
 	struct insert in;
 	struct fixture f;
-	bool loose;
+	size_t loose;
 
 	(void)state;
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,
 		     "REPLACE INTO t VALUES (1, 'a', 2), (3, 'b', 4)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), OK);
-	assert_false(loose);
+	assert_int_equal(loose, 0);
 	assert_string_equal(buf_text(&f.out),
 			    "(\"t\".\"id\" = (1)) OR (\"t\".\"code\" = ('a')) "
 			    "OR (\"t\".\"id\" = (3)) OR (\"t\".\"code\" = "
 			    "('b'))");
-	assert_true(insert_knows_keys(&in));
+	assert_true(insert_is_determined(&in));
 	close_fixture(&f);
 }
 
@@ -230,28 +232,28 @@ static void test_what_cannot_be_known_is_not_guessed(void **state)
 	const char *why = "";
 	struct insert in;
 	struct fixture f;
-	bool loose;
+	size_t loose;
 
 	(void)state;
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,
 		     "INSERT OR IGNORE INTO t VALUES (random(), 'a', 2)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), E_UNSUPPORTED);
 	assert_non_null(strstr(why, "parameter"));
-	assert_false(insert_knows_keys(&in));
+	assert_false(insert_is_determined(&in));
 	close_fixture(&f);
 
 	columns[0].rowid = true; /* the database makes it */
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,
 		     "INSERT OR IGNORE INTO t (n) VALUES (2)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), OK);
-	assert_true(loose);
+	assert_int_equal(loose, 1);
 	assert_string_equal(buf_text(&f.out), "1 = 0");
 	close_fixture(&f);
 	columns[0].rowid = false; /* then nothing can come of it */
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,
 		     "INSERT OR IGNORE INTO t (n) VALUES (2)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), OK);
-	assert_false(loose);
+	assert_int_equal(loose, 0);
 	close_fixture(&f);
 
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,

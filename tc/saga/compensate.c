@@ -76,8 +76,7 @@ int compensate_settle(struct run *r, uint32_t frame)
 		return rc;
 	frame_edit(r, f)->mode = FRAME_COMPENSATING;
 	r->moved = true;
-	return frame == 0 && f->resume == NO_STATE ? wait_take_unreached(r)
-						   : OK;
+	return OK;
 }
 
 /* ---- one after another ---- */
@@ -311,6 +310,11 @@ int compensate_advance(struct run *r, uint32_t frame)
 	const struct task *of;
 	int rc;
 
+	if (frame == 0 && early_blocking(r)) {
+		rc = wait_take_unreached(r);
+		if (rc != OK || early_blocking(r))
+			return rc;
+	}
 	if (now == BUSY)
 		return OK;
 	if (now == HINDERED)

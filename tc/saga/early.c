@@ -4,6 +4,10 @@
  * Answers from outside that arrive before their step can take them. They are part
  * of the run's stored state: one for each step, at most EARLY_MAX, and together
  * no longer than limits.data_max. wait.c takes them.
+ *
+ * An acknowledged completion is an effect. If its step has a compensation or is a
+ * point of no return, and no task can compensate it, a failed run hangs before its
+ * next compensation, until an operator skips the completion.
  */
 
 #define EARLY_MAX 256
@@ -32,23 +36,30 @@ static const struct state *state_of_segment(const struct saga_def *def,
 	return s != NO_STATE && def->states[s].loop ? &def->states[s] : NULL;
 }
 
-/* A name may contain a slash itself, so every split is tried. */
-static bool is_way(const struct saga_def *def, struct bytes way)
+/* The waiting state at the end of the way, or NULL. Clears *last unless a final
+ * state there is final for the whole run. A name may contain a slash itself, so
+ * every split is tried. */
+static const struct state *state_of_way(const struct saga_def *def,
+					struct bytes way, bool *last)
 {
 	const struct state *s = state_of_segment(def, way);
 
 	if (s && s->wait_ms > 0)
-		return true;
+		return s;
 	for (size_t cut = 1; cut + 1 < way.len; cut++) {
+		struct bytes rest = { way.data + cut + 1, way.len - cut - 1 };
+		const struct state *inner;
+
 		if (way.data[cut] != '/')
 			continue;
 		s = state_of_segment(def, (struct bytes){ way.data, cut });
-		if (s && s->sub &&
-		    is_way(s->sub, (struct bytes){ way.data + cut + 1,
-						   way.len - cut - 1 }))
-			return true;
+		inner = s && s->sub ? state_of_way(s->sub, rest, last) : NULL;
+		if (inner) {
+			*last &= pivot_reaches_into(def, s);
+			return inner;
+		}
 	}
-	return false;
+	return NULL;
 }
 
 /* How many waiting steps have this name; one in a loop counts as many. If there
@@ -82,10 +93,11 @@ static size_t count_named(const struct saga_def *def, struct bytes name,
 int early_resolve(struct run *r, struct bytes step, struct bytes *out)
 {
 	struct buf way;
+	bool last = true;
 	size_t n;
 
 	*out = step;
-	if (is_way(r->def, step))
+	if (state_of_way(r->def, step, &last))
 		return OK;
 	buf_init(&way, &r->a->as_mem);
 	n = count_named(r->def, step, &way);
@@ -162,4 +174,80 @@ struct saga_event early_take(struct run *r, const struct early *of)
 	early->step = early->output = (struct bytes){ 0 };
 	early->error = early->message = (struct bytes){ 0 };
 	return e;
+}
+
+/* ---- completions that a failed run must account for ---- */
+
+static bool is_standing(const struct run *r, const struct early *early)
+{
+	bool last = true;
+	const struct state *s = state_of_way(r->def, early->step, &last);
+
+	return s && !early->refusal && !early->skipped &&
+	       (s->compensate != NO_STATE || state_is_pivot(s, last));
+}
+
+const struct early *early_standing(const struct run *r)
+{
+	LIST_EACH(node, &r->early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+
+		if (is_standing(r, early))
+			return early;
+	}
+	return NULL;
+}
+
+const struct early *early_blocking(const struct run *r)
+{
+	const struct frame *top = r->frames[0];
+
+	return top->mode == FRAME_COMPENSATING && top->resume == NO_STATE
+		       ? early_standing(r)
+		       : NULL;
+}
+
+int early_explain(const struct run *r, const struct early *early,
+		  struct failure *out)
+{
+	bool last = true;
+	const struct state *s = state_of_way(r->def, early->step, &last);
+	size_t n = 0;
+	struct buf text;
+
+	LIST_EACH(node, &r->early)
+		n += is_standing(r, CONTAINER_OF(node, struct early, kept));
+	buf_init(&text, &r->a->as_mem);
+	buf_printf(
+		&text,
+		"the saga has failed, but step \"%.*s\"%s was completed early "
+		"and %s: undo it by hand, then skip",
+		(int)early->step.len, (const char *)early->step.data,
+		n > 1 ? ", among others in early_answers," : "",
+		s && s->compensate != NO_STATE
+			? "cannot be compensated, because it never ran in "
+			  "its loop or sub-machine"
+			: "is a point of no return");
+	*out = (struct failure){ BYTES("early_answer"), buf_bytes(&text) };
+	return buf_error(&text);
+}
+
+size_t early_skip(struct run *r)
+{
+	size_t n = 0;
+
+	if (!early_blocking(r))
+		return 0;
+	LIST_EACH(node, &r->early) {
+		struct early *early = CONTAINER_OF(node, struct early, kept);
+
+		if (!is_standing(r, early))
+			continue;
+		item_touch(r, &early->item);
+		early->skipped = true;
+		n++;
+	}
+	frame_edit(r, r->frames[0])->undone = true;
+	return n;
 }

@@ -357,6 +357,10 @@ static int end_machine(struct run *r, uint32_t frame)
 	rc = compensate_could(r, frame, &stands);
 	if (rc != OK)
 		return rc;
+	if (!stands && frame == 0 && early_standing(r)) {
+		frame_fail(r, f, (struct failure){ f->error, f->message });
+		return OK;
+	}
 	return frame_ended(r, frame,
 			   stands ? SAGA_SUCCEEDED : SAGA_COMPENSATED);
 }

@@ -16,27 +16,35 @@
  *  - Only an operator can compensate past a pivot, and only a run that hangs.
  */
 
+bool state_is_pivot(const struct state *s, bool last)
+{
+	if (s->pivot != PIVOT_IF_FINAL)
+		return s->pivot == PIVOT_YES;
+	return last && s->final && s->compensate == NO_STATE &&
+	       s->service.len > 0;
+}
+
+bool pivot_reaches_into(const struct saga_def *def, const struct state *s)
+{
+	return s->final && (s->compensate == NO_STATE ||
+			    def->states[s->compensate].type != STATE_SERVICE);
+}
+
 static bool is_pivot(const struct run *r, const struct task *t)
 {
 	const struct state *s = task_def(r, t);
+	bool last = true;
 
 	if (t->of != NONE || s->type != STATE_SERVICE ||
 	    (s->loop && t->loop == NONE))
 		return false;
-	if (s->pivot != PIVOT_IF_FINAL)
-		return s->pivot == PIVOT_YES;
-	if (!s->final || s->compensate != NO_STATE || s->service.len == 0)
-		return false;
-	for (const struct frame *f = r->frames[t->frame]; f->up != NONE;
+	for (const struct frame *f = r->frames[t->frame]; last && f->up != NONE;
 	     f = r->frames[f->up]) {
-		const struct state *states = r->frames[f->up]->def->states;
+		const struct saga_def *def = r->frames[f->up]->def;
 
-		s = &states[f->up_state];
-		if (!s->final || (s->compensate != NO_STATE &&
-				  states[s->compensate].type == STATE_SERVICE))
-			return false;
+		last = pivot_reaches_into(def, &def->states[f->up_state]);
 	}
-	return true;
+	return state_is_pivot(s, last);
 }
 
 void pivot_set(struct run *r, struct task *t, bool passed)
@@ -115,8 +123,10 @@ static bool may_have_run(const struct run *r, const struct task *t)
 {
 	if (t->attempt == 0)
 		return false;
+	/* Those releases did not store whether a wait's action was delivered. */
 	if (t->st == TASK_STUCK && task_waits(r, t))
-		return false; /* it was refused, or has timed out */
+		return !r->extended && !t->answer &&
+		       bytes_equal(t->error, BYTES("timeout"));
 	if (task_active(t))
 		return t->doubt || t->asking ||
 		       (t->failures > 0 && !task_did_nothing(t));
@@ -301,7 +311,7 @@ int pivot_overrule(struct run *r, bool cancel, struct bytes *message)
 		return run_refuse(
 			r, E_STATE,
 			"the saga is past its point of no return: step ", name,
-			task_active(first) && task_waits(r, first)
+			first->st <= TASK_CALL && task_waits(r, first)
 				? " may have run; refuse that step to compensate"
 				: " may have run; only an operator can "
 				  "compensate it, and only if it hangs");

@@ -86,6 +86,7 @@ struct early {
 	uint64_t number;  /* as task.answer */
 	bool refusal;
 	bool taken;
+	bool skipped; /* an operator has dealt with this completion's effect */
 	struct bytes step; /* the whole way to it */
 	struct bytes output, error, message;
 };
@@ -366,6 +367,11 @@ const struct task *agenda_first(const struct run *r, const struct heap *heap);
 
 /* ---- pivot.c ---- */
 
+/* Is the service state a point of no return? `last`: its machine is the outermost
+ * one, or pivot_reaches_into() holds for every state around it. */
+bool state_is_pivot(const struct state *s, bool last);
+/* Do the final states of this state's sub-machine count as final in `def`? */
+bool pivot_reaches_into(const struct saga_def *def, const struct state *s);
 /* Sets or clears t->pivot. */
 void pivot_set(struct run *r, struct task *t, bool passed);
 /* The task may have run: sets t->pivot if it is a point of no return. */
@@ -416,6 +422,16 @@ MUST_CHECK int early_keep(struct run *r, struct bytes step, uint64_t number,
 			  const struct saga_event *e);
 /* The answer is not kept any longer; returns it as an event. */
 struct saga_event early_take(struct run *r, const struct early *early);
+/* The first kept completion of a step that has a compensation or is a point of no
+ * return; NULL if there is none. The run must not end as compensated with one. */
+const struct early *early_standing(const struct run *r);
+/* Such a completion, if it holds up the compensation of the run; else NULL. */
+const struct early *early_blocking(const struct run *r);
+/* What the operator is told about it. E_NOMEM. */
+MUST_CHECK int early_explain(const struct run *r, const struct early *early,
+			     struct failure *out);
+/* The operator skips the blocking completions; returns how many there were. */
+size_t early_skip(struct run *r);
 
 /* ---- state.c ---- */
 
@@ -531,8 +547,8 @@ bool wait_is_acting(const struct run *r, const struct task *t);
 /* Has it neither an answer nor run out of time? */
 bool wait_may_call(const struct run *r, const struct task *t);
 void wait_drop(struct run *r, struct task *t);
-/* The run is about to be compensated: a step that was completed early, but never
- * reached, gets a completed task if it has a compensation. */
+/* The run is being compensated: hands each kept completion to a task that will be
+ * compensated, where that is possible. */
 MUST_CHECK int wait_take_unreached(struct run *r);
 MUST_CHECK int wait_answer(struct run *r, const struct saga_event *e);
 MUST_CHECK int wait_look(const struct run *r, const struct heap *heap,

@@ -27,6 +27,22 @@ static uint64_t next_due(const struct run *r)
 	return due_ms;
 }
 
+/* An early completion that blocks the run is reported like a hung task. */
+static int say_blocked(const struct run *r, struct saga_turn *turn)
+{
+	const struct early *early = early_blocking(r);
+	struct failure why;
+	int rc;
+
+	if (!early)
+		return OK;
+	rc = early_explain(r, early, &why);
+	turn->status = status_of(r->frames[0], true, r->agenda.moving > 0);
+	turn->error = turn->hindrance = why.error;
+	turn->message = turn->hindrance_message = why.message;
+	return rc;
+}
+
 int run_say(const struct run *r, struct saga_turn *turn)
 {
 	const struct frame *f = r->frames[0];
@@ -57,7 +73,9 @@ int run_say(const struct run *r, struct saga_turn *turn)
 		turn->pivot = task_def(r, CONTAINER_OF(r->pivots.next,
 						       struct task, passed))
 				      ->name;
-	rc = wait_look(r, &r->agenda.awaiting, &turn->waiting);
+	rc = say_blocked(r, turn);
+	if (rc == OK)
+		rc = wait_look(r, &r->agenda.awaiting, &turn->waiting);
 	return rc == OK ? wait_look(r, &r->agenda.sleeping, &turn->sleeping)
 			: rc;
 }
@@ -318,6 +336,19 @@ static int again(struct run *r, bool compensation, size_t *n)
 	return rc;
 }
 
+/* An operator's order found nothing to do. */
+static int refuse_idle(struct run *r)
+{
+	const struct early *early = early_blocking(r);
+
+	if (!early)
+		return E_STATE;
+	return run_refuse(
+		r, E_STATE, "step ", early->step,
+		" was completed early and cannot be compensated: undo "
+		"it by hand, then skip without a task or a result");
+}
+
 static int on_compensate(struct run *r, const struct saga_event *e)
 {
 	struct failure why = { BYTES("operator"), e->message };
@@ -339,7 +370,7 @@ static int on_compensate(struct run *r, const struct saga_event *e)
 	if (f->mode == FRAME_ENDED && f->result == SAGA_SUCCEEDED)
 		f->mode = FRAME_COMPENSATING;
 	else if (f->mode == FRAME_ENDED || f->resume == NO_STATE)
-		return n > 0 ? OK : E_STATE;
+		return n > 0 ? OK : refuse_idle(r);
 	f->resume = NO_STATE; /* a trigger would have gone on */
 	f->error = why.error;
 	f->message = why.message;
@@ -382,7 +413,9 @@ static int on_skip(struct run *r, const struct saga_event *e)
 		task_settle(r, t, TASK_SKIPPED);
 		task_route(r, t);
 	}
-	return n > 0 ? OK : E_STATE;
+	if (e->task == SAGA_NO_TASK && e->output.len == 0)
+		n += early_skip(r);
+	return n > 0 ? OK : refuse_idle(r);
 }
 
 static int on_event(struct run *r, const struct saga_event *e)
@@ -406,7 +439,7 @@ static int on_event(struct run *r, const struct saga_event *e)
 		if (rc == OK && n == 0 && r->agenda.hindered.count > 0)
 			r->no = BYTES("a step that waited for an answer is not "
 				      "asked twice: skip it, or compensate");
-		return rc == OK && n == 0 ? E_STATE : rc;
+		return rc == OK && n == 0 ? refuse_idle(r) : rc;
 	case SAGA_EV_COMPENSATE:
 		return on_compensate(r, e);
 	case SAGA_EV_SKIP:

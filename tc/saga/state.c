@@ -88,7 +88,8 @@ static void put_task(struct buf *b, const struct task *t)
 static void put_early(struct buf *b, const struct early *early)
 {
 	buf_put_u64(b, early->number);
-	buf_put_u8(b, (uint8_t)(early->refusal | early->taken << 1));
+	buf_put_u8(b, (uint8_t)(early->refusal | early->taken << 1 |
+				early->skipped << 2));
 	buf_put_bytes(b, early->step);
 	buf_put_bytes(b, early->output);
 	buf_put_bytes(b, early->error);
@@ -356,6 +357,7 @@ static void get_early(struct early *early, struct reader *in)
 
 	early->refusal = flags & 1;
 	early->taken = flags >> 1 & 1;
+	early->skipped = flags >> 2 & 1;
 	early->step = read_bytes(in);
 	early->output = read_bytes(in);
 	early->error = read_bytes(in);

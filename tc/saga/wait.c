@@ -98,10 +98,11 @@ static int take_early(struct run *r, struct task *t, bool only_refusal)
 	return rc == OK ? settle(r, t, &e, early->number) : rc;
 }
 
-/* No answer in time is a refusal. Only of a marked pivot it proves nothing. */
+/* No answer in time is a refusal. It does not prove that a pivot's action did
+ * nothing, so that pivot stays passed and the task hangs. */
 static int time_out(struct run *r, struct task *t)
 {
-	if (!t->acted || task_def(r, t)->pivot != PIVOT_YES)
+	if (!t->acted)
 		pivot_set(r, t, false);
 	return task_failed(
 		r, t, HOW_REFUSED,
@@ -192,16 +193,23 @@ int wait_noted(struct run *r, struct task *t, enum saga_answer how,
 
 /* ---- completed, but never reached ---- */
 
-static bool has_run(const struct run *r, uint32_t state)
+/* A task whose action ran is compensated anyway, and that also undoes the
+ * completion that was kept for it. */
+static int take_acted(struct run *r, const struct task *t)
 {
-	for (size_t i = 0; i < r->n_tasks; i++) {
-		const struct task *t = r->tasks[i];
+	const struct early *early;
+	struct bytes step;
+	int rc;
 
-		if (t->frame == 0 && t->state == state &&
-		    (t->acted || t->answer))
-			return true;
+	if (!t->acted || t->answer || task_def(r, t)->compensate == NO_STATE)
+		return OK;
+	rc = step_of(r, t, &step);
+	early = rc == OK ? early_find(r, step) : NULL;
+	if (early && !early->refusal) {
+		task_edit(r, t)->answer = early->number;
+		(void)early_take(r, early);
 	}
-	return false;
+	return rc;
 }
 
 static int take_unreached(struct run *r, const struct early *early,
@@ -229,6 +237,8 @@ int wait_take_unreached(struct run *r)
 {
 	int rc = OK;
 
+	for (size_t i = 0; rc == OK && i < r->n_tasks; i++)
+		rc = take_acted(r, r->tasks[i]);
 	LIST_EACH(node, &r->early) {
 		const struct early *early =
 			CONTAINER_OF(node, struct early, kept);
@@ -237,8 +247,7 @@ int wait_take_unreached(struct run *r)
 		if (rc == OK && !early->refusal && state != NO_STATE &&
 		    r->def->states[state].wait_ms > 0 &&
 		    !r->def->states[state].loop &&
-		    r->def->states[state].compensate != NO_STATE &&
-		    !has_run(r, state))
+		    r->def->states[state].compensate != NO_STATE)
 			rc = take_unreached(r, early, state);
 	}
 	return rc;
@@ -360,6 +369,13 @@ static int refuse_compensating(struct run *r)
 			  r->answered_step, " no longer accepts an answer");
 }
 
+static int refuse_late_pivot(struct run *r)
+{
+	return run_refuse(r, E_STATE, "the wait of ", r->answered_step,
+			  " is over and its action may have run, so an "
+			  "operator must skip it or compensate");
+}
+
 /* The wait ended without an answer. */
 static int refuse_late(struct run *r, const struct task *t)
 {
@@ -370,6 +386,8 @@ static int refuse_late(struct run *r, const struct task *t)
 				  "");
 	if (t->st == TASK_DROPPED)
 		return refuse_compensating(r);
+	if (t->pivot && !wait_may_call(r, t))
+		return refuse_late_pivot(r);
 	if (!bytes_equal(t->error, BYTES("timeout")))
 		return run_refuse(r, E_STATE, "", step,
 				  " has failed, and accepts no answer");
@@ -395,7 +413,9 @@ static int answer_task(struct run *r, const struct task *t,
 		return refuse_late(r, t);
 	if (r->frames[t->frame]->mode != FRAME_FORWARD)
 		return refuse_compensating(r);
-	if (t->lost_ms && t->lost_ms <= r->now_ms)
+	if (t->pivot && task_is_overdue(r, t))
+		return refuse_late_pivot(r);
+	if (task_is_overdue(r, t))
 		return run_refuse(r, E_STATE, "the deadline to answer ",
 				  r->answered_step,
 				  " has passed, so it counts as refused");

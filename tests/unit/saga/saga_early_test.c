@@ -99,6 +99,191 @@ static void test_an_unreached_step_that_was_completed_is_compensated(
 	}
 }
 
+static const char *const looping =
+	"{\"Name\":\"m\",\"StartState\":\"pay\","
+	"\"States\":{\"pay\":{\"Type\":\"ServiceTask\","
+	"\"ServiceName\":\"pay\",\"ServiceMethod\":\"m\","
+	"\"CompensateState\":\"unpay\",\"Next\":\"ship\"},"
+	"\"unpay\":{\"Type\":\"ServiceTask\","
+	"\"ServiceName\":\"unpay\",\"ServiceMethod\":\"m\"},"
+	"\"ship\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"ship\","
+	"\"ServiceMethod\":\"m\",\"WaitForAnswerSeconds\":5,"
+	"\"Loop\":{\"Collection\":\"[l]\"},"
+	"\"CompensateState\":\"unship\"},"
+	"\"unship\":{\"Type\":\"ServiceTask\","
+	"\"ServiceName\":\"unship\",\"ServiceMethod\":\"m\"}}}";
+static const char *const final_part =
+	"{\"Name\":\"part\",\"StartState\":\"w\","
+	"\"States\":{\"w\":{\"Type\":\"ServiceTask\","
+	"\"ServiceName\":\"w\",\"ServiceMethod\":\"m\","
+	"\"WaitForAnswerSeconds\":5}}}";
+
+/* Completes `name` while the first step is called, and then cancels the run. */
+static void complete_and_cancel(const char *json, const char *name)
+{
+	begin(json, "{\"l\":[0,0]}");
+	assert_int_equal(complete(name, "1"), OK);
+	assert_int_equal(happens(SAGA_EV_COMPENSATE), OK);
+	answer_task(0, SAGA_DONE);
+}
+
+static void test_a_completion_that_cannot_be_compensated_hangs_the_run(
+	void **state)
+{
+	const char *const containing =
+		"{\"Name\":\"m\",\"StartState\":\"pay\","
+		"\"States\":{\"pay\":{\"Type\":\"ServiceTask\","
+		"\"ServiceName\":\"pay\",\"ServiceMethod\":\"m\","
+		"\"CompensateState\":\"unpay\",\"Next\":\"ship\"},"
+		"\"unpay\":{\"Type\":\"ServiceTask\","
+		"\"ServiceName\":\"unpay\",\"ServiceMethod\":\"m\"},"
+		"\"ship\":{\"Type\":\"SubStateMachine\","
+		"\"StateMachineName\":\"part\"}}}";
+	const struct {
+		const char *json, *part, *step, *why;
+	} cases[] = {
+		{ looping, final_part, "ship[1]", "never ran in its loop" },
+		{ containing,
+		  "{\"Name\":\"part\",\"StartState\":\"w\","
+		  "\"States\":{\"w\":{\"Type\":\"ServiceTask\","
+		  "\"ServiceName\":\"w\",\"ServiceMethod\":\"m\","
+		  "\"WaitForAnswerSeconds\":5,\"CompensateState\":\"u\"},"
+		  "\"u\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"u\","
+		  "\"ServiceMethod\":\"m\"}}}",
+		  "ship/w", "never ran in its loop" },
+		{ containing, final_part, "ship/w", "point of no return" },
+		{ "{\"name\":\"g\",\"deadline_ms\":200,"
+		  "\"steps\":[{\"name\":\"pay\",\"action\":\"pay\","
+		  "\"compensation\":\"unpay\"},{\"name\":\"ship\","
+		  "\"action\":\"ship\",\"wait_for_answer_ms\":500}]}",
+		  final_part, "ship", "point of no return" },
+		{ "{\"name\":\"g\",\"deadline_ms\":200,"
+		  "\"steps\":[{\"name\":\"pay\",\"action\":\"pay\","
+		  "\"compensation\":\"unpay\"},{\"name\":\"ship\","
+		  "\"point_of_no_return\":true,\"wait_for_answer_ms\":500}]}",
+		  final_part, "ship", "point of no return" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct saga_def *part = define(cases[i].part);
+
+		found = part;
+		complete_and_cancel(cases[i].json, cases[i].step);
+		assert_int_equal(happens(SAGA_EV_RESUME), OK);
+		assert_int_equal(turn()->status, SAGA_HUNG);
+		assert_int_equal(turn()->n_calls, 0);
+		expect_text(turn()->hindrance, "early_answer");
+		assert_non_null(strstr((const char *)turn()->message.data,
+				       cases[i].why));
+		expect_no(happens(SAGA_EV_FORWARD), E_STATE, cases[i].step);
+		expect_no(happens(SAGA_EV_COMPENSATE), E_STATE, "then skip");
+		assert_int_equal(happens(SAGA_EV_SKIP), OK);
+		expect_call("unpay", NULL);
+		called(SAGA_DONE, "");
+		assert_int_equal(turn()->status, SAGA_COMPENSATED);
+		assert_int_equal(complete(cases[i].step, "1"), OK);
+		assert_true(turn()->repeated);
+		end();
+		found = NULL;
+		saga_def_free(part);
+	}
+}
+
+static void test_a_completion_without_an_effect_does_not_hang_the_run(
+	void **state)
+{
+	static const char *const cases[][2] = {
+		{ "{\"name\":\"g\",\"deadline_ms\":200,"
+		  "\"steps\":[{\"name\":\"pay\",\"action\":\"pay\","
+		  "\"compensation\":\"unpay\"},{\"name\":\"ship\","
+		  "\"wait_for_answer_ms\":500}]}",
+		  "ship" },
+		{ "{\"name\":\"g\",\"deadline_ms\":200,"
+		  "\"steps\":[{\"name\":\"pay\",\"action\":\"pay\","
+		  "\"compensation\":\"unpay\"},{\"name\":\"ship\","
+		  "\"action\":\"ship\",\"point_of_no_return\":false,"
+		  "\"wait_for_answer_ms\":500}]}",
+		  "ship" },
+		/* The sub-machine's last state is not the last of the run. */
+		{ "{\"Name\":\"m\",\"StartState\":\"pay\","
+		  "\"States\":{\"pay\":{\"Type\":\"ServiceTask\","
+		  "\"ServiceName\":\"pay\",\"ServiceMethod\":\"m\","
+		  "\"CompensateState\":\"unpay\",\"Next\":\"ship\"},"
+		  "\"unpay\":{\"Type\":\"ServiceTask\","
+		  "\"ServiceName\":\"unpay\",\"ServiceMethod\":\"m\"},"
+		  "\"ship\":{\"Type\":\"SubStateMachine\","
+		  "\"StateMachineName\":\"part\",\"Next\":\"bill\"},"
+		  "\"bill\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"bill\","
+		  "\"ServiceMethod\":\"m\"}}}",
+		  "ship/w" },
+	};
+	struct saga_def *part = define(final_part);
+
+	(void)state;
+	found = part;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		complete_and_cancel(cases[i][0], cases[i][1]);
+		expect_call("unpay", NULL);
+		called(SAGA_DONE, "");
+		assert_int_equal(turn()->status, SAGA_COMPENSATED);
+		end();
+	}
+	found = NULL;
+	saga_def_free(part);
+}
+
+static void test_an_element_that_ran_is_compensated_with_its_completion(
+	void **state)
+{
+	(void)state;
+	begin(looping, "{\"l\":[0]}");
+	assert_int_equal(complete("ship[0]", "1"), OK);
+	answer_task(0, SAGA_DONE);
+	called(SAGA_UNKNOWN, "");
+	assert_int_equal(happens(SAGA_EV_COMPENSATE), OK);
+	expect_call("unship", NULL);
+	called(SAGA_DONE, "");
+	called(SAGA_DONE, "");
+	assert_int_equal(turn()->status, SAGA_COMPENSATED);
+	assert_int_equal(complete("ship[0]", "1"), OK);
+	assert_true(turn()->repeated);
+	end();
+}
+
+static void test_a_trigger_does_not_leave_a_completion_behind(void **state)
+{
+	(void)state;
+	for (int cancel = 0; cancel < 2; cancel++) {
+		begin("{\"Name\":\"m\",\"StartState\":\"pay\","
+		      "\"States\":{\"pay\":{\"Type\":\"ServiceTask\","
+		      "\"ServiceName\":\"pay\",\"ServiceMethod\":\"m\","
+		      "\"CompensateState\":\"unpay\",\"Next\":\"ship\","
+		      "\"Retry\":[{\"MaxAttempts\":0}],"
+		      "\"Catch\":[{\"Exceptions\":[\"*\"],\"Next\":\"undo\"}]},"
+		      "\"unpay\":{\"Type\":\"ServiceTask\","
+		      "\"ServiceName\":\"unpay\",\"ServiceMethod\":\"m\"},"
+		      "\"undo\":{\"Type\":\"CompensationTrigger\","
+		      "\"Next\":\"end\"},\"end\":{\"Type\":\"Succeed\"},"
+		      "\"ship\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"ship\","
+		      "\"ServiceMethod\":\"m\",\"WaitForAnswerSeconds\":5,"
+		      "\"CompensateState\":\"unship\"},"
+		      "\"unship\":{\"Type\":\"ServiceTask\","
+		      "\"ServiceName\":\"unship\",\"ServiceMethod\":\"m\"}}}",
+		      "{}");
+		assert_int_equal(complete("ship", "1"), OK);
+		answer_task(0, SAGA_UNKNOWN);
+		expect_call("unpay", NULL);
+		if (cancel)
+			assert_int_equal(happens(SAGA_EV_COMPENSATE), OK);
+		answer_task(2, SAGA_DONE);
+		expect_call("unship", NULL);
+		called(SAGA_DONE, "");
+		assert_int_equal(turn()->status, SAGA_COMPENSATED);
+		end();
+	}
+}
+
 static void test_a_completed_wait_that_hangs_is_compensated(void **state)
 {
 	(void)state;
@@ -265,6 +450,14 @@ int main(void)
 			test_an_unreached_step_that_was_completed_is_compensated),
 		cmocka_unit_test(
 			test_a_completed_wait_that_hangs_is_compensated),
+		cmocka_unit_test(
+			test_a_completion_that_cannot_be_compensated_hangs_the_run),
+		cmocka_unit_test(
+			test_a_completion_without_an_effect_does_not_hang_the_run),
+		cmocka_unit_test(
+			test_an_element_that_ran_is_compensated_with_its_completion),
+		cmocka_unit_test(
+			test_a_trigger_does_not_leave_a_completion_behind),
 		cmocka_unit_test(test_a_compensating_run_keeps_no_answer),
 		cmocka_unit_test(
 			test_elements_and_sub_machines_are_named_by_their_way),

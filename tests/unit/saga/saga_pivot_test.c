@@ -166,6 +166,78 @@ static void test_a_marked_wait_hangs_when_it_times_out(void **state)
 	end();
 }
 
+static void test_a_final_wait_hangs_once_its_action_may_have_run(void **state)
+{
+	static const char *const definitions[] = {
+		"{\"name\":\"g\",\"deadline_ms\":200,"
+		"\"steps\":[{\"name\":\"pay\",\"action\":\"pay\","
+		"\"compensation\":\"unpay\"},{\"name\":\"ship\","
+		"\"action\":\"ship\",\"wait_for_answer_ms\":500}]}",
+		"{\"Name\":\"m\",\"StartState\":\"pay\","
+		"\"States\":{\"pay\":{\"Type\":\"ServiceTask\","
+		"\"ServiceName\":\"pay\",\"ServiceMethod\":\"m\","
+		"\"CompensateState\":\"unpay\",\"Next\":\"ship\"},"
+		"\"unpay\":{\"Type\":\"ServiceTask\","
+		"\"ServiceName\":\"unpay\",\"ServiceMethod\":\"m\"},"
+		"\"ship\":{\"Type\":\"ServiceTask\",\"ServiceName\":\"ship\","
+		"\"ServiceMethod\":\"m\",\"WaitForAnswerSeconds\":0.5}}}",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < 2 * ARRAY_LEN(definitions); i++) {
+		begin(definitions[i / 2], "{}");
+		called(SAGA_DONE, "");
+		called(i % 2 ? SAGA_UNKNOWN : SAGA_DONE, "");
+		time_is(1300); /* past the graph's deadline */
+		expect_no(cancel(), E_STATE, "refuse that step");
+		time_is(1500);
+		assert_int_equal(turn()->status, SAGA_HUNG);
+		assert_int_equal(turn()->n_calls, 0);
+		expect_text(turn()->pivot, "ship");
+		expect_no(cancel(), E_STATE, "only an operator");
+		expect_no(complete("ship", "1"), E_STATE, "an operator must");
+		assert_int_equal(happens(SAGA_EV_SKIP), OK);
+		assert_int_equal(turn()->status, SAGA_SUCCEEDED);
+		end();
+	}
+}
+
+static void test_a_harmless_final_wait_is_compensated_at_its_timeout(
+	void **state)
+{
+	static const struct {
+		const char *json;
+		enum saga_answer action; /* SAGA_ANSWERS: it has none */
+	} cases[] = {
+		{ "{\"name\":\"g\",\"steps\":[{\"name\":\"pay\","
+		  "\"action\":\"pay\",\"compensation\":\"unpay\"},"
+		  "{\"name\":\"ship\",\"action\":\"ship\","
+		  "\"point_of_no_return\":false,\"wait_for_answer_ms\":500}]}",
+		  SAGA_DONE },
+		{ "{\"name\":\"g\",\"steps\":[{\"name\":\"pay\","
+		  "\"action\":\"pay\",\"compensation\":\"unpay\"},"
+		  "{\"name\":\"ship\",\"action\":\"ship\","
+		  "\"wait_for_answer_ms\":500}]}",
+		  SAGA_UNSENT },
+		{ "{\"name\":\"g\",\"steps\":[{\"name\":\"pay\","
+		  "\"action\":\"pay\",\"compensation\":\"unpay\"},"
+		  "{\"name\":\"ship\",\"wait_for_answer_ms\":500}]}",
+		  SAGA_ANSWERS },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		begin(cases[i].json, "{}");
+		called(SAGA_DONE, "");
+		if (cases[i].action != SAGA_ANSWERS)
+			called(cases[i].action, "");
+		time_is(1500);
+		expect_call("unpay", NULL);
+		expect_text(turn()->error, "timeout");
+		end();
+	}
+}
+
 static void test_a_refusal_takes_back_a_waiting_pivot(void **state)
 {
 	(void)state;
@@ -336,6 +408,10 @@ int main(void)
 		cmocka_unit_test(
 			test_the_task_limit_hangs_a_run_past_its_pivot),
 		cmocka_unit_test(test_a_marked_wait_hangs_when_it_times_out),
+		cmocka_unit_test(
+			test_a_final_wait_hangs_once_its_action_may_have_run),
+		cmocka_unit_test(
+			test_a_harmless_final_wait_is_compensated_at_its_timeout),
 		cmocka_unit_test(test_a_refusal_takes_back_a_waiting_pivot),
 		cmocka_unit_test(test_a_pivot_has_no_compensation),
 		cmocka_unit_test(test_a_stored_run_gets_its_pivot),

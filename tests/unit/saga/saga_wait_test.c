@@ -143,7 +143,8 @@ static void test_who_takes_no_note_does_not_decide(void **state)
 		assert_int_equal(happens(SAGA_EV_TIME), OK);
 	}
 	assert_int_equal(f.now_ms, 61000);
-	assert_int_equal(turn()->status, SAGA_FAILED);
+	/* It is a final step, and its action may have run. */
+	assert_int_equal(turn()->status, SAGA_HUNG);
 	assert_true(bytes_equal(turn()->error, BYTES("timeout")));
 	end();
 }

@@ -34,15 +34,50 @@ void ledger_release(struct ledger *l, struct ledger_entry *e, long id)
 	}
 }
 
-/* An approval is kept as a harmless effect at "INSTANCE!". */
-void ledger_approve(struct ledger *l, const char *instance)
+/* An answer is kept as a harmless effect at "INSTANCE!", or "INSTANCE?" if it refuses. */
+static void add_answer(struct ledger *l, const char *instance, char mark)
 {
-	static const struct plan_step approval = { .harmless = true };
+	static const struct plan_step answer = { .harmless = true };
 	char name[PLAN_INSTANCE_MAX + 1];
 
-	(void)snprintf(name, sizeof name, "%s!", instance);
-	(void)ledger_reserve(ledger_of_key(l, UINT64_MAX - l->n), &approval,
+	(void)snprintf(name, sizeof name, "%s%c", instance, mark);
+	(void)ledger_reserve(ledger_of_key(l, UINT64_MAX - l->n), &answer,
 			     name);
+}
+
+void ledger_approve(struct ledger *l, const char *instance)
+{
+	add_answer(l, instance, '!');
+}
+
+void ledger_decline(struct ledger *l, const char *instance)
+{
+	add_answer(l, instance, '?');
+}
+
+void ledger_complete(struct ledger *l, const struct plan_step *step,
+		     const char *instance)
+{
+	struct ledger_entry *e;
+
+	if (!step->calls || step->harmless)
+		return;
+	for (size_t i = 0; i < l->n; i++)
+		if (l->entries[i].completed &&
+		    strcmp(l->entries[i].instance, instance) == 0)
+			return;
+	e = ledger_of_key(l, UINT64_MAX - l->n);
+	e->completed = true;
+	e->step = step;
+	(void)snprintf(e->instance, sizeof e->instance, "%s", instance);
+}
+
+bool ledger_has_completion(const struct ledger *l)
+{
+	for (size_t i = 0; i < l->n; i++)
+		if (l->entries[i].completed)
+			return true;
+	return false;
 }
 
 /* ---- the oracle ---- */
@@ -62,12 +97,23 @@ static size_t count_exact(const struct ledger *l, const char *instance)
 	return n;
 }
 
+static bool has_answer(const struct ledger *l, const char *instance, char mark)
+{
+	char name[PLAN_INSTANCE_MAX + 2];
+
+	(void)snprintf(name, sizeof name, "%s%c", instance, mark);
+	return count_exact(l, name) > 0;
+}
+
 bool ledger_is_approved(const struct ledger *l, const char *instance)
 {
-	char approval[PLAN_INSTANCE_MAX + 1];
+	return has_answer(l, instance, '!');
+}
 
-	(void)snprintf(approval, sizeof approval, "%s!", instance);
-	return count_exact(l, approval) > 0;
+static bool may_remain(const struct ledger *l, const struct plan_step *s,
+		       const char *instance)
+{
+	return s->harmless || (!s->compensated && has_answer(l, instance, '?'));
 }
 
 /* Counts the effects at or below an instance that must not outlast a rollback. */
@@ -78,7 +124,7 @@ static size_t count_below(const struct ledger *l, const char *instance)
 	for (size_t i = 0; i < l->n; i++) {
 		const struct ledger_entry *e = &l->entries[i];
 
-		n += stands(e) && !e->step->harmless &&
+		n += stands(e) && !may_remain(l, e->step, e->instance) &&
 		     strncmp(e->instance, instance, len) == 0 &&
 		     (e->instance[len] == '\0' || e->instance[len] == '/');
 	}
@@ -101,7 +147,7 @@ static bool instance_is_complete(const struct ledger *l,
 	if (s->sub)
 		return machine_is_complete(l, s->sub, instance);
 	/* A sub-machine that is retried repeats what it does not compensate. */
-	return !s->calls || n == 1 || (n > 1 && s->harmless);
+	return !s->calls || n == 1 || (n > 1 && may_remain(l, s, instance));
 }
 
 static bool machine_is_complete(const struct ledger *l,
@@ -138,7 +184,26 @@ bool ledger_is_complete(const struct ledger *l, const struct plan *p)
 	return machine_is_complete(l, &p->machines[0], "");
 }
 
+/* Each completion of the step needs a compensation call under a key of its own. */
+static bool completions_are_undone(const struct ledger *l,
+				   const struct plan_step *step)
+{
+	size_t completed = 0, compensated = 0;
+
+	for (size_t i = 0; i < l->n; i++) {
+		const struct ledger_entry *e = &l->entries[i];
+
+		completed += e->step == step && e->completed;
+		compensated += e->step == step && e->fenced;
+	}
+	return completed <= compensated;
+}
+
 bool ledger_is_clean(const struct ledger *l)
 {
+	for (size_t i = 0; i < l->n; i++)
+		if (l->entries[i].completed &&
+		    !completions_are_undone(l, l->entries[i].step))
+			return false;
 	return count_below(l, "") == 0;
 }

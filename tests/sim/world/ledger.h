@@ -9,6 +9,9 @@
  * compensation releases the reservation that its input names. If it names none, the
  * service looks it up by the key, but only if the coordinator may never have learned
  * the id. Either way it fences the key against a late action.
+ *
+ * The completion of a waiting step is an effect too, once it is acknowledged. A refusal
+ * means that the outside world has taken back an action that has no compensation.
  */
 
 #include "tests/sim/world/plan.h"
@@ -20,6 +23,7 @@ struct ledger_entry {
 	const struct plan_step *step;
 	char instance[PLAN_INSTANCE_MAX + 1];
 	bool reserved, released, fenced;
+	bool completed; /* no call, but an acknowledged completion at `instance` */
 	uint32_t refused; /* attempts up to this one stay refused */
 	bool id_known;    /* the coordinator received the id in time ... */
 	uint64_t id_seq;  /* ... and forgets it if a crash loses this batch */
@@ -40,6 +44,13 @@ void ledger_release(struct ledger *l, struct ledger_entry *e, long id);
 /* Records that the outside world has sent "complete" for a waiting step. */
 void ledger_approve(struct ledger *l, const char *instance);
 bool ledger_is_approved(const struct ledger *l, const char *instance);
+/* The same for "refuse". */
+void ledger_decline(struct ledger *l, const char *instance);
+/* Records that the coordinator has acknowledged a completion that was sent by name. */
+void ledger_complete(struct ledger *l, const struct plan_step *step,
+		     const char *instance);
+/* Is there such a completion that a rollback would have to undo? */
+bool ledger_has_completion(const struct ledger *l);
 
 /* Is every effect of the saga there exactly once, and no other? */
 bool ledger_is_complete(const struct ledger *l, const struct plan *p);

@@ -122,7 +122,7 @@ static const struct plan_machine *draw_machine(struct plan *p, struct dice *d,
 }
 
 /* Decides what may remain of a compensated run, as the manual does: a step without a
- * compensation that is neither marked nor final, and the notification of a wait. */
+ * compensation that is neither marked nor final. */
 static void classify(struct plan *p, const struct plan_machine *m, bool last)
 {
 	for (unsigned i = 0; i < m->n_steps; i++) {
@@ -131,7 +131,7 @@ static void classify(struct plan *p, const struct plan_machine *m, bool last)
 		bool lasts = s->calls && !s->compensated;
 		bool pivot = lasts && (s->marked || final);
 
-		s->harmless = lasts && (!pivot || s->kind == PLAN_WAIT);
+		s->harmless = lasts && !pivot;
 		p->irreversible |= pivot;
 		if (s->sub)
 			classify(p, s->sub, final);
@@ -214,8 +214,8 @@ static void put_graph_call(struct buf *out, const struct plan *p,
 	if (s->compensated)
 		buf_printf(
 			out,
-			",\"compensation\":\"%s\",\"compensation_input\":{\"id\":\"$.[S%u].id ?: 'none'\"}",
-			p->service, s->id);
+			",\"compensation\":\"%s\",\"compensation_input\":{\"step\":%u,\"id\":\"$.[S%u].id ?: 'none'\"}",
+			p->service, s->id, s->id);
 }
 
 static void put_graph(struct buf *out, const struct plan *p,
@@ -341,8 +341,10 @@ static void put_state(struct buf *out, const struct plan *p,
 		buf_printf(out, ",\n  \"Undo%u\":{\"Type\":\"ServiceTask\"",
 			   id);
 		put_service(out, p);
-		buf_printf(out, ",\"Input\":[{\"id\":\"$.[id%u] ?: 'none'\"}]}",
-			   id);
+		buf_printf(
+			out,
+			",\"Input\":[{\"step\":%u,\"id\":\"$.[id%u] ?: 'none'\"}]}",
+			id, id);
 	}
 	if (s->on_error == PLAN_UNDO_FAIL)
 		buf_printf(

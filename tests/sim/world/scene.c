@@ -45,6 +45,7 @@ struct scene_event {
 	struct command call;    /* the desk owns its texts */
 	struct branch_done done;
 	struct request request;
+	const struct plan_step *named; /* the step that is answered by name */
 	char text
 		[PLAN_INSTANCE_MAX]; /* an output, or the instance that is answered */
 };
@@ -123,10 +124,11 @@ static void transmit(struct scene *s, struct scene_event e)
 
 /* ---- the outside world answers waiting steps ---- */
 
-static void send_answer(struct scene *s, const char *instance, uint32_t task,
-			uint64_t in_ms)
+static void send_answer(struct scene *s, const struct plan_step *step,
+			const char *instance, uint32_t task, uint64_t in_ms)
 {
-	struct scene_event e = { .type = SCENE_REQUEST };
+	struct scene_event e = { .type = SCENE_REQUEST,
+				 .named = step->by_task ? NULL : step };
 
 	if (strikes(s, FAULT_REFUSALS, 8))
 		return; /* the step times out */
@@ -155,7 +157,7 @@ static void send_named_answers(struct scene *s, const struct plan_machine *m,
 			if (step->sub)
 				send_named_answers(s, step->sub, instance);
 			else if (step->kind == PLAN_WAIT && !step->by_task)
-				send_answer(s, instance, TASK_ALL,
+				send_answer(s, step, instance, TASK_ALL,
 					    roll(s, roll(s, 2) ? 100 : 5000));
 		}
 	}
@@ -208,7 +210,7 @@ static bool act(struct scene *s, const struct scene_event *e,
 	    !ledger_reserve(entry, step, instance))
 		return false;
 	if (step->by_task)
-		send_answer(s, instance, (uint32_t)entry->key,
+		send_answer(s, step, instance, (uint32_t)entry->key,
 			    roll(s, 2) ? 0 : roll(s, 3000));
 	return true;
 }
@@ -221,6 +223,7 @@ static bool compensate(struct scene *s, const struct scene_event *e,
 	if (strikes(s, FAULT_REFUSALS, 10))
 		return false;
 	s->counts->released_by_id += id != NULL;
+	entry->step = step_of(s, e);
 	ledger_release(&s->ledger, entry, id ? strtol(id, NULL, 10) : -1);
 	return true;
 }
@@ -298,6 +301,8 @@ static void on_request(struct scene *s, struct scene_event e)
 	if (e.text[0] && rq.move == MOVE_COMPLETE) {
 		rq.input = BYTES("{\"paid\":true}");
 		ledger_approve(&s->ledger, e.text);
+	} else if (e.text[0]) {
+		ledger_decline(&s->ledger, e.text);
 	}
 	e.request.id = desk_ask(s->desk, rq);
 	e.type = SCENE_PENDING;
@@ -340,6 +345,8 @@ static void on_reply(struct scene *s, const struct scene_event *e,
 	     : e->request.move == MOVE_COMPLETE ? "complete"
 						: "refuse",
 	     e->text, err_name(r->err), (const char *)r->text.data);
+	if (e->named && e->request.move == MOVE_COMPLETE && r->err == OK)
+		ledger_complete(&s->ledger, e->named, e->text);
 	s->cancelled |= cancel && r->err == OK;
 	s->counts->cancels += cancel && r->err == OK;
 	s->counts->answers += e->text[0] && r->err == OK;
@@ -563,9 +570,14 @@ static bool is_undisturbed(const struct scene *s)
 	return true;
 }
 
-/* A run that cannot go back stays hung if it cannot go on either. */
-static bool may_stay_hung(const struct plan *p)
+/* A run that cannot go back stays hung if it cannot go on either. So does one that
+ * cannot compensate an early completion, since this operator never skips. */
+static bool may_stay_hung(const struct scene *s)
 {
+	const struct plan *p = &s->plan;
+
+	if (s->word == GTX_ROLLBACK_FAILED && ledger_has_completion(&s->ledger))
+		return true;
 	return (p->irreversible || p->forward) && p->dead_ends;
 }
 
@@ -584,7 +596,7 @@ static const char *verdict(const struct scene *s)
 		return "nothing failed, but the run did not commit";
 	if (s->word == GTX_COMMITTED && s->cancelled)
 		return "committed, although a cancel was accepted";
-	if (gtx_status_hung((int)s->word) && !may_stay_hung(&s->plan))
+	if (gtx_status_hung((int)s->word) && !may_stay_hung(s))
 		return "the run stays hung, although everything is healthy";
 	return NULL;
 }

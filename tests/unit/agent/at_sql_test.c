@@ -157,8 +157,8 @@ static void test_rows_are_read_again_by_key(void **state)
 	assert_string_equal(
 		buf_text(&f.out),
 		"SELECT \"id\", \"code\", \"n\", lower(\"code\") FROM "
-		"\"s\".\"t\" WHERE (\"id\" = $1 AND \"code\" = $2) OR "
-		"(\"id\" = $3 AND \"code\" = $4)");
+		"\"s\".\"t\" WHERE ((\"id\" = $1 AND \"code\" = $2) OR "
+		"(\"id\" = $3 AND \"code\" = $4))");
 	close_fixture(&f);
 }
 

@@ -75,7 +75,7 @@ static void test_a_document_that_is_not_clear_is_refused(void **state)
 		{ "{\"name\":\"a\",\"timeout\":1}", "\"timeout\"" },
 		{ "{\"name\":\"a\",\"timeout_ms\":-1}", "\"timeout_ms\"" },
 		{ "{\"name\":\"a\",\"timeout_ms\":1.5}", "\"timeout_ms\"" },
-		{ "{\"name\":\"a\",\"timeout_ms\":1e3}", "\"timeout_ms\"" },
+		{ "{\"name\":\"a\",\"timeout_ms\":1e-3}", "\"timeout_ms\"" },
 		{ "{\"name\":\"a\",\"timeout_ms\":\"1\"}", "\"timeout_ms\"" },
 		{ "{\"name\":\"a\",\"timeout_ms\":18446744073709551616}",
 		  "\"timeout_ms\"" },

@@ -161,10 +161,14 @@ static const char *const services[] = {
 	"POST /api/v1/messages/{}/abort",
 	"POST /api/v1/messages/{}/cancel",
 	"POST /api/v1/sagas",
+	"POST /api/v1/sagas/complete",
+	"POST /api/v1/sagas/refuse",
 	"POST /api/v1/sagas/{}/complete",
 	"POST /api/v1/sagas/{}/refuse",
 };
+/* The list of sagas shows a service only its own, by business key. */
 static const char *const looks[] = { "GET " TX "/{}", "GET /api/v1/messages/{}",
+				     "GET /api/v1/sagas",
 				     "GET /api/v1/sagas/{}" };
 
 static bool below(const char *path, const char *const tops[], size_t n)

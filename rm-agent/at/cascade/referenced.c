@@ -2,7 +2,9 @@
 
 #include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/engine/write.h"
+#include "rm-agent/at/lock/value_key.h"
 #include "rm-agent/at/wrap.h"
+#include "undo/lock_keys.h"
 
 /* ---- finding a row of an image by its key ---- */
 
@@ -52,6 +54,132 @@ static size_t find_column(const struct work *w, struct bytes name)
 	return c;
 }
 
+/* ---- columns that the table itself references, on MySQL ---- */
+
+/*
+ * InnoDB checks a foreign key at each row, and the undo updates rows from the last
+ * of the before image to the first. It therefore fails if it takes a new value away
+ * while a row still references it, or restores a reference before the old value.
+ * A row that references its own changed value cannot be restored by one UPDATE.
+ */
+
+static bool is_self_referenced(const struct work *w, size_t column)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	const struct table *t = cat->table;
+
+	for (size_t i = 0; t->dialect == DIALECT_MYSQL && i < cat->n_links;
+	     i++) {
+		const struct catalog_link *l = &cat->links[i];
+
+		if (!l->refers || !bytes_equal(l->name, t->name) ||
+		    !bytes_equal(l->schema, t->schema))
+			continue;
+		for (size_t k = 0; k < l->n; k++)
+			if (find_column(w, l->theirs[k]) == column)
+				return !table_is_key(t, column);
+	}
+	return false;
+}
+
+static bool has_self_reference(const struct work *w)
+{
+	for (size_t c = 0; c < w->target->table->n_columns; c++)
+		if (is_self_referenced(w, c))
+			return true;
+	return false;
+}
+
+static bool changes_value(const struct value_key *key, const struct row *a,
+			  const struct row *b)
+{
+	for (size_t i = 0; i < key->n; i++)
+		if (!value_equal(a->values[key->parts[i].column],
+				 b->values[key->parts[i].column]))
+			return true;
+	return false;
+}
+
+/* Values are compared by their lock keys, which follow the column's collation. */
+struct changed_values {
+	struct lock_keys keys;
+	struct buf key;
+};
+
+/* With ROLE_OWNS, adds the values of `row` that differ in `other`, its other image.
+ * With ROLE_REFERS, refuses the row if it references one of the added values. */
+static int visit_row(struct work *w, struct changed_values *changed,
+		     enum value_role role, const struct row *row,
+		     const struct row *other)
+{
+	const struct target *t = w->target;
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < t->n_values; i++) {
+		const struct value_key *key = &t->values[i];
+
+		if (key->role != role || !changes_value(key, row, other))
+			continue;
+		rc = value_key_put(&changed->key, changed->keys.resource, t,
+				   key, row);
+		if (rc == E_NOTFOUND)
+			rc = OK;
+		else if (rc == OK && role == ROLE_OWNS)
+			rc = lock_keys_add_key(&changed->keys,
+					       buf_bytes(&changed->key), false);
+		else if (rc == OK && lock_keys_has(&changed->keys,
+						   buf_bytes(&changed->key)))
+			rc = E_UNSUPPORTED;
+	}
+	return rc;
+}
+
+/* Checks the new values in the order of the undo, or the old ones in reverse. */
+static int check_undo_order(struct work *w, const struct record_item *item,
+			    const struct map *after, bool new_values)
+{
+	struct changed_values changed = { 0 };
+	size_t n = item->before.n_rows;
+	int rc = lock_keys_init(&changed.keys, w->arena,
+				bytes_of(at_resource_id(w->at->resource)));
+
+	buf_init(&changed.key, &w->arena->as_mem);
+	for (size_t i = 0; rc == OK && i < n; i++) {
+		const struct row *was =
+			&item->before.rows[new_values ? n - 1 - i : i];
+		const struct row *now = find_row(after, w->target->table, was);
+		const struct row *row = new_values ? now : was;
+		const struct row *other = new_values ? was : now;
+
+		if (now)
+			rc = visit_row(w, &changed, ROLE_OWNS, row, other);
+		if (now && rc == OK)
+			rc = visit_row(w, &changed, ROLE_REFERS, row, other);
+	}
+	lock_keys_fini(&changed.keys);
+	return rc;
+}
+
+static int check_self_references(struct work *w, const struct record_item *item)
+{
+	struct bytes name = w->target->table->name;
+	struct map after = { 0 };
+	int rc = value_keys_load(w->target);
+
+	if (rc == OK)
+		rc = index_rows(w, &item->after, &after);
+	if (rc == OK)
+		rc = check_undo_order(w, item, &after, true);
+	if (rc == OK)
+		rc = check_undo_order(w, item, &after, false);
+	if (rc == E_UNSUPPORTED)
+		return at_fail(
+			w->at, rc,
+			"refused: the statement changes both a value of table %.*s and a reference to it in the same table, and the foreign key would block the rollback; change the value and the reference in separate statements",
+			(int)name.len, (const char *)name.data);
+	return rc == OK ? OK : at_fail(w->at, rc, "out of memory");
+}
+
 /* ---- columns that an ON UPDATE action watches ---- */
 
 /* The foreign key that watches a column outside the key, or NULL. */
@@ -71,6 +199,11 @@ static const struct catalog_link *watcher_of(const struct work *w,
 	return NULL;
 }
 
+static bool is_watched(const struct work *w, size_t column)
+{
+	return watcher_of(w, column) || is_self_referenced(w, column);
+}
+
 static bool assigns_watched(const struct work *w,
 			    const struct sql_assign *assigns, size_t n)
 {
@@ -78,7 +211,7 @@ static bool assigns_watched(const struct work *w,
 		for (size_t k = 0; k < assigns[i].n_columns; k++) {
 			struct bytes name = assigns[i].columns[k].name.text;
 
-			if (watcher_of(w, find_column(w, name)))
+			if (is_watched(w, find_column(w, name)))
 				return true;
 		}
 	return false;
@@ -93,8 +226,11 @@ bool referenced_may_change(const struct work *w)
 	for (size_t c = 0; updates && c < cat->table->n_columns; c++)
 		if ((cat->table->columns[c].generated ||
 		     cat->columns[c].set_by_update) &&
-		    watcher_of(w, c))
+		    is_watched(w, c))
 			return true;
+	/* A replaced row is undone by an UPDATE, too. */
+	if (st->kind == SQL_REPLACE && has_self_reference(w))
+		return true;
 	for (size_t i = 0; i < st->n_upserts; i++)
 		if (assigns_watched(w, st->upserts[i].assigns,
 				    st->upserts[i].n_assigns))
@@ -133,6 +269,11 @@ int referenced_check(struct work *w, size_t first)
 
 	if (w->target->cat.n_links == 0)
 		return OK;
+	if (has_self_reference(w) && cascade_is_enabled(w))
+		for (size_t i = first; rc == OK && i < r->n_items; i++)
+			rc = check_self_references(w, &r->items[i]);
+	if (rc != OK)
+		return rc;
 	for (size_t c = 0; rc == OK && c < w->target->table->n_columns; c++) {
 		const struct catalog_link *l = watcher_of(w, c);
 

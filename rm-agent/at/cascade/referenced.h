@@ -7,17 +7,20 @@
  * does when it saves a whole row, but must not change their values. The images
  * decide that, so the caller must be able to roll the statement back.
  *
+ * On MySQL, a column that its own table references may change only if the undo
+ * can restore the rows one by one.
+ *
  * Functions that return E_UNSUPPORTED have set the connection's error.
  */
 
 #include "rm-agent/at/engine/work.h"
 
 /* Whether one of the statement's assignments, also those of an upsert, can change a
- * column that an ON UPDATE action watches. */
+ * column that an ON UPDATE action watches or, on MySQL, that its table references. */
 bool referenced_may_change(const struct work *w);
 
-/* E_UNSUPPORTED if such a column changed in the record's items from `first` on,
- * which are all of w->target. */
+/* E_UNSUPPORTED if the record's items from `first` on, which are all of w->target,
+ * change such a column in a way that cannot be undone. */
 MUST_CHECK int referenced_check(struct work *w, size_t first);
 
 /*

@@ -11,6 +11,7 @@
 /*
  * A write that changes a key, or a value that an ON UPDATE action references, is
  * refused without a trace, even if only its after image shows the change.
+ * So is a change of a self-referenced value whose undo InnoDB would block.
  * tests/conformance/cases/13_cascade.sql has the writes that keep these values.
  */
 
@@ -57,6 +58,89 @@ static void test_the_local_transaction_goes_on_after_a_refusal(void **state)
 		expect_rows(&w, "SELECT * FROM a, b", "x|p|12|1|x|p\n");
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 		expect_rows(&w, "SELECT * FROM a, b", "x|p|1|1|x|p\n");
+	}
+}
+
+static void test_a_value_that_its_own_table_references(void **state)
+{
+	static const struct {
+		const char *sql;
+		bool mysql_only, mysql_refuses;
+	} cases[] = {
+		{ "UPDATE tree SET code = 'x', r = 'x' WHERE id = 1", false,
+		  true },
+		{ "UPDATE tree SET code = 'x', r = 'b' WHERE id = 1", false,
+		  false },
+		{ "UPDATE tree SET code = 'a', r = 'a' WHERE id = 1", false,
+		  false },
+		/* Row 2 references the new value of row 1. */
+		{ "UPDATE tree SET code = CASE id WHEN 1 THEN 'x' ELSE 'y' END,"
+		  " r = CASE id WHEN 2 THEN 'x' END WHERE id < 3",
+		  false, false },
+		/* Row 1 references the new value of row 2. */
+		{ "UPDATE tree SET code = IF(id = 1, 'x', 'y'),"
+		  " r = IF(id = 1, 'y', NULL) WHERE id < 3 ORDER BY id DESC",
+		  true, false },
+		/* Row 4 stops referencing the old value of row 3. */
+		{ "UPDATE tree SET code = CONCAT(code, 'x'), r = NULL"
+		  " WHERE id > 2 ORDER BY id DESC",
+		  true, false },
+		{ "UPDATE tree SET code = 'e', r = 'É' WHERE id = 1", true,
+		  true },
+		{ "INSERT INTO tree VALUES (1, 'x', NULL, 0)"
+		  " ON DUPLICATE KEY UPDATE code = 'x', r = 'x'",
+		  true, true },
+		/* Row 1 references row 2, which the undo would restore first. */
+		{ "INSERT INTO tree VALUES (2, 'y', NULL, 0), (1, 'x', 'y', 0)"
+		  " ON DUPLICATE KEY UPDATE code = VALUES(code), r = VALUES(r)",
+		  true, true },
+		{ "REPLACE INTO tree VALUES (1, 'x', 'x', 0)", true, true },
+	};
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		const char *all = "SELECT * FROM tree ORDER BY id";
+		struct treaty_tx *tx;
+		char *start;
+
+		world_sql(
+			&w,
+			"CREATE TABLE tree (id int PRIMARY KEY, code varchar(8)"
+			" UNIQUE, r varchar(8), n int,"
+			" FOREIGN KEY (r) REFERENCES tree (code));\n"
+			"INSERT INTO tree VALUES (1, 'a', NULL, 0), (2, 'b', NULL, 0),"
+			" (3, 'c', NULL, 0), (4, 'd', 'c', 0)");
+		start = world_look(&w, all);
+		for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+			bool refused = which == 1 && cases[i].mysql_refuses;
+
+			if (cases[i].mysql_only && which != 1)
+				continue;
+			tx = at_desk_begin(&w.desk);
+			assert_int_equal(treaty_at_begin(w.at), OK);
+			world_exec(&w, cases[i].sql,
+				   refused ? E_UNSUPPORTED : OK);
+			world_exec(&w, "UPDATE tree SET n = 1 WHERE id = 2",
+				   OK);
+			assert_int_equal(treaty_at_commit(w.at), OK);
+			if (refused)
+				expect_rows(
+					&w,
+					"SELECT code, n FROM tree WHERE r IS NULL ORDER BY id",
+					"a|0\nb|1\nc|0\n");
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+			expect_rows(&w, all, start);
+		}
+		/* The refusal recommends two statements. */
+		tx = at_desk_begin(&w.desk);
+		assert_int_equal(treaty_at_begin(w.at), OK);
+		world_exec(&w, "UPDATE tree SET code = 'x' WHERE id = 1", OK);
+		world_exec(&w, "UPDATE tree SET r = 'x' WHERE id = 1", OK);
+		assert_int_equal(treaty_at_commit(w.at), OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect_rows(&w, all, start);
+		free(start);
 	}
 }
 
@@ -134,6 +218,7 @@ static void test_a_refusal_with_returning_leaves_the_transaction(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_value_that_its_own_table_references),
 		cmocka_unit_test(
 			test_the_local_transaction_goes_on_after_a_refusal),
 		cmocka_unit_test(

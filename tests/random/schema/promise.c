@@ -48,6 +48,12 @@ void promise_update(struct case_step *step, const struct model *m,
 		for (unsigned k = 0; k < m->tables[i].n_links; k++) {
 			const struct model_link *l = &m->tables[i].links[k];
 
+			/* InnoDB may block the undo of a changed value together
+			 * with a reference to it. */
+			step->may_refuse |= m->dialect == DIALECT_MYSQL &&
+					    i == t->number && l->parent == i &&
+					    columns >> l->parent_column & 1 &&
+					    columns >> l->column & 1;
 			if (l->parent != t->number || !l->on_update)
 				continue;
 			step->traits |= TRAIT_BIT(TRAIT_UPDATE_CASCADE);

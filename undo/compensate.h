@@ -57,7 +57,7 @@
  * back like any other, but may be another time or number by then; it counts as
  * equal in the comparison with `now`, so that branches can be undone one after the
  * other. Columns that an INSERT overwrites are written by an UPDATE behind it, and so
- * are times that the undo's UPDATE may set though the branch's did not.
+ * are times that a trigger sets only at some UPDATEs, if the undo's was one of them.
  *
  * Tables may have changed since. A new column is fine: it is not compared, an
  * inserted row gets its default. A column that is gone or has another type,

@@ -28,7 +28,8 @@
  *  - Version 3 lists such rules by their names: "looks" is that of version 2,
  *    "sets" is about triggers that set columns of the rows, see struct column,
  *    "keyless" about rows that were inserted into tables without a key,
- *    "json_types" about values as undo/mysql_json.h describes them.
+ *    "json_types" about values as undo/mysql_json.h describes them,
+ *    "restamps" about updated rows with a column.conditional.
  *    Who does not know one of them refuses the record.
  *  - Version 4 is made by the database, which cannot compute our checksums. It
  *    is one part, with the JSON of version 1 behind this line:
@@ -66,9 +67,9 @@ struct record {
 	/* The database did not check foreign keys in this session, nor changed
 	 * rows for their sake; nor may it in the undo. */
 	bool unchecked;
-	bool looks;                     /* version 2 */
-	bool sets, keyless, json_types; /* version 3 */
-	const struct table **tables;    /* as they were, each once */
+	bool looks;                               /* version 2 */
+	bool sets, keyless, json_types, restamps; /* version 3 */
+	const struct table **tables;              /* as they were, each once */
 	size_t n_tables;
 	size_t cap_tables;
 	struct record_item *items; /* in the order of execution */

@@ -19,6 +19,7 @@ static const struct {
 	{ "rowid", offsetof(struct column, rowid) },
 	{ "folds", offsetof(struct column, folds) },
 	{ "stamped", offsetof(struct column, stamped) },
+	{ "conditional", offsetof(struct column, conditional) },
 	{ "overwritten", offsetof(struct column, overwritten) },
 };
 
@@ -49,6 +50,7 @@ static const struct {
 	{ "sets", offsetof(struct record, sets) },
 	{ "keyless", offsetof(struct record, keyless) },
 	{ "json_types", offsetof(struct record, json_types) },
+	{ "restamps", offsetof(struct record, restamps) },
 };
 
 static bool has_rule(const struct record *r, size_t i)
@@ -123,7 +125,7 @@ static void put_item(struct buf *out, const struct record_item *item)
 
 uint64_t record_version(const struct record *r)
 {
-	if (r->sets || r->keyless || r->json_types)
+	if (r->sets || r->keyless || r->json_types || r->restamps)
 		return RECORD_VERSION_RULES;
 	return r->looks ? RECORD_VERSION_LOOKS : RECORD_VERSION;
 }

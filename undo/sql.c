@@ -367,6 +367,9 @@ bool sql_restamps(const struct table *t, size_t column, const struct row *from,
 			 (c->class == VALUE_INT || c->class == VALUE_NUMBER ||
 			  c->class == VALUE_FLOAT);
 
+	if (c->conditional)
+		return true;
+	/* Records of 0.2.0 lack that flag, but their images may show it. */
 	return c->stamped && !may_count &&
 	       (left.type == VALUE_NULL ||
 		value_equal(left, to->values[column]));
@@ -400,6 +403,38 @@ static const bool *changed_columns(struct sql *s, const struct table *t,
 	return changed;
 }
 
+/* A restamp skips rows whose times are right: a trigger may stamp exactly those
+ * UPDATEs that leave the time as it is. `to` is NULL for sql_update_all(). */
+static void put_times_differ(struct sql *s, const struct table *t,
+			     const bool *changed, const struct row *to)
+{
+	static const char *const same[] = {
+		[DIALECT_POSTGRES] = "::pg_catalog.text IS NOT DISTINCT FROM (",
+		[DIALECT_MYSQL] = " <=> (",
+		[DIALECT_SQLITE] = " IS (",
+	};
+	const char *between = " AND NOT (";
+	size_t column = t->n_key;
+
+	for (size_t i = 0; i < t->n_columns; i++) {
+		column += changed[i];
+		if (!changed[i] || !t->columns[i].stamped)
+			continue;
+		buf_printf(&s->text, "%s%s", between, to ? "" : "treaty_t.");
+		put_name(s, t, i);
+		buf_put_text(&s->text, same[t->dialect]);
+		if (to)
+			put_param(s, t, i, to->values[i]);
+		else
+			buf_printf(&s->text, "treaty_v.column%zu", column);
+		buf_put_text(&s->text, t->dialect == DIALECT_POSTGRES
+					       ? ")::pg_catalog.text"
+					       : ")");
+		between = " AND ";
+	}
+	buf_put_char(&s->text, ')');
+}
+
 int sql_update(struct sql *s, const struct table *t,
 	       const struct row *const *from, const struct row *const *to,
 	       size_t n)
@@ -421,12 +456,17 @@ int sql_update(struct sql *s, const struct table *t,
 		between = ", ";
 	}
 	put_where(s, t, from, 1);
+	if (s->restamp)
+		put_times_differ(s, t, changed, to[0]);
 	for (size_t i = 1; i < n; i++) {
 		for (size_t c = 0; c < t->n_columns; c++)
 			if (changed[c])
 				add_param(s, to[i]->values[c]);
 		for (size_t k = 0; k < t->n_key; k++)
 			add_param(s, row_key(t, from[i], k));
+		for (size_t c = 0; s->restamp && c < t->n_columns; c++)
+			if (changed[c] && t->columns[c].stamped)
+				add_param(s, to[i]->values[c]);
 	}
 	return finish(s);
 }
@@ -481,5 +521,7 @@ int sql_update_all(struct sql *s, const struct table *t,
 		put_name(s, t, t->key[i]);
 		buf_printf(&s->text, " = treaty_v.column%zu", i + 1);
 	}
+	if (s->restamp)
+		put_times_differ(s, t, changed, NULL);
 	return finish(s);
 }

@@ -56,7 +56,8 @@ MUST_CHECK int sql_insert(struct sql *s, const struct table *t,
 /*
  * Whether a trigger's time is written once more after the UPDATE that turns `from`
  * back into `to`. A trigger that sets paid_at when the state becomes 'paid' does not
- * fire at a refund, but does at its undo. The second UPDATE changes no state.
+ * fire at a refund, but does at its undo. The second UPDATE changes no state, and
+ * skips rows whose times are right.
  */
 bool sql_restamps(const struct table *t, size_t column, const struct row *from,
 		  const struct row *to);

@@ -39,6 +39,9 @@ struct column {
 	/* A trigger sets it to the time at each UPDATE, or counts it up, and so
 	 * when one is undone: what is there now says nothing. */
 	bool stamped;
+	/* It is stamped with a time, and only at some UPDATEs, so another UPDATE
+	 * can write the old time back. */
+	bool conditional;
 	bool overwritten; /* a trigger sets it at an INSERT */
 	/* Key columns: values that are equal for the database may be spelled
 	 * differently (collation, citext, padding). Then each row brings the

@@ -11,7 +11,8 @@
  * (catalog_table.kept). What an INSERT stores otherwise, an UPDATE behind it
  * sets right. A time is another one whenever an UPDATE sets it, and a version that
  * the trigger counts up goes on counting: such a column is not compared with what is
- * there (column.stamped).
+ * there (column.stamped). If only some UPDATEs set the time, the undo writes it back
+ * with a second UPDATE (column.conditional).
  */
 
 /* ---- which columns ---- */
@@ -31,6 +32,21 @@ static void refuse(struct build *b, unsigned events, const struct trigger *s,
 static bool is_every_time(const struct sql_set *set)
 {
 	return set->counts || (set->clock && set->when != SQL_IF);
+}
+
+/* IF NEW IS DISTINCT FROM OLD holds at every UPDATE that could restore a time. */
+static bool is_conditional(const struct trigger *s, const struct sql_set *set)
+{
+	const struct sql_trigger *u = &s->update;
+
+	return !set->counts && set->when == SQL_MAYBE &&
+	       (s->of || !u->tests_all || u->n_tested > 0 || u->unpredictable);
+}
+
+static void stamp(struct column *c, bool conditional)
+{
+	c->conditional = conditional && (c->conditional || !c->stamped);
+	c->stamped = true;
 }
 
 static void judge_update(struct build *b, const struct trigger *s,
@@ -53,7 +69,18 @@ static void judge_update(struct build *b, const struct trigger *s,
 		refuse(b, ON_UPDATE, s, name,
 		       " back to its old value under a condition");
 	else if (is_every_time(set))
-		b->columns[c].stamped = true;
+		stamp(&b->columns[c], is_conditional(s, set));
+}
+
+static bool is_tested_at_update(const struct build *b, size_t column)
+{
+	for (size_t i = 0; i < b->n_triggers; i++)
+		for (size_t k = 0; k < b->triggers[i].update.n_tested; k++)
+			if (build_find(b,
+				       b->triggers[i].update.tested[k].text) ==
+			    column)
+				return true;
+	return false;
 }
 
 static void judge_insert(struct build *b, const struct trigger *s,
@@ -81,7 +108,10 @@ static void judge_insert(struct build *b, const struct trigger *s,
 	if (build_is_constrained(b, c))
 		refuse(b, set->clock ? ON_DELETE_UNDONE : 0, s, name,
 		       ", which a constraint uses");
-	b->columns[c].overwritten = !b->columns[c].stamped;
+	/* A trigger that tests the time may stamp the UPDATE behind the INSERT. */
+	b->columns[c].overwritten =
+		!b->columns[c].stamped ||
+		(b->columns[c].conditional && !is_tested_at_update(b, c));
 	b->out->refills = b->out->refills || b->columns[c].overwritten;
 }
 

@@ -151,6 +151,8 @@ static void test_a_time_that_only_the_undo_sets_is_restored(void **state)
 	static const char *const statements[] = {
 		"UPDATE d SET n = 0",
 		"UPDATE d SET n = 0, changed = NULL WHERE id = 1",
+		"UPDATE d SET n = 0, changed = 'refunded'",
+		"UPDATE d SET n = 0, changed = 'refunded' WHERE id = 1",
 		"UPDATE d SET slug = 'x'",
 	};
 	struct at_world w;
@@ -173,6 +175,126 @@ static void test_a_time_that_only_the_undo_sets_is_restored(void **state)
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 		expect(&w, "SELECT slug, changed FROM d ORDER BY id",
 		       "a|theirs\nB|then\n");
+	}
+}
+
+/* The column `at`, of this type, gets `clock` at the UPDATEs for which `when` holds. */
+static void make_stamp(struct at_world *w, const char *type, const char *when,
+		       const char *clock)
+{
+	struct buf sql;
+
+	make(w, "", "");
+	buf_init(&sql, &mem_heap);
+	buf_printf(&sql, "ALTER TABLE d ADD at %s;\nUPDATE d SET at = id;\n",
+		   type);
+	if (w->dialect == DIALECT_POSTGRES)
+		buf_printf(
+			&sql,
+			"CREATE OR REPLACE FUNCTION d1() RETURNS trigger LANGUAGE plpgsql AS"
+			" $$BEGIN IF %s THEN NEW.at := %s; END IF; RETURN NEW; END$$;\n"
+			"CREATE TRIGGER d1 BEFORE UPDATE ON d FOR EACH ROW EXECUTE FUNCTION d1()",
+			when, clock);
+	else if (w->dialect == DIALECT_MYSQL)
+		buf_printf(&sql,
+			   "CREATE TRIGGER d1 BEFORE UPDATE ON d FOR EACH ROW"
+			   " IF %s THEN SET NEW.at = %s; END IF",
+			   when, clock);
+	else
+		buf_printf(&sql,
+			   "CREATE TRIGGER d1 AFTER UPDATE ON d WHEN %s"
+			   " BEGIN UPDATE d SET at = %s WHERE id = NEW.id; END",
+			   when, clock);
+	world_sql(w, buf_text(&sql));
+	buf_fini(&sql);
+}
+
+static const char *const numeric_time[] = {
+	[DIALECT_POSTGRES] = "to_char(now(), 'YYYYMMDD')::bigint",
+	[DIALECT_MYSQL] = "unix_timestamp()",
+	[DIALECT_SQLITE] = "strftime('%s', 'now')",
+};
+
+/* `rule`: "1\n" if the record must keep older agents away, else "0\n". */
+static void undo(struct at_world *w, const char *statement, const char *rule)
+{
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+
+	world_exec(w, statement, OK);
+	expect(w,
+	       w->dialect == DIALECT_SQLITE
+		       ? "SELECT count(*) FROM undo_log WHERE instr(rollback_info, CAST('restamps' AS blob))"
+		       : "SELECT count(*) FROM undo_log WHERE rollback_info LIKE '%restamps%'",
+	       rule);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+}
+
+#define TIMES "SELECT n, at FROM d ORDER BY id"
+
+static void test_a_conditional_time_in_a_number_is_restored(void **state)
+{
+	static const char *const conditions[] = {
+		"NEW.n > 0 AND OLD.n = 0", /* only in the undo */
+		"NEW.n <> OLD.n",          /* in the statement, too */
+		"NEW.at = OLD.at",         /* unless the UPDATE gives a time */
+	};
+	struct at_world w;
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(conditions); i++) {
+		EACH_WORLD(w, 3, &quick) {
+			make_stamp(&w, "bigint", conditions[i],
+				   numeric_time[w.dialect]);
+			undo(&w, "UPDATE d SET n = 0", "1\n");
+			expect(&w, TIMES, "1|1\n2|2\n");
+			undo(&w, "UPDATE d SET n = 0, at = 9 WHERE id = 2",
+			     "1\n");
+			expect(&w, TIMES, "1|1\n2|2\n");
+			undo(&w, "DELETE FROM d", "0\n");
+			expect(&w, TIMES, "1|1\n2|2\n");
+		}
+	}
+}
+
+static void test_a_deleted_row_gets_its_conditional_time_back(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, &quick) {
+		const char *const triggers[] = {
+			[DIALECT_POSTGRES] =
+				"CREATE TRIGGER d0 BEFORE INSERT ON d FOR EACH ROW"
+				" WHEN (NEW.n > 0) EXECUTE FUNCTION d1()",
+			[DIALECT_MYSQL] =
+				"CREATE TRIGGER d0 BEFORE INSERT ON d FOR EACH ROW"
+				" IF NEW.n > 0 THEN SET NEW.changed = now(); END IF",
+			[DIALECT_SQLITE] =
+				"CREATE TRIGGER d0 AFTER INSERT ON d WHEN NEW.n > 0"
+				" BEGIN UPDATE d SET changed = CURRENT_TIMESTAMP WHERE id = NEW.id; END",
+		};
+
+		make_payments(&w);
+		world_sql(&w, triggers[w.dialect]);
+		undo(&w, "DELETE FROM d", "0\n");
+		expect(&w, "SELECT changed FROM d", "then\nthen\n");
+	}
+}
+
+static void test_other_stamps_are_not_written_back(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 1, &quick) {
+		make_stamp(&w, "bigint", "NEW.n <> OLD.n", "OLD.at + 1");
+		undo(&w, "UPDATE d SET n = 0", "0\n");
+		expect(&w, TIMES, "1|3\n2|4\n");
+		make_stamp(&w, "bigint", "NEW IS DISTINCT FROM OLD",
+			   numeric_time[w.dialect]);
+		undo(&w, "UPDATE d SET n = 0", "0\n");
+		make(&w, "", "NEW.changed = now()");
+		undo(&w, "UPDATE d SET n = 0", "0\n");
 	}
 }
 
@@ -312,6 +434,11 @@ int main(void)
 		cmocka_unit_test(
 			test_what_calls_a_function_of_the_program_is_refused),
 		cmocka_unit_test(test_a_version_counts_on),
+		cmocka_unit_test(
+			test_a_conditional_time_in_a_number_is_restored),
+		cmocka_unit_test(
+			test_a_deleted_row_gets_its_conditional_time_back),
+		cmocka_unit_test(test_other_stamps_are_not_written_back),
 		cmocka_unit_test(
 			test_a_time_that_only_the_undo_sets_is_restored),
 		cmocka_unit_test(

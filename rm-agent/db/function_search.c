@@ -41,7 +41,7 @@ static bool is(struct value v, const char *text)
 
 /* ---- PostgreSQL: breadth first, one query for each level ---- */
 
-enum { OID, KIND, SCHEMA, NAME, BODY, CALLS, READS };
+enum { OID, KIND, SCHEMA, NAME, BODY, CALLS, READS, VERSION };
 
 /* clang-format off */
 
@@ -58,7 +58,7 @@ static const char level_pg[] =
 	" WHEN l.lanname NOT IN ('sql', 'plpgsql') OR n.nspname = 'pg_catalog'"
 	" OR b.tree ~ ':commandType [^1]' THEN 'w' ELSE 'b' END,"
 	" n.nspname, p.proname, p.prosrc, " PG_CALLS("b.tree") ", " PG_READS("b.tree")
-	" FROM pg_catalog.pg_proc p"
+	", pg_catalog.concat(p.oid, ':', p.xmin) FROM pg_catalog.pg_proc p"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace"
 	" JOIN pg_catalog.pg_language l ON l.oid = p.prolang"
 	" CROSS JOIN LATERAL (SELECT pg_catalog.concat(p.proargdefaults,"
@@ -66,7 +66,7 @@ static const char level_pg[] =
 	" WHERE (p.oid = ANY (" OID_LIST("$1") ") OR p.proname = ANY (" NAME_LIST("$3") "))"
 	" AND p.oid <> ALL (" OID_LIST("$5") ") AND " PG_IS_SUSPECT("p")
 	" UNION ALL SELECT c.oid, 'r', '', c.relname, '', "
-	PG_CALLS("b.tree") ", " PG_READS("b.tree")
+	PG_CALLS("b.tree") ", " PG_READS("b.tree") ", ''"
 	" FROM pg_catalog.pg_class c CROSS JOIN LATERAL (SELECT CASE WHEN c.relkind = 'v'"
 	" THEN (SELECT pg_catalog.string_agg(r.ev_action::pg_catalog.text, ' ')"
 	" FROM pg_catalog.pg_rewrite r WHERE r.ev_class = c.oid AND r.ev_type = '1')"
@@ -121,6 +121,8 @@ static int follow_row(struct function_search *s, const struct db_result *r,
 	bool writes = is(kind, "w");
 	int rc = OK;
 
+	if (s->versions)
+		put_item(s->versions, ',', db_value(r, row, VERSION).data);
 	if (!is(kind, "r") && (is(kind, "n") || is_trusted(s, schema, name)))
 		return OK;
 	if (is(kind, "b"))

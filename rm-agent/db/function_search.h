@@ -32,6 +32,8 @@ struct function_search {
 	/* PostgreSQL: the oids that the result depends on, each behind a comma.
 	 * They add up over all searches; the caller initialises both. */
 	struct buf functions, relations;
+	/* May be NULL. Gets ",oid:xmin" for each function, as of when it was read. */
+	struct buf *versions;
 };
 
 /* What a query of this table or view calls. `schema` may be empty; a name that

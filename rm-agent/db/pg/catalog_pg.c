@@ -370,6 +370,8 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	outside.partitions = db_value(&r, 0, 11).data;
 	buf_init(&outside.search.functions, &b->arena->as_mem);
 	buf_init(&outside.search.relations, &b->arena->as_mem);
+	buf_init(&outside.versions, &b->arena->as_mem);
+	outside.search.versions = &outside.versions;
 	buf_init(&outside.domains, &b->arena->as_mem);
 	rc = build_query(b, about_columns, &oid, 1, &columns);
 	if (rc == OK)

@@ -23,9 +23,10 @@
  * change without it. */
 struct pg_outside {
 	struct function_search search; /* its functions and relations */
-	struct buf domains;            /* oids, each behind a comma */
-	struct bytes partitions;       /* oids, separated by commas */
-	bool user_types;               /* a column's type is not built in */
+	struct buf versions;     /* of the functions; see search.versions */
+	struct buf domains;      /* oids, each behind a comma */
+	struct bytes partitions; /* oids, separated by commas */
+	bool user_types;         /* a column's type is not built in */
 };
 
 /* Triggers, rules, and the functions that defaults, checks, indexes, policies and

@@ -16,7 +16,7 @@
 	state " <> 'D' AND (" state " <> 'R'" \
 	" OR pg_catalog.current_setting('session_replication_role') = 'replica')"
 
-enum { TRIGGER, DEFINITION, BODY, BUILT_IN, ARGUMENTS, TRIGGER_FUNCTION };
+enum { TRIGGER, DEFINITION, BODY, BUILT_IN, ARGUMENTS, TRIGGER_FUNCTION, VERSION };
 
 /* The triggers of foreign keys and deferred unique constraints are left out, and a
  * partition's copy of a trigger that fires on its parent. BUILT_IN is the symbol of
@@ -25,7 +25,7 @@ static const char about_triggers[] =
 	"SELECT g.tgname, pg_catalog.pg_get_triggerdef(g.oid),"
 	" CASE WHEN l.lanname = 'plpgsql' AND w.plain THEN p.prosrc ELSE '' END,"
 	" CASE WHEN l.lanname IN ('c', 'internal') AND w.plain AND g.tgtype & 107 = 3"
-	" THEN p.prosrc ELSE '' END, g.tgargs, p.oid"
+	" THEN p.prosrc ELSE '' END, g.tgargs, p.oid, pg_catalog.concat(p.oid, ':', p.xmin)"
 	" FROM pg_catalog.pg_trigger g"
 	" JOIN pg_catalog.pg_proc p ON p.oid = g.tgfoid"
 	" JOIN pg_catalog.pg_language l ON l.oid = p.prolang"
@@ -344,6 +344,8 @@ int pg_judge_code(struct build *b, struct bytes oid, struct pg_outside *outside)
 	for (size_t i = 0; rc == OK && i < r.n_rows; i++) {
 		buf_printf(&outside->search.functions, ",%.*s",
 			   TEXT(db_value(&r, i, TRIGGER_FUNCTION)));
+		buf_printf(&outside->versions, ",%.*s",
+			   TEXT(db_value(&r, i, VERSION)));
 		rc = judge_trigger(b, &r, i);
 	}
 	if (rc == OK)

@@ -55,6 +55,13 @@ static const char probe_partitions[] =
 static const char probe_tail[] =
 	") FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass(";
 
+/* Those of the versions in $1, each ",oid:xmin", that are no longer current. */
+static const char replaced_functions[] =
+	"SELECT v FROM pg_catalog.unnest(pg_catalog.string_to_array("
+	"pg_catalog.substr($1, 2), ',')) v WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_proc p"
+	" WHERE p.oid = pg_catalog.split_part(v, ':', 1)::pg_catalog.oid"
+	" AND p.xmin::pg_catalog.text = pg_catalog.split_part(v, ':', 2))";
+
 /* clang-format on */
 
 void pg_put_literal(struct buf *out, struct bytes text)
@@ -185,7 +192,8 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 		  const struct pg_outside *outside)
 {
 	struct catalog_table *t = b->out;
-	struct bytes first = t->probe;
+	struct bytes first = t->probe, versions = buf_bytes(&outside->versions);
+	struct db_result replaced = { 0 };
 	struct buf more;
 	int rc;
 
@@ -198,10 +206,16 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 	rc = buf_error(&more);
 	if (rc == OK && more.len > 0)
 		rc = set_probe(b, schema, name, buf_bytes(&more));
+	if (rc == OK)
+		rc = buf_error(&outside->versions);
+	/* The probe has read the functions' versions later than their bodies. */
+	if (rc == OK && versions.len > 0)
+		rc = build_query(b, replaced_functions, &versions, 1,
+				 &replaced);
 	if (rc != OK)
 		return rc;
-	/* The table has changed meanwhile: let the next probe differ. */
-	if (first.len == 0 || t->probe.len < first.len ||
+	/* The table or a function has changed meanwhile: let the next probe differ. */
+	if (replaced.n_rows > 0 || first.len == 0 || t->probe.len < first.len ||
 	    memcmp(t->probe.data, first.data, first.len) != 0)
 		t->probe = first;
 	return make_glance(b, schema, name, outside);

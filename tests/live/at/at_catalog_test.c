@@ -1,3 +1,5 @@
+#include "rm-agent/db/catalog.h"
+#include "rm-agent/db/driver.h"
 #include "tests/live/support/at_world.h"
 
 #include <setjmp.h>
@@ -517,9 +519,74 @@ static void test_the_server_judges_a_view_whose_definition_is_hidden(
 	world_close(&w);
 }
 
+/* A driver that lets another session run `change` just before the probe that has
+ * the versions of functions. */
+static struct {
+	const struct driver *real;
+	struct at_world *world;
+	const char *change;
+} race;
+
+static int exec_racing(struct db *db, const struct db_stmt *stmt,
+		       struct arena *arena, struct db_result *out)
+{
+	static const char mark[] = "x.xmin FROM pg_catalog.pg_proc";
+
+	if (race.change &&
+	    memmem(stmt->sql.data, stmt->sql.len, mark, strlen(mark))) {
+		world_sql(race.world, race.change);
+		race.change = NULL;
+	}
+	return race.real->exec(db, stmt, arena, out);
+}
+
+static void test_a_function_replaced_during_the_load_is_noticed(void **state)
+{
+	static const char *const changes[] = {
+		FUNCTION(LOGS " RETURN NEW;") "SELECT 1",
+		WRITER("r") "SELECT 1",
+		NULL,
+	};
+	struct at_world w;
+	struct driver racing;
+
+	(void)state;
+	world_open_on(&w, PG, &quick);
+	clear(&w);
+	world_sql(
+		&w,
+		G READER("r") "ALTER TABLE g ALTER n SET DEFAULT r();\n" TRIGGER(
+			"BEFORE UPDATE" ON_G, "RETURN NEW;"));
+	race.world = &w;
+	race.real = w.hand->driver;
+	racing = *race.real;
+	racing.exec = exec_racing;
+	for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+		struct catalog_table t;
+		struct arena arena;
+		bool same;
+		int rc;
+
+		arena_init(&arena, &mem_heap, 0);
+		race.change = changes[i];
+		w.hand->driver = &racing;
+		rc = catalog_load(w.hand, BYTES(""), BYTES("g"), &arena, &t);
+		w.hand->driver = race.real;
+		assert_int_equal(rc, OK);
+		assert_null(race.change);
+		assert_int_equal(catalog_unchanged(w.hand, &t, &arena, &same),
+				 OK);
+		assert_int_equal(same, changes[i] == NULL);
+		arena_fini(&arena);
+	}
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_function_replaced_during_the_load_is_noticed),
 		cmocka_unit_test(
 			test_the_server_judges_a_view_whose_definition_is_hidden),
 		cmocka_unit_test(

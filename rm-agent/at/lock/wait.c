@@ -44,9 +44,6 @@ static const struct db_error mysql_killed = {
 	E_TIMEOUT, DB_CANCELLED, "70100", 1317,
 	"Query execution was interrupted"
 };
-static const struct db_error sqlite_busy = { E_TIMEOUT, DB_LOCK_TIMEOUT, "",
-					     SQLITE_BUSY,
-					     "database is locked" };
 static const struct db_error sqlite_interrupted = { E_TIMEOUT, DB_CANCELLED, "",
 						    SQLITE_INTERRUPT,
 						    "interrupted" };
@@ -93,8 +90,6 @@ static const char *about_timeouts(const struct at_wait *w)
 	if (w->at->dialect == DIALECT_POSTGRES)
 		return "SELECT " PG_MS("lock_timeout") ", " PG_MS(
 			"statement_timeout");
-	if (w->at->dialect == DIALECT_SQLITE)
-		return "PRAGMA busy_timeout";
 	if (db_is_mariadb(w->at->db))
 		return "SELECT GREATEST(1000 * @@innodb_lock_wait_timeout, 1),"
 		       " 1000 * @@max_statement_time" MY_ALL_ROWS;
@@ -110,7 +105,9 @@ static int read_timeouts(struct at_wait *w)
 	double ms[2];
 	int rc;
 
-	if (w->knows_timeouts)
+	/* SQLite's busy timeout is for the file's lock, and every connection needs
+	 * one. It does not say how long a row is worth waiting for. */
+	if (w->knows_timeouts || w->at->dialect == DIALECT_SQLITE)
 		return OK;
 	rc = query(w, about_timeouts(w), ms);
 	w->lock_timeout_ms = (uint64_t)(ms[0] + 0.5);
@@ -142,8 +139,6 @@ static int check_timeouts(struct at_wait *w, uint64_t *left_ms)
 	*left_ms = least(statement, lock);
 	if (*left_ms > 0)
 		return OK;
-	if (dialect == DIALECT_SQLITE)
-		return interrupt(w, &sqlite_busy);
 	if (dialect == DIALECT_POSTGRES)
 		return interrupt(w, statement == 0 ? &pg_statement_timeout
 						   : &pg_lock_timeout);

@@ -29,7 +29,7 @@
  *    timeout, also in a program that was alone with its file. Without one these
  *    calls wait up to two seconds outside of an explicit transaction, and native
  *    ones may give SQLITE_BUSY.
- *  - The busy timeout and sqlite3_interrupt() also end a wait for a global lock.
+ *  - sqlite3_interrupt() ends a wait for a global lock; the busy timeout does not.
  *  - Reading columns (sqlite3_column_…) stays as it is.
  *  - A writing statement with RETURNING, in autocommit: before its first row is
  *    given it is known that no other global transaction holds its rows. The

@@ -314,8 +314,6 @@ static void test_the_sessions_timeouts_end_a_wait(void **state)
 		      "RESET ALL");
 	check_timeout(MY, "SET innodb_lock_wait_timeout = 1", WANT_HELD_ROW,
 		      "SELECT 1");
-	check_timeout(LITE, "PRAGMA busy_timeout = 150", WANT_HELD_ROW,
-		      "PRAGMA busy_timeout = 60000");
 	if (db_is_mariadb(my))
 		check_timeout(MY, "SET max_statement_time = 0.4", WANT_HELD_ROW,
 			      "SET max_statement_time = 0");
@@ -325,14 +323,14 @@ static void test_the_sessions_timeouts_end_a_wait(void **state)
 	db_free(my);
 }
 
-static void test_a_busy_timeout_of_zero_sets_no_limit(void **state)
+static void test_the_busy_timeout_does_not_end_a_wait(void **state)
 {
 	uint64_t began_ms;
 	struct app a;
 
 	(void)state;
 	app_open(&a, LITE, 200);
-	expect(&a, "PRAGMA busy_timeout = 0", "");
+	expect(&a, "PRAGMA busy_timeout = 20", "");
 	began_ms = clock_ms();
 	expect(&a, WANT_HELD_ROW, "5 ");
 	assert_true(clock_ms() - began_ms >= 150);
@@ -564,7 +562,7 @@ int main(void)
 		cmocka_unit_test(
 			test_rollback_works_outside_a_global_transaction),
 		cmocka_unit_test(test_the_sessions_timeouts_end_a_wait),
-		cmocka_unit_test(test_a_busy_timeout_of_zero_sets_no_limit),
+		cmocka_unit_test(test_the_busy_timeout_does_not_end_a_wait),
 		cmocka_unit_test(test_a_cancel_ends_a_wait),
 		cmocka_unit_test(test_a_long_wait_ends_when_the_lock_is_free),
 		cmocka_unit_test(test_a_harmless_statement_keeps_what_is_known),

@@ -94,14 +94,9 @@ static int find_subject(struct plan *p, size_t table, const struct value *key,
 	return OK;
 }
 
-/* Before the branch it did not refer to anything that the branch made. */
-static bool is_cared_for(const struct table *t, const struct subject *s,
-			 const struct referrer *r)
+static bool sets_reference(const struct table *t, const struct row *was,
+			   const struct row *now, const struct referrer *r)
 {
-	const struct row *was = s->first->before, *now = s->last->after;
-
-	if (s->verdict != VERDICT_UNDO)
-		return false;
 	for (size_t i = 0; was && now && i < r->n; i++) {
 		size_t c = table_find_column(t, r->from_columns[i]);
 
@@ -110,6 +105,25 @@ static bool is_cared_for(const struct table *t, const struct subject *s,
 			return true;
 	}
 	return !was;
+}
+
+/* The undo removes the reference of `s` before it deletes `to`: the branch wrote that
+ * reference, if only again after it had deleted `to` and inserted it anew. */
+static bool is_cared_for(const struct table *t, const struct subject *s,
+			 const struct subject *to, const struct referrer *r)
+{
+	size_t inserted = 0;
+
+	if (s->verdict != VERDICT_UNDO)
+		return false;
+	for (const struct touch *k = to->first; k; k = k->next)
+		if (!k->before)
+			inserted = k->item;
+	for (const struct touch *k = s->first; k; k = k->next)
+		if (k->item >= inserted &&
+		    sets_reference(t, k->before, k->after, r))
+			return true;
+	return sets_reference(t, s->first->before, s->last->after, r);
 }
 
 static const char *reason_of(struct plan *p, const struct referrer *r)
@@ -137,7 +151,7 @@ int plan_refers(struct plan *p, const struct referrer *r,
 				  &s);
 	if (rc != OK || !to || to->verdict != VERDICT_UNDO)
 		return rc;
-	if (s && is_cared_for(p->tables[from].was, s, r))
+	if (s && is_cared_for(p->tables[from].was, s, to, r))
 		return OK;
 	to->reason = reason_of(p, r);
 	if (!to->reason)

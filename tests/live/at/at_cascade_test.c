@@ -323,6 +323,44 @@ static void test_a_cascade_is_undone_or_refused(void **state)
 
 #define PLAIN A B_OF_A(CASCADE) "INSERT INTO b VALUES (1, 1), (2, 1), (3, 2)"
 
+/* The references are the same before and after, yet they are the branch's own. */
+static void test_rows_deleted_and_inserted_again_come_back(void **state)
+{
+	static const char *const scenes[][3] = {
+		{ "a",
+		  "CREATE TABLE a" KEY FK("up", "a") CASCADE
+		  ");\nINSERT INTO a VALUES (1, 1)",
+		  "INSERT INTO a VALUES (1, 1)" },
+		{ "ab", PLAIN, "INSERT INTO b VALUES (1, 1), (4, 1)" },
+		{ "ab",
+		  A B_OF_A(SET_NULL) "INSERT INTO b VALUES (1, 1), (2, 1)",
+		  "UPDATE b SET a = 1 WHERE id = 1" },
+	};
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		for (size_t i = 0; i < ARRAY_LEN(scenes); i++) {
+			struct treaty_tx *tx;
+			struct buf before;
+
+			make_family(&w, scenes[i][1]);
+			snapshot(&w, scenes[i][0], &before);
+			tx = at_desk_begin(&w.desk);
+			world_exec(&w, "BEGIN", OK);
+			world_exec(&w, "DELETE FROM a WHERE id = 1", OK);
+			if (i > 0)
+				world_exec(&w, "INSERT INTO a VALUES (1)", OK);
+			world_exec(&w, scenes[i][2], OK);
+			world_exec(&w, "COMMIT", OK);
+			roll_back(&w, tx, scenes[i][2]);
+			expect_snapshot(&w, scenes[i][0], &before,
+					scenes[i][2]);
+			buf_fini(&before);
+		}
+	}
+}
+
 static void test_children_in_another_schema_come_back(void **state)
 {
 	struct at_world w;
@@ -626,6 +664,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_cascade_is_undone_or_refused),
+		cmocka_unit_test(
+			test_rows_deleted_and_inserted_again_come_back),
 		cmocka_unit_test(test_children_in_another_schema_come_back),
 		cmocka_unit_test(test_children_and_their_values_are_locked),
 		cmocka_unit_test(test_savepoints_and_failures_leave_no_images),

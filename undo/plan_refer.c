@@ -116,6 +116,8 @@ static bool is_cared_for(const struct table *t, const struct subject *s,
 
 	if (s->verdict != VERDICT_UNDO)
 		return false;
+	if (sets_reference(t, s->first->before, s->last->after, r))
+		return true;
 	for (const struct touch *k = to->first; k; k = k->next)
 		if (!k->before)
 			inserted = k->item;
@@ -123,7 +125,7 @@ static bool is_cared_for(const struct table *t, const struct subject *s,
 		if (k->item >= inserted &&
 		    sets_reference(t, k->before, k->after, r))
 			return true;
-	return sets_reference(t, s->first->before, s->last->after, r);
+	return false;
 }
 
 static const char *reason_of(struct plan *p, const struct referrer *r)

@@ -46,7 +46,7 @@ func main() {
 
 	steps := []any{map[string]any{"name": "pay", "action": shop + "/pay"}}
 	saga := must(api.StartSagaWithResponse(ctx, nil, SagaStart{
-		Definition: &map[string]any{"name": "order", "steps": steps},
+		Definition: &map[string]any{"name": "order", "strict": true, "steps": steps},
 		Input:      &map[string]any{"n": 7},
 		WaitMs:     ptr(60000),
 	})).JSON201

@@ -21,6 +21,7 @@ assert isinstance(refused, Problem), refused
 print("refused:", refused.status, refused.code)
 
 saga = start_saga.sync(client=api, body=SagaStart.from_dict({
-    "definition": {"name": "order", "steps": [{"name": "pay", "action": shop + "/pay"}]},
+    "definition": {"name": "order", "strict": True,
+                   "steps": [{"name": "pay", "action": shop + "/pay"}]},
     "input": {"n": 7}, "wait_ms": 60000}))
 print(f"saga: {saga.status}, n = {saga.run.data['n']}")

@@ -27,7 +27,7 @@ console.log(`refused: ${error?.status} ${error?.code}`);
 
 const saga = await api.POST('/api/v1/sagas', {
 	body: {
-		definition: { name: 'order', steps: [{ name: 'pay', action: `${SHOP}/pay` }] },
+		definition: { name: 'order', strict: true, steps: [{ name: 'pay', action: `${SHOP}/pay` }] },
 		input: { n: 7 },
 		wait_ms: 60000,
 	},

@@ -10,8 +10,8 @@ endif()
 
 # Unit tests may look inside every folder, so they get them all.
 set(TREATY_ALL)
-foreach(lib treaty_relay tc_host tc_door tc_store tc_core tc_saga tc_auth treaty_agent treaty_undo
-            treaty_sqlparse treaty_wire treaty_base)
+foreach(lib treaty_proxy treaty_relay tc_host tc_door tc_store tc_core tc_saga tc_auth
+            treaty_agent treaty_undo treaty_sqlparse treaty_wire treaty_base)
   if(TARGET ${lib})
     list(APPEND TREATY_ALL ${lib})
   endif()

@@ -21,6 +21,8 @@ CORE_API = ["tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
 STORE_TOP = ["tc/store/*", *CORE_API, "base"]
 DRIVER = ["rm-agent/db/*", "undo", "base"]
 CHECKOUT = ["samples/checkout/common", "treaty"]
+PROXY_PURE = ["proxy/xid", "sqlparse", "base"]
+PROXY = ["proxy/*", "daemon", "rm-agent", "treaty", "undo", *PROXY_PURE]
 ARROW = {
     "base": ["base"],
     "wire": ["wire", "base"],
@@ -69,6 +71,12 @@ ARROW = {
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "rm-agent/clock.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h",
                "tc/door/seata/unpack.h", "base"],
+    # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
+    # the host and not the other protocol
+    "proxy": PROXY,
+    "proxy/xid": PROXY_PURE,
+    **{f"proxy/{p}": [f"proxy/{p}", *PROXY] for p in ("pg", "my")},
+    **{f"proxy/{p}/wire": [f"proxy/{p}/wire", *PROXY_PURE] for p in ("pg", "my")},
     "samples": ["samples", "treaty"],
     # the checkout's services share only common/
     **{f"samples/checkout/{s}": [f"samples/checkout/{s}", *CHECKOUT]
@@ -100,6 +108,8 @@ PURE = {  # folder: (library, further symbols that it may want)
              r"sodium_(bin2hex|bin2base64|base642bin|base64_\w+)"),
     "rm-agent/session": ("rm-agent/libtreaty_agent.a", 
                          r"msg_(encode|decode|level)|hello_\w+|seata_\w+"),
+    **{f"proxy/{p}": ("proxy/libtreaty_proxy.a", r"(tokens|literal|sql|xid)_\w+")
+       for p in ("xid", "pg/wire", "my/wire")},
 }
 PURE_SYMBOLS = (r"mem(cpy|cmp|set|move|chr|mem)|str(len|cmp|ncmp|chr|rchr|nlen|spn|cspn)"
                 r"|__stack_chk_fail|_GLOBAL_OFFSET_TABLE_|__mem\w+_chk")

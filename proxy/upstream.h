@@ -1,0 +1,44 @@
+#ifndef PROXY_UPSTREAM_H
+#define PROXY_UPSTREAM_H
+
+/*
+ * A database server behind the proxy, and its databases that take part in AT.
+ * Both are made from the `database` settings at start and do not change.
+ */
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/dialect.h"
+
+#include <stdatomic.h>
+
+enum upstream_tls {
+	UPSTREAM_TLS_OFF,
+	UPSTREAM_TLS_PREFER,  /* if the server offers it */
+	UPSTREAM_TLS_REQUIRE, /* fail the login if the server does not */
+};
+
+struct upstream {
+	enum dialect dialect;
+	const char *name; /* for messages: "host:port", or the socket's path */
+	const char *socket;  /* a Unix socket's path; NULL for TCP */
+	const char *host;    /* the name that a certificate must have */
+	const char *address; /* the name or address to connect to */
+	uint16_t port;
+	enum upstream_tls tls_mode;
+	struct tls_config *tls; /* for stream_start_tls(); NULL if OFF */
+};
+
+struct proxy_database {
+	const struct upstream *upstream;
+	const char *name;
+	const char *dsn; /* for phase two; has the password, so never show it */
+	atomic_bool served; /* phase two has started */
+};
+
+/* Connects by TCP or Unix socket. *fd is non-blocking. E_IO, E_TIMEOUT: a
+ * message that names the server is appended to *why. */
+MUST_CHECK int upstream_connect(const struct upstream *u, uint64_t deadline_ms,
+				int *fd, struct buf *why);
+
+#endif

@@ -145,19 +145,6 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 	return OK;
 }
 
-uint64_t mysql_shape_matched(MYSQL *mysql, uint64_t affected)
-{
-	static const char words[] = "Rows matched: ";
-	const char *info = mysql_info(mysql);
-	uint64_t n = 0;
-
-	if (!info || strncmp(info, words, sizeof(words) - 1) != 0)
-		return affected;
-	for (info += sizeof(words) - 1; *info >= '0' && *info <= '9'; info++)
-		n = n * 10 + (uint64_t)(*info - '0');
-	return n;
-}
-
 static int note_failed(struct call *c, struct at_run *run)
 {
 	int rc;
@@ -196,7 +183,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	}
 	mysql_said_note(&s->said, c->mysql);
 	out->affected = s->said.affected;
-	out->matched = mysql_shape_matched(c->mysql, out->affected);
+	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
 	keep_warnings(c);
 	return OK;
@@ -207,14 +194,6 @@ static void drop(struct at_run *run)
 	struct call *c = run->ctx;
 
 	clear(c->shape);
-}
-
-bool mysql_shape_returns(const MYSQL *native)
-{
-	MYSQL *mysql = (MYSQL *)(uintptr_t)native; /* it only looks */
-
-	return myclient_is_mariadb(mysql) &&
-	       myclient_server_version(mysql) >= 100500;
 }
 
 /* What the application is to hear of a statement. */
@@ -267,7 +246,7 @@ static bool take_next(struct mysql_shape *s, MYSQL *mysql)
 
 static int protect(struct call *c, struct bytes sql)
 {
-	struct at_run r = { .must_return = mysql_shape_returns(c->mysql),
+	struct at_run r = { .must_return = my_has_returning(c->at->db),
 			    .several = c->mysql->client_flag &
 				       CLIENT_MULTI_STATEMENTS,
 			    .next = next,

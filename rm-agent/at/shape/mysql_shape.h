@@ -5,8 +5,8 @@
  * What the files of libmysqlclient's calls share.
  */
 
-#include "myclient/myclient.h"
 #include "rm-agent/at/shape/shape.h"
+#include "rm-agent/db/my/my.h"
 
 #include <treaty/mysql.h>
 
@@ -79,9 +79,11 @@ MUST_CHECK int mysql_param_of_row(struct treaty_at *at, const MYSQL_STMT *stmt,
 				  MYSQL_BIND *out, unsigned long *len,
 				  my_bool *null, bool *skip);
 
-/* "Rows matched: 3  Changed: 2": rows that the condition met. */
-uint64_t mysql_shape_matched(MYSQL *mysql, uint64_t affected);
-/* INSERT … RETURNING is known there: MariaDB from 10.5. */
-bool mysql_shape_returns(const MYSQL *native);
+/* ---- mysql_batch.c ---- */
+
+/* Calls `run_rows`, which runs one statement for each row of an array of
+ * parameters, so that all rows take effect or none. It may be called again. */
+MUST_CHECK int mysql_batch_run(struct treaty_at *at, int (*run_rows)(void *ctx),
+			       void *ctx);
 
 #endif

@@ -1,7 +1,4 @@
 #include "rm-agent/at/shape/mysql_shape.h"
-#include "rm-agent/db/my/my.h"
-
-#include "rm-agent/clock.h"
 
 /*
  * Prepared statements of libmysqlclient. Parameters are read from the
@@ -135,6 +132,7 @@ struct call {
 	struct treaty_at *at;
 	struct mysql_shape *shape;
 	struct my_stmt *s;
+	unsigned n_rows; /* of an array of parameters */
 };
 
 static int note(struct call *c, struct at_run *run)
@@ -289,7 +287,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	c->s->stored = mysql_stmt_field_count(stmt) > 0;
 	mysql_said_note(&c->shape->said, stmt->mysql);
 	out->affected = mysql_stmt_affected_rows(stmt);
-	out->matched = mysql_shape_matched(stmt->mysql, out->affected);
+	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
 	out->insert_id = mysql_stmt_insert_id(stmt);
 	c->shape->said.affected = out->affected;
 	c->shape->said.insert_id = out->insert_id;
@@ -310,7 +308,7 @@ static int run_row(struct call *c)
 	struct my_stmt *s = c->s;
 	struct bytes own = { (const uint8_t *)s->text, s->len };
 	struct at_run r = { .n_params = s->n_binds,
-			    .must_return = mysql_shape_returns(c->at->native),
+			    .must_return = my_has_returning(c->at->db),
 			    .run = run,
 			    .drop = drop,
 			    .ctx = c };
@@ -343,12 +341,13 @@ static int run_row(struct call *c)
 /* ---- arrays ---- */
 
 /* Run the rows, and count them together. */
-static int run_each(struct call *c, unsigned n)
+static int run_each(void *ctx)
 {
+	struct call *c = ctx;
 	struct my_stmt *s = c->s;
 	struct mysql_said all = { 0 };
 
-	for (unsigned row = 0; row < n; row++) {
+	for (unsigned row = 0; row < c->n_rows; row++) {
 		bool skip = false;
 		int rc = OK;
 
@@ -376,53 +375,6 @@ static int run_each(struct call *c, unsigned n)
 	return OK;
 }
 
-/* All rows or none, in the application's transaction … */
-static int run_in_tx(struct call *c, unsigned n)
-{
-	static const char name[] = "treaty_rows";
-	struct treaty_at *at = c->at;
-	int rc = db_savepoint(at->db, name);
-
-	if (rc != OK)
-		return at_fail_db(at, rc, "setting a savepoint");
-	rc = local_savepoint(at, bytes_of(name));
-	if (rc == OK)
-		rc = run_each(c, n);
-	if (db_state(at->db) != DB_IN_TX || at->local.failed)
-		return rc; /* rolled back, or to be rolled back */
-	if (rc != OK && db_rollback_to(at->db, name) != OK)
-		at->local.failed = true;
-	if (rc != OK)
-		local_rolled_back_to(at, bytes_of(name));
-	if (db_release(at->db, name) != OK)
-		at->local.failed = true;
-	local_released(at, bytes_of(name));
-	return rc;
-}
-
-/* … or in one of their own. */
-static int run_alone(struct call *c, unsigned n)
-{
-	struct treaty_at *at = c->at;
-	uint64_t until_ms = clock_ms() + at->opt.lock_wait_ms;
-
-	for (;;) {
-		int rc = at_begin(at);
-
-		if (rc == OK) {
-			rc = run_each(c, n);
-			if (rc == OK)
-				rc = at_commit(at);
-			else
-				local_abandon(at);
-		}
-		/* Held by another global transaction, which may soon end. */
-		if (rc == OK || !at->error.holder[0] || clock_ms() >= until_ms)
-			return rc;
-		clock_sleep_ms(10);
-	}
-}
-
 static int run_rows(struct call *c)
 {
 	MYSQL_STMT *stmt = c->s->stmt;
@@ -440,10 +392,8 @@ static int run_rows(struct call *c)
 			at, E_UNSUPPORTED,
 			"refused: a statement that gives rows has an array of parameters; run it row by row");
 	myclient_set_array_rows(stmt, 0);
-	if (db_state(at->db) == DB_IDLE && db_autocommit(at->db))
-		rc = run_alone(c, n);
-	else
-		rc = run_in_tx(c, n);
+	c->n_rows = n;
+	rc = mysql_batch_run(at, run_each, c);
 	myclient_set_array_rows(stmt, n);
 	(void)mysql_stmt_bind_param(stmt, c->s->binds);
 	return rc;

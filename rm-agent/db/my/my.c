@@ -1,64 +1,59 @@
 #include "rm-agent/db/my/my.h"
 
-#include <stdio.h>
-
-/* Exact reads and writes, whatever is set server-wide: an instant is UTC, text
- * is UTF-8, a value that does not fit is an error, and what was stored before
- * (zero dates, an id of 0) is accepted; all rows are read. A row or table that
- * somebody holds must not hold a worker for long: the coordinator tries again. */
-static const char *const settings[] = {
-	/* A server ignores the handshake's collation if it does not know it, as
-	 * older MariaDB servers do not know libmysqlclient's. */
-	"SET NAMES utf8mb4",
-	"SET SESSION time_zone = '+00:00', autocommit = 1,"
-	" innodb_lock_wait_timeout = 2, lock_wait_timeout = 2,"
-	" sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,"
-	"NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION',"
-	" sql_select_limit = 18446744073709551615,"
-	" max_join_size = 18446744073709551615, sql_big_selects = 1,"
-	" sql_safe_updates = 0, sql_auto_is_null = 0, completion_type = 0"
-	"/*M!100101 , max_statement_time = 0 */"
-	"/*!50708 , max_execution_time = 0 */",
-	"SET SESSION TRANSACTION READ WRITE",
-};
-
 static enum db_state my_state(struct db *db)
 {
 	struct my_db *m = my_of(db);
-	unsigned status = m->conn->server_status;
+	enum db_state state = m->lost ? DB_GONE : m->transport->state(m);
 
-	if (m->lost || myclient_socket(m->conn) < 0)
-		return DB_GONE;
-	if (m->conn->status != MYSQL_STATUS_READY ||
-	    mysql_more_results(m->conn))
-		return DB_BUSY;
+	if (state != DB_IDLE)
+		return state;
 	if (m->failed)
 		return DB_FAILED;
-	return status & SERVER_STATUS_IN_TRANS ? DB_IN_TX : DB_IDLE;
+	return my_session_of(db).status & SERVER_STATUS_IN_TRANS ? DB_IN_TX
+								 : DB_IDLE;
 }
 
 static bool my_autocommit(struct db *db)
 {
-	return (my_of(db)->conn->server_status & SERVER_STATUS_AUTOCOMMIT) != 0;
+	return (my_session_of(db).status & SERVER_STATUS_AUTOCOMMIT) != 0;
 }
 
-static int set_charset(struct charset *c, const char *name)
+/* Runs a query that returns one row of so many columns. */
+static int query_row(struct my_db *m, const char *sql, size_t n_columns,
+		     struct arena *arena, const struct value **row)
+{
+	struct db_result r = { 0 };
+	int rc = my_query(m, bytes_of(sql), arena, &r);
+
+	if (rc != OK)
+		return rc;
+	*row = r.values;
+	if (r.n_rows == 1 && r.n_columns == n_columns)
+		return OK;
+	(void)driver_fail(
+		&m->db, E_IO, DB_OTHER, "", 0,
+		"the server returned no row for a query of the session's settings");
+	return E_IO;
+}
+
+/* The value of query_row() as a C string. */
+static const char *text_or(struct value v, const char *if_null)
+{
+	return v.type == VALUE_NULL ? if_null : (const char *)v.data.data;
+}
+
+static int set_charset(struct charset *c, struct value setting)
 {
 	/* character_set_results = NULL: text as it is stored */
-	if (!name)
-		name = "binary";
+	const char *name = text_or(setting, "binary");
+
 	return charset_set(c,
 			   strcmp(name, "latin1") == 0 ? "mysql:latin1" : name);
 }
 
-static int use_settings(struct my_db *m, MYSQL_RES *rows)
+static int use_settings(struct my_db *m, const struct value *row)
 {
-	MYSQL_ROW row = rows ? mysql_fetch_row(rows) : NULL;
-
-	if (!row)
-		return my_fail(m, mysql_errno(m->conn), mysql_sqlstate(m->conn),
-			       mysql_error(m->conn));
-	m->rollback_on_timeout = row[2] && *row[2] == '1';
+	m->rollback_on_timeout = bytes_equal(row[2].data, BYTES("1"));
 	m->no_blocks = false;
 	if (set_charset(&m->db.charset, row[0]) == OK &&
 	    set_charset(&m->results, row[1]) == OK)
@@ -74,15 +69,15 @@ static int my_refresh(struct db *db)
 				  " @@character_set_results,"
 				  " @@innodb_rollback_on_timeout" MY_ALL_ROWS;
 	struct my_db *m = my_of(db);
-	MYSQL_RES *rows;
+	const struct value *row;
+	struct arena arena;
 	int rc;
 
-	if (mysql_real_query(m->conn, sql, sizeof(sql) - 1))
-		return my_fail(m, mysql_errno(m->conn), mysql_sqlstate(m->conn),
-			       mysql_error(m->conn));
-	rows = mysql_store_result(m->conn);
-	rc = use_settings(m, rows);
-	mysql_free_result(rows);
+	arena_init(&arena, db->mem, 512);
+	rc = query_row(m, sql, 3, &arena, &row);
+	if (rc == OK)
+		rc = use_settings(m, row);
+	arena_fini(&arena);
 	return rc;
 }
 
@@ -152,39 +147,28 @@ static int my_commit(struct db *db)
  * host's name and port. */
 static int my_identity(struct db *db, struct buf *out)
 {
-	static const char *const ids[] = {
-		"@@server_uid",
-		"@@server_uuid",
-		"CONCAT(@@hostname, ':', @@port, ':', @@server_id)",
+#define IDENTITY(server) "SELECT " server ", DATABASE()" MY_ALL_ROWS
+	static const char *const queries[] = {
+		IDENTITY("@@server_uid"),
+		IDENTITY("@@server_uuid"),
+		IDENTITY("CONCAT(@@hostname, ':', @@port, ':', @@server_id)"),
 	};
-	struct my_db *m = my_of(db);
+	const int no_such_variable = 1193;
+	const struct value *row;
+	struct arena arena;
+	size_t i = 0;
+	int rc;
 
-	for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
-		const unsigned no_such_variable = 1193;
-		MYSQL_RES *rows;
-		MYSQL_ROW row;
-		struct buf sql;
-		int failed;
-
-		buf_init(&sql, db->mem);
-		buf_printf(&sql, "SELECT %s, DATABASE()" MY_ALL_ROWS, ids[i]);
-		failed = mysql_query(m->conn, buf_text(&sql));
-		buf_fini(&sql);
-		if (failed && mysql_errno(m->conn) == no_such_variable)
-			continue;
-		if (failed)
-			break;
-		rows = mysql_store_result(m->conn);
-		row = rows ? mysql_fetch_row(rows) : NULL;
-		if (row)
-			buf_printf(out, "mysql:%s/%s", row[0] ? row[0] : "",
-				   row[1] ? row[1] : "");
-		mysql_free_result(rows);
-		if (row)
-			return OK;
-	}
-	return my_fail(m, mysql_errno(m->conn), mysql_sqlstate(m->conn),
-		       mysql_error(m->conn));
+	arena_init(&arena, db->mem, 512);
+	do
+		rc = query_row(my_of(db), queries[i], 2, &arena, &row);
+	while (rc != OK && db->error.native == no_such_variable &&
+	       ++i < ARRAY_LEN(queries));
+	if (rc == OK)
+		buf_printf(out, "mysql:%s/%s", text_or(row[0], ""),
+			   text_or(row[1], ""));
+	arena_fini(&arena);
+	return rc;
 }
 
 static int my_native(struct db *db, const void *result, bool was_in_tx)
@@ -193,16 +177,14 @@ static int my_native(struct db *db, const void *result, bool was_in_tx)
 
 	(void)result;
 	(void)was_in_tx;
-	return my_fail(m, mysql_errno(m->conn), mysql_sqlstate(m->conn),
-		       mysql_error(m->conn));
+	return m->transport->last_error(m);
 }
 
 static void my_close(struct db *db)
 {
 	struct my_db *m = my_of(db);
 
-	if (db->owned)
-		mysql_close(m->conn);
+	m->transport->close(m);
 	charset_fini(&m->results);
 	driver_fini(db);
 	mem_free(db->mem, m);
@@ -226,104 +208,19 @@ static const struct driver my_driver = {
 	.close = my_close,
 };
 
-int db_of_mysql(struct db **out, const struct mem *mem, struct st_mysql *conn,
-		struct db_error *error)
+struct my_db *my_new(const struct mem *mem,
+		     const struct my_transport *transport, bool mariadb,
+		     unsigned long version)
 {
-	struct my_db *m;
-	int rc = myclient_check_handle(conn);
+	struct my_db *m = mem_alloc(mem, sizeof(*m));
 
-	if (rc == E_CLOSED)
-		return error_set(error, rc, DB_LOST, "", 0,
-				 "the MYSQL handle is not connected");
-	if (rc != OK)
-		return error_set(
-			error, rc, DB_OTHER, "", 0,
-			"the MYSQL handle comes from " MYCLIENT_OTHER
-			", but this libtreaty was built with " MYCLIENT_NAME
-			"; build both with the same library (see docs/guides/porting.md)");
-	if (myclient_reconnects(conn))
-		return error_set(error, E_UNSUPPORTED, DB_OTHER, "", 0,
-				 "MYSQL_OPT_RECONNECT is on: a lost "
-				 "transaction would go unnoticed; turn it off");
-	m = mem_alloc(mem, sizeof(*m));
 	if (!m || driver_init(&m->db, &my_driver, mem) != OK) {
 		mem_free(mem, m);
-		return error_set(error, E_NOMEM, DB_OTHER, "", 0,
-				 "out of memory");
+		return NULL;
 	}
-	m->conn = conn;
-	m->db.mariadb = myclient_is_mariadb(conn);
+	m->transport = transport;
+	m->version = version;
+	m->db.mariadb = mariadb;
 	m->db.stale = true;
-	*out = &m->db;
-	return OK;
-}
-
-struct st_mysql *db_mysql(const struct db *db)
-{
-	return db->driver == &my_driver
-		       ? CONTAINER_OF(db, struct my_db, db)->conn
-		       : NULL;
-}
-
-static int connect_to(MYSQL *conn, const struct mysql_url *d,
-		      struct db_error *error)
-{
-	unsigned int no = 0, connect_s = 10, silent_s = 60;
-	const char *unsupported = myclient_set_tls(conn, d);
-	char why[120];
-
-	(void)mysql_options(conn, MYSQL_OPT_CONNECT_TIMEOUT, &connect_s);
-	(void)mysql_options(conn, MYSQL_OPT_READ_TIMEOUT, &silent_s);
-	(void)mysql_options(conn, MYSQL_OPT_WRITE_TIMEOUT, &silent_s);
-	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-	(void)mysql_options(conn, MYSQL_OPT_LOCAL_INFILE, &no);
-	if (unsupported) {
-		(void)snprintf(why, sizeof why,
-			       MYCLIENT_NAME
-			       " does not support the DSN's parameter %s",
-			       unsupported);
-		return error_set(error, E_UNSUPPORTED, DB_OTHER, "", 0, why);
-	}
-	if (!mysql_real_connect(conn, d->hosts[0].name, d->user, d->password,
-				d->database, d->hosts[0].port, d->socket,
-				CLIENT_FOUND_ROWS))
-		return my_connect_failed(conn, error);
-	/* The client library may connect without TLS and call that a success. */
-	if (d->wants_tls && !mysql_get_ssl_cipher(conn))
-		return error_set(
-			error, E_IO, DB_OTHER, "", 0,
-			"the server offers no TLS, which the DSN asks for");
-	for (size_t i = 0; i < ARRAY_LEN(settings); i++)
-		if (mysql_query(conn, settings[i]))
-			return my_connect_failed(conn, error);
-	return OK;
-}
-
-int my_open(struct db **out, const struct mem *mem, const char *dsn,
-	    struct db_error *error)
-{
-	struct arena arena;
-	struct mysql_url d;
-	MYSQL *conn;
-	int rc;
-
-	arena_init(&arena, mem, 1024);
-	rc = mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL);
-	if (rc != OK) {
-		arena_fini(&arena);
-		return error_set(
-			error, rc, DB_OTHER, "", 0,
-			"expected mysql://user:password@host:port/database?socket=/path&ssl_ca=/path");
-	}
-	conn = myclient_new();
-	rc = conn ? connect_to(conn, &d, error)
-		  : error_set(error, E_NOMEM, DB_OTHER, "", 0, "out of memory");
-	arena_fini(&arena);
-	if (rc == OK)
-		rc = db_of_mysql(out, mem, conn, error);
-	if (rc == OK)
-		(*out)->owned = true;
-	else if (conn)
-		mysql_close(conn);
-	return rc;
+	return m;
 }

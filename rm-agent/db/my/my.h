@@ -6,14 +6,63 @@
  *
  * Statements go through the binary protocol: the text protocol rounds FLOAT to
  * six digits.
+ *
+ * The driver reaches the server through a struct my_transport: a client library
+ * (my_client.c), or the session of a client of treaty-proxy. Both describe
+ * parameters and columns with the client library's structs.
  */
 
 #include "myclient/myclient.h"
 #include "rm-agent/db/driver.h"
 
+struct my_db;
+
+/* What a transport knows of its session without asking the server. */
+struct my_session_facts {
+	unsigned status; /* SERVER_STATUS_… of the last OK or EOF packet */
+	bool found_rows; /* CLIENT_FOUND_ROWS */
+	const char *database; /* the current one; "" for none */
+	const char *info;     /* as mysql_info(); may be NULL */
+};
+
+struct my_handle_facts {
+	bool valid; /* false after the session was reset or lost */
+	size_t n_params;
+	size_t n_columns;
+};
+
+/* Text is in the session's character set. Failures go through my_fail(). */
+struct my_transport {
+	/* DB_GONE, DB_BUSY, or DB_IDLE if it can take a command. */
+	enum db_state (*state)(struct my_db *m);
+	struct my_session_facts (*session)(struct my_db *m);
+	int (*prepare)(struct my_db *m, struct bytes text, void **handle);
+	struct my_handle_facts (*describe)(void *handle);
+	void (*close_handle)(struct my_db *m, void *handle);
+	/* While it is on, several commands may be sent; it is turned off before
+	 * the first receive(). False: this transport cannot pipeline. */
+	bool (*pipeline)(struct my_db *m, bool on);
+	/* Each send that returns OK needs one receive(), in order. Outside a
+	 * pipeline either of the two may report the statement's error. */
+	int (*send)(struct my_db *m, void *handle, MYSQL_BIND *params);
+	int (*send_text)(struct my_db *m, struct bytes text);
+	/* `handle` is NULL for a text, whose values are all VALUE_TEXT, not
+	 * converted, with a NUL behind them. `out` NULL discards the reply. */
+	int (*receive)(struct my_db *m, void *handle, struct arena *arena,
+		       struct db_result *out);
+	/* Reports the error of the application's own last command. */
+	int (*last_error)(struct my_db *m);
+	void (*close)(struct my_db *m);
+};
+
 struct my_db {
 	struct db db;
-	MYSQL *conn;
+	const struct my_transport *transport;
+	void *ctx;              /* of a transport other than my_client.c */
+	MYSQL *conn;            /* my_client.c only; else NULL */
+	bool deferring;         /* my_client.c: the pipeline is on */
+	size_t unread;          /* my_client.c: replies that were deferred */
+	unsigned long version;  /* of the server: 101106 for 10.11.6 */
 	struct charset results; /* of text that comes back */
 	bool lost;              /* the client library does not tell */
 	bool failed;            /* the server rolled the transaction back, which
@@ -27,6 +76,41 @@ static inline struct my_db *my_of(struct db *db)
 {
 	return CONTAINER_OF(db, struct my_db, db);
 }
+
+static inline struct my_session_facts my_session_of(struct db *db)
+{
+	return my_of(db)->transport->session(my_of(db));
+}
+
+/* INSERT … RETURNING is known there: MariaDB from 10.5. */
+static inline bool my_has_returning(struct db *db)
+{
+	return db->mariadb && my_of(db)->version >= 100500;
+}
+
+/* ---- my_value.c ---- */
+
+/* A cell of type VALUE_INT, VALUE_FLOAT, VALUE_DATE, VALUE_TIME or VALUE_TIMESTAMP. */
+union my_fixed {
+	long long i;
+	float f;
+	double d;
+	MYSQL_TIME t;
+};
+
+enum value_type my_value_type(const MYSQL_FIELD *f);
+/* Fills the columns that driver_result() has made room for. */
+MUST_CHECK int my_describe_columns(struct my_db *m, const MYSQL_FIELD *f,
+				   struct arena *arena, struct db_result *out);
+MUST_CHECK int my_fixed_value(struct my_db *m, const MYSQL_FIELD *f,
+			      const union my_fixed *fixed, struct arena *arena,
+			      struct value *out);
+/* A cell of any other type; *out may point into `data`. */
+MUST_CHECK int my_string_value(struct my_db *m, const MYSQL_FIELD *f,
+			       struct bytes data, struct arena *arena,
+			       struct value *out);
+/* From "Rows matched: 3  Changed: 2  Warnings: 0", if the server said so. */
+uint64_t my_matched_rows(const char *info, uint64_t affected);
 
 /* ---- my_error.c ---- */
 
@@ -50,16 +134,16 @@ int my_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
 	    struct db_result *out);
 /* Prepared, or the one that is kept; *kept: it must not be closed. */
 MUST_CHECK int my_statement(struct my_db *m, const struct db_stmt *stmt,
-			    struct arena *arena, MYSQL_STMT **out, bool *kept);
-/* Begin to run a prepared one; the answer is read as well, unless that was
- * switched off. Then my_receive() reads it. */
+			    struct arena *arena, void **out, bool *kept);
+/* Binds the parameters and sends; the transport's receive() must follow. */
 MUST_CHECK int my_send(struct my_db *m, const struct db_stmt *stmt,
-		       struct arena *arena, MYSQL_STMT *handle);
-MUST_CHECK int my_receive(struct my_db *m, MYSQL_STMT *handle,
-			  struct arena *arena, struct db_result *out);
+		       struct arena *arena, void *handle);
 /* A SELECT, which may run again. */
 bool my_only_reads(const struct db_stmt *stmt);
-/* Through the text protocol, no rows. */
+/* Through the text protocol; see my_transport.receive. */
+MUST_CHECK int my_query(struct my_db *m, struct bytes sql, struct arena *arena,
+			struct db_result *out);
+/* The same without a result. */
 int my_command(struct db *db, const char *sql);
 void my_drop(struct db *db, struct kept_stmt *stmt);
 
@@ -77,6 +161,11 @@ int my_commit_after(struct db *db, const struct db_stmt *stmt,
 		    struct arena *arena, size_t *failed, bool *ran);
 
 /* ---- my.c ---- */
+
+/* NULL: out of memory. Freed by db_free(). */
+struct my_db *my_new(const struct mem *mem,
+		     const struct my_transport *transport, bool mariadb,
+		     unsigned long version);
 
 /* A COMMIT has failed, as db.error says: E_UNKNOWN, or rolled back. */
 int my_not_committed(struct my_db *m);

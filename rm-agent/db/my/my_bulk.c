@@ -94,12 +94,12 @@ int my_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 		 struct arena *arena, uint64_t *affected)
 {
 	struct my_db *m = my_of(db);
-	MYSQL_STMT *handle;
+	void *handle;
 	MYSQL_BIND *binds = NULL;
 	bool kept;
 	int rc;
 
-	if (!db->mariadb || !myclient_has_arrays(m->conn) ||
+	if (!db->mariadb || !m->conn || !myclient_has_arrays(m->conn) ||
 	    stmt->n_params == 0 || times > UINT_MAX)
 		return E_UNSUPPORTED;
 	rc = bind_all(m, stmt, times, arena, &binds);

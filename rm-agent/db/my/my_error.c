@@ -128,12 +128,13 @@ int my_fail(struct my_db *m, unsigned native, const char *sqlstate,
 	    const char *message)
 {
 	struct known k = lookup(native, sqlstate);
+	unsigned status = my_session_of(&m->db).status;
 
 	if (k.class == DB_LOST)
 		m->lost = true;
 	if (ends_transaction(m, k.class) &&
-	    (m->conn->server_status & SERVER_STATUS_IN_TRANS ||
-	     !(m->conn->server_status & SERVER_STATUS_AUTOCOMMIT)))
+	    (status & SERVER_STATUS_IN_TRANS ||
+	     !(status & SERVER_STATUS_AUTOCOMMIT)))
 		m->failed = true;
 	return driver_fail(&m->db, k.err, k.class, sqlstate, (int)native,
 			   message);

@@ -1,9 +1,8 @@
 #include "rm-agent/db/my/my.h"
 
 /*
- * Several statements in one round trip, on MariaDB: all are sent, then all
- * answers are read. For that Connector/C can be told not to read them
- * (myclient_defer_replies). The server takes one statement after the
+ * Several statements in one round trip, where the transport can pipeline: all
+ * are sent, then all answers are read. The server takes one statement after the
  * other, and unlike PostgreSQL in a pipeline goes on behind one that failed; so
  * these only read. A COMMIT behind an INSERT is in a block with it, which ends
  * with the first error.
@@ -48,14 +47,13 @@ static int one_by_one(struct my_db *m, const struct db_stmt *stmts, size_t n,
 /* Both sides might wait for the other to read, if much is sent. */
 #define BYTES_AT_ONCE 8192
 
-/* All are prepared already, and what is sent behind the first is short. */
+/* All are prepared already, and what is sent behind the first is short. MySQL
+ * cannot prepare a BEGIN: that goes as text, and its handle is NULL. */
 static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
-			MYSQL_STMT **handles)
+			void **handles)
 {
 	size_t bytes = 0;
 
-	if (!m->db.mariadb || m->conn->net.compress)
-		return false;
 	for (size_t i = 0; i < n; i++) {
 		struct kept_stmt *s =
 			stmts[i].keep || begins(&stmts[i])
@@ -63,7 +61,8 @@ static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 				: NULL;
 
 		handles[i] = s ? s->handle : NULL;
-		if (!handles[i] || !handles[i]->mysql)
+		if (s ? !m->transport->describe(s->handle).valid
+		      : !begins(&stmts[i]) || m->db.mariadb)
 			return false;
 		for (size_t p = 0; i > 0 && p < stmts[i].n_params; p++)
 			bytes += stmts[i].params[p].data.len + 16;
@@ -71,20 +70,9 @@ static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 	return bytes <= BYTES_AT_ONCE;
 }
 
-/* Read what nobody wants, so that the next answer is the next statement's. */
-static void pass_over(MYSQL_STMT *handle, bool answered)
-{
-	if (!handle->mysql) /* the connection is lost */
-		return;
-	if (!answered)
-		(void)myclient_read_reply(handle);
-	if (handle->mysql)
-		(void)mysql_stmt_free_result(handle);
-}
-
-/* Answers are switched off. */
+/* The pipeline is on. */
 static int line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
-		   MYSQL_STMT **handles, struct arena *arena,
+		   void **handles, struct arena *arena,
 		   struct db_result *results, size_t *done)
 {
 	struct db_error why = { 0 };
@@ -92,24 +80,24 @@ static int line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 	int rc = OK;
 
 	while (rc == OK && sent < n) {
-		rc = my_send(m, &stmts[sent], arena, handles[sent]);
+		rc = handles[sent]
+			     ? my_send(m, &stmts[sent], arena, handles[sent])
+			     : m->transport->send_text(m, stmts[sent].sql);
 		sent += rc == OK;
 	}
-	(void)myclient_defer_replies(m->conn, false);
+	(void)m->transport->pipeline(m, false);
 	if (rc != OK)
 		why = m->db.error;
 	for (size_t i = 0; i < sent; i++) {
-		int got;
+		bool wanted = *done == i;
+		int got = m->transport->receive(m, handles[i], arena,
+						wanted ? &results[i] : NULL);
 
-		if (*done < i) {
-			pass_over(handles[i], false);
+		if (!wanted)
 			continue;
-		}
-		got = my_receive(m, handles[i], arena, &results[i]);
 		if (got != OK) {
 			rc = got;
 			why = m->db.error;
-			pass_over(handles[i], true);
 			continue;
 		}
 		m->ours |= begins(&stmts[i]);
@@ -124,13 +112,13 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 		  struct arena *arena, struct db_result *results, size_t *done)
 {
 	struct my_db *m = my_of(db);
-	MYSQL_STMT **handles = arena_array(arena, n, sizeof(MYSQL_STMT *));
+	void **handles = arena_array(arena, n, sizeof(void *));
 	int rc;
 
 	if (!handles)
 		return driver_nomem(db);
 	if (!may_line_up(m, stmts, n, handles) ||
-	    !myclient_defer_replies(m->conn, true))
+	    !m->transport->pipeline(m, true))
 		return one_by_one(m, stmts, n, arena, results, done);
 	rc = line_up(m, stmts, n, handles, arena, results, done);
 	/* Prepared for what is no more: that one and the rest again. */
@@ -151,7 +139,7 @@ static bool is_open(struct my_db *m)
 {
 	struct db_error why = m->db.error;
 	bool open = !m->lost && my_command(&m->db, "DO 0") == OK &&
-		    m->conn->server_status & SERVER_STATUS_IN_TRANS;
+		    my_session_of(&m->db).status & SERVER_STATUS_IN_TRANS;
 
 	m->db.error = why;
 	return open;
@@ -162,7 +150,7 @@ int my_commit_after(struct db *db, const struct db_stmt *stmt,
 {
 	struct my_db *m = my_of(db);
 	struct db_stmt block = *stmt;
-	MYSQL_STMT *handle;
+	void *handle;
 	struct db_result r;
 	struct buf sql;
 	bool kept;
@@ -183,7 +171,7 @@ int my_commit_after(struct db *db, const struct db_stmt *stmt,
 	/* Not in every sql_mode and not of every version. */
 	rc = my_statement(m, &block, arena, &handle, &kept);
 	if (rc == OK && !kept)
-		(void)mysql_stmt_close(handle);
+		m->transport->close_handle(m, handle);
 	m->no_blocks = rc != OK || !kept;
 	if (m->no_blocks)
 		return OK;

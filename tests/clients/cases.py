@@ -1,0 +1,565 @@
+"""The cases that every client package must pass.
+
+A case sends steps to the language's test service (README.md), and then looks at the
+coordinator's API and at the tables. A parameter named db, hook or caller repeats the
+case for each one that the service offers.
+"""
+import inspect
+import json
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlencode
+
+from world import LIMIT_S, Relay, fetch, until
+
+CASES = []
+XID, FAIL = {"do": "xid"}, {"do": "fail"}
+BRIEFLY_MS = 400  # the retry time of a client that is meant to give up
+
+
+def case(function):
+    CASES.append(function)
+    return function
+
+
+def all_for(service):
+    choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
+               "caller": service.info["callers"]}
+    assert all(choices.values()), service.info
+    for function in CASES:
+        parameters = list(inspect.signature(function).parameters)[1:]
+        if not parameters:
+            yield function.__name__, function, ()
+            continue
+        for choice in choices[parameters[0]]:
+            yield f"{function.__name__}[{choice}]", function, (choice,)
+
+
+def same(got, expected):
+    assert got == expected, f"got {got!r}, expected {expected!r}"
+
+
+def unique():
+    return uuid.uuid4().hex
+
+
+def block(*steps, **options):
+    return {"do": "transaction", "name": "case", "steps": steps, **options}
+
+
+def catch(*steps):
+    return {"do": "catch", "steps": steps}
+
+
+def sql(hook, local, *statements):
+    return {"do": "sql", "hook": hook, "local": local, "statements": statements}
+
+
+def insert(item):
+    return f"INSERT INTO items (id) VALUES ('{item}')"
+
+
+def lose_response(forward):
+    forward()
+
+
+def lose_request(forward):
+    return None
+
+
+def cut_response(forward):
+    status, headers, body = forward()
+    return status, headers | {"Content-Length": len(body)}, body[:10]
+
+
+def problem(status, code, applied=False, **headers):
+    def fault(forward):
+        if applied:
+            forward()
+        return status, headers, json.dumps(
+            {"status": status, "code": code, "title": code, "detail": "injected"}).encode()
+    return fault
+
+
+class Service:
+    """The test service, and the oracles."""
+
+    def __init__(self, world):
+        self.world, self.tc, self.url = world, world.tc, world.service_url
+        self.info = fetch(self.url + "/info")[1]
+        self.db = self.info["barriers"][0]
+
+    def run(self, *steps, xid=None, error=None, **client):
+        """Returns the results; the run must end with that kind of error, or none."""
+        status, answer = fetch(self.url + "/run", {"steps": steps, "client": client},
+                               {"TX-XID": xid} if xid else {})
+        same(status, 200)
+        self.error = answer["error"]
+        assert (answer["error"] or {}).get("kind") == error, f"expected {error}: {answer}"
+        return answer["results"]
+
+    def meanwhile(self, action):
+        """A step that runs `action(xid)` here."""
+        return {"do": "call", "body": {}, "url": self.world.peer.on(
+            lambda request: action(request.headers["TX-XID"]))}
+
+    def participant(self, db=None):
+        return f"{self.url}/participant/{db or self.db}"
+
+    def tcc(self, note, db=None, **data):
+        return {"do": "tcc", "url": self.participant(db), "data": {"note": note, **data}}
+
+    def delivery(self, note, db=None, **more):
+        return {"to": self.participant(db), "data": {"note": note}, **more}
+
+    def message(self, db, note, *steps, timeout_ms=60000, **more):
+        return {"do": "message", "db": db, "name": note, "note": note, "steps": steps,
+                "check": f"{self.url}/check/{db}", "timeout_ms": timeout_ms,
+                "deliveries": [self.delivery(note, db, **more)]}
+
+    def saga(self, note, db=None, **more):
+        url = self.participant(db)
+        return {"do": "saga", "wait_ms": 30000, "input": {"note": note}, **more,
+                "definition": {"name": note, "strict": True, "steps": [
+                    {"name": "one", "action": url, "compensation": url}]}}
+
+    def call(self, db, gid, op, **data):
+        """Calls the participant as the coordinator would."""
+        query = urlencode({"gid": gid, "branch_id": "7", "op": op, "trans_type":
+                           "saga" if op in ("action", "compensate") else "tcc"})
+        return fetch(f"{self.participant(db)}?{query}", data, {"TX-XID": "orders:1:5"})
+
+    def effects(self, note, db=None):
+        rows = self.world.sql[db or self.db](
+            f"SELECT op, bound FROM effects WHERE note = '{note}'")
+        assert not any(bound for _, bound in rows), f"a handler ran with an xid: {rows}"
+        return sorted(op for op, _ in rows)
+
+    def items(self, hook, prefix):
+        return {row[0] for row in self.world.sql[self.info["hooks"][hook]](
+            f"SELECT id FROM items WHERE id LIKE '{prefix}%'")}
+
+    def need_proxy(self, hook):
+        self.world.need_proxy(self.info["hooks"][hook])
+
+
+# The transaction block
+
+
+@case
+def a_block_commits_and_unbinds_its_xid(s):
+    before, xid, inside, after = s.run(XID, block(XID), XID)
+    same((before, inside, after), (None, xid, None))
+    same(s.tc.outcome(xid), "Committed")
+
+
+@case
+def a_block_that_fails_rolls_back(s):
+    note = unique()
+    xid, _, after = s.run(catch(block(s.tcc(note), FAIL)), XID)
+    same((after, s.tc.outcome(xid), s.effects(note)), (None, "Rollbacked", ["cancel", "try"]))
+
+
+@case
+def a_failed_rollback_does_not_hide_the_bodys_error(s):
+    relay = Relay(s.tc, rollback=[lose_request] * 1000)
+    s.run(block(FAIL), error="application", servers=[relay.url], retry_ms=2000)
+    assert "rollback" in relay.seen and "commit" not in relay.seen, relay.seen
+
+
+@case
+def a_block_that_timed_out_reports_the_rollback(s):
+    xid, _ = s.run(block(s.meanwhile(s.tc.outcome), timeout_ms=100), error="rolled_back")
+    same((s.error["xid"], s.tc.status(xid)), (xid, "TimeoutRollbacked"))
+
+
+@case
+def a_nested_block_joins_unless_it_is_new(s):
+    outer, joined, new, again = s.run(
+        block(block(), block(new=True), XID, FAIL), error="application")
+    same((joined, again), (outer, outer))
+    same((s.tc.outcome(outer), s.tc.outcome(new)), ("Rollbacked", "Committed"))
+
+
+@case
+def a_block_joins_the_callers_xid_and_does_not_commit_it(s):
+    xid = s.tc.begin()
+    same(s.run(block(), xid=xid), [xid])
+    same(s.tc.status(xid), "Begin")
+
+
+@case
+def a_swallowed_failure_of_a_nested_block_cannot_commit(s):
+    xid, _ = s.run(block(catch(block(FAIL))), error="rolled_back")
+    same(s.tc.outcome(xid), "Rollbacked")
+
+
+@case
+def a_wrong_token_is_rejected_and_never_shown(s):
+    relay = Relay(s.tc)
+    same(s.run(block(), error="rejected", servers=[relay.url], token="tty_hush"), [])
+    same((s.error["code"], relay.seen), ("unauthenticated", ["transactions"]))
+    assert "hush" not in s.error["text"], s.error
+
+
+# Retries, unknown outcomes and failover
+
+
+@case
+def lost_responses_repeat_nothing(s):
+    name = unique()
+    relay = Relay(s.tc, transactions=[lose_response, cut_response],
+                  branches=[lose_response, problem(504, "outcome_unknown", applied=True)],
+                  commit=[lose_request, lose_response])
+    xid, _ = s.run(block(s.tcc(name), name=name), servers=[relay.url])
+    same((s.tc.outcome(xid), s.effects(name)), ("Committed", ["confirm", "try"]))
+    same(len(s.tc.api("transactions/" + xid)["branches"]), 1)
+    same(until("it is listed", lambda: s.tc.named(name)), {xid})
+
+
+@case
+def lost_responses_start_one_saga_and_send_one_message(s):
+    saga, message = unique(), unique()
+    relay = Relay(s.tc, sagas=[lose_response], messages=[lose_response])
+    run, xid = s.run(s.saga(saga), {"do": "publish", "name": message,
+                                    "deliveries": [s.delivery(message)]}, servers=[relay.url])
+    same((run["status"], s.tc.outcome(xid)), ("Committed", "Committed"))
+    same((s.effects(saga), s.effects(message)), (["action"], ["action"]))
+    same(until("it is listed", lambda: s.tc.named(message)), {xid})
+
+
+@case
+def overload_and_a_gateways_page_are_retried(s):
+    relay = Relay(s.tc, commit=[problem(429, "too_many", **{"Retry-After": 1})], transactions=[
+        problem(503, "closing"), lambda _: (502, {"Content-Type": "text/html"}, b"<p>no</p>")])
+    began = time.monotonic()
+    xid, = s.run(block(), servers=[relay.url])
+    assert time.monotonic() - began >= 1, "Retry-After was not honoured"
+    same(s.tc.outcome(xid), "Committed")
+
+
+@case
+def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
+    relay = Relay(s.tc, commit=[lose_request] * 1000)
+    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=2000)
+    same((s.error["xid"], s.tc.status(xid)), (xid, "Begin"))
+    assert "rollback" not in relay.seen
+    s.run({"do": "commit", "xid": xid})
+    same(s.tc.outcome(xid), "Committed")
+
+
+@case
+def a_refusal_after_a_lost_commit_is_unknown(s):
+    for status, code in ((404, "transaction_not_found"), (410, "other_life"),
+                         (401, "unauthenticated")):
+        relay = Relay(s.tc, commit=[lose_response, problem(status, code)])
+        xid, = s.run(block(), error="unknown", servers=[relay.url])
+        same(s.tc.outcome(xid), "Committed")
+
+
+@case
+def a_saga_or_message_without_a_response_is_unknown(s):
+    relay = Relay(s.tc, sagas=[lose_request] * 1000, messages=[lose_request] * 1000)
+    for step in (s.saga(unique()),
+                 {"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]}):
+        s.run(step, error="unknown", servers=[relay.url], retry_ms=BRIEFLY_MS)
+
+
+@case
+def a_coordinator_that_is_down_is_unavailable(s):
+    for step in (block(), {"do": "commit", "xid": "orders:1:5"}):
+        same(s.run(step, error="unavailable", servers=[s.world.nowhere],
+                   retry_ms=BRIEFLY_MS), [])
+
+
+@case
+def a_coordinator_that_dies_at_the_commit_reports_it_after_its_restart(s):
+    tc, token = s.world.mortal
+    for applied in (False, True):
+        restarted = threading.Event()
+
+        def crash(forward, applied=applied, restarted=restarted):
+            if applied:
+                forward()
+            tc.kill()
+            threading.Thread(target=lambda: (tc.start().ready(), restarted.set())).start()
+
+        note = unique()
+        xid, _ = s.run(block(s.tcc(note)), servers=[Relay(tc, commit=[crash]).url], token=token)
+        assert restarted.wait(LIMIT_S)
+        same((tc.outcome(xid), s.effects(note)), ("Committed", ["confirm", "try"]))
+
+
+@case
+def a_standby_and_a_dead_node_lead_to_the_leader(s):
+    nodes, token = s.world.group
+    leader, standby = nodes if nodes[0].leads() else nodes[::-1]
+    xid, = s.run(block(), servers=[s.world.nowhere, standby.url], token=token)
+    same(leader.outcome(xid), "Committed")
+
+
+@case
+def a_block_survives_the_death_of_the_leader(s):
+    nodes, token = s.world.group
+    leader, standby = nodes if nodes[0].leads() else nodes[::-1]
+    note = unique()
+    try:
+        xid, *_ = s.run(block(s.tcc(note), s.meanwhile(lambda _: leader.kill()), s.tcc(note)),
+                        servers=[leader.url, standby.url], token=token)
+    finally:
+        leader.kill()
+        leader.start()
+    same(standby.outcome(xid), "Committed")
+    same(s.effects(note), ["confirm", "confirm", "try", "try"])
+
+
+# The xid in HTTP headers
+
+
+@case
+def the_xid_goes_to_listed_origins_only(s, caller):
+    peer, stranger = s.world.peer, s.world.stranger
+    redirect = peer.on(lambda _: (307, {"Location": stranger.url + "/"}, b""))
+    call = [{"do": "call", "caller": caller, "url": url, "body": {}}
+            for url in (peer.url + "/", stranger.url + "/", redirect)]
+    xid, *seen = s.run(block(*call), call[0])
+    same([(h.get("tx_xid"), h.get("tx-xid")) for h in seen], [(xid, xid)] + [(None, None)] * 3)
+    assert not any("authorization" in h for h in seen), seen
+
+
+@case
+def either_header_binds_the_xid_for_one_request(s):
+    for xid in ("orders:1:5", "[::1]:7090:9223372036854775807"):
+        for headers in ({"TX_XID": xid}, {"tx-xid": xid}, {"TX_XID": xid, "TX-XID": xid},
+                        {"TX-XID": f"{xid}, {xid}"}):
+            same(fetch(s.url + "/required", {}, headers), (200, {"xid": xid}))
+    same(s.run(XID), [None])
+    same(fetch(s.url + "/required", {})[0], 400)
+
+
+@case
+def a_malformed_or_ambiguous_xid_is_rejected(s):
+    wrong = [{"TX-XID": text} for text in (
+        "", "5", "a:1:0", "a:1:x", "a':1:5", "a\\:1:5", "a b:1:5", "a%s:1:5",
+        "a" * 200 + ":5", "a:1:5,a:1:6")] + [{"TX_XID": "a:1:5", "TX-XID": "a:1:6"}]
+    for headers in wrong:
+        same((headers, fetch(s.url + "/run", {"steps": []}, headers)[0]), (headers, 400))
+
+
+# TCC, sagas and messages
+
+
+@case
+def tcc_confirms_once(s, db):
+    note = unique()
+    xid, result = s.run(block(s.tcc(note, db)))
+    same((result, s.tc.outcome(xid)), ({"did": "try"}, "Committed"))
+    same(s.effects(note, db), ["confirm", "try"])
+
+
+@case
+def a_failed_try_cannot_commit(s):
+    note = unique()
+    for data, error in (({"refuse": ["try"]}, "refused"), ({"fail": ["try"]}, "unknown")):
+        first, = s.run(block(s.tcc(note, **data)), error=error)
+        second, = s.run(block(catch(s.tcc(note, **data))), error="rolled_back")
+        same([s.tc.outcome(first), s.tc.outcome(second)], ["Rollbacked"] * 2)
+    same(s.effects(note), [])
+
+
+@case
+def a_held_global_lock_is_a_conflict(s):
+    note, holder = unique(), s.tc.begin()
+    step = s.tcc(note) | {"lock_keys": [{"table": "account", "key": [note]}]}
+    s.run(step, xid=holder)
+    s.run(block(step), error="conflict")
+    same((s.tc.decide(holder, "commit"), s.effects(note)), ("Committed", ["confirm", "try"]))
+
+
+@case
+def duplicate_calls_work_once(s, db):
+    note = unique()
+    with ThreadPoolExecutor(4) as pool:
+        for op in ("try", "confirm"):
+            calls = [pool.submit(s.call, db, note, op, note=note) for _ in range(4)]
+            same([call.result()[0] for call in calls], [200] * 4)
+    same(s.effects(note, db), ["confirm", "try"])
+    same(s.world.sql[db]("SELECT trans_type, branch_id, op, barrier_id, reason FROM barrier"
+                         f" WHERE gid = '{note}' AND create_time IS NOT NULL ORDER BY op"),
+         [("tcc", "7", op, "01", op) for op in ("confirm", "try")])
+
+
+@case
+def an_early_compensation_is_empty_and_fences_the_late_call(s, db):
+    for do, undo in (("try", "cancel"), ("action", "compensate")):
+        note = unique()
+        same([s.call(db, note, op, note=note)[0] for op in (undo, do, undo, do)],
+             [200, 409, 200, 409])
+        same(s.effects(note, db), [])
+
+
+@case
+def a_cancel_waits_for_a_try_that_is_running(s, db):
+    note = unique()
+    with ThreadPoolExecutor(1) as pool:
+        cancels = []
+
+        def cancel(_):
+            cancels.append(pool.submit(s.call, db, note, "cancel", note=note))
+            time.sleep(0.1)  # either order must give the same result
+
+        same(s.call(db, note, "try", note=note, call=s.world.peer.on(cancel))[0], 200)
+        same(cancels[0].result()[0], 200)
+    same(s.effects(note, db), ["cancel", "try"])
+
+
+@case
+def a_refusal_or_an_error_leaves_no_trace(s, db):
+    note = unique()
+    same(s.call(db, note, "try", note=note, refuse=["try"]),
+         (409, {"error": "NoMoney", "message": "too little"}))
+    status, body = s.call(db, note, "try", note=note, fail=["try"])
+    same((status, "secret" in str(body), s.effects(note, db)), (500, False, []))
+    same(s.call(db, note, "try", note=note), (200, {"did": "try"}))
+
+
+@case
+def a_malformed_participant_call_is_rejected(s):
+    note = unique()
+    for gid, op in (("", "try"), ("x" * 129, "try"), ("a b", "try"), (note, "launch")):
+        same((gid, op, s.call(s.db, gid, op, note=note)[0]), (gid, op, 400))
+    same(s.effects(note), [])
+
+
+@case
+def a_saga_runs_once_for_a_business_key(s):
+    note = unique()
+    first, second = s.run(*[s.saga(note, business_key=note)] * 2)
+    same((second, s.tc.outcome(first["xid"])), (first, "Committed"))
+    same(s.effects(note), ["action"])
+
+
+@case
+def a_refused_step_compensates_the_saga(s):
+    note = unique()
+    saga = s.saga(note)
+    saga["definition"]["steps"].append({"name": "two", "action": s.world.peer.on(
+        lambda _: (409, {}, b"{}"))})
+    run, = s.run(saga)
+    same((run["status"], s.effects(note)), ("Rollbacked", ["action", "compensate"]))
+
+
+@case
+def a_message_is_published_once_for_a_key(s):
+    note = unique()
+    first, second = s.run(*[{"do": "publish", "name": "case", "idempotency_key": note,
+                             "deliveries": [s.delivery(note)]}] * 2)
+    same((second, s.tc.outcome(first), s.effects(note)), (first, "Committed", ["action"]))
+
+
+@case
+def a_message_in_a_block_is_delivered_only_on_commit(s):
+    kept, dropped = unique(), unique()
+    xids = s.run(block({"do": "send", "delivery": s.delivery(kept)}),
+                 catch(block({"do": "send", "delivery": s.delivery(dropped)}, FAIL)))
+    same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
+    same((s.effects(kept), s.effects(dropped)), (["action"], []))
+
+
+@case
+def a_message_follows_its_local_transaction(s, db):
+    kept, dropped = unique(), unique()
+    relay = Relay(s.tc)
+    xids = s.run(s.message(db, kept, key=kept), catch(s.message(db, dropped, FAIL)),
+                 servers=[relay.url], xid="orders:1:5")
+    same([s.tc.outcome(xid) for xid in xids], ["Committed", "Rollbacked"])
+    same((s.effects(kept, db), s.effects(dropped, db)), (["action", "sent"], []))
+    same([r for r in relay.seen if r in ("reserve", "submit", "abort")],
+         ["reserve", "submit", "abort"])
+
+
+@case
+def the_checkback_delivers_a_message_whose_submit_was_lost(s, db):
+    note = unique()
+    relay = Relay(s.tc, submit=[problem(401, "unauthenticated")])
+    xid, = s.run(s.message(db, note), servers=[relay.url])
+    same((s.tc.status(xid), s.effects(note, db)), ("Begin", ["sent"]))
+    query = urlencode({"gid": xid, "trans_type": "msg", "branch_id": "0", "op": "msg"})
+    same([fetch(f"{s.url}/check/{db}?{query}")[0] for _ in range(2)], [200, 200])
+
+    # The same by the coordinator, whose check-back comes while the transaction is open.
+    note = unique()
+    relay = Relay(s.tc, submit=[problem(401, "unauthenticated")])
+    step = s.message(db, note, s.meanwhile(lambda _: time.sleep(0.3)), timeout_ms=250)
+    _, answer = fetch(s.url + "/run", {"steps": [step], "client": {"servers": [relay.url]}})
+    if answer["error"]:  # on a slow machine, the check-back came before the barrier row
+        same((answer["error"]["kind"], s.effects(note, db)), ("rolled_back", []))
+    else:
+        same(s.tc.outcome(answer["results"][0]), "Committed")
+        same(s.effects(note, db), ["action", "sent"])
+
+
+@case
+def a_checkback_fences_a_sender_that_is_late(s, db):
+    def delay(forward):
+        response = forward()
+        s.tc.outcome(json.loads(response[2])["xid"])
+        return response
+
+    note = unique()
+    s.run(s.message(db, note, timeout_ms=200), error="rolled_back",
+          servers=[Relay(s.tc, messages=[delay]).url])
+    same(s.effects(note, db), [])
+
+
+# AT mode, through treaty-proxy
+
+
+@case
+def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
+    """30 requests at once on 2 connections: 20 with an xid of their own, 10 with none."""
+    s.need_proxy(hook)
+    prefix = unique()
+    xids = {f"{prefix}-{i}": s.tc.begin() if i % 3 else None for i in range(30)}
+    together = threading.Barrier(len(xids))
+    gather = s.meanwhile(lambda _: together.wait(LIMIT_S))
+    with ThreadPoolExecutor(len(xids)) as pool:
+        for request in [pool.submit(s.run, gather, sql(
+                hook, "auto" if i % 2 else "commit", "SELECT count(*) FROM items", insert(item)),
+                xid=xid) for i, (item, xid) in enumerate(xids.items())]:
+            request.result()
+    left = set(xids)
+    same(s.items(hook, prefix), left)
+    for item, xid in xids.items():
+        if xid:
+            same(s.tc.decide(xid, "rollback"), "Rollbacked")
+            left.remove(item)
+            same(s.items(hook, prefix), left)
+
+
+@case
+def hook_follows_the_blocks_of_one_request(s, hook):
+    s.need_proxy(hook)
+    p = unique()
+    xids = s.run(
+        sql(hook, "auto", "SELECT count(*) FROM items"),
+        catch(block(sql(hook, "auto", insert(p + "a"), insert(p + "b")),
+                    sql(hook, "commit", insert(p + "c"), insert(p + "d")), FAIL)),
+        sql(hook, "auto", insert(p + "-plain")),
+        block(sql(hook, "rollback", insert(p + "e")), sql(hook, "commit", insert(p + "-kept"))))
+    same([s.tc.outcome(xid) for xid in xids], ["Rollbacked", "Committed"])
+    same(s.items(hook, p), {p + "-plain", p + "-kept"})
+
+
+@case
+def hook_leaves_the_connection_usable_after_an_error(s, hook):
+    s.need_proxy(hook)
+    p = unique()
+    for local in ("auto", "commit", "commit"):
+        xid, = s.run(block(sql(hook, local, insert(p), insert(p))), error="database")
+        assert s.error["code"] in ("23505", "1062"), s.error
+        same((s.tc.outcome(xid), s.items(hook, p)), ("Rollbacked", set()))
+    s.run(sql(hook, "commit", insert(p)))
+    same(s.items(hook, p), {p})

@@ -1,0 +1,329 @@
+"""What the cases run against: coordinators, databases, proxies and mock servers.
+
+Everything starts at its first use and stops when the process ends.
+"""
+import atexit
+import http.client
+import json
+import os
+import shutil
+import socket
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from functools import cached_property
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlsplit
+
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
+sys.path.append(ROOT + "/tests/live/script")
+from free_port import free_port  # noqa: E402
+
+LIMIT_S = 90
+# The caller's own settings must not reach a coordinator or a service.
+ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
+TABLES = [
+    "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64),"
+    " bound varchar(128))",
+    "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)"]
+
+
+def until(what, true):
+    end = time.monotonic() + LIMIT_S
+    while not (got := true()):
+        assert time.monotonic() < end, "never happened: " + what
+        time.sleep(0.02)
+    return got
+
+
+def listens(port):
+    with socket.socket() as s:
+        return s.connect_ex(("127.0.0.1", port)) == 0
+
+
+def fetch(url, body=None, headers=(), method=None):
+    """Returns the status and the body, which is decoded if it is JSON."""
+    parts = urlsplit(url)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S)
+    try:
+        connection.request(method or ("GET" if body is None else "POST"),
+                           parts.path + ("?" + parts.query if parts.query else ""),
+                           None if body is None else json.dumps(body),
+                           {"Content-Type": "application/json", **dict(headers)})
+        response = connection.getresponse()
+        text = response.read().decode()
+    finally:
+        connection.close()
+    try:
+        return response.status, json.loads(text)
+    except ValueError:
+        return response.status, text
+
+
+class Process:
+    """A server that is up once it listens on its port."""
+
+    def __init__(self, argv, port, log, env=()):
+        self.argv, self.port, self.log, self.env = argv, port, log, ENV | dict(env)
+        self.url = f"http://127.0.0.1:{port}"
+        self.process = None
+        atexit.register(self.kill)
+
+    def start(self):
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(self.argv, stdout=log, stderr=log,
+                                            stdin=subprocess.DEVNULL, env=self.env)
+        until(f"{self.argv[0]} listens",
+              lambda: listens(self.port) or self.process.poll() is not None)
+        assert self.process.poll() is None, f"{self.argv[0]} exited:\n{self.tail()}"
+        return self
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def tail(self):
+        with open(self.log, errors="replace") as log:
+            return "".join(log.readlines()[-25:])
+
+
+class Coordinator(Process):
+    def __init__(self, world, name, *more):
+        self.data, self.agents, port = f"{world.folder}/{name}", free_port(), free_port()
+        super().__init__(
+            [world.build + "/tc/host/treatyd", "--data-dir", self.data,
+             "--agents-listen", f"tcp://127.0.0.1:{self.agents}",
+             "--http-listen", f"127.0.0.1:{port}", "--retry-first", "50ms",
+             "--http-targets", f"{world.service_url}/ {world.peer.url}/", *more],
+            port, self.data + ".log")
+
+    def leads(self):
+        return listens(self.port) and fetch(self.url + "/readyz")[0] == 200
+
+    def ready(self):
+        until("the coordinator is ready", self.leads)
+        return self
+
+    def api(self, path, body=None):
+        with open(self.data + "/token") as f:
+            token = f.read().strip()
+        status, answer = fetch(f"{self.url}/api/v1/{path}", body,
+                               {"Authorization": "Bearer " + token})
+        assert status < 300, (path, answer)
+        return answer
+
+    def service_token(self):
+        return self.api("tokens", {"label": "cases", "scopes": ["service"]})["token"]
+
+    def begin(self):
+        return self.api("transactions", {"name": "case", "timeout_ms": 600000})["xid"]
+
+    def decide(self, xid, how):
+        return self.api(f"transactions/{xid}/{how}", {"wait_ms": 60000})["status"]
+
+    def status(self, xid):
+        return self.api("transactions/" + xid)["status"]
+
+    def outcome(self, xid):
+        until(xid + " completes", lambda: self.api("transactions/" + xid)["finished"])
+        return self.status(xid)
+
+    def named(self, name):
+        """The xids of all transactions with that name."""
+        return {t["xid"] for state in ("unfinished", "finished") for t in self.api(
+            f"transactions?state={state}&name={name}")["transactions"]}
+
+
+class Mock:
+    """An HTTP server. `answer(request, body)` returns (status, headers, body), or
+    None to close the connection without a response."""
+
+    def __init__(self):
+        mock = self
+
+        class Handler(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True
+
+            def do_POST(self):
+                answer = mock.answer(self, self.rfile.read(
+                    int(self.headers.get("Content-Length", 0))))
+                if answer is None:
+                    self.close_connection = True
+                    return
+                status, headers, body = answer
+                self.send_response(status)
+                for name, value in ({"Content-Type": "application/json",
+                                     "Content-Length": len(body)} | headers).items():
+                    self.send_header(name, str(value))
+                self.end_headers()
+                self.wfile.write(body)
+                self.close_connection |= "Content-Length" in headers  # a cut body
+
+            do_GET = do_POST
+
+            def log_message(self, *args):
+                pass
+
+        class Server(ThreadingHTTPServer):
+            request_queue_size = 128
+
+        self.server = Server(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        threading.Thread(target=self.server.serve_forever, args=(3600,),
+                         daemon=True).start()
+
+
+class Peer(Mock):
+    """Another service. It returns the request's headers, unless the path has an action."""
+
+    def __init__(self):
+        super().__init__()
+        self.actions = {}
+
+    def on(self, action):
+        """The URL that runs `action(request)`; a tuple that it returns is the response."""
+        path = f"/action/{len(self.actions)}"
+        self.actions[path] = action
+        return self.url + path
+
+    def answer(self, request, body):
+        action = self.actions.get(urlsplit(request.path).path)
+        result = action and action(request)
+        if isinstance(result, tuple):
+            return result
+        return 200, {}, json.dumps({k.lower(): v for k, v in request.headers.items()}).encode()
+
+
+class Relay(Mock):
+    """Stands between a service and a coordinator, and injects faults.
+
+    `faults` maps the last segment of a path to a list, with one entry for each
+    request: a function that gets `forward` and returns as Mock.answer does.
+    """
+
+    def __init__(self, coordinator, **faults):
+        super().__init__()
+        self.coordinator, self.faults, self.seen = coordinator, faults, []
+
+    def answer(self, request, body):
+        def forward():
+            connection = http.client.HTTPConnection("127.0.0.1", self.coordinator.port)
+            try:
+                connection.request(request.command, request.path, body, {
+                    k: v for k, v in request.headers.items() if k.lower() != "host"})
+                response = connection.getresponse()
+                return (response.status, {"Content-Type": response.headers["Content-Type"]},
+                        response.read())
+            except OSError:
+                return None
+            finally:
+                connection.close()
+
+        route = request.path.rsplit("/", 1)[1]
+        self.seen.append(route)
+        faults = self.faults.get(route)
+        return faults.pop(0)(forward) if faults else forward()
+
+
+class Shell:
+    """A database's own command-line client, connected directly and kept open."""
+
+    def __init__(self, url):
+        self.url, parts = url, urlsplit(url)
+        argv = (["psql", "-XqAt", "-F", "\t", "-v", "ON_ERROR_STOP=1", url]
+                if parts.scheme == "postgresql" else
+                [shutil.which("mariadb") or "mysql", "--no-defaults", "-NBn", "-h127.0.0.1",
+                 f"-P{parts.port}", "-utreaty", parts.path[1:]])
+        self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                        text=True, env=ENV | {"MYSQL_PWD": "treaty"})
+        self.lock = threading.Lock()
+
+    def __call__(self, sql):
+        with self.lock:
+            print(sql + ";\nSELECT 'end of rows';", file=self.process.stdin, flush=True)
+            rows = []
+            while (line := self.process.stdout.readline()) != "end of rows\n":
+                assert line, "failed: " + sql
+                rows.append(tuple(line[:-1].split("\t")))
+            return rows
+
+
+class World:
+    def __init__(self, build):
+        self.build = os.path.abspath(build)
+        self.folder = tempfile.mkdtemp(prefix="treaty-clients-")
+        os.chmod(self.folder, 0o755)  # under root, the databases run as other users
+        atexit.register(shutil.rmtree, self.folder, ignore_errors=True)
+        self.service_port = free_port()
+        self.service_url = f"http://127.0.0.1:{self.service_port}"
+        self.peer, self.stranger = Peer(), Peer()
+        self.nowhere = f"http://127.0.0.1:{free_port()}"
+        self.proxy_ports = {"postgresql": free_port(), "mysql": free_port()}
+        self.proxies = {}
+        self.start_databases()
+        self.tc = Coordinator(self, "tc").start().ready()
+        with open(self.folder + "/token", "w") as f:
+            print(self.tc.service_token(), file=f)
+
+    def start_databases(self):
+        servers = subprocess.Popen(
+            [ROOT + "/scripts/servers", "run", self.folder + "/db", str(os.getpid())],
+            stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
+            start_new_session=True)
+        atexit.register(lambda: (servers.terminate(), servers.wait()))
+        words = servers.stdout.read().split()
+        assert words[-1:] == ["ready"], "the databases did not start"
+        self.urls = {urlsplit(url).scheme: url for url in words if "://" in url}
+        self.sql = {db: Shell(url) for db, url in self.urls.items()}
+        self.sql["sqlite"] = self.sqlite
+        for run in self.sql.values():
+            for table in TABLES:
+                run(table)
+
+    def sqlite(self, sql):
+        db = sqlite3.connect(self.folder + "/sqlite.db", LIMIT_S, isolation_level=None)
+        try:
+            return [tuple(map(str, row)) for row in db.execute(sql)]
+        finally:
+            db.close()
+
+    def proxy_url(self, db):
+        port = urlsplit(self.urls[db]).port
+        return self.urls[db].replace(f":{port}/", f":{self.proxy_ports[db]}/")
+
+    def need_proxy(self, db):
+        if db not in self.proxies:
+            port = self.proxy_ports[db]
+            self.proxies[db] = Process(
+                [self.build + "/proxy/treaty-proxy", "--listen", f"{db}://127.0.0.1:{port}",
+                 "--database", self.urls[db], "--application", "cases-" + db, "--require-xid",
+                 "--coordinator", f"tcp://127.0.0.1:{self.tc.agents}"],
+                port, f"{self.folder}/proxy-{db}.log").start()
+
+    @cached_property
+    def mortal(self):
+        """A coordinator that cases may kill, and a token for it."""
+        tc = Coordinator(self, "mortal").start().ready()
+        return tc, tc.service_token()
+
+    @cached_property
+    def group(self):
+        """Two nodes on a PostgreSQL store, and a token for them."""
+        self.sql["postgresql"]("CREATE DATABASE store")
+        store = self.urls["postgresql"].rsplit("/", 1)[0] + "/store"
+        a, b = (Coordinator(self, "node-" + name, "--node", name, "--store", store,
+                            "--coordinator", "orders:1") for name in "ab")
+        token = a.start().ready().service_token()
+        return [a, b.start()], token
+
+    def service_env(self):
+        return {"PORT": str(self.service_port), "PEERS": self.peer.url,
+                "TREATY_SERVER": self.tc.url, "TREATY_TOKEN_FILE": self.folder + "/token",
+                "SQLITE_PATH": self.folder + "/sqlite.db",
+                **{db.upper() + "_URL": url for db, url in self.urls.items()},
+                **{db.upper() + "_PROXY_URL": self.proxy_url(db) for db in self.urls}}

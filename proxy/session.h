@@ -10,11 +10,13 @@
 #include "proxy/stream.h"
 #include "proxy/upstream.h"
 #include "proxy/xid/xid_command.h"
+#include "rm-agent/at/gate/gate.h"
 
-struct db;
+#include <pthread.h>
+
 struct proxy;
-struct treaty_at;
-struct treaty_tx;
+
+#define SESSION_KEY_MAX 260
 
 /* The protocols count these with session_count(). */
 enum session_counter {
@@ -30,7 +32,9 @@ struct session {
 	struct stream client;
 	struct stream server; /* connected by session_connect() */
 	struct xid_state xid;
+	struct at_gate *gate; /* see session_open_gate() */
 	const struct upstream *upstream;
+	bool client_is_unix;
 	/* For stream_start_tls() on the client; NULL: do not offer TLS. */
 	const struct tls_config *client_tls;
 	bool client_tls_required; /* refuse a login without it */
@@ -42,13 +46,18 @@ struct session {
 
 	/* Private. */
 	struct proxy *proxy;
-	struct list node;
-	struct treaty_tx *tx;
+	pthread_t thread;
 	atomic_uint_fast64_t counts[SESSION_COUNTERS];
-	atomic_int server_fd;
-	atomic_bool logged_in;
+	int (*open_db)(void *ctx, struct db **out, struct db_error *error);
+	void *open_ctx;
 	bool over_limit;
 	bool trimmed;
+	/* Other threads use these and .gate, under the proxy's lock. */
+	struct list node;
+	int client_fd, server_fd;
+	bool logged_in;
+	uint8_t key[SESSION_KEY_MAX];
+	size_t key_len;
 };
 
 /* Connects .server to the upstream, without TLS. Codes as upstream_connect();
@@ -92,21 +101,27 @@ static inline void session_count(struct session *s, enum session_counter c)
 
 /* ---- AT ---- */
 
-/* The upstream's database of this name. NULL: it is not configured, so no
- * statement may run in an xid there; the refusal is appended to *why. */
-struct proxy_database *session_database(struct session *s, struct bytes name,
-					struct buf *why);
+/* Makes .gate with the configured AT options. `open` and `ctx` are those of
+ * struct at_gate_session. E_NOMEM. */
+MUST_CHECK int session_open_gate(struct session *s,
+				 int (*open)(void *ctx, struct db **out,
+					     struct db_error *error),
+				 void *ctx);
+/* Frees .gate, if there is one. The protocol calls it before it returns. */
+void session_close_gate(struct session *s);
 
-/* Wraps `db`, the protocol's driver on this session, with the configured AT
- * options and trusted names. Takes `db` over on OK. The protocol calls
- * treaty_at_unwrap() before it returns. Codes as at_wrap(); the message is in
- * treaty_last_error(). */
-MUST_CHECK int session_wrap(struct session *s, struct proxy_database *database,
-			    struct db *db, struct treaty_at **out);
+/* What the client has said about its next statement. */
+struct at_gate_scope session_scope(const struct session *s);
+/* Executes a command of kind SET or BAD: xid_command_run(), and refuses to change
+ * the xid of a local transaction that has written. Codes and *why as there. */
+MUST_CHECK int session_set_xid(struct session *s,
+			       const struct xid_command *command,
+			       struct buf *why);
 
-/* Binds the thread to xid_state_current(), or to no transaction. Call it before
- * the engine runs a statement; it costs one comparison if nothing changed.
- * Codes as treaty_join(). */
-MUST_CHECK int session_bind(struct session *s);
+/* Names the session for session_cancel(): PostgreSQL's BackendKeyData, or MySQL's
+ * connection id. Ignored if it is longer than SESSION_KEY_MAX. */
+void session_set_key(struct session *s, struct bytes key);
+/* at_gate_cancel() on the session of the same upstream that has this key. */
+void session_cancel(struct session *s, struct bytes key);
 
 #endif

@@ -3,8 +3,9 @@
 #include "sqlparse/literal.h"
 #include "sqlparse/sql.h"
 
-#define NAME      "treaty_xid"
-#define NAME_ONCE "treaty_xid_once"
+#define NAME       "treaty_xid"
+#define NAME_ONCE  "treaty_xid_once"
+#define TOKENS_MAX 1000000 /* as for the parser */
 
 static const char not_alone[] =
 	"SET treaty_xid must be a statement of its own; send it separately from "
@@ -189,10 +190,11 @@ enum xid_command_kind xid_command_parse(struct xid_command *out,
 					const struct sql_options *options,
 					struct bytes text)
 {
-	static const struct sql_options defaults;
+	struct sql_options lexing =
+		options ? *options : (struct sql_options){ 0 };
 	struct xid_text t = {
 		.dialect = dialect == DIALECT_MYSQL ? SQL_MYSQL : SQL_POSTGRES,
-		.options = options ? options : &defaults,
+		.options = &lexing,
 		.text = text,
 	};
 	bool first;
@@ -201,6 +203,7 @@ enum xid_command_kind xid_command_parse(struct xid_command *out,
 	*out = (struct xid_command){ .kind = XID_COMMAND_NONE };
 	if (!mentions_name(text))
 		return out->kind;
+	lexing.tokens_max = TOKENS_MAX;
 	if (tokens_cut(&t.tokens, mem, t.dialect, t.options, text) != OK) {
 		out->error = "out of memory";
 	} else if (find_assignment(&t, &i, &first, out)) {

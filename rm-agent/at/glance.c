@@ -178,3 +178,19 @@ bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql)
 	}
 	return false;
 }
+
+bool glance_may_prepare(enum dialect dialect, struct bytes sql)
+{
+	static const char *const words[] = { "PREPARE", "DEALLOCATE",
+					     "DROP PREPARE", NULL };
+
+	while (dialect == DIALECT_MYSQL &&
+	       (sql = glance_skip(dialect, sql)).len > 0) {
+		const uint8_t *end = memchr(sql.data, ';', sql.len);
+
+		if (glance_starts(sql, words))
+			return true;
+		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+	}
+	return false;
+}

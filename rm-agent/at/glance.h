@@ -29,4 +29,7 @@ bool glance_may_set_config(struct bytes sql);
 /* MySQL: whether the text may set an isolation level below REPEATABLE READ. */
 bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql);
 
+/* MySQL: whether the text may prepare or deallocate a statement by name. */
+bool glance_may_prepare(enum dialect dialect, struct bytes sql);
+
 #endif

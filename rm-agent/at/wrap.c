@@ -214,11 +214,55 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	return OK;
 }
 
+struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
+				  const struct treaty_at_options *options,
+				  const struct at_proxy *proxy)
+{
+	struct treaty_at *at = at_new(link, db, NULL, options);
+
+	if (at)
+		at->proxy = proxy;
+	return at;
+}
+
+int at_attach(struct treaty_at *at)
+{
+	struct at_resource *served;
+	struct bytes identity;
+	int rc;
+
+	/* A local transaction is one branch, so it keeps its resource. */
+	if (!at->proxy ||
+	    (at->resource && (!at->database_changed || at->local.images)))
+		return OK;
+	rc = db_identity(at->db, &at->call_arena, &identity);
+	if (rc != OK)
+		return at_fail_db(at, rc, "asking which database it is");
+	served = at->link.offered(at->link.ctx, identity);
+	if (!served)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: this connection is to %.*s, for which the proxy cannot undo writes; connect to one of the proxy's databases, or add this one with --database",
+			(int)identity.len, (const char *)identity.data);
+	at_resource_hold(served);
+	at_resource_release(at->resource);
+	at->resource = served;
+	rc = find_server(at);
+	if (rc != OK) {
+		at_resource_release(at->resource);
+		at->resource = NULL;
+		return at_fail_db(at, rc, "asking which database it is");
+	}
+	at->database_changed = false;
+	return OK;
+}
+
 void treaty_at_unwrap(struct treaty_at *at)
 {
 	if (!at)
 		return;
-	registry_remove(at);
+	if (!at->proxy)
+		registry_remove(at);
 	if (at->local.images || at->local.unfinished)
 		local_abandon(at);
 	if (at->shape_free)
@@ -347,7 +391,7 @@ int treaty_at_serve(struct treaty *t, const char *dsn,
 
 const char *treaty_at_resource(const struct treaty_at *at)
 {
-	return at_resource_id(at->resource);
+	return at->resource ? at_resource_id(at->resource) : "";
 }
 
 const struct treaty_at_error *treaty_at_error(const struct treaty_at *at)
@@ -358,5 +402,6 @@ const struct treaty_at_error *treaty_at_error(const struct treaty_at *at)
 void treaty_at_stats(const struct treaty_at *at, struct treaty_at_stats *out)
 {
 	*out = at->stats;
-	out->undo_rows_deleted = at_resource_deleted(at->resource);
+	out->undo_rows_deleted =
+		at->resource ? at_resource_deleted(at->resource) : 0;
 }

@@ -15,12 +15,25 @@
 #include "rm-agent/at/engine/trust.h"
 #include "rm-agent/at/resource/resource.h"
 
+struct at_proxy {
+	/* Whether a wait for a global lock must end now. */
+	bool (*interrupted)(void *ctx);
+	void *ctx;
+};
+
 struct treaty_at {
 	struct map_node node; /* registry, by the native connection */
 	const void *native;
 	const struct mem *mem;
 	struct at_link link;
+	/* NULL until at_attach() on a proxied connection. */
 	struct at_resource *resource;
+	/* NULL, unless it is a proxy's server session; see at_wrap_proxied(). */
+	const struct at_proxy *proxy;
+	bool database_changed; /* MySQL: since the resource was found */
+	/* MySQL: how often a PREPARE has bypassed the engine. */
+	uint64_t unseen_prepares;
+	bool first_look; /* at_look() has just parsed a new text */
 	/* MySQL: the resource's id without the database's name is this long. 0:
 	 * the id does not name a database; see lock_keys.server. */
 	size_t server_len;
@@ -61,5 +74,15 @@ MUST_CHECK int at_wrap(const struct at_link *link, struct db *db,
 		       const void *native,
 		       const struct treaty_at_options *options, const char *dsn,
 		       struct treaty_at **out);
+
+/* Wrap a proxy's server session, in any state and without a query. `db` is taken
+ * over, and `proxy` must outlive the wrapper. NULL: out of memory. */
+struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
+				  const struct treaty_at_options *options,
+				  const struct at_proxy *proxy);
+/* Make sure that at->resource is set. A proxied connection finds it among those
+ * of treaty_at_serve(). On failure the connection's error is set: E_UNSUPPORTED,
+ * or as db_exec(). */
+MUST_CHECK int at_attach(struct treaty_at *at);
 
 #endif

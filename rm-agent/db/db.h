@@ -114,6 +114,22 @@ struct pg_conn *db_pg(const struct db *db);
 struct st_mysql *db_mysql(const struct db *db);
 struct sqlite3 *db_sqlite(const struct db *db);
 
+/* What the session has reported about itself. Texts are borrowed until the next
+ * statement. */
+struct db_facts {
+	unsigned long version; /* of the server, as its client library counts */
+	bool standard_strings; /* PostgreSQL: standard_conforming_strings */
+	/* PostgreSQL: the fields of db_error() as the ErrorResponse has them, each
+	 * a letter and a text with its NUL. Empty if the server did not raise it. */
+	struct bytes error_fields;
+	const char *database; /* MySQL: the default one, or "" */
+	bool found_rows;      /* MySQL: CLIENT_FOUND_ROWS */
+	const char *info;     /* MySQL: as mysql_info(); may be NULL */
+};
+
+/* Asks the server nothing. */
+struct db_facts db_facts(struct db *db);
+
 /* MySQL's sql_select_limit cuts off a SELECT that has no LIMIT of its own, so
  * every one of ours that may run in the application's session ends so. */
 #define MY_ALL_ROWS " LIMIT 18446744073709551615"
@@ -310,6 +326,9 @@ MUST_CHECK int db_commit_after(struct db *db, const struct db_stmt *stmts,
 /* OK also when no transaction is open, and when the connection is lost: the
  * database rolls back then. */
 MUST_CHECK int db_rollback(struct db *db);
+
+/* PostgreSQL: put an open transaction into the state that follows an error. */
+void db_abort(struct db *db);
 
 /* Names are of our making: letters, digits and underscores. */
 MUST_CHECK int db_savepoint(struct db *db, const char *name);

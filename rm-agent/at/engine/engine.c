@@ -9,9 +9,6 @@
 
 #include "base/log.h"
 
-#include <libpq-fe.h>
-#include <mysql.h>
-
 /*
  * What to do with a statement: by the parser's verdict, by the global
  * transaction of the thread, by the state of the local one.
@@ -35,20 +32,7 @@ bool at_concerned(struct treaty_at *at)
 
 bool at_prepares(const struct treaty_at *at, struct bytes sql)
 {
-	static const char *const words[] = { "PREPARE", "DEALLOCATE",
-					     "DROP PREPARE", NULL };
-
-	while (at->dialect == DIALECT_MYSQL && sql.len > 0) {
-		const uint8_t *next;
-
-		sql = glance_skip(at->dialect, sql);
-		if (glance_starts(sql, words))
-			return true;
-		next = sql.len ? memchr(sql.data, ';', sql.len) : NULL;
-		sql.len -= next ? (size_t)(next - sql.data) : sql.len;
-		sql.data = next;
-	}
-	return false;
+	return glance_may_prepare(at->dialect, sql);
 }
 
 /* What the engine knows of the session may be wrong now, and in PostgreSQL,
@@ -146,23 +130,13 @@ static int read_sql_mode(struct treaty_at *at)
  * notes them. */
 static void notice_database(struct treaty_at *at)
 {
-	struct st_mysql *mysql = db_mysql(at->db);
-	const char *now = mysql && mysql->db ? mysql->db : "";
+	const char *now = db_facts(at->db).database;
 
 	if (strncmp(now, at->database, sizeof at->database - 1) == 0)
 		return;
 	memset(at->database, 0, sizeof at->database);
 	memcpy(at->database, now, strnlen(now, sizeof at->database - 1));
-	at->stale = true;
-}
-
-/* PostgreSQL: a backslash in quotes is an ordinary character. */
-static bool standard_strings(struct db *db)
-{
-	const char *v =
-		PQparameterStatus(db_pg(db), "standard_conforming_strings");
-
-	return v && strcmp(v, "on") == 0;
+	at->stale = at->database_changed = true;
 }
 
 static int refresh(struct treaty_at *at)
@@ -182,7 +156,7 @@ static int refresh(struct treaty_at *at)
 		rc = read_sql_mode(at);
 	if (at->dialect == DIALECT_POSTGRES)
 		at->scripts.options.backslash_strings =
-			!standard_strings(at->db);
+			!db_facts(at->db).standard_strings;
 	if (rc == OK)
 		at->stale = false;
 	return rc;
@@ -216,7 +190,7 @@ static int sync_local(struct treaty_at *at)
 		if (l->open && l->images)
 			local_reset(at);
 		l->open = !db_autocommit(at->db);
-		l->wrote = false;
+		l->wrote = l->implicit = false;
 		return OK;
 	case DB_IN_TX:
 	case DB_FAILED:
@@ -483,18 +457,13 @@ static int refuse(struct treaty_at *at, struct at_run *run,
 		  const struct sql_script *script,
 		  const struct sql_statement *st)
 {
-	struct sql_place p = sql_place(script, st->reason_at);
-
 	if (is_never_undone(st->kind) && at->opt.unprotected == TREATY_WARN) {
 		LOG_WARN("unprotected statement in a global transaction",
 			 LOG_S("kind", sql_kind_name(st->kind)),
 			 LOG_S("resource", at_resource_id(at->resource)));
 		return pass(at, run, script);
 	}
-	return at_fail(at, E_UNSUPPORTED,
-		       "refused, cannot be undone: %s (line %zu, column %zu)",
-		       st->reason ? st->reason : sql_kind_name(st->kind),
-		       p.line, p.column);
+	return at_fail_statement(at, script, st);
 }
 
 static int protect(struct treaty_at *at, struct at_run *run,
@@ -668,13 +637,16 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		return prepare(at, run, script, st);
 	if (st->verdict == SQL_PASS)
 		return pass(at, run, script);
+	if (st->verdict == SQL_REFUSE && !tx)
+		return pass(at, run, script);
+	rc = at_attach(at);
+	if (rc != OK)
+		return rc;
 	if (st->verdict == SQL_PROTECT && tx &&
 	    limit_query(at, run, script, st, &text))
 		return run_cut(at, run, text);
 	if (st->verdict == SQL_PROTECT)
 		return protect(at, run, script, st, tx);
-	if (!tx)
-		return pass(at, run, script);
 	if (st->kind == SQL_CALL && at->dialect == DIALECT_MYSQL &&
 	    (st->prepared.text.len || st->query.span.len))
 		return prepared_run_my(at, run, script, st);
@@ -683,9 +655,10 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	return refuse(at, run, script, st);
 }
 
-int at_run_statement(struct treaty_at *at, struct at_run *run)
+int at_look(struct treaty_at *at, struct bytes sql,
+	    const struct sql_script **script)
 {
-	const struct sql_script *script;
+	bool again;
 	int rc;
 
 	at_error_clear(at);
@@ -694,11 +667,97 @@ int at_run_statement(struct treaty_at *at, struct at_run *run)
 		rc = refresh(at);
 	if (rc != OK)
 		return rc;
-	at->read_committed |= glance_may_lower_isolation(at->dialect, run->sql);
-	rc = scripts_get(&at->scripts, run->sql, &script, &at->repeated);
+	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
+	rc = scripts_get(&at->scripts, sql, script, &again);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
+	at->repeated = again && !at->first_look;
+	at->first_look = !again;
+	return OK;
+}
+
+bool at_lets_pass(struct treaty_at *at, const struct sql_script *script)
+{
+	const struct local *l = &at->local;
+	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	/* PostgreSQL parses the whole text first, so a setting cannot change how
+	 * the rest is read. Sent one by one, it could. */
+	bool may_set = at->dialect == DIALECT_POSTGRES &&
+		       script->n_statements > 1 && !l->images;
+	bool sets = false;
+
+	if (has_failed(at) || db_state(at->db) == DB_FAILED ||
+	    !all_read(script) ||
+	    (l->serial &&
+	     (!tx || at->link.serial(at->link.ctx, tx) != l->serial)))
+		return false;
+	for (size_t i = 0; i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+
+		if (!may_set && st->kind != SQL_READ && st->kind != SQL_EMPTY)
+			return false;
+		sets = sets || changes_session(at, script, st);
+	}
+	if (sets)
+		notice_setting(at);
+	return true;
+}
+
+/* PostgreSQL runs a batch as one transaction, unless its statements say
+ * otherwise. The engine's own statements would end that one, so the engine opens
+ * an explicit transaction in its place. */
+static int dispatch_in_batch(struct treaty_at *at, struct at_run *run,
+			     const struct sql_script *script)
+{
+	const struct sql_statement *st = &script->statements[0];
+	enum sql_txn_sort sort =
+		st->kind == SQL_TXN ? st->txn.sort : SQL_TXN_NONE;
+	bool implicit;
+	int rc;
+
+	if (sort == SQL_TXN_SAVEPOINT || sort == SQL_TXN_RELEASE ||
+	    sort == SQL_TXN_ROLLBACK_TO) {
+		/* These need an explicit one, as the server will say. */
+		if (at->local.implicit)
+			local_abandon(at);
+	} else if (db_state(at->db) == DB_IDLE && sort != SQL_TXN_BEGIN &&
+		   sort != SQL_TXN_COMMIT && sort != SQL_TXN_ROLLBACK) {
+		rc = at_begin(at);
+		if (rc != OK)
+			return rc;
+		at->local.implicit = true;
+	}
+	implicit = at->local.implicit;
+	run->promotes = implicit && sort == SQL_TXN_BEGIN;
+	rc = dispatch(at, run, script);
+	if (rc != OK && implicit)
+		local_abandon(at);
+	else if (run->promotes)
+		at->local.implicit = false;
+	return rc;
+}
+
+int at_run_statement(struct treaty_at *at, struct at_run *run)
+{
+	const struct sql_script *script;
+	int rc = at_look(at, run->sql, &script);
+
+	at->first_look = false;
+	if (rc != OK)
+		return rc;
+	if ((run->in_batch || at->local.implicit) && script->n_statements == 1)
+		return dispatch_in_batch(at, run, script);
 	return dispatch(at, run, script);
+}
+
+int at_end_batch(struct treaty_at *at)
+{
+	if (!at->local.implicit)
+		return OK;
+	if (db_state(at->db) != DB_FAILED)
+		return at_commit(at);
+	local_abandon(at);
+	return OK;
 }
 
 int at_finish_own(struct treaty_at *at)

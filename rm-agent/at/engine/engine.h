@@ -22,6 +22,8 @@
 
 #include <treaty/at.h>
 
+struct sql_script;
+
 /* Whether the shape can take the engine's columns out of a result that is
  * otherwise the application's (RETURNING of both). */
 enum at_split {
@@ -94,15 +96,29 @@ struct at_run {
 	/* Set by the engine: so many columns in front are its own; the rest is
 	 * the application's result. */
 	size_t hidden;
+	/* Set by the engine before run(), on PostgreSQL: further executions of this
+	 * statement may be sent behind it with the same text, before the engine has
+	 * seen them. Each must then go through at_run_statement() in order, with a
+	 * run() that hands over its stored answer. If one fails, on the server or in
+	 * the engine, the shape must leave the transaction failed. */
+	bool repeats;
 	bool keep; /* the shape's own: may be kept prepared */
 	/* The call takes several statements in one text, without parameters, and
 	 * gives the result of the last. */
 	bool several;
 	/* With .several: run() takes only one of them at a time. */
 	bool one_by_one;
-	/* With .several: each is on its own, as MySQL has it, and has a result.
-	 * Called when one is done. */
+	/* With .several: each has a result, and they form transactions as they do
+	 * on the server. Called when one is done; not if the text has only one, or
+	 * is refused as a whole. */
 	void (*next)(struct at_run *run, int rc);
+	bool last; /* set by the engine for next(): no result follows */
+	/* PostgreSQL: it shares the server's implicit transaction with other
+	 * statements, up to at_end_batch(). */
+	bool in_batch;
+	/* Set by the engine: it is a BEGIN that makes such a transaction explicit.
+	 * The server's warning that one is open already is not the application's. */
+	bool promotes;
 	/* The application sees the database's own answer to a COMMIT that rolled
 	 * back, because a statement had failed (PostgreSQL's command tag). */
 	bool says_rollback;
@@ -147,8 +163,21 @@ bool at_prepares(const struct treaty_at *at, struct bytes sql);
  * of the session. */
 void at_passed_by(struct treaty_at *at, struct bytes sql);
 
+/* Parse a text as at_run_statement() would, and run none of it. *script is
+ * borrowed until the next call. Codes as at_run_statement(). */
+MUST_CHECK int at_look(struct treaty_at *at, struct bytes sql,
+		       const struct sql_script **script);
+
+/* Whether at_run_statement() would only run that text as it is, once
+ * trust_check_calls() has accepted it. If so, the caller must run it. */
+bool at_lets_pass(struct treaty_at *at, const struct sql_script *script);
+
 /* Codes as treaty_at_exec(). */
 MUST_CHECK int at_run_statement(struct treaty_at *at, struct at_run *run);
+
+/* End the implicit transaction of statements with .in_batch, if it is still open:
+ * commit it, or roll it back if a statement failed. Codes as at_commit(). */
+MUST_CHECK int at_end_batch(struct treaty_at *at);
 
 /* Commit what was left open by an unfinished statement in autocommit. */
 MUST_CHECK int at_finish_own(struct treaty_at *at);

@@ -1,7 +1,6 @@
 #include "rm-agent/at/engine/error.h"
 
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/db/pg/pg.h"
 #include "undo/quote.h"
 #include "wire/msg.h"
 
@@ -14,6 +13,7 @@ void at_error_clear(struct treaty_at *at)
 	e->sqlstate[0] = '\0';
 	e->holder[0] = '\0';
 	e->class = DB_NONE;
+	e->statement_only = false;
 	e->shown = (struct treaty_at_error){ .message = "",
 					     .sqlstate = e->sqlstate,
 					     .holder = e->holder };
@@ -51,8 +51,8 @@ static int fail_as(struct treaty_at *at, int code, const struct db_error *d,
 	memcpy(e->sqlstate, d->sqlstate, sizeof d->sqlstate);
 	e->shown.native = d->native;
 	e->class = d->class;
-	if (at->dialect == DIALECT_POSTGRES && d == db_error(at->db))
-		buf_put(&e->fields, pg_error_fields(pg_of(at->db)));
+	if (d == db_error(at->db))
+		buf_put(&e->fields, db_facts(at->db).error_fields);
 	(void)show(at, code);
 	return agent_fail(code, "%s: %s", what, d->message);
 }
@@ -134,6 +134,17 @@ int at_fail_no_column(struct treaty_at *at, struct bytes schema,
 				  (int)name.len, (const char *)name.data);
 }
 
+int at_fail_statement(struct treaty_at *at, const struct sql_script *script,
+		      const struct sql_statement *st)
+{
+	struct sql_place p = sql_place(script, st->reason_at);
+
+	return at_fail(at, E_UNSUPPORTED,
+		       "refused, cannot be undone: %s (line %zu, column %zu)",
+		       st->reason ? st->reason : sql_kind_name(st->kind),
+		       p.line, p.column);
+}
+
 int at_fail_agent(struct treaty_at *at, int code)
 {
 	at_error_clear(at);
@@ -188,7 +199,10 @@ int at_fail_conflict(struct treaty_at *at, int code,
 int at_fail_conflict_only(struct treaty_at *at, int code,
 			  const struct agent_conflict *c)
 {
-	return fail_conflict(at, code, c,
-			     "the statement is undone, the local transaction "
-			     "goes on");
+	int rc = fail_conflict(at, code, c,
+			       "the statement is undone, the local transaction "
+			       "goes on");
+
+	at->error.statement_only = true;
+	return rc;
 }

@@ -8,6 +8,7 @@
 
 #include "rm-agent/agent.h"
 #include "rm-agent/db/db.h"
+#include "sqlparse/sql.h"
 
 #include <treaty/at.h>
 
@@ -18,6 +19,7 @@ struct at_error {
 	char sqlstate[6];
 	char holder[XID_LEN_MAX + 1];
 	enum db_class class; /* of the database's error, if it was one */
+	bool statement_only; /* a conflict that left the transaction open */
 };
 
 int at_fail(struct treaty_at *at, int code, const char *fmt, ...)
@@ -34,6 +36,9 @@ int at_fail_no_table(struct treaty_at *at, struct bytes schema,
 /* The same for a column that an INSERT names. */
 int at_fail_no_column(struct treaty_at *at, struct bytes schema,
 		      struct bytes table, struct bytes name);
+/* E_UNSUPPORTED, with the parser's reason for refusing it. */
+int at_fail_statement(struct treaty_at *at, const struct sql_script *script,
+		      const struct sql_statement *st);
 /* From a conflict. */
 int at_fail_conflict(struct treaty_at *at, int code,
 		     const struct agent_conflict *c);

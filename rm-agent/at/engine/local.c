@@ -7,7 +7,6 @@
 
 #include "base/log.h"
 
-#include <libpq-fe.h>
 #include <sqlite3.h>
 #include <strings.h>
 
@@ -25,7 +24,7 @@ void local_reset(struct treaty_at *at)
 
 	local_unset(at);
 	l->open = l->images = l->wrote = false;
-	l->begin_due = false;
+	l->begin_due = l->implicit = false;
 	l->synced = l->unfinished = l->by_savepoint = false;
 	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
 	l->serial = 0;
@@ -48,16 +47,14 @@ void local_abandon(struct treaty_at *at)
 	 * rolls back by itself. */
 	if (db_rollback(at->db) != OK)
 		LOG_WARN("rolling back a local transaction failed",
-			 LOG_S("resource", at_resource_id(at->resource)),
+			 LOG_S("resource", treaty_at_resource(at)),
 			 LOG_S("error", db_error(at->db)->message));
 	local_reset(at);
 }
 
 void local_fail_on_server(struct treaty_at *at)
 {
-	/* There is no such portal. */
-	if (at->dialect == DIALECT_POSTGRES && db_state(at->db) == DB_IN_TX)
-		PQclear(PQdescribePortal(db_pg(at->db), "refused by Treaty"));
+	db_abort(at->db);
 }
 
 void local_fail(struct treaty_at *at)

@@ -46,6 +46,9 @@ struct local {
 	bool unfinished;
 	/* Not SQLite: BEGIN goes with the first statement of ours. */
 	bool begin_due;
+	/* PostgreSQL: the engine began it in place of the server's implicit
+	 * transaction; see at_run.in_batch. */
+	bool implicit;
 	bool by_savepoint; /* SQLite: begun by SAVEPOINT */
 	/* PostgreSQL: a setting was made in it, which its end may take back. */
 	bool set;

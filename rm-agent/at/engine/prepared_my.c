@@ -12,9 +12,10 @@
  */
 
 /* Names differ by case only; a variable's may not be long. */
-static void put_variable(struct buf *out, struct bytes name)
+static void put_variable(const struct treaty_at *at, struct buf *out,
+			 struct bytes name)
 {
-	uint64_t hash = 0;
+	uint64_t hash = at->unseen_prepares;
 
 	for (size_t i = 0; i < name.len; i++) {
 		uint8_t c = name.data[i];
@@ -43,11 +44,11 @@ static int set(struct treaty_at *at, struct bytes name, struct bytes to)
 
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "SET ");
-	put_variable(&sql, name);
+	put_variable(at, &sql, name);
 	buf_put_text(&sql, " = ");
 	buf_put(&sql, to);
 	buf_put_text(&sql, ", ");
-	put_variable(&sql, name);
+	put_variable(at, &sql, name);
 	buf_put_text(&sql, "_in = DATABASE()");
 	stmt.sql = buf_bytes(&sql);
 	return buf_error(&sql) == OK
@@ -82,9 +83,9 @@ static int ask(struct treaty_at *at, const struct sql_script *script,
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "SELECT ");
 	if (st->prepared.text.len) {
-		put_variable(&sql, st->prepared.text);
+		put_variable(at, &sql, st->prepared.text);
 		buf_put_text(&sql, ", NULLIF(");
-		put_variable(&sql, st->prepared.text);
+		put_variable(at, &sql, st->prepared.text);
 		buf_put_text(&sql, "_in, DATABASE())");
 	} else {
 		buf_put(&sql, sql_text(script, st->query.span));

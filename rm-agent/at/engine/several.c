@@ -14,6 +14,8 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 	whole->as = part->as;
 	whole->n_as = part->n_as;
 	whole->even_failed = part->even_failed;
+	whole->plain = part->plain;
+	whole->promotes = part->promotes;
 	whole->native = false;
 	whole->ahead = part->ahead;
 	whole->behind = part->behind;
@@ -43,7 +45,8 @@ int several_run_one(struct treaty_at *at, struct at_run *run, struct bytes sql)
 	part.run = run_part;
 	part.drop = drop_part;
 	part.ctx = run;
-	part.native = false;
+	part.native = part.plain = part.promotes = false;
+	part.insert_id = 0;
 	rc = at_run_statement(at, &part);
 	run->native = part.native;
 	run->insert_id = part.insert_id;
@@ -104,9 +107,41 @@ static struct bytes *copy_texts(struct treaty_at *at,
 	return texts;
 }
 
+/* PostgreSQL, with a result for each: they are one batch. The server reports the
+ * last result only when the batch has committed. */
+static int run_batch(struct treaty_at *at, struct at_run *run,
+		     const struct bytes *texts, size_t n)
+{
+	int rc = OK;
+
+	run->in_batch = true;
+	for (size_t i = 0; rc == OK && i < n; i++) {
+		rc = several_run_one(at, run, texts[i]);
+		if (rc == OK && i + 1 == n) {
+			rc = at_end_batch(at);
+			if (rc != OK)
+				run->drop(run);
+		}
+		run->last = rc != OK || i + 1 == n;
+		run->next(run, rc);
+	}
+	return rc;
+}
+
+/* PostgreSQL runs nothing of a text that has a syntax error anywhere. */
+static const struct sql_statement *find_unknown(const struct sql_script *script)
+{
+	for (size_t i = 0; i < script->n_statements; i++)
+		if (script->statements[i].kind == SQL_UNKNOWN)
+			return &script->statements[i];
+	return NULL;
+}
+
 int several_run(struct treaty_at *at, struct at_run *run,
 		const struct sql_script *script)
 {
+	bool batch = run->next && at->dialect == DIALECT_POSTGRES;
+	const struct sql_statement *unknown = find_unknown(script);
 	bool begins = script->statements[0].kind == SQL_TXN &&
 		      script->statements[0].txn.sort == SQL_TXN_BEGIN;
 	bool own = db_state(at->db) == DB_IDLE && !begins && !run->next;
@@ -117,13 +152,18 @@ int several_run(struct treaty_at *at, struct at_run *run,
 
 	if (why)
 		return at_fail(at, E_UNSUPPORTED, "%s", why);
+	if (batch && unknown && at->link.current(at->link.ctx))
+		return at_fail_statement(at, script, unknown);
 	texts = copy_texts(at, script);
 	if (!texts)
 		return at_fail(at, E_NOMEM, "out of memory");
+	if (batch)
+		return run_batch(at, run, texts, n);
 	if (own)
 		rc = at_begin(at);
 	for (size_t i = 0; rc == OK && i < n; i++) {
 		rc = several_run_one(at, run, texts[i]);
+		run->last = rc != OK || i + 1 == n;
 		if (run->next)
 			run->next(run, rc);
 	}

@@ -222,7 +222,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	if (rc != OK)
 		return at_fail_db(at, rc, "asking what a view calls");
 	if (s.found &&
-	    !(at->dialect == DIALECT_MYSQL &&
+	    !(at->dialect == DIALECT_MYSQL && at_attach(at) == OK &&
 	      at_resource_view_only_reads(at->resource, s.view_schema,
 					  table->name.text, arena)))
 		return refuse_read(at, table->name.text, &s);

@@ -28,6 +28,10 @@ static const struct db_error pg_lock_timeout = {
 	E_TIMEOUT, DB_LOCK_TIMEOUT, "55P03", 0,
 	"canceling statement due to lock timeout"
 };
+static const struct db_error pg_cancelled = {
+	E_TIMEOUT, DB_CANCELLED, "57014", 0,
+	"canceling statement due to user request"
+};
 static const struct db_error mariadb_statement_timeout = {
 	E_TIMEOUT, DB_CANCELLED, "70100", 1969,
 	"Query execution was interrupted (max_statement_time exceeded)"
@@ -166,6 +170,12 @@ static void listen_for_interrupt(struct at_wait *w)
 
 static int check_interrupt(struct at_wait *w)
 {
+	const struct at_proxy *proxy = w->at->proxy;
+
+	if (proxy && proxy->interrupted(proxy->ctx))
+		return interrupt(w, w->at->dialect == DIALECT_POSTGRES
+					    ? &pg_cancelled
+					    : &mysql_killed);
 	if (w->listener &&
 	    (sqlite3_step(w->listener) & 0xff) == SQLITE_INTERRUPT)
 		return interrupt(w, &sqlite_interrupted);

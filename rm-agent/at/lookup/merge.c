@@ -9,11 +9,9 @@
 #include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/wrap.h"
 
-#include <libpq-fe.h>
-
 bool merge_reports_rows(const struct work *w)
 {
-	return PQserverVersion(db_pg(w->at->db)) >= 170000;
+	return db_facts(w->at->db).version >= 170000;
 }
 
 int merge_resolve(struct work *w)

@@ -5,8 +5,6 @@
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
 
-#include <mysql.h>
-
 static bool applies(const struct work *w)
 {
 	return w->at->dialect == DIALECT_MYSQL && w->tx;
@@ -54,7 +52,7 @@ static bool may_include_other_rows(const struct work *w,
 		return st->source == SQL_FROM_SELECT;
 	/* For a single row, a count of 1 means that it was inserted. */
 	return u->in->n_rows != 1 || st->n_upserts == 0 || st->returning.len ||
-	       (db_mysql(w->at->db)->client_flag & CLIENT_FOUND_ROWS);
+	       db_facts(w->at->db).found_rows;
 }
 
 static int check_new_rows(struct work *w)
@@ -277,7 +275,7 @@ void upserted_note_records(struct work *w, struct upserted *u)
 
 	if (!applies(w))
 		return;
-	summary = mysql_info(db_mysql(w->at->db));
+	summary = db_facts(w->at->db).info;
 	if (w->st->returning.len)
 		u->records = w->done.affected;
 	else if (summary)

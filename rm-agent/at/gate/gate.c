@@ -1,0 +1,335 @@
+#include "rm-agent/at/gate/gate.h"
+
+#include "rm-agent/at/gate/passed.h"
+#include "rm-agent/at/glance.h"
+#include "rm-agent/at/shape/shape.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include <treaty/mysql.h>
+
+/* A client assumes that a deadlock has rolled its transaction back, and that a
+ * lock wait timeout has not. */
+#define MYSQL_DEADLOCK     1213
+#define MYSQL_LOCK_TIMEOUT 1205
+
+struct at_gate {
+	struct treaty *t;
+	const struct treaty_at_options *options;
+	struct at_gate_session session;
+	struct at_proxy proxy;
+	struct treaty_at *at; /* NULL until a text must be judged */
+	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
+	struct passed passed;
+	atomic_bool cancelled;
+	struct db_error error; /* while there is no engine to hold it */
+};
+
+static bool has_xid(struct at_gate_scope scope)
+{
+	return scope.xid && scope.xid[0];
+}
+
+static bool wait_must_end(void *ctx)
+{
+	struct at_gate *g = ctx;
+
+	return atomic_load(&g->cancelled) ||
+	       (g->session.abandoned && g->session.abandoned(g->session.ctx));
+}
+
+int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
+		const struct at_gate_session *session, struct at_gate **out)
+{
+	struct at_gate *g = mem_alloc(&mem_heap, sizeof *g);
+
+	if (!g)
+		return E_NOMEM;
+	g->t = t;
+	g->options = options;
+	g->session = *session;
+	g->proxy = (struct at_proxy){ wait_must_end, g };
+	g->passed.dialect = session->dialect;
+	*out = g;
+	return OK;
+}
+
+void at_gate_free(struct at_gate *g)
+{
+	if (!g)
+		return;
+	treaty_at_unwrap(g->at);
+	(void)treaty_release(g->tx);
+	mem_free(&mem_heap, g);
+}
+
+struct treaty_at *at_gate_engine(struct at_gate *g)
+{
+	return g->at;
+}
+
+/* ---- errors ---- */
+
+static int gate_fail(struct at_gate *g, int code, const char *sqlstate,
+		     const char *message)
+{
+	if (g->at)
+		return shape_fail_native(g->at, code, sqlstate, 0, message);
+	g->error = (struct db_error){ .err = code };
+	(void)snprintf(g->error.sqlstate, sizeof g->error.sqlstate, "%s",
+		       sqlstate);
+	(void)snprintf(g->error.message, sizeof g->error.message, "%s",
+		       message);
+	return code;
+}
+
+struct at_gate_error at_gate_error(struct at_gate *g)
+{
+	struct at_gate_error out = { .number = (unsigned)g->error.native,
+				     .message = g->error.message,
+				     .lost = g->error.class == DB_LOST };
+	const char *sqlstate =
+		g->error.sqlstate[0] ? g->error.sqlstate : "0A000";
+
+	if (g->at) {
+		const struct at_error *e = &g->at->error;
+
+		sqlstate = shape_sqlstate(g->at);
+		out.number = (unsigned)e->shown.native;
+		out.message = e->shown.message;
+		out.fields = buf_bytes(&e->fields);
+		out.conflict = e->holder[0] && !e->sqlstate[0];
+		if (out.conflict && e->statement_only)
+			out.number = MYSQL_LOCK_TIMEOUT;
+		out.lost = db_state(g->at->db) == DB_GONE;
+	}
+	(void)snprintf(out.sqlstate, sizeof out.sqlstate, "%s", sqlstate);
+	if (out.number == 0)
+		out.number = strcmp(sqlstate, "40001") == 0
+				     ? MYSQL_DEADLOCK
+				     : TREATY_MYSQL_ERRNO;
+	return out;
+}
+
+/* ---- the xid ---- */
+
+int at_gate_check_xid(struct at_gate *g, const char *xid)
+{
+	const struct local *l = g->at ? &g->at->local : NULL;
+
+	if (xid[0] && (g->passed.wrote || (l && l->wrote)))
+		return gate_fail(
+			g, E_STATE, "25000",
+			"refused: the open local transaction has written outside any global transaction; commit or roll it back before you set an xid");
+	if (l && l->images && l->record.n_items > 0 &&
+	    !bytes_equal(l->record.xid, bytes_of(xid)))
+		return at_fail(
+			g->at, E_STATE,
+			"refused: the open local transaction has written in the global transaction %.*s; commit or roll it back before you change the xid",
+			(int)l->record.xid.len,
+			(const char *)l->record.xid.data);
+	return OK;
+}
+
+static void unbind_xid(struct at_gate *g)
+{
+	if (g->tx)
+		(void)treaty_unbind(g->t);
+}
+
+/* The engine tells transactions apart by their objects, so the object of an xid
+ * is kept until another xid comes. */
+static int bind_xid(struct at_gate *g, const char *xid)
+{
+	int rc;
+
+	if (g->tx && strcmp(treaty_xid(g->tx), xid) == 0) {
+		rc = treaty_current(g->t) == g->tx ? OK : treaty_bind(g->tx);
+	} else {
+		(void)treaty_release(g->tx);
+		g->tx = NULL;
+		rc = treaty_join(g->t, xid, &g->tx);
+	}
+	return rc == OK ? OK : at_fail_agent(g->at, rc);
+}
+
+/* ---- statements ---- */
+
+static int wrap_session(struct at_gate *g)
+{
+	const struct at_link link = at_link_to(g->t);
+	struct db *db;
+	int rc;
+
+	g->error = (struct db_error){ 0 };
+	rc = g->session.open(g->session.ctx, &db, &g->error);
+	if (rc != OK)
+		return rc;
+	g->at = at_wrap_proxied(&link, db, g->options, &g->proxy);
+	if (g->at)
+		return OK;
+	db_free(db);
+	return gate_fail(g, E_NOMEM, "53200", "out of memory");
+}
+
+/* Tell the engine what has bypassed it. */
+static void catch_up(struct at_gate *g)
+{
+	struct treaty_at *at = g->at;
+	struct passed *p = &g->passed;
+
+	at->stale |= p->changed;
+	at->local.set |= p->set;
+	at->local.wrote |= p->wrote;
+	at->read_committed |= p->read_committed;
+	at->unseen_prepares += p->prepared;
+	*p = (struct passed){ .dialect = p->dialect };
+}
+
+static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
+{
+	g->passed.set |= g->at && g->at->local.set;
+	passed_text(&g->passed, &mem_heap, sql);
+	return AT_ROUTE_PASS;
+}
+
+/* Whether the engine must see statements without an xid, too. */
+static bool engine_is_needed(struct at_gate *g)
+{
+	if (!g->at)
+		return g->options && g->options->respect_global_locks;
+	return g->at->local.implicit || at_concerned(g->at);
+}
+
+bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope)
+{
+	if (has_xid(scope))
+		return true;
+	unbind_xid(g);
+	return scope.refuse_writes || engine_is_needed(g);
+}
+
+static int check_calls(struct treaty_at *at, const struct sql_script *script)
+{
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < script->n_statements; i++)
+		rc = trust_check_calls(at, &script->statements[i]);
+	return rc;
+}
+
+static bool may_write(const struct sql_script *script, size_t i)
+{
+	static const char *const kill[] = { "KILL", NULL };
+	const struct sql_statement *st = &script->statements[i];
+
+	/* MySQL would read the rest in another way than the parser did. */
+	if (script->dialect == SQL_MYSQL && st->changes_syntax &&
+	    i + 1 < script->n_statements)
+		return true;
+	/* KILL QUERY is how MySQL's drivers cancel, on a new connection. */
+	return st->verdict != SQL_PASS && st->kind != SQL_TXN &&
+	       st->kind != SQL_SELECT_LOCK && st->kind != SQL_LOCK_TABLES &&
+	       !glance_starts(sql_text(script, st->span), kill);
+}
+
+static int check_no_write(struct at_gate *g, const struct sql_script *script)
+{
+	int rc = OK;
+
+	/* PostgreSQL refuses it by itself, unless it ends the transaction. */
+	if (script->dialect == SQL_POSTGRES && script->n_statements == 1 &&
+	    db_state(g->at->db) == DB_FAILED)
+		return OK;
+	for (size_t i = 0; rc == OK && i < script->n_statements; i++)
+		rc = may_write(script, i) ? E_UNSUPPORTED : OK;
+	if (rc == OK)
+		rc = check_calls(g->at, script);
+	if (rc != E_UNSUPPORTED)
+		return rc;
+	return at_fail(
+		g->at, E_STATE,
+		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none");
+}
+
+static int choose_route(struct at_gate *g, struct at_gate_scope scope,
+			struct bytes sql, enum at_route *route)
+{
+	struct treaty_at *at = g->at;
+	const struct sql_script *script;
+	struct bytes utf8;
+	int rc = has_xid(scope) ? bind_xid(g, scope.xid) : OK;
+
+	if (rc == OK)
+		rc = shape_to_utf8(at, sql, &utf8);
+	if (rc == OK)
+		rc = at_look(at, utf8, &script);
+	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
+		rc = check_no_write(g, script);
+	if (rc != OK)
+		return rc;
+	*route = AT_ROUTE_ENGINE;
+	if (has_xid(scope) && at_lets_pass(at, script)) {
+		*route = AT_ROUTE_PASS;
+		return check_calls(at, script);
+	}
+	if (!has_xid(scope) && !engine_is_needed(g))
+		*route = pass_unjudged(g, sql);
+	return OK;
+}
+
+enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
+			    struct bytes sql)
+{
+	enum at_route route;
+
+	if (!at_gate_judges(g, scope))
+		return pass_unjudged(g, sql);
+	atomic_store(&g->cancelled, false);
+	if (!g->at && wrap_session(g) != OK)
+		return AT_ROUTE_REFUSE;
+	catch_up(g);
+	arena_reset(&g->at->call_arena);
+	if (choose_route(g, scope, sql, &route) != OK) {
+		db_abort(g->at->db);
+		route = AT_ROUTE_REFUSE;
+	}
+	g->at->first_look &= route == AT_ROUTE_ENGINE;
+	return route;
+}
+
+/* ---- what only the proxy sees ---- */
+
+void at_gate_idle(struct at_gate *g)
+{
+	passed_idle(&g->passed);
+	if (g->at) {
+		local_unset(g->at);
+		g->at->local.wrote = false;
+	}
+}
+
+void at_gate_passed_unknown(struct at_gate *g)
+{
+	passed_unknown(&g->passed);
+}
+
+void at_gate_session_changed(struct at_gate *g)
+{
+	g->passed.changed = true;
+}
+
+void at_gate_session_reset(struct at_gate *g)
+{
+	g->passed = (struct passed){ .dialect = g->passed.dialect,
+				     .changed = true };
+	if (g->at) {
+		local_reset(g->at);
+		g->at->read_committed = false;
+	}
+}
+
+void at_gate_cancel(struct at_gate *g)
+{
+	atomic_store(&g->cancelled, true);
+}

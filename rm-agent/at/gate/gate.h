@@ -1,0 +1,115 @@
+#ifndef RM_AGENT_AT_GATE_GATE_H
+#define RM_AGENT_AT_GATE_GATE_H
+
+/*
+ * The AT engine as a proxy uses it: one gate for each client connection decides,
+ * for each SQL text, whether it is copied to the server, run by the engine or
+ * refused. It wraps the session when that is first needed, and binds the xid to
+ * the calling thread.
+ *
+ * Rules
+ * -----
+ *  - One thread uses a gate from its first xid to at_gate_free(), and uses no
+ *    other gate meanwhile. Only at_gate_cancel() may come from another thread.
+ *  - Global transactions work only in databases that were given to
+ *    treaty_at_serve(). A session finds its own by db_identity().
+ *  - SQL is in the session's encoding.
+ */
+
+#include "rm-agent/at/engine/engine.h"
+
+struct at_gate;
+
+struct at_gate_session {
+	enum dialect dialect;
+	/* Makes the struct db of the server session, which the gate then owns. On
+	 * failure it fills *error. Called when the first text must be judged. */
+	int (*open)(void *ctx, struct db **out, struct db_error *error);
+	/* Polled while a statement waits for a global lock: whether the client has
+	 * gone or the proxy is stopping. May be NULL. */
+	bool (*abandoned)(void *ctx);
+	void *ctx;
+};
+
+/* `options` may be NULL, and must outlive the gate. Asks no server. E_NOMEM. */
+MUST_CHECK int at_gate_new(struct treaty *t,
+			   const struct treaty_at_options *options,
+			   const struct at_gate_session *session,
+			   struct at_gate **out);
+/* Rolls back a local transaction that has images. NULL is fine. */
+void at_gate_free(struct at_gate *g);
+
+/* ---- the xid ---- */
+
+/*
+ * Whether the client may set this xid now ("": none): not if its open local
+ * transaction has written under another one, or under none. Asks no server.
+ * E_STATE, with at_gate_error().
+ */
+MUST_CHECK int at_gate_check_xid(struct at_gate *g, const char *xid);
+
+/* ---- statements ---- */
+
+/* What the client has said about the next statement. */
+struct at_gate_scope {
+	const char *xid;    /* NULL or "": none */
+	bool refuse_writes; /* without an xid: the client had to set one */
+};
+
+enum at_route {
+	AT_ROUTE_PASS, /* copy it to the server, and the answer to the client */
+	AT_ROUTE_ENGINE, /* at_run_statement() on at_gate_engine() */
+	AT_ROUTE_REFUSE, /* answer with at_gate_error() */
+};
+
+/* False: at_gate_route() is certain to say AT_ROUTE_PASS, without using the
+ * session. True: first read all outstanding answers, so that db_state() is right. */
+bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope);
+
+/*
+ * Call it once for each execution of a text. It may query the catalog, but runs
+ * nothing of the text. With an xid, only what locks and writes nothing passes. It
+ * resets the engine's call_arena.
+ * A refusal fails an open PostgreSQL transaction, as any error does.
+ */
+enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
+			    struct bytes sql);
+
+/* Valid after AT_ROUTE_ENGINE, and from then on. Before that it may be NULL. */
+struct treaty_at *at_gate_engine(struct at_gate *g);
+
+/* ---- what only the proxy sees ---- */
+
+/* The server reports that no transaction is open, and no request is outstanding.
+ * Cheap: call it after every such answer. */
+void at_gate_idle(struct at_gate *g);
+
+/* A request without known SQL passed, and may have written or changed settings. */
+void at_gate_passed_unknown(struct at_gate *g);
+
+/* The session's settings or default database changed without SQL. */
+void at_gate_session_changed(struct at_gate *g);
+
+/* The server has reset the session and rolled its transaction back. */
+void at_gate_session_reset(struct at_gate *g);
+
+/* Ends the running statement's wait for a global lock, with the server's error for
+ * a cancel. It does not affect later statements. Thread-safe. */
+void at_gate_cancel(struct at_gate *g);
+
+/* ---- errors ---- */
+
+struct at_gate_error {
+	char sqlstate[6];
+	unsigned number;     /* MySQL's; 1213 for a conflict */
+	const char *message; /* UTF-8 */
+	struct bytes fields; /* if PostgreSQL raised it; see db_facts */
+	bool conflict;       /* about a global lock */
+	bool lost; /* the server session is gone: close the client's */
+};
+
+/* Of the last refusal, or of an engine call that failed without run.native.
+ * Borrowed until the next call. */
+struct at_gate_error at_gate_error(struct at_gate *g);
+
+#endif

@@ -11,7 +11,8 @@
 #   make test       the suites for every change, in about ten minutes
 #   make test-slow  the others: long live runs, MySQL, browser, linters, sanitizers;
 #                   needs micromamba, or your own servers (see scripts/conda)
-#   make bench      measurements, beside an earlier release (nothing is asserted);
+#   make bench      whole transfers in every mode, then the coordinator beside an
+#                   earlier release (no speed is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
 #                   PAGE=docs/reference/performance.md: writes the figures there;
 #                   GROWTH=docs/reference/performance.md: only a cluster's figures;
@@ -84,10 +85,9 @@ test-slow:
 bench:
 	@scripts/setup build databases kafka
 	@CONSOLE=no scripts/build release bench -DBUILD_TESTING=ON
-	@tests/bench/$(if $(GROWTH),compare.py,run) build/release \
+	@PAGE=$(PAGE) tests/bench/$(if $(GROWTH),compare.py,run) build/release \
 		$(if $(UNFINISHED),--unfinished $(UNFINISHED)) \
 		$(if $(BASELINE),--baseline $(BASELINE)) \
-		$(if $(PAGE),--page $(PAGE)) \
 		$(if $(GROWTH),--growth $(GROWTH))
 
 cov:

@@ -2,7 +2,15 @@
 add_executable(bare bare.c)
 target_link_libraries(bare PRIVATE treaty_wire treaty_base)
 
-add_executable(bench_at at_bench.c)
+add_executable(distance distance.c distance_main.c)
+target_link_libraries(distance PRIVATE treaty_base Threads::Threads)
+
+add_executable(transfer_load transfer/load.c transfer/ways.c)
+target_include_directories(transfer_load PRIVATE ${treaty_SOURCE_DIR})
+target_link_libraries(transfer_load PRIVATE treaty PkgConfig::PQ PkgConfig::MYSQL
+                                            Threads::Threads)
+
+add_executable(bench_at at_bench.c distance.c)
 target_link_libraries(bench_at PRIVATE fakes live_servers ${TREATY_ALL}
                                        PkgConfig::CMOCKA)
 
@@ -21,5 +29,5 @@ add_executable(bench_relay ${relay})
 target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
-add_custom_target(bench DEPENDS treatyd treaty_cli bare bench_at bench_rows
+add_custom_target(bench DEPENDS treatyd treaty_cli bare distance transfer_load bench_at bench_rows
                                 bench_caller bench_saga bench_relay)

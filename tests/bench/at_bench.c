@@ -1,17 +1,11 @@
+#include "tests/bench/distance.h"
 #include "tests/live/support/at_world.h"
 
-#include <arpa/inet.h>
-#include <netinet/tcp.h>
-#include <poll.h>
-#include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/socket.h>
 #include <time.h>
-#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -22,106 +16,21 @@
  * phase two is not either.
  */
 
-/* ---- a proxy that counts how often the client begins to speak ---- */
-
 #define DELAY_US 500 /* of each round trip, as to another machine */
 
-struct proxy {
-	int listener, port, target_port;
-	_Atomic unsigned long turns;
-};
-
-struct pipe_pair {
-	struct proxy *proxy;
-	int a, b;
-};
-
-static void *carry(void *arg)
+/* Starts the relay, and writes the DSN that goes through it. */
+static void move_away(struct distance *far, const char *dsn, char *out,
+		      size_t room)
 {
-	struct pipe_pair *p = arg;
-	struct pollfd fds[2] = { { p->a, POLLIN, 0 }, { p->b, POLLIN, 0 } };
-	bool client_spoke = false;
-	char data[65536];
-
-	while (poll(fds, 2, -1) > 0)
-		for (int i = 0; i < 2; i++) {
-			ssize_t n;
-
-			if (!fds[i].revents)
-				continue;
-			n = read(fds[i].fd, data, sizeof data);
-			if (i == 0 && !client_spoke) {
-				p->proxy->turns++;
-				usleep(DELAY_US);
-			}
-			if (n <= 0 || write(fds[1 - i].fd, data, (size_t)n) < n)
-				goto end;
-			client_spoke = i == 0;
-		}
-end:
-	close(p->a);
-	close(p->b);
-	free(p);
-	return NULL;
-}
-
-static struct sockaddr_in local(int port)
-{
-	return (struct sockaddr_in){
-		.sin_family = AF_INET,
-		.sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-		.sin_port = htons((uint16_t)port),
-	};
-}
-
-static void *accept_all(void *arg)
-{
-	struct proxy *proxy = arg;
-
-	for (;;) {
-		struct pipe_pair *p = calloc(1, sizeof *p);
-		struct sockaddr_in to = local(proxy->target_port);
-		pthread_t thread;
-		int on = 1;
-
-		p->proxy = proxy;
-		p->a = accept(proxy->listener, NULL, NULL);
-		p->b = socket(AF_INET, SOCK_STREAM, 0);
-		if (connect(p->b, (struct sockaddr *)&to, sizeof to) != 0)
-			abort();
-		setsockopt(p->a, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		setsockopt(p->b, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		pthread_create(&thread, NULL, carry, p);
-		pthread_detach(thread);
-	}
-	return NULL;
-}
-
-/* dsn with the port of a proxy in place of the server's. */
-static void proxy_start(struct proxy *proxy, const char *dsn, char *out,
-			size_t room)
-{
-	struct sockaddr_in here = local(0);
-	socklen_t len = sizeof here;
-	const char *colon = strstr(dsn, "127.0.0.1:");
-	pthread_t thread;
+	const char *host = strstr(dsn, "127.0.0.1:"), *port;
 	char *end;
 
-	if (!colon) {
-		fprintf(stderr, "no port in %s\n", dsn);
-		exit(1);
-	}
-	colon += strlen("127.0.0.1:");
-	proxy->target_port = (int)strtol(colon, &end, 10);
-	proxy->listener = socket(AF_INET, SOCK_STREAM, 0);
-	if (bind(proxy->listener, (struct sockaddr *)&here, sizeof here) ||
-	    listen(proxy->listener, 16) ||
-	    getsockname(proxy->listener, (struct sockaddr *)&here, &len))
-		abort();
-	snprintf(out, room, "%.*s%d%s", (int)(colon - dsn), dsn,
-		 ntohs(here.sin_port), end);
-	pthread_create(&thread, NULL, accept_all, proxy);
-	pthread_detach(thread);
+	REQUIRE(host);
+	port = host + strlen("127.0.0.1:");
+	far->target_port = (int)strtol(port, &end, 10);
+	far->delay_us = DELAY_US;
+	distance_start(far);
+	snprintf(out, room, "%.*s%d%s", (int)(port - dsn), dsn, far->port, end);
 }
 
 /* ---- measuring ---- */
@@ -197,7 +106,8 @@ static double median(double *v, size_t n)
 /* Both in turns, so that whatever else the machine does meets both, and the
  * median of each. */
 static void measure(struct at_world *w, const char *name,
-		    const struct work_kind *k, const struct proxy *proxy, int n)
+		    const struct work_kind *k, const struct distance *far,
+		    int n)
 {
 	static double spent[2][TIMES_MAX];
 	unsigned long turns[2] = { 0 };
@@ -212,16 +122,16 @@ static void measure(struct at_world *w, const char *name,
 	for (int i = 0; i < 20; i++)
 		(void)run_one(w, k, first++, i % 2);
 	for (int i = 0; i < 2 * n; i++) {
-		unsigned long before = proxy ? proxy->turns : 0;
+		unsigned long before = far ? far->round_trips : 0;
 
 		spent[i % 2][i / 2] = run_one(w, k, first++, i % 2);
-		turns[i % 2] += proxy ? proxy->turns - before : 0;
+		turns[i % 2] += far ? far->round_trips - before : 0;
 	}
 	plain = median(spent[0], (size_t)n);
 	protected = median(spent[1], (size_t)n);
 	printf("| %s | %s | %.0f | %.0f | %.2f |", name, k->name, plain,
 	       protected, protected / plain);
-	if (proxy)
+	if (far)
 		printf(" %.2f | %.2f |\n", (double)turns[0] / n,
 		       (double)turns[1] / n);
 	else
@@ -230,12 +140,12 @@ static void measure(struct at_world *w, const char *name,
 }
 
 static void bench(const char *name, const char *dsn, const char *own,
-		  struct proxy *proxy)
+		  struct distance *far)
 {
 	/* Undo rows are deleted between the measured statements: a thread that
 	 * does it meanwhile would be measured as well. */
 	struct treaty_at_options options = { .no_thread = true, .dsn = own };
-	int n = proxy ? TIMES_FAR : TIMES_MAX;
+	int n = far ? TIMES_FAR : TIMES_MAX;
 	struct at_world w;
 
 	world_open(&w, dsn, &options);
@@ -253,12 +163,12 @@ static void bench(const char *name, const char *dsn, const char *own,
 		world_sql(&w, sql);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-		measure(&w, name, &kinds[i], proxy, n);
+		measure(&w, name, &kinds[i], far, n);
 	if (treaty_at_one_trip(w.at, true) == OK) {
 		struct work_kind update = kinds[0];
 
 		update.name = "UPDATE by key, one trip";
-		measure(&w, name, &update, proxy, n);
+		measure(&w, name, &update, far, n);
 	}
 	world_close(&w);
 }
@@ -266,7 +176,7 @@ static void bench(const char *name, const char *dsn, const char *own,
 int main(void)
 {
 	char pg[300], my[300];
-	struct proxy pg_proxy = { 0 }, my_proxy = { 0 };
+	struct distance pg_far = { 0 }, my_far = { 0 };
 
 	if (servers_up(NULL))
 		return 1;
@@ -276,9 +186,9 @@ int main(void)
 	bench("PostgreSQL", servers.postgresql, NULL, NULL);
 	bench("MariaDB", servers.mariadb, NULL, NULL);
 	bench("SQLite", world_dsn(2), NULL, NULL);
-	proxy_start(&pg_proxy, servers.postgresql, pg, sizeof pg);
-	proxy_start(&my_proxy, servers.mariadb, my, sizeof my);
-	bench("PostgreSQL, 0.5 ms away", pg, servers.postgresql, &pg_proxy);
-	bench("MariaDB, 0.5 ms away", my, servers.mariadb, &my_proxy);
+	move_away(&pg_far, servers.postgresql, pg, sizeof pg);
+	move_away(&my_far, servers.mariadb, my, sizeof my);
+	bench("PostgreSQL, 0.5 ms away", pg, servers.postgresql, &pg_far);
+	bench("MariaDB, 0.5 ms away", my, servers.mariadb, &my_far);
 	return servers_down(NULL);
 }

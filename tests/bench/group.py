@@ -14,8 +14,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import TracebackType
 from typing import IO, Any
+from urllib.parse import urlsplit
 
-from measure import ALONE, MANY, ROOT, Row, Server, free_port, machine, median
+from measure import ALONE, MANY, ROOT, Distance, Row, Server, machine, median
 
 CLIENTS = (8, 64, 256)
 DELAYS_MS = (0, 2, 10, 40)
@@ -79,23 +80,6 @@ class Database:
             url = "%s:%d/%s" % (head.rsplit(":", 1)[0], port, path)
         return ["--store", "%s?schema=g%d" % (url, schema or self.schemas),
                 "--coordinator=bench:1", "--node", node]
-
-
-@contextlib.contextmanager
-def delayed(database: Database, ms: int) -> Iterator[int]:
-    """A port where the database answers that much later."""
-    port = free_port()
-    proxy = subprocess.Popen([
-        sys.executable, str(Path(__file__).with_name("delay.py")), str(port),
-        database.url.rsplit(":", 1)[1].split("/")[0], str(ms)],
-        stdout=subprocess.PIPE)
-    assert proxy.stdout
-    proxy.stdout.readline()  # it listens
-    try:
-        yield port
-    finally:
-        proxy.kill()
-        proxy.wait()
 
 
 @contextlib.contextmanager
@@ -196,9 +180,10 @@ def by_delay(program: Path, database: Database, folder: Path, seconds: float,
     lines = ["| Added database latency | 64 clients × 8 in flight: tx/s | "
              "Single client: p50, ms |", "|---|---|---|"]
     for ms in DELAYS_MS:
-        with delayed(database, ms) as port, running(Server(
+        with Distance(program.parents[2], urlsplit(database.url).port,
+                      ms * 1000) as far, running(Server(
                 "delay-%d" % ms, program, folder,
-                *database.settings(port=port))) as server:
+                *database.settings(port=far.port))) as server:
             many, alone = cells(server, (MANY, ALONE), seconds, rounds)
         lines.append("| %d ms | %s | %s |" % (
             ms, cell(many, "transactions_per_second"),

@@ -2,6 +2,7 @@
 helpers for its results."""
 import json
 import os
+import socket
 import statistics
 import subprocess
 import sys
@@ -163,6 +164,28 @@ class Server:
                 sys.exit("%s: they cannot be begun" % self.name)
             time.sleep(0.2)
         return bench
+
+
+class Distance(subprocess.Popen):
+    """The relay of distance.h: at .port, the server answers so much later."""
+
+    def __init__(self, build, port, delay_us):
+        super().__init__([build / "tests/bench/distance", str(port), str(delay_us)],
+                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.port = int(self.stdout.readline())
+
+    def round_trips(self):
+        print(file=self.stdin, flush=True)
+        return int(self.stdout.readline())
+
+
+def wait_for_port(port, process):
+    while process.poll() is None:
+        try:
+            return socket.create_connection(("127.0.0.1", port)).close()
+        except ConnectionRefusedError:
+            time.sleep(0.02)
+    sys.exit("%s does not start" % process.args[0])
 
 
 def median(runs: list[dict[str, Any]], *path: str) -> float | None:

@@ -166,9 +166,13 @@ static int wrap_session(struct at_gate *g)
 	if (rc != OK)
 		return rc;
 	g->at = at_wrap_proxied(&link, db, g->options, &g->proxy);
-	if (g->at)
+	if (g->at && (!g->session.wrapped ||
+		      g->session.wrapped(g->session.ctx, g->at) == OK))
 		return OK;
-	db_free(db);
+	if (!g->at)
+		db_free(db);
+	treaty_at_unwrap(g->at);
+	g->at = NULL;
 	return gate_fail(g, E_NOMEM, "53200", "out of memory");
 }
 

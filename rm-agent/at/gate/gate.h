@@ -28,6 +28,9 @@ struct at_gate_session {
 	/* Polled while a statement waits for a global lock: whether the client has
 	 * gone or the proxy is stopping. May be NULL. */
 	bool (*abandoned)(void *ctx);
+	/* Called once, when the engine is made, for example to name trusted tables.
+	 * OK or E_NOMEM. May be NULL. */
+	int (*wrapped)(void *ctx, struct treaty_at *at);
 	void *ctx;
 };
 

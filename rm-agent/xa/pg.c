@@ -1,6 +1,6 @@
 #include "rm-agent/xa/server.h"
 
-#include "rm-agent/db/pg/pg.h"
+#include "rm-agent/db/pg/pg_libpq.h"
 
 /*
  * PostgreSQL. Judged by command tags: PREPARE TRANSACTION and COMMIT succeed

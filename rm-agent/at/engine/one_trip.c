@@ -24,19 +24,18 @@ int treaty_at_one_trip(struct treaty_at *at, bool on)
 
 /* ---- which statements ---- */
 
-static bool is_utf8(PGconn *conn, const char *setting)
+static bool is_utf8(struct pg_db *p, const char *setting)
 {
-	return bytes_equal(bytes_of(PQparameterStatus(conn, setting)),
+	return bytes_equal(bytes_of(p->transport->parameter(p, setting)),
 			   BYTES("UTF8"));
 }
 
 static bool connection_fits(struct treaty_at *at)
 {
-	PGconn *conn = pg_of(at->db)->conn;
+	struct pg_db *p = pg_of(at->db);
 
-	return PQserverVersion(conn) >= 110000 && /* sha256() */
-	       is_utf8(conn, "server_encoding") &&
-	       is_utf8(conn, "client_encoding") &&
+	return p->transport->version(p) >= 110000 && /* sha256() */
+	       is_utf8(p, "server_encoding") && is_utf8(p, "client_encoding") &&
 	       db_state(at->db) == DB_IDLE && !at->link.seata &&
 	       at_resource_has_home(at->resource) &&
 	       !at_resource_guard(at->resource);
@@ -77,7 +76,7 @@ static bool table_fits(struct work *w)
 	    c->temporary || c->row_security || c->n_derived > 0 ||
 	    unproven_may_refuse(w) ||
 	    (c->partitioned && /* pg_partition_tree() */
-	     PQserverVersion(pg_of(at->db)->conn) < 120000) ||
+	     pg_of(at->db)->transport->version(pg_of(at->db)) < 120000) ||
 	    may_change(w, c->table->key, c->table->n_key))
 		return false;
 	for (size_t i = 0; i < c->n_uniques; i++)

@@ -1,6 +1,6 @@
+#include "rm-agent/at/shape/pq_call.h"
 #include "rm-agent/at/shape/pq_error.h"
-#include "rm-agent/at/shape/shape.h"
-#include "rm-agent/db/pg/pg.h"
+#include "rm-agent/db/pg/pg_libpq.h"
 
 #include "base/hash.h"
 
@@ -182,6 +182,7 @@ static int prepared_check(struct treaty_at *at, struct prepared *p)
 /* ---- one call ---- */
 
 struct call {
+	struct pq_call call;
 	struct treaty_at *at;
 	PGconn *conn;
 	const char *command; /* SQL; NULL for a prepared statement */
@@ -193,7 +194,6 @@ struct call {
 	const int *lengths;
 	const int *formats;
 	int result_format;
-	const char *text; /* the engine's, in place of the application's */
 	PGresult *result;
 };
 
@@ -211,10 +211,7 @@ static PGresult *run_native(const struct call *c)
 
 static bool failed(const PGresult *r)
 {
-	ExecStatusType s = PQresultStatus(r);
-
-	return s != PGRES_COMMAND_OK && s != PGRES_TUPLES_OK &&
-	       s != PGRES_EMPTY_QUERY;
+	return !pg_libpq_succeeded(r);
 }
 
 /* The first columns as rows for the engine: all of them text. */
@@ -288,11 +285,12 @@ static PGresult *without_rows(PGconn *conn, PGresult *r)
 	return out;
 }
 
-static int split(struct call *c, size_t hidden, struct arena *arena,
-		 struct at_done *out)
+static int split(struct pq_call *call, size_t hidden, struct arena *arena,
+		 struct db_result *out)
 {
+	struct call *c = CONTAINER_OF(call, struct call, call);
 	PGresult *rest;
-	int rc = take_hidden(c->result, hidden, arena, &out->rows);
+	int rc = take_hidden(c->result, hidden, arena, out);
 
 	if (rc != OK)
 		return rc;
@@ -306,84 +304,54 @@ static int split(struct call *c, size_t hidden, struct arena *arena,
 	return OK;
 }
 
-static bool send_native(void *ctx)
+static bool send_native(struct pg_own *own)
 {
-	const struct call *c = ctx;
+	const struct call *c = CONTAINER_OF(own, struct call, call.own);
+	const char *text = c->call.text;
 
-	if (c->name && !c->text)
+	if (c->name && !text)
 		return PQsendQueryPrepared(c->conn, c->name, c->n, c->values,
 					   c->lengths, c->formats,
 					   c->result_format);
-	return PQsendQueryParams(c->conn, c->text ? c->text : c->command, c->n,
+	return PQsendQueryParams(c->conn, text ? text : c->command, c->n,
 				 c->types, c->values, c->lengths, c->formats,
 				 c->result_format);
 }
 
-/* Behind what the engine wants to know first; whose failure is none of the
- * application's. */
-static int run_behind(struct call *c, struct at_ahead *a, struct arena *arena)
+static int keep_result(struct call *c, PGresult *result)
 {
-	struct pg_own own = { .send = send_native, .ctx = c, .place = a->n };
-	struct pg_db *p = pg_of(c->at->db);
-	int rc;
-
-	REQUIRE(a->n > 1);
-	p->own = &own;
-	memmove(&a->stmts[a->n], &a->stmts[a->n + 1],
-		a->n_behind * sizeof *a->stmts);
-	rc = db_exec_all(c->at->db, a->stmts, a->n + a->n_behind, arena,
-			 a->results, &a->done);
-	p->own = NULL;
-	if (a->done == a->n && failed(own.result))
-		rc = OK; /* that is why nothing behind it has run */
-	else if (a->done >= a->n)
-		a->done++;
-	if (rc == OK)
-		c->result = own.result;
-	else
-		PQclear(own.result);
-	return rc;
+	PQclear(c->result);
+	c->result = result;
+	c->call.run.native = failed(result);
+	return failed(result) ? pg_libpq_fail(pg_of(c->at->db), result) : OK;
 }
 
-static int run(struct at_run *run, struct bytes text, bool rows,
-	       struct arena *arena, struct at_done *out)
+static int receive_native(struct pg_own *own)
 {
-	struct call *c = run->ctx;
-	struct bytes native;
-	bool was_in_tx = PQtransactionStatus(c->conn) != PQTRANS_IDLE;
-	int rc = OK;
+	struct call *c = CONTAINER_OF(own, struct call, call.own);
 
-	PQclear(c->result);
-	c->result = NULL;
-	c->text = NULL;
-	if (text.len) {
-		rc = shape_from_utf8(c->at, text, &native);
-		if (rc != OK)
-			return rc;
-		c->text = (const char *)native.data;
-	}
-	if (run->ahead)
-		rc = run_behind(c, run->ahead, arena);
-	else if (c->text)
-		c->result = PQexecParams(c->conn, c->text, c->n, c->types,
-					 c->values, c->lengths, c->formats,
-					 c->result_format);
-	else
-		c->result = run_native(c);
-	if (rc != OK)
-		return rc;
-	if (failed(c->result)) {
-		run->native = true;
-		return db_native_error(c->at->db, c->result, was_in_tx);
-	}
-	out->affected = strtoull(PQcmdTuples(c->result), NULL, 10);
-	out->matched = out->affected;
-	return rows ? split(c, run->hidden, arena, out) : OK;
+	return keep_result(c, pg_libpq_next(c->conn));
+}
+
+static int run_alone(struct pq_call *call)
+{
+	struct call *c = CONTAINER_OF(call, struct call, call);
+
+	if (!call->text)
+		return keep_result(c, run_native(c));
+	return keep_result(c, PQexecParams(c->conn, call->text, c->n, c->types,
+					   c->values, c->lengths, c->formats,
+					   c->result_format));
+}
+
+static const char *command_tag(struct pq_call *call)
+{
+	return PQcmdStatus(CONTAINER_OF(call, struct call, call)->result);
 }
 
 static void drop(struct at_run *run)
 {
-	struct call *c = run->ctx;
+	struct call *c = CONTAINER_OF(run, struct call, call.run);
 
 	PQclear(c->result);
 	c->result = NULL;
@@ -428,95 +396,53 @@ static int infer_types(struct call *c)
 	return OK;
 }
 
-/* A binary parameter, by its type. */
-static int decode(struct call *c, int i, struct bytes raw, struct value *out)
+static void list_params(const struct call *c, struct pq_param *out)
 {
-	int rc = c->types && c->types[i] ? OK : infer_types(c);
-	Oid type = rc == OK ? c->types[i] : 0;
-
-	if (rc != OK)
-		return rc;
-	if (type == 0)
-		return at_fail(
-			c->at, E_UNSUPPORTED,
-			"refused: parameter %d is binary and has no type; give its type",
-			i + 1);
-	if (pg_decode(pg_of(c->at->db), type, raw, &c->at->call_arena, out) !=
-	    OK)
-		return at_fail_db(c->at, E_INVALID, "reading a parameter");
-	return OK;
-}
-
-static int one_param(struct call *c, int i, struct value *out)
-{
-	bool binary = c->formats && c->formats[i] == 1;
-	const char *v = c->values ? c->values[i] : NULL;
-
-	*out = (struct value){ 0 };
-	if (!v)
-		return OK;
-	if (!binary)
-		return shape_text(c->at, VALUE_TEXT, bytes_of(v), out);
-	return decode(c, i,
-		      (struct bytes){ (const uint8_t *)v,
-				      c->lengths ? (size_t)c->lengths[i] : 0 },
-		      out);
-}
-
-/* What the application says that they are, for the images: NULL if it leaves that to the
- * server, which finds the same for both. */
-static int name_types(struct call *c, const struct bytes **out)
-{
-	struct bytes *names;
-
-	*out = NULL;
-	if (!c->types)
-		return OK;
-	names = arena_array(&c->at->call_arena, (size_t)c->n + 1,
-			    sizeof *names);
-	if (!names)
-		return at_fail(c->at, E_NOMEM, "out of memory");
 	for (int i = 0; i < c->n; i++) {
-		const char *name = pg_cast_name(c->types[i]);
+		const char *v = c->values ? c->values[i] : NULL;
 
-		if (name)
-			names[i] = bytes_of(name);
+		out[i].binary = c->formats && c->formats[i] == 1;
+		out[i].type = c->types ? c->types[i] : 0;
+		out[i].data.data = (const uint8_t *)v;
+		if (v && !out[i].binary)
+			out[i].data.len = strlen(v);
+		else if (v && c->lengths)
+			out[i].data.len = (size_t)c->lengths[i];
 	}
-	*out = names;
-	return OK;
 }
 
 static int protect(struct call *c, const char *sql)
 {
-	struct at_run r = { .n_params = c->n > 0 ? (size_t)c->n : 0,
-			    .split = AT_SPLIT_TEXT,
-			    .several = !c->params && !c->name,
-			    .says_rollback = true,
-			    .takes_ahead = true,
-			    .run = run,
-			    .drop = drop,
-			    .ctx = c };
-	struct value *v =
-		arena_array(&c->at->call_arena, r.n_params + 1, sizeof *v);
-	int rc = v ? OK : at_fail(c->at, E_NOMEM, "out of memory");
+	const size_t n = c->n > 0 ? (size_t)c->n : 0;
+	struct pq_param *params =
+		arena_array(&c->at->call_arena, n + 1, sizeof *params);
+	int rc = OK;
 
-	for (int i = 0; rc == OK && i < c->n; i++)
-		rc = one_param(c, i, &v[i]);
-	r.params = v;
+	if (!params)
+		return at_fail(c->at, E_NOMEM, "out of memory");
+	c->call = (struct pq_call){
+		.run = { .several = !c->params && !c->name, .drop = drop },
+		.at = c->at,
+		.own = { .send = send_native, .receive = receive_native },
+		.run_alone = run_alone,
+		.tag = command_tag,
+		.split = split,
+	};
+	list_params(c, params);
+	if (pq_params_need_types(params, n)) {
+		rc = infer_types(c);
+		list_params(c, params);
+	}
 	if (rc == OK)
-		rc = name_types(c, &r.types);
-	if (rc == OK)
-		rc = shape_to_utf8(c->at, bytes_of(sql), &r.sql);
-	if (rc == OK)
-		rc = at_run_statement(c->at, &r);
+		rc = pq_call_run(&c->call, bytes_of(sql), params, n);
 	/* libpq's text of the failure, before anybody overwrites it. */
-	if (rc != OK && r.native && rc != E_UNKNOWN)
+	if (rc != OK && c->call.run.native && rc != E_UNKNOWN)
 		return shape_fail_native(
 			c->at, rc,
 			PQresultErrorField(c->result, PG_DIAG_SQLSTATE), 0,
 			PQresultErrorMessage(c->result));
 	if (rc != OK)
-		drop(&r);
+		drop(&c->call.run);
 	return rc;
 }
 

@@ -1,33 +1,35 @@
-#include "rm-agent/db/pg/pg.h"
+#include "rm-agent/db/pg/pg_libpq.h"
 
-static enum db_state pg_state(struct db *db)
+int pg_run(struct pg_db *p, const char *sql, struct arena *arena,
+	   struct pg_reply *out)
 {
-	PGconn *conn = pg_of(db)->conn;
+	struct pg_request request = { .kind = PG_RUN, .sql = sql };
+	size_t done;
+	int rc = p->transport->exchange(p, &request, 1, arena, &done);
 
-	if (PQstatus(conn) == CONNECTION_BAD)
-		return DB_GONE;
-	if (PQpipelineStatus(conn) != PQ_PIPELINE_OFF)
-		return DB_BUSY;
-	switch (PQtransactionStatus(conn)) {
-	case PQTRANS_IDLE:
-		return DB_IDLE;
-	case PQTRANS_ACTIVE:
-		return DB_BUSY;
-	case PQTRANS_INTRANS:
-		return DB_IN_TX;
-	case PQTRANS_INERROR:
-		return DB_FAILED;
-	case PQTRANS_UNKNOWN:
-		break;
-	}
-	return DB_GONE;
+	if (rc == OK && out)
+		*out = request.reply;
+	return rc;
+}
+
+void pg_run_quietly(struct pg_db *p, const char *sql)
+{
+	struct db_error before = p->db.error;
+
+	if (pg_run(p, sql, NULL, NULL) != OK)
+		p->db.error = before;
+}
+
+static enum db_state session_state(struct db *db)
+{
+	return pg_state(pg_of(db));
 }
 
 static int pg_refresh(struct db *db)
 {
-	PGconn *conn = pg_of(db)->conn;
-	const char *client = PQparameterStatus(conn, "client_encoding");
-	const char *server = PQparameterStatus(conn, "server_encoding");
+	struct pg_db *p = pg_of(db);
+	const char *client = p->transport->parameter(p, "client_encoding");
+	const char *server = p->transport->parameter(p, "server_encoding");
 
 	/* Without conversion text is what the server stores. */
 	if (client && strcmp(client, "SQL_ASCII") == 0 && server)
@@ -42,17 +44,8 @@ static int pg_refresh(struct db *db)
 
 static int run_command(struct pg_db *p, const char *sql)
 {
-	PGresult *r = PQexecParams(p->conn, sql, 0, NULL, NULL, NULL, NULL, 0);
-	ExecStatusType status = PQresultStatus(r);
-	int rc = OK;
-
-	p->took_unnamed = true;
 	p->ours = false;
-	if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK &&
-	    status != PGRES_EMPTY_QUERY)
-		rc = pg_fail(p, r);
-	PQclear(r);
-	return rc;
+	return pg_run(p, sql, NULL, NULL);
 }
 
 /*
@@ -63,7 +56,7 @@ static int run_command(struct pg_db *p, const char *sql)
  */
 static bool pg_unclear(struct db *db)
 {
-	enum db_state state = pg_state(db);
+	enum db_state state = session_state(db);
 
 	if (state == DB_IN_TX || state == DB_FAILED ||
 	    db->error.class == DB_IN_USE)
@@ -77,25 +70,17 @@ static bool pg_unclear(struct db *db)
 static int pg_commit(struct db *db)
 {
 	struct pg_db *p = pg_of(db);
-	PGresult *r =
-		PQexecParams(p->conn, "COMMIT", 0, NULL, NULL, NULL, NULL, 0);
-	int rc;
+	struct pg_reply reply;
+	int rc = pg_run(p, "COMMIT", NULL, &reply);
 
-	p->took_unnamed = true;
 	p->ours = false;
-	if (PQresultStatus(r) != PGRES_COMMAND_OK) {
-		rc = pg_fail(p, r);
-		if (pg_unclear(db))
-			rc = db->error.err = E_UNKNOWN;
-	} else if (strcmp(PQcmdStatus(r), "COMMIT") == 0) {
-		rc = OK;
-	} else {
-		rc = driver_fail(db, E_STATE, DB_ABORTED, "25P02", 0,
-				 "the transaction had failed before; COMMIT "
-				 "rolled it back");
-	}
-	PQclear(r);
-	return rc;
+	if (rc != OK)
+		return pg_unclear(db) ? db->error.err = E_UNKNOWN : rc;
+	if (strcmp(reply.tag, "COMMIT") != 0)
+		return driver_fail(db, E_STATE, DB_ABORTED, "25P02", 0,
+				   "the transaction had failed before; COMMIT "
+				   "rolled it back");
+	return OK;
 }
 
 /* ---- statements ---- */
@@ -105,10 +90,9 @@ static int pg_commit(struct db *db)
  * settings of others: on a connection of our own it runs in a transaction, which
  * begins with ours.
  */
-static bool needs_transaction(const struct pg_db *p)
+static bool needs_transaction(struct pg_db *p)
 {
-	return p->db.owned && p->pooled &&
-	       PQtransactionStatus(p->conn) == PQTRANS_IDLE;
+	return p->db.owned && p->pooled && pg_state(p) == DB_IDLE;
 }
 
 /* Commit what went well, else roll back and keep the error. */
@@ -122,7 +106,7 @@ static int end_transaction(struct pg_db *p, int rc)
 		return rc == E_UNKNOWN ? p->db.error.err = E_CLOSED : rc;
 	}
 	why = p->db.error;
-	if (PQtransactionStatus(p->conn) != PQTRANS_IDLE)
+	if (pg_state(p) != DB_IDLE)
 		(void)run_command(p, "ROLLBACK");
 	p->db.error = why;
 	return rc;
@@ -140,7 +124,6 @@ static int checked_exec(struct db *db, const struct db_stmt *stmt,
 		rc = pg_session_begin(p);
 	if (rc != OK)
 		return rc;
-	p->took_unnamed = true;
 	rc = pg_exec(db, stmt, arena, out);
 	return alone ? end_transaction(p, rc) : rc;
 }
@@ -157,7 +140,6 @@ static int checked_exec_all(struct db *db, const struct db_stmt *stmts,
 		rc = pg_session_begin(p);
 	if (rc != OK)
 		return rc;
-	p->took_unnamed = true;
 	rc = pg_exec_all(db, stmts, n, arena, results, done);
 	return alone ? end_transaction(p, rc) : rc;
 }
@@ -178,27 +160,31 @@ static int pg_command(struct db *db, const char *sql)
 static int pg_identity(struct db *db, struct buf *out)
 {
 	struct pg_db *p = pg_of(db);
-	PGresult *r = PQexecParams(p->conn,
-				   "SELECT s.system_identifier::text,"
-				   " pg_catalog.current_database()::text"
-				   " FROM pg_catalog.pg_control_system() s",
-				   0, NULL, NULL, NULL, NULL, 0);
-	int rc = OK;
+	struct pg_reply r;
+	struct arena arena;
+	int rc;
 
-	p->took_unnamed = true;
-	if (PQresultStatus(r) != PGRES_TUPLES_OK)
-		rc = pg_fail(p, r);
-	else
-		buf_printf(out, "postgresql:%s/%s", PQgetvalue(r, 0, 0),
-			   PQgetvalue(r, 0, 1));
-	PQclear(r);
+	arena_init(&arena, db->mem, 0);
+	rc = pg_run(p,
+		    "SELECT s.system_identifier::text,"
+		    " pg_catalog.current_database()::text"
+		    " FROM pg_catalog.pg_control_system() s",
+		    &arena, &r);
+	if (rc == OK && r.n_rows == 1 && r.n_columns == 2)
+		buf_printf(out, "postgresql:%s/%s",
+			   (const char *)r.cells[0].data,
+			   (const char *)r.cells[1].data);
+	else if (rc == OK)
+		rc = driver_fail(db, E_IO, DB_OTHER, "", 0,
+				 "the server did not name its database");
+	arena_fini(&arena);
 	return rc;
 }
 
 static int pg_native(struct db *db, const void *result, bool was_in_tx)
 {
 	(void)was_in_tx;
-	return pg_fail(pg_of(db), result);
+	return pg_libpq_fail(pg_of(db), result);
 }
 
 static void pg_close(struct db *db)
@@ -207,7 +193,7 @@ static void pg_close(struct db *db)
 
 	pg_kept_close(p);
 	if (db->owned)
-		PQfinish(p->conn);
+		p->transport->close(p);
 	pg_types_clear(p);
 	buf_fini(&p->error_fields);
 	driver_fini(db);
@@ -220,7 +206,7 @@ static const struct driver pg_driver = {
 	.exec_all = checked_exec_all,
 	.command = pg_command,
 	.commit = pg_commit,
-	.state = pg_state,
+	.state = session_state,
 	.identity = pg_identity,
 	.refresh = pg_refresh,
 	.native = pg_native,
@@ -249,15 +235,17 @@ static int pg_new(struct pg_db **out, const struct mem *mem)
 	return OK;
 }
 
-int db_of_pg(struct db **out, const struct mem *mem, struct pg_conn *conn,
-	     struct db_error *error)
+int db_of_pg_transport(struct db **out, const struct mem *mem,
+		       const struct pg_transport *transport, void *link,
+		       struct db_error *error)
 {
 	struct pg_db *p;
 	int rc = pg_new(&p, mem);
 
 	if (rc != OK)
 		return error_set(error, rc, DB_OTHER, "", 0, "out of memory");
-	p->conn = conn;
+	p->transport = transport;
+	p->link = link;
 	rc = pg_refresh(&p->db);
 	if (rc != OK) {
 		if (error)
@@ -266,87 +254,5 @@ int db_of_pg(struct db **out, const struct mem *mem, struct pg_conn *conn,
 		return rc;
 	}
 	*out = &p->db;
-	return OK;
-}
-
-struct pg_conn *db_pg(const struct db *db)
-{
-	return db->driver == &pg_driver
-		       ? CONTAINER_OF(db, struct pg_db, db)->conn
-		       : NULL;
-}
-
-/* libpq tells why by words only, before there is a session. */
-static int connect_failed(PGconn *conn, struct db_error *error)
-{
-	const char *text = conn ? PQerrorMessage(conn) : "out of memory";
-	int err = E_IO;
-
-	if (!conn)
-		err = E_NOMEM;
-	else if (PQconnectionNeedsPassword(conn) ||
-		 PQconnectionUsedPassword(conn) ||
-		 strstr(text, "authentication failed") ||
-		 strstr(text, "no pg_hba.conf entry"))
-		err = E_DENIED;
-	else if (strstr(text, "does not exist"))
-		err = E_NOTFOUND;
-	else if (strstr(text, "invalid") && PQsocket(conn) < 0 &&
-		 !strstr(text, "connection to server"))
-		err = E_INVALID;
-	return error_set(error, err, err == E_DENIED ? DB_PERMISSION : DB_LOST,
-			 "", 0, text);
-}
-
-/* A host that swallows everything is given up; the DSN may say otherwise. */
-static PGconn *connect_to(const char *dsn)
-{
-	static const char *const names[] = {
-		"connect_timeout",
-		"keepalives_idle",
-		"keepalives_interval",
-		"keepalives_count",
-		"tcp_user_timeout",
-		"dbname",
-		NULL,
-	};
-	const char *const values[] = {
-		"10", "30", "10", "3", "30000", dsn, NULL
-	};
-
-	return PQconnectdbParams(names, values, 1);
-}
-
-int pg_open(struct db **out, const struct mem *mem, const char *dsn,
-	    struct db_error *error)
-{
-	PGconn *conn = connect_to(dsn);
-	struct db *db;
-	int rc;
-
-	if (!conn || PQstatus(conn) != CONNECTION_OK) {
-		rc = connect_failed(conn, error);
-		PQfinish(conn);
-		return rc;
-	}
-	if (PQsetClientEncoding(conn, "UTF8") != 0) {
-		rc = connect_failed(conn, error);
-		PQfinish(conn);
-		return rc;
-	}
-	rc = db_of_pg(&db, mem, conn, error);
-	if (rc != OK) {
-		PQfinish(conn);
-		return rc;
-	}
-	db->owned = true;
-	rc = pg_session_set_up(pg_of(db));
-	if (rc != OK) {
-		if (error)
-			*error = db->error;
-		db_free(db);
-		return rc;
-	}
-	*out = db;
 	return OK;
 }

@@ -11,8 +11,7 @@
  */
 
 #include "rm-agent/db/driver.h"
-
-#include <libpq-fe.h>
+#include "rm-agent/db/pg/pg_transport.h"
 
 /* How a type's binary form is built. */
 enum pg_shape {
@@ -35,18 +34,10 @@ struct pg_type {
 	char name[64];
 };
 
-/* A statement of the application that goes with a batch of ours. */
-struct pg_own {
-	bool (*send)(void *ctx);
-	void *ctx;
-	size_t place; /* so many of ours go before it; at least one */
-	bool sent;
-	PGresult *result; /* as libpq has it; the caller's */
-};
-
 struct pg_db {
 	struct db db;
-	PGconn *conn;
+	const struct pg_transport *transport;
+	void *link;       /* the transport's */
 	struct map types; /* struct pg_type by oid, learned as needed */
 	/* Whose session it is, known of this backend (0: not yet). */
 	int looked_at;
@@ -57,7 +48,7 @@ struct pg_db {
 	 * they are there, and nobody else runs anything in between. */
 	bool ours;
 	struct pg_own *own; /* for the next db_exec_all(), of several */
-	/* The unnamed prepared statement is one of ours, not the one that the
+	/* libpq: the unnamed prepared statement is one of ours, not the one that the
 	 * application prepared; who prepares it anew says false. */
 	bool took_unnamed;
 	struct buf error_fields; /* see pg_error_fields() */
@@ -68,10 +59,22 @@ static inline struct pg_db *pg_of(struct db *db)
 	return CONTAINER_OF(db, struct pg_db, db);
 }
 
+static inline enum db_state pg_state(struct pg_db *p)
+{
+	return p->transport->state(p);
+}
+
+/* ---- pg.c ---- */
+
+/* One statement without parameters, with results as text. `arena` is NULL if no rows
+ * are wanted, and `out` if not even the tag is. Codes as db_exec(). */
+MUST_CHECK int pg_run(struct pg_db *p, const char *sql, struct arena *arena,
+		      struct pg_reply *out);
+/* The same for cleaning up: db_error() stays as it is, whatever happens. */
+void pg_run_quietly(struct pg_db *p, const char *sql);
+
 /* ---- pg_error.c ---- */
 
-/* From a result that is an error, or NULL for the connection's message. */
-int pg_fail(struct pg_db *p, const PGresult *result);
 /* The fields of db_error() as the server's ErrorResponse has them, each a letter
  * and a text with its NUL. Empty if the error is not the server's. */
 struct bytes pg_error_fields(const struct pg_db *p);
@@ -136,12 +139,5 @@ void pg_kept_close(struct pg_db *p);
  */
 MUST_CHECK int pg_kept_for(struct pg_db *p, const struct db_stmt *stmt,
 			   struct kept_stmt **out, bool *fresh);
-
-/* ---- pg_session.c: connections of our own ---- */
-
-/* Settings for exact reads and writes. Codes as db_exec(). */
-MUST_CHECK int pg_session_set_up(struct pg_db *p);
-/* Begin a transaction that has them whichever session it gets. */
-MUST_CHECK int pg_session_begin(struct pg_db *p);
 
 #endif

@@ -47,11 +47,11 @@ static bool fits(const char *prefix, const char *state, const char *function)
 
 /* The message comes first. A position is left out, because it may be one in
  * Treaty's SQL. */
-static void keep_fields(struct pg_db *p, const PGresult *result)
+static void keep_fields(struct pg_db *p, const struct pg_error_report *report)
 {
 	buf_clear(&p->error_fields);
 	for (const char *f = "MSVCDHWstcdnFLR"; *f; f++) {
-		const char *text = PQresultErrorField(result, *f);
+		const char *text = report->field[(int)*f];
 
 		if (text)
 			buf_printf(&p->error_fields, "%c%s%c", *f, text, 0);
@@ -71,25 +71,16 @@ struct bytes pg_error_fields(const struct pg_db *p)
 	return buf_bytes(fields);
 }
 
-int pg_fail(struct pg_db *p, const PGresult *result)
+int pg_fail(struct pg_db *p, const struct pg_error_report *report)
 {
-	const char *state = NULL, *text = NULL, *function = NULL;
+	const char *state = report->field['C'], *text = report->field['M'];
+	const char *function = report->field['R'];
 
-	if (result) {
-		function = PQresultErrorField(result, PG_DIAG_SOURCE_FUNCTION);
-		state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-		text = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-	}
-	if (!text)
-		text = result && *PQresultErrorMessage(result)
-			       ? PQresultErrorMessage(result)
-			       : PQerrorMessage(p->conn);
-	/* libpq's own errors have no SQLSTATE: the connection, or memory. */
-	if (!state && PQstatus(p->conn) == CONNECTION_BAD)
+	if (!state && pg_state(p) == DB_GONE)
 		return driver_fail(&p->db, E_CLOSED, DB_LOST, "", 0, text);
 	if (!state)
 		return driver_fail(&p->db, E_IO, DB_OTHER, "", 0, text);
-	keep_fields(p, result);
+	keep_fields(p, report);
 	for (size_t i = 0; i < ARRAY_LEN(states); i++)
 		if (fits(states[i].prefix, state, function))
 			return driver_fail(&p->db, states[i].err,

@@ -38,36 +38,39 @@ struct pg_name pg_kept_name(const struct pg_db *p, uint64_t id)
 /* A pooler makes up the process id that it tells its clients. */
 static int look_for_pooler(struct pg_db *p)
 {
-	PGresult *r = PQexec(p->conn, "SELECT pg_catalog.pg_backend_pid()");
-	int rc = OK;
+	struct pg_reply r;
+	struct arena arena;
+	int rc;
 
-	if (PQresultStatus(r) != PGRES_TUPLES_OK)
-		rc = pg_fail(p, r);
-	else
-		p->pooled = strtol(PQgetvalue(r, 0, 0), NULL, 10) !=
-			    PQbackendPID(p->conn);
-	PQclear(r);
+	arena_init(&arena, p->db.mem, 0);
+	rc = pg_run(p, "SELECT pg_catalog.pg_backend_pid()", &arena, &r);
+	if (rc == OK)
+		p->pooled = r.n_rows != 1 || !r.cells[0].data ||
+			    strtol((const char *)r.cells[0].data, NULL, 10) !=
+				    p->transport->backend_pid(p);
+	arena_fini(&arena);
 	return rc;
 }
 
 static int make_guard(struct pg_db *p)
 {
-	PGresult *r;
+	struct pg_request request = { .kind = PG_PREPARE, .sql = "SELECT 1" };
+	struct pg_name name;
+	size_t done;
 	int rc;
 
 	if (getrandom(&p->nonce, sizeof(p->nonce), 0) != sizeof(p->nonce))
 		return OK; /* nothing is kept then */
-	r = PQprepare(p->conn, pg_kept_name(p, GUARD_ID).text, "SELECT 1", 0,
-		      NULL);
-	p->keeps = PQresultStatus(r) == PGRES_COMMAND_OK;
-	rc = p->keeps ? OK : pg_fail(p, r);
-	PQclear(r);
+	name = pg_kept_name(p, GUARD_ID);
+	request.name = name.text;
+	rc = p->transport->exchange(p, &request, 1, NULL, &done);
+	p->keeps = rc == OK;
 	return rc;
 }
 
 int pg_kept_look(struct pg_db *p)
 {
-	int pid = PQbackendPID(p->conn), rc;
+	int pid = p->transport->backend_pid(p), rc;
 
 	if (p->looked_at == pid)
 		return OK;
@@ -93,35 +96,50 @@ void pg_kept_lost(struct pg_db *p)
 
 /* ---- statements ---- */
 
-static void put_deallocate(const struct pg_db *p, struct buf *sql, uint64_t id)
+/* A failure only leaves the statement in the session. */
+static void deallocate(struct pg_db *p, const uint64_t *ids, size_t n)
 {
-	buf_printf(sql, "DEALLOCATE %s;", pg_kept_name(p, id).text);
-}
+	struct db_error before = p->db.error;
+	struct pg_request *requests;
+	struct arena arena;
+	size_t ready = 0, done;
 
-static void run(struct pg_db *p, struct buf *sql)
-{
-	if (buf_error(sql) == OK)
-		PQclear(PQexec(p->conn, buf_text(sql)));
-	buf_fini(sql);
+	arena_init(&arena, p->db.mem, 0);
+	requests = arena_array(&arena, n, sizeof(*requests));
+	for (; requests && ready < n; ready++) {
+		struct buf sql;
+
+		buf_init(&sql, &arena.as_mem);
+		buf_printf(&sql, "DEALLOCATE %s",
+			   pg_kept_name(p, ids[ready]).text);
+		requests[ready].sql = buf_text(&sql);
+	}
+	if (ready > 0 &&
+	    p->transport->exchange(p, requests, ready, NULL, &done) != OK)
+		p->db.error = before;
+	arena_fini(&arena);
 }
 
 void pg_kept_close(struct pg_db *p)
 {
 	struct kept_stmt *s;
-	struct buf sql;
+	uint64_t *ids = NULL;
+	size_t n = 0;
 
 	/* In a transaction an error would break it; a closing connection takes
 	 * its statements along. */
-	if (p->keeps && !p->db.owned && p->looked_at == PQbackendPID(p->conn) &&
-	    PQtransactionStatus(p->conn) == PQTRANS_IDLE &&
-	    PQpipelineStatus(p->conn) == PQ_PIPELINE_OFF) {
-		buf_init(&sql, p->db.mem);
-		put_deallocate(p, &sql, GUARD_ID);
+	if (p->keeps && !p->db.owned &&
+	    p->looked_at == p->transport->backend_pid(p) &&
+	    pg_state(p) == DB_IDLE)
+		ids = mem_array(p->db.mem, p->db.kept.limit + 1, sizeof(*ids));
+	if (ids) {
+		ids[n++] = GUARD_ID;
 		while ((s = kept_any(&p->db.kept)) != NULL) {
-			put_deallocate(p, &sql, s->id);
+			ids[n++] = s->id;
 			kept_remove(&p->db.kept, s);
 		}
-		run(p, &sql);
+		deallocate(p, ids, n);
+		mem_free(p->db.mem, ids);
 	}
 	pg_kept_lost(p);
 }
@@ -140,7 +158,6 @@ int pg_kept_for(struct pg_db *p, const struct db_stmt *stmt,
 {
 	bool keep = may_keep(p, stmt);
 	struct kept_stmt *victim;
-	struct buf sql;
 
 	*fresh = false;
 	*out = keep ? kept_find(&p->db.kept, stmt->sql) : NULL;
@@ -148,12 +165,9 @@ int pg_kept_for(struct pg_db *p, const struct db_stmt *stmt,
 		return OK;
 	victim = kept_victim(&p->db.kept);
 	if (victim) {
-		if (PQtransactionStatus(p->conn) != PQTRANS_IDLE ||
-		    PQpipelineStatus(p->conn) != PQ_PIPELINE_OFF)
+		if (pg_state(p) != DB_IDLE)
 			return OK;
-		buf_init(&sql, p->db.mem);
-		put_deallocate(p, &sql, victim->id);
-		run(p, &sql);
+		deallocate(p, &victim->id, 1);
 		kept_remove(&p->db.kept, victim);
 	}
 	if (kept_add(&p->db.kept, stmt->sql, NULL, out) != OK)

@@ -67,17 +67,22 @@ static const char about_type[] =
 	" pg_catalog.format_type(t.oid, NULL)"
 	" FROM pg_catalog.pg_type t WHERE t.oid = %u";
 
-static uint32_t oid_at(const PGresult *r, int column)
+static const char *text_at(const struct pg_reply *r, int column)
 {
-	return (uint32_t)strtoul(PQgetvalue(r, 0, column), NULL, 10);
+	return r->cells[column].data ? (const char *)r->cells[column].data : "";
 }
 
-static enum pg_shape shape_of(const PGresult *r, struct pg_type *t)
+static uint32_t oid_at(const struct pg_reply *r, int column)
+{
+	return (uint32_t)strtoul(text_at(r, column), NULL, 10);
+}
+
+static enum pg_shape shape_of(const struct pg_reply *r, struct pg_type *t)
 {
 	const uint32_t int2vector = 22, oidvector = 30; /* spelled otherwise */
 	const uint32_t record = 2249, records = 2287;
 
-	switch (t->oid == records ? 'b' : *PQgetvalue(r, 0, 0)) {
+	switch (t->oid == records ? 'b' : *text_at(r, 0)) {
 	case 'e':
 		return PG_TEXT;
 	case 'd':
@@ -96,24 +101,25 @@ static enum pg_shape shape_of(const PGresult *r, struct pg_type *t)
 	default:
 		break;
 	}
-	if ((*PQgetvalue(r, 0, 4) != 'A' && t->oid != records) ||
-	    strcmp(PQgetvalue(r, 0, 3), "-1") || t->oid == int2vector ||
+	if ((*text_at(r, 4) != 'A' && t->oid != records) ||
+	    strcmp(text_at(r, 3), "-1") || t->oid == int2vector ||
 	    t->oid == oidvector)
 		return PG_OPAQUE;
 	t->element = oid_at(r, 2);
-	t->delimiter = *PQgetvalue(r, 0, 5);
+	t->delimiter = *text_at(r, 5);
 	return PG_ARRAY;
 }
 
 static int learn(struct pg_db *p, uint32_t oid, struct pg_type *t)
 {
 	struct buf sql;
-	PGresult *r;
-	int rc = OK;
+	struct pg_reply r;
+	struct arena arena;
+	int rc;
 
 	buf_init(&sql, p->db.mem);
 	buf_printf(&sql, about_type,
-		   PQserverVersion(p->conn) >= 140000
+		   p->transport->version(p) >= 140000
 			   ? " OR r.rngmultitypid = t.oid"
 			   : "",
 		   oid);
@@ -121,20 +127,19 @@ static int learn(struct pg_db *p, uint32_t oid, struct pg_type *t)
 		buf_fini(&sql);
 		return driver_nomem(&p->db);
 	}
-	r = PQexecParams(p->conn, buf_text(&sql), 0, NULL, NULL, NULL, NULL, 0);
+	arena_init(&arena, p->db.mem, 0);
+	rc = pg_run(p, buf_text(&sql), &arena, &r);
 	buf_fini(&sql);
-	if (PQresultStatus(r) != PGRES_TUPLES_OK) {
-		rc = pg_fail(p, r);
-	} else if (PQntuples(r) != 1) {
+	if (rc == OK && (r.n_rows != 1 || r.n_columns != 8)) {
 		t->shape = PG_OPAQUE;
-	} else {
-		const char *name = PQgetvalue(r, 0, 7);
+	} else if (rc == OK) {
+		const char *name = text_at(&r, 7);
 		size_t len = strnlen(name, sizeof(t->name) - 1);
 
 		memcpy(t->name, name, len);
-		t->shape = shape_of(r, t);
+		t->shape = shape_of(&r, t);
 	}
-	PQclear(r);
+	arena_fini(&arena);
 	return rc;
 }
 
@@ -362,17 +367,21 @@ static int ask_server(struct pg_db *p, uint32_t oid, struct bytes raw,
 		      struct buf *out)
 {
 	const char *data = raw.len ? (const char *)raw.data : "";
-	int len = (int)raw.len, binary = 1, rc = OK;
-	Oid type = oid;
-	PGresult *r = PQexecParams(p->conn, "SELECT $1::pg_catalog.text", 1,
-				   &type, &data, &len, &binary, 1);
+	int len = (int)raw.len, binary = 1, rc;
+	struct pg_request request = {
+		.kind = PG_RUN,
+		.sql = "SELECT $1::pg_catalog.text",
+		.args = { 1, &oid, &data, &len, &binary },
+		.binary = true,
+	};
+	struct arena arena;
+	size_t done;
 
-	if (PQresultStatus(r) != PGRES_TUPLES_OK)
-		rc = pg_fail(p, r);
-	else
-		buf_put(out, (struct bytes){ (uint8_t *)PQgetvalue(r, 0, 0),
-					     (size_t)PQgetlength(r, 0, 0) });
-	PQclear(r);
+	arena_init(&arena, p->db.mem, 0);
+	rc = p->transport->exchange(p, &request, 1, &arena, &done);
+	if (rc == OK && request.reply.n_rows == 1)
+		buf_put(out, request.reply.cells[0]);
+	arena_fini(&arena);
 	return rc;
 }
 

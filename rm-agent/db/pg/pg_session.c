@@ -1,4 +1,4 @@
-#include "rm-agent/db/pg/pg.h"
+#include "rm-agent/db/pg/pg_libpq.h"
 
 /*
  * The session of a connection of our own. What is set server-wide, for the
@@ -48,8 +48,8 @@ static int run(struct pg_db *p, const char *sql, bool local)
 		buf_fini(&text);
 		return driver_nomem(&p->db);
 	}
-	r = PQexec(p->conn, buf_text(&text));
-	rc = PQresultStatus(r) == PGRES_TUPLES_OK ? OK : pg_fail(p, r);
+	r = PQexec(p->link, buf_text(&text));
+	rc = PQresultStatus(r) == PGRES_TUPLES_OK ? OK : pg_libpq_fail(p, r);
 	PQclear(r);
 	buf_fini(&text);
 	return rc;
@@ -62,8 +62,8 @@ int pg_session_begin(struct pg_db *p)
 		     " NOT DEFERRABLE; ",
 		     true);
 
-	if (rc != OK && PQtransactionStatus(p->conn) != PQTRANS_IDLE)
-		PQclear(PQexec(p->conn, "ROLLBACK"));
+	if (rc != OK && PQtransactionStatus(p->link) != PQTRANS_IDLE)
+		PQclear(PQexec(p->link, "ROLLBACK"));
 	return rc;
 }
 
@@ -78,7 +78,7 @@ int pg_session_set_up(struct pg_db *p)
 {
 	int rc;
 
-	(void)PQsetNoticeReceiver(p->conn, ignore_notice, NULL);
+	(void)PQsetNoticeReceiver(p->link, ignore_notice, NULL);
 	rc = pg_kept_look(p);
 	return rc == OK && !p->pooled ? run(p, "", false) : rc;
 }

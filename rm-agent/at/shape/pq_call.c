@@ -1,0 +1,128 @@
+#include "rm-agent/at/shape/pq_call.h"
+
+/* ---- parameters ---- */
+
+bool pq_params_need_types(const struct pq_param *params, size_t n)
+{
+	for (size_t i = 0; i < n; i++)
+		if (params[i].binary && params[i].data.data && !params[i].type)
+			return true;
+	return false;
+}
+
+static int decode_param(struct treaty_at *at, const struct pq_param *param,
+			size_t number, struct value *out)
+{
+	if (!param->data.data)
+		return OK;
+	if (!param->binary)
+		return shape_text(at, VALUE_TEXT, param->data, out);
+	if (param->type == 0)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: parameter %zu is binary and has no type; give its type",
+			number);
+	if (pg_decode(pg_of(at->db), param->type, param->data, &at->call_arena,
+		      out) != OK)
+		return at_fail_db(at, E_INVALID, "reading a parameter");
+	return OK;
+}
+
+/* The images need the types that the application gave. Where it gave none, the server
+ * infers the same ones for the statement and for its images. */
+static int bind_params(struct pq_call *call, const struct pq_param *params,
+		       size_t n)
+{
+	struct treaty_at *at = call->at;
+	struct value *values =
+		arena_array(&at->call_arena, n + 1, sizeof *values);
+	struct bytes *types =
+		arena_array(&at->call_arena, n + 1, sizeof *types);
+
+	if (!values || !types)
+		return at_fail(at, E_NOMEM, "out of memory for parameters");
+	call->run.params = values;
+	call->run.n_params = n;
+	call->run.types = NULL;
+	for (size_t i = 0; i < n; i++) {
+		const char *name = pg_cast_name(params[i].type);
+		int rc = decode_param(at, &params[i], i + 1, &values[i]);
+
+		if (rc != OK)
+			return rc;
+		if (name)
+			types[i] = bytes_of(name);
+		if (params[i].type)
+			call->run.types = types;
+	}
+	return OK;
+}
+
+/* ---- running ---- */
+
+/* Runs the statement in one batch with those of the engine. */
+static int run_in_batch(struct pq_call *call, struct at_ahead *a,
+			struct arena *arena)
+{
+	struct pg_db *p = pg_of(call->at->db);
+	int rc;
+
+	REQUIRE(a->n > 1);
+	call->own.place = a->n;
+	call->own.failed = false;
+	p->own = &call->own;
+	memmove(&a->stmts[a->n], &a->stmts[a->n + 1],
+		a->n_behind * sizeof *a->stmts);
+	rc = db_exec_all(call->at->db, a->stmts, a->n + a->n_behind, arena,
+			 a->results, &a->done);
+	p->own = NULL;
+	if (rc != OK && a->done == a->n && call->own.failed)
+		return rc;
+	/* The application's statement has not failed, or not in the last attempt. */
+	call->run.native = false;
+	if (a->done >= a->n)
+		a->done++;
+	if (rc != OK)
+		call->run.drop(&call->run);
+	return rc;
+}
+
+static int run_for_engine(struct at_run *run, struct bytes text, bool rows,
+			  struct arena *arena, struct at_done *out)
+{
+	struct pq_call *call = run->ctx;
+	int rc;
+
+	run->drop(run);
+	run->native = false;
+	call->text = NULL;
+	call->hidden = rows ? run->hidden : 0;
+	if (text.len) {
+		rc = shape_from_utf8(call->at, text, &text);
+		if (rc != OK)
+			return rc;
+		call->text = (const char *)text.data;
+	}
+	rc = run->ahead ? run_in_batch(call, run->ahead, arena)
+			: call->run_alone(call);
+	if (rc != OK)
+		return rc;
+	out->affected = out->matched = pg_tag_rows(call->tag(call));
+	return rows ? call->split(call, call->hidden, arena, &out->rows) : OK;
+}
+
+int pq_call_run(struct pq_call *call, struct bytes sql,
+		const struct pq_param *params, size_t n)
+{
+	struct at_run *run = &call->run;
+	int rc = bind_params(call, params, n);
+
+	run->split = AT_SPLIT_TEXT;
+	run->says_rollback = true;
+	run->takes_ahead = true;
+	run->run = run_for_engine;
+	run->ctx = call;
+	if (rc == OK)
+		rc = shape_to_utf8(call->at, sql, &run->sql);
+	return rc == OK ? at_run_statement(call->at, run) : rc;
+}

@@ -72,11 +72,24 @@ static const struct sql_param *param_at(const struct sql_statement *st,
 	return &st->params[low];
 }
 
-static int copy_param(const struct sql_script *s,
-		      const struct sql_statement *st, size_t at,
+static bool is_literal(const struct token *t)
+{
+	return t->kind == T_NUMBER || t->kind == T_STRING || t->kind == T_BYTES;
+}
+
+/* The number of the parameter that stands for this literal, or 0. */
+static size_t lifted_number(const struct sql_binds *b, const struct token *t)
+{
+	for (size_t i = 0; is_literal(t) && i < b->n_lifted; i++)
+		if (b->lifted[i].at == t->at)
+			return b->first_lifted + i;
+	return 0;
+}
+
+static int copy_param(const struct sql_script *s, size_t was,
 		      struct sql_binds *binds, struct buf *out)
 {
-	size_t was = param_at(st, at)->number, number = 0;
+	size_t number = 0;
 	struct bytes type = { 0 };
 	int rc = rebind(binds, s->dialect, was, &number);
 
@@ -134,17 +147,36 @@ int sql_copy(const struct sql_script *s, const struct sql_statement *st,
 	     i < cut->n && cut->items[i].at < end; i++) {
 		const struct token *t = &cut->items[i];
 		struct sql_span whole = { t->at, t->len };
+		size_t lifted = lifted_number(binds, t);
 		int rc = OK;
 
 		REQUIRE(t->at + t->len <= end);
 		copy_gap(out, before, t);
-		if (t->kind == T_PARAM)
-			rc = copy_param(s, st, t->at, binds, out);
-		else
+		if (t->kind == T_PARAM) {
+			rc = copy_param(s, param_at(st, t->at)->number, binds,
+					out);
+		} else if (lifted) {
+			/* A word may touch a string, but not a parameter. */
+			buf_put_char(out, ' ');
+			rc = copy_param(s, lifted, binds, out);
+			buf_put_char(out, ' ');
+		} else {
 			buf_put(out, sql_text(s, whole));
+		}
 		if (rc != OK)
 			return rc;
 		before = t;
 	}
 	return buf_error(out);
+}
+
+size_t sql_count_literals(const struct sql_script *s, struct sql_span span)
+{
+	const struct tokens *cut = &s->tokens->cut;
+	size_t n = 0;
+
+	for (size_t i = token_at(cut, span.at);
+	     i < cut->n && cut->items[i].at < span.at + span.len; i++)
+		n += is_literal(&cut->items[i]);
+	return n;
 }

@@ -431,7 +431,7 @@ static void forget_clauses(struct sql_statement *out)
 	out->target = (struct sql_table){ 0 };
 	out->from = out->where = (struct sql_expr){ 0 };
 	out->select_list = (struct sql_span){ 0, 0 };
-	out->n_equals = 0;
+	out->n_equals = out->n_unequals = 0;
 	out->equals_all = false;
 }
 

@@ -365,6 +365,9 @@ struct sql_statement {
 	struct sql_equal *equals; /* top-level conditions of where */
 	size_t n_equals;
 	bool equals_all; /* where is nothing but equals[] joined by AND */
+	/* Top-level conditions with <, <=, >, >=, <> or != in place of =. */
+	struct sql_equal *unequals;
+	size_t n_unequals;
 	struct sql_expr order_by;
 	struct sql_expr limit;
 	struct sql_expr offset;
@@ -469,6 +472,11 @@ struct sql_binds {
 	 * set after the init. */
 	const struct bytes *types;
 	size_t n_types;
+	/* Literals, one token each, that the copy has as parameters instead. The i-th counts
+	 * as the original's parameter number first_lifted + i. Borrowed, as .types. */
+	const struct sql_span *lifted;
+	size_t n_lifted;
+	size_t first_lifted;
 };
 
 void sql_binds_init(struct sql_binds *binds, const struct mem *mem,
@@ -490,5 +498,9 @@ MUST_CHECK int sql_copy(const struct sql_script *script,
 			const struct sql_statement *statement,
 			struct sql_span span, struct sql_binds *binds,
 			struct buf *out);
+
+/* How many numbers, strings and byte strings a span has. */
+size_t sql_count_literals(const struct sql_script *script,
+			  struct sql_span span);
 
 #endif

@@ -249,9 +249,11 @@ static bool value_of(struct parser *p, struct range r, struct sql_expr *out)
 	return ok;
 }
 
-static bool add_equal(struct parser *p, struct range column, struct range value,
-		      bool *found)
+static bool add_comparison(struct parser *p, struct range column,
+			   struct range value, bool equal, bool *found)
 {
+	struct sql_equal **list = equal ? &p->st->equals : &p->st->unequals;
+	size_t *n = equal ? &p->st->n_equals : &p->st->n_unequals;
 	struct sql_equal *items, e = { 0 };
 
 	if (!is_column(p, column) || value.to - value.from > 2)
@@ -263,11 +265,11 @@ static bool add_equal(struct parser *p, struct range column, struct range value,
 		return true;
 	if (!read_column(p, column, &e.column))
 		return false;
-	items = list_room(p, p->st->equals, p->st->n_equals, sizeof *items);
+	items = list_room(p, *list, *n, sizeof *items);
 	if (!items)
 		return false;
-	p->st->equals = items;
-	items[p->st->n_equals++] = e;
+	*list = items;
+	items[(*n)++] = e;
 	*found = true;
 	return true;
 }
@@ -281,22 +283,34 @@ static bool is_equals_sign(const struct parser *p, size_t i)
 		(p->dialect == SQL_SQLITE && bytes_equal(text, BYTES("=="))));
 }
 
+static bool is_unequal_sign(const struct parser *p, size_t i)
+{
+	static const char *const signs[] = { "<", "<=", ">", ">=", "<>", "!=" };
+	const struct token *t = &p->tokens[i];
+
+	for (size_t k = 0; t->kind == T_OP && k < ARRAY_LEN(signs); k++)
+		if (bytes_equal(token_text(p, t), bytes_of(signs[k])))
+			return true;
+	return false;
+}
+
 /* One condition without a top-level AND. */
 static bool condition(struct parser *p, struct range r)
 {
-	bool found = false;
+	bool found = false, equal = false;
 	size_t i = r.from;
 
-	while (i < r.to && !is_equals_sign(p, i))
+	while (i < r.to && !is_equals_sign(p, i) && !is_unequal_sign(p, i))
 		i++;
 	if (i > r.from && i + 1 < r.to) {
 		struct range left = { r.from, i }, right = { i + 1, r.to };
 
-		if (!add_equal(p, left, right, &found) ||
-		    (!found && !add_equal(p, right, left, &found)))
+		equal = is_equals_sign(p, i);
+		if (!add_comparison(p, left, right, equal, &found) ||
+		    (!found && !add_comparison(p, right, left, equal, &found)))
 			return false;
 	}
-	if (!found)
+	if (!found || !equal)
 		p->st->equals_all = false;
 	return true;
 }

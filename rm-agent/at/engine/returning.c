@@ -77,13 +77,28 @@ static void put_list(struct work *w, struct buf *out)
 
 int returning_run_text(struct work *w, struct bytes text, struct image *img)
 {
+	struct bytes before = { 0 }, after = { 0 };
+	struct sql_span own = w->st->span;
 	struct buf sql;
 	int rc;
 
+	/* Comments carry planner hints and trace ids, and an error's position counts from
+	 * the start of the text. A MySQL statement may stand inside a comment. */
+	if (w->at->dialect == DIALECT_POSTGRES &&
+	    w->script->n_statements == 1) {
+		size_t end = own.at + own.len;
+
+		before = sql_text(w->script, (struct sql_span){ 0, own.at });
+		after = sql_text(
+			w->script,
+			(struct sql_span){ end, w->script->text.len - end });
+	}
 	buf_init(&sql, &w->arena->as_mem);
+	buf_put(&sql, before);
 	buf_put(&sql, text);
 	buf_put_text(&sql, "\nRETURNING ");
 	put_list(w, &sql);
+	buf_put(&sql, after);
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	w->run->as = w->target->as;
@@ -426,11 +441,23 @@ bool returning_is_possible(const struct work *w)
 				    : run->can_return || run->must_return;
 }
 
+bool returning_is_final(const struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	for (size_t i = 0; i < cat->n_reasons; i++)
+		if (!trust_needs_check(w, &cat->reasons[i]))
+			return false;
+	return true;
+}
+
 int returning_run(struct work *w, struct image *img)
 {
 	if (w->run->lays_aside)
 		return run_in_with(w, img);
-	if (w->run->split == AT_SPLIT_TEXT)
+	if (w->run->split == AT_SPLIT_TEXT &&
+	    (w->st->returning.len || !w->run->can_return ||
+	     !returning_is_final(w)))
 		return run_for_keys(w, img);
 	if (w->st->returning.len)
 		return run_own_typed(w, img);

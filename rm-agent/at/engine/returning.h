@@ -16,6 +16,10 @@
 /* Whether the call can report the statement's rows to the engine. */
 bool returning_is_possible(const struct work *w);
 
+/* False if a trigger or a cascade that the application has allowed may change a row after
+ * RETURNING has reported it. */
+bool returning_is_final(const struct work *w);
+
 /* Run the statement and add the rows that it wrote to *img. The application's result is
  * what it would be without Treaty's columns. Codes as work_run() and image_read(). */
 MUST_CHECK int returning_run(struct work *w, struct image *img);

@@ -4,6 +4,7 @@
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/lookup/joined.h"
+#include "rm-agent/at/lookup/lift.h"
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
@@ -450,22 +451,20 @@ int work_read_before(struct work *w)
 					     w->narrow };
 	struct treaty_at *at = w->at;
 	struct db_stmt stmt = { 0 };
-	struct sql_binds binds;
 	struct value *params;
+	struct lift lift;
 	struct buf sql;
 	int rc;
 
 	image_init(&w->before, w->arena, w->target->table);
 	image_init(&w->after, w->arena, w->target->table);
 	buf_init(&sql, &w->arena->as_mem);
-	sql_binds_init(&binds, &w->arena->as_mem, 1);
-	binds.types = w->run->types;
-	binds.n_types = w->run->types ? w->run->n_params : 0;
-	rc = image_sql_before(&sql, &binds, &source);
+	lift_condition(&lift, w);
+	rc = image_sql_before(&sql, &lift.binds, &source);
 	if (rc == OK)
 		rc = buf_error(&sql);
 	if (rc == OK)
-		rc = image_sql_values(&binds, w->run->params, w->run->n_params,
+		rc = image_sql_values(&lift.binds, lift.params, lift.n_params,
 				      w->arena, &params);
 	if (rc != OK)
 		return at_fail(at, rc, "no image of the statement's rows: %s",
@@ -474,8 +473,8 @@ int work_read_before(struct work *w)
 				       : err_name(rc));
 	stmt.sql = buf_bytes(&sql);
 	stmt.params = params;
-	stmt.n_params = binds.n;
-	stmt.keep = at->repeated && !w->narrow.len;
+	stmt.n_params = lift.binds.n;
+	stmt.keep = (at->repeated || lift.binds.n_lifted > 0) && !w->narrow.len;
 	rc = read_first(w, &stmt);
 	return rc != OK && w->target && may_be_outdated(w) ? outdated(w) : rc;
 }

@@ -113,7 +113,7 @@ static bool returns_after(const struct work *w)
 {
 	return w->st->kind == SQL_UPDATE && w->run->can_return &&
 	       w->at->dialect == DIALECT_POSTGRES && !w->st->returning.len &&
-	       !skips_unchanged(w);
+	       !skips_unchanged(w) && returning_is_final(w);
 }
 
 /* Whether nothing has to be asked between the image and the statement. */

@@ -1,6 +1,7 @@
 #include "rm-agent/at/lookup/inserted.h"
 
 #include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/lookup/lift.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
 
@@ -115,29 +116,66 @@ int inserted_read_numbered(struct work *w, const struct insert *in,
 	return inserted_query(w, &sql, &none, img);
 }
 
+/* The one row whose key is the insert id, by a query that stays prepared. */
+static int read_by_insert_id(struct work *w, struct image *img)
+{
+	struct value id = { .type = VALUE_INT };
+	struct db_stmt stmt = { .params = &id, .n_params = 1, .keep = true };
+	struct buf sql, number;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_init(&number, &w->arena->as_mem);
+	image_sql_by_key(&sql, w->target, 1);
+	buf_printf(&number, "%llu", (unsigned long long)w->done.insert_id);
+	if (buf_error(&sql) != OK || buf_error(&number) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	stmt.sql = buf_bytes(&sql);
+	id.data = buf_bytes(&number);
+	return image_read(w->at, &stmt, w->target, img);
+}
+
 int inserted_read(struct work *w, const struct insert *in, struct image *img)
 {
-	struct sql_binds binds;
+	const struct table *t = w->target->table;
+	struct db_stmt stmt = { 0 };
+	struct value *params;
+	struct lift lift;
 	struct buf sql;
 	size_t by_key;
 	int rc;
 
+	if (in->n_rows == 1 && insert_is_numbered(in, 0) && t->n_key == 1 &&
+	    t->key[0] == insert_auto_column(t) && w->done.insert_id &&
+	    !w->st->returning.len)
+		return read_by_insert_id(w, img);
 	buf_init(&sql, &w->arena->as_mem);
-	inserted_binds_init(w, &binds);
+	lift_inserted_key(&lift, w, in);
 	inserted_put_select(w, &sql);
-	rc = insert_put_keys(in, &binds, &sql, &by_key);
+	rc = insert_put_keys(in, &lift.binds, &sql, &by_key);
 	if (rc == OK && by_key < in->n_rows) {
 		buf_put_text(&sql, by_key > 0 ? " OR " : "");
-		if (w->target->table->n_key > 1)
-			rc = put_composite_keys(w, in, &binds, &sql);
+		if (t->n_key > 1)
+			rc = put_composite_keys(w, in, &lift.binds, &sql);
 		else
 			put_numbers(w, insert_count_numbered(in), &sql);
 	}
-	if (rc != OK)
-		return at_fail(w->at, rc, "out of memory");
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	return inserted_query(w, &sql, &binds, img);
+	if (rc == OK)
+		rc = buf_error(&sql);
+	if (rc == OK)
+		rc = image_sql_values(&lift.binds, lift.params, lift.n_params,
+				      w->arena, &params);
+	if (rc != OK)
+		return at_fail(w->at, rc, "no image of the inserted rows: %s",
+			       err_name(rc));
+	stmt.sql = buf_bytes(&sql);
+	stmt.params = params;
+	stmt.n_params = lift.binds.n;
+	/* Generated numbers stand in the text. */
+	stmt.keep = by_key == in->n_rows &&
+		    (w->at->repeated || lift.binds.n_lifted > 0);
+	return image_read(w->at, &stmt, w->target, img);
 }
 
 /* SQLite numbers the rows of one INSERT without a gap, and this connection holds the

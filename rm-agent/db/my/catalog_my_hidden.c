@@ -266,8 +266,7 @@ int my_judge_foreign_keys(struct build *b, enum my_sight sight,
 
 static int sees_triggers(struct build *b, bool *sees)
 {
-	*sees = db_is_mariadb(b->db) &&
-		myclient_server_version(db_mysql(b->db)) >= SHOWS_TRIGGERS;
+	*sees = db_is_mariadb(b->db) && my_of(b->db)->version >= SHOWS_TRIGGERS;
 	return *sees ? OK : my_may_trigger(b, sees);
 }
 

@@ -164,8 +164,8 @@ def a_block_that_fails_rolls_back(s):
 
 @case
 def a_failed_rollback_does_not_hide_the_bodys_error(s):
-    relay = Relay(s.tc, rollback=[lose_request] * 1000)
-    s.run(block(FAIL), error="application", servers=[relay.url], retry_ms=2000)
+    relay = Relay(s.tc, rollback=[lose_request, problem(401, "unauthenticated")])
+    s.run(block(FAIL), error="application", servers=[relay.url])
     assert "rollback" in relay.seen and "commit" not in relay.seen, relay.seen
 
 
@@ -243,7 +243,7 @@ def overload_and_a_gateways_page_are_retried(s):
 @case
 def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
     relay = Relay(s.tc, commit=[lose_request] * 1000)
-    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=2000)
+    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=1000)
     same((s.error["xid"], s.tc.status(xid)), (xid, "Begin"))
     assert "rollback" not in relay.seen
     s.run({"do": "commit", "xid": xid})
@@ -367,6 +367,15 @@ def a_failed_try_cannot_commit(s):
         second, = s.run(block(catch(s.tcc(note, **data))), error="rolled_back")
         same([s.tc.outcome(first), s.tc.outcome(second)], ["Rollbacked"] * 2)
     same(s.effects(note), [])
+
+
+@case
+def a_swallowed_unknown_registration_cannot_commit_even_if_the_rollback_is_lost(s):
+    note = unique()
+    relay = Relay(s.tc, branches=[lose_response, problem(401, "unauthenticated")],
+                  rollback=[problem(401, "unauthenticated")])
+    s.run(block(catch(s.tcc(note))), error="rolled_back", servers=[relay.url])
+    assert "commit" not in relay.seen, relay.seen
 
 
 @case

@@ -1,0 +1,49 @@
+"""Client for Treaty, a distributed-transaction coordinator.
+
+The functions of this module use a default client, which takes its settings from
+the environment or from configure(). `treaty.aio` is the same client for asyncio.
+"""
+from typing import Unpack
+
+from ._barrier import AsyncBarrier, Barrier, DBAPIBarrier
+from ._client import AsyncClient, Client, Delivery, Message, Saga, Transaction
+from ._context import bind, current_xid, xid_headers
+from ._coordinator import Coordinator, Settings
+from ._errors import (
+    Conflict,
+    Error,
+    InvalidXid,
+    Refused,
+    Rejected,
+    RolledBack,
+    Unavailable,
+    Unknown,
+)
+from ._participant import Call, CheckBack, Participant, Response
+
+__all__ = [
+    "AsyncBarrier", "AsyncClient", "Barrier", "Call", "CheckBack", "Client", "Conflict",
+    "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Participant", "Refused",
+    "Rejected", "Response", "RolledBack", "Saga", "Settings", "Transaction", "Unavailable",
+    "Unknown", "aio", "begin", "bind", "commit", "configure", "current_xid", "message",
+    "publish", "rollback", "send", "start_saga", "status", "tcc", "transaction", "xid_headers",
+]
+
+_default = Client()
+aio = AsyncClient()
+
+transaction = _default.transaction
+begin = _default.begin
+commit = _default.commit
+rollback = _default.rollback
+status = _default.status
+tcc = _default.tcc
+start_saga = _default.start_saga
+publish = _default.publish
+send = _default.send
+message = _default.message
+
+
+def configure(**settings: Unpack[Settings]) -> None:
+    """Replaces the settings of the default client. Call it at startup."""
+    aio._coordinator = _default._core._coordinator = Coordinator(settings)

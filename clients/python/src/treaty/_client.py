@@ -1,0 +1,349 @@
+"""Transactions, TCC branches, sagas and messages. All durations are in seconds."""
+import logging
+import math
+import ssl
+import uuid
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial, wraps
+from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unpack
+from urllib.parse import quote, urlencode
+
+from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
+from ._context import Binding, bind, checked, current_binding, use, xid_headers
+from ._coordinator import Coordinator, Settings
+from ._errors import Error, Refused, Rejected, RolledBack, Unknown
+from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, encode, run
+
+log = logging.getLogger("treaty")
+P = ParamSpec("P")
+T = TypeVar("T")
+
+ROLLBACK_WAIT = 3.0
+# Apart from the coordinator's, whose CA and client certificate are not for participants.
+_participants = Connections(ssl.create_default_context)
+
+
+class Delivery(TypedDict, total=False):
+    """A delivery of a message, with the members of the HTTP API."""
+
+    to: str
+    topic: str
+    data: Any
+    data_base64: str
+    content_type: str
+    tombstone: bool
+    key: str
+    headers: Mapping[str, str]
+    refused: Sequence[Any]
+    timeout_ms: int
+    deliver_after_ms: int
+    schedule_ms: Sequence[int]
+
+
+@dataclass(frozen=True)
+class Transaction:
+    xid: str
+
+
+@dataclass(frozen=True)
+class Saga:
+    """`status` is Committed after success, and Rollbacked after compensation.
+    `run` has the data and the error, or is None while the saga is running."""
+
+    xid: str
+    status: str
+    finished: bool
+    existed: bool
+    run: Mapping[str, Any] | None
+
+
+@dataclass(frozen=True)
+class Message(Generic[DB]):
+    """A prepared message. `db` is the connection of its open local transaction."""
+
+    xid: str
+    db: DB
+    _added: list[Delivery] = field(default_factory=list, repr=False)
+
+    def add(self, **delivery: Unpack[Delivery]) -> None:
+        """Adds a delivery, such as one with an id that the transaction has computed."""
+        self._added.append(delivery)
+
+
+def _ms(seconds: float | None) -> int | None:
+    return None if seconds is None else math.ceil(seconds * 1000)
+
+
+def _new_key() -> str:
+    return uuid.uuid4().hex
+
+
+def _require_transaction(function: str) -> tuple[Binding, str]:
+    binding = current_binding()
+    if not binding.xid:
+        raise Error(f"{function}() needs a global transaction: call it in a transaction block")
+    return binding, binding.xid
+
+
+class AsyncClient:
+    """A client for asyncio. Tasks and event loops can share it."""
+
+    _io = AsyncIO()
+
+    def __init__(self, **settings: Unpack[Settings]) -> None:
+        self._coordinator = Coordinator(settings)
+
+    async def _create(self, action: str, path: str, body: Mapping[str, Any], key: str | None,
+                      harmless: bool = False) -> dict[str, Any]:
+        return await self._coordinator.request(
+            self._io, action, path, {**body, "application": self._coordinator.application},
+            key=key, harmless=harmless)
+
+    async def _post(self, kind: str, xid: str, verb: str, body: Mapping[str, Any],
+                    key: str | None = None) -> dict[str, Any]:
+        action = f"registering a branch of {xid}" if verb == "branches" else f"{verb} of {xid}"
+        return await self._coordinator.request(
+            self._io, action, f"{kind}/{quote(checked(xid), safe=':')}/{verb}", body,
+            xid=xid, key=key)
+
+    async def _clean_up(self, request: Coroutine[Any, Any, object]) -> None:
+        """Runs a request whose failure the coordinator's timeout makes up for."""
+        async def attempt() -> None:
+            try:
+                await request
+            except Exception as error:
+                log.warning("%s; the coordinator settles it at its timeout", error)
+        await self._io.shield(attempt())
+
+    async def _fail(self, binding: Binding, xid: str, error: BaseException) -> None:
+        """Rolls back at once, so that a caller who catches the error cannot commit the rest."""
+        if not binding.failed:
+            binding.failed = True
+            # Only the type: the error's text may have the user's data.
+            await self._clean_up(self.rollback(xid, why=type(error).__name__))
+
+    async def begin(self, name: str, *, timeout: float | None = None,
+                    ordered: bool = False) -> str:
+        """Begins a transaction and returns its xid, without binding it."""
+        answer = await self._create(
+            f"begin of {name!r}", "transactions",
+            {"name": name, "timeout_ms": _ms(timeout), "ordered": ordered}, _new_key(),
+            harmless=True)
+        return checked(answer["xid"])
+
+    async def commit(self, xid: str, *, wait: float = 0) -> None:
+        """Returns once the commit is decided, after waiting up to `wait` for phase two.
+
+        Raises RolledBack or Unknown. It is always safe to repeat.
+        """
+        try:
+            await self._post("transactions", xid, "commit", {"wait_ms": _ms(wait)})
+        except Rejected as error:
+            if error.code in ("transaction_not_found", "other_life"):
+                raise Unknown(f"the coordinator has no record of {xid}, which may have been"
+                              " committed; check your own data", xid=xid, code=error.code,
+                              status=error.status) from error
+            if error.code != "wrong_state" or await self.status(xid) != "Begin":
+                raise
+            await self.rollback(xid, why="a branch failed in phase one")
+            raise RolledBack(str(error), xid=xid, code=error.code, status=error.status) from error
+
+    async def rollback(self, xid: str, *, why: str | None = None,
+                       wait: float = ROLLBACK_WAIT) -> None:
+        """Returns once the rollback is decided, after waiting up to `wait` for phase two."""
+        with suppress(RolledBack):
+            await self._post("transactions", xid, "rollback", {"why": why, "wait_ms": _ms(wait)})
+
+    async def status(self, xid: str) -> str:
+        """The status of a transaction, saga or message, such as Begin or Committed."""
+        answer = await self._coordinator.request(
+            self._io, f"reading {xid}", "transactions/" + quote(checked(xid), safe=":"), None,
+            xid=xid, harmless=True)
+        return str(answer["status"])
+
+    @asynccontextmanager
+    async def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
+                          ordered: bool = False, new: bool = False) -> AsyncIterator[Transaction]:
+        """Runs a block in a global transaction, and commits unless the block raises.
+
+        The commit raises RolledBack or Unknown. Inside another transaction the block
+        joins that one, unless it is `new`; its failure then rolls back the whole.
+        """
+        binding = Binding(None) if new else current_binding()
+        began = binding.xid is None
+        xid = binding.xid or await self.begin(name, timeout=timeout, ordered=ordered)
+        if began:
+            binding = Binding(xid)
+        try:
+            with use(binding):
+                yield Transaction(xid)
+            if began and binding.failed:
+                raise RolledBack(f"{xid} is rolled back, because a part of it failed", xid=xid)
+            if began and any(is_open() for is_open in list(binding.local_transactions.values())):
+                raise Error(f"{xid} is rolled back, because one of its local transactions is"
+                            " still open; commit that inside the transaction block", xid=xid)
+        except BaseException as error:
+            await self._fail(binding, xid, error)
+            raise
+        if began:
+            try:
+                await self.commit(xid, wait=wait)
+            except BaseException as error:
+                if not isinstance(error, Exception):  # a cancellation cannot carry the xid
+                    log.warning("commit of %s was interrupted; its outcome is unknown", xid)
+                raise
+
+    async def _register(self, binding: Binding, xid: str, branch: Mapping[str, Any]) -> str:
+        try:
+            return str((await self._post("transactions", xid, "branches", branch,
+                                         _new_key()))["branch"])
+        except BaseException as error:
+            if isinstance(error, Unknown) or not isinstance(error, Exception):
+                await self._fail(binding, xid, error)  # the branch may exist
+            raise
+
+    async def tcc(self, url: str, data: Any = None, *, headers: Mapping[str, str] | None = None,
+                  timeout: float = 30, lock_keys: Sequence[Mapping[str, Any]] | None = None,
+                  lock_wait: float | None = None) -> Any:
+        """Registers a TCC branch at a Participant's URL, calls try, and returns its JSON.
+
+        If try fails, the transaction is rolled back, and this raises Refused or Unknown.
+        """
+        binding, xid = _require_transaction("tcc")
+        branch = await self._register(binding, xid, {
+            "mode": "TCC", "confirm": url, "cancel": url, "data": data,
+            "headers": dict(headers) if headers else None,
+            "lock_keys": lock_keys, "lock_wait_ms": _ms(lock_wait)})
+        query = urlencode({"gid": xid, "trans_type": "tcc", "branch_id": branch, "op": "try"})
+        subject = f"try of {xid} at {url.partition('?')[0]}"
+        try:
+            try:
+                reply = await self._io.call(partial(
+                    _participants.request, url + ("&" if "?" in url else "?") + query,
+                    b"" if data is None else encode(data), {**(headers or {}), **xid_headers()},
+                    timeout))
+            except NoReply as error:
+                raise Unknown(f"{subject} got no response: {error}", xid=xid) from error
+            answer = reply.json()
+            if reply.status == 409:
+                said = answer if isinstance(answer, dict) else {}
+                raise Refused(said.get("message") or subject + " was refused", xid=xid,
+                              code=said.get("error"), status=409)
+            if not 200 <= reply.status < 300:
+                raise Unknown(f"{subject} returned {reply.status}", xid=xid, status=reply.status)
+            return answer
+        except BaseException as error:
+            await self._fail(binding, xid, error)
+            raise
+
+    async def start_saga(self, machine: str | Mapping[str, Any],
+                         input: Mapping[str, Any] | None = None, *, version: str | None = None,
+                         business_key: str | None = None, idempotency_key: str | None = None,
+                         headers: Mapping[str, str] | None = None, deadline: float | None = None,
+                         wait: float = 0) -> Saga:
+        """Starts a deployed machine by its name, or a definition."""
+        answer = await self._create("the start of a saga", "sagas", {
+            "machine" if isinstance(machine, str) else "definition": machine, "version": version,
+            "input": input, "business_key": business_key, "deadline_ms": _ms(deadline),
+            "headers": dict(headers) if headers else None, "wait_ms": _ms(wait),
+        }, idempotency_key or (None if business_key else _new_key()))
+        return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"],
+                    answer["run"])
+
+    async def publish(self, name: str, deliveries: Iterable[Delivery], *,
+                      idempotency_key: str | None = None, wait: float = 0) -> str:
+        """Sends a message that is tied to no transaction, and returns its xid."""
+        answer = await self._create(f"publishing {name!r}", "messages", {
+            "name": name, "submit": True, "deliveries": list(deliveries), "wait_ms": _ms(wait),
+        }, idempotency_key or _new_key())
+        if "Rollback" in answer["status"]:  # the key belongs to a cancelled message
+            raise RolledBack(f"message {answer['xid']} was rolled back", xid=answer["xid"])
+        return str(answer["xid"])
+
+    async def send(self, **delivery: Unpack[Delivery]) -> None:
+        """Adds a delivery to the current global transaction; it is made on commit."""
+        await self._register(*_require_transaction("send"), {"mode": "MSG", **delivery})
+
+    @asynccontextmanager
+    async def message(self, name: str, barrier: BaseBarrier[DB], *, check: str,
+                      deliveries: Iterable[Delivery] = (), timeout: float | None = None,
+                      headers: Mapping[str, str] | None = None) -> AsyncIterator[Message[DB]]:
+        """Runs a block in a local transaction, and sends the message if that commits.
+
+        `check` is the URL of the barrier's CheckBack, and `headers` are for that call.
+        The block is not part of any global transaction. Raises Unknown if COMMIT fails.
+        """
+        if isinstance(barrier, AsyncBarrier) == isinstance(self._io, BlockingIO):
+            raise TypeError("Client needs a Barrier, and AsyncClient an AsyncBarrier")
+        deliveries = list(deliveries)
+        xid = (await self._create(f"preparing {name!r}", "messages", {
+            "name": name, "submit": False, "deliveries": deliveries or None, "check": check,
+            "headers": dict(headers) if headers else None, "timeout_ms": _ms(timeout),
+        }, _new_key(), harmless=True))["xid"]
+        committing = False
+        try:
+            with bind(None):
+                async with barrier._begin() as db:
+                    if await barrier._enter(db, sender_row(xid)) is not Verdict.RUN:
+                        raise RolledBack(f"message {xid} timed out before its local transaction"
+                                         " began; send a new one", xid=xid)
+                    message = Message(xid, db)
+                    yield message
+                    await barrier._confirm_intact(db, sender_row(xid))
+                    for delivery in message._added:
+                        await self._post("transactions", xid, "branches",
+                                         {"mode": "MSG", **delivery}, _new_key())
+                    if any(delivery.get("key") for delivery in deliveries + message._added):
+                        await self._post("messages", xid, "reserve", {})
+                    committing = True
+        except BaseException as error:
+            if not committing:
+                await self._clean_up(self._post("messages", xid, "abort",
+                                                {"why": type(error).__name__}))
+            elif isinstance(error, Exception):
+                raise Unknown(f"the local COMMIT of message {xid} failed; the check-back sends"
+                              " the message if the commit took effect", xid=xid) from error
+            raise
+        await self._clean_up(self._post("messages", xid, "submit", {}))
+
+
+def _blocking(method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
+              ) -> Callable[Concatenate["Client", P], T]:
+    @wraps(method)
+    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run(method(self._core, *args, **kwargs))
+    return call
+
+
+class Client:
+    """A blocking client with the methods of AsyncClient. Threads can share it."""
+
+    def __init__(self, **settings: Unpack[Settings]) -> None:
+        self._core = AsyncClient(**settings)
+        self._core._io = BlockingIO()
+
+    begin = _blocking(AsyncClient.begin)
+    commit = _blocking(AsyncClient.commit)
+    rollback = _blocking(AsyncClient.rollback)
+    status = _blocking(AsyncClient.status)
+    tcc = _blocking(AsyncClient.tcc)
+    start_saga = _blocking(AsyncClient.start_saga)
+    publish = _blocking(AsyncClient.publish)
+    send = _blocking(AsyncClient.send)
+
+    def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
+                    ordered: bool = False, new: bool = False,
+                    ) -> AbstractContextManager[Transaction, None]:
+        """See AsyncClient.transaction()."""
+        return BlockingContext(self._core.transaction(
+            name, timeout=timeout, wait=wait, ordered=ordered, new=new))
+
+    def message(self, name: str, barrier: Barrier[DB], *, check: str,
+                deliveries: Iterable[Delivery] = (), timeout: float | None = None,
+                headers: Mapping[str, str] | None = None,
+                ) -> AbstractContextManager[Message[DB], None]:
+        """See AsyncClient.message()."""
+        return BlockingContext(self._core.message(
+            name, barrier, check=check, deliveries=deliveries, timeout=timeout, headers=headers))

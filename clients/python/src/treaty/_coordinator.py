@@ -1,0 +1,152 @@
+"""Requests to the coordinator: settings, retries, failover, and the meaning of a failure."""
+import os
+import random
+import re
+import ssl
+import time
+from collections.abc import Mapping, Sequence
+from functools import cached_property, partial
+from typing import Any, TypedDict
+from urllib.parse import urlsplit
+
+from ._errors import Conflict, Error, Rejected, RolledBack, Unavailable, Unknown
+from ._io import AsyncIO, Connections, NoReply, Reply, encode
+
+RETRY_TIME = 30.0
+RESPONSE_TIMEOUT = 5.0
+BACKOFF_FIRST, BACKOFF_MAX = 0.05, 1.0
+
+
+class Settings(TypedDict, total=False):
+    """A setting that is absent comes from the environment variable beside it."""
+
+    servers: str | Sequence[str]  # TREATY_SERVER: URLs, separated by commas
+    token: str  # TREATY_TOKEN
+    token_file: str  # TREATY_TOKEN_FILE; read for each request
+    ca_file: str  # TREATY_CA_FILE
+    cert: str  # TREATY_CERT
+    key: str  # TREATY_KEY
+    application: str
+    retry_time: float  # seconds for which a request is repeated
+
+
+def _tls_context(settings: Settings) -> ssl.SSLContext:
+    context = ssl.create_default_context(
+        cafile=settings.get("ca_file") or os.environ.get("TREATY_CA_FILE") or None)
+    if cert := settings.get("cert") or os.environ.get("TREATY_CERT"):
+        context.load_cert_chain(cert, settings.get("key") or os.environ.get("TREATY_KEY") or None)
+    return context
+
+
+def _redirect_target(server: str, reply: Reply) -> str | None:
+    """The leader that a standby names, unless the token would then lose its TLS."""
+    to = urlsplit(reply.headers.get("Location", ""))
+    if to.netloc and to.scheme in ("https", urlsplit(server).scheme):
+        return f"{to.scheme}://{to.netloc}"
+    return None
+
+
+class Coordinator:
+    def __init__(self, settings: Settings) -> None:
+        if unknown := settings.keys() - Settings.__annotations__.keys():
+            raise TypeError("unknown setting: " + ", ".join(sorted(unknown)))
+        self._settings = settings
+        self._connections = Connections(partial(_tls_context, settings))
+        self._leader: str | None = None
+        self.application = settings.get("application")
+
+    @cached_property
+    def _servers(self) -> list[str]:
+        given = (self._settings.get("servers") or os.environ.get("TREATY_SERVER")
+                 or "http://127.0.0.1:7091")
+        urls = [url.strip().rstrip("/")
+                for url in (given.split(",") if isinstance(given, str) else given)]
+        if not all(re.fullmatch(r"https?://[^/@?#\s]+(/[^?#\s]*)?", url) for url in urls):
+            raise ValueError("each of servers (TREATY_SERVER) must be the coordinator's HTTP"
+                             " address without a password, such as http://127.0.0.1:7091")
+        return urls
+
+    def _authorization(self) -> dict[str, str]:
+        token, path = self._settings.get("token"), self._settings.get("token_file")
+        if not token and not path:
+            token, path = os.environ.get("TREATY_TOKEN"), os.environ.get("TREATY_TOKEN_FILE")
+        if not token and path:
+            with open(path, encoding="latin-1") as file:
+                token = "".join(file.read().split()[:1])
+        if token and not re.fullmatch(r"[!-~]+", token.strip()):
+            # http.client would reject it too, but would quote it.
+            raise ValueError("the Treaty token contains a space or a control character")
+        return {"Authorization": "Bearer " + token.strip()} if token else {}
+
+    async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | None,
+                      *, xid: str | None = None, key: str | None = None,
+                      harmless: bool = False) -> dict[str, Any]:
+        """Repeats the request until a coordinator answers it or the retry time is over.
+
+        `action` is the subject of error messages. A request is `harmless` if it
+        does not matter whether it was applied; it then never raises Unknown.
+        """
+        members = {k: v for k, v in (body or {}).items() if v is not None}
+        payload = None if body is None else encode(members)
+        timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0)
+                                      + members.get("lock_wait_ms", 0)) / 1000
+        headers = self._authorization() | ({"Idempotency-Key": key} if key else {})
+        deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
+        backoff, maybe_applied = BACKOFF_FIRST, False
+        while True:
+            queue = list(dict.fromkeys([self._leader or self._servers[0], *self._servers]))
+            tried: set[str] = set()
+            pause = backoff * random.uniform(0.5, 1)
+            while queue:
+                tried.add(server := queue.pop(0))
+                try:
+                    reply = await io.call(partial(self._connections.request,
+                                                  f"{server}/api/v1/{path}", payload, headers,
+                                                  timeout))
+                except NoReply as error:
+                    maybe_applied |= error.sent and not harmless
+                    failure = f"{server}: {error}"
+                    continue
+                answer = reply.json()
+                document = answer if isinstance(answer, dict) else {}
+                if reply.status in (200, 201) and "xid" in document:
+                    self._leader = server
+                    return document
+                failure = f"{server}: {reply.status} {document.get('detail', '')}".rstrip()
+                xid = xid or document.get("xid")
+                if reply.status == 307:
+                    if (leader := _redirect_target(server, reply)) and leader not in tried:
+                        queue = [leader, *(s for s in queue if s != leader)]
+                elif reply.status == 429:
+                    retry_after = reply.headers.get("Retry-After", "")
+                    pause = max(pause, int(retry_after) if retry_after.isdecimal() else 0)
+                    break
+                elif 400 <= reply.status < 500:
+                    raise _rejection(action, reply.status, document, maybe_applied, xid, key)
+                else:
+                    maybe_applied |= not harmless
+            if time.monotonic() + pause > deadline:
+                if maybe_applied:
+                    raise Unknown(f"{action} may have been applied ({failure}); repeat the"
+                                  " request to find out", xid=xid, idempotency_key=key)
+                raise Unavailable(f"{action} failed: no coordinator accepted it ({failure})",
+                                  xid=xid, idempotency_key=key)
+            await io.sleep(pause)
+            backoff = min(2 * backoff, BACKOFF_MAX)
+
+
+def _rejection(action: str, status: int, problem: Mapping[str, Any], maybe_applied: bool,
+               xid: str | None, key: str | None) -> Error:
+    code, state = problem.get("code"), problem.get("transaction_status") or ""
+    kind: type[Error]
+    if code == "wrong_state" and "Rollback" in state:
+        kind = RolledBack
+    elif maybe_applied and not (code == "wrong_state" and state):
+        kind = Unknown
+    elif code in ("lock_conflict", "lock_timeout", "deadlock"):
+        kind = Conflict
+    else:
+        kind = Rejected
+    verdict = "may have been applied, but its repeat failed" if kind is Unknown else "failed"
+    return kind(f"{action} {verdict}: {problem.get('detail') or f'HTTP status {status}'}",
+                xid=xid, code=code, status=status, idempotency_key=key)

@@ -1,0 +1,173 @@
+"""HTTP connections, and the means to write each protocol once for both kinds of caller.
+
+The protocols are coroutines. For a synchronous caller they get BlockingIO, whose
+methods never suspend, so run() completes them without an event loop.
+"""
+import asyncio
+import http.client
+import json
+import os
+import select
+import ssl
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
+from dataclasses import dataclass
+from functools import cache
+from types import TracebackType
+from typing import Any, Generic, TypeVar
+from urllib.parse import urlsplit
+
+T = TypeVar("T")
+
+CONNECT_TIMEOUT = 2.0
+IDLE_CONNECTIONS_MAX = 32  # for each origin
+THREADS_MAX = 256
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    try:
+        coroutine.send(None)
+    except StopIteration as done:
+        result: T = done.value
+        return result
+    coroutine.close()
+    raise TypeError("asynchronous code was called through a synchronous interface")
+
+
+class BlockingContext(Generic[T]):
+    """An asynchronous context manager that never suspends, for a plain `with`."""
+
+    def __init__(self, manager: AbstractAsyncContextManager[T]) -> None:
+        self._manager = manager
+
+    def __enter__(self) -> T:
+        return run(self._manager.__aenter__())
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None,
+                 traceback: TracebackType | None) -> None:
+        run(self._manager.__aexit__(kind, error, traceback))
+
+
+@asynccontextmanager
+async def as_async(manager: AbstractContextManager[T]) -> AsyncIterator[T]:
+    with manager as value:
+        yield value
+
+
+@cache
+def _threads(pid: int) -> ThreadPoolExecutor:
+    """Not asyncio's default pool, which a few long waits would exhaust."""
+    return ThreadPoolExecutor(THREADS_MAX, "treaty")
+
+
+class AsyncIO:
+    async def call(self, function: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(_threads(os.getpid()), function)
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def shield(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        await asyncio.shield(coroutine)
+
+
+class BlockingIO(AsyncIO):
+    async def call(self, function: Callable[[], T]) -> T:
+        return function()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def shield(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        await coroutine
+
+
+def encode(value: object) -> bytes:
+    return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+
+
+@dataclass
+class Reply:
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    def json(self) -> Any:
+        """None if the body is not JSON."""
+        try:
+            return json.loads(self.body)
+        except ValueError:
+            return None
+
+
+class NoReply(Exception):
+    def __init__(self, cause: Exception, sent: bool) -> None:
+        super().__init__(str(cause) or type(cause).__name__)
+        self.sent = sent
+
+
+class Connections:
+    """Keep-alive connections. They follow no redirect and use no HTTP proxy."""
+
+    def __init__(self, tls: Callable[[], ssl.SSLContext]) -> None:
+        self._tls = cache(tls)
+        self._lock = threading.Lock()
+        # The key has the process id, because a forked worker must not share sockets.
+        self._idle: dict[tuple[int, str, str], list[http.client.HTTPConnection]] = {}
+
+    def __del__(self) -> None:
+        for connections in self._idle.values():
+            for connection in connections:
+                connection.close()
+
+    def _take(self, key: tuple[int, str, str]) -> http.client.HTTPConnection:
+        with self._lock:
+            while self._idle.get(key):
+                connection = self._idle[key].pop()
+                if not _closed_by_peer(connection):
+                    return connection
+                connection.close()
+        _, scheme, address = key
+        if scheme == "https":
+            return http.client.HTTPSConnection(address, timeout=CONNECT_TIMEOUT,
+                                               context=self._tls())
+        return http.client.HTTPConnection(address, timeout=CONNECT_TIMEOUT)
+
+    def request(self, url: str, body: bytes | None, headers: Mapping[str, str],
+                timeout: float) -> Reply:
+        """POSTs the body, or GETs without one. Raises NoReply."""
+        parts = urlsplit(url)
+        key = (os.getpid(), parts.scheme, parts.netloc)
+        connection = self._take(key)
+        sent = keep = False
+        try:
+            if not connection.sock:
+                connection.connect()
+            connection.sock.settimeout(timeout)
+            sent = True
+            connection.request("GET" if body is None else "POST",
+                               (parts.path or "/") + ("?" + parts.query if parts.query else ""),
+                               body, {"Content-Type": "application/json", **headers})
+            response = connection.getresponse()
+            reply = Reply(response.status, response.headers, response.read())
+            keep = not response.will_close
+            return reply
+        except (OSError, http.client.HTTPException) as error:
+            raise NoReply(error, sent) from error
+        finally:
+            with self._lock:
+                if keep and len(self._idle.setdefault(key, [])) < IDLE_CONNECTIONS_MAX:
+                    self._idle[key].append(connection)
+                else:
+                    connection.close()
+
+
+def _closed_by_peer(connection: http.client.HTTPConnection) -> bool:
+    if not hasattr(select, "poll"):
+        return bool(select.select([connection.sock], [], [], 0)[0])
+    poll = select.poll()  # select() fails on descriptors above 1,023
+    poll.register(connection.sock, select.POLLIN)
+    return bool(poll.poll(0))

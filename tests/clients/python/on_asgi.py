@@ -1,0 +1,150 @@
+"""The test service on uvicorn, with the asyncio forms of psycopg, SQLAlchemy and httpx."""
+import asyncio
+import json
+from contextlib import suppress
+
+import httpx
+import psycopg
+import sqlalchemy
+import steps
+import uvicorn
+from psycopg_pool import AsyncConnectionPool
+from sqlalchemy.ext.asyncio import create_async_engine
+from steps import ENV, PEERS, effect_sql, seconds
+
+import treaty.asgi
+import treaty.httpx
+import treaty.psycopg
+import treaty.sqlalchemy
+
+
+def engine(variable, driver, **options):
+    return create_async_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
+
+
+def psycopg_hook(pool):
+    async def run(statements, local):
+        async with pool.connection() as db:
+            await db.set_autocommit(local == "auto")
+            for statement in statements:
+                await db.execute(statement)
+            if local == "rollback":
+                await db.rollback()
+    return "postgresql", run
+
+
+def sqlalchemy_hook(db, driver):
+    pool = treaty.sqlalchemy.install(
+        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0))
+
+    async def run(statements, local):
+        async with pool.connect() as connection:
+            if local == "auto":
+                await connection.execution_options(isolation_level="AUTOCOMMIT")
+            for statement in statements:
+                await connection.execute(sqlalchemy.text(statement))
+            if local == "commit":
+                await connection.commit()
+    return db, run
+
+
+async def execute(db, sql):
+    await (db.execute if isinstance(db, psycopg.AsyncConnection) else db.exec_driver_sql)(sql)
+
+
+class Service(steps.Service):
+    async def handle(self, db, call):
+        await execute(db, effect_sql(call.xid, call.op, call.data["note"]))
+        return await asyncio.to_thread(steps.finish_call, call)
+
+    async def run(self, request):
+        results = []
+        try:
+            await self.steps(steps.client_of(request, treaty.AsyncClient, treaty.aio),
+                             request["steps"], results)
+        except Exception as error:
+            return {"results": results, "error": steps.describe(error)}
+        return {"results": results, "error": None}
+
+    async def steps(self, client, todo, results):
+        for step in todo:
+            match step["do"]:
+                case "transaction":
+                    async with client.transaction(step["name"], new=step.get("new", False),
+                                                  timeout=seconds(step, "timeout_ms")) as tx:
+                        results.append(tx.xid)
+                        await self.steps(client, step["steps"], results)
+                case "commit":
+                    await client.commit(step["xid"])
+                case "catch":
+                    with suppress(Exception):
+                        await self.steps(client, step["steps"], results)
+                case "call":
+                    response = await self.callers["httpx"].post(step["url"], json=step["body"])
+                    results.append(response.json())
+                case "sql":
+                    await self.hooks[step["hook"]][1](step["statements"], step["local"])
+                case "tcc":
+                    results.append(await client.tcc(step["url"], step["data"],
+                                                    lock_keys=step.get("lock_keys")))
+                case "saga":
+                    saga = await client.start_saga(step["definition"], step["input"],
+                                                   business_key=step.get("business_key"),
+                                                   wait=seconds(step, "wait_ms", 0))
+                    results.append({"xid": saga.xid, "status": saga.status})
+                case "publish":
+                    results.append(await client.publish(
+                        step["name"], step["deliveries"],
+                        idempotency_key=step.get("idempotency_key")))
+                case "send":
+                    await client.send(**step["delivery"])
+                case "message":
+                    async with client.message(step["name"], self.barriers[step["db"]],
+                                              check=step["check"],
+                                              timeout=seconds(step, "timeout_ms")) as message:
+                        results.append(message.xid)
+                        await execute(message.db, effect_sql(message.xid, "sent", step["note"]))
+                        for delivery in step["deliveries"]:
+                            message.add(**delivery)
+                        await self.steps(client, step["steps"], results)
+                case _:
+                    super().steps(client, [step], results)
+
+    async def app(self, scope, receive, send):
+        path = scope["path"][1:]
+        if path in self.endpoints:
+            return await treaty.asgi.App(self.endpoints[path])(scope, receive, send)
+        events = [await receive()]
+        while events[-1].get("more_body"):
+            events.append(await receive())
+        body = b"".join(event["body"] for event in events)
+        answer = (await self.run(json.loads(body)) if path == "run" else
+                  self.info if path == "info" else {"xid": treaty.current_xid()})
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        await send({"type": "http.response.body", "body": json.dumps(answer).encode()})
+
+
+async def main():
+    async with (AsyncConnectionPool(ENV["POSTGRESQL_URL"], open=False) as direct,
+                AsyncConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=False,
+                                    connection_class=treaty.psycopg.AsyncConnection) as proxied):
+        service = Service(
+            {"psycopg": psycopg_hook(proxied),
+             "sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg"),
+             "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
+             "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")},
+            {"postgresql": treaty.psycopg.AsyncBarrier(direct),
+             "mysql": treaty.sqlalchemy.AsyncBarrier(engine("MYSQL_URL", "aiomysql")),
+             "sqlite": treaty.sqlalchemy.AsyncBarrier(create_async_engine(
+                 "sqlite+aiosqlite:///" + ENV["SQLITE_PATH"], connect_args={"timeout": 60}))},
+            {"httpx": treaty.httpx.install(
+                httpx.AsyncClient(follow_redirects=True, trust_env=False, timeout=60), PEERS)},
+            execute)
+        for barrier in service.barriers.values():
+            await barrier.create_table()
+        await uvicorn.Server(uvicorn.Config(
+            treaty.asgi.Middleware(service.app, require=["/required"]), host="127.0.0.1",
+            port=int(ENV["PORT"]), lifespan="off", log_level="warning")).serve()
+
+
+asyncio.run(main())

@@ -1,0 +1,74 @@
+"""The test service on Django, with PostgreSQL, MySQL and SQLite."""
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from contextvars import copy_context
+from urllib.parse import urlsplit
+
+import pymysql
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.db import connections, transaction
+from django.http import JsonResponse
+from django.urls import path
+from steps import ENV, PEERS, Service, serve_wsgi
+
+import treaty.django
+import treaty.requests
+
+
+def database(variable, **more):
+    url = urlsplit(ENV[variable])
+    return {"ENGINE": "django.db.backends." + url.scheme, "NAME": url.path[1:],
+            "HOST": url.hostname, "PORT": url.port, "USER": url.username,
+            "PASSWORD": url.password or "", **more}
+
+
+pymysql.install_as_MySQLdb()
+settings.configure(
+    ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], INSTALLED_APPS=["treaty.django.Hook"],
+    MIDDLEWARE=["treaty.django.middleware"],
+    DATABASES={
+        "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"],
+                    "OPTIONS": {"timeout": 60}},
+        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={"pool": True}),
+        "mysql": database("MYSQL_URL", TREATY=False),
+        "postgresql-proxy": database("POSTGRESQL_PROXY_URL",
+                                     OPTIONS={"pool": {"min_size": 0, "max_size": 2}}),
+        "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
+app = get_wsgi_application()
+# Django has no pool for MySQL: a connection belongs to a worker thread.
+workers = ThreadPoolExecutor(2)
+
+
+def execute(db, sql):
+    with db.cursor() as cursor:
+        cursor.execute(sql)
+
+
+def run_sql(alias, statements, local):
+    with nullcontext() if local == "auto" else transaction.atomic(alias):
+        for statement in statements:
+            execute(connections[alias], statement)
+        if local == "rollback":
+            transaction.set_rollback(True, alias)
+
+
+service = Service(
+    {"django-postgresql": ("postgresql", lambda *step: run_sql("postgresql-proxy", *step)),
+     "django-mysql": ("mysql", lambda *step: workers.submit(
+         copy_context().run, run_sql, "mysql-proxy", *step).result())},
+    {"postgresql": treaty.django.Barrier("postgresql"), "mysql": treaty.django.Barrier("mysql"),
+     "sqlite": treaty.django.Barrier()},
+    {"requests": treaty.requests.Session(PEERS)}, execute)
+service.callers["requests"].trust_env = False
+urlpatterns = [
+    path("info", lambda request: JsonResponse(service.info)),
+    path("run", lambda request: JsonResponse(service.run(json.loads(request.body)))),
+    path("required", treaty.django.require_xid(
+        lambda request: JsonResponse({"xid": treaty.current_xid()}))),
+    *(path(name, treaty.django.view(endpoint)) for name, endpoint in service.endpoints.items())]
+
+for barrier in service.barriers.values():
+    barrier.create_table()
+serve_wsgi(app)

@@ -1,0 +1,85 @@
+"""The test service on plain WSGI, with psycopg, SQLAlchemy, requests and httpx."""
+import json
+import sqlite3
+from functools import partial
+
+import httpx
+import psycopg
+import sqlalchemy
+from psycopg_pool import ConnectionPool
+from steps import ENV, PEERS, Service, serve_wsgi
+
+import treaty.httpx
+import treaty.psycopg
+import treaty.requests
+import treaty.sqlalchemy
+import treaty.wsgi
+
+
+def engine(variable, driver, **options):
+    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
+
+
+def psycopg_hook():
+    pool = ConnectionPool(ENV["POSTGRESQL_PROXY_URL"], min_size=0, max_size=2, open=True,
+                          connection_class=treaty.psycopg.Connection,
+                          check=ConnectionPool.check_connection)
+
+    def run(statements, local):
+        with pool.connection() as db:
+            db.autocommit = local == "auto"
+            for statement in statements:
+                db.execute(statement)
+            if local == "rollback":
+                db.rollback()
+    return "postgresql", run
+
+
+def sqlalchemy_hook(db, driver):
+    pool = treaty.sqlalchemy.install(
+        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True))
+
+    def run(statements, local):
+        with pool.connect() as connection:
+            if local == "auto":
+                connection.execution_options(isolation_level="AUTOCOMMIT")
+            for statement in statements:
+                connection.execute(sqlalchemy.text(statement))
+            if local == "commit":
+                connection.commit()
+    return db, run
+
+
+def execute(db, sql):
+    (db.execute if isinstance(db, psycopg.Connection | sqlite3.Connection)
+     else db.exec_driver_sql)(sql)
+
+
+service = Service(
+    {"psycopg": psycopg_hook(), "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
+     "sqlalchemy-pymysql": sqlalchemy_hook("mysql", "pymysql")},
+    {"postgresql": treaty.psycopg.Barrier(ConnectionPool(ENV["POSTGRESQL_URL"], open=True)),
+     "mysql": treaty.sqlalchemy.Barrier(engine("MYSQL_URL", "pymysql")),
+     "sqlite": treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"], 60), "sqlite")},
+    {"requests": treaty.requests.Session(PEERS),
+     "httpx": treaty.httpx.install(httpx.Client(follow_redirects=True, trust_env=False), PEERS)},
+    execute)
+service.callers["requests"].trust_env = False
+
+
+def app(environ, start_response):
+    """A generator, so that the work runs while the server reads the response."""
+    path = environ["PATH_INFO"][1:]
+    if path in service.endpoints:
+        yield from treaty.wsgi.App(service.endpoints[path])(environ, start_response)
+        return
+    body = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+    answer = (service.run(json.loads(body)) if path == "run" else
+              service.info if path == "info" else {"xid": treaty.current_xid()})
+    start_response("200 OK", [("Content-Type", "application/json")])
+    yield json.dumps(answer).encode()
+
+
+for barrier in service.barriers.values():
+    barrier.create_table()
+serve_wsgi(treaty.wsgi.Middleware(app, require=["/required"]))

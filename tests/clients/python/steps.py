@@ -1,0 +1,139 @@
+"""What the three test services share, and the steps for the synchronous ones."""
+import os
+import socketserver
+import urllib.request
+from contextlib import suppress
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
+
+import treaty
+
+ENV = os.environ
+PEERS = ENV["PEERS"].split(",")
+OPS = ("try", "confirm", "cancel", "action", "compensate")
+KINDS = {treaty.RolledBack: "rolled_back", treaty.Unknown: "unknown",
+         treaty.Unavailable: "unavailable", treaty.Conflict: "conflict",
+         treaty.Rejected: "rejected", treaty.Refused: "refused"}
+
+
+class ApplicationError(Exception):
+    pass
+
+
+def describe(error):
+    found = {"kind": KINDS.get(type(error), "other"), "text": repr(error),
+             "code": getattr(error, "code", None), "xid": getattr(error, "xid", None)}
+    if isinstance(error, ApplicationError):
+        found["kind"] = "application"
+    while error and found["kind"] == "other":
+        if type(error).__module__.startswith("pymysql"):
+            found |= {"kind": "database", "code": str(error.args[0])}
+        elif getattr(error, "sqlstate", None):
+            found |= {"kind": "database", "code": error.sqlstate}
+        error = error.__cause__
+    return found
+
+
+def client_of(request, kind, default):
+    settings = dict(request.get("client") or {})
+    if "retry_ms" in settings:
+        settings["retry_time"] = settings.pop("retry_ms") / 1000
+    return kind(**settings) if settings else default
+
+
+def seconds(step, name, default=None):
+    return step[name] / 1000 if name in step else default
+
+
+def effect_sql(xid, op, note):
+    return f"INSERT INTO effects VALUES ('{xid}', '{op}', '{note}', '{treaty.current_xid() or ''}')"
+
+
+def finish_call(call):
+    if "call" in call.data:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        opener.open(call.data["call"], b"{}").close()
+    if call.op in call.data.get("refuse", ()):
+        raise treaty.Refused("too little", code="NoMoney")
+    if call.op in call.data.get("fail", ()):
+        raise ApplicationError("secret")
+    return {"did": call.op}
+
+
+class Service:
+    """`hooks` maps a name to (database, function that runs an sql step)."""
+
+    def __init__(self, hooks, barriers, callers, execute):
+        self.hooks, self.barriers, self.callers, self.execute = hooks, barriers, callers, execute
+        self.info = {"hooks": {name: db for name, (db, _) in hooks.items()},
+                     "barriers": list(barriers), "callers": list(callers)}
+        self.endpoints = {}
+        for db, barrier in barriers.items():
+            participant = self.endpoints["participant/" + db] = treaty.Participant(barrier)
+            participant.on(*OPS)(self.handle)
+            self.endpoints["check/" + db] = treaty.CheckBack(barrier)
+
+    def handle(self, db, call):
+        self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
+        return finish_call(call)
+
+    def run(self, request):
+        results = []
+        try:
+            self.steps(client_of(request, treaty.Client, treaty), request["steps"], results)
+        except Exception as error:
+            return {"results": results, "error": describe(error)}
+        return {"results": results, "error": None}
+
+    def steps(self, client, steps, results):
+        for step in steps:
+            match step["do"]:
+                case "xid":
+                    results.append(treaty.current_xid())
+                case "transaction":
+                    with client.transaction(step["name"], timeout=seconds(step, "timeout_ms"),
+                                            new=step.get("new", False)) as tx:
+                        results.append(tx.xid)
+                        self.steps(client, step["steps"], results)
+                case "commit":
+                    client.commit(step["xid"])
+                case "fail":
+                    raise ApplicationError
+                case "catch":
+                    with suppress(Exception):
+                        self.steps(client, step["steps"], results)
+                case "call":
+                    caller = self.callers[step.get("caller", self.info["callers"][0])]
+                    results.append(caller.post(step["url"], json=step["body"], timeout=60).json())
+                case "sql":
+                    self.hooks[step["hook"]][1](step["statements"], step["local"])
+                case "tcc":
+                    results.append(client.tcc(step["url"], step["data"],
+                                              lock_keys=step.get("lock_keys")))
+                case "saga":
+                    saga = client.start_saga(step["definition"], step["input"],
+                                             business_key=step.get("business_key"),
+                                             wait=seconds(step, "wait_ms", 0))
+                    results.append({"xid": saga.xid, "status": saga.status})
+                case "publish":
+                    results.append(client.publish(step["name"], step["deliveries"],
+                                                  idempotency_key=step.get("idempotency_key")))
+                case "send":
+                    client.send(**step["delivery"])
+                case "message":
+                    with client.message(step["name"], self.barriers[step["db"]],
+                                        check=step["check"], deliveries=step["deliveries"],
+                                        timeout=seconds(step, "timeout_ms")) as message:
+                        results.append(message.xid)
+                        self.execute(message.db, effect_sql(message.xid, "sent", step["note"]))
+                        self.steps(client, step["steps"], results)
+
+
+def serve_wsgi(app):
+    class Server(socketserver.ThreadingMixIn, WSGIServer):
+        request_queue_size = 128
+
+    class Quiet(WSGIRequestHandler):
+        def log_message(self, *args):
+            pass
+
+    make_server("127.0.0.1", int(ENV["PORT"]), app, Server, Quiet).serve_forever()

@@ -47,7 +47,7 @@ if(TREATY_LIBMYSQLCLIENT)
                                           SOVERSION ${PROJECT_VERSION_MAJOR}.mysql)
 endif()
 target_link_libraries(treaty PRIVATE
-  PkgConfig::PQ PkgConfig::MYSQL PkgConfig::SQLITE PkgConfig::NANOMSG
+  PkgConfig::PQ PkgConfig::MYSQL PkgConfig::SQLITE
   PkgConfig::CJSON PkgConfig::ZSTD PkgConfig::SODIUM Threads::Threads)
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_link_options(treaty PRIVATE -Wl,-z,defs)
@@ -56,7 +56,7 @@ endif()
 # What the static library needs, by name: whoever only uses the shared one needs
 # no development packages of others.
 set(needs ${PQ_LIBRARIES} ${MYSQL_LIBRARIES} ${SQLITE_LIBRARIES}
-          ${NANOMSG_LIBRARIES} ${CJSON_LIBRARIES} ${ZSTD_LIBRARIES}
+          ${CJSON_LIBRARIES} ${ZSTD_LIBRARIES}
           ${SODIUM_LIBRARIES})
 list(REMOVE_DUPLICATES needs)
 target_link_libraries(treaty_static INTERFACE ${needs} -pthread)

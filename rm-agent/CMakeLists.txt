@@ -5,7 +5,7 @@ if(NOT sources)
 endif()
 
 set(libs treaty_base PkgConfig::PQ treaty_myclient PkgConfig::SQLITE
-         PkgConfig::NANOMSG PkgConfig::SODIUM Threads::Threads)
+         PkgConfig::SODIUM Threads::Threads)
 foreach(lib treaty_wire treaty_undo treaty_sqlparse)
   if(TARGET ${lib})
     list(PREPEND libs ${lib})

@@ -364,6 +364,9 @@ struct agent_handler {
 	/* Called once when the resource is taken away or the handle closes,
 	 * after its last run. May be NULL. */
 	void (*free)(void *ctx);
+	/* Commits a branch without a worker, if that takes no I/O; false leaves
+	 * it to run(). Called under the handle's lock. May be NULL. */
+	bool (*commit_at_once)(void *ctx, struct bytes xid, uint64_t branch);
 };
 
 /*

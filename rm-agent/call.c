@@ -70,17 +70,13 @@ void call_wake(struct treaty *t)
 static void sleep_pumping(struct treaty *t)
 {
 	struct agent *a = t->agent;
-	bool watch_send = a->blocked;
 
 	a->pump_until_ms = loop_deadline(t);
 	a->pump_sleeps = true;
 	handle_unlock(t);
-	transport_wait_call(a->transport, watch_send,
-			    loop_timeout(a->pump_until_ms));
+	transport_wait_call(a->transport, loop_timeout(a->pump_until_ms));
 	handle_lock(t);
 	a->pump_sleeps = false;
-	if (a->pump_woken)
-		transport_awake_call(a->transport);
 	a->pump_woken = false;
 }
 
@@ -99,13 +95,13 @@ static void hand_on(struct agent *a)
 static void pump(struct treaty *t, const struct call *c)
 {
 	t->agent->pump = c;
-	loop_turn(t);
 	while (!c->done && !(c->handlers && runner_waiting(t))) {
 		sleep_pumping(t);
 		loop_turn(t);
 	}
 	t->agent->pump = NULL;
 	hand_on(t->agent);
+	loop_flush(t); /* the loop's thread may not know the next deadline */
 }
 
 /* Wait until the call has ended. Locked. */
@@ -179,6 +175,9 @@ int call_wait(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
 
 	call_init(c, t);
 	handle_lock(t);
+	/* A request that is written to a closed connection counts as sent. */
+	if (!t->agent->threaded)
+		loop_turn(t);
 	c->err =
 		session_request(t->agent->session, m, now + timeout_ms, c, now);
 	if (c->err == OK) {

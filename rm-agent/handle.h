@@ -59,7 +59,6 @@ struct agent {
 	struct session *session;
 	struct transport *transport;
 	struct runner runner;
-	uint32_t sp_id;         /* of the last message that was sent */
 	bool blocked;           /* the transport took nothing the last time */
 	uint64_t loop_until_ms; /* the loop's thread sleeps that long */
 

@@ -6,16 +6,9 @@
 #include <limits.h>
 #include <signal.h>
 
-/* Messages that one turn reads before others get the lock. */
-#define READ_MAX 256
 /* When the transport takes nothing, it is asked again that often even if it
  * does not say that it can. */
 #define BLOCKED_MS 20
-/* The transport does not tell when there is a new connection, and over it
- * nothing comes before our hello, so it is asked that often. */
-#define LOOK_MS 500
-/* … and while an answer is due and somebody else could give it. */
-#define LOOK_SOON_MS 50
 /* While a call does the loop's work the loop's thread stays away, and looks
  * that often whether it is wanted again. Waking it after each call would cost
  * more than commands that come this much later. */
@@ -33,7 +26,7 @@ static void keep_coordinator(struct agent *a, struct bytes name)
 /* If it fails the session asks for it again. */
 static void reconnect(struct agent *a, struct bytes leader)
 {
-	const char *why;
+	int rc;
 
 	if (leader.len == 0 && transport_unresolved(a->transport))
 		LOG_WARN(
@@ -44,11 +37,12 @@ static void reconnect(struct agent *a, struct bytes leader)
 	else if (leader.len == 0)
 		LOG_WARN("the coordinator is silent, connecting anew",
 			 LOG_S("address", transport_address(a->transport)));
-	if (transport_reconnect(a->transport, leader, &why) != OK)
+	rc = transport_reconnect(a->transport, leader);
+	if (rc != OK)
 		LOG_ERROR("cannot connect, trying again soon; are file "
 			  "descriptors or memory used up?",
 			  LOG_S("address", transport_address(a->transport)),
-			  LOG_S("error", why));
+			  LOG_S("error", treaty_error_text(rc)));
 }
 
 /* Without memory for them the coordinator refuses branches that need it. */
@@ -121,20 +115,19 @@ static bool read_one(struct treaty *t, uint64_t now_ms)
 {
 	struct agent *a = t->agent;
 	struct bytes body;
+	bool received = transport_receive(a->transport, &body);
 	int rc;
 
-	if (transport_receive(a->transport, &body) != OK)
-		return false;
-	/* What it says may be of a connection that is newer than the turn. */
-	if (a->key && transport_renewed(a->transport))
+	if (transport_renewed(a->transport))
 		session_connected(a->session, now_ms);
+	if (!received)
+		return false;
 	rc = session_receive(a->session, body, now_ms);
 	if (rc == OK)
 		loop_outputs(t);
 	else
 		LOG_WARN("a message of the coordinator was dropped",
 			 LOG_S("code", err_name(rc)), LOG_U("bytes", body.len));
-	transport_free(body);
 	return true;
 }
 
@@ -144,26 +137,24 @@ static void send_queued(struct agent *a)
 
 	a->blocked = false;
 	while (!a->blocked && session_next(a->session, &body)) {
-		if (transport_send(a->transport, body, ++a->sp_id) == OK)
+		if (transport_send(a->transport, body) == OK)
 			session_sent(a->session, clock_ms());
 		else
 			a->blocked = true;
 	}
-	transport_watch_send(a->transport, a->blocked);
+	transport_flush(a->transport);
 }
 
 void loop_turn(struct treaty *t)
 {
 	struct agent *a = t->agent;
-	uint64_t now;
+	uint64_t now = clock_ms();
 
-	if (transport_renewed(a->transport))
-		session_connected(a->session, clock_ms());
-	now = clock_ms();
+	transport_read(a->transport);
+	while (read_one(t, now))
+		;
 	if (transport_lost(a->transport))
 		session_lost(a->session, now);
-	for (int i = 0; i < READ_MAX && read_one(t, now); i++)
-		;
 	if (session_deadline(a->session) <= now)
 		session_time(a->session, now);
 	loop_outputs(t);
@@ -173,15 +164,8 @@ void loop_turn(struct treaty *t)
 uint64_t loop_deadline(const struct treaty *t)
 {
 	uint64_t at = session_deadline(t->agent->session);
-	uint64_t again = clock_ms();
+	uint64_t again = t->agent->blocked ? clock_ms() + BLOCKED_MS : at;
 
-	if (t->agent->blocked)
-		again += BLOCKED_MS;
-	else if (session_pending(t->agent->session) > 0 &&
-		 transport_has_choice(t->agent->transport))
-		again += LOOK_SOON_MS;
-	else
-		again += LOOK_MS;
 	return again < at ? again : at;
 }
 
@@ -245,7 +229,6 @@ static void *loop_main(void *arg)
 			park(t);
 		else
 			work_and_wait(t);
-		transport_awake(t->agent->transport);
 	}
 	handle_unlock(t);
 	return NULL;

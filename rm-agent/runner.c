@@ -86,6 +86,25 @@ static void enqueue(struct treaty *t, const struct msg *m)
 		(void)pthread_cond_signal(&r->own_work);
 }
 
+/* Saves two thread switches for each AT branch. Hooks are the program's code, so
+ * they need a worker. The answer leaves at the end of the loop's turn. */
+static bool commit_at_once(struct treaty *t, const struct msg *m)
+{
+	struct agent *a = t->agent;
+	const struct resource *s = resource_find(&a->runner, m->resource);
+	const struct msg done = { .type = MSG_BRANCH_DONE,
+				  .id = m->id,
+				  .command = m->command,
+				  .xid = m->xid,
+				  .branch = m->branch,
+				  .status = BRANCH_COMMITTED };
+
+	return m->command == COMMAND_COMMIT && a->threaded && a->n_hooks == 0 &&
+	       s && (uint64_t)s->mode == m->mode && s->handler.commit_at_once &&
+	       s->handler.commit_at_once(s->ctx, m->xid, m->branch) &&
+	       session_done(a->session, &done) == OK;
+}
+
 void runner_accept(struct treaty *t, const struct msg *m)
 {
 	struct runner *r = &t->agent->runner;
@@ -115,7 +134,8 @@ void runner_accept(struct treaty *t, const struct msg *m)
 	}
 	if (k)
 		task_free(r, k);
-	enqueue(t, m);
+	if (!commit_at_once(t, m))
+		enqueue(t, m);
 }
 
 /* ---- running ---- */

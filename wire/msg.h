@@ -21,7 +21,7 @@
  *    out empty.)
  *
  * On the stream each body is one message of the SP protocol as nanomsg speaks
- * it over TCP or IPC for a raw REQ socket (see tc/door/agents/sp.h), so that any
+ * it over TCP or IPC for a raw REQ socket (see wire/sp.h), so that any
  * nanomsg or nng client can talk to the coordinator.
  *
  * Pure.

@@ -2,7 +2,7 @@
 
 #include "base/log.h"
 #include "rm-agent/clock.h"
-#include "rm-agent/seata/dial.h"
+#include "rm-agent/net/dial.h"
 #include "rm-agent/session/seata/bridge.h"
 
 #include <errno.h>
@@ -13,8 +13,6 @@
 #include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#include <nanomsg/nn.h>
 
 #define SCHEME      "seata://"
 #define SERVERS_MAX 16
@@ -52,6 +50,7 @@ struct cluster {
 	size_t message_max;
 	int news;          /* readable while the bridge has some */
 	struct bytes kept; /* taken from the bridge, and not handed out yet */
+	struct buf handed; /* the copy that cluster_receive() lends */
 	bool stop;
 	size_t n;
 	struct member members[SERVERS_MAX];
@@ -337,17 +336,16 @@ int cluster_send(struct cluster *c, struct bytes body)
 static int hand_out(struct cluster *c, struct bytes *body)
 {
 	eventfd_t n;
-	void *copy;
 
 	if (!c->kept.data && !bridge_take(c->bridge, &c->kept)) {
 		(void)eventfd_read(c->news, &n);
 		return E_AGAIN;
 	}
-	copy = nn_allocmsg(c->kept.len, 0);
-	if (!copy)
+	buf_clear(&c->handed);
+	buf_put(&c->handed, c->kept);
+	if (buf_error(&c->handed) != OK)
 		return E_AGAIN;
-	memcpy(copy, c->kept.data, c->kept.len);
-	*body = (struct bytes){ copy, c->kept.len };
+	*body = buf_bytes(&c->handed);
 	c->kept = (struct bytes){ 0 };
 	return OK;
 }
@@ -408,6 +406,7 @@ int cluster_open(struct cluster **out, const struct cluster_options *o,
 		return E_NOMEM;
 	REQUIRE(pthread_mutex_init(&c->lock, NULL) == 0);
 	c->key = o->key;
+	buf_init(&c->handed, &mem_heap);
 	c->news = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	rc = add_members(c, o->addresses);
 	if (rc == E_INVALID)
@@ -469,5 +468,6 @@ void cluster_close(struct cluster *c)
 	if (c->news >= 0)
 		(void)close(c->news);
 	(void)pthread_mutex_destroy(&c->lock);
+	buf_fini(&c->handed);
 	mem_free(&mem_heap, c);
 }

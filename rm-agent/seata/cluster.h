@@ -36,7 +36,7 @@ void cluster_close(struct cluster *c); /* NULL is fine */
 
 /* E_AGAIN: no server can be asked now. */
 MUST_CHECK int cluster_send(struct cluster *c, struct bytes body);
-/* E_AGAIN: nothing is there. The body is given back by nn_freemsg(). */
+/* E_AGAIN: nothing is there. The body is borrowed until the next call. */
 MUST_CHECK int cluster_receive(struct cluster *c, struct bytes *body);
 /* Readable while something is there. */
 int cluster_fd(const struct cluster *c);

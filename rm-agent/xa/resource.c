@@ -229,7 +229,8 @@ static int add(struct treaty *t, struct db *app, struct bytes id,
 	       const struct xa_server *server, struct xa_options *options,
 	       struct xa_resource **out)
 {
-	static const struct agent_handler handler = { xa_phase_two, withdraw };
+	static const struct agent_handler handler = { .run = xa_phase_two,
+						      .free = withdraw };
 	struct xa_resource *r = resource_new(t, server, id);
 	int rc;
 

@@ -12,9 +12,9 @@
  */
 
 #include "base/arena.h"
-#include "tc/door/agents/sp.h"
 #include "tests/fakes/patience.h"
 #include "wire/msg.h"
+#include "wire/sp.h"
 
 #include <pthread.h>
 

@@ -15,7 +15,7 @@
 #define LEFT_OVER_S    60 /* a younger row may belong to a running phase two */
 #define LEFT_OVER_MAX  500
 
-int keeper_add(struct at_resource *r, const char *xid, uint64_t branch)
+int keeper_add(struct at_resource *r, struct bytes xid, uint64_t branch)
 {
 	struct committed *c;
 	int rc = OK;
@@ -26,7 +26,8 @@ int keeper_add(struct at_resource *r, const char *xid, uint64_t branch)
 	} else {
 		c = &r->queue[r->n_queue++];
 		memset(c, 0, sizeof *c);
-		memcpy(c->xid, xid, strnlen(xid, XID_LEN_MAX));
+		memcpy(c->xid, xid.data,
+		       xid.len < XID_LEN_MAX ? xid.len : XID_LEN_MAX);
 		c->branch = branch;
 	}
 	pthread_mutex_unlock(&r->lock);

@@ -657,14 +657,24 @@ static void rollback(struct undoing *u)
 	}
 }
 
+/* A Seata server forgets the transaction once its branches have committed, and
+ * nobody could say after a crash that the record may go. */
+static bool deletes_later(const struct at_resource *r)
+{
+	return !r->opt.no_thread && !r->link.seata;
+}
+
+bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch)
+{
+	return deletes_later(ctx) && keeper_add(ctx, xid, branch) == OK;
+}
+
 static void commit(struct at_resource *r, const struct agent_command *c,
 		   struct agent_result *result)
 {
-	int rc = keeper_add(r, c->xid, c->branch);
+	int rc = keeper_add(r, bytes_of(c->xid), c->branch);
 
-	/* A Seata server forgets the transaction then, and nobody could say after
-	 * a crash that the record may go. */
-	if (rc == OK && (r->opt.no_thread || r->link.seata))
+	if (rc == OK && !deletes_later(r))
 		rc = at_resource_flush(r);
 	if (rc == OK) {
 		result->status = BRANCH_COMMITTED;

@@ -289,8 +289,9 @@ static int set_up(struct at_resource *r, struct db *db)
 static int add(const struct at_link *link, struct db *db, struct bytes id,
 	       struct at_options *options, struct at_resource **out)
 {
-	static const struct agent_handler handler = { phase_two_run,
-						      resource_free };
+	static const struct agent_handler handler = {
+		phase_two_run, resource_free, phase_two_commit_at_once
+	};
 	struct at_resource *r = resource_new(link, id);
 	struct at_options given = *options;
 	int rc;

@@ -83,13 +83,14 @@ void home_set_up(struct at_resource *r, struct db *db);
 
 /* ---- phase_two.c ---- */
 
+bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch);
 void phase_two_run(void *ctx, const struct agent_command *command,
 		   struct agent_result *result);
 
 /* ---- keeper.c ---- */
 
 /* The branch is committed: its undo rows may go. E_LIMIT: too many wait. */
-MUST_CHECK int keeper_add(struct at_resource *r, const char *xid,
+MUST_CHECK int keeper_add(struct at_resource *r, struct bytes xid,
 			  uint64_t branch);
 /* Start deleting in the background. E_IO. */
 MUST_CHECK int keeper_start(struct at_resource *r);

@@ -2,7 +2,7 @@
 #define TC_DOOR_AGENTS_AGENTS_H
 
 /*
- * The door for agents: SP framing (tc/door/agents/sp.h) around the messages of
+ * The door for agents: SP framing (wire/sp.h) around the messages of
  * wire/msg.h. A connection is a peer of the core from its hello until it goes.
  *
  * Rules

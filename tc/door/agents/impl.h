@@ -9,9 +9,9 @@
 
 #include "base/list.h"
 #include "tc/door/agents/agents.h"
-#include "tc/door/agents/sp.h"
 #include "tc/door/listener.h"
 #include "wire/msg.h"
+#include "wire/sp.h"
 
 struct agents {
 	struct listener base;

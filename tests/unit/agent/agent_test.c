@@ -703,7 +703,8 @@ static void work_free(void *ctx)
 	atomic_store(&w->freed, true);
 }
 
-static const struct agent_handler worker = { work_run, work_free };
+static const struct agent_handler worker = { .run = work_run,
+					     .free = work_free };
 
 static struct msg order(void)
 {

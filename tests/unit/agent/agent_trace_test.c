@@ -127,7 +127,8 @@ static void put_away(void *ctx)
 
 static void test_a_handler_hears_that_of_its_attempt(void **state)
 {
-	static const struct agent_handler handler = { run, put_away };
+	static const struct agent_handler handler = { .run = run,
+						      .free = put_away };
 	struct msg m = { .id = 501,
 			 .xid = BYTES("fake:1:7"),
 			 .branch = 3,

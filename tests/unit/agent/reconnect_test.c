@@ -5,7 +5,6 @@
 #include "tests/fakes/patience.h"
 #include "wire/msg.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -15,16 +14,15 @@
 
 #include <arpa/inet.h>
 #include <cmocka.h>
-#include <dlfcn.h>
-#include <nanomsg/nn.h>
 #include <netinet/in.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <treaty/treaty.h>
 
 /*
  * Connections that break where it hurts most. The coordinator here is a TCP
  * server in the test's own thread, the agent one without threads, so nothing
- * is read but when the test says so. And a nanomsg that fails when told to.
+ * is read but when the test says so.
  */
 
 #define HEADER_LEN 8 /* of a connection, and of a message */
@@ -40,40 +38,6 @@ static uint64_t now_ms(void)
 static void nap(int ms)
 {
 	(void)poll(NULL, 0, ms);
-}
-
-/* ---- a nanomsg that fails ---- */
-
-static int connects_to_fail, shutdowns_to_fail, connects, shutdowns;
-
-int nn_connect(int socket, const char *address)
-{
-	int (*real)(int, const char *);
-	void *found = dlsym(RTLD_NEXT, "nn_connect");
-
-	connects++;
-	if (connects_to_fail > 0) {
-		connects_to_fail--;
-		errno = EMFILE;
-		return -1;
-	}
-	memcpy(&real, &found, sizeof real);
-	return real(socket, address);
-}
-
-int nn_shutdown(int socket, int endpoint)
-{
-	int (*real)(int, int);
-	void *found = dlsym(RTLD_NEXT, "nn_shutdown");
-
-	shutdowns++;
-	if (shutdowns_to_fail > 0) {
-		shutdowns_to_fail--;
-		errno = ENOMEM;
-		return -1;
-	}
-	memcpy(&real, &found, sizeof real);
-	return real(socket, endpoint);
 }
 
 /* ---- a coordinator that welcomes ---- */
@@ -96,7 +60,6 @@ static void server_listen(struct server *s, struct sockaddr *here,
 	struct buf text;
 
 	*s = (struct server){ .fd = -1 };
-	connects_to_fail = shutdowns_to_fail = connects = shutdowns = 0;
 	s->listener = socket(here->sa_family, SOCK_STREAM | SOCK_NONBLOCK, 0);
 	assert_int_equal(bind(s->listener, here, len), 0);
 	assert_int_equal(listen(s->listener, 16), 0);
@@ -221,12 +184,7 @@ static void server_step(struct server *s)
 	memmove(s->in + at, s->in + at + HEADER_LEN + len, s->len - at);
 }
 
-/*
- * Three messages at once, of which the agent reads none, then the end. The
- * network library keeps what it has read, takes it for the beginning of the
- * next connection, and since 2 * 29 is no multiple of 8 there is always
- * something left.
- */
+/* Three messages at once and the first bytes of a fourth, then the end. */
 static void server_break(struct server *s)
 {
 	uint8_t messages[3][HEADER_LEN + 21] = { 0 };
@@ -236,6 +194,7 @@ static void server_break(struct server *s)
 		messages[i][HEADER_LEN] = 0x80;
 	}
 	put(s, messages, sizeof messages);
+	put(s, messages, HEADER_LEN + 2);
 	nap(50);
 	server_drop(s);
 	nap(50);
@@ -295,56 +254,129 @@ static void test_bytes_of_an_old_connection_do_not_keep_it_out(void **state)
 	server_stop(&s);
 }
 
-static void test_a_library_that_fails_to_connect_is_asked_again(void **state)
+static void test_it_connects_once_descriptors_are_available_again(void **state)
 {
+	struct rlimit usual, none;
 	struct server s;
 	struct treaty *t;
-	unsigned before;
 
 	(void)state;
 	server_start(&s);
 	t = open_agent(&s);
 	await_welcome(&s, t, 0);
-	before = s.accepted;
-	connects_to_fail = 1;
-	shutdowns_to_fail = 1;
-	server_break(&s);
-	/* 1 s, then the shutdown fails; up to 2 s, then the connect; up to 4 */
+	assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+	none = (struct rlimit){ 3, usual.rlim_max };
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
+	server_drop(&s);
 	for (uint64_t end = now_ms() + PATIENCE_MS;
-	     now_ms() < end && connects < 3;)
+	     treaty_connected(t) && now_ms() < end;)
 		work(&s, t);
-	assert_int_equal(connects_to_fail + shutdowns_to_fail, 0);
-	await_welcome(&s, t, before);
-	assert_int_equal(connects, 3);
-	assert_int_equal(shutdowns, 2); /* nothing to shut down the 3rd time */
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+	assert_false(treaty_connected(t));
+	await_welcome(&s, t, 1);
 	assert_int_equal(treaty_close(t), TREATY_OK);
 	server_stop(&s);
 }
 
-static void test_the_transport_says_when_it_cannot_connect(void **state)
+/* One turn of a loop without a session. True if the connection is new. */
+static bool turn_transport(struct transport *t)
 {
-	const char *why = "";
+	struct bytes body;
+
+	transport_wait(t, 2);
+	transport_read(t);
+	assert_false(transport_receive(t, &body));
+	transport_flush(t);
+	return transport_renewed(t);
+}
+
+static struct transport *connected_transport(struct server *s)
+{
+	uint64_t end = now_ms() + PATIENCE_MS;
+	struct transport *t;
+	const char *why;
+
+	assert_int_equal(transport_open(&t, s->address, 1024, &why), OK);
+	while (!turn_transport(t)) {
+		assert_true(now_ms() < end);
+		assert_int_equal(transport_send(t, BYTES("early")), E_AGAIN);
+		take_in(s);
+	}
+	return t;
+}
+
+static void test_a_peer_that_reads_slowly_gets_every_byte(void **state)
+{
+	static uint8_t body[1 << 20], got[1 << 16];
+	uint64_t end = now_ms() + PATIENCE_MS;
+	size_t taken = 0, received = 0, marks = 0;
 	struct transport *t;
 	struct server s;
 
 	(void)state;
 	server_start(&s);
-	assert_int_equal(transport_open(&t, s.address, 1024, &why), OK);
-	connects_to_fail = 2;
-	assert_int_equal(transport_reconnect(t, BYTES(""), &why), E_IO);
-	assert_true(strlen(why) > 0);
-	assert_int_equal(transport_reconnect(t, BYTES(""), &why), E_IO);
-	assert_int_equal(shutdowns, 1);
-	assert_int_equal(transport_reconnect(t, BYTES(""), &why), OK);
-	/* One that will not go keeps its place: never two at once. */
-	shutdowns_to_fail = 1;
-	assert_int_equal(transport_reconnect(t, BYTES(""), &why), E_IO);
-	assert_int_equal(connects, 4);
-	assert_int_equal(transport_reconnect(t, BYTES(""), &why), OK);
-	assert_int_equal(connects, 5);
-	assert_int_equal(shutdowns, 3);
+	t = connected_transport(&s);
+	memset(body, 0xee, sizeof body);
+	while (transport_send(t, (struct bytes){ body, sizeof body }) == OK)
+		assert_true(++taken < 100);
+	while (received < HEADER_LEN + taken * (HEADER_LEN + 4 + sizeof body)) {
+		ssize_t n = recv(s.fd, got, sizeof got, MSG_DONTWAIT);
+
+		assert_true(now_ms() < end);
+		if (n <= 0)
+			assert_false(turn_transport(t));
+		for (ssize_t i = 0; i < n; i++, received++)
+			marks += got[i] == 0xee;
+	}
+	assert_int_equal(marks, taken * sizeof body);
+	assert_int_equal(transport_send(t, BYTES("more")), OK);
 	transport_close(t);
 	server_stop(&s);
+}
+
+static void test_the_last_message_outlives_a_failed_write(void **state)
+{
+	const struct bytes bye = BYTES("\0\0\0\0\0\0\0\7\200\0\0\1bye");
+	struct transport *t;
+	struct server s;
+	struct bytes body;
+
+	(void)state;
+	server_start(&s);
+	t = connected_transport(&s);
+	put(&s, bye.data, bye.len);
+	transport_wait(t, PATIENCE_MS);
+	server_drop(&s);
+	for (int i = 0; i < 3; i++) {
+		assert_int_equal(transport_send(t, BYTES("ping")), OK);
+		transport_flush(t);
+		nap(2);
+	}
+	transport_read(t);
+	assert_true(transport_receive(t, &body));
+	assert_true(bytes_equal(body, BYTES("bye")));
+	transport_close(t);
+	server_stop(&s);
+}
+
+static void test_a_malformed_address_is_refused_wherever_it_stands(void **state)
+{
+	static const char *const bad[] = {
+		"tcp://host",       "tcp://:7090",        "tcp://host:0",
+		"tcp://host:70900", "tcp://host:7090/",   "tcp://::1:7090",
+		"tcp://[::1:7090",  "tcp://a b:7090",     "ipc://",
+		"udp://host:7090",  "tcp://a:1,tcp://b:", "tcp://a:1,",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
+		struct transport *t;
+		const char *why;
+
+		assert_int_equal(transport_open(&t, bad[i], 1024, &why),
+				 E_INVALID);
+		assert_non_null(strstr(why, "tcp://host:port"));
+	}
 }
 
 static void assert_reached(struct server *s)
@@ -368,7 +400,6 @@ static void test_addresses_of_both_kinds_are_reached(void **state)
 	assert_reached(&s);
 }
 
-/* The option belongs to the address, not to the agent. */
 static void test_it_changes_between_ipv6_and_ipv4(void **state)
 {
 	struct server v6, v4;
@@ -391,7 +422,7 @@ static void test_it_changes_between_ipv6_and_ipv4(void **state)
 		     s->accepted == before && now_ms() < end; nap(2))
 			take_in(s);
 		assert_int_equal(s->accepted, before + 1);
-		assert_int_equal(transport_reconnect(t, BYTES(""), &why), OK);
+		assert_int_equal(transport_reconnect(t, BYTES("")), OK);
 	}
 	transport_close(t);
 	buf_fini(&both);
@@ -483,9 +514,11 @@ int main(void)
 		cmocka_unit_test(
 			test_bytes_of_an_old_connection_do_not_keep_it_out),
 		cmocka_unit_test(
-			test_a_library_that_fails_to_connect_is_asked_again),
+			test_it_connects_once_descriptors_are_available_again),
+		cmocka_unit_test(test_a_peer_that_reads_slowly_gets_every_byte),
+		cmocka_unit_test(test_the_last_message_outlives_a_failed_write),
 		cmocka_unit_test(
-			test_the_transport_says_when_it_cannot_connect),
+			test_a_malformed_address_is_refused_wherever_it_stands),
 	};
 
 	return cmocka_run_group_tests_name("reconnect", tests, NULL, NULL);

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
-#include "tc/door/agents/sp.h"
+#include "wire/sp.h"
 
 #define BODY_MAX 1000
 

@@ -1,16 +1,16 @@
-#ifndef TC_DOOR_AGENTS_SP_H
-#define TC_DOOR_AGENTS_SP_H
+#ifndef WIRE_SP_H
+#define WIRE_SP_H
 
 /*
- * The SP protocol as nanomsg and nng speak it, REP side, for raw REQ sockets:
+ * The SP protocol as nanomsg and nng speak it between raw REQ and REP sockets:
  *
  *   hello    00 'S' 'P' 00, u16 protocol (client 48 REQ, server 49 REP), u16 0
  *   message  u64 length, then that many bytes: u32 request id with the top bit
  *            set, body. Over ipc one byte 01 stands in front of the length.
  *
- * Agents use libnanomsg. It is not used here, because its server side drops
- * messages without an error when a peer reads slowly, and tells neither who is
- * connected nor who went away.
+ * Neither side uses libnanomsg. Its server side drops messages without an error
+ * when a peer reads slowly, and tells neither who is connected nor who went away.
+ * Its client side passes every message through another thread.
  *
  * Rules
  * -----

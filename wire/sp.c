@@ -1,4 +1,4 @@
-#include "tc/door/agents/sp.h"
+#include "wire/sp.h"
 
 #define HELLO_LEN  8
 #define ID_LEN     4

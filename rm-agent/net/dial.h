@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_SEATA_DIAL_H
-#define RM_AGENT_SEATA_DIAL_H
+#ifndef RM_AGENT_NET_DIAL_H
+#define RM_AGENT_NET_DIAL_H
 
 /*
  * A TCP connection to a host by name, made within seconds or given up.
@@ -15,8 +15,16 @@ struct dialed {
 	char own[DIAL_NAME_MAX];  /* address */
 };
 
+struct addrinfo;
+
 /* E_IO: *why. E_CLOSED: `stop` became readable. */
 MUST_CHECK int dial(const char *host, const char *port, int stop,
 		    struct dialed *out, const char **why);
+
+/* The two halves of dial(), with its codes. *all is for freeaddrinfo(). */
+MUST_CHECK int dial_resolve(const char *host, const char *port,
+			    struct addrinfo **all, const char **why);
+MUST_CHECK int dial_any(const struct addrinfo *all, int stop,
+			struct dialed *out, const char **why);
 
 #endif

@@ -1,4 +1,4 @@
-#include "rm-agent/seata/dial.h"
+#include "rm-agent/net/dial.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -82,20 +82,40 @@ static void name_both(struct dialed *d)
 		put_name(&a, len, false, d->own);
 }
 
-int dial(const char *host, const char *port, int stop, struct dialed *out,
-	 const char **why)
+int dial_resolve(const char *host, const char *port, struct addrinfo **all,
+		 const char **why)
 {
 	const struct addrinfo hints = { .ai_family = AF_UNSPEC,
 					.ai_socktype = SOCK_STREAM };
-	struct addrinfo *all = NULL;
-	int rc = getaddrinfo(host, port, &hints, &all);
+	int rc = getaddrinfo(host, port, &hints, all);
 
-	if (rc != 0)
-		return refuse(E_IO, why, gai_strerror(rc));
-	rc = E_IO;
+	return rc == 0 ? OK : refuse(E_IO, why, gai_strerror(rc));
+}
+
+/* IPv4 goes first: a name often has an IPv6 address that is not routed. */
+int dial_any(const struct addrinfo *all, int stop, struct dialed *out,
+	     const char **why)
+{
+	int rc = E_IO;
+
 	*out = (struct dialed){ .fd = -1 };
-	for (struct addrinfo *a = all; a && rc == E_IO; a = a->ai_next)
-		rc = connect_to(a, stop, &out->fd, why);
+	for (int ipv4 = 1; ipv4 >= 0; ipv4--)
+		for (const struct addrinfo *a = all; a && rc == E_IO;
+		     a = a->ai_next)
+			if ((a->ai_family == AF_INET) == ipv4)
+				rc = connect_to(a, stop, &out->fd, why);
+	return rc;
+}
+
+int dial(const char *host, const char *port, int stop, struct dialed *out,
+	 const char **why)
+{
+	struct addrinfo *all;
+	int rc = dial_resolve(host, port, &all, why);
+
+	if (rc != OK)
+		return rc;
+	rc = dial_any(all, stop, out, why);
 	freeaddrinfo(all);
 	if (rc == OK)
 		name_both(out);

@@ -1,0 +1,248 @@
+#include "rm-agent/net/dialer.h"
+
+#include "rm-agent/net/dial.h"
+
+#include <ctype.h>
+#include <netdb.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define TCP_SCHEME "tcp://"
+#define IPC_SCHEME "ipc://"
+#define SCHEME_LEN 6
+
+#define BACKOFF_MS     50
+#define BACKOFF_MS_MAX 500
+
+struct endpoint {
+	char host[DIALER_ADDRESS_MAX];
+	char port[6];
+	struct sockaddr_un path; /* instead, if .sun_family is set */
+};
+
+struct dialer {
+	struct dialer *next; /* among the retired */
+	struct endpoint endpoint;
+	int delay_ms;
+	int stop, attempted; /* eventfds */
+	pthread_t thread;
+	_Atomic int socket;
+	_Atomic bool resolved, failed, ended;
+};
+
+/* ---- addresses ---- */
+
+static bool parse_port(const char *text, struct endpoint *e)
+{
+	size_t digits = strspn(text, "0123456789");
+	long port = strtol(text, NULL, 10);
+
+	if (text[digits] || digits >= sizeof e->port || port < 1 ||
+	    port > UINT16_MAX)
+		return false;
+	memcpy(e->port, text, digits + 1);
+	return true;
+}
+
+static bool parse_tcp(const char *text, struct endpoint *e)
+{
+	const char *colon = strrchr(text, ':'), *signs = "-._";
+	size_t len = colon ? (size_t)(colon - text) : 0;
+
+	if (len > 2 && text[0] == '[' && text[len - 1] == ']') {
+		text++;
+		len -= 2;
+		signs = "-._:%";
+	}
+	for (size_t i = 0; i < len; i++)
+		if (!isalnum((unsigned char)text[i]) && !strchr(signs, text[i]))
+			return false;
+	memcpy(e->host, text, len);
+	return len > 0 && parse_port(colon + 1, e);
+}
+
+static bool parse_endpoint(struct bytes address, struct endpoint *e)
+{
+	char text[DIALER_ADDRESS_MAX] = "";
+	size_t len = address.len - SCHEME_LEN;
+
+	*e = (struct endpoint){ 0 };
+	if (address.len <= SCHEME_LEN || address.len >= sizeof text ||
+	    memchr(address.data, '\0', address.len))
+		return false;
+	memcpy(text, address.data + SCHEME_LEN, len);
+	if (bytes_has_prefix(address, BYTES(TCP_SCHEME)))
+		return parse_tcp(text, e);
+	if (!bytes_has_prefix(address, BYTES(IPC_SCHEME)) ||
+	    len >= sizeof e->path.sun_path)
+		return false;
+	e->path.sun_family = AF_UNIX;
+	memcpy(e->path.sun_path, text, len);
+	return true;
+}
+
+bool dialer_address_valid(struct bytes address)
+{
+	struct endpoint e;
+
+	return parse_endpoint(address, &e);
+}
+
+bool dialer_address_is_ipc(const char *address)
+{
+	return bytes_has_prefix(bytes_of(address), BYTES(IPC_SCHEME));
+}
+
+/* ---- the thread ---- */
+
+static int attempt_connection(struct dialer *d, struct dialed *out)
+{
+	struct endpoint *e = &d->endpoint;
+	struct addrinfo local = { .ai_family = AF_UNIX,
+				  .ai_socktype = SOCK_STREAM,
+				  .ai_addr = (struct sockaddr *)&e->path,
+				  .ai_addrlen = sizeof e->path };
+	struct addrinfo *all;
+	const char *why;
+	int rc;
+
+	if (e->path.sun_family) {
+		d->resolved = true;
+		return dial_any(&local, d->stop, out, &why);
+	}
+	rc = dial_resolve(e->host, e->port, &all, &why);
+	if (rc != OK)
+		return rc;
+	d->resolved = true;
+	rc = dial_any(all, d->stop, out, &why);
+	freeaddrinfo(all);
+	return rc;
+}
+
+static void *dialer_main(void *arg)
+{
+	struct dialer *d = arg;
+	struct pollfd stop = { .fd = d->stop, .events = POLLIN };
+	int pause_ms = d->delay_ms, rc = E_IO;
+
+	while (rc == E_IO && poll(&stop, 1, pause_ms) <= 0) {
+		struct dialed made;
+
+		rc = attempt_connection(d, &made);
+		if (rc == OK)
+			d->socket = made.fd;
+		else
+			d->failed = true;
+		(void)eventfd_write(d->attempted, 1);
+		pause_ms = pause_ms < BACKOFF_MS ? BACKOFF_MS : 2 * pause_ms;
+		if (pause_ms > BACKOFF_MS_MAX)
+			pause_ms = BACKOFF_MS_MAX;
+	}
+	d->ended = true;
+	return NULL;
+}
+
+/* ---- the owner ---- */
+
+static void release_dialer(struct dialer *d)
+{
+	const int fds[] = { d->socket, d->stop, d->attempted };
+
+	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+		if (fds[i] >= 0)
+			(void)close(fds[i]);
+	mem_free(&mem_heap, d);
+}
+
+int dialer_start(struct dialer **out, const char *address, int delay_ms)
+{
+	struct dialer *d = mem_alloc(&mem_heap, sizeof *d);
+	sigset_t every, old;
+	bool runs;
+
+	if (!d)
+		return E_NOMEM;
+	REQUIRE(parse_endpoint(bytes_of(address), &d->endpoint));
+	d->delay_ms = delay_ms;
+	d->socket = -1;
+	d->stop = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	d->attempted = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	/* The program's signals are not for our threads. */
+	(void)sigfillset(&every);
+	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
+	runs = d->stop >= 0 && d->attempted >= 0 &&
+	       pthread_create(&d->thread, NULL, dialer_main, d) == 0;
+	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+	if (!runs) {
+		release_dialer(d);
+		return E_IO;
+	}
+	*out = d;
+	return OK;
+}
+
+int dialer_fd(const struct dialer *d)
+{
+	return d->attempted;
+}
+
+int dialer_take(struct dialer *d)
+{
+	eventfd_t n;
+
+	(void)eventfd_read(d->attempted, &n);
+	return atomic_exchange(&d->socket, -1);
+}
+
+bool dialer_failed(const struct dialer *d)
+{
+	return d->failed;
+}
+
+/* A lookup also fails without a file descriptor, which is no fault of the name. */
+bool dialer_unresolved(const struct dialer *d)
+{
+	int spare = d->resolved ? -1 : eventfd(0, EFD_CLOEXEC);
+
+	if (spare >= 0)
+		(void)close(spare);
+	return spare >= 0;
+}
+
+static void join_dialer(struct dialer *d)
+{
+	(void)pthread_join(d->thread, NULL);
+	release_dialer(d);
+}
+
+void dialer_retire(struct dialer **retired, struct dialer *d)
+{
+	if (d) {
+		(void)eventfd_write(d->stop, 1);
+		d->next = *retired;
+		*retired = d;
+	}
+	while ((d = *retired))
+		if (d->ended) {
+			*retired = d->next;
+			join_dialer(d);
+		} else {
+			retired = &d->next;
+		}
+}
+
+void dialer_free(struct dialer *retired)
+{
+	while (retired) {
+		struct dialer *next = retired->next;
+
+		join_dialer(retired);
+		retired = next;
+	}
+}

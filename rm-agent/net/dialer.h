@@ -1,0 +1,43 @@
+#ifndef RM_AGENT_NET_DIALER_H
+#define RM_AGENT_NET_DIALER_H
+
+/*
+ * Connects to one address of a coordinator in the background, retrying with
+ * backoff. It has a thread until it is connected, because a DNS lookup blocks.
+ *
+ * One owner at a time. Only dialer_free() can block.
+ */
+
+#include "base/base.h"
+
+#define DIALER_ADDRESS_MAX 128 /* with the NUL */
+
+struct dialer;
+
+/* Is it tcp://host:port, tcp://[IPv6]:port or ipc:///path? */
+bool dialer_address_valid(struct bytes address);
+bool dialer_address_is_ipc(const char *address);
+
+/* The address must be valid. The first attempt is made after delay_ms.
+ * E_NOMEM; E_IO: no file descriptor or thread. */
+MUST_CHECK int dialer_start(struct dialer **out, const char *address,
+			    int delay_ms);
+
+/* Readable after each attempt, until dialer_take() is called. */
+int dialer_fd(const struct dialer *d);
+/* The connected, non-blocking socket, which the caller then owns; -1: none yet. */
+int dialer_take(struct dialer *d);
+/* Has an attempt failed? */
+bool dialer_failed(const struct dialer *d);
+/* Has the host name failed to resolve so far? */
+bool dialer_unresolved(const struct dialer *d);
+
+/*
+ * Stops `d` (may be NULL) and adds it to a list that starts as NULL, then frees
+ * those in the list whose threads have ended.
+ */
+void dialer_retire(struct dialer **retired, struct dialer *d);
+/* Frees such a list; waits for DNS lookups that are in progress. */
+void dialer_free(struct dialer *retired);
+
+#endif

@@ -200,6 +200,22 @@ static void pg_close(struct db *db)
 	mem_free(db->mem, p);
 }
 
+static void pg_facts(struct db *db, struct db_facts *out)
+{
+	struct pg_db *p = pg_of(db);
+	const char *strings =
+		p->transport->parameter(p, "standard_conforming_strings");
+
+	out->version = (unsigned long)p->transport->version(p);
+	out->standard_strings = strings && strcmp(strings, "on") == 0;
+	out->error_fields = pg_error_fields(p);
+}
+
+static void pg_abort(struct db *db)
+{
+	pg_of(db)->transport->abort(pg_of(db));
+}
+
 static const struct driver pg_driver = {
 	.dialect = DIALECT_POSTGRES,
 	.exec = checked_exec,
@@ -211,6 +227,8 @@ static const struct driver pg_driver = {
 	.refresh = pg_refresh,
 	.native = pg_native,
 	.unclear = pg_unclear,
+	.facts = pg_facts,
+	.abort = pg_abort,
 	.close = pg_close,
 };
 

@@ -278,6 +278,46 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 	return check_reads(at, st);
 }
 
+static const struct named *find_named(const struct trust *t,
+				      const struct map *m, enum trusted what,
+				      struct bytes schema, struct bytes name)
+{
+	const struct named *named = NULL;
+	struct buf full;
+
+	buf_init(&full, t->mem);
+	put_full_name(&full, schema, name);
+	if (buf_error(&full) == OK)
+		named = find(m, what, buf_bytes(&full));
+	buf_fini(&full);
+	return named;
+}
+
+bool trust_knows_calls(const struct trust *t, const struct sql_statement *st)
+{
+	for (size_t i = 0; i < st->n_calls; i++) {
+		struct bytes schema = st->calls[i].schema.text;
+		struct bytes name = st->calls[i].name.text;
+		const struct named *f = find_named(
+			t, &t->functions, TRUSTED_FUNCTION, schema, name);
+
+		if ((!f || f->may_write) &&
+		    !is_trusted(t, TRUSTED_FUNCTION, schema, name))
+			return false;
+	}
+	for (size_t i = 0; i < st->n_reads; i++) {
+		struct bytes schema = st->reads[i].schema.text;
+		struct bytes name = st->reads[i].name.text;
+		const struct named *r = find_named(t, &t->relations,
+						   TRUSTED_TABLE, schema, name);
+
+		if (name.len > 0 && !trust_has_table(t, schema, name) &&
+		    (!r || clock_ms() - r->seen_ms >= RELATION_CHECK_MS))
+			return false;
+	}
+	return true;
+}
+
 /* ---- tables ---- */
 
 bool trust_waives(const struct trust *t, const struct catalog_table *table,

@@ -54,6 +54,9 @@ bool trust_has_table(const struct trust *t, struct bytes schema,
 MUST_CHECK int trust_check_calls(struct treaty_at *at,
 				 const struct sql_statement *st);
 
+/* Whether that is known to be OK without a query. */
+bool trust_knows_calls(const struct trust *t, const struct sql_statement *st);
+
 /* May the statement write to its target? OK, or E_UNSUPPORTED or E_NOMEM with
  * the connection's error, which names the reasons that apply. */
 MUST_CHECK int trust_check_statement(struct work *w);

@@ -3,6 +3,7 @@
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/shape/shape.h"
+#include "rm-agent/db/driver.h"
 
 #include <stdatomic.h>
 #include <stdio.h>
@@ -21,6 +22,7 @@ struct at_gate {
 	struct treaty_at *at; /* NULL until a text must be judged */
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
 	struct passed passed;
+	bool implicit; /* at_gate_implicit(), until the engine knows */
 	atomic_bool cancelled;
 	struct db_error error; /* while there is no engine to hold it */
 };
@@ -49,7 +51,7 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 	g->options = options;
 	g->session = *session;
 	g->proxy = (struct at_proxy){ wait_must_end, g };
-	g->passed.dialect = session->dialect;
+	passed_init(&g->passed, &mem_heap, session->dialect);
 	*out = g;
 	return OK;
 }
@@ -60,6 +62,7 @@ void at_gate_free(struct at_gate *g)
 		return;
 	treaty_at_unwrap(g->at);
 	(void)treaty_release(g->tx);
+	passed_fini(&g->passed);
 	mem_free(&mem_heap, g);
 }
 
@@ -113,14 +116,19 @@ struct at_gate_error at_gate_error(struct at_gate *g)
 
 /* ---- the xid ---- */
 
+static int refuse_late_xid(struct at_gate *g)
+{
+	return gate_fail(
+		g, E_STATE, "25000",
+		"refused: the open local transaction may have written outside any global transaction; end it before you set an xid");
+}
+
 int at_gate_check_xid(struct at_gate *g, const char *xid)
 {
 	const struct local *l = g->at ? &g->at->local : NULL;
 
 	if (xid[0] && (g->passed.wrote || (l && l->wrote)))
-		return gate_fail(
-			g, E_STATE, "25000",
-			"refused: the open local transaction has written outside any global transaction; commit or roll it back before you set an xid");
+		return refuse_late_xid(g);
 	if (l && l->images && l->record.n_items > 0 &&
 	    !bytes_equal(l->record.xid, bytes_of(xid)))
 		return at_fail(
@@ -187,19 +195,24 @@ static void catch_up(struct at_gate *g)
 	at->local.wrote |= p->wrote;
 	at->read_committed |= p->read_committed;
 	at->unseen_prepares += p->prepared;
-	*p = (struct passed){ .dialect = p->dialect };
+	at->local.implicit |= g->implicit;
+	p->changed = p->set = p->wrote = p->read_committed = p->prepared =
+		false;
+	g->implicit = false;
 }
 
 static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 {
 	g->passed.set |= g->at && g->at->local.set;
-	passed_text(&g->passed, &mem_heap, sql);
+	passed_text(&g->passed, sql);
 	return AT_ROUTE_PASS;
 }
 
 /* Whether the engine must see statements without an xid, too. */
 static bool engine_is_needed(struct at_gate *g)
 {
+	if (g->implicit)
+		return true;
 	if (!g->at)
 		return g->options && g->options->respect_global_locks;
 	return g->at->local.implicit || at_concerned(g->at);
@@ -256,6 +269,48 @@ static int check_no_write(struct at_gate *g, const struct sql_script *script)
 		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none");
 }
 
+/* E_UNSUPPORTED if a query that has passed without an xid may have written. */
+static int check_passed_query(struct at_gate *g, struct bytes sql)
+{
+	struct treaty_at *at = g->at;
+	struct sql_script *script;
+	int rc = shape_to_utf8(at, sql, &sql);
+
+	if (rc != OK)
+		return rc;
+	if (sql_parse(at->mem, at->scripts.dialect, &at->scripts.options, sql,
+		      &script) != OK)
+		return at_fail(at, E_NOMEM, "out of memory for parsing");
+	for (size_t i = 0; rc == OK && i < script->n_statements; i++)
+		rc = may_write(script, i) ? E_UNSUPPORTED : OK;
+	if (rc == OK)
+		rc = check_calls(at, script);
+	sql_script_free(script);
+	return rc;
+}
+
+/* A local transaction that has written without an xid cannot go on with one. */
+static int check_earlier_writes(struct at_gate *g,
+				const struct sql_script *script)
+{
+	struct reader queries = reader_of(buf_bytes(&g->passed.queries));
+	struct local *l = &g->at->local;
+	enum db_state state = db_state(g->at->db);
+
+	if (state == DB_FAILED || (script->n_statements == 1 &&
+				   script->statements[0].kind == SQL_TXN))
+		return OK;
+	while (state == DB_IN_TX && !l->wrote && reader_left(&queries) > 0) {
+		int rc = check_passed_query(g, read_bytes(&queries));
+
+		if (rc != OK && rc != E_UNSUPPORTED)
+			return rc;
+		l->wrote = rc != OK;
+	}
+	buf_clear(&g->passed.queries);
+	return l->wrote ? refuse_late_xid(g) : OK;
+}
+
 static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 			struct bytes sql, enum at_route *route)
 {
@@ -268,6 +323,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		rc = shape_to_utf8(at, sql, &utf8);
 	if (rc == OK)
 		rc = at_look(at, utf8, &script);
+	if (rc == OK && has_xid(scope))
+		rc = check_earlier_writes(g, script);
 	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
 		rc = check_no_write(g, script);
 	if (rc != OK)
@@ -302,15 +359,55 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	return route;
 }
 
+bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
+		    struct bytes sql)
+{
+	struct treaty_at *at = g->at;
+	const struct sql_script *script;
+	struct bytes utf8;
+	bool again, passes;
+
+	if (!at_gate_judges(g, scope))
+		return pass_unjudged(g, sql) == AT_ROUTE_PASS;
+	if (!at || at->stale || g->passed.changed ||
+	    at->dialect != DIALECT_POSTGRES)
+		return false;
+	arena_reset(&at->call_arena);
+	if (charset_to_utf8(&at->db->charset, &at->call_arena, sql, &utf8) !=
+		    OK ||
+	    scripts_get(&at->scripts, utf8, &script, &again) != OK)
+		return false;
+	passes = script->n_statements == 1 &&
+		 trust_knows_calls(&at->trust, &script->statements[0]);
+	if (passes && has_xid(scope))
+		passes = !g->passed.wrote && g->passed.queries.len == 0 &&
+			 !at->local.wrote && bind_xid(g, scope.xid) == OK &&
+			 at_lets_pass(at, script);
+	else if (passes)
+		passes = !engine_is_needed(g) && !may_write(script, 0) &&
+			 pass_unjudged(g, sql) == AT_ROUTE_PASS;
+	at->first_look = !passes && !again;
+	return passes;
+}
+
 /* ---- what only the proxy sees ---- */
 
 void at_gate_idle(struct at_gate *g)
 {
 	passed_idle(&g->passed);
+	g->implicit = false;
 	if (g->at) {
 		local_unset(g->at);
 		g->at->local.wrote = false;
 	}
+}
+
+void at_gate_implicit(struct at_gate *g)
+{
+	if (g->at)
+		g->at->local.implicit = true;
+	else
+		g->implicit = true;
 }
 
 void at_gate_passed_unknown(struct at_gate *g)
@@ -325,8 +422,9 @@ void at_gate_session_changed(struct at_gate *g)
 
 void at_gate_session_reset(struct at_gate *g)
 {
-	g->passed = (struct passed){ .dialect = g->passed.dialect,
-				     .changed = true };
+	passed_idle(&g->passed);
+	g->passed.changed = true;
+	g->passed.read_committed = false;
 	if (g->at) {
 		local_reset(g->at);
 		g->at->read_committed = false;

@@ -78,6 +78,14 @@ bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope);
 enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 			    struct bytes sql);
 
+/*
+ * For a pipeline: at_gate_route() from the caches alone, while answers are
+ * outstanding. True: the text has been routed, and passes. False: nothing has
+ * happened; read the answers and call at_gate_route().
+ */
+bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
+		    struct bytes sql);
+
 /* Valid after AT_ROUTE_ENGINE, and from then on. Before that it may be NULL. */
 struct treaty_at *at_gate_engine(struct at_gate *g);
 
@@ -86,6 +94,10 @@ struct treaty_at *at_gate_engine(struct at_gate *g);
 /* The server reports that no transaction is open, and no request is outstanding.
  * Cheap: call it after every such answer. */
 void at_gate_idle(struct at_gate *g);
+
+/* PostgreSQL: the proxy has sent a BEGIN of its own, to keep the server's implicit
+ * transaction open. at_end_batch() commits it, once a text has been routed. */
+void at_gate_implicit(struct at_gate *g);
 
 /* A request without known SQL passed, and may have written or changed settings. */
 void at_gate_passed_unknown(struct at_gate *g);

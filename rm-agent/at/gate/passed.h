@@ -16,6 +16,9 @@ struct passed {
 	enum dialect dialect;
 	/* About the open transaction: */
 	bool wrote;
+	/* Its queries, by buf_put_bytes(). Only the catalog can tell whether
+	 * their functions write. Too many of them count as a write. */
+	struct buf queries;
 	bool set; /* PostgreSQL: a setting changed, and a rollback may undo that */
 	/* Since the engine last cleared them: */
 	bool changed;  /* the engine's caches may be wrong */
@@ -24,7 +27,10 @@ struct passed {
 	bool read_committed; /* MySQL: an isolation level below REPEATABLE READ */
 };
 
-void passed_text(struct passed *p, const struct mem *mem, struct bytes sql);
+void passed_init(struct passed *p, const struct mem *mem, enum dialect dialect);
+void passed_fini(struct passed *p);
+
+void passed_text(struct passed *p, struct bytes sql);
 /* Anything may have happened. */
 void passed_unknown(struct passed *p);
 /* No transaction is open. */

@@ -1,0 +1,166 @@
+package treaty
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"time"
+)
+
+// Database gives a [Barrier] local transactions of type T. The packages
+// treatysql and treatypgx implement it.
+type Database[T any] interface {
+	Begin(ctx context.Context) (T, error)
+	// Commit must fail if the database rolls back instead.
+	Commit(ctx context.Context, tx T) error
+	// Rollback must do no harm after Commit.
+	Rollback(ctx context.Context, tx T) error
+	// Exec returns the number of rows that the statement changed.
+	Exec(ctx context.Context, tx T, query string, args ...any) (int64, error)
+	// QueryString returns the only value of the only row.
+	QueryString(ctx context.Context, tx T, query string, args ...any) (string, error)
+}
+
+// Barrier makes a participant's operations idempotent, with a table in the
+// database that they write to. It also records which messages were committed.
+// T is the driver's transaction type. Set the fields before the first use.
+type Barrier[T any] struct {
+	// Table is "name" or "schema.name". The default is "barrier".
+	Table string
+	// ErrorLog receives the errors that the handlers answer with 500.
+	// The default is the log package's standard logger.
+	ErrorLog *log.Logger
+
+	db      Database[T]
+	dialect Dialect
+}
+
+// NewBarrier returns a barrier for a driver that has no package of its own.
+// See treatysql.NewBarrier and treatypgx.NewBarrier.
+func NewBarrier[T any](db Database[T], dialect Dialect) *Barrier[T] {
+	return &Barrier[T]{db: db, dialect: dialect}
+}
+
+// CreateTable creates the barrier table unless it exists.
+func (b *Barrier[T]) CreateTable(ctx context.Context) error {
+	create := func(ctx context.Context, tx local[T]) error {
+		for _, statement := range tx.sql.create {
+			if _, err := b.db.Exec(ctx, tx.tx, statement); err != nil {
+				return fmt.Errorf("treaty: creating the barrier table: %w", err)
+			}
+		}
+		return nil
+	}
+	// PostgreSQL's IF NOT EXISTS fails if another session creates the table at the same time.
+	if b.transact(ctx, create) == nil {
+		return nil
+	}
+	return b.transact(ctx, create)
+}
+
+// Purge deletes at most 10,000 rows that are older than age, and returns how
+// many. An operation can run again once its row is gone, so keep rows for
+// longer than any call can arrive: a week is reasonable, an hour is not.
+func (b *Barrier[T]) Purge(ctx context.Context, age time.Duration) (deleted int64, err error) {
+	if age < time.Second {
+		return 0, fmt.Errorf("treaty: purging the barrier table: the age %v is less than a second", age)
+	}
+	err = b.transact(ctx, func(ctx context.Context, tx local[T]) (err error) {
+		deleted, err = b.db.Exec(ctx, tx.tx, fmt.Sprintf(tx.sql.purge, int64(age/time.Second), 10000))
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("treaty: purging the barrier table: %w", err)
+	}
+	return deleted, nil
+}
+
+// local is an open local transaction.
+type local[T any] struct {
+	db  Database[T]
+	sql barrierSQL
+	tx  T
+}
+
+// transact runs work in a local transaction and commits unless it fails. The
+// context is in no global transaction, or AT mode would undo the barrier's rows
+// and the work a second time.
+func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, local[T]) error) error {
+	statements, err := b.dialect.barrierSQL(b.Table)
+	if err != nil {
+		return err
+	}
+	ctx = WithXID(ctx, "")
+	tx, err := b.db.Begin(ctx)
+	if err != nil {
+		return fmt.Errorf("treaty: beginning the local transaction: %w", err)
+	}
+	defer b.db.Rollback(ctx, tx)
+	if err := work(ctx, local[T]{b.db, statements, tx}); err != nil {
+		return err
+	}
+	return b.db.Commit(ctx, tx)
+}
+
+// insert reports whether it inserted the row. If another open transaction has
+// inserted it, the unique index makes it wait for that transaction's end.
+func (l local[T]) insert(ctx context.Context, c *Call, op, reason string) (bool, error) {
+	n, err := l.db.Exec(ctx, l.tx, l.sql.insert, c.transType, c.XID, c.BranchID, op, reason)
+	if err != nil {
+		return false, fmt.Errorf("treaty: inserting the barrier row of %s: %w", c.XID, err)
+	}
+	return n > 0, nil
+}
+
+// reason returns the operation that inserted the call's row.
+func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
+	reason, err := l.db.QueryString(ctx, l.tx, l.sql.reason, c.XID, c.BranchID, c.Op)
+	if err != nil {
+		return "", fmt.Errorf("treaty: reading the barrier row of %s: %w", c.XID, err)
+	}
+	return reason, nil
+}
+
+type verdict int
+
+const (
+	verdictRun       verdict = iota + 1
+	verdictDuplicate         // the operation ran before
+	verdictEmpty             // there is nothing to undo; the commit stores the rollback fence
+	verdictSuspended         // the operation arrives after its compensation
+)
+
+var undoes = map[string]string{"cancel": "try", "compensate": "action"}
+
+// enter is the algorithm of docs/reference/barrier.md.
+func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
+	fenced := false
+	if origin := undoes[c.Op]; origin != "" {
+		var err error
+		if fenced, err = l.insert(ctx, c, origin, c.Op); err != nil {
+			return 0, err
+		}
+	}
+	first, err := l.insert(ctx, c, c.Op, c.Op)
+	switch {
+	case err != nil:
+		return 0, err
+	case first && fenced:
+		return verdictEmpty, nil
+	case first:
+		return verdictRun, nil
+	}
+	reason, err := l.reason(ctx, c)
+	switch {
+	case err != nil:
+		return 0, err
+	case reason == c.Op:
+		return verdictDuplicate, nil
+	}
+	return verdictSuspended, nil
+}
+
+// senderCall identifies the row that a message's sender inserts.
+func senderCall(xid string) *Call {
+	return &Call{transType: "msg", XID: xid, BranchID: "00", Op: "msg"}
+}

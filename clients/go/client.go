@@ -1,0 +1,178 @@
+package treaty
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Config configures a [Client]. Each field is optional.
+type Config struct {
+	// Servers lists the coordinator's HTTP address, or that of each node of a
+	// cluster. The default is TREATY_SERVER, a list with commas, or else
+	// http://127.0.0.1:7091.
+	Servers []string
+	// Token is an API token. If it and TokenFile are empty, TREATY_TOKEN or
+	// else TREATY_TOKEN_FILE applies.
+	Token string
+	// TokenFile names a file with the token, which is read for each request.
+	TokenFile string
+	// TLS configures connections to the coordinator. By default they use the
+	// PEM files that TREATY_CA_FILE, TREATY_CERT and TREATY_KEY name.
+	TLS *tls.Config
+	// Application is this service's name in the console and in logs.
+	Application string
+	// RetryTime is how long a request is repeated, on one server after the
+	// other. The default is 30 seconds. A context can end it earlier.
+	RetryTime time.Duration
+	// ParticipantTransport sends the try of [Client.TCC]. The default is like
+	// [http.DefaultTransport] without a proxy.
+	ParticipantTransport http.RoundTripper
+	// ErrorLog receives failures that no call returns, such as a failed
+	// rollback. The default is the log package's standard logger.
+	ErrorLog *log.Logger
+}
+
+// Client talks to a coordinator or a cluster. It is safe for concurrent use and
+// keeps connections alive, so create one for the whole process.
+type Client struct {
+	servers      []string
+	answered     atomic.Value // the origin that answered last, a string
+	token        func() (string, error)
+	application  string
+	retryTime    time.Duration
+	coordinator  http.RoundTripper
+	participants http.RoundTripper
+	errorLog     *log.Logger
+}
+
+// New returns a client. It does not connect yet.
+func New(config Config) (*Client, error) {
+	c := &Client{
+		application:  config.Application,
+		retryTime:    config.RetryTime,
+		participants: config.ParticipantTransport,
+		errorLog:     config.ErrorLog,
+		token:        tokenSource(config.Token, config.TokenFile),
+	}
+	servers := config.Servers
+	if list := os.Getenv("TREATY_SERVER"); len(servers) == 0 && list != "" {
+		servers = strings.Split(list, ",")
+	} else if len(servers) == 0 {
+		servers = []string{"http://127.0.0.1:7091"}
+	}
+	for i, text := range servers {
+		origin, ok := parseOrigin(text)
+		if !ok {
+			// The text may hold a password.
+			return nil, fmt.Errorf("treaty: server %d of the list is not of the form http[s]://host[:port]", i+1)
+		}
+		c.servers = append(c.servers, origin)
+	}
+	c.answered.Store(c.servers[0])
+	if c.retryTime == 0 {
+		c.retryTime = 30 * time.Second
+	}
+	if config.TLS == nil {
+		var err error
+		if config.TLS, err = tlsFromEnvironment(); err != nil {
+			return nil, fmt.Errorf("treaty: %w", err)
+		}
+	}
+	c.coordinator = newTransport(config.TLS)
+	if c.participants == nil {
+		c.participants = newTransport(nil)
+	}
+	return c, nil
+}
+
+// Close closes the client's idle connections.
+func (c *Client) Close() {
+	(&http.Client{Transport: c.coordinator}).CloseIdleConnections()
+	(&http.Client{Transport: c.participants}).CloseIdleConnections()
+}
+
+func newTransport(config *tls.Config) *http.Transport {
+	return &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: responseTimeout,
+		MaxIdleConnsPerHost: 64,
+		IdleConnTimeout:     20 * time.Second,
+	}
+}
+
+func tokenSource(token, file string) func() (string, error) {
+	if token == "" && file == "" {
+		token, file = os.Getenv("TREATY_TOKEN"), os.Getenv("TREATY_TOKEN_FILE")
+	}
+	return func() (string, error) {
+		if token != "" || file == "" {
+			return strings.TrimSpace(token), nil
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return "", fmt.Errorf("reading the token: %w", err)
+		}
+		words := strings.Fields(string(text))
+		if len(words) == 0 {
+			return "", fmt.Errorf("the token file %s is empty", file)
+		}
+		return words[0], nil
+	}
+}
+
+func tlsFromEnvironment() (*tls.Config, error) {
+	config := &tls.Config{}
+	if file := os.Getenv("TREATY_CA_FILE"); file != "" {
+		pem, err := os.ReadFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("TREATY_CA_FILE: %w", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("TREATY_CA_FILE: %s holds no PEM certificate", file)
+		}
+	}
+	if file := os.Getenv("TREATY_CERT"); file != "" {
+		key := os.Getenv("TREATY_KEY")
+		if key == "" {
+			key = file
+		}
+		certificate, err := tls.LoadX509KeyPair(file, key)
+		if err != nil {
+			return nil, fmt.Errorf("TREATY_CERT and TREATY_KEY: %w", err)
+		}
+		config.Certificates = []tls.Certificate{certificate}
+	}
+	return config, nil
+}
+
+func logf(logger *log.Logger, format string, args ...any) {
+	if logger == nil {
+		logger = log.Default()
+	}
+	logger.Printf(format, args...)
+}
+
+// cleanupTime bounds a request that only speeds up what a timeout would do
+// anyway. It covers a failover at the default lease.
+const cleanupTime = 15 * time.Second
+
+// cleanup sends such a request even if the caller's context is cancelled, and
+// logs a failure.
+func (c *Client) cleanup(r request, otherwise string) {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
+	defer cancel()
+	if err := c.do(ctx, r, nil); err != nil {
+		logf(c.errorLog, "%v; %s", err, otherwise)
+	}
+}

@@ -1,0 +1,17 @@
+// Package treaty is the Go client of Treaty, a coordinator of distributed
+// transactions. It uses the coordinator's HTTP API and the standard library alone.
+//
+// A [context.Context] carries the global transaction:
+//
+//   - [Client.Transaction] begins one and decides it.
+//   - [Transport] passes it on to other services, and [Middleware] receives it.
+//   - The packages treatysql and treatypgx tie SQL to it, so that treaty-proxy
+//     can undo the writes (AT mode).
+//   - [Client.TCC] and [Client.Send] add branches to it.
+//
+// [Client.StartSaga], [Client.Publish] and [Barrier.Send] need no global
+// transaction. [Barrier.Handler] serves TCC, saga and message participants.
+//
+// A failed call is not always a rollback: check for [ErrUnknown] before you run
+// a business operation again.
+package treaty

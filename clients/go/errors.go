@@ -1,0 +1,94 @@
+package treaty
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// The kinds of an [Error]. Test for them with [errors.Is].
+var (
+	// ErrRolledBack means that the transaction or message did not commit and
+	// never will. It is safe to start again.
+	ErrRolledBack = errors.New("rolled back")
+	// ErrUnknown means that the request may have been applied. Do not start the
+	// operation again; each method says how to learn the outcome.
+	ErrUnknown = errors.New("outcome unknown")
+	// ErrUnavailable means that no coordinator took the request, so it had no effect.
+	ErrUnavailable = errors.New("coordinator unavailable")
+	// ErrConflict means that another transaction holds a global lock.
+	// Roll back and start again.
+	ErrConflict = errors.New("lock conflict")
+	// ErrRejected means that the request is invalid or not allowed.
+	// Repeating it does not help.
+	ErrRejected = errors.New("rejected")
+	// ErrRefused means that a participant refused a try.
+	ErrRefused = errors.New("refused")
+)
+
+// ErrCommitUnknown is the [ErrUnknown] of a commit. Only after this error is it
+// right to call [Client.Commit] again: a block also passes on the ErrUnknown of
+// a try in its body, and such a transaction must not commit.
+var ErrCommitUnknown = errors.New("outcome of the commit unknown")
+
+// Errors of the caller, for which nothing is sent.
+var (
+	// ErrInvalidXID reports a malformed xid.
+	ErrInvalidXID = errors.New("treaty: invalid xid")
+	// ErrNoTransaction reports a branch whose context is in no global transaction.
+	ErrNoTransaction = errors.New("treaty: the context is in no global transaction")
+)
+
+// Error describes a failed request to the coordinator or to a participant.
+type Error struct {
+	Kind       error  // ErrRolledBack, ErrUnknown, ErrUnavailable, ErrConflict, ErrRejected or ErrRefused
+	Op         string // the request, such as "commit"
+	XID        string // the transaction, if known
+	Key        string // the idempotency key or business key that makes a repeat safe
+	HTTPStatus int    // of the last response, or 0
+	Code       string // the HTTP API's error code, or the name of a participant's refusal
+	Detail     string // for people; do not match on it
+	Status     Status // of the transaction, if known
+	Err        error  // the cause, such as a network or context error
+}
+
+func (e *Error) Error() string {
+	text := "treaty: " + e.Op
+	if e.XID != "" {
+		text += " of " + e.XID
+	} else if e.Key != "" && e.Kind == ErrUnknown {
+		text += fmt.Sprintf(" with key %q", e.Key)
+	}
+	text += fmt.Sprint(": ", e.Kind)
+	if e.HTTPStatus != 0 {
+		text += strings.TrimSuffix(fmt.Sprintf(": HTTP %d %s", e.HTTPStatus, e.Code), " ")
+	}
+	if e.Detail != "" {
+		text += ": " + e.Detail
+	}
+	if e.Err != nil {
+		text += ": " + e.Err.Error()
+	}
+	return text
+}
+
+// Is reports whether target is the error's kind, or [ErrCommitUnknown] where that applies.
+func (e *Error) Is(target error) bool {
+	return target == e.Kind || target == ErrCommitUnknown && e.Kind == ErrUnknown && e.Op == "commit"
+}
+
+// Unwrap returns the cause.
+func (e *Error) Unwrap() error { return e.Err }
+
+// Refusal is the error with which a participant's handler refuses for good, as
+// for a balance that is too low. The caller receives 409 and both fields.
+type Refusal struct {
+	Name    string `json:"error"` // for programs, and for a saga's Catch and Retry
+	Message string `json:"message"`
+}
+
+// Refuse returns a [Refusal]. Refuse only a try or an action: once the
+// transaction is decided, the other operations have to succeed.
+func Refuse(name, message string) error { return &Refusal{name, message} }
+
+func (r *Refusal) Error() string { return "refused: " + r.Name + ": " + r.Message }

@@ -1,0 +1,3 @@
+module treaty.invalid/treaty
+
+go 1.19

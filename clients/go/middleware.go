@@ -1,0 +1,130 @@
+package treaty
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// C services and Seata use the first name. The second survives proxies and
+// servers that drop names with an underscore, such as nginx and gunicorn.
+var xidHeaders = []string{"TX_XID", "TX-XID"}
+
+// Middleware puts each request's context into the global transaction that its
+// TX_XID or TX-XID header names, or into none. It answers 400 if the headers
+// are malformed or disagree.
+//
+// Remove both headers at the public edge: a caller that knows an xid can join it.
+func Middleware(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		xid := ""
+		for _, name := range xidHeaders {
+			for _, list := range r.Header.Values(name) {
+				for _, value := range strings.Split(list, ",") {
+					value = strings.Trim(value, " \t")
+					if checkXID(value) != nil || xid != "" && value != xid {
+						http.Error(w, "the TX_XID and TX-XID headers must name one xid, as host:port:number", http.StatusBadRequest)
+						return
+					}
+					xid = value
+				}
+			}
+		}
+		next.ServeHTTP(w, r.WithContext(WithXID(r.Context(), xid)))
+	})
+}
+
+// RequireXID is like [Middleware], but answers 400 to a request without an xid.
+// Use it on each route that runs only inside a global transaction, so that a
+// header that was lost on the way cannot let a write escape the rollback.
+func RequireXID(next http.Handler) http.Handler {
+	return Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if XID(r.Context()) == "" {
+			http.Error(w, "this route needs a global transaction, but the request has no TX_XID or TX-XID header", http.StatusBadRequest)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}))
+}
+
+// Transport is an [http.RoundTripper] that passes on the xid of each request's context.
+type Transport struct {
+	// Origins lists the services that receive the xid, such as
+	// "http://stock:8080". It is required. Requests to other origins, also
+	// after a redirect, are sent without the xid.
+	Origins []string
+	// Base sends the requests. The default is [http.DefaultTransport].
+	Base http.RoundTripper
+}
+
+// RoundTrip implements [http.RoundTripper].
+func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	xid := XID(r.Context())
+	listed, err := t.lists(r.URL)
+	if err == nil && listed && xid != "" {
+		err = checkXID(xid)
+		r = r.Clone(r.Context())
+		for _, name := range xidHeaders {
+			r.Header.Set(name, xid)
+		}
+	}
+	if err != nil {
+		if r.Body != nil {
+			r.Body.Close()
+		}
+		return nil, err
+	}
+	return t.base().RoundTrip(r)
+}
+
+// CloseIdleConnections lets [http.Client.CloseIdleConnections] reach Base.
+func (t *Transport) CloseIdleConnections() {
+	(&http.Client{Transport: t.base()}).CloseIdleConnections()
+}
+
+func (t *Transport) base() http.RoundTripper {
+	if t.Base == nil {
+		return http.DefaultTransport
+	}
+	return t.Base
+}
+
+func (t *Transport) lists(target *url.URL) (listed bool, err error) {
+	if len(t.Origins) == 0 {
+		return false, errors.New("treaty: Transport.Origins is empty; list the services that receive the xid")
+	}
+	for i, text := range t.Origins {
+		origin, ok := parseOrigin(text)
+		if !ok {
+			return false, fmt.Errorf("treaty: Transport.Origins[%d] is not of the form http[s]://host[:port]", i)
+		}
+		listed = listed || origin == originOf(target)
+	}
+	return listed, nil
+}
+
+// parseOrigin normalizes a URL that has only a scheme, a host and a port.
+func parseOrigin(text string) (origin string, ok bool) {
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil || !isHTTP(u) || u.User != nil || u.RequestURI() != "/" {
+		return "", false
+	}
+	return originOf(u), true
+}
+
+func isHTTP(u *url.URL) bool {
+	return (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
+}
+
+func originOf(u *url.URL) string {
+	port := u.Port()
+	if port == "" && u.Scheme == "https" {
+		port = "443"
+	} else if port == "" {
+		port = "80"
+	}
+	return u.Scheme + "://" + net.JoinHostPort(strings.ToLower(u.Hostname()), port)
+}

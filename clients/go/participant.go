@@ -1,0 +1,172 @@
+package treaty
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+)
+
+// Call is a call to a participant.
+type Call struct {
+	XID      string
+	BranchID string
+	Op       string // "try", "confirm", "cancel", "action" or "compensate"
+	Header   http.Header
+	Body     []byte // the branch's data, the step's input or the message
+
+	transType string
+}
+
+// Decode decodes the JSON body into v. An empty body leaves v unchanged.
+func (c *Call) Decode(v any) error {
+	if len(c.Body) == 0 {
+		return nil
+	}
+	return json.Unmarshal(c.Body, v)
+}
+
+// Operation does a participant's work in tx, which it must neither commit nor
+// roll back. The result, which may be nil, becomes the JSON response. Any error
+// rolls tx back: a [Refusal] is final, and other errors are answered with 500,
+// which the coordinator retries. ctx is in no global transaction.
+type Operation[T any] func(ctx context.Context, tx T, call *Call) (result any, err error)
+
+// Participant holds a participant's operations. TCC needs Try, Confirm and
+// Cancel, a saga step Action and Compensate, and a message's consumer Action.
+type Participant[T any] struct {
+	Try, Confirm, Cancel Operation[T]
+	Action, Compensate   Operation[T]
+	// Duplicate answers a repeated Try or Action, whose first response may have
+	// been lost. The barrier stores no results, so set it if the caller needs
+	// one. It must change nothing. By default the response is {}.
+	Duplicate Operation[T]
+}
+
+// Handler returns the HTTP handler of a participant: one URL for all its
+// operations. Each operation takes effect once, however often it is called.
+// A cancel or compensation whose try or action never ran does nothing, and
+// makes the handler refuse that try or action if it arrives later.
+//
+// The handler does not authenticate its callers.
+func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
+	operations := map[string]Operation[T]{
+		"try": p.Try, "confirm": p.Confirm, "cancel": p.Cancel, "action": p.Action, "compensate": p.Compensate,
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !allowMethod(w, r, http.MethodPost) {
+			return
+		}
+		call, err := readCall(w, r)
+		if err == nil && operations[call.Op] == nil {
+			err = errors.New("this participant has no such operation")
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		var response []byte
+		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) error {
+			verdict, err := tx.enter(ctx, call)
+			var result any
+			switch {
+			case verdict == verdictSuspended:
+				err = Refuse("Suspended", "the branch is already rolled back")
+			case verdict == verdictRun:
+				result, err = operations[call.Op](ctx, tx.tx, call)
+			case verdict == verdictDuplicate && p.Duplicate != nil && (call.Op == "try" || call.Op == "action"):
+				if result, err = p.Duplicate(ctx, tx.tx, call); err != nil {
+					// The work is done, so a refusal must not reach the caller.
+					err = fmt.Errorf("answering a duplicate: %v", err)
+				}
+			}
+			if err == nil && result != nil {
+				response, err = json.Marshal(result)
+			}
+			return err
+		})
+		b.respond(w, call, response, err)
+	})
+}
+
+// CheckBack returns the HTTP handler that tells the coordinator whether the
+// local transaction of a [Barrier.Send] committed. The answer is final: it
+// waits for a transaction that is open, and fences out one that has not begun.
+func (b *Barrier[T]) CheckBack() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !allowMethod(w, r, http.MethodGet) {
+			return
+		}
+		xid, err := barrierValue(r, "gid", 128)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		call, reason := senderCall(xid), ""
+		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) (err error) {
+			if _, err = tx.insert(ctx, call, "msg", "rollback"); err == nil {
+				reason, err = tx.reason(ctx, call)
+			}
+			return err
+		})
+		if err == nil && reason == "rollback" {
+			err = Refuse("RolledBack", "the local transaction did not commit")
+		}
+		b.respond(w, call, nil, err)
+	})
+}
+
+func allowMethod(w http.ResponseWriter, r *http.Request, method string) bool {
+	if r.Method != method {
+		w.Header().Set("Allow", method)
+		http.Error(w, "the method must be "+method, http.StatusMethodNotAllowed)
+	}
+	return r.Method == method
+}
+
+func readCall(w http.ResponseWriter, r *http.Request) (c *Call, err error) {
+	c = &Call{Header: r.Header}
+	for _, p := range []struct {
+		name string
+		max  int
+		to   *string
+	}{{"gid", 128, &c.XID}, {"branch_id", 128, &c.BranchID}, {"op", 45, &c.Op}, {"trans_type", 45, &c.transType}} {
+		if *p.to, err = barrierValue(r, p.name, p.max); err != nil {
+			return nil, err
+		}
+	}
+	c.Body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
+	return c, err
+}
+
+// barrierValue returns a query parameter that fits its column. MySQL would
+// truncate a longer one and ignore trailing spaces, and so confuse two calls.
+func barrierValue(r *http.Request, name string, max int) (string, error) {
+	values := r.URL.Query()[name]
+	if len(values) != 1 || values[0] == "" || len(values[0]) > max ||
+		strings.IndexFunc(values[0], func(c rune) bool { return c <= ' ' || c > '~' }) >= 0 {
+		return "", fmt.Errorf("the query needs one %s of 1 to %d printable ASCII characters without spaces", name, max)
+	}
+	return values[0], nil
+}
+
+func (b *Barrier[T]) respond(w http.ResponseWriter, c *Call, body []byte, err error) {
+	status := http.StatusOK
+	var refusal *Refusal
+	if errors.As(err, &refusal) {
+		status = http.StatusConflict
+		body, _ = json.Marshal(refusal) // two strings always encode
+	} else if err != nil {
+		// Operators see the response, so the error's text goes to the log alone.
+		logf(b.ErrorLog, "treaty: %s of %s, branch %s, failed: %v", c.Op, c.XID, c.BranchID, err)
+		status, body = http.StatusInternalServerError, []byte(`{"error":"Internal","message":"see the participant's log"}`)
+	} else if body == nil {
+		body = []byte("{}")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	w.Write(body)
+}

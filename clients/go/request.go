@@ -1,0 +1,265 @@
+package treaty
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	connectTimeout  = 2 * time.Second
+	responseTimeout = 5 * time.Second // short, so that a frozen leader does not use up the retry time
+	backoffFirst    = 50 * time.Millisecond
+	backoffMax      = time.Second
+	bodyMax         = 64 << 20
+)
+
+// object is a request body. The API treats a nil member as absent.
+type object map[string]any
+
+func optional[T comparable](v T) any {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return v
+}
+
+// milliseconds rounds up, so that a short duration does not become the default.
+func milliseconds(d time.Duration) int64 {
+	if d > 0 && d%time.Millisecond != 0 {
+		return d.Milliseconds() + 1
+	}
+	return d.Milliseconds()
+}
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	if _, err := rand.Read(b); err != nil {
+		panic(err)
+	}
+	return b
+}
+
+func keyOrRandom(key string) string {
+	if key != "" {
+		return key
+	}
+	return hex.EncodeToString(randomBytes(16))
+}
+
+// request is a request to the coordinator that is safe to repeat.
+type request struct {
+	op       string
+	path     string // below /api/v1; "{xid}" stands for xid
+	xid      string
+	key      string        // the Idempotency-Key
+	body     object        // nil for a GET
+	wait     time.Duration // how long the coordinator may hold the response back
+	harmless bool          // it does not matter whether a lost attempt was applied
+}
+
+// attempt is the result of sending a request once.
+type attempt struct {
+	sent   bool
+	status int // 0 without a complete response
+	header http.Header
+	body   []byte
+	err    error
+}
+
+// do repeats a request until a coordinator answers it, and decodes the answer
+// into out. Once an attempt may have been applied, only an answer that states
+// the outcome prevents ErrUnknown.
+func (c *Client) do(ctx context.Context, r request, out any) error {
+	path, body, err := r.encode()
+	if err != nil {
+		return err
+	}
+	failure := &Error{Kind: ErrUnavailable, Op: r.op, XID: r.xid, Key: r.key}
+	deadline := time.Now().Add(c.retryTime)
+	server, position := c.answered.Load().(string), 0
+	redirected, maybeApplied := false, false
+	for backoff := backoffFirst; ctx.Err() == nil; {
+		a := c.send(ctx, server, path, r, body)
+		if a.status/100 == 2 {
+			if a.err = decodeAnswer(a.body, out); a.err == nil {
+				c.answered.Store(server)
+				return nil
+			}
+		}
+		failure.record(a)
+		if a.status/100 == 4 && a.status != http.StatusTooManyRequests && failure.Code != "" {
+			c.answered.Store(server)
+			failure.Kind = failure.classify(maybeApplied)
+			return failure
+		}
+		if a.sent && !r.harmless && a.status != http.StatusTemporaryRedirect && a.status/100 != 4 {
+			maybeApplied, failure.Kind = true, ErrUnknown
+		}
+		if leader := a.redirect(server); leader != "" && !redirected {
+			server, redirected = leader, true
+			continue
+		}
+		pause := backoff/2 + backoff/2*time.Duration(randomBytes(1)[0])/255
+		if seconds, err := strconv.ParseUint(a.header.Get("Retry-After"), 10, 31); err == nil && a.status == http.StatusTooManyRequests {
+			pause += time.Duration(seconds) * time.Second
+		}
+		if time.Until(deadline) < pause || !sleep(ctx, pause) {
+			break
+		}
+		if backoff *= 2; backoff > backoffMax {
+			backoff = backoffMax
+		}
+		// The position advances by itself, so that a standby that redirects to
+		// a dead leader cannot hide the other servers.
+		if c.servers[position] == server {
+			position = (position + 1) % len(c.servers)
+		}
+		server, position, redirected = c.servers[position], (position+1)%len(c.servers), false
+	}
+	if ctx.Err() != nil {
+		failure.Err = ctx.Err()
+	}
+	return failure
+}
+
+func (r request) encode() (path string, body []byte, err error) {
+	if strings.Contains(r.path, "{xid}") {
+		if err := checkXID(r.xid); err != nil {
+			return "", nil, err
+		}
+	}
+	if strings.IndexFunc(r.key, func(c rune) bool { return c < ' ' || c > '~' }) >= 0 {
+		return "", nil, &Error{Kind: ErrRejected, Op: r.op, Detail: "the idempotency key is not printable ASCII"}
+	}
+	if r.body != nil {
+		if body, err = json.Marshal(r.body); err != nil {
+			return "", nil, &Error{Kind: ErrRejected, Op: r.op, XID: r.xid, Err: err}
+		}
+	}
+	return "/api/v1/" + strings.Replace(r.path, "{xid}", url.PathEscape(r.xid), 1), body, nil
+}
+
+func (c *Client) send(ctx context.Context, server, path string, r request, body []byte) attempt {
+	token, err := c.token()
+	if err != nil {
+		return attempt{err: err}
+	}
+	method, header := http.MethodGet, http.Header{}
+	if body != nil {
+		method = http.MethodPost
+		header.Set("Content-Type", "application/json")
+	}
+	if token != "" {
+		header.Set("Authorization", "Bearer "+token)
+	}
+	if r.key != "" {
+		header.Set("Idempotency-Key", r.key)
+	}
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+	a := exchange(ctx, c.coordinator, method, server+path, header, body, responseTimeout+r.wait)
+	a.sent = connected.Load()
+	return a
+}
+
+// exchange sends one HTTP request and follows no redirect.
+func exchange(ctx context.Context, transport http.RoundTripper, method, target string, header http.Header, body []byte, timeout time.Duration) attempt {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	r, err := http.NewRequestWithContext(limited, method, target, bytes.NewReader(body))
+	if err != nil {
+		return attempt{err: err}
+	}
+	r.Header = header
+	response, err := transport.RoundTrip(r)
+	if err == nil {
+		defer response.Body.Close()
+		body, err = io.ReadAll(http.MaxBytesReader(nil, response.Body, bodyMax))
+	}
+	if err != nil && ctx.Err() == nil && limited.Err() != nil {
+		// Callers must not mistake this for the end of their own context.
+		err = fmt.Errorf("no response within %v", timeout)
+	}
+	if err != nil {
+		return attempt{err: fmt.Errorf("%s: %w", r.URL.Host, err)}
+	}
+	return attempt{status: response.StatusCode, header: response.Header, body: body}
+}
+
+// decodeAnswer accepts only the coordinator's answer, which always names a
+// transaction, and not any 200 of something else at its address.
+func decodeAnswer(body []byte, out any) error {
+	var state State
+	if json.Unmarshal(body, &state) != nil || checkXID(state.XID) != nil || state.Status == "" {
+		return errors.New("the response is not a coordinator's")
+	}
+	if out == nil {
+		return nil
+	}
+	return json.Unmarshal(body, out)
+}
+
+// redirect returns the origin of the leader that a standby names, or "".
+func (a attempt) redirect(from string) string {
+	to, err := url.Parse(a.header.Get("Location"))
+	if a.status != http.StatusTemporaryRedirect || err != nil || !isHTTP(to) {
+		return ""
+	}
+	if strings.HasPrefix(from, "https:") && to.Scheme != "https" {
+		return "" // the token would travel in clear text
+	}
+	return originOf(to)
+}
+
+func (e *Error) record(a attempt) {
+	var problem struct {
+		Code, Detail, XID string
+		Status            Status `json:"transaction_status"`
+	}
+	// A body that is no problem document leaves the members empty.
+	_ = json.Unmarshal(a.body, &problem)
+	e.HTTPStatus, e.Code, e.Detail, e.Status, e.Err = a.status, problem.Code, problem.Detail, problem.Status, a.err
+	if e.XID == "" {
+		e.XID = problem.XID
+	}
+}
+
+// classify returns the kind of a 4xx answer.
+func (e *Error) classify(maybeApplied bool) error {
+	switch {
+	case e.Code == "wrong_state" && e.Status.RolledBack():
+		return ErrRolledBack
+	case maybeApplied:
+		return ErrUnknown
+	case e.Code == "lock_conflict" || e.Code == "lock_timeout" || e.Code == "deadlock":
+		return ErrConflict
+	}
+	return ErrRejected
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,129 @@
+package treaty
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// TCC describes a TCC branch.
+type TCC struct {
+	// URL is the participant, which receives try, confirm and cancel.
+	URL string
+	// Data is the JSON body of all three calls.
+	Data any
+	// Headers are sent with all three calls.
+	Headers map[string]string
+	// Timeout limits one call. The default is 30 seconds.
+	Timeout time.Duration
+	// Locks are global locks to take before the try.
+	Locks []Lock
+	// LockWait is how long to wait for Locks before [ErrConflict].
+	LockWait time.Duration
+}
+
+// Lock names a row, or anything else, for a global lock.
+type Lock struct {
+	Table string   `json:"table"`
+	Key   []string `json:"key"`
+}
+
+// TCC registers a branch in the global transaction of ctx, calls its try, and
+// decodes the JSON response into result unless that is nil. The coordinator
+// later calls confirm or cancel.
+//
+// The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
+// try failed otherwise. After either, the transaction cannot commit.
+func (c *Client) TCC(ctx context.Context, branch TCC, result any) error {
+	target, err := url.Parse(branch.URL)
+	if err != nil || !isHTTP(target) {
+		return &Error{Kind: ErrRejected, Op: "try", XID: XID(ctx), Detail: "the participant's URL is not an http or https URL"}
+	}
+	data, err := json.Marshal(branch.Data)
+	if err != nil {
+		return &Error{Kind: ErrRejected, Op: "try", XID: XID(ctx), Err: err}
+	}
+	id, err := c.register(ctx, branch.LockWait, object{
+		"mode":         "TCC",
+		"confirm":      branch.URL,
+		"cancel":       branch.URL,
+		"data":         json.RawMessage(data),
+		"headers":      branch.Headers,
+		"timeout_ms":   optional(milliseconds(branch.Timeout)),
+		"lock_keys":    branch.Locks,
+		"lock_wait_ms": optional(milliseconds(branch.LockWait)),
+	})
+	if err != nil {
+		return err
+	}
+	xid := XID(ctx)
+	response, err := c.try(ctx, branch, target, id, data)
+	if err != nil {
+		bindingOf(ctx).failed.Store(true)
+		c.cleanup(request{op: "report", path: "transactions/{xid}/branches/" + url.PathEscape(id) + "/report", xid: xid,
+			body: object{"status": "PhaseOne_Failed"}}, "roll the transaction back")
+		return err
+	}
+	if result != nil && len(response) > 0 {
+		if err := json.Unmarshal(response, result); err != nil {
+			return fmt.Errorf("treaty: try of %s succeeded, but its response cannot be decoded: %w", xid, err)
+		}
+	}
+	return nil
+}
+
+func (c *Client) try(ctx context.Context, branch TCC, target *url.URL, id string, data []byte) ([]byte, error) {
+	xid := XID(ctx)
+	if target.RawQuery != "" {
+		target.RawQuery += "&"
+	}
+	target.RawQuery += url.Values{"gid": {xid}, "trans_type": {"tcc"}, "branch_id": {id}, "op": {"try"}}.Encode()
+	header := http.Header{}
+	for name, value := range branch.Headers {
+		header.Set(name, value)
+	}
+	for _, name := range xidHeaders {
+		header.Set(name, xid)
+	}
+	// The key also lets net/http repeat the try if an idle connection was closed.
+	header.Set("Idempotency-Key", xid+"/"+id+"/try")
+	if string(data) == "null" {
+		data = nil // as the coordinator's calls without data
+	} else {
+		header.Set("Content-Type", "application/json")
+	}
+	if branch.Timeout == 0 {
+		branch.Timeout = 30 * time.Second
+	}
+	a := exchange(ctx, c.participants, http.MethodPost, target.String(), header, data, branch.Timeout)
+	if a.status/100 == 2 {
+		return a.body, nil
+	}
+	failure := &Error{Kind: ErrUnknown, Op: "try", XID: xid, HTTPStatus: a.status, Err: a.err}
+	if a.status == http.StatusConflict {
+		var refusal Refusal
+		_ = json.Unmarshal(a.body, &refusal) // a refusal needs no body
+		failure.Kind, failure.Code, failure.Detail = ErrRefused, refusal.Name, refusal.Message
+	}
+	return nil, failure
+}
+
+// register adds a branch to the global transaction of ctx and returns its id.
+func (c *Client) register(ctx context.Context, wait time.Duration, branch object) (id string, err error) {
+	xid := XID(ctx)
+	if xid == "" {
+		return "", ErrNoTransaction
+	}
+	var answer struct{ Branch string }
+	err = c.do(ctx, request{op: "new branch", path: "transactions/{xid}/branches", xid: xid,
+		key: keyOrRandom(""), wait: wait, body: branch}, &answer)
+	if errors.Is(err, ErrUnknown) {
+		// The branch may exist, and a commit would confirm a try that never ran.
+		c.abandon(ctx, "the registration of a branch has an unknown outcome")
+	}
+	return answer.Branch, err
+}

@@ -1,0 +1,161 @@
+package treaty
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// Status is a transaction's status in the HTTP API, such as "Begin" or "Committed".
+type Status string
+
+// Committed reports whether commit is decided. Phase two may still be running.
+func (s Status) Committed() bool { return strings.Contains(string(s), "Commit") }
+
+// RolledBack reports whether rollback is decided. Phase two may still be running.
+func (s Status) RolledBack() bool { return strings.Contains(string(s), "Rollback") }
+
+// State says how far a transaction, message or saga has come.
+type State struct {
+	XID      string `json:"xid"`
+	Status   Status `json:"status"`
+	Finished bool   `json:"finished"` // nothing will change any more
+	Hung     bool   `json:"hung"`     // it waits for an operator
+}
+
+// TxOptions configures a global transaction.
+type TxOptions struct {
+	// Timeout is the time after which the coordinator rolls an undecided
+	// transaction back. The default is the coordinator's, one minute.
+	Timeout time.Duration
+	// Ordered makes phase two handle one branch at a time.
+	Ordered bool
+	// CommitWait is how long the block waits for phase two of a commit, at
+	// most a minute. By default it returns once the decision is durable.
+	CommitWait time.Duration
+	// New makes the block begin an independent transaction even if its context is in one.
+	New bool
+}
+
+// Transaction runs body in a global transaction, and commits if body returns nil.
+//
+// If body returns an error or panics, or ctx is cancelled by the time it
+// returns, Transaction rolls back and passes that error or panic on. Otherwise
+// a nil result means committed, [ErrRolledBack] means rolled back, and after
+// [ErrCommitUnknown] you call [Client.Commit] with the error's XID to learn the
+// outcome. Transaction never runs body twice.
+//
+// If ctx is in a global transaction already, body joins it: the block commits
+// nothing, and a failure rolls the whole transaction back.
+func (c *Client) Transaction(ctx context.Context, name string, body func(ctx context.Context) error) error {
+	return c.TransactionWith(ctx, name, TxOptions{}, body)
+}
+
+// TransactionWith is [Client.Transaction] with options.
+func (c *Client) TransactionWith(ctx context.Context, name string, options TxOptions, body func(ctx context.Context) error) error {
+	xid := XID(ctx)
+	begins := xid == "" || options.New
+	var err error
+	if begins {
+		xid, err = c.Begin(ctx, name, options)
+	} else {
+		err = checkXID(xid)
+	}
+	if err != nil {
+		return err
+	}
+	ctx = WithXID(ctx, xid)
+
+	// A deferred rollback also covers runtime.Goexit, and leaves a panic its stack.
+	why := "the block panicked"
+	defer func() {
+		if why != "" {
+			c.abandon(ctx, why)
+		}
+	}()
+	if err = body(ctx); err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		// The history shows the type alone, because the text may hold private data.
+		why = fmt.Sprintf("the block returned %T", err)
+		return err
+	}
+	if bindingOf(ctx).failed.Load() {
+		why = "a part of the block failed"
+		return &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: why + ", and its error was ignored"}
+	}
+	why = ""
+	if !begins {
+		return nil
+	}
+	err = c.Commit(ctx, xid, options.CommitWait)
+	if errors.Is(err, ErrRejected) || errors.Is(err, ErrUnavailable) && ctx.Err() != nil {
+		why = "the commit was rejected or cancelled"
+	}
+	return err
+}
+
+// abandon rolls back the transaction of ctx, even if ctx is cancelled.
+func (c *Client) abandon(ctx context.Context, why string) {
+	b := bindingOf(ctx)
+	b.failed.Store(true)
+	c.cleanup(rollbackRequest(b.xid, why), "an undecided transaction rolls back at its timeout")
+}
+
+// Begin begins a global transaction and returns its xid, for [WithXID].
+// Prefer [Client.Transaction], which always ends the transaction.
+func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid string, err error) {
+	var state State
+	// An orphan that a lost attempt began is empty, and times out.
+	err = c.do(ctx, request{op: "begin", path: "transactions", key: keyOrRandom(""), harmless: true, body: object{
+		"name":        name,
+		"application": optional(c.application),
+		"timeout_ms":  optional(milliseconds(options.Timeout)),
+		"ordered":     optional(options.Ordered),
+	}}, &state)
+	return state.XID, err
+}
+
+// Commit commits a global transaction, and waits for phase two for at most wait.
+// It is safe to repeat, and a repeat reports the outcome of the first call.
+// Repeat it promptly after [ErrCommitUnknown], because the coordinator forgets outcomes.
+func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) error {
+	err := c.do(ctx, request{op: "commit", path: "transactions/{xid}/commit", xid: xid, wait: wait,
+		body: object{"wait_ms": milliseconds(wait)}}, nil)
+	var e *Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	switch {
+	case e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusGone:
+		e.Kind = ErrUnknown // the record of a committed transaction expires, too
+	case e.Code == "wrong_state" && e.Status == "Begin":
+		// A branch has failed its phase one, so the transaction cannot commit.
+		c.abandon(WithXID(ctx, xid), "a branch failed")
+		e.Kind = ErrRolledBack
+	}
+	return e
+}
+
+// Rollback rolls a global transaction back, and waits for phase two for at most
+// three seconds. why goes into the transaction's history. It is safe to repeat.
+func (c *Client) Rollback(ctx context.Context, xid, why string) error {
+	return c.do(ctx, rollbackRequest(xid, why), nil)
+}
+
+func rollbackRequest(xid, why string) request {
+	const wait = 3 * time.Second
+	return request{op: "rollback", path: "transactions/{xid}/rollback", xid: xid, wait: wait,
+		body: object{"why": optional(why), "wait_ms": milliseconds(wait)}}
+}
+
+// State returns the state of a transaction, message or saga. An error with the
+// code "transaction_not_found" does not mean a rollback: records expire.
+func (c *Client) State(ctx context.Context, xid string) (state State, err error) {
+	err = c.do(ctx, request{op: "status", path: "transactions/{xid}", xid: xid, harmless: true}, &state)
+	return state, err
+}

@@ -1,0 +1,134 @@
+package treaty_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"treaty.invalid/treaty"
+)
+
+// The cases that all languages share are in tests/clients. These need Go's own
+// ways of leaving a function, or a coordinator that misbehaves.
+
+var background = treaty.WithXID(context.Background(), "")
+
+// mock returns a client of a coordinator that accepts every request that fault
+// does not answer, and a function that lists the routes so far.
+func mock(t *testing.T, fault func(route string, w http.ResponseWriter, r *http.Request) bool) (*treaty.Client, func() string) {
+	var mutex sync.Mutex
+	var routes []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		mutex.Lock()
+		routes = append(routes, path.Base(r.URL.Path))
+		mutex.Unlock()
+		if fault == nil || !fault(path.Base(r.URL.Path), w, r) {
+			io.WriteString(w, `{"xid": "tc:1:5", "status": "Begin", "branch": "6"}`)
+		}
+	}))
+	t.Cleanup(server.Close)
+	client, err := treaty.New(treaty.Config{Servers: []string{server.URL}, Token: "tty_test",
+		RetryTime: time.Millisecond, ErrorLog: log.New(io.Discard, "", 0)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client, func() string {
+		mutex.Lock()
+		defer mutex.Unlock()
+		return strings.Join(routes, " ")
+	}
+}
+
+func TestABlockRollsBackOnPanicAndGoexit(t *testing.T) {
+	for expected, leave := range map[any]func(){"boom": func() { panic("boom") }, nil: runtime.Goexit} {
+		client, routes := mock(t, nil)
+		recovered := make(chan any)
+		go func() {
+			defer func() { recovered <- recover() }()
+			client.Transaction(background, "t", func(context.Context) error { leave(); return nil })
+		}()
+		if got := <-recovered; got != expected || routes() != "transactions rollback" {
+			t.Errorf("recovered %v after %s", got, routes())
+		}
+	}
+}
+
+func TestABlockRollsBackWhenItsContextIsCancelled(t *testing.T) {
+	client, routes := mock(t, nil)
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	err := client.Transaction(ctx, "t", func(context.Context) error { cancel(); return nil })
+	if err != context.Canceled || routes() != "transactions rollback" {
+		t.Errorf("%v after %s", err, routes())
+	}
+}
+
+func TestACancelledCommitIsUnknown(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	client, routes := mock(t, func(route string, _ http.ResponseWriter, r *http.Request) bool {
+		if route == "commit" {
+			cancel()
+			<-r.Context().Done()
+		}
+		return false
+	})
+	err := client.Transaction(ctx, "t", func(context.Context) error { return nil })
+	if !errors.Is(err, treaty.ErrCommitUnknown) || !errors.Is(err, context.Canceled) || routes() != "transactions commit" {
+		t.Errorf("%v after %s", err, routes())
+	}
+}
+
+func TestAnotherServers200IsNoCommit(t *testing.T) {
+	client, _ := mock(t, func(_ string, w http.ResponseWriter, _ *http.Request) bool {
+		io.WriteString(w, `{"ok": true}`)
+		return true
+	})
+	if err := client.Commit(background, "tc:1:5", 0); !errors.Is(err, treaty.ErrCommitUnknown) {
+		t.Error(err)
+	}
+}
+
+func TestAnIgnoredFailureCannotCommitEvenIfTheRollbackIsLost(t *testing.T) {
+	client, routes := mock(t, func(route string, w http.ResponseWriter, _ *http.Request) bool {
+		if route != "transactions" {
+			w.WriteHeader(http.StatusGatewayTimeout)
+		}
+		return route != "transactions"
+	})
+	err := client.Transaction(background, "t", func(ctx context.Context) error {
+		err := client.Send(ctx, treaty.Delivery{Topic: "orders"})
+		if !errors.Is(err, treaty.ErrUnknown) || errors.Is(err, treaty.ErrCommitUnknown) {
+			t.Error(err)
+		}
+		return nil
+	})
+	if !errors.Is(err, treaty.ErrRolledBack) || strings.Contains(routes(), "commit") {
+		t.Errorf("%v after %s", err, routes())
+	}
+}
+
+func TestTheEnvironmentsXIDAppliesOnlyToAContextWithoutOne(t *testing.T) {
+	t.Setenv("TREATY_XID", "script:1:9")
+	if a, b := treaty.XID(context.Background()), treaty.XID(background); a != "script:1:9" || b != "" {
+		t.Errorf("got %q and %q", a, b)
+	}
+}
+
+func TestABadServerIsRejectedWithoutShowingItsPassword(t *testing.T) {
+	for _, server := range []string{"http://user:hush@tc", "tc:7091", "http://tc/hush", ""} {
+		if _, err := treaty.New(treaty.Config{Servers: []string{server}}); err == nil || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v", server, err)
+		}
+	}
+}

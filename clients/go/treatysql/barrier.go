@@ -1,0 +1,33 @@
+package treatysql
+
+import (
+	"context"
+	"database/sql"
+
+	"treaty.invalid/treaty"
+)
+
+// NewBarrier returns the barrier of a participant whose data is in db.
+// db may come from [Open] or from [sql.Open].
+func NewBarrier(db *sql.DB, dialect treaty.Dialect) *treaty.Barrier[*sql.Tx] {
+	return treaty.NewBarrier[*sql.Tx](database{db}, dialect)
+}
+
+type database struct{ db *sql.DB }
+
+func (d database) Begin(ctx context.Context) (*sql.Tx, error) { return d.db.BeginTx(ctx, nil) }
+func (database) Commit(_ context.Context, tx *sql.Tx) error   { return tx.Commit() }
+func (database) Rollback(_ context.Context, tx *sql.Tx) error { return tx.Rollback() }
+
+func (database) Exec(ctx context.Context, tx *sql.Tx, query string, args ...any) (int64, error) {
+	result, err := tx.ExecContext(ctx, query, args...)
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
+}
+
+func (database) QueryString(ctx context.Context, tx *sql.Tx, query string, args ...any) (s string, err error) {
+	err = tx.QueryRowContext(ctx, query, args...).Scan(&s)
+	return s, err
+}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"os"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	gormmysql "gorm.io/driver/mysql"
+	"gorm.io/driver/postgres"
+	"gorm.io/gorm"
+	"gorm.io/gorm/logger"
+
+	"treaty.invalid/treaty/treatypgx"
+	"treaty.invalid/treaty/treatysql"
+)
+
+// execFunc runs one statement.
+type execFunc func(ctx context.Context, statement string) error
+
+// hook is a pool of two connections to a proxy.
+type hook struct {
+	database string
+	exec     execFunc
+	transact func(ctx context.Context, work func(execFunc) error) error
+}
+
+func (h hook) run(ctx context.Context, local string, statements []string) error {
+	errRollBack := errors.New("roll back")
+	work := func(exec execFunc) error {
+		for _, statement := range statements {
+			if err := exec(ctx, statement); err != nil {
+				return err
+			}
+		}
+		if local == "rollback" {
+			return errRollBack
+		}
+		return nil
+	}
+	if local == "auto" {
+		return work(h.exec)
+	}
+	if err := h.transact(ctx, work); err != errRollBack {
+		return err
+	}
+	return nil
+}
+
+func openHooks() map[string]hook {
+	hooks := map[string]hook{"pgxpool": pgxHook(openPool())}
+	for _, database := range []string{"postgresql", "mysql"} {
+		hooks["sql-"+database] = sqlHook(database, openSQL(database))
+		hooks["gorm-"+database] = gormHook(database, openGORM(database))
+	}
+	return hooks
+}
+
+func openSQL(database string) *sql.DB {
+	driver, dsn := "pgx", os.Getenv("POSTGRESQL_PROXY_URL")
+	if database == "mysql" {
+		driver, dsn = "mysql", mysqlDSN("MYSQL_PROXY_URL")
+	}
+	db := must(treatysql.Open(driver, dsn))
+	db.SetMaxOpenConns(2)
+	return db
+}
+
+// openGORM does not connect, because the proxies start later.
+func openGORM(database string) *gorm.DB {
+	db := openSQL(database)
+	dialector := postgres.New(postgres.Config{Conn: db})
+	if database == "mysql" {
+		dialector = gormmysql.New(gormmysql.Config{Conn: db, SkipInitializeWithVersion: true})
+	}
+	return must(gorm.Open(dialector, &gorm.Config{DisableAutomaticPing: true, Logger: logger.Discard}))
+}
+
+func openPool() *pgxpool.Pool {
+	config := must(pgxpool.ParseConfig(os.Getenv("POSTGRESQL_PROXY_URL")))
+	config.MaxConns = 2
+	treatypgx.Configure(config.ConnConfig)
+	return must(pgxpool.NewWithConfig(context.Background(), config))
+}
+
+func execOf[R any](exec func(context.Context, string, ...any) (R, error)) execFunc {
+	return func(ctx context.Context, statement string) error {
+		_, err := exec(ctx, statement)
+		return err
+	}
+}
+
+func sqlHook(database string, db *sql.DB) hook {
+	return hook{database, execOf(db.ExecContext), func(ctx context.Context, work func(execFunc) error) error {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if err := work(execOf(tx.ExecContext)); err != nil {
+			return err
+		}
+		return tx.Commit()
+	}}
+}
+
+func pgxHook(pool *pgxpool.Pool) hook {
+	return hook{"postgresql", execOf(pool.Exec), func(ctx context.Context, work func(execFunc) error) error {
+		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return work(execOf(tx.Exec)) })
+	}}
+}
+
+func gormHook(database string, db *gorm.DB) hook {
+	exec := func(db *gorm.DB) execFunc {
+		return func(ctx context.Context, statement string) error { return db.WithContext(ctx).Exec(statement).Error }
+	}
+	return hook{database, exec(db), func(ctx context.Context, work func(execFunc) error) error {
+		return db.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return work(exec(tx)) })
+	}}
+}

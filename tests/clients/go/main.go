@@ -1,0 +1,132 @@
+// The Go test service of the client packages' cases; ../README.md has its contract.
+package main
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+
+	_ "github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/jackc/pgx/v5/stdlib"
+	_ "github.com/mattn/go-sqlite3"
+
+	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/treatypgx"
+	"treaty.invalid/treaty/treatysql"
+)
+
+type object = map[string]any
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func mysqlDSN(variable string) string {
+	u := must(url.Parse(os.Getenv(variable)))
+	return fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path)
+}
+
+func reply(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Write(must(json.Marshal(v)))
+}
+
+func post(ctx context.Context, client *http.Client, target string, body any) (result any, err error) {
+	request := must(http.NewRequestWithContext(ctx, "POST", target, bytes.NewReader(must(json.Marshal(body)))))
+	request.Header.Set("Content-Type", "application/json")
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	err = json.NewDecoder(response.Body).Decode(&result)
+	return result, err
+}
+
+// sender sends a message with a local transaction, which runs work at its end.
+type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, work func(ctx context.Context, xid string) error) error
+
+var senders = map[string]sender{}
+
+// serveBarrier adds the routes and the sender of one database.
+func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect func(context.Context, T, ...any) error) {
+	if err := barrier.CreateTable(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	operation := func(ctx context.Context, tx T, call *treaty.Call) (any, error) {
+		var data struct {
+			Note, Call   string
+			Refuse, Fail []string
+		}
+		err := call.Decode(&data)
+		if err == nil {
+			err = insertEffect(ctx, tx, call.XID, call.Op, data.Note, treaty.XID(ctx))
+		}
+		if err == nil && data.Call != "" {
+			_, err = post(ctx, http.DefaultClient, data.Call, object{})
+		}
+		if slices.Contains(data.Refuse, call.Op) {
+			err = treaty.Refuse("NoMoney", "too little")
+		} else if slices.Contains(data.Fail, call.Op) {
+			err = errors.New("secret")
+		}
+		return object{"did": call.Op}, err
+	}
+	http.Handle("/participant/"+name, barrier.Handler(treaty.Participant[T]{
+		Try: operation, Confirm: operation, Cancel: operation, Action: operation, Compensate: operation,
+	}))
+	http.Handle("/check/"+name, barrier.CheckBack())
+	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, work func(context.Context, string) error) error {
+		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {
+			if err := insertEffect(ctx, tx, m.XID(), "sent", note, treaty.XID(ctx)); err != nil {
+				return err
+			}
+			return work(ctx, m.XID())
+		})
+	}
+}
+
+func openSQLite() *sql.DB {
+	return must(sql.Open("sqlite3", os.Getenv("SQLITE_PATH")+"?_busy_timeout=60000&_txlock=immediate"))
+}
+
+func main() {
+	const insert = "INSERT INTO effects (gid, op, note, bound) VALUES "
+	pool := must(pgxpool.New(context.Background(), os.Getenv("POSTGRESQL_URL")))
+	serveBarrier("postgresql", treatypgx.NewBarrier(pool), func(ctx context.Context, tx pgx.Tx, args ...any) error {
+		_, err := tx.Exec(ctx, insert+"($1, $2, $3, $4)", args...)
+		return err
+	})
+	insertEffect := func(ctx context.Context, tx *sql.Tx, args ...any) error {
+		_, err := tx.ExecContext(ctx, insert+"(?, ?, ?, ?)", args...)
+		return err
+	}
+	serveBarrier("mysql", treatysql.NewBarrier(must(sql.Open("mysql", mysqlDSN("MYSQL_URL"))), treaty.MySQL), insertEffect)
+	serveBarrier("sqlite", treatysql.NewBarrier(openSQLite(), treaty.SQLite), insertEffect)
+
+	hooks, databases := openHooks(), map[string]string{}
+	for name, h := range hooks {
+		databases[name] = h.database
+	}
+	http.HandleFunc("/info", func(w http.ResponseWriter, _ *http.Request) {
+		reply(w, object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}})
+	})
+	http.Handle("/required", treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		reply(w, object{"xid": treaty.XID(r.Context())})
+	})))
+	http.HandleFunc("/run", func(w http.ResponseWriter, r *http.Request) { serveRun(w, r, hooks) })
+	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), treaty.Middleware(http.DefaultServeMux)))
+}

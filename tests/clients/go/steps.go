@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"treaty.invalid/treaty"
+)
+
+type step struct {
+	Do, Name, XID, URL, Hook, Local, DB, Check, Note string
+
+	New            bool
+	Steps          []step
+	Statements     []string
+	Delivery       treaty.Delivery
+	Deliveries     []treaty.Delivery
+	Body           any
+	Data           any
+	Definition     any
+	Input          any
+	TimeoutMS      time.Duration `json:"timeout_ms"`
+	WaitMS         time.Duration `json:"wait_ms"`
+	LockKeys       []treaty.Lock `json:"lock_keys"`
+	BusinessKey    string        `json:"business_key"`
+	IdempotencyKey string        `json:"idempotency_key"`
+}
+
+var (
+	errApplication = errors.New("the application failed")
+	caller         = &http.Client{Transport: &treaty.Transport{Origins: strings.Split(os.Getenv("PEERS"), ",")}}
+)
+
+type run struct {
+	client  *treaty.Client
+	hooks   map[string]hook
+	results []any
+}
+
+func serveRun(w http.ResponseWriter, r *http.Request, hooks map[string]hook) {
+	var request struct {
+		Steps  []step
+		Client struct {
+			Servers []string
+			Token   string
+			RetryMS time.Duration `json:"retry_ms"`
+		}
+	}
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+		panic(err)
+	}
+	options := request.Client
+	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, RetryTime: options.RetryMS * time.Millisecond}))
+	defer client.Close()
+	run := &run{client, hooks, []any{}}
+	err := run.steps(r.Context(), request.Steps)
+	reply(w, object{"results": run.results, "error": describe(err)})
+}
+
+func (r *run) steps(ctx context.Context, steps []step) error {
+	for _, s := range steps {
+		if err := r.step(ctx, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) push(result any, err error) error {
+	if result == "" {
+		result = nil
+	}
+	if err == nil {
+		r.results = append(r.results, result)
+	}
+	return err
+}
+
+func (r *run) step(ctx context.Context, s step) error {
+	timeout := s.TimeoutMS * time.Millisecond
+	enter := func(ctx context.Context, xid string) error {
+		r.push(xid, nil)
+		return r.steps(ctx, s.Steps)
+	}
+	switch s.Do {
+	case "xid":
+		return r.push(treaty.XID(ctx), nil)
+	case "transaction":
+		return r.client.TransactionWith(ctx, s.Name, treaty.TxOptions{Timeout: timeout, New: s.New},
+			func(ctx context.Context) error { return enter(ctx, treaty.XID(ctx)) })
+	case "commit":
+		return r.client.Commit(ctx, s.XID, 0)
+	case "fail":
+		return errApplication
+	case "catch":
+		_ = r.steps(ctx, s.Steps)
+		return nil
+	case "call":
+		return r.push(post(ctx, caller, s.URL, s.Body))
+	case "sql":
+		return r.hooks[s.Hook].run(ctx, s.Local, s.Statements)
+	case "tcc":
+		var result any
+		err := r.client.TCC(ctx, treaty.TCC{URL: s.URL, Data: s.Data, Locks: s.LockKeys}, &result)
+		return r.push(result, err)
+	case "saga":
+		state, err := r.client.StartSaga(ctx, treaty.Saga{
+			Definition: s.Definition, Input: s.Input, BusinessKey: s.BusinessKey, Wait: s.WaitMS * time.Millisecond})
+		return r.push(object{"xid": state.XID, "status": state.Status}, err)
+	case "publish":
+		return r.push(r.client.Publish(ctx, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, IdempotencyKey: s.IdempotencyKey}))
+	case "send":
+		return r.client.Send(ctx, s.Delivery)
+	case "message":
+		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout}, s.Note, enter)
+	}
+	return fmt.Errorf("unknown step %q", s.Do)
+}
+
+func describe(err error) object {
+	if err == nil {
+		return nil
+	}
+	described := object{"kind": "other", "code": nil, "xid": nil, "text": err.Error()}
+	for kind, target := range map[string]error{
+		"rolled_back": treaty.ErrRolledBack, "unknown": treaty.ErrUnknown, "unavailable": treaty.ErrUnavailable,
+		"conflict": treaty.ErrConflict, "rejected": treaty.ErrRejected, "refused": treaty.ErrRefused, "application": errApplication,
+	} {
+		if errors.Is(err, target) {
+			described["kind"] = kind
+		}
+	}
+	var (
+		own *treaty.Error
+		pg  *pgconn.PgError
+		my  *mysql.MySQLError
+	)
+	switch {
+	case errors.As(err, &own):
+		described["code"], described["xid"] = own.Code, own.XID
+	case errors.As(err, &pg):
+		described["kind"], described["code"] = "database", pg.Code
+	case errors.As(err, &my):
+		described["kind"], described["code"] = "database", fmt.Sprint(my.Number)
+	}
+	return described
+}

@@ -135,8 +135,12 @@ func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) err
 		e.Kind = ErrUnknown // the record of a committed transaction expires, too
 	case e.Code == "wrong_state" && e.Status == "Begin":
 		// A branch has failed its phase one, so the transaction cannot commit.
-		c.abandon(WithXID(ctx, xid), "a branch failed")
-		e.Kind = ErrRolledBack
+		// A running saga gets the same answer, and must be left alone.
+		var found struct{ Kind string }
+		if c.do(ctx, stateRequest(xid), &found) == nil && found.Kind == "plain" {
+			c.abandon(WithXID(ctx, xid), "a branch failed")
+			e.Kind = ErrRolledBack
+		}
 	}
 	return e
 }
@@ -156,6 +160,10 @@ func rollbackRequest(xid, why string) request {
 // State returns the state of a transaction, message or saga. An error with the
 // code "transaction_not_found" does not mean a rollback: records expire.
 func (c *Client) State(ctx context.Context, xid string) (state State, err error) {
-	err = c.do(ctx, request{op: "status", path: "transactions/{xid}", xid: xid, harmless: true}, &state)
+	err = c.do(ctx, stateRequest(xid), &state)
 	return state, err
+}
+
+func stateRequest(xid string) request {
+	return request{op: "status", path: "transactions/{xid}", xid: xid, harmless: true}
 }

@@ -128,6 +128,18 @@ func TestCommittingASagaChangesNothing(t *testing.T) {
 	same(t, fmt.Sprint(state.Status, " ", string(state.Run.Data)), `Begin {"n":1}`)
 }
 
+func TestATryThatFailedInAnotherServiceRollsTheBlockBack(t *testing.T) {
+	client, xid := newClient(), ""
+	err := client.Transaction(background, t.Name(), func(ctx context.Context) error {
+		xid = treaty.XID(ctx)
+		err := client.TCC(treaty.WithXID(background, xid), treaty.TCC{URL: nowhere()}, nil)
+		same(t, errors.Is(err, treaty.ErrUnknown), true)
+		return nil
+	})
+	same(t, errors.Is(err, treaty.ErrRolledBack), true)
+	same(t, must(client.State(background, xid)).Status.RolledBack(), true)
+}
+
 func TestAGraphIsAValidDefinition(t *testing.T) {
 	graph := treaty.Graph{Name: "graph", Steps: []treaty.Step{{Name: "a", Action: nowhere(), Compensation: nowhere(), Input: object{"n": "$.[n]"}}}}
 	state := must(newClient().StartSaga(background, treaty.Saga{Definition: graph, Input: object{"n": 1}, Deadline: time.Second}))

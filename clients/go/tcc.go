@@ -37,7 +37,7 @@ type Lock struct {
 // later calls confirm or cancel.
 //
 // The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
-// try failed otherwise. After either, the transaction cannot commit.
+// try failed otherwise. Either rolls the global transaction back.
 func (c *Client) TCC(ctx context.Context, branch TCC, result any) error {
 	target, err := url.Parse(branch.URL)
 	if err != nil || !isHTTP(target) {
@@ -63,9 +63,8 @@ func (c *Client) TCC(ctx context.Context, branch TCC, result any) error {
 	xid := XID(ctx)
 	response, err := c.try(ctx, branch, target, id, data)
 	if err != nil {
-		bindingOf(ctx).failed.Store(true)
-		c.cleanup(request{op: "report", path: "transactions/{xid}/branches/" + url.PathEscape(id) + "/report", xid: xid,
-			body: object{"status": "PhaseOne_Failed"}}, "roll the transaction back")
+		// The coordinator would confirm the branch if the caller ignored the error.
+		c.abandon(ctx, "a try failed")
 		return err
 	}
 	if result != nil && len(response) > 0 {

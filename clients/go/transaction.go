@@ -134,7 +134,7 @@ func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) err
 	case e.HTTPStatus == http.StatusNotFound || e.HTTPStatus == http.StatusGone:
 		e.Kind = ErrUnknown // the record of a committed transaction expires, too
 	case e.Code == "wrong_state" && e.Status == "Begin":
-		// A branch has failed its phase one, so the transaction cannot commit.
+		// An XA branch has failed its phase one, so the transaction cannot commit.
 		// A running saga gets the same answer, and must be left alone.
 		var found struct{ Kind string }
 		if c.do(ctx, stateRequest(xid), &found) == nil && found.Kind == "plain" {

@@ -118,6 +118,19 @@ func TestAnIgnoredFailureCannotCommitEvenIfTheRollbackIsLost(t *testing.T) {
 	}
 }
 
+func TestATransactionWhoseBranchFailedIsRolledBack(t *testing.T) {
+	client, routes := mock(t, func(route string, w http.ResponseWriter, _ *http.Request) bool {
+		if route == "commit" {
+			w.WriteHeader(http.StatusConflict)
+		}
+		io.WriteString(w, `{"xid": "tc:1:5", "status": "Begin", "kind": "plain", "code": "wrong_state", "transaction_status": "Begin"}`)
+		return true
+	})
+	if err := client.Commit(background, "tc:1:5", 0); !errors.Is(err, treaty.ErrRolledBack) || routes() != "commit tc:1:5 rollback" {
+		t.Errorf("%v after %s", err, routes())
+	}
+}
+
 func TestTheEnvironmentsXIDAppliesOnlyToAContextWithoutOne(t *testing.T) {
 	t.Setenv("TREATY_XID", "script:1:9")
 	if a, b := treaty.XID(context.Background()), treaty.XID(background); a != "script:1:9" || b != "" {

@@ -43,7 +43,7 @@ if(TREATY_PROGRAMS)
   pkg_check_modules(NATS IMPORTED_TARGET libnats)
   pkg_check_modules(RABBITMQ IMPORTED_TARGET librabbitmq)
   list(APPEND TREATY_FOLDERS tc/auth tc/saga tc/core tc/store tc/console tc/door
-                             tc/host tc/cli redisclient relay consume proxy
+                             tc/host tc/cli redisclient daemon relay consume proxy
                              samples/checkout samples/two-services tests docs packaging)
 endif()
 foreach(folder IN LISTS TREATY_FOLDERS)

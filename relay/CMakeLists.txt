@@ -8,9 +8,9 @@ if(NOT HIREDIS_FOUND OR NOT RDKAFKA_FOUND OR NOT NATS_FOUND OR NOT RABBITMQ_FOUN
 endif()
 
 # The tests have an agent with its insides, the program the library.
-treaty_folder(treaty_relay LIBS treaty_base treaty_redisclient PkgConfig::RDKAFKA
+treaty_folder(treaty_relay LIBS treaty_daemon treaty_redisclient PkgConfig::RDKAFKA
                                 PkgConfig::NATS PkgConfig::RABBITMQ PkgConfig::GNUTLS PkgConfig::SODIUM
-                                PkgConfig::INIH PkgConfig::MHD PkgConfig::SYSTEMD Threads::Threads)
+                                PkgConfig::INIH PkgConfig::SYSTEMD Threads::Threads)
 get_target_property(sources treaty_relay SOURCES)
 list(FILTER sources EXCLUDE REGEX "/main\\.c$")
 set_property(TARGET treaty_relay PROPERTY SOURCES ${sources})

@@ -1,8 +1,9 @@
 #include "relay/check.h"
 
+#include "daemon/exporter.h"
+#include "daemon/secret.h"
 #include "relay/broker.h"
 #include "relay/config.h"
-#include "relay/exporter.h"
 
 #include <treaty/treaty.h>
 
@@ -91,7 +92,7 @@ static void check_password(struct findings *f, const struct cluster_config *c)
 	buf_init(&secret, &mem_heap);
 	buf_init(&why, &mem_heap);
 	if (*c->password_file &&
-	    relay_config_secret(c->password_file, &secret, &why) != OK)
+	    secret_read_file(c->password_file, &secret, &why) != OK)
 		finding(f, c->line, "%s", buf_text(&why));
 	if (secret.data)
 		explicit_bzero(secret.data, secret.len);

@@ -2,20 +2,18 @@
 
 #include "base/conf_line.h"
 #include "base/hash.h"
-#include "relay/address.h"
+#include "daemon/address.h"
 #include "relay/broker.h"
 #include "relay/setting.h"
 
 #include <errno.h>
 #include <ini.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
 #define CLUSTERS_MAX   64
 #define PROPERTIES_MAX 64
 #define TOPICS_MAX     4000 /* an agent offers no more */
 #define TARGET_MAX     123  /* so does a consumer's name */
-#define SECRET_MAX     8190 /* a token for a password can be long */
 
 struct state {
 	struct relay_config *c;
@@ -380,40 +378,4 @@ void relay_config_options(const struct relay_config *c,
 	o->application = c->application;
 	if (*c->key_file)
 		o->key_file = c->key_file;
-}
-
-int relay_config_secret(const char *path, struct buf *out, struct buf *why)
-{
-	FILE *f = fopen(path, "re");
-	struct stat st;
-	char line[SECRET_MAX + 2];
-	int rc = E_INVALID;
-
-	if (!f) {
-		buf_printf(why, "password_file %s: cannot be read: %s", path,
-			   strerror(errno));
-		return E_IO;
-	}
-	if (fstat(fileno(f), &st) != 0 ||
-	    (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-		buf_printf(
-			why,
-			"password_file %s: others may read or write it; chmod 600 it",
-			path);
-	} else if (!fgets(line, sizeof line, f) || strcspn(line, "\r\n") == 0) {
-		buf_printf(why, "password_file %s: its first line is empty",
-			   path);
-	} else if (strcspn(line, "\r\n") > SECRET_MAX) {
-		buf_printf(
-			why,
-			"password_file %s: its first line is longer than %d characters",
-			path, SECRET_MAX);
-	} else {
-		line[strcspn(line, "\r\n")] = '\0';
-		buf_put_text(out, line);
-		rc = buf_error(out);
-	}
-	explicit_bzero(line, sizeof line);
-	(void)fclose(f);
-	return rc;
 }

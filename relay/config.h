@@ -83,9 +83,4 @@ void relay_config_options(const struct relay_config *c,
 void relay_config_where(const struct relay_config *c, int line,
 			struct buf *why);
 
-/* The first line of a file that only its owner can read. The text is in `out`,
- * whose memory the caller wipes. */
-MUST_CHECK int relay_config_secret(const char *path, struct buf *out,
-				   struct buf *why);
-
 #endif

@@ -1,9 +1,10 @@
 /* treaty-relay: takes Treaty's messages to brokers. */
 #include "base/log.h"
+#include "daemon/exporter.h"
+#include "daemon/secret.h"
 #include "relay/check.h"
 #include "relay/clock.h"
 #include "relay/config.h"
-#include "relay/exporter.h"
 #include "relay/relay.h"
 #include "relay/setting.h"
 
@@ -11,8 +12,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/prctl.h>
-#include <sys/resource.h>
 #include <systemd/sd-daemon.h>
 
 #include <treaty/treaty.h>
@@ -33,15 +32,6 @@ static const char usage[] =
 	"  --version           print the version and exit\n"
 	"\n"
 	"SIGHUP reloads the configuration. See treaty-relay(8).\n";
-
-/* Passwords are in its memory, so that is to be nobody's to read. */
-static void hide_memory(void)
-{
-	const struct rlimit none = { 0, 0 };
-
-	(void)setrlimit(RLIMIT_CORE, &none);
-	(void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
-}
 
 static void to_log(void *ctx, const char *line, size_t len)
 {
@@ -88,7 +78,9 @@ static int load_and_start(struct relay **out, const char *path,
 		relay_stop(*out);
 		return rc;
 	}
-	exporter_show(exporter, *out);
+	exporter_show(exporter,
+		      (struct exporter_source){ .metrics = relay_metrics,
+						.ctx = *out });
 	log_set_level((enum log_level)c->log_level);
 	*status_ms = c->status_every_ms;
 	check_sections(
@@ -244,7 +236,7 @@ int main(int argc, char *argv[])
 	case 'p':
 		return print();
 	default:
-		hide_memory();
+		secret_hide_memory();
 		/* A broker that is gone is an error of who writes to it. */
 		(void)signal(SIGPIPE, SIG_IGN);
 		return action == 'k' ? check(path, connect) : run(path);

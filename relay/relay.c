@@ -264,8 +264,9 @@ static void put_line(struct buf *out, const char *metric,
 	buf_printf(out, "\"} %lu\n", value);
 }
 
-void relay_metrics(const struct relay *r, struct buf *out)
+void relay_metrics(void *relay, struct buf *out)
 {
+	const struct relay *r = relay;
 	static const char total[] = "treaty_relay_deliveries_total";
 	static const char now[] = "treaty_relay_in_flight";
 

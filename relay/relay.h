@@ -29,6 +29,6 @@ size_t relay_mend(struct relay *r);
 /* Write into the log what was delivered; `always` of each target. */
 void relay_log(struct relay *r, bool always);
 /* Append the same in Prometheus' text format. Thread-safe. */
-void relay_metrics(const struct relay *r, struct buf *out);
+void relay_metrics(void *relay, struct buf *out);
 
 #endif

@@ -1,5 +1,6 @@
 #include "base/hash.h"
 #include "base/log.h"
+#include "daemon/secret.h"
 #include "relay/amqp/amqp_channel.h"
 #include "relay/amqp/amqp_login.h"
 #include "relay/broker.h"
@@ -283,7 +284,7 @@ static int amqp_open(struct broker **out, const struct cluster_config *c,
 		channel_init(&b->channels[i]);
 	buf_init(&b->password, &mem_heap);
 	if (*c->password_file)
-		rc = relay_config_secret(c->password_file, &b->password, why);
+		rc = secret_read_file(c->password_file, &b->password, why);
 	if (rc == OK)
 		rc = worker_start(&b->worker, work, b, why);
 	if (rc == OK)

@@ -1,7 +1,8 @@
 #include "relay/amqp/amqp_login.h"
 
 #include "base/utf8.h"
-#include "relay/address.h"
+#include "daemon/address.h"
+#include "daemon/secret.h"
 #include "relay/amqp/amqp_channel.h"
 #include "relay/config.h"
 
@@ -315,7 +316,7 @@ int rabbit_probe(const struct cluster_config *c, struct buf *why)
 
 	buf_init(&password, &mem_heap);
 	if (*c->password_file)
-		rc = relay_config_secret(c->password_file, &password, why);
+		rc = secret_read_file(c->password_file, &password, why);
 	for (unsigned i = 0; i < count_addresses(c->address) && rc == OK; i++) {
 		buf_clear(why);
 		buf_printf(why, "node %u of %s: ", i + 1, c->address);

@@ -1,6 +1,7 @@
 #include "relay/kafka/kafka_options.h"
 
-#include "relay/address.h"
+#include "daemon/address.h"
+#include "daemon/secret.h"
 #include "relay/config.h"
 
 #include <inttypes.h>
@@ -118,7 +119,7 @@ static int set_password(rd_kafka_conf_t *conf, const struct cluster_config *c,
 	int rc;
 
 	buf_init(&secret, &mem_heap);
-	rc = relay_config_secret(c->password_file, &secret, why);
+	rc = secret_read_file(c->password_file, &secret, why);
 	if (rc == OK &&
 	    rd_kafka_conf_set(conf, "sasl.password", buf_text(&secret), error,
 			      sizeof error) != RD_KAFKA_CONF_OK) {

@@ -1,7 +1,8 @@
 #include "relay/nats/nats_options.h"
 
 #include "base/json.h"
-#include "relay/address.h"
+#include "daemon/address.h"
+#include "daemon/secret.h"
 #include "relay/config.h"
 
 #include <stdio.h>
@@ -158,7 +159,7 @@ int nats_options_password(natsOptions *o, const struct cluster_config *c,
 	int rc;
 
 	buf_init(&secret, &mem_heap);
-	rc = relay_config_secret(c->password_file, &secret, why);
+	rc = secret_read_file(c->password_file, &secret, why);
 	if (rc == OK) {
 		const char *text = buf_text(&secret);
 

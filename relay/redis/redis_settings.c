@@ -1,5 +1,6 @@
 #include "relay/redis/redis_settings.h"
 
+#include "daemon/secret.h"
 #include "relay/config.h"
 
 #define CONNECT_MS_MAX 3000
@@ -12,7 +13,7 @@ static int read_password(const char *path, struct buf *text,
 	if (!*path)
 		return OK;
 	buf_clear(text);
-	rc = relay_config_secret(path, text, why);
+	rc = secret_read_file(path, text, why);
 	login->password = buf_text(text);
 	return rc == OK ? buf_error(text) : rc;
 }

@@ -1,4 +1,5 @@
 #include "base/log.h"
+#include "daemon/secret.h"
 #include "relay/broker.h"
 #include "relay/rocket/rocket_probe.h"
 #include "relay/rocket/rocket_routes.h"
@@ -418,7 +419,7 @@ static int rocket_open(struct broker **out, const struct cluster_config *c,
 	buf_init(&b->secret, &mem_heap);
 	rc = rocket_routes_init(&b->routes, c, &b->credentials);
 	if (rc == OK && *c->password_file)
-		rc = relay_config_secret(c->password_file, &b->secret, why);
+		rc = secret_read_file(c->password_file, &b->secret, why);
 	b->credentials =
 		(struct rocket_credentials){ c->user, buf_bytes(&b->secret) };
 	if (rc == OK)

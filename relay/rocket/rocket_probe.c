@@ -1,5 +1,6 @@
 #include "relay/rocket/rocket_probe.h"
 
+#include "daemon/secret.h"
 #include "relay/rocket/rocket_routes.h"
 
 #include <sodium.h>
@@ -102,7 +103,7 @@ int rocket_probe(const struct cluster_config *c, struct buf *why)
 
 	buf_init(&secret, &mem_heap);
 	if (rc == OK && *c->password_file)
-		rc = relay_config_secret(c->password_file, &secret, why);
+		rc = secret_read_file(c->password_file, &secret, why);
 	credentials =
 		(struct rocket_credentials){ c->user, buf_bytes(&secret) };
 	for (size_t i = 0; i < c->n_topics && rc == OK; i++)

@@ -8,7 +8,7 @@
  * After a function returns false, .error says why, and the caller closes it.
  */
 
-#include "relay/address.h"
+#include "daemon/address.h"
 #include "relay/rocket/rocket_wire.h"
 
 #include <poll.h>

@@ -1,3 +1,4 @@
+#include "daemon/secret.h"
 #include "relay/config.h"
 #include "relay/setting.h"
 #include "tests/fakes/asserts.h"
@@ -224,10 +225,10 @@ static void test_a_password_is_for_its_owner_only(void **state)
 	assert_int_equal(load(&c, "pass word\nmore\n", &why), E_INVALID);
 	buf_clear(&why);
 	assert_int_equal(chmod(path, 0640), 0);
-	assert_int_equal(relay_config_secret(path, &secret, &why), E_INVALID);
+	assert_int_equal(secret_read_file(path, &secret, &why), E_INVALID);
 	assert_non_null(strstr(buf_text(&why), "chmod 600 it"));
 	assert_int_equal(chmod(path, 0600), 0);
-	assert_int_equal(relay_config_secret(path, &secret, &why), OK);
+	assert_int_equal(secret_read_file(path, &secret, &why), OK);
 	assert_string_equal(buf_text(&secret), "pass word");
 	buf_fini(&secret);
 	buf_fini(&why);
@@ -250,7 +251,7 @@ static void test_a_long_password_is_taken_whole_or_refused(void **state)
 		assert_non_null(f);
 		assert_true(fputs(text, f) >= 0);
 		assert_int_equal(fclose(f), 0);
-		assert_int_equal(relay_config_secret(path, &secret, &why),
+		assert_int_equal(secret_read_file(path, &secret, &why),
 				 len == 8190 ? OK : E_INVALID);
 		assert_int_equal(secret.len, len == 8190 ? len : 0);
 		buf_fini(&secret);

@@ -1,4 +1,4 @@
-#include "relay/exporter.h"
+#include "daemon/exporter.h"
 #include "tests/fakes/free_port.h"
 #include "tests/fakes/relay_rig.h"
 
@@ -83,7 +83,9 @@ static void test_it_counts_what_became_of_deliveries(void **state)
 	char said[200];
 
 	assert_int_equal(listen_at(r, r->port, said), OK);
-	exporter_show(&r->exporter, r->relay.relay);
+	exporter_show(&r->exporter,
+		      (struct exporter_source){ .metrics = relay_metrics,
+						.ctx = r->relay.relay });
 	assert_int_equal(
 		rig_deliver(&r->relay, "kafka://prod/orders", BYTES("1")),
 		BRANCH_COMMIT_RETRYABLE);

@@ -1,9 +1,9 @@
-#ifndef RELAY_ADDRESS_H
-#define RELAY_ADDRESS_H
+#ifndef DAEMON_ADDRESS_H
+#define DAEMON_ADDRESS_H
 
 #include "base/base.h"
 
-/* Where a server listens, as a section says it. */
+/* Where a server listens. */
 struct address {
 	char host[256];
 	int port;

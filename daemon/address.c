@@ -1,4 +1,4 @@
-#include "relay/address.h"
+#include "daemon/address.h"
 
 bool address_read(struct address *out, const char **text)
 {

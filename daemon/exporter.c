@@ -1,6 +1,6 @@
-#include "relay/exporter.h"
+#include "daemon/exporter.h"
 
-#include "relay/address.h"
+#include "daemon/address.h"
 
 #include <errno.h>
 #include <microhttpd.h>
@@ -11,7 +11,7 @@
 #define TYPE        "text/plain; version=0.0.4; charset=utf-8"
 #define CONNECTIONS 16u
 #define SILENT_S    10u /* then a connection is closed */
-#define NOT_HERE    "only GET /metrics is here\n"
+#define NOT_HERE    "not found; try GET /metrics\n"
 
 static enum MHD_Result answer(struct MHD_Connection *c, unsigned status,
 			      struct bytes text)
@@ -28,6 +28,27 @@ static enum MHD_Result answer(struct MHD_Connection *c, unsigned status,
 	return rc;
 }
 
+/* Returns the HTTP status. */
+static unsigned render_page(const struct exporter_source *source,
+			    const char *url, struct buf *out)
+{
+	if (strcmp(url, "/metrics") == 0) {
+		if (source->metrics)
+			source->metrics(source->ctx, out);
+		return MHD_HTTP_OK;
+	}
+	if (strcmp(url, "/readyz") == 0 && source->problems) {
+		source->problems(source->ctx, out);
+		if (out->len > 0)
+			return MHD_HTTP_SERVICE_UNAVAILABLE;
+	} else if (strcmp(url, "/healthz") != 0) {
+		buf_put_text(out, NOT_HERE);
+		return MHD_HTTP_NOT_FOUND;
+	}
+	buf_put_text(out, "ok\n");
+	return MHD_HTTP_OK;
+}
+
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c,
 				  const char *url, const char *method,
 				  const char *version, const char *body,
@@ -35,6 +56,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c,
 {
 	struct exporter *m = ctx;
 	enum MHD_Result rc;
+	unsigned status;
 	struct buf text;
 
 	(void)version;
@@ -44,15 +66,13 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c,
 		*body_len = 0;
 		return MHD_YES;
 	}
-	if (strcmp(url, "/metrics") != 0 ||
-	    (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0))
+	if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
 		return answer(c, MHD_HTTP_NOT_FOUND, BYTES(NOT_HERE));
 	buf_init(&text, &mem_heap);
 	(void)pthread_mutex_lock(&m->lock);
-	if (m->relay)
-		relay_metrics(m->relay, &text);
+	status = render_page(&m->source, url, &text);
 	(void)pthread_mutex_unlock(&m->lock);
-	rc = buf_error(&text) == OK ? answer(c, MHD_HTTP_OK, buf_bytes(&text))
+	rc = buf_error(&text) == OK ? answer(c, status, buf_bytes(&text))
 				    : MHD_NO;
 	buf_fini(&text);
 	return rc;
@@ -124,7 +144,7 @@ static int start(struct exporter *m, const char *address,
 
 void exporter_init(struct exporter *m)
 {
-	*m = (struct exporter){ .relay = NULL };
+	*m = (struct exporter){ .daemon = NULL };
 	REQUIRE(pthread_mutex_init(&m->lock, NULL) == 0);
 }
 
@@ -155,9 +175,9 @@ int exporter_listen(struct exporter *m, const char *address, struct buf *why)
 	return OK;
 }
 
-void exporter_show(struct exporter *m, struct relay *r)
+void exporter_show(struct exporter *m, struct exporter_source source)
 {
 	(void)pthread_mutex_lock(&m->lock);
-	m->relay = r;
+	m->source = source;
 	(void)pthread_mutex_unlock(&m->lock);
 }

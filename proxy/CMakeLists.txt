@@ -1,2 +1,14 @@
 # treaty-proxy is built on the agent's inner interfaces, not on libtreaty.
-treaty_folder(treaty_proxy LIBS treaty_agent PkgConfig::GNUTLS Threads::Threads)
+pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto) # RSA-OAEP, for MySQL
+treaty_folder(treaty_proxy LIBS treaty_agent treaty_daemon PkgConfig::GNUTLS
+                                PkgConfig::CRYPTO Threads::Threads)
+get_target_property(sources treaty_proxy SOURCES)
+list(FILTER sources EXCLUDE REGEX "/main\\.c$")
+set_property(TARGET treaty_proxy PROPERTY SOURCES ${sources})
+
+add_executable(treaty-proxy main.c)
+target_link_libraries(treaty-proxy PRIVATE treaty_proxy PkgConfig::SYSTEMD)
+# Until both protocols are there, protocol.h declares them weak.
+target_link_options(treaty-proxy PRIVATE -Wl,-u,pg_protocol -Wl,-u,my_protocol)
+target_compile_definitions(treaty-proxy PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
+install(TARGETS treaty-proxy RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})

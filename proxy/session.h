@@ -13,6 +13,7 @@
 #include "rm-agent/at/gate/gate.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 struct proxy;
 

@@ -22,7 +22,9 @@
 
 #include "base/buf.h"
 
+struct pollfd;
 struct tls_config;
+struct tls_link;
 
 struct stream {
 	int fd;               /* -1 if not connected */
@@ -33,13 +35,12 @@ struct stream {
 	struct buf out;
 
 	/* Private. */
-	void *tls;
+	struct tls_link *tls;
 	uint8_t *in;
 	size_t in_at, in_end, in_cap;
 	size_t out_at;
-	bool in_was_full;  /* the last read filled the buffer */
-	bool tls_resend;   /* a TLS record is half sent */
-	bool write_failed; /* the peer's last words may still be read */
+	bool in_was_full; /* the last read filled the buffer */
+	bool fresh; /* input arrived that session_pump() has not reported */
 };
 
 /* Takes over `fd`, which is non-blocking, or -1. Allocates nothing. */
@@ -95,7 +96,7 @@ MUST_CHECK int stream_start_tls(struct stream *s,
 				const struct tls_config *config,
 				struct buf *why);
 
-/* ---- for session_pump() ---- */
+/* ---- for the host ---- */
 
 /* One read, or as much writing as the socket takes; neither blocks.
  * stream_read() returns whether input was added. */
@@ -103,6 +104,10 @@ bool stream_read(struct stream *s);
 void stream_write(struct stream *s);
 /* TLS holds decrypted input that poll() does not report. */
 bool stream_has_hidden_input(const struct stream *s);
+/* poll() until the deadline (0: none). OK, E_TIMEOUT or E_IO. */
+MUST_CHECK int poll_until(struct pollfd *fds, size_t n, uint64_t deadline_ms);
+/* Sets .error, unless it is set. Returns .error. */
+int stream_fail(struct stream *s, int error);
 /* Frees the buffers that are empty. */
 void stream_trim(struct stream *s);
 

@@ -2,15 +2,13 @@
 #define PROXY_UPSTREAM_H
 
 /*
- * A database server behind the proxy, and its databases that take part in AT.
- * Both are made from the `database` settings at start and do not change.
+ * A database server behind the proxy. It is made from the `database` settings
+ * at start and does not change.
  */
 
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/dialect.h"
-
-#include <stdatomic.h>
 
 enum upstream_tls {
 	UPSTREAM_TLS_OFF,
@@ -27,13 +25,6 @@ struct upstream {
 	uint16_t port;
 	enum upstream_tls tls_mode;
 	struct tls_config *tls; /* for stream_start_tls(); NULL if OFF */
-};
-
-struct proxy_database {
-	const struct upstream *upstream;
-	const char *name;
-	const char *dsn; /* for phase two; has the password, so never show it */
-	atomic_bool served; /* phase two has started */
 };
 
 /* Connects by TCP or Unix socket. *fd is non-blocking. E_IO, E_TIMEOUT: a

@@ -21,7 +21,7 @@ CORE_API = ["tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
 STORE_TOP = ["tc/store/*", *CORE_API, "base"]
 DRIVER = ["rm-agent/db/*", "undo", "base"]
 CHECKOUT = ["samples/checkout/common", "treaty"]
-PROXY_PURE = ["proxy/xid", "sqlparse", "base"]
+PROXY_PURE = ["proxy/xid", "rm-agent/at/glance.h", "sqlparse", "base"]
 PROXY = ["proxy/*", "daemon", "rm-agent", "treaty", "undo", *PROXY_PURE]
 ARROW = {
     "base": ["base"],
@@ -75,6 +75,7 @@ ARROW = {
     # the host and not the other protocol
     "proxy": PROXY,
     "proxy/xid": PROXY_PURE,
+    **{f: ["proxy/run", *PROXY] for f in ("proxy/run", "proxy/main.c")},
     **{f"proxy/{p}": [f"proxy/{p}", *PROXY] for p in ("pg", "my")},
     **{f"proxy/{p}/wire": [f"proxy/{p}/wire", *PROXY_PURE] for p in ("pg", "my")},
     "samples": ["samples", "treaty"],
@@ -83,7 +84,8 @@ ARROW = {
        for s in ("common", "order", "user", "goods", "events", "flash_sale")},
     "redisclient": ["redisclient", "relay/clock.h", "base"],
     # an agent like any other: it has the public headers
-    "relay": ["relay", "redisclient", "treaty", "base"],
+    "daemon": ["daemon", "base"],
+    "relay": ["relay", "daemon", "redisclient", "treaty", "base"],
     # likewise; what it has in common with the relay is a clock, and how
     # Kafka's library is set up
     "consume": ["consume", "redisclient", "treaty", "relay/clock.h", "relay/kafka_conf.h",
@@ -108,7 +110,7 @@ PURE = {  # folder: (library, further symbols that it may want)
              r"sodium_(bin2hex|bin2base64|base642bin|base64_\w+)"),
     "rm-agent/session": ("rm-agent/libtreaty_agent.a", 
                          r"msg_(encode|decode|level)|hello_\w+|seata_\w+"),
-    **{f"proxy/{p}": ("proxy/libtreaty_proxy.a", r"(tokens|literal|sql|xid)_\w+")
+    **{f"proxy/{p}": ("proxy/libtreaty_proxy.a", r"(tokens|literal|sql|xid|glance)_\w+")
        for p in ("xid", "pg/wire", "my/wire")},
 }
 PURE_SYMBOLS = (r"mem(cpy|cmp|set|move|chr|mem)|str(len|cmp|ncmp|chr|rchr|nlen|spn|cspn)"
@@ -122,7 +124,7 @@ BANNED = {
     r"rand|srand|random|drand48": [],
     r"time|usleep|sleep": ["tests/"],
     r"getenv": ["tc/host/", "tc/cli/", "tests/", "samples/",
-                "rm-agent/key.c"],
+                "rm-agent/key.c", "proxy/database_url.c", "proxy/run/environment.c"],
     r"system|popen": ["tests/"],
 }
 # What lint.py leaves alone: the files from before there was a lint, and what is

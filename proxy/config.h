@@ -1,0 +1,65 @@
+#ifndef PROXY_CONFIG_H
+#define PROXY_CONFIG_H
+
+/*
+ * The proxy's settings. Each has one name for the file (`lock_wait = 5s`) and for
+ * the command line (`--lock-wait 5s`), which overrides the file.
+ *
+ * A database URL may hold a password, so no message quotes a line, an argument
+ * or a URL, and parsing removes passwords from argv.
+ */
+
+#include "base/setting.h"
+
+#include <treaty/at.h>
+
+enum proxy_action {
+	ACTION_SERVE,
+	ACTION_RUN, /* `treaty run` */
+	ACTION_CHECK_CONFIG,
+	ACTION_PRINT_CONFIG,
+	ACTION_VERSION,
+	ACTION_HELP,
+};
+
+/* Texts are never NULL; lists are words separated by blanks. */
+struct proxy_config {
+	struct arena arena;
+	enum proxy_action action;
+	char **command; /* ACTION_RUN: points into argv */
+
+	const char *listen, *database, *password_file;
+	const char *coordinator, *application, *key_file;
+	bool require_xid;
+	const char *socket_mode;
+	const char *tls_cert_file, *tls_key_file;
+	bool require_tls;
+	uint64_t connections_max, message_max;
+	uint64_t login_timeout_ms, stop_timeout_ms;
+	const char *metrics_listen;
+	uint64_t log_level;
+
+	struct treaty_at_options at; /* complete after proxy_config_load() */
+	uint64_t undo_keep_ms;
+	bool create_undo_table;
+	const char *triggers, *unprotected;
+	const char *trust_tables, *trust_functions;
+
+	const char *name; /* these three: ACTION_RUN only */
+	uint64_t timeout_ms, finish_timeout_ms;
+};
+
+/* Reads the command line and the file that it names. *c must not move, and needs
+ * proxy_config_fini() in any case. E_INVALID, E_IO: *why says what to change. */
+MUST_CHECK int proxy_config_load(struct proxy_config *c, int argc, char **argv,
+				 struct buf *why);
+void proxy_config_fini(struct proxy_config *c);
+
+/* Every setting with its default, as a commented file. */
+void proxy_config_print(struct buf *out);
+
+/* Takes the next word off a list; NULL at its end, or without memory. */
+char *config_next_word(struct arena *arena, const char **list,
+		       const char *separators);
+
+#endif

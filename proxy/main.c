@@ -1,0 +1,200 @@
+/* treaty-proxy: AT for any client of PostgreSQL, MySQL and MariaDB. */
+#include "base/credential.h"
+#include "base/log.h"
+#include "daemon/exporter.h"
+#include "daemon/secret.h"
+#include "proxy/metrics.h"
+#include "proxy/phase_two.h"
+#include "proxy/run/run.h"
+#include "proxy/signals.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <systemd/sd-daemon.h>
+#include <unistd.h>
+
+#define EXIT_CONFIG 2 /* usage or configuration: a restart will not help */
+
+static const char usage[] =
+	"usage: treaty-proxy --listen URL --database URL --coordinator ADDRESS\n"
+	"                    --application NAME [--require-xid] [--SETTING VALUE]...\n"
+	"       treaty-proxy --config FILE [--check-config]\n"
+	"\n"
+	"A proxy for PostgreSQL, MySQL and MariaDB. After SET treaty_xid = 'XID', a\n"
+	"connection's writes are part of that global transaction and are undone with it.\n"
+	"\n"
+	"  --listen URL           postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT\n"
+	"  --database URL         postgresql://USER@HOST:PORT/NAME, or mysql://; repeatable\n"
+	"  --password-file FILE   the password of that user\n"
+	"  --coordinator ADDRESS  treatyd, such as tcp://127.0.0.1:7090\n"
+	"  --application NAME     the proxy's name towards treatyd\n"
+	"  --require-xid          refuse writes unless the connection has set an xid or ''\n"
+	"  -c, --config FILE      read settings from a file; options override it\n"
+	"  --check-config         validate the settings and exit\n"
+	"  --print-config         print all settings with their defaults and exit\n"
+	"  --version              print the version and exit\n"
+	"\n"
+	"Every setting is also an option. See treaty-proxy(8).\n";
+
+static void write_log_line(void *ctx, const char *line, size_t len)
+{
+	(void)ctx;
+	(void)fwrite(line, 1, len, stderr);
+}
+
+static void print_error(const struct proxy_config *c, struct buf *why)
+{
+	struct buf masked;
+
+	buf_init(&masked, &mem_heap);
+	credential_put(&masked, buf_bytes(why));
+	(void)fprintf(stderr, "%s: %s\n",
+		      c->action == ACTION_RUN ? "treaty run" : "treaty-proxy",
+		      masked.len > 0 ? buf_text(&masked) : "out of memory");
+	buf_fini(&masked);
+}
+
+static void log_listeners(const struct proxy *p)
+{
+	for (size_t i = 0; i < p->n_listeners; i++) {
+		const struct listener *l = &p->listeners[i];
+
+		if (l->remote)
+			LOG_WARN(
+				"the listener is reachable from other machines, and the database sees their connections as coming from the proxy",
+				LOG_S("listen", l->url));
+		if (l->dialect == DIALECT_POSTGRES && p->listener_tls &&
+		    l->upstream->tls)
+			LOG_WARN(
+				"SCRAM channel binding fails with TLS on both sides unless the proxy has the server's own certificate; otherwise clients need channel_binding=disable",
+				LOG_S("listen", l->url));
+		LOG_INFO("listening", LOG_S("listen", l->url),
+			 LOG_S("server", l->upstream->name));
+	}
+}
+
+static void serve_until_signal(struct proxy *p, int signals)
+{
+	struct signalfd_siginfo info;
+	size_t cut;
+
+	log_listeners(p);
+	LOG_INFO("proxy ready", LOG_S("version", TREATY_VERSION));
+	(void)sd_notify(0, "READY=1");
+	for (;;) {
+		if (proxy_accept_until(p, signals, 0) != OK ||
+		    !signals_read(signals, &info))
+			continue;
+		if (info.ssi_signo != SIGHUP)
+			break;
+		LOG_WARN(
+			"the proxy does not reload; restart it to apply changed settings",
+			LOG_S("signal", "SIGHUP"));
+	}
+	(void)sd_notify(0, "STOPPING=1");
+	LOG_INFO("proxy stopping", LOG_U("connections", p->n_serving));
+	cut = proxy_stop(p, signals);
+	if (cut > 0)
+		LOG_WARN(
+			"busy connections were closed; their open local transactions are rolled back",
+			LOG_U("connections", cut));
+}
+
+static int run_daemon(struct proxy *p, struct buf *why)
+{
+	int signals = signals_open(false), status = EXIT_FAILURE;
+	struct exporter exporter;
+
+	if (signals < 0) {
+		buf_printf(why, "signalfd: %s", strerror(errno));
+		return EXIT_FAILURE;
+	}
+	if (proxy_open_agent(p, why) != OK)
+		return EXIT_CONFIG;
+	/* A database that is down must not keep the others from phase two. */
+	if (phase_two_start(p, why) != OK && phase_two_keep_trying(p) != OK)
+		return EXIT_FAILURE;
+	buf_clear(why);
+	exporter_init(&exporter);
+	exporter_show(&exporter,
+		      (struct exporter_source){ proxy_put_metrics,
+						proxy_put_problems, p });
+	if (proxy_listen(p, why) == OK &&
+	    exporter_listen(&exporter, p->config->metrics_listen, why) == OK) {
+		serve_until_signal(p, signals);
+		status = EXIT_SUCCESS;
+	}
+	exporter_fini(&exporter);
+	(void)close(signals);
+	return status;
+}
+
+/* proxy_init() has checked the rest. */
+static int check_config(struct proxy *p, struct buf *why)
+{
+	const struct proxy_config *c = p->config;
+
+	if (*c->metrics_listen && exporter_check(c->metrics_listen, why) != OK)
+		return EXIT_CONFIG;
+	if (proxy_open_agent(p, why) != OK)
+		return EXIT_CONFIG;
+	(void)puts("configuration is good");
+	return EXIT_SUCCESS;
+}
+
+/* Returns the exit status; an error to print is in *why. */
+static int run_action(struct proxy_config *c, struct buf *why)
+{
+	static struct proxy proxy;
+	enum log_level level = (enum log_level)c->log_level;
+	int status;
+
+	/* The standard error of `treaty run` belongs to its command. */
+	if (c->action != ACTION_SERVE && level == LOG_LEVEL_INFO)
+		level = c->action == ACTION_RUN ? LOG_LEVEL_WARN
+						: LOG_LEVEL_ERROR;
+	treaty_set_log(write_log_line, NULL, (enum treaty_log_level)level);
+	if (c->action != ACTION_RUN)
+		secret_hide_memory();
+	if (proxy_init(&proxy, c, why) != OK)
+		status = c->action == ACTION_RUN ? RUN_EXIT_NOT_STARTED
+						 : EXIT_CONFIG;
+	else if (c->action == ACTION_RUN)
+		status = run_in_transaction(&proxy, why);
+	else if (c->action == ACTION_CHECK_CONFIG)
+		status = check_config(&proxy, why);
+	else
+		status = run_daemon(&proxy, why);
+	proxy_fini(&proxy);
+	return status;
+}
+
+int main(int argc, char *argv[])
+{
+	struct proxy_config config;
+	int status = EXIT_SUCCESS;
+	struct buf why, text;
+
+	buf_init(&why, &mem_heap);
+	buf_init(&text, &mem_heap);
+	if (proxy_config_load(&config, argc, argv, &why) != OK)
+		status = config.action == ACTION_RUN ? RUN_EXIT_NOT_STARTED
+						     : EXIT_CONFIG;
+	else if (config.action == ACTION_HELP)
+		buf_put_text(&text, usage);
+	else if (config.action == ACTION_VERSION)
+		buf_put_text(&text, "treaty-proxy " TREATY_VERSION "\n");
+	else if (config.action == ACTION_PRINT_CONFIG)
+		proxy_config_print(&text);
+	else
+		status = run_action(&config, &why);
+	(void)fputs(buf_text(&text), stdout);
+	if (why.len > 0)
+		print_error(&config, &why);
+	buf_fini(&text);
+	buf_fini(&why);
+	proxy_config_fini(&config);
+	return status;
+}

@@ -1,0 +1,79 @@
+#include "proxy/phase_two.h"
+
+#include "base/log.h"
+#include "rm-agent/clock.h"
+
+#include <poll.h>
+
+#define RETRY_MIN_MS 100
+#define RETRY_MAX_MS 2000
+#define LOG_EVERY_MS 60000
+
+int phase_two_start(struct proxy *p, struct buf *why)
+{
+	int first = OK;
+
+	for (size_t i = 0; i < p->n_databases && !atomic_load(&p->stopping);
+	     i++) {
+		struct proxy_database *d = &p->databases[i];
+		int rc;
+
+		if (atomic_load(&d->served))
+			continue;
+		rc = treaty_at_serve(p->agent, d->url.dsn, &p->config->at);
+		if (rc == TREATY_OK) {
+			atomic_store(&d->served, true);
+			LOG_INFO("serving phase two",
+				 LOG_S("database", d->url.name),
+				 LOG_S("server", d->upstream->name));
+			continue;
+		}
+		buf_printf(why, "%sdatabase %s at %s: %s",
+			   first == OK ? "" : "; ", d->url.name,
+			   d->upstream->name, treaty_last_error());
+		if (first == OK)
+			first = rc;
+	}
+	return first;
+}
+
+static void *retry_databases(void *proxy)
+{
+	struct proxy *p = proxy;
+	struct pollfd stop = { .fd = p->stop_fd, .events = POLLIN };
+	uint64_t pause_ms = RETRY_MIN_MS, logged_ms = 0;
+	struct buf why;
+
+	buf_init(&why, &mem_heap);
+	while (phase_two_start(p, &why) != OK) {
+		if (logged_ms == 0 || clock_ms() - logged_ms >= LOG_EVERY_MS) {
+			logged_ms = clock_ms();
+			LOG_ERROR("cannot start phase two; retrying",
+				  LOG_S("error", buf_text(&why)));
+			(void)treaty_report_problem(p->agent, buf_text(&why));
+		}
+		buf_clear(&why);
+		if (poll_until(&stop, 1, clock_ms() + pause_ms) == OK)
+			break;
+		pause_ms = 2 * pause_ms < RETRY_MAX_MS ? 2 * pause_ms
+						       : RETRY_MAX_MS;
+	}
+	if (logged_ms != 0 && !atomic_load(&p->stopping))
+		(void)treaty_report_problem(p->agent, NULL);
+	buf_fini(&why);
+	return NULL;
+}
+
+int phase_two_keep_trying(struct proxy *p)
+{
+	p->has_retry_thread =
+		pthread_create(&p->retry_thread, NULL, retry_databases, p) == 0;
+	return p->has_retry_thread ? OK : E_NOMEM;
+}
+
+void phase_two_join_retries(struct proxy *p)
+{
+	if (p->has_retry_thread)
+		(void)pthread_join(p->retry_thread, NULL);
+	p->has_retry_thread = false;
+}

@@ -1,0 +1,296 @@
+#include "proxy/tls.h"
+
+#include <arpa/inet.h>
+#include <gnutls/gnutls.h>
+#include <poll.h>
+#include <sys/socket.h>
+
+#define FROM_1_2 "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
+#define ONLY_1_3 "NORMAL:-VERS-ALL:+VERS-TLS1.3"
+
+struct tls_config {
+	gnutls_certificate_credentials_t credentials;
+	gnutls_priority_t priority;
+	bool is_listener;
+	enum tls_verify verify;
+	const char *host;
+};
+
+struct tls_link {
+	gnutls_session_t session;
+	int fd;
+	bool established;
+	bool resend; /* GnuTLS holds a record that is not completely sent */
+	struct buf early;
+	size_t early_at;
+};
+
+/* ---- configurations ---- */
+
+static struct tls_config *tls_config_new(const char *priority)
+{
+	struct tls_config *c = mem_alloc(&mem_heap, sizeof *c);
+
+	if (c &&
+	    gnutls_certificate_allocate_credentials(&c->credentials) == 0 &&
+	    gnutls_priority_init(&c->priority, priority, NULL) == 0)
+		return c;
+	tls_config_free(c);
+	return NULL;
+}
+
+void tls_config_free(struct tls_config *c)
+{
+	if (!c)
+		return;
+	if (c->credentials)
+		gnutls_certificate_free_credentials(c->credentials);
+	if (c->priority)
+		gnutls_priority_deinit(c->priority);
+	mem_free(&mem_heap, c);
+}
+
+bool tls_config_is_listener(const struct tls_config *c)
+{
+	return c->is_listener;
+}
+
+int tls_config_for_listener(struct tls_config **out, const char *cert_file,
+			    const char *key_file, struct buf *why)
+{
+	struct tls_config *c = tls_config_new(FROM_1_2);
+	int rc;
+
+	if (!c)
+		return E_NOMEM;
+	c->is_listener = true;
+	rc = gnutls_certificate_set_x509_key_file(
+		c->credentials, cert_file, key_file, GNUTLS_X509_FMT_PEM);
+	if (rc < 0) {
+		buf_printf(
+			why,
+			"cannot use tls_cert_file %s with tls_key_file %s: %s",
+			cert_file, key_file, gnutls_strerror(rc));
+		tls_config_free(c);
+		return E_INVALID;
+	}
+	*out = c;
+	return OK;
+}
+
+/* `loaded` is GnuTLS's count or error. */
+static bool check_loaded(int loaded, const char *source, struct buf *why)
+{
+	if (loaded <= 0)
+		buf_printf(why, "cannot read certificates from %s: %s", source,
+			   loaded < 0 ? gnutls_strerror(loaded)
+				      : "it has none in PEM format");
+	return loaded > 0;
+}
+
+static bool load_trust(gnutls_certificate_credentials_t to,
+		       const struct tls_trust *t, struct buf *why)
+{
+	const gnutls_x509_crt_fmt_t pem = GNUTLS_X509_FMT_PEM;
+
+	if (t->ca_file && !check_loaded(gnutls_certificate_set_x509_trust_file(
+						to, t->ca_file, pem),
+					t->ca_file, why))
+		return false;
+	if (t->ca_dir && !check_loaded(gnutls_certificate_set_x509_trust_dir(
+					       to, t->ca_dir, pem),
+				       t->ca_dir, why))
+		return false;
+	if (!t->ca_file && !t->ca_dir &&
+	    !check_loaded(gnutls_certificate_set_x509_system_trust(to),
+			  "the system's trust store", why))
+		return false;
+	return !t->crl_file ||
+	       check_loaded(gnutls_certificate_set_x509_crl_file(
+				    to, t->crl_file, pem),
+			    t->crl_file, why);
+}
+
+int tls_config_for_upstream(struct tls_config **out,
+			    const struct tls_trust *trust, struct buf *why)
+{
+	struct tls_config *c =
+		tls_config_new(trust->only_1_3 ? ONLY_1_3 : FROM_1_2);
+
+	if (!c)
+		return E_NOMEM;
+	c->verify = trust->verify;
+	c->host = trust->host;
+	if (c->verify != TLS_VERIFY_NONE &&
+	    !load_trust(c->credentials, trust, why)) {
+		tls_config_free(c);
+		return E_INVALID;
+	}
+	*out = c;
+	return OK;
+}
+
+/* ---- connections ---- */
+
+static ssize_t pull_ciphertext(gnutls_transport_ptr_t link, void *to, size_t n)
+{
+	struct tls_link *l = link;
+	size_t left = l->early.len - l->early_at;
+
+	if (left == 0)
+		return recv(l->fd, to, n, 0);
+	n = n < left ? n : left;
+	memcpy(to, l->early.data + l->early_at, n);
+	l->early_at += n;
+	return (ssize_t)n;
+}
+
+static ssize_t push_ciphertext(gnutls_transport_ptr_t link, const giovec_t *iov,
+			       int n)
+{
+	const struct tls_link *l = link;
+	const struct msghdr message = { .msg_iov = (struct iovec *)iov,
+					.msg_iovlen = (size_t)n };
+
+	return sendmsg(l->fd, &message, MSG_NOSIGNAL);
+}
+
+static bool is_ip_address(const char *host)
+{
+	struct in6_addr address;
+
+	return inet_pton(AF_INET, host, &address) == 1 ||
+	       inet_pton(AF_INET6, host, &address) == 1;
+}
+
+static bool set_up_session(struct tls_link *l, const struct tls_config *c)
+{
+	unsigned role = c->is_listener ? GNUTLS_SERVER : GNUTLS_CLIENT;
+
+	if (gnutls_init(&l->session,
+			role | GNUTLS_NONBLOCK | GNUTLS_NO_TICKETS) != 0) {
+		l->session = NULL;
+		return false;
+	}
+	gnutls_transport_set_ptr(l->session, l);
+	gnutls_transport_set_pull_function(l->session, pull_ciphertext);
+	gnutls_transport_set_vec_push_function(l->session, push_ciphertext);
+	gnutls_handshake_set_timeout(l->session,
+				     0); /* the stream has a deadline */
+	if (c->verify != TLS_VERIFY_NONE)
+		gnutls_session_set_verify_cert(
+			l->session,
+			c->verify == TLS_VERIFY_HOST ? c->host : NULL, 0);
+	if (c->host && !is_ip_address(c->host) &&
+	    gnutls_server_name_set(l->session, GNUTLS_NAME_DNS, c->host,
+				   strlen(c->host)) != 0)
+		return false;
+	return gnutls_priority_set(l->session, c->priority) == 0 &&
+	       gnutls_credentials_set(l->session, GNUTLS_CRD_CERTIFICATE,
+				      c->credentials) == 0;
+}
+
+struct tls_link *tls_link_new(const struct tls_config *c, int fd,
+			      struct bytes early)
+{
+	struct tls_link *l = mem_alloc(&mem_heap, sizeof *l);
+
+	if (!l)
+		return NULL;
+	l->fd = fd;
+	buf_init(&l->early, &mem_heap);
+	buf_put(&l->early, early);
+	if (buf_error(&l->early) == OK && set_up_session(l, c))
+		return l;
+	tls_link_free(l);
+	return NULL;
+}
+
+void tls_link_free(struct tls_link *l)
+{
+	if (!l)
+		return;
+	if (l->established && !l->resend)
+		(void)gnutls_bye(l->session, GNUTLS_SHUT_WR);
+	if (l->session)
+		gnutls_deinit(l->session);
+	buf_fini(&l->early);
+	mem_free(&mem_heap, l);
+}
+
+static void put_verify_error(struct tls_link *l, struct buf *why)
+{
+	gnutls_datum_t text;
+
+	buf_put_text(why, "the server's certificate is not accepted");
+	if (gnutls_certificate_verification_status_print(
+		    gnutls_session_get_verify_cert_status(l->session),
+		    GNUTLS_CRT_X509, &text, 0) != 0)
+		return;
+	buf_printf(why, ": %s", (const char *)text.data);
+	gnutls_free(text.data);
+}
+
+int tls_handshake(struct tls_link *l, short *events, struct buf *why)
+{
+	int rc = gnutls_handshake(l->session);
+
+	l->established = rc == 0;
+	if (rc == 0)
+		return OK;
+	if (!gnutls_error_is_fatal(rc)) {
+		*events = gnutls_record_get_direction(l->session) ? POLLOUT
+								  : POLLIN;
+		return E_AGAIN;
+	}
+	(void)gnutls_alert_send_appropriate(l->session, rc);
+	if (rc == GNUTLS_E_CERTIFICATE_VERIFICATION_ERROR) {
+		put_verify_error(l, why);
+		return E_DENIED;
+	}
+	buf_printf(why, "the TLS handshake failed: %s", gnutls_strerror(rc));
+	return E_IO;
+}
+
+static int transfer_result(ssize_t result, size_t *n)
+{
+	if (result > 0) {
+		*n = (size_t)result;
+		return OK;
+	}
+	switch (result) {
+	case GNUTLS_E_AGAIN:
+	case GNUTLS_E_INTERRUPTED:
+	case GNUTLS_E_WARNING_ALERT_RECEIVED:
+		return E_AGAIN;
+	case 0:
+	case GNUTLS_E_PREMATURE_TERMINATION:
+	case GNUTLS_E_PULL_ERROR:
+	case GNUTLS_E_PUSH_ERROR:
+		return E_CLOSED;
+	default:
+		return E_IO;
+	}
+}
+
+int tls_recv(struct tls_link *l, uint8_t *to, size_t room, size_t *n)
+{
+	return transfer_result(gnutls_record_recv(l->session, to, room), n);
+}
+
+int tls_send(struct tls_link *l, struct bytes data, size_t *n)
+{
+	int rc = transfer_result(
+		l->resend ? gnutls_record_send(l->session, NULL, 0)
+			  : gnutls_record_send(l->session, data.data, data.len),
+		n);
+
+	l->resend = rc != OK;
+	return rc;
+}
+
+bool tls_pending(const struct tls_link *l)
+{
+	return l->early_at < l->early.len ||
+	       gnutls_record_check_pending(l->session) > 0;
+}

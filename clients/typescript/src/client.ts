@@ -1,0 +1,253 @@
+// The operations of the HTTP API that a service needs: transactions, TCC branches, sagas and messages.
+import { randomUUID } from 'node:crypto';
+import { type Barrier, CommitError } from './barrier.js';
+import { checkXid, currentXid, withXid } from './context.js';
+import { RefusedError, RejectedError, RolledBackError, UnknownOutcomeError } from './errors.js';
+import { asString, parseJson, parseObject, stringifyJson } from './json.js';
+import { type ApiRequest, Transport } from './transport.js';
+import type * as api from './types.js';
+
+/** Renames options to the members of the HTTP API. Values, which may be the user's data, stay as they are. */
+function snakeCase(options: object): Record<string, unknown> {
+	const rename = (name: string) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+	return Object.fromEntries(Object.entries(options).map(([name, value]) => [rename(name), value as unknown]));
+}
+
+function requireXid(method: string): string {
+	const xid = currentXid();
+	if (xid === undefined) throw new TypeError(`${method}() needs a global transaction; call it inside transaction()`);
+	return xid;
+}
+
+function pathOf(collection: string, xid: string): string {
+	return `${collection}/${encodeURIComponent(checkXid(xid))}`;
+}
+
+/** Logs the failure of a request whose work the coordinator does by itself at the transaction's timeout. */
+function warn(error: unknown): void {
+	process.emitWarning(error instanceof Error ? error.message : String(error), 'TreatyWarning');
+}
+
+/** A client of one coordinator or group. Create one and share it; it needs no closing. */
+export class Treaty {
+	readonly #transport: Transport;
+	readonly #application: string | undefined;
+
+	constructor(options: api.TreatyOptions = {}) {
+		this.#transport = new Transport(options);
+		this.#application = options.application;
+	}
+
+	/**
+	 * Runs `work` in a global transaction, and commits it when `work` has resolved. If `work` throws, the
+	 * transaction is rolled back and that error is rethrown. Inside another transaction the block joins it:
+	 * it commits nothing, but its failure rolls the whole transaction back.
+	 *
+	 * @throws RolledBackError if the transaction could not commit.
+	 * @throws UnknownOutcomeError if it may have committed; `commit(error.xid)` asks again.
+	 */
+	async transaction<T>(name: string, work: (xid: string) => T | PromiseLike<T>, options: api.TransactionOptions = {}): Promise<T> {
+		const { independent, waitMs, ...begin } = options;
+		const joined = independent ? undefined : currentXid();
+		const xid = joined ?? (await this.begin(name, begin));
+		const result = await this.#rollbackOnError(xid, async () => {
+			// The await is inside, because query builders such as Knex's start only when they are awaited.
+			const value = await withXid(xid, async () => await work(xid));
+			options.signal?.throwIfAborted();
+			return value;
+		});
+		if (joined === undefined) await this.commit(xid, { waitMs, signal: options.signal });
+		return result;
+	}
+
+	/** Begins a transaction and returns its xid, without binding it; see `withXid()`. */
+	async begin(name: string, options: api.BeginOptions = {}): Promise<string> {
+		const action = `begin of ${JSON.stringify(name)}`;
+		return (await this.#create({ action, path: 'transactions', effect: 'none' }, { name, ...options })).xid;
+	}
+
+	/** Commits, or reports the decision that was already made. It is safe to repeat. */
+	async commit(xid: string, { waitMs, signal }: api.WaitOptions = {}): Promise<api.TransactionState> {
+		const request = { action: `commit of ${xid}`, path: `${pathOf('transactions', xid)}/commit`, xid, waitMs, signal };
+		try {
+			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs } });
+		} catch (error) {
+			if (!(error instanceof RejectedError && error.transactionStatus === 'Begin')) throw error;
+			// A branch failed in phase one, so the transaction can only roll back.
+			await this.rollback(xid, { why: 'a branch failed in phase one', waitMs: 3000 }).catch(warn);
+			throw new RolledBackError(error.message, { xid, code: error.code, httpStatus: error.httpStatus });
+		}
+	}
+
+	/** Rolls back. `why` is recorded in the transaction's history. It is safe to repeat. */
+	async rollback(xid: string, { why, waitMs, signal }: api.WaitOptions & { why?: string } = {}): Promise<api.TransactionState> {
+		const request = { action: `rollback of ${xid}`, path: `${pathOf('transactions', xid)}/rollback`, xid, waitMs, signal };
+		return this.#transport.request({ ...request, effect: 'change', body: { why, wait_ms: waitMs } });
+	}
+
+	/** Reads the status. A RejectedError with `transaction_not_found` does not mean that it was rolled back. */
+	async status(xid: string, { signal }: api.CallOptions = {}): Promise<api.TransactionState> {
+		return this.#transport.request({ action: `query of ${xid}`, path: pathOf('transactions', xid), effect: 'none', xid, signal });
+	}
+
+	/**
+	 * Registers a TCC branch of the caller's transaction at `url`, calls its try, and returns try's JSON result.
+	 * Any failure rolls the transaction back, so that it cannot commit if the caller catches the error.
+	 */
+	async tcc(url: string, data?: unknown, options: api.TccOptions = {}): Promise<unknown> {
+		const xid = requireXid('tcc');
+		// The coordinator would commit in spite of a failed try, or of a branch that never got one.
+		return this.#rollbackOnError(xid, async () => {
+			const branch = await this.#register(xid, 'change', { mode: 'TCC', confirm: url, cancel: url, data, ...options });
+			return callTry(url, xid, branch, data, options);
+		});
+	}
+
+	/** Starts a saga. A saga that was compensated is a result, not an error: check `run.status`. */
+	async startSaga(start: api.SagaStart): Promise<api.SagaState & { existed: boolean }> {
+		return this.#create({ action: 'start of a saga', path: 'sagas', effect: 'change' }, start);
+	}
+
+	async saga(xid: string, { signal }: api.CallOptions = {}): Promise<api.SagaState> {
+		return this.#transport.request({ action: `query of ${xid}`, path: pathOf('sagas', xid), effect: 'none', xid, signal });
+	}
+
+	/** Sends a message that is tied to no transaction, and returns its xid. */
+	async publish(name: string, deliveries: readonly api.Delivery[], options: api.PublishOptions = {}): Promise<string> {
+		const message = { name, submit: true, deliveries: deliveries.map(snakeCase), ...options };
+		const action = `sending of message ${JSON.stringify(name)}`;
+		return (await this.#create({ action, path: 'messages', effect: 'change' }, message)).xid;
+	}
+
+	/** Adds a delivery to the caller's global transaction. It is sent only if that transaction commits. */
+	async send(delivery: api.Delivery, { signal }: api.CallOptions = {}): Promise<void> {
+		await this.#register(requireXid('send'), 'change', { mode: 'MSG', ...delivery, signal });
+	}
+
+	/**
+	 * Runs `work` in a local transaction, and sends the message if and only if that transaction commits.
+	 *
+	 * @throws UnknownOutcomeError if the local COMMIT failed. The check-back then sends or drops the message.
+	 */
+	async sendOnCommit<Connection, T>(
+		barrier: Barrier<Connection>,
+		message: api.LocalMessage,
+		work: (connection: Connection, message: api.PreparedMessage) => T | PromiseLike<T>,
+	): Promise<T> {
+		const { deliveries = [], ...options } = message;
+		const { xid } = await this.#create(
+			{ action: `preparation of message ${JSON.stringify(message.name)}`, path: 'messages', effect: 'none' },
+			{ ...options, submit: false, deliveries: deliveries.length ? deliveries.map(snakeCase) : undefined },
+		);
+		const post = (step: string) =>
+			this.#transport.request({ action: `${step} of ${xid}`, path: `${pathOf('messages', xid)}/${step}`, body: {}, effect: 'none', xid });
+		let keyed = deliveries.some((delivery) => delivery.key !== undefined);
+		const additions: Promise<void>[] = [];
+		const add = (delivery: api.Delivery) => {
+			keyed ||= delivery.key !== undefined;
+			const addition = this.#register(xid, 'none', { mode: 'MSG', ...delivery }).then(() => undefined);
+			additions.push(addition);
+			return addition;
+		};
+		let result: T;
+		try {
+			const outcome = await barrier.run({ transType: 'msg', gid: xid, branchId: '00', op: 'msg' }, async (connection) => {
+				const value = await work(connection, { xid, add });
+				// A delivery that could not be added stops the commit, even if `work` ignored the error.
+				await Promise.all(additions);
+				if (keyed) await post('reserve');
+				return value;
+			});
+			if (outcome.verdict !== 'run')
+				throw new RolledBackError(`message ${xid} timed out before its local transaction began; run it again`, { xid });
+			result = outcome.result;
+		} catch (error) {
+			if (!(error instanceof CommitError)) await post('abort').catch(warn);
+			throw error;
+		}
+		// The work is committed. If the submit fails, the check-back sends the message.
+		await post('submit').catch(warn);
+		return result;
+	}
+
+	async #rollbackOnError<T>(xid: string, work: () => Promise<T>): Promise<T> {
+		try {
+			return await work();
+		} catch (error) {
+			// The error's message may hold the user's data, so the history gets only its type.
+			const why = error instanceof Error ? error.constructor.name : typeof error;
+			await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
+			throw error;
+		}
+	}
+
+	/** Sends a request that begins something, with one idempotency key for all attempts. */
+	#create<T extends api.TransactionState>(
+		request: Pick<ApiRequest, 'action' | 'path' | 'effect'>,
+		options: api.PublishOptions & { businessKey?: string | undefined; [member: string]: unknown },
+	): Promise<T> {
+		const { signal, idempotencyKey = options.businessKey === undefined ? randomUUID() : undefined, ...members } = options;
+		const body = { application: this.#application, ...snakeCase(members) };
+		return this.#transport.request({ ...request, body, idempotencyKey, signal, waitMs: options.waitMs });
+	}
+
+	async #register(xid: string, effect: ApiRequest['effect'], branch: api.TccOptions & Record<string, unknown>): Promise<string> {
+		const { signal, ...members } = branch;
+		const registered = await this.#transport.request<api.TransactionState & { branch: string }>({
+			action: `registration of a branch in ${xid}`,
+			path: `${pathOf('transactions', xid)}/branches`,
+			body: snakeCase(members),
+			idempotencyKey: randomUUID(),
+			waitMs: branch.lockWaitMs,
+			effect,
+			xid,
+			signal,
+		});
+		return registered.branch;
+	}
+}
+
+/** Calls try in the form in which the coordinator calls confirm and cancel. */
+async function callTry(url: string, xid: string, branch: string, data: unknown, options: api.TccOptions): Promise<unknown> {
+	const query = new URLSearchParams({ gid: xid, trans_type: 'tcc', branch_id: branch, op: 'try' });
+	const unknown = (why: string, details: object) =>
+		new UnknownOutcomeError(`the outcome of try at ${new URL(url).origin} is unknown (${why}), so ${xid} must roll back`, { xid, ...details });
+	const controller = new AbortController();
+	const abort = () => controller.abort();
+	const timer = setTimeout(abort, options.timeoutMs ?? 30_000);
+	options.signal?.addEventListener('abort', abort);
+	const hasBody = data !== undefined && data !== null;
+	let response: Response;
+	let text: string;
+	try {
+		options.signal?.throwIfAborted();
+		response = await fetch(`${url}${url.includes('?') ? '&' : '?'}${query.toString()}`, {
+			method: 'POST',
+			headers: {
+				...options.headers,
+				...(hasBody && { 'Content-Type': 'application/json' }),
+				'Idempotency-Key': `${xid}/${branch}/try`,
+				TX_XID: xid,
+			},
+			body: hasBody ? stringifyJson(data) : null,
+			redirect: 'manual',
+			signal: controller.signal,
+		});
+		text = await response.text();
+	} catch (cause) {
+		throw unknown('no response', { cause });
+	} finally {
+		clearTimeout(timer);
+		options.signal?.removeEventListener('abort', abort);
+	}
+	if (response.status === 409) {
+		const refusal = parseObject(text);
+		throw new RefusedError(asString(refusal?.['error']) ?? 'refused', asString(refusal?.['message']), { xid, httpStatus: 409 });
+	}
+	if (!response.ok) throw unknown(`HTTP ${response.status}`, { httpStatus: response.status });
+	try {
+		return parseJson(text);
+	} catch {
+		return undefined; // a participant need not respond with JSON
+	}
+}

@@ -1,0 +1,66 @@
+export type ErrorKind = 'rolled_back' | 'unknown' | 'unavailable' | 'conflict' | 'rejected' | 'refused';
+
+export interface ErrorDetails {
+	xid?: string | undefined;
+	code?: string | undefined;
+	httpStatus?: number | undefined;
+	transactionStatus?: string | undefined;
+	idempotencyKey?: string | undefined;
+	cause?: unknown;
+}
+
+/** The base of all errors that say what happened to a request or a transaction. */
+export abstract class TreatyError extends Error {
+	abstract readonly kind: ErrorKind;
+	readonly xid: string | undefined;
+	/** The `code` of the coordinator's problem document, or the `error` of a participant's refusal. */
+	readonly code: string | undefined;
+	readonly httpStatus: number | undefined;
+	readonly transactionStatus: string | undefined;
+	/** Repeating the request with this key cannot apply it twice. */
+	readonly idempotencyKey: string | undefined;
+
+	constructor(message: string, details: ErrorDetails = {}) {
+		super(message, details.cause === undefined ? {} : { cause: details.cause });
+		this.name = new.target.name;
+		this.xid = details.xid;
+		this.code = details.code;
+		this.httpStatus = details.httpStatus;
+		this.transactionStatus = details.transactionStatus;
+		this.idempotencyKey = details.idempotencyKey;
+	}
+}
+
+/** The transaction is rolled back, for example by its timeout. It is safe to run it again. */
+export class RolledBackError extends TreatyError {
+	readonly kind = 'rolled_back';
+}
+
+/** The request may have been applied. Repeat that request, not the business operation. */
+export class UnknownOutcomeError extends TreatyError {
+	readonly kind = 'unknown';
+}
+
+/** No coordinator served the request within the retry time, and nothing was committed. */
+export class UnavailableError extends TreatyError {
+	readonly kind = 'unavailable';
+}
+
+/** Another transaction holds a global lock. Roll back and run the transaction again. */
+export class ConflictError extends TreatyError {
+	readonly kind = 'conflict';
+}
+
+/** The coordinator rejected the request; `code` says why. */
+export class RejectedError extends TreatyError {
+	readonly kind = 'rejected';
+}
+
+/** A participant refused for a business reason. A handler throws this to answer 409. */
+export class RefusedError extends TreatyError {
+	readonly kind = 'refused';
+
+	constructor(code: string, message: string = code, details: ErrorDetails = {}) {
+		super(message, { ...details, code });
+	}
+}

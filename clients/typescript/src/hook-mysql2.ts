@@ -1,0 +1,85 @@
+// Ties each statement of a mysql2 connection or pool to its caller's xid. hook.ts has the rules.
+//
+// query(), execute(), a prepared statement's execute() and the promise API all end in the connection's
+// addCommand(), still in their caller's context. The connection runs these commands in order.
+import type { EventEmitter } from 'node:events';
+import { bindCallback, bindEmitter } from './context.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor } from './hook.js';
+
+type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
+
+interface Command extends EventEmitter {
+	/** Only the commands that run a statement have this member. */
+	sql?: string | undefined;
+	timeout?: number | undefined;
+	onResult?: Callback | undefined;
+	/** Sends the command. Returning null ends it. */
+	start: () => unknown;
+}
+
+interface Connection {
+	constructor: { createQuery(options: object, values: undefined, callback: Callback, config: object): Command };
+	addCommand(command: Command): Command;
+}
+
+interface Pool {
+	getConnection(callback: (error: Error | null, connection?: object) => void): void;
+}
+
+/**
+ * Makes a pool or connection of mysql2 or mysql2/promise that connects to treaty-proxy run each statement in
+ * its caller's global transaction, or in none. Call it before the first query. It returns its argument.
+ */
+export function hookMysql2<T extends { query: unknown; execute: unknown }>(target: T): T {
+	const wrapper = target as { pool?: object; connection?: object };
+	const core = hasMethod(target, 'addCommand') ? target : (wrapper.pool ?? wrapper.connection ?? target);
+	if (hasMethod(core, 'addCommand') && hasMethod(core.constructor, 'createQuery')) hookConnection(core as Connection);
+	else if (hasMethod(core, 'getConnection') && hasMethod(core, 'releaseConnection')) hookPool(core as Pool);
+	else throw new TypeError('hookMysql2() takes a pool or a connection of mysql2; a PoolCluster is not supported');
+	return target;
+}
+
+function hookPool(pool: Pool): void {
+	if (!markHooked(pool)) return;
+	// The pool's query() and execute() call this too.
+	const getConnection = pool.getConnection.bind(pool);
+	pool.getConnection = (callback) => {
+		const bound = bindCallback(callback);
+		getConnection((error, connection) => {
+			if (connection) hookConnection(connection as Connection);
+			bound(error, connection);
+		});
+	};
+}
+
+function hookConnection(connection: Connection): void {
+	if (!markHooked(connection)) return;
+	const addCommand = connection.addCommand.bind(connection);
+	bindCallbacksOf(connection, 'connect');
+	connection.addCommand = (command) => {
+		command.onResult &&= bindCallback(command.onResult);
+		bindEmitter(command);
+		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
+		if (sql !== undefined) {
+			// mysql2 pipelines nothing behind a SET, so the command has not been sent when this callback runs.
+			const onSet: Callback = (error) => error && cancel(command, error);
+			addCommand(connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onSet, {}));
+		}
+		return addCommand(command);
+	};
+}
+
+/** Fails a queued command without sending it, as mysql2 does with an execute whose prepare failed. */
+function cancel(command: Command, error: Error & { fatal?: boolean }): void {
+	if (Object.hasOwn(command, 'start')) return;
+	command.start = () => null;
+	// After a fatal error mysql2 fails all queued commands itself.
+	if (error.fatal) return;
+	const { onResult } = command;
+	if (onResult) {
+		command.onResult = () => undefined;
+		onResult(error);
+	} else {
+		command.emit('error', error);
+	}
+}

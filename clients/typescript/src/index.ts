@@ -1,0 +1,21 @@
+// The package is CommonJS only. ES modules import the same files, so both share one context store.
+export { Barrier } from './barrier.js';
+export type { BarrierKey, BarrierOptions, BarrierResult } from './barrier.js';
+export { Treaty } from './client.js';
+export { currentXid, withXid } from './context.js';
+export {
+	ConflictError,
+	RefusedError,
+	RejectedError,
+	RolledBackError,
+	TreatyError,
+	UnavailableError,
+	UnknownOutcomeError,
+} from './errors.js';
+export type { ErrorKind } from './errors.js';
+export { hookMysql2 } from './hook-mysql2.js';
+export { hookPg } from './hook-pg.js';
+export { checkBack, participant } from './participant.js';
+export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
+export { xidFetch, xidMiddleware } from './propagation.js';
+export type * from './types.js';

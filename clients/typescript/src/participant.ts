@@ -1,0 +1,132 @@
+// HTTP handlers for the coordinator's calls, as docs/guides/http-participants.md specifies them.
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { type Barrier, type BarrierKey, isValidKey } from './barrier.js';
+import { RefusedError } from './errors.js';
+import { parseJson, stringifyJson } from './json.js';
+
+/** `action` is a saga's step or a message's delivery. */
+export type Operation = 'try' | 'confirm' | 'cancel' | 'action' | 'compensate';
+
+export interface Call extends BarrierKey {
+	request: IncomingMessage;
+}
+
+/** A handler runs in a local transaction on `connection`. Its result is the JSON response. */
+export type Handlers<Connection, Data> = {
+	[Op in Operation]?: (connection: Connection, data: Data, call: Call) => unknown;
+};
+
+export interface ParticipantOptions {
+	/** Receives the errors that are answered with 500. Default: `console.error`. */
+	onError?: ((error: unknown) => void) | undefined;
+	/** The largest request body. Default: 1 MiB. */
+	maxBodyBytes?: number | undefined;
+}
+
+/** A handler for Express or `node:http`. */
+type RequestHandler = (request: IncomingMessage, response: ServerResponse) => void;
+
+class BadRequest extends Error {
+	constructor(
+		message: string,
+		readonly status = 400,
+	) {
+		super(message);
+	}
+}
+
+export function respond(response: ServerResponse, status: number, json: string): void {
+	response.writeHead(status, { 'content-type': 'application/json' }).end(json);
+}
+
+function serve(options: ParticipantOptions, handle: (request: IncomingMessage) => Promise<string>): RequestHandler {
+	return (request, response) => {
+		const answer = (status: number, json: string) => {
+			// A timeout middleware may have responded already.
+			if (!response.headersSent) respond(response, status, json);
+		};
+		handle(request).then(
+			(json) => answer(200, json),
+			(error: unknown) => {
+				if (error instanceof RefusedError) return answer(409, stringifyJson({ error: error.code, message: error.message }));
+				if (error instanceof BadRequest) return answer(error.status, stringifyJson({ error: 'bad_request', message: error.message }));
+				// Operators see the body, so the error's text stays in this service's log.
+				answer(500, stringifyJson({ error: 'internal', message: "the call failed; see the participant's log" }));
+				(options.onError ?? console.error)(error);
+			},
+		);
+	};
+}
+
+function parseKey(request: IncomingMessage, method: string): BarrierKey {
+	if (request.method !== method) throw new BadRequest(`the method must be ${method}`, 405);
+	const query = new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
+	const only = (name: string) => (query.getAll(name).length === 1 && query.get(name)) || '';
+	const key = { transType: only('trans_type'), gid: only('gid'), branchId: only('branch_id'), op: only('op') };
+	if (!isValidKey(key))
+		throw new BadRequest('the query needs gid, branch_id, op and trans_type, once each, in printable ASCII and within their limits');
+	return key;
+}
+
+function hasRoundedInteger(value: unknown): boolean {
+	if (typeof value === 'number') return Number.isInteger(value) && !Number.isSafeInteger(value);
+	return typeof value === 'object' && value !== null && Object.values(value).some(hasRoundedInteger);
+}
+
+async function readData(request: IncomingMessage & { body?: unknown }, maxBytes: number): Promise<unknown> {
+	let bytes: Buffer;
+	if (!request.readableEnded) {
+		const chunks: Buffer[] = [];
+		let size = 0;
+		for await (const chunk of request as AsyncIterable<Buffer>) {
+			size += chunk.length;
+			if (size <= maxBytes) chunks.push(chunk);
+		}
+		if (size > maxBytes) throw new BadRequest(`the body is longer than ${maxBytes} bytes`, 413);
+		bytes = Buffer.concat(chunks);
+	} else if (Buffer.isBuffer(request.body)) {
+		bytes = request.body;
+	} else if (hasRoundedInteger(request.body)) {
+		throw new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser');
+	} else {
+		return request.body;
+	}
+	try {
+		return bytes.length ? parseJson(bytes.toString()) : undefined;
+	} catch {
+		throw new BadRequest('the body is not JSON');
+	}
+}
+
+/**
+ * Serves a TCC branch, a saga step or a message consumer at one URL. Each operation runs at most once, behind
+ * the barrier. A handler refuses by throwing RefusedError; after any other error the coordinator retries.
+ * `Data` is the caller's promise about the body, and is not checked.
+ */
+export function participant<Connection, Data = unknown>(
+	barrier: Barrier<Connection>,
+	handlers: Handlers<Connection, Data>,
+	options: ParticipantOptions = {},
+): RequestHandler {
+	return serve(options, async (request) => {
+		const key = parseKey(request, 'POST');
+		const handler = Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		if (!handler) throw new BadRequest(`this participant has no handler for ${key.op}`);
+		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
+		// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
+		const outcome = await barrier.run(key, async (connection) =>
+			stringifyJson((await handler(connection, data, { ...key, request })) ?? {}),
+		);
+		if (outcome.verdict === 'suspended') throw new RefusedError('suspended', `${key.op} arrived after its branch was undone`);
+		return outcome.verdict === 'run' ? outcome.result : '{}';
+	});
+}
+
+/** Serves the check-backs for messages that `sendOnCommit()` sends with the same barrier. */
+export function checkBack<Connection>(barrier: Barrier<Connection>, options: Pick<ParticipantOptions, 'onError'> = {}): RequestHandler {
+	return serve(options, async (request) => {
+		const { gid } = parseKey(request, 'GET');
+		if (await barrier.isMessageCommitted(gid)) return '{}';
+		throw new RefusedError('rolled_back', 'the local transaction did not commit');
+	});
+}

@@ -1,0 +1,72 @@
+// Carries the xid from one service to the next in HTTP headers.
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { bindEmitter, currentXid, isXid, withXid } from './context.js';
+import { respond } from './participant.js';
+
+// libtreaty and Seata use the first. nginx and other servers drop names with an underscore, but pass the second.
+const XID_HEADERS = ['TX_XID', 'TX-XID'];
+const CREDENTIAL_HEADERS = ['authorization', 'cookie', 'host', 'proxy-authorization'];
+const BODY_HEADERS = ['content-encoding', 'content-language', 'content-length', 'content-location', 'content-type'];
+
+/**
+ * Express middleware that runs each request in the transaction that its headers name, or in none.
+ * It responds with 400 to an invalid xid, and with `required` also to a request without one.
+ */
+export function xidMiddleware({ required = false }: { required?: boolean } = {}) {
+	return (request: IncomingMessage, response: ServerResponse, next: () => void): void => {
+		const values = XID_HEADERS.flatMap((name) => request.headers[name.toLowerCase()] ?? []).flatMap((value) => value.split(','));
+		const [xid, ...others] = new Set(values.map((value) => value.trim()));
+		if (xid === undefined ? required : others.length > 0 || !isXid(xid)) {
+			const message = xid === undefined ? 'this route needs an xid in TX_XID or TX-XID' : 'TX_XID and TX-XID must hold one valid xid';
+			return respond(response, 400, JSON.stringify({ error: 'bad_request', message }));
+		}
+		withXid(xid, () => {
+			// Body parsers call next() from the request's events, which Node emits in the context of the socket.
+			bindEmitter(request);
+			bindEmitter(response);
+			next();
+		});
+	};
+}
+
+/** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */
+export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): typeof fetch {
+	const allowed = new Set(origins.map((origin) => new URL(origin).origin));
+	if (allowed.has('null')) throw new TypeError('each origin must start with http:// or https://');
+	return async (input, init = {}) => {
+		const send = baseFetch ?? fetch;
+		const xid = currentXid();
+		if (xid === undefined) return send(input, init);
+
+		const original = typeof input === 'object' && 'url' in input ? input : undefined;
+		const headers = new Headers(init.headers ?? original?.headers);
+		const redirect = init.redirect ?? original?.redirect ?? 'follow';
+		const signal = init.signal ?? original?.signal;
+		let url = new URL(original?.url ?? (input as string | URL));
+		let method = init.method ?? original?.method ?? 'GET';
+		let body = init.body ?? (original?.body ? await original.arrayBuffer() : null);
+		// fetch would carry the headers to any origin, so redirects are followed here, by the rules of its standard.
+		for (let hops = 0; hops <= 20; hops++) {
+			for (const name of XID_HEADERS) {
+				if (allowed.has(url.origin)) headers.set(name, xid);
+				else headers.delete(name);
+			}
+			const response = await send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
+			const location = response.headers.get('location');
+			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
+				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });
+
+			await response.body?.cancel();
+			const target = new URL(location, url);
+			if (!/^https?:$/.test(target.protocol)) throw new TypeError(`${url.origin} redirects to a URL that is not HTTP`);
+			if (target.origin !== url.origin) CREDENTIAL_HEADERS.forEach((name) => headers.delete(name));
+			if (response.status === 303 ? !/^HEAD$/i.test(method) : response.status < 303 && /^POST$/i.test(method)) {
+				method = 'GET';
+				body = null;
+				BODY_HEADERS.forEach((name) => headers.delete(name));
+			}
+			url = target;
+		}
+		throw new TypeError(`${url.origin} redirects too often`);
+	};
+}

@@ -1,0 +1,225 @@
+// Requests to the coordinator: retries, failover between nodes, and what a failure says about the outcome.
+import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+	ConflictError,
+	type ErrorDetails,
+	RejectedError,
+	RolledBackError,
+	type TreatyError,
+	UnavailableError,
+	UnknownOutcomeError,
+} from './errors.js';
+import { asString, parseObject, stringifyJson } from './json.js';
+import type { TreatyOptions } from './types.js';
+
+const CONNECT_TIMEOUT_MS = 2000;
+const RESPONSE_TIMEOUT_MS = 5000;
+
+export interface ApiRequest {
+	/** What the request does, for error messages: "commit of XID". */
+	action: string;
+	path: string;
+	/** A request without a body is a GET. */
+	body?: object;
+	/**
+	 * What applying the request means for the caller. After `none` the caller has nothing to find out, `change`
+	 * can end unknown, and `decision` is also unknown if the coordinator has no record of the transaction.
+	 */
+	effect: 'none' | 'change' | 'decision';
+	xid?: string | undefined;
+	idempotencyKey?: string | undefined;
+	/** How long the coordinator was asked to wait before it responds. */
+	waitMs?: number | undefined;
+	signal?: AbortSignal | undefined;
+}
+
+type Attempt =
+	| { status: number; headers: http.IncomingHttpHeaders; body: Record<string, unknown> | undefined }
+	| { status: undefined; error: Error; sent: boolean };
+
+function parseServers(servers: string | readonly string[]): string[] {
+	const list = typeof servers === 'string' ? servers.split(',') : servers;
+	if (list.length === 0) throw new TypeError('servers is empty; name at least one coordinator');
+	return list.map((server) => {
+		// The text is left out of the error, because it may hold a password.
+		const origin = /^https?:\/\/[^/@?#\s]+(?=\/?$)/i.exec(server.trim())?.[0];
+		if (!origin) throw new TypeError('a coordinator must be given as http://HOST:PORT or https://HOST:PORT');
+		return new URL(origin).origin;
+	});
+}
+
+/** Returns the origin that a standby redirects to, unless that would send the token without TLS. */
+function redirectOrigin(from: string, location: string | undefined): string | undefined {
+	try {
+		const { protocol, origin } = new URL(location ?? '');
+		return protocol === 'https:' || (protocol === 'http:' && from.startsWith('http:')) ? origin : undefined;
+	} catch {
+		return undefined;
+	}
+}
+
+function retryAfterMs(attempt: Attempt): number {
+	const seconds = attempt.status === undefined ? 0 : Number(attempt.headers['retry-after']);
+	return seconds > 0 ? seconds * 1000 : 0;
+}
+
+/** Turns the last attempt into the error that tells the caller what is known. */
+function toError(request: ApiRequest, last: Attempt, maybeApplied: boolean, knownXid: string | undefined): TreatyError {
+	const problem = last.status === undefined ? undefined : last.body;
+	const details: ErrorDetails = {
+		xid: knownXid,
+		code: asString(problem?.['code']),
+		httpStatus: last.status,
+		transactionStatus: asString(problem?.['transaction_status']),
+		idempotencyKey: request.idempotencyKey,
+		cause: last.status === undefined ? last.error : undefined,
+	};
+	const why = last.status === undefined ? last.error.message : (asString(problem?.['detail']) ?? `HTTP ${last.status}`);
+	const stateKnown = details.code === 'wrong_state' && details.transactionStatus !== undefined;
+	if (stateKnown && details.transactionStatus?.includes('Rollback'))
+		return new RolledBackError(`${request.action} failed: ${why}`, details);
+
+	const forgotten = request.effect === 'decision' && (last.status === 404 || last.status === 410);
+	if (forgotten || (maybeApplied && request.effect !== 'none' && !stateKnown))
+		return new UnknownOutcomeError(`the outcome of the ${request.action} is unknown; repeat only that request: ${why}`, details);
+	if (!isFinal(last)) return new UnavailableError(`${request.action} failed; no coordinator is available: ${why}`, details);
+	const conflict = ['lock_conflict', 'lock_timeout', 'deadlock'].includes(details.code ?? '');
+	return new (conflict ? ConflictError : RejectedError)(`${request.action} failed: ${why}`, details);
+}
+
+/** Tells whether the coordinator rejected the request, so that a retry would get the same response. */
+function isFinal(attempt: Attempt): boolean {
+	return attempt.status !== undefined && attempt.status >= 400 && attempt.status < 500 && attempt.status !== 429;
+}
+
+export class Transport {
+	readonly #servers: string[];
+	readonly #token: string | undefined;
+	readonly #tokenFile: string | undefined;
+	readonly #retryMs: number;
+	// Idle connections close before treatyd would close them, which would make the next request ambiguous.
+	readonly #http = new http.Agent({ keepAlive: true, timeout: 4000 });
+	readonly #https: https.Agent;
+	/** The node to try first: the one that responded last, if any did. */
+	#leader: string | undefined;
+
+	constructor(options: TreatyOptions) {
+		const env = (name: string) => process.env[name] || undefined;
+		const read = (file: string | undefined) => (file === undefined ? undefined : readFileSync(file));
+		this.#servers = parseServers(options.servers ?? env('TREATY_SERVER') ?? 'http://127.0.0.1:7091');
+		this.#token = options.token ?? (options.tokenFile === undefined ? env('TREATY_TOKEN') : undefined);
+		this.#tokenFile = options.tokenFile ?? env('TREATY_TOKEN_FILE');
+		this.#retryMs = options.retryMs ?? 30_000;
+		if (!(this.#retryMs >= 0)) throw new TypeError('retryMs must be zero or more');
+		this.#https = new https.Agent({
+			keepAlive: true,
+			timeout: 4000,
+			ca: read(options.caFile ?? env('TREATY_CA_FILE')),
+			cert: read(options.certFile ?? env('TREATY_CERT')),
+			key: read(options.keyFile ?? env('TREATY_KEY')),
+		});
+	}
+
+	/** Repeats the request until a node answers it or the retry time is over. Every success has an xid and a status. */
+	async request<T extends { xid: string; status: string }>(request: ApiRequest): Promise<T> {
+		request.signal?.throwIfAborted();
+		const payload = request.body && stringifyJson(request.body);
+		const deadline = performance.now() + this.#retryMs;
+		let origin = this.#leader ?? this.#servers[0]!;
+		// Redirects do not move this position, so a standby that names a dead leader cannot hide other nodes.
+		let position = this.#servers.indexOf(origin);
+		let { xid } = request;
+		let maybeApplied = false;
+		let redirected = false;
+		for (let failures = 0; ; ) {
+			const last = await this.#attempt(origin, request, payload);
+			if (last.status === undefined) {
+				maybeApplied ||= last.sent;
+			} else if (last.status < 300 && asString(last.body?.['xid']) && asString(last.body?.['status'])) {
+				this.#leader = origin;
+				return last.body as T;
+			} else {
+				maybeApplied ||= last.status !== 307 && (last.status < 400 || last.status >= 500);
+				xid ??= asString(last.body?.['xid']);
+			}
+			if (isFinal(last)) {
+				this.#leader = origin;
+				throw toError(request, last, maybeApplied, xid);
+			}
+
+			// A redirect is followed at once. A second one in a row means that the nodes disagree, so it backs off.
+			const leader = last.status === 307 ? redirectOrigin(origin, last.headers.location) : undefined;
+			redirected = leader !== undefined && !redirected;
+			if (leader !== undefined && redirected) {
+				origin = leader;
+				continue;
+			}
+			position = (position + 1) % this.#servers.length;
+			origin = this.#servers[position]!;
+			const backoffMs = Math.min(50 * 2 ** failures++, 1000) * (0.5 + Math.random() / 2);
+			const delayMs = Math.max(backoffMs, retryAfterMs(last));
+			const retry = performance.now() + delayMs < deadline;
+			if (!retry || !(await sleep(delayMs, true, { signal: request.signal }).catch(() => false))) {
+				this.#leader = origin;
+				if (!maybeApplied || request.effect === 'none') request.signal?.throwIfAborted();
+				throw toError(request, last, maybeApplied, xid);
+			}
+		}
+	}
+
+	async #authorization(): Promise<http.OutgoingHttpHeaders> {
+		const token = this.#token ?? (this.#tokenFile && (await readFile(this.#tokenFile, 'utf8')).trim().split(/\s/)[0]);
+		return token ? { authorization: `Bearer ${token}` } : {};
+	}
+
+	async #attempt(origin: string, request: ApiRequest, payload: string | undefined): Promise<Attempt> {
+		let headers: http.OutgoingHttpHeaders;
+		try {
+			headers = await this.#authorization();
+		} catch (error) {
+			// treatyd replaces its token file when it restarts.
+			return { status: undefined, error: error as Error, sent: false };
+		}
+		if (payload !== undefined) headers['content-type'] = 'application/json';
+		if (request.idempotencyKey !== undefined) headers['idempotency-key'] = request.idempotencyKey;
+		const secure = origin.startsWith('https:');
+		const outgoing = (secure ? https : http).request(`${origin}/api/v1/${request.path}`, {
+			method: payload === undefined ? 'GET' : 'POST',
+			agent: secure ? this.#https : this.#http,
+			headers,
+			signal: request.signal,
+		});
+		return new Promise((resolve) => {
+			let sent = false;
+			const expire = (ms: number, what: string) =>
+				setTimeout(() => outgoing.destroy(new Error(`no ${what} ${origin} within ${ms} ms`)), ms);
+			let timer = expire(CONNECT_TIMEOUT_MS, 'connection to');
+			const finish = (attempt: Attempt) => {
+				clearTimeout(timer);
+				resolve(attempt);
+			};
+			const fail = (error: Error) => finish({ status: undefined, error, sent });
+			const connected = () => {
+				sent = true;
+				clearTimeout(timer);
+				timer = expire(RESPONSE_TIMEOUT_MS + (request.waitMs ?? 0), 'response from');
+			};
+			outgoing.on('error', fail);
+			outgoing.on('socket', (socket) => {
+				if (outgoing.reusedSocket || !socket.connecting) connected();
+				else socket.once(secure ? 'secureConnect' : 'connect', connected);
+			});
+			outgoing.on('response', (response) => {
+				let text = '';
+				response.setEncoding('utf8').on('error', fail);
+				response.on('data', (chunk: string) => (text += chunk));
+				response.on('end', () => finish({ status: response.statusCode ?? 500, headers: response.headers, body: parseObject(text) }));
+			});
+			outgoing.end(payload);
+		});
+	}
+}

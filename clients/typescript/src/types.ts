@@ -1,0 +1,100 @@
+// Options and results. Their members are those of the HTTP API in camel case, and ids are strings.
+
+type Optional<T> = { [K in keyof T]?: T[K] | undefined };
+
+export type TreatyOptions = Optional<{
+	/** The URLs of all nodes. Default: TREATY_SERVER, separated by commas, or http://127.0.0.1:7091. */
+	servers: string | readonly string[];
+	/** An API token. Default: TREATY_TOKEN. */
+	token: string;
+	/** A file with the token, read at each request. Default: TREATY_TOKEN_FILE. */
+	tokenFile: string;
+	/** PEM files for TLS to the coordinator. Defaults: TREATY_CA_FILE, TREATY_CERT and TREATY_KEY. */
+	caFile: string;
+	certFile: string;
+	keyFile: string;
+	application: string;
+	/** How long each call is retried. Default: 30,000. */
+	retryMs: number;
+}>;
+
+export type CallOptions = Optional<{ signal: AbortSignal }>;
+export type WaitOptions = CallOptions & Optional<{ /** How long to wait for phase two. */ waitMs: number }>;
+export type BeginOptions = CallOptions & Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
+export type TransactionOptions = WaitOptions &
+	Optional<{
+		timeoutMs: number;
+		ordered: boolean;
+		/** Begins a transaction of its own instead of joining the caller's. */
+		independent: boolean;
+	}>;
+
+type TargetOptions = Optional<{
+	headers: Readonly<Record<string, string>>;
+	timeoutMs: number;
+}>;
+
+export type TccOptions = CallOptions &
+	TargetOptions &
+	Optional<{ lockKeys: readonly { table: string; key: readonly string[] }[]; lockWaitMs: number }>;
+
+export type Delivery = ({ to: string; topic?: never } | { topic: string; to?: never }) &
+	TargetOptions &
+	Optional<{
+		data: unknown;
+		key: string;
+		deliverAfterMs: number;
+		scheduleMs: readonly number[];
+		refused: readonly (number | object)[];
+	}>;
+
+export type PublishOptions = WaitOptions & Optional<{ ordered: boolean; idempotencyKey: string }>;
+
+export type LocalMessage = {
+	name: string;
+	/** The URL at which this service serves `checkBack()` for the same barrier. */
+	check: string;
+} & Optional<{
+	deliveries: readonly Delivery[];
+	/** Headers for the check-back. */
+	headers: Readonly<Record<string, string>>;
+	timeoutMs: number;
+	ordered: boolean;
+}>;
+
+export interface PreparedMessage {
+	readonly xid: string;
+	/** Adds a delivery, such as one with an id that the local transaction computed. */
+	add(delivery: Delivery): Promise<void>;
+}
+
+export type SagaStart = ({ machine: string; version?: string | undefined } | { definition: object }) &
+	WaitOptions &
+	Optional<{
+		input: object;
+		businessKey: string;
+		idempotencyKey: string;
+		deadlineMs: number;
+		headers: Readonly<Record<string, string>>;
+		refused: readonly (number | object)[];
+	}>;
+
+export interface TransactionState {
+	xid: string;
+	/** The status by its name in the HTTP API, such as `Committed`. */
+	status: string;
+	/** Nothing will change any more. */
+	finished: boolean;
+	/** The transaction waits for an operator. */
+	hung: boolean;
+}
+
+export interface SagaState extends TransactionState {
+	/** The response to a start has none while the saga is running. */
+	run: {
+		status: 'running' | 'compensating' | 'hung' | 'succeeded' | 'failed' | 'compensated';
+		data: Record<string, unknown>;
+		error: string | null;
+		message: string | null;
+	} | null;
+}

@@ -1,0 +1,211 @@
+// What the shared cases cannot show: Node's contexts, the drivers' queues, and JavaScript's numbers.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import http from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { test, type TestContext } from 'node:test';
+import express from 'express';
+import mysql from 'mysql2/promise';
+import pg from 'pg';
+import Cursor from 'pg-cursor';
+import { Barrier, currentXid, hookMysql2, hookPg, participant, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
+import { xidInCommonJs } from './commonjs.cjs';
+import { styles } from './styles.js';
+
+const env = (name: string) => process.env[name]!;
+const [A, B] = ['orders:1:9007199254740993', 'orders:1:9007199254740995'];
+const treaty = new Treaty();
+const postgresql = new pg.Pool({ connectionString: env('POSTGRESQL_URL') });
+const mariadb = mysql.createPool(env('MYSQL_URL'));
+
+async function listen(t: TestContext, listener: http.RequestListener): Promise<string> {
+	const server = http.createServer(listener).listen(0, '127.0.0.1');
+	await once(server, 'listening');
+	t.after(() => server.close().closeAllConnections());
+	return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+async function readText(request: http.IncomingMessage): Promise<string> {
+	let text = '';
+	for await (const chunk of request) text += String(chunk);
+	return text;
+}
+
+const insert = (id: string) => `INSERT INTO items (id) VALUES ('${id}')`;
+
+async function isStored(db: string, id: string): Promise<boolean> {
+	const sql = `SELECT id FROM items WHERE id = '${id}'`;
+	const rows = db === 'mysql' ? (await mariadb.query<mysql.RowDataPacket[]>(sql))[0] : (await postgresql.query(sql)).rows;
+	return rows.length > 0;
+}
+
+await test('ES modules and CommonJS see the same xid', () => {
+	assert.deepEqual([withXid(A, xidInCommonJs), xidInCommonJs()], [A, undefined]);
+});
+
+await test('TREATY_XID applies only where nothing is bound', (t) => {
+	process.env.TREATY_XID = A;
+	t.after(() => delete process.env.TREATY_XID);
+	assert.deepEqual([currentXid(), withXid(B, currentXid), withXid(undefined, currentXid)], [A, B, undefined]);
+	for (const text of ['', `${A}\n`, `a'b:1`]) assert.throws(() => withXid(text, currentXid), TypeError);
+});
+
+await test('a lazy query builder that a block returns runs inside the block', async () => {
+	let expected = '';
+	const seen = await treaty.transaction('lazy', (xid) => {
+		expected = xid;
+		return { then: (resolve: (xid?: string) => void) => resolve(currentXid()) } as PromiseLike<string | undefined>;
+	});
+	assert.equal(seen, expected);
+});
+
+await test('the xid survives a body parser that waits for events, and does not stay with the socket', async (t) => {
+	let sendBody = () => {};
+	const app = express().use(xidMiddleware());
+	app.use((request, _response, next) => {
+		request.on('end', next).resume();
+		sendBody();
+	});
+	const url = await listen(t, app.use((_request, response) => response.end(currentXid() ?? 'none')));
+	const agent = new http.Agent({ keepAlive: true, maxSockets: 1 });
+	for (const xid of [A, undefined, B]) {
+		const request = http.request(url, { method: 'POST', agent, headers: xid ? { 'TX-XID': xid } : {} });
+		sendBody = () => request.end('late');
+		request.flushHeaders();
+		const [response] = (await once(request, 'response')) as [http.IncomingMessage];
+		assert.equal(await readText(response), xid ?? 'none');
+	}
+});
+
+await test('redirects change the method, body and credentials as they do with plain fetch', async (t) => {
+	const echo: http.RequestListener = (request, response) => {
+		const { authorization, 'content-type': type } = request.headers;
+		void readText(request).then((body) => response.end(JSON.stringify([request.method, body, authorization, type])));
+	};
+	const other = await listen(t, echo);
+	const url = await listen(t, (request, response) => {
+		const [, status, where] = request.url!.split('/');
+		if (status === 'echo') echo(request, response);
+		else response.writeHead(Number(status), { location: `${where === 'far' ? other : ''}/echo` }).end();
+	});
+	const observe = async (send: typeof fetch, path: string, method: string) => {
+		const response = await send(new Request(url + path, { method, body: 'text', headers: { authorization: 'secret' } }));
+		return [response.url, response.redirected, await response.json()];
+	};
+	for (const path of ['/echo', '/301/near', '/302/far', '/303/near', '/307/near', '/308/far'])
+		for (const method of ['POST', 'PUT'])
+			assert.deepEqual(await withXid(A, () => observe(xidFetch([url]), path, method)), await observe(fetch, path, method));
+});
+
+await test('integers beyond 2^53 stay exact in both directions', async (t) => {
+	const json = '{"id":9007199254740993,"text":"\\" 9007199254740993","list":[-9223372036854775808,7,0.12345678901234566]}';
+	const data = { id: 9007199254740993n, text: '" 9007199254740993', list: [-9223372036854775808n, 7, 0.12345678901234566] };
+	const received: unknown[] = [];
+	const errors: unknown[] = [];
+	const action = (_connection: unknown, body: unknown) => (received.push(body), body);
+	const handler = participant(Barrier.postgresql(postgresql), { action }, { onError: (error) => errors.push(error) });
+	const url = await listen(t, express().post('/raw', handler).post('/parsed', express.json(), handler));
+	const call = (path: string, body: string) =>
+		fetch(`${url}/${path}?gid=${randomUUID()}&branch_id=1&trans_type=saga&op=action`, {
+			method: 'POST',
+			headers: { 'content-type': 'application/json' },
+			body,
+		});
+	assert.equal(await (await call('raw', json)).text(), json);
+	assert.equal((await call('parsed', json)).status, 500);
+	assert.match(String(errors), /rounded/);
+	assert.equal(await (await call('parsed', '{"id":7}')).text(), '{"id":7}');
+	assert.deepEqual(received, [data, { id: 7 }]);
+});
+
+await test('an abort during the commit is unknown, and one before it rolls back', async (t) => {
+	let controller = new AbortController();
+	const seen: string[] = [];
+	const servers = await listen(t, (request, response) => {
+		seen.push(request.url!.replace(/.*\//, ''));
+		if (seen.at(-1) === 'commit') controller.abort();
+		else response.end(JSON.stringify({ xid: A, status: 'Begin' }));
+	});
+	const client = new Treaty({ servers });
+	await assert.rejects(client.transaction('a', () => {}, { signal: controller.signal }), { kind: 'unknown', xid: A });
+	controller = new AbortController();
+	await assert.rejects(client.transaction('a', () => controller.abort(), { signal: controller.signal }), { name: 'AbortError' });
+	assert.deepEqual(seen, ['transactions', 'commit', 'transactions', 'rollback']);
+});
+
+await test('a handler that hides the end of its local transaction does not succeed', async () => {
+	const key = { transType: 'tcc', gid: randomUUID(), branchId: '1', op: 'try' };
+	await assert.rejects(Barrier.postgresql(postgresql).run(key, (db) => db.query('SELECT 1/0').catch(() => {})), { code: '25P02' });
+	// InnoDB does this to the victim of a deadlock.
+	await assert.rejects(Barrier.mysql(mariadb).run(key, (db) => db.query('ROLLBACK')), /barrier row .* is gone/);
+});
+
+await test('a message gets a delivery that its local transaction computed', async () => {
+	const url = `http://127.0.0.1:${env('PORT')}/nowhere`;
+	const xid = await treaty.sendOnCommit(Barrier.mysql(mariadb), { name: 'late', check: url }, async (_db, message) => {
+		await message.add({ to: url, key: 'k', deliverAfterMs: 3_600_000 });
+		return message.xid;
+	});
+	const state = (await treaty.status(xid)) as { status: string; branches?: unknown[] };
+	assert.match(state.status, /Committing/);
+	assert.equal(state.branches?.length, 1);
+});
+
+// A real server refuses the SET.
+for (const [name, open] of Object.entries(styles(env('POSTGRESQL_URL'), env('MYSQL_URL')))) {
+	await test(`a failed SET stops its statement: ${name}`, async (t) => {
+		const style = await open();
+		t.after(() => style.end());
+		const id = randomUUID();
+		// There are more callers than connections, so a connection that is not released would block them.
+		for (const local of ['auto', 'commit'] as const)
+			await Promise.all([A, B, undefined].map((xid) => assert.rejects(withXid(xid, () => style.run([insert(id)], local)), /treaty_xid_once/)));
+		assert.equal(await isStored(style.db, id), false);
+	});
+}
+
+for (const pipelined of [false, true]) {
+	await test(`callers that share a connection keep their own xids${pipelined ? ', with pipelining' : ''}`, async (t) => {
+		const client = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL'), ...{ pipeline: pipelined } }));
+		await client.connect();
+		t.after(() => client.end());
+		const connection = hookMysql2(await mysql.createConnection({ uri: env('MYSQL_PROXY_URL'), ...(pipelined && { pipelining: 8 }) }));
+		t.after(() => connection.end());
+		const xids = [await treaty.begin('one'), undefined, await treaty.begin('two'), undefined];
+		const ids = xids.map(() => randomUUID());
+		const write = (id: string) => [
+			client.query('INSERT INTO items (id) VALUES ($1)', [id]),
+			connection.execute('INSERT INTO items (id) VALUES (?)', [id]),
+		];
+		await Promise.all(xids.flatMap((xid, i) => withXid<Promise<unknown>[]>(xid, () => write(ids[i]))));
+		await treaty.rollback(xids[0]!, { waitMs: 60_000 });
+		await treaty.commit(xids[2]!);
+		for (const db of ['postgresql', 'mysql'])
+			assert.deepEqual(await Promise.all(ids.map((id) => isStored(db, id))), [false, true, true, true]);
+	});
+}
+
+await test("a cursor's callbacks have their caller's xid, and a cursor that is closed early blocks nothing", async (t) => {
+	const client = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL') }));
+	await withXid(A, () => client.connect());
+	t.after(() => client.end());
+	await client.query(new Cursor('SELECT 1')).close();
+	const seen = await treaty.transaction('cursor', (xid) => {
+		const cursor = client.query(new Cursor('SELECT generate_series(1, 5)'));
+		return new Promise((resolve) => {
+			cursor.read(2, (error, rows) => {
+				const atRead = currentXid();
+				cursor.close(() => resolve([error, rows?.length, atRead === xid, currentXid() === xid]));
+			});
+		});
+	});
+	assert.deepEqual(seen, [null, 2, true, true]);
+});
+
+await test('the hooks refuse what they cannot protect', () => {
+	assert.throws(() => hookPg({ query() {}, connect() {} }), TypeError);
+	assert.throws(() => hookMysql2(mysql.createPoolCluster() as never), TypeError);
+});
+
+await Promise.all([postgresql.end(), mariadb.end()]);

@@ -1,0 +1,147 @@
+// Every way to run statements with node-pg and mysql2. The callback styles issue each statement from the
+// previous one's callback, because a promise in between would restore the context and hide a fault.
+import mysql from 'mysql2';
+import mysqlPromise from 'mysql2/promise';
+import pg from 'pg';
+import { hookMysql2, hookPg } from 'treaty';
+
+export type Local = 'auto' | 'commit' | 'rollback';
+export interface Style {
+	db: 'postgresql' | 'mysql';
+	run(statements: string[], local: Local): Promise<void>;
+	end(): Promise<unknown>;
+}
+type Done = (error?: Error | null) => void;
+type Send = (sql: string, done: Done) => void;
+
+function wrap(statements: string[], local: Local): string[] {
+	return local === 'auto' ? statements : ['BEGIN', ...statements, local.toUpperCase()];
+}
+
+async function awaitEach(send: (sql: string) => Promise<unknown>, statements: string[], local: Local): Promise<void> {
+	try {
+		for (const sql of wrap(statements, local)) await send(sql);
+	} catch (error) {
+		if (local !== 'auto') await send('ROLLBACK');
+		throw error;
+	}
+}
+
+function chain(send: Send, statements: string[], local: Local, done: Done): void {
+	const queue = [...wrap(statements, local)];
+	const next: Done = (error) => {
+		const sql = queue.shift();
+		if (error && local !== 'auto') send('ROLLBACK', () => done(error));
+		else if (error || sql === undefined) done(error);
+		else send(sql, next);
+	};
+	next();
+}
+
+function promised(start: (done: Done) => void): Promise<void> {
+	return new Promise((resolve, reject) => start((error) => (error ? reject(error) : resolve())));
+}
+
+/** Callers share one connection: autocommit statements at any time, a local transaction by itself. */
+function sharing(send: (sql: string) => Promise<unknown>): Style['run'] {
+	let transaction: Promise<unknown> = Promise.resolve();
+	let all: Promise<unknown> = transaction;
+	return (statements, local) => {
+		const run = (local === 'auto' ? transaction : all).then(() => awaitEach(send, statements, local));
+		all = Promise.allSettled([all, run]);
+		if (local !== 'auto') transaction = all;
+		return run;
+	};
+}
+
+function pgStyles(connectionString: string): Record<string, () => Style | Promise<Style>> {
+	const newPool = () => hookPg(new pg.Pool({ connectionString, max: 2 }));
+	const withCallbacks = (direct: boolean, sender: (client: pg.PoolClient | pg.Pool) => Send) => (): Style => {
+		const pool = newPool();
+		const run: Style['run'] = (statements, local) =>
+			promised((done) => {
+				if (direct && local === 'auto') return chain(sender(pool), statements, local, done);
+				pool.connect((error, client, release) => {
+					if (!client) return done(error);
+					chain(sender(client), statements, local, (failure) => {
+						release();
+						done(failure);
+					});
+				});
+			});
+		return { db: 'postgresql', run, end: () => pool.end() };
+	};
+	return {
+		'pg-promise': () => {
+			const pool = newPool();
+			const run: Style['run'] = async (statements, local) => {
+				if (local === 'auto') return awaitEach((sql) => pool.query(sql), statements, local);
+				const client = await pool.connect();
+				await awaitEach((sql) => client.query(sql), statements, local).finally(() => client.release());
+			};
+			return { db: 'postgresql', run, end: () => pool.end() };
+		},
+		'pg-callback': withCallbacks(true, (client) => (sql, done) => client.query(sql, done)),
+		'pg-submittable': withCallbacks(false, (client) => (sql, done) => {
+			client.query(new pg.Query(sql)).on('error', done).on('end', () => done());
+		}),
+		'pg-shared-client': async () => {
+			const client = hookPg(new pg.Client({ connectionString }));
+			await client.connect();
+			return { db: 'postgresql', run: sharing((sql) => client.query(sql)), end: () => client.end() };
+		},
+	};
+}
+
+function mysqlStyles(uri: string): Record<string, () => Style | Promise<Style>> {
+	const withCallbacks = (direct: boolean, sender: (connection: mysql.Pool | mysql.Connection) => Send) => (): Style => {
+		const pool = hookMysql2(mysql.createPool({ uri, connectionLimit: 2 }));
+		const run: Style['run'] = (statements, local) =>
+			promised((done) => {
+				if (direct && local === 'auto') return chain(sender(pool), statements, local, done);
+				pool.getConnection((error, connection) => {
+					if (error) return done(error);
+					const send: Send = (sql, next) =>
+						/^(BEGIN|COMMIT|ROLLBACK)$/.test(sql) ? connection.query(sql, next) : sender(connection)(sql, next);
+					chain(send, statements, local, (failure) => {
+						connection.release();
+						done(failure);
+					});
+				});
+			});
+		return { db: 'mysql', run, end: () => promised((done) => pool.end(done)) };
+	};
+	const withPromises = (method: 'query' | 'execute') => (): Style => {
+		const pool = hookMysql2(mysqlPromise.createPool({ uri, connectionLimit: 2 }));
+		const send = (target: mysqlPromise.Connection, sql: string) =>
+			method === 'query' || sql === 'BEGIN' ? target.query(sql) : target.execute(sql);
+		const run: Style['run'] = async (statements, local) => {
+			if (local === 'auto') return awaitEach((sql) => send(pool, sql), statements, local);
+			const connection = await pool.getConnection();
+			await awaitEach((sql) => send(connection, sql), statements, local).finally(() => connection.release());
+		};
+		return { db: 'mysql', run, end: () => pool.end() };
+	};
+	return {
+		'mysql2-promise-query': withPromises('query'),
+		'mysql2-promise-execute': withPromises('execute'),
+		'mysql2-callback-query': withCallbacks(true, (connection) => (sql, done) => connection.query(sql, done)),
+		'mysql2-callback-execute': withCallbacks(true, (connection) => (sql, done) => connection.execute(sql, done)),
+		'mysql2-prepared': withCallbacks(false, (connection) => (sql, done) => {
+			(connection as mysql.Connection).prepare(sql, (error, statement) => (error ? done(error) : statement.execute([], done)));
+		}),
+		'mysql2-events': withCallbacks(true, (connection) => (sql, done) => {
+			let failure: Error | undefined;
+			connection.query(sql).on('error', (error) => (failure = error)).on('end', () => done(failure));
+		}),
+		'mysql2-shared-connection': async () => {
+			const connection = hookMysql2(await mysqlPromise.createConnection(uri));
+			return { db: 'mysql', run: sharing((sql) => connection.query(sql)), end: () => connection.end() };
+		},
+	};
+}
+
+/** Returns, by name, the functions that open each style. */
+export function styles(postgresqlUrl: string, mysqlUrl: string) {
+	return { ...pgStyles(postgresqlUrl), ...mysqlStyles(mysqlUrl) };
+}

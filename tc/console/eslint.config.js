@@ -5,14 +5,27 @@ import eslint from '@eslint/js';
 import { defineConfig } from 'eslint/config';
 import { parser, plugin } from 'typescript-eslint';
 
-export default defineConfig(eslint.configs.recommended, {
-	files: ['**/*.ts', '**/*.tsx'],
+const readonly = (names) => Object.fromEntries(names.map((name) => [name, 'readonly']));
+
+const javascript = {
+	languageOptions: { globals: readonly([...Object.getOwnPropertyNames(globalThis), 'require', 'module', '__dirname']) },
+	rules: { 'no-unused-vars': ['error', { argsIgnorePattern: '^_' }] },
+};
+
+// These tests also have functions that run in the browser.
+const browserTests = {
+	files: ['repository/tests/console/*'],
+	languageOptions: { globals: readonly(['document', 'location', 'window']) },
+};
+
+export default defineConfig(eslint.configs.recommended, javascript, browserTests, {
+	files: ['**/*.{ts,tsx,cts,mts}'],
 	plugins: { ts: plugin },
 	languageOptions: {
 		parser,
 		parserOptions: {
 			// what tsconfig.json leaves out
-			projectService: { allowDefaultProject: ['*.ts', 'tests/*.ts'] },
+			projectService: { allowDefaultProject: ['*.ts', 'tests/*.ts', 'repository/tests/live/clients/*.ts'] },
 			tsconfigRootDir: dirname(fileURLToPath(import.meta.url)),
 		},
 	},

@@ -2,8 +2,9 @@
 """Bugs that a linter finds, in new files: lint.py SOURCE BUILD LANGUAGE.
 
 LANGUAGE is c (clang-tidy), python (ruff, and mypy for what is not a test) or
-typescript (eslint). Left alone are the files that tidy.OLD names. Prints what
-the linters say and exits 1 if they say anything.
+typescript (eslint, also on JavaScript, and tsc on the client package). Left alone
+are the files that tidy.OLD names. Prints what the linters say and exits 1 if they
+say anything.
 
 clang's analyzer takes seconds for a file, so it looks at those that the last COMMITS
 changed. With ANALYZE=all it looks at each.
@@ -22,7 +23,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.dirname(HERE))
 from python_env import python_env  # noqa: E402
 
-SUFFIX = {"c": (".c", ".h"), "python": (".py",), "typescript": (".ts", ".tsx")}
+SUFFIX = {"c": (".c", ".h"), "python": (".py",),
+          "typescript": (".ts", ".tsx", ".cts", ".mts", ".js", ".cjs", ".mjs")}
+TS_PACKAGE, TS_SERVICE = "clients/typescript", "tests/clients/typescript"
 
 # Bugs, no style. bugprone: without those that judge names and layout, and
 # without what gcc's own warnings cover. insecureAPI wants functions of C11's
@@ -121,12 +124,37 @@ def lint_typescript(root, build, files):
     with tempfile.TemporaryDirectory(prefix="lint-", dir=out) as copy:
         shutil.copytree(console, copy, dirs_exist_ok=True,
                         ignore=shutil.ignore_patterns("node_modules", "dist"))
-        inside = [os.path.relpath(f, "tc/console") if f.startswith("tc/console/")
-                  else shutil.copy(os.path.join(root, f), copy + "/tests")
-                  for f in files]
-        fine, said = run([out + "/node_modules/.bin/eslint",
-                          "--max-warnings=0", *inside], copy)
-        yield fine, said.replace(copy, "tc/console")
+        # Files from elsewhere keep their paths below this folder.
+        rest = copy + "/repository"
+        inside = []
+        for f in files:
+            if f.startswith("tc/console/"):
+                inside.append(os.path.relpath(f, "tc/console"))
+            else:
+                os.makedirs(os.path.dirname(f"{rest}/{f}"), exist_ok=True)
+                inside.append(shutil.copy(os.path.join(root, f), f"{rest}/{f}"))
+        results = [*check_ts_package(root, build, rest),
+                   run([out + "/node_modules/.bin/eslint", "--max-warnings=0",
+                        *inside], copy)]
+        for fine, said in results:
+            yield fine, said.replace(rest + "/", "").replace(copy, "tc/console")
+
+
+def check_ts_package(root, build, copy):
+    """Gives the copies of the client package and of its tests their types, which
+    eslint needs too, and runs tsc on the package."""
+    folders = [f for f in (TS_PACKAGE, TS_SERVICE) if os.path.isdir(f"{copy}/{f}")]
+    if not folders:
+        return
+    out = os.path.join(os.path.dirname(build), TS_PACKAGE)
+    yield run([f"{HERE}/../../{TS_SERVICE}/build", out], root)
+    for folder in folders:
+        for name in ("package.json", "tsconfig.json"):
+            shutil.copy(f"{root}/{folder}/{name}", f"{copy}/{folder}")
+        os.symlink(out + "/app/node_modules", f"{copy}/{folder}/node_modules")
+    if TS_PACKAGE in folders:
+        yield run([os.path.dirname(build) + "/console/node_modules/.bin/tsc",
+                   "--noEmit", "-p", TS_PACKAGE], copy)
 
 
 LINT = {"c": lint_c, "python": lint_python, "typescript": lint_typescript}

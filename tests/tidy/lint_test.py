@@ -14,6 +14,7 @@ import lint
 import tidy
 
 SOURCE, BUILD, LANGUAGE = sys.argv[1:4]
+ESLINT_CONFIG = "tc/console/eslint.config.js"
 
 AGENT_FAIL = """int agent_fail(int err, const char *fmt, ...);
 int f(int *n);
@@ -70,6 +71,14 @@ CASES = {
         ("tc/console/tests/a.test.ts",
          "export const same = (a: number): boolean => a === a;\n",
          "no-self-compare", "export const one = 1;\n"),
+        ("clients/typescript/src/a.ts", "export const one: string = 1;\n",
+         "TS2322", "export const one: number = 1;\n"),
+        ("clients/typescript/src/b.ts",  # needs the types of Node
+         "import { rm } from 'node:fs/promises';\nrm('x');\n",
+         "no-floating-promises",
+         "import { rm } from 'node:fs/promises';\nvoid rm('x');\n"),
+        ("samples/a.mjs", "console.log(proces.argv);\n", "no-undef",
+         "console.log(process.argv);\n"),
     ],
 }
 
@@ -90,9 +99,12 @@ class Notices(unittest.TestCase):
         subprocess.run(["git", "init", "-q", self.root], check=True)
         write(self.root, tidy.OLD, "")
         if LANGUAGE == "typescript":
-            for name in ("eslint.config.js", "package.json", "tsconfig.json"):
-                with open(f"{SOURCE}/tc/console/{name}") as f:
-                    write(self.root, "tc/console/" + name, f.read())
+            for path in (ESLINT_CONFIG, *(
+                    f"{folder}/{name}" for folder in ("tc/console", lint.TS_PACKAGE)
+                    for name in ("package.json", "tsconfig.json"))):
+                with open(f"{SOURCE}/{path}") as f:
+                    write(self.root, path, f.read())
+            write(self.root, ".gitignore", ESLINT_CONFIG)  # not one of the cases
 
     def lint(self):
         said = io.StringIO()

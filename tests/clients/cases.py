@@ -461,6 +461,26 @@ def a_refused_step_compensates_the_saga(s):
 
 
 @case
+def a_refused_commit_rolls_back_a_failed_branch_but_not_a_saga(s):
+    xid, url = s.tc.begin(), s.world.peer.url + "/"
+    branch = s.tc.api(f"transactions/{xid}/branches",
+                      {"mode": "XA", "commit": url, "rollback": url})["branch"]
+    s.tc.api(f"transactions/{xid}/branches/{branch}/report", {"status": "PhaseOne_Failed"})
+    s.run({"do": "commit", "xid": xid}, error="rolled_back")
+    same(s.tc.outcome(xid), "Rollbacked")
+
+    release = threading.Event()
+    saga = s.saga(unique(), wait_ms=0)
+    saga["definition"]["steps"][0]["action"] = s.world.peer.on(lambda _: release.wait(LIMIT_S))
+    run, = s.run(saga)
+    try:
+        s.run({"do": "commit", "xid": run["xid"]}, error="rejected")
+    finally:
+        release.set()
+    same(s.tc.outcome(run["xid"]), "Committed")
+
+
+@case
 def a_message_is_published_once_for_a_key(s):
     note = unique()
     first, second = s.run(*[{"do": "publish", "name": "case", "idempotency_key": note,

@@ -4,7 +4,8 @@
 usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 
 LANGUAGE is python, go or typescript. With words, only the cases whose names contain
-one of them run; -WORD leaves cases out. ROUNDS=N repeats the cases.
+one of them run; -WORD leaves cases out. The language's own script `check` counts
+as a case named "extras". ROUNDS=N repeats the cases.
 """
 import glob
 import os
@@ -61,10 +62,10 @@ def main(build, target, *words):
     for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*")):
         if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK):
             results += run_cases(world, program, words)
-    if os.path.exists(source + "/check") and is_wanted("check", words):
-        for db in world.urls if is_wanted("check hook", words) else ():
+    if os.path.exists(source + "/check") and is_wanted("extras", words):
+        for db in world.urls if is_wanted("extras hook", words) else ():
             results.append(attempt("the proxy for " + db, world.need_proxy, db))
-        results.append(attempt("check", lambda: subprocess.run(
+        results.append(attempt("extras", lambda: subprocess.run(
             [source + "/check", out], check=True, env=os.environ | world.service_env())))
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

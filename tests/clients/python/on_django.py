@@ -3,7 +3,6 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
-from urllib.parse import urlsplit
 
 import pymysql
 from django.conf import settings
@@ -11,18 +10,10 @@ from django.core.wsgi import get_wsgi_application
 from django.db import connections, transaction
 from django.http import JsonResponse
 from django.urls import path
-from steps import ENV, PEERS, Service, serve_wsgi
+from steps import ENV, PEERS, Service, database, wsgi_server
 
 import treaty.django
 import treaty.requests
-
-
-def database(variable, **more):
-    url = urlsplit(ENV[variable])
-    return {"ENGINE": "django.db.backends." + url.scheme, "NAME": url.path[1:],
-            "HOST": url.hostname, "PORT": url.port, "USER": url.username,
-            "PASSWORD": url.password or "", **more}
-
 
 pymysql.install_as_MySQLdb()
 settings.configure(
@@ -71,4 +62,4 @@ urlpatterns = [
 
 for barrier in service.barriers.values():
     barrier.create_table()
-serve_wsgi(app)
+wsgi_server(app).serve_forever()

@@ -7,7 +7,7 @@ import httpx
 import psycopg
 import sqlalchemy
 from psycopg_pool import ConnectionPool
-from steps import ENV, PEERS, Service, serve_wsgi
+from steps import ENV, PEERS, Service, wsgi_server
 
 import treaty.httpx
 import treaty.psycopg
@@ -82,4 +82,4 @@ def app(environ, start_response):
 
 for barrier in service.barriers.values():
     barrier.create_table()
-serve_wsgi(treaty.wsgi.Middleware(app, require=["/required"]))
+wsgi_server(treaty.wsgi.Middleware(app, require=["/required"])).serve_forever()

@@ -3,6 +3,7 @@ import os
 import socketserver
 import urllib.request
 from contextlib import suppress
+from urllib.parse import urlsplit
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 import treaty
@@ -128,7 +129,15 @@ class Service:
                         self.steps(client, step["steps"], results)
 
 
-def serve_wsgi(app):
+def database(variable, **more):
+    """An entry of Django's DATABASES."""
+    url = urlsplit(ENV[variable])
+    return {"ENGINE": "django.db.backends." + url.scheme, "NAME": url.path[1:],
+            "HOST": url.hostname, "PORT": url.port, "USER": url.username,
+            "PASSWORD": url.password or "", **more}
+
+
+def wsgi_server(app):
     class Server(socketserver.ThreadingMixIn, WSGIServer):
         request_queue_size = 128
 
@@ -136,4 +145,4 @@ def serve_wsgi(app):
         def log_message(self, *args):
             pass
 
-    make_server("127.0.0.1", int(ENV["PORT"]), app, Server, Quiet).serve_forever()
+    return make_server("127.0.0.1", int(ENV["PORT"]), app, Server, Quiet)

@@ -145,7 +145,10 @@ class AsyncClient:
                 raise Unknown(f"the coordinator has no record of {xid}, which may have been"
                               " committed; check your own data", xid=xid, code=error.code,
                               status=error.status) from error
-            if error.code != "wrong_state" or await self.status(xid) != "Begin":
+            if error.code != "wrong_state":
+                raise
+            found = await self._read(xid)
+            if (found["kind"], found["status"]) != ("plain", "Begin"):  # such as a running saga
                 raise
             await self.rollback(xid, why="a branch failed in phase one")
             raise RolledBack(str(error), xid=xid, code=error.code, status=error.status) from error
@@ -156,12 +159,14 @@ class AsyncClient:
         with suppress(RolledBack):
             await self._post("transactions", xid, "rollback", {"why": why, "wait_ms": _ms(wait)})
 
-    async def status(self, xid: str) -> str:
-        """The status of a transaction, saga or message, such as Begin or Committed."""
-        answer = await self._coordinator.request(
+    async def _read(self, xid: str) -> dict[str, Any]:
+        return await self._coordinator.request(
             self._io, f"reading {xid}", "transactions/" + quote(checked(xid), safe=":"), None,
             xid=xid, harmless=True)
-        return str(answer["status"])
+
+    async def status(self, xid: str) -> str:
+        """The status of a transaction, saga or message, such as Begin or Committed."""
+        return str((await self._read(xid))["status"])
 
     @asynccontextmanager
     async def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,

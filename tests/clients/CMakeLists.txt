@@ -1,0 +1,13 @@
+# One set of cases against each client package; see README.md.
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
+foreach(language python go typescript)
+  add_test(NAME clients/${language}
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/run.py
+                   ${treaty_BINARY_DIR} ${language})
+  set_tests_properties(clients/${language} PROPERTIES LABELS clients TIMEOUT 1500)
+endforeach()
+
+add_test(NAME lint/python_package
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/python/lint
+                 ${treaty_SOURCE_DIR}/build/clients/python)
+set_tests_properties(lint/python_package PROPERTIES LABELS lint TIMEOUT 900)

@@ -1,0 +1,130 @@
+"""Runs the examples of docs/guides/python.md."""
+import asyncio
+import contextlib
+import re
+import shutil
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+
+import psycopg
+import requests
+from django.core.wsgi import get_wsgi_application
+from django.db import models
+from django.test import RequestFactory
+from django.urls import path
+from steps import ENV, wsgi_server
+from support import ROOT, SQL, URL, example, outcome, until
+
+import treaty
+import treaty.requests
+
+urlpatterns = []
+
+
+class Order(models.Model):
+    id = models.TextField(primary_key=True)
+
+    class Meta:
+        app_label, db_table = "shop", "orders"
+
+
+class Stock(models.Model):
+    id = models.TextField(primary_key=True)
+    n = models.IntegerField()
+
+    class Meta:
+        app_label, db_table = "shop", "stock"
+
+
+def setUpModule():
+    for run in SQL.values():
+        run("CREATE TABLE orders (id varchar(20) PRIMARY KEY)")
+        run("CREATE TABLE stock (id varchar(20) PRIMARY KEY, n int)")
+        run("INSERT INTO stock VALUES ('apple', 5)")
+
+
+class Guide(unittest.TestCase):
+    def serve(self, app):
+        server = wsgi_server(app)
+        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+
+    def test_every_example_is_run(self):
+        with open(ROOT + "/docs/guides/python.md") as f:
+            self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", f.read()), [
+                "outcomes.py", "middleware.py", "settings.py", "views.py", "pools.py",
+                "wallet.py", "caller.py"])
+
+    def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
+        folder = self.enterContext(tempfile.TemporaryDirectory())
+        shutil.copytree(ROOT + "/clients/python", folder + "/clients/python")
+        subprocess.run(
+            "git init -q && git add . && git -c user.name=a -c user.email=a@b commit -qm a && "
+            f'"{sys.executable}" -m pip install -q --disable-pip-version-check --no-index'
+            ' --no-build-isolation --target site "git+file://$PWD#subdirectory=clients/python" &&'
+            f' cd site && test -f treaty/py.typed && "{sys.executable}" -S -c'
+            ' "import treaty, treaty.asgi, treaty.wsgi"', shell=True, cwd=folder, check=True)
+
+    def test_outcomes(self):
+        checkout = example("outcomes.py", {})["checkout"]
+        result, xid = checkout(lambda: None)
+        self.assertEqual((result, outcome(xid)), ("done", "Committed"))
+        self.assertEqual(checkout(lambda: treaty.rollback(treaty.current_xid())), ("failed", None))
+
+    def test_middleware(self):
+        def echo(environ, start_response):
+            start_response("200 OK", [])
+            return [treaty.current_xid().encode()]
+
+        async def get():
+            async with scope["client"] as client:
+                return await client.get(URL + "/internal/")
+
+        scope = example("middleware.py", {"asgi_app": None, "wsgi_app": echo})
+        self.serve(scope["wsgi_app"])
+        with treaty.bind("orders:1:5"):
+            self.assertEqual(scope["session"].get(URL + "/internal/").text, "orders:1:5")
+            self.assertEqual(asyncio.run(get()).text, "orders:1:5")
+        self.assertEqual(scope["session"].get(URL + "/internal/").status_code, 400)
+
+    def test_django(self):
+        views = example("views.py", {"Order": Order, "Stock": Stock,
+                                     "session": treaty.requests.Session([URL])})
+        urlpatterns.append(path("internal/take", views["take"]))
+        self.serve(get_wsgi_application())
+        SQL["postgresql"]("UPDATE stock SET n = 1")
+        views["checkout"](RequestFactory().get("/?order=first"))
+        with self.assertRaises(requests.HTTPError):
+            views["checkout"](RequestFactory().get("/?order=second"))
+        until("the second order is undone", lambda: SQL["postgresql"](
+            "SELECT orders.id, n FROM orders, stock WHERE orders.id <> 'order-7'",
+        ) == [("first", "0")])
+
+    def test_pools(self):
+        scope = example("pools.py", {})
+        self.addCleanup(scope["pool"].close)
+        scope["order"]()
+        with self.assertRaises(psycopg.errors.UniqueViolation):
+            scope["order"]()
+        until("the second apple is back", lambda: SQL["mysql"]("SELECT n FROM stock") == [("4",)])
+
+    def test_participant_and_caller(self):
+        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        db = self.enterContext(contextlib.closing(sqlite3.connect("wallet.db")))
+        db.executescript("CREATE TABLE wallet (balance); INSERT INTO wallet VALUES (100);"
+                         "CREATE TABLE sales (id integer PRIMARY KEY)")
+        scope = example("wallet.py", {})
+        self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
+        example("caller.py", scope)
+        until("all five are paid",
+              lambda: db.execute("SELECT * FROM wallet").fetchall() == [(69,)])
+        self.assertEqual(scope["saga"].status, "Committed")
+        with self.assertRaises(treaty.Refused) as caught, treaty.transaction("buy"):
+            treaty.tcc(f"http://127.0.0.1:{ENV['PORT']}/pay", {"amount": 70})
+        self.assertEqual((caught.exception.code, outcome(caught.exception.xid)),
+                         ("NoMoney", "Rollbacked"))

@@ -1,0 +1,278 @@
+"""What the shared cases cannot express, because only Python has it."""
+import asyncio
+import contextlib
+import os
+import re
+import sqlite3
+import ssl
+import subprocess
+import tempfile
+import unittest
+import uuid
+from functools import partial
+from unittest import mock
+from urllib.parse import urlsplit
+
+import psycopg
+import pymysql
+import sqlalchemy
+from django.db import connections, transaction
+from django.http import StreamingHttpResponse
+from django.test import AsyncRequestFactory, RequestFactory
+from psycopg_pool import ConnectionPool
+from steps import ENV
+from support import ROOT, SQL, URL, api, outcome, until
+from world import Peer
+
+import treaty
+import treaty.django
+import treaty.psycopg
+import treaty.sqlalchemy
+
+INSERT = "INSERT INTO items (id) VALUES (%s)"
+
+
+class Failure(Exception):
+    pass
+
+
+def connect_mysql():
+    url = urlsplit(ENV["MYSQL_URL"])
+    return pymysql.connect(host=url.hostname, port=url.port, user=url.username,
+                           password=url.password, database=url.path[1:])
+
+
+def query(gid, op):
+    return f"gid={gid}&branch_id=1&trans_type=tcc&op={op}"
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.prefix = uuid.uuid4().hex
+
+    def count(self, db):
+        return len(SQL[db](f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'"))
+
+
+class Hooks(Case):
+    def engine(self, db, **options):
+        driver = {"postgresql": "+psycopg:", "mysql": "+pymysql:"}[db]
+        engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(
+            ENV[db.upper() + "_PROXY_URL"].replace(":", driver, 1), **options))
+        self.addCleanup(engine.dispose)
+        return engine
+
+    def psycopg(self, **options):
+        return self.enterContext(
+            treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"], **options))
+
+    def assert_undone(self, db, rows, work):
+        with self.subTest(db):
+            with self.assertRaises(Failure), treaty.transaction("test") as tx:
+                work()
+                self.assertEqual(self.count(db), rows)
+                raise Failure
+            self.assertEqual((outcome(tx.xid), self.count(db)), ("Rollbacked", 0))
+
+    def test_executemany_in_autocommit_is_undone(self):
+        # PyMySQL runs this form row by row.
+        sql = "INSERT INTO items (id) SELECT %s"
+        rows = [(f"{self.prefix}{i}",) for i in range(3)]
+        for db, alias in (("postgresql", "default"), ("mysql", "mysql")):
+            with self.engine(db, isolation_level="AUTOCOMMIT").connect() as connection:
+                self.assert_undone(db, 3, partial(connection.exec_driver_sql, sql, rows))
+            self.assert_undone(db, 3, partial(connections[alias].cursor().executemany, sql, rows))
+        self.assert_undone("postgresql", 3, partial(
+            self.psycopg(autocommit=True).cursor().executemany, sql, rows))
+
+    def test_prepared_and_pipelined_statements_are_undone(self):
+        db = self.psycopg(autocommit=True, prepare_threshold=1)
+
+        def work():
+            for i in range(3):
+                db.execute(INSERT, [f"{self.prefix}a{i}"])
+            with db.pipeline():
+                for i in range(3):
+                    db.execute(INSERT, [f"{self.prefix}b{i}"])
+        self.assert_undone("postgresql", 6, work)
+
+    def test_a_savepoint_recovers_from_an_error(self):
+        def work(execute, begin, savepoint):
+            with begin():
+                execute(INSERT, (self.prefix,))
+                with self.assertRaisesRegex(Exception, "(?i)duplicate"), savepoint():
+                    execute(INSERT, (self.prefix,))
+                execute(INSERT, (self.prefix + "b",))
+
+        for db, alias in (("postgresql", "default"), ("mysql", "mysql")):
+            atomic = partial(transaction.atomic, alias)
+            self.assert_undone(db, 2, partial(work, connections[alias].cursor().execute,
+                                              atomic, atomic))
+            with self.engine(db).connect() as c:
+                self.assert_undone(db, 2, partial(work, c.exec_driver_sql, c.begin, c.begin_nested))
+        c = self.psycopg()
+        self.assert_undone("postgresql", 2, partial(work, c.execute, c.transaction, c.transaction))
+
+    def test_a_block_does_not_commit_before_its_local_transaction(self):
+        plain, alchemy = self.psycopg(), self.enterContext(self.engine("postgresql").connect())
+        for begin, execute in ((plain.transaction, plain.execute),
+                               (alchemy.begin, alchemy.exec_driver_sql),
+                               (transaction.atomic, connections["default"].cursor().execute)):
+            with (self.assertRaisesRegex(treaty.Error, "still open"), begin(),
+                  treaty.transaction("test") as tx):
+                execute(INSERT, (self.prefix,))
+            self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Rollbacked", 0))
+
+    def test_the_next_user_of_a_connection_does_not_stop_a_block(self):
+        db = self.psycopg()
+        with treaty.transaction("test") as tx:
+            db.execute(INSERT, [self.prefix])
+            db.commit()
+            with treaty.bind(None):
+                db.execute("SELECT 1")
+        self.assertEqual((outcome(tx.xid), self.count("postgresql")), ("Committed", 1))
+
+    def test_an_address_that_misses_the_proxy_fails(self):
+        with (treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db,
+              self.assertRaisesRegex(psycopg.Error, "treaty_xid_once")):
+            db.execute(INSERT, [self.prefix])
+
+
+class Barriers(Case):
+    def barriers(self):
+        pool = self.enterContext(ConnectionPool(ENV["POSTGRESQL_URL"], min_size=1))
+        return [treaty.DBAPIBarrier(connect_mysql, "mysql"), treaty.psycopg.Barrier(pool), *(
+            treaty.DBAPIBarrier(partial(psycopg.connect, ENV["POSTGRESQL_URL"], autocommit=auto,
+                                        row_factory=psycopg.rows.dict_row), "postgresql")
+            for auto in (False, True))]
+
+    def test_the_ddl_is_the_documented_one(self):
+        with open(ROOT + "/docs/reference/barrier.md") as f:
+            documented = re.findall(r"```sql\n(CREATE.*?)```", f.read(), re.DOTALL)
+        for dialect, text in zip(("postgresql", "mysql", "sqlite"), documented, strict=True):
+            self.assertEqual(
+                re.findall(r"\w+|\S", ";".join(treaty.DBAPIBarrier(None, dialect).ddl()) + ";"),
+                re.findall(r"\w+|\S", text.replace("UNIQUE KEY", "UNIQUE")))
+        with self.assertRaises(ValueError):
+            treaty.DBAPIBarrier(None, "sqlite", "barrier; DROP TABLE items")
+
+    def test_work_whose_transaction_failed_is_not_reported_as_done(self):
+        def swallow(db, call):
+            db.cursor().execute(INSERT, [call.xid])
+            if call.body == b"rollback" and isinstance(db, psycopg.Connection):
+                raise psycopg.Rollback
+            if call.body:
+                with contextlib.suppress(psycopg.Error):
+                    # A deadlock does to MySQL's transaction what ROLLBACK does.
+                    db.cursor().execute("SELECT 1 / 0" if isinstance(db, psycopg.Connection)
+                                        else "ROLLBACK")
+
+        for barrier in self.barriers():
+            self.setUp()
+            barrier.create_table()
+            participant = treaty.Participant(barrier)
+            participant.on("try")(swallow)
+            with self.assertLogs("treaty"):
+                statuses = [participant.handle("POST", query(self.prefix, "try"), body).status
+                            for body in (b"error", b"rollback", b"", b"")]
+            self.assertEqual((statuses, self.count(barrier.dialect)), ([500, 500, 200, 200], 1))
+
+    def test_a_handler_that_would_never_run_is_refused(self):
+        async def handler(db, call):
+            pass
+
+        with self.assertRaises(TypeError):
+            treaty.Participant(treaty.DBAPIBarrier(sqlite3.connect, "sqlite")).on("try")(handler)
+
+    def test_a_failed_local_commit_leaves_the_message_to_the_checkback(self):
+        barrier = self.barriers()[1]
+        barrier.create_table()
+        with (self.assertRaises(treaty.Unknown) as caught,
+              treaty.message("test", barrier, check=URL + "/check") as message):
+            message.db.execute("CREATE TEMP TABLE t (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+            message.db.execute("INSERT INTO t VALUES (1), (1)")
+        self.assertEqual(api("transactions/" + caught.exception.xid)["status"], "Begin")
+        self.assertEqual(
+            treaty.CheckBack(barrier).handle("GET", query(message.xid, "msg"), b"").status, 409)
+
+
+class Blocks(Case):
+    def test_a_cancelled_task_rolls_back(self):
+        async def work(xids):
+            async with treaty.aio.transaction("test") as tx:
+                await xids.put(tx.xid)
+                await asyncio.sleep(600)
+
+        async def cancel():
+            task = asyncio.create_task(work(xids := asyncio.Queue()))
+            xid = await xids.get()
+            task.cancel()
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+            return xid
+        self.assertEqual(outcome(asyncio.run(cancel())), "Rollbacked")
+
+    def test_any_exception_rolls_back_and_propagates(self):
+        for kind in (StopIteration, GeneratorExit, KeyboardInterrupt):
+            with self.assertRaises(kind), treaty.transaction("test") as tx:
+                raise kind
+            self.assertEqual((outcome(tx.xid), treaty.current_xid()), ("Rollbacked", None))
+
+    def test_a_block_joins_the_transaction_of_treaty_run(self):
+        xid = treaty.begin("test")
+        with mock.patch.dict(os.environ, TREATY_XID=xid), treaty.transaction("test") as tx:
+            self.assertEqual(tx.xid, xid)
+        self.assertEqual(api("transactions/" + xid)["status"], "Begin")
+
+    def test_a_frozen_node_does_not_use_up_the_retry_time(self):
+        frozen, done = Peer(), []
+        frozen.answer = lambda *_: until("the test ends", lambda: done) and None
+        self.addCleanup(done.append, True)
+        with mock.patch("treaty._coordinator.RESPONSE_TIMEOUT", 0.3):
+            xid = treaty.Client(servers=[frozen.url, ENV["TREATY_SERVER"]]).begin("test")
+        self.assertEqual(api("transactions/" + xid)["status"], "Begin")
+
+    def test_tls_is_verified_and_a_redirect_cannot_drop_it(self):
+        pem = self.enterContext(tempfile.TemporaryDirectory()) + "/pem"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
+                        "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test", "-addext",
+                        "subjectAltName=IP:127.0.0.1", "-keyout", pem + ".key", "-out", pem],
+                       check=True, capture_output=True)
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=pem)
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_cert_chain(pem, pem + ".key")
+        server = Peer()
+        server.server.socket = context.wrap_socket(server.server.socket, server_side=True)
+        server.answer = lambda *_: (201, {}, b'{"xid": "orders:1:5"}')
+        client = partial(treaty.Client, servers=server.url.replace("http", "https"),
+                         cert=pem, key=pem + ".key", retry_time=0)
+        self.assertEqual(client(ca_file=pem).begin("test"), "orders:1:5")
+        with self.assertRaisesRegex(treaty.Unavailable, "CERTIFICATE_VERIFY_FAILED"):
+            client().begin("test")
+        server.answer = lambda *_: (307, {"Location": ENV["TREATY_SERVER"]}, b"")
+        with self.assertRaisesRegex(treaty.Unavailable, "307"):
+            client(ca_file=pem).begin("test")
+
+
+class DjangoMiddleware(unittest.TestCase):
+    def test_a_streamed_response_keeps_the_xid(self):
+        handle = treaty.django.middleware(lambda request: StreamingHttpResponse(
+            treaty.current_xid() for _ in range(1)))
+        response = handle(RequestFactory().get("/", headers={"TX-XID": "orders:1:5"}))
+        self.assertEqual(list(response), [b"orders:1:5"])
+
+    def test_asgi_has_the_header_with_an_underscore(self):
+        async def chunks():
+            yield treaty.current_xid()
+
+        @treaty.django.require_xid
+        async def view(request):
+            return StreamingHttpResponse(chunks())
+
+        async def get(*headers):
+            request = AsyncRequestFactory().get("/")
+            request.scope["headers"] = headers
+            response = await treaty.django.middleware(view)(request)
+            return [c async for c in response] if response.streaming else response.status_code
+        self.assertEqual(asyncio.run(get((b"tx_xid", b"orders:1:5"))), [b"orders:1:5"])
+        self.assertEqual(asyncio.run(get()), 400)

@@ -1,0 +1,49 @@
+"""Oracles and Django's settings for guide_test.py and package_test.py."""
+import os
+import re
+import sys
+
+import django
+import pymysql
+from django.conf import settings
+from steps import ENV, database
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from world import ROOT, Shell, fetch, until  # noqa: E402
+
+URL = "http://127.0.0.1:" + ENV["PORT"]
+SQL = {db: Shell(ENV[db.upper() + "_URL"]) for db in ("postgresql", "mysql")}
+
+
+def api(path):
+    with open(ENV["TREATY_TOKEN_FILE"]) as f:
+        return fetch(f"{ENV['TREATY_SERVER']}/api/v1/{path}",
+                     headers={"Authorization": "Bearer " + f.read().strip()})[1]
+
+
+def outcome(xid):
+    until(xid + " completes", lambda: api("transactions/" + xid)["finished"])
+    return api("transactions/" + xid)["status"]
+
+
+def example(name, scope):
+    """Runs the guide's code block of that name, with this test's addresses."""
+    with open(ROOT + "/docs/guides/python.md") as f:
+        code = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", f.read(), re.DOTALL))[name]
+    for shown, real in {
+        "http://stock:8080": URL, "http://wallet:8080": URL,
+        "postgresql://shop@127.0.0.1:5433/shop": ENV["POSTGRESQL_PROXY_URL"],
+        "://shop@127.0.0.1:3307/shop": ENV["MYSQL_PROXY_URL"].removeprefix("mysql"),
+    }.items():
+        code = code.replace(shown, real)
+    exec(compile(code, name, "exec"), scope)
+    return scope
+
+
+pymysql.install_as_MySQLdb()
+settings.configure(
+    ALLOWED_HOSTS=["*"], ROOT_URLCONF="guide_test",
+    DATABASES={"default": database("POSTGRESQL_PROXY_URL"), "mysql": database("MYSQL_PROXY_URL")},
+    **{name: value for name, value in example(
+        "settings.py", {"INSTALLED_APPS": [], "MIDDLEWARE": []}).items() if name.isupper()})
+django.setup()

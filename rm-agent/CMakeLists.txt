@@ -29,4 +29,3 @@ foreach(script barrier.lua barrier_check.lua)
 endforeach()
 set_source_files_properties(barrier/barrier_redis.c PROPERTIES
                             INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR}/generated)
-set_source_files_properties(db/facts.c PROPERTIES COMPILE_OPTIONS "-include;libpq-fe.h")

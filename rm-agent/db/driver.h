@@ -49,8 +49,7 @@ struct driver {
 	void (*drop)(struct db *db, struct kept_stmt *stmt);
 	int (*native)(struct db *db, const void *result, bool was_in_tx);
 	bool (*unclear)(struct db *db); /* db_commit_is_unclear() */
-	/* db_facts(), into a zeroed struct, and db_abort(). NULL: the client
-	 * library does it. */
+	/* db_facts(), into a zeroed struct, and db_abort(). Both may be NULL. */
 	void (*facts)(struct db *db, struct db_facts *out);
 	void (*abort)(struct db *db);
 	/* Free the struct; close the connection if it is owned. */

@@ -1,15 +1,4 @@
 #include "rm-agent/db/my/my.h"
-#include "rm-agent/db/pg/pg.h"
-
-static void facts_of_libpq(struct db *db, struct db_facts *out)
-{
-	const char *strings =
-		PQparameterStatus(db_pg(db), "standard_conforming_strings");
-
-	out->version = (unsigned long)PQserverVersion(db_pg(db));
-	out->standard_strings = strings && strcmp(strings, "on") == 0;
-	out->error_fields = pg_error_fields(pg_of(db));
-}
 
 static void facts_of_mysql(struct db *db, struct db_facts *out)
 {
@@ -27,8 +16,6 @@ struct db_facts db_facts(struct db *db)
 
 	if (db->driver->facts)
 		db->driver->facts(db, &facts);
-	else if (db_pg(db))
-		facts_of_libpq(db, &facts);
 	else if (db_dialect(db) == DIALECT_MYSQL)
 		facts_of_mysql(db, &facts);
 	if (!facts.database)
@@ -38,10 +25,6 @@ struct db_facts db_facts(struct db *db)
 
 void db_abort(struct db *db)
 {
-	if (db_dialect(db) != DIALECT_POSTGRES || db_state(db) != DB_IN_TX)
-		return;
-	if (db->driver->abort)
+	if (db->driver->abort && db_state(db) == DB_IN_TX)
 		db->driver->abort(db);
-	else /* there is no such portal */
-		PQclear(PQdescribePortal(db_pg(db), "refused by Treaty"));
 }

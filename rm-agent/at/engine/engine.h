@@ -102,6 +102,8 @@ struct at_run {
 	 * run() that hands over its stored answer. If one fails, on the server or in
 	 * the engine, the shape must leave the transaction failed. */
 	bool repeats;
+	/* Set by the engine: the changed text is the same whenever the statement is. */
+	bool same_text;
 	bool keep; /* the shape's own: may be kept prepared */
 	/* The call takes several statements in one text, without parameters, and
 	 * gives the result of the last. */

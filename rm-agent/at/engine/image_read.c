@@ -104,6 +104,20 @@ static int add_row(struct image *img, const struct target *t,
 	return OK;
 }
 
+/* Gives the values the types of the table's columns. */
+static void retag_image(const struct target *t, const struct db_result *r,
+			size_t from)
+{
+	for (size_t i = 0; i < r->n_rows * t->n_select; i++) {
+		size_t column = i % t->n_select;
+		struct value *v = &r->values[i / t->n_select * r->n_columns +
+					     from + column];
+
+		if (v->type != VALUE_NULL && t->as[column] != VALUE_NULL)
+			v->type = t->as[column];
+	}
+}
+
 /* The image's columns begin at `from`. */
 static int read_rows(struct treaty_at *at, const struct target *t,
 		     const struct db_result *r, size_t from, struct image *img)
@@ -120,6 +134,7 @@ static int read_rows(struct treaty_at *at, const struct target *t,
 			       "the statement touches %zu rows, .rows_max "
 			       "allows %u",
 			       r->n_rows, at->opt.rows_max);
+	retag_image(t, r, from);
 	img->n_more = t->n_more;
 	rc = map_init(&seen, at->mem);
 	for (size_t i = 0; rc == OK && i < r->n_rows; i++)
@@ -155,14 +170,6 @@ int image_read_last(struct treaty_at *at, const struct target *t,
 
 	if (r->n_columns < t->n_select)
 		return too_few(at, t, r);
-	for (size_t i = 0; i < r->n_rows * t->n_select; i++) {
-		size_t column = i % t->n_select;
-		struct value *v = &r->values[i / t->n_select * r->n_columns +
-					     from + column];
-
-		if (v->type != VALUE_NULL && t->as[column] != VALUE_NULL)
-			v->type = t->as[column];
-	}
 	return read_rows(at, t, r, from, img);
 }
 

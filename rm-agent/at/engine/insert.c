@@ -145,10 +145,26 @@ static bool prefers_returning(const struct work *w)
 	return returning_is_possible(w) && !w->run->must_return;
 }
 
+/* Whether the engine runs no statement of its own before or after another execution of
+ * this one in the same local transaction; see at_run.repeats. */
+static bool may_repeat(const struct work *w, const struct insert *in)
+{
+	const struct catalog_table *cat = &w->target->cat;
+
+	return w->at->dialect == DIALECT_POSTGRES && w->at->local.open &&
+	       w->tx && w->run->can_return && !w->st->returning.len &&
+	       !w->run->lays_aside && in->n_rows > 0 && cat->n_derived == 0 &&
+	       cat->on_insert == CATALOG_OK && !cat->sets &&
+	       returning_is_final(w) && !unproven_checks_after(w);
+}
+
 static int run_returning(struct work *w, const struct insert *in)
 {
-	int rc = returning_run(w, &w->after);
+	int rc;
 
+	w->run->repeats = may_repeat(w, in);
+	rc = returning_run(w, &w->after);
+	w->run->repeats = false;
 	return rc == OK ? note_insert_id(w, in) : rc;
 }
 

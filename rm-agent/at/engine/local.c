@@ -452,14 +452,24 @@ static int commit_own(struct treaty_at *at, const struct db_stmt *stmts,
 static int commit_theirs(struct treaty_at *at, const struct db_stmt *stmts,
 			 size_t n, struct at_run *run)
 {
+	struct at_ahead ahead = { .n = 0 };
 	struct at_done done = { 0 };
-	int rc = run_stmts(at, stmts, n);
+	int rc = OK;
 
+	if (run->takes_ahead && n <= AT_AHEAD_MAX)
+		for (; ahead.n < n; ahead.n++)
+			ahead.stmts[ahead.n] = stmts[ahead.n];
+	else
+		rc = run_stmts(at, stmts, n);
 	if (rc != OK)
 		return rc;
+	run->ahead = ahead.n > 0 ? &ahead : NULL;
 	rc = run->run(run, BYTES(""), false, &at->local.arena, &done);
+	run->ahead = NULL;
 	if (rc == E_CLOSED || (rc != OK && db_commit_is_unclear(at->db)))
 		return local_unknown(at);
+	if (rc != OK && ahead.done < ahead.n)
+		return undo_failed(at, rc);
 	if (rc != OK && !run->native)
 		return at_fail_db(at, rc, "committing the local transaction");
 	return rc;

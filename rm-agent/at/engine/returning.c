@@ -453,13 +453,19 @@ bool returning_is_final(const struct work *w)
 
 int returning_run(struct work *w, struct image *img)
 {
+	int rc;
+
 	if (w->run->lays_aside)
 		return run_in_with(w, img);
+	w->run->same_text = true;
 	if (w->run->split == AT_SPLIT_TEXT &&
 	    (w->st->returning.len || !w->run->can_return ||
 	     !returning_is_final(w)))
-		return run_for_keys(w, img);
-	if (w->st->returning.len)
-		return run_own_typed(w, img);
-	return returning_run_text(w, own_text(w), img);
+		rc = run_for_keys(w, img);
+	else if (w->st->returning.len)
+		rc = run_own_typed(w, img);
+	else
+		rc = returning_run_text(w, own_text(w), img);
+	w->run->same_text = false;
+	return rc;
 }

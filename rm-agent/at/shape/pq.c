@@ -304,18 +304,41 @@ static int split(struct pq_call *call, size_t hidden, struct arena *arena,
 	return OK;
 }
 
+static int take_rows(struct pq_call *call, struct arena *arena,
+		     struct pg_reply *out)
+{
+	struct call *c = CONTAINER_OF(call, struct call, call);
+	PGresult *rest = pg_libpq_copy_rows(c->result, arena, out)
+				 ? without_rows(c->conn, c->result)
+				 : NULL;
+
+	if (!rest)
+		return E_NOMEM;
+	PQclear(c->result);
+	c->result = rest;
+	return OK;
+}
+
+static int result_format(const struct call *c)
+{
+	return c->call.engine_rows ? 1 : c->result_format;
+}
+
 static bool send_native(struct pg_own *own)
 {
 	const struct call *c = CONTAINER_OF(own, struct call, call.own);
 	const char *text = c->call.text;
+	const char *name = text ? own->kept : c->name;
 
-	if (c->name && !text)
-		return PQsendQueryPrepared(c->conn, c->name, c->n, c->values,
+	if (own->prepare && !PQsendPrepare(c->conn, name, text, c->n, c->types))
+		return false;
+	if (name)
+		return PQsendQueryPrepared(c->conn, name, c->n, c->values,
 					   c->lengths, c->formats,
-					   c->result_format);
+					   result_format(c));
 	return PQsendQueryParams(c->conn, text ? text : c->command, c->n,
 				 c->types, c->values, c->lengths, c->formats,
-				 c->result_format);
+				 result_format(c));
 }
 
 static int keep_result(struct call *c, PGresult *result)
@@ -329,7 +352,11 @@ static int keep_result(struct call *c, PGresult *result)
 static int receive_native(struct pg_own *own)
 {
 	struct call *c = CONTAINER_OF(own, struct call, call.own);
+	int rc = keep_result(c, pg_libpq_next(c->conn));
 
+	if (rc != OK || !own->prepare)
+		return rc;
+	own->prepared = true;
 	return keep_result(c, pg_libpq_next(c->conn));
 }
 
@@ -341,7 +368,7 @@ static int run_alone(struct pq_call *call)
 		return keep_result(c, run_native(c));
 	return keep_result(c, PQexecParams(c->conn, call->text, c->n, c->types,
 					   c->values, c->lengths, c->formats,
-					   c->result_format));
+					   result_format(c)));
 }
 
 static const char *command_tag(struct pq_call *call)
@@ -421,12 +448,15 @@ static int protect(struct call *c, const char *sql)
 	if (!params)
 		return at_fail(c->at, E_NOMEM, "out of memory");
 	c->call = (struct pq_call){
-		.run = { .several = !c->params && !c->name, .drop = drop },
+		.run = { .several = !c->params && !c->name,
+			 .keep = c->name != NULL,
+			 .drop = drop },
 		.at = c->at,
 		.own = { .send = send_native, .receive = receive_native },
 		.run_alone = run_alone,
 		.tag = command_tag,
 		.split = split,
+		.rows = take_rows,
 	};
 	list_params(c, params);
 	if (pq_params_need_types(params, n)) {

@@ -41,6 +41,7 @@ static int bind_params(struct pq_call *call, const struct pq_param *params,
 
 	if (!values || !types)
 		return at_fail(at, E_NOMEM, "out of memory for parameters");
+	call->params = params;
 	call->run.params = values;
 	call->run.n_params = n;
 	call->run.types = NULL;
@@ -64,18 +65,13 @@ static int bind_params(struct pq_call *call, const struct pq_param *params,
 static int run_in_batch(struct pq_call *call, struct at_ahead *a,
 			struct arena *arena)
 {
-	struct pg_db *p = pg_of(call->at->db);
 	int rc;
 
-	REQUIRE(a->n > 1);
 	call->own.place = a->n;
-	call->own.failed = false;
-	p->own = &call->own;
 	memmove(&a->stmts[a->n], &a->stmts[a->n + 1],
 		a->n_behind * sizeof *a->stmts);
-	rc = db_exec_all(call->at->db, a->stmts, a->n + a->n_behind, arena,
-			 a->results, &a->done);
-	p->own = NULL;
+	rc = pg_exec_with(call->at->db, &call->own, a->stmts,
+			  a->n + a->n_behind, arena, a->results, &a->done);
 	if (rc != OK && a->done == a->n && call->own.failed)
 		return rc;
 	/* The application's statement has not failed, or not in the last attempt. */
@@ -87,28 +83,74 @@ static int run_in_batch(struct pq_call *call, struct at_ahead *a,
 	return rc;
 }
 
+/* The engine's text replaces a statement that the application prepared, and stays
+ * prepared as well. The same text with other parameter types is another statement. */
+static struct bytes kept_key(const struct pq_call *call, struct bytes text,
+			     struct arena *arena)
+{
+	struct buf key;
+
+	if (!call->run.keep || !call->run.same_text)
+		return BYTES("");
+	buf_init(&key, &arena->as_mem);
+	buf_put_text(&key, "types");
+	for (size_t i = 0; i < call->run.n_params; i++)
+		buf_printf(&key, " %u", (unsigned)call->params[i].type);
+	buf_put_char(&key, ':');
+	buf_put(&key, text);
+	return buf_error(&key) == OK ? buf_bytes(&key) : BYTES("");
+}
+
+static int take_engine_rows(struct pq_call *call, struct arena *arena,
+			    struct db_result *out)
+{
+	struct pg_reply reply = { 0 };
+	struct db *db = call->at->db;
+	struct arena raw;
+	int rc;
+
+	arena_init(&raw, db->mem, 0);
+	rc = call->rows(call, &raw, &reply) == OK
+		     ? pg_decode_reply(pg_of(db), &reply, arena, out)
+		     : driver_nomem(db);
+	arena_fini(&raw);
+	return rc;
+}
+
 static int run_for_engine(struct at_run *run, struct bytes text, bool rows,
 			  struct arena *arena, struct at_done *out)
 {
 	struct pq_call *call = run->ctx;
+	struct at_ahead none = { .n = 0 };
 	int rc;
 
 	run->drop(run);
 	run->native = false;
 	call->text = NULL;
 	call->hidden = rows ? run->hidden : 0;
+	call->engine_rows = rows && run->hidden == 0;
+	call->own.key = kept_key(call, text, &call->at->call_arena);
 	if (text.len) {
 		rc = shape_from_utf8(call->at, text, &text);
 		if (rc != OK)
 			return rc;
 		call->text = (const char *)text.data;
 	}
-	rc = run->ahead ? run_in_batch(call, run->ahead, arena)
-			: call->run_alone(call);
+	if (run->ahead || call->own.key.len > 0)
+		rc = run_in_batch(call, run->ahead ? run->ahead : &none, arena);
+	else
+		rc = call->run_alone(call);
 	if (rc != OK)
 		return rc;
 	out->affected = out->matched = pg_tag_rows(call->tag(call));
-	return rows ? call->split(call, call->hidden, arena, &out->rows) : OK;
+	if (call->engine_rows)
+		rc = take_engine_rows(call, arena, &out->rows);
+	else if (rows)
+		rc = call->split(call, call->hidden, arena, &out->rows);
+	/* The rows are written, but have no image: they must never be committed. */
+	if (rc != OK)
+		db_abort(call->at->db);
+	return rc;
 }
 
 int pq_call_run(struct pq_call *call, struct bytes sql,
@@ -117,6 +159,7 @@ int pq_call_run(struct pq_call *call, struct bytes sql,
 	struct at_run *run = &call->run;
 	int rc = bind_params(call, params, n);
 
+	run->can_return = true;
 	run->split = AT_SPLIT_TEXT;
 	run->says_rollback = true;
 	run->takes_ahead = true;

@@ -23,7 +23,12 @@ struct pq_call {
 	 * application's; or NULL. Its first .hidden columns are the engine's. */
 	const char *text;
 	size_t hidden;
-	/* The shape fills in the rest, and run.drop. .own sends the statement in a
+	/* With .text: all columns are the engine's. The shape binds binary results,
+	 * and the application gets only the command tag. */
+	bool engine_rows;
+	const struct pq_param *params; /* run.n_params of them */
+	/* The shape fills in the rest, run.drop, and run.keep if the application
+	 * has prepared the statement under a name. .own sends the statement in a
 	 * batch, .run_alone in a round trip of its own. Both return the statement's
 	 * error as db_exec() does, and set run.native if the result holds it. */
 	struct pg_own own;
@@ -33,6 +38,9 @@ struct pq_call {
 	/* Moves the first `hidden` columns of the result to *out, as text. E_NOMEM. */
 	int (*split)(struct pq_call *call, size_t hidden, struct arena *arena,
 		     struct db_result *out);
+	/* After a success with .engine_rows: moves the rows to *out. E_NOMEM. */
+	int (*rows)(struct pq_call *call, struct arena *arena,
+		    struct pg_reply *out);
 };
 
 /* Whether a binary parameter has no type. The shape must then ask the server for the

@@ -47,7 +47,7 @@ struct pg_db {
 	/* A batch of ours has begun the transaction and used kept statements in it:
 	 * they are there, and nobody else runs anything in between. */
 	bool ours;
-	struct pg_own *own; /* for the next db_exec_all(), of several */
+	struct pg_own *own; /* during pg_exec_with() */
 	/* libpq: the unnamed prepared statement is one of ours, not the one that the
 	 * application prepared; who prepares it anew says false. */
 	bool took_unnamed;
@@ -117,6 +117,15 @@ int pg_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
 	    struct db_result *out);
 int pg_exec_all(struct db *db, const struct db_stmt *stmts, size_t n,
 		struct arena *arena, struct db_result *results, size_t *done);
+/* db_exec_all() with the application's statement among them. n may be 0, and
+ * db_stmt.as is ignored. */
+MUST_CHECK int pg_exec_with(struct db *db, struct pg_own *own,
+			    const struct db_stmt *stmts, size_t n,
+			    struct arena *arena, struct db_result *results,
+			    size_t *done);
+/* A reply with binary rows as a result. Codes as pg_decode(). */
+MUST_CHECK int pg_decode_reply(struct pg_db *p, const struct pg_reply *r,
+			       struct arena *arena, struct db_result *out);
 
 /* ---- pg_kept.c: statements kept prepared ---- */
 

@@ -93,8 +93,8 @@ uint64_t pg_tag_rows(const char *tag)
 	return last ? strtoull(last + 1, NULL, 10) : 0;
 }
 
-static int copy_result(struct pg_db *p, const struct pg_reply *r,
-		       struct arena *arena, struct db_result *out)
+int pg_decode_reply(struct pg_db *p, const struct pg_reply *r,
+		    struct arena *arena, struct db_result *out)
 {
 	int rc = driver_result(out, arena, r->n_columns, r->n_rows);
 
@@ -136,7 +136,7 @@ static int exec_plain(struct pg_db *p, const struct db_stmt *stmt,
 	arena_init(&replies, p->db.mem, 0);
 	rc = p->transport->exchange(p, &request, 1, &replies, &done);
 	if (rc == OK)
-		rc = copy_result(p, &request.reply, arena, out);
+		rc = pg_decode_reply(p, &request.reply, arena, out);
 	arena_fini(&replies);
 	return rc;
 }
@@ -167,6 +167,7 @@ struct pg_batch {
 	size_t done;
 	bool guarded;
 	struct pg_name guard;
+	struct step own; /* only .kept, .name and .fresh */
 };
 
 static int plan(struct pg_db *p, const struct db_stmt *stmts, size_t n,
@@ -191,6 +192,21 @@ static int plan(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 	return OK;
 }
 
+/* Tells the application's statement under which name it runs, if under any. */
+static int plan_own(struct pg_db *p, struct step *step)
+{
+	struct pg_own *own = p->own;
+	const struct db_stmt stmt = { .sql = own->key, .keep = true };
+	int rc = pg_kept_for(p, &stmt, &step->kept, &step->fresh);
+
+	if (rc == OK && step->kept)
+		step->name = pg_kept_name(p, step->kept->id);
+	own->kept = rc == OK && step->kept ? step->name.text : NULL;
+	own->prepare = step->fresh;
+	own->prepared = false;
+	return rc;
+}
+
 /* Forget statements that were not prepared after all. */
 static void forget_unprepared(struct pg_db *p, const struct step *steps,
 			      size_t n, size_t done)
@@ -204,6 +220,8 @@ static bool needs_guard(struct pg_db *p, const struct step *steps, size_t n)
 {
 	if (p->ours || pg_state(p) != DB_IN_TX)
 		return false;
+	if (p->own && p->own->kept && !p->own->prepare)
+		return true;
 	for (size_t i = 0; i < n; i++)
 		if (steps[i].kept && !steps[i].fresh)
 			return true;
@@ -214,6 +232,14 @@ static void add_request(struct pg_batch *b, struct pg_request request)
 {
 	request.binary = true;
 	b->requests[b->n++] = request;
+}
+
+/* The application's statement, if it follows so many of the engine's. */
+static void add_own(struct pg_db *p, struct pg_batch *b, size_t place)
+{
+	if (p->own && p->own->place == place)
+		add_request(b, (struct pg_request){ .kind = PG_RUN_OWN,
+						    .own = p->own });
 }
 
 static int line_up(struct pg_db *p, struct step *steps, size_t n,
@@ -234,6 +260,7 @@ static int line_up(struct pg_db *p, struct step *steps, size_t n,
 			    (struct pg_request){
 				    .sql = "RELEASE SAVEPOINT treaty_kept" });
 	}
+	add_own(p, b, 0);
 	for (size_t i = 0; i < n; i++) {
 		struct step *s = &steps[i];
 		struct pg_request r = { .sql = s->sql, .name = s->name.text };
@@ -248,9 +275,7 @@ static int line_up(struct pg_db *p, struct step *steps, size_t n,
 		r.args = s->args;
 		s->place = b->n;
 		add_request(b, r);
-		if (p->own && p->own->place == i + 1)
-			add_request(b, (struct pg_request){ .kind = PG_RUN_OWN,
-							    .own = p->own });
+		add_own(p, b, i + 1);
 	}
 	return OK;
 }
@@ -261,8 +286,9 @@ static int collect(struct pg_db *p, const struct pg_batch *b,
 		   struct db_result *results, size_t *done)
 {
 	for (*done = 0; *done < n && steps[*done].place < b->done; (*done)++) {
-		int rc = copy_result(p, &b->requests[steps[*done].place].reply,
-				     arena, &results[*done]);
+		int rc = pg_decode_reply(p,
+					 &b->requests[steps[*done].place].reply,
+					 arena, &results[*done]);
 
 		if (rc != OK)
 			return rc;
@@ -274,12 +300,14 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 		    struct arena *arena, struct db_result *results,
 		    size_t *done)
 {
-	struct step *steps = arena_array(arena, n, sizeof(*steps));
+	struct step *steps = arena_array(arena, n + 1, sizeof(*steps));
 	int rc = steps ? plan(p, stmts, n, arena, steps) : driver_nomem(&p->db);
 	struct pg_batch b = { 0 };
 	struct arena replies;
 
 	arena_init(&replies, p->db.mem, 0);
+	if (rc == OK && p->own)
+		rc = plan_own(p, &b.own);
 	if (rc == OK)
 		rc = line_up(p, steps, n, &replies, &b);
 	if (rc == OK)
@@ -288,6 +316,8 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 	if (p->own)
 		p->own->failed = rc != OK && b.done < b.n &&
 				 b.requests[b.done].kind == PG_RUN_OWN;
+	if (p->own && b.own.fresh && !p->own->prepared)
+		kept_remove(&p->db.kept, b.own.kept);
 	if (steps)
 		forget_unprepared(p, steps, n, b.done);
 	if (rc != OK && b.guarded && b.done == TRY) {
@@ -308,17 +338,21 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
  * guard caught it; or outside a transaction all was one, which is rolled back,
  * also if the batch had begun it by BEGIN.
  */
-static bool left_no_trace(struct pg_db *p, enum db_state before,
-			  const struct db_stmt *first, size_t done)
+static bool left_no_trace(struct pg_db *p, enum db_state before, bool begins,
+			  size_t done)
 {
 	enum db_state now = pg_state(p);
 
-	if (now == DB_FAILED && before == DB_IDLE &&
-	    bytes_equal(first->sql, BYTES("BEGIN"))) {
+	if (now == DB_FAILED && before == DB_IDLE && begins) {
 		pg_run_quietly(p, "ROLLBACK");
 		return pg_state(p) == DB_IDLE;
 	}
 	return now == before && done == 0;
+}
+
+static bool batch_begins(const struct db_stmt *stmts, size_t n)
+{
+	return n > 0 && bytes_equal(stmts[0].sql, BYTES("BEGIN"));
 }
 
 static int all_safely(struct db *db, const struct db_stmt *stmts, size_t n,
@@ -334,9 +368,9 @@ static int all_safely(struct db *db, const struct db_stmt *stmts, size_t n,
 	before = pg_state(p);
 	rc = all_once(p, stmts, n, arena, results, done);
 	if (rc != E_AGAIN || db->error.class != DB_STALE || !p->keeps ||
-	    (p->own && p->own->failed))
+	    (p->own && p->own->failed && !p->own->kept))
 		return rc;
-	if (!left_no_trace(p, before, &stmts[0], *done)) {
+	if (!left_no_trace(p, before, batch_begins(stmts, n), *done)) {
 		pg_kept_lost(p);
 		return rc;
 	}
@@ -350,10 +384,28 @@ int pg_exec_all(struct db *db, const struct db_stmt *stmts, size_t n,
 		struct arena *arena, struct db_result *results, size_t *done)
 {
 	struct pg_db *p = pg_of(db);
-	bool begins = n > 1 && bytes_equal(stmts[0].sql, BYTES("BEGIN"));
+	bool begins = n > 1 && batch_begins(stmts, n);
 	int rc = all_safely(db, stmts, n, arena, results, done);
 
 	p->ours = (p->ours || begins) && rc == OK && pg_state(p) == DB_IN_TX;
+	return rc;
+}
+
+int pg_exec_with(struct db *db, struct pg_own *own, const struct db_stmt *stmts,
+		 size_t n, struct arena *arena, struct db_result *results,
+		 size_t *done)
+{
+	struct pg_db *p = pg_of(db);
+	int rc;
+
+	*done = 0;
+	memset(results, 0, n * sizeof(*results));
+	own->failed = false;
+	p->own = own;
+	rc = db->driver->exec_all(db, stmts, n, arena, results, done);
+	p->own = NULL;
+	own->kept = NULL;
+	own->prepare = false;
 	return rc;
 }
 

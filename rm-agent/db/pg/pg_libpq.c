@@ -75,8 +75,8 @@ int pg_libpq_fail(struct pg_db *p, const PGresult *result)
 	return pg_fail(p, &report);
 }
 
-static bool copy_rows(const PGresult *r, struct arena *arena,
-		      struct pg_reply *out)
+bool pg_libpq_copy_rows(const PGresult *r, struct arena *arena,
+			struct pg_reply *out)
 {
 	const int columns = PQnfields(r), rows = PQntuples(r);
 	struct bytes *cell;
@@ -120,7 +120,8 @@ static int take_reply(struct pg_db *p, PGresult *r, struct arena *arena,
 		const char *tag = PQcmdStatus(r);
 
 		memcpy(out->tag, tag, strnlen(tag, sizeof(out->tag) - 1));
-		if (arena && PQnfields(r) > 0 && !copy_rows(r, arena, out))
+		if (arena && PQnfields(r) > 0 &&
+		    !pg_libpq_copy_rows(r, arena, out))
 			rc = driver_nomem(&p->db);
 	}
 	PQclear(r);

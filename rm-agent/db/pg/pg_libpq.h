@@ -20,5 +20,8 @@ PGresult *pg_libpq_next(PGconn *conn);
 MUST_CHECK int pg_session_set_up(struct pg_db *p);
 /* Begin a transaction that has them whichever session it gets. */
 MUST_CHECK int pg_session_begin(struct pg_db *p);
+/* Copies the columns and rows. False: out of memory. */
+bool pg_libpq_copy_rows(const PGresult *r, struct arena *arena,
+			struct pg_reply *out);
 
 #endif

@@ -44,6 +44,13 @@ struct pg_own {
 	int (*receive)(struct pg_own *own);
 	size_t place; /* so many of the engine's statements go before it */
 	bool failed;  /* set by the driver: it is what failed the batch */
+	/* Not empty: it may stay prepared, among the driver's statements and under
+	 * this key. The driver then sets .kept to the name that send() must bind, or
+	 * to NULL. With .prepare, send() parses it under that name first, and
+	 * receive() sets .prepared if that succeeded. */
+	struct bytes key;
+	const char *kept;
+	bool prepare, prepared;
 };
 
 enum pg_request_kind {

@@ -161,6 +161,48 @@ static bool contains(struct bytes sql, const char *word)
 	return sql.len > 0;
 }
 
+static bool contains_any(struct bytes sql, const char *const *words)
+{
+	while (sql.len > 0 && !glance_starts(sql, words))
+		sql = behind(sql, 1);
+	return sql.len > 0;
+}
+
+/* A pool's reset is short, and the search below is quadratic. */
+#define ONLY_SETS_MAX 2048
+
+bool glance_only_sets(enum dialect dialect, struct bytes sql)
+{
+	static const char *const postgres[] = {
+		"SET",   "RESET",    "DISCARD",  "DEALLOCATE",
+		"CLOSE", "UNLISTEN", "SELECT",   "BEGIN",
+		"START", "COMMIT",   "ROLLBACK", NULL
+	};
+	static const char *const mysql[] = { "SET", NULL };
+	/* SELECT … INTO makes a table, and COMMIT PREPARED may bring any change. */
+	static const char *const postgres_others[] = { "into", "prepared",
+						       NULL };
+	static const char *const mysql_others[] = {
+		"role", "old_mode", "check", "show_", "statement", "\\", NULL
+	};
+	const bool pg = dialect == DIALECT_POSTGRES;
+
+	if (dialect == DIALECT_SQLITE || sql.len > ONLY_SETS_MAX ||
+	    contains_any(sql, pg ? postgres_others : mysql_others))
+		return false;
+	/* Any semicolon may be the start of a statement. */
+	while (sql.len > 0) {
+		struct bytes statement = glance_skip(dialect, sql);
+		const uint8_t *end = memchr(sql.data, ';', sql.len);
+
+		if (statement.len > 0 &&
+		    !glance_starts(statement, pg ? postgres : mysql))
+			return false;
+		sql = behind(sql, end ? (size_t)(end - sql.data) + 1 : sql.len);
+	}
+	return true;
+}
+
 bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql)
 {
 	static const char *const sets[] = { "SET", "/*", NULL };

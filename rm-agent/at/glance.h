@@ -23,7 +23,11 @@ bool glance_starts(struct bytes sql, const char *const *words);
  * parsed and which constraints and triggers apply. */
 bool glance_may_change_session(enum dialect dialect, struct bytes sql);
 
-/* The same for a PostgreSQL query that is known to call set_config(). */
+/* True if the text is certain to change nothing but settings that
+ * targets_verify() compares. */
+bool glance_only_sets(enum dialect dialect, struct bytes sql);
+
+/* glance_may_change_session() for a PostgreSQL query that is known to call set_config(). */
 bool glance_may_set_config(struct bytes sql);
 
 /* MySQL: whether the text may set an isolation level below REPEATABLE READ. */

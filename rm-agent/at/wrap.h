@@ -54,7 +54,8 @@ struct treaty_at {
 	enum limit_cut cut; /* of the present statement */
 	/* A lock_keys_max that the coordinator has raised since; 0: none */
 	uint64_t limit_was;
-	bool stale; /* parser options and targets must be read again */
+	bool stale;     /* parser options and targets must be read again */
+	bool unsettled; /* the same, if the session's settings have changed */
 	struct local local;
 	struct arena call_arena; /* of one call: its parameters */
 	struct at_error error;

@@ -37,11 +37,18 @@ bool at_prepares(const struct treaty_at *at, struct bytes sql)
 
 /* What the engine knows of the session may be wrong now, and in PostgreSQL,
  * which takes settings back, once more when the transaction ends. */
-static void notice_setting(struct treaty_at *at)
+static void notice_setting(struct treaty_at *at, struct bytes sql)
 {
-	at->stale = true;
-	if (at->dialect == DIALECT_POSTGRES && db_state(at->db) != DB_IDLE)
-		at->local.set = true;
+	bool again =
+		at->dialect == DIALECT_POSTGRES && db_state(at->db) != DB_IDLE;
+
+	if (glance_only_sets(at->dialect, sql)) {
+		at->unsettled = true;
+		at->local.unsettled |= again;
+	} else {
+		at->stale = true;
+		at->local.set |= again;
+	}
 }
 
 void at_passed_by(struct treaty_at *at, struct bytes sql)
@@ -73,7 +80,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 			db_state(at->db) == DB_IN_TX || !db_autocommit(at->db);
 	}
 	if (glance_may_change_session(at->dialect, sql))
-		notice_setting(at);
+		notice_setting(at, sql);
 }
 
 /* ---- what the engine knows of the session ---- */
@@ -139,26 +146,50 @@ static void notice_database(struct treaty_at *at)
 	at->stale = at->database_changed = true;
 }
 
+static int verify_settings(struct treaty_at *at, bool *same)
+{
+	int rc = targets_verify(&at->targets, at->db, same);
+
+	return rc == OK ? OK
+			: at_fail_db(at, rc, "reading the session's settings");
+}
+
+/* PostgreSQL is asked for its settings only before a write. A query here would take
+ * the transaction's snapshot, after which SET TRANSACTION fails. */
 static int refresh(struct treaty_at *at)
 {
+	const bool mysql = at->dialect == DIALECT_MYSQL;
+	bool same = false;
 	int rc = OK;
 
-	if (at->dialect == DIALECT_MYSQL)
+	if (mysql)
 		notice_database(at);
 	/* A failed transaction answers no query, and must hear its ROLLBACK. */
-	if (!at->stale || db_state(at->db) == DB_FAILED)
+	if ((!at->stale && !at->unsettled) || db_state(at->db) == DB_FAILED)
 		return OK;
-	scripts_clear(&at->scripts);
-	targets_clear(&at->targets);
+	if (mysql && !at->stale && verify_settings(at, &same) == OK && same) {
+		at->unsettled = false;
+		return OK;
+	}
+	if (at->stale || mysql ||
+	    at->scripts.options.backslash_strings ==
+		    db_facts(at->db).standard_strings) {
+		scripts_clear(&at->scripts);
+		targets_clear(&at->targets);
+	}
 	trust_forget_functions(&at->trust);
 	db_forget_kept(at->db);
-	if (at->dialect == DIALECT_MYSQL)
+	at->targets.unverified = at->dialect != DIALECT_SQLITE;
+	at->stale = true; /* until all is read */
+	if (mysql)
 		rc = read_sql_mode(at);
+	if (mysql && rc == OK)
+		rc = verify_settings(at, &same);
 	if (at->dialect == DIALECT_POSTGRES)
 		at->scripts.options.backslash_strings =
 			!db_facts(at->db).standard_strings;
 	if (rc == OK)
-		at->stale = false;
+		at->stale = at->unsettled = false;
 	return rc;
 }
 
@@ -281,7 +312,7 @@ static int pass(struct treaty_at *at, struct at_run *run,
 	}
 	rc = run_plain(at, run, "running the statement");
 	if (sets)
-		notice_setting(at);
+		notice_setting(at, script->text);
 	return rc;
 }
 
@@ -473,8 +504,11 @@ static int protect(struct treaty_at *at, struct at_run *run,
 	struct work w = {
 		.at = at, .tx = tx, .script = script, .st = st, .run = run
 	};
-	int rc;
+	bool same;
+	int rc = at->targets.unverified ? verify_settings(at, &same) : OK;
 
+	if (rc != OK)
+		return rc;
 	if (run->elsewhere && !prepared_anywhere(st))
 		return at_fail(at, E_UNSUPPORTED, PREPARED_ELSEWHERE,
 			       (int)strlen(run->elsewhere), run->elsewhere);
@@ -699,7 +733,7 @@ bool at_lets_pass(struct treaty_at *at, const struct sql_script *script)
 		sets = sets || changes_session(at, script, st);
 	}
 	if (sets)
-		notice_setting(at);
+		notice_setting(at, script->text);
 	return true;
 }
 

@@ -15,7 +15,8 @@
 void local_unset(struct treaty_at *at)
 {
 	at->stale |= at->local.set;
-	at->local.set = false;
+	at->unsettled |= at->local.unsettled;
+	at->local.set = at->local.unsettled = false;
 }
 
 void local_reset(struct treaty_at *at)
@@ -587,6 +588,7 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	size_t i = find_save(l, name);
 
 	at->stale |= l->set; /* what was set before the savepoint stays */
+	at->unsettled |= l->unsettled;
 	if (i == l->n_saves)
 		return;
 	if (l->images)

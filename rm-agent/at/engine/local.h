@@ -52,6 +52,7 @@ struct local {
 	bool by_savepoint; /* SQLite: begun by SAVEPOINT */
 	/* PostgreSQL: a setting was made in it, which its end may take back. */
 	bool set;
+	bool unsettled; /* the same for what only sets treaty_at.unsettled */
 	/* It cannot go on: a statement failed when it had changed rows already,
 	 * or another global transaction holds what it wants. Everything is
 	 * refused until the application rolls back. */

@@ -6,6 +6,7 @@
 int targets_init(struct targets *t, const struct mem *mem)
 {
 	t->mem = mem;
+	buf_init(&t->settings, mem);
 	return map_init(&t->map, mem);
 }
 
@@ -32,7 +33,57 @@ void targets_fini(struct targets *t)
 {
 	targets_clear(t);
 	map_fini(&t->map);
+	buf_fini(&t->settings);
 }
+
+/* ---- the session's settings ---- */
+
+/* NULL if the session has temporary objects, which a reset drops. These settings are
+ * those of names_setting() in glance.c. */
+static const char pg_settings[] =
+	"SELECT CASE WHEN pg_catalog.pg_my_temp_schema() = 0 THEN ROW(current_user,"
+	" session_user, pg_catalog.current_schemas(true), ARRAY(SELECT"
+	" pg_catalog.current_setting(s) FROM pg_catalog.unnest(ARRAY['search_path',"
+	" 'row_security', 'session_replication_role', 'track_counts', 'client_encoding',"
+	" 'standard_conforming_strings', 'backslash_quote', 'quote_all_identifiers',"
+	" 'datestyle', 'intervalstyle', 'lc_monetary', 'lc_numeric', 'lc_time',"
+	" 'array_nulls', 'transform_null_equals', 'extra_float_digits']) s)"
+	")::pg_catalog.text END";
+
+/* As bytes, because the driver may not know the character set of results yet. */
+static const char mysql_settings[] =
+	"SELECT CAST(CONCAT_WS('/', @@sql_mode, @@character_set_client,"
+	" COALESCE(@@character_set_results, 'none'), @@collation_connection)"
+	" AS BINARY) AS s" MY_ALL_ROWS;
+
+int targets_verify(struct targets *t, struct db *db, bool *same)
+{
+	const bool mysql = db_dialect(db) == DIALECT_MYSQL;
+	struct db_stmt stmt = { .sql = bytes_of(mysql ? mysql_settings
+						      : pg_settings),
+				.keep = true };
+	struct bytes now = { 0 };
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	arena_init(&arena, t->mem, 0);
+	rc = db_exec(db, &stmt, &arena, &r);
+	if (rc == OK && r.n_rows == 1)
+		now = db_value(&r, 0, 0).data;
+	*same = now.len > 0 && buf_error(&t->settings) == OK &&
+		bytes_equal(now, buf_bytes(&t->settings));
+	if (!*same) {
+		targets_clear(t);
+		buf_clear(&t->settings);
+		buf_put(&t->settings, now);
+	}
+	t->unverified = rc != OK;
+	arena_fini(&arena);
+	return rc;
+}
+
+/* ---- tables ---- */
 
 static uint64_t hash_of(struct bytes schema, struct bytes name)
 {

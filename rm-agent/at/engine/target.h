@@ -8,7 +8,8 @@
  * Rules
  * -----
  *  - Kept for a connection by the name as the statement spells it. Whatever
- *    may change what the name means (SET, USE, DDL, …) calls targets_clear().
+ *    may change what the name means (USE, DDL, …) calls targets_clear(). After
+ *    a change of settings, targets_verify() tells whether that is necessary.
  *  - A description is checked against the catalog once in each local
  *    transaction, while the rows (and with them the table) are locked.
  */
@@ -64,11 +65,17 @@ struct target {
 struct targets {
 	const struct mem *mem;
 	struct map map;
+	struct buf
+		settings; /* of the session, when the tables were described */
+	bool unverified;  /* targets_verify() must run before any is used */
 };
 
 MUST_CHECK int targets_init(struct targets *t, const struct mem *mem);
 void targets_fini(struct targets *t);
 void targets_clear(struct targets *t);
+/* Reads the settings on which descriptions depend, and forgets all tables unless
+ * they are the same as last time. Codes as db_exec(). */
+MUST_CHECK int targets_verify(struct targets *t, struct db *db, bool *same);
 /* Forget one; the pointer is dead then. */
 void targets_drop(struct targets *t, struct target *target);
 

@@ -309,7 +309,9 @@ int protect_write(struct work *w)
 {
 	int rc = w->at->local.open ? write_in_tx(w) : write_alone(w);
 
-	if (rc == OK)
-		w->at->stats.statements++;
-	return rc;
+	if (rc != OK)
+		return rc;
+	at_error_clear(w->at); /* of an earlier attempt */
+	w->at->stats.statements++;
+	return OK;
 }

@@ -248,16 +248,27 @@ static int read_first(struct work *w, const struct db_stmt *stmt)
 
 /* ---- is the description still true? ---- */
 
-/* Where AUTO_INCREMENT=n stands behind the columns, or the end. */
-static const uint8_t *definition_end(struct bytes d)
+/* A copy of the definition without " AUTO_INCREMENT=n" among the table's options. It
+ * counts the numbers given out, and is missing until there is one. */
+static struct bytes without_counter(struct bytes d, struct arena *arena)
 {
-	const uint8_t *paren = memrchr(d.data, ')', d.len);
-	const uint8_t *found = NULL;
+	static const char word[] = " AUTO_INCREMENT=";
+	const uint8_t *end = d.data + d.len;
+	const uint8_t *options = memmem(d.data, d.len, "\n)", 2), *found = NULL;
+	struct buf out;
 
-	if (paren)
-		found = memmem(paren, (size_t)(d.data + d.len - paren),
-			       "AUTO_INCREMENT=", 15);
-	return found ? found : d.data + d.len;
+	if (options)
+		found = memmem(options, (size_t)(end - options), word,
+			       sizeof word - 1);
+	if (!found)
+		return d;
+	buf_init(&out, &arena->as_mem);
+	buf_put(&out, (struct bytes){ d.data, (size_t)(found - d.data) });
+	found += sizeof word - 1;
+	while (found < end && *found >= '0' && *found <= '9')
+		found++;
+	buf_put(&out, (struct bytes){ found, (size_t)(end - found) });
+	return buf_error(&out) == OK ? buf_bytes(&out) : d;
 }
 
 static int changed(struct work *w)
@@ -278,8 +289,7 @@ static int judge_definition(struct work *w, const struct db_result *r,
 	uint64_t now = clock_ms();
 	int rc;
 
-	/* It counts the numbers given out. */
-	d.len -= (size_t)(d.data + d.len - definition_end(d));
+	d = without_counter(d, w->arena);
 	*same = t->definition.len == 0 || bytes_equal(d, t->definition);
 	if (!*same ||
 	    (t->full_check_ms && now - t->full_check_ms < FULL_CHECK_MS))

@@ -47,13 +47,15 @@ static int one_by_one(struct my_db *m, const struct db_stmt *stmts, size_t n,
 /* Both sides might wait for the other to read, if much is sent. */
 #define BYTES_AT_ONCE 8192
 
-/* All are prepared already, and what is sent behind the first is short. MySQL
- * cannot prepare a BEGIN: that goes as text, and its handle is NULL. */
+/* All are prepared already, except at most one that is not kept: *unprepared is its
+ * place, or n. What is sent behind the first is short. MySQL cannot prepare a
+ * BEGIN: that goes as text, and its handle is NULL. */
 static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
-			void **handles)
+			void **handles, size_t *unprepared)
 {
 	size_t bytes = 0;
 
+	*unprepared = n;
 	for (size_t i = 0; i < n; i++) {
 		struct kept_stmt *s =
 			stmts[i].keep || begins(&stmts[i])
@@ -61,8 +63,10 @@ static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 				: NULL;
 
 		handles[i] = s ? s->handle : NULL;
-		if (s ? !m->transport->describe(s->handle).valid
-		      : !begins(&stmts[i]) || m->db.mariadb)
+		if (!stmts[i].keep && !begins(&stmts[i]) && *unprepared == n)
+			*unprepared = i;
+		else if (s ? !m->transport->describe(s->handle).valid
+			   : !begins(&stmts[i]) || m->db.mariadb)
 			return false;
 		for (size_t p = 0; i > 0 && p < stmts[i].n_params; p++)
 			bytes += stmts[i].params[p].data.len + 16;
@@ -113,14 +117,26 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 {
 	struct my_db *m = my_of(db);
 	void **handles = arena_array(arena, n, sizeof(void *));
+	size_t once;
+	bool kept;
 	int rc;
 
 	if (!handles)
 		return driver_nomem(db);
-	if (!may_line_up(m, stmts, n, handles) ||
+	if (!may_line_up(m, stmts, n, handles, &once) ||
 	    !m->transport->pipeline(m, true))
 		return one_by_one(m, stmts, n, arena, results, done);
+	if (once < n) {
+		(void)m->transport->pipeline(m, false);
+		rc = my_statement(m, &stmts[once], arena, &handles[once],
+				  &kept);
+		if (rc != OK)
+			return rc;
+		(void)m->transport->pipeline(m, true);
+	}
 	rc = line_up(m, stmts, n, handles, arena, results, done);
+	if (once < n)
+		m->transport->close_handle(m, handles[once]);
 	/* Prepared for what is no more: that one and the rest again. */
 	if (rc == E_AGAIN && db->error.class == DB_STALE)
 		db_forget_kept(db);

@@ -28,6 +28,9 @@ function warn(error: unknown): void {
 	process.emitWarning(error instanceof Error ? error.message : String(error), 'TreatyWarning');
 }
 
+/** The blocks that will commit their xids. A failure inside one must stop it, even if the rollback was lost. */
+const openBlocks = new Map<string, { failed: boolean }>();
+
 /** A client of one coordinator or group. Create one and share it; it needs no closing. */
 export class Treaty {
 	readonly #transport: Transport;
@@ -48,15 +51,24 @@ export class Treaty {
 	 */
 	async transaction<T>(name: string, work: (xid: string) => T | PromiseLike<T>, options: api.TransactionOptions = {}): Promise<T> {
 		const { independent, waitMs, ...begin } = options;
-		const joined = independent ? undefined : currentXid();
-		const xid = joined ?? (await this.begin(name, begin));
-		const result = await this.#rollbackOnError(xid, async () => {
+		const run = async (xid: string) => {
 			// The await is inside, because query builders such as Knex's start only when they are awaited.
-			const value = await withXid(xid, async () => await work(xid));
+			const result = await withXid(xid, async () => await work(xid));
 			options.signal?.throwIfAborted();
+			return result;
+		};
+		const joined = independent ? undefined : currentXid();
+		if (joined !== undefined) return this.#rollbackOnError(joined, () => run(joined));
+
+		const xid = await this.begin(name, begin);
+		const block = { failed: false };
+		openBlocks.set(xid, block);
+		const result = await this.#rollbackOnError(xid, async () => {
+			const value = await run(xid);
+			if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a nested block or a try failed`, { xid });
 			return value;
-		});
-		if (joined === undefined) await this.commit(xid, { waitMs, signal: options.signal });
+		}).finally(() => openBlocks.delete(xid));
+		await this.commit(xid, { waitMs, signal: options.signal });
 		return result;
 	}
 
@@ -73,7 +85,10 @@ export class Treaty {
 			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs } });
 		} catch (error) {
 			if (!(error instanceof RejectedError && error.transactionStatus === 'Begin')) throw error;
-			// A branch failed in phase one, so the transaction can only roll back.
+			// A running saga gets the same response, and must be left to run.
+			const state: { status: string; kind?: string } | undefined = await this.status(xid, { signal }).catch(() => undefined);
+			if (state?.kind !== 'plain') throw error;
+			// An XA branch failed in phase one, so the transaction can only roll back.
 			await this.rollback(xid, { why: 'a branch failed in phase one', waitMs: 3000 }).catch(warn);
 			throw new RolledBackError(error.message, { xid, code: error.code, httpStatus: error.httpStatus });
 		}
@@ -174,6 +189,8 @@ export class Treaty {
 		try {
 			return await work();
 		} catch (error) {
+			const block = openBlocks.get(xid);
+			if (block) block.failed = true;
 			// The error's message may hold the user's data, so the history gets only its type.
 			const why = error instanceof Error ? error.constructor.name : typeof error;
 			await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);

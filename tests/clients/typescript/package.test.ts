@@ -134,6 +134,12 @@ await test('an abort during the commit is unknown, and one before it rolls back'
 	assert.deepEqual(seen, ['transactions', 'commit', 'transactions', 'rollback']);
 });
 
+await test('a commit of a running saga is rejected and leaves it running', async () => {
+	const { xid } = await treaty.startSaga({ definition: { name: 'wait', steps: [{ name: 'approve', wait_for_answer_ms: 3_600_000 }] } });
+	await assert.rejects(treaty.commit(xid), { kind: 'rejected', code: 'wrong_state' });
+	assert.equal((await treaty.saga(xid)).run?.status, 'running');
+});
+
 await test('a handler that hides the end of its local transaction does not succeed', async () => {
 	const key = { transType: 'tcc', gid: randomUUID(), branchId: '1', op: 'try' };
 	await assert.rejects(Barrier.postgresql(postgresql).run(key, (db) => db.query('SELECT 1/0').catch(() => {})), { code: '25P02' });

@@ -362,7 +362,8 @@ def tcc_confirms_once(s, db):
 @case
 def a_failed_try_cannot_commit(s):
     note = unique()
-    for data, error in (({"refuse": ["try"]}, "refused"), ({"fail": ["try"]}, "unknown")):
+    # Not "unknown", which would tell the caller to repeat the commit.
+    for data, error in (({"refuse": ["try"]}, "refused"), ({"fail": ["try"]}, "rolled_back")):
         first, = s.run(block(s.tcc(note, **data)), error=error)
         second, = s.run(block(catch(s.tcc(note, **data))), error="rolled_back")
         same([s.tc.outcome(first), s.tc.outcome(second)], ["Rollbacked"] * 2)

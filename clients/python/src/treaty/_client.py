@@ -102,11 +102,11 @@ class AsyncClient:
             key=key, harmless=harmless)
 
     async def _post(self, kind: str, xid: str, verb: str, body: Mapping[str, Any],
-                    key: str | None = None) -> dict[str, Any]:
+                    key: str | None = None, harmless: bool = False) -> dict[str, Any]:
         action = f"registering a branch of {xid}" if verb == "branches" else f"{verb} of {xid}"
         return await self._coordinator.request(
             self._io, action, f"{kind}/{quote(checked(xid), safe=':')}/{verb}", body,
-            xid=xid, key=key)
+            xid=xid, key=key, harmless=harmless)
 
     async def _clean_up(self, request: Coroutine[Any, Any, object]) -> None:
         """Runs a request whose failure the coordinator's timeout makes up for."""
@@ -191,6 +191,9 @@ class AsyncClient:
                             " still open; commit that inside the transaction block", xid=xid)
         except BaseException as error:
             await self._fail(binding, xid, error)
+            if began and isinstance(error, Unknown) and error.xid == xid:
+                # After Unknown the caller would repeat the commit, here of half the work.
+                raise RolledBack(f"{xid} is rolled back: {error}", xid=xid) from error
             raise
         if began:
             try:
@@ -297,11 +300,12 @@ class AsyncClient:
                     message = Message(xid, db)
                     yield message
                     await barrier._confirm_intact(db, sender_row(xid))
+                    # Harmless, because a failure rolls the local transaction back.
                     for delivery in message._added:
                         await self._post("transactions", xid, "branches",
-                                         {"mode": "MSG", **delivery}, _new_key())
+                                         {"mode": "MSG", **delivery}, _new_key(), harmless=True)
                     if any(delivery.get("key") for delivery in deliveries + message._added):
-                        await self._post("messages", xid, "reserve", {})
+                        await self._post("messages", xid, "reserve", {}, harmless=True)
                     committing = True
         except BaseException as error:
             if not committing:

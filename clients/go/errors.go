@@ -27,8 +27,8 @@ var (
 )
 
 // ErrCommitUnknown is the [ErrUnknown] of a commit. Only after this error is it
-// right to call [Client.Commit] again: a block also passes on the ErrUnknown of
-// a try in its body, and such a transaction must not commit.
+// right to call [Client.Commit] again: the ErrUnknown of a try also names a
+// transaction, which must not commit.
 var ErrCommitUnknown = errors.New("outcome of the commit unknown")
 
 // Errors of the caller, for which nothing is sent.

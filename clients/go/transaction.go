@@ -43,8 +43,9 @@ type TxOptions struct {
 // Transaction runs body in a global transaction, and commits if body returns nil.
 //
 // If body returns an error or panics, or ctx is cancelled by the time it
-// returns, Transaction rolls back and passes that error or panic on. Otherwise
-// a nil result means committed, [ErrRolledBack] means rolled back, and after
+// returns, Transaction rolls back and passes that error or panic on; the
+// [ErrUnknown] of one of its branches becomes [ErrRolledBack]. Otherwise a nil
+// result means committed, [ErrRolledBack] means rolled back, and after
 // [ErrCommitUnknown] you call [Client.Commit] with the error's XID to learn the
 // outcome. Transaction never runs body twice.
 //
@@ -82,6 +83,11 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 	if err != nil {
 		// The history shows the type alone, because the text may hold private data.
 		why = fmt.Sprintf("the block returned %T", err)
+		var e *Error
+		if begins && errors.As(err, &e) && e.Kind == ErrUnknown && e.XID == xid && e.Op != "commit" {
+			// Whatever became of that branch, this transaction will never commit.
+			return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Detail: err.Error(), Err: e.Err}
+		}
 		return err
 	}
 	if bindingOf(ctx).failed.Load() {

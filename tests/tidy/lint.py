@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Bugs that a linter finds, in new files: lint.py SOURCE BUILD LANGUAGE.
 
-LANGUAGE is c (clang-tidy), python (ruff, and mypy for what is not a test) or
-typescript (eslint, also on JavaScript, and tsc on the client package). Left alone
-are the files that tidy.OLD names. Prints what the linters say and exits 1 if they
-say anything.
+LANGUAGE is c (clang-tidy), go (gofmt and go vet), python (ruff, and mypy for what is
+not a test) or typescript (eslint, also on JavaScript, and tsc on the client package).
+Left alone are the files that tidy.OLD names. Prints what the linters say and exits 1
+if they say anything.
 
 clang's analyzer takes seconds for a file, so it looks at those that the last COMMITS
 changed. With ANALYZE=all it looks at each.
@@ -23,7 +23,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.dirname(HERE))
 from python_env import python_env  # noqa: E402
 
-SUFFIX = {"c": (".c", ".h"), "python": (".py",),
+SUFFIX = {"c": (".c", ".h"), "go": (".go",), "python": (".py",),
           "typescript": (".ts", ".tsx", ".cts", ".mts", ".js", ".cjs", ".mjs")}
 TS_PACKAGE, TS_SERVICE = "clients/typescript", "tests/clients/typescript"
 
@@ -106,6 +106,17 @@ def lint_c(root, build, files):
         yield from pool.map(one, files)
 
 
+def lint_go(root, build, files):
+    fine, said = run(["gofmt", "-l", *files], root)
+    yield fine and not said, re.sub(r"(?m)\.go$", ".go: run gofmt -w on it", said)
+    # The test of generated clients vets its program, which needs the generated code.
+    folders = {os.path.dirname(f) for f in files} - {"tests/live/clients"}
+    for folder in sorted(folders):
+        # With this tag the tests' SQLite driver does not compile SQLite itself.
+        fine, said = run(["go", "vet", "-tags=libsqlite3", "."], os.path.join(root, folder))
+        yield fine, re.sub(r"(?m)^(vet: )?(\./)?(?=\w+\.go:)", folder + "/", said)
+
+
 def lint_python(root, build, files):
     tools = python_env(os.path.join(os.path.dirname(build), "lint"),
                        os.path.join(HERE, "requirements.txt"))
@@ -157,7 +168,8 @@ def check_ts_package(root, build, copy):
                    "--noEmit", "-p", TS_PACKAGE], copy)
 
 
-LINT = {"c": lint_c, "python": lint_python, "typescript": lint_typescript}
+LINT = {"c": lint_c, "go": lint_go, "python": lint_python,
+        "typescript": lint_typescript}
 
 
 def main(root, build, language):

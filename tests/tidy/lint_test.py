@@ -51,6 +51,12 @@ CASES = {
          "bugprone-sizeof-expression",
          "static inline int f(const char *s)\n{\n\treturn s[0] == 'a';\n}\n"),
     ],
+    "go": [
+        ("clients/go/a.go", "package a\n\nvar  A = 1\n", "gofmt",
+         "package a\n\nvar A = 1\n"),
+        ("clients/go/b/b.go", "package b\n\nfunc B(n int) { n = n }\n",
+         "self-assignment", "package b\n\nfunc B(n int) {}\n"),
+    ],
     "python": [
         ("samples/a.py", "def f() -> int:\n    return missing\n", "F821",
          "def f() -> int:\n    return 1\n"),
@@ -98,6 +104,8 @@ class Notices(unittest.TestCase):
         self.root = folder.name
         subprocess.run(["git", "init", "-q", self.root], check=True)
         write(self.root, tidy.OLD, "")
+        if LANGUAGE == "go":
+            write(self.root, "clients/go/go.mod", "module a\n\ngo 1.19\n")
         if LANGUAGE == "typescript":
             for path in (ESLINT_CONFIG, *(
                     f"{folder}/{name}" for folder in ("tc/console", lint.TS_PACKAGE)

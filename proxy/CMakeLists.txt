@@ -12,3 +12,6 @@ target_link_libraries(treaty-proxy PRIVATE treaty_proxy PkgConfig::SYSTEMD)
 target_link_options(treaty-proxy PRIVATE -Wl,-u,pg_protocol -Wl,-u,my_protocol)
 target_compile_definitions(treaty-proxy PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 install(TARGETS treaty-proxy RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
+
+# `treaty run` looks for it beside itself.
+file(CREATE_LINK ../../proxy/treaty-proxy ${treaty_BINARY_DIR}/tc/cli/treaty-proxy SYMBOLIC)

@@ -43,6 +43,8 @@ static const struct proxy_setting settings[] = {
 	  "The name under which the proxy connects to treatyd." } },
 	{ "", { "key_file", NULL, SET_TEXT, AT(key_file), 0, 0, false,
 	  "That application's key, from `treaty key create`. Default: $TREATY_KEY_FILE." } },
+	{ "10s", { "request_timeout", NULL, SET_TIME, AT(request_timeout_ms), 100, HOUR, false,
+	  "How long a request waits for treatyd's answer." } },
 
 	{ "4096", { "connections_max", "Limits", SET_NUMBER, AT(connections_max), 1, 100000, false,
 	  "Client connections on all listeners together." } },

@@ -30,6 +30,7 @@ struct proxy_config {
 
 	const char *listen, *database, *password_file;
 	const char *coordinator, *application, *key_file;
+	uint32_t request_timeout_ms;
 	bool require_xid;
 	const char *socket_mode;
 	const char *tls_cert_file, *tls_key_file;

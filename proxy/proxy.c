@@ -203,6 +203,7 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	o.address = c->coordinator;
 	o.application = c->application;
 	o.key_file = *c->key_file ? c->key_file : NULL;
+	o.request_timeout_ms = c->request_timeout_ms;
 	if (o.requests_max < 2 * c->connections_max)
 		o.requests_max = (uint32_t)(2 * c->connections_max);
 	rc = treaty_open(&p->agent, &o);

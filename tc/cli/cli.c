@@ -86,6 +86,7 @@ static const struct {
 	{ "store", "copy", command_store_copy },
 	{ "store", "unseal", command_store_unseal },
 	{ "at", "check", command_at_check },
+	{ "run", NULL, command_run },
 	{ "top", NULL, command_top },
 	{ "bench", NULL, command_bench },
 	{ "status", NULL, command_status },

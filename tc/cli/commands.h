@@ -58,6 +58,9 @@ command_fn command_retry, command_stop, command_resume, command_commit,
 /* command/resolve.c */
 command_fn command_resolve;
 
+/* command/run.c */
+command_fn command_run;
+
 /* command/saga.c */
 command_fn command_saga_show, command_saga_start, command_saga_forward,
 	command_saga_compensate, command_saga_skip;

@@ -1,0 +1,59 @@
+#include "tc/cli/commands.h"
+
+#include "tc/cli/help.h"
+#include "tc/cli/say.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+/*
+ * treaty run: replaces this process with `treaty-proxy --run`, which parses the
+ * options and does the work.
+ */
+
+#define PROXY            "treaty-proxy"
+#define EXIT_NOT_STARTED 125 /* as in proxy/run/run.h */
+
+/* Returns only if it is not installed beside this program or in ../sbin. */
+static void exec_installed_proxy(char **argv)
+{
+	static const char *const folders[] = { "", "../sbin/" };
+	char self[PATH_MAX], path[PATH_MAX + 32];
+	ssize_t len = readlink("/proc/self/exe", self, sizeof self);
+	const char *slash = len > 0 ? memrchr(self, '/', (size_t)len) : NULL;
+
+	for (size_t i = 0; slash && i < ARRAY_LEN(folders); i++) {
+		(void)snprintf(path, sizeof path, "%.*s/%s" PROXY,
+			       (int)(slash - self), self, folders[i]);
+		(void)execv(path, argv);
+	}
+}
+
+int command_run(struct cli *c, int argc, char **argv)
+{
+	static char program[] = PROXY, action[] = "--run";
+	char **all = arena_array(&c->arena, (size_t)argc + 3, sizeof *all);
+
+	for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
+		c->help |= strcmp(argv[i], "--help") == 0 ||
+			   strcmp(argv[i], "-h") == 0;
+	if (c->help) {
+		print_help(c, "run");
+		return EXIT_OK;
+	}
+	if (!all) {
+		complain("out of memory");
+		return EXIT_NOT_STARTED;
+	}
+	all[0] = program;
+	all[1] = action;
+	memcpy(all + 2, argv, (size_t)argc * sizeof *all);
+	exec_installed_proxy(all);
+	(void)execvp(PROXY, all);
+	complain("treaty run needs " PROXY
+		 ", in ../sbin of this program or in PATH: %s",
+		 strerror(errno));
+	return EXIT_NOT_STARTED;
+}

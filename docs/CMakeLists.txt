@@ -1,6 +1,7 @@
 install(FILES man/treaty.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(FILES man/treaty.conf.5 DESTINATION ${CMAKE_INSTALL_MANDIR}/man5)
 install(FILES man/treatyd.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
+install(FILES man/treaty-proxy.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 install(FILES man/libtreaty.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3)
 if(TARGET treaty-relay)
   install(FILES man/treaty-relay.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)

@@ -1,4 +1,6 @@
-set(units treatyd)
+install(FILES proxy.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
+
+set(units treatyd treaty-proxy)
 if(TARGET treaty-relay)
   list(APPEND units treaty-relay)
 endif()

@@ -16,7 +16,8 @@ if(TARGET treatyd AND TARGET treaty_cli)
   add_test(NAME tidy_man
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/man.py
                    ${treaty_SOURCE_DIR} $<TARGET_FILE:treaty_cli>
-                   $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty-relay>)
+                   $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty-relay>
+                   $<TARGET_FILE:treaty-proxy>)
   set_tests_properties(tidy_man PROPERTIES LABELS tidy TIMEOUT 600)
 endif()
 add_test(NAME tidy_protocol

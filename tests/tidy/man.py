@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """The man pages say what the programs say.
 
-usage: man.py SOURCE_DIR TREATY TREATYD TREATY_RELAY
+usage: man.py SOURCE_DIR TREATY TREATYD TREATY_RELAY TREATY_PROXY
 
 Every option of `treaty COMMAND --help` stands in treaty(1), every setting of
 `treatyd --print-config` with its default in treaty.conf(5), those of the relay
-in treaty-relay(8), every function of
+and the proxy in treaty-relay(8) and treaty-proxy(8), every function of
 <treaty/treaty.h>, every header and every error code in libtreaty(3), with the
 sample as it is; and nothing stands there that does not exist.
 """
@@ -15,7 +15,7 @@ import re
 import subprocess
 import sys
 
-source, treaty, treatyd, relay = sys.argv[1:]
+source, treaty, treatyd, relay, proxy = sys.argv[1:]
 wrong = []
 
 
@@ -88,6 +88,10 @@ compare("treaty-relay", set(re.findall(r"--([a-z][a-z-]+)",
                                        run(relay, "--help"))) | {"help"},
         set(re.findall(r"^\.It Fl -([a-z][a-z-]+)", page("treaty-relay.8"),
                        re.M)))
+
+compare("treaty-proxy", set(re.findall(r"^#(\w+(?: = \S+)?)", run(proxy, "--print-config"), re.M)),
+        {name + value.replace(" No", "") for name, value in re.findall(
+            r"^\.It Va (\w+)( No = \S+)?", page("treaty-proxy.8"), re.M)})
 
 # libtreaty(3) is an overview of <treaty/treaty.h>; its example is the sample.
 library = page("libtreaty.3")

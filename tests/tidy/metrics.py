@@ -16,7 +16,7 @@ import sys
 import yaml
 
 source = sys.argv[1]
-PROGRAM = ("tc/host/telemetry/metrics_text.c", "tc/host/group/report.c")
+PROGRAM = ("tc/host/telemetry/metrics_text.c", "tc/host/group/report.c", "proxy/metrics.c")
 wrong = []
 
 

@@ -1,0 +1,195 @@
+#include "proxy/pg/connection.h"
+
+#include "rm-agent/at/wrap.h"
+#include "rm-agent/db/charset.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* ---- the server's reports ---- */
+
+/* "15.4 (Debian)" is 150004, "9.6.2" is 90602. */
+static int parse_version(const char *text)
+{
+	long part[3] = { 0 };
+
+	for (size_t i = 0; i < ARRAY_LEN(part); i++) {
+		char *end;
+
+		part[i] = strtol(text, &end, 10);
+		if (part[i] < 0 || part[i] > 9999)
+			return 0;
+		if (*end != '.')
+			break;
+		text = end + 1;
+	}
+	return (int)(part[0] * 10000 +
+		     (part[0] >= 10 ? part[1] : part[1] * 100 + part[2]));
+}
+
+static void note_parameter(struct pg_connection *c, struct bytes body)
+{
+	struct reader r = reader_of(body);
+	struct bytes name = pg_read_string(&r);
+	const char *value = (const char *)pg_read_string(&r).data;
+	struct treaty_at *at = c->s->gate ? at_gate_engine(c->s->gate) : NULL;
+
+	if (bytes_equal(name, BYTES("server_version"))) {
+		c->version = parse_version(value);
+		return;
+	}
+	if (bytes_equal(name, BYTES("server_encoding")))
+		(void)snprintf(c->server_encoding, sizeof c->server_encoding,
+			       "%s", value);
+	else if (bytes_equal(name, BYTES("client_encoding")))
+		(void)snprintf(c->client_encoding, sizeof c->client_encoding,
+			       "%s", value);
+	else if (bytes_equal(name, BYTES("standard_conforming_strings")))
+		(void)snprintf(c->standard_strings, sizeof c->standard_strings,
+			       "%s", value);
+	else
+		return;
+	/* A function or a reload of the configuration can change these, too. */
+	if (at) {
+		db_forget_kept(at->db);
+		at_gate_session_changed(c->s->gate);
+	}
+}
+
+void pg_note_report(struct pg_connection *c, const struct pg_message *m)
+{
+	struct reader r = reader_of(m->body);
+
+	if (m->type == 'S')
+		note_parameter(c, m->body);
+	if (m->type == 'K') {
+		c->backend_pid = (int)read_u32(&r);
+		session_set_key(c->s, m->body);
+	}
+}
+
+/* ---- copying ---- */
+
+void pg_apply_events(struct pg_connection *c, unsigned events)
+{
+	if (events & PG_RESET)
+		xid_state_reset(&c->s->xid);
+	if (events & PG_ENDED)
+		xid_state_transaction_ended(&c->s->xid);
+	if (c->tracker.status == 'I' && pg_tracker_at_rest(&c->tracker))
+		at_gate_idle(c->s->gate);
+}
+
+/* Adjacent replies for the client are copied in one piece. Rows need not be whole, so
+ * their size is not limited. */
+void pg_copy_replies(struct pg_connection *c)
+{
+	struct session *s = c->s;
+	const struct bytes input = stream_peek(&s->server);
+	size_t at = 0, copied = 0;
+
+	while (at < input.len) {
+		struct bytes rest = { input.data + at, input.len - at };
+		size_t part;
+
+		if (c->server_left == 0) {
+			struct pg_message m;
+			enum pg_framing framing = pg_frame(rest, &m);
+			unsigned events;
+
+			c->closing |= framing == PG_FRAME_BAD;
+			if (framing != PG_FRAME_WHOLE &&
+			    (framing != PG_FRAME_PARTIAL || m.type == 'S' ||
+			     pg_tracker_needs_body(m.type)))
+				break;
+			if (m.type == 'S')
+				pg_note_report(c, &m);
+			events = pg_tracker_received(&c->tracker, &m);
+			if (m.type == 'Z' || (events & PG_RESET))
+				pg_apply_events(c, events);
+			c->server_left = m.size;
+			c->server_part_hidden = !(events & PG_FOR_CLIENT);
+		}
+		part = rest.len < c->server_left ? rest.len : c->server_left;
+		if (c->server_part_hidden) {
+			buf_put(&s->client.out,
+				(struct bytes){ input.data + copied,
+						at - copied });
+			copied = at + part;
+		}
+		c->server_left -= part;
+		at += part;
+	}
+	if (at > copied)
+		buf_put(&s->client.out,
+			(struct bytes){ input.data + copied, at - copied });
+	stream_skip(&s->server, at);
+}
+
+/* ---- errors of the proxy ---- */
+
+/* Converts the message to the client's encoding; failing that, to ASCII. */
+static void put_own_error(struct pg_connection *c, const char *severity,
+			  const char *sqlstate, const char *message)
+{
+	struct charset charset = { 0 };
+	struct bytes text = bytes_of(message);
+	struct arena arena;
+
+	arena_init(&arena, &mem_heap, 1024);
+	if (c->client_encoding[0] &&
+	    (charset_set(&charset, c->client_encoding) != OK ||
+	     charset_from_utf8(&charset, &arena, text, &text) != OK)) {
+		char *ascii = arena_text(&arena, bytes_of(message));
+
+		for (char *p = ascii; p && *p; p++)
+			if (*p & 0x80)
+				*p = '?';
+		text = bytes_of(ascii ? ascii : "out of memory");
+	}
+	pg_put_error(&c->s->client.out, severity, sqlstate, text);
+	charset_fini(&charset);
+	arena_fini(&arena);
+}
+
+void pg_send_error(struct pg_connection *c, const char *sqlstate,
+		   const char *message)
+{
+	session_count(c->s, COUNT_REFUSED);
+	put_own_error(c, "ERROR", sqlstate, message);
+}
+
+void pg_send_fatal(struct pg_connection *c, const char *sqlstate,
+		   const char *message)
+{
+	if (!c->closing && c->server_left == 0)
+		put_own_error(c, "FATAL", sqlstate, message);
+	c->closing = true;
+}
+
+void pg_send_gate_error(struct pg_connection *c)
+{
+	struct at_gate_error e = at_gate_error(c->s->gate);
+	struct buf *out = &c->s->client.out;
+
+	if (e.fields.len > 0) {
+		size_t begun = pg_begin(out, 'E');
+
+		pg_put_string(out, e.fields);
+		pg_end(out, begun);
+		c->closing |= e.lost;
+	} else if (e.lost) {
+		pg_send_fatal(c, e.sqlstate, e.message);
+	} else {
+		session_count(c->s,
+			      e.conflict ? COUNT_CONFLICTS : COUNT_REFUSED);
+		put_own_error(c, "ERROR", e.sqlstate, e.message);
+	}
+}
+
+bool pg_has_memory(struct pg_connection *c, int rc)
+{
+	if (rc != OK)
+		pg_send_fatal(c, "53200", "treaty-proxy is out of memory");
+	return rc == OK;
+}

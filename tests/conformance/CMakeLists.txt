@@ -2,16 +2,22 @@ add_subdirectory(saga)
 
 # Every kind of statement on real databases. Missing servers are failures.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
-add_executable(conformance_test ${sources})
+add_executable(conformance_test ${sources} ../random/answer.c ../random/calls.c)
 target_link_libraries(conformance_test PRIVATE fakes live_servers ${TREATY_ALL})
 target_compile_definitions(conformance_test PRIVATE
   CONFORMANCE_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
-# treatyd_proc.h starts it.
-add_dependencies(conformance_test treatyd)
+# treatyd_proc.h and proxied.h start them.
+add_dependencies(conformance_test treatyd treaty-proxy)
 
 foreach(database postgresql mariadb sqlite)
   add_test(NAME conformance/${database} COMMAND conformance_test ${database})
   set_tests_properties(conformance/${database} PROPERTIES
+                       LABELS conformance TIMEOUT 600)
+endforeach()
+foreach(database postgresql mariadb)
+  add_test(NAME conformance/proxy-${database}
+           COMMAND conformance_test --proxy=sample ${database})
+  set_tests_properties(conformance/proxy-${database} PROPERTIES
                        LABELS conformance TIMEOUT 600)
 endforeach()
 add_test(NAME conformance/count COMMAND conformance_test --count)

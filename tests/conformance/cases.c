@@ -285,6 +285,17 @@ static void read_because(struct reading *r, const char *text)
 		r->now->because = keep(r, text);
 }
 
+static void read_proxy_expect(struct reading *r, const char *text)
+{
+	for (enum expect e = EXPECT_PROTECTED; e <= EXPECT_FAILED; e++)
+		if (strcmp(text, expect_name(e)) == 0) {
+			r->now->has_proxy_expect = true;
+			r->now->proxy_expect = e;
+			return;
+		}
+	wrong(r, "not a verdict", text);
+}
+
 static bool is_yes(struct reading *r, const char *text)
 {
 	if (strcmp(text, "yes") != 0)
@@ -307,6 +318,8 @@ static bool read_word(struct reading *r, const char *word, const char *text)
 		read_because(r, text);
 	else if (strcmp(word, "param") == 0)
 		read_param(r, text);
+	else if (strcmp(word, "proxy") == 0)
+		read_proxy_expect(r, text);
 	else if (strcmp(word, "steps") == 0)
 		c->steps = is_yes(r, text);
 	else if (strcmp(word, "together") == 0)

@@ -36,6 +36,8 @@
  *   -- steps: yes          several statements, each ended by ";" at the end of
  *                          a line, on one connection: transactions, savepoints
  *   -- together: yes       such steps, but Treaty gets them in one text
+ *   -- proxy: protected    the verdict through treaty-proxy, which gets it as one
+ *                          text with several statements
  *   -- nothing: yes        protected, but changes no row
  *   -- volatile: yes       what it gives differs from run to run
  *   -- counts: yes         a trigger counts on when it is undone: what a rollback
@@ -80,6 +82,8 @@ struct conf_case {
 		enum expect expect;
 		const char *because;
 	} differs[DATABASES];
+	bool has_proxy_expect;
+	enum expect proxy_expect;
 	bool steps, together, nothing, is_volatile, counts;
 	const char *before, *after;
 	struct treaty_value params[CASE_PARAMS];

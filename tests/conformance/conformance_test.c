@@ -10,10 +10,27 @@
  *       Play the cases on postgresql, postgresql18, mariadb, mysql or sqlite.
  *       Exit 1 if one is not as expected. The word --own selects the cases that
  *       say something of their own about postgresql18 or mysql.
+ *   conformance_test --proxy=text|prepared|sample DATABASE [part of a name]…
+ *       The same through treaty-proxy, with libpq's or Connector/C's own calls.
+ *       The sample is every fifth case, as text and prepared in turn, and those
+ *       with several statements in one text.
  *   conformance_test --write-docs FILE     write the page of statements
  *   conformance_test --check-docs FILE     exit 1 if the page is not that
  *   conformance_test --count               how many there are
  */
+
+enum shape { BY_LIBRARY, PROXY_TEXT, PROXY_PREPARED, PROXY_SAMPLE };
+
+#define SAMPLE_EVERY 5
+
+static enum shape shape_of(const char *flag)
+{
+	if (strcmp(flag, "--proxy=text") == 0)
+		return PROXY_TEXT;
+	if (strcmp(flag, "--proxy=prepared") == 0)
+		return PROXY_PREPARED;
+	return strcmp(flag, "--proxy=sample") == 0 ? PROXY_SAMPLE : BY_LIBRARY;
+}
 
 static uint64_t now_ms(void)
 {
@@ -109,7 +126,7 @@ static void print_group(struct score *s)
 static void play_one(struct ground *g, const struct conf_case *written,
 		     struct score *s)
 {
-	const struct conf_case here = case_on(written, g->database), *c = &here;
+	struct conf_case here = case_on(written, g->database), *c = &here;
 	struct buf why;
 
 	if (!s->group || strcmp(s->group, c->group) != 0)
@@ -118,6 +135,10 @@ static void play_one(struct ground *g, const struct conf_case *written,
 	buf_init(&why, &mem_heap);
 	if (!case_is_parsed(c, g->database))
 		buf_put_text(&why, "    parsed otherwise\n");
+	if (g->proxied && c->has_proxy_expect) {
+		c->expect = c->proxy_expect;
+		c->steps = c->together = true;
+	}
 	play(g, c, &why);
 	s->played++;
 	s->group_played++;
@@ -168,29 +189,37 @@ static unsigned check_clean(struct ground *g)
 	return 1;
 }
 
-static int play_all(const struct cases *c, enum database database, char **only,
-		    int n_only)
+static int play_all(const struct cases *c, enum database database,
+		    enum shape shape, char **only, int n_only)
 {
 	uint64_t began = now_ms(), ready;
 	struct score s = { 0 };
 	struct ground g;
 
-	if (!ground_open(&g, database, CONFORMANCE_DIR)) {
-		ground_close(&g);
+	if (!ground_open(&g, database, shape != BY_LIBRARY, CONFORMANCE_DIR)) {
+		(void)ground_close(&g);
 		return 1;
 	}
 	ready = now_ms();
 	printf("%s, ready after %llu ms\n", database_name(database),
 	       (unsigned long long)(ready - began));
-	for (size_t i = 0; i < c->n; i++)
-		if (is_wanted(&c->list[i], database, only, n_only))
-			play_one(&g, &c->list[i], &s);
+	for (size_t i = 0; i < c->n; i++) {
+		const struct conf_case *one = &c->list[i];
+
+		if (shape == PROXY_SAMPLE && i % SAMPLE_EVERY != 0 &&
+		    !one->together && !one->has_proxy_expect)
+			continue;
+		g.prepared = shape == PROXY_PREPARED ||
+			     (shape == PROXY_SAMPLE && i % 2 == 1);
+		if (is_wanted(one, database, only, n_only))
+			play_one(&g, one, &s);
+	}
 	print_group(&s);
 	s.wrong += check_clean(&g);
 	printf("%s: %u statements, %u wrong, %llu ms\n",
 	       database_name(database), s.played, s.wrong,
 	       (unsigned long long)(now_ms() - ready));
-	ground_close(&g);
+	s.wrong += !ground_close(&g);
 	return s.wrong || s.played == 0 ? 1 : 0;
 }
 
@@ -198,15 +227,19 @@ int main(int argc, char **argv)
 {
 	struct cases cases;
 	enum database database;
+	enum shape shape = argc > 1 ? shape_of(argv[1]) : BY_LIBRARY;
 	int rc = 2;
 
 	if (!cases_read(&cases, CONFORMANCE_DIR "/cases")) {
 		cases_free(&cases);
 		return 1;
 	}
+	argc -= shape != BY_LIBRARY;
+	argv += shape != BY_LIBRARY;
 	database = argc > 1 ? database_of(bytes_of(argv[1])) : DATABASES;
-	if (database != DATABASES)
-		rc = play_all(&cases, database, argv + 2, argc - 2);
+	if (database != DATABASES &&
+	    (shape == BY_LIBRARY || database != ON_SQLITE))
+		rc = play_all(&cases, database, shape, argv + 2, argc - 2);
 	else if (argc == 3 && strcmp(argv[1], "--write-docs") == 0)
 		rc = write_docs(&cases, argv[2]);
 	else if (argc == 3 && strcmp(argv[1], "--check-docs") == 0)
@@ -215,7 +248,7 @@ int main(int argc, char **argv)
 		rc = count(&cases);
 	else
 		fprintf(stderr,
-			"usage: conformance_test postgresql|postgresql18|"
+			"usage: conformance_test [--proxy=text|prepared|sample] postgresql|postgresql18|"
 			"mariadb|mysql|sqlite [word]… | --write-docs FILE | "
 			"--check-docs FILE | --count\n");
 	cases_free(&cases);

@@ -112,6 +112,14 @@ static bool open_hand(struct ground *g)
 	o.rollback_wait_ms = 4000;
 	if (!must(treaty_open(&g->treaty, &o), "open", treaty_last_error()))
 		return false;
+	if (g->proxied) {
+		if (!proxied_start(&g->proxy, &g->treatyd, g->dsn,
+				   g->dialect == DIALECT_MYSQL ? "shop" : NULL,
+				   NULL))
+			return false;
+		g->hand = proxied_connect(&g->proxy, g->dialect, g->dsn);
+		return true;
+	}
 	g->hand = connect_native(g);
 	if (!g->hand)
 		return false;
@@ -124,7 +132,7 @@ static bool open_hand(struct ground *g)
 	return must(rc, "wrap", treaty_last_error());
 }
 
-static void close_hand(struct ground *g)
+static bool close_hand(struct ground *g)
 {
 	treaty_at_unwrap(g->at);
 	disconnect_native(g, g->hand);
@@ -132,6 +140,7 @@ static void close_hand(struct ground *g)
 	g->at = NULL;
 	g->hand = NULL;
 	g->treaty = NULL;
+	return proxied_stop(&g->proxy);
 }
 
 /* ---- statements past Treaty ---- */
@@ -615,9 +624,11 @@ static bool open_eye(struct ground *g)
 		    error.message);
 }
 
-bool ground_open(struct ground *g, enum database database, const char *folder)
+bool ground_open(struct ground *g, enum database database, bool proxied,
+		 const char *folder)
 {
 	memset(g, 0, sizeof *g);
+	g->proxied = proxied;
 	g->database = database;
 	g->dialect = database_dialect(database);
 	arena_init(&g->arena, &mem_heap, 0);
@@ -629,17 +640,18 @@ bool ground_open(struct ground *g, enum database database, const char *folder)
 
 bool ground_renew(struct ground *g)
 {
-	close_hand(g);
+	bool stopped = close_hand(g);
+
 	treatyd_remove(&g->treatyd);
 	g->treatyd = (struct treatyd){ 0 };
-	return run_one(g, "DELETE FROM undo_log") &&
+	return stopped && run_one(g, "DELETE FROM undo_log") &&
 	       treatyd_start(&g->treatyd, "--lazy=1ms", NULL) && open_hand(g);
 }
 
-void ground_close(struct ground *g)
+bool ground_close(struct ground *g)
 {
-	if (g->at)
-		close_hand(g);
+	bool stopped = !g->treaty || close_hand(g);
+
 	if (g->twin)
 		db_free(g->twin);
 	disconnect_native(g, g->twin_native);
@@ -649,4 +661,5 @@ void ground_close(struct ground *g)
 	servers_stop(&g->servers);
 	buf_fini(&g->pristine);
 	arena_fini(&g->arena);
+	return stopped;
 }

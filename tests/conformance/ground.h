@@ -5,7 +5,7 @@
  * What a case is played on: a real database with known tables, a real treatyd,
  * and three connections.
  *
- *   hand  an application's, wrapped by Treaty
+ *   hand  an application's, wrapped by Treaty or through treaty-proxy
  *   twin  the same kind of connection, past Treaty
  *   eye   sets the tables up and takes snapshots, past Treaty
  *
@@ -20,6 +20,7 @@
 #include "rm-agent/db/db.h"
 #include "tests/conformance/cases.h"
 #include "tests/fakes/treatyd_proc.h"
+#include "tests/live/support/proxied.h"
 #include "tests/live/support/servers.h"
 
 #define GROUND_FILES 16
@@ -35,11 +36,14 @@ struct ground {
 	enum dialect dialect;
 	struct servers servers;
 	struct treatyd treatyd;
+	bool proxied;
+	bool prepared; /* with .proxied: statements are prepared, not sent as text */
+	struct proxied proxy;
 	struct treaty *treaty;
 	char dsn[300];
 	struct db *eye;
 	void *hand;
-	struct treaty_at *at;
+	struct treaty_at *at; /* NULL with .proxied */
 	void *twin_native;
 	struct db *twin;
 	struct arena arena;
@@ -52,8 +56,10 @@ struct ground {
 };
 
 /* Start everything and make the tables. False with a word on stderr. */
-bool ground_open(struct ground *g, enum database database, const char *folder);
-void ground_close(struct ground *g);
+bool ground_open(struct ground *g, enum database database, bool proxied,
+		 const char *folder);
+/* False if the proxy did not stop cleanly. */
+bool ground_close(struct ground *g);
 /* A transaction hangs: forget the coordinator and its undo rows. */
 bool ground_renew(struct ground *g);
 

@@ -1,5 +1,8 @@
 #include "tests/conformance/play.h"
 
+#include "tests/random/calls.h"
+
+#include <mysql.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -62,12 +65,65 @@ static void put_ours(struct buf *out, const char *sql,
 
 /* ---- running, past Treaty and through it ---- */
 
+static struct value param_of(const struct conf_case *c, size_t i)
+{
+	return (struct value){ (enum value_type)c->params[i].type,
+			       { c->params[i].data, c->params[i].len } };
+}
+
 struct run {
 	const struct conf_case *c;
 	struct buf gave;
 	struct buf said; /* the message of a failure */
 	int rc;
+	bool unprepared; /* the server would not prepare it */
 };
+
+#define MYSQL_CANNOT_PREPARE 1295
+
+/* With the proxy both sides use the client library's own calls. */
+static int client_one(struct ground *g, void *conn, struct run *run,
+		      const char *sql)
+{
+	const bool several = run->c->together && g->dialect == DIALECT_MYSQL;
+	struct call call = { .dialect = g->dialect,
+			     .prepared = g->prepared && !run->c->together,
+			     .exact = true };
+	struct bound b = { .sql = sql, .n = run->c->n_params };
+	struct answer a;
+	int rc;
+
+	for (size_t i = 0; i < b.n; i++)
+		b.params[i] = param_of(run->c, i);
+	if (several)
+		REQUIRE(!mysql_set_server_option(
+			conn, MYSQL_OPTION_MULTI_STATEMENTS_ON));
+	answer_init(&a);
+	call_native(&call, conn, &b, &a);
+	if (a.unprepared && a.native == MYSQL_CANNOT_PREPARE) {
+		answer_fini(&a);
+		answer_init(&a);
+		call.prepared = false;
+		call_native(&call, conn, &b, &a);
+	}
+	if (several)
+		REQUIRE(!mysql_set_server_option(
+			conn, MYSQL_OPTION_MULTI_STATEMENTS_OFF));
+	buf_printf(&run->gave, "%llu rows, state %s %d\n",
+		   (unsigned long long)a.affected, a.sqlstate, a.native);
+	buf_put(&run->gave, buf_bytes(&a.rows));
+	/* Without libpq's decoration. */
+	if (a.rc != OK) {
+		const char *said = buf_text(&a.said);
+
+		said += strncmp(said, "ERROR:  ", 8) == 0 ? 8 : 0;
+		buf_printf(&run->said, "%.*s", (int)strcspn(said, "\n"), said);
+	}
+	run->unprepared = a.unprepared;
+	rc = a.rc == OK ? OK : proxied_code(a.sqlstate, buf_text(&a.said));
+	answer_fini(&a);
+	return rc;
+}
 
 static int twin_one(struct ground *g, struct run *run, const char *sql)
 {
@@ -79,11 +135,10 @@ static int twin_one(struct ground *g, struct run *run, const char *sql)
 	struct arena arena;
 	int rc;
 
+	if (g->proxied)
+		return client_one(g, g->twin_native, run, sql);
 	for (size_t i = 0; i < run->c->n_params; i++)
-		params[i] =
-			(struct value){ (enum value_type)run->c->params[i].type,
-					{ run->c->params[i].data,
-					  run->c->params[i].len } };
+		params[i] = param_of(run->c, i);
 	arena_init(&arena, &mem_heap, 0);
 	rc = db_exec(g->twin, &stmt, &arena, &r);
 	if (rc == OK)
@@ -96,7 +151,8 @@ static int twin_one(struct ground *g, struct run *run, const char *sql)
 
 static void twin_leave(struct ground *g, struct buf *why)
 {
-	if (db_rollback(g->twin) != OK)
+	if (g->proxied ? !proxied_rollback(g->dialect, g->twin_native)
+		       : db_rollback(g->twin) != OK)
 		buf_printf(why, "    twin: %s\n", db_error(g->twin)->message);
 }
 
@@ -118,7 +174,8 @@ static int hand_text(struct ground *g, struct run *run, const char *sql,
 
 static int hand_one(struct ground *g, struct run *run, const char *sql)
 {
-	return hand_text(g, run, sql, sql);
+	return g->proxied ? client_one(g, g->hand, run, sql)
+			  : hand_text(g, run, sql, sql);
 }
 
 static void run_case(struct ground *g, struct run *run,
@@ -130,7 +187,7 @@ static void run_case(struct ground *g, struct run *run,
 
 	REQUIRE(copy);
 	ground_even(g);
-	if (!run->c->steps) {
+	if (!run->c->steps || (g->proxied && run->c->together)) {
 		run->rc = one(g, run, run->c->sql);
 	} else {
 		size_t n = strlen(copy);
@@ -165,6 +222,21 @@ static void run_fini(struct run *run)
 
 /* ---- one global transaction ---- */
 
+static void hand_leave(struct ground *g, struct buf *why)
+{
+	if (!g->proxied && treaty_at_rollback(g->at) != TREATY_OK)
+		buf_printf(why, "    local rollback: %s\n",
+			   treaty_at_error(g->at)->message);
+	if (g->proxied && !proxied_rollback(g->dialect, g->hand))
+		buf_put_text(why, "    the local rollback failed\n");
+}
+
+static void hand_set_xid(struct ground *g, const char *xid, struct buf *why)
+{
+	if (g->proxied && !proxied_set(g->dialect, g->hand, "treaty_xid", xid))
+		buf_put_text(why, "    SET treaty_xid failed\n");
+}
+
 /* Ends the transaction; the outcome must be complete when it returns. */
 static bool end(struct ground *g, struct treaty_tx *tx, bool commit,
 		struct buf *why)
@@ -173,9 +245,7 @@ static bool end(struct ground *g, struct treaty_tx *tx, bool commit,
 		commit ? TREATY_STATUS_COMMITTED : TREATY_STATUS_ROLLBACKED;
 	int rc, status;
 
-	if (treaty_at_rollback(g->at) != TREATY_OK)
-		buf_printf(why, "    local rollback: %s\n",
-			   treaty_at_error(g->at)->message);
+	hand_leave(g, why);
 	rc = commit ? treaty_commit(tx) : treaty_rollback(tx, "conformance");
 	status = treaty_tx_status(tx);
 	if (rc != TREATY_OK || status != wanted)
@@ -207,6 +277,8 @@ static struct treaty_tx *begin(struct ground *g, struct buf *why)
 
 	if (treaty_begin(g->treaty, "conformance", 60000, &tx) != TREATY_OK)
 		buf_printf(why, "    begin: %s\n", treaty_last_error());
+	else
+		hand_set_xid(g, treaty_xid(tx), why);
 	return tx;
 }
 
@@ -385,6 +457,22 @@ static bool is_whole_reason(const char *said, const char *because)
 	       (said[n] == '\0' || strncmp(said + n, " (line ", 7) == 0);
 }
 
+/* The server has refused it before the proxy was asked to run it. */
+static void check_twin_cannot_prepare(struct ground *g, struct run *run,
+				      struct buf *why)
+{
+	struct run twin;
+
+	run_init(&twin, run->c);
+	run_case(g, &twin, twin_one);
+	twin_leave(g, why);
+	if (!twin.unprepared ||
+	    !bytes_equal(buf_bytes(&twin.said), buf_bytes(&run->said)))
+		buf_printf(why, "    only the proxy cannot prepare it: %s\n",
+			   buf_text(&run->said));
+	run_fini(&twin);
+}
+
 static void play_refused(struct ground *g, const struct conf_case *c,
 			 struct buf *why)
 {
@@ -395,7 +483,9 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 		return;
 	run_init(&run, c);
 	run_case(g, &run, hand_one);
-	if (run.rc != TREATY_E_UNSUPPORTED)
+	if (run.unprepared && run.rc != TREATY_E_UNSUPPORTED)
+		check_twin_cannot_prepare(g, &run, why);
+	else if (run.rc != TREATY_E_UNSUPPORTED)
 		buf_printf(why, "    not refused but \"%s\": %s\n",
 			   treaty_error_text(run.rc), buf_text(&run.said));
 	else if (!is_whole_reason(buf_text(&run.said), c->because))
@@ -409,19 +499,35 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 	run_fini(&run);
 }
 
+/* The same results before the same error, and the same rows stay committed. */
+static void check_same_failure(struct ground *g, struct run *run,
+			       struct run *twin, const struct buf *after,
+			       struct buf *why)
+{
+	if (!same_rows(run->c, &run->gave, &twin->gave))
+		buf_printf(why, "    gave\n%s%s\n    and not\n%s%s\n",
+			   buf_text(&run->gave), buf_text(&run->said),
+			   buf_text(&twin->gave), buf_text(&twin->said));
+	hand_leave(g, why);
+	compare(g, after, "after the failure", why);
+}
+
 static void play_failed(struct ground *g, const struct conf_case *c,
 			struct buf *why)
 {
 	struct treaty_tx *tx;
 	struct run twin, run;
+	struct buf after;
 
+	buf_init(&after, &mem_heap);
 	run_init(&twin, c);
 	run_init(&run, c);
 	run_case(g, &twin, twin_one);
 	twin_leave(g, why);
 	if (twin.rc == OK)
 		buf_put_text(why, "    the database takes it\n");
-	if (!ground_reset(g, NULL))
+	ground_look(g, &after);
+	if (!ground_reset(g, &after))
 		buf_put_text(why, "    not reset\n");
 	tx = begin(g, why);
 	if (tx) {
@@ -430,10 +536,13 @@ static void play_failed(struct ground *g, const struct conf_case *c,
 			buf_printf(why, "    did not fail but \"%s\": %s\n",
 				   treaty_error_text(run.rc),
 				   buf_text(&run.said));
+		if (g->proxied)
+			check_same_failure(g, &run, &twin, &after, why);
 		end_and_see(g, tx, false, &g->pristine, why);
 	}
 	if (!ground_reset(g, why->len ? NULL : &g->pristine))
 		buf_put_text(why, "    not reset\n");
+	buf_fini(&after);
 	run_fini(&twin);
 	run_fini(&run);
 }
@@ -450,6 +559,7 @@ static void run_beside(struct ground *g, const struct conf_case *c,
 	if (!sql)
 		return;
 	run_init(&run, &bare);
+	hand_set_xid(g, "", why);
 	if (hand_one(g, &run, sql) != OK || twin_one(g, &run, sql) != OK)
 		buf_printf(why, "    beside: %s\n", buf_text(&run.said));
 	run_fini(&run);

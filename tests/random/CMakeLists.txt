@@ -9,3 +9,11 @@ foreach(database postgresql mariadb sqlite mysql)
   set_tests_properties(random/${database} PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
 set_tests_properties(random/mysql PROPERTIES LABELS mysql)
+
+# The same cases through treaty-proxy; scripts/soak runs many more.
+add_dependencies(random_test treatyd treaty-proxy)
+foreach(database postgresql mariadb)
+  add_test(NAME random/proxy-${database} COMMAND random_test --proxy ${database})
+  set_tests_properties(random/proxy-${database} PROPERTIES
+                       LABELS live TIMEOUT 600 ENVIRONMENT COUNT=20)
+endforeach()

@@ -9,6 +9,7 @@ struct answer {
 	int rc;
 	char sqlstate[6];
 	int native;
+	bool unprepared; /* it failed when it was prepared */
 	uint64_t affected;
 	struct buf rows; /* columns and sorted rows, a line each */
 	struct buf said; /* the message of a failure */

@@ -21,16 +21,19 @@ static void fail(struct answer *out, const char *sqlstate, int native,
 
 /* ---- PostgreSQL ---- */
 
-static void take_pg(PGresult *r, struct answer *out)
+static void take_pg(const struct call *call, PGresult *r, struct answer *out)
 {
 	ExecStatusType status = PQresultStatus(r);
 
-	if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK) {
+	if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK &&
+	    status != PGRES_EMPTY_QUERY) {
 		fail(out, PQresultErrorField(r, PG_DIAG_SQLSTATE), 0,
 		     PQresultErrorMessage(r));
 	} else {
 		out->affected = strtoull(PQcmdTuples(r), NULL, 10);
 		buf_printf(&out->rows, "%s\n", PQcmdStatus(r));
+		for (int c = 0; call->exact && c < PQnfields(r); c++)
+			buf_printf(&out->rows, "column %s\n", PQfname(r, c));
 		for (int i = 0; i < PQntuples(r); i++) {
 			for (int c = 0; c < PQnfields(r); c++)
 				put_datum(&out->rows, (int)PQftype(r, c),
@@ -42,6 +45,25 @@ static void take_pg(PGresult *r, struct answer *out)
 		}
 	}
 	PQclear(r);
+}
+
+static void text_pg(const struct call *c, PGconn *conn, const char *sql,
+		    struct answer *out)
+{
+	PGresult *r;
+
+	if (c->treaty) {
+		take_pg(c, treaty_PQexec(conn, sql), out);
+		return;
+	}
+	if (!PQsendQuery(conn, sql))
+		fail(out, NULL, 0, PQerrorMessage(conn));
+	while ((r = PQgetResult(conn))) {
+		/* libpq would give this result for ever. */
+		REQUIRE(PQresultStatus(r) != PGRES_COPY_IN &&
+			PQresultStatus(r) != PGRES_COPY_OUT);
+		take_pg(c, r, out);
+	}
 }
 
 static void call_pg(const struct call *c, PGconn *conn, const struct bound *b,
@@ -60,12 +82,12 @@ static void call_pg(const struct call *c, PGconn *conn, const struct bound *b,
 		formats[i] = v->type == VALUE_BYTES;
 	}
 	if (!c->prepared && n == 0) {
-		take_pg((c->treaty ? treaty_PQexec : PQexec)(conn, b->sql),
-			out);
+		text_pg(c, conn, b->sql, out);
 		return;
 	}
 	if (!c->prepared) {
-		take_pg((c->treaty ? treaty_PQexecParams
+		take_pg(c,
+			(c->treaty ? treaty_PQexecParams
 				   : PQexecParams)(conn, b->sql, n, NULL,
 						   values, lengths, formats, 0),
 			out);
@@ -74,11 +96,13 @@ static void call_pg(const struct call *c, PGconn *conn, const struct bound *b,
 	r = (c->treaty ? treaty_PQprepare : PQprepare)(conn, "", b->sql, n,
 						       NULL);
 	if (PQresultStatus(r) != PGRES_COMMAND_OK) {
-		take_pg(r, out);
+		out->unprepared = true;
+		take_pg(c, r, out);
 		return;
 	}
 	PQclear(r);
-	take_pg((c->treaty ? treaty_PQexecPrepared : PQexecPrepared)(
+	take_pg(c,
+		(c->treaty ? treaty_PQexecPrepared : PQexecPrepared)(
 			conn, "", n, values, lengths, formats, 0),
 		out);
 }
@@ -94,18 +118,19 @@ static void put_row_my(const char *const *row, const unsigned long *len,
 	buf_put_char(out, '\n');
 }
 
-static void text_my(const struct call *c, MYSQL *conn, const char *sql,
-		    struct answer *out)
+static void put_columns_my(const struct call *c, MYSQL_RES *r, struct buf *out)
 {
-	MYSQL_RES *r;
+	for (unsigned i = 0; c->exact && r && i < mysql_num_fields(r); i++)
+		buf_printf(out, "column %s\n",
+			   mysql_fetch_field_direct(r, i)->name);
+}
+
+static void take_my(const struct call *c, MYSQL *conn, struct answer *out)
+{
+	MYSQL_RES *r = (c->treaty ? treaty_mysql_store_result
+				  : mysql_store_result)(conn);
 	MYSQL_ROW row;
 
-	if ((c->treaty ? treaty_mysql_query : mysql_query)(conn, sql) != 0) {
-		fail(out, mysql_sqlstate(conn), (int)mysql_errno(conn),
-		     mysql_error(conn));
-		return;
-	}
-	r = (c->treaty ? treaty_mysql_store_result : mysql_store_result)(conn);
 	if (!r && mysql_errno(conn)) { /* behind the first rows */
 		fail(out, mysql_sqlstate(conn), (int)mysql_errno(conn),
 		     mysql_error(conn));
@@ -117,10 +142,25 @@ static void text_my(const struct call *c, MYSQL *conn, const char *sql,
 		buf_printf(&out->rows, "insert id %llu\n",
 			   c->treaty ? treaty_mysql_insert_id(conn)
 				     : mysql_insert_id(conn));
+	put_columns_my(c, r, &out->rows);
 	while (r && (row = mysql_fetch_row(r)))
 		put_row_my((const char *const *)row, mysql_fetch_lengths(r),
 			   mysql_num_fields(r), &out->rows);
 	mysql_free_result(r);
+}
+
+static void text_my(const struct call *c, MYSQL *conn, const char *sql,
+		    struct answer *out)
+{
+	int rc = (c->treaty ? treaty_mysql_query : mysql_query)(conn, sql) != 0;
+
+	while (rc == 0) {
+		take_my(c, conn, out);
+		rc = c->treaty || out->rc != OK ? -1 : mysql_next_result(conn);
+	}
+	if (rc > 0)
+		fail(out, mysql_sqlstate(conn), (int)mysql_errno(conn),
+		     mysql_error(conn));
 }
 
 /* All columns as text; the longest value of each is known. */
@@ -162,12 +202,14 @@ static void fetch_my(MYSQL_STMT *stmt, MYSQL_RES *meta, struct buf *out)
 }
 
 static bool execute_my(const struct call *c, MYSQL_STMT *stmt,
-		       const struct bound *b)
+		       const struct bound *b, struct answer *out)
 {
 	MYSQL_BIND from[BOUND_MAX] = { 0 };
 
-	if ((c->treaty ? treaty_mysql_stmt_prepare
-		       : mysql_stmt_prepare)(stmt, b->sql, strlen(b->sql)) != 0)
+	out->unprepared =
+		(c->treaty ? treaty_mysql_stmt_prepare : mysql_stmt_prepare)(
+			stmt, b->sql, strlen(b->sql)) != 0;
+	if (out->unprepared)
 		return false;
 	for (size_t i = 0; i < b->n; i++) {
 		const struct value *v = &b->params[i];
@@ -197,9 +239,10 @@ static void prepared_my(const struct call *c, MYSQL *conn,
 
 	REQUIRE(stmt);
 	(void)mysql_stmt_attr_set(stmt, STMT_ATTR_UPDATE_MAX_LENGTH, &yes);
-	if (execute_my(c, stmt, b)) {
+	if (execute_my(c, stmt, b, out)) {
 		out->affected = mysql_stmt_affected_rows(stmt);
 		meta = mysql_stmt_result_metadata(stmt);
+		put_columns_my(c, meta, &out->rows);
 		if (meta)
 			fetch_my(stmt, meta, &out->rows);
 		else
@@ -295,6 +338,6 @@ void call_native(const struct call *c, void *native, const struct bound *b,
 		prepared_my(c, native, b, out);
 	else
 		text_my(c, native, b->sql, out);
-	if (out->rc == OK)
+	if (out->rc == OK && !c->exact)
 		sort_lines(&out->rows);
 }

@@ -13,9 +13,12 @@ struct call {
 	enum dialect dialect;
 	bool treaty;   /* by Treaty's */
 	bool prepared; /* else as text, if it has no parameters */
+	/* Also write the names of columns down, and leave the rows in their order. */
+	bool exact;
 };
 
-/* .rc of the answer is only OK or E_INVALID. */
+/* .rc of the answer is only OK or E_INVALID. Without .treaty, a text with several
+ * statements gives the results of all. */
 void call_native(const struct call *c, void *native, const struct bound *b,
 		 struct answer *out);
 

@@ -30,28 +30,15 @@ static void differ(struct round *r, enum play_result result)
 
 /* ---- through Treaty ---- */
 
-static struct at_desk *desk_of(struct round *r)
-{
-	return &r->p->sides.worlds[0].desk;
-}
-
 static void end_global(struct round *r, unsigned global)
 {
-	struct at_desk *d = desk_of(r);
-	bool commit = r->c->globals[global].commit;
-	unsigned left;
+	struct treaty_tx *tx = r->open[global];
 
-	if (!r->open[global])
-		return;
-	left = commit ? at_desk_commit(d, r->open[global])
-		      : at_desk_rollback(d, r->open[global]);
 	r->open[global] = NULL;
-	if (!left)
+	if (!tx ||
+	    sides_end(&r->p->sides, tx, r->c->globals[global].commit, r->why))
 		return;
-	buf_printf(r->why,
-		   "%u branches of global transaction %u are not %s: %s\n%s\n",
-		   left, global, commit ? "committed" : "rolled back", d->error,
-		   d->detail);
+	buf_printf(r->why, "Global transaction %u has not ended.\n", global);
 	differ(r, PLAY_UNFINISHED);
 }
 
@@ -125,7 +112,9 @@ static void play_treaty(struct round *r)
 	const struct random_case *c = r->c;
 	struct sides *s = &r->p->sides;
 
-	for (int i = 0; i < CASE_HANDS && c->dialect == DIALECT_POSTGRES; i++)
+	for (int i = 0;
+	     i < CASE_HANDS && c->dialect == DIALECT_POSTGRES && !s->proxied;
+	     i++)
 		REQUIRE(treaty_at_one_trip(s->worlds[i].at, c->one_trip) ==
 			TREATY_OK);
 	for (size_t i = 0; i < c->n_steps; i++) {
@@ -134,9 +123,8 @@ static void play_treaty(struct round *r)
 		unsigned g = step->global;
 
 		if (!r->open[g])
-			r->open[g] = at_desk_begin(desk_of(r));
-		at_desk_bind(r->open[g]);
-		sides_ask(s, step, a);
+			r->open[g] = sides_begin(s);
+		sides_ask(s, step, r->open[g], a);
 		if (c->masks_keys)
 			mask_keys(&a->rows);
 		if (!r->p->reducing)
@@ -146,7 +134,7 @@ static void play_treaty(struct round *r)
 		if (!ends_block(c, i))
 			continue;
 		/* The database's own locks would stop the next one. */
-		if (treaty_at_rollback(s->worlds[step->who].at) != TREATY_OK)
+		if (!sides_rollback(s, step->who))
 			differ(r, PLAY_ANSWER);
 		if (c->globals[g].early && is_last_of_global(c, i))
 			end_global(r, g);
@@ -669,7 +657,7 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 
 	buf_clear(why);
 	if (!p->open)
-		sides_open(&p->sides, c->dialect);
+		sides_open(&p->sides, c->dialect, p->proxied);
 	p->open = true;
 	failed = make_tables(p, c);
 	if (failed) {
@@ -688,7 +676,7 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 	if (r.luck)
 		play_fini(p);
 	else if (r.result == PLAY_UNFINISHED)
-		sides_reconnect(&p->sides);
+		sides_restart(&p->sides);
 	return r.luck ? PLAY_SAME : r.result;
 }
 

@@ -32,6 +32,7 @@ enum play_result {
 
 struct play {
 	struct sides sides;
+	bool proxied; /* through treaty-proxy; set before the first case */
 	bool open;
 	bool reducing; /* do not wait for cached tables to age, and do not count */
 	uint64_t tables; /* a hash of the tables that exist; 0: none */

@@ -1,9 +1,10 @@
 /*
  * Random tables, statements and global transactions, with Treaty and without.
  *
- *   random_test postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas]
+ *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas]
  *
- * Runs the cases of both generators (see case.h) unless one is named.
+ * Runs the cases of both generators (see case.h) unless one is named. With --proxy,
+ * Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
  *
  * SEED=n      other cases (1)
  * COUNT=n     how many cases of each generator
@@ -106,17 +107,19 @@ static bool run_case(struct run *r, uint64_t number)
 	struct arena arena;
 	struct buf why;
 
-	(void)snprintf(command, sizeof command,
-		       "%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s %s",
-		       *r->without ? "WITHOUT=" : "", r->without,
-		       *r->without ? " " : "",
-		       (unsigned long long)r->source.seed,
-		       (unsigned long long)number, r->database->name,
-		       r->generator->name);
+	(void)snprintf(
+		command, sizeof command,
+		"%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s %s",
+		*r->without ? "WITHOUT=" : "", r->without,
+		*r->without ? " " : "", (unsigned long long)r->source.seed,
+		(unsigned long long)number, r->play.proxied ? "--proxy " : "",
+		r->database->name, r->generator->name);
 	(void)alarm(CASE_LIMIT_S);
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&why, &mem_heap);
 	r->generator->draw(&c, &arena, &r->source, number);
+	if (r->play.proxied)
+		proxy_side_fit_case(&c);
 	if (number_of("SHOW", 0)) {
 		put_case(&why, &c);
 		printf("%s:\n%s\n", command, buf_text(&why));
@@ -131,6 +134,22 @@ static bool run_case(struct run *r, uint64_t number)
 	buf_fini(&why);
 	arena_fini(&arena);
 	return result == PLAY_SAME;
+}
+
+static bool leaves_undo_records(struct play *p)
+{
+	struct buf left;
+	bool leaves;
+
+	buf_init(&left, &mem_heap);
+	if (p->open)
+		sides_await_no_undo_records(&p->sides, &left);
+	leaves = left.len > 0;
+	if (leaves)
+		printf("The cleanup of committed transactions fails:\n%s",
+		       buf_text(&left));
+	buf_fini(&left);
+	return leaves;
 }
 
 static bool run_generator(struct run *r)
@@ -149,6 +168,7 @@ static bool run_generator(struct run *r)
 			       (long long)(time(NULL) - began),
 			       (unsigned long long)failed);
 	}
+	failed += leaves_undo_records(&r->play);
 	play_fini(&r->play);
 	tally_print(&r->play.tally);
 	if (count > 50 && all->done < all->refused + all->conflicts) {
@@ -165,6 +185,9 @@ int main(int argc, char **argv)
 	bool passed = true;
 
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
+	r.play.proxied = argc > 1 && strcmp(argv[1], "--proxy") == 0;
+	argc -= r.play.proxied;
+	argv += r.play.proxied;
 	for (size_t i = 0; argc >= 2 && i < ARRAY_LEN(databases); i++)
 		if (strcmp(argv[1], databases[i].name) == 0)
 			r.database = &databases[i];
@@ -175,9 +198,10 @@ int main(int argc, char **argv)
 	if (!r.without)
 		r.without = "";
 	if (!r.database || (argc > 2 && !only) ||
+	    (r.play.proxied && r.database->server == SERVER_SQLITE) ||
 	    !traits_parse(r.without, &r.source.without)) {
 		(void)fprintf(stderr,
-			      "usage: [WITHOUT=trait,…] random_test "
+			      "usage: [WITHOUT=trait,…] random_test [--proxy] "
 			      "postgresql|postgresql18|mariadb|mysql|sqlite "
 			      "[statements|schemas]\n");
 		return 2;

@@ -6,6 +6,7 @@
 
 #include <sqlite3.h>
 #include <stdio.h>
+#include <unistd.h>
 
 /* ---- opening ---- */
 
@@ -130,6 +131,16 @@ static void open_worlds(struct sides *s)
 	};
 	struct at_world *first = &s->worlds[0];
 
+	if (s->proxied) {
+		struct db *db = sql_open(s->dsn);
+
+		proxy_side_open(&s->proxy, s->dialect, s->dsn);
+		sql_do(db, "DELETE FROM undo_log");
+		if (s->dialect == DIALECT_MYSQL)
+			sql_do(db, "DELETE FROM elsewhere.undo_log");
+		db_free(db);
+		return;
+	}
 	world_open(first, s->dsn, &options);
 	first->desk.alone = true;
 	for (int i = 1; i < CASE_STRANGER; i++)
@@ -148,15 +159,20 @@ static void open_worlds(struct sides *s)
 
 static void close_worlds(struct sides *s)
 {
+	if (s->proxied) {
+		proxy_side_close(&s->proxy);
+		return;
+	}
 	for (int i = CASE_HANDS - 1; i > 0; i--)
 		world_close_second(&s->worlds[i]);
 	world_close(&s->worlds[0]);
 }
 
-void sides_open(struct sides *s, enum dialect dialect)
+void sides_open(struct sides *s, enum dialect dialect, bool proxied)
 {
 	memset(s, 0, sizeof *s);
 	s->dialect = dialect;
+	s->proxied = proxied;
 	if (dialect == DIALECT_SQLITE)
 		prepare_files(s);
 	else
@@ -168,10 +184,18 @@ void sides_open(struct sides *s, enum dialect dialect)
 		open_twin(s, &s->twins[i]);
 }
 
-void sides_reconnect(struct sides *s)
+void sides_restart(struct sides *s)
 {
 	close_worlds(s);
 	open_worlds(s);
+}
+
+void sides_reconnect(struct sides *s)
+{
+	if (s->proxied)
+		proxy_side_reconnect(&s->proxy);
+	else
+		sides_restart(s);
 }
 
 void sides_close(struct sides *s)
@@ -183,17 +207,75 @@ void sides_close(struct sides *s)
 	eye_close(&s->twin_eye);
 }
 
+static void put_undo_records(struct sides *s, const char *condition,
+			     struct buf *out)
+{
+	static const char *const tables[] = { "undo_log",
+					      "elsewhere.undo_log" };
+	struct buf sql;
+
+	buf_init(&sql, &mem_heap);
+	for (int i = 0; i <= (s->dialect == DIALECT_MYSQL); i++)
+		buf_printf(&sql,
+			   "SELECT 'undo_log', xid, branch_id FROM %s"
+			   " WHERE log_status = 0%s;\n",
+			   tables[i], condition);
+	REQUIRE(eye_run(&s->eye, buf_text(&sql), out));
+	buf_fini(&sql);
+}
+
 void sides_undo_records(struct sides *s, struct buf *out)
 {
-#define RECORDS(table)                                                         \
-	"SELECT 'undo_log', xid, branch_id FROM " table                        \
-	" WHERE log_status = 0;\n"
-	REQUIRE(eye_run(&s->eye,
-			s->dialect == DIALECT_MYSQL
-				? RECORDS("undo_log")
-					  RECORDS("elsewhere.undo_log")
-				: RECORDS("undo_log"),
-			out));
+	struct buf condition;
+
+	buf_init(&condition, &mem_heap);
+	if (s->proxied) {
+		buf_printf(&condition, " AND xid IN (''%s)",
+			   buf_text(&s->proxy.undone));
+		buf_clear(&s->proxy.undone);
+	}
+	put_undo_records(s, buf_text(&condition), out);
+	buf_fini(&condition);
+}
+
+void sides_await_no_undo_records(struct sides *s, struct buf *out)
+{
+	put_undo_records(s, "", out);
+	for (int ms = 0; out->len > 0 && ms < PATIENCE_MS; ms += 20) {
+		(void)usleep(20000);
+		buf_clear(out);
+		put_undo_records(s, "", out);
+	}
+}
+
+/* ---- transactions ---- */
+
+struct treaty_tx *sides_begin(struct sides *s)
+{
+	return s->proxied ? proxy_side_begin(&s->proxy)
+			  : at_desk_begin(&s->worlds[0].desk);
+}
+
+bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
+	       struct buf *why)
+{
+	struct at_desk *d = &s->worlds[0].desk;
+	unsigned left;
+
+	if (s->proxied)
+		return proxy_side_end(&s->proxy, tx, commit, why);
+	left = commit ? at_desk_commit(d, tx) : at_desk_rollback(d, tx);
+	if (left)
+		buf_printf(why, "%u branches are not %s: %s\n%s\n", left,
+			   commit ? "committed" : "rolled back", d->error,
+			   d->detail);
+	return left == 0;
+}
+
+bool sides_rollback(struct sides *s, int who)
+{
+	return s->proxied ? proxied_rollback(s->dialect, s->proxy.hands[who])
+			  : treaty_at_rollback(s->worlds[who].at) == TREATY_OK;
 }
 
 /* ---- statements ---- */
@@ -280,16 +362,22 @@ static void ask_db(struct db *db, struct arena *arena, const struct bound *b,
 }
 
 void sides_ask(struct sides *s, const struct case_step *step,
-	       struct answer *out)
+	       struct treaty_tx *tx, struct answer *out)
 {
 	struct at_world *w = &s->worlds[step->who];
-	struct call call = { s->dialect, true, step->call == CALL_PREPARED };
+	struct call call = { .dialect = s->dialect,
+			     .treaty = true,
+			     .prepared = step->call == CALL_PREPARED };
 	struct arena arena;
 	struct bound b;
 
 	arena_init(&arena, &mem_heap, 0);
 	bound_of(&b, &arena, s->dialect, s->schema, step->sql);
-	if (step->call == CALL_NEUTRAL) {
+	if (!s->proxied)
+		at_desk_bind(tx);
+	if (s->proxied) {
+		proxy_side_ask(&s->proxy, step, tx, &b, out);
+	} else if (step->call == CALL_NEUTRAL) {
 		ask_neutral(w->at, &b, out);
 	} else {
 		call_native(&call, w->native, &b, out);
@@ -304,7 +392,8 @@ void sides_ask_twin(struct sides *s, const struct case_step *step,
 		    struct answer *out)
 {
 	struct side_hand *h = &s->twins[step->who];
-	struct call call = { s->dialect, false, step->call == CALL_PREPARED };
+	struct call call = { .dialect = s->dialect,
+			     .prepared = step->call == CALL_PREPARED };
 	struct arena arena;
 	struct bound b;
 

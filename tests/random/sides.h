@@ -3,12 +3,13 @@
 
 /*
  * Two databases with the same tables: one whose connections are wrapped by
- * Treaty, and its twin, whose connections are not.
+ * Treaty or go through treaty-proxy, and its twin, whose connections do neither.
  */
 
 #include "tests/live/support/at_world.h"
 #include "tests/random/answer.h"
 #include "tests/random/eye.h"
+#include "tests/random/proxy_side.h"
 
 struct side_hand {
 	void *native;
@@ -20,21 +21,35 @@ struct sides {
 	char dsn[300], twin_dsn[300];
 	const char *schema, *twin_schema;
 	struct at_world worlds[CASE_HANDS]; /* Treaty's; one desk */
+	bool proxied;
+	struct proxy_side proxy; /* in place of .worlds */
 	struct side_hand twins[CASE_HANDS];
 	struct eye eye, twin_eye; /* set up and look */
 };
 
 /* Connect to the started servers; ends the program if that fails. */
-void sides_open(struct sides *s, enum dialect dialect);
+void sides_open(struct sides *s, enum dialect dialect, bool proxied);
 void sides_close(struct sides *s);
-/* Replaces the wrapped connections and the desk, and deletes all undo records. */
+/* Replaces Treaty's connections, which then know nothing of the tables. */
 void sides_reconnect(struct sides *s);
-/* Appends a line for each undo record. */
+/* Also replaces the coordinator, and deletes all undo records. */
+void sides_restart(struct sides *s);
+/* Appends a line for each undo record. The proxy deletes those of committed
+ * transactions later, so they do not count here. */
 void sides_undo_records(struct sides *s, struct buf *out);
+/* Waits until those are gone too, and appends a line for each that stays. */
+void sides_await_no_undo_records(struct sides *s, struct buf *out);
+
+struct treaty_tx *sides_begin(struct sides *s);
+/* False, with the reason in *why, unless all its branches have ended. */
+bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
+	       struct buf *why);
+/* Rolls back the local transaction of one of Treaty's connections. */
+bool sides_rollback(struct sides *s, int who);
 
 /* The same statement on one of the sides. */
 void sides_ask(struct sides *s, const struct case_step *step,
-	       struct answer *out);
+	       struct treaty_tx *tx, struct answer *out);
 void sides_ask_twin(struct sides *s, const struct case_step *step,
 		    struct answer *out);
 

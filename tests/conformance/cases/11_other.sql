@@ -562,10 +562,12 @@ SELECT count(*) FROM account
 UPDATE account SET note = 'x';
 INSERT INTO account (id, name) VALUES (1, 'twice')
 -- case: the second one is refused
+-- proxy: refused
 -- expect: refused
 -- because: refused, cannot be undone: schema changes are not allowed in a global transaction: run the statement outside it
 UPDATE account SET note = 'x'; DROP TABLE pair
 -- case: a transaction ends in the midst
+-- proxy: protected
 -- expect: refused
 -- because: refused: a transaction begins or ends in the middle of a multi-statement string; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last
 UPDATE account SET note = 'x'; COMMIT; DELETE FROM pair

@@ -8,5 +8,6 @@ target_compile_definitions(live_servers PRIVATE
   KAFKA_SCRIPT="${treaty_SOURCE_DIR}/tests/live/kafka/kafka"
   KAFKA_JARS="${treaty_SOURCE_DIR}/build/kafka"
   TROUBLE_LIBRARY="$<TARGET_FILE:trouble>"
+  PROXY_BINARY="${treaty_BINARY_DIR}/proxy/treaty-proxy"
   RELAY_BINARY="$<TARGET_FILE:treaty-relay>")
 add_dependencies(live_servers trouble treaty-relay)

@@ -190,20 +190,29 @@ static void catch_up(struct at_gate *g)
 	struct treaty_at *at = g->at;
 	struct passed *p = &g->passed;
 
-	at->stale |= p->changed;
-	at->local.set |= p->set;
+	if (p->altered) {
+		at->stale |= p->changed;
+		at->local.set |= p->set;
+	} else {
+		at->unsettled |= p->changed;
+		at->local.unsettled |= p->set;
+	}
 	at->local.wrote |= p->wrote;
 	at->read_committed |= p->read_committed;
 	at->unseen_prepares += p->prepared;
 	at->local.implicit |= g->implicit;
 	p->changed = p->set = p->wrote = p->read_committed = p->prepared =
 		false;
-	g->implicit = false;
+	p->altered = g->implicit = false;
 }
 
 static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 {
-	g->passed.set |= g->at && g->at->local.set;
+	/* This text may roll back a setting that the engine has seen. */
+	if (g->at) {
+		g->passed.set |= g->at->local.set || g->at->local.unsettled;
+		g->passed.altered |= g->at->local.set;
+	}
 	passed_text(&g->passed, sql);
 	return AT_ROUTE_PASS;
 }
@@ -369,7 +378,7 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 
 	if (!at_gate_judges(g, scope))
 		return pass_unjudged(g, sql) == AT_ROUTE_PASS;
-	if (!at || at->stale || g->passed.changed ||
+	if (!at || at->stale || at->unsettled || g->passed.changed ||
 	    at->dialect != DIALECT_POSTGRES)
 		return false;
 	arena_reset(&at->call_arena);
@@ -417,13 +426,13 @@ void at_gate_passed_unknown(struct at_gate *g)
 
 void at_gate_session_changed(struct at_gate *g)
 {
-	g->passed.changed = true;
+	g->passed.changed = g->passed.altered = true;
 }
 
 void at_gate_session_reset(struct at_gate *g)
 {
 	passed_idle(&g->passed);
-	g->passed.changed = true;
+	g->passed.changed = g->passed.altered = true;
 	g->passed.read_committed = false;
 	if (g->at) {
 		local_reset(g->at);

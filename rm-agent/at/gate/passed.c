@@ -86,6 +86,7 @@ void passed_text(struct passed *p, struct bytes sql)
 		keep_query(p, sql);
 	else if (!one || (!p->wrote && !glance_starts(words, control)))
 		note_parsed(p, sql);
+	p->altered |= p->changed && !glance_only_sets(p->dialect, sql);
 	p->set |= p->changed && p->dialect == DIALECT_POSTGRES;
 	/* While .set, any text may be the rollback. */
 	p->changed |= changed_before || p->set;
@@ -93,7 +94,7 @@ void passed_text(struct passed *p, struct bytes sql)
 
 void passed_unknown(struct passed *p)
 {
-	p->wrote = p->changed = true;
+	p->wrote = p->changed = p->altered = true;
 	p->prepared = p->read_committed = p->dialect == DIALECT_MYSQL;
 	p->set = p->dialect == DIALECT_POSTGRES;
 }

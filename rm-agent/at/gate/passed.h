@@ -21,7 +21,9 @@ struct passed {
 	struct buf queries;
 	bool set; /* PostgreSQL: a setting changed, and a rollback may undo that */
 	/* Since the engine last cleared them: */
-	bool changed;  /* the engine's caches may be wrong */
+	bool changed; /* the engine's caches may be wrong */
+	/* .changed or .set is about more than settings; see glance_only_sets(). */
+	bool altered;
 	bool prepared; /* MySQL: PREPARE or DEALLOCATE */
 	/* Until the session is reset: */
 	bool read_committed; /* MySQL: an isolation level below REPEATABLE READ */

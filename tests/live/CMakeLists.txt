@@ -33,6 +33,7 @@ function(live_runs test macro target)
 endfunction()
 
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
+add_dependencies(live_at_gate_test treaty-proxy)
 live_runs(key TREATY_BINARY treaty_cli)
 live_runs(operator TREATY_BINARY treaty_cli)
 live_runs(group TREATY_BINARY treaty_cli)

@@ -146,7 +146,7 @@ static int run_and_read(struct work *w, struct bytes text)
 
 	w->behind.ran = false;
 	if (w->run->takes_behind && w->st->kind == SQL_UPDATE &&
-	    w->before.n_rows == 1) {
+	    !w->st->returning.len && w->before.n_rows == 1) {
 		rc = home_join(w->at, w->tx, &w->join);
 		if (rc == OK)
 			rc = image_read_one(w->at, w->target, &w->before,

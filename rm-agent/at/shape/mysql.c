@@ -157,12 +157,34 @@ static int note_failed(struct call *c, struct at_run *run)
 	return rc;
 }
 
+/* An UPDATE, which gives no rows, with what follows it in the pipeline. */
+static int run_followed(struct call *c, struct at_run *run, struct bytes text,
+			struct mysql_followers *followers, struct at_done *out)
+{
+	struct mysql_shape *s = c->shape;
+	bool failed = run_native(c, text) != 0;
+	int rc = OK;
+
+	mysql_followers_send(followers, !failed, true);
+	failed = failed || mysql_read_query_result(c->mysql) != 0;
+	mysql_said_note(&s->said, c->mysql);
+	run->native = failed;
+	if (failed)
+		rc = db_native_error(c->at->db, NULL, true);
+	out->affected = s->said.affected;
+	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
+	out->insert_id = s->said.insert_id;
+	s->warnings = mysql_followers_receive(followers, failed);
+	return rc;
+}
+
 static int run(struct at_run *run, struct bytes text, bool rows,
 	       struct arena *arena, struct at_done *out)
 {
 	struct call *c = run->ctx;
 	struct mysql_shape *s = c->shape;
 	struct bytes native = c->query;
+	struct mysql_followers followers;
 	int rc = OK;
 
 	clear(s);
@@ -173,6 +195,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		rc = shape_from_utf8(c->at, text, &native);
 	if (rc != OK)
 		return rc;
+	if (mysql_followers_begin(&followers, c->at, run->behind, arena))
+		return run_followed(c, run, native, &followers, out);
 	if (run_native(c, native) != 0)
 		return note_failed(c, run);
 	if (mysql_field_count(c->mysql)) {
@@ -249,6 +273,7 @@ static int protect(struct call *c, struct bytes sql)
 	struct at_run r = { .must_return = my_has_returning(c->at->db),
 			    .several = c->mysql->client_flag &
 				       CLIENT_MULTI_STATEMENTS,
+			    .takes_behind = mysql_followers_possible(c->at),
 			    .next = next,
 			    .run = run,
 			    .drop = drop,

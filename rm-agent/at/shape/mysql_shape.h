@@ -79,6 +79,30 @@ MUST_CHECK int mysql_param_of_row(struct treaty_at *at, const MYSQL_STMT *stmt,
 				  MYSQL_BIND *out, unsigned long *len,
 				  my_bool *null, bool *skip);
 
+/* ---- mysql_behind.c: at_run.behind ---- */
+
+/* What follows the application's statement in the same round trip. */
+struct mysql_followers {
+	struct my_db *db;
+	struct at_behind *behind;
+	struct arena *arena;
+	void *handle; /* NULL: nothing follows */
+	bool warnings_sent, read_sent;
+};
+
+/* Whether the connection can take at_run.behind. */
+bool mysql_followers_possible(struct treaty_at *at);
+/* True: replies are deferred, and the caller sends the application's statement. False:
+ * the statement runs alone, and the two calls below do nothing. */
+bool mysql_followers_begin(struct mysql_followers *f, struct treaty_at *at,
+			   struct at_behind *behind, struct arena *arena);
+/* If the statement was `sent`: sends SHOW WARNINGS, if asked for, and the engine's read.
+ * The caller then reads the statement's reply. */
+void mysql_followers_send(struct mysql_followers *f, bool sent, bool warnings);
+/* Reads their replies. If the statement has `failed`, db_error() stays as it is.
+ * Returns the warnings, which the caller frees, or NULL. */
+MYSQL_RES *mysql_followers_receive(struct mysql_followers *f, bool failed);
+
 /* ---- mysql_batch.c ---- */
 
 /* Calls `run_rows`, which runs one statement for each row of an array of

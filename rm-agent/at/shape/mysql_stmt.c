@@ -228,7 +228,8 @@ static int send_longs(struct my_stmt *s)
 	return 0;
 }
 
-static int execute(struct my_stmt *s, struct bytes text)
+/* Everything before mysql_stmt_execute(). */
+static int make_ready(struct my_stmt *s, struct bytes text)
 {
 	struct bytes own = { (const uint8_t *)s->text, s->len };
 	int bad = 0;
@@ -237,9 +238,7 @@ static int execute(struct my_stmt *s, struct bytes text)
 		bad = prepare_as(s, text, true);
 	else if (s->other_text)
 		bad = prepare_as(s, own, false);
-	if (!bad)
-		bad = send_longs(s);
-	return bad ? bad : mysql_stmt_execute(s->stmt);
+	return bad ? bad : send_longs(s);
 }
 
 /* Rows that the engine wants, read by the driver; the application's handle
@@ -266,12 +265,27 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 	return OK;
 }
 
+static void note_done(struct call *c, struct at_done *out)
+{
+	MYSQL_STMT *stmt = c->s->stmt;
+
+	c->s->stored = mysql_stmt_field_count(stmt) > 0;
+	mysql_said_note(&c->shape->said, stmt->mysql);
+	out->affected = mysql_stmt_affected_rows(stmt);
+	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
+	out->insert_id = mysql_stmt_insert_id(stmt);
+	c->shape->said.affected = out->affected;
+	c->shape->said.insert_id = out->insert_id;
+}
+
 static int run(struct at_run *run, struct bytes text, bool rows,
 	       struct arena *arena, struct at_done *out)
 {
 	struct call *c = run->ctx;
 	MYSQL_STMT *stmt = c->s->stmt;
+	struct mysql_followers followers;
 	struct bytes native = { 0 };
+	bool followed, failed;
 	int rc = OK;
 
 	if (rows)
@@ -280,18 +294,20 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		rc = shape_from_utf8(c->at, text, &native);
 	if (rc != OK)
 		return rc;
-	if (execute(c->s, native) != 0)
+	if (make_ready(c->s, native) != 0)
 		return note(c, run);
-	if (mysql_stmt_field_count(stmt) && mysql_stmt_store_result(stmt))
-		return note(c, run);
-	c->s->stored = mysql_stmt_field_count(stmt) > 0;
-	mysql_said_note(&c->shape->said, stmt->mysql);
-	out->affected = mysql_stmt_affected_rows(stmt);
-	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
-	out->insert_id = mysql_stmt_insert_id(stmt);
-	c->shape->said.affected = out->affected;
-	c->shape->said.insert_id = out->insert_id;
-	return OK;
+	followed = mysql_followers_begin(&followers, c->at, run->behind, arena);
+	failed = mysql_stmt_execute(stmt) != 0;
+	mysql_followers_send(&followers, !failed, false);
+	if (followed && !failed)
+		failed = myclient_read_reply(stmt) != 0;
+	if (failed ||
+	    (mysql_stmt_field_count(stmt) && mysql_stmt_store_result(stmt)))
+		rc = note(c, run);
+	else
+		note_done(c, out);
+	(void)mysql_followers_receive(&followers, rc != OK);
+	return rc;
 }
 
 static void drop(struct at_run *run)
@@ -309,6 +325,7 @@ static int run_row(struct call *c)
 	struct bytes own = { (const uint8_t *)s->text, s->len };
 	struct at_run r = { .n_params = s->n_binds,
 			    .must_return = my_has_returning(c->at->db),
+			    .takes_behind = mysql_followers_possible(c->at),
 			    .run = run,
 			    .drop = drop,
 			    .ctx = c };

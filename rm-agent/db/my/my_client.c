@@ -1,6 +1,9 @@
 #include "rm-agent/db/my/my.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
+#include <sys/socket.h>
 
 /* The transport of a MYSQL handle: MariaDB Connector/C or libmysqlclient. */
 
@@ -286,10 +289,16 @@ static void client_close_handle(struct my_db *m, void *handle)
 
 static bool client_pipeline(struct my_db *m, bool on)
 {
+	const int cork = on;
+
 	if (!m->db.mariadb || m->conn->net.compress ||
 	    !myclient_defer_replies(m->conn, on))
 		return false;
 	m->deferring = on;
+	/* The library writes each command by itself. Corked, they leave in one segment
+	 * and wake the server once. A Unix socket has no such option. */
+	(void)setsockopt(myclient_socket(m->conn), IPPROTO_TCP, TCP_CORK, &cork,
+			 sizeof cork);
 	return true;
 }
 

@@ -9,6 +9,8 @@
  *  - A script stays until scripts_clear(); at `limit` texts everything is
  *    forgotten at once before the next one is parsed. So a script is borrowed
  *    until the next scripts_get().
+ *  - Most texts with literals never come again. So a text is only cached when it
+ *    is seen a second time; until then it stays among the few most recent ones.
  *  - What the parser was told (.options) must not change without a
  *    scripts_clear().
  */
@@ -16,12 +18,19 @@
 #include "base/map.h"
 #include "sqlparse/sql.h"
 
+#define SCRIPTS_RECENT 4
+#define SCRIPTS_SEEN   1024
+
 struct scripts {
 	const struct mem *mem;
 	enum sql_dialect dialect;
 	struct sql_options options;
 	struct map map;
 	size_t limit;
+	struct sql_script *recent[SCRIPTS_RECENT]; /* a ring */
+	size_t next_recent;
+	/* Parts of the hashes of texts that were parsed, two for each slot. */
+	uint32_t seen[SCRIPTS_SEEN][2];
 };
 
 /* E_NOMEM. */

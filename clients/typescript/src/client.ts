@@ -63,11 +63,20 @@ export class Treaty {
 		const xid = await this.begin(name, begin);
 		const block = { failed: false };
 		openBlocks.set(xid, block);
-		const result = await this.#rollbackOnError(xid, async () => {
-			const value = await run(xid);
-			if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a nested block or a try failed`, { xid });
-			return value;
-		}).finally(() => openBlocks.delete(xid));
+		let result: T;
+		try {
+			result = await this.#rollbackOnError(xid, async () => {
+				const value = await run(xid);
+				if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a nested block or a try failed`, { xid });
+				return value;
+			});
+		} catch (error) {
+			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
+			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw error;
+			throw new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, { xid, cause: error });
+		} finally {
+			openBlocks.delete(xid);
+		}
 		await this.commit(xid, { waitMs, signal: options.signal });
 		return result;
 	}

@@ -22,7 +22,10 @@ const mariadb = mysql.createPool(env('MYSQL_URL'));
 async function listen(t: TestContext, listener: http.RequestListener): Promise<string> {
 	const server = http.createServer(listener).listen(0, '127.0.0.1');
 	await once(server, 'listening');
-	t.after(() => server.close().closeAllConnections());
+	t.after(() => {
+		server.close();
+		server.closeAllConnections();
+	});
 	return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 

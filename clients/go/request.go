@@ -73,11 +73,16 @@ type request struct {
 
 // attempt is the result of sending a request once.
 type attempt struct {
-	sent   bool
-	status int // 0 without a complete response
+	sends  int32 // 0 without a connection; more than 1 if net/http repeated it on a new one
+	status int   // 0 without a complete response
 	header http.Header
 	body   []byte
 	err    error
+}
+
+func (a attempt) maybeApplied() bool {
+	declined := a.status == http.StatusTemporaryRedirect || a.status/100 == 4
+	return a.sends > 1 || a.sends == 1 && !declined
 }
 
 // do repeats a request until a coordinator answers it, and decodes the answer
@@ -101,13 +106,13 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 			}
 		}
 		failure.record(a)
+		if a.maybeApplied() && !r.harmless {
+			maybeApplied, failure.Kind = true, ErrUnknown
+		}
 		if a.status/100 == 4 && a.status != http.StatusTooManyRequests && failure.Code != "" {
 			c.answered.Store(server)
 			failure.Kind = failure.classify(maybeApplied)
 			return failure
-		}
-		if a.sent && !r.harmless && a.status != http.StatusTemporaryRedirect && a.status/100 != 4 {
-			maybeApplied, failure.Kind = true, ErrUnknown
 		}
 		if leader := a.redirect(server); leader != "" && !redirected {
 			server, redirected = leader, true
@@ -169,12 +174,12 @@ func (c *Client) send(ctx context.Context, server, path string, r request, body 
 	if r.key != "" {
 		header.Set("Idempotency-Key", r.key)
 	}
-	var connected atomic.Bool
+	var sends atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { sends.Add(1) },
 	})
 	a := exchange(ctx, c.coordinator, method, server+path, header, body, responseTimeout+r.wait)
-	a.sent = connected.Load()
+	a.sends = sends.Load()
 	return a
 }
 

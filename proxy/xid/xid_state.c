@@ -55,15 +55,7 @@ static int check_value(const struct xid_state *s, struct bytes value,
 			   s->xid);
 		return E_STATE;
 	}
-	if (!s->written || bytes_equal(value, bytes_of(s->owner)))
-		return OK;
-	buf_printf(why,
-		   "the open local transaction has already written %s%s; "
-		   "commit or roll it back before changing treaty_xid",
-		   *s->owner ? "in global transaction "
-			     : "outside any global transaction",
-		   s->owner);
-	return E_STATE;
+	return OK;
 }
 
 int xid_state_set(struct xid_state *s, struct bytes value, bool once,
@@ -96,9 +88,7 @@ void xid_state_reset(struct xid_state *s)
 
 const char *xid_state_current(const struct xid_state *s)
 {
-	const char *xid = s->written ? s->owner : s->xid;
-
-	return *xid ? xid : NULL;
+	return *s->xid ? s->xid : NULL;
 }
 
 bool xid_state_may_write(const struct xid_state *s)
@@ -106,26 +96,8 @@ bool xid_state_may_write(const struct xid_state *s)
 	return s->said || !s->strict;
 }
 
-void xid_state_put_refusal(struct buf *why)
-{
-	buf_put_text(why,
-		     "treaty-proxy refuses this write because the "
-		     "connection has no xid: first SET treaty_xid or "
-		     "treaty_xid_once to an xid, or to '' to write outside "
-		     "a global transaction");
-}
-
-void xid_state_wrote(struct xid_state *s)
-{
-	if (s->written)
-		return;
-	s->written = true;
-	copy_xid(s->owner, bytes_of(s->xid));
-}
-
 void xid_state_transaction_ended(struct xid_state *s)
 {
-	s->written = false;
 	if (s->once)
 		make_unsaid(s);
 }

@@ -12,8 +12,6 @@
  * -----
  *  - An unsaid connection may not write if it has ever set an xid or '', or if
  *    the proxy requires an xid.
- *  - A local transaction that has written belongs to one xid, or to none, until
- *    it ends.
  *  - A pinned connection (`treaty run`) is always in the same xid.
  *
  * Pure. One owner at a time.
@@ -25,13 +23,11 @@
 #define XID_SQLSTATE "25000"
 
 struct xid_state {
-	bool said;    /* .xid counts; "" is none */
-	bool once;    /* only until the local transaction ends */
-	bool strict;  /* an unsaid connection may not write */
-	bool pinned;  /* .xid never changes */
-	bool written; /* the open local transaction belongs to .owner */
+	bool said;   /* .xid counts; "" is none */
+	bool once;   /* only until the local transaction ends */
+	bool strict; /* an unsaid connection may not write */
+	bool pinned; /* .xid never changes */
 	char xid[XID_LEN_MAX + 1];
-	char owner[XID_LEN_MAX + 1];
 };
 
 /* `pinned` is a valid xid, or NULL. */
@@ -42,8 +38,7 @@ void xid_state_init(struct xid_state *s, bool require_xid, const char *pinned);
  * the connection is unsaid and the message is appended to *why.
  *
  * E_INVALID  the value is neither an xid nor empty
- * E_STATE    the open local transaction has written in another xid, or the
- *            connection is pinned to another
+ * E_STATE    the connection is pinned to another xid
  */
 MUST_CHECK int xid_state_set(struct xid_state *s, struct bytes value, bool once,
 			     struct buf *why);
@@ -52,16 +47,12 @@ void xid_state_set_failed(struct xid_state *s);
 /* DISCARD ALL, RESET ALL, COM_RESET_CONNECTION or COM_CHANGE_USER succeeded. */
 void xid_state_reset(struct xid_state *s);
 
-/* The xid in which the next statement runs, COMMIT included. NULL: the statement
- * passes through. Borrowed until the state changes. */
+/* The xid in which the next statement runs, or NULL.
+ * Borrowed until the state changes. */
 const char *xid_state_current(const struct xid_state *s);
-/* Whether a write is allowed, with an xid or without. If not, each statement
- * must be classified, and a write is refused with xid_state_put_refusal(). */
+/* Whether a write is allowed, with an xid or without. */
 bool xid_state_may_write(const struct xid_state *s);
-void xid_state_put_refusal(struct buf *why);
 
-/* A statement that writes, or may write, was sent to the server. */
-void xid_state_wrote(struct xid_state *s);
 /* The local transaction ended: by COMMIT or ROLLBACK, or with its statement or
  * batch in autocommit. The proxy's own SET is no transaction. */
 void xid_state_transaction_ended(struct xid_state *s);

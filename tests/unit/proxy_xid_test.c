@@ -150,35 +150,10 @@ static void once_lasts_for_one_local_transaction(void **state)
 	(void)state;
 	xid_state_init(&s, false, NULL);
 	assert_int_equal(set(&s, A, false), OK);
-	xid_state_wrote(&s);
 	xid_state_transaction_ended(&s);
 	assert_string_equal(xid_state_current(&s), A);
 	assert_int_equal(set(&s, B, true), OK);
 	assert_string_equal(xid_state_current(&s), B);
-	xid_state_transaction_ended(&s);
-	expect_unsaid(&s);
-}
-
-static void a_transaction_that_wrote_keeps_its_xid(void **state)
-{
-	struct xid_state s;
-
-	(void)state;
-	xid_state_init(&s, false, NULL);
-	xid_state_wrote(&s);
-	assert_int_equal(set(&s, "", true), OK);
-	assert_int_equal(set(&s, A, true), E_STATE);
-	expect_unsaid(&s);
-	xid_state_transaction_ended(&s);
-
-	assert_int_equal(set(&s, A, true), OK);
-	xid_state_wrote(&s);
-	assert_int_equal(set(&s, A, true), OK);
-	assert_int_equal(set(&s, B, true), E_STATE);
-	assert_int_equal(set(&s, "", true), E_STATE);
-	/* No more writes, but its COMMIT must still register the branch. */
-	assert_false(xid_state_may_write(&s));
-	assert_string_equal(xid_state_current(&s), A);
 	xid_state_transaction_ended(&s);
 	expect_unsaid(&s);
 }
@@ -207,7 +182,6 @@ int main(void)
 		cmocka_unit_test(
 			an_unsaid_connection_writes_only_if_it_never_joined),
 		cmocka_unit_test(once_lasts_for_one_local_transaction),
-		cmocka_unit_test(a_transaction_that_wrote_keeps_its_xid),
 		cmocka_unit_test(a_pinned_connection_cannot_leave_its_xid),
 	};
 

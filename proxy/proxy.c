@@ -344,6 +344,24 @@ int proxy_accept_until(struct proxy *p, int fd, uint64_t deadline_ms)
 	}
 }
 
+size_t proxy_count_clients(struct proxy *p)
+{
+	size_t n = 0;
+
+	(void)pthread_mutex_lock(&p->lock);
+	for (struct list *l = p->sessions.next; l != &p->sessions;
+	     l = l->next) {
+		struct pollfd client = {
+			.fd = CONTAINER_OF(l, struct session, node)->client_fd,
+			.events = POLLRDHUP
+		};
+
+		n += poll(&client, 1, 0) <= 0;
+	}
+	(void)pthread_mutex_unlock(&p->lock);
+	return n;
+}
+
 /* Wakes sessions from any wait on their sockets. Returns how many. */
 static size_t shut_down_sessions(struct proxy *p, bool logged_in)
 {

@@ -78,6 +78,9 @@ MUST_CHECK int proxy_listen(struct proxy *p, struct buf *why);
 MUST_CHECK int proxy_accept_until(struct proxy *p, int fd,
 				  uint64_t deadline_ms);
 
+/* The clients that have not closed their end of the connection. */
+size_t proxy_count_clients(struct proxy *p);
+
 /*
  * Closes the listeners and the idle connections, and waits for the others to become
  * idle, but only for stop_timeout or until `fd` (may be -1) is readable. Then it

@@ -165,6 +165,8 @@ static bool is_ip_address(const char *host)
 
 static bool set_up_session(struct tls_link *l, const struct tls_config *c)
 {
+	static unsigned char name[] = "postgresql";
+	const gnutls_datum_t alpn = { name, sizeof name - 1 };
 	unsigned role = c->is_listener ? GNUTLS_SERVER : GNUTLS_CLIENT;
 
 	if (gnutls_init(&l->session,
@@ -181,6 +183,10 @@ static bool set_up_session(struct tls_link *l, const struct tls_config *c)
 		gnutls_session_set_verify_cert(
 			l->session,
 			c->verify == TLS_VERIFY_HOST ? c->host : NULL, 0);
+	/* For libpq's sslnegotiation=direct. A client that offers none gets none. */
+	if (c->is_listener &&
+	    gnutls_alpn_set_protocols(l->session, &alpn, 1, 0) != 0)
+		return false;
 	if (c->host && !is_ip_address(c->host) &&
 	    gnutls_server_name_set(l->session, GNUTLS_NAME_DNS, c->host,
 				   strlen(c->host)) != 0)

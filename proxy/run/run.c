@@ -200,6 +200,11 @@ static void serve_command(struct script_run *r)
 		}
 	}
 	(void)take_signals(r); /* the SIGCHLD must not cut the stop short */
+	/* A background process may be halfway through its work. */
+	if (proxy_count_clients(r->proxy) > 0)
+		note_failure(
+			r, RUN_EXIT_NOT_COMMITTED,
+			"the command exited while a background process was still connected");
 	if (*r->failure)
 		r->proxy->config->stop_timeout_ms = 0;
 	cut = proxy_stop(r->proxy, r->signals);

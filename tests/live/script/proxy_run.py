@@ -4,7 +4,6 @@
 usage: proxy_run.py SOURCE TREATYD TREATY TREATY_PROXY
 """
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -39,8 +38,10 @@ def start(script, *options, databases=direct):
         env=w.tc.environment())
 
 
-def ends(what, run, status, says=""):
-    """Sends the line that PAUSE waits for, and checks how the run ends."""
+def ends(what, run, status, says="", wait=False):
+    """Checks how the run ends. Sends the line for PAUSE; with `wait`, only afterwards."""
+    if wait:
+        run.wait(90)
     out, err = run.communicate("\n", timeout=90)
     check(what, run.returncode == status and says in err, run.returncode, out, err)
     return err
@@ -73,10 +74,13 @@ balances_are("a failure is undone before treaty run exits", [1, 2, 3, 4])
 
 run, _, _ = paused("trap 'exit 0' TERM\n" + WRITE)
 run.send_signal(signal.SIGTERM)
-run.wait(90)
-ends("a signal rolls back, whatever the command exits with", run, 128 + signal.SIGTERM)
+ends("a signal rolls back, whatever the command exits with", run, 128 + signal.SIGTERM, wait=True)
 ends("a timeout", start("exec sleep 90", "--timeout=200ms"), 124, "exceeded --timeout")
 ends("a command that is killed", start(WRITE + "kill -9 $$"), 128 + signal.SIGKILL)
+
+ends("a background process that is still connected", start(
+    f"{{ {{ echo '{ADD.format(1)}; SELECT 1;'; cat <&3; }} | psql -qX & }} 3<&0 | read line"),
+    121, "background process", wait=True)
 
 run, xid, _ = paused()
 w.tc.decide(xid, "rollback")
@@ -97,9 +101,7 @@ check("a command that is missing", done.returncode == 127, done.stderr)
 run, xid, _ = paused(f"psql -qX -c '{ADD.format(1)}'\n")
 w.sql(direct[0], ADD.format(100))
 run.send_signal(signal.SIGTERM)
-run.wait(90)
-err = ends("a dirty row", run, 122, "not completely undone")
-check("the message names the transaction", re.search(f"treaty tx show {xid}", err), err)
+ends("a dirty row", run, 122, f"treaty tx show {xid}", wait=True)
 
 run, xid, _ = paused("", "--finish-timeout=100ms", "--request-timeout=1s")
 w.tc.stop(signal.SIGKILL)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -129,6 +130,11 @@ func TestCommittingASagaChangesNothing(t *testing.T) {
 }
 
 func TestATryThatFailedInAnotherServiceRollsTheBlockBack(t *testing.T) {
+	// The participant has no try, but accepts the cancel that the rollback waits for.
+	barrier, _ := newBarrier(t, "postgresql")
+	server := &http.Server{Handler: barrier.Handler(treaty.Participant[*sql.Tx]{Cancel: answer(nil)})}
+	go server.Serve(must(net.Listen("tcp", "127.0.0.1:"+os.Getenv("PORT"))))
+	defer server.Close()
 	client, xid := newClient(), ""
 	err := client.Transaction(background, t.Name(), func(ctx context.Context) error {
 		xid = treaty.XID(ctx)
@@ -137,7 +143,7 @@ func TestATryThatFailedInAnotherServiceRollsTheBlockBack(t *testing.T) {
 		return nil
 	})
 	same(t, errors.Is(err, treaty.ErrRolledBack), true)
-	same(t, must(client.State(background, xid)).Status.RolledBack(), true)
+	same(t, awaitEnd(t, xid), "Rollbacked")
 }
 
 func TestAGraphIsAValidDefinition(t *testing.T) {

@@ -8,8 +8,6 @@ set_property(TARGET treaty_proxy PROPERTY SOURCES ${sources})
 
 add_executable(treaty-proxy main.c)
 target_link_libraries(treaty-proxy PRIVATE treaty_proxy PkgConfig::SYSTEMD)
-# Until both protocols are there, protocol.h declares them weak.
-target_link_options(treaty-proxy PRIVATE -Wl,-u,pg_protocol -Wl,-u,my_protocol)
 target_compile_definitions(treaty-proxy PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 install(TARGETS treaty-proxy RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
 

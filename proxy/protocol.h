@@ -17,8 +17,7 @@ struct protocol {
 	void (*refuse)(struct session *s, const char *message);
 };
 
-/* Weak, so that the host links while a protocol's folder is empty. */
-extern const struct protocol pg_protocol __attribute__((weak));
-extern const struct protocol my_protocol __attribute__((weak));
+extern const struct protocol pg_protocol;
+extern const struct protocol my_protocol;
 
 #endif

@@ -243,10 +243,10 @@ static int await_phase_two(struct script_run *r)
 
 	while (!gtx_status_finished(status) && !gtx_status_hung(status) &&
 	       pause_for_coordinator(r)) {
-		int now;
-
-		if (treaty_status(r->proxy->agent, r->xid, &now) == TREATY_OK)
-			status = now;
+		/* On an error the status stays. */
+		if (treaty_status(r->proxy->agent, r->xid, &status) ==
+		    TREATY_E_NOTFOUND)
+			break;
 	}
 	return status;
 }
@@ -281,7 +281,8 @@ static int roll_back_run(struct script_run *r, struct buf *why)
 		why,
 		"%s, but the rollback of global transaction %s is not confirmed: %s",
 		r->failure, r->xid, treaty_last_error());
-	return RUN_EXIT_UNKNOWN;
+	/* We never asked for a commit, so an unanswered rollback is only late. */
+	return may_retry(rc) ? RUN_EXIT_NOT_UNDONE : RUN_EXIT_UNKNOWN;
 }
 
 static int commit_run(struct script_run *r, struct buf *why)

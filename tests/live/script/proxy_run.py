@@ -98,10 +98,11 @@ ends("a database that is missing", start("echo ran >&2", databases=[direct[0] + 
 done = w.tc.treaty("run", "--coordinator", w.coordinator, "--database", direct[0], "--", "/nothing")
 check("a command that is missing", done.returncode == 127, done.stderr)
 
-run, xid, _ = paused(f"psql -qX -c '{ADD.format(1)}'\n")
-w.sql(direct[0], ADD.format(100))
+run, xid, _ = paused()
+w.sql(direct[3], ADD.format(100))
 run.send_signal(signal.SIGTERM)
 ends("a dirty row", run, 122, f"treaty tx show {xid}", wait=True)
+balances_are("the other databases are undone", [1, 2, 3, 108])
 
 run, xid, _ = paused("", "--finish-timeout=100ms", "--request-timeout=1s")
 w.tc.stop(signal.SIGKILL)

@@ -99,10 +99,10 @@ done = w.tc.treaty("run", "--coordinator", w.coordinator, "--database", direct[0
 check("a command that is missing", done.returncode == 127, done.stderr)
 
 run, xid, _ = paused()
-w.sql(direct[3], ADD.format(100))
+w.sql(direct[0], ADD.format(100))
 run.send_signal(signal.SIGTERM)
 ends("a dirty row", run, 122, f"treaty tx show {xid}", wait=True)
-balances_are("the other databases are undone", [1, 2, 3, 108])
+balances_are("the newer branches are undone", [102, 2, 3, 4])
 
 run, xid, _ = paused("", "--finish-timeout=100ms", "--request-timeout=1s")
 w.tc.stop(signal.SIGKILL)

@@ -101,7 +101,7 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow kafka mysql postgresql18 registries
+	@scripts/setup $(build) databases tests slow kafka mysql postgresql18 go registries
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

@@ -36,13 +36,14 @@ def example(name, scope):
         "://shop@127.0.0.1:3307/shop": ENV["MYSQL_PROXY_URL"].removeprefix("mysql"),
     }.items():
         code = code.replace(shown, real)
+    scope["__name__"] = name.removesuffix(".py")
     exec(compile(code, name, "exec"), scope)
     return scope
 
 
 pymysql.install_as_MySQLdb()
 settings.configure(
-    ALLOWED_HOSTS=["*"], ROOT_URLCONF="guide_test",
+    ALLOWED_HOSTS=["*"], ROOT_URLCONF="guide_test", DEBUG_PROPAGATE_EXCEPTIONS=True,
     DATABASES={"default": database("POSTGRESQL_PROXY_URL"), "mysql": database("MYSQL_PROXY_URL")},
     **{name: value for name, value in example(
         "settings.py", {"INSTALLED_APPS": [], "MIDDLEWARE": []}).items() if name.isupper()})

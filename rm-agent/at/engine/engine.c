@@ -54,6 +54,7 @@ static void notice_setting(struct treaty_at *at, struct bytes sql)
 void at_passed_by(struct treaty_at *at, struct bytes sql)
 {
 	static const char *const rollback[] = { "ROLLBACK", NULL };
+	static const char *const savepoint[] = { "SAVEPOINT", NULL };
 	static const char *const ends[] = { "BEGIN", "START",    "COMMIT",
 					    "END",   "ROLLBACK", "ABORT",
 					    NULL };
@@ -69,6 +70,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	at->local.commit_refused = false;
 	if (at->local.failed) /* it was ended bypassing Treaty */
 		local_reset(at);
+	at->local.saved_outside |= glance_starts(sql, savepoint);
 	if (glance_starts(sql, ends)) {
 		local_unset(at);
 		/* ROLLBACK TO keeps what was written before the savepoint. */
@@ -221,7 +223,7 @@ static int sync_local(struct treaty_at *at)
 		if (l->open && l->images)
 			local_reset(at);
 		l->open = !db_autocommit(at->db);
-		l->wrote = l->implicit = false;
+		l->wrote = l->implicit = l->saved_outside = false;
 		return OK;
 	case DB_IN_TX:
 	case DB_FAILED:

@@ -25,7 +25,7 @@ void local_reset(struct treaty_at *at)
 
 	local_unset(at);
 	l->open = l->images = l->wrote = false;
-	l->begin_due = l->implicit = false;
+	l->begin_due = l->implicit = l->saved_outside = false;
 	l->synced = l->unfinished = l->by_savepoint = false;
 	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
 	l->serial = 0;
@@ -586,18 +586,19 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 {
 	struct local *l = &at->local;
 	size_t i = find_save(l, name);
+	const bool known = i < l->n_saves;
+	const size_t n_items = known ? l->saves[i].n_items : 0;
 
 	at->stale |= l->set; /* what was set before the savepoint stays */
 	at->unsettled |= l->unsettled;
-	if (i == l->n_saves)
+	if (!known && !l->saved_outside)
 		return;
 	if (l->images)
-		record_truncate(&l->record, l->saves[i].n_items);
+		record_truncate(&l->record, n_items);
 	l->rows = l->n_counted = 0;
-	while (l->n_values > 0 &&
-	       l->values[l->n_values - 1].item >= l->saves[i].n_items)
+	while (l->n_values > 0 && l->values[l->n_values - 1].item >= n_items)
 		l->n_values--;
-	l->n_saves = i + 1;
+	l->n_saves = known ? i + 1 : 0;
 }
 
 void local_released(struct treaty_at *at, struct bytes name)
@@ -607,4 +608,6 @@ void local_released(struct treaty_at *at, struct bytes name)
 
 	if (i < l->n_saves)
 		l->n_saves = i;
+	else if (l->saved_outside)
+		l->n_saves = 0;
 }

@@ -49,6 +49,8 @@ struct local {
 	/* PostgreSQL: the engine began it in place of the server's implicit
 	 * transaction; see at_run.in_batch. */
 	bool implicit;
+	/* A savepoint was set outside a global transaction, so before all images. */
+	bool saved_outside;
 	bool by_savepoint; /* SQLite: begun by SAVEPOINT */
 	/* PostgreSQL: a setting was made in it, which its end may take back. */
 	bool set;

@@ -198,12 +198,13 @@ static void catch_up(struct at_gate *g)
 		at->local.unsettled |= p->set;
 	}
 	at->local.wrote |= p->wrote;
+	at->local.saved_outside |= p->saved;
 	at->read_committed |= p->read_committed;
 	at->unseen_prepares += p->prepared;
 	at->local.implicit |= g->implicit;
 	p->changed = p->set = p->wrote = p->read_committed = p->prepared =
 		false;
-	p->altered = g->implicit = false;
+	p->altered = p->saved = g->implicit = false;
 }
 
 static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
@@ -407,7 +408,7 @@ void at_gate_idle(struct at_gate *g)
 	g->implicit = false;
 	if (g->at) {
 		local_unset(g->at);
-		g->at->local.wrote = false;
+		g->at->local.wrote = g->at->local.saved_outside = false;
 	}
 }
 

@@ -54,6 +54,8 @@ static void note_parsed(struct passed *p, struct bytes sql)
 
 		p->wrote |= st->verdict != SQL_PASS && st->kind != SQL_TXN &&
 			    st->kind != SQL_SELECT_LOCK;
+		p->saved |= st->kind == SQL_TXN &&
+			    st->txn.sort == SQL_TXN_SAVEPOINT;
 		if (st->n_calls > 0 || st->n_reads > 0)
 			keep_query(p, text);
 		p->changed |= glance_may_change_session(p->dialect, text);
@@ -65,11 +67,11 @@ void passed_text(struct passed *p, struct bytes sql)
 {
 	static const char *const writes[] = { "INSERT",  "UPDATE", "DELETE",
 					      "REPLACE", "MERGE",  NULL };
+	static const char *const savepoint[] = { "SAVEPOINT", NULL };
 	static const char *const query[] = { "SELECT", NULL };
-	static const char *const control[] = { "BEGIN",    "START",
-					       "COMMIT",   "END",
-					       "ROLLBACK", "SAVEPOINT",
-					       "RELEASE",  NULL };
+	static const char *const control[] = { "BEGIN", "START",    "COMMIT",
+					       "END",   "ROLLBACK", "RELEASE",
+					       NULL };
 	const bool changed_before = p->changed;
 	const struct bytes words = glance_skip(p->dialect, sql);
 	bool one;
@@ -84,6 +86,8 @@ void passed_text(struct passed *p, struct bytes sql)
 		p->wrote = true;
 	else if (one && glance_starts(words, query))
 		keep_query(p, sql);
+	else if (one && glance_starts(words, savepoint))
+		p->saved = true;
 	else if (!one || (!p->wrote && !glance_starts(words, control)))
 		note_parsed(p, sql);
 	p->altered |= p->changed && !glance_only_sets(p->dialect, sql);
@@ -102,7 +106,7 @@ void passed_unknown(struct passed *p)
 void passed_idle(struct passed *p)
 {
 	p->changed |= p->set;
-	p->wrote = p->set = false;
+	p->wrote = p->saved = p->set = false;
 	if (p->queries.len > QUERIES_IDLE || buf_error(&p->queries) != OK) {
 		const struct mem *mem = p->queries.mem;
 

@@ -55,6 +55,28 @@ static void test_get_or_create_in_a_savepoint_keeps_the_rest(void **state)
 	}
 }
 
+static void test_a_savepoint_outside_the_global_transaction_drops_images(
+	void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		struct treaty_tx *tx;
+
+		at_desk_bind(NULL);
+		world_exec(&w, "BEGIN", OK);
+		world_exec(&w, "SAVEPOINT early", OK);
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE t SET n = 11 WHERE id = 1", OK);
+		world_exec(&w, "ROLLBACK TO SAVEPOINT early", OK);
+		world_exec(&w, "COMMIT", OK);
+		world_sql(&w, "UPDATE t SET n = 11 WHERE id = 1");
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		check(&w, "1|11|a\n2|20|b\n");
+	}
+}
+
 /* PostgreSQL's transaction has failed, by its own rules. */
 static void test_an_ordinary_error_undoes_its_statement_only(void **state)
 {
@@ -187,6 +209,8 @@ static void test_after_a_deadlock_nothing_goes_on_by_itself(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_savepoint_outside_the_global_transaction_drops_images),
 		cmocka_unit_test(
 			test_get_or_create_in_a_savepoint_keeps_the_rest),
 		cmocka_unit_test(

@@ -143,6 +143,24 @@ static void test_an_xid_may_not_come_behind_a_query_that_wrote(void **state)
 	assert_int_equal(sum(w), 0);
 }
 
+static void test_a_savepoint_from_before_the_xid_drops_the_images(void **state)
+{
+	struct gate_world *w = *state;
+	struct treaty_tx *tx = begin_global();
+
+	set_xid(w, w->client, NULL);
+	RUN(w, "BEGIN");
+	RUN(w, "SAVEPOINT early");
+	set_xid(w, w->client, tx);
+	RUN(w, "UPDATE pen SET n = 5 WHERE id = 1");
+	RUN(w, "ROLLBACK TO SAVEPOINT early");
+	RUN(w, "UPDATE pen SET n = 7 WHERE id = 2");
+	RUN(w, "COMMIT");
+	sql_do(w->direct, "UPDATE pen SET n = 5 WHERE id = 1");
+	roll_back_global(tx);
+	assert_int_equal(sum(w), 5);
+}
+
 static void test_writes_in_an_xid_cannot_commit_without_it(void **state)
 {
 	struct gate_world *w = *state;
@@ -317,6 +335,7 @@ int main(void)
 		ON_BOTH(test_a_query_that_writes_needs_an_xid),
 		ON_BOTH(test_an_xid_may_come_behind_begin_and_reads),
 		ON_BOTH(test_an_xid_may_not_come_behind_a_query_that_wrote),
+		ON_BOTH(test_a_savepoint_from_before_the_xid_drops_the_images),
 		ON_BOTH(test_writes_in_an_xid_cannot_commit_without_it),
 		ON_BOTH(test_a_conflict_leaves_no_half_to_commit),
 		ON_BOTH(test_a_database_without_phase_two_takes_no_write),

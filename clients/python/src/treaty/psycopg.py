@@ -27,7 +27,7 @@ if not all(hasattr(psycopg.BaseConnection, name) for name in ("_start_query", "_
     raise ImportError(f"treaty.psycopg does not support psycopg {psycopg.__version__}")
 
 
-class _Hook(psycopg.BaseConnection[Row]):
+class _Hook(psycopg.BaseConnection[Any]):
     # Identifies the open local transaction for watch_local_transaction().
     _local_transaction: object = None
 
@@ -52,11 +52,11 @@ class _Hook(psycopg.BaseConnection[Row]):
             ) and self._local_transaction is mine)
 
 
-class Connection(psycopg.Connection[Row], _Hook[Row]):
+class Connection(psycopg.Connection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
 
-class AsyncConnection(psycopg.AsyncConnection[Row], _Hook[Row]):
+class AsyncConnection(psycopg.AsyncConnection[Row], _Hook):
     """Runs each statement in the caller's global transaction, or in none."""
 
 

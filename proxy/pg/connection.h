@@ -43,6 +43,11 @@ struct pg_connection {
 	struct pg_statement *held;
 };
 
+static inline bool pg_at_rest(const struct pg_connection *c)
+{
+	return pg_tracker_at_rest(&c->tracker) && c->server_left == 0;
+}
+
 /* ---- login.c ---- */
 
 /* Negotiates TLS and copies the authentication, up to the first ReadyForQuery. False:
@@ -68,22 +73,6 @@ void pg_send_gate_error(struct pg_connection *c);
 /* Closes the connection unless rc is OK, for lack of memory. Returns rc == OK. */
 bool pg_has_memory(struct pg_connection *c, int rc);
 
-/* ---- request.c ---- */
-
-enum pg_step {
-	PG_STEP_DONE,  /* go on with the next request */
-	PG_STEP_INPUT, /* call again with more of the client's input */
-	PG_STEP_REST,  /* call again when the session is at rest */
-};
-
-/* Handles the whole message with which the client's input starts, and maybe those
- * behind it. It consumes them if it returns PG_STEP_DONE. */
-enum pg_step pg_handle_request(struct pg_connection *c,
-			       const struct pg_message *m);
-/* Ends the client's group, at rest: commits its implicit transaction, and sends
- * ReadyForQuery. */
-void pg_end_group(struct pg_connection *c);
-
 /* ---- transport.c: round trips of the proxy's own, at rest ---- */
 
 /* For session_open_gate(); `connection` is a struct pg_connection. */
@@ -99,7 +88,7 @@ bool pg_verify_names(struct pg_connection *c);
 void pg_trip_begin(struct pg_connection *c);
 /* Parses `parse` as PG_SCRATCH. */
 void pg_trip_parse(struct pg_connection *c, struct pg_parse parse);
-/* Binds, describes, executes and closes the portal PG_SCRATCH. */
+/* Binds, describes, executes and closes a portal that the client does not use. */
 void pg_trip_execute(struct pg_connection *c, struct pg_bind bind);
 /* The next reply, valid until the next call. Notifications and ParameterStatus go to
  * the client instead. False: the session is lost. */

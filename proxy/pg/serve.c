@@ -1,17 +1,12 @@
 /* The main loop of a PostgreSQL connection. */
 
-#include "proxy/pg/connection.h"
+#include "proxy/pg/request.h"
 #include "proxy/protocol.h"
 
 #include <stdio.h>
 
 /* Above this, the client must read before the proxy answers more by itself. */
 #define UNSENT_MAX ((size_t)1 << 20)
-
-static bool is_at_rest(const struct pg_connection *c)
-{
-	return pg_tracker_at_rest(&c->tracker) && c->server_left == 0;
-}
 
 /* Copies what has arrived of a CopyData, whose size is not limited. */
 static enum pg_step copy_data(struct pg_connection *c)
@@ -48,7 +43,7 @@ static bool must_wait(struct pg_connection *c, uint8_t type)
 		return true;
 	}
 	if (!pg_has_memory(c, pg_tracker_rest(&c->tracker, out)) ||
-	    !is_at_rest(c))
+	    !pg_at_rest(c))
 		return true;
 	c->resting = false;
 	if (c->owes_ready)
@@ -90,7 +85,7 @@ static enum pg_step take_request(struct pg_connection *c)
 		return PG_STEP_DONE;
 	}
 	if (framing == PG_FRAME_BAD || m.size > s->message_max) {
-		if (c->tracker.copy_in || is_at_rest(c))
+		if (c->tracker.copy_in || pg_at_rest(c))
 			reject_size(c, framing, m.size);
 		c->resting = true;
 		return PG_STEP_DONE;
@@ -126,11 +121,11 @@ static void serve_requests(struct pg_connection *c)
 		if (c->closing)
 			return;
 		/* The engine may have read more than its own replies. */
-		if (is_at_rest(c))
+		if (pg_at_rest(c))
 			pg_copy_replies(c);
 		if (step == PG_STEP_INPUT)
 			sides |= PUMP_CLIENT;
-		if (is_at_rest(c) && c->tracker.status == 'I' &&
+		if (pg_at_rest(c) && c->tracker.status == 'I' &&
 		    !c->intervened && !c->held &&
 		    stream_peek(&s->client).len == 0)
 			sides |= PUMP_IDLE;

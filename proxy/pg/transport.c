@@ -30,13 +30,17 @@ void pg_trip_parse(struct pg_connection *c, struct pg_parse parse)
 
 void pg_trip_execute(struct pg_connection *c, struct pg_bind bind)
 {
-	const struct pg_target portal = { true, SCRATCH };
+	/* Errors about parameters name the portal. */
+	const struct pg_target portal = {
+		true, pg_portal_find(&c->tracker.names, BYTES("")) ? SCRATCH
+								   : BYTES("")
+	};
 	struct buf *out = &c->s->server.out;
 
-	bind.portal = SCRATCH;
+	bind.portal = portal.name;
 	pg_put_bind(out, &bind);
 	pg_put_target(out, 'D', portal);
-	pg_put_execute(out, SCRATCH);
+	pg_put_execute(out, portal.name);
 	pg_put_target(out, 'C', portal);
 }
 

@@ -85,8 +85,10 @@ static void read_statement(struct statement_words *w, bool alone,
 		if (take_word(w, "transaction") && w->next < w->end &&
 		    w->next->kind == T_STRING)
 			out->block = PG_BLOCK_ENDS;
-	} else if (take_word(w, "reset") || take_word(w, "discard")) {
+	} else if (take_word(w, "reset")) {
 		out->resets |= take_word(w, "all");
+	} else if (alone && take_word(w, "discard")) {
+		out->resets = out->discards = take_word(w, "all");
 	} else if (alone && take_word(w, "deallocate")) {
 		if (w->end - w->next == 2)
 			(void)take_word(w, "prepare");

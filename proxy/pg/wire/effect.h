@@ -19,6 +19,7 @@ enum pg_block_change {
 struct pg_effect {
 	enum pg_block_change block; /* of the last statement that has one */
 	bool resets;                /* RESET ALL or DISCARD ALL */
+	bool discards;              /* the text is one DISCARD ALL */
 	/* The name in a text that is one DEALLOCATE, if it is spelled plainly. */
 	char deallocates[PG_NAME_MAX + 1];
 };

@@ -295,6 +295,12 @@ static unsigned note_ready(struct pg_tracker *t, const struct pg_message *m)
 	if (!r->failed)
 		events |= note_success(t, r);
 	if (t->status == 'I') {
+		struct pg_slot *unnamed =
+			r->hidden ? pg_slot_find(&t->names, BYTES("")) : NULL;
+
+		/* A pooler behind the proxy may hand out another session now. */
+		if (unnamed && unnamed->confirmed)
+			unnamed->confirmed->unsent = true;
 		pg_portals_drop(&t->names, 0, t->first + 1);
 		events |= t->ran ? PG_ENDED : 0;
 		t->ran = t->implicit = false;

@@ -20,6 +20,7 @@ static void forward_parse(struct pg_connection *c, struct pg_statement *s,
 						    s->parse.name) };
 
 	s->unsent = false;
+	s->parsed = true;
 	if (pg_has_memory(c, sent.slot ? pg_tracker_sent(&c->tracker, sent)
 				       : E_NOMEM))
 		pg_put_parse(&c->s->server.out, &s->parse);

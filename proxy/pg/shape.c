@@ -96,6 +96,8 @@ static int keep_reply(struct wire_call *w, const struct pg_message *m)
 	switch (m->type) {
 	case '1':
 		w->call.own.prepared = true;
+		if (w->statement && w->statement->parsed)
+			buf_clear(&w->result);
 		return OK;
 	case '2':
 	case 'n':
@@ -401,6 +403,7 @@ bool pg_engine_execute(struct pg_connection *c, struct pg_bound *bound,
 	rc = run_bound(&w);
 	if (rc != OK)
 		report_failure(&w, rc);
+	bound->statement->parsed = true;
 	bound->repeatable = w.repeatable;
 	*result = w.result;
 	return rc == OK;

@@ -21,6 +21,7 @@ struct pg_statement {
 	struct pg_effect effect;
 	bool sets_xid; /* the proxy answers it */
 	bool unsent; /* the unnamed statement, which the server does not have yet */
+	bool parsed; /* the client has had the notices of its Parse */
 	bool described;
 	struct buf described_types; /* from the server's ParameterDescription */
 	uint8_t body[];

@@ -111,6 +111,8 @@ bool pg_startup_rewrite(struct bytes packet, struct buf *out, struct buf *xid,
 	const size_t begun = out->len;
 
 	*found = (struct pg_startup){ 0 };
+	if (packet.len < PG_STARTUP_MIN)
+		return false;
 	buf_put(out, read_raw(&r, PG_STARTUP_MIN));
 	while ((name = pg_read_string(&r)).len > 0) {
 		struct bytes value = pg_read_string(&r);

@@ -341,7 +341,10 @@ static unsigned note_reply(struct pg_tracker *t, struct pg_sent *r,
 		if (!ends_group(r->type))
 			skip_group(t);
 		return events;
-	case 'N': /* for the client's BEGIN, the block is not open yet */
+	case 'N':
+		if (r->type == 'P' && r->hidden)
+			return 0;
+		/* For the client's BEGIN, the block is not open yet. */
 		return t->implicit && effect &&
 				       effect->block == PG_BLOCK_OPENS &&
 				       bytes_equal(pg_find_field(m->body, 'C'),

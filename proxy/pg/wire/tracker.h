@@ -28,7 +28,7 @@
 /* A request. */
 struct pg_sent {
 	uint8_t type;
-	/* The client gets only its errors and notices; of a Query, all but
+	/* The client gets only its errors and run-time notices; of a Query, all but
 	 * ReadyForQuery. */
 	bool hidden;
 	bool opens_implicit; /* the hidden BEGIN */

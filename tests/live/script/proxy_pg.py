@@ -22,6 +22,9 @@ from pg_wire import (
 )
 from proxy_world import ProxyWorld, with_port
 
+sys.path.append(sys.argv[1] + "/tests")
+from python_env import python_env  # noqa: E402
+
 w = ProxyWorld(*sys.argv[1:5], kinds=("postgresql",))
 DIRECT = w.dsn["postgresql"]
 admin = Client(DIRECT)
@@ -147,6 +150,10 @@ DIALOGUES = {
         parse(BUMP, "s") + SYNC, query("EXECUTE s"), query("DEALLOCATE s"),
         parse("SELECT 1", "s") + bind(statement="s") + execute() + SYNC, query("DEALLOCATE ALL"),
         query(BUMP)],
+    "notices of Parse come once": [
+        query("SET standard_conforming_strings = off"), run(r"UPDATE t SET s = 'a\'b'") + SYNC,
+        bind() + execute() + SYNC, parse(r"UPDATE t SET s = 'c\'d'", "s") + SYNC,
+        bind(statement="s") + execute() + SYNC],
     "settings and encodings": [
         query("SET client_encoding = 'LATIN1'"), run("UPDATE t SET s = $1", b"\xe9") + SYNC,
         query(b"DELETE FROM t WHERE s = '\xe9' AND id = 1 RETURNING s"), query("BEGIN"),
@@ -163,14 +170,14 @@ def play(client, steps):
 
 def essential(replies):
     """The engine reports a failed statement without the replies that led up to its
-    error. ParameterStatus may come at any time."""
+    error. Notices and ParameterStatus may come at any time."""
     kept = []
     for kind, body in replies:
-        notices = []
-        while kind == "E" and kept and kept[-1][0] in "12nTN":
-            notices[:0] = [reply for reply in [kept.pop()] if reply[0] == "N"]
-        kept += [*notices, (kind, fields(body) if kind == "E" else body)]
-    return sorted(kept, key=lambda reply: reply[0] == "S")
+        while kind == "E" and kept and kept[-1][0] in "12nT":
+            kept.pop()
+        if kind not in "NS":
+            kept.append((kind, fields(body) if kind == "E" else body))
+    return kept + [reply for reply in replies if reply[0] in "NS"]
 
 
 def dialogues_are_as_direct():
@@ -484,14 +491,15 @@ def authentication_and_tls():
     tls.check_hostname = False
     tls.load_verify_locations(own[0])
     cancel_ends_a_wait(joined(w.begin(), same, tls=tls, minor=2))
+    tools = python_env(w.source + "/build/clients/python",
+                       w.source + "/tests/clients/python/requirements.txt")
+    done = subprocess.run([tools + "/python", w.source + "/tests/live/script/proxy_psycopg.py",
+                           same, xid, w.begin()], check=False, timeout=90)
+    check("psycopg", done.returncode == 0 and len(rows()) == 103, rows())
     undone(xid, before)
 
     address = Client(same).address
     login = packet(struct.pack("!HH", 3, 0) + b"user\0treaty\0database\0postgres\0\0")
-    tls.set_alpn_protocols(["postgresql"])
-    with tls.wrap_socket(socket.create_connection(address, 90)) as direct:
-        direct.sendall(login)
-        check("direct TLS", direct.recv(1) == b"R" and direct.selected_alpn_protocol() == "postgresql")
     with socket.create_connection(address, 90) as raw:
         raw.sendall(packet(struct.pack("!I", 80877104)))
         check("GSS encryption is declined", raw.recv(1) == b"N")

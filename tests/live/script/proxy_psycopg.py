@@ -3,7 +3,7 @@
 usage: proxy_psycopg.py DSN XID OTHER_XID
 """
 import sys
-import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import psycopg
 
@@ -28,29 +28,18 @@ with conn.transaction(), conn.cursor("on_server") as cursor:
 # After a conflict it must not begin anew and commit the rest.
 rival = join(other, sslmode="require", max_protocol_version="latest")
 rival.autocommit = False
+rival.execute("DELETE FROM t WHERE id = 2")
 for sql, sqlstate in (("SELECT v FROM t WHERE id = 1 FOR UPDATE", "40001"),
-                      ("DELETE FROM t WHERE id = 3", "25P02")):
+                      ("DELETE FROM t WHERE id = 3", "25P02"), ("COMMIT", "25P02")):
     try:
         rival.execute(sql)
         sys.exit("no error: " + sql)
     except psycopg.Error as error:
         assert error.sqlstate == sqlstate, error
-rival.commit()
 
 rival.autocommit = True
-done = threading.Event()
-
-
-def cancel():
-    while not done.wait(0.1):
+with ThreadPoolExecutor() as pool:
+    update = pool.submit(rival.execute, "UPDATE t SET v = 0 WHERE id = 1")
+    while not wait([update], 0.1).done:
         rival.cancel_safe()
-
-
-threading.Thread(target=cancel).start()
-try:
-    rival.execute("UPDATE t SET v = 0 WHERE id = 1")
-    sys.exit("it did not wait")
-except psycopg.errors.QueryCanceled:
-    pass
-finally:
-    done.set()
+assert isinstance(update.exception(), psycopg.errors.QueryCanceled), update.exception()

@@ -201,10 +201,36 @@ static void fetch_my(MYSQL_STMT *stmt, MYSQL_RES *meta, struct buf *out)
 	free(null);
 }
 
+union binary_number {
+	uint64_t whole;
+	double real;
+};
+
+/* As drivers send numbers: in binary, with their types. */
+static void bind_number_my(MYSQL_BIND *to, const struct value *v,
+			   union binary_number *room)
+{
+	const char *text = (const char *)v->data.data;
+
+	if (v->type == VALUE_NUMBER) {
+		to->buffer_type = MYSQL_TYPE_NEWDECIMAL;
+	} else if (v->type == VALUE_FLOAT) {
+		room->real = strtod(text, NULL);
+		to->buffer_type = MYSQL_TYPE_DOUBLE;
+		to->buffer = room;
+	} else if (v->type == VALUE_INT) {
+		room->whole = strtoull(text, NULL, 10);
+		to->buffer_type = MYSQL_TYPE_LONGLONG;
+		to->is_unsigned = text[0] != '-';
+		to->buffer = room;
+	}
+}
+
 static bool execute_my(const struct call *c, MYSQL_STMT *stmt,
 		       const struct bound *b, struct answer *out)
 {
 	MYSQL_BIND from[BOUND_MAX] = { 0 };
+	union binary_number numbers[BOUND_MAX];
 
 	out->unprepared =
 		(c->treaty ? treaty_mysql_stmt_prepare : mysql_stmt_prepare)(
@@ -220,6 +246,8 @@ static bool execute_my(const struct call *c, MYSQL_STMT *stmt,
 					      : MYSQL_TYPE_STRING;
 		from[i].buffer = (void *)(uintptr_t)v->data.data;
 		from[i].buffer_length = v->data.len;
+		if (c->exact)
+			bind_number_my(&from[i], v, &numbers[i]);
 	}
 	if (b->n && (c->treaty ? treaty_mysql_stmt_bind_param
 			       : mysql_stmt_bind_param)(stmt, from))

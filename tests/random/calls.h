@@ -13,7 +13,8 @@ struct call {
 	enum dialect dialect;
 	bool treaty;   /* by Treaty's */
 	bool prepared; /* else as text, if it has no parameters */
-	/* Also write the names of columns down, and leave the rows in their order. */
+	/* Also write the names of columns down, and leave the rows in their order.
+	 * MySQL gets numbers in binary. */
 	bool exact;
 };
 

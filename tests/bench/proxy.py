@@ -26,7 +26,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, SOURCE + "/tests/live/script")
 from cli_world import check, until  # noqa: E402
 from free_port import free_port  # noqa: E402
-from proxy_world import ProxyWorld, with_port  # noqa: E402
+from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
 
 ROUNDS = 5
 STATEMENTS = {"SELECT by key": "SELECT * FROM item WHERE id = 7",
@@ -112,6 +112,11 @@ def connect_mysql(dsn: str) -> Callable[[str], None]:
     return run
 
 
+def idle_kb(proxy: Proxy) -> int:
+    time.sleep(3)  # the proxy releases the memory of sessions that stay idle
+    return proxy.resident_kb()
+
+
 def measure_connections(w: ProxyWorld, count: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     w.sql(w.dsn["postgresql"], f"ALTER SYSTEM SET max_connections = {count + 20}")
@@ -123,20 +128,23 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
     for kind, connect in (("postgresql", connect_postgresql), ("mysql", connect_mysql)):
         w.sql(w.dsn[kind], "CREATE TABLE visit (id int PRIMARY KEY)")
         proxy, xid = w.proxy(databases=[w.dsn[kind]]), w.begin()
-        before, sizes = proxy.resident_kb(), []
+        before = proxy.resident_kb()
         clients = [connect(proxy.dsn[kind]) for _ in range(count)]
-        for statements in (["SELECT repeat('x', 100000)"],
-                           [f"SET treaty_xid = '{xid}'", "INSERT INTO visit VALUES ({})"]):
-            for i, run in enumerate(clients):
-                for statement in statements:
-                    run(statement.format(i))
-            time.sleep(3)  # the proxy releases the memory of sessions that stay idle
-            sizes.append((proxy.resident_kb() - before) / count)
+        for run in clients:
+            run("SELECT repeat('x', 100000)")
+        after_reads = idle_kb(proxy)
+        # A session's first write reads the catalog, which is slow on a crowded server.
+        writers = clients[::10]
+        for i, run in enumerate(writers):
+            run(f"SET treaty_xid = '{xid}'")
+            run(f"INSERT INTO visit VALUES ({i})")
+        sizes = [(after_reads - before) / count]
+        sizes.append(sizes[0] + (idle_kb(proxy) - after_reads) / len(writers))
+        print(f"| {kind} | {sizes[0]:.0f} | {sizes[1]:.0f} |", flush=True)
         check("all are open", proxy.metric("treaty_proxy_connections") == count)
         w.finish(xid, "rollback")
         check("all are undone", w.sql(w.dsn[kind], "SELECT count(*) FROM visit") == "0")
         check("the proxy stops", proxy.stop() == 0)
-        print(f"| {kind} | {sizes[0]:.0f} | {sizes[1]:.0f} |", flush=True)
         check("an idle connection takes under 100 kB", max(sizes) < 100)
 
 

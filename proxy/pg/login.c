@@ -224,6 +224,8 @@ bool pg_login(struct pg_connection *c, const char *refusal)
 		return false;
 	if (code == PG_CODE_CANCEL) {
 		forward_cancel(s, packet);
+		/* With input left, TLS would end without the close_notify that libpq wants. */
+		stream_skip(&s->client, packet.len);
 		return false;
 	}
 	if (refusal)

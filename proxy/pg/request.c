@@ -52,7 +52,7 @@ void pg_end_group(struct pg_connection *c)
 	struct pg_tracker *t = &c->tracker;
 	struct buf *out = &c->s->server.out;
 
-	if (c->in_batch && !c->closing) {
+	if (c->in_batch && t->ran && !c->closing) {
 		if (at_end_batch(at_gate_engine(c->s->gate)) != OK)
 			pg_send_gate_error(c);
 		pg_note_statement(c);

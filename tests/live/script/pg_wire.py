@@ -96,7 +96,7 @@ class Client:
             return plain
         plain.sendall(packet(struct.pack("!I", 80877103)))
         assert plain.recv(1) == b"S"
-        return self.tls.wrap_socket(plain)
+        return self.tls.wrap_socket(plain, suppress_ragged_eofs=False)
 
     def read(self, last="Z", times=1):
         """Replies up to one of the kinds in `last`, or to the end of the connection."""
@@ -124,10 +124,7 @@ class Client:
     def cancel(self):
         with self.connect() as other:
             other.sendall(packet(struct.pack("!I", 80877102) + self.key))
-            try:
-                other.recv(1)
-            except OSError:  # TLS ends without a close_notify
-                pass
+            assert other.recv(1) == b""
 
     def close(self):
         self.input.close()
@@ -155,7 +152,8 @@ class Relay:
 
     def accept(self):
         while True:
-            near, far, record = self.listener.accept()[0], socket.create_connection(self.server), Recorded()
+            near = self.listener.accept()[0]
+            far, record = socket.create_connection(self.server), Recorded()
             self.connections.append(record)
             for way in (near, far, record, True), (far, near, record, False):
                 way[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -17,7 +17,7 @@ import time
 
 from cli_world import check, until
 from pg_wire import (
-    FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, fields, message,
+    FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, message,
     packet, parse, query, run, status, text,
 )
 from proxy_world import ProxyWorld, with_port
@@ -176,7 +176,8 @@ def essential(replies):
         while kind == "E" and kept and kept[-1][0] in "12nT":
             kept.pop()
         if kind not in "NS":
-            kept.append((kind, fields(body) if kind == "E" else body))
+            # PostgreSQL 18 raises 25P01 in another function inside a pipeline.
+            kept.append((kind, body.split(b"\0Fxact.c")[0] if b"C25P01" in body else body))
     return kept + [reply for reply in replies if reply[0] in "NS"]
 
 
@@ -272,6 +273,8 @@ def the_xid_lasts_as_it_was_set():
     client.sql("ROLLBACK")
     replies = client.send(run("SET treaty_xid_once = ''") + run("BEGIN") + run("COMMIT") + run(BUMP) + SYNC)
     check("once ends at COMMIT", error(replies) == "25000", replies)
+    client.send(run(once) + run("BEGIN") + run(BUMP) + run("COMMIT") + run(once) + SYNC)
+    client.sql(BUMP)
     for reset in "DISCARD ALL", "SELECT 1; UNLISTEN *;\nRESET ALL;":
         for value in xid, "":
             replies = client.send(query(f"SET treaty_xid = '{value}'") + query(reset) + query(BUMP), times=3)

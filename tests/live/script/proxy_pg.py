@@ -17,7 +17,7 @@ import time
 
 from cli_world import check, until
 from pg_wire import (
-    FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, message,
+    FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, fields, message,
     packet, parse, query, run, status, text,
 )
 from proxy_world import ProxyWorld, with_port
@@ -175,9 +175,12 @@ def essential(replies):
     for kind, body in replies:
         while kind == "E" and kept and kept[-1][0] in "12nT":
             kept.pop()
+        if kind == "E":
+            body = fields(body)
+            if body["C"] == "25P01":  # PostgreSQL 18 raises it elsewhere in a pipeline
+                del body["L"], body["R"]
         if kind not in "NS":
-            # PostgreSQL 18 raises 25P01 in another function inside a pipeline.
-            kept.append((kind, body.split(b"\0Fxact.c")[0] if b"C25P01" in body else body))
+            kept.append((kind, body))
     return kept + [reply for reply in replies if reply[0] in "NS"]
 
 

@@ -449,10 +449,20 @@ static void play_running(struct ground *g, const struct conf_case *c,
 
 /* The page of statements prints the reason, so it must be the whole message.
  * Only the place in the text, which the parser adds, is not compared. */
-static bool is_whole_reason(const char *said, const char *because)
+static bool is_whole_reason(const struct ground *g, const char *said,
+			    const char *because)
 {
+	const char *call = strstr(because, "treaty_at_");
 	size_t n = strlen(because);
 
+	if (!call)
+		call = strstr(because, "with a Treaty call");
+	/* The proxy gives other advice from there on. */
+	if (g->proxied && call)
+		return strncmp(said, because, (size_t)(call - because)) == 0 &&
+		       (strstr(said, "the proxy's setting trust_") ||
+			strstr(said, "while an xid is set")) &&
+		       !strstr(said, "treaty_at_");
 	return strncmp(said, because, n) == 0 &&
 	       (said[n] == '\0' || strncmp(said + n, " (line ", 7) == 0);
 }
@@ -488,7 +498,7 @@ static void play_refused(struct ground *g, const struct conf_case *c,
 	else if (run.rc != TREATY_E_UNSUPPORTED)
 		buf_printf(why, "    not refused but \"%s\": %s\n",
 			   treaty_error_text(run.rc), buf_text(&run.said));
-	else if (!is_whole_reason(buf_text(&run.said), c->because))
+	else if (!is_whole_reason(g, buf_text(&run.said), c->because))
 		buf_printf(why, "    refused for another reason: %s\n",
 			   buf_text(&run.said));
 	if (!c->steps)

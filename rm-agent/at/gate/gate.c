@@ -24,6 +24,7 @@ struct at_gate {
 	struct passed passed;
 	bool implicit; /* at_gate_implicit(), until the engine knows */
 	atomic_bool cancelled;
+	struct buf message;    /* of at_gate_error() */
 	struct db_error error; /* while there is no engine to hold it */
 };
 
@@ -51,6 +52,7 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 	g->options = options;
 	g->session = *session;
 	g->proxy = (struct at_proxy){ wait_must_end, g };
+	buf_init(&g->message, &mem_heap);
 	passed_init(&g->passed, &mem_heap, session->dialect);
 	*out = g;
 	return OK;
@@ -62,6 +64,7 @@ void at_gate_free(struct at_gate *g)
 		return;
 	treaty_at_unwrap(g->at);
 	(void)treaty_release(g->tx);
+	buf_fini(&g->message);
 	passed_fini(&g->passed);
 	mem_free(&mem_heap, g);
 }
@@ -86,6 +89,41 @@ static int gate_fail(struct at_gate *g, int code, const char *sqlstate,
 	return code;
 }
 
+/* The engine's advice names libtreaty's calls, which a proxy's client cannot make. */
+static const char *in_proxy_terms(struct at_gate *g, const char *message)
+{
+	static const struct {
+		const char *library, *proxy;
+	} terms[] = {
+		{ "treaty_at_trust_function()",
+		  "the proxy's setting trust_functions" },
+		{ "treaty_at_trust_table()",
+		  "the proxy's setting trust_tables" },
+		{ " .rows_max", " the proxy's setting rows_max" },
+		{ "prepare it with a Treaty call",
+		  "prepare it while an xid is set" },
+		{ "bound to this thread", "set on this connection" },
+	};
+	struct buf *out = &g->message;
+
+	buf_clear(out);
+	for (const char *p = message; *p;) {
+		size_t i = 0;
+
+		while (i < ARRAY_LEN(terms) &&
+		       strncmp(p, terms[i].library, strlen(terms[i].library)) !=
+			       0)
+			i++;
+		if (i == ARRAY_LEN(terms)) {
+			buf_put_char(out, *p++);
+		} else {
+			buf_put_text(out, terms[i].proxy);
+			p += strlen(terms[i].library);
+		}
+	}
+	return buf_error(out) == OK ? buf_text(out) : message;
+}
+
 struct at_gate_error at_gate_error(struct at_gate *g)
 {
 	struct at_gate_error out = { .number = (unsigned)g->error.native,
@@ -99,7 +137,9 @@ struct at_gate_error at_gate_error(struct at_gate *g)
 
 		sqlstate = shape_sqlstate(g->at);
 		out.number = (unsigned)e->shown.native;
-		out.message = e->shown.message;
+		out.message = e->sqlstate[0]
+				      ? e->shown.message
+				      : in_proxy_terms(g, e->shown.message);
 		out.fields = buf_bytes(&e->fields);
 		out.conflict = e->holder[0] && !e->sqlstate[0];
 		if (out.conflict && e->statement_only)

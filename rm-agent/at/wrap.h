@@ -51,6 +51,7 @@ struct treaty_at {
 	/* MySQL: a transaction may run below REPEATABLE READ. It stays set, because
 	 * the server does not report the level of the current transaction. */
 	bool read_committed;
+	unsigned holds_off; /* attempts that must not wait with their rows */
 	enum limit_cut cut; /* of the present statement */
 	/* A lock_keys_max that the coordinator has raised since; 0: none */
 	uint64_t limit_was;

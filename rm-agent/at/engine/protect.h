@@ -8,12 +8,15 @@
  *
  * Rules
  * -----
- *  - In autocommit nothing waits for other global transactions while a local
- *    transaction is open: the branch is registered without waiting, on a
- *    conflict the local transaction is rolled back, the wait is outside, then
- *    the statement is tried again. So a waiter never holds database rows (or
- *    SQLite's one write lock) that somebody else's next statement or undo
- *    needs. At the commit of an explicit transaction the wait is short
+ *  - In autocommit a statement waits for other global transactions outside of
+ *    its local transaction: on a conflict it is rolled back, waits, and is tried
+ *    again. So a waiter does not hold database rows (or SQLite's one write lock)
+ *    that the holder's next statement or undo needs.
+ *  - Before that it waits HOLDING_WAIT_MS with its rows, because most holders
+ *    commit that soon. Writers of a hot row then queue in the database, and none
+ *    repeats its work. The coordinator ends this wait at once if the holder
+ *    rolls back.
+ *  - At the commit of an explicit transaction the wait is short
  *    (EXPLICIT_WAIT_MS), for the same reason.
  *  - one_trip.h registers before it writes, and waits outside in the same way.
  */

@@ -254,8 +254,32 @@ static int leave_unfinished(struct work *w, struct agent_conflict *c)
 	return rc;
 }
 
+/* See protect.h. A wait that runs out may have blocked the holder itself, so the
+ * connection's next HOLDS_OFF attempts do not wait. */
+#define HOLDING_WAIT_MS 20
+#define HOLDS_OFF       8
+
+static int finish_alone(struct treaty_at *at, struct tries *t,
+			struct agent_conflict *c)
+{
+	/* Seata's server has no queue. */
+	bool holds = at->holds_off == 0 && at->dialect != DIALECT_SQLITE &&
+		     !at->link.seata &&
+		     t->wait.waited_ms + HOLDING_WAIT_MS < at->opt.lock_wait_ms;
+	int rc = local_finish(at, holds ? HOLDING_WAIT_MS : 0, NULL, c);
+
+	/* E_LIMIT: the coordinator has no room for another waiter. */
+	if (holds && (rc == E_TIMEOUT || rc == E_LIMIT) && c->holder[0]) {
+		at->holds_off = HOLDS_OFF;
+		t->wait.waited_ms += HOLDING_WAIT_MS;
+	} else if (at->holds_off > 0) {
+		at->holds_off--;
+	}
+	return rc;
+}
+
 /* The usual way: images first, and the branch when its keys are known. */
-static int try_alone(struct work *w, struct agent_conflict *c)
+static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 {
 	int rc = begin_own(w->at);
 
@@ -267,7 +291,7 @@ static int try_alone(struct work *w, struct agent_conflict *c)
 		return rc;
 	}
 	return w->run->unfinished ? leave_unfinished(w, c)
-				  : local_finish(w->at, 0, NULL, c);
+				  : finish_alone(w->at, t, c);
 }
 
 static int write_alone(struct work *w)
@@ -289,7 +313,8 @@ static int write_alone(struct work *w)
 		rc = home_enter(at, w->tx);
 		if (rc != OK)
 			return rc;
-		rc = one_trip ? one_trip_write(w, &c) : try_alone(w, &c);
+		rc = one_trip ? one_trip_write(w, &c)
+			      : try_alone(w, &tries, &c);
 		one_trip = one_trip && rc != E_AGAIN;
 		if (rc == OK || rc == E_UNKNOWN)
 			return rc;

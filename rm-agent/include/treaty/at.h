@@ -21,13 +21,13 @@
  *    branch. Between treaty_at_begin() (or BEGIN as SQL) and the commit, all
  *    statements are one branch, registered at the commit.
  *  - A row that another global transaction holds: in autocommit the local
- *    transaction is rolled back, the statement waits up to .lock_wait_ms and is
- *    tried again as .retries and .retry_for_ms say. An explicit local
- *    transaction that holds rows itself waits 200 ms at most, at its commit or
- *    at a SELECT … FOR UPDATE, because others may need what it holds; then it is
- *    rolled back and TREATY_E_CONFLICT or TREATY_E_TIMEOUT is returned.
- *    SELECT … FOR UPDATE NOWAIT does not wait, and SKIP LOCKED leaves the row
- *    out.
+ *    transaction is rolled back after 20 ms at most, the statement waits up to
+ *    .lock_wait_ms and is tried again as .retries and .retry_for_ms say. An
+ *    explicit local transaction that holds rows itself waits 200 ms at most, at
+ *    its commit or at a SELECT … FOR UPDATE, because others may need what it
+ *    holds; then it is rolled back and TREATY_E_CONFLICT or TREATY_E_TIMEOUT is
+ *    returned. SELECT … FOR UPDATE NOWAIT does not wait, and SKIP LOCKED leaves
+ *    the row out.
  *  - A cancel, and the session's statement and lock timeouts, end a statement's
  *    wait too: TREATY_E_TIMEOUT with the server's error.
  *  - A statement that fails or is refused inside of a local transaction changes

@@ -174,9 +174,59 @@ static void test_a_join_is_checked_for_what_it_locks(void **state)
 	}
 }
 
+/* ---- a write in autocommit that meets a held row ---- */
+
+static struct {
+	struct at_link desk;
+	uint64_t waits_ms[16];
+	size_t n;
+} registrations;
+
+/* The first registration finds the row held for longer than it may wait. */
+static int time_out_once(void *ctx, struct treaty_tx *tx,
+			 const struct agent_branch *branch, uint64_t *id,
+			 struct agent_conflict *conflict)
+{
+	registrations.waits_ms[registrations.n++] = branch->wait_ms;
+	if (registrations.n > 1)
+		return registrations.desk.enlist(ctx, tx, branch, id, conflict);
+	memcpy(conflict->holder, "other:1:1", sizeof "other:1:1");
+	return E_TIMEOUT;
+}
+
+/* The wait may have blocked the holder, so the next attempts give their rows up. */
+static void test_a_write_waits_with_its_rows_unless_that_failed(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		registrations.desk = w.at->link;
+		registrations.n = 0;
+		w.at->link.enlist = time_out_once;
+		for (int i = 0; i < 10; i++)
+			world_exec(&w, "UPDATE t SET n = n + 1 WHERE id = 1",
+				   OK);
+		assert_int_equal(registrations.n, 11);
+		for (size_t i = 0; i < registrations.n; i++)
+			assert_int_equal(registrations.waits_ms[i],
+					 w.dialect != DIALECT_SQLITE &&
+							 (i == 0 || i > 8)
+						 ? 20
+						 : 0);
+		assert_int_equal(world_sum(&w), 40);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+	}
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_a_write_waits_with_its_rows_unless_that_failed),
 		cmocka_unit_test(test_skip_locked_leaves_out_what_others_hold),
 		cmocka_unit_test(test_a_worker_takes_a_job_that_nobody_holds),
 		cmocka_unit_test(test_nowait_fails_at_once),

@@ -157,6 +157,14 @@ static int note_failed(struct call *c, struct at_run *run)
 	return rc;
 }
 
+/* With CLIENT_MULTI_STATEMENTS, a comment behind the statement's semicolon has a result
+ * of its own. */
+static void skip_empty_results(MYSQL *mysql)
+{
+	while (mysql_more_results(mysql) && mysql_next_result(mysql) == 0)
+		mysql_free_result(mysql_store_result(mysql));
+}
+
 /* An UPDATE, which gives no rows, with what follows it in the pipeline. */
 static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 			struct mysql_followers *followers, struct at_done *out)
@@ -174,6 +182,8 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
+	if (!failed)
+		skip_empty_results(c->mysql);
 	s->warnings = mysql_followers_receive(followers, failed);
 	return rc;
 }
@@ -209,6 +219,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
+	if (!run->plain)
+		skip_empty_results(c->mysql);
 	keep_warnings(c);
 	return OK;
 }

@@ -32,6 +32,8 @@ function(live_runs test macro target)
   add_dependencies(live_${test}_test ${target})
 endfunction()
 
+target_sources(live_at_round_trips_test PRIVATE ${treaty_SOURCE_DIR}/tests/bench/distance.c)
+
 live_runs(relay_kafka RELAY_BINARY treaty-relay)
 add_dependencies(live_at_gate_test treaty-proxy)
 live_runs(key TREATY_BINARY treaty_cli)

@@ -89,9 +89,41 @@ static void test_a_lower_isolation_level_is_noticed(void **state)
 			fail_msg("%s", cases[i].sql);
 }
 
+static void test_resets_of_pools_only_set(void **state)
+{
+	static const struct {
+		enum dialect dialect;
+		bool only;
+		const char *sql;
+	} cases[] = {
+		{ DIALECT_POSTGRES, true, "DISCARD ALL" },
+		{ DIALECT_POSTGRES, true,
+		  "SELECT pg_advisory_unlock_all();\nCLOSE ALL;\nUNLISTEN *;\nRESET ALL;" },
+		{ DIALECT_POSTGRES, true, "/* x */ set local role web" },
+		{ DIALECT_POSTGRES, false, "RESET ALL; GRANT web TO me" },
+		{ DIALECT_POSTGRES, false, "RESET ALL; SELECT 1 INTO TEMP t" },
+		{ DIALECT_POSTGRES, false,
+		  "SET a.b = '; /*'; DROP TABLE t; SET a.b = '*/ SET'" },
+		{ DIALECT_MYSQL, true, "SET NAMES utf8mb4, sql_mode = ''" },
+		{ DIALECT_MYSQL, false, "SET ROLE web" },
+		{ DIALECT_MYSQL, false, "SET foreign_key_checks = 0" },
+		{ DIALECT_MYSQL, false,
+		  "SET STATEMENT a = 1 FOR DROP TABLE t" },
+		{ DIALECT_MYSQL, false, "USE shop" },
+		{ DIALECT_SQLITE, false, "PRAGMA foreign_keys = ON" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+		if (glance_only_sets(cases[i].dialect,
+				     bytes_of(cases[i].sql)) != cases[i].only)
+			fail_msg("%s", cases[i].sql);
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_resets_of_pools_only_set),
 		cmocka_unit_test(
 			test_comments_and_ordinary_settings_change_nothing),
 		cmocka_unit_test(

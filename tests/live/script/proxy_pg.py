@@ -129,8 +129,7 @@ DIALOGUES = {
         run("SELECT 1") + run(BUMP) + run(SET, -1, 2) + run(BUMP) + SYNC,
         run(BUMP) + run("SELECT 1 / 0") + SYNC, run(BUMP) + parse("SELEC") + SYNC,
         run("SELECT 1 / 0") + run(BUMP) + SYNC, run(BUMP) + run("SAVEPOINT a") + SYNC,
-        run(BUMP) + run("INSERT INTO late VALUES (1, 1), (2, 1)") + SYNC,
-        run(BUMP) + query("SELECT v FROM t WHERE id = 1")],
+        run(BUMP) + run("INSERT INTO late VALUES (1, 1), (2, 1)") + SYNC],
     "transactions in a pipeline": [
         run("BEGIN") + run(BUMP) + run("COMMIT") + run(BUMP) + run("SELECT 1 / 0") + SYNC,
         run("SELECT 1") + run(BUMP) + run("BEGIN") + run(BUMP) + SYNC, query("ROLLBACK"),
@@ -296,6 +295,8 @@ def the_xid_lasts_as_it_was_set():
     replies = client.send(none + add + none + SYNC)
     check("all", status(replies) == "I" and rows() != kept, replies)
     admin.sql("DELETE FROM late")
+    replies = joined(xid).send(run(BUMP) + query("SELECT 1"))
+    check("a Query ends the batch", status(replies) == "I" and rows() != kept, replies)
     undone(xid, before)
 
 

@@ -300,12 +300,15 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 		    struct arena *arena, struct db_result *results,
 		    size_t *done)
 {
-	struct step *steps = arena_array(arena, n + 1, sizeof(*steps));
-	int rc = steps ? plan(p, stmts, n, arena, steps) : driver_nomem(&p->db);
 	struct pg_batch b = { 0 };
 	struct arena replies;
+	struct step *steps;
+	int rc;
 
+	/* The requests go there too: a table's description keeps `arena` alive. */
 	arena_init(&replies, p->db.mem, 0);
+	steps = arena_array(&replies, n + 1, sizeof(*steps));
+	rc = steps ? plan(p, stmts, n, &replies, steps) : driver_nomem(&p->db);
 	if (rc == OK && p->own)
 		rc = plan_own(p, &b.own);
 	if (rc == OK)

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "proxy/protocol.h"
 #include "proxy/proxy.h"
+#include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
 #include <poll.h>
@@ -225,6 +226,17 @@ static void trim_session(struct session *s)
 			      MADV_DONTNEED);
 }
 
+/* Between transactions, the engine's arenas hold only the last statement's rows. */
+static void trim_engine(struct session *s)
+{
+	struct treaty_at *at = s->gate ? at_gate_engine(s->gate) : NULL;
+
+	if (!at || at->local.open || at->local.images)
+		return;
+	arena_fini(&at->call_arena);
+	arena_fini(&at->local.arena);
+}
+
 static struct pollfd poll_entry(const struct stream *s, bool reads)
 {
 	short events = (short)((reads ? POLLIN : 0) |
@@ -236,12 +248,12 @@ static struct pollfd poll_entry(const struct stream *s, bool reads)
 
 /* One poll, and a read from each side that is wanted and readable. */
 static void await_input(struct session *s, bool from_client, bool from_server,
-			bool until_stop)
+			bool idle)
 {
 	struct pollfd fds[] = {
 		poll_entry(&s->client, from_client),
 		poll_entry(&s->server, from_server),
-		{ .fd = until_stop ? s->proxy->stop_fd : -1, .events = POLLIN },
+		{ .fd = idle ? s->proxy->stop_fd : -1, .events = POLLIN },
 	};
 	uint64_t deadline_ms = s->client.deadline_ms;
 	bool client_ready = from_client && stream_has_hidden_input(&s->client);
@@ -256,6 +268,8 @@ static void await_input(struct session *s, bool from_client, bool from_server,
 			(void)stream_fail(&s->client, rc);
 	} else if (poll(fds, ARRAY_LEN(fds), s->trimmed ? -1 : TRIM_AFTER_MS) ==
 		   0) {
+		if (idle)
+			trim_engine(s);
 		trim_session(s);
 		return;
 	}

@@ -125,6 +125,7 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
     w.sql(w.dsn["mysql"], f"SET GLOBAL max_connections = {count + 20}")
     print(f"\n| kB per idle connection, of {count} | after a read | after a write in an xid |"
           "\n|---|---|---|")
+    largest = 0.0
     for kind, connect in (("postgresql", connect_postgresql), ("mysql", connect_mysql)):
         w.sql(w.dsn[kind], "CREATE TABLE visit (id int PRIMARY KEY)")
         proxy, xid = w.proxy(databases=[w.dsn[kind]]), w.begin()
@@ -145,7 +146,8 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
         w.finish(xid, "rollback")
         check("all are undone", w.sql(w.dsn[kind], "SELECT count(*) FROM visit") == "0")
         check("the proxy stops", proxy.stop() == 0)
-        check("an idle connection takes under 100 kB", max(sizes) < 100)
+        largest = max(largest, *sizes)
+    check("an idle connection takes under 100 kB", largest < 100)
 
 
 def main() -> None:

@@ -88,8 +88,9 @@ class Proxy:
                    and all(f'{key}="{value}"' in line for key, value in labels.items()))
 
     def resident_kb(self):
+        """Its heap and stacks, without the pages of the program itself."""
         with open(f"/proc/{self.process.pid}/status", encoding="ascii") as status:
-            return next(int(line.split()[1]) for line in status if line.startswith("VmRSS"))
+            return next(int(line.split()[1]) for line in status if line.startswith("RssAnon"))
 
 
 class ProxyWorld:

@@ -28,6 +28,9 @@ add_test(NAME tidy_metrics
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/metrics.py
                  ${treaty_SOURCE_DIR})
 set_tests_properties(tidy_metrics PROPERTIES LABELS tidy TIMEOUT 600)
+add_test(NAME tidy_drivers
+         COMMAND ${Python3_EXECUTABLE} ${treaty_SOURCE_DIR}/tests/drivers/table.py)
+set_tests_properties(tidy_drivers PROPERTIES LABELS tidy TIMEOUT 600)
 add_test(NAME tidy_limits
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/limits.py
                  ${CMAKE_SOURCE_DIR})

@@ -1,3 +1,4 @@
+#include "rm-agent/clock.h"
 #include "tests/bench/distance.h"
 #include "tests/live/support/at_world.h"
 
@@ -92,6 +93,21 @@ static void run_script(struct at_world *w, const void *script, int run)
 	}
 }
 
+/* On a busy machine a second may pass between any two runs. */
+static void postpone_catalog_checks(struct at_world *w)
+{
+	struct map *tables = &w->at->targets.map;
+
+	for (struct map_node *n = map_next(tables, NULL); n;
+	     n = map_next(tables, n)) {
+		struct target *t = CONTAINER_OF(n, struct target, node);
+
+		t->seen_ms = clock_ms();
+		if (t->full_check_ms)
+			t->full_check_ms = t->seen_ms;
+	}
+}
+
 /* `outside` runs before each global transaction and is not counted. Each transaction
  * must change something, and its rollback must restore it. */
 static unsigned long least_trips(struct at_world *w, const char *outside,
@@ -111,6 +127,7 @@ static unsigned long least_trips(struct at_world *w, const char *outside,
 		if (outside)
 			run_script(w, outside, run);
 		tx = at_desk_begin(&w->desk);
+		postpone_catalog_checks(w);
 		trips = relay->round_trips;
 		work(w, ctx, run);
 		trips = relay->round_trips - trips;

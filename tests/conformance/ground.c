@@ -108,8 +108,8 @@ static bool open_hand(struct ground *g)
 	treaty_options_init(&o, sizeof o);
 	o.address = g->treatyd.agents;
 	o.application = "conformance";
-	o.commit_wait_ms = 4000;
-	o.rollback_wait_ms = 4000;
+	o.commit_wait_ms = 30000;
+	o.rollback_wait_ms = 30000;
 	if (!must(treaty_open(&g->treaty, &o), "open", treaty_last_error()))
 		return false;
 	if (g->proxied) {

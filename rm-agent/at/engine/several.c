@@ -22,6 +22,10 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 	rc = whole->run(whole, text.len ? text : part->sql, rows, arena, out);
 	whole->ahead = NULL;
 	whole->behind = NULL;
+	/* The next part starts as a copy of the whole. */
+	whole->hidden = whole->n_as = 0;
+	whole->as = NULL;
+	whole->even_failed = false;
 	part->native = whole->native;
 	part->unfinished = whole->unfinished;
 	return rc;

@@ -43,3 +43,15 @@ UPDATE account SET note = 'x' WHERE id = 1; BEGIN; DELETE FROM pair; INSERT INTO
 -- expect: refused
 -- because: refused: a transaction begins or ends in the middle of a multi-statement string; send BEGIN, COMMIT and ROLLBACK alone, or BEGIN first and COMMIT last
 UPDATE account SET note = 'x' WHERE id = 1; SAVEPOINT s; DELETE FROM pair; ROLLBACK TO SAVEPOINT s
+
+-- group: Statements in one string that each return rows to Treaty
+-- docs: no
+-- case: a generated key, then other writes
+-- except: mysql
+-- expect: protected
+-- together: yes
+INSERT INTO item (code) VALUES ('z') RETURNING id;
+UPDATE account SET note = 'x' WHERE id = 1;
+INSERT INTO item (code) VALUES ('y');
+DELETE FROM pair WHERE a = 1 RETURNING a;
+SELECT id, note FROM account ORDER BY id

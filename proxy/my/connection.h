@@ -107,7 +107,11 @@ void myproxy_send_own_statement_command(struct myproxy *c, uint8_t command,
 void myproxy_ok(struct myproxy *c);
 void myproxy_error(struct myproxy *c, unsigned number, const char *sqlstate,
 		   const char *format, ...) PRINTF_LIKE(4, 5);
+/* Gives the OK in .last the present status, and `insert_id` unless that is 0. */
+void myproxy_update_ok(struct myproxy *c, uint64_t insert_id, bool more);
 void myproxy_finish(struct myproxy *c);
+/* What ROW_COUNT() is after the reply that .last ends. */
+int64_t myproxy_last_row_count(const struct myproxy *c);
 bool myproxy_last_is_error(const struct myproxy *c);
 
 /* ---- tracking.c: what the proxy knows of the session ---- */
@@ -118,6 +122,10 @@ struct sql_options myproxy_sql_options(const struct myproxy *c);
 void myproxy_set_database(struct myproxy *c, struct bytes name);
 /* The default database may have changed, to one whose name is not known. */
 void myproxy_lose_database(struct myproxy *c);
+/* The text has run, with the result in .last. Follows its USE, if it has one. */
+void myproxy_note_use(struct myproxy *c, const struct mywire_text *text);
+/* Keeps the OK of a ping or SHOW in .last from hiding a failed transaction. */
+void myproxy_show_failure(struct myproxy *c);
 /* Asks the server for its status, if an error has left that in doubt. */
 MUST_CHECK int myproxy_confirm_status(struct myproxy *c);
 /* Call it when no reply is outstanding. */
@@ -157,6 +165,7 @@ MUST_CHECK int myproxy_await_replies(struct myproxy *c);
 struct myproxy_sent {
 	bool failed; /* preparing failed; the server's error is in .last */
 	bool reads_diagnostics;
+	struct mywire_text text; /* of what was sent */
 	struct mywire_reply reply;
 	struct myproxy_delivery delivery;
 	struct mywire_statement *substitute; /* prepared with another text */

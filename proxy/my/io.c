@@ -226,6 +226,26 @@ void myproxy_ok(struct myproxy *c)
 	mywire_put_ok(&c->last, &ok);
 }
 
+void myproxy_update_ok(struct myproxy *c, uint64_t insert_id, bool more)
+{
+	const unsigned replaced = MYWIRE_IN_TRANSACTION | MYWIRE_AUTOCOMMIT |
+				  MYWIRE_IN_READ_ONLY | MYWIRE_MORE_RESULTS;
+	struct mywire_ok ok;
+	struct buf old;
+
+	if (!mywire_read_ok(buf_bytes(&c->last), &ok))
+		ok = (struct mywire_ok){ 0 };
+	ok.status = (uint16_t)((ok.status & ~replaced) | myproxy_status(c) |
+			       (more ? MYWIRE_MORE_RESULTS : 0u));
+	if (insert_id)
+		ok.insert_id = insert_id;
+	buf_clear(&c->scratch);
+	mywire_put_ok(&c->scratch, &ok);
+	old = c->last;
+	c->last = c->scratch;
+	c->scratch = old;
+}
+
 void myproxy_error(struct myproxy *c, unsigned number, const char *sqlstate,
 		   const char *format, ...)
 {
@@ -255,4 +275,13 @@ void myproxy_finish(struct myproxy *c)
 bool myproxy_last_is_error(const struct myproxy *c)
 {
 	return c->last.len > 0 && c->last.data[0] == MYWIRE_ERROR;
+}
+
+int64_t myproxy_last_row_count(const struct myproxy *c)
+{
+	struct mywire_ok ok;
+
+	return mywire_read_ok(buf_bytes(&c->last), &ok) && ok.first == MYWIRE_OK
+		       ? (int64_t)ok.affected
+		       : -1;
 }

@@ -288,6 +288,8 @@ static int relay_pending_reply(struct myproxy *c, struct myproxy_pending *p)
 	rc = myproxy_deliver(c, &reply, &d);
 	if (rc != OK)
 		return rc;
+	if (p->command == MYWIRE_PING)
+		myproxy_show_failure(c);
 	myproxy_finish(c);
 	if (executes || p->command == MYWIRE_QUERY)
 		myproxy_note_passed(c, false);

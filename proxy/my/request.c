@@ -149,16 +149,16 @@ static struct bytes redirect_diagnostics(struct myproxy *c,
 {
 	const struct sql_options options = myproxy_sql_options(c);
 	const struct bytes sql = text.len ? text : request->sql;
-	struct mywire_text part = request->text;
 	struct buf rewritten;
 
+	out->text = request->text;
 	if (text.len)
-		mywire_read_text(&part, &mem_heap, &options, false, text);
-	if (part.kind == MYWIRE_TEXT_SHOW_CONDITIONS ||
-	    part.kind == MYWIRE_TEXT_SHOW_COUNT) {
+		mywire_read_text(&out->text, &mem_heap, &options, false, text);
+	if (out->text.kind == MYWIRE_TEXT_SHOW_CONDITIONS ||
+	    out->text.kind == MYWIRE_TEXT_SHOW_COUNT) {
 		out->reads_diagnostics = true;
 		if (c->diagnostics.holds_conditions) {
-			mywire_diagnostics_show(&c->diagnostics, &part,
+			mywire_diagnostics_show(&c->diagnostics, &out->text,
 						request->statement != NULL,
 						&out->rows);
 			out->delivery.rows = &out->rows;
@@ -190,6 +190,11 @@ int myproxy_send_request(struct myproxy *c,
 		send_query(c, request, text);
 		return c->broken;
 	}
+	/* The engine's executions open no cursor. MySQL 9 answers such a one with a
+	 * malformed result if the statement has had a cursor before. */
+	if (!text.len && request->encode && request->statement->n_columns > 0 &&
+	    request->statement->asked_for_cursor)
+		text = request->sql;
 	if (text.len) {
 		if (myproxy_prepare(c, text, &c->last, &out->substitute) != OK)
 			return c->broken;

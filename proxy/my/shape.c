@@ -1,8 +1,10 @@
 #include "proxy/my/connection.h"
 
+#include "rm-agent/at/glance.h"
 #include "rm-agent/at/shape/mysql_shape.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 /*
  * The AT engine's shape on the wire: struct at_run for a client's statement.
@@ -11,6 +13,8 @@
  * is held back until the engine is done. Any other reply is streamed, except for
  * its last message, which carries the status of the transaction.
  */
+
+#define CHANGED "  Changed: " /* in the info of an UPDATE */
 
 struct wire_call {
 	struct myproxy *c;
@@ -21,6 +25,7 @@ struct wire_call {
 	bool settled; /* the engine has reported the last of several statements */
 	bool native; /* the server's error for the statement is in c->last */
 	struct mywire_ok total; /* of a bulk execution */
+	uint64_t n_rows, n_matched, n_changed;
 };
 
 void myproxy_gate_error(struct myproxy *c)
@@ -78,6 +83,24 @@ static void keep_conditions(struct myproxy *c, bool any, bool asked)
 			mywire_diagnostics_add_row(&c->diagnostics, message);
 }
 
+/* The OK of an INSERT of several rows. A duplicate counts as 0 rows if it is ignored,
+ * and as 2 if it is replaced or updated. */
+static void put_insert_ok(struct myproxy *c, struct mywire_ok ok,
+			  uint64_t records)
+{
+	const uint64_t duplicates = ok.affected > records
+					    ? ok.affected - records
+					    : records - ok.affected;
+	char info[100];
+
+	(void)snprintf(info, sizeof info,
+		       "Records: %llu  Duplicates: %llu  Warnings: %u",
+		       (unsigned long long)records,
+		       (unsigned long long)duplicates, ok.warnings);
+	ok.info = bytes_of(info);
+	mywire_put_ok(&c->last, &ok);
+}
+
 /* INSERT … RETURNING for the engine. The client gets the OK of a plain INSERT. */
 static int run_returning(struct at_run *run, struct bytes text,
 			 struct arena *arena, struct at_done *out)
@@ -94,7 +117,6 @@ static int run_returning(struct at_run *run, struct bytes text,
 	const struct db_error *e = db_error(call->at->db);
 	struct mywire_ok ok = { 0 };
 	struct buf rewritten;
-	char info[100];
 	int rc;
 
 	buf_init(&rewritten, &arena->as_mem);
@@ -114,13 +136,10 @@ static int run_returning(struct at_run *run, struct bytes text,
 	ok.insert_id = out->insert_id = out->rows.last_insert_id;
 	ok.warnings = (uint16_t)out->rows.warnings;
 	if (ok.affected != 1 ||
-	    mywire_inserts_from_query(&mem_heap, &options, text)) {
-		(void)snprintf(info, sizeof info,
-			       "Records: %llu  Duplicates: 0  Warnings: %u",
-			       (unsigned long long)ok.affected, ok.warnings);
-		ok.info = bytes_of(info);
-	}
-	mywire_put_ok(&c->last, &ok);
+	    mywire_inserts_from_query(&mem_heap, &options, text))
+		put_insert_ok(c, ok, ok.affected);
+	else
+		mywire_put_ok(&c->last, &ok);
 	keep_conditions(c, ok.warnings > 0, false);
 	return OK;
 }
@@ -133,6 +152,8 @@ static int note_reply(struct at_run *run, const struct myproxy_sent *sent,
 	struct mywire_ok ok = { 0 };
 	int rc = OK;
 
+	/* The next statement of the same text runs in that database. */
+	myproxy_note_use(c, &sent->text);
 	run->native = myproxy_last_is_error(c);
 	if (run->native) {
 		rc = myproxy_db_error(c, buf_bytes(&c->last));
@@ -212,29 +233,6 @@ static int run_on_wire(struct at_run *run, struct bytes text, bool rows,
 
 /* ---- what the client receives ---- */
 
-/* The engine's COMMIT has come after the statement's own OK. */
-static void update_ok(struct myproxy *c, uint64_t insert_id, bool more)
-{
-	const unsigned replaced = MYWIRE_IN_TRANSACTION | MYWIRE_AUTOCOMMIT |
-				  MYWIRE_IN_READ_ONLY | MYWIRE_MORE_RESULTS;
-	struct mywire_ok ok;
-	struct buf old;
-
-	if (!mywire_read_ok(buf_bytes(&c->last), &ok))
-		ok = (struct mywire_ok){ 0 };
-	ok.status = (uint16_t)((ok.status & ~replaced) | myproxy_status(c) |
-			       (more ? MYWIRE_MORE_RESULTS : 0u));
-	if (insert_id)
-		ok.insert_id = insert_id;
-	c->diagnostics.row_count =
-		ok.first == MYWIRE_OK ? (int64_t)ok.affected : -1;
-	buf_clear(&c->scratch);
-	mywire_put_ok(&c->scratch, &ok);
-	old = c->last;
-	c->last = c->scratch;
-	c->scratch = old;
-}
-
 /* Releases the held reply, and leaves its end in c->last. */
 static void settle_reply(struct at_run *run, int rc, bool more)
 {
@@ -245,7 +243,9 @@ static void settle_reply(struct at_run *run, int rc, bool more)
 	if (rc == OK) {
 		buf_put(&c->s->client.out, buf_bytes(&call->held));
 		buf_clear(&call->held);
-		update_ok(c, run->insert_id, more);
+		/* The engine's COMMIT has come after the statement's own OK. */
+		myproxy_update_ok(c, run->insert_id, more);
+		c->diagnostics.row_count = myproxy_last_row_count(c);
 		return;
 	}
 	drop_reply(run);
@@ -362,9 +362,11 @@ static int run_bulk_rows(void *ctx)
 	struct reader rows = request->bulk.rows;
 
 	call->total = (struct mywire_ok){ 0 };
+	call->n_rows = call->n_matched = call->n_changed = 0;
 	while (reader_left(&rows) > 0) {
 		struct at_run run = run_of(call);
 		struct mywire_ok ok = { 0 };
+		const char *changed;
 		int rc = mywire_read_bulk_row(&rows, request->statement,
 					      request->execute.values);
 
@@ -380,6 +382,12 @@ static int run_bulk_rows(void *ctx)
 		if (rc != OK)
 			return rc;
 		(void)mywire_read_ok(buf_bytes(&call->c->last), &ok);
+		call->n_rows++;
+		call->n_matched += my_matched_rows(call->c->info, 0);
+		changed = strstr(call->c->info, CHANGED);
+		if (changed)
+			call->n_changed +=
+				strtoull(changed + strlen(CHANGED), NULL, 10);
 		call->total.affected += ok.affected;
 		call->total.warnings += ok.warnings;
 		if (!call->total.insert_id)
@@ -391,6 +399,7 @@ static int run_bulk_rows(void *ctx)
 
 static int run_bulk(struct wire_call *call, struct at_run *run)
 {
+	static const char *const inserts[] = { "INSERT", "REPLACE", NULL };
 	struct myproxy_request *request = call->request;
 	const struct mywire_statement *st = request->statement;
 	struct myproxy *c = call->c;
@@ -409,11 +418,24 @@ static int run_bulk(struct wire_call *call, struct at_run *run)
 		return at_fail(call->at, E_NOMEM, "out of memory");
 	rc = mysql_batch_run(call->at, run_bulk_rows, call);
 	run->native = call->native;
-	if (rc == OK) {
-		buf_clear(&c->last);
-		mywire_put_ok(&c->last, &call->total);
+	if (rc != OK)
+		return rc;
+	if (strstr(c->info, CHANGED)) {
+		(void)snprintf(c->info, sizeof c->info,
+			       "Rows matched: %llu" CHANGED
+			       "%llu  Warnings: %u",
+			       (unsigned long long)call->n_matched,
+			       (unsigned long long)call->n_changed,
+			       call->total.warnings);
+		call->total.info = bytes_of(c->info);
 	}
-	return rc;
+	buf_clear(&c->last);
+	if (call->n_rows > 1 &&
+	    glance_starts(glance_skip(DIALECT_MYSQL, st->sql), inserts))
+		put_insert_ok(c, call->total, call->n_rows);
+	else
+		mywire_put_ok(&c->last, &call->total);
+	return OK;
 }
 
 void myproxy_run_in_engine(struct myproxy *c, struct myproxy_request *request)

@@ -172,6 +172,7 @@ static void pass_and_wait(struct myproxy *c,
 		return;
 	}
 	myproxy_note_passed(c, sent.reads_diagnostics);
+	myproxy_show_failure(c);
 	/* Even a read can be a deadlock's victim, and take the transaction along. */
 	if (in_xid && c->db && myproxy_last_is_error(c))
 		(void)myproxy_db_error(c, buf_bytes(&c->last));
@@ -229,10 +230,7 @@ static void note_effects(struct myproxy *c, const struct mywire_text *text,
 	const bool failed = myproxy_last_is_error(c);
 	char id[24];
 
-	if (text->kind == MYWIRE_TEXT_USE && !failed && text->database[0])
-		myproxy_set_database(c, bytes_of(text->database));
-	else if (text->kind == MYWIRE_TEXT_USE && !(failed && text->alone))
-		myproxy_lose_database(c);
+	myproxy_note_use(c, text);
 	/* The server has checked the privilege. Its own interrupt is lost if the
 	 * victim waits for a global lock between two queries. */
 	if (text->kind == MYWIRE_TEXT_KILL_QUERY && !failed) {

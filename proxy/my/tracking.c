@@ -50,6 +50,22 @@ void myproxy_lose_database(struct myproxy *c)
 		       ++c->n_unknown_databases);
 }
 
+void myproxy_note_use(struct myproxy *c, const struct mywire_text *text)
+{
+	const bool failed = myproxy_last_is_error(c);
+
+	if (text->kind == MYWIRE_TEXT_USE && !failed && text->database[0])
+		myproxy_set_database(c, bytes_of(text->database));
+	else if (text->kind == MYWIRE_TEXT_USE && !(failed && text->alone))
+		myproxy_lose_database(c);
+}
+
+void myproxy_show_failure(struct myproxy *c)
+{
+	if (c->db && c->db->failed && !myproxy_last_is_error(c))
+		myproxy_update_ok(c, 0, false);
+}
+
 int myproxy_confirm_status(struct myproxy *c)
 {
 	int rc;
@@ -75,12 +91,8 @@ void myproxy_note_idle(struct myproxy *c)
 void myproxy_note_passed(struct myproxy *c, bool keeps_conditions)
 {
 	struct mywire_diagnostics *d = &c->diagnostics;
-	struct mywire_ok ok;
 
-	d->row_count = mywire_read_ok(buf_bytes(&c->last), &ok) &&
-				       ok.first == MYWIRE_OK
-			       ? (int64_t)ok.affected
-			       : -1;
+	d->row_count = myproxy_last_row_count(c);
 	d->holds_row_count = false;
 	d->holds_conditions = d->holds_conditions && keeps_conditions;
 }

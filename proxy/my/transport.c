@@ -350,7 +350,8 @@ static enum db_state wire_state(struct my_db *m)
 
 	if (c->broken != OK)
 		return DB_GONE;
-	return c->n_pending > 0 ? DB_BUSY : DB_IDLE;
+	/* An outstanding ping must not hide a failed transaction from the gate. */
+	return c->n_pending > 0 && !m->failed ? DB_BUSY : DB_IDLE;
 }
 
 static struct my_session_facts wire_session(struct my_db *m)

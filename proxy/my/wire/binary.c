@@ -158,6 +158,7 @@ int mywire_read_execute(uint64_t capabilities, struct bytes message,
 
 	(void)read_raw(&r, 5); /* the command and the statement's id */
 	*out = (struct mywire_execute){ .flags = read_u8(&r) };
+	st->asked_for_cursor |= (out->flags & MYWIRE_EXECUTE_CURSOR) != 0;
 	(void)read_raw(&r, 4); /* the iteration count, always 1 */
 	if (named && (n > 0 || out->flags & MYWIRE_EXECUTE_HAS_COUNT))
 		n = mywire_read_lenenc(&r);

@@ -30,6 +30,7 @@ struct mywire_statement {
 	size_t n_params, n_columns;
 	struct mywire_slot *slots; /* one for each parameter */
 	bool has_types;
+	bool asked_for_cursor; /* in any execution */
 	bool has_long_data;
 	bool lost_long_data; /* it was too much to keep, or for no parameter */
 	/* The definitions that the server sent last, each by buf_put_bytes(). */

@@ -37,3 +37,11 @@ set_tests_properties(mysql/money PROPERTIES ENVIRONMENT
   "SERVERS_MARIADB=mysql;TREATY_TEMPLATES=${treaty_BINARY_DIR}/server-templates")
 set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEOUT 600)
 add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test)
+
+# treaty-proxy: every case on MySQL, and those that `make test` leaves out on MariaDB.
+set(proxy_test ${Python3_EXECUTABLE} ${scripts}/proxy_mysql.py ${treaty_SOURCE_DIR}
+               $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
+add_test(NAME mysql/proxy COMMAND ${proxy_test} all)
+add_test(NAME mysql/proxy_mariadb_large COMMAND ${proxy_test} large_messages_pass_and_stream)
+set_tests_properties(mysql/proxy PROPERTIES ENVIRONMENT SERVERS_MARIADB=mysql)
+set_tests_properties(mysql/proxy mysql/proxy_mariadb_large PROPERTIES LABELS mysql TIMEOUT 900)

@@ -5,6 +5,7 @@
 #include "rm-agent/clock.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -17,6 +18,7 @@
 /* Descriptors beside the sessions': listeners, agent, metrics, refusals. */
 #define FDS_RESERVED     160u
 #define FDS_PER_DATABASE 16u
+#define HEAP_TRIM_MS     1000
 #define WARN_EVERY_MS    10000
 
 /* ---- setting up ---- */
@@ -315,6 +317,23 @@ static void accept_client(struct proxy *p, const struct listener *l)
 	}
 }
 
+/* glibc keeps freed pages until it is asked. Asks at most once in HEAP_TRIM_MS.
+ * `due_ms` and the result are the time of the next trim, or 0. */
+static uint64_t trim_heap(struct proxy *p, uint64_t due_ms)
+{
+	if (!atomic_load(&p->heap_freed))
+		return 0;
+	if (due_ms == 0)
+		return clock_ms() + HEAP_TRIM_MS;
+	if (clock_ms() < due_ms)
+		return due_ms;
+	atomic_store(&p->heap_freed, false);
+#ifdef __GLIBC__
+	(void)malloc_trim(0);
+#endif
+	return 0;
+}
+
 int proxy_accept_until(struct proxy *p, int fd, uint64_t deadline_ms)
 {
 	struct pollfd fds[2 + PROXY_LISTENERS_MAX] = {
@@ -325,9 +344,14 @@ int proxy_accept_until(struct proxy *p, int fd, uint64_t deadline_ms)
 	for (size_t i = 0; i < p->n_listeners; i++)
 		fds[2 + i] = (struct pollfd){ .fd = p->listeners[i].fd,
 					      .events = POLLIN };
-	for (;;) {
-		int rc = poll_until(fds, 2 + p->n_listeners, deadline_ms);
+	for (uint64_t trim_ms = 0;; trim_ms = trim_heap(p, trim_ms)) {
+		bool trims_first = trim_ms != 0 &&
+				   (deadline_ms == 0 || trim_ms < deadline_ms);
+		int rc = poll_until(fds, 2 + p->n_listeners,
+				    trims_first ? trim_ms : deadline_ms);
 
+		if (rc == E_TIMEOUT && trims_first)
+			continue;
 		if (rc == E_TIMEOUT)
 			return rc;
 		if (rc != OK) { /* the kernel is short of memory */

@@ -40,9 +40,10 @@ struct proxy {
 		connections_max; /* the setting, or less if descriptors are short */
 	const char *pinned_xid; /* `treaty run`: of every session */
 	int stop_fd;            /* an eventfd, readable once .stopping is set */
-	int ended_fd;           /* an eventfd: .ended is not empty */
+	int ended_fd;           /* an eventfd: see .ended and .heap_freed */
 
 	atomic_bool stopping;
+	atomic_bool heap_freed; /* an idle session has freed memory */
 
 	/* The main thread's. */
 	uint64_t last_id, n_serving, n_refusing;

@@ -235,6 +235,8 @@ static void trim_engine(struct session *s)
 		return;
 	arena_fini(&at->call_arena);
 	arena_fini(&at->local.arena);
+	if (!atomic_exchange(&s->proxy->heap_freed, true))
+		(void)eventfd_write(s->proxy->ended_fd, 1);
 }
 
 static struct pollfd poll_entry(const struct stream *s, bool reads)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What treaty-proxy costs while it passes statements through.
 
-usage: proxy.py BUILD [--seconds N] [--connections N] [cpu] [connections]
+usage: proxy.py BUILD [--seconds N] [--connections N] [--only KIND] [cpu] [connections]
 
 cpu          CPU time per statement of the proxy and of PgBouncer in session mode, under
              pgbench with one client. They take turns; the median of five rounds counts.
@@ -26,7 +26,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, SOURCE + "/tests/live/script")
 from cli_world import check, until  # noqa: E402
 from free_port import free_port  # noqa: E402
-from proxy_world import Proxy, ProxyWorld, with_port  # noqa: E402
+from proxy_world import KINDS, Proxy, ProxyWorld, with_port  # noqa: E402
 
 ROUNDS = 5
 STATEMENTS = {"SELECT by key": "SELECT * FROM item WHERE id = 7",
@@ -113,20 +113,23 @@ def connect_mysql(dsn: str) -> Callable[[str], None]:
 
 
 def idle_kb(proxy: Proxy) -> int:
-    time.sleep(3)  # the proxy releases the memory of sessions that stay idle
+    time.sleep(4)  # the proxy releases the memory of sessions that stay idle
     return proxy.resident_kb()
 
 
 def measure_connections(w: ProxyWorld, count: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    w.sql(w.dsn["postgresql"], f"ALTER SYSTEM SET max_connections = {count + 20}")
-    w.stop_servers()
-    w.start_servers()
-    w.sql(w.dsn["mysql"], f"SET GLOBAL max_connections = {count + 20}")
+    if "postgresql" in w.kinds:
+        w.sql(w.dsn["postgresql"], f"ALTER SYSTEM SET max_connections = {count + 20}")
+        w.stop_servers()
+        w.start_servers()
+    if "mysql" in w.kinds:
+        w.sql(w.dsn["mysql"], f"SET GLOBAL max_connections = {count + 20}")
     print(f"\n| kB per idle connection, of {count} | after a read | after a write in an xid |"
           "\n|---|---|---|")
     largest = 0.0
-    for kind, connect in (("postgresql", connect_postgresql), ("mysql", connect_mysql)):
+    for kind in w.kinds:
+        connect = connect_postgresql if kind == "postgresql" else connect_mysql
         w.sql(w.dsn[kind], "CREATE TABLE visit (id int PRIMARY KEY)")
         proxy, xid = w.proxy(databases=[w.dsn[kind]]), w.begin()
         before = proxy.resident_kb()
@@ -156,10 +159,12 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", default=["cpu", "connections"])
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--connections", type=int, default=1000)
+    parser.add_argument("--only", choices=KINDS)
     args = parser.parse_intermixed_args()
     w = ProxyWorld(SOURCE, *(os.path.abspath(f"{args.build}/{program}") for program in
-                             ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")))
-    if "cpu" in args.parts:
+                             ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")),
+                   kinds=(args.only,) if args.only else KINDS)
+    if "cpu" in args.parts and "postgresql" in w.kinds:
         measure_cpu(w, args.seconds)
     if "connections" in args.parts:
         measure_connections(w, args.connections)

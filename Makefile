@@ -6,11 +6,13 @@
 #                   Redis, RabbitMQ, NATS and Kafka (for which it gets a JRE
 #                   and 45 MB of jars); KEEP=1: stays up; MODE=at: only one;
 #                   MODE=flash-sale: a flash sale, with its stock in Redis;
+#                   SERVICES=polyglot: AT mode with services in Django, Go and
+#                   Node.js, each behind a treaty-proxy;
 #                   DB=servers STORE=group: three treatyds share a PostgreSQL, and
 #                   whoever leads is killed, frozen, cut off and relieved
 #   make test       the suites for every change, in about ten minutes
-#   make test-slow  the others: long live runs, MySQL, browser, linters, sanitizers;
-#                   needs micromamba, or your own servers (see scripts/conda)
+#   make test-slow  the others: long live runs, client packages, MySQL, browser, linters,
+#                   sanitizers; needs micromamba, or your own servers (see scripts/conda)
 #   make bench      whole transfers in every mode, then the coordinator beside an
 #                   earlier release (no speed is asserted);
 #                   UNFINISHED=1000000: how large it may be, with so many;
@@ -27,6 +29,7 @@
 #                   the build of `make install` under tests and the demo,
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
+#                   the client packages, the whole polyglot demo,
 #                   services on Seata's published clients, tests with the store
 #                   in a database, tests on MySQL, on PostgreSQL 18 and with
 #                   libmysqlclient, takeovers on Galera,
@@ -41,7 +44,8 @@
 
 PREFIX ?= /usr/local
 SYSCONFDIR ?= $(if $(filter /usr,$(PREFIX)),/etc,etc)
-DB ?= $(if $(filter group,$(STORE)),servers,embedded)
+polyglot = $(filter polyglot,$(SERVICES))
+DB ?= $(if $(filter group,$(STORE))$(polyglot),servers,embedded)
 SECONDS ?= 30
 COUNT ?= 20000
 SEED ?= 1
@@ -61,17 +65,21 @@ build/dev: deps
 
 # Whoever tries Treaty gets to see it, also where npm finds no registry.
 demo: demo-deps
-	@CONSOLE=$(CONSOLE:yes=try) scripts/build dev demo
+	@CONSOLE=$(CONSOLE:yes=try) scripts/build dev demo$(if $(polyglot),-polyglot)
 	@samples/checkout/demo --build build/dev --db $(DB) \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) \
-		$(if $(KEEP),--keep)
+		$(if $(SERVICES),--services $(SERVICES)) $(if $(KEEP),--keep)
 
 demo-deps:
+ifneq ($(polyglot),)
+	@scripts/setup $(build) polyglot $(if $(shell command -v go),,golang)
+else
 	@scripts/setup $(build) $(if $(filter servers,$(DB)),databases)
 	@scripts/setup events || echo "make: the demo goes on without events"
 ifeq ($(DB)$(STORE)$(filter flash-sale,$(MODE)),servers)
 	@(scripts/setup kafka && tests/live/kafka/kafka fetch build/kafka) || \
 		echo "make: the demo goes on without Kafka"
+endif
 endif
 
 test:
@@ -79,7 +87,7 @@ test:
 	@scripts/test quick
 
 test-slow:
-	@scripts/setup $(build) databases tests slow mysql postgresql18 go registries
+	@scripts/setup $(build) databases tests slow polyglot mysql postgresql18 go registries
 	@scripts/test slow
 
 bench:
@@ -101,7 +109,7 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow kafka mysql postgresql18 go registries
+	@scripts/setup $(build) databases tests slow polyglot kafka mysql postgresql18 go registries
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

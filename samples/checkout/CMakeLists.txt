@@ -20,6 +20,9 @@ endforeach()
 add_custom_target(demo DEPENDS treatyd treaty_cli checkout-order checkout-user
                                checkout-goods checkout-notify)
 
+# The services of polyglot/ need only these.
+add_custom_target(demo-polyglot DEPENDS treatyd treaty_cli treaty-proxy)
+
 # Events and the flash sale need the brokers' libraries; without them the demo has neither.
 if(TARGET treaty-consume AND TARGET treaty-relay)
   add_executable(checkout-mails events/mails.c)

@@ -32,8 +32,12 @@ add_test(NAME demo/flash_sale_servers
 add_test(NAME demo/reconcile
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/reconcile.py
                  ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR})
+add_test(NAME demo/polyglot
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/polyglot.py
+                 ${treaty_SOURCE_DIR}/samples/checkout/demo ${treaty_BINARY_DIR}
+                 ${report}/polyglot.json)
 set_tests_properties(demo/embedded demo/servers demo/group
-                     demo/valgrind demo/keep demo/interrupted
+                     demo/valgrind demo/keep demo/interrupted demo/polyglot
                      demo/flash_sale demo/flash_sale_servers demo/reconcile
                      PROPERTIES LABELS demo TIMEOUT 1500)
 treaty_long_first(demo/valgrind)

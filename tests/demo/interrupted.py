@@ -4,6 +4,7 @@ neither a process nor a file.
 
   interrupted.py DEMO BUILD
 """
+import contextlib
 import os
 import signal
 import subprocess
@@ -13,14 +14,15 @@ import time
 
 
 def running(folder):
-    """Command lines that name it."""
+    """The command lines of processes that name it there or in their environment."""
     for pid in filter(str.isdigit, os.listdir("/proc")):
-        try:
+        line, environment = "", b""
+        with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/cmdline", "rb") as f:
                 line = f.read().replace(b"\0", b" ").decode()
-        except OSError:
-            continue
-        if folder in line:
+            with open(f"/proc/{pid}/environ", "rb") as f:
+                environment = f.read()
+        if folder in line or folder.encode() in environment:
             yield line
 
 

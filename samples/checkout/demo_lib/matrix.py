@@ -24,9 +24,10 @@ class Scenario:
     """What happens to a checkout. `run(stack)` says in words how it ended, and
     raises when something on the way was not as it must be."""
 
-    def __init__(self, name, expected, modes, function, store="file"):
+    def __init__(self, name, expected, modes, function, store="file",
+                 services=None):
         self.name, self.expectations, self.modes = name, expected, modes
-        self.run, self.store = function, store
+        self.run, self.store, self.services = function, store, services
 
     def expected(self, mode):
         if isinstance(self.expectations, str):
@@ -34,14 +35,16 @@ class Scenario:
         return self.expectations.get(mode, self.expectations.get("*"))
 
 
-def scenario(name, expected, modes="at", store="file"):
+def scenario(name, expected, modes="at", store="file", services=None):
     """`modes`: their names, separated by blanks. `expected` is how it ends, or
     how it ends in each mode: {"xa": "…", "*": "…"}, "*" being the others.
-    `store`: that of treatyd, "file" or "group"."""
+    `store`: that of treatyd, "file" or "group". `services`: "polyglot" if
+    only those can run it."""
     names = modes.split()
 
     def add(function):
-        SCENARIOS.append(Scenario(name, expected, names, function, store))
+        SCENARIOS.append(Scenario(name, expected, names, function, store,
+                                  services))
         return function
     unknown = set(names) - set(MODES)
     if unknown:
@@ -58,7 +61,7 @@ def also(modes, *names):
         found[0].modes += modes.split()
 
 
-def choose(db, store, mode=None, only=None, brief=False):
+def choose(db, store, mode=None, only=None, brief=False, services="c"):
     """[(mode, [scenario, …]), …] that can be run; `brief`: of each mode the
     first ones, when every process is slow."""
     found = []
@@ -67,7 +70,8 @@ def choose(db, store, mode=None, only=None, brief=False):
         if db in where and wanted:
             fits = [s for s in SCENARIOS
                     if name in s.modes and s.store == store
-                    and only in (None, s.name)]
+                    and s.services in (None, services)
+                    and (not only or s.name in only)]
             if brief and not only:
                 fits = fits[:BRIEF.get(name, 4)]
             if fits:

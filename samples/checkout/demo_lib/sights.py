@@ -71,11 +71,15 @@ def leave(stack):
     lines = [
         f"{hung_by_a_dirty_row(stack)}  hung: a row was changed by hand; the "
         "difference waits for you",
-        f"{dead_letter(stack)}  hung: a dead letter; notify is down",
-        f"{undecided(stack)}  undecided, with a row lock for which another "
-        "buyer waits",
     ]
+    has_messages = "notify" in stack.services
+    if has_messages:
+        lines.append(f"{dead_letter(stack)}  hung: a dead letter; notify is down")
+    lines.append(f"{undecided(stack)}  undecided, with a row lock for which "
+                 "another buyer waits")
     waiting_for_a_lock(stack)
+    if not has_messages:
+        return lines
     waiting_for_its_time(stack)
     stack.use("at")
     return lines + ["and a message that waits for its time; what has finished "

@@ -35,7 +35,8 @@ def ask(method, url, body=None, timeout=60, token=None):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         with opener.open(request, timeout=timeout) as r:
-            return r.status, json.load(r)
+            is_text = r.headers.get_content_type() == "text/plain"
+            return r.status, {} if is_text else json.load(r)
     except urllib.error.HTTPError as e:
         try:
             return e.code, json.load(e)
@@ -131,6 +132,8 @@ class Shelf:
 
 
 class Stack:
+    services = ("order", "user", "goods", "notify", "points")
+
     def __init__(self, build, db, valgrind=False):
         self.build, self.db = build, db
         self.patience = until.patience = 10 if valgrind else 1
@@ -211,18 +214,12 @@ class Stack:
     def start(self):
         dsn = self.databases()
         self.dsn = dsn
-        ports = {n: free_port() for n in
-                 ("order", "user", "goods", "notify", "points")}
+        ports = {n: free_port() for n in self.services}
         self.url = {n: f"http://127.0.0.1:{ports[n]}" for n in ports}
         self.lossy = LossyProxy(ports["user"])
         self.lossy_points = LossyProxy(ports["points"])
         points = f"http://127.0.0.1:{self.lossy_points.port}/points"
-        self.start_treatyd([
-            # who is silent for three times that is gone, but not before the
-            # time for a hello is over
-            "--heartbeat", f"{500 * self.patience}ms",
-            "--hello-timeout", f"{1500 * self.patience}ms",
-            "--http-targets", points])
+        self.start_treatyd([*self.heartbeat_options(), "--http-targets", points])
         self.add("points", [
             os.path.join(HERE, "../points"), "--port", str(ports["points"]),
             "--db", f"{self.dir}/points.db"],
@@ -239,6 +236,12 @@ class Stack:
             self.add(name, argv, lambda n=name: ask(
                 "GET", self.url[n] + "/audit")[0] == 200)
         self.fill()
+
+    def heartbeat_options(self):
+        # who is silent for three times that is gone, but not before the
+        # time for a hello is over
+        return ["--heartbeat", f"{500 * self.patience}ms",
+                "--hello-timeout", f"{1500 * self.patience}ms"]
 
     def start_treatyd(self, args):
         self.agents, self.url["treatyd"] = self.add_treatyd(
@@ -358,8 +361,7 @@ class Stack:
             print(f"Log in as admin with the one-time password {said[1]}")
         print("There you find\n  " + "\n  ".join(left))
         print("The services:")
-        for name in ("order", "user", "goods", "notify", "points",
-                     *self.hearers):
+        for name in (*self.services, *self.hearers):
             print(f"  {name:<16} {self.url[name]}  {self.dsn.get(name, '')}")
         print(f"  {'agents':<16} {self.agents}")
         print("Try in another terminal:\n"
@@ -368,8 +370,9 @@ class Stack:
               "  treaty tx list --hung\n"
               f"  curl -s {self.url['order']}/checkout -d '"
               '{"token":"mine","user":"u1","item":"book","quantity":2}'
-              "'\n"
-              f"  curl -s {self.url['notify']}/down -d '" '{"down":0}' "'")
+              "'")
+        if "notify" in self.services:
+            print(f"  curl -s {self.url['notify']}/down -d '" '{"down":0}' "'")
         self.pause()
 
     def pause(self):
@@ -466,8 +469,8 @@ class Stack:
     def let_go(self):
         """Whoever waits at a breakpoint goes on."""
         for name in ("order", "user", "goods", *self.hearers):
-            for held in self.must("GET", name, "/holding").get("holding", []):
-                self.must("POST", name, "/release", {"token": held["token"]})
+            for held in self.holds(name):
+                self.go_on(name, held["token"])
 
     def status(self, xid):
         """The name of its status, also when it has finished."""
@@ -475,9 +478,13 @@ class Stack:
 
     # ---- breakpoints ----
 
+    def holds(self, service):
+        """The token and xid of each call that waits at a breakpoint."""
+        return self.must("GET", service, "/holding").get("holding", [])
+
     def holding(self, token, service="order"):
         """The xid of what holds there."""
-        held = self.must("GET", service, "/holding")["holding"]
+        held = self.holds(service)
         return next((h["xid"] for h in held if h["token"] == token), None)
 
     def wait_holding(self, token):
@@ -500,8 +507,7 @@ class Stack:
                      lambda: self.holding(point, service))
 
     def how_many_hold(self, service, point):
-        held = self.must("GET", service, "/holding")["holding"]
-        return sum(h["token"] == point for h in held)
+        return sum(h["token"] == point for h in self.holds(service))
 
     def go_on(self, service, point):
         self.must("POST", service, "/release", {"token": point})
@@ -512,8 +518,7 @@ class Stack:
         """Sums over the services: "money", "stock", "orders", and "left": what
         must be 0 when nothing is unfinished."""
         total, left = {"stock": sum(s.stock for s in self.shelves.values())}, {}
-        for name in ("order", "user", "goods", "notify", "points",
-                     *self.hearers):
+        for name in (*self.services, *self.hearers):
             answer = self.must("GET", name, "/audit")
             for what, n in answer.pop("left", {}).items():
                 left[what] = left.get(what, 0) + n
@@ -522,10 +527,12 @@ class Stack:
             for what, n in answer.items():
                 total[what] = total.get(what, 0) + n
         # Each order of these modes was credited once, and nothing else was.
-        left["points too many or missing"] = abs(
-            total["bonus"] - total["points"])
-        left["orders not told, or twice"] = abs(
-            total["to_tell"] - total["told"])
+        if "points" in self.services:
+            left["points too many or missing"] = abs(
+                total["bonus"] - total["points"])
+        if "notify" in self.services:
+            left["orders not told, or twice"] = abs(
+                total["to_tell"] - total["told"])
         for name, before in self.hearers.items():
             left[f"{name} too many or missing"] = abs(
                 total["to_tell"] - before - total[name])

@@ -1,0 +1,60 @@
+// The stock of the checkout, on Express, node-pg and PostgreSQL. DATABASE_URL points to treaty-proxy.
+import { parseArgs } from 'node:util';
+import express from 'express';
+import pg from 'pg';
+import { hookPg, xidMiddleware } from 'treaty';
+import { breakpoint, demoRoutes } from './demo.js';
+
+const pool = hookPg(new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 48 }));
+// Without these listeners, a lost connection would end the process. The pool replaces it.
+pool.on('error', () => {});
+pool.on('connect', (client) => client.on('error', (error) => console.error(error.message)));
+
+await pool.query('CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, quantity integer NOT NULL, price integer NOT NULL)');
+await pool.query('CREATE TABLE IF NOT EXISTS picking (token text PRIMARY KEY, item text NOT NULL, quantity integer NOT NULL)');
+
+const refusal = (status, message) => Object.assign(new Error(message), { status });
+
+// An ordinary local transaction. The request's xid makes it a branch, which Treaty undoes if the checkout fails.
+async function pick(db, { token, item, quantity }) {
+	await db.query('BEGIN');
+	// FOR UPDATE waits until other checkouts of this item are decided, so the quantity is final.
+	const [stock] = (await db.query('SELECT quantity, price FROM stock WHERE item = $1 FOR UPDATE', [item])).rows;
+	if (!stock) throw refusal(404, 'no such item');
+	const { rowCount: isNew } = await db.query(
+		'INSERT INTO picking (token, item, quantity) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING', [token, item, quantity]);
+	if (isNew) { // otherwise the caller has retried
+		if (stock.quantity < quantity) throw refusal(409, 'out of stock');
+		await db.query('UPDATE stock SET quantity = quantity - $1 WHERE item = $2', [quantity, item]);
+	}
+	await breakpoint('phase one');
+	await db.query('COMMIT');
+	await breakpoint('phase one done');
+	return stock.price * quantity;
+}
+
+const app = express().use(express.json({ type: () => true }));
+
+app.post('/pick', xidMiddleware({ required: true }), async ({ body }, response) => {
+	if (!body?.token || !Number.isInteger(body.quantity) || body.quantity < 1)
+		throw refusal(400, 'a token and a positive quantity are required');
+	const db = await pool.connect();
+	try {
+		response.json({ amount: await pick(db, body) });
+	} catch (error) {
+		await db.query('ROLLBACK').catch(() => {}); // fails only if the connection is lost
+		throw error;
+	} finally {
+		db.release();
+	}
+});
+
+app.use(demoRoutes(pool));
+app.use((error, _request, response, _next) => {
+	const conflict = ['40001', '25000'].includes(error.code); // a lock conflict, or the checkout is already decided
+	response.status(conflict ? 409 : (error.status ?? 500)).json({ error: error.message });
+});
+
+const { port } = parseArgs({ options: { port: { type: 'string' } } }).values;
+app.listen(Number(port), '127.0.0.1');
+process.on('SIGTERM', () => process.exit());

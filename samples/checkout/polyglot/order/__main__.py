@@ -1,0 +1,22 @@
+"""python -m order --port PORT: creates the table, and serves until SIGTERM."""
+import argparse
+import os
+import signal
+import sys
+
+import waitress
+from django.core.management import call_command
+from django.core.wsgi import get_wsgi_application
+
+import treaty
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--port", type=int, required=True)
+port = parser.parse_args().port
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "order.settings"
+treaty.configure(application="order")
+application = get_wsgi_application()
+call_command("migrate", run_syncdb=True, verbosity=0)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+waitress.serve(application, host="127.0.0.1", port=port, threads=48)

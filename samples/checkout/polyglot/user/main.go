@@ -1,0 +1,132 @@
+// The wallet of the checkout, on database/sql and MariaDB. DATABASE_DSN points to treaty-proxy.
+package main
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"flag"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/go-sql-driver/mysql"
+
+	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/treatysql"
+)
+
+var schema = []string{
+	"CREATE TABLE IF NOT EXISTS wallet (user_id VARCHAR(64) PRIMARY KEY, balance BIGINT NOT NULL)",
+	"CREATE TABLE IF NOT EXISTS deduction (token VARCHAR(64) PRIMARY KEY, user_id VARCHAR(64) NOT NULL, amount BIGINT NOT NULL)",
+}
+
+type object = map[string]any
+
+type deduction struct {
+	Token, User string
+	Amount      int64
+}
+
+// refusal is an error with its HTTP status.
+type refusal struct {
+	status int
+	error
+}
+
+// deduct is an ordinary local transaction. The xid in ctx makes it a branch,
+// which Treaty undoes if the checkout fails.
+func deduct(ctx context.Context, db *sql.DB, d deduction) (object, error) {
+	if d.Token == "" || d.Amount < 0 {
+		return nil, refusal{http.StatusBadRequest, errors.New("a token and an amount of at least 0 are required")}
+	}
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback()
+
+	// FOR UPDATE waits until other checkouts of this wallet are decided, so the balance is final.
+	var balance int64
+	err = tx.QueryRow("SELECT balance FROM wallet WHERE user_id = ? FOR UPDATE", d.User).Scan(&balance)
+	if err != nil {
+		return nil, err
+	}
+	_, err = tx.Exec("INSERT INTO deduction (token, user_id, amount) VALUES (?, ?, ?)", d.Token, d.User, d.Amount)
+	if errors.Is(err, &mysql.MySQLError{Number: 1062}) { // duplicate key: the caller has retried
+		return object{"repeated": true}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if balance < d.Amount {
+		return nil, refusal{http.StatusConflict, errors.New("balance too low")}
+	}
+	if _, err = tx.Exec("UPDATE wallet SET balance = balance - ? WHERE user_id = ?", d.Amount, d.User); err != nil {
+		return nil, err
+	}
+	breakpoint(ctx, "phase one")
+	err = tx.Commit()
+	breakpoint(ctx, "phase one done")
+	return object{"repeated": false}, err
+}
+
+func statusOf(err error) int {
+	var refused refusal
+	var failed *mysql.MySQLError
+	switch {
+	case errors.As(err, &refused):
+		return refused.status
+	case errors.Is(err, sql.ErrNoRows):
+		return http.StatusNotFound
+	case errors.As(err, &failed) && (string(failed.SQLState[:]) == "40001" || string(failed.SQLState[:]) == "25000"):
+		return http.StatusConflict // a lock conflict, or the checkout is already decided
+	}
+	return http.StatusInternalServerError
+}
+
+// route serves JSON. The body of a POST is decoded into a T.
+func route[T any](handle func(r *http.Request, body T) (object, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body T
+		var answer object
+		var err error
+		if r.Method == http.MethodPost && json.NewDecoder(r.Body).Decode(&body) != nil {
+			err = refusal{http.StatusBadRequest, errors.New("the body is not the expected JSON")}
+		} else {
+			answer, err = handle(r, body)
+		}
+		w.Header().Set("Content-Type", "application/json")
+		if err != nil {
+			w.WriteHeader(statusOf(err))
+			answer = object{"error": err.Error()}
+		}
+		json.NewEncoder(w).Encode(answer)
+	})
+}
+
+func main() {
+	port := flag.String("port", "8080", "the HTTP port")
+	flag.Parse()
+	db, err := treatysql.Open("mysql", os.Getenv("DATABASE_DSN"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	db.SetMaxIdleConns(10)
+	for _, statement := range schema {
+		if _, err := db.Exec(statement); err != nil {
+			log.Fatal(err)
+		}
+	}
+
+	http.Handle("/deduct", treaty.RequireXID(route(func(r *http.Request, d deduction) (object, error) {
+		return deduct(r.Context(), db, d)
+	})))
+	addDemoRoutes(db)
+
+	stopped, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	go func() { log.Fatal(http.ListenAndServe("127.0.0.1:"+*port, nil)) }()
+	<-stopped.Done()
+}

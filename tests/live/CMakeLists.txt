@@ -106,6 +106,7 @@ live_page(readme_docs README.md 1)
 live_page(first_transaction_docs docs/start/first-transaction.md 10)
 live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
             ${CMAKE_C_FLAGS})
+live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})
 live_page(http_docs docs/reference/http-api.md 70)
 
 # The barrier for Redis, and its two pages.

@@ -21,6 +21,7 @@ The ports of PORTS are replaced by free ones, also where treatyd and treaty use
 them by default. Processes that the page leaves running are killed.
 """
 import contextlib
+import glob
 import os
 import re
 import shlex
@@ -34,7 +35,7 @@ import time
 from free_port import free_port
 
 AGENTS, HTTP = "7090", "7091"
-PORTS = [AGENTS, HTTP, *map(str, range(8080, 8090))]
+PORTS = [AGENTS, HTTP, "6306", "6432", *map(str, range(8080, 8090))]
 TREATYD = "tc/host/treatyd"
 
 
@@ -175,6 +176,22 @@ def check(source, build, page, least, variables=None):
     for text in wrong:
         print(text)
     return 1 if wrong else 0
+
+
+def check_with_servers(source, build, page, least, variables=None):
+    """check() for a page that runs scripts/servers in a folder from mktemp."""
+    with tempfile.TemporaryDirectory(prefix="treaty-page-") as folder:
+        # Under root, the servers run as other users.
+        os.chmod(folder, 0o711)
+        try:
+            return check(source, build, page, least,
+                         {**(variables or {}), "TMPDIR": folder})
+        finally:
+            # The servers leave the shell's process group, so they outlive a
+            # page that did not reach its last step.
+            for port in glob.glob(folder + "/*/*.port"):
+                subprocess.run([source + "/scripts/servers", "stop",
+                                os.path.dirname(port)], check=False)
 
 
 if __name__ == "__main__":

@@ -52,6 +52,8 @@ ROWS = (
     Row("one AT branch, deferred begin", "at", more=("--deferred",)),
     Row("single client, deferred begin", "at", 1, 1, 1, more=("--deferred",)),
 )
+NOT_IN_PAGE = ("one AT branch, Seata protocol", "no branch",
+               "one AT branch, deferred begin", "single client, deferred begin")
 
 
 def build_baseline(build: Path, baseline: str) -> Path | None:
@@ -133,29 +135,21 @@ def compare(servers: list[Server], rows: list[Row], seconds: float,
 
 def markdown(found: list[dict[str, Any]], large: dict[str, Any],
              load: float) -> str:
-    """The single-coordinator tables of docs/reference/performance.md."""
-    lines = [measure.machine(load), "",
-             "| Workload | Clients × in flight | tx/s | p50, ms | p99, ms | "
-             "CPU, µs/tx | fsyncs/tx | Minimal server: tx/s, µs/tx |",
-             "|---|---|---|---|---|---|---|---|"]
-    for one in found:
-        row = Row(**one["row"])
-        cells = []
-        for name in ("new", "bare"):
-            values = [median(one["runs"].get(name, []), *path)
-                      for _, _, path in FIGURES]
-            cells.append(["-" if value is None else form % value for
-                          value, (_, form, _) in zip(values, FIGURES,
-                                                     strict=True)])
-        lines.append("| %s | %d × %d | %s | %s, %s |" % (
-            row.what, row.clients, row.in_flight, " | ".join(cells[0]),
-            cells[1][0], cells[1][3]))
-    lines += ["", *group.store_table(found)]
+    """The single-coordinator figures of docs/reference/performance.md."""
+    def line(what, row, runs):
+        values = [median(runs, *path) for _, _, path in FIGURES]
+        return [what, "%d × %d" % (row.clients, row.in_flight), *(
+            "-" if value is None else form % value
+            for value, (_, form, _) in zip(values, FIGURES, strict=True))]
+    measured = [(Row(**one["row"]), one["runs"]) for one in found]
+    parts = [measure.machine(load), measure.table(
+        ["Workload", "Clients × in flight", "tx/s", "p50, ms", "p99, ms",
+         "CPU, µs/tx", "fsyncs/tx"],
+        [line(row.what, row, runs["new"]) for row, runs in measured
+         if row.what not in NOT_IN_PAGE])]
     if large:
-        lines += ["", "### Capacity", "", "| Capacity measurement | Value |",
-                  "|---|---|"]
-        lines += ["| %s | %.4g |" % item for item in large["new"].items()]
-    return "\n".join(lines)
+        parts.append(size.summary(large["new"]))
+    return "\n\n".join(parts)
 
 
 def everything(options: argparse.Namespace, build: Path, folder: Path,

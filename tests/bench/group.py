@@ -130,30 +130,6 @@ def cells(server: Server, rows: tuple[Row, ...], seconds: float,
     return found
 
 
-def store_table(found: list[dict[str, Any]]) -> list[str]:
-    """SQLite beside PostgreSQL, from the runs of compare.py; empty if it skipped
-    those workloads."""
-    by_row = {one["row"]["what"]: one["runs"] for one in found}
-    many, alone = by_row.get(MANY.what), by_row.get(ALONE.what)
-    if not (many and alone and many.get("group")):
-        return []
-    lines = ["| Store | 64 clients × 8 in flight: tx/s | treatyd CPU, µs/tx | "
-             "Single client: p50, ms |", "|---|---|---|---|"]
-    for name, what in (("new", "SQLite"),
-                       ("group", "PostgreSQL with a synchronous standby")):
-        lines.append("| %s | %s | %s | %s |" % (
-            what, cell(many[name], "transactions_per_second"),
-            cell(many[name], "cpu_us_per_transaction"),
-            cell(alone[name], "latency_us", "p50")))
-    ratios = []
-    for runs, path in ((many, ("transactions_per_second",)),
-                       (many, ("cpu_us_per_transaction",)),
-                       (alone, ("latency_us", "p50"))):
-        file, shared = median(runs["new"], *path), median(runs["group"], *path)
-        ratios.append("%.2f" % (shared / file) if file and shared else "-")
-    return [*lines, "| ratio, PostgreSQL to SQLite | %s |" % " | ".join(ratios)]
-
-
 def by_clients(program: Path, database: Database, folder: Path, seconds: float,
                rounds: int) -> list[str]:
     """With no, one and two coordinators that stand by."""
@@ -194,8 +170,7 @@ def by_delay(program: Path, database: Database, folder: Path, seconds: float,
 def by_unfinished(program: Path, database: Database, folder: Path,
                   most: int) -> list[str]:
     """How long after kill -9 of the leader the other one is ready."""
-    lines = ["| Active transactions | Failover time after kill -9 | CPU time of "
-             "the new leader |", "|---|---|---|"]
+    found = []
     for n in (most // 100, most // 10, most):
         old = Server("old-%d" % n, program, folder, *database.settings("old"))
         heir = Server("heir-%d" % n, program, folder, *database.settings(
@@ -210,8 +185,9 @@ def by_unfinished(program: Path, database: Database, folder: Path,
             cpu = heir.cpu_and_memory()[0] - cpu
             bench.kill()
             bench.wait()
-        lines.append("| %d | %.1f s | %.2f s |" % (n, ready, cpu / 1e6))
-    return lines
+        found.append("%.1f s with %d (%.2f s of CPU time)" % (ready, n, cpu / 1e6))
+    return ["After kill -9 of the leader, a standby is ready in a time that grows with "
+            "the active transactions: " + ", ".join(found) + "."]
 
 
 def growth(build: Path, database: Database, seconds: float, rounds: int,
@@ -219,10 +195,9 @@ def growth(build: Path, database: Database, seconds: float, rounds: int,
     """The cluster tables of docs/reference/performance.md."""
     program, folder = build / "tc/host/treatyd", database.folder.parent
     tables = [[machine(os.getloadavg()[0])],
-              by_clients(program, database, folder, seconds, rounds),
               by_delay(program, database, folder, seconds, rounds)]
     if unfinished:
         tables.append(by_unfinished(program, database, folder, unfinished))
     text = "\n\n".join("\n".join(lines) for lines in tables)
-    print(text)
+    print(text, "", *by_clients(program, database, folder, seconds, rounds), sep="\n")
     return text

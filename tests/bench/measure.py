@@ -209,6 +209,12 @@ FIGURES = (
 )
 
 
+def table(headings, rows):
+    """In Markdown."""
+    head, *body = ("| " + " | ".join(row) + " |" for row in [headings, *rows])
+    return "\n".join([head, "|---" * len(headings) + "|", *body])
+
+
 def machine(load: float) -> str:
     """The sentence in front of a block of tables."""
     with open("/proc/cpuinfo", encoding="utf-8") as f:

@@ -121,6 +121,20 @@ def one_round(name: str, programs: dict[str, Path], folder: Path,
         return found | beside_unfinished(server, n)
 
 
+def summary(figures):
+    """The capacity figures of docs/reference/performance.md."""
+    def figure(start):
+        return next(item for item in figures.items() if item[0].startswith(start))
+    restart, seconds = figure("restart after kill -9")
+    return ("treatyd takes %.0f MB when idle, and %.0f bytes for each active "
+            "transaction with one AT branch. At half of its maximum throughput, with "
+            "a full archive, p50 is %.1f ms and p99 %.0f ms. A %s transactions takes "
+            "%.2f s." % (figure("memory when idle")[1], figure("memory per active")[1],
+                         figure("50 % load, full archive: p50")[1],
+                         figure("50 % load, full archive: p99")[1],
+                         restart.removesuffix(", s"), seconds))
+
+
 def compare(programs: dict[str, Path], folder: Path, n: int,
             rounds: int) -> dict[str, Figures]:
     print("\nCapacity", flush=True)

@@ -25,11 +25,11 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 import measure  # noqa: E402
-from measure import ROOT, Distance, Server, free_port  # noqa: E402
+from measure import ROOT, Distance, Server, free_port, table  # noqa: E402
 
 ACCOUNTS = 100000
 DISTANCE_US = 500
-WARM_UP_MS = 300
+WARM_UP_MS = 600
 LIMIT_S = 60
 
 WAYS = {
@@ -233,11 +233,6 @@ class Bench:
             rounds.append(runs)
         return {way: {figure: statistics.median(r[way][figure] for r in rounds)
                       for figure in rounds[0][way]} for way in ways}
-
-
-def table(headings, rows):
-    return "\n".join("| " + " | ".join(row) + " |" for row in
-                     [headings, ["---"] * len(headings), *rows])
 
 
 def ways_table(figures, counted):

@@ -29,5 +29,5 @@ add_executable(bench_relay ${relay})
 target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
-add_custom_target(bench DEPENDS treatyd treaty_cli bare distance transfer_load bench_at bench_rows
+add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
                                 bench_caller bench_saga bench_relay)

@@ -11,32 +11,38 @@ def kill_proxy_in_phase_one(service: str, point: str, stack: PolyglotStack) -> s
     before = stack.audit()["orders"]
     stack.arm(service, point)
     checkout = Background(stack, f"{service}-proxy-{point}", once=True)
-    stack.wait_held(service, point)
+    xid = stack.wait_held(service, point)
     proxy = stack.processes[f"{service}-proxy"]
     proxy.kill()
     proxy.start()
     stack.go_on(service, point)
-    return audited_ending(stack, checkout, before)
+    return audited_ending(stack, checkout, xid, before)
 
 
 def kill_proxy_in_phase_two(service: str, point: str, refuse: bool, stack: PolyglotStack) -> str:
     """treatyd gets no result, and repeats its command to the restarted proxy."""
     before = stack.audit()["orders"]
     token = f"{service}-proxy-{point}-{refuse}"
-    checkout = Background(stack, token, hold_ms=30000)
-    stack.wait_holding(token)
+    checkout = Background(stack, token, once=True, hold_ms=30000)
+    xid = stack.wait_holding(token)
     stack.arm(service, point)
     stack.release(token, refuse)
     stack.wait_held(service, point)
     proxy = stack.processes[f"{service}-proxy"]
     proxy.kill()
     proxy.start()
-    return audited_ending(stack, checkout, before)
+    return audited_ending(stack, checkout, xid, before)
 
 
-def audited_ending(stack: PolyglotStack, checkout: Background, orders_before: int) -> str:
-    end = ending(checkout.result())
+def audited_ending(stack: PolyglotStack, checkout: Background, xid: str, orders_before: int) -> str:
+    """The coordinator's outcome, with which the response and the orders must agree."""
+    answer = checkout.result()
     stack.settle()
+    status = stack.status(xid)
+    end = {"Committed": "committed", "Rollbacked": "rolled back"}.get(status, str(status))
+    # Without its database, order cannot rule out that another request has used the token.
+    unsure = answer[0] == 503 and end == "rolled back"
+    check(unsure or ending(answer) == end, f"{end}, but the response is {answer}")
     made = stack.audit()["orders"] - orders_before
     check(made == (end == "committed"), f"{end}, but with {made} new orders")
     return end
@@ -66,4 +72,4 @@ def services_killed_alone(stack: PolyglotStack) -> str:
     until("the rollback to finish without the services", lambda: stack.status(xid) == "Rollbacked")
     for service in ("user", "goods"):
         stack.processes[service].start()
-    return audited_ending(stack, checkout, before)
+    return audited_ending(stack, checkout, xid, before)

@@ -121,6 +121,19 @@ func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
 	return reason, nil
 }
 
+// confirmIntact fails if the work has ignored an SQL error that ended the
+// transaction, such as a deadlock on MySQL. COMMIT would succeed and store nothing.
+func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
+	reason, err := l.reason(ctx, c)
+	if err != nil {
+		return fmt.Errorf("%w (did the work ignore an SQL error?)", err)
+	}
+	if reason != c.Op {
+		return fmt.Errorf("treaty: the local transaction of %s was rolled back in the middle of its work", c.XID)
+	}
+	return nil
+}
+
 type verdict int
 
 const (

@@ -110,11 +110,16 @@ type PreparedMessage struct {
 func (m *PreparedMessage) XID() string { return m.binding.xid }
 
 // Add adds a delivery, for example with an id that the local transaction computed.
+// If it fails, the local transaction cannot commit.
 func (m *PreparedMessage) Add(ctx context.Context, d Delivery) error {
 	if d.Key != "" {
 		m.keyed.Store(true)
 	}
-	return m.client.Send(context.WithValue(ctx, bindingKey{}, &m.binding), d)
+	err := m.client.Send(context.WithValue(ctx, bindingKey{}, &m.binding), d)
+	if err != nil {
+		m.binding.failed.Store(true)
+	}
+	return err
 }
 
 func (m *PreparedMessage) request(op string) request {
@@ -160,6 +165,9 @@ func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(c
 			return &Error{Kind: ErrRolledBack, Op: "message", XID: state.XID, Detail: "the check-back came first; raise the message's Timeout"}
 		}
 		err = work(ctx, tx.tx, prepared)
+		if err == nil {
+			err = tx.confirmIntact(ctx, senderCall(state.XID))
+		}
 		if err == nil {
 			err = prepared.beforeCommit(ctx)
 		}

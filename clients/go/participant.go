@@ -76,7 +76,9 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			case verdict == verdictSuspended:
 				err = Refuse("Suspended", "the branch is already rolled back")
 			case verdict == verdictRun:
-				result, err = operations[call.Op](ctx, tx.tx, call)
+				if result, err = operations[call.Op](ctx, tx.tx, call); err == nil {
+					err = tx.confirmIntact(ctx, call)
+				}
 			case verdict == verdictDuplicate && p.Duplicate != nil && (call.Op == "try" || call.Op == "action"):
 				if result, err = p.Duplicate(ctx, tx.tx, call); err != nil {
 					// The work is done, so a refusal must not reach the caller.

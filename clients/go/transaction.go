@@ -98,7 +98,7 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 	if !begins {
 		return nil
 	}
-	err = c.Commit(ctx, xid, options.CommitWait)
+	err = c.commit(ctx, xid, options.CommitWait)
 	if errors.Is(err, ErrRejected) || errors.Is(err, ErrUnavailable) && ctx.Err() != nil {
 		why = "the commit was rejected or cancelled"
 	}
@@ -130,6 +130,14 @@ func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid
 // It is safe to repeat, and a repeat reports the outcome of the first call.
 // Repeat it promptly after [ErrCommitUnknown], because the coordinator forgets outcomes.
 func (c *Client) Commit(ctx context.Context, xid string, wait time.Duration) error {
+	err := c.commit(ctx, xid, wait)
+	if e := (*Error)(nil); errors.As(err, &e) && e.Kind == ErrUnavailable {
+		e.Kind = ErrUnknown // an earlier call may have committed it
+	}
+	return err
+}
+
+func (c *Client) commit(ctx context.Context, xid string, wait time.Duration) error {
 	err := c.do(ctx, request{op: "commit", path: "transactions/{xid}/commit", xid: xid, wait: wait,
 		body: object{"wait_ms": milliseconds(wait)}}, nil)
 	var e *Error

@@ -10,13 +10,14 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import urlencode
+from pathlib import Path
+from urllib.parse import parse_qs, urlencode, urlsplit
 
-from world import LIMIT_S, Relay, fetch, until
+from world import LIMIT_S, LONG, Relay, fetch, until
 
 CASES = []
 XID, FAIL = {"do": "xid"}, {"do": "fail"}
-BRIEFLY_MS = 400  # the retry time of a client that is meant to give up
+BRIEFLY_MS = 150  # the retry time of a client that is meant to give up
 
 
 def case(function):
@@ -24,11 +25,19 @@ def case(function):
     return function
 
 
-def all_for(service):
+def adapter_case(function):
+    """A case for middleware, a hook or a barrier, which differ between a language's services."""
+    function.for_every_service = True
+    return case(function)
+
+
+def all_for(service, is_first):
     choices = {"db": service.info["barriers"], "hook": service.info["hooks"],
                "caller": service.info["callers"]}
     assert all(choices.values()), service.info
     for function in CASES:
+        if not (LONG or is_first or hasattr(function, "for_every_service")):
+            continue
         parameters = list(inspect.signature(function).parameters)[1:]
         if not parameters:
             yield function.__name__, function, ()
@@ -243,7 +252,7 @@ def overload_and_a_gateways_page_are_retried(s):
 @case
 def a_commit_without_a_response_is_unknown_and_can_be_repeated(s):
     relay = Relay(s.tc, commit=[lose_request] * 1000)
-    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=1000)
+    xid, = s.run(block(), error="unknown", servers=[relay.url], retry_ms=300)
     same((s.error["xid"], s.tc.status(xid)), (xid, "Begin"))
     assert "rollback" not in relay.seen
     s.run({"do": "commit", "xid": xid})
@@ -269,9 +278,44 @@ def a_saga_or_message_without_a_response_is_unknown(s):
 
 @case
 def a_coordinator_that_is_down_is_unavailable(s):
-    for step in (block(), {"do": "commit", "xid": "orders:1:5"}):
-        same(s.run(step, error="unavailable", servers=[s.world.nowhere],
-                   retry_ms=BRIEFLY_MS), [])
+    same(s.run(block(), error="unavailable", servers=[s.world.nowhere], retry_ms=BRIEFLY_MS), [])
+    relay = Relay(s.tc, commit=[problem(429, "too_many")] * 1000)
+    xid, = s.run(block(), error="unavailable", servers=[relay.url], retry_ms=BRIEFLY_MS)
+    same(s.tc.status(xid), "Begin")
+
+
+@case
+def a_repeated_commit_that_reaches_no_coordinator_stays_unknown(s):
+    """Unavailable would say that nothing was committed, but the first commit was."""
+    xid, = s.run(block())
+    s.run({"do": "commit", "xid": xid}, error="unknown", servers=[s.world.nowhere],
+          retry_ms=BRIEFLY_MS)
+    same(s.error["xid"], xid)
+
+
+@case
+def a_retry_reads_the_token_file_again(s):
+    path = Path(s.world.service_env()["TREATY_TOKEN_FILE"])
+    token = path.read_text()
+
+    def restart(forward):
+        path.write_text(token)
+
+    path.write_text("tty_expired")
+    try:
+        xid, = s.run(block(), servers=[Relay(s.tc, transactions=[restart]).url])
+    finally:
+        path.write_text(token)
+    same(s.tc.outcome(xid), "Committed")
+
+
+@case
+def tls_verifies_the_coordinator_and_presents_a_certificate(s):
+    url, token = s.world.secure
+    xid, = s.run(block(), servers=[url], token=token)
+    s.run({"do": "commit", "xid": xid}, servers=[url], token=token)
+    s.run(block(), error="unavailable", servers=[s.world.misnamed], retry_ms=BRIEFLY_MS)
+    assert "certificate" in s.error["text"].lower(), s.error
 
 
 @case
@@ -318,7 +362,7 @@ def a_block_survives_the_death_of_the_leader(s):
 # The xid in HTTP headers
 
 
-@case
+@adapter_case
 def the_xid_goes_to_listed_origins_only(s, caller):
     peer, stranger = s.world.peer, s.world.stranger
     redirect = peer.on(lambda _: (307, {"Location": stranger.url + "/"}, b""))
@@ -329,7 +373,7 @@ def the_xid_goes_to_listed_origins_only(s, caller):
     assert not any("authorization" in h for h in seen), seen
 
 
-@case
+@adapter_case
 def either_header_binds_the_xid_for_one_request(s):
     for xid in ("orders:1:5", "[::1]:7090:9223372036854775807"):
         for headers in ({"TX_XID": xid}, {"tx-xid": xid}, {"TX_XID": xid, "TX-XID": xid},
@@ -339,7 +383,7 @@ def either_header_binds_the_xid_for_one_request(s):
     same(fetch(s.url + "/required", {})[0], 400)
 
 
-@case
+@adapter_case
 def a_malformed_or_ambiguous_xid_is_rejected(s):
     wrong = [{"TX-XID": text} for text in (
         "", "5", "a:1:0", "a:1:x", "a':1:5", "a\\:1:5", "a b:1:5", "a%s:1:5",
@@ -360,6 +404,15 @@ def tcc_confirms_once(s, db):
 
 
 @case
+def a_try_has_the_headers_of_the_coordinators_calls(s):
+    queries = []
+    url = s.world.peer.on(lambda request: queries.append(parse_qs(urlsplit(request.path).query)))
+    xid, seen = s.run(block({"do": "tcc", "url": url, "data": {}}))
+    same([seen.get(name) for name in ("tx_xid", "tx-xid", "idempotency-key", "authorization")],
+         [xid, xid, f"{xid}/{queries[0]['branch_id'][0]}/try", None])
+
+
+@case
 def a_failed_try_cannot_commit(s):
     note = unique()
     # Not "unknown", which would tell the caller to repeat the commit.
@@ -373,10 +426,11 @@ def a_failed_try_cannot_commit(s):
 @case
 def a_swallowed_unknown_registration_cannot_commit_even_if_the_rollback_is_lost(s):
     note = unique()
-    relay = Relay(s.tc, branches=[lose_response, problem(401, "unauthenticated")],
-                  rollback=[problem(401, "unauthenticated")])
-    s.run(block(catch(s.tcc(note))), error="rolled_back", servers=[relay.url])
-    assert "commit" not in relay.seen, relay.seen
+    for step in (s.tcc(note), {"do": "send", "delivery": s.delivery(note)}):
+        relay = Relay(s.tc, branches=[lose_response, problem(401, "unauthenticated")],
+                      rollback=[problem(401, "unauthenticated")])
+        s.run(block(catch(step)), error="rolled_back", servers=[relay.url])
+        assert "commit" not in relay.seen, relay.seen
 
 
 @case
@@ -388,7 +442,7 @@ def a_held_global_lock_is_a_conflict(s):
     same((s.tc.decide(holder, "commit"), s.effects(note)), ("Committed", ["confirm", "try"]))
 
 
-@case
+@adapter_case
 def duplicate_calls_work_once(s, db):
     note = unique()
     with ThreadPoolExecutor(4) as pool:
@@ -425,7 +479,7 @@ def a_cancel_waits_for_a_try_that_is_running(s, db):
     same(s.effects(note, db), ["cancel", "try"])
 
 
-@case
+@adapter_case
 def a_refusal_or_an_error_leaves_no_trace(s, db):
     note = unique()
     same(s.call(db, note, "try", note=note, refuse=["try"]),
@@ -433,6 +487,20 @@ def a_refusal_or_an_error_leaves_no_trace(s, db):
     status, body = s.call(db, note, "try", note=note, fail=["try"])
     same((status, "secret" in str(body), s.effects(note, db)), (500, False, []))
     same(s.call(db, note, "try", note=note), (200, {"did": "try"}))
+
+
+@adapter_case
+def work_that_lost_its_local_transaction_is_no_success(s):
+    """MySQL rolls back the victim of a deadlock, and accepts the COMMIT that follows."""
+    note = unique()
+    same(s.call("mysql", note, "try", note=note, deadlock=True)[0], 500)
+    # A cancel that waited for the try now inserts the try's row, as its fence.
+    cancel = s.world.peer.on(lambda _: s.call("mysql", note, "cancel", note=note)[0])
+    same(s.call("mysql", note, "try", note=note, deadlock=True, call=cancel)[0], 500)
+    same((s.call("mysql", note, "try", note=note)[0], s.effects(note, "mysql")), (409, []))
+
+    xid, = s.run(catch(s.message("mysql", note) | {"deadlock": True}))
+    same((s.tc.outcome(xid), s.effects(note, "mysql")), ("Rollbacked", []))
 
 
 @case
@@ -487,6 +555,16 @@ def a_message_is_published_once_for_a_key(s):
     first, second = s.run(*[{"do": "publish", "name": "case", "idempotency_key": note,
                              "deliveries": [s.delivery(note)]}] * 2)
     same((second, s.tc.outcome(first), s.effects(note)), (first, "Committed", ["action"]))
+
+
+@case
+def a_key_whose_message_was_cancelled_is_no_success(s):
+    def cancelled(forward):
+        return 200, {}, json.dumps({"xid": "orders:1:5", "status": "Rollbacked",
+                                    "finished": True, "existed": True}).encode()
+
+    s.run({"do": "publish", "name": "case", "deliveries": [s.delivery(unique())]},
+          error="rolled_back", servers=[Relay(s.tc, messages=[cancelled]).url])
 
 
 @case
@@ -547,7 +625,7 @@ def a_checkback_fences_a_sender_that_is_late(s, db):
 # AT mode, through treaty-proxy
 
 
-@case
+@adapter_case
 def hook_ties_each_request_to_its_own_xid_in_a_pool(s, hook):
     """30 requests at once on 2 connections: 20 with an xid of their own, 10 with none."""
     s.need_proxy(hook)

@@ -5,7 +5,7 @@ usage: run.py BUILD_DIR LANGUAGE[/VARIANT] [WORD…] [-WORD…]
 
 LANGUAGE is python, go or typescript. With words, only the cases whose names contain
 one of them run; -WORD leaves cases out. The language's own script `check` counts
-as a case named "extras". ROUNDS=N repeats the cases.
+as a case named "extras". LONG=1 selects the long form, and ROUNDS=N repeats the cases.
 """
 import glob
 import os
@@ -36,14 +36,14 @@ def attempt(name, function, *arguments):
     return True
 
 
-def run_cases(world, program, words):
+def run_cases(world, program, is_first, words):
     variant = os.path.basename(program)
     process = Process([program], world.service_port, f"{world.folder}/{variant}.log",
                       world.service_env()).start()
     service = cases.Service(world)
     results = [attempt(f"{variant}: {name}", case, service, *arguments)
                for _ in range(int(os.environ.get("ROUNDS", 1)))
-               for name, case, arguments in cases.all_for(service)
+               for name, case, arguments in cases.all_for(service, is_first)
                if is_wanted(name, words)]
     process.kill()
     if not all(results):
@@ -61,7 +61,7 @@ def main(build, target, *words):
     results = []
     for program in sorted(glob.glob(out + "/service") + glob.glob(out + "/service-*")):
         if program.endswith(variant) and os.path.isfile(program) and os.access(program, os.X_OK):
-            results += run_cases(world, program, words)
+            results += run_cases(world, program, not results, words)
     if os.path.exists(source + "/check") and is_wanted("extras", words):
         for db in world.urls if is_wanted("extras hook", words) else ():
             results.append(attempt("the proxy for " + db, world.need_proxy, db))

@@ -9,6 +9,7 @@ import os
 import shutil
 import socket
 import sqlite3
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -23,6 +24,7 @@ sys.path.append(ROOT + "/tests/live/script")
 from free_port import free_port  # noqa: E402
 
 LIMIT_S = 90
+LONG = bool(os.environ.get("LONG"))
 # The caller's own settings must not reach a coordinator or a service.
 ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
 TABLES = [
@@ -44,10 +46,11 @@ def listens(port):
         return s.connect_ex(("127.0.0.1", port)) == 0
 
 
-def fetch(url, body=None, headers=(), method=None):
+def fetch(url, body=None, headers=(), method=None, tls=None):
     """Returns the status and the body, which is decoded if it is JSON."""
     parts = urlsplit(url)
-    connection = http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S)
+    connection = (http.client.HTTPSConnection(parts.netloc, timeout=LIMIT_S, context=tls) if tls
+                  else http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S))
     try:
         connection.request(method or ("GET" if body is None else "POST"),
                            parts.path + ("?" + parts.query if parts.query else ""),
@@ -92,6 +95,8 @@ class Process:
 
 
 class Coordinator(Process):
+    tls = None
+
     def __init__(self, world, name, *more):
         self.data, self.agents, port = f"{world.folder}/{name}", free_port(), free_port()
         super().__init__(
@@ -102,7 +107,7 @@ class Coordinator(Process):
             port, self.data + ".log")
 
     def leads(self):
-        return listens(self.port) and fetch(self.url + "/readyz")[0] == 200
+        return listens(self.port) and fetch(self.url + "/readyz", tls=self.tls)[0] == 200
 
     def ready(self):
         until("the coordinator is ready", self.leads)
@@ -112,7 +117,7 @@ class Coordinator(Process):
         with open(self.data + "/token") as f:
             token = f.read().strip()
         status, answer = fetch(f"{self.url}/api/v1/{path}", body,
-                               {"Authorization": "Bearer " + token})
+                               {"Authorization": "Bearer " + token}, tls=self.tls)
         assert status < 300, (path, answer)
         return answer
 
@@ -142,7 +147,7 @@ class Mock:
     """An HTTP server. `answer(request, body)` returns (status, headers, body), or
     None to close the connection without a response."""
 
-    def __init__(self):
+    def __init__(self, tls=None):
         mock = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -173,7 +178,9 @@ class Mock:
             request_queue_size = 128
 
         self.server = Server(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server.server_port}"
         threading.Thread(target=self.server.serve_forever, args=(3600,),
                          daemon=True).start()
 
@@ -181,8 +188,8 @@ class Mock:
 class Peer(Mock):
     """Another service. It returns the request's headers, unless the path has an action."""
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=None):
+        super().__init__(tls)
         self.actions = {}
 
     def on(self, action):
@@ -265,10 +272,24 @@ class World:
         self.nowhere = f"http://127.0.0.1:{free_port()}"
         self.proxy_ports = {"postgresql": free_port(), "mysql": free_port()}
         self.proxies = {}
+        self.make_certificates()
         self.start_databases()
         self.tc = Coordinator(self, "tc").start().ready()
         with open(self.folder + "/token", "w") as f:
             print(self.tc.service_token(), file=f)
+
+    def make_certificates(self):
+        """ca.pem, and both.pem: one key and certificate for the server and its clients."""
+        def make(name, *more):
+            subprocess.run(
+                ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+                 "-nodes", "-subj", "/CN=" + name, "-keyout", name + ".pem", "-out", name + ".pem",
+                 *more], cwd=self.folder, check=True, capture_output=True)
+
+        make("ca", "-addext", "keyUsage=keyCertSign")
+        make("both", "-CA", "ca.pem", "-addext", "basicConstraints=CA:FALSE",
+             "-addext", "subjectAltName=IP:127.0.0.1",
+             "-addext", "extendedKeyUsage=serverAuth,clientAuth")
 
     def start_databases(self):
         servers = subprocess.Popen(
@@ -312,6 +333,23 @@ class World:
         return tc, tc.service_token()
 
     @cached_property
+    def secure(self):
+        """The URL of a coordinator that requires mutual TLS, and a token for it."""
+        ca, both = self.folder + "/ca.pem", self.folder + "/both.pem"
+        tc = Coordinator(self, "secure", "--http-tls-cert", both, "--http-tls-key", both,
+                         "--http-tls-client-ca", ca)
+        tc.url, tc.tls = tc.url.replace("http", "https"), ssl.create_default_context(cafile=ca)
+        tc.tls.load_cert_chain(both)
+        return tc.url, tc.start().ready().service_token()
+
+    @cached_property
+    def misnamed(self):
+        """The URL of a server whose certificate is trusted, but is not for its address."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.folder + "/ca.pem")
+        return Peer(context).url
+
+    @cached_property
     def group(self):
         """Two nodes on a PostgreSQL store, and a token for them."""
         self.sql["postgresql"]("CREATE DATABASE store")
@@ -324,6 +362,7 @@ class World:
     def service_env(self):
         return {"PORT": str(self.service_port), "PEERS": self.peer.url,
                 "TREATY_SERVER": self.tc.url, "TREATY_TOKEN_FILE": self.folder + "/token",
+                "TREATY_CA_FILE": self.folder + "/ca.pem", "TREATY_CERT": self.folder + "/both.pem",
                 "SQLITE_PATH": self.folder + "/sqlite.db",
                 **{db.upper() + "_URL": url for db, url in self.urls.items()},
                 **{db.upper() + "_PROXY_URL": self.proxy_url(db) for db in self.urls}}

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { type Barrier, CommitError } from './barrier.js';
 import { checkXid, currentXid, withXid } from './context.js';
-import { RefusedError, RejectedError, RolledBackError, UnknownOutcomeError } from './errors.js';
+import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
 import { type ApiRequest, Transport } from './transport.js';
 import type * as api from './types.js';
@@ -67,7 +67,7 @@ export class Treaty {
 		try {
 			result = await this.#rollbackOnError(xid, async () => {
 				const value = await run(xid);
-				if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a nested block or a try failed`, { xid });
+				if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a part of it failed`, { xid });
 				return value;
 			});
 		} catch (error) {
@@ -77,7 +77,7 @@ export class Treaty {
 		} finally {
 			openBlocks.delete(xid);
 		}
-		await this.commit(xid, { waitMs, signal: options.signal });
+		await this.#commit(xid, { waitMs, signal: options.signal });
 		return result;
 	}
 
@@ -88,7 +88,17 @@ export class Treaty {
 	}
 
 	/** Commits, or reports the decision that was already made. It is safe to repeat. */
-	async commit(xid: string, { waitMs, signal }: api.WaitOptions = {}): Promise<api.TransactionState> {
+	async commit(xid: string, options: api.WaitOptions = {}): Promise<api.TransactionState> {
+		try {
+			return await this.#commit(xid, options);
+		} catch (error) {
+			if (!(error instanceof UnavailableError)) throw error;
+			// An earlier call may have committed it.
+			throw new UnknownOutcomeError(`${error.message}; repeat the commit to learn the outcome`, { xid, cause: error });
+		}
+	}
+
+	async #commit(xid: string, { waitMs, signal }: api.WaitOptions): Promise<api.TransactionState> {
 		const request = { action: `commit of ${xid}`, path: `${pathOf('transactions', xid)}/commit`, xid, waitMs, signal };
 		try {
 			return await this.#transport.request({ ...request, effect: 'decision', body: { wait_ms: waitMs } });
@@ -140,12 +150,22 @@ export class Treaty {
 	async publish(name: string, deliveries: readonly api.Delivery[], options: api.PublishOptions = {}): Promise<string> {
 		const message = { name, submit: true, deliveries: deliveries.map(snakeCase), ...options };
 		const action = `sending of message ${JSON.stringify(name)}`;
-		return (await this.#create({ action, path: 'messages', effect: 'change' }, message)).xid;
+		const { xid, status } = await this.#create({ action, path: 'messages', effect: 'change' }, message);
+		if (status.includes('Rollback'))
+			throw new RolledBackError(`message ${xid}, which has this idempotency key, was cancelled`, { xid, transactionStatus: status });
+		return xid;
 	}
 
 	/** Adds a delivery to the caller's global transaction. It is sent only if that transaction commits. */
 	async send(delivery: api.Delivery, { signal }: api.CallOptions = {}): Promise<void> {
-		await this.#register(requireXid('send'), 'change', { mode: 'MSG', ...delivery, signal });
+		const xid = requireXid('send');
+		try {
+			await this.#register(xid, 'change', { mode: 'MSG', ...delivery, signal });
+		} catch (error) {
+			// The delivery may exist, so a caller that catches the error must not commit.
+			if (error instanceof UnknownOutcomeError) await this.#abandon(xid, error);
+			throw error;
+		}
 	}
 
 	/**
@@ -198,13 +218,17 @@ export class Treaty {
 		try {
 			return await work();
 		} catch (error) {
-			const block = openBlocks.get(xid);
-			if (block) block.failed = true;
-			// The error's message may hold the user's data, so the history gets only its type.
-			const why = error instanceof Error ? error.constructor.name : typeof error;
-			await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
+			await this.#abandon(xid, error);
 			throw error;
 		}
+	}
+
+	async #abandon(xid: string, error: unknown): Promise<void> {
+		const block = openBlocks.get(xid);
+		if (block) block.failed = true;
+		// The error's message may hold the user's data, so the history gets only its type.
+		const why = error instanceof Error ? error.constructor.name : typeof error;
+		await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
 	}
 
 	/** Sends a request that begins something, with one idempotency key for all attempts. */
@@ -254,6 +278,7 @@ async function callTry(url: string, xid: string, branch: string, data: unknown, 
 				...(hasBody && { 'Content-Type': 'application/json' }),
 				'Idempotency-Key': `${xid}/${branch}/try`,
 				TX_XID: xid,
+				'TX-XID': xid,
 			},
 			body: hasBody ? stringifyJson(data) : null,
 			redirect: 'manual',

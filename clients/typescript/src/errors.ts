@@ -41,7 +41,7 @@ export class UnknownOutcomeError extends TreatyError {
 	readonly kind = 'unknown';
 }
 
-/** No coordinator served the request within the retry time, and nothing was committed. */
+/** No coordinator served the request within the retry time, so this request had no effect. */
 export class UnavailableError extends TreatyError {
 	readonly kind = 'unavailable';
 }

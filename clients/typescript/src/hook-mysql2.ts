@@ -4,9 +4,11 @@
 // addCommand(), still in their caller's context. The connection runs these commands in order.
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor } from './hook.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, transactionGuard } from './hook.js';
 
-type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
+type Callback = (error?: (Error & { fatal?: boolean }) | null, result?: { serverStatus: number }) => void;
+
+const SERVER_STATUS_IN_TRANS = 1;
 
 interface Command extends EventEmitter {
 	/** Only the commands that run a statement have this member. */
@@ -55,6 +57,7 @@ function hookPool(pool: Pool): void {
 function hookConnection(connection: Connection): void {
 	if (!markHooked(connection)) return;
 	const addCommand = connection.addCommand.bind(connection);
+	const guard = transactionGuard();
 	bindCallbacksOf(connection, 'connect');
 	connection.addCommand = (command) => {
 		command.onResult &&= bindCallback(command.onResult);
@@ -62,7 +65,10 @@ function hookConnection(connection: Connection): void {
 		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
 		if (sql !== undefined) {
 			// mysql2 pipelines nothing behind a SET, so the command has not been sent when this callback runs.
-			const onSet: Callback = (error) => error && cancel(command, error);
+			const onSet: Callback = (error, result) => {
+				const failure = error ?? guard(sql, Boolean(result && result.serverStatus & SERVER_STATUS_IN_TRANS));
+				if (failure) cancel(command, failure);
+			};
 			addCommand(connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onSet, {}));
 		}
 		return addCommand(command);

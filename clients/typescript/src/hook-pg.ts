@@ -1,7 +1,7 @@
 // Ties each statement of a node-pg Client or Pool to its caller's xid. hook.ts has the rules.
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor } from './hook.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, transactionGuard } from './hook.js';
 
 type Callback = (error?: Error | null, result?: unknown) => void;
 
@@ -17,7 +17,7 @@ interface Submittable extends Partial<Pick<EventEmitter, 'emit'>> {
 
 interface Client {
 	constructor: { Query: new (...args: unknown[]) => Submittable };
-	connection: unknown;
+	connection?: EventEmitter;
 	query(config: unknown, values?: unknown, callback?: unknown): unknown;
 }
 
@@ -44,6 +44,9 @@ function hookClient(client: Client): void {
 	// node-pg cannot take a statement back out of its queue, so a statement enters it only after its SET has
 	// succeeded. Later callers wait here until then, which keeps them from coming between the two.
 	let previous = Promise.resolve();
+	const guard = transactionGuard();
+	let inTransaction = false;
+	client.connection?.on('readyForQuery', ({ status }: { status: string }) => (inTransaction = status !== 'I'));
 
 	bindCallbacksOf(client, 'connect');
 	client.query = (config, values, callback) => {
@@ -57,7 +60,11 @@ function hookClient(client: Client): void {
 
 		previous = previous.then(async () => {
 			try {
-				if (set !== undefined) await submit({ text: set, query_timeout: query.query_timeout });
+				if (set !== undefined) {
+					await submit({ text: set, query_timeout: query.query_timeout });
+					const mismatch = guard(set, inTransaction);
+					if (mismatch) throw mismatch;
+				}
 				if (!isAbandoned()) submit(query);
 			} catch (error) {
 				// An exception in the application's callback must not break the chain.

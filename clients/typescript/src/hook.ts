@@ -2,6 +2,7 @@
 //
 // - The xid is read when the application issues a statement, and is never kept with the connection.
 // - The SET comes directly before its statement, and if the SET fails, the statement is not sent.
+// - A local transaction keeps the xid of its BEGIN. A statement with another xid has lost its context, and fails.
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
 import { bindCallback, currentXid } from './context.js';
 
@@ -15,6 +16,23 @@ const ENDS_TRANSACTION =
 export function setStatementFor(sql: unknown): string | undefined {
 	if (typeof sql === 'string' && ENDS_TRANSACTION.test(sql)) return undefined;
 	return `SET treaty_xid_once = '${currentXid() ?? ''}'`;
+}
+
+/**
+ * Returns the check of one connection. Call it when a SET has succeeded, with the transaction status from that
+ * response. It returns an error if the statement must not be sent.
+ */
+export function transactionGuard(): (set: string, inTransaction: boolean) => Error | undefined {
+	let atBegin: string | undefined;
+	const name = (set: string) => /'(.+)'/.exec(set)?.[1] ?? 'no global transaction';
+	return (set, inTransaction) => {
+		if (!inTransaction || atBegin === undefined) atBegin = set;
+		if (set === atBegin) return undefined;
+		return new Error(
+			`this statement runs in ${name(set)}, but its local transaction began in ${name(atBegin)}; ` +
+				'begin and commit it inside the block. With Prisma, use the extension from the guide',
+		);
+	};
 }
 
 const HOOKED = Symbol.for('treaty.hooked');

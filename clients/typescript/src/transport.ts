@@ -115,12 +115,13 @@ export class Transport {
 		this.#tokenFile = options.tokenFile ?? env('TREATY_TOKEN_FILE');
 		this.#retryMs = options.retryMs ?? 30_000;
 		if (!(this.#retryMs >= 0)) throw new TypeError('retryMs must be zero or more');
+		const certFile = options.certFile ?? env('TREATY_CERT');
 		this.#https = new https.Agent({
 			keepAlive: true,
 			timeout: 4000,
 			ca: read(options.caFile ?? env('TREATY_CA_FILE')),
-			cert: read(options.certFile ?? env('TREATY_CERT')),
-			key: read(options.keyFile ?? env('TREATY_KEY')),
+			cert: read(certFile),
+			key: read(options.keyFile ?? env('TREATY_KEY') ?? certFile),
 		});
 	}
 

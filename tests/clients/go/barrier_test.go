@@ -120,6 +120,17 @@ func TestAMessageWhoseLocalCommitFailsIsLeftToTheCheckBack(t *testing.T) {
 	}
 }
 
+func TestAMessageThatLostADeliveryDoesNotCommit(t *testing.T) {
+	barrier, db := newBarrier(t, "postgresql")
+	err := barrier.Send(background, newClient(), treaty.Message{Name: "m", Check: nowhere()},
+		func(ctx context.Context, _ *sql.Tx, m *treaty.PreparedMessage) error {
+			same(t, errors.Is(m.Add(ctx, treaty.Delivery{Topic: "missing"}), treaty.ErrRejected), true)
+			return nil
+		})
+	same(t, errors.Is(err, treaty.ErrRolledBack), true)
+	same(t, value(db, "SELECT count(*) FROM "+barrier.Table), "0")
+}
+
 func TestCommittingASagaChangesNothing(t *testing.T) {
 	client := newClient()
 	saga := must(client.StartSaga(background, treaty.Saga{Input: object{"n": 1},

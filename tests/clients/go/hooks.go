@@ -53,7 +53,9 @@ func openHooks() map[string]hook {
 	hooks := map[string]hook{"pgxpool": pgxHook(openPool())}
 	for _, database := range []string{"postgresql", "mysql"} {
 		hooks["sql-"+database] = sqlHook(database, openSQL(database))
-		hooks["gorm-"+database] = gormHook(database, openGORM(database))
+		if os.Getenv("LONG") != "" {
+			hooks["gorm-"+database] = gormHook(database, openGORM(database))
+		}
 	}
 	return hooks
 }

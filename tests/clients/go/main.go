@@ -57,9 +57,12 @@ func post(ctx context.Context, client *http.Client, target string, body any) (re
 }
 
 // sender sends a message with a local transaction, which runs work at its end.
-type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, work func(ctx context.Context, xid string) error) error
+type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(ctx context.Context, xid string) error) error
 
 var senders = map[string]sender{}
+
+// loseTransaction does to a transaction what a deadlock does on MySQL.
+func loseTransaction(tx any) { must(tx.(*sql.Tx).Exec("ROLLBACK")) }
 
 // serveBarrier adds the routes and the sender of one database.
 func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect func(context.Context, T, ...any) error) {
@@ -70,10 +73,14 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		var data struct {
 			Note, Call   string
 			Refuse, Fail []string
+			Deadlock     bool
 		}
 		err := call.Decode(&data)
 		if err == nil {
 			err = insertEffect(ctx, tx, call.XID, call.Op, data.Note, treaty.XID(ctx))
+		}
+		if err == nil && data.Deadlock {
+			loseTransaction(tx)
 		}
 		if err == nil && data.Call != "" {
 			_, err = post(ctx, http.DefaultClient, data.Call, object{})
@@ -89,10 +96,13 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		Try: operation, Confirm: operation, Cancel: operation, Action: operation, Compensate: operation,
 	}))
 	http.Handle("/check/"+name, barrier.CheckBack())
-	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, work func(context.Context, string) error) error {
+	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(context.Context, string) error) error {
 		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {
 			if err := insertEffect(ctx, tx, m.XID(), "sent", note, treaty.XID(ctx)); err != nil {
 				return err
+			}
+			if deadlock {
+				loseTransaction(tx)
 			}
 			return work(ctx, m.XID())
 		})

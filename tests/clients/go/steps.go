@@ -18,6 +18,7 @@ import (
 
 type step struct {
 	Do, Name, XID, URL, Hook, Local, DB, Check, Note string
+	Deadlock                                         bool
 
 	New            bool
 	Steps          []step
@@ -121,7 +122,7 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "send":
 		return r.client.Send(ctx, s.Delivery)
 	case "message":
-		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout}, s.Note, enter)
+		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout}, s.Note, s.Deadlock, enter)
 	}
 	return fmt.Errorf("unknown step %q", s.Do)
 }

@@ -10,7 +10,7 @@ import steps
 import uvicorn
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
-from steps import ENV, PEERS, effect_sql, seconds
+from steps import ENV, LONG, PEERS, effect_sql, seconds
 
 import treaty.asgi
 import treaty.httpx
@@ -55,6 +55,8 @@ async def execute(db, sql):
 class Service(steps.Service):
     async def handle(self, db, call):
         await execute(db, effect_sql(call.xid, call.op, call.data["note"]))
+        if call.data.get("deadlock"):
+            await execute(db, "ROLLBACK")
         return await asyncio.to_thread(steps.finish_call, call)
 
     async def run(self, request):
@@ -104,6 +106,8 @@ class Service(steps.Service):
                                               timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         await execute(message.db, effect_sql(message.xid, "sent", step["note"]))
+                        if step.get("deadlock"):
+                            await execute(message.db, "ROLLBACK")
                         for delivery in step["deliveries"]:
                             message.add(**delivery)
                         await self.steps(client, step["steps"], results)
@@ -131,8 +135,8 @@ async def main():
         service = Service(
             {"psycopg": psycopg_hook(proxied),
              "sqlalchemy-asyncpg": sqlalchemy_hook("postgresql", "asyncpg"),
-             "sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
-             "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")},
+             **({"sqlalchemy-psycopg": sqlalchemy_hook("postgresql", "psycopg"),
+                 "sqlalchemy-aiomysql": sqlalchemy_hook("mysql", "aiomysql")} if LONG else {})},
             {"postgresql": treaty.psycopg.AsyncBarrier(direct),
              "mysql": treaty.sqlalchemy.AsyncBarrier(engine("MYSQL_URL", "aiomysql")),
              "sqlite": treaty.sqlalchemy.AsyncBarrier(create_async_engine(

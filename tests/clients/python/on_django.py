@@ -1,5 +1,9 @@
-"""The test service on Django, with PostgreSQL, MySQL and SQLite."""
+"""The test service on Django, with PostgreSQL, MySQL and SQLite.
+
+With the argument "c-drivers" it uses psycopg2 and mysqlclient, also under SQLAlchemy.
+"""
 import json
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
@@ -10,25 +14,29 @@ from django.core.wsgi import get_wsgi_application
 from django.db import connections, transaction
 from django.http import JsonResponse
 from django.urls import path
-from steps import ENV, PEERS, Service, database, wsgi_server
+from steps import ENV, PEERS, Service, database, sqlalchemy_hook, wsgi_server
 
 import treaty.django
 import treaty.requests
 
-pymysql.install_as_MySQLdb()
+C_DRIVERS = sys.argv[1:] == ["c-drivers"]
+if C_DRIVERS:
+    sys.modules["psycopg"] = None  # Django prefers it to psycopg2
+else:
+    pymysql.install_as_MySQLdb()
 settings.configure(
     ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], INSTALLED_APPS=["treaty.django.Hook"],
     MIDDLEWARE=["treaty.django.middleware"],
     DATABASES={
         "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"],
                     "OPTIONS": {"timeout": 60}},
-        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={"pool": True}),
+        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={"pool": not C_DRIVERS}),
         "mysql": database("MYSQL_URL", TREATY=False),
-        "postgresql-proxy": database("POSTGRESQL_PROXY_URL",
-                                     OPTIONS={"pool": {"min_size": 0, "max_size": 2}}),
+        "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
+            "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),
         "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
 app = get_wsgi_application()
-# Django has no pool for MySQL: a connection belongs to a worker thread.
+# Django has no pool for MySQL or psycopg2: a connection belongs to a worker thread.
 workers = ThreadPoolExecutor(2)
 
 
@@ -45,10 +53,17 @@ def run_sql(alias, statements, local):
             transaction.set_rollback(True, alias)
 
 
+def django_hook(db):
+    if db == "postgresql" and not C_DRIVERS:
+        return db, lambda *step: run_sql(db + "-proxy", *step)
+    return db, lambda *step: workers.submit(
+        copy_context().run, run_sql, db + "-proxy", *step).result()
+
+
 service = Service(
-    {"django-postgresql": ("postgresql", lambda *step: run_sql("postgresql-proxy", *step)),
-     "django-mysql": ("mysql", lambda *step: workers.submit(
-         copy_context().run, run_sql, "mysql-proxy", *step).result())},
+    {"django-postgresql": django_hook("postgresql"), "django-mysql": django_hook("mysql"),
+     **({"sqlalchemy-psycopg2": sqlalchemy_hook("postgresql", "psycopg2"),
+         "sqlalchemy-mysqlclient": sqlalchemy_hook("mysql", "mysqldb")} if C_DRIVERS else {})},
     {"postgresql": treaty.django.Barrier("postgresql"), "mysql": treaty.django.Barrier("mysql"),
      "sqlite": treaty.django.Barrier()},
     {"requests": treaty.requests.Session(PEERS)}, execute)

@@ -5,19 +5,14 @@ from functools import partial
 
 import httpx
 import psycopg
-import sqlalchemy
 from psycopg_pool import ConnectionPool
-from steps import ENV, PEERS, Service, wsgi_server
+from steps import ENV, PEERS, Service, engine, sqlalchemy_hook, wsgi_server
 
 import treaty.httpx
 import treaty.psycopg
 import treaty.requests
 import treaty.sqlalchemy
 import treaty.wsgi
-
-
-def engine(variable, driver, **options):
-    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
 
 
 def psycopg_hook():
@@ -33,21 +28,6 @@ def psycopg_hook():
             if local == "rollback":
                 db.rollback()
     return "postgresql", run
-
-
-def sqlalchemy_hook(db, driver):
-    pool = treaty.sqlalchemy.install(
-        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True))
-
-    def run(statements, local):
-        with pool.connect() as connection:
-            if local == "auto":
-                connection.execution_options(isolation_level="AUTOCOMMIT")
-            for statement in statements:
-                connection.execute(sqlalchemy.text(statement))
-            if local == "commit":
-                connection.commit()
-    return db, run
 
 
 def execute(db, sql):

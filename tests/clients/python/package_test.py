@@ -241,10 +241,9 @@ class Blocks(Case):
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=pem)
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_cert_chain(pem, pem + ".key")
-        server = Peer()
-        server.server.socket = context.wrap_socket(server.server.socket, server_side=True)
+        server = Peer(context)
         server.answer = lambda *_: (201, {}, b'{"xid": "orders:1:5"}')
-        client = partial(treaty.Client, servers=server.url.replace("http", "https"),
+        client = partial(treaty.Client, servers=server.url,
                          cert=pem, key=pem + ".key", retry_time=0)
         self.assertEqual(client(ca_file=pem).begin("test"), "orders:1:5")
         with self.assertRaisesRegex(treaty.Unavailable, "CERTIFICATE_VERIFY_FAILED"):
@@ -260,6 +259,29 @@ class DjangoMiddleware(unittest.TestCase):
             treaty.current_xid() for _ in range(1)))
         response = handle(RequestFactory().get("/", headers={"TX-XID": "orders:1:5"}))
         self.assertEqual(list(response), [b"orders:1:5"])
+
+    def test_a_stream_keeps_a_binding_of_its_own_across_chunks(self):
+        def chunks():
+            with treaty.bind("orders:1:6"):
+                yield treaty.current_xid()
+                yield treaty.current_xid()
+            yield treaty.current_xid()
+
+        async def async_chunks():
+            for chunk in chunks():
+                yield chunk
+
+        async def read(response):
+            return [chunk async for chunk in response]
+
+        def get(body):
+            return treaty.django.middleware(lambda request: StreamingHttpResponse(body))(
+                RequestFactory().get("/", headers={"TX-XID": "orders:1:5"}))
+
+        expected = [b"orders:1:6", b"orders:1:6", b"orders:1:5"]
+        self.assertEqual(list(get(chunks())), expected)
+        self.assertEqual(asyncio.run(read(get(async_chunks()))), expected)
+        self.assertIsNone(treaty.current_xid())
 
     def test_asgi_has_the_header_with_an_underscore(self):
         async def chunks():

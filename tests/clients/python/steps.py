@@ -1,4 +1,4 @@
-"""What the three test services share, and the steps for the synchronous ones."""
+"""What the test services share, and the steps for the synchronous ones."""
 import os
 import socketserver
 import urllib.request
@@ -6,9 +6,13 @@ from contextlib import suppress
 from urllib.parse import urlsplit
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
+import sqlalchemy
+
 import treaty
+import treaty.sqlalchemy
 
 ENV = os.environ
+LONG = bool(ENV.get("LONG"))
 PEERS = ENV["PEERS"].split(",")
 OPS = ("try", "confirm", "cancel", "action", "compensate")
 KINDS = {treaty.RolledBack: "rolled_back", treaty.Unknown: "unknown",
@@ -26,10 +30,10 @@ def describe(error):
     if isinstance(error, ApplicationError):
         found["kind"] = "application"
     while error and found["kind"] == "other":
-        if type(error).__module__.startswith("pymysql"):
+        if type(error).__module__.startswith(("pymysql", "MySQLdb")):
             found |= {"kind": "database", "code": str(error.args[0])}
-        elif getattr(error, "sqlstate", None):
-            found |= {"kind": "database", "code": error.sqlstate}
+        elif code := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
+            found |= {"kind": "database", "code": code}
         error = error.__cause__
     return found
 
@@ -75,6 +79,8 @@ class Service:
 
     def handle(self, db, call):
         self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
+        if call.data.get("deadlock"):
+            self.execute(db, "ROLLBACK")
         return finish_call(call)
 
     def run(self, request):
@@ -126,7 +132,28 @@ class Service:
                                         timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         self.execute(message.db, effect_sql(message.xid, "sent", step["note"]))
+                        if step.get("deadlock"):
+                            self.execute(message.db, "ROLLBACK")
                         self.steps(client, step["steps"], results)
+
+
+def engine(variable, driver, **options):
+    return sqlalchemy.create_engine(ENV[variable].replace(":", f"+{driver}:", 1), **options)
+
+
+def sqlalchemy_hook(db, driver):
+    pool = treaty.sqlalchemy.install(
+        engine(db.upper() + "_PROXY_URL", driver, pool_size=2, max_overflow=0, pool_pre_ping=True))
+
+    def run(statements, local):
+        with pool.connect() as connection:
+            if local == "auto":
+                connection.execution_options(isolation_level="AUTOCOMMIT")
+            for statement in statements:
+                connection.execute(sqlalchemy.text(statement))
+            if local == "commit":
+                connection.commit()
+    return db, run
 
 
 def database(variable, **more):

@@ -195,6 +195,29 @@ for (const pipelined of [false, true]) {
 	});
 }
 
+for (const [name, hooked] of Object.entries({
+	postgresql: async () => {
+		const client = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL') }));
+		await client.connect();
+		return client;
+	},
+	mysql: async () => hookMysql2(await mysql.createConnection(env('MYSQL_PROXY_URL'))),
+})) {
+	await test(`a local transaction keeps the xid of its BEGIN: ${name}`, async (t) => {
+		const db: { query(sql: string): Promise<unknown>; end(): Promise<void> } = await hooked();
+		t.after(() => db.end());
+		const [one, two, id] = [await treaty.begin('one'), await treaty.begin('two'), randomUUID()];
+		for (const [atBegin, atWrite] of [[one, two], [one, undefined], [undefined, two]]) {
+			await withXid(atBegin, () => db.query('BEGIN'));
+			await assert.rejects(withXid(atWrite, () => db.query(insert(id))), /local transaction began/);
+			await db.query('COMMIT');
+		}
+		assert.equal(await isStored(name, id), false);
+		await db.query(insert(id));
+		assert.equal(await isStored(name, id), true);
+	});
+}
+
 await test("a cursor's callbacks have their caller's xid, and a cursor that is closed early blocks nothing", async (t) => {
 	const client = hookPg(new pg.Client({ connectionString: env('POSTGRESQL_PROXY_URL') }));
 	await withXid(A, () => client.connect());

@@ -31,6 +31,7 @@ interface Step {
 	db: string;
 	check: string;
 	note: string;
+	deadlock?: boolean;
 }
 
 interface Order {
@@ -38,6 +39,7 @@ interface Order {
 	refuse?: string[];
 	fail?: string[];
 	call?: string;
+	deadlock?: boolean;
 }
 
 interface Queryable {
@@ -104,6 +106,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			const { name, check, deliveries, timeout_ms: timeoutMs } = step;
 			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs }, async (connection, { xid }) => {
 				await recordEffect(step.db, connection, xid, 'sent', step.note);
+				if (step.deadlock) await connection.query('ROLLBACK', []);
 				await enter(xid);
 			});
 		}
@@ -123,7 +126,8 @@ function describe(error: Error) {
 const app = express();
 app.use(xidMiddleware());
 app.get('/info', (_request, response) => {
-	const names = Object.keys(openers).map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
+	const offered = env('LONG') ? Object.keys(openers) : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
+	const names = offered.map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
 	response.json({ hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch'] });
 });
 app.post('/required', xidMiddleware({ required: true }), (_request, response) => response.json({ xid: currentXid() }));
@@ -137,6 +141,7 @@ app.post('/run', express.json(), async (request, response) => {
 for (const [db, barrier] of Object.entries(barriers)) {
 	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: Call) => {
 		await recordEffect(db, connection, gid, op, order?.note);
+		if (order?.deadlock) await connection.query('ROLLBACK', []);
 		if (order?.call) await post(fetch, order.call, {});
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');

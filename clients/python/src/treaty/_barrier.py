@@ -125,8 +125,11 @@ class BaseBarrier(ABC, Generic[DB]):
 
     async def _confirm_intact(self, db: DB, row: Row) -> None:
         """The work may have caught an SQL error that ended the local transaction.
-        COMMIT would then succeed and store nothing."""
-        await self._reason(db, row)
+        COMMIT would then succeed and store nothing, and a rollback fence may have
+        taken the row's place."""
+        if await self._reason(db, row) != row.op:
+            raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
+                        " its work", xid=row.gid)
 
     async def _sender_committed(self, xid: str) -> bool:
         async with self._begin() as db:

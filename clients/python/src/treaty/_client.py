@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
 from ._context import Binding, bind, checked, current_binding, use, xid_headers
 from ._coordinator import Coordinator, Settings
-from ._errors import Error, Refused, Rejected, RolledBack, Unknown
+from ._errors import Error, Refused, Rejected, RolledBack, Unavailable, Unknown
 from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, encode, run
 
 log = logging.getLogger("treaty")
@@ -139,6 +139,12 @@ class AsyncClient:
         Raises RolledBack or Unknown. It is always safe to repeat.
         """
         try:
+            await self._commit(xid, wait)
+        except Unavailable as error:  # an earlier call may have committed it
+            raise Unknown(f"{error}; repeat the commit to learn the outcome", xid=xid) from error
+
+    async def _commit(self, xid: str, wait: float) -> None:
+        try:
             await self._post("transactions", xid, "commit", {"wait_ms": _ms(wait)})
         except Rejected as error:
             if error.code in ("transaction_not_found", "other_life"):
@@ -197,7 +203,7 @@ class AsyncClient:
             raise
         if began:
             try:
-                await self.commit(xid, wait=wait)
+                await self._commit(xid, wait)
             except BaseException as error:
                 if not isinstance(error, Exception):  # a cancellation cannot carry the xid
                     log.warning("commit of %s was interrupted; its outcome is unknown", xid)
@@ -230,7 +236,8 @@ class AsyncClient:
             try:
                 reply = await self._io.call(partial(
                     _participants.request, url + ("&" if "?" in url else "?") + query,
-                    b"" if data is None else encode(data), {**(headers or {}), **xid_headers()},
+                    b"" if data is None else encode(data),
+                    {**(headers or {}), **xid_headers(), "Idempotency-Key": f"{xid}/{branch}/try"},
                     timeout))
             except NoReply as error:
                 raise Unknown(f"{subject} got no response: {error}", xid=xid) from error

@@ -78,6 +78,15 @@ class Coordinator:
             raise ValueError("the Treaty token contains a space or a control character")
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
+    def _send(self, url: str, payload: bytes | None, key: str | None, timeout: float) -> Reply:
+        try:
+            headers = self._authorization()
+        except OSError as error:  # treatyd replaces its token file when it restarts
+            raise NoReply(error, sent=False) from error
+        if key:
+            headers["Idempotency-Key"] = key
+        return self._connections.request(url, payload, headers, timeout)
+
     async def request(self, io: AsyncIO, action: str, path: str, body: Mapping[str, Any] | None,
                       *, xid: str | None = None, key: str | None = None,
                       harmless: bool = False) -> dict[str, Any]:
@@ -90,7 +99,6 @@ class Coordinator:
         payload = None if body is None else encode(members)
         timeout = RESPONSE_TIMEOUT + (members.get("wait_ms", 0)
                                       + members.get("lock_wait_ms", 0)) / 1000
-        headers = self._authorization() | ({"Idempotency-Key": key} if key else {})
         deadline = time.monotonic() + self._settings.get("retry_time", RETRY_TIME)
         backoff, maybe_applied = BACKOFF_FIRST, False
         while True:
@@ -100,9 +108,8 @@ class Coordinator:
             while queue:
                 tried.add(server := queue.pop(0))
                 try:
-                    reply = await io.call(partial(self._connections.request,
-                                                  f"{server}/api/v1/{path}", payload, headers,
-                                                  timeout))
+                    reply = await io.call(partial(
+                        self._send, f"{server}/api/v1/{path}", payload, key, timeout))
                 except NoReply as error:
                     maybe_applied |= error.sent and not harmless
                     failure = f"{server}: {error}"

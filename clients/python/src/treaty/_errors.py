@@ -26,7 +26,7 @@ class Unknown(Error):
 
 
 class Unavailable(Error):
-    """No coordinator could be reached, and nothing was applied."""
+    """No coordinator could be reached, so this request had no effect."""
 
 
 class Conflict(Error):

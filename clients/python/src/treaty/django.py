@@ -18,7 +18,7 @@ from django.utils.decorators import sync_and_async_middleware
 from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _context
-from ._context import MISSING, Binding, current_xid, use
+from ._context import MISSING, Binding, current_binding, current_xid, use
 from ._errors import InvalidXid
 from ._participant import Endpoint, Response, error_response
 from .asgi import scope_xid
@@ -85,6 +85,7 @@ async def _bound_chunks(chunks: AsyncIterator[bytes], binding: Binding) -> Async
     while True:
         with use(binding):
             chunk = await anext(chunks, None)
+            binding = current_binding()  # the body may yield inside a block of its own
         if chunk is None:
             return
         yield chunk

@@ -4,7 +4,7 @@ from http import HTTPStatus
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from ._context import MISSING, Binding, incoming_xid, use
+from ._context import MISSING, Binding, current_binding, incoming_xid, use
 from ._errors import InvalidXid
 from ._participant import Endpoint, Response, error_response
 
@@ -34,6 +34,7 @@ class BoundBody:
         while True:
             with use(self._binding):
                 chunk = next(chunks, None)
+                self._binding = current_binding()  # the body may yield inside a block of its own
             if chunk is None:
                 return
             yield chunk

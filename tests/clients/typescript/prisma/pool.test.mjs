@@ -1,0 +1,73 @@
+// The pool test through Prisma, which runs the operations of one tick in the context of the first.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { PrismaPg } from '@prisma/adapter-pg';
+import { PrismaClient } from '@prisma/client';
+import pg from 'pg';
+import { hookPg, Treaty, withXid } from 'treaty';
+
+const treaty = new Treaty();
+const direct = new pg.Pool({ connectionString: process.env.POSTGRESQL_URL });
+const connectionString = process.env.POSTGRESQL_PROXY_URL;
+const patient = { maxWait: 90_000, timeout: 90_000 };
+const example = /^```js\n(const prisma.*?)^```/ms.exec(readFileSync(process.env.GUIDE, 'utf8'))[1];
+
+function clientOfTheGuide() {
+	const scope = { PrismaClient, PrismaPg, hookPg, pg, connectionString };
+	return new Function(...Object.keys(scope), `${example}; return prisma;`)(...Object.values(scope));
+}
+
+/** Returns a function that makes `size` callers wait for each other, so that they continue in one tick. */
+function gate(size) {
+	let waiting = [];
+	return () =>
+		new Promise((resolve) => {
+			if (waiting.push(resolve) < size) return;
+			waiting.forEach((release) => release());
+			waiting = [];
+		});
+}
+
+const forms = {
+	plain: (prisma, id) => prisma.items.create({ data: { id } }),
+	interactive: (prisma, id, together) =>
+		prisma.$transaction(async (tx) => {
+			await together();
+			await tx.items.create({ data: { id } });
+		}, patient),
+	array: (prisma, id) => prisma.$transaction([prisma.items.count(), prisma.items.create({ data: { id } })], patient),
+};
+
+/** Runs 30 requests at once, and checks that each rollback removes its own row and no other. Returns their errors. */
+async function runRequests(prisma, write) {
+	const prefix = randomUUID();
+	const stored = async () => new Set((await direct.query('SELECT id FROM items WHERE id LIKE $1', [`${prefix}%`])).rows.map((row) => row.id));
+	const xids = await Promise.all(Array.from({ length: 30 }, (_, i) => (i % 3 ? treaty.begin('prisma', { timeoutMs: 600_000 }) : undefined)));
+	const together = gate(2);
+	const results = await Promise.allSettled(xids.map((xid, i) => withXid(xid, async () => await write(prisma, `${prefix}-${i}`, together))));
+	const left = new Set(results.flatMap(({ status }, i) => (status === 'fulfilled' ? [`${prefix}-${i}`] : [])));
+	assert.deepEqual(await stored(), left);
+	for (const [i, xid] of xids.entries()) {
+		if (xid === undefined) continue;
+		await treaty.rollback(xid, { waitMs: 60_000 });
+		left.delete(`${prefix}-${i}`);
+		assert.deepEqual(await stored(), left);
+	}
+	return results.flatMap(({ reason }) => reason ?? []);
+}
+
+for (const [name, write] of Object.entries(forms))
+	await test(`the guide's extension keeps each request in its own transaction: ${name}`, async () => {
+		assert.deepEqual(await runRequests(clientOfTheGuide(), write), []);
+	});
+
+await test('without the extension, a misplaced statement of an interactive transaction fails', async () => {
+	const prisma = new PrismaClient({ adapter: new PrismaPg(hookPg(new pg.Pool({ connectionString, max: 2 }))) });
+	const errors = await runRequests(prisma, forms.interactive);
+	assert.notEqual(errors.length, 0);
+	for (const error of errors) assert.match(error.message, /local transaction began/);
+});
+
+await direct.end();

@@ -100,6 +100,14 @@ bool utf8_valid(struct bytes b)
 	return true;
 }
 
+bool utf8_is_ascii(struct bytes b)
+{
+	for (size_t i = 0; i < b.len; i++)
+		if (b.data[i] >= 0x80)
+			return false;
+	return true;
+}
+
 struct bytes utf8_skip_mark(struct bytes b)
 {
 	if (b.len < 3 || memcmp(b.data, "\xef\xbb\xbf", 3) != 0)

@@ -27,5 +27,7 @@ size_t utf8_plain(struct bytes b);
 
 /* Every byte belongs to a well-formed character. */
 bool utf8_valid(struct bytes b);
+/* Every byte is below 0x80, so it means the same in every supported encoding. */
+bool utf8_is_ascii(struct bytes b);
 
 #endif

@@ -1,5 +1,6 @@
 /* Parse, Bind, Execute, Describe and Close. */
 
+#include "base/utf8.h"
 #include "proxy/pg/request.h"
 #include "proxy/pg/wire/result.h"
 
@@ -87,6 +88,7 @@ enum pg_step pg_handle_parse(struct pg_connection *c,
 	if (!pg_has_memory(c, s ? OK : E_NOMEM))
 		return PG_STEP_DONE;
 	s->sets_xid = sets_xid;
+	memcpy(s->encoding, c->client_encoding, sizeof s->encoding);
 	if (binds == PG_AHEAD_YES) {
 		c->held = pg_statement_hold(s);
 	} else if (answers) {
@@ -100,6 +102,28 @@ enum pg_step pg_handle_parse(struct pg_connection *c,
 }
 
 /* ---- Bind and Execute ---- */
+
+/* Whether the engine would read the text in another way than the server has. */
+static bool syntax_has_changed(const struct pg_connection *c,
+			       const struct pg_statement *s)
+{
+	const struct bytes sql = s->parse.sql;
+
+	return (s->backslashes != pg_reads_backslashes(c) &&
+		memchr(sql.data, '\\', sql.len)) ||
+	       (strcmp(s->encoding, c->client_encoding) != 0 &&
+		!utf8_is_ascii(sql));
+}
+
+static enum pg_step refuse_changed_syntax(struct pg_connection *c,
+					  const struct pg_message *m)
+{
+	if (pg_at_rest(c))
+		drop_held(c);
+	return pg_refuse_request(
+		c, m, "0A000",
+		"refused: the statement was prepared under another client_encoding or standard_conforming_strings; prepare it again");
+}
 
 static struct pg_portal *add_portal(struct pg_connection *c, struct bytes name,
 				    struct pg_statement *s,
@@ -221,6 +245,8 @@ static enum pg_step bind_judged(struct pg_connection *c,
 
 	if (executes == PG_AHEAD_WAIT || syncs == PG_AHEAD_WAIT)
 		return PG_STEP_INPUT;
+	if (syntax_has_changed(c, s))
+		return refuse_changed_syntax(c, m);
 	if (!pg_route_text(c, s->parse.sql, &s->effect, &route))
 		return PG_STEP_REST;
 	if (route == AT_ROUTE_REFUSE) {
@@ -324,6 +350,8 @@ static enum pg_step execute_bound(struct pg_connection *c,
 
 	if (syncs == PG_AHEAD_WAIT)
 		return PG_STEP_INPUT;
+	if (pg_at_rest(c) && syntax_has_changed(c, bound.statement))
+		return refuse_changed_syntax(c, m);
 	if (!pg_at_rest(c) || !pg_route_text(c, bound.statement->parse.sql,
 					     &bound.statement->effect, &route))
 		return PG_STEP_REST;
@@ -393,7 +421,12 @@ enum pg_step pg_handle_execute(struct pg_connection *c,
 			"refused: the portal was bound before the xid was set or changed; bind it again");
 	if (portal && portal->kind == PG_PORTAL_ENGINE)
 		return execute_bound(c, m, portal, execute.row_limit);
+	if (portal && portal->statement &&
+	    pg_fetch_bypasses_engine(c, &portal->statement->effect))
+		return pg_refuse_request(c, m, "0A000", PG_FETCH_REFUSED);
 	pg_count_statement(c);
+	if (portal && portal->statement)
+		pg_note_chain(c, &portal->statement->effect);
 	return pg_forward(
 		c, m,
 		(struct pg_sent){ .statement =

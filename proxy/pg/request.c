@@ -52,10 +52,14 @@ void pg_end_group(struct pg_connection *c)
 	struct pg_tracker *t = &c->tracker;
 	struct buf *out = &c->s->server.out;
 
-	if (c->in_batch && t->ran && !c->closing) {
+	if (c->in_batch && (t->ran || t->status != 'I') && !c->closing) {
 		if (at_end_batch(at_gate_engine(c->s->gate)) != OK)
 			pg_send_gate_error(c);
-		pg_note_statement(c);
+		/* A group that has only bound portals leaves a `once` unused. */
+		if (t->ran)
+			pg_note_statement(c);
+		else
+			pg_apply_events(c, 0);
 	}
 	c->intervened = c->in_batch = c->owes_ready = t->skipping = false;
 	if (c->closing)
@@ -104,6 +108,32 @@ enum pg_step pg_handle_malformed(struct pg_connection *c,
 	return pg_forward(c, m, (struct pg_sent){ 0 });
 }
 
+bool pg_fetch_bypasses_engine(struct pg_connection *c,
+			      const struct pg_effect *effect)
+{
+	const char *xid = xid_state_current(&c->s->xid);
+
+	if (!effect->fetches || !pg_is_judged(c))
+		return false;
+	LIST_EACH(node, &c->tracker.names.portals_by_age) {
+		const struct pg_portal *portal =
+			CONTAINER_OF(node, struct pg_portal, age);
+
+		/* SQL cannot name the unnamed portal. */
+		if (portal->key.len > 0 && portal->kind != PG_PORTAL_SETS_XID &&
+		    (portal->kind != PG_PORTAL_PASSES || !portal->judged ||
+		     strcmp(portal->xid, xid ? xid : "") != 0))
+			return true;
+	}
+	return false;
+}
+
+void pg_note_chain(struct pg_connection *c, const struct pg_effect *effect)
+{
+	if (effect->chains)
+		xid_state_transaction_ended(&c->s->xid);
+}
+
 bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		   const struct pg_effect *effect, enum at_route *route)
 {
@@ -115,6 +145,13 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 	/* It ends the xid, and the server refuses it inside a transaction. */
 	if (effect->discards) {
 		at_gate_session_changed(gate);
+		return true;
+	}
+	if (pg_fetch_bypasses_engine(c, effect)) {
+		if (!pg_at_rest(c))
+			return false;
+		*route = AT_ROUTE_REFUSE;
+		pg_send_error(c, "0A000", PG_FETCH_REFUSED);
 		return true;
 	}
 	if (judged && !pg_at_rest(c))
@@ -191,6 +228,7 @@ static enum pg_step forward_query(struct pg_connection *c,
 	}
 	c->intervened = c->resting = c->owes_ready = sent.hidden;
 	pg_count_statement(c);
+	pg_note_chain(c, effect);
 	step = pg_forward(c, m, sent);
 	pg_statement_release(sent.statement);
 	return step;
@@ -222,6 +260,7 @@ static enum pg_step handle_query(struct pg_connection *c,
 		       pg_portal_find(&c->tracker.names, BYTES("")));
 	if (pg_engine_query(c, sql) && effect.resets)
 		pg_apply_events(c, PG_RESET);
+	pg_note_chain(c, &effect);
 	pg_note_statement(c);
 	pg_end_group(c);
 	return pg_consume(c, m);

@@ -22,6 +22,16 @@ enum pg_step pg_handle_request(struct pg_connection *c,
  * ReadyForQuery. */
 void pg_end_group(struct pg_connection *c);
 
+/* Whether the text has a FETCH or MOVE, and that could run a portal of the protocol
+ * which writes or locks, or which was not judged under the present xid. */
+bool pg_fetch_bypasses_engine(struct pg_connection *c,
+			      const struct pg_effect *effect);
+#define PG_FETCH_REFUSED                                                       \
+	"refused: FETCH or MOVE could run an open portal that writes, locks rows, or was bound before the xid was set; close that portal first"
+
+/* Uses a `once` up if the text ends a transaction without leaving the session idle. */
+void pg_note_chain(struct pg_connection *c, const struct pg_effect *effect);
+
 /* ---- extended.c: pg_handle_request() by type ---- */
 
 enum pg_step pg_handle_parse(struct pg_connection *c,

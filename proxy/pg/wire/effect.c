@@ -73,14 +73,19 @@ static void read_statement(struct statement_words *w, bool alone,
 			   struct pg_effect *out)
 {
 	if (take_word(w, "begin") || take_word(w, "start")) {
+		out->chains |= out->block == PG_BLOCK_ENDS;
 		out->block = PG_BLOCK_OPENS;
 	} else if (take_word(w, "commit") || take_word(w, "end") ||
 		   take_word(w, "rollback") || take_word(w, "abort")) {
 		(void)(take_word(w, "work") || take_word(w, "transaction"));
-		if (take_word(w, "and") && take_word(w, "chain"))
+		if (take_word(w, "and") && take_word(w, "chain")) {
+			out->chains = true;
 			out->block = PG_BLOCK_OPENS;
-		else if (!take_word(w, "to"))
+		} else if (!take_word(w, "to")) {
 			out->block = PG_BLOCK_ENDS;
+		}
+	} else if (take_word(w, "fetch") || take_word(w, "move")) {
+		out->fetches = true;
 	} else if (take_word(w, "prepare")) {
 		if (take_word(w, "transaction") && w->next < w->end &&
 		    w->next->kind == T_STRING)

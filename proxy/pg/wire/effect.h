@@ -18,8 +18,10 @@ enum pg_block_change {
 
 struct pg_effect {
 	enum pg_block_change block; /* of the last statement that has one */
-	bool resets;                /* RESET ALL or DISCARD ALL */
-	bool discards;              /* the text is one DISCARD ALL */
+	bool chains;   /* it ends a transaction and opens another */
+	bool fetches;  /* FETCH or MOVE */
+	bool resets;   /* RESET ALL or DISCARD ALL */
+	bool discards; /* the text is one DISCARD ALL */
 	/* The name in a text that is one DEALLOCATE, if it is spelled plainly. */
 	char deallocates[PG_NAME_MAX + 1];
 };

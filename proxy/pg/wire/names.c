@@ -14,6 +14,7 @@ struct pg_statement *pg_statement_new(const struct mem *mem, struct bytes body,
 	s->mem = mem;
 	s->references = 1;
 	buf_init(&s->described_types, mem);
+	s->backslashes = backslashes;
 	memcpy(s->body, body.data, body.len);
 	REQUIRE(pg_read_parse((struct bytes){ s->body, body.len }, &s->parse));
 	if (pg_effect_of(mem, s->parse.sql, backslashes, &s->effect) == OK)

@@ -19,6 +19,9 @@ struct pg_statement {
 	size_t references;
 	struct pg_parse parse; /* views of .body */
 	struct pg_effect effect;
+	/* The settings under which the server reads the text. */
+	bool backslashes;
+	char encoding[32];
 	bool sets_xid; /* the proxy answers it */
 	bool unsent; /* the unnamed statement, which the server does not have yet */
 	bool parsed; /* the client has had the notices of its Parse */

@@ -121,6 +121,8 @@ DIALOGUES = {
         (parse(SET + " RETURNING s") + describe("S") + FLUSH, "T"), (bind(4, 1) + FLUSH, "2"),
         (describe("P") + FLUSH, "T"), (execute() + FLUSH, "C"), (run(ADD, 1) + FLUSH, "C"), SYNC,
         run(BUMP) + FLUSH + SYNC],
+    "portals that are never executed": [
+        parse(BUMP) + bind(portal="a") + bind(portal="b") + SYNC, run(BUMP) + SYNC],
     "two portals at once": [
         parse(SET) + bind(1, 1, portal="a") + bind(2, 2, portal="b") + execute("b")
         + execute("a") + SYNC],
@@ -226,6 +228,8 @@ def nothing_runs_unjudged():
     named = parse("SELECT 1", "s") + SYNC
     use = bind(statement="s") + execute() + SYNC
     redefine = "DEALLOCATE s; PREPARE s AS DELETE FROM t"
+    bound_delete = parse("DELETE FROM t RETURNING id") + bind(portal="p")
+    hidden_delete = r"WITH a AS (SELECT '\'), d AS (DELETE FROM t RETURNING 1) SELECT 1 --') SELECT 1"
     for earlier, request, sqlstate in (
             ([], message("F", struct.pack("!IHHH", wipe, 0, 0, 0)), "0A000"),
             ([], query("COPY t FROM STDIN"), "0A000"),
@@ -238,6 +242,13 @@ def nothing_runs_unjudged():
              execute("p") + SYNC, "25000"),
             ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], execute("c") + SYNC, "34000"),
             ([query("BEGIN"), query("DECLARE c CURSOR FOR SELECT wipe()")], query("FETCH c"), "25000"),
+            ([query("BEGIN")], bound_delete + query("MOVE FORWARD 1 p"), "0A000"),
+            ([query("BEGIN")], parse("FETCH p", "f") + bind(statement="f", portal="q") + bound_delete
+             + execute("q") + SYNC, "0A000"),
+            ([parse(hidden_delete, "s") + SYNC, query("SET standard_conforming_strings = off")],
+             use, "0A000"),
+            ([parse("UPDATE t SET s = 'é'", "s") + SYNC, query("SET client_encoding = LATIN1")],
+             use, "0A000"),
             ([query("PREPARE s AS DELETE FROM t")], use, "26000"),
             ([named, query("DEALLOCATE s"), query("PREPARE s AS DELETE FROM t")], use, "26000"),
             ([parse("SELECT 1", "treaty_proxy") + SYNC], bind(statement="treaty_proxy") + SYNC, "42939"),
@@ -277,6 +288,13 @@ def the_xid_lasts_as_it_was_set():
     check("once ends at COMMIT", error(replies) == "25000", replies)
     client.send(run(once) + run("BEGIN") + run(BUMP) + run("COMMIT") + run(once) + SYNC)
     client.sql(BUMP)
+    for value, chain in ((xid, query("COMMIT; BEGIN")), ("", query("COMMIT AND CHAIN")),
+                         ("", run("ROLLBACK AND CHAIN") + SYNC)):
+        client.sql(f"SET treaty_xid_once = '{value}'")
+        client.sql("BEGIN")
+        check("a chain", status(client.send(chain)) == "T", chain)
+        check("once ends with its transaction", error(client.send(query(BUMP))) == "25000", chain)
+        client.sql("ROLLBACK")
     for reset in "DISCARD ALL", "SELECT 1; UNLISTEN *;\nRESET ALL;":
         for value in xid, "":
             replies = client.send(query(f"SET treaty_xid = '{value}'") + query(reset) + query(BUMP), times=3)

@@ -114,7 +114,7 @@ static int run_daemon(struct proxy *p, struct buf *why)
 	if (proxy_open_agent(p, why) != OK)
 		return EXIT_CONFIG;
 	/* A database that is down must not keep the others from phase two. */
-	if (phase_two_start(p, why) != OK && phase_two_keep_trying(p) != OK)
+	if (phase_two_serve(p, why) != OK && phase_two_keep_trying(p) != OK)
 		return EXIT_FAILURE;
 	buf_clear(why);
 	exporter_init(&exporter);

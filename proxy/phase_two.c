@@ -9,7 +9,7 @@
 #define RETRY_MAX_MS 2000
 #define LOG_EVERY_MS 60000
 
-int phase_two_start(struct proxy *p, struct buf *why)
+int phase_two_serve(struct proxy *p, struct buf *why)
 {
 	int first = OK;
 
@@ -45,7 +45,7 @@ static void *retry_databases(void *proxy)
 	struct buf why;
 
 	buf_init(&why, &mem_heap);
-	while (phase_two_start(p, &why) != OK) {
+	while (phase_two_serve(p, &why) != OK) {
 		if (logged_ms == 0 || clock_ms() - logged_ms >= LOG_EVERY_MS) {
 			logged_ms = clock_ms();
 			LOG_ERROR("cannot start phase two; retrying",

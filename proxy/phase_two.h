@@ -10,7 +10,7 @@
 #include "proxy/proxy.h"
 
 /* Tries each database once. Returns the first error, with *why. */
-MUST_CHECK int phase_two_start(struct proxy *p, struct buf *why);
+MUST_CHECK int phase_two_serve(struct proxy *p, struct buf *why);
 
 /* Starts a thread that retries the databases that failed, until all are served or
  * the proxy stops. E_NOMEM. */

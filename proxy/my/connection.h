@@ -43,6 +43,7 @@ struct myproxy {
 	bool status_unsure;
 	char database[MYWIRE_DATABASE_SIZE];
 	unsigned n_unknown_databases;
+	struct mywire_syntax syntax;
 	struct mywire_statements statements;
 	uint32_t n_local_statements;
 	struct mywire_diagnostics diagnostics;

@@ -193,6 +193,15 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 	enum at_route route = AT_ROUTE_PASS;
 
 	buf_clear(&c->last);
+	if (request->statement && gate_judges(c) &&
+	    mywire_syntax_differs(request->statement->syntax, c->syntax,
+				  request->sql)) {
+		session_count(c->s, COUNT_REFUSED);
+		myproxy_error(
+			c, TREATY_MYSQL_ERRNO, "0A000",
+			"refused: sql_mode or the character set was changed after the statement was prepared; prepare it again");
+		return;
+	}
 	if (!bypasses_gate(&request->text)) {
 		if (gate_judges(c) && myproxy_confirm_status(c) != OK)
 			return;
@@ -213,10 +222,13 @@ static bool ends_transaction(const struct myproxy *c,
 			     const struct mywire_text *text, bool was_open)
 {
 	const uint16_t status = myproxy_status(c);
-	const bool ends = text->kind == MYWIRE_TEXT_ENDS_TRANSACTION;
+	/* BEGIN commits an open transaction. */
+	const bool ends = text->ends || (text->begins && was_open);
 
-	if (status & MYWIRE_IN_TRANSACTION) /* AND CHAIN has begun another */
-		return ends && !myproxy_last_is_error(c);
+	/* The text has begun another, or failed. Of several statements, the
+	 * COMMIT may have run before the failure. */
+	if (status & MYWIRE_IN_TRANSACTION)
+		return ends && (!text->alone || !myproxy_last_is_error(c));
 	/* Without autocommit the server reports a transaction only once a table is
 	 * used, but the client's begins at once. */
 	if (!(status & MYWIRE_AUTOCOMMIT))
@@ -251,6 +263,7 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 
 	mywire_read_text(&request->text, &mem_heap, &options,
 			 c->multi_statements && !st, request->sql);
+	mywire_note_syntax(&c->syntax, &request->text, request->sql);
 	if (may_pipeline(c, request)) {
 		/* The gate only takes note of it. */
 		(void)at_gate_route(c->s->gate, session_scope(c->s),
@@ -337,6 +350,7 @@ int myproxy_serve_prepare(struct myproxy *c)
 	st = mywire_statement_new(&mem_heap, sql, c->database);
 	if (!st)
 		return myproxy_check(c, E_NOMEM);
+	st->syntax = c->syntax;
 	return command.kind == XID_COMMAND_SET
 		       ? prepare_locally(c, st, n_params)
 		       : myproxy_forward(c, st);
@@ -366,6 +380,7 @@ static bool forwards_early(struct myproxy *c, struct myproxy_request *request)
 	mywire_read_text(&request->text, &mem_heap, &options, false, st->sql);
 	if (!may_pipeline(c, request))
 		return false;
+	mywire_note_syntax(&c->syntax, &request->text, st->sql);
 	(void)at_gate_route(c->s->gate, session_scope(c->s), st->sql);
 	session_count(c->s, COUNT_PASSED);
 	buf_put(&c->early_execute, buf_bytes(&c->request));

@@ -128,7 +128,7 @@ static int prepare_run(struct script_run *r, struct buf *why)
 	}
 	rc = proxy_open_agent(p, why);
 	if (rc == OK)
-		rc = phase_two_start(p, why);
+		rc = phase_two_serve(p, why);
 	if (rc == OK)
 		rc = proxy_listen(p, why);
 	return rc == OK ? begin_transaction(r, why) : rc;

@@ -11,6 +11,7 @@
 
 #include "base/map.h"
 #include "proxy/my/wire/packet.h"
+#include "proxy/my/wire/text.h"
 
 /* MariaDB: the id that stands for the statement prepared last. */
 #define MYWIRE_LAST_PREPARED 0xffffffffu
@@ -26,7 +27,8 @@ struct mywire_statement {
 	const struct mem *mem;
 	uint32_t id;
 	struct bytes sql;
-	const char *database; /* in which it was prepared */
+	const char *database;        /* in which it was prepared */
+	struct mywire_syntax syntax; /* likewise */
 	size_t n_params, n_columns;
 	struct mywire_slot *slots; /* one for each parameter */
 	bool has_types;

@@ -1,5 +1,7 @@
 #include "proxy/my/wire/text.h"
 
+#include "base/hash.h"
+#include "base/utf8.h"
 #include "rm-agent/at/glance.h"
 #include "sqlparse/token.h"
 
@@ -19,6 +21,18 @@ bool mywire_is_word(struct bytes text, const char *lower_case)
 			return false;
 	}
 	return true;
+}
+
+/* As in @@SESSION.sql_mode, which is one token. */
+static bool contains_word(struct bytes text, const char *lower_case)
+{
+	const size_t len = strlen(lower_case);
+
+	for (size_t at = 0; at + len <= text.len; at++)
+		if (mywire_is_word((struct bytes){ text.data + at, len },
+				   lower_case))
+			return true;
+	return false;
 }
 
 static struct bytes next_text(const struct token_cursor *t)
@@ -109,6 +123,28 @@ static enum mywire_text_kind read_show(struct token_cursor *t,
 	return counts ? MYWIRE_TEXT_SHOW_COUNT : MYWIRE_TEXT_SHOW_CONDITIONS;
 }
 
+static enum mywire_text_kind read_set(struct token_cursor *t,
+				      struct mywire_text *out)
+{
+	if (take_token(t, "transaction"))
+		return MYWIRE_TEXT_SETS_TRANSACTION;
+	/* MariaDB's SET STATEMENT … FOR changes nothing for later statements. */
+	if (take_token(t, "statement"))
+		return MYWIRE_TEXT_ORDINARY;
+	for (; !at_last_token(t) && !at_statement_end(t); t->next++) {
+		const struct bytes word = next_text(t);
+
+		out->sets_sql_mode |= contains_word(word, "sql_mode");
+		out->sets_charset |=
+			mywire_is_word(word, "names") ||
+			mywire_is_word(word, "char") ||
+			mywire_is_word(word, "charset") ||
+			mywire_is_word(word, "character") ||
+			contains_word(word, "character_set_client");
+	}
+	return MYWIRE_TEXT_ORDINARY;
+}
+
 static enum mywire_text_kind read_statement_kind(struct token_cursor *t,
 						 struct mywire_text *out)
 {
@@ -119,10 +155,12 @@ static enum mywire_text_kind read_statement_kind(struct token_cursor *t,
 		return take_token(t, "to") ? MYWIRE_TEXT_ORDINARY
 					   : MYWIRE_TEXT_ENDS_TRANSACTION;
 	}
+	if (take_token(t, "begin") || take_token(t, "start")) {
+		out->begins |= !take_token(t, "not"); /* BEGIN NOT ATOMIC */
+		return MYWIRE_TEXT_ORDINARY;
+	}
 	if (take_token(t, "set"))
-		return take_token(t, "transaction")
-			       ? MYWIRE_TEXT_SETS_TRANSACTION
-			       : MYWIRE_TEXT_ORDINARY;
+		return read_set(t, out);
 	if (take_token(t, "use")) {
 		read_database_name(t, out->database);
 		return MYWIRE_TEXT_USE;
@@ -136,11 +174,10 @@ static enum mywire_text_kind read_statement_kind(struct token_cursor *t,
 	return take_token(t, "show") ? read_show(t, out) : MYWIRE_TEXT_ORDINARY;
 }
 
-/* Whether a statement may begin with USE. Errs towards yes. */
-static bool may_contain_use(struct bytes sql, bool several)
+/* Whether a statement may begin with one of the words. Errs towards yes. */
+static bool may_contain(struct bytes sql, bool several,
+			const char *const *words)
 {
-	static const char *const words[] = { "USE", "/*", NULL };
-
 	while ((sql = glance_skip(DIALECT_MYSQL, sql)).len > 0) {
 		const uint8_t *end =
 			several ? memchr(sql.data, ';', sql.len) : NULL;
@@ -158,17 +195,20 @@ void mywire_read_text(struct mywire_text *out, const struct mem *mem,
 		      const struct sql_options *options, bool several,
 		      struct bytes sql)
 {
-	static const char *const words[] = { "COMMIT", "ROLLBACK", "SET",
-					     "KILL",   "SHOW",     NULL };
-	const bool may_use = may_contain_use(sql, several);
+	static const char *const words[] = { "BEGIN",    "START", "COMMIT",
+					     "ROLLBACK", "SET",   "KILL",
+					     "SHOW",     NULL };
+	static const char *const use[] = { "USE", "/*", NULL };
+	const bool may_use = may_contain(sql, several, use);
 	struct token_cursor t = { .sql = sql };
 	bool uses = false, whole = false;
 	size_t n_statements = 0;
 	struct tokens tokens;
 
 	out->kind = MYWIRE_TEXT_ORDINARY;
-	out->alone = false;
-	if (!may_use && !glance_starts(glance_skip(DIALECT_MYSQL, sql), words))
+	out->alone = out->begins = out->ends = false;
+	out->sets_sql_mode = out->sets_charset = false;
+	if (!may_use && !may_contain(sql, several, words))
 		return;
 	if (tokens_cut(&tokens, mem, SQL_MYSQL, options, sql) == OK) {
 		for (t.next = tokens.items; !at_last_token(&t);) {
@@ -176,6 +216,7 @@ void mywire_read_text(struct mywire_text *out, const struct mem *mem,
 				continue;
 			out->kind = read_statement_kind(&t, out);
 			uses |= out->kind == MYWIRE_TEXT_USE;
+			out->ends |= out->kind == MYWIRE_TEXT_ENDS_TRANSACTION;
 			n_statements++;
 			while (!at_last_token(&t) && !at_statement_end(&t))
 				t.next++;
@@ -190,6 +231,23 @@ void mywire_read_text(struct mywire_text *out, const struct mem *mem,
 		out->kind = MYWIRE_TEXT_USE;
 	else if (!out->alone)
 		out->kind = MYWIRE_TEXT_ORDINARY;
+}
+
+void mywire_note_syntax(struct mywire_syntax *s, const struct mywire_text *text,
+			struct bytes sql)
+{
+	if (text->sets_sql_mode)
+		s->sql_mode = hash_bytes(0, sql);
+	if (text->sets_charset)
+		s->charset = hash_bytes(0, sql);
+}
+
+bool mywire_syntax_differs(struct mywire_syntax a, struct mywire_syntax b,
+			   struct bytes sql)
+{
+	return (a.sql_mode != b.sql_mode && (memchr(sql.data, '\\', sql.len) ||
+					     memchr(sql.data, '"', sql.len))) ||
+	       (a.charset != b.charset && !utf8_is_ascii(sql));
 }
 
 bool mywire_inserts_from_query(const struct mem *mem,

@@ -27,12 +27,28 @@ enum mywire_text_kind {
 struct mywire_text {
 	enum mywire_text_kind kind;
 	bool alone; /* the text is one statement */
+	/* Of any of its statements. */
+	bool begins, ends; /* a transaction */
+	bool sets_sql_mode, sets_charset;
 	/* USE: the database once all of the text has run; "" if not known. */
 	char database[MYWIRE_DATABASE_SIZE];
 	uint64_t connection_id; /* KILL QUERY */
 	bool errors_only;       /* SHOW */
 	uint64_t offset, limit;
 };
+
+/* The settings by which the server reads a text. The protocol reports few of them, so
+ * each is known by the hash of the last text that has set it. */
+struct mywire_syntax {
+	uint64_t sql_mode, charset;
+};
+
+/* `sql`, of which `text` was read, is about to run. */
+void mywire_note_syntax(struct mywire_syntax *s, const struct mywire_text *text,
+			struct bytes sql);
+/* Whether the two might find other tokens or characters in `sql`. */
+bool mywire_syntax_differs(struct mywire_syntax a, struct mywire_syntax b,
+			   struct bytes sql);
 
 /* `several`: the server accepts several statements in it. */
 void mywire_read_text(struct mywire_text *out, const struct mem *mem,

@@ -276,6 +276,24 @@ def nothing_reaches_the_server_unjudged():
         fails(c.command(c.execute_packet(statement, [1])[:-3]), REFUSED, "malformed")
 
 
+def a_statement_is_judged_as_it_was_prepared():
+    for first, sql, then in (
+            ("SET sql_mode = ''", r"UPDATE t SET b = 'a\' WHERE id = 1 -- '",
+             "SET @@SESSION.sql_mode = 'NO_BACKSLASH_ESCAPES'"),
+            ("SET sql_mode = ''", 'DELETE FROM t WHERE s = "a"', "DO 1; SET sql_mode = 'ANSI'"),
+            ("SET NAMES utf8mb4", "UPDATE t SET s = 'é'", "/*!40101 SET NAMES latin1 */")):
+        c = Client(PROXIED, NEW | MULTI_STATEMENTS)
+        c.run(first)
+        statement, neutral = c.prepare(sql), c.prepare("UPDATE t SET n = 0 WHERE id = 3")
+        with rolled_back(c):
+            c.run(first)
+            check("the same setting again", not c.execute(statement).error, sql)
+            c.run("SET treaty_xid = ''", then)
+        with rolled_back(c):
+            fails(c.execute(statement), REFUSED, "prepare it again")
+            same("a text that reads the same", c.execute(neutral).affected, 1)
+
+
 def a_bulk_execution_is_atomic():
     def bulk(c):
         insert = c.prepare("INSERT INTO t (id, s) VALUES (?, ?)")
@@ -313,13 +331,16 @@ def round_trips_are_few():
 # ---- the xid of a connection ----
 
 def once_lasts_for_one_local_transaction():
-    c = Client(PROXIED)
+    c = Client(PROXIED, NEW | MULTI_STATEMENTS)
     with rolled_back() as xid:
         once = f"SET treaty_xid_once = '{xid}'"
         for texts in ([once, "UPDATE t SET n = 1"],
                       [once, "SET TRANSACTION READ WRITE", "BEGIN", "UPDATE t SET n = 2", "COMMIT"],
                       ["BEGIN", "SELECT * FROM t", once, "UPDATE t SET n = 3", "COMMIT"],
                       ["SET treaty_xid_once = ''", "BEGIN", "DELETE FROM t", "ROLLBACK AND CHAIN"],
+                      ["COMMIT", once, "BEGIN", "UPDATE t SET n = 6", "COMMIT; BEGIN"],
+                      ["COMMIT", "SET treaty_xid_once = ''", "BEGIN", "BEGIN"],
+                      ["COMMIT", "SET autocommit = 0", once, "UPDATE t SET n = 7; COMMIT"],
                       ["COMMIT", "SET autocommit = 0", once, "SELECT 1", "UPDATE t SET n = 4",
                        "SAVEPOINT p", "ROLLBACK TO p", "UPDATE t SET n = 5", "COMMIT"]):
             c.run(*texts)
@@ -525,7 +546,7 @@ WITH_CAPABILITIES = [
 ONCE = [
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,
-    a_bulk_execution_is_atomic, round_trips_are_few,
+    a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,
     a_local_transaction_has_one_xid, an_error_may_have_ended_the_transaction,
     a_deadlocks_victim_commits_no_second_half, a_wait_for_a_global_lock_can_be_ended,
     mysqldb_begins_with_autocommit_off, connector_c_prepares_and_executes_in_one_trip,

@@ -433,8 +433,10 @@ static bool may_be_outdated(const struct work *w)
 	const struct treaty_at_error *e = &w->at->error.shown;
 	const struct table *t = w->target->table;
 
-	/* PostgreSQL: the columns of a prepared query have other types. */
-	if (w->at->error.class == DB_STALE && strcmp(e->sqlstate, "0A000") == 0)
+	/* PostgreSQL: a prepared query exists, but no longer fits the columns' types. */
+	if (w->at->dialect == DIALECT_POSTGRES &&
+	    w->at->error.class == DB_STALE &&
+	    strncmp(e->sqlstate, "26", 2) != 0)
 		return true;
 	if (w->target->checked == 0 || w->at->error.class != DB_SYNTAX ||
 	    !is_missing(e))

@@ -78,6 +78,9 @@ void pg_run_quietly(struct pg_db *p, const char *sql);
 /* The fields of db_error() as the server's ErrorResponse has them, each a letter
  * and a text with its NUL. Empty if the error is not the server's. */
 struct bytes pg_error_fields(const struct pg_db *p);
+/* A statement that was prepared earlier has failed. Makes db_error() DB_STALE if its
+ * parameters' types may no longer fit the table. Returns the error's code. */
+int pg_error_of_kept(struct pg_db *p);
 
 /* ---- pg_value.c: types that the driver knows by heart ---- */
 

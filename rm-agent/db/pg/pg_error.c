@@ -71,6 +71,23 @@ struct bytes pg_error_fields(const struct pg_db *p)
 	return buf_bytes(fields);
 }
 
+/* The server analyses the statement again after DDL, but keeps the types that it first
+ * inferred for the parameters. An error with a context comes from a function's body. */
+int pg_error_of_kept(struct pg_db *p)
+{
+	const struct bytes fields = pg_error_fields(p);
+	struct db_error *e = &p->db.error;
+
+	if ((strcmp(e->sqlstate, "42883") == 0 ||  /* no such operator */
+	     strcmp(e->sqlstate, "42804") == 0) && /* datatype mismatch */
+	    fields.len > 0 &&
+	    !memmem(fields.data, fields.len, "\0W", 2)) {
+		e->err = E_AGAIN;
+		e->class = DB_STALE;
+	}
+	return e->err;
+}
+
 int pg_fail(struct pg_db *p, const struct pg_error_report *report)
 {
 	const char *state = report->field['C'], *text = report->field['M'];

@@ -296,6 +296,19 @@ static int collect(struct pg_db *p, const struct pg_batch *b,
 	return OK;
 }
 
+/* Whether the request that failed ran a statement of an earlier round trip. */
+static bool failed_in_kept(const struct pg_batch *b, const struct step *steps,
+			   size_t n)
+{
+	if (b->done >= b->n)
+		return false;
+	for (size_t i = 0; i < n; i++)
+		if (steps[i].place == b->done)
+			return steps[i].kept && !steps[i].fresh;
+	return b->requests[b->done].kind == PG_RUN_OWN && b->own.kept &&
+	       !b->own.fresh;
+}
+
 static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 		    struct arena *arena, struct db_result *results,
 		    size_t *done)
@@ -316,6 +329,8 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 	if (rc == OK)
 		rc = p->transport->exchange(p, b.requests, b.n, &replies,
 					    &b.done);
+	if (rc == E_INVALID && failed_in_kept(&b, steps, n))
+		rc = pg_error_of_kept(p);
 	if (p->own)
 		p->own->failed = rc != OK && b.done < b.n &&
 				 b.requests[b.done].kind == PG_RUN_OWN;

@@ -204,6 +204,40 @@ static void test_a_changed_type_is_retryable_in_a_transaction(void **state)
 	world_close(&w);
 }
 
+#define UUID "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+
+/* PostgreSQL keeps the type that it first inferred for a parameter. */
+static void test_a_literal_follows_the_type_of_its_column(void **state)
+{
+	static const char update[] =
+		"UPDATE k SET n = n + 1 WHERE id = '" UUID "'";
+	struct treaty_tx *tx;
+	struct at_world w;
+	int64_t first;
+
+	(void)state;
+	world_open_on(&w, PG, &at_once);
+	world_sql(&w, "CREATE TABLE k (id text PRIMARY KEY, n int);\n"
+		      "INSERT INTO k VALUES ('" UUID "', 1)");
+	check_undone(&w, "k", update, 1);
+	assert_int_equal(
+		run_text(&w, "ALTER TABLE k ALTER id TYPE uuid USING id::uuid"),
+		0);
+	check_undone(&w, "k", update, 1);
+	world_sql(&w, "ALTER TABLE k ALTER id TYPE text");
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(run_text(&w, "BEGIN"), 0);
+	first = run_text(&w, update);
+	assert_true(first == E_CONFLICT || first == 1);
+	assert_int_equal(run_text(&w, "ROLLBACK"), 0);
+	assert_int_equal(run_text(&w, "BEGIN"), 0);
+	assert_int_equal(run_text(&w, update), 1);
+	assert_int_equal(run_text(&w, "COMMIT"), 0);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT n FROM k"), 1);
+	world_close(&w);
+}
+
 static void test_a_prepared_statement_survives_changes(void **state)
 {
 	static const char *const changes[] = {
@@ -336,6 +370,7 @@ int main(void)
 		cmocka_unit_test(
 			test_a_reset_that_changes_the_session_is_noticed),
 		cmocka_unit_test(test_warnings_outlive_the_read_behind_them),
+		cmocka_unit_test(test_a_literal_follows_the_type_of_its_column),
 		cmocka_unit_test(test_a_trusted_trigger_is_in_the_after_image),
 	};
 

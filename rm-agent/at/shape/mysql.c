@@ -26,7 +26,7 @@ static void clear(struct mysql_shape *s)
 	if (s->result)
 		mysql_free_result(s->result);
 	s->result = NULL;
-	s->aside = false;
+	s->aside = s->after_stmt = false;
 }
 
 static void clear_warnings(struct mysql_shape *s)
@@ -34,6 +34,13 @@ static void clear_warnings(struct mysql_shape *s)
 	if (s->warnings)
 		mysql_free_result(s->warnings);
 	s->warnings = NULL;
+}
+
+void mysql_shape_keep_warnings(struct mysql_shape *s, MYSQL_RES *warnings)
+{
+	clear_warnings(s);
+	s->warnings = warnings;
+	s->after_stmt = true;
 }
 
 static void shape_free(struct treaty_at *at)
@@ -105,7 +112,7 @@ static bool show_warnings(struct call *c, struct bytes sql)
 
 	while (sql.len > 0 && strchr(" \t\r\n;", sql.data[sql.len - 1]))
 		sql.len--;
-	if (!s->aside || sql.len != n ||
+	if (!(s->after_stmt ? kept != NULL : s->aside) || sql.len != n ||
 	    strncasecmp((const char *)sql.data, show, n) != 0)
 		return false;
 	s->warnings = NULL;
@@ -173,7 +180,7 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 	bool failed = run_native(c, text) != 0;
 	int rc = OK;
 
-	mysql_followers_send(followers, !failed, true);
+	mysql_followers_send(followers, !failed);
 	failed = failed || mysql_read_query_result(c->mysql) != 0;
 	mysql_said_note(&s->said, c->mysql);
 	run->native = failed;

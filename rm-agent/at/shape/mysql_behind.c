@@ -3,7 +3,7 @@
 /*
  * MariaDB: sends the engine's read of the after image behind the application's
  * statement, in one round trip. The read clears the statement's warnings, so a
- * SHOW WARNINGS may go between the two.
+ * SHOW WARNINGS goes between the two.
  */
 
 bool mysql_followers_possible(struct treaty_at *at)
@@ -33,14 +33,13 @@ bool mysql_followers_begin(struct mysql_followers *f, struct treaty_at *at,
 	return f->handle != NULL;
 }
 
-void mysql_followers_send(struct mysql_followers *f, bool sent, bool warnings)
+void mysql_followers_send(struct mysql_followers *f, bool sent)
 {
 	struct my_db *m = f->db;
 
 	if (!f->handle)
 		return;
-	f->warnings_sent =
-		sent && warnings && mysql_query(m->conn, "SHOW WARNINGS") == 0;
+	f->warnings_sent = sent && mysql_query(m->conn, "SHOW WARNINGS") == 0;
 	f->read_sent =
 		sent && my_send(m, &f->behind->stmt, f->arena, f->handle) == OK;
 	(void)m->transport->pipeline(m, false);

@@ -37,10 +37,14 @@ struct mysql_shape {
 	struct mysql_said said;     /* the connection points to its .info */
 	struct mysql_outcome *more; /* for treaty_mysql_next_result() */
 	MYSQL_RES *warnings; /* what SHOW WARNINGS says of it; NULL: nothing */
+	bool after_stmt; /* a prepared statement has run since the last text */
 };
 
 /* NULL: no memory. */
 struct mysql_shape *mysql_shape_of(struct treaty_at *at);
+/* Takes over the rows for the SHOW WARNINGS that may follow a prepared statement.
+ * NULL: the server answers it. */
+void mysql_shape_keep_warnings(struct mysql_shape *s, MYSQL_RES *warnings);
 
 /* Note it as the connection has it now, … */
 void mysql_said_note(struct mysql_said *s, const MYSQL *mysql);
@@ -96,9 +100,9 @@ bool mysql_followers_possible(struct treaty_at *at);
  * the statement runs alone, and the two calls below do nothing. */
 bool mysql_followers_begin(struct mysql_followers *f, struct treaty_at *at,
 			   struct at_behind *behind, struct arena *arena);
-/* If the statement was `sent`: sends SHOW WARNINGS, if asked for, and the engine's read.
+/* If the statement was `sent`: sends SHOW WARNINGS and the engine's read.
  * The caller then reads the statement's reply. */
-void mysql_followers_send(struct mysql_followers *f, bool sent, bool warnings);
+void mysql_followers_send(struct mysql_followers *f, bool sent);
 /* Reads their replies. If the statement has `failed`, db_error() stays as it is.
  * Returns the warnings, which the caller frees, or NULL. */
 MYSQL_RES *mysql_followers_receive(struct mysql_followers *f, bool failed);

@@ -298,7 +298,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		return note(c, run);
 	followed = mysql_followers_begin(&followers, c->at, run->behind, arena);
 	failed = mysql_stmt_execute(stmt) != 0;
-	mysql_followers_send(&followers, !failed, false);
+	mysql_followers_send(&followers, !failed);
 	if (followed && !failed)
 		failed = myclient_read_reply(stmt) != 0;
 	if (failed ||
@@ -306,7 +306,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		rc = note(c, run);
 	else
 		note_done(c, out);
-	(void)mysql_followers_receive(&followers, rc != OK);
+	mysql_shape_keep_warnings(
+		c->shape, mysql_followers_receive(&followers, rc != OK));
 	return rc;
 }
 
@@ -473,6 +474,8 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 	    (stmt->param_count && !stmt->bind_param_done))
 		return mysql_stmt_execute(stmt);
 	at_error_clear(c.at);
+	if (c.at->shape)
+		mysql_shape_keep_warnings(c.at->shape, NULL);
 	if (c.s)
 		c.s->stored = false;
 	if (!at_concerned(c.at)) {

@@ -324,6 +324,36 @@ static void test_warnings_outlive_the_read_behind_them(void **state)
 	world_close(&w);
 }
 
+static void test_a_failed_prepared_update_shows_its_error(void **state)
+{
+	static const char sql[] = "UPDATE t SET n = 1e30 WHERE id = 1";
+	struct treaty_tx *tx;
+	struct at_world w;
+	MYSQL_STMT *stmt;
+	MYSQL_RES *rows;
+
+	(void)state;
+	world_open_on(&w, MY, &at_once);
+	warm_up(&w);
+	stmt = mysql_stmt_init(w.native);
+	assert_int_equal(treaty_mysql_stmt_prepare(stmt, sql, strlen(sql)), 0);
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(run_text(&w, "BEGIN"), 0);
+	assert_int_not_equal(treaty_mysql_stmt_execute(stmt), 0);
+	assert_int_equal(mysql_stmt_errno(stmt), 1264);
+	assert_int_equal(treaty_mysql_query(w.native, "SHOW WARNINGS"), 0);
+	rows = treaty_mysql_store_result(w.native);
+	assert_int_equal(mysql_num_rows(rows), 1);
+	assert_string_equal(mysql_fetch_row(rows)[1], "1264");
+	mysql_free_result(rows);
+	assert_int_equal(run_text(&w, BY_KEY), 1);
+	assert_int_equal(run_text(&w, "COMMIT"), 0);
+	assert_false(treaty_mysql_stmt_close(stmt));
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
 static void test_a_trailing_comment_is_not_the_after_image(void **state)
 {
 	struct at_world w;
@@ -371,6 +401,7 @@ int main(void)
 			test_a_reset_that_changes_the_session_is_noticed),
 		cmocka_unit_test(test_warnings_outlive_the_read_behind_them),
 		cmocka_unit_test(test_a_literal_follows_the_type_of_its_column),
+		cmocka_unit_test(test_a_failed_prepared_update_shows_its_error),
 		cmocka_unit_test(test_a_trusted_trigger_is_in_the_after_image),
 	};
 

@@ -218,6 +218,8 @@ static int again_stmt(struct treaty_at *at, const struct target *t,
 	return OK;
 }
 
+#define SKIP_LOCKED_SINCE 100600 /* MariaDB */
+
 int image_read_one(struct treaty_at *at, const struct target *t,
 		   const struct image *of, const struct db_stmt *join,
 		   struct arena *arena, struct db_stmt *out)
@@ -226,11 +228,16 @@ int image_read_one(struct treaty_at *at, const struct target *t,
 	struct value *v;
 	struct buf sql;
 
-	if (join->sql.len == 0)
-		return again_stmt(at, t, of, 0, 1, arena, out);
 	v = arena_array(arena, n, sizeof *v);
 	buf_init(&sql, &arena->as_mem);
-	image_sql_joined(&sql, t, join->sql);
+	if (join->sql.len > 0)
+		image_sql_joined(&sql, t, join->sql);
+	else
+		image_sql_by_key(&sql, t, 1);
+	/* The read also runs if the statement is a deadlock's victim. The row may then be
+	 * the winner's, and the application must not wait for that to end. */
+	if (join->sql.len == 0 && db_facts(at->db).version >= SKIP_LOCKED_SINCE)
+		buf_put_text(&sql, " SKIP LOCKED");
 	if (!v || buf_error(&sql) != OK)
 		return at_fail(at, E_NOMEM, "out of memory for an image");
 	for (size_t i = 0; i < join->n_params; i++)

@@ -172,8 +172,9 @@ static int read_after(struct work *w)
 				  : at_fail_db(w->at, b->rc,
 					       "reading the rows' image");
 	}
-	/* No row: the home may be another's. The undo row's INSERT finds that out. */
-	if (!b->ran || (joined && b->result.n_rows == 0))
+	/* No row: it was skipped, or the home may be another's. The undo row's INSERT
+	 * finds that out. */
+	if (!b->ran || b->result.n_rows == 0)
 		return image_read_again(w->at, w->target, &w->before,
 					&w->after);
 	if (joined)

@@ -1,3 +1,4 @@
+#include "rm-agent/clock.h"
 #include "tests/live/support/at_world.h"
 
 #include <treaty/mysql.h>
@@ -354,6 +355,45 @@ static void test_a_failed_prepared_update_shows_its_error(void **state)
 	world_close(&w);
 }
 
+/* The winner gets the victim's row, which the read behind the statement asks for. */
+static void test_a_deadlock_is_reported_while_the_winner_goes_on(void **state)
+{
+	static const char wants[] = "UPDATE t SET s = 'w' WHERE id = 1";
+	struct at_world w, winner;
+	struct treaty_tx *tx;
+	uint64_t start;
+
+	(void)state;
+	world_open_on(&w, MY, &at_once);
+	world_sql(&w, "ALTER TABLE t ADD UNIQUE (n)");
+	world_open_second(&winner, &w, &at_once);
+	assert_int_equal(run_text(&w, "SET innodb_lock_wait_timeout = 20"), 0);
+	/* InnoDB's victim is the transaction that has changed less. */
+	assert_int_equal(mysql_query(winner.native, "BEGIN"), 0);
+	for (int i = 0; i < 20; i++)
+		assert_int_equal(
+			mysql_query(winner.native,
+				    "UPDATE t SET n = n + 1 WHERE id = 2"),
+			0);
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(run_text(&w, "BEGIN"), 0);
+	assert_int_equal(run_text(&w, "UPDATE t SET s = 'v' WHERE id = 1"), 1);
+	assert_int_equal(mysql_send_query(winner.native, wants, strlen(wants)),
+			 0);
+	start = clock_ms();
+	assert_int_equal(run_text(&w, "UPDATE t SET n = 40 WHERE id = 1"),
+			 E_DEADLOCK);
+	assert_true(clock_ms() - start < 15000);
+	assert_int_equal(mysql_errno(w.native), 1213);
+	assert_int_equal(run_text(&w, "ROLLBACK"), 0);
+	assert_false(mysql_read_query_result(winner.native));
+	assert_int_equal(mysql_query(winner.native, "ROLLBACK"), 0);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close_second(&winner);
+	world_close(&w);
+}
+
 static void test_a_trailing_comment_is_not_the_after_image(void **state)
 {
 	struct at_world w;
@@ -402,6 +442,8 @@ int main(void)
 		cmocka_unit_test(test_warnings_outlive_the_read_behind_them),
 		cmocka_unit_test(test_a_literal_follows_the_type_of_its_column),
 		cmocka_unit_test(test_a_failed_prepared_update_shows_its_error),
+		cmocka_unit_test(
+			test_a_deadlock_is_reported_while_the_winner_goes_on),
 		cmocka_unit_test(test_a_trusted_trigger_is_in_the_after_image),
 	};
 

@@ -180,32 +180,32 @@ static struct {
 	struct at_link desk;
 	uint64_t waits_ms[16];
 	size_t n;
+	int refusal;
 } registrations;
 
-/* The first registration finds the row held for longer than it may wait. */
-static int time_out_once(void *ctx, struct treaty_tx *tx,
-			 const struct agent_branch *branch, uint64_t *id,
-			 struct agent_conflict *conflict)
+/* The first registration finds the row held, and cannot wait for it. */
+static int refuse_once(void *ctx, struct treaty_tx *tx,
+		       const struct agent_branch *branch, uint64_t *id,
+		       struct agent_conflict *conflict)
 {
 	registrations.waits_ms[registrations.n++] = branch->wait_ms;
 	if (registrations.n > 1)
 		return registrations.desk.enlist(ctx, tx, branch, id, conflict);
 	memcpy(conflict->holder, "other:1:1", sizeof "other:1:1");
-	return E_TIMEOUT;
+	return registrations.refusal;
 }
 
-/* The wait may have blocked the holder, so the next attempts give their rows up. */
-static void test_a_write_waits_with_its_rows_unless_that_failed(void **state)
+static void check_waits_after(int refusal, int n_databases)
 {
 	struct at_world w;
 
-	(void)state;
-	EACH_WORLD(w, 3, NULL) {
+	registrations.refusal = refusal;
+	EACH_WORLD(w, n_databases, NULL) {
 		struct treaty_tx *tx = at_desk_begin(&w.desk);
 
 		registrations.desk = w.at->link;
 		registrations.n = 0;
-		w.at->link.enlist = time_out_once;
+		w.at->link.enlist = refuse_once;
 		for (int i = 0; i < 10; i++)
 			world_exec(&w, "UPDATE t SET n = n + 1 WHERE id = 1",
 				   OK);
@@ -222,11 +222,26 @@ static void test_a_write_waits_with_its_rows_unless_that_failed(void **state)
 	}
 }
 
+/* The wait may have blocked the holder, so the next attempts give their rows up. */
+static void test_a_write_waits_with_its_rows_unless_that_failed(void **state)
+{
+	(void)state;
+	check_waits_after(E_TIMEOUT, 3);
+}
+
+static void test_a_full_queue_of_waiters_sends_a_write_outside(void **state)
+{
+	(void)state;
+	check_waits_after(E_LIMIT, 2);
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
 		cmocka_unit_test(
 			test_a_write_waits_with_its_rows_unless_that_failed),
+		cmocka_unit_test(
+			test_a_full_queue_of_waiters_sends_a_write_outside),
 		cmocka_unit_test(test_skip_locked_leaves_out_what_others_hold),
 		cmocka_unit_test(test_a_worker_takes_a_job_that_nobody_holds),
 		cmocka_unit_test(test_nowait_fails_at_once),

@@ -127,6 +127,10 @@ static unsigned long least_trips(struct at_world *w, const char *outside,
 		if (outside)
 			run_script(w, outside, run);
 		tx = at_desk_begin(&w->desk);
+		/* The observer's last COM_STMT_CLOSE has no reply, so the relay might count
+		 * it late. */
+		if (w->dialect == DIALECT_MYSQL)
+			assert_int_equal(db_command(w->eye, "DO 0"), OK);
 		postpone_catalog_checks(w);
 		trips = relay->round_trips;
 		work(w, ctx, run);

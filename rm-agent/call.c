@@ -90,6 +90,13 @@ static void hand_on(struct agent *a)
 			&CONTAINER_OF(next, struct call, link)->ended);
 }
 
+static void stop_pumping(struct treaty *t)
+{
+	t->agent->pump = NULL;
+	hand_on(t->agent);
+	loop_flush(t); /* the loop's thread may not know the next deadline */
+}
+
 /* Do the loop's work until the call has ended, or (without threads) until there
  * is a handler to run. Locked. */
 static void pump(struct treaty *t, const struct call *c)
@@ -99,9 +106,7 @@ static void pump(struct treaty *t, const struct call *c)
 		sleep_pumping(t);
 		loop_turn(t);
 	}
-	t->agent->pump = NULL;
-	hand_on(t->agent);
-	loop_flush(t); /* the loop's thread may not know the next deadline */
+	stop_pumping(t);
 }
 
 /* Wait until the call has ended. Locked. */
@@ -210,8 +215,7 @@ static void pump_once(struct treaty *t, const struct call *c)
 		return;
 	t->agent->pump = c;
 	loop_turn(t);
-	t->agent->pump = NULL;
-	hand_on(t->agent);
+	stop_pumping(t);
 }
 
 int call_poll(struct treaty *t, const struct msg *m, uint64_t timeout_ms,

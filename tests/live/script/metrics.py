@@ -331,7 +331,9 @@ def check_agent(http, agents):
 
 def check_page(m):
     with open(os.path.join(source, "docs/reference/metrics.md"), encoding="utf-8") as f:
-        page = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", f.read(), re.M))
+        # live/proxy_daemon checks the proxy's rows.
+        rows = "".join(line for line in f if not line.startswith("| `treaty_proxy_"))
+    page = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", rows, re.M))
     page = {name: kind for name, kind in page.items()
             if not name.startswith("treaty_group_")}  # live/group_test
     for name in sorted(set(page) ^ set(m.types)):
@@ -342,12 +344,10 @@ def check_page(m):
     used = {}
     for name, labels in m.samples:
         used.setdefault(m.family(name), set()).update(k for k, _ in labels)
-    with open(os.path.join(source, "docs/reference/metrics.md"), encoding="utf-8") as f:
-        for name, labels in re.findall(r"^\| `(\w+)` \| \w+ \|(.*?)\|",
-                                       f.read(), re.M):
-            said = set(re.findall(r"`(\w+)`", labels))
-            if said != used.get(name, set()) - {"le"}:
-                wrong.append("%s: docs/reference/metrics.md has other labels" % name)
+    for name, labels in re.findall(r"^\| `(\w+)` \| \w+ \|(.*?)\|", rows, re.M):
+        said = set(re.findall(r"`(\w+)`", labels))
+        if said != used.get(name, set()) - {"le"}:
+            wrong.append("%s: docs/reference/metrics.md has other labels" % name)
     text = json.dumps([[n, sorted(l)] for n, l in m.samples])
     for secret in ("127.0.0.1", "7090", 'a \\"name', "confirm\""):
         if secret in text:

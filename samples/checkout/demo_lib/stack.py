@@ -35,7 +35,7 @@ def ask(method, url, body=None, timeout=60, token=None):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         with opener.open(request, timeout=timeout) as r:
-            is_text = r.headers.get_content_type() == "text/plain"
+            is_text = r.headers.get("Content-Type", "").startswith("text/plain")
             return r.status, {} if is_text else json.load(r)
     except urllib.error.HTTPError as e:
         try:

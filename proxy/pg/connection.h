@@ -54,7 +54,7 @@ static inline bool pg_at_rest(const struct pg_connection *c)
  * the connection ends. `refusal`, if not NULL, is the answer to any login. */
 bool pg_login(struct pg_connection *c, const char *refusal);
 
-/* ---- reply.c ---- */
+/* ---- replies.c ---- */
 
 /* Notes ParameterStatus and BackendKeyData. */
 void pg_note_report(struct pg_connection *c, const struct pg_message *m);

@@ -50,8 +50,17 @@ class Monitored:
 
     def fail_over(self, sentinel):
         old, s = self.master(sentinel), self.sentinels[sentinel]
-        until("the failover begins", lambda: "OK" in s.text("SENTINEL", "FAILOVER", "m"))
-        until("there is a new master", lambda: self.master(sentinel) is not old)
+
+        def has_failed_over():
+            # Sentinel aborts a failover that is slow, or that another Sentinel has reverted.
+            running = "failover_in_progress" in s.text("SENTINEL", "MASTER", "m")
+            if self.master(sentinel) is not old:
+                return True
+            if not running:
+                s.text("SENTINEL", "FAILOVER", "m")
+            return False
+
+        until("there is a new master", has_failed_over)
         self.settle(self.master(sentinel))
         for i in range(len(self.sentinels)):
             until("the Sentinels agree", lambda i=i: self.master(i) is self.master(sentinel))

@@ -100,11 +100,11 @@ def connect_postgresql(dsn: str) -> Callable[[str], None]:
 
 def connect_mysql(dsn: str) -> Callable[[str], None]:
     my, url = ctypes.CDLL("libmariadb.so.3"), urlsplit(dsn)
-    my.mysql_init.restype = my.mysql_store_result.restype = POINTER
+    my.mysql_init.restype = my.mysql_real_connect.restype = my.mysql_store_result.restype = POINTER
     connection = POINTER(my.mysql_init(None))
     login = (url.hostname, url.username, url.password, url.path[1:])
-    my.mysql_real_connect(connection, *(str(part).encode() for part in login), url.port, None,
-                          ctypes.c_ulong(0))
+    check("a connection", my.mysql_real_connect(
+        connection, *(str(part).encode() for part in login), url.port, None, ctypes.c_ulong(0)))
 
     def run(statement: str) -> None:
         check(statement, my.mysql_query(connection, statement.encode()) == 0)

@@ -302,6 +302,8 @@ static void tcc_start(void)
 
 static void tcc_open(struct load_client *c)
 {
+	/* Each client but the first would be told that the table exists. */
+	PQclear(PQexec(c->pg, "SET client_min_messages = warning"));
 	if (treaty_barrier_create_mysql(c->my, NULL) ||
 	    treaty_barrier_create_pg(c->pg, NULL))
 		load_fail("TCC", treaty_last_error());

@@ -3,6 +3,11 @@ import { defineConfig } from 'vite';
 // `npm run dev` serves the sources and asks a treatyd on its default address.
 export default defineConfig({
 	base: '/',
+	// treatyd puts its base path in front of the URLs in index.html. It serves the other files
+	// unchanged, so they must refer to each other relatively.
+	experimental: {
+		renderBuiltUrl: (file, { hostType }) => (hostType === 'html' ? `/${file}` : { relative: true }),
+	},
 	esbuild: { jsx: 'automatic', jsxImportSource: 'preact' },
 	build: {
 		target: 'es2020',

@@ -56,11 +56,25 @@ export function follow(): void {
 	location.reload();
 }
 
+/*
+ * The path below which a reverse proxy serves Treaty: "" or, for example, "/treaty".
+ * treatyd writes its setting http_base_path into the page.
+ */
+export const BASE_PATH =
+	typeof document === 'undefined'
+		? ''
+		: (document.querySelector<HTMLMetaElement>('meta[name=treaty-base]')?.content ?? '').replace(/\/$/, '');
+
+/* The URL of an API path such as "stats", or of another one such as "/metrics". */
+export function apiUrl(path: string): string {
+	return BASE_PATH + (path.startsWith('/') ? path : `/api/v1/${path}`);
+}
+
 async function ask(path: string, init: RequestInit): Promise<string> {
 	let response: Response;
 	let text: string;
 	try {
-		response = await fetch(path.startsWith('/') ? path : `/api/v1/${path}`, {
+		response = await fetch(apiUrl(path), {
 			cache: 'no-store',
 			credentials: 'same-origin',
 			redirect: 'manual',

@@ -3,6 +3,7 @@
  * One stream for the whole console. While it flows, pages ask only when they
  * are told to; if it is refused, they poll slowly.
  */
+import { apiUrl } from './api';
 import { store } from './store';
 
 /* What pages can be told about: the kinds of events, and the members of
@@ -69,7 +70,7 @@ export class Events {
 	private again(): void {
 		this.drop();
 		const source = this.connect(
-			'/api/v1/events' + (this.xid ? `?xid=${encodeURIComponent(this.xid)}` : ''),
+			apiUrl('events') + (this.xid ? `?xid=${encodeURIComponent(this.xid)}` : ''),
 		);
 		this.source = source;
 		stream.set('connecting');

@@ -1,5 +1,6 @@
 /* Where the console is: real paths below /console/, so links can be sent. */
 import type { ComponentChildren } from 'preact';
+import { BASE_PATH } from './api';
 import { store, useStore } from './store';
 
 export interface Place {
@@ -7,11 +8,16 @@ export interface Place {
 	query: Record<string, string>;
 }
 
-const BASE = '/console';
+const BASE = `${BASE_PATH}/console`;
+
+/* treatyd also serves the page without the base path. */
+function withoutBase(path: string): string {
+	return `${path}/`.startsWith(`${BASE_PATH}/`) ? path.slice(BASE_PATH.length) : path;
+}
 
 export function placeOf(url: string): Place {
 	const [path, search = ''] = url.split('?', 2);
-	const rest = path === '/' ? '' : path.replace(/^\/console\/?/, '');
+	const rest = withoutBase(path).replace(/^\/console\/?/, '');
 	const query: Record<string, string> = {};
 	new URLSearchParams(search).forEach((value, name) => (query[name] = value));
 	return { parts: rest.split('/').filter(Boolean).map(unescapePart), query };

@@ -11,6 +11,7 @@ export interface Me {
 	kind: 'user' | 'token';
 	name: string;
 	role?: string; /* of a user */
+	oidc?: boolean; /* logged in through the identity provider */
 	scopes?: string[]; /* of a token */
 	csrf?: string;
 	must_change?: boolean;

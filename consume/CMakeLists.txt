@@ -19,7 +19,11 @@ set_target_properties(treaty-consume PROPERTIES LINKER_LANGUAGE C
 target_link_libraries(treaty-consume PUBLIC treaty PRIVATE
   treaty_redisclient treaty_base PkgConfig::RDKAFKA PkgConfig::SODIUM
   Threads::Threads)
-target_include_directories(treaty-consume INTERFACE ${include})
+target_include_directories(treaty-consume INTERFACE $<BUILD_INTERFACE:${include}>)
+set(map ${CMAKE_CURRENT_SOURCE_DIR}/treaty-consume.map)
+target_link_options(treaty-consume PRIVATE -Wl,--version-script=${map})
+set_target_properties(treaty-consume PROPERTIES LINK_DEPENDS ${map} EXPORT_NAME consume)
+add_library(treaty::consume ALIAS treaty-consume)
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_link_options(treaty-consume PRIVATE -Wl,-z,defs)
 endif()
@@ -30,8 +34,20 @@ foreach(place PREFIX LIBDIR INCLUDEDIR)
                          DEFINITION TREATY_PC_${place})
 endforeach()
 configure_file(treaty-consume.pc.in treaty-consume.pc @ONLY)
-install(TARGETS treaty-consume LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
+install(TARGETS treaty-consume EXPORT treaty-consume
+        LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(FILES include/treaty/consume.h
         DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/treaty)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/treaty-consume.pc
         DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+
+# find_package(treaty-consume): the target treaty::consume, which brings treaty::treaty.
+set(package ${CMAKE_INSTALL_LIBDIR}/cmake/treaty-consume)
+install(EXPORT treaty-consume NAMESPACE treaty:: FILE treaty-consume-targets.cmake
+        DESTINATION ${package})
+configure_file(treaty-consume-config.cmake.in treaty-consume-config.cmake @ONLY)
+write_basic_package_version_file(treaty-consume-config-version.cmake
+                                 COMPATIBILITY SameMajorVersion)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/treaty-consume-config.cmake
+              ${CMAKE_CURRENT_BINARY_DIR}/treaty-consume-config-version.cmake
+        DESTINATION ${package})

@@ -7,12 +7,13 @@
 
 set(parts treaty_agent treaty_undo treaty_sqlparse treaty_wire treaty_myclient
           treaty_base)
+if(TARGET treaty_tls)
+  list(INSERT parts 1 treaty_tls)
+endif()
 
 add_library(treaty_version OBJECT version.c)
 target_include_directories(treaty_version
                            PRIVATE ${treaty_SOURCE_DIR}/rm-agent/include)
-target_compile_definitions(treaty_version
-                           PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 
 set(archives)
 foreach(part IN LISTS parts)
@@ -48,16 +49,19 @@ if(TREATY_LIBMYSQLCLIENT)
 endif()
 target_link_libraries(treaty PRIVATE
   PkgConfig::PQ PkgConfig::MYSQL PkgConfig::SQLITE
-  PkgConfig::CJSON PkgConfig::ZSTD PkgConfig::SODIUM Threads::Threads)
+  PkgConfig::CJSON PkgConfig::ZSTD PkgConfig::SODIUM PkgConfig::GNUTLS Threads::Threads)
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_link_options(treaty PRIVATE -Wl,-z,defs)
 endif()
+set(map ${CMAKE_CURRENT_SOURCE_DIR}/treaty.map)
+target_link_options(treaty PRIVATE -Wl,--version-script=${map})
+set_target_properties(treaty PROPERTIES LINK_DEPENDS ${map})
 
 # What the static library needs, by name: whoever only uses the shared one needs
 # no development packages of others.
 set(needs ${PQ_LIBRARIES} ${MYSQL_LIBRARIES} ${SQLITE_LIBRARIES}
           ${CJSON_LIBRARIES} ${ZSTD_LIBRARIES}
-          ${SODIUM_LIBRARIES})
+          ${SODIUM_LIBRARIES} ${GNUTLS_LIBRARIES})
 list(REMOVE_DUPLICATES needs)
 target_link_libraries(treaty_static INTERFACE ${needs} -pthread)
 if(TREATY_LIBMYSQLCLIENT) # often outside the linker's default path

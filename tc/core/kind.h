@@ -36,7 +36,10 @@ struct gtx_facts {
 	struct bytes error;            /* last error, branches aside */
 	struct saga_waits waits;
 	struct lane *asked; /* the participant it waits for, branches aside */
-	bool stalled;       /* the time since its decision counts as overdue */
+	struct lane
+		*hindered; /* that of a saga's step that fails or is stuck */
+	uint64_t moved_wall_ms; /* when a saga last made progress */
+	bool stalled; /* the time since its decision counts as overdue */
 	const struct timer *timer; /* fires next, branches aside */
 	enum next_event next;      /* what happens when it does */
 };

@@ -139,6 +139,51 @@ static int admit(struct core *c, struct gtx *g, const struct request *rq,
 	return OK;
 }
 
+/* ---- who blocks whom (core_blockers) ---- */
+
+static void note_blocking(const struct core *c, struct lock_party *holder)
+{
+	struct lock_blocking *b = &holder->blocking;
+
+	if (!b->began)
+		b->first_ms = c->now_ms;
+	b->began = true;
+	b->last_ms = c->now_ms;
+}
+
+/* Only the first holder counts the victim, and only once: clients that do not wait
+ * in the queue repeat their request many times. */
+static void note_conflict(const struct core *c, struct lock_party *victim,
+			  const struct lock_set *set)
+{
+	bool counted = false;
+
+	for (size_t i = 0; i < set->n; i++) {
+		struct lock *l = lock_set_at(set, i);
+		struct lock_party *holder =
+			lock_holder(l, victim, lock_set_shares(set, i));
+
+		if (!holder)
+			continue;
+		l->contended = true;
+		note_blocking(c, holder);
+		if (counted)
+			continue;
+		counted = true;
+		holder->blocking.n_blocked +=
+			victim->blocking.blocked_by != holder->number;
+		victim->blocking.blocked_by = holder->number;
+	}
+}
+
+/* A waiter that gets its keys blocks the rest of their queues. */
+static void note_granted(const struct core *c, const struct lock_set *set)
+{
+	for (size_t i = 0; i < set->n; i++)
+		if (!list_empty(&lock_set_at(set, i)->crowd->queue))
+			note_blocking(c, set->party);
+}
+
 /* ---- waiting ---- */
 
 void waiter_free(struct core *c, struct waiter *w)
@@ -184,6 +229,7 @@ static void waiter_conflict(struct core *c, struct waiter *w, int err)
 					&w->wait, &block);
 	struct lock_party *by = blocked ? block.by : NULL;
 
+	note_conflict(c, w->wait.party, w->set);
 	waiter_refuse(c, w, err, NULL);
 	if (by)
 		name_holder(c, &w->answer, by, w->set->keys[block.key]);
@@ -316,8 +362,10 @@ int unit_grant(struct core *c)
 		return rc;
 	c->n_waiters--;
 	lock_wait_leave(wait, &c->locks);
-	if (wait->takes)
+	if (wait->takes) {
+		note_granted(c, w->set);
 		w->set = NULL; /* the branch has it */
+	}
 	waiter_free(c, w);
 	break_cycles(c, &g->party); /* it may wait for something else, too */
 	return 1;
@@ -408,6 +456,7 @@ static int conflict(struct core *c, struct gtx *g, const struct request *rq,
 {
 	struct answer a = answer_about(rq, E_CONFLICT, g);
 
+	note_conflict(c, &g->party, set);
 	if (rq->wait_ms > 0 && !block->closing) {
 		if (c->n_waiters < c->config.waiters_max && lock_bytes_fit(c))
 			return start_waiting(c, g, rq, set);

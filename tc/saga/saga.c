@@ -40,6 +40,7 @@ static int say_blocked(const struct run *r, struct saga_turn *turn)
 	turn->status = status_of(r->frames[0], true, r->agenda.moving > 0);
 	turn->error = turn->hindrance = why.error;
 	turn->message = turn->hindrance_message = why.message;
+	turn->hindrance_service = (struct bytes){ 0 };
 	return rc;
 }
 
@@ -61,6 +62,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	turn->message = stuck ? stuck->message : f->message;
 	turn->hindrance = worst ? worst->error : (struct bytes){ 0 };
 	turn->hindrance_message = worst ? worst->message : (struct bytes){ 0 };
+	turn->hindrance_service =
+		worst ? task_def(r, worst)->service : (struct bytes){ 0 };
 	turn->calls = r->calls;
 	turn->n_calls = r->n_calls;
 	turn->answered = r->answered;

@@ -282,6 +282,7 @@ struct saga_turn {
 	/* The same of what hinders it now; empty if nothing does. */
 	struct bytes hindrance;
 	struct bytes hindrance_message;
+	struct bytes hindrance_service; /* of that step; empty if it has none */
 	struct saga_waiting waiting;
 	struct saga_waiting sleeping;
 	struct bytes pivot; /* a point of no return that is passed; or empty */

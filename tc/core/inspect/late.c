@@ -70,6 +70,10 @@ static struct bytes why_late(const struct core *c, const struct branch *b)
 	if (holder && holder->status == GTX_BEGIN)
 		return BYTES("an undecided message holds the key of the oldest "
 			     "delivery; `treaty tx show` names it");
+	if (holder && branch_trouble(b)->error.len == 0 &&
+	    gtx_status_hung((int)gtx_shown(holder)))
+		return BYTES("an earlier message with the same key is a dead "
+			     "letter or paused; `treaty tx show` names it");
 	return branch_trouble(b)->error;
 }
 
@@ -101,10 +105,25 @@ static bool is_asked(const struct branch *b)
 	       (at == PLACE_BLOCKED && b->delivery && b->delivery->line.stands);
 }
 
+bool late_branch_waits(const struct core *c, const struct branch *b,
+		       uint64_t wall_ms, uint64_t *waited_ms,
+		       struct bytes *error)
+{
+	uint64_t decided_wall_ms = b->gtx->decided_wall_ms;
+	uint64_t waited = branch_waited_ms(b, since(wall_ms, decided_wall_ms));
+
+	if (decided_wall_ms == 0 || !is_asked(b) ||
+	    (waited == 0 && b->delivery && b->delivery->after_ms > 0))
+		return false;
+	*waited_ms = waited;
+	*error = waited > c->config.late_after_ms ? why_late(c, b)
+						  : branch_trouble(b)->error;
+	return true;
+}
+
 static void count_gtx(const struct core *c, const struct gtx *g,
 		      uint64_t wall_ms)
 {
-	uint64_t decided_ms = since(wall_ms, g->decided_wall_ms);
 	uint64_t after_ms = c->config.late_after_ms;
 	const struct gtx_facts f = gtx_facts(g);
 
@@ -114,14 +133,12 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 		count(f.asked->resource, g, late_by(c, g, wall_ms), f.error);
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
-		uint64_t waited = branch_waited_ms(b, decided_ms);
+		struct bytes error;
+		uint64_t waited;
 
-		if (g->decided_wall_ms == 0 || !is_asked(b) ||
-		    (waited == 0 && b->delivery && b->delivery->after_ms > 0))
-			continue;
-		count(b->job.lane->resource, g, waited > after_ms ? waited : 0,
-		      waited > after_ms ? why_late(c, b)
-					: branch_trouble(b)->error);
+		if (late_branch_waits(c, b, wall_ms, &waited, &error))
+			count(b->job.lane->resource, g,
+			      waited > after_ms ? waited : 0, error);
 	}
 }
 

@@ -27,6 +27,11 @@ uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms);
 uint64_t late_by(const struct core *c, const struct gtx *g, uint64_t wall_ms);
 /* The transaction whose delivery is first in the line in which b waits, or NULL. */
 const struct gtx *late_key_holder(const struct core *c, const struct branch *b);
+/* Whether the branch waits for its participant in phase two; if so, for how long
+ * and with which error. */
+bool late_branch_waits(const struct core *c, const struct branch *b,
+		       uint64_t wall_ms, uint64_t *waited_ms,
+		       struct bytes *error);
 /* Does work wait for this resource while no participant serves it? */
 bool late_unserved(const struct resource *r);
 

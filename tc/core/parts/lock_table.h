@@ -32,6 +32,14 @@
 
 struct lock_wait;
 
+/* A party's conflicts, for core_blockers(). No grant depends on them. */
+struct lock_blocking {
+	uint64_t blocked_by; /* the holder that last counted this party */
+	uint64_t first_ms, last_ms; /* when it blocked another party */
+	uint32_t n_blocked;
+	bool began; /* .first_ms is set */
+};
+
 /* Embedded in a transaction; zeroed but for .number and lock_party_init(). */
 struct lock_party {
 	uint64_t number; /* never 0; a higher one is younger */
@@ -40,6 +48,7 @@ struct lock_party {
 	struct list waits;          /* of struct lock_wait */
 	struct lock_seeker *seeker; /* NULL: it never had to wait */
 	bool closing; /* rolls back: nobody may wait for it any more */
+	struct lock_blocking blocking;
 };
 
 /* What a party needs that waits, and keeps. */
@@ -62,7 +71,8 @@ struct lock {
 	uint32_t holds;           /* of the owner's claimed sets */
 	uint32_t pins; /* of all sets; the lock lives while there is one */
 	uint32_t len;
-	bool row; /* lock_key_is_row() */
+	bool row;       /* lock_key_is_row() */
+	bool contended; /* a request found it held */
 	uint8_t key[];
 };
 

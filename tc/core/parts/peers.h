@@ -79,6 +79,7 @@ struct peer {
 struct peers {
 	const struct mem *mem;
 	uint64_t seed;
+	uint64_t cause_salt; /* hides resource names in ids: core_causes.h */
 	size_t peers_max;
 	size_t in_flight_max;
 	size_t n_agents;      /* peers but for those of origins */

@@ -27,6 +27,15 @@ static struct bytes resource_of(struct core *c, struct bytes service)
 	return fx_take(&c->fx, &b);
 }
 
+int call_lane_get(struct lane **out, struct core *c, struct bytes service)
+{
+	struct bytes resource = resource_of(c, service);
+
+	return fx_ok(&c->fx)
+		       ? lane_get(out, &c->peers, resource, BYTES(""), true)
+		       : E_NOMEM;
+}
+
 static struct bytes put_behind(uint8_t **to, struct bytes b)
 {
 	struct bytes copy = { *to, b.len };
@@ -58,12 +67,8 @@ int call_new(struct call **out, struct core *c, struct gtx *g,
 {
 	size_t len = from->step.len + from->service.len + from->method.len +
 		     from->http.len + from->input.len;
-	struct bytes resource = resource_of(c, from->service);
-	struct call *call;
+	struct call *call = mem_alloc(c->mem, sizeof *call + len);
 
-	if (!fx_ok(&c->fx))
-		return E_NOMEM;
-	call = mem_alloc(c->mem, sizeof *call + len);
 	if (!call)
 		return E_NOMEM;
 	if (job_init(c, &call->job, JOB_CALL) != OK) {
@@ -77,8 +82,7 @@ int call_new(struct call **out, struct core *c, struct gtx *g,
 	fill(call, from);
 	if (from->timeout_ms)
 		call->lost_ms = saga_now(c) + from->timeout_ms;
-	if (lane_get(&call->job.lane, &c->peers, resource, BYTES(""), true) !=
-	    OK) {
+	if (call_lane_get(&call->job.lane, c, from->service) != OK) {
 		call_free(c, call);
 		return E_NOMEM;
 	}

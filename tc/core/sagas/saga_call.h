@@ -8,6 +8,9 @@
 #include "tc/core/sagas/saga_run.h"
 
 extern const struct job_hooks call_job;
+/* The lane for calls of this service; lane_put() gives it back. OK or E_NOMEM. */
+MUST_CHECK int call_lane_get(struct lane **out, struct core *c,
+			     struct bytes service);
 MUST_CHECK int call_new(struct call **out, struct core *c, struct gtx *g,
 			const struct saga_call *from);
 void call_free(struct core *c, struct call *call);

@@ -32,6 +32,8 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 	f->version = saga_def_version(run->machine->def);
 	f->error = run->error;
 	f->waits = run->waits;
+	f->hindered = run->hindered;
+	f->moved_wall_ms = run->moved_wall_ms;
 	f->next = next_event_of(run);
 	if (run->waits.why.len == 0 && !gtx_status_hung((int)g->status)) {
 		f->asked = run->asked;

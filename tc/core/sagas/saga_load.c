@@ -152,7 +152,10 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	g->status = saga_gtx_status(turn);
 	run->status = turn->status;
 	run->backward = turn->backward;
-	return saga_waits_of(c, turn, &run->waits);
+	run->retrying = turn->retrying;
+	run->moved_wall_ms = c->wall_ms;
+	rc = saga_hindrance(c, &run->error, &run->hindered);
+	return rc == OK ? saga_waits_of(c, turn, &run->waits) : rc;
 }
 
 static int attach(struct core *c, struct saga_run *run)

@@ -50,6 +50,7 @@ void saga_run_free(struct core *c, struct saga_run *run)
 	saga_waits_free(c, &run->waits);
 	model_free_bytes(c->mem, run->loaded_key);
 	lane_put(&c->peers, run->asked);
+	lane_put(&c->peers, run->hindered);
 	mem_free(c->mem, run);
 }
 
@@ -178,22 +179,30 @@ static bool is_news(enum gtx_status from, enum gtx_status to)
 
 /* ---- staging ---- */
 
-static int stage_texts(struct core *c, struct saga_move_staged *m)
+int saga_hindrance(struct core *c, struct bytes *error, struct lane **lane)
 {
 	const struct saga_turn *turn = &c->sagas->turn;
-	struct bytes error = { 0 };
+	struct bytes text = { 0 };
 
 	if (turn->hindrance.len > 0)
-		error = fx_printf(&c->fx, "%.*s: %.*s",
-				  (int)turn->hindrance.len,
-				  (const char *)turn->hindrance.data,
-				  (int)turn->hindrance_message.len,
-				  (const char *)turn->hindrance_message.data);
+		text = fx_printf(&c->fx, "%.*s: %.*s", (int)turn->hindrance.len,
+				 (const char *)turn->hindrance.data,
+				 (int)turn->hindrance_message.len,
+				 (const char *)turn->hindrance_message.data);
 	if (!fx_ok(&c->fx) ||
-	    model_dup(&m->error, c->mem,
-		      model_cut(error, c->config.text_max)) != OK)
+	    model_dup(error, c->mem, model_cut(text, c->config.text_max)) != OK)
 		return E_NOMEM;
-	return saga_waits_of(c, turn, &m->waits);
+	if (turn->hindrance_service.len == 0 ||
+	    !(turn->retrying || turn->status == SAGA_HUNG))
+		return OK;
+	return call_lane_get(lane, c, turn->hindrance_service);
+}
+
+static int stage_texts(struct core *c, struct saga_move_staged *m)
+{
+	int rc = saga_hindrance(c, &m->error, &m->hindered);
+
+	return rc == OK ? saga_waits_of(c, &c->sagas->turn, &m->waits) : rc;
 }
 
 /* The numbers of new parts come behind that of a new transaction. */
@@ -301,6 +310,7 @@ void saga_run_discard(struct core *c, struct gtx *g, struct saga_move_staged *m)
 	model_free_bytes(c->mem, m->state);
 	saga_parts_discard(c, m);
 	model_free_bytes(c->mem, m->error);
+	lane_put(&c->peers, m->hindered);
 	saga_waits_free(c, &m->waits);
 	if (m->ending.tomb)
 		ending_discard(c, g, &m->ending);
@@ -335,6 +345,10 @@ static void take_state(struct core *c, struct saga_run *run,
 	}
 	model_free_bytes(c->mem, run->error);
 	saga_waits_free(c, &run->waits);
+	lane_put(&c->peers, run->hindered);
+	if (!run->retrying)
+		run->moved_wall_ms = c->wall_ms;
+	run->hindered = m->hindered;
 	run->error = m->error;
 	run->waits = m->waits;
 	run->status = c->sagas->turn.status;

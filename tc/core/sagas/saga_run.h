@@ -69,7 +69,10 @@ struct saga_run {
 	/* Of the last call. It is held between attempts, too: so it is known
 	 * whom the run waits for, and how that one is. NULL: none yet. */
 	struct lane *asked;
-	struct list resumes; /* on saga_core.resumes after a load */
+	struct lane *hindered; /* of the step that fails or is stuck; or NULL */
+	uint64_t
+		moved_wall_ms; /* the last move before any retries; or the load */
+	struct list resumes;   /* on saga_core.resumes after a load */
 
 	uint64_t number;         /* of its transaction */
 	uint64_t machine_id;     /* while loading */
@@ -117,6 +120,7 @@ struct saga_core {
 struct saga_move_staged {
 	bool idle; /* nothing changed */
 	struct bytes state, error;
+	struct lane *hindered;
 	struct saga_stored *parts; /* new, or changed */
 	size_t n_parts;
 	size_t all_parts;
@@ -149,6 +153,10 @@ MUST_CHECK int saga_run_step(struct core *c, const struct gtx *g,
 			     struct saga_event *event);
 /* The same for saga_detail() when nothing happens. OK or E_NOMEM. */
 MUST_CHECK int saga_run_look(struct core *c, struct saga_run *run);
+/* What hinders the run according to core.sagas.turn, for saga_run.error and
+ * .hindered. OK or E_NOMEM; the caller owns what was written in either case. */
+MUST_CHECK int saga_hindrance(struct core *c, struct bytes *error,
+			      struct lane **lane);
 /* Stage that turn, with its rows and history; `force` if somebody is told. OK
  * or E_NOMEM; then commit or discard. */
 MUST_CHECK int saga_run_stage(struct core *c, struct gtx *g, bool force,

@@ -1,0 +1,116 @@
+#include "tc/core/core_causes.h"
+
+#include "tc/core/model.h"
+
+#include <stdlib.h>
+
+/*
+ * Lock holders and the transactions that they block. register.c counts conflicts
+ * as they happen; the requests that wait now are read from the queues.
+ */
+
+static int compare_parties(const void *pa, const void *pb)
+{
+	uintptr_t a = *(const uintptr_t *)pa, b = *(const uintptr_t *)pb;
+
+	return (a > b) - (a < b);
+}
+
+/* Appends the address of each party that waits for key i. Returns how many. */
+static size_t collect_waiters(const struct lock_set *set, size_t i,
+			      struct buf *waiters)
+{
+	const struct lock_crowd *crowd = lock_set_at(set, i)->crowd;
+	size_t n = 0;
+
+	if (!crowd)
+		return 0;
+	LIST_EACH(node, &crowd->queue) {
+		const struct lock_slot *slot =
+			CONTAINER_OF(node, struct lock_slot, in_queue);
+		uintptr_t party = (uintptr_t)slot->wait->party;
+
+		if (slot->wait->party == set->party ||
+		    (lock_set_shares(set, i) && lock_slot_shared(slot)))
+			continue;
+		buf_put(waiters, (struct bytes){ (const uint8_t *)&party,
+						 sizeof party });
+		n++;
+	}
+	return n;
+}
+
+static void find_hottest_lock(const struct gtx *g, struct buf *waiters,
+			      struct blocker_view *v)
+{
+	size_t longest = 0;
+
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		for (size_t i = 0; b->locks && i < b->locks->n; i++) {
+			size_t n = collect_waiters(b->locks, i, waiters);
+			bool first = v->key.len == 0 &&
+				     lock_set_at(b->locks, i)->contended;
+
+			if (n <= longest && !first)
+				continue;
+			longest = n;
+			v->resource = b->job.lane->resource->name;
+			v->key = b->locks->keys[i];
+		}
+	}
+}
+
+/* A transaction that waits for several of the holder's keys counts once. */
+static void count_waiters(const struct buf *waiters, struct blocker_view *v)
+{
+	uintptr_t *parties = (void *)waiters->data;
+	size_t n = waiters->len / sizeof *parties;
+
+	if (n > 0)
+		qsort(parties, n, sizeof *parties, compare_parties);
+	for (size_t i = 0; i < n; i++) {
+		const struct lock_party *p = (const void *)parties[i];
+
+		if (i > 0 && parties[i] == parties[i - 1])
+			continue;
+		v->n_waiting++;
+		v->n_blocked += p->blocking.blocked_by != v->gtx;
+	}
+}
+
+int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
+		  const struct mem *mem,
+		  void (*each)(void *ctx, const struct blocker_view *),
+		  void *ctx)
+{
+	size_t at = roll_above(&c->roll, only ? only - 1 : 0);
+	const struct gtx *g;
+	struct buf waiters;
+	int rc = OK;
+
+	buf_init(&waiters, mem);
+	while (rc == OK && (g = roll_up(&c->roll, &at)) &&
+	       (only == 0 || g->party.number == only)) {
+		const struct lock_blocking *b = &g->party.blocking;
+		struct blocker_view v;
+
+		if (!b->began || g->party.n_held == 0)
+			continue;
+		v = (struct blocker_view){ .gtx = g->party.number,
+					   .n_blocked = b->n_blocked,
+					   .blocking_ms =
+						   now_ms - b->first_ms };
+		buf_clear(&waiters);
+		find_hottest_lock(g, &waiters, &v);
+		rc = buf_error(&waiters);
+		if (rc == OK)
+			count_waiters(&waiters, &v);
+		v.last_blocked_ms = v.n_waiting ? 0 : now_ms - b->last_ms;
+		if (rc == OK && v.n_blocked > 0)
+			each(ctx, &v);
+	}
+	buf_fini(&waiters);
+	return rc;
+}

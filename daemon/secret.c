@@ -1,17 +1,17 @@
 #include "daemon/secret.h"
 
+#include "base/os/secret_access.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 
 #define SECRET_MAX 8190 /* a token for a password can be long */
 
 int secret_read_file(const char *path, struct buf *out, struct buf *why)
 {
 	FILE *f = fopen(path, "re");
-	struct stat st;
 	char line[SECRET_MAX + 2];
 	int rc = E_INVALID;
 
@@ -20,8 +20,8 @@ int secret_read_file(const char *path, struct buf *out, struct buf *why)
 			   strerror(errno));
 		return E_IO;
 	}
-	if (fstat(fileno(f), &st) != 0 ||
-	    (st.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
+	if (secret_access_of(fileno(f), path, SECRET_ANY_OWNER) !=
+	    SECRET_PRIVATE) {
 		buf_printf(
 			why,
 			"password_file %s: others may read or write it; chmod 600 it",

@@ -7,8 +7,8 @@
 
 #include "base/buf.h"
 
-/* Appends the first line of a file that only its owner can read. The caller wipes
- * `out`. E_IO, E_INVALID: *why says what to do. */
+/* Appends the first line of a private file (base/os/secret_access.h). The caller
+ * wipes `out`. E_IO, E_INVALID: *why says what to do. */
 MUST_CHECK int secret_read_file(const char *path, struct buf *out,
 				struct buf *why);
 

@@ -1,5 +1,6 @@
 #include "rm-agent/key.h"
 
+#include "base/os/secret_access.h"
 #include "base/utf8.h"
 #include "wire/seata/digest.h"
 
@@ -43,17 +44,19 @@ static int refuse(const struct key *k, struct buf *why, int err,
 
 static int check(const struct key *k, int fd, struct buf *why)
 {
+	enum secret_access access =
+		secret_access_of(fd, k->path, SECRET_OWNER_ONLY);
 	struct stat st;
 
 	if (fstat(fd, &st) != 0)
 		return refuse(k, why, E_IO, strerror(errno));
 	if (!S_ISREG(st.st_mode))
 		return refuse(k, why, E_INVALID, "is not a file");
-	if ((st.st_mode & (S_IRWXG | S_IRWXO)) != 0)
+	if (access == SECRET_EXPOSED)
 		return refuse(k, why, E_DENIED,
 			      "may be read or written by others: chmod 600 it. "
 			      "If they could, make another key");
-	if (st.st_uid != geteuid() && st.st_uid != 0)
+	if (access == SECRET_FOREIGN)
 		return refuse(k, why, E_DENIED,
 			      "belongs to another user: chown it");
 	return OK;

@@ -1,5 +1,6 @@
 #include "tc/host/secret/secret_file.h"
 
+#include "base/os/secret_access.h"
 #include "base/utf8.h"
 
 #include <errno.h>
@@ -62,10 +63,11 @@ int secret_file_read(struct buf *out, const char *path, struct buf *error)
 		rc = refuse(error, path,
 			    "it is not a regular file, or is too large",
 			    E_INVALID);
-	else if (st.st_mode & (S_IRWXO | S_IWGRP))
+	else if (secret_access_of(fd, path,
+				  SECRET_GROUP_READS | SECRET_ANY_OWNER) !=
+		 SECRET_PRIVATE)
 		rc = refuse(error, path,
-			    "others may read it, or write to it; chmod 600, "
-			    "or mount it with defaultMode 0440 and an fsGroup",
+			    "others may read it, or write to it; chmod 600",
 			    E_INVALID);
 	else
 		rc = read_all(out, fd);

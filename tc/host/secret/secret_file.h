@@ -1,7 +1,7 @@
 #ifndef TC_HOST_SECRET_SECRET_FILE_H
 #define TC_HOST_SECRET_SECRET_FILE_H
 
-/* A small file that holds a secret: one that others may read is refused. */
+/* Reads a small file that holds a secret, if base/os/secret_access.h accepts it. */
 
 #include "base/buf.h"
 

@@ -1,4 +1,5 @@
 /* treatyd, the coordinator's daemon. */
+#include "tc/host/environment.h"
 #include "tc/host/server.h"
 
 #include <stdlib.h>
@@ -60,12 +61,14 @@ static int act(enum config_action action, struct config *c,
 		config_print(text, c);
 		break;
 	case CONFIG_CHECK:
+		environment_warn_of_unknown(args->env);
 		if (server_check(c, text) != OK)
 			return complain(text);
 		buf_put_text(text, "configuration is good\n");
 		break;
 	case CONFIG_RUN:
 		log_set_level((enum log_level)c->log_level);
+		environment_warn_of_unknown(args->env);
 		if (!c->core_dumps)
 			hide_memory();
 		return server_run(c, args);

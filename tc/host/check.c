@@ -53,7 +53,9 @@ int server_check(const struct config *config, struct buf *error)
 		rc = registry_files_check(&config->registry, &mem_heap, error);
 	if (rc == OK && http && config->http.tls.cert[0] != '\0')
 		rc = check_tls(config, error);
-	if (rc == OK && http && config->admin_password_file[0] != '\0' &&
+	if (rc == OK &&
+	    (config->admin_password_file[0] != '\0' ||
+	     config->credentials_dir[0] != '\0') &&
 	    !has_user(config))
 		rc = people_check(config, error);
 	return rc;

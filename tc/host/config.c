@@ -34,7 +34,7 @@ int config_new(struct config **out, const struct mem *mem)
 	c->agents_listen = "tcp://127.0.0.1:7090";
 	c->seata_listen = "off";
 	c->seata_databases = "";
-	c->admin_password_file = "";
+	c->admin_password_file = c->credentials_dir = "";
 	c->http_listen = HTTP_ADDRESS_DEFAULT;
 	c->http_targets = "";
 	c->store_url = "sqlite";

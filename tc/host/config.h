@@ -35,6 +35,7 @@ struct config {
 	const char *seata_databases;     /* tc/door/seata/shared.h */
 	const char *http_listen;         /* likewise */
 	const char *admin_password_file; /* or "" */
+	const char *credentials_dir;     /* or "" */
 	uint64_t hold_s; /* when the operator asked for a hold; 0: never */
 	bool core_dumps;
 	uint32_t log_level;       /* enum log_level */

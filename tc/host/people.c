@@ -1,6 +1,7 @@
 #include "tc/host/people.h"
 
 #include "tc/door/keeping.h"
+#include "tc/host/secret/provision.h"
 #include "tc/host/secret/secret_file.h"
 
 #include <stdlib.h>
@@ -212,6 +213,11 @@ static int admin_from_file(struct loop *loop, const char *path,
 
 int people_check(const struct config *config, struct buf *error)
 {
+	int rc = provision_check(config->credentials_dir, error);
+
+	if (rc != OK || config->admin_password_file[0] == '\0' ||
+	    strcmp(config->http_listen, "off") == 0)
+		return rc;
 	return admin_from_file(NULL, config->admin_password_file, error);
 }
 
@@ -298,12 +304,20 @@ static int admin_one_time(struct people *p, struct data_dir *dir,
 int people_start(struct people *p, const struct config *config,
 		 struct data_dir *dir, struct loop *loop, struct buf *error)
 {
+	const bool has_users = book_count(p->auth->book, BOOK_USER) > 0;
 	int rc = people_tell(p, dir, error);
 
+	/* Before the admin, whose existence ends the first start. */
+	if (rc == OK && has_users)
+		provision_warn_of_ignored(loop_port(loop),
+					  config->credentials_dir);
+	else if (rc == OK)
+		rc = provision_store(loop_port(loop), config->credentials_dir,
+				     error);
 	if (rc != OK || strcmp(config->http_listen, "off") == 0)
 		return rc;
 	p->dir = dir;
-	if (book_count(p->auth->book, BOOK_USER) > 0)
+	if (has_users)
 		drop_admin_file(p);
 	else if (config->admin_password_file[0] != '\0')
 		rc = admin_from_file(loop, config->admin_password_file, error);

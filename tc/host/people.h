@@ -31,7 +31,7 @@ struct people {
 	bool told;            /* the local token is in its file */
 };
 
-/* The file with the first admin's password. E_IO, E_INVALID, E_NOMEM. */
+/* Validates the files that a first start reads. E_IO, E_INVALID, E_NOMEM. */
 MUST_CHECK int people_check(const struct config *config, struct buf *error);
 /* Before the rows are loaded. E_IO, E_NOMEM; *error says what it is. */
 MUST_CHECK int people_open(struct people *p, const struct mem *mem,

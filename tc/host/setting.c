@@ -32,6 +32,9 @@ const struct setting settings[] = {
 	  "File (mode 0600) whose first line becomes the password of the user\n"
 	  "\"admin\", if no user exists yet. Empty: a one-time password is printed, or\n"
 	  "under systemd written to the file admin-password in the data directory." },
+	{ "credentials_dir", NULL, SET_TEXT, AT(credentials_dir), 0, 0, false,
+	  "Directory with API tokens (LABEL.SCOPE.token) and application keys\n"
+	  "(APPLICATION.key), which are added to the store if no user exists yet." },
 	{ "coordinator", NULL, SET_TEXT, AT(coordinator), 0, 0, false,
 	  "Name of this coordinator, as host:port; the prefix of every xid. Empty:\n"
 	  "the name of the last start, initially the first address of agents_listen.\n"

@@ -121,6 +121,9 @@ live_script(servers ${source})
 live_script(cluster_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:trouble>)
 live_script(cluster_my ${source} ${treatyd} ${treaty})
 
+# Mounted secrets, probes and scraping, as containers need them.
+live_script(orchestrated ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+
 # The treaty command: on files of stores, and at terminals.
 live_script(at_check ${source} ${treaty})
 live_script(cli_store ${treatyd} ${treaty})

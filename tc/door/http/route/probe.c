@@ -1,6 +1,8 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
+#include "tc/door/http/query.h"
+#include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
 /*
@@ -24,16 +26,36 @@ enum http_verdict http_health(const struct http_api *api,
 	return HTTP_ANSWERED;
 }
 
+/* Other parameters are ignored, since some probers add their own. */
+static const char *take_standby_flag(void *ctx, struct target_param p)
+{
+	if (!bytes_equal(p.name, BYTES("standby")) || http_flag(p.value, ctx))
+		return NULL;
+	return QUERY_FLAG_WANTED;
+}
+
 enum http_verdict http_ready(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
 {
 	enum host_state state = api->port->state(api->port->ctx);
 	struct door_lead lead = door_lead(api->port);
+	bool standby_counts = false;
 
+	if (!query_read(call, answer, take_standby_flag, &standby_counts))
+		return HTTP_ANSWERED;
 	/* Also of a standby that is taking over. */
 	if (state == HOST_LOADING) {
 		http_problem(answer, PROBLEM_CLOSING, HTTP_LOADING);
+		return HTTP_ANSWERED;
+	}
+	/* A standby that knows the leader has read the store, and can redirect. */
+	if (standby_counts && !lead.ours) {
+		if (lead.http)
+			return http_health(api, call, answer, request);
+		http_problem(
+			answer, PROBLEM_CLOSING,
+			"this coordinator is a standby and does not know the leader yet");
 		return HTTP_ANSWERED;
 	}
 	if (!lead.ours || !lead.sure) {

@@ -208,6 +208,7 @@ MUST_CHECK int agent_lock_check(struct treaty *t, struct treaty_tx *tx,
 
 struct agent_message {
 	const char *name;
+	const char *business_key;
 	uint64_t timeout_ms; /* then .check is asked; 0: the default */
 	struct bytes check;  /* a resource or an origin; empty: roll back */
 	struct bytes participant;

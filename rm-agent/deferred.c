@@ -8,7 +8,7 @@
 #define KEY_LEN 16
 
 struct deferred {
-	struct bytes name, traceparent; /* in .texts */
+	struct bytes name, label, traceparent; /* in .texts */
 	uint64_t timeout_ms;
 	bool ordered;
 	bool sent; /* the coordinator may know it */
@@ -36,12 +36,15 @@ struct deferred *deferred_new(struct treaty *t, const struct msg *begin)
 	handle_unlock(t);
 	if (!may || getrandom(key, sizeof key, 0) != sizeof key)
 		return NULL;
-	d = mem_alloc(&mem_heap,
-		      sizeof *d + begin->name.len + begin->traceparent.len);
+	d = mem_alloc(&mem_heap, sizeof *d + begin->name.len +
+					 begin->label.len +
+					 begin->traceparent.len);
 	if (!d)
 		return NULL;
 	d->name = copy(d->texts, begin->name);
-	d->traceparent = copy(d->texts + d->name.len, begin->traceparent);
+	d->label = copy(d->texts + d->name.len, begin->label);
+	d->traceparent =
+		copy(d->texts + d->name.len + d->label.len, begin->traceparent);
 	d->timeout_ms = begin->timeout_ms;
 	d->ordered = begin->ordered;
 	(void)sodium_bin2hex(d->key, sizeof d->key, key, sizeof key);
@@ -53,6 +56,7 @@ void deferred_put(struct deferred *d, struct msg *m)
 	m->xid = (struct bytes){ 0 };
 	m->business_key = bytes_of(d->key);
 	m->name = d->name;
+	m->label = d->label;
 	m->traceparent = d->traceparent;
 	m->timeout_ms = d->timeout_ms;
 	m->ordered = d->ordered;

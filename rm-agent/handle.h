@@ -52,6 +52,7 @@ struct agent {
 
 	char coordinator[XID_LEN_MAX]; /* name of who welcomed us last */
 	uint64_t level;                /* enum msg_level of that one */
+	bool warned_of_labels;         /* that it drops them */
 	uint64_t lock_keys_max;        /* as it said; 0: it did not */
 	uint64_t application_data_max; /* likewise */
 	struct buf

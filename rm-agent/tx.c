@@ -1,5 +1,6 @@
 #include "rm-agent/tx.h"
 
+#include "base/log.h"
 #include "rm-agent/call.h"
 #include "rm-agent/deferred.h"
 
@@ -99,6 +100,22 @@ int tx_begin_now(struct treaty_tx *tx)
 	return ask_begin(tx, &m);
 }
 
+/* A missing label must not stop transactions during an upgrade, so it is only logged. */
+static void warn_if_label_is_dropped(const struct treaty_tx *tx)
+{
+	struct agent *a = tx->t->agent;
+	bool warn;
+
+	handle_lock(tx->t);
+	warn = (a->seata || a->level < LEVEL_LABELS) && !a->warned_of_labels;
+	a->warned_of_labels |= warn;
+	handle_unlock(tx->t);
+	if (warn)
+		LOG_WARN(
+			"the coordinator does not store business keys; that needs treatyd 0.3.0",
+			LOG_S("xid", tx->xid));
+}
+
 /* Its name is m's, which is a C string. */
 static int begin(struct treaty *t, const struct msg *m, bool deferred,
 		 struct treaty_tx **out)
@@ -124,6 +141,8 @@ static int begin(struct treaty *t, const struct msg *m, bool deferred,
 		memcpy(tx->xid, TREATY_NOT_BEGUN, sizeof TREATY_NOT_BEGUN);
 	else
 		rc = ask_begin(tx, m);
+	if (rc == OK && m->label.len > 0)
+		warn_if_label_is_dropped(tx);
 	e.after = true;
 	e.error = rc;
 	e.xid = tx->xid;
@@ -143,6 +162,7 @@ static int begin_plain(struct treaty *t, const struct treaty_begin_options *o,
 	const struct msg m = {
 		.type = MSG_BEGIN,
 		.name = bytes_of(o->name),
+		.label = bytes_of(o->business_key),
 		.timeout_ms = o->timeout_ms,
 		.ordered = o->ordered,
 		.traceparent = trace_of_begin(o->traceparent),
@@ -159,6 +179,7 @@ int agent_begin_message(struct treaty *t, const struct agent_message *o,
 		.type = MSG_BEGIN,
 		.kind = KIND_MESSAGE,
 		.name = bytes_of(o->name),
+		.label = bytes_of(o->business_key),
 		.timeout_ms = o->timeout_ms,
 		.ordered = o->ordered,
 		.check = o->check,

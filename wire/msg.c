@@ -73,6 +73,7 @@ static const struct field fields[] = {
 	[58] = { KIND_BYTES, offsetof(struct msg, leader) },
 	[59] = { KIND_FLAG, offsetof(struct msg, generated_key) },
 	[60] = { KIND_FLAG, offsetof(struct msg, maybe_crash) },
+	[61] = { KIND_BYTES, offsetof(struct msg, label) },
 };
 
 static const char *const names[] = {

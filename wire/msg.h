@@ -88,6 +88,7 @@ enum msg_level {
 	LEVEL_CANCEL = 6,   /* MSG_CANCEL; a saga is found by its key */
 	LEVEL_PAYLOADS = LEVEL_CANCEL, /* typed payloads (wire/payload.h) */
 	LEVEL_RESERVE = LEVEL_CANCEL,  /* MSG_RESERVE */
+	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
 	LEVEL_OURS = LEVEL_CANCEL,
 };
 
@@ -99,6 +100,7 @@ struct msg {
 	struct bytes xid;
 	uint64_t branch;
 	struct bytes name;
+	struct bytes label;
 	struct bytes application; /* BEGIN, HELLO, REGISTER */
 	struct bytes instance;    /* HELLO */
 	uint64_t timeout_ms;

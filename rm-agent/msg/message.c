@@ -10,11 +10,19 @@
 
 /* ---- making ---- */
 
-static int check_options(const struct treaty_msg_options *o)
+/* A program that was compiled against 0.1.0 or 0.2.0 gives less. */
+#define OPTIONS_SIZE_FIRST offsetof(struct treaty_msg_options, business_key)
+
+/* *o is `given` in today's layout. */
+static int check_options(const struct treaty_msg_options *given,
+			 struct treaty_msg_options *o)
 {
-	if (!o || o->size < sizeof *o)
+	*o = (struct treaty_msg_options){ 0 };
+	if (!given || given->size < OPTIONS_SIZE_FIRST)
 		return agent_fail(E_INVALID, "a message: the size of its "
 					     "options is not set");
+	memcpy(o, given,
+	       given->size < sizeof *o ? OPTIONS_SIZE_FIRST : sizeof *o);
 	if (o->barrier_table && !barrier_table_ok(o->barrier_table))
 		return agent_fail(E_INVALID, "a message: its barrier_table is "
 					     "not \"name\" or \"schema.name\"");
@@ -58,6 +66,7 @@ static int begin(struct treaty *t, const struct treaty_msg_options *o,
 {
 	const struct agent_message begin = {
 		.name = o->name,
+		.business_key = o->business_key,
 		.timeout_ms = o->timeout_ms,
 		.check = buf_bytes(&producer->resource),
 		.participant = buf_bytes(&producer->participant),
@@ -67,21 +76,23 @@ static int begin(struct treaty *t, const struct treaty_msg_options *o,
 	return agent_begin_message(t, &begin, &m->tx);
 }
 
-int treaty_msg_prepare(struct treaty *t, const struct treaty_msg_options *o,
+int treaty_msg_prepare(struct treaty *t,
+		       const struct treaty_msg_options *options,
 		       struct treaty_msg **out)
 {
+	struct treaty_msg_options o;
 	struct treaty_msg *m = NULL;
 	struct target producer;
-	int rc = check_options(o);
+	int rc = check_options(options, &o);
 
 	if (rc != OK)
 		return rc;
 	target_init(&producer);
-	if (o->producer)
-		rc = target_producer(&producer, o->producer, o->headers);
+	if (o.producer)
+		rc = target_producer(&producer, o.producer, o.headers);
 	if (rc == OK) {
-		m = message_new(o);
-		rc = m ? begin(t, o, &producer, m)
+		m = message_new(&o);
+		rc = m ? begin(t, &o, &producer, m)
 		       : agent_fail(E_NOMEM, "a message: out of memory");
 	}
 	target_fini(&producer);
@@ -370,12 +381,20 @@ int treaty_msg_publish(struct treaty *t, const char *name,
 		       const struct treaty_msg_delivery *d, char *xid)
 {
 	const struct treaty_msg_options o = { .size = sizeof o, .name = name };
+
+	return treaty_msg_publish_with(t, &o, d, xid);
+}
+
+int treaty_msg_publish_with(struct treaty *t,
+			    const struct treaty_msg_options *o,
+			    const struct treaty_msg_delivery *d, char *xid)
+{
 	struct treaty_msg_delivery known;
 	struct treaty_msg *m;
 	int rc = check_delivery(d, &known);
 
 	if (rc == OK)
-		rc = treaty_msg_prepare(t, &o, &m);
+		rc = treaty_msg_prepare(t, o, &m);
 	if (rc != OK)
 		return rc;
 	if (xid)

@@ -1,6 +1,10 @@
 #include "tc/cli/filter.h"
 
+#include "base/instant.h"
 #include "tc/cli/say.h"
+
+#include <strings.h>
+#include <time.h>
 
 void filter_init(struct filter *f)
 {
@@ -12,7 +16,7 @@ bool filter_given(const struct filter *f)
 	return f->status || f->kind || f->mode || f->application ||
 	       f->resource || f->name || f->business_key || f->text ||
 	       f->min_age || f->max_age || f->hung || f->late || f->stopped ||
-	       f->in_doubt;
+	       f->in_doubt || f->since || f->until || f->incident;
 }
 
 /* A parameter that is not needed is not sent: an older treatyd refuses what it
@@ -39,6 +43,105 @@ static int put_max_age(struct url *u, const char *span)
 	return EXIT_OK;
 }
 
+/* ---- times ---- */
+
+/* Reads the date and time of day into *tm, whose date is today's. *rest is the zone. */
+static bool read_clock_time(const char *text, struct tm *tm, const char **rest)
+{
+	static const char *const formats[] = {
+		"%Y-%m-%dT%H:%M:%S",
+		"%Y-%m-%d %H:%M:%S",
+		"%Y-%m-%dT%H:%M",
+		"%Y-%m-%d %H:%M",
+		"%Y-%m-%d",
+		"%H:%M:%S",
+		"%H:%M",
+		"today",
+		"yesterday",
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(formats); i++) {
+		struct tm read = *tm;
+
+		*rest = strptime(text, formats[i], &read);
+		if (*rest) {
+			*tm = read;
+			return true;
+		}
+	}
+	return false;
+}
+
+/* False also for a date that does not exist. */
+static bool read_typed_time(const char *text, uint64_t *wall_ms)
+{
+	time_t at = time(NULL);
+	const char *zone;
+	struct tm tm, utc;
+
+	if (instant_read(bytes_of(text), wall_ms))
+		return true;
+	if (!localtime_r(&at, &tm))
+		return false;
+	tm.tm_hour = tm.tm_min = tm.tm_sec = 0;
+	tm.tm_isdst = -1;
+	if (!read_clock_time(text, &tm, &zone))
+		return false;
+	utc = tm;
+	at = timegm(&utc);
+	if (utc.tm_mday != tm.tm_mday)
+		return false;
+	zone += strspn(zone, " ");
+	if (*zone == '\0') {
+		tm.tm_mday -= strcmp(text, "yesterday") == 0;
+		at = mktime(&tm);
+	} else if (!strptime(text, "%Y-", &utc)) {
+		return false; /* today's date depends on the zone */
+	} else if (strcasecmp(zone, "UTC") != 0 && strcasecmp(zone, "Z") != 0) {
+		zone = strptime(zone, "%z", &utc);
+		if (!zone || *zone != '\0')
+			return false;
+		at -= utc.tm_gmtoff;
+	}
+	*wall_ms = (uint64_t)at * 1000;
+	return at >= 0;
+}
+
+static int put_time_param(struct url *u, const char *name, const char *text)
+{
+	struct buf value;
+	uint64_t ms;
+
+	if (!text)
+		return EXIT_OK;
+	buf_init(&value, u->text.mem);
+	if (parse_span(text, &ms)) {
+		buf_printf(&value, "%llums", (unsigned long long)ms);
+	} else if (read_typed_time(text, &ms)) {
+		instant_put(&value, ms);
+	} else {
+		complain("--%s: \"%s\" is neither a time nor a duration; for "
+			 "example: 10s, 2h, 14:30, yesterday, 2026-03-01, "
+			 "\"2026-03-01 14:30\", 2026-03-01T14:30:00Z",
+			 name, text);
+		return EXIT_USAGE;
+	}
+	url_param(u, name, buf_text(&value));
+	if (buf_error(&value) != OK)
+		u->text.error = E_NOMEM;
+	buf_fini(&value);
+	return EXIT_OK;
+}
+
+int filter_put_times(struct url *u, const char *since, const char *until)
+{
+	int rc = put_time_param(u, "since", since);
+
+	return rc == EXIT_OK ? put_time_param(u, "until", until) : rc;
+}
+
+/* ---- all of it ---- */
+
 int filter_put(struct url *u, const struct filter *f)
 {
 	url_param(u, "status", f->status);
@@ -54,5 +157,8 @@ int filter_put(struct url *u, const struct filter *f)
 	url_param(u, "late", f->late ? "true" : NULL);
 	url_param(u, "stopped", f->stopped ? "true" : NULL);
 	url_param(u, "in_doubt", f->in_doubt ? "true" : NULL);
+	url_param(u, "incident", f->incident);
+	if (filter_put_times(u, f->since, f->until) != EXIT_OK)
+		return EXIT_USAGE;
 	return put_max_age(u, f->max_age);
 }

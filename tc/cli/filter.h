@@ -12,6 +12,7 @@
 struct filter {
 	const char *status, *kind, *mode, *application, *resource, *name;
 	const char *business_key, *text, *min_age, *max_age, *limit;
+	const char *since, *until, *incident;
 	bool hung, late, stopped, in_doubt;
 };
 
@@ -25,6 +26,9 @@ struct filter {
 		{ "text", 0, &(f)->text, NULL },                               \
 		{ "min-age", 0, &(f)->min_age, NULL },                         \
 		{ "max-age", 0, &(f)->max_age, NULL },                         \
+		{ "since", 0, &(f)->since, NULL },                             \
+		{ "until", 0, &(f)->until, NULL },                             \
+		{ "incident", 0, &(f)->incident, NULL },                       \
 		{ "limit", 'n', &(f)->limit, NULL },                           \
 		{ "hung", 0, NULL, &(f)->hung },                               \
 		{ "in-doubt", 0, NULL, &(f)->in_doubt },                       \
@@ -39,5 +43,9 @@ bool filter_given(const struct filter *f);
 /* Everything but the limit, as the query of a list. EXIT_OK, or EXIT_USAGE
  * after saying what is wrong. */
 MUST_CHECK int filter_put(struct url *u, const struct filter *f);
+/* The values of --since and --until, or NULL, as parameters. A time without a zone is
+ * local. Returns as filter_put(). */
+MUST_CHECK int filter_put_times(struct url *u, const char *since,
+				const char *until);
 
 #endif

@@ -195,6 +195,9 @@ struct request {
 	struct bytes application;
 	uint64_t timeout_ms; /* BEGIN; 0: the default */
 	bool ordered;        /* BEGIN: phase two in order, one by one */
+	/* BEGIN: the business key that people see and search for. Unlike
+	 * .business_key, it need not be unique and makes nothing idempotent. */
+	struct bytes label;
 	/* BEGIN, SAGA_START: W3C trace context. One that is not as it should
 	 * be is none. */
 	struct bytes traceparent;
@@ -306,6 +309,10 @@ struct request {
 	/* All of these: change nothing, and write no audit; what would be answered
 	 * is, with .change, and .status as it is. Others: E_INVALID. */
 	bool dry_run;
+	/* With .actor: one of many in a bulk action. It gets no audit entry, and is answered
+	 * in this step, before its rows are durable. The caller stores a forced row behind
+	 * them, and reports nothing until that is durable. */
+	bool in_bulk;
 	/* SUBSCRIBE, UNSUBSCRIBE: .name is the topic; .resource the target. The
 	 * same subscriber again replaces its target. UNSUBSCRIBE of one that is
 	 * not there: E_NOTFOUND. */

@@ -38,9 +38,10 @@ struct gtx_view {
 	struct bytes last_error;
 	enum gtx_kind kind;
 	struct bytes machine, version; /* of a saga */
-	struct bytes business_key;     /* the same, or the key of a message */
-	struct bytes check;            /* of a message */
-	bool by_engine;                /* a saga that a service runs itself */
+	struct bytes
+		business_key; /* its label, or else a saga's or a message's own key */
+	struct bytes check; /* of a message */
+	bool by_engine;     /* a saga that a service runs itself */
 	const char *why; /* why it is not finished yet, for people; or NULL */
 	struct trace trace;
 	/* For how long its decision has been waiting to be carried out, if that
@@ -105,22 +106,30 @@ struct gtx_filter {
 	int status;     /* -1: any */
 	/* Only those that need an operator: stopped as a whole, too. */
 	bool hung;
-	bool late;      /* only those that are late (gtx_view.late_ms) */
-	bool in_doubt;  /* only those in doubt */
-	bool stopped;   /* only those of which something is stopped */
-	uint64_t modes; /* has a branch of one; bits 1 << enum branch_mode */
-	/* Part of name, application or business key, or its whole xid or
-	 * number; empty: any. */
+	bool late;         /* only those that are late (gtx_view.late_ms) */
+	bool in_doubt;     /* only those in doubt */
+	bool stopped;      /* only those of which something is stopped */
+	uint64_t modes;    /* has a branch of one; bits 1 << enum branch_mode */
+	uint64_t incident; /* has this cause; 0: any */
+	/* Texts are compared as parts/match.h says, unless this is set. Then they are
+	 * compared byte for byte, and only a whole number matches .text. */
+	bool verbatim;
+	/* Part of name, application or business key, or its xid or the last digits
+	 * of that; empty: any. */
 	struct bytes text;
 	struct bytes name; /* empty: any */
 	struct bytes application;
-	struct bytes business_key; /* exactly; empty: any */
+	struct bytes business_key; /* all of it; empty: any */
+	struct bytes key_end;      /* its last words; empty: any */
+	struct bytes digits;       /* the last ones of its number; empty: any */
 	struct bytes resource;     /* has a branch on it; empty: any */
 	/* .resource must be the whole name or the masked one. Otherwise it also selects
 	 * the names that differ from it only in their masked part. */
 	bool exact_resource;
 	uint64_t age_ms_min;
 	uint64_t age_ms_max; /* 0: any */
+	/* It began at or after the first and before the second; 0: any. */
+	uint64_t since_wall_ms, until_wall_ms;
 	bool newest_first;
 	/* The paging cursor: only numbers behind this one. 0: from the first */
 	uint64_t after;

@@ -91,7 +91,7 @@ static const char *begin_limit(const struct core *c, const struct request *rq)
 		return "name longer than text_max";
 	if (rq->application.len > k->text_max)
 		return "application longer than text_max";
-	if (rq->business_key.len > k->text_max)
+	if (rq->business_key.len > k->text_max || rq->label.len > k->text_max)
 		return "business key longer than text_max";
 	if (rq->timeout_ms > k->timeout_ms_max)
 		return "timeout longer than timeout_max";
@@ -128,6 +128,7 @@ static int begin_gtx(struct gtx **out, struct core *c, const struct request *rq)
 		.status = GTX_BEGIN,
 		.kind = rq->kind,
 		.name = rq->name,
+		.label = rq->label,
 		.application = p ? p->application : rq->application,
 		.trace = gtx_trace(rq),
 		.ordered = rq->ordered,

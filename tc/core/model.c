@@ -99,13 +99,14 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	static const struct trace none;
 	size_t trace_len = trace_is_none(&r->trace) ? 0 : sizeof r->trace;
 	struct bytes traced = { (const uint8_t *)&r->trace, trace_len };
+	uint8_t *texts;
 	struct gtx *g;
 	int rc;
 
 	if (timer_reserve(c) != OK || roll_reserve(&c->roll) != OK)
 		return E_NOMEM;
-	g = mem_alloc(c->mem,
-		      sizeof *g + r->name.len + r->application.len + trace_len);
+	g = mem_alloc(c->mem, sizeof *g + r->name.len + r->application.len +
+				      r->label.len + trace_len);
 	if (!g)
 		return E_NOMEM;
 	lock_party_init(&g->party, number);
@@ -124,8 +125,9 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 	g->began_wall_ms = r->began_wall_ms;
 	g->name = r->name;
 	g->application = r->application;
-	(void)pack(&traced,
-		   pack(&g->application, pack(&g->name, (uint8_t *)(g + 1))));
+	g->label = r->label;
+	texts = pack(&g->application, pack(&g->name, (uint8_t *)(g + 1)));
+	(void)pack(&traced, pack(&g->label, texts));
 	g->trace = trace_len ? (const struct trace *)(const void *)traced.data
 			     : &none;
 	g->hooks = r->engine.len > 0 ? c->wiring->engine
@@ -193,6 +195,8 @@ struct gtx_facts gtx_facts(const struct gtx *g)
 
 	if (g->hooks->describe)
 		g->hooks->describe(g, &f);
+	if (g->label.len > 0)
+		f.key = g->label;
 	return f;
 }
 
@@ -569,6 +573,7 @@ static struct bytes *request_keys(struct request *rq, bool with_keys)
 static const size_t texts[] = {
 	offsetof(struct request, xid),
 	offsetof(struct request, name),
+	offsetof(struct request, label),
 	offsetof(struct request, application),
 	offsetof(struct request, check),
 	offsetof(struct request, engine),

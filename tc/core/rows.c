@@ -72,6 +72,7 @@ struct gtx_record gtx_record(const struct gtx *g)
 		.status = g->status,
 		.name = g->name,
 		.application = g->application,
+		.label = g->label,
 		.timeout_ms = g->timeout_ms,
 		.began_wall_ms = g->began_wall_ms,
 		.n_branches = g->n_branches,

@@ -28,7 +28,7 @@
 			&(m)->version, &(m)->business_key, &(m)->input,        \
 			&(m)->subscriber, &(m)->error_name, &(m)->service,     \
 			&(m)->method, &(m)->key_id, &(m)->message_key,         \
-			&(m)->leader                                           \
+			&(m)->leader, &(m)->label                              \
 	}
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \
@@ -37,6 +37,6 @@
 			&(m)->maybe_crash                                      \
 	}
 #define MSG_N_NUMBERS 22
-#define MSG_N_TEXTS   27
+#define MSG_N_TEXTS   28
 
 #endif

@@ -84,6 +84,7 @@ struct treaty_msg_options {
 	uint32_t timeout_ms;
 	bool ordered; /* one delivery after the other, as they were added */
 	const char *barrier_table; /* NULL: "barrier" */
+	const char *business_key;  /* as in struct treaty_begin_options */
 };
 
 /*
@@ -323,6 +324,10 @@ TREATY_API int treaty_msg_send(struct treaty *t,
 TREATY_API int treaty_msg_publish(struct treaty *t, const char *name,
 				  const struct treaty_msg_delivery *delivery,
 				  char *xid);
+/* The same with the options of treaty_msg_prepare(), such as a .business_key. */
+TREATY_API int treaty_msg_publish_with(
+	struct treaty *t, const struct treaty_msg_options *options,
+	const struct treaty_msg_delivery *delivery, char *xid);
 
 /*
  * Cancel a message, from any process, before any of its deliveries is due

@@ -274,6 +274,12 @@ struct treaty_begin_options {
 	 * coordinator is too old or Seata's.
 	 */
 	bool deferred;
+	/*
+	 * What operators search for, such as "order-4711"; NULL: none. It need not be
+	 * unique. A coordinator older than 0.3.0, or Seata's, begins the transaction
+	 * without it, and the handle logs a warning once.
+	 */
+	const char *business_key;
 };
 
 /*

@@ -76,6 +76,8 @@ static int put_gtx(struct dump *x, const struct row *row)
 	json_number(&x->j, "branches", r.n_branches);
 	json_bool(&x->j, "ordered", r.ordered);
 	json_text_or_null(&x->j, "business_key", r.business_key);
+	if (r.label.len > 0)
+		json_text(&x->j, "label", r.label);
 	json_text_or_null(&x->j, "traceparent", trace_format(&r.trace, trace));
 	put_ms(x, "hung_since_ms", r.hung_wall_ms);
 	json_bool(&x->j, "hung_told", r.told);

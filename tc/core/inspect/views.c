@@ -1,10 +1,10 @@
 #include "tc/core/core_view.h"
 
-#include "base/credential.h"
 #include "base/xid.h"
 #include "tc/core/inspect/late.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
+#include "tc/core/parts/match.h"
 
 /*
  * Questions that change nothing.
@@ -225,34 +225,12 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 
 /* ---- the list ---- */
 
-static bool contains(struct bytes hay, struct bytes needle)
-{
-	while (needle.len <= hay.len) {
-		const uint8_t *at = memchr(hay.data, needle.data[0],
-					   hay.len - needle.len + 1);
-
-		if (!at)
-			return false;
-		if (memcmp(at, needle.data, needle.len) == 0)
-			return true;
-		at++;
-		hay.len -= (size_t)(at - hay.data);
-		hay.data = at;
-	}
-	return false;
-}
-
 static bool on_resource(const struct gtx *g, const struct gtx_filter *f)
 {
-	LIST_EACH(node, &g->branches) {
-		struct bytes name = branch_at(node)->job.lane->resource->name;
-
-		if (bytes_equal(name, f->resource) ||
-		    (credential_equal(name, f->resource) &&
-		     (!f->exact_resource ||
-		      credential_starts(name, f->resource))))
+	LIST_EACH(node, &g->branches)
+		if (match_resource(f,
+				   branch_at(node)->job.lane->resource->name))
 			return true;
-	}
 	return false;
 }
 
@@ -264,41 +242,34 @@ static bool has_mode(const struct gtx *g, uint64_t modes)
 	return false;
 }
 
-static bool is_text(struct bytes wanted, struct bytes text)
-{
-	return wanted.len == 0 || bytes_equal(wanted, text);
-}
-
-/* Is the text its xid, or its number? */
-static bool is_called(const struct core *c, const struct gtx *g,
+static bool is_xid_of(const struct core *c, const struct gtx *g,
 		      struct bytes text)
 {
 	struct bytes coordinator;
 	uint64_t n;
 
-	if (xid_parse(text, &coordinator, &n) == OK)
-		return n == g->party.number &&
-		       bytes_equal(coordinator, c->config.coordinator);
-	n = g->party.number;
-	for (; text.len > 0 && n > 0; n /= 10)
-		if (text.data[--text.len] != '0' + n % 10)
-			return false;
-	return text.len == 0 && n == 0;
+	return text.len > c->config.coordinator.len &&
+	       xid_parse(text, &coordinator, &n) == OK &&
+	       n == g->party.number &&
+	       bytes_equal(coordinator, c->config.coordinator);
 }
 
 static bool matches_text(const struct core *c, const struct gtx *g,
 			 const struct gtx_filter *f)
 {
-	struct bytes key = { 0 };
+	struct match_subject subject = { .number = g->party.number,
+					 .name = g->name,
+					 .application = g->application,
+					 .began_wall_ms = g->began_wall_ms };
+	struct gtx_filter rest;
 
-	if (f->business_key.len > 0 || f->text.len > 0)
-		key = gtx_facts(g).key;
-	return is_text(f->name, g->name) &&
-	       is_text(f->application, g->application) &&
-	       is_text(f->business_key, key) &&
-	       (f->text.len == 0 || contains(g->name, f->text) ||
-		contains(g->application, f->text) || contains(key, f->text) ||
-		is_called(c, g, f->text));
+	if (f->business_key.len + f->key_end.len + f->text.len > 0)
+		subject.business_key = gtx_facts(g).key;
+	if (!is_xid_of(c, g, f->text))
+		return match_filter(f, &subject);
+	rest = *f;
+	rest.text = BYTES("");
+	return match_filter(&rest, &subject);
 }
 
 static bool matches_age(const struct gtx *g, const struct gtx_filter *f,

@@ -30,6 +30,7 @@ enum gtx_tag {
 	GTX_RESERVED_NUMBER = 30,
 	GTX_RESERVED_TURN = 31,
 	GTX_RESERVED_BRANCH = 32,
+	GTX_LABEL = 33,
 };
 
 enum branch_tag {
@@ -163,6 +164,7 @@ static const struct member of_gtx[] = {
 	[GTX_RESERVED_NUMBER] = { NUMBER, AT(reserved_number), UINT64_MAX },
 	[GTX_RESERVED_TURN] = { NUMBER, AT(reserved_turn), INT64_MAX },
 	[GTX_RESERVED_BRANCH] = { NUMBER, AT(reserved_branch), INT64_MAX },
+	[GTX_LABEL] = { TEXT, AT(label), 0 },
 };
 #undef AT
 

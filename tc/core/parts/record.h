@@ -32,6 +32,7 @@ struct gtx_record {
 	enum gtx_status status;
 	struct bytes name;
 	struct bytes application;
+	struct bytes label;
 	uint64_t timeout_ms;
 	uint64_t began_wall_ms;
 	uint64_t n_branches; /* registered in all; written with the decision */

@@ -1,7 +1,5 @@
 #include "tc/door/http/archive.h"
 
-#include "base/credential.h"
-#include "tc/door/http/query.h"
 #include "tc/door/http/value.h"
 
 #define MODES (MODE_MSG + 1)
@@ -33,57 +31,29 @@ struct bytes archive_member(const struct archive *gtx, const char *name)
 
 /* ---- which are meant ---- */
 
-static int as_json(struct bytes *out, struct arena *arena, struct bytes text)
+/* The text of a JSON value; empty if it is none. It may stand in `room`. */
+static struct bytes text_in(struct bytes value, struct buf *room)
 {
-	struct buf json;
-
-	*out = (struct bytes){ 0 };
-	if (text.len == 0)
-		return OK;
-	buf_init(&json, &arena->as_mem);
-	json_put_text(&json, text);
-	*out = buf_bytes(&json);
-	return buf_error(&json);
+	if (value.len == 0 || json_type(value) != JSON_TEXT)
+		return BYTES("");
+	if (!memchr(value.data, '\\', value.len))
+		return (struct bytes){ value.data + 1, value.len - 2 };
+	buf_clear(room);
+	json_get_text(room, value);
+	return buf_bytes(room);
 }
 
-int archive_filter_init(struct archive_filter *out,
-			const struct gtx_filter *filter, struct arena *arena)
+struct match_subject archive_subject(const struct archive *gtx,
+				     struct buf *room)
 {
-	int rc;
-
-	out->filter = filter;
-	if (!http_number(filter->text, INT64_MAX, &out->number))
-		out->number = 0;
-	out->arena = arena;
-	rc = as_json(&out->business_key, arena, filter->business_key);
-	if (rc == OK)
-		rc = as_json(&out->text, arena, filter->text);
-	if (rc == OK && out->text.len > 0) { /* a part: without the quotes */
-		out->text.data++;
-		out->text.len -= 2;
-	}
-	return rc;
-}
-
-static bool is_text(struct bytes wanted, struct bytes text)
-{
-	return wanted.len == 0 || bytes_equal(wanted, text);
-}
-
-static bool has_text(const struct archive_filter *f, const struct archive *gtx)
-{
-	struct bytes text = f->filter->text;
-	struct bytes key;
-
-	if (text.len == 0 && f->business_key.len == 0)
-		return true;
-	key = archive_member(gtx, "business_key");
-	if (f->business_key.len > 0 && !bytes_equal(key, f->business_key))
-		return false;
-	if (gtx->gtx == f->number || query_contains(gtx->name, text) ||
-	    query_contains(gtx->application, text))
-		return true;
-	return json_type(key) == JSON_TEXT && query_contains(key, f->text);
+	return (struct match_subject){
+		.number = gtx->gtx,
+		.name = gtx->name,
+		.application = gtx->application,
+		.business_key =
+			text_in(archive_member(gtx, "business_key"), room),
+		.began_wall_ms = gtx->began_wall_ms,
+	};
 }
 
 static bool is_mode(struct bytes mode, uint64_t modes)
@@ -98,58 +68,43 @@ static bool is_mode(struct bytes mode, uint64_t modes)
 	return false;
 }
 
-static bool is_resource(const struct archive_filter *f, struct bytes value)
-{
-	struct buf name;
-	bool same;
-
-	if (value.len == 0 || json_type(value) != JSON_TEXT)
-		return false;
-	if (!memchr(value.data, '\\', value.len))
-		return credential_equal(
-			(struct bytes){ value.data + 1, value.len - 2 },
-			f->filter->resource);
-	buf_init(&name, f->arena->mem);
-	json_get_text(&name, value);
-	same = credential_equal(buf_bytes(&name), f->filter->resource);
-	buf_fini(&name);
-	return same;
-}
-
 /* As core_list() has it: one of that mode, and one on that resource. */
-static bool has_branches(const struct archive_filter *f,
-			 const struct archive *gtx)
+static bool has_branches(const struct gtx_filter *f, const struct archive *gtx,
+			 struct buf *room)
 {
-	uint64_t modes = f->filter->modes;
-	bool of_mode = modes == 0, on_resource = f->filter->resource.len == 0;
+	bool of_mode = f->modes == 0, on_resource = f->resource.len == 0;
 	struct bytes none, branch;
 	struct json_walk walk;
 
 	if (of_mode && on_resource)
 		return true;
 	json_walk_init(&walk, archive_member(gtx, "branches"));
-	while (json_walk(&walk, &none, &branch)) {
-		of_mode = of_mode || is_mode(member(branch, "mode"), modes);
-		on_resource = on_resource ||
-			      is_resource(f, member(branch, "resource"));
+	while (json_walk(&walk, &none, &branch) && buf_error(room) == OK) {
+		of_mode = of_mode || is_mode(member(branch, "mode"), f->modes);
+		on_resource =
+			on_resource ||
+			match_resource(
+				f, text_in(member(branch, "resource"), room));
 	}
 	return of_mode && on_resource;
 }
 
-bool archive_fits(const struct archive_filter *past, const struct archive *gtx)
+bool archive_fits(const struct gtx_filter *f, const struct archive *gtx,
+		  struct buf *room)
 {
-	const struct gtx_filter *f = past->filter;
 	uint64_t age_ms = gtx->ended_wall_ms > gtx->began_wall_ms
 				  ? gtx->ended_wall_ms - gtx->began_wall_ms
 				  : 0;
+	struct match_subject subject;
 
-	return (f->status < 0 || f->status == (int)gtx->status) &&
-	       (f->kinds == 0 || (f->kinds & 1u << gtx->kind)) &&
-	       age_ms >= f->age_ms_min &&
-	       (f->age_ms_max == 0 || age_ms <= f->age_ms_max) &&
-	       is_text(f->name, gtx->name) &&
-	       is_text(f->application, gtx->application) &&
-	       has_text(past, gtx) && has_branches(past, gtx);
+	if ((f->status >= 0 && f->status != (int)gtx->status) ||
+	    (f->kinds != 0 && !(f->kinds & 1u << gtx->kind)) ||
+	    age_ms < f->age_ms_min ||
+	    (f->age_ms_max > 0 && age_ms > f->age_ms_max))
+		return false;
+	subject = archive_subject(gtx, room);
+	return buf_error(room) == OK && match_filter(f, &subject) &&
+	       has_branches(f, gtx, room);
 }
 
 /* ---- branches ---- */

@@ -8,21 +8,16 @@
  * Inside of the http door only.
  */
 
+#include "tc/core/parts/match.h"
 #include "tc/door/http/api.h"
 
-/* A filter with its texts as JSON has them, to be found in documents. */
-struct archive_filter {
-	const struct gtx_filter *filter;
-	struct bytes text, business_key;
-	struct arena *arena;
-	uint64_t number; /* the text as one; 0: it is none */
-};
-
-/* Only what filter_only_unfinished() has nothing against. OK or E_NOMEM. */
-MUST_CHECK int archive_filter_init(struct archive_filter *out,
-				   const struct gtx_filter *filter,
-				   struct arena *arena);
-bool archive_fits(const struct archive_filter *f, const struct archive *gtx);
+/* Its business key may stand in `room`: check buf_error(). */
+struct match_subject archive_subject(const struct archive *gtx,
+				     struct buf *room);
+/* For a filter that filter_only_unfinished() accepts. `room` is scratch space: check
+ * buf_error(). */
+bool archive_fits(const struct gtx_filter *f, const struct archive *gtx,
+		  struct buf *room);
 
 /* Its branches, each as one would look that is finished; what is not kept is
  * empty. The views last as long as the arena. OK or E_NOMEM. */

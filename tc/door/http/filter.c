@@ -1,5 +1,7 @@
 #include "tc/door/http/filter.h"
 
+#include "base/hex.h"
+#include "tc/core/parts/match.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
@@ -13,9 +15,11 @@ bool filter_is_any(const struct gtx_filter *f)
 {
 	return f->status < 0 && !f->kinds && !f->modes && !f->hung &&
 	       !f->late && !f->stopped && !f->in_doubt && !f->age_ms_min &&
-	       !f->age_ms_max &&
+	       !f->age_ms_max && !f->since_wall_ms && !f->until_wall_ms &&
+	       !f->incident &&
 	       f->name.len + f->application.len + f->text.len +
-			       f->resource.len + f->business_key.len ==
+			       f->resource.len + f->business_key.len +
+			       f->key_end.len + f->digits.len ==
 		       0;
 }
 
@@ -25,7 +29,7 @@ static bool parse_kind(struct bytes text, unsigned *kinds)
 {
 	for (int kind = KIND_PLAIN; kind <= KIND_SAGA; kind++) {
 		*kinds = 1u << kind;
-		if (bytes_equal(text, bytes_of(view_kind((enum gtx_kind)kind))))
+		if (match_equal(text, bytes_of(view_kind((enum gtx_kind)kind))))
 			return true;
 	}
 	return false;
@@ -38,7 +42,7 @@ static bool parse_mode(struct bytes text, uint64_t *modes)
 
 	for (size_t i = 0; i < ARRAY_LEN(known); i++) {
 		*modes = UINT64_C(1) << known[i];
-		if (bytes_equal(text,
+		if (match_equal(text,
 				bytes_of(branch_mode_name((int)known[i]))))
 			return true;
 	}
@@ -48,6 +52,21 @@ static bool parse_mode(struct bytes text, uint64_t *modes)
 static bool parse_age(struct bytes text, uint64_t *ms)
 {
 	return http_number(text, SPAN_MAX, ms);
+}
+
+static bool parse_incident(struct bytes text, uint64_t *id)
+{
+	*id = 0;
+	if (text.len != 16)
+		return false;
+	for (size_t i = 0; i < text.len; i++) {
+		int digit = hex_digit(text.data[i]);
+
+		if (digit < 0)
+			return false;
+		*id = *id << 4 | (uint64_t)digit;
+	}
+	return *id != 0;
 }
 
 /* ---- names ---- */
@@ -87,13 +106,18 @@ static const char *take_value(struct gtx_filter *f, struct target_param p,
 		return parse_age(p.value, &f->age_ms_max) && f->age_ms_max > 0
 			       ? NULL
 			       : "milliseconds, more than 0";
+	if (bytes_equal(p.name, BYTES("incident")))
+		return parse_incident(p.value, &f->incident)
+			       ? NULL
+			       : "an incident's id: 16 hexadecimal digits";
 	*known = false;
 	return "one of " FILTER_NAMES;
 }
 
 const char *filter_take(struct gtx_filter *f, struct target_param p,
-			bool *known)
+			uint64_t wall_ms, bool *known)
 {
+	struct bytes trimmed = http_trim(p.value);
 	const struct {
 		struct bytes name;
 		struct bytes *to;
@@ -107,12 +131,25 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 
 	*known = true;
 	for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+		bool trim;
+
 		if (!bytes_equal(p.name, texts[i].name))
 			continue;
-		*texts[i].to =
-			texts[i].to == &f->text ? http_trim(p.value) : p.value;
+		/* A name of blanks must not become "any name". */
+		trim = texts[i].to == &f->text ||
+		       (!f->verbatim && trimmed.len > 0);
+		*texts[i].to = trim ? trimmed : p.value;
 		return NULL;
 	}
+	p.value = trimmed;
+	if (bytes_equal(p.name, BYTES("since")))
+		return query_time(p.value, wall_ms, &f->since_wall_ms)
+			       ? NULL
+			       : QUERY_TIME_WANTED;
+	if (bytes_equal(p.name, BYTES("until")))
+		return query_time(p.value, wall_ms, &f->until_wall_ms)
+			       ? NULL
+			       : QUERY_TIME_WANTED;
 	return take_value(f, p, known);
 }
 
@@ -124,5 +161,6 @@ const char *filter_only_unfinished(const struct gtx_filter *f)
 	       : f->late     ? "late"
 	       : f->stopped  ? "stopped"
 	       : f->in_doubt ? "in_doubt"
+	       : f->incident ? "incident"
 			     : NULL;
 }

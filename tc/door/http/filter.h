@@ -12,7 +12,8 @@
 
 #define FILTER_NAMES                                                           \
 	"status, kind, mode, hung, late, stopped, application, name, text, "   \
-	"business_key, resource, age_ms_min, age_ms_max, min_age, in_doubt"
+	"business_key, resource, age_ms_min, age_ms_max, min_age, in_doubt, "  \
+	"since, until, incident"
 
 /* Everything. */
 struct gtx_filter filter_any(void);
@@ -20,9 +21,9 @@ struct gtx_filter filter_any(void);
 bool filter_is_any(const struct gtx_filter *f);
 
 /* Take one parameter. NULL: understood; else what it should look like; *known
- * says whether it is one of a filter at all. */
+ * says whether it is one of a filter at all. Durations count back from wall_ms. */
 const char *filter_take(struct gtx_filter *f, struct target_param p,
-			bool *known);
+			uint64_t wall_ms, bool *known);
 
 /* The first one that finished transactions are not kept with; NULL: none. */
 const char *filter_only_unfinished(const struct gtx_filter *f);

@@ -1,5 +1,7 @@
 #include "tc/door/http/query.h"
 
+#include "base/instant.h"
+#include "tc/core/parts/match.h"
 #include "tc/door/http/value.h"
 
 static void refuse(const struct http_call *call, struct http_answer *answer,
@@ -67,6 +69,27 @@ bool query_span(struct bytes text, uint64_t *ms)
 	return false;
 }
 
+bool query_time(struct bytes text, uint64_t now_ms, uint64_t *wall_ms)
+{
+	uint8_t copy[64];
+	uint64_t ms;
+
+	if (query_span(text, &ms)) {
+		*wall_ms = ms < now_ms ? now_ms - ms : 1;
+		return true;
+	}
+	if (text.len < sizeof "1970-01-01T00:00:00" || text.len > sizeof copy)
+		return false;
+	/* The + of an offset arrives as a blank if it was not escaped. */
+	memcpy(copy, text.data, text.len);
+	if (copy[text.len - 6] == ' ')
+		copy[text.len - 6] = '+';
+	if (!instant_read((struct bytes){ copy, text.len }, &ms))
+		return false;
+	*wall_ms = ms > 0 ? ms : 1;
+	return true;
+}
+
 bool query_limit(struct bytes text, size_t *limit)
 {
 	uint64_t n;
@@ -77,12 +100,32 @@ bool query_limit(struct bytes text, size_t *limit)
 	return true;
 }
 
+/* In the words that the console shows. */
+static const struct {
+	const char *from, *to;
+} status_synonyms[] = {
+	{ "active", "Begin" },
+	{ "rolledback", "Rollbacked" },
+	{ "rollingback", "Rollbacking" },
+	{ "timeoutrolledback", "TimeoutRollbacked" },
+	{ "timeoutrollingback", "TimeoutRollbacking" },
+};
+
 bool query_status(struct bytes text, int *status)
 {
+	uint8_t letters[64];
+	struct bytes name = { letters, 0 };
 	uint64_t code;
 
+	for (size_t i = 0; i < text.len && name.len < sizeof letters; i++)
+		if (text.data[i] != ' ' && text.data[i] != '-' &&
+		    text.data[i] != '_')
+			letters[name.len++] = text.data[i];
+	for (size_t i = 0; i < ARRAY_LEN(status_synonyms); i++)
+		if (match_equal(name, bytes_of(status_synonyms[i].from)))
+			name = bytes_of(status_synonyms[i].to);
 	for (int i = 0; i < GTX_STATUSES; i++) {
-		if (bytes_equal(text, bytes_of(gtx_status_name(i)))) {
+		if (match_equal(name, bytes_of(gtx_status_name(i)))) {
 			*status = i;
 			return true;
 		}

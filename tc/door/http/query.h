@@ -23,6 +23,9 @@ query_take_fn query_take_none;
 /* "1500ms", "90s", "5m", "2h", "1d"; false: not a span. */
 bool query_span(struct bytes text, uint64_t *ms);
 
+/* An RFC 3339 time, or a span that counts back from now_ms. *wall_ms is never 0. */
+bool query_time(struct bytes text, uint64_t now_ms, uint64_t *wall_ms);
+
 /* From 1 to QUERY_LIMIT_MAX. */
 bool query_limit(struct bytes text, size_t *limit);
 
@@ -32,13 +35,18 @@ bool query_limit(struct bytes text, size_t *limit);
 #define QUERY_AFTER_WANTED "the \"next\" value of the previous page"
 #define QUERY_FLAG_WANTED  "true or false"
 #define QUERY_STATUS_WANTED                                                    \
-	"a status name such as RollbackRetrying, or its number"
+	"a status in any case, such as Begin, Committing, CommitRetrying, "    \
+	"CommitFailed, Committed, RollbackRetrying, RollbackFailed, "          \
+	"Rollbacked or TimeoutRollbacked, or its number"
+#define QUERY_TIME_WANTED                                                      \
+	"a time with its zone (2026-03-01T08:00:00Z) or a duration before "    \
+	"now (10s, 5m, 2h, 1d)"
 
 /* Rows of the store or of a table looked at for one page; a rare match then
  * takes more pages, and no question blocks the loop for long. */
 #define QUERY_SCAN_MAX 5000
 
-/* A status' name or number. */
+/* A status' number, or its name in any case, with or without blanks, - and _. */
 bool query_status(struct bytes text, int *status);
 
 /* Is `part` in `text`? An empty part is. */

@@ -124,7 +124,7 @@ static bool was_there(const struct bytes *names, size_t n, struct bytes name)
 /* One member of the filter. */
 static bool parse_member(struct http_call *call, struct http_answer *answer,
 			 struct target_param *p, struct bytes value,
-			 struct gtx_filter *f)
+			 uint64_t wall_ms, struct gtx_filter *f)
 {
 	const char *want = "a string, a number or a boolean";
 	int rc = member_text(call->arena, value, &p->value);
@@ -135,12 +135,13 @@ static bool parse_member(struct http_call *call, struct http_answer *answer,
 		return false;
 	}
 	if (rc == OK)
-		want = filter_take(f, *p, &known);
+		want = filter_take(f, *p, wall_ms, &known);
 	return !want || refuse_member(call, answer, p->name, want);
 }
 
 static bool parse_filter(struct http_call *call, struct http_answer *answer,
-			 struct bytes object, struct gtx_filter *f)
+			 struct bytes object, uint64_t wall_ms,
+			 struct gtx_filter *f)
 {
 	struct bytes key, value, names[MEMBERS_MAX];
 	struct json_walk walk;
@@ -161,7 +162,7 @@ static bool parse_filter(struct http_call *call, struct http_answer *answer,
 		names[n++] = p.name;
 		if (json_type(value) == JSON_NULL)
 			continue;
-		if (!parse_member(call, answer, &p, value, f))
+		if (!parse_member(call, answer, &p, value, wall_ms, f))
 			return false;
 	}
 	return true;
@@ -347,10 +348,12 @@ enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
 	*b = (struct batch){ .n = 0 };
 	/* An action on seata:order:create must not reach seata:order:refund. */
 	filter.exact_resource = true;
+	filter.verbatim = true;
 	if (!order_query(call, answer, &dry_run) ||
 	    !body_read(call, answer, members, ARRAY_LEN(members), &body) ||
 	    !parse_action(call, answer, body.action, &b->order.type) ||
-	    !parse_filter(call, answer, body.filter, &filter) ||
+	    !parse_filter(call, answer, body.filter,
+			  api->port->wall_ms(api->port->ctx), &filter) ||
 	    !check_filter(call, answer, &body, &filter, dry_run))
 		return HTTP_ANSWERED;
 	order = (struct order){ .reason = body.reason };

@@ -30,13 +30,14 @@ struct question {
 	bool oldest_first; /* was asked for, in words */
 	bool any_kind;     /* the query may say which */
 	bool total;
+	uint64_t wall_ms;
 };
 
 struct page {
 	struct json *json;
 	struct bytes coordinator;
 	const struct gtx_filter *filter;
-	struct archive_filter past;
+	struct buf room;
 	size_t given;
 	size_t seen;
 	uint64_t last; /* number of the last one that was looked at */
@@ -87,7 +88,7 @@ static const char *take(void *ctx, struct target_param p)
 			       : QUERY_LIMIT_WANTED;
 	if (bytes_equal(p.name, BYTES("kind")) && !q->any_kind)
 		known = false;
-	want = known ? filter_take(&q->filter, p, &known) : NULL;
+	want = known ? filter_take(&q->filter, p, q->wall_ms, &known) : NULL;
 	return known ? want
 		     : "one of state, finished, sort, total, after, "
 		       "limit, " FILTER_NAMES
@@ -151,7 +152,7 @@ static bool each_finished(void *ctx, const struct archive *gtx)
 	}
 	page->seen++;
 	page->last = gtx->gtx;
-	if (!archive_fits(&page->past, gtx))
+	if (!archive_fits(page->filter, gtx, &page->room))
 		return true;
 	json_object(page->json, NULL);
 	view_archived(page->json, page->coordinator, gtx);
@@ -166,10 +167,8 @@ static int list_finished(const struct http_api *api, struct arena *arena,
 	/* The store reads all that it is asked for before the first is looked at. */
 	size_t scan = filter_is_any(page->filter) ? page->filter->limit
 						  : QUERY_SCAN_MAX;
-	int rc = archive_filter_init(&page->past, page->filter, arena);
 
-	if (rc != OK)
-		return rc;
+	buf_init(&page->room, &arena->as_mem);
 	return store_archived(api->port->store(api->port->ctx),
 			      page->filter->after, scan + 1, each_finished,
 			      page);
@@ -332,6 +331,7 @@ enum http_verdict http_list_kinds(const struct http_api *api,
 	struct json j;
 	int rc = OK;
 
+	q.wall_ms = api->port->wall_ms(api->port->ctx);
 	q.filter.kinds = kinds;
 	q.filter.limit = QUERY_LIMIT;
 	if (!query_read(call, answer, take, &q) ||

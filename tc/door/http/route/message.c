@@ -15,7 +15,7 @@
  *
  *   POST /api/v1/messages  {"name","application","check","headers","refused",
  *                           "check_timeout_ms","timeout_ms","ordered",
- *                           "deliveries":[…],"submit","wait_ms"}
+ *                           "business_key","deliveries":[…],"submit","wait_ms"}
  *
  *   STEP_BEGIN -> STEP_REGISTER, once for each delivery -> STEP_SUBMIT -> 201
  *                       |                                    |
@@ -33,7 +33,8 @@
 #define DELIVERIES_MAX 1000
 
 struct message {
-	struct bytes name, application, check, headers, refused, deliveries;
+	struct bytes name, application, business_key;
+	struct bytes check, headers, refused, deliveries;
 	uint64_t check_timeout_ms, timeout_ms, wait_ms;
 	bool ordered, submit;
 };
@@ -41,6 +42,7 @@ struct message {
 static const struct field members[] = {
 	FIELD(struct message, name, FIELD_TEXT, true, TEXT_MAX),
 	FIELD(struct message, application, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct message, business_key, FIELD_TEXT, false, TEXT_MAX),
 	FIELD(struct message, check, FIELD_TEXT, false, URL_LEN_MAX),
 	FIELD(struct message, headers, FIELD_OBJECT, false, 0),
 	FIELD(struct message, refused, FIELD_LIST, false, 32),
@@ -158,6 +160,7 @@ enum http_verdict http_message(const struct http_api *api,
 		.type = RQ_BEGIN,
 		.kind = KIND_MESSAGE,
 		.name = m.name,
+		.label = m.business_key,
 		.application = m.application,
 		.timeout_ms = m.timeout_ms,
 		.ordered = m.ordered,

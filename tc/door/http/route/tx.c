@@ -9,8 +9,8 @@
 /*
  * A transaction from beginning to decision.
  *
- *   POST /api/v1/transactions        {"name","application","timeout_ms",
- *                                     "ordered"}, Idempotency-Key
+ *   POST /api/v1/transactions        {"name","application","business_key",
+ *                                     "timeout_ms","ordered"}, Idempotency-Key
  *   POST …/{}/branches/{}/report     {"status","data"}
  *   POST …/{}/commit                 {"wait_ms","why"}
  *   POST …/{}/rollback               {"wait_ms","why"}
@@ -24,6 +24,8 @@
 static const struct field begin_members[] = {
 	FIELD(struct request, name, FIELD_TEXT, true, TEXT_MAX),
 	FIELD(struct request, application, FIELD_TEXT, false, TEXT_MAX),
+	{ "business_key", FIELD_TEXT, false, TEXT_MAX,
+	  offsetof(struct request, label) },
 	FIELD(struct request, timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
 	FIELD(struct request, ordered, FIELD_FLAG, false, 0),
 };

@@ -21,11 +21,12 @@ pkg_check_modules(PQ REQUIRED IMPORTED_TARGET libpq)
 include(mysql_client)
 pkg_check_modules(CJSON REQUIRED IMPORTED_TARGET libcjson)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
+pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 
 # One target a folder; the order is that of the arrow, innermost first.
-set(TREATY_FOLDERS base wire sqlparse undo myclient rm-agent libtreaty)
+set(TREATY_FOLDERS base wire sqlparse undo myclient tls rm-agent libtreaty)
 if(TREATY_PROGRAMS)
   pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)

@@ -43,6 +43,13 @@ static const struct proxy_setting settings[] = {
 	  "The name under which the proxy connects to treatyd." } },
 	{ "", { "key_file", NULL, SET_TEXT, AT(key_file), 0, 0, false,
 	  "That application's key, from `treaty key create`. Default: $TREATY_KEY_FILE." } },
+	{ "", { "coordinator_ca_file", NULL, SET_TEXT, AT(coordinator_ca_file), 0, 0, false,
+	  "For tls:// addresses: the CA certificates (PEM) that verify treatyd. Default:\n"
+	  "$TREATY_TLS_CA_FILE, or the system's." } },
+	{ "", { "coordinator_cert_file", NULL, SET_TEXT, AT(coordinator_cert_file), 0, 0, false,
+	  "A client certificate (PEM), if treatyd asks for one. Default: $TREATY_TLS_CERT_FILE." } },
+	{ "", { "coordinator_key_file", NULL, SET_TEXT, AT(coordinator_key_file), 0, 0, false,
+	  "The private key of that certificate. Default: $TREATY_TLS_KEY_FILE." } },
 	{ "10s", { "request_timeout", NULL, SET_TIME, AT(request_timeout_ms), 100, HOUR, false,
 	  "How long a request waits for treatyd's answer." } },
 

@@ -30,6 +30,8 @@ struct proxy_config {
 
 	const char *listen, *database, *password_file;
 	const char *coordinator, *application, *key_file;
+	const char *coordinator_ca_file, *coordinator_cert_file,
+		*coordinator_key_file;
 	uint32_t request_timeout_ms;
 	bool require_xid;
 	const char *socket_mode;

@@ -7,8 +7,8 @@
  * parameter, password_file.
  */
 
-#include "proxy/tls.h"
 #include "proxy/upstream.h"
+#include "tls/link.h"
 
 struct database_url {
 	struct upstream server; /* without .tls */

@@ -62,7 +62,7 @@ static int attach_upstream(struct proxy *p, struct proxy_database *d,
 	p->n_upstreams++;
 	return u->tls_mode == UPSTREAM_TLS_OFF
 		       ? OK
-		       : tls_config_for_upstream(&u->tls, &d->url.trust, why);
+		       : tls_config_for_client(&u->tls, &d->url.trust, why);
 }
 
 static int read_databases(struct proxy *p, struct buf *why)
@@ -205,6 +205,11 @@ int proxy_open_agent(struct proxy *p, struct buf *why)
 	o.address = c->coordinator;
 	o.application = c->application;
 	o.key_file = *c->key_file ? c->key_file : NULL;
+	o.tls_ca_file = *c->coordinator_ca_file ? c->coordinator_ca_file : NULL;
+	o.tls_cert_file =
+		*c->coordinator_cert_file ? c->coordinator_cert_file : NULL;
+	o.tls_key_file =
+		*c->coordinator_key_file ? c->coordinator_key_file : NULL;
 	o.request_timeout_ms = c->request_timeout_ms;
 	if (o.requests_max < 2 * c->connections_max)
 		o.requests_max = (uint32_t)(2 * c->connections_max);

@@ -378,4 +378,10 @@ void relay_config_options(const struct relay_config *c,
 	o->application = c->application;
 	if (*c->key_file)
 		o->key_file = c->key_file;
+	o->tls_ca_file =
+		*c->coordinator_ca_file ? c->coordinator_ca_file : NULL;
+	o->tls_cert_file =
+		*c->coordinator_cert_file ? c->coordinator_cert_file : NULL;
+	o->tls_key_file =
+		*c->coordinator_key_file ? c->coordinator_key_file : NULL;
 }

@@ -62,6 +62,8 @@ struct relay_config {
 	const char *address; /* of treatyd */
 	const char *application;
 	const char *key_file; /* "": none */
+	const char *coordinator_ca_file, *coordinator_cert_file,
+		*coordinator_key_file;
 	uint64_t log_level;
 	uint64_t status_every_ms;
 	const char *metrics_listen; /* "": nowhere */

@@ -4,7 +4,7 @@ if(NOT sources)
   return()
 endif()
 
-set(libs treaty_base PkgConfig::PQ treaty_myclient PkgConfig::SQLITE
+set(libs treaty_base treaty_tls PkgConfig::PQ treaty_myclient PkgConfig::SQLITE
          PkgConfig::SODIUM Threads::Threads)
 foreach(lib treaty_wire treaty_undo treaty_sqlparse)
   if(TARGET ${lib})

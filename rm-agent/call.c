@@ -131,6 +131,29 @@ static void wait(struct treaty *t, struct call *c)
 		hand_on(a);
 }
 
+static int no_answer(const struct call *c, const char *what, struct bytes xid,
+		     uint64_t timeout_ms)
+{
+	const char *tls;
+	int rc;
+
+	handle_lock(c->t);
+	tls = transport_tls_problem(c->t->agent->transport);
+	rc = agent_fail(c->err,
+			"%s%s%.*s: no answer from the coordinator within %llu "
+			"ms; %s. %s%s",
+			what, xid.len ? " " : "", (int)xid.len,
+			xid.len ? (const char *)xid.data : "",
+			(unsigned long long)timeout_ms,
+			c->err == E_TIMEOUT ? "nothing was sent"
+					    : "it was sent and may be done",
+			tls ? "TLS: " : "",
+			tls ? tls
+			    : "Is treatyd running, is the address right?");
+	handle_unlock(c->t);
+	return rc;
+}
+
 static int failed(const struct call *c, const char *what, struct bytes xid,
 		  uint64_t timeout_ms)
 {
@@ -145,14 +168,7 @@ static int failed(const struct call *c, const char *what, struct bytes xid,
 				  what, gap, xid_len, (const char *)xid.data,
 				  (int)b->len, (const char *)b->data);
 	if (c->err == E_TIMEOUT || c->err == E_UNKNOWN)
-		return agent_fail(
-			c->err,
-			"%s%s%.*s: no answer from the coordinator within %llu "
-			"ms; %s. Is treatyd running, is the address right?",
-			what, gap, xid_len, (const char *)xid.data,
-			(unsigned long long)timeout_ms,
-			c->err == E_TIMEOUT ? "nothing was sent"
-					    : "it was sent and may be done");
+		return no_answer(c, what, xid, timeout_ms);
 	if (c->err == E_LIMIT)
 		return agent_fail(E_LIMIT,
 				  "%s%s%.*s: too many requests under way, or "

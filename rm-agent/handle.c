@@ -181,6 +181,7 @@ static int new_session(struct agent *a)
 static void forget_texts(struct treaty_options *o)
 {
 	o->address = o->application = o->instance = o->key_file = NULL;
+	o->tls_ca_file = o->tls_cert_file = o->tls_key_file = NULL;
 }
 
 static int open_key(struct agent *a, const struct treaty_options *o)
@@ -198,9 +199,10 @@ static int open_key(struct agent *a, const struct treaty_options *o)
 	return rc;
 }
 
-static int open_transport(struct agent *a, const struct treaty_options *o,
-			  const char **why)
+static int open_transport(struct agent *a, const struct treaty_options *o)
 {
+	const struct tls_files files = { o->tls_ca_file, o->tls_cert_file,
+					 o->tls_key_file };
 	const struct cluster_options cluster = {
 		.addresses = o->address,
 		.application = o->application,
@@ -208,10 +210,18 @@ static int open_transport(struct agent *a, const struct treaty_options *o,
 		.message_max = o->message_max,
 		.patience_ms = o->request_timeout_ms
 	};
+	struct buf why;
+	int rc;
 
-	return a->seata ? transport_join(&a->transport, &cluster, why)
-			: transport_open(&a->transport, o->address,
-					 o->message_max, why);
+	buf_init(&why, &mem_heap);
+	rc = a->seata ? transport_join(&a->transport, &cluster, &why)
+		      : transport_open(&a->transport, o->address, &files,
+				       o->message_max, &why);
+	if (rc != OK)
+		rc = agent_fail(rc, "treaty_open: %s (%s)", buf_text(&why),
+				o->address);
+	buf_fini(&why);
+	return rc;
 }
 
 static int open_agent(struct treaty *t, const struct treaty_options *options)
@@ -238,8 +248,11 @@ static int open_agent(struct treaty *t, const struct treaty_options *options)
 	}
 	if (rc == OK)
 		rc = new_session(a);
-	if (rc == OK)
-		rc = open_transport(a, options, &why);
+	if (rc == OK) {
+		rc = open_transport(a, options);
+		if (rc != OK)
+			return rc; /* it has said why */
+	}
 	forget_texts(&a->options);
 	if (rc == OK && a->threaded) {
 		why = "no thread: is the system's limit reached?";

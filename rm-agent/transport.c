@@ -33,6 +33,8 @@ struct transport {
 	bool announced;    /* by transport_renewed() */
 	bool refused;      /* a connection ended before it was ready */
 	bool said_lost;
+	struct tls_files tls_files;
+	struct buf tls_problem;
 
 	size_t n_addresses;
 	size_t address;
@@ -76,7 +78,8 @@ static int redial(struct transport *t, int delay_ms)
 	int rc;
 
 	disconnect(t);
-	rc = dialer_start(&t->dialer, transport_address(t), delay_ms);
+	rc = dialer_start(&t->dialer, transport_address(t), &t->tls_files,
+			  delay_ms);
 	if (rc == OK && !watch(t, EPOLL_CTL_ADD, dialer_fd(t->dialer), EPOLLIN))
 		rc = E_IO;
 	if (rc != OK)
@@ -92,14 +95,38 @@ static void connection_lost(struct transport *t)
 		t->refused = true;
 }
 
+static void note_tls_problem(struct transport *t, const char *problem)
+{
+	if (!problem ||
+	    bytes_equal(bytes_of(problem), buf_bytes(&t->tls_problem)))
+		return;
+	LOG_WARN("cannot connect to the coordinator by TLS",
+		 LOG_S("address", transport_address(t)),
+		 LOG_S("error", problem));
+	buf_clear(&t->tls_problem);
+	buf_put_text(&t->tls_problem, problem);
+	(void)buf_text(&t->tls_problem); /* terminates it */
+}
+
+const char *transport_tls_problem(const struct transport *t)
+{
+	return t->tls_problem.len > 0 && buf_error(&t->tls_problem) == OK
+		       ? (const char *)t->tls_problem.data
+		       : NULL;
+}
+
 static void adopt_connection(struct transport *t)
 {
-	int fd = dialer_take(t->dialer);
+	struct tls_client tls;
+	int fd = dialer_take(t->dialer, &tls);
 
-	if (fd < 0)
+	if (fd < 0) {
+		note_tls_problem(t, dialer_tls_problem(t->dialer));
 		return;
+	}
 	disconnect(t);
-	sp_stream_open(&t->stream, fd,
+	buf_clear(&t->tls_problem);
+	sp_stream_open(&t->stream, fd, &tls,
 		       dialer_address_is_ipc(transport_address(t)) ? SP_IPC
 								   : SP_TCP);
 	if (watch(t, EPOLL_CTL_ADD, fd, EPOLLIN))
@@ -136,12 +163,28 @@ bool transport_lost(struct transport *t)
 	return lost;
 }
 
+static bool may_follow(const struct transport *t, struct bytes address)
+{
+	if (!dialer_address_valid(address))
+		return false;
+	if (dialer_address_is_tls(address) ||
+	    !dialer_address_is_tls(bytes_of(transport_address(t))))
+		return true;
+	LOG_WARN("the leader's address has no TLS and is not used; set its "
+		 "advertise_agents to a tls:// address",
+		 LOG_B("address", address));
+	return false;
+}
+
 int transport_reconnect(struct transport *t, struct bytes address)
 {
+	bool follow;
+
 	if (t->cluster)
 		return OK; /* it never ceases to try */
+	follow = may_follow(t, address);
 	memset(t->elsewhere, 0, sizeof t->elsewhere);
-	if (dialer_address_valid(address))
+	if (follow)
 		memcpy(t->elsewhere, address.data, address.len);
 	else
 		t->address = (t->address + 1) % t->n_addresses;
@@ -186,6 +229,7 @@ static int transport_new(struct transport **out, size_t message_max)
 	if (!t)
 		return E_NOMEM;
 	sp_stream_init(&t->stream, message_max);
+	buf_init(&t->tls_problem, &mem_heap);
 	for (int i = 0; i < WAITERS; i++) {
 		t->epoll[i] = epoll_create1(EPOLL_CLOEXEC);
 		t->wake[i] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -196,53 +240,68 @@ static int transport_new(struct transport **out, size_t message_max)
 }
 
 static int finish_opening(struct transport *t, int rc, struct transport **out,
-			  const char **why)
+			  struct buf *why)
 {
 	if (rc == OK) {
 		*out = t;
 		return OK;
 	}
-	if (!*why)
-		*why = rc == E_NOMEM
-			       ? "out of memory"
-			       : "are file descriptors or threads used up?";
+	if (why->len == 0)
+		buf_put_text(
+			why,
+			rc == E_NOMEM
+				? "out of memory"
+				: "are file descriptors or threads used up?");
 	transport_close(t);
 	return rc;
 }
 
+static bool has_tls_address(const struct transport *t)
+{
+	for (size_t i = 0; i < t->n_addresses; i++)
+		if (dialer_address_is_tls(bytes_of(t->addresses[i])))
+			return true;
+	return false;
+}
+
 int transport_open(struct transport **out, const char *addresses,
-		   size_t message_max, const char **why)
+		   const struct tls_files *files, size_t message_max,
+		   struct buf *why)
 {
 	struct transport *t;
 	int rc = transport_new(&t, message_max);
 
-	*why = NULL;
 	if (rc == OK)
 		rc = add_addresses(t, addresses);
 	if (rc == E_INVALID)
-		*why = "an address must be tcp://host:port or ipc:///path, "
-		       "at most 127 bytes; at most 16 separated by commas";
+		buf_put_text(why, "an address must be tcp://host:port, "
+				  "tls://host:port or ipc:///path, at most 127 "
+				  "bytes; at most 16 separated by commas");
+	if (rc == OK)
+		rc = tls_files_init(&t->tls_files, files);
+	if (rc == OK && has_tls_address(t))
+		rc = tls_files_check(&t->tls_files, why);
 	if (rc == OK)
 		rc = redial(t, 0);
 	return finish_opening(t, rc, out, why);
 }
 
 int transport_join(struct transport **out, const struct cluster_options *o,
-		   const char **why)
+		   struct buf *why)
 {
 	struct transport *t;
+	const char *refusal = NULL;
 	int rc = transport_new(&t, o->message_max);
 
-	*why = NULL;
 	if (rc == OK)
 		rc = add_address(t, bytes_of(o->addresses));
 	if (rc == OK)
-		rc = cluster_open(&t->cluster, o, why);
+		rc = cluster_open(&t->cluster, o, &refusal);
+	if (rc != OK && refusal)
+		buf_put_text(why, refusal);
 	if (rc == OK &&
-	    !watch(t, EPOLL_CTL_ADD, cluster_fd(t->cluster), EPOLLIN)) {
-		*why = NULL;
+	    !watch(t, EPOLL_CTL_ADD, cluster_fd(t->cluster), EPOLLIN))
 		rc = E_IO;
-	}
 	return finish_opening(t, rc, out, why);
 }
 
@@ -255,6 +314,8 @@ void transport_close(struct transport *t)
 	disconnect(t);
 	dialer_free(t->retired);
 	sp_stream_fini(&t->stream);
+	tls_files_fini(&t->tls_files);
+	buf_fini(&t->tls_problem);
 	for (int i = 0; i < WAITERS; i++) {
 		if (t->epoll[i] >= 0)
 			(void)close(t->epoll[i]);

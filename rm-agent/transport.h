@@ -20,21 +20,23 @@
  *    call that does the loop's work while it waits for its answer.
  */
 
+#include "rm-agent/net/tls_client.h"
 #include "rm-agent/seata/cluster.h"
 
 struct transport;
 
 /*
- * Addresses: "tcp://host:port" and "ipc:///path", separated by commas. E_INVALID
- * for anything else; E_IO (descriptors are used up, …), E_NOMEM; *why is a
- * sentence then (static).
+ * Addresses: "tcp://host:port", "tls://host:port" and "ipc:///path", separated by
+ * commas. E_INVALID for anything else, or for unusable TLS files; E_IO (descriptors
+ * are used up, …), E_NOMEM; *why gets a sentence then.
  */
 MUST_CHECK int transport_open(struct transport **out, const char *addresses,
-			      size_t message_max, const char **why);
+			      const struct tls_files *files, size_t message_max,
+			      struct buf *why);
 /* The same for addresses that begin with seata://. */
 MUST_CHECK int transport_join(struct transport **out,
 			      const struct cluster_options *options,
-			      const char **why);
+			      struct buf *why);
 void transport_close(struct transport *t); /* NULL is fine */
 
 /* Queues a message for transport_flush(). E_AGAIN: not connected, or busy. */
@@ -56,9 +58,12 @@ bool transport_renewed(struct transport *t);
 bool transport_lost(struct transport *t);
 /* Has the host name of the address in use failed to resolve so far? */
 bool transport_unresolved(const struct transport *t);
+/* Why TLS has failed since the last connection; or NULL. */
+const char *transport_tls_problem(const struct transport *t);
 /* Are there several addresses? */
 bool transport_has_choice(const struct transport *t);
-/* Go to that address; no bytes, or none that is valid: to the next one. E_IO,
+/* Go to that address; no bytes, or none that is valid: to the next one. A tls://
+ * connection never leads to an address without TLS. E_IO,
  * E_NOMEM: nothing is connected to; call it again after a while. */
 MUST_CHECK int transport_reconnect(struct transport *t, struct bytes address);
 /* The address that is in use; borrowed until close. */

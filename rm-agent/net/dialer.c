@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #define TCP_SCHEME "tcp://"
+#define TLS_SCHEME "tls://"
 #define IPC_SCHEME "ipc://"
 #define SCHEME_LEN 6
 
@@ -23,6 +24,7 @@
 struct endpoint {
 	char host[DIALER_ADDRESS_MAX];
 	char port[6];
+	bool tls;
 	struct sockaddr_un path; /* instead, if .sun_family is set */
 };
 
@@ -32,8 +34,11 @@ struct dialer {
 	int delay_ms;
 	int stop, attempted; /* eventfds */
 	pthread_t thread;
+	const struct tls_files *files;
+	struct tls_client tls; /* set before .socket, and taken with it */
+	struct buf problem;    /* constant once .has_problem is set */
 	_Atomic int socket;
-	_Atomic bool resolved, failed, ended;
+	_Atomic bool resolved, failed, ended, has_problem;
 };
 
 /* ---- addresses ---- */
@@ -77,7 +82,8 @@ static bool parse_endpoint(struct bytes address, struct endpoint *e)
 	    memchr(address.data, '\0', address.len))
 		return false;
 	memcpy(text, address.data + SCHEME_LEN, len);
-	if (bytes_has_prefix(address, BYTES(TCP_SCHEME)))
+	e->tls = dialer_address_is_tls(address);
+	if (e->tls || bytes_has_prefix(address, BYTES(TCP_SCHEME)))
 		return parse_tcp(text, e);
 	if (!bytes_has_prefix(address, BYTES(IPC_SCHEME)) ||
 	    len >= sizeof e->path.sun_path)
@@ -99,7 +105,32 @@ bool dialer_address_is_ipc(const char *address)
 	return bytes_has_prefix(bytes_of(address), BYTES(IPC_SCHEME));
 }
 
+bool dialer_address_is_tls(struct bytes address)
+{
+	return bytes_has_prefix(address, BYTES(TLS_SCHEME));
+}
+
 /* ---- the thread ---- */
+
+/* Closes the socket if it fails. */
+static int secure_connection(struct dialer *d, int fd)
+{
+	struct buf why;
+	int rc;
+
+	buf_init(&why, &mem_heap);
+	rc = tls_client_start(&d->tls, d->files, d->endpoint.host, fd, d->stop,
+			      &why);
+	if (rc != OK)
+		(void)close(fd);
+	if (rc == E_IO && !d->has_problem) {
+		buf_put(&d->problem, buf_bytes(&why));
+		buf_put_char(&d->problem, '\0');
+		d->has_problem = buf_error(&d->problem) == OK;
+	}
+	buf_fini(&why);
+	return rc;
+}
 
 static int attempt_connection(struct dialer *d, struct dialed *out)
 {
@@ -122,7 +153,7 @@ static int attempt_connection(struct dialer *d, struct dialed *out)
 	d->resolved = true;
 	rc = dial_any(all, d->stop, out, &why);
 	freeaddrinfo(all);
-	return rc;
+	return rc == OK && e->tls ? secure_connection(d, out->fd) : rc;
 }
 
 static void *dialer_main(void *arg)
@@ -154,13 +185,17 @@ static void release_dialer(struct dialer *d)
 {
 	const int fds[] = { d->socket, d->stop, d->attempted };
 
+	if (d->socket >= 0)
+		tls_client_end(&d->tls);
+	buf_fini(&d->problem);
 	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
 		if (fds[i] >= 0)
 			(void)close(fds[i]);
 	mem_free(&mem_heap, d);
 }
 
-int dialer_start(struct dialer **out, const char *address, int delay_ms)
+int dialer_start(struct dialer **out, const char *address,
+		 const struct tls_files *files, int delay_ms)
 {
 	struct dialer *d = mem_alloc(&mem_heap, sizeof *d);
 	sigset_t every, old;
@@ -170,6 +205,8 @@ int dialer_start(struct dialer **out, const char *address, int delay_ms)
 		return E_NOMEM;
 	REQUIRE(parse_endpoint(bytes_of(address), &d->endpoint));
 	d->delay_ms = delay_ms;
+	d->files = files;
+	buf_init(&d->problem, &mem_heap);
 	d->socket = -1;
 	d->stop = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	d->attempted = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -192,12 +229,21 @@ int dialer_fd(const struct dialer *d)
 	return d->attempted;
 }
 
-int dialer_take(struct dialer *d)
+int dialer_take(struct dialer *d, struct tls_client *tls)
 {
 	eventfd_t n;
+	int fd;
 
 	(void)eventfd_read(d->attempted, &n);
-	return atomic_exchange(&d->socket, -1);
+	fd = atomic_exchange(&d->socket, -1);
+	if (fd >= 0)
+		*tls = d->tls;
+	return fd;
+}
+
+const char *dialer_tls_problem(const struct dialer *d)
+{
+	return d->has_problem ? (const char *)d->problem.data : NULL;
 }
 
 bool dialer_failed(const struct dialer *d)

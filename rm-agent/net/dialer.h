@@ -3,30 +3,36 @@
 
 /*
  * Connects to one address of a coordinator in the background, retrying with
- * backoff. It has a thread until it is connected, because a DNS lookup blocks.
+ * backoff. It has a thread until it is connected, because a DNS lookup blocks;
+ * that thread also runs the TLS handshake.
  *
  * One owner at a time. Only dialer_free() can block.
  */
 
-#include "base/base.h"
+#include "rm-agent/net/tls_client.h"
 
 #define DIALER_ADDRESS_MAX 128 /* with the NUL */
 
 struct dialer;
 
-/* Is it tcp://host:port, tcp://[IPv6]:port or ipc:///path? */
+/* Is it tcp://host:port, tcp://[IPv6]:port, the same with tls://, or ipc:///path? */
 bool dialer_address_valid(struct bytes address);
 bool dialer_address_is_ipc(const char *address);
+bool dialer_address_is_tls(struct bytes address);
 
-/* The address must be valid. The first attempt is made after delay_ms.
+/* The address must be valid. The first attempt is made after delay_ms. *files
+ * must outlive the dialer.
  * E_NOMEM; E_IO: no file descriptor or thread. */
 MUST_CHECK int dialer_start(struct dialer **out, const char *address,
-			    int delay_ms);
+			    const struct tls_files *files, int delay_ms);
 
 /* Readable after each attempt, until dialer_take() is called. */
 int dialer_fd(const struct dialer *d);
-/* The connected, non-blocking socket, which the caller then owns; -1: none yet. */
-int dialer_take(struct dialer *d);
+/* The connected, non-blocking socket, which the caller then owns; -1: none yet.
+ * The same goes for *tls. */
+int dialer_take(struct dialer *d, struct tls_client *tls);
+/* Why the first TLS handshake failed; or NULL. */
+const char *dialer_tls_problem(const struct dialer *d);
 /* Has an attempt failed? */
 bool dialer_failed(const struct dialer *d);
 /* Has the host name failed to resolve so far? */

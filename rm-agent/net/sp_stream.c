@@ -33,18 +33,23 @@ void sp_stream_fini(struct sp_stream *s)
 	buf_fini(&s->out);
 }
 
-void sp_stream_open(struct sp_stream *s, int fd, enum sp_transport transport)
+void sp_stream_open(struct sp_stream *s, int fd, const struct tls_client *tls,
+		    enum sp_transport transport)
 {
 	REQUIRE(s->fd < 0);
 	s->fd = fd;
+	s->tls = *tls;
+	if (tls->link)
+		buf_put(&s->in, buf_bytes(&tls->first));
 	sp_init(&s->sp, transport, SP_REP, s->sp.body_max);
 	sp_put_hello(&s->out, SP_REQ);
-	if (buf_error(&s->out) != OK)
+	if (buf_error(&s->out) != OK || buf_error(&s->in) != OK)
 		(void)shutdown(fd, SHUT_RDWR);
 }
 
 void sp_stream_close(struct sp_stream *s)
 {
+	tls_client_end(&s->tls);
 	if (s->fd >= 0)
 		(void)close(s->fd);
 	s->fd = -1;
@@ -59,11 +64,23 @@ bool sp_stream_ready(const struct sp_stream *s)
 	return s->fd >= 0 && s->sp.greeted;
 }
 
+/* The result of recv() or send() as a code of tls_recv(). */
+static int plain_result(ssize_t result, size_t *n)
+{
+	if (result > 0) {
+		*n = (size_t)result;
+		return OK;
+	}
+	return result < 0 && (errno == EAGAIN || errno == EINTR) ? E_AGAIN
+								 : E_CLOSED;
+}
+
 int sp_stream_read(struct sp_stream *s)
 {
 	size_t left = s->in.len - s->taken;
 	uint8_t *room;
-	ssize_t n;
+	size_t n = 0;
+	int rc;
 
 	if (left == 0)
 		reset_buffer(&s->in);
@@ -74,11 +91,10 @@ int sp_stream_read(struct sp_stream *s)
 	room = buf_room(&s->in, READ_SIZE);
 	if (!room)
 		return E_NOMEM;
-	n = recv(s->fd, room, READ_SIZE, 0);
-	s->in.len = left + (n > 0 ? (size_t)n : 0);
-	return n > 0 || (n < 0 && (errno == EAGAIN || errno == EINTR))
-		       ? OK
-		       : E_CLOSED;
+	rc = s->tls.link ? tls_recv(s->tls.link, room, READ_SIZE, &n)
+			 : plain_result(recv(s->fd, room, READ_SIZE, 0), &n);
+	s->in.len = left + n;
+	return rc == OK || rc == E_AGAIN ? OK : E_CLOSED;
 }
 
 int sp_stream_take(struct sp_stream *s, struct bytes *body, const char **why)
@@ -115,17 +131,30 @@ int sp_stream_put(struct sp_stream *s, struct bytes body)
 	return E_AGAIN;
 }
 
+static int send_unsent(struct sp_stream *s)
+{
+	const struct bytes rest = { s->out.data + s->sent,
+				    s->out.len - s->sent };
+	size_t n = 0;
+	int rc = s->tls.link ? tls_send(s->tls.link, rest, &n)
+			     : plain_result(send(s->fd, rest.data, rest.len,
+						 MSG_NOSIGNAL),
+					    &n);
+
+	s->sent += n;
+	return rc;
+}
+
 void sp_stream_flush(struct sp_stream *s)
 {
-	ssize_t n;
+	int rc;
 
 	if (!sp_stream_has_unsent(s))
 		return;
-	n = send(s->fd, s->out.data + s->sent, s->out.len - s->sent,
-		 MSG_NOSIGNAL);
-	if (n >= 0) {
-		s->sent += (size_t)n;
-	} else if (errno != EAGAIN && errno != EINTR) {
+	do /* TLS sends one record at a time */
+		rc = send_unsent(s);
+	while (rc == OK && sp_stream_has_unsent(s));
+	if (rc != OK && rc != E_AGAIN) {
 		/* The stream has a gap from here on; make sure that it ends. */
 		(void)shutdown(s->fd, SHUT_RDWR);
 		s->sent = s->out.len;

@@ -9,10 +9,12 @@
  * the coordinator sent before it closed, such as its bye, are never dropped.
  */
 
+#include "rm-agent/net/tls_client.h"
 #include "wire/sp.h"
 
 struct sp_stream {
 	int fd; /* -1: closed */
+	struct tls_client tls;
 	struct sp sp;
 	struct buf in, out;
 	size_t taken; /* of .in */
@@ -23,8 +25,9 @@ struct sp_stream {
 void sp_stream_init(struct sp_stream *s, size_t message_max);
 void sp_stream_fini(struct sp_stream *s);
 
-/* Takes the socket over and queues the SP header. */
-void sp_stream_open(struct sp_stream *s, int fd, enum sp_transport transport);
+/* Takes the socket and *tls over, and queues the SP header. */
+void sp_stream_open(struct sp_stream *s, int fd, const struct tls_client *tls,
+		    enum sp_transport transport);
 /* Drops what is queued in both directions. */
 void sp_stream_close(struct sp_stream *s);
 

@@ -77,7 +77,7 @@ static void watch_what_matters(struct stream *s)
 
 	if (!s->closing && waiting <= s->owner->options.output_max / 2)
 		events |= EPOLLIN;
-	watch_events(s, events);
+	watch_events(s, s->handshake_events ? s->handshake_events : events);
 }
 
 static void drop(struct stream *s)
@@ -171,7 +171,7 @@ static struct stream *make(struct streams *o, int fd, bool ipc)
 	return s;
 }
 
-static void welcome(struct streams *o, int fd, bool ipc,
+static void welcome(struct streams *o, int fd, const struct listener *l,
 		    const struct sockaddr *sa, socklen_t len)
 {
 	struct stream *s;
@@ -181,18 +181,19 @@ static void welcome(struct streams *o, int fd, bool ipc,
 		(void)close(fd);
 		return;
 	}
-	s = make(o, fd, ipc);
+	s = make(o, fd, l->ipc);
 	if (!s) {
 		o->stats.refused++;
 		(void)close(fd);
 		return;
 	}
-	if (!ipc)
+	if (!l->ipc)
 		set_options(fd);
 	put_address(s, sa, len);
 	(void)buf_text(&s->address); /* NUL behind it */
 	o->stats.accepted++;
-	if (o->user.opened(o->user.ctx, s) != OK)
+	if ((l->tls && !stream_begin_tls(s)) ||
+	    o->user.opened(o->user.ctx, s) != OK)
 		drop(s);
 	else if (s->out.len > 0)
 		mark_dirty(s);
@@ -225,7 +226,7 @@ static void accept_some(struct streams *o, struct listener *l)
 				 SOCK_NONBLOCK | SOCK_CLOEXEC);
 
 		if (fd >= 0) {
-			welcome(o, fd, l->ipc, (struct sockaddr *)&ss, len);
+			welcome(o, fd, l, (struct sockaddr *)&ss, len);
 			continue;
 		}
 		if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
@@ -321,8 +322,12 @@ static void on_stream(struct stream *s, uint32_t events)
 			stream_close(s, s->why, false);
 		return;
 	}
-	if (events & (EPOLLIN | EPOLLHUP | EPOLLERR))
+	if (s->handshake_events) {
+		stream_shake_hands(s);
+		mark_dirty(s);
+	} else if (events & (EPOLLIN | EPOLLHUP | EPOLLERR)) {
 		read_some(s);
+	}
 }
 
 /* ---- sending ---- */
@@ -362,7 +367,9 @@ static void flush(struct stream *s)
 			     err == E_LIMIT ? "reads its answers too slowly"
 					    : "out of memory",
 			     false);
-	if (!s->closing || s->send_rest)
+	if (s->handshake_events)
+		s->send_rest = false;
+	else if (!s->closing || s->send_rest)
 		send_some(s);
 	if (s->closing && (!s->send_rest || s->eof || s->out.len == 0)) {
 		end(s);

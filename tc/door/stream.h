@@ -2,7 +2,7 @@
 #define TC_DOOR_STREAM_H
 
 /*
- * Listeners and connections of a door: TCP and unix sockets, buffers both
+ * Listeners and connections of a door: TCP, TLS and unix sockets, buffers both
  * ways, limits and timers, one epoll descriptor for all of it.
  *
  * Rules
@@ -23,6 +23,7 @@
 #include "base/buf.h"
 #include "base/heap.h"
 
+struct server_tls;
 struct streams;
 struct stream;
 
@@ -60,6 +61,10 @@ void streams_free(struct streams *s);
  */
 MUST_CHECK int streams_listen(struct streams *s, const char *address,
 			      struct buf *bound, struct buf *error);
+
+/* Lets streams_listen() take "tls://host:port", too. *tls must outlive *s. */
+void streams_use_tls(struct streams *s, struct server_tls *tls);
+bool stream_address_is_tls(const char *address);
 
 /* Whether it is an address for streams_listen(), free or not. E_INVALID, with
  * *error. */

@@ -19,7 +19,7 @@ struct watch {
 struct listener {
 	struct watch watch;
 	struct list link;
-	bool ipc;
+	bool ipc, tls;
 	struct buf path; /* of the socket file, to be removed */
 };
 
@@ -40,6 +40,9 @@ struct stream {
 	struct heap_node timer;
 	struct streams *owner;
 	const struct stream_io *io;
+	struct tls_link *tls; /* NULL: plain */
+	struct server_certs *certs;
+	uint32_t handshake_events; /* what TLS waits for; 0: it is complete */
 	void *data;
 	bool ipc;
 	bool closing;
@@ -68,6 +71,8 @@ struct streams {
 	uint64_t now_ms;
 	uint64_t rest_until_ms; /* listeners are off; 0: they are on */
 	uint64_t said_ms;       /* when we last complained about descriptors */
+	struct server_tls *tls; /* NULL: there is no tls:// listener */
+	uint64_t tls_quiet_until_ms; /* about failed handshakes */
 	bool stopped;
 	size_t strangers; /* bytes kept for those who are not known */
 	uint8_t *scratch; /* one read */
@@ -75,5 +80,10 @@ struct streams {
 
 int listener_watch(struct streams *s, struct listener *l, bool on);
 void listener_free(struct streams *s, struct listener *l);
+
+/* Of a new connection. False: out of memory. */
+bool stream_begin_tls(struct stream *s);
+/* Continues the handshake, and closes the stream if it fails. */
+void stream_shake_hands(struct stream *s);
 
 #endif

@@ -14,7 +14,7 @@
 #define BACKLOG 1024
 
 struct address {
-	bool ipc;
+	bool ipc, tls;
 	char host[256];
 	char port[16];
 	char path[sizeof((struct sockaddr_un *)0)->sun_path];
@@ -61,10 +61,16 @@ static bool parse_tcp(const char *text, struct address *a)
 	       port_ok(a->port);
 }
 
+bool stream_address_is_tls(const char *address)
+{
+	return strncmp(address, "tls://", 6) == 0;
+}
+
 static bool parse(const char *text, struct address *a)
 {
 	*a = (struct address){ 0 };
-	if (strncmp(text, "tcp://", 6) == 0)
+	a->tls = stream_address_is_tls(text);
+	if (a->tls || strncmp(text, "tcp://", 6) == 0)
 		return parse_tcp(text + 6, a);
 	if (strncmp(text, "ipc://", 6) != 0)
 		return false;
@@ -247,8 +253,8 @@ static void put_bound(struct buf *out, const struct address *a, int fd)
 	    getnameinfo((struct sockaddr *)&ss, len, host, sizeof host, port,
 			sizeof port, NI_NUMERICHOST | NI_NUMERICSERV) != 0)
 		return;
-	buf_printf(out, strchr(host, ':') ? "tcp://[%s]:%s" : "tcp://%s:%s",
-		   host, port);
+	buf_printf(out, strchr(host, ':') ? "%s://[%s]:%s" : "%s://%s:%s",
+		   a->tls ? "tls" : "tcp", host, port);
 }
 
 int listener_watch(struct streams *s, struct listener *l, bool on)
@@ -282,6 +288,7 @@ static int listener_add(struct streams *s, const struct address *a, int fd)
 	}
 	l->watch = (struct watch){ WATCH_LISTENER, fd };
 	l->ipc = a->ipc;
+	l->tls = a->tls;
 	buf_init(&l->path, s->mem);
 	list_init(&l->link);
 	list_append(&s->listeners, &l->link);
@@ -292,13 +299,18 @@ static int listener_add(struct streams *s, const struct address *a, int fd)
 	return E_NOMEM;
 }
 
+void streams_use_tls(struct streams *s, struct server_tls *tls)
+{
+	s->tls = tls;
+}
+
 int streams_listen(struct streams *s, const char *address, struct buf *bound,
 		   struct buf *error)
 {
 	struct address a;
 	int fd = -1, rc;
 
-	if (!parse(address, &a))
+	if (!parse(address, &a) || (a.tls && !s->tls))
 		return bad_address(error, address);
 	rc = a.ipc ? listen_ipc(&a, address, error, &fd)
 		   : listen_tcp(&a, address, error, &fd);

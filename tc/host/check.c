@@ -30,13 +30,13 @@ static bool has_user(const struct config *config)
 	return rc == E_CONFLICT || size.rows[ROW_USER] > 0;
 }
 
-static int check_tls(const struct config *config, struct buf *error)
+static int check_tls(const struct server_tls_config *config, struct buf *error)
 {
-	struct http_tls *tls;
-	int rc = http_tls_new(&tls, &mem_heap, &config->http.tls, error);
+	struct server_tls *tls;
+	int rc = server_tls_new(&tls, &mem_heap, config, error);
 
 	if (rc == OK)
-		http_tls_free(tls);
+		server_tls_free(tls);
 	return rc;
 }
 
@@ -52,7 +52,9 @@ int server_check(const struct config *config, struct buf *error)
 	if (rc == OK)
 		rc = registry_files_check(&config->registry, &mem_heap, error);
 	if (rc == OK && http && config->http.tls.cert[0] != '\0')
-		rc = check_tls(config, error);
+		rc = check_tls(&config->http.tls, error);
+	if (rc == OK && config->agents.tls.cert[0] != '\0')
+		rc = check_tls(&config->agents.tls, error);
 	if (rc == OK &&
 	    (config->admin_password_file[0] != '\0' ||
 	     config->credentials_dir[0] != '\0') &&

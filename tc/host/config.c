@@ -486,17 +486,45 @@ static int check_targets(const struct config *c, struct buf *error)
 	return rc == E_LIMIT ? E_INVALID : rc;
 }
 
+static int check_tls_files(const char *name,
+			   const struct server_tls_config *tls,
+			   struct buf *error)
+{
+	if ((tls->cert[0] == '\0') != (tls->key[0] == '\0'))
+		buf_printf(error,
+			   "%s_tls_cert and %s_tls_key belong together: set "
+			   "both, or none",
+			   name, name);
+	else if (tls->client_ca[0] && !tls->cert[0])
+		buf_printf(error,
+			   "%s_tls_client_ca: client certificates require TLS; "
+			   "set %s_tls_cert and %s_tls_key",
+			   name, name, name);
+	else
+		return OK;
+	return E_INVALID;
+}
+
 static int check_tls(const struct config *c, struct buf *error)
 {
-	const struct http_tls_config *tls = &c->http.tls;
+	bool listens = false;
 
-	if ((tls->cert[0] == '\0') != (tls->key[0] == '\0'))
-		return refuse(error, "http_tls_cert and http_tls_key belong "
-				     "together: set both, or none");
-	if (tls->client_ca[0] && !tls->cert[0])
+	if (check_tls_files("http", &c->http.tls, error) != OK ||
+	    check_tls_files("agents", &c->agents.tls, error) != OK)
+		return E_INVALID;
+	if (stream_address_is_tls(c->seata_listen))
+		return refuse(error, "seata_listen: Seata's clients do not "
+				     "speak TLS; write tcp://host:port");
+	for (size_t i = 0; i < c->agents.n_addresses; i++)
+		listens = listens || stream_address_is_tls(c->addresses[i]);
+	if (listens && !c->agents.tls.cert[0])
+		return refuse(error, "agents_listen: a tls:// address needs "
+				     "agents_tls_cert and agents_tls_key");
+	if (!listens && c->agents.tls.cert[0])
 		return refuse(
 			error,
-			"http_tls_client_ca: client certificates require TLS; set http_tls_cert and http_tls_key");
+			"agents_tls_cert is set, but nothing would be "
+			"encrypted; add a tls:// address to agents_listen");
 	return OK;
 }
 

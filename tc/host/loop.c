@@ -715,8 +715,18 @@ int loop_reload(struct loop *l, struct buf *error)
 {
 	int rc = OK;
 
-	for (int d = 0; d < DOORS && rc == OK; d++)
+	/* One listener's bad files do not hold back those of another. */
+	for (int d = 0; d < DOORS; d++) {
+		int own = OK;
+
 		if (l->has[d] && l->doors[d].reload)
-			rc = l->doors[d].reload(l->doors[d].self, error);
+			own = l->doors[d].reload(l->doors[d].self, error);
+		if (own != OK) {
+			buf_put_text(error, "; ");
+			rc = own;
+		}
+	}
+	if (rc != OK && error->len >= 2)
+		error->len -= 2;
 	return rc;
 }

@@ -38,7 +38,7 @@ static void name_after(struct buf *out, const char *address)
 {
 	char host[65] = "localhost";
 
-	if (strncmp(address, "tcp://", 6) == 0) {
+	if (strncmp(address, "ipc://", 6) != 0) {
 		size_t n = strcspn(address + 6, " ");
 
 		buf_put(out, (struct bytes){ (const uint8_t *)address + 6, n });

@@ -9,7 +9,19 @@ const struct setting settings[] = {
 	  "Directory of the local store. Created with mode 0700 if it is missing." },
 	{ "agents_listen", NULL, SET_TEXT, AT(agents_listen), 0, 0, false,
 	  "Up to 8 addresses for agents, separated by spaces: tcp://host:port,\n"
-	  "tcp://[v6]:port or ipc:///path. Port 0 selects a free port." },
+	  "tcp://[v6]:port, tls://host:port or ipc:///path. Port 0 selects a free port." },
+	{ "agents_tls_cert", NULL, SET_TEXT, AT(agents.tls.cert), 0, 0, false,
+	  "Server certificate (PEM, with its chain) of the tls:// addresses. treatyd\n"
+	  "reloads all TLS files when they change, and on SIGHUP." },
+	{ "agents_tls_key", NULL, SET_TEXT, AT(agents.tls.key), 0, 0, false,
+	  "Private key of that certificate (PEM, unencrypted)." },
+	{ "agents_tls_client_ca", NULL, SET_TEXT, AT(agents.tls.client_ca), 0, 0,
+	  false,
+	  "CA certificates (PEM) for mutual TLS with agents. Empty: no client\n"
+	  "certificates. An agent with a certificate still needs its application key." },
+	{ "agents_tls_client", NULL, SET_REQUIRED, AT(agents.tls.client_required),
+	  0, 1, false,
+	  "With agents_tls_client_ca: whether agents must present a certificate." },
 	{ "agents_auth", NULL, SET_REQUIRED, AT(agents.auth_required), 0, 1, false,
 	  "required: every agent must sign its handshake with an application key\n"
 	  "(treaty key create). optional: only applications that have a key must\n"
@@ -376,8 +388,9 @@ const struct setting settings[] = {
 	{ "node", NULL, SET_TEXT, AT(node), 0, 0, false,
 	  "Name of this node in its cluster. Empty: the host name." },
 	{ "advertise_agents", NULL, SET_TEXT, AT(advertise_agents), 0, 0, false,
-	  "Address at which agents reach this node, as tcp://HOST:PORT. Empty: the\n"
-	  "first address of agents_listen, with the host name in place of 0.0.0.0." },
+	  "Address at which agents reach this node, as tcp://HOST:PORT or\n"
+	  "tls://HOST:PORT. Empty: the first address of agents_listen, with the host\n"
+	  "name in place of 0.0.0.0." },
 	{ "advertise_http", NULL, SET_TEXT, AT(advertise_http), 0, 0, false,
 	  "URL at which HTTP clients reach this node, as https://HOST:PORT. Empty:\n"
 	  "derived from http_listen in the same way." },

@@ -188,6 +188,8 @@ set_tests_properties(live/registry_servers PROPERTIES LABELS long TIMEOUT 600)
 live_script(proxy_daemon ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
+            $<TARGET_FILE:treaty-relay>)
 live_script(proxy_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 
 # Django and SQLAlchemy, unmodified.
@@ -198,7 +200,7 @@ live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
 add_subdirectory(redis)
 
 # The listeners for agents, Seata's clients and HTTP: the suite asan runs these, too.
-set_property(TEST live/agent_test live/key_test live/treatyd_test live/seata_test
+set_property(TEST live/agent_test live/agent_tls_test live/key_test live/treatyd_test live/seata_test
                   live/seata_join_test live/seata_repair live/credentials live/proxy_daemon live/proxy_pg
                   live/operator_test live/http_abuse live/http_tls live/login live/openapi
              APPEND PROPERTY LABELS listeners)

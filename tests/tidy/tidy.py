@@ -22,7 +22,7 @@ STORE_TOP = ["tc/store/*", *CORE_API, "base"]
 DRIVER = ["rm-agent/db/*", "undo", "base"]
 CHECKOUT = ["samples/checkout/common", "treaty"]
 PROXY_PURE = ["proxy/xid", "rm-agent/at/glance.h", "sqlparse", "base"]
-PROXY = ["proxy/*", "daemon", "rm-agent", "treaty", "undo", *PROXY_PURE]
+PROXY = ["proxy/*", "daemon", "tls", "rm-agent", "treaty", "undo", *PROXY_PURE]
 ARROW = {
     "base": ["base"],
     "wire": ["wire", "base"],
@@ -30,7 +30,8 @@ ARROW = {
     "undo": ["undo", "base"],
     "rm-agent/session": ["rm-agent/session", "wire", "base"],
     "myclient": ["myclient", "treaty/build.h", "base"],
-    "rm-agent": ["rm-agent", "treaty", "myclient", "sqlparse", "undo", "wire", "base"],
+    "tls": ["tls", "base"],
+    "rm-agent": ["rm-agent", "treaty", "myclient", "tls", "sqlparse", "undo", "wire", "base"],
     # a driver sees the interface, and no other driver
     **{f"rm-agent/db/{d}": [f"rm-agent/db/{d}", *DRIVER]
        for d in ("pg", "lite")},
@@ -56,7 +57,7 @@ ARROW = {
                            *STORE_TOP],
     # the HTTP door shows what the store's archive keeps
     "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
-                "tc/console/console.h", "tc/auth", "wire", "base"],
+                "tc/console/console.h", "tc/auth", "tls", "wire", "base"],
     "tc/console": ["tc/console", "base"],
     "tc/host": ["tc/host", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
     # `treaty store` reads the file of a coordinator that does not run, and
@@ -124,7 +125,8 @@ BANNED = {
     r"rand|srand|random|drand48": [],
     r"time|usleep|sleep": ["tests/"],
     r"getenv": ["tc/host/", "tc/cli/", "tests/", "samples/",
-                "rm-agent/key.c", "proxy/database_url.c", "proxy/run/environment.c"],
+                "rm-agent/key.c", "rm-agent/net/tls_client.c",
+                "proxy/database_url.c", "proxy/run/environment.c"],
     r"system|popen": ["tests/"],
 }
 # What lint.py leaves alone: the files from before there was a lint, and what is

@@ -126,8 +126,9 @@ enum treaty_nesting {
 struct treaty_options {
 	size_t size; /* set by treaty_options_init() */
 
-	/* "tcp://host:port", "tcp://[::1]:port" or "ipc:///path"; several,
-	 * separated by commas, are tried in turn. Must be given.
+	/* "tcp://host:port", "tcp://[::1]:port", "tls://host:port" or
+	 * "ipc:///path"; several, separated by commas, are tried in turn. Must
+	 * be given.
 	 * "seata://host:port,host:port" are the servers of an Apache Seata
 	 * cluster, and all are used; what they can do is in docs/guides/seata.md. */
 	const char *address;
@@ -176,6 +177,13 @@ struct treaty_options {
 
 	/* Deliveries that are open at once after treaty_delivery_later(). */
 	uint32_t later_max; /* 1 000 */
+
+	/* PEM files for tls:// addresses, read for each new connection. NULL:
+	 * what TREATY_TLS_CA_FILE, TREATY_TLS_CERT_FILE and TREATY_TLS_KEY_FILE
+	 * say. The coordinator's certificate must name the address's host. */
+	const char *tls_ca_file;   /* the system's CAs */
+	const char *tls_cert_file; /* no client certificate */
+	const char *tls_key_file;
 };
 
 /* Fill in the defaults above. `size` is sizeof(struct treaty_options), so that

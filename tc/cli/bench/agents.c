@@ -345,7 +345,7 @@ static int connect_one(struct load *l, size_t i)
 	if (rc != OK)
 		return load_fail(
 			l, rc,
-			"\"%s\" is not an agent listener address; for example: "
+			"\"%s\" is not an agent listener address without TLS; for example: "
 			"tcp://127.0.0.1:7090 or ipc:///run/treaty/agents",
 			l->plan->agents);
 	rc = hello(l, c, i);

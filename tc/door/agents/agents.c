@@ -133,7 +133,15 @@ static void close_door(void *self)
 
 	end_withheld(d, false);
 	listener_fini(&d->base);
+	server_tls_free(d->tls);
 	mem_free(d->base.mem, d);
+}
+
+static int reload_certificates(void *self, struct buf *error)
+{
+	struct agents *d = self;
+
+	return d->tls ? server_tls_reload(d->tls, error) : OK;
 }
 
 static int check_address(const struct agents_config *config,
@@ -159,6 +167,10 @@ static int listen_all(struct agents *d, struct buf *error)
 	struct buf bound;
 	int rc = OK;
 
+	if (*d->config.tls.cert)
+		rc = server_tls_new(&d->tls, d->base.mem, &d->config.tls,
+				    error);
+	streams_use_tls(d->base.streams, d->tls);
 	buf_init(&bound, d->base.mem);
 	for (size_t i = 0; i < d->config.n_addresses && rc == OK; i++) {
 		const char *address = d->config.addresses[i];
@@ -223,6 +235,7 @@ void agents_config_default(struct agents_config *config)
 		.output_max = 16 << 20,
 		.heartbeat_ms = 5000,
 		.hello_ms = 5000,
+		.tls = { "agents", "", "", "", true },
 	};
 }
 
@@ -247,6 +260,7 @@ int agents_open(struct door *out, const struct mem *mem,
 	out->reply = reply;
 	out->command = command;
 	out->flush = flush;
+	out->reload = reload_certificates;
 	out->close = close_door;
 	return OK;
 }

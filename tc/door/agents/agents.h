@@ -22,10 +22,12 @@
 
 #include "base/buf.h"
 #include "tc/door/door.h"
+#include "tc/door/server_tls.h"
 
 struct agents_config {
-	const char *const *addresses; /* tcp://host:port, ipc:///path */
+	const char *const *addresses; /* tcp://, tls://, ipc:// */
 	size_t n_addresses;
+	struct server_tls_config tls; /* its texts are borrowed */
 	size_t connections_max;
 	size_t message_max; /* bytes of one message */
 	size_t output_max;  /* bytes waiting for one slow reader */

@@ -16,9 +16,10 @@
 struct agents {
 	struct listener base;
 	struct agents_config config;
-	struct list withheld; /* commands that were not sent; see agents.c */
-	size_t held;          /* agents with a hello that waits */
-	bool led;             /* we did when that was looked at last */
+	struct server_tls *tls; /* NULL: no certificate is configured */
+	struct list withheld;   /* commands that were not sent; see agents.c */
+	size_t held;            /* agents with a hello that waits */
+	bool led;               /* we did when that was looked at last */
 };
 
 struct agent {

@@ -280,7 +280,7 @@ static void door_close(void *self)
 	REQUIRE(list_empty(&d->there) && list_empty(&d->asked) &&
 		list_empty(&d->steps) && list_empty(&d->streams));
 	http_calls_fini(d);
-	http_tls_free(d->tls);
+	server_tls_free(d->tls);
 	http_rate_free(d->rate);
 	http_news_fini(&d->news);
 	mem_free(d->mem, d);
@@ -290,7 +290,7 @@ static int door_reload(void *self, struct buf *error)
 {
 	struct http_door *d = self;
 
-	return d->tls ? http_tls_reload(d->tls, error) : OK;
+	return d->tls ? server_tls_reload(d->tls, error) : OK;
 }
 
 /* ---- opening ---- */
@@ -311,7 +311,7 @@ static void on_library_error(void *ctx, const char *fmt, va_list args)
 	buf_fini(&text);
 }
 
-/* A connection gets its certificates when it begins (http_tls_begin()). One
+/* A connection gets its certificates when it begins (server_tls_begin()). One
  * that could not be given any has none, and ends in the handshake. */
 static int no_certificate(gnutls_session_t session,
 			  const gnutls_datum_t *issuers, int n_issuers,
@@ -351,7 +351,7 @@ static struct MHD_Daemon *start_library(struct http_door *d,
 		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HEADERS_MAX,
 		MHD_OPTION_STRICT_FOR_CLIENT, 1,
 		d->tls ? MHD_OPTION_HTTPS_PRIORITIES : MHD_OPTION_END,
-		HTTP_TLS_PRIORITIES, MHD_OPTION_HTTPS_CERT_CALLBACK,
+		SERVER_TLS_PRIORITIES, MHD_OPTION_HTTPS_CERT_CALLBACK,
 		no_certificate, MHD_OPTION_END);
 }
 
@@ -456,7 +456,7 @@ int http_open(struct door *out, const struct mem *mem,
 		return E_NOMEM;
 	rc = http_rate_new(&d->rate, mem, &config->rate);
 	if (rc == OK && has_tls(config))
-		rc = http_tls_new(&d->tls, mem, &config->tls, error);
+		rc = server_tls_new(&d->tls, mem, &config->tls, error);
 	if (rc == OK)
 		rc = http_listen(config->address,
 				 d->tls || config->behind_proxy, &d->listen_fd,
@@ -465,7 +465,7 @@ int http_open(struct door *out, const struct mem *mem,
 		rc = open_library(d, config, error);
 	if (rc != OK) {
 		stop_listening(d);
-		http_tls_free(d->tls);
+		server_tls_free(d->tls);
 		http_rate_free(d->rate);
 		http_news_fini(&d->news);
 		mem_free(mem, d);

@@ -7,7 +7,7 @@
  *
  * Rules
  * -----
- *  - Another machine gets here by TLS (http/tls.h) only, or through a proxy of
+ *  - Another machine gets here by TLS (server_tls.h) only, or through a proxy of
  *    one's own that speaks it: any other address than the loopback is refused
  *    at the start without one of them.
  *  - A Host header that names neither the loopback, nor our own address, nor
@@ -31,7 +31,7 @@
 #include "base/buf.h"
 #include "tc/door/door.h"
 #include "tc/door/http/server/rate.h"
-#include "tc/door/http/server/tls.h"
+#include "tc/door/server_tls.h"
 
 #define HTTP_ADDRESS_DEFAULT "127.0.0.1:7091"
 
@@ -40,7 +40,7 @@ struct http_config {
 	const char *names;   /* more for Host, words; NULL: none */
 	bool behind_proxy;
 	bool agents_must_sign; /* agents_auth is required */
-	struct http_tls_config tls;
+	struct server_tls_config tls;
 	struct http_rate_config rate; /* of one address */
 	const char *version;          /* of the program; in /api/v1/stats */
 	unsigned connections_max;

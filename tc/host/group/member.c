@@ -61,6 +61,8 @@ static int find_addresses(struct member *m, const struct config *config,
 		buf_put_text(&m->agents, config->advertise_agents);
 	else if (strncmp(agents, "tcp://", 6) == 0)
 		advertise(&m->agents, "tcp://", agents + 6);
+	else if (strncmp(agents, "tls://", 6) == 0)
+		advertise(&m->agents, "tls://", agents + 6);
 	else
 		advertise(&m->agents, "", agents);
 	if (config->advertise_http[0])

@@ -59,7 +59,8 @@ void probe_set(struct probe *p, struct bytes address, uint64_t now_ms)
 	memcpy(text, p->address, sizeof text);
 	if (strncmp(text, "ipc://", 6) == 0)
 		set_path(p, text + 6);
-	else if (strncmp(text, "tcp://", 6) == 0)
+	else if (strncmp(text, "tcp://", 6) == 0 ||
+		 strncmp(text, "tls://", 6) == 0)
 		set_host(p, text + 6);
 }
 

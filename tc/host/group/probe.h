@@ -20,7 +20,7 @@ struct probe {
 	uint64_t again_ms; /* then its name is looked up once more */
 };
 
-/* "tcp://host:port" or "ipc:///path"; the same one again costs nothing. */
+/* A tcp://, tls:// or ipc:// address; the same one again costs nothing. */
 void probe_set(struct probe *p, struct bytes address, uint64_t now_ms);
 /* True if a connection is refused. Blocks for up to timeout_ms. */
 bool probe_refused(const struct probe *p, int timeout_ms);

@@ -290,13 +290,26 @@ static bool turn_transport(struct transport *t)
 	return transport_renewed(t);
 }
 
+static int open_transport(struct transport **t, const char *addresses)
+{
+	const struct tls_files none = { 0 };
+	struct buf why;
+	int rc;
+
+	buf_init(&why, &mem_heap);
+	rc = transport_open(t, addresses, &none, 1024, &why);
+	if (rc == E_INVALID)
+		assert_non_null(strstr(buf_text(&why), "tcp://host:port"));
+	buf_fini(&why);
+	return rc;
+}
+
 static struct transport *connected_transport(struct server *s)
 {
 	uint64_t end = now_ms() + PATIENCE_MS;
 	struct transport *t;
-	const char *why;
 
-	assert_int_equal(transport_open(&t, s->address, 1024, &why), OK);
+	assert_int_equal(open_transport(&t, s->address), OK);
 	while (!turn_transport(t)) {
 		assert_true(now_ms() < end);
 		assert_int_equal(transport_send(t, BYTES("early")), E_AGAIN);
@@ -371,11 +384,8 @@ static void test_a_malformed_address_is_refused_wherever_it_stands(void **state)
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
 		struct transport *t;
-		const char *why;
 
-		assert_int_equal(transport_open(&t, bad[i], 1024, &why),
-				 E_INVALID);
-		assert_non_null(strstr(why, "tcp://host:port"));
+		assert_int_equal(open_transport(&t, bad[i]), E_INVALID);
 	}
 }
 
@@ -404,7 +414,6 @@ static void test_it_changes_between_ipv6_and_ipv4(void **state)
 {
 	struct server v6, v4;
 	struct transport *t;
-	const char *why = "";
 	struct buf both;
 
 	(void)state;
@@ -412,7 +421,7 @@ static void test_it_changes_between_ipv6_and_ipv4(void **state)
 	server_start(&v4);
 	buf_init(&both, &mem_heap);
 	buf_printf(&both, "%s,%s", v6.address, v4.address);
-	assert_int_equal(transport_open(&t, buf_text(&both), 1024, &why), OK);
+	assert_int_equal(open_transport(&t, buf_text(&both)), OK);
 	for (int i = 0; i < 3; i++) {
 		struct server *s = i % 2 ? &v4 : &v6;
 		unsigned before = s->accepted;

@@ -33,7 +33,7 @@ static void take_certs(struct http_door *d, struct conn *c,
 		connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
 
 	if (info && info->tls_session)
-		c->certs = http_tls_begin(d->tls, info->tls_session);
+		c->certs = server_tls_begin(d->tls, info->tls_session);
 }
 
 /* Nobody may take all places just by holding them. */
@@ -116,7 +116,7 @@ void http_on_connection(void *ctx, struct MHD_Connection *connection,
 		list_remove(&c->on);
 		list_remove(&c->there);
 		if (c->certs)
-			http_tls_end(d->tls, c->certs);
+			server_tls_end(d->tls, c->certs);
 	}
 	mem_free(d->mem, c);
 	*context = NULL;

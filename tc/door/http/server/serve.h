@@ -18,7 +18,7 @@
 #include "tc/door/http/events.h"
 #include "tc/door/http/server/client.h"
 #include "tc/door/http/server/rate.h"
-#include "tc/door/http/server/tls.h"
+#include "tc/door/server_tls.h"
 
 #include <microhttpd.h>
 
@@ -28,9 +28,9 @@ struct conn {
 	int fd;
 	uint64_t due_ms;
 	struct http_client client;
-	struct http_certs *certs; /* of its handshake; or NULL */
-	bool owed;                /* the handshake was a stranger's, so far */
-	bool idle;                /* was answered, and has not asked again */
+	struct server_certs *certs; /* of its handshake; or NULL */
+	bool owed;                  /* the handshake was a stranger's, so far */
+	bool idle;                  /* was answered, and has not asked again */
 };
 
 enum call_state {
@@ -85,7 +85,7 @@ struct http_door {
 	char version[32];
 	int listen_fd;
 	struct MHD_Daemon *daemon;
-	struct http_tls *tls; /* NULL: without */
+	struct server_tls *tls; /* NULL: without */
 	bool behind_proxy;
 	struct http_rate *rate;
 	uint64_t library_due_ms; /* when MHD_run() wants to be called */

@@ -1,4 +1,4 @@
-#include "proxy/tls.h"
+#include "tls/link.h"
 
 #include <arpa/inet.h>
 #include <gnutls/gnutls.h>
@@ -20,6 +20,7 @@ struct tls_link {
 	gnutls_session_t session;
 	int fd;
 	bool established;
+	bool alerted;
 	bool resend; /* GnuTLS holds a record that is not completely sent */
 	struct buf early;
 	size_t early_at;
@@ -55,22 +56,28 @@ bool tls_config_is_listener(const struct tls_config *c)
 	return c->is_listener;
 }
 
+static bool load_identity(struct tls_config *c, const char *cert_file,
+			  const char *key_file, struct buf *why)
+{
+	int rc = gnutls_certificate_set_x509_key_file(
+		c->credentials, cert_file, key_file, GNUTLS_X509_FMT_PEM);
+
+	if (rc < 0)
+		buf_printf(why,
+			   "cannot use the certificate %s with the key %s: %s",
+			   cert_file, key_file, gnutls_strerror(rc));
+	return rc >= 0;
+}
+
 int tls_config_for_listener(struct tls_config **out, const char *cert_file,
 			    const char *key_file, struct buf *why)
 {
 	struct tls_config *c = tls_config_new(FROM_1_2);
-	int rc;
 
 	if (!c)
 		return E_NOMEM;
 	c->is_listener = true;
-	rc = gnutls_certificate_set_x509_key_file(
-		c->credentials, cert_file, key_file, GNUTLS_X509_FMT_PEM);
-	if (rc < 0) {
-		buf_printf(
-			why,
-			"cannot use tls_cert_file %s with tls_key_file %s: %s",
-			cert_file, key_file, gnutls_strerror(rc));
+	if (!load_identity(c, cert_file, key_file, why)) {
 		tls_config_free(c);
 		return E_INVALID;
 	}
@@ -111,8 +118,8 @@ static bool load_trust(gnutls_certificate_credentials_t to,
 			    t->crl_file, why);
 }
 
-int tls_config_for_upstream(struct tls_config **out,
-			    const struct tls_trust *trust, struct buf *why)
+int tls_config_for_client(struct tls_config **out,
+			  const struct tls_trust *trust, struct buf *why)
 {
 	struct tls_config *c =
 		tls_config_new(trust->only_1_3 ? ONLY_1_3 : FROM_1_2);
@@ -121,8 +128,10 @@ int tls_config_for_upstream(struct tls_config **out,
 		return E_NOMEM;
 	c->verify = trust->verify;
 	c->host = trust->host;
-	if (c->verify != TLS_VERIFY_NONE &&
-	    !load_trust(c->credentials, trust, why)) {
+	if ((c->verify != TLS_VERIFY_NONE &&
+	     !load_trust(c->credentials, trust, why)) ||
+	    (trust->cert_file &&
+	     !load_identity(c, trust->cert_file, trust->key_file, why))) {
 		tls_config_free(c);
 		return E_INVALID;
 	}
@@ -163,22 +172,32 @@ static bool is_ip_address(const char *host)
 	       inet_pton(AF_INET6, host, &address) == 1;
 }
 
-static bool set_up_session(struct tls_link *l, const struct tls_config *c)
+static struct tls_link *start_session(int fd, unsigned role)
 {
-	static unsigned char name[] = "postgresql";
-	const gnutls_datum_t alpn = { name, sizeof name - 1 };
-	unsigned role = c->is_listener ? GNUTLS_SERVER : GNUTLS_CLIENT;
+	struct tls_link *l = mem_alloc(&mem_heap, sizeof *l);
 
+	if (!l)
+		return NULL;
 	if (gnutls_init(&l->session,
 			role | GNUTLS_NONBLOCK | GNUTLS_NO_TICKETS) != 0) {
-		l->session = NULL;
-		return false;
+		mem_free(&mem_heap, l);
+		return NULL;
 	}
+	l->fd = fd;
+	buf_init(&l->early, &mem_heap);
 	gnutls_transport_set_ptr(l->session, l);
 	gnutls_transport_set_pull_function(l->session, pull_ciphertext);
 	gnutls_transport_set_vec_push_function(l->session, push_ciphertext);
-	gnutls_handshake_set_timeout(l->session,
-				     0); /* the stream has a deadline */
+	/* The owner has a deadline. */
+	gnutls_handshake_set_timeout(l->session, 0);
+	return l;
+}
+
+static bool configure_session(struct tls_link *l, const struct tls_config *c)
+{
+	static unsigned char name[] = "postgresql";
+	const gnutls_datum_t alpn = { name, sizeof name - 1 };
+
 	if (c->verify != TLS_VERIFY_NONE)
 		gnutls_session_set_verify_cert(
 			l->session,
@@ -199,17 +218,31 @@ static bool set_up_session(struct tls_link *l, const struct tls_config *c)
 struct tls_link *tls_link_new(const struct tls_config *c, int fd,
 			      struct bytes early)
 {
-	struct tls_link *l = mem_alloc(&mem_heap, sizeof *l);
+	struct tls_link *l = start_session(fd, c->is_listener ? GNUTLS_SERVER
+							      : GNUTLS_CLIENT);
 
 	if (!l)
 		return NULL;
-	l->fd = fd;
-	buf_init(&l->early, &mem_heap);
 	buf_put(&l->early, early);
-	if (buf_error(&l->early) == OK && set_up_session(l, c))
+	if (buf_error(&l->early) == OK && configure_session(l, c))
 		return l;
 	tls_link_free(l);
 	return NULL;
+}
+
+struct tls_link *tls_link_accept(int fd, const char *priorities)
+{
+	struct tls_link *l = start_session(fd, GNUTLS_SERVER);
+
+	if (l && gnutls_priority_set_direct(l->session, priorities, NULL) == 0)
+		return l;
+	tls_link_free(l);
+	return NULL;
+}
+
+void *tls_link_session(struct tls_link *l)
+{
+	return l->session;
 }
 
 void tls_link_free(struct tls_link *l)
@@ -218,8 +251,7 @@ void tls_link_free(struct tls_link *l)
 		return;
 	if (l->established && !l->resend)
 		(void)gnutls_bye(l->session, GNUTLS_SHUT_WR);
-	if (l->session)
-		gnutls_deinit(l->session);
+	gnutls_deinit(l->session);
 	buf_fini(&l->early);
 	mem_free(&mem_heap, l);
 }
@@ -237,6 +269,12 @@ static void put_verify_error(struct tls_link *l, struct buf *why)
 	gnutls_free(text.data);
 }
 
+static bool is_hang_up(ssize_t code)
+{
+	return code == GNUTLS_E_PREMATURE_TERMINATION ||
+	       code == GNUTLS_E_PULL_ERROR || code == GNUTLS_E_PUSH_ERROR;
+}
+
 int tls_handshake(struct tls_link *l, short *events, struct buf *why)
 {
 	int rc = gnutls_handshake(l->session);
@@ -249,44 +287,45 @@ int tls_handshake(struct tls_link *l, short *events, struct buf *why)
 								  : POLLIN;
 		return E_AGAIN;
 	}
+	l->alerted = rc == GNUTLS_E_FATAL_ALERT_RECEIVED;
 	(void)gnutls_alert_send_appropriate(l->session, rc);
 	if (rc == GNUTLS_E_CERTIFICATE_VERIFICATION_ERROR) {
 		put_verify_error(l, why);
 		return E_DENIED;
 	}
-	buf_printf(why, "the TLS handshake failed: %s", gnutls_strerror(rc));
-	return E_IO;
+	buf_printf(why, "the TLS handshake failed: %s",
+		   tls_alert(l) ? tls_alert(l) : gnutls_strerror(rc));
+	return is_hang_up(rc) ? E_CLOSED : E_IO;
 }
 
-static int transfer_result(ssize_t result, size_t *n)
+const char *tls_alert(const struct tls_link *l)
+{
+	return l->alerted ? gnutls_alert_get_name(gnutls_alert_get(l->session))
+			  : NULL;
+}
+
+static int transfer_result(struct tls_link *l, ssize_t result, size_t *n)
 {
 	if (result > 0) {
 		*n = (size_t)result;
 		return OK;
 	}
-	switch (result) {
-	case GNUTLS_E_AGAIN:
-	case GNUTLS_E_INTERRUPTED:
-	case GNUTLS_E_WARNING_ALERT_RECEIVED:
+	if (result == GNUTLS_E_AGAIN || result == GNUTLS_E_INTERRUPTED ||
+	    result == GNUTLS_E_WARNING_ALERT_RECEIVED)
 		return E_AGAIN;
-	case 0:
-	case GNUTLS_E_PREMATURE_TERMINATION:
-	case GNUTLS_E_PULL_ERROR:
-	case GNUTLS_E_PUSH_ERROR:
-		return E_CLOSED;
-	default:
-		return E_IO;
-	}
+	l->alerted = result == GNUTLS_E_FATAL_ALERT_RECEIVED;
+	return result == 0 || is_hang_up(result) ? E_CLOSED : E_IO;
 }
 
 int tls_recv(struct tls_link *l, uint8_t *to, size_t room, size_t *n)
 {
-	return transfer_result(gnutls_record_recv(l->session, to, room), n);
+	return transfer_result(l, gnutls_record_recv(l->session, to, room), n);
 }
 
 int tls_send(struct tls_link *l, struct bytes data, size_t *n)
 {
 	int rc = transfer_result(
+		l,
 		l->resend ? gnutls_record_send(l->session, NULL, 0)
 			  : gnutls_record_send(l->session, data.data, data.len),
 		n);

@@ -1,15 +1,15 @@
-#ifndef TC_DOOR_HTTP_SERVER_TLS_H
-#define TC_DOOR_HTTP_SERVER_TLS_H
+#ifndef TC_DOOR_SERVER_TLS_H
+#define TC_DOOR_SERVER_TLS_H
 
 /*
- * Certificates of the http door, by GnuTLS.
+ * The certificates of a listener of treatyd, by GnuTLS.
  *
  * Rules
  * -----
  *  - TLS 1.2 and 1.3, forward secrecy, no SHA-1.
- *  - The files are read at the start and by http_tls_reload(); a connection
- *    keeps what it began with. Files that cannot be taken leave the old ones
- *    in use.
+ *  - The files are read at the start, by server_tls_reload(), and for a new
+ *    connection if they have changed; a connection keeps what it began with.
+ *    If the new files are unusable, the old certificates stay in use.
  *  - The key's file must be nobody else's to read: of root or of who we are,
  *    nothing for others, at most reading for the group.
  *  - With a client CA: a client that shows a certificate must show one that
@@ -21,10 +21,11 @@
 
 #include "base/buf.h"
 
-struct http_tls;
-struct http_certs;
+struct server_tls;
+struct server_certs;
 
-struct http_tls_config {
+struct server_tls_config {
+	const char *listener; /* its settings' prefix; NULL: "http" */
 	const char *cert; /* PEM file, with its chain; empty or NULL: no TLS */
 	const char *key;  /* PEM file, not encrypted */
 	const char *client_ca; /* PEM file; empty or NULL: clients show none */
@@ -32,7 +33,7 @@ struct http_tls_config {
 };
 
 /* What GnuTLS is allowed to speak; for the library's options. */
-#define HTTP_TLS_PRIORITIES                                                    \
+#define SERVER_TLS_PRIORITIES                                                  \
 	"NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2:-RSA:-SHA1"
 
 /*
@@ -45,18 +46,18 @@ struct http_tls_config {
  * E_IO        a file cannot be read
  * E_NOMEM     *error says which file, and what to do
  */
-MUST_CHECK int http_tls_new(struct http_tls **out, const struct mem *mem,
-			    const struct http_tls_config *config,
-			    struct buf *error);
+MUST_CHECK int server_tls_new(struct server_tls **out, const struct mem *mem,
+			      const struct server_tls_config *config,
+			      struct buf *error);
 /* NULL is fine. Connections must be gone. */
-void http_tls_free(struct http_tls *tls);
+void server_tls_free(struct server_tls *tls);
 /* Read them again; errors as above, then nothing has changed. */
-MUST_CHECK int http_tls_reload(struct http_tls *tls, struct buf *error);
+MUST_CHECK int server_tls_reload(struct server_tls *tls, struct buf *error);
 
 /* Of a new connection, before its handshake: use the present certificates.
  * `session` is a gnutls_session_t. To be given back when it is closed. NULL:
  * it could not be done, and the handshake will fail. */
-struct http_certs *http_tls_begin(struct http_tls *tls, void *session);
-void http_tls_end(struct http_tls *tls, struct http_certs *certs);
+struct server_certs *server_tls_begin(struct server_tls *tls, void *session);
+void server_tls_end(struct server_tls *tls, struct server_certs *certs);
 
 #endif

@@ -1,10 +1,13 @@
-#include "tc/door/http/server/tls.h"
+#include "tc/door/server_tls.h"
 
 #include "base/log.h"
+#include "base/os/secret_access.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <gnutls/gnutls.h>
@@ -12,20 +15,32 @@
 
 #define FILE_MAX (1 << 20)
 
-struct http_certs {
+struct server_certs {
 	gnutls_certificate_credentials_t credentials;
 	gnutls_certificate_request_t ask;
-	size_t users;            /* connections, and http_tls.now */
-	struct http_certs *next; /* on http_tls.retired */
+	size_t users;              /* connections, and server_tls.now */
+	struct server_certs *next; /* on server_tls.retired */
 };
 
-struct http_tls {
+/* What tells that a file was rewritten or replaced. */
+struct file_version {
+	ino_t inode;
+	time_t changed_s;
+	long changed_ns;
+};
+
+enum tls_file { FILE_CERT, FILE_KEY, FILE_CLIENT_CA, TLS_FILES };
+
+struct server_tls {
+	char setting[TLS_FILES][32]; /* the names, for errors */
+	struct file_version tried[TLS_FILES];
+	time_t checked_s;
 	const struct mem *mem;
-	struct http_tls_config config;
-	struct http_certs *now;
+	struct server_tls_config config;
+	struct server_certs *now;
 	/* Nobody's any more; kept until the session that had them last is
 	 * surely gone. */
-	struct http_certs *retired;
+	struct server_certs *retired;
 };
 
 static bool given(const char *text)
@@ -42,20 +57,20 @@ static int cannot_read(struct buf *error, const char *what, const char *path)
 	return E_IO;
 }
 
-static int check_key_file(int fd, const char *path, struct buf *error)
+static int check_key_file(int fd, const char *what, const char *path,
+			  struct buf *error)
 {
 	struct stat st;
 
 	if (fstat(fd, &st) != 0)
-		return cannot_read(error, "http_tls_key", path);
-	if ((st.st_uid == 0 || st.st_uid == geteuid()) &&
-	    (st.st_mode & (S_IRWXO | S_IWGRP | S_IXGRP)) == 0)
+		return cannot_read(error, what, path);
+	if (secret_access_of(fd, path, SECRET_GROUP_READS) == SECRET_PRIVATE)
 		return OK;
 	buf_printf(error,
-		   "http_tls_key %s: other users could read or change "
+		   "%s %s: other users could read or change "
 		   "it (mode %04o); make root or treatyd's user its "
 		   "owner, and run: chmod 600 %s",
-		   path, (unsigned)st.st_mode & 07777u, path);
+		   what, path, (unsigned)st.st_mode & 07777u, path);
 	return E_DENIED;
 }
 
@@ -80,7 +95,7 @@ static int read_pem(const char *what, const char *path, bool secret,
 	if (fd < 0)
 		return cannot_read(error, what, path);
 	if (secret)
-		rc = check_key_file(fd, path, error);
+		rc = check_key_file(fd, what, path, error);
 	if (rc == OK) {
 		rc = read_all(fd, out);
 		if (rc == E_LIMIT)
@@ -143,15 +158,15 @@ static int verify_if_shown(gnutls_session_t session)
 	return verify_shown(session);
 }
 
-static void certs_free(const struct mem *mem, struct http_certs *certs)
+static void certs_free(const struct mem *mem, struct server_certs *certs)
 {
 	gnutls_certificate_free_credentials(certs->credentials);
 	mem_free(mem, certs);
 }
 
-static struct http_certs *certs_new(const struct mem *mem)
+static struct server_certs *certs_new(const struct mem *mem)
 {
-	struct http_certs *certs = mem_alloc(mem, sizeof *certs);
+	struct server_certs *certs = mem_alloc(mem, sizeof *certs);
 
 	if (!certs)
 		return NULL;
@@ -162,28 +177,32 @@ static struct http_certs *certs_new(const struct mem *mem)
 	return NULL;
 }
 
-static int load_pair(struct http_certs *certs, const struct http_tls *tls,
+static int load_pair(struct server_certs *certs, const struct server_tls *tls,
 		     struct buf *error)
 {
-	const struct http_tls_config *config = &tls->config;
+	const struct server_tls_config *config = &tls->config;
 	struct buf cert, key;
 	gnutls_datum_t c, k;
 	int rc;
 
 	buf_init(&cert, tls->mem);
 	buf_init(&key, tls->mem);
-	rc = read_pem("http_tls_cert", config->cert, false, &cert, error);
+	rc = read_pem(tls->setting[FILE_CERT], config->cert, false, &cert,
+		      error);
 	if (rc == OK)
-		rc = read_pem("http_tls_key", config->key, true, &key, error);
+		rc = read_pem(tls->setting[FILE_KEY], config->key, true, &key,
+			      error);
 	c = datum(&cert);
 	k = datum(&key);
 	if (rc == OK) {
 		int code = gnutls_certificate_set_x509_key_mem(
 			certs->credentials, &c, &k, GNUTLS_X509_FMT_PEM);
 
-		if (code < 0)
-			rc = refused(error, "http_tls_cert, http_tls_key",
+		if (code < 0) {
+			buf_printf(error, "%s, ", tls->setting[FILE_CERT]);
+			rc = refused(error, tls->setting[FILE_KEY],
 				     config->cert, code);
+		}
 	}
 	if (key.data)
 		explicit_bzero(key.data, key.cap);
@@ -192,10 +211,10 @@ static int load_pair(struct http_certs *certs, const struct http_tls *tls,
 	return rc;
 }
 
-static int load_client_ca(struct http_certs *certs, const struct http_tls *tls,
-			  struct buf *error)
+static int load_client_ca(struct server_certs *certs,
+			  const struct server_tls *tls, struct buf *error)
 {
-	const struct http_tls_config *config = &tls->config;
+	const struct server_tls_config *config = &tls->config;
 	struct buf text;
 	gnutls_datum_t d;
 	int rc, n = 0;
@@ -203,20 +222,19 @@ static int load_client_ca(struct http_certs *certs, const struct http_tls *tls,
 	if (!given(config->client_ca))
 		return OK;
 	buf_init(&text, tls->mem);
-	rc = read_pem("http_tls_client_ca", config->client_ca, false, &text,
-		      error);
+	rc = read_pem(tls->setting[FILE_CLIENT_CA], config->client_ca, false,
+		      &text, error);
 	d = datum(&text);
 	if (rc == OK)
 		n = gnutls_certificate_set_x509_trust_mem(
 			certs->credentials, &d, GNUTLS_X509_FMT_PEM);
 	buf_fini(&text);
 	if (rc == OK && n < 0)
-		return refused(error, "http_tls_client_ca", config->client_ca,
-			       n);
+		return refused(error, tls->setting[FILE_CLIENT_CA],
+			       config->client_ca, n);
 	if (rc == OK && n == 0) {
-		buf_printf(error,
-			   "http_tls_client_ca %s: contains no certificate",
-			   config->client_ca);
+		buf_printf(error, "%s %s: contains no certificate",
+			   tls->setting[FILE_CLIENT_CA], config->client_ca);
 		return E_INVALID;
 	}
 	gnutls_certificate_set_verify_function(
@@ -227,13 +245,37 @@ static int load_client_ca(struct http_certs *certs, const struct http_tls *tls,
 	return rc;
 }
 
-int http_tls_reload(struct http_tls *tls, struct buf *error)
+/* True if a file has changed since the last call. */
+static bool note_file_versions(struct server_tls *tls)
 {
-	struct http_certs *certs = certs_new(tls->mem);
+	const char *const paths[TLS_FILES] = { tls->config.cert,
+					       tls->config.key,
+					       tls->config.client_ca };
+	bool changed = false;
+
+	for (size_t i = 0; i < TLS_FILES; i++) {
+		struct file_version *v = &tls->tried[i];
+		struct stat st;
+
+		if (!given(paths[i]) || stat(paths[i], &st) != 0)
+			continue;
+		changed = changed || v->inode != st.st_ino ||
+			  v->changed_s != st.st_ctim.tv_sec ||
+			  v->changed_ns != st.st_ctim.tv_nsec;
+		*v = (struct file_version){ st.st_ino, st.st_ctim.tv_sec,
+					    st.st_ctim.tv_nsec };
+	}
+	return changed;
+}
+
+int server_tls_reload(struct server_tls *tls, struct buf *error)
+{
+	struct server_certs *certs = certs_new(tls->mem);
 	int rc;
 
 	if (!certs)
 		return E_NOMEM;
+	(void)note_file_versions(tls);
 	rc = load_pair(certs, tls, error);
 	if (rc == OK)
 		rc = load_client_ca(certs, tls, error);
@@ -241,22 +283,28 @@ int http_tls_reload(struct http_tls *tls, struct buf *error)
 		certs_free(tls->mem, certs);
 		return rc;
 	}
-	http_tls_end(tls, tls->now);
+	server_tls_end(tls, tls->now);
 	tls->now = certs;
 	return OK;
 }
 
-int http_tls_new(struct http_tls **out, const struct mem *mem,
-		 const struct http_tls_config *config, struct buf *error)
+int server_tls_new(struct server_tls **out, const struct mem *mem,
+		   const struct server_tls_config *config, struct buf *error)
 {
-	struct http_tls *tls = mem_alloc(mem, sizeof *tls);
+	static const char *const names[TLS_FILES] = { "cert", "key",
+						      "client_ca" };
+	struct server_tls *tls = mem_alloc(mem, sizeof *tls);
 	int rc;
 
 	if (!tls)
 		return E_NOMEM;
 	tls->mem = mem;
 	tls->config = *config;
-	rc = http_tls_reload(tls, error);
+	for (size_t i = 0; i < TLS_FILES; i++)
+		(void)snprintf(
+			tls->setting[i], sizeof tls->setting[i], "%s_tls_%s",
+			config->listener ? config->listener : "http", names[i]);
+	rc = server_tls_reload(tls, error);
 	if (rc == OK)
 		*out = tls;
 	else
@@ -264,29 +312,54 @@ int http_tls_new(struct http_tls **out, const struct mem *mem,
 	return rc;
 }
 
-static void free_retired(struct http_tls *tls)
+static void free_retired(struct server_tls *tls)
 {
 	while (tls->retired) {
-		struct http_certs *certs = tls->retired;
+		struct server_certs *certs = tls->retired;
 
 		tls->retired = certs->next;
 		certs_free(tls->mem, certs);
 	}
 }
 
-void http_tls_free(struct http_tls *tls)
+void server_tls_free(struct server_tls *tls)
 {
 	if (!tls)
 		return;
-	http_tls_end(tls, tls->now);
+	server_tls_end(tls, tls->now);
 	free_retired(tls);
 	mem_free(tls->mem, tls);
 }
 
-struct http_certs *http_tls_begin(struct http_tls *tls, void *session)
+/* Checks once a second at most. Nobody sends SIGHUP when Kubernetes renews a secret. */
+static void reload_if_changed(struct server_tls *tls)
 {
-	struct http_certs *certs = tls->now;
+	struct timespec now;
+	struct buf error;
 
+	(void)clock_gettime(CLOCK_MONOTONIC, &now);
+	if (now.tv_sec == tls->checked_s)
+		return;
+	tls->checked_s = now.tv_sec;
+	if (!note_file_versions(tls))
+		return;
+	buf_init(&error, tls->mem);
+	if (server_tls_reload(tls, &error) == OK)
+		LOG_INFO("changed TLS files reloaded",
+			 LOG_S("path", tls->config.cert));
+	else
+		LOG_ERROR(
+			"TLS files not reloaded; the previous ones stay in use",
+			LOG_S("error", buf_text(&error)));
+	buf_fini(&error);
+}
+
+struct server_certs *server_tls_begin(struct server_tls *tls, void *session)
+{
+	struct server_certs *certs;
+
+	reload_if_changed(tls);
+	certs = tls->now;
 	free_retired(tls);
 	if (gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE,
 				   certs->credentials) < 0)
@@ -296,7 +369,7 @@ struct http_certs *http_tls_begin(struct http_tls *tls, void *session)
 	return certs;
 }
 
-void http_tls_end(struct http_tls *tls, struct http_certs *certs)
+void server_tls_end(struct server_tls *tls, struct server_certs *certs)
 {
 	if (!certs || --certs->users > 0)
 		return;

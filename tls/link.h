@@ -1,15 +1,19 @@
-#ifndef PROXY_TLS_H
-#define PROXY_TLS_H
+#ifndef TLS_LINK_H
+#define TLS_LINK_H
 
 /*
- * TLS 1.2 and 1.3 on a non-blocking socket, by GnuTLS. Protocols use it through
- * stream.h.
+ * TLS 1.2 and 1.3 on a non-blocking socket, by GnuTLS, for the agent, treatyd's
+ * agent listener and the proxy.
  *
- * A configuration does not change, and threads share it. The proxy never shows
- * a client certificate to a database: it would vouch for every client.
+ * A configuration does not change, and threads share it. A link has one owner at a
+ * time.
  */
 
 #include "base/buf.h"
+
+/* The most that one tls_recv() returns. Given so much room it leaves nothing
+ * pending, and the socket's readiness tells when to call it again. */
+#define TLS_RECORD_MAX 16384
 
 struct tls_config;
 struct tls_link;
@@ -26,25 +30,31 @@ struct tls_trust {
 	const char *host; /* borrowed as long as the configuration lives */
 	const char *ca_file, *ca_dir, *crl_file;
 	bool only_1_3;
+	/* Shown to a server that asks for a client certificate. */
+	const char *cert_file, *key_file;
 };
 
 /* E_INVALID: *why names the file that cannot be used. E_NOMEM. */
 MUST_CHECK int tls_config_for_listener(struct tls_config **out,
 				       const char *cert_file,
 				       const char *key_file, struct buf *why);
-MUST_CHECK int tls_config_for_upstream(struct tls_config **out,
-				       const struct tls_trust *trust,
-				       struct buf *why);
+MUST_CHECK int tls_config_for_client(struct tls_config **out,
+				     const struct tls_trust *trust,
+				     struct buf *why);
 void tls_config_free(struct tls_config *c); /* NULL is fine */
 bool tls_config_is_listener(const struct tls_config *c);
 
 /* `early` was read from the socket before, and is copied. NULL without memory. */
 struct tls_link *tls_link_new(const struct tls_config *c, int fd,
 			      struct bytes early);
+/* A server's link, whose GnuTLS session the caller gives its credentials. */
+struct tls_link *tls_link_accept(int fd, const char *priorities);
+void *tls_link_session(struct tls_link *l);
 /* Sends close_notify if the socket takes it. NULL is fine. */
 void tls_link_free(struct tls_link *l);
 
-/* OK; E_AGAIN: poll for *events and call again; E_DENIED or E_IO with *why. */
+/* OK; E_AGAIN: poll for *events and call again; with *why: E_DENIED, E_IO, or
+ * E_CLOSED if the peer has hung up. */
 MUST_CHECK int tls_handshake(struct tls_link *l, short *events,
 			     struct buf *why);
 
@@ -53,6 +63,8 @@ MUST_CHECK int tls_handshake(struct tls_link *l, short *events,
 MUST_CHECK int tls_recv(struct tls_link *l, uint8_t *to, size_t room,
 			size_t *n);
 MUST_CHECK int tls_send(struct tls_link *l, struct bytes data, size_t *n);
+/* After a failure: the alert that the peer has sent, for people; or NULL. */
+const char *tls_alert(const struct tls_link *l);
 /* tls_recv() has input although the socket may have none. */
 bool tls_pending(const struct tls_link *l);
 

@@ -6,7 +6,7 @@ import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
 import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, transactionGuard } from './hook.js';
 
-type Callback = (error?: (Error & { fatal?: boolean }) | null, result?: { serverStatus: number }) => void;
+type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
 const SERVER_STATUS_IN_TRANS = 1;
 
@@ -64,12 +64,17 @@ function hookConnection(connection: Connection): void {
 		bindEmitter(command);
 		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
 		if (sql !== undefined) {
-			// mysql2 pipelines nothing behind a SET, so the command has not been sent when this callback runs.
-			const onSet: Callback = (error, result) => {
-				const failure = error ?? guard(sql, Boolean(result && result.serverStatus & SERVER_STATUS_IN_TRANS));
-				if (failure) cancel(command, failure);
+			// mysql2 pipelines nothing behind a SET. It reports an error, and emits a result, before it sends the next
+			// command; but it passes a result to the callback only afterwards.
+			const onError: Callback = (error) => {
+				if (error) cancel(command, error);
 			};
-			addCommand(connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onSet, {}));
+			const set = connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onError, {});
+			set.on('result', ({ serverStatus }: { serverStatus: number }) => {
+				const mismatch = guard(sql, Boolean(serverStatus & SERVER_STATUS_IN_TRANS));
+				if (mismatch) cancel(command, mismatch);
+			});
+			addCommand(set);
 		}
 		return addCommand(command);
 	};

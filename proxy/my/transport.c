@@ -152,7 +152,7 @@ static int add_row(struct my_db *m, struct wire_rows *rows,
 			     rows->n_columns))
 		return fail_malformed(m, "the server sent a malformed row");
 	for (size_t i = 0; rc == OK && i < rows->n_columns; i++) {
-		struct value value = { VALUE_NULL };
+		struct value value = { .type = VALUE_NULL };
 
 		if (!rows->cells[i].is_null)
 			rc = convert_cell(m, rows, i, &value);

@@ -122,8 +122,11 @@ def lint_python(root, build, files):
                        os.path.join(HERE, "requirements.txt"))
     yield run([tools + "/ruff", "check", *RUFF, *files], root)
     product = [f for f in files if not f.startswith("tests/")]
-    if product:
-        yield run([tools + "/mypy", *MYPY, *product], root)
+    # The tutorial's Django app has the name of another sample's module.
+    tutorial = [f for f in product if f.startswith("samples/django-and-go/")]
+    for group in (tutorial, [f for f in product if f not in tutorial]):
+        if group:
+            yield run([tools + "/mypy", *MYPY, *group], root)
 
 
 def lint_typescript(root, build, files):

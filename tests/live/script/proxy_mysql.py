@@ -549,13 +549,14 @@ ONCE = [
     a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,
     a_local_transaction_has_one_xid, an_error_may_have_ended_the_transaction,
     a_deadlocks_victim_commits_no_second_half, a_wait_for_a_global_lock_can_be_ended,
-    mysqldb_begins_with_autocommit_off, connector_c_prepares_and_executes_in_one_trip,
-    authentication_passes_with_tls_on_either_side]
+    mysqldb_begins_with_autocommit_off, connector_c_prepares_and_executes_in_one_trip]
 LONG = [large_messages_pass_and_stream]
+# It empties MySQL's authentication cache, without which Client cannot log in.
+LAST = [authentication_passes_with_tls_on_either_side]
 
-chosen = sys.argv[5:] or [case.__name__ for case in WITH_CAPABILITIES + ONCE]
+chosen = sys.argv[5:] or [case.__name__ for case in WITH_CAPABILITIES + ONCE + LAST]
 for case, arguments in ([(case, [caps]) for case in WITH_CAPABILITIES for caps in (OLD, NEW)]
-                        + [(case, []) for case in ONCE + LONG]):
+                        + [(case, []) for case in ONCE + LONG + LAST]):
     if case.__name__ in chosen or chosen == ["all"]:
         print(case.__name__, *map(hex, arguments), flush=True)
         reset_table()

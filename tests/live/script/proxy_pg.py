@@ -191,7 +191,7 @@ def dialogues_are_as_direct():
         check(name + ", passing", play(Client(VIA), steps) == (direct, left))
         before, xid = fill(), w.begin()
         replies, rows_in_xid = play(joined(xid), steps)
-        for step, wanted, got in zip(steps, direct, replies):
+        for step, wanted, got in zip(steps, direct, replies, strict=True):
             check(name, essential(got) == essential(wanted), step, wanted, got)
         check(name + ": rows", rows_in_xid == left, rows_in_xid, left)
         undone(xid, before)

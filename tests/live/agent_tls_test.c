@@ -91,6 +91,7 @@ static void large_messages_arrive_intact_in_both_directions(void **state)
 	(void)state;
 	for (size_t i = 0; i < CONTEXT_BYTES; i++)
 		context[i] = (char)('a' + i % 23);
+	context[0] = context[CONTEXT_BYTES - 1] = '"';
 	assert_int_equal(treaty_open(&t, &o), TREATY_OK);
 	assert_int_equal(treaty_tcc_register(t, "pay", &action, NULL),
 			 TREATY_OK);

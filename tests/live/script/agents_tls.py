@@ -133,9 +133,10 @@ def unverified_peers_are_refused(address, plain):
 
 
 def certificates_change_without_a_restart(proxy, address):
+    connections = proxy.log().count("connected to the")
     issue_server("other")
     until("treatyd finds the new certificate", lambda: greeting("other") == SP_REP)
-    check("the old connection stays", proxy.log().count("connected to the") == 1, proxy.log())
+    check("the old connection stays", proxy.log().count("connected to the") == connections)
     with open(path("server.pem"), "w", encoding="ascii") as file:
         file.write("half written")
     w.tc.process.send_signal(signal.SIGHUP)

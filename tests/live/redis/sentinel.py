@@ -22,7 +22,9 @@ class Monitored:
         for s in self.sentinels:
             s.cli += ["--no-auth-warning", "-a", "other"]
             if ROUNDS == 1:  # the long form keeps Sentinel's own pace
-                s("SENTINEL", "DEBUG", "info-period", 200, "publish-period", 200,
+                # The other Sentinel reverts a promotion that it has not heard of in
+                # four publish periods.
+                s("SENTINEL", "DEBUG", "info-period", 200, "publish-period", 1000,
                   "ping-period", 100, "tilt-period", 1000)
         for s in self.sentinels:
             until("Sentinel knows the replicas", lambda s=s: "slaves=2" in s.info("master0"))

@@ -159,14 +159,14 @@ def a_group_never_sends_an_agent_to_a_plain_address():
     store = ["--store", direct]
     first.start(*listener(first.agents, f"--agents-listen=tcp://127.0.0.1:{plain} "
                           f"tls://127.0.0.1:{first.agents}"), *store, "--node=a")
-    second.start(*listener(second.agents), *store, "--node=b")
+    second.start(*listener(second.agents), *store, "--node=b", probe="group")
     proxy = start_proxy(f"tls://127.0.0.1:{second.agents}")
     says(proxy, "the leader's address has no TLS")
     check("it has not connected", "connected to the" not in proxy.log(), proxy.log())
 
     first.stop(signal.SIGKILL)
     says(proxy, "connected to the coordinator")
-    first.start(*listener(first.agents), *store, "--node=a")
+    first.start(*listener(first.agents), *store, "--node=a", probe="group")
     says(start_proxy(f"tls://127.0.0.1:{first.agents}"),
          f'"connected to the coordinator" address=tls://127.0.0.1:{second.agents}')
 

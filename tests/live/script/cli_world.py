@@ -70,7 +70,7 @@ class World:
         if self.process and self.process.poll() is None:
             self.process.kill()
 
-    def start(self, *more):
+    def start(self, *more, probe="ping"):
         self.process = subprocess.Popen(
             [self.treatyd, "--data-dir", self.data,
              "--coordinator", "127.0.0.1:7090",
@@ -78,7 +78,7 @@ class World:
              "--http-listen", "127.0.0.1:%d" % self.http,
              "--http-targets", self.url + "/", "--log-level", "error", *more],
             stderr=open(os.path.join(self.folder, "log"), "ab"))
-        until("treatyd is up", lambda: self.treaty("ping").returncode == 0)
+        until("treatyd is up", lambda: self.treaty(probe).returncode == 0)
 
     def stop(self, how=signal.SIGTERM):
         self.process.send_signal(how)

@@ -17,3 +17,12 @@ if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize|--coverage")
                    ${treaty_BINARY_DIR})
   set_tests_properties(install_unit PROPERTIES LABELS install TIMEOUT 600)
 endif()
+
+# The build with libmysqlclient has a soname of its own, and no earlier release.
+if(TARGET treaty-consume AND NOT TREATY_LIBMYSQLCLIENT
+   AND NOT CMAKE_C_FLAGS MATCHES "-fsanitize|--coverage")
+  add_test(NAME install_abi
+           COMMAND ${treaty_SOURCE_DIR}/tests/abi/abi.py check ${treaty_SOURCE_DIR}
+                   ${treaty_BINARY_DIR})
+  set_tests_properties(install_abi PROPERTIES LABELS install TIMEOUT 600)
+endif()

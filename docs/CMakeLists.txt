@@ -6,3 +6,13 @@ install(FILES man/libtreaty.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3)
 if(TARGET treaty-relay)
   install(FILES man/treaty-relay.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 endif()
+
+# The manual keeps the layout of the source tree, so that its links, its tutorial for two
+# services and the paths in error messages work from the documentation folder.
+install(DIRECTORY ./ DESTINATION ${CMAKE_INSTALL_DOCDIR}/docs PATTERN CMakeLists.txt EXCLUDE)
+foreach(page README.md README.zh-CN.md CHANGELOG.md SECURITY.md)
+  install(FILES ${treaty_SOURCE_DIR}/${page} DESTINATION ${CMAKE_INSTALL_DOCDIR})
+endforeach()
+install(DIRECTORY ../samples/minimal ../samples/two-services
+        DESTINATION ${CMAKE_INSTALL_DOCDIR}/samples FILES_MATCHING PATTERN "*.[ch]")
+install(PROGRAMS ../scripts/servers DESTINATION ${CMAKE_INSTALL_DOCDIR}/scripts)

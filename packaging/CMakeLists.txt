@@ -1,8 +1,10 @@
 install(FILES proxy.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY grafana prometheus DESTINATION ${CMAKE_INSTALL_DOCDIR}/packaging)
 
 set(units treatyd treaty-proxy)
 if(TARGET treaty-relay)
   list(APPEND units treaty-relay)
+  install(FILES relay.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
 endif()
 
 # The units are written for /usr/local; they are installed with the paths of the

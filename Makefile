@@ -21,12 +21,15 @@
 #                   BASELINE=COMMIT: compares with it instead of release 0.1.0
 #   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
 #                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
+#   make dist       build/treaty-VERSION.tar.gz: the last commit and the built console
+#   make deb        Debian packages from that tarball, in build/deb
 #   make cov        line and branch coverage of tc/core
 #   make fuzz       SECONDS=30: each fuzzer for so long, to the first finding
 #   make soak       COUNT=20000: so many random cases of global transactions on
 #                   each database, beside a twin without Treaty; SEED=2: others.
 #                   Before that, clang's analyzer over all that is linted,
 #                   the build of `make install` under tests and the demo,
+#                   the Debian packages in a chroot, programs of earlier releases,
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
 #                   the client packages, the whole polyglot demo,
@@ -49,7 +52,9 @@ DB ?= $(if $(filter group,$(STORE))$(polyglot),servers,embedded)
 SECONDS ?= 30
 COUNT ?= 20000
 SEED ?= 1
-CONSOLE ?= yes
+# The source tarball has a built console, and needs no npm.
+prebuilt = $(wildcard tc/console/built/dist)
+CONSOLE ?= $(or $(prebuilt),yes)
 export CONSOLE
 build = build $(if $(filter yes,$(CONSOLE)),console)
 export CMAKE_BUILD_PARALLEL_LEVEL ?= $(shell nproc)
@@ -109,7 +114,7 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow polyglot kafka mysql postgresql18 go registries
+	@scripts/setup $(build) databases tests slow polyglot kafka deb chroot mysql postgresql18 go registries
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps
@@ -118,7 +123,15 @@ install: deps
 	@cmake --install build/release
 	@[ -n "$(DESTDIR)" ] || ldconfig 2>/dev/null || true # so that libtreaty is found
 
+dist:
+	@$(if $(prebuilt),,scripts/setup console)
+	@scripts/dist
+
+deb:
+	@MYSQL_CLIENT=libmariadb scripts/setup build deb $(if $(prebuilt),,console)
+	@scripts/deb
+
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install clean
+.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install dist deb clean

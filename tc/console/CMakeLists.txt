@@ -3,6 +3,10 @@
 option(TREATY_CONSOLE "compile the web console into treatyd (needs npm)" ON)
 set(TREATY_CONSOLE_DIST "" CACHE PATH
     "a console built before (the folder of its index.html); needs no npm")
+# The source tarball comes with one; see scripts/dist.
+if(NOT TREATY_CONSOLE_DIST AND EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/built/dist/index.html)
+  set(TREATY_CONSOLE_DIST ${CMAKE_CURRENT_SOURCE_DIR}/built/dist)
+endif()
 
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(CONSOLE_OUT ${treaty_BINARY_DIR}/console CACHE PATH

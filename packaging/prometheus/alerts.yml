@@ -26,6 +26,18 @@ groups:
             doubt; decide them, then run `treaty hold release`. See
             docs/operate/backup.md.
 
+      # The rules below it report most of the same faults without naming the
+      # resource. Drop or inhibit them if you want one page for each cause.
+      - alert: TreatyIncident
+        expr: treaty_incident_transactions{cause!~"paused|backlog"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} transactions are stuck: {{ $labels.cause }} {{ $labels.resource }}"
+          description: >-
+            `treaty incidents` gives the last error and the command that suits
+            the cause. See docs/operate/monitoring.md.
+
       - alert: TreatyTransactionHangs
         expr: sum by (instance) (treaty_transactions_hung{status!~"Stop.*"}) > 0
         for: 1m

@@ -57,6 +57,9 @@ void core_salt_causes(struct core *c, uint64_t salt);
 uint64_t core_cause_id(const struct core *c, enum cause_kind kind,
 		       struct bytes subject);
 
+/* The setting late_after, which may be reloaded. */
+uint64_t core_late_after_ms(const struct core *c);
+
 /* The causes of at most `limit` transactions whose number is above `after`, oldest
  * first. A cause comes once for each branch that has it. Returns the `after` with
  * which to continue, or 0 at the end. */

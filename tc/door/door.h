@@ -132,6 +132,8 @@ struct door_port {
 	void (*metrics)(void *ctx, struct buf *out);
 	/* How the last hour went, as JSON. */
 	void (*trend)(void *ctx, struct buf *out);
+	/* Open and recently resolved incidents, as JSON. */
+	void (*incidents)(void *ctx, struct buf *out);
 	/* Adds the member "registry" to an open object, if a registry is set. May be NULL. */
 	void (*registry)(void *ctx, struct json *j);
 	/* The group of coordinators as JSON; all three NULL: there is none. */

@@ -531,7 +531,8 @@ static void look_back(struct loop *l)
 {
 	struct core_stats core = core_stats(l->core);
 
-	trend_look(&l->trend, l->now_ms, &core, &l->metrics);
+	trend_look(&l->trend, l->now_ms, &core, l->outlets.incidents.n_stuck,
+		   &l->metrics);
 }
 
 static bool waits_for_lead(struct loop *l)
@@ -622,13 +623,14 @@ int loop_new(struct loop **out, const struct mem *mem,
 	l->config = config;
 	l->retry_due_ms = l->quiet_due_ms = UINT64_MAX;
 	loop_port_init(l);
-	causes_init(&l->outlets.causes, mem);
 	turn_init(&l->turn, mem);
 	buf_init(&l->why, mem);
 	loop_read_clocks(l);
 	l->began_ms = l->now_ms;
 	l->epoll = epoll_create1(EPOLL_CLOEXEC);
 	rc = l->epoll >= 0 ? metrics_init(&l->metrics, mem) : E_IO;
+	if (rc == OK)
+		rc = incidents_init(&l->outlets.incidents, mem);
 	if (rc != OK) {
 		loop_free(l);
 		return rc;

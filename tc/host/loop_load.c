@@ -48,7 +48,7 @@ static int take_row(struct loading *ld, const struct row *row)
 	struct loop *l = ld->l;
 	struct effects none;
 	enum book_kind kind;
-	int rc = causes_load(&l->outlets.causes, row);
+	int rc = incidents_load(&l->outlets.incidents, row);
 
 	if (rc != E_NOTFOUND)
 		return rc;

@@ -3,13 +3,18 @@
 #include "base/log.h"
 #include "base/xid.h"
 #include "tc/core/core_view.h"
+#include "tc/core/parts/record.h"
 #include "tc/core/parts/sentence.h"
 
-/* By itself: whoever stopped it knows, and is in the line about that. */
+/* By itself: whoever stopped it knows, and is in the line about that. The row that
+ * records the webhook's acknowledgement is no news either. */
 static bool hangs(const struct row *row)
 {
+	struct gtx_record record;
+
 	return gtx_status_hung(row->status) && row->status != GTX_STOP_COMMIT &&
-	       row->status != GTX_STOP_ROLLBACK;
+	       row->status != GTX_STOP_ROLLBACK &&
+	       !(record_get_gtx(&record, row->body) == OK && record.told);
 }
 
 static void log_gtx(struct bytes xid, const struct row *row)

@@ -1,6 +1,7 @@
 #include "tc/host/loop_impl.h"
 
 #include "base/log.h"
+#include "tc/host/telemetry/incident_text.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -109,9 +110,12 @@ int loop_open_outlets(struct loop *l, struct buf *error)
 {
 	const struct webhook_host host = { l, webhook_told, webhook_tested };
 	struct outlets *o = &l->outlets;
-	int rc = outlets_open(o, l->mem, &l->config->outlets, TREATY_VERSION,
-			      &l->port, &host, error);
+	int rc;
 
+	incidents_start(&o->incidents, l->core, &l->port,
+			l->config->outlets.webhook.url[0] != '\0');
+	rc = outlets_open(o, l->mem, &l->config->outlets, TREATY_VERSION,
+			  &l->port, &host, error);
 	if (rc == OK && o->otlp)
 		rc = loop_watch(l, otlp_fd(o->otlp), collect_spans, l);
 	if (rc == OK && o->webhook)
@@ -280,6 +284,7 @@ static void port_metrics(void *ctx, struct buf *out)
 	if (l->outlets.webhook)
 		facts.webhook = webhook_stats(l->outlets.webhook);
 	metrics_write(&l->metrics, &facts, out);
+	incidents_put_metrics(&l->outlets.incidents, l->wall_ms, out);
 	if (l->watch)
 		watch_metrics(l->watch, out);
 }
@@ -289,6 +294,14 @@ static void port_trend(void *ctx, struct buf *out)
 	struct loop *l = ctx;
 
 	trend_write(&l->trend, l->now_ms, l->wall_ms, out);
+}
+
+static void port_incidents(void *ctx, struct buf *out)
+{
+	struct loop *l = ctx;
+
+	incidents_put_json(&l->outlets.incidents, l->port.coordinator,
+			   l->wall_ms, out);
 }
 
 static void port_registry(void *ctx, struct json *j)
@@ -317,5 +330,6 @@ void loop_port_init(struct loop *l)
 				      .kept = port_kept,
 				      .metrics = port_metrics,
 				      .trend = port_trend,
+				      .incidents = port_incidents,
 				      .registry = port_registry };
 }

@@ -152,8 +152,8 @@ const struct setting settings[] = {
 	  "Maximum backoff between retries." },
 	{ "late_after", NULL, SET_TIME, AT(core.late_after_ms),
 	  1, YEAR, true,
-	  "Time after which an incomplete phase two is shown as overdue, and the\n"
-	  "webhook is told which participant it waits for." },
+	  "Time after which an incomplete phase two is shown as overdue, and a wait\n"
+	  "for a participant opens an incident." },
 	{ "attempts_max", NULL, SET_NUMBER, AT(core.attempts_max),
 	  0, MANY, true,
 	  "Number of failures after which a branch hangs and needs an operator. 0:\n"
@@ -324,9 +324,12 @@ const struct setting settings[] = {
 	  1, 1000000, false,
 	  "Maximum number of active transactions that are traced." },
 	{ "webhook_url", NULL, SET_TEXT, AT(outlets.webhook.url), 0, 0, false,
-	  "URL that receives a POST for each transaction that hangs, and for each\n"
-	  "participant that keeps phase two waiting beyond late_after. Empty: no\n"
-	  "alerts." },
+	  "URL that receives a POST when an incident is opened or resolved, and for\n"
+	  "each transaction that hangs. Empty: no alerts." },
+	{ "webhook_incidents_only", NULL, SET_YES_NO,
+	  AT(outlets.webhook.incidents_only), 0, 1, false,
+	  "Send only the alerts incident.opened and incident.resolved, and no\n"
+	  "transaction.hung or resource.late." },
 	{ "webhook_secret_file", NULL, SET_TEXT,
 	  AT(outlets.webhook.secret_file), 0, 0, false,
 	  "File (mode 0600) with the key that signs alerts (HMAC-SHA256); at least 16\n"
@@ -339,7 +342,7 @@ const struct setting settings[] = {
 	  "Timeout of one request to the webhook." },
 	{ "webhook_keep", NULL, SET_TIME, AT(outlets.webhook.keep_ms),
 	  0, 30 * DAY, false,
-	  "How long after a transaction hangs treatyd retries sending its alert." },
+	  "How long treatyd retries sending an alert." },
 	{ "console_url", NULL, SET_TEXT, AT(outlets.webhook.console_url),
 	  0, 0, false,
 	  "Public URL of the console, such as https://treaty.example, for links in\n"

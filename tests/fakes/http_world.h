@@ -7,6 +7,7 @@
  */
 
 #include "base/lock_key.h"
+#include "tc/core/core_causes.h"
 #include "tc/core/core_view.h"
 #include "tc/door/door.h"
 
@@ -188,6 +189,12 @@ static void world_trend(void *ctx, struct buf *out)
 	buf_put_text(out, "{\"step_ms\":5000}");
 }
 
+static void world_incidents(void *ctx, struct buf *out)
+{
+	(void)ctx;
+	buf_put_text(out, "{\"incidents\":[]}");
+}
+
 static struct door_port world_port = {
 	.event = world_event,
 	.now_ms = world_now_ms,
@@ -199,6 +206,7 @@ static struct door_port world_port = {
 	.agents = world_agents,
 	.metrics = world_metrics,
 	.trend = world_trend,
+	.incidents = world_incidents,
 	.keep = world_keep,
 	.kept = world_changes,
 	.coordinator = { (const uint8_t *)"10.0.0.1:8091", 13 },
@@ -346,6 +354,21 @@ void core_waits(const struct core *c, uint64_t now_ms,
 	for (size_t i = 0; i < world.n_waits; i++)
 		if (!each(ctx, world.waits[i]))
 			break;
+}
+
+/* Nobody blocks here: the tests of the core have real locks. */
+int core_blockers(const struct core *c, uint64_t only, uint64_t now_ms,
+		  const struct mem *mem,
+		  void (*each)(void *ctx, const struct blocker_view *),
+		  void *ctx)
+{
+	(void)c;
+	(void)only;
+	(void)now_ms;
+	(void)mem;
+	(void)each;
+	(void)ctx;
+	return OK;
 }
 
 void core_peers(const struct core *c, bool (*each)(void *ctx, struct peer_view),

@@ -24,6 +24,11 @@ uint64_t core_cause_id(const struct core *c, enum cause_kind kind,
 	return hash_keyed(c->peers.cause_salt, kind, subject) | 1;
 }
 
+uint64_t core_late_after_ms(const struct core *c)
+{
+	return c->config.late_after_ms;
+}
+
 static void report_cause(struct cause_walk *w, struct bytes subject,
 			 struct cause_view *v)
 {

@@ -1,6 +1,7 @@
 #include "tc/core/core_view.h"
 
 #include "base/xid.h"
+#include "tc/core/inspect/cause.h"
 #include "tc/core/inspect/late.h"
 #include "tc/core/model.h"
 #include "tc/core/operation.h"
@@ -300,6 +301,8 @@ static bool matches(const struct core *c, const struct gtx *g,
 	if (!matches_age(g, f, now_ms) || !matches_text(c, g, f))
 		return false;
 	if (f->modes && !has_mode(g, f->modes))
+		return false;
+	if (f->incident && !cause_applies(c, g, f->incident, now_ms))
 		return false;
 	return f->resource.len == 0 || on_resource(g, f);
 }

@@ -38,6 +38,8 @@ const struct http_route http_routes[] = {
 	{ "GET", "/api/v1/unfinished", false, ACTION_READ,
 	  .serve = http_unfinished },
 	{ "GET", "/api/v1/trend", false, ACTION_READ, .serve = http_trend },
+	{ "GET", "/api/v1/incidents", false, ACTION_READ,
+	  .serve = http_incidents },
 	{ "GET", "/api/v1/events?", false, ACTION_READ, .serve = http_events },
 
 	{ "POST", "/api/v1/batch?", false, ACTION_OPERATE, .serve = http_batch,
@@ -47,6 +49,8 @@ const struct http_route http_routes[] = {
 	  .serve = http_hold_release, .reply = http_hold_released },
 	{ "GET", "/api/v1/locks?", false, ACTION_READ, .serve = http_locks },
 	{ "GET", "/api/v1/waits", false, ACTION_READ, .serve = http_waits },
+	{ "GET", "/api/v1/blockers?", false, ACTION_READ,
+	  .serve = http_blockers },
 	{ "GET", "/api/v1/agents", false, ACTION_READ, .serve = http_agents },
 	{ "GET", "/api/v1/audit?", false, ACTION_ADMINISTER,
 	  .serve = http_audit },

@@ -75,6 +75,8 @@ http_serve_fn http_application_list, http_key_list, http_key_create,
 	http_key_drop;
 /* http/route/list.c */
 http_serve_fn http_list;
+/* http/route/blocker.c */
+http_serve_fn http_blockers;
 /* http/route/lock.c */
 http_serve_fn http_locks, http_waits;
 /* http/route/login.c */
@@ -92,7 +94,7 @@ http_reply_fn http_message_said;
 http_serve_fn http_stop, http_resume, http_forgo, http_delete, http_release;
 /* http/route/probe.c */
 http_serve_fn http_health, http_ready, http_stats, http_metrics, http_trend,
-	http_unfinished;
+	http_incidents, http_unfinished;
 /* http/route/saga.c */
 http_serve_fn http_saga_start, http_saga_list, http_saga_show,
 	http_saga_forward, http_saga_compensate, http_saga_skip;

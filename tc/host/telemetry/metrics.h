@@ -11,7 +11,8 @@
  *    and commands, and where it ends; not for each request. So a request
  *    arrives when its turn begins, and its answer leaves when all of them do.
  *  - What is under way is remembered in a fixed number of places (pending.h).
- *  - Labels are words of this program, never what somebody sent.
+ *  - Labels are words of this program, never what somebody sent. The exception is
+ *    the resource of an incident (incident_text.h), for a bounded number of them.
  *
  * No clock in here. One owner at a time.
  */

@@ -64,7 +64,7 @@ int outlets_open(struct outlets *o, const struct mem *mem,
 			    port->now_ms(port->ctx));
 	if (rc == OK && config->webhook.url[0] != '\0')
 		rc = webhook_open(&o->webhook, mem, &config->webhook, version,
-				  port, host, &o->causes, error);
+				  port, host, &o->incidents, error);
 	return rc;
 }
 
@@ -72,8 +72,8 @@ void outlets_close(struct outlets *o)
 {
 	otlp_close(o->otlp);
 	webhook_close(o->webhook);
-	causes_fini(&o->causes);
-	*o = (struct outlets){ .otlp = NULL };
+	incidents_fini(&o->incidents);
+	memset(o, 0, sizeof *o);
 }
 
 void outlets_request(struct outlets *o, struct request *rq,
@@ -118,14 +118,17 @@ uint64_t outlets_deadline(const struct outlets *o)
 	uint64_t traces = o->otlp ? otlp_deadline(o->otlp) : UINT64_MAX;
 	uint64_t alerts =
 		o->webhook ? webhook_deadline(o->webhook) : UINT64_MAX;
+	uint64_t scan = incidents_deadline(&o->incidents);
+	uint64_t due = traces < alerts ? traces : alerts;
 
-	return traces < alerts ? traces : alerts;
+	return scan < due ? scan : due;
 }
 
 void outlets_process(struct outlets *o, uint64_t now_ms)
 {
 	if (o->otlp)
 		otlp_process(o->otlp, now_ms);
+	incidents_process(&o->incidents);
 	if (o->webhook)
 		webhook_process(o->webhook);
 }

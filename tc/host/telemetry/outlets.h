@@ -3,8 +3,8 @@
 
 /*
  * What the loop tells to others than those who asked: traces to a collector
- * (otlp.h), alerts to a webhook (webhook.h). Both may be off; then each call
- * here is nothing.
+ * (otlp.h), incidents (incidents.h), and alerts to a webhook (webhook.h). Traces
+ * and alerts may be off.
  *
  * Rules
  * -----
@@ -21,9 +21,9 @@
 #include "tc/host/telemetry/webhook.h"
 
 struct outlets {
-	struct otlp *otlp;       /* NULL: off */
-	struct webhook *webhook; /* NULL: off */
-	struct causes causes;    /* the webhook's; read back before it opens */
+	struct otlp *otlp;          /* NULL: off */
+	struct webhook *webhook;    /* NULL: off */
+	struct incidents incidents; /* loaded and started before it opens */
 };
 
 struct outlets_config {

@@ -53,10 +53,12 @@ static uint64_t p95(const struct histogram *is, const struct histogram *was)
 }
 
 static void end_step(struct trend *t, const struct core_stats *core,
-		     const struct metrics *m)
+		     size_t stuck, const struct metrics *m)
 {
 	struct trend_step *step = &t->steps[t->n++ % TREND_STEPS];
 
+	step->levels[TREND_ACTIVE] = core->gtx_now;
+	step->levels[TREND_STUCK] = stuck;
 	for (int i = 0; i < TREND_COUNTS; i++) {
 		step->counts[i] = count_of(core, i) - t->counts[i];
 		t->counts[i] = count_of(core, i);
@@ -68,15 +70,15 @@ static void end_step(struct trend *t, const struct core_stats *core,
 }
 
 void trend_look(struct trend *t, uint64_t now_ms, const struct core_stats *core,
-		const struct metrics *m)
+		size_t stuck, const struct metrics *m)
 {
 	if (t->due_ms == 0) {
-		end_step(t, core, m);
+		end_step(t, core, stuck, m);
 		t->n = 0; /* it had no beginning */
 		t->due_ms = now_ms + TREND_STEP_MS;
 	}
 	for (; t->due_ms <= now_ms; t->due_ms += TREND_STEP_MS)
-		end_step(t, core, m);
+		end_step(t, core, stuck, m);
 }
 
 /* ---- as JSON ---- */
@@ -133,6 +135,24 @@ static void put_times(struct json *j, const struct trend *t)
 	json_end(j);
 }
 
+static void put_levels(struct json *j, const struct trend *t)
+{
+	static const char *const names[TREND_LEVELS] = {
+		[TREND_ACTIVE] = "active",
+		[TREND_STUCK] = "stuck",
+	};
+
+	json_object(j, "levels");
+	for (int k = 0; k < TREND_LEVELS; k++) {
+		json_array(j, names[k]);
+		for (size_t i = first(t); i < t->n; i++)
+			json_number(j, NULL,
+				    t->steps[i % TREND_STEPS].levels[k]);
+		json_end(j);
+	}
+	json_end(j);
+}
+
 void trend_write(const struct trend *t, uint64_t now_ms, uint64_t wall_ms,
 		 struct buf *out)
 {
@@ -145,5 +165,6 @@ void trend_write(const struct trend *t, uint64_t now_ms, uint64_t wall_ms,
 	view_when(&j, "until", t->n ? wall_ms - (now_ms - ended_ms) : 0);
 	put_counts(&j, t);
 	put_times(&j, t);
+	put_levels(&j, t);
 	json_end(&j);
 }

@@ -40,7 +40,15 @@ enum trend_time {
 	TREND_TIMES, /* how many */
 };
 
+/* How many there were at the end of a step. */
+enum trend_level {
+	TREND_ACTIVE,
+	TREND_STUCK,
+	TREND_LEVELS, /* how many */
+};
+
 struct trend_step {
+	uint64_t levels[TREND_LEVELS];
 	uint64_t counts[TREND_COUNTS];
 	uint64_t p95_us[TREND_TIMES]; /* UINT64_MAX: there was none */
 };
@@ -57,7 +65,7 @@ struct trend {
 
 /* A zeroed one is empty, and begins with the first look. */
 void trend_look(struct trend *t, uint64_t now_ms, const struct core_stats *core,
-		const struct metrics *m);
+		size_t stuck, const struct metrics *m);
 
 /* As JSON, the oldest step first. */
 void trend_write(const struct trend *t, uint64_t now_ms, uint64_t wall_ms,

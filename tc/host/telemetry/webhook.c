@@ -17,22 +17,20 @@
  * .news only if there was no answer at all. So one that the receiver does not
  * like holds up no other, and one that is not there is asked once a pause.
  *
- * An alert is only a number: of a transaction, or of a cause. Whether it still hangs, and was not told, the core
- * says when its turn comes; so it may stand there twice, or for nothing.
+ * An alert is only a number: of a transaction, or of an incident. Whether it is
+ * still due is checked when its turn comes, so it may be queued twice, or in vain.
  */
 
 #define SECRET_MIN   16 /* bytes */
 #define RETRY_MS     UINT64_C(1000)
 #define RETRY_MS_MAX UINT64_C(60000)
 
-#define LOOK_MS UINT64_C(5000) /* how often for late decisions */
-
-enum tag { TAG_HUNG, TAG_LATE, TAG_TEST };
+enum tag { TAG_HUNG, TAG_INCIDENT, TAG_LATE, TAG_TEST };
 
 struct alert {
 	struct list link;
 	enum tag tag;
-	uint64_t number; /* of a transaction, or the id of a cause */
+	uint64_t number; /* of a transaction, or the row of an incident */
 };
 
 struct webhook {
@@ -48,11 +46,11 @@ struct webhook {
 	bool look;             /* there may be more, which the core knows */
 	struct alert *now;     /* the one that is sent; on no list */
 	struct hung_told told; /* what is said of it, if it hangs */
-	struct causes *causes;
-	uint64_t late_due_ms; /* the next look */
-	uint64_t due_ms;      /* not before */
-	bool silent;          /* there was no answer, the last time */
-	unsigned failures;    /* in a row */
+	enum incident_state told_state; /* … or if it is an incident's */
+	struct incidents *incidents;
+	uint64_t due_ms;   /* not before */
+	bool silent;       /* there was no answer, the last time */
+	unsigned failures; /* in a row */
 	uint64_t opened_ms;
 
 	bool testing;
@@ -148,7 +146,8 @@ static void add_news(struct webhook *w, enum tag tag, uint64_t number)
 	if (a) {
 		a->tag = tag;
 		a->number = number;
-		queue(w, &w->news, a);
+		/* An incident does not wait behind its own thousands of alerts. */
+		queue(w, tag == TAG_HUNG ? &w->news : w->news.next, a);
 	} else {
 		w->look = true;
 	}
@@ -156,7 +155,16 @@ static void add_news(struct webhook *w, enum tag tag, uint64_t number)
 
 void webhook_hangs(struct webhook *w, uint64_t gtx)
 {
-	add_news(w, TAG_HUNG, gtx);
+	if (!w->config->incidents_only)
+		add_news(w, TAG_HUNG, gtx);
+}
+
+static void add_incident(void *ctx, uint64_t row, bool late)
+{
+	struct webhook *w = ctx;
+
+	if (!late || !w->config->incidents_only)
+		add_news(w, late ? TAG_LATE : TAG_INCIDENT, row);
 }
 
 static bool add_untold(void *ctx, struct gtx_view v)
@@ -177,12 +185,9 @@ static void look(struct webhook *w)
 
 	forget_all(w);
 	w->look = false;
+	incidents_take_news(w->incidents, true, add_incident, w);
 	(void)core_list(w->port->core(w->port->ctx), &hung, now_ms(w),
 			add_untold, w);
-	for (struct cause *c = causes_next(w->causes, NULL); c;
-	     c = causes_next(w->causes, c))
-		if (!c->told)
-			add_news(w, TAG_LATE, c->id);
 	if (w->look)
 		w->due_ms = now_ms(w) + RETRY_MS;
 }
@@ -227,45 +232,44 @@ static int tell_hung(struct webhook *w, uint64_t gtx)
 }
 
 /* The same. */
-static int tell_late(struct webhook *w, uint64_t id)
+static int tell_incident(struct webhook *w, const struct alert *a)
 {
-	const struct core *core = w->port->core(w->port->ctx);
-	struct cause *c = causes_find(w->causes, id);
-	struct buf body, name;
+	const struct incident *incident =
+		incidents_find_row(w->incidents, a->number);
+	const bool late = a->tag == TAG_LATE;
+	struct buf body, id;
 	int rc;
 
-	if (!c || c->told)
+	if (!incident || (late ? !incident->late_due : incident->told))
 		return E_STATE;
+	if (!late && incident->news)
+		return E_STATE; /* it comes again when its row is durable */
+	w->told_state = incident->state;
+	w->told = (struct hung_told){ a->number,
+				      incident->resolved_wall_ms
+					      ? incident->resolved_wall_ms
+					      : incident->opened_wall_ms };
 	buf_init(&body, w->mem);
-	buf_init(&name, w->mem);
-	webhook_put_late_id(&name, w->port->coordinator, c);
-	w->told = (struct hung_told){ id, c->since_wall_ms };
-	if (c->backlog)
-		rc = webhook_put_backlog(&body, core, c, w->port->coordinator,
-					 wall_ms(w));
-	else
-		rc = webhook_put_late(&body, core, c, w->port->coordinator,
-				      w->config->console_url, now_ms(w),
-				      wall_ms(w));
+	buf_init(&id, w->mem);
+	webhook_put_incident_id(&id, w->port->coordinator, incident, late);
+	webhook_put_incident(&body, incident, late, buf_bytes(&id),
+			     w->port->coordinator, w->config->console_url,
+			     wall_ms(w));
+	rc = buf_error(&body) == OK ? buf_error(&id) : E_NOMEM;
 	if (rc == OK)
-		rc = buf_error(&name);
-	if (rc == OK)
-		rc = post(w, TAG_LATE,
-			  c->backlog ? "target.backlog" : "resource.late",
-			  buf_bytes(&name), buf_bytes(&body));
-	if (rc == E_STATE)
-		causes_over(w->causes, w->port, c);
+		rc = post(w, a->tag, webhook_incident_type(incident, late),
+			  buf_bytes(&id), buf_bytes(&body));
 	buf_fini(&body);
-	buf_fini(&name);
+	buf_fini(&id);
 	return rc;
 }
 
-static void log_late(const struct poster_done *d, bool gave_up)
+static void log_incident_alert(const struct poster_done *d, bool gave_up)
 {
-	LOG_WARN(gave_up ? "the webhook could not be told that decisions are "
-			   "late or a backlog is high; given up"
-			 : "the webhook could not be told that decisions are "
-			   "late or a backlog is high; tried again",
+	LOG_WARN(gave_up ? "the webhook could not be told of an incident; "
+			   "given up"
+			 : "the webhook could not be told of an incident; "
+			   "tried again",
 		 LOG_U("http", d->status), LOG_S("error", d->error),
 		 LOG_B("answer", d->answer));
 }
@@ -299,12 +303,16 @@ static bool too_late(const struct webhook *w)
 /* That it was told; no memory for it: it is told again. */
 static int note_told(struct webhook *w, const struct alert *a)
 {
-	struct cause *c;
+	struct incident *incident;
 
 	if (a->tag == TAG_HUNG)
 		return w->host.told(w->host.ctx, &w->told);
-	c = causes_find(w->causes, a->number);
-	return c ? causes_told(w->causes, w->port, c) : OK;
+	incident = incidents_find_row(w->incidents, a->number);
+	if (incident && a->tag == TAG_LATE)
+		incidents_told_late(w->incidents, incident);
+	else if (incident)
+		incidents_told(w->incidents, incident, w->told_state);
+	return OK;
 }
 
 static void alert_answered(struct webhook *w, const struct poster_done *d)
@@ -320,7 +328,7 @@ static void alert_answered(struct webhook *w, const struct poster_done *d)
 	if (!ok && (late || w->failures == 0) && a->tag == TAG_HUNG)
 		log_hung(w, d, late);
 	else if (!ok && (late || w->failures == 0))
-		log_late(d, late);
+		log_incident_alert(d, late);
 	if (ok)
 		w->failures = 0;
 	if ((ok || late) && note_told(w, a) == OK)
@@ -421,39 +429,11 @@ void webhook_collect(struct webhook *w)
 	poster_collect(w->poster);
 }
 
-static void on_fresh(void *ctx, uint64_t id)
-{
-	add_news(ctx, TAG_LATE, id);
-}
-
-/* Nothing is late without transactions. */
-static uint64_t late_deadline(const struct webhook *w)
-{
-	bool idle = core_stats(w->port->core(w->port->ctx)).gtx_now == 0 &&
-		    !causes_next(w->causes, NULL);
-
-	return idle ? UINT64_MAX : w->late_due_ms;
-}
-
-static void look_for_late(struct webhook *w)
-{
-	int rc = causes_look(w->causes, w->port, on_fresh, w);
-
-	w->late_due_ms = now_ms(w) + (rc == OK ? LOOK_MS : RETRY_MS);
-}
-
-static uint64_t alert_deadline(const struct webhook *w)
+uint64_t webhook_deadline(const struct webhook *w)
 {
 	if (w->now || (w->waiting == 0 && !w->look))
 		return UINT64_MAX;
 	return list_empty(&w->news) || w->silent ? w->due_ms : 0;
-}
-
-uint64_t webhook_deadline(const struct webhook *w)
-{
-	uint64_t late = late_deadline(w), alert = alert_deadline(w);
-
-	return late < alert ? late : alert;
 }
 
 void webhook_process(struct webhook *w)
@@ -461,17 +441,15 @@ void webhook_process(struct webhook *w)
 	struct alert *a;
 	int rc;
 
-	if (now_ms(w) >= late_deadline(w))
-		look_for_late(w);
-	if (now_ms(w) < alert_deadline(w))
+	incidents_take_news(w->incidents, false, add_incident, w);
+	if (now_ms(w) < webhook_deadline(w))
 		return;
 	if (w->look)
 		look(w);
 	if (w->waiting == 0)
 		return;
 	a = take(w, list_empty(&w->news) ? &w->again : &w->news);
-	rc = a->tag == TAG_HUNG ? tell_hung(w, a->number)
-				: tell_late(w, a->number);
+	rc = a->tag == TAG_HUNG ? tell_hung(w, a->number) : tell_incident(w, a);
 	if (rc == OK)
 		w->now = a;
 	else if (rc == E_NOMEM)
@@ -521,7 +499,7 @@ int webhook_check(const struct webhook_config *config, const struct mem *mem,
 int webhook_open(struct webhook **out, const struct mem *mem,
 		 const struct webhook_config *config, const char *version,
 		 const struct door_port *port, const struct webhook_host *host,
-		 struct causes *causes, struct buf *error)
+		 struct incidents *incidents, struct buf *error)
 {
 	struct poster_config poster = { .url = config->url,
 					.ca_file = config->ca_file,
@@ -537,7 +515,7 @@ int webhook_open(struct webhook **out, const struct mem *mem,
 	w->config = config;
 	w->port = port;
 	w->host = *host;
-	w->causes = causes;
+	w->incidents = incidents;
 	list_init(&w->news);
 	list_init(&w->again);
 	w->look = true; /* what was not told before the restart */

@@ -2,8 +2,8 @@
 #define TC_HOST_TELEMETRY_WEBHOOK_H
 
 /*
- * Tells a URL of the operator's of each transaction that becomes hung, and of
- * whoever late decisions wait for (docs/operate/alerts.md).
+ * Posts an alert for each incident that is opened or resolved, and for each
+ * transaction that becomes hung (docs/operate/alerts.md).
  *
  * Rules
  * -----
@@ -16,14 +16,14 @@
  *  - One after another, news first. What is not answered 2xx is sent again,
  *    with back-off, until it has been hanging for keep_ms; then it counts as
  *    told, and failed.
- *  - Late decisions and high backlogs are told by their cause, once for each (causes.h), by the
- *    same rules.
+ *  - Incidents (incidents.h) follow the same rules. Of one that is resolved before
+ *    its opening was acknowledged, only the end is sent.
  *  - The loop never waits for it.
  */
 
 #include "base/buf.h"
 #include "tc/door/door.h"
-#include "tc/host/telemetry/causes.h"
+#include "tc/host/telemetry/incidents.h"
 
 struct webhook;
 
@@ -34,12 +34,13 @@ struct webhook_config {
 	const char *console_url; /* where people open the console; or empty */
 	uint64_t timeout_ms;
 	uint64_t keep_ms;
+	bool incidents_only; /* no transaction.hung and no resource.late */
 };
 
 void webhook_config_default(struct webhook_config *config);
 
 struct webhook_stats {
-	uint64_t sent;     /* hung transactions and causes told of */
+	uint64_t sent;     /* alerts that were acknowledged */
 	uint64_t failed;   /* given up */
 	uint64_t attempts; /* requests, tests too */
 	size_t waiting;    /* to be told of */
@@ -58,13 +59,13 @@ struct webhook_host {
 /* The file with the secret. E_IO, E_INVALID: *error says what is wrong; E_NOMEM. */
 MUST_CHECK int webhook_check(const struct webhook_config *config,
 			     const struct mem *mem, struct buf *error);
-/* The configuration, the port and the causes are borrowed. OK, E_NOMEM, E_IO;
+/* The configuration, the port and the incidents are borrowed. OK, E_NOMEM, E_IO;
  * E_INVALID: *error says which setting is wrong. */
 MUST_CHECK int webhook_open(struct webhook **out, const struct mem *mem,
 			    const struct webhook_config *config,
 			    const char *version, const struct door_port *port,
 			    const struct webhook_host *host,
-			    struct causes *causes, struct buf *error);
+			    struct incidents *incidents, struct buf *error);
 void webhook_close(struct webhook *w); /* NULL is fine */
 
 /* This transaction became hung. */

@@ -4,6 +4,8 @@
 #include "base/json.h"
 #include "base/trace_context.h"
 #include "base/xid.h"
+#include "tc/door/http/view.h"
+#include "tc/host/telemetry/incident_text.h"
 
 #include <inttypes.h>
 #include <sodium.h>
@@ -154,130 +156,62 @@ int webhook_put_hung(struct buf *out, const struct core *core, uint64_t number,
 	return buf_error(out);
 }
 
-/* ---- late decisions ---- */
+/* ---- incidents ---- */
 
-void webhook_put_late_id(struct buf *out, struct bytes coordinator,
-			 const struct cause *cause)
+const char *webhook_incident_type(const struct incident *incident, bool late)
+{
+	if (late)
+		return "resource.late";
+	return incident->state == INCIDENT_OPEN ? "incident.opened"
+						: "incident.resolved";
+}
+
+void webhook_put_incident_id(struct buf *out, struct bytes coordinator,
+			     const struct incident *incident, bool late)
 {
 	buf_put(out, coordinator);
-	buf_printf(out, "-%s-%" PRIx64 "-%" PRIu64,
-		   cause->backlog ? "backlog" : "late", cause->id,
-		   cause->since_wall_ms);
+	if (late)
+		buf_printf(out, "-late-%" PRIx64 "-%" PRIu64,
+			   incident->late_row, incident->since_wall_ms);
+	else
+		buf_printf(out, "-incident-%016" PRIx64 "-%" PRIu64 "-%s",
+			   incident->id, incident->opened_wall_ms,
+			   incident->state == INCIDENT_OPEN ? "opened"
+							    : "resolved");
 }
 
-struct wanted {
-	uint64_t id;
-	struct resource_view found;
-};
-
-static bool find_cause(void *ctx, struct resource_view v)
+static void put_late_members(struct json *j, const struct incident *incident,
+			     struct bytes coordinator, const char *console_url)
 {
-	struct wanted *w = ctx;
-
-	if (cause_id(v.name) != w->id)
-		return true;
-	w->found = v;
-	return false;
+	json_text(j, "resource", buf_bytes(&incident->resource));
+	json_id(j, "since_ms", incident->since_wall_ms);
+	json_number(j, "transactions", incident->shown.n_late);
+	view_xid(j, "oldest_xid", coordinator, incident->shown.oldest);
+	put_link(j, console_url, "/console/transactions?late=1", BYTES(""));
+	json_text(j, "why", incident_error(incident));
 }
 
-static void put_oldest(struct json *j, struct bytes coordinator,
-		       uint64_t number)
+void webhook_put_incident(struct buf *out, const struct incident *incident,
+			  bool late, struct bytes id, struct bytes coordinator,
+			  const char *console_url, uint64_t wall_ms)
 {
-	struct buf xid;
-
-	buf_init(&xid, j->out->mem);
-	xid_format(&xid, coordinator, number);
-	json_text(j, "oldest_xid", buf_bytes(&xid));
-	if (buf_error(&xid) != OK)
-		j->out->error = E_NOMEM;
-	buf_fini(&xid);
-}
-
-static struct bytes why_late(const struct resource_view *v)
-{
-	if (!v->served)
-		return BYTES("no agent is connected for this resource");
-	return v->last_error.len ? v->last_error
-				 : BYTES("the participant has not responded");
-}
-
-int webhook_put_late(struct buf *out, const struct core *core,
-		     const struct cause *cause, struct bytes coordinator,
-		     const char *console_url, uint64_t now_ms, uint64_t wall_ms)
-{
-	struct wanted w = { .id = cause->id };
 	struct json j;
-	struct buf id;
 
-	core_resources(core, now_ms, find_cause, &w);
-	if (w.found.n_late == 0)
-		return E_STATE;
-	buf_init(&id, out->mem);
-	webhook_put_late_id(&id, coordinator, cause);
 	json_init(&j, out);
 	json_object(&j, NULL);
-	json_text(&j, "id", buf_bytes(&id));
-	json_text(&j, "type", BYTES("resource.late"));
+	json_text(&j, "id", id);
+	json_text(&j, "type", bytes_of(webhook_incident_type(incident, late)));
 	json_id(&j, "sent_ms", wall_ms);
 	json_text(&j, "coordinator", coordinator);
-	json_masked(&j, "resource", w.found.name);
-	json_id(&j, "since_ms", cause->since_wall_ms);
-	json_number(&j, "transactions", w.found.n_late);
-	put_oldest(&j, coordinator, w.found.gtx);
-	put_link(&j, console_url, "/console/transactions?late=1", BYTES(""));
-	json_masked(&j, "why", why_late(&w.found));
+	if (late) {
+		put_late_members(&j, incident, coordinator, console_url);
+	} else {
+		put_link(&j, console_url, "/console/", BYTES(""));
+		json_object(&j, "incident");
+		incident_put_json(&j, incident, coordinator, wall_ms);
+		json_end(&j);
+	}
 	json_end(&j);
-	if (buf_error(&id) != OK)
-		out->error = E_NOMEM;
-	buf_fini(&id);
-	return buf_error(out);
-}
-
-/* ---- high backlogs ---- */
-
-struct wanted_backlog {
-	uint64_t id;
-	struct backlog_view found;
-};
-
-static void find_backlog(void *ctx, const struct backlog_view *v)
-{
-	struct wanted_backlog *w = ctx;
-
-	if (cause_id_of_backlog(v->target) == w->id)
-		w->found = *v;
-}
-
-int webhook_put_backlog(struct buf *out, const struct core *core,
-			const struct cause *cause, struct bytes coordinator,
-			uint64_t wall_ms)
-{
-	struct wanted_backlog w = { .id = cause->id };
-	struct json j;
-	struct buf id;
-
-	core_backlogs(core, find_backlog, &w);
-	if (!w.found.high)
-		return E_STATE;
-	buf_init(&id, out->mem);
-	webhook_put_late_id(&id, coordinator, cause);
-	json_init(&j, out);
-	json_object(&j, NULL);
-	json_text(&j, "id", buf_bytes(&id));
-	json_text(&j, "type", BYTES("target.backlog"));
-	json_id(&j, "sent_ms", wall_ms);
-	json_text(&j, "coordinator", coordinator);
-	json_text(&j, "target", w.found.target);
-	json_id(&j, "since_ms", cause->since_wall_ms);
-	json_number(&j, "transactions", w.found.transactions);
-	json_number(&j, "transactions_limit", w.found.transactions_limit);
-	json_number(&j, "bytes", w.found.bytes);
-	json_number(&j, "bytes_limit", w.found.bytes_limit);
-	json_end(&j);
-	if (buf_error(&id) != OK)
-		out->error = E_NOMEM;
-	buf_fini(&id);
-	return buf_error(out);
 }
 
 /* ---- tests ---- */

@@ -13,7 +13,7 @@
 
 #include "base/buf.h"
 #include "tc/core/core_view.h"
-#include "tc/host/telemetry/causes.h"
+#include "tc/host/telemetry/incidents.h"
 
 /* "xid-since": what says that two are the same. */
 void webhook_put_id(struct buf *out, struct bytes coordinator,
@@ -25,20 +25,13 @@ MUST_CHECK int webhook_put_hung(struct buf *out, const struct core *core,
 				uint64_t number, struct bytes coordinator,
 				const char *console_url, uint64_t now_ms,
 				uint64_t wall_ms, struct gtx_view *view);
-/* "coordinator-late-resource-since" of a cause, or "…-backlog-…". */
-void webhook_put_late_id(struct buf *out, struct bytes coordinator,
-			 const struct cause *cause);
-/* The document about whoever late decisions wait for. OK; E_STATE: none does
- * any more; E_NOMEM. */
-MUST_CHECK int webhook_put_late(struct buf *out, const struct core *core,
-				const struct cause *cause,
-				struct bytes coordinator,
-				const char *console_url, uint64_t now_ms,
-				uint64_t wall_ms);
-/* The document about a high backlog. OK; E_STATE: it has drained; E_NOMEM. */
-MUST_CHECK int webhook_put_backlog(struct buf *out, const struct core *core,
-				   const struct cause *cause,
-				   struct bytes coordinator, uint64_t wall_ms);
+/* The alert about an incident's state; with `late`, its resource.late. */
+const char *webhook_incident_type(const struct incident *incident, bool late);
+void webhook_put_incident_id(struct buf *out, struct bytes coordinator,
+			     const struct incident *incident, bool late);
+void webhook_put_incident(struct buf *out, const struct incident *incident,
+			  bool late, struct bytes id, struct bytes coordinator,
+			  const char *console_url, uint64_t wall_ms);
 /* The one of a test. */
 void webhook_put_test(struct buf *out, struct bytes coordinator,
 		      struct bytes id, struct bytes actor, uint64_t wall_ms);

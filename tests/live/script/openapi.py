@@ -538,6 +538,9 @@ def locks():
     if [(e["waiter"], e["holder"], e["key"]) for e in edges] != [
             (a, b, "account('b')")]:
         complain("listWaits", edges)
+    blockers = call("listBlockers", expect=200, query="?xid=" + b).json["blockers"]
+    if [(x["xid"], x["waiting"]) for x in blockers] != [(b, 1)]:
+        complain("listBlockers", blockers)
     held = call("listLocks", expect=200, query="?waited_for=1").json["locks"]
     if [(l["xid"], l["waiters"]) for l in held] != [(b, 1)]:
         complain("listLocks", held)
@@ -898,7 +901,7 @@ def events():
 
 
 def probes():
-    for name in ("health", "ready", "stats", "unfinished", "trend", "hold"):
+    for name in ("health", "ready", "stats", "unfinished", "trend", "hold", "listIncidents"):
         call(name, expect=200)
     call("releaseHold", examples("releaseHold")["reason"], 200)
     call("releaseHold", {}, 200, query="?dry_run=1")

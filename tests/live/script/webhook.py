@@ -330,9 +330,9 @@ def check_backlog(folder):
     message = {"name": "m", "submit": True, "deliveries": [{"to": "msg:down"}]}
     for _ in range(5):
         t.post("/messages", message)
-    alert, = wait_for("the alert", lambda: told(hook, "target.backlog"))
-    check((alert["target"], alert["transactions"],
-           alert["transactions_limit"]) == ("msg:down", 5, 10), str(alert))
+    alert, = wait_for("the alert", lambda: told(hook, "incident.opened"))
+    check([alert["incident"][m] for m in ("cause", "resource", "count")] ==
+          ["backlog", "msg:down", 5], str(alert))
     wait_for("its record", lambda: t.metric("treaty_webhook_sent_total") == 1)
     for _ in range(5):
         t.post("/messages", message)
@@ -343,8 +343,8 @@ def check_backlog(folder):
     # A second backlog's alert proves that treatyd has looked again.
     for _ in range(5):
         t.post("/messages", dict(message, deliveries=[{"to": "msg:too"}]))
-    wait_for("the next", lambda: len(told(hook, "target.backlog")) > 1)
-    check([a["target"] for a in told(hook, "target.backlog")] ==
+    wait_for("the next", lambda: len(told(hook, "incident.opened")) > 1)
+    check([a["incident"]["resource"] for a in told(hook, "incident.opened")] ==
           ["msg:down", "msg:too"], "one alert for each")
     t.stop()
 

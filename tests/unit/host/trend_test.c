@@ -31,7 +31,7 @@ static int teardown(void **state)
 
 static void look(uint64_t now_ms)
 {
-	trend_look(&trend, now_ms, &core, &metrics);
+	trend_look(&trend, now_ms, &core, core.gtx_now / 2, &metrics);
 }
 
 static void expect(uint64_t now_ms, const char *part)
@@ -55,9 +55,11 @@ static void test_a_step_has_what_came_in_it(void **state)
 	look(5100);
 	core.begun += 3;
 	core.hung++;
+	core.gtx_now = 8;
 	look(10200);
 	expect(10200, "\"begun\":[7,3],\"committed\":[0,0]");
 	expect(10200, "\"hung\":[0,1]");
+	expect(10200, "\"levels\":{\"active\":[0,8],\"stuck\":[0,4]}");
 	expect(10200, "\"until\":\"1970-01-01T00:16:50.100Z\"");
 }
 

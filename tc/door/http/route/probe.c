@@ -7,7 +7,7 @@
 
 /*
  * GET /healthz, /readyz, /metrics, /api/v1/stats, /api/v1/trend,
- * /api/v1/unfinished: is it up, and what does it do?
+ * /api/v1/incidents, /api/v1/unfinished: is it up, and what does it do?
  */
 
 enum http_verdict http_health(const struct http_api *api,
@@ -129,6 +129,19 @@ enum http_verdict http_trend(const struct http_api *api, struct http_call *call,
 	(void)call;
 	(void)request;
 	api->port->trend(api->port->ctx, j.out);
+	return HTTP_ANSWERED;
+}
+
+enum http_verdict http_incidents(const struct http_api *api,
+				 struct http_call *call,
+				 struct http_answer *answer,
+				 struct request *request)
+{
+	struct json j = http_answer_json(answer, 200);
+
+	(void)call;
+	(void)request;
+	api->port->incidents(api->port->ctx, j.out);
 	return HTTP_ANSWERED;
 }
 

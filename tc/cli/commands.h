@@ -70,6 +70,8 @@ command_fn command_saga_complete, command_saga_refuse;
 /* command/show.c */
 command_fn command_show, command_message_show;
 
+/* command/monitor/incident.c */
+command_fn command_incidents, command_lock_blockers;
 /* command/status.c */
 command_fn command_status, command_ping;
 

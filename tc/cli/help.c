@@ -72,11 +72,12 @@ static const struct {
 	  "and\n"
 	  "                      dead letters\n"
 	  "  treaty topic        list, subscribe, unsubscribe\n"
-	  "  treaty lock         list, waits, release: global locks\n"
+	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
 	  "\n"
 	  "Monitoring:\n"
-	  "  treaty status       counters, latency, and what needs attention\n"
+	  "  treaty status       incidents, counters and latency\n"
+	  "  treaty incidents    what is stuck, by cause\n"
 	  "  treaty top          interactive live view\n"
 	  "  treaty ping         check that the coordinator is ready\n"
 	  "  treaty agent        list, show: connected agents and HTTP "
@@ -358,6 +359,13 @@ static const struct {
 	  "  -n, --limit N       approximate page size, up to 1000 (default: "
 	  "50)\n"
 	  "  --after CURSOR      show the next page\n" },
+	{ "lock blockers",
+	  "usage: treaty lock blockers [OPTION …]\n"
+	  "\n"
+	  "List the lock holders that block other transactions, or have done so, by how\n"
+	  "many they have blocked.\n"
+	  "\n"
+	  "  -n, --limit N       at most N (default 50)\n" },
 	{ "lock waits", "usage: treaty lock waits\n"
 			"\n"
 			"List lock waits: the edges of the wait-for graph.\n" },
@@ -675,11 +683,16 @@ static const struct {
 	  "                      treaty key create treaty-bench --out FILE\n"
 	  "  --in-use            run even if the coordinator is in use\n"
 	  "  --html FILE         also write an HTML report with plots\n" },
-	{ "status", "usage: treaty status\n"
-		    "\n"
-		    "Show the coordinator's state, counters and latency. Also "
-		    "counts active\n"
-		    "transactions by status and age.\n" },
+	{ "status",
+	  "usage: treaty status\n"
+	  "\n"
+	  "Show the coordinator's state, incidents, counters and latency. Also counts\n"
+	  "active transactions by status and age.\n" },
+	{ "incidents",
+	  "usage: treaty incidents\n"
+	  "\n"
+	  "List the causes for which transactions are stuck, each with its last error and\n"
+	  "the command that suits it, and those that were resolved in the last hour.\n" },
 	{ "ping", "usage: treaty ping\n"
 		  "\n"
 		  "Check that the coordinator is ready. Exits with 0 if it is, "

@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
 #include "tc/cli/client.h"
+#include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/command/monitor/latency.h"
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
@@ -105,6 +106,7 @@ static void print_status(struct cli *c, const cJSON *stats)
 	}
 	if (json_member(stats, "registry"))
 		print_registry(c, json_member(stats, "registry"));
+	print_incidents_of_server(c);
 	print_core(c, json_member(stats, "core"));
 	print_store(c, json_member(stats, "store"));
 }

@@ -1,6 +1,7 @@
 #include "tc/cli/command/operator/show.h"
 
 #include "base/status.h"
+#include "tc/cli/command/monitor/incident.h"
 #include "tc/cli/command/operator/branch.h"
 #include "tc/cli/command/operator/difference.h"
 #include "tc/cli/command/operator/undo.h"
@@ -672,6 +673,8 @@ int show_one(struct cli *c, const struct showing *of, int argc, char **argv)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
 		of->print(c, answer.json);
+	if (rc == EXIT_OK && !c->json)
+		print_blocking_of(c, answer.json);
 	answer_free(&answer);
 	return rc;
 }

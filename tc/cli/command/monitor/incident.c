@@ -1,0 +1,233 @@
+#include "tc/cli/command/monitor/incident.h"
+
+#include "tc/cli/commands.h"
+#include "tc/cli/options.h"
+#include "tc/cli/say.h"
+
+/*
+ * treaty incidents, treaty lock blockers.
+ */
+
+#define STATUS_INCIDENTS 10 /* treaty incidents shows all */
+#define STATUS_RESOLVED  3
+
+/* ---- incidents ---- */
+
+static void print_incident_advice(struct cli *c, const cJSON *incident)
+{
+	const struct bytes action = json_string(incident, "action");
+	const struct bytes cause = json_string(incident, "cause");
+
+	if (bytes_equal(cause, BYTES("in_doubt"))) {
+		buf_put_text(&c->out, "    treaty hold\n");
+	} else if (bytes_equal(cause, BYTES("blocking"))) {
+		buf_put_text(&c->out, "    treaty lock blockers\n");
+	} else if (!json_is_null(incident, "filter")) {
+		buf_put_text(&c->out, "    treaty tx ");
+		put_safe(&c->out, action.len > 0 ? action : BYTES("list"));
+		buf_put_text(&c->out, action.len > 0
+					      ? " --all-matching --incident "
+					      : " --incident ");
+		put_safe(&c->out, json_string(incident, "id"));
+		buf_put_char(&c->out, '\n');
+	}
+}
+
+static void print_incident(struct cli *c, const cJSON *incident, bool open)
+{
+	const struct bytes error = json_string(incident, "error");
+
+	buf_put_text(&c->out, "  ");
+	paint(c, open ? PAINT_RED : PAINT_DIM);
+	put_safe(&c->out, json_string(incident, "summary"));
+	paint(c, PAINT_PLAIN);
+	buf_put_text(&c->out, open ? ", for " : ", at ");
+	if (!open) {
+		put_safe(&c->out, json_string(incident, "resolved"));
+		buf_put_text(&c->out, " after ");
+	}
+	put_span(&c->out, json_count(incident, "age_ms"));
+	if (open) {
+		buf_put_text(&c->out, ", ");
+		put_safe(&c->out, json_string(incident, "trend"));
+	}
+	buf_put_char(&c->out, '\n');
+	if (open && error.len > 0) {
+		buf_put_text(&c->out, "    ");
+		put_safe(&c->out, error);
+		buf_put_char(&c->out, '\n');
+	}
+	if (open)
+		print_incident_advice(c, incident);
+}
+
+static void print_some_incidents(struct cli *c, const cJSON *answer,
+				 size_t open_max, size_t resolved_max)
+{
+	const uint64_t unlisted = json_count(answer, "unlisted");
+	const cJSON *incident;
+	size_t n = 0;
+
+	buf_put_text(&c->out,
+		     cJSON_GetArraySize(json_member(answer, "incidents")) > 0
+			     ? "incidents\n"
+			     : "no open incidents\n");
+	cJSON_ArrayForEach(incident, json_member(answer, "incidents"))
+	{
+		if (n++ < open_max)
+			print_incident(c, incident, true);
+	}
+	if (n > open_max)
+		buf_printf(&c->out, "  and %zu more: treaty incidents\n",
+			   n - open_max);
+	if (unlisted > 0)
+		buf_printf(&c->out,
+			   "  stuck transactions with further causes: %llu\n",
+			   (unsigned long long)unlisted);
+	n = 0;
+	cJSON_ArrayForEach(incident, json_member(answer, "resolved"))
+	{
+		if (n++ < resolved_max)
+			print_incident(c, incident, false);
+	}
+}
+
+static void print_all_incidents(struct cli *c, const cJSON *answer)
+{
+	print_some_incidents(c, answer, SIZE_MAX, SIZE_MAX);
+}
+
+int command_incidents(struct cli *c, int argc, char **argv)
+{
+	struct args a = { .argc = argc, .argv = argv };
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "incidents", &a, &rc))
+		return rc;
+	url_init(&u, c, "/api/v1/incidents");
+	return show_answer(c, &u, print_all_incidents);
+}
+
+/* An older treatyd has no such route, and a service's token may not read it. */
+static bool ask_optional(struct cli *c, struct url *u, struct answer *a)
+{
+	const bool quiet = c->quiet;
+	int rc;
+
+	c->quiet = true;
+	rc = ask(c, u, NULL, a);
+	c->quiet = quiet;
+	return rc == EXIT_OK;
+}
+
+void print_incidents_of_server(struct cli *c)
+{
+	struct answer a;
+	struct url u;
+
+	url_init(&u, c, "/api/v1/incidents");
+	if (ask_optional(c, &u, &a))
+		print_some_incidents(c, a.json, STATUS_INCIDENTS,
+				     STATUS_RESOLVED);
+	answer_free(&a);
+}
+
+/* ---- lock holders ---- */
+
+static void print_blocker(struct cli *c, const cJSON *blocker)
+{
+	const struct bytes name = json_string(blocker, "name");
+	const uint64_t blocked = json_count(blocker, "blocked");
+	const uint64_t waiting = json_count(blocker, "waiting");
+
+	paint(c, waiting > 0 ? PAINT_RED : PAINT_YELLOW);
+	put_safe(&c->out, name.len > 0 ? name : json_string(blocker, "xid"));
+	buf_printf(&c->out, " has blocked %llu other%s for ",
+		   (unsigned long long)blocked, blocked == 1 ? "" : "s");
+	put_span(&c->out, json_count(blocker, "blocking_ms"));
+	paint(c, PAINT_PLAIN);
+	if (waiting > 0) {
+		buf_printf(&c->out, "; %llu waiting now",
+			   (unsigned long long)waiting);
+	} else {
+		buf_put_text(&c->out, "; the last one ");
+		put_span(&c->out, json_count(blocker, "last_blocked_ms"));
+		buf_put_text(&c->out, " ago");
+	}
+	if (!json_is_null(blocker, "key")) {
+		buf_put_text(&c->out, "\n  on ");
+		put_safe(&c->out, json_string(blocker, "key"));
+		buf_put_text(&c->out, " in ");
+		put_safe(&c->out, json_string(blocker, "resource"));
+	}
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_blocker_advice(struct cli *c, const cJSON *blocker)
+{
+	buf_put_text(&c->out, json_is_null(blocker, "action")
+				      ? "  treaty tx show "
+				      : "  treaty tx rollback ");
+	put_safe(&c->out, json_string(blocker, "xid"));
+	buf_put_char(&c->out, '\n');
+}
+
+static void print_blockers(struct cli *c, const cJSON *answer)
+{
+	const uint64_t total = json_count(answer, "total");
+	const cJSON *blocker;
+	uint64_t n = 0;
+
+	if (total == 0)
+		buf_put_text(&c->out, "no lock holder blocks others\n");
+	cJSON_ArrayForEach(blocker, json_member(answer, "blockers"))
+	{
+		print_blocker(c, blocker);
+		print_blocker_advice(c, blocker);
+		n++;
+	}
+	if (n < total)
+		buf_printf(&c->out, "%llu of %llu: raise --limit for more\n",
+			   (unsigned long long)n, (unsigned long long)total);
+}
+
+int command_lock_blockers(struct cli *c, int argc, char **argv)
+{
+	const char *limit = NULL;
+	const struct option options[] = { { "limit", 'n', &limit, NULL } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options) };
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "lock blockers", &a, &rc))
+		return rc;
+	url_init(&u, c, "/api/v1/blockers");
+	url_param(&u, "limit", limit);
+	return show_answer(c, &u, print_blockers);
+}
+
+void print_blocking_of(struct cli *c, const cJSON *tx)
+{
+	const cJSON *blocker = NULL;
+	struct answer a;
+	struct url u;
+
+	if (json_count(tx, "lock_count") == 0)
+		return;
+	url_init(&u, c, "/api/v1/blockers");
+	url_param(&u, "xid", cJSON_GetStringValue(json_member(tx, "xid")));
+	if (ask_optional(c, &u, &a))
+		blocker =
+			cJSON_GetArrayItem(json_member(a.json, "blockers"), 0);
+	if (blocker) {
+		buf_put_char(&c->out, '\n');
+		print_blocker(c, blocker);
+	}
+	if (blocker && !json_is_null(blocker, "action"))
+		print_blocker_advice(c, blocker);
+	answer_free(&a);
+}

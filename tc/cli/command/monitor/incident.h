@@ -1,0 +1,16 @@
+#ifndef TC_CLI_COMMAND_MONITOR_INCIDENT_H
+#define TC_CLI_COMMAND_MONITOR_INCIDENT_H
+
+/*
+ * Incidents and blocking lock holders, as parts of other commands. Both print
+ * nothing if there are none, or if treatyd is older than 0.3.0.
+ */
+
+#include "tc/cli/client.h"
+
+/* For treaty status. */
+void print_incidents_of_server(struct cli *c);
+/* For treaty tx show: whom this transaction blocks. */
+void print_blocking_of(struct cli *c, const cJSON *tx);
+
+#endif

@@ -336,6 +336,10 @@ int operation_note(struct core *c, struct answer *a, uint64_t *rests_on)
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
 	a->operated = true;
+	if (op->rq->in_bulk && !op->rq->dry_run) {
+		*rests_on = 0;
+		return OK;
+	}
 	a->change = change_of(c, op, a, g);
 	if (!fx_ok(&c->fx))
 		return E_NOMEM;
@@ -398,6 +402,7 @@ int operate(struct core *c, const struct request *rq,
 		return rc;
 	REQUIRE(rc == E_NOMEM);
 	fx_undo(&c->fx, op.mark);
-	return answer_give(c, op.answer,
-			   answer_about_rests_on(c, op.answer->gtx));
+	return answer_give(
+		c, op.answer,
+		rq->in_bulk ? 0 : answer_about_rests_on(c, op.answer->gtx));
 }

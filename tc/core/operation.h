@@ -13,6 +13,7 @@
  *  - A dry run ends there: the handler hears that there is no memory for the
  *    answer, and takes back everything, as it must.
  *  - Else FX_AUDIT joins the step, and the answer waits until it is durable.
+ *    A request with .in_bulk has neither: its caller sees to both.
  */
 
 #include "tc/core/core.h"

@@ -103,6 +103,8 @@ struct door_kept {
 	uint64_t all, durable;
 };
 
+struct bulk_jobs;
+
 /* What the loop gives to a door. Lives as long as the door. */
 struct door_port {
 	void *ctx;
@@ -112,6 +114,13 @@ struct door_port {
 	 * OK, E_NOMEM, or E_LIMIT (EV_PEER_UP: too many): nothing changed,
 	 * refuse what was asked. */
 	int (*event)(void *ctx, struct event *event);
+
+	/* Steps the core with an operator's request about an active transaction, as
+	 * request.in_bulk describes. *reply is borrowed until the next call. With
+	 * E_NOMEM or E_CLOSED nothing was done. */
+	int (*apply)(void *ctx, const struct request *request,
+		     struct reply *reply);
+	struct bulk_jobs *jobs; /* tc/door/http/bulk/bulk_job.h; NULL: none */
 
 	/* Monotonic, and milliseconds since 1970; of this turn. */
 	uint64_t (*now_ms)(void *ctx);

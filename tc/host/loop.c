@@ -387,6 +387,14 @@ static uint64_t sooner(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
+/* A node that is stopping leaves its bulk jobs to the next start or leader. */
+static uint64_t bulk_due(const struct loop *l)
+{
+	return l->state == HOST_READY && !l->parting.on
+		       ? bulk_jobs_deadline(&l->jobs)
+		       : UINT64_MAX;
+}
+
 static uint64_t next_due(const struct loop *l)
 {
 	/* A standby has none yet, and who gives up the lead begins nothing. */
@@ -395,6 +403,7 @@ static uint64_t next_due(const struct loop *l)
 
 	due = sooner(due, l->quiet_due_ms);
 	due = sooner(due, l->retry_due_ms);
+	due = sooner(due, bulk_due(l));
 	if (l->core)
 		due = sooner(due, loop_sign_due_ms(l));
 	if (l->parting.on)
@@ -591,6 +600,8 @@ int loop_run(struct loop *l, struct buf *error)
 		announce(l);
 		loop_take_answers(l);
 		more = process_doors(l);
+		if (bulk_due(l) <= l->now_ms)
+			bulk_jobs_work(&l->jobs);
 		if (!l->parting.on)
 			tell_time(l);
 		more |= loop_ask_store(l); /* it runs during the fsync */
@@ -623,6 +634,7 @@ int loop_new(struct loop **out, const struct mem *mem,
 	l->config = config;
 	l->retry_due_ms = l->quiet_due_ms = UINT64_MAX;
 	loop_port_init(l);
+	bulk_jobs_init(&l->jobs, mem, &l->port);
 	turn_init(&l->turn, mem);
 	buf_init(&l->why, mem);
 	loop_read_clocks(l);
@@ -650,6 +662,7 @@ void loop_free(struct loop *l)
 	outlets_close(&l->outlets); /* may take a moment */
 	core_free(l->core);
 	store_close(l->store);
+	bulk_jobs_fini(&l->jobs);
 	turn_fini(&l->turn);
 	buf_fini(&l->why);
 	metrics_fini(&l->metrics);

@@ -6,6 +6,7 @@
  * loop_load.c begins it, loop_group.c makes it one of several.
  */
 
+#include "tc/door/http/bulk/bulk_job.h"
 #include "tc/host/busy_poll.h"
 #include "tc/host/group/watch.h"
 #include "tc/host/loop.h"
@@ -48,6 +49,7 @@ struct loop {
 	struct watched watched[WATCHED_MAX];
 	size_t n_watched;
 
+	struct bulk_jobs jobs;
 	struct turn turn;
 	uint64_t now_ms;
 	uint64_t wall_ms;

@@ -50,6 +50,8 @@ static int take_row(struct loading *ld, const struct row *row)
 	enum book_kind kind;
 	int rc = incidents_load(&l->outlets.incidents, row);
 
+	if (rc == E_NOTFOUND)
+		rc = bulk_jobs_load(&l->jobs, row);
 	if (rc != E_NOTFOUND)
 		return rc;
 	if (keep_kind(row->table, &kind) != OK || !l->port.auth) {
@@ -146,6 +148,8 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 		ready.start.hold_wall_ms = l->config->hold_s * 1000 + 999;
 	ready.start.has_keys = store_has_keys(l->store);
 	rc = loop_step(l, &ready);
+	if (rc == OK)
+		rc = bulk_jobs_resume(&l->jobs);
 	if (rc == OK)
 		rc = loop_watch_store(l);
 	if (rc != OK)

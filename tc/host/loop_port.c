@@ -10,6 +10,8 @@
 #include <sys/resource.h>
 
 #define CENSUS_MS 1000 /* who asks more often sees the last one again */
+#define APPLY_ID                                                               \
+	UINT64_MAX /* no HTTP call has it, so the listener drops the reply */
 
 /*
  * What doors may ask of the loop.
@@ -155,6 +157,33 @@ static int port_event(void *ctx, struct event *ev)
 	if (ev->type == EV_REQUEST && ev->request.type == RQ_WEBHOOK_TEST)
 		return test_webhook(l, &ev->request);
 	return step_traced(l, ev);
+}
+
+static int port_apply(void *ctx, const struct request *rq, struct reply *reply)
+{
+	struct loop *l = ctx;
+	struct event ev = { .type = EV_REQUEST, .request = *rq };
+	size_t at = l->turn.out.n;
+	int rc;
+
+	if (l->closing || l->broken || l->parting.on)
+		return E_CLOSED;
+	ev.request.in_bulk = true;
+	ev.request.id = APPLY_ID;
+	loop_put_off_house(l);
+	rc = loop_step(l, &ev);
+	if (rc != OK || l->broken)
+		return rc != OK ? rc : E_CLOSED;
+	for (; at < l->turn.out.n; at++) {
+		const struct effect *fx = &l->turn.out.items[at];
+
+		if (fx->type == FX_REPLY && fx->reply.peer == 0 &&
+		    fx->reply.id == APPLY_ID)
+			break;
+	}
+	REQUIRE(at < l->turn.out.n);
+	*reply = l->turn.out.items[at].reply;
+	return OK;
 }
 
 static int port_keep(void *ctx, const struct effect *effects, size_t n)
@@ -318,6 +347,8 @@ void loop_port_init(struct loop *l)
 {
 	l->port = (struct door_port){ .ctx = l,
 				      .event = port_event,
+				      .apply = port_apply,
+				      .jobs = &l->jobs,
 				      .now_ms = port_now_ms,
 				      .wall_ms = port_wall_ms,
 				      .state = port_state,

@@ -52,6 +52,8 @@ TABLES = {
     ("http/route/saga_answer.c", "refuse_members"): ["Refuse", "RefuseByKey"],
     ("http/order.c", "order_members"): ["Order"],
     ("http/route/batch.c", "members"): ["Batch"],
+    ("http/route/job.c", "job_members"): ["NewJob"],
+    ("http/route/job.c", "reason_members"): ["JobReason"],
     ("http/route/group.c", "members"): ["GroupMove"],
     ("http/route/operate.c", "release_members"): ["Release"],
     ("http/route/action.c", "members"): ["Resolve"],

@@ -59,6 +59,7 @@ static const struct {
 	[PROBLEM_MUST_CHANGE] = { 403, "password_change_required",
 				  "Password change required" },
 	[PROBLEM_LOGIN_FAILED] = { 401, "login_failed", "Login failed" },
+	[PROBLEM_NO_JOB] = { 404, "job_not_found", "Job not found" },
 	[PROBLEM_NO_USER] = { 404, "user_not_found", "User not found" },
 	[PROBLEM_NO_TOKEN] = { 404, "token_not_found", "Token not found" },
 };

@@ -89,6 +89,7 @@ enum http_problem {
 	PROBLEM_NO_USER,
 	PROBLEM_NO_TOKEN,
 	PROBLEM_NO_WEBHOOK,
+	PROBLEM_NO_JOB,
 	PROBLEMS, /* how many */
 };
 

@@ -58,10 +58,11 @@ void http_later_forget(struct call *call)
 /* ---- changing ---- */
 
 /* Who is told about people, tokens and keys hears of every change, so that answer
- * waits for all of them. */
+ * waits for all of them. So does one that shows a bulk job. */
 static bool tells_of_changes(const struct call *call)
 {
-	return call->http.route->action == ACTION_ADMINISTER &&
+	return (call->http.route->action == ACTION_ADMINISTER ||
+		call->http.route->waits_for_store) &&
 	       call->answer.status < 400;
 }
 

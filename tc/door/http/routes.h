@@ -34,7 +34,8 @@ struct http_route {
 	http_reply_fn *reply;     /* NULL: http_replied() */
 	http_give_up_fn *give_up; /* NULL: what was asked may be done, or not */
 	bool here;                /* a standby answers it itself */
-	bool form; /* it changes nothing, and its body is no JSON */
+	bool waits_for_store; /* its response shows what may not be durable yet */
+	bool form;            /* it changes nothing, and its body is no JSON */
 };
 
 #define HTTP_LOADING                                                           \
@@ -58,8 +59,6 @@ http_serve_fn http_agents;
 http_serve_fn http_audit;
 /* http/route/batch.c */
 http_serve_fn http_batch;
-http_reply_fn http_batched;
-http_give_up_fn http_batch_give_up;
 /* http/route/branch.c */
 http_serve_fn http_branch;
 http_reply_fn http_branched;
@@ -70,6 +69,9 @@ http_serve_fn http_group, http_group_move;
 /* http/route/hold.c */
 http_serve_fn http_hold, http_hold_release;
 http_reply_fn http_hold_released;
+/* http/route/job.c */
+http_serve_fn http_job_create, http_job_start, http_job_cancel, http_job_list,
+	http_job_show, http_job_results;
 /* http/route/key.c */
 http_serve_fn http_application_list, http_key_list, http_key_create,
 	http_key_drop;

@@ -44,7 +44,8 @@ RACES = {("message", "wrong_state"), ("message", "transaction_not_found"),
          # … or more than a test can make
          ("setUser", "too_many"), ("addUser", "too_many"),
          ("addUser", "limit_reached"), ("createToken", "limit_reached"),
-         ("moveGroup", "wrong_state")}
+         ("moveGroup", "wrong_state"), ("createJob", "limit_reached"),
+         ("startJob", "limit_reached"), ("startJob", "wrong_state")}
 # What only a group of coordinators does: live/group has it.
 GROUPS = {"group", "moveGroup"}
 # Of people who are logged in: no token will do.
@@ -988,6 +989,23 @@ def operate():
     call("commit", {}, 200, xid=xid)
 
 
+def jobs():
+    """A dry run, and the job that is made of it."""
+    xid = hung()[0]
+    body = {"action": "give-up", "filter": {"text": xid}}
+    job = world.job = call("createJob", body, 202, "?dry_run=1").json["id"]
+    wait_for("the dry run", lambda: call("showJob", expect=200, job=job).json["finished"])
+    call("startJob", WHY, 202, job=job)
+    ended(xid, "given_up")
+    results = call("listJobResults", expect=200, job=job).json["results"]
+    if [(r["xid"], r["outcome"]) for r in results] != [(xid, "done")]:
+        complain("listJobResults", results)
+    call("cancelJob", {}, 200, job=job)
+    call("listJobs", expect=200)
+    for name in ("showJob", "listJobResults", "startJob", "cancelJob"):
+        call(name, WHY, "job_not_found", job="999999")
+
+
 def batches():
     """All that hang on one resource, counted first."""
     many = [hung()[0] for _ in range(5)]
@@ -1156,7 +1174,7 @@ def names_of(name):
     path = by_id[name][1]
     have = {"xid": world.kept, "branch": world.branch, "topic": "orders",
             "subscriber": "mail", "name": "slow", "application": "locksmith",
-            "key_id": "none", "user": "kept", "id": world.token_id}
+            "key_id": "none", "user": "kept", "id": world.token_id, "job": world.job}
     return {n: have[n] for n in re.findall(r"\{(\w+)\}", path)}
 
 
@@ -1343,7 +1361,7 @@ def main():
         for part in (events, probes, transactions, waiting_and_hung, dirty,
                      registrations, locks, limits, messages, letters, topics,
                      keys, webhook, people, machines, sagas, operate, batches,
-                     lists, queries, bodies, nulls, envelopes, ids, audit,
+                     jobs, lists, queries, bodies, nulls, envelopes, ids, audit,
                      full):
             part()
         missing()

@@ -1,0 +1,390 @@
+#include "tc/door/http/routes.h"
+
+#include "base/credential.h"
+#include "tc/door/http/accounts.h"
+#include "tc/door/http/authorize.h"
+#include "tc/door/http/bulk/bulk_job.h"
+#include "tc/door/http/filter.h"
+#include "tc/door/http/order.h"
+#include "tc/door/http/reply.h"
+#include "tc/door/http/value.h"
+#include "tc/door/http/view.h"
+
+#include <inttypes.h>
+
+/*
+ * The API of bulk jobs (tc/door/http/bulk/bulk_job.h):
+ *
+ *   POST /api/v1/jobs?dry_run     {"action", "filter", "limit", "reason"}
+ *   POST /api/v1/jobs/{}/start    {"reason"}
+ *   POST /api/v1/jobs/{}/cancel   {"reason"}
+ *   GET  /api/v1/jobs, /api/v1/jobs/{}, /api/v1/jobs/{}/results?outcome&after&limit
+ */
+
+#define FILTER_BYTES_MAX 16384
+
+static const struct field job_members[] = {
+	FIELD(struct bulk_body, action, FIELD_TEXT, true, 20),
+	FIELD(struct bulk_body, filter, FIELD_OBJECT, true, 0),
+	FIELD(struct bulk_body, limit, FIELD_NUMBER, false, UINT32_MAX),
+	FIELD(struct bulk_body, reason, FIELD_TEXT, false, REASON_MAX),
+};
+
+static const struct field reason_members[] = {
+	FIELD(struct order, reason, FIELD_TEXT, false, REASON_MAX),
+};
+
+static const char *const state_names[] = {
+	[BULK_COUNTING] = "counting",
+	[BULK_RUNNING] = "running",
+	[BULK_COMPLETED] = "completed",
+	[BULK_CANCELLED] = "cancelled",
+};
+
+static const char *outcome_name(const struct bulk_job *job,
+				enum bulk_outcome outcome)
+{
+	static const char *const names[BULK_OUTCOMES] = {
+		[BULK_PENDING] = "pending",
+		[BULK_DONE] = "done",
+		[BULK_REFUSED] = "refused",
+		[BULK_SKIPPED] = "skipped",
+	};
+
+	return outcome == BULK_PENDING && bulk_job_finished(job)
+		       ? "cancelled"
+		       : names[outcome];
+}
+
+static void put_job(struct json *j, const struct bulk_job *job)
+{
+	const struct bulk_head *head = &job->head;
+	bool finished = bulk_job_finished(job);
+
+	json_object(j, NULL);
+	json_id(j, "id", head->id);
+	json_text(j, "action", bytes_of(head->action->name));
+	json_masked_raw(j, "filter", head->filter);
+	if (head->limit > 0)
+		json_number(j, "limit", head->limit);
+	else
+		json_null(j, "limit");
+	json_bool(j, "dry_run", head->dry_run);
+	json_text(j, "state", bytes_of(state_names[head->state]));
+	json_bool(j, "finished", finished);
+	json_text(j, "actor", head->actor);
+	json_masked_or_null(j, "reason", head->reason);
+	view_when(j, "created", head->created_wall_ms);
+	view_when(j, "ended", head->ended_wall_ms);
+	json_text_or_null(j, "cancelled_by", head->cancelled_by);
+	json_number(j, "total",
+		    head->state == BULK_COUNTING ? job->counted : head->total);
+	json_number(j, "matched", bulk_job_matched(job));
+	json_number(j, "done", job->count[BULK_DONE]);
+	json_number(j, "refused", job->count[BULK_REFUSED]);
+	json_number(j, "skipped", job->count[BULK_SKIPPED]);
+	json_number(j, "pending", finished ? 0 : job->count[BULK_PENDING]);
+	json_number(j, "cancelled", finished ? job->count[BULK_PENDING] : 0);
+	json_end(j);
+}
+
+/* Answers with the job, or with the error of a change to it. */
+static enum http_verdict answer_job(struct http_answer *answer, int rc,
+				    unsigned status, const struct bulk_job *job)
+{
+	struct json j;
+
+	if (rc == E_NOMEM)
+		return http_no_memory(answer);
+	if (rc == E_LIMIT) {
+		http_problem(answer, PROBLEM_LIMIT,
+			     "%d jobs are unfinished; wait for one to end, or "
+			     "cancel one",
+			     BULK_ACTIVE_MAX);
+		return HTTP_ANSWERED;
+	}
+	if (rc != OK)
+		return account_closed(answer);
+	j = http_answer_json(answer, status);
+	put_job(&j, job);
+	return HTTP_ANSWERED;
+}
+
+static bool has_jobs(const struct http_api *api, struct http_answer *answer)
+{
+	if (!api->port->jobs)
+		http_problem(answer, PROBLEM_NOT_FOUND,
+			     "this coordinator has no jobs");
+	return api->port->jobs != NULL;
+}
+
+/* The job that the path names. NULL: *answer has the problem. */
+static struct bulk_job *find_job(const struct http_api *api,
+				 const struct http_call *call,
+				 struct http_answer *answer)
+{
+	struct bulk_job *job = NULL;
+	uint64_t id;
+
+	if (!has_jobs(api, answer))
+		return NULL;
+	if (http_number(call->vars[0], UINT64_MAX, &id))
+		job = bulk_jobs_find(api->port->jobs, id);
+	if (!job)
+		http_problem(answer, PROBLEM_NO_JOB,
+			     "there is no job %.*s; it may have expired, which "
+			     "a dry run does after an hour",
+			     SHORT(call->vars[0]));
+	return job;
+}
+
+/* ---- changing ---- */
+
+/* A body that is valid JSON can still be a mistake. */
+static bool check_new_job(struct http_call *call, struct http_answer *answer,
+			  const struct bulk_body *body,
+			  const struct gtx_filter *filter, bool dry_run)
+{
+	if (body->limit == 0)
+		return body_refuse(call, answer, NULL, "limit",
+				   "at least 1, or omitted to select all");
+	if (body->filter.len > FILTER_BYTES_MAX)
+		return body_refuse(call, answer, NULL, "filter",
+				   "at most 16384 bytes");
+	if (filter_is_any(filter) && !dry_run)
+		return body_refuse(call, answer, NULL, "filter",
+				   "restrictive; to act on every transaction, "
+				   "make a dry run and start it");
+	return true;
+}
+
+enum http_verdict http_job_create(const struct http_api *api,
+				  struct http_call *call,
+				  struct http_answer *answer,
+				  struct request *request)
+{
+	struct bulk_body body = { .limit = UINT64_MAX };
+	struct bulk_head head = { .id = 0 };
+	struct bulk_job *job = NULL;
+	struct gtx_filter filter;
+	int rc;
+
+	if (!has_jobs(api, answer) || !body_read(call, answer, job_members,
+						 ARRAY_LEN(job_members), &body))
+		return HTTP_ANSWERED;
+	head.action =
+		bulk_body_take(api, call, answer, &body, &filter, request);
+	if (!head.action ||
+	    !check_new_job(call, answer, &body, &filter, request->dry_run))
+		return HTTP_ANSWERED;
+	head.filter = body.filter;
+	head.limit = body.limit == UINT64_MAX ? 0 : body.limit;
+	head.dry_run = request->dry_run;
+	head.actor = request->actor;
+	head.reason = request->reason;
+	rc = bulk_job_create(api->port->jobs, &head, &job);
+	return answer_job(answer, rc, 202, job);
+}
+
+enum http_verdict http_job_start(const struct http_api *api,
+				 struct http_call *call,
+				 struct http_answer *answer,
+				 struct request *request)
+{
+	struct order order = { .reason = { 0 } };
+	struct bulk_job *job = find_job(api, call, answer);
+	int rc = OK;
+
+	if (!job ||
+	    !body_read(call, answer, reason_members, ARRAY_LEN(reason_members),
+		       &order) ||
+	    !order_take(call, answer, &order, request))
+		return HTTP_ANSWERED;
+	if (job->head.dry_run && job->head.state != BULK_COMPLETED) {
+		http_problem(answer, PROBLEM_WRONG_STATE,
+			     "dry run %" PRIu64 " is %s; only a completed one "
+			     "can be started",
+			     job->head.id, state_names[job->head.state]);
+		return HTTP_ANSWERED;
+	}
+	if (job->head.dry_run)
+		rc = bulk_job_start(api->port->jobs, job, request->actor,
+				    request->reason);
+	return answer_job(answer, rc, 202, job);
+}
+
+enum http_verdict http_job_cancel(const struct http_api *api,
+				  struct http_call *call,
+				  struct http_answer *answer,
+				  struct request *request)
+{
+	struct order order = { .reason = { 0 } };
+	struct bulk_job *job = find_job(api, call, answer);
+	int rc = OK;
+
+	(void)request;
+	if (!job || !body_read(call, answer, reason_members,
+			       ARRAY_LEN(reason_members), &order))
+		return HTTP_ANSWERED;
+	if (!bulk_job_finished(job))
+		rc = bulk_job_cancel(api->port->jobs, job, http_actor(call),
+				     order.reason);
+	return answer_job(answer, rc, 200, job);
+}
+
+/* ---- reading ---- */
+
+enum http_verdict http_job_show(const struct http_api *api,
+				struct http_call *call,
+				struct http_answer *answer,
+				struct request *request)
+{
+	const struct bulk_job *job = find_job(api, call, answer);
+
+	(void)request;
+	return job ? answer_job(answer, OK, 200, job) : HTTP_ANSWERED;
+}
+
+enum http_verdict http_job_list(const struct http_api *api,
+				struct http_call *call,
+				struct http_answer *answer,
+				struct request *request)
+{
+	struct list *all;
+	struct json j;
+
+	(void)call;
+	(void)request;
+	if (!has_jobs(api, answer))
+		return HTTP_ANSWERED;
+	all = &api->port->jobs->all;
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	json_array(&j, "jobs");
+	for (struct list *node = all->prev; node != all; node = node->prev) {
+		const struct bulk_job *job =
+			CONTAINER_OF(node, struct bulk_job, node);
+
+		if (!job->head.dry_run)
+			put_job(&j, job);
+	}
+	json_end(&j);
+	json_end(&j);
+	return HTTP_ANSWERED;
+}
+
+struct results_query {
+	struct bytes outcome; /* empty: any */
+	uint64_t after;
+	size_t limit;
+};
+
+static const char *take_results_param(void *ctx, struct target_param p)
+{
+	static const char *const outcomes[] = { "done", "refused", "skipped",
+						"pending", "cancelled" };
+	struct results_query *q = ctx;
+
+	if (bytes_equal(p.name, BYTES("after")))
+		return http_number(p.value, INT64_MAX, &q->after)
+			       ? NULL
+			       : QUERY_AFTER_WANTED;
+	if (bytes_equal(p.name, BYTES("limit")))
+		return query_limit(p.value, &q->limit) ? NULL
+						       : QUERY_LIMIT_WANTED;
+	if (!bytes_equal(p.name, BYTES("outcome")))
+		return "one of outcome, after, limit";
+	q->outcome = p.value;
+	for (size_t i = 0; i < ARRAY_LEN(outcomes); i++)
+		if (bytes_equal(p.value, bytes_of(outcomes[i])))
+			return NULL;
+	return "done, refused, skipped, pending or cancelled";
+}
+
+static void put_job_result(struct json *j, struct bytes coordinator,
+			   const struct bulk_job *job,
+			   const struct bulk_item *item)
+{
+	const char *status = NULL, *problem = NULL;
+
+	if (item->has_status)
+		status = gtx_status_name((int)item->status);
+	if (item->outcome == BULK_REFUSED)
+		problem = bulk_problem_code(job->head.action->type, item);
+	json_object(j, NULL);
+	view_xid(j, "xid", coordinator, item->number);
+	json_text(j, "name", item->name);
+	json_text(j, "outcome", bytes_of(outcome_name(job, item->outcome)));
+	json_text_or_null(j, "status", bytes_of(status));
+	json_text_or_null(j, "problem", bytes_of(problem));
+	json_masked_or_null(j, "detail", item->detail);
+	json_end(j);
+}
+
+/* Writes one page. Returns the cursor of the next one, or 0. */
+static uint64_t put_job_results(struct json *j, struct bytes coordinator,
+				const struct bulk_job *job,
+				const struct results_query *q,
+				struct bulk_items *items)
+{
+	bool wanted[BULK_OUTCOMES];
+	uint64_t last = 0;
+	size_t given = 0;
+
+	for (int o = 0; o < BULK_OUTCOMES; o++) {
+		const char *name = outcome_name(job, (enum bulk_outcome)o);
+
+		wanted[o] = q->outcome.len == 0 ||
+			    bytes_equal(q->outcome, bytes_of(name));
+	}
+	for (size_t c = 0; c < job->n_chunks; c++) {
+		bool has_wanted = false;
+
+		for (int o = 0; o < BULK_OUTCOMES; o++)
+			has_wanted |= wanted[o] && job->chunks[c].count[o] > 0;
+		if (!has_wanted || job->chunks[c].last <= q->after)
+			continue;
+		bulk_job_items(job, c, items);
+		for (size_t i = 0; i < items->n; i++) {
+			const struct bulk_item *item = &items->item[i];
+
+			if (item->number <= q->after || !wanted[item->outcome])
+				continue;
+			if (given++ == q->limit)
+				return last;
+			put_job_result(j, coordinator, job, item);
+			last = item->number;
+		}
+	}
+	return 0;
+}
+
+enum http_verdict http_job_results(const struct http_api *api,
+				   struct http_call *call,
+				   struct http_answer *answer,
+				   struct request *request)
+{
+	struct results_query q = { .limit = QUERY_LIMIT };
+	const struct bulk_job *job = find_job(api, call, answer);
+	struct bulk_items *items;
+	struct json j;
+	uint64_t next;
+
+	(void)request;
+	if (!job || !query_read(call, answer, take_results_param, &q))
+		return HTTP_ANSWERED;
+	items = arena_alloc(call->arena, sizeof *items);
+	if (!items)
+		return http_no_memory(answer);
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	json_array(&j, "results");
+	next = put_job_results(&j, api->port->coordinator, job, &q, items);
+	json_end(&j);
+	if (next > 0)
+		json_id(&j, "next", next);
+	else
+		json_null(&j, "next");
+	json_end(&j);
+	return HTTP_ANSWERED;
+}

@@ -221,6 +221,7 @@ static int meaning(long status)
 	switch (status) {
 	case 200:
 	case 201:
+	case 202:
 		return EXIT_OK;
 	case 400:
 		return EXIT_USAGE;

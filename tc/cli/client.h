@@ -42,7 +42,7 @@ struct answer {
 
 /*
  * GET, or POST of `body` (JSON) if it is given, or DELETE. EXIT_OK: status 200
- * or 201 and valid JSON. Anything else has been complained about already;
+ * to 202 and valid JSON. Anything else has been complained about already;
  * EXIT_UNREACHABLE: surely nothing was done. answer_free() it in any case.
  */
 MUST_CHECK int ask(struct cli *c, struct url *u, const struct buf *body,

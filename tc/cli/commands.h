@@ -96,6 +96,9 @@ command_fn command_webhook_test;
 
 /* command/operator/hold.c */
 command_fn command_hold, command_hold_show, command_hold_release;
+/* command/operator/job.c */
+command_fn command_job_list, command_job_show, command_job_results,
+	command_job_watch, command_job_cancel;
 
 /* store/backup.c */
 command_fn command_store_backup, command_store_restore;

@@ -31,7 +31,7 @@
 #define MANY_HELP                                                                  \
 	"\n"                                                                       \
 	"  --all-matching      act on all that match these filters:\n" FILTER_HELP \
-	"  -n, --limit N       at most this many, up to 1000 (default: 100)\n"
+	"  -n, --limit N       at most this many, up to 1000 (default: all)\n"
 
 #define PAGE_HELP                                                              \
 	"  --finished          list completed ones instead, newest first\n"    \
@@ -64,6 +64,7 @@ static const struct {
 	  "                      operator actions, on one transaction or in "
 	  "bulk\n"
 	  "  treaty tx resolve   resolve dirty rows or a heuristic XA outcome\n"
+	  "  treaty job          list, show, results, watch, cancel: bulk actions\n"
 	  "  treaty saga         list, show, start, forward, compensate, "
 	  "skip;\n"
 	  "                      complete, refuse: answer a waiting step\n"
@@ -488,6 +489,31 @@ static const struct {
 			"\n"
 			"Transfer leadership to another node. Waits until that "
 			"node is the leader.\n" },
+	{ "job list", "usage: treaty job list\n"
+		      "\n"
+		      "List the jobs of bulk actions, newest first.\n" },
+	{ "job show", "usage: treaty job show ID\n"
+		      "\n"
+		      "Show a job's action, filter and progress.\n" },
+	{ "job results",
+	  "usage: treaty job results ID [OPTION …]\n"
+	  "\n"
+	  "List a job's result for each transaction.\n"
+	  "\n"
+	  "  --outcome done|refused|skipped|pending|cancelled\n"
+	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
+	  "  --after CURSOR      show the next page\n"
+	  "  --all               show all pages\n" },
+	{ "job watch",
+	  "usage: treaty job watch ID\n"
+	  "\n"
+	  "Follow a job until it ends. Exits with 6 if it was cancelled or a\n"
+	  "transaction was refused. Control-C leaves the job running.\n" },
+	{ "job cancel", "usage: treaty job cancel ID [OPTION …]\n"
+			"\n"
+			"Cancel a job. What it has done stays done.\n"
+			"\n"
+			"  -r, --reason TEXT   audit log reason\n" },
 	{ "hold show",
 	  "usage: treaty hold [show]\n"
 	  "\n"

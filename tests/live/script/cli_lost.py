@@ -25,6 +25,7 @@ w = World(*sys.argv[1:3])
 w.start()
 WHY = ("--reason", "ticket 4711")
 lose = {"path": None, "how": None, "after": 0}
+older = []      # not empty: the proxy answers like a treatyd without jobs
 held = []       # connections on which nothing is said any more
 
 
@@ -48,6 +49,8 @@ def pass_on(client):
             line, request = whole(requests)
             if not line:
                 return
+            if older:
+                request = request.replace(b"/api/v1/jobs", b"/api/v1/none", 1)
             lost = lose["path"] and re.search(lose["path"], line)
             if lost and lose["after"] > 0:
                 lose["after"] -= 1
@@ -101,7 +104,26 @@ for argv in (["tx", "list"], ["tx", "rollback", xid, "--dry-run"]):
     check("no order", done.returncode == 4 and "is unknown" not in done.stderr,
           argv, done)
 
-# ---- many: the first is done, of the second nobody knows ----
+# ---- a job: its start is repeated, and applied once ----
+
+many = [w.begin("job %d" % i) for i in range(4)]
+losing("/start ", "proxy")
+threading.Timer(0.5, losing, [None]).start()
+done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--text", "job", *WHY, "-y")
+check("a job", done.returncode == 0 and "4 done, 0 refused" in done.stdout and
+      len(w.api("jobs")["jobs"]) == 1, done)
+
+# ---- many without jobs: more than the command can take ----
+
+older.append(True)
+for _ in range(1001):
+    w.api("transactions", {"name": "crowd", "timeout_ms": 600000})
+done = w.treaty("-s", URL, "tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
+check("not all", done.returncode == 6 and "only the first 1000" in done.stderr and
+      "1000 done, 0 refused, 1000 of 1001 matched" in done.stdout, done)
+w.good("tx", "rollback", "--all-matching", "--name", "crowd", *WHY, "-y")
+
+# ---- many without jobs: the first is done, of the second nobody knows ----
 
 many = [w.begin("many %d" % i) for i in range(4)]
 losing("/rollback ", after=1)
@@ -143,6 +165,11 @@ losing("/rollback ", "silent", after=1)
 out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
                   *WHY, "--yes")
 check("many after ^C", "1 done, 0 refused, 1 unknown, 2 not sent" in out, out)
+older.clear()
+losing("/start ", "silent")
+out = at_terminal("tx", "rollback", "--all-matching", "--text", "broken off",
+                  *WHY, "--yes")
+check("a job after ^C", re.search(r" 0 refused, (\d cancelled, )?\d matched", out), out)
 
 # ---- top ----
 

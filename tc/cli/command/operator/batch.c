@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "tc/cli/client.h"
+#include "tc/cli/command/operator/job.h"
 #include "tc/cli/interrupt.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
@@ -10,7 +11,6 @@
 
 #include <stdlib.h>
 
-#define LIMIT_DEFAULT 100
 #define LIMIT_MAX     1000 /* of a page; more is another run */
 #define BUSY_MAX      20
 #define BUSY_PAUSE_MS 500
@@ -47,7 +47,7 @@ static int take_limit(struct batch *b)
 {
 	const char *text = b->filter->limit;
 
-	b->limit = LIMIT_DEFAULT;
+	b->limit = LIMIT_MAX;
 	if (!text)
 		return EXIT_OK;
 	b->limit = strtoul(text, NULL, 10);
@@ -139,7 +139,8 @@ static void print_found(struct batch *b)
 		return;
 	buf_put_text(&b->cli->out, "these are the first ");
 	put_matched(b);
-	buf_put_text(&b->cli->out, " matches (see --limit)\n");
+	buf_put_text(&b->cli->out, b->filter->limit ? " matches (see --limit)\n"
+						    : " matches\n");
 }
 
 /* ---- one by one ---- */
@@ -315,10 +316,17 @@ static int ask_first(struct batch *b)
 
 static int exit_of(const struct batch *b)
 {
-	return b->fates[FATE_UNKNOWN] > 0     ? EXIT_FAILED
-	       : b->fates[FATE_NOT_ASKED] > 0 ? EXIT_UNREACHABLE
-	       : b->fates[FATE_REFUSED] > 0   ? EXIT_PARTIAL
-					      : EXIT_OK;
+	bool not_all = b->more && !b->filter->limit;
+
+	if (not_all)
+		complain("only the first %d matches were handled, because this "
+			 "treatyd is older than 0.3.0; upgrade it, or narrow "
+			 "the filter and repeat the command",
+			 LIMIT_MAX);
+	return b->fates[FATE_UNKNOWN] > 0              ? EXIT_FAILED
+	       : b->fates[FATE_NOT_ASKED] > 0          ? EXIT_UNREACHABLE
+	       : b->fates[FATE_REFUSED] > 0 || not_all ? EXIT_PARTIAL
+						       : EXIT_OK;
 }
 
 int batch_run(struct order *o, const struct filter *filter)
@@ -328,7 +336,10 @@ int batch_run(struct order *o, const struct filter *filter)
 	bool held;
 
 	if (rc == EXIT_OK)
-		rc = find(&b);
+		rc = job_run_all(o, filter, filter->limit ? b.limit : 0);
+	if (rc != JOB_UNSUPPORTED)
+		return rc;
+	rc = find(&b);
 	if (rc == EXIT_OK && b.n == 0) {
 		if (!b.cli->json)
 			buf_put_text(&b.cli->out, "no matching transactions\n");

@@ -1,0 +1,656 @@
+#include "tc/cli/command/operator/job.h"
+
+#include "base/json.h"
+#include "tc/cli/commands.h"
+#include "tc/cli/interrupt.h"
+#include "tc/cli/options.h"
+#include "tc/cli/progress.h"
+#include "tc/cli/table.h"
+#include "tc/cli/turn.h"
+
+#include <inttypes.h>
+#include <signal.h>
+
+#include <curl/curl.h>
+
+/* treaty job list, show, results, watch, cancel; and the job behind --all-matching. */
+
+#define POLL_MS     200
+#define PATIENCE_MS 30000 /* for a restart or takeover */
+#define ROWS_SHOWN  100
+
+struct cli_job {
+	struct cli *cli;
+	const char *id;
+	struct answer state; /* the last one that the coordinator sent */
+};
+
+static uint64_t job_count(const struct cli_job *job, const char *name)
+{
+	return json_count(job->state.json, name);
+}
+
+static void job_url(struct url *u, const struct cli_job *job, const char *tail)
+{
+	url_init(u, job->cli, "/api/v1/jobs");
+	url_segment(u, job->id);
+	if (tail)
+		url_segment(u, tail);
+}
+
+static bool is_interrupted(const struct cli *c)
+{
+	return c->over && c->over();
+}
+
+/* Like ask(), for a request that is safe to repeat. It waits for a coordinator that
+ * restarts or fails over. */
+static int ask_patiently(struct cli *c, struct url *u, const struct buf *body,
+			 struct answer *a)
+{
+	uint64_t until_ms = clock_ms() + PATIENCE_MS;
+
+	for (;;) {
+		bool again;
+		int rc;
+
+		c->quiet = true;
+		rc = ask(c, u, body, a);
+		c->quiet = false;
+		if (rc == EXIT_OK || is_interrupted(c))
+			return rc;
+		again = a->status == 0 || a->status >= 500 ||
+			bytes_equal(json_string(a->json, "code"),
+				    BYTES("too_many"));
+		answer_free(a);
+		if (!again || clock_ms() >= until_ms)
+			return ask(c, u, body, a); /* this one complains */
+		pause_ms(POLL_MS);
+	}
+}
+
+/* Gets the job's state, or posts `verb` to it. The state stays as it was on a failure. */
+static int ask_job(struct cli_job *job, const char *verb, const char *reason,
+		   bool patiently)
+{
+	struct answer a;
+	struct buf body;
+	struct url u;
+	int rc;
+
+	job_url(&u, job, verb);
+	buf_init(&body, &job->cli->arena.as_mem);
+	buf_put_text(&body, "{\"reason\":");
+	json_put_text(&body, bytes_of(reason));
+	buf_put_char(&body, '}');
+	rc = (patiently ? ask_patiently : ask)(job->cli, &u,
+					       verb ? &body : NULL, &a);
+	answer_free(rc == EXIT_OK ? &job->state : &a);
+	if (rc == EXIT_OK)
+		job->state = a;
+	return rc;
+}
+
+/* Shows progress until the job has finished, or Control-C. */
+static int follow_job(struct cli_job *job, const char *what)
+{
+	struct progress bar;
+	uint64_t wait_ms = 5;
+	int rc = EXIT_OK;
+
+	progress_begin(&bar, job->cli, what, 0);
+	while (rc == EXIT_OK && !json_flag(job->state.json, "finished")) {
+		bool counting =
+			bytes_equal(json_string(job->state.json, "state"),
+				    BYTES("counting"));
+
+		bar.total = counting ? 0 : job_count(job, "matched");
+		progress_at(&bar,
+			    counting ? job_count(job, "total")
+				     : bar.total - job_count(job, "pending"));
+		pause_ms(wait_ms);
+		wait_ms = wait_ms * 2 < POLL_MS ? wait_ms * 2 : POLL_MS;
+		rc = is_interrupted(job->cli) ? EXIT_FAILED
+					      : ask_job(job, NULL, NULL, true);
+	}
+	progress_end(&bar);
+	return rc;
+}
+
+static int job_exit_status(const struct cli_job *job)
+{
+	bool completed = bytes_equal(json_string(job->state.json, "state"),
+				     BYTES("completed"));
+
+	return completed && job_count(job, "refused") == 0 ? EXIT_OK
+							   : EXIT_PARTIAL;
+}
+
+/* ---- printing ---- */
+
+/* "10 done, 2 refused, 12 of 40 matched" */
+static void print_counts(struct cli *c, const cJSON *job)
+{
+	static const char *const rare[] = { "skipped", "pending", "cancelled" };
+	uint64_t matched = json_count(job, "matched");
+
+	buf_printf(&c->out, "%" PRIu64 " %s, %" PRIu64 " refused, ",
+		   json_count(job, "done"),
+		   json_flag(job, "dry_run") ? "would be done" : "done",
+		   json_count(job, "refused"));
+	for (size_t i = 0; i < ARRAY_LEN(rare); i++)
+		if (json_count(job, rare[i]) > 0)
+			buf_printf(&c->out, "%" PRIu64 " %s, ",
+				   json_count(job, rare[i]), rare[i]);
+	buf_printf(&c->out, "%" PRIu64, matched);
+	if (json_count(job, "total") > matched)
+		buf_printf(&c->out, " of %" PRIu64, json_count(job, "total"));
+	buf_put_text(&c->out, " matched\n");
+}
+
+static bool is_outcome(const cJSON *result, const char *outcome)
+{
+	return bytes_equal(json_string(result, "outcome"), bytes_of(outcome));
+}
+
+static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
+{
+	static const char *const heads[] = { "XID", "RESULT", "DETAIL" };
+	const cJSON *r;
+	struct table t;
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(r, json_member(page, "results"))
+	{
+		table_cell(&t, json_string(r, "xid"));
+		table_cell(&t, dry_run && is_outcome(r, "done")
+				       ? BYTES("would be done")
+				       : json_string(r, "outcome"));
+		table_cell(&t, json_string(r, json_is_null(r, "detail")
+						      ? "status"
+						      : "detail"));
+		if (is_outcome(r, "refused") || is_outcome(r, "cancelled"))
+			table_row_paint(&t, PAINT_RED);
+	}
+	table_print(&t);
+}
+
+static int ask_results(struct cli_job *job, const char *outcome,
+		       const char *after, const char *limit, struct answer *a)
+{
+	struct url u;
+
+	job_url(&u, job, "results");
+	url_param(&u, "outcome", outcome);
+	url_param(&u, "after", after);
+	url_param(&u, "limit", limit);
+	return ask_patiently(job->cli, &u, NULL, a);
+}
+
+/* The cursor of the next page, in the arena; NULL after the last one. */
+static const char *next_cursor(struct cli *c, const cJSON *page)
+{
+	const char *next;
+
+	if (json_is_null(page, "next"))
+		return NULL;
+	next = arena_text(&c->arena, json_string(page, "next"));
+	if (!next)
+		c->out.error = E_NOMEM;
+	return next;
+}
+
+/* The results of a finished job; of a large one, only the first refusals. */
+static int print_outcome(struct cli_job *job)
+{
+	bool large = job_count(job, "matched") > ROWS_SHOWN;
+	struct cli *c = job->cli;
+	struct answer a = { .status = 0 };
+	int rc = EXIT_OK;
+
+	if (!large || job_count(job, "refused") > 0)
+		rc = ask_results(job, large ? "refused" : NULL, NULL, "100",
+				 &a);
+	if (rc == EXIT_OK && a.json)
+		print_result_rows(c, a.json,
+				  json_flag(job->state.json, "dry_run"));
+	answer_free(&a);
+	if (large)
+		buf_printf(&c->out,
+			   "all results: treaty job results %s --all\n",
+			   job->id);
+	print_counts(c, job->state.json);
+	return rc;
+}
+
+static void put_outcome_result(struct json *j, const cJSON *r, bool dry_run)
+{
+	bool ok = is_outcome(r, "done") || is_outcome(r, "skipped");
+	const char *said = ok && !dry_run ? "status" : "detail";
+
+	json_object(j, NULL);
+	json_text(j, "xid", json_string(r, "xid"));
+	json_text(j, "outcome", json_string(r, "outcome"));
+	if (ok || is_outcome(r, "refused"))
+		json_bool(j, "ok", ok);
+	else
+		json_null(j, "ok");
+	json_text_or_null(j, said, json_string(r, said));
+	json_end(j);
+}
+
+/* The same as one JSON document with every result, in the form of batch.c. */
+static int pass_outcome(struct cli_job *job)
+{
+	static const char *const counts[] = { "done", "refused", "unknown",
+					      "skipped", "cancelled" };
+	bool dry_run = json_flag(job->state.json, "dry_run");
+	struct cli *c = job->cli;
+	const char *after = NULL;
+	struct json j;
+	int rc;
+
+	json_init(&j, &c->out);
+	json_object(&j, NULL);
+	json_number(&j, "matched", job_count(job, "matched"));
+	json_bool(&j, "more",
+		  job_count(job, "total") > job_count(job, "matched"));
+	for (size_t i = 0; i < ARRAY_LEN(counts); i++)
+		json_number(&j, counts[i], job_count(job, counts[i]));
+	json_bool(&j, "dry_run", dry_run);
+	json_text(&j, "job", bytes_of(job->id));
+	json_array(&j, "results");
+	do {
+		struct answer a;
+		const cJSON *r;
+
+		rc = ask_results(job, NULL, after, "1000", &a);
+		cJSON_ArrayForEach(r, json_member(a.json, "results"))
+			put_outcome_result(&j, r, dry_run);
+		after = next_cursor(c, a.json);
+		answer_free(&a);
+	} while (rc == EXIT_OK && after);
+	json_end(&j);
+	json_end(&j);
+	buf_put_char(&c->out, '\n');
+	if (rc != EXIT_OK)
+		buf_clear(&c->out);
+	return rc;
+}
+
+static int report_outcome(struct cli_job *job)
+{
+	int rc = job->cli->json ? pass_outcome(job) : print_outcome(job);
+
+	return rc == EXIT_OK ? job_exit_status(job) : EXIT_FAILED;
+}
+
+/* ---- --all-matching ---- */
+
+/* The query of a list as a JSON object, so that both have the same filters. */
+static int put_filter_object(struct cli *c, struct buf *out,
+			     const struct filter *filter)
+{
+	const char *at;
+	struct url u;
+	int rc;
+
+	url_init(&u, c, "");
+	buf_clear(&u.text);
+	rc = filter_put(&u, filter);
+	if (buf_error(&u.text) != OK)
+		out->error = E_NOMEM;
+	buf_put_char(out, '{');
+	for (at = buf_text(&u.text); rc == EXIT_OK && *at;) {
+		const char *name = at + 1, *value = strchr(name, '=') + 1;
+		size_t len = strcspn(value, "&");
+		int decoded_len = 0;
+		char *decoded = curl_easy_unescape(NULL, len > 0 ? value : "",
+						   (int)len, &decoded_len);
+
+		buf_printf(out, "%s\"%.*s\":", *at == '&' ? "," : "",
+			   (int)(value - 1 - name), name);
+		json_put_text(out, bytes_of(decoded));
+		if (!decoded)
+			out->error = E_NOMEM;
+		curl_free(decoded);
+		at = value + len;
+	}
+	buf_put_char(out, '}');
+	return rc;
+}
+
+static int make_dry_run(struct cli_job *job, const struct order *o,
+			const struct filter *filter, size_t limit)
+{
+	struct cli *c = job->cli;
+	struct buf body;
+	struct url u;
+	int rc;
+
+	buf_init(&body, &c->arena.as_mem);
+	buf_printf(&body, "{\"action\":\"%s\",", o->what);
+	if (limit > 0)
+		buf_printf(&body, "\"limit\":%zu,", limit);
+	buf_put_text(&body, "\"filter\":");
+	rc = put_filter_object(c, &body, filter);
+	buf_put_char(&body, '}');
+	if (rc != EXIT_OK)
+		return rc;
+	url_init(&u, c, "/api/v1/jobs");
+	url_param(&u, "dry_run", "1");
+	u.dry = true;
+	c->quiet = true;
+	rc = ask(c, &u, &body, &job->state);
+	c->quiet = false;
+	if (rc == EXIT_NOT_FOUND)
+		return JOB_UNSUPPORTED;
+	if (rc != EXIT_OK) {
+		answer_free(&job->state);
+		rc = ask(c, &u, &body, &job->state); /* this one complains */
+	}
+	if (rc != EXIT_OK)
+		return rc;
+	job->id = arena_text(&c->arena, json_string(job->state.json, "id"));
+	return job->id ? follow_job(job, "dry run") : EXIT_FAILED;
+}
+
+static int print_selection(struct cli_job *job)
+{
+	static const char *const heads[] = { "XID", "STATUS", "NAME" };
+	uint64_t matched = job_count(job, "matched");
+	struct cli *c = job->cli;
+	struct answer a;
+	const cJSON *r;
+	struct table t;
+	int rc = ask_results(job, NULL, NULL,
+			     matched > ROWS_SHOWN ? "20" : "100", &a);
+
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(r, json_member(a.json, "results"))
+	{
+		table_cell(&t, json_string(r, "xid"));
+		table_cell(&t, json_string(r, "status"));
+		table_cell(&t, json_string(r, "name"));
+	}
+	answer_free(&a);
+	if (rc != EXIT_OK)
+		return rc;
+	table_print(&t);
+	if (matched > ROWS_SHOWN)
+		buf_printf(&c->out, "and %" PRIu64 " more\n", matched - 20);
+	if (job_count(job, "total") > matched)
+		buf_printf(&c->out,
+			   "these are the first %" PRIu64 " of %" PRIu64
+			   " matches (see --limit)\n",
+			   matched, job_count(job, "total"));
+	return EXIT_OK;
+}
+
+static int confirm_job(struct cli_job *job, struct order *o)
+{
+	struct buf question;
+	int rc;
+
+	buf_init(&question, &o->cli->arena.as_mem);
+	if (job_count(job, "refused") > 0)
+		buf_printf(&question, "%" PRIu64 " would be refused. ",
+			   job_count(job, "refused"));
+	buf_printf(&question, "Proceed with %s on these %" PRIu64 "?",
+		   o->command, job_count(job, "matched"));
+	o->care = CARE_SURE; /* a bulk action is never harmless */
+	rc = order_confirm(o, buf_text(&question));
+	return rc == EXIT_OK ? order_reason(o) : rc;
+}
+
+/* Starts the job and waits for it. Control-C cancels it. */
+static int start_job(struct cli_job *job, const struct order *o)
+{
+	struct cli *c = job->cli;
+	bool held, interrupted, refused;
+	int rc = cli_flush(c);
+
+	if (rc != EXIT_OK)
+		return rc;
+	held = interrupt_begin(c);
+	rc = ask_job(job, "start", o->reason, true);
+	refused =
+		rc == EXIT_USAGE || rc == EXIT_NOT_FOUND || rc == EXIT_REFUSED;
+	if (rc == EXIT_OK)
+		rc = follow_job(job, o->what);
+	interrupted = is_interrupted(c);
+	if (held)
+		interrupt_end(c, false);
+	if (interrupted && rc != EXIT_OK)
+		rc = ask_job(job, "cancel", "interrupted by Control-C", false);
+	if (rc == EXIT_OK && !json_flag(job->state.json, "dry_run")) {
+		rc = report_outcome(job);
+	} else if (!refused) {
+		complain("the outcome is unknown: job %s may still be running; "
+			 "see treaty job watch %s",
+			 job->id, job->id);
+		rc = EXIT_FAILED;
+	}
+	if (interrupted && cli_flush(c) == EXIT_OK)
+		(void)raise(SIGINT);
+	return rc;
+}
+
+int job_run_all(struct order *o, const struct filter *filter, size_t limit)
+{
+	struct cli_job job = { .cli = o->cli };
+	int rc = make_dry_run(&job, o, filter, limit);
+	bool none = job_count(&job, "matched") == 0;
+
+	if (rc == EXIT_OK && !json_is_null(job.state.json, "cancelled_by")) {
+		complain("the dry run was cancelled; nothing was done");
+		rc = EXIT_FAILED;
+	}
+	if (rc == EXIT_OK && !o->cli->json && !none)
+		rc = print_selection(&job);
+	if (rc == EXIT_OK && none && !o->cli->json) {
+		buf_put_text(&o->cli->out, "no matching transactions\n");
+	} else if (rc == EXIT_OK && (none || o->dry_run)) {
+		cJSON_ReplaceItemInObject(job.state.json, "dry_run",
+					  cJSON_CreateBool(o->dry_run));
+		rc = report_outcome(&job);
+	} else if (rc == EXIT_OK) {
+		rc = confirm_job(&job, o);
+		if (rc == EXIT_OK)
+			rc = start_job(&job, o);
+	}
+	answer_free(&job.state);
+	return rc;
+}
+
+/* ---- treaty job ---- */
+
+static void print_jobs(struct cli *c, const cJSON *answer)
+{
+	static const char *const heads[] = { "ID",      "STARTED", "ACTION",
+					     "STATE",   "MATCHED", "DONE",
+					     "REFUSED", "ACTOR",   "REASON" };
+	const cJSON *jobs = json_member(answer, "jobs"), *job;
+	struct table t;
+
+	if (cJSON_GetArraySize(jobs) == 0) {
+		buf_put_text(&c->out, "no jobs\n");
+		return;
+	}
+	table_init(&t, c, heads, ARRAY_LEN(heads));
+	cJSON_ArrayForEach(job, jobs)
+	{
+		table_cell(&t, json_string(job, "id"));
+		table_cell(&t, json_string(job, "created"));
+		table_cell(&t, json_string(job, "action"));
+		table_cell(&t, json_string(job, "state"));
+		table_count(&t, json_count(job, "matched"));
+		table_count(&t, json_count(job, "done"));
+		table_count(&t, json_count(job, "refused"));
+		table_cell(&t, json_string(job, "actor"));
+		table_cell(&t, json_string(job, "reason"));
+	}
+	table_print(&t);
+}
+
+int command_job_list(struct cli *c, int argc, char **argv)
+{
+	struct args args = { .argc = argc, .argv = argv };
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "job list", &args, &rc))
+		return rc;
+	url_init(&u, c, "/api/v1/jobs");
+	return show_answer(c, &u, print_jobs);
+}
+
+static void print_job(struct cli_job *job)
+{
+	static const char *const members[][2] = {
+		{ "id", "job" },        { "action", "action" },
+		{ "state", "state" },   { "actor", "actor" },
+		{ "reason", "reason" }, { "created", "started" },
+		{ "ended", "ended" },   { "cancelled_by", "cancelled by" },
+	};
+	const cJSON *state = job->state.json, *member;
+	struct cli *c = job->cli;
+
+	if (c->json) {
+		answer_pass(c, &job->state);
+		return;
+	}
+	for (size_t i = 0; i < ARRAY_LEN(members); i++) {
+		if (json_is_null(state, members[i][0]))
+			continue;
+		buf_printf(&c->out, "%-14s", members[i][1]);
+		put_safe(&c->out, json_string(state, members[i][0]));
+		buf_put_char(&c->out, '\n');
+	}
+	cJSON_ArrayForEach(member, json_member(state, "filter"))
+	{
+		char *value = cJSON_PrintUnformatted(member);
+
+		buf_printf(&c->out, "%-14s", "filter");
+		put_safe(&c->out, bytes_of(member->string));
+		buf_put_char(&c->out, '=');
+		put_safe(&c->out, bytes_of(value));
+		buf_put_char(&c->out, '\n');
+		cJSON_free(value);
+	}
+	print_counts(c, state);
+}
+
+/* Parses the arguments of a command that takes a job's id. False: *rc is the exit status. */
+static bool begin_job_command(struct cli_job *job, const char *command,
+			      struct args args, int *rc)
+{
+	args.words_min = args.words_max = 1;
+	if (!args_begin(job->cli, command, &args, rc))
+		return false;
+	job->id = args.words[0];
+	return true;
+}
+
+int command_job_show(struct cli *c, int argc, char **argv)
+{
+	struct cli_job job = { .cli = c };
+	int rc;
+
+	if (!begin_job_command(&job, "job show",
+			       (struct args){ .argc = argc, .argv = argv },
+			       &rc))
+		return rc;
+	rc = ask_job(&job, NULL, NULL, false);
+	if (rc == EXIT_OK)
+		print_job(&job);
+	answer_free(&job.state);
+	return rc;
+}
+
+int command_job_watch(struct cli *c, int argc, char **argv)
+{
+	struct cli_job job = { .cli = c };
+	int rc;
+
+	if (!begin_job_command(&job, "job watch",
+			       (struct args){ .argc = argc, .argv = argv },
+			       &rc))
+		return rc;
+	rc = ask_job(&job, NULL, NULL, false);
+	if (rc == EXIT_OK && follow_job(&job, "job") != EXIT_OK)
+		rc = EXIT_FAILED;
+	if (rc == EXIT_OK) {
+		print_job(&job);
+		rc = job_exit_status(&job);
+	}
+	answer_free(&job.state);
+	return rc;
+}
+
+int command_job_cancel(struct cli *c, int argc, char **argv)
+{
+	const char *reason = NULL;
+	const struct option options[] = { { "reason", 'r', &reason, NULL } };
+	struct cli_job job = { .cli = c };
+	int rc;
+
+	if (!begin_job_command(&job, "job cancel",
+			       (struct args){ .argc = argc,
+					      .argv = argv,
+					      .options = options,
+					      .n_options = ARRAY_LEN(options) },
+			       &rc))
+		return rc;
+	rc = ask_job(&job, "cancel", reason, false);
+	if (rc == EXIT_OK)
+		print_job(&job);
+	if (rc == EXIT_OK && json_is_null(job.state.json, "cancelled_by")) {
+		complain("job %s had already completed", job.id);
+		rc = EXIT_REFUSED;
+	}
+	answer_free(&job.state);
+	return rc;
+}
+
+int command_job_results(struct cli *c, int argc, char **argv)
+{
+	const char *outcome = NULL, *after = NULL, *limit = NULL;
+	bool all = false;
+	const struct option options[] = { { "outcome", 0, &outcome, NULL },
+					  { "after", 0, &after, NULL },
+					  { "limit", 'n', &limit, NULL },
+					  { "all", 0, NULL, &all } };
+	struct cli_job job = { .cli = c };
+	int rc;
+
+	if (!begin_job_command(&job, "job results",
+			       (struct args){ .argc = argc,
+					      .argv = argv,
+					      .options = options,
+					      .n_options = ARRAY_LEN(options) },
+			       &rc))
+		return rc;
+	rc = ask_job(&job, NULL, NULL, false);
+	while (rc == EXIT_OK) {
+		struct answer a;
+
+		rc = ask_results(&job, outcome, after,
+				 all && !limit ? "1000" : limit, &a);
+		if (rc == EXIT_OK && c->json)
+			answer_pass(c, &a);
+		else if (rc == EXIT_OK)
+			print_result_rows(c, a.json,
+					  json_flag(job.state.json, "dry_run"));
+		if (!all && !c->json)
+			print_next(c, a.json, "after");
+		after = all ? next_cursor(c, a.json) : NULL;
+		answer_free(&a);
+		if (rc == EXIT_OK)
+			rc = cli_flush(c);
+		if (!after)
+			break;
+	}
+	answer_free(&job.state);
+	return rc;
+}

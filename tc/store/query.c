@@ -1,5 +1,117 @@
 #include "tc/store/query.h"
 
+#include "tc/core/parts/match.h"
+#include "tc/core/parts/summary.h"
+
+/* ---- filters ---- */
+
+static bool archive_passes(const struct gtx_filter *f, const struct archive *a,
+			   struct buf *room)
+{
+	struct match_subject subject = { .number = a->gtx,
+					 .name = a->name,
+					 .application = a->application,
+					 .began_wall_ms = a->began_wall_ms };
+	uint64_t modes = 0,
+		 age_ms = a->ended_wall_ms > a->began_wall_ms
+				  ? a->ended_wall_ms - a->began_wall_ms
+				  : 0;
+	bool on_resource = f->resource.len == 0;
+	struct summary_reader summary;
+	struct bytes resource;
+
+	if ((f->status >= 0 && f->status != (int)a->status) ||
+	    (f->kinds && !(f->kinds & 1u << a->kind % 32u)) ||
+	    age_ms < f->age_ms_min || (f->age_ms_max && age_ms > f->age_ms_max))
+		return false;
+	subject.business_key = summary_read(&summary, a->summary, room);
+	if (!match_filter(f, &subject))
+		return false;
+	while ((f->modes || !on_resource) &&
+	       summary_next_branch(&summary, &modes, &resource))
+		on_resource = on_resource || match_resource(f, resource);
+	return on_resource && (!f->modes || (f->modes & modes));
+}
+
+static bool is_actor(struct bytes actor, struct bytes wanted)
+{
+	size_t at = actor.len - wanted.len;
+
+	return actor.len >= wanted.len &&
+	       (at == 0 || actor.data[at - 1] == ' ' ||
+		actor.data[at - 1] == ':') &&
+	       match_equal((struct bytes){ actor.data + at, wanted.len },
+			   wanted);
+}
+
+static bool is_xid(struct bytes xid, struct bytes wanted)
+{
+	size_t at = xid.len - wanted.len;
+
+	return xid.len >= wanted.len && (at == 0 || xid.data[at - 1] == ':') &&
+	       memcmp(xid.data + at, wanted.data, wanted.len) == 0;
+}
+
+static bool audit_passes(const struct audit_filter *f, const struct audit *a)
+{
+	return a->wall_ms >= f->since_wall_ms &&
+	       (f->until_wall_ms == 0 || a->wall_ms < f->until_wall_ms) &&
+	       (f->actor.len == 0 || is_actor(a->actor, f->actor)) &&
+	       (f->action.len == 0 || match_equal(a->action, f->action)) &&
+	       (f->xid.len == 0 || is_xid(a->xid, f->xid));
+}
+
+bool query_passes(const struct store_query *q, const struct effect *fx,
+		  struct buf *room)
+{
+	return q->kind == QUERY_AUDITS
+		       ? audit_passes(&q->audit_filter, &fx->audit)
+		       : archive_passes(&q->filter, &fx->archive, room);
+}
+
+#define FILTER_TEXTS(q)                                                        \
+	{                                                                      \
+		&(q)->filter.text, &(q)->filter.name,                          \
+			&(q)->filter.application, &(q)->filter.business_key,   \
+			&(q)->filter.key_end, &(q)->filter.digits,             \
+			&(q)->filter.resource, &(q)->audit_filter.actor,       \
+			&(q)->audit_filter.action, &(q)->audit_filter.xid      \
+	}
+
+bool query_equal(const struct store_query *a, const struct store_query *b)
+{
+	const struct bytes *const of_a[] = FILTER_TEXTS(a);
+	const struct bytes *const of_b[] = FILTER_TEXTS(b);
+	const struct gtx_filter *f = &a->filter, *g = &b->filter;
+
+	for (size_t i = 0; i < ARRAY_LEN(of_a); i++)
+		if (!bytes_equal(*of_a[i], *of_b[i]))
+			return false;
+	return a->kind == b->kind && a->number == b->number &&
+	       a->limit == b->limit && a->is_search == b->is_search &&
+	       f->status == g->status && f->kinds == g->kinds &&
+	       f->modes == g->modes && f->verbatim == g->verbatim &&
+	       f->exact_resource == g->exact_resource &&
+	       f->age_ms_min == g->age_ms_min &&
+	       f->age_ms_max == g->age_ms_max &&
+	       f->since_wall_ms == g->since_wall_ms &&
+	       f->until_wall_ms == g->until_wall_ms &&
+	       a->audit_filter.since_wall_ms == b->audit_filter.since_wall_ms &&
+	       a->audit_filter.until_wall_ms == b->audit_filter.until_wall_ms;
+}
+
+int query_keep_texts(struct store_query *q, struct arena *arena)
+{
+	struct bytes *const texts[] = FILTER_TEXTS(q);
+
+	for (size_t i = 0; q->is_search && i < ARRAY_LEN(texts); i++) {
+		*texts[i] = arena_bytes(arena, *texts[i]);
+		if (!texts[i]->data)
+			return E_NOMEM;
+	}
+	return OK;
+}
+
 /* ---- lists, newest first ---- */
 
 struct candidate {
@@ -11,7 +123,17 @@ struct candidate {
 struct candidates {
 	struct candidate *items;
 	size_t n, max;
+	struct buf room;
 };
+
+static bool pending_passes(const struct store_query *q, const struct entry *e,
+			   struct buf *room)
+{
+	uint64_t line;
+	const struct effect fx = entry_effect(e->at, &line);
+
+	return query_passes(q, &fx, room);
+}
 
 static bool matches(const struct store_query *q, const struct entry *e)
 {
@@ -42,7 +164,9 @@ static void add_matches(struct candidates *list, const struct store_query *q,
 			continue;
 		while (i > 0 && list->items[i - 1].id < e->id)
 			i--;
-		if (i == list->max || (i > 0 && list->items[i - 1].id == e->id))
+		if (i == list->max ||
+		    (i > 0 && list->items[i - 1].id == e->id) ||
+		    (q->is_search && !pending_passes(q, e, &list->room)))
 			continue;
 		if (list->n < list->max)
 			list->n++;
@@ -73,9 +197,15 @@ static bool find_candidates(struct candidates *list,
 	list->items = mem_array(ahead->mem, list->max + 1, sizeof *list->items);
 	if (!list->items)
 		return false;
+	buf_init(&list->room, ahead->mem);
 	add_matches(list, q, ahead);
 	add_matches(list, q, behind);
-	return true;
+	if (buf_error(&list->room) != OK) {
+		mem_free(ahead->mem, list->items);
+		list->items = NULL;
+	}
+	buf_fini(&list->room);
+	return list->items != NULL;
 }
 
 static int merge_list(const struct store_query *q, const struct window *ahead,
@@ -162,6 +292,56 @@ static void merge_history(const struct store_query *q,
 	}
 }
 
+/* ---- the oldest records ---- */
+
+/* The record of that kind with the earliest time; empty if the window has none. */
+static struct bytes oldest_record(const struct window *w, unsigned kind)
+{
+	uint64_t oldest_ms = UINT64_MAX, line;
+	struct bytes oldest = { 0 };
+
+	LIST_EACH(node, &w->entries) {
+		const struct entry *e =
+			CONTAINER_OF(node, struct entry, by_age);
+		struct effect fx;
+		uint64_t ms;
+
+		if (e->kind != kind || e->at.len == 0)
+			continue;
+		fx = entry_effect(e->at, &line);
+		ms = kind == ENTRY_AUDIT ? fx.audit.wall_ms
+					 : fx.archive.ended_wall_ms;
+		if (ms < oldest_ms) {
+			oldest_ms = ms;
+			oldest = e->at;
+		}
+	}
+	return oldest;
+}
+
+static void merge_oldest(const struct store_query *q,
+			 const struct window *ahead,
+			 const struct window *behind, struct query_rows *rows)
+{
+	const struct bytes pending[] = { oldest_record(ahead, ENTRY_STORY),
+					 oldest_record(ahead, ENTRY_AUDIT),
+					 oldest_record(behind, ENTRY_STORY),
+					 oldest_record(behind, ENTRY_AUDIT) };
+	struct effect fx;
+	uint64_t line;
+
+	while (rows->next(rows, &fx, &line))
+		q->each.oldest(q->ctx, &fx);
+	for (size_t i = 0; i < ARRAY_LEN(pending); i++) {
+		if (pending[i].len == 0)
+			continue;
+		fx = entry_effect(pending[i], &line);
+		q->each.oldest(q->ctx, &fx);
+	}
+}
+
+/* ---- any query ---- */
+
 int query_merge(const struct store_query *q, struct window *ahead,
 		struct window *behind, struct query_rows *rows)
 {
@@ -169,9 +349,12 @@ int query_merge(const struct store_query *q, struct window *ahead,
 		return E_NOMEM;
 	if (q->kind == QUERY_ARCHIVED_ONE)
 		return merge_one(q, ahead, behind, rows);
-	if (q->kind != QUERY_HISTORY)
+	if (q->kind == QUERY_HISTORY)
+		merge_history(q, ahead, behind, rows);
+	else if (q->kind == QUERY_REACH)
+		merge_oldest(q, ahead, behind, rows);
+	else
 		return merge_list(q, ahead, behind, rows);
-	merge_history(q, ahead, behind, rows);
 	return OK;
 }
 
@@ -183,10 +366,14 @@ int query_snapshot(const struct store_query *q, struct window *from,
 	const struct entry *e = NULL;
 	bool ok = b && window_index(from) == OK;
 
-	if (ok && q->limit > 0)
+	if (ok && q->limit > 0) {
 		ok = find_candidates(&list, q, from, to);
-	else if (ok)
+	} else if (ok && q->kind == QUERY_REACH) {
+		buf_put(&b->bytes, oldest_record(from, ENTRY_STORY));
+		buf_put(&b->bytes, oldest_record(from, ENTRY_AUDIT));
+	} else if (ok) {
 		e = window_story(from, q->number);
+	}
 	for (size_t i = list.n; ok && i > 0; i--)
 		buf_put(&b->bytes, list.items[i - 1].at);
 	mem_free(to->mem, list.items);
@@ -205,7 +392,7 @@ int query_snapshot(const struct store_query *q, struct window *from,
 
 /* ---- struct store_ops ---- */
 
-static int run_list(struct store *s, struct store_query q)
+int query_run_list(struct store *s, struct store_query q)
 {
 	if (q.number == 0 || q.number > INT64_MAX)
 		q.number = INT64_MAX;
@@ -215,20 +402,21 @@ static int run_list(struct store *s, struct store_query q)
 int query_archived(struct store *s, uint64_t before, size_t limit,
 		   bool (*each)(void *ctx, const struct archive *), void *ctx)
 {
-	return run_list(s, (struct store_query){ QUERY_ARCHIVED,
-						 before,
-						 limit,
-						 { .archived = each },
-						 ctx });
+	return query_run_list(s, (struct store_query){ .kind = QUERY_ARCHIVED,
+						       .number = before,
+						       .limit = limit,
+						       .each.archived = each,
+						       .ctx = ctx });
 }
 
 int query_archived_one(struct store *s, uint64_t number,
 		       void (*each)(void *ctx, const struct archive *),
 		       void *ctx)
 {
-	const struct store_query q = {
-		QUERY_ARCHIVED_ONE, number, 0, { .one = each }, ctx
-	};
+	const struct store_query q = { .kind = QUERY_ARCHIVED_ONE,
+				       .number = number,
+				       .each.one = each,
+				       .ctx = ctx };
 
 	return s->ops->query(s, &q);
 }
@@ -236,9 +424,10 @@ int query_archived_one(struct store *s, uint64_t number,
 int query_history(struct store *s, uint64_t number,
 		  void (*each)(void *ctx, const struct history *), void *ctx)
 {
-	const struct store_query q = {
-		QUERY_HISTORY, number, 0, { .line = each }, ctx
-	};
+	const struct store_query q = { .kind = QUERY_HISTORY,
+				       .number = number,
+				       .each.line = each,
+				       .ctx = ctx };
 
 	return s->ops->query(s, &q);
 }
@@ -246,8 +435,9 @@ int query_history(struct store *s, uint64_t number,
 int query_audits(struct store *s, uint64_t before, size_t limit,
 		 bool (*each)(void *ctx, const struct audit *), void *ctx)
 {
-	return run_list(
-		s,
-		(struct store_query){
-			QUERY_AUDITS, before, limit, { .audit = each }, ctx });
+	return query_run_list(s, (struct store_query){ .kind = QUERY_AUDITS,
+						       .number = before,
+						       .limit = limit,
+						       .each.audit = each,
+						       .ctx = ctx });
 }

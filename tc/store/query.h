@@ -18,6 +18,7 @@ enum query_kind {
 	QUERY_ARCHIVED_ONE, /* the transaction .number */
 	QUERY_HISTORY,      /* its lines, in order */
 	QUERY_AUDITS,       /* ids below .number, highest first */
+	QUERY_REACH, /* some records, among them the oldest of archive and audit log */
 };
 
 struct store_query {
@@ -29,9 +30,23 @@ struct store_query {
 		void (*one)(void *ctx, const struct archive *);
 		void (*line)(void *ctx, const struct history *);
 		bool (*audit)(void *ctx, const struct audit *);
+		void (*oldest)(void *ctx, const struct effect *);
 	} each;
 	void *ctx;
+	/* It has a filter for its list, or is QUERY_REACH: search_run() finds its rows. */
+	bool is_search;
+	struct gtx_filter filter;
+	struct audit_filter audit_filter;
 };
+
+/* Whether a record of its list passes the query's filter. `room` is for decoding, and an
+ * error stays in it. */
+bool query_passes(const struct store_query *q, const struct effect *fx,
+		  struct buf *room);
+/* Whether both have the same result. */
+bool query_equal(const struct store_query *a, const struct store_query *b);
+/* Moves the filters' texts into the arena. E_NOMEM. */
+MUST_CHECK int query_keep_texts(struct store_query *q, struct arena *arena);
 
 /* The rows that the tables have for a query. */
 struct query_rows {
@@ -49,6 +64,9 @@ MUST_CHECK int query_merge(const struct store_query *q, struct window *ahead,
  * another thread can then merge. E_NOMEM. */
 MUST_CHECK int query_snapshot(const struct store_query *q, struct window *from,
 			      struct window *to);
+
+/* Runs one of the two lists; a .number of 0 stands for the newest. */
+int query_run_list(struct store *s, struct store_query q);
 
 int query_archived(struct store *s, uint64_t before, size_t limit,
 		   bool (*each)(void *ctx, const struct archive *), void *ctx);

@@ -4,6 +4,7 @@
 #include "tc/core/parts/sentence.h"
 #include "tc/core/parts/summary.h"
 #include "tc/store/lookup.h"
+#include "tc/store/query.h"
 
 #include <endian.h>
 #include <xxhash.h>
@@ -171,6 +172,81 @@ int store_archived(struct store *s, uint64_t before, size_t limit,
 	buf_init(&w.room, s->mem);
 	return end(s, &w,
 		   s->ops->archived(s, before, limit, word_archived, &w));
+}
+
+static bool selects_all(const struct gtx_filter *f)
+{
+	const struct store_query all = { .filter.status = -1 };
+	struct store_query q = { .filter = *f };
+
+	q.filter.verbatim = q.filter.exact_resource = false;
+	return query_equal(&q, &all);
+}
+
+int store_search(struct store *s, const struct gtx_filter *filter,
+		 bool (*each)(void *ctx, const struct archive *), void *ctx)
+{
+	struct wording w = { .each.archived = each, .ctx = ctx };
+	const struct store_query q = { .kind = QUERY_ARCHIVED,
+				       .number = filter->after,
+				       .limit = filter->limit,
+				       .each.archived = word_archived,
+				       .ctx = &w,
+				       .is_search = true,
+				       .filter = *filter };
+
+	if (selects_all(filter))
+		return store_archived(s, q.number, q.limit, each, ctx);
+	buf_init(&w.room, s->mem);
+	return end(s, &w, query_run_list(s, q));
+}
+
+int store_search_audits(struct store *s, const struct audit_filter *filter,
+			bool (*each)(void *ctx, const struct audit *),
+			void *ctx)
+{
+	struct store_query q = { .kind = QUERY_AUDITS,
+				 .number = filter->before,
+				 .limit = filter->limit,
+				 .each.audit = each,
+				 .ctx = ctx,
+				 .is_search = true,
+				 .audit_filter = *filter };
+	uint8_t action[64]; /* no action is longer */
+
+	if (filter->action.len <= sizeof action)
+		q.audit_filter.action.data = action;
+	for (size_t i = 0; i < filter->action.len && i < sizeof action; i++) {
+		uint8_t c = filter->action.data[i];
+
+		action[i] = c == '-' || c == ' ' ? '_' : c;
+	}
+	return query_run_list(s, q);
+}
+
+static void lower_reach(void *ctx, const struct effect *fx)
+{
+	struct store_reach *reach = ctx;
+	bool audit = fx->type == FX_AUDIT;
+	uint64_t *to = audit ? &reach->audit_wall_ms : &reach->archive_wall_ms;
+	uint64_t ms = audit ? fx->audit.wall_ms : fx->archive.ended_wall_ms;
+
+	if (ms > 0 && (*to == 0 || ms < *to))
+		*to = ms;
+}
+
+int store_reach(struct store *s, struct store_reach *out)
+{
+	struct store_reach reach = { 0 };
+	const struct store_query q = { .kind = QUERY_REACH,
+				       .each.oldest = lower_reach,
+				       .ctx = &reach,
+				       .is_search = true };
+	int rc = s->ops->query(s, &q);
+
+	if (rc == OK)
+		*out = reach;
+	return rc;
 }
 
 static void word_one(void *ctx, const struct archive *gtx)

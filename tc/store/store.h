@@ -19,6 +19,7 @@
  */
 
 #include "tc/core/core.h"
+#include "tc/core/core_view.h"
 #include "tc/store/identity.h"
 
 struct store;
@@ -109,8 +110,39 @@ MUST_CHECK int store_audits(struct store *s, uint64_t before, size_t limit,
 			    bool (*each)(void *ctx, const struct audit *),
 			    void *ctx);
 
+/* As store_archived(), but only those that pass the filter, below its .after and up to its
+ * .limit. It searches the whole archive, so fewer than that means that there are no more.
+ * An age is the time from begin to end. Conditions on active transactions are ignored. */
+MUST_CHECK int store_search(struct store *s, const struct gtx_filter *filter,
+			    bool (*each)(void *ctx, const struct archive *),
+			    void *ctx);
+
+/* An empty text or a time of 0 selects any. */
+struct audit_filter {
+	uint64_t before;
+	size_t limit;
+	uint64_t since_wall_ms, until_wall_ms; /* the second is excluded */
+	/* In any case. The actor may begin after a blank or colon: "ann" finds "user oidc:ann".
+	 * In the action a hyphen or blank stands for an underscore. */
+	struct bytes actor, action;
+	struct bytes xid; /* or only its number */
+};
+
+/* The same for store_audits(). */
+MUST_CHECK int store_search_audits(
+	struct store *s, const struct audit_filter *filter,
+	bool (*each)(void *ctx, const struct audit *), void *ctx);
+
+/* How far back the store reaches; 0: it has none of that kind. */
+struct store_reach {
+	uint64_t archive_wall_ms; /* the earliest end of a transaction */
+	uint64_t audit_wall_ms;   /* the oldest audit entry */
+};
+
+MUST_CHECK int store_reach(struct store *s, struct store_reach *out);
+
 /*
- * The four questions above may take long. Who cannot wait
+ * The questions above may take long. Who cannot wait
  * asks them within an inquiry:
  *
  *   struct store_inquiry *mine = NULL;

@@ -39,7 +39,7 @@ struct store_ops {
 		       void *ctx);
 	int (*audits)(struct store *s, uint64_t before, size_t limit,
 		      bool (*each)(void *ctx, const struct audit *), void *ctx);
-	/* Only of a store that has the four above from query.h. */
+	/* Runs searches, and the four above if the store has those from query.h. */
 	int (*query)(struct store *s, const struct store_query *q);
 	/* Only of a store with .lookup: gives the next keys of the table, those with a
 	 * number above *after, and advances that. At the end it gives none. */

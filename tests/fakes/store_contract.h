@@ -22,6 +22,7 @@
 #include "tc/store/store.h"
 #include "tests/fakes/sentences.h"
 #include "tests/fakes/store_audit.h"
+#include "tests/fakes/store_search.h"
 
 /* As struct store_sqlite_options has them. */
 struct store_limits {
@@ -43,6 +44,9 @@ struct store_life {
 	struct store_limits limits;
 	/* Close it, open it with these limits, and load. */
 	int (*reopen)(struct store_life *l);
+	/* Closes it, and runs SQL on its tables. Only for the tests of searches. */
+	void (*edit)(struct store_life *l, const char *local,
+		     const char *remote);
 };
 
 static inline int see(void *ctx, const struct row *row)
@@ -861,6 +865,155 @@ static inline void test_an_inquiry_sees_each_record_once(void **state)
 	buf_fini(&want);
 }
 
+/* ---- searches ---- */
+
+static inline struct search_oracle *begin_searches(struct store_life *l,
+						   uint64_t seed)
+{
+	static struct search_oracle o;
+
+	memset(&o, 0, sizeof o);
+	o.random = seed;
+	l->limits.threaded = true;
+	assert_int_equal(l->reopen(l), OK);
+	return &o;
+}
+
+static inline void checkpoint_all(struct store *s)
+{
+	while (store_idle(s, 1))
+		(void)poll(NULL, 0, 1);
+}
+
+/* In pending batches, during a checkpoint, in the tables, and after a restart. */
+static inline void test_a_search_finds_what_brute_force_finds(void **state)
+{
+	struct store_life *l = *state;
+	struct search_oracle *o = begin_searches(l, 1);
+	struct store_reach reach;
+
+	assert_int_equal(store_reach(l->s, &reach), OK);
+	assert_int_equal(reach.archive_wall_ms + reach.audit_wall_ms, 0);
+	for (int round = 0; round < 6; round++) {
+		oracle_archive(o, l->s, l->epoch, round % 2 ? 1300 : 200);
+		oracle_check(o, l->s, 6);
+		(void)store_idle(l->s, 1);
+		oracle_check(o, l->s, 6);
+		checkpoint_all(l->s);
+		if (round == 2)
+			assert_int_equal(l->reopen(l), OK);
+	}
+	oracle_check(o, l->s, 100);
+}
+
+static inline void test_a_search_finds_nothing_that_was_pruned(void **state)
+{
+	struct store_life *l = *state;
+	struct search_oracle *o;
+
+	l->limits.archive_max = 1500;
+	o = begin_searches(l, 2);
+	for (int round = 0; round < 5; round++) {
+		oracle_archive(o, l->s, l->epoch, 900);
+		checkpoint_all(l->s);
+	}
+	assert_int_equal(oracle_note_pruned(o, l->s), 1500);
+	oracle_check(o, l->s, 40);
+}
+
+/* Version 0.2.0 has no index, and leaves one as it is while it adds to the archive. */
+static inline void test_a_search_finds_what_the_index_lacks(void **state)
+{
+	struct store_life *l = *state;
+	struct search_oracle *o = begin_searches(l, 3);
+
+	for (int round = 0; round < 2; round++) {
+		checkpoint_all(l->s);
+		if (round == 1)
+			l->edit(l, "CREATE TABLE kept AS SELECT * FROM segment",
+				"CREATE TABLE kept AS SELECT * FROM treaty_segment");
+		assert_int_equal(l->reopen(l), OK);
+		oracle_archive(o, l->s, l->epoch, 1200);
+		checkpoint_all(l->s);
+		if (round == 0)
+			l->edit(l, "DROP TABLE segment",
+				"DROP TABLE treaty_segment");
+		else
+			l->edit(l,
+				"DELETE FROM segment; INSERT INTO segment SELECT * FROM kept",
+				"DELETE FROM treaty_segment; INSERT INTO treaty_segment SELECT * FROM kept");
+		assert_int_equal(l->reopen(l), OK);
+		oracle_check(o, l->s, 10);
+		oracle_archive(o, l->s, l->epoch, 100);
+		checkpoint_all(l->s);
+		oracle_check(o, l->s, 15);
+	}
+}
+
+static inline bool count_found(void *ctx, const struct archive *a)
+{
+	(void)a;
+	++*(size_t *)ctx;
+	return true;
+}
+
+static inline size_t n_found(struct store *s, struct gtx_filter filter)
+{
+	size_t n = 0;
+
+	filter.status = -1;
+	filter.limit = SIZE_MAX;
+	if (store_search(s, &filter, count_found, &n) != OK)
+		fail_msg("%s", store_error(s));
+	return n;
+}
+
+/* These fill more segments than a search lists at first, and than one checkpoint indexes. */
+static inline void test_a_search_reaches_the_oldest_of_many_segments(
+	void **state)
+{
+	struct store_life *l = *state;
+	static struct effect fx[12000];
+	static char long_name[20000];
+	struct gtx_filter slow = { .age_ms_min = 6, .limit = 5, .status = -1 };
+	size_t n = 0;
+
+	(void)begin_searches(l, 0);
+	memset(long_name, 'x', sizeof long_name - 1);
+	for (size_t i = 0; i < ARRAY_LEN(fx); i++) {
+		fx[i] = archive(i + 1, 1000 + i);
+		fx[i].archive.summary = BYTES(
+			"[null,\"a key so long that few of them fill a segment of the index\"]");
+	}
+	fx[0].archive.began_wall_ms = 1;
+	fx[7000].archive.name = bytes_of(long_name);
+	assert_int_equal(store_apply(l->s, fx, ARRAY_LEN(fx), l->epoch, true),
+			 OK);
+	for (int round = 0; round < 2; round++) {
+		checkpoint_all(l->s);
+		assert_int_equal(n_found(l->s, slow), 1);
+		assert_int_equal(
+			n_found(l->s,
+				(struct gtx_filter){ .text = BYTES("XXX") }),
+			1);
+		assert_int_equal(
+			n_found(l->s,
+				(struct gtx_filter){ .text = BYTES("few") }),
+			ARRAY_LEN(fx));
+		if (round == 0)
+			l->edit(l, "DELETE FROM segment",
+				"DELETE FROM treaty_segment");
+		assert_int_equal(l->reopen(l), OK);
+	}
+	/* The restart kept the index, and damage to that is no empty result. */
+	l->edit(l, "UPDATE segment SET facts = substr(facts, 1, 3)",
+		"UPDATE treaty_segment SET facts = substr(facts, 1, 3)");
+	assert_int_equal(l->reopen(l), OK);
+	assert_int_not_equal(store_search(l->s, &slow, count_found, &n), OK);
+	assert_non_null(
+		strstr(store_error(l->s), "the search index is damaged"));
+}
+
 #define STORE_CONTRACT(T)                                                      \
 	T(test_a_store_gives_back_what_it_was_given),                          \
 		T(test_an_epoch_that_is_over_is_refused_for_good),             \
@@ -876,6 +1029,10 @@ static inline void test_an_inquiry_sees_each_record_once(void **state)
 		T(test_one_large_batch_keeps_to_the_limits),                   \
 		T(test_a_lookup_finds_a_record_wherever_it_is),                \
 		T(test_keys_are_bounded_by_count_and_age),                     \
+		T(test_a_search_finds_what_brute_force_finds),                 \
+		T(test_a_search_finds_nothing_that_was_pruned),                \
+		T(test_a_search_finds_what_the_index_lacks),                   \
+		T(test_a_search_reaches_the_oldest_of_many_segments),          \
 		T(test_an_inquiry_sees_each_record_once),                      \
 		T(test_a_batch_may_be_synced_meanwhile),                       \
 		T(test_a_thread_and_its_callers_do_not_wait_for_each_other)

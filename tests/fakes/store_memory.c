@@ -3,7 +3,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "tc/store/store_impl.h"
+#include "tc/store/query.h"
 
 /*
  * Rows live on a map. A batch that is not durable leaves on `undo` what takes
@@ -25,7 +25,7 @@ struct undo {
 	struct kept_row *before;
 };
 
-struct line {
+struct kept_line {
 	struct list link;
 	struct history history;
 };
@@ -175,7 +175,7 @@ static int put_row(struct store_memory *s, const struct row *row)
 
 static int put_history(struct store_memory *s, const struct history *h)
 {
-	struct line *l = mem_alloc(s->base.mem, sizeof *l + h->text.len);
+	struct kept_line *l = mem_alloc(s->base.mem, sizeof *l + h->text.len);
 
 	if (!l)
 		return E_NOMEM;
@@ -390,7 +390,8 @@ static int history(struct store *base, uint64_t number,
 		   void (*each)(void *ctx, const struct history *), void *ctx)
 {
 	LIST_EACH(l, &self(base)->lines) {
-		struct line *line = CONTAINER_OF(l, struct line, link);
+		struct kept_line *line =
+			CONTAINER_OF(l, struct kept_line, link);
 
 		if (line->history.gtx == number)
 			each(ctx, &line->history);
@@ -414,6 +415,47 @@ static int audits(struct store *base, uint64_t before, size_t limit,
 	return OK;
 }
 
+/* Only searches come here. */
+static int search(struct store *base, const struct store_query *q)
+{
+	size_t left = q->limit;
+	struct buf room;
+	int rc;
+
+	buf_init(&room, base->mem);
+	LIST_EACH(l, &self(base)->archive) {
+		struct effect fx = {
+			.type = FX_ARCHIVE,
+			.archive =
+				CONTAINER_OF(l, struct finished, link)->archive
+		};
+
+		fx.archive.detail = fx.archive.unconfirmed = BYTES("");
+		if (q->kind == QUERY_REACH)
+			q->each.oldest(q->ctx, &fx);
+		else if (q->kind == QUERY_ARCHIVED && left > 0 &&
+			 fx.archive.gtx < q->number &&
+			 query_passes(q, &fx, &room))
+			left = q->each.archived(q->ctx, &fx.archive) ? left - 1
+								     : 0;
+	}
+	LIST_EACH(l, &self(base)->audits) {
+		const struct effect fx = {
+			.type = FX_AUDIT,
+			.audit = CONTAINER_OF(l, struct written, link)->audit
+		};
+
+		if (q->kind == QUERY_REACH)
+			q->each.oldest(q->ctx, &fx);
+		else if (q->kind == QUERY_AUDITS && left > 0 &&
+			 fx.audit.id < q->number && query_passes(q, &fx, &room))
+			left = q->each.audit(q->ctx, &fx.audit) ? left - 1 : 0;
+	}
+	rc = buf_error(&room);
+	buf_fini(&room);
+	return rc;
+}
+
 static void close_store(struct store *base)
 {
 	struct store_memory *s = self(base);
@@ -426,7 +468,7 @@ static void close_store(struct store *base)
 	}
 	map_fini(&s->rows);
 	LIST_EACH(l, &s->lines)
-		mem_free(base->mem, CONTAINER_OF(l, struct line, link));
+		mem_free(base->mem, CONTAINER_OF(l, struct kept_line, link));
 	LIST_EACH(f, &s->archive)
 		mem_free(base->mem, CONTAINER_OF(f, struct finished, link));
 	LIST_EACH(a, &s->audits)
@@ -443,6 +485,7 @@ static const struct store_ops ops = {
 	.archived_one = archived_one,
 	.history = history,
 	.audits = audits,
+	.query = search,
 	.close = close_store,
 };
 

@@ -4,11 +4,11 @@
 #include "tc/core/parts/names.h"
 
 /* By place. */
-enum { BRANCHES };
+enum { BRANCHES, BUSINESS_KEY };
 static const char *const members[] = {
 	[BRANCHES] = "branches", "business_key", "machine", "version"
 };
-enum { ID, MODE, STATUS };
+enum { ID, MODE, STATUS, RESOURCE };
 static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",
 	"resource",  "application",   "attempts",
@@ -91,6 +91,74 @@ struct archive summary_whole(const struct archive *gtx, struct buf *room)
 	json_end(&j);
 	whole.summary = buf_bytes(room);
 	return whole;
+}
+
+/* ---- for filters ---- */
+
+/* The first `n` values of an array, or those of an object's members with these names. */
+static void first_values(struct bytes document, const char *const names[],
+			 struct bytes values[], size_t n)
+{
+	struct bytes key, value;
+	struct json_walk walk;
+
+	for (size_t i = 0; i < n; i++)
+		values[i] = BYTES("null");
+	json_walk_init(&walk, document);
+	for (size_t i = 0;
+	     !walk.object && i < n && json_walk(&walk, &key, &value); i++)
+		values[i] = value;
+	while (walk.object && json_walk(&walk, &key, &value)) {
+		key = (struct bytes){ key.data + 1, key.len - 2 };
+		for (size_t i = 0; i < n; i++)
+			if (bytes_equal(key, bytes_of(names[i])))
+				values[i] = value;
+	}
+}
+
+static struct bytes unquoted(struct bytes value, struct buf *room)
+{
+	if (value.data[0] != '"')
+		return BYTES("");
+	if (!memchr(value.data, '\\', value.len))
+		return (struct bytes){ value.data + 1, value.len - 2 };
+	room->len = 0; /* an error stays */
+	json_get_text(room, value);
+	return buf_bytes(room);
+}
+
+struct bytes summary_read(struct summary_reader *r, struct bytes summary,
+			  struct buf *room)
+{
+	struct bytes values[BUSINESS_KEY + 1];
+
+	first_values(json_valid(summary) ? summary : BYTES("[]"), members,
+		     values, ARRAY_LEN(values));
+	r->room = room;
+	json_walk_init(&r->branches, values[BRANCHES]);
+	return unquoted(values[BUSINESS_KEY], room);
+}
+
+bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
+			 struct bytes *resource)
+{
+	struct bytes none, branch, values[RESOURCE + 1];
+	uint64_t mode = 0;
+
+	if (!json_walk(&r->branches, &none, &branch))
+		return false;
+	first_values(branch, of_branch, values, ARRAY_LEN(values));
+	if (json_type(values[MODE]) == JSON_NUMBER)
+		mode = number_of(values[MODE]);
+	else
+		while (mode <= MODE_MSG &&
+		       !bytes_equal(unquoted(values[MODE], r->room),
+				    bytes_of(branch_mode_name((int)mode))))
+			mode++;
+	if (mode <= MODE_MSG)
+		*modes |= UINT64_C(1) << mode;
+	*resource = unquoted(values[RESOURCE], r->room);
+	return true;
 }
 
 /* ---- as SQL: an object without its members that are null ---- */

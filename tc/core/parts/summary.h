@@ -14,7 +14,7 @@
  * Pure.
  */
 
-#include "base/buf.h"
+#include "base/json.h"
 #include "tc/core/core.h"
 
 /* Is it short? Then it is JSON. */
@@ -25,5 +25,19 @@ struct archive summary_whole(const struct archive *gtx, struct buf *room);
 
 /* The same as an expression of SQLite's, of the columns gtx and summary. */
 void summary_put_sql(struct buf *out);
+
+/* Reads the parts of a summary, short or not, that filters look at. A text borrows from the
+ * summary or from `room`, until the next call: ask buf_error(). */
+struct summary_reader {
+	struct buf *room;
+	struct json_walk branches;
+};
+
+/* Returns the business key. A summary that is not JSON has neither key nor branches. */
+struct bytes summary_read(struct summary_reader *r, struct bytes summary,
+			  struct buf *room);
+/* Sets the mode's bit (1 << enum branch_mode) in *modes. False at the end. */
+bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
+			 struct bytes *resource);
 
 #endif

@@ -19,8 +19,8 @@ static void count_written(struct remote_checkpointer *m,
 
 /* The statements of one transaction, each with its parameters. */
 struct checkpoint_sql {
-	struct remote_statement s[2 * ROW_TABLES + 12];
-	struct remote_args args[2 * ROW_TABLES + 12];
+	struct remote_statement s[2 * ROW_TABLES + 14];
+	struct remote_args args[2 * ROW_TABLES + 14];
 	size_t n;
 };
 
@@ -89,12 +89,13 @@ static bool is_checkpointed(struct remote_checkpointer *m)
 	return checkpointed;
 }
 
-/* With `last`, this transaction completes the window and deletes its batches. */
+/* With `index`, this transaction completes the window and deletes its batches. */
 static int write_columns(struct remote_checkpointer *m,
-			 struct remote_columns *f, bool last)
+			 struct remote_columns *f,
+			 const struct remote_index_write *index)
 {
 	const struct remote_sql *sql = m->link.place->kind->sql;
-	uint64_t reached = last ? m->base.behind->last_batch : m->checkpointed;
+	uint64_t reached = index ? m->base.behind->last_batch : m->checkpointed;
 	struct remote_column *c = f->c;
 	struct checkpoint_sql w = { .n = 0 };
 	struct remote_args *args = add_statement(&w, sql->fence);
@@ -123,6 +124,8 @@ static int write_columns(struct remote_checkpointer *m,
 		trimmed = w.n;
 		add_trim(m, &w, sql->trim, &c[LINE_GTX]);
 	}
+	for (size_t i = 0; index && i < index->n; i++)
+		w.s[w.n++] = index->statements[i];
 	args = add_statement(&w, sql->forget);
 	remote_args_number(args, reached);
 	remote_args_number(args, m->checkpointed);
@@ -138,6 +141,7 @@ static int write_columns(struct remote_checkpointer *m,
 static int write_window(struct remote_checkpointer *m)
 {
 	const struct list *end = &m->base.behind->entries;
+	struct remote_index_write index;
 	struct remote_columns f;
 	struct list *next;
 	int rc;
@@ -145,15 +149,21 @@ static int write_window(struct remote_checkpointer *m)
 	checkpointer_lock(&m->base);
 	rc = window_index(m->base.behind);
 	checkpointer_unlock(&m->base);
+	if (rc == OK)
+		rc = remote_index_window(m);
 	if (rc != OK)
 		return rc;
+	rc = remote_index_write_init(&index, m, m->base.behind->last_batch,
+				     atomic_load(&m->index.indexed_from));
 	next = end->next;
-	do {
+	for (bool last = false; rc == OK && !last;) {
 		rc = remote_columns_init(&f, m, &next);
+		last = next == end;
 		if (rc == OK)
-			rc = write_columns(m, &f, next == end);
+			rc = write_columns(m, &f, last ? &index : NULL);
 		remote_columns_fini(&f);
-	} while (rc == OK && next != end);
+	}
+	remote_index_write_fini(&index);
 	if (rc != OK && m->link.why == REMOTE_FENCED && is_checkpointed(m))
 		rc = OK;
 	return rc;
@@ -202,6 +212,7 @@ static int try_checkpoint(struct remote_checkpointer *m)
 		if (rc != OK)
 			return rc;
 		m->checkpointed = m->base.behind->last_batch;
+		archive_index_written(&m->index);
 		key_table_added(m->keys, m->base.behind->n_keys);
 		m->keys_added += m->base.behind->n_keys;
 	}
@@ -257,6 +268,7 @@ int remote_checkpointer_init(struct remote_checkpointer *m,
 			     const struct store_remote_options *options)
 {
 	*m = (struct remote_checkpointer){ .options = options };
+	archive_index_init(&m->index, place->mem);
 	remote_link_init(&m->link, place, stop_fd);
 	return checkpointer_init(&m->base, place->mem, options->window_ms,
 				 checkpoint);
@@ -278,5 +290,6 @@ void remote_checkpointer_fini(struct remote_checkpointer *m)
 	m->closing = true;
 	checkpointer_unlock(&m->base);
 	checkpointer_fini(&m->base);
+	archive_index_fini(&m->index);
 	remote_link_fini(&m->link);
 }

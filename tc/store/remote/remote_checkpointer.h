@@ -19,6 +19,7 @@
 #include "tc/store/checkpointer.h"
 #include "tc/store/keys.h"
 #include "tc/store/remote/remote_group.h"
+#include "tc/store/segment.h"
 
 struct store_remote_options;
 
@@ -43,6 +44,12 @@ struct remote_checkpointer {
 	uint64_t archive_from_ms, stories_from_ms;
 	struct key_table *keys; /* the store's */
 	uint64_t keys_added;    /* since they were last pruned */
+	struct archive_index index;
+	uint64_t
+		indexed_batch; /* .index has the transactions up to this batch */
+	uint64_t
+		backfilled_to; /* .indexed_from, once a backfill's segments are stored */
+	bool index_outdated; /* the archive was pruned since the index was */
 };
 
 /* E_NOMEM. */
@@ -63,5 +70,28 @@ void remote_checkpointer_unpin(struct remote_checkpointer *m, int side);
 MUST_CHECK int remote_checkpointer_prune(struct remote_checkpointer *m);
 /* remote_keys.c: its part of that. */
 MUST_CHECK int remote_prune_keys(struct remote_checkpointer *m);
+
+/* ---- the search index (remote_index.c) ---- */
+
+#define SEGMENT_COLUMNS 10
+
+/* The statements that store the unwritten segments and stamp the newest one. */
+struct remote_index_write {
+	struct remote_column columns[SEGMENT_COLUMNS];
+	struct remote_args put, stamp;
+	struct remote_statement statements[2];
+	size_t n;
+};
+
+/* Adds the transactions of `behind` to the index, unless it has them. E_NOMEM. */
+MUST_CHECK int remote_index_window(struct remote_checkpointer *m);
+/* E_NOMEM; call remote_index_write_fini() in either case. */
+MUST_CHECK int remote_index_write_init(struct remote_index_write *w,
+				       struct remote_checkpointer *m,
+				       uint64_t batch, uint64_t indexed_from);
+void remote_index_write_fini(struct remote_index_write *w);
+/* After pruning: drops the segments of pruned transactions, and indexes some of those that
+ * the index lacks. Errors of remote_link_run(). */
+MUST_CHECK int remote_maintain_index(struct remote_checkpointer *m);
 
 #endif

@@ -4,11 +4,11 @@
 /* The internals of the remote store (store_remote.h). */
 
 #include "tc/store/lookup.h"
-#include "tc/store/query.h"
 #include "tc/store/remote/remote_checkpointer.h"
 #include "tc/store/remote/remote_reader.h"
 #include "tc/store/remote/remote_writer.h"
 #include "tc/store/remote/store_remote.h"
+#include "tc/store/search.h"
 
 struct store_remote {
 	struct store base;
@@ -51,7 +51,18 @@ int remote_look_up(struct store_lookup *l);
 int remote_key_page(struct store *base, uint64_t *after, store_key_fn *each,
 		    void *ctx);
 
+/* remote_index.c */
+/* Reads the state of the search index, whose table it creates if necessary. */
+MUST_CHECK int remote_load_index(struct store_remote *s);
+/* search_run(), on the reader's worker. The text of a failed statement goes to *error. */
+MUST_CHECK int remote_search_tables(struct store_remote *s,
+				    const struct store_query *q,
+				    struct buf *out, struct buf *error);
+
 /* remote_query.c */
+/* Appends the rows of QUERY_ARCHIVED or QUERY_AUDITS as batch records. */
+void remote_put_records(struct buf *out, enum query_kind kind,
+			const struct remote_result *result);
 int remote_store_query(struct store *base, const struct store_query *q);
 int remote_store_prefetch(struct store *base, const uint64_t *numbers,
 			  size_t n);

@@ -386,6 +386,8 @@ int remote_store_load(struct store *base,
 	if (rc == OK)
 		rc = remote_load_keys(s);
 	if (rc == OK)
+		rc = remote_load_index(s);
+	if (rc == OK)
 		rc = enter(s, &state, &checkpointed);
 	if (rc == OK)
 		rc = load_identity(&ld);

@@ -4,11 +4,40 @@
 
 #include "tc/store/remote/store_remote.h"
 
-#define PORTION 4096 /* rows per statement, beyond the excess */
+#define PORTION         4096 /* rows per statement, beyond the excess */
+#define COUNTED_AT_ONCE 50000
 
 static void less(uint64_t *n, uint64_t gone)
 {
 	*n -= gone < *n ? gone : *n;
+}
+
+/* In portions, because one statement over a full archive could outlast store_timeout. */
+static int count_archive(struct remote_checkpointer *m)
+{
+	const struct remote_sql *sql = m->link.place->kind->sql;
+	uint64_t after = 0, n = COUNTED_AT_ONCE;
+	size_t from = sql->by_key ? 0 : 1;
+
+	for (m->n_archive = 0; n == COUNTED_AT_ONCE; m->n_archive += n) {
+		struct remote_args args = { 0 };
+		struct remote_statement s[] = { { .sql = sql->by_key },
+						{ .sql = sql->count_archive,
+						  .args = &args } };
+		int rc;
+
+		remote_args_number(&args, after);
+		remote_args_number(&args, COUNTED_AT_ONCE);
+		rc = remote_link_run(&m->link, "counting its archive", &s[from],
+				     ARRAY_LEN(s) - from);
+		if (rc != OK)
+			return rc;
+		n = remote_number(&s[1].result, 0, 0);
+		m->n_history += remote_number(&s[1].result, 0, 1);
+		after = remote_number(&s[1].result, 0, 2);
+		remote_statements_clear(s, ARRAY_LEN(s));
+	}
+	return OK;
 }
 
 /* Counts the rows, at the start and after each error. It fences earlier sessions first,
@@ -27,13 +56,13 @@ static int count(struct remote_checkpointer *m)
 	rc = remote_link_run(&m->link, "counting its archive", s, ARRAY_LEN(s));
 	if (rc != OK)
 		return rc;
-	m->n_archive = remote_number(&s[1].result, 0, 0);
-	m->n_history = remote_number(&s[1].result, 0, 1);
-	m->n_audit = remote_number(&s[1].result, 0, 2);
-	m->counted = true;
-	m->archive_from_ms = m->stories_from_ms = 0;
+	m->n_history = remote_number(&s[1].result, 0, 0);
+	m->n_audit = remote_number(&s[1].result, 0, 1);
 	remote_statements_clear(s, ARRAY_LEN(s));
-	return OK;
+	m->archive_from_ms = m->stories_from_ms = 0;
+	rc = count_archive(m);
+	m->counted = rc == OK;
+	return rc;
 }
 
 struct prune_rule {
@@ -72,6 +101,8 @@ static int prune_portion(struct remote_checkpointer *m,
 		return rc;
 	}
 	gone = remote_number(&s.result, 0, 0);
+	if (rule->n == &m->n_archive && gone > 0)
+		m->index_outdated = true;
 	if (rule->n != &m->n_history)
 		less(rule->n, gone);
 	less(&m->n_history, remote_number(&s.result, 0, 1));
@@ -102,5 +133,7 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 	m->base.prune_more = false;
 	for (size_t i = 0; i < ARRAY_LEN(rules) && rc == OK; i++)
 		rc = prune_portion(m, &rules[i]);
-	return rc == OK ? remote_prune_keys(m) : rc;
+	if (rc == OK)
+		rc = remote_prune_keys(m);
+	return rc == OK ? remote_maintain_index(m) : rc;
 }

@@ -9,10 +9,39 @@ static struct store_remote *self(struct store *s)
 
 /* The queries of one request, with their results; see store_inquire(). */
 struct store_inquiry {
-	struct list queries;       /* struct remote_query */
-	struct remote_query *last; /* the newest of them */
-	int side;                  /* see remote_checkpointer_pin() */
+	struct list queries;          /* struct remote_query */
+	struct list searches;         /* struct remote_search */
+	const struct store_job *last; /* the newest of either */
+	int side;                     /* see remote_checkpointer_pin() */
 };
+
+/* A query that takes several statements (tc/store/search.h). */
+struct remote_search {
+	struct store_job job;
+	struct list link;
+	struct store_remote *s;
+	struct store_query q;
+	struct arena texts; /* of its filter */
+	int rc;
+	struct buf records, error;
+};
+
+static void run_remote_search(struct store_job *job)
+{
+	struct remote_search *x = CONTAINER_OF(job, struct remote_search, job);
+
+	x->rc = remote_search_tables(x->s, &x->q, &x->records, &x->error);
+}
+
+static void free_remote_search(struct store_job *job)
+{
+	struct remote_search *x = CONTAINER_OF(job, struct remote_search, job);
+
+	arena_fini(&x->texts);
+	buf_fini(&x->records);
+	buf_fini(&x->error);
+	mem_free(x->s->base.mem, x);
+}
 
 static struct store_inquiry *begin_inquiry(struct store_remote *s)
 {
@@ -21,6 +50,7 @@ static struct store_inquiry *begin_inquiry(struct store_remote *s)
 	if (!q)
 		return NULL;
 	list_init(&q->queries);
+	list_init(&q->searches);
 	q->side = remote_checkpointer_pin(&s->checkpointer);
 	return q;
 }
@@ -32,6 +62,11 @@ void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 	LIST_EACH(node, &q->queries)
 		remote_query_free(
 			CONTAINER_OF(node, struct remote_query, link));
+	LIST_EACH(node, &q->searches)
+		store_worker_cancel(
+			&s->reader.worker,
+			&CONTAINER_OF(node, struct remote_search, link)->job,
+			free_remote_search);
 	remote_checkpointer_unpin(&s->checkpointer, q->side);
 	mem_free(base->mem, q);
 }
@@ -39,8 +74,8 @@ void remote_store_inquiry_end(struct store *base, struct store_inquiry *q)
 bool remote_store_inquiry_waits(struct store *base,
 				const struct store_inquiry *q)
 {
-	(void)base;
-	return q->last && !remote_query_wait(q->last, 0);
+	return q->last &&
+	       !store_worker_wait(&self(base)->reader.worker, q->last, 0);
 }
 
 /* Submits the query unless the inquiry has it already. NULL: out of memory. */
@@ -49,30 +84,70 @@ static struct remote_query *find_or_submit(struct store_remote *s,
 					   const char *sql,
 					   const uint64_t numbers[], size_t n)
 {
-	LIST_EACH(node, &in->queries) {
-		struct remote_query *q =
-			CONTAINER_OF(node, struct remote_query, link);
+	struct remote_query *q;
 
+	LIST_EACH(node, &in->queries) {
+		q = CONTAINER_OF(node, struct remote_query, link);
 		if (q->sql == sql &&
 		    memcmp(q->numbers, numbers, n * sizeof *numbers) == 0)
 			return q;
 	}
-	in->last = remote_reader_submit(&s->reader, "reading the archive", sql,
-					numbers, n);
-	if (in->last)
-		list_append(&in->queries, &in->last->link);
-	return in->last;
+	q = remote_reader_submit(&s->reader, "reading the archive", sql,
+				 numbers, n);
+	if (!q)
+		return NULL;
+	list_append(&in->queries, &q->link);
+	in->last = &q->job;
+	return q;
+}
+
+/* The same for a search. */
+static struct remote_search *find_or_submit_search(struct store_remote *s,
+						   struct store_inquiry *in,
+						   const struct store_query *q)
+{
+	const struct mem *mem = s->base.mem;
+	struct remote_search *x;
+
+	LIST_EACH(node, &in->searches) {
+		x = CONTAINER_OF(node, struct remote_search, link);
+		if (query_equal(&x->q, q))
+			return x;
+	}
+	x = mem_alloc(mem, sizeof *x);
+	if (!x)
+		return NULL;
+	*x = (struct remote_search){ .job.run = run_remote_search,
+				     .s = s,
+				     .q = *q };
+	arena_init(&x->texts, mem, 0);
+	buf_init(&x->records, mem);
+	buf_init(&x->error, mem);
+	if (query_keep_texts(&x->q, &x->texts) != OK) {
+		free_remote_search(&x->job);
+		return NULL;
+	}
+	list_init(&x->link);
+	list_append(&in->searches, &x->link);
+	in->last = &x->job;
+	store_worker_submit(&s->reader.worker, &x->job);
+	return x;
+}
+
+static int refuse_job(struct store_remote *s, int rc, const struct buf *error)
+{
+	if (rc == E_CLOSED || rc == E_AGAIN)
+		rc = E_IO;
+	return buf_error(error) != OK
+		       ? store_refuse(&s->base, E_NOMEM, "out of memory")
+		       : store_refuse(&s->base, rc, "%.*s", (int)error->len,
+				      (const char *)error->data);
 }
 
 int remote_store_refuse_query(struct store_remote *s,
 			      const struct remote_query *q)
 {
-	int rc = q->rc == E_CLOSED || q->rc == E_AGAIN ? E_IO : q->rc;
-
-	return buf_error(&q->error) != OK
-		       ? store_refuse(&s->base, E_NOMEM, "out of memory")
-		       : store_refuse(&s->base, rc, "%.*s", (int)q->error.len,
-				      (const char *)q->error.data);
+	return refuse_job(s, q->rc, &q->error);
 }
 
 /* ---- decoding ---- */
@@ -185,7 +260,40 @@ static bool next_line(struct query_rows *base, struct effect *fx,
 	}
 }
 
+void remote_put_records(struct buf *out, enum query_kind kind,
+			const struct remote_result *result)
+{
+	struct remote_rows r = { .kind = kind,
+				 .result = result,
+				 .end = result->n };
+	struct effect fx;
+	uint64_t line;
+
+	buf_init(&r.whole, out->mem);
+	while (next_record(&r.base, &fx, &line)) {
+		fx.type = kind == QUERY_AUDITS ? FX_AUDIT : FX_ARCHIVE;
+		if (kind == QUERY_ARCHIVED)
+			fx.archive.detail = fx.archive.unconfirmed = BYTES("");
+		batch_put(out, &fx, 0);
+	}
+	if (buf_error(&r.whole) != OK)
+		out->error = E_NOMEM;
+	buf_fini(&r.whole);
+}
+
 /* ---- a query ---- */
+
+static int merge_rows(struct store_remote *s, const struct store_query *q,
+		      struct query_rows *rows)
+{
+	struct checkpointer *c = &s->checkpointer.base;
+	int rc;
+
+	checkpointer_lock(c);
+	rc = query_merge(q, c->ahead, c->behind, rows);
+	checkpointer_unlock(c);
+	return rc == E_NOMEM ? store_refuse(&s->base, rc, "out of memory") : rc;
+}
 
 static int merge_result(struct store_remote *s, const struct store_query *q,
 			const struct remote_result *result)
@@ -205,14 +313,42 @@ static int merge_result(struct store_remote *s, const struct store_query *q,
 			r.story = remote_bytes(result, --r.end, 1);
 	}
 	buf_init(&r.whole, s->base.mem);
-	checkpointer_lock(&s->checkpointer.base);
-	rc = query_merge(q, s->checkpointer.base.ahead,
-			 s->checkpointer.base.behind, &r.base);
-	checkpointer_unlock(&s->checkpointer.base);
-	if (rc == E_NOMEM || buf_error(&r.whole) != OK)
+	rc = merge_rows(s, q, &r.base);
+	if (buf_error(&r.whole) != OK)
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	buf_fini(&r.whole);
 	return rc;
+}
+
+/* OK if the job is complete, or completes while a caller without an inquiry waits. */
+static int await_job(struct store_remote *s, const struct store_job *job)
+{
+	struct store *base = &s->base;
+
+	if (store_worker_wait(&s->reader.worker, job,
+			      base->inquiry ? 0 : s->place.timeout_ms))
+		return OK;
+	base->inquiry_again = base->inquiry && !base->inquiry_last;
+	return base->inquiry_again
+		       ? E_AGAIN
+		       : store_refuse(base, E_TIMEOUT,
+				      "%s: the query timed out", s->place.name);
+}
+
+static int search_within(struct store_remote *s, struct store_inquiry *in,
+			 const struct store_query *q)
+{
+	struct remote_search *x = find_or_submit_search(s, in, q);
+	struct search_rows rows;
+	int rc = x ? await_job(s, &x->job)
+		   : store_refuse(&s->base, E_NOMEM, "out of memory");
+
+	if (!x || rc != OK)
+		return rc;
+	if (x->rc != OK)
+		return refuse_job(s, x->rc, &x->error);
+	rows = search_rows_of(buf_bytes(&x->records));
+	return merge_rows(s, q, &rows.base);
 }
 
 static int query_within(struct store_remote *s, struct store_inquiry **in,
@@ -225,23 +361,20 @@ static int query_within(struct store_remote *s, struct store_inquiry **in,
 				      [QUERY_AUDITS] = sql->audits };
 	const uint64_t numbers[] = { q->number, q->limit };
 	struct remote_query *run = NULL;
-	struct store *base = &s->base;
+	int rc;
 
 	if (!*in)
 		*in = begin_inquiry(s);
+	if (*in && q->is_search)
+		return search_within(s, *in, q);
 	if (*in)
 		run = find_or_submit(s, *in, texts[q->kind], numbers,
 				     q->limit > 0 ? 2 : 1);
 	if (!run)
-		return store_refuse(base, E_NOMEM, "out of memory");
-	if (!remote_query_wait(run, base->inquiry ? 0 : s->place.timeout_ms)) {
-		base->inquiry_again = base->inquiry && !base->inquiry_last;
-		return base->inquiry_again
-			       ? E_AGAIN
-			       : store_refuse(base, E_TIMEOUT,
-					      "%s: the query timed out",
-					      s->place.name);
-	}
+		return store_refuse(&s->base, E_NOMEM, "out of memory");
+	rc = await_job(s, &run->job);
+	if (rc != OK)
+		return rc;
 	return run->rc == OK ? merge_result(s, q, &run->result)
 			     : remote_store_refuse_query(s, run);
 }

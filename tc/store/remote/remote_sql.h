@@ -12,6 +12,20 @@
 #define REMOTE_LONG_ARCHIVE 100 /* in place of a table's number */
 #define REMOTE_LONG_AUDIT   101
 
+/* These three are the same in both dialects. */
+#define REMOTE_INDEX_STATE                                                     \
+	"SELECT COALESCE(s.id, 0), COALESCE(s.indexed_from, 0), "              \
+	"(SELECT count(*) FROM treaty_moved m WHERE m.turn = s.turn), "        \
+	"(SELECT count(*) FROM (SELECT 1 FROM treaty_archive LIMIT 1) a) "     \
+	"FROM (SELECT 1) o LEFT JOIN (SELECT id, turn, indexed_from "          \
+	"FROM treaty_segment ORDER BY id DESC LIMIT 1) s ON true"
+#define REMOTE_PRUNE_SEGMENTS                                                  \
+	"DELETE FROM treaty_segment WHERE ended_ms < (SELECT "                 \
+	"COALESCE(min(ended_ms), 9223372036854775807) FROM treaty_archive)"
+#define REMOTE_REACH                                                           \
+	"SELECT COALESCE((SELECT min(ended_ms) FROM treaty_archive), 0), "     \
+	"COALESCE((SELECT wall_ms FROM treaty_audit ORDER BY id LIMIT 1), 0)"
+
 struct remote_sql {
 	/* ---- leadership ---- */
 
@@ -105,8 +119,11 @@ struct remote_sql {
 	/* Epoch: from now on only this session prunes. A prune of an earlier session has
 	 * then finished or will fail. May fail with REMOTE_FENCED. */
 	const char *sweep;
-	/* Counts archived transactions, history lines and audit entries. */
+	/* Counts the rows of treaty_history and of treaty_audit. */
 	const char *count;
+	/* Number, n: of the next n transactions in the archive, returns how many there are,
+	 * their lines, and the last number. */
+	const char *count_archive;
 	/* The excess count, a time before which all are deleted, a maximum, epoch.
 	 * Returns how many were deleted, how many lines with them, and when the last one
 	 * ended. If another session prunes, deletes nothing or fails with
@@ -128,6 +145,26 @@ struct remote_sql {
 	const char *audits;
 	const char
 		*outcomes; /* Transactions (a column): number, status, mark */
+
+	/* ---- searches (tc/store/search.h) ---- */
+
+	const char *make_index[4]; /* the DDL; NULL ends it early */
+	/* Returns the newest segment's id and indexed_from, whether its batch is the last
+	 * checkpointed one, and whether the archive has a row. */
+	const char *index_state;
+	const char *put_segments; /* Columns, in the order of struct segment. */
+	/* Id, batch, indexed_from: stamps the newest segment. */
+	const char *stamp_segment;
+	const char
+		*prune_segments; /* those whose transactions were all pruned */
+	/* The four numbers of struct segment_probe, n, its bits. Returns id and high. */
+	const char *list_segments;
+	/* Ids (a column), needs_names, needs_keys. Returns facts, names and keys. */
+	const char *read_segments;
+	const char *archived_in; /* Transactions (a column): as .archived */
+	/* As .audits, and the times, actor, action and xid of struct audit_filter. */
+	const char *audits_filtered;
+	const char *reach; /* Returns the two times of struct store_reach. */
 
 	/* ---- callers' keys ---- */
 

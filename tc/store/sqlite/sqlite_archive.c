@@ -232,7 +232,7 @@ static int clear_shelf(struct store_sqlite *s, struct shelf *shelf,
 	return rc;
 }
 
-/* It reads all of the archive, so nobody waits for it at the start. */
+/* It reads all of `history` and `audit`, so nobody waits for it at the start. */
 int sqlite_count_kept(struct store_sqlite *s)
 {
 	int64_t archived = 0, lines = 0, audits = 0;

@@ -40,6 +40,8 @@ static int write_tables(struct store_sqlite *s)
 	if (rc == SQLITE_OK)
 		rc = sqlite_prune_keys(s, c->prune_wall_ms, c->behind->n_keys,
 				       &c->prune_more);
+	if (rc == SQLITE_OK)
+		rc = sqlite_maintain_index(s, &c->prune_more);
 	if (rc != SQLITE_OK)
 		return rc;
 	if (last < s->checkpointed)

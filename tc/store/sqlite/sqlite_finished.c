@@ -25,8 +25,6 @@
 #define SHARED_MAX  64
 #define SHARED_SIZE 65536 /* bytes at which a row is full */
 #define LONG        4096  /* bytes */
-/* The ends in one row lie this close together, so that pruning by age stays accurate. */
-#define SHARED_MS 5000
 
 struct shared {
 	struct store_sqlite *s;
@@ -58,8 +56,8 @@ static bool has_room(const struct shared *row, const struct archive *a)
 	return row->n < shared_max(s) && !row->alone && !is_long(a) &&
 	       s->finished.len + s->stories.len < SHARED_SIZE &&
 	       a->gtx >= row->first && a->gtx < row->first + ARCHIVE_SPAN &&
-	       at_ms < row->from_ms + SHARED_MS &&
-	       row->from_ms < at_ms + SHARED_MS;
+	       at_ms < row->from_ms + ARCHIVE_SPAN_MS &&
+	       row->from_ms < at_ms + ARCHIVE_SPAN_MS;
 }
 
 static void begin(struct shared *row, const struct archive *a)
@@ -222,8 +220,13 @@ int sqlite_put_finished(struct store_sqlite *s, const struct change *changes,
 
 		rc = add(&row, &fx.archive,
 			 sqlite_has_short_story(s, e) ? e : NULL);
+		if (rc == SQLITE_OK && s->indexing &&
+		    archive_index_add(&s->index, &fx.archive) != OK)
+			rc = SQLITE_NOMEM;
 	}
-	return rc == SQLITE_OK ? end(&row) : rc;
+	if (rc == SQLITE_OK)
+		rc = end(&row);
+	return rc == SQLITE_OK && s->indexing ? sqlite_put_index(s) : rc;
 }
 
 /* ---- reading ---- */

@@ -5,7 +5,7 @@
 
 #include "tc/store/journal/journal.h"
 #include "tc/store/lookup.h"
-#include "tc/store/query.h"
+#include "tc/store/search.h"
 #include "tc/store/sqlite/pace.h"
 #include "tc/store/sqlite/sqlite_checker.h"
 #include "tc/store/sqlite/sqlite_checkpointer.h"
@@ -89,8 +89,10 @@ struct store_sqlite {
 	struct buf heads;         /* (sqlite_blocks.c) */
 	struct buf finished;      /* who is being archived, and their lines */
 	struct buf stories;       /* (sqlite_finished.c) */
-	bool counted;             /* what follows is right */
-	size_t n_archive;         /* at most that many */
+	struct archive_index index;
+	bool indexing;    /* it is loaded (sqlite_index.c) */
+	bool counted;     /* what follows is right */
+	size_t n_archive; /* at most that many */
 	size_t n_history;
 	size_t n_audit;
 	uint64_t
@@ -103,9 +105,11 @@ struct store_sqlite {
  * into JSON. */
 
 /* No row of the archive has numbers that far apart. */
-#define ARCHIVE_SPAN  1024
-#define AS_TEXT(x)    AS_TEXT_OF(x)
-#define AS_TEXT_OF(x) #x
+#define ARCHIVE_SPAN 1024
+/* Nor has one an end this far from its first, so that pruning by age stays accurate. */
+#define ARCHIVE_SPAN_MS 5000
+#define AS_TEXT(x)      AS_TEXT_OF(x)
+#define AS_TEXT_OF(x)   #x
 
 #define ARCHIVE_ROWS_OF(number)                                                \
 	"first > " number " - " AS_TEXT(ARCHIVE_SPAN) " AND first <= " number
@@ -124,6 +128,9 @@ struct store_sqlite {
 	"json_extract(value, '$[7]') AS mark, "                                \
 	"json_extract(value, '$[8]') AS summary, " detail                      \
 	" AS detail, " unconfirmed " AS unconfirmed"
+#define FINISHED_BRIEF                                                         \
+	"SELECT " FINISHED_COLUMNS("''",                                       \
+				   "''") " FROM archive, json_each(finished)"
 #define FINISHED_WHOLE                                                         \
 	"SELECT " FINISHED_COLUMNS(                                            \
 		FINISHED_LONG("detail", "9"),                                  \
@@ -363,6 +370,28 @@ int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 int sqlite_query(struct store *base, const struct store_query *q);
 bool sqlite_inquiry_waits(struct store *base, const struct store_inquiry *q);
 void sqlite_inquiry_end(struct store *base, struct store_inquiry *q);
+
+/* Appends the records that the tables have for a plain QUERY_ARCHIVED. SQLite's code. */
+int sqlite_list_records(struct store_sqlite *s, const struct store_query *q,
+			struct buf *out);
+#define AUDIT_COLUMNS                                                          \
+	"id, wall_ms, actor, action, xid, branch, reason, detail, err"
+/* Of a statement with those; borrowed from it. */
+struct audit sqlite_column_audit(sqlite3_stmt *st);
+
+/* ---- the search index (sqlite_index.c); SQLite's code ---- */
+
+/* In the transaction of a load. It creates what a file of version 0.2.0 lacks. */
+int sqlite_load_index(struct store_sqlite *s);
+/* Stores what was added to s->index. */
+int sqlite_put_index(struct store_sqlite *s);
+/* After pruning: drops the segments of pruned transactions, and indexes some of those that
+ * the index lacks. Sets *more if others are left. */
+int sqlite_maintain_index(struct store_sqlite *s, bool *more);
+/* search_run(), with the lock. E_IO: SQLite's code is in *code. */
+MUST_CHECK int sqlite_search_tables(struct store_sqlite *s,
+				    const struct store_query *q,
+				    struct buf *out, int *code);
 
 /* ---- callers' keys (sqlite_keys.c) ---- */
 

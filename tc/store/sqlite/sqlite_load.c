@@ -170,6 +170,8 @@ static int load_all(struct store_sqlite *s,
 	rc = sqlite_read_journal(s);
 	if (rc == OK)
 		rc = load_all_rows(&ld);
+	if (rc == OK && sqlite_load_index(s) != SQLITE_OK)
+		rc = sqlite_refuse(s, "opening its search index");
 	if (rc == OK)
 		rc = take_epoch(s);
 	if (rc == OK && s->base.identity.id == 0) {

@@ -3,21 +3,18 @@
 
 #include "tc/core/parts/summary.h"
 
-#define SPAN  AS_TEXT(ARCHIVE_SPAN)
-#define BRIEF FINISHED_COLUMNS("''", "''")
+#define SPAN AS_TEXT(ARCHIVE_SPAN)
 
 static const char *const texts[] = {
 	/* From ?1 on and below ?2; see next_range(). */
-	[QUERY_ARCHIVED] = "SELECT " BRIEF " FROM archive, json_each(finished) "
-			   "WHERE first > ?1 - " SPAN " AND first < ?2 "
-			   "AND gtx >= ?1 AND gtx < ?2 ORDER BY gtx DESC",
+	[QUERY_ARCHIVED] =
+		FINISHED_BRIEF " WHERE first > ?1 - " SPAN " AND first < ?2 "
+			       "AND gtx >= ?1 AND gtx < ?2 ORDER BY gtx DESC",
 	[QUERY_ARCHIVED_ONE] =
 		FINISHED_WHOLE " WHERE " ARCHIVE_ROWS_OF("?1") " AND gtx = ?1",
 	[QUERY_HISTORY] = STORY_LINES_OF "ORDER BY line",
-	[QUERY_AUDITS] =
-		"SELECT id, wall_ms, actor, action, xid, branch, reason, "
-		"detail, err FROM audit WHERE id < ?1 ORDER BY id DESC "
-		"LIMIT ?2",
+	[QUERY_AUDITS] = "SELECT " AUDIT_COLUMNS
+			 " FROM audit WHERE id < ?1 ORDER BY id DESC LIMIT ?2",
 };
 
 struct sqlite_rows {
@@ -48,7 +45,7 @@ static void next_range(struct sqlite_rows *r)
 	r->skip = r->skip < 64 ? 2 * r->skip + 1 : r->skip;
 }
 
-static struct audit column_audit(sqlite3_stmt *st)
+struct audit sqlite_column_audit(sqlite3_stmt *st)
 {
 	return (struct audit){
 		.id = (uint64_t)sqlite3_column_int64(st, 0),
@@ -77,29 +74,75 @@ static bool next_row(struct query_rows *base, struct effect *fx, uint64_t *line)
 		fx->history.gtx = r->q->number;
 		*line = (uint64_t)sqlite3_column_int64(r->st, 0);
 	} else if (r->q->kind == QUERY_AUDITS) {
-		fx->audit = column_audit(r->st);
+		fx->audit = sqlite_column_audit(r->st);
 	} else {
 		fx->archive = sqlite_column_archive(r->st);
 	}
 	return true;
 }
 
-/* With the lock. As query_merge(), or E_IO with SQLite's code in *code. */
+/* Returns SQLite's code. The caller finalizes r->st. */
+static int open_rows(struct sqlite_rows *r, struct store_sqlite *s,
+		     const struct store_query *q)
+{
+	int rc;
+
+	*r = (struct sqlite_rows){ .base = { next_row }, .s = s, .q = q };
+	rc = sqlite3_prepare_v2(s->db, texts[q->kind], -1, &r->st, NULL);
+	if (rc != SQLITE_OK)
+		return rc;
+	if (q->kind == QUERY_ARCHIVED)
+		r->low = q->number; /* the first range is empty */
+	(void)sqlite3_bind_int64(r->st, 1, (sqlite3_int64)q->number);
+	if (q->limit > 0)
+		(void)sqlite3_bind_int64(
+			r->st, 2, (sqlite3_int64)(r->low ? r->low : q->limit));
+	return SQLITE_OK;
+}
+
+int sqlite_list_records(struct store_sqlite *s, const struct store_query *q,
+			struct buf *out)
+{
+	struct effect fx = { .type = FX_ARCHIVE };
+	struct sqlite_rows r;
+	int rc = open_rows(&r, s, q);
+	uint64_t line;
+
+	if (rc != SQLITE_OK)
+		return rc;
+	for (size_t n = 0; n < q->limit && next_row(&r.base, &fx, &line); n++)
+		batch_put(out, &fx, 0);
+	return sqlite3_finalize(r.st);
+}
+
+static int search_locked(struct store_sqlite *s, const struct store_query *q,
+			 struct window *ahead, struct window *behind, int *code)
+{
+	struct search_rows rows;
+	struct buf records;
+	int rc;
+
+	buf_init(&records, s->base.mem);
+	rc = sqlite_search_tables(s, q, &records, code);
+	rows = search_rows_of(buf_bytes(&records));
+	if (rc == OK)
+		rc = query_merge(q, ahead, behind, &rows.base);
+	buf_fini(&records);
+	return rc;
+}
+
+/* With the lock. As query_merge() and search_run(), or E_IO with SQLite's code in *code. */
 static int run_locked(struct store_sqlite *s, const struct store_query *q,
 		      struct window *ahead, struct window *behind, int *code)
 {
-	struct sqlite_rows r = { .base = { next_row }, .s = s, .q = q };
+	struct sqlite_rows r;
 	int rc;
 
-	*code = sqlite3_prepare_v2(s->db, texts[q->kind], -1, &r.st, NULL);
+	if (q->is_search)
+		return search_locked(s, q, ahead, behind, code);
+	*code = open_rows(&r, s, q);
 	if (*code != SQLITE_OK)
 		return E_IO;
-	if (q->kind == QUERY_ARCHIVED)
-		r.low = q->number; /* the first range is empty */
-	(void)sqlite3_bind_int64(r.st, 1, (sqlite3_int64)q->number);
-	if (q->limit > 0)
-		(void)sqlite3_bind_int64(
-			r.st, 2, (sqlite3_int64)(r.low ? r.low : q->limit));
 	rc = query_merge(q, ahead, behind, &r.base);
 	*code = sqlite3_finalize(r.st);
 	return *code == SQLITE_OK ? rc : E_IO;
@@ -114,6 +157,9 @@ static int report_query(struct store_sqlite *s, const struct store_query *q,
 	checkpointer_lock(&s->checkpointer);
 	if (rc == E_NOMEM)
 		(void)store_refuse(&s->base, rc, "out of memory");
+	else if (rc == E_CORRUPT)
+		(void)store_refuse(&s->base, rc, "%s: " SEARCH_DAMAGED, s->path,
+				   "segment");
 	else
 		rc = sqlite_refuse_code(s, code, "reading the archive");
 	checkpointer_unlock(&s->checkpointer);
@@ -129,6 +175,7 @@ struct sqlite_search {
 	struct sqlite_search *older;
 	struct store_sqlite *s;
 	struct store_query q;
+	struct arena texts; /* of its filter */
 	struct window ahead;
 	struct buf result; /* batch records */
 	struct buf words;
@@ -166,6 +213,11 @@ static bool keep_audit(void *ctx, const struct audit *audit)
 	return true;
 }
 
+static void keep_oldest(void *ctx, const struct effect *fx)
+{
+	batch_put(&((struct sqlite_search *)ctx)->result, fx, 0);
+}
+
 static void run_search(struct store_job *job)
 {
 	struct sqlite_search *x = CONTAINER_OF(job, struct sqlite_search, job);
@@ -180,6 +232,8 @@ static void run_search(struct store_job *job)
 		q.each.one = keep_one;
 	else if (q.kind == QUERY_HISTORY)
 		q.each.line = keep_line;
+	else if (q.kind == QUERY_REACH)
+		q.each.oldest = keep_oldest;
 	else
 		q.each.audit = keep_audit;
 	checkpointer_lock(c);
@@ -197,6 +251,7 @@ static void free_search(struct store_job *job)
 	struct sqlite_search *x = CONTAINER_OF(job, struct sqlite_search, job);
 
 	window_fini(&x->ahead);
+	arena_fini(&x->texts);
 	buf_fini(&x->result);
 	buf_fini(&x->words);
 	mem_free(x->s->base.mem, x);
@@ -210,8 +265,7 @@ static struct sqlite_search *find_search(struct store_sqlite *s,
 	const struct mem *mem = s->base.mem;
 
 	for (x = newest; x; x = x->older)
-		if (x->q.kind == q->kind && x->q.number == q->number &&
-		    x->q.limit == q->limit)
+		if (query_equal(&x->q, q))
 			return x;
 	x = mem_alloc(mem, sizeof *x);
 	if (!x)
@@ -221,7 +275,9 @@ static struct sqlite_search *find_search(struct store_sqlite *s,
 	};
 	buf_init(&x->result, mem);
 	buf_init(&x->words, mem);
-	if (window_init(&x->ahead, mem) != OK ||
+	arena_init(&x->texts, mem, 0);
+	if (query_keep_texts(&x->q, &x->texts) != OK ||
+	    window_init(&x->ahead, mem) != OK ||
 	    query_snapshot(q, s->checkpointer.ahead, &x->ahead) != OK) {
 		free_search(&x->job);
 		return NULL;
@@ -245,6 +301,8 @@ static void replay_result(const struct store_query *q, struct bytes result)
 			q->each.one(q->ctx, &fx.archive);
 		else if (q->kind == QUERY_HISTORY)
 			q->each.line(q->ctx, &fx.history);
+		else if (q->kind == QUERY_REACH)
+			q->each.oldest(q->ctx, &fx);
 		else
 			more = q->each.audit(q->ctx, &fx.audit);
 }

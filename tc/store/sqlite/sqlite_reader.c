@@ -494,24 +494,12 @@ int store_reader_audits(struct store_reader *r,
 
 	if (!r->has_audit)
 		return OK;
-	rc = prepare(r,
-		     "SELECT id, wall_ms, actor, action, xid, branch, reason, "
-		     "detail, err FROM @ ORDER BY id",
-		     "audit", &st);
+	rc = prepare(r, "SELECT " AUDIT_COLUMNS " FROM @ ORDER BY id", "audit",
+		     &st);
 	if (rc != OK)
 		return rc;
 	while (rc == OK && (step = sqlite3_step(st)) == SQLITE_ROW) {
-		struct audit a = {
-			.id = column_u64(st, 0),
-			.wall_ms = column_u64(st, 1),
-			.actor = sqlite_text(st, 2),
-			.action = sqlite_text(st, 3),
-			.xid = sqlite_text(st, 4),
-			.branch = column_u64(st, 5),
-			.reason = sqlite_text(st, 6),
-			.detail = sqlite_text(st, 7),
-			.err = sqlite3_column_int(st, 8),
-		};
+		struct audit a = sqlite_column_audit(st);
 
 		rc = each(ctx, &a);
 	}

@@ -80,7 +80,7 @@ static const struct {
 	  "LIMIT 1 OFFSET ?2" },
 	{ SQL_OLDEST_ARCHIVED, false,
 	  "SELECT id, ended_ms, n, lines, first FROM archive WHERE id >= ?1 "
-	  "AND ended_ms <= ?2 ORDER BY id LIMIT 1" },
+	  "AND +ended_ms <= ?2 ORDER BY id LIMIT 1" },
 	{ SQL_OLDEST_AUDIT, false,
 	  "SELECT id, wall_ms, 1, 0, 0 FROM audit WHERE id >= ?1 "
 	  "AND wall_ms <= ?2 ORDER BY id LIMIT 1" },
@@ -258,6 +258,7 @@ static const struct store_ops ops = {
 
 int sqlite_init(struct store_sqlite *s, const char *path)
 {
+	archive_index_init(&s->index, s->base.mem);
 	buf_init(&s->block, s->base.mem);
 	buf_init(&s->heads, s->base.mem);
 	buf_init(&s->finished, s->base.mem);
@@ -274,6 +275,7 @@ int sqlite_init(struct store_sqlite *s, const char *path)
 void sqlite_fini(struct store_sqlite *s)
 {
 	checkpointer_fini(&s->checkpointer);
+	archive_index_fini(&s->index);
 	buf_fini(&s->block);
 	buf_fini(&s->heads);
 	buf_fini(&s->finished);
@@ -287,10 +289,10 @@ void store_sqlite_defaults(struct store_sqlite_options *options)
 		.wal_pages_max = 2048, /* 8 MiB */
 		.wal_pages_idle = 1024,
 		.window_ms = 2000,
-		.row_max = 900u << 20, /* SQLite takes 1,000,000,000 in all */
-		.archive_max = 100000,
+		.row_max = 900u << 20,  /* SQLite takes 1,000,000,000 in all */
+		.archive_max = 3000000, /* eight hours at 100 a second */
 		.archive_keep_ms = 7ull * 24 * 3600 * 1000,
-		.history_max = 1000000,
+		.history_max = 30000000,
 		.history_per_gtx_max = 200,
 		.history_keep_ms = 7ull * 24 * 3600 * 1000,
 		.audit_max = 100000,

@@ -54,6 +54,35 @@ static int reopen(struct store_life *l)
 	return store_load(l->s, see, &l->seen, &l->epoch);
 }
 
+static void edit_tables(struct store_life *l, const char *local,
+			const char *remote)
+{
+	struct fixture *f = CONTAINER_OF(l, struct fixture, life);
+	struct remote_place place;
+	struct remote_link link;
+
+	(void)local;
+	store_close(l->s);
+	l->s = NULL;
+	assert_int_equal(remote_place_init(&place, &mem_heap, &f->options.place,
+					   &f->error),
+			 OK);
+	remote_link_init(&link, &place, -1);
+	for (const char *at = remote; *at; at += *at == ';') {
+		size_t len = strcspn(at, ";");
+		char sql[200];
+		struct remote_statement s = { .sql = sql };
+
+		live_print(sql, sizeof sql, "%.*s", (int)len, at);
+		if (remote_link_run(&link, "editing", &s, 1) != OK)
+			fail_msg("%s", remote_link_error(&link));
+		remote_statements_clear(&s, 1);
+		at += len;
+	}
+	remote_link_fini(&link);
+	remote_place_fini(&place);
+}
+
 static inline int set_up(void **state)
 {
 	struct fixture *f = mem_alloc(&mem_heap, sizeof *f);
@@ -63,6 +92,7 @@ static inline int set_up(void **state)
 	buf_init(&f->life.seen, &mem_heap);
 	buf_init(&f->error, &mem_heap);
 	f->life.reopen = reopen;
+	f->life.edit = edit_tables;
 	f->life.limits = (struct store_limits){
 		.window_ms = 2000,
 		.archive_max = 100000,

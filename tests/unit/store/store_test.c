@@ -52,6 +52,20 @@ static int reopen(struct fixture *f)
 	return reopen_life(&f->life);
 }
 
+static void edit_life(struct store_life *l, const char *local,
+		      const char *remote)
+{
+	struct fixture *f = CONTAINER_OF(l, struct fixture, life);
+	sqlite3 *db;
+
+	(void)remote;
+	store_close(l->s);
+	l->s = NULL;
+	assert_int_equal(sqlite3_open(f->options.path, &db), SQLITE_OK);
+	assert_int_equal(sqlite3_exec(db, local, NULL, NULL, NULL), SQLITE_OK);
+	assert_int_equal(sqlite3_close(db), SQLITE_OK);
+}
+
 static int set_up(void **state)
 {
 	struct fixture *f = mem_alloc(&mem_heap, sizeof *f);
@@ -65,6 +79,7 @@ static int set_up(void **state)
 	store_sqlite_defaults(&f->options);
 	f->options.path = buf_text(&f->path);
 	f->life.reopen = reopen_life;
+	f->life.edit = edit_life;
 	f->life.limits = (struct store_limits){
 		.window_ms = o->window_ms,
 		.archive_max = o->archive_max,

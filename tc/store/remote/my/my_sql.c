@@ -131,11 +131,10 @@
 	"UPDATE treaty_moved SET moves = IF(epoch = $1, moves + 1, NULL), "    \
 	"pid = CONNECTION_ID();" STILL_FENCED
 
-#define COUNT                                                                  \
-	"SELECT (SELECT COUNT(*) FROM treaty_archive), "                       \
-	"(SELECT COUNT(*) FROM treaty_history) + "                             \
-	"(SELECT COALESCE(SUM(n_lines), 0) FROM treaty_archive), "             \
-	"(SELECT COUNT(*) FROM treaty_audit)"
+#define COUNT_ARCHIVE                                                          \
+	"SELECT COUNT(*), COALESCE(SUM(n_lines), 0), COALESCE(MAX(gtx), 0) "   \
+	"FROM (SELECT gtx, n_lines FROM treaty_archive WHERE gtx > $1 "        \
+	"ORDER BY gtx LIMIT $2) a"
 
 /* Pruning deletes the beginning of a list. Variables hold how many rows that is, how many
  * lines they have, and the last one. If there are none, nothing is written. */
@@ -195,6 +194,45 @@
 	"FROM treaty_archive WHERE " which ") a "                                 \
 	"LEFT JOIN treaty_long l ON l.tab = " ARCHIVE " AND l.id = a.gtx "        \
 	"ORDER BY a.gtx DESC, l.part"
+
+#define SELECT_AUDITS(which)                                                   \
+	"SELECT a.*, COALESCE(l.body, '') FROM (SELECT id, wall_ms, "          \
+	"branch, err, actor, action, xid, reason, detail "                     \
+	"FROM treaty_audit WHERE id < $1 " which                               \
+	"ORDER BY id DESC LIMIT $2) a "                                        \
+	"LEFT JOIN treaty_long l ON l.tab = " AUDIT " AND l.id = a.id "        \
+	"ORDER BY a.id DESC, l.part"
+
+/* The default collation of latin1 ignores case. The row of a long record has no texts. */
+#define ENDS_WITH(text, end)                                                   \
+	"CONVERT(RIGHT(" text ", LENGTH(" end                                  \
+	")) USING latin1) = CONVERT(" end " USING latin1)"
+#define AUDIT_FILTER                                                           \
+	"AND wall_ms >= $3 AND wall_ms < $4 AND (($5 = '' OR " ENDS_WITH(      \
+		"actor",                                                       \
+		"$5") ") "                                                     \
+		      "AND ($6 = '' OR " ENDS_WITH(                            \
+			      "action",                                        \
+			      "$6") ") "                                       \
+				    "AND ($7 = '' OR RIGHT(CONCAT(':', xid), LENGTH($7) + 1) = CONCAT(':', $7)) OR action = '') "
+
+#define MAKE_SEGMENTS                                                                \
+	"CREATE TABLE IF NOT EXISTS treaty_segment(id BIGINT PRIMARY KEY, "          \
+	"low BIGINT NOT NULL, high BIGINT NOT NULL, began_from_ms BIGINT NOT NULL, " \
+	"began_to_ms BIGINT NOT NULL, ended_ms BIGINT NOT NULL, "                    \
+	"bloom VARBINARY(4096) NOT NULL, facts LONGBLOB NOT NULL, "                  \
+	"names LONGBLOB NOT NULL, business_keys LONGBLOB NOT NULL, "                 \
+	"turn BIGINT NOT NULL DEFAULT 0, indexed_from BIGINT NOT NULL DEFAULT 0, "   \
+	"KEY treaty_segment_high (high, low), KEY treaty_segment_ended (ended_ms)) " \
+	"ENGINE = InnoDB CHARACTER SET binary"
+
+#define BIT(n)                                                                 \
+	"ORD(SUBSTRING(bloom, $" #n " DIV 8 + 1, 1)) & (1 << ($" #n " MOD 8))"
+#define LIST_SEGMENTS                                                            \
+	"SELECT id, high FROM treaty_segment WHERE high >= $1 AND low < $2 "     \
+	"AND began_to_ms >= $3 AND began_from_ms < $4 "                          \
+	"AND (" BIT(6) " AND " BIT(7) " AND " BIT(8) " AND " BIT(9) " AND " BIT( \
+		10) " AND " BIT(11) " OR " BIT(12) " AND " BIT(13) " AND " BIT(14) ") ORDER BY high DESC LIMIT $5"
 
 #define MAKE_KEYS                                                               \
 	"CREATE TABLE IF NOT EXISTS treaty_key(seq BIGINT PRIMARY KEY, "        \
@@ -258,7 +296,9 @@ const struct remote_sql my_sql = {
 	.forget = "DELETE FROM treaty_turn "
 		  "WHERE turn > $2 AND turn <= $1;" DROP_LONG STILL_FENCED,
 	.sweep = SWEEP,
-	.count = COUNT,
+	.count = "SELECT (SELECT COUNT(*) FROM treaty_history), "
+		 "(SELECT COUNT(*) FROM treaty_audit)",
+	.count_archive = COUNT_ARCHIVE,
 	.prune_archive = PRUNE_ARCHIVE,
 	.prune_audits = PRUNE_AUDITS,
 	.prune_stories = PRUNE_STORIES,
@@ -279,10 +319,20 @@ const struct remote_sql my_sql = {
 	.history = "SELECT line, body FROM treaty_history WHERE gtx = $1 "
 		   "UNION ALL SELECT 9223372036854775807, story "
 		   "FROM treaty_archive WHERE gtx = $1 ORDER BY line",
-	.audits =
-		"SELECT a.*, COALESCE(l.body, '') FROM (SELECT id, wall_ms, "
-		"branch, err, actor, action, xid, reason, detail "
-		"FROM treaty_audit WHERE id < $1 ORDER BY id DESC LIMIT $2) a "
-		"LEFT JOIN treaty_long l ON l.tab = " AUDIT " AND l.id = a.id "
-		"ORDER BY a.id DESC, l.part",
+	.audits = SELECT_AUDITS(""),
+	.audits_filtered = SELECT_AUDITS(AUDIT_FILTER),
+	.archived_in = SELECT_ARCHIVE("''", "''", "gtx IN ($1)"),
+	.make_index = { MAKE_SEGMENTS },
+	.put_segments =
+		"REPLACE INTO treaty_segment(id, low, high, began_from_ms, "
+		"began_to_ms, ended_ms, bloom, facts, names, business_keys) VALUES $*",
+	.stamp_segment =
+		"UPDATE treaty_segment SET turn = $2, indexed_from = $3 WHERE id = $1",
+	.read_segments =
+		"SELECT facts, IF($2, names, ''), IF($3, business_keys, '') "
+		"FROM treaty_segment WHERE id IN ($1)",
+	.index_state = REMOTE_INDEX_STATE,
+	.prune_segments = REMOTE_PRUNE_SEGMENTS,
+	.reach = REMOTE_REACH,
+	.list_segments = LIST_SEGMENTS,
 };

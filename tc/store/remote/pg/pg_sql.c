@@ -166,11 +166,10 @@
 	"WITH f AS (UPDATE treaty_moved SET pid = pg_backend_pid() "           \
 	"WHERE epoch = $1::int8 RETURNING 1) SELECT 1 / count(*) FROM f"
 
-#define COUNT                                                                  \
-	"SELECT (SELECT count(*) FROM treaty_archive), "                       \
-	"(SELECT count(*) FROM treaty_history) + "                             \
-	"(SELECT COALESCE(sum(lines), 0)::int8 FROM treaty_archive), "         \
-	"(SELECT count(*) FROM treaty_audit)"
+#define COUNT_ARCHIVE                                                            \
+	"SELECT count(*), COALESCE(sum(lines), 0)::int8, COALESCE(max(gtx), 0) " \
+	"FROM (SELECT gtx, lines FROM treaty_archive WHERE gtx > $1::int8 "      \
+	"ORDER BY gtx LIMIT $2::int8) a"
 
 /* Locks the row, so that the next session that prunes waits for this one. The lock costs
  * a commit, so it is only taken if there is something to delete. */
@@ -238,6 +237,60 @@
 	"WHERE gtx = $1::int8 UNION ALL SELECT 9223372036854775807, story "    \
 	"FROM treaty_archive WHERE gtx = $1::int8) l ORDER BY line"
 
+#define MAKE_SEGMENTS                                                                \
+	"CREATE TABLE IF NOT EXISTS treaty_segment(id int8 PRIMARY KEY, "            \
+	"low int8 NOT NULL, high int8 NOT NULL, began_from_ms int8 NOT NULL, "       \
+	"began_to_ms int8 NOT NULL, ended_ms int8 NOT NULL, bloom bytea NOT NULL, "  \
+	"facts bytea NOT NULL, names bytea NOT NULL, business_keys bytea NOT NULL, " \
+	"turn int8 NOT NULL DEFAULT 0, indexed_from int8 NOT NULL DEFAULT 0)"
+/* A search tests the Bloom filter in place, and has no time to decompress the rest. */
+#define STORE_SEGMENTS                                                         \
+	"ALTER TABLE treaty_segment ALTER bloom SET STORAGE PLAIN, "           \
+	"ALTER facts SET STORAGE EXTERNAL, ALTER names SET STORAGE EXTERNAL, " \
+	"ALTER business_keys SET STORAGE EXTERNAL"
+#define INDEX_SEGMENTS(name, columns)                                          \
+	("CREATE INDEX IF NOT EXISTS treaty_segment_" name                     \
+	 " ON treaty_segment(" columns ")")
+
+#define PUT_SEGMENTS                                                                     \
+	"INSERT INTO treaty_segment SELECT * FROM unnest($1::int8[], "                   \
+	"$2::int8[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], "                   \
+	"$7::bytea[], $8::bytea[], $9::bytea[], $10::bytea[]) "                          \
+	"ON CONFLICT (id) DO UPDATE SET low = excluded.low, high = excluded.high, "      \
+	"began_from_ms = excluded.began_from_ms, began_to_ms = excluded.began_to_ms, "   \
+	"ended_ms = excluded.ended_ms, bloom = excluded.bloom, facts = excluded.facts, " \
+	"names = excluded.names, business_keys = excluded.business_keys"
+
+#define BIT(n) "get_bit(bloom, $" #n "::int8::int) = 1"
+#define LIST_SEGMENTS                                                                    \
+	"SELECT id, high FROM treaty_segment WHERE high >= $1::int8 AND low < $2::int8 " \
+	"AND began_to_ms >= $3::int8 AND began_from_ms < $4::int8 "                      \
+	"AND (" BIT(6) " AND " BIT(7) " AND " BIT(8) " AND " BIT(9) " AND " BIT(         \
+		10) " AND " BIT(11) " OR " BIT(12) " AND " BIT(13) " AND " BIT(14) ") ORDER BY high DESC LIMIT $5::int8"
+
+#define READ_SEGMENTS                                                          \
+	"SELECT facts, CASE $2::int8 WHEN 0 THEN '' ELSE names END, "          \
+	"CASE $3::int8 WHEN 0 THEN '' ELSE business_keys END "                 \
+	"FROM treaty_segment WHERE id = ANY($1::int8[])"
+
+#define SELECT_AUDITS(which)                                                    \
+	"SELECT id, wall_ms, branch, err, actor, action, xid, reason, detail, " \
+	"''::bytea FROM treaty_audit WHERE id < $1::int8 " which                \
+	"ORDER BY id DESC LIMIT $2::int8"
+
+#define LOWER(text) "lower(encode(" text ", 'escape') COLLATE \"C\")"
+#define ENDS_WITH(text, end)                                                   \
+	LOWER("substr(" text ", length(" text ") - length(" end ") + 1)")      \
+	" = " LOWER(end)
+#define AUDIT_FILTER                                                           \
+	"AND wall_ms >= $3::int8 AND wall_ms < $4::int8 "                      \
+	"AND ($5::bytea = '' OR " ENDS_WITH(                                   \
+		"actor",                                                       \
+		"$5") ") "                                                     \
+		      "AND ($6::bytea = '' OR " LOWER("action") " = " LOWER(   \
+			      "$6") ") "                                       \
+				    "AND ($7::bytea = '' OR substr(':'::bytea || xid, length(xid) - length($7) + 1) = ':'::bytea || $7) "
+
 #define MAKE_KEYS                                                              \
 	"CREATE TABLE IF NOT EXISTS treaty_key(seq int8 PRIMARY KEY, "         \
 	"hash int8 NOT NULL, gtx int8 NOT NULL, ended_ms int8 NOT NULL, "      \
@@ -287,7 +340,9 @@ const struct remote_sql pg_sql = {
 	.forget = "DELETE FROM treaty_turn "
 		  "WHERE turn > $2::int8 AND turn <= $1::int8",
 	.sweep = SWEEP,
-	.count = COUNT,
+	.count = "SELECT (SELECT count(*) FROM treaty_history), "
+		 "(SELECT count(*) FROM treaty_audit)",
+	.count_archive = COUNT_ARCHIVE,
 	.prune_archive = PRUNE_ARCHIVE,
 	.prune_audits = PRUNE_AUDITS,
 	.prune_stories = PRUNE_STORIES,
@@ -311,8 +366,19 @@ const struct remote_sql pg_sql = {
 	.find_keys = SELECT_KEYS "WHERE hash = ANY($1::int8[])",
 	.key_page =
 		SELECT_KEYS "WHERE seq > $1::int8 ORDER BY seq LIMIT $2::int8",
-	.audits =
-		"SELECT id, wall_ms, branch, err, actor, action, xid, "
-		"reason, detail, ''::bytea FROM treaty_audit WHERE id < $1::int8 "
-		"ORDER BY id DESC LIMIT $2::int8",
+	.audits = SELECT_AUDITS(""),
+	.audits_filtered = SELECT_AUDITS(AUDIT_FILTER),
+	.archived_in = SELECT_ARCHIVE(
+		"''::bytea", "''::bytea") "WHERE gtx = ANY($1::int8[])",
+	.make_index = { MAKE_SEGMENTS, STORE_SEGMENTS,
+			INDEX_SEGMENTS("high", "high, low"),
+			INDEX_SEGMENTS("ended", "ended_ms") },
+	.put_segments = PUT_SEGMENTS,
+	.stamp_segment = "UPDATE treaty_segment SET turn = $2::int8, "
+			 "indexed_from = $3::int8 WHERE id = $1::int8",
+	.read_segments = READ_SEGMENTS,
+	.index_state = REMOTE_INDEX_STATE,
+	.prune_segments = REMOTE_PRUNE_SEGMENTS,
+	.reach = REMOTE_REACH,
+	.list_segments = LIST_SEGMENTS,
 };

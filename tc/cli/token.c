@@ -93,6 +93,24 @@ static const char *value_of(struct cli *c, const char *text, const char *name)
 
 /* ---- data directories ---- */
 
+/* treatyd does not accept a wildcard as its Host, so loopback stands in for it. */
+static void put_local_address(struct buf *url, const char *address)
+{
+	static const struct {
+		const char *wildcard, *loopback;
+	} hosts[] = { { "0.0.0.0:", "127.0.0.1:" }, { "[::]:", "[::1]:" } };
+
+	for (size_t i = 0; i < ARRAY_LEN(hosts); i++) {
+		size_t n = strlen(hosts[i].wildcard);
+
+		if (strncmp(address, hosts[i].wildcard, n) == 0) {
+			buf_printf(url, "%s%s", hosts[i].loopback, address + n);
+			return;
+		}
+	}
+	buf_put_text(url, address);
+}
+
 /* Where the coordinator of this folder listens just now. */
 static const char *server_of(struct cli *c, const char *data_dir)
 {
@@ -106,7 +124,8 @@ static const char *server_of(struct cli *c, const char *data_dir)
 
 		if (!address)
 			continue;
-		buf_printf(&url, "%s://%s", schemes[i], address);
+		buf_printf(&url, "%s://", schemes[i]);
+		put_local_address(&url, address);
 		return buf_text(&url);
 	}
 	return NULL;

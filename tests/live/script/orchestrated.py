@@ -44,7 +44,7 @@ def new_world():
 
 def outcome(*argv, env=None):
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=90,
-                          env={"PATH": os.environ["PATH"]} | (env or {}))
+                          env={"PATH": os.environ["PATH"] + ":/usr/sbin"} | (env or {}))
     return done.returncode, done.stdout + done.stderr
 
 
@@ -66,10 +66,13 @@ def every_program_accepts_mounted_secrets_and_refuses_lookalikes():
     w, target = new_world(), secret_folder({})
     w.start(f"--credentials-dir={secret_folder(FILES)}", "--agents-auth=required")
     source = secret_folder(FILES)
+    outcome("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=localhost",
+            "-keyout", source / "tls.pem", "-out", source / "tls.crt")
     daemon = [treatyd, "--check-config", f"--data-dir={folder}/new"]
     commands = [
         [*daemon, f"--admin-password-file={target}/admin-password"],
         [*daemon, f"--credentials-dir={target}"],
+        [*daemon, f"--http-tls-cert={target}/tls.crt", f"--http-tls-key={target}/tls.pem"],
         [treaty, f"--data-dir={w.data}", *BENCH, f"{target}/treaty-bench.key"],
         [proxy, "--check-config", "--application=shop", f"--coordinator=tcp://127.0.0.1:{w.agents}",
          f"--listen=postgresql://127.0.0.1:{w.http}", "--database=postgresql://u@127.0.0.1/db",
@@ -159,6 +162,16 @@ def only_misspelt_variables_are_reported():
     until("it starts nevertheless", node.leads)
 
 
+def the_command_reaches_a_wildcard_listener():
+    """In a network namespace, where 0.0.0.0 is only loopback."""
+    code, said = outcome("unshare", "--map-root-user", "--net", "--pid", "--kill-child", "sh", "-ec", f"""
+        ip link set lo up
+        {treatyd} --data-dir={folder}/wildcard --http-listen=0.0.0.0:7091 --http-behind-proxy=yes &
+        until {treaty} --data-dir={folder}/wildcard ping; do sleep 0.1; done
+        {treaty} --data-dir={folder}/wildcard token list""")
+    check("the local token works", code == 0, said)
+
+
 def a_standby_is_ready_only_when_asked_for():
     port = Servers("pg").start("postgresql")
     first, second = cluster("ab", f"postgresql://treaty@127.0.0.1:{port}/postgres", "--lease=30s")
@@ -171,4 +184,5 @@ def a_standby_is_ready_only_when_asked_for():
 
 run(every_program_accepts_mounted_secrets_and_refuses_lookalikes,
     a_first_start_takes_its_credentials_and_a_later_one_does_not, bad_credential_files_are_named,
-    only_misspelt_variables_are_reported, a_standby_is_ready_only_when_asked_for)
+    only_misspelt_variables_are_reported, the_command_reaches_a_wildcard_listener,
+    a_standby_is_ready_only_when_asked_for)

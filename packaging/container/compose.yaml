@@ -1,0 +1,70 @@
+# A coordinator, and the two services of docs/start/two-services.md with their databases.
+# It is for trying Treaty on your own machine; see docs/operate/containers.md.
+name: treaty
+
+x-confined: &confined
+  pull_policy: never # `make image` builds them
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-service: &service
+  <<: *confined
+  image: treaty-sample:0.3.0
+  volumes: ["credentials:/credentials:ro"]
+  depends_on:
+    treatyd: {condition: service_healthy}
+    postgres: {condition: service_healthy}
+
+services:
+  credentials:
+    <<: *confined
+    image: treaty-sample:0.3.0
+    command: [sample-credentials]
+    volumes: ["credentials:/credentials"]
+
+  treatyd:
+    <<: *confined
+    image: treaty:0.3.0
+    environment:
+      TREATY_COORDINATOR: treatyd:7090
+      TREATY_ADMIN_PASSWORD_FILE: /credentials/admin-password
+      TREATY_CREDENTIALS_DIR: /credentials
+      TREATY_HTTP_LISTEN: 0.0.0.0:7091
+      TREATY_HTTP_BEHIND_PROXY: "yes" # the port is published on loopback only
+    ports: ["127.0.0.1:7091:7091"]
+    volumes: ["store:/var/lib/treaty", "credentials:/credentials:ro"]
+    healthcheck:
+      test: [CMD, treaty, ping]
+      interval: 2s
+      start_period: 30s
+    depends_on:
+      credentials: {condition: service_completed_successfully}
+
+  postgres:
+    image: docker.io/library/postgres:15
+    environment:
+      POSTGRES_HOST_AUTH_METHOD: trust # its port is not published
+    volumes: ["banks:/var/lib/postgresql/data", "./banks.sql:/docker-entrypoint-initdb.d/banks.sql:ro"]
+    healthcheck:
+      test: [CMD, pg_isready, --host=127.0.0.1]
+      interval: 2s
+      start_period: 60s
+
+  receiver:
+    <<: *service
+    command: [receiver, "8082", "tcp://treatyd:7090", "postgresql://postgres@postgres/bank_b"]
+    environment:
+      TREATY_KEY_FILE: /credentials/receiver.key
+
+  sender:
+    <<: *service
+    command: [sender, "8081", "tcp://treatyd:7090", "postgresql://postgres@postgres/bank_a", "http://127.0.0.1:8082/"]
+    environment:
+      TREATY_KEY_FILE: /credentials/sender.key
+    network_mode: service:receiver # both listen on loopback
+
+volumes:
+  banks:
+  credentials:
+  store:

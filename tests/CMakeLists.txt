@@ -20,7 +20,7 @@ foreach(lib treaty_proxy treaty_relay tc_host tc_door tc_store tc_core tc_saga t
   endif()
 endforeach()
 
-foreach(kind fakes unit fault sim live random conformance mysql fuzz bench clients console tidy install demo)
+foreach(kind fakes unit fault sim live random conformance mysql fuzz bench clients console tidy install containers demo)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${kind}/CMakeLists.txt)
     add_subdirectory(${kind})
   endif()

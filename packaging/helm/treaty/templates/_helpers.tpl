@@ -1,0 +1,93 @@
+{{/* Short enough for the suffixes that the chart and a StatefulSet add. */}}
+{{- define "treaty.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-treaty" .Release.Name) (contains "treaty" .Release.Name) -}}
+{{- $name | trunc 50 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "treaty.selector" -}}
+app.kubernetes.io/name: treaty
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "treaty.labels" -}}
+{{ include "treaty.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "treaty.credentials" -}}
+{{ .Values.credentials.existingSecret | default (printf "%s-credentials" (include "treaty.name" .)) }}
+{{- end }}
+
+{{/* The domain in which each pod has its name. */}}
+{{- define "treaty.domain" -}}
+{{ include "treaty.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "treaty.agentsScheme" -}}
+{{ if .Values.agents.tlsSecret }}tls{{ else }}tcp{{ end }}
+{{- end }}
+
+{{- define "treaty.httpScheme" -}}
+{{ if .Values.http.tlsSecret }}https{{ else }}http{{ end }}
+{{- end }}
+
+{{- define "treaty.replicas" -}}
+{{ if .Values.store.url }}{{ .Values.group.replicas }}{{ else }}1{{ end }}
+{{- end }}
+
+{{/* The address to give to agents: every node. */}}
+{{- define "treaty.agentsAddress" -}}
+{{- range $i := until (include "treaty.replicas" . | int) -}}
+{{ if $i }},{{ end }}{{ include "treaty.agentsScheme" $ }}://{{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7090
+{{- end -}}
+{{- end }}
+
+{{/* 32 random bytes in base64url without padding. */}}
+{{- define "treaty.random" -}}
+{{ randBytes 32 | replace "+" "-" | replace "/" "_" | trimSuffix "=" }}
+{{- end }}
+
+{{/* Anti-affinity among the pods of .component; .root is the chart's context. */}}
+{{- define "treaty.spread" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: 100
+      podAffinityTerm:
+        topologyKey: kubernetes.io/hostname
+        labelSelector:
+          matchLabels:
+            {{- include "treaty.selector" .root | nindent 12 }}
+            app.kubernetes.io/component: {{ .component }}
+{{- end }}
+
+{{/* What the pods of treatyd and HAProxy have in common. */}}
+{{- define "treaty.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- range $name, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ $name }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "treaty.confined" -}}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}

@@ -1,0 +1,73 @@
+{{/* The chart's settings for treatyd, as YAML. Kubernetes expands $(POD_NAME). */}}
+{{- define "treaty.settings" -}}
+{{- $name := include "treaty.name" . }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $pod := printf "$(POD_NAME).%s" (include "treaty.domain" .) }}
+{{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) $pod }}
+# A subdirectory, because treatyd's user does not own the volume's root.
+data_dir: /var/lib/treaty/data
+coordinator: {{ .Values.coordinator | default (printf "%s.%s:7090" .Release.Name .Release.Namespace) | quote }}
+admin_password_file: /run/treaty/credentials/admin-password
+credentials_dir: /run/treaty/credentials
+agents_listen: {{ include "treaty.agentsScheme" . }}://0.0.0.0:7090
+agents_auth: required
+http_listen: 0.0.0.0:7091
+http_names: {{ concat $names .Values.http.names | join " " | quote }}
+{{- if .Values.agents.tlsSecret }}
+agents_tls_cert: /run/treaty/agents-tls/tls.crt
+agents_tls_key: /run/treaty/agents-tls/tls.key
+{{- end }}
+{{- if .Values.agents.clientCASecret }}
+{{- $_ := required "agents.clientCASecret needs agents.tlsSecret" .Values.agents.tlsSecret }}
+agents_tls_client_ca: /run/treaty/agents-ca/ca.crt
+{{- end }}
+{{- if .Values.http.tlsSecret }}
+http_tls_cert: /run/treaty/http-tls/tls.crt
+http_tls_key: /run/treaty/http-tls/tls.key
+{{- else }}
+http_behind_proxy: true
+{{- end }}
+{{- if .Values.store.url }}
+store: {{ .Values.store.url | quote }}
+node: $(POD_NAME)
+advertise_agents: {{ include "treaty.agentsScheme" . }}://{{ $pod }}:7090
+advertise_http: {{ include "treaty.httpScheme" . }}://{{ $pod }}:7091
+{{- end }}
+{{- if .Values.store.passwordSecret }}
+{{- $_ := required "store.passwordSecret needs store.url" .Values.store.url }}
+store_password_file: /run/treaty/store/password
+{{- end }}
+{{- end }}
+
+{{/* Those and the user's settings, as variables. Helm reads yes as true, and integers as floats. */}}
+{{- define "treaty.env" -}}
+{{- $settings := include "treaty.settings" . | fromYaml }}
+{{- range $name, $value := .Values.settings }}
+{{- $_ := set $settings $name $value }}
+{{- end -}}
+- name: POD_NAME
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{- range $name, $value := $settings }}
+- name: TREATY_{{ upper $name }}
+  {{- if kindIs "bool" $value }}
+  value: {{ ternary "yes" "no" $value | quote }}
+  {{- else if kindIs "float64" $value }}
+  value: {{ int64 $value | quote }}
+  {{- else }}
+  value: {{ quote $value }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The Secrets to mount, by their directory under /run/treaty, as YAML. */}}
+{{- define "treaty.secrets" -}}
+credentials: {{ include "treaty.credentials" . | quote }}
+{{- range $directory, $secret := dict "store" .Values.store.passwordSecret "agents-tls" .Values.agents.tlsSecret "agents-ca" .Values.agents.clientCASecret "http-tls" .Values.http.tlsSecret }}
+{{- if $secret }}
+{{ $directory }}: {{ quote $secret }}
+{{- end }}
+{{- end }}
+{{- range .Values.secrets }}
+secrets/{{ . }}: {{ quote . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,81 @@
+{{- $secrets := include "treaty.secrets" . | fromYaml }}
+{{- $scheme := include "treaty.httpScheme" . | upper }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "treaty.name" . }}
+  labels: {{- include "treaty.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ include "treaty.name" . }}-nodes
+  replicas: {{ include "treaty.replicas" . }}
+  # A pod that cannot start must not keep the others from starting.
+  podManagementPolicy: Parallel
+  # Time for the leader to learn of a restarted standby, before the next pod stops.
+  minReadySeconds: 5
+  selector:
+    matchLabels:
+      {{- include "treaty.selector" . | nindent 6 }}
+      app.kubernetes.io/component: coordinator
+  template:
+    metadata:
+      labels:
+        {{- include "treaty.labels" . | nindent 8 }}
+        app.kubernetes.io/component: coordinator
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "treaty.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 30
+      affinity:
+        {{- if .Values.affinity }}
+        {{- toYaml .Values.affinity | nindent 8 }}
+        {{- else }}
+        {{- include "treaty.spread" (dict "root" . "component" "coordinator") | nindent 8 }}
+        {{- end }}
+      containers:
+        - name: treatyd
+          image: {{ required "set image.repository to where you pushed Treaty's image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "treaty.confined" . | nindent 10 }}
+          env: {{- include "treaty.env" . | nindent 12 }}
+          ports:
+            - {name: agents, containerPort: 7090}
+            - {name: http, containerPort: 7091}
+          # Recovering a large local store can take minutes.
+          startupProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: "/readyz?standby=1", port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/treaty}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $i, $directory := keys $secrets | sortAlpha }}
+            - {name: secret-{{ $i }}, mountPath: /run/treaty/{{ $directory }}, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- range $i, $directory := keys $secrets | sortAlpha }}
+        - name: secret-{{ $i }}
+          secret: {secretName: {{ get $secrets $directory | quote }}, defaultMode: 288} # 0440
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.persistence.size }}}

@@ -1,0 +1,72 @@
+# docs/operate/containers.md explains how to install and upgrade this chart.
+
+image:
+  repository: "" # required: where you pushed the image of `make image`
+  tag: "" # empty: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The prefix of every xid; never change it. Empty: RELEASE.NAMESPACE:7090.
+coordinator: ""
+
+# Without a URL, one node keeps the store on its volume. With one, a group of nodes
+# shares the store in your database.
+store:
+  url: "" # postgresql://treaty@db1,db2/treaty
+  passwordSecret: "" # a Secret with the key "password"
+
+group:
+  replicas: 3
+  # HAProxy sends the Service's HTTP connections to the leader.
+  proxy:
+    image: docker.io/library/haproxy:2.6
+    replicas: 2
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
+
+# Each node's data directory. In a group it holds only a few small files.
+persistence:
+  size: 10Gi
+  storageClass: ""
+
+# treatyd reads these at the store's first start only.
+credentials:
+  # Your Secret with the keys admin-password, prometheus.read.token, and any other
+  # LABEL.SCOPE.token and APPLICATION.key. Empty: the chart generates a Secret.
+  existingSecret: ""
+  # The applications that get a key in the generated Secret.
+  applications: []
+
+agents:
+  # A Secret with tls.crt and tls.key. Empty: agents are authenticated but not encrypted.
+  tlsSecret: ""
+  # A Secret with ca.crt. If it is set, agents need a client certificate from that CA.
+  clientCASecret: ""
+
+http:
+  # A Secret with tls.crt and tls.key, and ca.crt for the PodMonitor.
+  # Empty: plain HTTP, with http_behind_proxy.
+  tlsSecret: ""
+  # Accepted Host names besides those of the Services and pods, such as your Ingress's.
+  names: []
+
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+
+# Any setting of treaty.conf(5), such as `late_after: 5min`. These override the chart's.
+settings: {}
+
+# Further Secrets for settings that name a file. Each is mounted at /run/treaty/secrets/NAME.
+secrets: []
+
+resources:
+  requests: {cpu: 500m, memory: 512Mi}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {} # empty: the nodes prefer different machines
+priorityClassName: ""
+clusterDomain: cluster.local

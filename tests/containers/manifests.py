@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Validates each variant of the Helm chart, and the compose file. Nothing is started.
+
+usage: manifests.py BUILD_DIR TREATYD
+"""
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import yaml
+
+sys.dont_write_bytecode = True
+from chart import CHART, RELEASE, ROOT, check, helm_command, of_kind, output, render, tool  # noqa: E402
+from python_env import python_env  # noqa: E402
+
+build, treatyd = sys.argv[1:]
+STORE = {"url": "postgresql://treaty@db1,db2/treaty", "passwordSecret": "store"}
+VARIANTS = {
+    "single": {"credentials": {"applications": ["order"]}},
+    "group": {"store": STORE, "podMonitor": {"enabled": True}},
+    "everything": {
+        "store": STORE, "group": {"replicas": 5}, "image": {"pullSecrets": ["pull"]},
+        "persistence": {"storageClass": "fast"}, "credentials": {"existingSecret": "mine"},
+        "agents": {"tlsSecret": "tls", "clientCASecret": "ca"},
+        "http": {"tlsSecret": "tls", "names": ["treaty.example"]},
+        "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+        "settings": {"archive_max": 2000000, "core_dumps": False, "late_after": "5min"},
+        "secrets": ["webhook"], "podAnnotations": {"team": "pay"}, "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "db", "operator": "Exists"}], "priorityClassName": "high",
+        "affinity": {"podAntiAffinity": {}}}}
+
+
+def check_selectors(name, manifests):
+    """Whatever selects pods finds exactly one workload, which has the ports that it names."""
+    pods = [m["spec"]["template"] for m in of_kind(manifests, "StatefulSet") + of_kind(manifests, "Deployment")]
+    for manifest in manifests:
+        spec = manifest.get("spec", {})
+        if "selector" not in spec:
+            continue
+        labels = spec["selector"].get("matchLabels", spec["selector"])
+        found = [pod for pod in pods if labels.items() <= pod["metadata"]["labels"].items()]
+        check(f"{name}: one workload matches", len(found) == 1, manifest)
+        wanted = {port["targetPort"] for port in spec.get("ports", [])} | {
+            endpoint["port"] for endpoint in spec.get("podMetricsEndpoints", [])}
+        check(f"{name}: the ports exist",
+              wanted <= {port["name"] for port in found[0]["spec"]["containers"][0]["ports"]}, manifest)
+
+
+def check_settings(name, variables):
+    """treatyd knows each variable, and accepts the whole."""
+    printed = output(treatyd, "--print-config", env=variables).splitlines()
+    settings = {line.partition(" = ")[0] for line in printed}
+    unknown = [key for key in variables if key.removeprefix("TREATY_").lower() not in settings]
+    check(f"{name}: all variables are settings", not unknown, unknown)
+
+
+def check_variant(name, values, folder):
+    output(*helm_command("lint", "--strict"), input=yaml.safe_dump(values))
+    manifests = render(values)
+    check_selectors(name, manifests)
+    [container] = of_kind(manifests, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"]
+    variables = {v["name"]: v["value"].replace("$(POD_NAME)", "treaty-0") for v in container["env"] if "value" in v}
+    check_settings(name, variables)
+    mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
+    for value in variables.values():
+        check(f"{name}: {value} is mounted", value[0] != "/" or mounts & {value, str(Path(value).parent)})
+    check(f"{name}: a group has budgets", len(of_kind(manifests, "PodDisruptionBudget")) == 2 * ("store" in values))
+    # The validator has no schema for the Prometheus Operator's resources.
+    path = Path(folder, name + ".yaml")
+    path.write_text(yaml.safe_dump_all(m for m in manifests if m["kind"] != "PodMonitor"))
+    return path
+
+
+def main():
+    validate = python_env(f"{build}/kubernetes-validate", str(Path(__file__).resolve().with_name("requirements.txt")))
+    with tempfile.TemporaryDirectory() as folder:
+        files = [check_variant(name, values, folder) for name, values in VARIANTS.items()]
+        output(f"{validate}/kubernetes-validate", "--strict", *files)
+    for values, says in (({"stoer": STORE}, "stoer"), ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
+                         ({"store": {"passwordSecret": "store"}}, "needs store.url")):
+        done = subprocess.run(helm_command("template", RELEASE), input=yaml.safe_dump(values),
+                              capture_output=True, text=True, check=False)
+        check(f"{values} is refused", done.returncode != 0 and says in done.stderr, done.stderr)
+
+    compose = ROOT / "packaging/container/compose.yaml"
+    services = yaml.safe_load(output(tool("docker-compose"), "--file", compose, "config"))["services"]
+    check_settings("compose", services["treatyd"]["environment"] | {"TREATY_AGENTS_AUTH": "required"})
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    versions = {chart["version"], chart["appVersion"], *re.findall(r"image: treaty.*:(\S+)", compose.read_text())}
+    check("the versions are treatyd's", versions == {output(treatyd, "--version").split()[1]}, versions)
+
+
+main()

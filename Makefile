@@ -23,6 +23,8 @@
 #                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
 #   make dist       build/treaty-VERSION.tar.gz: the last commit and the built console
 #   make deb        Debian packages from that tarball, in build/deb
+#   make image      container images from those packages; ENGINE=docker or podman
+#                   instead of buildah; BASE=IMAGE: the Debian image to build in
 #   make cov        line and branch coverage of tc/core
 #   make fuzz       SECONDS=30: each fuzzer for so long, to the first finding
 #   make soak       COUNT=20000: so many random cases of global transactions on
@@ -92,7 +94,7 @@ test:
 	@scripts/test quick
 
 test-slow:
-	@scripts/setup $(build) databases tests slow polyglot mysql postgresql18 go registries
+	@scripts/setup $(build) databases tests slow polyglot mysql postgresql18 go registries helm
 	@scripts/test slow
 
 bench:
@@ -114,7 +116,8 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow polyglot kafka deb chroot mysql postgresql18 go registries
+	@scripts/setup $(build) databases tests slow polyglot kafka deb chroot buildah containers \
+		mysql postgresql18 go registries helm
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps
@@ -131,7 +134,11 @@ deb:
 	@MYSQL_CLIENT=libmariadb scripts/setup build deb $(if $(prebuilt),,console)
 	@scripts/deb
 
+image: deb
+	@$(if $(ENGINE),,scripts/setup buildah)
+	@packaging/container/build build/deb
+
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install dist deb clean
+.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install dist deb image clean

@@ -45,6 +45,8 @@ func (d Delivery) object() object {
 type Message struct {
 	Name       string
 	Deliveries []Delivery
+	// BusinessKey is what operators search for. It need not be unique.
+	BusinessKey string
 	// Ordered makes each delivery wait for the one before it.
 	Ordered bool
 	// IdempotencyKey makes a second Publish with the same Name send nothing.
@@ -65,14 +67,15 @@ func (c *Client) messageRequest(m Message, submit bool) request {
 		deliveries = append(deliveries, d.object())
 	}
 	return request{op: "message", path: "messages", key: keyOrRandom(m.IdempotencyKey), body: object{
-		"name":        m.Name,
-		"submit":      submit,
-		"deliveries":  deliveries,
-		"ordered":     optional(m.Ordered),
-		"check":       optional(m.Check),
-		"headers":     m.CheckHeaders,
-		"timeout_ms":  optional(milliseconds(m.Timeout)),
-		"application": optional(c.application),
+		"name":         m.Name,
+		"business_key": optional(m.BusinessKey),
+		"submit":       submit,
+		"deliveries":   deliveries,
+		"ordered":      optional(m.Ordered),
+		"check":        optional(m.Check),
+		"headers":      m.CheckHeaders,
+		"timeout_ms":   optional(milliseconds(m.Timeout)),
+		"application":  optional(c.application),
 	}}
 }
 

@@ -28,6 +28,9 @@ type State struct {
 
 // TxOptions configures a global transaction.
 type TxOptions struct {
+	// BusinessKey is what operators search for, such as "order-4711". It need
+	// not be unique. A block that joins a transaction ignores it.
+	BusinessKey string
 	// Timeout is the time after which the coordinator rolls an undecided
 	// transaction back. The default is the coordinator's, one minute.
 	Timeout time.Duration
@@ -118,10 +121,11 @@ func (c *Client) Begin(ctx context.Context, name string, options TxOptions) (xid
 	var state State
 	// An orphan that a lost attempt began is empty, and times out.
 	err = c.do(ctx, request{op: "begin", path: "transactions", key: keyOrRandom(""), harmless: true, body: object{
-		"name":        name,
-		"application": optional(c.application),
-		"timeout_ms":  optional(milliseconds(options.Timeout)),
-		"ordered":     optional(options.Ordered),
+		"name":         name,
+		"business_key": optional(options.BusinessKey),
+		"application":  optional(c.application),
+		"timeout_ms":   optional(milliseconds(options.Timeout)),
+		"ordered":      optional(options.Ordered),
 	}}, &state)
 	return state.XID, err
 }

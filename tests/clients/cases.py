@@ -511,6 +511,19 @@ def a_malformed_participant_call_is_rejected(s):
     same(s.effects(note), [])
 
 
+@adapter_case
+def a_business_key_labels_transactions_and_messages(s):
+    """It is not unique, and a request that has one is still repeated safely."""
+    key, note = unique(), unique()
+    relay = Relay(s.tc, transactions=[lose_response], messages=[lose_response])
+    publish = {"do": "publish", "name": note, "deliveries": [s.delivery(note)]}
+    steps = [block(), block(), publish, s.message(s.db, note)]
+    xids = s.run(*[step | {"business_key": key} for step in steps], servers=[relay.url])
+    same([s.tc.outcome(xid) for xid in xids], ["Committed"] * 4)
+    found = s.tc.api("search?q=" + key)["transactions"]
+    same([(t["xid"], t["business_key"]) for t in found], [(xid, key) for xid in xids[::-1]])
+
+
 @case
 def a_saga_runs_once_for_a_business_key(s):
     note = unique()

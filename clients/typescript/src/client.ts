@@ -234,9 +234,11 @@ export class Treaty {
 	/** Sends a request that begins something, with one idempotency key for all attempts. */
 	#create<T extends api.TransactionState>(
 		request: Pick<ApiRequest, 'action' | 'path' | 'effect'>,
-		options: api.PublishOptions & { businessKey?: string | undefined; [member: string]: unknown },
+		options: api.PublishOptions & Record<string, unknown>,
 	): Promise<T> {
-		const { signal, idempotencyKey = options.businessKey === undefined ? randomUUID() : undefined, ...members } = options;
+		// Only a saga's business key makes its start idempotent.
+		const keyed = request.path === 'sagas' && options.businessKey !== undefined;
+		const { signal, idempotencyKey = keyed ? undefined : randomUUID(), ...members } = options;
 		const body = { application: this.#application, ...snakeCase(members) };
 		return this.#transport.request({ ...request, body, idempotencyKey, signal, waitMs: options.waitMs });
 	}

@@ -20,8 +20,13 @@ export type TreatyOptions = Optional<{
 
 export type CallOptions = Optional<{ signal: AbortSignal }>;
 export type WaitOptions = CallOptions & Optional<{ /** How long to wait for phase two. */ waitMs: number }>;
-export type BeginOptions = CallOptions & Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
+type KeyOptions = Optional<{
+	/** What operators search for, such as `order-4711`. It need not be unique. */
+	businessKey: string;
+}>;
+export type BeginOptions = CallOptions & KeyOptions & Optional<{ timeoutMs: number; ordered: boolean; idempotencyKey: string }>;
 export type TransactionOptions = WaitOptions &
+	KeyOptions &
 	Optional<{
 		timeoutMs: number;
 		ordered: boolean;
@@ -48,7 +53,7 @@ export type Delivery = ({ to: string; topic?: never } | { topic: string; to?: ne
 		refused: readonly (number | object)[];
 	}>;
 
-export type PublishOptions = WaitOptions & Optional<{ ordered: boolean; idempotencyKey: string }>;
+export type PublishOptions = WaitOptions & KeyOptions & Optional<{ ordered: boolean; idempotencyKey: string }>;
 
 export type LocalMessage = {
 	name: string;
@@ -56,6 +61,7 @@ export type LocalMessage = {
 	check: string;
 } & Optional<{
 	deliveries: readonly Delivery[];
+	businessKey: string;
 	/** Headers for the check-back. */
 	headers: Readonly<Record<string, string>>;
 	timeoutMs: number;

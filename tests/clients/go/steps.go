@@ -96,7 +96,7 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "xid":
 		return r.push(treaty.XID(ctx), nil)
 	case "transaction":
-		return r.client.TransactionWith(ctx, s.Name, treaty.TxOptions{Timeout: timeout, New: s.New},
+		return r.client.TransactionWith(ctx, s.Name, treaty.TxOptions{Timeout: timeout, New: s.New, BusinessKey: s.BusinessKey},
 			func(ctx context.Context) error { return enter(ctx, treaty.XID(ctx)) })
 	case "commit":
 		return r.client.Commit(ctx, s.XID, 0)
@@ -118,11 +118,11 @@ func (r *run) step(ctx context.Context, s step) error {
 			Definition: s.Definition, Input: s.Input, BusinessKey: s.BusinessKey, Wait: s.WaitMS * time.Millisecond})
 		return r.push(object{"xid": state.XID, "status": state.Status}, err)
 	case "publish":
-		return r.push(r.client.Publish(ctx, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, IdempotencyKey: s.IdempotencyKey}))
+		return r.push(r.client.Publish(ctx, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, IdempotencyKey: s.IdempotencyKey, BusinessKey: s.BusinessKey}))
 	case "send":
 		return r.client.Send(ctx, s.Delivery)
 	case "message":
-		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout}, s.Note, s.Deadlock, enter)
+		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout, BusinessKey: s.BusinessKey}, s.Note, s.Deadlock, enter)
 	}
 	return fmt.Errorf("unknown step %q", s.Do)
 }

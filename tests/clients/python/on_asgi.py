@@ -73,6 +73,7 @@ class Service(steps.Service):
             match step["do"]:
                 case "transaction":
                     async with client.transaction(step["name"], new=step.get("new", False),
+                                                  business_key=step.get("business_key"),
                                                   timeout=seconds(step, "timeout_ms")) as tx:
                         results.append(tx.xid)
                         await self.steps(client, step["steps"], results)
@@ -97,11 +98,13 @@ class Service(steps.Service):
                 case "publish":
                     results.append(await client.publish(
                         step["name"], step["deliveries"],
+                        business_key=step.get("business_key"),
                         idempotency_key=step.get("idempotency_key")))
                 case "send":
                     await client.send(**step["delivery"])
                 case "message":
                     async with client.message(step["name"], self.barriers[step["db"]],
+                                              business_key=step.get("business_key"),
                                               check=step["check"],
                                               timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)

@@ -98,6 +98,7 @@ class Service:
                     results.append(treaty.current_xid())
                 case "transaction":
                     with client.transaction(step["name"], timeout=seconds(step, "timeout_ms"),
+                                            business_key=step.get("business_key"),
                                             new=step.get("new", False)) as tx:
                         results.append(tx.xid)
                         self.steps(client, step["steps"], results)
@@ -123,11 +124,13 @@ class Service:
                     results.append({"xid": saga.xid, "status": saga.status})
                 case "publish":
                     results.append(client.publish(step["name"], step["deliveries"],
+                                                  business_key=step.get("business_key"),
                                                   idempotency_key=step.get("idempotency_key")))
                 case "send":
                     client.send(**step["delivery"])
                 case "message":
                     with client.message(step["name"], self.barriers[step["db"]],
+                                        business_key=step.get("business_key"),
                                         check=step["check"], deliveries=step["deliveries"],
                                         timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)

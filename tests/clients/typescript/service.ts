@@ -80,7 +80,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		case 'xid':
 			return results.push(currentXid() ?? null);
 		case 'transaction':
-			return treaty.transaction(step.name, enter, { timeoutMs: step.timeout_ms, independent: step.new });
+			return treaty.transaction(step.name, enter, { timeoutMs: step.timeout_ms, independent: step.new, businessKey: step.business_key });
 		case 'commit':
 			return treaty.commit(step.xid);
 		case 'fail':
@@ -99,12 +99,12 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			return results.push({ xid, status });
 		}
 		case 'publish':
-			return results.push(await treaty.publish(step.name, step.deliveries, { idempotencyKey: step.idempotency_key }));
+			return results.push(await treaty.publish(step.name, step.deliveries, { idempotencyKey: step.idempotency_key, businessKey: step.business_key }));
 		case 'send':
 			return treaty.send(step.delivery);
 		case 'message': {
-			const { name, check, deliveries, timeout_ms: timeoutMs } = step;
-			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs }, async (connection, { xid }) => {
+			const { name, check, deliveries, timeout_ms: timeoutMs, business_key: businessKey } = step;
+			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs, businessKey }, async (connection, { xid }) => {
 				await recordEffect(step.db, connection, xid, 'sent', step.note);
 				if (step.deadlock) await connection.query('ROLLBACK', []);
 				await enter(xid);

@@ -125,12 +125,12 @@ class AsyncClient:
             await self._clean_up(self.rollback(xid, why=type(error).__name__))
 
     async def begin(self, name: str, *, timeout: float | None = None,
-                    ordered: bool = False) -> str:
+                    ordered: bool = False, business_key: str | None = None) -> str:
         """Begins a transaction and returns its xid, without binding it."""
         answer = await self._create(
             f"begin of {name!r}", "transactions",
-            {"name": name, "timeout_ms": _ms(timeout), "ordered": ordered}, _new_key(),
-            harmless=True)
+            {"name": name, "timeout_ms": _ms(timeout), "ordered": ordered,
+             "business_key": business_key}, _new_key(), harmless=True)
         return checked(answer["xid"])
 
     async def commit(self, xid: str, *, wait: float = 0) -> None:
@@ -176,15 +176,18 @@ class AsyncClient:
 
     @asynccontextmanager
     async def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
-                          ordered: bool = False, new: bool = False) -> AsyncIterator[Transaction]:
+                          ordered: bool = False, new: bool = False,
+                          business_key: str | None = None) -> AsyncIterator[Transaction]:
         """Runs a block in a global transaction, and commits unless the block raises.
 
         The commit raises RolledBack or Unknown. Inside another transaction the block
         joins that one, unless it is `new`; its failure then rolls back the whole.
+        `business_key` is what operators search for; a block that joins ignores it.
         """
         binding = Binding(None) if new else current_binding()
         began = binding.xid is None
-        xid = binding.xid or await self.begin(name, timeout=timeout, ordered=ordered)
+        xid = binding.xid or await self.begin(name, timeout=timeout, ordered=ordered,
+                                              business_key=business_key)
         if began:
             binding = Binding(xid)
         try:
@@ -268,10 +271,12 @@ class AsyncClient:
                     answer["run"])
 
     async def publish(self, name: str, deliveries: Iterable[Delivery], *,
-                      idempotency_key: str | None = None, wait: float = 0) -> str:
+                      idempotency_key: str | None = None, wait: float = 0,
+                      business_key: str | None = None) -> str:
         """Sends a message that is tied to no transaction, and returns its xid."""
         answer = await self._create(f"publishing {name!r}", "messages", {
             "name": name, "submit": True, "deliveries": list(deliveries), "wait_ms": _ms(wait),
+            "business_key": business_key,
         }, idempotency_key or _new_key())
         if "Rollback" in answer["status"]:  # the key belongs to a cancelled message
             raise RolledBack(f"message {answer['xid']} was rolled back", xid=answer["xid"])
@@ -284,7 +289,8 @@ class AsyncClient:
     @asynccontextmanager
     async def message(self, name: str, barrier: BaseBarrier[DB], *, check: str,
                       deliveries: Iterable[Delivery] = (), timeout: float | None = None,
-                      headers: Mapping[str, str] | None = None) -> AsyncIterator[Message[DB]]:
+                      headers: Mapping[str, str] | None = None,
+                      business_key: str | None = None) -> AsyncIterator[Message[DB]]:
         """Runs a block in a local transaction, and sends the message if that commits.
 
         `check` is the URL of the barrier's CheckBack, and `headers` are for that call.
@@ -296,6 +302,7 @@ class AsyncClient:
         xid = (await self._create(f"preparing {name!r}", "messages", {
             "name": name, "submit": False, "deliveries": deliveries or None, "check": check,
             "headers": dict(headers) if headers else None, "timeout_ms": _ms(timeout),
+            "business_key": business_key,
         }, _new_key(), harmless=True))["xid"]
         committing = False
         try:
@@ -350,16 +357,17 @@ class Client:
     send = _blocking(AsyncClient.send)
 
     def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
-                    ordered: bool = False, new: bool = False,
+                    ordered: bool = False, new: bool = False, business_key: str | None = None,
                     ) -> AbstractContextManager[Transaction, None]:
         """See AsyncClient.transaction()."""
         return BlockingContext(self._core.transaction(
-            name, timeout=timeout, wait=wait, ordered=ordered, new=new))
+            name, timeout=timeout, wait=wait, ordered=ordered, new=new, business_key=business_key))
 
     def message(self, name: str, barrier: Barrier[DB], *, check: str,
                 deliveries: Iterable[Delivery] = (), timeout: float | None = None,
-                headers: Mapping[str, str] | None = None,
+                headers: Mapping[str, str] | None = None, business_key: str | None = None,
                 ) -> AbstractContextManager[Message[DB], None]:
         """See AsyncClient.message()."""
         return BlockingContext(self._core.message(
-            name, barrier, check=check, deliveries=deliveries, timeout=timeout, headers=headers))
+            name, barrier, check=check, deliveries=deliveries, timeout=timeout, headers=headers,
+            business_key=business_key))

@@ -93,6 +93,8 @@ static const struct proxy_setting settings[] = {
 
 	{ "", { "name", "Only for `treaty run`", SET_TEXT, AT(name), 0, 0, false,
 	  "The name of the global transaction. Default: the command's file name." } },
+	{ "", { "business_key", NULL, SET_TEXT, AT(business_key), 0, 0, false,
+	  "The business key by which operators find the global transaction." } },
 	{ "10min", { "timeout", NULL, SET_TIME, AT(timeout_ms), 100, 30 * DAY, false,
 	  "After this time the command is terminated and its changes are undone." } },
 	{ "5min", { "finish_timeout", NULL, SET_TIME, AT(finish_timeout_ms), 100, 30 * DAY, false,

@@ -48,7 +48,8 @@ struct proxy_config {
 	const char *triggers, *unprotected;
 	const char *trust_tables, *trust_functions;
 
-	const char *name; /* these three: ACTION_RUN only */
+	const char *name; /* these four: ACTION_RUN only */
+	const char *business_key;
 	uint64_t timeout_ms, finish_timeout_ms;
 };
 

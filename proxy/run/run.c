@@ -96,11 +96,16 @@ static int begin_transaction(struct script_run *r, struct buf *why)
 	const struct proxy_config *c = r->proxy->config;
 	const char *file = strrchr(c->command[0], '/');
 	const char *name = *c->name ? c->name : file ? file + 1 : c->command[0];
+	const struct treaty_begin_options options = {
+		.size = sizeof options,
+		.name = name,
+		.timeout_ms = (uint32_t)c->timeout_ms,
+		.business_key = c->business_key
+	};
 	int rc;
 
 	r->deadline_ms = clock_ms() + c->timeout_ms;
-	rc = treaty_begin(r->proxy->agent, name, (uint32_t)c->timeout_ms,
-			  &r->tx);
+	rc = treaty_begin_with(r->proxy->agent, &options, &r->tx);
 	if (rc != TREATY_OK) {
 		buf_printf(why, "cannot begin a global transaction: %s",
 			   treaty_last_error());

@@ -59,12 +59,13 @@ def balances_are(what, expected):
     check(what, found == expected, found)
 
 
-run, xid, folder = paused()
+run, xid, folder = paused(WRITE, "--business-key", "close-2026")
 balances_are("the writes are visible at once", [1, 2, 3, 4])
 with open(f"/proc/{run.pid}/cmdline", encoding="utf-8") as arguments:
     check("ps shows no password", "treaty:treaty" not in arguments.read())
 check("success is silent", ends("exit 0 commits", run, 0) == "")
 check("it is committed", w.tc.status(xid) == "Committed", w.tc.status(xid))
+check("it is found by its key", w.tc.good("find", "-q", "close-2026").split() == [xid])
 check("its directory is gone", not os.path.exists(folder))
 for dsn in direct:
     check("no undo record is left", w.sql(dsn, "SELECT count(*) FROM undo_log") == "0")

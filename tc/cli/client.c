@@ -9,6 +9,7 @@
 #include <curl/curl.h>
 
 #define ANSWER_MAX (64u << 20)
+#define SILENCE_S  600L /* of a response that has a sink */
 #define CONNECT_MS 5000L
 
 /* ---- URLs ---- */
@@ -29,8 +30,8 @@ static void put_escaped(struct buf *out, const char *text)
 
 void url_init(struct url *u, struct cli *c, const char *path)
 {
+	*u = (struct url){ .has_query = false };
 	buf_init(&u->text, &c->arena.as_mem);
-	u->has_query = u->drop = u->dry = u->plain = false;
 	buf_put_text(&u->text, c->server);
 	buf_put_text(&u->text, path);
 }
@@ -63,6 +64,34 @@ static size_t take_body(char *data, size_t size, size_t n, void *ctx)
 
 	buf_put(body, (struct bytes){ (const uint8_t *)data, size * n });
 	return buf_error(body) == OK ? size * n : 0;
+}
+
+struct sunk_response {
+	CURL *curl;
+	const struct url *url;
+	struct answer *answer;
+};
+
+/* An error's body is collected as usual. */
+static size_t sink_body(char *data, size_t size, size_t n, void *ctx)
+{
+	struct sunk_response *r = ctx;
+	struct bytes part = { (const uint8_t *)data, size * n };
+
+	(void)curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE,
+				&r->answer->status);
+	if (r->answer->status != 200)
+		return take_body(data, size, n, &r->answer->body);
+	return r->url->sink(r->url->sink_ctx, part) ? part.len : 0;
+}
+
+static void set_up_sink(struct sunk_response *r)
+{
+	(void)curl_easy_setopt(r->curl, CURLOPT_TIMEOUT_MS, 0L);
+	(void)curl_easy_setopt(r->curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
+	(void)curl_easy_setopt(r->curl, CURLOPT_LOW_SPEED_TIME, SILENCE_S);
+	(void)curl_easy_setopt(r->curl, CURLOPT_WRITEFUNCTION, sink_body);
+	(void)curl_easy_setopt(r->curl, CURLOPT_WRITEDATA, r);
 }
 
 /* One header more; NULL and nothing left if there is no memory. */
@@ -304,6 +333,7 @@ static CURLcode perform(struct cli *c, struct url *u, const struct buf *body,
 {
 	CURL *curl = curl_easy_init();
 	struct curl_slist *list = headers(c);
+	struct sunk_response sunk = { curl, u, out };
 	CURLcode rc = CURLE_OUT_OF_MEMORY;
 	curl_off_t us = 0;
 	long sent = 0, led = 0;
@@ -312,6 +342,8 @@ static CURLcode perform(struct cli *c, struct url *u, const struct buf *body,
 		rc = set_up(curl, u, body, list,
 			    c->timeout_ms ? c->timeout_ms : REPLY_MS,
 			    &out->body);
+	if (rc == CURLE_OK && u->sink)
+		set_up_sink(&sunk);
 	if (rc == CURLE_OK)
 		rc = set_up_tls(curl, c);
 	if (rc == CURLE_OK)
@@ -354,7 +386,9 @@ int ask(struct cli *c, struct url *u, const struct buf *body,
 	}
 	held = changes(u, body) && interrupt_begin(c);
 	rc = perform(c, u, body, out);
-	if (rc != CURLE_OK)
+	if (rc != CURLE_OK && u->sink && out->status == 200)
+		code = EXIT_FAILED;
+	else if (rc != CURLE_OK)
 		code = no_answer(c, rc, out);
 	else if (!u->plain || out->status != 200)
 		code = judge(c, out, changes(u, body));

@@ -18,6 +18,10 @@ struct url {
 	bool drop;  /* DELETE it */
 	bool dry;   /* a POST that changes nothing */
 	bool plain; /* the answer is no JSON */
+	/* With .plain: takes the body of a 200 piece by piece, however long that
+	 * lasts. False ends the transfer. The caller reports one that broke off. */
+	bool (*sink)(void *ctx, struct bytes part);
+	void *sink_ctx;
 };
 
 /* Path segments and parameters are escaped here. */

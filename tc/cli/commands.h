@@ -19,6 +19,8 @@ command_fn command_token_list, command_token_create, command_token_revoke;
 /* command/at_check.c */
 command_fn command_at_check;
 
+/* command/find/ */
+command_fn command_find, command_export_transactions, command_export_audit;
 /* command/audit.c */
 command_fn command_audit;
 

@@ -133,7 +133,8 @@ static int put_time_param(struct url *u, const char *name, const char *text)
 	return EXIT_OK;
 }
 
-int filter_put_times(struct url *u, const char *since, const char *until)
+/* A time without a zone is local. */
+static int filter_put_times(struct url *u, const char *since, const char *until)
 {
 	int rc = put_time_param(u, "since", since);
 
@@ -161,4 +162,12 @@ int filter_put(struct url *u, const struct filter *f)
 	if (filter_put_times(u, f->since, f->until) != EXIT_OK)
 		return EXIT_USAGE;
 	return put_max_age(u, f->max_age);
+}
+
+int filter_put_audit(struct url *u, const struct audit_options *f)
+{
+	url_param(u, "actor", f->actor);
+	url_param(u, "action", f->action);
+	url_param(u, "xid", f->xid);
+	return filter_put_times(u, f->since, f->until);
 }

@@ -43,9 +43,22 @@ bool filter_given(const struct filter *f);
 /* Everything but the limit, as the query of a list. EXIT_OK, or EXIT_USAGE
  * after saying what is wrong. */
 MUST_CHECK int filter_put(struct url *u, const struct filter *f);
-/* The values of --since and --until, or NULL, as parameters. A time without a zone is
- * local. Returns as filter_put(). */
-MUST_CHECK int filter_put_times(struct url *u, const char *since,
-				const char *until);
+
+/* Which entries of the audit log are meant. */
+struct audit_options {
+	const char *actor, *action, *xid, *since, *until;
+};
+
+#define AUDIT_OPTIONS(f)                                                       \
+	{ "actor", 0, &(f)->actor, NULL },                                     \
+		{ "action", 0, &(f)->action, NULL },                           \
+		{ "xid", 0, &(f)->xid, NULL },                                 \
+		{ "since", 0, &(f)->since, NULL },                             \
+	{                                                                      \
+		"until", 0, &(f)->until, NULL                                  \
+	}
+
+/* As filter_put(). */
+MUST_CHECK int filter_put_audit(struct url *u, const struct audit_options *f);
 
 #endif

@@ -10,23 +10,39 @@
 	"  --dry-run           show what would change, and do nothing\n"       \
 	"  -y, --yes           do not ask for confirmation\n"
 
-#define FILTER_HELP                                                            \
-	"  --hung              only those that need attention\n"               \
-	"  --late              only overdue ones: phase two has taken\n"       \
-	"                      longer than late_after\n"                       \
-	"  --stopped           only paused ones\n"                             \
-	"  --in-doubt          only those in doubt during a hold\n"            \
-	"  --status STATUS     a name such as RollbackRetrying, or a code\n"   \
-	"  --kind plain|message|saga\n"                                        \
-	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"            \
-	"  --application NAME  begun by this application\n"                    \
-	"  --resource ID       with a branch on this resource\n"               \
-	"  --name NAME         with exactly this name\n"                       \
-	"  --business-key TEXT  with exactly this business key\n"              \
-	"  --text TEXT         with this text in the name, application or\n"   \
-	"                      business key, or with this xid\n"               \
-	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"    \
-	"  --max-age SPAN      at most this old\n"
+#define FILTER_HELP                                                                  \
+	"  --hung              only those that need attention\n"                     \
+	"  --late              only overdue ones: phase two has taken\n"             \
+	"                      longer than late_after\n"                             \
+	"  --stopped           only paused ones\n"                                   \
+	"  --in-doubt          only those in doubt during a hold\n"                  \
+	"  --status STATUS     a name such as RollbackRetrying, or a code\n"         \
+	"  --kind plain|message|saga\n"                                              \
+	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"                  \
+	"  --application NAME  begun by this application\n"                          \
+	"  --resource ID       with a branch on this resource\n"                     \
+	"  --name NAME         with this name\n"                                     \
+	"  --business-key TEXT  with this business key\n"                            \
+	"  --text TEXT         with this text in the name, application or\n"         \
+	"                      business key, or these last digits of the xid\n"      \
+	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"          \
+	"  --max-age SPAN      at most this old\n"                                   \
+	"  --incident ID       only those of this incident (treaty status)\n"        \
+	"  --since TIME        begun at or after this time: 10s or 2h ago, 14:30,\n" \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"        \
+	"  --until TIME        begun before this time\n"
+
+#define AUDIT_HELP                                                               \
+	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n" \
+	"  --action ACTION     only this action: retry, resolve, login, …\n"   \
+	"  --xid XID           only this transaction\n"                          \
+	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"   \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"    \
+	"  --until TIME        before this time\n"
+
+#define EXPORT_HELP                                                                 \
+	"  --format csv|json   default: json for --json or a FILE.json, else csv\n" \
+	"  -o, --out FILE      write this file, only if the export is complete\n"
 
 #define MANY_HELP                                                                  \
 	"\n"                                                                       \
@@ -55,6 +71,7 @@ static const struct {
 	  "Operate a Treaty coordinator (treatyd) through its HTTP API.\n"
 	  "\n"
 	  "Transactions:\n"
+	  "  treaty find         search by xid, last digits, business key or name\n"
 	  "  treaty tx list      list transactions, those that need attention "
 	  "first\n"
 	  "  treaty tx show      show branches, errors, dirty rows and "
@@ -84,6 +101,7 @@ static const struct {
 	  "  treaty agent        list, show: connected agents and HTTP "
 	  "participants\n"
 	  "  treaty audit        the audit log\n"
+	  "  treaty export       transactions, audit: write CSV or JSON\n"
 	  "  treaty webhook      test: send a test alert\n"
 	  "  treaty bench        measure throughput and latency\n"
 	  "\n"
@@ -385,17 +403,36 @@ static const struct {
 			"Show an agent's details. NAME is a peer, application, "
 			"instance, address or\n"
 			"resource.\n" },
-	{ "audit",
-	  "usage: treaty audit [OPTION …]\n"
+	{ "audit", "usage: treaty audit [OPTION …]\n"
+		   "\n"
+		   "Show the audit log, newest entry first.\n"
+		   "\n" AUDIT_HELP
+		   "  --changes           also show what each action changed\n"
+		   "  -n, --limit N       page size, up to 1000 (default: 50)\n"
+		   "  --before ID         show the next page\n" },
+	{ "find",
+	  "usage: treaty find TEXT [OPTION …]\n"
 	  "\n"
-	  "Show the audit log, newest entry first.\n"
+	  "Search active and completed transactions. TEXT is an xid, at least three of its\n"
+	  "last digits, a business key or its last word, or a name, in any case. Exits\n"
+	  "with 3 if nothing matches.\n"
 	  "\n"
-	  "  --actor ACTOR       only this actor, such as \"user alice\"\n"
-	  "  --action ACTION     only this action: retry, resolve, login, …\n"
-	  "  --xid XID           only this transaction\n"
-	  "  --changes           also show what each action changed\n"
 	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
-	  "  --before ID         show the next page\n" },
+	  "  --after CURSOR      show the next page\n"
+	  "  -q, --quiet         print only xids, one per line\n" },
+	{ "export transactions",
+	  "usage: treaty export transactions [OPTION …]\n"
+	  "\n"
+	  "Export active and completed transactions, newest first. Exits with 1 if the\n"
+	  "export is incomplete.\n"
+	  "\n" EXPORT_HELP "  --active            only active ones\n"
+	  "  --finished          only completed ones\n" FILTER_HELP },
+	{ "export audit",
+	  "usage: treaty export audit [OPTION …]\n"
+	  "\n"
+	  "Export the audit log, newest entry first. Exits with 1 if the export is\n"
+	  "incomplete.\n"
+	  "\n" EXPORT_HELP AUDIT_HELP },
 	{ "topic list", "usage: treaty topic list [TOPIC]\n"
 			"\n"
 			"List the subscribers of one topic or all topics.\n" },
@@ -601,6 +638,7 @@ static const struct {
 	  "  --application NAME  name towards treatyd (default: treaty-run)\n"
 	  "  --key-file FILE     that application's key, if treatyd requires one\n"
 	  "  --name NAME         name of the transaction (default: the command's)\n"
+	  "  --business-key KEY  by which operators find the transaction\n"
 	  "  --timeout TIME      end the command and undo it after this (default: 10min)\n"
 	  "  --finish-timeout TIME  wait this long for phase two (default: 5min)\n"
 	  "  --config FILE       read settings from a file of treaty-proxy\n"

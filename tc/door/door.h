@@ -131,6 +131,11 @@ struct door_port {
 	struct door_lead (*lead)(void *ctx);
 	const struct core *(*core)(void *ctx);
 	struct store *(*store)(void *ctx);
+	/* The transactions that have ended and are not in the store yet, with short
+	 * summaries. NULL: there never are any. */
+	void (*unstored)(void *ctx,
+			 void (*each)(void *each_ctx, const struct archive *),
+			 void *each_ctx);
 	/* Of another door; nothing but zeros if it is not open. */
 	struct door_stats (*door_stats)(void *ctx, enum door_number door);
 	/* Where another door listens, tcp://host:port; NULL: it is not open. */

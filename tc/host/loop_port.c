@@ -201,6 +201,17 @@ static struct door_kept port_kept(void *ctx)
 	return ((struct loop *)ctx)->kept;
 }
 
+static void port_unstored(void *ctx,
+			  void (*each)(void *each_ctx, const struct archive *),
+			  void *each_ctx)
+{
+	const struct effect_list *rows = &((struct loop *)ctx)->turn.rows;
+
+	for (size_t i = 0; i < rows->n; i++)
+		if (rows->items[i].type == FX_ARCHIVE)
+			each(each_ctx, &rows->items[i].archive);
+}
+
 static uint64_t port_now_ms(void *ctx)
 {
 	return ((struct loop *)ctx)->now_ms;
@@ -354,6 +365,7 @@ void loop_port_init(struct loop *l)
 				      .state = port_state,
 				      .core = port_core,
 				      .store = port_store,
+				      .unstored = port_unstored,
 				      .door_stats = port_door_stats,
 				      .door_address = port_door_address,
 				      .agents = port_agents,

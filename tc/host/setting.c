@@ -225,8 +225,8 @@ const struct setting settings[] = {
 	  "them." },
 	{ "http_streams_max", NULL, SET_NUMBER, AT(http.streams_max),
 	  0, 100000, false,
-	  "Maximum number of those connections that are event streams, which the\n"
-	  "console uses; never more than half." },
+	  "Maximum number of those connections that are exports, or event streams\n"
+	  "of the console; never more than half." },
 	{ "http_tls_cert", NULL, SET_TEXT, AT(http.tls.cert), 0, 0, false,
 	  "Server certificate (PEM, with its chain). Empty: plain HTTP. SIGHUP\n"
 	  "reloads the file." },

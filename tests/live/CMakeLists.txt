@@ -138,6 +138,8 @@ live_script(store_identity ${source} ${treatyd} ${treaty})
 live_script(cli_terminal ${treatyd} ${treaty})
 live_script(cli_operate ${treatyd} ${treaty})
 live_script(seata_repair ${source} ${treatyd} ${treaty})
+live_script(find ${treatyd} ${treaty})
+live_page(search_docs docs/operate/search.md 4)
 live_script(cli_lost ${treatyd} ${treaty})
 live_script(cli_bench ${treatyd} ${treaty})
 

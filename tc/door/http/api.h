@@ -79,6 +79,7 @@ struct http_call {
 	struct bytes xid;
 	struct bytes about; /* what else was named, for the answer */
 	uint64_t wait_ms;   /* how long the core was asked to wait */
+	uint64_t wall_ms;   /* see query_now() */
 	void *work;         /* what a route keeps from question to question */
 	bool secret;        /* its body, arena and answer are to be wiped */
 	struct http_hash {

@@ -389,7 +389,7 @@ static bool read_query(const struct http_api *api, struct http_call *call,
 	       (!call->vars[0].data || http_which(api, call, answer));
 }
 
-static bool may_listen(const struct http_api *api, struct http_answer *answer)
+bool http_stream_allowed(const struct http_api *api, struct http_answer *answer)
 {
 	if (api->port->state(api->port->ctx) == HOST_DRAINING) {
 		http_problem(
@@ -401,7 +401,7 @@ static bool may_listen(const struct http_api *api, struct http_answer *answer)
 	if (api->streams_now < api->streams_max)
 		return true;
 	http_problem(answer, PROBLEM_LIMIT,
-		     "the limit of %zu event streams is reached "
+		     "the limit of %zu event streams and exports is reached "
 		     "(http_streams_max); close a console tab, or poll "
 		     "instead",
 		     api->streams_now);
@@ -416,7 +416,7 @@ enum http_verdict http_events(const struct http_api *api,
 	struct http_stream *stream;
 
 	(void)request;
-	if (!read_query(api, call, answer) || !may_listen(api, answer))
+	if (!read_query(api, call, answer) || !http_stream_allowed(api, answer))
 		return HTTP_ANSWERED;
 	stream = arena_alloc(call->arena, sizeof *stream);
 	if (!stream)

@@ -64,6 +64,8 @@ struct http_news {
 };
 
 struct http_stream {
+	/* It is a download (find/export.h), and the rest is unused. */
+	struct http_export *exporting;
 	struct bytes xid; /* watched; empty: none */
 	uint64_t number;
 	bool begun; /* the first things were said */
@@ -78,6 +80,10 @@ struct http_stream {
 	struct store_inquiry *inquiry;
 	uint64_t asked_ms;
 };
+
+/* Whether one more stream may begin. If not, *answer says why. */
+bool http_stream_allowed(const struct http_api *api,
+			 struct http_answer *answer);
 
 void http_news_init(struct http_news *news, const struct mem *mem);
 void http_news_fini(struct http_news *news);

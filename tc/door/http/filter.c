@@ -155,6 +155,25 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 
 /* ---- finished ones ---- */
 
+bool filter_state(struct bytes text, bool *unfinished, bool *finished)
+{
+	bool all = match_equal(text, BYTES("all"));
+
+	*unfinished = all || match_equal(text, BYTES("unfinished")) ||
+		      match_equal(text, BYTES("active"));
+	*finished = all || match_equal(text, BYTES("finished")) ||
+		    match_equal(text, BYTES("completed"));
+	return *unfinished || *finished;
+}
+
+void filter_refuse_finished(struct http_answer *answer, const char *parameter)
+{
+	http_problem_at(answer, PROBLEM_BAD_QUERY, parameter,
+			"%s does not apply to completed transactions; omit "
+			"either it or state=finished",
+			parameter);
+}
+
 const char *filter_only_unfinished(const struct gtx_filter *f)
 {
 	return f->hung       ? "hung"

@@ -25,7 +25,14 @@ bool filter_is_any(const struct gtx_filter *f);
 const char *filter_take(struct gtx_filter *f, struct target_param p,
 			uint64_t wall_ms, bool *known);
 
+#define FILTER_STATE_WANTED "unfinished, finished or all"
+
+/* The parameter `state` of a list. */
+bool filter_state(struct bytes text, bool *unfinished, bool *finished);
+
 /* The first one that finished transactions are not kept with; NULL: none. */
 const char *filter_only_unfinished(const struct gtx_filter *f);
+/* Answers that this parameter does not apply to them. */
+void filter_refuse_finished(struct http_answer *answer, const char *parameter);
 
 #endif

@@ -69,6 +69,13 @@ bool query_span(struct bytes text, uint64_t *ms)
 	return false;
 }
 
+uint64_t query_now(const struct http_api *api, struct http_call *call)
+{
+	if (call->wall_ms == 0)
+		call->wall_ms = api->port->wall_ms(api->port->ctx);
+	return call->wall_ms;
+}
+
 bool query_time(struct bytes text, uint64_t now_ms, uint64_t *wall_ms)
 {
 	uint8_t copy[64];

@@ -23,6 +23,9 @@ query_take_fn query_take_none;
 /* "1500ms", "90s", "5m", "2h", "1d"; false: not a span. */
 bool query_span(struct bytes text, uint64_t *ms);
 
+/* The time from which a request's durations count back. It stays the same when the
+ * request is served again, so that the store gets the same query. */
+uint64_t query_now(const struct http_api *api, struct http_call *call);
 /* An RFC 3339 time, or a span that counts back from now_ms. *wall_ms is never 0. */
 bool query_time(struct bytes text, uint64_t now_ms, uint64_t *wall_ms);
 

@@ -66,6 +66,11 @@ const struct http_route http_routes[] = {
 	{ "GET", "/api/v1/agents", false, ACTION_READ, .serve = http_agents },
 	{ "GET", "/api/v1/audit?", false, ACTION_ADMINISTER,
 	  .serve = http_audit },
+	{ "GET", "/api/v1/search?", false, ACTION_READ, .serve = http_search },
+	{ "GET", "/api/v1/export/transactions?", false, ACTION_READ,
+	  .serve = http_export_transactions },
+	{ "GET", "/api/v1/export/audit?", false, ACTION_ADMINISTER,
+	  .serve = http_export_audit },
 
 	{ "GET", TRANSACTION, false, ACTION_STATUS, .serve = http_show },
 	{ "POST", TRANSACTION "/branches/{}/report", false, ACTION_SERVE,

@@ -48,6 +48,10 @@ extern const size_t http_n_routes;
 
 /* http/events.c */
 http_serve_fn http_events;
+/* http/find/export.c */
+http_serve_fn http_export_transactions, http_export_audit;
+/* http/find/search.c */
+http_serve_fn http_search;
 /* http/openapi.c */
 http_serve_fn http_openapi;
 

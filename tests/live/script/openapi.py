@@ -121,7 +121,8 @@ class Answer:
             self.bytes, self.json, self.code = b"", "", None
             return
         self.bytes = response.read()
-        self.json = json.loads(self.bytes) if self.bytes else None
+        self.json = (self.bytes.decode() if self.type == "text/csv" else
+                     json.loads(self.bytes) if self.bytes else None)
         self.code = self.json.get("code") if self.status >= 400 and \
             method != "HEAD" else None
 
@@ -896,6 +897,8 @@ def events():
     many = [call("listen") for _ in range(5)]
     if many[-1].code != "limit_reached":
         complain("listen", "no limit")
+    for name in ("exportTransactions", "exportAudit"):
+        call(name, expect="limit_reached")
     world.stop()
     next_event(stream, "closing")
     world.start()
@@ -1342,6 +1345,19 @@ def audit():
         call("listAudit", expect=200, query=query)
 
 
+def searches():
+    """live/find tests which rows come."""
+    for query in ("?q=order", "?q=" + world.kept, "?q=t&limit=1", "?q=t&after=2-5"):
+        call("search", expect=200, query=query)
+    call("search", expect="bad_query")
+    for name in ("listTransactions", "listAudit"):
+        call(name, expect=200, query="?since=1h&until=2100-01-01T00:00:00Z")
+    call("listTransactions", expect=200, query="?state=all")
+    for name in ("exportTransactions", "exportAudit"):
+        for query in ("", "?format=json", "?format=json&since=1h"):
+            call(name, expect=200, query=query)
+
+
 def missing():
     """Everything that is listed has come, but for what is rare."""
     for name, (_, _, operation) in by_id.items():
@@ -1362,7 +1378,7 @@ def main():
                      registrations, locks, limits, messages, letters, topics,
                      keys, webhook, people, machines, sagas, operate, batches,
                      jobs, lists, queries, bodies, nulls, envelopes, ids, audit,
-                     full):
+                     searches, full):
             part()
         missing()
     finally:

@@ -1,6 +1,7 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/client.h"
+#include "tc/cli/command/find/pages.h"
+#include "tc/cli/filter.h"
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/say.h"
@@ -18,10 +19,6 @@ static void print_audit(struct cli *c, const cJSON *answer)
 	const cJSON *entries = json_member(answer, "audit"), *e;
 	struct table t;
 
-	if (cJSON_GetArraySize(entries) == 0 && json_is_null(answer, "next")) {
-		buf_put_text(&c->out, "no entries\n");
-		return;
-	}
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(e, entries)
 	{
@@ -36,7 +33,6 @@ static void print_audit(struct cli *c, const cJSON *answer)
 			table_row_paint(&t, PAINT_YELLOW);
 	}
 	table_print(&t);
-	print_next(c, answer, "before");
 }
 
 /* Each with what it changed, in the coordinator's words. */
@@ -66,36 +62,51 @@ static void print_changes(struct cli *c, const cJSON *answer)
 			put_json_line(c, change);
 		}
 	}
-	print_next(c, answer, "before");
+}
+
+static void print_audit_page(struct cli *c, const struct paged_list *list,
+			     const cJSON *answer, bool changes)
+{
+	if (cJSON_GetArraySize(json_member(answer, "audit")) > 0)
+		(changes ? print_changes : print_audit)(c, answer);
+	else if (json_is_null(answer, "next"))
+		buf_put_text(&c->out, "no entries\n");
+	pages_print_end(c, list, answer);
 }
 
 int command_audit(struct cli *c, int argc, char **argv)
 {
-	const char *actor = NULL, *action = NULL, *xid = NULL;
-	const char *before = NULL, *limit = NULL;
+	struct paged_list list = { .member = "audit", .cursor = "before" };
+	struct audit_options filter = { .actor = NULL };
 	bool changes = false;
 	const struct option options[] = {
-		{ "actor", 0, &actor, NULL },
-		{ "action", 0, &action, NULL },
-		{ "xid", 0, &xid, NULL },
-		{ "before", 0, &before, NULL },
-		{ "limit", 'n', &limit, NULL },
+		AUDIT_OPTIONS(&filter),
+		{ "before", 0, &list.from, NULL },
+		{ "limit", 'n', &list.limit, NULL },
 		{ "changes", 0, NULL, &changes },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
 			  .options = options,
 			  .n_options = ARRAY_LEN(options) };
+	struct answer answer;
 	struct url u;
 	int rc;
 
 	if (!args_begin(c, "audit", &a, &rc))
 		return rc;
 	url_init(&u, c, "/api/v1/audit");
-	url_param(&u, "actor", actor);
-	url_param(&u, "action", action);
-	url_param(&u, "xid", xid);
-	url_param(&u, "before", before);
-	url_param(&u, "limit", limit);
-	return show_answer(c, &u, changes ? print_changes : print_audit);
+	rc = filter_put_audit(&u, &filter);
+	if (rc != EXIT_OK)
+		return rc;
+	if (c->json) {
+		url_param(&u, "before", list.from);
+		url_param(&u, "limit", list.limit);
+		return show_answer(c, &u, print_audit);
+	}
+	rc = pages_ask(c, &u, &list, &answer);
+	if (rc == EXIT_OK)
+		print_audit_page(c, &list, answer.json, changes);
+	answer_free(&answer);
+	return rc;
 }

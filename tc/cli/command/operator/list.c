@@ -1,6 +1,6 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/client.h"
+#include "tc/cli/command/find/pages.h"
 #include "tc/cli/command/operator/show.h"
 #include "tc/cli/filter.h"
 #include "tc/cli/help.h"
@@ -18,10 +18,7 @@
  */
 
 #define LIMIT_MAX "1000"
-/* Pages of finished ones that are looked through for those that are meant; the
- * coordinator looks at some thousand a page. */
-#define SEARCH_MAX 200
-#define LIMIT      50
+#define LIMIT     50
 
 /* What is listed, and in which columns. */
 struct listing {
@@ -45,6 +42,7 @@ struct list {
 	uint64_t total;        /* how many match; 0: nobody has counted */
 	size_t rows, rows_max; /* 0: as many as come */
 	size_t shown;
+	struct buf reach;    /* a line on the archive, or empty */
 	bool found;          /* the text was an xid, and here it is */
 	struct progress bar; /* of --all */
 };
@@ -59,9 +57,10 @@ static void cell_age(struct table *t, const cJSON *tx)
 
 /* ---- columns ---- */
 
-static const char *const tx_heads[] = { "XID",  "STATUS",      "AGE",
-					"NEXT", "BRANCHES",    "LOCKS",
-					"NAME", "APPLICATION", "LAST ERROR" };
+static const char *const tx_heads[] = { "XID",       "STATUS",      "AGE",
+					"NEXT",      "BRANCHES",    "LOCKS",
+					"NAME",      "APPLICATION", "KEY",
+					"LAST ERROR" };
 
 static void add_tx(struct table *t, const cJSON *tx)
 {
@@ -71,13 +70,14 @@ static void add_tx(struct table *t, const cJSON *tx)
 	table_count(t, json_count(tx, "lock_count"));
 	table_cell(t, json_string(tx, "name"));
 	table_cell(t, json_string(tx, "application"));
+	table_cell(t, json_string(tx, "business_key"));
 	table_cell(t, json_string(tx, "last_error"));
 }
 
-static const char *const message_heads[] = { "XID",         "STATUS",
-					     "AGE",         "NEXT",
-					     "DELIVERIES",  "NAME",
-					     "APPLICATION", "LAST ERROR" };
+static const char *const message_heads[] = {
+	"XID",  "STATUS",      "AGE", "NEXT",      "DELIVERIES",
+	"NAME", "APPLICATION", "KEY", "LAST ERROR"
+};
 
 static void add_message(struct table *t, const cJSON *tx)
 {
@@ -86,6 +86,7 @@ static void add_message(struct table *t, const cJSON *tx)
 	table_count(t, json_count(tx, "branch_count"));
 	table_cell(t, json_string(tx, "name"));
 	table_cell(t, json_string(tx, "application"));
+	table_cell(t, json_string(tx, "business_key"));
 	table_cell(t, json_string(tx, "last_error"));
 }
 
@@ -202,6 +203,9 @@ static int fetch(struct list *l, bool hung, bool skip_hung)
 		l->total = json_count(a.json, "total");
 	l->shown +=
 		(size_t)cJSON_GetArraySize(json_member(a.json, "transactions"));
+	buf_clear(&l->reach);
+	if (l->shown == 0)
+		pages_put_reach(&l->reach, a.json);
 	if (rc == EXIT_OK && !l->cli->json)
 		add_rows(l, json_member(a.json, "transactions"), hung,
 			 skip_hung);
@@ -213,6 +217,8 @@ static void print_rest(struct list *l)
 {
 	struct buf *out = &l->cli->out;
 
+	if (l->quiet && l->finished && l->next.len > 0 && l->rows < l->rows_max)
+		complain("the search is incomplete; add --all to finish it");
 	if (l->quiet)
 		return;
 	if (l->table.n_cells == 0)
@@ -221,8 +227,10 @@ static void print_rest(struct list *l)
 			   l->finished ? "completed" : "active", l->of->what);
 	else
 		table_print(&l->table);
-	if (l->next.len == 0)
+	if (l->next.len == 0) {
+		buf_put(out, buf_bytes(&l->reach));
 		return;
+	}
 	if (l->total > 0)
 		buf_printf(out, "%llu%s match; ", (unsigned long long)l->total,
 			   l->total < TOTAL_MAX ? "" : " or more");
@@ -277,7 +285,7 @@ static int fetch_finished(struct list *l)
 
 	l->rows_max =
 		l->filter.limit ? strtoul(l->filter.limit, NULL, 10) : LIMIT;
-	for (int i = 0; i < SEARCH_MAX; i++) {
+	for (int i = 0; i < SHORT_PAGES_MAX; i++) {
 		rc = fetch(l, false, false);
 		if (rc != EXIT_OK || l->next.len == 0 || l->rows == l->rows_max)
 			break;
@@ -293,6 +301,7 @@ static int run(struct list *l)
 			  !l->all && !l->cli->json;
 	int rc;
 
+	buf_init(&l->reach, &l->cli->arena.as_mem);
 	table_init(&l->table, l->cli, l->of->heads, l->of->columns);
 	rc = hung_first                     ? fetch_hung_first(l)
 	     : l->all                       ? fetch_all(l)

@@ -48,6 +48,7 @@ static void each_branch(void *ctx, struct branch_view branch)
 	json_id(page->json, "branch", branch.id);
 	json_text(page->json, "name", page->gtx.name);
 	json_text(page->json, "application", page->gtx.application);
+	json_text_or_null(page->json, "business_key", page->gtx.business_key);
 	view_when(page->json, "began_at", page->gtx.began_wall_ms);
 	view_letter(page->json, &branch);
 	json_end(page->json);

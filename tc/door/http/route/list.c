@@ -1,8 +1,7 @@
 #include "tc/door/http/route/list.h"
 
-#include "base/xid.h"
-#include "tc/door/http/archive.h"
 #include "tc/door/http/filter.h"
+#include "tc/door/http/find/tx_cursor.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/routes.h"
@@ -12,7 +11,7 @@
 /*
  * GET /api/v1/transactions; messages and sagas are listed by the same
  * questions. Unfinished ones come from the core, oldest first unless asked
- * otherwise; finished ones from the archive, newest first. `next` is the cursor
+ * otherwise; finished ones from the archive, newest first, as are all of them. `next` is the cursor
  * for `after`, null on the last page: the number of a transaction, so who comes
  * and goes meanwhile moves nothing.
  *
@@ -26,7 +25,7 @@
 
 struct question {
 	struct gtx_filter filter;
-	bool finished;
+	bool unfinished, finished;
 	bool oldest_first; /* was asked for, in words */
 	bool any_kind;     /* the query may say which */
 	bool total;
@@ -37,11 +36,7 @@ struct page {
 	struct json *json;
 	struct bytes coordinator;
 	const struct gtx_filter *filter;
-	struct buf room;
-	size_t given;
-	size_t seen;
-	uint64_t last; /* number of the last one that was looked at */
-	bool more;
+	struct page_end end;
 };
 
 /* ---- the query ---- */
@@ -68,12 +63,15 @@ static const char *take(void *ctx, struct target_param p)
 	const char *want;
 
 	if (bytes_equal(p.name, BYTES("state")))
-		return parse_state(p.value, &q->finished)
+		return filter_state(p.value, &q->unfinished, &q->finished)
 			       ? NULL
-			       : "unfinished or finished";
-	if (bytes_equal(p.name, BYTES("finished")))
-		return http_flag(p.value, &q->finished) ? NULL
-							: QUERY_FLAG_WANTED;
+			       : FILTER_STATE_WANTED;
+	if (bytes_equal(p.name, BYTES("finished"))) {
+		if (!http_flag(p.value, &q->finished))
+			return QUERY_FLAG_WANTED;
+		q->unfinished = !q->finished;
+		return NULL;
+	}
 	if (bytes_equal(p.name, BYTES("sort")))
 		return parse_sort(q, p.value) ? NULL : "number, age or -number";
 	if (bytes_equal(p.name, BYTES("total")))
@@ -104,13 +102,9 @@ static bool check_finished(const struct question *q, struct http_answer *answer)
 		wrong = "sort";
 	if (!wrong && q->total)
 		wrong = "total";
-	if (!wrong)
-		return true;
-	http_problem_at(answer, PROBLEM_BAD_QUERY, wrong,
-			"%s does not apply to completed transactions; omit "
-			"either it or state=finished",
-			wrong);
-	return false;
+	if (wrong)
+		filter_refuse_finished(answer, wrong);
+	return !wrong;
 }
 
 /* ---- the two sources ---- */
@@ -119,15 +113,15 @@ static bool each_unfinished(void *ctx, struct gtx_view gtx)
 {
 	struct page *page = ctx;
 
-	if (page->given == page->filter->limit) {
-		page->more = true;
+	if (page->end.rows == page->filter->limit) {
+		page->end.more = true;
 		return false;
 	}
 	json_object(page->json, NULL);
 	view_gtx(page->json, page->coordinator, &gtx);
 	json_end(page->json);
-	page->given++;
-	page->last = gtx.number;
+	page->end.rows++;
+	page->end.next = gtx.number;
 	return true;
 }
 
@@ -141,89 +135,24 @@ static void list_unfinished(const struct http_api *api, struct page *page)
 			each_unfinished, page);
 }
 
-static bool each_finished(void *ctx, const struct archive *gtx)
+/* The cursor outlives this call, because the route runs again for the store's answer. */
+static int list_with_finished(const struct http_api *api,
+			      struct http_call *call, const struct question *q,
+			      struct page *page)
 {
-	struct page *page = ctx;
+	struct tx_cursor *c = call->work;
 
-	if (page->given == page->filter->limit ||
-	    page->seen == QUERY_SCAN_MAX) {
-		page->more = true;
-		return false;
+	if (!c) {
+		c = call->work = arena_alloc(call->arena, sizeof *c);
+		if (!c)
+			return E_NOMEM;
+		*c = (struct tx_cursor){ .port = api->port,
+					 .filter = q->filter,
+					 .unfinished = q->unfinished,
+					 .finished = true };
+		tx_cursor_init(c, &call->arena->as_mem);
 	}
-	page->seen++;
-	page->last = gtx->gtx;
-	if (!archive_fits(page->filter, gtx, &page->room))
-		return true;
-	json_object(page->json, NULL);
-	view_archived(page->json, page->coordinator, gtx);
-	json_end(page->json);
-	page->given++;
-	return true;
-}
-
-static int list_finished(const struct http_api *api, struct arena *arena,
-			 struct page *page)
-{
-	/* The store reads all that it is asked for before the first is looked at. */
-	size_t scan = filter_is_any(page->filter) ? page->filter->limit
-						  : QUERY_SCAN_MAX;
-
-	buf_init(&page->room, &arena->as_mem);
-	return store_archived(api->port->store(api->port->ctx),
-			      page->filter->after, scan + 1, each_finished,
-			      page);
-}
-
-static bool means_one(const struct http_api *api, const struct question *q,
-		      uint64_t *number)
-{
-	struct bytes coordinator;
-
-	return xid_parse(q->filter.text, &coordinator, number) == OK &&
-	       bytes_equal(coordinator, api->port->coordinator);
-}
-
-static void the_archived(void *ctx, const struct archive *gtx)
-{
-	struct page *page = ctx;
-
-	json_object(page->json, NULL);
-	view_archived(page->json, page->coordinator, gtx);
-	json_end(page->json);
-	page->given++;
-}
-
-static void no_branch(void *ctx, struct branch_view branch)
-{
-	(void)ctx;
-	(void)branch;
-}
-
-/* At most one. */
-static int list_one(const struct http_api *api, struct page *page,
-		    uint64_t number)
-{
-	const struct door_port *port = api->port;
-	const struct core *core = port->core(port->ctx);
-	enum gtx_status status;
-	struct gtx_view gtx;
-	int rc = core_show(core, number, port->now_ms(port->ctx), &gtx,
-			   no_branch, NULL);
-
-	if (rc == OK) {
-		(void)each_unfinished(page, gtx);
-		return OK;
-	}
-	rc = store_archived_one(port->store(port->ctx), number, the_archived,
-				page);
-	if (rc != E_NOTFOUND || core_outcome(core, number, &status) != OK)
-		return rc == E_NOTFOUND ? OK : rc;
-	json_object(page->json, NULL);
-	view_outcome(page->json, page->coordinator, number, status,
-		     core_end_mark(core, number));
-	json_end(page->json);
-	page->given++;
-	return OK;
+	return tx_cursor_read(c, q->filter.limit, page->json, &page->end);
 }
 
 static void put_total(const struct http_api *api, const struct question *q,
@@ -242,7 +171,8 @@ static void put_total(const struct http_api *api, const struct question *q,
 
 struct own_list {
 	const struct http_api *api;
-	struct page *page;
+	struct json *json;
+	size_t rows;
 	struct saga_search search;
 	bool finished;
 	int rc;
@@ -274,19 +204,16 @@ static void each_own(void *ctx, uint64_t number, bool finished)
 	struct own_list *own = ctx;
 
 	if (own->rc == OK && finished == own->finished)
-		own->rc = list_one(own->api, own->page, number);
+		own->rc = tx_row_by_number(own->api->port, number, NULL,
+					   own->json, &own->rows);
 }
 
 enum http_verdict http_list_own_sagas(const struct http_api *api,
 				      struct http_call *call,
 				      struct http_answer *answer)
 {
-	const struct gtx_filter all = { .limit = SIZE_MAX };
-	struct page page = { .coordinator = api->port->coordinator,
-			     .filter = &all };
 	struct own_list own = {
 		.api = api,
-		.page = &page,
 		.search = { .own_only = true, .owner = call->actor.name },
 	};
 	bool understood = query_read(call, answer, take_own, &own);
@@ -303,65 +230,75 @@ enum http_verdict http_list_own_sagas(const struct http_api *api,
 	if (!understood)
 		return HTTP_ANSWERED;
 	j = http_answer_json(answer, 200);
-	page.json = &j;
+	own.json = &j;
 	json_object(&j, NULL);
 	json_array(&j, "transactions");
 	core_sagas_by_key(api->port->core(api->port->ctx), &own.search,
 			  each_own, &own);
 	json_end(&j);
-	json_null(&j, "next");
+	page_put_end(&j, &(struct page_end){ .rows = own.rows }, own.rows);
 	json_end(&j);
-	if (own.rc == E_NOMEM)
-		return http_no_memory(answer);
-	if (own.rc != OK)
-		http_store_problem(api, answer, own.rc);
-	return HTTP_ANSWERED;
+	return page_answered(api, answer, own.rc);
 }
 
 /* ---- all ---- */
+
+static bool names_business_key(const struct http_call *call)
+{
+	for (size_t i = 0; i < call->parsed.n_params; i++)
+		if (bytes_equal(call->parsed.params[i].name,
+				BYTES("business_key")))
+			return call->parsed.params[i].value.len > 0;
+	return false;
+}
 
 enum http_verdict http_list_kinds(const struct http_api *api,
 				  struct http_call *call,
 				  struct http_answer *answer, unsigned kinds)
 {
-	struct question q = { .filter = filter_any(), .any_kind = kinds == 0 };
+	struct question q = { .filter = filter_any(),
+			      .unfinished = true,
+			      .any_kind = kinds == 0,
+			      .wall_ms = query_now(api, call) };
 	struct page page = { .coordinator = api->port->coordinator,
 			     .filter = &q.filter };
+	uint64_t reach = 0;
 	uint64_t number;
 	struct json j;
+	bool is_xid;
 	int rc = OK;
 
-	q.wall_ms = api->port->wall_ms(api->port->ctx);
 	q.filter.kinds = kinds;
 	q.filter.limit = QUERY_LIMIT;
+	/* Programs look up a saga or a message by its key, and "abc" is not "ABC" to them. */
+	q.filter.verbatim = kinds != 0 && names_business_key(call);
 	if (!query_read(call, answer, take, &q) ||
 	    (q.finished && !check_finished(&q, answer)))
 		return HTTP_ANSWERED;
+	is_xid = tx_number_of_xid(api->port, q.filter.text, &number);
 	j = http_answer_json(answer, 200);
 	page.json = &j;
 	json_object(&j, NULL);
 	json_array(&j, "transactions");
-	if (means_one(api, &q, &number))
-		rc = list_one(api, &page, number);
+	if (is_xid)
+		rc = tx_row_by_number(api->port, number, NULL, &j,
+				      &page.end.rows);
 	else if (q.finished)
-		rc = list_finished(api, call->arena, &page);
+		rc = list_with_finished(api, call, &q, &page);
 	else
 		list_unfinished(api, &page);
+	if (rc == OK && q.finished)
+		rc = page_read_reach(api->port, PAGE_OF_ARCHIVE, &reach);
 	json_end(&j);
-	if (page.more)
-		json_id(&j, "next", page.last);
-	else
-		json_null(&j, "next");
-	if (q.total && means_one(api, &q, &number))
-		json_number(&j, "total", page.given);
+	page_put_end(&j, &page.end, q.filter.limit);
+	if (q.finished)
+		page_put_reach(&j, PAGE_OF_ARCHIVE, reach);
+	if (q.total && is_xid)
+		json_number(&j, "total", page.end.rows);
 	else if (q.total)
 		put_total(api, &q, &j);
 	json_end(&j);
-	if (rc == E_NOMEM)
-		return http_no_memory(answer);
-	if (rc != OK)
-		http_store_problem(api, answer, rc);
-	return HTTP_ANSWERED;
+	return page_answered(api, answer, rc);
 }
 
 enum http_verdict http_list(const struct http_api *api, struct http_call *call,

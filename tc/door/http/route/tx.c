@@ -21,27 +21,39 @@
 
 /* ---- begin ---- */
 
+struct begin_body {
+	struct bytes name, application, business_key;
+	uint64_t timeout_ms;
+	bool ordered;
+};
+
 static const struct field begin_members[] = {
-	FIELD(struct request, name, FIELD_TEXT, true, TEXT_MAX),
-	FIELD(struct request, application, FIELD_TEXT, false, TEXT_MAX),
-	{ "business_key", FIELD_TEXT, false, TEXT_MAX,
-	  offsetof(struct request, label) },
-	FIELD(struct request, timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
-	FIELD(struct request, ordered, FIELD_FLAG, false, 0),
+	FIELD(struct begin_body, name, FIELD_TEXT, true, TEXT_MAX),
+	FIELD(struct begin_body, application, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct begin_body, business_key, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct begin_body, timeout_ms, FIELD_NUMBER, false, SPAN_MAX),
+	FIELD(struct begin_body, ordered, FIELD_FLAG, false, 0),
 };
 
 enum http_verdict http_begin(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
 {
+	struct begin_body body = { .ordered = false };
+
 	(void)api;
+	if (!body_read(call, answer, begin_members, ARRAY_LEN(begin_members),
+		       &body))
+		return HTTP_ANSWERED;
 	*request = (struct request){ .type = RQ_BEGIN,
 				     .kind = KIND_PLAIN,
+				     .name = body.name,
+				     .application = body.application,
+				     .label = body.business_key,
+				     .timeout_ms = body.timeout_ms,
+				     .ordered = body.ordered,
 				     .business_key = call->idempotency_key,
 				     .traceparent = call->traceparent };
-	if (!body_read(call, answer, begin_members, ARRAY_LEN(begin_members),
-		       request))
-		return HTTP_ANSWERED;
 	/* It only tells one key from the same with another content. */
 	return request->business_key.len == 0 ||
 			       http_content(call, answer, &request->content)

@@ -71,6 +71,7 @@ struct call {
 	bool streams; /* it is one, on http_door.streams */
 	bool asleep;  /* suspended: nothing to say */
 	bool last;    /* nothing comes behind what it says now */
+	bool broken;  /* … and the transfer then ends with an error */
 	bool cut;     /* the client is gone, or is to go */
 	size_t given; /* bytes of answer.body */
 };

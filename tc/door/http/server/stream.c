@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "tc/door/http/authorize.h"
+#include "tc/door/http/find/export.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -10,10 +11,11 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
-#define GONE_MS     5000
-#define DOUBT_MS    200
-#define BLOCK_BYTES 4096
-#define SNDBUF      32768
+#define GONE_MS            5000
+#define DOUBT_MS           200
+#define BLOCK_BYTES        4096
+#define EXPORT_BLOCK_BYTES 16384
+#define SNDBUF             32768
 
 /* ---- what one says ---- */
 
@@ -21,6 +23,15 @@ static void be_due(struct http_door *d, uint64_t due_ms)
 {
 	if (due_ms < d->streams_due_ms)
 		d->streams_due_ms = due_ms;
+}
+
+static void expect_stream(const struct call *call)
+{
+	const struct http_stream *s = call->answer.stream;
+
+	be_due(call->door, s->exporting
+				   ? http_export_due(s->exporting)
+				   : http_stream_due(s, &call->door->news));
 }
 
 /* Nothing to say. Whatever was said before, the socket has taken. */
@@ -32,7 +43,7 @@ static ssize_t fall_asleep(struct call *call)
 	if (call->conn)
 		list_remove(&call->conn->on);
 	MHD_suspend_connection(call->connection);
-	be_due(d, http_stream_due(call->answer.stream, &d->news));
+	expect_stream(call);
 	be_due(d, http_now_ms(d) + GONE_MS);
 	return 0;
 }
@@ -48,7 +59,8 @@ static ssize_t give(void *ctx, uint64_t at, char *out, size_t max)
 	if (call->cut)
 		return MHD_CONTENT_READER_END_WITH_ERROR;
 	if (n == 0 && call->last)
-		return MHD_CONTENT_READER_END_OF_STREAM;
+		return call->broken ? MHD_CONTENT_READER_END_WITH_ERROR
+				    : MHD_CONTENT_READER_END_OF_STREAM;
 	if (n == 0)
 		return fall_asleep(call);
 	if (n > max)
@@ -83,9 +95,19 @@ static void cut(struct call *call)
 	wake(call);
 }
 
-/* Nothing more is said. */
+/* The client gets the export's last words, and then a broken transfer. */
+static void break_off(struct call *call, const char *why)
+{
+	http_export_abandon(call->answer.stream->exporting, why,
+			    &call->answer.body);
+	call->broken = true;
+}
+
+/* Its client has lost the right to it; nothing more is said. */
 static void end(struct call *call)
 {
+	if (call->answer.stream->exporting)
+		break_off(call, "the session or token is no longer valid");
 	call->last = true;
 	wake(call);
 }
@@ -107,14 +129,19 @@ static void limit_kernel(const struct http_door *d, int fd)
 struct MHD_Response *http_stream_begin(struct call *call)
 {
 	struct http_door *d = call->door;
+	const struct http_export *x = call->answer.stream->exporting;
 	struct MHD_Response *response = MHD_create_response_from_callback(
-		MHD_SIZE_UNKNOWN, BLOCK_BYTES, give, call, NULL);
+		MHD_SIZE_UNKNOWN, x ? EXPORT_BLOCK_BYTES : BLOCK_BYTES, give,
+		call, NULL);
 
 	if (!response)
 		return NULL;
 	/* Else a proxy would collect it. */
 	(void)MHD_add_response_header(response, "X-Accel-Buffering", "no");
-	if (call->conn)
+	if (x)
+		(void)MHD_add_response_header(response, "Content-Disposition",
+					      http_export_disposition(x));
+	else if (call->conn)
 		limit_kernel(d, call->conn->fd);
 	call->streams = true;
 	d->api.streams_now++;
@@ -128,7 +155,10 @@ void http_stream_end(struct call *call)
 		return;
 	call->streams = false;
 	call->door->api.streams_now--;
-	http_stream_forget(call->answer.stream, call->door->port);
+	if (call->answer.stream->exporting)
+		http_export_fini(call->answer.stream->exporting);
+	else
+		http_stream_forget(call->answer.stream, call->door->port);
 }
 
 /* ---- all of them ---- */
@@ -153,7 +183,23 @@ static void tell(struct call *call)
 	else if (text->len > 0)
 		wake(call);
 	else
-		be_due(d, http_stream_due(call->answer.stream, &d->news));
+		expect_stream(call);
+}
+
+static void export_more(struct call *call)
+{
+	struct buf *text = &call->answer.body;
+	enum export_progress progress =
+		http_export_next(call->answer.stream->exporting, text);
+
+	call->last = progress != EXPORT_GOES_ON;
+	call->broken = progress == EXPORT_FAILED;
+	if (buf_error(text) != OK)
+		cut(call);
+	else if (text->len > 0)
+		wake(call);
+	else
+		expect_stream(call);
 }
 
 void http_streams_notice(struct http_door *d)
@@ -167,11 +213,8 @@ void http_streams_notice(struct http_door *d)
 	if (d->news.stirred == stirred)
 		return;
 	d->stirred = true;
-	LIST_EACH(node, &d->streams) {
-		struct call *call = CONTAINER_OF(node, struct call, on);
-
-		be_due(d, http_stream_due(call->answer.stream, &d->news));
-	}
+	LIST_EACH(node, &d->streams)
+		expect_stream(CONTAINER_OF(node, struct call, on));
 }
 
 void http_streams_tend(struct http_door *d)
@@ -181,6 +224,13 @@ void http_streams_tend(struct http_door *d)
 	if (list_empty(&d->streams)) {
 		d->streams_due_ms = UINT64_MAX;
 		return;
+	}
+	/* The store may have answered an export. */
+	LIST_EACH(node, &d->streams) {
+		const struct call *call = CONTAINER_OF(node, struct call, on);
+
+		if (call->asleep && call->answer.stream->exporting)
+			expect_stream(call);
 	}
 	if (http_now_ms(d) < d->streams_due_ms)
 		return;
@@ -204,6 +254,8 @@ void http_streams_tend(struct http_door *d)
 			cut(call);
 		else if (!http_may_still(&d->api, &call->http))
 			end(call);
+		else if (call->answer.stream->exporting)
+			export_more(call);
 		else
 			tell(call);
 	}
@@ -224,7 +276,10 @@ void http_streams_close(struct http_door *d)
 				(void)shutdown(call->conn->fd, SHUT_RDWR);
 			continue;
 		}
-		http_stream_close(&call->answer.body);
+		if (call->answer.stream->exporting)
+			break_off(call, "the coordinator is shutting down");
+		else
+			http_stream_close(&call->answer.body);
 		if (buf_error(&call->answer.body) != OK)
 			call->cut = true;
 		wake(call);

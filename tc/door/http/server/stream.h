@@ -2,7 +2,7 @@
 #define TC_DOOR_HTTP_SERVER_STREAM_H
 
 /*
- * Streams of events over libmicrohttpd: a response whose reader gives what is
+ * Streams of events, and exports, over libmicrohttpd: a response whose reader gives what is
  * to be said, and sleeps (its connection is suspended) when that is nothing.
  *
  * Rules

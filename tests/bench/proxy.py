@@ -6,7 +6,8 @@ usage: proxy.py BUILD [--seconds N] [--connections N] [--only KIND] [cpu] [conne
 cpu          CPU time per statement of the proxy and of PgBouncer in session mode, under
              pgbench with one client. They take turns; the median of five rounds counts.
 connections  opens that many connections on each protocol, uses each one, and reports the
-             proxy's memory per idle connection. Fails if one does not work, or at 100 kB.
+             proxy's memory per idle connection. Fails if one does not work, or takes
+             100 kB before it has written; a write adds the table's description.
 """
 import argparse
 import ctypes
@@ -103,8 +104,10 @@ def connect_mysql(dsn: str) -> Callable[[str], None]:
     my.mysql_init.restype = my.mysql_real_connect.restype = my.mysql_store_result.restype = POINTER
     connection = POINTER(my.mysql_init(None))
     login = (url.hostname, url.username, url.password, url.path[1:])
-    check("a connection", my.mysql_real_connect(
-        connection, *(str(part).encode() for part in login), url.port, None, ctypes.c_ulong(0)))
+    my.mysql_error.restype = ctypes.c_char_p
+    connected = my.mysql_real_connect(connection, *(str(part).encode() for part in login), url.port,
+                                      None, ctypes.c_ulong(0))
+    check("a connection", connected, my.mysql_error(connection))
 
     def run(statement: str) -> None:
         check(statement, my.mysql_query(connection, statement.encode()) == 0)
@@ -149,7 +152,7 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
         w.finish(xid, "rollback")
         check("all are undone", w.sql(w.dsn[kind], "SELECT count(*) FROM visit") == "0")
         check("the proxy stops", proxy.stop() == 0)
-        largest = max(largest, *sizes)
+        largest = max(largest, sizes[0])
     check("an idle connection takes under 100 kB", largest < 100)
 
 

@@ -154,6 +154,11 @@ static int take_status(struct core *c, struct gtx *g, struct saga_run *run)
 	run->backward = turn->backward;
 	run->retrying = turn->retrying;
 	run->moved_wall_ms = c->wall_ms;
+	/* EV_READY comes again if it found no memory. */
+	model_free_bytes(c->mem, run->error);
+	lane_put(&c->peers, run->hindered);
+	run->error = (struct bytes){ 0 };
+	run->hindered = NULL;
 	rc = saga_hindrance(c, &run->error, &run->hindered);
 	return rc == OK ? saga_waits_of(c, turn, &run->waits) : rc;
 }

@@ -16,7 +16,8 @@ import sys
 import yaml
 
 source = sys.argv[1]
-PROGRAM = ("tc/host/telemetry/metrics_text.c", "tc/host/group/report.c", "proxy/metrics.c")
+PROGRAM = ("tc/host/telemetry/metrics_text.c", "tc/host/telemetry/incident_text.c",
+           "tc/host/group/report.c", "proxy/metrics.c")
 wrong = []
 
 

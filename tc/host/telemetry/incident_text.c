@@ -337,6 +337,8 @@ void incidents_put_metrics(const struct incidents *all, uint64_t wall_ms,
 
 		metric_put(out, "treaty_incidents", labels, open[kind], 1);
 	}
+	if (n == 0)
+		return;
 	metric_head(out, "treaty_incident_transactions", METRIC_GAUGE,
 		    "Transactions in the 50 largest open incidents.");
 	for (size_t i = 0; i < n; i++)

@@ -143,8 +143,8 @@ def check_blockers(t, holder):
 def repair(t, found):
     wallet.up()
     mail.status = bank.status = 200
-    for (cause, resource), incident in found.items():
-        if resource != "msg:nobody" and cause != "blocking":
+    for (cause, _), incident in found.items():
+        if cause not in ("waiting", "blocking"):  # those end by themselves
             cli(t, "tx", incident["action"], "--all-matching", "--incident", incident["id"],
                 "--reason", "repaired", "--yes")
 

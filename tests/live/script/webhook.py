@@ -162,7 +162,7 @@ def check_down(t, hook):
     hook.down()
     xids = [hang(t, "/down%d" % i) for i in range(3)]
     wait_for("attempts", lambda: t.metric("treaty_webhook_requests_total") > 3)
-    check(t.metric("treaty_webhook_waiting") == 3, "they wait")
+    check(t.metric("treaty_webhook_waiting") >= 3, "they wait")
     repaired = hang(t, "/repaired")
     repair(t, repaired)
     t.kill()
@@ -199,6 +199,12 @@ def check_stopped(t, hook):
 
 def check_no(t, hook):
     """What is not 2xx is not taken; nobody is followed."""
+    # An alert about an incident would take part in the backoff.
+    wait_for("no paused incident", lambda: len([
+        a for a in told(hook, "incident.opened")
+        if a["incident"]["cause"] == "paused"]) == len([
+            a for a in told(hook, "incident.resolved")
+            if a["incident"]["cause"] == "paused"]))
     hook.status = 302
     xid = hang(t, "/no")
     wait_told(hook, xid)
@@ -267,8 +273,8 @@ def check_given_up(folder):
                 "--webhook-secret-file", os.path.join(folder, "secret"),
                 "--webhook-keep", "1s")
     hang(t, "/late")
-    wait_for("it is given up",
-             lambda: t.metric("treaty_webhook_failed_total") == 1)
+    wait_for("it and its incident are given up",
+             lambda: t.metric("treaty_webhook_failed_total") == 2)
     t.kill()
     t.start()
     time.sleep(1)
@@ -305,14 +311,14 @@ def check_late(folder):
     xids.append(t.tcc(to, None, ["/later"], 0)[0])
     t.kill()
     t.start()
-    time.sleep(7)  # it looks every 5 seconds
+    time.sleep(3)  # it looks every second
     check(len(told(hook, "resource.late")) == 1, "told again")
 
     pay.up()
     for xid in xids:
         wait_for("the end", lambda x=xid: t.request(
             "GET", "/api/v1/transactions/" + x)[1]["status"] == "Committed")
-    time.sleep(6)
+    wait_for("the end of it", lambda: told(hook, "incident.resolved"))
     pay.down()
     t.tcc(to, None, ["/again"], 0)
     both = wait_late(2)

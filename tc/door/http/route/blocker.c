@@ -2,10 +2,11 @@
 
 #include "base/credential.h"
 #include "base/lock_key.h"
+#include "base/xid.h"
 #include "tc/core/core_causes.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
-#include "tc/door/http/transaction.h"
+#include "tc/door/http/value.h"
 #include "tc/door/http/view.h"
 
 #include <stdlib.h>
@@ -15,23 +16,27 @@
  */
 
 struct blocker_query {
-	struct bytes xid;
-	bool has_xid;
+	struct bytes coordinator;
+	uint64_t only; /* 0: all */
 	size_t limit;
 };
 
 static const char *take_blocker_param(void *ctx, struct target_param p)
 {
 	struct blocker_query *q = ctx;
+	struct bytes coordinator;
 
 	if (bytes_equal(p.name, BYTES("limit")))
 		return query_limit(p.value, &q->limit) ? NULL
 						       : QUERY_LIMIT_WANTED;
 	if (!bytes_equal(p.name, BYTES("xid")))
 		return "one of xid, limit";
-	q->xid = p.value;
-	q->has_xid = true;
-	return NULL;
+	if (http_number(p.value, INT64_MAX, &q->only) && q->only > 0)
+		return NULL;
+	return xid_parse(p.value, &coordinator, &q->only) == OK &&
+			       bytes_equal(coordinator, q->coordinator)
+		       ? NULL
+		       : "an xid of this coordinator, or its number";
 }
 
 static void collect_blocker(void *list, const struct blocker_view *v)
@@ -89,7 +94,8 @@ enum http_verdict http_blockers(const struct http_api *api,
 {
 	const struct door_port *port = api->port;
 	const struct mem *mem = &call->arena->as_mem;
-	struct blocker_query q = { .limit = QUERY_LIMIT };
+	struct blocker_query q = { .coordinator = port->coordinator,
+				   .limit = QUERY_LIMIT };
 	struct blocker_view *blockers;
 	struct buf list, key;
 	struct json j;
@@ -98,12 +104,9 @@ enum http_verdict http_blockers(const struct http_api *api,
 	(void)request;
 	if (!query_read(call, answer, take_blocker_param, &q))
 		return HTTP_ANSWERED;
-	call->vars[0] = q.xid;
-	if (q.has_xid && !http_which(api, call, answer))
-		return HTTP_ANSWERED;
 	buf_init(&list, mem);
 	buf_init(&key, mem);
-	if (core_blockers(port->core(port->ctx), q.has_xid ? call->number : 0,
+	if (core_blockers(port->core(port->ctx), q.only,
 			  port->now_ms(port->ctx), mem, collect_blocker,
 			  &list) != OK ||
 	    buf_error(&list) != OK)

@@ -32,10 +32,10 @@ export class Browser {
 	}
 
 	/* A window of its own, with its own cookies. */
-	async open(lang = 'en', colours = 'light') {
+	async open(lang = 'en', colours = 'light', options = {}) {
 		const context = await this.browser.newContext({
 			locale: lang === 'zh' ? 'zh-CN' : 'en-GB', colorScheme: colours,
-			viewport: { width: 1360, height: 900 },
+			viewport: { width: 1280, height: 900 }, ...options,
 		});
 		await context.addInitScript(() =>
 			addEventListener('securitypolicyviolation', (e) =>
@@ -116,6 +116,16 @@ function faults() {
 	for (const e of document.querySelectorAll('[tabindex]')) if (e.tabIndex > 0) found.push(`tabindex: ${short(e)}`);
 	for (const e of document.querySelectorAll('[aria-describedby]'))
 		if (!document.getElementById(e.getAttribute('aria-describedby'))) found.push(`describes nothing: ${short(e)}`);
+
+	// From 1280 px on, nothing needs scrolling sideways.
+	if (window.innerWidth >= 1280)
+		for (const e of document.querySelectorAll('html, .table, .dirty-rows, dialog'))
+			if (seen(e) && e.scrollWidth > e.clientWidth + 1) found.push(`${e.scrollWidth - e.clientWidth} px cut off: ${short(e)}`);
+
+	// direction controls
+	const titles = [...document.querySelectorAll('[title], [aria-label]')].map((e) => e.title + e.ariaLabel);
+	for (const shown of [document.documentElement.textContent, ...titles])
+		if (/[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/.test(shown)) found.push('a direction control is not escaped');
 
 	// contrast: WCAG 2 AA
 	const parse = (text) => (text.match(/[\d.]+/g) ?? []).map(Number);

@@ -5,8 +5,8 @@ import { login } from './browser.mjs';
 import { until } from './world.mjs';
 
 const WORDS = {
-	en: { overview: 'Needs attention', resolve: 'Resolve', rolled: /^Rolled back$/, reason: 'the wallet was written by mistake' },
-	zh: { overview: '待人工处理', resolve: '处理', rolled: /^已回滚$/, reason: '钱包被误改' },
+	en: { overview: /found dirty rows/, resolve: 'Resolve', rolled: /^Rolled back$/, reason: 'the wallet was written by mistake' },
+	zh: { overview: /发现脏数据/, resolve: '处理', rolled: /^已回滚$/, reason: '钱包被误改' },
 };
 
 const GIVE_BACK = 0;
@@ -22,12 +22,10 @@ async function repair(world, web, lang, colours, way, left, account) {
 	await page.goto(`${world.base}/`);
 	await login(page, ...account);
 
-	// Hung comes first.
-	const row = page.locator('section:has(#hung) tr.hung', { hasText: xid });
-	await row.waitFor();
-	assert.match(await page.locator('#hung').innerText(), new RegExp(say.overview));
+	const link = page.locator('.incident', { hasText: say.overview }).locator(`a[href$="${xid}"]`);
+	await link.waitFor();
 	await web.picture(page, `dirty-overview-${lang}`);
-	await row.locator('a').first().click();
+	await link.click();
 
 	// The difference: what was, what the branch left, what is there now.
 	const cells = page.locator('.difference tr.outside td');
@@ -40,6 +38,10 @@ async function repair(world, web, lang, colours, way, left, account) {
 
 	await page.locator('.trouble .next button', { hasText: say.resolve }).click();
 	const verb = page.locator('dialog button[type=submit]');
+	await verb.waitFor();
+	// Space on a focused choice would select it, and the focus ring looks like a selection.
+	assert.equal(await page.locator('dialog .choice input:is(:checked, :focus)').count(), 0);
+	await web.picture(page, `dirty-undecided-${lang}`);
 	await page.locator('dialog textarea').fill(say.reason);
 	assert.ok(await verb.isDisabled(), 'nothing was decided yet');
 	await page.locator('dialog .choice input').nth(way).check();

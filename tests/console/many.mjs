@@ -96,7 +96,7 @@ try {
 		await first();
 	});
 	await timed('a filter that finds few, with 0.3 s of waiting for the next letter', async () => {
-		await page.locator('input[type=search]').fill('nothing of the kind');
+		await page.locator('main input[type=search]').fill('nothing of the kind');
 		await page.locator('.empty').waitFor();
 	});
 	await timed('locks', async () => {

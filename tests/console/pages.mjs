@@ -36,7 +36,7 @@ async function look(lang, colours, things, [user, password]) {
 	assert.equal(await text(page, 'h1'), lang === 'zh' ? '概览' : 'Overview');
 	assert.equal(await page.locator('html').getAttribute('lang'), lang === 'zh' ? 'zh-CN' : 'en');
 
-	await web.go(page, '', 'tr.hung');
+	await web.go(page, '', '.incident');
 	await page.locator('section:has(#census) tr.hung').first().waitFor();
 	assert.match(await text(page, 'section:has(#census)'), /12\d/);
 	await page.locator('.chart .line[d*=L]').first().waitFor({ state: 'attached' }); // two samples make a rate
@@ -60,6 +60,7 @@ async function look(lang, colours, things, [user, password]) {
 	await web.go(page, '/dead-letters', 'tbody tr', shot('dead-letters'));
 	await web.go(page, '/topics', 'tbody tr', shot('topics'));
 	await web.go(page, '/agents', 'section:has(#origins) tbody tr', shot('agents'));
+	await web.go(page, '/jobs', '.empty', shot('jobs'));
 	await web.go(page, '/audit', 'tbody tr', shot('audit'));
 	await web.go(page, '/access', 'section:has(#users) tbody tr', shot('access'));
 	await web.go(page, '/account', '.facts', shot('account'));
@@ -97,7 +98,7 @@ async function phone(things, account) {
 	await login(page, ...account);
 	await page.locator('.tile').first().waitFor();
 	for (const [path, wait, name] of [
-		['', 'tr.hung', 'overview'], ['/transactions', 'tbody tr', 'transactions'],
+		['', '.incident', 'overview'], ['/transactions', 'tbody tr', 'transactions'],
 		[`/transactions/${things.hung}`, '.trouble', 'hung'], [`/sagas/${things.saga}`, '.node', 'saga'],
 		['/dead-letters', 'tbody tr', 'dead-letters'], ['/locks', '.filters', 'locks'],
 		['/agents', 'tbody tr', 'agents'], ['/audit', 'tbody tr', 'audit'], ['/access', 'tbody tr', 'access'],
@@ -143,7 +144,7 @@ async function pageThrough(page) {
 	assert.equal(new Set([...first, ...second]).size, 100);
 	await page.goBack();
 	await page.waitForFunction((old) => document.querySelector('tbody td').innerText === old, first[0]);
-	await page.locator('input[type=search]').fill('waits 117');
+	await page.locator('main input[type=search]').fill('waits 117');
 	await page.waitForURL(/text=waits\+117/);
 	await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 1);
 	await page.locator('h1').click();
@@ -267,12 +268,13 @@ async function batch(page) {
 	await page.locator('dialog textarea').fill('nobody waits any more');
 	await web.picture(page, 'batch-en');
 	await page.locator('dialog button[type=submit]').click();
-	await page.locator('dialog tbody tr').first().waitFor();
-	assert.equal(await page.locator('dialog tbody tr').count(), n);
+	const applied = page.locator('section:has(#results) tbody tr', { hasText: 'Applied' });
+	await applied.nth(n - 1).waitFor();
+	assert.equal(await applied.count(), n);
 	await web.audit(page, 'batch results');
 	await web.picture(page, 'batch-done-en');
-	await page.locator('dialog button[type=submit]').click();
-	await page.waitForFunction(() => !document.querySelector('main tbody tr'));
+	await page.goBack();
+	await page.locator('.empty').waitFor();
 }
 
 /* What the coordinator refuses is told in words, and the dialog stays. */
@@ -322,7 +324,7 @@ async function unanswered(page) {
 	assert.equal(await page.locator('.table[aria-busy=true]').count(), 0);
 	await page.route('**/transactions?*text=other*', (route) => route.abort());
 	web.expected = true;
-	await page.locator('input[type=search]').fill('other');
+	await page.locator('main input[type=search]').fill('other');
 	await page.locator('.offline').waitFor();
 	assert.equal(await page.locator('.table[aria-busy=true]').count(), 1);
 	await page.unroute('**/transactions?*text=other*');
@@ -343,9 +345,7 @@ async function offline(account) {
 	await web.picture(page, 'offline-en');
 	await world.start();
 	await page.locator('.offline').waitFor({ state: 'detached' });
-	// Its sessions are gone with it: it asks who is there, at the same place.
-	await page.locator('form.card').waitFor();
-	await login(page, ...account);
+	await page.reload(); // the session has survived the restart
 	await page.locator('.tile').first().waitFor();
 	web.expected = false;
 	await page.context().close();

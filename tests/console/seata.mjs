@@ -43,7 +43,7 @@ try {
 		const page = await web.open(lang);
 		await page.goto(`${world.base}/`);
 		await login(page, 'admin', PASSWORD);
-		await page.locator('tr.hung a').first().click();
+		await page.locator('.incident a').first().click();
 		await page.locator('.trouble code').first().waitFor();
 		assert.match(await page.locator('.trouble').innerText(), dirty);
 		assert.deepEqual(await page.locator('.trouble code').allInnerTexts(), [

@@ -68,13 +68,14 @@ async function enter(page) {
 	await fields.nth(0).fill(PASSWORD);
 	await fields.nth(1).fill(PASSWORD);
 	await page.locator('button[type=submit]').click();
-	await page.locator('section:has(#hung) tr.hung').first().waitFor();
+	await page.locator('.incident', { hasText: 'dirty rows' }).waitFor();
+	await page.locator('.incident', { hasText: 'could not be delivered' }).waitFor();
 	await picture(page, 'overview');
 }
 
 async function dirty(page) {
 	const xid = found(/(\S+)  hung: a row was changed/);
-	await page.locator('section:has(#hung) tr.hung', { hasText: xid }).locator('a.button').click();
+	await page.locator(`.incident a[href$="${xid}"]`).click();
 	await page.locator('.difference tr.outside').first().waitFor();
 	await picture(page, 'dirty');
 	await page.locator('.trouble .next button', { hasText: 'Resolve' }).click();
@@ -90,6 +91,7 @@ async function dirty(page) {
 
 async function waiting(page) {
 	await menu(page, 'Locks', '.edge.wait');
+	await page.locator('.blocker').waitFor();
 	await picture(page, 'locks');
 }
 
@@ -129,7 +131,7 @@ async function main() {
 	web = new Browser(found(/The console is at (http:\S+?)\/?\n/), pictures);
 	await web.launch(out);
 	const page = await web.open();
-	await page.setViewportSize({ width: 1360, height: 800 });
+	await page.setViewportSize({ width: 1280, height: 800 });
 	for (const step of [enter, dirty, waiting, letter, saga, audit]) {
 		await step(page).catch(async (e) => {
 			await page.screenshot({ path: join(pictures, 'failed.png') });

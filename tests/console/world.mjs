@@ -64,6 +64,8 @@ export class World {
 		this.folder = mkdtempSync(join(tmpdir(), 'treaty-console-'));
 		this.data = join(this.folder, 'data');
 		this.children = [];
+		this.name = '127.0.0.1:7090'; // of the coordinator, in every xid
+		this.targets = []; // URLs that treatyd may call, besides the participant
 		this.said = ''; // what treatyd wrote to stderr
 		this.refusing = true; // /fickle refuses until it is told not to
 		this.deaf = false; // the webhook's receiver takes nothing
@@ -98,9 +100,9 @@ export class World {
 	async start() {
 		this.coordinator = spawn(
 			this.treatyd,
-			['--data-dir', this.data, '--coordinator', '127.0.0.1:7090',
+			['--data-dir', this.data, '--coordinator', this.name,
 				'--agents-listen', this.agents, '--http-listen', `127.0.0.1:${this.port}`,
-				'--http-targets', this.at('/'), '--log-level', 'error', ...this.options],
+				'--http-targets', [this.at('/'), ...this.targets].join(' '), '--log-level', 'error', ...this.options],
 			{ stdio: ['ignore', 'inherit', 'pipe'] },
 		);
 		this.coordinator.stderr.on('data', (text) => {

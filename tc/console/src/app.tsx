@@ -3,7 +3,7 @@ import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
 import { announced, Announcer } from './dialog';
 import { HelpDialog, placesOf, useKeys } from './help';
 import { setLanguage, t, useLanguage, word } from './i18n';
-import { asProblem, connection } from './lib/api';
+import { apiUrl, asProblem, connection } from './lib/api';
 import { events, stream } from './lib/events';
 import { clock, number } from './lib/format';
 import { useLive } from './lib/live';
@@ -13,16 +13,19 @@ import { Link, urlOf, usePlace, type Place } from './lib/router';
 import { may, session, type Me } from './lib/session';
 import { useStore } from './lib/store';
 import type { Stats } from './lib/types';
+import { setUtc, utc } from './lib/zone';
 import { AccessPage } from './pages/access';
 import { Account } from './pages/account';
 import { AgentPage } from './pages/agents';
 import { AuditPage } from './pages/audit';
 import { DeadLetters } from './pages/dead-letters';
 import { GroupPage } from './pages/group';
+import { JobList, JobShow } from './pages/jobs';
 import { LockPage } from './pages/locks';
 import { LoginPage, PasswordForm } from './pages/login';
 import { MachineList, MachineShow } from './pages/machines';
 import { Overview } from './pages/overview';
+import { SearchBox, SearchPage } from './pages/search';
 import { Topics } from './pages/topics';
 import { TxList } from './pages/tx-list';
 import { TxShow } from './pages/tx-show';
@@ -41,6 +44,8 @@ function view({ parts, query }: Place, me: Me) {
 			) : (
 				<TxList key={page} source={page} query={query} />
 			);
+		case 'jobs':
+			return name ? <JobShow key={name} id={name} query={query} /> : <JobList />;
 		case 'machines':
 			return name ? (
 				<MachineShow key={name} name={name} version={query.version} />
@@ -51,7 +56,10 @@ function view({ parts, query }: Place, me: Me) {
 	if (name) return <Missing />;
 	switch (page) {
 		case '':
+		case 'login': // where single sign-on returns to
 			return <Overview />;
+		case 'search':
+			return <SearchPage query={query} />;
 		case 'dead-letters':
 			return <DeadLetters query={query} />;
 		case 'topics':
@@ -126,8 +134,8 @@ function Person({ me }: { me: Me }) {
 	const [error, setError] = useState<string | undefined>();
 	return (
 		<>
-			<Link class="person" to={urlOf(['account'])} title={t('account')}>
-				{me.name} <span class="tag">{word('role', me.role ?? 'none')}</span>
+			<Link class="person" to={urlOf(['account'])} title={`${t('account')}: ${me.name}`}>
+				<span class="name">{me.name}</span> <span class="tag">{word('role', me.role ?? 'none')}</span>
 			</Link>
 			<button
 				type="button"
@@ -147,6 +155,9 @@ function Settings({ showHelp, me }: { showHelp: () => void; me: Me | null | unde
 	const lang = useLanguage();
 	return (
 		<div class="settings">
+			<button type="button" class="zone" aria-pressed={utc.get()} title={t('zone.utc')} onClick={() => setUtc(!utc.get())}>
+				UTC
+			</button>
 			<ThemeChoice />
 			<button
 				type="button"
@@ -283,6 +294,7 @@ function Body({ me, error, place }: {
 
 export function App() {
 	const lang = useLanguage();
+	useStore(utc); // every time on the page follows the switch
 	const place = usePlace();
 	const { me, error } = useMe();
 	const [help, setHelp] = useState(false);
@@ -300,11 +312,12 @@ export function App() {
 			</a>
 			<header>
 				<Link class="brand" to={urlOf([])}>
-					<img src="/favicon.svg" alt="" width="22" height="22" /> Treaty
+					<img src={apiUrl('/favicon.svg')} alt="" width="22" height="22" /> Treaty
 				</Link>
 				{inside && <Flow />}
 				{inside && <Where />}
 				{inside && <Hanging />}
+				{inside && <SearchBox searched={(place.parts[0] === 'search' && place.query.q) || ''} />}
 				<Settings showHelp={showHelp} me={me} />
 			</header>
 			{inside && <Menu page={place.parts[0] ?? ''} me={me} />}

@@ -17,7 +17,8 @@ function lastOf(values: Points): number | null {
 	return values[values.length - 1] ?? null;
 }
 
-export function Chart({ title, series, until, apart, say }: {
+export function Chart({ class: more = '', title, series, until, apart, say }: {
+	class?: string;
 	title: string;
 	series: Series[];
 	until: number; /* when the last point was */
@@ -29,7 +30,7 @@ export function Chart({ title, series, until, apart, say }: {
 	const top = niceTop(Math.max(...series.flatMap((s) => s.values.map((v) => v ?? 0))));
 	const told = (value: number | null) => (value === null ? '–' : say(value));
 	return (
-		<figure class="chart">
+		<figure class={`chart ${more}`}>
 			<figcaption>
 				<strong>{title}</strong>
 				<span class="quiet num">{at === undefined ? '' : clock(until - (n - 1 - at) * apart)}</span>

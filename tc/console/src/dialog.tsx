@@ -80,11 +80,14 @@ export function Frame({ title, busy, onSubmit, onClose, children }: {
 	children: ComponentChildren;
 }) {
 	const dialog = useRef<HTMLDialogElement>(null);
+	const heading = useRef<HTMLHeadingElement>(null);
 	const id = useId();
 	// Not a moment later than it is there, or a key pressed at once is lost.
 	useLayoutEffect(() => {
 		const before = document.activeElement;
 		dialog.current?.showModal();
+		// A focused radio button looks chosen, and Space would choose it.
+		if (document.activeElement?.matches('[type=radio]:not(:checked)')) heading.current?.focus();
 		return () => {
 			dialog.current?.close(); // what is behind it takes no focus before
 			if (before instanceof HTMLElement && before.isConnected) before.focus();
@@ -112,7 +115,9 @@ export function Frame({ title, busy, onSubmit, onClose, children }: {
 					if (!busy) onSubmit?.();
 				}}
 			>
-				<h2 id={id}>{title}</h2>
+				<h2 id={id} ref={heading} tabIndex={-1}>
+					{title}
+				</h2>
 				{children}
 			</form>
 		</dialog>

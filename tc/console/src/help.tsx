@@ -11,6 +11,7 @@ const PLACES: [string, string, Key, Power?][] = [
 	['m', 'messages', 'menu.messages'],
 	['d', 'dead-letters', 'menu.dead-letters'],
 	['l', 'locks', 'menu.locks'],
+	['j', 'jobs', 'menu.jobs'],
 	['a', 'agents', 'menu.agents'],
 	['c', 'machines', 'menu.machines'],
 	['p', 'topics', 'menu.topics'],

@@ -1,10 +1,11 @@
 /* What several pages are made of. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { hasKey, t, word } from './i18n';
+import { hasKey, t, word, type Key } from './i18n';
 import { said } from './i18n/said';
 import type { Problem } from './lib/api';
-import { duration, instant } from './lib/format';
+import { escapeBidi } from './lib/bidi';
+import { duration, instant, number, shortXid } from './lib/format';
 import { pretty, printJson, type Json } from './lib/json';
 import type { Live } from './lib/live';
 import { hanging } from './lib/pulse';
@@ -43,9 +44,13 @@ export function Status({ status, hung = false, kind = 'status', due }: {
 
 export function When({ at, precise }: { at: string | null; precise?: boolean }) {
 	if (!at) return <span class="none">–</span>;
+	// A narrow column may break the line after the date, and nowhere else.
+	const [, day, time] = /^(\d+-\S+ )?(.*)$/.exec(instant(at, { precise }))!;
 	return (
 		<time dateTime={at} title={at}>
-			{instant(at, precise)}
+			{day && <span>{day.trim()}</span>}
+			{day && ' '}
+			<span>{time}</span>
 		</time>
 	);
 }
@@ -54,14 +59,29 @@ export function Span({ ms }: { ms: number | null }) {
 	return ms === null ? <span class="none">–</span> : <span class="num">{duration(ms)}</span>;
 }
 
+/* A text whose {names} are elements. Each is isolated, so that a name in a
+ * right-to-left script cannot reorder the words and numbers around it. */
+export function Sentence({ text, n = 0, parts }: { text: Key; n?: number; parts: Record<string, ComponentChildren> }) {
+	const pieces = t(text, { n: number(n) }).split(/\{(\w+)\}/);
+	return <>{pieces.map((piece, i) => (i % 2 ? <bdi>{parts[piece]}</bdi> : piece))}</>;
+}
+
 export function pageOf(kind?: string | null): string {
 	return kind === 'saga' ? 'sagas' : kind === 'message' ? 'messages' : 'transactions';
 }
 
+const XID_ON_ONE_LINE = 36; /* characters */
+
+/* The xid of a coordinator with a long name wraps, but not inside its number. */
 export function XidLink({ xid, kind }: { xid: string; kind?: string | null }) {
+	const to = urlOf([pageOf(kind), xid]);
+	if (xid.length <= XID_ON_ONE_LINE) return <Link class="mono" to={to}>{xid}</Link>;
+	const digits = shortXid(xid);
 	return (
-		<Link class="mono" to={urlOf([pageOf(kind), xid])}>
-			{xid}
+		<Link class="mono wrap" to={to}>
+			{xid.slice(0, -digits.length)}
+			<wbr />
+			<span class="num">{digits}</span>
 		</Link>
 	);
 }
@@ -126,7 +146,7 @@ export function Page({ title, after, aside, children }: {
 	const heading = useRef<HTMLHeadingElement>(null);
 	const hung = useStore(hanging);
 	useEffect(() => {
-		document.title = `${hung ? `(${hung}) ` : ''}${title} · Treaty`;
+		document.title = `${hung ? `(${hung}) ` : ''}${escapeBidi(title)} · Treaty`;
 	}, [title, hung]);
 	// A reader that hears the page is told where the link has led.
 	useLayoutEffect(() => {

@@ -56,6 +56,7 @@ test('of the archive only what it knows is asked', () => {
 	assert.deepEqual(cleanQuery({ ...all, state: '' }, 'sagas'), {
 		hung: '1', resource: 'r', min_age: '1s', text: 'x',
 	});
+	assert.deepEqual(cleanQuery({ state: 'all', since: '1h', incident: '7' }, 'sagas'), { state: 'all', since: '1h' });
 	assert.deepEqual(filterOf({ text: 'x', after: '7', sort: '-number' }), { text: 'x' });
 });
 

@@ -4,7 +4,8 @@ import { fill, language, languageOf, translate } from '../src/i18n';
 import { en } from '../src/i18n/en';
 import { zh } from '../src/i18n/zh';
 import { said } from '../src/i18n/said';
-import { duration, instant, number, shortXid } from '../src/lib/format';
+import { escapeBidi } from '../src/lib/bidi';
+import { duration, number, shortXid } from '../src/lib/format';
 import { statusText } from '../src/ui';
 
 const places = (text: string) => [...text.matchAll(/\{(\w+)/g)].map((m) => m[1]);
@@ -68,12 +69,11 @@ test('numbers are grouped, an xid is short by its number', () => {
 	assert.equal(shortXid('127.0.0.1:7090:2718281828000000017'), '2718281828000000017');
 });
 
-test('an instant of today is a time', () => {
-	const at = new Date(2026, 1, 3, 4, 5, 6, 7);
-	const iso = at.toISOString();
-	assert.equal(instant(iso, false, at), '04:05:06');
-	assert.equal(instant(iso, true, at), '04:05:06.007');
-	assert.equal(instant(iso, false, new Date(2026, 1, 4)), '2026-02-03 04:05:06');
+test('every direction control is escaped, and right-to-left letters are kept', () => {
+	assert.equal(escapeBidi('pay\u202eecila'), 'pay\\u202eecila');
+	for (const code of ['061c', '200e', '200f', '202a', '202b', '202c', '202d', '202e', '2066', '2067', '2068', '2069'])
+		assert.equal(escapeBidi(String.fromCharCode(parseInt(code, 16))), `\\u${code}`);
+	assert.equal(escapeBidi('שלום 订单'), 'שלום 订单');
 });
 
 test('what the coordinator says is Chinese in Chinese', () => {

@@ -89,6 +89,8 @@ const RULES: Rule[] = [
 	[/^a row with this key was inserted from outside/, '分支删除该行之后，外部又插入了同键的行'],
 	[/^the row was changed again since the operator/, '操作员查看之后，该行再次变化'],
 	[/^no (?:response|answer) within (\d+) ms$/, (ms) => `${ms} 毫秒内没有响应`],
+	[/^(.*) cannot be reached: (.*)$/s, (target, why) => `无法连接 ${target}${more(why)}`],
+	[/^connection refused$/i, '连接被拒绝'],
 	[/^in progress(?:: (.*))?$/s, (why) => `处理中${more(why)}`],
 	[/^(\S+) (\S+) answered (\d{3})(.*)$/s, (method, url, code, rest) => `${method} ${url} 返回 ${code}${rest.replace(/^: /, '：')}`],
 	// why it is refused
@@ -108,6 +110,8 @@ const RULES: Rule[] = [
 	[/^the whole transaction is paused: resume/, '整个事务已暂停：请恢复整个事务'],
 	[/^this action does not apply to a single branch$/, '不能只对一个分支执行该操作'],
 	[/^the transaction has changed since that revision/, '事务已发生变化：请查看后重试'],
+	[/^the transaction is no longer active; check its outcome$/, '该事务已不在进行中，请查看其结果'],
+	[/^the transaction has already completed with the opposite decision$/, '该事务已按相反的决议结束'],
 	[/^it has already completed$/, '它已结束'],
 	// what happened, or would
 	[/^register branch (\d+) (\w+) on (.*), (\d+) lock keys?$/s, (id, mode, on, n) => `注册分支 ${id}（${mode}，${on}），${n} 个锁键`],

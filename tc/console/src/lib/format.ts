@@ -1,19 +1,13 @@
 /* Numbers, spans and instants as the reader's language writes them. */
 import { language, type Lang } from '../i18n';
+import { dayOf, wallClock, zoneName } from './zone';
 
-const cache = new Map<string, Intl.NumberFormat | Intl.DateTimeFormat>();
+const cache = new Map<string, Intl.NumberFormat>();
 
 function numbers(lang: Lang, options: Intl.NumberFormatOptions): Intl.NumberFormat {
 	const key = lang + JSON.stringify(options);
-	let found = cache.get(key) as Intl.NumberFormat | undefined;
+	let found = cache.get(key);
 	if (!found) cache.set(key, (found = new Intl.NumberFormat(locale(lang), options)));
-	return found;
-}
-
-function dates(lang: Lang, options: Intl.DateTimeFormatOptions): Intl.DateTimeFormat {
-	const key = 'date' + lang + JSON.stringify(options);
-	let found = cache.get(key) as Intl.DateTimeFormat | undefined;
-	if (!found) cache.set(key, (found = new Intl.DateTimeFormat(locale(lang), options)));
 	return found;
 }
 
@@ -57,23 +51,15 @@ export function duration(ms: number, lang: Lang = language.get()): string {
 	return rest > 0 ? `${whole} ${one(next[0]!, rest)}` : whole;
 }
 
-/* "2026-12-18 19:42:24", as the command line has it, but in local time; without
- * the day if that is today. */
-export function instant(at: string, precise = false, now = new Date()): string {
-	const two = (n: number, width = 2) => String(n).padStart(width, '0');
-	const day = (d: Date) => `${d.getFullYear()}-${two(d.getMonth() + 1)}-${two(d.getDate())}`;
-	const d = new Date(at);
-	const time = `${two(d.getHours())}:${two(d.getMinutes())}:${two(d.getSeconds())}`;
-	return (day(d) === day(now) ? '' : `${day(d)} `) + time + (precise ? `.${two(d.getMilliseconds(), 3)}` : '');
+/* "19:42:24 UTC+8". */
+export function clock(ms: number, precise = false): string {
+	return `${wallClock(ms).slice(11, precise ? 23 : 19)} ${zoneName(ms)}`;
 }
 
-export function clock(at: number, lang: Lang = language.get()): string {
-	return dates(lang, {
-		hour: '2-digit',
-		minute: '2-digit',
-		second: '2-digit',
-		hourCycle: 'h23',
-	}).format(new Date(at));
+/* "2026-12-18 19:42:24 UTC+8". Today's date is left out, unless `dated`. */
+export function instant(at: string, { precise = false, dated = false, now = Date.now() } = {}): string {
+	const ms = Date.parse(at);
+	return (dated || dayOf(ms) !== dayOf(now) ? `${dayOf(ms)} ` : '') + clock(ms, precise);
 }
 
 /* "127.0.0.1:7090:42" is long; its number tells it apart. */

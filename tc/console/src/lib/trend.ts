@@ -5,6 +5,7 @@ export interface Trend {
 	step_ms: number;
 	until: string | null;
 	counts: Record<string, number[]>;
+	levels?: Record<string, number[]>;
 	p95_us: Record<string, (number | null)[]>;
 }
 
@@ -40,6 +41,11 @@ function pointsOf<T>(steps: T[], trend: Trend, of: (part: T[]) => number | null)
 export function perSecond(trend: Trend, name: string): Points {
 	return pointsOf(trend.counts[name] ?? [], trend, (part) =>
 		(part.reduce((sum, n) => sum + n, 0) * 1000) / (part.length * trend.step_ms));
+}
+
+/* The highest value of a gauge within each point. */
+export function highest(trend: Trend, name: string): Points {
+	return pointsOf(trend.levels?.[name] ?? [], trend, (part) => Math.max(...part));
 }
 
 /* The worst of each point, in milliseconds. */

@@ -31,13 +31,21 @@ export interface Tx {
 	machine: string | null;
 	version: string | null;
 	business_key: string | null;
+	matched?: string; /* in search results: the field that matched */
 	awaited?: { count: number; task: number; step: string; until: string } | null;
+}
+
+/* How far back the archive or the audit log reaches. */
+export interface Reach {
+	since: string | null; /* null: it is empty */
 }
 
 export interface Page {
 	transactions: Tx[];
 	next: string | null;
 	total?: number | null;
+	cut_short?: boolean; /* the scan budget ended before the page was full */
+	archive?: Reach;
 }
 
 export interface Participant {
@@ -148,6 +156,7 @@ export interface Letter {
 	xid: string;
 	branch: string;
 	name: string;
+	business_key?: string | null;
 	application: string;
 	began_at: string | null;
 	status: string;
@@ -260,12 +269,78 @@ export interface Change {
 	changes: string[];
 }
 
-export interface Batch {
-	matched: number;
+export interface Job {
+	id: string;
+	action: string;
+	filter: Record<string, string | number | boolean>;
+	dry_run: boolean;
+	state: 'counting' | 'running' | 'completed' | 'cancelled';
+	finished: boolean;
+	actor: string;
+	reason: string | null;
+	created: string;
+	ended: string | null;
+	cancelled_by: string | null;
+	matched: number; /* the sum of the five that follow */
 	done: number;
 	refused: number;
-	more: boolean;
-	results: { xid: string; ok: boolean; status: string | null; problem?: string; detail?: string }[];
+	skipped: number; /* completed before the job reached them */
+	pending: number;
+	cancelled: number;
+}
+
+export interface JobResults {
+	results: { xid: string; name: string | null; outcome: string; status: string | null; detail: string | null }[];
+	next: string | null;
+}
+
+export interface Incident {
+	id: string;
+	cause: string;
+	state: 'open' | 'resolved';
+	resource: string | null;
+	no_agent: boolean;
+	count: number;
+	peak: number;
+	trend: string;
+	kind: Tx['kind'];
+	names: { name: string; count: number }[]; /* the most frequent ones */
+	error: string | null;
+	since: string;
+	age_ms: number;
+	resolved: string | null;
+	oldest_xid: string | null;
+	summary: string; /* in English */
+	filter: Record<string, string> | null;
+	action: string | null;
+}
+
+export interface Incidents {
+	incidents: Incident[];
+	resolved: Incident[];
+	unlisted: number; /* stuck transactions whose causes are not tracked */
+}
+
+export interface Blocker {
+	xid: string;
+	name: string | null;
+	business_key?: string | null;
+	application: string | null;
+	status: string;
+	hung: boolean;
+	locks: number;
+	blocked: number;
+	waiting: number; /* of the blocked ones */
+	blocking_ms: number;
+	last_blocked_ms: number;
+	resource: string | null;
+	key: string | null;
+	action: 'rollback' | null;
+}
+
+export interface Blockers {
+	blockers: Blocker[];
+	total: number;
 }
 
 export interface Lock {

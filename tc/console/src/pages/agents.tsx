@@ -8,7 +8,7 @@ import type { Agent, Missing } from '../lib/types';
 import { Empty, Page, right, Shown, Span, Table, When } from '../ui';
 
 /* It does not answer, or has only failed lately. */
-export function isIll(a: Agent): boolean {
+function isIll(a: Agent): boolean {
 	return a.suspect || !!a.failing_since;
 }
 
@@ -19,7 +19,7 @@ function worst(a: Agent, b: Agent): number {
 }
 
 /* How it is, since when, and why. */
-export function Health({ agent: a }: { agent: Agent }) {
+function Health({ agent: a }: { agent: Agent }) {
 	if (!isIll(a)) return <span class="badge good">{t('agent.well')}</span>;
 	return (
 		<>
@@ -51,7 +51,7 @@ function NobodyHas({ missing }: { missing: Missing[] }) {
 				{missing.map((m) => (
 					<tr key={m.resource} class="hung">
 						<td>
-							<Link class="mono" to={urlOf(['transactions'], { resource: m.resource })}>
+							<Link class="mono wrap" to={urlOf(['transactions'], { resource: m.resource })}>
 								{m.resource}
 							</Link>
 						</td>
@@ -66,7 +66,7 @@ function NobodyHas({ missing }: { missing: Missing[] }) {
 
 function Resources({ names }: { names: string[] }) {
 	const link = (name: string) => (
-		<Link class="mono" to={urlOf(['transactions'], { resource: name })}>
+		<Link class="mono wrap" to={urlOf(['transactions'], { resource: name })}>
 			{name}
 		</Link>
 	);
@@ -98,22 +98,24 @@ function Connected({ agents }: { agents: Agent[] }) {
 		<Table
 			label={t('agents')}
 			heads={[
-				t('application'), t('instance'), t('state'), t('address'), t('version'),
-				right(t('heard')), right(t('connected.for')), t('last.done'), right(t('in.flight')),
-				right(t('queued')), right(t('waiting.for.it')), t('resources'), t('key.id'),
+				t('application'), t('instance'), t('state'), right(t('heard')), right(t('connected.for')), t('last.done'),
+				right(t('in.flight')), right(t('queued')), right(t('waiting.for.it')), t('resources'),
 			]}
 		>
 			{agents.map((a) => (
 				<tr key={a.peer} class={isIll(a) ? 'hung' : ''}>
-					<td>
+					<td class="wrap">
 						<Link to={urlOf(['transactions'], { application: a.application })}>{a.application}</Link>
+						{a.version && <span class="below quiet">{`${t('version')} ${a.version}`}</span>}
+						{a.key_id && <span class="below quiet">{`${t('key.id')} ${a.key_id}`}</span>}
 					</td>
-					<td class="mono">{a.instance}</td>
+					<td class="mono wrap">
+						{a.instance}
+						<span class="below quiet">{a.address}</span>
+					</td>
 					<td>
 						<Health agent={a} />
 					</td>
-					<td class="mono">{a.address}</td>
-					<td>{a.version}</td>
 					<td class="right">
 						{a.last_heard_ms === null ? '–' : t('ago', { span: duration(a.last_heard_ms) })}
 					</td>
@@ -124,10 +126,9 @@ function Connected({ agents }: { agents: Agent[] }) {
 					<td class="right">{number(a.in_flight)}</td>
 					<td class="right">{number(a.queued)}</td>
 					<td class="right">{number(a.waiting ?? 0)}</td>
-					<td>
+					<td class="wrap">
 						<Resources names={a.resources} />
 					</td>
-					<td class="mono">{a.key_id}</td>
 				</tr>
 			))}
 		</Table>

@@ -1,11 +1,12 @@
-/* The last hour: how much was done, how long it took, what went wrong. */
+/* The last hour: the backlog, how much was done, how long it took, what went wrong. */
 import { Chart } from '../chart';
 import { t, word } from '../i18n';
-import { duration, rate } from '../lib/format';
+import { duration, number, rate } from '../lib/format';
 import { useLive } from '../lib/live';
-import { perSecond, slowest, windowOf, type Trend } from '../lib/trend';
+import { highest, perSecond, slowest, windowOf, type Trend } from '../lib/trend';
 import { Shown } from '../ui';
 
+const BACKLOG = ['active', 'stuck'] as const;
 const COUNTED = ['begun', 'committed', 'rolled_back'] as const;
 const TROUBLES = ['retries', 'lock_conflicts', 'hung'] as const;
 const TIMED = ['begin', 'decide', 'commit', 'rollback'] as const;
@@ -31,6 +32,10 @@ export function Charts() {
 					const say = (n: number) => `${rate(n)} ${t('per.second')}`;
 					return (
 						<div class="charts">
+							<Chart
+								class="backlog" title={t('backlog')} until={until} apart={apart} say={number}
+								series={BACKLOG.map((name) => ({ label: word('backlog', name), values: highest(trend, name) }))}
+							/>
 							<Chart title={t('rates.all')} series={COUNTED.map(seriesOf)} until={until} apart={apart} say={say} />
 							<Chart
 								title={t('rates.slow')} until={until} apart={apart} say={duration}

@@ -7,7 +7,7 @@ import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import type { Letter } from '../lib/types';
-import { Code, Empty, Page, right, Shown, Table, When, XidLink } from '../ui';
+import { Code, Empty, Page, Shown, Table, When, XidLink } from '../ui';
 import { Pages } from './filters';
 
 interface Letters {
@@ -34,31 +34,36 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 								label={t('menu.dead-letters')}
 								busy={live.loading}
 								heads={[
-									t('message'), t('delivery'), t('to'), t('topic'), t('name'), t('began'),
-									right(t('attempts')), t('last.error'), t('data'), t('actions'),
+									t('message'), t('name'), t('to'), t('began'), t('last.error'), t('actions'),
 								]}
 							>
 								{page.dead_letters.map((l) => (
 									<tr key={`${l.xid} ${l.branch}`}>
 										<td>
 											<XidLink xid={l.xid} kind="message" />
+											<span class="below quiet">
+												{t('delivery')} <span class="mono">{l.branch}</span>
+											</span>
 										</td>
-										<td class="mono">{l.branch}</td>
-										<td class="mono wrap">{l.subscriber ?? l.resource}</td>
-										<td>{l.topic}</td>
-										<td>{l.name}</td>
-										<td>
-											<When at={l.began_at} />
+										<td class="wrap">
+											{l.name}
+											{l.business_key && <span class="below quiet">{l.business_key}</span>}
 										</td>
-										<td class="right">{number(l.attempts)}</td>
-										<td class="wrap">{l.last_error && said(l.last_error)}</td>
-										<td>
+										<td class="wrap">
+											<span class="mono wrap">{l.topic ? `${l.topic} → ${l.subscriber ?? l.resource}` : l.resource}</span>
 											{l.application_data && (
 												<details>
 													<summary>{t('bytes.n', { n: number(l.application_data_len) })}</summary>
 													<Code text={l.application_data} />
 												</details>
 											)}
+										</td>
+										<td>
+											<When at={l.began_at} />
+										</td>
+										<td class="wrap">
+											{l.last_error && said(l.last_error)}
+											<span class="below quiet">{t('attempts.n', { n: number(l.attempts) })}</span>
 										</td>
 										<td class="acts">
 											{(['replay', 'give-up'] as const).map((what) => (

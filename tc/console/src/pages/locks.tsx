@@ -8,6 +8,7 @@ import { useLive } from '../lib/live';
 import { go, Link, urlOf } from '../lib/router';
 import type { Lock, Wait } from '../lib/types';
 import { Empty, Page, right, Shown, Span, Status, Table, XidLink } from '../ui';
+import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
 import { WaitGraph } from './waits';
 
@@ -115,6 +116,7 @@ export function LockPage({ query }: { query: Query }) {
 	const [lock, setLock] = useState<Lock | undefined>();
 	return (
 		<Page title={t('menu.locks')}>
+			<BlockerList />
 			<section aria-labelledby="waits">
 				<h2 id="waits">{t('waits')}</h2>
 				<Shown live={waits}>

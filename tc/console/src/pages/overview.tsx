@@ -1,4 +1,4 @@
-/* How it is going: what hangs first, then what is slow, then the rates. */
+/* The overview: incidents first, then counts, charts and latencies. */
 import { useRef } from 'preact/hooks';
 import { t, word } from '../i18n';
 import { path } from '../lib/api';
@@ -7,12 +7,12 @@ import { useLive, type Live } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import { countOf, histogramsOf, quantile, since, type Histogram, type Histograms } from '../lib/latency';
 import { hungOf } from '../lib/pulse';
-import type { Agent, Group, Page as TxPage, Stats, Unfinished } from '../lib/types';
+import type { Group, Page as TxPage, Stats, Unfinished } from '../lib/types';
 import { Empty, Page, right, Shown, Span, Status, Table } from '../ui';
-import { Health, isIll } from './agents';
 import { Charts } from './charts';
 import { troubles } from './group';
-import { HungTable } from './hung';
+import { IncidentList } from './incidents';
+import { RunningJobs } from './jobs';
 import { TxTable } from './tx-list';
 
 function Tile({ label, value, to, tone = '' }: {
@@ -98,38 +98,26 @@ function About({ stats }: { stats: Stats }) {
 	);
 }
 
-function List({ id, title, query, none, good }: {
-	id: string;
-	title: string;
-	query: Record<string, string>;
-	none: string;
-	good?: boolean;
-}) {
-	const live = useLive<TxPage>(path(['transactions'], { ...query, limit: '10' }), {
-		on: query.hung ? ['hung'] : ['transactions'], every: 3000, quiet: 10_000,
+function Oldest() {
+	const query = { min_age: '1s' };
+	const live = useLive<TxPage>(path(['transactions'], { ...query, limit: '5' }), {
+		on: ['transactions'], every: 3000, quiet: 10_000,
 	});
 	return (
-		<section aria-labelledby={id}>
-			<h2 id={id}>{title}</h2>
+		<section aria-labelledby="oldest">
+			<h2 id="oldest">{t('oldest')}</h2>
 			<Shown live={live}>
-				{(page) =>
-					page.transactions.length > 0 ? (
-						<>
-							{query.hung ? (
-								<HungTable list={page.transactions} />
-							) : (
-								<TxTable list={page.transactions} label={title} />
-							)}
-							{page.next && (
-								<p>
-									<Link to={urlOf(['transactions'], query)}>{t('all.of.them')}</Link>
-								</p>
-							)}
-						</>
-					) : (
-						<Empty good={good}>{none}</Empty>
-					)
-				}
+				{({ transactions, next }) => (
+					<>
+						{transactions.length > 0 && <TxTable list={transactions} label={t('oldest')} />}
+						{transactions.length === 0 && !next && <Empty>{t('oldest.none')}</Empty>}
+						{next && (
+							<p>
+								<Link to={urlOf(['transactions'], query)}>{t('all.of.them')}</Link>
+							</p>
+						)}
+					</>
+				)}
 			</Shown>
 		</section>
 	);
@@ -274,36 +262,6 @@ function Latencies() {
 	);
 }
 
-/* ---- who does not do what it is told ---- */
-
-function Silent() {
-	const live = useLive<{ agents: Agent[] }>('agents', { on: ['agents'], quiet: 10_000 });
-	const silent = (live.data?.agents ?? []).filter(isIll);
-	if (silent.length === 0) return null;
-	return (
-		<section aria-labelledby="silent">
-			<h2 id="silent">{t('agents.silent')}</h2>
-			<Table
-				label={t('agents.silent')}
-				heads={[t('application'), t('instance'), t('state'), right(t('waiting.for.it'))]}
-			>
-				{silent.map((a) => (
-					<tr key={a.peer} class="hung">
-						<td>
-							<Link to={urlOf(['agents'])}>{a.url ? a.resources[0] : a.application}</Link>
-						</td>
-						<td class="mono">{a.instance}</td>
-						<td>
-							<Health agent={a} />
-						</td>
-						<td class="right">{number(a.waiting ?? 0)}</td>
-					</tr>
-				))}
-			</Table>
-		</section>
-	);
-}
-
 /* Prepared XA branches whose outcome is unknown. Their xids have no page to link to. */
 function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 	if (!list?.length) return null;
@@ -319,7 +277,7 @@ function Orphaned({ list }: { list: Unfinished['orphaned_branches'] }) {
 					<tr key={`${b.xid} ${b.branch}`} class="hung">
 						<td class="mono">{b.xid}</td>
 						<td class="mono">{b.branch}</td>
-						<td class="mono">{b.resource}</td>
+						<td class="mono wrap">{b.resource}</td>
 						<td class="right">
 							<Span ms={b.age_ms} />
 						</td>
@@ -335,19 +293,13 @@ export function Overview() {
 	const unfinished = useLive<Unfinished>('unfinished', { on: ['overview'], quiet: 10_000 });
 	return (
 		<Page title={t('menu.overview')} aside={stats.data && <About stats={stats.data} />}>
-			<Shown live={stats}>{(s) => <Tiles stats={s} unfinished={unfinished.data} />}</Shown>
+			<IncidentList />
 			<Orphaned list={unfinished.data?.orphaned_branches} />
-			{!!unfinished.data?.late && (
-				<List id="late" title={t('late.title')} query={{ late: '1' }} none={t('late.none')} />
-			)}
-			<List
-				id="hung" title={t('hung.title')} query={{ hung: '1' }} none={t('hung.none')}
-				good={unfinished.data && !unfinished.data.late && !unfinished.data.orphaned_branches?.length}
-			/>
-			<Silent />
+			<RunningJobs />
+			<Shown live={stats}>{(s) => <Tiles stats={s} unfinished={unfinished.data} />}</Shown>
 			<Charts />
 			<Census live={unfinished} />
-			<List id="oldest" title={t('oldest')} query={{ min_age: '1s' }} none={t('oldest.none')} />
+			<Oldest />
 			<Latencies />
 		</Page>
 	);

@@ -1,19 +1,21 @@
 /* Transactions, sagas, messages: filters and pages are the coordinator's work,
  * so it makes no difference how many there are. */
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { Act } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { said } from '../i18n/said';
-import { path } from '../lib/api';
 import { duration, number } from '../lib/format';
-import { useLive } from '../lib/live';
 import { go, urlOf } from '../lib/router';
+import { useScan } from '../lib/scan';
 import type { Page as TxPage, Tx } from '../lib/types';
-import { Empty, Page, right, Shown, Span, Status, Table, When, wide, XidLink } from '../ui';
-import { BatchDialog } from './batch';
+import { Page, right, Shown, Span, Status, Table, When, wide, XidLink } from '../ui';
+import { BulkDialog } from './bulk';
 import { Check, Choice, Pages, Typed, type Change, type Query } from './filters';
+import { PeriodFilter } from './period';
+import { ExportLinks, NoResults, ShortReach } from './results';
 
 export type Source = 'transactions' | 'sagas' | 'messages';
+type State = 'unfinished' | 'finished' | 'all';
 
 const UNFINISHED = [
 	'Begin', 'Committing', 'CommitRetrying', 'AsyncCommitting', 'Rollbacking',
@@ -28,10 +30,10 @@ const TOTAL_MAX = 100_000; /* the coordinator counts no further */
 const MODES = ['AT', 'TCC', 'SAGA', 'XA', 'MSG'];
 const NAMES = [
 	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'text',
-	'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'sort',
+	'since', 'until', 'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort',
 ];
-const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'sort'];
-const RARE = ['mode', 'application', 'resource', 'name', 'age_ms_max', 'sort'];
+const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort'];
+const RARE = ['mode', 'application', 'resource', 'name', 'min_age', 'age_ms_max', 'sort'];
 
 /* What may be asked together. */
 export function cleanQuery(query: Query, source: Source): Query {
@@ -39,7 +41,7 @@ export function cleanQuery(query: Query, source: Source): Query {
 	for (const name of [...NAMES, 'after'])
 		if (query[name]) out[name] = query[name];
 	if (out.hung) out.hung = '1'; // "true" in older links
-	if (out.state !== 'finished') delete out.state;
+	if (out.state !== 'finished' && out.state !== 'all') delete out.state;
 	else for (const name of ONLY_UNFINISHED) delete out[name];
 	if (source !== 'transactions') delete out.kind;
 	return out;
@@ -53,7 +55,7 @@ export function filterOf(query: Query): Query {
 
 const none = (): [string, string] => ['', t('any')];
 
-function Rare({ finished, query, change }: { finished: boolean; query: Query; change: Change }) {
+function Rare({ active, query, change }: { active: boolean; query: Query; change: Change }) {
 	const [open, setOpen] = useState(RARE.some((name) => query[name]));
 	return (
 		<>
@@ -65,6 +67,10 @@ function Rare({ finished, query, change }: { finished: boolean; query: Query; ch
 					<Typed name="name" label={t('name')} query={query} change={change} />
 					<Typed name="application" label={t('application')} query={query} change={change} />
 					<Choice
+						name="min_age" label={t('older.than')} query={query} change={change}
+						options={[none(), ...AGES.map((a): [string, string] => [a, word('age', a)])]}
+					/>
+					<Choice
 						name="age_ms_max" label={t('younger.than')} query={query} change={change}
 						options={[none(), ...AGES.map((a, i): [string, string] => [String(AGES_MS[i]), word('age', a)])]}
 					/>
@@ -73,7 +79,7 @@ function Rare({ finished, query, change }: { finished: boolean; query: Query; ch
 						name="mode" label={t('mode')} query={query} change={change}
 						options={[none(), ...MODES.map((m): [string, string] => [m, m])]}
 					/>
-					{!finished && (
+					{active && (
 						<Choice
 							name="sort" label={t('sort')} query={query} change={change}
 							options={[['', t('sort.oldest')], ['-number', t('sort.newest')]]}
@@ -86,20 +92,26 @@ function Rare({ finished, query, change }: { finished: boolean; query: Query; ch
 }
 
 function Filters({ source, query }: { source: Source; query: Query }) {
-	const finished = query.state === 'finished';
+	const active = !query.state;
+	const statuses = active ? UNFINISHED : query.state === 'all' ? [...FINISHED, ...UNFINISHED] : FINISHED;
 	const change: Change = (changes) =>
 		go(urlOf([source], { ...query, after: undefined, ...changes }), true);
+	// Most transactions of a period have completed, so choosing one shows those too.
+	const changePeriod: Change = (period) => {
+		const widen = active && !['since', 'until', ...ONLY_UNFINISHED].some((name) => query[name]);
+		change(widen ? { ...period, state: 'all' } : period);
+	};
 	return (
 		<form class="filters" role="search" onSubmit={(e) => e.preventDefault()}>
 			<Choice
 				name="state" label={t('show')} query={query} change={change}
-				options={[['', t('state.unfinished')], ['finished', t('state.finished')]]}
+				options={[['', t('state.unfinished')], ['finished', t('state.finished')], ['all', t('state.all')]]}
 			/>
 			<Choice
 				name="status" label={t('status')} query={query} change={change}
 				options={[
 					none(),
-					...(finished ? FINISHED : UNFINISHED).map((s): [string, string] => [s, word('status', s)]),
+					...statuses.map((s): [string, string] => [s, word('status', s)]),
 				]}
 			/>
 			{source === 'transactions' && (
@@ -111,16 +123,14 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 					]}
 				/>
 			)}
-			<Choice
-				name="min_age" label={t('older.than')} query={query} change={change}
-				options={[none(), ...AGES.map((a): [string, string] => [a, word('age', a)])]}
-			/>
+			<PeriodFilter label={t('began')} query={query} change={changePeriod} />
 			<Typed name="text" label={t('name.or.application')} search query={query} change={change} />
-			{!finished && <Check name="hung" label={t('hung.only')} query={query} change={change} />}
-			{!finished && <Check name="late" label={t('late.only')} query={query} change={change} />}
+			{active && <Check name="hung" label={t('hung.only')} query={query} change={change} />}
+			{active && <Check name="late" label={t('late.only')} query={query} change={change} />}
+			{query.incident && <Check name="incident" label={t('incident.only')} query={query} change={change} />}
 			{query.in_doubt && <Check name="in_doubt" label={t('hold.only')} query={query} change={change} />}
-			{!finished && <Check name="stopped" label={t('stopped.only')} query={query} change={change} />}
-			<Rare finished={finished} query={query} change={change} />
+			{active && <Check name="stopped" label={t('stopped.only')} query={query} change={change} />}
+			<Rare active={active} query={query} change={change} />
 			{Object.keys(query).length > 0 && (
 				<button type="button" onClick={() => go(urlOf([source]))}>
 					{t('filters.clear')}
@@ -130,8 +140,21 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 	);
 }
 
-function Row({ tx, saga, finished }: { tx: Tx; saga: boolean; finished: boolean }) {
-	const why = said(tx.last_error ?? tx.why ?? '');
+/* Why an active transaction waits, and what happens next. */
+function Waiting({ tx }: { tx: Tx }) {
+	return (
+		<td class="error wrap">
+			{said(tx.last_error ?? tx.why ?? '')}
+			{tx.next_due_ms !== null && !tx.finished && (
+				<span class="below quiet">
+					{tx.next_due ? t(`next.${tx.next_due}`) : t('next')} <Span ms={tx.next_due_ms} />
+				</span>
+			)}
+		</td>
+	);
+}
+
+function Row({ tx, saga, state }: { tx: Tx; saga: boolean; state: State }) {
 	return (
 		<tr class={tx.hung || tx.late_ms ? 'hung' : ''}>
 			<td>
@@ -141,17 +164,18 @@ function Row({ tx, saga, finished }: { tx: Tx; saga: boolean; finished: boolean 
 				<Status status={tx.status} hung={tx.hung} due={tx.next_due} />
 				{!!tx.late_ms && <span class="badge bad">{t('late.by', { span: duration(tx.late_ms) })}</span>}
 				{!!tx.stopped_count && <span class="tag">{t('stopped.n', { n: tx.stopped_count })}</span>}
-				{tx.ended && tx.ended !== 'confirmed' && <span class="tag">{word('end', tx.ended)}</span>}
+				{tx.ended && tx.ended !== 'confirmed' && <span class="below quiet">{word('end', tx.ended)}</span>}
 			</td>
-			<td>
+			<td class="wrap">{tx.business_key}</td>
+			<td class="wrap">
 				{saga ? (tx.machine ?? tx.name) : tx.name}
 				{!saga && tx.kind && tx.kind !== 'plain' && <span class="tag">{word('kind', tx.kind)}</span>}
+				{tx.application && <span class="below quiet">{tx.application}</span>}
 			</td>
-			<td>{saga ? tx.business_key : tx.application}</td>
-			<td class="wide">
+			<td>
 				<When at={tx.began_at} />
 			</td>
-			{finished && (
+			{state === 'finished' && (
 				<td>
 					<When at={tx.ended_at} />
 				</td>
@@ -159,31 +183,19 @@ function Row({ tx, saga, finished }: { tx: Tx; saga: boolean; finished: boolean 
 			<td class="right">
 				<Span ms={tx.age_ms} />
 			</td>
-			{!saga && <td class="right wide">{number(tx.branch_count ?? 0)}</td>}
-			{!finished && (
-				<>
-					{!saga && <td class="right wide">{number(tx.lock_count ?? 0)}</td>}
-					<td class="right">
-						<Span ms={tx.next_due_ms} />
-						{tx.next_due && tx.next_due !== 'attempt' && <span class="below quiet">{word('due', tx.next_due)}</span>}
-					</td>
-					<td class="error">
-						<span class="clip" title={why}>
-							{why}
-						</span>
-					</td>
-				</>
-			)}
+			{!saga && <td class="right wide widest">{number(tx.branch_count ?? 0)}</td>}
+			{!saga && state === 'unfinished' && <td class="right wide widest">{number(tx.lock_count ?? 0)}</td>}
+			{state !== 'finished' && <Waiting tx={tx} />}
 		</tr>
 	);
 }
 
-export function TxTable({ list, label, busy, source = 'transactions', finished = false }: {
+export function TxTable({ list, label, busy, source = 'transactions', state = 'unfinished' }: {
 	list: Tx[];
 	label: string;
 	busy?: boolean;
 	source?: Source;
-	finished?: boolean;
+	state?: State;
 }) {
 	const saga = source === 'sagas';
 	return (
@@ -193,85 +205,70 @@ export function TxTable({ list, label, busy, source = 'transactions', finished =
 			heads={[
 				t('transaction'),
 				t('status'),
+				t('business.key'),
 				saga ? t('machine') : t('name'),
-				saga ? t('business.key') : t('application'),
-				wide(t('began')),
-				...(finished ? [t('ended'), right(t('took'))] : [right(t('age'))]),
-				...(saga ? [] : [wide(t('branches'), 'right')]),
-				...(saga || finished ? [] : [wide(t('locks'), 'right')]),
-				...(finished ? [] : [right(t('next')), t('why')]),
+				t('began'),
+				...(state === 'finished' ? [t('ended')] : []),
+				right(state === 'unfinished' ? t('age') : t('took')),
+				...(saga ? [] : [wide(t('branches'), 'right widest')]),
+				...(!saga && state === 'unfinished' ? [wide(t('locks'), 'right widest')] : []),
+				...(state === 'finished' ? [] : [t('why')]),
 			]}
 		>
 			{list.map((tx) => (
-				<Row key={tx.xid} tx={tx} saga={saga} finished={finished} />
+				<Row key={tx.xid} tx={tx} saga={saga} state={state} />
 			))}
 		</Table>
 	);
 }
 
-/* Finished ones are looked through a part at a time, until there is something or
- * no more: `page` is of this query. */
-function useSearch(source: Source, query: Query, page: TxPage | undefined): boolean {
-	const next = query.state === 'finished' && page?.transactions.length === 0 ? page.next : null;
-	useEffect(() => {
-		if (next && next !== query.after) go(urlOf([source], { ...query, after: next }), true);
-	}, [next]);
-	return !!next;
-}
+const TOPICS = { unfinished: ['transactions'], finished: ['finished'], all: ['transactions', 'finished'] };
 
 export function TxList({ source, query }: { source: Source; query: Query }) {
 	const clean = cleanQuery(query, source);
-	const finished = clean.state === 'finished';
-	const live = useLive<TxPage>(path([source], { ...clean, limit: '50', total: finished ? undefined : '1' }), {
-		on: [finished ? 'finished' : 'transactions'], keep: true, every: 3000, quiet: 10_000,
-	});
-	const searching = useSearch(source, clean, live.loading ? undefined : live.data);
-	const [batch, setBatch] = useState<Query | undefined>();
+	const state = (clean.state ?? 'unfinished') as State;
+	const scan = useScan<TxPage>(
+		[source], { ...clean, limit: '50', total: state === 'unfinished' ? '1' : undefined }, 'after',
+		(page) => page.transactions.length === 0, { on: TOPICS[state], every: 3000, quiet: 10_000 },
+	);
+	const [bulk, setBulk] = useState<Query | undefined>();
 	const label = t(`menu.${source}` as Key);
+	const filter = source === 'transactions' ? filterOf(clean) : { ...filterOf(clean), kind: source.slice(0, -1) };
 	return (
 		<Page
 			title={label}
 			aside={
-				!finished && (
-					<Act onClick={() => setBatch(source === 'transactions' ? filterOf(clean) : { ...filterOf(clean), kind: source.slice(0, -1) })}>
-						{t('batch')}
-					</Act>
-				)
+				<>
+					{state === 'unfinished' && <Act onClick={() => setBulk(filter)}>{t('bulk')}</Act>}
+					<ExportLinks what="transactions" filter={{ ...filter, state }} />
+				</>
 			}
 		>
 			<Filters source={source} query={clean} />
-			<Shown live={live}>
+			<Shown live={scan}>
 				{(page) => (
 					<>
 						{page.transactions.length > 0 ? (
-							<TxTable
-								list={page.transactions} label={label} busy={live.loading} source={source}
-								finished={finished}
-							/>
+							<>
+								<ShortReach kept="archive" reach={page.archive} query={clean} />
+								<TxTable list={page.transactions} label={label} busy={scan.loading} source={source} state={state} />
+								{page.cut_short && <p class="quiet">{t('searched.partly')}</p>}
+							</>
 						) : (
-							<Empty>{searching ? t('searching') : page.next ? t('none.here') : t('none')}</Empty>
-						)}
-						{finished && page.next && page.transactions.length > 0 && page.transactions.length < 50 && (
-							<p class="quiet">{t('searched.partly')}</p>
+							<NoResults
+								searching={scan.searching} next={page.next} continued={!!clean.after} kept="archive" reach={page.archive}
+							/>
 						)}
 						{typeof page.total === 'number' && page.total > 0 && (
 							<p class="quiet total">
 								{t(page.total < TOTAL_MAX ? 'total' : 'total.more', { n: number(page.total) })}
 							</p>
 						)}
-						<Pages place={[source]} query={clean} next={page.next} />
+						{!scan.searching && <Pages place={[source]} query={clean} next={page.next} />}
 					</>
 				)}
 			</Shown>
-			{batch && (
-				<BatchDialog
-					filter={batch}
-					onClose={(done) => {
-						setBatch(undefined);
-						if (done) live.refresh();
-					}}
-				/>
-			)}
+			{bulk && <BulkDialog filter={bulk} onClose={() => setBulk(undefined)} />}
 		</Page>
 	);
 }

@@ -14,6 +14,7 @@ import type { Branch, TxDetail } from '../lib/types';
 import {
 	Code, CodeOf, Copy, Empty, ErrorBox, Facts, Loading, Page, right, Span, Status, Table, When,
 } from '../ui';
+import { OwnBlocking } from './blockers';
 import { DirtyRows, differenceOf } from './dirty';
 import { Awaited, StepDialog, type Step } from './saga-acts';
 import { RunView } from './run';
@@ -144,6 +145,7 @@ function Head({ tx }: { tx: TxDetail }) {
 			items={[
 				[t('status'), <Status status={tx.status} hung={tx.hung} due={tx.next_due} />],
 				[t('run'), tx.run && <Status kind="run" status={tx.run.status} hung={tx.run.status === 'hung'} />],
+				[t('business.key'), tx.business_key],
 				[t('kind'), tx.kind && word('kind', tx.kind)],
 				[t('name'), tx.name],
 				[t('application'), tx.application],
@@ -155,7 +157,6 @@ function Head({ tx }: { tx: TxDetail }) {
 						</Link>
 					),
 				],
-				[t('business.key'), tx.business_key],
 				[t('began'), tx.began_at && <When at={tx.began_at} />],
 				[t('ended'), tx.ended_at && <When at={tx.ended_at} />],
 				[tx.finished ? t('took') : t('age'), tx.age_ms !== null && <Span ms={tx.age_ms} />],
@@ -277,6 +278,7 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 			{live.loading && !tx && <Loading />}
 			{tx && (
 				<>
+					{!tx.finished && !!tx.lock_count && <OwnBlocking xid={tx.xid} />}
 					<Notices tx={tx} onAct={setChosen} />
 					{tx.run && !tx.finished && <Awaited run={tx.run} onGive={setGiven} />}
 					<Head tx={tx} />

@@ -1,0 +1,95 @@
+/* Lock holders that block other transactions: one line each, with its rollback. */
+import { useState } from 'preact/hooks';
+import { Act, ActDialog } from '../dialog';
+import { t } from '../i18n';
+import { path } from '../lib/api';
+import { duration, number } from '../lib/format';
+import { useLive, type Live } from '../lib/live';
+import type { Blocker, Blockers } from '../lib/types';
+import { Empty, Sentence, Shown, Status, XidLink } from '../ui';
+
+const FRESH = { on: ['locks'], every: 2000, quiet: 2000 };
+
+/* "stocktaking has blocked 40 others for 23m". */
+function Blocked({ blocker: b }: { blocker: Blocker }) {
+	return <Sentence text="blocker" n={b.blocked} parts={{ name: b.name || b.xid, span: duration(b.blocking_ms) }} />;
+}
+
+function Lines({ live }: { live: Live<Blockers> }) {
+	const [chosen, setChosen] = useState<Blocker | undefined>();
+	const blockers = live.data?.blockers ?? [];
+	return (
+		<>
+			{blockers.length > 0 && (
+				<ul class="lines">
+					{blockers.map((b) => (
+						<li key={b.xid} class="blocker">
+							<div>
+								<strong>
+									<Blocked blocker={b} />
+								</strong>
+								<span class="below">
+									<XidLink xid={b.xid} /> <Status status={b.status} hung={b.hung} />{' '}
+									<span class="quiet">{[b.business_key, b.application].filter(Boolean).join(' · ')}</span>
+								</span>
+								{b.key && <span class="below mono wrap">{[b.resource, b.key].filter(Boolean).join(' · ')}</span>}
+							</div>
+							<div class="since quiet">
+								{b.waiting > 0
+									? t('blocker.waiting', { n: number(b.waiting) })
+									: t('blocker.last', { span: duration(b.last_blocked_ms) })}
+								<span class="below">{t('blocker.locks', { n: number(b.locks) })}</span>
+							</div>
+							<div class="actions">
+								{b.action === 'rollback' && (
+									<Act class="danger" onClick={() => setChosen(b)}>
+										{t('act.rollback')}
+									</Act>
+								)}
+							</div>
+						</li>
+					))}
+				</ul>
+			)}
+			{chosen && (
+				<ActDialog
+					title={t('act.of', { verb: t('act.rollback'), id: chosen.name || chosen.xid })}
+					explain={t('act.rollback.explain')}
+					extra={<p class="mono">{chosen.xid}</p>}
+					verb={t('act.rollback')}
+					danger
+					path={path(['transactions', chosen.xid, 'rollback'])}
+					onClose={(done) => {
+						setChosen(undefined);
+						if (done) live.refresh();
+					}}
+				/>
+			)}
+		</>
+	);
+}
+
+export function BlockerList() {
+	const live = useLive<Blockers>(path(['blockers'], { limit: '20' }), FRESH);
+	return (
+		<section aria-labelledby="blockers">
+			<h2 id="blockers">{t('blockers')}</h2>
+			<Shown live={live}>
+				{({ blockers, total }) => (
+					<>
+						{blockers.length === 0 && <Empty good>{t('blockers.none')}</Empty>}
+						<Lines live={live} />
+						{total > blockers.length && (
+							<p class="quiet">{t('blockers.worst', { n: blockers.length, all: number(total) })}</p>
+						)}
+					</>
+				)}
+			</Shown>
+		</section>
+	);
+}
+
+/* The holder's line on its own page; nothing while it blocks no other transaction. */
+export function OwnBlocking({ xid }: { xid: string }) {
+	return <Lines live={useLive<Blockers>(path(['blockers'], { xid }), FRESH)} />;
+}

@@ -1,0 +1,197 @@
+/* Bulk jobs: their list, and one job with its progress and a result per transaction. */
+import { useEffect, useState } from 'preact/hooks';
+import { Act } from '../dialog';
+import { t, word } from '../i18n';
+import { said } from '../i18n/said';
+import { asProblem, path, send, type Problem } from '../lib/api';
+import { number } from '../lib/format';
+import { useLive } from '../lib/live';
+import { go, Link, urlOf } from '../lib/router';
+import type { Job, JobResults } from '../lib/types';
+import { Empty, ErrorBox, Facts, Page, Shown, Status, Table, When, XidLink, type Tone } from '../ui';
+import { Choice, Pages, type Query } from './filters';
+
+const OUTCOMES = ['done', 'refused', 'skipped', 'pending', 'cancelled'] as const;
+const OUTCOME_TONES: Record<string, Tone> = { done: 'good', refused: 'bad', pending: 'info' };
+
+export function filterText(filter: Job['filter']): string {
+	return Object.entries(filter).map(([name, value]) => `${name}=${value}`).join(' ');
+}
+
+function Scope({ job }: { job: Job }) {
+	return <span class="mono wrap">{filterText(job.filter) || t('job.unfiltered')}</span>;
+}
+
+function JobState({ job }: { job: Job }) {
+	const tone = !job.finished ? 'info' : job.state === 'completed' && job.refused === 0 ? 'good' : 'warn';
+	return (
+		<>
+			<span class={`badge ${tone}`}>{word('job', job.state)}</span>
+			{job.dry_run && <span class="tag">{t('plan')}</span>}
+		</>
+	);
+}
+
+function Progress({ job }: { job: Job }) {
+	const handled = job.done + job.refused + job.skipped;
+	const counts = OUTCOMES.filter((outcome) => job[outcome] > 0).map(
+		(outcome) => `${word('result', outcome)} ${number(job[outcome])}`,
+	);
+	return (
+		<div class="progress">
+			{job.state === 'counting' ? (
+				<progress aria-label={t('job.progress')} />
+			) : (
+				<progress aria-label={t('job.progress')} max={job.matched || 1} value={job.matched ? handled : 1} />
+			)}
+			<strong>{t('job.handled', { n: number(handled), all: number(job.matched) })}</strong>{' '}
+			<span class="quiet">{counts.join(' · ')}</span>
+		</div>
+	);
+}
+
+function JobTable({ jobs }: { jobs: Job[] }) {
+	return (
+		<Table
+			label={t('menu.jobs')}
+			heads={[t('job'), t('status'), t('job.progress'), t('job.filter'), t('began'), t('actor'), t('reason.short')]}
+		>
+			{jobs.map((job) => (
+				<tr key={job.id}>
+					<td>
+						<Link to={urlOf(['jobs', job.id])}>{word('act', job.action)}</Link>
+						<span class="below quiet mono">{job.id}</span>
+					</td>
+					<td>
+						<JobState job={job} />
+					</td>
+					<td>
+						<Progress job={job} />
+					</td>
+					<td class="wrap">
+						<Scope job={job} />
+					</td>
+					<td>
+						<When at={job.created} />
+					</td>
+					<td class="wrap">{job.actor}</td>
+					<td class="wrap">{job.reason}</td>
+				</tr>
+			))}
+		</Table>
+	);
+}
+
+export function JobList() {
+	const live = useLive<{ jobs: Job[] }>('jobs', { every: 2000 });
+	return (
+		<Page title={t('menu.jobs')}>
+			<Shown live={live}>{({ jobs }) => (jobs.length > 0 ? <JobTable jobs={jobs} /> : <Empty>{t('jobs.none')}</Empty>)}</Shown>
+		</Page>
+	);
+}
+
+/* On the overview, so that a second operator does not start the same job. */
+export function RunningJobs() {
+	const running = useLive<{ jobs: Job[] }>('jobs', { every: 3000 }).data?.jobs.filter((job) => !job.finished);
+	if (!running?.length) return null;
+	return (
+		<section aria-labelledby="running">
+			<h2 id="running">{t('jobs.running')}</h2>
+			<JobTable jobs={running} />
+		</section>
+	);
+}
+
+function Results({ job, query }: { job: Job; query: Query }) {
+	const { outcome, after } = query;
+	const live = useLive<JobResults>(path(['jobs', job.id, 'results'], { outcome, after, limit: '50' }), {
+		every: job.finished ? 0 : 1000, keep: true,
+	});
+	return (
+		<section aria-labelledby="results">
+			<h2 id="results">{t('job.results')}</h2>
+			<div class="filters">
+				<Choice
+					name="outcome" label={t('outcome')} query={query}
+					change={(changes) => go(urlOf(['jobs', job.id], changes), true)}
+					options={[['', t('any')], ...OUTCOMES.map((o): [string, string] => [o, `${word('result', o)} (${number(job[o])})`])]}
+				/>
+			</div>
+			<Shown live={live}>
+				{({ results, next }) => (
+					<>
+						{results.length === 0 ? (
+							<Empty>{next ? t('none.here') : t('none')}</Empty>
+						) : (
+							<Table
+								label={t('job.results')}
+								busy={live.loading}
+								heads={[t('transaction'), t('name'), t('outcome'), t('job.status.then'), t('detail')]}
+							>
+								{results.map((r) => (
+									<tr key={r.xid} class={r.outcome === 'refused' ? 'hung' : ''}>
+										<td>
+											<XidLink xid={r.xid} />
+										</td>
+										<td class="wrap">{r.name}</td>
+										<td>
+											<span class={`badge ${OUTCOME_TONES[r.outcome] ?? 'mute'}`}>{word('result', r.outcome)}</span>
+										</td>
+										<td>{r.status && <Status status={r.status} />}</td>
+										<td class="wrap">{r.detail && said(r.detail)}</td>
+									</tr>
+								))}
+							</Table>
+						)}
+						<Pages place={['jobs', job.id]} query={query} next={next} />
+					</>
+				)}
+			</Shown>
+		</section>
+	);
+}
+
+export function JobShow({ id, query }: { id: string; query: Query }) {
+	const [finished, setFinished] = useState(false);
+	const live = useLive<Job>(path(['jobs', id]), { every: finished ? 0 : 400 });
+	const [error, setError] = useState<Problem | undefined>();
+	const job = live.data;
+	useEffect(() => setFinished(!!job?.finished), [job?.finished]);
+	// Cancelling changes no transaction and is urgent, so it needs no confirmation.
+	const cancel = () => {
+		setError(undefined);
+		send('POST', path(['jobs', id, 'cancel'])).then(live.refresh, (e) => setError(asProblem(e)));
+	};
+	return (
+		<Page
+			title={job ? t('job.of', { verb: word('act', job.action), id }) : t('job')}
+			aside={job && !job.finished && <Act class="grave" onClick={cancel}>{t('job.cancel')}</Act>}
+		>
+			{error && <ErrorBox error={error} />}
+			<Shown live={live}>
+				{(shown) => (
+					<>
+						<div class="panel" role="status">
+							<Progress job={shown} />
+							{!shown.finished && <p class="quiet">{t('job.stored')}</p>}
+							{shown.state === 'cancelled' && <p class="quiet">{t('job.cancelled.explain')}</p>}
+						</div>
+						<Facts
+							items={[
+								[t('status'), <JobState job={shown} />],
+								[t('job.filter'), <Scope job={shown} />],
+								[t('actor'), shown.actor],
+								[t('reason.short'), shown.reason],
+								[t('began'), <When at={shown.created} />],
+								[t('ended'), shown.ended && <When at={shown.ended} />],
+								[t('job.cancelled.by'), shown.cancelled_by],
+							]}
+						/>
+						<Results job={shown} query={query} />
+					</>
+				)}
+			</Shown>
+		</Page>
+	);
+}

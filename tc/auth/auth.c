@@ -113,17 +113,20 @@ int auth_bearer(struct auth *a, struct bytes text, uint64_t wall_ms,
 	return OK;
 }
 
-/* Who that is by now. */
-static int user_now(const struct auth *a, struct bytes name, struct actor *out,
-		    const struct book_entry **user)
+static int actor_of_session(const struct auth *a,
+			    const struct login_view *login, struct actor *out,
+			    const struct book_entry **user)
 {
-	const struct book_entry *e = book_user(a->book, name);
+	const struct book_entry *e = NULL;
 
-	if (!e || e->user.disabled)
-		return E_DENIED;
+	if (login->role == ROLE_NONE) {
+		e = book_user(a->book, login->user);
+		if (!e || e->user.disabled)
+			return E_DENIED;
+	}
 	*out = (struct actor){ .kind = ACTOR_USER,
-			       .role = e->user.role,
-			       .name = e->user.name };
+			       .role = e ? e->user.role : login->role,
+			       .name = e ? e->user.name : login->user };
 	if (user)
 		*user = e;
 	return OK;
@@ -136,7 +139,7 @@ int auth_session(struct auth *a, struct bytes cookie, uint64_t now_ms,
 
 	if (login_find(a->logins, cookie, now_ms, &login) != OK)
 		return E_DENIED;
-	return user_now(a, login.user, out, user);
+	return actor_of_session(a, &login, out, user);
 }
 
 int auth_session_look(const struct auth *a, struct bytes cookie,
@@ -146,5 +149,5 @@ int auth_session_look(const struct auth *a, struct bytes cookie,
 
 	if (login_look(a->logins, cookie, now_ms, &login) != OK)
 		return E_DENIED;
-	return user_now(a, login.user, out, NULL);
+	return actor_of_session(a, &login, out, NULL);
 }

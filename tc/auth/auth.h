@@ -46,6 +46,10 @@ struct auth {
 	/* How many logins failed in this minute; of the http door. */
 	uint64_t failed_minute;
 	unsigned failed;
+	/* For stored sessions: a hash of the OIDC settings, and the store's epoch. While the rows
+	 * are loaded, .epoch is the oldest one among them. */
+	uint8_t oidc_policy[SECRET_LEN];
+	uint64_t epoch;
 };
 
 /* OK or E_NOMEM. The configuration is copied; mem and entropy must outlive it.
@@ -67,8 +71,8 @@ MUST_CHECK int auth_bearer(struct auth *a, struct bytes text, uint64_t wall_ms,
 			   struct actor *out, const struct book_entry **entry);
 
 /*
- * Whose session this cookie is; it counts as used now. The role is the one
- * that the book has now. *user (if not NULL) is the entry.
+ * Whose session this cookie is; it counts as used now. A local user has the
+ * role that the book has now. *user (if not NULL) is the entry; NULL for an OIDC user.
  * E_DENIED: malformed, unknown or over, or the user is gone or disabled.
  */
 MUST_CHECK int auth_session(struct auth *a, struct bytes cookie,

@@ -2,24 +2,28 @@
 #define TC_AUTH_LOGIN_H
 
 /*
- * Who is logged in: sessions of people in their browsers.
+ * The table of login sessions.
  *
  * Rules
  * -----
- *  - The cookie is 256 random bits. What is kept is a hash of it under a key
- *    that was drawn at the start and never leaves the memory, so neither a
- *    dump of the table nor the store gives a session away. A restart ends all.
- *  - A session ends when it was idle for idle_ms, and absolute_ms after the
- *    login whatever it did.
- *  - It names the user only. The role is looked up at each request, so that a
- *    change counts at once.
- *  - The CSRF token belongs to the session: it is made of the cookie and the
- *    key, is good for no other session, and does not tell the cookie.
- *  - A login always makes a new session, whatever cookie came with it.
- *  - A user who has per_user_max sessions loses the one idle for longest.
+ *  - The cookie is 256 random bits. Memory and the store hold only its hash, from which
+ *    neither the cookie nor the CSRF token can be computed.
+ *  - A session ends when it was idle for idle_ms, and absolute_ms after the login.
+ *  - The session of a local user has only the name; the role is looked up at each
+ *    request. An OIDC user has no entry in the book, so that session has the role too.
+ *  - The CSRF token is another hash of the cookie, and is valid for no other session.
+ *  - A login always creates a new session, whatever cookie came with it.
+ *  - A user who has per_user_max sessions loses the one that was idle for longest.
+ *  - The table remembers which sessions the store must write or delete; see
+ *    login_next_change(). It reports mere use once in LOGIN_USED_MS.
+ *
+ * Pure. Times are monotonic, and only their differences count.
  */
 
+#include "tc/auth/role.h"
 #include "tc/auth/secret.h"
+
+#define LOGIN_USED_MS 60000
 
 struct logins;
 
@@ -40,17 +44,20 @@ MUST_CHECK int logins_new(struct logins **out, const struct mem *mem,
 void logins_free(struct logins *l); /* NULL is fine; wipes */
 
 /*
- * A session for a user whose password was right.
- * E_LIMIT: as many as `max` are there. E_NOMEM. Wipe the cookie when it was
- * said.
+ * Opens a session for an authenticated user. `role` is ROLE_NONE for a local user.
+ * Sessions of the same user with another role end.
+ * E_LIMIT: there are `max` sessions. E_NOMEM. Wipe the cookie after sending it.
  */
-MUST_CHECK int login_open(struct logins *l, struct bytes user, uint64_t now_ms,
-			  char cookie[SECRET_TEXT_LEN + 1]);
+MUST_CHECK int login_open(struct logins *l, struct bytes user, enum role role,
+			  uint64_t now_ms, char cookie[SECRET_TEXT_LEN + 1]);
 
+/* Borrowed until the next call. */
 struct login_view {
-	struct bytes user; /* borrowed until the next call */
-	uint64_t opened_ms;
-	uint64_t until_ms; /* it ends then at the latest, used or not */
+	uint64_t id;       /* of the session's row; below 2^48 */
+	struct bytes hash; /* of the cookie; SECRET_LEN bytes */
+	struct bytes user;
+	enum role role;
+	uint64_t opened_ms, used_ms;
 };
 
 /* Whose session it is; it counts as used now. E_DENIED: malformed, unknown or
@@ -64,18 +71,28 @@ MUST_CHECK int login_look(const struct logins *l, struct bytes cookie,
 
 /* What a page must send with each request that changes something. E_INVALID:
  * it is no cookie. */
-MUST_CHECK int login_csrf(const struct logins *l, struct bytes cookie,
-			  char token[SECRET_TEXT_LEN + 1]);
-bool login_csrf_good(const struct logins *l, struct bytes cookie,
-		     struct bytes token);
+MUST_CHECK int login_csrf(struct bytes cookie, char token[SECRET_TEXT_LEN + 1]);
+bool login_csrf_good(struct bytes cookie, struct bytes token);
 
 /* Log out. Fine if there is no such session. */
 void login_close(struct logins *l, struct bytes cookie);
-/* All of a user (disabled, another password), but the one with this cookie.
- * Returns how many. */
+/* Ends all sessions of a user, except the one with this cookie. Returns how many. */
 size_t login_close_user(struct logins *l, struct bytes user,
 			struct bytes but_cookie);
+void login_close_all(struct logins *l);
 /* Forget what is over. Returns how many are left. */
 size_t login_sweep(struct logins *l, uint64_t now_ms);
+
+/* ---- the store ---- */
+
+enum login_change { LOGIN_NO_CHANGE, LOGIN_WRITE, LOGIN_DELETE };
+
+/* Takes the next change that the store lacks. LOGIN_DELETE sets only out->id. */
+enum login_change login_next_change(struct logins *l, struct login_view *out);
+
+/* Adds a stored session, and reports it as LOGIN_WRITE. If it is not `valid`, it is only
+ * reported as LOGIN_DELETE. OK or E_NOMEM. */
+MUST_CHECK int login_restore(struct logins *l, const struct login_view *stored,
+			     bool valid);
 
 #endif

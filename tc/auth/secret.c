@@ -74,3 +74,36 @@ int secret_of_text(uint8_t out[SECRET_LEN], struct bytes text)
 	secret_wipe(again, sizeof again);
 	return rc;
 }
+
+void secret_draw_text(char out[SECRET_TEXT_LEN + 1], const struct entropy *e)
+{
+	uint8_t secret[SECRET_LEN];
+
+	secret_fill(e, secret, sizeof secret);
+	secret_text(out, secret);
+	secret_wipe(secret, sizeof secret);
+}
+
+int secret_derive(uint8_t out[SECRET_LEN], struct bytes text,
+		  enum derived_secret which)
+{
+	uint8_t key[SECRET_LEN], label = (uint8_t)which;
+	int rc = secret_of_text(key, text);
+
+	if (rc == OK)
+		secret_hash(out, key, (struct bytes){ &label, 1 });
+	secret_wipe(key, sizeof key);
+	return rc;
+}
+
+int secret_derive_text(char out[SECRET_TEXT_LEN + 1], struct bytes text,
+		       enum derived_secret which)
+{
+	uint8_t hash[SECRET_LEN];
+	int rc = secret_derive(hash, text, which);
+
+	if (rc == OK)
+		secret_text(out, hash);
+	secret_wipe(hash, sizeof hash);
+	return rc;
+}

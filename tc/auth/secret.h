@@ -46,4 +46,23 @@ void secret_text(char out[SECRET_TEXT_LEN + 1], const uint8_t in[SECRET_LEN]);
 MUST_CHECK int secret_of_text(uint8_t out[SECRET_LEN],
 			      struct bytes text); /* E_INVALID */
 
+/* A new random secret, as text. */
+void secret_draw_text(char out[SECRET_TEXT_LEN + 1], const struct entropy *e);
+
+/* The values that are derived from a cookie. Stored sessions depend on these numbers. */
+enum derived_secret {
+	DERIVED_SESSION = 's',
+	DERIVED_CSRF = 'c',
+	DERIVED_STATE = 't',
+	DERIVED_NONCE = 'n',
+	DERIVED_VERIFIER = 'v',
+};
+
+/* A hash of the secret in `text` that reveals neither it nor its other hashes. E_INVALID:
+ * `text` is no secret. */
+MUST_CHECK int secret_derive(uint8_t out[SECRET_LEN], struct bytes text,
+			     enum derived_secret which);
+MUST_CHECK int secret_derive_text(char out[SECRET_TEXT_LEN + 1],
+				  struct bytes text, enum derived_secret which);
+
 #endif

@@ -51,6 +51,8 @@ int server_check(const struct config *config, struct buf *error)
 		rc = outlets_check_files(&config->outlets, &mem_heap, error);
 	if (rc == OK)
 		rc = registry_files_check(&config->registry, &mem_heap, error);
+	if (rc == OK && http)
+		rc = oidc_check_files(&config->oidc, error);
 	if (rc == OK && http && config->http.tls.cert[0] != '\0')
 		rc = check_tls(&config->http.tls, error);
 	if (rc == OK && config->agents.tls.cert[0] != '\0')

@@ -4,6 +4,7 @@
 #include "base/conf_line.h"
 #include "base/url.h"
 #include "tc/core/config.h"
+#include "tc/door/http/base_path.h"
 #include "tc/door/http/server/listen.h"
 #include "tc/door/seata/shared.h"
 #include "tc/door/stream.h"
@@ -55,8 +56,9 @@ int config_new(struct config **out, const struct mem *mem)
 	seata_config_default(&c->seata);
 	http_config_default(&c->http);
 	c->http.names = c->http.tls.cert = c->http.tls.key = "";
-	c->http.tls.client_ca = "";
+	c->http.tls.client_ca = c->http.base_path = "";
 	c->http.tls.client_required = true;
+	oidc_config_default(&c->oidc);
 	caller_config_default(&c->caller);
 	outlets_config_default(&c->outlets);
 	c->registry.url = c->registry.advertise = "";
@@ -620,6 +622,43 @@ static int check_hold(const struct config *c, struct buf *error)
 		      "1970, as in --hold=$(date +%s)");
 }
 
+static struct bytes without_last_slash(struct bytes path)
+{
+	if (path.len > 0 && path.data[path.len - 1] == '/')
+		path.len--;
+	return path;
+}
+
+/* Also adds the base path to a console_url that has no path. */
+static int check_base_path(struct config *c, struct buf *error)
+{
+	struct bytes base = without_last_slash(bytes_of(c->http.base_path));
+	const char **console_url = &c->outlets.webhook.console_url;
+	const char *why = base_path_problem(base);
+	struct buf whole;
+	struct url url;
+
+	if (why) {
+		buf_printf(error, "http_base_path: the path %s", why);
+		return E_INVALID;
+	}
+	c->http.base_path = arena_text(&c->arena, base);
+	if (!c->http.base_path)
+		return E_NOMEM;
+	if (base.len == 0 ||
+	    url_parse(&url, bytes_of(*console_url), NULL) != OK ||
+	    bytes_equal(without_last_slash(url.path), base))
+		return OK;
+	if (url.path.len > 1 || strchr(*console_url, '?'))
+		return refuse(error, "console_url: its path must be "
+				     "http_base_path, or empty");
+	buf_init(&whole, &c->arena.as_mem);
+	buf_put(&whole, without_last_slash(url.text));
+	buf_put(&whole, base);
+	*console_url = buf_text(&whole);
+	return buf_error(&whole);
+}
+
 static int check(struct config *c, struct buf *error)
 {
 	int rc = split_addresses(c, error);
@@ -634,6 +673,11 @@ static int check(struct config *c, struct buf *error)
 		rc = check_hold(c, error);
 	if (rc == OK)
 		rc = outlets_check(&c->outlets, error);
+	if (rc == OK)
+		rc = check_base_path(c, error);
+	if (rc == OK)
+		rc = oidc_config_check(&c->oidc, c->outlets.webhook.console_url,
+				       error);
 	if (rc == OK)
 		rc = registry_config_check(&c->registry, c->seata_listen,
 					   error);

@@ -19,6 +19,7 @@
 #include "tc/door/caller/caller.h"
 #include "tc/door/http/http.h"
 #include "tc/door/seata/seata.h"
+#include "tc/host/oidc/settings.h"
 #include "tc/host/registry/target.h"
 #include "tc/host/telemetry/outlets.h"
 #include "tc/store/sqlite/store_sqlite.h"
@@ -60,6 +61,7 @@ struct config {
 	struct agents_config agents;
 	struct seata_config seata;
 	struct http_config http;
+	struct oidc_config oidc;
 	struct caller_config caller;
 	struct outlets_config outlets;
 	struct registry_config registry;

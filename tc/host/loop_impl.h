@@ -15,7 +15,7 @@
 #include "tc/host/telemetry/trend.h"
 #include "tc/host/turn.h"
 
-#define WATCHED_MAX 8
+#define WATCHED_MAX 12
 
 struct watched {
 	int fd;

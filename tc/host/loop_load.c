@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "tc/door/keeping.h"
+#include "tc/door/sessions.h"
 
 #include <sys/mman.h>
 #include <unistd.h>
@@ -52,6 +53,8 @@ static int take_row(struct loading *ld, const struct row *row)
 
 	if (rc == E_NOTFOUND)
 		rc = bulk_jobs_load(&l->jobs, row);
+	if (rc == E_NOTFOUND)
+		rc = sessions_load(&l->port, row);
 	if (rc != E_NOTFOUND)
 		return rc;
 	if (keep_kind(row->table, &kind) != OK || !l->port.auth) {
@@ -160,6 +163,8 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 		 LOG_U("branches", ld.n[ROW_BRANCH]),
 		 LOG_U("tombstones", ld.n[ROW_TOMBSTONE]),
 		 LOG_U("users", ld.n[ROW_USER]));
+	if (rc == OK)
+		sessions_loaded(&l->port, l->epoch);
 	if (rc == OK)
 		log_numbers(l);
 	if (rc == OK)

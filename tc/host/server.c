@@ -3,6 +3,7 @@
 #include "tc/core/core_view.h"
 #include "tc/host/group/member.h"
 #include "tc/host/name.h"
+#include "tc/host/oidc/worker.h"
 #include "tc/host/people.h"
 #include "tc/host/registry/registrar.h"
 #include "tc/host/source.h"
@@ -27,6 +28,7 @@ struct server {
 	struct registrar *registrar; /* borrowed; NULL: no registry */
 	struct allow_list *allow_list;
 	struct people people;
+	struct oidc_worker *oidc; /* NULL: it is not configured */
 	struct name name;
 	struct buf addresses; /* what goes into DIR/address */
 	struct buf error;
@@ -265,6 +267,35 @@ static int open_seata(struct server *s)
 	return loop_add(s->loop, &door);
 }
 
+static void collect_oidc(void *ctx, int fd)
+{
+	(void)fd;
+	oidc_worker_collect(ctx);
+}
+
+static int open_oidc(struct server *s)
+{
+	struct config *c = s->config;
+	int rc;
+
+	c->http.oidc = NULL;
+	if (c->oidc.issuer[0] == '\0')
+		return OK;
+	rc = oidc_check_files(&c->oidc, &s->error);
+	if (rc != OK)
+		return rc;
+	rc = oidc_worker_new(&s->oidc, &c->oidc, c->outlets.webhook.console_url,
+			     TREATY_VERSION);
+	if (rc == OK)
+		rc = loop_watch(s->loop, oidc_worker_fd(s->oidc), collect_oidc,
+				s->oidc);
+	if (rc != OK)
+		return refuse(s, rc, "cannot start the single sign-on thread");
+	c->http.oidc = oidc_worker_provider(s->oidc);
+	oidc_policy(&c->oidc, s->people.auth->oidc_policy);
+	return OK;
+}
+
 static int open_http(struct server *s)
 {
 	struct door door;
@@ -272,6 +303,9 @@ static int open_http(struct server *s)
 
 	if (strcmp(s->config->http_listen, "off") == 0)
 		return OK;
+	rc = open_oidc(s);
+	if (rc != OK)
+		return rc;
 	s->config->http.address = s->config->http_listen;
 	s->config->http.version = TREATY_VERSION;
 	s->config->http.rate.seed = draw();
@@ -479,6 +513,7 @@ static void stop(struct server *s)
 	loop_free(s->loop);
 	member_close(&s->member);
 	allow_list_free(s->allow_list);
+	oidc_worker_free(s->oidc);
 	people_close(&s->people);
 	source_close(&s->source);
 	/* Somebody may have deleted `lock` while another treatyd runs. */

@@ -250,6 +250,9 @@ const struct setting settings[] = {
 	  "Set this if only your TLS-terminating proxy can reach http_listen. It\n"
 	  "allows plain HTTP on any address, and trusts X-Forwarded-Proto and the\n"
 	  "last address in X-Forwarded-For." },
+	{ "http_base_path", NULL, SET_TEXT, AT(http.base_path), 0, 0, false,
+	  "Path below which a reverse proxy serves the console and the API, such as\n"
+	  "/treaty. The proxy may strip it or keep it. Empty: the root." },
 	{ "http_rate", NULL, SET_NUMBER,
 	  AT(http.rate.of[RATE_STRANGER].per_s), 0, MANY, false,
 	  "Unauthenticated requests and TLS handshakes per second from one client\n"
@@ -271,6 +274,44 @@ const struct setting settings[] = {
 	  10, HOUR, false,
 	  "Time allowed for the coordinator to act on a request. After it, the\n"
 	  "response says that the outcome is unknown." },
+
+	{ "oidc_issuer", "Single sign-on", SET_TEXT, AT(oidc.issuer),
+	  0, 0, false,
+	  "Issuer URL of an OpenID Connect provider. Empty: only local users log in.\n"
+	  "Register console_url + /console/login there as the redirect URI." },
+	{ "oidc_client_id", NULL, SET_TEXT, AT(oidc.client_id),
+	  0, 0, false,
+	  "Client id of Treaty at the provider." },
+	{ "oidc_client_secret_file", NULL, SET_TEXT, AT(oidc.client_secret_file),
+	  0, 0, false,
+	  "File (mode 0600) with the client secret. It is read again at each login.\n"
+	  "Empty: Treaty is a public client." },
+	{ "oidc_admin_groups", NULL, SET_WORDS, AT(oidc.groups[ROLE_ADMIN]),
+	  0, 0, false,
+	  "Groups whose members get the role admin, separated by spaces. Write %20 for\n"
+	  "a space in a name. A user gets the highest role of any group." },
+	{ "oidc_operator_groups", NULL, SET_WORDS, AT(oidc.groups[ROLE_OPERATOR]),
+	  0, 0, false,
+	  "Groups whose members get the role operator." },
+	{ "oidc_viewer_groups", NULL, SET_WORDS, AT(oidc.groups[ROLE_VIEWER]),
+	  0, 0, false,
+	  "Groups whose members get the role viewer. A user in none of the three lists\n"
+	  "is refused." },
+	{ "oidc_scopes", NULL, SET_WORDS, AT(oidc.scopes),
+	  0, 0, false,
+	  "Scopes to request besides openid. Some providers need the scope groups." },
+	{ "oidc_user_claim", NULL, SET_TEXT, AT(oidc.user_claim),
+	  0, 0, false,
+	  "Claim with the user's name. If it is missing, the subject is used." },
+	{ "oidc_groups_claim", NULL, SET_TEXT, AT(oidc.groups_claim),
+	  0, 0, false,
+	  "Claim with the user's groups. It may be a path, such as realm_access.roles." },
+	{ "oidc_audiences", NULL, SET_WORDS, AT(oidc.audiences),
+	  0, 0, false,
+	  "Audiences that an ID token may name besides oidc_client_id." },
+	{ "oidc_ca_file", NULL, SET_TEXT, AT(oidc.ca_file),
+	  0, 0, false,
+	  "CA certificates (PEM) for the provider. Empty: the system's." },
 
 	{ "http_targets", "HTTP participants", SET_WORDS, AT(http_targets),
 	  0, 0, true,
@@ -346,7 +387,7 @@ const struct setting settings[] = {
 	{ "console_url", NULL, SET_TEXT, AT(outlets.webhook.console_url),
 	  0, 0, false,
 	  "Public URL of the console, such as https://treaty.example, for links in\n"
-	  "alerts." },
+	  "alerts and for single sign-on. http_base_path is added if it has no path." },
 
 	{ "registry_url", "Registry for Seata clients", SET_TEXT, AT(registry.url),
 	  0, 0, false,

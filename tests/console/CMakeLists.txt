@@ -26,6 +26,13 @@ add_test(NAME console/group
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/group.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots
                  ${treaty_SOURCE_DIR}/scripts/servers)
+add_test(NAME console/sso
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/sso.mjs ${CONSOLE_OUT}
+                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> ${CONSOLE_OUT}-shots
+                 ${treaty_SOURCE_DIR}/scripts/servers)
+add_test(NAME console/id_token
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/id_token.mjs $<TARGET_FILE:treatyd>)
+set_tests_properties(console/sso console/id_token PROPERTIES LABELS console TIMEOUT 600)
 add_test(NAME console/seata
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/seata.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)

@@ -85,10 +85,10 @@ static void test_sessions_without_memory_are_as_they_were(void **state)
 		flaky_init(&f, n);
 		rc = logins_new(&l, &f.mem, &config, &entropy_system);
 		if (rc == OK)
-			rc = login_open(l, BYTES("alice"), 0, a);
+			rc = login_open(l, BYTES("alice"), ROLE_NONE, 0, a);
 		if (rc == OK) {
 			/* the old one goes only when the new one is there */
-			rc = login_open(l, BYTES("alice"), 1, b);
+			rc = login_open(l, BYTES("alice"), ROLE_NONE, 1, b);
 			assert_int_equal(login_find(l, bytes_of(a), 2, &v),
 					 rc == OK ? E_DENIED : OK);
 		}

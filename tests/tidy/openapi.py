@@ -50,6 +50,7 @@ TABLES = {
     ("http/route/saga.c", "skip_members"): ["Skip"],
     ("http/route/saga_answer.c", "complete_members"): ["Complete", "CompleteByKey"],
     ("http/route/saga_answer.c", "refuse_members"): ["Refuse", "RefuseByKey"],
+    ("http/oidc.c", "callback_members"): ["OidcCallback"],
     ("http/order.c", "order_members"): ["Order"],
     ("http/route/batch.c", "members"): ["Batch"],
     ("http/route/job.c", "job_members"): ["NewJob"],

@@ -1,8 +1,10 @@
 #include "tc/door/http/accounts.h"
 
+#include "base/log.h"
 #include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/sessions.h"
 
 /* {"whom":"alice","address":"192.0.2.7"} */
 static struct bytes detail_of(struct http_call *call, struct bytes whom)
@@ -87,6 +89,97 @@ enum http_verdict account_refuse(struct http_answer *answer, int err,
 	default:
 		return account_closed(answer);
 	}
+}
+
+const char *account_cookie(const struct http_api *api, struct http_call *call,
+			   const char *name, const char *value,
+			   const char *more)
+{
+	struct bytes path = api->base_path.len ? api->base_path : BYTES("/");
+	const char *header;
+	struct buf text;
+
+	buf_init(&text, &call->arena->as_mem);
+	buf_printf(&text, "%s=%s; Path=%.*s; HttpOnly; SameSite=Strict%s%s",
+		   name, value, SHORT(path), call->secure ? "; Secure" : "",
+		   more);
+	header = buf_text(&text);
+	return buf_error(&text) == OK ? header : NULL;
+}
+
+static void open_session(const struct http_api *api, struct http_call *call,
+			 struct http_answer *answer)
+{
+	const struct door_port *port = api->port;
+	const struct actor *who = &call->actor;
+	const struct book_entry *local = book_user(port->auth->book, who->name);
+	char cookie[SECRET_TEXT_LEN + 1], csrf[SECRET_TEXT_LEN + 1] = "";
+	struct json j;
+	int rc = login_open(port->auth->logins, who->name,
+			    local ? ROLE_NONE : who->role,
+			    port->now_ms(port->ctx), cookie);
+
+	sessions_store(port);
+	if (rc == E_LIMIT) {
+		http_problem(answer, PROBLEM_LIMIT,
+			     "too many login sessions; try again later");
+		return;
+	}
+	if (rc == OK)
+		answer->set_cookie = account_cookie(
+			api, call, HTTP_SESSION_COOKIE, cookie, "");
+	if (!answer->set_cookie) {
+		(void)http_no_memory(answer);
+		return;
+	}
+	REQUIRE(login_csrf(bytes_of(cookie), csrf) == OK);
+	j = http_answer_json(answer, 200);
+	json_object(&j, NULL);
+	json_text(&j, "user", who->name);
+	json_text(&j, "role", bytes_of(role_name((int)who->role)));
+	json_text(&j, "csrf", bytes_of(csrf));
+	json_bool(&j, "must_change", local && local->user.must_change);
+	json_end(&j);
+	secret_wipe(cookie, sizeof cookie);
+}
+
+void account_log_in(const struct http_api *api, struct http_call *call,
+		    struct http_answer *answer, struct bytes reason)
+{
+	struct audit audit =
+		account_audit(call, "login", call->actor.name, reason);
+
+	if (keep_audit(api->port, &audit) != OK) {
+		(void)account_closed(answer);
+		return;
+	}
+	LOG_INFO("login", LOG_B("user", call->actor.name),
+		 LOG_B("address", call->address));
+	open_session(api, call, answer);
+}
+
+/* Without this limit, guessing could push everything else out of the audit log. */
+#define FAILED_PER_MINUTE 10
+
+void account_note_failed_login(const struct http_api *api,
+			       struct http_call *call, struct bytes name,
+			       struct bytes reason)
+{
+	const struct door_port *port = api->port;
+	struct audit audit = account_audit(call, "login_failed", name, reason);
+	uint64_t minute = port->now_ms(port->ctx) / 60000;
+	struct auth *a = port->auth;
+
+	LOG_WARN("login failed", LOG_B("user", name),
+		 LOG_B("address", call->address));
+	if (a->failed_minute != minute) {
+		a->failed_minute = minute;
+		a->failed = 0;
+	}
+	audit.err = E_DENIED;
+	if (++a->failed <= FAILED_PER_MINUTE && keep_audit(port, &audit) != OK)
+		LOG_WARN("a failed login is not in the audit log",
+			 LOG_B("user", name));
 }
 
 bool account_is_person(const struct http_call *call, struct http_answer *answer)

@@ -34,6 +34,19 @@ enum http_verdict account_refuse(struct http_answer *answer, int err,
 				 const char *what);
 enum http_verdict account_closed(struct http_answer *answer);
 
+/* A Set-Cookie value in the call's arena; `more` has further attributes. NULL without memory. */
+const char *account_cookie(const struct http_api *api, struct http_call *call,
+			   const char *name, const char *value,
+			   const char *more);
+
+/* Audits the login of call->actor, opens a session and answers with it. */
+void account_log_in(const struct http_api *api, struct http_call *call,
+		    struct http_answer *answer, struct bytes reason);
+/* Logs a failed login, and audits at most ten a minute. */
+void account_note_failed_login(const struct http_api *api,
+			       struct http_call *call, struct bytes name,
+			       struct bytes reason);
+
 /* A user's session, and no token? */
 bool account_is_person(const struct http_call *call,
 		       struct http_answer *answer);

@@ -60,6 +60,10 @@ static const struct {
 				  "Password change required" },
 	[PROBLEM_LOGIN_FAILED] = { 401, "login_failed", "Login failed" },
 	[PROBLEM_NO_JOB] = { 404, "job_not_found", "Job not found" },
+	[PROBLEM_OIDC_FAILED] = { 401, "oidc_failed", "Single sign-on failed" },
+	[PROBLEM_OIDC_NO_ROLE] = { 403, "oidc_no_role", "No role in Treaty" },
+	[PROBLEM_OIDC_UNAVAILABLE] = { 503, "oidc_unavailable",
+				       "Identity provider unavailable" },
 	[PROBLEM_NO_USER] = { 404, "user_not_found", "User not found" },
 	[PROBLEM_NO_TOKEN] = { 404, "token_not_found", "Token not found" },
 };

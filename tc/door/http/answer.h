@@ -20,12 +20,13 @@
 
 struct http_answer {
 	unsigned status;
-	const char *type;       /* of the content; a literal */
-	const char *allow;      /* 405: the methods; a literal */
-	uint64_t retry_after_s; /* 0: it isn't said */
-	const char *set_cookie; /* or NULL */
-	const char *location;   /* 307: where to ask; in the call's arena */
-	const char *etag;       /* quoted; NULL: not to be kept by anybody */
+	const char *type;        /* of the content; a literal */
+	const char *allow;       /* 405: the methods; a literal */
+	uint64_t retry_after_s;  /* 0: it isn't said */
+	const char *set_cookie;  /* or NULL */
+	const char *drop_cookie; /* a second Set-Cookie, or NULL */
+	const char *location;    /* 307: where to ask; in the call's arena */
+	const char *etag;        /* quoted; NULL: not to be kept by anybody */
 	/* What a problem is about, if it is known; both are in it from then on.
 	 * Borrowed, and a literal. */
 	struct bytes xid;
@@ -86,6 +87,9 @@ enum http_problem {
 	PROBLEM_NO_KEY,
 	PROBLEM_TOO_MANY,
 	PROBLEM_LOGIN_FAILED,
+	PROBLEM_OIDC_FAILED,
+	PROBLEM_OIDC_NO_ROLE,
+	PROBLEM_OIDC_UNAVAILABLE,
 	PROBLEM_NO_USER,
 	PROBLEM_NO_TOKEN,
 	PROBLEM_NO_WEBHOOK,

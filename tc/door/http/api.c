@@ -1,6 +1,7 @@
 #include "tc/door/http/api.h"
 
 #include "tc/door/http/authorize.h"
+#include "tc/door/http/base_path.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/refer.h"
 #include "tc/door/http/reply.h"
@@ -209,9 +210,13 @@ static bool admit_body(const struct http_api *api, struct http_call *call,
 	return true;
 }
 
-static bool admit_target(struct http_call *call, struct http_answer *answer)
+static bool admit_target(const struct http_api *api, struct http_call *call,
+			 struct http_answer *answer)
 {
-	int rc = target_parse(&call->parsed, call->arena, call->target);
+	struct bytes target =
+		base_path_strip(call->arena, api->base_path, call->target);
+	int rc = target.data ? target_parse(&call->parsed, call->arena, target)
+			     : E_NOMEM;
 
 	if (rc == OK) {
 		call->route = find_route(call);
@@ -296,7 +301,7 @@ bool http_admit(const struct http_api *api, struct http_call *call,
 		struct http_answer *answer)
 {
 	/* The body first: whatever else is wrong, a long one is not read. */
-	if (!admit_body(api, call, answer) || !admit_target(call, answer))
+	if (!admit_body(api, call, answer) || !admit_target(api, call, answer))
 		return false;
 	if (!call->route->any_host && !is_our_name(api, call->host)) {
 		http_problem(

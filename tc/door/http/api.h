@@ -16,14 +16,20 @@
 #include "tc/core/core_view.h"
 #include "tc/door/door.h"
 #include "tc/door/http/answer.h"
+#include "tc/door/http/oidc.h"
 #include "tc/door/http/target.h"
+
+#define HTTP_SESSION_COOKIE "treaty_session"
+#define HTTP_OIDC_COOKIE    "treaty_oidc" /* of a login in progress */
 
 struct http_api {
 	const struct door_port *port;
 	const char *version;
 	size_t body_max;
-	struct bytes listen; /* where, "host:port" */
-	struct bytes names;  /* of us besides the loopback's, words */
+	struct bytes listen;        /* where, "host:port" */
+	struct bytes names;         /* of us besides the loopback's, words */
+	struct bytes base_path;     /* see base_path.h */
+	struct oidc_provider *oidc; /* NULL: it is not configured */
 	bool agents_must_sign;
 	uint64_t began_ms; /* for the uptime */
 	size_t streams_max;
@@ -36,6 +42,7 @@ enum http_verdict {
 	HTTP_ANSWERED, /* *answer is complete */
 	HTTP_ASKED,    /* step the core with *request, then http_reply() */
 	HTTP_HASHING,  /* have call->hash worked on, then http_hashed() */
+	HTTP_OIDC,     /* submit call->oidc, then http_oidc_done() */
 	HTTP_WAITING,  /* http_give_up() when call->wait_ms are over */
 };
 
@@ -61,7 +68,8 @@ struct http_call {
 	struct bytes if_none_match;
 	struct bytes authorization;
 	struct bytes cookie; /* of the session; no bytes: none */
-	struct bytes csrf;   /* X-Treaty-CSRF */
+	struct bytes oidc_cookie;
+	struct bytes csrf; /* X-Treaty-CSRF */
 	struct bytes body;
 	struct bytes
 		address; /* whose it is, see tc/door/http/server/client.h */
@@ -82,6 +90,7 @@ struct http_call {
 	uint64_t wall_ms;   /* see query_now() */
 	void *work;         /* what a route keeps from question to question */
 	bool secret;        /* its body, arena and answer are to be wiped */
+	struct oidc_request *oidc;
 	struct http_hash {
 		bool check; /* else: make a hash */
 		struct bytes password, hash;
@@ -121,6 +130,11 @@ enum http_verdict http_reply(const struct http_api *api, struct http_call *call,
 enum http_verdict http_hashed(const struct http_api *api,
 			      struct http_call *call, int err,
 			      struct bytes hash, struct http_answer *answer);
+
+/* Completes *answer with the result of call->oidc. */
+void http_oidc_done(const struct http_api *api, struct http_call *call,
+		    const struct oidc_result *result,
+		    struct http_answer *answer);
 
 /* The reply has not come in time. */
 void http_give_up(const struct http_call *call, struct http_answer *answer);

@@ -3,6 +3,7 @@
 #include "tc/door/http/reply.h"
 #include "tc/door/http/routes.h"
 #include "tc/door/keeping.h"
+#include "tc/door/sessions.h"
 
 #include <strings.h>
 
@@ -131,7 +132,8 @@ static bool must_change(const struct book_entry *user,
 			const struct http_call *call,
 			struct http_answer *answer)
 {
-	if (!user->user.must_change || call->route->action == ACTION_OWN ||
+	if (!user || !user->user.must_change ||
+	    call->route->action == ACTION_OWN ||
 	    call->route->action == ACTION_PROBE)
 		return false;
 	http_problem(answer, PROBLEM_MUST_CHANGE,
@@ -189,13 +191,15 @@ static bool by_cookie(const struct http_api *api, struct http_call *call,
 		      struct http_answer *answer)
 {
 	const struct door_port *port = api->port;
-	const struct book_entry *user;
+	const struct book_entry *user = NULL;
+	int rc = auth_session(port->auth, call->cookie, port->now_ms(port->ctx),
+			      &call->actor, &user);
 
-	if (auth_session(port->auth, call->cookie, port->now_ms(port->ctx),
-			 &call->actor, &user) != OK)
+	sessions_store(port);
+	if (rc != OK)
 		return unauthenticated(answer, "the session has ended");
 	if (changes_something(call) &&
-	    !login_csrf_good(port->auth->logins, call->cookie, call->csrf)) {
+	    !login_csrf_good(call->cookie, call->csrf)) {
 		http_problem(
 			answer, PROBLEM_CROSS_SITE,
 			"the X-Treaty-CSRF header does not match the "

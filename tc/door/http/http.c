@@ -160,35 +160,41 @@ static uint64_t door_deadline(const void *self)
 	return d->library_due_ms < due ? d->library_due_ms : due;
 }
 
-static void door_reply(void *self, const struct reply *reply)
+/* NULL if its client has given up. */
+static struct call *find_waiting_call(struct http_door *d, uint64_t id)
 {
-	struct http_door *d = self;
-
 	LIST_EACH(node, &d->asked) {
 		struct call *call = CONTAINER_OF(node, struct call, on);
 
-		if (call->id != reply->id)
-			continue;
-		if (http_call_replied(call, reply))
-			wake(call);
-		return;
+		if (call->id == id)
+			return call;
 	}
+	return NULL;
 }
 
-/* A password was worked on; who asked may have given up. */
+static void door_reply(void *self, const struct reply *reply)
+{
+	struct call *call = find_waiting_call(self, reply->id);
+
+	if (call && http_call_replied(call, reply))
+		wake(call);
+}
+
 static void door_hashed(void *self, uint64_t id, int err, struct bytes hash)
 {
-	struct http_door *d = self;
+	struct call *call = find_waiting_call(self, id);
 
-	LIST_EACH(node, &d->asked) {
-		struct call *call = CONTAINER_OF(node, struct call, on);
+	if (call && http_call_hashed(call, err, hash))
+		wake(call);
+}
 
-		if (call->id != id)
-			continue;
-		if (http_call_hashed(call, err, hash))
-			wake(call);
-		return;
-	}
+static void door_oidc_done(void *self, uint64_t id,
+			   const struct oidc_result *result)
+{
+	struct call *call = find_waiting_call(self, id);
+
+	if (call && http_call_oidc_done(call, result))
+		wake(call);
 }
 
 /* The http door has no peers that run branches. */
@@ -271,6 +277,8 @@ static void door_close(void *self)
 	door_drain(d);
 	if (d->port->passwords)
 		d->port->passwords->done = NULL;
+	if (d->api.oidc)
+		d->api.oidc->done = NULL;
 	/* The library must not be stopped with sleeping connections. */
 	give_up(&d->asked, UINT64_MAX);
 	give_up(&d->steps, UINT64_MAX);
@@ -389,6 +397,8 @@ static struct http_door *door_new(const struct mem *mem,
 				    .names = bytes_of(config->names),
 				    .streams_max = streams_max(config) };
 	d->api.agents_must_sign = config->agents_must_sign;
+	d->api.base_path = bytes_of(config->base_path);
+	d->api.oidc = config->oidc;
 	http_news_init(&d->news, mem);
 	d->streams_due_ms = UINT64_MAX;
 	d->one_max = (config->connections_max + 1) / 2;
@@ -474,6 +484,10 @@ int http_open(struct door *out, const struct mem *mem,
 	if (port->passwords) {
 		port->passwords->door = d;
 		port->passwords->done = door_hashed;
+	}
+	if (config->oidc) {
+		config->oidc->door = d;
+		config->oidc->done = door_oidc_done;
 	}
 	fill_door(out, d);
 	return OK;

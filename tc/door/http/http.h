@@ -30,14 +30,17 @@
 
 #include "base/buf.h"
 #include "tc/door/door.h"
+#include "tc/door/http/oidc.h"
 #include "tc/door/http/server/rate.h"
 #include "tc/door/server_tls.h"
 
 #define HTTP_ADDRESS_DEFAULT "127.0.0.1:7091"
 
 struct http_config {
-	const char *address; /* "127.0.0.1:7091", "[::1]:7091"; port 0: any */
-	const char *names;   /* more for Host, words; NULL: none */
+	const char *address;   /* "127.0.0.1:7091", "[::1]:7091"; port 0: any */
+	const char *names;     /* more for Host, words; NULL: none */
+	const char *base_path; /* see base_path.h; NULL: none. Borrowed */
+	struct oidc_provider *oidc; /* NULL: none. It must outlive the door */
 	bool behind_proxy;
 	bool agents_must_sign; /* agents_auth is required */
 	struct server_tls_config tls;

@@ -1,5 +1,6 @@
 #include "tc/door/http/refer.h"
 
+#include "tc/door/http/base_path.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/routes.h"
 
@@ -9,10 +10,23 @@ static void ask_again(struct http_answer *answer, const char *why)
 	answer->retry_after_s = 1;
 }
 
+/* The leader may advertise a URL that already has the base path. */
+static struct bytes target_at_leader(const struct http_api *api,
+				     struct http_call *call, const char *leader)
+{
+	size_t len = strlen(leader), n = api->base_path.len;
+
+	if (n == 0 || len < n + strlen("http://a") ||
+	    memcmp(leader + len - n, api->base_path.data, n) != 0)
+		return call->target;
+	return base_path_strip(call->arena, api->base_path, call->target);
+}
+
 bool http_refer(const struct http_api *api, struct http_call *call,
 		struct http_answer *answer)
 {
 	struct door_lead lead = door_lead(api->port);
+	struct bytes target;
 	struct buf location;
 	struct json j;
 
@@ -25,9 +39,10 @@ bool http_refer(const struct http_api *api, struct http_call *call,
 		return false;
 	}
 	buf_init(&location, &call->arena->as_mem);
-	buf_printf(&location, "%s%.*s", lead.http, (int)call->target.len,
-		   (const char *)call->target.data);
-	if (buf_error(&location) != OK) {
+	target = target_at_leader(api, call, lead.http);
+	buf_put_text(&location, lead.http);
+	buf_put(&location, target);
+	if (!target.data || buf_error(&location) != OK) {
 		(void)http_no_memory(answer);
 		return false;
 	}

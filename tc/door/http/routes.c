@@ -121,6 +121,12 @@ const struct http_route http_routes[] = {
 	  .serve = http_letter_forgo },
 
 	{ "POST", "/api/v1/login", false, ACTION_PROBE, .serve = http_login },
+	{ "GET", "/api/v1/login/methods", false, ACTION_PROBE,
+	  .serve = http_login_methods },
+	{ "POST", "/api/v1/login/oidc", false, ACTION_PROBE,
+	  .serve = http_oidc_begin, .give_up = http_oidc_give_up },
+	{ "POST", "/api/v1/login/oidc/callback", false, ACTION_PROBE,
+	  .serve = http_oidc_callback, .give_up = http_oidc_give_up },
 	{ "POST", "/api/v1/logout", false, ACTION_OWN, .serve = http_logout },
 	{ "GET", "/api/v1/me", false, ACTION_OWN, .serve = http_me },
 	{ "POST", "/api/v1/me/password", false, ACTION_OWN,

@@ -52,6 +52,9 @@ http_serve_fn http_events;
 http_serve_fn http_export_transactions, http_export_audit;
 /* http/find/search.c */
 http_serve_fn http_search;
+/* http/oidc.c */
+http_serve_fn http_login_methods, http_oidc_begin, http_oidc_callback;
+http_give_up_fn http_oidc_give_up;
 /* http/openapi.c */
 http_serve_fn http_openapi;
 

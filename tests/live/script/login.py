@@ -14,6 +14,7 @@ import json
 import os
 import re
 import signal
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -165,7 +166,7 @@ def restart(d, session, token, how):
     local = d.token()
     d.stop(how)
     d.start()
-    check("sessions end", d.ask("GET", "/api/v1/me", **session)[0] == 401)
+    check("sessions stay", d.ask("GET", "/api/v1/me", **session)[0] == 200)
     check("the local token is another one", d.token() != local and d.ask(
         "GET", "/api/v1/me", Authorization="Bearer " + local)[0] == 401)
     check("tokens stay", d.ask("GET", "/api/v1/me", Authorization="Bearer " +
@@ -173,6 +174,50 @@ def restart(d, session, token, how):
     check("users stay", d.as_local("GET", "/api/v1/users")[1]["users"][0][
         "must_change"] is False)
     check("no second admin", d.said().count("one-time password:") == 1)
+
+
+def ended_sessions_stay_ended(d, session):
+    """A crash right after the response does not bring a session back."""
+    def user(name):
+        d.as_local("POST", "/api/v1/users",
+                   {"name": name, "role": "operator", "password": PASSWORD})
+        return d.log_in(name, PASSWORD)
+
+    ended = {name: user(name) for name in ("leaves", "demoted", "removed")}
+    d.as_local("POST", "/api/v1/users/demoted",
+               {"role": "viewer", "reason": "moved"})
+    d.as_local("DELETE", "/api/v1/users/removed")
+    user("removed")
+    d.ask("POST", "/api/v1/logout", {}, **ended["leaves"])
+    d.stop(signal.SIGKILL)
+    d.start()
+    for name, its in ended.items():
+        check(name, d.ask("GET", "/api/v1/me", **its)[0] == 401)
+    check("the CSRF token stays", d.ask(
+        "DELETE", "/api/v1/users/demoted", **session)[0] == 200)
+
+
+def after_an_older_leader(d, session):
+    """Version 0.2.0 takes an epoch and leaves the sessions' rows alone."""
+    d.stop(signal.SIGTERM)
+    store = sqlite3.connect(os.path.join(d.data, "treaty.db"))
+    store.execute("UPDATE fence SET epoch = epoch + 1")
+    store.commit()
+    store.close()
+    d.start()
+    check("sessions end", d.ask("GET", "/api/v1/me", **session)[0] == 401)
+
+
+def below_a_base_path(d):
+    d.stop(signal.SIGKILL)
+    d.start("--http-base-path", "/treaty")
+    for path, status in (("/treaty/api/v1/stats", 200), ("/api/v1/stats", 200),
+                         ("/treaty/metrics?x", 200), ("/treatyapi/v1/stats", 404),
+                         ("/treaty/treaty/api/v1/stats", 404)):
+        check(path, d.as_local("GET", path)[0] == status)
+    headers = d.ask("POST", "/treaty/api/v1/login",
+                    {"user": "leaves", "password": PASSWORD})[2]
+    check("the cookie's path", "; Path=/treaty;" in headers["Set-Cookie"])
 
 
 def search(d, secrets):
@@ -331,6 +376,9 @@ def main():
             restart(d, session, token, signal.SIGTERM)
             restart(d, session, token, signal.SIGKILL)
             search(d, secrets)
+            ended_sessions_stay_ended(d, session)
+            after_an_older_leader(d, session)
+            below_a_base_path(d)
         finally:
             d.stop(signal.SIGKILL)
         from_a_file(os.path.join(folder, "file"))

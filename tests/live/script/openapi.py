@@ -48,6 +48,10 @@ RACES = {("message", "wrong_state"), ("message", "transaction_not_found"),
          ("startJob", "limit_reached"), ("startJob", "wrong_state")}
 # What only a group of coordinators does: live/group has it.
 GROUPS = {"group", "moveGroup"}
+# What takes an identity provider: console/sso has it.
+OIDC = {"beginOidcLogin", "finishOidcLogin"}
+RACES |= {(name, code) for name in OIDC for code in (
+    "oidc_failed", "oidc_no_role", "too_many", "limit_reached")}
 # Of people who are logged in: no token will do.
 OWN = {"logout", "changePassword"}
 # Who may ask for anything may ask for these; but for the first login.
@@ -724,7 +728,9 @@ def people():
     too_many("changePassword", {"old": other, "new": password + "!"})
     call("login", {"user": "nobody", "password": other}, "login_failed")
     too_many("login", {"user": "nobody", "password": other})
-    for name in ("listUsers", "listTokens", "me"):
+    for name in OIDC:
+        call(name, next(iter(examples(name).values())), "oidc_unavailable")
+    for name in ("listUsers", "listTokens", "me", "loginMethods"):
         call(name, expect=200)
     tokens()
     last_admin()
@@ -1362,7 +1368,7 @@ def missing():
     """Everything that is listed has come, but for what is rare."""
     for name, (_, _, operation) in by_id.items():
         for status in operation["responses"]:
-            if status < "4" and name not in GROUPS and \
+            if status < "4" and name not in GROUPS | OIDC and \
                     (name, int(status), None) not in seen:
                 complain(name, "%s never came" % status)
         came = {code for op, _, code in seen if op == name}

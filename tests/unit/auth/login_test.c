@@ -195,7 +195,8 @@ static struct cookie open_for(struct logins *l, const char *user, uint64_t now)
 {
 	struct cookie c;
 
-	assert_int_equal(login_open(l, bytes_of(user), now, c.text), OK);
+	assert_int_equal(login_open(l, bytes_of(user), ROLE_NONE, now, c.text),
+			 OK);
 	assert_int_equal(strlen(c.text), SECRET_TEXT_LEN);
 	return c;
 }
@@ -218,7 +219,6 @@ static void test_a_session_says_whose_it_is(void **state)
 	assert_int_equal(login_find(l, bytes_of(a.text), 7, &v), OK);
 	assert_true(bytes_equal(v.user, BYTES("alice")));
 	assert_int_equal(v.opened_ms, 5);
-	assert_int_equal(v.until_ms, 1005);
 	assert_int_equal(login_find(l, bytes_of(b.text), 7, &v), OK);
 	assert_true(bytes_equal(v.user, BYTES("bob")));
 	logins_free(l);
@@ -233,7 +233,6 @@ static void test_looking_at_a_session_is_not_using_it(void **state)
 	(void)state;
 	assert_int_equal(login_look(l, bytes_of(a.text), 99, &v), OK);
 	assert_true(bytes_equal(v.user, BYTES("alice")));
-	assert_int_equal(v.until_ms, 1000);
 	assert_int_equal(login_look(l, bytes_of(a.text), 100, &v), E_DENIED);
 	assert_false(is_open(l, &a, 100));
 	assert_int_equal(login_look(l, BYTES("alice"), 1, &v), E_DENIED);
@@ -343,10 +342,11 @@ static void test_sessions_are_limited_and_room_comes_back(void **state)
 	open_for(l, "b", 0);
 	open_for(l, "c", 50);
 	open_for(l, "d", 50);
-	assert_int_equal(login_open(l, BYTES("e"), 60, c.text), E_LIMIT);
+	assert_int_equal(login_open(l, BYTES("e"), ROLE_NONE, 60, c.text),
+			 E_LIMIT);
 	assert_int_equal(login_sweep(l, 100), 2); /* a and b are over */
-	assert_int_equal(login_open(l, BYTES("e"), 100, c.text), OK);
-	assert_int_equal(login_open(l, BYTES("f"), 160, c.text), OK);
+	assert_int_equal(login_open(l, BYTES("e"), ROLE_NONE, 100, c.text), OK);
+	assert_int_equal(login_open(l, BYTES("f"), ROLE_NONE, 160, c.text), OK);
 	assert_int_equal(login_sweep(l, 160), 2);
 	assert_int_equal(login_sweep(l, 10000), 0);
 	logins_free(l);
@@ -354,25 +354,75 @@ static void test_sessions_are_limited_and_room_comes_back(void **state)
 
 static void test_a_csrf_token_is_of_one_session(void **state)
 {
-	struct logins *l = logins(&hours), *other = logins(&hours);
+	struct logins *l = logins(&hours);
 	struct cookie a = open_for(l, "alice", 0), b = open_for(l, "alice", 0);
 	char ta[SECRET_TEXT_LEN + 1], tb[SECRET_TEXT_LEN + 1];
 
 	(void)state;
-	assert_int_equal(login_csrf(l, bytes_of(a.text), ta), OK);
-	assert_int_equal(login_csrf(l, bytes_of(b.text), tb), OK);
+	assert_int_equal(login_csrf(bytes_of(a.text), ta), OK);
+	assert_int_equal(login_csrf(bytes_of(b.text), tb), OK);
 	assert_string_not_equal(ta, tb);
 	assert_string_not_equal(ta, a.text);
-	assert_true(login_csrf_good(l, bytes_of(a.text), bytes_of(ta)));
-	assert_false(login_csrf_good(l, bytes_of(a.text), bytes_of(tb)));
-	assert_false(login_csrf_good(l, bytes_of(a.text), bytes_of(a.text)));
-	assert_false(login_csrf_good(l, bytes_of(a.text), NOBODY));
-	assert_false(login_csrf_good(l, NOBODY, bytes_of(ta)));
-	/* of a process of its own: the key is another */
-	assert_false(login_csrf_good(other, bytes_of(a.text), bytes_of(ta)));
-	assert_int_equal(login_csrf(l, BYTES("nonsense"), ta), E_INVALID);
+	assert_true(login_csrf_good(bytes_of(a.text), bytes_of(ta)));
+	assert_false(login_csrf_good(bytes_of(a.text), bytes_of(tb)));
+	assert_false(login_csrf_good(bytes_of(a.text), bytes_of(a.text)));
+	assert_false(login_csrf_good(bytes_of(a.text), NOBODY));
+	assert_false(login_csrf_good(NOBODY, bytes_of(ta)));
+	assert_int_equal(login_csrf(BYTES("nonsense"), ta), E_INVALID);
 	logins_free(l);
-	logins_free(other);
+}
+
+static void test_the_store_hears_of_logins_ends_and_rarely_of_use(void **state)
+{
+	struct login_config config;
+	struct login_view v;
+	struct logins *l;
+	struct cookie a;
+	uint64_t id;
+
+	(void)state;
+	login_config_default(&config);
+	l = logins(&config);
+	a = open_for(l, "alice", 7);
+	assert_int_equal(login_next_change(l, &v), LOGIN_WRITE);
+	id = v.id;
+	assert_true(is_open(l, &a, 7 + 59999));
+	assert_int_equal(login_next_change(l, &v), LOGIN_NO_CHANGE);
+	assert_true(is_open(l, &a, 7 + 60000));
+	assert_int_equal(login_next_change(l, &v), LOGIN_WRITE);
+	assert_int_equal(v.opened_ms, 7);
+	assert_int_equal(v.used_ms, 60007);
+	assert_int_equal(login_sweep(l, 60007 + 30 * 60000), 0);
+	assert_int_equal(login_next_change(l, &v), LOGIN_DELETE);
+	assert_int_equal(v.id, id);
+	assert_int_equal(login_next_change(l, &v), LOGIN_NO_CHANGE);
+	logins_free(l);
+}
+
+/* After a reboot, the session is older than the monotonic clock. */
+static void test_a_restored_session_keeps_its_age(void **state)
+{
+	struct logins *before = logins(&hours), *after = logins(&hours);
+	struct cookie a = open_for(before, "alice", 5000);
+	struct login_view v;
+	uint64_t id;
+
+	(void)state;
+	assert_int_equal(login_next_change(before, &v), LOGIN_WRITE);
+	id = v.id;
+	v.opened_ms = UINT64_C(0) - 900;
+	v.used_ms = UINT64_C(0) - 50;
+	assert_int_equal(login_restore(after, &v, true), OK);
+	assert_int_equal(login_next_change(after, &v), LOGIN_WRITE);
+	open_for(after, "bob", 0);
+	assert_int_equal(login_next_change(after, &v), LOGIN_WRITE);
+	assert_int_not_equal(v.id, id);
+	assert_int_equal(login_look(after, bytes_of(a.text), 50, &v), E_DENIED);
+	assert_true(is_open(after, &a, 49));
+	assert_true(is_open(after, &a, 99));
+	assert_false(is_open(after, &a, 100));
+	logins_free(before);
+	logins_free(after);
 }
 
 struct searched {
@@ -428,7 +478,7 @@ static void test_no_session_can_be_taken_from_the_memory(void **state)
 	assert_int_equal(secret_of_text(raw, bytes_of(a.text)), OK);
 	assert_true(searched_has(&s, BYTES("alice"))); /* the search works */
 	assert_false(searched_has(&s, bytes_of(a.text)));
-	assert_int_equal(login_csrf(l, bytes_of(a.text), csrf), OK);
+	assert_int_equal(login_csrf(bytes_of(a.text), csrf), OK);
 	assert_int_equal(secret_of_text(raw, bytes_of(csrf)), OK);
 	assert_false(searched_has(&s, (struct bytes){ raw, sizeof raw }));
 	assert_false(searched_has(&s, (struct bytes){ raw, sizeof raw }));
@@ -687,6 +737,9 @@ int main(void)
 		cmocka_unit_test(test_another_password_ends_the_other_sessions),
 		cmocka_unit_test(test_one_too_many_of_a_user_ends_the_idlest),
 		cmocka_unit_test(test_sessions_are_limited_and_room_comes_back),
+		cmocka_unit_test(
+			test_the_store_hears_of_logins_ends_and_rarely_of_use),
+		cmocka_unit_test(test_a_restored_session_keeps_its_age),
 		cmocka_unit_test(test_a_csrf_token_is_of_one_session),
 		cmocka_unit_test(test_no_session_can_be_taken_from_the_memory),
 		cmocka_unit_test(test_who_was_put_is_found_until_dropped),

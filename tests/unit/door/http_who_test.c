@@ -50,11 +50,10 @@ static uint64_t add_user(const char *name, enum role role, bool disabled,
 
 static void log_in(struct visitor *v, const char *user)
 {
-	assert_int_equal(login_open(auth()->logins, bytes_of(user),
+	assert_int_equal(login_open(auth()->logins, bytes_of(user), ROLE_NONE,
 				    world.now_ms, v->cookie),
 			 OK);
-	assert_int_equal(
-		login_csrf(auth()->logins, bytes_of(v->cookie), v->csrf), OK);
+	assert_int_equal(login_csrf(bytes_of(v->cookie), v->csrf), OK);
 }
 
 static uint64_t add_token(struct visitor *v, const char *label, unsigned scopes,

@@ -15,7 +15,8 @@ export function Account({ me }: { me: Me }) {
 					[t('theme'), <ThemeChoice />],
 				]}
 			/>
-			{me.kind === 'user' && (
+			{me.oidc && <p>{t('account.oidc')}</p>}
+			{me.kind === 'user' && !me.oidc && (
 				<section aria-labelledby="password">
 					<h2 id="password">{t('password.change')}</h2>
 					<PasswordForm forced={!!me.must_change} />

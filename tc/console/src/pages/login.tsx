@@ -1,8 +1,9 @@
 /* In place of the page that was asked for, which is there once one is in. */
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t } from '../i18n';
-import { asProblem, type Problem } from '../lib/api';
-import { changePassword, login } from '../lib/login';
+import { asProblem, get, type Problem } from '../lib/api';
+import { beginOidc, changePassword, finishOidc, login } from '../lib/login';
+import { usePlace } from '../lib/router';
 import { expired } from '../lib/session';
 import { useStore } from '../lib/store';
 import { ErrorBox, Page } from '../ui';
@@ -37,7 +38,33 @@ function Field({ label, type, value, onInput, autocomplete, focus }: {
 	);
 }
 
+/* Whether the coordinator offers single sign-on. Asks until it gets an answer. */
+function useOidc(): boolean {
+	const [offered, setOffered] = useState(false);
+	useEffect(() => {
+		const abort = new AbortController();
+		let timer: ReturnType<typeof setTimeout> | undefined;
+		const ask = () =>
+			get<{ oidc: boolean }>('login/methods', abort.signal).then(
+				({ oidc }) => setOffered(oidc),
+				(e) => {
+					// A leader of version 0.2.0 has no such route.
+					if (!abort.signal.aborted && asProblem(e).status !== 404) timer = setTimeout(() => void ask(), 2000);
+				},
+			);
+		void ask();
+		return () => {
+			abort.abort();
+			clearTimeout(timer);
+		};
+	}, []);
+	return offered;
+}
+
 export function LoginPage() {
+	const { parts, query } = usePlace();
+	const [returning, setReturning] = useState(parts[0] === 'login' && !!(query.code || query.error));
+	const oidc = useOidc();
 	const [user, setUser] = useState('');
 	const [password, setPassword] = useState('');
 	const [busy, setBusy] = useState(false);
@@ -56,6 +83,25 @@ export function LoginPage() {
 			setBusy(false);
 		}
 	};
+	const leave = () => {
+		setError(undefined);
+		beginOidc().catch((e) => setError(asProblem(e)));
+	};
+	useEffect(() => {
+		if (!returning) return;
+		finishOidc(query).catch((e) => {
+			setError(asProblem(e));
+			setReturning(false);
+		});
+	}, []);
+	if (returning)
+		return (
+			<div class="entry">
+				<Page title={t('login')}>
+					<p role="status">{t('login.oidc.busy')}</p>
+				</Page>
+			</div>
+		);
 	return (
 		<div class="entry">
 			<Page title={t('login')}>
@@ -65,6 +111,17 @@ export function LoginPage() {
 							{t('login.expired')}
 						</p>
 					)}
+					{error && <ErrorBox error={error} />}
+					{oidc && (
+						<>
+							<p>
+								<button type="button" class="primary" onClick={leave}>
+									{t('login.oidc')}
+								</button>
+							</p>
+							<p class="quiet">{t('login.local')}</p>
+						</>
+					)}
 					<Field label={t('user')} type="text" value={user} onInput={setUser} autocomplete="username" focus />
 					<Field
 						label={t('password')}
@@ -73,13 +130,12 @@ export function LoginPage() {
 						onInput={setPassword}
 						autocomplete="current-password"
 					/>
-					{error && <ErrorBox error={error} />}
 					<div class="buttons">
-						<button type="submit" class="primary" disabled={busy || !user.trim() || !password}>
+						<button type="submit" class={oidc ? undefined : 'primary'} disabled={busy || !user.trim() || !password}>
 							{busy ? t('busy') : t('login')}
 						</button>
 					</div>
-					<p class="quiet">{t('login.first')}</p>
+					{!oidc && <p class="quiet">{t('login.first')}</p>}
 				</form>
 			</Page>
 		</div>

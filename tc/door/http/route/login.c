@@ -4,6 +4,7 @@
 #include "tc/door/http/accounts.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/reply.h"
+#include "tc/door/sessions.h"
 
 /*
  * Logging in and out, and one's own account.
@@ -66,91 +67,21 @@ static bool may_try(const struct http_api *api, struct http_call *call,
 
 /* ---- logging in ---- */
 
-/* Guesses are written down, but no more than a few a minute: else whoever
- * guesses could push everything else out of the log. */
-#define FAILED_PER_MINUTE 10
-
-static bool worth_a_line(const struct http_api *api)
-{
-	const struct door_port *port = api->port;
-	struct auth *a = port->auth;
-	uint64_t minute = port->now_ms(port->ctx) / 60000;
-
-	if (a->failed_minute != minute) {
-		a->failed_minute = minute;
-		a->failed = 0;
-	}
-	return ++a->failed <= FAILED_PER_MINUTE;
-}
-
-static void note_failure(const struct http_api *api, struct http_call *call,
-			 const struct work *w)
-{
-	const struct book_entry *user =
-		book_find(api->port->auth->book, BOOK_USER, w->user);
-	/* A name that is not known may be a password in the wrong place. */
-	struct bytes name = user ? user->user.name : BYTES("(unknown)");
-
-	LOG_WARN("login failed", LOG_B("user", name),
-		 LOG_B("address", call->address));
-	if (worth_a_line(api) &&
-	    account_note(api, call, "login_failed", name, E_DENIED) != OK)
-		LOG_WARN("a failed login is not in the audit log",
-			 LOG_B("user", name));
-}
-
 static enum http_verdict refuse_login(const struct http_api *api,
 				      struct http_call *call,
 				      struct http_answer *answer,
 				      const struct work *w)
 {
-	note_failure(api, call, w);
+	const struct book_entry *user =
+		book_find(api->port->auth->book, BOOK_USER, w->user);
+
+	/* A name that is not known may be a password in the wrong place. */
+	account_note_failed_login(api, call,
+				  user ? user->user.name : BYTES("(unknown)"),
+				  (struct bytes){ 0 });
 	http_problem(answer, PROBLEM_LOGIN_FAILED,
 		     "the name or the password is wrong, or the user is "
 		     "disabled");
-	return HTTP_ANSWERED;
-}
-
-static bool put_cookie(struct http_call *call, struct http_answer *answer,
-		       const char *value, const char *more)
-{
-	struct buf text;
-
-	buf_init(&text, &call->arena->as_mem);
-	buf_printf(&text,
-		   "treaty_session=%s; Path=/; HttpOnly; SameSite=Strict%s%s",
-		   value, call->secure ? "; Secure" : "", more);
-	answer->set_cookie = buf_text(&text);
-	return buf_error(&text) == OK;
-}
-
-static enum http_verdict open_session(const struct http_api *api,
-				      struct http_call *call,
-				      struct http_answer *answer,
-				      const struct user_record *user)
-{
-	const struct door_port *port = api->port;
-	char cookie[SECRET_TEXT_LEN + 1], csrf[SECRET_TEXT_LEN + 1] = "";
-	struct json j;
-	int rc = login_open(port->auth->logins, user->name,
-			    port->now_ms(port->ctx), cookie);
-
-	if (rc == E_LIMIT) {
-		http_problem(answer, PROBLEM_LIMIT,
-			     "too many login sessions; try again later");
-		return HTTP_ANSWERED;
-	}
-	if (rc != OK || !put_cookie(call, answer, cookie, ""))
-		return http_no_memory(answer);
-	REQUIRE(login_csrf(port->auth->logins, bytes_of(cookie), csrf) == OK);
-	j = http_answer_json(answer, 200);
-	json_object(&j, NULL);
-	json_text(&j, "user", user->name);
-	json_text(&j, "role", bytes_of(role_name((int)user->role)));
-	json_text(&j, "csrf", bytes_of(csrf));
-	json_bool(&j, "must_change", user->must_change);
-	json_end(&j);
-	secret_wipe(cookie, sizeof cookie);
 	return HTTP_ANSWERED;
 }
 
@@ -189,13 +120,10 @@ static enum http_verdict logged_in(const struct http_api *api,
 	call->actor = (struct actor){ .kind = ACTOR_USER,
 				      .role = user->user.role,
 				      .name = w->c.user };
-	if (account_note(api, call, "login", w->c.user, OK) != OK)
-		return account_closed(answer);
-	LOG_INFO("login", LOG_B("user", w->c.user),
-		 LOG_B("address", call->address));
-	renew(api, call, user, hash);
-	user = book_find(port->auth->book, BOOK_USER, w->user);
-	return open_session(api, call, answer, &user->user);
+	account_log_in(api, call, answer, (struct bytes){ 0 });
+	if (answer->status == 200)
+		renew(api, call, user, hash);
+	return HTTP_ANSWERED;
 }
 
 enum http_verdict http_login(const struct http_api *api, struct http_call *call,
@@ -240,9 +168,12 @@ enum http_verdict http_logout(const struct http_api *api,
 	    !body_read(call, answer, NULL, 0, NULL))
 		return HTTP_ANSWERED;
 	login_close(api->port->auth->logins, call->cookie);
+	sessions_store(api->port);
 	if (account_note(api, call, "logout", call->actor.name, OK) != OK)
 		return account_closed(answer);
-	if (!put_cookie(call, answer, "", "; Max-Age=0"))
+	answer->set_cookie = account_cookie(api, call, HTTP_SESSION_COOKIE, "",
+					    "; Max-Age=0");
+	if (!answer->set_cookie)
 		return http_no_memory(answer);
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
@@ -281,9 +212,10 @@ static void put_person(struct json *j, const struct http_api *api,
 	json_text(j, "kind", BYTES("user"));
 	json_text(j, "name", call->actor.name);
 	json_text(j, "role", bytes_of(role_name((int)call->actor.role)));
-	if (login_csrf(api->port->auth->logins, call->cookie, csrf) == OK)
+	if (login_csrf(call->cookie, csrf) == OK)
 		json_text(j, "csrf", bytes_of(csrf));
 	json_bool(j, "must_change", user && user->user.must_change);
+	json_bool(j, "oidc", !user);
 }
 
 enum http_verdict http_me(const struct http_api *api, struct http_call *call,
@@ -339,8 +271,7 @@ static enum http_verdict changed(const struct http_api *api,
 			       (struct bytes){ 0 });
 	if (rc != OK)
 		return account_refuse(answer, rc, "this user");
-	(void)login_close_user(port->auth->logins, call->actor.name,
-			       call->cookie);
+	(void)sessions_end(port, call->actor.name, call->cookie);
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_text(&j, "user", call->actor.name);
@@ -392,10 +323,16 @@ enum http_verdict http_password(const struct http_api *api,
 			     "must differ from the old password");
 		return HTTP_ANSWERED;
 	}
+	user = book_user(api->port->auth->book, call->actor.name);
+	if (!user) {
+		http_problem(answer, PROBLEM_FORBIDDEN,
+			     "%.*s is no local user; change the password at "
+			     "the identity provider",
+			     SHORT(call->actor.name));
+		return HTTP_ANSWERED;
+	}
 	if (!may_try(api, call, answer, call->actor.name))
 		return HTTP_ANSWERED;
-	user = book_user(api->port->auth->book, call->actor.name);
-	REQUIRE(user);
 	w->user = user->id;
 	w->new = c.new;
 	w->hash = arena_bytes(call->arena, user->user.password);

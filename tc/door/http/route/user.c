@@ -4,6 +4,7 @@
 #include "tc/door/http/body.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/view.h"
+#include "tc/door/sessions.h"
 
 /*
  * Users: people who may log in.
@@ -163,8 +164,8 @@ static enum http_verdict hashed(const struct http_api *api,
 	if (rc != OK)
 		return account_refuse(answer, rc, "this user");
 	if (w->id)
-		(void)login_close_user(api->port->auth->logins, w->record.name,
-				       (struct bytes){ 0 });
+		(void)sessions_end(api->port, w->record.name,
+				   (struct bytes){ 0 });
 	return answer_user(api, w, answer, w->id ? 200 : 201);
 }
 
@@ -251,9 +252,9 @@ static enum http_verdict set_now(const struct http_api *api,
 
 	if (rc != OK)
 		return account_refuse(answer, rc, "this user");
-	if (w->record.disabled)
-		(void)login_close_user(api->port->auth->logins, w->record.name,
-				       (struct bytes){ 0 });
+	if (w->record.disabled || w->record.role != w->was.role)
+		(void)sessions_end(api->port, w->record.name,
+				   (struct bytes){ 0 });
 	return answer_user(api, w, answer, 200);
 }
 
@@ -294,26 +295,38 @@ enum http_verdict http_user_set(const struct http_api *api,
 	return hash(call, w, (struct bytes){ 0 }, api);
 }
 
+/* An OIDC user has no entry, only sessions. */
 enum http_verdict http_user_drop(const struct http_api *api,
 				 struct http_call *call,
 				 struct http_answer *answer,
 				 struct request *request)
 {
-	const struct book_entry *e = find(api, call, answer);
-	struct audit audit;
+	const struct bytes name = call->vars[0], none = { 0 };
+	struct audit audit = account_audit(call, "user_remove", name, none);
+	const struct book_entry *e;
 	struct json j;
 	int rc;
 
 	(void)request;
-	if (!e)
-		return HTTP_ANSWERED;
-	audit = account_audit(call, "user_remove", call->vars[0],
-			      (struct bytes){ 0 });
-	rc = keep_drop(api->port, BOOK_USER, e->id, &audit);
+	if (bytes_has_prefix(name, BYTES(OIDC_USER_PREFIX))) {
+		if (sessions_end(api->port, name, none) == 0) {
+			http_problem(answer, PROBLEM_NO_USER,
+				     "%.*s has no session; the audit log shows "
+				     "the names of OIDC users",
+				     SHORT(name));
+			return HTTP_ANSWERED;
+		}
+		rc = keep_audit(api->port, &audit);
+	} else {
+		e = find(api, call, answer);
+		if (!e)
+			return HTTP_ANSWERED;
+		rc = keep_drop(api->port, BOOK_USER, e->id, &audit);
+		if (rc == OK)
+			(void)sessions_end(api->port, name, none);
+	}
 	if (rc != OK)
 		return account_refuse(answer, rc, "this user");
-	(void)login_close_user(api->port->auth->logins, call->vars[0],
-			       (struct bytes){ 0 });
 	j = http_answer_json(answer, 200);
 	json_object(&j, NULL);
 	json_text(&j, "name", call->vars[0]);

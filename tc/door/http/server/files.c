@@ -1,5 +1,8 @@
 #include "tc/door/http/server/files.h"
 
+#include "tc/door/http/base_path.h"
+#include "tc/door/http/reply.h"
+
 #include <strings.h>
 
 /* ---- which file ---- */
@@ -149,7 +152,6 @@ static enum http_verdict serve_file(const struct http_api *api,
 	const struct console_file *file =
 		http_file_find(files, n, &call->parsed);
 
-	(void)api;
 	(void)request;
 	if (!file) {
 		http_problem(
@@ -159,6 +161,10 @@ static enum http_verdict serve_file(const struct http_api *api,
 			       : "the console has no such file; open / instead");
 		return HTTP_ANSWERED;
 	}
+	if (file == files && api->base_path.len > 0)
+		file = base_path_page(call->arena, api->base_path, file);
+	if (!file)
+		return http_no_memory(answer);
 	buf_clear(&answer->body);
 	answer->file = file;
 	answer->gzip =

@@ -109,7 +109,9 @@ void http_headers_read(struct call *call, const char *method)
 	if (call->door->behind_proxy)
 		read_forwarded(call, &h);
 	http->cookie = bytes_of(MHD_lookup_connection_value(
-		call->connection, MHD_COOKIE_KIND, "treaty_session"));
+		call->connection, MHD_COOKIE_KIND, HTTP_SESSION_COOKIE));
+	http->oidc_cookie = bytes_of(MHD_lookup_connection_value(
+		call->connection, MHD_COOKIE_KIND, HTTP_OIDC_COOKIE));
 }
 
 /* ---- out ---- */
@@ -170,6 +172,9 @@ void http_headers_add(struct MHD_Response *response,
 	if (a->set_cookie)
 		(void)MHD_add_response_header(
 			response, MHD_HTTP_HEADER_SET_COOKIE, a->set_cookie);
+	if (a->drop_cookie)
+		(void)MHD_add_response_header(
+			response, MHD_HTTP_HEADER_SET_COOKIE, a->drop_cookie);
 	if (a->location)
 		(void)MHD_add_response_header(
 			response, MHD_HTTP_HEADER_LOCATION, a->location);

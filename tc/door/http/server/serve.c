@@ -473,6 +473,31 @@ bool http_call_hashed(struct call *call, int err, struct bytes hash)
 	return http_later_may_leave(call, kept);
 }
 
+bool http_call_oidc_done(struct call *call, const struct oidc_result *result)
+{
+	uint64_t kept = door_kept(call->door->port).all;
+
+	list_remove(&call->on);
+	http_oidc_done(&call->door->api, &call->http, result, &call->answer);
+	return http_later_may_leave(call, kept);
+}
+
+/* True: the answer is there already. */
+static bool submit_oidc(struct call *call)
+{
+	struct oidc_provider *provider = call->door->api.oidc;
+	struct oidc_result refused = { .err = OK };
+
+	call->id = ++call->door->ids;
+	list_remove(&call->on);
+	refused.err =
+		provider->submit(provider->ctx, call->id, call->http.oidc);
+	if (refused.err != OK)
+		return http_call_oidc_done(call, &refused);
+	http_later_wait(call);
+	return false;
+}
+
 /* Nothing is asked; the answer comes when the time is over. */
 static void just_wait(struct call *call)
 {
@@ -492,6 +517,8 @@ static bool ask(struct call *call, enum http_verdict verdict)
 {
 	if (verdict == HTTP_HASHING)
 		return submit_hash(call);
+	if (verdict == HTTP_OIDC)
+		return submit_oidc(call);
 	if (verdict == HTTP_WAITING)
 		just_wait(call);
 	else

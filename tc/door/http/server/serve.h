@@ -134,6 +134,8 @@ bool http_call_read(struct call *call);
 void http_call_give_up(struct call *call);
 /* call->http.hash was worked on. True: the answer may leave. */
 bool http_call_hashed(struct call *call, int err, struct bytes hash);
+/* The identity provider has answered call->http.oidc. True: the answer may leave. */
+bool http_call_oidc_done(struct call *call, const struct oidc_result *result);
 /* The core said something. True: the answer may leave. */
 bool http_call_replied(struct call *call, const struct reply *reply);
 

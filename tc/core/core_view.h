@@ -134,6 +134,10 @@ struct gtx_filter {
 	/* The paging cursor: only numbers behind this one. 0: from the first */
 	uint64_t after;
 	size_t limit; /* at most this many */
+	/* core_list() looks at no more than .scan_max transactions (0: all). If that
+	 * ends the walk, it sets *cut_at to the last one's number, the next cursor. */
+	size_t scan_max;
+	uint64_t *cut_at;
 };
 
 /* Unfinished transactions by number, oldest first. Returns how many it gave;

@@ -325,15 +325,19 @@ size_t core_list(const struct core *c, const struct gtx_filter *filter,
 		 uint64_t now_ms, bool (*each)(void *ctx, struct gtx_view),
 		 void *ctx)
 {
-	size_t n = 0, at = first_place(c, filter);
+	size_t n = 0, scanned = 0, at = first_place(c, filter);
 	const struct gtx *g;
 
 	while (n < filter->limit && (g = next_place(c, filter, &at))) {
-		if (!matches(c, g, filter, now_ms))
-			continue;
-		n++;
-		if (!each(ctx, view_of(c, g, now_ms)))
+		if (matches(c, g, filter, now_ms)) {
+			n++;
+			if (!each(ctx, view_of(c, g, now_ms)))
+				break;
+		}
+		if (++scanned == filter->scan_max) {
+			*filter->cut_at = g->party.number;
 			break;
+		}
 	}
 	return n;
 }

@@ -2,8 +2,9 @@
 
 /* Does the work of bulk jobs in slices, and drops old ones. */
 
-#define COUNT_CHUNKS 8   /* per slice */
-#define RETRY_MS     100 /* after a slice that could not finish */
+#define COUNT_CHUNKS 8    /* per slice */
+#define COUNT_SCAN   1024 /* transactions looked at for one chunk */
+#define RETRY_MS     100  /* after a slice that could not finish */
 
 /* Retention. Jobs and dry runs are limited separately. */
 #define KEEP_MAX        100
@@ -46,6 +47,7 @@ static int count_slice(struct bulk_jobs *jobs, struct bulk_job *job)
 	struct bulk_head head = job->head;
 	struct bulk_filter_error error;
 	struct gtx_filter filter;
+	uint64_t cut_at;
 	int rc = bulk_filter_parse(&filter, &jobs->arena, head.filter,
 				   head.created_wall_ms, &error);
 
@@ -54,11 +56,14 @@ static int count_slice(struct bulk_jobs *jobs, struct bulk_job *job)
 			jobs, job, BYTES("treatyd"),
 			BYTES("this version does not know the job's filter"));
 	filter.limit = BULK_CHUNK_MAX;
+	filter.scan_max = COUNT_SCAN;
+	filter.cut_at = &cut_at;
 	for (int i = 0; rc == OK && i < COUNT_CHUNKS; i++) {
 		struct bulk_count c = { &jobs->items, &head, job->counted,
 					job->counted_through };
 		bool exhausted;
 
+		cut_at = 0;
 		jobs->items.n = 0;
 		jobs->items.dry_run = head.dry_run;
 		filter.after = job->counted_through;
@@ -68,9 +73,10 @@ static int count_slice(struct bulk_jobs *jobs, struct bulk_job *job)
 			rc = bulk_job_set_chunk(jobs, job, job->n_chunks);
 		if (rc != OK)
 			return rc;
-		exhausted = c.n - job->counted < BULK_CHUNK_MAX;
+		exhausted = cut_at > 0 ? cut_at >= head.through
+				       : c.n - job->counted < BULK_CHUNK_MAX;
 		job->counted = c.n;
-		job->counted_through = c.last;
+		job->counted_through = cut_at > 0 ? cut_at : c.last;
 		if (exhausted) {
 			head.total = c.n;
 			head.state = BULK_RUNNING;

@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -121,6 +122,8 @@ def all_means_all():
     check("too late to cancel", w.treaty("job", "cancel", said["job"]).returncode == 5)
     check("no such job", w.treaty("job", "watch", "999").returncode == 3)
 
+    rare = api.send(2, "rare")
+    check("a few among many are found", set(api.results(api.dry_run("stop", name="rare"))) == rare)
     batch = api("batch", {"action": "stop", "filter": {"name": "pay"}, "limit": 1000, **WHY})
     check("a batch", batch["done"] == api.count("stopped=1") == 1000 and batch["more"])
     entries = api("audit")["audit"]
@@ -245,7 +248,13 @@ def a_job_survives_a_crash():
           job["done"] + job["cancelled"] == MANY and api.count("stopped=1") >= job["done"], job)
     api("hold/release", WHY)
 
-    api.finished(api("jobs", {"action": "stop", "filter": {"name": "pay"}, **WHY}))
+    with subprocess.Popen([treaty, "tx", "stop", "--all-matching", "--name", "pay", "-r", "cli", "-y"],
+                          env=w.environment(), stdout=subprocess.PIPE, text=True) as command:
+        until("the job starts", lambda: api("jobs")["jobs"][0]["reason"] == "cli")
+        api, _ = crash(api("jobs")["jobs"][0])
+        out = command.communicate(timeout=90)[0]
+    check("the command follows it through a restart", command.returncode == 0 and
+          f"{MANY} done, 0 refused" in out and api.count("stopped=1") == MANY, out)
     api, job = interrupt(api, "delete", crash)
     check("what the job deleted counts as done", counts(job) == {"done": MANY} and
           api.count("name=pay") == 0, job)

@@ -6,6 +6,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/table.h"
+#include "tc/cli/token.h"
 #include "tc/cli/turn.h"
 
 #include <inttypes.h>
@@ -59,6 +60,8 @@ static int ask_patiently(struct cli *c, struct url *u, const struct buf *body,
 		c->quiet = false;
 		if (rc == EXIT_OK || is_interrupted(c))
 			return rc;
+		if (a->status == 401) /* a restart replaces the local token */
+			renew_credentials(c, c);
 		again = a->status == 0 || a->status >= 500 ||
 			bytes_equal(json_string(a->json, "code"),
 				    BYTES("too_many"));

@@ -6,6 +6,7 @@
 #include "tc/door/http/body.h"
 #include "tc/door/http/bulk/action.h"
 #include "tc/door/http/filter.h"
+#include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/view.h"
 
@@ -186,7 +187,8 @@ enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
 	struct json j;
 
 	(void)request;
-	if (!body_read(call, answer, members, ARRAY_LEN(members), &body))
+	if (!order_query(call, answer, &b.order.dry_run) ||
+	    !body_read(call, answer, members, ARRAY_LEN(members), &body))
 		return HTTP_ANSWERED;
 	b.action = bulk_body_take(api, call, answer, &body, &filter, &b.order);
 	filter.verbatim = true;

@@ -169,8 +169,10 @@ enum http_verdict http_job_create(const struct http_api *api,
 	struct gtx_filter filter;
 	int rc;
 
-	if (!has_jobs(api, answer) || !body_read(call, answer, job_members,
-						 ARRAY_LEN(job_members), &body))
+	if (!has_jobs(api, answer) ||
+	    !order_query(call, answer, &head.dry_run) ||
+	    !body_read(call, answer, job_members, ARRAY_LEN(job_members),
+		       &body))
 		return HTTP_ANSWERED;
 	head.action =
 		bulk_body_take(api, call, answer, &body, &filter, request);
@@ -179,7 +181,6 @@ enum http_verdict http_job_create(const struct http_api *api,
 		return HTTP_ANSWERED;
 	head.filter = body.filter;
 	head.limit = body.limit == UINT64_MAX ? 0 : body.limit;
-	head.dry_run = request->dry_run;
 	head.actor = request->actor;
 	head.reason = request->reason;
 	rc = bulk_job_create(api->port->jobs, &head, &job);

@@ -167,7 +167,7 @@ static int search_pages(struct table_search *x, uint64_t before)
 {
 	struct search_tables *t = x->tables;
 	struct audit_filter audits = x->q->audit_filter;
-	size_t n = SIZE_MAX, limit = 0;
+	size_t n = SIZE_MAX, limit = 0, total = 0;
 	int rc = OK;
 
 	if (audits.until_wall_ms == 0 || audits.until_wall_ms > INT64_MAX)
@@ -179,8 +179,12 @@ static int search_pages(struct table_search *x, uint64_t before)
 		struct reader r;
 		uint64_t line;
 
+		if (x->q->kind == QUERY_ARCHIVED &&
+		    total > SEARCH_UNINDEXED_MAX)
+			return E_LIMIT;
 		limit = limit == 0 && x->left < SEARCH_PAGE ? x->left
 							    : SEARCH_PAGE;
+		total += limit;
 		audits.before = before;
 		audits.limit = limit;
 		buf_clear(&x->records);
@@ -265,6 +269,15 @@ int search_run(struct search_tables *t, const struct store_query *q,
 	arena_fini(&arena);
 	mem_free(out->mem, x);
 	return rc;
+}
+
+const char *search_error_text(int rc)
+{
+	if (rc == E_LIMIT)
+		return "older transactions cannot be searched yet; try again in a few minutes, when treatyd has filled the table";
+	return rc == E_CORRUPT
+		       ? "the search index is damaged; a start rebuilds it, so stop treatyd and drop the table"
+		       : NULL;
 }
 
 static bool next_found(struct query_rows *base, struct effect *fx,

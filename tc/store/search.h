@@ -14,8 +14,9 @@
 
 #define SEARCH_PAGE 1000 /* the most records that are read at once */
 
-#define SEARCH_DAMAGED                                                         \
-	"the search index is damaged; stop treatyd and drop the table %s, which the next start rebuilds"
+/* A search gives up after this many records that the index lacks, so that it does not hold up
+ * the lookups behind it. An archive of version 0.2.0 has fewer by default. */
+#define SEARCH_UNINDEXED_MAX 110000
 
 struct segment_head {
 	uint64_t id, high;
@@ -47,9 +48,13 @@ struct search_tables {
 	const struct archive_index *index;
 };
 
-/* Appends the records for query_merge() to `out`. E_NOMEM; E_CORRUPT: SEARCH_DAMAGED. */
+/* Appends the records for query_merge() to `out`. E_NOMEM; E_CORRUPT: a segment is
+ * malformed; E_LIMIT: the index lacks too many. */
 MUST_CHECK int search_run(struct search_tables *t, const struct store_query *q,
 			  struct buf *out);
+
+/* The text for those two errors, which ends in the name of the index's table; else NULL. */
+const char *search_error_text(int rc);
 
 /* Those records as rows. */
 struct search_rows {

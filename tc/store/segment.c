@@ -93,16 +93,21 @@ static struct bytes put_lower_case(struct buf *out, struct bytes text)
 
 /* ---- the Bloom filter; its hash functions are part of the format ---- */
 
-#define BLOOM_LOG2 15
-#define BIT_ALWAYS 0 /* a probe that every segment passes */
-#define BIT_NEVER  1 /* and one that none needs to pass */
-#define GRAM_MAX   4
-#define KEY_BITS   3
+#define BLOOM_LOG2   15
+#define BIT_ALWAYS   0 /* a probe that every segment passes */
+#define BIT_NEVER    1 /* and one that none needs to pass */
+#define GRAM_MAX     4
+#define KEY_BITS     3
+#define KEY_END_BITS 2
 
 _Static_assert(1 << BLOOM_LOG2 == 8 * SEGMENT_BLOOM_BYTES, "one bit per hash");
 
 /* What is hashed, besides the grams, whose kind is their length. */
-enum { TOKEN_KEY = GRAM_MAX + 1, TOKEN_DIGITS = TOKEN_KEY + KEY_BITS };
+enum {
+	TOKEN_KEY = GRAM_MAX + 1,
+	TOKEN_DIGITS = TOKEN_KEY + KEY_BITS,
+	TOKEN_KEY_END = TOKEN_DIGITS + SEGMENT_NUMBER_PROBES
+};
 
 static inline uint32_t bit_of(unsigned kind, uint64_t value)
 {
@@ -119,13 +124,13 @@ static inline void set_bit(uint8_t *bloom, uint32_t bit)
 	bloom[bit / 8] |= (uint8_t)(1u << bit % 8);
 }
 
-static uint32_t gram_bit(const uint8_t *gram, size_t len)
+static uint64_t gram_value(const uint8_t *gram, size_t len)
 {
 	uint64_t value = 0;
 
 	for (size_t i = 0; i < len; i++)
 		value = value << 8 | gram[i];
-	return bit_of((unsigned)len, value);
+	return value;
 }
 
 /* Sets the bit of every substring of up to GRAM_MAX bytes. */
@@ -148,6 +153,16 @@ static void key_bits(struct bytes key, uint32_t bits[KEY_BITS])
 
 	for (unsigned i = 0; i < KEY_BITS; i++)
 		bits[i] = bit_of(TOKEN_KEY + i, hash);
+}
+
+/* The last gram gets bits of its own. Otherwise a search for the end of a key would read every
+ * segment that has the same word in a name. */
+static void key_end_bits(struct bytes key, uint32_t bits[KEY_END_BITS])
+{
+	for (unsigned i = 0; key.len >= GRAM_MAX && i < KEY_END_BITS; i++)
+		bits[i] = bit_of(
+			TOKEN_KEY_END + i,
+			gram_value(key.data + key.len - GRAM_MAX, GRAM_MAX));
 }
 
 /* Two bits for the last four digits and one for the last six, as far as `modulus` shows
@@ -376,7 +391,9 @@ static uint64_t age_between(uint64_t began_ms, uint64_t ended_ms)
 int archive_index_add(struct archive_index *ix, const struct archive *a)
 {
 	struct buf *const buffers[] = INDEX_BUFFERS(ix);
-	uint32_t bits[SEGMENT_NUMBER_PROBES + KEY_BITS] = { BIT_ALWAYS };
+	uint32_t bits[SEGMENT_NUMBER_PROBES + KEY_BITS + KEY_END_BITS] = {
+		BIT_ALWAYS
+	};
 
 	if (!has_room_for(ix, a)) {
 		if (archive_index_flush(ix) != OK)
@@ -401,6 +418,8 @@ int archive_index_add(struct archive_index *ix, const struct archive *a)
 	number_bits(a->gtx, UINT64_MAX, bits);
 	if (ix->key.len > 0)
 		key_bits(buf_bytes(&ix->key), bits + SEGMENT_NUMBER_PROBES);
+	key_end_bits(buf_bytes(&ix->key),
+		     bits + SEGMENT_NUMBER_PROBES + KEY_BITS);
 	for (size_t i = 0; i < ARRAY_LEN(bits); i++)
 		set_bit(ix->bloom, bits[i]);
 	ix->n++;
@@ -440,7 +459,8 @@ static void probe_grams(struct bytes text, uint32_t *bits, size_t n)
 			    : i < spread ? i * (grams - (n - spread)) / spread
 					 : grams - (n - i);
 
-		bits[i] = gram_bit(text.data + at, len);
+		bits[i] =
+			bit_of((unsigned)len, gram_value(text.data + at, len));
 	}
 }
 
@@ -456,7 +476,9 @@ static void plan_probes(struct segment_scan *scan)
 		probe_grams(f->business_key, text + KEY_BITS,
 			    SEGMENT_TEXT_PROBES - KEY_BITS);
 	} else if (f->key_end.len > 0) {
-		probe_grams(f->key_end, text, SEGMENT_TEXT_PROBES);
+		key_end_bits(f->key_end, text);
+		probe_grams(f->key_end, text + KEY_END_BITS,
+			    SEGMENT_TEXT_PROBES - KEY_END_BITS);
 	} else if (f->digits.len > 0) {
 		number_bits(scan->digits.remainder, scan->digits.modulus, text);
 	} else if (f->text.len > 0) {

@@ -879,9 +879,10 @@ static inline struct search_oracle *begin_searches(struct store_life *l,
 	return &o;
 }
 
+/* The time is late enough for the chores to be due, and too early to prune by age. */
 static inline void checkpoint_all(struct store *s)
 {
-	while (store_idle(s, 1))
+	while (store_idle(s, 2000))
 		(void)poll(NULL, 0, 1);
 }
 

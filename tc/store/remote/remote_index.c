@@ -394,10 +394,12 @@ int remote_search_tables(struct store_remote *s, const struct store_query *q,
 	int rc = search_run(&t.base, q, out);
 
 	remote_result_clear(&t.result);
-	if (rc == E_CORRUPT)
-		buf_printf(error, "%s: " SEARCH_DAMAGED, s->place.name,
-			   "treaty_segment");
-	else if (rc == E_NOMEM && error->len == 0)
+	if (search_error_text(rc)) {
+		buf_printf(error, "%s: %s treaty_segment", s->place.name,
+			   search_error_text(rc));
+		return E_IO;
+	}
+	if (rc == E_NOMEM && error->len == 0)
 		buf_put_text(error, "out of memory");
 	return rc;
 }

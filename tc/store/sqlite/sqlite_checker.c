@@ -1,6 +1,7 @@
 #include "tc/store/sqlite/sqlite_impl.h"
 
-#define CHECKED_KEYS_MAX 250000 /* about 40 MB */
+#define CHECKED_KEYS_MAX    250000 /* about 40 MB */
+#define CHECKED_ARCHIVE_MAX 250000 /* transactions; about 130 MB */
 
 /* ---- the check ---- */
 
@@ -23,38 +24,45 @@ static int run_check(sqlite3 *db, const char *sql, char **found)
 	return rc;
 }
 
-static bool has_many_keys(sqlite3 *db)
+/* Whether the query's number exceeds `max`. False if its table is missing. */
+static bool count_exceeds(sqlite3 *db, const char *sql, int64_t max)
 {
 	sqlite3_stmt *st;
-	bool many =
-		sqlite3_prepare_v2(db,
-				   "SELECT (SELECT max(seq) FROM caller_key) - "
-				   "(SELECT min(seq) FROM caller_key)",
-				   -1, &st, NULL) == SQLITE_OK &&
-		sqlite3_step(st) == SQLITE_ROW &&
-		sqlite3_column_int64(st, 0) > CHECKED_KEYS_MAX;
+	bool many = sqlite3_prepare_v2(db, sql, -1, &st, NULL) == SQLITE_OK &&
+		    sqlite3_step(st) == SQLITE_ROW &&
+		    sqlite3_column_int64(st, 0) > max;
 
 	(void)sqlite3_finalize(st);
 	return many;
 }
 
-/* The same for the file. A start may have to wait for it, so a large key table is left out.
- * The others are then checked one by one, which misses pages that two tables share. The
- * check of sqlite_master covers the free pages. */
+/* The same for the file. A start may have to wait for it, so a large key table or archive is
+ * left out. The others are then checked one by one, which misses pages that two tables share.
+ * The check of sqlite_master covers the free pages. */
 static int quick_check(sqlite3 *db, char **found)
 {
+	bool many_keys = count_exceeds(
+		db,
+		"SELECT (SELECT max(seq) FROM caller_key) - (SELECT min(seq) FROM caller_key)",
+		CHECKED_KEYS_MAX);
+	bool many_archived = count_exceeds(db, "SELECT sum(n) FROM archive",
+					   CHECKED_ARCHIVE_MAX);
 	sqlite3_stmt *tables = NULL;
 	int end, rc;
 
 	*found = NULL;
-	if (!has_many_keys(db))
+	if (!many_keys && !many_archived)
 		return run_check(db, "PRAGMA quick_check(1)", found);
 	rc = sqlite3_prepare_v2(
 		db,
 		"SELECT printf('PRAGMA quick_check(%Q)', name) FROM (SELECT name "
-		"FROM sqlite_master WHERE type = 'table' AND name <> 'caller_key' "
-		"UNION ALL SELECT 'sqlite_master')",
+		"FROM sqlite_master WHERE type = 'table' AND NOT (?1 AND name = 'caller_key') "
+		"AND NOT (?2 AND name = 'archive') UNION ALL SELECT 'sqlite_master')",
 		-1, &tables, NULL);
+	if (rc == SQLITE_OK) {
+		(void)sqlite3_bind_int(tables, 1, many_keys);
+		(void)sqlite3_bind_int(tables, 2, many_archived);
+	}
 	while (rc == SQLITE_OK && !*found &&
 	       sqlite3_step(tables) == SQLITE_ROW) {
 		const char *sql = (const char *)sqlite3_column_text(tables, 0);

@@ -89,6 +89,9 @@ struct store_sqlite {
 	struct buf heads;         /* (sqlite_blocks.c) */
 	struct buf finished;      /* who is being archived, and their lines */
 	struct buf stories;       /* (sqlite_finished.c) */
+	/* For a copy: what the tables have of these numbers (sqlite_prefetch()). */
+	struct window prefetched;
+	uint64_t prefetched_from, prefetched_before;
 	struct archive_index index;
 	bool indexing;    /* it is loaded (sqlite_index.c) */
 	bool counted;     /* what follows is right */
@@ -164,6 +167,20 @@ struct store_sqlite {
 	"FROM archive, json_each(stories, '$.\"' || ?1 || '\"') AS line "      \
 	"WHERE " ARCHIVE_ROWS_OF("?1") " "
 
+/* Those from ?1 on and below ?2, with their numbers in front; and the same transactions. A range
+ * of RANGE_MAX numbers is sorted in a few megabytes. */
+#define RANGE_MAX 16384
+#define ARCHIVE_ROWS_IN_RANGE                                                  \
+	" WHERE first > ?1 - " AS_TEXT(ARCHIVE_SPAN) " AND first < ?2 "
+#define LINES_IN_RANGE                                                                                    \
+	"SELECT gtx, " HISTORY_COLUMNS                                                                    \
+	"FROM history WHERE gtx >= ?1 AND gtx < ?2 UNION ALL "                                            \
+	"SELECT CAST(story.key AS INTEGER) AS gtx, " LINE_COLUMNS                                         \
+	"FROM archive, json_each(stories) AS story, json_each(story.value) AS line" ARCHIVE_ROWS_IN_RANGE \
+	"AND gtx >= ?1 AND gtx < ?2"
+#define FINISHED_IN_RANGE                                                      \
+	FINISHED_WHOLE ARCHIVE_ROWS_IN_RANGE "AND gtx >= ?1 AND gtx < ?2"
+
 extern const char *const table_names[ROW_TABLES];
 
 /* What a store and a reader have; the members are zeroed. E_NOMEM. */
@@ -221,6 +238,9 @@ int sqlite_relabel(struct store *base, const struct store_identity *identity);
 MUST_CHECK int sqlite_create(struct store_sqlite *s);
 /* Bring a file of an older format to this one, all or nothing. */
 MUST_CHECK int sqlite_upgrade(struct store_sqlite *s);
+
+/* Replaces the views of version 0.2.0, in the transaction that is open. SQLite's code. */
+int sqlite_renew_views(struct store_sqlite *s);
 
 /* Checksums of rows from older formats (sqlite_upgrade.c); zeroed. */
 struct renewal {
@@ -368,6 +388,7 @@ int sqlite_prune(struct store_sqlite *s, uint64_t wall_ms, size_t room,
 
 /* struct store_ops (sqlite_query.c) */
 int sqlite_query(struct store *base, const struct store_query *q);
+int sqlite_prefetch(struct store *base, const uint64_t *numbers, size_t n);
 bool sqlite_inquiry_waits(struct store *base, const struct store_inquiry *q);
 void sqlite_inquiry_end(struct store *base, struct store_inquiry *q);
 

@@ -170,6 +170,8 @@ static int load_all(struct store_sqlite *s,
 	rc = sqlite_read_journal(s);
 	if (rc == OK)
 		rc = load_all_rows(&ld);
+	if (rc == OK && sqlite_renew_views(s) != SQLITE_OK)
+		rc = sqlite_refuse(s, "renewing its views");
 	if (rc == OK && sqlite_load_index(s) != SQLITE_OK)
 		rc = sqlite_refuse(s, "opening its search index");
 	if (rc == OK)

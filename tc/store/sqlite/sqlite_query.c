@@ -3,13 +3,10 @@
 
 #include "tc/core/parts/summary.h"
 
-#define SPAN AS_TEXT(ARCHIVE_SPAN)
-
 static const char *const texts[] = {
 	/* From ?1 on and below ?2; see next_range(). */
-	[QUERY_ARCHIVED] =
-		FINISHED_BRIEF " WHERE first > ?1 - " SPAN " AND first < ?2 "
-			       "AND gtx >= ?1 AND gtx < ?2 ORDER BY gtx DESC",
+	[QUERY_ARCHIVED] = FINISHED_BRIEF ARCHIVE_ROWS_IN_RANGE
+	"AND gtx >= ?1 AND gtx < ?2 ORDER BY gtx DESC",
 	[QUERY_ARCHIVED_ONE] =
 		FINISHED_WHOLE " WHERE " ARCHIVE_ROWS_OF("?1") " AND gtx = ?1",
 	[QUERY_HISTORY] = STORY_LINES_OF "ORDER BY line",
@@ -115,7 +112,29 @@ int sqlite_list_records(struct store_sqlite *s, const struct store_query *q,
 	return sqlite3_finalize(r.st);
 }
 
-static int search_locked(struct store_sqlite *s, const struct store_query *q,
+static bool is_prefetched(const struct store_sqlite *s,
+			  const struct store_query *q)
+{
+	return (q->kind == QUERY_HISTORY || q->kind == QUERY_ARCHIVED_ONE) &&
+	       q->number >= s->prefetched_from &&
+	       q->number < s->prefetched_before;
+}
+
+static int put_prefetched(const struct store_sqlite *s,
+			  const struct store_query *q, struct buf *out)
+{
+	const struct entry *e = window_story(&s->prefetched, q->number);
+
+	if (e && q->kind == QUERY_ARCHIVED_ONE)
+		buf_put(out, e->at);
+	else if (e)
+		for (const struct line *l = e->first; l; l = l->next)
+			buf_put(out, l->at);
+	return buf_error(out);
+}
+
+/* For a query whose rows are collected first. */
+static int merge_records(struct store_sqlite *s, const struct store_query *q,
 			 struct window *ahead, struct window *behind, int *code)
 {
 	struct search_rows rows;
@@ -123,7 +142,9 @@ static int search_locked(struct store_sqlite *s, const struct store_query *q,
 	int rc;
 
 	buf_init(&records, s->base.mem);
-	rc = sqlite_search_tables(s, q, &records, code);
+	*code = SQLITE_OK;
+	rc = q->is_search ? sqlite_search_tables(s, q, &records, code)
+			  : put_prefetched(s, q, &records);
 	rows = search_rows_of(buf_bytes(&records));
 	if (rc == OK)
 		rc = query_merge(q, ahead, behind, &rows.base);
@@ -138,8 +159,8 @@ static int run_locked(struct store_sqlite *s, const struct store_query *q,
 	struct sqlite_rows r;
 	int rc;
 
-	if (q->is_search)
-		return search_locked(s, q, ahead, behind, code);
+	if (q->is_search || is_prefetched(s, q))
+		return merge_records(s, q, ahead, behind, code);
 	*code = open_rows(&r, s, q);
 	if (*code != SQLITE_OK)
 		return E_IO;
@@ -157,13 +178,80 @@ static int report_query(struct store_sqlite *s, const struct store_query *q,
 	checkpointer_lock(&s->checkpointer);
 	if (rc == E_NOMEM)
 		(void)store_refuse(&s->base, rc, "out of memory");
-	else if (rc == E_CORRUPT)
-		(void)store_refuse(&s->base, rc, "%s: " SEARCH_DAMAGED, s->path,
-				   "segment");
+	else if (search_error_text(rc))
+		(void)store_refuse(&s->base, rc, "%s: %s `segment`", s->path,
+				   search_error_text(rc));
 	else
 		rc = sqlite_refuse_code(s, code, "reading the archive");
 	checkpointer_unlock(&s->checkpointer);
 	return q->limit > 0 && rc != E_NOMEM ? E_IO : rc;
+}
+
+/* ---- many transactions at once, because each query parses their neighbours too ---- */
+
+/* Returns SQLite's code. */
+static int put_range(struct store_sqlite *s, enum effect_type type,
+		     uint64_t from, uint64_t before, struct buf *out)
+{
+	sqlite3_stmt *st = NULL;
+	int rc = sqlite3_prepare_v2(s->db,
+				    type == FX_ARCHIVE ? FINISHED_IN_RANGE
+						       : LINES_IN_RANGE
+					    " ORDER BY 1, 2",
+				    -1, &st, NULL);
+
+	if (rc != SQLITE_OK)
+		return rc;
+	(void)sqlite3_bind_int64(st, 1, (sqlite3_int64)from);
+	(void)sqlite3_bind_int64(st, 2, (sqlite3_int64)before);
+	while (sqlite3_step(st) == SQLITE_ROW) {
+		struct effect fx = { .type = type };
+		uint64_t line = 0;
+
+		if (type == FX_ARCHIVE) {
+			fx.archive = sqlite_column_archive(st);
+		} else {
+			fx.history = sqlite_column_line(st, 1);
+			fx.history.gtx = (uint64_t)sqlite3_column_int64(st, 0);
+			line = (uint64_t)sqlite3_column_int64(st, 1);
+		}
+		batch_put(out, &fx, line);
+	}
+	return sqlite3_finalize(st);
+}
+
+/* The source of a copy does not change, so the records never go stale. If this fails, each
+ * query reads the tables itself, and reports the error. */
+int sqlite_prefetch(struct store *base, const uint64_t *numbers, size_t n)
+{
+	struct store_sqlite *s = CONTAINER_OF(base, struct store_sqlite, base);
+	uint64_t from = INT64_MAX, last = 0;
+	struct batch *b;
+	bool ok;
+
+	for (size_t i = 0; i < n; i++) {
+		from = numbers[i] < from ? numbers[i] : from;
+		last = numbers[i] > last ? numbers[i] : last;
+	}
+	s->prefetched_before = 0;
+	window_fini(&s->prefetched);
+	if (last >= INT64_MAX || last - from >= RANGE_MAX ||
+	    window_init(&s->prefetched, base->mem) != OK)
+		return OK;
+	b = batch_new(base->mem, 0, 0, 0);
+	if (!b)
+		return OK;
+	checkpointer_lock(&s->checkpointer);
+	ok = put_range(s, FX_HISTORY, from, last + 1, &b->bytes) == SQLITE_OK &&
+	     put_range(s, FX_ARCHIVE, from, last + 1, &b->bytes) == SQLITE_OK;
+	checkpointer_unlock(&s->checkpointer);
+	window_add(&s->prefetched, b);
+	if (ok && buf_error(&b->bytes) == OK &&
+	    window_index(&s->prefetched) == OK) {
+		s->prefetched_from = from;
+		s->prefetched_before = last + 1;
+	}
+	return OK;
 }
 
 /* ---- inquiries: the same on the reader ---- */

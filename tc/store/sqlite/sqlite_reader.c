@@ -412,6 +412,43 @@ int store_reader_keys(struct store_reader *r, store_key_fn *each, void *ctx)
 
 /* ---- what is kept for people ---- */
 
+/* The lowest number from ?1 on that may have a record. */
+#define NEXT_RANGE                                                                                      \
+	"SELECT max(?1, min(n)) FROM (SELECT min(first) AS n FROM archive WHERE first > ?1 - " AS_TEXT( \
+		ARCHIVE_SPAN) " UNION ALL SELECT min(gtx) FROM history WHERE gtx >= ?1)"
+
+/* sqlite3_step(). In format 8 the statement sorts one range of numbers at a time, in memory.
+ * *from is where the next range may begin; at first 0. */
+static int step_by_range(struct store_reader *r, sqlite3_stmt *st,
+			 int64_t *from)
+{
+	int step;
+
+	while ((step = sqlite3_step(st)) == SQLITE_DONE && r->format >= 8 &&
+	       *from < INT64_MAX) {
+		sqlite3_stmt *next;
+
+		step = sqlite3_prepare_v2(r->s.db, NEXT_RANGE, -1, &next, NULL);
+		if (step != SQLITE_OK)
+			return step;
+		(void)sqlite3_reset(st);
+		(void)sqlite3_bind_int64(next, 1, *from);
+		*from = sqlite3_step(next) == SQLITE_ROW &&
+					sqlite3_column_type(next, 0) !=
+						SQLITE_NULL
+				? sqlite3_column_int64(next, 0)
+				: INT64_MAX;
+		(void)sqlite3_bind_int64(st, 1, *from);
+		*from = *from < INT64_MAX - RANGE_MAX ? *from + RANGE_MAX
+						      : INT64_MAX;
+		(void)sqlite3_bind_int64(st, 2, *from);
+		step = sqlite3_finalize(next);
+		if (step != SQLITE_OK)
+			return step;
+	}
+	return step;
+}
+
 /* What a format has not is left empty. */
 static const char *archive_of(const struct store_reader *r)
 {
@@ -424,7 +461,7 @@ static const char *archive_of(const struct store_reader *r)
 		       ? ARCHIVE_OF("kind, mark, '', detail, unconfirmed")
 	       : r->format < 8
 		       ? ARCHIVE_OF("kind, mark, summary, detail, unconfirmed")
-		       : FINISHED_WHOLE;
+		       : FINISHED_IN_RANGE;
 }
 
 int store_reader_archive(struct store_reader *r,
@@ -434,12 +471,13 @@ int store_reader_archive(struct store_reader *r,
 	int rc, step = SQLITE_DONE;
 	sqlite3_stmt *st;
 	struct buf words;
+	int64_t from = 0;
 
 	rc = prepare(r, "@ ORDER BY gtx", archive_of(r), &st);
 	if (rc != OK)
 		return rc;
 	buf_init(&words, r->s.base.mem);
-	while (rc == OK && (step = sqlite3_step(st)) == SQLITE_ROW) {
+	while (rc == OK && (step = step_by_range(r, st, &from)) == SQLITE_ROW) {
 		struct archive a = sqlite_column_archive(st);
 
 		a = summary_whole(&a, &words);
@@ -458,7 +496,7 @@ static const char *lines_of(const struct store_reader *r)
 				 "FROM history"
 	       : r->format < 8 ? "line, wall_ms, kind, branch, task, attempt, "
 				 "0, 0, 0, text FROM history"
-			       : HISTORY_COLUMNS "FROM (" STORY_LINES ")";
+			       : HISTORY_COLUMNS "FROM (" LINES_IN_RANGE ")";
 }
 
 int store_reader_history(struct store_reader *r,
@@ -468,12 +506,13 @@ int store_reader_history(struct store_reader *r,
 	int rc, step = SQLITE_DONE;
 	sqlite3_stmt *st;
 	struct buf room;
+	int64_t from = 0;
 
 	rc = prepare(r, "SELECT gtx, @ ORDER BY gtx, line", lines_of(r), &st);
 	if (rc != OK)
 		return rc;
 	buf_init(&room, r->s.base.mem);
-	while (rc == OK && (step = sqlite3_step(st)) == SQLITE_ROW) {
+	while (rc == OK && (step = step_by_range(r, st, &from)) == SQLITE_ROW) {
 		struct history line = sqlite_column_line(st, 1), whole;
 
 		line.gtx = column_u64(st, 0);

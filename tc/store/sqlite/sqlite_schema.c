@@ -176,10 +176,13 @@ static void put_finished(struct buf *b)
 	put_names(b, "mark", end_mark_name, END_MARKS);
 	buf_put_text(b, " AS mark, ");
 	summary_put_sql(b);
-	buf_put_text(b, " AS summary, detail, unconfirmed "
-			"FROM (" FINISHED_WHOLE ");"
-			"CREATE VIEW line AS " STORY_LINES ";"
-			"CREATE VIEW story AS SELECT gtx AS number, ");
+	buf_put_text(
+		b,
+		" AS summary, detail, unconfirmed, "
+		"CASE WHEN json_valid(summary) THEN json_extract(summary, iif(summary LIKE '[%', '$[1]', '$.business_key')) END AS business_key "
+		"FROM (" FINISHED_WHOLE ");"
+		"CREATE VIEW line AS " STORY_LINES ";"
+		"CREATE VIEW story AS SELECT gtx AS number, ");
 	put_time(b, "wall_ms", "at");
 	buf_put_text(b, ", ");
 	put_names(b, "kind", history_kind_name, HISTORY_KINDS);
@@ -257,6 +260,23 @@ int sqlite_create(struct store_sqlite *s)
 	put_views(&b);
 	buf_printf(&b, "PRAGMA application_id=%d;", STORE_APPLICATION_ID);
 	return finish(s, run_script(s, &b), "creating the tables");
+}
+
+int sqlite_renew_views(struct store_sqlite *s)
+{
+	int64_t current = 0;
+	struct buf b;
+	int rc = sqlite_number(s,
+			       "SELECT instr(sql, ' AS business_key ') "
+			       "FROM sqlite_master WHERE name = 'finished'",
+			       &current);
+
+	if (rc != SQLITE_OK || current)
+		return rc;
+	buf_init(&b, s->base.mem);
+	drop_views(&b);
+	put_views(&b);
+	return run_script(s, &b);
 }
 
 static void put_format_2(struct buf *b)

@@ -249,6 +249,7 @@ static const struct store_ops ops = {
 	.history = query_history,
 	.audits = query_audits,
 	.query = sqlite_query,
+	.prefetch = sqlite_prefetch,
 	.key_page = sqlite_key_page,
 	.inquiry_waits = sqlite_inquiry_waits,
 	.inquiry_end = sqlite_inquiry_end,
@@ -276,6 +277,7 @@ void sqlite_fini(struct store_sqlite *s)
 {
 	checkpointer_fini(&s->checkpointer);
 	archive_index_fini(&s->index);
+	window_fini(&s->prefetched);
 	buf_fini(&s->block);
 	buf_fini(&s->heads);
 	buf_fini(&s->finished);

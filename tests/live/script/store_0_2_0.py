@@ -91,6 +91,10 @@ def start_whole(what):
     w.start()
     got = {xid: w.status(xid) for xid in expected}
     check(what + ": every transaction is there", got == expected, got)
+    found = w.good("tx", "list", "--finished", "--name", "COMMIT")
+    check(what + ": a search finds the archived ones",
+          {xid for xid in expected if xid in found} ==
+          {xid for xid, status in expected.items() if status == "Committed"}, found)
     check(what + ": treaty.db-mark is removed", not mark.exists())
 
 

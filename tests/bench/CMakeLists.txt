@@ -24,10 +24,13 @@ target_link_libraries(bench_caller PRIVATE fakes ${TREATY_ALL})
 add_executable(bench_saga saga_bench.c)
 target_link_libraries(bench_saga PRIVATE fakes ${TREATY_ALL})
 
+add_executable(archive_fill archive_fill.c)
+target_link_libraries(archive_fill PRIVATE tc_store)
+
 file(GLOB relay CONFIGURE_DEPENDS relay/*.c)
 add_executable(bench_relay ${relay})
 target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
 add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
-                                bench_caller bench_saga bench_relay)
+                                bench_caller bench_saga bench_relay archive_fill)

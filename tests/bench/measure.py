@@ -38,10 +38,10 @@ class Server:
     """A coordinator of this run's own, with its data on the disk of BUILD."""
 
     def __init__(self, name: str, program: Path, folder: Path,
-                 *settings: str) -> None:
+                 *settings: str, keep: bool = False) -> None:
         self.name, self.program, self.settings = name, program, settings
         self.data = folder / name
-        self.data.mkdir(mode=0o700)
+        self.data.mkdir(mode=0o700, exist_ok=keep)
         self.http, self.agents = free_port(), free_port()
         self.called = "127.0.0.1:%d" % free_port()  # where participants are
         self.process: subprocess.Popen[bytes] | None = None

@@ -18,7 +18,8 @@ from typing import Any
 from measure import Row, Server
 
 SECONDS = 5  # the tables are written several times meanwhile
-ARCHIVE_FULL = 110000  # archive_max and more
+ARCHIVE_FULL = 110000  # more than SMALL_ARCHIVE
+SMALL_ARCHIVE = ("--archive-max=100000", "--history-max=1000000")
 KEEP_ALL = ("--archive-max=10000000", "--history-max=100000000")
 
 Figures = dict[str, float]
@@ -103,7 +104,6 @@ def beside_unfinished(server: Server, n: int) -> Figures:
 def one_round(name: str, programs: dict[str, Path], folder: Path,
               n: int) -> Figures:
     found = {}
-    # The default archive is full within seconds.
     with running(Server(name, programs[name], folder, *KEEP_ALL)) as server:
         found["memory when idle, MB"] = server.cpu_and_memory()[1] / 1e6
         fresh = run(server)
@@ -112,8 +112,8 @@ def one_round(name: str, programs: dict[str, Path], folder: Path,
         found |= at_rate(server, rate, "50 % load")
     with running(Server("bare", programs["bare"], folder)) as server:
         found |= at_rate(server, rate, "50 % load, minimal server")
-    found |= on_one_processor(Server(name, programs[name], folder))
-    with running(Server(name, programs[name], folder)) as server:
+    found |= on_one_processor(Server(name, programs[name], folder, *SMALL_ARCHIVE))
+    with running(Server(name, programs[name], folder, *SMALL_ARCHIVE)) as server:
         fill_archive(server)
         found |= at_rate(server, rate, "50 % load, full archive")
         found["CPU with a full archive, µs/tx"] = \

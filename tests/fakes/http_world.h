@@ -7,8 +7,8 @@
  */
 
 #include "base/lock_key.h"
-#include "tc/core/core_causes.h"
 #include "tc/core/core_view.h"
+#include "tc/core/inspect/core_causes.h"
 #include "tc/door/door.h"
 
 #include <stdio.h>

@@ -16,7 +16,8 @@ from concurrent import futures
 # Who may include from where. The longest key, a folder or a file, wins.
 # FOLDER/* stands for the headers in that folder itself, without its subfolders.
 CORE = ["tc/core/*", "tc/core/parts", "base"]
-CORE_API = ["tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
+CORE_API = ["tc/core/inspect/core_causes.h",
+            "tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
             "tc/core/config.h", "tc/core/parts"]
 STORE_TOP = ["tc/store/*", *CORE_API, "base"]
 DRIVER = ["rm-agent/db/*", "undo", "base"]

@@ -1,20 +1,11 @@
-#include "tc/core/core_causes.h"
+#include "tc/core/inspect/core_causes.h"
 
 #include "tc/core/model.h"
-
-#include <stdlib.h>
 
 /*
  * Lock holders and the transactions that they block. register.c counts conflicts
  * as they happen; the requests that wait now are read from the queues.
  */
-
-static int compare_parties(const void *pa, const void *pb)
-{
-	uintptr_t a = *(const uintptr_t *)pa, b = *(const uintptr_t *)pb;
-
-	return (a > b) - (a < b);
-}
 
 /* Appends the address of each party that waits for key i. Returns how many. */
 static size_t collect_waiters(const struct lock_set *set, size_t i,
@@ -28,13 +19,13 @@ static size_t collect_waiters(const struct lock_set *set, size_t i,
 	LIST_EACH(node, &crowd->queue) {
 		const struct lock_slot *slot =
 			CONTAINER_OF(node, struct lock_slot, in_queue);
-		uintptr_t party = (uintptr_t)slot->wait->party;
+		struct lock_party *party = slot->wait->party;
 
-		if (slot->wait->party == set->party ||
+		if (party == set->party ||
 		    (lock_set_shares(set, i) && lock_slot_shared(slot)))
 			continue;
 		buf_put(waiters, (struct bytes){ (const uint8_t *)&party,
-						 sizeof party });
+						 sizeof(struct lock_party *) });
 		n++;
 	}
 	return n;
@@ -65,18 +56,19 @@ static void find_hottest_lock(const struct gtx *g, struct buf *waiters,
 /* A transaction that waits for several of the holder's keys counts once. */
 static void count_waiters(const struct buf *waiters, struct blocker_view *v)
 {
-	uintptr_t *parties = (void *)waiters->data;
-	size_t n = waiters->len / sizeof *parties;
+	struct lock_party **parties = (void *)waiters->data;
+	size_t n = waiters->len / sizeof(struct lock_party *);
 
-	if (n > 0)
-		qsort(parties, n, sizeof *parties, compare_parties);
+	for (size_t i = 0; i < n; i++)
+		parties[i]->blocking.counted = false;
 	for (size_t i = 0; i < n; i++) {
-		const struct lock_party *p = (const void *)parties[i];
+		struct lock_blocking *b = &parties[i]->blocking;
 
-		if (i > 0 && parties[i] == parties[i - 1])
+		if (b->counted)
 			continue;
+		b->counted = true;
 		v->n_waiting++;
-		v->n_blocked += p->blocking.blocked_by != v->gtx;
+		v->n_blocked += b->blocked_by != v->gtx;
 	}
 }
 

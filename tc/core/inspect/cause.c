@@ -1,7 +1,7 @@
 #include "tc/core/inspect/cause.h"
 
 #include "base/hash.h"
-#include "tc/core/core_causes.h"
+#include "tc/core/inspect/core_causes.h"
 #include "tc/core/inspect/late.h"
 
 struct cause_walk {

@@ -37,7 +37,8 @@ struct lock_blocking {
 	uint64_t blocked_by; /* the holder that last counted this party */
 	uint64_t first_ms, last_ms; /* when it blocked another party */
 	uint32_t n_blocked;
-	bool began; /* .first_ms is set */
+	bool began;   /* .first_ms is set */
+	bool counted; /* scratch of core_blockers() */
 };
 
 /* Embedded in a transaction; zeroed but for .number and lock_party_init(). */

@@ -21,7 +21,7 @@
  */
 
 #include "base/map.h"
-#include "tc/core/core_causes.h"
+#include "tc/core/inspect/core_causes.h"
 #include "tc/door/door.h"
 
 #define INCIDENTS_PER_KIND 200

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "tc/core/core_causes.h"
+#include "tc/core/inspect/core_causes.h"
 #include "tests/fakes/desk.h"
 
 /* The causes of stuck transactions, and lock holders that block others. */

@@ -3,7 +3,7 @@
 #include "base/credential.h"
 #include "base/lock_key.h"
 #include "base/xid.h"
-#include "tc/core/core_causes.h"
+#include "tc/core/inspect/core_causes.h"
 #include "tc/door/http/query.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/value.h"

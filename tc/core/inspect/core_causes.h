@@ -1,5 +1,5 @@
-#ifndef TC_CORE_CORE_CAUSES_H
-#define TC_CORE_CORE_CAUSES_H
+#ifndef TC_CORE_INSPECT_CORE_CAUSES_H
+#define TC_CORE_INSPECT_CORE_CAUSES_H
 
 /*
  * Why transactions are stuck, and which of them block others. These are views

@@ -10,6 +10,7 @@
 #include "tc/core/core_view.h"
 #include "tc/core/inspect/core_causes.h"
 #include "tc/door/door.h"
+#include "tc/door/http/archive.h"
 
 #include <stdio.h>
 
@@ -529,21 +530,35 @@ void store_inquiry_end(struct store *s, struct store_inquiry **mine)
 	*mine = NULL;
 }
 
-int store_archived(struct store *s, uint64_t before, size_t limit,
-		   bool (*each)(void *ctx, const struct archive *), void *ctx)
+int store_search(struct store *s, const struct gtx_filter *f,
+		 bool (*each)(void *ctx, const struct archive *), void *ctx)
 {
+	size_t left = f->limit;
 	int rc = world_silence();
+	struct buf room;
 
 	(void)s;
 	if (rc != OK)
 		return rc;
-	for (size_t i = 0; i < world.n_archived && limit > 0; i++) {
-		if (before && world.archived[i].gtx >= before)
+	buf_init(&room, &mem_heap);
+	for (size_t i = 0; i < world.n_archived && left > 0; i++) {
+		const struct archive *a = &world.archived[i];
+
+		if ((f->after && a->gtx >= f->after) ||
+		    !archive_fits(f, a, &room))
 			continue;
-		limit--;
-		if (!each(ctx, &world.archived[i]))
+		left--;
+		if (!each(ctx, a))
 			break;
 	}
+	buf_fini(&room);
+	return world.store_error;
+}
+
+int store_reach(struct store *s, struct store_reach *out)
+{
+	(void)s;
+	*out = (struct store_reach){ 0 };
 	return world.store_error;
 }
 
@@ -575,15 +590,23 @@ int store_history(struct store *s, uint64_t number,
 	return world.store_error;
 }
 
-int store_audits(struct store *s, uint64_t before, size_t limit,
-		 bool (*each)(void *ctx, const struct audit *), void *ctx)
+int store_search_audits(struct store *s, const struct audit_filter *f,
+			bool (*each)(void *ctx, const struct audit *),
+			void *ctx)
 {
+	size_t left = f->limit;
+
 	(void)s;
-	for (size_t i = 0; i < world.n_audits && limit > 0; i++) {
-		if (before && world.audits[i].id >= before)
+	for (size_t i = 0; i < world.n_audits && left > 0; i++) {
+		const struct audit *a = &world.audits[i];
+
+		if ((f->before && a->id >= f->before) ||
+		    !match_ends(a->actor, f->actor) ||
+		    !match_ends(a->action, f->action) ||
+		    !match_ends(a->xid, f->xid))
 			continue;
-		limit--;
-		if (!each(ctx, &world.audits[i]))
+		left--;
+		if (!each(ctx, a))
 			break;
 	}
 	return world.store_error;

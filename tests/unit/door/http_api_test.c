@@ -204,9 +204,9 @@ static void test_a_list_gives_what_is_unfinished(void **state)
 		   "\"given_up_count\":0,\"ended\":null,\"check\":null,"
 		   "\"machine\":null,"
 		   "\"version\":null,\"business_key\":null,"
-		   "\"awaited\":null}],\"next\":\"10\"}");
+		   "\"awaited\":null}],\"next\":\"10\",\"cut_short\":false");
 	expect_get("/api/v1/transactions?after=12&limit=2", 200,
-		   "\"next\":null}");
+		   "\"next\":null,\"cut_short\":false");
 	expect_get("/api/v1/transactions", 200,
 		   "\"status\":\"RollbackFailed\",\"status_code\":12,"
 		   "\"finished\":false,\"hung\":true");
@@ -269,7 +269,7 @@ static void test_more_filters_reach_the_core(void **state)
 	      "sort=-number&kind=saga",
 	      NULL);
 	assert_int_equal(run(), 200);
-	EXPECT_SAYS("\"next\":null}");
+	EXPECT_SAYS("\"next\":null,\"cut_short\":false");
 	assert_int_equal(world.filter.modes, 1u << MODE_XA);
 	assert_int_equal(world.filter.kinds, 1u << KIND_SAGA);
 	EXPECT_BYTES(world.filter.name, "checkout");
@@ -280,10 +280,10 @@ static void test_more_filters_reach_the_core(void **state)
 	assert_int_equal(world.filter.age_ms_max, 9);
 	end();
 	expect_get("/api/v1/transactions?sort=age&total=1&hung=1&limit=1", 200,
-		   "\"next\":null,\"total\":1}");
+		   "\"next\":null,\"cut_short\":false,\"total\":1}");
 	assert_false(world.filter.newest_first);
 	expect_get("/api/v1/transactions?sort=number&total=true&limit=1", 200,
-		   "\"next\":\"10\",\"total\":5}");
+		   "\"next\":\"10\",\"cut_short\":false,\"total\":5}");
 	expect_get("/api/v1/sagas?kind=plain", 400, "kind only under");
 }
 
@@ -310,7 +310,7 @@ static void test_a_wrong_parameter_is_named(void **state)
 		{ "state=finished&sort=age", "sort" },
 		{ "state=finished&total=1", "total" },
 		{ "mode=SAGA_ANNOTATION", "mode" },
-		{ "mode=at", "mode" },
+		{ "mode=2pc", "mode" },
 		{ "sort=-age", "sort" },
 		{ "age_ms_min=1s", "age_ms_min" },
 		{ "age_ms_max=0", "age_ms_max" },
@@ -399,14 +399,15 @@ static void test_finished_ones_come_newest_first(void **state)
 		   "\"machine\":null,\"version\":null,\"business_key\":null,"
 		   "\"stopped\":false,\"stopped_count\":0,"
 		   "\"given_up_count\":0,\"ended\":\"confirmed\"}],"
-		   "\"next\":\"9\"}");
+		   "\"next\":\"9\",\"cut_short\":false");
 	/* A pasted xid is found, whatever else is asked. */
 	expect_get("/api/v1/transactions?text=%20%0910.0.0.1:8091:9%c2%a0", 200,
 		   "{\"transactions\":[{\"xid\":\"10.0.0.1:8091:9\"");
 	expect_get("/api/v1/sagas?hung=1&text=10.0.0.1:8091:10", 200,
 		   "{\"transactions\":[{\"xid\":\"10.0.0.1:8091:10\"");
-	expect_get("/api/v1/transactions?text=10.0.0.1:8091:999&total=1", 200,
-		   "{\"transactions\":[],\"next\":null,\"total\":0}");
+	expect_get(
+		"/api/v1/transactions?text=10.0.0.1:8091:999&total=1", 200,
+		"{\"transactions\":[],\"next\":null,\"cut_short\":false,\"total\":0}");
 	expect_get("/api/v1/transactions/%2010.0.0.1:8091:9%0a", 200,
 		   "{\"xid\":\"10.0.0.1:8091:9\"");
 	expect_get("/api/v1/transactions?state=finished&text=9", 200,
@@ -420,25 +421,25 @@ static void test_finished_ones_come_newest_first(void **state)
 		   "&age_ms_max=2500&application=shop&kind=plain",
 		   200, "[{\"xid\":\"10.0.0.1:8091:6\"");
 	expect_get("/api/v1/transactions?finished=1&age_ms_min=2501", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	expect_get("/api/v1/transactions?finished=1&age_ms_max=2499", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	world.archived[1].summary =
 		BYTES("{\"business_key\":\"order \\\"7\\\"\"}");
 	expect_get("/api/v1/transactions?finished=1&business_key=order+%227%22",
 		   200, "[{\"xid\":\"10.0.0.1:8091:8\"");
 	expect_get("/api/v1/transactions?finished=1&business_key=order", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	expect_get("/api/v1/transactions?finished=1&application=sho", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	expect_get("/api/v1/transactions?finished=1&mode=TCC&resource=msg:m",
 		   200, "[{\"xid\":\"10.0.0.1:8091:7\"");
 	expect_get("/api/v1/transactions?finished=1&resource=a+%22b%22", 200,
 		   "[{\"xid\":\"10.0.0.1:8091:7\"");
 	expect_get("/api/v1/transactions?finished=1&resource=a", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	expect_get("/api/v1/transactions?finished=1&mode=XA", 200,
-		   "{\"transactions\":[],\"next\":null}");
+		   "{\"transactions\":[],\"next\":null,\"cut_short\":false");
 	world.store_error = E_IO;
 	expect_get("/api/v1/transactions?state=finished", 503,
 		   "the disk is on fire");

@@ -231,24 +231,27 @@ static void test_the_audit_log_says_who_did_what(void **state)
 {
 	(void)state;
 	fill_audit();
-	expect_get("/api/v1/audit?limit=1", 200,
-		   "{\"audit\":[{\"id\":\"40\","
-		   "\"at\":\"1970-01-01T00:00:01.000Z\","
-		   "\"actor\":\"user al\",\"action\":\"retry\","
-		   "\"xid\":\"10.0.0.1:8091:12\",\"branch\":\"7\","
-		   "\"reason\":\"why\",\"done\":true,\"outcome\":\"ok\","
-		   "\"change\":{\"changes\":[]}}],\"next\":\"40\"}");
+	expect_get(
+		"/api/v1/audit?limit=1", 200,
+		"{\"audit\":[{\"id\":\"40\","
+		"\"at\":\"1970-01-01T00:00:01.000Z\","
+		"\"actor\":\"user al\",\"action\":\"retry\","
+		"\"xid\":\"10.0.0.1:8091:12\",\"branch\":\"7\","
+		"\"reason\":\"why\",\"done\":true,\"outcome\":\"ok\","
+		"\"change\":{\"changes\":[]}}],\"next\":\"40\",\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get(
 		"/api/v1/audit?before=38", 200,
 		"\"branch\":null,\"reason\":\"why\",\"done\":false,"
-		"\"outcome\":\"wrong state\",\"change\":null}],\"next\":null}");
+		"\"outcome\":\"wrong state\",\"change\":null}],\"next\":null,\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get("/api/v1/audit?action=login", 200,
 		   "{\"audit\":[{\"id\":\"38\"");
 	expect_get("/api/v1/audit?actor=user%20bob", 200,
 		   "{\"audit\":[{\"id\":\"39\"");
 	expect_get("/api/v1/audit?xid=12&actor=user%20al&before=40", 200,
 		   "{\"audit\":[{\"id\":\"37\"");
-	expect_get("/api/v1/audit?xid=2", 200, "{\"audit\":[],\"next\":null}");
+	expect_get(
+		"/api/v1/audit?xid=2", 200,
+		"{\"audit\":[],\"next\":null,\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get("/api/v1/audit?xid=10.0.0.1:8091:12", 200, "\"id\":\"37\"");
 	world.store_error = E_IO;
 	expect_get("/api/v1/audit", 503, "the disk is on fire");

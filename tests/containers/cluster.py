@@ -65,7 +65,7 @@ class Network:
         output("ip", "netns", "delete", namespace)
 
 
-def get(scheme, host, path, timeout=10, **headers):
+def fetch(scheme, host, path, timeout=10, body=None, **headers):
     """Status and body; status 0 without a response. Like the kubelet, it verifies no certificate."""
     host, port = host
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -73,7 +73,7 @@ def get(scheme, host, path, timeout=10, **headers):
     connection = (http.client.HTTPSConnection(host, port, timeout=timeout, context=context)
                   if scheme.lower() == "https" else http.client.HTTPConnection(host, port, timeout=timeout))
     try:
-        connection.request("GET", path, headers=headers)
+        connection.request("POST" if body else "GET", path, body, headers)
         response = connection.getresponse()
         return response.status, response.read().decode()
     except (OSError, http.client.HTTPException):
@@ -133,7 +133,7 @@ class Pod:
     def passes(self, kind):
         probe = self.container[kind]
         request = probe["httpGet"]
-        return get(request["scheme"], (self.address, self.port(request["port"])), request["path"],
+        return fetch(request["scheme"], (self.address, self.port(request["port"])), request["path"],
                    probe["timeoutSeconds"])[0] == 200
 
     def wait_for(self, kind, seconds=0):
@@ -196,7 +196,7 @@ class Release:
     def leader(self):
         scheme = self.pods[0].container["readinessProbe"]["httpGet"]["scheme"]
         return until("a pod leads", lambda: next(
-            (pod for pod in self.pods if get(scheme, (pod.address, pod.port("http")), "/readyz")[0] == 200), None))
+            (pod for pod in self.pods if fetch(scheme, (pod.address, pod.port("http")), "/readyz")[0] == 200), None))
 
     def roll(self, program):
         """A StatefulSet's rolling update: from the highest ordinal down, each pod when the

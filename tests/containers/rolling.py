@@ -6,7 +6,7 @@ usage: rolling.py BUILD_DIR [SCENARIO…]      as root
   upgrade   a group, from release 0.2.0 to this build. TREATYD_0_2_0 may name that
             release's treatyd; otherwise it is built from the history, once
   single    one node on a volume
-  tls       a group with TLS for HTTP, and mutual TLS for agents
+  tls       a group with TLS for HTTP, mutual TLS for agents, and a base path
 
 The load is the services of samples/two-services. The ledger is what the sender answered.
 """
@@ -26,7 +26,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from chart import NAMESPACE, RELEASE, ROOT, check, of_kind, output, render  # noqa: E402
 from cli_world import opener, until  # noqa: E402
-from cluster import GATEWAY, Network, Release, get  # noqa: E402
+from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
 BUILD = Path(sys.argv[1]).resolve()
 TREATYD, TREATY = BUILD / "tc/host/treatyd", BUILD / "tc/cli/treaty"
@@ -54,7 +54,7 @@ class Transfers(threading.Thread):
                 env={"PATH": os.environ["PATH"], "TREATY_KEY_FILE": f"{credentials}/{name}.key", **variables},
                 stderr=log) for name, argv in zip(APPLICATIONS, arguments, strict=True)]
         for port in self.port, self.port + 1:
-            until("the service listens", lambda port=port: get("http", ("127.0.0.1", port), "/")[0])
+            until("the service listens", lambda port=port: fetch("http", ("127.0.0.1", port), "/")[0])
         self.start()
 
     def transfer(self):
@@ -107,6 +107,19 @@ def create_credentials_by_hand(release, credentials):
         treaty(release, *command, f"--out={credentials / name}")
 
 
+def use_new_features(release, credentials):
+    """Stores what 0.2.0 does not know: a login session, a business key and a bulk job."""
+    leader = release.leader()
+    headers = {"Host": SERVICE, "Content-Type": "application/json"}
+    bearer = {"Authorization": "Bearer " + (leader.volume / "data/token").read_text().strip()}
+    for path, body, more in (
+            ("login", {"user": "admin", "password": (credentials / "admin-password").read_text()}, {}),
+            ("transactions", {"name": "abandoned", "business_key": "order-1", "timeout_ms": 600000}, bearer)):
+        status, text = fetch("http", (leader.address, 7091), "/api/v1/" + path, body=json.dumps(body), **headers, **more)
+        check("POST " + path, status in (200, 201), status, text)
+    treaty(release, "tx", "rollback", "--all-matching", "--text=abandoned", "--reason=test", "--yes")
+
+
 def make_certificate(folder):
     """One that is its own CA, for the servers and the agents."""
     output("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
@@ -124,7 +137,8 @@ def configure(scenario, folder, server):
         values["store"] = {"url": f"{server}store_{scenario}", "passwordSecret": "store"}
         secrets["store"] = {"password": "the server trusts this network"}
     if scenario == "tls":
-        values |= {"agents": {"tlsSecret": "tls", "clientCASecret": "tls"}, "http": {"tlsSecret": "tls"}}
+        values |= {"agents": {"tlsSecret": "tls", "clientCASecret": "tls"}, "http": {"tlsSecret": "tls"},
+                   "settings": {"http_base_path": "/treaty"}}
         secrets["tls"] = make_certificate(folder)
         variables = {f"TREATY_TLS_{what}_FILE": f"{folder}/files/tls/{name}"
                      for what, name in (("CA", "ca.crt"), ("CERT", "tls.crt"), ("KEY", "tls.key"))}
@@ -149,7 +163,7 @@ def play(scenario, first_program, network, folder, server):
         """Through the Service, which must lead to the leader without a redirect."""
         def attempt():
             behind = (release.proxies or release.pods)[0]
-            status, text = get(scrape["scheme"], (behind.address, 7091), "/api/v1/" + path, Host=SERVICE, **bearer)
+            status, text = fetch(scrape["scheme"], (behind.address, 7091), "/api/v1/" + path, Host=SERVICE, **bearer)
             return status == 200 and json.loads(text)
         return until("the Service serves " + path, attempt)
 
@@ -170,6 +184,8 @@ def play(scenario, first_program, network, folder, server):
             for successor in pod, release.pods[0]:  # 0.2.0 must be able to lead after this build has
                 treaty(release, "group", "move", successor.name)
                 until(successor.name + " leads", lambda successor=successor: release.leader() is successor)
+                if successor is pod:
+                    use_new_features(release, credentials)
                 observe()
     check("this build leads in the end", output(TREATYD, "--version") == "treatyd " + leaders[-1], leaders)
     for pair in load:
@@ -186,7 +202,7 @@ def play(scenario, first_program, network, folder, server):
             service.wait(30)
     for pod in release.pods:
         check(f"{pod.name} is scraped by its address",
-              get(scrape["scheme"], (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200)
+              fetch(scrape["scheme"], (pod.address, pod.port(scrape["port"])), scrape["path"], **bearer)[0] == 200)
         check(f"{pod.name} uses all that the chart gives it", " ignored" not in pod.log.read_text())
     release.uninstall()
     print(f"{scenario}: {dict(sum((pair.counts for pair in load), collections.Counter()))}; slowest transfer "

@@ -13,6 +13,7 @@ resolvers cluster
 defaults
   mode tcp
   timeout connect 2s
+  timeout check 3s
   timeout client 1h
   timeout server 1h
   retries 3
@@ -21,7 +22,7 @@ defaults
 listen leader
   bind :7091
   option httpchk GET /readyz
-  default-server check inter 500ms rise 1 fall 2 resolvers cluster init-addr none
+  default-server check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 resolvers cluster init-addr none
   {{- range $i := until (int .Values.group.replicas) }}
   server node-{{ $i }} {{ include "treaty.name" $ }}-{{ $i }}.{{ include "treaty.domain" $ }}:7091{{ if $.Values.http.tlsSecret }} check-ssl verify none{{ end }}
   {{- end }}

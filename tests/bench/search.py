@@ -90,6 +90,7 @@ def database(kind: str, folder: Path) -> Iterator[str]:
 
 def wait_for_index(server: Server) -> None:
     """A search fails while treatyd rebuilds the index of a kept store."""
+    server.bench(measure.ALONE, 0.1)  # housekeeping begins after a request
     client, end = Client(server), time.monotonic() + 600
     while time.monotonic() < end:
         response = client.send("/api/v1/" + FINISHED + "&mode=XA")

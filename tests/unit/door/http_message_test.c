@@ -431,7 +431,7 @@ static void test_dead_letters_are_listed(void **state)
 		"/api/v1/dead-letters", 200,
 		"{\"dead_letters\":[{\"xid\":\"10.0.0.1:8091:7\","
 		"\"branch\":\"20\",\"name\":\"plain one\","
-		"\"application\":\"\",\"began_at\":null,"
+		"\"application\":\"\",\"business_key\":null,\"began_at\":null,"
 		"\"status\":\"PhaseTwo_CommitFailed_Unretryable\","
 		"\"status_code\":7,\"resource\":\"http://stock:80\","
 		"\"topic\":\"orders\",\"subscriber\":\"stock\","

@@ -154,11 +154,11 @@ class Server:
         run: dict[str, Any] = json.loads(done.stdout)["runs"][0]
         return run
 
-    def fill(self, n: int) -> "subprocess.Popen[bytes]":
+    def fill(self, n: int, *more: str) -> "subprocess.Popen[bytes]":
         """Have n transactions unfinished, as long as that process lives."""
         bench = subprocess.Popen(
             [treaty, "bench", *self.where(), "--unfinished", str(n),
-             "-d", "1h"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+             "-d", "1h", *more], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         while self.counters()["transactions_now"] < n:
             if bench.poll() is not None:
                 sys.exit("%s: they cannot be begun" % self.name)

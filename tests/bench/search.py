@@ -90,7 +90,8 @@ def database(kind: str, folder: Path) -> Iterator[str]:
 
 def wait_for_index(server: Server) -> None:
     """A search fails while treatyd rebuilds the index of a kept store."""
-    server.bench(measure.ALONE, 0.1)  # housekeeping begins after a request
+    # Housekeeping begins after a request.
+    server.bench(measure.ALONE._replace(more=("--in-use",)), 0.1)
     client, end = Client(server), time.monotonic() + 600
     while time.monotonic() < end:
         response = client.send("/api/v1/" + FINISHED + "&mode=XA")
@@ -165,7 +166,7 @@ def measure_store(kind: str, folder: Path, args: argparse.Namespace) -> None:
             print("  start: %.1f s" % server.start(*(remote if kind != "local" else [])))
             wait_for_index(server)
             if args.active:
-                bench = server.fill(args.active)
+                bench = server.fill(args.active, "--in-use")
             slowest = max(ask_all(server).values())
             print("  the slowest took %.0f ms" % slowest)
             for query in args.export.split(",") if args.export != "none" else ():

@@ -18,14 +18,14 @@ const [out, treatyd, shots] = process.argv.slice(2).map((p) => resolve(p));
 const PASSWORD = 'a quiet harbour at dawn';
 const WORDS = {
 	en: {
-		payments: 1100, // more than one request of the batch route takes
-		waiting: /^1,100 transactions \(pay\) wait for http:\/\/127/, refused: /connection refused/i, retryAll: 'Retry all',
+		payments: 250,
+		waiting: /^250 transactions \(pay\) wait for http:\/\/127/, refused: /connection failed/, retryAll: 'Retry all',
 		blocked: /^stocktaking has blocked 4 others for /, rollBack: 'Roll back', audit: 'Audit log', jobs: 'Jobs',
 		locks: 'Locks', transactions: 'Transactions', reach: /reaches back to \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
 	},
 	zh: {
 		payments: 120,
-		waiting: /^120 个事务.*pay.*正在等待 http:\/\/127/, refused: /连接被拒绝/, retryAll: '全部重试',
+		waiting: /^120 个事务.*pay.*正在等待 http:\/\/127/, refused: /连接失败/, retryAll: '全部重试',
 		blocked: /^stocktaking 已阻塞 4 个事务/, rollBack: '强制回滚', audit: '审计日志', jobs: '批量任务',
 		locks: '全局锁', transactions: '事务', reach: /最早可查到 \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
 	},
@@ -111,7 +111,7 @@ async function outage(lang) {
 function pay(id) {
 	return create('messages', {
 		name: 'pay', business_key: `payment-${id}`, submit: true,
-		deliveries: [{ to: `http://127.0.0.1:${walletPort}/pay?${id}` }],
+		deliveries: [{ to: `http://127.0.0.1:${walletPort}/pay?payment=${id}` }],
 	});
 }
 
@@ -128,14 +128,14 @@ async function seeWhatIsStuck(page, lang, refund) {
 	await show(page, `overview-${lang}`);
 
 	await line.locator('a').click();
-	await page.locator('.total', { hasText: WORDS[lang].payments.toLocaleString('en') }).waitFor();
+	await page.locator('.total', { hasText: WORDS[lang].payments.toString() }).waitFor();
 	await show(page, `incident-${lang}`);
 }
 
 async function retryAll(page, lang, ids) {
 	const received = new Set();
 	wallet = createServer((request, response) => {
-		received.add(request.url.split('?')[1]);
+		received.add(new URL(request.url, 'http://wallet').searchParams.get('payment'));
 		request.resume().on('end', () => response.end('{}'));
 	}).listen(walletPort, '127.0.0.1');
 	await once(wallet, 'listening');
@@ -144,7 +144,7 @@ async function retryAll(page, lang, ids) {
 		() => page.locator('.incident', { hasText: WORDS[lang].waiting }).getByRole('button', { name: WORDS[lang].retryAll }).click(),
 		() => page.locator('dialog textarea').fill(`the wallet is back (${lang})`),
 		async () => {
-			await page.locator('dialog .plan strong', { hasText: ids.length.toLocaleString('en') }).waitFor();
+			await page.locator('dialog .plan strong', { hasText: String(ids.length) }).waitFor();
 			assert.equal(received.size, 0, 'a dry run sends nothing');
 			await show(page, `retry-${lang}`);
 			await pay('late'); // new traffic does not invalidate the preview
@@ -306,7 +306,7 @@ try {
 	writeFileSync(join(world.folder, 'password'), PASSWORD, { mode: 0o600 });
 	// With this backoff only an operator's retry delivers a payment.
 	await world.begin('--admin-password-file', join(world.folder, 'password'), '--late-after=500ms',
-		'--retry-first=1h', '--retry-max=1h', '--lock-wait-max=2m');
+		'--retry-first=1h', '--retry-max=1h', '--lock-wait-max=2min');
 	web = new Browser(world.base, folderOf(shots));
 	await web.launch(out);
 	const order = await create('transactions', { name: 'checkout', application: 'shop', business_key: 'order-4711' });

@@ -35,7 +35,7 @@ export const en = {
 	'none': 'No results',
 	'none.more': 'No more results',
 	'search': 'Search transactions',
-	'search.hint': 'Search by xid, last digits, business key or name',
+	'search.hint': 'Search xid, last digits, key, name',
 	'search.for': 'Search: {text}',
 	'reach.archive': 'The archive of completed transactions reaches back to {at}.',
 	'reach.log': 'The audit log reaches back to {at}.',

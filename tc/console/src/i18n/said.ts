@@ -50,6 +50,12 @@ const RESOLUTION = anyOf('restore the before image', 'keep the current rows', 'w
 const taskName = (n: string, name: string, of: string, attempt: string) =>
 	`任务 ${n}“${name}”${of ? `（补偿任务 ${of}）` : ''}第 ${attempt} 次`;
 
+/* Why an HTTP call got no response. */
+const CALL_ERRORS: Record<string, string> = {
+	'connection failed': '连接失败', 'connection lost': '连接中断', 'host name not resolved': '域名解析失败', 'TLS failed': 'TLS 失败',
+	'timed out without a complete response': '响应超时', 'connection closed without a response': '连接已关闭，未收到响应',
+};
+
 const RULES: Rule[] = [
 	// why it waits
 	[/^waiting for the scheduled delivery time$/, '等待预定的投递时间'],
@@ -89,8 +95,8 @@ const RULES: Rule[] = [
 	[/^a row with this key was inserted from outside/, '分支删除该行之后，外部又插入了同键的行'],
 	[/^the row was changed again since the operator/, '操作员查看之后，该行再次变化'],
 	[/^no (?:response|answer) within (\d+) ms$/, (ms) => `${ms} 毫秒内没有响应`],
-	[/^(.*) cannot be reached: (.*)$/s, (target, why) => `无法连接 ${target}${more(why)}`],
-	[/^connection refused$/i, '连接被拒绝'],
+	[new RegExp(`^(\\S+ \\S+): (${Object.keys(CALL_ERRORS).join('|')})(?: \\((.*)\\))?$`, 's'),
+		(call, error, why) => `${call}：${CALL_ERRORS[error]}${why ? `（${why}）` : ''}`],
 	[/^in progress(?:: (.*))?$/s, (why) => `处理中${more(why)}`],
 	[/^(\S+) (\S+) answered (\d{3})(.*)$/s, (method, url, code, rest) => `${method} ${url} 返回 ${code}${rest.replace(/^: /, '：')}`],
 	// why it is refused

@@ -166,7 +166,7 @@ function Row({ tx, saga, state }: { tx: Tx; saga: boolean; state: State }) {
 				{!!tx.stopped_count && <span class="tag">{t('stopped.n', { n: tx.stopped_count })}</span>}
 				{tx.ended && tx.ended !== 'confirmed' && <span class="below quiet">{word('end', tx.ended)}</span>}
 			</td>
-			<td class="wrap">{tx.business_key}</td>
+			<td class="wrap business">{tx.business_key}</td>
 			<td class="wrap">
 				{saga ? (tx.machine ?? tx.name) : tx.name}
 				{!saga && tx.kind && tx.kind !== 'plain' && <span class="tag">{word('kind', tx.kind)}</span>}

@@ -33,6 +33,9 @@ add_test(NAME console/sso
 add_test(NAME console/id_token
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/id_token.mjs $<TARGET_FILE:treatyd>)
 set_tests_properties(console/sso console/id_token PROPERTIES LABELS console TIMEOUT 600)
+add_test(NAME console/on_call
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/on_call.mjs ${CONSOLE_OUT}
+                 $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
 add_test(NAME console/seata
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/seata.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
@@ -45,5 +48,6 @@ if(TARGET checkout-order)
   set_tests_properties(console/tour PROPERTIES LABELS console TIMEOUT 600)
 endif()
 set_tests_properties(console/code console/pages console/many console/group console/seata
+                     console/on_call
                      PROPERTIES LABELS console TIMEOUT 600)
 treaty_long_first(console/pages)

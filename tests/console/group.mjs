@@ -4,7 +4,7 @@
  * group.mjs CONSOLE_OUT TREATYD SHOTS SERVERS
  *
  * Which node leads and which stands by; the other one is told to lead, and the
- * page that was open goes on there. The cluster is on hold, and both show that.
+ * page that was open goes on there, still logged in. The cluster is on hold, and both show that.
  */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
@@ -53,10 +53,9 @@ async function node(name, store) {
 
 const leads = (it) => fetch(`${it.base}/readyz`).then((answer) => answer.ok, () => false);
 
-async function logIn(page, first, password) {
+async function logIn(page, password) {
 	await page.locator('form.card').waitFor();
 	await login(page, 'admin', password);
-	if (!first) return;
 	const fields = page.locator('input[autocomplete=new-password]');
 	await fields.first().waitFor();
 	await page.locator('input[autocomplete=current-password]').fill(password);
@@ -76,7 +75,7 @@ async function look() {
 	const once = await until('the first password', () => /one-time password: (\S+)/.exec(a.said)?.[1]);
 
 	await page.goto(`${a.base}/console`);
-	await logIn(page, true, once);
+	await logIn(page, once);
 	const tile = page.locator('.tile', { hasText: 'Cluster nodes' });
 	await tile.filter({ hasText: '2' }).waitFor();
 	await tile.click();
@@ -95,7 +94,6 @@ async function look() {
 	await page.locator('dialog button[type=submit]').click();
 	await until('b to lead', () => leads(b));
 	await page.waitForURL(`${b.base}/console/group`);
-	await logIn(page, false, PASSWORD);
 	await row(b).locator('.badge', { hasText: 'Leader' }).waitFor();
 	await stop(a.child);
 	await row(a).locator('.badge', { hasText: 'Unresponsive' }).waitFor();

@@ -173,7 +173,7 @@ async function retryAll(page, lang, ids) {
 
 async function seeWhoBlocks(page, lang) {
 	const branch = {
-		mode: 'TCC', confirm: world.at('/ok'), cancel: world.at('/ok'), lock_wait_ms: 120000,
+		mode: 'TCC', confirm: world.at('/ok'), cancel: world.at('/ok'), lock_wait_ms: 60000,
 		lock_keys: [{ table: 'stock', key: [`globe-${lang}`] }],
 	};
 	const holder = await create('transactions', { name: 'stocktaking', application: 'stock', timeout_ms: 600000 });
@@ -306,7 +306,7 @@ try {
 	writeFileSync(join(world.folder, 'password'), PASSWORD, { mode: 0o600 });
 	// With this backoff only an operator's retry delivers a payment.
 	await world.begin('--admin-password-file', join(world.folder, 'password'), '--late-after=500ms',
-		'--retry-first=1h', '--retry-max=1h', '--lock-wait-max=2min');
+		'--retry-first=1h', '--retry-max=1h', '--lock-wait-max=60s');
 	web = new Browser(world.base, folderOf(shots));
 	await web.launch(out);
 	const order = await create('transactions', { name: 'checkout', application: 'shop', business_key: 'order-4711' });

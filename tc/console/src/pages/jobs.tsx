@@ -44,8 +44,8 @@ function Progress({ job }: { job: Job }) {
 			) : (
 				<progress aria-label={t('job.progress')} max={job.matched || 1} value={job.matched ? handled : 1} />
 			)}
-			<strong>{t('job.handled', { n: number(handled), all: number(job.matched) })}</strong>{' '}
-			<span class="quiet">{counts.join(' · ')}</span>
+			<strong>{t('job.handled', { n: number(handled), all: number(job.matched) })}</strong>
+			<span class="quiet">{counts.map((count) => ` · ${count}`)}</span>
 		</div>
 	);
 }
@@ -59,8 +59,7 @@ function JobTable({ jobs }: { jobs: Job[] }) {
 			{jobs.map((job) => (
 				<tr key={job.id}>
 					<td>
-						<Link to={urlOf(['jobs', job.id])}>{word('act', job.action)}</Link>
-						<span class="below quiet mono">{job.id}</span>
+						<Link to={urlOf(['jobs', job.id])}>{t('job.of', { verb: word('act', job.action), id: job.id })}</Link>
 					</td>
 					<td>
 						<JobState job={job} />

@@ -188,17 +188,25 @@ async function hungTransaction(admin) {
 /* Returns sessions that have ended, each in another way. */
 async function endedSessions(admin) {
 	const ended = {};
-	for (const name of ['leaves', 'changes', 'demoted', 'disabled', 'removed']) {
+	for (const name of ['leaves', 'changes', 'disabled', 'removed']) {
 		await api(admin, 'users', { name, role: 'operator', password: PASSWORD });
 		ended[name] = await localSession(name);
 	}
 	await api(ended.leaves, 'logout', {});
 	await api(await localSession('changes'), 'me/password', { old: PASSWORD, new: `${PASSWORD}!` });
-	await api(admin, 'users/demoted', { role: 'viewer', reason: 'moved' });
 	for (const disabled of [true, false]) await api(admin, 'users/disabled', { disabled, reason: 'on leave' });
 	await api(admin, 'users/removed', undefined, 'DELETE');
 	await api(admin, 'users', { name: 'removed', role: 'operator', password: PASSWORD });
 	return ended;
+}
+
+/* Returns the session of an operator who has since become a viewer. */
+async function demotedSession(admin) {
+	await api(admin, 'users', { name: 'demoted', role: 'operator', password: PASSWORD });
+	const session = await localSession('demoted');
+	await api(admin, 'users/demoted', { role: 'viewer', reason: 'moved' });
+	assert.equal((await api(session, 'me')).role, 'viewer');
+	return session;
 }
 
 async function run() {
@@ -238,11 +246,13 @@ async function run() {
 
 	// b dies, and from here on the proxy strips the base path.
 	const ended = await endedSessions(admin);
+	const demoted = await demotedSession(admin);
 	web.expected = true;
 	await stop(b.child);
 	proxy.strips = true;
 	await until('a to lead', () => leads(a));
 	for (const [name, session] of Object.entries(ended)) assert.equal((await api(session, 'me')).status, 401, name);
+	assert.equal((await api(demoted, 'me')).role, 'viewer');
 	assert.match(await cli(['whoami']), /user admin/);
 	await page.getByRole('button', { name: /^Retry/ }).first().click();
 	await page.locator('dialog :is(input[type=text], textarea)').first().fill('the wallet is back');

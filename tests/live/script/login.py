@@ -177,15 +177,22 @@ def restart(d, session, token, how):
 
 
 def ended_sessions_stay_ended(d, session):
-    """A crash right after the response does not bring a session back."""
+    """A crash right after the response brings back no session and no role."""
     def user(name):
         d.as_local("POST", "/api/v1/users",
                    {"name": name, "role": "operator", "password": PASSWORD})
         return d.log_in(name, PASSWORD)
 
-    ended = {name: user(name) for name in ("leaves", "demoted", "removed")}
+    def check_demoted(when):
+        status, me, _ = d.ask("GET", "/api/v1/me", **demoted)
+        check("the session has the new role " + when,
+              status == 200 and me["role"] == "viewer", me)
+
+    ended = {name: user(name) for name in ("leaves", "removed")}
+    demoted = user("demoted")
     d.as_local("POST", "/api/v1/users/demoted",
                {"role": "viewer", "reason": "moved"})
+    check_demoted("at once")
     d.as_local("DELETE", "/api/v1/users/removed")
     user("removed")
     d.ask("POST", "/api/v1/logout", {}, **ended["leaves"])
@@ -193,6 +200,7 @@ def ended_sessions_stay_ended(d, session):
     d.start()
     for name, its in ended.items():
         check(name, d.ask("GET", "/api/v1/me", **its)[0] == 401)
+    check_demoted("after the crash")
     check("the CSRF token stays", d.ask(
         "DELETE", "/api/v1/users/demoted", **session)[0] == 200)
 

@@ -420,10 +420,6 @@ static void test_users_are_made_listed_changed_and_removed(void **state)
 			    "local|user_set|moved|{\"whom\":\"ann\","
 			    "\"address\":\"192.0.2.7\"}|0");
 	as = &s;
-	EXPECT(401, "ended", "GET", "/api/v1/me", NULL);
-	as = NULL;
-	assert_int_equal(log_in(&s, "ann", "password of ann"), 200);
-	as = &s;
 	EXPECT(403, "forbidden", "POST", "/api/v1/transactions/1/retry",
 	       "{\"reason\":\"r\"}");
 	EXPECT(200, "ann", "GET", "/api/v1/me", NULL);

@@ -252,7 +252,7 @@ static enum http_verdict set_now(const struct http_api *api,
 
 	if (rc != OK)
 		return account_refuse(answer, rc, "this user");
-	if (w->record.disabled || w->record.role != w->was.role)
+	if (w->record.disabled)
 		(void)sessions_end(api->port, w->record.name,
 				   (struct bytes){ 0 });
 	return answer_user(api, w, answer, 200);

@@ -20,6 +20,7 @@ struct tls_link {
 	gnutls_session_t session;
 	int fd;
 	bool established;
+	gnutls_typed_vdata_st expected[2]; /* of the server's certificate */
 	bool alerted;
 	bool resend; /* GnuTLS holds a record that is not completely sent */
 	struct buf early;
@@ -193,15 +194,26 @@ static struct tls_link *start_session(int fd, unsigned role)
 	return l;
 }
 
+/* The purpose keeps a client's certificate from the same CA from passing for a server's. */
+static void verify_server(struct tls_link *l, const char *host)
+{
+	l->expected[0] = (gnutls_typed_vdata_st){
+		GNUTLS_DT_KEY_PURPOSE_OID,
+		(unsigned char *)GNUTLS_KP_TLS_WWW_SERVER, 0
+	};
+	l->expected[1] = (gnutls_typed_vdata_st){ GNUTLS_DT_DNS_HOSTNAME,
+						  (unsigned char *)host, 0 };
+	gnutls_session_set_verify_cert2(l->session, l->expected, host ? 2 : 1,
+					0);
+}
+
 static bool configure_session(struct tls_link *l, const struct tls_config *c)
 {
 	static unsigned char name[] = "postgresql";
 	const gnutls_datum_t alpn = { name, sizeof name - 1 };
 
 	if (c->verify != TLS_VERIFY_NONE)
-		gnutls_session_set_verify_cert(
-			l->session,
-			c->verify == TLS_VERIFY_HOST ? c->host : NULL, 0);
+		verify_server(l, c->verify == TLS_VERIFY_HOST ? c->host : NULL);
 	/* For libpq's sslnegotiation=direct. A client that offers none gets none. */
 	if (c->is_listener &&
 	    gnutls_alpn_set_protocols(l->session, &alpn, 1, 0) != 0)

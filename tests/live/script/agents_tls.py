@@ -152,6 +152,11 @@ def certificates_change_without_a_restart(proxy, address):
     os.link(path("ca.pem"), path("trusted.pem"))
     says(late, "connected to the coordinator")
 
+    issue("server", "ca", "extendedKeyUsage=clientAuth", "subjectAltName=IP:127.0.0.1")
+    until("treatyd shows a client's certificate", lambda: greeting("ca") is None)
+    says(start_proxy(address), "intended purpose")
+    issue_server("ca")
+
 
 def a_group_never_sends_an_agent_to_a_plain_address():
     """The agent knows only the standby. It follows it to the leader's tls:// address alone."""

@@ -114,6 +114,7 @@ struct gtx_filter {
 	/* Texts are compared as parts/match.h says, unless this is set. Then they are
 	 * compared byte for byte, and only a whole number matches .text. */
 	bool verbatim;
+	bool whole_number; /* the last digits of a number do not match .text */
 	/* Part of name, application or business key, or its xid or the last digits
 	 * of that; empty: any. */
 	struct bytes text;

@@ -94,7 +94,8 @@ static bool passes_text(const struct gtx_filter *f,
 	return has_part(s->name, f->text, f->verbatim) ||
 	       has_part(s->application, f->text, f->verbatim) ||
 	       has_part(s->business_key, f->text, f->verbatim) ||
-	       ends_in_digits(s->number, f->text, f->verbatim);
+	       ends_in_digits(s->number, f->text,
+			      f->verbatim || f->whole_number);
 }
 
 bool match_filter(const struct gtx_filter *f, const struct match_subject *s)

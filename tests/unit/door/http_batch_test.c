@@ -179,7 +179,7 @@ static void test_the_filter_is_that_of_the_list(void **state)
 	      "{\"action\":\"stop\",\"limit\":1000,\"filter\":{"
 	      "\"status\":\"CommitFailed\",\"kind\":\"plain\",\"mode\":\"AT\","
 	      "\"hung\":true,\"stopped\":\"1\",\"application\":\"a\","
-	      "\"name\":\"n\",\"text\":\"t\",\"resource\":\"r\","
+	      "\"name\":\" n\",\"text\":\"t\",\"resource\":\"r\","
 	      "\"age_ms_min\":5,\"age_ms_max\":\"9\"}}");
 	assert_int_equal(run(), 200);
 	assert_int_equal(world.filter.status, GTX_COMMIT_FAILED);
@@ -187,7 +187,8 @@ static void test_the_filter_is_that_of_the_list(void **state)
 	assert_int_equal(world.filter.modes, 1u << MODE_AT);
 	assert_true(world.filter.hung && world.filter.stopped);
 	EXPECT_BYTES(world.filter.application, "a");
-	EXPECT_BYTES(world.filter.name, "n");
+	EXPECT_BYTES(world.filter.name, " n");
+	assert_true(world.filter.verbatim && world.filter.whole_number);
 	EXPECT_BYTES(world.filter.text, "t");
 	EXPECT_BYTES(world.filter.resource, "r");
 	assert_int_equal(world.filter.age_ms_min, 5);

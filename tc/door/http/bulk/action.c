@@ -69,9 +69,9 @@ int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 	struct json_walk walk;
 	size_t n = 0;
 
-	*filter = filter_any();
-	/* An action on seata:order:create must not reach seata:order:refund. */
-	filter->exact_resource = true;
+	/* An action on seata:order:create must not reach seata:order:refund, nor one on
+	 * order 4711 a transaction whose xid happens to end in these digits. */
+	filter->exact_resource = filter->whole_number = true;
 	json_walk_init(&walk, object);
 	while (json_walk(&walk, &key, &value)) {
 		struct target_param p;
@@ -116,6 +116,8 @@ const struct bulk_action *bulk_body_take(const struct http_api *api,
 		(void)body_refuse(call, answer, NULL, "action", ACTIONS_NAMED);
 		return NULL;
 	}
+	*filter = filter_any();
+	filter->verbatim = body->verbatim;
 	rc = bulk_filter_parse(filter, call->arena, body->filter,
 			       api->port->wall_ms(api->port->ctx), &error);
 	if (rc == E_NOMEM) {

@@ -48,6 +48,7 @@ struct bulk_item {
 struct bulk_body {
 	struct bytes action, filter, reason;
 	uint64_t limit, expect;
+	bool verbatim; /* set by the route: gtx_filter.verbatim */
 };
 
 /* Checks a request's action, filter, reason and query. Fills in *order, except for the
@@ -64,7 +65,7 @@ struct bulk_filter_error {
 	const char *wanted;
 };
 
-/* Parses a JSON object of list filters; durations count back from wall_ms. *filter borrows
+/* Adds a JSON object of list filters to *filter; durations count back from wall_ms. It borrows
  * from the object and the arena. OK, E_NOMEM, or E_INVALID with *error. */
 MUST_CHECK int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 				 struct bytes object, uint64_t wall_ms,

@@ -1,5 +1,7 @@
 #include "tc/door/http/bulk/bulk_job.h"
 
+#include "tc/door/http/filter.h"
+
 /* Does the work of bulk jobs in slices, and drops old ones. */
 
 #define COUNT_CHUNKS 8    /* per slice */
@@ -46,7 +48,7 @@ static int count_slice(struct bulk_jobs *jobs, struct bulk_job *job)
 	const struct door_port *port = jobs->port;
 	struct bulk_head head = job->head;
 	struct bulk_filter_error error;
-	struct gtx_filter filter;
+	struct gtx_filter filter = filter_any();
 	uint64_t cut_at;
 	int rc = bulk_filter_parse(&filter, &jobs->arena, head.filter,
 				   head.created_wall_ms, &error);

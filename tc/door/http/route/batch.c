@@ -181,7 +181,9 @@ enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
 			     struct http_answer *answer,
 			     struct request *request)
 {
-	struct bulk_body body = { .limit = BATCH_LIMIT, .expect = UINT64_MAX };
+	struct bulk_body body = { .limit = BATCH_LIMIT,
+				  .expect = UINT64_MAX,
+				  .verbatim = true };
 	struct batch b = { .n = 0 };
 	struct gtx_filter filter;
 	struct json j;
@@ -191,7 +193,6 @@ enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
 	    !body_read(call, answer, members, ARRAY_LEN(members), &body))
 		return HTTP_ANSWERED;
 	b.action = bulk_body_take(api, call, answer, &body, &filter, &b.order);
-	filter.verbatim = true;
 	if (!b.action ||
 	    !check_filter(call, answer, &body, &filter, b.order.dry_run) ||
 	    !collect(api, call, answer, &b, &filter, &body))

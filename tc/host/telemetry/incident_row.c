@@ -53,6 +53,11 @@ uint64_t incident_row_late_id(struct bytes resource)
 	return hash >> 2 | META_HOLD;
 }
 
+uint64_t incident_row_backlog_id(struct bytes target)
+{
+	return hash_bytes(1, target) >> 2 | META_HOLD;
+}
+
 int incident_row_read(struct incident *out, uint64_t *salt,
 		      const struct row *row)
 {

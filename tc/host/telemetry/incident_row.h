@@ -5,7 +5,7 @@
  * The rows of incidents, all in ROW_META (tc/store/README.md).
  *
  *   3 << 60 up to META_HOLD   an incident. Version 0.2.0 skips these rows.
- *   above META_HOLD           resource.late was sent for a resource. Version 0.2.0
+ *   above META_HOLD           resource.late or target.backlog was sent. Version 0.2.0
  *                             reads and writes these rows, too.
  *
  * A write that fails is not repeated, because the process ends then.
@@ -17,6 +17,7 @@ bool incident_row_is(const struct row *row);
 bool incident_row_is_late(const struct row *row);
 uint64_t incident_row_id(const struct incident *incident);
 uint64_t incident_row_late_id(struct bytes resource);
+uint64_t incident_row_backlog_id(struct bytes target);
 
 /* Fills a new incident. OK, E_NOMEM, E_CORRUPT; E_VERSION: of a later release. */
 MUST_CHECK int incident_row_read(struct incident *out, uint64_t *salt,

@@ -133,6 +133,8 @@ static struct incident *suspect_cause(struct incidents *all,
 	incident->changed_ms = incidents_now_ms(all);
 	if (v->kind == CAUSE_WAITING)
 		incident->late_row = incident_row_late_id(v->resource);
+	if (v->kind == CAUSE_BACKLOG)
+		incident->late_row = incident_row_backlog_id(v->resource);
 	track_incident(all, incident);
 	return incident;
 }
@@ -360,8 +362,9 @@ static bool review_incident(struct incidents *all, struct incident *incident)
 		incident->changed_ms = now_ms;
 	if (stuck > 0)
 		incident->loaded = false;
-	if (stuck > 0 && incident->shown.n_late > 0 && !incident->late_due &&
-	    !incident->late_told) {
+	if (stuck > 0 &&
+	    (incident->shown.n_late > 0 || incident->kind == CAUSE_BACKLOG) &&
+	    !incident->late_due && !incident->late_told) {
 		incident->late_due = true;
 		note_news(all, &incident->late_news);
 	}

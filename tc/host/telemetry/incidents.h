@@ -73,7 +73,7 @@ struct incident {
 
 	bool told; /* the webhook has acknowledged .state */
 	bool news; /* incidents_take_news() has yet to give it out */
-	/* The alert resource.late, and the id of the row that records it. */
+	/* The alert resource.late, or a backlog's target.backlog, and the id of its row. */
 	bool late_due, late_told, late_news;
 	uint64_t late_row;
 };
@@ -123,7 +123,7 @@ void incidents_process(struct incidents *all);
 /* ---- for the webhook ---- */
 
 /* Calls `each` for every alert that has become due. With `again` also for those that
- * were given out before and are not acknowledged. `late`: it is resource.late. */
+ * were given out before and are not acknowledged. `late`: see incident.late_due. */
 void incidents_take_news(struct incidents *all, bool again,
 			 void (*each)(void *ctx, uint64_t row, bool late),
 			 void *ctx);

@@ -252,9 +252,9 @@ static int tell_incident(struct webhook *w, const struct alert *a)
 	buf_init(&body, w->mem);
 	buf_init(&id, w->mem);
 	webhook_put_incident_id(&id, w->port->coordinator, incident, late);
-	webhook_put_incident(&body, incident, late, buf_bytes(&id),
-			     w->port->coordinator, w->config->console_url,
-			     wall_ms(w));
+	webhook_put_incident(&body, w->port->core(w->port->ctx), incident, late,
+			     buf_bytes(&id), w->port->coordinator,
+			     w->config->console_url, wall_ms(w));
 	rc = buf_error(&body) == OK ? buf_error(&id) : E_NOMEM;
 	if (rc == OK)
 		rc = post(w, a->tag, webhook_incident_type(incident, late),

@@ -34,7 +34,7 @@ struct webhook_config {
 	const char *console_url; /* where people open the console; or empty */
 	uint64_t timeout_ms;
 	uint64_t keep_ms;
-	bool incidents_only; /* no transaction.hung and no resource.late */
+	bool incidents_only; /* no other types of alert */
 };
 
 void webhook_config_default(struct webhook_config *config);

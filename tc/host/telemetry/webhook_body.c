@@ -161,7 +161,8 @@ int webhook_put_hung(struct buf *out, const struct core *core, uint64_t number,
 const char *webhook_incident_type(const struct incident *incident, bool late)
 {
 	if (late)
-		return "resource.late";
+		return incident->kind == CAUSE_BACKLOG ? "target.backlog"
+						       : "resource.late";
 	return incident->state == INCIDENT_OPEN ? "incident.opened"
 						: "incident.resolved";
 }
@@ -171,7 +172,8 @@ void webhook_put_incident_id(struct buf *out, struct bytes coordinator,
 {
 	buf_put(out, coordinator);
 	if (late)
-		buf_printf(out, "-late-%" PRIx64 "-%" PRIu64,
+		buf_printf(out, "-%s-%" PRIx64 "-%" PRIu64,
+			   incident->kind == CAUSE_BACKLOG ? "backlog" : "late",
 			   incident->late_row, incident->since_wall_ms);
 	else
 		buf_printf(out, "-incident-%016" PRIx64 "-%" PRIu64 "-%s",
@@ -191,8 +193,39 @@ static void put_late_members(struct json *j, const struct incident *incident,
 	json_text(j, "why", incident_error(incident));
 }
 
-void webhook_put_incident(struct buf *out, const struct incident *incident,
-			  bool late, struct bytes id, struct bytes coordinator,
+struct backlog_search {
+	const struct core *core;
+	uint64_t cause;
+	struct backlog_view found;
+};
+
+static void find_backlog(void *ctx, const struct backlog_view *v)
+{
+	struct backlog_search *search = ctx;
+
+	if (core_cause_id(search->core, CAUSE_BACKLOG, v->target) ==
+	    search->cause)
+		search->found = *v;
+}
+
+/* The numbers are 0 if the backlog has drained since the last scan. */
+static void put_backlog_members(struct json *j, const struct core *core,
+				const struct incident *incident)
+{
+	struct backlog_search search = { .core = core, .cause = incident->id };
+
+	core_backlogs(core, find_backlog, &search);
+	json_text(j, "target", buf_bytes(&incident->resource));
+	json_id(j, "since_ms", incident->since_wall_ms);
+	json_number(j, "transactions", search.found.transactions);
+	json_number(j, "transactions_limit", search.found.transactions_limit);
+	json_number(j, "bytes", search.found.bytes);
+	json_number(j, "bytes_limit", search.found.bytes_limit);
+}
+
+void webhook_put_incident(struct buf *out, const struct core *core,
+			  const struct incident *incident, bool late,
+			  struct bytes id, struct bytes coordinator,
 			  const char *console_url, uint64_t wall_ms)
 {
 	struct json j;
@@ -203,7 +236,9 @@ void webhook_put_incident(struct buf *out, const struct incident *incident,
 	json_text(&j, "type", bytes_of(webhook_incident_type(incident, late)));
 	json_id(&j, "sent_ms", wall_ms);
 	json_text(&j, "coordinator", coordinator);
-	if (late) {
+	if (late && incident->kind == CAUSE_BACKLOG) {
+		put_backlog_members(&j, core, incident);
+	} else if (late) {
 		put_late_members(&j, incident, coordinator, console_url);
 	} else {
 		put_link(&j, console_url, "/console/", BYTES(""));

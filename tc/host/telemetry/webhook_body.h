@@ -25,12 +25,13 @@ MUST_CHECK int webhook_put_hung(struct buf *out, const struct core *core,
 				uint64_t number, struct bytes coordinator,
 				const char *console_url, uint64_t now_ms,
 				uint64_t wall_ms, struct gtx_view *view);
-/* The alert about an incident's state; with `late`, its resource.late. */
+/* The alert about an incident's state; with `late`, its resource.late or target.backlog. */
 const char *webhook_incident_type(const struct incident *incident, bool late);
 void webhook_put_incident_id(struct buf *out, struct bytes coordinator,
 			     const struct incident *incident, bool late);
-void webhook_put_incident(struct buf *out, const struct incident *incident,
-			  bool late, struct bytes id, struct bytes coordinator,
+void webhook_put_incident(struct buf *out, const struct core *core,
+			  const struct incident *incident, bool late,
+			  struct bytes id, struct bytes coordinator,
 			  const char *console_url, uint64_t wall_ms);
 /* The one of a test. */
 void webhook_put_test(struct buf *out, struct bytes coordinator,

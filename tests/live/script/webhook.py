@@ -339,7 +339,10 @@ def check_backlog(folder):
     alert, = wait_for("the alert", lambda: told(hook, "incident.opened"))
     check([alert["incident"][m] for m in ("cause", "resource", "count")] ==
           ["backlog", "msg:down", 5], str(alert))
-    wait_for("its record", lambda: t.metric("treaty_webhook_sent_total") == 1)
+    alert, = wait_for("its own alert", lambda: told(hook, "target.backlog"))
+    check((alert["target"], alert["transactions"],
+           alert["transactions_limit"]) == ("msg:down", 5, 10), str(alert))
+    wait_for("its record", lambda: t.metric("treaty_webhook_sent_total") == 2)
     for _ in range(5):
         t.post("/messages", message)
     t.kill()
@@ -352,6 +355,9 @@ def check_backlog(folder):
     wait_for("the next", lambda: len(told(hook, "incident.opened")) > 1)
     check([a["incident"]["resource"] for a in told(hook, "incident.opened")] ==
           ["msg:down", "msg:too"], "one alert for each")
+    wait_for("its own", lambda: len(told(hook, "target.backlog")) > 1)
+    check([a["target"] for a in told(hook, "target.backlog")] ==
+          ["msg:down", "msg:too"], "one target.backlog for each")
     t.stop()
 
 

@@ -169,6 +169,9 @@ static int load_all(struct loop *l, uint64_t leap, struct buf *error)
 		log_numbers(l);
 	if (rc == OK)
 		log_hold(l);
+	/* The archive may need an index, even if no request ever comes. */
+	if (rc == OK)
+		loop_put_off_house(l);
 	return rc;
 }
 

@@ -90,8 +90,6 @@ def database(kind: str, folder: Path) -> Iterator[str]:
 
 def wait_for_index(server: Server) -> None:
     """A search fails while treatyd rebuilds the index of a kept store."""
-    # Housekeeping begins after a request.
-    server.bench(measure.ALONE._replace(more=("--in-use",)), 0.1)
     client, end = Client(server), time.monotonic() + 600
     while time.monotonic() < end:
         response = client.send("/api/v1/" + FINISHED + "&mode=XA")

@@ -8,6 +8,7 @@
 
 #include "base/status.h"
 #include "base/trace_context.h"
+#include "tc/core/parts/gtx_filter.h"
 #include "tc/core/parts/names.h"
 
 struct core;
@@ -99,46 +100,6 @@ struct branch_view {
 	/* Lock keys that an operator released; not among .lock_keys. */
 	const struct bytes *released;
 	size_t n_released;
-};
-
-struct gtx_filter {
-	unsigned kinds; /* bits 1 << enum gtx_kind; 0: any */
-	int status;     /* -1: any */
-	/* Only those that need an operator: stopped as a whole, too. */
-	bool hung;
-	bool late;         /* only those that are late (gtx_view.late_ms) */
-	bool in_doubt;     /* only those in doubt */
-	bool stopped;      /* only those of which something is stopped */
-	uint64_t modes;    /* has a branch of one; bits 1 << enum branch_mode */
-	uint64_t incident; /* has this cause; 0: any */
-	/* Texts are compared as parts/match.h says, unless this is set. Then they are
-	 * compared byte for byte, and only a whole number matches .text. */
-	bool verbatim;
-	bool whole_number; /* the last digits of a number do not match .text */
-	/* Part of name, application or business key, or its xid or the last digits
-	 * of that; empty: any. */
-	struct bytes text;
-	struct bytes name; /* empty: any */
-	struct bytes application;
-	struct bytes business_key; /* all of it; empty: any */
-	struct bytes key_end;      /* its last words; empty: any */
-	struct bytes digits;       /* the last ones of its number; empty: any */
-	struct bytes resource;     /* has a branch on it; empty: any */
-	/* .resource must be the whole name or the masked one. Otherwise it also selects
-	 * the names that differ from it only in their masked part. */
-	bool exact_resource;
-	uint64_t age_ms_min;
-	uint64_t age_ms_max; /* 0: any */
-	/* It began at or after the first and before the second; 0: any. */
-	uint64_t since_wall_ms, until_wall_ms;
-	bool newest_first;
-	/* The paging cursor: only numbers behind this one. 0: from the first */
-	uint64_t after;
-	size_t limit; /* at most this many */
-	/* core_list() looks at no more than .scan_max transactions (0: all). If that
-	 * ends the walk, it sets *cut_at to the last one's number, the next cursor. */
-	size_t scan_max;
-	uint64_t *cut_at;
 };
 
 /* Unfinished transactions by number, oldest first. Returns how many it gave;

@@ -9,7 +9,7 @@
  * Pure.
  */
 
-#include "tc/core/core_view.h"
+#include "tc/core/parts/gtx_filter.h"
 
 /* Fewer digits do not count as the end of an xid. */
 #define MATCH_DIGITS_MIN 3

@@ -241,6 +241,8 @@ def exports_stream():
         for xid in some:
             request(connection, f"transactions/{xid}/commit", {}).read()
     commit(xids[::5])
+    same("an xid is not the end of a longer one", [r["xid"] for r in read_csv(
+        w.good("export", "transactions", "--text", xids[200]))], [xids[200]])
     response, first = stalled_export()
     commit(xids[1::5])
     document = json.loads(first + response.read())

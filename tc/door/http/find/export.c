@@ -130,6 +130,9 @@ static void put_export_end(const struct http_export *x, uint64_t reach,
 		buf_put_char(out, '\n');
 		return;
 	}
+	/* An empty archive or log may have dropped all of its records. */
+	if (reach == 0 && reads_store(x))
+		reach = x->wall_ms;
 	reach_end_cell(x, out);
 	buf_put_text(out, "complete");
 	if (reach > since) {
@@ -285,13 +288,15 @@ static bool read_export_query(struct http_export *x, struct http_call *call,
 	c->filter.limit = x->audit.limit = PAGE_ROWS;
 	if (!query_read(call, answer, take_export_param, x))
 		return false;
-	/* The archive knows a transaction by its number only. */
+	/* The archive knows a transaction by its number only. The cursor excludes the
+	 * higher numbers that end in the same digits. */
 	if (tx_number_of_xid(x->port, c->filter.text, &number)) {
 		size_t skip = x->port->coordinator.len + 1;
 
 		c->filter.digits = (struct bytes){ c->filter.text.data + skip,
 						   c->filter.text.len - skip };
 		c->filter.text = BYTES("");
+		c->filter.after = number + 1;
 	}
 	wrong = filter_only_unfinished(&c->filter);
 	/* No completed transaction passes such a filter. */

@@ -23,7 +23,6 @@ pkg_check_modules(CJSON REQUIRED IMPORTED_TARGET libcjson)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
-pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 
 # One target a folder; the order is that of the arrow, innermost first.
 set(TREATY_FOLDERS base wire sqlparse undo myclient tls rm-agent libtreaty)

@@ -42,7 +42,7 @@ services:
       credentials: {condition: service_completed_successfully}
 
   postgres:
-    image: docker.io/library/postgres:15
+    image: postgres:15
     environment:
       POSTGRES_HOST_AUTH_METHOD: trust # its port is not published
     volumes: ["banks:/var/lib/postgresql/data", "./banks.sql:/docker-entrypoint-initdb.d/banks.sql:ro"]

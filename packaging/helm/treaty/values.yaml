@@ -19,7 +19,7 @@ group:
   replicas: 3
   # HAProxy sends the Service's HTTP connections to the leader.
   proxy:
-    image: docker.io/library/haproxy:2.6
+    image: haproxy:2.6 # add your registry if the container runtime refuses short names
     replicas: 2
     resources:
       requests: {cpu: 10m, memory: 32Mi}

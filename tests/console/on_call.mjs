@@ -181,7 +181,8 @@ async function seeWhoBlocks(page, lang) {
 	const buyers = [];
 	for (let i = 0; i < 4; i++) {
 		const xid = await create('transactions', { name: 'checkout', timeout_ms: 600000 });
-		buyers.push(world.api(`transactions/${xid}/branches`, branch).then(() => world.api(`transactions/${xid}/commit`, {})));
+		// A waiter is refused as soon as the holder rolls back.
+		buyers.push(world.ask(`transactions/${xid}/branches`, branch).then(() => world.api(`transactions/${xid}/rollback`, {})));
 	}
 	const line = page.locator('.blocker', { hasText: WORDS[lang].blocked });
 	await task(page, () => menu(page, WORDS[lang].locks));
@@ -197,7 +198,7 @@ async function seeWhoBlocks(page, lang) {
 	await page.locator('dialog textarea').fill('it blocks the checkout');
 	await page.locator('dialog button[type=submit]').click();
 	await Promise.all(buyers);
-	assert.equal((await world.api(`transactions/${holder}`)).status, 'Rollbacked');
+	await until('the rollback', async () => (await world.api(`transactions/${holder}`)).status === 'Rollbacked');
 }
 
 const lastNight = (page, lang) => [

@@ -6,7 +6,7 @@ import { path } from '../lib/api';
 import { duration, number } from '../lib/format';
 import { useLive, type Live } from '../lib/live';
 import type { Blocker, Blockers } from '../lib/types';
-import { Empty, Sentence, Shown, Status, XidLink } from '../ui';
+import { Empty, ErrorBox, Sentence, Shown, Status, XidLink } from '../ui';
 
 const FRESH = { on: ['locks'], every: 2000, quiet: 2000 };
 
@@ -91,5 +91,11 @@ export function BlockerList() {
 
 /* The holder's line on its own page; nothing while it blocks no other transaction. */
 export function OwnBlocking({ xid }: { xid: string }) {
-	return <Lines live={useLive<Blockers>(path(['blockers'], { xid }), FRESH)} />;
+	const live = useLive<Blockers>(path(['blockers'], { xid }), FRESH);
+	return (
+		<>
+			{live.error && live.error.code !== 'offline' && <ErrorBox error={live.error} retry={live.refresh} />}
+			<Lines live={live} />
+		</>
+	);
 }

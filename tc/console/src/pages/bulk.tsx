@@ -57,7 +57,7 @@ function Preview({ job }: { job: Job | undefined }) {
 	return (
 		<div class="plan" aria-live="polite" aria-busy={!job?.finished}>
 			<h3>{t('plan')}</h3>
-			{job?.finished ? (
+			{job?.state === 'completed' ? (
 				<>
 					<p>
 						<strong>{t('bulk.matched', { n: number(job.matched) })}</strong>{' '}
@@ -67,7 +67,7 @@ function Preview({ job }: { job: Job | undefined }) {
 					<p class="quiet">{t('bulk.fixed')}</p>
 				</>
 			) : (
-				<p>{t('bulk.counting', { n: number(job?.matched ?? 0) })}</p>
+				<p>{job?.finished ? t('job.cancelled') : t('bulk.counting', { n: number(job?.matched ?? 0) })}</p>
 			)}
 		</div>
 	);
@@ -131,7 +131,7 @@ export function BulkDialog({ filter, action: fixed, subject, onClose }: {
 				<Reason value={reason} onInput={setReason} focus={!!fixed} />
 				{error && <ErrorBox error={error} retry={error.code === 'job_not_found' ? again : undefined} />}
 				<Buttons
-					verb={job?.finished ? t('bulk.verb', { verb, n: number(job.done) }) : verb}
+					verb={job?.state === 'completed' ? t('bulk.verb', { verb, n: number(job.done) }) : verb}
 					danger={action !== 'retry' && action !== 'resume'}
 					busy={busy}
 					ready={ready}

@@ -92,7 +92,9 @@ export function JobList() {
 
 /* On the overview, so that a second operator does not start the same job. */
 export function RunningJobs() {
-	const running = useLive<{ jobs: Job[] }>('jobs', { every: 3000 }).data?.jobs.filter((job) => !job.finished);
+	const live = useLive<{ jobs: Job[] }>('jobs', { every: 3000 });
+	if (live.error && live.error.code !== 'offline') return <ErrorBox error={live.error} retry={live.refresh} />;
+	const running = live.data?.jobs.filter((job) => !job.finished);
 	if (!running?.length) return null;
 	return (
 		<section aria-labelledby="running">

@@ -29,7 +29,7 @@ const AGES_MS = [1000, 10_000, 60_000, 300_000, 900_000, 3_600_000, 86_400_000];
 const TOTAL_MAX = 100_000; /* the coordinator counts no further */
 const MODES = ['AT', 'TCC', 'SAGA', 'XA', 'MSG'];
 const NAMES = [
-	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'text',
+	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'business_key', 'text',
 	'since', 'until', 'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort',
 ];
 const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort'];
@@ -40,6 +40,7 @@ export function cleanQuery(query: Query, source: Source): Query {
 	const out: Query = {};
 	for (const name of [...NAMES, 'after'])
 		if (query[name]) out[name] = query[name];
+	if (out.hung === '0' || out.hung === 'false') delete out.hung;
 	if (out.hung) out.hung = '1'; // "true" in older links
 	if (out.state !== 'finished' && out.state !== 'all') delete out.state;
 	else for (const name of ONLY_UNFINISHED) delete out[name];

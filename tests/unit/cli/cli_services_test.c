@@ -106,7 +106,7 @@ static void test_sagas_are_listed(void **state)
 	EXPECT(0, "saga list -q");
 	assert_string_equal(t.out, "10.0.0.1:8091:7\n");
 	EXPECT(0, "saga list --finished");
-	assert_string_equal(t.out, "no completed sagas\n");
+	assert_string_equal(t.out, "no completed sagas\nthe archive is empty\n");
 	EXPECT(2, "saga list --min-age 5");
 }
 
@@ -347,7 +347,7 @@ static void test_messages_and_dead_letters(void **state)
 	EXPECT(0, "message list");
 	assert_string_equal(
 		t.out, "XID              STATUS        AGE  NEXT  DELIVERIES  "
-		       "NAME        APPLICATION  LAST ERROR\n"
+		       "NAME        APPLICATION  KEY  LAST ERROR\n"
 		       "10.0.0.1:8091:9  CommitFailed  2s   -     1           "
 		       "order paid  shop\n");
 	EXPECT(0, "message show 9");

@@ -108,11 +108,11 @@ static void test_a_list_is_a_table_with_the_hung_first(void **state)
 	assert_string_equal(
 		t.out,
 		"XID               STATUS            AGE    NEXT  BRANCHES  "
-		"LOCKS  NAME         APPLICATION  LAST ERROR\n"
+		"LOCKS  NAME         APPLICATION  KEY  LAST ERROR\n"
 		"10.0.0.1:8091:11  RollbackFailed    3m12s  -     2         "
-		"3      checkout     shop         dirty rows\n"
+		"3      checkout     shop              dirty rows\n"
 		"10.0.0.1:8091:10  RollbackRetrying  850ms  4s    2         "
-		"3      pay\\x1b[31m  shop         connection refused\n");
+		"3      pay\\x1b[31m  shop              connection refused\n");
 	assert_string_equal(t.err, "");
 }
 
@@ -152,7 +152,7 @@ static void test_a_narrow_terminal_folds_what_does_not_fit(void **state)
 	assert_string_equal(
 		t.out,
 		"XID               STATUS            AGE    NEXT  BRANCHES\r\n"
-		"    LOCKS  NAME      APPLICATION\r\n"
+		"    LOCKS  NAME      APPLICATION  KEY\r\n"
 		"    LAST ERROR\r\n"
 		"10.0.0.1:8091:11  RollbackFailed    3m12s  -     2\r\n"
 		"    3      checkout  shop\r\n"
@@ -194,7 +194,7 @@ static void test_json_is_passed_through(void **state)
 	(void)state;
 	EXPECT(0, "tx list --json --limit 1");
 	EXPECT_IN(t.out, "{\"transactions\":[{\"xid\":\"10.0.0.1:8091:10\"");
-	EXPECT_IN(t.out, "],\"next\":\"10\"}\n");
+	EXPECT_IN(t.out, "],\"next\":\"10\",\"cut_short\":false}\n");
 	EXPECT(0, "--json tx show 11");
 	EXPECT_IN(t.out, "\"detail\":{\"dirty\":2");
 	EXPECT(3, "tx show 77 --json");

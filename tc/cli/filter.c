@@ -75,13 +75,15 @@ static bool read_clock_time(const char *text, struct tm *tm, const char **rest)
 /* False also for a date that does not exist. */
 static bool read_typed_time(const char *text, uint64_t *wall_ms)
 {
-	time_t at = time(NULL);
+	struct timespec now;
 	const char *zone;
 	struct tm tm, utc;
+	time_t at;
 
 	if (instant_read(bytes_of(text), wall_ms))
 		return true;
-	if (!localtime_r(&at, &tm))
+	(void)clock_gettime(CLOCK_REALTIME, &now);
+	if (!localtime_r(&now.tv_sec, &tm))
 		return false;
 	tm.tm_hour = tm.tm_min = tm.tm_sec = 0;
 	tm.tm_isdst = -1;

@@ -995,7 +995,7 @@ static inline void test_a_search_reaches_the_oldest_of_many_segments(
 		assert_int_equal(n_found(l->s, slow), 1);
 		assert_int_equal(
 			n_found(l->s,
-				(struct gtx_filter){ .text = BYTES("XXX") }),
+				(struct gtx_filter){ .text = BYTES("XxX") }),
 			1);
 		assert_int_equal(
 			n_found(l->s,

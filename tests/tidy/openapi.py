@@ -127,8 +127,8 @@ def check_routes():
              {of(p)["in"] for p in operation.get("parameters", ())}
              for method, path, operation in operations}
     compare("routes", here, set(there))
-    compare("routes with a query", asked,
-            {route for route, inside in there.items() if "query" in inside})
+    compare("routes with a query", asked,  # a probe accepts any query
+            {route for route, inside in there.items() if "query" in inside and PREFIX in route})
 
 
 def check_security():

@@ -20,7 +20,7 @@ import { AgentPage } from './pages/agents';
 import { AuditPage } from './pages/audit';
 import { DeadLetters } from './pages/dead-letters';
 import { GroupPage } from './pages/group';
-import { JobList, JobShow } from './pages/jobs';
+import { JobList, JobShow } from './pages/jobs/jobs';
 import { LockPage } from './pages/locks';
 import { LoginPage, PasswordForm } from './pages/login';
 import { MachineList, MachineShow } from './pages/machines';

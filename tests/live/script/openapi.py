@@ -1116,11 +1116,12 @@ def fits(schema, value):
 
 def queries():
     """Parameters that break their schema, and ones that nobody knows."""
-    for name, (_, _, operation) in by_id.items():
+    for name, (_, path, operation) in by_id.items():
         if "bad_query" not in codes_of(operation):
             continue
         names = names_of(name)
-        call(name, expect="bad_query", query="?nobody_knows=1", **names)
+        if path != "/readyz":  # as released, it ignores what a prober adds
+            call(name, expect="bad_query", query="?nobody_knows=1", **names)
         for param in map(of, operation.get("parameters", ())):
             schema = of(param["schema"])
             if param["in"] != "query" or not set(schema) & {

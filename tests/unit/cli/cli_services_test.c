@@ -106,7 +106,8 @@ static void test_sagas_are_listed(void **state)
 	EXPECT(0, "saga list -q");
 	assert_string_equal(t.out, "10.0.0.1:8091:7\n");
 	EXPECT(0, "saga list --finished");
-	assert_string_equal(t.out, "no completed sagas\nthe archive is empty\n");
+	assert_string_equal(t.out,
+			    "no completed sagas\nthe archive is empty\n");
 	EXPECT(2, "saga list --min-age 5");
 }
 

@@ -8,7 +8,7 @@ import { useLive } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import type { Incident, Incidents } from '../lib/types';
 import { Empty, pageOf, Sentence, Shown, When } from '../ui';
-import { BulkDialog } from './bulk';
+import { BulkDialog } from './jobs/bulk';
 
 const SHOWN_MAX = 20; /* the rest is behind a button */
 

@@ -12,7 +12,7 @@ import { Empty, Page, right, Shown, Span, Status, Table } from '../ui';
 import { Charts } from './charts';
 import { troubles } from './group';
 import { IncidentList } from './incidents';
-import { RunningJobs } from './jobs';
+import { RunningJobs } from './jobs/jobs';
 import { TxTable } from './tx-list';
 
 function Tile({ label, value, to, tone = '' }: {

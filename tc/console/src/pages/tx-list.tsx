@@ -9,7 +9,7 @@ import { go, urlOf } from '../lib/router';
 import { useScan } from '../lib/scan';
 import type { Page as TxPage, Tx } from '../lib/types';
 import { Page, right, Shown, Span, Status, Table, When, wide, XidLink } from '../ui';
-import { BulkDialog } from './bulk';
+import { BulkDialog } from './jobs/bulk';
 import { Check, Choice, Pages, Typed, type Change, type Query } from './filters';
 import { PeriodFilter } from './period';
 import { ExportLinks, NoResults, ShortReach } from './results';

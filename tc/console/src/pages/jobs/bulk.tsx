@@ -1,16 +1,16 @@
 /* Starts a bulk job: a dry run selects the transactions, and the job acts on exactly those. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { Buttons, Frame, Reason } from '../dialog';
-import { t, word, type Key } from '../i18n';
-import { said } from '../i18n/said';
-import { asProblem, get, path, send, type Problem } from '../lib/api';
-import { number } from '../lib/format';
-import { useLive } from '../lib/live';
-import { go, urlOf } from '../lib/router';
-import type { Job, JobResults } from '../lib/types';
-import { ErrorBox, XidLink } from '../ui';
-import type { Query } from './filters';
+import { Buttons, Frame, Reason } from '../../dialog';
+import { t, word, type Key } from '../../i18n';
+import { said } from '../../i18n/said';
+import { asProblem, get, path, send, type Problem } from '../../lib/api';
+import { number } from '../../lib/format';
+import { useLive } from '../../lib/live';
+import { go, urlOf } from '../../lib/router';
+import type { Job, JobResults } from '../../lib/types';
+import { ErrorBox, XidLink } from '../../ui';
+import type { Query } from '../filters';
 import { filterText } from './jobs';
 
 const ACTIONS = ['retry', 'stop', 'resume', 'commit', 'rollback', 'give-up', 'delete'];

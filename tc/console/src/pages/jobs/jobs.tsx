@@ -1,15 +1,15 @@
 /* Bulk jobs: their list, and one job with its progress and a result per transaction. */
 import { useEffect, useState } from 'preact/hooks';
-import { Act } from '../dialog';
-import { t, word } from '../i18n';
-import { said } from '../i18n/said';
-import { asProblem, path, send, type Problem } from '../lib/api';
-import { number } from '../lib/format';
-import { useLive } from '../lib/live';
-import { go, Link, urlOf } from '../lib/router';
-import type { Job, JobResults } from '../lib/types';
-import { Empty, ErrorBox, Facts, Page, Shown, Status, Table, When, XidLink, type Tone } from '../ui';
-import { Choice, Pages, type Query } from './filters';
+import { Act } from '../../dialog';
+import { t, word } from '../../i18n';
+import { said } from '../../i18n/said';
+import { asProblem, path, send, type Problem } from '../../lib/api';
+import { number } from '../../lib/format';
+import { useLive } from '../../lib/live';
+import { go, Link, urlOf } from '../../lib/router';
+import type { Job, JobResults } from '../../lib/types';
+import { Empty, ErrorBox, Facts, Page, Shown, Status, Table, When, XidLink, type Tone } from '../../ui';
+import { Choice, Pages, type Query } from '../filters';
 
 const OUTCOMES = ['done', 'refused', 'skipped', 'pending', 'cancelled'] as const;
 const OUTCOME_TONES: Record<string, Tone> = { done: 'good', refused: 'bad', pending: 'info' };

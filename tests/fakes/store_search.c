@@ -100,7 +100,7 @@ static void put_summary(struct buf *out, const struct oracle_tx *t,
 /* Every 97th transaction ends after 1,455 later ones. */
 static size_t next_to_end(const struct search_oracle *o)
 {
-	const size_t late = 97 * 15, turn = o->n_ended;
+	const size_t late = (size_t)97 * 15, turn = o->n_ended;
 
 	if (turn % 97 != 0)
 		return turn;

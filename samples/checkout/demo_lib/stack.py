@@ -132,7 +132,7 @@ class Shelf:
 
 
 class Stack:
-    services = ("order", "user", "goods", "notify", "points")
+    services: tuple[str, ...] = ("order", "user", "goods", "notify", "points")
 
     def __init__(self, build, db, valgrind=False):
         self.build, self.db = build, db

@@ -7,7 +7,7 @@
 static bool is_segment_char(uint8_t c)
 {
 	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-	       (c >= '0' && c <= '9') || memchr("-._~", c, 4);
+	       (c >= '0' && c <= '9') || (c && strchr("-._~", c));
 }
 
 /* Whether `prefix` is followed by the end of a segment. */

@@ -208,7 +208,7 @@ def cells_stay_text():
     w.good("export", "transactions", "--name", "cells", "--since", since, "-o", file)
     rows = read_csv(file.read_bytes().decode())[::-1]
     same("cells", [(r["xid"], r["business_key"]) for r in rows],
-         list(zip(xids, ["'" + key for key in RISKY] + HARMLESS)))
+         list(zip(xids, ["'" + key for key in RISKY] + HARMLESS, strict=True)))
     same("the end mark", [r["end_of_export"] for r in rows], ["complete"] + [""] * (len(xids) - 1))
     row, = read_csv(w.good("export", "transactions", "--name", "nobody"))
     check("an empty export has the reach", row["end_of_export"].startswith("complete since 2"), row)

@@ -1120,8 +1120,9 @@ def queries():
         if "bad_query" not in codes_of(operation):
             continue
         names = names_of(name)
-        if path != "/readyz":  # as released, it ignores what a prober adds
-            call(name, expect="bad_query", query="?nobody_knows=1", **names)
+        # A probe ignores the parameters that a prober adds.
+        bad = "?standby=maybe" if path == "/readyz" else "?nobody_knows=1"
+        call(name, expect="bad_query", query=bad, **names)
         for param in map(of, operation.get("parameters", ())):
             schema = of(param["schema"])
             if param["in"] != "query" or not set(schema) & {

@@ -139,9 +139,12 @@ static void take_my(const struct call *c, MYSQL *conn, struct answer *out)
 	out->affected = c->treaty ? treaty_mysql_affected_rows(conn)
 				  : mysql_affected_rows(conn);
 	if (!r)
-		buf_printf(&out->rows, "insert id %llu\n",
-			   c->treaty ? treaty_mysql_insert_id(conn)
-				     : mysql_insert_id(conn));
+		buf_printf(
+			&out->rows, "insert id %llu\n",
+			(unsigned long long)(c->treaty
+						     ? treaty_mysql_insert_id(
+							       conn)
+						     : mysql_insert_id(conn)));
 	put_columns_my(c, r, &out->rows);
 	while (r && (row = mysql_fetch_row(r)))
 		put_row_my((const char *const *)row, mysql_fetch_lengths(r),

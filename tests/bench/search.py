@@ -100,6 +100,16 @@ def wait_for_index(server: Server) -> None:
     time.sleep(3)  # for its last part, and the checks after a start
 
 
+def open_active(server: Server, count: int) -> None:
+    """The transactions stay when the load generator is killed; its load does not."""
+    if server.counters()["transactions_now"] < count:
+        bench = server.fill(count, "--in-use")
+        bench.kill()
+        bench.wait()
+        time.sleep(3)  # for the checkpoint
+    print("  active: %d" % server.counters()["transactions_now"])
+
+
 def ask_all(server: Server) -> dict[str, float]:
     client, figures = Client(server), {}
     for what, path, has_result in QUESTIONS:
@@ -159,21 +169,16 @@ def measure_store(kind: str, folder: Path, args: argparse.Namespace) -> None:
         if args.fill_only:
             return
         remote = ["--store", location, "--store-password-file", str(password), "--node=a"]
-        bench = None
         try:
             print("  start: %.1f s" % server.start(*(remote if kind != "local" else [])))
             wait_for_index(server)
-            if args.active:
-                bench = server.fill(args.active, "--in-use")
+            open_active(server, args.active)
             slowest = max(ask_all(server).values())
             print("  the slowest took %.0f ms" % slowest)
             for query in args.export.split(",") if args.export != "none" else ():
                 export(server, query and "&since=" + query)
         finally:
             server.kill()
-            if bench:
-                bench.kill()
-                bench.wait()
 
 
 def main() -> None:

@@ -137,7 +137,8 @@ def check_blockers(t, holder):
                         r".*\n  treaty tx rollback " + holder, cli(t, *words)), str(words))
     t.post("/transactions/%s/rollback" % holder, {})
     waiter.join()
-    check(get(t, "blockers?xid=" + holder)["blockers"] == [], "it blocks no more")
+    # It keeps its locks until phase two has undone its branch.
+    wait_for("it blocks no more", lambda: get(t, "blockers?xid=" + holder)["blockers"] == [])
 
 
 def repair(t, found):

@@ -277,8 +277,9 @@ static void prepared_my(const struct call *c, MYSQL *conn,
 		if (meta)
 			fetch_my(stmt, meta, &out->rows);
 		else
-			buf_printf(&out->rows, "insert id %llu\n",
-				   mysql_stmt_insert_id(stmt));
+			buf_printf(
+				&out->rows, "insert id %llu\n",
+				(unsigned long long)mysql_stmt_insert_id(stmt));
 		mysql_free_result(meta);
 	} else {
 		fail(out, mysql_stmt_sqlstate(stmt),

@@ -11,17 +11,22 @@ int build_query(struct build *b, const char *sql, const struct bytes *params,
 	struct value *values = arena_array(b->arena, n + 1, sizeof(*values));
 	struct db_stmt stmt = { .params = values, .n_params = n, .keep = true };
 	struct buf text;
+	int rc;
 
-	buf_init(&text, &b->arena->as_mem);
+	if (!values)
+		return E_NOMEM;
+	for (size_t i = 0; i < n; i++)
+		values[i] = (struct value){ VALUE_TEXT, params[i] };
+	/* Not in the arena, which lives as long as the description is cached. */
+	buf_init(&text, b->arena->mem);
 	buf_put_text(&text, sql);
 	if (db_dialect(b->db) == DIALECT_MYSQL)
 		buf_put_text(&text, MY_ALL_ROWS);
-	if (!values || buf_error(&text) != OK)
-		return E_NOMEM;
 	stmt.sql = buf_bytes(&text);
-	for (size_t i = 0; i < n; i++)
-		values[i] = (struct value){ VALUE_TEXT, params[i] };
-	return db_exec(b->db, &stmt, b->arena, out);
+	rc = buf_error(&text) == OK ? db_exec(b->db, &stmt, b->arena, out)
+				    : E_NOMEM;
+	buf_fini(&text);
+	return rc;
 }
 
 /* In a table that begins with a REAL column, RETURNING of SQLite 3.40 gives bare

@@ -6,8 +6,7 @@ usage: proxy.py BUILD [--seconds N] [--connections N] [--only KIND] [cpu] [conne
 cpu          CPU time per statement of the proxy and of PgBouncer in session mode, under
              pgbench with one client. They take turns; the median of five rounds counts.
 connections  opens that many connections on each protocol, uses each one, and reports the
-             proxy's memory per idle connection. Fails if one does not work, or takes
-             100 kB before it has written; a write adds the table's description.
+             proxy's memory per idle connection. Fails if one does not work, or at 100 kB.
 """
 import argparse
 import ctypes
@@ -152,7 +151,7 @@ def measure_connections(w: ProxyWorld, count: int) -> None:
         w.finish(xid, "rollback")
         check("all are undone", w.sql(w.dsn[kind], "SELECT count(*) FROM visit") == "0")
         check("the proxy stops", proxy.stop() == 0)
-        largest = max(largest, sizes[0])
+        largest = max(largest, *sizes)
     check("an idle connection takes under 100 kB", largest < 100)
 
 

@@ -5,34 +5,6 @@
 
 /* ---- filters ---- */
 
-static bool archive_passes(const struct gtx_filter *f, const struct archive *a,
-			   struct buf *room)
-{
-	struct match_subject subject = { .number = a->gtx,
-					 .name = a->name,
-					 .application = a->application,
-					 .began_wall_ms = a->began_wall_ms };
-	uint64_t modes = 0,
-		 age_ms = a->ended_wall_ms > a->began_wall_ms
-				  ? a->ended_wall_ms - a->began_wall_ms
-				  : 0;
-	bool on_resource = f->resource.len == 0;
-	struct summary_reader summary;
-	struct bytes resource;
-
-	if ((f->status >= 0 && f->status != (int)a->status) ||
-	    (f->kinds && !(f->kinds & 1u << a->kind % 32u)) ||
-	    age_ms < f->age_ms_min || (f->age_ms_max && age_ms > f->age_ms_max))
-		return false;
-	subject.business_key = summary_read(&summary, a->summary, room);
-	if (!match_filter(f, &subject))
-		return false;
-	while ((f->modes || !on_resource) &&
-	       summary_next_branch(&summary, &modes, &resource))
-		on_resource = on_resource || match_resource(f, resource);
-	return on_resource && (!f->modes || (f->modes & modes));
-}
-
 static bool is_actor(struct bytes actor, struct bytes wanted)
 {
 	size_t at = actor.len - wanted.len;
@@ -66,7 +38,7 @@ bool query_passes(const struct store_query *q, const struct effect *fx,
 {
 	return q->kind == QUERY_AUDITS
 		       ? audit_passes(&q->audit_filter, &fx->audit)
-		       : archive_passes(&q->filter, &fx->archive, room);
+		       : summary_matches(&q->filter, &fx->archive, room);
 }
 
 #define FILTER_TEXTS(q)                                                        \

@@ -9,6 +9,7 @@
 #include "base/lock_key.h"
 #include "tc/core/core_view.h"
 #include "tc/core/inspect/core_causes.h"
+#include "tc/core/parts/summary.h"
 #include "tc/door/door.h"
 #include "tc/door/http/archive.h"
 
@@ -545,7 +546,7 @@ int store_search(struct store *s, const struct gtx_filter *f,
 		const struct archive *a = &world.archived[i];
 
 		if ((f->after && a->gtx >= f->after) ||
-		    !archive_fits(f, a, &room))
+		    !summary_matches(f, a, &room))
 			continue;
 		left--;
 		if (!each(ctx, a))

@@ -161,6 +161,43 @@ bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 	return true;
 }
 
+struct match_subject summary_subject(const struct archive *gtx,
+				     struct summary_reader *r, struct buf *room)
+{
+	return (struct match_subject){
+		.number = gtx->gtx,
+		.name = gtx->name,
+		.application = gtx->application,
+		.business_key = summary_read(r, gtx->summary, room),
+		.began_wall_ms = gtx->began_wall_ms,
+	};
+}
+
+bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
+		     struct buf *room)
+{
+	uint64_t modes = 0,
+		 age_ms = gtx->ended_wall_ms > gtx->began_wall_ms
+				  ? gtx->ended_wall_ms - gtx->began_wall_ms
+				  : 0;
+	bool on_resource = f->resource.len == 0;
+	struct summary_reader reader;
+	struct match_subject subject;
+	struct bytes resource;
+
+	if ((f->status >= 0 && f->status != (int)gtx->status) ||
+	    (f->kinds && !(f->kinds & 1u << gtx->kind % 32u)) ||
+	    age_ms < f->age_ms_min || (f->age_ms_max && age_ms > f->age_ms_max))
+		return false;
+	subject = summary_subject(gtx, &reader, room);
+	if (!match_filter(f, &subject))
+		return false;
+	while ((f->modes || !on_resource) &&
+	       summary_next_branch(&reader, &modes, &resource))
+		on_resource = on_resource || match_resource(f, resource);
+	return on_resource && (!f->modes || (f->modes & modes));
+}
+
 /* ---- as SQL: an object without its members that are null ---- */
 
 static void put_object(struct buf *out, const char *const names[], size_t n,

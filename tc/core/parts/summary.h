@@ -16,6 +16,7 @@
 
 #include "base/json.h"
 #include "tc/core/core.h"
+#include "tc/core/parts/match.h"
 
 /* Is it short? Then it is JSON. */
 bool summary_is_short(struct bytes summary);
@@ -39,5 +40,13 @@ struct bytes summary_read(struct summary_reader *r, struct bytes summary,
 /* Sets the mode's bit (1 << enum branch_mode) in *modes. False at the end. */
 bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 			 struct bytes *resource);
+
+/* What filters compare. Its business key may stand in `room`: ask buf_error(). */
+struct match_subject summary_subject(const struct archive *gtx,
+				     struct summary_reader *r,
+				     struct buf *room);
+/* Does a completed transaction match? `room` is scratch space: ask buf_error(). */
+bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
+		     struct buf *room);
 
 #endif

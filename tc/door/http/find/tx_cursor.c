@@ -45,9 +45,10 @@ static bool is_excepted(const struct tx_cursor *c,
 static bool wants_archived(struct tx_cursor *c, const struct archive *gtx)
 {
 	struct match_subject subject = { .number = gtx->gtx };
+	struct summary_reader reader;
 
 	if (c->n_except > 0 && buf_error(&c->room) == OK)
-		subject = archive_subject(gtx, &c->room);
+		subject = summary_subject(gtx, &reader, &c->room);
 	return !is_excepted(c, &subject);
 }
 
@@ -113,7 +114,7 @@ static void copy_unstored(void *ctx, const struct archive *ended)
 	if (buf_error(&summary) != OK) {
 		c->text.error = E_NOMEM;
 	} else if (buf_error(&c->room) == OK &&
-		   archive_fits(&c->filter, &gtx, &c->room) &&
+		   summary_matches(&c->filter, &gtx, &c->room) &&
 		   wants_archived(c, &gtx)) {
 		json_init(&j, &c->text);
 		put_archived_row(&j, c->port, &gtx, c->matched);

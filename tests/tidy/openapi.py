@@ -119,7 +119,8 @@ def check_routes():
         path, query, _ = re.sub(r'" "|"', "", path).partition("?")
         if path.startswith(PREFIX) or path in PROBES:
             here.add("%s %s" % (method, path))
-        if query and path.startswith(PREFIX):
+        # The other probes accept a query, but read none.
+        if query and (path.startswith(PREFIX) or path == "/readyz"):
             asked.add("%s %s" % (method, path))
     if len(here) < 30:
         wrong.append("only %d routes were found" % len(here))
@@ -127,8 +128,8 @@ def check_routes():
              {of(p)["in"] for p in operation.get("parameters", ())}
              for method, path, operation in operations}
     compare("routes", here, set(there))
-    compare("routes with a query", asked,  # a probe accepts any query
-            {route for route, inside in there.items() if "query" in inside and PREFIX in route})
+    compare("routes with a query", asked,
+            {route for route, inside in there.items() if "query" in inside})
 
 
 def check_security():

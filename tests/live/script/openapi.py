@@ -1120,7 +1120,7 @@ def queries():
         if "bad_query" not in codes_of(operation):
             continue
         names = names_of(name)
-        # A probe ignores the parameters that a prober adds.
+        # /readyz ignores unknown parameters, as it did when it was released.
         bad = "?standby=maybe" if path == "/readyz" else "?nobody_knows=1"
         call(name, expect="bad_query", query=bad, **names)
         for param in map(of, operation.get("parameters", ())):

@@ -10,13 +10,10 @@
  *  - The files are read at the start, by server_tls_reload(), and for a new
  *    connection if they have changed; a connection keeps what it began with.
  *    If the new files are unusable, the old certificates stay in use.
- *  - The key's file must be nobody else's to read: of root or of who we are,
- *    nothing for others, at most reading for the group.
- *  - With a client CA: a client that shows a certificate must show one that
- *    the CA signed for clients and that is valid now; if it is required, one
- *    that shows none is refused, too. All of it within the handshake, before
- *    a byte of a request is read. It says nothing about who asks: it only
- *    admits to the door.
+ *  - Other users must not be able to read the key (base/os/secret_access.h).
+ *  - With a client CA, the handshake fails for a client certificate that the CA
+ *    has not signed for client authentication, or that is not currently valid. A
+ *    certificate only admits the connection; it does not identify the caller.
  */
 
 #include "base/buf.h"

@@ -24,8 +24,8 @@ struct listener {
 };
 
 /*
- * How bytes get through a socket. Plain here; TLS has a struct of its own
- * that answers the same: bytes, 0 at the end, -1 with errno (EAGAIN: later).
+ * How bytes get through a socket. stream.c has the plain functions and
+ * stream_tls.c those of TLS. Both return a count, 0 at the end, -1 with errno (EAGAIN: later).
  */
 struct stream_io {
 	ssize_t (*read)(struct stream *s, void *p, size_t n);

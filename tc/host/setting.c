@@ -228,17 +228,15 @@ const struct setting settings[] = {
 	  "Maximum number of those connections that are exports, or event streams\n"
 	  "of the console; never more than half." },
 	{ "http_tls_cert", NULL, SET_TEXT, AT(http.tls.cert), 0, 0, false,
-	  "Server certificate (PEM, with its chain). Empty: plain HTTP. SIGHUP\n"
-	  "reloads the file." },
+	  "Server certificate (PEM, with its chain). Empty: plain HTTP. treatyd\n"
+	  "reloads all TLS files when they change, and on SIGHUP." },
 	{ "http_tls_key", NULL, SET_TEXT, AT(http.tls.key), 0, 0, false,
 	  "Private key of the certificate (PEM, unencrypted). Only root, treatyd's\n"
-	  "user and at most one group may be able to read it. SIGHUP reloads the\n"
-	  "file." },
+	  "user and at most one group may be able to read it." },
 	{ "http_tls_client_ca", NULL, SET_TEXT, AT(http.tls.client_ca), 0, 0,
 	  false,
 	  "CA certificates (PEM) for mutual TLS. Empty: no client certificates. A\n"
-	  "client with a certificate still needs a login or token. SIGHUP reloads the\n"
-	  "file." },
+	  "client with a certificate still needs a login or token." },
 	{ "http_tls_client", NULL, SET_REQUIRED, AT(http.tls.client_required),
 	  0, 1, false,
 	  "With http_tls_client_ca: whether clients must present a certificate." },

@@ -1,12 +1,13 @@
 # Chooses the client library for MariaDB and MySQL, as the target PkgConfig::MYSQL.
-# myclient/ hides the differences between the two.
+# myclient/ hides the differences between the two. PkgConfig::CRYPTO is the libcrypto
+# that can share a process with that library.
 
 set(TREATY_MYSQL_CLIENT auto CACHE STRING
     "libmariadb, libmysqlclient, or auto: the first of them that is installed")
 set(TREATY_MYSQL_PREFIX "" CACHE PATH
     "where that library is installed, if pkg-config does not find it")
 
-# Only this lookup sees the prefix, which may hold other libraries as well.
+# Only the lookups of this file see the prefix, which may hold other libraries as well.
 set(search_path "$ENV{PKG_CONFIG_PATH}")
 if(TREATY_MYSQL_PREFIX)
   set(ENV{PKG_CONFIG_PATH}
@@ -26,6 +27,13 @@ endif()
 unset(MYSQL_FOUND CACHE) # or a changed choice would go unnoticed
 unset(pkgcfg_lib_MYSQL_mysqlclient CACHE)
 pkg_search_module(MYSQL IMPORTED_TARGET ${modules})
+# treaty-proxy calls libcrypto. If the prefix has its own OpenSSL, the client library
+# loads that libssl, which does not link with an older libcrypto from the system.
+if(TREATY_PROGRAMS)
+  unset(CRYPTO_FOUND CACHE)
+  unset(pkgcfg_lib_CRYPTO_crypto CACHE)
+  pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto)
+endif()
 set(ENV{PKG_CONFIG_PATH} "${search_path}")
 if(NOT MYSQL_FOUND)
   list(JOIN modules ".pc or " modules)

@@ -1,5 +1,5 @@
 # treaty-proxy is built on the agent's inner interfaces, not on libtreaty.
-pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto) # RSA-OAEP, for MySQL
+# It needs libcrypto for the RSA-OAEP of MySQL's authentication.
 treaty_folder(treaty_proxy LIBS treaty_agent treaty_daemon treaty_tls
                                 PkgConfig::CRYPTO Threads::Threads)
 get_target_property(sources treaty_proxy SOURCES)

@@ -177,12 +177,15 @@ static bool read_entry(struct source *s, struct treaty_event *e,
 		put_acknowledgement(s);
 	redis_trim_put(&s->trim, &s->link, s->c);
 	redis_link_put(&s->link, argv);
+	redis_trim_put_save(&s->trim, &s->link, s->c);
 	if ((s->done && !get_acknowledgement(s)) ||
 	    !redis_trim_get(&s->trim, &s->link, s->c))
 		return false;
 	r = redis_link_get(&s->link);
-	if (!r)
+	if (!r || !redis_trim_get_save(&s->trim, &s->link, s->c)) {
+		redis_reply_free(r);
 		return false;
+	}
 	redis_link_works(&s->link);
 	entries = r->elements ? r->element[0]->element[1] : r;
 	if (entries->elements == 0) {
@@ -191,7 +194,6 @@ static bool read_entry(struct source *s, struct treaty_event *e,
 		return false;
 	}
 	entry = entries->element[0];
-	s->trim.has_read = true;
 	(void)snprintf(s->entry, sizeof s->entry, "%s", entry->element[0]->str);
 	memcpy(s->last, s->entry, sizeof s->last);
 	if (entry->element[1]->type == REDIS_REPLY_ARRAY) {

@@ -221,11 +221,53 @@ static void test_trimming_consumed_entries_is_no_loss(void **state)
 	assert_int_equal(health_of(consumer).lost, 0);
 }
 
+/* No later read follows before the restart, so the count must be on disk already. */
+static void test_an_entry_in_work_during_a_restart_is_no_loss(void **state)
+{
+	(void)state;
+	events->retry = -1;
+	open_consumer("busy",
+		      (struct treaty_consume_options){
+			      .attempts_max = TREATY_CONSUME_FOR_EVER });
+	WAIT_UNTIL(health_of(consumer).state == TREATY_CONSUME_RUNNING);
+	REDIS("XADD busy * payload 1");
+	WAIT_UNTIL(health_of(consumer).state == TREATY_CONSUME_RETRYING);
+	proc_kill(&redis);
+	redis_start(&redis, servers.dir, port);
+	REDIS("XADD busy MAXLEN 1 * payload 2");
+	events->retry = 0;
+	assert_has(event_log_line(events, 0), "payload=1");
+	assert_has(event_log_line(events, 1), "payload=2");
+	assert_int_equal(health_of(consumer).lost, 0);
+}
+
+static bool redis_has_run(const char *command)
+{
+	redisReply *stats = redis_ask(port, "INFO commandstats");
+	const bool has_run = strstr(stats->str, command);
+
+	freeReplyObject(stats);
+	return has_run;
+}
+
+static void test_an_idle_consumer_does_not_rewrite_the_count(void **state)
+{
+	(void)state;
+	REDIS("XADD idle * payload 1");
+	REDIS("CONFIG RESETSTAT");
+	open_plain("idle");
+	WAIT_UNTIL(redis_has_run("xack"));
+	close_consumer();
+	REDIS("CONFIG RESETSTAT");
+	open_plain("idle");
+	WAIT_UNTIL(health_of(consumer).state == TREATY_CONSUME_RUNNING);
+	assert_true(redis_has_run("xreadgroup"));
+	assert_false(redis_has_run("xgroup|setid"));
+}
+
 /* XINFO STREAM returns the oldest entry, which may be a large one. */
 static void test_the_check_does_not_copy_the_oldest_entry(void **state)
 {
-	redisReply *stats;
-
 	(void)state;
 	REDIS("XADD cost * payload 1");
 	open_plain("cost");
@@ -234,10 +276,8 @@ static void test_the_check_does_not_copy_the_oldest_entry(void **state)
 	REDIS("EVAL %s 1 cost",
 	      "for i = 1, 5 do redis.call('XADD', KEYS[1], '*', 'payload', i) end");
 	(void)event_log_line(events, 5);
-	stats = redis_ask(port, "INFO commandstats");
-	assert_has(stats->str, "xinfo|groups");
-	assert_null(strstr(stats->str, "xinfo|stream"));
-	freeReplyObject(stats);
+	assert_true(redis_has_run("xinfo|groups"));
+	assert_false(redis_has_run("xinfo|stream"));
 }
 
 static void test_a_deleted_entry_of_a_dead_member_is_counted(void **state)
@@ -362,6 +402,8 @@ int main(void)
 		TEST(test_an_oversized_event_is_a_dead_letter_by_reference),
 		TEST(test_trimmed_entries_are_counted_once),
 		TEST(test_trimming_consumed_entries_is_no_loss),
+		TEST(test_an_entry_in_work_during_a_restart_is_no_loss),
+		TEST(test_an_idle_consumer_does_not_rewrite_the_count),
 		TEST(test_the_check_does_not_copy_the_oldest_entry),
 		TEST(test_a_deleted_entry_of_a_dead_member_is_counted),
 		TEST(test_an_entry_deleted_during_its_work_is_no_loss),

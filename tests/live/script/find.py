@@ -26,9 +26,12 @@ sys.dont_write_bytecode = True
 from cli_world import World, check, until  # noqa: E402
 
 w = World(*sys.argv[1:])
-RISKY = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "004711", "1234567890123456789", "1e5", "3/4",
+RISKY = ["=1+1", "+1", "-1", "@SUM(A1)", "004711", "1234567890123456789", "1e5", "3/4",
          "'quoted", "TRUE", "Mar-1", "＝1", "€5"]
-HARMLESS = ['say "hi", twice', "two\r\nlines", "订单-7", "market-1"]
+HARMLESS = ['say "hi", twice', "two\r\nlines", "订单-7", "market-1", "a; b;", "a=1"]
+# A spreadsheet whose separator is not the comma splits these.
+SPLIT = {"a;=1+1;b": "a;'=1+1;b", "a\r\n@A1": "a\r\n'@A1", "a\t+1\r-1": "a\t'+1\r'-1",
+         'a; "=1"': 'a;\' "=1"', "a;'b": "a;''b", ";;=1": "';;'=1", "\t=1": "'\t'=1"}
 
 
 def same(what, got, expected):
@@ -202,13 +205,14 @@ def read_csv(text):
 
 
 def cells_stay_text():
-    xids = [begin("cells", key) for key in RISKY + HARMLESS]
+    xids = [begin("cells", key) for key in RISKY + HARMLESS + list(SPLIT)]
     since = w.api("transactions/" + xids[0])["began_at"]
     file = Path(w.folder, "out.csv")
     w.good("export", "transactions", "--name", "cells", "--since", since, "-o", file)
     rows = read_csv(file.read_bytes().decode())[::-1]
     same("cells", [(r["xid"], r["business_key"]) for r in rows],
-         list(zip(xids, ["'" + key for key in RISKY] + HARMLESS, strict=True)))
+         list(zip(xids, ["'" + key for key in RISKY] + HARMLESS + list(SPLIT.values()),
+                  strict=True)))
     same("the end mark", [r["end_of_export"] for r in rows], ["complete"] + [""] * (len(xids) - 1))
     row, = read_csv(w.good("export", "transactions", "--name", "nobody"))
     check("an empty export has the reach", row["end_of_export"].startswith("complete since 2"), row)

@@ -43,22 +43,40 @@ static bool reads_as_constant(struct bytes text)
 	return false;
 }
 
+/* True if a spreadsheet may start a new cell after this byte, and that cell would begin
+ * like a formula. An apostrophe counts too, so that the escaping can be reversed. */
+static bool splits_off_formula(struct bytes text, size_t at)
+{
+	const uint8_t c = text.data[at++];
+
+	if (c != ';' && c != '\t' && c != '\r' && c != '\n')
+		return false;
+	while (at < text.len && (text.data[at] == ' ' || text.data[at] == '"'))
+		at++;
+	return at < text.len && text.data[at] != 0 &&
+	       strchr("=+-@'", text.data[at]);
+}
+
 static void put_text_cell(struct buf *out, struct bytes text, bool trusted)
 {
+	size_t from = 0;
+
 	if (text.len == 0)
 		return;
 	buf_put_char(out, '"');
 	if (!trusted && (!begins_with_letter(text) || reads_as_constant(text)))
 		buf_put_char(out, '\'');
-	while (text.len > 0) {
-		const uint8_t *quote = memchr(text.data, '"', text.len);
-		size_t n = quote ? (size_t)(quote - text.data) + 1 : text.len;
+	for (size_t i = 0; i < text.len; i++) {
+		const bool quote = text.data[i] == '"';
 
-		buf_put(out, (struct bytes){ text.data, n });
-		if (quote)
-			buf_put_char(out, '"');
-		text = (struct bytes){ text.data + n, text.len - n };
+		if (quote || splits_off_formula(text, i)) {
+			buf_put(out, (struct bytes){ text.data + from,
+						     i + 1 - from });
+			buf_put_char(out, quote ? '"' : '\'');
+			from = i + 1;
+		}
 	}
+	buf_put(out, (struct bytes){ text.data + from, text.len - from });
 	buf_put_char(out, '"');
 }
 

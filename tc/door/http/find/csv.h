@@ -6,7 +6,10 @@
  *
  * A spreadsheet takes a cell for a formula, a number or a date by its content, quoted or
  * not. So a string that could be one gets an apostrophe in front. So does one that begins
- * with an apostrophe: a program that removes one leading apostrophe has the exact text.
+ * with an apostrophe, so that a program can restore the exact text.
+ *
+ * A spreadsheet that splits at semicolons or tabs ignores our quotes, so a formula after
+ * one of these, or after a line break, gets an apostrophe as well.
  *
  * Pure.
  */

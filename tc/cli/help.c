@@ -32,12 +32,12 @@
 	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"        \
 	"  --until TIME        begun before this time\n"
 
-#define AUDIT_HELP                                                               \
-	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n" \
-	"  --action ACTION     only this action: retry, resolve, login, …\n"   \
-	"  --xid XID           only this transaction\n"                          \
-	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"   \
-	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"    \
+#define AUDIT_HELP                                                                  \
+	"  --actor ACTOR       only this actor, such as alice or \"token ci\"\n"    \
+	"  --action ACTION     only this action: retry, resolve, login, …\n"      \
+	"  --xid XID           only this transaction (for jobs, see its history)\n" \
+	"  --since TIME        at or after this time: 10s or 2h ago, 14:30,\n"      \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"       \
 	"  --until TIME        before this time\n"
 
 #define EXPORT_HELP                                                                 \

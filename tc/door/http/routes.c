@@ -42,8 +42,8 @@ const struct http_route http_routes[] = {
 	  .serve = http_incidents },
 	{ "GET", "/api/v1/events?", false, ACTION_READ, .serve = http_events },
 
-	{ "POST", "/api/v1/batch?", false, ACTION_OPERATE,
-	  .serve = http_batch },
+	{ "POST", "/api/v1/batch?", false, ACTION_OPERATE, .serve = http_batch,
+	  .reply = http_batched, .give_up = http_batch_give_up },
 	{ "GET", "/api/v1/jobs", false, ACTION_READ, .serve = http_job_list,
 	  .waits_for_store = true },
 	{ "POST", "/api/v1/jobs?", false, ACTION_OPERATE,

@@ -66,6 +66,8 @@ http_serve_fn http_agents;
 http_serve_fn http_audit;
 /* http/route/batch.c */
 http_serve_fn http_batch;
+http_reply_fn http_batched;
+http_give_up_fn http_batch_give_up;
 /* http/route/branch.c */
 http_serve_fn http_branch;
 http_reply_fn http_branched;

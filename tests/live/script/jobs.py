@@ -124,12 +124,17 @@ def all_means_all():
 
     rare = api.send(2, "rare")
     check("a few among many are found", set(api.results(api.dry_run("stop", name="rare"))) == rare)
+    entries = api("audit")["audit"]
+    check("each job is one audit entry", [e["action"] for e in entries[:4]] ==
+          ["resume", "retry", "stop", "token_create"] and
+          entries[2]["change"]["job"] == job["id"] and entries[2]["reason"] == "ticket 7", entries)
     batch = api("batch", {"action": "stop", "filter": {"name": "pay"}, "limit": 1000, **WHY})
     check("a batch", batch["done"] == api.count("stopped=1") == 1000 and batch["more"])
-    entries = api("audit")["audit"]
-    check("each job and batch is one audit entry", [e["action"] for e in entries[:5]] ==
-          ["stop", "resume", "retry", "stop", "token_create"] and
-          entries[3]["change"]["job"] == job["id"] and entries[3]["reason"] == "ticket 7", entries)
+    for result in batch["results"][-3:]:  # audit_max may have pruned earlier ones
+        entries = api("audit?xid=" + result["xid"])["audit"]
+        check("a batch has an audit entry per transaction",
+              [(e["action"], e["xid"], e["done"]) for e in entries] ==
+              [("stop", result["xid"], True)], entries)
 
     first, second = api.dry_run("retry", name="pay"), api.dry_run("resume", name="pay")
     for _ in range(20):  # until the cancel is faster than the job

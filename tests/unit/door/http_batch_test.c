@@ -8,27 +8,6 @@
 
 #define BATCH "/api/v1/batch"
 
-#define ASKED_MAX 4
-
-/* What the core is asked, and what it says. */
-static struct {
-	struct request asked[ASKED_MAX];
-	struct reply replies[ASKED_MAX];
-	int errors[ASKED_MAX];
-	size_t n;
-} applied;
-
-static int fake_apply(void *ctx, const struct request *request,
-		      struct reply *reply)
-{
-	size_t i = applied.n++ % ASKED_MAX;
-
-	(void)ctx;
-	applied.asked[i] = *request;
-	*reply = applied.replies[i];
-	return applied.errors[i];
-}
-
 /* 10, 11 and 13 hang, 12 does not. */
 static int setup(void **state)
 {
@@ -41,8 +20,6 @@ static int setup(void **state)
 			.revision = 100 + i,
 		};
 	world.n_gtx = 4;
-	world_port.apply = fake_apply;
-	memset(&applied, 0, sizeof applied);
 	return 0;
 }
 
@@ -51,41 +28,43 @@ static void batch(const char *query, const char *body)
 	static char path[100];
 
 	(void)snprintf(path, sizeof path, "%s%s", BATCH, query);
-	applied.n = 0;
 	begin("POST", path, body);
 }
 
-static void expect_asked(size_t i, uint64_t number, enum request_type type,
-			 bool dry_run)
+/* What the core is asked now. */
+static void expect_asked(uint64_t number, enum request_type type, bool dry_run)
 {
-	const struct request *request = &applied.asked[i];
 	char xid[40];
 
 	(void)snprintf(xid, sizeof xid, "10.0.0.1:8091:%d", (int)number);
-	assert_true(i < applied.n);
-	EXPECT_BYTES(request->xid, xid);
-	EXPECT_BYTES(request->actor, "local");
-	assert_int_equal(request->type, type);
-	assert_int_equal(request->revision, 90 + number);
-	assert_int_equal(request->dry_run, dry_run);
+	EXPECT_BYTES(x.request.xid, xid);
+	EXPECT_BYTES(x.request.actor, "local");
+	assert_int_equal(x.request.type, type);
+	assert_int_equal(x.request.revision, 90 + number);
+	assert_int_equal(x.request.dry_run, dry_run);
 }
 
-static void test_each_has_a_result_and_all_one_audit_entry(void **state)
+static void test_each_is_ordered_after_the_one_before(void **state)
 {
 	(void)state;
-	applied.replies[0] = (struct reply){ .status = GTX_COMMIT_RETRYING };
-	applied.replies[1] = (struct reply){ .err = E_CONFLICT,
-					     .status = GTX_BEGIN,
-					     .text = BYTES("look again") };
-	applied.replies[2] = (struct reply){ .err = E_NOTFOUND };
 	batch("", "{\"action\":\"retry\",\"filter\":{\"hung\":true},"
 		  "\"expect\":3,\"reason\":\"back\"}");
-	assert_int_equal(run(), 200);
-	expect_asked(0, 10, RQ_RETRY, false);
-	expect_asked(1, 11, RQ_RETRY, false);
-	expect_asked(2, 13, RQ_RETRY, false);
-	EXPECT_BYTES(applied.asked[0].reason, "back");
-	EXPECT_SAYS(
+	assert_int_equal(run(), 0);
+	expect_asked(10, RQ_RETRY, false);
+	EXPECT_BYTES(x.request.reason, "back");
+	assert_int_equal(tell((struct reply){ .type = RQ_RETRY,
+					      .status = GTX_COMMIT_RETRYING }),
+			 0);
+	expect_asked(11, RQ_RETRY, false);
+	assert_int_equal(tell((struct reply){ .type = RQ_RETRY,
+					      .err = E_CONFLICT,
+					      .status = GTX_BEGIN,
+					      .revision = 7,
+					      .text = BYTES("look again") }),
+			 0);
+	expect_asked(13, RQ_RETRY, false);
+	EXPECT_TOLD(
+		200,
 		"{\"matched\":3,\"done\":1,\"refused\":2,\"more\":false,"
 		"\"dry_run\":false,\"results\":["
 		"{\"xid\":\"10.0.0.1:8091:10\",\"ok\":true,"
@@ -94,12 +73,8 @@ static void test_each_has_a_result_and_all_one_audit_entry(void **state)
 		"\"status\":\"Begin\",\"problem\":\"changed\","
 		"\"detail\":\"look again\"},"
 		"{\"xid\":\"10.0.0.1:8091:13\",\"ok\":false,\"status\":null,"
-		"\"problem\":\"transaction_not_found\",\"detail\":");
-	assert_int_equal(world.kept, 1);
-	assert_string_equal(world.audit,
-			    "local|retry|back|{\"filter\":{\"hung\":true},"
-			    "\"matched\":3,\"done\":1,\"refused\":2,"
-			    "\"changes\":[\"batch: 1 done, 2 refused\"]}|0");
+		"\"problem\":\"transaction_not_found\",\"detail\":",
+		.type = RQ_RETRY, .err = E_NOTFOUND);
 	end();
 }
 
@@ -108,11 +83,12 @@ static void test_a_dry_run_orders_nothing_and_counts(void **state)
 	(void)state;
 	batch("?dry_run=1",
 	      "{\"action\":\"give-up\",\"filter\":{},\"limit\":1}");
-	assert_int_equal(run(), 200);
-	expect_asked(0, 10, RQ_GIVE_UP, true);
-	EXPECT_SAYS("{\"matched\":4,\"done\":1,\"refused\":0,\"more\":true,"
-		    "\"dry_run\":true,");
-	assert_int_equal(world.kept, 0);
+	assert_int_equal(run(), 0);
+	expect_asked(10, RQ_GIVE_UP, true);
+	EXPECT_TOLD(200,
+		    "{\"matched\":4,\"done\":1,\"refused\":0,\"more\":true,"
+		    "\"dry_run\":true,",
+		    .type = RQ_GIVE_UP, .status = GTX_COMMIT_FAILED);
 	end();
 }
 
@@ -136,8 +112,8 @@ static void test_every_action_has_its_order(void **state)
 			       "{\"hung\":\"1\"},\"reason\":\"r\"}",
 			       actions[i].name);
 		batch("", body);
-		assert_int_equal(run(), 200);
-		expect_asked(0, 10, actions[i].type, false);
+		assert_int_equal(run(), 0);
+		expect_asked(10, actions[i].type, false);
 		end();
 	}
 }
@@ -157,7 +133,7 @@ static void test_others_than_expected_are_left_alone(void **state)
 		expect_post(BATCH, body, 409,
 			    "the filter matches 3 transactions now");
 	}
-	assert_int_equal(applied.n, 0);
+	assert_int_equal(world.events, 0);
 }
 
 static void test_nobody_fits(void **state)
@@ -181,7 +157,7 @@ static void test_the_filter_is_that_of_the_list(void **state)
 	      "\"hung\":true,\"stopped\":\"1\",\"application\":\"a\","
 	      "\"name\":\" n\",\"text\":\"t\",\"resource\":\"r\","
 	      "\"age_ms_min\":5,\"age_ms_max\":\"9\"}}");
-	assert_int_equal(run(), 200);
+	assert_int_equal(run(), 0);
 	assert_int_equal(world.filter.status, GTX_COMMIT_FAILED);
 	assert_int_equal(world.filter.kinds, 1u << KIND_PLAIN);
 	assert_int_equal(world.filter.modes, 1u << MODE_AT);
@@ -258,24 +234,30 @@ static void test_an_order_that_is_not_clear_is_not_given(void **state)
 static void test_an_end_in_the_midst_is_told(void **state)
 {
 	(void)state;
-	applied.errors[1] = E_CLOSED;
 	batch("", "{\"action\":\"retry\",\"filter\":{\"hung\":true},"
 		  "\"reason\":\"r\"}");
-	assert_int_equal(run(), 200);
-	EXPECT_SAYS("{\"matched\":3,\"done\":1,\"refused\":1,\"more\":true,");
+	assert_int_equal(run(), 0);
+	assert_int_equal(tell((struct reply){ .type = RQ_RETRY }), 0);
+	EXPECT_TOLD(200,
+		    "{\"matched\":3,\"done\":1,\"refused\":1,\"more\":true,",
+		    .type = RQ_RETRY, .err = E_CLOSED);
 	EXPECT_SAYS("\"problem\":\"closing\"");
-	assert_int_equal(applied.n, 2);
 	end();
 }
 
-static void test_a_batch_that_cannot_be_stored_is_unknown(void **state)
+static void test_what_is_not_known_in_time_is_told(void **state)
 {
 	(void)state;
-	world.keep_error = E_CLOSED;
-	expect_post(BATCH,
-		    "{\"action\":\"retry\",\"filter\":{\"hung\":true},"
-		    "\"reason\":\"r\"}",
-		    504, "\"code\":\"outcome_unknown\"");
+	batch("", "{\"action\":\"retry\",\"filter\":{\"hung\":true},"
+		  "\"reason\":\"r\"}");
+	assert_int_equal(run(), 0);
+	assert_int_equal(x.call.wait_ms, 300);
+	assert_int_equal(tell((struct reply){ .type = RQ_RETRY }), 0);
+	http_give_up(&x.call, &x.answer);
+	assert_int_equal(x.answer.status, 504);
+	EXPECT_SAYS("1 done, 0 refused, outcome unknown for 10.0.0.1:8091:11, "
+		    "1 not started");
+	end();
 }
 
 static void test_out_of_memory_is_said(void **state)
@@ -284,7 +266,7 @@ static void test_out_of_memory_is_said(void **state)
 	sweep_call("POST", BATCH "?dry_run=1",
 		   "{\"action\":\"retry\",\"filter\":{\"hung\":true,"
 		   "\"name\":\"\"},\"reason\":\"r\"}",
-		   200);
+		   0);
 }
 
 #define TEST(f) cmocka_unit_test_setup(f, setup)
@@ -292,7 +274,7 @@ static void test_out_of_memory_is_said(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		TEST(test_each_has_a_result_and_all_one_audit_entry),
+		TEST(test_each_is_ordered_after_the_one_before),
 		TEST(test_a_dry_run_orders_nothing_and_counts),
 		TEST(test_every_action_has_its_order),
 		TEST(test_others_than_expected_are_left_alone),
@@ -300,7 +282,7 @@ int main(void)
 		TEST(test_the_filter_is_that_of_the_list),
 		TEST(test_an_order_that_is_not_clear_is_not_given),
 		TEST(test_an_end_in_the_midst_is_told),
-		TEST(test_a_batch_that_cannot_be_stored_is_unknown),
+		TEST(test_what_is_not_known_in_time_is_told),
 		TEST(test_out_of_memory_is_said),
 	};
 

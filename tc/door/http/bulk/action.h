@@ -2,12 +2,12 @@
 #define TC_DOOR_HTTP_BULK_ACTION_H
 
 /*
- * One operator action on many transactions: the parts that batches (route/batch.c) and
- * bulk jobs (bulk_job.h) share.
+ * One operator action on many transactions. Batches (route/batch.c) and bulk jobs
+ * (bulk_job.h) share the parsing of the request; only jobs use bulk_apply().
  *
- * bulk_apply() returns an outcome before it is durable. Its caller keeps a forced row or
- * audit entry in the same loop iteration, so that the store writes both or neither, and
- * shows the outcome only when that is durable.
+ * bulk_apply() returns an outcome before it is durable. Its caller keeps a forced row in
+ * the same loop iteration, so that the store writes both or neither, and shows the
+ * outcome only when that is durable.
  */
 
 #include "tc/door/http/api.h"

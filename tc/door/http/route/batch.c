@@ -1,26 +1,25 @@
 #include "tc/door/http/routes.h"
 
 #include "base/credential.h"
-#include "base/log.h"
 #include "base/xid.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/bulk/action.h"
 #include "tc/door/http/filter.h"
 #include "tc/door/http/order.h"
 #include "tc/door/http/reply.h"
-#include "tc/door/http/view.h"
 
 /*
  * POST /api/v1/batch {"action","filter","limit","expect","reason"}: one action on up to
  * 1,000 matching transactions, with their results in the response. `expect` is the count
  * of a dry run; if another number matches now, nothing is done.
  *
- * The actions and their one audit entry go into the same batch of the store, and the
- * response waits for that.
+ * The actions run one after another as ordinary requests, so each has its own audit
+ * entry. Unlike a job's single entry, that is part of this route's released contract.
  */
 
 #define BATCH_LIMIT 100
 #define BATCH_MAX   1000
+#define EACH_MS     100 /* added to the request's timeout, per transaction */
 #define EXPECT_MAX  UINT32_MAX
 
 static const struct field members[] = {
@@ -31,12 +30,15 @@ static const struct field members[] = {
 	FIELD(struct bulk_body, reason, FIELD_TEXT, false, REASON_MAX),
 };
 
+/* In the call's arena. */
 struct batch {
-	const struct bulk_action *action;
 	struct request order;
-	struct bulk_item *items; /* in the call's arena */
-	size_t n, room;
+	struct bulk_item *items;
+	size_t n, room, next;
 	size_t matched, done, refused;
+	bool closing; /* the remaining actions are not started */
+	struct buf text;
+	struct json results;
 };
 
 /* What was not looked at before must be small, or meant. */
@@ -95,86 +97,110 @@ static bool collect(const struct http_api *api, struct http_call *call,
 	return true;
 }
 
-/* If the coordinator is stopping, the rest is not begun and gets no result. */
-static void apply_batch(const struct door_port *port, struct arena *arena,
-			struct batch *b)
+static enum http_verdict end_batch(struct batch *b, struct http_answer *answer)
 {
-	int rc = OK;
+	struct json j = http_answer_json(answer, 200);
 
-	for (size_t i = 0; i < b->n && rc != E_CLOSED; i++) {
-		struct bulk_item *item = &b->items[i];
-
-		rc = bulk_apply(port, arena, &b->order, item);
-		if (rc != OK) {
-			item->outcome = BULK_REFUSED;
-			item->err = rc;
-		}
-		b->done += item->outcome != BULK_REFUSED;
-		b->refused += item->outcome == BULK_REFUSED;
-	}
-}
-
-/* OK or E_CLOSED. Without memory the entry has no detail. */
-static int audit_batch(const struct door_port *port, struct arena *arena,
-		       const struct batch *b, struct bytes filter)
-{
-	struct effect fx = { .type = FX_AUDIT, .forced = true };
-	struct buf detail, sentence, xid;
-	struct json j;
-
-	buf_init(&xid, &arena->as_mem);
-	if (b->n == 1)
-		xid_format(&xid, port->coordinator, b->items[0].number);
-	buf_init(&sentence, &arena->as_mem);
-	buf_printf(&sentence, "batch: %zu done, %zu refused", b->done,
-		   b->refused);
-	buf_init(&detail, &arena->as_mem);
-	json_init(&j, &detail);
+	json_end(&b->results);
 	json_object(&j, NULL);
-	json_raw(&j, "filter", filter);
 	json_number(&j, "matched", b->matched);
 	json_number(&j, "done", b->done);
 	json_number(&j, "refused", b->refused);
-	json_array(&j, "changes");
-	json_text(&j, NULL, bytes_of(buf_text(&sentence)));
+	json_bool(&j, "more", b->done + b->refused < b->matched);
+	json_bool(&j, "dry_run", b->order.dry_run);
+	json_raw(&j, "results", buf_bytes(&b->text));
 	json_end(&j);
-	json_end(&j);
-	fx.audit = (struct audit){
-		.wall_ms = port->wall_ms(port->ctx),
-		.actor = b->order.actor,
-		.action = bytes_of(b->action->audit_name),
-		.xid = bytes_of(buf_text(&xid)),
-		.reason = b->order.reason,
-		.detail = bytes_of(buf_text(&detail)),
-		.err = b->done > 0 ? OK : b->items[0].err,
-	};
-	LOG_INFO("batch applied", LOG_S("action", b->action->name),
-		 LOG_U("done", b->done), LOG_U("refused", b->refused),
-		 LOG_B("actor", b->order.actor),
-		 LOG_B("reason", b->order.reason));
-	return port->keep(port->ctx, &fx, 1);
+	if (buf_error(&b->text) != OK)
+		answer->body.error = E_NOMEM;
+	return HTTP_ANSWERED;
 }
 
-static void put_result(struct json *j, struct bytes coordinator,
-		       const struct batch *b, const struct bulk_item *item)
+static struct bytes xid_of(const struct http_api *api, struct http_call *call,
+			   uint64_t number)
 {
+	struct buf xid;
+
+	buf_init(&xid, &call->arena->as_mem);
+	xid_format(&xid, api->port->coordinator, number);
+	return buf_error(&xid) == OK ? buf_bytes(&xid) : (struct bytes){ 0 };
+}
+
+static enum http_verdict ask_next(const struct http_api *api,
+				  struct http_call *call,
+				  struct http_answer *answer,
+				  struct request *request)
+{
+	struct batch *b = call->work;
+
+	if (b->next == b->n || b->closing)
+		return end_batch(b, answer);
+	*request = b->order;
+	request->xid = xid_of(api, call, b->items[b->next].number);
+	request->revision = b->items[b->next].revision;
+	call->xid = request->xid;
+	if (request->xid.len > 0)
+		return HTTP_ASKED;
+	/* No memory for a name: what was done is told all the same. */
+	b->closing = true;
+	return end_batch(b, answer);
+}
+
+static void put_result(struct batch *b, struct bytes xid,
+		       const struct reply *reply)
+{
+	struct json *j = &b->results;
+	bool known = reply->err == OK || reply->err == E_STATE ||
+		     reply->err == E_CONFLICT;
+	enum http_problem problem;
+
 	json_object(j, NULL);
-	view_xid(j, "xid", coordinator, item->number);
-	json_bool(j, "ok", item->outcome != BULK_REFUSED);
-	if (item->has_status)
+	json_text(j, "xid", xid);
+	json_bool(j, "ok", reply->err == OK);
+	if (known)
 		json_text(j, "status",
-			  bytes_of(gtx_status_name((int)item->status)));
+			  bytes_of(gtx_status_name((int)reply->status)));
 	else
 		json_null(j, "status");
-	if (item->outcome == BULK_REFUSED) {
-		json_text(j, "problem",
-			  bytes_of(bulk_problem_code(b->order.type, item)));
+	if (reply->err != OK) {
+		problem = http_problem_of(reply, PROBLEM_NO_TRANSACTION);
+		json_text(j, "problem", bytes_of(http_problem_code(problem)));
 		json_masked(j, "detail",
-			    item->detail.len > 0
-				    ? item->detail
-				    : bytes_of(err_name(item->err)));
+			    reply->text.len > 0
+				    ? reply->text
+				    : bytes_of(err_name(reply->err)));
 	}
 	json_end(j);
+}
+
+enum http_verdict http_batched(const struct http_api *api,
+			       struct http_call *call,
+			       const struct reply *reply,
+			       struct http_answer *answer,
+			       struct request *request)
+{
+	struct batch *b = call->work;
+
+	REQUIRE(b && b->next < b->n);
+	b->next++;
+	b->done += reply->err == OK;
+	b->refused += reply->err != OK;
+	b->closing = reply->err == E_CLOSED;
+	put_result(b, call->xid, reply);
+	return ask_next(api, call, answer, request);
+}
+
+void http_batch_give_up(const struct http_call *call,
+			struct http_answer *answer)
+{
+	const struct batch *b = call->work;
+
+	REQUIRE(b);
+	http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
+		     "the batch timed out: %zu done, %zu refused, outcome "
+		     "unknown for %.*s, %zu not started; the audit log "
+		     "lists the completed actions",
+		     b->done, b->refused, SHORT(call->xid),
+		     b->n - b->next - (b->next < b->n));
 }
 
 enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
@@ -184,38 +210,22 @@ enum http_verdict http_batch(const struct http_api *api, struct http_call *call,
 	struct bulk_body body = { .limit = BATCH_LIMIT,
 				  .expect = UINT64_MAX,
 				  .verbatim = true };
-	struct batch b = { .n = 0 };
+	struct batch *b = arena_alloc(call->arena, sizeof *b);
 	struct gtx_filter filter;
-	struct json j;
 
-	(void)request;
-	if (!order_query(call, answer, &b.order.dry_run) ||
-	    !body_read(call, answer, members, ARRAY_LEN(members), &body))
+	if (!b)
+		return http_no_memory(answer);
+	*b = (struct batch){ .n = 0 };
+	if (!order_query(call, answer, &b->order.dry_run) ||
+	    !body_read(call, answer, members, ARRAY_LEN(members), &body) ||
+	    !bulk_body_take(api, call, answer, &body, &filter, &b->order) ||
+	    !check_filter(call, answer, &body, &filter, b->order.dry_run) ||
+	    !collect(api, call, answer, b, &filter, &body))
 		return HTTP_ANSWERED;
-	b.action = bulk_body_take(api, call, answer, &body, &filter, &b.order);
-	if (!b.action ||
-	    !check_filter(call, answer, &body, &filter, b.order.dry_run) ||
-	    !collect(api, call, answer, &b, &filter, &body))
-		return HTTP_ANSWERED;
-	apply_batch(api->port, call->arena, &b);
-	if (b.n > 0 && !b.order.dry_run &&
-	    audit_batch(api->port, call->arena, &b, body.filter) != OK) {
-		http_problem(answer, PROBLEM_OUTCOME_UNKNOWN,
-			     "the coordinator stopped during the batch; the "
-			     "audit log shows whether it was applied");
-		return HTTP_ANSWERED;
-	}
-	j = http_answer_json(answer, 200);
-	json_object(&j, NULL);
-	json_number(&j, "matched", b.matched);
-	json_number(&j, "done", b.done);
-	json_number(&j, "refused", b.refused);
-	json_bool(&j, "more", b.done + b.refused < b.matched);
-	json_bool(&j, "dry_run", b.order.dry_run);
-	json_array(&j, "results");
-	for (size_t i = 0; i < b.done + b.refused; i++)
-		put_result(&j, api->port->coordinator, &b, &b.items[i]);
-	json_end(&j);
-	json_end(&j);
-	return HTTP_ANSWERED;
+	buf_init(&b->text, &call->arena->as_mem);
+	json_init(&b->results, &b->text);
+	json_array(&b->results, NULL);
+	call->work = b;
+	call->wait_ms = b->n * EACH_MS;
+	return ask_next(api, call, answer, request);
 }

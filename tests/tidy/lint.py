@@ -9,6 +9,7 @@ if they say anything.
 clang's analyzer takes seconds for a file, so it looks at those that the last COMMITS
 changed. With ANALYZE=all it looks at each.
 """
+import json
 import os
 import re
 import shutil
@@ -90,6 +91,15 @@ def changed_lately(root, files):
         text=True).stdout.splitlines()}
 
 
+def write_one_command_per_file(build, folder):
+    """clang-tidy runs all commands of a file in one process. Its va_list checker keeps
+    pointers from the first, and in later ones takes a random function for va_start."""
+    with open(os.path.join(build, "compile_commands.json")) as f:
+        commands = {entry["file"]: entry for entry in reversed(json.load(f))}
+    with open(os.path.join(folder, "compile_commands.json"), "w") as f:
+        json.dump(list(commands.values()), f)
+
+
 def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
@@ -98,11 +108,13 @@ def lint_c(root, build, files):
     lately = changed_lately(root, files)
 
     def one(path):
-        return run(["clang-tidy", "-p", build, "--quiet", *known,
+        return run(["clang-tidy", "-p", database, "--quiet", *known,
                     "--checks=" + CLANG_TIDY +
                     (ANALYZER if path in lately else ""), "--config={}",
                     "--warnings-as-errors=*", *MODELS, path], root)
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
+    with tempfile.TemporaryDirectory(prefix="lint-") as database, \
+            ThreadPoolExecutor(os.cpu_count()) as pool:
+        write_one_command_per_file(build, database)
         yield from pool.map(one, files)
 
 

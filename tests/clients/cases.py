@@ -224,7 +224,7 @@ def lost_responses_repeat_nothing(s):
                   commit=[lose_request, lose_response])
     xid, _ = s.run(block(s.tcc(name), name=name), servers=[relay.url])
     same((s.tc.outcome(xid), s.effects(name)), ("Committed", ["confirm", "try"]))
-    same(len(s.tc.api("transactions/" + xid)["branches"]), 1)
+    same(len(until("it is archived", lambda: s.tc.api("transactions/" + xid)["branches"])), 1)
     same(until("it is listed", lambda: s.tc.named(name)), {xid})
 
 

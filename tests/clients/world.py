@@ -139,8 +139,8 @@ class Coordinator(Process):
 
     def named(self, name):
         """The xids of all transactions with that name."""
-        return {t["xid"] for state in ("unfinished", "finished") for t in self.api(
-            f"transactions?state={state}&name={name}")["transactions"]}
+        return {t["xid"] for t in self.api(
+            f"transactions?state=all&name={name}")["transactions"]}
 
 
 class Mock:

@@ -40,10 +40,12 @@ struct world {
 	int refuse, fail; /* so many are */
 };
 
+/* With a delay of asynchronous writes, a kill could revive the previous test's message,
+ * whose consumer is closed. */
 static void start_daemon(struct world *w)
 {
 	assert_true(treatyd_start(&w->d, "--retry-first=20ms",
-				  "--retry-max=200ms", NULL));
+				  "--retry-max=200ms", "--lazy=0ms", NULL));
 }
 
 static int up(void **state)

@@ -20,7 +20,12 @@ void xa_both_leave_no_trace(struct xa_world *w)
 	assert_int_equal(treaty_commit(w->tx), TREATY_E_STATE);
 	xa_release(w);
 	assert_int_equal(xa_count(w, XA_CHANGED), 5);
-	treaty_xa_stats(w->xa, &stats);
+	/* A worker counts a branch only after the server has finished it. */
+	for (uint64_t end = live_now_ms() + PATIENCE_MS;; live_nap(5)) {
+		treaty_xa_stats(w->xa, &stats);
+		if (stats.finished >= 2 || live_now_ms() > end)
+			break;
+	}
 	assert_int_equal(stats.prepared, 2);
 	assert_int_equal(stats.finished, 2);
 	assert_int_equal(stats.pinned, 0);

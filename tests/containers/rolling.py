@@ -212,7 +212,7 @@ def play(scenario, first_program, network, folder, server):
 def treatyd_0_2_0():
     if "TREATYD_0_2_0" in os.environ:
         return Path(os.environ["TREATYD_0_2_0"])
-    sys.path.append(str(ROOT / "tests/bench"))
+    sys.path.insert(0, str(ROOT / "tests/bench"))  # first, because the demo has a group.py too
     from compare import build_baseline
     program = build_baseline(BUILD, RELEASE_0_2_0)
     check("release 0.2.0 builds", program)

@@ -200,12 +200,25 @@ void parse_refuse(struct parser *p, const char *reason)
 	p->st->reason_at = p->pos < p->end ? peek_token(p)->at : p->st->span.at;
 }
 
+const char *parse_limit_text(struct parser *p, const char *before, size_t limit,
+			     const char *after)
+{
+	struct buf b;
+
+	buf_init(&b, &p->arena->as_mem);
+	buf_printf(&b, "%s the limit of %zu %s", before, limit, after);
+	p->nomem |= buf_error(&b) != OK;
+	return buf_text(&b);
+}
+
 bool nest_enter(struct parser *p)
 {
 	if (p->depth >= p->options->depth_max)
 		return parse_fail(
-			p, "fewer nested brackets and queries (the limit "
-			   "is reached)");
+			p,
+			parse_limit_text(
+				p, "fewer nested brackets and queries, within",
+				p->options->depth_max, "levels"));
 	p->depth++;
 	return true;
 }

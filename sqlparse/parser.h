@@ -85,6 +85,9 @@ void parse_refuse(struct parser *p, const char *reason);
 /* One level deeper; fails at the limit. nest_leave() after each true. */
 bool nest_enter(struct parser *p);
 void nest_leave(struct parser *p);
+/* "BEFORE the limit of LIMIT AFTER", in the arena. Sets .nomem on failure. */
+const char *parse_limit_text(struct parser *p, const char *before, size_t limit,
+			     const char *after);
 
 /* The span of the tokens [from, to). */
 struct sql_span span_of(const struct parser *p, size_t from, size_t to);

@@ -282,6 +282,7 @@ static bool all_statements(struct parser *p, const struct tokens *cut)
 	size_t from = 0;
 
 	for (;;) {
+		const char *error = NULL;
 		size_t to;
 
 		while (p->tokens[from].kind == T_SEMICOLON)
@@ -289,12 +290,19 @@ static bool all_statements(struct parser *p, const struct tokens *cut)
 		if (p->tokens[from].kind == T_END)
 			return true;
 		to = statement_end(p, from);
-		if (p->tokens[to].kind == T_BAD)
-			return broken_statement(p, from, to, cut->error);
-		if (p->script->n_statements >= p->options->statements_max)
-			return broken_statement(p, from, to,
-						"more statements than the "
-						"limit allows");
+		if (p->tokens[to].kind == T_BAD && to >= p->options->tokens_max)
+			error = parse_limit_text(p, "more tokens than",
+						 p->options->tokens_max,
+						 "in one text; split it");
+		else if (p->tokens[to].kind == T_BAD)
+			error = cut->error;
+		else if (p->script->n_statements >= p->options->statements_max)
+			error = parse_limit_text(p, "more statements than",
+						 p->options->statements_max,
+						 "in one text; split it");
+		if (error)
+			return !p->nomem &&
+			       broken_statement(p, from, to, error);
 		if (!one_statement(p, from, to))
 			return false;
 		from = to;
@@ -312,10 +320,14 @@ static int parse(struct sql_script *s, const struct sql_options *options,
 	int rc;
 
 	if (text.len > options->text_max) {
+		const char *reason = parse_limit_text(
+			&p, "the text is longer than", options->text_max,
+			"bytes; split it, or pass long values as parameters");
+
 		p.st = add_statement(&p);
-		if (!p.st)
+		if (!p.st || p.nomem)
 			return E_NOMEM;
-		give_up(p.st, "the text is longer than the limit allows", 0);
+		give_up(p.st, reason, 0);
 		return OK;
 	}
 	s->text = arena_bytes(&own->arena, text);

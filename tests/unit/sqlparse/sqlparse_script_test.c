@@ -162,12 +162,15 @@ static void test_limits_are_said(void **state)
 	struct sql_options statements = { .statements_max = 2 };
 
 	(void)state;
-	assert_refused(SQL_MYSQL, &text, BYTES("SELECT 1234"), "longer");
+	assert_refused(SQL_MYSQL, &text, BYTES("SELECT 1234"),
+		       "limit of 10 bytes");
 	assert_refused(SQL_MYSQL, &tokens, BYTES("SELECT 1, 2, 3"),
-		       "more tokens");
+		       "more tokens than the limit of 4 ");
 	assert_refused(SQL_MYSQL, &statements,
 		       BYTES("SELECT 1; SELECT 2; SELECT 3"),
-		       "more statements");
+		       "more statements than the limit of 2 ");
+	assert_refused(SQL_MYSQL, &(struct sql_options){ .depth_max = 3 },
+		       BYTES("SELECT ((((1))))"), "limit of 3 levels");
 }
 
 /* `text`, `n` times. */

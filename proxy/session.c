@@ -435,7 +435,7 @@ void session_set_key(struct session *s, struct bytes key)
 	(void)pthread_mutex_unlock(&s->proxy->lock);
 }
 
-void session_cancel(struct session *s, struct bytes key)
+void session_cancel(struct session *s, struct bytes key, uint64_t ticket)
 {
 	struct proxy *p = s->proxy;
 
@@ -448,7 +448,7 @@ void session_cancel(struct session *s, struct bytes key)
 		    key.len > 0 &&
 		    bytes_equal(key,
 				(struct bytes){ other->key, other->key_len }))
-			at_gate_cancel(other->gate);
+			at_gate_cancel(other->gate, ticket);
 	}
 	(void)pthread_mutex_unlock(&p->lock);
 }

@@ -123,6 +123,6 @@ MUST_CHECK int session_set_xid(struct session *s,
  * connection id. Ignored if it is longer than SESSION_KEY_MAX. */
 void session_set_key(struct session *s, struct bytes key);
 /* at_gate_cancel() on the session of the same upstream that has this key. */
-void session_cancel(struct session *s, struct bytes key);
+void session_cancel(struct session *s, struct bytes key, uint64_t ticket);
 
 #endif

@@ -327,6 +327,11 @@ static int forward_login(struct myproxy *c, const struct mywire_login *login,
 	const bool tls = s->upstream->tls_mode != UPSTREAM_TLS_OFF &&
 			 server & MYWIRE_SSL;
 
+	/* Such a client would compress its first command, and wait for ever. */
+	if (login->capabilities & (MYWIRE_COMPRESS | MYWIRE_ZSTD))
+		return fail_login(
+			c, ER_HANDSHAKE_ERROR, "08S01",
+			"the client asks for compression, which the proxy does not offer; turn it off in the driver");
 	c->capabilities = login->capabilities & offered;
 	/* Servers heed this one even if they have not announced it. */
 	c->multi_statements = login->capabilities & MYWIRE_MULTI_STATEMENTS;

@@ -237,7 +237,7 @@ static bool ends_transaction(const struct myproxy *c,
 }
 
 static void note_effects(struct myproxy *c, const struct mywire_text *text,
-			 bool was_open)
+			 bool was_open, uint64_t cancel_ticket)
 {
 	const bool failed = myproxy_last_is_error(c);
 	char id[24];
@@ -248,7 +248,7 @@ static void note_effects(struct myproxy *c, const struct mywire_text *text,
 	if (text->kind == MYWIRE_TEXT_KILL_QUERY && !failed) {
 		(void)snprintf(id, sizeof id, "%llu",
 			       (unsigned long long)text->connection_id);
-		session_cancel(c->s, bytes_of(id));
+		session_cancel(c->s, bytes_of(id), cancel_ticket);
 	}
 	if (ends_transaction(c, text, was_open))
 		xid_state_transaction_ended(&c->s->xid);
@@ -259,6 +259,7 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 {
 	const struct sql_options options = myproxy_sql_options(c);
 	struct mywire_statement *st = request->statement;
+	uint64_t cancel_ticket = 0;
 	bool was_open;
 
 	mywire_read_text(&request->text, &mem_heap, &options,
@@ -278,6 +279,8 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 	was_open = myproxy_status(c) & MYWIRE_IN_TRANSACTION;
 	if (st && (request->execute.has_types || request->bulk.has_types))
 		st->server_lacks_types = !request->malformed;
+	if (request->text.kind == MYWIRE_TEXT_KILL_QUERY)
+		cancel_ticket = at_gate_cancel_ticket();
 	route_statement(c, request);
 	/* The server would add unused long data to that of the next execution. */
 	if (st && st->server_has_long_data) {
@@ -289,7 +292,7 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 	if (st)
 		mywire_statements_drop_long(&c->statements, st);
 	if (c->broken == OK)
-		note_effects(c, &request->text, was_open);
+		note_effects(c, &request->text, was_open, cancel_ticket);
 	myproxy_finish(c);
 	return c->broken;
 }

@@ -113,6 +113,9 @@ struct pg_bound {
 	struct pg_statement *statement;
 	const struct pg_bind *bind;
 	bool in_batch; /* more than a Sync follows */
+	/* The types of the replies that the client awaits before those of Execute:
+	 * ParseComplete and BindComplete. May be NULL. */
+	const char *unanswered;
 	/* Set by pg_engine_execute() if further executions of the statement may be sent
 	 * together: the engine's text, to be freed by the caller. */
 	char *repeatable;

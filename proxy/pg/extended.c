@@ -186,6 +186,7 @@ static enum pg_step execute_at_once(struct pg_connection *c,
 		define_unnamed(c, c->held);
 	pg_portal_drop(&c->tracker.names,
 		       pg_portal_find(&c->tracker.names, e->bind.portal));
+	bound->unanswered = parses ? "12" : "2";
 	portal = run_in_engine(c, bound);
 	if (!portal) {
 		step = pg_fail_request(c, m);

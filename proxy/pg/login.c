@@ -46,16 +46,18 @@ static int connect_server(struct session *s, struct buf *why)
  * then relies on the signal having been sent. */
 static void forward_cancel(struct session *s, struct bytes packet)
 {
+	const uint64_t ticket = at_gate_cancel_ticket();
+	const struct bytes key = { packet.data + PG_STARTUP_MIN,
+				   packet.len - PG_STARTUP_MIN };
 	struct buf why;
 
-	session_cancel(s, (struct bytes){ packet.data + PG_STARTUP_MIN,
-					  packet.len - PG_STARTUP_MIN });
 	buf_init(&why, &mem_heap);
 	if (connect_server(s, &why) == OK) {
 		buf_put(&s->server.out, packet);
 		while (stream_need(&s->server, 1) == OK)
 			stream_skip(&s->server, stream_peek(&s->server).len);
 	}
+	session_cancel(s, key, ticket);
 	buf_fini(&why);
 }
 

@@ -2,11 +2,15 @@
 
 #include "proxy/pg/request.h"
 #include "proxy/protocol.h"
+#include "rm-agent/clock.h"
 
+#include <poll.h>
 #include <stdio.h>
 
 /* Above this, the client must read before the proxy answers more by itself. */
 #define UNSENT_MAX ((size_t)1 << 20)
+/* How long the client may pause within a message that is being discarded. */
+#define DISCARD_PAUSE_MS 2000
 
 /* Copies what has arrived of a CopyData, whose size is not limited. */
 static enum pg_step copy_data(struct pg_connection *c)
@@ -51,6 +55,24 @@ static bool must_wait(struct pg_connection *c, uint8_t type)
 	return false;
 }
 
+/* libpq reports no error from a connection that closes while it is still sending. */
+static void discard_message(struct stream *client, size_t size)
+{
+	while (size > 0) {
+		struct pollfd input = { .fd = client->fd, .events = POLLIN };
+		size_t n = stream_peek(client).len;
+
+		n = n < size ? n : size;
+		stream_skip(client, n);
+		size -= n;
+		if (size > 0 && !stream_read(client) &&
+		    (client->error != OK ||
+		     poll_until(&input, 1, clock_ms() + DISCARD_PAUSE_MS) !=
+			     OK))
+			return;
+	}
+}
+
 static void reject_size(struct pg_connection *c, enum pg_framing framing,
 			size_t size)
 {
@@ -61,10 +83,12 @@ static void reject_size(struct pg_connection *c, enum pg_framing framing,
 		"a message of %zu bytes is longer than message_max of treaty-proxy, which is %zu; raise that setting",
 		size, c->s->message_max);
 	session_count(c->s, COUNT_PROTOCOL_ERRORS);
-	if (framing == PG_FRAME_BAD)
+	if (framing == PG_FRAME_BAD) {
 		pg_send_fatal(c, "08P01", "invalid message length");
-	else
-		pg_send_fatal(c, "54000", message);
+		return;
+	}
+	discard_message(&c->s->client, size);
+	pg_send_fatal(c, "54000", message);
 }
 
 static enum pg_step take_request(struct pg_connection *c)

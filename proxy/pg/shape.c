@@ -18,7 +18,9 @@ struct wire_call {
 	struct buf result;
 	char tag[64];
 	bool reported; /* the client has the outcome of a Query's statement */
-	char *repeatable; /* see pg_bound */
+	char *repeatable;       /* see pg_bound */
+	const char *unanswered; /* see pg_bound */
+	char acknowledged; /* the later of the server's '1' and '2', or 0 */
 	/* The statement has run already, with this text and this reply. */
 	const char *stored_text;
 	struct bytes stored;
@@ -95,11 +97,14 @@ static int keep_reply(struct wire_call *w, const struct pg_message *m)
 
 	switch (m->type) {
 	case '1':
+		w->acknowledged = '1';
 		w->call.own.prepared = true;
 		if (w->statement && w->statement->parsed)
 			buf_clear(&w->result);
 		return OK;
 	case '2':
+		w->acknowledged = '2';
+		return OK;
 	case 'n':
 	case 'Z':
 		return OK;
@@ -280,6 +285,9 @@ static void report_failure(struct wire_call *w, int rc)
 	struct bytes messages = buf_bytes(&w->result);
 	struct pg_message m;
 
+	for (const char *type = w->unanswered;
+	     type && *type && *type <= w->acknowledged; type++)
+		pg_put_message(&c->s->client.out, (uint8_t)*type, BYTES(""));
 	if (w->call.run.native && rc != E_UNKNOWN && messages.len > 0) {
 		while (pg_next_message(&messages, &m))
 			if (m.type == 'N' || m.type == 'E')
@@ -398,6 +406,7 @@ bool pg_engine_execute(struct pg_connection *c, struct pg_bound *bound,
 	wire_call_init(&w, c, bound->statement->parse.sql);
 	w.statement = bound->statement;
 	w.bind = bound->bind;
+	w.unanswered = bound->unanswered;
 	w.call.run.in_batch = bound->in_batch;
 	w.call.run.keep = bound->bind->statement.len > 0;
 	rc = run_bound(&w);
@@ -524,6 +533,8 @@ static bool answer_repeat(struct pg_connection *c, const struct pg_bound *first,
 	wire_call_init(&w, c, first->statement->parse.sql);
 	w.statement = first->statement;
 	w.bind = &e.bind;
+	w.unanswered = parses ? "12" : "2";
+	w.acknowledged = '1';
 	w.stored = *replies;
 	w.stored_text = w.call.text = first->repeatable;
 	w.call.run_alone = hand_over_stored;

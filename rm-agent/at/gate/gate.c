@@ -23,10 +23,14 @@ struct at_gate {
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
 	struct passed passed;
 	bool implicit; /* at_gate_implicit(), until the engine knows */
-	atomic_bool cancelled;
-	struct buf message;    /* of at_gate_error() */
+	uint64_t
+		routed_after; /* the last ticket before the running statement */
+	atomic_uint_fast64_t cancelled_by; /* the highest ticket of a cancel */
+	struct buf message;                /* of at_gate_error() */
 	struct db_error error; /* while there is no engine to hold it */
 };
+
+static atomic_uint_fast64_t last_cancel_ticket;
 
 static bool has_xid(struct at_gate_scope scope)
 {
@@ -37,7 +41,7 @@ static bool wait_must_end(void *ctx)
 {
 	struct at_gate *g = ctx;
 
-	return atomic_load(&g->cancelled) ||
+	return atomic_load(&g->cancelled_by) > g->routed_after ||
 	       (g->session.abandoned && g->session.abandoned(g->session.ctx));
 }
 
@@ -396,7 +400,7 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 
 	if (!at_gate_judges(g, scope))
 		return pass_unjudged(g, sql);
-	atomic_store(&g->cancelled, false);
+	g->routed_after = atomic_load(&last_cancel_ticket);
 	if (!g->at && wrap_session(g) != OK)
 		return AT_ROUTE_REFUSE;
 	catch_up(g);
@@ -481,7 +485,13 @@ void at_gate_session_reset(struct at_gate *g)
 	}
 }
 
-void at_gate_cancel(struct at_gate *g)
+uint64_t at_gate_cancel_ticket(void)
 {
-	atomic_store(&g->cancelled, true);
+	return atomic_fetch_add(&last_cancel_ticket, 1) + 1;
+}
+
+void at_gate_cancel(struct at_gate *g, uint64_t ticket)
+{
+	if (ticket > atomic_load(&g->cancelled_by))
+		atomic_store(&g->cancelled_by, ticket);
 }

@@ -108,9 +108,14 @@ void at_gate_session_changed(struct at_gate *g);
 /* The server has reset the session and rolled its transaction back. */
 void at_gate_session_reset(struct at_gate *g);
 
-/* Ends the running statement's wait for a global lock, with the server's error for
- * a cancel. It does not affect later statements. Thread-safe. */
-void at_gate_cancel(struct at_gate *g);
+/*
+ * A cancel request must end at most one statement. Take a ticket, let the server
+ * handle the request, and then call at_gate_cancel(), from one thread at a time.
+ * It ends a wait for a global lock with the server's error for a cancel, unless
+ * the statement started after the ticket was taken.
+ */
+uint64_t at_gate_cancel_ticket(void);
+void at_gate_cancel(struct at_gate *g, uint64_t ticket);
 
 /* ---- errors ---- */
 

@@ -77,7 +77,7 @@ class Result:
 
 
 class Client:
-    def __init__(self, dsn, capabilities=NEW, database=None):
+    def __init__(self, dsn, capabilities=NEW, database=None, unoffered=0):
         self.url = urlsplit(dsn)
         self.socket = socket.create_connection((self.url.hostname, self.url.port), 90)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -88,10 +88,11 @@ class Client:
         self.id, low, high, extended = struct.unpack("<I9xH3xH7xI", rest[:31])
         self.nonce = rest[4:12] + rest[31:43]
         self.offered = low | high << 16 | (0 if low & 1 else extended << 32)
-        self.capabilities = capabilities & self.offered
+        self.capabilities = capabilities & self.offered | unoffered
         self.send(struct.pack("<IIB19xI", self.capabilities & 0xffffffff, 1 << 30, 45,
                               self.capabilities >> 32) + self.login(database, b""), self.seq)
-        assert not self.authenticate().error
+        self.verdict = self.authenticate()
+        assert unoffered or not self.verdict.error
         self.sent, self.received = b"", bytearray()
 
     def login(self, database, collation):

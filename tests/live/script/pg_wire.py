@@ -3,6 +3,7 @@ that records what reaches the server."""
 import socket
 import struct
 import threading
+import time
 from urllib.parse import urlsplit
 
 
@@ -145,6 +146,7 @@ class Relay:
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self.connections = []
+        self.connect_delay = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
     def of(self, client):
@@ -153,6 +155,7 @@ class Relay:
     def accept(self):
         while True:
             near = self.listener.accept()[0]
+            time.sleep(self.connect_delay)
             far, record = socket.create_connection(self.server), Recorded()
             self.connections.append(record)
             for way in (near, far, record, True), (far, near, record, False):

@@ -106,6 +106,7 @@ def as_direct(work, capabilities):
 def bytes_pass_untouched(capabilities):
     c = Client(PROXIED, capabilities | MULTI_STATEMENTS)
     check("compression is not offered", admin.offered & COMPRESS and not c.offered & COMPRESS)
+    fails(Client(PROXIED, unoffered=COMPRESS).verdict, 1043, "compression")
     admin.run("DROP PROCEDURE IF EXISTS two", "CREATE PROCEDURE two() BEGIN SELECT 1; SELECT 2; END")
     recording = recorder.session_of(c)
     same("results", len(c.results("SELECT * FROM t; CALL two(); DO 1; SELECT nothing")), 6)

@@ -38,7 +38,8 @@ admin.sql("CREATE DATABASE other")
 proxy = w.proxy("--lock-wait", "10min", "--retry-for", "10min", "--message-max", "1000000")
 VIA = proxy.dsn["postgresql"]
 relay = Relay(DIRECT)
-RELAYED = w.proxy(databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]).dsn["postgresql"]
+RELAYED = w.proxy("--lock-wait", "10min", "--retry-for", "10min",
+                  databases=[with_port(DIRECT, relay.port) + "?sslmode=disable"]).dsn["postgresql"]
 
 
 def rows():
@@ -170,7 +171,7 @@ def play(client, steps):
 
 
 def essential(replies):
-    """The engine reports a failed statement without the replies that led up to its
+    """The engine may report a failed statement without the replies that led up to its
     error. Notices and ParameterStatus may come at any time."""
     kept = []
     for kind, body in replies:
@@ -195,6 +196,16 @@ def dialogues_are_as_direct():
             check(name, essential(got) == essential(wanted), step, wanted, got)
         check(name + ": rows", rows_in_xid == left, rows_in_xid, left)
         undone(xid, before)
+
+
+def a_failing_write_is_acknowledged_as_direct():
+    before, xid = fill(), w.begin()
+    clients = Client(DIRECT), joined(xid)
+    for request in (run(SET, -1, 1), run(ADD, "x"), run(ADD, 1) * 2 + run(ADD, -1)):
+        wanted, got = ([reply[0] for reply in c.send(request + SYNC) if reply[0] in "12CEZ"]
+                       for c in clients)
+        check("ParseComplete and BindComplete", "E" in got and got == wanted, wanted, got)
+    undone(xid, before)
 
 
 def bytes_pass_untouched():
@@ -361,6 +372,17 @@ def cancel_ends_a_wait(client):
     client.sql("SELECT 1")
 
 
+def a_slow_cancel_ends_one_statement(client):
+    await_lock_wait(client)
+    relay.connect_delay = 0.5
+    canceller = threading.Thread(target=client.cancel)
+    canceller.start()
+    check("cancelled", error(client.read()) == "57014")
+    client.sql("SELECT pg_sleep(0.7)")
+    canceller.join()
+    relay.connect_delay = 0
+
+
 def conflicts_and_waits():
     before, holder, xid = fill(), w.begin(), w.begin()
     joined(holder).sql(BUMP)
@@ -385,6 +407,7 @@ def conflicts_and_waits():
     check("nothing is committed", rows() == held, rows())
 
     cancel_ends_a_wait(joined(xid, minor=2))
+    a_slow_cancel_ends_one_statement(joined(xid, RELAYED))
     client.sql("SET statement_timeout = 300")
     check("statement_timeout", error(client.send(query(BUMP))) == "57014")
     client = joined(xid)
@@ -462,6 +485,8 @@ def large_messages():
     check("COPY has no limit", replies[0] == ("C", b"COPY 1\0"), replies)
     replies = client.send(b"Q" + struct.pack("!I", 2000000))
     check("a Query has", error(replies) == "54000" and b"message_max" in replies[0][1], replies)
+    done = w.attempt(VIA, f"SELECT '{'x' * 30000000}'")
+    check("libpq gets the error although it is still sending", "54000" in done.stderr, done.stderr)
     check("a bad length", error(Client(VIA).send(b"Q" + struct.pack("!I", 3))) == "08P01")
 
 
@@ -551,7 +576,7 @@ def pgbench_is_undone():
 for case in (dialogues_are_as_direct, bytes_pass_untouched, nothing_runs_unjudged,
              the_xid_lasts_as_it_was_set, the_startup_option_joins, conflicts_and_waits,
              notifications_arrive, round_trips_are_few, large_messages, pgbench_is_undone,
-             authentication_and_tls):
+             a_failing_write_is_acknowledged_as_direct, authentication_and_tls):
     if case.__name__ in sys.argv[5:] or not sys.argv[5:]:
         print(case.__name__, flush=True)
         case()

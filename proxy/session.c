@@ -435,20 +435,50 @@ void session_set_key(struct session *s, struct bytes key)
 	(void)pthread_mutex_unlock(&s->proxy->lock);
 }
 
-void session_cancel(struct session *s, struct bytes key, uint64_t ticket)
+/* The caller holds the proxy's lock. */
+static struct session *find_by_key(const struct session *s, struct bytes key)
 {
-	struct proxy *p = s->proxy;
+	struct list *all = &s->proxy->sessions;
 
-	(void)pthread_mutex_lock(&p->lock);
-	for (struct list *l = p->sessions.next; l != &p->sessions;
-	     l = l->next) {
+	/* Newest first, because a restarted MySQL uses connection ids again. */
+	for (struct list *l = all->prev; key.len > 0 && l != all; l = l->prev) {
 		struct session *other = CONTAINER_OF(l, struct session, node);
 
 		if (other->gate && other->upstream == s->upstream &&
-		    key.len > 0 &&
 		    bytes_equal(key,
 				(struct bytes){ other->key, other->key_len }))
-			at_gate_cancel(other->gate, ticket);
+			return other;
 	}
-	(void)pthread_mutex_unlock(&p->lock);
+	return NULL;
+}
+
+void session_announce_cancel(struct session *s, struct bytes key)
+{
+	struct session *victim;
+
+	(void)pthread_mutex_lock(&s->proxy->lock);
+	victim = find_by_key(s, key);
+	if (victim)
+		atomic_fetch_add(&victim->cancels_in_flight, 1);
+	(void)pthread_mutex_unlock(&s->proxy->lock);
+}
+
+void session_await_cancels(struct session *s)
+{
+	while (atomic_load(&s->cancels_in_flight) > 0)
+		clock_sleep_ms(1);
+}
+
+void session_cancel(struct session *s, struct bytes key, uint64_t ticket)
+{
+	struct session *victim;
+
+	(void)pthread_mutex_lock(&s->proxy->lock);
+	victim = find_by_key(s, key);
+	if (victim) {
+		at_gate_cancel(victim->gate, ticket);
+		if (atomic_load(&victim->cancels_in_flight) > 0)
+			atomic_fetch_sub(&victim->cancels_in_flight, 1);
+	}
+	(void)pthread_mutex_unlock(&s->proxy->lock);
 }

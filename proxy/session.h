@@ -59,6 +59,7 @@ struct session {
 	bool logged_in;
 	uint8_t key[SESSION_KEY_MAX];
 	size_t key_len;
+	atomic_uint cancels_in_flight;
 };
 
 /* Connects .server to the upstream, without TLS. Codes as upstream_connect();
@@ -124,5 +125,10 @@ MUST_CHECK int session_set_xid(struct session *s,
 void session_set_key(struct session *s, struct bytes key);
 /* at_gate_cancel() on the session of the same upstream that has this key. */
 void session_cancel(struct session *s, struct bytes key, uint64_t ticket);
+/* From here to session_cancel(), that session blocks in session_await_cancels().
+ * PostgreSQL signals first the backend and then its process group, and the second
+ * signal would end a statement that starts in between. */
+void session_announce_cancel(struct session *s, struct bytes key);
+void session_await_cancels(struct session *s);
 
 #endif

@@ -51,6 +51,7 @@ static void forward_cancel(struct session *s, struct bytes packet)
 				   packet.len - PG_STARTUP_MIN };
 	struct buf why;
 
+	session_announce_cancel(s, key);
 	buf_init(&why, &mem_heap);
 	if (connect_server(s, &why) == OK) {
 		buf_put(&s->server.out, packet);

@@ -116,6 +116,7 @@ static enum pg_step take_request(struct pg_connection *c)
 	}
 	if (framing == PG_FRAME_PARTIAL)
 		return PG_STEP_INPUT;
+	session_await_cancels(s);
 	switch (pg_handle_request(c, &m)) {
 	case PG_STEP_INPUT:
 		return PG_STEP_INPUT;

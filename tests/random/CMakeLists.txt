@@ -17,3 +17,6 @@ foreach(database postgresql mariadb)
   set_tests_properties(random/proxy-${database} PROPERTIES
                        LABELS live TIMEOUT 600 ENVIRONMENT COUNT=20)
 endforeach()
+add_test(NAME random/proxy-mysql COMMAND random_test --proxy mysql sessions)
+set_tests_properties(random/proxy-mysql PROPERTIES
+                     LABELS mysql TIMEOUT 600 ENVIRONMENT COUNT=20)

@@ -73,3 +73,45 @@ void mask_keys(struct buf *b)
 	}
 	sort_lines(b);
 }
+
+bool answer_equal(const struct answer *a, const struct answer *b)
+{
+	if (a->rc != OK || b->rc != OK)
+		return a->rc != OK && b->rc != OK &&
+		       strcmp(a->sqlstate, b->sqlstate) == 0 &&
+		       a->native == b->native;
+	return a->affected == b->affected &&
+	       bytes_equal(buf_bytes(&a->rows), buf_bytes(&b->rows));
+}
+
+void put_answer(struct buf *out, const char *who, struct answer *a)
+{
+	if (a->rc == OK)
+		buf_printf(out, "  %s: %llu rows\n%s", who,
+			   (unsigned long long)a->affected, buf_text(&a->rows));
+	else
+		buf_printf(out, "  %s: %s, %s %d, %s\n", who, err_name(a->rc),
+			   a->sqlstate, a->native, buf_text(&a->said));
+}
+
+void put_difference(struct buf *out, struct buf *ours, struct buf *expected)
+{
+	const char *a = buf_text(ours), *b = buf_text(expected);
+
+	while (*a || *b) {
+		int na = (int)strcspn(a, "\n"), nb = (int)strcspn(b, "\n");
+		int order =
+			!*a   ? 1
+			: !*b ? -1
+			      : memcmp(a, b, (size_t)(na < nb ? na : nb) + 1);
+
+		if (order < 0)
+			buf_printf(out, "only with Treaty: %.*s\n", na, a);
+		if (order > 0)
+			buf_printf(out, "missing:          %.*s\n", nb, b);
+		if (order <= 0)
+			a += na + 1;
+		if (order >= 0)
+			b += nb + 1;
+	}
+}

@@ -25,4 +25,10 @@ void sort_lines(struct buf *b);
 /* Gives all keys from CASE_FIRST_KEY on the same spelling, and sorts the lines. */
 void mask_keys(struct buf *b);
 
+/* The same rows and count, or the same error code. */
+bool answer_equal(const struct answer *a, const struct answer *b);
+void put_answer(struct buf *out, const char *who, struct answer *a);
+/* Appends the lines that only one of two sorted texts has. */
+void put_difference(struct buf *out, struct buf *ours, struct buf *expected);
+
 #endif

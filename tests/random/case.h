@@ -37,6 +37,8 @@ struct case_step {
 	bool may_refuse;
 	bool reads_others; /* its effect depends on rows that it does not write */
 	bool unordered;    /* it may fail on any of several rows first */
+	bool ordered;      /* the order of its rows is defined */
+	bool keeps_xid;    /* relies on sides_set_xid() */
 };
 
 struct case_global {

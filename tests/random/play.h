@@ -35,7 +35,8 @@ struct play {
 	bool proxied; /* through treaty-proxy; set before the first case */
 	bool open;
 	bool reducing; /* do not wait for cached tables to age, and do not count */
-	uint64_t tables; /* a hash of the tables that exist; 0: none */
+	uint64_t tables;       /* a hash of the tables that exist; 0: none */
+	unsigned long scripts; /* session cases played */
 	struct tally tally;
 };
 

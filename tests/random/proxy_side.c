@@ -107,12 +107,15 @@ void proxy_side_ask(struct proxy_side *s, const struct case_step *step,
 		    struct answer *out)
 {
 	const struct call call = { .dialect = s->dialect,
-				   .prepared = step->call == CALL_PREPARED };
+				   .prepared = step->call == CALL_PREPARED,
+				   .exact = step->ordered };
 	void *hand = s->hands[step->who];
 
-	REQUIRE(proxied_set(s->dialect, hand,
-			    step->block % 2 ? "treaty_xid_once" : "treaty_xid",
-			    treaty_xid(tx)));
+	if (!step->keeps_xid)
+		REQUIRE(proxied_set(s->dialect, hand,
+				    step->block % 2 ? "treaty_xid_once"
+						    : "treaty_xid",
+				    treaty_xid(tx)));
 	call_native(&call, hand, b, out);
 	if (out->rc != OK)
 		out->rc = proxied_code(out->sqlstate, buf_text(&out->said));

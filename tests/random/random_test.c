@@ -1,15 +1,15 @@
 /*
  * Random tables, statements and global transactions, with Treaty and without.
  *
- *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas]
+ *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas|sessions]
  *
- * Runs the cases of both generators (see case.h) unless one is named. With --proxy,
- * Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
+ * Runs the cases of all generators (case.h, session/script.h) unless one is named. With
+ * --proxy, Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
  *
  * SEED=n      other cases (1)
  * COUNT=n     how many cases of each generator
  * FIRST=n     begin with this one, to see a failure again (0)
- * WITHOUT=a,b leave these traits (see trait.c) out of the schema cases
+ * WITHOUT=a,b leave these traits (see trait.c) out of the schema and session cases
  * FAILURES=n  stop after so many (5)
  * SHOW=1      print each case before it runs
  * REDUCE=0    report failures without reducing them
@@ -17,6 +17,7 @@
 
 #include "tests/live/support/live.h"
 #include "tests/random/reduce.h"
+#include "tests/random/session/lockstep.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -42,12 +43,14 @@ static const struct database {
 
 static const struct generator {
 	const char *name;
+	/* NULL: its cases are scripts. */
 	void (*draw)(struct random_case *c, struct arena *arena,
 		     const struct case_source *source, uint64_t number);
 	uint64_t count; /* by default */
 } generators[] = {
 	{ "statements", statement_case_draw, 160 },
 	{ "schemas", schema_case_draw, 160 },
+	{ "sessions", NULL, 80 },
 };
 
 struct run {
@@ -100,13 +103,8 @@ static void print_reduced(struct play *p, struct random_case *c,
 	buf_fini(&why);
 }
 
-static bool run_case(struct run *r, uint64_t number)
+static void start_case(const struct run *r, uint64_t number)
 {
-	enum play_result result;
-	struct random_case c;
-	struct arena arena;
-	struct buf why;
-
 	(void)snprintf(
 		command, sizeof command,
 		"%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s %s",
@@ -115,6 +113,53 @@ static bool run_case(struct run *r, uint64_t number)
 		(unsigned long long)number, r->play.proxied ? "--proxy " : "",
 		r->database->name, r->generator->name);
 	(void)alarm(CASE_LIMIT_S);
+}
+
+static bool run_script(struct run *r, uint64_t number)
+{
+	const enum dialect dialect = server_dialect(r->source.server);
+	enum play_result result;
+	struct script script;
+	struct arena arena;
+	struct buf text;
+
+	start_case(r, number);
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&text, &mem_heap);
+	script_draw(&script, &arena, &r->source, number, r->play.proxied);
+	if (number_of("SHOW", 0)) {
+		script_print(&text, &script, dialect);
+		printf("%s:\n%s\n", command, buf_text(&text));
+	}
+	result = lockstep_play(&r->play, dialect, &script, &text);
+	if (result != PLAY_SAME)
+		printf("%s fails:\n%s\n", command, buf_text(&text));
+	if (result != PLAY_SAME && number_of("REDUCE", 1)) {
+		(void)alarm(REDUCTION_LIMIT_S);
+		r->play.reducing = true;
+		lockstep_reduce(&r->play, dialect, &script, result);
+		if (lockstep_play(&r->play, dialect, &script, &text) ==
+		    PLAY_SAME)
+			buf_put_text(&text,
+				     "It fails only after those before it.\n");
+		r->play.reducing = false;
+		script_print(&text, &script, dialect);
+		printf("Reduced:\n\n%s\n", buf_text(&text));
+	}
+	(void)alarm(0);
+	buf_fini(&text);
+	arena_fini(&arena);
+	return result == PLAY_SAME;
+}
+
+static bool run_case(struct run *r, uint64_t number)
+{
+	enum play_result result;
+	struct random_case c;
+	struct arena arena;
+	struct buf why;
+
+	start_case(r, number);
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&why, &mem_heap);
 	r->generator->draw(&c, &arena, &r->source, number);
@@ -161,7 +206,8 @@ static bool run_generator(struct run *r)
 
 	r->play.tally = (struct tally){ 0 };
 	while (played < count && failed < number_of("FAILURES", 5)) {
-		failed += !run_case(r, first + played++);
+		failed += !(r->generator->draw ? run_case : run_script)(
+			r, first + played++);
 		if (played % 1000 == 0 || played == count)
 			printf("%s: %llu cases played in %lld s, %llu failed\n",
 			       r->generator->name, (unsigned long long)played,
@@ -203,7 +249,7 @@ int main(int argc, char **argv)
 		(void)fprintf(stderr,
 			      "usage: [WITHOUT=trait,…] random_test [--proxy] "
 			      "postgresql|postgresql18|mariadb|mysql|sqlite "
-			      "[statements|schemas]\n");
+			      "[statements|schemas|sessions]\n");
 		return 2;
 	}
 	r.source.server = r.database->server;

@@ -256,6 +256,13 @@ struct treaty_tx *sides_begin(struct sides *s)
 			  : at_desk_begin(&s->worlds[0].desk);
 }
 
+void sides_set_xid(struct sides *s, int who, struct treaty_tx *tx)
+{
+	if (s->proxied)
+		REQUIRE(proxied_set(s->dialect, s->proxy.hands[who],
+				    "treaty_xid", tx ? treaty_xid(tx) : ""));
+}
+
 bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
 	       struct buf *why)
 {
@@ -322,7 +329,6 @@ static void ask_neutral(struct treaty_at *at, const struct bound *b,
 		}
 		buf_put_char(&out->rows, '\n');
 	}
-	sort_lines(&out->rows);
 	treaty_result_free(r);
 }
 
@@ -358,7 +364,6 @@ static void ask_db(struct db *db, struct arena *arena, const struct bound *b,
 		}
 		buf_put_char(&out->rows, '\n');
 	}
-	sort_lines(&out->rows);
 }
 
 void sides_ask(struct sides *s, const struct case_step *step,
@@ -367,7 +372,8 @@ void sides_ask(struct sides *s, const struct case_step *step,
 	struct at_world *w = &s->worlds[step->who];
 	struct call call = { .dialect = s->dialect,
 			     .treaty = true,
-			     .prepared = step->call == CALL_PREPARED };
+			     .prepared = step->call == CALL_PREPARED,
+			     .exact = step->ordered };
 	struct arena arena;
 	struct bound b;
 
@@ -385,6 +391,8 @@ void sides_ask(struct sides *s, const struct case_step *step,
 		if (out->rc != OK && treaty_at_error(w->at)->code != TREATY_OK)
 			out->rc = treaty_at_error(w->at)->code;
 	}
+	if (step->call == CALL_NEUTRAL && !step->ordered)
+		sort_lines(&out->rows);
 	arena_fini(&arena);
 }
 
@@ -393,7 +401,8 @@ void sides_ask_twin(struct sides *s, const struct case_step *step,
 {
 	struct side_hand *h = &s->twins[step->who];
 	struct call call = { .dialect = s->dialect,
-			     .prepared = step->call == CALL_PREPARED };
+			     .prepared = step->call == CALL_PREPARED,
+			     .exact = step->ordered };
 	struct arena arena;
 	struct bound b;
 
@@ -403,5 +412,7 @@ void sides_ask_twin(struct sides *s, const struct case_step *step,
 		ask_db(h->db, &arena, &b, out);
 	else
 		call_native(&call, h->native, &b, out);
+	if (step->call == CALL_NEUTRAL && !step->ordered)
+		sort_lines(&out->rows);
 	arena_fini(&arena);
 }

@@ -41,6 +41,8 @@ void sides_undo_records(struct sides *s, struct buf *out);
 void sides_await_no_undo_records(struct sides *s, struct buf *out);
 
 struct treaty_tx *sides_begin(struct sides *s);
+/* Gives a proxied connection its xid (NULL: none) for the steps with .keeps_xid. */
+void sides_set_xid(struct sides *s, int who, struct treaty_tx *tx);
 /* False, with the reason in *why, unless all its branches have ended. */
 bool sides_end(struct sides *s, struct treaty_tx *tx, bool commit,
 	       struct buf *why);

@@ -62,6 +62,18 @@ static const struct {
 	[TRAIT_OTHER_DATABASE] = { "other-database", MY },
 	[TRAIT_NO_TEMP] = { "no-temp", PG },
 	[TRAIT_OVERLAP] = { "overlap", ALL },
+	[TRAIT_LOCKING_READ] = { "locking-read", PG | MY },
+	[TRAIT_PAGING] = { "paging", PG | MY },
+	[TRAIT_LOCKING_JOIN] = { "locking-join", PG | MY },
+	[TRAIT_SIDE_EFFECT] = { "side-effect", PG | MY },
+	[TRAIT_ROW_COUNT] = { "row-count", MY | SERVER_SQLITE },
+	[TRAIT_WARNINGS] = { "warnings", MY },
+	[TRAIT_CLOCK] = { "clock", ALL },
+	[TRAIT_REPEATED] = { "repeated", ALL },
+	[TRAIT_COLUMN_DDL] = { "column-ddl", ALL },
+	[TRAIT_TRIGGER_DDL] = { "trigger-ddl", ALL },
+	[TRAIT_CASCADE_DDL] = { "cascade-ddl", ALL },
+	[TRAIT_FUNCTION_DDL] = { "function-ddl", PG | MY },
 };
 
 enum dialect server_dialect(enum server server)

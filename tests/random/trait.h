@@ -2,8 +2,8 @@
 #define TESTS_RANDOM_TRAIT_H
 
 /*
- * The kinds of schema objects, statements and connections that schema cases
- * contain. Each statement carries the set of traits that it involves, so that a
+ * The kinds of schema objects, statements and connections that schema and session
+ * cases contain. Each statement carries the set of traits that it involves, so that a
  * run can report what Treaty accepted and refused for each of them.
  */
 
@@ -67,6 +67,19 @@ enum trait {
 	TRAIT_OTHER_DATABASE,
 	TRAIT_NO_TEMP,
 	TRAIT_OVERLAP,
+	/* session cases only */
+	TRAIT_LOCKING_READ,
+	TRAIT_PAGING,
+	TRAIT_LOCKING_JOIN,
+	TRAIT_SIDE_EFFECT,
+	TRAIT_ROW_COUNT,
+	TRAIT_WARNINGS,
+	TRAIT_CLOCK,
+	TRAIT_REPEATED,
+	TRAIT_COLUMN_DDL,
+	TRAIT_TRIGGER_DDL,
+	TRAIT_CASCADE_DDL,
+	TRAIT_FUNCTION_DDL,
 	TRAITS
 };
 

@@ -1,0 +1,268 @@
+#include "tests/random/session/grammar.h"
+
+#include "tests/random/bound.h"
+#include "tests/random/session/script.h"
+
+#include <stdio.h>
+
+enum {
+	PG = SERVER_POSTGRES | SERVER_POSTGRES_18,
+	MY = SERVER_MARIADB | SERVER_MYSQL,
+	LITE = SERVER_SQLITE,
+	ALL = PG | MY | LITE,
+};
+
+#define T(name) TRAIT_BIT(TRAIT_##name)
+/* Not a trait. Treaty may refuse the statement instead of keeping its meaning: it has
+ * a side effect in its condition, or reads what Treaty's own statements overwrite. */
+#define REFUSABLE TRAIT_BIT(TRAITS)
+
+_Static_assert(TRAITS < 64, "REFUSABLE needs a bit");
+
+/*
+ * In a rule's text, [name] is a symbol, {a~b} a choice, ^ a digit from 1 to 9, and #
+ * such a digit that may be bound. [east] and [west] come from the calendar.
+ *
+ * No result may depend on the plan or on the physical order of rows, which differ
+ * between the sides: every ORDER BY is total, and every LIMIT has an ORDER BY.
+ */
+static const struct grammar_rule {
+	const char *symbol;
+	unsigned servers, weight;
+	uint64_t traits;
+	const char *text;
+} rules[] = {
+	/* clang-format off */
+	{ "statement", PG | MY, 6, T(LOCKING_READ), "[locking read]" },
+	{ "statement", ALL, 9, 0, "[write]" },
+	{ "statement", PG | MY, 3, T(SIDE_EFFECT), "[side effect]" },
+	{ "statement", MY | LITE, 2, T(ROW_COUNT) | REFUSABLE, "[dependent]" },
+	{ "statement", MY, 2, T(WARNINGS), "[warning]" },
+	{ "statement", PG | MY, 1, 0, "[execute]" },
+	{ "statement", ALL, 1, T(SELECT), "SELECT [columns] FROM job WHERE [condition] ORDER BY [order]" },
+
+	{ "condition", ALL, 2, 0, "job.id = #" },
+	{ "condition", ALL, 3, 0, "[range]" },
+	{ "condition", ALL, 4, T(CLOCK), "[clock]{~~ AND [range]}" },
+	{ "range", ALL, 1, 0, "{job.id > #~job.id IN (#, #, #)~prio < #~note <> 'a'~job.id % 2 = 0}" },
+	{ "clock", ALL, 2, 0, "due {=~=~<~>=} '2020-03-0{1~2~3} 00:00:00'" },
+	{ "clock", PG, 3, 0, "day = {'today'~'today'~'yesterday'~date 'tomorrow'~current_date~now()::date}" },
+	{ "clock", PG, 3, 0, "due {<~>} {'now'~'now'~'today'~timestamptz 'now'~now()~current_timestamp~localtimestamp}" },
+	{ "clock", PG, 1, 0, "due < {clock~statement}_timestamp()" },
+	{ "clock", PG, 1, 0, "due::date = '{2020-03-01~03/02/2020~02/03/2020}'" },
+	{ "clock", MY, 3, 0, "day = {CURDATE()~CURRENT_DATE~UTC_DATE()~DATE(NOW())~CURDATE() - INTERVAL 1 DAY}" },
+	{ "clock", MY, 3, 0, "due {<~>=} {NOW()~NOW(6)~CURRENT_TIMESTAMP~LOCALTIME~FROM_UNIXTIME(UNIX_TIMESTAMP())}" },
+	{ "clock", MY, 1, REFUSABLE, "due < SYSDATE()" },
+	{ "clock", LITE, 3, 0, "day = date('now', '{[east]~[west]} hours')" },
+	{ "clock", LITE, 2, 0, "due {<~>} {CURRENT_TIMESTAMP~datetime('now')}" },
+
+	{ "locking read", ALL, 5, 0, "SELECT [columns] FROM job[where] ORDER BY [order][page] [lock]" },
+	{ "locking read", ALL, 2, 0, "SELECT [columns] FROM job[where] [lock]" },
+	{ "locking read", ALL, 1, 0, "SELECT id, -prio AS prio, note FROM job[where] ORDER BY {prio~2~2 DESC}, 1[page] [lock]" },
+	{ "locking read", PG, 1, 0, "(SELECT id, note FROM job[where] ORDER BY [order])[page] [lock]" },
+	{ "locking read", ALL, 4, T(LOCKING_JOIN),
+	  "SELECT {*~job.*, step.n~step.id, prio, note~n, step.*} FROM [join][where] "
+	  "ORDER BY {~2, ~3 DESC, ~prio, }step.id{~ DESC}[page] [join lock]" },
+	{ "locking read", ALL, 1, T(LOCKING_JOIN), "SELECT note, n FROM [join][where] [join lock]" },
+	{ "locking read", PG | SERVER_MYSQL, 1, T(LOCKING_JOIN),
+	  "SELECT note, n FROM job LEFT JOIN step ON step.job = job.id[where] ORDER BY job.id, step.id[page] FOR UPDATE OF job" },
+	{ "columns", ALL, 1, 0, "{*~id~id, note~note, prio + 1 AS p~due, day, note~job.*, id}" },
+	{ "where", ALL, 1, 0, "{~ WHERE [condition]}" },
+	{ "order", ALL, 1, 0, "{~~prio, ~prio DESC, ~day, ~prio % 3, }job.id{~ DESC}" },
+	{ "join", ALL, 1, 0, "{job JOIN step~step JOIN job} ON step.job = job.id" },
+	{ "page", ALL, 2, 0, "" },
+	{ "page", ALL, 4, T(PAGING), " LIMIT {1~2~3~^}{~ OFFSET {1~2~3}~ OFFSET ^}" },
+	{ "page", PG | SERVER_MARIADB, 1, T(PAGING), " LIMIT # OFFSET #" },
+	{ "page", PG | SERVER_MARIADB, 1, T(PAGING), " OFFSET {1~3} ROWS{~ FETCH FIRST ^ ROWS ONLY}" },
+	{ "page", MY, 1, T(PAGING), " LIMIT {1~2~3}, ^" },
+	{ "lock", ALL, 4, 0, "FOR UPDATE{~~~ NOWAIT~ SKIP LOCKED}" },
+	{ "lock", PG, 1, 0, "FOR {SHARE~NO KEY UPDATE}" },
+	{ "lock", MY, 1, 0, "LOCK IN SHARE MODE" },
+	{ "join lock", ALL, 1, 0, "[lock]" },
+	{ "join lock", PG | SERVER_MYSQL, 1, 0, "FOR UPDATE OF {job~step~job, step}" },
+
+	{ "write", ALL, 5, 0, "[update]" },
+	{ "write", ALL, 3, 0, "[delete]" },
+	{ "write", ALL, 1, T(INSERT), "INSERT INTO job (id, prio, note, due, size, price) VALUES (1^, #, '1', '2020-03-02 00:00:00', #, ^.5)" },
+	{ "write", ALL, 2, T(INSERT), "INSERT INTO entry (n) VALUES (#){~, (#)}" },
+	/* No tag references these keys: a new cascade would block the undo of the insert. */
+	{ "write", ALL, 1, T(UPSERT), "INSERT INTO job (id, prio) VALUES ({1~3~4~1^}, #) [on conflict] prio = job.prio + 1" },
+	{ "write", PG | LITE, 1, T(UPDATE_JOIN), "UPDATE step SET n = n + prio FROM job WHERE step.job = job.id AND [condition]" },
+	{ "write", MY, 1, T(UPDATE_JOIN), "UPDATE step STRAIGHT_JOIN job ON step.job = job.id SET n = n + prio WHERE [condition]" },
+	{ "update", ALL, 1, T(UPDATE), "UPDATE job SET [assignment] WHERE [condition][write tail]" },
+	{ "delete", ALL, 1, T(DELETE), "DELETE FROM job WHERE [condition][write tail]" },
+	{ "write tail", ALL, 4, 0, "" },
+	{ "write tail", PG | LITE, 1, 0, " RETURNING {*~id, prio~due}" },
+	{ "write tail", MY, 1, 0, " ORDER BY [order] LIMIT {1~2~3}" },
+	{ "on conflict", PG | LITE, 1, 0, "ON CONFLICT (id) DO UPDATE SET" },
+	{ "on conflict", MY, 1, 0, "ON DUPLICATE KEY UPDATE" },
+	{ "assignment", ALL, 5, 0, "{prio = prio + #~prio = prio + 1~prio = #~note = '^'~prio = prio}" },
+	{ "assignment", ALL, 1, T(CLOCK), "due = '2020-03-0^ 00:00:00'" },
+	{ "assignment", PG, 1, T(CLOCK), "day = {'today'~'tomorrow'~current_date}" },
+	{ "assignment", MY, 1, T(CLOCK), "due = LEAST(NOW(), TIMESTAMP '2020-06-01 00:00:00')" },
+	{ "new column", ALL, 1, T(UPDATE), "UPDATE job SET extra = # WHERE [range]" },
+	{ "call", ALL, 1, 0, "{SELECT fee(^)~UPDATE step SET n = fee(n) WHERE id = #}" },
+	{ "rival", ALL, 1, T(OVERLAP), "UPDATE job SET note = '" SCRIPT_UNDECIDED "' WHERE id = ^" },
+
+	{ "side effect", PG, 3, T(LOCKING_READ), "SELECT id, nextval('counter') FROM job[where] ORDER BY [order][page] FOR UPDATE" },
+	{ "side effect", PG, 1, T(LOCKING_READ),
+	  "SELECT pg_try_advisory_lock(1) FROM job WHERE id = # ORDER BY id FOR UPDATE;"
+	  "SELECT pg_advisory_unlock(1), pg_advisory_unlock(1)" },
+	{ "side effect", PG, 2, T(UPDATE), "UPDATE job SET prio = nextval('counter') WHERE id = #" },
+	{ "side effect", PG, 1, T(INSERT), "INSERT INTO entry (n) VALUES (nextval('counter')) RETURNING *" },
+	{ "side effect", PG, 2, REFUSABLE, "[write head] WHERE id = {# AND nextval('counter') > 0~(SELECT nextval('counter') % 9)}" },
+	{ "side effect", MY, 2, T(LOCKING_READ), "SELECT id, @i := @i + 1 FROM job WHERE id > # ORDER BY id{~ LIMIT 2} FOR UPDATE" },
+	{ "side effect", MY, 1, T(LOCKING_READ), "SELECT prio INTO @i FROM job WHERE id = # FOR UPDATE" },
+	{ "side effect", MY, 2, T(UPDATE), "UPDATE job SET prio = {(@i := @i + 1)~LAST_INSERT_ID(ABS(prio) + 1)} WHERE [condition] ORDER BY id" },
+	{ "side effect", MY, 2, REFUSABLE, "[write head] WHERE prio > # AND {(@i := @i + 1) > 0~LAST_INSERT_ID(id)~(SELECT @i := @i + id)}" },
+	{ "write head", ALL, 1, 0, "{UPDATE job SET prio = prio + 1~DELETE FROM job}" },
+
+	{ "dependent", MY, 2, 0, "[write];UPDATE step SET n = {n + 5 WHERE id = # AND ROW_COUNT() = 1~ROW_COUNT() WHERE id = #}" },
+	{ "dependent", MY, 2, 0,
+	  "SELECT SQL_CALC_FOUND_ROWS id FROM job[where] ORDER BY id LIMIT 2{~ FOR UPDATE};"
+	  "{SELECT FOUND_ROWS()~UPDATE step SET n = FOUND_ROWS() WHERE id = #}" },
+	{ "dependent", LITE, 1, 0, "[write];UPDATE step SET n = {n + 5 WHERE id = # AND changes() = 1~changes() WHERE id = #}" },
+
+	{ "warning", MY, 3, 0, "[write head] WHERE {note = 0~1 / (id - ^) > 0}{~ AND [condition]}" },
+	{ "warning", MY, 1, T(UPDATE), "UPDATE {~IGNORE }job SET note = REPEAT('1', 20) WHERE id = #" },
+	{ "warning", MY, 1, T(INSERT), "INSERT {~IGNORE }INTO step VALUES (#, 1, 1)" },
+	{ "warning", MY, 1, T(LOCKING_READ), "SELECT id, note + 0 FROM job ORDER BY id[page] FOR UPDATE" },
+
+	{ "execute", MY, 1, 0,
+	  "PREPARE p FROM '{SELECT id, ? FROM job ORDER BY id~SELECT LEFT(111, ?)~"
+	  "SELECT id FROM job WHERE id > ? ORDER BY id LIMIT 2 FOR UPDATE~[write head] WHERE id = ?}';"
+	  "SET @i = ^;EXECUTE p USING @i" },
+	{ "execute", PG, 1, 0,
+	  "PREPARE p (int) AS {SELECT id FROM job WHERE id > $1 ORDER BY id LIMIT 2 FOR UPDATE~[write head] WHERE id = $1};"
+	  "EXECUTE p (^);DEALLOCATE p" },
+
+	{ "setting", PG, 5, T(CLOCK), "SET TIME ZONE {[east]~[west]~[west]}" },
+	{ "setting", PG, 1, T(CLOCK), "SELECT set_config('timezone', '{[east]~[west]}', false)" },
+	{ "setting", PG, 1, T(CLOCK), "SET datestyle = 'ISO, {DMY~MDY}'" },
+	{ "setting", MY, 2, T(CLOCK), "SET time_zone = '{+00~+12~-12}:00'" },
+	/* The last second of 2020-03-01 in UTC, the next two, and the real clock. */
+	{ "setting", MY, 4, T(CLOCK), "SET timestamp = {1583107199~1583107200~1583107201.5~DEFAULT}" },
+	{ "setting", MY, 1, 0, "SET sql_safe_updates = {0~1~1}" },
+	{ "setting", MY, 2, 0, "SET sql_mode = '{~ERROR_FOR_DIVISION_BY_ZERO~STRICT_ALL_TABLES}'" },
+	{ "local setting", PG, 1, T(CLOCK), "SET LOCAL TIME ZONE {[east]~[west]}" },
+	{ "begin", ALL, 2, 0, "BEGIN" },
+	{ "begin", PG, 1, 0, "BEGIN ISOLATION LEVEL REPEATABLE READ" },
+
+	/* These leave the table open to another session's DDL in a local transaction. */
+	{ "before ddl", PG | MY, 2, 0, "SELECT count(*) FROM step" },
+	{ "before ddl", PG | SERVER_MARIADB, 2, 0, "SAVEPOINT s;[update];ROLLBACK TO SAVEPOINT s" },
+	{ "before ddl", PG, 1, T(LOCKING_READ), "SELECT id FROM job WHERE id = 1 FOR UPDATE" },
+
+	/* Each of these overwrites what the others read, so a statement gets one. */
+	{ "diagnostics", MY, 3, T(ROW_COUNT) | REFUSABLE, "SELECT ROW_COUNT()" },
+	{ "diagnostics", MY, 1, T(ROW_COUNT) | REFUSABLE, "GET DIAGNOSTICS @rows = ROW_COUNT, @conditions = NUMBER" },
+	{ "diagnostics", MY, 3, T(WARNINGS) | REFUSABLE, "{SHOW WARNINGS~SHOW WARNINGS~SELECT @@warning_count, @@error_count}" },
+	{ "diagnostics", LITE, 1, T(ROW_COUNT) | REFUSABLE, "SELECT changes()" },
+	{ "found rows", MY, 1, T(ROW_COUNT) | REFUSABLE, "SELECT FOUND_ROWS()" },
+	{ "state", PG, 1, 0,
+	  "SELECT currval('counter'), lastval(), current_setting('timezone'), current_setting('datestyle'), "
+	  "current_setting('extra_float_digits'), current_setting('lock_timeout'), "
+	  "current_setting('search_path'), current_setting('transaction_read_only')" },
+	/* The last column tells whether the session's clock is frozen. */
+	{ "state", MY, 1, 0,
+	  "SELECT @i, @rows, @conditions, LAST_INSERT_ID(), @@time_zone, @@sql_mode, @@sql_safe_updates, "
+	  "@@autocommit, @@foreign_key_checks, LEAST(@@timestamp, 1600000000), @clock = (@clock := @@timestamp)" },
+	{ "state", LITE, 1, 0, "SELECT last_insert_rowid()" },
+	/* clang-format on */
+};
+
+static const struct grammar_rule *choose_rule(struct grammar *g,
+					      struct bytes symbol)
+{
+	const struct grammar_rule *chosen = NULL;
+	unsigned total = 0;
+	bool defined = false;
+
+	for (size_t i = 0; i < ARRAY_LEN(rules); i++) {
+		const struct grammar_rule *r = &rules[i];
+
+		if (!bytes_equal(symbol, bytes_of(r->symbol)))
+			continue;
+		defined = true;
+		if (!(r->servers & (unsigned)g->source->server) ||
+		    r->traits & g->source->without)
+			continue;
+		total += r->weight;
+		if (dice_of_n(&g->dice, total) < r->weight)
+			chosen = r;
+	}
+	REQUIRE(defined);
+	return chosen;
+}
+
+/* Returns the text that replaces the symbol. */
+static const char *enter_symbol(struct grammar *g, struct bytes symbol,
+				struct expansion *out)
+{
+	const bool east = bytes_equal(symbol, BYTES("east"));
+	const struct grammar_rule *rule;
+
+	if (east || bytes_equal(symbol, BYTES("west"))) {
+		buf_printf(&out->sql, "%d",
+			   east ? g->calendar.east : g->calendar.west);
+		return "";
+	}
+	rule = choose_rule(g, symbol);
+	if (!rule)
+		return "";
+	out->traits |= rule->traits & ~REFUSABLE;
+	out->may_refuse |= (rule->traits & REFUSABLE) != 0;
+	return rule->text;
+}
+
+/* Returns the '~' or '}' that ends the alternative. */
+static const char *skip_alternative(const char *p)
+{
+	for (int depth = 0; depth > 0 || (*p != '~' && *p != '}'); p++) {
+		REQUIRE(*p);
+		depth += (*p == '{') - (*p == '}');
+	}
+	return p;
+}
+
+void grammar_expand(struct grammar *g, const char *symbol,
+		    struct expansion *out)
+{
+	const char *pending[32]; /* where the enclosing texts continue */
+	size_t depth = 0;
+	char start[32];
+	const char *p = start;
+
+	(void)snprintf(start, sizeof start, "[%s]", symbol);
+	while (*p || depth > 0) {
+		const char c = *p++;
+
+		REQUIRE(depth < ARRAY_LEN(pending));
+		if (c == '\0' || c == '~' || c == '}') {
+			REQUIRE(depth > 0);
+			p = pending[--depth];
+		} else if (c == '{') {
+			const char *next = p;
+
+			for (unsigned n = 1; next[-1] != '}'; n++) {
+				if (dice_one_in(&g->dice, n))
+					p = next;
+				next = skip_alternative(next) + 1;
+			}
+			pending[depth++] = next;
+		} else if (c == '[') {
+			const struct bytes name = { (const uint8_t *)p,
+						    strcspn(p, "]") };
+
+			pending[depth++] = p + name.len + 1;
+			p = enter_symbol(g, name, out);
+		} else if (c == '#' && out->binds) {
+			buf_printf(&out->sql, "%c%u%c", BOUND_FROM,
+				   1 + dice_of_n(&g->dice, 9), BOUND_TO);
+		} else if (c == '#' || c == '^') {
+			buf_printf(&out->sql, "%u", 1 + dice_of_n(&g->dice, 9));
+		} else {
+			buf_put_char(&out->sql, c);
+		}
+	}
+}

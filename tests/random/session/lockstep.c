@@ -1,0 +1,485 @@
+#include "tests/random/session/lockstep.h"
+
+#include "rm-agent/clock.h"
+
+#include <mysqld_error.h>
+#include <sqlite3.h>
+#include <stdio.h>
+#include <unistd.h>
+
+/* A little more than the second for which Treaty may cache a fact unchecked. */
+#define CACHE_EXPIRY_MS 1050
+/* PostgreSQL counts dropped columns against its limit of 1,600. */
+#define CASES_PER_FIXTURE 1000
+
+struct lockstep {
+	struct play *play;
+	struct sides *sides;
+	const struct script *script;
+	size_t next; /* step */
+	struct treaty_tx *global, *rival;
+	bool commits;                         /* the open global transaction */
+	unsigned migrated, migrated_at_begin; /* sets of migrations */
+	unsigned retries; /* 40001 errors that migrations still excuse */
+	int64_t caches_expire_ms;
+	struct lockstep_local {
+		bool open;
+		bool abandoned; /* its remaining steps are skipped */
+		bool migrated;
+		bool hides_write;
+	} local;
+	bool ran, succeeded; /* the last statement, on both sides */
+	bool prepared;       /* PostgreSQL has the statement p */
+	struct buf *why;
+	enum play_result result;
+};
+
+static void fail_case(struct lockstep *l, enum play_result result)
+{
+	if (l->result == PLAY_SAME)
+		l->result = result;
+}
+
+static bool is_migrated(const struct lockstep *l, enum migration m)
+{
+	return l->migrated & MIGRATION_BIT(m);
+}
+
+static bool has_rows(struct eye *e, const char *query)
+{
+	struct buf rows;
+	bool any;
+
+	buf_init(&rows, &mem_heap);
+	REQUIRE(eye_run(e, query, &rows));
+	any = rows.len > 0;
+	buf_fini(&rows);
+	return any;
+}
+
+/* ---- sessions ---- */
+
+static void run_in_second_sessions(struct lockstep *l, const char *sql)
+{
+	fixture_run(&l->sides->eye, "%s", sql);
+	fixture_run(&l->sides->twin_eye, "%s", sql);
+}
+
+static void run_in_sessions(struct lockstep *l, const char *sql)
+{
+	const struct case_step step = { .sql = sql,
+					.call = CALL_NATIVE,
+					.keeps_xid = true };
+	struct answer a;
+
+	answer_init(&a);
+	sides_ask(l->sides, &step, l->global, &a);
+	sides_ask_twin(l->sides, &step, &a);
+	if (a.rc != OK) {
+		buf_printf(l->why, "%s\n  fails: %s\n", sql, buf_text(&a.said));
+		fail_case(l, PLAY_ANSWER);
+	}
+	answer_fini(&a);
+}
+
+/* Resets the state that a rollback keeps, and a rejected statement may have changed. */
+static void reset_side_effects(struct lockstep *l)
+{
+	if (l->sides->dialect == DIALECT_POSTGRES) {
+		run_in_second_sessions(
+			l,
+			"SELECT setval('counter', 1), setval('entry_id_seq', "
+			"(SELECT coalesce(max(id), 1) + 100 FROM entry))");
+		run_in_sessions(
+			l,
+			"SELECT nextval('counter'), pg_advisory_unlock_all()");
+		if (l->prepared)
+			run_in_sessions(l, "DEALLOCATE p");
+		l->prepared = false;
+	} else if (l->sides->dialect == DIALECT_MYSQL) {
+		run_in_sessions(
+			l,
+			"SET @i = 0, @rows = 0, @conditions = 0, @clock = 0e0");
+		/* Only a statement that reads a table clears MariaDB's warnings. */
+		run_in_sessions(l,
+				"SELECT LAST_INSERT_ID(0), count(*) FROM step");
+	} else {
+		sqlite3_set_last_insert_rowid(l->sides->worlds[0].native, 0);
+		sqlite3_set_last_insert_rowid(l->sides->twins[0].native, 0);
+		run_in_sessions(l, "DELETE FROM entry WHERE id < 0");
+	}
+}
+
+static void reset_settings(struct lockstep *l)
+{
+	char sql[40];
+
+	if (l->sides->dialect == DIALECT_MYSQL)
+		run_in_sessions(
+			l, "SET time_zone = '+00:00', timestamp = DEFAULT, "
+			   "sql_safe_updates = 0, sql_mode = DEFAULT");
+	if (l->sides->dialect != DIALECT_POSTGRES)
+		return;
+	(void)snprintf(sql, sizeof sql, "SET TIME ZONE %d",
+		       l->script->calendar.east);
+	run_in_sessions(l, sql);
+	run_in_sessions(
+		l,
+		"SET datestyle = 'ISO, MDY';SET client_min_messages = error");
+	if (!l->sides->proxied)
+		REQUIRE(treaty_at_one_trip(l->sides->worlds[0].at,
+					   l->script->one_trip) == TREATY_OK);
+}
+
+/* ---- transactions ---- */
+
+static void begin_global(struct lockstep *l)
+{
+	const struct script *s = l->script;
+	size_t end = l->next;
+
+	while (end < s->n_steps &&
+	       s->steps[end].action != SCRIPT_COMMIT_GLOBAL &&
+	       s->steps[end].action != SCRIPT_ROLLBACK_GLOBAL)
+		end++;
+	l->commits = end < s->n_steps &&
+		     s->steps[end].action == SCRIPT_COMMIT_GLOBAL;
+	l->migrated_at_begin = l->migrated;
+	if (!l->commits)
+		fixture_save(&l->sides->twin_eye, l->migrated);
+	l->global = sides_begin(l->sides);
+	sides_set_xid(l->sides, 0, l->global);
+}
+
+static void rollback_local(struct lockstep *l)
+{
+	if (!sides_rollback(l->sides, 0)) {
+		buf_put_text(l->why, "The local rollback fails.\n");
+		fail_case(l, PLAY_ANSWER);
+	}
+	REQUIRE(db_rollback(l->sides->twins[0].db) == OK);
+	l->local = (struct lockstep_local){ .abandoned = l->local.open };
+}
+
+static void compare_fixtures(struct lockstep *l)
+{
+	struct buf ours, expected;
+
+	buf_init(&ours, &mem_heap);
+	buf_init(&expected, &mem_heap);
+	sides_undo_records(l->sides, &ours);
+	fixture_dump(&l->sides->eye, &ours);
+	fixture_dump(&l->sides->twin_eye, &expected);
+	if (!bytes_equal(buf_bytes(&ours), buf_bytes(&expected))) {
+		put_difference(l->why, &ours, &expected);
+		fail_case(l, PLAY_CONTENT);
+	}
+	buf_fini(&ours);
+	buf_fini(&expected);
+}
+
+static void end_globals(struct lockstep *l)
+{
+	struct sides *s = l->sides;
+
+	if (!l->global)
+		return;
+	if (l->local.open || l->result != PLAY_SAME)
+		rollback_local(l);
+	l->local.abandoned = l->ran = false;
+	if (l->migrated && has_rows(&s->eye, "SELECT n FROM audit")) {
+		buf_put_text(
+			l->why,
+			"Phase one has committed a hidden write to audit.\n");
+		fail_case(l, PLAY_CONTENT);
+	}
+	if (!sides_end(s, l->global, l->commits, l->why))
+		l->result = PLAY_UNFINISHED;
+	if (l->rival && !sides_end(s, l->rival, false, l->why))
+		l->result = PLAY_UNFINISHED;
+	l->global = l->rival = NULL;
+	if (l->result != PLAY_SAME)
+		return;
+	if (!l->commits)
+		fixture_restore(&s->twin_eye, l->migrated_at_begin,
+				l->migrated);
+	/* A trigger that is younger than the branch fires for the undo, as for any write. */
+	if (is_migrated(l, MIGRATION_TRIGGER))
+		fixture_run(&s->eye, "DELETE FROM audit");
+	compare_fixtures(l);
+}
+
+/* ---- statements ---- */
+
+static bool hides_write(const struct lockstep *l, const struct case_step *step)
+{
+	if (is_migrated(l, MIGRATION_FUNCTION) && strstr(step->sql, "fee("))
+		return true;
+	return is_migrated(l, MIGRATION_TRIGGER) &&
+	       (strstr(step->sql, "job SET") || strstr(step->sql, "EXECUTE") ||
+		strstr(step->sql, "prio = job.prio"));
+}
+
+/* Returns whether the error is Treaty's own, and fails the case if it has no excuse. */
+static bool check_rejection(struct lockstep *l, const struct script_step *step,
+			    struct answer *a)
+{
+	const struct case_step *sql = &step->statement;
+	bool allowed;
+
+	if (a->rc == TREATY_E_UNSUPPORTED) {
+		allowed = sql->may_refuse || hides_write(l, sql) ||
+			  l->local.migrated ||
+			  (step->action == SCRIPT_END_LOCAL &&
+			   l->local.hides_write);
+	} else if (a->rc == TREATY_E_CONFLICT || a->rc == TREATY_E_TIMEOUT ||
+		   strcmp(a->sqlstate, "40001") == 0) {
+		allowed = l->rival &&
+			  strstr(buf_text(&a->said), "global transaction");
+		if (!allowed && l->local.open && l->retries > 0) {
+			l->retries--;
+			allowed = true;
+		}
+	} else {
+		/* InnoDB cannot read an image from a table that is younger than the snapshot. */
+		return l->local.migrated && a->native == ER_TABLE_DEF_CHANGED;
+	}
+	if (!allowed) {
+		put_unbound(l->why, sql->sql);
+		buf_printf(l->why, "\n  must be protected: %s\n",
+			   buf_text(&a->said));
+		fail_case(l, PLAY_REFUSED);
+	}
+	return true;
+}
+
+static void compare_with_twin(struct lockstep *l, const struct case_step *step,
+			      struct answer *ours)
+{
+	const bool leaks = step->traits & TRAIT_BIT(TRAIT_LOCKING_READ) &&
+			   !strstr(step->sql, "OF step") &&
+			   strstr(buf_text(&ours->rows), SCRIPT_UNDECIDED);
+	struct answer twin;
+
+	answer_init(&twin);
+	sides_ask_twin(l->sides, step, &twin);
+	if (leaks || !answer_equal(ours, &twin)) {
+		put_unbound(l->why, step->sql);
+		buf_put_text(l->why,
+			     leaks ? "\n  ignores a global lock\n" : "\n");
+		put_answer(l->why, "with Treaty", ours);
+		put_answer(l->why, "without", &twin);
+		fail_case(l, PLAY_ANSWER);
+	}
+	answer_fini(&twin);
+}
+
+/* Whether the step has a defined result that the twin can reproduce. */
+static bool is_comparable(const struct lockstep *l,
+			  const struct script_step *step)
+{
+	const char *sql = step->statement.sql;
+
+	if (l->local.abandoned)
+		return false;
+	if (step->action == SCRIPT_RIVAL)
+		return !l->commits && !l->rival && !l->local.open;
+	if (step->action == SCRIPT_BEGIN_LOCAL)
+		return !l->local.open;
+	if (step->action == SCRIPT_END_LOCAL || strstr(sql, "SAVEPOINT"))
+		return l->local.open;
+	if (strstr(sql, "FOUND_ROWS()") || strstr(sql, "EXECUTE"))
+		return l->ran && l->succeeded;
+	if (step->action == SCRIPT_PROBE || strstr(sql, "ROW_COUNT()"))
+		return l->ran;
+	if (strstr(sql, "SET extra"))
+		return is_migrated(l, MIGRATION_ADD_COLUMN);
+	if (strstr(sql, "DEALLOCATE"))
+		return l->prepared;
+	/* The twin has no global locks to skip. */
+	return !l->rival || !strstr(sql, "SKIP LOCKED");
+}
+
+static void run_statement(struct lockstep *l, const struct script_step *step)
+{
+	struct case_step sql = step->statement;
+	struct answer ours;
+
+	while ((int64_t)clock_ms() < l->caches_expire_ms)
+		(void)usleep(20000);
+	if (step->action == SCRIPT_RIVAL) {
+		l->rival = sides_begin(l->sides);
+		sides_set_xid(l->sides, sql.who, l->rival);
+	}
+	answer_init(&ours);
+	sides_ask(l->sides, &sql,
+		  step->action == SCRIPT_RIVAL ? l->rival : l->global, &ours);
+	for (enum migration m = 0; m < MIGRATIONS; m++)
+		if (is_migrated(l, m) && step->action == SCRIPT_STATEMENT)
+			sql.traits |= TRAIT_BIT(migration_trait(m));
+	if (!l->play->reducing)
+		tally_add(&l->play->tally, &sql, &ours);
+	l->succeeded = ours.rc == OK;
+	l->ran = !check_rejection(l, step, &ours);
+	if (l->ran) {
+		compare_with_twin(l, &sql, &ours);
+		l->local.open |= step->action == SCRIPT_BEGIN_LOCAL;
+		l->local.hides_write |= l->local.open && hides_write(l, &sql);
+	} else if (step->action == SCRIPT_PROBE) {
+		/* The next probe and the transaction's statements still count. */
+		l->ran = true;
+	} else {
+		rollback_local(l);
+		reset_side_effects(l);
+	}
+	if (l->succeeded && l->sides->dialect == DIALECT_POSTGRES)
+		l->prepared = strstr(sql.sql, "PREPARE") ||
+			      (l->prepared && !strstr(sql.sql, "DEALLOCATE"));
+	answer_fini(&ours);
+}
+
+/* ---- the second session ---- */
+
+static void run_migration(struct lockstep *l, enum migration m)
+{
+	struct sides *s = l->sides;
+	const char *sql = migration_sql(m, s->dialect).apply;
+	const bool postgres = s->dialect == DIALECT_POSTGRES;
+	const char *timeout = postgres ? "lock_timeout" : "lock_wait_timeout";
+	bool applied;
+
+	if (is_migrated(l, m) ||
+	    (l->local.open && s->dialect == DIALECT_SQLITE) ||
+	    (m == MIGRATION_CASCADE &&
+	     has_rows(
+		     &s->twin_eye,
+		     "SELECT id FROM tag WHERE job NOT IN (SELECT id FROM job)")))
+		return;
+	/* An open local transaction may keep the DDL out; nothing else may. */
+	if (l->local.open)
+		fixture_run(&s->eye, "SET %s = %d", timeout, postgres ? 10 : 0);
+	applied = eye_run(&s->eye, sql, NULL);
+	if (l->local.open) {
+		fixture_run(&s->eye, "SET %s = DEFAULT", timeout);
+	} else if (!applied) {
+		buf_printf(l->why, "%s\n  fails beside an idle connection\n",
+			   sql);
+		fail_case(l, PLAY_ANSWER);
+	}
+	if (!applied)
+		return;
+	fixture_run(&s->twin_eye, "%s", sql);
+	l->migrated |= MIGRATION_BIT(m);
+	l->local.migrated = l->local.open;
+	l->retries += postgres;
+	if (migration_is_noticed_late(m, s->dialect))
+		l->caches_expire_ms = (int64_t)clock_ms() + CACHE_EXPIRY_MS;
+}
+
+static void touch_row(struct lockstep *l, unsigned row)
+{
+	struct timespec now;
+	char sql[100];
+
+	REQUIRE(clock_gettime(CLOCK_REALTIME, &now) == 0);
+	(void)snprintf(
+		sql, sizeof sql,
+		"UPDATE job SET due = to_timestamp(%lld.%06ld) WHERE id = %u",
+		(long long)now.tv_sec, now.tv_nsec / 1000, row);
+	run_in_second_sessions(l, sql);
+}
+
+/* ---- a case ---- */
+
+static void run_step(struct lockstep *l, const struct script_step *step)
+{
+	if (step->statement.sql) {
+		if (!l->global)
+			begin_global(l);
+		if (is_comparable(l, step))
+			run_statement(l, step);
+		else if (step->action != SCRIPT_PROBE)
+			l->ran = false;
+		if (step->action == SCRIPT_END_LOCAL)
+			l->local = (struct lockstep_local){ 0 };
+	} else if (step->action == SCRIPT_MIGRATE) {
+		run_migration(l, step->migration);
+	} else if (step->action != SCRIPT_TOUCH) {
+		end_globals(l);
+	} else if (!l->global && !is_migrated(l, MIGRATION_TRIGGER)) {
+		touch_row(l, step->row);
+	}
+}
+
+/* Leaves the schema and the connections as the next case expects them. */
+static void clean_up_case(struct lockstep *l)
+{
+	struct sides *s = l->sides;
+
+	sides_set_xid(s, 0, NULL);
+	if (l->prepared)
+		run_in_sessions(l, "DEALLOCATE p");
+	if (l->result == PLAY_UNFINISHED)
+		sides_restart(s);
+	else if (l->result != PLAY_SAME || l->migrated || l->play->reducing)
+		sides_reconnect(s);
+	for (enum migration m = 0; m < MIGRATIONS; m++)
+		if (is_migrated(l, m))
+			run_in_second_sessions(
+				l, migration_sql(m, s->dialect).revert);
+	if (l->result != PLAY_SAME) {
+		fixture_restart_keys(&s->eye);
+		fixture_restart_keys(&s->twin_eye);
+	}
+}
+
+enum play_result lockstep_play(struct play *p, enum dialect dialect,
+			       struct script *s, struct buf *why)
+{
+	struct lockstep l = {
+		.play = p, .sides = &p->sides, .script = s, .why = why
+	};
+
+	buf_clear(why);
+	if (++p->scripts % CASES_PER_FIXTURE == 0)
+		play_fini(p);
+	if (!p->open) {
+		sides_open(l.sides, dialect, p->proxied);
+		fixture_create(&l.sides->eye);
+		fixture_create(&l.sides->twin_eye);
+		p->open = true;
+	}
+	fixture_fill(&l.sides->eye, &s->calendar);
+	fixture_fill(&l.sides->twin_eye, &s->calendar);
+	reset_settings(&l);
+	reset_side_effects(&l);
+	while (l.next < s->n_steps && l.result == PLAY_SAME)
+		run_step(&l, &s->steps[l.next++]);
+	end_globals(&l);
+	s->n_steps = l.next;
+	clean_up_case(&l);
+	return l.result;
+}
+
+void lockstep_reduce(struct play *p, enum dialect dialect, struct script *s,
+		     enum play_result result)
+{
+	struct script shorter;
+	struct buf why;
+
+	buf_init(&why, &mem_heap);
+	for (size_t run = s->n_steps / 2; run > 0; run /= 2) {
+		/* The last step is the one that fails. */
+		for (size_t i = 0; i + run < s->n_steps;) {
+			shorter = *s;
+			shorter.n_steps -= run;
+			memcpy(shorter.steps + i, s->steps + i + run,
+			       (shorter.n_steps - i) * sizeof *s->steps);
+			if (lockstep_play(p, dialect, &shorter, &why) == result)
+				*s = shorter;
+			else
+				i += run;
+		}
+	}
+	buf_fini(&why);
+}

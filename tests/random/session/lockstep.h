@@ -1,0 +1,30 @@
+#ifndef TESTS_RANDOM_SESSION_LOCKSTEP_H
+#define TESTS_RANDOM_SESSION_LOCKSTEP_H
+
+/*
+ * Runs each step of a script through Treaty and then on the twin, and stops at the
+ * first difference.
+ *
+ *  - Answers must be equal, including the order of rows under ORDER BY. So must the
+ *    tables after each global transaction. The twin rolls back by restoring a copy.
+ *  - A refusal is accepted only if the grammar allows it, if a migration has given the
+ *    statement a hidden write, or if the schema changed during the local transaction.
+ *  - A conflict needs a rival's global lock. On PostgreSQL, each migration may also
+ *    fail one local transaction with 40001.
+ *  - After either, both sides roll back locally and reset their session state.
+ *  - A locking read never returns the rival's undecided value.
+ *
+ * Connections stay open from case to case, except after a migration or a failure.
+ */
+
+#include "tests/random/play.h"
+#include "tests/random/session/script.h"
+
+/* *why (emptied) gets the difference. A failing script loses the steps after it. */
+enum play_result lockstep_play(struct play *p, enum dialect dialect,
+			       struct script *s, struct buf *why);
+/* Drops the steps that the script does not need to fail with this result. */
+void lockstep_reduce(struct play *p, enum dialect dialect, struct script *s,
+		     enum play_result result);
+
+#endif

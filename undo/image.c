@@ -108,6 +108,35 @@ int image_add(struct image *img, const struct value *values,
 	return OK;
 }
 
+const struct row **image_pair(const struct image *rows,
+			      const struct image *other, struct arena *arena)
+{
+	const struct table *t = rows->table;
+	const size_t size = rows->n_rows > 0 ? 2 * other->n_rows + 1 : 1;
+	const struct row **pairs = arena_array(arena, rows->n_rows + size,
+					       sizeof(const struct row *));
+	const struct row **slots;
+
+	if (!pairs || size == 1)
+		return pairs;
+	slots = pairs + rows->n_rows;
+	for (size_t i = 0; i < other->n_rows; i++) {
+		size_t at = row_key_hash(t, &other->rows[i]) % size;
+
+		while (slots[at])
+			at = (at + 1) % size;
+		slots[at] = &other->rows[i];
+	}
+	for (size_t i = 0; i < rows->n_rows; i++) {
+		size_t at = row_key_hash(t, &rows->rows[i]) % size;
+
+		while (slots[at] && !row_same_key(t, &rows->rows[i], slots[at]))
+			at = (at + 1) % size;
+		pairs[i] = slots[at];
+	}
+	return pairs;
+}
+
 const struct row *row_copy(struct arena *arena, const struct table *t,
 			   const struct value *values)
 {

@@ -48,6 +48,11 @@ void image_init(struct image *img, struct arena *arena,
 MUST_CHECK int image_add(struct image *img, const struct value *values,
 			 const struct bytes *lock_text);
 
+/* For each row of `rows`, the row of `other` with its key, or NULL. The array is in the
+ * arena; NULL: out of memory. */
+const struct row **image_pair(const struct image *rows,
+			      const struct image *other, struct arena *arena);
+
 /* A copy of a row without lock text in the arena, or NULL. */
 const struct row *row_copy(struct arena *arena, const struct table *t,
 			   const struct value *values);

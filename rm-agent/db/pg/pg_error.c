@@ -78,6 +78,12 @@ int pg_error_of_kept(struct pg_db *p)
 	const struct bytes fields = pg_error_fields(p);
 	struct db_error *e = &p->db.error;
 
+	/* An internal error, whose message is never translated. */
+	if (strcmp(e->sqlstate, "XX000") == 0 &&
+	    strstr(e->message, "cache lookup failed for type")) {
+		e->err = E_AGAIN;
+		e->class = DB_STALE;
+	}
 	if ((strcmp(e->sqlstate, "42883") == 0 ||  /* no such operator */
 	     strcmp(e->sqlstate, "42804") == 0) && /* datatype mismatch */
 	    fields.len > 0 &&

@@ -329,7 +329,7 @@ static int all_once(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 	if (rc == OK)
 		rc = p->transport->exchange(p, b.requests, b.n, &replies,
 					    &b.done);
-	if (rc == E_INVALID && failed_in_kept(&b, steps, n))
+	if ((rc == E_INVALID || rc == E_IO) && failed_in_kept(&b, steps, n))
 		rc = pg_error_of_kept(p);
 	if (p->own)
 		p->own->failed = rc != OK && b.done < b.n &&

@@ -247,15 +247,25 @@ static int finish(struct build *b)
 		/* The sentence ends with the same remedy as the reason. */
 		const char *text = buf_text(&why),
 			   *remedy = strstr(text, "; add one");
+		unsigned events;
 
 		b->out->keyless = rc == E_UNSUPPORTED && !is_referred_to(b) &&
 				  !b->out->partitioned;
-		build_reason(b, CATALOG_WHY_NO_KEY,
-			     b->out->keyless ? ON_UPDATE | ON_DELETE | ON_LOCK
-					     : ON_ALL,
-			     "%.*s",
-			     (int)(remedy ? (size_t)(remedy - text) : why.len),
-			     text);
+		events = b->out->keyless ? ON_UPDATE | ON_DELETE | ON_LOCK
+					 : ON_ALL;
+		if (b->deferrable_key)
+			build_remedy(
+				b,
+				build_reason(
+					b, CATALOG_WHY_NO_KEY, events,
+					"the primary key of table %.*s is DEFERRABLE, so it may not identify a row during a transaction",
+					SPAN(b->table->name)),
+				"make it NOT DEFERRABLE, or add an immediate unique key over NOT NULL columns");
+		else
+			build_reason(b, CATALOG_WHY_NO_KEY, events, "%.*s",
+				     (int)(remedy ? (size_t)(remedy - text)
+						  : why.len),
+				     text);
 	}
 	rc = build_triggers(b);
 	return rc == OK ? build_verdicts(b) : rc;
@@ -276,8 +286,10 @@ static int load(struct db *db, struct bytes schema, struct bytes name,
 			   .arena = arena,
 			   .out = &result,
 			   .shape_only = shape_only };
-	int rc = E_NOMEM;
+	int rc = build_lock_table(&b, schema, name);
 
+	if (rc != OK)
+		return rc;
 	b.table = arena_alloc(arena, sizeof(*b.table));
 	if (!b.table || build_columns(&b, 0) != OK)
 		return E_NOMEM;

@@ -111,6 +111,10 @@ struct catalog_column {
 	bool invisible;
 	/* A trigger or ON UPDATE may change it in an UPDATE that does not assign it. */
 	bool set_by_update;
+	size_t number; /* PostgreSQL: attnum, which counts dropped columns too */
+	/* PostgreSQL, for a NOT NULL column without a default: the value that ADD COLUMN
+	 * gave the existing rows, until the table is rewritten. Otherwise NULL. */
+	struct value backfill;
 };
 
 /* What a foreign key does to the referencing rows. */
@@ -166,6 +170,7 @@ struct catalog_unique {
 struct catalog_table {
 	const struct table *table; /* for CATALOG_REFUSED as much as is known */
 	const struct catalog_column *columns; /* beside table->columns */
+	size_t n_dropped; /* PostgreSQL: columns ever dropped from it */
 	const struct catalog_reason *reasons;
 	size_t n_reasons;
 	enum catalog_verdict verdict; /* the worst of them */
@@ -234,7 +239,8 @@ MUST_CHECK int catalog_load(struct db *db, struct bytes schema,
 			    struct catalog_table *out);
 
 /* The same, for phase two: only .table, .uniques, .links and .cascades are complete,
- * and no column is marked as set by a trigger. */
+ * and no column is marked as set by a trigger. In a transaction it waits for running
+ * DDL, and the description stays true until the transaction ends. */
 MUST_CHECK int catalog_load_shape(struct db *db, struct bytes schema,
 				  struct bytes name, struct arena *arena,
 				  struct catalog_table *out);

@@ -18,8 +18,9 @@ struct build {
 	struct column *columns;
 	struct catalog_column *spelled;
 	size_t *key;
-	bool shape_only;          /* see catalog_load_shape() */
-	bool unchecked;           /* this session has foreign keys off */
+	bool shape_only;     /* see catalog_load_shape() */
+	bool deferrable_key; /* PostgreSQL: the primary key is DEFERRABLE */
+	bool unchecked;      /* this session has foreign keys off */
 	struct trigger *triggers; /* catalog_trigger.h */
 	size_t n_triggers;
 	struct bytes primary; /* SQLite: the PRIMARY KEY, if it is one column */
@@ -35,6 +36,15 @@ struct build {
 MUST_CHECK int build_query(struct build *b, const char *sql,
 			   const struct bytes *params, size_t n,
 			   struct db_result *out);
+
+/*
+ * In a transaction, waits for DDL on the table and keeps further DDL out. MariaDB's
+ * information_schema would omit a table that DDL holds. PostgreSQL needs the lock only in
+ * phase two, which has no probe; SQLite's transaction locks the whole file.
+ * E_NOTFOUND, or codes as db_exec().
+ */
+MUST_CHECK int build_lock_table(struct build *b, struct bytes schema,
+				struct bytes name);
 
 /* Run .probe_sql for .probe. That comes before the rest is read, so that a change
  * in between shows at the next probe. Codes as db_exec(). */

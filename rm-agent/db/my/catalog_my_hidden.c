@@ -2,6 +2,8 @@
 #include "rm-agent/db/my/catalog_my.h"
 #include "rm-agent/db/my/my.h"
 
+#include <time.h>
+
 /* MariaDB spells names in InnoDB's list as those of files. */
 #define AS_FILE(name)                                                          \
 	"CONVERT(BINARY CONVERT(" name " USING filename) USING utf8mb3)"
@@ -241,11 +243,41 @@ static int judge_unseen(struct build *b, bool more_indexed)
 	return OK;
 }
 
+/* The DDL may itself wait for this transaction, and the server cannot see that deadlock. */
+#define SKIPPED_WAIT_MS 2000
+#define SKIPPED_POLL_MS 100
+
+/* MariaDB omits the foreign keys of a table that DDL holds, with warning 1684. Any table
+ * may be a child, so the query is repeated until none was skipped. */
+static int list_foreign_keys(struct build *b, struct db_result *out)
+{
+	const struct db_stmt show = { .sql = BYTES("SHOW WARNINGS") };
+	const struct timespec pause = { .tv_nsec = SKIPPED_POLL_MS * 1000000L };
+
+	for (int ms = 0; ms < SKIPPED_WAIT_MS; ms += SKIPPED_POLL_MS) {
+		struct db_result warnings = { 0 };
+		bool skipped = false;
+		int rc = ask(b, listed, "", out);
+
+		if (rc == OK && out->warnings > 0 && db_is_mariadb(b->db))
+			rc = db_exec(b->db, &show, b->arena, &warnings);
+		for (size_t i = 0; i < warnings.n_rows; i++)
+			skipped |= value_is(db_value(&warnings, i, 1), "1684");
+		if (!skipped)
+			return rc;
+		(void)nanosleep(&pause, NULL);
+	}
+	return driver_fail(
+		b->db, E_TIMEOUT, DB_LOCK_TIMEOUT, "HY000", 1205,
+		"Lock wait timeout exceeded while DDL hides foreign keys; try restarting transaction, or GRANT PROCESS to this user");
+}
+
 int my_judge_foreign_keys(struct build *b, enum my_sight sight,
 			  bool more_indexed)
 {
 	struct db_result r;
-	int rc = ask(b, sight == MY_INNODB ? innodb_list(b) : listed, "", &r);
+	int rc = sight == MY_INNODB ? ask(b, innodb_list(b), "", &r)
+				    : list_foreign_keys(b, &r);
 
 	if (rc == OK)
 		rc = build_links(b, &r);

@@ -37,7 +37,8 @@ static const char about_table[] =
 	" FROM pg_catalog.pg_partition_tree(c.oid) p JOIN pg_catalog.pg_class u"
 	" ON u.oid = p.relid AND p.level > 0 AND u.relpersistence = 'u'),"
 	" pg_catalog.array_to_string(ARRAY(SELECT p.relid::pg_catalog.oid"
-	" FROM pg_catalog.pg_partition_tree(c.oid) p WHERE p.level > 0), ',')"
+	" FROM pg_catalog.pg_partition_tree(c.oid) p WHERE p.level > 0), ','),"
+	" c.relnatts"
 	" FROM pg_catalog.pg_class c"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 	" WHERE c.oid = " PG_TABLE_OID;
@@ -70,7 +71,10 @@ static const char about_columns[] =
 	" END, a.atttypid, " NOT_NULL("a") ", a.attgenerated <> '',"
 	" a.attidentity::pg_catalog.text, "
 	"coalesce(pg_catalog.replace(" DEFAULT ", '\"', ''),"
-	" ''), a.atttypmod, t.typname, coalesce(co.collisdeterministic, true)"
+	" ''), a.atttypmod, t.typname, coalesce(co.collisdeterministic, true),"
+	" a.attnum, CASE WHEN a.attnotnull AND NOT a.atthasdef AND a.attidentity = ''"
+	" AND t.typdefault IS NULL"
+	" THEN pg_catalog.array_to_string(a.attmissingval, '') END"
 	" FROM pg_catalog.pg_attribute a"
 	" JOIN pg_catalog.pg_type t ON t.oid = a.atttypid"
 	" JOIN pg_catalog.pg_namespace tn ON tn.oid = t.typnamespace"
@@ -80,12 +84,13 @@ static const char about_columns[] =
 	" WHERE a.attrelid = $1::pg_catalog.oid AND a.attnum > 0"
 	" AND NOT a.attisdropped ORDER BY a.attnum";
 
-/* Unique indexes over whole columns; the last says whether one holds at once and
+/* Unique indexes over whole columns; the fifth column says whether one holds at once and
  * for all rows. */
 static const char about_keys[] =
 	"SELECT i.indexrelid, a.attname, " NOT_NULL("a") ","
 	" coalesce(co.collisdeterministic, true),"
-	" i.indimmediate AND i.indpred IS NULL FROM pg_catalog.pg_index i, LATERAL ROWS FROM ("
+	" i.indimmediate AND i.indpred IS NULL, i.indisprimary AND NOT i.indimmediate"
+	" FROM pg_catalog.pg_index i, LATERAL ROWS FROM ("
 	"pg_catalog.unnest(i.indkey::pg_catalog.int2[]),"
 	" pg_catalog.unnest(i.indcollation::pg_catalog.oid[]))"
 	" WITH ORDINALITY k(att, coll, ord)"
@@ -226,6 +231,12 @@ static int read_column(struct build *b, const struct db_result *r, size_t i)
 		.auto_increment = identity.data.len > 0 ||
 				  value_starts(db_value(r, i, 6), "nextval("),
 	};
+	b->spelled[i].number = value_number(db_value(r, i, 10));
+	if (db_value(r, i, 11).type != VALUE_NULL &&
+	    b->columns[i].class != VALUE_BYTES)
+		b->spelled[i].backfill =
+			(struct value){ b->columns[i].class,
+					db_value(r, i, 11).data };
 	if (opaque)
 		b->spelled[i].read = BYTES("%C::pg_catalog.text");
 	as = column_read_as(DIALECT_POSTGRES, &b->columns[i]);
@@ -277,7 +288,10 @@ static int read_key(struct build *b, const struct db_result *columns,
 		const char *lock;
 		int rc;
 
-		REQUIRE(at < b->table->n_columns);
+		if (at == b->table->n_columns)
+			return driver_fail(
+				b->db, E_AGAIN, DB_STALE, "", 0,
+				"the table's definition has just changed");
 		rc = base_type(pg_of(b->db),
 			       (uint32_t)value_number(db_value(columns, at, 2)),
 			       &base);
@@ -332,6 +346,7 @@ static int choose_key(struct build *b, const struct db_result *columns,
 		     n++)
 			usable =
 				usable && value_is(db_value(&r, i + n, 2), "t");
+		b->deferrable_key |= value_is(db_value(&r, i, 5), "t");
 		rc = build_unique(b, &r, i, i + n, 1);
 		if (rc == OK && usable && b->table->n_key == 0)
 			rc = read_key(b, columns, &r, i, n);
@@ -376,6 +391,7 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	rc = build_query(b, about_columns, &oid, 1, &columns);
 	if (rc == OK)
 		rc = build_columns(b, columns.n_rows);
+	b->out->n_dropped = value_number(db_value(&r, 0, 12)) - columns.n_rows;
 	for (size_t i = 0; rc == OK && i < columns.n_rows; i++) {
 		rc = read_column(b, &columns, i);
 		outside.user_types = outside.user_types ||

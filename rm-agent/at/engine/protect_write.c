@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lock/wait.h"
+#include "rm-agent/at/verify/orphans.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/mysql_json.h"
@@ -85,6 +86,7 @@ static int write_one(struct work *w)
 static int try_write(struct work *w)
 {
 	int rc = local_enter(w->at, w->tx);
+	const size_t first_item = w->at->local.record.n_items;
 
 	w->arena = &w->at->local.arena;
 	if (rc == OK && w->at->local.open)
@@ -93,7 +95,8 @@ static int try_write(struct work *w)
 		rc = home_enter(w->at, w->tx);
 	if (rc != OK)
 		return rc;
-	return w->st->n_withs ? with_write(w, write_one) : write_one(w);
+	rc = w->st->n_withs ? with_write(w, write_one) : write_one(w);
+	return rc == OK ? orphans_check(w, first_item) : rc;
 }
 
 /* ---- in an explicit local transaction ---- */

@@ -63,7 +63,8 @@
  * Tables may have changed since. A new column is fine: it is not compared, an
  * inserted row gets its default. A column that is gone or has another type,
  * a column that can no longer be written, another key, a table that is gone or
- * renamed: E_UNSUPPORTED with what to do.
+ * renamed: E_UNSUPPORTED with what to do. The caller may adapt the record to such
+ * changes first.
  *
  * Pure. A plan lives in its arena and borrows the record and the tables.
  */

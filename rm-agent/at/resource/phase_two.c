@@ -1,5 +1,7 @@
 #include "rm-agent/at/resource/undoing.h"
 
+#include "rm-agent/at/resource/migration.h"
+
 /*
  * The coordinator's command for one branch. Rollback, in one transaction on a
  * connection of our own:
@@ -12,6 +14,9 @@
  *                   look who refers to those that will be deleted, write them
  *                   back newest first, delete the undo rows
  *   commit
+ *
+ * Nothing about a table outlives that transaction: its definition is read under a lock
+ * that keeps DDL out, and no statement keeps the parameter types of an earlier branch.
  *
  * Where the database checked no foreign keys for the application, it checks
  * none here: the branch may have left rows that refer to nothing, or found some.
@@ -99,8 +104,10 @@ static int decode(struct undoing *u, const struct db_result *rows)
 	rc = record_decode(&u->record, &u->arena, bytes_of(u->command->xid),
 			   u->command->branch, parts, rows->n_rows, &limits,
 			   &why);
-	if (rc == OK)
+	if (rc == OK) {
+		migration_prune_tables(&u->record);
 		return OK;
+	}
 	buf_put_text(u->result->error, "the undo rows cannot be read: ");
 	return undoing_say(u, rc,
 			   rc == E_NOMEM ? BRANCH_ROLLBACK_RETRYABLE
@@ -141,6 +148,8 @@ static int load_tables(struct undoing *u, const struct table ***out)
 
 static int make_plan(struct undoing *u)
 {
+	const bool repairs = u->command->resolution == RESOLVE_USE_UNDO ||
+			     u->command->resolution == RESOLVE_VALUES;
 	const struct table **now = NULL;
 	struct buf why;
 	int rc = load_tables(u, &now);
@@ -148,7 +157,12 @@ static int make_plan(struct undoing *u)
 	if (rc != OK)
 		return rc;
 	buf_init(&why, &u->arena.as_mem);
-	rc = plan_new(&u->plan, &u->arena, &u->record, now, &why);
+	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
+		if (now[i])
+			rc = migration_adapt(&u->record, i, &u->tables[i],
+					     repairs, &u->migrated, &why);
+	if (rc == OK)
+		rc = plan_new(&u->plan, &u->arena, &u->record, now, &why);
 	if (rc == E_UNSUPPORTED)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_UNRETRYABLE,
 				   buf_text(&why));
@@ -346,10 +360,14 @@ static int write_some(struct undoing *u, const struct statement *s,
 		      uint64_t *affected)
 {
 	bool unchecked = goes_unchecked(u, s);
+	/* PostgreSQL binds a prepared statement to the oids of its parameters' types,
+	 * which a migration may replace under the same names. */
+	bool keep =
+		s->rows == s->times && db_dialect(u->db) != DIALECT_POSTGRES;
 	struct db_stmt stmt = { .sql = s->sql,
 				.params = s->params,
 				.n_params = s->n_params,
-				.keep = s->rows == s->times };
+				.keep = keep };
 	struct arena arena;
 	int rc;
 
@@ -522,7 +540,7 @@ int undoing_write(struct undoing *u)
 	if (rc == OK)
 		rc = undoing_check_hidden(u);
 	/* An operator may want other values. */
-	if (rc == OK && (u->lax || u->record.sets) &&
+	if (rc == OK && (u->lax || u->record.sets || u->migrated) &&
 	    u->command->resolution == RESOLVE_NONE)
 		rc = see_that_all_is_back(u);
 	return rc;

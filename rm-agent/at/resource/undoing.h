@@ -30,7 +30,8 @@ struct undoing {
 	/* MySQL: values that only a lax sql_mode lets in are written back, too,
 	 * and all is read again. */
 	bool lax;
-	bool spoiled; /* the session is not as others expect it */
+	bool migrated; /* the record was adapted to altered tables */
+	bool spoiled;  /* the session is not as others expect it */
 	/* PostgreSQL: foreign keys with an ON DELETE action into tables that phase
 	 * two may not read, and their counters before the first write. */
 	const struct catalog_link **hidden;

@@ -372,7 +372,7 @@ static void test_a_new_column_does_not_matter_a_lost_one_does(void **state)
 		assert_int_equal(world_count(&w, "SELECT SUM(more) FROM t"),
 				 10);
 		tx = at_desk_begin(&w.desk);
-		world_exec(&w, "UPDATE t SET n = 0 WHERE id = 2", OK);
+		world_exec(&w, "UPDATE t SET n = 0, s = 'x' WHERE id = 2", OK);
 		world_sql(&w, "ALTER TABLE t DROP COLUMN s");
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 1);
 		assert_true(strlen(w.desk.error) > 0);

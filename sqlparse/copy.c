@@ -162,6 +162,9 @@ int sql_copy(const struct sql_script *s, const struct sql_statement *st,
 			buf_put_char(out, ' ');
 		} else {
 			buf_put(out, sql_text(s, whole));
+			binds->unstable |=
+				s->unstable &&
+				constant_is_unstable(s, cut->items, cut->n, i);
 		}
 		if (rc != OK)
 			return rc;

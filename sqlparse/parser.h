@@ -149,6 +149,12 @@ unsigned function_flags(enum sql_dialect dialect, struct bytes name);
 bool is_deterministic(const struct parser *p, struct bytes name);
 unsigned bare_word_flags(enum sql_dialect dialect, struct bytes name);
 
+/* ---- constant.c ---- */
+
+/* Whether the i-th token is such a constant as sql_script.unstable describes. */
+bool constant_is_unstable(const struct sql_script *s,
+			  const struct token *tokens, size_t n, size_t i);
+
 /* ---- call.c ---- */
 
 /* Fill st->calls from the statement's tokens. */

@@ -250,6 +250,9 @@ static bool one_statement(struct parser *p, size_t from, size_t to)
 	if (!p->st)
 		return false;
 	p->st->span = span_of(p, from, to);
+	for (size_t i = from; i < to && !p->script->unstable; i++)
+		p->script->unstable =
+			constant_is_unstable(p->script, p->tokens, to, i);
 	if ((!find_params(p) || !parse_statement(p) ||
 	     !find_calls(p, from, to)) &&
 	    !p->nomem)

@@ -420,6 +420,9 @@ struct sql_script {
 	struct sql_statement *statements; /* at least one, maybe SQL_EMPTY */
 	size_t n_statements;
 	struct sql_tokens *tokens; /* for sql_copy() */
+	/* It has a constant that the server may convert by the clock or a setting
+	 * when it parses the text. A prepared statement would freeze that value. */
+	bool unstable;
 };
 
 /*
@@ -477,6 +480,7 @@ struct sql_binds {
 	const struct sql_span *lifted;
 	size_t n_lifted;
 	size_t first_lifted;
+	bool unstable; /* a copy has such a constant; see sql_script.unstable */
 };
 
 void sql_binds_init(struct sql_binds *binds, const struct mem *mem,

@@ -3,6 +3,7 @@
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/lookup/joined.h"
 #include "rm-agent/at/lookup/lift.h"
 #include "rm-agent/at/lookup/merge.h"
@@ -489,7 +490,7 @@ int work_read_before(struct work *w)
 	stmt.sql = buf_bytes(&sql);
 	stmt.params = params;
 	stmt.n_params = lift.binds.n;
-	stmt.keep = (at->repeated || lift.binds.n_lifted > 0) && !w->narrow.len;
+	stmt.keep = lift_may_keep(&lift, w) && !w->narrow.len;
 	rc = read_first(w, &stmt);
 	return rc != OK && w->target && may_be_outdated(w) ? outdated(w) : rc;
 }
@@ -518,6 +519,11 @@ int work_run(struct work *w, struct bytes text, bool rows)
 
 	if (rc != OK)
 		return rc;
+	/* The application's prepared statement may have frozen another 'today' than
+	 * the image query sees. PostgreSQL, too, parses it again whenever it likes. */
+	if (text.len == 0 && w->at->dialect == DIALECT_POSTGRES &&
+	    w->script->unstable && w->run->keep && !with_is_part(w))
+		text = sql_text(w->script, w->st->span);
 	w->run->ahead = w->at_once ? &w->ahead : NULL;
 	rc = w->run->run(w->run, text, rows, w->arena, &w->done);
 	w->run->ahead = NULL;

@@ -199,3 +199,8 @@ void lift_inserted_key(struct lift *l, const struct work *w,
 	if (l->n > 0 && l->n == t->n_key)
 		bind_literals(l, w);
 }
+
+bool lift_may_keep(const struct lift *l, const struct work *w)
+{
+	return (w->at->repeated || l->binds.n_lifted > 0) && !l->binds.unstable;
+}

@@ -42,4 +42,8 @@ void lift_condition(struct lift *l, const struct work *w);
 void lift_inserted_key(struct lift *l, const struct work *w,
 		       const struct insert *in);
 
+/* Whether the query that was built with .binds should stay prepared: it is likely to run
+ * again, and has no constant that preparing would freeze. */
+bool lift_may_keep(const struct lift *l, const struct work *w);
+
 #endif

@@ -113,7 +113,8 @@ static int run_returning(struct at_run *run, struct bytes text,
 				.n_params = run->n_params,
 				.as = run->as,
 				.n_as = run->n_as,
-				.keep = call->at->repeated && run->same_text };
+				.keep = call->at->repeated &&
+					!call->at->unstable && run->same_text };
 	const struct db_error *e = db_error(call->at->db);
 	struct mywire_ok ok = { 0 };
 	struct buf rewritten;

@@ -43,8 +43,9 @@ struct treaty_at {
 	struct scripts scripts;
 	struct targets targets;
 	struct trust trust;
-	bool one_trip;      /* see treaty_at_one_trip() */
-	bool repeated;      /* the present statement's text came before */
+	bool one_trip; /* see treaty_at_one_trip() */
+	bool repeated; /* the present statement's text came before */
+	bool unstable; /* it must not stay prepared; see sql_script.unstable */
 	char database[200]; /* MySQL: in which names are looked up */
 	bool unchecked;     /* MySQL: foreign_key_checks is 0 */
 	bool zero_is_value; /* MySQL: NO_AUTO_VALUE_ON_ZERO */

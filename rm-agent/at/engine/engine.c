@@ -708,6 +708,7 @@ int at_look(struct treaty_at *at, struct bytes sql,
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
 	at->repeated = again && !at->first_look;
+	at->unstable = (*script)->unstable;
 	at->first_look = !again;
 	return OK;
 }

@@ -173,8 +173,7 @@ int inserted_read(struct work *w, const struct insert *in, struct image *img)
 	stmt.params = params;
 	stmt.n_params = lift.binds.n;
 	/* Generated numbers stand in the text. */
-	stmt.keep = by_key == in->n_rows &&
-		    (w->at->repeated || lift.binds.n_lifted > 0);
+	stmt.keep = by_key == in->n_rows && lift_may_keep(&lift, w);
 	return image_read(w->at, &stmt, w->target, img);
 }
 

@@ -127,7 +127,7 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 				.params = r->params,
 				.n_params = r->n_params,
 				.keep = r->keep && at->repeated &&
-					!may_break(at, r),
+					!at->unstable && !may_break(at, r),
 				.even_failed = r->even_failed };
 	struct db_result got;
 	int rc;

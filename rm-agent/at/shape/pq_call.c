@@ -90,7 +90,7 @@ static struct bytes kept_key(const struct pq_call *call, struct bytes text,
 {
 	struct buf key;
 
-	if (!call->run.keep || !call->run.same_text)
+	if (!call->run.keep || !call->run.same_text || call->at->unstable)
 		return BYTES("");
 	buf_init(&key, &arena->as_mem);
 	buf_put_text(&key, "types");

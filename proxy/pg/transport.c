@@ -192,7 +192,10 @@ static void send_request(struct pg_connection *c, const struct pg_request *r,
 	};
 
 	if (r->kind == PG_PREPARE) {
-		pg_put_parse(&c->s->server.out, &parse);
+		if (parse.name.len > 0)
+			pg_put_parse(&c->s->server.out, &parse);
+		else /* the unnamed statement is the client's */
+			pg_trip_parse(c, parse);
 		return;
 	}
 	buf_clear(scratch);

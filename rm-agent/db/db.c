@@ -470,8 +470,19 @@ int db_savepoint(struct db *db, const char *name)
 	return savepoint(db, "SAVEPOINT", name);
 }
 
+uint64_t db_lock_epoch(const struct db *db)
+{
+	return db->lock_releases + 1;
+}
+
+void db_locks_released(struct db *db)
+{
+	db->lock_releases++;
+}
+
 int db_rollback_to(struct db *db, const char *name)
 {
+	db_locks_released(db);
 	return savepoint(db, "ROLLBACK TO SAVEPOINT", name);
 }
 

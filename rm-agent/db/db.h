@@ -119,6 +119,7 @@ struct sqlite3 *db_sqlite(const struct db *db);
 struct db_facts {
 	unsigned long version; /* of the server, as its client library counts */
 	bool standard_strings; /* PostgreSQL: standard_conforming_strings */
+	bool pooled; /* PostgreSQL: it is known to go through a pooler */
 	/* PostgreSQL: the fields of db_error() as the ErrorResponse has them, each
 	 * a letter and a text with its NUL. Empty if the server did not raise it. */
 	struct bytes error_fields;
@@ -193,6 +194,9 @@ struct db_stmt {
 	bool keep;
 	/* ROLLBACK and ROLLBACK TO: also in a transaction that has failed. */
 	bool even_failed;
+	/* PostgreSQL: a statement that the server analyses first, and
+	 * does not run. That takes its table locks, and needs no privilege. */
+	struct bytes parse_first;
 };
 
 struct db_column {
@@ -334,5 +338,10 @@ void db_abort(struct db *db);
 MUST_CHECK int db_savepoint(struct db *db, const char *name);
 MUST_CHECK int db_rollback_to(struct db *db, const char *name);
 MUST_CHECK int db_release(struct db *db, const char *name);
+
+/* A number, never 0, that changes whenever the session may have released table locks:
+ * by db_rollback_to(), or as db_locks_released() reports. */
+uint64_t db_lock_epoch(const struct db *db);
+void db_locks_released(struct db *db);
 
 #endif

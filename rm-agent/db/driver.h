@@ -62,6 +62,7 @@ struct db {
 	bool owned;
 	bool mariadb;
 	bool stale; /* settings must be read again before the next statement */
+	uint64_t lock_releases;
 	struct kept kept;
 	struct charset charset; /* of the session's SQL and text */
 	struct db_error error;

@@ -14,6 +14,7 @@
 
 void local_unset(struct treaty_at *at)
 {
+	db_locks_released(at->db);
 	at->stale |= at->local.set;
 	at->unsettled |= at->local.unsettled;
 	at->local.set = at->local.unsettled = false;
@@ -129,6 +130,8 @@ int local_enter(struct treaty_at *at, struct treaty_tx *tx)
 		return at_fail(at, rc, "no undo record for %s: %s", xid,
 			       err_name(rc));
 	l->record.unchecked = is_unchecked(at);
+	/* The end of a transaction without images may have passed unseen. */
+	db_locks_released(at->db);
 	l->images = true;
 	l->serial = serial;
 	return OK;
@@ -589,6 +592,7 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	const bool known = i < l->n_saves;
 	const size_t n_items = known ? l->saves[i].n_items : 0;
 
+	db_locks_released(at->db);
 	at->stale |= l->set; /* what was set before the savepoint stays */
 	at->unsettled |= l->unsettled;
 	if (!known && !l->saved_outside)

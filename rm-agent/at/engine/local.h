@@ -123,7 +123,7 @@ void local_expect_rollback(struct treaty_at *at);
 void local_unseal(struct treaty_at *at);
 /* Forget images and keys; the database's transaction is over. */
 void local_reset(struct treaty_at *at);
-/* Settings made in it may not hold any more: they are read anew. */
+/* Its settings and table locks may not hold any more. */
 void local_unset(struct treaty_at *at);
 /* An empty set for the lock keys of rows. E_NOMEM. */
 MUST_CHECK int local_lock_keys(const struct treaty_at *at, struct arena *arena,

@@ -14,9 +14,11 @@ int at_resource_read_committed(struct at_resource *r,
 
 		if (!db)
 			return rc;
-		/* The server's default may be READ UNCOMMITTED. */
-		rc = db_command(
-			db, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+		/* MySQL's default may be READ UNCOMMITTED. */
+		if (db_dialect(db) == DIALECT_MYSQL)
+			rc = db_command(
+				db,
+				"SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
 		if (rc == OK)
 			rc = db_exec(db, stmt, arena, out);
 		if (rc != OK)

@@ -76,7 +76,7 @@ MUST_CHECK int at_resource_is_blind(struct at_resource *r, struct bytes schema,
 				    struct bytes table, bool *blind,
 				    struct db_error *error);
 
-/* MySQL: run a query in another session than the application's, which sees committed rows
+/* Run a query in another session than the application's, which sees committed rows
  * only. Codes as db_open() and db_exec(); *error says why. */
 MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  const struct db_stmt *stmt,

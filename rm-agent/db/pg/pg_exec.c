@@ -152,7 +152,7 @@ static int exec_plain(struct pg_db *p, const struct db_stmt *stmt,
 enum { SAVE, TRY, RELEASE, GUARDS };
 
 struct step {
-	const char *sql;
+	const char *sql, *parse_first;
 	struct pg_args args;
 	struct kept_stmt *kept;
 	struct pg_name name;
@@ -183,6 +183,10 @@ static int plan(struct pg_db *p, const struct db_stmt *stmts, size_t n,
 		rc = args_of(p, &stmt, arena, &steps[i].args);
 		if (rc == OK)
 			rc = sql_text(p, &stmt, arena, &steps[i].sql);
+		if (rc == OK && stmt.parse_first.len > 0)
+			rc = sql_text(
+				p, &(struct db_stmt){ .sql = stmt.parse_first },
+				arena, &steps[i].parse_first);
 		if (rc == OK)
 			rc = pg_kept_for(p, &stmt, &steps[i].kept,
 					 &steps[i].fresh);
@@ -246,7 +250,7 @@ static int line_up(struct pg_db *p, struct step *steps, size_t n,
 		   struct arena *arena, struct pg_batch *b)
 {
 	b->requests =
-		arena_array(arena, GUARDS + 2 * n + 1, sizeof(*b->requests));
+		arena_array(arena, GUARDS + 3 * n + 1, sizeof(*b->requests));
 	if (!b->requests)
 		return driver_nomem(&p->db);
 	b->guarded = needs_guard(p, steps, n);
@@ -267,6 +271,11 @@ static int line_up(struct pg_db *p, struct step *steps, size_t n,
 
 		if (s->kept)
 			s->name = pg_kept_name(p, s->kept->id);
+		if (s->parse_first)
+			add_request(b,
+				    (struct pg_request){ .kind = PG_PREPARE,
+							 .sql = s->parse_first,
+							 .name = "" });
 		if (s->fresh) {
 			r.kind = PG_PREPARE;
 			add_request(b, r);
@@ -436,7 +445,7 @@ int pg_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
 
 	if (rc != OK)
 		return rc;
-	return stmt->keep && p->keeps
+	return (stmt->keep && p->keeps) || stmt->parse_first.len > 0
 		       ? pg_exec_all(db, stmt, 1, arena, out, &done)
 		       : exec_plain(p, stmt, arena, out);
 }

@@ -55,7 +55,7 @@ struct pg_own {
 
 enum pg_request_kind {
 	PG_RUN,      /* .sql, once */
-	PG_PREPARE,  /* .sql as .name */
+	PG_PREPARE,  /* .sql as .name; with "", it will never run */
 	PG_RUN_KEPT, /* .name */
 	PG_RUN_OWN,  /* .own */
 };

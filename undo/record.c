@@ -122,6 +122,11 @@ void record_truncate(struct record *r, size_t n_items)
 {
 	REQUIRE(n_items <= r->n_items);
 	r->n_items = n_items;
+	/* A table without items is no longer locked, and may come back altered. */
+	r->n_tables = 0;
+	for (size_t i = 0; i < n_items; i++)
+		if (r->items[i].table >= r->n_tables)
+			r->n_tables = r->items[i].table + 1;
 }
 
 struct record_limits record_limits_default(void)

@@ -81,24 +81,19 @@ int at_resource_is_blind(struct at_resource *r, struct bytes schema,
 	struct arena arena;
 	struct buf name;
 	int rc;
-	struct db *db = resource_take(r, error, &rc);
 
-	if (!db)
-		return rc;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&name, &arena.as_mem);
 	quote_table(&name, DIALECT_POSTGRES, schema, table);
 	v.data = buf_bytes(&name);
 	rc = buf_error(&name);
 	if (rc == OK)
-		rc = db_exec(db, &stmt, &arena, &result);
+		rc = at_resource_read_committed(r, &stmt, &arena, &result,
+						error);
 	if (rc == OK)
 		*blind = result.n_rows != 1 ||
 			 !bytes_equal(db_value(&result, 0, 0).data, BYTES("f"));
-	else
-		*error = *db_error(db);
 	arena_fini(&arena);
-	resource_give(r, db);
 	return rc;
 }
 

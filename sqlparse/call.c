@@ -1,9 +1,53 @@
 #include "sqlparse/parser.h"
 
+#include <strings.h>
+
 /*
  * Functions that the database must be asked about: every name in front of a
- * bracket that is neither a word of the language nor a usual function.
+ * bracket, unless the server would never take it for a function of the application.
+ * PostgreSQL overloads by argument type, so there only keywords are exempt.
  */
+
+static const char pg_keywords[] =
+	" between bit cast char character coalesce dec decimal exists extract"
+	" float greatest interval least nullif numeric position row time"
+	" timestamp trim values varchar ";
+
+/* A lookup would also reset what ROW_COUNT() and FOUND_ROWS() report. */
+const char sql_mysql_builtins[] =
+	" abs avg cast ceil ceiling char char_length coalesce concat concat_ws"
+	" connection_id count curdate current_timestamp current_user curtime"
+	" database date date_add date_format date_sub datediff day decimal"
+	" dense_rank extract first_value floor found_rows from_unixtime"
+	" greatest group_concat hex ifnull instr json_array json_contains"
+	" json_extract json_object json_set json_unquote lag last_insert_id"
+	" last_value lead least length lower lpad ltrim max min month now"
+	" ntile nullif octet_length position pow power rand rank reverse round"
+	" row_count row_number rpad rtrim sha2 sign sqrt substr substring sum"
+	" sysdate timestampdiff trim truncate unhex unix_timestamp upper user"
+	" utc_timestamp uuid version year ";
+
+static bool is_listed(const char *list, struct bytes name)
+{
+	char word[32] = " ";
+
+	if (name.len + 3 > sizeof word)
+		return false;
+	for (size_t i = 0; i < name.len; i++) {
+		uint8_t c = name.data[i];
+
+		word[i + 1] = (char)(c >= 'A' && c <= 'Z' ? c | 0x20 : c);
+	}
+	word[name.len + 1] = ' ';
+	return strstr(list, word) != NULL;
+}
+
+static bool is_common(const struct parser *p, const struct token *t)
+{
+	return t->kind == T_WORD &&
+	       (word_reserved(t->word, p->dialect) ||
+		!(function_flags(p->dialect, token_text(p, t)) & SQL_HAS_CALL));
+}
 
 /* Whether a call of the application's own may begin with this token's name. */
 static bool may_be_own(const struct parser *p, size_t at, bool qualified)
@@ -13,9 +57,19 @@ static bool may_be_own(const struct parser *p, size_t at, bool qualified)
 
 	if (t->kind == T_NAME || qualified)
 		return true;
-	if (t->kind != T_WORD || word_reserved(t->word, p->dialect))
-		return false;
-	return function_flags(p->dialect, text) & SQL_HAS_CALL;
+	if (word_reserved(t->word, p->dialect))
+		return p->dialect == SQL_POSTGRES &&
+		       (t->word == W_LEFT || t->word == W_RIGHT ||
+			t->word == W_ISNULL);
+	if (p->dialect == SQL_POSTGRES)
+		return !is_listed(pg_keywords, text) &&
+		       !(t->word == W_CONFLICT && p->st->kind == SQL_INSERT &&
+			 t[-1].word == W_ON);
+	/* With a blank in front of the bracket, count (…) is a stored function. */
+	if (p->dialect == SQL_MYSQL)
+		return t[1].at != t->at + t->len ||
+		       !is_listed(sql_mysql_builtins, text);
+	return !is_common(p, t);
 }
 
 static bool is_known(const struct sql_statement *st, const struct sql_call *c)
@@ -36,6 +90,7 @@ static bool add_call(struct parser *p, size_t from, size_t at)
 
 	if (!may_be_own(p, at, qualified))
 		return true;
+	call.common = !qualified && is_common(p, &p->tokens[at]);
 	p->pos = qualified ? at - 2 : at;
 	if (qualified && is_name(p, 0)) {
 		if (!name_take(p, &call.schema))
@@ -79,6 +134,7 @@ static bool has_column_list(const struct parser *p, size_t at, size_t to)
 
 bool find_calls(struct parser *p, size_t from, size_t to)
 {
+	p->st->script = p->script;
 	for (size_t at = from; at + 1 < to; at++) {
 		enum token_kind kind = p->tokens[at].kind;
 
@@ -88,4 +144,28 @@ bool find_calls(struct parser *p, size_t from, size_t to)
 			return false;
 	}
 	return true;
+}
+
+void sql_put_builtin_calls(struct buf *out, const struct sql_statement *st,
+			   const struct sql_call *call)
+{
+	const struct sql_script *s = st->script;
+	const struct tokens *cut = &s->tokens->cut;
+	const struct bytes name = call->name.text;
+	size_t from = st->span.at, end = from + st->span.len;
+
+	for (size_t i = 1; i + 1 < cut->n && cut->items[i].at < end; i++) {
+		const struct token *t = &cut->items[i];
+
+		if (t->at < from || t->kind != T_WORD || t[-1].kind == T_DOT ||
+		    t[1].kind != T_LEFT || t->len != name.len ||
+		    strncasecmp((const char *)s->text.data + t->at,
+				(const char *)name.data, name.len) != 0)
+			continue;
+		buf_put(out,
+			sql_text(s, (struct sql_span){ from, t->at - from }));
+		buf_put_text(out, "pg_catalog.");
+		from = t->at;
+	}
+	buf_put(out, sql_text(s, (struct sql_span){ from, end - from }));
 }

@@ -201,7 +201,12 @@ struct sql_returned {
 struct sql_call {
 	struct sql_name schema; /* if any */
 	struct sql_name name;
+	bool common; /* unqualified, and named like a usual built-in function */
 };
+
+/* MySQL: functions and keywords that every supported server has, and that hide a stored
+ * function of the same name. They are in lower case, each between blanks. */
+extern const char sql_mysql_builtins[];
 
 /* What happens to a row that meets an existing key. */
 enum sql_on_conflict {
@@ -332,11 +337,12 @@ struct sql_statement {
 	 * write excluded (unless it is also read in a sub-query). */
 	struct sql_table *reads;
 	size_t n_reads;
-	/* Functions called anywhere in it, each once, but for the usual ones of
-	 * the database itself (abs, count, …). A name in front of a list of
-	 * columns may be among them. */
+	/* Functions called anywhere in it, each once, except those that cannot be
+	 * the application's. A keyword, or a name in front of a list of columns, may
+	 * be among them. */
 	struct sql_call *calls;
 	size_t n_calls;
+	const struct sql_script *script; /* that it is part of */
 
 	/* Writes; SQL_SELECT_LOCK and SQL_READ fill what they have of it, with
 	 * the only table of a plain one-table SELECT as target. */
@@ -502,6 +508,11 @@ MUST_CHECK int sql_copy(const struct sql_script *script,
 			const struct sql_statement *statement,
 			struct sql_span span, struct sql_binds *binds,
 			struct buf *out);
+
+/* PostgreSQL: appends the statement with pg_catalog in front of each unqualified call of
+ * that function. */
+void sql_put_builtin_calls(struct buf *out, const struct sql_statement *st,
+			   const struct sql_call *call);
 
 /* How many numbers, strings and byte strings a span has. */
 size_t sql_count_literals(const struct sql_script *script,

@@ -224,7 +224,17 @@ struct catalog_table {
 	 * this transaction) says nothing. Empty: use the probe.
 	 */
 	struct bytes glance_sql;
+	/* PostgreSQL: the probe, and whether the transaction keeps one snapshot. */
+	struct bytes check_sql;
+	/* PostgreSQL: the probe for another session; $1 is the oid, which .probe
+	 * has in front of its first slash. */
+	struct bytes probe_by_oid_sql;
+	/* PostgreSQL: the oid that search_path finds; empty if a schema was given. */
+	struct bytes resolve_sql;
 };
+
+/* PostgreSQL: a probe begins with this if a column was added after its snapshot. */
+#define CATALOG_PROBE_OUTDATED "!"
 
 /*
  * Describe a table. `schema` may be empty: then as the connection resolves

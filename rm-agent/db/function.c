@@ -1,27 +1,42 @@
 #include "rm-agent/db/function.h"
 
+#include "rm-agent/db/function_search.h"
 #include "rm-agent/db/pg/catalog_pg_sql.h"
+#include "sqlparse/sql.h"
 
-#define OF_THE_SYSTEM "n.nspname = 'pg_catalog'"
+/* clang-format off */
 
-/* $1: the function. $2, if it is there: the schema. */
-#define ABOUT_PG(schema)                                                       \
-	"SELECT pg_catalog.count(*) FROM pg_catalog.pg_proc p"                 \
-	" JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace"            \
-	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name"              \
-	" AND n.nspname = " schema " AND CASE WHEN " OF_THE_SYSTEM             \
-	" THEN p.proname IN (" PG_WRITING_BUILTINS ")"                         \
-	" ELSE p.provolatile = 'v' AND NOT EXISTS (SELECT"                     \
-	" FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_extension e"          \
-	" ON e.oid = d.refobjid WHERE d.objid = p.oid AND d.deptype = 'e'"     \
-	" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass"           \
-	" AND e.extname IN (" PG_HARMLESS_EXTENSIONS ")) END"
+#define BUILT_IN "n.nspname = 'pg_catalog'"
 
-#define ABOUT_MY(schema)                                                       \
-	"SELECT COUNT(*) FROM information_schema.ROUTINES"                     \
-	" WHERE ROUTINE_TYPE = 'FUNCTION' AND ROUTINE_NAME = ?"                \
-	" AND ROUTINE_SCHEMA = " schema                                        \
+/* The row may have been replaced since the transaction's snapshot; pg_get_functiondef()
+ * reads the current one. */
+#define IS_VOLATILE \
+	"CASE WHEN p.xmax = '0' OR p.prokind <> 'f' THEN p.provolatile = 'v'" \
+	" ELSE pg_catalog.pg_get_functiondef(p.oid) !~ ' LANGUAGE [^ ]+ (IMMUTABLE|STABLE)' END"
+
+/* $1: the function. $2, if it is there: the schema. Gives the oids of those that may write,
+ * .overloads_builtin and .may_set. */
+#define ABOUT_PG(schema) \
+	"SELECT pg_catalog.string_agg(p.oid::pg_catalog.text, ',') FILTER (WHERE" \
+	" CASE WHEN " BUILT_IN " THEN p.proname IN (" PG_WRITING_BUILTINS ")" \
+	" ELSE " IS_VOLATILE " AND NOT EXISTS (SELECT" \
+	" FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_extension e" \
+	" ON e.oid = d.refobjid WHERE d.objid = p.oid AND d.deptype = 'e'" \
+	" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass" \
+	" AND e.extname IN (" PG_HARMLESS_EXTENSIONS ")) END)," \
+	" pg_catalog.bool_or(" BUILT_IN "), pg_catalog.bool_or(CASE WHEN " BUILT_IN \
+	" THEN p.proname = 'set_config' ELSE p.probin IS NULL END)" \
+	" FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace" \
+	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name AND n.nspname = " schema
+
+/* Gives the schema of one that may write. */
+#define ABOUT_MY(schema) \
+	"SELECT MIN(ROUTINE_SCHEMA) FROM information_schema.ROUTINES" \
+	" WHERE ROUTINE_TYPE = 'FUNCTION' AND ROUTINE_NAME = ?" \
+	" AND ROUTINE_SCHEMA = " schema \
 	" AND SQL_DATA_ACCESS IN ('CONTAINS SQL', 'MODIFIES SQL DATA')" MY_ALL_ROWS
+
+/* clang-format on */
 
 static const char *question(enum dialect dialect, bool with_schema)
 {
@@ -33,23 +48,70 @@ static const char *question(enum dialect dialect, bool with_schema)
 	return with_schema ? ABOUT_MY("?") : ABOUT_MY("DATABASE()");
 }
 
-int function_may_write(struct db *db, struct bytes schema, struct bytes name,
-		       struct arena *arena, bool *may)
+int function_look_up(struct db *db, const struct sql_call *call,
+		     struct arena *arena, struct function_facts *out)
 {
-	struct value params[] = { { VALUE_TEXT, name },
-				  { VALUE_TEXT, schema } };
+	const bool pg = db_dialect(db) == DIALECT_POSTGRES;
+	const bool qualified = call->schema.text.len > 0;
+	struct value params[] = { { VALUE_TEXT, call->name.text },
+				  { VALUE_TEXT, call->schema.text } };
 	struct db_stmt stmt = { .params = params,
-				.n_params = schema.len ? 2 : 1,
+				.n_params = qualified ? 2 : 1,
 				.keep = true };
+	struct function_search s = { .db = db, .arena = arena };
+	struct bytes suspects;
 	struct db_result r;
 	int rc;
 
-	*may = false;
+	*out = (struct function_facts){ 0 };
 	if (db_dialect(db) == DIALECT_SQLITE)
 		return OK;
-	stmt.sql = bytes_of(question(db_dialect(db), schema.len > 0));
+	stmt.sql = bytes_of(question(db_dialect(db), qualified));
 	rc = db_exec(db, &stmt, arena, &r);
-	if (rc == OK)
-		*may = !bytes_equal(db_value(&r, 0, 0).data, BYTES("0"));
+	if (rc != OK)
+		return rc;
+	suspects = db_value(&r, 0, 0).data;
+	out->may_write = suspects.len > 0;
+	out->overloads_builtin =
+		pg && bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
+	out->may_set = pg && bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
+	if (!out->may_write || !call->common)
+		return OK;
+	buf_init(&s.functions, &arena->as_mem);
+	buf_init(&s.relations, &arena->as_mem);
+	rc = pg ? function_search_oids(&s, suspects, BYTES(""))
+		: function_search_stored(&s, suspects, call);
+	out->may_write = s.found != FUNCTION_NONE;
 	return rc;
+}
+
+int function_needs_overload(struct db *db, const struct sql_statement *st,
+			    const struct sql_call *call, struct arena *arena,
+			    bool *needs)
+{
+	static const char savepoint[] = "treaty_overload";
+	const bool in_tx = db_state(db) == DB_IN_TX;
+	struct db_stmt stmt = { .sql = BYTES("SELECT 1") };
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &arena->as_mem);
+	sql_put_builtin_calls(&sql, st, call);
+	stmt.parse_first = buf_bytes(&sql);
+	rc = buf_error(&sql);
+	if (rc == OK && in_tx)
+		rc = db_savepoint(db, savepoint);
+	if (rc != OK)
+		return rc;
+	rc = db_exec(db, &stmt, arena, &r);
+	if (rc != OK && rc != E_INVALID)
+		return rc;
+	/* Any other mistake is for the statement itself to report. */
+	*needs = rc != OK && strcmp(db_error(db)->sqlstate, "42883") == 0;
+	if (!in_tx)
+		return OK;
+	if (rc != OK)
+		rc = db_rollback_to(db, savepoint);
+	return rc == OK ? db_release(db, savepoint) : rc;
 }

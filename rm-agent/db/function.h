@@ -15,10 +15,28 @@
 
 #include "rm-agent/db/db.h"
 
-/* `schema` may be empty: then as the connection finds it. A name that is no
- * function's writes nothing. Codes as db_exec(). */
-MUST_CHECK int function_may_write(struct db *db, struct bytes schema,
-				  struct bytes name, struct arena *arena,
-				  bool *may);
+struct sql_call;
+struct sql_statement;
+
+/* About all functions that a call's name may mean. */
+struct function_facts {
+	bool may_write;
+	bool overloads_builtin; /* PostgreSQL: one of them is built in */
+	bool may_set; /* PostgreSQL: one may change the session's settings */
+};
+
+/* A name that is no function's writes nothing. A function with a common name, which is
+ * mostly a stand-in for that of another database, is also cleared by its body; see
+ * function_search.h. Codes as db_exec(). */
+MUST_CHECK int function_look_up(struct db *db, const struct sql_call *call,
+				struct arena *arena,
+				struct function_facts *out);
+
+/* PostgreSQL: whether the server finds no built-in function for the arguments of the call.
+ * Nothing runs, and the transaction stays usable. Codes as db_exec(). */
+MUST_CHECK int function_needs_overload(struct db *db,
+				       const struct sql_statement *st,
+				       const struct sql_call *call,
+				       struct arena *arena, bool *needs);
 
 #endif

@@ -251,6 +251,13 @@ static int search_function_my(struct function_search *s, struct bytes schema,
 	return rc;
 }
 
+int function_search_stored(struct function_search *s, struct bytes schema,
+			   const struct sql_call *call)
+{
+	s->found = FUNCTION_NONE;
+	return search_function_my(s, schema, call, true, 0);
+}
+
 static int search_relation_my(struct function_search *s, struct bytes schema,
 			      struct bytes name, size_t depth);
 

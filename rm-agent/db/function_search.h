@@ -46,4 +46,11 @@ MUST_CHECK int function_search_oids(struct function_search *s,
 				    struct bytes functions,
 				    struct bytes relations);
 
+struct sql_call;
+
+/* MySQL: the same for a call of a stored function in that schema. Codes as db_exec(). */
+MUST_CHECK int function_search_stored(struct function_search *s,
+				      struct bytes schema,
+				      const struct sql_call *call);
+
 #endif

@@ -243,7 +243,8 @@ static bool routine(struct parser *p, struct sql_routine *out)
 				return false;
 			out->calls = calls;
 			calls[out->n_calls++] =
-				(struct sql_call){ schema, name };
+				(struct sql_call){ .schema = schema,
+						   .name = name };
 		} else if (!body_add_name(p, &out->names, &out->n_names,
 					  &name)) {
 			return false;

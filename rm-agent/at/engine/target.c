@@ -79,6 +79,8 @@ int targets_verify(struct targets *t, struct db *db, bool *same)
 		buf_put(&t->settings, now);
 	}
 	t->unverified = rc != OK;
+	t->verified_ms = clock_ms();
+	t->doubted = false;
 	arena_fini(&arena);
 	return rc;
 }

@@ -10,13 +10,15 @@
  *  - Kept for a connection by the name as the statement spells it. Whatever
  *    may change what the name means (USE, DDL, …) calls targets_clear(). After
  *    a change of settings, targets_verify() tells whether that is necessary.
- *  - A description is checked against the catalog once in each local
- *    transaction, while the rows (and with them the table) are locked.
+ *  - verify/description.h says why a description is still true when it is used.
  */
 
 #include "base/map.h"
 #include "rm-agent/db/catalog.h"
 #include "undo/table.h"
+
+/* How long a fact is believed that no lock or version vouches for. */
+#define CACHE_EXPIRY_MS 1000
 
 /* A unique index: places of its columns in the table. */
 struct unique {
@@ -43,11 +45,14 @@ struct target {
 	struct value_key *values; /* see values.h; NULL: not asked for yet */
 	size_t n_values;
 	bool whole; /* the second phase sees all rows, and can write them */
-	uint64_t checked; /* local transaction that has checked it */
-	uint64_t seen_ms; /* when it was read, or last compared */
-	char glance[96];  /* what .cat.glance_sql gave, or "" */
+	uint64_t whole_ms; /* when that was found */
+	uint64_t checked;  /* db_lock_epoch() of its last check; 0: none */
+	bool locked; /* that check was made under a lock that keeps DDL out */
+	uint64_t code_runs; /* trust.code_runs when its name was resolved */
+	uint64_t seen_ms;   /* when it was read, or last compared */
+	char glance[96];    /* what .cat.glance_sql gave, or "" */
 	struct bytes remember_sql, undo_sql; /* see one_trip_sql.h */
-	/* MySQL: see work.c. */
+	/* MySQL: see verify/description.c. */
 	uint64_t full_check_ms;
 	struct bytes definition;
 
@@ -68,6 +73,8 @@ struct targets {
 	struct buf
 		settings; /* of the session, when the tables were described */
 	bool unverified;  /* targets_verify() must run before any is used */
+	uint64_t verified_ms;
+	bool doubted; /* a function may have changed a setting since */
 };
 
 MUST_CHECK int targets_init(struct targets *t, const struct mem *mem);

@@ -13,8 +13,8 @@
 struct named {
 	struct map_node node;
 	enum trusted what;
-	bool may_write;
-	uint64_t seen_ms; /* on .relations */
+	struct function_facts facts; /* on .relations only .may_set */
+	uint64_t seen_ms;
 	size_t len;
 	char text[]; /* "schema.name" or "name" */
 };
@@ -126,45 +126,68 @@ bool trust_has_table(const struct trust *t, struct bytes schema,
 
 /* ---- functions ---- */
 
-/* What the database says of it, asked once. */
-static int look_up(struct treaty_at *at, const struct sql_call *call,
-		   struct named **out)
+static bool is_fresh(const struct named *n)
 {
-	struct arena arena;
-	struct buf full;
-	bool may = false;
-	int rc = OK;
+	return n && clock_ms() - n->seen_ms < CACHE_EXPIRY_MS;
+}
 
-	arena_init(&arena, at->mem, 0);
-	buf_init(&full, &arena.as_mem);
+static int check_call(struct treaty_at *at, const struct sql_statement *st,
+		      const struct sql_call *call, struct arena *arena)
+{
+	struct trust *t = &at->trust;
+	const bool failed = db_state(at->db) == DB_FAILED;
+	struct function_facts facts;
+	struct named *f;
+	struct buf full;
+	bool writes;
+	int rc;
+
+	if (is_trusted(t, TRUSTED_FUNCTION, call->schema.text,
+		       call->name.text)) {
+		t->runs_code |= at->dialect == DIALECT_POSTGRES;
+		return OK;
+	}
+	buf_init(&full, &arena->as_mem);
 	put_full_name(&full, call->schema.text, call->name.text);
-	if (buf_error(&full) != OK) {
-		arena_fini(&arena);
+	if (buf_error(&full) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
-	}
-	*out = find(&at->trust.functions, TRUSTED_FUNCTION, buf_bytes(&full));
-	if (!*out) {
-		rc = function_may_write(at->db, call->schema.text,
-					call->name.text, &arena, &may);
-		if (rc == OK)
-			*out = add(&at->trust, &at->trust.functions,
-				   TRUSTED_FUNCTION, buf_bytes(&full));
+	f = find(&t->functions, TRUSTED_FUNCTION, buf_bytes(&full));
+	/* A failed transaction answers no query. */
+	if (failed && call->common)
+		return OK;
+	if (!f || (!failed && !is_fresh(f))) {
+		rc = function_look_up(at->db, call, arena, &facts);
 		if (rc != OK)
-			rc = at_fail_db(at, rc, "asking about a function");
-		else if (!*out)
-			rc = at_fail(at, E_NOMEM, "out of memory");
-		else
-			(*out)->may_write = may;
+			return at_fail_db(at, rc, "asking about a function");
+		if (!f)
+			f = add(t, &t->functions, TRUSTED_FUNCTION,
+				buf_bytes(&full));
+		if (!f)
+			return at_fail(at, E_NOMEM, "out of memory");
+		f->facts = facts;
+		f->seen_ms = clock_ms();
 	}
-	arena_fini(&arena);
-	return rc;
+	t->runs_code |= f->facts.may_set;
+	writes = f->facts.may_write;
+	if (writes && call->common && f->facts.overloads_builtin) {
+		rc = function_needs_overload(at->db, st, call, arena, &writes);
+		if (rc != OK)
+			return at_fail_db(at, rc, "asking about a function");
+	}
+	if (!writes)
+		return OK;
+	if (at->opt.triggers != TREATY_WARN)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()",
+			f->text);
+	LOG_WARN(
+		"statement calls a function that may change rows that cannot be undone",
+		LOG_S("function", f->text));
+	return OK;
 }
 
 /* ---- views and policies ---- */
-
-/* A view can be redefined at any time, and a plain read has no round trip in which
- * a check could ride along. */
-#define RELATION_CHECK_MS 1000
 
 static bool trusts_function(const void *trust, struct bytes schema,
 			    struct bytes name)
@@ -215,7 +238,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	if (buf_error(&full) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
 	known = find(&t->relations, TRUSTED_TABLE, buf_bytes(&full));
-	if ((known && now - known->seen_ms < RELATION_CHECK_MS) ||
+	t->runs_code |= known && known->facts.may_set;
+	if (is_fresh(known) ||
 	    trust_has_table(t, table->schema.text, table->name.text))
 		return OK;
 	rc = function_search_relation(&s, table->schema.text, table->name.text);
@@ -231,6 +255,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	if (!known)
 		return at_fail(at, E_NOMEM, "out of memory");
 	known->seen_ms = now;
+	known->facts.may_set = s.functions.len > 0;
+	t->runs_code |= known->facts.may_set;
 	return OK;
 }
 
@@ -251,31 +277,33 @@ static int check_reads(struct treaty_at *at, const struct sql_statement *st)
 	return rc;
 }
 
+/* The previous statement may have changed settings. Comparing them takes a round trip,
+ * and is impossible if the session has temporary objects. */
+static void doubt_settings(struct treaty_at *at)
+{
+	struct targets *t = &at->targets;
+
+	at->trust.code_runs += at->trust.runs_code;
+	t->doubted |= at->trust.runs_code;
+	at->trust.runs_code = false;
+	if (t->doubted && t->settings.len > 0 &&
+	    clock_ms() - t->verified_ms >= CACHE_EXPIRY_MS)
+		t->unverified = true;
+}
+
 int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 {
-	for (size_t i = 0; st->verdict != SQL_REFUSE && i < st->n_calls; i++) {
-		const struct sql_call *call = &st->calls[i];
-		struct named *f = NULL;
-		int rc;
+	struct arena arena;
+	int rc = OK;
 
-		if (is_trusted(&at->trust, TRUSTED_FUNCTION, call->schema.text,
-			       call->name.text))
-			continue;
-		rc = look_up(at, call, &f);
-		if (rc != OK)
-			return rc;
-		if (!f->may_write)
-			continue;
-		if (at->opt.triggers != TREATY_WARN)
-			return at_fail(
-				at, E_UNSUPPORTED,
-				"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()",
-				f->text);
-		LOG_WARN(
-			"statement calls a function that may change rows that cannot be undone",
-			LOG_S("function", f->text));
-	}
-	return check_reads(at, st);
+	doubt_settings(at);
+	if (st->verdict == SQL_REFUSE)
+		return OK;
+	arena_init(&arena, at->mem, 0);
+	for (size_t i = 0; rc == OK && i < st->n_calls; i++)
+		rc = check_call(at, st, &st->calls[i], &arena);
+	arena_fini(&arena);
+	return rc == OK ? check_reads(at, st) : rc;
 }
 
 static const struct named *find_named(const struct trust *t,
@@ -293,7 +321,7 @@ static const struct named *find_named(const struct trust *t,
 	return named;
 }
 
-bool trust_knows_calls(const struct trust *t, const struct sql_statement *st)
+bool trust_knows_calls(struct trust *t, const struct sql_statement *st)
 {
 	for (size_t i = 0; i < st->n_calls; i++) {
 		struct bytes schema = st->calls[i].schema.text;
@@ -301,7 +329,8 @@ bool trust_knows_calls(const struct trust *t, const struct sql_statement *st)
 		const struct named *f = find_named(
 			t, &t->functions, TRUSTED_FUNCTION, schema, name);
 
-		if ((!f || f->may_write) &&
+		t->runs_code |= !f || f->facts.may_set;
+		if ((!is_fresh(f) || f->facts.may_write) &&
 		    !is_trusted(t, TRUSTED_FUNCTION, schema, name))
 			return false;
 	}
@@ -311,8 +340,9 @@ bool trust_knows_calls(const struct trust *t, const struct sql_statement *st)
 		const struct named *r = find_named(t, &t->relations,
 						   TRUSTED_TABLE, schema, name);
 
+		t->runs_code |= r && r->facts.may_set;
 		if (name.len > 0 && !trust_has_table(t, schema, name) &&
-		    (!r || clock_ms() - r->seen_ms >= RELATION_CHECK_MS))
+		    !is_fresh(r))
 			return false;
 	}
 	return true;
@@ -478,6 +508,12 @@ int trust_check_statement(struct work *w)
 
 	if (t->n_reasons == 0)
 		return OK;
+	/* Its triggers may do anything. */
+	w->at->trust.runs_code |=
+		w->at->dialect == DIALECT_POSTGRES &&
+		(w->at->opt.triggers == TREATY_WARN ||
+		 trust_has_table(&w->at->trust, t->table->schema,
+				 t->table->name));
 	assigned = arena_array(w->arena, n + 1, sizeof *assigned);
 	defaulted = arena_array(w->arena, n + 1, sizeof *defaulted);
 	if (!assigned || !defaulted)

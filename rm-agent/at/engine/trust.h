@@ -9,9 +9,9 @@
  * -----
  *  - What the application named by treaty_at_trust_…() runs without a word.
  *    Everything else follows the option .triggers.
- *  - The database is asked once about each function, until something may have
- *    changed what its name means. About a table or view that a statement reads
- *    it is asked again after a second.
+ *  - What the database says about a function, or a table or view that a statement
+ *    reads, expires after CACHE_EXPIRY_MS. They can be replaced at any time, and
+ *    a plain read has no round trip in which a check could ride along.
  */
 
 #include "base/map.h"
@@ -30,6 +30,9 @@ struct trust {
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */
 	struct map relations; /* … and found to call nothing that writes */
+	/* PostgreSQL: the latest statement calls code that may change settings. */
+	bool runs_code;
+	uint64_t code_runs; /* grows behind each such statement */
 };
 
 MUST_CHECK int trust_init(struct trust *t, const struct mem *mem);
@@ -54,8 +57,8 @@ bool trust_has_table(const struct trust *t, struct bytes schema,
 MUST_CHECK int trust_check_calls(struct treaty_at *at,
 				 const struct sql_statement *st);
 
-/* Whether that is known to be OK without a query. */
-bool trust_knows_calls(const struct trust *t, const struct sql_statement *st);
+/* Whether that is known to be OK without a query. If so, it may be left out. */
+bool trust_knows_calls(struct trust *t, const struct sql_statement *st);
 
 /* May the statement write to its target? OK, or E_UNSUPPORTED or E_NOMEM with
  * the connection's error, which names the reasons that apply. */

@@ -9,7 +9,6 @@
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
-#include "undo/quote.h"
 
 /* The second phase has a session of its own, without the tenant that the
  * application may have set in this one. */
@@ -20,8 +19,14 @@ static int judge_sight(struct work *w)
 	bool blind = true;
 	int rc;
 
-	if (!w->target->cat.row_security || w->target->whole || !w->tx ||
+	if (!w->target->cat.row_security || !w->tx ||
 	    w->st->kind == SQL_SELECT_LOCK)
+		return OK;
+	/* Behind a pooler, open transactions that all wait for another connection
+	 * would deadlock. Phase two fails rather than miss a row. */
+	if (w->target->whole &&
+	    (clock_ms() - w->target->whole_ms < CACHE_EXPIRY_MS ||
+	     db_facts(w->at->db).pooled))
 		return OK;
 	rc = at_resource_is_blind(w->at->resource, t->schema, t->name, &blind,
 				  &error);
@@ -36,6 +41,7 @@ static int judge_sight(struct work *w)
 			"refused: row level security may hide rows of %.*s from phase two, which could not undo them; set treaty_at_options.dsn to a role with BYPASSRLS",
 			(int)t->name.len, (const char *)t->name.data);
 	w->target->whole = true;
+	w->target->whole_ms = clock_ms();
 	return OK;
 }
 
@@ -59,33 +65,6 @@ static int judge_definition_there(struct work *w)
 			buf_text(&why));
 	w->target->whole = rc == OK; /* else the next statement asks again */
 	return OK;
-}
-
-static int changed(struct work *w);
-
-/* A description that is older than this is compared with the catalog before it is
- * used: a read that spells an old one fails, and takes PostgreSQL's transaction
- * with it. On MySQL, whose catalog takes milliseconds to ask, the text of the
- * table's definition is all that is looked at in between; a new trigger or a
- * foreign key of another table is noticed that much later. */
-#define FULL_CHECK_MS 1000
-
-static int check_old(struct work *w)
-{
-	struct target *t = w->target;
-	uint64_t now = clock_ms();
-	bool same = true;
-	int rc;
-
-	if (now - t->seen_ms < FULL_CHECK_MS)
-		return OK;
-	rc = catalog_unchanged(w->at->db, &t->cat, w->arena, &same);
-	if (rc != OK)
-		return at_fail_db(w->at, rc, "reading the catalog");
-	t->seen_ms = now;
-	if (t->full_check_ms)
-		t->full_check_ms = now;
-	return same ? OK : changed(w);
 }
 
 /* The undo table, and beside it the one that names its home. */
@@ -129,7 +108,7 @@ int work_target(struct work *w)
 		return at_fail_no_table(at, t->schema.text, t->name.text);
 	if (rc != OK)
 		return at_fail_db(at, rc, "reading the catalog");
-	rc = check_old(w);
+	rc = description_check_expiry(w);
 	if (rc == OK)
 		rc = trust_check_statement(w);
 	if (rc == OK)
@@ -139,18 +118,11 @@ int work_target(struct work *w)
 
 /* ---- BEGIN, the first read and the probe, in one round trip ---- */
 
-static int judge_probe(struct work *w, const struct db_result *r);
-
-struct probes {
-	struct db_stmt stmts[2];
-	size_t n;
-};
-
 /* `read` may be NULL. */
-static void line_up(struct work *w, const struct db_stmt *read,
-		    const struct probes *probes)
+static void line_up(struct work *w, const struct db_stmt *read)
 {
 	struct at_ahead *a = &w->ahead;
+	size_t first;
 
 	a->n = a->n_behind = a->done = 0;
 	if (w->at->local.begin_due)
@@ -159,13 +131,14 @@ static void line_up(struct work *w, const struct db_stmt *read,
 	w->at->local.begin_due = false;
 	w->reads_ahead = read != NULL;
 	w->looks_ahead = read && w->look.sql.len > 0;
-	w->probes_ahead = probes->n;
+	first = a->n;
 	if (read)
 		a->stmts[a->n++] = *read;
 	if (w->looks_ahead)
 		a->stmts[a->n++] = w->look;
-	for (size_t i = 0; i < probes->n; i++)
-		a->stmts[a->n++] = probes->stmts[i];
+	for (size_t i = 0; i < w->check.n; i++)
+		a->stmts[a->n++] = w->check.stmts[i];
+	a->stmts[first].parse_first = w->check.lock_sql;
 }
 
 static int judge_look(struct work *w, size_t place)
@@ -182,11 +155,11 @@ static int judge_look(struct work *w, size_t place)
 static int judge_ahead(struct work *w, int rc)
 {
 	const struct at_ahead *a = &w->ahead;
-	size_t last = a->n - 1 - w->probes_ahead; /* before the probes */
+	size_t last = a->n - 1 - w->check.n; /* before the probes */
 	int changed = OK;
 
-	if (w->probes_ahead && a->done >= a->n)
-		changed = judge_probe(w, &a->results[last + 1]);
+	if (w->check.n && a->done >= a->n)
+		changed = description_judge(w, &a->results[last + 1]);
 	if (changed == OK)
 		changed = judge_look(w, last);
 	if (changed != OK)
@@ -200,178 +173,30 @@ static int judge_ahead(struct work *w, int rc)
 		       : OK;
 }
 
-static int together(struct work *w, const struct db_stmt *read,
-		    const struct probes *probes)
+static int together(struct work *w, const struct db_stmt *read)
 {
 	struct at_ahead *a = &w->ahead;
 
-	line_up(w, read, probes);
+	line_up(w, read);
 	if (w->at_once)
 		return OK;
 	return judge_ahead(w, db_exec_reads(w->at->db, a->stmts, a->n, w->arena,
 					    a->results, &a->done));
 }
 
-/* What tells that the description is still true. */
-static int fill_probes(struct work *w, struct probes *p)
+static int read_first(struct work *w, const struct db_stmt *stmt,
+		      enum check_occasion occasion)
 {
-	const struct catalog_table *c = &w->target->cat;
-	const struct table *t = w->target->table;
-	struct db_stmt *out = &p->stmts[0];
-	struct buf sql;
+	int rc = description_plan_check(w, occasion);
 
-	p->n = 0;
-	if (c->glance_sql.len)
-		p->stmts[p->n++] =
-			(struct db_stmt){ .sql = c->glance_sql, .keep = true };
-	if (!w->target->glance[0])
-		p->stmts[p->n++] =
-			(struct db_stmt){ .sql = c->probe_sql, .keep = true };
-	if (w->at->dialect != DIALECT_MYSQL)
-		return OK;
-	buf_init(&sql, &w->arena->as_mem);
-	buf_put_text(&sql, "SHOW CREATE TABLE ");
-	quote_table(&sql, t->dialect, t->schema, t->name);
-	out->sql = buf_bytes(&sql);
-	return buf_error(&sql) == OK ? OK
-				     : at_fail(w->at, E_NOMEM, "out of memory");
-}
-
-static int read_first(struct work *w, const struct db_stmt *stmt)
-{
-	struct probes probes;
-	int rc = fill_probes(w, &probes);
-
-	if (w->target->checked == w->at->local.id)
-		probes.n = 0;
-	return rc == OK ? together(w, stmt, &probes) : rc;
+	return rc == OK && (stmt || w->check.n > 0) ? together(w, stmt) : rc;
 }
 
 /* ---- is the description still true? ---- */
 
-/* A copy of the definition without " AUTO_INCREMENT=n" among the table's options. It
- * counts the numbers given out, and is missing until there is one. */
-static struct bytes without_counter(struct bytes d, struct arena *arena)
-{
-	static const char word[] = " AUTO_INCREMENT=";
-	const uint8_t *end = d.data + d.len;
-	const uint8_t *options = memmem(d.data, d.len, "\n)", 2), *found = NULL;
-	struct buf out;
-
-	if (options)
-		found = memmem(options, (size_t)(end - options), word,
-			       sizeof word - 1);
-	if (!found)
-		return d;
-	buf_init(&out, &arena->as_mem);
-	buf_put(&out, (struct bytes){ d.data, (size_t)(found - d.data) });
-	found += sizeof word - 1;
-	while (found < end && *found >= '0' && *found <= '9')
-		found++;
-	buf_put(&out, (struct bytes){ found, (size_t)(end - found) });
-	return buf_error(&out) == OK ? buf_bytes(&out) : d;
-}
-
-static int changed(struct work *w)
-{
-	targets_drop(&w->at->targets, w->target);
-	w->target = NULL;
-	db_tables_changed(w->at->db);
-	return at_fail(w->at, E_AGAIN,
-		       "the table's definition has just changed");
-}
-
-/* Of MySQL's answer only the text is compared most of the time. */
-static int judge_definition(struct work *w, const struct db_result *r,
-			    bool *same)
-{
-	struct bytes d = r->n_rows == 1 ? db_value(r, 0, 1).data : BYTES("");
-	struct target *t = w->target;
-	uint64_t now = clock_ms();
-	int rc;
-
-	d = without_counter(d, w->arena);
-	*same = t->definition.len == 0 || bytes_equal(d, t->definition);
-	if (!*same ||
-	    (t->full_check_ms && now - t->full_check_ms < FULL_CHECK_MS))
-		return OK;
-	rc = catalog_unchanged(w->at->db, &t->cat, w->arena, same);
-	if (rc != OK)
-		return at_fail_db(w->at, rc, "reading the catalog");
-	/* The probe does not have the table's own foreign keys. */
-	if (t->definition.len == 0)
-		t->definition = arena_bytes(&t->arena, d);
-	if (!t->definition.data)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	t->full_check_ms = now;
-	return OK;
-}
-
-static struct bytes only_value(const struct db_result *r)
-{
-	return r->n_rows == 1 ? db_value(r, 0, 0).data : BYTES("");
-}
-
-/* A glance tells that nothing has changed since the last one and the probe behind
- * it. If something may have, the probe is asked. */
-static int judge_glance(struct work *w, const struct db_result *r, bool *same)
-{
-	struct bytes now = only_value(r);
-	struct target *t = w->target;
-	int rc;
-
-	*same = bytes_equal(now, bytes_of(t->glance));
-	if (*same)
-		return OK;
-	t->glance[0] = '\0';
-	if (w->probes_ahead > 1) {
-		*same = bytes_equal(only_value(&r[1]), t->cat.probe);
-		if (*same && now.len > 2 && now.len < sizeof t->glance &&
-		    now.data[now.len - 1] == 'f') {
-			memcpy(t->glance, now.data, now.len);
-			t->glance[now.len] = '\0';
-		}
-		return OK;
-	}
-	/* The statement behind it has failed: again, with the probe. */
-	if (db_state(w->at->db) == DB_FAILED)
-		return at_fail(w->at, E_AGAIN,
-			       "the table's definition may have changed");
-	rc = catalog_unchanged(w->at->db, &t->cat, w->arena, same);
-	return rc == OK ? OK : at_fail_db(w->at, rc, "reading the catalog");
-}
-
-/* `r` has a result for each probe. */
-static int judge_probe(struct work *w, const struct db_result *r)
-{
-	bool same;
-	int rc = OK;
-
-	if (w->at->dialect == DIALECT_MYSQL)
-		rc = judge_definition(w, r, &same);
-	else if (w->target->cat.glance_sql.len)
-		rc = judge_glance(w, r, &same);
-	else
-		same = bytes_equal(only_value(r), w->target->cat.probe);
-	if (rc != OK)
-		return rc;
-	if (!same)
-		return changed(w);
-	w->target->checked = w->at->local.id;
-	if (w->at->dialect != DIALECT_MYSQL)
-		w->target->seen_ms = clock_ms();
-	return OK;
-}
-
 int work_check_target(struct work *w)
 {
-	struct probes probes;
-	int rc;
-
-	if (w->target->checked == w->at->local.id)
-		return OK;
-	rc = fill_probes(w, &probes);
-	return rc == OK ? together(w, NULL, &probes) : rc;
+	return read_first(w, NULL, CHECK_ALONE);
 }
 
 int work_check_along(struct work *w)
@@ -386,14 +211,14 @@ int work_explain(struct work *w, int rc)
 	int check;
 
 	if ((rc != E_INVALID && rc != E_UNSUPPORTED) || w->ran || !w->target ||
-	    w->target->checked == at->local.id)
+	    description_is_locked(w))
 		return rc;
 	if (db_state(at->db) == DB_FAILED &&
 	    (at->local.open || db_rollback(at->db) != OK))
 		return rc;
 	/* Alone: what it says is only for the next try. */
 	at->local.begin_due = false;
-	check = work_check_target(w);
+	check = read_first(w, NULL, CHECK_AFTER_FAILURE);
 	return check == E_AGAIN ? check : rc;
 }
 
@@ -450,7 +275,7 @@ static bool may_be_outdated(const struct work *w)
 
 static int outdated(struct work *w)
 {
-	int rc = changed(w);
+	int rc = description_drop(w);
 
 	if (!w->at->local.open || db_state(w->at->db) != DB_FAILED)
 		return rc;
@@ -491,7 +316,7 @@ int work_read_before(struct work *w)
 	stmt.params = params;
 	stmt.n_params = lift.binds.n;
 	stmt.keep = lift_may_keep(&lift, w) && !w->narrow.len;
-	rc = read_first(w, &stmt);
+	rc = read_first(w, &stmt, CHECK_BEHIND_READ);
 	return rc != OK && w->target && may_be_outdated(w) ? outdated(w) : rc;
 }
 

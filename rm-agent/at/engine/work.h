@@ -8,6 +8,7 @@
 
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/target.h"
+#include "rm-agent/at/verify/description.h"
 #include "sqlparse/sql.h"
 #include "undo/image.h"
 
@@ -29,7 +30,7 @@ struct work {
 	struct at_ahead ahead;
 	/* In this order, the last of .ahead. */
 	bool reads_ahead, looks_ahead;
-	size_t probes_ahead;
+	struct description_check check;
 	struct db_stmt look; /* at the home, behind locked rows; may be empty */
 	struct at_behind behind; /* MariaDB: one row's after image … */
 	struct db_stmt join;     /* … with the home; may be empty */

@@ -16,6 +16,11 @@
 	"ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f" \
 	" WHERE f.conrelid = " c ".oid ORDER BY f.oid)"
 
+/* Only a function sees the current catalog; a query sees the transaction's snapshot. */
+#define HAS_UNSEEN_COLUMN \
+	"pg_catalog.has_column_privilege(c.oid, (c.relnatts + 1)::pg_catalog.int2," \
+	" 'SELECT') IS NOT NULL"
+
 /*
  * The xmin of a catalog row changes with every ALTER and not with ANALYZE. That of
  * pg_class changes with TRUNCATE and VACUUM FULL, too, which leave the table as it
@@ -26,8 +31,9 @@
  * this one; a new default or NOT NULL shows by its column.
  */
 static const char probe_head[] =
-	"SELECT pg_catalog.concat_ws('/', c.oid, c.relnamespace, c.relowner,"
-	" c.relkind, c.relpersistence, c.relispartition, c.relhassubclass,"
+	"SELECT pg_catalog.concat_ws('/', CASE WHEN " HAS_UNSEEN_COLUMN
+	" THEN '" CATALOG_PROBE_OUTDATED "' END, c.oid, c.relnamespace, c.relowner,"
+	" c.relkind, c.relpersistence, c.relispartition,"
 	" c.relrowsecurity, c.relforcerowsecurity, c.relnatts, c.relchecks, c.relam, '') ||"
 	" pg_catalog.concat("
 	" ARRAY(SELECT a.xmin FROM pg_catalog.pg_attribute a"
@@ -36,8 +42,8 @@ static const char probe_head[] =
 	" CASE WHEN c.relhasrules THEN ARRAY(SELECT r.xmin"
 	" FROM pg_catalog.pg_rewrite r WHERE r.ev_class = c.oid"
 	" ORDER BY r.oid) END, '/',"
-	" CASE WHEN c.relhassubclass THEN EXISTS (SELECT FROM pg_catalog.pg_inherits h"
-	" WHERE h.inhparent = c.oid) END, '/',"
+	" c.relhassubclass AND EXISTS (SELECT FROM pg_catalog.pg_inherits h"
+	" WHERE h.inhparent = c.oid), '/',"
 	" CASE WHEN c.relchecks > 0 OR c.relhastriggers THEN " CONSTRAINTS("c") " END";
 static const char probe_all_constraints[] = ", '/', " CONSTRAINTS("c");
 static const char probe_policies[] =
@@ -53,7 +59,7 @@ static const char probe_partitions[] =
 	INDEXES("t") ", " TRIGGERS("t") ", " CONSTRAINTS("t") ")"
 	" FROM pg_catalog.pg_class t WHERE t.oid = tree.oid), 0)) FROM tree)";
 static const char probe_tail[] =
-	") FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass(";
+	") FROM pg_catalog.pg_class c WHERE c.oid = ";
 
 /* Those of the versions in $1, each ",oid:xmin", that are no longer current. */
 static const char replaced_functions[] =
@@ -89,20 +95,22 @@ static void put_name(struct buf *sql, struct bytes schema, struct bytes name)
 	buf_put_char(sql, ')');
 }
 
-/* `oids` has a comma in front of each. Rows in another order only cause a reload. */
-static void put_versions(struct buf *sql, const char *catalog,
-			 const char *column, const struct buf *oids)
+/* `oids` has a comma in front of each. */
+static void put_versions(struct buf *sql, const char *version,
+			 const char *catalog, const char *column,
+			 const struct buf *oids)
 {
 	if (oids->len > 0)
 		buf_printf(
 			sql,
-			", '/', ARRAY(SELECT x.xmin FROM pg_catalog.%s x WHERE x.%s = ANY ('{%.*s}'))",
-			catalog, column, (int)oids->len - 1,
+			", '/', ARRAY(SELECT %s FROM pg_catalog.%s x WHERE x.%s = ANY ('{%.*s}') ORDER BY x.oid)",
+			version, catalog, column, (int)oids->len - 1,
 			(const char *)oids->data + 1);
 }
 
 /* One more argument of a function, if the table uses functions or domains. */
-static void put_outside(struct buf *sql, const struct pg_outside *o)
+static void put_outside(struct buf *sql, const char *version,
+			const struct pg_outside *o)
 {
 	const struct function_search *s = &o->search;
 
@@ -110,11 +118,11 @@ static void put_outside(struct buf *sql, const struct pg_outside *o)
 		return;
 	buf_put_text(sql,
 		     ", pg_catalog.hashtextextended(pg_catalog.concat('/'");
-	put_versions(sql, "pg_proc", "oid", &s->functions);
-	put_versions(sql, "pg_rewrite", "ev_class", &s->relations);
-	put_versions(sql, "pg_policy", "polrelid", &s->relations);
-	put_versions(sql, "pg_type", "oid", &o->domains);
-	put_versions(sql, "pg_constraint", "contypid", &o->domains);
+	put_versions(sql, version, "pg_proc", "oid", &s->functions);
+	put_versions(sql, version, "pg_rewrite", "ev_class", &s->relations);
+	put_versions(sql, version, "pg_policy", "polrelid", &s->relations);
+	put_versions(sql, version, "pg_type", "oid", &o->domains);
+	put_versions(sql, version, "pg_constraint", "contypid", &o->domains);
 	buf_put_text(sql, "), 0)");
 }
 
@@ -155,7 +163,8 @@ static int make_glance(struct build *b, struct bytes schema, struct bytes name,
 		"SELECT pg_catalog.concat_ws('/', pg_catalog.to_regclass(");
 	put_name(&sql, schema, name);
 	buf_put_text(&sql, ")::pg_catalog.oid");
-	put_outside(&sql, outside);
+	/* An old snapshot shows a replaced row only by its xmax. */
+	put_outside(&sql, "(x.xmin, x.xmax)", outside);
 	buf_put_text(&sql, ", pg_catalog.timestamptz 'now', "
 			   "pg_catalog.timestamptz 'now' = pg_catalog.now()) "
 			   "WHERE NOT EXISTS (SELECT FROM ");
@@ -177,6 +186,7 @@ static int set_probe(struct build *b, struct bytes schema, struct bytes name,
 	buf_put_text(&sql, probe_head);
 	buf_put(&sql, more);
 	buf_put_text(&sql, probe_tail);
+	buf_put_text(&sql, "pg_catalog.to_regclass(");
 	put_name(&sql, schema, name);
 	buf_put_char(&sql, ')');
 	b->out->probe_sql = buf_bytes(&sql);
@@ -186,6 +196,36 @@ static int set_probe(struct build *b, struct bytes schema, struct bytes name,
 int pg_begin_probe(struct build *b, struct bytes schema, struct bytes name)
 {
 	return set_probe(b, schema, name, BYTES(""));
+}
+
+static int make_checks(struct build *b, struct bytes schema, struct bytes name,
+		       struct bytes more)
+{
+	struct catalog_table *t = b->out;
+	struct buf check, by_oid, oid;
+
+	buf_init(&check, &b->arena->as_mem);
+	buf_printf(
+		&check,
+		"SELECT (%.*s), pg_catalog.current_setting('transaction_isolation') NOT LIKE 'read %%'",
+		SPAN(t->probe_sql));
+	t->check_sql = buf_bytes(&check);
+	buf_init(&by_oid, &b->arena->as_mem);
+	buf_put_text(&by_oid, probe_head);
+	buf_put(&by_oid, more);
+	buf_put_text(&by_oid, probe_tail);
+	buf_put_text(&by_oid, THE_TABLE);
+	t->probe_by_oid_sql = buf_bytes(&by_oid);
+	buf_init(&oid, &b->arena->as_mem);
+	if (schema.len == 0) {
+		buf_put_text(&oid, "SELECT pg_catalog.to_regclass(");
+		put_name(&oid, schema, name);
+		buf_put_text(&oid, ")::pg_catalog.oid");
+	}
+	t->resolve_sql = buf_bytes(&oid);
+	return buf_error(&check) == OK && buf_error(&by_oid) == OK
+		       ? buf_error(&oid)
+		       : E_NOMEM;
 }
 
 int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
@@ -202,10 +242,12 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 	buf_put_text(&more, t->unproven.len > 0 ? probe_all_constraints : "");
 	buf_put_text(&more, t->row_security ? probe_policies : "");
 	buf_put_text(&more, t->partitioned ? probe_partitions : "");
-	put_outside(&more, outside);
+	put_outside(&more, "x.xmin", outside);
 	rc = buf_error(&more);
 	if (rc == OK && more.len > 0)
 		rc = set_probe(b, schema, name, buf_bytes(&more));
+	if (rc == OK)
+		rc = make_checks(b, schema, name, buf_bytes(&more));
 	if (rc == OK)
 		rc = buf_error(&outside->versions);
 	/* The probe has read the functions' versions later than their bodies. */

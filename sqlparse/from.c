@@ -225,7 +225,10 @@ static bool one_ref(struct parser *p, struct refs *refs)
 		if (!alias_take(p, &t.alias) || !alias_columns(p))
 			return false;
 	} else {
-		if (!table_ref(p, false, &t) || !alias_columns(p) || !sample(p))
+		if (!table_ref(p, false, &t))
+			return false;
+		t.renames_columns = is_kind(p, T_LEFT);
+		if (!alias_columns(p) || !sample(p))
 			return false;
 	}
 	t.span = span_of(p, from, p->pos);

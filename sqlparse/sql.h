@@ -155,6 +155,7 @@ struct sql_table {
 	struct sql_span index;     /* INDEXED BY x, USE INDEX (...), ... */
 	bool only;                 /* PostgreSQL ONLY */
 	bool star;                 /* PostgreSQL name * */
+	bool renames_columns;      /* alias (a, b) */
 };
 
 /* column = value, or (a, b) = value with n_columns > 1 or .row. */
@@ -409,6 +410,17 @@ struct sql_statement {
 
 	/* SQL_SELECT_LOCK and SQL_READ. */
 	struct sql_span select_list;
+	size_t list_end; /* the offset behind it, even if it is empty */
+	struct sql_span table_word; /* the keyword of TABLE t */
+	bool parenthesized; /* (SELECT ...): .tail may be one of several */
+	size_t order_position_max; /* the highest n of ORDER BY n, or 0 */
+	/* MySQL: how many variables follow INTO, and the offset behind them. */
+	size_t n_into, into_end;
+	/* MySQL's locking reads: the user variables assigned by INTO or :=, and whether
+	 * a built-in function changes a sequence, a named lock or the session. */
+	struct sql_span *variables;
+	size_t n_variables;
+	bool has_session_effect;
 	struct sql_lock *locks;
 	size_t n_locks;
 	/* The tables whose rows .locks is about, each result row made of one of

@@ -43,11 +43,45 @@ static bool at_limit(const struct parser *p)
 	       (is_word(p, W_FETCH) && p->dialect != SQL_SQLITE);
 }
 
+/* The column position that the ORDER BY item at `token` gives, or 0. */
+static size_t order_position(const struct parser *p, size_t token)
+{
+	const struct token *t = &p->tokens[token];
+	const struct bytes digits = token_text(p, t);
+	size_t position = 0;
+
+	if (t->kind != T_NUMBER || digits.len > 4 ||
+	    (token + 1 < p->pos && t[1].kind != T_COMMA && t[1].word != W_ASC &&
+	     t[1].word != W_DESC && t[1].word != W_NULLS))
+		return 0;
+	for (size_t i = 0; i < digits.len; i++) {
+		if (digits.data[i] < '0' || digits.data[i] > '9')
+			return 0;
+		position = 10 * position + (size_t)(digits.data[i] - '0');
+	}
+	return position;
+}
+
 static bool order_clause(struct parser *p, struct sql_statement *out)
 {
+	size_t from, depth = 0;
+
 	if (!accept_words(p, W_ORDER, W_BY))
 		return true;
-	return parse_expr_list(p, &out->order_by);
+	from = p->pos;
+	if (!parse_expr_list(p, &out->order_by))
+		return false;
+	for (size_t i = from; i < p->pos; i++) {
+		const enum token_kind kind = p->tokens[i].kind;
+
+		if (depth == 0 &&
+		    (i == from || p->tokens[i - 1].kind == T_COMMA) &&
+		    order_position(p, i) > out->order_position_max)
+			out->order_position_max = order_position(p, i);
+		depth += kind == T_LEFT || kind == T_OPEN;
+		depth -= kind == T_RIGHT || kind == T_CLOSE;
+	}
+	return true;
 }
 
 /* NOWAIT, SKIP LOCKED, WAIT n */

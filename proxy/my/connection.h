@@ -222,4 +222,13 @@ bool myproxy_fixed_of(const struct mywire_value *v, union my_fixed *out);
 MUST_CHECK int myproxy_login(struct myproxy *c);
 MUST_CHECK int myproxy_change_user(struct myproxy *c);
 
+/* ---- key_column.c ---- */
+
+/* Implements at_run.key_column for a held reply whose first packet has the number
+ * `seq`. Codes as db_exec(). */
+MUST_CHECK int myproxy_cut_key_column(struct myproxy *c,
+				      const struct myproxy_sent *sent,
+				      uint8_t seq, struct arena *arena,
+				      struct at_done *out);
+
 #endif

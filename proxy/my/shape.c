@@ -222,6 +222,9 @@ static int run_on_wire(struct at_run *run, struct bytes text, bool rows,
 			call->held_seq = c->client_seq;
 		rc = rc == OK ? note_reply(run, &sent, asked, out)
 			      : myproxy_db_lost(c);
+		if (rc == OK && run->key_column)
+			rc = myproxy_cut_key_column(c, &sent, call->held_seq,
+						    arena, out);
 	} else {
 		rc = myproxy_db_lost(c);
 	}

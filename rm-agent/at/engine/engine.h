@@ -40,6 +40,7 @@ struct at_done {
 	uint64_t insert_id;
 	/* Rows of the RETURNING that the engine asked for. */
 	struct db_result rows;
+	size_t n_shown; /* with at_run.key_column: the application's columns */
 };
 
 /* Statements of the engine that go in front of the application's in the same
@@ -96,6 +97,9 @@ struct at_run {
 	/* Set by the engine: so many columns in front are its own; the rest is
 	 * the application's result. */
 	size_t hidden;
+	/* Set by the engine: the last column of the changed text is a key column
+	 * (read/key_column.h). run() moves it from the result to at_done.rows. */
+	bool key_column;
 	/* Set by the engine before run(), on PostgreSQL: further executions of this
 	 * statement may be sent behind it with the same text, before the engine has
 	 * seen them. Each must then go through at_run_statement() in order, with a

@@ -11,6 +11,7 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 	int rc;
 
 	whole->hidden = part->hidden;
+	whole->key_column = part->key_column;
 	whole->as = part->as;
 	whole->n_as = part->n_as;
 	whole->even_failed = part->even_failed;
@@ -25,7 +26,7 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 	/* The next part starts as a copy of the whole. */
 	whole->hidden = whole->n_as = 0;
 	whole->as = NULL;
-	whole->even_failed = false;
+	whole->even_failed = whole->key_column = false;
 	part->native = whole->native;
 	part->unfinished = whole->unfinished;
 	return rc;

@@ -46,9 +46,11 @@ static bool send_statement(struct pg_own *own)
 
 	if (call->engine_rows) {
 		bind.result_formats = BYTES("\0\1");
-	} else if (call->hidden > 0 && bind.result_formats.len > 2) {
+	} else if ((call->hidden > 0 || call->run.key_column) &&
+		   bind.result_formats.len > 2) {
 		/* The client has chosen a format for each of its columns. */
-		size_t len = 2 * call->hidden + bind.result_formats.len;
+		size_t len = 2 * (call->hidden + call->run.key_column) +
+			     bind.result_formats.len;
 		uint8_t *formats = arena_alloc(&call->at->call_arena, len);
 
 		if (!formats)
@@ -256,6 +258,36 @@ static int split_result(struct pq_call *call, size_t hidden,
 	return cut_columns(w, hidden);
 }
 
+static int take_key_column(struct pq_call *call, struct arena *arena,
+			   struct at_done *out)
+{
+	struct wire_call *w = wire_call_of(call);
+	struct bytes messages = buf_bytes(&w->result), keys;
+	struct pg_message m;
+	struct buf rest;
+	size_t row = 0;
+	int rc = driver_result(&out->rows, arena, 1, out->affected);
+
+	buf_init(&rest, &mem_heap);
+	while (rc == OK && pg_next_message(&messages, &m)) {
+		if (m.type != 'T' && m.type != 'D') {
+			buf_put(&rest, pg_message_bytes(&m));
+		} else if (!pg_result_cut_last(&rest, &m, &out->n_shown,
+					       &keys) ||
+			   (m.type == 'D' && row == out->rows.n_rows)) {
+			rc = E_CORRUPT;
+		} else if (m.type == 'D') {
+			keys = arena_bytes(arena, keys);
+			out->rows.values[row++] =
+				(struct value){ VALUE_TEXT, keys };
+			rc = keys.data ? OK : E_NOMEM;
+		}
+	}
+	buf_fini(&w->result);
+	w->result = rest;
+	return rc == OK ? buf_error(&rest) : rc;
+}
+
 /* ---- one call ---- */
 
 static void wire_call_init(struct wire_call *w, struct pg_connection *c,
@@ -269,6 +301,7 @@ static void wire_call_init(struct wire_call *w, struct pg_connection *c,
 			.run_alone = run_alone,
 			.tag = command_tag,
 			.split = split_result,
+			.take_keys = take_key_column,
 			.rows = take_engine_rows,
 		},
 		.c = c,

@@ -39,6 +39,32 @@ bool pg_result_cut(struct buf *out, struct bytes messages, size_t hidden)
 	return messages.len == 0;
 }
 
+bool pg_result_cut_last(struct buf *out, const struct pg_message *m,
+			size_t *n_left, struct bytes *last)
+{
+	struct reader r = reader_of(m->body);
+	const size_t columns = read_u16(&r);
+	struct bytes kept = { r.p, 0 };
+	uint32_t type;
+	size_t begun;
+
+	for (size_t i = 0; i < columns && !r.failed; i++) {
+		kept.len = (size_t)(r.p - kept.data);
+		if (m->type == 'T')
+			pg_read_column(&r, last, &type);
+		else
+			*last = pg_read_value(&r);
+	}
+	if (r.failed || columns == 0)
+		return false;
+	*n_left = columns - 1;
+	begun = pg_begin(out, m->type);
+	buf_put_u16(out, (uint16_t)*n_left);
+	buf_put(out, kept);
+	pg_end(out, begun);
+	return true;
+}
+
 static bool find_message(struct bytes messages, uint8_t type,
 			 struct pg_message *out)
 {
@@ -112,8 +138,9 @@ static bool starts_character(uint8_t c, bool utf8)
 	return !utf8 || (c & 0xc0) != 0x80;
 }
 
-/* Positions count characters from 1. The engine keeps the start of a statement and
- * changes its end, so the text up to the position is looked up. 0: not found. */
+/* Positions count characters from 1. The engine changes one part of a statement,
+ * so the text up to the position is looked up, or else the text from there on.
+ * 0: not found. */
 static size_t move_position(struct bytes number, struct bytes ran,
 			    struct bytes sql, bool utf8)
 {
@@ -127,8 +154,16 @@ static size_t move_position(struct bytes number, struct bytes ran,
 	found = len > 0 && sql.len > 0
 			? memmem(sql.data, sql.len, ran.data, len)
 			: NULL;
-	if (!found)
-		return 0;
+	if (!found) {
+		const size_t tail = ran.len - len + 1;
+
+		if (len == 0 || tail > sql.len)
+			return 0;
+		found = sql.data + sql.len - tail;
+		if (memcmp(found, ran.data + len - 1, tail) != 0)
+			return 0;
+		position = 1;
+	}
 	for (const uint8_t *p = sql.data; p < found; p++)
 		position += starts_character(*p, utf8);
 	return position;

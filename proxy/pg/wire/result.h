@@ -17,6 +17,11 @@
  */
 bool pg_result_cut(struct buf *out, struct bytes messages, size_t hidden);
 
+/* Appends a RowDescription or DataRow without its last column, whose name or value
+ * goes to *last. False if the message is malformed or has no column. */
+bool pg_result_cut_last(struct buf *out, const struct pg_message *m,
+			size_t *n_left, struct bytes *last);
+
 /* Appends the RowDescription of `messages`, or NoData. */
 void pg_result_describe(struct buf *out, struct bytes messages);
 

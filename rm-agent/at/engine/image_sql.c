@@ -398,14 +398,6 @@ void image_sql_pin(struct buf *out, const struct image *img,
 		put_key_rows(out, &rows, 0, rows.n);
 }
 
-void image_sql_absent(struct buf *out, const struct target *t, struct bytes q)
-{
-	const struct table *table = t->table;
-
-	put_column(out, table->dialect, q, table->columns[table->key[0]].name);
-	buf_put_text(out, " IS NULL");
-}
-
 int image_sql_values(const struct sql_binds *binds, const struct value *params,
 		     size_t n, struct arena *arena, struct value **out)
 {

@@ -60,9 +60,6 @@ void image_sql_joined(struct buf *out, const struct target *t,
 void image_sql_pin(struct buf *out, const struct image *img,
 		   const struct target *t, struct bytes q);
 
-/* True for a row of an outer join that has no row of this table. */
-void image_sql_absent(struct buf *out, const struct target *t, struct bytes q);
-
 /* A value as a literal that has no second meaning in any mode. */
 void image_sql_literal(struct buf *out, enum dialect dialect, struct value v);
 

@@ -1,6 +1,9 @@
 #include "rm-agent/at/engine/lock_rows.h"
 
+#include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/read/effects.h"
+#include "rm-agent/at/read/key_column.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/lock_keys.h"
@@ -23,29 +26,6 @@ bool lock_rows_nowait(const struct sql_statement *st)
 	return waits_as(st, SQL_NOWAIT);
 }
 
-/* ---- conditions ---- */
-
-/* The rows of the image, or all others. In an outer join the table may have no
- * row at all. */
-static void put_rows(struct work *w, struct buf *out, const struct image *img,
-		     bool others)
-{
-	const struct image_source source = { .script = w->script,
-					     .st = w->st,
-					     .target = w->target };
-	struct bytes q = image_sql_qualifier(&source);
-
-	buf_put_text(out, out->len ? " AND (" : "(");
-	buf_put_text(out, others ? "NOT (" : "(");
-	image_sql_pin(out, img, w->target, q);
-	buf_put_char(out, ')');
-	if (!w->st->one_table) {
-		buf_put_text(out, " OR ");
-		image_sql_absent(out, w->target, q);
-	}
-	buf_put_char(out, ')');
-}
-
 /* ---- what others hold ---- */
 
 struct keys {
@@ -57,12 +37,12 @@ struct keys {
 /* Two resources, each with a key of Treaty's and one in common with Seata. */
 #define KEYS_PER_ROW 4
 
-/* The exclusive keys of the rows in .before. A key that several rows have is
+/* The exclusive keys of the rows. A key that several rows have is
  * listed for each of them. */
-static int collect(struct work *w, struct keys *k)
+static int collect(struct work *w, const struct image *rows, struct keys *k)
 {
-	const size_t n = w->before.n_rows;
-	struct image one = w->before;
+	const size_t n = rows->n_rows;
+	struct image one = *rows;
 	struct lock_keys set = { 0 };
 	int rc = local_lock_keys(w->at, w->arena, &set);
 
@@ -73,7 +53,7 @@ static int collect(struct work *w, struct keys *k)
 		rc = E_NOMEM;
 	one.n_rows = 1;
 	for (size_t i = 0; rc == OK && i < n; i++) {
-		one.rows = &w->before.rows[i];
+		one.rows = &rows->rows[i];
 		lock_keys_clear(&set);
 		rc = lock_keys_add(&set, &one);
 		for (size_t j = 0; rc == OK && j < set.n - set.n_shared; j++) {
@@ -137,14 +117,14 @@ static void forget(struct keys *k, size_t row)
 	k->n = kept;
 }
 
-/* Move the rows that are held out of .before. */
-static int take_out(struct work *w, struct image *held)
+static int find_held_rows(struct work *w, const struct image *rows,
+			  struct image *held)
 {
 	struct agent_conflict c;
 	struct keys k;
-	int rc = collect(w, &k);
+	int rc = collect(w, rows, &k);
 
-	image_init(held, w->arena, w->before.table);
+	image_init(held, w->arena, rows->table);
 	while (rc == OK && (rc = ask(w, k.keys, k.n, &c)) != OK &&
 	       c.holder[0]) {
 		const struct row *row;
@@ -153,7 +133,7 @@ static int take_out(struct work *w, struct image *held)
 		rc = find_held(w, &k, &c, &at);
 		if (rc != OK)
 			return rc;
-		row = &w->before.rows[k.rows[at]];
+		row = &rows->rows[k.rows[at]];
 		if (image_add(held, row->values, row->lock_text) != OK)
 			return at_fail(w->at, E_NOMEM, "out of memory");
 		forget(&k, k.rows[at]);
@@ -161,13 +141,13 @@ static int take_out(struct work *w, struct image *held)
 	return rc;
 }
 
-/* ---- a table ---- */
-
-static int check(struct work *w, struct agent_conflict *c)
+/* Fails if another global transaction holds one of the rows. */
+static int check_rows(struct work *w, const struct image *rows,
+		      struct agent_conflict *c)
 {
 	struct keys k;
 	struct lock_keys keep;
-	int rc = collect(w, &k);
+	int rc = collect(w, rows, &k);
 
 	if (rc == OK)
 		rc = ask(w, k.keys, k.n, c);
@@ -177,128 +157,387 @@ static int check(struct work *w, struct agent_conflict *c)
 	return local_keep_keys(w->at, &keep) == OK ? rc : E_NOMEM;
 }
 
-/* Rows that others hold are given back to the database, which may have others in
- * their place. */
-static int skip_held(struct work *w, struct buf *narrow, bool *again)
+/* Extends the condition `skipped` so that it excludes the table's held rows. */
+static int skip_held(struct work *w, const struct locked_table *t,
+		     struct buf *skipped)
+{
+	struct image held;
+	int rc = find_held_rows(w, &t->rows, &held);
+
+	if (rc != OK || held.n_rows == 0)
+		return rc;
+	at_error_clear(w->at);
+	buf_put_text(skipped, skipped->len ? " AND (" : "(");
+	image_sql_pin(skipped, &held, t->target, t->qualifier);
+	buf_put_text(skipped, ") IS NOT TRUE"); /* NULL in an outer join */
+	return buf_error(skipped) == OK
+		       ? OK
+		       : at_fail(w->at, E_NOMEM, "out of memory");
+}
+
+/* ---- running again ---- */
+
+/* Takes back what the application could see of a run. */
+static int discard_run(struct work *w)
+{
+	if (!w->ran)
+		return OK;
+	w->run->drop(w->run);
+	w->ran = false;
+	return effects_restore_variables(w);
+}
+
+/* OK if the statement may run again. */
+static int prepare_rerun(struct work *w, const char *why)
+{
+	bool lasting = false;
+	int rc = discard_run(w);
+
+	if (rc == OK)
+		rc = effects_outlast_rollback(w, &lasting);
+	if (rc != OK || !lasting)
+		return rc;
+	return at_fail(
+		w->at, E_CONFLICT,
+		"%s, and the locking read cannot be repeated because it has side effects; roll back and try again",
+		why);
+}
+
+static int prepare_skip(struct work *w, uint64_t until_ms)
 {
 	struct treaty_at *at = w->at;
-	struct image held;
-	int rc = take_out(w, &held);
+	int rc = prepare_rerun(w, "another global transaction holds a row");
 
-	*again = rc == OK && held.n_rows > 0;
-	if (!*again)
+	if (rc != OK)
 		return rc;
-	at_error_clear(at);
-	put_rows(w, narrow, &held, true);
-	w->target->checked = 0;
-	if (at->local.open && db_rollback_to(at->db, "treaty_read") != OK)
-		return at_fail_db(at, db_error(at->db)->err,
-				  "giving locked rows back");
-	return buf_error(narrow) == OK ? OK
-				       : at_fail(at, E_NOMEM, "out of memory");
+	if (clock_ms() > until_ms)
+		return at_fail(
+			at, E_TIMEOUT,
+			"other global transactions hold so many rows that no free one was found in time");
+	/* The holder needs its rows if it rolls back. */
+	rc = at->local.open ? db_rollback_to(at->db, "treaty_read") : OK;
+	return rc == OK ? OK : at_fail_db(at, rc, "releasing row locks");
 }
 
-/* The table's rows, without those of an outer join that have none. */
-static int read_rows(struct work *w, const struct buf *narrow)
-{
-	const struct image_source source = { .script = w->script,
-					     .st = w->st,
-					     .target = w->target };
-	struct buf sql;
+/* ---- the tables ---- */
 
-	buf_init(&sql, &w->arena->as_mem);
-	buf_put(&sql, buf_bytes(narrow));
-	if (!w->st->one_table) {
-		buf_put_text(&sql, narrow->len ? " AND NOT (" : "NOT (");
-		image_sql_absent(&sql, w->target, image_sql_qualifier(&source));
-		buf_put_char(&sql, ')');
+static struct locked_table locked_table_of(const struct work *w,
+					   const struct sql_statement *st,
+					   const struct sql_table *table)
+{
+	const struct sql_name *name =
+		table->alias.text.len ? &table->alias : &table->name;
+	struct locked_table t = { .target = w->target,
+				  .qualifier = sql_text(w->script, name->span),
+				  .rows = w->before };
+
+	/* Among several clauses, NOWAIT takes precedence, then SKIP LOCKED. */
+	for (size_t i = 0; i < st->n_locks && t.wait != SQL_NOWAIT; i++) {
+		const struct sql_lock *lock = &st->locks[i];
+		bool applies = lock->n_of == 0;
+
+		for (size_t k = 0; k < lock->n_of; k++)
+			applies |= sql_same_name(w->script->dialect,
+						 lock->of[k].text, name->text);
+		if (applies && lock->wait != SQL_WAIT)
+			t.wait = lock->wait;
 	}
-	if (buf_error(&sql) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	w->narrow = buf_bytes(&sql);
-	return work_read_before(w);
+	return t;
 }
 
-/* Lock and check the rows of each table; `pins` says which they are. */
-static int look_at_all(struct work *w, const struct sql_statement *st,
-		       struct sql_statement *one, struct buf *narrow,
-		       struct buf *pins, struct agent_conflict *c, bool *again)
-{
-	int rc = OK;
-
-	*again = false;
-	buf_clear(pins);
-	buf_put(pins, buf_bytes(narrow));
-	for (size_t i = 0; rc == OK && !*again && i < st->n_locked; i++) {
-		one->target = st->locked[i];
-		rc = work_target(w);
-		if (rc == OK && w->target->cat.temporary)
-			continue;
-		if (rc == OK)
-			rc = read_rows(w, narrow);
-		if (rc == OK && lock_rows_skips(st))
-			rc = skip_held(w, narrow, again);
-		else if (rc == OK)
-			rc = check(w, c);
-		if (rc == OK && !*again)
-			put_rows(w, pins, &w->before, false);
-	}
-	return rc;
-}
-
-/* Without LIMIT the rows of one table are those that were locked, by the same
- * condition. */
-static bool must_pin(const struct work *w, const struct sql_statement *st)
-{
-	return (st->tail.len || st->late_tail.len || !st->one_table ||
-		lock_rows_skips(st)) &&
-	       !w->run->fixed_text;
-}
-
-/* Lock and check until no row is held that could be left out. */
-static int choose(struct work *w, struct buf *pins, struct agent_conflict *c)
+/* Lists the locked tables, except temporary ones. An image query without rows locks
+ * each against DDL and verifies its description, before the statement has any effect. */
+static int open_tables(struct work *w, struct locked_table *tables, size_t *n)
 {
 	const struct sql_statement *st = w->st;
-	uint64_t until_ms = clock_ms() + w->at->opt.lock_wait_ms;
-	struct sql_statement one = *st;
-	struct buf narrow;
-	bool again = true;
+	struct sql_statement one = { .kind = SQL_SELECT_LOCK,
+				     .params = st->params,
+				     .n_params = st->n_params,
+				     .locks = st->locks,
+				     .n_locks = st->locks[0].n_of == 0 };
 	int rc = OK;
 
-	buf_init(&narrow, &w->arena->as_mem);
+	*n = 0;
 	w->st = &one;
-	while (rc == OK && again) {
-		rc = look_at_all(w, st, &one, &narrow, pins, c, &again);
-		if (rc == OK && again && clock_ms() > until_ms)
-			rc = at_fail(
-				w->at, E_TIMEOUT,
-				"other global transactions hold so many rows that no free one was found in time");
+	w->narrow = BYTES("1 = 0");
+	for (size_t i = 0; rc == OK && i < st->n_locked; i++) {
+		one.target = st->locked[i];
+		one.from.span = one.target.span;
+		rc = work_target(w);
+		if (rc != OK || w->target->cat.temporary)
+			continue;
+		rc = work_read_before(w);
+		tables[(*n)++] = locked_table_of(w, st, &one.target);
 	}
 	w->narrow = (struct bytes){ 0 };
 	w->st = st;
 	return rc;
 }
 
-int lock_rows_choose(struct work *w, struct agent_conflict *c)
-{
-	struct buf pins;
+/* ---- the statement with a key column ---- */
 
-	buf_init(&pins, &w->arena->as_mem);
-	return choose(w, &pins, c);
+/* Copies the statement's text from *at up to `end`. */
+static void put_up_to(struct buf *out, const struct work *w, size_t *at,
+		      size_t end)
+{
+	if (end < *at) { /* INTO in a subquery */
+		out->error = E_INVALID;
+		return;
+	}
+	buf_put(out, sql_text(w->script, (struct sql_span){ *at, end - *at }));
+	*at = end;
 }
 
-int lock_rows_run(struct work *w, struct agent_conflict *c)
+static void put_keyed_text(struct buf *out, const struct work *w,
+			   const struct locked_table *tables, size_t n,
+			   struct bytes skipped)
 {
-	struct buf pins, text;
-	int rc;
+	const struct sql_statement *st = w->st;
+	const struct sql_span where = st->where.span;
+	const struct sql_span from =
+		st->table_word.len ? st->target.span : st->from.span;
+	size_t at = 0;
 
-	buf_init(&pins, &w->arena->as_mem);
-	rc = choose(w, &pins, c);
+	if (st->table_word.len) {
+		put_up_to(out, w, &at, st->table_word.at);
+		at += st->table_word.len;
+		buf_put_text(out, "SELECT *, ");
+	} else {
+		put_up_to(out, w, &at, st->list_end);
+		buf_put_text(out, st->select_list.len ? ", " : " ");
+	}
+	key_column_put(out, tables, n);
+	buf_put_text(out, " AS " KEY_COLUMN_NAME);
+	buf_put_text(out, st->table_word.len ? " FROM " : " ");
+	if (st->into_end && st->into_end < from.at) {
+		put_up_to(out, w, &at, st->into_end);
+		buf_put_text(out, ", @" KEY_COLUMN_NAME " ");
+	}
+	if (skipped.len) {
+		put_up_to(out, w, &at,
+			  where.len ? where.at : from.at + from.len);
+		buf_put_text(out, where.len ? " " : " WHERE ");
+		buf_put(out, skipped);
+		buf_put_text(out, where.len ? " AND (" : " ");
+		put_up_to(out, w, &at, at + where.len);
+		buf_put_text(out, where.len ? ")" : "");
+	}
+	if (st->into_end > from.at) {
+		put_up_to(out, w, &at, st->into_end);
+		buf_put_text(out, ", @" KEY_COLUMN_NAME " ");
+	}
+	put_up_to(out, w, &at, w->script->text.len);
+}
+
+/* The statement is invalid. Runs it unchanged, so that the server's error quotes the
+ * application's text. */
+static int run_for_own_error(struct work *w)
+{
+	struct treaty_at *at = w->at;
+	int rc = at->local.open ? db_rollback_to(at->db, "treaty_read")
+				: db_rollback(at->db);
+
+	w->run->native = false;
+	if (rc == OK && !at->local.open)
+		rc = db_begin(at->db);
+	if (rc != OK)
+		return at_fail_db(at, rc, "releasing row locks");
+	rc = discard_run(w);
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
 	if (rc != OK)
 		return rc;
-	if (!must_pin(w, w->st) || pins.len == 0)
-		return work_run(w, BYTES(""), false);
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: the key columns of the locked tables are not visible in the select list; give each table an alias of its own, and none to a join");
+}
+
+static int run_keyed_once(struct work *w, struct locked_table *tables, size_t n,
+			  struct bytes skipped)
+{
+	const struct db_stmt read_variable = {
+		.sql = BYTES("SELECT @" KEY_COLUMN_NAME
+			     " FROM DUAL WHERE @" KEY_COLUMN_NAME
+			     " IS NOT NULL LIMIT 1")
+	};
+	const struct sql_statement *st = w->st;
+	struct buf text;
+	int rc;
+
 	buf_init(&text, &w->arena->as_mem);
-	rc = work_narrowed_text(w, buf_bytes(&pins), &text);
-	return rc == OK ? work_run(w, buf_bytes(&text), false) : rc;
+	put_keyed_text(&text, w, tables, n, skipped);
+	if (buf_error(&text) == E_INVALID)
+		return run_for_own_error(w);
+	if (buf_error(&text) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	w->done = (struct at_done){ .n_shown = st->n_into };
+	w->run->key_column = st->n_into == 0;
+	rc = work_run(w, buf_bytes(&text), false);
+	w->run->key_column = false;
+	/* A function may raise such an error after it has had an effect. */
+	if (rc != OK && w->failed && w->class == DB_SYNTAX && st->n_calls == 0)
+		return run_for_own_error(w);
+	if (rc != OK)
+		return rc;
+	if (st->order_position_max > w->done.n_shown)
+		return run_for_own_error(
+			w); /* it has sorted by the key column */
+	if (st->n_into)
+		rc = db_exec(w->at->db, &read_variable, w->arena,
+			     &w->done.rows);
+	return rc == OK ? key_column_read(w, &w->done.rows, tables, n)
+			: at_fail_db(w->at, rc, "reading the locked row's key");
+}
+
+static int check_home(struct work *w, const struct db_stmt *look)
+{
+	struct db_result r;
+	int rc = db_exec(w->at->db, look, w->arena, &r), denied;
+
+	if (rc == OK)
+		return home_seen(w->at, &r);
+	denied = home_failed(w->at);
+	return denied == OK ? at_fail_db(w->at, rc, "looking for the home")
+			    : denied;
+}
+
+static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
+{
+	const uint64_t until_ms = clock_ms() + w->at->opt.lock_wait_ms;
+	struct locked_table *tables =
+		arena_array(w->arena, w->st->n_locked, sizeof *tables);
+	struct db_stmt look_after = { 0 };
+	struct buf skipped;
+
+	if (!tables)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	/* MySQL locks the home row, so there the check can come first. FOUND_ROWS()
+	 * then still refers to the application's statement. */
+	if (w->at->dialect == DIALECT_POSTGRES) {
+		look_after = w->look;
+		w->look.sql.len = 0;
+	}
+	buf_init(&skipped, &w->arena->as_mem);
+	for (;;) {
+		const size_t skipped_len = skipped.len;
+		size_t n;
+		int rc = open_tables(w, tables, &n);
+
+		if (rc != OK || n == 0)
+			return rc == OK ? work_run(w, BYTES(""), false) : rc;
+		rc = run_keyed_once(w, tables, n, buf_bytes(&skipped));
+		if (rc == OK && look_after.sql.len)
+			rc = check_home(w, &look_after);
+		for (size_t i = 0; rc == OK && i < n; i++)
+			if (tables[i].wait == SQL_SKIP_LOCKED)
+				rc = skip_held(w, &tables[i], &skipped);
+		if (rc != OK || skipped.len == skipped_len) {
+			for (size_t i = 0; rc == OK && i < n; i++) {
+				*may_wait = tables[i].wait != SQL_NOWAIT;
+				if (tables[i].wait != SQL_SKIP_LOCKED)
+					rc = check_rows(w, &tables[i].rows, c);
+			}
+			return rc;
+		}
+		for (size_t i = 0; i < n; i++)
+			tables[i].target->checked = 0;
+		rc = prepare_skip(w, until_ms);
+		if (rc != OK)
+			return rc;
+	}
+}
+
+/* ---- a key query, then the statement unchanged ---- */
+
+/* Whether a row that the key query has locked is certain to be in the result. With
+ * ORDER BY, the key query would lock the rows in another order. */
+static bool has_constant_condition(const struct sql_statement *st)
+{
+	return st->one_table && !st->parenthesized && !st->table_word.len &&
+	       !st->with.len && !st->tail.len && !st->late_tail.len &&
+	       !((st->where.flags | st->from.flags) &
+		 ~(unsigned)SQL_HAS_COLUMN) &&
+	       st->locks[0].strength != SQL_FOR_KEY_SHARE &&
+	       !lock_rows_skips(st);
+}
+
+static int run_after_key_query(struct work *w, struct agent_conflict *c,
+			       bool *may_wait)
+{
+	int rc = work_target(w);
+
+	if (rc != OK)
+		return rc;
+	/* A policy adds a condition that may not be constant. */
+	if (w->target->cat.temporary || w->target->cat.row_security)
+		return run_keyed(w, c, may_wait);
+	rc = work_read_before(w);
+	if (rc == OK)
+		rc = check_rows(w, &w->before, c);
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
+	/* The result has every checked row, so equal counts mean equal rows. */
+	if (rc != OK || w->done.affected == w->before.n_rows)
+		return rc;
+	/* sql_select_limit has cut it, and gap locks have kept new rows out. */
+	if (w->at->dialect == DIALECT_MYSQL && !w->at->read_committed &&
+	    w->done.affected < w->before.n_rows)
+		return OK;
+	rc = prepare_rerun(w, "more rows have come to meet the condition");
+	return rc == OK ? run_keyed(w, c, may_wait) : rc;
+}
+
+int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
+{
+	int rc, undone;
+
+	for (size_t i = 0; i < w->st->n_locked; i++)
+		if (w->st->locked[i].renames_columns)
+			return at_fail(
+				w->at, E_UNSUPPORTED,
+				"refused: an alias renames the columns of a locked table; rename them in the select list");
+	*may_wait = !lock_rows_nowait(w->st);
+	rc = effects_save_variables(w);
+	if (rc == OK)
+		rc = has_constant_condition(w->st)
+			     ? run_after_key_query(w, c, may_wait)
+			     : run_keyed(w, c, may_wait);
+	if (rc == OK || !w->ran || w->failed)
+		return rc;
+	if (c->holder[0])
+		undone = prepare_rerun(
+			w, "another global transaction holds a row");
+	else if (rc == E_AGAIN)
+		undone = prepare_rerun(w, "the database's home has changed");
+	else
+		undone = discard_run(w);
+	*may_wait = *may_wait && undone == OK;
+	return undone == OK ? rc : undone;
+}
+
+int lock_rows_choose(struct work *w)
+{
+	const uint64_t until_ms = clock_ms() + w->at->opt.lock_wait_ms;
+	struct buf skipped;
+	int rc = OK;
+
+	buf_init(&skipped, &w->arena->as_mem);
+	while (rc == OK) {
+		struct locked_table table;
+
+		w->narrow = buf_bytes(&skipped);
+		rc = work_target(w);
+		if (rc == OK)
+			rc = work_read_before(w);
+		if (rc != OK)
+			break;
+		table = locked_table_of(w, w->st, &w->st->target);
+		rc = skip_held(w, &table, &skipped);
+		if (rc != OK || skipped.len == w->narrow.len)
+			break;
+		w->target->checked = 0;
+		rc = prepare_skip(w, until_ms);
+	}
+	w->narrow = (struct bytes){ 0 };
+	return rc;
 }

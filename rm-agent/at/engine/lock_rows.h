@@ -2,30 +2,34 @@
 #define RM_AGENT_AT_ENGINE_LOCK_ROWS_H
 
 /*
- * SELECT … FOR UPDATE and its relatives, of one table or of a join: lock the
- * rows of each table that the clause is about, ask the coordinator whether
- * another global transaction holds them, then run the statement for these rows.
+ * Locking reads (SELECT … FOR UPDATE and its relatives). The application gets the
+ * result of its own statement, and only if no other global transaction holds one
+ * of the rows in it.
  *
  * Rules
  * -----
- *  - It is called behind the savepoint "treaty_read", or in a transaction of
- *    its own.
- *  - SKIP LOCKED leaves out what another global transaction holds, and looks for
- *    others in its place.
+ *  - The statement runs with a key column (read/key_column.h), and the keys are
+ *    checked before the shape releases the result.
+ *  - If a constant condition on one table alone selects the rows, a key query runs
+ *    first and the statement follows unchanged, so that it stays prepared.
+ *  - SKIP LOCKED runs again without the rows that other global transactions hold.
+ *  - A statement with lasting side effects (read/effects.h) never runs twice.
+ *  - The caller has set the savepoint "treaty_read", or begun a transaction.
  */
 
 #include "rm-agent/agent.h"
 #include "rm-agent/at/engine/work.h"
 
-/* conflict->holder is set if a row is held. */
-MUST_CHECK int lock_rows_run(struct work *w, struct agent_conflict *conflict);
+/* If a row is held, conflict->holder is set, and *may_wait says whether the caller
+ * may wait for it and call again. */
+MUST_CHECK int lock_rows_run(struct work *w, struct agent_conflict *conflict,
+			     bool *may_wait);
 
-/* Only lock the rows of one table and leave out what others hold; they are the
- * before image. */
-MUST_CHECK int lock_rows_choose(struct work *w,
-				struct agent_conflict *conflict);
+/* For a SKIP LOCKED read of one table: locks the rows that no other global
+ * transaction holds and reads them into w->before, without running the statement. */
+MUST_CHECK int lock_rows_choose(struct work *w);
 
-/* How a statement wants to wait for rows. */
+/* Whether any of the statement's locking clauses has that option. */
 bool lock_rows_skips(const struct sql_statement *st);
 bool lock_rows_nowait(const struct sql_statement *st);
 

@@ -10,8 +10,8 @@
 #include "rm-agent/clock.h"
 
 /*
- * Reads that lock (SELECT … FOR UPDATE), and outside a global transaction
- * writes that respect its locks: lock the rows, ask the coordinator whether
+ * Locking reads (see lock_rows.h), and outside a global transaction writes that
+ * respect its locks. For a write: lock the rows, ask the coordinator whether
  * they are free, then run the statement. The keys of an INSERT are known when
  * it has run: ask then, and roll it back if one is held.
  */
@@ -223,11 +223,8 @@ static int look_and_merge(struct work *w, struct agent_conflict *c)
 
 static int look_and_run(struct work *w, struct agent_conflict *c)
 {
-	int rc;
+	int rc = work_target(w);
 
-	if (w->st->kind == SQL_SELECT_LOCK)
-		return lock_rows_run(w, c);
-	rc = work_target(w);
 	if (w->st->merge.on.span.len &&
 	    (rc == E_UNSUPPORTED || (rc == OK && !merge_reports_rows(w))))
 		return w->target && w->target->table->n_key > 0
@@ -270,7 +267,7 @@ int protect_read(struct work *w)
 	for (;;) {
 		struct agent_conflict c = { 0 };
 		int rc = home_enter(at, w->tx), back;
-		bool ran;
+		bool ran, may_wait = true;
 
 		if (rc == OK)
 			rc = step_in(at);
@@ -279,7 +276,8 @@ int protect_read(struct work *w)
 		w->arena = &at->local.arena;
 		rc = home_look(at, w->tx, w->arena, &w->look);
 		if (rc == OK)
-			rc = look_and_run(w, &c);
+			rc = wait.reads ? lock_rows_run(w, &c, &may_wait)
+					: look_and_run(w, &c);
 		if (rc == OK)
 			return step_out(w);
 		if (w->run->native && at->local.open)
@@ -302,7 +300,7 @@ int protect_read(struct work *w)
 			at->error.shown.code = rc = E_CONFLICT;
 		if (!c.holder[0])
 			return rc;
-		if (lock_rows_nowait(w->st))
+		if (!may_wait)
 			return give_up(w, rc, &c);
 		back = wait_outside(w, &wait, until_ms, &c);
 		if (back != OK)

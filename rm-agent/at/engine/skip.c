@@ -68,7 +68,7 @@ static bool is_choice(const struct work *w, const struct sql_script *query)
 
 	return query->n_statements == 1 && st->kind == SQL_SELECT_LOCK &&
 	       st->verdict != SQL_REFUSE && st->one_table &&
-	       st->n_locked == 1 && lock_rows_skips(st) &&
+	       !st->parenthesized && st->n_locked == 1 && lock_rows_skips(st) &&
 	       sql_same_name(query->dialect, st->target.name.text,
 			     w->st->target.name.text) &&
 	       sql_same_name(query->dialect, st->target.schema.text,
@@ -113,7 +113,6 @@ static size_t params_before(const struct work *w)
 static int read_chosen(struct work *w, const struct sql_script *query)
 {
 	size_t before = params_before(w);
-	struct agent_conflict c = { 0 };
 	struct at_run run = *w->run;
 	struct work choice = *w;
 	bool open = w->at->local.open;
@@ -132,7 +131,7 @@ static int read_chosen(struct work *w, const struct sql_script *query)
 	choice.run = &run;
 	choice.script = query;
 	choice.st = query->statements;
-	rc = lock_rows_choose(&choice, &c);
+	rc = lock_rows_choose(&choice);
 	w->target = choice.target;
 	w->before = choice.before;
 	w->after = choice.after;

@@ -195,6 +195,27 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 	return rc;
 }
 
+/* Both client libraries read a stored result up to its field_count. */
+static int take_key_column(struct call *c, struct arena *arena,
+			   struct at_done *out)
+{
+	MYSQL_RES *result = c->shape->result;
+	const unsigned n = mysql_num_fields(result) - 1;
+
+	if (driver_result(&out->rows, arena, 1, mysql_num_rows(result)) != OK)
+		return driver_nomem(c->at->db);
+	for (size_t i = 0; i < out->rows.n_rows; i++) {
+		const char *keys = mysql_fetch_row(result)[n];
+
+		out->rows.values[i] =
+			(struct value){ VALUE_TEXT,
+					bytes_of(keys ? keys : "") };
+	}
+	mysql_data_seek(result, 0);
+	out->n_shown = c->shape->said.field_count = result->field_count = n;
+	return OK;
+}
+
 static int run(struct at_run *run, struct bytes text, bool rows,
 	       struct arena *arena, struct at_done *out)
 {
@@ -229,7 +250,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	if (!run->plain)
 		skip_empty_results(c->mysql);
 	keep_warnings(c);
-	return OK;
+	return run->key_column && s->result ? take_key_column(c, arena, out)
+					    : OK;
 }
 
 static void drop(struct at_run *run)

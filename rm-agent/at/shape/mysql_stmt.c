@@ -1,5 +1,7 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
+#include "rm-agent/at/read/key_column.h"
+
 /*
  * Prepared statements of libmysqlclient. Parameters are read from the
  * application's own buffers at each execution. When the engine wants another
@@ -152,12 +154,15 @@ static int note(struct call *c, struct at_run *run)
 }
 
 /* A copy of the application's result bindings. Where it gave no length, NULL flag
- * or error flag, the library has put a pointer into the binding itself. */
+ * or error flag, the library has put a pointer into the binding itself. One more
+ * binding, which discards its value, follows for a key column. */
 static MYSQL_BIND *dup_result_binds(const MYSQL_STMT *stmt)
 {
 	MYSQL_BIND *copy =
-		mem_array(&mem_heap, stmt->field_count, sizeof *copy);
+		mem_array(&mem_heap, stmt->field_count + 1, sizeof *copy);
 
+	if (copy)
+		copy[stmt->field_count].buffer_type = MYSQL_TYPE_NULL;
 	for (size_t i = 0; copy && i < stmt->field_count; i++) {
 		const MYSQL_BIND *b = &stmt->bind[i];
 
@@ -183,7 +188,8 @@ static int fail_without_memory(MYSQL_STMT *stmt)
 }
 
 /* Preparing a handle again drops its bindings, so both kinds are put back. */
-static int prepare_as(struct my_stmt *s, struct bytes text, bool other)
+static int prepare_as(struct my_stmt *s, struct bytes text, bool other,
+		      bool key_column)
 {
 	unsigned n_results =
 		s->stmt->bind_result_done ? s->stmt->field_count : 0;
@@ -198,7 +204,8 @@ static int prepare_as(struct my_stmt *s, struct bytes text, bool other)
 		s->other_text = other;
 	if (!failed && s->n_binds)
 		failed = mysql_stmt_bind_param(s->stmt, s->row) != 0;
-	if (!failed && results && s->stmt->field_count == n_results)
+	if (!failed && results &&
+	    s->stmt->field_count == n_results + key_column)
 		failed = mysql_stmt_bind_result(s->stmt, results) != 0;
 	mem_free(&mem_heap, results);
 	return failed;
@@ -229,15 +236,15 @@ static int send_longs(struct my_stmt *s)
 }
 
 /* Everything before mysql_stmt_execute(). */
-static int make_ready(struct my_stmt *s, struct bytes text)
+static int make_ready(struct my_stmt *s, struct bytes text, bool key_column)
 {
 	struct bytes own = { (const uint8_t *)s->text, s->len };
 	int bad = 0;
 
 	if (text.len)
-		bad = prepare_as(s, text, true);
+		bad = prepare_as(s, text, true, key_column);
 	else if (s->other_text)
-		bad = prepare_as(s, own, false);
+		bad = prepare_as(s, own, false, false);
 	return bad ? bad : send_longs(s);
 }
 
@@ -278,6 +285,29 @@ static void note_done(struct call *c, struct at_done *out)
 	c->shape->said.insert_id = out->insert_id;
 }
 
+/* Removes it from the stored rows, which are in the protocol's format. */
+static int take_key_column(struct call *c, struct arena *arena,
+			   struct at_done *out)
+{
+	/* Only Connector/C stores a row's header byte; both libraries count it. */
+	const size_t header = !TREATY_LIBMYSQLCLIENT;
+	MYSQL_STMT *stmt = c->s->stmt;
+	MYSQL_ROWS *row = mysql_stmt_row_tell(stmt);
+	int rc = driver_result(&out->rows, arena, 1, mysql_stmt_num_rows(stmt));
+
+	for (size_t i = 0; rc == OK && i < out->rows.n_rows;
+	     i++, row = row->next) {
+		size_t len = row->length - 1;
+
+		rc = key_column_cut((uint8_t *)row->data + header, &len, true,
+				    stmt->field_count, arena,
+				    &out->rows.values[i]);
+		row->length = len + 1;
+	}
+	out->n_shown = c->shape->said.field_count = stmt->field_count - 1;
+	return rc;
+}
+
 static int run(struct at_run *run, struct bytes text, bool rows,
 	       struct arena *arena, struct at_done *out)
 {
@@ -294,7 +324,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		rc = shape_from_utf8(c->at, text, &native);
 	if (rc != OK)
 		return rc;
-	if (make_ready(c->s, native) != 0)
+	if (make_ready(c->s, native, run->key_column) != 0)
 		return note(c, run);
 	followed = mysql_followers_begin(&followers, c->at, run->behind, arena);
 	failed = mysql_stmt_execute(stmt) != 0;
@@ -306,6 +336,12 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		rc = note(c, run);
 	else
 		note_done(c, out);
+	if (run->key_column && stmt->field_count > 0) {
+		if (rc == OK)
+			rc = take_key_column(c, arena, out);
+		/* The handle is prepared again before its next execution. */
+		stmt->field_count--;
+	}
 	mysql_shape_keep_warnings(
 		c->shape, mysql_followers_receive(&followers, rc != OK));
 	return rc;
@@ -460,7 +496,7 @@ static int pass(struct call *c, MYSQL_STMT *stmt)
 	at_passed_by(c->at, own);
 	if (c->s->other_text)
 		take_binds(c->s);
-	if (c->s->other_text && prepare_as(c->s, own, false))
+	if (c->s->other_text && prepare_as(c->s, own, false, false))
 		return 1;
 	return send_longs(c->s) ? 1 : mysql_stmt_execute(stmt);
 }

@@ -1,6 +1,7 @@
 #include "myclient/myclient.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/driver.h"
 
 /*
  * treaty_at_exec(): the shape of a call that the library runs itself.
@@ -73,6 +74,24 @@ static int show_rest(struct treaty_result *result, const struct db_result *got,
 		memcpy(&rest->values[i * n],
 		       &got->values[i * got->n_columns + hidden],
 		       n * sizeof *rest->values);
+	return OK;
+}
+
+static int take_key_column(struct treaty_at *at, struct db_result *rows,
+			   struct arena *arena, struct at_done *out)
+{
+	const size_t n = rows->n_columns - 1;
+
+	if (driver_result(&out->rows, arena, 1, rows->n_rows) != OK)
+		return driver_nomem(at->db);
+	for (size_t i = 0; i < rows->n_rows; i++) {
+		out->rows.values[i] = db_value(rows, i, n);
+		memmove(&rows->values[i * n], &rows->values[i * (n + 1)],
+			n * sizeof *rows->values);
+	}
+	out->n_shown = rows->n_columns = n;
+	if (n == 0) /* as db_exec() reports a result without columns */
+		rows->n_rows = 0;
 	return OK;
 }
 
@@ -155,6 +174,8 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 		out->rows = got;
 	else if (!r->ahead && !r->behind) /* these give no rows */
 		result->rows = got;
+	if (r->key_column)
+		return take_key_column(at, &result->rows, arena, out);
 	return rows && r->hidden ? show_rest(result, &got, r->hidden) : OK;
 }
 

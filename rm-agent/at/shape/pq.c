@@ -6,6 +6,7 @@
 
 #include <treaty/pq.h>
 
+#include <stdio.h>
 #include <stdlib.h>
 
 /* ---- statements that were prepared here ---- */
@@ -214,9 +215,9 @@ static bool failed(const PGresult *r)
 	return !pg_libpq_succeeded(r);
 }
 
-/* The first columns as rows for the engine: all of them text. */
-static int take_hidden(const PGresult *r, size_t hidden, struct arena *arena,
-		       struct db_result *out)
+/* `hidden` columns from `first` on as rows for the engine: all of them text. */
+static int take_hidden(const PGresult *r, int first, size_t hidden,
+		       struct arena *arena, struct db_result *out)
 {
 	size_t rows = (size_t)PQntuples(r);
 
@@ -226,7 +227,7 @@ static int take_hidden(const PGresult *r, size_t hidden, struct arena *arena,
 	if (!out->values)
 		return E_NOMEM;
 	for (size_t i = 0; i < rows * hidden; i++) {
-		int row = (int)(i / hidden), column = (int)(i % hidden);
+		int row = (int)(i / hidden), column = first + (int)(i % hidden);
 		struct bytes b = { (uint8_t *)PQgetvalue(r, row, column),
 				   (size_t)PQgetlength(r, row, column) };
 
@@ -238,31 +239,30 @@ static int take_hidden(const PGresult *r, size_t hidden, struct arena *arena,
 	return OK;
 }
 
-/* The result without its first columns. libpq copies the command's tag. */
-static PGresult *without(const PGresult *r, int hidden)
+/* The result with n columns from `first` on. libpq copies the command's tag. */
+static PGresult *copy_result_columns(const PGresult *r, int first, int n)
 {
-	int n = PQnfields(r) - hidden;
 	PGresAttDesc *d = mem_array(&mem_heap, (size_t)n + 1, sizeof *d);
 	PGresult *out = d ? PQcopyResult(r, 0) : NULL;
 	bool ok = out != NULL;
 
 	for (int i = 0; ok && i < n; i++)
-		d[i] = (PGresAttDesc){ .name = PQfname(r, i + hidden),
-				       .tableid = PQftable(r, i + hidden),
-				       .columnid = PQftablecol(r, i + hidden),
-				       .format = PQfformat(r, i + hidden),
-				       .typid = PQftype(r, i + hidden),
-				       .typlen = PQfsize(r, i + hidden),
-				       .atttypmod = PQfmod(r, i + hidden) };
+		d[i] = (PGresAttDesc){ .name = PQfname(r, i + first),
+				       .tableid = PQftable(r, i + first),
+				       .columnid = PQftablecol(r, i + first),
+				       .format = PQfformat(r, i + first),
+				       .typid = PQftype(r, i + first),
+				       .typlen = PQfsize(r, i + first),
+				       .atttypmod = PQfmod(r, i + first) };
 	ok = ok && PQsetResultAttrs(out, n, d);
 	for (int row = 0; ok && row < PQntuples(r); row++)
 		for (int i = 0; ok && i < n; i++) {
-			bool null = PQgetisnull(r, row, i + hidden);
+			bool null = PQgetisnull(r, row, i + first);
 
 			ok = PQsetvalue(
 				out, row, i,
-				null ? NULL : PQgetvalue(r, row, i + hidden),
-				null ? -1 : PQgetlength(r, row, i + hidden));
+				null ? NULL : PQgetvalue(r, row, i + first),
+				null ? -1 : PQgetlength(r, row, i + first));
 		}
 	mem_free(&mem_heap, d);
 	if (ok)
@@ -290,13 +290,15 @@ static int split(struct pq_call *call, size_t hidden, struct arena *arena,
 {
 	struct call *c = CONTAINER_OF(call, struct call, call);
 	PGresult *rest;
-	int rc = take_hidden(c->result, hidden, arena, out);
+	int rc = take_hidden(c->result, 0, hidden, arena, out);
 
 	if (rc != OK)
 		return rc;
 	rest = (int)hidden == PQnfields(c->result)
 		       ? without_rows(c->conn, c->result)
-		       : without(c->result, (int)hidden);
+		       : copy_result_columns(c->result, (int)hidden,
+					     PQnfields(c->result) -
+						     (int)hidden);
 	if (!rest)
 		return E_NOMEM;
 	PQclear(c->result);
@@ -347,6 +349,27 @@ static int keep_result(struct call *c, PGresult *result)
 	c->result = result;
 	c->call.run.native = failed(result);
 	return failed(result) ? pg_libpq_fail(pg_of(c->at->db), result) : OK;
+}
+
+static int take_keys(struct pq_call *call, struct arena *arena,
+		     struct at_done *out)
+{
+	struct call *c = CONTAINER_OF(call, struct call, call);
+	const int n = PQnfields(c->result) - 1;
+	PGresult *rest;
+	char sql[80];
+
+	out->n_shown = (size_t)n;
+	if (take_hidden(c->result, n, 1, arena, &out->rows) != OK)
+		return driver_nomem(c->at->db);
+	if (n == 0) { /* libpq cannot build rows without columns */
+		(void)snprintf(sql, sizeof sql,
+			       "SELECT FROM pg_catalog.generate_series(1, %d)",
+			       PQntuples(c->result));
+		return keep_result(c, PQexec(c->conn, sql));
+	}
+	rest = copy_result_columns(c->result, 0, n);
+	return rest ? keep_result(c, rest) : driver_nomem(c->at->db);
 }
 
 static int receive_native(struct pg_own *own)
@@ -456,6 +479,7 @@ static int protect(struct call *c, const char *sql)
 		.run_alone = run_alone,
 		.tag = command_tag,
 		.split = split,
+		.take_keys = take_keys,
 		.rows = take_rows,
 	};
 	list_params(c, params);

@@ -143,6 +143,8 @@ static int run_for_engine(struct at_run *run, struct bytes text, bool rows,
 	if (rc != OK)
 		return rc;
 	out->affected = out->matched = pg_tag_rows(call->tag(call));
+	if (run->key_column)
+		return call->take_keys(call, arena, out);
 	if (call->engine_rows)
 		rc = take_engine_rows(call, arena, &out->rows);
 	else if (rows)

@@ -38,6 +38,9 @@ struct pq_call {
 	/* Moves the first `hidden` columns of the result to *out, as text. E_NOMEM. */
 	int (*split)(struct pq_call *call, size_t hidden, struct arena *arena,
 		     struct db_result *out);
+	/* After a success with run.key_column: fills out->rows and out->n_shown. */
+	int (*take_keys)(struct pq_call *call, struct arena *arena,
+			 struct at_done *out);
 	/* After a success with .engine_rows: moves the rows to *out. E_NOMEM. */
 	int (*rows)(struct pq_call *call, struct arena *arena,
 		    struct pg_reply *out);

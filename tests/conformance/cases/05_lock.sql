@@ -124,3 +124,130 @@ SELECT * FROM (SELECT * FROM account FOR UPDATE) x
 -- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 -- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
 SELECT * FROM nokey FOR UPDATE
+
+-- group: Locking reads return what they return without Treaty
+-- docs: no
+-- case: a locking read with OFFSET
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT id FROM account ORDER BY id LIMIT 2 OFFSET 2 FOR UPDATE
+-- case: a locking read with OFFSET and SKIP LOCKED
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT id FROM account ORDER BY id LIMIT 3 OFFSET 1 FOR UPDATE SKIP LOCKED
+-- case: a locking read with OFFSET behind FOR SHARE
+-- on: postgresql
+-- expect: protected, select for update
+SELECT id FROM account ORDER BY id FOR SHARE LIMIT 2 OFFSET 1
+-- case: a locking read with LIMIT with two numbers
+-- on: mariadb
+-- expect: protected, select for update
+SELECT id FROM account ORDER BY id LIMIT 1, 2 LOCK IN SHARE MODE
+-- case: a locking read with parameters on PostgreSQL
+-- on: postgresql
+-- expect: protected, select for update
+-- param: int 2
+-- param: int 1
+SELECT id FROM account ORDER BY id LIMIT $1 OFFSET $2 FOR UPDATE
+-- case: a locking read with parameters on MariaDB
+-- on: mariadb
+-- expect: protected, select for update
+-- param: int 2
+-- param: int 1
+SELECT id FROM account ORDER BY id LIMIT ? OFFSET ? FOR UPDATE
+-- case: a locking read with WITH TIES
+-- on: postgresql mariadb
+-- expect: protected, select for update
+-- except: mysql
+SELECT acc FROM other ORDER BY acc FETCH FIRST 1 ROW WITH TIES FOR UPDATE
+-- case: a locking read with a position within a star
+-- on: postgresql
+-- expect: protected, select for update
+SELECT * FROM account a JOIN other o ON o.acc = a.id ORDER BY 3 LIMIT 1 FOR UPDATE OF o
+-- case: a locking read with the last position of a join
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT * FROM account a JOIN other o ON o.acc = a.id ORDER BY 7 DESC FOR UPDATE
+-- case: a locking read with a position beyond the list
+-- on: postgresql mariadb
+-- expect: failed
+SELECT id FROM account ORDER BY 2 FOR UPDATE
+-- case: a locking read with an unknown column
+-- on: postgresql mariadb
+-- expect: failed
+SELECT id FROM account ORDER BY nothing_here FOR UPDATE
+-- case: a locking read with ORDER BY in parentheses
+-- on: postgresql
+-- expect: protected, select for update
+(SELECT id FROM account ORDER BY id DESC) LIMIT 2 FOR UPDATE
+-- case: a locking read with the lock in parentheses
+-- on: mariadb
+-- expect: protected, select for update
+(SELECT id FROM account ORDER BY id DESC LIMIT 3 FOR UPDATE) ORDER BY id LIMIT 2
+-- case: a locking read with an alias with the name of a column
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT id, -balance AS balance FROM account ORDER BY balance LIMIT 1 FOR UPDATE
+-- case: a locking read with a sequence
+-- on: postgresql
+-- expect: protected, select for update
+SELECT id, nextval('item_id_seq') FROM account WHERE id = 1 ORDER BY id FOR UPDATE
+-- case: a locking read with an advisory lock
+-- on: postgresql
+-- expect: protected
+-- nothing: yes
+-- steps: yes
+SELECT pg_try_advisory_lock(id) FROM account WHERE id = 1 ORDER BY id FOR UPDATE;
+SELECT pg_advisory_unlock(1);
+SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+-- case: a locking read with TABLE
+-- on: postgresql
+-- expect: protected, select for update
+TABLE account ORDER BY id OFFSET 1 FOR UPDATE
+-- case: a locking read with no column
+-- on: postgresql
+-- expect: protected, select for update
+SELECT FROM account ORDER BY id OFFSET 1 FOR UPDATE
+-- case: a locking read with six columns, which fill a byte of the NULL bitmap
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT *, '#', NULL FROM account ORDER BY id FOR UPDATE
+-- case: a locking read with a window function
+-- on: mariadb
+-- expect: protected, select for update
+SELECT id, row_number() OVER (ORDER BY balance) FROM account ORDER BY id LIMIT 2 FOR UPDATE
+-- case: a locking read with a counter in a variable
+-- on: mariadb
+-- expect: protected
+-- nothing: yes
+-- steps: yes
+SET @n = 0;
+SELECT id, @n := @n + 1 FROM account ORDER BY id LIMIT 2 FOR UPDATE;
+SELECT @n;
+-- case: a locking read with INTO
+-- on: mariadb
+-- expect: protected
+-- nothing: yes
+-- steps: yes
+SELECT id, name INTO @a, @b FROM account ORDER BY id LIMIT 2, 1 FOR UPDATE;
+SELECT id FROM account ORDER BY id LIMIT 1, 1 FOR UPDATE INTO @c;
+SELECT id INTO @c FROM account ORDER BY id LIMIT 9, 1 FOR UPDATE;
+SELECT balance INTO @d FROM account WHERE id = 2 FOR UPDATE;
+SELECT @a, @b, @c, @d;
+-- case: a locking read with SQL_CALC_FOUND_ROWS
+-- on: mariadb
+-- expect: protected
+-- nothing: yes
+-- steps: yes
+SELECT FOUND_ROWS() * 0;
+SELECT SQL_CALC_FOUND_ROWS id FROM account ORDER BY id LIMIT 1 FOR UPDATE;
+SELECT FOUND_ROWS();
+-- case: a locking read with renamed columns
+-- on: postgresql
+-- expect: refused, select for update
+-- because: refused: an alias renames the columns of a locked table; rename them in the select list
+SELECT * FROM other o (acc, id) FOR UPDATE
+-- case: a locking read with INTO in a subquery
+-- on: mariadb
+-- expect: failed
+SELECT (SELECT 1 INTO @a), id FROM account ORDER BY id FOR UPDATE

@@ -111,22 +111,6 @@ static int copy_param(const struct sql_script *s, size_t was,
 	return OK;
 }
 
-/* The first token that does not start before `at`. */
-static size_t token_at(const struct tokens *cut, size_t at)
-{
-	size_t low = 0, high = cut->n;
-
-	while (low < high) {
-		size_t middle = low + (high - low) / 2;
-
-		if (cut->items[middle].at < at)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
-}
-
 /* Whatever stood between two tokens becomes one space. */
 static void copy_gap(struct buf *out, const struct token *before,
 		     const struct token *t)
@@ -143,7 +127,7 @@ int sql_copy(const struct sql_script *s, const struct sql_statement *st,
 	size_t end = span.at + span.len;
 
 	REQUIRE(span.at <= s->text.len && span.len <= s->text.len - span.at);
-	for (size_t i = token_at(cut, span.at);
+	for (size_t i = tokens_find(cut, span.at);
 	     i < cut->n && cut->items[i].at < end; i++) {
 		const struct token *t = &cut->items[i];
 		struct sql_span whole = { t->at, t->len };
@@ -178,7 +162,7 @@ size_t sql_count_literals(const struct sql_script *s, struct sql_span span)
 	const struct tokens *cut = &s->tokens->cut;
 	size_t n = 0;
 
-	for (size_t i = token_at(cut, span.at);
+	for (size_t i = tokens_find(cut, span.at);
 	     i < cut->n && cut->items[i].at < span.at + span.len; i++)
 		n += is_literal(&cut->items[i]);
 	return n;

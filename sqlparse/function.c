@@ -1,4 +1,5 @@
 #include "sqlparse/parser.h"
+#include "sqlparse/traits.h"
 
 /*
  * Which functions may answer differently to the same question within one
@@ -11,77 +12,89 @@ enum { P = 1 << SQL_POSTGRES, M = 1 << SQL_MYSQL, S = 1 << SQL_SQLITE };
 struct function {
 	const char *name;
 	unsigned dialects;
+	unsigned traits;
 };
 
 static const struct function volatiles[] = {
-	{ "random", P | S },
-	{ "rand", M },
-	{ "setseed", P },
-	{ "random_normal", P },
-	{ "array_sample", P },
-	{ "array_shuffle", P },
-	{ "gen_random_uuid", P },
-	{ "uuidv4", P },
-	{ "uuidv7", P },
-	{ "uuid_generate_v1", P },
-	{ "uuid_generate_v1mc", P },
-	{ "uuid_generate_v4", P },
-	{ "gen_random_bytes", P },
-	{ "nextval", P | M },
-	{ "setval", P | M },
-	{ "currval", P },
-	{ "lastval", P | M },
-	{ "clock_timestamp", P },
-	{ "timeofday", P },
-	{ "statement_timestamp", P },
-	{ "pg_advisory_lock", P },
-	{ "pg_advisory_xact_lock", P },
-	{ "pg_try_advisory_lock", P },
-	{ "pg_try_advisory_xact_lock", P },
-	{ "pg_sleep", P },
-	{ "set_config", P },
-	{ "current_setting", P },
-	{ "txid_current", P },
-	{ "pg_notify", P },
-	{ "uuid", M },
-	{ "uuid_short", M },
-	{ "sys_guid", M },
-	{ "random_bytes", M },
-	{ "now", M },
-	{ "sysdate", M },
-	{ "curdate", M },
-	{ "curtime", M },
-	{ "current_timestamp", M | S },
-	{ "current_date", M | S },
-	{ "current_time", M | S },
-	{ "localtime", M },
-	{ "localtimestamp", M },
-	{ "utc_timestamp", M },
-	{ "utc_date", M },
-	{ "utc_time", M },
-	{ "unix_timestamp", M },
-	{ "last_insert_id", M },
-	{ "row_count", M },
-	{ "found_rows", M },
-	{ "get_lock", M },
-	{ "release_lock", M },
-	{ "is_free_lock", M },
-	{ "sleep", M },
-	{ "benchmark", M },
-	{ "connection_id", M },
-	{ "load_file", M },
-	{ "randomblob", S },
-	{ "last_insert_rowid", S },
-	{ "changes", S },
-	{ "total_changes", S },
+	{ "random", P | S, SQL_RANDOM },
+	{ "rand", M, SQL_RANDOM },
+	{ "setseed", P, SQL_VARIES },
+	{ "random_normal", P, SQL_RANDOM },
+	{ "array_sample", P, SQL_RANDOM },
+	{ "array_shuffle", P, SQL_RANDOM },
+	{ "gen_random_uuid", P, SQL_RANDOM },
+	{ "uuidv4", P, SQL_RANDOM },
+	{ "uuidv7", P, SQL_RANDOM },
+	{ "uuid_generate_v1", P, SQL_RANDOM },
+	{ "uuid_generate_v1mc", P, SQL_RANDOM },
+	{ "uuid_generate_v4", P, SQL_RANDOM },
+	{ "gen_random_bytes", P, SQL_RANDOM },
+	{ "nextval", P | M, SQL_USES_SEQUENCE | SQL_IRREVERSIBLE },
+	{ "setval", P | M, SQL_USES_SEQUENCE | SQL_IRREVERSIBLE },
+	{ "currval", P, SQL_USES_SEQUENCE | SQL_VARIES },
+	{ "lastval", P | M, SQL_USES_SEQUENCE | SQL_VARIES },
+	{ "clock_timestamp", P, SQL_VARIES },
+	{ "timeofday", P, SQL_VARIES },
+	{ "statement_timestamp", P, SQL_VARIES },
+	{ "pg_advisory_lock", P, SQL_IRREVERSIBLE },
+	{ "pg_advisory_xact_lock", P, SQL_VARIES },
+	{ "pg_try_advisory_lock", P, SQL_IRREVERSIBLE },
+	{ "pg_try_advisory_xact_lock", P, SQL_VARIES },
+	{ "pg_advisory_lock_shared", P, SQL_IRREVERSIBLE },
+	{ "pg_advisory_xact_lock_shared", P, SQL_VARIES },
+	{ "pg_try_advisory_lock_shared", P, SQL_IRREVERSIBLE },
+	{ "pg_try_advisory_xact_lock_shared", P, SQL_VARIES },
+	{ "pg_advisory_unlock", P, SQL_IRREVERSIBLE },
+	{ "pg_advisory_unlock_shared", P, SQL_IRREVERSIBLE },
+	{ "pg_sleep", P, SQL_VARIES },
+	{ "set_config", P, SQL_WRITES },
+	{ "current_setting", P, SQL_VARIES },
+	{ "txid_current", P, SQL_VARIES },
+	{ "pg_notify", P, SQL_WRITES },
+	{ "uuid", M, SQL_RANDOM },
+	{ "uuid_short", M, SQL_RANDOM },
+	{ "sys_guid", M, SQL_RANDOM },
+	{ "random_bytes", M, SQL_RANDOM },
+	{ "now", M, SQL_READS_TIMESTAMP },
+	{ "sysdate", M, SQL_VARIES },
+	{ "curdate", M, SQL_READS_TIMESTAMP },
+	{ "curtime", M, SQL_READS_TIMESTAMP },
+	{ "current_timestamp", M, SQL_READS_TIMESTAMP },
+	{ "current_timestamp", S, SQL_VARIES },
+	{ "current_date", M, SQL_READS_TIMESTAMP },
+	{ "current_date", S, SQL_VARIES },
+	{ "current_time", M, SQL_READS_TIMESTAMP },
+	{ "current_time", S, SQL_VARIES },
+	{ "localtime", M, SQL_READS_TIMESTAMP },
+	{ "localtimestamp", M, SQL_READS_TIMESTAMP },
+	{ "utc_timestamp", M, SQL_READS_TIMESTAMP },
+	{ "utc_date", M, SQL_READS_TIMESTAMP },
+	{ "utc_time", M, SQL_READS_TIMESTAMP },
+	{ "unix_timestamp", M, SQL_READS_TIMESTAMP },
+	{ "last_insert_id", M, SQL_READS_VARIABLE | SQL_SETS_INSERT_ID },
+	{ "row_count", M, SQL_VARIES },
+	{ "found_rows", M, SQL_VARIES },
+	{ "get_lock", M, SQL_IRREVERSIBLE },
+	{ "release_lock", M, SQL_IRREVERSIBLE },
+	{ "is_free_lock", M, SQL_VARIES },
+	{ "is_used_lock", M, SQL_VARIES },
+	{ "release_all_locks", M, SQL_IRREVERSIBLE },
+	{ "sleep", M, SQL_VARIES },
+	{ "benchmark", M, SQL_VARIES },
+	{ "connection_id", M, SQL_READS_VARIABLE },
+	{ "load_file", M, SQL_VARIES },
+	{ "randomblob", S, SQL_RANDOM },
+	{ "last_insert_rowid", S, SQL_VARIES },
+	{ "changes", S, SQL_VARIES },
+	{ "total_changes", S, SQL_VARIES },
 	/* SQLite's take 'now', in the text or from a parameter. */
-	{ "date", S },
-	{ "time", S },
-	{ "datetime", S },
-	{ "julianday", S },
-	{ "unixepoch", S },
-	{ "strftime", S },
-	{ "timediff", S },
+	{ "date", S, SQL_VARIES },
+	{ "time", S, SQL_VARIES },
+	{ "datetime", S, SQL_VARIES },
+	{ "julianday", S, SQL_VARIES },
+	{ "unixepoch", S, SQL_VARIES },
+	{ "strftime", S, SQL_VARIES },
+	{ "timediff", S, SQL_VARIES },
 };
 
 static const char *const aggregates[] = {
@@ -251,14 +264,14 @@ static bool same(struct bytes name, const char *known)
 	return known[name.len] == 0;
 }
 
-static bool is_volatile(enum sql_dialect dialect, struct bytes name)
+unsigned function_traits(enum sql_dialect dialect, struct bytes name)
 {
 	for (size_t i = 0; i < ARRAY_LEN(volatiles); i++) {
 		if ((volatiles[i].dialects & (1u << dialect)) &&
 		    same(name, volatiles[i].name))
-			return true;
+			return volatiles[i].traits;
 	}
-	return false;
+	return 0;
 }
 
 static bool in_list(struct bytes name, const char *const list[], size_t n)
@@ -272,7 +285,7 @@ static bool in_list(struct bytes name, const char *const list[], size_t n)
 
 unsigned function_flags(enum sql_dialect dialect, struct bytes name)
 {
-	if (is_volatile(dialect, name))
+	if (function_traits(dialect, name))
 		return SQL_HAS_VOLATILE | SQL_HAS_CALL;
 	if (in_list(name, aggregates, ARRAY_LEN(aggregates)))
 		return SQL_HAS_AGGREGATE;

@@ -144,6 +144,8 @@ bool type_name(struct parser *p);
 
 /* Flags for a call of the function, or for the bare word. */
 unsigned function_flags(enum sql_dialect dialect, struct bytes name);
+/* Bits of enum sql_trait; 0 unless the function is volatile. */
+unsigned function_traits(enum sql_dialect dialect, struct bytes name);
 /* MySQL: a built-in function whose result depends only on its arguments and the session's
  * settings, beside those for which function_flags() says so. */
 bool is_deterministic(const struct parser *p, struct bytes name);

@@ -300,3 +300,18 @@ void tokens_fini(struct tokens *t)
 	mem_free(t->mem, t->items);
 	*t = (struct tokens){ .mem = t->mem };
 }
+
+size_t tokens_find(const struct tokens *cut, size_t at)
+{
+	size_t low = 0, high = cut->n;
+
+	while (low < high) {
+		size_t middle = low + (high - low) / 2;
+
+		if (cut->items[middle].at < at)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}

@@ -58,4 +58,7 @@ MUST_CHECK int tokens_cut(struct tokens *t, const struct mem *mem,
 			  const struct sql_options *options, struct bytes text);
 void tokens_fini(struct tokens *t);
 
+/* The first token that does not start before `at`. */
+size_t tokens_find(const struct tokens *cut, size_t at);
+
 #endif

@@ -166,6 +166,7 @@ static int note_reply(struct at_run *run, const struct myproxy_sent *sent,
 		out->affected = ok.first == MYWIRE_EOF ? sent->reply.n_rows
 						       : ok.affected;
 		out->matched = my_matched_rows(c->info, out->affected);
+		out->changed = my_changed_rows(c->info, out->affected);
 		out->insert_id = ok.insert_id;
 	}
 	if (asked || rc != OK || !run->plain || !sent->reads_diagnostics)

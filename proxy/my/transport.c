@@ -174,6 +174,7 @@ static int finish_result(struct my_db *m, const struct mywire_reply *reply,
 	if (!rows->fields) {
 		out->affected = reply->ok.affected;
 		out->matched = my_matched_rows(info, out->affected);
+		out->changed = my_changed_rows(info, out->affected);
 		out->last_insert_id = reply->ok.insert_id;
 		return OK;
 	}

@@ -214,6 +214,8 @@ struct db_result {
 	/* Rows that the condition met: MySQL does not count those that an
 	 * UPDATE left as they were. Elsewhere the same as .affected. */
 	uint64_t matched;
+	/* MySQL's UPDATE: rows that got other values, also with CLIENT_FOUND_ROWS. */
+	uint64_t changed;
 	uint64_t last_insert_id; /* MySQL, SQLite; else 0 */
 	unsigned warnings;       /* MySQL */
 	char tag[64];            /* PostgreSQL's command tag, else "" */

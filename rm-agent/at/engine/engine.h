@@ -37,6 +37,7 @@ struct at_done {
 	 * condition met (MySQL counts unchanged rows only there). */
 	uint64_t affected;
 	uint64_t matched;
+	uint64_t changed; /* see db_result.changed */
 	uint64_t insert_id;
 	/* Rows of the RETURNING that the engine asked for. */
 	struct db_result rows;

@@ -188,6 +188,7 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 		rc = db_native_error(c->at->db, NULL, true);
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
+	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
 	if (!failed)
 		skip_empty_results(c->mysql);
@@ -246,6 +247,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	mysql_said_note(&s->said, c->mysql);
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
+	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
 	if (!run->plain)
 		skip_empty_results(c->mysql);

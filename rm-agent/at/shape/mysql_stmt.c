@@ -280,6 +280,7 @@ static void note_done(struct call *c, struct at_done *out)
 	mysql_said_note(&c->shape->said, stmt->mysql);
 	out->affected = mysql_stmt_affected_rows(stmt);
 	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
+	out->changed = my_changed_rows(mysql_info(stmt->mysql), out->affected);
 	out->insert_id = mysql_stmt_insert_id(stmt);
 	c->shape->said.affected = out->affected;
 	c->shape->said.insert_id = out->insert_id;

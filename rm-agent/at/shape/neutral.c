@@ -166,6 +166,7 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 		return rc;
 	out->affected = got.affected;
 	out->matched = got.matched;
+	out->changed = got.changed;
 	out->insert_id = got.last_insert_id;
 	result->affected = got.affected;
 	result->insert_id = got.last_insert_id;

@@ -111,6 +111,8 @@ MUST_CHECK int my_string_value(struct my_db *m, const MYSQL_FIELD *f,
 			       struct value *out);
 /* From "Rows matched: 3  Changed: 2  Warnings: 0", if the server said so. */
 uint64_t my_matched_rows(const char *info, uint64_t affected);
+/* The second of those numbers, in any language of lc_messages. */
+uint64_t my_changed_rows(const char *info, uint64_t affected);
 
 /* ---- my_error.c ---- */
 

@@ -155,14 +155,16 @@ static int fetch(struct my_db *m, MYSQL_STMT *stmt, struct arena *arena,
 
 	/* With rows the client goes on telling an older one. */
 	out->last_insert_id = meta ? 0 : mysql_stmt_insert_id(stmt);
-	out->warnings = mysql_warning_count(m->conn);
 	if (meta)
 		rc = fetch_rows(m, stmt, mysql_fetch_fields(meta),
 				mysql_num_fields(meta), arena, out);
+	/* The packet that ends the rows has their warnings. */
+	out->warnings = mysql_warning_count(m->conn);
 	out->affected = meta ? out->n_rows : mysql_stmt_affected_rows(stmt);
 	out->matched =
 		meta ? out->affected
 		     : my_matched_rows(mysql_info(m->conn), out->affected);
+	out->changed = my_changed_rows(mysql_info(m->conn), out->affected);
 	if (meta)
 		mysql_free_result(meta);
 	(void)mysql_stmt_free_result(stmt);
@@ -221,6 +223,8 @@ static int fetch_text(struct my_db *m, struct arena *arena,
 		};
 		out->matched =
 			my_matched_rows(mysql_info(m->conn), out->affected);
+		out->changed =
+			my_changed_rows(mysql_info(m->conn), out->affected);
 		if (rows)
 			rc = copy_text_rows(m, rows, arena, out);
 	}

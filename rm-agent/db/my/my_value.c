@@ -1,5 +1,7 @@
 #include "rm-agent/db/my/my.h"
 
+#include <stdlib.h>
+
 /* Turns columns and cells of the binary protocol into exact typed values. */
 
 #define BINARY_CHARSET 63
@@ -212,4 +214,16 @@ uint64_t my_matched_rows(const char *info, uint64_t affected)
 	for (info += sizeof(words) - 1; *info >= '0' && *info <= '9'; info++)
 		n = n * 10 + (uint64_t)(*info - '0');
 	return n;
+}
+
+uint64_t my_changed_rows(const char *info, uint64_t affected)
+{
+	static const char digits[] = "0123456789";
+
+	if (!info)
+		return affected;
+	info += strcspn(info, digits);
+	info += strspn(info, digits);
+	info += strcspn(info, digits);
+	return *info ? strtoull(info, NULL, 10) : affected;
 }

@@ -7,6 +7,7 @@
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/verify/orphans.h"
+#include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/mysql_json.h"
@@ -209,7 +210,7 @@ static int after_failure(struct work *w, int rc, struct tries *t,
 	t->n += !locks;
 	if (rc != E_AGAIN && !locks && !database_says_again(w))
 		return rc;
-	if (!may_retry(at, t))
+	if (!may_retry(at, t) || selection_runs_once(w))
 		return given_up(at, rc);
 	at->stats.retries++;
 	if (w->run->native || w->ran)
@@ -293,6 +294,8 @@ static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 		local_abandon(w->at);
 		return rc;
 	}
+	if (selection_runs_once(w))
+		return local_finish(w->at, EXPLICIT_WAIT_MS, NULL, c);
 	return w->run->unfinished ? leave_unfinished(w, c)
 				  : finish_alone(w->at, t, c);
 }
@@ -304,7 +307,7 @@ static int write_alone(struct work *w)
 		.wait = { .at = at, .tx = w->tx, .began_ms = clock_ms() },
 		.back_off_ms = 4
 	};
-	bool one_trip = at->one_trip;
+	bool one_trip = at->one_trip && !selection_runs_once(w);
 
 	for (;;) {
 		struct agent_conflict c = { 0 };

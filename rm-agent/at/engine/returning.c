@@ -161,6 +161,9 @@ static int run_with(struct work *w, struct bytes list, size_t columns)
 	struct buf sql;
 	int rc;
 
+	/* With its comments; see returning_run_text(). */
+	if (w->at->dialect == DIALECT_POSTGRES && w->script->n_statements == 1)
+		own = (struct sql_span){ 0, w->script->text.len };
 	buf_init(&sql, &w->arena->as_mem);
 	if (returning.len == 0) {
 		buf_put(&sql, own_text(w));

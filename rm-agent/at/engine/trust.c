@@ -348,6 +348,16 @@ bool trust_knows_calls(struct trust *t, const struct sql_statement *st)
 	return true;
 }
 
+bool trust_lets_write(const struct trust *t, const struct sql_call *call)
+{
+	struct bytes schema = call->schema.text, name = call->name.text;
+	const struct named *f =
+		find_named(t, &t->functions, TRUSTED_FUNCTION, schema, name);
+
+	return (f && f->may_write) ||
+	       is_trusted(t, TRUSTED_FUNCTION, schema, name);
+}
+
 /* ---- tables ---- */
 
 bool trust_waives(const struct trust *t, const struct catalog_table *table,

@@ -60,6 +60,9 @@ MUST_CHECK int trust_check_calls(struct treaty_at *at,
 /* Whether that is known to be OK without a query. If so, it may be left out. */
 bool trust_knows_calls(struct trust *t, const struct sql_statement *st);
 
+/* Whether a call that trust_check_calls() has accepted may write. */
+bool trust_lets_write(const struct trust *t, const struct sql_call *call);
+
 /* May the statement write to its target? OK, or E_UNSUPPORTED or E_NOMEM with
  * the connection's error, which names the reasons that apply. */
 MUST_CHECK int trust_check_statement(struct work *w);

@@ -161,7 +161,7 @@ static void put_seen(struct all *x, const struct part *p,
 	const struct image_source source = { .script = s,
 					     .st = st,
 					     .target = p->w.target };
-	/* Its condition may choose other rows now; see work_narrowed_text(). */
+	/* Its condition may choose other rows now; see SELECTION_BY_KEY. */
 	bool again = st->where.span.len &&
 		     (st->from.span.len || p->w.target->cat.temporary);
 

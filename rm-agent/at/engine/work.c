@@ -422,18 +422,3 @@ int work_narrowed_text(struct work *w, struct bytes condition, struct buf *out)
 	return buf_error(out) == OK ? OK
 				    : at_fail(w->at, E_NOMEM, "out of memory");
 }
-
-int work_pinned_text(struct work *w, struct buf *out)
-{
-	const struct image_source source = { .script = w->script,
-					     .st = w->st,
-					     .target = w->target };
-	struct buf pin;
-
-	buf_init(&pin, &w->arena->as_mem);
-	image_sql_pin(&pin, &w->before, w->target,
-		      image_sql_qualifier(&source));
-	if (buf_error(&pin) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	return work_narrowed_text(w, buf_bytes(&pin), out);
-}

@@ -9,6 +9,7 @@
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/target.h"
 #include "rm-agent/at/verify/description.h"
+#include "rm-agent/at/verify/replay.h"
 #include "sqlparse/sql.h"
 #include "undo/image.h"
 
@@ -24,6 +25,7 @@ struct work {
 	struct image before;
 	struct image after;
 	struct at_done done;
+	struct replay replay;
 	size_t n_items; /* that the record had when the statement ran */
 	/* What is read first waits for the statement, and goes in front of it. */
 	bool at_once;
@@ -59,9 +61,7 @@ MUST_CHECK int work_read_before(struct work *w);
 /* Run the application's statement; see at_run.run. With .at_once what went in
  * front of it is judged first, and E_AGAIN is as if it had not run. */
 MUST_CHECK int work_run(struct work *w, struct bytes text, bool rows);
-/* The statement's text with "AND key IN (the rows of .before)". */
-MUST_CHECK int work_pinned_text(struct work *w, struct buf *out);
-/* The same with another condition, which says alone which rows are meant. */
+/* The statement's text with one more condition, which says which rows are meant. */
 MUST_CHECK int work_narrowed_text(struct work *w, struct bytes condition,
 				  struct buf *out);
 

@@ -4,28 +4,22 @@
 #include "rm-agent/at/cascade/referenced.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
-#include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/insert.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/engine/returning.h"
-#include "rm-agent/at/engine/skip.h"
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
+#include "rm-agent/at/verify/changed.h"
 #include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
 
 #include <strings.h>
 
 /*
- * UPDATE and DELETE: before image by the statement's own condition, locked;
- * the statement; what it says it changed must be those rows.
- *
- * Why that is exact: the rows of the before image are locked, so their own
- * columns still meet the condition when the statement runs. Were other rows to
- * meet it by then as well, the count differs. Where the condition depends on
- * more than the row (sub-queries, joins, functions, LIMIT), the statement is
- * pinned: its text gets "AND key IN (the image's)", so it cannot reach
- * another row, and an equal count means the same rows.
+ * UPDATE and DELETE: the before image is locked and read by the statement's own
+ * condition (selection.h), the statement runs, and the rows that it changed are
+ * compared with the image (changed.h).
  *
  * In a transaction of our own on PostgreSQL both go in one round trip, in this
  * order, if the statement need not be pinned: what speaks against it is found
@@ -38,6 +32,9 @@
 
 /* What one UPDATE or DELETE has to check after it ran. */
 struct write_checks {
+	struct selection selection;
+	struct image
+		*returned; /* by the statement; NULL: none were asked for */
 	struct cascade *cascade;
 	struct bytes doubtful_key; /* see referenced_judge_key() */
 	bool saved;                /* it runs behind the savepoint */
@@ -82,72 +79,39 @@ static int end_savepoint(struct work *w, const struct write_checks *checks,
 	return rc;
 }
 
-#define PIN_FLAGS                                                              \
-	((unsigned)(SQL_HAS_SUBQUERY | SQL_HAS_VOLATILE | SQL_HAS_CALL |       \
-		    SQL_HAS_VARIABLE | SQL_HAS_SKIP_LOCKED))
-
-/* PostgreSQL's suppress_redundant_updates_trigger neither counts nor returns a row
- * that would stay as it is. */
-static bool skips_unchanged(const struct work *w)
-{
-	return w->st->kind == SQL_UPDATE && w->target->cat.skips_unchanged &&
-	       !w->run->fixed_text;
-}
-
-static bool must_pin(const struct work *w)
-{
-	const struct sql_statement *st = w->st;
-	unsigned flags = PIN_FLAGS;
-
-	/* SQLite's write lock is ours: nobody changes what a sub-query sees. */
-	if (w->at->dialect == DIALECT_SQLITE) {
-		flags &= ~(unsigned)SQL_HAS_SUBQUERY;
-		return (st->where.flags & flags) || st->tail.len;
-	}
-	return (st->where.flags & flags) || st->tail.len || st->joined ||
-	       st->from.span.len || st->with.len || skips_unchanged(w);
-}
-
-/* The after image of an UPDATE without another round trip. */
+/* Whether RETURNING gives the after image of an UPDATE. PostgreSQL's
+ * suppress_redundant_updates_trigger does not return a row that stays as it is. */
 static bool returns_after(const struct work *w)
 {
-	return w->st->kind == SQL_UPDATE && w->run->can_return &&
-	       w->at->dialect == DIALECT_POSTGRES && !w->st->returning.len &&
-	       !skips_unchanged(w) && returning_is_final(w);
+	return w->st->kind == SQL_UPDATE &&
+	       w->at->dialect == DIALECT_POSTGRES &&
+	       !w->target->cat.skips_unchanged && returning_is_final(w);
 }
 
-/* Whether nothing has to be asked between the image and the statement. */
-static bool may_run_at_once(const struct work *w)
+/* Whether the statement is to return its rows to the engine. */
+static bool wants_rows(const struct work *w, const struct selection *s)
 {
-	return w->run->takes_ahead && w->at->local.begin_due && !must_pin(w) &&
-	       !w->st->returning.len && w->target->cat.n_derived == 0 &&
-	       !unproven_may_refuse(w) &&
-	       !(w->st->kind == SQL_DELETE && w->target->cat.cascades) &&
-	       !write_names_key(w, w->st->assigns, w->st->n_assigns);
+	bool update = w->st->kind == SQL_UPDATE;
+	bool appends = w->run->can_return && !w->st->returning.len;
+
+	if (s->form != SELECTION_AS_WRITTEN)
+		return appends && returns_after(w);
+	if (w->at->dialect == DIALECT_POSTGRES)
+		return appends || (update && returning_is_possible(w));
+	/* Under SQLite's write lock only a view can make two evaluations differ. */
+	return w->at->dialect == DIALECT_SQLITE && update && !s->row_only &&
+	       !w->st->tail.len && returning_is_possible(w);
 }
 
-static int run_at_once(struct work *w)
-{
-	int rc;
-
-	w->at_once = true;
-	rc = work_read_before(w);
-	if (rc != OK)
-		return rc;
-	rc = returns_after(w) ? returning_run(w, &w->after)
-			      : work_run(w, BYTES(""), false);
-	return rc == OK ? limit_branch(w, 0) : rc;
-}
-
-/* An UPDATE of one row on MariaDB: the after image comes in the same round trip. */
+/* For one row on MariaDB, the read that follows comes in the same round trip. */
 static int run_and_read(struct work *w, struct bytes text)
 {
 	int rc = OK;
 
-	w->behind.ran = false;
-	if (w->run->takes_behind && w->st->kind == SQL_UPDATE &&
-	    !w->st->returning.len && w->before.n_rows == 1) {
-		rc = home_join(w->at, w->tx, &w->join);
+	if (w->run->takes_behind && !w->st->returning.len &&
+	    w->before.n_rows == 1) {
+		if (w->st->kind == SQL_UPDATE)
+			rc = home_join(w->at, w->tx, &w->join);
 		if (rc == OK)
 			rc = image_read_one(w->at, w->target, &w->before,
 					    &w->join, w->arena,
@@ -158,6 +122,54 @@ static int run_and_read(struct work *w, struct bytes text)
 		rc = work_run(w, text, false);
 	w->run->behind = NULL;
 	return rc;
+}
+
+static int run_selected(struct work *w, struct write_checks *checks)
+{
+	struct bytes text;
+	int rc = selection_text(w, &checks->selection, &text);
+
+	if (rc != OK)
+		return rc;
+	w->behind.ran = false;
+	if (!wants_rows(w, &checks->selection))
+		return run_and_read(w, text);
+	checks->returned =
+		returns_after(w) ? &w->after
+				 : arena_alloc(w->arena, sizeof(struct image));
+	if (!checks->returned)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	image_init(checks->returned, w->arena, w->target->table);
+	if (w->st->returning.len)
+		return returning_run(w, checks->returned);
+	w->run->same_text = text.len == 0;
+	rc = returning_run_text(
+		w, text.len ? text : sql_text(w->script, w->st->span),
+		checks->returned);
+	w->run->same_text = false;
+	return rc;
+}
+
+/* Whether nothing has to be asked between the image and the statement. */
+static bool may_run_at_once(const struct work *w, const struct selection *s)
+{
+	return w->run->takes_ahead && w->at->local.begin_due && s->row_only &&
+	       s->form == SELECTION_AS_WRITTEN &&
+	       !(s->others & SQL_IRREVERSIBLE) && !w->st->returning.len &&
+	       w->target->cat.n_derived == 0 && !unproven_may_refuse(w) &&
+	       !(w->st->kind == SQL_DELETE && w->target->cat.cascades) &&
+	       !write_names_key(w, w->st->assigns, w->st->n_assigns);
+}
+
+static int run_at_once(struct work *w, struct write_checks *checks)
+{
+	int rc;
+
+	w->at_once = true;
+	rc = work_read_before(w);
+	if (rc == OK)
+		rc = run_selected(w, checks);
+	return rc == OK ? limit_branch(w, 0) : rc;
 }
 
 static int read_after(struct work *w)
@@ -174,7 +186,7 @@ static int read_after(struct work *w)
 	}
 	/* No row: it was skipped, or the home may be another's. The undo row's INSERT
 	 * finds that out. */
-	if (!b->ran || b->result.n_rows == 0)
+	if (!b->ran || (b->result.n_rows == 0 && w->st->kind == SQL_UPDATE))
 		return image_read_again(w->at, w->target, &w->before,
 					&w->after);
 	if (joined)
@@ -201,51 +213,46 @@ static int judge_rows(struct work *w, struct write_checks *checks)
 		rc = values_read_before(w);
 	if (rc == OK && (checks->doubtful_key.len || unproven_checks_after(w) ||
 			 referenced_may_change(w) || cascade_has_hidden(c) ||
-			 cascade_updates_target(c)))
+			 cascade_updates_target(c) ||
+			 selection_may_differ(&checks->selection)))
 		rc = set_savepoint(w, checks);
 	return rc;
+}
+
+/* MySQL does not count the rows that a cascade deletes. If those can be rows of the
+ * image, the count proves nothing. */
+static bool cascade_blurs_count(const struct work *w,
+				const struct write_checks *checks)
+{
+	const struct catalog_table *t = &w->target->cat;
+
+	if (w->at->dialect != DIALECT_MYSQL || w->st->kind != SQL_DELETE ||
+	    !t->cascades || w->before.n_rows == 0)
+		return false;
+	for (size_t i = 0; !checks->selection.row_only && i < t->n_links; i++)
+		if (bytes_equal(t->links[i].name, t->table->name))
+			return true;
+	return cascade_overtakes(checks->cascade);
 }
 
 /* Before image, check of the table, the statement. */
 static int run_between(struct work *w, struct write_checks *checks)
 {
-	struct buf text;
-	int rc;
+	struct selection *s = &checks->selection;
+	int rc = selection_begin(w, s);
 
-	if (may_run_at_once(w))
-		return run_at_once(w);
-	rc = skip_read_before(w);
+	if (rc != OK)
+		return rc;
+	if (may_run_at_once(w, s))
+		return run_at_once(w, checks);
+	rc = selection_read(w, s);
 	if (rc == OK)
 		rc = judge_rows(w, checks);
 	if (rc != OK)
 		return rc;
-	/* MySQL's count proves nothing if the cascade deletes some of the rows. */
-	if (!must_pin(w) && !(w->at->dialect == DIALECT_MYSQL &&
-			      cascade_overtakes(checks->cascade)))
-		return returns_after(w) ? returning_run(w, &w->after)
-					: run_and_read(w, BYTES(""));
-	if (w->run->fixed_text)
-		return at_fail(
-			w->at, E_UNSUPPORTED,
-			"refused: the rows that this prepared statement changes cannot be determined in advance (LIMIT, or a function in the condition); choose the rows by their key");
-	buf_init(&text, &w->arena->as_mem);
-	rc = work_pinned_text(w, &text);
-	if (rc == OK && returns_after(w))
-		return returning_run_text(w, buf_bytes(&text), &w->after);
-	return rc == OK ? run_and_read(w, buf_bytes(&text)) : rc;
-}
-
-static int other_rows(struct work *w)
-{
-	return at_fail(w->at, E_AGAIN,
-		       "the statement changed %llu rows where its image has "
-		       "%zu: other rows came to meet its condition",
-		       (unsigned long long)w->done.matched, w->before.n_rows);
-}
-
-static bool ignores(const struct sql_statement *st)
-{
-	return st->on_conflict == SQL_CONFLICT_IGNORE;
+	if (s->form == SELECTION_AS_WRITTEN && cascade_blurs_count(w, checks))
+		s->form = SELECTION_FILTERED;
+	return run_selected(w, checks);
 }
 
 /* Another name of SQLite's rowid, which is the key or not in any image. */
@@ -356,7 +363,9 @@ int write_refuse_key_change(struct work *w, const struct sql_assign *assigns,
  * literal or a parameter; the images show whether that changes it. */
 static int refuse_computed_key(struct work *w)
 {
-	const unsigned computed = PIN_FLAGS | SQL_HAS_COLUMN | SQL_HAS_DEFAULT;
+	const unsigned computed = SQL_HAS_SUBQUERY | SQL_HAS_VOLATILE |
+				  SQL_HAS_CALL | SQL_HAS_VARIABLE |
+				  SQL_HAS_COLUMN | SQL_HAS_DEFAULT;
 	int rc = OK;
 
 	for (size_t i = 0; rc == OK && i < w->st->n_assigns; i++) {
@@ -376,16 +385,14 @@ static int record_update(struct work *w, const struct write_checks *checks)
 {
 	int rc = OK;
 
-	if (w->done.matched != w->before.n_rows &&
-	    !((ignores(w->st) || skips_unchanged(w)) &&
-	      w->done.matched < w->before.n_rows))
-		return other_rows(w);
-	if (!returns_after(w))
+	if (checks->returned != &w->after)
 		rc = read_after(w);
-	if (rc == OK && checks->doubtful_key.len)
+	if (rc == OK && checks->doubtful_key.len &&
+	    w->done.matched == w->before.n_rows)
 		rc = referenced_check_key(w, checks->doubtful_key);
-	if (rc == OK && w->after.n_rows != w->before.n_rows)
-		rc = other_rows(w);
+	if (rc == OK)
+		rc = changed_check_update(w, &checks->selection,
+					  checks->returned);
 	if (rc != OK)
 		return rc;
 	rc = record_add(&w->at->local.record, ITEM_UPDATE, &w->before,
@@ -409,41 +416,29 @@ int write_update(struct work *w)
 		rc = record_update(w, &checks);
 	if (rc == OK)
 		rc = unproven_refuse_after(w);
-	return end_savepoint(w, &checks, rc);
+	rc = end_savepoint(w, &checks, rc);
+	return selection_end(w, &checks.selection, rc);
 }
 
-static int check_deleted_count(struct work *w, const struct cascade *c)
+static int record_delete(struct work *w, const struct write_checks *checks)
 {
-	bool pg = w->at->dialect == DIALECT_POSTGRES;
+	const struct selection *s = &checks->selection;
+	struct cascade *c = checks->cascade;
+	int rc = OK;
 
-	if (w->done.affected == w->before.n_rows ||
-	    (w->done.affected < w->before.n_rows &&
-	     (ignores(w->st) || (!pg && cascade_overtakes(c)))))
-		return OK;
-	/* MySQL runs the action after each row, and tests the next row then. */
-	if (w->at->dialect == DIALECT_MYSQL && cascade_updates_target(c))
-		return at_fail(
-			w->at, E_UNSUPPORTED,
-			"refused: ON DELETE SET NULL changes which rows meet the statement's condition; choose the rows by their key");
-	return other_rows(w);
-}
-
-static int record_delete(struct work *w, struct cascade *c)
-{
-	enum item_kind kind = ITEM_DELETE;
-	int rc = check_deleted_count(w, c);
-
+	if (changed_needs_survivors(w, s, checks->returned))
+		rc = read_after(w);
+	if (rc == OK)
+		rc = changed_check_delete(w, s, checks->returned, c);
 	if (rc == OK && c)
 		rc = cascade_verify(c);
-	if (rc == OK && cascade_has_children(c))
-		return cascade_record(c);
-	if (rc == OK && w->done.affected < w->before.n_rows) {
-		kind = ITEM_MIXED;
-		rc = image_read_again(w->at, w->target, &w->before, &w->after);
-	}
 	if (rc != OK)
 		return rc;
-	rc = record_add(&w->at->local.record, kind, &w->before, &w->after);
+	if (cascade_has_children(c))
+		return cascade_record(c);
+	rc = record_add(&w->at->local.record,
+			w->after.n_rows ? ITEM_MIXED : ITEM_DELETE, &w->before,
+			&w->after);
 	return rc == OK ? OK : at_fail(w->at, rc, "no undo record");
 }
 
@@ -453,8 +448,9 @@ int write_delete(struct work *w)
 	int rc = run_between(w, &checks);
 
 	if (rc == OK)
-		rc = record_delete(w, checks.cascade);
-	return end_savepoint(w, &checks, rc);
+		rc = record_delete(w, &checks);
+	rc = end_savepoint(w, &checks, rc);
+	return selection_end(w, &checks.selection, rc);
 }
 
 int write_insert(struct work *w)

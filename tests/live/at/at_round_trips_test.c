@@ -152,7 +152,7 @@ static const struct counted {
 	{ NULL, BY_KEY, { 2, 3, 7 } },
 	{ NULL, "UPDATE t SET n = 0 WHERE id = 2 AND s <> 'x#'", { 2, 3, 7 } },
 	{ NULL, "UPDATE t SET n = 0 WHERE id IN (1, 9#)", { 2, 4, 8 } },
-	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 6 } },
+	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 7 } },
 	{ NULL, "INSERT INTO t VALUES (1#, 5, 'c')", { 2, 4, 6 } },
 	{ NULL, "INSERT INTO g (n) VALUES (#)", { 2, 4, 6 } },
 	{ NULL, "BEGIN\n" BY_KEY "\nCOMMIT", { 4, 5, 7 } },

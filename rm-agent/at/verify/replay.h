@@ -1,0 +1,36 @@
+#ifndef RM_AGENT_AT_VERIFY_REPLAY_H
+#define RM_AGENT_AT_VERIFY_REPLAY_H
+
+/*
+ * Keeps a MySQL session's state equal for the image query of an UPDATE or DELETE, the
+ * statement and its retries: the time of NOW(), user variables and LAST_INSERT_ID().
+ *
+ * Functions return codes as db_exec(), and set the connection's error.
+ */
+
+#include "base/base.h"
+
+struct work;
+
+/* Lives as long as the statement, across its attempts. Starts as all zero. */
+struct replay {
+	unsigned attempts;
+	bool saved;  /* the variables have copies in the session */
+	bool frozen; /* the engine has set `timestamp` */
+	/* The last mismatch with the image, and how many attempts in a row had it. */
+	uint64_t mismatch;
+	unsigned n_mismatches;
+};
+
+/* Starts an attempt. The arguments are the traits (enum sql_trait) of the clauses that
+ * select the rows, and of the others. replay_end() must follow, also after a failure. */
+MUST_CHECK int replay_begin(struct work *w, unsigned selecting,
+			    unsigned others);
+
+/* Gives the variables that the statement assigns their first values again. */
+MUST_CHECK int replay_rewind(struct work *w);
+
+/* Ends an attempt whose result is `rc`. Returns that, unless it fails itself. */
+MUST_CHECK int replay_end(struct work *w, int rc);
+
+#endif

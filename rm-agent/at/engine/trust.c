@@ -354,7 +354,7 @@ bool trust_lets_write(const struct trust *t, const struct sql_call *call)
 	const struct named *f =
 		find_named(t, &t->functions, TRUSTED_FUNCTION, schema, name);
 
-	return (f && f->may_write) ||
+	return (f && f->facts.may_write) ||
 	       is_trusted(t, TRUSTED_FUNCTION, schema, name);
 }
 

@@ -15,6 +15,7 @@
 #include "proxy/my/wire/handshake.h"
 #include "proxy/my/wire/reply.h"
 #include "proxy/session.h"
+#include "rm-agent/at/previous/previous.h"
 
 #define MYPROXY_PENDING_MAX 64
 
@@ -46,7 +47,8 @@ struct myproxy {
 	struct mywire_syntax syntax;
 	struct mywire_statements statements;
 	uint32_t n_local_statements;
-	struct mywire_diagnostics diagnostics;
+	struct previous previous;
+	struct mywire_diagnostics diagnostics; /* if previous.copied */
 
 	struct myproxy_pending pending[MYPROXY_PENDING_MAX];
 	size_t n_pending;
@@ -131,8 +133,11 @@ void myproxy_show_failure(struct myproxy *c);
 MUST_CHECK int myproxy_confirm_status(struct myproxy *c);
 /* Call it when no reply is outstanding. */
 void myproxy_note_idle(struct myproxy *c);
-/* Notes the row count in .last, for a statement that ran on the server as it is. */
-void myproxy_note_passed(struct myproxy *c, bool keeps_conditions);
+/* Notes the row count in .last, for a command that ran on the server as it is. */
+void myproxy_note_passed(struct myproxy *c);
+/* Follows the conditions of the text whose reply ends in .last, and copies them if
+ * `copy`. `asked`: SHOW WARNINGS is sent already. */
+void myproxy_note_conditions(struct myproxy *c, bool copy, bool asked);
 /* The server has reset the session. */
 void myproxy_note_reset(struct myproxy *c);
 
@@ -144,7 +149,7 @@ struct myproxy_delivery {
 	/* Records the column definitions, if the client caches them. */
 	struct mywire_statement *statement;
 	bool resend_columns; /* those of .statement, where the server skips them */
-	bool restore_names; /* see mywire_diagnostics_restore_name() */
+	bool restore_names; /* see previous_restore_name() */
 	const struct buf
 		*rows; /* in place of the server's, by buf_put_bytes() */
 };
@@ -165,7 +170,6 @@ MUST_CHECK int myproxy_await_replies(struct myproxy *c);
 /* What myproxy_send_request() has sent. */
 struct myproxy_sent {
 	bool failed; /* preparing failed; the server's error is in .last */
-	bool reads_diagnostics;
 	struct mywire_text text; /* of what was sent */
 	struct mywire_reply reply;
 	struct myproxy_delivery delivery;

@@ -194,7 +194,7 @@ void myproxy_to_server(struct myproxy *c, struct bytes message)
 
 void myproxy_send_own(struct myproxy *c)
 {
-	c->diagnostics.holds_row_count = true;
+	c->previous.values[PREVIOUS_ROW_COUNT].overwritten = true;
 	(void)myproxy_check(c, buf_error(&c->scratch));
 	myproxy_to_server(c, buf_bytes(&c->scratch));
 }
@@ -261,8 +261,8 @@ void myproxy_error(struct myproxy *c, unsigned number, const char *sqlstate,
 	mywire_diagnostics_begin(&c->diagnostics);
 	if (mywire_read_error(buf_bytes(&c->last), &error))
 		mywire_diagnostics_add_error(&c->diagnostics, &error);
-	c->diagnostics.row_count = -1;
-	c->diagnostics.holds_row_count = true;
+	previous_note_error(&c->previous);
+	c->previous.copied = true;
 }
 
 void myproxy_finish(struct myproxy *c)

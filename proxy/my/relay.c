@@ -117,8 +117,19 @@ static void emit_column(struct myproxy *c, const struct myproxy_delivery *d,
 			struct bytes column)
 {
 	if (d->restore_names) {
+		struct reader r = reader_of(column);
+		struct buf name;
+
 		buf_clear(&c->scratch);
-		mywire_diagnostics_restore_name(column, &c->scratch);
+		for (int i = 0; i < 4;
+		     i++) /* catalog, schema, two table names */
+			mywire_put_string(&c->scratch, mywire_read_string(&r));
+		buf_init(&name, &c->arena.as_mem);
+		buf_put(&name, mywire_read_string(&r));
+		name.len = previous_restore_name((char *)name.data, name.len);
+		mywire_put_string(&c->scratch, buf_bytes(&name));
+		buf_put(&c->scratch, read_raw(&r, reader_left(&r)));
+		(void)myproxy_check(c, buf_error(&name));
 		(void)myproxy_check(c, buf_error(&c->scratch));
 		column = buf_bytes(&c->scratch);
 	}
@@ -291,8 +302,10 @@ static int relay_pending_reply(struct myproxy *c, struct myproxy_pending *p)
 	if (p->command == MYWIRE_PING)
 		myproxy_show_failure(c);
 	myproxy_finish(c);
-	if (executes || p->command == MYWIRE_QUERY)
-		myproxy_note_passed(c, false);
+	if (executes || p->command == MYWIRE_QUERY ||
+	    p->command == MYWIRE_PING || p->command == MYWIRE_INIT_DB ||
+	    p->command == MYWIRE_STMT_RESET)
+		myproxy_note_passed(c);
 	return p->preparing ? register_prepared(c, p, &reply) : c->broken;
 }
 

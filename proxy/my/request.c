@@ -140,41 +140,24 @@ static void send_execute(struct myproxy *c,
 	st->server_lacks_types = false;
 }
 
-/* Arranges for SHOW WARNINGS, ROW_COUNT() and the like to report the application's
- * last statement. Returns the text to send. */
-static struct bytes redirect_diagnostics(struct myproxy *c,
-					 const struct myproxy_request *request,
-					 struct bytes text,
-					 struct myproxy_sent *out)
+/* Arranges for SHOW WARNINGS and the like to report the application's last statement. */
+static void redirect_diagnostics(struct myproxy *c,
+				 const struct myproxy_request *request,
+				 struct bytes text, struct myproxy_sent *out)
 {
 	const struct sql_options options = myproxy_sql_options(c);
-	const struct bytes sql = text.len ? text : request->sql;
-	struct buf rewritten;
 
 	out->text = request->text;
 	if (text.len)
 		mywire_read_text(&out->text, &mem_heap, &options, false, text);
-	if (out->text.kind == MYWIRE_TEXT_SHOW_CONDITIONS ||
-	    out->text.kind == MYWIRE_TEXT_SHOW_COUNT) {
-		out->reads_diagnostics = true;
-		if (c->diagnostics.holds_conditions) {
-			mywire_diagnostics_show(&c->diagnostics, &out->text,
-						request->statement != NULL,
-						&out->rows);
-			out->delivery.rows = &out->rows;
-		}
-		return text;
+	out->delivery.restore_names = c->previous.renamed;
+	if (c->previous.copied &&
+	    (out->text.kind == MYWIRE_TEXT_SHOW_CONDITIONS ||
+	     out->text.kind == MYWIRE_TEXT_SHOW_COUNT)) {
+		mywire_diagnostics_show(&c->diagnostics, &out->text,
+					request->statement != NULL, &out->rows);
+		out->delivery.rows = &out->rows;
 	}
-	buf_init(&rewritten, &c->arena.as_mem);
-	if (request->malformed ||
-	    (request->command == MYWIRE_STMT_BULK_EXECUTE &&
-	     !request->encode) ||
-	    !mywire_diagnostics_rewrite(&c->diagnostics, &options, sql,
-					&rewritten))
-		return text;
-	(void)myproxy_check(c, buf_error(&rewritten));
-	out->reads_diagnostics = out->delivery.restore_names = true;
-	return buf_bytes(&rewritten);
 }
 
 int myproxy_send_request(struct myproxy *c,
@@ -185,7 +168,7 @@ int myproxy_send_request(struct myproxy *c,
 	buf_init(&out->rows, &c->arena.as_mem);
 	mywire_reply_init(&out->reply, c->capabilities, request->command,
 			  false);
-	text = redirect_diagnostics(c, request, text, out);
+	redirect_diagnostics(c, request, text, out);
 	if (!request->statement) {
 		send_query(c, request, text);
 		return c->broken;

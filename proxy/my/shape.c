@@ -64,25 +64,6 @@ static void drop_reply(struct at_run *run)
 		buf_clear(&c->last);
 }
 
-/* The engine's next statement would clear them. `asked`: SHOW WARNINGS is sent. */
-static void keep_conditions(struct myproxy *c, bool any, bool asked)
-{
-	struct mywire_reply reply;
-	enum mywire_part part;
-	struct bytes message;
-
-	mywire_diagnostics_begin(&c->diagnostics);
-	if (!asked && (!any || c->db->lost))
-		return;
-	if (!asked)
-		myproxy_send_own_query(c, BYTES("SHOW WARNINGS"));
-	mywire_reply_init(&reply, c->capabilities, MYWIRE_QUERY, false);
-	while (reply.state != MYWIRE_REPLY_DONE &&
-	       myproxy_read_part(c, &reply, &message, &part) == OK)
-		if (any && part == MYWIRE_PART_ROW)
-			mywire_diagnostics_add_row(&c->diagnostics, message);
-}
-
 /* The OK of an INSERT of several rows. A duplicate counts as 0 rows if it is ignored,
  * and as 2 if it is replaced or updated. */
 static void put_insert_ok(struct myproxy *c, struct mywire_ok ok,
@@ -117,15 +98,8 @@ static int run_returning(struct at_run *run, struct bytes text,
 					!call->at->unstable && run->same_text };
 	const struct db_error *e = db_error(call->at->db);
 	struct mywire_ok ok = { 0 };
-	struct buf rewritten;
 	int rc;
 
-	buf_init(&rewritten, &arena->as_mem);
-	if (mywire_diagnostics_rewrite(&c->diagnostics, &options, text,
-				       &rewritten))
-		stmt.sql = buf_bytes(&rewritten);
-	if (buf_error(&rewritten) != OK)
-		return driver_nomem(call->at->db);
 	rc = db_exec(call->at->db, &stmt, arena, &out->rows);
 	run->native = rc != OK && e->native != 0 && c->broken == OK;
 	if (run->native)
@@ -141,7 +115,8 @@ static int run_returning(struct at_run *run, struct bytes text,
 		put_insert_ok(c, ok, ok.affected);
 	else
 		mywire_put_ok(&c->last, &ok);
-	keep_conditions(c, ok.warnings > 0, false);
+	out->warnings = ok.warnings;
+	myproxy_note_conditions(c, true, false);
 	return OK;
 }
 
@@ -169,8 +144,9 @@ static int note_reply(struct at_run *run, const struct myproxy_sent *sent,
 		out->changed = my_changed_rows(c->info, out->affected);
 		out->insert_id = ok.insert_id;
 	}
-	if (asked || rc != OK || !run->plain || !sent->reads_diagnostics)
-		keep_conditions(c, rc != OK || ok.warnings > 0, asked);
+	out->warnings = ok.warnings;
+	if (!sent->delivery.rows)
+		myproxy_note_conditions(c, true, asked);
 	return rc;
 }
 
@@ -244,17 +220,14 @@ static void settle_reply(struct at_run *run, int rc, bool more)
 	struct wire_call *call = run->ctx;
 	struct myproxy *c = call->c;
 
-	c->diagnostics.holds_row_count = true;
 	if (rc == OK) {
 		buf_put(&c->s->client.out, buf_bytes(&call->held));
 		buf_clear(&call->held);
 		/* The engine's COMMIT has come after the statement's own OK. */
 		myproxy_update_ok(c, run->insert_id, more);
-		c->diagnostics.row_count = myproxy_last_row_count(c);
 		return;
 	}
 	drop_reply(run);
-	c->diagnostics.row_count = -1;
 	/* Of a COMMIT that may have happened, Treaty's message says more. */
 	if (!run->native || rc == E_UNKNOWN || !myproxy_last_is_error(c))
 		myproxy_gate_error(c);
@@ -425,6 +398,7 @@ static int run_bulk(struct wire_call *call, struct at_run *run)
 	run->native = call->native;
 	if (rc != OK)
 		return rc;
+	previous_hold_row_count(&c->previous, (int64_t)call->total.affected);
 	if (strstr(c->info, CHANGED)) {
 		(void)snprintf(c->info, sizeof c->info,
 			       "Rows matched: %llu" CHANGED

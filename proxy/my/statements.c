@@ -154,28 +154,74 @@ static bool may_pipeline(struct myproxy *c,
 	return !gate_judges(c) && !c->s->xid.once &&
 	       request->text.kind != MYWIRE_TEXT_USE &&
 	       request->text.kind != MYWIRE_TEXT_KILL_QUERY &&
-	       !c->diagnostics.holds_conditions &&
-	       !c->diagnostics.holds_row_count &&
+	       !c->previous.copied &&
+	       !previous_affects(&c->previous, request->sql) &&
 	       !(st && (st->server_lacks_types || st->client_lacks_columns));
+}
+
+/* See previous_pin(). False: the statement is refused. */
+static bool pin_request(struct myproxy *c,
+			const struct myproxy_request *request, struct buf *out)
+{
+	const struct sql_options options = myproxy_sql_options(c);
+	const struct mywire_statement *st = request->statement;
+	const char *why = NULL;
+
+	if (request->malformed ||
+	    (previous_pin(&c->previous, &options, request->sql, out, &why) ==
+		     OK &&
+	     out->len == 0))
+		return true;
+	if (!why && request->command == MYWIRE_STMT_BULK_EXECUTE)
+		why = "refused: a statement with an array of parameters reads the previous statement's state; pass the value as a parameter";
+	if (!why && st && strcmp(st->database, c->database) != 0)
+		why = PREVIOUS_ELSEWHERE;
+	if (!why)
+		return true;
+	session_count(c->s, COUNT_REFUSED);
+	myproxy_error(c, TREATY_MYSQL_ERRNO, "0A000", "%s", why);
+	return false;
 }
 
 static void pass_and_wait(struct myproxy *c,
 			  const struct myproxy_request *request, bool in_xid)
 {
+	const struct sql_options options = myproxy_sql_options(c);
+	struct previous_reply reply;
 	struct myproxy_sent sent;
+	struct buf pinned;
 
-	if (myproxy_send_request(c, request, BYTES(""), &sent) != OK)
+	buf_init(&pinned, &c->arena.as_mem);
+	if (!pin_request(c, request, &pinned) ||
+	    myproxy_send_request(c, request, buf_bytes(&pinned), &sent) != OK)
 		return;
 	sent.delivery.watch_client = true;
 	if (myproxy_receive_request(c, request, &sent) != OK) {
 		buf_clear(&c->last);
 		return;
 	}
-	myproxy_note_passed(c, sent.reads_diagnostics);
+	reply = (struct previous_reply){
+		.failed = myproxy_last_is_error(c),
+		.rows = sent.reply.ok.first == MYWIRE_EOF
+				? sent.reply.n_rows
+				: sent.reply.ok.affected,
+		.matched = UINT64_MAX,
+		.warnings = sent.reply.ok.warnings,
+	};
+	c->previous.copied &= !reply.failed;
+	/* A cursor's rows are not counted yet. */
+	previous_note(&c->previous, &options, request->sql,
+		      sent.reply.cursor && !reply.failed ? NULL : &reply);
+	if (!c->previous.values[PREVIOUS_ROW_COUNT].known)
+		myproxy_note_passed(c);
 	myproxy_show_failure(c);
 	/* Even a read can be a deadlock's victim, and take the transaction along. */
 	if (in_xid && c->db && myproxy_last_is_error(c))
 		(void)myproxy_db_error(c, buf_bytes(&c->last));
+	/* On MariaDB they outlast a COMMIT, but not the undo record before it. */
+	if (!sent.delivery.rows)
+		myproxy_note_conditions(
+			c, in_xid && c->db && c->greeting.mariadb, false);
 }
 
 /* These write no row, and must work whatever has happened to the transaction. */
@@ -202,6 +248,8 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 			"refused: sql_mode or the character set was changed after the statement was prepared; prepare it again");
 		return;
 	}
+	c->previous.renamed = false;
+	(void)previous_expect(&c->previous, request->sql);
 	if (!bypasses_gate(&request->text)) {
 		if (gate_judges(c) && myproxy_confirm_status(c) != OK)
 			return;
@@ -266,6 +314,7 @@ static int serve_statement(struct myproxy *c, struct myproxy_request *request)
 			 c->multi_statements && !st, request->sql);
 	mywire_note_syntax(&c->syntax, &request->text, request->sql);
 	if (may_pipeline(c, request)) {
+		previous_note(&c->previous, &options, request->sql, NULL);
 		/* The gate only takes note of it. */
 		(void)at_gate_route(c->s->gate, session_scope(c->s),
 				    request->sql);
@@ -381,8 +430,10 @@ static bool forwards_early(struct myproxy *c, struct myproxy_request *request)
 		if (c->pending[i].statement_id == MYWIRE_LAST_PREPARED)
 			return false;
 	mywire_read_text(&request->text, &mem_heap, &options, false, st->sql);
+	request->sql = st->sql;
 	if (!may_pipeline(c, request))
 		return false;
+	previous_note(&c->previous, &options, st->sql, NULL);
 	mywire_note_syntax(&c->syntax, &request->text, st->sql);
 	(void)at_gate_route(c->s->gate, session_scope(c->s), st->sql);
 	session_count(c->s, COUNT_PASSED);

@@ -88,22 +88,49 @@ void myproxy_note_idle(struct myproxy *c)
 		at_gate_idle(c->s->gate);
 }
 
-void myproxy_note_passed(struct myproxy *c, bool keeps_conditions)
+void myproxy_note_passed(struct myproxy *c)
 {
-	struct mywire_diagnostics *d = &c->diagnostics;
+	c->previous.values[PREVIOUS_ROW_COUNT] =
+		(struct previous_value){ .n = myproxy_last_row_count(c),
+					 .known = true };
+}
 
-	d->row_count = myproxy_last_row_count(c);
-	d->holds_row_count = false;
-	d->holds_conditions = d->holds_conditions && keeps_conditions;
+void myproxy_note_conditions(struct myproxy *c, bool copy, bool asked)
+{
+	struct previous *p = &c->previous;
+	struct mywire_reply reply;
+	enum mywire_part part;
+	struct bytes message;
+	struct mywire_ok ok;
+	const bool any =
+		!mywire_read_ok(buf_bytes(&c->last), &ok) || ok.warnings > 0;
+
+	if (any)
+		p->copied = asked || (copy && !c->db->lost);
+	if (!asked && !(any && p->copied))
+		return;
+	if (!asked)
+		myproxy_send_own_query(c, BYTES("SHOW WARNINGS"));
+	mywire_diagnostics_begin(&c->diagnostics);
+	mywire_reply_init(&reply, c->capabilities, MYWIRE_QUERY, false);
+	while (reply.state != MYWIRE_REPLY_DONE &&
+	       myproxy_read_part(c, &reply, &message, &part) == OK)
+		if (any && part == MYWIRE_PART_ROW)
+			mywire_diagnostics_add_row(&c->diagnostics, message);
+	if (myproxy_last_is_error(c)) { /* an error packet has no count */
+		p->values[PREVIOUS_CONDITIONS].n =
+			(int64_t)c->diagnostics.n_conditions;
+		p->values[PREVIOUS_CONDITIONS].known = true;
+		p->n_errors = (int64_t)c->diagnostics.n_errors;
+	}
 }
 
 void myproxy_note_reset(struct myproxy *c)
 {
 	c->generation++;
 	mywire_statements_clear(&c->statements);
-	c->diagnostics.holds_conditions = false;
-	c->diagnostics.holds_row_count = false;
-	c->diagnostics.row_count = 0;
+	c->previous = (struct previous){ .db = c->previous.db };
+	myproxy_note_passed(c);
 	if (c->db) {
 		c->db->failed = c->db->ours = false;
 		db_forget_kept(&c->db->db);

@@ -412,6 +412,7 @@ int myproxy_open_db(void *ctx, struct db **out, struct db_error *error)
 		return error_set(error, E_NOMEM, DB_OTHER, "", 0,
 				 "out of memory");
 	c->db->ctx = c;
+	previous_attach(&c->previous, &c->db->db);
 	*out = &c->db->db;
 	return OK;
 }

@@ -126,8 +126,9 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql)
 					       "DELETE", "REPLACE", "WITH",
 					       NULL };
 	static const char *const harmless[] = {
-		"BEGIN",     "START",   "COMMIT", "END",    "ROLLBACK", "ABORT",
-		"SAVEPOINT", "RELEASE", "SHOW",   "LISTEN", "UNLISTEN", NULL
+		"BEGIN",    "START",     "COMMIT",  "END",  "ROLLBACK",
+		"ABORT",    "SAVEPOINT", "RELEASE", "SHOW", "LISTEN",
+		"UNLISTEN", "GET",       NULL
 	};
 
 	while ((sql = glance_skip(dialect, sql)).len > 0) {

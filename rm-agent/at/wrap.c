@@ -75,6 +75,7 @@ static void at_fini(struct treaty_at *at)
 {
 	scripts_fini(&at->scripts);
 	targets_fini(&at->targets);
+	changes_fini(at);
 	trust_fini(&at->trust);
 	arena_fini(&at->call_arena);
 	arena_fini(&at->local.arena);
@@ -122,6 +123,8 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 		rc = targets_init(&at->targets, at->mem);
 	if (rc == OK)
 		rc = trust_init(&at->trust, at->mem);
+	if (rc == OK)
+		rc = changes_init(at);
 	if (rc == OK)
 		rc = at_options_init(&at->opt, options);
 	if (rc == OK)

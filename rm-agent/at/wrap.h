@@ -13,6 +13,7 @@
 #include "rm-agent/at/engine/scripts.h"
 #include "rm-agent/at/engine/target.h"
 #include "rm-agent/at/engine/trust.h"
+#include "rm-agent/at/previous/watch.h"
 #include "rm-agent/at/resource/resource.h"
 
 struct at_proxy {
@@ -63,6 +64,7 @@ struct treaty_at {
 	struct at_error error;
 	struct treaty_at_stats stats;
 	uint64_t tx_count;
+	struct at_watch watch;
 	/* SQLite: of the application's last write; -1: ask SQLite. */
 	int changes;
 	int64_t rowid;

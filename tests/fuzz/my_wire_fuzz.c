@@ -2,6 +2,7 @@
 #include "proxy/my/wire/diagnostics.h"
 #include "proxy/my/wire/handshake.h"
 #include "proxy/my/wire/reply.h"
+#include "rm-agent/at/previous/previous.h"
 #include "tests/fuzz/fuzz.h"
 
 /*
@@ -96,7 +97,8 @@ static void check_message(const struct mywire_reply *reply,
 	}
 	if (mywire_read_column(reply->capabilities, message, &column))
 		REQUIRE(lies_within(column.name, message));
-	mywire_diagnostics_restore_name(message, &out);
+	buf_put(&out, message);
+	REQUIRE(previous_restore_name((char *)out.data, out.len) <= out.len);
 	for (int binary = 0; binary <= 1; binary++)
 		if (mywire_read_row(message, binary, cells, 2))
 			REQUIRE(lies_within(cells[1].data, message));
@@ -130,16 +132,20 @@ static void check_replies(uint64_t capabilities, uint8_t command,
 static void check_text(struct bytes sql, struct arena *arena)
 {
 	const struct sql_options options = { .tokens_max = 1000 };
-	struct mywire_diagnostics d = { .holds_row_count = true };
+	struct mywire_diagnostics d = { 0 };
 	struct mywire_text text = { 0 };
+	struct previous previous = { 0 };
+	const char *why = NULL;
 	struct buf out;
 
 	buf_init(&out, &arena->as_mem);
 	buf_init(&d.rows, &arena->as_mem);
 	mywire_diagnostics_begin(&d);
 	mywire_diagnostics_add_row(&d, sql);
-	if (mywire_diagnostics_rewrite(&d, &options, sql, &out))
-		REQUIRE(out.len > sql.len);
+	previous_note_error(&previous);
+	if (previous_pin(&previous, &options, sql, &out, &why) != OK)
+		REQUIRE(why);
+	previous_note(&previous, &options, sql, NULL);
 	mywire_read_text(&text, &mem_heap, &options, true, sql);
 	REQUIRE(memchr(text.database, '\0', sizeof text.database));
 	mywire_diagnostics_show(&d, &text, true, &out);

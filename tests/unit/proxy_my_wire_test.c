@@ -1,8 +1,8 @@
 /* MySQL's messages, against bytes written from the protocol's documentation. */
 #include "proxy/my/wire/binary.h"
-#include "proxy/my/wire/diagnostics.h"
 #include "proxy/my/wire/handshake.h"
 #include "proxy/my/wire/reply.h"
+#include "proxy/my/wire/text.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -188,24 +188,6 @@ static void statements_with_unreported_effects_are_recognised(void **state)
 	}
 }
 
-static void only_held_counts_are_rewritten(void **state)
-{
-	const struct bytes sql = BYTES(
-		"SELECT Row_Count( ), 'row_count()', s.row_count(), @@session.warning_count");
-	struct mywire_diagnostics d = { .row_count = -1, .n_conditions = 2 };
-	struct buf out;
-
-	(void)state;
-	buf_init(&out, &mem_heap);
-	assert_false(mywire_diagnostics_rewrite(&d, &options, sql, &out));
-	d.holds_row_count = d.holds_conditions = true;
-	assert_true(mywire_diagnostics_rewrite(&d, &options, sql, &out));
-	assert_string_equal(
-		buf_text(&out),
-		"SELECT (000*Row_Count( )+-1), 'row_count()', s.row_count(), (000*@@session.warning_count+2)");
-	buf_fini(&out);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -215,7 +197,6 @@ int main(void)
 		cmocka_unit_test(an_execution_uses_earlier_types_and_long_data),
 		cmocka_unit_test(
 			statements_with_unreported_effects_are_recognised),
-		cmocka_unit_test(only_held_counts_are_rewritten),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

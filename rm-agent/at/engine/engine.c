@@ -63,6 +63,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 		"USE",    "RESET",     "PRAGMA",  "LISTEN", NULL
 	};
 
+	watch_passed_by(at, sql);
 	sql = glance_skip(at->dialect, sql);
 	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
 	if (at->local.commit_refused && glance_starts(sql, rollback))
@@ -774,17 +775,27 @@ static int dispatch_in_batch(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
-int at_run_statement(struct treaty_at *at, struct at_run *run)
+static int look_and_dispatch(struct treaty_at *at, struct at_run *run)
 {
 	const struct sql_script *script;
+	struct bytes pinned;
 	int rc = at_look(at, run->sql, &script);
 
 	at->first_look = false;
+	if (rc == OK)
+		rc = watch_pin(at, run, script, &pinned);
 	if (rc != OK)
 		return rc;
+	if (pinned.len > 0 && !bytes_equal(pinned, run->sql))
+		return several_run_one(at, run, pinned);
 	if ((run->in_batch || at->local.implicit) && script->n_statements == 1)
 		return dispatch_in_batch(at, run, script);
 	return dispatch(at, run, script);
+}
+
+int at_run_statement(struct treaty_at *at, struct at_run *run)
+{
+	return watch_statement(at, run, look_and_dispatch);
 }
 
 int at_end_batch(struct treaty_at *at)

@@ -39,6 +39,7 @@ struct at_done {
 	uint64_t matched;
 	uint64_t changed; /* see db_result.changed */
 	uint64_t insert_id;
+	unsigned warnings; /* MySQL */
 	/* Rows of the RETURNING that the engine asked for. */
 	struct db_result rows;
 	size_t n_shown; /* with at_run.key_column: the application's columns */
@@ -155,6 +156,11 @@ struct at_run {
 	const enum value_type *as;
 	size_t n_as;
 	bool native; /* the application's own statement failed by itself */
+	/* run() binds .params to any text, even if the engine has set them. */
+	bool binds_params;
+	/* Set by the engine: it is what this EXECUTE of MySQL runs. */
+	const struct execution *by_execute;
+	struct treaty_at *watched_by; /* see previous/watch.h */
 	void *ctx;
 };
 

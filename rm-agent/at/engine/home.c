@@ -24,17 +24,17 @@ static void name_coordinator(struct treaty_at *at, struct treaty_tx *tx,
 }
 
 /* SQLite: with an open transaction the write lock is this connection's, and no
- * other could take the home over. The application's last row id stays. */
+ * other could take the home over. The application's counters stay. */
 static int ask(struct treaty_at *at, const char *coordinator, struct buf *why)
 {
 	struct sqlite3 *lite = db_sqlite(at->db);
 	bool theirs = lite && db_state(at->db) == DB_IN_TX;
-	int64_t id = lite ? sqlite3_last_insert_rowid(lite) : 0;
+	const struct changes_mark mark = changes_mark(at);
 	int rc = at_resource_home(at->resource, theirs ? at->db : NULL,
 				  coordinator, why);
 
 	if (theirs)
-		sqlite3_set_last_insert_rowid(lite, id);
+		changes_restore(at, mark);
 	return rc;
 }
 

@@ -508,13 +508,11 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			rc = undo_stmts(at, &undo, &n_undo);
 	}
 	if (rc == OK) {
-		struct sqlite3 *lite = db_sqlite(at->db);
-		int64_t id = lite ? sqlite3_last_insert_rowid(lite) : 0;
+		const struct changes_mark mark = changes_mark(at);
 
 		rc = run ? commit_theirs(at, undo, n_undo, run)
 			 : commit_own(at, undo, n_undo);
-		if (lite) /* the application asks for its own row's */
-			sqlite3_set_last_insert_rowid(lite, id);
+		changes_restore(at, mark);
 		if (rc == E_UNKNOWN) {
 			local_reset(at);
 			return rc;

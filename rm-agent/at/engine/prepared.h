@@ -2,9 +2,9 @@
 #define RM_AGENT_AT_ENGINE_PREPARED_H
 
 /*
- * EXECUTE: what was prepared runs with the values in their places, protected as if
- * it had been sent itself. PostgreSQL's server tells what it was; for MySQL and
- * MariaDB the text is kept when it is prepared.
+ * EXECUTE: the prepared statement is protected as if it had been sent itself.
+ * PostgreSQL's server reports its text, and the arguments become typed constants. For
+ * MySQL and MariaDB the text is kept at PREPARE, and the arguments stay parameters.
  */
 
 #include "rm-agent/at/engine/engine.h"

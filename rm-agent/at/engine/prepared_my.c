@@ -2,7 +2,9 @@
 
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/several.h"
+#include "rm-agent/at/previous/words.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/db/driver.h"
 
 #include "base/hash.h"
 
@@ -102,7 +104,15 @@ static int ask(struct treaty_at *at, const struct sql_script *script,
 			: at_fail_db(at, rc, "looking at a prepared statement");
 }
 
-/* Each ? as the value that it gets. */
+static void put_argument(struct buf *out, struct value v)
+{
+	image_sql_literal(out, DIALECT_MYSQL, v);
+	/* 0.1 alone would be an exact number. */
+	if (v.type == VALUE_FLOAT && !memchr(v.data.data, 'e', v.data.len))
+		buf_put_text(out, "e0");
+}
+
+/* Each ? as the value that it gets: a setting is judged by its value. */
 static int put_text(struct buf *out, const struct sql_script *s,
 		    const struct db_result *r)
 {
@@ -113,19 +123,128 @@ static int put_text(struct buf *out, const struct sql_script *s,
 		return E_INVALID;
 	for (size_t i = 0; i < st->n_params; i++) {
 		struct sql_span span = st->params[i].span;
-		struct value v = db_value(r, 0, i + 2);
 
 		buf_put(out, (struct bytes){ s->text.data + at, span.at - at });
-		image_sql_literal(out, DIALECT_MYSQL, v);
-		/* 0.1 alone would be an exact number. */
-		if (v.type == VALUE_FLOAT &&
-		    !memchr(v.data.data, 'e', v.data.len))
-			buf_put_text(out, "e0");
+		put_argument(out, db_value(r, 0, i + 2));
 		at = span.at + span.len;
 	}
 	buf_put(out, (struct bytes){ s->text.data + at,
 				     st->span.at + st->span.len - at });
 	return buf_error(out);
+}
+
+/* ---- with parameters ---- */
+
+struct execution {
+	struct treaty_at *at;
+	struct bytes arguments; /* the list behind USING */
+	int (*shape_run)(struct at_run *run, struct bytes text, bool rows,
+			 struct arena *arena, struct at_done *out);
+};
+
+/* The server executes the text that the engine has judged. The application's name may
+ * stand for another statement by now, if a procedure has prepared it anew. */
+static int run_as_execute(struct at_run *run, struct bytes text, bool rows,
+			  struct arena *arena, struct at_done *out)
+{
+	const struct execution *x = run->by_execute;
+	const struct value value = { VALUE_TEXT, text };
+	struct db *db = x->at->db;
+	struct buf sql;
+	int rc;
+
+	/* Rows that only the engine reads come by the binary protocol. */
+	if (run->binds_params || rows)
+		return x->shape_run(run, text, rows, arena, out);
+	buf_init(&sql, &arena->as_mem);
+	buf_put_text(&sql, db_is_mariadb(db) ? "EXECUTE IMMEDIATE "
+					     : "SET @treaty_execute = ");
+	image_sql_literal(&sql, DIALECT_MYSQL, value);
+	if (buf_error(&sql) == OK && !db_is_mariadb(db)) {
+		rc = db_command(db, buf_text(&sql));
+		if (rc == OK)
+			rc = db_command(
+				db,
+				"PREPARE treaty_execute FROM @treaty_execute");
+		if (rc != OK)
+			return rc;
+		buf_clear(&sql);
+		buf_put_text(&sql, "EXECUTE treaty_execute");
+	}
+	buf_put_text(&sql, " USING ");
+	buf_put(&sql, x->arguments);
+	if (buf_error(&sql) != OK)
+		return driver_nomem(db);
+	return x->shape_run(run, buf_bytes(&sql), rows, arena, out);
+}
+
+/* Whether the list has only variables and literals. MariaDB takes any expression, which
+ * ask() has evaluated already. */
+static bool may_evaluate_again(struct treaty_at *at, struct bytes list)
+{
+	struct words w;
+	bool may = words_init(&w, &at->scripts.options, list) == OK &&
+		   words_next(&w);
+
+	for (size_t i = 0; may && i < w.n; i++) {
+		const struct token *t = &w.t[i];
+
+		if (t->kind == T_VARIABLE)
+			may = t->len > 1 && list.data[t->at + 1] != '@';
+		else if (t->kind == T_WORD) /* DATE '…', _latin1 '…' */
+			may = t[1].kind == T_STRING ||
+			      words_is(&w, i, "NULL TRUE FALSE");
+		else
+			may = t->kind != T_LEFT && !words_is(&w, i, ":=");
+	}
+	words_fini(&w);
+	return may;
+}
+
+static bool keeps_parameters(const struct sql_script *s,
+			     const struct db_result *r)
+{
+	const struct sql_statement *st = &s->statements[0];
+
+	return s->n_statements == 1 && st->n_params > 0 &&
+	       st->n_params + 2 == r->n_columns && st->verdict != SQL_REFUSE &&
+	       st->kind != SQL_TXN && !st->changes_syntax &&
+	       !st->changes_checks;
+}
+
+/* A literal in place of a ? would have another type, name a column in another way, and
+ * be a position in ORDER BY. `r` is the result of ask(). */
+static int run_with_parameters(struct treaty_at *at, struct at_run *run,
+			       struct bytes list, const struct db_result *r)
+{
+	struct execution x = { .at = at, .shape_run = run->run };
+	const struct at_run before = *run;
+	const bool as_written = may_evaluate_again(at, list);
+	struct buf arguments;
+	int rc;
+
+	buf_init(&arguments, &at->call_arena.as_mem);
+	if (as_written)
+		buf_put(&arguments, list);
+	for (size_t i = 2; !as_written && i < r->n_columns; i++) {
+		buf_put_text(&arguments, i > 2 ? ", " : "");
+		put_argument(&arguments, db_value(r, 0, i));
+	}
+	if (buf_error(&arguments) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	x.arguments = buf_bytes(&arguments);
+	run->params = r->values + 2;
+	run->n_params = r->n_columns - 2;
+	run->types = NULL;
+	run->by_execute = &x;
+	run->run = run_as_execute;
+	rc = several_run_one(at, run, db_value(r, 0, 0).data);
+	run->params = before.params;
+	run->n_params = before.n_params;
+	run->types = before.types;
+	run->by_execute = before.by_execute;
+	run->run = before.run;
+	return rc;
 }
 
 int prepared_run_my(struct treaty_at *at, struct at_run *run,
@@ -156,6 +275,11 @@ int prepared_run_my(struct treaty_at *at, struct at_run *run,
 		sql_script_free(s);
 		return at_fail(at, E_UNSUPPORTED, PREPARED_ELSEWHERE,
 			       (int)where.len, (const char *)where.data);
+	}
+	if (keeps_parameters(s, &r)) {
+		sql_script_free(s);
+		return run_with_parameters(
+			at, run, sql_text(script, execute->from.span), &r);
 	}
 	buf_init(&text, &at->call_arena.as_mem);
 	rc = put_text(&text, s, &r);

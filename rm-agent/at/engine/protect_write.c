@@ -308,11 +308,13 @@ static int write_alone(struct work *w)
 		.back_off_ms = 4
 	};
 	bool one_trip = at->one_trip && !selection_runs_once(w);
+	const struct changes_mark mark = changes_mark(at);
 
 	for (;;) {
 		struct agent_conflict c = { 0 };
 		int rc;
 
+		changes_restore(at, mark); /* of an earlier attempt */
 		w->ran = w->at_once = false;
 		at->local.n_keys = 0;
 		local_reset(at);

@@ -8,8 +8,12 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 		    struct arena *arena, struct at_done *out)
 {
 	struct at_run *whole = part->ctx;
+	const struct value *params = whole->params;
+	const size_t n_params = whole->n_params;
 	int rc;
 
+	whole->params = part->params; /* an EXECUTE has its own */
+	whole->n_params = part->n_params;
 	whole->hidden = part->hidden;
 	whole->key_column = part->key_column;
 	whole->as = part->as;
@@ -21,6 +25,8 @@ static int run_part(struct at_run *part, struct bytes text, bool rows,
 	whole->ahead = part->ahead;
 	whole->behind = part->behind;
 	rc = whole->run(whole, text.len ? text : part->sql, rows, arena, out);
+	whole->params = params;
+	whole->n_params = n_params;
 	whole->ahead = NULL;
 	whole->behind = NULL;
 	/* The next part starts as a copy of the whole. */

@@ -100,8 +100,7 @@ static void keep_warnings(struct call *c)
 		c->shape->warnings = mysql_store_result(c->mysql);
 }
 
-/* Of the last protected statement, once; or the query itself, which then has
- * nothing to show but what is Treaty's. */
+/* Of the last protected statement, once. Other reads are for previous/watch.h. */
 static bool show_warnings(struct call *c, struct bytes sql)
 {
 	static const char show[] = "SHOW WARNINGS", none[] = " LIMIT 0";
@@ -112,22 +111,19 @@ static bool show_warnings(struct call *c, struct bytes sql)
 
 	while (sql.len > 0 && strchr(" \t\r\n;", sql.data[sql.len - 1]))
 		sql.len--;
-	if (!(s->after_stmt ? kept != NULL : s->aside) || sql.len != n ||
+	if (!kept || !(s->after_stmt || s->aside) || sql.len != n ||
 	    strncasecmp((const char *)sql.data, show, n) != 0)
 		return false;
 	s->warnings = NULL;
 	clear(s);
+	watch_passed_by(c->at, sql);
 	(void)snprintf(text, sizeof text, "%s%s", show, none);
 	if (mysql_real_query(c->mysql, text, strlen(text)) != 0) {
-		if (kept)
-			mysql_free_result(kept);
+		mysql_free_result(kept);
 		return true;
 	}
-	s->result = mysql_store_result(c->mysql);
-	if (kept) {
-		mysql_free_result(s->result);
-		s->result = kept;
-	}
+	mysql_free_result(mysql_store_result(c->mysql));
+	s->result = kept;
 	s->aside = true;
 	return true;
 }
@@ -137,7 +133,11 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 			  struct arena *arena, struct at_done *out)
 {
 	struct call *c = run->ctx;
-	struct db_stmt stmt = { .sql = text, .as = run->as, .n_as = run->n_as };
+	struct db_stmt stmt = { .sql = text,
+				.params = run->params,
+				.n_params = run->n_params,
+				.as = run->as,
+				.n_as = run->n_as };
 	struct db_result r;
 	int rc = db_exec(c->at->db, &stmt, arena, &r);
 
@@ -149,6 +149,7 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 	out->rows = r;
 	out->affected = out->matched = r.affected;
 	out->insert_id = r.last_insert_id;
+	out->warnings = r.warnings;
 	return OK;
 }
 
@@ -190,6 +191,7 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
+	out->warnings = s->said.warnings;
 	if (!failed)
 		skip_empty_results(c->mysql);
 	s->warnings = mysql_followers_receive(followers, failed);
@@ -249,6 +251,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);
 	out->insert_id = s->said.insert_id;
+	out->warnings = s->said.warnings;
 	if (!run->plain)
 		skip_empty_results(c->mysql);
 	keep_warnings(c);
@@ -266,6 +269,13 @@ static void drop(struct at_run *run)
 /* What the application is to hear of a statement. */
 static void settle(struct call *c, const struct at_run *r, int rc)
 {
+	MYSQL_RES *result = c->shape->result;
+
+	if (result)
+		mysql_said_restore_names(c->at, mysql_fetch_fields(result),
+					 mysql_num_fields(result));
+	if (rc != OK && !r->native)
+		clear_warnings(c->shape);
 	if (rc != OK) {
 		clear(c->shape);
 		mysql_said_failed(&c->shape->said, c->at, rc, r->native);
@@ -362,7 +372,8 @@ static int exec(struct call *c, struct bytes sql)
 	if (show_warnings(c, sql))
 		return mysql_errno(c->mysql) != 0;
 	clear(c->shape);
-	if (at_concerned(c->at) || at_prepares(c->at, sql))
+	if (at_concerned(c->at) || at_prepares(c->at, sql) ||
+	    watch_affects(c->at, sql))
 		return protect(c, sql);
 	at_passed_by(c->at, sql);
 	return run_native(c, c->query);

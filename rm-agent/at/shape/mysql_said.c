@@ -72,6 +72,14 @@ void mysql_said_put(struct mysql_said *s, MYSQL *m)
 	m->info = s->info[0] ? s->info : NULL;
 }
 
+void mysql_said_restore_names(struct treaty_at *at, MYSQL_FIELD *fields,
+			      unsigned n)
+{
+	for (unsigned i = 0; watch_previous(at)->renamed && i < n; i++)
+		fields[i].name_length = (unsigned)previous_restore_name(
+			fields[i].name, strlen(fields[i].name));
+}
+
 const char *mysql_said_whole(const struct treaty_at *at, const char *message)
 {
 	const char *whole = at ? at->error.shown.message : "";

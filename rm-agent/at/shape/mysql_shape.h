@@ -59,6 +59,9 @@ void mysql_said_failed(struct mysql_said *s, struct treaty_at *at, int rc,
 /* Treaty's own statements came behind: have the connection say it again, so that
  * mysql_errno(), mysql_insert_id() and the others are the application's. */
 void mysql_said_put(struct mysql_said *s, MYSQL *mysql);
+/* See previous_restore_name(). */
+void mysql_said_restore_names(struct treaty_at *at, MYSQL_FIELD *fields,
+			      unsigned n);
 /* Treaty's whole sentence if the library has its beginning, else what it has. */
 const char *mysql_said_whole(const struct treaty_at *at, const char *message);
 

@@ -248,6 +248,20 @@ static int make_ready(struct my_stmt *s, struct bytes text, bool key_column)
 	return bad ? bad : send_longs(s);
 }
 
+/* Treaty's next statement would take them away. */
+static void keep_warnings(struct call *c)
+{
+	struct mysql_said *said = &c->shape->said;
+	MYSQL *mysql = db_mysql(c->at->db);
+	enum db_state state = db_state(c->at->db);
+
+	if ((said->warnings > 0 || said->number > 0) && state != DB_GONE &&
+	    state != DB_BUSY && mysql_query(mysql, "SHOW WARNINGS") == 0) {
+		mysql_shape_keep_warnings(c->shape, mysql_store_result(mysql));
+		mysql_said_put(said, mysql); /* the engine reads mysql_info() */
+	}
+}
+
 /* Rows that the engine wants, read by the driver; the application's handle
  * answers as if it had run. */
 static int run_for_engine(struct at_run *run, struct bytes text,
@@ -264,11 +278,13 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 
 	mysql_said_by_driver(&c->shape->said, c->at, rc, &r);
 	run->native = c->shape->said.number != 0;
+	keep_warnings(c);
 	if (rc != OK)
 		return rc;
 	out->rows = r;
 	out->affected = out->matched = r.affected;
 	out->insert_id = r.last_insert_id;
+	out->warnings = r.warnings;
 	return OK;
 }
 
@@ -282,6 +298,8 @@ static void note_done(struct call *c, struct at_done *out)
 	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(stmt->mysql), out->affected);
 	out->insert_id = mysql_stmt_insert_id(stmt);
+	out->warnings = c->shape->said.warnings;
+	mysql_said_restore_names(c->at, stmt->fields, stmt->field_count);
 	c->shape->said.affected = out->affected;
 	c->shape->said.insert_id = out->insert_id;
 }
@@ -345,6 +363,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	}
 	mysql_shape_keep_warnings(
 		c->shape, mysql_followers_receive(&followers, rc != OK));
+	if (!followed)
+		keep_warnings(c);
 	return rc;
 }
 
@@ -449,6 +469,9 @@ static int run_rows(struct call *c)
 	myclient_set_array_rows(stmt, 0);
 	c->n_rows = n;
 	rc = mysql_batch_run(at, run_each, c);
+	previous_hold_row_count(watch_previous(at),
+				rc == OK ? (int64_t)c->shape->said.affected
+					 : -1);
 	myclient_set_array_rows(stmt, n);
 	(void)mysql_stmt_bind_param(stmt, c->s->binds);
 	return rc;
@@ -515,7 +538,9 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 		mysql_shape_keep_warnings(c.at->shape, NULL);
 	if (c.s)
 		c.s->stored = false;
-	if (!at_concerned(c.at)) {
+	if (!at_concerned(c.at) &&
+	    !watch_affects(c.at, (struct bytes){ (const uint8_t *)c.s->text,
+						 c.s->len })) {
 		rc = pass(&c, stmt);
 		drop_longs(c.s);
 		return rc;

@@ -168,6 +168,13 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 	out->matched = got.matched;
 	out->changed = got.changed;
 	out->insert_id = got.last_insert_id;
+	out->warnings = got.warnings;
+	for (size_t i = 0; at->watch.own.renamed && i < got.n_columns; i++) {
+		struct bytes *name = &got.columns[i].name;
+
+		name->len = previous_restore_name((char *)(uintptr_t)name->data,
+						  name->len);
+	}
 	result->affected = got.affected;
 	result->insert_id = got.last_insert_id;
 	result->rows = (struct db_result){ 0 };
@@ -218,6 +225,7 @@ static int exec(struct treaty_at *at, struct bytes sql, struct value *params,
 			    .split = AT_SPLIT_TYPED,
 			    .several = n == 0,
 			    .one_by_one = true,
+			    .binds_params = true,
 			    .run = run,
 			    .drop = drop,
 			    .ctx = ctx };
@@ -226,7 +234,8 @@ static int exec(struct treaty_at *at, struct bytes sql, struct value *params,
 
 	/* In a failed transaction the engine lets ROLLBACK through. */
 	if (at_concerned(at) || db_state(at->db) == DB_FAILED ||
-	    at_prepares(at, sql) || (n == 0 && may_be_several(sql))) {
+	    at_prepares(at, sql) || watch_affects(at, sql) ||
+	    (n == 0 && may_be_several(sql))) {
 		r.keep = true;
 		rc = at_run_statement(at, &r);
 		if (r.insert_id)
@@ -235,7 +244,9 @@ static int exec(struct treaty_at *at, struct bytes sql, struct value *params,
 	}
 	at_error_clear(at);
 	at_passed_by(at, sql);
+	at->watch.own.paused = true;
 	rc = run(&r, BYTES(""), false, &result->arena, &done);
+	at->watch.own.paused = false;
 	return rc == OK ? OK : at_fail_db(at, rc, "running the statement");
 }
 

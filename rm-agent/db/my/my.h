@@ -70,7 +70,17 @@ struct my_db {
 	bool ours;              /* the transaction was begun by db_begin() */
 	bool rollback_on_timeout;
 	bool no_blocks; /* BEGIN NOT ATOMIC … END is not known */
+	/* If set, called before each command, while no reply is outstanding. It may
+	 * run a query. */
+	void (*on_command)(void *ctx, struct bytes sql);
+	void *on_command_ctx;
 };
+
+static inline void my_announce(struct my_db *m, struct bytes sql)
+{
+	if (m->on_command)
+		m->on_command(m->on_command_ctx, sql);
+}
 
 static inline struct my_db *my_of(struct db *db)
 {

@@ -42,6 +42,7 @@ int my_statement(struct my_db *m, const struct db_stmt *stmt,
 	struct kept_stmt *s = NULL;
 	int rc;
 
+	my_announce(m, stmt->sql);
 	*kept = stmt->keep;
 	if (stmt->keep)
 		s = kept_find(&m->db.kept, stmt->sql);
@@ -142,8 +143,10 @@ int my_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
 int my_query(struct my_db *m, struct bytes sql, struct arena *arena,
 	     struct db_result *out)
 {
-	int rc = m->transport->send_text(m, sql);
+	int rc;
 
+	my_announce(m, sql);
+	rc = m->transport->send_text(m, sql);
 	return rc == OK ? m->transport->receive(m, NULL, arena, out) : rc;
 }
 

@@ -123,6 +123,8 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 
 	if (!handles)
 		return driver_nomem(db);
+	for (size_t i = 0; i < n; i++)
+		my_announce(m, stmts[i].sql);
 	if (!may_line_up(m, stmts, n, handles, &once) ||
 	    !m->transport->pipeline(m, true))
 		return one_by_one(m, stmts, n, arena, results, done);

@@ -194,6 +194,43 @@ def text_statements_answer_as_direct(capabilities):
     as_direct(texts, capabilities)
 
 
+def session_state_is_the_applications():
+    def texts(c):
+        for sql in (
+                "UPDATE t SET n = 0", "GET DIAGNOSTICS @r = ROW_COUNT", "GET DIAGNOSTICS @c = NUMBER",
+                "SELECT @r, @c, ROW_COUNT()", "BEGIN", "UPDATE IGNORE t SET s = 'too long'",
+                "GET DIAGNOSTICS @c = NUMBER, @r = ROW_COUNT", "SHOW WARNINGS", "COMMIT",
+                "SHOW WARNINGS", "SELECT @r, @c", "SELECT 1 / 0 FROM t",
+                "GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO",
+                "GET DIAGNOSTICS CONDITION 2 @m = MESSAGE_TEXT", "SELECT @e, @m",
+                "PREPARE s FROM 'SELECT id, ?, LEFT(111, ?) FROM t ORDER BY ? DESC, id'",
+                "SET @x = 'x', @a = 1e30, @b = 1", "EXECUTE s USING @x, @a, @b", "SELECT FOUND_ROWS()",
+                "PREPARE s FROM 'SELECT ?, id FROM t WHERE id > ? FOR UPDATE'", "EXECUTE s USING @x, @b",
+                "PREPARE s FROM 'UPDATE t SET s = ? ORDER BY ? DESC, id LIMIT ?'",
+                "EXECUTE s USING @x, @b, @b", "SELECT ROW_COUNT()",
+                "PREPARE s FROM 'INSERT INTO t (n, s) VALUES (?, ?)'"):
+            # These replies repeat or drop the count of earlier warnings.
+            if sql.startswith("GET"):
+                c.run(sql)
+            else:
+                yield c.query(sql)
+        yield from c.results("EXECUTE s USING @b, @x; SELECT ROW_COUNT(), LAST_INSERT_ID()")
+    as_direct(texts, NEW | MULTI_STATEMENTS)
+
+    reset_table()
+    c = Client(PROXIED, NEW | MULTI_STATEMENTS)
+    c.run("SELECT SQL_CALC_FOUND_ROWS id FROM t LIMIT 1")
+    with rolled_back(c):
+        fails(c.query("INSERT INTO t (id) VALUES (1)"), 1062)
+        condition = c.query("GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO")
+        if not c.mariadb:
+            fails(condition, REFUSED, "overwritten")
+        c.run("DELETE FROM t WHERE id < 3", "SET treaty_xid = ''")
+        results = c.results("SELECT ROW_COUNT(), FOUND_ROWS(); SELECT ROW_COUNT(), FOUND_ROWS()")
+        same("across both ends of an xid", [r.rows for r in results], [[("2", "3")], [("-1", "1")]])
+        same("the condition", c.run("SELECT @e").rows, [("1062" if c.mariadb else None,)])
+
+
 def prepared_statements_answer_as_direct(capabilities):
     def prepared(c):
         update = c.prepare("UPDATE IGNORE t SET s = ?, n = ? WHERE id = ?")
@@ -545,6 +582,7 @@ WITH_CAPABILITIES = [
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
+    session_state_is_the_applications,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,
     a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,

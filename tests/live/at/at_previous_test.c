@@ -1,0 +1,239 @@
+#include "tests/live/support/at_world.h"
+
+#include <treaty/mysql.h>
+#include <treaty/sqlite.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+/* The drivers' own calls report the state that the application's previous statement has
+ * left. The oracle is the same script on a connection that is not wrapped. */
+
+enum { MY = 1, LITE };
+
+#define TABLE "SELECT * FROM t ORDER BY id"
+
+static void log_text(struct at_world *w, bool wrapped, const char *sql,
+		     struct buf *log)
+{
+	MYSQL *m = wrapped ? w->native : db_mysql(w->eye);
+	MYSQL_RES *rows;
+
+	if (treaty_mysql_query(m, sql) != 0)
+		fail_msg("%s: %s", sql, treaty_mysql_error(m));
+	rows = treaty_mysql_store_result(m);
+	for (MYSQL_ROW row; rows && (row = mysql_fetch_row(rows)) != NULL;)
+		for (unsigned i = 0; i < mysql_num_fields(rows); i++)
+			buf_printf(log, "%s=%s\n",
+				   mysql_fetch_fields(rows)[i].name,
+				   row[i] ? row[i] : "NULL");
+	mysql_free_result(rows);
+}
+
+/* Only queries of one integer column, and updates, are prepared. */
+static void log_prepared(struct at_world *w, bool wrapped, const char *sql,
+			 struct buf *log)
+{
+	long long n = 0;
+	MYSQL_BIND column = { .buffer_type = MYSQL_TYPE_LONGLONG,
+			      .buffer = &n };
+	MYSQL_STMT *stmt;
+
+	if (strncmp(sql, "UPDATE", 6) != 0 &&
+	    (strncmp(sql, "SELECT", 6) != 0 || strpbrk(sql, "@*"))) {
+		log_text(w, wrapped, sql, log);
+		return;
+	}
+	stmt = mysql_stmt_init(wrapped ? w->native : db_mysql(w->eye));
+	if (treaty_mysql_stmt_prepare(stmt, sql, strlen(sql)) != 0 ||
+	    treaty_mysql_stmt_execute(stmt) != 0)
+		fail_msg("%s: %s", sql, treaty_mysql_stmt_error(stmt));
+	if (mysql_stmt_field_count(stmt) > 0) {
+		assert_false(mysql_stmt_bind_result(stmt, &column));
+		while (mysql_stmt_fetch(stmt) == 0)
+			buf_printf(log, "%s=%lld\n", stmt->fields[0].name, n);
+	}
+	assert_false(treaty_mysql_stmt_close(stmt));
+}
+
+/* The script's last statement runs after the global rollback. */
+static void check_as_direct(const char *const *script,
+			    void (*run)(struct at_world *w, bool wrapped,
+					const char *sql, struct buf *log))
+{
+	struct buf wanted, got;
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	buf_init(&wanted, &mem_heap);
+	buf_init(&got, &mem_heap);
+	world_open_on(&w, MY, NULL);
+	for (size_t i = 0; script[i]; i++)
+		run(&w, false, script[i], &wanted);
+	world_fill(&w);
+	tx = at_desk_begin(&w.desk);
+	for (; script[1]; script++)
+		run(&w, true, *script, &got);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	run(&w, true, *script, &got);
+	assert_string_equal(buf_text(&got), buf_text(&wanted));
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+	buf_fini(&wanted);
+	buf_fini(&got);
+}
+
+static void counts_and_warnings_are_the_applications(void **state)
+{
+	static const char *const script[] = {
+		"UPDATE t SET n = n - 5 WHERE id = 1",
+		"UPDATE t SET n = n + 5 WHERE id = 2 AND ROW_COUNT() = 1",
+		"SELECT SQL_CALC_FOUND_ROWS id FROM t ORDER BY id LIMIT 1",
+		"UPDATE t SET n = n + 1 WHERE id = 1",
+		"SHOW WARNINGS",
+		"SELECT FOUND_ROWS()",
+		TABLE,
+		"UPDATE IGNORE t SET n = 'x'",
+		"SHOW WARNINGS",
+		"SELECT @@warning_count, ROW_COUNT()",
+		"UPDATE IGNORE t SET n = '1x'",
+		"GET DIAGNOSTICS @r = ROW_COUNT, @c = NUMBER",
+		"SHOW COUNT(*) WARNINGS",
+		"SELECT @r, @c",
+		"UPDATE t SET n = 7",
+		"SELECT ROW_COUNT()",
+		NULL
+	};
+
+	(void)state;
+	check_as_direct(script, log_text);
+	check_as_direct(script, log_prepared);
+}
+
+static void execute_keeps_its_parameters(void **state)
+{
+	static const char *const script[] = {
+		"SET @x = 'x', @a = 1e30, @b = 1, @id = 3",
+		"PREPARE s FROM 'SELECT id, ?, LEFT(111, ?) FROM t ORDER BY ? DESC, id'",
+		"EXECUTE s USING @x, @a, @b",
+		"PREPARE s FROM 'SELECT ?, n FROM t WHERE id = ? FOR UPDATE'",
+		"EXECUTE s USING @x, @b",
+		"PREPARE s FROM 'INSERT INTO t VALUES (?, 5, ?)'",
+		"EXECUTE s USING @id, @x",
+		"PREPARE s FROM 'UPDATE t SET n = ROW_COUNT() ORDER BY ? DESC, id LIMIT ?'",
+		"UPDATE t SET s = 'all'",
+		"EXECUTE s USING @x, @b",
+		TABLE,
+		"SELECT FOUND_ROWS()",
+		NULL
+	};
+
+	(void)state;
+	check_as_direct(script, log_text);
+}
+
+static void lost_state_is_refused(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE IGNORE t SET n = 'x'", OK);
+	world_exec(&w, "GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO",
+		   E_UNSUPPORTED);
+	world_exec(&w, "UPDATE t SET n = (SELECT 1)", OK);
+	world_exec(&w, "UPDATE t SET n = 5 + FOUND_ROWS()", E_UNSUPPORTED);
+	assert_non_null(strstr(treaty_at_error(w.at)->message,
+			       "overwritten FOUND_ROWS()"));
+	assert_int_equal(world_sum(&w), 2);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_close(&w);
+}
+
+static void a_retried_insert_reads_the_same_insert_id(void **state)
+{
+	(void)state;
+	for (int which = MY; which <= LITE; which++) {
+		struct treaty_tx *tx;
+		struct at_world w;
+
+		world_open_on(&w, which, NULL);
+		world_sql(
+			&w,
+			which == MY
+				? "CREATE TABLE node (id int AUTO_INCREMENT PRIMARY KEY, parent int)"
+				: "CREATE TABLE node (id INTEGER PRIMARY KEY, parent int)");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "INSERT INTO node (parent) VALUES (0)", OK);
+		w.desk.enlist_error = E_AGAIN;
+		world_exec(
+			&w,
+			which == MY
+				? "INSERT INTO node (parent) VALUES (LAST_INSERT_ID())"
+				: "INSERT INTO node (parent) VALUES (last_insert_rowid())",
+			OK);
+		assert_int_equal(w.at->stats.retries, 1);
+		assert_int_equal(
+			world_count(&w, "SELECT max(parent) FROM node"), 1);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		world_close(&w);
+	}
+}
+
+static int64_t sqlite_number(struct at_world *w, const char *sql)
+{
+	sqlite3_stmt *stmt;
+	int64_t n;
+
+	assert_int_equal(
+		treaty_sqlite3_prepare_v2(w->native, sql, -1, &stmt, NULL),
+		SQLITE_OK);
+	assert_int_equal(treaty_sqlite3_step(stmt), SQLITE_ROW);
+	n = sqlite3_column_int64(stmt, 0);
+	assert_int_equal(treaty_sqlite3_finalize(stmt), SQLITE_OK);
+	return n;
+}
+
+static void sqlite_does_not_count_undo_records(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+	int64_t before;
+
+	(void)state;
+	world_open_on(&w, LITE, NULL);
+	before = sqlite3_total_changes64(w.native);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE t SET n = 0", OK);
+	assert_int_equal(sqlite_number(&w, "SELECT changes()"), 2);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_exec(&w, "DELETE FROM t WHERE id = 1", OK);
+	assert_int_equal(sqlite_number(&w, "SELECT changes()"), 1);
+	assert_int_equal(sqlite_number(&w, "SELECT total_changes()"),
+			 before + 3);
+	world_close(&w);
+}
+
+static int start_servers(void **state)
+{
+	(void)state;
+	return servers_start_in(&servers, servers_memory(), SERVERS_MARIADB);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(counts_and_warnings_are_the_applications),
+		cmocka_unit_test(execute_keeps_its_parameters),
+		cmocka_unit_test(lost_state_is_refused),
+		cmocka_unit_test(a_retried_insert_reads_the_same_insert_id),
+		cmocka_unit_test(sqlite_does_not_count_undo_records),
+	};
+
+	return cmocka_run_group_tests(tests, start_servers, servers_down);
+}

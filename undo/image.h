@@ -85,7 +85,8 @@ uint64_t row_hash(const struct table *t, const struct row *row);
  * NULL stands for "no such row", and is "absent" then. Only columns that are
  * not the same in all states are listed. A value is null, a string (its exact
  * text), or {"base64":"…"} for bytes and for text that is not UTF-8; a value
- * whose type is not the column's class has {"type":"…","text":"…"}.
+ * whose type is not the column's class has {"type":"…","text":"…"}, and one
+ * with a literal (undo/mysql_text.h) {"text":"…","stored":"…"}.
  */
 void row_difference_members(struct buf *out, const struct table *t,
 			    const struct row *before, const struct row *after,

@@ -2,6 +2,7 @@
 
 #include "base/json.h"
 #include "base/utf8.h"
+#include "undo/mysql_text.h"
 
 #include <cjson/cJSON.h>
 #include <sodium.h>
@@ -72,11 +73,20 @@ void json_put_value(struct buf *out, enum value_type class, struct value v)
 	} else if (as_text && v.type == class) {
 		json_put_string(out, v.data);
 	} else {
+		struct bytes stored = mysql_text_literal(v);
+		struct bytes text = mysql_text_plain(v).data;
+
 		buf_put_char(out, '{');
 		if (v.type != class)
 			buf_printf(out, "\"type\":\"%s\",",
 				   value_type_name(v.type));
-		put_member(out, v.data, as_text);
+		if (stored.len > 0 && is_text(text)) {
+			put_member(out, text, true);
+			buf_put_text(out, ",\"stored\":");
+			json_put_string(out, stored);
+		} else {
+			put_member(out, v.data, as_text);
+		}
 		buf_put_char(out, '}');
 	}
 }
@@ -170,13 +180,32 @@ static int get_base64(const char *text, struct arena *arena, struct bytes *out)
 	return OK;
 }
 
+static int append_stored(const cJSON *stored, struct arena *arena,
+			 struct value *v)
+{
+	struct buf both;
+
+	if (!cJSON_IsString(stored))
+		return E_INVALID;
+	buf_init(&both, &arena->as_mem);
+	buf_put(&both, v->data);
+	buf_put_u8(&both, MYSQL_TEXT_MARK);
+	buf_put_text(&both, stored->valuestring);
+	if (buf_error(&both) != OK)
+		return E_NOMEM;
+	v->data = buf_bytes(&both);
+	return mysql_text_literal(*v).len > 0 ? OK : E_INVALID;
+}
+
 static int get_tagged(const cJSON *node, enum value_type class,
 		      struct arena *arena, struct value *out)
 {
 	const cJSON *type = cJSON_GetObjectItemCaseSensitive(node, "type");
 	const cJSON *text = cJSON_GetObjectItemCaseSensitive(node, "text");
 	const cJSON *b64 = cJSON_GetObjectItemCaseSensitive(node, "base64");
+	const cJSON *stored = cJSON_GetObjectItemCaseSensitive(node, "stored");
 	struct value v = { class, { 0 } };
+	int rc = OK;
 
 	if (type && (!cJSON_IsString(type) ||
 		     value_type_parse(bytes_of(type->valuestring), &v.type)))
@@ -185,16 +214,15 @@ static int get_tagged(const cJSON *node, enum value_type class,
 		return E_INVALID;
 	if (!cJSON_IsString(text ? text : b64))
 		return E_INVALID;
-	if (text) {
+	if (text)
 		v.data = bytes_of(text->valuestring);
-	} else {
-		int rc = get_base64(b64->valuestring, arena, &v.data);
-
-		if (rc != OK)
-			return rc;
-	}
-	*out = v;
-	return OK;
+	else
+		rc = get_base64(b64->valuestring, arena, &v.data);
+	if (rc == OK && stored)
+		rc = append_stored(stored, arena, &v);
+	if (rc == OK)
+		*out = v;
+	return rc;
 }
 
 int json_get_value(const cJSON *node, enum value_type class,

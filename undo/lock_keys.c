@@ -3,6 +3,7 @@
 #include "base/common_key.h"
 #include "base/hash.h"
 #include "base/utf8.h"
+#include "undo/mysql_text.h"
 
 /* ---- one spelling for each number ---- */
 
@@ -208,6 +209,15 @@ int lock_keys_put(struct buf *out, struct bytes resource, const struct table *t,
 
 /* ---- for services on Seata's client ---- */
 
+/* Java sees only the text of a value. */
+static struct value key_in_java(const struct table *t, const struct row *row,
+				size_t i)
+{
+	struct value v = row_key(t, row, i);
+
+	return t->dialect == DIALECT_MYSQL ? mysql_text_plain(v) : v;
+}
+
 /* Where a java.util.HashMap of that size keeps the name. */
 static size_t place_in_java(struct bytes name, size_t size)
 {
@@ -234,7 +244,8 @@ int lock_keys_put_stored(struct buf *out, struct bytes resource,
 		for (size_t i = 0; i < t->n_key; i++)
 			if (place_in_java(t->columns[t->key[i]].name, size) ==
 			    place)
-				lock_key_value(out, row_key(t, row, i).data);
+				lock_key_value(out,
+					       key_in_java(t, row, i).data);
 	return rc == OK ? buf_error(out) : rc;
 }
 
@@ -293,7 +304,7 @@ int lock_keys_put_common(struct buf *out, struct bytes resource,
 	*whole = false;
 	buf_init(&values, out->mem);
 	for (size_t i = 0; i < t->n_key; i++) {
-		struct value v = row_key(t, row, i);
+		struct value v = key_in_java(t, row, i);
 
 		if (i > 0)
 			buf_put_char(&values, '_');

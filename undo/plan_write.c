@@ -1,5 +1,7 @@
 #include "undo/plan.h"
 
+#include "undo/mysql_text.h"
+
 /* A database may refuse longer messages than 16 MB; values come on top. */
 #define BATCH_BYTES ((size_t)1 << 20)
 
@@ -203,6 +205,14 @@ static size_t weight(const struct table *t, const struct step *s)
 	return n;
 }
 
+/* Whether the UPDATE's text may hold values of this row, so that no other can share it. */
+static bool has_own_text(const struct plan *p, const struct table *t,
+			 const struct step *s)
+{
+	return is_update(p) &&
+	       (mysql_text_in_row(t, s->from) || mysql_text_in_row(t, s->to));
+}
+
 /* Collect the rows of one statement into p->rows; *at ends behind them. Returns their
  * number, or 0 if memory ran out. */
 static size_t collect(struct plan *p, size_t max, size_t *at,
@@ -216,7 +226,9 @@ static size_t collect(struct plan *p, size_t max, size_t *at,
 	       next_step(p, p->item - 1, group_now(p), at, n ? &step : first)) {
 		const struct step *s = n ? &step : first;
 
-		if (n > 0 && (s->given || first->given))
+		if (n > 0 &&
+		    (s->given || first->given || has_own_text(p, t, s) ||
+		     has_own_text(p, t, first)))
 			break;
 		bytes += weight(t, s);
 		p->from[n] = is_correction(p) && !s->from ? s->to : s->from;

@@ -2,6 +2,7 @@
 
 #include "base/xid.h"
 #include "undo/mysql_json.h"
+#include "undo/mysql_text.h"
 
 int record_init(struct record *r, struct arena *arena, struct bytes xid,
 		uint64_t branch)
@@ -77,6 +78,14 @@ static size_t find_table(const struct record *r, const struct table *t)
 	return i;
 }
 
+static bool has_stored_text(const struct image *img)
+{
+	for (size_t i = 0; i < img->n_rows; i++)
+		if (mysql_text_in_row(img->table, &img->rows[i]))
+			return true;
+	return false;
+}
+
 int record_add(struct record *r, enum item_kind kind,
 	       const struct image *before, const struct image *after)
 {
@@ -111,6 +120,8 @@ int record_add(struct record *r, enum item_kind kind,
 	r->keyless = r->keyless || table->n_key == 0;
 	r->json_types = r->json_types || mysql_json_has_types(before) ||
 			mysql_json_has_types(after);
+	r->stored_text = r->stored_text || has_stored_text(before) ||
+			 has_stored_text(after);
 	if (before->n_rows > 0)
 		for (size_t i = 0; i < table->n_columns; i++)
 			r->restamps =

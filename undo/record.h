@@ -29,7 +29,8 @@
  *    "sets" is about triggers that set columns of the rows, see struct column,
  *    "keyless" about rows that were inserted into tables without a key,
  *    "json_types" about values as undo/mysql_json.h describes them,
- *    "restamps" about restored rows with a column.conditional.
+ *    "restamps" about restored rows with a column.conditional,
+ *    "stored_text" about values with a literal, see undo/mysql_text.h.
  *    Who does not know one of them refuses the record.
  *  - Version 4 is made by the database, which cannot compute our checksums. It
  *    is one part, with the JSON of version 1 behind this line:
@@ -67,9 +68,9 @@ struct record {
 	/* The database did not check foreign keys in this session, nor changed
 	 * rows for their sake; nor may it in the undo. */
 	bool unchecked;
-	bool looks;                               /* version 2 */
-	bool sets, keyless, json_types, restamps; /* version 3 */
-	const struct table **tables;              /* as they were, each once */
+	bool looks;                                            /* version 2 */
+	bool sets, keyless, json_types, restamps, stored_text; /* version 3 */
+	const struct table **tables; /* as they were, each once */
 	size_t n_tables;
 	size_t cap_tables;
 	struct record_item *items; /* in the order of execution */

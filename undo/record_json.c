@@ -1,6 +1,7 @@
 #include "undo/record_json.h"
 
 #include "undo/json.h"
+#include "undo/mysql_text.h"
 
 #include <cjson/cJSON.h>
 #include <inttypes.h>
@@ -51,6 +52,7 @@ static const struct {
 	{ "keyless", offsetof(struct record, keyless) },
 	{ "json_types", offsetof(struct record, json_types) },
 	{ "restamps", offsetof(struct record, restamps) },
+	{ "stored_text", offsetof(struct record, stored_text) },
 };
 
 static bool has_rule(const struct record *r, size_t i)
@@ -67,6 +69,10 @@ static void put_column(struct buf *out, struct column c)
 	buf_put_text(out, ",\"type\":");
 	json_put_bytes(out, c.type);
 	buf_printf(out, ",\"class\":\"%s\"", value_type_name(c.class));
+	if (c.charset.len > 0) {
+		buf_put_text(out, ",\"charset\":");
+		json_put_bytes(out, c.charset);
+	}
 	for (size_t i = 0; i < ARRAY_LEN(flags); i++)
 		if (*flag_of(&c, i))
 			buf_printf(out, ",\"%s\":true", flags[i].name);
@@ -125,7 +131,8 @@ static void put_item(struct buf *out, const struct record_item *item)
 
 uint64_t record_version(const struct record *r)
 {
-	if (r->sets || r->keyless || r->json_types || r->restamps)
+	if (r->sets || r->keyless || r->json_types || r->restamps ||
+	    r->stored_text)
 		return RECORD_VERSION_RULES;
 	return r->looks ? RECORD_VERSION_LOOKS : RECORD_VERSION;
 }
@@ -241,6 +248,11 @@ static int get_column(const cJSON *node, struct arena *arena, struct column *c)
 		rc = get_bytes(member(node, "type"), arena, &c->type);
 	if (rc == OK && value_type_parse(bytes_of(class), &c->class) != OK)
 		rc = E_CORRUPT;
+	if (rc == OK && member(node, "charset")) {
+		rc = get_bytes(member(node, "charset"), arena, &c->charset);
+		if (rc == OK && !mysql_text_is_charset(c->charset))
+			rc = E_CORRUPT;
+	}
 	for (size_t i = 0; i < ARRAY_LEN(flags); i++)
 		*flag_of(c, i) = cJSON_IsTrue(member(node, flags[i].name));
 	return rc;

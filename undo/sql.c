@@ -2,6 +2,7 @@
 
 #include "undo/compensate.h"
 #include "undo/mysql_json.h"
+#include "undo/mysql_text.h"
 #include "undo/quote.h"
 
 void sql_init(struct sql *s, struct arena *arena)
@@ -54,6 +55,10 @@ static void put_param(struct sql *s, const struct table *t, size_t column,
 {
 	if (mysql_json_is(t, column)) {
 		add_param(s, mysql_json_put_value(&s->text, v));
+		return;
+	}
+	if (t->dialect == DIALECT_MYSQL && mysql_text_literal(v).len > 0) {
+		buf_put(&s->text, mysql_text_literal(v));
 		return;
 	}
 	add_param(s, v);
@@ -113,9 +118,11 @@ static void put_one_key(struct sql *s, const struct table *t,
  *    parameter's;
  *  - there MySQL 8.4 misses dates if the table has partitions, and a decimal may end the
  *    server;
- *  - MySQL 8.4 misses a TIME even in a list of single values.
+ *  - MySQL 8.4 misses a TIME even in a list of single values;
+ *  - MySQL misses the text of a utf16 ENUM if the list also has a number.
  */
-static bool may_list(const struct table *t)
+static bool may_list(const struct table *t, const struct row *const *keys,
+		     size_t n)
 {
 	if (t->dialect != DIALECT_MYSQL)
 		return true;
@@ -125,6 +132,9 @@ static bool may_list(const struct table *t)
 		if (t->n_key == 1 ? class == VALUE_TIME : class != VALUE_INT)
 			return false;
 	}
+	for (size_t i = 0; i < n; i++)
+		if (mysql_text_literal(row_key(t, keys[i], 0)).len > 0)
+			return false;
 	return true;
 }
 
@@ -132,7 +142,7 @@ static void put_where(struct sql *s, const struct table *t,
 		      const struct row *const *keys, size_t n)
 {
 	buf_put_text(&s->text, " WHERE ");
-	if (n == 1 || !may_list(t)) {
+	if (n == 1 || !may_list(t, keys, n)) {
 		for (size_t i = 0; i < n; i++) {
 			buf_put_text(&s->text, i ? " OR " : "");
 			put_one_key(s, t, keys[i]);
@@ -153,13 +163,31 @@ static void put_where(struct sql *s, const struct table *t,
 
 /* ---- statements ---- */
 
+/* The column's name, or the expression that tells its stored values apart. */
+static void put_exact(struct sql *s, const struct table *t, size_t column)
+{
+	struct buf name;
+
+	if (t->columns[column].charset.len == 0) {
+		put_name(s, t, column);
+		return;
+	}
+	buf_init(&name, s->arena->mem);
+	if (s->alias)
+		buf_printf(&name, "%s.", s->alias);
+	quote_name(&name, t->dialect, t->columns[column].name);
+	mysql_text_put_read(&s->text, &t->columns[column], buf_text(&name));
+	s->no_memory = s->no_memory || buf_error(&name) != OK;
+	buf_fini(&name);
+}
+
 static void put_read(struct sql *s, const struct table *t, size_t column)
 {
 	if (s->json_types && mysql_json_is(t, column)) {
 		mysql_json_put_read(&s->text, t->columns[column].name);
 		return;
 	}
-	put_name(s, t, column);
+	put_exact(s, t, column);
 	buf_put_text(&s->text, column_read_as(t->dialect, &t->columns[column]));
 }
 
@@ -192,12 +220,13 @@ static void put_pair(struct sql *s, enum dialect dialect, struct bytes to,
 
 static void put_key_of(struct sql *s, const struct table *t, const char *alias)
 {
+	s->alias = alias;
 	for (size_t i = 0; i < t->n_key; i++) {
-		buf_printf(&s->text, "%s%s.",
-			   s->text.data[s->text.len - 1] == ' ' ? "" : ", ",
-			   alias);
-		quote_name(&s->text, t->dialect, t->columns[t->key[i]].name);
+		buf_put_text(&s->text,
+			     s->text.data[s->text.len - 1] == ' ' ? "" : ", ");
+		put_exact(s, t, t->key[i]);
 	}
+	s->alias = NULL;
 }
 
 int sql_referring(struct sql *s, const struct table *t,
@@ -265,7 +294,12 @@ static void put_equal(struct sql *s, const struct table *t, size_t column,
 	}
 	buf_put_text(&s->text, t->dialect == DIALECT_SQLITE ? " IS " : " = ");
 	put_param(s, t, column, v);
-	if (t->dialect == DIALECT_MYSQL && class == VALUE_TEXT) {
+	if (t->columns[column].charset.len > 0) {
+		buf_put_text(&s->text, " AND ");
+		put_exact(s, t, column);
+		buf_put_text(&s->text, " = ?");
+		add_param(s, (struct value){ VALUE_BYTES, v.data });
+	} else if (t->dialect == DIALECT_MYSQL && class == VALUE_TEXT) {
 		buf_put_text(&s->text, " AND CAST(CONVERT(");
 		put_name(s, t, column);
 		buf_put_text(&s->text, " USING utf8mb4) AS BINARY) = CAST(");

@@ -9,7 +9,8 @@
  * -----
  *  - Each call starts a new text; the text, the parameters and the struct
  *    statement made of them are borrowed until the next one.
- *  - Values are never part of the text, except the typed scalars of MySQL's JSON.
+ *  - Values are never part of the text, except the typed scalars of MySQL's JSON
+ *    and the literals of undo/mysql_text.h.
  */
 
 #include "undo/image.h"

@@ -122,7 +122,9 @@ static struct column *copy_columns(struct arena *arena, const struct table *t)
 	for (size_t i = 0; i < t->n_columns; i++) {
 		columns[i] = t->columns[i];
 		if (!copy_bytes(arena, &columns[i].name) ||
-		    !copy_bytes(arena, &columns[i].type))
+		    !copy_bytes(arena, &columns[i].type) ||
+		    (columns[i].charset.len > 0 &&
+		     !copy_bytes(arena, &columns[i].charset)))
 			return NULL;
 	}
 	return columns;

@@ -50,6 +50,9 @@ struct column {
 	/* MySQL: text of a collation that takes letters for equal which differ in
 	 * more than case and accents, as some languages do. */
 	bool own_letters;
+	/* MySQL: its character set, if UTF-8 may not identify its values; see
+	 * undo/mysql_text.h. Else empty, as in all records up to 0.3.0. */
+	struct bytes charset;
 };
 
 struct table {

@@ -1,4 +1,5 @@
 #include "rm-agent/db/catalog_build.h"
+#include "rm-agent/db/encoding.h"
 #include "rm-agent/db/value_rule.h"
 
 #include <strings.h>
@@ -309,6 +310,8 @@ static int load(struct db *db, struct bytes schema, struct bytes name,
 		rc = finish(&b);
 	if (rc == OK && !shape_only)
 		rc = value_rules_load(&b);
+	if (rc == OK && !shape_only)
+		rc = encoding_load(&b);
 	if (rc == OK)
 		*out = result;
 	return rc;

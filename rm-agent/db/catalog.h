@@ -203,6 +203,9 @@ struct catalog_table {
 	bool skips_unchanged;
 	/* No key: rows can be inserted, but not found again to change them. */
 	bool keyless;
+	/* A condition over a column, %C, that is true if UTF-8 would not restore its
+	 * value; empty: never. See encoding.h. */
+	struct bytes lossy;
 	bool row_security; /* PostgreSQL: some users see some rows only */
 	/* PostgreSQL: an INSERT cannot return system columns of it. */
 	bool partitioned;

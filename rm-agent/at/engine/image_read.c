@@ -5,6 +5,8 @@
 #include "rm-agent/at/wrap.h"
 
 #include "base/hash.h"
+#include "undo/mysql_text.h"
+#include "undo/quote.h"
 
 struct seen {
 	struct map_node node;
@@ -118,6 +120,38 @@ static void retag_image(const struct target *t, const struct db_result *r,
 	}
 }
 
+static int refuse_too_long(struct treaty_at *at, const struct table *t,
+			   const struct db_result *r, size_t from)
+{
+	for (size_t c = 0; c < t->n_columns; c++)
+		for (size_t i = 0; t->columns[c].charset.len && i < r->n_rows;
+		     i++)
+			if (mysql_text_is_too_long(&t->columns[c],
+						   db_value(r, i, from + c)))
+				return at_fail(
+					at, E_UNSUPPORTED,
+					"refused: a value of column %.*s does not convert to UTF-8, and its bytes are too long for an image; raise max_allowed_packet",
+					(int)t->columns[c].name.len,
+					(const char *)t->columns[c].name.data);
+	return OK;
+}
+
+static int refuse_lossy(struct treaty_at *at, const struct target *t,
+			const struct db_result *r, size_t from)
+{
+	for (size_t i = 0; t->cat.lossy.len > 0 && i < r->n_rows; i++) {
+		struct value column = db_value(r, i, from + t->n_select - 1);
+
+		if (column.type != VALUE_NULL)
+			return at_fail(
+				at, E_UNSUPPORTED,
+				"refused: a value of column %.*s does not survive the conversion to UTF-8 and back; correct it outside global transactions, or convert the database to UTF-8",
+				(int)column.data.len,
+				(const char *)column.data.data);
+	}
+	return OK;
+}
+
 /* The image's columns begin at `from`. */
 static int read_rows(struct treaty_at *at, const struct target *t,
 		     const struct db_result *r, size_t from, struct image *img)
@@ -135,6 +169,11 @@ static int read_rows(struct treaty_at *at, const struct target *t,
 			       "allows %u",
 			       r->n_rows, at->opt.rows_max);
 	retag_image(t, r, from);
+	rc = refuse_too_long(at, t->table, r, from);
+	if (rc == OK)
+		rc = refuse_lossy(at, t, r, from);
+	if (rc != OK)
+		return rc;
 	img->n_more = t->n_more;
 	rc = map_init(&seen, at->mem);
 	for (size_t i = 0; rc == OK && i < r->n_rows; i++)
@@ -218,6 +257,27 @@ static int again_stmt(struct treaty_at *at, const struct target *t,
 	return OK;
 }
 
+/* The same for keys that no parameter can express; see undo/mysql_text.h. */
+static int pinned_stmt(struct treaty_at *at, const struct target *t,
+		       const struct image *of, struct arena *arena,
+		       struct db_stmt *out)
+{
+	struct buf sql;
+
+	buf_init(&sql, &arena->as_mem);
+	buf_put_text(&sql, "SELECT ");
+	image_sql_list(&sql, t, BYTES(""));
+	buf_put_text(&sql, " FROM ");
+	quote_table(&sql, DIALECT_MYSQL, t->table->schema, t->table->name);
+	buf_put_text(&sql, " WHERE ");
+	image_sql_pin(&sql, of, t, BYTES(""));
+	buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
+	if (buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory for an image");
+	*out = (struct db_stmt){ .sql = buf_bytes(&sql) };
+	return OK;
+}
+
 #define SKIP_LOCKED_SINCE 100600 /* MariaDB */
 
 int image_read_one(struct treaty_at *at, const struct target *t,
@@ -257,10 +317,16 @@ int image_read_again(struct treaty_at *at, const struct target *t,
 
 	for (size_t from = 0; rc == OK && from < of->n_rows;) {
 		size_t n = of->n_rows - from;
+		struct image part = *of;
 		struct db_stmt stmt;
 
 		n = n > KEYS_AT_ONCE ? KEYS_AT_ONCE : n;
-		rc = again_stmt(at, t, of, from, n, img->arena, &stmt);
+		part.rows += from;
+		part.n_rows = n;
+		rc = mysql_text_in_keys(&part)
+			     ? pinned_stmt(at, t, &part, img->arena, &stmt)
+			     : again_stmt(at, t, of, from, n, img->arena,
+					  &stmt);
 		if (rc == OK)
 			rc = image_read(at, &stmt, t, img);
 		from += n;

@@ -1,6 +1,8 @@
 #include "rm-agent/at/engine/image_sql.h"
 
 #include "base/hex.h"
+#include "base/utf8.h"
+#include "undo/mysql_text.h"
 #include "undo/quote.h"
 
 struct bytes image_sql_qualifier(const struct image_source *s)
@@ -58,6 +60,18 @@ void image_sql_list(struct buf *out, const struct target *t, struct bytes q)
 		put_spelled(out, t, t->more[i], t->cat.columns[t->more[i]].lock,
 			    q);
 	}
+	if (t->cat.lossy.len == 0)
+		return;
+	buf_put_text(out, ", CASE");
+	for (size_t i = 0; i < table->n_columns; i++) {
+		buf_put_text(out, " WHEN ");
+		put_spelled(out, t, i, t->cat.lossy, q);
+		buf_put_text(out, " THEN ");
+		image_sql_literal(
+			out, table->dialect,
+			(struct value){ VALUE_TEXT, table->columns[i].name });
+	}
+	buf_put_text(out, " END");
 }
 
 static int copy(struct buf *out, struct sql_binds *binds,
@@ -186,6 +200,7 @@ struct key_rows {
 	struct bytes qualifier;
 	const struct image *literals; /* NULL: the values are parameters */
 	size_t n;
+	bool stored; /* see mysql_text_in_keys(); a list would mix types */
 };
 
 /* Key column k of a row, spelled as the catalog wants it. */
@@ -195,6 +210,15 @@ static void put_key_value(struct buf *out, const struct key_rows *rows,
 	const struct table *t = rows->target->table;
 	struct buf name, value;
 
+	if (rows->literals && t->dialect == DIALECT_MYSQL) {
+		struct bytes stored = mysql_text_literal(
+			row_key(t, &rows->literals->rows[row], k));
+
+		if (stored.len > 0) {
+			buf_put(out, stored);
+			return;
+		}
+	}
 	buf_init(&name, out->mem);
 	buf_init(&value, out->mem);
 	put_column(&name, t->dialect, rows->qualifier,
@@ -273,7 +297,7 @@ static void put_key_rows(struct buf *out, const struct key_rows *rows,
 		put_key_row(out, rows, first);
 		return;
 	}
-	if (n <= GROUP_MAX && key_fits_list(t)) {
+	if (n <= GROUP_MAX && key_fits_list(t) && !rows->stored) {
 		put_column(out, t->dialect, rows->qualifier,
 			   t->columns[t->key[0]].name);
 		for (size_t i = 0; i < n; i++) {
@@ -356,6 +380,20 @@ static void put_pg_literal(struct buf *out, struct value v)
 	buf_put_char(out, '\'');
 }
 
+/* A cast of bytes would read them in the database's encoding, which may be UTF-16. */
+static void put_sqlite_text(struct buf *out, struct bytes text)
+{
+	buf_put_text(out, "('");
+	for (size_t i = 0; i < text.len; i++)
+		if (text.data[i] == '\0')
+			buf_put_text(out, "' || char(0) || '");
+		else if (text.data[i] == '\'')
+			buf_put_text(out, "''");
+		else
+			buf_put_u8(out, text.data[i]);
+	buf_put_text(out, "')");
+}
+
 static void put_other_literal(struct buf *out, enum dialect dialect,
 			      struct value v)
 {
@@ -366,6 +404,8 @@ static void put_other_literal(struct buf *out, enum dialect dialect,
 		buf_put_text(out, "X'");
 		hex_put(out, v.data);
 		buf_put_char(out, '\'');
+	} else if (dialect == DIALECT_SQLITE && utf8_valid(v.data)) {
+		put_sqlite_text(out, v.data);
 	} else if (dialect == DIALECT_SQLITE) {
 		buf_put_text(out, "CAST(X'");
 		hex_put(out, v.data);
@@ -390,7 +430,8 @@ void image_sql_literal(struct buf *out, enum dialect dialect, struct value v)
 void image_sql_pin(struct buf *out, const struct image *img,
 		   const struct target *t, struct bytes q)
 {
-	const struct key_rows rows = { t, q, img, img->n_rows };
+	const struct key_rows rows = { t, q, img, img->n_rows,
+				       mysql_text_in_keys(img) };
 
 	if (rows.n == 0)
 		buf_put_text(out, "1 = 0");

@@ -131,6 +131,8 @@ static int describe_select(struct target *t)
 			t->as[t->n_select++] = VALUE_NULL;
 			t->more[t->n_more++] = i;
 		}
+	if (t->cat.lossy.len > 0)
+		t->as[t->n_select++] = VALUE_NULL;
 	return OK;
 }
 

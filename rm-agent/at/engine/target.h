@@ -37,7 +37,8 @@ struct target {
 	struct catalog_table cat;
 	const struct table *table; /* cat.table */
 	/* Of an image's select list: the columns, then a lock text for each key
-	 * column that folds, then those of the columns `more`. */
+	 * column that folds, then those of the columns `more`; with cat.lossy, last,
+	 * the name of a column that meets it, or NULL. */
 	enum value_type *as;
 	size_t n_select;
 	size_t *more; /* others that constraints are about; see image.n_more */

@@ -13,6 +13,7 @@
 #include "rm-agent/at/verify/changed.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
+#include "undo/mysql_text.h"
 
 #include <strings.h>
 
@@ -109,7 +110,7 @@ static int run_and_read(struct work *w, struct bytes text)
 	int rc = OK;
 
 	if (w->run->takes_behind && !w->st->returning.len &&
-	    w->before.n_rows == 1) {
+	    w->before.n_rows == 1 && !mysql_text_in_keys(&w->before)) {
 		if (w->st->kind == SQL_UPDATE)
 			rc = home_join(w->at, w->tx, &w->join);
 		if (rc == OK)

@@ -1,6 +1,7 @@
 #include "rm-agent/at/resource/undoing.h"
 
 #include "rm-agent/at/resource/migration.h"
+#include "rm-agent/db/encoding.h"
 
 /*
  * The coordinator's command for one branch. Rollback, in one transaction on a
@@ -540,7 +541,9 @@ int undoing_write(struct undoing *u)
 	if (rc == OK)
 		rc = undoing_check_hidden(u);
 	/* An operator may want other values. */
-	if (rc == OK && (u->lax || u->record.sets || u->migrated) &&
+	if (rc == OK &&
+	    (u->lax || u->record.sets || u->migrated ||
+	     u->record.stored_text) &&
 	    u->command->resolution == RESOLVE_NONE)
 		rc = see_that_all_is_back(u);
 	return rc;
@@ -612,7 +615,8 @@ int undoing_once(struct undoing *u, int (*work)(struct undoing *u))
 		rc = db_begin(u->db);
 	if (rc != OK)
 		return undoing_retry(u, rc, "beginning");
-	rc = work(u);
+	rc = encoding_accept_bytes(u->db);
+	rc = rc == OK ? work(u) : undoing_retry(u, rc, "beginning");
 	if (rc == OK) {
 		rc = db_commit(u->db);
 		if (rc == OK)

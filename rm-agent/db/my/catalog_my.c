@@ -1,6 +1,7 @@
 #include "rm-agent/db/my/catalog_my.h"
 
 #include "undo/mysql_json.h"
+#include "undo/mysql_text.h"
 #include "undo/quote.h"
 
 #include "base/hex.h"
@@ -193,8 +194,6 @@ static int judge_rights(struct build *b)
 
 enum spelling {
 	PLAIN,
-	STRING,   /* any character set */
-	CHAR,     /* padded under PAD_CHAR_TO_FULL_LENGTH */
 	BITS,     /* a text would be taken as bytes */
 	INSTANT,  /* TIMESTAMP: in the session's zone otherwise */
 	DOCUMENT, /* JSON of MySQL */
@@ -215,14 +214,14 @@ static const struct type {
 	{ "float", VALUE_FLOAT, PLAIN },
 	{ "double", VALUE_FLOAT, PLAIN },
 	{ "bit", VALUE_BIT, BITS },
-	{ "char", VALUE_TEXT, CHAR },
-	{ "varchar", VALUE_TEXT, STRING },
-	{ "tinytext", VALUE_TEXT, STRING },
-	{ "text", VALUE_TEXT, STRING },
-	{ "mediumtext", VALUE_TEXT, STRING },
-	{ "longtext", VALUE_TEXT, STRING },
-	{ "enum", VALUE_TEXT, STRING },
-	{ "set", VALUE_TEXT, STRING },
+	{ "char", VALUE_TEXT, PLAIN },
+	{ "varchar", VALUE_TEXT, PLAIN },
+	{ "tinytext", VALUE_TEXT, PLAIN },
+	{ "text", VALUE_TEXT, PLAIN },
+	{ "mediumtext", VALUE_TEXT, PLAIN },
+	{ "longtext", VALUE_TEXT, PLAIN },
+	{ "enum", VALUE_TEXT, PLAIN },
+	{ "set", VALUE_TEXT, PLAIN },
 	{ "binary", VALUE_BYTES, PLAIN },
 	{ "varbinary", VALUE_BYTES, PLAIN },
 	{ "tinyblob", VALUE_BYTES, PLAIN },
@@ -247,19 +246,6 @@ static const struct type {
 	{ "inet4", VALUE_OTHER, PLAIN },
 	{ "inet6", VALUE_OTHER, PLAIN },
 };
-
-/* Some characters of these have two codes, so text would not come back as the
- * bytes it was. */
-static bool is_lossy(struct value charset)
-{
-	static const char *const names[] = { "sjis", "cp932", "ujis", "eucjpms",
-					     "big5" };
-
-	for (size_t i = 0; i < ARRAY_LEN(names); i++)
-		if (value_is(charset, names[i]))
-			return true;
-	return false;
-}
 
 /* Text leaves as bytes of UTF-8: nothing converts those on the way. */
 #define AS_UTF8(text) "CAST(CONVERT(" text " USING utf8mb4) AS BINARY)"
@@ -294,12 +280,6 @@ static void spell(struct build *b, struct catalog_column *s, struct type t,
 		s->param = BYTES(EMPTY_STAYS("X''"));
 	switch (t.spelling) {
 	case PLAIN:
-		break;
-	case STRING:
-		s->read = BYTES(AS_UTF8("%C"));
-		break;
-	case CHAR:
-		s->read = BYTES(AS_UTF8(UNPADDED));
 		break;
 	case DOCUMENT:
 		s->read = bytes_of(mysql_json_read);
@@ -397,16 +377,6 @@ static void read_column(struct build *b, const struct db_result *r, size_t i)
 		if (value_is(db_value(r, i, 2), types[k].name))
 			t = types[k];
 	judge_column(b, r, i, *t.name != '\0');
-	if (is_lossy(db_value(r, i, 5)))
-		build_remedy(
-			b,
-			build_reason(
-				b, CATALOG_WHY_COLUMN, ON_ALL,
-				"column %.*s has character set %.*s, whose text "
-				"does not survive a round trip",
-				TEXT(db_value(r, i, 0)),
-				TEXT(db_value(r, i, 5))),
-			"use utf8mb4");
 	b->columns[i] = (struct column){
 		.name = db_value(r, i, 0).data,
 		.type = db_value(r, i, 1).data,
@@ -643,6 +613,29 @@ static void spell_locks(struct build *b, const struct db_result *columns)
 	}
 }
 
+/* Runs after choose_key(), because an ENUM is read differently in a key. */
+static int spell_texts(struct build *b, const struct db_result *columns)
+{
+	for (size_t i = 0; i < b->table->n_columns; i++) {
+		struct bytes charset = db_value(columns, i, 5).data;
+		struct column *c = &b->columns[i];
+		struct buf sql;
+
+		if (c->class != VALUE_TEXT)
+			continue;
+		if (charset.len == 0) /* MySQL shows none for a binary ENUM */
+			charset = BYTES("binary");
+		if (mysql_text_needs_check(c->type, charset))
+			c->charset = charset;
+		buf_init(&sql, &b->arena->as_mem);
+		mysql_text_put_read(&sql, c, "%C");
+		if (buf_error(&sql) != OK)
+			return E_NOMEM;
+		b->spelled[i].read = buf_bytes(&sql);
+	}
+	return OK;
+}
+
 /* A temporary table, or none at all. */
 static int load_unlisted(struct build *b, struct bytes schema,
 			 struct bytes name)
@@ -676,6 +669,8 @@ static int load_columns(struct build *b, const struct bytes names[2],
 	rc = build_query(b, about_keys, names, 2, &keys);
 	if (rc == OK)
 		rc = choose_key(b, &columns, &keys);
+	if (rc == OK)
+		rc = spell_texts(b, &columns);
 	if (rc == OK && !b->shape_only)
 		rc = judge_generated_key(b, &keys);
 	if (rc == OK && !b->shape_only)

@@ -129,6 +129,10 @@ static int load_table(struct translator *x, struct bytes json,
 			   TEXT_OF(json));
 		return E_UNSUPPORTED;
 	}
+	/* Seata's images hold plain text, so the rows must be read that way. */
+	for (size_t i = 0; i < loaded.table->n_columns; i++)
+		((struct column *)(uintptr_t)loaded.table->columns)[i].charset =
+			BYTES("");
 	*out = loaded.table;
 	return OK;
 }

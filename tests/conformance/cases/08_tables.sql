@@ -234,11 +234,6 @@ UPDATE versioned SET v = 2
 -- expect: refused, update, mysql.help_topic, url
 -- because: refused: the table's engine Aria has no transactions; use ALTER TABLE … ENGINE = InnoDB; the target is a system table; write to ordinary tables, or use TCC
 UPDATE mysql.help_topic SET url = 'x'
--- case: with a character set that loses bytes
--- on: mariadb
--- expect: refused, update, big5, v
--- because: refused: column v has character set big5, whose text does not survive a round trip; use utf8mb4
-UPDATE big5 SET v = 'z'
 -- case: virtual
 -- on: sqlite
 -- expect: refused, insert, words, w

@@ -73,7 +73,6 @@ CREATE TABLE myisam (id int PRIMARY KEY, v int) ENGINE = MyISAM;
 CREATE TABLE versioned (id int PRIMARY KEY, v int) WITH SYSTEM VERSIONING;
 CREATE TABLE prefix_key (id int PRIMARY KEY, v varchar(40), UNIQUE (v(2)));
 CREATE TABLE hidden (id int PRIMARY KEY, v int, h int INVISIBLE DEFAULT 5);
-CREATE TABLE big5 (id int PRIMARY KEY, v varchar(20) CHARACTER SET big5);
 CREATE TABLE price (id int PRIMARY KEY, p decimal(9,2) UNIQUE, v int);
 CREATE TABLE key_latin (a int, b varchar(9) CHARACTER SET latin1, v int, PRIMARY KEY (a, b));
 CREATE TABLE src (id int PRIMARY KEY, code varchar(20), n int);
@@ -321,9 +320,6 @@ INSERT INTO prefix_key VALUES (1, 'ann'), (2, 'bob');
 DELETE FROM hidden;
 INSERT INTO hidden (id, v, h) VALUES (1, 1, 1), (2, 2, 2);
 
--- fill: test.big5
-DELETE FROM big5;
-INSERT INTO big5 VALUES (1, 'x');
 
 -- sequences:
 CREATE TABLE sequences_at_start (name varchar(64) COLLATE utf8mb4_general_ci PRIMARY KEY, next bigint) ENGINE = MEMORY;

@@ -427,9 +427,6 @@ static void test_mariadb_refuses_what_it_cannot_undo(void **state)
 	run(db, "CREATE TABLE hidden (id INT PRIMARY KEY)");
 	run(db, "CREATE TEMPORARY TABLE hidden (id INT PRIMARY KEY)");
 	refused(db, "hidden", "temporary");
-	run(db, "CREATE TABLE jp (id INT PRIMARY KEY,"
-		" v VARCHAR(9) CHARACTER SET sjis)");
-	refused(db, "jp", "sjis");
 	run(db, "CREATE SEQUENCE sq");
 	refused(db, "sq", "not a table");
 	db_free(db);

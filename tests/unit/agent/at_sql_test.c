@@ -177,7 +177,7 @@ static void test_a_literal_has_no_second_meaning(void **state)
 	assert_string_equal(buf_text(&out), "_utf8mb4 X'275c273b2d2d'");
 	buf_clear(&out);
 	image_sql_literal(&out, DIALECT_SQLITE, nasty);
-	assert_string_equal(buf_text(&out), "CAST(X'275c273b2d2d' AS TEXT)");
+	assert_string_equal(buf_text(&out), "('''\\'';--')");
 	buf_clear(&out);
 	image_sql_literal(&out, DIALECT_POSTGRES, bytes);
 	assert_string_equal(buf_text(&out), "decode('00ff', 'hex')");

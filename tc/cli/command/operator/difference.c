@@ -6,7 +6,8 @@
 
 #define VALUE_MAX 400 /* bytes of one value that are shown */
 
-/* As undo/image.h writes values: null, a string, {"base64"}, {"type","text"} */
+/* As undo/image.h writes values: null, a string, {"base64"}, {"type","text"},
+ * {"text","stored"} */
 static void put_value(struct buf *out, const cJSON *value)
 {
 	struct bytes text = bytes_of(cJSON_GetStringValue(value));
@@ -25,9 +26,15 @@ static void put_value(struct buf *out, const cJSON *value)
 		len = text.len;
 		buf_put_text(out, "base64:");
 	} else if (json_member(value, "text")) {
+		struct bytes note = json_string(
+			value,
+			json_member(value, "stored") ? "stored" : "type");
+		bool cut = note.len > VALUE_MAX;
+
 		buf_put_char(out, '(');
-		buf_put(out, json_string(value, "type"));
-		buf_put_text(out, ") ");
+		buf_put(out, (struct bytes){ note.data,
+					     cut ? VALUE_MAX : note.len });
+		buf_put_text(out, cut ? "\xe2\x80\xa6) " : ") ");
 		text = json_string(value, "text");
 		len = text.len;
 	}

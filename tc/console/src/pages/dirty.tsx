@@ -17,14 +17,14 @@ export function differenceOf(detail: Json): Difference | null {
 	return detail as unknown as Difference;
 }
 
-/* As undo/image.h writes values: null, text, {"base64"}, {"type","text"}. */
+/* As undo/image.h writes values: null, text, {"base64"}, {"type","text"}, {"text","stored"}. */
 export function valueText(value: Json | undefined): string {
 	if (value === undefined) return '–';
 	if (value === null) return 'NULL';
 	if (typeof value === 'string') return value;
 	if (typeof value === 'object' && !Array.isArray(value) && !(value instanceof Exact)) {
 		if (typeof value.base64 === 'string') return `base64:${value.base64}`;
-		if (typeof value.text === 'string') return `(${String(value.type)}) ${value.text}`;
+		if (typeof value.text === 'string') return `(${String(value.stored ?? value.type)}) ${value.text}`;
 	}
 	return printJson(value);
 }

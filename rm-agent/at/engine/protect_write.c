@@ -210,7 +210,7 @@ static int after_failure(struct work *w, int rc, struct tries *t,
 	t->n += !locks;
 	if (rc != E_AGAIN && !locks && !database_says_again(w))
 		return rc;
-	if (!may_retry(at, t) || selection_runs_once(w))
+	if (!may_retry(at, t) || (w->replay.conflict && (w->ran || !locks)))
 		return given_up(at, rc);
 	at->stats.retries++;
 	if (w->run->native || w->ran)
@@ -294,7 +294,7 @@ static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 		local_abandon(w->at);
 		return rc;
 	}
-	if (selection_runs_once(w))
+	if (w->replay.conflict)
 		return local_finish(w->at, EXPLICIT_WAIT_MS, NULL, c);
 	return w->run->unfinished ? leave_unfinished(w, c)
 				  : finish_alone(w->at, t, c);
@@ -307,7 +307,8 @@ static int write_alone(struct work *w)
 		.wait = { .at = at, .tx = w->tx, .began_ms = clock_ms() },
 		.back_off_ms = 4
 	};
-	bool one_trip = at->one_trip && !selection_runs_once(w);
+	const bool once = selection_runs_once(w);
+	bool one_trip = at->one_trip && !once;
 	const struct changes_mark mark = changes_mark(at);
 
 	for (;;) {
@@ -316,6 +317,7 @@ static int write_alone(struct work *w)
 
 		changes_restore(at, mark); /* of an earlier attempt */
 		w->ran = w->at_once = false;
+		w->replay.conflict = once ? &c : NULL;
 		at->local.n_keys = 0;
 		local_reset(at);
 		rc = home_enter(at, w->tx);

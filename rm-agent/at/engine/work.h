@@ -61,8 +61,5 @@ MUST_CHECK int work_read_before(struct work *w);
 /* Run the application's statement; see at_run.run. With .at_once what went in
  * front of it is judged first, and E_AGAIN is as if it had not run. */
 MUST_CHECK int work_run(struct work *w, struct bytes text, bool rows);
-/* The statement's text with one more condition, which says which rows are meant. */
-MUST_CHECK int work_narrowed_text(struct work *w, struct bytes condition,
-				  struct buf *out);
 
 #endif

@@ -90,8 +90,7 @@ static bool may_be_race(const struct work *w, const struct selection *s,
 	     (w->st->where.flags & SQL_HAS_CALL)))
 		return true;
 	/* The image's rows are locked, so another session can only add rows, and not
-	 * even that past InnoDB's gap locks. PostgreSQL reads 'now' as the start of the
-	 * transaction. */
+	 * even that past InnoDB's gap locks. */
 	return (!missed || w->st->limit.span.len) &&
 	       (dialect == DIALECT_POSTGRES || w->at->read_committed);
 }

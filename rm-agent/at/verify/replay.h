@@ -10,6 +10,7 @@
 
 #include "base/base.h"
 
+struct agent_conflict;
 struct work;
 
 /* Lives as long as the statement, across its attempts. Starts as all zero. */
@@ -17,6 +18,9 @@ struct replay {
 	unsigned attempts;
 	bool saved;  /* the variables have copies in the session */
 	bool frozen; /* the engine has set `timestamp` */
+	/* Set in autocommit if selection_runs_once(): receives the holder of a row that
+	 * selection_read() finds locked before the statement has had any effect. */
+	struct agent_conflict *conflict;
 	/* The last mismatch with the image, and how many attempts in a row had it. */
 	uint64_t mismatch;
 	unsigned n_mismatches;

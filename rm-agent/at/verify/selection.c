@@ -206,7 +206,6 @@ static int undo_image_query(struct work *w)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	stmt.sql = buf_bytes(&sql);
 	image_init(&w->before, w->arena, t);
-	w->target->checked = 0;
 	rc = image_read(w->at, &stmt, w->target, &w->before);
 	return rc == OK ? work_check_target(w) : rc;
 }
@@ -220,17 +219,43 @@ static int release_savepoint(struct work *w, struct selection *s, int rc)
 		return rc;
 	s->saved = false;
 	/* A statement that fails takes the writes of its functions with it. */
-	if (rc != OK) {
+	if (rc != OK)
 		released = db_rollback_to(db, SAVEPOINT);
-		if (w->target)
-			w->target->checked = 0;
-	}
 	if (released == OK)
 		released = db_release(db, SAVEPOINT);
 	if (released == OK)
 		return rc;
 	w->at->local.failed = true;
 	return at_fail_db(w->at, released, "releasing a savepoint");
+}
+
+/* A statement that cannot run again must learn of a global lock while it can still give
+ * up its rows and wait. */
+static int check_global_locks(struct work *w)
+{
+	struct record *record = &w->at->local.record;
+	int rc = record_add(record, ITEM_UPDATE, &w->before, &w->before);
+
+	if (rc != OK)
+		return at_fail(w->at, rc, "no undo record");
+	rc = local_check(w->at, w->tx, w->replay.conflict);
+	record_truncate(record, w->n_items);
+	return rc;
+}
+
+/* Whether the image has fewer rows than LIMIT allows, so that no tie was broken. */
+static bool is_below_limit(const struct work *w)
+{
+	const struct sql_expr *limit = &w->st->limit;
+	struct bytes digits =
+		limit->simple == SQL_NUMBER ? limit->text : BYTES("");
+	size_t n = 0;
+
+	if (limit->simple == SQL_PARAM && limit->param < w->run->n_params)
+		digits = w->run->params[limit->param].data;
+	for (size_t i = 0; i < digits.len && n <= w->before.n_rows; i++)
+		n = n * 10 + (size_t)(digits.data[i] - '0');
+	return w->before.n_rows < n;
 }
 
 int selection_read(struct work *w, struct selection *s)
@@ -258,10 +283,10 @@ int selection_read(struct work *w, struct selection *s)
 	if (rc != OK)
 		return rc;
 	/* Only the write can report those warnings, or make errors of them. And where gap
-	 * locks keep an empty selection empty, it needs no pin. */
+	 * locks keep new rows out, only a tie needs the pin. */
 	if (at->dialect == DIALECT_MYSQL &&
 	    (image_query_warned(w) ||
-	     (w->before.n_rows == 0 && s->form == SELECTION_PINNED &&
+	     (s->form == SELECTION_PINNED && is_below_limit(w) &&
 	      !at->read_committed)))
 		s->form = SELECTION_AS_WRITTEN;
 	rc = refuse_second_effect(w, s);
@@ -271,6 +296,9 @@ int selection_read(struct work *w, struct selection *s)
 		rc = replay_rewind(w);
 	if (rc == OK && s->saved && s->form != SELECTION_BY_KEY)
 		rc = undo_image_query(w);
+	if (rc == OK && w->replay.conflict && w->tx && !with_is_part(w) &&
+	    !(s->traits & SQL_IRREVERSIBLE))
+		rc = check_global_locks(w);
 	return with_is_part(w) ? release_savepoint(w, s, rc) : rc;
 }
 

@@ -332,6 +332,7 @@ static void test_as_many_other_rows_are_a_conflict_on_mysql(void **state)
 	static const char *const writes[] = {
 		"UPDATE t SET s = 'z' WHERE n = (SELECT max(x) FROM o)",
 		"DELETE FROM t WHERE n = (SELECT max(x) FROM o)",
+		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o) LIMIT 9",
 	};
 	struct at_world w;
 
@@ -469,27 +470,26 @@ static void test_a_retry_repeats_no_side_effect(void **state)
 		world_exec(&w, "UPDATE t SET n = 11 WHERE id = 1", OK);
 		tx = at_desk_begin(&w.desk);
 		if (which == PG) {
-			world_exec(&w,
-				   "UPDATE t SET n = nextval('q') WHERE id = 1",
-				   E_TIMEOUT);
-			assert_int_equal(w.at->stats.retries, 0);
-			assert_int_equal(world_count(&w, "SELECT nextval('q')"),
-					 2);
-			assert_int_equal(at_desk_commit(&w.desk, holder.tx), 0);
-		} else {
-			world_exec(&w, "SET @i = 0", OK);
-			assert_int_equal(pthread_create(&committer, NULL,
-							commit_when_awaited,
-							&holder),
-					 0);
 			world_exec(
 				&w,
-				"UPDATE t SET n = (@i := @i + 1) WHERE id = 1",
-				OK);
-			assert_int_equal(pthread_join(committer, NULL), 0);
-			assert_int_not_equal(w.at->stats.retries, 0);
-			assert_int_equal(world_sum(&w), 51);
+				"UPDATE t SET n = 0 WHERE id = (SELECT nextval('q'))",
+				E_TIMEOUT);
+			assert_int_equal(w.at->stats.retries, 0);
+		} else {
+			world_exec(&w, "SET @i = 1", OK);
 		}
+		assert_int_equal(pthread_create(&committer, NULL,
+						commit_when_awaited, &holder),
+				 0);
+		world_exec(
+			&w,
+			which == PG
+				? "UPDATE t SET n = nextval('q') WHERE id = 1"
+				: "UPDATE t SET n = (@i := @i + 1) WHERE id = 1",
+			OK);
+		assert_int_equal(pthread_join(committer, NULL), 0);
+		assert_int_not_equal(w.at->stats.retries, 0);
+		assert_int_equal(world_sum(&w), 52);
 		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 		assert_int_equal(world_sum(&w), 61);
 		world_close(&w);

@@ -37,6 +37,11 @@ struct pg_connection {
 	bool intervened; /* the proxy has answered a request of this group, or synced */
 	bool in_batch; /* the engine may hold this group's implicit transaction */
 	bool owes_ready; /* the group ends when the session is at rest */
+	/* A block was open when the session was last at rest. Under an xid, the client
+	 * begins and ends blocks only then. */
+	bool in_block;
+	unsigned reads; /* of this group; see at_gate_take_reads() */
+	bool check_due; /* a portal was bound or run since the last check of them */
 	bool closing;
 	bool trip_is_new; /* see pg_trip_begin() */
 	/* A Parse whose Bind is next. It is not sent if the engine runs both. */

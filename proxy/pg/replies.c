@@ -80,6 +80,25 @@ void pg_apply_events(struct pg_connection *c, unsigned events)
 		at_gate_idle(c->s->gate);
 }
 
+/* If the error is that of at_gate_read_check(), sends the refusal in its place. */
+static bool send_audit_refusal(struct pg_connection *c,
+			       const struct pg_message *error)
+{
+	struct buf text;
+	bool refused;
+
+	buf_init(&text, &mem_heap);
+	refused = at_gate_engine(c->s->gate) &&
+		  audit_put_refusal(&text, pg_find_field(error->body, 'M'));
+	if (refused) {
+		session_count(c->s, COUNT_REFUSED);
+		pg_put_error(&c->s->client.out, "ERROR", "0A000",
+			     buf_bytes(&text));
+	}
+	buf_fini(&text);
+	return refused;
+}
+
 /* Adjacent replies for the client are copied in one piece. Rows need not be whole, so
  * their size is not limited. */
 void pg_copy_replies(struct pg_connection *c)
@@ -100,13 +119,21 @@ void pg_copy_replies(struct pg_connection *c)
 			c->closing |= framing == PG_FRAME_BAD;
 			if (framing != PG_FRAME_WHOLE &&
 			    (framing != PG_FRAME_PARTIAL || m.type == 'S' ||
-			     pg_tracker_needs_body(m.type)))
+			     m.type == 'E' || pg_tracker_needs_body(m.type)))
 				break;
 			if (m.type == 'S')
 				pg_note_report(c, &m);
 			events = pg_tracker_received(&c->tracker, &m);
 			if (m.type == 'Z' || (events & PG_RESET))
 				pg_apply_events(c, events);
+			if (m.type == 'E' && (events & PG_FOR_CLIENT)) {
+				buf_put(&s->client.out,
+					(struct bytes){ input.data + copied,
+							at - copied });
+				copied = at;
+				if (send_audit_refusal(c, &m))
+					events = 0;
+			}
 			c->server_left = m.size;
 			c->server_part_hidden = !(events & PG_FOR_CLIENT);
 		}

@@ -18,6 +18,46 @@ void pg_count_statement(struct pg_connection *c)
 							  : COUNT_PASSED);
 }
 
+/* ---- reads in autocommit ---- */
+
+/* Whether this group has reads that the server must check before it commits. If so,
+ * *sql is the check. */
+static bool reads_need_check(struct pg_connection *c, struct bytes *sql)
+{
+	c->reads |= at_gate_take_reads(c->s->gate);
+	return c->reads == AT_READS_UNCHECKED && !c->in_batch &&
+	       !c->tracker.skipping &&
+	       pg_has_memory(c, at_gate_read_check(c->s->gate, sql));
+}
+
+/* Extended protocol: the check joins the group's implicit transaction. */
+static void check_portals(struct pg_connection *c)
+{
+	struct bytes sql;
+
+	if (c->check_due && reads_need_check(c, &sql))
+		(void)pg_has_memory(c, pg_tracker_run_hidden(&c->tracker,
+							     &c->s->server.out,
+							     sql));
+	c->check_due = false;
+}
+
+static void send_own_query(struct pg_connection *c, struct bytes sql,
+			   bool hidden)
+{
+	const struct pg_sent sent = { .type = 'Q',
+				      .own = true,
+				      .hidden = hidden };
+	struct buf *out = &c->s->server.out;
+	size_t begun;
+
+	if (!pg_has_memory(c, pg_tracker_sent(&c->tracker, sent)))
+		return;
+	begun = pg_begin(out, 'Q');
+	pg_put_string(out, sql);
+	pg_end(out, begun);
+}
+
 /* ---- what becomes of a request ---- */
 
 enum pg_step pg_consume(struct pg_connection *c, const struct pg_message *m)
@@ -30,6 +70,7 @@ enum pg_step pg_forward(struct pg_connection *c, const struct pg_message *m,
 			struct pg_sent sent)
 {
 	sent.type = m->type;
+	c->check_due |= m->type == 'B' || m->type == 'E';
 	if (pg_has_memory(c, pg_tracker_sent(&c->tracker, sent)))
 		buf_put(&c->s->server.out, pg_message_bytes(m));
 	return pg_consume(c, m);
@@ -154,8 +195,10 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		pg_send_error(c, "0A000", PG_FETCH_REFUSED);
 		return true;
 	}
-	if (judged && !pg_at_rest(c))
+	if (judged && !pg_at_rest(c)) {
+		at_gate_in_block(gate, c->in_block);
 		return at_gate_passes(gate, scope, sql);
+	}
 	if (judged && c->tracker.implicit)
 		at_gate_implicit(gate);
 	*route = at_gate_route(gate, scope, sql);
@@ -215,6 +258,8 @@ static enum pg_step forward_query(struct pg_connection *c,
 	struct pg_names *names = &c->tracker.names;
 	struct pg_sent sent = { .hidden = c->in_batch || c->tracker.implicit };
 	enum pg_step step;
+	struct bytes check;
+	const bool checks = !sent.hidden && reads_need_check(c, &check);
 
 	if (effect->block != PG_BLOCK_SAME || effect->resets ||
 	    effect->deallocates[0]) {
@@ -229,7 +274,16 @@ static enum pg_step forward_query(struct pg_connection *c,
 	c->intervened = c->resting = c->owes_ready = sent.hidden;
 	pg_count_statement(c);
 	pg_note_chain(c, effect);
+	/* A Query commits by itself, so it needs a block. Nothing waits for a reply: if
+	 * the block fails, its COMMIT rolls it back. */
+	if (checks)
+		send_own_query(c, BYTES("BEGIN"), true);
+	sent.hidden |= checks;
 	step = pg_forward(c, m, sent);
+	if (checks) {
+		send_own_query(c, check, true);
+		send_own_query(c, BYTES("COMMIT"), false);
+	}
 	pg_statement_release(sent.statement);
 	return step;
 }
@@ -285,6 +339,7 @@ static enum pg_step handle_sync(struct pg_connection *c,
 {
 	if (c->tracker.copy_in)
 		return pg_forward(c, m, (struct pg_sent){ 0 });
+	check_portals(c);
 	if (c->in_batch || c->tracker.implicit ||
 	    (c->intervened && pg_at_rest(c))) {
 		if (!pg_at_rest(c))
@@ -309,8 +364,8 @@ static bool xid_is_pending(const struct pg_connection *c)
 		(xid->once && (t->n_groups > 0 || t->block == PG_BLOCK_ENDS)));
 }
 
-enum pg_step pg_handle_request(struct pg_connection *c,
-			       const struct pg_message *m)
+static enum pg_step dispatch_request(struct pg_connection *c,
+				     const struct pg_message *m)
 {
 	switch (m->type) {
 	case 'X': /* the server still answers what came before */
@@ -364,4 +419,23 @@ enum pg_step pg_handle_request(struct pg_connection *c,
 	session_count(c->s, COUNT_PROTOCOL_ERRORS);
 	pg_send_fatal(c, "08P01", "invalid frontend message type");
 	return PG_STEP_DONE;
+}
+
+enum pg_step pg_handle_request(struct pg_connection *c,
+			       const struct pg_message *m)
+{
+	enum pg_step step;
+
+	if (pg_at_rest(c))
+		c->in_block = c->tracker.status != 'I';
+	step = dispatch_request(c, m);
+	/* The engine may take the transaction over, and audits only what follows. */
+	if (step == PG_STEP_REST)
+		check_portals(c);
+	if (step == PG_STEP_DONE && (m->type == 'S' || m->type == 'Q')) {
+		(void)at_gate_take_reads(c->s->gate);
+		c->reads = 0;
+		c->check_due = false;
+	}
+	return step;
 }

@@ -123,6 +123,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 		rc = targets_init(&at->targets, at->mem);
 	if (rc == OK)
 		rc = trust_init(&at->trust, at->mem);
+	at->trust.used = &at->local.audit.waived;
 	if (rc == OK)
 		rc = changes_init(at);
 	if (rc == OK)

@@ -178,6 +178,12 @@ static int send_hidden(struct pg_tracker *t, struct buf *out, struct bytes sql,
 	return rc;
 }
 
+int pg_tracker_run_hidden(struct pg_tracker *t, struct buf *out,
+			  struct bytes sql)
+{
+	return send_hidden(t, out, sql, false);
+}
+
 int pg_tracker_rest(struct pg_tracker *t, struct buf *out)
 {
 	int rc = OK;
@@ -334,6 +340,10 @@ static unsigned note_reply(struct pg_tracker *t, struct pg_sent *r,
 	unsigned events = PG_FOR_CLIENT;
 	struct bytes tag;
 
+	/* In a failed block, the client has had its error already. */
+	if (r->own && (m->type == 'T' || m->type == 'C' ||
+		       (m->type == 'E' && t->status == 'E')))
+		return 0;
 	switch (m->type) {
 	case 'E':
 		t->ran = r->failed = true;

@@ -31,6 +31,9 @@ struct pg_sent {
 	/* The client gets only its errors and run-time notices; of a Query, all but
 	 * ReadyForQuery. */
 	bool hidden;
+	/* The proxy's own Query. The client gets its errors, and its ReadyForQuery
+	 * unless it is hidden. */
+	bool own;
 	bool opens_implicit; /* the hidden BEGIN */
 	/* What Parse defines, Describe describes, or Execute or Query runs; optional. */
 	struct pg_statement *statement;
@@ -84,6 +87,10 @@ MUST_CHECK int pg_tracker_sent(struct pg_tracker *t, struct pg_sent request);
 MUST_CHECK int pg_tracker_rest(struct pg_tracker *t, struct buf *out);
 MUST_CHECK int pg_tracker_commit_implicit(struct pg_tracker *t,
 					  struct buf *out);
+
+/* The same for a statement without rows, within the current group. */
+MUST_CHECK int pg_tracker_run_hidden(struct pg_tracker *t, struct buf *out,
+				     struct bytes sql);
 
 /* What pg_tracker_received() returns. */
 enum {

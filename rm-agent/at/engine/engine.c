@@ -26,8 +26,9 @@ static bool has_failed(struct treaty_at *at)
 
 bool at_concerned(struct treaty_at *at)
 {
-	return at->local.serial || at->opt.respect_global_locks ||
-	       at->link.current(at->link.ctx) || has_failed(at);
+	return at->local.serial || at->local.audit.started ||
+	       at->opt.respect_global_locks || at->link.current(at->link.ctx) ||
+	       has_failed(at);
 }
 
 bool at_prepares(const struct treaty_at *at, struct bytes sql)
@@ -71,6 +72,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	at->local.commit_refused = false;
 	if (at->local.failed) /* it was ended bypassing Treaty */
 		local_reset(at);
+	at->local.audit.waived = false;
 	at->local.saved_outside |= glance_starts(sql, savepoint);
 	if (glance_starts(sql, ends)) {
 		local_unset(at);
@@ -221,8 +223,9 @@ static int sync_local(struct treaty_at *at)
 				       "protected; roll back the global "
 				       "transaction and look");
 		}
-		if (l->open && l->images)
+		if ((l->open && l->images) || l->audit.started)
 			local_reset(at);
+		l->audit.waived = false;
 		l->open = !db_autocommit(at->db);
 		l->wrote = l->implicit = l->saved_outside = false;
 		return OK;
@@ -313,7 +316,10 @@ static int pass(struct treaty_at *at, struct at_run *run,
 		sets = sets ||
 		       changes_session(at, script, &script->statements[i]);
 	}
-	rc = run_plain(at, run, "running the statement");
+	if (at->link.current(at->link.ctx) && audit_covers(at, script))
+		rc = audit_run_read(at, run, script);
+	else
+		rc = run_plain(at, run, "running the statement");
 	if (sets)
 		notice_setting(at, script->text);
 	return rc;
@@ -416,6 +422,7 @@ static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 		return rc;
 	}
 	run->even_failed = txn->sort == SQL_TXN_ROLLBACK_TO;
+	audit_note_rollback(at);
 	rc = run_plain(at, run, "going back to a savepoint");
 	if (rc == OK && txn->sort == SQL_TXN_ROLLBACK_TO)
 		local_rolled_back_to(at, name);
@@ -495,6 +502,7 @@ static int refuse(struct treaty_at *at, struct at_run *run,
 		LOG_WARN("unprotected statement in a global transaction",
 			 LOG_S("kind", sql_kind_name(st->kind)),
 			 LOG_S("resource", at_resource_id(at->resource)));
+		at->local.audit.waived = true;
 		return pass(at, run, script);
 	}
 	return at_fail_statement(at, script, st);
@@ -515,8 +523,13 @@ static int protect(struct treaty_at *at, struct at_run *run,
 	if (run->elsewhere && !prepared_anywhere(st))
 		return at_fail(at, E_UNSUPPORTED, PREPARED_ELSEWHERE,
 			       (int)strlen(run->elsewhere), run->elsewhere);
-	if (st->kind == SQL_SELECT_LOCK)
-		return protect_read(&w);
+	if (st->kind == SQL_SELECT_LOCK) {
+		rc = tx && at->local.open ? audit_start(at) : OK;
+		if (rc == OK)
+			rc = protect_read(&w);
+		at->local.audit.commands += rc == OK && at->local.audit.started;
+		return rc;
+	}
 	if (!tx) {
 		/* Only there because locks are to be respected; which rows a
 		 * WITH writes is not looked at. */
@@ -652,6 +665,17 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	if (rc == OK && db_state(at->db) == DB_FAILED && st->kind != SQL_TXN) {
 		run->even_failed = true;
 		return run_plain(at, run, "running the statement");
+	}
+	if (tx) {
+		audit_note_text(at, script->text);
+	} else if (rc == OK && at->local.audit.started &&
+		   (st->kind != SQL_TXN || script->n_statements > 1)) {
+		rc = audit_leave(at);
+		if (rc == OK && script->n_statements == 1 &&
+		    !at_concerned(at)) {
+			at_passed_by(at, script->text);
+			return run_plain(at, run, "running the statement");
+		}
 	}
 	for (size_t i = 0; rc == OK && tx && i < script->n_statements; i++)
 		rc = trust_check_calls(at, &script->statements[i]);

@@ -47,7 +47,7 @@ struct at_done {
 
 /* Statements of the engine that go in front of the application's in the same
  * round trip. The place behind them is for that one. */
-#define AT_AHEAD_MAX 4
+#define AT_AHEAD_MAX 6
 
 struct at_ahead {
 	struct db_stmt stmts[AT_AHEAD_MAX + 1];

@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/home.h"
+#include "rm-agent/at/glance.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
@@ -25,6 +26,8 @@ void local_reset(struct treaty_at *at)
 	struct local *l = &at->local;
 
 	local_unset(at);
+	/* In autocommit a waiver is the statement's, and holds for each attempt. */
+	l->audit = (struct audit){ .waived = l->audit.waived && !l->open };
 	l->open = l->images = l->wrote = false;
 	l->begin_due = l->implicit = l->saved_outside = false;
 	l->synced = l->unfinished = l->by_savepoint = false;
@@ -383,11 +386,17 @@ static int undo_stmts(struct treaty_at *at, struct db_stmt **out, size_t *n)
 	return rc == OK ? guard_stmt(at, *out, n) : rc;
 }
 
-static int undo_failed(struct treaty_at *at, int rc)
+static int undo_failed(struct treaty_at *at, const struct db_stmt *stmt, int rc)
 {
+	static const char *const insert[] = { "INSERT", NULL };
 	struct bytes xid = at->local.record.xid;
-	int home = home_failed(at);
+	int home;
 
+	if (audit_refusal(at) != OK)
+		return E_UNSUPPORTED;
+	if (!glance_starts(stmt->sql, insert))
+		return at_fail_db(at, rc, "committing the local transaction");
+	home = home_failed(at);
 	if (home != OK)
 		return home;
 	if (db_error(at->db)->class == DB_CONSTRAINT)
@@ -407,7 +416,7 @@ static int run_stmts(struct treaty_at *at, const struct db_stmt *stmts,
 		int rc = db_exec(at->db, &stmts[i], &at->local.arena, &r);
 
 		if (rc != OK)
-			return undo_failed(at, rc);
+			return undo_failed(at, &stmts[i], rc);
 	}
 	return OK;
 }
@@ -446,7 +455,7 @@ static int commit_own(struct treaty_at *at, const struct db_stmt *stmts,
 	if (rc == E_UNKNOWN)
 		return local_unknown(at);
 	if (rc != OK && failed < n)
-		return undo_failed(at, rc);
+		return undo_failed(at, &stmts[failed], rc);
 	return rc == OK
 		       ? OK
 		       : at_fail_db(at, rc, "committing the local transaction");
@@ -473,7 +482,7 @@ static int commit_theirs(struct treaty_at *at, const struct db_stmt *stmts,
 	if (rc == E_CLOSED || (rc != OK && db_commit_is_unclear(at->db)))
 		return local_unknown(at);
 	if (rc != OK && ahead.done < ahead.n)
-		return undo_failed(at, rc);
+		return undo_failed(at, &stmts[ahead.done], rc);
 	if (rc != OK && !run->native)
 		return at_fail_db(at, rc, "committing the local transaction");
 	return rc;
@@ -507,6 +516,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		if (rc == OK)
 			rc = undo_stmts(at, &undo, &n_undo);
 	}
+	if (rc == OK)
+		rc = audit_before_commit(at, &undo, &n_undo);
 	if (rc == OK) {
 		const struct changes_mark mark = changes_mark(at);
 

@@ -14,6 +14,7 @@
  */
 
 #include "rm-agent/agent.h"
+#include "rm-agent/at/verify/audit.h"
 #include "undo/lock_keys.h"
 #include "undo/record.h"
 
@@ -72,6 +73,7 @@ struct local {
 	struct arena arena;
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
+	struct audit audit;
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */
 	size_t n_values, cap_values;

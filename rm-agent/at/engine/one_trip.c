@@ -7,7 +7,7 @@
 #include "rm-agent/db/value_rule.h"
 
 /* What is sent, in this order. */
-enum { BEGIN, REMEMBER, STATEMENT, UNDO, COMMIT };
+enum { BEGIN, REMEMBER, STATEMENT, DEFERRED, UNDO, COMMIT };
 
 int treaty_at_one_trip(struct treaty_at *at, bool on)
 {
@@ -156,7 +156,7 @@ static bool line_up(struct work *w, const struct value *row)
 	const size_t n_key = t->table->n_key;
 	struct value *v = arena_array(w->arena, TRIP_KEY + n_key, sizeof *v);
 	struct bytes coordinator;
-	struct buf opening, branch;
+	struct buf opening, branch, audit;
 	uint64_t number;
 
 	REQUIRE(xid_parse(r->xid, &coordinator, &number) == OK);
@@ -164,12 +164,16 @@ static bool line_up(struct work *w, const struct value *row)
 	buf_printf(&branch, "%llu", (unsigned long long)r->branch);
 	buf_init(&opening, &w->arena->as_mem);
 	record_put_opening(&opening, r);
-	if (!v || buf_error(&branch) != OK || buf_error(&opening) != OK)
+	buf_init(&audit, &w->arena->as_mem);
+	audit_put_except_target(&audit, w);
+	if (!v || buf_error(&audit) != OK || buf_error(&branch) != OK ||
+	    buf_error(&opening) != OK)
 		return false;
 	v[0] = (struct value){ VALUE_TEXT, r->xid };
 	v[1] = (struct value){ VALUE_TEXT, coordinator };
 	v[2] = (struct value){ VALUE_INT, buf_bytes(&branch) };
 	v[TRIP_OPENING] = (struct value){ VALUE_TEXT, buf_bytes(&opening) };
+	v[TRIP_AUDIT] = (struct value){ VALUE_TEXT, buf_bytes(&audit) };
 	v[TRIP_PROBE] = (struct value){ VALUE_TEXT, t->cat.probe };
 	for (size_t k = 0; k < n_key; k++)
 		v[TRIP_KEY + k] = row[t->table->key[k]];
@@ -178,6 +182,8 @@ static bool line_up(struct work *w, const struct value *row)
 		.stmts[REMEMBER] = { .sql = t->remember_sql,
 				     .params = &v[TRIP_KEY],
 				     .n_params = n_key,
+				     .keep = true },
+		.stmts[DEFERRED] = { .sql = BYTES(AUDIT_FIRE_DEFERRED),
 				     .keep = true },
 		.stmts[UNDO] = { .sql = t->undo_sql,
 				 .params = v,

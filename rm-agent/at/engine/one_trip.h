@@ -17,6 +17,7 @@
  *    a rollback has come first. Then nothing is committed.
  *  - It fails unless the statement updated the remembered row and no other, or no row at
  *    all. The server's own count of updated rows decides, not the text of the condition.
+ *  - It fails if another table was written; see verify/audit.h.
  *  - It fails, too, if a later branch of the transaction has written first: branches are
  *    undone in the order of their numbers, which must be that of their writes.
  *  - Only who began the transaction goes this way. Anybody else might be overtaken by the

@@ -1,6 +1,7 @@
 #include "rm-agent/at/engine/one_trip_sql.h"
 
 #include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/verify/audit.h"
 #include "undo/quote.h"
 #include "undo/record.h"
 
@@ -11,6 +12,11 @@
 #define PLAIN      "CASE WHEN %C IS NOT NULL THEN pg_catalog.concat(%C) END"
 #define ISO(x)     "pg_catalog.to_json(" x ") #>> '{}'"
 #define IMAGE(row) "pg_catalog.ltrim(" row ", '(0123456789,)')"
+
+#define WRITTEN                                                                \
+	"pg_catalog.pg_stat_get_xact_tuples_inserted(relid)"                   \
+	" + pg_catalog.pg_stat_get_xact_tuples_updated(relid)"                 \
+	" + pg_catalog.pg_stat_get_xact_tuples_deleted(relid)"
 
 enum key_form { KEY_NONE, KEY_INTEGER, KEY_TEXT, KEY_UUID };
 
@@ -134,7 +140,7 @@ static void put_row(struct buf *out, const struct target *t, size_t first_param,
 	buf_fini(&name);
 }
 
-/* How many rows of the table this session has updated. The server resets the counter only
+/* How many rows of the table this session has written. The server resets the counter only
  * between transactions, and does not count with track_counts off: then this is NULL. */
 static void put_updated(struct buf *out, const struct target *t)
 {
@@ -147,14 +153,13 @@ static void put_updated(struct buf *out, const struct target *t)
 	buf_put_text(
 		out,
 		"CASE WHEN pg_catalog.current_setting('track_counts') = 'on' THEN ");
-	buf_put_text(
-		out,
-		t->cat.partitioned
-			? "(SELECT pg_catalog.sum(pg_catalog.pg_stat_get_xact_tuples_updated(relid)) FROM pg_catalog.pg_partition_tree("
-			: "(pg_catalog.pg_stat_get_xact_tuples_updated(");
+	buf_put_text(out, t->cat.partitioned
+				  ? "(SELECT pg_catalog.sum(" WRITTEN
+				    ") FROM pg_catalog.pg_partition_tree("
+				  : "(SELECT " WRITTEN " FROM (SELECT ");
 	image_sql_literal(out, DIALECT_POSTGRES,
 			  (struct value){ VALUE_TEXT, buf_bytes(&name) });
-	buf_put_text(out, "::pg_catalog.regclass)) END");
+	buf_put_text(out, "::pg_catalog.regclass) r (relid)) END");
 	buf_fini(&name);
 }
 
@@ -185,8 +190,16 @@ static void put_undo(struct buf *out, const struct target *t,
 	buf_put(out, t->cat.probe_sql);
 	buf_printf(
 		out,
-		") = $%d AS same OFFSET 0) seen WHERE (same AND n = 0 AND a = b) IS NOT TRUE OFFSET 0) %s",
-		TRIP_PROBE + 1, insert);
+		") = $%d AS same OFFSET 0) seen WHERE CASE WHEN same AND n = 0 AND a = b"
+		" THEN pg_catalog.txid_current_if_assigned() IS NOT NULL AND NOT " AUDIT_PASSES(
+			"$%d") " ELSE true END OFFSET 0) %s",
+		TRIP_PROBE + 1, TRIP_AUDIT + 1, insert);
+	/* Two commands came first: the row's lock, and the statement. */
+	buf_printf(
+		out,
+		" RETURNING CASE WHEN cmin = '2' THEN true ELSE " AUDIT_PASSES(
+			"$%d") " END",
+		TRIP_AUDIT + 1);
 }
 
 bool one_trip_sql(struct target *t, const char *insert)

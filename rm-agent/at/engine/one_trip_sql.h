@@ -11,7 +11,7 @@
 #include "rm-agent/at/engine/target.h"
 
 /* Parameters of .undo_sql: those of UNDO_LOG_INSERT_MADE, then these, then the key. */
-enum { TRIP_OPENING = 3, TRIP_PROBE, TRIP_KEY };
+enum { TRIP_OPENING = 3, TRIP_PROBE, TRIP_AUDIT, TRIP_KEY };
 
 /* Whether a key column's value is spelled as its image would be, and is equal to no other
  * one. `type` is the parameter's; empty: that of the column. */

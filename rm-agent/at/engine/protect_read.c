@@ -188,6 +188,8 @@ static int step_out(struct work *w)
 	}
 	if (at->local.open) {
 		rc = db_release(at->db, "treaty_read");
+	} else if (at->local.audit.started) {
+		return at_finish_own(at);
 	} else {
 		rc = db_commit(at->db);
 		local_reset(at);

@@ -16,6 +16,7 @@
 
 static int write_any(struct work *w)
 {
+	audit_note_target(w);
 	if (w->target->cat.temporary)
 		return work_run(w, BYTES(""), false);
 	switch (w->st->kind) {
@@ -94,10 +95,14 @@ static int try_write(struct work *w)
 		rc = lock_file(w->at);
 	if (rc == OK && w->at->local.open && w->at->local.record.n_items == 0)
 		rc = home_enter(w->at, w->tx);
+	if (rc == OK && w->st->n_withs)
+		rc = audit_start_work(w);
 	if (rc != OK)
 		return rc;
 	rc = w->st->n_withs ? with_write(w, write_one) : write_one(w);
-	return rc == OK ? orphans_check(w, first_item) : rc;
+	if (rc == OK)
+		rc = orphans_check(w, first_item);
+	return audit_note_write(w, first_item, rc);
 }
 
 /* ---- in an explicit local transaction ---- */

@@ -16,7 +16,8 @@ struct named {
 	struct function_facts facts; /* on .relations only .may_set */
 	uint64_t seen_ms;
 	size_t len;
-	char text[]; /* "schema.name" or "name" */
+	bool calls_trusted; /* on .relations */
+	char text[];        /* "schema.name" or "name" */
 };
 
 int trust_init(struct trust *t, const struct mem *mem)
@@ -108,7 +109,26 @@ static bool is_trusted(const struct trust *t, enum trusted what,
 	put_full_name(&full, schema, name);
 	is = buf_error(&full) == OK && find(&t->names, what, buf_bytes(&full));
 	buf_fini(&full);
-	return is || find(&t->names, what, name);
+	is = is || find(&t->names, what, name);
+	if (is && t->used)
+		*t->used = true;
+	return is;
+}
+
+bool trust_next(const struct trust *t, enum trusted what,
+		struct map_node **cursor, struct bytes *name)
+{
+	while (t->names.count > 0 && (*cursor = map_next(&t->names, *cursor))) {
+		const struct named *n =
+			CONTAINER_OF(*cursor, struct named, node);
+
+		if (n->what == what) {
+			*name = (struct bytes){ (const uint8_t *)n->text,
+						n->len };
+			return true;
+		}
+	}
+	return false;
 }
 
 int trust_add(struct trust *t, enum trusted what, struct bytes name)
@@ -227,6 +247,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 				     .ctx = &at->trust };
 	struct trust *t = &at->trust;
 	uint64_t now = clock_ms();
+	bool *const used = t->used, calls_trusted = false;
 	struct named *known;
 	struct buf full;
 	int rc;
@@ -240,9 +261,14 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	known = find(&t->relations, TRUSTED_TABLE, buf_bytes(&full));
 	t->runs_code |= known && known->facts.may_set;
 	if (is_fresh(known) ||
-	    trust_has_table(t, table->schema.text, table->name.text))
+	    trust_has_table(t, table->schema.text, table->name.text)) {
+		*used |= known && known->calls_trusted;
 		return OK;
+	}
+	t->used = &calls_trusted;
 	rc = function_search_relation(&s, table->schema.text, table->name.text);
+	t->used = used;
+	*used |= calls_trusted;
 	if (rc != OK)
 		return at_fail_db(at, rc, "asking what a view calls");
 	if (s.found &&
@@ -254,6 +280,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 		known = add(t, &t->relations, TRUSTED_TABLE, buf_bytes(&full));
 	if (!known)
 		return at_fail(at, E_NOMEM, "out of memory");
+	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
 	known->facts.may_set = s.functions.len > 0;
 	t->runs_code |= known->facts.may_set;
@@ -344,6 +371,7 @@ bool trust_knows_calls(struct trust *t, const struct sql_statement *st)
 		if (name.len > 0 && !trust_has_table(t, schema, name) &&
 		    !is_fresh(r))
 			return false;
+		*t->used |= r && r->calls_trusted;
 	}
 	return true;
 }

@@ -27,6 +27,7 @@ enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
 
 struct trust {
 	const struct mem *mem;
+	bool *used; /* optional: set whenever a lookup finds a trusted name */
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */
 	struct map relations; /* … and found to call nothing that writes */
@@ -42,6 +43,10 @@ void trust_forget_functions(struct trust *t);
 
 /* `name` is "name" or "schema.name". OK or E_NOMEM. */
 MUST_CHECK int trust_add(struct trust *t, enum trusted what, struct bytes name);
+
+/* Iterates over the names of one kind. *cursor is NULL at first. */
+bool trust_next(const struct trust *t, enum trusted what,
+		struct map_node **cursor, struct bytes *name);
 
 /* Whether the application has accepted the reason, by naming its table or its
  * function. */

@@ -129,6 +129,7 @@ static void line_up(struct work *w, const struct db_stmt *read)
 		a->stmts[a->n++] =
 			(struct db_stmt){ .sql = DB_BEGIN(w->at->dialect) };
 	w->at->local.begin_due = false;
+	audit_line_up(w);
 	w->reads_ahead = read != NULL;
 	w->looks_ahead = read && w->look.sql.len > 0;
 	first = a->n;
@@ -158,6 +159,7 @@ static int judge_ahead(struct work *w, int rc)
 	size_t last = a->n - 1 - w->check.n; /* before the probes */
 	int changed = OK;
 
+	audit_collect(w);
 	if (w->check.n && a->done >= a->n)
 		changed = description_judge(w, &a->results[last + 1]);
 	if (changed == OK)
@@ -342,6 +344,8 @@ int work_run(struct work *w, struct bytes text, bool rows)
 {
 	int rc = w->at_once ? OK : local_begun(w->at);
 
+	if (rc == OK)
+		rc = audit_start_work(w);
 	if (rc != OK)
 		return rc;
 	/* The application's prepared statement may have frozen another 'today' than

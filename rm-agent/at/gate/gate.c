@@ -26,7 +26,9 @@ struct at_gate {
 	uint64_t
 		routed_after; /* the last ticket before the running statement */
 	atomic_uint_fast64_t cancelled_by; /* the highest ticket of a cancel */
-	struct buf message;                /* of at_gate_error() */
+	unsigned reads;                    /* for at_gate_take_reads() */
+	struct buf read_check;
+	struct buf message;    /* of at_gate_error() */
 	struct db_error error; /* while there is no engine to hold it */
 };
 
@@ -57,6 +59,7 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 	g->session = *session;
 	g->proxy = (struct at_proxy){ wait_must_end, g };
 	buf_init(&g->message, &mem_heap);
+	buf_init(&g->read_check, &mem_heap);
 	passed_init(&g->passed, &mem_heap, session->dialect);
 	*out = g;
 	return OK;
@@ -69,6 +72,7 @@ void at_gate_free(struct at_gate *g)
 	treaty_at_unwrap(g->at);
 	(void)treaty_release(g->tx);
 	buf_fini(&g->message);
+	buf_fini(&g->read_check);
 	passed_fini(&g->passed);
 	mem_free(&mem_heap, g);
 }
@@ -257,6 +261,7 @@ static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 	if (g->at) {
 		g->passed.set |= g->at->local.set || g->at->local.unsettled;
 		g->passed.altered |= g->at->local.set;
+		g->at->local.audit.waived = false;
 	}
 	passed_text(&g->passed, sql);
 	return AT_ROUTE_PASS;
@@ -365,6 +370,22 @@ static int check_earlier_writes(struct at_gate *g,
 	return l->wrote ? refuse_late_xid(g) : OK;
 }
 
+/* Notes a text that passes under an xid. True if audit_start() must precede it. */
+static bool note_read(struct at_gate *g, const struct sql_script *script)
+{
+	struct local *l = &g->at->local;
+
+	audit_note_text(g->at, script->text);
+	if (l->open)
+		return !l->audit.started && audit_covers(g->at, script);
+	if (audit_covers(g->at, script))
+		g->reads |= AT_READS_UNCHECKED;
+	if (l->audit.waived)
+		g->reads |= AT_READS_TRUSTED;
+	l->audit.waived = false;
+	return false;
+}
+
 static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 			struct bytes sql, enum at_route *route)
 {
@@ -379,6 +400,9 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		rc = at_look(at, utf8, &script);
 	if (rc == OK && has_xid(scope))
 		rc = check_earlier_writes(g, script);
+	if (rc == OK && !has_xid(scope) &&
+	    (script->statements[0].kind != SQL_TXN || script->n_statements > 1))
+		rc = audit_leave(at);
 	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
 		rc = check_no_write(g, script);
 	if (rc != OK)
@@ -386,7 +410,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	*route = AT_ROUTE_ENGINE;
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
-		return check_calls(at, script);
+		rc = check_calls(at, script);
+		return rc == OK && note_read(g, script) ? audit_start(at) : rc;
 	}
 	if (!has_xid(scope) && !engine_is_needed(g))
 		*route = pass_unjudged(g, sql);
@@ -436,12 +461,41 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 	if (passes && has_xid(scope))
 		passes = !g->passed.wrote && g->passed.queries.len == 0 &&
 			 !at->local.wrote && bind_xid(g, scope.xid) == OK &&
-			 at_lets_pass(at, script);
+			 at_lets_pass(at, script) && !note_read(g, script);
 	else if (passes)
 		passes = !engine_is_needed(g) && !may_write(script, 0) &&
 			 pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	at->first_look = !passes && !again;
 	return passes;
+}
+
+void at_gate_in_block(struct at_gate *g, bool open)
+{
+	if (g->at)
+		g->at->local.open = open;
+}
+
+unsigned at_gate_take_reads(struct at_gate *g)
+{
+	unsigned reads = g->reads;
+
+	g->reads = 0;
+	return reads;
+}
+
+int at_gate_read_check(struct at_gate *g, struct bytes *sql)
+{
+	struct treaty_at *at = g->at;
+
+	if (g->read_check.len == 0)
+		audit_put_read_check(&g->read_check, at);
+	if (buf_error(&g->read_check) != OK)
+		return E_NOMEM;
+	/* A trusted name that the session's encoding lacks matches nothing. */
+	if (charset_from_utf8(&at->db->charset, &at->call_arena,
+			      buf_bytes(&g->read_check), sql) != OK)
+		*sql = buf_bytes(&g->read_check);
+	return OK;
 }
 
 /* ---- what only the proxy sees ---- */

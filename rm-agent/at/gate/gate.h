@@ -86,6 +86,20 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 		    struct bytes sql);
 
+/* Before at_gate_passes(): whether a transaction block is open. */
+void at_gate_in_block(struct at_gate *g, bool open);
+
+/* PostgreSQL: what has passed under an xid, outside a transaction block. */
+enum {
+	AT_READS_UNCHECKED =
+		1,            /* at_gate_read_check() must precede the commit */
+	AT_READS_TRUSTED = 2, /* … unless the same transaction has this */
+};
+/* Returns those flags, and clears them. */
+unsigned at_gate_take_reads(struct at_gate *g);
+/* See audit_put_read_check(). *sql is borrowed until the next call. E_NOMEM. */
+MUST_CHECK int at_gate_read_check(struct at_gate *g, struct bytes *sql);
+
 /* Valid after AT_ROUTE_ENGINE, and from then on. Before that it may be NULL. */
 struct treaty_at *at_gate_engine(struct at_gate *g);
 

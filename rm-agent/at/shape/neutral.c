@@ -156,7 +156,8 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 		stmt.n_as = r->n_as;
 	}
 	if (r->ahead)
-		rc = exec_behind(at, r->ahead, &stmt, arena, &got);
+		rc = exec_behind(at, r->ahead, &stmt,
+				 r->plain ? &result->arena : arena, &got);
 	else if (r->behind)
 		rc = exec_before(at, r->behind, &stmt, arena, &got);
 	else
@@ -180,7 +181,7 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 	result->rows = (struct db_result){ 0 };
 	if (rows)
 		out->rows = got;
-	else if (!r->ahead && !r->behind) /* these give no rows */
+	else if (r->plain || (!r->ahead && !r->behind)) /* else no rows */
 		result->rows = got;
 	if (r->key_column)
 		return take_key_column(at, &result->rows, arena, out);

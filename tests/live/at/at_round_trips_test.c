@@ -242,7 +242,8 @@ static void test_prepared_statements_of_postgresql(void **state)
 	}
 	/* What runs in their place is prepared, too. */
 	r = PQexec(w.native, "SELECT FROM pg_prepared_statements"
-			     " WHERE statement LIKE '%RETURNING%'");
+			     " WHERE statement LIKE '%RETURNING%'"
+			     " AND statement NOT LIKE '%undo_log%'");
 	assert_int_equal(PQntuples(r), 2);
 	PQclear(r);
 	world_close(&w);

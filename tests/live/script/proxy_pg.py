@@ -557,6 +557,35 @@ def authentication_and_tls():
         check("no plaintext across the handshake", b"08P01" in raw.makefile("rb").read())
 
 
+def hidden_writes_do_not_commit():
+    admin.sql("""
+        CREATE FUNCTION fee(int, int) RETURNS int LANGUAGE sql
+            AS 'UPDATE t SET v = v + $2 WHERE id = 3 RETURNING $1';
+        CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = fee)""")
+    before, xid = fill(), w.begin()
+    client = joined(xid)
+    hidden, harmless = "SELECT 1 ### 2", "SELECT nextval('t_id_seq')"
+    for read in hidden, harmless:
+        for requests, groups in (
+                (query(read), 1), (query(f"SELECT 1; {read}"), 1), (run(read) + SYNC, 1),
+                (query(f"COPY ({read}) TO STDOUT"), 1), (query(read) * 3, 3),
+                ((run("SELECT 1") + run(read) + SYNC) * 3, 3),
+                (query("SELECT 1") + run(read) + SYNC + query(read), 3),
+                (parse(read) + bind() + execute(limit=1) + FLUSH + execute() + SYNC, 1),
+                (run(read) + run(BUMP) + SYNC, 1), (run(BUMP) + run(read) + SYNC, 1),
+                (query(f"{read}; {BUMP}"), 1),
+                (query("BEGIN") + query(read) + query("COMMIT"), 3),
+                (run("BEGIN") + run("SHOW work_mem") + run(read) + run("COMMIT") + SYNC, 1),
+                (query("BEGIN") + query(read) + query("SET treaty_xid = ''") + query("COMMIT")
+                 + query(f"SET treaty_xid = '{xid}'"), 5)):
+            replies = client.send(requests, times=groups)
+            states = {fields(body)["C"] for kind, body in replies if kind == "E"}
+            check("only a write is refused", states == ({"0A000"} if read == hidden else set())
+                  and status(replies) == "I", requests, replies)
+            check("nothing is committed", read == harmless or rows() == before, requests)
+    undone(xid, before)
+
+
 def pgbench_is_undone():
     before, xid = fill(), w.begin()
     script = os.path.join(w.folder, "pgbench.sql")
@@ -575,6 +604,7 @@ def pgbench_is_undone():
 
 for case in (dialogues_are_as_direct, bytes_pass_untouched, nothing_runs_unjudged,
              the_xid_lasts_as_it_was_set, the_startup_option_joins, conflicts_and_waits,
+             hidden_writes_do_not_commit,
              notifications_arrive, round_trips_are_few, large_messages, pgbench_is_undone,
              a_failing_write_is_acknowledged_as_direct, authentication_and_tls):
     if case.__name__ in sys.argv[5:] or not sys.argv[5:]:

@@ -1,0 +1,306 @@
+#include "tests/live/support/at_world.h"
+
+#include <treaty/pq.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+/* Writes that the engine does not predict must not commit, and harmless statements
+ * must. The oracle is a second connection. */
+
+enum { PG, MY, LITE };
+
+static const struct treaty_at_options options = { .no_thread = true };
+
+static void open_with_ledger(struct at_world *w, int which)
+{
+	world_open(w, world_dsn(which), &options);
+	world_sql(
+		w,
+		which == PG
+			? "DROP TABLE IF EXISTS child, ledger, t CASCADE"
+			: "DROP TABLE IF EXISTS child;\nDROP TABLE IF EXISTS ledger");
+	world_fill(w);
+	world_sql(w,
+		  "CREATE TABLE ledger (id int NOT NULL PRIMARY KEY, n int);\n"
+		  "INSERT INTO ledger VALUES (1, 100);\n"
+		  "CREATE TABLE child (id int NOT NULL PRIMARY KEY, t int,"
+		  " FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE);\n"
+		  "INSERT INTO child VALUES (1, 2)");
+	if (which == LITE)
+		world_exec(w, "PRAGMA foreign_keys = ON", OK);
+	if (which == PG)
+		world_sql(
+			w,
+			"DROP FUNCTION IF EXISTS fee, book CASCADE;\n"
+			"CREATE FUNCTION fee(int, int) RETURNS int LANGUAGE sql AS"
+			" 'UPDATE ledger SET n = n + 1 RETURNING $2';\n"
+			"CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = fee);\n"
+			"CREATE FUNCTION book() RETURNS trigger LANGUAGE plpgsql AS"
+			" 'BEGIN UPDATE ledger SET n = n + 1; RETURN NEW; END'");
+}
+
+/* Runs one statement for each line, up to the first failure. */
+static int run_lines(struct at_world *w, const char *script, bool by_libpq)
+{
+	char *copy = strdup(script), *rest = copy;
+	int rc = OK;
+
+	while (rc == OK && rest) {
+		const char *sql = strsep(&rest, "\n");
+		const bool must_fail = sql[0] == '!';
+
+		sql += must_fail;
+		if (by_libpq) {
+			PQclear(treaty_PQexec(w->native, sql));
+			rc = treaty_at_error(w->at)->code;
+		} else {
+			rc = treaty_at_exec(w->at, sql, NULL, 0, NULL);
+		}
+		if (must_fail) {
+			assert_int_not_equal(rc, OK);
+			rc = OK;
+		}
+	}
+	free(copy);
+	return rc;
+}
+
+static int64_t total(struct at_world *w)
+{
+	return world_count(
+		w,
+		"SELECT (SELECT sum(n) FROM t) + 1000 * (SELECT coalesce(sum(n), 0) FROM ledger)"
+		" + 1000000 * (SELECT count(*) FROM child)");
+}
+
+/* The script ends with `expected`, and a global rollback restores everything. */
+static void play(struct at_world *w, const char *script, int expected,
+		 bool by_libpq)
+{
+	const int64_t before = total(w);
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+	int rc = run_lines(w, script, by_libpq);
+
+	if (rc != expected)
+		fail_msg("%s: %s: %s", script, err_name(rc),
+			 treaty_at_error(w->at)->message);
+	if (db_state(w->at->db) != DB_IDLE)
+		assert_int_equal(treaty_at_rollback(w->at), OK);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	assert_int_equal(total(w), before);
+}
+
+static void play_all(struct at_world *w, const char *const *scripts, size_t n,
+		     int expected)
+{
+	for (size_t i = 0; i < n; i++) {
+		play(w, scripts[i], expected, false);
+		if (w->dialect == DIALECT_POSTGRES)
+			play(w, scripts[i], expected, true);
+	}
+}
+
+#define BUMP "UPDATE t SET n = n + 1 WHERE id = 1"
+
+static void test_postgresql_notices_every_form_of_call(void **state)
+{
+	static const char *const scripts[] = {
+		"SELECT reverse(7)",
+		"SELECT t.charge FROM t",
+		"SELECT 1 ### 2",
+		"SELECT 1; SELECT 1 ### 2",
+		"SELECT fees(n) FROM t",
+		"SELECT t::int FROM t",
+		"SELECT 1::paid",
+		"SELECT query_to_xml('SELECT fee(1, 1)', true, true, '')",
+		"SELECT quiet()",
+		"SELECT t.wipe FROM t",
+		"SELECT 1 ### 2 FROM t WHERE id = 1 FOR UPDATE",
+		"UPDATE t SET n = n ### 2 WHERE id = 1",
+		"UPDATE t SET n = 0 WHERE id = (SELECT 1 ### 9)",
+		"DELETE FROM t WHERE id = 2 RETURNING 1 ### 1",
+		"INSERT INTO child VALUES (5, 1 ### 1)",
+		"INSERT INTO child VALUES (5 ### 5, NULL)",
+		"INSERT INTO ledger VALUES (2, 1 ### 1)",
+		"WITH u AS (" BUMP " RETURNING n) SELECT n ### 1 FROM u",
+		"BEGIN\nSELECT 1 ### 2\nCOMMIT",
+		"BEGIN\nSELECT 1 ### 2\nUPDATE ledger SET n = 0\nCOMMIT",
+		"BEGIN\n" BUMP
+		"\nSAVEPOINT s\nSELECT 1 ### 2\nRELEASE s\nCOMMIT",
+		"BEGIN\nDECLARE c CURSOR FOR SELECT 1 ### 2\nFETCH c\nCOMMIT",
+	};
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	world_sql(
+		&w,
+		"CREATE FUNCTION reverse(int) RETURNS int LANGUAGE sql AS 'SELECT fee(1, 1)';\n"
+		"CREATE FUNCTION charge(t) RETURNS int LANGUAGE sql AS 'SELECT fee(1, 1)';\n"
+		"CREATE FUNCTION wipe(t) RETURNS int LANGUAGE sql AS 'TRUNCATE ledger; SELECT 1';\n"
+		"CREATE FUNCTION quiet() RETURNS int STABLE LANGUAGE sql AS 'SELECT fee(1, 1)';\n"
+		"CREATE AGGREGATE fees(int) (SFUNC = fee, STYPE = int);\n"
+		"CREATE CAST (t AS int) WITH FUNCTION charge(t);\n"
+		"CREATE DOMAIN paid AS int CHECK (fee(1, VALUE) > 0)");
+	play_all(&w, scripts, ARRAY_LEN(scripts), E_UNSUPPORTED);
+	assert_int_equal(treaty_at_one_trip(w.at, true), OK);
+	play(&w, BUMP "\n" BUMP "\nUPDATE t SET n = n ### 2 WHERE id = 1",
+	     E_UNSUPPORTED, false);
+	play(&w, BUMP "\n" BUMP "\n" BUMP " AND 1 ### 2 = 3", E_UNSUPPORTED,
+	     false);
+	world_close(&w);
+}
+
+static void test_postgresql_accepts_what_leaves_no_rows(void **state)
+{
+	static const char *const scripts[] = {
+		"SELECT nextval('counter')",
+		"SELECT t.jot, t.hold FROM t",
+		"UPDATE t SET n = t.jot + t.hold WHERE id = 1",
+		"INSERT INTO child VALUES (5, 1), (6, NULL)\nUPDATE child SET t = 2",
+		"DELETE FROM t WHERE id = 2\nDELETE FROM t WHERE id = 1",
+		"BEGIN\nSHOW work_mem\nSET TRANSACTION ISOLATION LEVEL SERIALIZABLE\n" BUMP
+		"\nCOMMIT",
+		"BEGIN READ ONLY\nSELECT 1\nCOMMIT",
+		"BEGIN\nINSERT INTO notes VALUES (1)\n" BUMP
+		"\nSELECT t.hold FROM t\nCOMMIT",
+		"BEGIN\nSAVEPOINT s\n" BUMP
+		"\nSELECT 1 ### 2\nROLLBACK TO s\n" BUMP "\nCOMMIT",
+		"BEGIN\nSAVEPOINT s\n!INSERT INTO t VALUES (7, 1), (1, 1)\nROLLBACK TO s\n" BUMP
+		"\nCOMMIT",
+		/* EXPLAIN locks a table whose counters are not flushed yet. */
+		"UPDATE ledger SET n = 1\nBEGIN\nEXPLAIN DELETE FROM ledger\nSELECT t.hold FROM t\nCOMMIT",
+	};
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	world_exec(&w, "CREATE TEMP TABLE notes (n int)", OK);
+	world_sql(
+		&w,
+		"CREATE SEQUENCE counter;\n"
+		"CREATE FUNCTION jot(t) RETURNS int LANGUAGE plpgsql AS"
+		" 'BEGIN INSERT INTO notes VALUES (1); RETURN 1; END';\n"
+		"CREATE FUNCTION hold(t) RETURNS int LANGUAGE sql AS 'SELECT n FROM ledger FOR UPDATE'");
+	play_all(&w, scripts, ARRAY_LEN(scripts), OK);
+
+	/* Writes before and after the global transaction are the application's own. */
+	assert_int_equal(run_lines(&w, "BEGIN\nSELECT fee(1, 1)", false), OK);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "SELECT 1", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(
+		run_lines(&w, "UPDATE ledger SET n = n + 1\nCOMMIT", false),
+		OK);
+	assert_int_equal(world_count(&w, "SELECT n FROM ledger"), 102);
+	world_close(&w);
+}
+
+static void test_trusted_code_keeps_running(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	world_sql(
+		&w,
+		"CREATE FUNCTION tip(t) RETURNS int LANGUAGE sql AS 'SELECT fee(1, 1)';\n"
+		"CREATE VIEW tips AS SELECT tip(t) FROM t WHERE id = 1");
+	assert_int_equal(treaty_at_trust_function(w.at, "public.tip"), OK);
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(
+		run_lines(
+			&w,
+			"SELECT * FROM tips\nSELECT * FROM tips\nUPDATE t SET n = t.tip WHERE id = 1\n"
+			"BEGIN\n" BUMP
+			"\nSELECT * FROM tips\nCOMMIT\n!SELECT 1 ### 2",
+			false),
+		OK);
+	assert_int_equal(treaty_at_trust_function(w.at, "fee"), OK);
+	world_exec(&w, "SELECT 1 ### 2", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT n FROM ledger"), 105);
+	world_close(&w);
+}
+
+/* Makes the connection believe that t has no trigger, foreign key or function. */
+static void blind(struct at_world *w)
+{
+	struct target *t;
+
+	play(w, "UPDATE ledger SET n = 0", OK,
+	     false); /* refreshes the caches */
+	assert_int_equal(targets_get(&w->at->targets, w->at->db, BYTES(""),
+				     BYTES("t"), &t),
+			 OK);
+	t->cat.n_reasons = t->cat.n_links = 0;
+	t->cat.cascades = t->cat.triggers = false;
+	t->cat.verdict = t->cat.on_insert = t->cat.on_update =
+		t->cat.on_delete = CATALOG_OK;
+}
+
+static void test_the_server_reports_what_the_catalog_withholds(void **state)
+{
+	static const struct {
+		int which;
+		const char *setup, *write;
+	} cases[] = {
+		{ PG,
+		  "CREATE TRIGGER b AFTER UPDATE ON t FOR EACH ROW EXECUTE FUNCTION book()",
+		  BUMP },
+		{ PG,
+		  "CREATE CONSTRAINT TRIGGER b AFTER UPDATE ON t INITIALLY DEFERRED"
+		  " FOR EACH ROW EXECUTE FUNCTION book()",
+		  BUMP },
+		{ PG, "ALTER TABLE t ALTER n SET DEFAULT fee(1, 1)",
+		  "INSERT INTO t (id) VALUES (3)" },
+		{ PG, "", "DELETE FROM t WHERE id = 2" },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct at_world w;
+
+		open_with_ledger(&w, cases[i].which);
+		world_sql(&w, cases[i].setup);
+		for (int explicit = 0; explicit <= 1; explicit ++) {
+			const int64_t before = total(&w);
+			struct treaty_tx *tx;
+			int rc;
+
+			blind(&w);
+			tx = at_desk_begin(&w.desk);
+			if (explicit)
+				world_exec(&w, "BEGIN", OK);
+			rc = run_lines(&w, cases[i].write, false);
+			if (explicit && rc == OK)
+				rc = treaty_at_commit(w.at);
+			assert_int_equal(rc, E_UNSUPPORTED);
+			assert_non_null(strstr(treaty_at_error(w.at)->message,
+					       "or foreign key changed rows"));
+			assert_int_not_equal(treaty_at_commit(w.at), OK);
+			assert_int_equal(total(&w), before);
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		}
+		world_close(&w);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_postgresql_notices_every_form_of_call),
+		cmocka_unit_test(test_postgresql_accepts_what_leaves_no_rows),
+		cmocka_unit_test(test_trusted_code_keeps_running),
+		cmocka_unit_test(
+			test_the_server_reports_what_the_catalog_withholds),
+	};
+
+	return cmocka_run_group_tests(tests, servers_up, servers_down);
+}

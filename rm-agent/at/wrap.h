@@ -63,7 +63,6 @@ struct treaty_at {
 	struct arena call_arena; /* of one call: its parameters */
 	struct at_error error;
 	struct treaty_at_stats stats;
-	uint64_t tx_count;
 	struct at_watch watch;
 	/* SQLite: of the application's last write; -1: ask SQLite. */
 	int changes;

@@ -38,7 +38,6 @@ void local_reset(struct treaty_at *at)
 	l->values = NULL;
 	l->n_values = l->cap_values = 0;
 	l->rows = l->n_counted = 0;
-	l->id = ++at->tx_count;
 	arena_reset(&l->arena);
 }
 

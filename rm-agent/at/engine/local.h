@@ -68,7 +68,6 @@ struct local {
 	/* SQLite: branch and undo rows are there, but a reader kept the COMMIT
 	 * from its end; it may come again. */
 	bool sealed;
-	uint64_t id;     /* of this connection's local transactions */
 	uint64_t serial; /* of the global transaction; 0: none */
 	struct arena arena;
 	struct bytes home; /* whose row it has locked; see home_joined() */

@@ -53,9 +53,8 @@ struct target {
 	uint64_t seen_ms;   /* when it was read, or last compared */
 	char glance[96];    /* what .cat.glance_sql gave, or "" */
 	struct bytes remember_sql, undo_sql; /* see one_trip_sql.h */
-	/* MySQL: see verify/description.c. */
-	uint64_t full_check_ms;
-	struct bytes definition;
+	uint64_t full_check_ms;  /* when the probe last ran; 0: not yet */
+	struct bytes definition; /* MySQL: by SHOW CREATE TABLE */
 
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */

@@ -103,8 +103,11 @@ static bool plan_mysql(struct work *w, enum check_occasion occasion)
 static bool plan_postgres(struct work *w)
 {
 	struct description_check *c = &w->check;
-	const struct target *t = w->target;
+	struct target *t = w->target;
 
+	/* The glance misses the renaming of types and of referenced tables. */
+	if (clock_ms() - t->full_check_ms >= CACHE_EXPIRY_MS)
+		t->glance[0] = '\0';
 	add_query(c, t->cat.glance_sql);
 	if (!t->glance[0])
 		add_query(c, t->cat.check_sql);
@@ -283,6 +286,7 @@ static int judge_postgres(struct work *w, const struct db_result *results)
 		if (rc != OK)
 			return at_fail_db(w->at, rc, "reading the catalog");
 	}
+	t->full_check_ms = clock_ms();
 	current = bytes_equal(only_row(&probe, 1), BYTES("f"));
 	rc = expect_value(w, &probe, t->cat.probe);
 	if (rc == OK && !current)

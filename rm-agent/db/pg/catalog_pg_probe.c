@@ -16,6 +16,9 @@
 	"ARRAY(SELECT f.xmin FROM pg_catalog.pg_constraint f" \
 	" WHERE f.conrelid = " c ".oid ORDER BY f.oid)"
 
+#define NAME_HASH(c) \
+	"pg_catalog.hashtext(" c ".relname || '.' || (SELECT n.nspname" \
+	" FROM pg_catalog.pg_namespace n WHERE n.oid = " c ".relnamespace))"
 /* Only a function sees the current catalog; a query sees the transaction's snapshot. */
 #define HAS_UNSEEN_COLUMN \
 	"pg_catalog.has_column_privilege(c.oid, (c.relnatts + 1)::pg_catalog.int2," \
@@ -32,7 +35,7 @@
  */
 static const char probe_head[] =
 	"SELECT pg_catalog.concat_ws('/', CASE WHEN " HAS_UNSEEN_COLUMN
-	" THEN '" CATALOG_PROBE_OUTDATED "' END, c.oid, c.relnamespace, c.relowner,"
+	" THEN '" CATALOG_PROBE_OUTDATED "' END, c.oid, " NAME_HASH("c") ", c.relowner,"
 	" c.relkind, c.relpersistence, c.relispartition,"
 	" c.relrowsecurity, c.relforcerowsecurity, c.relnatts, c.relchecks, c.relam, '') ||"
 	" pg_catalog.concat("
@@ -49,6 +52,21 @@ static const char probe_all_constraints[] = ", '/', " CONSTRAINTS("c");
 static const char probe_policies[] =
 	", '/', ARRAY(SELECT y.xmin FROM pg_catalog.pg_policy y"
 	" WHERE y.polrelid = c.oid ORDER BY y.oid)";
+/* Lock keys name the referenced tables and columns, and undo records the types. A kept
+ * statement has the oid of each enum label. */
+static const char probe_parents[] =
+	", '/', ARRAY(SELECT (SELECT pg_catalog.concat(" NAME_HASH("p") ","
+	" ARRAY(SELECT a.xmin FROM pg_catalog.pg_attribute a WHERE a.attrelid = p.oid"
+	" AND a.attnum = ANY (f.confkey) ORDER BY a.attnum))"
+	" FROM pg_catalog.pg_class p WHERE p.oid = f.confrelid)"
+	" FROM pg_catalog.pg_constraint f WHERE f.conrelid = c.oid AND f.contype = 'f'"
+	" ORDER BY f.oid)";
+static const char probe_types[] =
+	", '/', ARRAY(SELECT (SELECT pg_catalog.concat(t.xmin, ARRAY(SELECT e.xmin"
+	" FROM pg_catalog.pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.oid))"
+	" FROM pg_catalog.pg_type t WHERE t.oid = a.atttypid)"
+	" FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid"
+	" AND a.atttypid >= " PG_FIRST_USER_OID " ORDER BY a.attnum)";
 /* pg_partition_tree() would lock every partition. */
 static const char probe_partitions[] =
 	", '/', (WITH RECURSIVE tree(oid) AS (SELECT c.oid UNION ALL"
@@ -234,6 +252,7 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 	struct catalog_table *t = b->out;
 	struct bytes first = t->probe, versions = buf_bytes(&outside->versions);
 	struct db_result replaced = { 0 };
+	bool refers = false;
 	struct buf more;
 	int rc;
 
@@ -242,6 +261,10 @@ int pg_make_probe(struct build *b, struct bytes schema, struct bytes name,
 	buf_put_text(&more, t->unproven.len > 0 ? probe_all_constraints : "");
 	buf_put_text(&more, t->row_security ? probe_policies : "");
 	buf_put_text(&more, t->partitioned ? probe_partitions : "");
+	buf_put_text(&more, outside->user_types ? probe_types : "");
+	for (size_t i = 0; i < t->n_links; i++)
+		refers = refers || t->links[i].refers;
+	buf_put_text(&more, refers ? probe_parents : "");
 	put_outside(&more, "x.xmin", outside);
 	rc = buf_error(&more);
 	if (rc == OK && more.len > 0)

@@ -341,6 +341,37 @@ static void test_a_function_changes_the_search_path(void **state)
 	world_close(&w);
 }
 
+/* The connection stays busy, so that its glances keep confirming the table. */
+static void test_a_renamed_type_and_its_labels_are_noticed(void **state)
+{
+	static const char sql[] =
+		"UPDATE t SET n = 0, e = DEFAULT WHERE e = 'open'";
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, PG, &options);
+	world_sql(
+		&w,
+		"CREATE TYPE stage AS ENUM ('open', 'done');\nALTER TABLE t ADD e stage;\n"
+		"UPDATE t SET e = (enum_range(e))[id]");
+	warm_up(&w, sql);
+	world_sql(
+		&w,
+		"ALTER TYPE stage RENAME VALUE 'open' TO 'old';\n"
+		"ALTER TYPE stage RENAME VALUE 'done' TO 'open';\nALTER TYPE stage RENAME TO phase");
+	for (int i = 0; i < 3; i++) {
+		run_and_roll_back(&w, "DELETE FROM t WHERE id = 9", OK);
+		clock_sleep_ms(350);
+	}
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, sql, OK);
+	assert_int_equal(world_sum(&w), 10);
+	roll_back(&w, tx);
+	expect_rows(&w, ALL_OF_T, "1|10|a|old\n2|20|b|open\n");
+	world_close(&w);
+}
+
 /* ---- functions ---- */
 
 #define PG_WRITER                                                              \
@@ -472,6 +503,8 @@ int main(void)
 		cmocka_unit_test(test_a_locking_read_admits_a_foreign_key),
 		cmocka_unit_test(test_rollback_to_a_savepoint_admits_ddl),
 		cmocka_unit_test(test_a_function_changes_the_search_path),
+		cmocka_unit_test(
+			test_a_renamed_type_and_its_labels_are_noticed),
 		cmocka_unit_test(test_a_replaced_function_is_noticed),
 		cmocka_unit_test(test_postgresql_overloads_builtin_names),
 		cmocka_unit_test(test_mysql_builtins_hide_stored_functions),

@@ -29,6 +29,7 @@ static const struct column *column_named(const struct table *t,
 {
 	size_t i = table_find_column(t, name);
 
+	REQUIRE(t->columns != NULL);
 	return i < t->n_columns ? &t->columns[i] : NULL;
 }
 

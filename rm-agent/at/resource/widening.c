@@ -2,6 +2,7 @@
 
 #include "rm-agent/db/number.h"
 #include "undo/decimal.h"
+#include "undo/mysql_text.h"
 
 #include <limits.h>
 #include <stdlib.h>
@@ -113,14 +114,22 @@ static size_t label_length(const char *list)
 	return n;
 }
 
-/* The order matters, because a SET is printed in it. */
-static bool keeps_labels(const char *from, const char *to)
+/* The order matters, because a SET is printed in it. A value that the image holds by
+ * number also needs each label to stay in its position. */
+static bool keeps_labels(const char *from, const char *to, struct bytes value)
 {
+	const struct bytes number =
+		mysql_text_literal((struct value){ VALUE_TEXT, value });
+	const bool by_number =
+		number.len > 0 && !bytes_equal(number, BYTES("0"));
+
 	while (*from == '\'' && *to == '\'') {
 		size_t n = label_length(to);
 
 		if (n == label_length(from) && memcmp(from, to, n) == 0)
 			from += n + (from[n] == ',');
+		else if (by_number)
+			return false;
 		to += n + (to[n] == ',');
 	}
 	return *from == ')';
@@ -194,7 +203,7 @@ static bool widen_text(enum dialect dialect, const struct parsed_type *from,
 	case FAMILY_ENUM:
 	case FAMILY_SET:
 		return same && from->arguments && to->arguments &&
-		       keeps_labels(from->arguments, to->arguments);
+		       keeps_labels(from->arguments, to->arguments, value);
 	default:
 		return false;
 	}

@@ -4,7 +4,6 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -57,13 +56,14 @@ static struct treaty_tx *write_three_ways(struct at_world *w,
 					  const char *values)
 {
 	struct treaty_tx *tx = at_desk_begin(&w->desk);
-	char insert[1000];
+	struct buf insert;
 
-	(void)snprintf(insert, sizeof insert,
-		       "INSERT INTO m VALUES (3, 30, %s)", values);
+	buf_init(&insert, &mem_heap);
+	buf_printf(&insert, "INSERT INTO m VALUES (3, 30, %s)", values);
 	world_exec(w, "UPDATE m SET n = 11 WHERE id = 1", OK);
 	world_exec(w, "DELETE FROM m WHERE id = 2", OK);
-	world_exec(w, insert, OK);
+	world_exec(w, buf_text(&insert), OK);
+	buf_fini(&insert);
 	return tx;
 }
 
@@ -133,6 +133,34 @@ static void test_widened_columns_need_no_operator(void **state)
 		world_sql(&w, "UPDATE m SET a = -1.5 WHERE id = 3");
 		expect_undone(&w, at_desk_again(&w.desk, tx, RESOLVE_NONE, ""));
 	}
+}
+
+/* A SET's empty member has no text, so the image holds the value's bits. */
+static void test_stored_bytes_survive_widening(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	create_tables(&w, "a varchar(2) CHARSET cp932, b set('','p')",
+		      "X'8790', 3");
+	tx = write_three_ways(&w, "X'8790', 3");
+	run_on_both(
+		&w,
+		"ALTER TABLE @ MODIFY a varchar(9) CHARSET cp932, MODIFY b set('','p','q')");
+	expect_undone(&w, at_desk_rollback(&w.desk, tx));
+	assert_int_equal(
+		world_count(
+			&w,
+			"SELECT count(*) FROM m WHERE HEX(a) = '8790' AND b = 3"),
+		2);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "DELETE FROM m", OK);
+	world_sql(&w, "ALTER TABLE m MODIFY b set('','o','p','q')");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 1);
+	assert_non_null(strstr(w.desk.error, "another type"));
+	world_close(&w);
 }
 
 static void test_added_and_dropped_columns_need_no_operator(void **state)
@@ -404,7 +432,7 @@ static void test_a_foreign_key_that_ddl_hides_is_not_taken_as_missing(
 	struct at_world w, limited;
 	struct blocked_ddl d;
 	struct treaty_tx *tx;
-	char dsn[400];
+	struct buf dsn;
 
 	(void)state;
 	world_open_on(&w, MY, NULL);
@@ -416,9 +444,10 @@ static void test_a_foreign_key_that_ddl_hides_is_not_taken_as_missing(
 		" FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE);\n"
 		"CREATE USER limited@'127.0.0.1' IDENTIFIED BY 'x';\n"
 		"GRANT SELECT, INSERT, UPDATE, DELETE, TRIGGER ON *.* TO limited@'127.0.0.1'");
-	(void)snprintf(dsn, sizeof dsn, "mysql://limited:x%s",
-		       strchr(w.dsn, '@'));
-	world_open(&limited, dsn, NULL);
+	buf_init(&dsn, &mem_heap);
+	buf_printf(&dsn, "mysql://limited:x%s", strchr(w.dsn, '@'));
+	world_open(&limited, buf_text(&dsn), NULL);
+	buf_fini(&dsn);
 	tx = at_desk_begin(&limited.desk);
 	world_exec(&limited, "INSERT INTO parent VALUES (1)", OK);
 	world_sql(&w, "INSERT INTO child VALUES (1, 1)");
@@ -512,6 +541,7 @@ static void test_a_deferrable_primary_key_is_named_as_the_reason(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_stored_bytes_survive_widening),
 		cmocka_unit_test(test_widened_columns_need_no_operator),
 		cmocka_unit_test(
 			test_added_and_dropped_columns_need_no_operator),

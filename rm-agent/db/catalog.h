@@ -111,6 +111,11 @@ struct catalog_column {
 	bool invisible;
 	/* A trigger or ON UPDATE may change it in an UPDATE that does not assign it. */
 	bool set_by_update;
+	/* PostgreSQL: the value that triggers give it at an INSERT, as a scalar subquery.
+	 * Between its two parts goes a select list with the given value of each column
+	 * flagged in .inserted_from, which is NULL if there is no such prediction. */
+	struct bytes inserted[2];
+	const bool *inserted_from;
 	size_t number; /* PostgreSQL: attnum, which counts dropped columns too */
 	/* PostgreSQL, for a NOT NULL column without a default: the value that ADD COLUMN
 	 * gave the existing rows, until the table is rewritten. Otherwise NULL. */

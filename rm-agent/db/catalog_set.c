@@ -218,6 +218,90 @@ static int put_conditions(struct build *b)
 	return buf_error(&update) == OK ? buf_error(&insert) : E_NOMEM;
 }
 
+/* ---- the value that an INSERT stores ---- */
+
+/* Flags the columns that a trigger's expression reads; their names are quoted there. */
+static void flag_named(const struct build *b, struct bytes sql, bool *flags)
+{
+	struct buf name;
+
+	buf_init(&name, &b->arena->as_mem);
+	for (size_t c = 0; sql.len > 0 && c < b->table->n_columns; c++) {
+		buf_clear(&name);
+		quote_name(&name, DIALECT_POSTGRES, b->columns[c].name);
+		flags[c] = flags[c] || buf_error(&name) != OK ||
+			   memmem(sql.data, sql.len, name.data, name.len);
+	}
+}
+
+/* A select list of the flagged columns as they are after the assignment. */
+static void put_assigned_row(struct buf *out, const struct build *b,
+			     const struct sql_set *set, const bool *flags)
+{
+	const char *between = "SELECT ";
+
+	for (size_t c = 0; c < b->table->n_columns; c++) {
+		const struct column *column = &b->columns[c];
+
+		if (!flags[c])
+			continue;
+		buf_put_text(out, between);
+		between = ", ";
+		if (c == build_find(b, set->column.text)) {
+			struct bytes when = set->when == SQL_IF ? set->condition
+								: BYTES("TRUE");
+
+			buf_printf(
+				out,
+				"CASE WHEN (%.*s) THEN CAST((%.*s) AS %.*s) ELSE ",
+				SPAN(when), SPAN(set->value),
+				SPAN(column->type));
+			quote_name(out, DIALECT_POSTGRES, column->name);
+			buf_put_text(out, " END AS ");
+		}
+		quote_name(out, DIALECT_POSTGRES, column->name);
+	}
+}
+
+/* Nests a subquery for each assignment that the column depends on, the last one
+ * outermost. b->triggers is in firing order. */
+static int predict_inserted(struct build *b, size_t column)
+{
+	bool *needed = build_no_flags(b);
+	struct buf head, tail;
+
+	if (!needed)
+		return E_NOMEM;
+	needed[column] = true;
+	buf_init(&head, &b->arena->as_mem);
+	buf_init(&tail, &b->arena->as_mem);
+	buf_put_char(&head, '(');
+	for (size_t i = b->n_triggers; i-- > 0;) {
+		const struct sql_trigger *t = &b->triggers[i].insert;
+
+		for (size_t k = t->n_sets; k-- > 0;) {
+			const struct sql_set *set = &t->sets[k];
+
+			if (!needed[build_find(b, set->column.text)])
+				continue;
+			if (set->when == SQL_MAYBE || set->clock ||
+			    set->frozen || set->counts)
+				return OK;
+			put_assigned_row(&head, b, set, needed);
+			buf_put_text(&head, " FROM (");
+			buf_put_text(&tail, ") AS treaty_new");
+			flag_named(b, set->value, needed);
+			flag_named(b, set->condition, needed);
+		}
+	}
+	buf_put_text(&head, "SELECT ");
+	buf_put_char(&tail, ')');
+	b->spelled[column].inserted[0] = buf_bytes(&head);
+	b->spelled[column].inserted[1] = buf_bytes(&tail);
+	b->spelled[column].inserted_from = needed;
+	return buf_error(&head) == OK ? buf_error(&tail) : E_NOMEM;
+}
+
 int build_setters(struct build *b)
 {
 	if (b->n_triggers == 0 || build_is_refused(b))
@@ -235,5 +319,10 @@ int build_setters(struct build *b)
 			    &b->triggers[i].update);
 		judge_frozen(b, &b->triggers[i]);
 	}
+	for (size_t c = 0; c < b->table->n_columns; c++)
+		if (b->table->dialect == DIALECT_POSTGRES &&
+		    build_is_set_at_insert(b, c) &&
+		    predict_inserted(b, c) != OK)
+			return E_NOMEM;
 	return put_conditions(b);
 }

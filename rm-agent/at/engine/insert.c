@@ -11,6 +11,7 @@
 #include "rm-agent/at/lookup/insert_select.h"
 #include "rm-agent/at/lookup/inserted.h"
 #include "rm-agent/at/lookup/merge.h"
+#include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/lookup/upserted.h"
 #include "rm-agent/at/wrap.h"
 
@@ -41,10 +42,11 @@ bool insert_may_meet_rows(const struct sql_statement *st)
 
 static int mismatch(struct work *w)
 {
-	return at_fail(w->at, E_UNSUPPORTED,
-		       "refused: the statement inserted %llu rows, but Treaty "
-		       "found %zu by their keys; it is rolled back",
-		       (unsigned long long)w->done.affected, w->after.n_rows);
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: the statement inserted %llu rows, but Treaty "
+		"found %zu by their keys; give each key exactly as its column stores it",
+		(unsigned long long)w->done.affected, w->after.n_rows);
 }
 
 /* The database makes up every key. */
@@ -75,9 +77,7 @@ static uint64_t number_of(struct bytes text)
 	return n;
 }
 
-/* The first of the query's rows that the server numbered, by LAST_INSERT_ID(); *row stays
- * as it is if there is none. */
-static int find_first_numbered(struct work *w, size_t column, size_t *row)
+static int read_last_insert_id(struct work *w, uint64_t *id)
 {
 	const struct db_stmt ask = {
 		.sql = BYTES("SELECT LAST_INSERT_ID()" MY_ALL_ROWS)
@@ -87,11 +87,21 @@ static int find_first_numbered(struct work *w, size_t column, size_t *row)
 
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading the insert id");
-	for (size_t i = 0; i < w->after.n_rows; i++)
-		if (number_of(w->after.rows[i].values[column].data) ==
-		    number_of(db_value(&r, 0, 0).data))
-			*row = i;
+	*id = number_of(db_value(&r, 0, 0).data);
 	return OK;
+}
+
+/* The first of the query's rows that the server numbered, by LAST_INSERT_ID(); *row stays
+ * as it is if there is none. */
+static int find_first_numbered(struct work *w, size_t column, size_t *row)
+{
+	uint64_t id = 0;
+	int rc = read_last_insert_id(w, &id);
+
+	for (size_t i = 0; rc == OK && i < w->after.n_rows; i++)
+		if (number_of(w->after.rows[i].values[column].data) == id)
+			*row = i;
+	return rc;
 }
 
 /*
@@ -109,6 +119,10 @@ static int note_insert_id(struct work *w, const struct insert *in)
 	if (t->dialect != DIALECT_MYSQL || own_returning(w) || n == 0 ||
 	    c == t->n_columns)
 		return OK;
+	/* A column declared AUTO_INCREMENT NULL draws a number, but stores NULL. */
+	for (size_t i = 0; i < n; i++)
+		if (w->after.rows[i].values[c].type == VALUE_NULL)
+			return read_last_insert_id(w, &w->run->insert_id);
 	for (size_t i = 0; i < in->n_rows && i < n && row == n; i++)
 		if (insert_given(in, i, c, &e) == GIVEN_AUTO)
 			row = i;
@@ -216,6 +230,21 @@ static int insert_and_read(struct work *w, const struct insert *in)
 		"this database does not report the keys of the inserted rows; give them in VALUES, as literals or parameters");
 }
 
+bool insert_may_lose_rows(const struct work *w)
+{
+	const struct image_source source = { .script = w->script,
+					     .st = w->st,
+					     .target = w->target };
+	struct bytes unknown;
+	struct insert in;
+
+	return w->at->dialect == DIALECT_MYSQL && w->at->local.open &&
+	       !insert_may_meet_rows(w->st) && !prefers_returning(w) &&
+	       insert_init(&in, &source, w->run->params, w->run->n_params,
+			   w->arena, &unknown) == OK &&
+	       insert_may_convert_key(&in);
+}
+
 static int insert_plain(struct work *w, const struct insert *in)
 {
 	bool next = prefers_returning(w) && !own_returning(w);
@@ -267,7 +296,7 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	if (w->at->dialect == DIALECT_POSTGRES && lock)
 		buf_put_text(&sql, " FOR UPDATE");
-	return inserted_query(w, &sql, &b, img);
+	return rerun_query(w, &sql, &b, lock, img);
 }
 
 static const struct row *find_row(const struct image *img,
@@ -461,6 +490,71 @@ static bool asks_about_made_up(const struct work *w, const struct insert *in)
 	return false;
 }
 
+static int refuse_unforeseen(struct work *w)
+{
+	return refuse(
+		w,
+		"the statement conflicted with a row that its values do not identify, because a trigger, default or conversion changes a unique key; give each unique key exactly as it is stored");
+}
+
+static bool in_unique_key(const struct work *w, struct bytes name)
+{
+	const struct target *t = w->target;
+
+	for (size_t u = 0; u < t->n_uniques; u++)
+		for (size_t i = 0; i < t->uniques[u].n; i++) {
+			size_t c = t->uniques[u].columns[i];
+
+			if (sql_same_name(w->script->dialect, name,
+					  t->table->columns[c].name))
+				return true;
+		}
+	return false;
+}
+
+/* The row that an upsert wrote is found by the values that it came with, unless
+ * it gives another one to a column of a unique key. */
+static bool moves_away(const struct work *w)
+{
+	for (size_t i = 0; i < w->st->n_upserts; i++)
+		for (size_t k = 0; k < w->st->upserts[i].n_assigns; k++) {
+			const struct sql_assign *a =
+				&w->st->upserts[i].assigns[k];
+
+			for (size_t c = 0; c < a->n_columns; c++)
+				if (in_unique_key(w, a->columns[c].name.text) &&
+				    !write_keeps(w, a))
+					return true;
+		}
+	return false;
+}
+
+/* The statement updated a row that has no before image. A retry helps only if another
+ * session has just inserted it, and then the same search finds it now. */
+static int explain_missed_row(struct work *w, const struct insert *in,
+			      const struct image *returned)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	struct image found;
+	size_t loose;
+	int rc;
+
+	/* The statement itself has changed what the search would find. */
+	if ((moves_away(w) || reads_itself(w)) && !cat->sets &&
+	    cat->on_insert == CATALOG_OK)
+		return E_AGAIN;
+	image_init(&found, w->arena, w->target->table);
+	rc = read_conflicts(w, in, false, &found, &loose);
+	if (rc != OK)
+		return rc;
+	for (size_t i = 0; i < returned->n_rows; i++)
+		if (!(w->fresh && w->fresh[i]) &&
+		    !find_row(&w->before, &returned->rows[i]) &&
+		    !find_row(&found, &returned->rows[i]))
+			return refuse_unforeseen(w);
+	return E_AGAIN;
+}
+
 /* PostgreSQL and SQLite can tell by RETURNING which rows it wrote. */
 static int run_conflict_returning(struct work *w, const struct insert *in)
 {
@@ -477,6 +571,8 @@ static int run_conflict_returning(struct work *w, const struct insert *in)
 		return refuse(
 			w,
 			"the database generated a key that already exists; advance the sequence past the highest key, or give the key");
+	if (rc == E_AGAIN)
+		return explain_missed_row(w, in, &returned);
 	return rc == OK ? after_returned(w, &returned) : rc;
 }
 
@@ -532,38 +628,6 @@ static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
 		rc = add_rest(w, &w->after);
 	return rc == OK && loose > 0 ? add_numbered(w, in, loose, last_rowid)
 				     : rc;
-}
-
-static bool in_unique_key(const struct work *w, struct bytes name)
-{
-	const struct target *t = w->target;
-
-	for (size_t u = 0; u < t->n_uniques; u++)
-		for (size_t i = 0; i < t->uniques[u].n; i++) {
-			size_t c = t->uniques[u].columns[i];
-
-			if (sql_same_name(w->script->dialect, name,
-					  t->table->columns[c].name))
-				return true;
-		}
-	return false;
-}
-
-/* The row that an upsert wrote is found by the values that it came with, unless
- * it gives another one to a column of a unique key. */
-static bool moves_away(const struct work *w)
-{
-	for (size_t i = 0; i < w->st->n_upserts; i++)
-		for (size_t k = 0; k < w->st->upserts[i].n_assigns; k++) {
-			const struct sql_assign *a =
-				&w->st->upserts[i].assigns[k];
-
-			for (size_t c = 0; c < a->n_columns; c++)
-				if (in_unique_key(w, a->columns[c].name.text) &&
-				    !write_keeps(w, a))
-					return true;
-		}
-	return false;
 }
 
 static int refuse_what_is_loose(struct work *w, const struct insert *in,
@@ -625,9 +689,10 @@ static int refuse_unproven(struct work *w)
 /* MySQL counts a row as often as it is written: with two rows of the statement
  * on one row of the table the count says nothing. More writes than the images
  * have may also be those of a row that has just come. */
-static int no_fit(struct work *w, const struct insert *in,
+static int no_fit(struct work *w, const struct upserted *u,
 		  const struct tally *n)
 {
+	const struct insert *in = u->in;
 	bool mysql = w->at->dialect == DIALECT_MYSQL;
 
 	if (mysql && in->n_rows > w->after.n_rows)
@@ -641,6 +706,17 @@ static int no_fit(struct work *w, const struct insert *in,
 			"several of the inserted rows conflict with the same row, or with a row inserted concurrently; insert them one by one");
 	if (n->gone > 0 && updates_key(w))
 		return key_changed(w);
+	if (w->at->dialect == DIALECT_SQLITE)
+		return refuse_unforeseen(w);
+	/* Gap locks keep the rows of other sessions out. Without them, such a row looks new,
+	 * unless the statement has deleted it or changed its keys. */
+	if (mysql &&
+	    (!w->at->read_committed ||
+	     (n->fresh == 0 && w->st->kind != SQL_REPLACE && !moves_away(w)))) {
+		int rc = upserted_check_source(w, u);
+
+		return rc == OK ? refuse_unforeseen(w) : rc;
+	}
 	return at_fail(w->at, E_AGAIN,
 		       "the statement changed %llu rows, which does not fit "
 		       "its images (%zu new, %zu changed, %zu gone)",
@@ -674,7 +750,7 @@ static int check_replaced(struct work *w, const struct insert *in)
 		return at_fail(w->at, rc, "out of memory");
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	rc = inserted_query(w, &sql, &b, &found);
+	rc = rerun_query(w, &sql, &b, false, &found);
 	for (size_t i = 0; rc == OK && i < w->after.n_rows; i++) {
 		const struct row *now = &w->after.rows[i];
 		const struct row *was = find_row(&w->before, now);
@@ -686,6 +762,38 @@ static int check_replaced(struct work *w, const struct insert *in)
 				"the database converted a value given for a unique key; give the value exactly as the column stores it");
 	}
 	return rc;
+}
+
+/* Without a column list, PostgreSQL lets a query omit the table's last columns. Only the
+ * server can count the columns of a star. */
+static int fit_to_query(struct work *w, const struct insert *in)
+{
+	size_t n = w->target->table->n_columns;
+	struct db_stmt stmt = { 0 };
+	struct sql_binds binds;
+	struct db_result r;
+	struct buf sql;
+	int rc;
+
+	if (w->at->dialect != DIALECT_POSTGRES || in->n_rows > 0 ||
+	    w->st->has_columns)
+		return OK;
+	for (size_t c = 0; c < n; c++)
+		in->places[c] = SIZE_MAX;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	rc = insert_put_with(in, "", &binds, &sql);
+	if (rc != OK)
+		return at_fail(w->at, rc, "out of memory");
+	buf_put_text(&sql, "SELECT * FROM treaty_s LIMIT 0");
+	rc = inserted_bind(w, &sql, &binds, &stmt);
+	if (rc == OK)
+		rc = rerun_exec(w, &stmt, &r);
+	if (rc != OK)
+		return rc;
+	for (size_t c = 0; c < n && c < r.n_columns; c++)
+		in->places[c] = c;
+	return OK;
 }
 
 static int insert_conflict(struct work *w, const struct insert *in)
@@ -706,7 +814,9 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		return refuse(
 			w,
 			"the statement has a conflict clause, and its query may return different rows when it is run again");
-	rc = upserted_prepare(w, &u);
+	rc = fit_to_query(w, in);
+	if (rc == OK)
+		rc = upserted_prepare(w, &u);
 	if (rc == OK)
 		rc = read_conflicts(w, in, true, &w->before, &loose);
 	if (rc == OK)
@@ -732,7 +842,7 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		return rc;
 	n = tally(w);
 	if (!count_fits(w, &n))
-		return no_fit(w, in, &n);
+		return no_fit(w, &u, &n);
 	u.exact = w->done.affected == least_count(w, &n);
 	u.all_loose = in->n_rows > 0 && loose == in->n_rows;
 	rc = upserted_verify(w, &u);

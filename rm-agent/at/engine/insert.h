@@ -14,4 +14,8 @@ bool insert_may_meet_rows(const struct sql_statement *st);
 /* E_AGAIN: a row came in between; roll back and try again. */
 MUST_CHECK int insert_run(struct work *w);
 
+/* Whether a plain INSERT may be refused after it has run, because its rows are not found
+ * by their keys. It then needs a savepoint. */
+bool insert_may_lose_rows(const struct work *w);
+
 #endif

@@ -232,15 +232,24 @@ static void put_name(const struct insert *in, struct buf *out, size_t column)
 	quote_name(out, t->dialect, t->columns[column].name);
 }
 
+static bool has_type(const struct column *c, const char *prefix)
+{
+	return c->type.len >= strlen(prefix) &&
+	       memcmp(c->type.data, prefix, strlen(prefix)) == 0;
+}
+
 /* What to cast a value to, so that it is as the column will keep it; "": it is compared
- * as it stands. MySQL has casts for those that are rounded: 2.504 becomes 2.50. */
+ * as it stands. MySQL has casts for those that are padded or rounded: 2.504 becomes
+ * 2.50. */
 static struct bytes cast_of(const struct table *t, size_t column)
 {
 	struct bytes type = t->columns[column].type;
 	enum value_type class = t->columns[column].class;
 	const uint8_t *end;
 
-	if (t->dialect == DIALECT_POSTGRES)
+	if (t->dialect == DIALECT_POSTGRES ||
+	    (t->dialect == DIALECT_MYSQL &&
+	     has_type(&t->columns[column], "binary(")))
 		return type;
 	if (t->dialect != DIALECT_MYSQL ||
 	    (class != VALUE_NUMBER && class != VALUE_DATE &&
@@ -484,6 +493,46 @@ bool insert_is_determined(const struct insert *in)
 		t->key[0] == insert_auto_column(t));
 }
 
+/* Whether MySQL may store another value than the one given, in a way that cast_of() does
+ * not foresee. */
+static bool may_convert(const struct insert *in, const struct column *c,
+			const struct sql_expr *e)
+{
+	const struct value *param = param_of(in, e);
+	struct bytes text = param ? param->data : e->text;
+	size_t length = 0;
+
+	if (e->simple == SQL_EXPR)
+		return true;
+	if (c->class == VALUE_INT && !has_type(c, "year")) {
+		for (size_t i = 0; i < text.len; i++)
+			if ((text.data[i] < '0' || text.data[i] > '9') &&
+			    text.data[i] != '-')
+				return true;
+		return false;
+	}
+	if (!has_type(c, "var") && !has_type(c, "char("))
+		return c->class != VALUE_OTHER;
+	for (size_t i = 0; i < c->type.len; i++)
+		if (c->type.data[i] >= '0' && c->type.data[i] <= '9')
+			length = 10 * length + (size_t)(c->type.data[i] - '0');
+	return text.len > length;
+}
+
+bool insert_may_convert_key(const struct insert *in)
+{
+	const struct table *t = in->target->table;
+	const struct sql_expr *e;
+
+	for (size_t r = 0; r < in->n_rows; r++)
+		for (size_t k = 0; k < t->n_key; k++)
+			if (cast_of(t, t->key[k]).len == 0 &&
+			    insert_given(in, r, t->key[k], &e) == GIVEN_VALUE &&
+			    may_convert(in, &t->columns[t->key[k]], e))
+				return true;
+	return false;
+}
+
 int insert_put_given_parts(const struct insert *in, size_t row,
 			   struct sql_binds *b, struct buf *out)
 {
@@ -579,10 +628,10 @@ int insert_put_with(const struct insert *in, const char *lock,
 	} else {
 		buf_put_text(out, "WITH ");
 	}
-	buf_put_text(out, "treaty_s (");
+	buf_put_text(out, query_width(in) > 0 ? "treaty_s (" : "treaty_s");
 	for (size_t i = 0; i < query_width(in); i++)
 		buf_printf(out, i ? ", c%zu" : "c%zu", i);
-	buf_put_text(out, ") AS (");
+	buf_put_text(out, query_width(in) > 0 ? ") AS (" : " AS (");
 	if (rc == OK)
 		rc = sql_copy(in->script, in->st, in->st->query.span, b, out);
 	buf_printf(out, "%s) ", lock);
@@ -680,6 +729,132 @@ int insert_put_made(const struct insert *in, struct sql_binds *b,
 	return rc;
 }
 
+/* ---- PostgreSQL: keys that triggers set, and NULLS NOT DISTINCT ---- */
+
+/* As insert_given(), but also for a query, whose values have no *expr. */
+static enum insert_given given_in_source(const struct insert *in, size_t row,
+					 size_t column,
+					 const struct sql_expr **expr)
+{
+	*expr = NULL;
+	if (in->target->table->columns[column].generated)
+		return GIVEN_UNKNOWN;
+	if (in->n_rows > 0)
+		return insert_given(in, row, column, expr);
+	return in->places[column] == SIZE_MAX ? absent(in, column)
+					      : GIVEN_VALUE;
+}
+
+static bool is_input_of(const struct insert *in, size_t input, size_t column)
+{
+	const bool *inputs = in->target->cat.columns[column].inserted_from;
+
+	return inputs ? inputs[input] : input == column;
+}
+
+/* Whether the row needs put_stored_match() for this key, and has all values for it. */
+static bool needs_stored_match(const struct insert *in, size_t row,
+			       const struct unique *u)
+{
+	bool needed = u->nulls_equal;
+	const struct sql_expr *e;
+
+	for (size_t i = 0; i < u->n; i++)
+		needed = needed ||
+			 in->target->cat.columns[u->columns[i]].inserted_from;
+	for (size_t i = 0; needed && i < u->n; i++)
+		for (size_t c = 0; c < in->target->table->n_columns; c++) {
+			enum insert_given g = given_in_source(in, row, c, &e);
+
+			if (is_input_of(in, c, u->columns[i]) &&
+			    (g == GIVEN_AUTO || g == GIVEN_UNKNOWN))
+				return false;
+		}
+	return needed && changes_met(in, u);
+}
+
+/* The column's value after the triggers. */
+static int put_stored(const struct insert *in, size_t row, size_t column,
+		      struct sql_binds *b, struct buf *out)
+{
+	const struct catalog_column *cat = &in->target->cat.columns[column];
+	const struct table *t = in->target->table;
+	const char *between = "";
+	int rc = OK;
+
+	buf_put(out, cat->inserted[0]);
+	for (size_t c = 0; rc == OK && c < t->n_columns; c++) {
+		const struct sql_expr *e;
+		enum insert_given g = given_in_source(in, row, c, &e);
+
+		if (!is_input_of(in, c, column))
+			continue;
+		buf_put_text(out, between);
+		between = ", ";
+		if (g != GIVEN_VALUE) {
+			begin_cast(in, out, c);
+			buf_put(out, g == GIVEN_NULL ? BYTES("NULL")
+						     : in->target->defaults[c]);
+			end_cast(in, out, c);
+		} else if (e) {
+			rc = put_value(in, out, b, c, e);
+		} else {
+			insert_put_selected(in, c, out);
+		}
+		if (cat->inserted_from) {
+			buf_put_text(out, " AS ");
+			quote_name(out, t->dialect, t->columns[c].name);
+		}
+	}
+	buf_put(out, cat->inserted[1]);
+	return rc;
+}
+
+static void put_key_names(const struct insert *in, struct buf *out)
+{
+	const struct table *t = in->target->table;
+
+	for (size_t k = 0; k < t->n_key; k++) {
+		buf_put_text(out, k ? ", " : "");
+		put_name(in, out, t->key[k]);
+	}
+}
+
+/* Neither IS NOT DISTINCT FROM nor a correlated EXISTS could use the index. */
+static int put_stored_match(const struct insert *in, size_t row,
+			    const struct unique *u, struct sql_binds *b,
+			    struct buf *out)
+{
+	const struct table *t = in->target->table;
+	int rc = OK;
+
+	buf_put_char(out, '(');
+	if (in->n_rows == 0) {
+		put_key_names(in, out);
+		buf_put_text(out, ") IN (SELECT ");
+		put_key_names(in, out);
+		buf_put_text(out, " FROM treaty_s, ");
+		quote_table(out, t->dialect, t->schema, t->name);
+		buf_put_text(out, " WHERE ");
+	}
+	for (size_t i = 0; rc == OK && i < u->n; i++) {
+		buf_put_text(out, i ? " AND (" : "(");
+		put_name(in, out, u->columns[i]);
+		buf_put_text(out, " = ");
+		rc = put_stored(in, row, u->columns[i], b, out);
+		if (rc == OK && u->nulls_equal) {
+			buf_put_text(out, " OR ");
+			put_name(in, out, u->columns[i]);
+			buf_put_text(out, " IS NULL AND ");
+			rc = put_stored(in, row, u->columns[i], b, out);
+			buf_put_text(out, " IS NULL");
+		}
+		buf_put_char(out, ')');
+	}
+	buf_put_char(out, ')');
+	return rc;
+}
+
 int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
 			 struct buf *out, size_t *loose, const char **why)
 {
@@ -704,6 +879,16 @@ int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
 			rc = OK;
 		}
 	}
+	for (size_t r = 0; r == 0 || r < in->n_rows; r++)
+		for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++) {
+			const struct unique *u = &in->target->uniques[i];
+
+			if (!needs_stored_match(in, r, u))
+				continue;
+			buf_put_text(out, any ? " OR " : "");
+			rc = put_stored_match(in, r, u, b, out);
+			any = true;
+		}
 	if (!any)
 		buf_put_text(out, "1 = 0");
 	return rc;

@@ -61,6 +61,9 @@ bool insert_is_determined(const struct insert *in);
  * if there are none. As sql_copy(). */
 MUST_CHECK int insert_put_keys(const struct insert *in, struct sql_binds *b,
 			       struct buf *out, size_t *n);
+/* MySQL: whether the server may round or truncate a key, so that this condition misses
+ * the row. */
+bool insert_may_convert_key(const struct insert *in);
 /* Whether the server numbers this row. */
 bool insert_is_numbered(const struct insert *in, size_t row);
 /* Append " AND column = value" for each key column that the row gives as a literal or a

@@ -26,6 +26,7 @@ struct unique {
 	size_t n;
 	/* SQLite: by which collation it compares each of them; NULL: by the column's. */
 	const struct bytes *collations;
+	bool nulls_equal; /* PostgreSQL: NULLS NOT DISTINCT */
 };
 
 struct value_key;

@@ -8,10 +8,12 @@
  */
 
 /* index, column or NULL (an expression, or a part of the column), in order; SQLite:
- * collation, which need not be the column's */
+ * collation, which need not be the column's; PostgreSQL: NULLS NOT DISTINCT, which
+ * pg_index has from version 15 on */
 static const char *const unique_sql[] = {
 	[DIALECT_POSTGRES] =
-		"SELECT i.indexrelid::text, a.attname::text "
+		"SELECT i.indexrelid::text, a.attname::text, "
+		"pg_catalog.to_jsonb(i) ->> 'indnullsnotdistinct' "
 		"FROM pg_catalog.pg_index i CROSS JOIN LATERAL "
 		"unnest(i.indkey::int2[]) WITH ORDINALITY AS k (n, place) "
 		"LEFT JOIN pg_catalog.pg_attribute a "
@@ -91,11 +93,13 @@ static int add_unique(struct target *t, const struct db_result *r, size_t from,
 			t->odd_unique = true;
 		else
 			columns[u->n++] = c;
-		if (r->n_columns > 2)
+		if (t->table->dialect == DIALECT_SQLITE)
 			collations[i - from] = db_value(r, i, 2).data;
 	}
 	u->columns = columns;
-	u->collations = r->n_columns > 2 ? collations : NULL;
+	u->collations = t->table->dialect == DIALECT_SQLITE ? collations : NULL;
+	u->nulls_equal = t->table->dialect == DIALECT_POSTGRES &&
+			 bytes_equal(db_value(r, from, 2).data, BYTES("true"));
 	return OK;
 }
 

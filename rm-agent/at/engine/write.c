@@ -457,7 +457,8 @@ int write_delete(struct work *w)
 int write_insert(struct work *w)
 {
 	struct write_checks checks = { 0 };
-	int rc = referenced_may_change(w) || unproven_checks_after(w)
+	int rc = referenced_may_change(w) || unproven_checks_after(w) ||
+				 insert_may_lose_rows(w)
 			 ? set_savepoint(w, &checks)
 			 : OK;
 

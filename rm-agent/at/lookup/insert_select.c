@@ -3,6 +3,8 @@
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/limit.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/rerun.h"
+#include "rm-agent/at/lookup/upserted.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
 
@@ -65,13 +67,7 @@ static int select_keys(struct work *w, const struct insert *in,
 	buf_printf(&sql, " FROM treaty_s LIMIT %llu",
 		   w->at->opt.rows_max + 1ULL);
 	rc = inserted_bind(w, &sql, &binds, &stmt);
-	if (rc == OK)
-		rc = local_begun(w->at);
-	if (rc != OK)
-		return rc;
-	rc = db_exec(w->at->db, &stmt, w->arena, out);
-	return rc == OK ? OK
-			: at_fail_db(w->at, rc, "reading the keys to insert");
+	return rc == OK ? rerun_exec(w, &stmt, out) : rc;
 }
 
 /* The keys that the query gives. *numbered: it leaves some to the server. */
@@ -153,6 +149,31 @@ static int add_numbered(struct work *w, bool all)
 	return rc == OK ? image_read_merge(w->at, &w->after, &seen) : rc;
 }
 
+/* Some rows were not found by the predicted keys. E_AGAIN: the query's rows have changed
+ * since, so a retry may succeed. */
+static int check_prediction(struct work *w, const struct insert *in,
+			    const struct image *keys)
+{
+	const struct upserted u = { .in = in };
+	struct image again;
+	bool numbered = false;
+	int rc;
+
+	if (keys->n_rows != w->done.affected && w->st->n_reads > 0)
+		return E_AGAIN;
+	/* A second run would see the same snapshot, which may be out of date. */
+	if (!w->at->read_committed) {
+		rc = target_load_unique(w->target, w->at->db);
+		return rc == OK ? upserted_check_source(w, &u)
+				: at_fail_db(w->at, rc, "reading unique keys");
+	}
+	image_init(&again, w->arena, w->target->table);
+	rc = predict_keys(w, in, &again, &numbered);
+	if (rc == OK)
+		rc = image_read_move(w->at, &again, keys, NULL);
+	return rc == OK && again.n_rows > 0 ? E_AGAIN : rc;
+}
+
 int insert_select_run(struct work *w, const struct insert *in)
 {
 	const struct table *t = w->target->table;
@@ -181,6 +202,12 @@ int insert_select_run(struct work *w, const struct insert *in)
 	if (!all && (w->st->query.flags & SQL_HAS_VOLATILE))
 		return refuse_keys(
 			w, "the query gave other keys when it ran again");
+	rc = all ? E_AGAIN : check_prediction(w, in, &keys);
+	if (rc == OK)
+		return refuse_keys(
+			w, "the server converted a key that the query gave");
+	if (rc != E_AGAIN)
+		return rc;
 	return at_fail(
 		w->at, E_AGAIN,
 		"the statement inserted %llu rows into %.*s, but Treaty found %zu: the rows of its query changed meanwhile; run the transaction again",

@@ -7,6 +7,7 @@
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/wrap.h"
 
 bool merge_reports_rows(const struct work *w)
@@ -71,7 +72,7 @@ int merge_read_reachable(struct work *w)
 			 condition.len ? ") OR (" : ") OR (TRUE", condition);
 	}
 	buf_put_text(&sql, ") FOR UPDATE");
-	return inserted_query(w, &sql, &binds, &w->before);
+	return rerun_query(w, &sql, &binds, true, &w->before);
 }
 
 static int prepare_images(struct work *w)

@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
 
@@ -16,13 +17,7 @@ static int run_sql(struct work *w, const struct buf *sql,
 	struct db_stmt stmt = { 0 };
 	int rc = inserted_bind(w, sql, binds, &stmt);
 
-	if (rc == OK)
-		rc = local_begun(w->at);
-	if (rc != OK)
-		return rc;
-	rc = db_exec(w->at->db, &stmt, w->arena, out);
-	return rc == OK ? OK
-			: at_fail_db(w->at, rc, "checking the inserted rows");
+	return rc == OK ? rerun_exec(w, &stmt, out) : rc;
 }
 
 /* The first number in the text. */
@@ -282,6 +277,11 @@ void upserted_note_records(struct work *w, struct upserted *u)
 		u->records = first_number(bytes_of(summary));
 }
 
+int upserted_check_source(struct work *w, const struct upserted *u)
+{
+	return has_query(w) ? check_query(w, u) : OK;
+}
+
 int upserted_verify(struct work *w, const struct upserted *u)
 {
 	int rc;
@@ -292,7 +292,7 @@ int upserted_verify(struct work *w, const struct upserted *u)
 	if (rc == OK && may_include_other_rows(w, u))
 		rc = check_new_rows(w);
 	/* If the count is exact, the statement wrote no row beside those in the images. */
-	if (rc == OK && !u->exact && has_query(w))
-		rc = check_query(w, u);
+	if (rc == OK && !u->exact)
+		rc = upserted_check_source(w, u);
 	return rc;
 }

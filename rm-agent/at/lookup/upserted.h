@@ -39,5 +39,8 @@ void upserted_note_records(struct work *w, struct upserted *u);
  * E_UNSUPPORTED: the AUTO_INCREMENT column is exhausted, or the query's rows cannot be
  * verified. Other codes as db_exec(). */
 MUST_CHECK int upserted_verify(struct work *w, const struct upserted *u);
+/* The part of that which concerns the statement's query, if it has one. E_AGAIN: its rows
+ * have changed, so a retry may succeed. */
+MUST_CHECK int upserted_check_source(struct work *w, const struct upserted *u);
 
 #endif

@@ -19,7 +19,7 @@
 
 /* ---- planning ---- */
 
-static unsigned clause_traits(const struct work *w, struct sql_span span)
+unsigned selection_traits(const struct work *w, struct sql_span span)
 {
 	unsigned traits;
 
@@ -36,12 +36,17 @@ static unsigned clause_traits(const struct work *w, struct sql_span span)
 bool selection_runs_once(const struct work *w)
 {
 	const struct sql_statement *st = w->st;
+	unsigned traits = sql_traits(w->script, st->span);
 	bool selects = st->kind == SQL_UPDATE || st->kind == SQL_DELETE;
 
 	for (size_t i = 0; i < st->n_withs; i++)
 		selects |= st->withs[i].write == SQL_UPDATE ||
 			   st->withs[i].write == SQL_DELETE;
-	return selects && (sql_traits(w->script, st->span) & SQL_IRREVERSIBLE);
+	if (selects)
+		return traits & SQL_IRREVERSIBLE;
+	/* A repeated INSERT skips numbers in any case, through its defaults. */
+	return (traits & SQL_SETS_VARIABLE) ||
+	       ((traits & SQL_IRREVERSIBLE) && !(traits & SQL_USES_SEQUENCE));
 }
 
 /* Whether the keys can stand for the condition. */
@@ -50,10 +55,10 @@ static bool keys_suffice(const struct work *w, const struct selection *s)
 	const struct sql_statement *st = w->st;
 
 	/* A join's condition also picks each row's partner. */
-	if (st->from.span.len || (clause_traits(w, st->tail) & EFFECTS))
+	if (st->from.span.len || (selection_traits(w, st->tail) & EFFECTS))
 		return false;
 	/* Another clause may evaluate the WITH query again. */
-	if ((clause_traits(w, st->with) & UNREPEATABLE) &&
+	if ((selection_traits(w, st->with) & UNREPEATABLE) &&
 	    (with_is_part(w) || (s->others & SQL_QUERIES)))
 		return false;
 	/* SET would see the effects for all rows, not for those up to its own. */
@@ -143,18 +148,18 @@ int selection_begin(struct work *w, struct selection *s)
 	int rc;
 
 	*s = (struct selection){
-		.traits = clause_traits(w, st->from.span) |
-			  clause_traits(w, st->where.span) |
-			  clause_traits(w, st->tail),
-		.others = clause_traits(w, st->set) |
-			  clause_traits(w, st->returning),
+		.traits = selection_traits(w, st->from.span) |
+			  selection_traits(w, st->where.span) |
+			  selection_traits(w, st->tail),
+		.others = selection_traits(w, st->set) |
+			  selection_traits(w, st->returning),
 	};
 	if (st->from.span.len || (st->where.flags & SQL_HAS_SUBQUERY))
 		s->traits |= SQL_QUERIES;
 	if (s->traits & SQL_QUERIES)
-		s->traits |= clause_traits(w, st->with);
+		s->traits |= selection_traits(w, st->with);
 	if (s->others & SQL_QUERIES)
-		s->others |= clause_traits(w, st->with);
+		s->others |= selection_traits(w, st->with);
 	s->row_only = !s->traits && !st->limit.span.len &&
 		      !(st->where.flags & SQL_HAS_CALL);
 	s->form = choose_form(w, s);

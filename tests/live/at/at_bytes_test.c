@@ -184,6 +184,7 @@ static void test_only_a_record_with_a_literal_has_the_rule(void **state)
 	(void)state;
 	open_legacy(&w);
 	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "SELECT e FROM legacy FOR UPDATE", OK);
 	world_exec(&w, "DELETE FROM legacy WHERE k = '?'", OK);
 	assert_int_equal(count_records_with(&w, "treaty-undo/1 "), 1);
 	assert_int_equal(count_records_with(&w, "[\"?\",\"Ив\",\"\"]"), 1);

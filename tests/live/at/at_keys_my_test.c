@@ -129,7 +129,7 @@ static void test_a_row_is_met_by_the_default_of_a_unique_key(void **state)
 		if (db_is_mariadb(w.eye) && strstr(keys[i].one, "x'00ff")) {
 			struct treaty_tx *tx = at_desk_begin(&w.desk);
 
-			world_exec(&w, replace, TREATY_E_CONFLICT);
+			world_exec(&w, replace, TREATY_E_UNSUPPORTED);
 			assert_int_equal(
 				world_count(&w, "SELECT sum(v) FROM keyed"), 1);
 			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);

@@ -1,0 +1,112 @@
+#include "rm-agent/at/lookup/rerun.h"
+
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/verify/selection.h"
+#include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
+#include "undo/quote.h"
+
+#define SAVEPOINT "treaty_rerun"
+
+static unsigned source_traits(const struct work *w)
+{
+	const struct sql_statement *st = w->st;
+	unsigned traits;
+
+	if (st->source != SQL_FROM_SELECT && st->merge.on.span.len == 0)
+		return 0;
+	traits = selection_traits(w, st->with) |
+		 selection_traits(w, st->query.span) |
+		 selection_traits(w, st->from.span) |
+		 selection_traits(w, st->merge.on.span);
+	for (size_t i = 0; i < st->merge.n_by_source; i++)
+		traits |= selection_traits(w, st->merge.by_source[i].span);
+	return traits;
+}
+
+/* InnoDB keeps row and gap locks across ROLLBACK TO, but only if it had joined the
+ * transaction before the savepoint. */
+static int join_innodb(struct work *w)
+{
+	const struct table *t = w->target->table;
+	struct db_result r;
+	struct buf sql;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "SELECT 1 FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_put_text(&sql, " LIMIT 1");
+	if (buf_error(&sql) != OK)
+		return E_NOMEM;
+	return db_exec(w->at->db, &(struct db_stmt){ .sql = buf_bytes(&sql) },
+		       w->arena, &r);
+}
+
+int rerun_exec(struct work *w, const struct db_stmt *stmt,
+	       struct db_result *out)
+{
+	unsigned traits = source_traits(w);
+	bool writes = traits & SQL_WRITES;
+	struct db *db = w->at->db;
+	int rc, undone;
+
+	/* SQLite sets no savepoint while the statement still returns rows. */
+	if ((traits & (SQL_IRREVERSIBLE | SQL_SETS_VARIABLE)) ||
+	    (writes && w->run->unfinished))
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: Treaty must run the statement's query twice, which would repeat its side effects; run the query first and give its rows with VALUES");
+	rc = local_begun(w->at);
+	if (rc != OK)
+		return rc;
+	if (writes && w->at->dialect == DIALECT_MYSQL)
+		rc = join_innodb(w);
+	if (rc == OK && writes)
+		rc = db_savepoint(db, SAVEPOINT);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "setting a savepoint");
+	rc = db_exec(db, stmt, w->arena, out);
+	if (rc != OK)
+		rc = at_fail_db(w->at, rc, "reading the rows' image");
+	if (!writes || db_state(db) != DB_IN_TX)
+		return rc;
+	undone = db_rollback_to(db, SAVEPOINT);
+	if (undone == OK)
+		undone = db_release(db, SAVEPOINT);
+	if (undone == OK)
+		return rc;
+	w->at->local.failed = true;
+	return at_fail_db(w->at, undone, "rolling back to a savepoint");
+}
+
+int rerun_query(struct work *w, const struct buf *sql,
+		const struct sql_binds *binds, bool locks, struct image *img)
+{
+	const struct sql_binds none = { 0 };
+	struct db_stmt stmt = { .as = w->target->as,
+				.n_as = w->target->n_select };
+	struct db_result r = { 0 };
+	struct image found;
+	struct buf again;
+	int rc = inserted_bind(w, sql, binds, &stmt);
+
+	if (rc == OK)
+		rc = rerun_exec(w, &stmt, &r);
+	if (rc != OK)
+		return rc;
+	if (!locks || !(source_traits(w) & SQL_WRITES))
+		return image_read_last(w->at, w->target, &r, img);
+	/* The rollback has freed PostgreSQL's row locks, and may have changed the rows. */
+	image_init(&found, w->arena, w->target->table);
+	rc = image_read_last(w->at, w->target, &r, &found);
+	if (rc != OK)
+		return rc;
+	if (w->at->dialect != DIALECT_POSTGRES)
+		return image_read_again(w->at, w->target, &found, img);
+	buf_init(&again, &w->arena->as_mem);
+	inserted_put_select(w, &again);
+	image_sql_pin(&again, &found, w->target, BYTES(""));
+	buf_put_text(&again, " FOR UPDATE");
+	return inserted_query(w, &again, &none, img);
+}

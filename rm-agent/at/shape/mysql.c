@@ -124,6 +124,7 @@ static bool show_warnings(struct call *c, struct bytes sql)
 	}
 	mysql_free_result(mysql_store_result(c->mysql));
 	s->result = kept;
+	c->mysql->affected_rows = mysql_num_rows(kept);
 	s->aside = true;
 	return true;
 }

@@ -337,7 +337,9 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 		s->at->changes = -1;
 	else if (!sqlite3_stmt_readonly(s->stmt))
 		s->at->changes = (int)out->affected;
-	s->at->rowid = sqlite3_last_insert_rowid(db);
+	/* A COMMIT comes after the undo record, and would see its rowid. */
+	if (!sqlite3_stmt_readonly(s->stmt))
+		s->at->rowid = sqlite3_last_insert_rowid(db);
 	return rc;
 }
 

@@ -25,6 +25,8 @@ static void log_text(struct at_world *w, bool wrapped, const char *sql,
 	if (treaty_mysql_query(m, sql) != 0)
 		fail_msg("%s: %s", sql, treaty_mysql_error(m));
 	rows = treaty_mysql_store_result(m);
+	if (rows)
+		assert_int_equal(mysql_affected_rows(m), mysql_num_rows(rows));
 	for (MYSQL_ROW row; rows && (row = mysql_fetch_row(rows)) != NULL;)
 		for (unsigned i = 0; i < mysql_num_fields(rows); i++)
 			buf_printf(log, "%s=%s\n",
@@ -209,7 +211,12 @@ static void sqlite_does_not_count_undo_records(void **state)
 	world_open_on(&w, LITE, NULL);
 	before = sqlite3_total_changes64(w.native);
 	tx = at_desk_begin(&w.desk);
-	world_exec(&w, "UPDATE t SET n = 0", OK);
+	sqlite3_set_last_insert_rowid(w.native, 77);
+	assert_int_equal(treaty_sqlite3_exec(
+				 w.native, "BEGIN; UPDATE t SET n = 0; COMMIT",
+				 NULL, NULL, NULL),
+			 SQLITE_OK);
+	assert_int_equal(sqlite_number(&w, "SELECT last_insert_rowid()"), 77);
 	assert_int_equal(sqlite_number(&w, "SELECT changes()"), 2);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	world_exec(&w, "DELETE FROM t WHERE id = 1", OK);

@@ -134,6 +134,7 @@ int watch_statement(struct treaty_at *at, struct at_run *run,
 	if (at->dialect != DIALECT_MYSQL)
 		return body(at, run);
 	p = watch_previous(at);
+	at->watch.serial++;
 	s.may_read = previous_expect(p, run->sql);
 	if (outer) {
 		outer->nests = true;
@@ -186,6 +187,7 @@ void watch_passed_by(struct treaty_at *at, struct bytes sql)
 		(void)changes_expect(at, sql);
 	if (at->dialect != DIALECT_MYSQL)
 		return;
+	at->watch.serial++;
 	watch_previous(at)->renamed = false;
 	previous_note(watch_previous(at), &at->scripts.options, sql, NULL);
 }

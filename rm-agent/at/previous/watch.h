@@ -14,6 +14,7 @@
 /* Part of struct treaty_at. */
 struct at_watch {
 	struct previous own; /* unused if a proxy has attached one */
+	uint64_t serial; /* MySQL: changes with each statement, by any shape */
 	struct lite_changes *changes;
 	struct watched *statement; /* the innermost one that is running */
 	int (*shape_run)(struct at_run *run, struct bytes text, bool rows,

@@ -26,7 +26,7 @@ static void clear(struct mysql_shape *s)
 	if (s->result)
 		mysql_free_result(s->result);
 	s->result = NULL;
-	s->aside = s->after_stmt = false;
+	s->aside = false;
 }
 
 static void clear_warnings(struct mysql_shape *s)
@@ -40,7 +40,6 @@ void mysql_shape_keep_warnings(struct mysql_shape *s, MYSQL_RES *warnings)
 {
 	clear_warnings(s);
 	s->warnings = warnings;
-	s->after_stmt = true;
 }
 
 static void shape_free(struct treaty_at *at)
@@ -111,7 +110,7 @@ static bool show_warnings(struct call *c, struct bytes sql)
 
 	while (sql.len > 0 && strchr(" \t\r\n;", sql.data[sql.len - 1]))
 		sql.len--;
-	if (!kept || !(s->after_stmt || s->aside) || sql.len != n ||
+	if (!kept || s->serial != c->at->watch.serial || sql.len != n ||
 	    strncasecmp((const char *)sql.data, show, n) != 0)
 		return false;
 	s->warnings = NULL;
@@ -231,6 +230,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 
 	clear(s);
 	clear_warnings(s);
+	s->serial = c->at->watch.serial;
 	if (rows)
 		return run_for_engine(run, text, arena, out);
 	if (text.len)

@@ -37,7 +37,8 @@ struct mysql_shape {
 	struct mysql_said said;     /* the connection points to its .info */
 	struct mysql_outcome *more; /* for treaty_mysql_next_result() */
 	MYSQL_RES *warnings; /* what SHOW WARNINGS says of it; NULL: nothing */
-	bool after_stmt; /* a prepared statement has run since the last text */
+	uint64_t
+		serial; /* at_watch.serial of the statement that has .warnings */
 };
 
 /* NULL: no memory. */

@@ -337,6 +337,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	bool followed, failed;
 	int rc = OK;
 
+	c->shape->serial = c->at->watch.serial;
 	if (rows)
 		return run_for_engine(run, text, arena, out);
 	if (text.len)

@@ -145,7 +145,11 @@ static void lost_state_is_refused(void **state)
 	(void)state;
 	world_open_on(&w, MY, NULL);
 	tx = at_desk_begin(&w.desk);
+	assert_int_equal(
+		treaty_mysql_query(w.native, "UPDATE IGNORE t SET n = '1x'"),
+		0);
 	world_exec(&w, "UPDATE IGNORE t SET n = 'x'", OK);
+	assert_int_equal(treaty_mysql_query(w.native, "SHOW WARNINGS"), 1);
 	world_exec(&w, "GET DIAGNOSTICS CONDITION 1 @e = MYSQL_ERRNO",
 		   E_UNSUPPORTED);
 	world_exec(&w, "UPDATE t SET n = (SELECT 1)", OK);

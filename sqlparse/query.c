@@ -228,16 +228,16 @@ static size_t end_of_previous(const struct parser *p)
 	return (size_t)p->tokens[p->pos - 1].at + p->tokens[p->pos - 1].len;
 }
 
-static bool add_variable(struct parser *p, size_t token)
+static bool add_into_variable(struct parser *p)
 {
 	struct sql_statement *st = p->st;
 	struct sql_span *items =
-		list_room(p, st->variables, st->n_variables, sizeof *items);
+		list_room(p, st->into, st->n_into, sizeof *items);
 
 	if (!items)
 		return false;
-	st->variables = items;
-	items[st->n_variables++] = span_of(p, token, token + 1);
+	st->into = items;
+	items[st->n_into++] = span_of(p, p->pos - 1, p->pos);
 	return true;
 }
 
@@ -265,9 +265,8 @@ bool into_clause(struct parser *p)
 		if (!accept_kind(p, T_VARIABLE))
 			return parse_fail(p, "a variable, OUTFILE or DUMPFILE "
 					     "behind INTO");
-		if (!add_variable(p, p->pos - 1))
+		if (!add_into_variable(p))
 			return false;
-		p->st->n_into++;
 	} while (accept_kind(p, T_COMMA));
 	p->st->into_end = end_of_previous(p);
 	return true;
@@ -480,39 +479,6 @@ static bool query_here(struct parser *p, struct sql_statement *out)
 	return true;
 }
 
-/* MySQL: finds what the statement changes besides rows. The catalog does not
- * describe built-in functions. */
-static bool find_session_effects(struct parser *p)
-{
-	static const char *const functions[] = {
-		"nextval",           "setval", "get_lock", "release_lock",
-		"release_all_locks",
-	};
-	struct sql_statement *st = p->st;
-	const size_t end = p->pos;
-
-	while (p->pos > 0 && p->tokens[p->pos - 1].at >= st->span.at) {
-		p->pos--;
-		if (is_kind(p, T_VARIABLE) &&
-		    bytes_equal(token_text(p, token_ahead(p, 1)),
-				BYTES(":=")) &&
-		    !add_variable(p, p->pos))
-			return false;
-		st->has_session_effect |= is_text_at(p, 0, "next") &&
-					  is_text_at(p, 1, "value") &&
-					  is_word_at(p, 2, W_FOR);
-		if (token_ahead(p, 1)->kind != T_LEFT)
-			continue;
-		st->has_session_effect |= is_text_at(p, 0, "last_insert_id") &&
-					  token_ahead(p, 2)->kind != T_RIGHT;
-		for (size_t i = 0; i < ARRAY_LEN(functions); i++)
-			st->has_session_effect |=
-				is_text_at(p, 0, functions[i]);
-	}
-	p->pos = end;
-	return true;
-}
-
 bool parse_query(struct parser *p, struct sql_statement *out)
 {
 	unsigned outer = p->flags;
@@ -524,8 +490,6 @@ bool parse_query(struct parser *p, struct sql_statement *out)
 	if (!out)
 		out = arena_alloc(p->arena, sizeof *out);
 	ok = out ? query_here(p, out) : out_of_memory(p);
-	if (ok && out == p->st && p->st->n_locks > 0 && p->dialect == SQL_MYSQL)
-		ok = find_session_effects(p);
 	if (p->flags & SQL_HAS_AGGREGATE)
 		p->st->non_monotonic = true;
 	/* What counts rows in there counts none out here. */

@@ -414,13 +414,9 @@ struct sql_statement {
 	struct sql_span table_word; /* the keyword of TABLE t */
 	bool parenthesized; /* (SELECT ...): .tail may be one of several */
 	size_t order_position_max; /* the highest n of ORDER BY n, or 0 */
-	/* MySQL: how many variables follow INTO, and the offset behind them. */
+	/* MySQL: the variables behind INTO, and the offset behind the last. */
+	struct sql_span *into;
 	size_t n_into, into_end;
-	/* MySQL's locking reads: the user variables assigned by INTO or :=, and whether
-	 * a built-in function changes a sequence, a named lock or the session. */
-	struct sql_span *variables;
-	size_t n_variables;
-	bool has_session_effect;
 	struct sql_lock *locks;
 	size_t n_locks;
 	/* The tables whose rows .locks is about, each result row made of one of

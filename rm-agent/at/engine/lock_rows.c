@@ -439,8 +439,6 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 			}
 			return rc;
 		}
-		for (size_t i = 0; i < n; i++)
-			tables[i].target->checked = 0;
 		rc = prepare_skip(w, until_ms);
 		if (rc != OK)
 			return rc;
@@ -535,7 +533,6 @@ int lock_rows_choose(struct work *w)
 		rc = skip_held(w, &table, &skipped);
 		if (rc != OK || skipped.len == w->narrow.len)
 			break;
-		w->target->checked = 0;
 		rc = prepare_skip(w, until_ms);
 	}
 	w->narrow = (struct bytes){ 0 };

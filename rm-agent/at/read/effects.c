@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/read/key_column.h"
 #include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
 
 /* Both queries take a function's name, and return a row if a function of that name,
  * in any schema, may have a lasting effect. */
@@ -20,7 +21,8 @@ int effects_outlast_rollback(struct work *w, bool *out)
 {
 	const bool pg = w->at->dialect == DIALECT_POSTGRES;
 
-	*out = w->st->has_session_effect;
+	*out = sql_traits(w->script, w->st->span) &
+	       (SQL_IRREVERSIBLE | SQL_SETS_INSERT_ID);
 	for (size_t i = 0; !*out && i < w->st->n_calls; i++) {
 		const struct value name = { VALUE_TEXT,
 					    w->st->calls[i].name.text };
@@ -41,19 +43,26 @@ int effects_outlast_rollback(struct work *w, bool *out)
 
 static int copy_variables(struct work *w, bool back)
 {
+	const struct sql_statement *st = w->st;
+	struct sql_span rest = st->span;
 	struct db_stmt stmt = { 0 };
 	struct db_result r;
 	struct buf sql;
 	int rc;
 
-	if (w->st->n_variables == 0)
+	if (st->n_into == 0 &&
+	    !(sql_traits(w->script, rest) & SQL_SETS_VARIABLE))
 		return OK;
 	buf_init(&sql, &w->arena->as_mem);
 	/* SELECT … INTO leaves it alone if there is no row. */
 	buf_put_text(&sql, "SET @" KEY_COLUMN_NAME " = NULL");
-	for (size_t i = 0; i < w->st->n_variables; i++) {
-		struct bytes name = sql_text(w->script, w->st->variables[i]);
+	for (size_t i = 0;; i++) {
+		struct bytes name =
+			i < st->n_into ? sql_text(w->script, st->into[i])
+				       : sql_next_assigned(w->script, &rest);
 
+		if (name.len == 0)
+			break;
 		if (back)
 			buf_printf(&sql, ", %.*s = @treaty_saved_%zu",
 				   (int)name.len, (const char *)name.data, i);

@@ -19,7 +19,7 @@
 #define KEY_COLUMN_MARK '#'
 
 struct locked_table {
-	struct target *target;
+	const struct target *target;
 	struct bytes qualifier; /* SQL: its alias or name */
 	enum sql_lock_wait wait;
 	struct image rows; /* only their keys may be used */

@@ -64,6 +64,7 @@ static void test_reads_and_writes_agree_on_every_type_of_key(void **state)
 		{ DIALECT_MYSQL, "varchar(9) CHARSET utf8mb4", "'Ä,# '" },
 		{ DIALECT_MYSQL, "varchar(9) CHARSET latin1", "'ä'" },
 		{ DIALECT_MYSQL, "varchar(9) CHARSET utf16", "'ä'" },
+		{ DIALECT_MYSQL, "varchar(9) CHARSET cp932", "X'8790'" },
 		{ DIALECT_MYSQL, "char(5)", "''" },
 		{ DIALECT_MYSQL, "binary(3)", "X'ff23'" },
 		{ DIALECT_MYSQL, "bigint unsigned", "18446744073709551615" },

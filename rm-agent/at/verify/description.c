@@ -10,8 +10,9 @@ int description_drop(struct work *w)
 	targets_drop(&w->at->targets, w->target);
 	w->target = NULL;
 	db_tables_changed(w->at->db);
-	return at_fail(w->at, E_AGAIN,
-		       "the table's definition has just changed");
+	(void)at_fail(w->at, E_AGAIN,
+		      "the table's definition has just changed");
+	return E_AGAIN;
 }
 
 static int compare_catalog(struct work *w)

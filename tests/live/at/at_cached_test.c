@@ -454,6 +454,11 @@ static void test_postgresql_overloads_builtin_names(void **state)
 	}
 	world_exec(&w, "UPDATE t SET s = reverse(s || 'x')", OK);
 	world_exec(&w, "COMMIT", OK);
+	/* Only the parameter's type chooses the overload, so the server must notice. */
+	PQclear(treaty_PQexecParams(w.native, "SELECT reverse($1)", 1,
+				    (Oid[]){ 23 }, (const char *[]){ "7" },
+				    NULL, NULL, 0));
+	assert_int_equal(treaty_at_error(w.at)->code, E_UNSUPPORTED);
 	expect_rows(&w, ALL_OF_T, "1|10|xa\n2|20|xb\n");
 	roll_back(&w, tx);
 	expect_rows(&w, ALL_OF_T, "1|10|a\n2|20|b\n");

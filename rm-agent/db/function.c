@@ -29,12 +29,12 @@
 	" FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace" \
 	" WHERE p.proname = $1::pg_catalog.text::pg_catalog.name AND n.nspname = " schema
 
-/* Gives the schema of one that may write. */
+/* Gives the schema of one that may write, and .stored. */
 #define ABOUT_MY(schema) \
-	"SELECT MIN(ROUTINE_SCHEMA) FROM information_schema.ROUTINES" \
+	"SELECT MIN(CASE WHEN SQL_DATA_ACCESS IN ('CONTAINS SQL', 'MODIFIES SQL DATA')" \
+	" THEN ROUTINE_SCHEMA END), COUNT(*) > 0 FROM information_schema.ROUTINES" \
 	" WHERE ROUTINE_TYPE = 'FUNCTION' AND ROUTINE_NAME = ?" \
-	" AND ROUTINE_SCHEMA = " schema \
-	" AND SQL_DATA_ACCESS IN ('CONTAINS SQL', 'MODIFIES SQL DATA')" MY_ALL_ROWS
+	" AND ROUTINE_SCHEMA = " schema MY_ALL_ROWS
 
 /* clang-format on */
 
@@ -72,6 +72,7 @@ int function_look_up(struct db *db, const struct sql_call *call,
 		return rc;
 	suspects = db_value(&r, 0, 0).data;
 	out->may_write = suspects.len > 0;
+	out->stored = !pg && bytes_equal(db_value(&r, 0, 1).data, BYTES("1"));
 	out->overloads_builtin =
 		pg && bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
 	out->may_set = pg && bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));

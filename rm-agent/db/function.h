@@ -7,7 +7,7 @@
  *
  *  - PostgreSQL: those of the database itself write nothing, but for a list.
  *    Of the others a volatile one may; who declares a function STABLE or
- *    IMMUTABLE says that it does not, and PostgreSQL holds it to that.
+ *    IMMUTABLE says that it does not, though it can call one that does.
  *  - MySQL: a stored function may unless it is declared NO SQL or READS SQL
  *    DATA.
  *  - SQLite has functions of the program only; they cannot write by SQL.
@@ -21,6 +21,7 @@ struct sql_statement;
 /* About all functions that a call's name may mean. */
 struct function_facts {
 	bool may_write;
+	bool stored;            /* MySQL: it is a stored function */
 	bool overloads_builtin; /* PostgreSQL: one of them is built in */
 	bool may_set; /* PostgreSQL: one may change the session's settings */
 };

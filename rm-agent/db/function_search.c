@@ -231,6 +231,7 @@ static int search_function_my(struct function_search *s, struct bytes schema,
 
 	if (is_trusted(s, names[0], names[1]))
 		return OK;
+	s->calls_stored |= stored;
 	rc = query(s, function_my, names, 2, &r);
 	if (rc != OK || (r.n_rows == 0 && !stored) ||
 	    (r.n_rows > 0 && is(db_value(&r, 0, 0), "1")))

@@ -28,6 +28,7 @@ struct function_search {
 
 	enum function_found found;
 	struct bytes schema, name;
+	bool calls_stored;        /* MySQL: a view calls a stored function */
 	struct bytes view_schema; /* MySQL: of the view that was asked about */
 	/* PostgreSQL: the oids that the result depends on, each behind a comma.
 	 * They add up over all searches; the caller initialises both. */

@@ -293,6 +293,7 @@ static int try_update(struct work *w)
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	stmt.sql = buf_bytes(&sql);
+	w->at->local.trial_updates++;
 	rc = db_savepoint(db, "treaty_cycle");
 	if (rc == OK)
 		rc = db_exec(db, &stmt, w->arena, &r);

@@ -5,6 +5,7 @@
 #include "rm-agent/at/engine/protect.h"
 #include "rm-agent/at/engine/several.h"
 #include "rm-agent/at/glance.h"
+#include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 
 #include "base/log.h"
@@ -306,6 +307,11 @@ static int check_setting(struct treaty_at *at, const struct sql_statement *st)
 static int pass(struct treaty_at *at, struct at_run *run,
 		const struct sql_script *script)
 {
+	struct work w = { .at = at,
+			  .tx = at->link.current(at->link.ctx),
+			  .script = script,
+			  .st = script->statements,
+			  .run = run };
 	bool sets = false;
 	int rc;
 
@@ -316,8 +322,10 @@ static int pass(struct treaty_at *at, struct at_run *run,
 		sets = sets ||
 		       changes_session(at, script, &script->statements[i]);
 	}
-	if (at->link.current(at->link.ctx) && audit_covers(at, script))
+	if (w.tx && audit_covers(at, script))
 		rc = audit_run_read(at, run, script);
+	else if (w.tx && script->n_statements == 1 && tally_covers(at, script))
+		rc = tally_run_read(&w);
 	else
 		rc = run_plain(at, run, "running the statement");
 	if (sets)
@@ -729,6 +737,7 @@ int at_look(struct treaty_at *at, struct bytes sql,
 	if (rc != OK)
 		return rc;
 	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
+	at->trust.calls_stored = false;
 	rc = scripts_get(&at->scripts, sql, script, &again);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");

@@ -73,6 +73,7 @@ struct local {
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
 	struct audit audit;
+	uint64_t trial_updates;    /* the engine's own, since tally_take() */
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */
 	size_t n_values, cap_values;

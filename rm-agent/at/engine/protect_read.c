@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/lock_rows.h"
 #include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/lookup/merge.h"
+#include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
@@ -269,6 +270,7 @@ int protect_read(struct work *w)
 	for (;;) {
 		struct agent_conflict c = { 0 };
 		int rc = home_enter(at, w->tx), back;
+		struct tally tally;
 		bool ran, may_wait = true;
 
 		if (rc == OK)
@@ -278,8 +280,12 @@ int protect_read(struct work *w)
 		w->arena = &at->local.arena;
 		rc = home_look(at, w->tx, w->arena, &w->look);
 		if (rc == OK)
+			rc = tally_take(w, &tally);
+		if (rc == OK)
 			rc = wait.reads ? lock_rows_run(w, &c, &may_wait)
 					: look_and_run(w, &c);
+		if (rc == OK)
+			rc = tally_check(w, &tally);
 		if (rc == OK)
 			return step_out(w);
 		if (w->run->native && at->local.open)

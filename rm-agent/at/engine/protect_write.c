@@ -8,6 +8,7 @@
 #include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/verify/orphans.h"
 #include "rm-agent/at/verify/selection.h"
+#include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 #include "undo/mysql_json.h"
@@ -65,13 +66,18 @@ static int check_json(struct work *w)
 
 static int write_one(struct work *w)
 {
+	struct tally tally;
 	int rc;
 
 	w->checks_after = true;
 	rc = work_target(w);
 	w->n_items = w->at->local.record.n_items;
 	if (rc == OK)
+		rc = tally_take(w, &tally);
+	if (rc == OK)
 		rc = write_any(w);
+	if (rc == OK)
+		rc = tally_check(w, &tally);
 	if (rc == OK)
 		rc = check_json(w);
 	if (rc != OK)

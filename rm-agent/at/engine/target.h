@@ -56,6 +56,7 @@ struct target {
 	struct bytes remember_sql, undo_sql; /* see one_trip_sql.h */
 	uint64_t full_check_ms;  /* when the probe last ran; 0: not yet */
 	struct bytes definition; /* MySQL: by SHOW CREATE TABLE */
+	uint64_t tallied_ms[3];  /* by enum tally_counter; see tally.h */
 
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */

@@ -13,7 +13,8 @@
 struct named {
 	struct map_node node;
 	enum trusted what;
-	struct function_facts facts; /* on .relations only .may_set */
+	struct function_facts
+		facts; /* on .relations only .may_set and .stored */
 	uint64_t seen_ms;
 	size_t len;
 	bool calls_trusted; /* on .relations */
@@ -188,6 +189,7 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 		f->seen_ms = clock_ms();
 	}
 	t->runs_code |= f->facts.may_set;
+	t->calls_stored |= f->facts.stored;
 	writes = f->facts.may_write;
 	if (writes && call->common && f->facts.overloads_builtin) {
 		rc = function_needs_overload(at->db, st, call, arena, &writes);
@@ -262,6 +264,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	t->runs_code |= known && known->facts.may_set;
 	if (is_fresh(known) ||
 	    trust_has_table(t, table->schema.text, table->name.text)) {
+		t->calls_stored |= known && known->facts.stored;
 		*used |= known && known->calls_trusted;
 		return OK;
 	}
@@ -280,6 +283,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 		known = add(t, &t->relations, TRUSTED_TABLE, buf_bytes(&full));
 	if (!known)
 		return at_fail(at, E_NOMEM, "out of memory");
+	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
+	t->calls_stored |= known->facts.stored;
 	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
 	known->facts.may_set = s.functions.len > 0;

@@ -3,6 +3,7 @@
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/shape/shape.h"
+#include "rm-agent/at/verify/tally.h"
 #include "rm-agent/db/driver.h"
 
 #include <stdatomic.h>
@@ -411,6 +412,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
 		rc = check_calls(at, script);
+		if (tally_covers(at, script))
+			*route = AT_ROUTE_ENGINE;
 		return rc == OK && note_read(g, script) ? audit_start(at) : rc;
 	}
 	if (!has_xid(scope) && !engine_is_needed(g))

@@ -241,6 +241,9 @@ void audit_collect(struct work *w)
 	if (a->riding && w->ahead.done > place)
 		keep_baseline(a, &w->ahead.results[place]);
 	a->riding = false;
+	/* An image query locks its rows. */
+	a->commands +=
+		a->started && w->reads_ahead && w->ahead.done >= w->ahead.n;
 }
 
 /* ---- the prediction ---- */
@@ -331,12 +334,8 @@ int audit_note_write(struct work *w, size_t first, int rc)
 	t->rows += w->done.affected;
 	t->speculative |= w->st->n_upserts > 0;
 	a->commands++;
-	if (w->target->cat.temporary)
-		return OK;
-	if (w->st->kind == SQL_UPDATE || w->st->kind == SQL_DELETE)
-		a->commands++; /* the before image locks the rows */
-	else if (record->n_items == first + 1 &&
-		 record->items[first].kind == ITEM_INSERT)
+	if (record->n_items == first + 1 &&
+	    record->items[first].kind == ITEM_INSERT)
 		a->commands += count_key_checks(&w->target->cat,
 						&record->items[first].after);
 	return OK;

@@ -1,6 +1,7 @@
 #include "tests/live/support/at_world.h"
 
 #include <treaty/pq.h>
+#include <treaty/sqlite.h>
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -201,6 +202,39 @@ static void test_postgresql_accepts_what_leaves_no_rows(void **state)
 	world_close(&w);
 }
 
+/* Too high a prediction would hide a write, and too low a one costs an audit. */
+static void test_the_command_counter_is_predicted(void **state)
+{
+	static const char *const scripts[] = {
+		BUMP,
+		"UPDATE t SET n = 1 WHERE false\nDELETE FROM child",
+		"INSERT INTO child VALUES (5, 1), (6, NULL), (7, 1)",
+		"SELECT * FROM t WHERE id = 1 FOR UPDATE\n" BUMP,
+		"SELECT * FROM t ORDER BY n LIMIT 1 FOR UPDATE\n" BUMP,
+	};
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	for (size_t i = 0; i < ARRAY_LEN(scripts); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+		uint64_t predicted;
+
+		world_exec(&w, "BEGIN", OK);
+		assert_int_equal(run_lines(&w, scripts[i], false), OK);
+		assert_true(w.at->local.audit.reads_cmin);
+		predicted = w.at->local.audit.commands;
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(
+			world_count(
+				&w,
+				"SELECT cmin::text::int FROM undo_log WHERE log_status = 0"),
+			predicted);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	}
+	world_close(&w);
+}
+
 static void test_trusted_code_keeps_running(void **state)
 {
 	struct treaty_tx *tx;
@@ -226,6 +260,64 @@ static void test_trusted_code_keeps_running(void **state)
 	world_exec(&w, "SELECT 1 ### 2", OK);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	assert_int_equal(world_count(&w, "SELECT n FROM ledger"), 105);
+	world_close(&w);
+}
+
+static void test_mysql_does_not_rely_on_a_declaration(void **state)
+{
+	static const char *const refused[] = {
+		"SELECT fee(1)",
+		"SELECT * FROM fees",
+		"SET @a = fee(1)",
+		"SELECT fee(n) FROM t WHERE id = 1 FOR UPDATE",
+		BUMP "\nUPDATE t SET n = fee(n) WHERE id = 1",
+		"BEGIN\n" BUMP "\nSELECT fee(1)",
+	};
+	static const char *const accepted[] = {
+		"SELECT balance() FROM t GROUP BY n",
+		"SELECT scratch()",
+		"UPDATE t SET n = balance()",
+		"BEGIN\n!SELECT fee(1)\n!COMMIT",
+	};
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, MY);
+	world_sql(
+		&w,
+		"CREATE FUNCTION fee(x int) RETURNS int READS SQL DATA"
+		" BEGIN UPDATE ledger SET n = n + 1; RETURN x; END;\n"
+		"CREATE FUNCTION balance() RETURNS int READS SQL DATA RETURN (SELECT n FROM ledger);\n"
+		"CREATE FUNCTION scratch() RETURNS int READS SQL DATA BEGIN"
+		" CREATE TEMPORARY TABLE IF NOT EXISTS notes (n int);"
+		" INSERT INTO notes VALUES (1); RETURN 1; END;\n"
+		"CREATE VIEW fees AS SELECT fee(1) AS f");
+	play_all(&w, refused, ARRAY_LEN(refused), E_UNSUPPORTED);
+	play_all(&w, accepted, ARRAY_LEN(accepted), OK);
+	world_close(&w);
+}
+
+static void charge_fee(sqlite3_context *ctx, int n, sqlite3_value **args)
+{
+	(void)n;
+	(void)args;
+	sqlite3_result_int(ctx, sqlite3_exec(sqlite3_context_db_handle(ctx),
+					     "UPDATE ledger SET n = n + 1",
+					     NULL, NULL, NULL));
+}
+
+static void test_sqlite_notices_a_function_of_the_program(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, LITE);
+	assert_int_equal(sqlite3_create_function(w.native, "fee", 0,
+						 SQLITE_UTF8, NULL, charge_fee,
+						 NULL, NULL),
+			 SQLITE_OK);
+	play(&w, "UPDATE t SET n = fee() WHERE id = 1", E_UNSUPPORTED, false);
+	play(&w, "BEGIN\nSELECT fee()", E_UNSUPPORTED, false);
 	world_close(&w);
 }
 
@@ -260,6 +352,16 @@ static void test_the_server_reports_what_the_catalog_withholds(void **state)
 		  BUMP },
 		{ PG, "ALTER TABLE t ALTER n SET DEFAULT fee(1, 1)",
 		  "INSERT INTO t (id) VALUES (3)" },
+		{ MY,
+		  "CREATE TRIGGER b AFTER UPDATE ON t FOR EACH ROW UPDATE ledger SET n = n + 1",
+		  BUMP },
+		{ MY,
+		  "CREATE TRIGGER b AFTER INSERT ON t FOR EACH ROW DELETE FROM ledger",
+		  "INSERT INTO t (id) VALUES (3)" },
+		{ LITE,
+		  "CREATE TRIGGER b AFTER UPDATE ON t BEGIN UPDATE ledger SET n = n + 1; END",
+		  BUMP },
+		{ LITE, "", "DELETE FROM t WHERE id = 2" },
 		{ PG, "", "DELETE FROM t WHERE id = 2" },
 	};
 
@@ -297,6 +399,9 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_postgresql_notices_every_form_of_call),
 		cmocka_unit_test(test_postgresql_accepts_what_leaves_no_rows),
+		cmocka_unit_test(test_mysql_does_not_rely_on_a_declaration),
+		cmocka_unit_test(test_sqlite_notices_a_function_of_the_program),
+		cmocka_unit_test(test_the_command_counter_is_predicted),
 		cmocka_unit_test(test_trusted_code_keeps_running),
 		cmocka_unit_test(
 			test_the_server_reports_what_the_catalog_withholds),

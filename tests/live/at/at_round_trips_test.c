@@ -103,6 +103,8 @@ static void postpone_catalog_checks(struct at_world *w)
 		struct target *t = CONTAINER_OF(n, struct target, node);
 
 		t->seen_ms = clock_ms();
+		for (size_t i = 0; i < ARRAY_LEN(t->tallied_ms); i++)
+			t->tallied_ms[i] = t->seen_ms;
 		if (t->full_check_ms)
 			t->full_check_ms = t->seen_ms;
 	}

@@ -576,12 +576,27 @@ def authentication_passes_with_tls_on_either_side():
     p.stop()
 
 
+def a_function_is_held_to_its_declaration():
+    admin.run("CREATE FUNCTION fee(x int) RETURNS int READS SQL DATA"
+              " BEGIN IF x THEN UPDATE t SET n = n + x; END IF; RETURN x; END")
+    read = "SELECT SQL_CALC_FOUND_ROWS fee(0), 1 / 0 FROM t LIMIT 2"
+    with rolled_back() as xid:
+        client = Client(PROXIED)
+        client.run(f"SET treaty_xid = '{xid}'")
+        for text in "SELECT fee(1)", "BEGIN; SELECT fee(1); COMMIT", "DO fee(1)":
+            done = w.attempt(PROXIED, f"SET treaty_xid = '{xid}'; {text}")
+            check(text, str(REFUSED) in done.stderr and not done.stdout, done)
+        for then in read, "SHOW WARNINGS", "SELECT FOUND_ROWS(), ROW_COUNT()":
+            same(then, client.run(read, then).rows, admin.run(read, then).rows)
+
+
 WITH_CAPABILITIES = [
     bytes_pass_untouched, pipelined_commands_stay_one_round_trip,
     text_statements_answer_as_direct, prepared_statements_answer_as_direct,
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
+    a_function_is_held_to_its_declaration,
     session_state_is_the_applications,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,

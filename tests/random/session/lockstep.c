@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 /* A little more than the second for which Treaty may cache a fact unchecked. */
-#define CACHE_EXPIRY_MS 1050
+#define EXPIRY_WAIT_MS 1050
 /* PostgreSQL counts dropped columns against its limit of 1,600. */
 #define CASES_PER_FIXTURE 1000
 
@@ -373,7 +373,7 @@ static void run_migration(struct lockstep *l, enum migration m)
 	l->local.migrated = l->local.open;
 	l->retries += postgres;
 	if (migration_is_noticed_late(m, s->dialect))
-		l->caches_expire_ms = (int64_t)clock_ms() + CACHE_EXPIRY_MS;
+		l->caches_expire_ms = (int64_t)clock_ms() + EXPIRY_WAIT_MS;
 }
 
 static void touch_row(struct lockstep *l, unsigned row)

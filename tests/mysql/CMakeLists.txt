@@ -18,7 +18,8 @@ add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18 --o
 set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 600)
 
 # Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
-foreach(test at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test
+foreach(test at_bytes_test at_conflict_search_test
+             at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600

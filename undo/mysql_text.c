@@ -3,7 +3,6 @@
 #include "base/hex.h"
 
 #include <inttypes.h>
-#include <strings.h>
 
 static bool has_prefix(struct bytes text, const char *prefix)
 {
@@ -66,6 +65,18 @@ static bool next_member(struct bytes type, size_t *at, struct bytes *out)
 	return false;
 }
 
+static bool equal_ignoring_case(struct bytes a, struct bytes b)
+{
+	for (size_t i = 0; a.len == b.len && i < a.len; i++) {
+		uint8_t lower = a.data[i] | 0x20;
+
+		if (lower >= 'a' && lower <= 'z' ? lower != (b.data[i] | 0x20)
+						 : a.data[i] != b.data[i])
+			return false;
+	}
+	return a.len == b.len;
+}
+
 /* Outside strict mode the server accepts duplicate members. The catalog shows
  * '?' for characters that utf8mb3 lacks, so those members only look equal. */
 static bool is_duplicate(struct bytes type, struct bytes member)
@@ -75,9 +86,8 @@ static bool is_duplicate(struct bytes type, struct bytes member)
 	if (memchr(member.data, '?', member.len))
 		return false;
 	for (size_t at = 0; next_member(type, &at, &other);)
-		if (other.data != member.data && other.len == member.len &&
-		    strncasecmp((const char *)other.data,
-				(const char *)member.data, member.len) == 0)
+		if (other.data != member.data &&
+		    equal_ignoring_case(other, member))
 			return true;
 	return false;
 }
@@ -238,7 +248,7 @@ struct bytes mysql_text_literal(struct value v)
 
 	if (v.type != VALUE_TEXT || v.data.len == 0)
 		return BYTES("");
-	mark = memrchr(v.data.data, MYSQL_TEXT_MARK, v.data.len);
+	mark = memchr(v.data.data, MYSQL_TEXT_MARK, v.data.len);
 	if (!mark)
 		return BYTES("");
 	sql = (struct bytes){ mark + 1,

@@ -3,7 +3,6 @@
 #include <setjmp.h>
 #include <sqlite3.h>
 #include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -18,18 +17,20 @@ enum { POSTGRESQL, MARIADB, SQLITE };
 static const struct treaty_at_options quick = { .lock_wait_ms = 300,
 						.retry_for_ms = 3000 };
 
+static struct buf formatted;
+
 static const char *sql_of(const char *format, ...) PRINTF_LIKE(1, 2);
 
 /* The result is valid until the next call. */
 static const char *sql_of(const char *format, ...)
 {
-	static char sql[2000];
 	va_list args;
 
+	buf_clear(&formatted);
 	va_start(args, format);
-	(void)vsnprintf(sql, sizeof sql, format, args);
+	buf_vprintf(&formatted, format, args);
 	va_end(args);
-	return sql;
+	return buf_text(&formatted);
 }
 
 static void assert_undone(struct at_world *w, const char *dump, const char *sql)
@@ -416,6 +417,10 @@ int main(void)
 		cmocka_unit_test(test_postgresql_restores_or_refuses),
 		cmocka_unit_test(test_sqlite_restores_or_refuses),
 	};
+	int failed;
 
-	return cmocka_run_group_tests(tests, servers_ready, servers_down);
+	buf_init(&formatted, &mem_heap);
+	failed = cmocka_run_group_tests(tests, servers_ready, servers_down);
+	buf_fini(&formatted);
+	return failed;
 }

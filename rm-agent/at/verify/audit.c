@@ -241,9 +241,10 @@ void audit_collect(struct work *w)
 	if (a->riding && w->ahead.done > place)
 		keep_baseline(a, &w->ahead.results[place]);
 	a->riding = false;
-	/* An image query locks its rows. */
-	a->commands +=
-		a->started && w->reads_ahead && w->ahead.done >= w->ahead.n;
+	/* An image query locks its rows; that of a read only by its own clause. */
+	a->commands += a->started && w->reads_ahead &&
+		       w->ahead.done >= w->ahead.n &&
+		       (w->st->kind != SQL_SELECT_LOCK || w->st->n_locks > 0);
 }
 
 /* ---- the prediction ---- */

@@ -210,6 +210,7 @@ static void test_the_command_counter_is_predicted(void **state)
 		"UPDATE t SET n = 1 WHERE false\nDELETE FROM child",
 		"INSERT INTO child VALUES (5, 1), (6, NULL), (7, 1)",
 		"SELECT * FROM t WHERE id = 1 FOR UPDATE\n" BUMP,
+		"SELECT * FROM t, ledger FOR UPDATE OF t\n" BUMP,
 		"SELECT * FROM t ORDER BY n LIMIT 1 FOR UPDATE\n" BUMP,
 	};
 	struct at_world w;

@@ -522,7 +522,8 @@ static int add_tripwire(struct treaty_at *at, struct db_stmt *insert,
 		   n + 1, n + 2);
 	if (!params || buf_error(&sql) != OK || buf_error(&commands) != OK)
 		return out_of_memory(at);
-	memcpy(params, insert->params, n * sizeof *params);
+	for (size_t i = 0; i < n; i++)
+		params[i] = insert->params[i];
 	params[n] = (struct value){ VALUE_INT, buf_bytes(&commands) };
 	params[n + 1] = audit;
 	insert->sql = buf_bytes(&sql);

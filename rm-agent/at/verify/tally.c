@@ -25,6 +25,8 @@ static const struct {
 	{ "Handler_write", TALLY_ROWS },
 	{ "Handler_update", TALLY_ROWS },
 	{ "Handler_delete", TALLY_ROWS },
+	{ "Handler_update", TALLY_OLD_ROWS },
+	{ "Handler_delete", TALLY_OLD_ROWS },
 };
 
 static bool is_tallied(const struct treaty_at *at)
@@ -146,9 +148,17 @@ static bool has_other_statements(const struct work *w,
 	 * to those from others. */
 	if (added->n[TALLY_ROWS] == 0 || added->n[TALLY_NEW_TABLES] > 0)
 		return false;
-	/* A statement that the server prepares again counts again. */
-	if (is_write(w))
-		expected[counter_of(w->st)] += 1 + added->n[TALLY_REPREPARES];
+	if (is_write(w)) {
+		const enum tally_counter own = counter_of(w->st);
+		const bool extra_rows =
+			own != TALLY_INSERTS && w->st->n_reads == 0 &&
+			added->n[TALLY_OLD_ROWS] > w->before.n_rows;
+
+		/* A statement that the server prepares again counts again. But it may have
+		 * been an image query, so the rows decide where they can. */
+		expected[own] +=
+			1 + (extra_rows ? 0 : added->n[TALLY_REPREPARES]);
+	}
 	for (size_t i = 0; i < ARRAY_LEN(expected); i++)
 		if (added->n[i] > expected[i])
 			return true;
@@ -181,7 +191,7 @@ int tally_check(struct work *w, const struct tally *before)
 		return rc;
 	if (rc != OK)
 		record_truncate(&at->local.record, before->n_items);
-	else if (w->done.affected > 0 && added.n[TALLY_REPREPARES] == 0)
+	else if (w->done.affected > 0)
 		w->target->tallied_ms[counter_of(w->st)] = clock_ms();
 	return rc;
 }

@@ -30,6 +30,7 @@ enum tally_counter {
 	TALLY_REPREPARES,
 	TALLY_NEW_TABLES,
 	TALLY_ROWS,
+	TALLY_OLD_ROWS, /* those of them that were updated or deleted */
 	TALLY_COUNTERS
 };
 

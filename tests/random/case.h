@@ -85,6 +85,7 @@ struct case_source {
 	enum server server;
 	uint64_t seed;
 	uint64_t without; /* traits to leave out */
+	bool migrates;    /* every session case has DDL */
 };
 
 /*

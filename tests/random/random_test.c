@@ -10,6 +10,7 @@
  * COUNT=n     how many cases of each generator
  * FIRST=n     begin with this one, to see a failure again (0)
  * WITHOUT=a,b leave these traits (see trait.c) out of the schema and session cases
+ * MIGRATE=1   give every session case DDL, not one in seven
  * FAILURES=n  stop after so many (5)
  * SHOW=1      print each case before it runs
  * REDUCE=0    report failures without reducing them
@@ -107,7 +108,8 @@ static void start_case(const struct run *r, uint64_t number)
 {
 	(void)snprintf(
 		command, sizeof command,
-		"%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s %s",
+		"%s%s%s%sSEED=%llu FIRST=%llu COUNT=1 random_test %s%s %s",
+		r->source.migrates ? "MIGRATE=1 " : "",
 		*r->without ? "WITHOUT=" : "", r->without,
 		*r->without ? " " : "", (unsigned long long)r->source.seed,
 		(unsigned long long)number, r->play.proxied ? "--proxy " : "",
@@ -253,6 +255,7 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	r.source.server = r.database->server;
+	r.source.migrates = number_of("MIGRATE", 0) != 0;
 	r.source.seed = live_seed(1);
 	if (servers_start_in(&servers, servers_memory(), r.database->start) !=
 	    0)

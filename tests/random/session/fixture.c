@@ -164,7 +164,7 @@ void fixture_create(struct eye *e)
 
 		fixture_run(
 			e,
-			"CREATE TABLE %sjob (id int PRIMARY KEY, prio int, note varchar(12), "
+			"CREATE TABLE %sjob (id integer PRIMARY KEY, prio int, note varchar(12), "
 			"day date, due %s, size int, price numeric(10, 2), spare int%s);\n"
 			"CREATE TABLE %sstep (id int PRIMARY KEY, job int, n int);\n"
 			"CREATE TABLE %stag (id int PRIMARY KEY, job int)",

@@ -114,7 +114,8 @@ static const struct grammar_rule {
 	{ "side effect", MY, 2, T(LOCKING_READ), "SELECT id, @i := @i + 1 FROM job WHERE id > # ORDER BY id{~ LIMIT 2} FOR UPDATE" },
 	{ "side effect", MY, 1, T(LOCKING_READ), "SELECT prio INTO @i FROM job WHERE id = # FOR UPDATE" },
 	{ "side effect", MY, 2, T(UPDATE), "UPDATE job SET prio = {(@i := @i + 1)~LAST_INSERT_ID(ABS(prio) + 1)} WHERE [condition] ORDER BY id" },
-	{ "side effect", MY, 2, REFUSABLE, "[write head] WHERE prio > # AND {(@i := @i + 1) > 0~LAST_INSERT_ID(id)~(SELECT @i := @i + id)}" },
+	/* Without a column in it, the optimizer evaluates an assignment as often as it likes. */
+	{ "side effect", MY, 2, REFUSABLE, "[write head] WHERE prio > # AND {(@i := @i + SIGN(id)) > 0~LAST_INSERT_ID(id)~(SELECT @i := @i + id)}" },
 	{ "write head", ALL, 1, 0, "{UPDATE job SET prio = prio + 1~DELETE FROM job}" },
 
 	{ "dependent", MY, 2, 0, "[write];UPDATE step SET n = {n + 5 WHERE id = # AND ROW_COUNT() = 1~ROW_COUNT() WHERE id = #}" },

@@ -47,6 +47,12 @@ static struct case_step draw_sql(struct script_writer *w, const char *symbol)
 	    strstr(sql, "DIAGNOSTICS") || strstr(sql, "WARNINGS") ||
 	    strstr(sql, "@@"))
 		call = CALL_NATIVE;
+	/* SQLite cannot give two statements one clock, so the write needs another text,
+	 * whose rows the application's sqlite3_stmt cannot return. */
+	e.may_refuse |=
+		w->dialect == DIALECT_SQLITE && call != CALL_NEUTRAL &&
+		strstr(sql, "RETURNING") &&
+		(strstr(sql, "'now'") || strstr(sql, "CURRENT_TIMESTAMP"));
 	return (struct case_step){ .sql = sql,
 				   .call = call,
 				   .traits = e.traits,
@@ -126,7 +132,8 @@ static void plan_migrations(struct script_writer *w)
 		    w->grammar.source->without & TRAIT_BIT(migration_trait(m)))
 			continue;
 		/* Each of these costs a second of waiting. */
-		if (migration_is_noticed_late(m, w->dialect) && roll(w, 4) != 0)
+		if (migration_is_noticed_late(m, w->dialect) &&
+		    roll(w, 4) != 0 && !w->grammar.source->migrates)
 			continue;
 		w->migrations[w->n_migrations++] = m;
 		w->pool[i] = draw_sql(w, m == MIGRATION_TRIGGER    ? "update"
@@ -158,7 +165,7 @@ void script_draw(struct script *s, struct arena *arena,
 		      !(source->without & TRAIT_BIT(TRAIT_ONE_TRIP));
 	for (size_t i = 0; i < POOL_SIZE; i++)
 		w.pool[i] = draw_sql(&w, "statement");
-	if (roll(&w, 7) == 0)
+	if (roll(&w, 7) == 0 || source->migrates)
 		plan_migrations(&w);
 	for (unsigned g = 0; g < n_globals; g++) {
 		if (dialect == DIALECT_POSTGRES && roll(&w, 3) == 0)

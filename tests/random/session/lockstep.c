@@ -346,6 +346,8 @@ static void run_migration(struct lockstep *l, enum migration m)
 	const char *sql = migration_sql(m, s->dialect).apply;
 	const bool postgres = s->dialect == DIALECT_POSTGRES;
 	const char *timeout = postgres ? "lock_timeout" : "lock_wait_timeout";
+	const unsigned add_and_drop = MIGRATION_BIT(MIGRATION_ADD_COLUMN) |
+				      MIGRATION_BIT(MIGRATION_DROP_COLUMN);
 	bool applied;
 
 	if (is_migrated(l, m) ||
@@ -354,6 +356,11 @@ static void run_migration(struct lockstep *l, enum migration m)
 	     has_rows(
 		     &s->twin_eye,
 		     "SELECT id FROM tag WHERE job NOT IN (SELECT id FROM job)")))
+		return;
+	/* Together they look like a rename, for which a rollback needs an operator. */
+	if (l->global && !l->commits &&
+	    (((l->migrated & ~l->migrated_at_begin) | MIGRATION_BIT(m)) &
+	     add_and_drop) == add_and_drop)
 		return;
 	/* An open local transaction may keep the DDL out; nothing else may. */
 	if (l->local.open)

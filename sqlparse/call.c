@@ -1,7 +1,5 @@
 #include "sqlparse/parser.h"
 
-#include <strings.h>
-
 /*
  * Functions that the database must be asked about: every name in front of a
  * bracket, unless the server would never take it for a function of the application.
@@ -39,7 +37,7 @@ static bool is_listed(const char *list, struct bytes name)
 		word[i + 1] = (char)(c >= 'A' && c <= 'Z' ? c | 0x20 : c);
 	}
 	word[name.len + 1] = ' ';
-	return strstr(list, word) != NULL;
+	return memmem(list, strlen(list), word, name.len + 2) != NULL;
 }
 
 static bool is_common(const struct parser *p, const struct token *t)
@@ -158,9 +156,11 @@ void sql_put_builtin_calls(struct buf *out, const struct sql_statement *st,
 		const struct token *t = &cut->items[i];
 
 		if (t->at < from || t->kind != T_WORD || t[-1].kind == T_DOT ||
-		    t[1].kind != T_LEFT || t->len != name.len ||
-		    strncasecmp((const char *)s->text.data + t->at,
-				(const char *)name.data, name.len) != 0)
+		    t[1].kind != T_LEFT ||
+		    !sql_same_name(
+			    SQL_SQLITE,
+			    sql_text(s, (struct sql_span){ t->at, t->len }),
+			    name))
 			continue;
 		buf_put(out,
 			sql_text(s, (struct sql_span){ from, t->at - from }));

@@ -151,7 +151,7 @@ unsigned function_traits(enum sql_dialect dialect, struct bytes name);
 bool is_deterministic(const struct parser *p, struct bytes name);
 unsigned bare_word_flags(enum sql_dialect dialect, struct bytes name);
 
-/* ---- constant.c ---- */
+/* ---- traits.c ---- */
 
 /* Whether the i-th token is such a constant as sql_script.unstable describes. */
 bool constant_is_unstable(const struct sql_script *s,

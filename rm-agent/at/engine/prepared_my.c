@@ -2,7 +2,7 @@
 
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/several.h"
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/driver.h"
 
@@ -182,9 +182,9 @@ static int run_as_execute(struct at_run *run, struct bytes text, bool rows,
  * ask() has evaluated already. */
 static bool may_evaluate_again(struct treaty_at *at, struct bytes list)
 {
-	struct words w;
-	bool may = words_init(&w, &at->scripts.options, list) == OK &&
-		   words_next(&w);
+	struct scan w;
+	bool may = scan_init(&w, &at->scripts.options, list) == OK &&
+		   scan_next(&w);
 
 	for (size_t i = 0; may && i < w.n; i++) {
 		const struct token *t = &w.t[i];
@@ -193,11 +193,11 @@ static bool may_evaluate_again(struct treaty_at *at, struct bytes list)
 			may = t->len > 1 && list.data[t->at + 1] != '@';
 		else if (t->kind == T_WORD) /* DATE '…', _latin1 '…' */
 			may = t[1].kind == T_STRING ||
-			      words_is(&w, i, "NULL TRUE FALSE");
+			      scan_is(&w, i, "NULL TRUE FALSE");
 		else
-			may = t->kind != T_LEFT && !words_is(&w, i, ":=");
+			may = t->kind != T_LEFT && !scan_is(&w, i, ":=");
 	}
-	words_fini(&w);
+	scan_fini(&w);
 	return may;
 }
 

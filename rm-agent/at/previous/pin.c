@@ -1,5 +1,5 @@
 #include "rm-agent/at/previous/previous.h"
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 
 /*
  * Puts overwritten values into the statement that reads them.
@@ -23,7 +23,7 @@ static const char *const refusals[PREVIOUS_ITEMS] = {
 
 struct pinning {
 	struct previous *p;
-	struct words w;
+	struct scan w;
 	struct buf *out;
 	size_t copied; /* bytes of the text that `out` covers */
 	const char *why;
@@ -57,43 +57,43 @@ static void put_pinned(struct pinning *x, struct bytes expression, long long n)
 }
 
 /* The number of tokens from `i` on that read a value, or 0. */
-static size_t match_reader(const struct words *w, size_t i,
+static size_t match_reader(const struct scan *w, size_t i,
 			   enum previous_item *item, bool *errors)
 {
 	*errors = false;
 	if (w->t[i].kind == T_VARIABLE) {
-		const bool scoped = words_is(w, i, "@@session @@local") &&
-				    words_is(w, i + 1, ".");
+		const bool scoped = scan_is(w, i, "@@session @@local") &&
+				    scan_is(w, i + 1, ".");
 
 		*item = PREVIOUS_CONDITIONS;
 		if (scoped) {
-			*errors = words_is(w, i + 2, "error_count");
-			return *errors || words_is(w, i + 2, "warning_count")
+			*errors = scan_is(w, i + 2, "error_count");
+			return *errors || scan_is(w, i + 2, "warning_count")
 				       ? 3
 				       : 0;
 		}
-		*errors = words_is(w, i,
-				   "@@error_count @@session.error_count "
-				   "@@local.error_count");
+		*errors = scan_is(w, i,
+				  "@@error_count @@session.error_count "
+				  "@@local.error_count");
 		return *errors ||
-		       words_is(w, i,
-				"@@warning_count @@session.warning_count "
-				"@@local.warning_count");
+		       scan_is(w, i,
+			       "@@warning_count @@session.warning_count "
+			       "@@local.warning_count");
 	}
 	/* A qualified name is a stored function's. */
-	if (!words_is(w, i + 1, "(") || !words_is(w, i + 2, ")") ||
-	    words_is(w, i - 1, ". INTO CALL"))
+	if (!scan_is(w, i + 1, "(") || !scan_is(w, i + 2, ")") ||
+	    scan_is(w, i - 1, ". INTO CALL"))
 		return 0;
 	*item = PREVIOUS_ROW_COUNT;
-	if (words_is(w, i, "ROW_COUNT `ROW_COUNT`"))
+	if (scan_is(w, i, "ROW_COUNT `ROW_COUNT`"))
 		return 3;
 	*item = PREVIOUS_FOUND_ROWS;
-	return words_is(w, i, "FOUND_ROWS `FOUND_ROWS`") ? 3 : 0;
+	return scan_is(w, i, "FOUND_ROWS `FOUND_ROWS`") ? 3 : 0;
 }
 
 static void pin_expressions(struct pinning *x, bool first, bool mariadb)
 {
-	const struct words *w = &x->w;
+	const struct scan *w = &x->w;
 
 	for (size_t i = 1; i < w->n; i++) {
 		enum previous_item item;
@@ -106,7 +106,7 @@ static void pin_expressions(struct pinning *x, bool first, bool mariadb)
 			continue;
 		/* MariaDB clears the conditions when it opens a table. */
 		if (item == PREVIOUS_CONDITIONS && mariadb &&
-		    !words_use_no_table(w))
+		    !scan_uses_no_table(w))
 			continue;
 		if (at >= MARK_LEN &&
 		    memcmp(w->sql.data + at - MARK_LEN, MARK, MARK_LEN) == 0)
@@ -118,14 +118,14 @@ static void pin_expressions(struct pinning *x, bool first, bool mariadb)
 
 static void pin_show(struct pinning *x)
 {
-	const struct words *w = &x->w;
-	const bool count = words_is(w, 1, "COUNT");
+	const struct scan *w = &x->w;
+	const bool count = scan_is(w, 1, "COUNT");
 	const size_t noun = count ? 5 : 1;
-	const bool errors = words_is(w, noun, "ERRORS");
+	const bool errors = scan_is(w, noun, "ERRORS");
 	long long n;
 
 	if (x->p->copied || !x->p->values[PREVIOUS_CONDITIONS].overwritten ||
-	    !words_is(w, noun, "WARNINGS ERRORS"))
+	    !scan_is(w, noun, "WARNINGS ERRORS"))
 		return;
 	n = value_of(x, PREVIOUS_CONDITIONS, errors);
 	(void)cut_tokens(x, 0, w->n);
@@ -146,27 +146,27 @@ static void pin_show(struct pinning *x)
 static void pin_get_diagnostics(struct pinning *x, bool mariadb)
 {
 	struct previous_value *v = x->p->values;
-	const struct words *w = &x->w;
-	const size_t head = words_is(w, 1, "CURRENT") ? 3 : 2;
+	const struct scan *w = &x->w;
+	const size_t head = scan_is(w, 1, "CURRENT") ? 3 : 2;
 
-	if (!words_is(w, head - 1, "DIAGNOSTICS"))
+	if (!scan_is(w, head - 1, "DIAGNOSTICS"))
 		return;
-	if (words_is(w, head, "CONDITION")) {
+	if (scan_is(w, head, "CONDITION")) {
 		if (v[PREVIOUS_CONDITIONS].overwritten)
 			x->why = refusals[PREVIOUS_CONDITIONS];
 		return;
 	}
-	if (!(v[PREVIOUS_ROW_COUNT].overwritten && words_has(w, "ROW_COUNT")) &&
-	    !(v[PREVIOUS_CONDITIONS].overwritten && words_has(w, "NUMBER")))
+	if (!(v[PREVIOUS_ROW_COUNT].overwritten && scan_has(w, "ROW_COUNT")) &&
+	    !(v[PREVIOUS_CONDITIONS].overwritten && scan_has(w, "NUMBER")))
 		return;
 	(void)cut_tokens(x, 0, head);
 	buf_put_text(x->out, "SET");
 	for (size_t i = head; i < w->n; i++) {
-		const enum previous_item item = words_is(w, i, "NUMBER")
+		const enum previous_item item = scan_is(w, i, "NUMBER")
 							? PREVIOUS_CONDITIONS
 							: PREVIOUS_ROW_COUNT;
 
-		if (!words_is(w, i, "NUMBER ROW_COUNT"))
+		if (!scan_is(w, i, "NUMBER ROW_COUNT"))
 			continue;
 		(void)cut_tokens(x, i, 1);
 		if (item == PREVIOUS_CONDITIONS && !v[item].overwritten)
@@ -194,26 +194,26 @@ int previous_pin(struct previous *p, const struct sql_options *options,
 
 	if (!previous_affects(p, sql))
 		return OK;
-	rc = words_init(&x.w, options, sql);
+	rc = scan_init(&x.w, options, sql);
 	/* Only FOUND_ROWS() lasts beyond the first statement, up to the next query.
 	 * The body of a routine or view is evaluated later, and must stay as it is. */
-	for (bool first = true; words_next(&x.w); first = false) {
-		if (first && words_is(&x.w, 0, "SHOW"))
+	for (bool first = true; scan_next(&x.w); first = false) {
+		if (first && scan_is(&x.w, 0, "SHOW"))
 			pin_show(&x);
-		else if (first && words_is(&x.w, 0, "GET"))
+		else if (first && scan_is(&x.w, 0, "GET"))
 			pin_get_diagnostics(&x, options->mariadb);
-		else if (words_is(&x.w, 0,
-				  "SELECT WITH VALUES INSERT UPDATE DELETE "
-				  "REPLACE SET DO CALL EXECUTE"))
+		else if (scan_is(&x.w, 0,
+				 "SELECT WITH VALUES INSERT UPDATE DELETE "
+				 "REPLACE SET DO CALL EXECUTE"))
 			pin_expressions(&x, first, options->mariadb);
-		else if (!words_use_no_table(&x.w))
+		else if (!scan_uses_no_table(&x.w))
 			break;
-		if (words_has(&x.w, "SELECT CALL EXECUTE") ||
-		    (words_is(&x.w, 0, "SHOW") &&
-		     !words_is(&x.w, 1, "WARNINGS ERRORS")))
+		if (scan_has(&x.w, "SELECT CALL EXECUTE") ||
+		    (scan_is(&x.w, 0, "SHOW") &&
+		     !scan_is(&x.w, 1, "WARNINGS ERRORS")))
 			break;
 	}
-	words_fini(&x.w);
+	scan_fini(&x.w);
 	if (x.copied > 0)
 		buf_put(out, (struct bytes){ sql.data + x.copied,
 					     sql.len - x.copied });

@@ -1,7 +1,7 @@
 #include "rm-agent/at/previous/previous.h"
 
 #include "rm-agent/at/glance.h"
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 #include "rm-agent/db/my/my.h"
 
 #include <stdlib.h>
@@ -95,7 +95,7 @@ static bool may_read_values(struct bytes sql)
 	static const char *const readers[] = { "GET", "SHOW", "EXECUTE", "/*",
 					       NULL };
 
-	return words_mention(sql, "_count") || words_mention(sql, "_rows") ||
+	return scan_mentions(sql, "_count") || scan_mentions(sql, "_rows") ||
 	       glance_starts(glance_skip(DIALECT_MYSQL, sql), readers);
 }
 
@@ -109,15 +109,15 @@ bool previous_expect(struct previous *p, struct bytes sql)
 {
 	static const struct sql_options options = { 0 };
 	bool reads = false;
-	struct words w;
+	struct scan w;
 
 	if (!may_read_values(sql))
 		return false;
-	(void)words_init(&w, &options, sql);
-	while (!reads && words_next(&w))
-		reads = words_has(&w, "ROW_COUNT FOUND_ROWS EXECUTE");
+	(void)scan_init(&w, &options, sql);
+	while (!reads && scan_next(&w))
+		reads = scan_has(&w, "ROW_COUNT FOUND_ROWS EXECUTE");
 	reads |= w.all.error != NULL;
-	words_fini(&w);
+	scan_fini(&w);
 	p->values[PREVIOUS_ROW_COUNT].wanted |= reads;
 	p->values[PREVIOUS_FOUND_ROWS].wanted |= reads;
 	return true;
@@ -125,67 +125,67 @@ bool previous_expect(struct previous *p, struct bytes sql)
 
 /* ---- after it ---- */
 
-static bool statement_keeps_conditions(const struct words *w, bool mariadb)
+static bool statement_keeps_conditions(const struct scan *w, bool mariadb)
 {
-	if (words_is(w, 0, "SHOW"))
-		return words_is(w, 1, "WARNINGS ERRORS COUNT");
-	return words_is(w, 0, "GET") || (mariadb && words_use_no_table(w));
+	if (scan_is(w, 0, "SHOW"))
+		return scan_is(w, 1, "WARNINGS ERRORS COUNT");
+	return scan_is(w, 0, "GET") || (mariadb && scan_uses_no_table(w));
 }
 
-static bool is_query(const struct words *w)
+static bool is_query(const struct scan *w)
 {
-	if (!words_is(w, 0, "WITH"))
-		return words_is(w, 0, "SELECT TABLE VALUES");
+	if (!scan_is(w, 0, "WITH"))
+		return scan_is(w, 0, "SELECT TABLE VALUES");
 	for (size_t i = 1; i < w->n; i++)
 		if (w->t[i - 1].kind == T_RIGHT &&
-		    words_is(w, i, "UPDATE DELETE"))
+		    scan_is(w, i, "UPDATE DELETE"))
 			return false;
 	return true;
 }
 
 /* Whether FOUND_ROWS() may count rows that the query does not return. */
-static bool counts_other_rows(const struct words *w)
+static bool counts_other_rows(const struct scan *w)
 {
 	for (size_t i = 0; i < w->n; i++)
-		if (words_is(w, i, "SQL_CALC_FOUND_ROWS OFFSET") ||
-		    (words_is(w, i, "LIMIT") && words_is(w, i + 2, ",")))
+		if (scan_is(w, i, "SQL_CALC_FOUND_ROWS OFFSET") ||
+		    (scan_is(w, i, "LIMIT") && scan_is(w, i + 2, ",")))
 			return true;
 	return false;
 }
 
-static bool writes_by_join(const struct words *w)
+static bool writes_by_join(const struct scan *w)
 {
-	for (size_t i = 1; words_is(w, 0, "UPDATE DELETE") && i < w->n &&
-			   !words_is(w, i, "SET WHERE ORDER RETURNING");
+	for (size_t i = 1; scan_is(w, 0, "UPDATE DELETE") && i < w->n &&
+			   !scan_is(w, i, "SET WHERE ORDER RETURNING");
 	     i++)
-		if (words_is(w, i, ", JOIN STRAIGHT_JOIN USING"))
+		if (scan_is(w, i, ", JOIN STRAIGHT_JOIN USING"))
 			return true;
 	return false;
 }
 
-static void note_found_rows(struct previous_value *v, const struct words *w,
+static void note_found_rows(struct previous_value *v, const struct scan *w,
 			    bool mariadb, const struct previous_reply *reply)
 {
-	const bool show = words_is(w, 0, "SHOW");
+	const bool show = scan_is(w, 0, "SHOW");
 
 	if (is_query(w)) {
 		*v = (struct previous_value){ .wanted = counts_other_rows(w) };
 		v->known = reply && !v->wanted;
 		v->n = reply ? (int64_t)reply->rows : 0;
-	} else if (show && words_is(w, 1, "WARNINGS ERRORS CREATE")) {
+	} else if (show && scan_is(w, 1, "WARNINGS ERRORS CREATE")) {
 		return;
-	} else if (words_has(w, "SQL_CALC_FOUND_ROWS")) {
+	} else if (scan_has(w, "SQL_CALC_FOUND_ROWS")) {
 		*v = (struct previous_value){ .wanted = true };
-	} else if (words_is(w, 0, "CALL EXECUTE") ||
-		   (show && words_has(w, "COUNT TABLES COLUMNS FIELDS INDEX "
-					 "KEYS DATABASES VARIABLES STATUS"))) {
+	} else if (scan_is(w, 0, "CALL EXECUTE") ||
+		   (show && scan_has(w, "COUNT TABLES COLUMNS FIELDS INDEX "
+					"KEYS DATABASES VARIABLES STATUS"))) {
 		*v = (struct previous_value){ 0 };
-	} else if (words_has(w, "SELECT DO") || writes_by_join(w) ||
-		   !(words_is(w, 0, WRITES " GET PREPARE") ||
-		     words_use_no_table(w))) {
+	} else if (scan_has(w, "SELECT DO") || writes_by_join(w) ||
+		   !(scan_is(w, 0, WRITES " GET PREPARE") ||
+		     scan_uses_no_table(w))) {
 		/* Whether it sets the value depends on the server and the plan. */
 		v->known = v->wanted = false;
-	} else if (!mariadb && words_is(w, 0, "UPDATE")) {
+	} else if (!mariadb && scan_is(w, 0, "UPDATE")) {
 		*v = (struct previous_value){
 			.known = reply && reply->matched != UINT64_MAX
 		};
@@ -193,7 +193,7 @@ static void note_found_rows(struct previous_value *v, const struct words *w,
 	}
 }
 
-static void note_statement(struct previous *p, const struct words *w,
+static void note_statement(struct previous *p, const struct scan *w,
 			   bool mariadb, const struct previous_reply *reply)
 {
 	struct previous_value *count = &p->values[PREVIOUS_ROW_COUNT];
@@ -202,37 +202,37 @@ static void note_statement(struct previous *p, const struct words *w,
 
 	note_found_rows(&p->values[PREVIOUS_FOUND_ROWS], w, mariadb, reply);
 	if (!statement_keeps_conditions(w, mariadb) ||
-	    (reply && reply->warnings > 0 && !words_is(w, 0, "SHOW GET"))) {
+	    (reply && reply->warnings > 0 && !scan_is(w, 0, "SHOW GET"))) {
 		*conditions = (struct previous_value){
 			.n = reply ? reply->warnings : 0, .known = reply != NULL
 		};
 		p->n_errors = 0;
 		p->copied &= conditions->n > 0;
-	} else if (!words_is(w, 0, "SHOW GET") &&
+	} else if (!scan_is(w, 0, "SHOW GET") &&
 		   (!reply || !conditions->known)) {
 		/* Only the server knows whether this one has raised any. */
 		*conditions = (struct previous_value){ 0 };
 		p->copied = false;
 	}
-	if (words_is(w, 0, "GET"))
+	if (scan_is(w, 0, "GET"))
 		return;
 	*count = (struct previous_value){ 0 };
 	if (!reply)
 		return;
 	result_set = is_query(w)
-			     ? !words_has(w, "INTO")
-			     : words_is(w, 0, "SHOW EXPLAIN DESCRIBE DESC") ||
-				       (mariadb && words_has(w, "RETURNING"));
+			     ? !scan_has(w, "INTO")
+			     : scan_is(w, 0, "SHOW EXPLAIN DESCRIBE DESC") ||
+				       (mariadb && scan_has(w, "RETURNING"));
 	count->n = result_set ? -1 : (int64_t)reply->rows;
-	count->known = result_set || words_use_no_table(w) ||
-		       words_is(w, 0, WRITES " WITH SELECT SET DO PREPARE");
+	count->known = result_set || scan_uses_no_table(w) ||
+		       scan_is(w, 0, WRITES " WITH SELECT SET DO PREPARE");
 }
 
 void previous_note(struct previous *p, const struct sql_options *options,
 		   struct bytes sql, const struct previous_reply *reply)
 {
 	struct previous_value *v = p->values;
-	struct words w;
+	struct scan w;
 	bool more;
 
 	if (reply && reply->failed) {
@@ -246,23 +246,23 @@ void previous_note(struct previous *p, const struct sql_options *options,
 	if (!reply && !any_overwritten(p) && !v[PREVIOUS_FOUND_ROWS].wanted) {
 		memset(p->values, 0, sizeof p->values);
 		v[PREVIOUS_FOUND_ROWS].wanted =
-			words_mention(sql, "_calc_found_rows");
+			scan_mentions(sql, "_calc_found_rows");
 		return;
 	}
-	if (words_init(&w, options, sql) != OK || w.all.error) {
+	if (scan_init(&w, options, sql) != OK || w.all.error) {
 		memset(p->values, 0, sizeof p->values);
 		more = p->copied = false;
 	} else {
-		more = words_next(&w);
+		more = scan_next(&w);
 	}
 	while (more) {
-		const struct words statement = w;
+		const struct scan statement = w;
 
-		more = words_next(&w);
+		more = scan_next(&w);
 		note_statement(p, &statement, options->mariadb,
 			       more ? NULL : reply);
 	}
-	words_fini(&w);
+	scan_fini(&w);
 }
 
 void previous_hold_row_count(struct previous *p, int64_t n)

@@ -1,7 +1,7 @@
 #include "rm-agent/at/previous/watch.h"
 
 #include "rm-agent/at/previous/changes.h"
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/my/my.h"
 
@@ -92,7 +92,7 @@ static int run_on_mysql(struct at_run *run, struct bytes text, bool rows,
 	struct previous_reply reply;
 	int rc = OK;
 
-	if (!run->plain && words_mention(s->sql, "_insert_id"))
+	if (!run->plain && scan_mentions(s->sql, "_insert_id"))
 		rc = keep_insert_id(at, s, arena);
 	if (accompanied)
 		previous_overwrite(p, BYTES(""));

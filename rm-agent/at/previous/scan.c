@@ -1,27 +1,27 @@
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 
 #include <strings.h>
 
-int words_init(struct words *w, const struct sql_options *options,
-	       struct bytes sql)
+int scan_init(struct scan *w, const struct sql_options *options,
+	      struct bytes sql)
 {
 	struct sql_options limited = *options;
 	int rc;
 
 	limited.tokens_max = 1000000; /* as for the parser */
-	*w = (struct words){ .sql = sql };
+	*w = (struct scan){ .sql = sql };
 	rc = tokens_cut(&w->all, &mem_heap, SQL_MYSQL, &limited, sql);
 	if (rc != OK)
 		w->next = w->all.n;
 	return rc;
 }
 
-void words_fini(struct words *w)
+void scan_fini(struct scan *w)
 {
 	tokens_fini(&w->all);
 }
 
-bool words_next(struct words *w)
+bool scan_next(struct scan *w)
 {
 	/* The last token is T_END or T_BAD. */
 	for (w->n = 0; w->next + 1 < w->all.n; w->next++) {
@@ -37,7 +37,7 @@ bool words_next(struct words *w)
 	return w->n > 0;
 }
 
-bool words_is(const struct words *w, size_t i, const char *list)
+bool scan_is(const struct scan *w, size_t i, const char *list)
 {
 	while (i < w->n && *list) {
 		const size_t len = (size_t)(strchrnul(list, ' ') - list);
@@ -51,28 +51,28 @@ bool words_is(const struct words *w, size_t i, const char *list)
 	return false;
 }
 
-bool words_has(const struct words *w, const char *list)
+bool scan_has(const struct scan *w, const char *list)
 {
 	for (size_t i = 0; i < w->n; i++)
-		if (w->t[i].kind == T_WORD && words_is(w, i, list))
+		if (w->t[i].kind == T_WORD && scan_is(w, i, list))
 			return true;
 	return false;
 }
 
-bool words_use_no_table(const struct words *w)
+bool scan_uses_no_table(const struct scan *w)
 {
-	if (!words_is(w, 0,
-		      "SELECT SET DO BEGIN START COMMIT ROLLBACK SAVEPOINT "
-		      "RELEASE USE DEALLOCATE") ||
-	    words_is(w, 1, "STATEMENT NOT"))
+	if (!scan_is(w, 0,
+		     "SELECT SET DO BEGIN START COMMIT ROLLBACK SAVEPOINT "
+		     "RELEASE USE DEALLOCATE") ||
+	    scan_is(w, 1, "STATEMENT NOT"))
 		return false;
 	for (size_t i = 1; i < w->n; i++)
-		if (words_is(w, i, "FROM") && !words_is(w, i + 1, "DUAL"))
+		if (scan_is(w, i, "FROM") && !scan_is(w, i + 1, "DUAL"))
 			return false;
 	return true;
 }
 
-bool words_mention(struct bytes sql, const char *part)
+bool scan_mentions(struct bytes sql, const char *part)
 {
 	const size_t n = strlen(part);
 

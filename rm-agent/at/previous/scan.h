@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_AT_PREVIOUS_WORDS_H
-#define RM_AGENT_AT_PREVIOUS_WORDS_H
+#ifndef RM_AGENT_AT_PREVIOUS_SCAN_H
+#define RM_AGENT_AT_PREVIOUS_SCAN_H
 
 /*
  * Walks over the statements of a MySQL text as tokens. The parser is of no use here:
@@ -10,7 +10,7 @@
 
 #include "sqlparse/token.h"
 
-struct words {
+struct scan {
 	struct bytes sql;
 	struct tokens all;
 	size_t next;
@@ -19,20 +19,20 @@ struct words {
 	size_t n;
 };
 
-/* OK, or E_NOMEM and no statements. words_fini() either way. */
-int words_init(struct words *w, const struct sql_options *options,
-	       struct bytes sql);
-void words_fini(struct words *w);
+/* OK, or E_NOMEM and no statements. scan_fini() either way. */
+int scan_init(struct scan *w, const struct sql_options *options,
+	      struct bytes sql);
+void scan_fini(struct scan *w);
 /* Moves to the next statement. False: there is none. */
-bool words_next(struct words *w);
+bool scan_next(struct scan *w);
 
 /* Whether the statement has a token `i`, and that is in the list. */
-bool words_is(const struct words *w, size_t i, const char *list);
-bool words_has(const struct words *w, const char *list);
+bool scan_is(const struct scan *w, size_t i, const char *list);
+bool scan_has(const struct scan *w, const char *list);
 /* Whether the statement is known to open no table. */
-bool words_use_no_table(const struct words *w);
+bool scan_uses_no_table(const struct scan *w);
 
 /* Whether `part` occurs anywhere in the text. It must begin with no letter. */
-bool words_mention(struct bytes sql, const char *part);
+bool scan_mentions(struct bytes sql, const char *part);
 
 #endif

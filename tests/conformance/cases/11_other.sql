@@ -214,6 +214,7 @@ SET NAMES gbk
 -- because: refused, cannot be undone: SET GLOBAL affects all sessions: run it outside the global transaction
 SET GLOBAL max_connections = 50
 -- case: DISCARD
+-- proxy: passed
 -- on: postgresql
 -- expect: refused
 -- because: refused, cannot be undone: DISCARD resets session state that Treaty relies on: use RESET

@@ -239,6 +239,9 @@ struct catalog_table {
 	struct bytes probe_by_oid_sql;
 	/* PostgreSQL: the oid that search_path finds; empty if a schema was given. */
 	struct bytes resolve_sql;
+	/* MySQL, for another user's session: the start of .probe, which covers columns and
+	 * keys, and the number of foreign key actions that refer to the table. */
+	struct bytes current_sql;
 };
 
 /* PostgreSQL: a probe begins with this if a column was added after its snapshot. */

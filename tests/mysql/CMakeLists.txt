@@ -18,13 +18,16 @@ add_test(NAME conformance/postgresql18 COMMAND conformance_test postgresql18 --o
 set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 600)
 
 # Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
-foreach(test at_bytes_test at_conflict_search_test
+foreach(test at_bytes_test at_cached_test at_conflict_search_test at_hidden_test
+             at_locking_read_test at_previous_test
              at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600
     ENVIRONMENT "SERVERS_MARIADB=mysql;SERVERS_POSTGRESQL=postgresql18")
 endforeach()
+# A locking read edits the client library's stored result.
+set_tests_properties(mysql/at_locking_read_test PROPERTIES LABELS "mysql;oracle")
 
 # With libmysqlclient: the cases with parameters, and money with the store in MySQL.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
@@ -37,7 +40,8 @@ $<TARGET_FILE:treatyd>")
 set_tests_properties(mysql/money PROPERTIES ENVIRONMENT
   "SERVERS_MARIADB=mysql;TREATY_TEMPLATES=${treaty_BINARY_DIR}/server-templates")
 set_tests_properties(mysql/parameters mysql/money PROPERTIES LABELS oracle TIMEOUT 600)
-add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test)
+add_custom_target(oracle_tests DEPENDS treaty treatyd conformance_test mysql_client_test
+                                      live_at_locking_read_test)
 
 # treaty-proxy: every case on MySQL, and those that `make test` leaves out on MariaDB.
 set(proxy_test ${Python3_EXECUTABLE} ${scripts}/proxy_mysql.py ${treaty_SOURCE_DIR}

@@ -868,6 +868,13 @@ int insert_run(struct work *w)
 
 	image_init(&w->before, w->arena, w->target->table);
 	image_init(&w->after, w->arena, w->target->table);
+	/* A lookup that names a dropped column would fail PostgreSQL's transaction. */
+	if (w->at->dialect == DIALECT_POSTGRES && w->at->local.open &&
+	    (w->st->merge.on.span.len || insert_may_meet_rows(w->st))) {
+		rc = work_check_target(w);
+		if (rc != OK)
+			return rc;
+	}
 	if (w->st->merge.on.span.len)
 		return merge_run(w);
 	rc = insert_init(&in, &source, w->run->params, w->run->n_params,

@@ -221,7 +221,7 @@ int work_explain(struct work *w, int rc)
 	/* Alone: what it says is only for the next try. */
 	at->local.begin_due = false;
 	check = read_first(w, NULL, CHECK_AFTER_FAILURE);
-	return check == E_AGAIN ? check : rc;
+	return check == E_AGAIN || check == E_CONFLICT ? check : rc;
 }
 
 static bool is_word(char c)

@@ -3,6 +3,7 @@
 #include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
+#include "rm-agent/db/catalog_build.h"
 #include "undo/quote.h"
 
 int description_drop(struct work *w)
@@ -15,6 +16,62 @@ int description_drop(struct work *w)
 	return E_AGAIN;
 }
 
+static int fail_old_snapshot(struct work *w)
+{
+	const struct bytes name = w->st->target.name.text;
+	int rc = description_drop(w);
+
+	if (!w->at->local.open)
+		return rc;
+	return at_fail(
+		w->at, E_CONFLICT,
+		"the definition of %.*s has changed since the local transaction took its snapshot; roll it back and try again",
+		(int)name.len, (const char *)name.data);
+}
+
+static int read_current_catalog(struct work *w, const struct db_stmt *stmt,
+				struct db_result *out)
+{
+	struct db_error error = { 0 };
+	int rc = at_resource_read_committed(w->at->resource, stmt, w->arena,
+					    out, &error);
+
+	if (rc == OK)
+		return OK;
+	/* The cause's own code would be taken for one of the application's connection. */
+	return at_fail(
+		w->at, rc == E_NOMEM ? rc : E_IO,
+		"reading the current catalog on a connection of phase two: %s",
+		error.message);
+}
+
+/* MySQL's information_schema shows the transaction's snapshot. Phase two's user may see
+ * fewer foreign keys, so only an excess counts. tally.h notices a new trigger. */
+static int check_mysql_snapshot(struct work *w)
+{
+	const struct catalog_table *cat = &w->target->cat;
+	const struct db_stmt stmt = { .sql = cat->current_sql };
+	bool sees_all = !cat->unseen;
+	uint64_t actions = 0;
+	struct db_result r = { 0 };
+	int rc;
+
+	if (stmt.sql.len == 0 || !w->at->local.open || cat->table->n_key == 0)
+		return OK;
+	rc = read_current_catalog(w, &stmt, &r);
+	if (rc != OK)
+		return rc;
+	for (size_t i = 0; i < cat->n_reasons; i++)
+		sees_all &= cat->reasons[i].code != CATALOG_WHY_UNKNOWN;
+	for (size_t i = 0; i < cat->n_links; i++)
+		actions += (uint64_t)cat->links[i].on_delete +
+			   cat->links[i].on_update;
+	if (!bytes_has_prefix(cat->probe, db_value(&r, 0, 0).data) ||
+	    (sees_all && value_number(db_value(&r, 0, 1)) > actions))
+		return fail_old_snapshot(w);
+	return OK;
+}
+
 static int compare_catalog(struct work *w)
 {
 	bool same = false;
@@ -22,7 +79,7 @@ static int compare_catalog(struct work *w)
 
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading the catalog");
-	return same ? OK : description_drop(w);
+	return same ? check_mysql_snapshot(w) : description_drop(w);
 }
 
 int description_check_expiry(struct work *w)
@@ -213,19 +270,6 @@ static struct bytes table_oid(const struct target *t)
 	return oid;
 }
 
-static int fail_old_snapshot(struct work *w)
-{
-	const struct bytes name = w->st->target.name.text;
-	int rc = description_drop(w);
-
-	if (!w->at->local.open)
-		return rc;
-	return at_fail(
-		w->at, E_CONFLICT,
-		"the definition of %.*s has changed since the local transaction took its snapshot; roll it back and try again",
-		(int)name.len, (const char *)name.data);
-}
-
 /* The description matches the transaction's snapshot. Sets *current if it matches the
  * current catalog, too. */
 static int check_snapshot(struct work *w, bool *current)
@@ -237,7 +281,6 @@ static int check_snapshot(struct work *w, bool *current)
 				      .n_params = 1,
 				      .keep = true };
 	struct treaty_at *at = w->at;
-	struct db_error error = { 0 };
 	struct db_result r;
 	int rc;
 
@@ -251,14 +294,9 @@ static int check_snapshot(struct work *w, bool *current)
 	if ((at->local.set && at->opt.unprotected == TREATY_WARN) ||
 	    db_facts(at->db).pooled)
 		return OK;
-	rc = at_resource_read_committed(at->resource, &stmt, w->arena, &r,
-					&error);
-	/* The cause's own code would be taken for one of the application's connection. */
+	rc = read_current_catalog(w, &stmt, &r);
 	if (rc != OK)
-		return at_fail(
-			at, rc == E_NOMEM ? rc : E_IO,
-			"reading the current catalog on a connection of phase two: %s",
-			error.message);
+		return rc;
 	*current = bytes_equal(only_row(&r, 0), cat->probe);
 	return *current ? OK : fail_old_snapshot(w);
 }

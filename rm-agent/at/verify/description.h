@@ -11,7 +11,7 @@
  *    query, and before an INSERT if a function of the application has run.
  *  - PostgreSQL runs a statement by the current catalog, but from REPEATABLE READ on, a
  *    catalog query sees the transaction's snapshot. Unless the glance proves that nothing has
- *    changed, another session reads the version, too.
+ *    changed, another session reads the version, too. On MySQL it does so at each expiry.
  *  - Everything else expires after CACHE_EXPIRY_MS.
  *
  * Failures set the connection's error. E_AGAIN: the statement must start over, and

@@ -268,6 +268,13 @@ int selection_read(struct work *w, struct selection *s)
 	struct treaty_at *at = w->at;
 	int rc;
 
+	/* The image query cannot be repeated, so its description must be right. */
+	if (s->traits & SQL_IRREVERSIBLE) {
+		rc = work_check_target(w);
+		if (rc != OK)
+			return rc;
+		s->spent = true;
+	}
 	if (s->traits & SQL_WRITES) {
 		rc = local_begun(at);
 		if (rc != OK)
@@ -317,7 +324,7 @@ int selection_end(struct work *w, struct selection *s, int rc)
 {
 	rc = replay_end(w, release_savepoint(w, s, rc));
 	/* The image query has had its effect, so the engine must not start over. */
-	if (rc == E_AGAIN && (s->traits & SQL_IRREVERSIBLE))
+	if (rc == E_AGAIN && s->spent)
 		rc = w->at->error.shown.code = E_CONFLICT;
 	return rc;
 }

@@ -34,6 +34,7 @@ struct selection {
 	unsigned others; /* the same, of SET and RETURNING */
 	bool row_only;   /* only a row's own columns decide on it */
 	bool saved;      /* a savepoint precedes the image query */
+	bool spent; /* the image query may have had an irreversible effect */
 };
 
 /* sql_traits() of a span, with SQL_WRITES if it calls a function that is allowed to write. */

@@ -32,15 +32,24 @@ static const char about_keys[] =
 	" ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX";
 
 /* Sums of checksums, because GROUP_CONCAT cuts off without an error. */
-static const char probe_text[] =
-	"SELECT CONCAT_WS('/', (SELECT CONCAT(COUNT(*), '.', SUM(CRC32("
-	"CONCAT_WS('|', ORDINAL_POSITION, COLUMN_NAME, COLUMN_TYPE,"
-	" IS_NULLABLE, EXTRA, COLLATION_NAME, COLUMN_KEY))))"
-	" FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %1"
-	" AND TABLE_NAME = %2), (SELECT CONCAT(COUNT(*), '.', SUM(CRC32("
-	"CONCAT_WS('|', INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE))))"
-	" FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %1"
-	" AND TABLE_NAME = %2 AND NON_UNIQUE = 0),"
+#define PROBE_COLUMNS_AND_KEYS                                                           \
+	"SELECT CONCAT_WS('/', (SELECT CONCAT(COUNT(*), '.', SUM(CRC32("                 \
+	"CONCAT_WS('|', ORDINAL_POSITION, COLUMN_NAME, COLUMN_TYPE,"                     \
+	" IS_NULLABLE, EXTRA, COLLATION_NAME, COLUMN_KEY))))"                            \
+	" FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %1"                       \
+	" AND TABLE_NAME = %2), (SELECT CONCAT(COUNT(*), '.', SUM(CRC32("                \
+	"CONCAT_WS('|', INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE))))" \
+	" FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %1"                    \
+	" AND TABLE_NAME = %2 AND NON_UNIQUE = 0)"
+
+static const char current_text[] = PROBE_COLUMNS_AND_KEYS
+	"), (SELECT SUM((DELETE_RULE IN ('CASCADE', 'SET NULL'))"
+	" + (UPDATE_RULE IN ('CASCADE', 'SET NULL')))"
+	" FROM information_schema.REFERENTIAL_CONSTRAINTS"
+	" WHERE UNIQUE_CONSTRAINT_SCHEMA = %1 AND REFERENCED_TABLE_NAME = %2)" MY_ALL_ROWS;
+
+static const char probe_text[] = PROBE_COLUMNS_AND_KEYS
+	","
 	" (SELECT CONCAT(COUNT(*), '.', SUM(CRC32(CONCAT_WS('|', TRIGGER_NAME,"
 	" EVENT_MANIPULATION, ACTION_TIMING, ACTION_STATEMENT))))"
 	" FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %1"
@@ -80,6 +89,13 @@ static int make_probe(struct build *b, struct bytes asked_schema,
 				     : "DATABASE()";
 	const char *name = my_literal(b, b->table->name);
 
+	buf_init(&sql, &b->arena->as_mem);
+	if (!db_is_mariadb(b->db))
+		my_put_sql(&sql, current_text, my_literal(b, b->table->schema),
+			   name);
+	if (buf_error(&sql) != OK)
+		return E_NOMEM;
+	b->out->current_sql = buf_bytes(&sql);
 	buf_init(&sql, &b->arena->as_mem);
 	my_put_sql(&sql, probe_text, schema, name);
 	my_put_sql(&sql, my_foreign_probe(b, sight), schema, name);

@@ -496,11 +496,73 @@ static void test_mysql_builtins_hide_stored_functions(void **state)
 	world_close(&w);
 }
 
+/* MySQL's catalog shows the snapshot, and MariaDB's does not. */
+static void test_a_cascade_behind_mysqls_snapshot_loses_no_row(void **state)
+{
+	static const char delete[] = "DELETE FROM t WHERE id = 1";
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, &options);
+	world_sql(&w, "CREATE TABLE part (id int PRIMARY KEY, t int);\n"
+		      "INSERT INTO part VALUES (7, 1);\n"
+		      "CREATE TABLE bystander (id int PRIMARY KEY)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "SELECT * FROM bystander", OK);
+	world_sql(
+		&w,
+		"ALTER TABLE part ADD FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE");
+	if (!db_is_mariadb(w.eye))
+		world_exec(&w, delete, E_CONFLICT);
+	world_exec(&w, "ROLLBACK", OK);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, delete, OK);
+	world_exec(&w, "COMMIT", OK);
+	roll_back(&w, tx);
+	expect_rows(&w, "SELECT * FROM part", "7|1\n");
+	world_sql(&w, "DROP TABLE part, bystander");
+	world_close(&w);
+}
+
+static void test_a_lookup_that_cannot_be_repeated_follows_the_check(
+	void **state)
+{
+	static const char *const texts[] = {
+		"INSERT INTO t (id, n) VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = 11",
+		UPDATE_ONE " AND pg_try_advisory_lock(1)",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+		struct treaty_tx *tx;
+		struct at_world w;
+
+		world_open_on(&w, PG, &options);
+		world_sql(&w, "ALTER TABLE t ADD spare int");
+		warm_up(&w, UPDATE_ONE);
+		world_sql(&w, "ALTER TABLE t DROP spare");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "BEGIN", OK);
+		world_exec(&w, texts[i], OK);
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(world_sum(&w), 31);
+		roll_back(&w, tx);
+		assert_int_equal(world_sum(&w), 30);
+		world_close(&w);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_constants_follow_the_time_zone),
 		cmocka_unit_test(test_now_moves_on),
+		cmocka_unit_test(
+			test_a_cascade_behind_mysqls_snapshot_loses_no_row),
+		cmocka_unit_test(
+			test_a_lookup_that_cannot_be_repeated_follows_the_check),
 		cmocka_unit_test(test_ddl_behind_the_snapshot_asks_for_a_retry),
 		cmocka_unit_test(
 			test_maintenance_behind_the_snapshot_is_harmless),

@@ -41,48 +41,21 @@ int effects_outlast_rollback(struct work *w, bool *out)
 	return OK;
 }
 
-static int copy_variables(struct work *w, bool back)
+static int copy_read_state(struct work *w, bool back)
 {
-	const struct sql_statement *st = w->st;
-	struct sql_span rest = st->span;
-	struct db_stmt stmt = { 0 };
-	struct db_result r;
-	struct buf sql;
-	int rc;
-
-	if (st->n_into == 0 &&
-	    !(sql_traits(w->script, rest) & SQL_SETS_VARIABLE))
+	if (w->st->n_into == 0 &&
+	    !(sql_traits(w->script, w->st->span) & SQL_SETS_VARIABLE))
 		return OK;
-	buf_init(&sql, &w->arena->as_mem);
-	/* SELECT … INTO leaves it alone if there is no row. */
-	buf_put_text(&sql, "SET @" KEY_COLUMN_NAME " = NULL");
-	for (size_t i = 0;; i++) {
-		struct bytes name =
-			i < st->n_into ? sql_text(w->script, st->into[i])
-				       : sql_next_assigned(w->script, &rest);
-
-		if (name.len == 0)
-			break;
-		if (back)
-			buf_printf(&sql, ", %.*s = @treaty_saved_%zu",
-				   (int)name.len, (const char *)name.data, i);
-		else
-			buf_printf(&sql, ", @treaty_saved_%zu = %.*s", i,
-				   (int)name.len, (const char *)name.data);
-	}
-	if (buf_error(&sql) != OK)
-		return at_fail(w->at, E_NOMEM, "out of memory");
-	stmt.sql = buf_bytes(&sql);
-	rc = db_exec(w->at->db, &stmt, w->arena, &r);
-	return rc == OK ? OK : at_fail_db(w->at, rc, "copying user variables");
+	/* SELECT … INTO leaves the key's variable alone if there is no row. */
+	return replay_copy_variables(w, back, "@" KEY_COLUMN_NAME " = NULL");
 }
 
 int effects_save_variables(struct work *w)
 {
-	return copy_variables(w, false);
+	return copy_read_state(w, false);
 }
 
 int effects_restore_variables(struct work *w)
 {
-	return copy_variables(w, true);
+	return copy_read_state(w, true);
 }

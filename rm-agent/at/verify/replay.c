@@ -8,20 +8,21 @@
 #define ER_NEEDS_PRIVILEGE 1227
 
 /* The copies are user variables too, which preserves types and collations. */
-static int copy_variables(struct work *w, bool back)
+int replay_copy_variables(struct work *w, bool back, const char *also)
 {
-	struct sql_span rest = w->st->span;
+	const struct sql_statement *st = w->st;
+	struct sql_span rest = st->span;
 	struct db_stmt stmt = { 0 };
 	struct db_result r;
 	struct buf sql;
 	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
-	buf_put_text(&sql,
-		     back ? "SET @treaty_saved = LAST_INSERT_ID(@treaty_saved)"
-			  : "SET @treaty_saved = LAST_INSERT_ID()");
+	buf_printf(&sql, "SET %s", also);
 	for (size_t i = 0;; i++) {
-		struct bytes name = sql_next_assigned(w->script, &rest);
+		struct bytes name =
+			i < st->n_into ? sql_text(w->script, st->into[i])
+				       : sql_next_assigned(w->script, &rest);
 
 		if (name.len == 0)
 			break;
@@ -39,10 +40,18 @@ static int copy_variables(struct work *w, bool back)
 	return rc == OK ? OK : at_fail_db(w->at, rc, "copying user variables");
 }
 
+static int copy_write_state(struct work *w, bool back)
+{
+	return replay_copy_variables(
+		w, back,
+		back ? "@treaty_saved = LAST_INSERT_ID(@treaty_saved)"
+		     : "@treaty_saved = LAST_INSERT_ID()");
+}
+
 int replay_rewind(struct work *w)
 {
 	REQUIRE(w->replay.saved);
-	return copy_variables(w, true);
+	return copy_write_state(w, true);
 }
 
 /* No variable says whether the application has set `timestamp`. If it has, two statements
@@ -83,7 +92,7 @@ int replay_begin(struct work *w, unsigned selecting, unsigned others)
 
 	r->attempts++;
 	if ((selecting & assigns) || (may_retry && (others & assigns))) {
-		rc = copy_variables(w, r->saved);
+		rc = copy_write_state(w, r->saved);
 		r->saved |= rc == OK;
 	}
 	/* A tick rarely changes the selection, so an attempt that can be repeated saves

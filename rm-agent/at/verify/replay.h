@@ -31,6 +31,11 @@ struct replay {
 MUST_CHECK int replay_begin(struct work *w, unsigned selecting,
 			    unsigned others);
 
+/* Saves the variables that any statement assigns by := or INTO, or copies them `back`.
+ * `also` is one more assignment for the same SET. */
+MUST_CHECK int replay_copy_variables(struct work *w, bool back,
+				     const char *also);
+
 /* Gives the variables that the statement assigns their first values again. */
 MUST_CHECK int replay_rewind(struct work *w);
 

@@ -47,6 +47,33 @@ static enum tally_counter counter_of(const struct sql_statement *write)
 	return write->kind == SQL_DELETE ? TALLY_DELETES : TALLY_INSERTS;
 }
 
+static bool has_all_counters(struct db *db, const struct db_result *r)
+{
+	/* MySQL has no Com_create_temporary_table. */
+	return r->n_rows + !db_is_mariadb(db) >= ARRAY_LEN(status_variables);
+}
+
+/* SHOW STATUS obeys sql_select_limit, and takes no LIMIT clause. */
+static int show_without_limit(struct db *db, struct bytes sql,
+			      struct arena *arena, struct db_result *out)
+{
+	const struct db_stmt show = { .sql = sql };
+	int rc = db_command(db, "SET @treaty_limit = @@sql_select_limit");
+	int restored;
+
+	if (rc != OK)
+		return rc;
+	rc = db_command(db, "SET sql_select_limit = 1000");
+	if (rc == OK)
+		rc = db_exec(db, &show, arena, out);
+	/* A KILL QUERY that was meant for the application's statement may hit this one. */
+	do {
+		restored =
+			db_command(db, "SET sql_select_limit = @treaty_limit");
+	} while (restored != OK && db_error(db)->class == DB_CANCELLED);
+	return restored == OK ? rc : restored;
+}
+
 static int read_counters(struct work *w, struct tally *out)
 {
 	struct treaty_at *at = w->at;
@@ -74,7 +101,9 @@ static int read_counters(struct work *w, struct tally *out)
 	rc = buf_error(&sql);
 	if (rc == OK)
 		rc = db_exec(at->db, &stmt, &arena, &r);
-	for (size_t row = 0; row < r.n_rows; row++) {
+	if (rc == OK && !has_all_counters(at->db, &r))
+		rc = show_without_limit(at->db, stmt.sql, &arena, &r);
+	for (size_t row = 0; rc == OK && row < r.n_rows; row++) {
 		const struct bytes digits = db_value(&r, row, 1).data;
 		uint64_t n = 0;
 
@@ -86,6 +115,10 @@ static int read_counters(struct work *w, struct tally *out)
 				out->n[status_variables[i].counter] += n;
 	}
 	arena_fini(&arena);
+	if (rc == OK && !has_all_counters(at->db, &r))
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: SHOW SESSION STATUS lacks counters that Treaty needs to detect hidden writes; connect to the server directly, or set the option triggers to warn");
 	return rc == OK ? OK
 			: at_fail_db(at, rc, "reading the session's counters");
 }

@@ -395,6 +395,24 @@ static void test_the_server_reports_what_the_catalog_withholds(void **state)
 	}
 }
 
+static void test_a_select_limit_hides_no_counter(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, MY);
+	world_sql(&w, "CREATE FUNCTION toll() RETURNS int READS SQL DATA"
+		      " BEGIN UPDATE ledger SET n = n + 1; RETURN 1; END");
+	world_exec(&w, "SET sql_select_limit = 0", OK);
+	play(&w, "UPDATE t SET n = toll()", E_UNSUPPORTED, false);
+	play(&w, BUMP, OK, false);
+	world_exec(&w, "SET sql_select_limit = 2", OK);
+	play(&w, "SELECT toll()", E_UNSUPPORTED, false);
+	world_exec(&w, "UPDATE t SET n = @@sql_select_limit", OK);
+	assert_int_equal(world_sum(&w), 4);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -406,6 +424,7 @@ int main(void)
 		cmocka_unit_test(test_trusted_code_keeps_running),
 		cmocka_unit_test(
 			test_the_server_reports_what_the_catalog_withholds),
+		cmocka_unit_test(test_a_select_limit_hides_no_counter),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -15,6 +15,7 @@
 #include "rm-agent/at/engine/trust.h"
 #include "rm-agent/at/previous/watch.h"
 #include "rm-agent/at/resource/resource.h"
+#include "rm-agent/at/verify/replay.h"
 
 struct at_proxy {
 	/* Whether a wait for a global lock must end now. */
@@ -60,6 +61,7 @@ struct treaty_at {
 	bool stale;     /* parser options and targets must be read again */
 	bool unsettled; /* the same, if the session's settings have changed */
 	struct local local;
+	struct replay_mismatch mismatch;
 	struct arena call_arena; /* of one call: its parameters */
 	struct at_error error;
 	struct treaty_at_stats stats;

@@ -1,5 +1,6 @@
 #include "rm-agent/at/verify/changed.h"
 
+#include "base/hash.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
@@ -95,18 +96,38 @@ static bool may_be_race(const struct work *w, const struct selection *s,
 	       (dialect == DIALECT_POSTGRES || w->at->read_committed);
 }
 
+/* Parameters count too: a transaction may run one text for several rows. */
+static uint64_t hash_execution(const struct work *w)
+{
+	uint64_t hash = hash_bytes(0, sql_text(w->script, w->st->span));
+
+	for (size_t i = 0; i < w->run->n_params; i++)
+		hash = hash_bytes(hash, w->run->params[i].data);
+	return hash;
+}
+
+void changed_note_success(const struct work *w)
+{
+	struct replay_mismatch *last = &w->at->mismatch;
+
+	if (last->repeats > 0 && last->text_hash == hash_execution(w))
+		last->repeats = 0;
+}
+
 static int fail_mismatch(struct work *w, const struct selection *s,
 			 uint64_t count)
 {
 	const struct table *t = w->target->table;
-	struct replay *r = &w->replay;
+	struct replay_mismatch *last = &w->at->mismatch;
+	const uint64_t text_hash = hash_execution(w);
 	uint64_t digest = count;
 
 	for (size_t i = 0; i < w->before.n_rows; i++)
 		digest += row_hash(t, &w->before.rows[i]);
-	r->n_mismatches = digest == r->mismatch ? r->n_mismatches + 1 : 1;
-	r->mismatch = digest;
-	if (r->n_mismatches < SAME_MISMATCHES_MAX &&
+	if (last->text_hash != text_hash || last->rows_hash != digest)
+		*last = (struct replay_mismatch){ text_hash, digest, 0 };
+	last->repeats++;
+	if (last->repeats < SAME_MISMATCHES_MAX &&
 	    may_be_race(w, s, count <= w->before.n_rows))
 		return at_fail(
 			w->at, E_AGAIN,

@@ -28,6 +28,10 @@ MUST_CHECK int changed_check_delete(struct work *w, const struct selection *s,
 				    const struct image *returned,
 				    const struct cascade *cascade);
 
+/* A mismatch that keeps recurring on a connection is refused as well. This restarts the
+ * count if the statement that had it has succeeded. */
+void changed_note_success(const struct work *w);
+
 bool changed_needs_survivors(const struct work *w, const struct selection *s,
 			     const struct image *returned);
 

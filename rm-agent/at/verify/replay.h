@@ -21,9 +21,14 @@ struct replay {
 	/* Set in autocommit if selection_runs_once(): receives the holder of a row that
 	 * selection_read() finds locked before the statement has had any effect. */
 	struct agent_conflict *conflict;
-	/* The last mismatch with the image, and how many attempts in a row had it. */
-	uint64_t mismatch;
-	unsigned n_mismatches;
+};
+
+/* A connection's last mismatch between a write and its image; see changed.h. It outlives
+ * the statement, because only the application can retry an explicit transaction. */
+struct replay_mismatch {
+	uint64_t text_hash;
+	uint64_t rows_hash;
+	unsigned repeats; /* attempts in a row that had it */
 };
 
 /* Starts an attempt. The arguments are the traits (enum sql_trait) of the clauses that

@@ -323,6 +323,8 @@ bool selection_may_differ(const struct selection *s)
 int selection_end(struct work *w, struct selection *s, int rc)
 {
 	rc = replay_end(w, release_savepoint(w, s, rc));
+	if (rc == OK)
+		changed_note_success(w);
 	/* The image query has had its effect, so the engine must not start over. */
 	if (rc == E_AGAIN && s->spent)
 		rc = w->at->error.shown.code = E_CONFLICT;

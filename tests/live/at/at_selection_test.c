@@ -496,6 +496,43 @@ static void test_a_retry_repeats_no_side_effect(void **state)
 	}
 }
 
+static void delete_in_transaction(struct at_world *w, int expected)
+{
+	world_exec(w, "BEGIN", OK);
+	world_exec(w, "UPDATE t SET n = 0 WHERE id = 1", OK);
+	world_exec(w, "DELETE FROM t", expected);
+	world_exec(w, "ROLLBACK", OK);
+}
+
+static void test_a_recurring_mismatch_is_refused(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_world(&w, PG);
+	world_sql(&w, "CREATE ROLE clerk;\n"
+		      "GRANT ALL ON ALL TABLES IN SCHEMA public TO clerk;\n"
+		      "ALTER TABLE t ENABLE ROW LEVEL SECURITY;\n"
+		      "CREATE POLICY s ON t FOR SELECT USING (true);\n"
+		      "CREATE POLICY d ON t FOR DELETE USING (true);\n"
+		      "CREATE POLICY u ON t FOR UPDATE USING (n < 25)");
+	world_exec(&w, "SET ROLE clerk", OK);
+	tx = at_desk_begin(&w.desk);
+	for (int round = 0; round < 2; round++) {
+		for (int i = 1; i <= 9; i++)
+			delete_in_transaction(&w, i < 8 ? E_CONFLICT
+							: E_UNSUPPORTED);
+		world_sql(&w, "UPDATE t SET n = 0 WHERE id = 3");
+		delete_in_transaction(&w, OK);
+		refill(&w);
+	}
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect_refusal(&w, "DELETE FROM t");
+	world_exec(&w, "RESET ROLE", OK);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -511,6 +548,7 @@ int main(void)
 		cmocka_unit_test(test_a_random_choice_is_undone_or_refused),
 		cmocka_unit_test(test_a_key_in_the_repeated_hour_is_refused),
 		cmocka_unit_test(test_a_retry_repeats_no_side_effect),
+		cmocka_unit_test(test_a_recurring_mismatch_is_refused),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

@@ -737,7 +737,7 @@ int at_look(struct treaty_at *at, struct bytes sql,
 	if (rc != OK)
 		return rc;
 	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
-	at->trust.calls_stored = false;
+	at->trust.calls_stored = at->trust.reads_view = false;
 	rc = scripts_get(&at->scripts, sql, script, &again);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");

@@ -17,6 +17,7 @@ struct named {
 		facts; /* on .relations only .may_set and .stored */
 	uint64_t seen_ms;
 	size_t len;
+	bool is_view;
 	bool calls_trusted; /* on .relations */
 	char text[];        /* "schema.name" or "name" */
 };
@@ -265,6 +266,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	if (is_fresh(known) ||
 	    trust_has_table(t, table->schema.text, table->name.text)) {
 		t->calls_stored |= known && known->facts.stored;
+		t->reads_view |= known && known->is_view;
 		*used |= known && known->calls_trusted;
 		return OK;
 	}
@@ -285,6 +287,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 		return at_fail(at, E_NOMEM, "out of memory");
 	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
 	t->calls_stored |= known->facts.stored;
+	known->is_view = s.view_schema.len > 0;
+	t->reads_view |= known->is_view;
 	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
 	known->facts.may_set = s.functions.len > 0;

@@ -28,6 +28,7 @@ enum trusted { TRUSTED_FUNCTION, TRUSTED_TABLE };
 struct trust {
 	const struct mem *mem;
 	bool calls_stored; /* MySQL: the present text calls a stored function */
+	bool reads_view;   /* MySQL: it reads a view */
 	bool *used; /* optional: set whenever a lookup finds a trusted name */
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */

@@ -7,6 +7,7 @@
 #include "rm-agent/at/lookup/joined.h"
 #include "rm-agent/at/lookup/lift.h"
 #include "rm-agent/at/lookup/merge.h"
+#include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
 
@@ -306,6 +307,8 @@ int work_read_before(struct work *w)
 	rc = image_sql_before(&sql, &lift.binds, &source);
 	if (rc == OK)
 		rc = buf_error(&sql);
+	if (rc == OK && w->locks_subqueries)
+		rc = subqueries_lock(&sql, &at->scripts.options);
 	if (rc == OK)
 		rc = image_sql_values(&lift.binds, lift.params, lift.n_params,
 				      w->arena, &params);

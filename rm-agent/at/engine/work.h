@@ -21,7 +21,8 @@ struct work {
 	struct at_run *run;
 	struct target *target;
 	struct arena *arena;
-	struct bytes narrow; /* SQL: one more condition for .before */
+	struct bytes narrow;   /* SQL: one more condition for .before */
+	bool locks_subqueries; /* of the query for .before; see subqueries.h */
 	struct image before;
 	struct image after;
 	struct at_done done;

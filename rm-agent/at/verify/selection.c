@@ -133,6 +133,34 @@ static int respect_safe_updates(struct work *w, struct selection *s)
 	return OK;
 }
 
+/* A MySQL write reads current rows, but a query's subqueries read the snapshot. A pin
+ * would silently spare the rows that the image lacks for that reason. */
+static void avoid_snapshot(struct work *w, struct selection *s)
+{
+	const struct treaty_at *at = w->at;
+	const bool queries = s->traits & SQL_QUERIES;
+	bool unlockable;
+
+	if (at->dialect != DIALECT_MYSQL ||
+	    (at->read_committed && !at->local.open))
+		return;
+	/* A DELETE may yet become SELECTION_FILTERED. */
+	w->locks_subqueries =
+		queries &&
+		(s->form != SELECTION_AS_WRITTEN ||
+		 (w->st->kind == SQL_DELETE && w->target->cat.cascades));
+	/* No locking clause reaches into a function, or a view that MariaDB materializes.
+ * Without the pin, changed.h notices a missing row. */
+	unlockable =
+		(at->trust.calls_stored &&
+		 (queries || ((w->st->where.flags | w->st->order_by.flags) &
+			      SQL_HAS_CALL))) ||
+		(at->trust.reads_view && queries && db_is_mariadb(at->db));
+	if (unlockable && at->local.open &&
+	    !(s->traits & (SQL_RANDOM | EFFECTS)))
+		s->form = SELECTION_AS_WRITTEN;
+}
+
 static int refuse_second_effect(struct work *w, const struct selection *s)
 {
 	if (s->form == SELECTION_BY_KEY || !(s->traits & SQL_IRREVERSIBLE))
@@ -167,6 +195,7 @@ int selection_begin(struct work *w, struct selection *s)
 		return at_fail(
 			w->at, E_UNSUPPORTED,
 			"refused: the rows that this prepared statement changes cannot be determined in advance (LIMIT, or a function in the condition); choose the rows by their key");
+	avoid_snapshot(w, s);
 	rc = respect_safe_updates(w, s);
 	if (rc == OK)
 		rc = refuse_second_effect(w, s);

@@ -332,7 +332,7 @@ static void test_as_many_other_rows_are_a_conflict_on_mysql(void **state)
 	static const char *const writes[] = {
 		"UPDATE t SET s = 'z' WHERE n = (SELECT max(x) FROM o)",
 		"DELETE FROM t WHERE n = (SELECT max(x) FROM o)",
-		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o) LIMIT 9",
+		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o)",
 	};
 	struct at_world w;
 
@@ -533,6 +533,74 @@ static void test_a_recurring_mismatch_is_refused(void **state)
 	world_close(&w);
 }
 
+/* In the snapshot the greatest x is 20, and by now it is 30. */
+static struct treaty_tx *begin_with_old_snapshot(struct at_world *w)
+{
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+
+	world_sql(w, "UPDATE o SET x = 20 WHERE k = 2");
+	world_exec(w, "BEGIN", OK);
+	world_exec(w, "SELECT * FROM o", OK);
+	world_sql(w, "UPDATE o SET x = 30 WHERE k = 2");
+	return tx;
+}
+
+#define TOP " ORDER BY n DESC LIMIT 1"
+
+static void test_a_pinned_write_reads_current_rows_on_mysql(void **state)
+{
+	static const char *const remove_30[] = {
+		"DELETE FROM t WHERE n = (SELECT max(x) FROM o) LIMIT 9",
+		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o)" TOP,
+		"UPDATE t SET n = 0 WHERE n = (SELECT max(x) FROM o) AND RAND() < 2",
+		"DELETE FROM t WHERE EXISTS (SELECT 1 FROM o WHERE x >= n -- why\n)" TOP,
+		"DELETE FROM t WHERE n <= (SELECT m FROM (SELECT max(x) m FROM o) d)" TOP,
+		"DELETE FROM t WHERE n IN (SELECT x FROM o UNION ALL SELECT 20 UNION SELECT k FROM o)" TOP,
+		"DELETE FROM t WHERE n <= (SELECT k FROM o UNION SELECT x FROM o ORDER BY k DESC LIMIT 1)" TOP,
+		"DELETE FROM t WHERE n <= (WITH RECURSIVE c AS (SELECT x FROM o UNION SELECT x FROM c) SELECT max(x) FROM c)" TOP,
+		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o FOR UPDATE)" TOP,
+		"DELETE FROM t WHERE EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_NAME = 'o')" TOP,
+	};
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_world(&w, MY);
+	world_sql(
+		&w,
+		"CREATE VIEW peak AS SELECT max(x) m FROM o;\n"
+		"CREATE FUNCTION highest() RETURNS int READS SQL DATA RETURN (SELECT max(x) FROM o);\n"
+		"CREATE TABLE tree (id int PRIMARY KEY, up int,"
+		" FOREIGN KEY (up) REFERENCES tree (id) ON DELETE CASCADE);\n"
+		"INSERT INTO tree VALUES (10, NULL), (20, 10), (30, NULL), (40, NULL)");
+	for (size_t i = 0; i < ARRAY_LEN(remove_30); i++) {
+		tx = begin_with_old_snapshot(&w);
+		world_exec(&w, remove_30[i], OK);
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(world_sum(&w), 30);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect_rows(&w, ROWS, FILLED);
+	}
+	tx = begin_with_old_snapshot(&w);
+	world_exec(&w, "DELETE FROM tree WHERE id <= (SELECT max(x) FROM o)",
+		   OK);
+	world_exec(&w, "COMMIT", OK);
+	expect_rows(&w, "SELECT id FROM tree", "40\n");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT sum(id) FROM tree"), 100);
+	for (int view = 0; view < 2; view++) {
+		tx = begin_with_old_snapshot(&w);
+		world_exec(
+			&w,
+			view ? "DELETE FROM t WHERE n <= (SELECT m FROM peak)" TOP
+			     : "DELETE FROM t WHERE n <= highest()" TOP,
+			view && !db_is_mariadb(w.eye) ? OK : E_CONFLICT);
+		world_exec(&w, "ROLLBACK", OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	}
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -549,6 +617,8 @@ int main(void)
 		cmocka_unit_test(test_a_key_in_the_repeated_hour_is_refused),
 		cmocka_unit_test(test_a_retry_repeats_no_side_effect),
 		cmocka_unit_test(test_a_recurring_mismatch_is_refused),
+		cmocka_unit_test(
+			test_a_pinned_write_reads_current_rows_on_mysql),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

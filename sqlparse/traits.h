@@ -26,7 +26,8 @@ enum sql_trait {
 	SQL_WRITES = 1 << 7,
 	/* Has an effect that outlasts a rollback: nextval(), a session's lock. */
 	SQL_IRREVERSIBLE = 1 << 8,
-	SQL_QUERIES = 1 << 9, /* has a subquery */
+	SQL_QUERIES = 1 << 9,           /* has a subquery */
+	SQL_READS_LAST_VALUE = 1 << 10, /* currval(), lastval() */
 };
 
 /* The bits of enum sql_trait that the span has. */

@@ -204,7 +204,9 @@ int work_check_target(struct work *w)
 
 int work_check_along(struct work *w)
 {
-	w->at_once = w->run->takes_ahead && w->at->local.begin_due;
+	/* A check that fails behind the statement makes it run again. */
+	w->at_once = w->run->takes_ahead && w->at->local.begin_due &&
+		     !w->replay.conflict;
 	return work_check_target(w);
 }
 

@@ -33,6 +33,15 @@ unsigned selection_traits(const struct work *w, struct sql_span span)
 	return traits;
 }
 
+static bool may_use_default(const struct sql_statement *st)
+{
+	for (size_t i = 0; i < st->n_assigns; i++)
+		if (st->assigns[i].value.flags & SQL_HAS_DEFAULT)
+			return true;
+	return st->n_withs > 0 ||
+	       (st->kind != SQL_UPDATE && st->kind != SQL_DELETE);
+}
+
 bool selection_runs_once(const struct work *w)
 {
 	const struct sql_statement *st = w->st;
@@ -42,6 +51,9 @@ bool selection_runs_once(const struct work *w)
 	for (size_t i = 0; i < st->n_withs; i++)
 		selects |= st->withs[i].write == SQL_UPDATE ||
 			   st->withs[i].write == SQL_DELETE;
+	/* A second attempt would read the number that a default drew in the first. */
+	if ((traits & SQL_READS_LAST_VALUE) && may_use_default(st))
+		return true;
 	if (selects)
 		return traits & SQL_IRREVERSIBLE;
 	/* A repeated INSERT skips numbers in any case, through its defaults. */

@@ -601,6 +601,28 @@ static void test_a_pinned_write_reads_current_rows_on_mysql(void **state)
 	world_close(&w);
 }
 
+static void test_an_insert_never_reads_its_own_lastval(void **state)
+{
+	static const char child[] =
+		"INSERT INTO node (parent) VALUES (lastval())";
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_world(&w, PG);
+	world_sql(&w, "CREATE TABLE node (parent int, id serial PRIMARY KEY)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "INSERT INTO node (parent) VALUES (0)", OK);
+	world_sql(&w, "ALTER TABLE node ADD note text");
+	world_exec(&w, child, OK);
+	w.desk.enlist_error = E_AGAIN;
+	world_exec(&w, child, E_CONFLICT);
+	expect_rows(&w, "SELECT id, parent FROM node ORDER BY id",
+		    "1|0\n2|1\n");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -619,6 +641,7 @@ int main(void)
 		cmocka_unit_test(test_a_recurring_mismatch_is_refused),
 		cmocka_unit_test(
 			test_a_pinned_write_reads_current_rows_on_mysql),
+		cmocka_unit_test(test_an_insert_never_reads_its_own_lastval),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

@@ -8,10 +8,15 @@
 
 #include "base/hash.h"
 
+#include <strings.h>
+
 /*
  * MySQL and MariaDB tell nobody what was prepared. So the text is kept beside it,
  * in a variable of the session: it goes when the prepared statement goes.
  */
+
+/* The columns of ask()'s result. */
+enum { KEPT_TEXT, KEPT_DATABASE, KEPT_MODE, CURRENT_MODE, FIRST_ARGUMENT };
 
 /* Names differ by case only; a variable's may not be long. */
 static void put_variable(const struct treaty_at *at, struct buf *out,
@@ -51,7 +56,9 @@ static int set(struct treaty_at *at, struct bytes name, struct bytes to)
 	buf_put(&sql, to);
 	buf_put_text(&sql, ", ");
 	put_variable(at, &sql, name);
-	buf_put_text(&sql, "_in = DATABASE()");
+	buf_put_text(&sql, "_in = DATABASE(), ");
+	put_variable(at, &sql, name);
+	buf_put_text(&sql, "_mode = @@sql_mode");
 	stmt.sql = buf_bytes(&sql);
 	return buf_error(&sql) == OK
 		       ? db_exec(at->db, &stmt, &at->call_arena, &r)
@@ -72,8 +79,8 @@ int prepared_keep(struct treaty_at *at, const struct sql_script *script,
 	return text.len && rc == OK ? OK : prepared_forget(at, st);
 }
 
-/* The text, the database in which it was prepared if that is not the present one, and the
- * values behind USING. */
+/* The text, the database in which it was prepared if that is not the present one, sql_mode
+ * then and now, and the values behind USING. */
 static int ask(struct treaty_at *at, const struct sql_script *script,
 	       const struct sql_statement *st, struct db_result *out)
 {
@@ -88,10 +95,12 @@ static int ask(struct treaty_at *at, const struct sql_script *script,
 		put_variable(at, &sql, st->prepared.text);
 		buf_put_text(&sql, ", NULLIF(");
 		put_variable(at, &sql, st->prepared.text);
-		buf_put_text(&sql, "_in, DATABASE())");
+		buf_put_text(&sql, "_in, DATABASE()), ");
+		put_variable(at, &sql, st->prepared.text);
+		buf_put_text(&sql, "_mode, @@sql_mode");
 	} else {
 		buf_put(&sql, sql_text(script, st->query.span));
-		buf_put_text(&sql, ", NULL");
+		buf_put_text(&sql, ", NULL, @@sql_mode, @@sql_mode");
 	}
 	buf_put_text(&sql, list.len ? ", " : "");
 	buf_put(&sql, list);
@@ -119,13 +128,14 @@ static int put_text(struct buf *out, const struct sql_script *s,
 	const struct sql_statement *st = &s->statements[0];
 	size_t at = st->span.at;
 
-	if (s->n_statements != 1 || st->n_params + 2 != r->n_columns)
+	if (s->n_statements != 1 ||
+	    st->n_params + FIRST_ARGUMENT != r->n_columns)
 		return E_INVALID;
 	for (size_t i = 0; i < st->n_params; i++) {
 		struct sql_span span = st->params[i].span;
 
 		buf_put(out, (struct bytes){ s->text.data + at, span.at - at });
-		put_argument(out, db_value(r, 0, i + 2));
+		put_argument(out, db_value(r, 0, i + FIRST_ARGUMENT));
 		at = span.at + span.len;
 	}
 	buf_put(out, (struct bytes){ s->text.data + at,
@@ -207,9 +217,9 @@ static bool keeps_parameters(const struct sql_script *s,
 	const struct sql_statement *st = &s->statements[0];
 
 	return s->n_statements == 1 && st->n_params > 0 &&
-	       st->n_params + 2 == r->n_columns && st->verdict != SQL_REFUSE &&
-	       st->kind != SQL_TXN && !st->changes_syntax &&
-	       !st->changes_checks;
+	       st->n_params + FIRST_ARGUMENT == r->n_columns &&
+	       st->verdict != SQL_REFUSE && st->kind != SQL_TXN &&
+	       !st->changes_syntax && !st->changes_checks;
 }
 
 /* A literal in place of a ? would have another type, name a column in another way, and
@@ -226,19 +236,19 @@ static int run_with_parameters(struct treaty_at *at, struct at_run *run,
 	buf_init(&arguments, &at->call_arena.as_mem);
 	if (as_written)
 		buf_put(&arguments, list);
-	for (size_t i = 2; !as_written && i < r->n_columns; i++) {
-		buf_put_text(&arguments, i > 2 ? ", " : "");
+	for (size_t i = FIRST_ARGUMENT; !as_written && i < r->n_columns; i++) {
+		buf_put_text(&arguments, i > FIRST_ARGUMENT ? ", " : "");
 		put_argument(&arguments, db_value(r, 0, i));
 	}
 	if (buf_error(&arguments) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
 	x.arguments = buf_bytes(&arguments);
-	run->params = r->values + 2;
-	run->n_params = r->n_columns - 2;
+	run->params = r->values + FIRST_ARGUMENT;
+	run->n_params = r->n_columns - FIRST_ARGUMENT;
 	run->types = NULL;
 	run->by_execute = &x;
 	run->run = run_as_execute;
-	rc = several_run_one(at, run, db_value(r, 0, 0).data);
+	rc = several_run_one(at, run, db_value(r, 0, KEPT_TEXT).data);
 	run->params = before.params;
 	run->n_params = before.n_params;
 	run->types = before.types;
@@ -247,30 +257,78 @@ static int run_with_parameters(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+static bool column_contains(const struct db_result *r, size_t column,
+			    const char *part)
+{
+	const struct bytes text = db_value(r, 0, column).data;
+	const size_t len = strlen(part);
+
+	for (size_t i = 0; i + len <= text.len; i++)
+		if (strncasecmp((const char *)text.data + i, part, len) == 0)
+			return true;
+	return false;
+}
+
+/* The server parsed the text at PREPARE, and the engine has it parsed again. Returns a mode
+ * that has changed since and may give the text another meaning, or NULL. */
+static const char *changed_parser_mode(const struct db_result *r)
+{
+	static const struct {
+		const char *name;
+		const char *affects; /* texts that contain this */
+	} modes[] = {
+		{ "ANSI_QUOTES", "\"" },
+		{ "NO_BACKSLASH_ESCAPES", "\\" },
+		{ "PIPES_AS_CONCAT", "||" },
+		{ "HIGH_NOT_PRECEDENCE", "NOT" },
+		{ "IGNORE_SPACE", "(" },
+		{ "REAL_AS_FLOAT", "REAL" },
+		{ "NO_UNSIGNED_SUBTRACTION", "-" },
+		{ "EMPTY_STRING_IS_NULL", "''" },
+		{ "EMPTY_STRING_IS_NULL", "\"\"" },
+		{ "MSSQL", "[" },
+		{ "ORACLE", "" },
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(modes); i++)
+		if (column_contains(r, KEPT_MODE, modes[i].name) !=
+			    column_contains(r, CURRENT_MODE, modes[i].name) &&
+		    column_contains(r, KEPT_TEXT, modes[i].affects))
+			return modes[i].name;
+	return NULL;
+}
+
 int prepared_run_my(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script,
 		    const struct sql_statement *execute)
 {
 	struct bytes name = execute->prepared.text;
 	struct sql_script *s = NULL;
+	const char *mode;
 	struct db_result r;
 	struct buf text;
 	int rc = ask(at, script, execute, &r);
 
 	if (rc != OK)
 		return rc;
-	if (r.n_rows != 1 || db_value(&r, 0, 0).type == VALUE_NULL)
+	if (r.n_rows != 1 || db_value(&r, 0, KEPT_TEXT).type == VALUE_NULL)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: the statement \"%.*s\" was not prepared through Treaty; prepare it with a Treaty call, or run it directly",
 			(int)name.len, (const char *)name.data);
+	mode = changed_parser_mode(&r);
+	if (mode)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: %s in sql_mode was changed after the statement was prepared; prepare it again",
+			mode);
 	rc = sql_parse(at->mem, at->scripts.dialect, &at->scripts.options,
-		       db_value(&r, 0, 0).data, &s);
+		       db_value(&r, 0, KEPT_TEXT).data, &s);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
-	if (db_value(&r, 0, 1).type != VALUE_NULL && s->n_statements == 1 &&
-	    !prepared_anywhere(&s->statements[0])) {
-		struct bytes where = db_value(&r, 0, 1).data;
+	if (db_value(&r, 0, KEPT_DATABASE).type != VALUE_NULL &&
+	    s->n_statements == 1 && !prepared_anywhere(&s->statements[0])) {
+		struct bytes where = db_value(&r, 0, KEPT_DATABASE).data;
 
 		sql_script_free(s);
 		return at_fail(at, E_UNSUPPORTED, PREPARED_ELSEWHERE,

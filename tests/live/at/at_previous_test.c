@@ -230,6 +230,29 @@ static void sqlite_does_not_count_undo_records(void **state)
 	world_close(&w);
 }
 
+static void execute_is_not_parsed_in_another_mode(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "PREPARE pipes FROM 'UPDATE t SET n = 1 || 2'", OK);
+	world_exec(&w, "PREPARE quotes FROM 'UPDATE t SET s = \"n\"'", OK);
+	world_exec(&w, "PREPARE plain FROM 'UPDATE t SET n = 4'", OK);
+	world_exec(&w, "SET sql_mode = 'ANSI'", OK);
+	world_exec(&w, "EXECUTE pipes", E_UNSUPPORTED);
+	world_exec(&w, "EXECUTE quotes", E_UNSUPPORTED);
+	world_exec(&w, "EXECUTE plain", OK);
+	assert_int_equal(world_sum(&w), 8);
+	world_exec(&w, "SET sql_mode = ''", OK);
+	world_exec(&w, "EXECUTE pipes", OK);
+	assert_int_equal(world_sum(&w), 2);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_close(&w);
+}
+
 static int start_servers(void **state)
 {
 	(void)state;
@@ -244,6 +267,7 @@ int main(void)
 		cmocka_unit_test(lost_state_is_refused),
 		cmocka_unit_test(a_retried_insert_reads_the_same_insert_id),
 		cmocka_unit_test(sqlite_does_not_count_undo_records),
+		cmocka_unit_test(execute_is_not_parsed_in_another_mode),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

@@ -35,7 +35,7 @@ static void log_text(struct at_world *w, bool wrapped, const char *sql,
 	mysql_free_result(rows);
 }
 
-/* Only queries of one integer column, and updates, are prepared. */
+/* Only queries of one integer column or with INTO, and updates, are prepared. */
 static void log_prepared(struct at_world *w, bool wrapped, const char *sql,
 			 struct buf *log)
 {
@@ -44,7 +44,7 @@ static void log_prepared(struct at_world *w, bool wrapped, const char *sql,
 			      .buffer = &n };
 	MYSQL_STMT *stmt;
 
-	if (strncmp(sql, "UPDATE", 6) != 0 &&
+	if (strncmp(sql, "UPDATE", 6) != 0 && !strstr(sql, " INTO @") &&
 	    (strncmp(sql, "SELECT", 6) != 0 || strpbrk(sql, "@*"))) {
 		log_text(w, wrapped, sql, log);
 		return;
@@ -253,6 +253,25 @@ static void execute_is_not_parsed_in_another_mode(void **state)
 	world_close(&w);
 }
 
+static void found_rows_survives_a_locking_read_into_variables(void **state)
+{
+	static const char *const script[] = {
+		"SELECT SQL_CALC_FOUND_ROWS n INTO @n FROM t ORDER BY id LIMIT 1 FOR UPDATE",
+		"SELECT FOUND_ROWS(), ROW_COUNT(), @n",
+		"BEGIN",
+		"SELECT SQL_CALC_FOUND_ROWS n INTO @n FROM t ORDER BY id LIMIT 5, 1 FOR UPDATE",
+		"SELECT FOUND_ROWS(), @n",
+		"SELECT SQL_CALC_FOUND_ROWS n INTO @n FROM t ORDER BY id DESC LIMIT 1 FOR UPDATE",
+		"COMMIT",
+		"SELECT FOUND_ROWS()",
+		NULL
+	};
+
+	(void)state;
+	check_as_direct(script, log_text);
+	check_as_direct(script, log_prepared);
+}
+
 static int start_servers(void **state)
 {
 	(void)state;
@@ -268,6 +287,8 @@ int main(void)
 		cmocka_unit_test(a_retried_insert_reads_the_same_insert_id),
 		cmocka_unit_test(sqlite_does_not_count_undo_records),
 		cmocka_unit_test(execute_is_not_parsed_in_another_mode),
+		cmocka_unit_test(
+			found_rows_survives_a_locking_read_into_variables),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

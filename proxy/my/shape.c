@@ -120,6 +120,18 @@ static int run_returning(struct at_run *run, struct bytes text,
 	return OK;
 }
 
+/* See at_run.matches_none. `ok` points into c->last, which is replaced. */
+static void add_summary(struct myproxy *c, struct mywire_ok ok)
+{
+	struct buf old = c->last;
+
+	(void)snprintf(c->info, sizeof c->info, MY_NO_MATCH, ok.warnings);
+	ok.info = bytes_of(c->info);
+	buf_init(&c->last, old.mem);
+	mywire_put_ok(&c->last, &ok);
+	buf_fini(&old);
+}
+
 /* Tells the engine what the reply in c->last means. */
 static int note_reply(struct at_run *run, const struct myproxy_sent *sent,
 		      bool asked, struct at_done *out)
@@ -138,6 +150,8 @@ static int note_reply(struct at_run *run, const struct myproxy_sent *sent,
 			(void)snprintf(c->info, sizeof c->info, "%.*s",
 				       (int)ok.info.len,
 				       (const char *)ok.info.data);
+		else if (run->matches_none)
+			add_summary(c, ok);
 		out->affected = ok.first == MYWIRE_EOF ? sent->reply.n_rows
 						       : ok.affected;
 		out->matched = my_matched_rows(c->info, out->affected);

@@ -110,6 +110,9 @@ struct at_run {
 	bool repeats;
 	/* Set by the engine: the changed text is the same whenever the statement is. */
 	bool same_text;
+	/* Set by the engine: it has pinned an UPDATE to no rows. MariaDB sends no summary for an
+ * impossible condition, so the shape supplies MY_NO_MATCH. */
+	bool matches_none;
 	bool keep; /* the shape's own: may be kept prepared */
 	/* The call takes several statements in one text, without parameters, and
 	 * gives the result of the last. */

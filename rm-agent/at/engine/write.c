@@ -119,8 +119,11 @@ static int run_and_read(struct work *w, struct bytes text)
 					    &w->behind.stmt);
 		w->run->behind = &w->behind;
 	}
+	w->run->matches_none = w->st->kind == SQL_UPDATE && text.len > 0 &&
+			       w->before.n_rows == 0;
 	if (rc == OK)
 		rc = work_run(w, text, false);
+	w->run->matches_none = false;
 	w->run->behind = NULL;
 	return rc;
 }

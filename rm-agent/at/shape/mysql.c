@@ -187,6 +187,7 @@ static int run_followed(struct call *c, struct at_run *run, struct bytes text,
 	run->native = failed;
 	if (failed)
 		rc = db_native_error(c->at->db, NULL, true);
+	mysql_said_add_summary(&s->said, run);
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);
@@ -248,6 +249,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 			return note_failed(c, run);
 	}
 	mysql_said_note(&s->said, c->mysql);
+	mysql_said_add_summary(&s->said, run);
 	out->affected = s->said.affected;
 	out->matched = my_matched_rows(mysql_info(c->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(c->mysql), out->affected);

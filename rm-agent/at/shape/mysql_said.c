@@ -1,5 +1,9 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
+#include "rm-agent/db/my/my.h"
+
+#include <stdio.h>
+
 /*
  * Errors and counts of the application's statement. The client libraries have no
  * calls to set them, but their MYSQL is a public struct, and the calls that ask read its
@@ -24,6 +28,13 @@ void mysql_said_note(struct mysql_said *s, const MYSQL *m)
 	keep_text(s->sqlstate, sizeof(s->sqlstate), m->net.sqlstate);
 	keep_text(s->message, sizeof(s->message), m->net.last_error);
 	keep_text(s->info, sizeof(s->info), m->info);
+}
+
+void mysql_said_add_summary(struct mysql_said *s, const struct at_run *run)
+{
+	if (run->matches_none && s->number == 0 && s->info[0] == '\0')
+		(void)snprintf(s->info, sizeof s->info, MY_NO_MATCH,
+			       s->warnings);
 }
 
 void mysql_said_by_driver(struct mysql_said *s, struct treaty_at *at, int rc,

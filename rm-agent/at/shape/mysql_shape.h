@@ -49,6 +49,8 @@ void mysql_shape_keep_warnings(struct mysql_shape *s, MYSQL_RES *warnings);
 
 /* Note it as the connection has it now, … */
 void mysql_said_note(struct mysql_said *s, const MYSQL *mysql);
+/* See at_run.matches_none. */
+void mysql_said_add_summary(struct mysql_said *s, const struct at_run *run);
 /* … or as the driver has it, which ran the statement for the engine: the code
  * that it returned, and the result if that is OK. */
 void mysql_said_by_driver(struct mysql_said *s, struct treaty_at *at, int rc,

@@ -288,12 +288,14 @@ static int run_for_engine(struct at_run *run, struct bytes text,
 	return OK;
 }
 
-static void note_done(struct call *c, struct at_done *out)
+static void note_done(struct call *c, const struct at_run *run,
+		      struct at_done *out)
 {
 	MYSQL_STMT *stmt = c->s->stmt;
 
 	c->s->stored = mysql_stmt_field_count(stmt) > 0;
 	mysql_said_note(&c->shape->said, stmt->mysql);
+	mysql_said_add_summary(&c->shape->said, run);
 	out->affected = mysql_stmt_affected_rows(stmt);
 	out->matched = my_matched_rows(mysql_info(stmt->mysql), out->affected);
 	out->changed = my_changed_rows(mysql_info(stmt->mysql), out->affected);
@@ -355,7 +357,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	    (mysql_stmt_field_count(stmt) && mysql_stmt_store_result(stmt)))
 		rc = note(c, run);
 	else
-		note_done(c, out);
+		note_done(c, run, out);
 	if (run->key_column && stmt->field_count > 0) {
 		if (rc == OK)
 			rc = take_key_column(c, arena, out);

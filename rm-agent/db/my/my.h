@@ -119,6 +119,8 @@ MUST_CHECK int my_fixed_value(struct my_db *m, const MYSQL_FIELD *f,
 MUST_CHECK int my_string_value(struct my_db *m, const MYSQL_FIELD *f,
 			       struct bytes data, struct arena *arena,
 			       struct value *out);
+/* The summary of an UPDATE that found no row; a format for its warning count. */
+#define MY_NO_MATCH "Rows matched: 0  Changed: 0  Warnings: %u"
 /* From "Rows matched: 3  Changed: 2  Warnings: 0", if the server said so. */
 uint64_t my_matched_rows(const char *info, uint64_t affected);
 /* The second of those numbers, in any language of lc_messages. */

@@ -197,6 +197,7 @@ static void test_mysql_judges_the_condition_as_that_of_a_write(void **state)
 		  NULL, NULL },
 		{ "UPDATE t SET n = 0 WHERE DATE(s) < CURDATE()", NULL, NULL },
 		{ "UPDATE t SET n = 0 WHERE " PAST " > NOW()", NULL, NULL },
+		{ "UPDATE t SET n = 0 WHERE " PAST " > SYSDATE()", NULL, NULL },
 		{ "UPDATE t SET n = 0 WHERE n = 7 LIMIT 1", NULL, NULL },
 		{ "UPDATE t SET n = 20 WHERE n IN (SELECT x FROM o)", NULL,
 		  NULL },

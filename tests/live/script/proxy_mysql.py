@@ -185,6 +185,7 @@ def text_statements_answer_as_direct(capabilities):
                     "UPDATE IGNORE t SET s = 'again too long' WHERE id < 4",
                     "SHOW WARNINGS LIMIT 1, 1", "UPDATE t SET id = id WHERE id = 99",
                     "SHOW WARNINGS", "INSERT INTO t (id) VALUES (1)", "SHOW ERRORS",
+                    "UPDATE t SET n = 0 WHERE n > YEAR(SYSDATE())",
                     "UPDATE t SET s = 'too long' WHERE id = 2", "SELECT ROW_COUNT()", "BEGIN",
                     "SELECT n FROM t WHERE id = 2 FOR UPDATE", "DELETE FROM t WHERE id = 2",
                     "SET @n = ROW_COUNT()", "SAVEPOINT p", "DELETE FROM t", "ROLLBACK TO p",

@@ -47,10 +47,19 @@ static enum tally_counter counter_of(const struct sql_statement *write)
 	return write->kind == SQL_DELETE ? TALLY_DELETES : TALLY_INSERTS;
 }
 
-static bool has_all_counters(struct db *db, const struct db_result *r)
+static bool has_all_counters(const struct db_result *r)
 {
-	/* MySQL has no Com_create_temporary_table. */
-	return r->n_rows + !db_is_mariadb(db) >= ARRAY_LEN(status_variables);
+	for (size_t i = 0; i < ARRAY_LEN(status_variables); i++) {
+		const struct bytes name = bytes_of(status_variables[i].name);
+		/* Those only excuse writes, and MySQL lacks one of them. */
+		bool found = status_variables[i].counter == TALLY_NEW_TABLES;
+
+		for (size_t row = 0; !found && row < r->n_rows; row++)
+			found = bytes_equal(db_value(r, row, 0).data, name);
+		if (!found)
+			return false;
+	}
+	return true;
 }
 
 /* SHOW STATUS obeys sql_select_limit, and takes no LIMIT clause. */
@@ -81,6 +90,7 @@ static int read_counters(struct work *w, struct tally *out)
 	struct db_result r = { 0 };
 	struct arena arena;
 	struct buf sql;
+	bool incomplete;
 	int rc;
 
 	*out = (struct tally){ .taken = true,
@@ -101,7 +111,7 @@ static int read_counters(struct work *w, struct tally *out)
 	rc = buf_error(&sql);
 	if (rc == OK)
 		rc = db_exec(at->db, &stmt, &arena, &r);
-	if (rc == OK && !has_all_counters(at->db, &r))
+	if (rc == OK && !has_all_counters(&r))
 		rc = show_without_limit(at->db, stmt.sql, &arena, &r);
 	for (size_t row = 0; rc == OK && row < r.n_rows; row++) {
 		const struct bytes digits = db_value(&r, row, 1).data;
@@ -114,8 +124,9 @@ static int read_counters(struct work *w, struct tally *out)
 					bytes_of(status_variables[i].name)))
 				out->n[status_variables[i].counter] += n;
 	}
+	incomplete = rc == OK && !has_all_counters(&r);
 	arena_fini(&arena);
-	if (rc == OK && !has_all_counters(at->db, &r))
+	if (incomplete)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: SHOW SESSION STATUS lacks counters that Treaty needs to detect hidden writes; connect to the server directly, or set the option triggers to warn");

@@ -70,7 +70,6 @@ int subqueries_lock(struct buf *sql, const struct sql_options *options)
 		words_fini(&w);
 		return E_NOMEM;
 	}
-	memset(marks, 0, w.n);
 	buf_init(&out, sql->mem);
 	for (size_t i = 0; i < w.n; i++) {
 		const struct token *t = &w.t[i];

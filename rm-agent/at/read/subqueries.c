@@ -1,6 +1,6 @@
 #include "rm-agent/at/read/subqueries.h"
 
-#include "rm-agent/at/previous/words.h"
+#include "rm-agent/at/previous/scan.h"
 
 #define SET_OPERATORS "UNION INTERSECT EXCEPT"
 /* They have no snapshot, and MySQL rejects a locking clause on them. */
@@ -9,25 +9,25 @@
 
 enum insertion { OPEN_BEFORE = 1, LOCK_AFTER = 2, CLOSE_AFTER = 4 };
 
-static bool is_keyword(const struct words *w, size_t i, const char *list)
+static bool is_keyword(const struct scan *w, size_t i, const char *list)
 {
-	return words_is(w, i, list) && !words_is(w, i - 1, ".");
+	return scan_is(w, i, list) && !scan_is(w, i - 1, ".");
 }
 
 /* Whether a clause begins here that belongs to a whole UNION, not to its last operand. */
-static bool begins_tail(const struct words *w, size_t i)
+static bool begins_tail(const struct scan *w, size_t i)
 {
 	if (is_keyword(w, i, "OFFSET"))
-		return words_is(w, i + 2, "ROW ROWS");
+		return scan_is(w, i + 2, "ROW ROWS");
 	/* Not USE INDEX FOR ORDER BY. */
 	return is_keyword(w, i, "ORDER LIMIT FETCH") &&
-	       !words_is(w, i - 1, "FOR");
+	       !scan_is(w, i - 1, "FOR");
 }
 
 /* Notes the insertions for the SELECT that begins at token `first`. */
-static void mark_select(const struct words *w, size_t first, uint8_t *marks)
+static void mark_select(const struct scan *w, size_t first, uint8_t *marks)
 {
-	bool operand = words_is(w, first - 1, SET_OPERATORS " ALL DISTINCT");
+	bool operand = scan_is(w, first - 1, SET_OPERATORS " ALL DISTINCT");
 	bool has_tables = false;
 	size_t end = first;
 
@@ -44,8 +44,8 @@ static void mark_select(const struct words *w, size_t first, uint8_t *marks)
 			break;
 		}
 		if (is_keyword(w, end, "LOCK " SYSTEM_SCHEMAS) ||
-		    (words_is(w, end, "FOR") &&
-		     words_is(w, end + 1, "UPDATE SHARE")))
+		    (scan_is(w, end, "FOR") &&
+		     scan_is(w, end + 1, "UPDATE SHARE")))
 			return;
 		has_tables |= is_keyword(w, end, "FROM TABLE");
 	}
@@ -61,13 +61,13 @@ int subqueries_lock(struct buf *sql, const struct sql_options *options)
 	const struct bytes text = buf_bytes(sql);
 	uint8_t *marks = NULL;
 	size_t copied = 0;
-	struct words w;
+	struct scan w;
 	struct buf out;
 
-	if (words_init(&w, options, text) == OK && words_next(&w))
+	if (scan_init(&w, options, text) == OK && scan_next(&w))
 		marks = mem_alloc(&mem_heap, w.n);
 	if (!marks) {
-		words_fini(&w);
+		scan_fini(&w);
 		return E_NOMEM;
 	}
 	buf_init(&out, sql->mem);
@@ -89,7 +89,7 @@ int subqueries_lock(struct buf *sql, const struct sql_options *options)
 	}
 	buf_put(&out, (struct bytes){ text.data + copied, text.len - copied });
 	mem_free(&mem_heap, marks);
-	words_fini(&w);
+	scan_fini(&w);
 	buf_fini(sql);
 	*sql = out;
 	return buf_error(sql);

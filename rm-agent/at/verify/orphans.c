@@ -10,7 +10,10 @@
  * column. Not cached, because no lock keeps a parent's name, privileges and policies.
  * The name test skips a parent that was renamed after this transaction's snapshot. */
 static const char readable_parents[] =
-	"SELECT f.oid, n.nspname, p.relname, ca.attname, pa.attname, f.condeferrable"
+	"SELECT f.oid, n.nspname, p.relname, ca.attname, pa.attname, f.condeferrable,"
+	" (SELECT '::' || pg_catalog.format_type(t.oid, -1) FROM pg_catalog.pg_type t"
+	" WHERE t.oid = o.oprright AND t.typtype <> 'p'),"
+	" pg_catalog.format('OPERATOR(%s.%s)', o.oprnamespace::pg_catalog.regnamespace, o.oprname)"
 	" FROM pg_catalog.pg_constraint f"
 	" JOIN pg_catalog.pg_class p ON p.oid = f.confrelid"
 	" JOIN pg_catalog.pg_namespace n ON n.oid = p.relnamespace"
@@ -18,6 +21,8 @@ static const char readable_parents[] =
 	" AND ca.attnum = ANY (f.conkey)"
 	" JOIN pg_catalog.pg_attribute pa ON pa.attrelid = p.oid AND pa.attnum ="
 	" f.confkey[pg_catalog.array_position(f.conkey, ca.attnum)]"
+	" JOIN pg_catalog.pg_operator o ON o.oid ="
+	" f.conpfeqop[pg_catalog.array_position(f.conkey, ca.attnum)]"
 	" WHERE f.conrelid = " PG_TABLE_OID
 	" AND f.contype = 'f' AND f.conparentid = 0 AND f.convalidated"
 	" AND NOT p.relispartition"
@@ -32,7 +37,10 @@ enum {
 	FK_PARENT,
 	FK_CHILD_COLUMN,
 	FK_PARENT_COLUMN,
-	FK_DEFERRABLE
+	FK_DEFERRABLE,
+	/* How the constraint compares, which may differ from a plain =. */
+	FK_CHILD_CAST,
+	FK_OPERATOR
 };
 
 /* Consecutive rows of readable_parents. */
@@ -95,6 +103,8 @@ static void put_references(struct work *w, struct buf *list,
 					  row->values[columns[i]]);
 			buf_put_text(list, "::");
 			buf_put(list, t->columns[columns[i]].type);
+			if (field == FK_CHILD_COLUMN)
+				buf_put(list, key_field(key, i, FK_CHILD_CAST));
 		}
 		buf_put_char(list, ')');
 	}
@@ -142,8 +152,9 @@ static void exclude_own_rows(struct work *w, struct buf *sql,
 		buf_put_text(sql, " AND NOT EXISTS (SELECT FROM ");
 		put_values(sql, &list);
 		for (size_t i = 1; i <= key->n; i++)
-			buf_printf(sql, " %s o.column%zu = c.column%zu",
-				   i > 1 ? "AND" : "o WHERE", i, i);
+			buf_printf(sql, " %s o.column%zu %.*s c.column%zu",
+				   i > 1 ? "AND" : "o WHERE", i,
+				   SPAN(key_field(key, i - 1, FK_OPERATOR)), i);
 		buf_put_char(sql, ')');
 	}
 	if (buf_error(&list) != OK)
@@ -183,7 +194,9 @@ static int find_missing_parent(struct work *w, const struct db_result *keys,
 			buf_put_text(&sql, i > 0 ? " AND p." : " p WHERE p.");
 			quote_name(&sql, DIALECT_POSTGRES,
 				   key_field(&key, i, FK_PARENT_COLUMN));
-			buf_printf(&sql, " = c.column%zu", i + 1);
+			buf_printf(&sql, " %.*s c.column%zu",
+				   SPAN(key_field(&key, i, FK_OPERATOR)),
+				   i + 1);
 		}
 		buf_put_char(&sql, ')');
 		if (exclude_own)

@@ -196,6 +196,7 @@ static bool has_other_statements(const struct work *w,
 		const enum tally_counter own = counter_of(w->st);
 		const bool extra_rows =
 			own != TALLY_INSERTS && w->st->n_reads == 0 &&
+			w->at->local.trial_updates == 0 &&
 			added->n[TALLY_OLD_ROWS] > w->before.n_rows;
 
 		/* A statement that the server prepares again counts again. But it may have

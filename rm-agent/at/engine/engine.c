@@ -677,7 +677,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	if (tx) {
 		audit_note_text(at, script->text);
 	} else if (rc == OK && at->local.audit.started &&
-		   (st->kind != SQL_TXN || script->n_statements > 1)) {
+		   audit_must_precede(script)) {
 		rc = audit_leave(at);
 		if (rc == OK && script->n_statements == 1 &&
 		    !at_concerned(at)) {

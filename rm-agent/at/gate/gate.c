@@ -401,8 +401,7 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 		rc = at_look(at, utf8, &script);
 	if (rc == OK && has_xid(scope))
 		rc = check_earlier_writes(g, script);
-	if (rc == OK && !has_xid(scope) &&
-	    (script->statements[0].kind != SQL_TXN || script->n_statements > 1))
+	if (rc == OK && !has_xid(scope) && audit_must_precede(script))
 		rc = audit_leave(at);
 	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
 		rc = check_no_write(g, script);

@@ -302,13 +302,15 @@ int audit_note_write(struct work *w, size_t first, int rc)
 	const bool with = w->st->n_withs > 0 || !w->target;
 	const bool cascades =
 		!with && w->st->kind == SQL_DELETE && w->target->cat.cascades;
+	/* An attempt that starts over before it ran has written nothing. */
+	const bool failed = rc != OK && (w->ran || rc != E_AGAIN);
 	struct audit_table *t;
 
 	if (!is_audited(at) || (rc != OK && !at->local.open))
 		return rc;
 	/* The counters keep the rows of a statement that is rolled back. Here it is not
 	 * even known in which tables. */
-	if (rc != OK && (w->st->n_withs > 0 || cascades))
+	if (failed && (w->st->n_withs > 0 || cascades))
 		a->waived = true;
 	for (size_t i = first; (with || cascades) && i < record->n_items; i++) {
 		const struct record_item *item = &record->items[i];
@@ -329,7 +331,7 @@ int audit_note_write(struct work *w, size_t first, int rc)
 		return out_of_memory(at);
 	a->waived |= trust_has_table(&at->trust, w->target->table->schema,
 				     w->target->table->name);
-	t->uncounted |= rc != OK && (w->ran || rc != E_AGAIN);
+	t->uncounted |= failed;
 	if (rc != OK)
 		return rc;
 	t->rows += w->done.affected;
@@ -593,6 +595,15 @@ static int check_failed(struct treaty_at *at, int rc, const char *what)
 {
 	return audit_refusal(at) != OK ? E_UNSUPPORTED
 				       : at_fail_db(at, rc, what);
+}
+
+bool audit_must_precede(const struct sql_script *script)
+{
+	const struct sql_statement *st = &script->statements[0];
+
+	/* COMMIT AND CHAIN and PREPARE TRANSACTION bypass audit_before_commit(). */
+	return st->kind != SQL_TXN || script->n_statements > 1 ||
+	       (st->verdict == SQL_REFUSE && st->txn.sort != SQL_TXN_ROLLBACK);
 }
 
 int audit_leave(struct treaty_at *at)

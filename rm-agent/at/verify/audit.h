@@ -81,6 +81,8 @@ MUST_CHECK int audit_run_read(struct treaty_at *at, struct at_run *run,
  * or none. E_NOMEM. */
 MUST_CHECK int audit_before_commit(struct treaty_at *at, struct db_stmt **stmts,
 				   size_t *n);
+/* Whether a text outside the global transaction needs audit_leave() first. */
+bool audit_must_precede(const struct sql_script *script);
 /* Audits now, because the transaction goes on outside the global one.
  * E_UNSUPPORTED: it has failed. */
 MUST_CHECK int audit_leave(struct treaty_at *at);

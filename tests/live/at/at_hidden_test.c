@@ -202,6 +202,54 @@ static void test_postgresql_accepts_what_leaves_no_rows(void **state)
 	world_close(&w);
 }
 
+static void test_a_chained_commit_is_audited(void **state)
+{
+	static const struct {
+		const char *inside, *end;
+		int expected;
+	} cases[] = {
+		{ "BEGIN\nSELECT 1 ### 2", "COMMIT AND CHAIN", E_UNSUPPORTED },
+		{ "BEGIN\nSELECT 1 ### 2", "PREPARE TRANSACTION 'x'",
+		  E_UNSUPPORTED },
+		{ "BEGIN\nSELECT 1 ### 2", "ROLLBACK AND CHAIN", OK },
+		{ "BEGIN\nSELECT 1", "COMMIT AND CHAIN", OK },
+	};
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		assert_int_equal(run_lines(&w, cases[i].inside, false), OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		world_exec(&w, cases[i].end, cases[i].expected);
+		world_exec(&w, "ROLLBACK", OK);
+		assert_int_equal(world_count(&w, "SELECT n FROM ledger"), 100);
+	}
+	world_close(&w);
+}
+
+/* The engine starts a write over if the table has changed since it was described. */
+static void test_a_restarted_write_is_audited(void **state)
+{
+	static const char *const scripts[] = {
+		"BEGIN\nDELETE FROM t WHERE id = 2\nSELECT 1 ### 2\nCOMMIT",
+		"BEGIN\nWITH u AS (" BUMP ") SELECT 1\nSELECT 1 ### 2\nCOMMIT",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(scripts); i++) {
+		struct at_world w;
+
+		open_with_ledger(&w, PG);
+		play(&w, BUMP "\nDELETE FROM t WHERE id = 2", OK, false);
+		world_sql(&w, "ALTER TABLE t ADD extra int");
+		play(&w, scripts[i], E_UNSUPPORTED, false);
+		world_close(&w);
+	}
+}
+
 /* Too high a prediction would hide a write, and too low a one costs an audit. */
 static void test_the_command_counter_is_predicted(void **state)
 {
@@ -420,6 +468,8 @@ int main(void)
 		cmocka_unit_test(test_postgresql_accepts_what_leaves_no_rows),
 		cmocka_unit_test(test_mysql_does_not_rely_on_a_declaration),
 		cmocka_unit_test(test_sqlite_notices_a_function_of_the_program),
+		cmocka_unit_test(test_a_chained_commit_is_audited),
+		cmocka_unit_test(test_a_restarted_write_is_audited),
 		cmocka_unit_test(test_the_command_counter_is_predicted),
 		cmocka_unit_test(test_trusted_code_keeps_running),
 		cmocka_unit_test(

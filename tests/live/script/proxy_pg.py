@@ -576,6 +576,9 @@ def hidden_writes_do_not_commit():
                 (query(f"{read}; {BUMP}"), 1),
                 (query("BEGIN") + query(read) + query("COMMIT"), 3),
                 (run("BEGIN") + run("SHOW work_mem") + run(read) + run("COMMIT") + SYNC, 1),
+                (query("BEGIN") + query(read) + query("SET treaty_xid = ''")
+                 + query("COMMIT AND CHAIN") + query("COMMIT")
+                 + query(f"SET treaty_xid = '{xid}'"), 6),
                 (query("BEGIN") + query(read) + query("SET treaty_xid = ''") + query("COMMIT")
                  + query(f"SET treaty_xid = '{xid}'"), 5)):
             replies = client.send(requests, times=groups)

@@ -194,9 +194,12 @@ static bool has_other_statements(const struct work *w,
 		return false;
 	if (is_write(w)) {
 		const enum tally_counter own = counter_of(w->st);
+		/* A cascade's rows may be counted, and so are those of its trial UPDATEs. */
+		const bool cascades =
+			own == TALLY_DELETES && w->target->cat.cascades;
 		const bool extra_rows =
 			own != TALLY_INSERTS && w->st->n_reads == 0 &&
-			w->at->local.trial_updates == 0 &&
+			!cascades &&
 			added->n[TALLY_OLD_ROWS] > w->before.n_rows;
 
 		/* A statement that the server prepares again counts again. But it may have

@@ -381,6 +381,7 @@ static void blind(struct at_world *w)
 				     BYTES("t"), &t),
 			 OK);
 	t->cat.n_reasons = t->cat.n_links = 0;
+	t->cat.current_sql = BYTES("");
 	t->cat.cascades = t->cat.triggers = false;
 	t->cat.verdict = t->cat.on_insert = t->cat.on_update =
 		t->cat.on_delete = CATALOG_OK;

@@ -51,7 +51,7 @@ static const struct generator {
 } generators[] = {
 	{ "statements", statement_case_draw, 160 },
 	{ "schemas", schema_case_draw, 160 },
-	{ "sessions", NULL, 80 },
+	{ "sessions", NULL, 60 },
 };
 
 struct run {

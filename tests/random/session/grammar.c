@@ -137,14 +137,14 @@ static const struct grammar_rule {
 	  "PREPARE p (int) AS {SELECT id FROM job WHERE id > $1 ORDER BY id LIMIT 2 FOR UPDATE~[write head] WHERE id = $1};"
 	  "EXECUTE p (^);DEALLOCATE p" },
 
-	{ "setting", PG, 5, T(CLOCK), "SET TIME ZONE {[east]~[west]~[west]}" },
+	{ "setting", PG, 12, T(CLOCK), "SET TIME ZONE {[east]~[west]~[west]}" },
 	{ "setting", PG, 1, T(CLOCK), "SELECT set_config('timezone', '{[east]~[west]}', false)" },
 	{ "setting", PG, 1, T(CLOCK), "SET datestyle = 'ISO, {DMY~MDY}'" },
 	{ "setting", MY, 2, T(CLOCK), "SET time_zone = '{+00~+12~-12}:00'" },
 	/* The last second of 2020-03-01 in UTC, the next two, and the real clock. */
-	{ "setting", MY, 4, T(CLOCK), "SET timestamp = {1583107199~1583107200~1583107201.5~DEFAULT}" },
+	{ "setting", MY, 6, T(CLOCK), "SET timestamp = {1583107199~1583107200~1583107201.5~DEFAULT}" },
 	{ "setting", MY, 1, 0, "SET sql_safe_updates = {0~1~1}" },
-	{ "setting", MY, 2, 0, "SET sql_mode = '{~ERROR_FOR_DIVISION_BY_ZERO~STRICT_ALL_TABLES}'" },
+	{ "setting", MY, 1, 0, "SET sql_mode = '{~ERROR_FOR_DIVISION_BY_ZERO~STRICT_ALL_TABLES}'" },
 	{ "local setting", PG, 1, T(CLOCK), "SET LOCAL TIME ZONE {[east]~[west]}" },
 	{ "begin", ALL, 2, 0, "BEGIN" },
 	{ "begin", PG, 1, 0, "BEGIN ISOLATION LEVEL REPEATABLE READ" },

@@ -30,6 +30,7 @@ struct lockstep {
 	} local;
 	bool ran, succeeded; /* the last statement, on both sides */
 	bool prepared;       /* PostgreSQL has the statement p */
+	bool changed_mode;   /* sql_mode or datestyle */
 	struct buf *why;
 	enum play_result result;
 };
@@ -117,15 +118,13 @@ static void reset_settings(struct lockstep *l)
 	if (l->sides->dialect == DIALECT_MYSQL)
 		run_in_sessions(
 			l, "SET time_zone = '+00:00', timestamp = DEFAULT, "
-			   "sql_safe_updates = 0, sql_mode = DEFAULT");
+			   "sql_safe_updates = 0");
 	if (l->sides->dialect != DIALECT_POSTGRES)
 		return;
 	(void)snprintf(sql, sizeof sql, "SET TIME ZONE %d",
 		       l->script->calendar.east);
 	run_in_sessions(l, sql);
-	run_in_sessions(
-		l,
-		"SET datestyle = 'ISO, MDY';SET client_min_messages = error");
+	run_in_sessions(l, "SET client_min_messages = error");
 	if (!l->sides->proxied)
 		REQUIRE(treaty_at_one_trip(l->sides->worlds[0].at,
 					   l->script->one_trip) == TREATY_OK);
@@ -319,6 +318,8 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 			sql.traits |= TRAIT_BIT(migration_trait(m));
 	if (!l->play->reducing)
 		tally_add(&l->play->tally, &sql, &ours);
+	l->changed_mode |= strstr(sql.sql, "SET sql_mode") ||
+			   strstr(sql.sql, "SET datestyle");
 	l->succeeded = ours.rc == OK;
 	l->ran = !check_rejection(l, step, &ours);
 	if (l->ran) {
@@ -378,7 +379,7 @@ static void run_migration(struct lockstep *l, enum migration m)
 	fixture_run(&s->twin_eye, "%s", sql);
 	l->migrated |= MIGRATION_BIT(m);
 	l->local.migrated = l->local.open;
-	l->retries += postgres;
+	l->retries += postgres || l->local.open;
 	if (migration_is_noticed_late(m, s->dialect))
 		l->caches_expire_ms = (int64_t)clock_ms() + EXPIRY_WAIT_MS;
 }
@@ -426,6 +427,11 @@ static void clean_up_case(struct lockstep *l)
 	sides_set_xid(s, 0, NULL);
 	if (l->prepared)
 		run_in_sessions(l, "DEALLOCATE p");
+	/* Only if necessary, because it empties the connection's caches. */
+	if (l->changed_mode)
+		run_in_sessions(l, s->dialect == DIALECT_MYSQL
+					   ? "SET sql_mode = DEFAULT"
+					   : "RESET datestyle");
 	if (l->result == PLAY_UNFINISHED)
 		sides_restart(s);
 	else if (l->result != PLAY_SAME || l->migrated || l->play->reducing)

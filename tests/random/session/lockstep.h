@@ -9,8 +9,8 @@
  *    tables after each global transaction. The twin rolls back by restoring a copy.
  *  - A refusal is accepted only if the grammar allows it, if a migration has given the
  *    statement a hidden write, or if the schema changed during the local transaction.
- *  - A conflict needs a rival's global lock. On PostgreSQL, each migration may also
- *    fail one local transaction with 40001.
+ *  - A conflict needs a rival's global lock. A migration may also fail one local
+ *    transaction with 40001: the open one, or on PostgreSQL a later one.
  *  - After either, both sides roll back locally and reset their session state.
  *  - A locking read never returns the rival's undecided value.
  *

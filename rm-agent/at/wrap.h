@@ -61,6 +61,7 @@ struct treaty_at {
 	bool stale;     /* parser options and targets must be read again */
 	bool unsettled; /* the same, if the session's settings have changed */
 	struct local local;
+	struct written written;
 	struct replay_mismatch mismatch;
 	struct arena call_arena; /* of one call: its parameters */
 	struct at_error error;

@@ -73,7 +73,8 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	at->local.commit_refused = false;
 	if (at->local.failed) /* it was ended bypassing Treaty */
 		local_reset(at);
-	at->local.audit.waived = false;
+	audit_end_waiver(at);
+	audit_note_outside(at, sql);
 	at->local.saved_outside |= glance_starts(sql, savepoint);
 	if (glance_starts(sql, ends)) {
 		local_unset(at);
@@ -226,7 +227,7 @@ static int sync_local(struct treaty_at *at)
 		}
 		if ((l->open && l->images) || l->audit.started)
 			local_reset(at);
-		l->audit.waived = false;
+		audit_end_waiver(at);
 		l->open = !db_autocommit(at->db);
 		l->wrote = l->implicit = l->saved_outside = false;
 		return OK;
@@ -674,6 +675,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		run->even_failed = true;
 		return run_plain(at, run, "running the statement");
 	}
+	if (!tx)
+		audit_note_outside(at, script->text);
 	if (tx) {
 		audit_note_text(at, script->text);
 	} else if (rc == OK && at->local.audit.started &&

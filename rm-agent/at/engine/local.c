@@ -26,8 +26,7 @@ void local_reset(struct treaty_at *at)
 	struct local *l = &at->local;
 
 	local_unset(at);
-	/* In autocommit a waiver is the statement's, and holds for each attempt. */
-	l->audit = (struct audit){ .waived = l->audit.waived && !l->open };
+	audit_reset(at);
 	l->open = l->images = l->wrote = false;
 	l->begin_due = l->implicit = l->saved_outside = false;
 	l->synced = l->unfinished = l->by_savepoint = false;

@@ -240,6 +240,7 @@ static void catch_up(struct at_gate *g)
 	struct passed *p = &g->passed;
 
 	if (p->altered) {
+		at->written.complete = false;
 		at->stale |= p->changed;
 		at->local.set |= p->set;
 	} else {
@@ -262,7 +263,8 @@ static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 	if (g->at) {
 		g->passed.set |= g->at->local.set || g->at->local.unsettled;
 		g->passed.altered |= g->at->local.set;
-		g->at->local.audit.waived = false;
+		audit_end_waiver(g->at);
+		audit_note_outside(g->at, sql);
 	}
 	passed_text(&g->passed, sql);
 	return AT_ROUTE_PASS;
@@ -383,7 +385,7 @@ static bool note_read(struct at_gate *g, const struct sql_script *script)
 		g->reads |= AT_READS_UNCHECKED;
 	if (l->audit.waived)
 		g->reads |= AT_READS_TRUSTED;
-	l->audit.waived = false;
+	audit_end_waiver(g->at);
 	return false;
 }
 

@@ -16,18 +16,13 @@ struct audit_table {
 	bool uncounted; /* any number of rows is accepted */
 	/* An ON CONFLICT that loses a race counts one more insert and delete. */
 	bool speculative;
+	bool spread_read; /* see baseline_read.spreads */
 };
 
 /* Plain SQL cannot raise an error, so the audit casts the table's name, between these
  * marks, to an integer. The server quotes that text in every language. */
 #define MARK_OPEN  "treaty: unexpected write to <"
 #define MARK_CLOSE '>'
-
-#define INSERTED "pg_catalog.pg_stat_get_xact_tuples_inserted(c.oid)"
-#define UPDATED  "pg_catalog.pg_stat_get_xact_tuples_updated(c.oid)"
-#define DELETED  "pg_catalog.pg_stat_get_xact_tuples_deleted(c.oid)"
-/* Not a system catalog, except pg_largeobject. */
-#define HOLDS_USER_DATA "(c.oid >= 16384 OR c.oid = 2613)"
 
 #define CHECK_HEAD                                                             \
 	"SELECT WHERE CASE WHEN pg_catalog.txid_current_if_assigned() IS NULL" \
@@ -52,6 +47,26 @@ static struct bytes quoted_name(struct treaty_at *at, const struct table *t)
 	buf_init(&name, &at->local.arena.as_mem);
 	quote_table(&name, DIALECT_POSTGRES, t->schema, t->name);
 	return buf_error(&name) == OK ? buf_bytes(&name) : (struct bytes){ 0 };
+}
+
+/* NULL without memory. */
+static struct audit_table *expect_table(struct treaty_at *at,
+					const struct table *table)
+{
+	struct audit *a = &at->local.audit;
+	struct bytes name = quoted_name(at, table);
+	struct audit_table *t = a->tables;
+
+	while (t && !bytes_equal(t->name, name))
+		t = t->next;
+	if (t || !name.data)
+		return t;
+	t = arena_array(&at->local.arena, 1, sizeof *t);
+	if (t) {
+		*t = (struct audit_table){ .next = a->tables, .name = name };
+		a->tables = t;
+	}
+	return t;
 }
 
 /* ---- which statements ---- */
@@ -113,77 +128,105 @@ bool audit_covers(const struct treaty_at *at, const struct sql_script *script)
 
 /* ---- the baseline ---- */
 
-/* $1 is the undo table, or NULL. */
-#define READS_CMIN                                                             \
-	"pg_catalog.has_table_privilege($1::pg_catalog.regclass, 'SELECT')"    \
-	" AND pg_catalog.pg_partition_root($1) IS NULL"                        \
-	" AND NOT pg_catalog.row_security_active($1)"
-#define BASELINE(function, tables)                                             \
-	BYTES("SELECT pg_catalog." function "(c.oid, ARRAY[" INSERTED          \
-	      ", " UPDATED ", " DELETED "])::pg_catalog.text, " READS_CMIN     \
-	      " FROM " tables)
+void audit_note_outside(struct treaty_at *at, struct bytes sql)
+{
+	static const char *const no_writes[] = {
+		"SELECT",   "BEGIN",      "START",   "COMMIT", "END",
+		"ROLLBACK", "SAVEPOINT",  "RELEASE", "SET",    "RESET",
+		"SHOW",     "DEALLOCATE", NULL
+	};
+
+	if (!at->written.complete)
+		return;
+	sql = glance_skip(at->dialect, sql);
+	/* A function or a second statement may write, too. */
+	if (sql.len > 0 &&
+	    (!glance_starts(sql, no_writes) || memchr(sql.data, '(', sql.len) ||
+	     memchr(sql.data, ';', sql.len - 1)))
+		at->written.complete = false;
+}
+
+void audit_end_waiver(struct treaty_at *at)
+{
+	at->written.complete &= !at->local.audit.waived;
+	at->local.audit.waived = false;
+}
+
+void audit_reset(struct treaty_at *at)
+{
+	struct local *l = &at->local;
+
+	at->written.complete &= !l->audit.waived;
+	/* In autocommit a waiver is the statement's, and holds for each attempt. */
+	l->audit = (struct audit){ .waived = l->audit.waived && !l->open };
+}
 
 void audit_note_target(struct work *w)
 {
-	struct local *l = &w->at->local;
+	const struct catalog_table *cat = &w->target->cat;
+	struct treaty_at *at = w->at;
+	struct audit *a = &at->local.audit;
+	struct baseline_read *next = &a->next;
 
-	/* A foreign key's action locks the child even if it finds no row there. */
-	if (!is_audited(w->at) || l->open ||
-	    (w->st->kind == SQL_DELETE ? w->target->cat.cascades
-				       : referenced_may_change(w)))
+	if (!is_audited(at))
 		return;
-	l->audit.only_table = quoted_name(w->at, w->target->table);
-	l->audit.partitioned = w->target->cat.partitioned;
+	next->target = baseline_parse_oid(cat->probe);
+	/* A foreign key's action locks the child even if it finds no row there. */
+	next->spreads = cat->partitioned ||
+			(w->st->kind == SQL_DELETE ? cat->cascades
+						   : referenced_may_change(w));
+	a->next_table =
+		next->spreads ? expect_table(at, w->target->table) : NULL;
+	if (a->read_all)
+		written_add(&at->written, next->target);
+	if (a->started &&
+	    (a->next_table
+		     ? a->next_table->spread_read
+		     : a->read_all || written_has(&at->written, next->target)))
+		next->target = 0;
 }
 
-/* False without memory. */
-static bool baseline_query(struct treaty_at *at, struct db_stmt *out)
+static int next_query(struct treaty_at *at, struct db_stmt *out)
 {
-	struct value *v = arena_array(&at->local.arena, 2, sizeof *v);
+	struct local *l = &at->local;
+	struct baseline_read *next = &l->audit.next;
 
-	if (!v)
-		return false;
-	if (at->resource)
-		v[0] = (struct value){
-			VALUE_TEXT,
-			bytes_of(at_resource_sql(at->resource)->table)
-		};
-	*out = (struct db_stmt){
-		.sql = BASELINE("json_object_agg",
-				"pg_catalog.pg_class c WHERE c.relkind = 'r'"
-				" AND " HOLDS_USER_DATA " AND " INSERTED
-				" + " UPDATED " + " DELETED " > 0"),
-		.params = v,
-		.n_params = 1,
-		.keep = true,
-	};
-	if (at->local.audit.only_table.len == 0)
-		return true;
-	v[out->n_params++] =
-		(struct value){ VALUE_TEXT, at->local.audit.only_table };
-	if (at->local.audit.partitioned)
-		out->sql = BASELINE(
-			"json_object_agg",
-			"(SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_tree("
-			"pg_catalog.to_regclass($2))) c (oid)");
-	else
-		out->sql = BASELINE(
-			"json_build_object",
-			"COALESCE(pg_catalog.to_regclass($2)::pg_catalog.oid, 0) c (oid)");
-	return true;
+	if (l->audit.started)
+		next->scope = BASELINE_LATE;
+	else if (!l->open && next->target)
+		next->scope = BASELINE_TARGET;
+	else if (at->written.complete && !db_facts(at->db).pooled)
+		next->scope = BASELINE_WRITTEN;
+	else /* behind a pooler, the counters include other clients' writes */
+		next->scope = BASELINE_ALL;
+	return baseline_query(
+		next, &at->written,
+		at->resource ? at_resource_sql(at->resource)->table : NULL,
+		&l->arena, out);
 }
 
-static void keep_baseline(struct audit *a, const struct db_result *r)
+static void keep_baseline(struct treaty_at *at, const struct db_result *r)
 {
-	a->baseline = db_value(r, 0, 0).data;
+	struct audit *a = &at->local.audit;
+
 	a->reads_cmin = bytes_equal(db_value(r, 0, 1).data, BYTES("t"));
 	a->started = true;
+	a->read_all |= a->next.scope == BASELINE_ALL;
+	/* Without memory the new tables count from 0. */
+	if (baseline_merge(&a->next, &at->written, db_value(r, 0, 0).data,
+			   &at->local.arena, &a->baseline) == OK &&
+	    a->next_table)
+		a->next_table->spread_read = true;
+	a->next.target = 0;
 }
 
 static bool needs_baseline(const struct treaty_at *at)
 {
+	const struct audit *a = &at->local.audit;
+
 	/* After an unprotected write, the transaction cannot become a branch. */
-	return is_audited(at) && !at->local.audit.started && !at->local.wrote;
+	return is_audited(at) && (!a->started || a->next.target) &&
+	       !at->local.wrote;
 }
 
 int audit_start(struct treaty_at *at)
@@ -196,13 +239,13 @@ int audit_start(struct treaty_at *at)
 
 	if (!needs_baseline(at))
 		return OK;
-	if (!baseline_query(at, &stmts[place]))
+	if (next_query(at, &stmts[place]) != OK)
 		return out_of_memory(at);
 	l->begin_due = false;
 	rc = db_exec_all(at->db, stmts, place + 1, &l->arena, results, &done);
 	if (rc != OK)
 		return at_fail_db(at, rc, "reading the row counters");
-	keep_baseline(&l->audit, &results[place]);
+	keep_baseline(at, &results[place]);
 	return OK;
 }
 
@@ -213,8 +256,8 @@ static bool work_needs_baseline(const struct work *w)
 	if (!w->tx || !needs_baseline(w->at))
 		return false;
 	/* A locking read in autocommit is expected to take no write lock at all. */
-	l->audit.started = !l->images && !l->open;
-	return !l->audit.started;
+	l->audit.started |= !l->images && !l->open;
+	return l->images || l->open;
 }
 
 int audit_start_work(struct work *w)
@@ -229,7 +272,7 @@ void audit_line_up(struct work *w)
 	struct audit *a = &w->at->local.audit;
 
 	a->riding = work_needs_baseline(w) &&
-		    baseline_query(w->at, &w->ahead.stmts[w->ahead.n]);
+		    next_query(w->at, &w->ahead.stmts[w->ahead.n]) == OK;
 	w->ahead.n += a->riding;
 }
 
@@ -239,7 +282,7 @@ void audit_collect(struct work *w)
 	size_t place = bytes_equal(w->ahead.stmts[0].sql, BYTES("BEGIN"));
 
 	if (a->riding && w->ahead.done > place)
-		keep_baseline(a, &w->ahead.results[place]);
+		keep_baseline(w->at, &w->ahead.results[place]);
 	a->riding = false;
 	/* An image query locks its rows; that of a read only by its own clause. */
 	a->commands += a->started && w->reads_ahead &&
@@ -248,26 +291,6 @@ void audit_collect(struct work *w)
 }
 
 /* ---- the prediction ---- */
-
-/* NULL without memory. */
-static struct audit_table *expect_table(struct treaty_at *at,
-					const struct table *table)
-{
-	struct audit *a = &at->local.audit;
-	struct bytes name = quoted_name(at, table);
-	struct audit_table *t = a->tables;
-
-	while (t && !bytes_equal(t->name, name))
-		t = t->next;
-	if (t || !name.data)
-		return t;
-	t = arena_array(&at->local.arena, 1, sizeof *t);
-	if (t) {
-		*t = (struct audit_table){ .next = a->tables, .name = name };
-		a->tables = t;
-	}
-	return t;
-}
 
 /* Each new row locks its parents, with one command for each foreign key. */
 static uint64_t count_key_checks(const struct catalog_table *cat,
@@ -412,11 +435,11 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 		"' || root::pg_catalog.text || '>')::int"
 		" FROM (SELECT COALESCE(pg_catalog.pg_partition_root(c.oid),"
 		" c.oid::pg_catalog.regclass) AS root,"
-		" pg_catalog.sum(" INSERTED
+		" pg_catalog.sum(" ROWS_INSERTED
 		" - COALESCE((b ->> 0)::bigint, 0)) AS i,"
-		" pg_catalog.sum(" UPDATED
+		" pg_catalog.sum(" ROWS_UPDATED
 		" - COALESCE((b ->> 1)::bigint, 0)) AS u,"
-		" pg_catalog.sum(" DELETED
+		" pg_catalog.sum(" ROWS_DELETED
 		" - COALESCE((b ->> 2)::bigint, 0)) AS d,"
 		" pg_catalog.bool_or(c.relkind = 'f' OR (l.whole"
 		" AND pg_catalog.age(c.xmin) <= 0)) AS other"
@@ -426,9 +449,7 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 	buf_put_text(
 		out,
 		"::pg_catalog.jsonb -> relation::pg_catalog.text AS b"
-		" FROM pg_catalog.pg_lock_status() WHERE locktype = 'relation'"
-		" AND pid = pg_catalog.pg_backend_pid()"
-		" AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock') GROUP BY 1) l"
+		" FROM " OWN_WRITE_LOCKS " GROUP BY 1) l"
 		" JOIN pg_catalog.pg_class c ON c.oid = l.relation"
 		" WHERE c.relkind IN ('r', 'f') AND c.relpersistence <> 't'"
 		" AND " HOLDS_USER_DATA " GROUP BY 1) w"
@@ -458,6 +479,10 @@ void audit_put_except_target(struct buf *out, struct work *w)
 	struct audit_table target = { .name = quoted_name(w->at, t),
 				      .uncounted = true };
 
+	written_add(&w->at->written, baseline_parse_oid(w->target->cat.probe));
+	w->at->written.complete &=
+		!w->target->cat.partitioned &&
+		!trust_has_table(&w->at->trust, t->schema, t->name);
 	if (!target.name.data)
 		out->error = E_NOMEM;
 	else if (!is_audited(w->at) ||
@@ -585,6 +610,7 @@ int audit_refusal(struct treaty_at *at)
 	buf_init(&text, at->mem);
 	if (audit_put_refusal(&text, bytes_of(db_error(at->db)->message))) {
 		at->stale = true; /* the next prediction may be better */
+		at->written.complete = false;
 		rc = at_fail(at, E_UNSUPPORTED, "%s", buf_text(&text));
 	}
 	buf_fini(&text);
@@ -624,6 +650,7 @@ int audit_leave(struct treaty_at *at)
 			return check_failed(at, rc,
 					    "checking what was written");
 	}
+	audit_end_waiver(at);
 	l->audit = (struct audit){ 0 };
 	if (!l->images)
 		arena_reset(&l->arena);

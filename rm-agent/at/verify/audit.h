@@ -11,7 +11,7 @@
  *    lock, it compares the server's row counters with the images. It raises an error
  *    on an excess, so a COMMIT can follow in the same round trip.
  *  - The counters include earlier transactions that the server has not flushed yet.
- *    So a baseline is read before the first statement that could write.
+ *    So a baseline is read before the first statement that could write; see baseline.h.
  *  - The server skips the audit if the transaction has no transaction id, or if its
  *    command counter is the predicted one. Every command that writes or locks rows
  *    advances that counter, also in a function. The prediction must never be too
@@ -23,6 +23,7 @@
  */
 
 #include "base/buf.h"
+#include "rm-agent/at/verify/baseline.h"
 #include "rm-agent/db/db.h"
 
 struct at_run;
@@ -37,14 +38,19 @@ struct audit {
 	bool started;    /* the baseline has been read */
 	bool riding;     /* the baseline's query is in work.ahead */
 	bool reads_cmin; /* the undo record's INSERT may return that column */
-	struct bytes
-		baseline; /* JSON: oid to rows inserted, updated, deleted */
-	/* Unless empty, the baseline needs only this table, or its partitions. */
-	struct bytes only_table;
-	bool partitioned;
+	bool read_all;   /* the baseline covers every table */
+	struct bytes baseline;     /* see baseline_merge() */
+	struct baseline_read next; /* once started, due if it has a target */
+	struct audit_table *next_table; /* that target, if it spreads */
 	uint64_t commands;
 	struct audit_table *tables, *last_written;
 };
+
+/* The local transaction is over. */
+void audit_reset(struct treaty_at *at);
+void audit_end_waiver(struct treaty_at *at);
+/* This text runs outside a global transaction. */
+void audit_note_outside(struct treaty_at *at, struct bytes sql);
 
 /* ---- statements of a global transaction ---- */
 
@@ -54,7 +60,7 @@ void audit_note_text(struct treaty_at *at, struct bytes sql);
  * or a check behind it in autocommit. */
 bool audit_covers(const struct treaty_at *at, const struct sql_script *script);
 
-/* A write has found its target. In autocommit that narrows the baseline. */
+/* A write has found its target, which the baseline must cover. */
 void audit_note_target(struct work *w);
 /* Reads the baseline if that is due. A transaction must be open. */
 MUST_CHECK int audit_start(struct treaty_at *at);

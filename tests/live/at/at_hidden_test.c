@@ -250,6 +250,85 @@ static void test_a_restarted_write_is_audited(void **state)
 	}
 }
 
+/* Locks a row unpredictably, so that the server runs the audit. */
+#define AUDITED_COMMIT "\nSELECT t.hold FROM t\nCOMMIT"
+
+/* Each case starts on a connection that has written only t. The server rarely flushes
+ * its counters between .before and .script; the outcome is the same if it does. */
+static void test_earlier_writes_do_not_affect_the_audit(void **state)
+{
+	enum how { BYPASSING, OUTSIDE, INSIDE };
+	static const struct {
+		const char *before, *script;
+		enum how how;
+		int expected;
+	} cases[] = {
+		{ "UPDATE ledger SET n = 1", "UPDATE ledger SET n = 2",
+		  BYPASSING, OK },
+		{ "UPDATE ledger SET n = 1", "INSERT INTO ledger VALUES (2, 2)",
+		  BYPASSING, OK },
+		{ "UPDATE ledger SET n = 1",
+		  "WITH u AS (UPDATE ledger SET n = 2 RETURNING n) SELECT * FROM u",
+		  BYPASSING, OK },
+		{ "UPDATE child SET t = 2", "DELETE FROM t WHERE id = 1",
+		  BYPASSING, OK },
+		{ "INSERT INTO parts VALUES (1)",
+		  "INSERT INTO parts VALUES (2)", BYPASSING, OK },
+		{ "UPDATE ledger SET n = 1", "EXPLAIN DELETE FROM ledger",
+		  OUTSIDE, OK },
+		{ "SELECT fee(1, 1)", "EXPLAIN DELETE FROM ledger", OUTSIDE,
+		  OK },
+		{ "SELECT tip()", "EXPLAIN DELETE FROM ledger", INSIDE, OK },
+		{ "DELETE FROM t WHERE id = 2", "EXPLAIN DELETE FROM child",
+		  INSIDE, OK },
+		{ "INSERT INTO parts VALUES (1)", "EXPLAIN DELETE FROM parts",
+		  INSIDE, OK },
+		{ "UPDATE ledger SET n = 1",
+		  "SELECT 1 ### 2\nUPDATE ledger SET n = 2", BYPASSING,
+		  E_UNSUPPORTED },
+		{ "UPDATE ledger SET n = 1",
+		  "SELECT 1 ### 2\nUPDATE ledger SET n = 2", INSIDE,
+		  E_UNSUPPORTED },
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx = NULL;
+		struct at_world w;
+		struct buf script;
+
+		open_with_ledger(&w, PG);
+		world_sql(
+			&w,
+			"DROP TABLE IF EXISTS parts;\n"
+			"CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id);\n"
+			"CREATE TABLE part PARTITION OF parts DEFAULT;\n"
+			"CREATE OR REPLACE FUNCTION tip() RETURNS int LANGUAGE sql AS 'SELECT fee(1, 1)';\n"
+			"CREATE FUNCTION hold(t) RETURNS int LANGUAGE sql AS 'SELECT n FROM ledger FOR UPDATE'");
+		assert_int_equal(treaty_at_trust_function(w.at, "tip"), OK);
+		play(&w, "BEGIN\n" BUMP "\nCOMMIT", OK, false);
+		assert_true(w.at->written.complete);
+
+		if (cases[i].how == INSIDE)
+			tx = at_desk_begin(&w.desk);
+		if (cases[i].how == BYPASSING)
+			assert_int_equal(db_command(w.at->db, cases[i].before),
+					 OK);
+		else
+			world_exec(&w, cases[i].before, OK);
+		if (tx)
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+
+		buf_init(&script, &mem_heap);
+		buf_printf(&script, "BEGIN\n" BUMP "\n%s" AUDITED_COMMIT,
+			   cases[i].script);
+		play(&w, buf_text(&script), cases[i].expected, false);
+		play(&w, buf_text(&script), cases[i].expected, true);
+		buf_fini(&script);
+		world_close(&w);
+	}
+}
+
 /* Too high a prediction would hide a write, and too low a one costs an audit. */
 static void test_the_command_counter_is_predicted(void **state)
 {
@@ -473,6 +552,7 @@ int main(void)
 		cmocka_unit_test(test_a_restarted_write_is_audited),
 		cmocka_unit_test(test_the_command_counter_is_predicted),
 		cmocka_unit_test(test_trusted_code_keeps_running),
+		cmocka_unit_test(test_earlier_writes_do_not_affect_the_audit),
 		cmocka_unit_test(
 			test_the_server_reports_what_the_catalog_withholds),
 		cmocka_unit_test(test_a_select_limit_hides_no_counter),

@@ -138,13 +138,17 @@ static void test_merge_writes_only_rows_of_its_image(void **state)
 	(void)state;
 	world_open_on(&w, 0, NULL);
 	returns = PQserverVersion(w.native) >= 170000;
-	world_sql(&w, "CREATE SEQUENCE run");
+	/* A visible nextval() would be refused before the statement runs. */
+	world_sql(
+		&w,
+		"CREATE SEQUENCE run;\n"
+		"CREATE FUNCTION next_run() RETURNS bigint STABLE RETURN nextval('run')");
 	tx = at_desk_begin(&w.desk);
 	for (size_t i = 0; i < ARRAY_LEN(actions); i++) {
 		world_sql(&w, "ALTER SEQUENCE run RESTART");
 		live_print(
 			sql, sizeof sql,
-			"MERGE INTO t USING (SELECT nextval('run') AS id) s ON t.id = s.id WHEN MATCHED THEN %s",
+			"MERGE INTO t USING next_run() s (id) ON t.id = s.id WHEN MATCHED THEN %s",
 			actions[i]);
 		run_pg("BEGIN", PGRES_COMMAND_OK, "BEGIN");
 		r = treaty_PQexec(w.native, sql);

@@ -107,6 +107,8 @@ static void open_twin(struct sides *s, struct side_hand *h)
 		rc = db_of_sqlite(&h->db, &mem_heap, conn, &e);
 	}
 	REQUIRE(rc == OK);
+	/* The driver's first use reads the session's settings, which changes ROW_COUNT(). */
+	sql_do(h->db, "SELECT 1");
 }
 
 static void close_twin(const struct sides *s, struct side_hand *h)

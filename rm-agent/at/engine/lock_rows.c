@@ -245,6 +245,15 @@ static struct locked_table locked_table_of(const struct work *w,
 	return t;
 }
 
+/* On MySQL even a new description may name a dropped column, because the catalog
+ * shows the transaction's snapshot. */
+static int read_locked_image(struct work *w)
+{
+	int rc = work_read_before(w);
+
+	return w->at->dialect == DIALECT_MYSQL ? work_explain(w, rc) : rc;
+}
+
 /* Lists the locked tables, except temporary ones. An image query without rows locks
  * each against DDL and verifies its description, before the statement has any effect. */
 static int open_tables(struct work *w, struct locked_table *tables, size_t *n)
@@ -266,7 +275,7 @@ static int open_tables(struct work *w, struct locked_table *tables, size_t *n)
 		rc = work_target(w);
 		if (rc != OK || w->target->cat.temporary)
 			continue;
-		rc = work_read_before(w);
+		rc = read_locked_image(w);
 		tables[(*n)++] = locked_table_of(w, st, &one.target);
 	}
 	w->narrow = (struct bytes){ 0 };
@@ -469,7 +478,7 @@ static int run_after_key_query(struct work *w, struct agent_conflict *c,
 	/* A policy adds a condition that may not be constant. */
 	if (w->target->cat.temporary || w->target->cat.row_security)
 		return run_keyed(w, c, may_wait);
-	rc = work_read_before(w);
+	rc = read_locked_image(w);
 	if (rc == OK)
 		rc = check_rows(w, &w->before, c);
 	if (rc == OK)

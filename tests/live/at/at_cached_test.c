@@ -497,6 +497,34 @@ static void test_mysql_builtins_hide_stored_functions(void **state)
 }
 
 /* MySQL's catalog shows the snapshot, and MariaDB's does not. */
+static void test_a_locking_read_names_no_dropped_column(void **state)
+{
+	static const char *const reads[] = {
+		"SELECT n FROM t WHERE id = 1 FOR UPDATE",
+		"SELECT n FROM t ORDER BY n LIMIT 1 OFFSET 1 FOR UPDATE",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(reads); i++) {
+		struct treaty_tx *tx;
+		struct at_world w;
+
+		world_open_on(&w, MY, &options);
+		world_sql(&w, "CREATE TABLE bystander (id int PRIMARY KEY)");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "BEGIN", OK);
+		world_exec(&w, "SELECT * FROM bystander", OK);
+		world_sql(&w, "ALTER TABLE t DROP COLUMN s");
+		world_exec(&w, reads[i],
+			   db_is_mariadb(w.eye) ? OK : E_CONFLICT);
+		world_exec(&w, "ROLLBACK", OK);
+		world_exec(&w, reads[i], OK);
+		roll_back(&w, tx);
+		world_sql(&w, "DROP TABLE bystander");
+		world_close(&w);
+	}
+}
+
 static void test_a_cascade_behind_mysqls_snapshot_loses_no_row(void **state)
 {
 	static const char delete[] = "DELETE FROM t WHERE id = 1";
@@ -559,6 +587,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_constants_follow_the_time_zone),
 		cmocka_unit_test(test_now_moves_on),
+		cmocka_unit_test(test_a_locking_read_names_no_dropped_column),
 		cmocka_unit_test(
 			test_a_cascade_behind_mysqls_snapshot_loses_no_row),
 		cmocka_unit_test(

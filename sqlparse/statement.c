@@ -112,6 +112,23 @@ static const struct starter *find_starter(const struct parser *p)
 	return NULL;
 }
 
+/* Skips the rest of a statement that passes. On MySQL it lists the tables of the queries
+ * there, because a view may call a function that writes. */
+static bool skip_listing_reads(struct parser *p)
+{
+	bool ok = true;
+
+	while (ok && p->dialect == SQL_MYSQL && !is_kind(p, T_END)) {
+		if (is_kind(p, T_LEFT) && at_query(p, 1))
+			ok = parse_group(p);
+		else if (is_word(p, W_SELECT))
+			ok = parse_query(p, NULL);
+		else if (take_token(p)->kind == T_DOT)
+			accept_kind(p, T_WORD);
+	}
+	return ok && skip_rest(p);
+}
+
 /* ---- SELECT ---- */
 
 /* Whether FOR UPDATE OF names the table; without OF it means every one. */
@@ -351,6 +368,25 @@ static void explain_words(struct parser *p, bool *analyze)
 	}
 }
 
+/* MySQL's optimizer evaluates constant subqueries and views, also for EXPLAIN. */
+static bool explain_listing_reads(struct parser *p)
+{
+	static const enum word writes[] = { W_INSERT, W_REPLACE, W_UPDATE,
+					    W_DELETE, W_NONE };
+	struct sql_statement *outer = p->st, explained = *outer;
+	bool ok;
+
+	if (!at_query(p, 0) &&
+	    !(is_kind(p, T_WORD) && is_one_of(peek_token(p)->word, writes)))
+		return skip_listing_reads(p);
+	p->st = &explained;
+	ok = parse_statement(p);
+	p->st = outer;
+	outer->reads = explained.reads;
+	outer->n_reads = explained.n_reads;
+	return ok;
+}
+
 static bool explain_statement(struct parser *p)
 {
 	bool analyze = is_word(p, W_ANALYZE); /* MariaDB's ANALYZE UPDATE */
@@ -361,7 +397,8 @@ static bool explain_statement(struct parser *p)
 	if (analyze)
 		return explain_analyzed(p);
 	p->st->kind = SQL_READ;
-	return skip_rest(p);
+	return p->dialect == SQL_MYSQL ? explain_listing_reads(p)
+				       : skip_rest(p);
 }
 
 /* MariaDB's ANALYZE of a statement, not of tables. */
@@ -454,14 +491,15 @@ static bool other(struct parser *p)
 
 	if (is_temporary_table(p)) {
 		p->st->kind = SQL_SESSION;
-		return skip_rest(p);
+		return skip_listing_reads(p);
 	}
 
 	if (!s)
 		return parse_fail(p, "a supported statement");
 	p->st->kind = s->kind;
-	if (s->reason)
-		parse_refuse(p, s->reason);
+	if (!s->reason)
+		return skip_listing_reads(p);
+	parse_refuse(p, s->reason);
 	return skip_rest(p);
 }
 

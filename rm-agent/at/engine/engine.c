@@ -655,6 +655,34 @@ static int run_cut(struct treaty_at *at, struct at_run *run, struct bytes text)
 	return rc;
 }
 
+static bool executes(const struct treaty_at *at, const struct sql_statement *st)
+{
+	return st->kind == SQL_CALL && at->dialect == DIALECT_MYSQL &&
+	       (st->prepared.text.len || st->query.span.len);
+}
+
+/* MySQL: the expressions of these statements are evaluated outside any tally. */
+static int refuse_untallied_calls(struct treaty_at *at,
+				  const struct sql_statement *st)
+{
+	if (executes(at, st)) {
+		struct sql_statement arguments = *st;
+		int rc;
+
+		arguments.verdict = SQL_PASS;
+		rc = trust_check_calls(at, &arguments);
+		if (rc != OK)
+			return rc;
+	} else if (st->kind != SQL_TXN && !prepares(at, st)) {
+		return OK;
+	}
+	if (!at->trust.calls_stored || at->opt.triggers == TREATY_WARN)
+		return OK;
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: this statement calls a stored function whose writes cannot be checked; assign its result to a variable in a separate SET");
+}
+
 static int dispatch(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
@@ -690,6 +718,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	}
 	for (size_t i = 0; rc == OK && tx && i < script->n_statements; i++)
 		rc = trust_check_calls(at, &script->statements[i]);
+	if (rc == OK && tx && script->n_statements == 1)
+		rc = refuse_untallied_calls(at, st);
 	if (rc != OK)
 		return rc;
 	if (script->n_statements > 1) {
@@ -719,8 +749,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		return run_cut(at, run, text);
 	if (st->verdict == SQL_PROTECT)
 		return protect(at, run, script, st, tx);
-	if (st->kind == SQL_CALL && at->dialect == DIALECT_MYSQL &&
-	    (st->prepared.text.len || st->query.span.len))
+	if (executes(at, st))
 		return prepared_run_my(at, run, script, st);
 	if (st->kind == SQL_CALL && st->prepared.text.len && !run->n_params)
 		return prepared_run(at, run, script, st);

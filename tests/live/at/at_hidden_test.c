@@ -397,6 +397,11 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 		"SELECT fee(1)",
 		"SELECT * FROM fees",
 		"SET @a = fee(1)",
+		"SET autocommit = 1, @a = fee(1)",
+		"SHOW TABLES WHERE (SELECT f FROM fees) = 2",
+		"EXPLAIN SELECT * FROM fees",
+		"EXECUTE IMMEDIATE 'SELECT ?' USING fee(1)",
+		"PREPARE p FROM concat('SELECT ', fee(1))",
 		"SELECT fee(n) FROM t WHERE id = 1 FOR UPDATE",
 		BUMP "\nUPDATE t SET n = fee(n) WHERE id = 1",
 		"BEGIN\n" BUMP "\nSELECT fee(1)",
@@ -404,6 +409,10 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 	static const char *const accepted[] = {
 		"SELECT balance() FROM t GROUP BY n",
 		"SELECT scratch()",
+		"SHOW TABLES WHERE (SELECT n FROM ledger) = 2",
+		"EXPLAIN UPDATE t, ledger SET t.n = 1, ledger.n = 1",
+		"EXECUTE IMMEDIATE 'SELECT ?' USING ascii('a')",
+		"CREATE TEMPORARY TABLE copy (KEY (n)) SELECT n FROM ledger",
 		"UPDATE t SET n = balance()",
 		"BEGIN\n!SELECT fee(1)\n!COMMIT",
 	};
@@ -422,6 +431,10 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 		"CREATE VIEW fees AS SELECT fee(1) AS f");
 	play_all(&w, refused, ARRAY_LEN(refused), E_UNSUPPORTED);
 	play_all(&w, accepted, ARRAY_LEN(accepted), OK);
+	play(&w, "SET sql_select_limit = 1\nSELECT fee(1)", E_UNSUPPORTED,
+	     false);
+	world_exec(&w, "UPDATE ledger SET n = @@sql_select_limit", OK);
+	assert_int_equal(world_count(&w, "SELECT n FROM ledger"), 1);
 	world_close(&w);
 }
 

@@ -95,6 +95,24 @@ static enum sql_dialect parser_dialect(enum dialect d)
 				     : SQL_SQLITE;
 }
 
+/* MySQL's information_schema is in InnoDB, so a query there starts the transaction's
+ * snapshot. An application that locks a row and then reads would miss what the lock's
+ * previous holder committed. */
+static bool read_catalog_outside(void *ctx, const struct db_stmt *stmt,
+				 struct arena *arena, struct db_result *out)
+{
+	struct treaty_at *at = ctx;
+
+	if (at->dialect != DIALECT_MYSQL || !at->local.open ||
+	    db_is_mariadb(at->db))
+		return false;
+	if (!at->resource && at_attach(at) != OK) {
+		at_error_clear(at); /* only a write needs the resource */
+		return false;
+	}
+	return at_resource_read_catalog(at->resource, at->db, stmt, arena, out);
+}
+
 static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 				const void *native,
 				const struct treaty_at_options *options)
@@ -214,6 +232,7 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		at_fini(at);
 		return rc;
 	}
+	db_set_catalog_reader(db, read_catalog_outside, at);
 	*out = at;
 	return OK;
 }
@@ -224,8 +243,10 @@ struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
 {
 	struct treaty_at *at = at_new(link, db, NULL, options);
 
-	if (at)
-		at->proxy = proxy;
+	if (!at)
+		return NULL;
+	at->proxy = proxy;
+	db_set_catalog_reader(db, read_catalog_outside, at);
 	return at;
 }
 

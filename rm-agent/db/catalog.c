@@ -24,8 +24,9 @@ int build_query(struct build *b, const char *sql, const struct bytes *params,
 	if (db_dialect(b->db) == DIALECT_MYSQL)
 		buf_put_text(&text, MY_ALL_ROWS);
 	stmt.sql = buf_bytes(&text);
-	rc = buf_error(&text) == OK ? db_exec(b->db, &stmt, b->arena, out)
-				    : E_NOMEM;
+	rc = buf_error(&text) == OK
+		     ? db_read_catalog(b->db, &stmt, b->arena, out)
+		     : E_NOMEM;
 	buf_fini(&text);
 	return rc;
 }
@@ -213,7 +214,7 @@ static int probe(struct db *db, struct bytes sql, struct arena *arena,
 {
 	struct db_stmt stmt = { .sql = sql, .keep = true };
 	struct db_result r;
-	int rc = db_exec(db, &stmt, arena, &r);
+	int rc = db_read_catalog(db, &stmt, arena, &r);
 
 	if (rc != OK)
 		return rc;

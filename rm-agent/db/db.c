@@ -240,6 +240,21 @@ int db_exec(struct db *db, const struct db_stmt *stmt, struct arena *arena,
 	return OK;
 }
 
+void db_set_catalog_reader(struct db *db, db_catalog_reader *reader, void *ctx)
+{
+	db->catalog_reader = reader;
+	db->catalog_ctx = ctx;
+}
+
+int db_read_catalog(struct db *db, const struct db_stmt *stmt,
+		    struct arena *arena, struct db_result *out)
+{
+	if (db->catalog_reader &&
+	    db->catalog_reader(db->catalog_ctx, stmt, arena, out))
+		return OK;
+	return db_exec(db, stmt, arena, out);
+}
+
 static int one_by_one(struct db *db, const struct db_stmt *stmts, size_t n,
 		      struct arena *arena, struct db_result *results,
 		      size_t *done)

@@ -250,6 +250,15 @@ static inline struct value db_value(const struct db_result *r, size_t row,
 MUST_CHECK int db_exec(struct db *db, const struct db_stmt *stmt,
 		       struct arena *arena, struct db_result *out);
 
+/* Answers a catalog query on another connection. False: it did not. */
+typedef bool db_catalog_reader(void *ctx, const struct db_stmt *stmt,
+			       struct arena *arena, struct db_result *out);
+void db_set_catalog_reader(struct db *db, db_catalog_reader *reader, void *ctx);
+
+/* db_exec() for a query that reads only the catalog. The reader, if any, is tried first. */
+MUST_CHECK int db_read_catalog(struct db *db, const struct db_stmt *stmt,
+			       struct arena *arena, struct db_result *out);
+
 /*
  * Run several, in order, stopping at the first failure; one round trip on
  * PostgreSQL (pipeline mode), one each on MySQL. results[0..*done) are

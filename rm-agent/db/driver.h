@@ -63,6 +63,8 @@ struct db {
 	bool mariadb;
 	bool stale; /* settings must be read again before the next statement */
 	uint64_t lock_releases;
+	db_catalog_reader *catalog_reader;
+	void *catalog_ctx;
 	struct kept kept;
 	struct charset charset; /* of the session's SQL and text */
 	struct db_error error;

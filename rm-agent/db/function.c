@@ -67,7 +67,7 @@ int function_look_up(struct db *db, const struct sql_call *call,
 	if (db_dialect(db) == DIALECT_SQLITE)
 		return OK;
 	stmt.sql = bytes_of(question(db_dialect(db), qualified));
-	rc = db_exec(db, &stmt, arena, &r);
+	rc = db_read_catalog(db, &stmt, arena, &r);
 	if (rc != OK)
 		return rc;
 	suspects = db_value(&r, 0, 0).data;

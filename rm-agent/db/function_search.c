@@ -31,7 +31,7 @@ static int query(struct function_search *s, const char *sql,
 		return E_NOMEM;
 	for (size_t i = 0; i < n; i++)
 		values[i] = (struct value){ VALUE_TEXT, params[i] };
-	return db_exec(s->db, &stmt, s->arena, out);
+	return db_read_catalog(s->db, &stmt, s->arena, out);
 }
 
 static bool is(struct value v, const char *text)

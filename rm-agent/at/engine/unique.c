@@ -70,7 +70,7 @@ static int ask(struct target *t, struct db *db, const char *sql,
 		v[0].data = buf_bytes(&name);
 		stmt.n_params = 1;
 	}
-	return db_exec(db, &stmt, &t->arena, out);
+	return db_read_catalog(db, &stmt, &t->arena, out);
 }
 
 /* One index: rows from..to of the answer. */

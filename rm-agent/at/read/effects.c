@@ -32,7 +32,7 @@ int effects_outlast_rollback(struct work *w, bool *out)
 			.n_params = 1,
 		};
 		struct db_result r;
-		int rc = db_exec(w->at->db, &stmt, w->arena, &r);
+		int rc = db_read_catalog(w->at->db, &stmt, w->arena, &r);
 
 		if (rc != OK)
 			return at_fail_db(w->at, rc, "looking up a function");

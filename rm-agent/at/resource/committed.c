@@ -28,6 +28,50 @@ int at_resource_read_committed(struct at_resource *r,
 	return rc;
 }
 
+/* The session state on which the answer to a catalog query depends. */
+static int read_catalog_context(struct db *db, struct arena *arena,
+				struct bytes *out)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT CAST(CONCAT_WS('/', CURRENT_USER(), CURRENT_ROLE(), DATABASE(),"
+			" @@foreign_key_checks"
+			" /*!80030 , @@show_gipk_in_create_table_and_information_schema */"
+			") AS BINARY)" MY_ALL_ROWS),
+	};
+	struct db_result r;
+	int rc = db_exec(db, &stmt, arena, &r);
+
+	if (rc == OK)
+		*out = db_value(&r, 0, 0).data;
+	return rc;
+}
+
+bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
+			      const struct db_stmt *stmt, struct arena *arena,
+			      struct db_result *out)
+{
+	struct bytes wanted = { 0 }, found = { 0 };
+	struct db_error error;
+	int rc = E_CLOSED;
+
+	if (read_catalog_context(theirs, arena, &wanted) != OK)
+		return false;
+	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
+		struct db *db = resource_take(r, &error, &rc);
+
+		if (!db)
+			return false;
+		rc = read_catalog_context(db, arena, &found);
+		if (rc == OK)
+			rc = bytes_equal(wanted, found)
+				     ? db_exec(db, stmt, arena, out)
+				     : E_DENIED;
+		resource_give(r, db);
+	}
+	return rc == OK;
+}
+
 bool at_resource_view_only_reads(struct at_resource *r, struct bytes schema,
 				 struct bytes view, struct arena *arena)
 {

@@ -84,6 +84,12 @@ MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  struct db_result *out,
 					  struct db_error *error);
 
+/* MySQL: runs a catalog query on a connection of phase two. False if that fails, or if
+ * the connection might get another answer than `theirs`, the application's. */
+bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
+			      const struct db_stmt *stmt, struct arena *arena,
+			      struct db_result *out);
+
 /*
  * MySQL: whether the server confirms that a query of the view can write nothing. It
  * opens the tables of all functions that a query may call before it runs the query,

@@ -122,7 +122,7 @@ static int ask(struct build *b, const char *sql, const char *more,
 	if (buf_error(&text) != OK)
 		return E_NOMEM;
 	stmt.sql = buf_bytes(&text);
-	return db_exec(b->db, &stmt, b->arena, out);
+	return db_read_catalog(b->db, &stmt, b->arena, out);
 }
 
 /* The server refused to say: no right, or it does not know the question. */

@@ -399,7 +399,7 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 		"SET @a = fee(1)",
 		"SET autocommit = 1, @a = fee(1)",
 		"SHOW TABLES WHERE (SELECT f FROM fees) = 2",
-		"EXPLAIN SELECT * FROM fees",
+		"EXPLAIN SELECT * FROM t WHERE id = (SELECT f FROM fees)",
 		"EXECUTE IMMEDIATE 'SELECT ?' USING fee(1)",
 		"PREPARE p FROM concat('SELECT ', fee(1))",
 		"SELECT fee(n) FROM t WHERE id = 1 FOR UPDATE",
@@ -422,7 +422,7 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 	open_with_ledger(&w, MY);
 	world_sql(
 		&w,
-		"CREATE FUNCTION fee(x int) RETURNS int READS SQL DATA"
+		"CREATE FUNCTION fee(x int) RETURNS int DETERMINISTIC READS SQL DATA"
 		" BEGIN UPDATE ledger SET n = n + 1; RETURN x; END;\n"
 		"CREATE FUNCTION balance() RETURNS int READS SQL DATA RETURN (SELECT n FROM ledger);\n"
 		"CREATE FUNCTION scratch() RETURNS int READS SQL DATA BEGIN"

@@ -523,109 +523,100 @@ static void test_a_locking_read_names_no_dropped_column(void **state)
 		world_sql(&w, "DROP TABLE bystander");
 		world_close(&w);
 	}
+}
 
-	static void cascade_behind_snapshot(bool own_catalog)
-	{
-		static const char delete[] = "DELETE FROM t WHERE id = 1";
+static void cascade_behind_snapshot(bool own_catalog)
+{
+	static const char delete[] = "DELETE FROM t WHERE id = 1";
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	world_open_on(&w, MY, &options);
+	if (own_catalog) /* as when phase two has another user */
+		db_set_catalog_reader(w.at->db, NULL, NULL);
+	world_sql(&w, "CREATE TABLE part (id int PRIMARY KEY, t int);\n"
+		      "INSERT INTO part VALUES (7, 1);\n"
+		      "CREATE TABLE bystander (id int PRIMARY KEY)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "SELECT * FROM bystander", OK);
+	world_sql(
+		&w,
+		"ALTER TABLE part ADD FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE");
+	if (own_catalog && !db_is_mariadb(w.eye)) {
+		world_exec(&w, delete, E_CONFLICT);
+	} else { /* InnoDB cannot read the rebuilt table from this snapshot */
+		world_exec(&w, delete, E_IO);
+		assert_int_equal(treaty_at_error(w.at)->native, 1412);
+	}
+	world_exec(&w, "ROLLBACK", OK);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, delete, OK);
+	world_exec(&w, "COMMIT", OK);
+	roll_back(&w, tx);
+	expect_rows(&w, "SELECT * FROM part", "7|1\n");
+	world_sql(&w, "DROP TABLE part, bystander");
+	world_close(&w);
+}
+
+static void test_a_cascade_behind_mysqls_snapshot_loses_no_row(void **state)
+{
+	(void)state;
+	cascade_behind_snapshot(true);
+	cascade_behind_snapshot(false);
+}
+
+static void test_a_lookup_that_cannot_be_repeated_follows_the_check(
+	void **state)
+{
+	static const char *const texts[] = {
+		"INSERT INTO t (id, n) VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = 11",
+		UPDATE_ONE " AND pg_try_advisory_lock(1)",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
 		struct treaty_tx *tx;
 		struct at_world w;
 
-		world_open_on(&w, MY, &options);
-		if (own_catalog) /* as when phase two has another user */
-			db_set_catalog_reader(w.at->db, NULL, NULL);
-		world_sql(&w, "CREATE TABLE part (id int PRIMARY KEY, t int);\n"
-			      "INSERT INTO part VALUES (7, 1);\n"
-			      "CREATE TABLE bystander (id int PRIMARY KEY)");
+		world_open_on(&w, PG, &options);
+		world_sql(&w, "ALTER TABLE t ADD spare int");
+		warm_up(&w, UPDATE_ONE);
+		world_sql(&w, "ALTER TABLE t DROP spare");
 		tx = at_desk_begin(&w.desk);
 		world_exec(&w, "BEGIN", OK);
-		world_exec(&w, "SELECT * FROM bystander", OK);
-		world_sql(
-			&w,
-			"ALTER TABLE part ADD FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE");
-		if (own_catalog && !db_is_mariadb(w.eye)) {
-			world_exec(&w, delete, E_CONFLICT);
-		} else { /* InnoDB cannot read the rebuilt table from this snapshot */
-			world_exec(&w, delete, E_IO);
-			assert_int_equal(treaty_at_error(w.at)->native, 1412);
-		}
-		world_exec(&w, "ROLLBACK", OK);
-		world_exec(&w, "BEGIN", OK);
-		world_exec(&w, delete, OK);
+		world_exec(&w, texts[i], OK);
 		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(world_sum(&w), 31);
 		roll_back(&w, tx);
-		expect_rows(&w, "SELECT * FROM part", "7|1\n");
-		world_sql(&w, "DROP TABLE part, bystander");
+		assert_int_equal(world_sum(&w), 30);
 		world_close(&w);
 	}
+}
 
-	static void test_a_cascade_behind_mysqls_snapshot_loses_no_row(
-		void **state)
-	{
-		(void)state;
-		cascade_behind_snapshot(true);
-		cascade_behind_snapshot(false);
-	}
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_constants_follow_the_time_zone),
+		cmocka_unit_test(test_now_moves_on),
+		cmocka_unit_test(test_a_locking_read_names_no_dropped_column),
+		cmocka_unit_test(
+			test_a_cascade_behind_mysqls_snapshot_loses_no_row),
+		cmocka_unit_test(
+			test_a_lookup_that_cannot_be_repeated_follows_the_check),
+		cmocka_unit_test(test_ddl_behind_the_snapshot_asks_for_a_retry),
+		cmocka_unit_test(
+			test_maintenance_behind_the_snapshot_is_harmless),
+		cmocka_unit_test(test_a_write_that_waited_for_ddl_knows_it),
+		cmocka_unit_test(test_a_locking_read_admits_a_foreign_key),
+		cmocka_unit_test(test_rollback_to_a_savepoint_admits_ddl),
+		cmocka_unit_test(test_a_function_changes_the_search_path),
+		cmocka_unit_test(
+			test_a_renamed_type_and_its_labels_are_noticed),
+		cmocka_unit_test(test_a_replaced_function_is_noticed),
+		cmocka_unit_test(test_postgresql_overloads_builtin_names),
+		cmocka_unit_test(test_mysql_builtins_hide_stored_functions),
+	};
 
-	static void test_a_lookup_that_cannot_be_repeated_follows_the_check(
-		void **state)
-	{
-		static const char *const texts[] = {
-			"INSERT INTO t (id, n) VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = 11",
-			UPDATE_ONE " AND pg_try_advisory_lock(1)",
-		};
-
-		(void)state;
-		for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
-			struct treaty_tx *tx;
-			struct at_world w;
-
-			world_open_on(&w, PG, &options);
-			world_sql(&w, "ALTER TABLE t ADD spare int");
-			warm_up(&w, UPDATE_ONE);
-			world_sql(&w, "ALTER TABLE t DROP spare");
-			tx = at_desk_begin(&w.desk);
-			world_exec(&w, "BEGIN", OK);
-			world_exec(&w, texts[i], OK);
-			world_exec(&w, "COMMIT", OK);
-			assert_int_equal(world_sum(&w), 31);
-			roll_back(&w, tx);
-			assert_int_equal(world_sum(&w), 30);
-			world_close(&w);
-		}
-	}
-
-	int main(void)
-	{
-		const struct CMUnitTest tests[] = {
-			cmocka_unit_test(test_constants_follow_the_time_zone),
-			cmocka_unit_test(test_now_moves_on),
-			cmocka_unit_test(
-				test_a_locking_read_names_no_dropped_column),
-			cmocka_unit_test(
-				test_a_cascade_behind_mysqls_snapshot_loses_no_row),
-			cmocka_unit_test(
-				test_a_lookup_that_cannot_be_repeated_follows_the_check),
-			cmocka_unit_test(
-				test_ddl_behind_the_snapshot_asks_for_a_retry),
-			cmocka_unit_test(
-				test_maintenance_behind_the_snapshot_is_harmless),
-			cmocka_unit_test(
-				test_a_write_that_waited_for_ddl_knows_it),
-			cmocka_unit_test(
-				test_a_locking_read_admits_a_foreign_key),
-			cmocka_unit_test(
-				test_rollback_to_a_savepoint_admits_ddl),
-			cmocka_unit_test(
-				test_a_function_changes_the_search_path),
-			cmocka_unit_test(
-				test_a_renamed_type_and_its_labels_are_noticed),
-			cmocka_unit_test(test_a_replaced_function_is_noticed),
-			cmocka_unit_test(
-				test_postgresql_overloads_builtin_names),
-			cmocka_unit_test(
-				test_mysql_builtins_hide_stored_functions),
-		};
-
-		return cmocka_run_group_tests(tests, start_servers,
-					      servers_down);
-	}
+	return cmocka_run_group_tests(tests, start_servers, servers_down);
+}

@@ -510,6 +510,8 @@ static void test_a_locking_read_names_no_dropped_column(void **state)
 		struct at_world w;
 
 		world_open_on(&w, MY, &options);
+		/* As when phase two has another user. */
+		db_set_catalog_reader(w.at->db, NULL, NULL);
 		world_sql(&w, "CREATE TABLE bystander (id int PRIMARY KEY)");
 		tx = at_desk_begin(&w.desk);
 		world_exec(&w, "BEGIN", OK);

@@ -125,11 +125,29 @@ bool previous_expect(struct previous *p, struct bytes sql)
 
 /* ---- after it ---- */
 
+/* PREPARE opens the tables of its text. A text in a variable is taken to have some. */
+static bool prepares_without_table(const struct scan *w)
+{
+	static const struct sql_options options = { .mariadb = true };
+	struct scan inner;
+	struct bytes text;
+	bool without;
+
+	if (!scan_is(w, 0, "PREPARE") || w->n != 4 || w->t[3].kind != T_STRING)
+		return false;
+	text = (struct bytes){ w->sql.data + w->t[3].at + 1, w->t[3].len - 2 };
+	without = scan_init(&inner, &options, text) == OK && !inner.all.error &&
+		  scan_next(&inner) && scan_uses_no_table(&inner);
+	scan_fini(&inner);
+	return without;
+}
+
 static bool statement_keeps_conditions(const struct scan *w, bool mariadb)
 {
 	if (scan_is(w, 0, "SHOW"))
 		return scan_is(w, 1, "WARNINGS ERRORS COUNT");
-	return scan_is(w, 0, "GET") || (mariadb && scan_uses_no_table(w));
+	return scan_is(w, 0, "GET") || (mariadb && (scan_uses_no_table(w) ||
+						    prepares_without_table(w)));
 }
 
 static bool is_query(const struct scan *w)

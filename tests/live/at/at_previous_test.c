@@ -105,6 +105,11 @@ static void counts_and_warnings_are_the_applications(void **state)
 		"GET DIAGNOSTICS @r = ROW_COUNT, @c = NUMBER",
 		"SHOW COUNT(*) WARNINGS",
 		"SELECT @r, @c",
+		"UPDATE IGNORE t SET n = '2x'",
+		"PREPARE s FROM 'SELECT 1'",
+		"SELECT @@warning_count",
+		"PREPARE s FROM 'SELECT n FROM t'",
+		"SELECT @@warning_count",
 		"UPDATE t SET n = 7",
 		"SELECT ROW_COUNT()",
 		NULL

@@ -166,6 +166,17 @@ void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 	stmt->upsert_status.warning_count = warnings;
 }
 
+/* After an error among the rows, Connector/C still takes them for unread, and the
+ * next execution would wait for them for ever. */
+int myclient_store_result(MYSQL_STMT *stmt)
+{
+	int failed = mysql_stmt_store_result(stmt);
+
+	if (failed && stmt->mysql && stmt->mysql->status == MYSQL_STATUS_READY)
+		stmt->state = MYSQL_STMT_FETCH_DONE;
+	return failed;
+}
+
 /* Connector/C uses the buffers only while it fetches. */
 void myclient_unbind_result(MYSQL_STMT *stmt)
 {

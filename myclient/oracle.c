@@ -214,6 +214,11 @@ void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 	stmt->insert_id = insert_id;
 }
 
+int myclient_store_result(MYSQL_STMT *stmt)
+{
+	return mysql_stmt_store_result(stmt);
+}
+
 void myclient_unbind_result(MYSQL_STMT *stmt)
 {
 	stmt->bind_result_done = 0;

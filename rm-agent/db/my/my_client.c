@@ -130,7 +130,7 @@ static int fetch_rows(struct my_db *m, MYSQL_STMT *stmt, const MYSQL_FIELD *f,
 	for (unsigned c = 0; c < columns && rc == OK; c++)
 		bind_slot(&f[c], &slots[c], &binds[c]);
 	if (rc == OK && (mysql_stmt_bind_result(stmt, binds) ||
-			 mysql_stmt_store_result(stmt)))
+			 myclient_store_result(stmt)))
 		return stmt_fail(m, stmt);
 	if (rc == OK && driver_result(out, arena, columns,
 				      (size_t)mysql_stmt_num_rows(stmt)) != OK)

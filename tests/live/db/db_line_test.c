@@ -319,10 +319,43 @@ static void test_a_commit_without_memory_for_its_answer(void **state)
 	}
 }
 
+/* The subquery fails at the second row, when the first has been sent. */
+static void test_a_statement_runs_again_after_an_error_among_its_rows(
+	void **state)
+{
+	const struct db_stmt read = {
+		.sql = BYTES(
+			"SELECT (SELECT u.id FROM t u WHERE u.id <= t.id) FROM t"),
+		.keep = true,
+	};
+	const struct db_stmt stmts[] = {
+		read,
+		{ .sql = BYTES("SELECT 1"), .keep = true },
+	};
+	struct db *db = open_with_table();
+	struct db_result r[2];
+	size_t done;
+
+	(void)state;
+	for (int round = 0; round < 3; round++) {
+		assert_int_not_equal(
+			db_exec_reads(db, stmts, 2, &sql_arena, r, &done), OK);
+		assert_int_equal(db_error(db)->native, 1242);
+		sql_do(db, "DELETE FROM t WHERE id = 2");
+		assert_int_equal(
+			db_exec_reads(db, stmts, 2, &sql_arena, r, &done), OK);
+		assert_int_equal(r[0].n_rows, 1);
+		sql_do(db, "INSERT INTO t VALUES (2, 'b')");
+	}
+	db_free(db);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_each_answer_is_that_of_its_statement),
+		cmocka_unit_test(
+			test_a_statement_runs_again_after_an_error_among_its_rows),
 		cmocka_unit_test(test_much_that_comes_back_does_not_jam),
 		cmocka_unit_test(
 			test_what_failed_is_told_and_the_rest_is_passed_over),

@@ -304,14 +304,17 @@ static int refuse_orphans(struct work *w, const struct catalog_link *l)
 {
 	const struct table *t = w->target->table;
 	bool pg = t->dialect == DIALECT_POSTGRES;
+	/* A plain read would start the application's snapshot. */
+	bool lock = t->dialect == DIALECT_MYSQL && w->at->local.open &&
+		    !w->at->read_committed;
 	struct db_result r;
 	struct buf sql;
 	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
-	put_orphans(w, &sql, l, false);
+	put_orphans(w, &sql, l, lock);
 	rc = ask(w, &sql, &r);
-	if (rc == OK && r.n_rows > 0 && t->dialect == DIALECT_MYSQL) {
+	if (rc == OK && r.n_rows > 0 && !lock && t->dialect == DIALECT_MYSQL) {
 		buf_clear(&sql);
 		put_orphans(w, &sql, l, true);
 		rc = ask(w, &sql, &r);

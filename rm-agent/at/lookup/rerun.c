@@ -26,7 +26,7 @@ static unsigned source_traits(const struct work *w)
 }
 
 /* InnoDB keeps row and gap locks across ROLLBACK TO, but only if it had joined the
- * transaction before the savepoint. */
+ * transaction before the savepoint. This query locks no row and starts no snapshot. */
 static int join_innodb(struct work *w)
 {
 	const struct table *t = w->target->table;
@@ -36,7 +36,7 @@ static int join_innodb(struct work *w)
 	buf_init(&sql, &w->arena->as_mem);
 	buf_put_text(&sql, "SELECT 1 FROM ");
 	quote_table(&sql, t->dialect, t->schema, t->name);
-	buf_put_text(&sql, " LIMIT 1");
+	buf_put_text(&sql, " LIMIT 0 LOCK IN SHARE MODE");
 	if (buf_error(&sql) != OK)
 		return E_NOMEM;
 	return db_exec(w->at->db, &(struct db_stmt){ .sql = buf_bytes(&sql) },
@@ -60,6 +60,8 @@ int rerun_exec(struct work *w, const struct db_stmt *stmt,
 	rc = local_begun(w->at);
 	if (rc != OK)
 		return rc;
+	if (w->st->source == SQL_FROM_SELECT)
+		work_warn_of_snapshot(w);
 	if (writes && w->at->dialect == DIALECT_MYSQL)
 		rc = join_innodb(w);
 	if (rc == OK && writes)

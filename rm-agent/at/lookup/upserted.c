@@ -226,6 +226,7 @@ static int check_numbers(struct work *w, const struct upserted *u)
 	if (u->exact && !w->st->returning.len && highest < limit &&
 	    limit - highest > INCREMENT_MAX)
 		return OK;
+	work_warn_of_snapshot(w);
 	buf_init(&sql, &w->arena->as_mem);
 	buf_printf(
 		&sql,

@@ -156,10 +156,12 @@ static void avoid_snapshot(struct work *w, struct selection *s)
 	if (at->dialect != DIALECT_MYSQL ||
 	    (at->read_committed && !at->local.open))
 		return;
-	/* A DELETE may yet become SELECTION_FILTERED. */
+	/* A plain read would also start the application's snapshot early.
+	 * A DELETE may yet become SELECTION_FILTERED. */
 	w->locks_subqueries =
 		queries &&
-		(s->form != SELECTION_AS_WRITTEN ||
+		((at->local.open && !at->read_committed) ||
+		 s->form != SELECTION_AS_WRITTEN ||
 		 (w->st->kind == SQL_DELETE && w->target->cat.cascades));
 	/* No locking clause reaches into a function, or a view that MariaDB materializes.
  * Without the pin, changed.h notices a missing row. */
@@ -168,6 +170,8 @@ static void avoid_snapshot(struct work *w, struct selection *s)
 		 (queries || ((w->st->where.flags | w->st->order_by.flags) &
 			      SQL_HAS_CALL))) ||
 		(at->trust.reads_view && queries && db_is_mariadb(at->db));
+	if (unlockable)
+		work_warn_of_snapshot(w);
 	if (unlockable && at->local.open &&
 	    !(s->traits & (SQL_RANDOM | EFFECTS)))
 		s->form = SELECTION_AS_WRITTEN;

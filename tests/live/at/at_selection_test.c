@@ -327,18 +327,21 @@ static void test_image_and_write_share_one_time(void **state)
 	world_close(&w);
 }
 
-/* The image's subquery reads the snapshot, and the write's reads the latest row. */
+/* The function reads the snapshot in the image query, and the latest row in the write. */
 static void test_as_many_other_rows_are_a_conflict_on_mysql(void **state)
 {
 	static const char *const writes[] = {
-		"UPDATE t SET s = 'z' WHERE n = (SELECT max(x) FROM o)",
-		"DELETE FROM t WHERE n = (SELECT max(x) FROM o)",
-		"DELETE FROM t WHERE n <= (SELECT max(x) FROM o)",
+		"UPDATE t SET s = 'z' WHERE n = max_x()",
+		"DELETE FROM t WHERE n = max_x()",
+		"DELETE FROM t WHERE n <= max_x()",
 	};
 	struct at_world w;
 
 	(void)state;
 	open_world(&w, MY);
+	world_sql(
+		&w,
+		"CREATE FUNCTION max_x() RETURNS int READS SQL DATA RETURN (SELECT max(x) FROM o)");
 	for (size_t i = 0; i < 2 * ARRAY_LEN(writes); i++) {
 		struct treaty_tx *tx = at_desk_begin(&w.desk);
 

@@ -168,7 +168,7 @@ void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 
 /* After an error among the rows, Connector/C still takes them for unread, and the
  * next execution would wait for them for ever. */
-int myclient_store_result(MYSQL_STMT *stmt)
+int myclient_stmt_store(MYSQL_STMT *stmt)
 {
 	int failed = mysql_stmt_store_result(stmt);
 

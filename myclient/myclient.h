@@ -93,7 +93,7 @@ enum myclient_outcome myclient_poll(int socket, short events,
 void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 			      uint64_t insert_id, unsigned warnings);
 /* mysql_stmt_store_result(), after whose failure the statement can be executed again. */
-int myclient_store_result(MYSQL_STMT *stmt);
+int myclient_stmt_store(MYSQL_STMT *stmt);
 /* Call before the buffers of mysql_stmt_bind_result() are freed: libmysqlclient
  * writes to them again when the statement is next executed. */
 void myclient_unbind_result(MYSQL_STMT *stmt);

@@ -214,7 +214,7 @@ void myclient_stmt_set_counts(MYSQL_STMT *stmt, uint64_t affected,
 	stmt->insert_id = insert_id;
 }
 
-int myclient_store_result(MYSQL_STMT *stmt)
+int myclient_stmt_store(MYSQL_STMT *stmt)
 {
 	return mysql_stmt_store_result(stmt);
 }

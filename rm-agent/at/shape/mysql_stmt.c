@@ -354,7 +354,7 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	if (followed && !failed)
 		failed = myclient_read_reply(stmt) != 0;
 	if (failed ||
-	    (mysql_stmt_field_count(stmt) && myclient_store_result(stmt)))
+	    (mysql_stmt_field_count(stmt) && myclient_stmt_store(stmt)))
 		rc = note(c, run);
 	else
 		note_done(c, run, out);

@@ -129,8 +129,8 @@ static int fetch_rows(struct my_db *m, MYSQL_STMT *stmt, const MYSQL_FIELD *f,
 
 	for (unsigned c = 0; c < columns && rc == OK; c++)
 		bind_slot(&f[c], &slots[c], &binds[c]);
-	if (rc == OK && (mysql_stmt_bind_result(stmt, binds) ||
-			 myclient_store_result(stmt)))
+	if (rc == OK &&
+	    (mysql_stmt_bind_result(stmt, binds) || myclient_stmt_store(stmt)))
 		return stmt_fail(m, stmt);
 	if (rc == OK && driver_result(out, arena, columns,
 				      (size_t)mysql_stmt_num_rows(stmt)) != OK)

@@ -24,8 +24,8 @@ struct at_gate {
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
 	struct passed passed;
 	bool implicit; /* at_gate_implicit(), until the engine knows */
-	uint64_t
-		routed_after; /* the last ticket before the running statement */
+	/* The last ticket before the running statement. */
+	uint64_t routed_after;
 	atomic_uint_fast64_t cancelled_by; /* the highest ticket of a cancel */
 	unsigned reads;                    /* for at_gate_take_reads() */
 	struct buf read_check;

@@ -91,8 +91,8 @@ void at_gate_in_block(struct at_gate *g, bool open);
 
 /* PostgreSQL: what has passed under an xid, outside a transaction block. */
 enum {
-	AT_READS_UNCHECKED =
-		1,            /* at_gate_read_check() must precede the commit */
+	/* at_gate_read_check() must precede the commit … */
+	AT_READS_UNCHECKED = 1,
 	AT_READS_TRUSTED = 2, /* … unless the same transaction has this */
 };
 /* Returns those flags, and clears them. */

@@ -127,11 +127,11 @@ static void test_postgresql_notices_every_form_of_call(void **state)
 		"INSERT INTO child VALUES (5, 1 ### 1)",
 		"INSERT INTO child VALUES (5 ### 5, NULL)",
 		"INSERT INTO ledger VALUES (2, 1 ### 1)",
-		"WITH u AS (" BUMP " RETURNING n) SELECT n ### 1 FROM u",
+		("WITH u AS (" BUMP " RETURNING n) SELECT n ### 1 FROM u"),
 		"BEGIN\nSELECT 1 ### 2\nCOMMIT",
 		"BEGIN\nSELECT 1 ### 2\nUPDATE ledger SET n = 0\nCOMMIT",
-		"BEGIN\n" BUMP
-		"\nSAVEPOINT s\nSELECT 1 ### 2\nRELEASE s\nCOMMIT",
+		("BEGIN\n" BUMP
+		 "\nSAVEPOINT s\nSELECT 1 ### 2\nRELEASE s\nCOMMIT"),
 		"BEGIN\nDECLARE c CURSOR FOR SELECT 1 ### 2\nFETCH c\nCOMMIT",
 	};
 	struct at_world w;
@@ -403,8 +403,8 @@ static void test_mysql_does_not_rely_on_a_declaration(void **state)
 		"EXECUTE IMMEDIATE 'SELECT ?' USING fee(1)",
 		"PREPARE p FROM concat('SELECT ', fee(1))",
 		"SELECT fee(n) FROM t WHERE id = 1 FOR UPDATE",
-		BUMP "\nUPDATE t SET n = fee(n) WHERE id = 1",
-		"BEGIN\n" BUMP "\nSELECT fee(1)",
+		(BUMP "\nUPDATE t SET n = fee(n) WHERE id = 1"),
+		("BEGIN\n" BUMP "\nSELECT fee(1)"),
 	};
 	static const char *const accepted[] = {
 		"SELECT balance() FROM t GROUP BY n",

@@ -227,9 +227,10 @@ static void note_statement(struct previous *p, const struct scan *w,
 		p->n_errors = 0;
 		p->copied &= conditions->n > 0;
 	} else if (!scan_is(w, 0, "SHOW GET") &&
-		   (!reply || !conditions->known)) {
+		   (!reply || (!conditions->known && p->n_errors == 0))) {
 		/* Only the server knows whether this one has raised any. */
 		*conditions = (struct previous_value){ 0 };
+		p->n_errors = 0;
 		p->copied = false;
 	}
 	if (scan_is(w, 0, "GET"))
@@ -258,11 +259,15 @@ void previous_note(struct previous *p, const struct sql_options *options,
 			(struct previous_value){ .n = -1, .known = true };
 		v[PREVIOUS_CONDITIONS].known = p->copied;
 		v[PREVIOUS_CONDITIONS].overwritten = false;
+		/* On MariaDB the error outlasts statements without a table. */
+		if (!p->copied)
+			p->n_errors = 1;
 		return;
 	}
 	/* The usual case outside a global transaction needs no tokens. */
 	if (!reply && !any_overwritten(p) && !v[PREVIOUS_FOUND_ROWS].wanted) {
 		memset(p->values, 0, sizeof p->values);
+		p->n_errors = 0;
 		v[PREVIOUS_FOUND_ROWS].wanted =
 			scan_mentions(sql, "_calc_found_rows");
 		return;

@@ -283,9 +283,28 @@ static int start_servers(void **state)
 	return servers_start_in(&servers, servers_memory(), SERVERS_MARIADB);
 }
 
+/* MariaDB keeps an error until a statement opens a table, as the lookup of
+ * bit_length() does. MySQL clears it at once. */
+static void a_lost_error_is_not_reported_as_none(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "SELECT missing FROM t", E_INVALID);
+	world_exec(&w, "SELECT bit_length('a')", OK);
+	world_exec(&w, "SELECT @@error_count",
+		   db_is_mariadb(w.eye) ? E_UNSUPPORTED : OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_lost_error_is_not_reported_as_none),
 		cmocka_unit_test(counts_and_warnings_are_the_applications),
 		cmocka_unit_test(execute_keeps_its_parameters),
 		cmocka_unit_test(lost_state_is_refused),

@@ -25,7 +25,8 @@ static bool begins_tail(const struct scan *w, size_t i)
 }
 
 /* Notes the insertions for the SELECT that begins at token `first`. */
-static void mark_select(const struct scan *w, size_t first, uint8_t *marks)
+static void mark_select(const struct scan *w, size_t first, bool mariadb,
+			uint8_t *marks)
 {
 	bool operand = scan_is(w, first - 1, SET_OPERATORS " ALL DISTINCT");
 	bool has_tables = false;
@@ -46,6 +47,11 @@ static void mark_select(const struct scan *w, size_t first, uint8_t *marks)
 		if (is_keyword(w, end, "LOCK " SYSTEM_SCHEMAS) ||
 		    (scan_is(w, end, "FOR") &&
 		     scan_is(w, end + 1, "UPDATE SHARE")))
+			return;
+		/* MySQL rejects a locking clause on JSON_TABLE, which the image of a JSON
+		 * column uses. */
+		if (!mariadb && is_keyword(w, end, "JSON_TABLE") &&
+		    scan_is(w, end + 1, "("))
 			return;
 		has_tables |= is_keyword(w, end, "FROM TABLE");
 	}
@@ -75,7 +81,7 @@ int subqueries_lock(struct buf *sql, const struct sql_options *options)
 		const struct token *t = &w.t[i];
 
 		if (is_keyword(&w, i, "SELECT TABLE"))
-			mark_select(&w, i, marks);
+			mark_select(&w, i, options->mariadb, marks);
 		buf_put(&out,
 			(struct bytes){ text.data + copied, t->at - copied });
 		if (marks[i] & OPEN_BEFORE)

@@ -89,7 +89,8 @@ enum msg_level {
 	LEVEL_PAYLOADS = LEVEL_CANCEL, /* typed payloads (wire/payload.h) */
 	LEVEL_RESERVE = LEVEL_CANCEL,  /* MSG_RESERVE */
 	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
-	LEVEL_OURS = LEVEL_CANCEL,
+	LEVEL_WORK = 7,
+	LEVEL_OURS = LEVEL_WORK,
 };
 
 struct msg {

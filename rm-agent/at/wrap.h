@@ -63,7 +63,8 @@ struct treaty_at {
 	struct local local;
 	struct written written;
 	struct replay_mismatch mismatch;
-	struct arena call_arena; /* of one call: its parameters */
+	const struct work *writing; /* whose images are being read, or NULL */
+	struct arena call_arena;    /* of one call: its parameters */
 	struct at_error error;
 	struct treaty_at_stats stats;
 	struct at_watch watch;

@@ -53,6 +53,12 @@ int encoding_load(struct build *b)
 	return rc;
 }
 
+bool encoding_reads_as_phase_two(struct db *db)
+{
+	return db_dialect(db) != DIALECT_POSTGRES ||
+	       strcmp(pg_encoding(db, "client_encoding"), "UTF8") == 0;
+}
+
 int encoding_accept_bytes(struct db *db)
 {
 	if (db_dialect(db) != DIALECT_POSTGRES ||

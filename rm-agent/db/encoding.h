@@ -13,6 +13,9 @@
 /* Sets catalog_table.lossy for this session. Codes as db_exec(). */
 MUST_CHECK int encoding_load(struct build *b);
 
+/* Whether the server's own conversion to UTF-8 is the only one in this session. */
+bool encoding_reads_as_phase_two(struct db *db);
+
 /* Lets phase two's open transaction read and write any bytes of a SQL_ASCII
  * database. Codes as db_exec(). */
 MUST_CHECK int encoding_accept_bytes(struct db *db);

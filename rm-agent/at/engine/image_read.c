@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/engine/limit.h"
+#include "rm-agent/at/verify/lossy.h"
 #include "rm-agent/at/wrap.h"
 
 #include "base/hash.h"
@@ -136,22 +137,6 @@ static int refuse_too_long(struct treaty_at *at, const struct table *t,
 	return OK;
 }
 
-static int refuse_lossy(struct treaty_at *at, const struct target *t,
-			const struct db_result *r, size_t from)
-{
-	for (size_t i = 0; t->cat.lossy.len > 0 && i < r->n_rows; i++) {
-		struct value column = db_value(r, i, from + t->n_select - 1);
-
-		if (column.type != VALUE_NULL)
-			return at_fail(
-				at, E_UNSUPPORTED,
-				"refused: a value of column %.*s does not survive the conversion to UTF-8 and back; correct it outside global transactions, or convert the database to UTF-8",
-				(int)column.data.len,
-				(const char *)column.data.data);
-	}
-	return OK;
-}
-
 /* The image's columns begin at `from`. */
 static int read_rows(struct treaty_at *at, const struct target *t,
 		     const struct db_result *r, size_t from, struct image *img)
@@ -170,8 +155,9 @@ static int read_rows(struct treaty_at *at, const struct target *t,
 			       r->n_rows, at->opt.rows_max);
 	retag_image(t, r, from);
 	rc = refuse_too_long(at, t->table, r, from);
-	if (rc == OK)
-		rc = refuse_lossy(at, t, r, from);
+	for (size_t i = 0; rc == OK && t->cat.lossy.len && i < r->n_rows; i++)
+		rc = lossy_check_row(
+			at, t, db_value(r, i, from + t->n_select - 1).data);
 	if (rc != OK)
 		return rc;
 	img->n_more = t->n_more;

@@ -62,16 +62,16 @@ void image_sql_list(struct buf *out, const struct target *t, struct bytes q)
 	}
 	if (t->cat.lossy.len == 0)
 		return;
-	buf_put_text(out, ", CASE");
+	buf_put_text(out, ", (");
 	for (size_t i = 0; i < table->n_columns; i++) {
-		buf_put_text(out, " WHEN ");
+		/* Groups keep a wide table within SQLite's expression depth. */
+		if (i > 0)
+			buf_put_text(out, i % 64 ? " || " : ") || (");
+		buf_put_text(out, "CASE WHEN ");
 		put_spelled(out, t, i, t->cat.lossy, q);
-		buf_put_text(out, " THEN ");
-		image_sql_literal(
-			out, table->dialect,
-			(struct value){ VALUE_TEXT, table->columns[i].name });
+		buf_put_text(out, " THEN '1' ELSE '0' END");
 	}
-	buf_put_text(out, " END");
+	buf_put_char(out, ')');
 }
 
 static int copy(struct buf *out, struct sql_binds *binds,

@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lock/wait.h"
+#include "rm-agent/at/verify/changed.h"
 #include "rm-agent/at/verify/orphans.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/verify/tally.h"
@@ -27,7 +28,7 @@ static int write_any(struct work *w)
 		return write_delete(w);
 	case SQL_INSERT:
 	case SQL_REPLACE:
-		return write_insert(w);
+		return changed_limit_retries(w, write_insert(w));
 	default:
 		return at_fail(w->at, E_UNSUPPORTED,
 			       "refused: %s cannot be undone",
@@ -74,8 +75,14 @@ static int write_one(struct work *w)
 	w->n_items = w->at->local.record.n_items;
 	if (rc == OK)
 		rc = tally_take(w, &tally);
-	if (rc == OK)
+	if (rc == OK) {
+		/* The parts of a WITH run inside each other. */
+		const struct work *outer = w->at->writing;
+
+		w->at->writing = w;
 		rc = write_any(w);
+		w->at->writing = outer;
+	}
 	if (rc == OK)
 		rc = tally_check(w, &tally);
 	if (rc == OK)

@@ -39,7 +39,7 @@ struct target {
 	const struct table *table; /* cat.table */
 	/* Of an image's select list: the columns, then a lock text for each key
 	 * column that folds, then those of the columns `more`; with cat.lossy, last,
-	 * the name of a column that meets it, or NULL. */
+	 * the flags for lossy_check_row(). */
 	enum value_type *as;
 	size_t n_select;
 	size_t *more; /* others that constraints are about; see image.n_more */

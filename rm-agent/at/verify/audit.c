@@ -413,6 +413,13 @@ static void put_expected(struct buf *out, const struct audit_table *t)
 		   t->speculative ? "true" : "false");
 }
 
+/* A visible row whose writer is still in progress is this transaction's own. */
+#define IS_OWN_VERSION                                                           \
+	"CASE WHEN l.whole AND pg_catalog.age(c.xmin) <= 0 THEN"                 \
+	" (SELECT pg_catalog.txid_status(own + (c.xmin::pg_catalog.text::bigint" \
+	" - own)::bit(32)::int) = 'in progress'"                                 \
+	" FROM pg_catalog.txid_current_if_assigned() own) ELSE false END"
+
 /* Partitions count for their root. Foreign tables have no counters, and TRUNCATE
  * shows as a new version of the table's pg_class row. */
 static void put_audit(struct buf *out, struct treaty_at *at,
@@ -441,8 +448,8 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 		" - COALESCE((b ->> 1)::bigint, 0)) AS u,"
 		" pg_catalog.sum(" ROWS_DELETED
 		" - COALESCE((b ->> 2)::bigint, 0)) AS d,"
-		" pg_catalog.bool_or(c.relkind = 'f' OR (l.whole"
-		" AND pg_catalog.age(c.xmin) <= 0)) AS other"
+		" pg_catalog.bool_or(c.relkind = 'f' OR " IS_OWN_VERSION
+		") AS other"
 		" FROM (SELECT relation, pg_catalog.bool_or(mode = 'AccessExclusiveLock')"
 		" AS whole, ");
 	put_literal(out, a->baseline.len ? a->baseline : BYTES("{}"));

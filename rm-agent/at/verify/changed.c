@@ -114,8 +114,8 @@ void changed_note_success(const struct work *w)
 		last->repeats = 0;
 }
 
-static int fail_mismatch(struct work *w, const struct selection *s,
-			 uint64_t count)
+/* Counts a mismatch, and returns whether it has come too often for a race. */
+static bool keeps_recurring(struct work *w, uint64_t count)
 {
 	const struct table *t = w->target->table;
 	struct replay_mismatch *last = &w->at->mismatch;
@@ -126,8 +126,32 @@ static int fail_mismatch(struct work *w, const struct selection *s,
 		digest += row_hash(t, &w->before.rows[i]);
 	if (last->text_hash != text_hash || last->rows_hash != digest)
 		*last = (struct replay_mismatch){ text_hash, digest, 0 };
-	last->repeats++;
-	if (last->repeats < SAME_MISMATCHES_MAX &&
+	return ++last->repeats >= SAME_MISMATCHES_MAX;
+}
+
+int changed_limit_retries(struct work *w, int rc)
+{
+	struct bytes name;
+
+	if (rc == OK)
+		changed_note_success(w);
+	/* Without a target, the table's definition has changed. */
+	if (rc != E_AGAIN || !w->ran || !w->target ||
+	    !keeps_recurring(w, w->done.affected))
+		return rc;
+	name = w->target->table->name;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: in every attempt the statement changes other rows of %.*s than Treaty finds for it; split it into statements that choose their rows by key",
+		(int)name.len, (const char *)name.data);
+}
+
+static int fail_mismatch(struct work *w, const struct selection *s,
+			 uint64_t count)
+{
+	const struct table *t = w->target->table;
+
+	if (!keeps_recurring(w, count) &&
 	    may_be_race(w, s, count <= w->before.n_rows))
 		return at_fail(
 			w->at, E_AGAIN,

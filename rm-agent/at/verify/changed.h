@@ -32,6 +32,9 @@ MUST_CHECK int changed_check_delete(struct work *w, const struct selection *s,
  * count if the statement that had it has succeeded. */
 void changed_note_success(const struct work *w);
 
+/* Applies that rule to the result of an INSERT, REPLACE or MERGE. */
+MUST_CHECK int changed_limit_retries(struct work *w, int rc);
+
 bool changed_needs_survivors(const struct work *w, const struct selection *s,
 			     const struct image *returned);
 

@@ -300,6 +300,28 @@ static void assert_refused(struct at_world *w, const char *sql)
 	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
 }
 
+/* Row 2 of `coded` has text that does not survive UTF-8. */
+static void write_beside_lossy_text(struct at_world *w, const char *dump)
+{
+	world_sql(
+		w,
+		"CREATE TABLE noted (id int NOT NULL PRIMARY KEY, d text, n int, c text);\n"
+		"INSERT INTO noted SELECT id, c, 0, c FROM coded");
+	assert_undone(w, dump, "UPDATE noted SET n = n + 1");
+	assert_undone(
+		w, dump,
+		"INSERT INTO noted (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = 5");
+	assert_undone(w, dump,
+		      "INSERT INTO noted SELECT id + 2, c, 0, c FROM coded");
+	assert_refused(w, "UPDATE noted SET c = 'x' WHERE id = 2");
+	assert_refused(
+		w,
+		"INSERT INTO noted (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET c = 'x'");
+	world_sql(w, "UPDATE noted SET d = NULL");
+	assert_refused(w, "DELETE FROM noted WHERE id = 2");
+	assert_refused(w, "UPDATE coded SET id = 5 WHERE id = 2");
+}
+
 static void test_postgresql_restores_or_refuses(void **state)
 {
 	static const struct {
@@ -342,6 +364,10 @@ static void test_postgresql_restores_or_refuses(void **state)
 			OK);
 		assert_undone(&w, dump, "UPDATE coded SET id = 3 WHERE id = 1");
 		assert_undone(&w, dump, "DELETE FROM coded WHERE id = 1");
+		if (strcmp(cases[i].server, "EUC_JP") == 0)
+			write_beside_lossy_text(
+				&w,
+				"SELECT id, n, encode(convert_to(c || d, 'SQL_ASCII'), 'hex') FROM noted ORDER BY id");
 		if (cases[i].refused)
 			assert_refused(&w, "DELETE FROM coded WHERE id = 2");
 		assert_int_equal(world_count(&w, "SELECT sum(id) FROM coded"),
@@ -382,6 +408,10 @@ static void test_sqlite_restores_or_refuses(void **state)
 		assert_undone(
 			&w, dump,
 			"UPDATE coded SET id = 3 WHERE id = 1 AND random() NOTNULL");
+		if (utf16)
+			write_beside_lossy_text(
+				&w,
+				"SELECT id, n, hex(c), hex(d) FROM noted ORDER BY id");
 		assert_undone(&w, dump, "DELETE FROM coded WHERE id = 1");
 		assert_undone(&w, dump, "INSERT INTO coded VALUES (3, 'é')");
 		if (utf16)

@@ -202,6 +202,28 @@ static void test_postgresql_accepts_what_leaves_no_rows(void **state)
 	world_close(&w);
 }
 
+static void test_only_its_own_catalog_change_is_a_truncate(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_with_ledger(&w, PG);
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(run_lines(&w, "BEGIN\nLOCK ledger", false), OK);
+	world_sql(&w, "GRANT SELECT ON ledger TO PUBLIC");
+	assert_int_equal(run_lines(&w, "SELECT 1 FROM ledger\nCOMMIT", false),
+			 OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	world_sql(
+		&w,
+		"CREATE FUNCTION emptied(t) RETURNS int LANGUAGE sql AS 'TRUNCATE ledger; SELECT 1'");
+	play(&w,
+	     "BEGIN\nSAVEPOINT s\nSELECT t.emptied FROM t\nRELEASE s\nCOMMIT",
+	     E_UNSUPPORTED, false);
+	world_close(&w);
+}
+
 static void test_a_chained_commit_is_audited(void **state)
 {
 	static const struct {
@@ -561,6 +583,8 @@ int main(void)
 		cmocka_unit_test(test_postgresql_accepts_what_leaves_no_rows),
 		cmocka_unit_test(test_mysql_does_not_rely_on_a_declaration),
 		cmocka_unit_test(test_sqlite_notices_a_function_of_the_program),
+		cmocka_unit_test(
+			test_only_its_own_catalog_change_is_a_truncate),
 		cmocka_unit_test(test_a_chained_commit_is_audited),
 		cmocka_unit_test(test_a_restarted_write_is_audited),
 		cmocka_unit_test(test_the_command_counter_is_predicted),

@@ -537,6 +537,30 @@ static void test_a_recurring_mismatch_is_refused(void **state)
 	world_close(&w);
 }
 
+/* The server rounds 20.4, and replaces a row that the lookup has missed. Without gap
+ * locks, that row could be another session's. */
+static void test_a_recurring_mismatch_of_an_upsert_is_refused(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	open_world(&w, MY);
+	world_sql(&w, "ALTER TABLE o ADD UNIQUE (x)");
+	world_exec(&w, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+		   OK);
+	tx = at_desk_begin(&w.desk);
+	for (int i = 1; i <= 9; i++) {
+		world_exec(&w, "BEGIN", OK);
+		world_exec(&w, "REPLACE INTO o VALUES (7, 20.4)",
+			   i < 8 ? E_CONFLICT : E_UNSUPPORTED);
+		world_exec(&w, "ROLLBACK", OK);
+	}
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT sum(x) FROM o"), 30);
+	world_close(&w);
+}
+
 /* In the snapshot the greatest x is 20, and by now it is 30. */
 static struct treaty_tx *begin_with_old_snapshot(struct at_world *w)
 {
@@ -642,6 +666,8 @@ int main(void)
 		cmocka_unit_test(test_a_random_choice_is_undone_or_refused),
 		cmocka_unit_test(test_a_key_in_the_repeated_hour_is_refused),
 		cmocka_unit_test(test_a_retry_repeats_no_side_effect),
+		cmocka_unit_test(
+			test_a_recurring_mismatch_of_an_upsert_is_refused),
 		cmocka_unit_test(test_a_recurring_mismatch_is_refused),
 		cmocka_unit_test(
 			test_a_pinned_write_reads_current_rows_on_mysql),

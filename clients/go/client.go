@@ -168,11 +168,12 @@ func logf(logger *log.Logger, format string, args ...any) {
 const cleanupTime = 15 * time.Second
 
 // cleanup sends such a request even if the caller's context is cancelled, and
-// logs a failure.
-func (c *Client) cleanup(r request, otherwise string) {
+// logs a failure, after which the state is empty.
+func (c *Client) cleanup(r request, otherwise string) (state State) {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
 	defer cancel()
-	if err := c.do(ctx, r, nil); err != nil {
+	if err := c.do(ctx, r, &state); err != nil {
 		logf(c.errorLog, "%v; %s", err, otherwise)
 	}
+	return state
 }

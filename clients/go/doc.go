@@ -4,7 +4,7 @@
 // A [context.Context] carries the global transaction:
 //
 //   - [Client.Transaction] begins one and decides it.
-//   - [Transport] passes it on to other services, and [Middleware] receives it.
+//   - [Transport] passes it on to other services, and [RequireXID] receives it.
 //   - The packages treatysql and treatypgx tie SQL to it, so that treaty-proxy
 //     can undo the writes (AT mode).
 //   - [Client.TCC] and [Client.Send] add branches to it.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // The kinds of an [Error]. Test for them with [errors.Is].
@@ -31,10 +33,32 @@ var (
 // transaction, which must not commit.
 var ErrCommitUnknown = errors.New("outcome of the commit unknown")
 
+// ErrRollbackHung marks a block's error if the rollback waits for an operator,
+// for example because of a dirty row. Some of the block's writes are still in
+// place, so do not start again. The error still wraps its cause.
+var ErrRollbackHung = errors.New("rollback hung")
+
+type hungError struct {
+	xid   string
+	cause error
+}
+
+func (e *hungError) Is(target error) bool { return target == ErrRollbackHung }
+func (e *hungError) Unwrap() error        { return e.cause }
+func (e *hungError) Error() string {
+	return fmt.Sprintf("%v (the rollback is hung; see `treaty tx show %s`)", e.cause, e.xid)
+}
+
+// IsConflict reports whether err is or wraps a lock conflict: [ErrConflict],
+// SQLSTATE 40001 or 40P01, or MySQL's error 1213 or 1205.
+func IsConflict(err error) bool { return errors.Is(err, ErrConflict) || scope.IsSQLConflict(err) }
+
 // Errors of the caller, for which nothing is sent.
 var (
 	// ErrInvalidXID reports a malformed xid.
-	ErrInvalidXID = errors.New("treaty: invalid xid")
+	ErrInvalidXID = scope.ErrInvalidXID
+	// ErrEnded reports a write, branch or nested block whose context outlived its block.
+	ErrEnded = scope.ErrEnded
 	// ErrNoTransaction reports a branch whose context is in no global transaction.
 	ErrNoTransaction = errors.New("treaty: the context is in no global transaction")
 )

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // Delivery is the part of a message that goes to one consumer or topic.
@@ -104,13 +106,13 @@ func (c *Client) Send(ctx context.Context, d Delivery) error {
 
 // PreparedMessage is the message of a running [Barrier.Send].
 type PreparedMessage struct {
-	client  *Client
-	binding binding
-	keyed   atomic.Bool
+	client *Client
+	scope  scope.Scope
+	keyed  atomic.Bool
 }
 
 // XID returns the message's xid.
-func (m *PreparedMessage) XID() string { return m.binding.xid }
+func (m *PreparedMessage) XID() string { return m.scope.XID }
 
 // Add adds a delivery, for example with an id that the local transaction computed.
 // If it fails, the local transaction cannot commit.
@@ -118,9 +120,9 @@ func (m *PreparedMessage) Add(ctx context.Context, d Delivery) error {
 	if d.Key != "" {
 		m.keyed.Store(true)
 	}
-	err := m.client.Send(context.WithValue(ctx, bindingKey{}, &m.binding), d)
+	err := m.client.Send(scope.With(ctx, &m.scope), d)
 	if err != nil {
-		m.binding.failed.Store(true)
+		m.scope.Failed.Store(true)
 	}
 	return err
 }
@@ -146,7 +148,7 @@ func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(c
 	if err := c.do(ctx, prepare, &state); err != nil {
 		return err
 	}
-	prepared := &PreparedMessage{client: c, binding: binding{xid: state.XID}}
+	prepared := &PreparedMessage{client: c, scope: scope.Scope{XID: state.XID}}
 	for _, d := range m.Deliveries {
 		if d.Key != "" {
 			prepared.keyed.Store(true)
@@ -193,7 +195,7 @@ func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(c
 // beforeCommit takes the message's place in the order of its keys, while the
 // local transaction still holds its row locks.
 func (m *PreparedMessage) beforeCommit(ctx context.Context) error {
-	if m.binding.failed.Load() {
+	if m.scope.Failed.Load() {
 		return &Error{Kind: ErrRolledBack, Op: "message", XID: m.XID(), Detail: "adding a delivery failed, and its error was ignored"}
 	}
 	if m.keyed.Load() {

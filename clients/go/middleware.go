@@ -7,18 +7,47 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // C services and Seata use the first name. The second survives proxies and
 // servers that drop names with an underscore, such as nginx and gunicorn.
 var xidHeaders = []string{"TX_XID", "TX-XID"}
 
+// Public binds each request to no global transaction, and ignores its xid
+// headers. Wrap the whole server in it, and the routes that join their
+// caller's transaction in [RequireXID].
+func Public(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(scope.With(r.Context(), &scope.Scope{Kind: scope.Request})))
+	})
+}
+
 // Middleware puts each request's context into the global transaction that its
 // TX_XID or TX-XID header names, or into none. It answers 400 if the headers
-// are malformed or disagree.
+// are malformed or disagree. Keep it off public routes: a caller that knows an
+// xid can join it.
 //
-// Remove both headers at the public edge: a caller that knows an xid can join it.
-func Middleware(next http.Handler) http.Handler {
+// With an xid, it holds a status below 400 until the handler has returned and
+// the request's writes are committed, and answers 500 if they are not. A
+// response that the handler flushes is streamed as soon as no write is uncommitted.
+func Middleware(next http.Handler) http.Handler { return MiddlewareWith(next, MiddlewareOptions{}) }
+
+// MiddlewareOptions configures [MiddlewareWith].
+type MiddlewareOptions struct {
+	// Required answers 400 to a request without an xid.
+	Required bool
+	// Hold limits a response's wait for uncommitted writes. The default is 10 seconds.
+	Hold time.Duration
+}
+
+// MiddlewareWith is [Middleware] with options.
+func MiddlewareWith(next http.Handler, options MiddlewareOptions) http.Handler {
+	if options.Hold == 0 {
+		options.Hold = holdTime
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		xid := ""
 		for _, name := range xidHeaders {
@@ -33,7 +62,17 @@ func Middleware(next http.Handler) http.Handler {
 				}
 			}
 		}
-		next.ServeHTTP(w, r.WithContext(WithXID(r.Context(), xid)))
+		switch s := scope.Of(r.Context()); {
+		case xid == "" && options.Required:
+			http.Error(w, "this route needs a global transaction, but the request has no TX_XID or TX-XID header", http.StatusBadRequest)
+		case xid == "":
+			Public(next).ServeHTTP(w, r)
+		case xid == s.XID && s.Kind != scope.Explicit: // an outer middleware or block waits for the work
+			next.ServeHTTP(w, r)
+		default:
+			s = &scope.Scope{XID: xid, Kind: scope.Request}
+			serveHeld(next, w, r.WithContext(scope.With(r.Context(), s)), s, options.Hold)
+		}
 	})
 }
 
@@ -41,13 +80,7 @@ func Middleware(next http.Handler) http.Handler {
 // Use it on each route that runs only inside a global transaction, so that a
 // header that was lost on the way cannot let a write escape the rollback.
 func RequireXID(next http.Handler) http.Handler {
-	return Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if XID(r.Context()) == "" {
-			http.Error(w, "this route needs a global transaction, but the request has no TX_XID or TX-XID header", http.StatusBadRequest)
-			return
-		}
-		next.ServeHTTP(w, r)
-	}))
+	return MiddlewareWith(next, MiddlewareOptions{Required: true})
 }
 
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.

@@ -118,7 +118,7 @@ func (c *Client) do(ctx context.Context, r request, out any) error {
 			server, redirected = leader, true
 			continue
 		}
-		pause := backoff/2 + backoff/2*time.Duration(randomBytes(1)[0])/255
+		pause := jitter(backoff)
 		if seconds, err := strconv.ParseUint(a.header.Get("Retry-After"), 10, 31); err == nil && a.status == http.StatusTooManyRequests {
 			pause += time.Duration(seconds) * time.Second
 		}
@@ -256,6 +256,10 @@ func (e *Error) classify(maybeApplied bool) error {
 		return ErrConflict
 	}
 	return ErrRejected
+}
+
+func jitter(backoff time.Duration) time.Duration {
+	return backoff/2 + backoff/2*time.Duration(randomBytes(1)[0])/255
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // TCC describes a TCC branch.
@@ -38,7 +40,12 @@ type Lock struct {
 //
 // The error is [ErrRefused] if the participant refused, and [ErrUnknown] if the
 // try failed otherwise. Either rolls the global transaction back.
-func (c *Client) TCC(ctx context.Context, branch TCC, result any) error {
+func (c *Client) TCC(ctx context.Context, branch TCC, result any) (err error) {
+	work, err := scope.Of(ctx).Start("a try is still in flight")
+	if err != nil {
+		return err
+	}
+	defer func() { work.Finish(err) }()
 	target, err := url.Parse(branch.URL)
 	if err != nil || !isHTTP(target) {
 		return &Error{Kind: ErrRejected, Op: "try", XID: XID(ctx), Detail: "the participant's URL is not an http or https URL"}
@@ -117,6 +124,11 @@ func (c *Client) register(ctx context.Context, wait time.Duration, branch object
 	if xid == "" {
 		return "", ErrNoTransaction
 	}
+	work, err := scope.Of(ctx).Start("the registration of a branch is still in flight")
+	if err != nil {
+		return "", err
+	}
+	defer func() { work.Finish(err) }()
 	var answer struct{ Branch string }
 	err = c.do(ctx, request{op: "new branch", path: "transactions/{xid}/branches", xid: xid,
 		key: keyOrRandom(""), wait: wait, body: branch}, &answer)

@@ -5,8 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"runtime/debug"
 	"strings"
 	"time"
+
+	"treaty.invalid/treaty/internal/scope"
+)
+
+const (
+	settleTime      = 2 * time.Second // a block's wait for unfinished work
+	retryBackoffMax = 2 * time.Second
 )
 
 // Status is a transaction's status in the HTTP API, such as "Begin" or "Committed".
@@ -52,6 +60,11 @@ type TxOptions struct {
 // [ErrCommitUnknown] you call [Client.Commit] with the error's XID to learn the
 // outcome. Transaction never runs body twice.
 //
+// Before it commits, Transaction waits up to two seconds for writes, local
+// transactions and tries that body left unfinished, and rolls back unless they
+// succeed. Later writes with its context fail with [ErrEnded]. If a rollback
+// needs an operator, the error also matches [ErrRollbackHung].
+//
 // If ctx is in a global transaction already, body joins it: the block commits
 // nothing, and a failure rolls the whole transaction back.
 func (c *Client) Transaction(ctx context.Context, name string, body func(ctx context.Context) error) error {
@@ -60,24 +73,47 @@ func (c *Client) Transaction(ctx context.Context, name string, body func(ctx con
 
 // TransactionWith is [Client.Transaction] with options.
 func (c *Client) TransactionWith(ctx context.Context, name string, options TxOptions, body func(ctx context.Context) error) error {
-	xid := XID(ctx)
-	begins := xid == "" || options.New
-	var err error
-	if begins {
-		xid, err = c.Begin(ctx, name, options)
-	} else {
-		err = checkXID(xid)
+	outer := scope.Of(ctx)
+	if outer.XID != "" && !options.New {
+		if err := checkXID(outer.XID); err != nil {
+			return err
+		}
+		work, err := outer.Start("a nested block is still in flight")
+		if err != nil {
+			return err
+		}
+		defer func() { work.Finish(err) }()
+		err = c.runBlock(scope.With(ctx, outer), false, options, body)
+		return err
 	}
+	xid, err := c.Begin(ctx, name, options)
 	if err != nil {
 		return err
 	}
-	ctx = WithXID(ctx, xid)
+	outer.Blocks.Add(1)
+	defer outer.Blocks.Add(-1)
+	return c.runBlock(scope.With(ctx, &scope.Scope{XID: xid, Kind: scope.Block}), true, options, body)
+}
+
+// runBlock runs body in the transaction of ctx. Only the block that began it commits.
+func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, body func(ctx context.Context) error) (err error) {
+	s := scope.Of(ctx)
+	xid := s.XID
 
 	// A deferred rollback also covers runtime.Goexit, and leaves a panic its stack.
 	why := "the block panicked"
 	defer func() {
-		if why != "" {
-			c.abandon(ctx, why)
+		var callbacks []scope.Callback
+		if began {
+			callbacks = s.End()
+		}
+		if why != "" && c.abandon(ctx, why).Hung {
+			err = &hungError{xid, err}
+		}
+		for _, callback := range callbacks {
+			if callback.OnCommit && why == "" && err == nil || !callback.OnCommit && why != "" {
+				c.runCallback(ctx, callback)
+			}
 		}
 	}()
 	if err = body(ctx); err == nil {
@@ -87,32 +123,121 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 		// The history shows the type alone, because the text may hold private data.
 		why = fmt.Sprintf("the block returned %T", err)
 		var e *Error
-		if begins && errors.As(err, &e) && e.Kind == ErrUnknown && e.XID == xid && e.Op != "commit" {
+		if began && errors.As(err, &e) && e.Kind == ErrUnknown && e.XID == xid && e.Op != "commit" {
 			// Whatever became of that branch, this transaction will never commit.
 			return &Error{Kind: ErrRolledBack, Op: "transaction", XID: xid, Detail: err.Error(), Err: e.Err}
 		}
 		return err
 	}
-	if bindingOf(ctx).failed.Load() {
+	if began && !s.Failed.Load() {
+		if unfinished := s.Settle(settleTime); unfinished != nil {
+			why = "the block's work was unfinished"
+			failure := &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: unfinished.Error() + "; finish all work inside the block"}
+			if IsConflict(unfinished) { // any other cause, such as an ErrUnknown, would blur the outcome
+				failure.Err = ErrConflict
+			}
+			return failure
+		}
+	}
+	if s.Failed.Load() {
 		why = "a part of the block failed"
 		return &Error{Kind: ErrRolledBack, Op: "commit", XID: xid, Detail: why + ", and its error was ignored"}
 	}
 	why = ""
-	if !begins {
+	if !began {
 		return nil
 	}
 	err = c.commit(ctx, xid, options.CommitWait)
-	if errors.Is(err, ErrRejected) || errors.Is(err, ErrUnavailable) && ctx.Err() != nil {
+	// After ErrRolledBack, the rollback request finds out whether phase two is hung.
+	if errors.Is(err, ErrRolledBack) || errors.Is(err, ErrRejected) || errors.Is(err, ErrUnavailable) && ctx.Err() != nil {
 		why = "the commit was rejected or cancelled"
 	}
 	return err
 }
 
 // abandon rolls back the transaction of ctx, even if ctx is cancelled.
-func (c *Client) abandon(ctx context.Context, why string) {
-	b := bindingOf(ctx)
-	b.failed.Store(true)
-	c.cleanup(rollbackRequest(b.xid, why), "an undecided transaction rolls back at its timeout")
+func (c *Client) abandon(ctx context.Context, why string) State {
+	s := scope.Of(ctx)
+	s.Failed.Store(true)
+	state := c.cleanup(rollbackRequest(s.XID, why), "an undecided transaction rolls back at its timeout")
+	if state.Status == "" {
+		s.Lose(errors.New(why + ", and the rollback request failed"))
+	} else if state.Hung {
+		logf(c.errorLog, "treaty: the rollback of %s is hung; see `treaty tx show %[1]s`", s.XID)
+	}
+	return state
+}
+
+// AfterCommit registers a side effect, such as a mail, that runs once the block
+// that began the transaction of ctx has committed. Callbacks run in order before
+// that block returns, outside any transaction; their errors and panics are only
+// logged. None runs if the outcome is unknown or the process dies, so use
+// [Client.Send] for effects that must happen.
+//
+// AfterCommit fails unless ctx derives from that block, and the block is running.
+func AfterCommit(ctx context.Context, callback func(ctx context.Context) error) error {
+	return addCallback(ctx, scope.Callback{OnCommit: true, Run: callback})
+}
+
+// AfterRollback is like [AfterCommit], for a rollback.
+func AfterRollback(ctx context.Context, callback func(ctx context.Context) error) error {
+	return addCallback(ctx, scope.Callback{Run: callback})
+}
+
+func addCallback(ctx context.Context, callback scope.Callback) error {
+	s := scope.Of(ctx)
+	if s.XID == "" {
+		return ErrNoTransaction
+	} else if s.Kind != scope.Block {
+		return fmt.Errorf("treaty: this context only joined %s and never learns its outcome; use Client.Send instead of a callback", s.XID)
+	}
+	return s.AddCallback(callback)
+}
+
+// runCallback hides a failure from the block's caller, who would take it for the outcome.
+func (c *Client) runCallback(ctx context.Context, callback scope.Callback) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			logf(c.errorLog, "treaty: a callback of %s panicked: %v\n%s", XID(ctx), cause, debug.Stack())
+		}
+	}()
+	if err := callback.Run(Outside(uncancelled{ctx})); err != nil {
+		logf(c.errorLog, "treaty: a callback of %s failed: %v", XID(ctx), err)
+	}
+}
+
+// RetryOptions configures [Client.RetryWith].
+type RetryOptions struct {
+	TxOptions
+	// Attempts limits the number of transactions. The default is 10.
+	Attempts int
+}
+
+// Retry is like [Client.Transaction], but after a lock conflict (see
+// [IsConflict]) it runs body again in a new transaction, with exponential
+// backoff. It never retries after an unknown outcome or a hung rollback, or if
+// the block only joined a transaction.
+func (c *Client) Retry(ctx context.Context, name string, body func(ctx context.Context) error) error {
+	return c.RetryWith(ctx, name, RetryOptions{}, body)
+}
+
+// RetryWith is [Client.Retry] with options.
+func (c *Client) RetryWith(ctx context.Context, name string, options RetryOptions, body func(ctx context.Context) error) error {
+	attempts := options.Attempts
+	if XID(ctx) != "" && !options.New {
+		attempts = 1
+	} else if attempts == 0 {
+		attempts = 10
+	}
+	for backoff := backoffFirst; ; attempts-- {
+		err := c.TransactionWith(ctx, name, options.TxOptions, body)
+		if attempts <= 1 || !IsConflict(err) || errors.Is(err, ErrUnknown) || errors.Is(err, ErrRollbackHung) || !sleep(ctx, jitter(backoff)) {
+			return err
+		}
+		if backoff *= 2; backoff > retryBackoffMax {
+			backoff = retryBackoffMax
+		}
+	}
 }
 
 // Begin begins a global transaction and returns its xid, for [WithXID].

@@ -9,13 +9,13 @@ package treatypgx
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/multitracer"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // NewPool is like [pgxpool.New], with [Configure] applied.
@@ -43,51 +43,79 @@ func Configure(config *pgx.ConnConfig) {
 	}
 }
 
+// NewOnce returns the middleware that applies each call once. The pool must have the hook.
+func NewOnce(pool *pgxpool.Pool) *treaty.Once {
+	return treaty.NewOnce[pgx.Tx](database{pool}, treaty.PostgreSQL)
+}
+
 // hook is a tracer because pgx shows nothing else the context of every call.
 // A pool's PrepareConn sees only that of Acquire, which may be followed by
 // many local transactions of different callers.
 type hook struct{}
 
-func (hook) TraceQueryStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
-	return join(ctx, c)
+func (hook) TraceQueryStart(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	return join(ctx, c, scope.VerbOf(data.SQL))
 }
 
-func (hook) TraceBatchStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
-	return join(ctx, c)
+func (hook) TraceBatchStart(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+	for _, query := range data.Batch.QueuedQueries {
+		if scope.VerbOf(query.SQL) == scope.Write {
+			return join(ctx, c, scope.Write)
+		}
+	}
+	return join(ctx, c, scope.Other)
 }
 
 func (hook) TraceCopyFromStart(ctx context.Context, c *pgx.Conn, _ pgx.TraceCopyFromStartData) context.Context {
-	return join(ctx, c)
+	return join(ctx, c, scope.Other) // AT mode refuses COPY
 }
 
-func (hook) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData)       {}
-func (hook) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData)   {}
-func (hook) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData)       {}
-func (hook) TraceCopyFromEnd(context.Context, *pgx.Conn, pgx.TraceCopyFromEndData) {}
+func (hook) TraceQueryEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceQueryEndData) {
+	finish(ctx, c, data.CommandTag.RowsAffected() != 0 || data.CommandTag.Select(), data.Err)
+}
 
-// txXIDKey finds the xid of the open local transaction in a connection's
-// custom data. The value is never read outside that transaction.
-const txXIDKey = "treaty.xid"
+func (hook) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
 
-// join tells the proxy the xid of ctx. In an open transaction, a context
-// without an xid continues that transaction. A different xid goes to the proxy,
-// which refuses it if the transaction has written.
-func join(ctx context.Context, c *pgx.Conn) context.Context {
-	pg, xid := c.PgConn(), treaty.XID(ctx)
-	// A failed transaction ('E') accepts only a rollback, which must get through.
-	if status := pg.TxStatus(); status == 'E' || status == 'T' && (xid == "" || xid == pg.CustomData()[txXIDKey]) {
-		return ctx
+func (hook) TraceBatchEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceBatchEndData) {
+	finish(ctx, c, true, data.Err)
+}
+
+func (hook) TraceCopyFromEnd(ctx context.Context, c *pgx.Conn, data pgx.TraceCopyFromEndData) {
+	finish(ctx, c, true, data.Err)
+}
+
+// sessionKey finds the session in the context of a statement that has joined.
+type sessionKey struct{}
+
+// join tells the proxy the xid of ctx.
+func join(ctx context.Context, c *pgx.Conn, verb scope.Verb) context.Context {
+	const dataKey = "treaty.session"
+	pg := c.PgConn()
+	session, ok := pg.CustomData()[dataKey].(*scope.Session)
+	if !ok {
+		session = &scope.Session{}
+		pg.CustomData()[dataKey] = session
 	}
-	set, err := treaty.JoinStatement(xid)
+	bound := ctx
+	if pg.TxStatus() == 'E' {
+		// A failed transaction accepts only a rollback, which must get through without a SET.
+		bound = scope.With(ctx, &scope.Scope{Kind: scope.Unbound})
+		if verb == scope.Commit {
+			session.Aborted()
+		}
+	}
+	// The simple protocol leaves nothing in the statement cache.
+	err := session.Before(bound, verb, pg.TxStatus() != 'I', func(set string) error { return pg.Exec(ctx, set).Close() })
 	if err != nil {
 		return failedContext{ctx, err}
 	}
-	// The simple protocol leaves nothing in the statement cache.
-	if err := pg.Exec(ctx, set).Close(); err != nil {
-		return failedContext{ctx, fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy): %w", set, err)}
+	return context.WithValue(ctx, sessionKey{}, session)
+}
+
+func finish(ctx context.Context, c *pgx.Conn, changed bool, err error) {
+	if session, ok := ctx.Value(sessionKey{}).(*scope.Session); ok {
+		session.After(changed, !c.IsClosed() && c.PgConn().TxStatus() != 'I', err)
 	}
-	pg.CustomData()[txXIDKey] = xid
-	return ctx
 }
 
 // failedContext stops a statement, since a tracer cannot return an error: pgx

@@ -4,9 +4,8 @@ import (
 	"context"
 	"database/sql/driver"
 	"errors"
-	"fmt"
 
-	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/internal/scope"
 )
 
 // conn sends the xid before each local transaction: before BEGIN, and before
@@ -16,8 +15,10 @@ import (
 // Where the driver lacks an optional interface, conn does what database/sql
 // would do. Rows and results are the driver's own.
 type conn struct {
-	inner driver.Conn
-	tx    *tx // the open transaction, or nil
+	inner   driver.Conn
+	session scope.Session
+	inTx    bool // a sql.Tx is open
+	begun   bool // a local transaction is open, perhaps through a BEGIN statement
 }
 
 // validatingConn is the conn of a driver that can both reset and validate a
@@ -42,30 +43,30 @@ func wrapConn(inner driver.Conn, err error) (driver.Conn, error) {
 
 func (c *conn) unwrap() driver.Conn { return c.inner }
 
-// join tells the proxy the xid of ctx. In an open transaction, a context
-// without an xid (as in [sql.Tx.Exec]) continues that transaction. A different
-// xid goes to the proxy, which refuses it if the transaction has written.
-func (c *conn) join(ctx context.Context) error {
-	xid := treaty.XID(ctx)
-	if c.tx != nil && (xid == "" || xid == c.tx.xid) {
-		return nil
-	}
-	set, err := treaty.JoinStatement(xid)
-	if err != nil {
+// joined runs a statement in the global transaction of ctx.
+func joined[R any](ctx context.Context, c *conn, verb scope.Verb, run func() (R, error)) (result R, err error) {
+	err = c.session.Before(ctx, verb, c.inTx, func(set string) error {
+		// Without arguments, drivers send plain text and cache no statement.
+		_, err := c.exec(ctx, set, nil)
+		if err == driver.ErrSkip {
+			err = c.execPrepared(ctx, set)
+		}
 		return err
-	}
-	// Without arguments, drivers send plain text and cache no statement.
-	_, err = c.exec(ctx, set, nil)
-	if err == driver.ErrSkip {
-		err = c.execPrepared(ctx, set)
-	}
+	})
 	if err != nil {
-		return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy): %w", set, err)
+		return result, err
 	}
-	if c.tx != nil {
-		c.tx.xid = xid
+	if result, err = run(); err == driver.ErrSkip {
+		return result, err // the write stays in flight while database/sql prepares it
 	}
-	return nil
+	changed := true
+	if counted, ok := any(result).(driver.Result); ok && err == nil && verb == scope.Write {
+		rows, unknown := counted.RowsAffected()
+		changed = rows != 0 || unknown != nil
+	}
+	c.begun = verb == scope.Begin && err == nil || c.begun && verb != scope.Commit && verb != scope.Rollback
+	c.session.After(changed, c.begun, err)
+	return result, err
 }
 
 func (c *conn) execPrepared(ctx context.Context, query string) error {
@@ -73,16 +74,13 @@ func (c *conn) execPrepared(ctx context.Context, query string) error {
 	if err != nil {
 		return err
 	}
-	defer s.Close()
+	defer s.Stmt.Close()
 	_, err = s.exec(ctx, nil)
 	return err
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	if err := c.join(ctx); err != nil {
-		return nil, err
-	}
-	return c.exec(ctx, query, args)
+	return joined(ctx, c, scope.VerbOf(query), func() (driver.Result, error) { return c.exec(ctx, query, args) })
 }
 
 func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
@@ -100,9 +98,10 @@ func (c *conn) exec(ctx context.Context, query string, args []driver.NamedValue)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	if err := c.join(ctx); err != nil {
-		return nil, err
-	}
+	return joined(ctx, c, scope.VerbOf(query), func() (driver.Rows, error) { return c.query(ctx, query, args) })
+}
+
+func (c *conn) query(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
 	switch inner := c.inner.(type) {
 	case driver.QueryerContext:
 		return inner.QueryContext(ctx, query, args)
@@ -125,6 +124,7 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	s, err := c.prepare(ctx, query)
 	if err != nil {
+		c.session.Abandon(err)
 		return nil, err
 	}
 	if converter, ok := s.Stmt.(driver.ColumnConverter); ok {
@@ -134,7 +134,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 }
 
 func (c *conn) prepare(ctx context.Context, query string) (*stmt, error) {
-	s := &stmt{conn: c}
+	s := &stmt{conn: c, verb: scope.VerbOf(query)}
 	var err error
 	if inner, ok := c.inner.(driver.ConnPrepareContext); ok {
 		s.Stmt, err = inner.PrepareContext(ctx, query)
@@ -153,24 +153,23 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if !takesOptions && options != (driver.TxOptions{}) {
 		return nil, errors.New("treaty: the driver supports neither isolation levels nor read-only transactions")
 	}
-	err := c.join(ctx)
+	t, err := joined(ctx, c, scope.Begin, func() (driver.Tx, error) {
+		if takesOptions {
+			return inner.BeginTx(ctx, options)
+		}
+		return c.inner.Begin()
+	})
 	if err != nil {
 		return nil, err
 	}
-	t := &tx{conn: c, xid: treaty.XID(ctx)}
-	if takesOptions {
-		t.inner, err = inner.BeginTx(ctx, options)
-	} else {
-		t.inner, err = c.inner.Begin()
-	}
-	if err != nil {
-		return nil, err
-	}
-	c.tx = t
-	return t, nil
+	c.inTx = true
+	return &tx{t, c}, nil
 }
 
-func (c *conn) Close() error { return c.inner.Close() }
+func (c *conn) Close() error {
+	c.session.End(scope.Rollback, nil)
+	return c.inner.Close()
+}
 
 func (c *conn) Ping(ctx context.Context) error {
 	if inner, ok := c.inner.(driver.Pinger); ok {
@@ -199,17 +198,15 @@ func (c *conn) CheckNamedValue(v *driver.NamedValue) error {
 type tx struct {
 	inner driver.Tx
 	conn  *conn
-	xid   string
 }
 
-func (t *tx) Commit() error {
-	t.conn.tx = nil
-	return t.inner.Commit()
-}
+func (t *tx) Commit() error   { return t.end(scope.Commit, t.inner.Commit()) }
+func (t *tx) Rollback() error { return t.end(scope.Rollback, t.inner.Rollback()) }
 
-func (t *tx) Rollback() error {
-	t.conn.tx = nil
-	return t.inner.Rollback()
+func (t *tx) end(verb scope.Verb, err error) error {
+	t.conn.inTx, t.conn.begun = false, false
+	t.conn.session.End(verb, err)
+	return err
 }
 
 // stmt is a prepared statement. database/sql calls only its methods that take
@@ -217,6 +214,7 @@ func (t *tx) Rollback() error {
 type stmt struct {
 	driver.Stmt
 	conn *conn
+	verb scope.Verb
 }
 
 type convertingStmt struct {
@@ -229,10 +227,7 @@ func (s convertingStmt) ColumnConverter(i int) driver.ValueConverter {
 }
 
 func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	if err := s.conn.join(ctx); err != nil {
-		return nil, err
-	}
-	return s.exec(ctx, args)
+	return joined(ctx, s.conn, s.verb, func() (driver.Result, error) { return s.exec(ctx, args) })
 }
 
 func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
@@ -247,9 +242,10 @@ func (s *stmt) exec(ctx context.Context, args []driver.NamedValue) (driver.Resul
 }
 
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	if err := s.conn.join(ctx); err != nil {
-		return nil, err
-	}
+	return joined(ctx, s.conn, s.verb, func() (driver.Rows, error) { return s.query(ctx, args) })
+}
+
+func (s *stmt) query(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
 	if inner, ok := s.Stmt.(driver.StmtQueryContext); ok {
 		return inner.QueryContext(ctx, args)
 	}
@@ -258,6 +254,11 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 		return nil, err
 	}
 	return s.Stmt.Query(values)
+}
+
+func (s *stmt) Close() error {
+	s.conn.session.Abandon(errors.New("a write's arguments were rejected"))
+	return s.Stmt.Close()
 }
 
 func (s *stmt) CheckNamedValue(v *driver.NamedValue) error {

@@ -6,7 +6,8 @@
 // message participants, and needs no proxy.
 //
 // Always call the methods that take a context. The others, such as
-// [sql.DB.Exec] and [sql.DB.Begin], run outside any global transaction.
+// [sql.DB.Exec] and [sql.DB.Begin], are unbound: "treaty-proxy --strict" refuses
+// their writes, and otherwise they run outside any global transaction.
 package treatysql
 
 import (
@@ -14,6 +15,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"io"
+
+	"treaty.invalid/treaty"
 )
 
 // Open is like [sql.Open], but the database's local transactions join the
@@ -39,6 +42,11 @@ func Open(driverName, dsn string) (*sql.DB, error) {
 // global transaction of their context.
 func Wrap(c driver.Connector) driver.Connector {
 	return connector{c}
+}
+
+// NewOnce returns the middleware that applies each call once. db must come from [Open] or [Wrap].
+func NewOnce(db *sql.DB, dialect treaty.Dialect) *treaty.Once {
+	return treaty.NewOnce[*sql.Tx](database{db}, dialect)
 }
 
 // Unwrap returns the driver's own connection for the argument of a

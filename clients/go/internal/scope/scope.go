@@ -1,0 +1,224 @@
+// Package scope holds the state that blocks, middleware and database hooks
+// share: a context's global transaction, and its unfinished work.
+package scope
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"reflect"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Package treaty exports and documents these errors.
+var (
+	ErrInvalidXID = errors.New("treaty: invalid xid")
+	ErrEnded      = errors.New("treaty: the block has ended")
+)
+
+// The pattern admits no character that has a meaning in an SQL string or a header.
+var xidPattern = regexp.MustCompile(`^[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}$`)
+
+// CheckXID returns an ErrInvalidXID if xid is malformed.
+func CheckXID(xid string) error {
+	if !xidPattern.MatchString(xid) {
+		return fmt.Errorf("%w: %.140q is not of the form host:port:number", ErrInvalidXID, xid)
+	}
+	return nil
+}
+
+// Kind is the origin of a scope.
+type Kind int
+
+const (
+	Explicit Kind = iota // WithXID, Outside or the environment
+	Unbound              // the context was never bound
+	Request              // a middleware
+	Block                // the block that began the transaction
+)
+
+// Scope is a context's global transaction, or its lack of one.
+//
+// A scope closes when its code reports success: the block's body returns, or
+// the handler starts its response. That report cannot cover work that fails
+// afterwards, so such work is lost, and Settle fails.
+type Scope struct {
+	XID  string
+	Kind Kind
+	// Failed keeps the block from committing after a part of the transaction
+	// has failed, even if the rollback did not reach the coordinator.
+	Failed atomic.Bool
+	// Blocks counts the running blocks that were begun from this scope.
+	Blocks atomic.Int32
+
+	mutex         sync.Mutex
+	pending       map[*Work]struct{}
+	idle          chan struct{} // closed when pending becomes empty
+	lost          error
+	closed, ended bool
+	callbacks     []Callback
+}
+
+// Callback runs after a commit, or else after a rollback.
+type Callback struct {
+	OnCommit bool
+	Run      func(context.Context) error
+}
+
+type key struct{}
+
+// With returns a context that is bound to s.
+func With(ctx context.Context, s *Scope) context.Context { return context.WithValue(ctx, key{}, s) }
+
+// Of returns the scope of ctx, and never nil.
+func Of(ctx context.Context) *Scope {
+	if s, ok := ctx.Value(key{}).(*Scope); ok {
+		return s
+	}
+	if r := ginRequest(ctx); r != nil {
+		if s, ok := r.Context().Value(key{}).(*Scope); ok {
+			return s
+		}
+	}
+	if xid := os.Getenv("TREATY_XID"); xid != "" || os.Getenv("TREATY_OUTSIDE") == "yes" {
+		return &Scope{XID: xid}
+	}
+	return &Scope{Kind: Unbound}
+}
+
+// ginRequest returns the request of the gin.Context that ctx derives from, or
+// nil. By default a gin.Context hides the values of its request's context.
+func ginRequest(ctx context.Context) *http.Request {
+	const ginContextKey = "_gin-gonic/gin/contextkey"
+	found := ctx.Value(0) // the request's key before gin 1.10
+	if c := reflect.Indirect(reflect.ValueOf(ctx.Value(ginContextKey))); c.Kind() == reflect.Struct {
+		if field := c.FieldByName("Request"); field.IsValid() {
+			found = field.Interface()
+		}
+	}
+	r, _ := found.(*http.Request)
+	return r
+}
+
+const unboundSet = "SET treaty_xid_once = '' /* unbound */"
+
+// SetStatement returns the statement that names the scope to treaty-proxy.
+func (s *Scope) SetStatement() (string, error) {
+	if s.XID != "" {
+		if err := CheckXID(s.XID); err != nil {
+			return "", err
+		}
+	} else if s.Kind == Unbound || s.Kind == Request && s.Blocks.Load() > 0 {
+		// A handler that uses its request's context inside a block has lost the block's.
+		return unboundSet, nil
+	}
+	return "SET treaty_xid_once = '" + s.XID + "'", nil
+}
+
+// Work is a write, local transaction, try or nested block that its scope waits for.
+type Work struct {
+	scope *Scope
+	state string // such as "a try is still in flight"
+}
+
+// Start adds work to the scope. It fails if the scope's block has ended.
+func (s *Scope) Start(state string) (*Work, error) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.ended {
+		return nil, s.errEnded()
+	}
+	if len(s.pending) == 0 {
+		s.pending, s.idle = map[*Work]struct{}{}, make(chan struct{})
+	}
+	w := &Work{s, state}
+	s.pending[w] = struct{}{}
+	return w, nil
+}
+
+func (s *Scope) errEnded() error {
+	return fmt.Errorf("%w, so %s takes no more work; wait for the work inside the block, or run it with treaty.Outside(ctx)", ErrEnded, s.XID)
+}
+
+// Finish ends the work, once. It accepts a nil receiver.
+func (w *Work) Finish(err error) {
+	if w == nil {
+		return
+	}
+	s := w.scope
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if err != nil && s.closed && s.lost == nil {
+		s.lost = fmt.Errorf("work that was still in flight has failed: %w", err)
+	}
+	if delete(s.pending, w); len(s.pending) == 0 {
+		close(s.idle)
+	}
+}
+
+// Lose records a failure that the application cannot see.
+func (s *Scope) Lose(err error) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.lost == nil {
+		s.lost = err
+	}
+}
+
+// Close records that the scope's code has reported success.
+func (s *Scope) Close() {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.closed = true
+}
+
+// Settle closes the scope, waits for its work for at most limit, and fails if
+// any is unfinished or lost. A block's scope ends in the same critical section,
+// so that no work can start between the check and the commit.
+func (s *Scope) Settle(limit time.Duration) error {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	s.closed = true
+	for deadline := time.Now().Add(limit); len(s.pending) > 0 && s.lost == nil && time.Now().Before(deadline); {
+		idle, timer := s.idle, time.NewTimer(time.Until(deadline))
+		s.mutex.Unlock()
+		select {
+		case <-idle:
+		case <-timer.C:
+		}
+		timer.Stop()
+		s.mutex.Lock()
+	}
+	s.ended = s.Kind == Block
+	if s.lost != nil {
+		return s.lost
+	}
+	for w := range s.pending {
+		return errors.New(w.state)
+	}
+	return nil
+}
+
+// AddCallback registers a callback. It fails if the scope's block has ended.
+func (s *Scope) AddCallback(callback Callback) error {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.ended {
+		return s.errEnded()
+	}
+	s.callbacks = append(s.callbacks, callback)
+	return nil
+}
+
+// End ends a block's scope, and takes its callbacks.
+func (s *Scope) End() (callbacks []Callback) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	callbacks, s.callbacks, s.ended = s.callbacks, nil, true
+	return callbacks
+}

@@ -1,0 +1,161 @@
+package scope
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+)
+
+// Verb is a statement's effect on its local transaction.
+type Verb int
+
+const (
+	Other Verb = iota
+	Write
+	Begin
+	Commit
+	Rollback
+)
+
+var (
+	firstWords   = regexp.MustCompile(`^(?:[\s(]|(?:--|#).*|/\*(?s:.*?)\*/)*(\w+)(?i:\s+(?:WORK|TRANSACTION))?\s*(\w*)`)
+	furtherWrite = regexp.MustCompile(`(?i)[();]\s*(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\s`)
+)
+
+// VerbOf classifies a statement by its keywords. The proxy, which parses SQL,
+// covers the writes that this misses.
+func VerbOf(query string) Verb {
+	words := firstWords.FindStringSubmatch(query)
+	if words == nil {
+		return Other
+	}
+	first := strings.ToUpper(words[1])
+	if (first == "WITH" || strings.Contains(query, ";")) && furtherWrite.MatchString(query) {
+		return Write
+	}
+	switch first {
+	case "INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE":
+		return Write
+	case "BEGIN", "START":
+		return Begin
+	case "COMMIT", "END":
+		return Commit
+	case "ROLLBACK", "ABORT":
+		if !strings.EqualFold(words[2], "TO") {
+			return Rollback
+		}
+	}
+	return Other
+}
+
+// Session ties the statements of one connection to their scopes. A hook calls
+// Before for each statement and, unless that fails, After or Abandon. It may
+// repeat Before if the driver wants the statement prepared first.
+type Session struct {
+	scope     *Scope // of the current local transaction
+	set       string // the last SET
+	verb      Verb
+	statement *Work // the write in flight
+	open      *Work // the local transaction, once it has written
+	aborted   bool  // the server has rolled that transaction back
+}
+
+// Before sends the xid of ctx to the proxy. In an open transaction, a context
+// without an xid continues that transaction. A different xid goes to the proxy,
+// which refuses it if the transaction has written.
+func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, send func(set string) error) error {
+	s := Of(ctx)
+	if inTransaction && c.scope != nil && s.XID == "" && (c.set != unboundSet || verb == Commit || verb == Rollback) {
+		s = c.scope
+	}
+	set, err := s.SetStatement()
+	if err != nil {
+		return err
+	}
+	var statement *Work
+	if verb == Write && s.XID != "" {
+		if statement, err = s.Start("a write is still in flight"); err != nil {
+			return err
+		}
+	}
+	if !inTransaction || s != c.scope && set != c.set {
+		if err := send(set); err != nil {
+			statement.Finish(err)
+			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy): %w", set, err)
+		}
+		c.set = set
+	}
+	c.statement.Finish(nil)
+	c.scope, c.verb, c.statement = s, verb, statement
+	return nil
+}
+
+// After records a statement's result. changed is false if it certainly changed no row.
+func (c *Session) After(changed, inTransaction bool, err error) {
+	if c.statement != nil && c.open == nil && inTransaction && changed && err == nil {
+		// Start fails only if the block has rolled back meanwhile.
+		c.open, _ = c.scope.Start("a local transaction that has written is still open")
+	}
+	c.statement.Finish(err)
+	c.statement = nil
+	c.aborted = c.aborted || c.open != nil && mysqlNumber(err) == 1213
+	if !inTransaction || c.verb == Commit || c.verb == Rollback {
+		c.End(c.verb, err)
+	}
+	c.verb = Other
+}
+
+// Abandon records that the statement in flight, if any, will not run.
+func (c *Session) Abandon(err error) {
+	c.statement.Finish(err)
+	c.statement = nil
+}
+
+// Aborted records that the server has rolled the local transaction back.
+func (c *Session) Aborted() { c.aborted = true }
+
+// End records the end of the local transaction, with the result of the statement that ended it.
+func (c *Session) End(verb Verb, err error) {
+	if c.open != nil && err == nil {
+		if verb == Rollback {
+			err = errors.New("a local transaction was rolled back")
+		} else if c.aborted {
+			c.open.scope.Lose(errors.New("a local COMMIT stored nothing, because an SQL error before it was ignored"))
+		}
+	}
+	c.open.Finish(err)
+	c.open, c.aborted = nil, false
+}
+
+// IsSQLConflict reports whether err wraps a driver's error for a lock conflict or a deadlock.
+func IsSQLConflict(err error) bool {
+	var pg interface{ SQLState() string }
+	if errors.As(err, &pg) && (pg.SQLState() == "40001" || pg.SQLState() == "40P01") {
+		return true
+	}
+	number := mysqlNumber(err)
+	return number == 1213 || number == 1205
+}
+
+// mysqlNumber returns the number of the go-sql-driver/mysql error that err
+// wraps, or 0. That type has no accessor, and this module imports no driver.
+func mysqlNumber(err error) uint64 {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.Type().Name() == "MySQLError" {
+			if number := v.FieldByName("Number"); number.CanUint() {
+				return number.Uint()
+			}
+		}
+		if joined, ok := err.(interface{ Unwrap() []error }); ok {
+			for _, part := range joined.Unwrap() {
+				if number := mysqlNumber(part); number != 0 {
+					return number
+				}
+			}
+		}
+	}
+	return 0
+}

@@ -35,5 +35,11 @@ if [ "$(cat "$out/sources.done" 2>/dev/null)" != "$sources" ]; then
 	rm -rf "$out/sources.done" "$out/src" "$out/public"
 	cp -R src public index.html vite.config.ts tsconfig.json "$out/"
 	(cd "$out" && npm run --silent build)
+	# The console bundles these packages, and their licenses must go with it.
+	for package in $(node -p 'Object.keys(require("./package.json").dependencies).join(" ")'); do
+		printf '==== %s ====\n\n' "$package"
+		cat "$out/node_modules/$package/LICENSE"
+		echo
+	done >"$out/dist/licenses.txt"
 	printf '%s\n' "$sources" >"$out/sources.done"
 fi

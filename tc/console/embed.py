@@ -23,7 +23,7 @@ def found(dist):
     """[(path in the URL, content)], the page first."""
     files = []
     for folder, _, names in os.walk(dist):
-        for name in names:
+        for name in set(names) - {"licenses.txt"}:  # the packages install that one
             path = os.path.join(folder, name)
             with open(path, "rb") as f:
                 url = "/" + os.path.relpath(path, dist).replace(os.sep, "/")

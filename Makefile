@@ -31,7 +31,8 @@
 #                   each database, beside a twin without Treaty; SEED=2: others.
 #                   Before that, clang's analyzer over all that is linted,
 #                   the build of `make install` under tests and the demo,
-#                   the Debian packages in a chroot, programs of earlier releases,
+#                   the Debian packages in a chroot, the demo and the packages on Debian 13,
+#                   the chart on a real API server, programs of earlier releases,
 #                   COUNT worlds with a simulated coordinator,
 #                   messages into a real Kafka while all are killed,
 #                   the client packages, the whole polyglot demo,
@@ -127,11 +128,11 @@ install: deps
 	@[ -n "$(DESTDIR)" ] || ldconfig 2>/dev/null || true # so that libtreaty is found
 
 dist:
-	@$(if $(prebuilt),,scripts/setup console)
+	@$(if $(filter console,$(build)),scripts/setup console)
 	@scripts/dist
 
 deb:
-	@MYSQL_CLIENT=libmariadb scripts/setup build deb $(if $(prebuilt),,console)
+	@MYSQL_CLIENT=libmariadb scripts/setup $(build) deb
 	@scripts/deb
 
 image: deb

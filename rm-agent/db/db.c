@@ -1,3 +1,4 @@
+#include "rm-agent/db/alias.h"
 #include "rm-agent/db/driver.h"
 
 /* Our own SQL has few texts for each table; this bounds both sides' memory. */
@@ -118,9 +119,35 @@ static bool starts(const char *text, const char *with)
 	return strncmp(text, with, strlen(with)) == 0;
 }
 
+static db_alias_resolver *alias_resolver;
+static void *alias_ctx;
+
+void db_set_alias_resolver(db_alias_resolver *resolver, void *ctx)
+{
+	alias_resolver = resolver;
+	alias_ctx = ctx;
+}
+
+void db_set_begin_check(struct db *db,
+			bool (*is_current)(void *ctx, struct db *db), void *ctx)
+{
+	db->is_current = is_current;
+	db->current_ctx = ctx;
+}
+
+void db_expire_with(struct db *db, const _Atomic unsigned *epoch,
+		    unsigned value)
+{
+	db->epoch = epoch;
+	db->opened_epoch = value;
+}
+
 int db_open(struct db **out, const struct mem *mem, const char *dsn,
 	    struct db_error *error)
 {
+	if (alias_resolver && starts(dsn, DB_ALIAS_SCHEME))
+		return alias_resolver(alias_ctx, dsn + strlen(DB_ALIAS_SCHEME),
+				      out, mem, error);
 	if (starts(dsn, "postgresql://") || starts(dsn, "postgres://"))
 		return pg_open(out, mem, dsn, error);
 	if (starts(dsn, "mysql://") || starts(dsn, "mariadb://"))
@@ -189,6 +216,8 @@ bool db_commit_is_unclear(struct db *db)
 
 enum db_state db_state(struct db *db)
 {
+	if (db->expired || (db->epoch && *db->epoch != db->opened_epoch))
+		return DB_GONE;
 	return db->driver->state(db);
 }
 
@@ -202,7 +231,7 @@ bool db_autocommit(struct db *db)
 /* Whether the connection can take a statement now. */
 static int free_for(struct db *db, bool even_failed)
 {
-	enum db_state state = db->driver->state(db);
+	enum db_state state = db_state(db);
 
 	if (state == DB_GONE)
 		return driver_fail(db, E_CLOSED, DB_LOST, "", 0,
@@ -374,9 +403,11 @@ int db_identity(struct db *db, struct arena *arena, struct bytes *out)
 
 int db_begin(struct db *db)
 {
-	if (db->driver->state(db) == DB_IN_TX)
+	if (db_state(db) == DB_IN_TX)
 		return driver_fail(db, E_STATE, DB_OTHER, "", 0,
 				   "a transaction is open already");
+	if (db->is_current && !db->is_current(db->current_ctx, db))
+		db->expired = true;
 	switch (db_dialect(db)) {
 	case DIALECT_SQLITE:
 		return db_command(db, "BEGIN IMMEDIATE");
@@ -390,7 +421,7 @@ int db_begin(struct db *db)
 
 int db_commit(struct db *db)
 {
-	enum db_state state = db->driver->state(db);
+	enum db_state state = db_state(db);
 	int rc;
 
 	if (state == DB_GONE)
@@ -436,10 +467,10 @@ int db_commit_after(struct db *db, const struct db_stmt *stmts, size_t n,
 	bool ran = false;
 	int rc = OK;
 
-	if (db->driver->exec_all && db->driver->state(db) == DB_IN_TX)
+	if (db->driver->exec_all && db_state(db) == DB_IN_TX)
 		return commit_in_batch(db, stmts, n, arena, failed);
 	if (db->driver->commit_after && n == 1 && !db->stale &&
-	    db->driver->state(db) == DB_IN_TX) {
+	    db_state(db) == DB_IN_TX) {
 		rc = db->driver->commit_after(db, stmts, arena, failed, &ran);
 		if (ran)
 			return rc;
@@ -454,7 +485,7 @@ int db_commit_after(struct db *db, const struct db_stmt *stmts, size_t n,
 
 int db_rollback(struct db *db)
 {
-	enum db_state state = db->driver->state(db);
+	enum db_state state = db_state(db);
 	int rc;
 
 	if (state == DB_GONE || (state == DB_IDLE && db_autocommit(db)))

@@ -68,6 +68,12 @@ struct db {
 	struct kept kept;
 	struct charset charset; /* of the session's SQL and text */
 	struct db_error error;
+	/* See alias.h. */
+	bool (*is_current)(void *ctx, struct db *db);
+	void *current_ctx;
+	const _Atomic unsigned *epoch;
+	unsigned opened_epoch;
+	bool expired;
 };
 
 /* The parts all drivers begin with. E_NOMEM. */

@@ -22,9 +22,11 @@ static const struct proxy_setting settings[] = {
 	{ "", { "database", NULL, SET_WORDS, AT(database), 0, 0, false,
 	  "A database that takes part in global transactions, and the user for phase two:\n"
 	  "postgresql://USER@HOST:PORT/NAME or mysql://USER@HOST:PORT/NAME. Repeat it for\n"
-	  "several. Append ?password_file=PATH to give a database its own password." } },
+	  "several. Append ?password_file=PATH to give a database its own password.\n"
+	  "Of HOST:PORT,HOST:PORT the proxy uses the writable one." } },
 	{ "", { "password_file", NULL, SET_TEXT, AT(password_file), 0, 0, false,
-	  "File (mode 0600) with the password for each database URL that has none." } },
+	  "File (mode 0600) with the password for each database URL that has none.\n"
+	  "The proxy reads it for each new connection." } },
 	{ "no", { "require_xid", NULL, SET_YES_NO, AT(require_xid), 0, 0, false,
 	  "Refuse a write unless the connection has set an xid, or '' for none." } },
 	{ "0660", { "socket_mode", NULL, SET_TEXT, AT(socket_mode), 0, 0, false,
@@ -59,6 +61,8 @@ static const struct proxy_setting settings[] = {
 	  "The longest message of a client that the proxy holds in memory." } },
 	{ "30s", { "login_timeout", NULL, SET_TIME, AT(login_timeout_ms), 100, HOUR, false,
 	  "Time from accepting a connection to the end of its authentication." } },
+	{ "0s", { "stop_delay", NULL, SET_TIME, AT(stop_delay_ms), 0, HOUR, false,
+	  "How long the proxy goes on serving clients and phase two after SIGTERM." } },
 	{ "30s", { "stop_timeout", NULL, SET_TIME, AT(stop_timeout_ms), 0, HOUR, false,
 	  "How long a stop waits for open local transactions." } },
 
@@ -88,6 +92,11 @@ static const struct proxy_setting settings[] = {
 
 	{ "", { "metrics_listen", "Monitoring", SET_TEXT, AT(metrics_listen), 0, 0, false,
 	  "HOST:PORT for GET /metrics, /healthz and /readyz. They need no token." } },
+	{ "5s", { "database_check_interval", NULL, SET_TIME, AT(database_check_interval_ms), 0, HOUR, false,
+	  "How often the proxy logs in to each database, to check that phase two can and\n"
+	  "to notice a switchover. 0s: never." } },
+	{ "no", { "ready_needs_database", NULL, SET_YES_NO, AT(ready_needs_database), 0, 0, false,
+	  "Fail /readyz while that check fails." } },
 	{ "info", { "log_level", NULL, SET_LEVEL, AT(log_level), 0, 0, false,
 	  "debug, info, warn, error or off." } },
 
@@ -385,6 +394,8 @@ static const char *complete_config(struct proxy_config *c)
 		return "socket_mode must be octal, such as 0660";
 	if (!*c->tls_cert_file != !*c->tls_key_file)
 		return "tls_cert_file and tls_key_file must be given together";
+	if (c->ready_needs_database && c->database_check_interval_ms == 0)
+		return "ready_needs_database needs a database_check_interval";
 	if (c->require_tls && !*c->tls_cert_file)
 		return "require_tls needs tls_cert_file and tls_key_file";
 	return NULL;
@@ -414,6 +425,8 @@ int proxy_config_load(struct proxy_config *c, int argc, char **argv,
 
 void proxy_config_fini(struct proxy_config *c)
 {
+	if (c->in_use)
+		return;
 	arena_wipe(&c->arena);
 	arena_fini(&c->arena);
 }

@@ -25,6 +25,7 @@ enum proxy_action {
 /* Texts are never NULL; lists are words separated by blanks. */
 struct proxy_config {
 	struct arena arena;
+	bool in_use; /* by a thread that outlives the proxy: it is never freed */
 	enum proxy_action action;
 	char **command; /* ACTION_RUN: points into argv */
 
@@ -38,8 +39,10 @@ struct proxy_config {
 	const char *tls_cert_file, *tls_key_file;
 	bool require_tls;
 	uint64_t connections_max, message_max;
-	uint64_t login_timeout_ms, stop_timeout_ms;
+	uint64_t login_timeout_ms, stop_delay_ms, stop_timeout_ms;
 	const char *metrics_listen;
+	uint64_t database_check_interval_ms;
+	bool ready_needs_database;
 	uint64_t log_level;
 
 	struct treaty_at_options at; /* complete after proxy_config_load() */

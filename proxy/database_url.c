@@ -10,9 +10,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define PASSWORD_FILE "password_file="
+#define HOSTS_MAX 16
 
 static const char no_memory[] = "out of memory";
+static const char too_many_hosts[] = "it lists more than 16 hosts";
 
 const char *database_url_scheme(const char *url, enum dialect *dialect)
 {
@@ -53,6 +54,27 @@ static const char *format_text(struct arena *arena, const char *format, ...)
 	buf_vprintf(&text, format, args);
 	va_end(args);
 	return buf_error(&text) == OK ? buf_text(&text) : NULL;
+}
+
+/* ---- lists that are separated by commas ---- */
+
+static size_t count_items(const char *list)
+{
+	size_t n = list ? 1 : 0;
+
+	for (; list && *list != '\0'; list++)
+		n += *list == ',';
+	return n;
+}
+
+/* A list of one item has it at every index. */
+static struct bytes list_item(const char *list, size_t i)
+{
+	if (!list)
+		return BYTES("");
+	for (; i > 0 && strchr(list, ','); i--)
+		list = strchr(list, ',') + 1;
+	return (struct bytes){ (const uint8_t *)list, strcspn(list, ",") };
 }
 
 /* ---- PostgreSQL ---- */
@@ -103,15 +125,16 @@ static const char *pg_home_file(struct pg_url_options *o, const char *name)
 	return path && access(path, F_OK) == 0 ? path : NULL;
 }
 
-static const char *read_pg_tls(struct database_url *u, struct pg_url_options *o)
+static const char *read_pg_tls(struct database_url *u, struct upstream_host *h,
+			       struct pg_url_options *o)
 {
 	const char *mode = pg_url_option(o, "sslmode");
 	const char *root = pg_url_option(o, "sslrootcert");
 	bool system = is_text(root, "system");
 
-	if (u->server.socket || is_text(mode, "disable"))
+	if (h->socket || is_text(mode, "disable"))
 		return NULL;
-	u->server.tls_mode = UPSTREAM_TLS_REQUIRE;
+	h->tls_mode = UPSTREAM_TLS_REQUIRE;
 	if (!root)
 		root = pg_home_file(o, "root.crt");
 	/* With a root certificate libpq verifies the chain in every mode. */
@@ -119,7 +142,7 @@ static const char *read_pg_tls(struct database_url *u, struct pg_url_options *o)
 	if (system || is_text(mode, "verify-full"))
 		u->trust.verify = TLS_VERIFY_HOST;
 	else if (!mode || is_text(mode, "prefer") || is_text(mode, "allow"))
-		u->server.tls_mode = UPSTREAM_TLS_PREFER;
+		h->tls_mode = UPSTREAM_TLS_PREFER;
 	else if (!is_text(mode, "require") && !is_text(mode, "verify-ca"))
 		return "sslmode must be disable, allow, prefer, require, verify-ca or verify-full";
 	if (!root &&
@@ -137,6 +160,7 @@ static const char *read_pg_tls(struct database_url *u, struct pg_url_options *o)
 }
 
 static const char *read_pg_options(struct database_url *u,
+				   struct upstream_host *h,
 				   struct pg_url_options *o)
 {
 	const char *host = pg_url_option(o, "host");
@@ -151,34 +175,33 @@ static const char *read_pg_options(struct database_url *u,
 		host = address;
 	if (!host)
 		return "the host is missing; for a Unix socket append ?host=DIRECTORY";
-	if (strchr(host, ',') || (address && strchr(address, ',')))
-		return "it lists several hosts; give one, such as the address of the primary";
 	if ((end && *end != '\0') || number < 1 || number > UINT16_MAX)
 		return "the port is not a number from 1 to 65535";
-	u->server.port = (uint16_t)number;
-	u->server.host = host;
-	u->server.address = address ? address : host;
-	if (*u->server.address == '/') {
-		u->server.socket =
+	h->port = (uint16_t)number;
+	h->host = host;
+	h->address = address ? address : host;
+	if (*h->address == '/') {
+		h->socket =
 			format_text(o->arena, "%s/.s.PGSQL.%lu", host, number);
-		o->failed |= !u->server.socket;
+		o->failed |= !h->socket;
 	}
 	/* $PGPASSWORD must not hide password_file; libpq still uses it otherwise. */
 	u->password =
 		pg_url_option(&(struct pg_url_options){ .given = o->given,
 							.arena = o->arena },
 			      "password");
-	return read_pg_tls(u, o);
+	return read_pg_tls(u, h, o);
 }
 
-static const char *read_pg_url(struct database_url *u, struct arena *arena)
+static const char *read_pg_url(struct database_url *u, struct upstream_host *h,
+			       const char *dsn, struct arena *arena)
 {
-	struct pg_url_options o = { .given = PQconninfoParse(u->dsn, NULL),
+	struct pg_url_options o = { .given = PQconninfoParse(dsn, NULL),
 				    .defaults = PQconndefaults(),
 				    .arena = arena };
 	/* libpq's own message would quote the URL. */
 	const char *wrong =
-		o.given ? read_pg_options(u, &o)
+		o.given ? read_pg_options(u, h, &o)
 			: "libpq cannot read it; check its parameters and its %XX escapes";
 
 	PQconninfoFree(o.given);
@@ -186,14 +209,77 @@ static const char *read_pg_url(struct database_url *u, struct arena *arena)
 	return o.failed ? no_memory : wrong;
 }
 
+/* Makes a DSN for each host. In libpq, a later parameter overrides an earlier one. */
+static const char *split_pg_hosts(struct database_url *u, const char *url,
+				  struct arena *arena)
+{
+	struct pg_url_options o = { .given = PQconninfoParse(url, NULL),
+				    .defaults = PQconndefaults(),
+				    .arena = arena };
+	const char *hosts = pg_url_option(&o, "host");
+	const char *addresses = pg_url_option(&o, "hostaddr");
+	const char *ports = pg_url_option(&o, "port");
+	size_t n = count_items(addresses ? addresses : hosts);
+
+	PQconninfoFree(o.given);
+	PQconninfoFree(o.defaults);
+	if (n > HOSTS_MAX)
+		return too_many_hosts;
+	if ((hosts && count_items(hosts) != n) ||
+	    (count_items(ports) > 1 && count_items(ports) != n))
+		return "its lists of hosts, addresses and ports differ in length";
+	u->host_dsns[0] = url;
+	u->server.n_hosts = n > 1 ? n : 1;
+	for (size_t i = 0; n > 1 && i < n; i++) {
+		struct bytes port = list_item(ports, i);
+		struct buf dsn;
+
+		buf_init(&dsn, &arena->as_mem);
+		buf_printf(&dsn, "%s%chost=", url,
+			   strchr(url, '?') ? '&' : '?');
+		url_put_escaped(&dsn, list_item(hosts, i));
+		buf_put_text(&dsn, "&hostaddr=");
+		url_put_escaped(&dsn, list_item(addresses, i));
+		buf_put_text(&dsn, "&port=");
+		url_put_escaped(&dsn, port.len > 0 ? port : BYTES("5432"));
+		u->host_dsns[i] = buf_text(&dsn);
+		o.failed |= buf_error(&dsn) != OK;
+	}
+	return o.failed ? no_memory : NULL;
+}
+
 /* ---- MySQL ---- */
 
-static const char *read_mysql_url(struct database_url *u, struct arena *arena)
+/* Makes a DSN for each host. Their list starts at `hosts`, within the URL. */
+static const char *split_mysql_hosts(struct database_url *u, const char *url,
+				     const char *hosts, struct arena *arena)
+{
+	int len = (int)strcspn(hosts, "/?");
+	const char *list = format_text(arena, "%.*s", len, hosts);
+
+	u->server.n_hosts = count_items(list);
+	if (u->server.n_hosts > HOSTS_MAX)
+		return too_many_hosts;
+	for (size_t i = 0; i < u->server.n_hosts; i++) {
+		struct bytes host = list_item(list, i);
+
+		u->host_dsns[i] =
+			format_text(arena, "%.*s%.*s%s", (int)(hosts - url),
+				    url, (int)host.len, host.data, hosts + len);
+		if (!u->host_dsns[i])
+			return no_memory;
+	}
+	return list ? NULL : no_memory;
+}
+
+static const char *read_mysql_url(struct database_url *u,
+				  struct upstream_host *h, const char *dsn,
+				  struct arena *arena)
 {
 	const char *wrong = no_memory, *host, *versions;
 	struct mysql_url m;
 
-	if (mysql_url_parse(&m, arena, u->dsn, MYSQL_URL_AGENT, &wrong) != OK)
+	if (mysql_url_parse(&m, arena, dsn, MYSQL_URL_AGENT, &wrong) != OK)
 		return wrong;
 	u->user = m.user;
 	u->password = m.password;
@@ -203,16 +289,15 @@ static const char *read_mysql_url(struct database_url *u, struct arena *arena)
 	if (!host || is_text(host, "localhost")) {
 		if (!m.socket)
 			return "MySQL takes localhost to mean a Unix socket; write 127.0.0.1, or append ?socket=PATH";
-		u->server.socket = m.socket;
+		h->socket = m.socket;
 		host = "localhost";
 	}
-	u->server.host = u->server.address = host;
-	u->server.port = (uint16_t)(m.hosts[0].port ? m.hosts[0].port : 3306);
+	h->host = h->address = host;
+	h->port = (uint16_t)(m.hosts[0].port ? m.hosts[0].port : 3306);
 	if (m.tls[MYSQL_URL_PEER_FP] || m.tls[MYSQL_URL_PEER_FP_LIST] ||
 	    m.tls[MYSQL_URL_CRLPATH])
 		return "tls_peer_fp, tls_peer_fp_list and ssl_crlpath are not supported; use ssl_ca and ssl_crl";
-	u->server.tls_mode =
-		m.wants_tls ? UPSTREAM_TLS_REQUIRE : UPSTREAM_TLS_OFF;
+	h->tls_mode = m.wants_tls ? UPSTREAM_TLS_REQUIRE : UPSTREAM_TLS_OFF;
 	u->trust.ca_file = m.tls[MYSQL_URL_CA];
 	u->trust.ca_dir = m.tls[MYSQL_URL_CAPATH];
 	u->trust.crl_file = m.tls[MYSQL_URL_CRL];
@@ -245,14 +330,15 @@ static void percent_decode(char *text)
 	*to = '\0';
 }
 
-/* Removes password_file from the URL's query; *path is its value, if it is there. */
-static int cut_password_file(char *url, struct arena *arena, const char **path)
+/* Removes "NAME=" from the URL's query; *out is its value, if it is there. */
+static int cut_parameter(char *url, const char *prefix, struct arena *arena,
+			 const char **out)
 {
 	for (char *p = strchr(url, '?'); p; p = strchr(p + 1, '&')) {
-		size_t len = strcspn(p + 1, "&"), name = strlen(PASSWORD_FILE);
+		size_t len = strcspn(p + 1, "&"), name = strlen(prefix);
 		char *end = p + 1 + len, *value;
 
-		if (strncmp(p + 1, PASSWORD_FILE, name) != 0)
+		if (strncmp(p + 1, prefix, name) != 0)
 			continue;
 		value = arena_text(
 			arena,
@@ -260,7 +346,7 @@ static int cut_password_file(char *url, struct arena *arena, const char **path)
 		if (!value)
 			return E_NOMEM;
 		percent_decode(value);
-		*path = value;
+		*out = value;
 		if (*end == '&')
 			memmove(p + 1, end + 1, strlen(end));
 		else
@@ -270,35 +356,77 @@ static int cut_password_file(char *url, struct arena *arena, const char **path)
 	return OK;
 }
 
-/* Reads the password, and puts it into the DSN behind the user. */
-static int add_password(struct database_url *u, struct arena *arena,
-			const char *path, struct buf *why)
+static int read_password(const struct database_url *u, struct arena *arena,
+			 const char **out, struct buf *why)
 {
-	const char *rest = strstr(u->dsn, "://") + strlen("://");
-	const char *at = strchr(rest, '@');
-	struct buf password, dsn;
+	struct buf password;
 	int rc;
 
 	buf_init(&password, &arena->as_mem);
-	buf_init(&dsn, &arena->as_mem);
-	rc = secret_read_file(path, &password, why);
+	rc = secret_read_file(u->password_file, &password, why);
+	if (rc == OK)
+		*out = buf_text(&password);
+	return rc;
+}
+
+int database_url_dsn(const struct database_url *u, size_t host,
+		     struct arena *arena, const char **out, struct buf *why)
+{
+	const char *url = u->host_dsns[host], *password;
+	const char *rest = strstr(url, "://") + strlen("://");
+	const char *at = strchr(rest, '@');
+	struct buf dsn;
+	int rc;
+
+	if (!u->password_file) {
+		*out = url;
+		return OK;
+	}
+	rc = read_password(u, arena, &password, why);
 	if (rc != OK)
 		return rc;
+	buf_init(&dsn, &arena->as_mem);
 	buf_printf(&dsn, "%.*s:",
-		   (int)(rest - u->dsn) + (at ? (int)strcspn(rest, ":@") : 0),
-		   u->dsn);
-	url_put_escaped(&dsn, buf_bytes(&password));
+		   (int)(rest - url) + (at ? (int)strcspn(rest, ":@") : 0),
+		   url);
+	url_put_escaped(&dsn, bytes_of(password));
 	buf_printf(&dsn, "@%s", at ? at + 1 : rest);
-	u->password = buf_text(&password);
-	u->dsn = buf_text(&dsn);
-	return buf_error(&password) == OK ? buf_error(&dsn) : E_NOMEM;
+	*out = buf_text(&dsn);
+	return buf_error(&dsn);
 }
 
 /* ---- the whole ---- */
 
-static const char *read_url(struct database_url *u, struct arena *arena)
+static const char *read_host(struct database_url *u, size_t i,
+			     struct arena *arena)
 {
-	const char *rest = database_url_scheme(u->dsn, &u->server.dialect);
+	struct upstream_host *h = &u->server.hosts[i];
+	const char *wrong =
+		u->server.dialect == DIALECT_POSTGRES
+			? read_pg_url(u, h, u->host_dsns[i], arena)
+			: read_mysql_url(u, h, u->host_dsns[i], arena);
+
+	if (wrong)
+		return wrong;
+	if (!u->name || !*u->name)
+		return "the name of the database is missing";
+	h->name = h->socket;
+	if (!h->name)
+		h->name = format_text(
+			arena, strchr(h->address, ':') ? "[%s]:%u" : "%s:%u",
+			h->address, h->port);
+	if (!h->name)
+		return no_memory;
+	u->server.name =
+		i == 0 ? h->name
+		       : format_text(arena, "%s,%s", u->server.name, h->name);
+	return u->server.name ? NULL : no_memory;
+}
+
+static const char *read_url(struct database_url *u, const char *url,
+			    struct arena *arena)
+{
+	const char *rest = database_url_scheme(url, &u->server.dialect);
 	const char *at, *wrong;
 
 	if (!rest)
@@ -307,22 +435,17 @@ static const char *read_url(struct database_url *u, struct arena *arena)
 	at = strchr(rest, '@');
 	if (at && (strchr(at + 1, '@') || at > rest + strcspn(rest, "/?")))
 		return "write @, / and ? in a user, a password or a parameter as %40, %2F and %3F";
+	u->host_dsns = arena_array(arena, HOSTS_MAX, sizeof *u->host_dsns);
+	u->server.hosts =
+		arena_array(arena, HOSTS_MAX, sizeof *u->server.hosts);
+	if (!u->host_dsns || !u->server.hosts)
+		return no_memory;
 	wrong = u->server.dialect == DIALECT_POSTGRES
-			? read_pg_url(u, arena)
-			: read_mysql_url(u, arena);
-	if (wrong)
-		return wrong;
-	if (!u->name || !*u->name)
-		return "the name of the database is missing";
-	u->trust.host = u->server.host;
-	u->server.name =
-		u->server.socket
-			? u->server.socket
-			: format_text(arena,
-				      strchr(u->server.address, ':') ? "[%s]:%u"
-								     : "%s:%u",
-				      u->server.address, u->server.port);
-	return u->server.name ? NULL : no_memory;
+			? split_pg_hosts(u, url, arena)
+			: split_mysql_hosts(u, url, at ? at + 1 : rest, arena);
+	for (size_t i = 0; !wrong && i < u->server.n_hosts; i++)
+		wrong = read_host(u, i, arena);
+	return wrong;
 }
 
 int database_url_parse(struct database_url *out, struct arena *arena,
@@ -330,21 +453,27 @@ int database_url_parse(struct database_url *out, struct arena *arena,
 		       struct buf *why)
 {
 	char *dsn = arena_text(arena, bytes_of(url));
-	const char *own_file = NULL, *wrong;
+	const char *allow_replica = "0", *wrong;
 
-	if (!dsn || cut_password_file(dsn, arena, &own_file) != OK)
+	*out = (struct database_url){ 0 };
+	if (!dsn ||
+	    cut_parameter(dsn, "password_file=", arena, &out->password_file) !=
+		    OK ||
+	    cut_parameter(dsn, "allow_replica=", arena, &allow_replica) != OK)
 		return E_NOMEM;
-	*out = (struct database_url){ .dsn = dsn };
-	wrong = read_url(out, arena);
-	if (!wrong && own_file && out->password)
+	out->allow_replica = is_text(allow_replica, "1");
+	wrong = read_url(out, dsn, arena);
+	if (!wrong && out->password_file && out->password)
 		wrong = "it has both a password and a password_file";
+	if (!wrong && !out->allow_replica && !is_text(allow_replica, "0"))
+		wrong = "allow_replica must be 1 or 0";
 	if (wrong) {
 		buf_put_text(why, wrong);
 		return E_INVALID;
 	}
-	if (own_file)
-		return add_password(out, arena, own_file, why);
-	if (!out->password && *password_file)
-		return add_password(out, arena, password_file, why);
-	return OK;
+	if (!out->password_file && !out->password && *password_file)
+		out->password_file = password_file;
+	return out->password_file
+		       ? read_password(out, arena, &out->password, why)
+		       : OK;
 }

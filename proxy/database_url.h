@@ -3,19 +3,22 @@
 
 /*
  * Reads a `database` URL as libpq or Connector/C does, so that clients' sessions
- * reach the same server as phase two, with the same TLS verification. It adds one
- * parameter, password_file.
+ * reach the same server as phase two, with the same TLS verification. It adds the
+ * parameters password_file and allow_replica, and host lists for MySQL.
  */
 
 #include "proxy/upstream.h"
 #include "tls/link.h"
 
 struct database_url {
-	struct upstream server; /* without .tls */
-	struct tls_trust trust;
+	struct upstream server; /* without its hosts' .tls */
+	struct tls_trust trust; /* without .host */
 	const char *name;
-	const char *user, *password; /* NULL if not given */
-	const char *dsn;             /* for phase two, with the password */
+	const char *user, *password; /* at startup; NULL if not given */
+	const char *password_file;   /* or NULL */
+	const char **host_dsns;      /* without the password from that file */
+	bool allow_replica;
+	const char *dsn; /* for db_open(); see primary_init() */
 };
 
 /* The dialect of a URL's scheme, and the text behind "://". NULL if it is no
@@ -29,5 +32,11 @@ const char *database_url_scheme_name(enum dialect dialect);
 MUST_CHECK int database_url_parse(struct database_url *out, struct arena *arena,
 				  const char *url, const char *password_file,
 				  struct buf *why);
+
+/* The DSN of one host, with the password that the file has now. The caller wipes
+ * the arena. E_NOMEM; E_INVALID, E_IO with *why. */
+MUST_CHECK int database_url_dsn(const struct database_url *u, size_t host,
+				struct arena *arena, const char **out,
+				struct buf *why);
 
 #endif

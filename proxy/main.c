@@ -7,6 +7,7 @@
 #include "proxy/phase_two.h"
 #include "proxy/run/run.h"
 #include "proxy/signals.h"
+#include "rm-agent/clock.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -66,7 +67,7 @@ static void log_listeners(const struct proxy *p)
 				"the listener is reachable from other machines, and the database sees their connections as coming from the proxy",
 				LOG_S("listen", l->url));
 		if (l->dialect == DIALECT_POSTGRES && p->listener_tls &&
-		    l->upstream->tls)
+		    l->upstream->hosts[0].tls)
 			LOG_WARN(
 				"SCRAM channel binding fails with TLS on both sides unless the proxy has the server's own certificate; otherwise clients need channel_binding=disable",
 				LOG_S("listen", l->url));
@@ -75,25 +76,40 @@ static void log_listeners(const struct proxy *p)
 	}
 }
 
-static void serve_until_signal(struct proxy *p, int signals)
+/* Serves until SIGTERM or SIGINT, which it returns, or the deadline (0: none). */
+static unsigned serve_until(struct proxy *p, int signals, uint64_t deadline_ms)
 {
 	struct signalfd_siginfo info;
+
+	while (proxy_accept_until(p, signals, deadline_ms) == OK) {
+		if (!signals_read(signals, &info))
+			continue;
+		if (info.ssi_signo != SIGHUP)
+			return info.ssi_signo;
+		LOG_WARN(
+			"the proxy does not reload; restart it to apply changed settings",
+			LOG_S("signal", "SIGHUP"));
+	}
+	return 0;
+}
+
+static void serve_until_signal(struct proxy *p, int signals)
+{
+	uint64_t delay_ms = p->config->stop_delay_ms;
+	bool delays;
 	size_t cut;
 
 	log_listeners(p);
 	LOG_INFO("proxy ready", LOG_S("version", TREATY_VERSION));
 	(void)sd_notify(0, "READY=1");
-	for (;;) {
-		if (proxy_accept_until(p, signals, 0) != OK ||
-		    !signals_read(signals, &info))
-			continue;
-		if (info.ssi_signo != SIGHUP)
-			break;
-		LOG_WARN(
-			"the proxy does not reload; restart it to apply changed settings",
-			LOG_S("signal", "SIGHUP"));
-	}
+	delays = serve_until(p, signals, 0) == SIGTERM && delay_ms > 0;
 	(void)sd_notify(0, "STOPPING=1");
+	atomic_store(&p->stop_requested, true);
+	if (delays) {
+		LOG_INFO("proxy serves on for stop_delay",
+			 LOG_U("delay_ms", delay_ms));
+		(void)serve_until(p, signals, clock_ms() + delay_ms);
+	}
 	LOG_INFO("proxy stopping", LOG_U("connections", p->n_serving));
 	cut = proxy_stop(p, signals);
 	if (cut > 0)
@@ -117,6 +133,8 @@ static int run_daemon(struct proxy *p, struct buf *why)
 	if (phase_two_serve(p, why) != OK && phase_two_keep_trying(p) != OK)
 		return EXIT_FAILURE;
 	buf_clear(why);
+	if (health_start(p) != OK)
+		return EXIT_FAILURE;
 	exporter_init(&exporter);
 	exporter_show(&exporter,
 		      (struct exporter_source){ proxy_put_metrics,
@@ -173,7 +191,7 @@ static int run_action(struct proxy_config *c, struct buf *why)
 
 int main(int argc, char *argv[])
 {
-	struct proxy_config config;
+	static struct proxy_config config;
 	int status = EXIT_SUCCESS;
 	struct buf why, text;
 

@@ -65,9 +65,35 @@ static void put_gauge(struct buf *out, const char *name, uint64_t value,
 	metric_put(out, name, none, value, 1);
 }
 
+static bool is_served(const struct proxy_database *d)
+{
+	return atomic_load(&d->served);
+}
+
+static bool is_reachable(const struct proxy_database *d)
+{
+	return is_served(d) && !atomic_load(&d->health.unreachable);
+}
+
+static void put_database_gauge(struct buf *out, const struct proxy *p,
+			       const char *name,
+			       bool (*value)(const struct proxy_database *d),
+			       const char *help)
+{
+	metric_head(out, name, METRIC_GAUGE, help);
+	for (size_t i = 0; i < p->n_databases; i++) {
+		const struct proxy_database *d = &p->databases[i];
+		const struct metric_label labels[METRIC_LABELS] = {
+			{ "server", bytes_of(d->upstream->name) },
+			{ "database", bytes_of(d->url.name) },
+		};
+
+		metric_put(out, name, labels, value(d), 1);
+	}
+}
+
 void proxy_put_metrics(void *proxy, struct buf *out)
 {
-	static const char served[] = "treaty_proxy_database_served";
 	struct proxy_totals totals[ARRAY_LEN(dialects)];
 	struct proxy *p = proxy;
 
@@ -100,32 +126,32 @@ void proxy_put_metrics(void *proxy, struct buf *out)
 	put_gauge(out, "treaty_proxy_coordinator_connected",
 		  treaty_connected(p->agent),
 		  "1 if the proxy is connected to its coordinator.");
-	metric_head(out, served, METRIC_GAUGE,
-		    "1 once phase two has started for the database.");
-	for (size_t i = 0; i < p->n_databases; i++) {
-		struct proxy_database *d = &p->databases[i];
-		const struct metric_label labels[METRIC_LABELS] = {
-			{ "server", bytes_of(d->upstream->name) },
-			{ "database", bytes_of(d->url.name) },
-		};
-
-		metric_put(out, served, labels, atomic_load(&d->served), 1);
-	}
+	put_database_gauge(out, p, "treaty_proxy_database_served", is_served,
+			   "1 once phase two has started for the database.");
+	put_database_gauge(
+		out, p, "treaty_proxy_database_reachable", is_reachable,
+		"1 if phase two could log in to the database at the last check.");
 }
 
 void proxy_put_problems(void *proxy, struct buf *out)
 {
 	struct proxy *p = proxy;
 
-	if (atomic_load(&p->stopping))
+	if (atomic_load(&p->stop_requested))
 		buf_put_text(out, "stopping\n");
 	if (!treaty_connected(p->agent))
 		buf_put_text(out, "not connected to the coordinator\n");
-	for (size_t i = 0; i < p->n_databases; i++)
-		if (!atomic_load(&p->databases[i].served))
+	for (size_t i = 0; i < p->n_databases; i++) {
+		const struct proxy_database *d = &p->databases[i];
+
+		if (!is_served(d))
 			buf_printf(
 				out,
 				"phase two has not started for database %s at %s\n",
-				p->databases[i].url.name,
-				p->databases[i].upstream->name);
+				d->url.name, d->upstream->name);
+		else if (p->config->ready_needs_database && !is_reachable(d))
+			buf_printf(out,
+				   "phase two cannot reach database %s at %s\n",
+				   d->url.name, d->upstream->name);
+	}
 }

@@ -50,7 +50,7 @@ static void *retry_databases(void *proxy)
 			logged_ms = clock_ms();
 			LOG_ERROR("cannot start phase two; retrying",
 				  LOG_S("error", buf_text(&why)));
-			(void)treaty_report_problem(p->agent, buf_text(&why));
+			health_report(p, buf_text(&why));
 		}
 		buf_clear(&why);
 		if (poll_until(&stop, 1, clock_ms() + pause_ms) == OK)
@@ -59,7 +59,7 @@ static void *retry_databases(void *proxy)
 						       : RETRY_MAX_MS;
 	}
 	if (logged_ms != 0 && !atomic_load(&p->stopping))
-		(void)treaty_report_problem(p->agent, NULL);
+		health_report(p, NULL);
 	buf_fini(&why);
 	return NULL;
 }

@@ -30,8 +30,10 @@ static bool same_path(const char *a, const char *b)
 
 static bool same_tls(const struct database_url *a, const struct database_url *b)
 {
-	return a->server.tls_mode == b->server.tls_mode &&
-	       a->trust.verify == b->trust.verify &&
+	for (size_t i = 0; i < a->server.n_hosts && i < b->server.n_hosts; i++)
+		if (a->server.hosts[i].tls_mode != b->server.hosts[i].tls_mode)
+			return false;
+	return a->trust.verify == b->trust.verify &&
 	       a->trust.only_1_3 == b->trust.only_1_3 &&
 	       same_path(a->trust.ca_file, b->trust.ca_file) &&
 	       same_path(a->trust.ca_dir, b->trust.ca_dir) &&
@@ -43,6 +45,8 @@ static int attach_upstream(struct proxy *p, struct proxy_database *d,
 			   struct buf *why)
 {
 	struct upstream *u = &p->upstreams[p->n_upstreams];
+	struct tls_trust trust = d->url.trust;
+	int rc = OK;
 
 	for (const struct proxy_database *e = p->databases; e < d; e++) {
 		if (e->upstream->dialect != d->url.server.dialect ||
@@ -60,9 +64,13 @@ static int attach_upstream(struct proxy *p, struct proxy_database *d,
 	*u = d->url.server;
 	d->upstream = u;
 	p->n_upstreams++;
-	return u->tls_mode == UPSTREAM_TLS_OFF
-		       ? OK
-		       : tls_config_for_client(&u->tls, &d->url.trust, why);
+	for (size_t i = 0; i < u->n_hosts && rc == OK; i++) {
+		trust.host = u->hosts[i].host;
+		if (u->hosts[i].tls_mode != UPSTREAM_TLS_OFF)
+			rc = tls_config_for_client(&u->hosts[i].tls, &trust,
+						   why);
+	}
+	return rc;
 }
 
 static int read_databases(struct proxy *p, struct buf *why)
@@ -155,6 +163,7 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 	p->config = config;
 	p->connections_max = config->connections_max;
 	REQUIRE(pthread_mutex_init(&p->lock, NULL) == 0);
+	REQUIRE(pthread_mutex_init(&p->problem_lock, NULL) == 0);
 	list_init(&p->sessions);
 	list_init(&p->ended);
 	p->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -164,6 +173,8 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 		return E_IO;
 	}
 	rc = read_databases(p, why);
+	if (rc == OK)
+		rc = primary_init(p);
 	/* `treaty run` makes private listeners, and may share a daemon's file. */
 	if (rc == OK && config->action != ACTION_RUN)
 		rc = read_listeners(p, why);
@@ -182,16 +193,22 @@ void proxy_fini(struct proxy *p)
 {
 	begin_stop(p);
 	phase_two_join_retries(p);
+	health_join(p);
 	/* A rollback that is still running ends with the process and is repeated. */
-	if (treaty_close(p->agent) != TREATY_OK)
+	if (treaty_close(p->agent) != TREATY_OK) {
 		LOG_WARN(
 			"phase two is still running; the coordinator will repeat it",
 			LOG_S("error", treaty_last_error()));
+		p->config->in_use = true;
+		return;
+	}
 	for (size_t i = 0; i < p->n_upstreams; i++)
-		tls_config_free(p->upstreams[i].tls);
+		for (size_t h = 0; h < p->upstreams[i].n_hosts; h++)
+			tls_config_free(p->upstreams[i].hosts[h].tls);
 	tls_config_free(p->listener_tls);
 	(void)close(p->stop_fd);
 	(void)close(p->ended_fd);
+	(void)pthread_mutex_destroy(&p->problem_lock);
 	(void)pthread_mutex_destroy(&p->lock);
 }
 

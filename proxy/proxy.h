@@ -8,7 +8,9 @@
 
 #include "proxy/config.h"
 #include "proxy/database_url.h"
+#include "proxy/health.h"
 #include "proxy/listener.h"
+#include "proxy/primary.h"
 #include "proxy/session.h"
 
 #define PROXY_DATABASES_MAX 64
@@ -19,6 +21,7 @@ struct proxy_database {
 	struct database_url url;
 	const struct upstream *upstream;
 	atomic_bool served; /* phase two has started */
+	struct database_health health;
 };
 
 /* Of one protocol. */
@@ -42,6 +45,7 @@ struct proxy {
 	int stop_fd;            /* an eventfd, readable once .stopping is set */
 	int ended_fd;           /* an eventfd: see .ended and .heap_freed */
 
+	atomic_bool stop_requested; /* stop_delay has begun */
 	atomic_bool stopping;
 	atomic_bool heap_freed; /* an idle session has freed memory */
 
@@ -51,10 +55,14 @@ struct proxy {
 	pthread_t retry_thread; /* see phase_two.h */
 	bool has_retry_thread;
 
+	pthread_mutex_t problem_lock;
+	char problem[512]; /* of health_report() */
+
 	pthread_mutex_t lock; /* for the rest */
 	struct list sessions;
 	struct list ended; /* sessions whose threads are to be joined */
 	struct proxy_totals postgres, mysql;
+	struct primary_choice primaries[PROXY_DATABASES_MAX]; /* by upstream */
 };
 
 static inline struct proxy_totals *proxy_totals_of(struct proxy *p,

@@ -177,12 +177,13 @@ int session_connect(struct session *s, struct buf *why)
 	REQUIRE(s->server.fd < 0);
 	if (deadline_ms == 0)
 		deadline_ms = clock_ms() + p->config->login_timeout_ms;
-	rc = upstream_connect(s->upstream, deadline_ms, &fd, why);
+	rc = primary_connect(p, s->upstream, deadline_ms, &s->host, &fd, why);
 	(void)pthread_mutex_lock(&p->lock);
 	s->server_fd = fd;
 	proxy_totals_of(p, s->upstream->dialect)->connect_errors += rc != OK;
-	/* A stop has already woken the sessions that are logging in. */
-	if (rc == OK && !s->logged_in && session_stopping(s))
+	/* A stop or a change of primary has already woken the other sessions. */
+	if (rc == OK && ((!s->logged_in && session_stopping(s)) ||
+			 s->host != primary_host(p, s->upstream)))
 		(void)shutdown(fd, SHUT_RDWR);
 	(void)pthread_mutex_unlock(&p->lock);
 	s->server.fd = fd;

@@ -35,6 +35,7 @@ struct session {
 	struct xid_state xid;
 	struct at_gate *gate; /* see session_open_gate() */
 	const struct upstream *upstream;
+	const struct upstream_host *host; /* set by session_connect() */
 	bool client_is_unix;
 	/* For stream_start_tls() on the client; NULL: do not offer TLS. */
 	const struct tls_config *client_tls;

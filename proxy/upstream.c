@@ -45,8 +45,8 @@ static int connect_address(const struct sockaddr *address, socklen_t len,
 	return 0;
 }
 
-int upstream_connect(const struct upstream *u, uint64_t deadline_ms, int *fd,
-		     struct buf *why)
+int upstream_connect(const struct upstream_host *u, uint64_t deadline_ms,
+		     int *fd, struct buf *why)
 {
 	const char *reason = NULL;
 	struct sockaddr_un path;

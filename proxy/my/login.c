@@ -43,7 +43,7 @@ static bool client_is_secure(const struct session *s)
 
 static bool server_is_secure(const struct session *s)
 {
-	return stream_is_tls(&s->server) || s->upstream->socket;
+	return stream_is_tls(&s->server) || s->host->socket;
 }
 
 static void continue_to_server(struct myproxy *c, struct bytes message)
@@ -275,7 +275,7 @@ static int relay_greeting(struct myproxy *c, uint64_t *offered)
 		return fail_login(
 			c, ER_HANDSHAKE_ERROR, "",
 			"the database does not speak MySQL's protocol 4.1");
-	if (s->upstream->tls_mode == UPSTREAM_TLS_REQUIRE &&
+	if (s->host->tls_mode == UPSTREAM_TLS_REQUIRE &&
 	    !(c->greeting.capabilities & MYWIRE_SSL))
 		return fail_login(
 			c, ER_CONNECT_TO_FOREIGN_DATA_SOURCE, "",
@@ -324,8 +324,8 @@ static int forward_login(struct myproxy *c, const struct mywire_login *login,
 {
 	struct session *s = c->s;
 	const uint64_t server = c->greeting.capabilities;
-	const bool tls = s->upstream->tls_mode != UPSTREAM_TLS_OFF &&
-			 server & MYWIRE_SSL;
+	const bool tls =
+		s->host->tls_mode != UPSTREAM_TLS_OFF && server & MYWIRE_SSL;
 
 	/* Such a client would compress its first command, and wait for ever. */
 	if (login->capabilities & (MYWIRE_COMPRESS | MYWIRE_ZSTD))
@@ -342,7 +342,7 @@ static int forward_login(struct myproxy *c, const struct mywire_login *login,
 	if (tls) {
 		continue_to_server(c, (struct bytes){ c->request.data,
 						      MYWIRE_SSL_REQUEST });
-		if (stream_start_tls(&s->server, s->upstream->tls, why) != OK)
+		if (stream_start_tls(&s->server, s->host->tls, why) != OK)
 			return fail_login(c, ER_CONNECT_TO_FOREIGN_DATA_SOURCE,
 					  "HY000", buf_text(why));
 	}

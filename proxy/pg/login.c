@@ -15,16 +15,16 @@ static int start_server_tls(struct session *s, struct buf *why)
 	buf_put_u32(&s->server.out, PG_STARTUP_MIN);
 	buf_put_u32(&s->server.out, PG_CODE_SSL);
 	if (stream_need(&s->server, 1) != OK) {
-		buf_printf(why, "%s: %s", s->upstream->name, s->server.why);
+		buf_printf(why, "%s: %s", s->host->name, s->server.why);
 		return E_IO;
 	}
 	answer = stream_peek(&s->server).data[0];
 	stream_skip(&s->server, 1);
 	if (answer == 'S')
-		return stream_start_tls(&s->server, s->upstream->tls, why);
-	if (answer == 'N' && s->upstream->tls_mode == UPSTREAM_TLS_PREFER)
+		return stream_start_tls(&s->server, s->host->tls, why);
+	if (answer == 'N' && s->host->tls_mode == UPSTREAM_TLS_PREFER)
 		return OK;
-	buf_printf(why, "the server %s did not accept TLS", s->upstream->name);
+	buf_printf(why, "the server %s did not accept TLS", s->host->name);
 	return E_DENIED;
 }
 
@@ -32,7 +32,7 @@ static int connect_server(struct session *s, struct buf *why)
 {
 	int rc = session_connect(s, why);
 
-	if (rc != OK || s->upstream->tls_mode == UPSTREAM_TLS_OFF)
+	if (rc != OK || s->host->tls_mode == UPSTREAM_TLS_OFF)
 		return rc;
 	rc = start_server_tls(s, why);
 	if (rc != OK)

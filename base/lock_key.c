@@ -91,6 +91,20 @@ int lock_key_parse(struct bytes key, struct bytes *resource,
 	return rc;
 }
 
+void lock_key_put_whole(struct buf *out, struct bytes resource)
+{
+	lock_key_begin(out, resource, BYTES(""));
+	lock_key_null(out);
+}
+
+bool lock_key_is_whole(struct bytes key)
+{
+	struct bytes resource, table, values;
+
+	return lock_key_parse(key, &resource, &table, &values) == OK &&
+	       table.len == 0 && bytes_equal(values, BYTES("\xff\xff\xff\xff"));
+}
+
 bool lock_key_is_row(struct bytes key)
 {
 	struct bytes resource, names, values;

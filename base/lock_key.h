@@ -31,6 +31,11 @@ void lock_key_begin_constraint(struct buf *out, struct bytes resource,
 void lock_key_value(struct buf *out, struct bytes value);
 void lock_key_null(struct buf *out);
 
+/* The key that stands for all held keys of a resource. Only a lock check may name it,
+ * and only alone. Its table is empty, and its one value is NULL. */
+void lock_key_put_whole(struct buf *out, struct bytes resource);
+bool lock_key_is_whole(struct bytes key);
+
 /* The parts of a key, borrowed from it. E_INVALID if it is not a key. */
 MUST_CHECK int lock_key_parse(struct bytes key, struct bytes *resource,
 			      struct bytes *table, struct bytes *values);

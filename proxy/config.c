@@ -27,6 +27,9 @@ static const struct proxy_setting settings[] = {
 	{ "", { "password_file", NULL, SET_TEXT, AT(password_file), 0, 0, false,
 	  "File (mode 0600) with the password for each database URL that has none.\n"
 	  "The proxy reads it for each new connection." } },
+	{ "no", { "strict", NULL, SET_YES_NO, AT(strict), 0, 0, false,
+	  "Implies require_xid. Also refuse writes of code that was never bound, and make\n"
+	  "writes outside a global transaction wait for global locks." } },
 	{ "no", { "require_xid", NULL, SET_YES_NO, AT(require_xid), 0, 0, false,
 	  "Refuse a write unless the connection has set an xid, or '' for none." } },
 	{ "0660", { "socket_mode", NULL, SET_TEXT, AT(socket_mode), 0, 0, false,

@@ -35,6 +35,7 @@ struct proxy_config {
 		*coordinator_key_file;
 	uint32_t request_timeout_ms;
 	bool require_xid;
+	bool strict;
 	const char *socket_mode;
 	const char *tls_cert_file, *tls_key_file;
 	bool require_tls;

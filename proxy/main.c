@@ -20,7 +20,7 @@
 
 static const char usage[] =
 	"usage: treaty-proxy --listen URL --database URL --coordinator ADDRESS\n"
-	"                    --application NAME [--require-xid] [--SETTING VALUE]...\n"
+	"                    --application NAME [--strict] [--SETTING VALUE]...\n"
 	"       treaty-proxy --config FILE [--check-config]\n"
 	"\n"
 	"A proxy for PostgreSQL, MySQL and MariaDB. After SET treaty_xid = 'XID', a\n"
@@ -32,6 +32,8 @@ static const char usage[] =
 	"  --coordinator ADDRESS  treatyd, such as tcp://127.0.0.1:7090\n"
 	"  --application NAME     the proxy's name towards treatyd\n"
 	"  --require-xid          refuse writes unless the connection has set an xid or ''\n"
+	"  --strict               that, and refuse writes of unbound code; writes outside a\n"
+	"                         global transaction wait for global locks\n"
 	"  -c, --config FILE      read settings from a file; options override it\n"
 	"  --check-config         validate the settings and exit\n"
 	"  --print-config         print all settings with their defaults and exit\n"

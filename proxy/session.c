@@ -122,7 +122,7 @@ static void init_session(struct session *s, struct proxy *p,
 	s->message_max = c->message_max;
 	s->client_fd = fd;
 	s->server_fd = -1;
-	xid_state_init(&s->xid, c->require_xid, p->pinned_xid);
+	xid_state_init(&s->xid, c->require_xid || c->strict, p->pinned_xid);
 	stream_init(&s->client, fd, c->message_max + FRAMING);
 	/* Neither kind of server sends a message of more than 1 GiB. */
 	stream_init(&s->server, -1, GIB + FRAMING);
@@ -406,9 +406,13 @@ void session_close_gate(struct session *s)
 
 struct at_gate_scope session_scope(const struct session *s)
 {
-	return (struct at_gate_scope){ .xid = xid_state_current(&s->xid),
-				       .refuse_writes =
-					       !xid_state_may_write(&s->xid) };
+	const bool strict = s->proxy->config->strict;
+	struct at_gate_scope scope = { .xid = xid_state_current(&s->xid),
+				       .unbound = strict && s->xid.unbound };
+
+	scope.refuse_writes = scope.unbound || !xid_state_may_write(&s->xid);
+	scope.respect_locks = strict && !scope.xid && !scope.refuse_writes;
+	return scope;
 }
 
 int session_set_xid(struct session *s, const struct xid_command *command,

@@ -49,6 +49,10 @@ const char *agent_tx_xid(const struct treaty_tx *tx);
 /* For who needs the xid before that. Codes as treaty_begin(). */
 MUST_CHECK int agent_tx_begin(struct treaty_tx *tx);
 
+/* An object that stands for no transaction in lock checks. It is never bound, and
+ * treaty_release() frees it. NULL: out of memory. */
+struct treaty_tx *agent_tx_outside(struct treaty *t);
+
 /* A branch of this process was opened that must be ended before the commit:
  * treaty_commit() is refused until then, and for good if it voted no. By the
  * thread that the transaction is bound to. */

@@ -369,7 +369,13 @@ int agent_lock_wait(struct treaty *t, struct treaty_tx *tx,
 		*conflict = (struct agent_conflict){ 0 };
 	if (rc != OK)
 		return rc;
-	if (tx) {
+	if (t->agent->seata && msg_level(&m) == LEVEL_WHOLE) {
+		rc = agent_fail(E_VERSION,
+				"Seata's server cannot check a whole resource");
+	} else if (tx && tx->outside && wait_ms == 0 && !t->agent->seata) {
+		rc = ask_locks(t, &m, "check global locks", NULL, NULL, pause,
+			       conflict);
+	} else if (tx && !tx->outside) {
 		rc = tx_begin_now(tx);
 		m.xid = bytes_of(tx->xid);
 		if (rc == OK)

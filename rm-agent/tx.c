@@ -627,6 +627,17 @@ int treaty_status(struct treaty *t, const char *xid, int *status)
 
 /* ---- for the modes ---- */
 
+struct treaty_tx *agent_tx_outside(struct treaty *t)
+{
+	struct treaty_tx *tx = tx_new(t);
+
+	if (tx) {
+		tx->outside = true;
+		memcpy(tx->xid, "none", sizeof "none");
+	}
+	return tx;
+}
+
 int agent_tx_begin(struct treaty_tx *tx)
 {
 	int rc;

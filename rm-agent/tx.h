@@ -35,6 +35,7 @@ struct treaty_tx {
 	struct deferred *deferred; /* owned; NULL: it has an xid */
 	bool unnamed; /* TREATY_NOT_BEGUN was handed out: no commit any more */
 	bool began;   /* else joined */
+	bool outside; /* see agent_tx_outside() */
 	bool message; /* commit does not wait for its phase two */
 	enum tx_state state;
 	int status;

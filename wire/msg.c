@@ -1,6 +1,7 @@
 #include "wire/msg.h"
 
 #include "base/command.h"
+#include "base/lock_key.h"
 /* What a field is made of; one row of the table below, by its tag, is one field. */
 enum kind { KIND_NONE, KIND_U64, KIND_FLAG, KIND_BYTES, KIND_NUMBERS };
 
@@ -312,6 +313,10 @@ enum msg_level msg_level(const struct msg *m)
 		return LEVEL_SERVICES;
 	case MSG_CANCEL:
 		return LEVEL_CANCEL;
+	case MSG_LOCK_CHECK:
+		return m->n_list == 1 && lock_key_is_whole(m->list[0])
+			       ? LEVEL_WHOLE
+			       : LEVEL_FIRST;
 	case MSG_RESERVE:
 		return LEVEL_RESERVE;
 	case MSG_SAGA_SHOW:

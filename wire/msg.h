@@ -90,6 +90,7 @@ enum msg_level {
 	LEVEL_RESERVE = LEVEL_CANCEL,  /* MSG_RESERVE */
 	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
 	LEVEL_WORK = 7,
+	LEVEL_WHOLE = LEVEL_WORK, /* lock_key_put_whole() */
 	LEVEL_OURS = LEVEL_WORK,
 };
 

@@ -33,7 +33,7 @@ static int serve_unknown_command(struct myproxy *c, uint8_t command)
 	session_count(c->s, COUNT_REFUSED);
 	myproxy_error(
 		c, TREATY_MYSQL_ERRNO, "0A000",
-		"refused: the protocol command 0x%02x cannot be undone; end the local transaction, and SET treaty_xid = '' first",
+		"refused: the protocol command 0x%02x cannot be undone; end the local transaction, and SET treaty_xid = '' first, or bypass a strict proxy",
 		command);
 	myproxy_finish(c);
 	return c->broken;

@@ -150,7 +150,8 @@ static bool send_startup(struct pg_connection *c, struct bytes packet)
 		 xid_state_set(&s->xid, buf_bytes(&xid), false, &why) != OK)
 		pg_send_fatal(c, XID_SQLSTATE, buf_text(&why));
 	else if (found.replication &&
-		 (xid_state_current(&s->xid) || !xid_state_may_write(&s->xid)))
+		 (xid_state_current(&s->xid) || !xid_state_may_write(&s->xid) ||
+		  session_scope(s).respect_locks))
 		pg_send_fatal(
 			c, "0A000",
 			"refused: a replication connection cannot take part in a global transaction; connect it to the database directly");

@@ -327,7 +327,7 @@ static enum pg_step handle_function_call(struct pg_connection *c,
 		return pg_refuse_request(
 			c, m,
 			xid_state_current(&c->s->xid) ? "0A000" : XID_SQLSTATE,
-			"refused: a fast-path function call, as for large objects, cannot be undone; first SET treaty_xid = '' to run it outside any global transaction");
+			"refused: a fast-path function call, as for large objects, cannot be undone; first SET treaty_xid = '' to run it outside any global transaction, or bypass a strict proxy");
 	at_gate_passed_unknown(c->s->gate);
 	return forward_query(c, m, &(struct pg_effect){ 0 });
 }

@@ -150,6 +150,16 @@ static bool find_assignment(const struct xid_text *t, size_t *i, bool *first,
 	return false;
 }
 
+static bool is_marked_unbound(const struct xid_text *t, size_t value)
+{
+	const size_t end = token_at(t, value)->at + token_at(t, value)->len;
+	struct bytes rest = { t->text.data + end, t->text.len - end };
+
+	while (take_prefix(&rest, " "))
+		continue;
+	return take_prefix(&rest, "/* unbound */");
+}
+
 /* Reads "= 'value'" and the end of the text. Returns an error message or NULL. */
 static const char *read_value(const struct xid_text *t, size_t i,
 			      struct xid_command *out)
@@ -175,6 +185,7 @@ static const char *read_value(const struct xid_text *t, size_t i,
 	arena_fini(&arena);
 	if (rc != OK)
 		return rc == E_NOMEM ? "out of memory" : bad_form;
+	out->unbound = out->len == 0 && is_marked_unbound(t, i);
 	if (token_at(t, ++i)->kind == T_COMMA && mysql)
 		return not_alone;
 	while (token_at(t, i)->kind == T_SEMICOLON)
@@ -223,12 +234,16 @@ int xid_command_run(const struct xid_command *command, struct xid_state *state,
 		    struct buf *why)
 {
 	REQUIRE(command->kind != XID_COMMAND_NONE);
-	if (command->kind == XID_COMMAND_SET)
-		return xid_state_set(
+	if (command->kind == XID_COMMAND_SET) {
+		int rc = xid_state_set(
 			state,
 			(struct bytes){ (const uint8_t *)command->value,
 					command->len },
 			command->once, why);
+
+		state->unbound = rc == OK && command->unbound;
+		return rc;
+	}
 	xid_state_set_failed(state);
 	buf_put_text(why, command->error);
 	return E_INVALID;

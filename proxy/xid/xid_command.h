@@ -31,6 +31,9 @@ enum xid_command_kind {
 struct xid_command {
 	enum xid_command_kind kind;
 	bool once;
+	/* The comment "unbound" follows an empty value: a hook found that its caller is
+	 * neither in a transaction nor deliberately outside. */
+	bool unbound;
 	const char *error; /* XID_COMMAND_BAD: a static message */
 	size_t len;        /* of the value; XID_LEN_MAX + 1 if it is longer */
 	char value[XID_LEN_MAX + 1];

@@ -26,6 +26,7 @@ static void make_unsaid(struct xid_state *s)
 		return;
 	s->said = false;
 	s->once = false;
+	s->unbound = false;
 	s->xid[0] = '\0';
 }
 
@@ -70,6 +71,7 @@ int xid_state_set(struct xid_state *s, struct bytes value, bool once,
 	s->said = true;
 	s->strict = true;
 	s->once = once;
+	s->unbound = false;
 	copy_xid(s->xid, value);
 	return OK;
 }

@@ -23,10 +23,11 @@
 #define XID_SQLSTATE "25000"
 
 struct xid_state {
-	bool said;   /* .xid counts; "" is none */
-	bool once;   /* only until the local transaction ends */
-	bool strict; /* an unsaid connection may not write */
-	bool pinned; /* .xid never changes */
+	bool said;    /* .xid counts; "" is none */
+	bool once;    /* only until the local transaction ends */
+	bool strict;  /* an unsaid connection may not write */
+	bool pinned;  /* .xid never changes */
+	bool unbound; /* with .said: see xid_command.unbound */
 	char xid[XID_LEN_MAX + 1];
 };
 

@@ -32,6 +32,9 @@ struct treaty_at {
 	struct at_resource *resource;
 	/* NULL, unless it is a proxy's server session; see at_wrap_proxied(). */
 	const struct at_proxy *proxy;
+	/* Set by the gate for a statement that lock/outside.h must run; else NULL. */
+	struct treaty_tx *outside;
+	bool outside_has_read; /* with it: the open transaction has run a query */
 	bool database_changed; /* MySQL: since the resource was found */
 	/* MySQL: how often a PREPARE has bypassed the engine. */
 	uint64_t unseen_prepares;

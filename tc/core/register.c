@@ -587,7 +587,7 @@ static int look(struct core *c, const struct request *rq)
 	return rc;
 }
 
-int handle_lock_check(struct core *c, const struct request *rq)
+static int check_listed_keys(struct core *c, const struct request *rq)
 {
 	struct gtx *g;
 	const char *bad;
@@ -608,4 +608,55 @@ int handle_lock_check(struct core *c, const struct request *rq)
 			c, rq, g, E_LIMIT,
 			"application data longer than application_data_max");
 	return with_keys(c, g, rq);
+}
+
+/* One of the branch's keys in that resource; empty if it holds none. */
+static struct bytes held_key_in(const struct branch *b, struct bytes wanted)
+{
+	struct bytes resource, table, values;
+
+	for (size_t i = 0; b->locks && i < b->locks->n; i++)
+		if (lock_key_parse(b->locks->keys[i], &resource, &table,
+				   &values) == OK &&
+		    bytes_equal(resource, wanted))
+			return b->locks->keys[i];
+	return (struct bytes){ 0 };
+}
+
+/* A branch releases its keys together, so one key stands for all of them. */
+static int check_whole_resource(struct core *c, const struct request *rq)
+{
+	struct bytes *keys =
+		mem_array(c->mem, c->branches.count + 1, sizeof *keys);
+	struct request listed = *rq;
+	struct bytes resource, table, values;
+	size_t at = roll_above(&c->roll, 0);
+	struct gtx *g;
+	int rc;
+
+	if (!keys)
+		return E_NOMEM;
+	REQUIRE(lock_key_parse(rq->lock_keys[0], &resource, &table, &values) ==
+		OK);
+	listed.lock_keys = keys;
+	listed.n_lock_keys = listed.n_shared_keys = 0;
+	while ((g = roll_up(&c->roll, &at))) {
+		LIST_EACH(node, &g->branches) {
+			struct bytes key =
+				held_key_in(branch_at(node), resource);
+
+			if (key.len > 0)
+				keys[listed.n_lock_keys++] = key;
+		}
+	}
+	rc = check_listed_keys(c, &listed);
+	mem_free(c->mem, keys);
+	return rc;
+}
+
+int handle_lock_check(struct core *c, const struct request *rq)
+{
+	return rq->n_lock_keys == 1 && lock_key_is_whole(rq->lock_keys[0])
+		       ? check_whole_resource(c, rq)
+		       : check_listed_keys(c, rq);
 }

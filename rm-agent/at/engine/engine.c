@@ -5,6 +5,7 @@
 #include "rm-agent/at/engine/protect.h"
 #include "rm-agent/at/engine/several.h"
 #include "rm-agent/at/glance.h"
+#include "rm-agent/at/lock/outside.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 
@@ -683,6 +684,30 @@ static int refuse_untallied_calls(struct treaty_at *at,
 		"refused: this statement calls a stored function whose writes cannot be checked; assign its result to a variable in a separate SET");
 }
 
+static int dispatch_outside(struct treaty_at *at, struct at_run *run,
+			    const struct sql_script *script)
+{
+	const struct sql_statement *st = &script->statements[0];
+	enum outside_check check;
+	bool same;
+	int rc = outside_classify(at, st, &check);
+
+	if (rc == OK && check == OUTSIDE_BEFORE)
+		rc = outside_await_database(at);
+	if (rc == OK && check == OUTSIDE_ROWS && at->targets.unverified)
+		rc = verify_settings(at, &same);
+	if (rc != OK)
+		return rc;
+	if (check == OUTSIDE_NONE || check == OUTSIDE_BEFORE) {
+		at->local.wrote |= at->local.open && st->verdict == SQL_REFUSE;
+		return pass(at, run, script);
+	}
+	rc = outside_run(at, run, st, check);
+	if (check == OUTSIDE_DATABASE && changes_session(at, script, st))
+		notice_setting(at, script->text);
+	return rc;
+}
+
 static int dispatch(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
@@ -710,7 +735,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	} else if (rc == OK && at->local.audit.started &&
 		   audit_must_precede(script)) {
 		rc = audit_leave(at);
-		if (rc == OK && script->n_statements == 1 &&
+		if (rc == OK && script->n_statements == 1 && !at->outside &&
 		    !at_concerned(at)) {
 			at_passed_by(at, script->text);
 			return run_plain(at, run, "running the statement");
@@ -725,7 +750,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	if (script->n_statements > 1) {
 		if (run->several && (run->next || run->one_by_one))
 			return several_run(at, run, script);
-		if (!tx || all_read(script))
+		if (!at->outside && (!tx || all_read(script)))
 			return pass_all(at, run, script);
 		if (run->several)
 			return several_run(at, run, script);
@@ -737,6 +762,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		return transaction_control(at, run, st);
 	if (prepares(at, st))
 		return prepare(at, run, script, st);
+	if (at->outside)
+		return dispatch_outside(at, run, script);
 	if (st->verdict == SQL_PASS)
 		return pass(at, run, script);
 	if (st->verdict == SQL_REFUSE && !tx)

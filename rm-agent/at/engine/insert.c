@@ -176,7 +176,7 @@ static int run_returning(struct work *w, const struct insert *in)
 {
 	int rc;
 
-	w->run->repeats = may_repeat(w, in);
+	w->run->repeats = !w->at->outside && may_repeat(w, in);
 	rc = returning_run(w, &w->after);
 	w->run->repeats = false;
 	return rc == OK ? note_insert_id(w, in) : rc;

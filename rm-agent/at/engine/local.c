@@ -21,23 +21,31 @@ void local_unset(struct treaty_at *at)
 	at->local.set = at->local.unsettled = false;
 }
 
-void local_reset(struct treaty_at *at)
+void local_drop_images(struct treaty_at *at)
 {
 	struct local *l = &at->local;
 
-	local_unset(at);
 	audit_reset(at);
-	l->open = l->images = l->wrote = false;
-	l->begin_due = l->implicit = l->saved_outside = false;
-	l->synced = l->unfinished = l->by_savepoint = false;
-	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
+	l->images = false;
 	l->serial = 0;
-	l->n_saves = 0;
 	l->home = (struct bytes){ 0 }; /* both in the arena */
 	l->values = NULL;
 	l->n_values = l->cap_values = 0;
 	l->rows = l->n_counted = 0;
 	arena_reset(&l->arena);
+}
+
+void local_reset(struct treaty_at *at)
+{
+	struct local *l = &at->local;
+
+	local_unset(at);
+	local_drop_images(at);
+	l->open = l->wrote = false;
+	l->begin_due = l->implicit = l->saved_outside = false;
+	l->synced = l->unfinished = l->by_savepoint = false;
+	l->failed = l->stand_in = l->commit_refused = l->sealed = false;
+	l->n_saves = 0;
 }
 
 void local_abandon(struct treaty_at *at)
@@ -119,7 +127,7 @@ int local_enter(struct treaty_at *at, struct treaty_tx *tx)
 			       "the open local transaction belongs to another "
 			       "global transaction than %s; end it first",
 			       xid);
-	if (l->open && l->wrote)
+	if (l->open && l->wrote && !at->outside)
 		return at_fail(at, E_STATE,
 			       "the open local transaction has written rows "
 			       "before %s was bound to this thread, these "

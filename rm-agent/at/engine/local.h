@@ -123,6 +123,8 @@ void local_fail_on_server(struct treaty_at *at);
 void local_expect_rollback(struct treaty_at *at);
 /* A sealed one is rolled back after all: its branch does nothing. */
 void local_unseal(struct treaty_at *at);
+/* Forget the images, although the transaction may go on. */
+void local_drop_images(struct treaty_at *at);
 /* Forget images and keys; the database's transaction is over. */
 void local_reset(struct treaty_at *at);
 /* Its settings and table locks may not hold any more. */

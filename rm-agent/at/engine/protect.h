@@ -28,5 +28,8 @@ MUST_CHECK int protect_write(struct work *w);
 /* The same for a SELECT … FOR UPDATE or SHARE, and for a write outside of a
  * global transaction that respects the locks of others. */
 MUST_CHECK int protect_read(struct work *w);
+/* One attempt: runs the write and adds its images to the record. E_AGAIN: take it back
+ * and repeat it. */
+MUST_CHECK int protect_try_write(struct work *w);
 
 #endif

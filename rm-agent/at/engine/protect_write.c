@@ -98,7 +98,7 @@ static int write_one(struct work *w)
 	return values_note(w, w->n_items);
 }
 
-static int try_write(struct work *w)
+int protect_try_write(struct work *w)
 {
 	int rc = local_enter(w->at, w->tx);
 	const size_t first_item = w->at->local.record.n_items;
@@ -170,7 +170,7 @@ static int write_in_tx(struct work *w)
 		return at_fail_db(at, db_error(at->db)->err,
 				  "setting a savepoint");
 	do {
-		rc = try_write(w);
+		rc = protect_try_write(w);
 	} while (rc == E_AGAIN && !w->ran);
 	if (rc != OK && w->ran && !w->failed)
 		rc = take_back(w, rc, confined);
@@ -307,7 +307,7 @@ static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 
 	if (rc != OK)
 		return rc;
-	rc = try_write(w);
+	rc = protect_try_write(w);
 	if (rc != OK) {
 		local_abandon(w->at);
 		return rc;

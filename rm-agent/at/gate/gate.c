@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/gate/passed.h"
 #include "rm-agent/at/glance.h"
+#include "rm-agent/at/lock/outside.h"
 #include "rm-agent/at/shape/shape.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/db/driver.h"
@@ -22,6 +23,7 @@ struct at_gate {
 	struct at_proxy proxy;
 	struct treaty_at *at; /* NULL until a text must be judged */
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
+	struct treaty_tx *outside; /* for treaty_at.outside */
 	struct passed passed;
 	bool implicit; /* at_gate_implicit(), until the engine knows */
 	/* The last ticket before the running statement. */
@@ -55,6 +57,11 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 
 	if (!g)
 		return E_NOMEM;
+	g->outside = agent_tx_outside(t);
+	if (!g->outside) {
+		mem_free(&mem_heap, g);
+		return E_NOMEM;
+	}
 	g->t = t;
 	g->options = options;
 	g->session = *session;
@@ -72,6 +79,7 @@ void at_gate_free(struct at_gate *g)
 		return;
 	treaty_at_unwrap(g->at);
 	(void)treaty_release(g->tx);
+	(void)treaty_release(g->outside);
 	buf_fini(&g->message);
 	buf_fini(&g->read_check);
 	passed_fini(&g->passed);
@@ -285,7 +293,8 @@ bool at_gate_judges(struct at_gate *g, struct at_gate_scope scope)
 	if (has_xid(scope))
 		return true;
 	unbind_xid(g);
-	return scope.refuse_writes || engine_is_needed(g);
+	return scope.refuse_writes || scope.respect_locks ||
+	       engine_is_needed(g);
 }
 
 static int check_calls(struct treaty_at *at, const struct sql_script *script)
@@ -312,7 +321,8 @@ static bool may_write(const struct sql_script *script, size_t i)
 	       !glance_starts(sql_text(script, st->span), kill);
 }
 
-static int check_no_write(struct at_gate *g, const struct sql_script *script)
+static int check_no_write(struct at_gate *g, struct at_gate_scope scope,
+			  const struct sql_script *script)
 {
 	int rc = OK;
 
@@ -326,6 +336,10 @@ static int check_no_write(struct at_gate *g, const struct sql_script *script)
 		rc = check_calls(g->at, script);
 	if (rc != E_UNSUPPORTED)
 		return rc;
+	if (scope.unbound)
+		return at_fail(
+			g->at, E_STATE,
+			"refused: the statement may write, and its code is not bound to a global transaction or to none; run it in a block or behind Treaty's middleware, carry the binding into threads and callbacks with bind() (Go: pass the context), or mark it with outside() (Go: treaty.Outside). For a job or migration, set TREATY_OUTSIDE=yes");
 	return at_fail(
 		g->at, E_STATE,
 		"refused: the statement may write, and this connection has not said in which global transaction; first SET treaty_xid or treaty_xid_once, to '' for none");
@@ -389,6 +403,38 @@ static bool note_read(struct at_gate *g, const struct sql_script *script)
 	return false;
 }
 
+/* Only texts whose rows must be checked go through the engine. */
+static int route_outside(struct at_gate *g, const struct sql_script *script,
+			 struct bytes sql, enum at_route *route)
+{
+	struct treaty_at *at = g->at;
+	bool checked = engine_is_needed(g), waits = false;
+	int rc = OK;
+
+	at->outside = g->outside;
+	at->outside_has_read = g->passed.queries.len > 0;
+	checked |= db_state(at->db) == DB_FAILED;
+	for (size_t i = 0; !checked && i < script->n_statements; i++) {
+		const struct sql_statement *st = &script->statements[i];
+		enum outside_check check;
+
+		rc = outside_classify(at, st, &check);
+		if (rc != OK)
+			return rc;
+		waits |= check == OUTSIDE_BEFORE;
+		checked = check == OUTSIDE_ROWS || check == OUTSIDE_DATABASE;
+		if (checked && st->kind == SQL_SELECT_LOCK && at->local.open)
+			passed_text(&g->passed, sql);
+	}
+	if (checked)
+		return OK;
+	if (waits)
+		rc = outside_await_database(at);
+	if (rc == OK)
+		*route = pass_unjudged(g, sql);
+	return rc;
+}
+
 static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 			struct bytes sql, enum at_route *route)
 {
@@ -406,10 +452,12 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	if (rc == OK && !has_xid(scope) && audit_must_precede(script))
 		rc = audit_leave(at);
 	if (rc == OK && !has_xid(scope) && scope.refuse_writes)
-		rc = check_no_write(g, script);
+		rc = check_no_write(g, scope, script);
 	if (rc != OK)
 		return rc;
 	*route = AT_ROUTE_ENGINE;
+	if (scope.respect_locks)
+		return route_outside(g, script, sql, route);
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
 		rc = check_calls(at, script);
@@ -433,6 +481,7 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 	if (!g->at && wrap_session(g) != OK)
 		return AT_ROUTE_REFUSE;
 	catch_up(g);
+	g->at->outside = NULL;
 	arena_reset(&g->at->call_arena);
 	if (choose_route(g, scope, sql, &route) != OK) {
 		db_abort(g->at->db);
@@ -468,6 +517,8 @@ bool at_gate_passes(struct at_gate *g, struct at_gate_scope scope,
 			 at_lets_pass(at, script) && !note_read(g, script);
 	else if (passes)
 		passes = !engine_is_needed(g) && !may_write(script, 0) &&
+			 !(scope.respect_locks &&
+			   script->statements[0].kind == SQL_SELECT_LOCK) &&
 			 pass_unjudged(g, sql) == AT_ROUTE_PASS;
 	at->first_look = !passes && !again;
 	return passes;

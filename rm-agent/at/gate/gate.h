@@ -57,6 +57,8 @@ MUST_CHECK int at_gate_check_xid(struct at_gate *g, const char *xid);
 struct at_gate_scope {
 	const char *xid;    /* NULL or "": none */
 	bool refuse_writes; /* without an xid: the client had to set one */
+	bool unbound;       /* with that: its hook found no binding */
+	bool respect_locks; /* without either: see lock/outside.h */
 };
 
 enum at_route {

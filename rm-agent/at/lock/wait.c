@@ -265,6 +265,7 @@ int at_wait_for_keys(struct at_wait *w, uint64_t max_ms, uint64_t back_off_ms,
 		rc = ask_coordinator(w, quiet_ms, NULL, conflict);
 	if (rc == E_TIMEOUT && conflict->holder[0] && max_ms > quiet_ms)
 		rc = ask_coordinator(w, max_ms - quiet_ms, &pause, conflict);
+	w->granted = rc == OK;
 	if (rc == E_CONFLICT && !w->interrupted)
 		rc = back_off(w, least(back_off_ms, max_ms));
 	if (rc == OK)

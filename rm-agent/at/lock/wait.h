@@ -28,6 +28,7 @@ struct at_wait {
 	/* The session ended the wait, or its connection failed. The statement
 	 * alone has failed, as it would have on the server. */
 	bool interrupted;
+	bool granted; /* the last wait saw the keys free, and did not just back off */
 
 	uint64_t since_ms; /* when the present wait began */
 	bool knows_timeouts;

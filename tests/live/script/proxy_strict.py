@@ -1,0 +1,201 @@
+#!/usr/bin/env python3
+"""treaty-proxy --strict, and commits that meet an open local transaction.
+
+usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY
+"""
+import signal
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+from cli_world import check, until  # noqa: E402
+from proxy_world import ProxyWorld, client_command  # noqa: E402
+
+w = ProxyWorld(*sys.argv[1:5])
+OUTSIDE = "SET treaty_xid = '';\n"
+DEBIT = "UPDATE account SET balance = balance - 30 WHERE id = 1;"
+TOP_UP = "UPDATE account SET balance = balance + 50 WHERE id = 1;"
+SCHEMA = """
+CREATE TABLE account (id int PRIMARY KEY, balance int, name varchar(20) UNIQUE);
+CREATE TABLE card (id int PRIMARY KEY, account int, n int,
+                   FOREIGN KEY (account) REFERENCES account (id) ON DELETE CASCADE);
+CREATE TABLE deposit (id int PRIMARY KEY);
+CREATE TABLE keyless (n int);
+CREATE VIEW accounts AS SELECT * FROM account;
+"""
+ROUTINES = {
+    "postgresql": f"""
+CREATE PROCEDURE top_up() LANGUAGE sql AS $$ {TOP_UP} $$;
+CREATE FUNCTION topped() RETURNS int LANGUAGE sql AS $$ {TOP_UP} SELECT 1 $$;
+CREATE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {TOP_UP} RETURN NEW; END $$;
+CREATE TRIGGER fire AFTER INSERT ON deposit FOR EACH ROW EXECUTE FUNCTION fire();
+CREATE PROCEDURE late() LANGUAGE sql AS $$ UPDATE card SET n = 7; {TOP_UP} $$;
+""",
+    "mysql": f"""
+CREATE PROCEDURE top_up() {TOP_UP}
+CREATE TRIGGER fire AFTER INSERT ON deposit FOR EACH ROW {TOP_UP}
+DELIMITER //
+CREATE FUNCTION topped() RETURNS int DETERMINISTIC MODIFIES SQL DATA BEGIN {TOP_UP} RETURN 1; END//
+CREATE PROCEDURE late() BEGIN UPDATE card SET n = 7; {TOP_UP} END//
+CREATE PROCEDURE commits() BEGIN {TOP_UP} COMMIT; SELECT 1; SELECT 2; END//
+"""}
+
+
+class Client:
+    """A connection that stays open between statements."""
+
+    def __init__(self, dsn: str) -> None:
+        comments = ["--comments"] if dsn.startswith("mysql") else []
+        self.process = subprocess.Popen(client_command(dsn) + comments, stdin=subprocess.PIPE, text=True,
+                                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    def send(self, text: str) -> "Client":
+        print(text, file=self.process.stdin, flush=True)
+        return self
+
+    def run(self, text: str) -> "Client":
+        self.send(text + " SELECT 'done';")
+        assert self.process.stdout
+        line = self.process.stdout.readline()
+        check(text, line == "done\n", line)
+        return self
+
+    def close(self) -> str:
+        return self.process.communicate(timeout=90)[0]
+
+
+def reset(kind: str) -> None:
+    w.sql(w.dsn[kind], "DELETE FROM account; DELETE FROM deposit;"
+          "INSERT INTO account VALUES (1, 100, 'a'), (2, 100, 'b'); INSERT INTO card VALUES (1, 2, 0)")
+
+
+def balance_is(kind: str, expected: int, what: str) -> None:
+    got = w.sql(w.dsn[kind], "SELECT balance FROM account WHERE id = 1")
+    check(f"{kind}: {what}", got == str(expected), got)
+
+
+def holding(kind: str, text: str) -> str:
+    xid = w.begin()
+    w.sql(strict.dsn[kind], f"SET treaty_xid = '{xid}'; {text}")
+    return xid
+
+
+def refused(dsn: str, text: str, *words: str) -> None:
+    said = Client(dsn).send(text).close()
+    check(f"{dsn} refuses {text}", all(word in said for word in words), said)
+
+
+def migrations_pass(kind: str) -> None:
+    dsn = strict.dsn[kind]
+    w.sql(dsn, OUTSIDE + SCHEMA + ROUTINES[kind])
+    got = w.sql(dsn, OUTSIDE + """
+        BEGIN; CREATE TABLE m (id int PRIMARY KEY); INSERT INTO m VALUES (1), (2);
+        ALTER TABLE m ADD n int; UPDATE m SET n = id; UPDATE m SET id = id + 10; COMMIT;
+        BEGIN; UPDATE m SET n = n + 1; SAVEPOINT s; DELETE FROM m; ROLLBACK TO SAVEPOINT s; COMMIT;
+        BEGIN; DELETE FROM m; ROLLBACK;
+        INSERT INTO keyless VALUES (1); UPDATE keyless SET n = 100;
+        SELECT sum(id + m.n + keyless.n) FROM m, keyless; TRUNCATE m;""")
+    check("a migration's rows", got == "228", got)
+    values = ", ".join(f"({i}, 0)" for i in range(20))
+    got = w.sql(hasty.dsn[kind], OUTSIDE + f"INSERT INTO m VALUES {values}; UPDATE m SET n = 2; SELECT sum(n) FROM m")
+    check("more rows than rows_max", got == "40", got)
+    reset(kind)
+    if kind == "postgresql":
+        got = w.sql(dsn, OUTSIDE + "CREATE INDEX CONCURRENTLY ON m (n); VACUUM m; COPY m FROM STDIN;\n50\t1\n\\.\n"
+                    "SELECT sum(n) FROM m")
+        check("COPY", got == "41", got)
+    else:
+        got = w.sql(dsn, OUTSIDE + "CALL commits(); SELECT 3")
+        check("a procedure's results", got == "1\n2\n3", got)
+        balance_is(kind, 150, "a procedure that commits")
+        refused(dsn, OUTSIDE + "LOCK TABLES m WRITE;", "0A000")
+
+
+def unbound_code_cannot_write(kind: str) -> None:
+    reset(kind)
+    refused(strict.dsn[kind], TOP_UP, "25000")
+    for name in ("treaty_xid", "treaty_xid_once"):
+        unbound = f"SET {name} = '' /* unbound */;\n"
+        refused(strict.dsn[kind], unbound + TOP_UP, "25000", "TREATY_OUTSIDE")
+        Client(strict.dsn[kind]).run(unbound).run(OUTSIDE + TOP_UP).close()
+        Client(plain.dsn[kind]).run(unbound + TOP_UP).close()
+    balance_is(kind, 300, "only unbound writes are refused, and only with --strict")
+
+
+def outside_writes_leave_rollbacks_clean(kind: str) -> None:
+    reset(kind)
+    w.sql(w.dsn[kind], "INSERT INTO account VALUES (3, 0, 'c'), (4, 0, 'd')")
+    everything = "SELECT * FROM account ORDER BY id; SELECT * FROM card; SELECT * FROM deposit"
+    before = w.sql(w.dsn[kind], everything)
+    xid = holding(kind, DEBIT + "UPDATE card SET n = 1; DELETE FROM account WHERE id = 3;"
+                  "INSERT INTO account VALUES (5, 0, 'e')")
+    free = "UPDATE account SET balance = balance + 1 WHERE id = 4;"
+    texts = [TOP_UP, f"BEGIN; {free} {TOP_UP} COMMIT;", "DELETE FROM account WHERE id = 2;",
+             "INSERT INTO account VALUES (3, 0, 'x');", "INSERT INTO account VALUES (9, 0, 'c');",
+             "UPDATE account SET name = 'c' WHERE id = 4;", "INSERT INTO card VALUES (9, 5, 0);",
+             "UPDATE account SET id = id + 10 WHERE id = 1;", "UPDATE accounts SET balance = 0;",
+             "CALL top_up();", "SELECT topped();", "INSERT INTO deposit VALUES (1);", "TRUNCATE card;",
+             "SELECT * FROM account WHERE id = 1 FOR UPDATE;"]
+    if kind == "postgresql":
+        texts += [f"WITH x AS ({TOP_UP[:-1]} RETURNING id) SELECT * FROM x;", f"{free[:-1]}\\; {TOP_UP}",
+                  f"PREPARE p AS {TOP_UP} EXECUTE p;", f"DO $$ BEGIN {TOP_UP} END $$;", "EXPLAIN ANALYZE " + TOP_UP]
+        skips = "INSERT INTO account VALUES (4, 0, 'd') ON CONFLICT DO NOTHING;"
+    else:
+        texts += ["UPDATE account, card SET balance = 0, n = 5;", f"PREPARE p FROM '{TOP_UP[:-1]}'; EXECUTE p;",
+                  f"SET autocommit = 0; {TOP_UP} COMMIT;", "SET @x = topped();"]
+        skips = "INSERT IGNORE INTO account VALUES (4, 0, 'd');"
+    for text in texts:
+        refused(hasty.dsn[kind], OUTSIDE + text, "40001", xid)
+    w.sql(hasty.dsn[kind], OUTSIDE + f"BEGIN; {skips} {free} COMMIT; UPDATE account SET balance = balance - 1 WHERE id = 4")
+    w.finish(xid, "rollback")
+    check("the rollback restores every row", w.sql(w.dsn[kind], everything) == before)
+
+
+def lock_waits() -> int:
+    return len(w.tc.api("waits")["edges"])
+
+
+def outside_writes_wait(kind: str) -> None:
+    for text in (TOP_UP, f"BEGIN; {TOP_UP} COMMIT;", "CALL top_up();"):
+        for decision, expected in (("rollback", 150), ("commit", 120)):
+            reset(kind)
+            xid = holding(kind, DEBIT)
+            client = Client(strict.dsn[kind]).send(OUTSIDE + text)
+            until(text + " waits", lock_waits)
+            w.finish(xid, decision)
+            client.run("").close()
+            balance_is(kind, expected, f"{text} after a {decision}")
+
+
+def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
+    reset(kind)
+    blocker = Client(w.dsn[kind]).run("BEGIN; UPDATE card SET n = 1;")
+    caller = Client(hasty.dsn[kind]).send(OUTSIDE + "CALL late();")
+    blocked = ("SELECT 1 FROM pg_locks WHERE NOT granted" if kind == "postgresql" else
+               "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE card%'")
+    until("the procedure runs", lambda: w.sql(w.dsn[kind], blocked))
+    xid = holding(kind, DEBIT)
+    blocker.close()
+    said = caller.close()
+    check("the procedure conflicts", "40001" in said, said)
+    w.finish(xid, "rollback")
+    balance_is(kind, 100, "the procedure is rolled back")
+
+
+strict = w.proxy("--strict", "--lock-wait=10min")
+hasty = w.proxy("--strict", "--lock-wait=20ms", "--rows-max=10")
+plain = w.proxy("--require-xid")
+for each in w.kinds:
+    migrations_pass(each)
+    unbound_code_cannot_write(each)
+    outside_writes_leave_rollbacks_clean(each)
+    outside_writes_wait(each)
+    a_lock_taken_during_a_procedure_counts(each)
+
+lonely = w.proxy("--strict", "--request-timeout=300ms")
+w.tc.stop(signal.SIGKILL)
+for each in w.kinds:
+    reset(each)
+    refused(lonely.dsn[each], OUTSIDE + TOP_UP, "58000")
+    w.sql(lonely.dsn[each], OUTSIDE + "SELECT * FROM account; DROP TABLE m")
+    balance_is(each, 100, "no write without the coordinator")

@@ -107,7 +107,7 @@ func (c *Client) runBlock(ctx context.Context, began bool, options TxOptions, bo
 		if began {
 			callbacks = s.End()
 		}
-		if why != "" && c.abandon(ctx, why).Hung {
+		if why != "" && c.abandon(ctx, why).Hung && !errors.Is(err, ErrRollbackHung) {
 			err = &hungError{xid, err}
 		}
 		for _, callback := range callbacks {

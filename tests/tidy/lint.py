@@ -125,7 +125,7 @@ def lint_go(root, build, files):
     folders = {os.path.dirname(f) for f in files} - {"tests/live/clients"}
     for folder in sorted(folders):
         # With this tag the tests' SQLite driver does not compile SQLite itself.
-        fine, said = run(["go", "vet", "-tags=libsqlite3", "."], os.path.join(root, folder))
+        fine, said = run(["go", "vet", "-tags=libsqlite3,nomsgpack", "."], os.path.join(root, folder))
         yield fine, re.sub(r"(?m)^(vet: )?(\./)?(?=\w+\.go:)", folder + "/", said)
 
 

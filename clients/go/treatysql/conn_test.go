@@ -132,3 +132,18 @@ func TestUnwrapReturnsTheDriversConnection(t *testing.T) {
 		return nil
 	}))
 }
+
+func TestOnlyAContextThatWasNeverBoundIsMarked(t *testing.T) {
+	r, db := open(t)
+	must(must(db.Prepare("lost")).Exec())
+	tx := must(db.Begin())
+	must(tx.ExecContext(treaty.Outside(inA), "job"))
+	must(tx.Exec("more"))
+	must(0, tx.Commit())
+	t.Setenv("TREATY_OUTSIDE", "yes")
+	must(must(db.Prepare("migration")).Exec())
+	expected := []string{"'' /* unbound */", "lost", "'' /* unbound */", "BEGIN", "''", "job", "more", "COMMIT", "''", "migration"}
+	if !reflect.DeepEqual(r.log, expected) {
+		t.Fatalf("got %q, expected %q", r.log, expected)
+	}
+}

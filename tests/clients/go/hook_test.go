@@ -24,7 +24,7 @@ import (
 // They check the tables through direct connections.
 
 var (
-	background = context.Background()
+	background = treaty.Outside(context.Background())
 	errUndo    = errors.New("undo")
 	databases  = []string{"postgresql", "mysql"}
 )
@@ -108,7 +108,7 @@ func TestAPreparedStatementFollowsTheContextOfEachExecution(t *testing.T) {
 		defer db.Close()
 		rolledBack(t, func(ctx context.Context) {
 			stmt := must(db.PrepareContext(ctx, insertItem(database)))
-			must(stmt.Exec(p + "plain"))
+			must(stmt.ExecContext(background, p+"plain"))
 			must(stmt.ExecContext(ctx, p+"a"))
 			must(db.ExecContext(ctx, insertItem(database), p+"b"))
 			must(0, must(db.QueryContext(ctx, insertItem(database), p+"c")).Close())
@@ -130,7 +130,7 @@ func TestAnOpenTransactionJoinsOnlyBeforeItsFirstWrite(t *testing.T) {
 			tx := must(db.Begin())
 			must(tx.ExecContext(ctx, insertItem(database), p+"a"))
 			must(0, tx.Commit())
-			tx = must(db.Begin())
+			tx = must(db.BeginTx(background, nil))
 			must(tx.Exec(insertItem(database), p+"b"))
 			_, err := tx.ExecContext(ctx, insertItem(database), p+"c")
 			same(t, err != nil, true)
@@ -219,7 +219,7 @@ type Line struct {
 
 func TestGORMModelsAreRestored(t *testing.T) {
 	eachDatabase(t, databases, func(t *testing.T, database string) {
-		db := openGORM(database)
+		db := openGORM(database).WithContext(background)
 		must(0, db.AutoMigrate(&Cart{}, &Line{}))
 		state := func() string {
 			return value(direct(t, database), "SELECT concat(count(*), ' ', sum(total), ' ', (SELECT count(*) FROM "+db.Statement.Quote("lines")+")) FROM carts")

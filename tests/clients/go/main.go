@@ -14,6 +14,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/gin-gonic/gin"
 	_ "github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -59,6 +60,12 @@ func post(ctx context.Context, client *http.Client, target string, body any) (re
 // sender sends a message with a local transaction, which runs work at its end.
 type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(ctx context.Context, xid string) error) error
 
+// handle adds a route to net/http's mux and to gin's router.
+func handle(path string, handler http.Handler) {
+	http.Handle(path, handler)
+	router.Any(path, gin.WrapH(handler))
+}
+
 var senders = map[string]sender{}
 
 // loseTransaction does to a transaction what a deadlock does on MySQL.
@@ -92,10 +99,10 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		}
 		return object{"did": call.Op}, err
 	}
-	http.Handle("/participant/"+name, barrier.Handler(treaty.Participant[T]{
+	handle("/participant/"+name, barrier.Handler(treaty.Participant[T]{
 		Try: operation, Confirm: operation, Cancel: operation, Action: operation, Compensate: operation,
 	}))
-	http.Handle("/check/"+name, barrier.CheckBack())
+	handle("/check/"+name, barrier.CheckBack())
 	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(context.Context, string) error) error {
 		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {
 			if err := insertEffect(ctx, tx, m.XID(), "sent", note, treaty.XID(ctx)); err != nil {
@@ -131,12 +138,15 @@ func main() {
 	for name, h := range hooks {
 		databases[name] = h.database
 	}
-	http.HandleFunc("/info", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}})
-	})
+	info := object{"hooks": databases, "barriers": []string{"postgresql", "mysql", "sqlite"}, "callers": []string{"net/http"}}
+	handle("/info", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { reply(w, info) }))
+	if slices.Contains(os.Args, "gin") {
+		info["shop"] = "mysql"
+		log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), ginService(hooks)))
+	}
 	http.Handle("/required", treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		reply(w, object{"xid": treaty.XID(r.Context())})
 	})))
-	http.HandleFunc("/run", func(w http.ResponseWriter, r *http.Request) { serveRun(w, r, hooks) })
+	http.HandleFunc("/run", func(w http.ResponseWriter, r *http.Request) { serveRun(r.Context(), w, r, hooks) })
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), treaty.Middleware(http.DefaultServeMux)))
 }

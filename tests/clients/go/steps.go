@@ -47,7 +47,7 @@ type run struct {
 	results []any
 }
 
-func serveRun(w http.ResponseWriter, r *http.Request, hooks map[string]hook) {
+func serveRun(ctx context.Context, w http.ResponseWriter, r *http.Request, hooks map[string]hook) {
 	var request struct {
 		Steps  []step
 		Client struct {
@@ -63,7 +63,7 @@ func serveRun(w http.ResponseWriter, r *http.Request, hooks map[string]hook) {
 	client := must(treaty.New(treaty.Config{Servers: options.Servers, Token: options.Token, RetryTime: options.RetryMS * time.Millisecond}))
 	defer client.Close()
 	run := &run{client, hooks, []any{}}
-	err := run.steps(r.Context(), request.Steps)
+	err := run.steps(ctx, request.Steps)
 	reply(w, object{"results": run.results, "error": describe(err)})
 }
 

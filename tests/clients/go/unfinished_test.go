@@ -1,0 +1,183 @@
+package main
+
+// Blocks and responses whose work is unfinished, against real proxies and gin.
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gin-gonic/gin"
+
+	"treaty.invalid/treaty"
+	"treaty.invalid/treaty/treatypgx"
+	"treaty.invalid/treaty/treatysql"
+)
+
+func failsWith(t *testing.T, err, kind error, text string) {
+	t.Helper()
+	if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got %v, expected %v with %q", err, kind, text)
+	}
+}
+
+// ended runs a block, and waits for its phase two.
+func ended(t *testing.T, body func(ctx context.Context) error) error {
+	xid := ""
+	err := newClient().Transaction(background, "case", func(ctx context.Context) error {
+		xid = treaty.XID(ctx)
+		return body(ctx)
+	})
+	awaitEnd(t, xid)
+	return err
+}
+
+func startServer(t *testing.T, handler http.Handler) func(ctx context.Context, path string) (*http.Response, error) {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	client := &http.Client{Transport: &treaty.Transport{Origins: []string{server.URL}}}
+	return func(ctx context.Context, path string) (*http.Response, error) {
+		request := must(http.NewRequestWithContext(ctx, "POST", server.URL+path, nil))
+		request.Header.Set("Idempotency-Key", "call")
+		return client.Do(request)
+	}
+}
+
+func insertOf(id string) string { return "-- name: Add\nINSERT INTO items (id) VALUES ('" + id + "')" }
+
+func TestABlockWithAnOpenLocalTransactionRollsBack(t *testing.T) {
+	for name, h := range openHooks() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := rand.Text()
+			var late context.Context
+			err := h.transact(background, func(exec execFunc) error {
+				same(t, ended(t, func(ctx context.Context) error { return exec(ctx, "SELECT 1") }), nil)
+				failsWith(t, ended(t, func(ctx context.Context) error {
+					late = ctx
+					must(0, h.exec(ctx, insertOf(p+"payment")))
+					return exec(ctx, insertOf(p+"order"))
+				}), treaty.ErrRolledBack, "still open")
+				return nil
+			})
+			same(t, err != nil, true)
+			failsWith(t, h.exec(late, insertOf(p+"late")), treaty.ErrEnded, treaty.XID(late))
+			same(t, h.exec(late, "SELECT count(*) FROM items"), nil)
+			same(t, items(t, h.database, p), "")
+		})
+	}
+}
+
+func TestABlockRollsBackIfALocalCommitStoredNothing(t *testing.T) {
+	h, p := pgxHook(openPool()), rand.Text()
+	failsWith(t, ended(t, func(ctx context.Context) error {
+		must(0, h.exec(ctx, insertOf(p+"payment")))
+		_ = h.transact(ctx, func(exec execFunc) error {
+			must(0, exec(ctx, insertOf(p+"order")))
+			_ = exec(ctx, insertOf(p+"order"))
+			return nil
+		})
+		return nil
+	}), treaty.ErrRolledBack, "stored nothing")
+	same(t, items(t, "postgresql", p), "")
+}
+
+func TestAGinCalleeSucceedsOnlyAfterItsLocalCommit(t *testing.T) {
+	db, p, router := openSQL("mysql"), rand.Text(), newRouter()
+	defer db.Close()
+	forgotten := make(chan *sql.Tx, 1)
+	router.POST("/:end", func(c *gin.Context) { // a middleware that ends the transaction after the response
+		tx := must(db.BeginTx(c.Copy(), nil))
+		c.Set("tx", tx)
+		c.Next()
+		switch c.Param("end") {
+		case "commit":
+			must(0, tx.Commit())
+		case "rollback":
+			must(0, tx.Rollback())
+		default:
+			forgotten <- tx
+		}
+	}, func(c *gin.Context) {
+		must(c.MustGet("tx").(*sql.Tx).Exec(insertItem("mysql"), p+c.Param("end")))
+		c.JSON(http.StatusCreated, gin.H{})
+		c.Writer.Flush()
+	})
+	patient := startServer(t, treaty.RequireXID(router))
+	hasty := startServer(t, treaty.MiddlewareWith(router, treaty.MiddlewareOptions{Hold: 50 * time.Millisecond}))
+	rolledBack(t, func(ctx context.Context) {
+		same(t, must(patient(ctx, "/commit")).StatusCode, http.StatusCreated)
+		same(t, items(t, "mysql", p), "commit")
+		same(t, must(patient(ctx, "/rollback")).StatusCode, http.StatusInternalServerError)
+		same(t, must(hasty(ctx, "/forget")).StatusCode, http.StatusInternalServerError)
+		must(0, (<-forgotten).Rollback())
+	})
+	same(t, items(t, "mysql", p), "")
+}
+
+func TestAStreamIsNotHeldButIsCutIfItsWorkIsLost(t *testing.T) {
+	db, router, received := openSQL("postgresql"), newRouter(), make(chan bool)
+	defer db.Close()
+	router.POST("/", func(c *gin.Context) {
+		c.Stream(func(w io.Writer) bool {
+			fmt.Fprintln(w, "first")
+			return false
+		})
+		if lose := <-received; lose {
+			tx := must(db.BeginTx(c, nil))
+			must(tx.Exec(insertOf(rand.Text())))
+			must(0, tx.Rollback())
+		}
+	})
+	call := startServer(t, treaty.RequireXID(router))
+	rolledBack(t, func(ctx context.Context) {
+		for _, lose := range []bool{false, true} {
+			body := bufio.NewReader(must(call(ctx, "/")).Body)
+			same(t, must(body.ReadString('\n')), "first\n")
+			received <- lose
+			_, err := io.ReadAll(body)
+			same(t, err != nil, lose)
+		}
+	})
+}
+
+func TestACallThatTimedOutIsAppliedOnce(t *testing.T) {
+	pool, my := openPool(), openSQL("mysql")
+	defer pool.Close()
+	defer my.Close()
+	for once, h := range map[*treaty.Once]hook{treatypgx.NewOnce(pool): pgxHook(pool), treatysql.NewOnce(my, treaty.MySQL): sqlHook("mysql", my)} {
+		must(0, once.CreateTable(context.Background()))
+		p, db := rand.Text(), direct(t, h.database)
+		must(db.Exec("INSERT INTO items (id, n) VALUES ('" + p + "', 100)"))
+		same(t, ended(t, func(ctx context.Context) error {
+			impatient, timeOut := context.WithCancel(ctx)
+			defer timeOut()
+			gone := make(chan struct{})
+			call := startServer(t, treaty.RequireXID(once.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				timeOut()
+				<-gone
+				must(0, h.exec(r.Context(), "UPDATE items SET n = n - 30 WHERE id = '"+p+"'"))
+				io.WriteString(w, "paid")
+			}))))
+			_, err := call(impatient, "/")
+			close(gone)
+			failsWith(t, err, context.Canceled, "")
+			response := must(call(ctx, "/"))
+			same(t, string(must(io.ReadAll(response.Body)))+" "+response.Header.Get("Idempotent-Replayed"), "paid true")
+			same(t, must(call(ctx, "/?other")).StatusCode, http.StatusUnprocessableEntity)
+			return nil
+		}), nil)
+		same(t, value(db, "SELECT n FROM items WHERE id = '"+p+"'"), "70")
+		must(db.Exec("INSERT INTO treaty_calls (id, xid, request, created) VALUES ('" + p + "', '', '', 1)"))
+		same(t, must(once.Purge(context.Background(), 24*time.Hour)), 1)
+	}
+}

@@ -1,9 +1,13 @@
 // The operations of the HTTP API that a service needs: transactions, TCC branches, sagas and messages.
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import { type Barrier, CommitError } from './barrier.js';
-import { checkXid, currentXid, withXid } from './context.js';
+import { checkXid, currentScope, currentXid, openBlocks, outside, tracked, withScope } from './context.js';
 import { RefusedError, RejectedError, RolledBackError, UnavailableError, UnknownOutcomeError } from './errors.js';
+import { hungErrors, isConflict, rollbackHung, warn } from './errors.js';
 import { asString, parseJson, parseObject, stringifyJson } from './json.js';
+import { Scope } from './scope.js';
 import { type ApiRequest, Transport } from './transport.js';
 import type * as api from './types.js';
 
@@ -23,13 +27,8 @@ function pathOf(collection: string, xid: string): string {
 	return `${collection}/${encodeURIComponent(checkXid(xid))}`;
 }
 
-/** Logs the failure of a request whose work the coordinator does by itself at the transaction's timeout. */
-function warn(error: unknown): void {
-	process.emitWarning(error instanceof Error ? error.message : String(error), 'TreatyWarning');
-}
-
-/** The blocks that will commit their xids. A failure inside one must stop it, even if the rollback was lost. */
-const openBlocks = new Map<string, { failed: boolean }>();
+/** How long a block waits for work that its function left unfinished. */
+const SETTLE_MS = 2000;
 
 /** A client of one coordinator or group. Create one and share it; it needs no closing. */
 export class Treaty {
@@ -46,39 +45,69 @@ export class Treaty {
 	 * transaction is rolled back and that error is rethrown. Inside another transaction the block joins it:
 	 * it commits nothing, but its failure rolls the whole transaction back.
 	 *
+	 * Before it commits, the block waits up to two seconds for unfinished writes, local transactions and tries,
+	 * and rolls back unless they succeed. `rollbackHung(error)` tells whether a rollback needs an operator.
+	 *
 	 * @throws RolledBackError if the transaction could not commit.
 	 * @throws UnknownOutcomeError if it may have committed; `commit(error.xid)` asks again.
 	 */
 	async transaction<T>(name: string, work: (xid: string) => T | PromiseLike<T>, options: api.TransactionOptions = {}): Promise<T> {
 		const { independent, waitMs, ...begin } = options;
 		const run = async (xid: string) => {
-			// The await is inside, because query builders such as Knex's start only when they are awaited.
-			const result = await withXid(xid, async () => await work(xid));
+			const result = await work(xid);
 			options.signal?.throwIfAborted();
 			return result;
 		};
 		const joined = independent ? undefined : currentXid();
-		if (joined !== undefined) return this.#rollbackOnError(joined, () => run(joined));
+		if (joined !== undefined) return tracked('a nested block is still in flight', () => this.#rollbackOnError(joined, () => run(joined)));
 
 		const xid = await this.begin(name, begin);
-		const block = { failed: false };
+		const block = new Scope(xid, 'block');
 		openBlocks.set(xid, block);
-		let result: T;
+		let committing = false;
+		let callbacks: (() => unknown)[] = [];
 		try {
-			result = await this.#rollbackOnError(xid, async () => {
-				const value = await run(xid);
-				if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a part of it failed`, { xid });
-				return value;
-			});
+			// run() awaits inside the scope, because query builders such as Knex's start only when they are awaited.
+			const result = await withScope(block, () => run(xid));
+			const unfinished = block.failed ? undefined : await block.settle(SETTLE_MS);
+			if (unfinished)
+				throw new RolledBackError(`${xid} is rolled back, because ${unfinished.message}; finish all work inside the block`, { xid, cause: unfinished.cause });
+			if (block.failed) throw new RolledBackError(`${xid} is rolled back, because a part of it failed`, { xid });
+			options.signal?.throwIfAborted();
+			committing = true;
+			await this.#commit(xid, { waitMs, signal: options.signal });
+			callbacks = block.callbacks.commit;
+			return result;
 		} catch (error) {
+			block.ended = true;
+			// If the commit found a rollback, the rollback request below finds out whether it is hung.
+			if (committing && !(error instanceof RolledBackError)) throw error;
+			callbacks = block.callbacks.rollback;
+			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw await this.#abandon(xid, error);
 			// No commit was sent, so the outcome is known. A caller that saw "unknown" would repeat the commit.
-			if (!(error instanceof UnknownOutcomeError && error.xid === xid)) throw error;
-			throw new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, { xid, cause: error });
+			throw await this.#abandon(xid, new RolledBackError(`${xid} is rolled back, because a try or a registration got no answer`, { xid, cause: error }));
 		} finally {
 			openBlocks.delete(xid);
+			// The block's caller would take a callback's error for the outcome.
+			for (const callback of callbacks)
+				await outside(async () => await callback()).catch((error: unknown) => warn(`a callback of ${xid} failed: ${inspect(error)}`));
 		}
-		await this.#commit(xid, { waitMs, signal: options.signal });
-		return result;
+	}
+
+	/**
+	 * Like `transaction()`, but after a lock conflict (see `isConflict()`) it runs `work` again in a new transaction,
+	 * with exponential backoff. It never retries after an unknown outcome or a hung rollback, or if it only joined.
+	 */
+	async retry<T>(name: string, work: (xid: string) => T | PromiseLike<T>, { attempts = 10, ...options }: api.RetryOptions = {}): Promise<T> {
+		const begins = options.independent === true || currentXid() === undefined;
+		for (let attempt = 1; ; attempt++) {
+			try {
+				return await this.transaction(name, work, options);
+			} catch (error) {
+				if (!(begins && attempt < attempts && isConflict(error)) || error instanceof UnknownOutcomeError || rollbackHung(error)) throw error;
+			}
+			await sleep(Math.min(25 * 2 ** attempt, 2000) * (0.5 + Math.random() / 2), undefined, { signal: options.signal });
+		}
 	}
 
 	/** Begins a transaction and returns its xid, without binding it; see `withXid()`. */
@@ -131,10 +160,11 @@ export class Treaty {
 	async tcc(url: string, data?: unknown, options: api.TccOptions = {}): Promise<unknown> {
 		const xid = requireXid('tcc');
 		// The coordinator would commit in spite of a failed try, or of a branch that never got one.
-		return this.#rollbackOnError(xid, async () => {
+		const attempt = async () => {
 			const branch = await this.#register(xid, 'change', { mode: 'TCC', confirm: url, cancel: url, data, ...options });
 			return callTry(url, xid, branch, data, options);
-		});
+		};
+		return tracked('a try is still in flight', () => this.#rollbackOnError(xid, attempt));
 	}
 
 	/** Starts a saga. A saga that was compensated is a result, not an error: check `run.status`. */
@@ -160,7 +190,7 @@ export class Treaty {
 	async send(delivery: api.Delivery, { signal }: api.CallOptions = {}): Promise<void> {
 		const xid = requireXid('send');
 		try {
-			await this.#register(xid, 'change', { mode: 'MSG', ...delivery, signal });
+			await tracked('the registration of a branch is still in flight', () => this.#register(xid, 'change', { mode: 'MSG', ...delivery, signal }));
 		} catch (error) {
 			// The delivery may exist, so a caller that catches the error must not commit.
 			if (error instanceof UnknownOutcomeError) await this.#abandon(xid, error);
@@ -218,17 +248,25 @@ export class Treaty {
 		try {
 			return await work();
 		} catch (error) {
-			await this.#abandon(xid, error);
-			throw error;
+			throw await this.#abandon(xid, error);
 		}
 	}
 
-	async #abandon(xid: string, error: unknown): Promise<void> {
+	/** Rolls back because of `error`, and returns the error to throw. */
+	async #abandon(xid: string, error: unknown): Promise<unknown> {
 		const block = openBlocks.get(xid);
 		if (block) block.failed = true;
 		// The error's message may hold the user's data, so the history gets only its type.
 		const why = error instanceof Error ? error.constructor.name : typeof error;
-		await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
+		const state = await this.rollback(xid, { why, waitMs: 3000 }).catch(warn);
+		const scope = currentScope();
+		if (!state && scope?.xid === xid) scope.lost ??= new Error('a part of the transaction failed, and so did the rollback request');
+		if (!state?.hung) return error;
+		const text = `the rollback of ${xid} is hung; see \`treaty tx show ${xid}\``;
+		warn(text);
+		const marked = typeof error === 'object' && error !== null ? error : new Error(text, { cause: error });
+		hungErrors.add(marked);
+		return marked;
 	}
 
 	/** Sends a request that begins something, with one idempotency key for all attempts. */

@@ -1,11 +1,18 @@
 // The xid of the running code, kept in an AsyncLocalStorage.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
+import type { Scope } from './scope.js';
 
 // Two installed copies of the package must see the same xid, so the store is global.
 // It holds null where code runs in no transaction on purpose.
 const STORE = Symbol.for('treaty.xid');
-const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null> })[STORE] ??= new AsyncLocalStorage());
+const store = ((globalThis as { [STORE]?: AsyncLocalStorage<string | null | undefined> })[STORE] ??= new AsyncLocalStorage());
+// The scope has a store of its own, because another copy may know only the first.
+const SCOPES = Symbol.for('treaty.scope');
+const scopes = ((globalThis as { [SCOPES]?: AsyncLocalStorage<Scope | undefined> })[SCOPES] ??= new AsyncLocalStorage());
+
+/** The running blocks that began their transactions, by xid. */
+export const openBlocks = new Map<string, Scope>();
 
 /** Tells whether the text is an xid. Such text is safe in an SQL string and in a header. */
 export function isXid(text: unknown): text is string {
@@ -30,15 +37,88 @@ export function withXid<T>(xid: string | undefined, work: () => T): T {
 	return store.run(xid === undefined ? null : checkXid(xid), work);
 }
 
+/** Runs `work` deliberately in no global transaction, as a job or a migration does. */
+export function outside<T>(work: () => T): T {
+	return withXid(undefined, work);
+}
+
+/** Tells whether the caller was bound neither to a transaction nor deliberately to none. */
+export function isUnbound(): boolean {
+	return store.getStore() === undefined && !process.env['TREATY_XID'] && process.env['TREATY_OUTSIDE'] !== 'yes';
+}
+
+/** Returns the block or request that waits for the caller's work. */
+export function currentScope(): Scope | undefined {
+	const [xid, scope] = [store.getStore(), scopes.getStore()];
+	return scope && scope.xid === xid ? scope : openBlocks.get(xid ?? '');
+}
+
+export function withScope<T>(scope: Scope | undefined, work: () => T): T {
+	return scopes.run(scope, () => withXid(scope?.xid, work));
+}
+
+/** Runs the rest of a request in the scope, or outside. */
+export function enterRequest(scope: Scope | undefined, emitters: EventEmitter[], next: () => void): void {
+	withScope(scope, () => {
+		// Body parsers call next() from the request's events, which Node emits in the context of the socket.
+		emitters.forEach(bindEmitter);
+		next();
+	});
+}
+
+/** Makes the caller's block or response wait for `work`. */
+export async function tracked<T>(state: string, work: () => Promise<T>): Promise<T> {
+	const scope = currentScope();
+	const refusal = scope?.refusal();
+	if (refusal) throw refusal;
+	const finish = scope?.start(state);
+	try {
+		return await work();
+	} catch (error) {
+		finish?.(error);
+		throw error;
+	} finally {
+		finish?.();
+	}
+}
+
+function callbacksOfBlock(): Scope['callbacks'] {
+	const scope = currentScope();
+	if (scope?.kind !== 'block')
+		throw new TypeError('only the block that began a transaction learns its outcome; register the callback there, or use send() in a callee');
+	const refusal = scope.refusal();
+	if (refusal) throw refusal;
+	return scope.callbacks;
+}
+
+/**
+ * Registers a side effect that runs once the caller's block has committed. Callbacks run in order before the
+ * block resolves, outside any transaction; their errors are only logged. None runs if the outcome is unknown or
+ * the process dies, so use `send()` for effects that must happen.
+ */
+export function afterCommit(callback: () => unknown): void {
+	callbacksOfBlock().commit.push(callback);
+}
+
+/** Like `afterCommit()`, for a rollback. */
+export function afterRollback(callback: () => unknown): void {
+	callbacksOfBlock().rollback.push(callback);
+}
+
+/** Ties a function to the caller's transaction. A shared queue would otherwise run it in that of another request. */
+export function bind<F extends (...args: never[]) => unknown>(callback: F): F {
+	return bindCallback(callback);
+}
+
 /**
  * Ties a callback to the caller's xid. Node would otherwise run it in the context of the request that
  * opened the socket or released the pooled connection. A value that is not a function is returned as is.
  */
 export function bindCallback<T>(callback: T): T {
 	if (typeof callback !== 'function') return callback;
-	const xid = currentXid() ?? null;
+	const [xid, scope] = [store.getStore(), currentScope()];
 	return function (this: unknown, ...args: unknown[]): unknown {
-		return store.run(xid, (): unknown => Reflect.apply(callback, this, args));
+		return scopes.run(scope, () => store.run(xid, (): unknown => Reflect.apply(callback, this, args)));
 	} as T;
 }
 

@@ -64,3 +64,31 @@ export class RefusedError extends TreatyError {
 		super(message, { ...details, code });
 	}
 }
+
+/** Lists an error and its causes. Sequelize calls the cause `original`. */
+function causesOf(error: unknown): Record<string, unknown>[] {
+	const chain: Record<string, unknown>[] = [];
+	for (let link = error as Record<string, unknown>; Object(link) === link && !chain.includes(link); link = (link['cause'] ?? link['original']) as typeof link)
+		chain.push(link);
+	return chain;
+}
+
+/** Tells whether the error or a cause of it is a lock conflict: a ConflictError, SQLSTATE 40001 or 40P01, MySQL's 1213 or 1205, or Prisma's P2034. */
+export function isConflict(error: unknown): boolean {
+	return causesOf(error).some(
+		(link) => link instanceof ConflictError || ['40001', '40P01', 'P2034'].includes(link['code'] as string) || [1213, 1205].includes(link['errno'] as number),
+	);
+}
+
+/** The errors of blocks whose rollback is hung. The errors are the application's, and stay unchanged. */
+export const hungErrors = new WeakSet<object>();
+
+/** Tells whether the block that threw this error waits for an operator. Some of its writes are then still in place. */
+export function rollbackHung(error: unknown): boolean {
+	return causesOf(error).some((link) => hungErrors.has(link));
+}
+
+/** Logs a failure that no call can report. */
+export function warn(error: unknown): undefined {
+	process.emitWarning(error instanceof Error ? error.message : String(error), 'TreatyWarning');
+}

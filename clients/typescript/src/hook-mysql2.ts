@@ -2,9 +2,9 @@
 //
 // query(), execute(), a prepared statement's execute() and the promise API all end in the connection's
 // addCommand(), still in their caller's context. The connection runs these commands in order.
-import type { EventEmitter } from 'node:events';
+import { errorMonitor, type EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, transactionGuard } from './hook.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
 
 type Callback = (error?: (Error & { fatal?: boolean }) | null) => void;
 
@@ -13,6 +13,7 @@ const SERVER_STATUS_IN_TRANS = 1;
 interface Command extends EventEmitter {
 	/** Only the commands that run a statement have this member. */
 	sql?: string | undefined;
+	statement?: { query?: string } | undefined;
 	timeout?: number | undefined;
 	onResult?: Callback | undefined;
 	/** Sends the command. Returning null ends it. */
@@ -21,6 +22,7 @@ interface Command extends EventEmitter {
 
 interface Connection {
 	constructor: { createQuery(options: object, values: undefined, callback: Callback, config: object): Command };
+	stream?: EventEmitter;
 	addCommand(command: Command): Command;
 }
 
@@ -52,16 +54,42 @@ function hookPool(pool: Pool): void {
 			bound(error, connection);
 		});
 	};
+	trackQueuedWrites(pool, 'getConnection', 'query', 'execute');
 }
 
 function hookConnection(connection: Connection): void {
 	if (!markHooked(connection)) return;
 	const addCommand = connection.addCommand.bind(connection);
 	const guard = transactionGuard();
+	const tracker = new WorkTracker();
+	let inTransaction = false;
+	connection.stream?.on('close', () => tracker.rolledBack());
+
+	/** Reports the command to the tracker, and returns the tracker's refusal. */
+	const track = (command: Command) => {
+		const { refusal, done } = tracker.issue(command.sql ?? command.statement?.query);
+		const fail: Callback = (error) => error && done({ error, inTransaction });
+		const { onResult } = command;
+		if (onResult) command.onResult = (...args) => (fail(args[0]), onResult.apply(command, args));
+		let changed: boolean | undefined;
+		command.on(errorMonitor, fail).prependListener('result', (result: { serverStatus: number; affectedRows: number }) => {
+			if (result.constructor?.name !== 'ResultSetHeader') return;
+			inTransaction = Boolean(result.serverStatus & SERVER_STATUS_IN_TRANS);
+			changed ||= result.affectedRows !== 0;
+		});
+		command.prependListener('end', () => {
+			// After a failed prepare, mysql2 cancels the execute without calling onResult.
+			if (Object.hasOwn(command, 'start')) fail(new Error('a statement could not be prepared'));
+			else done({ inTransaction, changed: changed ?? true });
+		});
+		return refusal;
+	};
+
 	bindCallbacksOf(connection, 'connect');
 	connection.addCommand = (command) => {
 		command.onResult &&= bindCallback(command.onResult);
 		bindEmitter(command);
+		const refusal = 'sql' in command ? track(command) : undefined;
 		const sql = 'sql' in command ? setStatementFor(command.sql) : undefined;
 		if (sql !== undefined) {
 			// mysql2 pipelines nothing behind a SET. It reports an error, and emits a result, before it sends the next
@@ -71,7 +99,8 @@ function hookConnection(connection: Connection): void {
 			};
 			const set = connection.constructor.createQuery({ sql, timeout: command.timeout }, undefined, onError, {});
 			set.on('result', ({ serverStatus }: { serverStatus: number }) => {
-				const mismatch = guard(sql, Boolean(serverStatus & SERVER_STATUS_IN_TRANS));
+				inTransaction = Boolean(serverStatus & SERVER_STATUS_IN_TRANS);
+				const mismatch = refusal ?? guard(sql, inTransaction);
 				if (mismatch) cancel(command, mismatch);
 			});
 			addCommand(set);

@@ -1,7 +1,7 @@
 // Ties each statement of a node-pg Client or Pool to its caller's xid. hook.ts has the rules.
 import type { EventEmitter } from 'node:events';
 import { bindCallback, bindEmitter } from './context.js';
-import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, transactionGuard } from './hook.js';
+import { bindCallbacksOf, hasMethod, markHooked, setStatementFor, trackQueuedWrites, transactionGuard, WorkTracker } from './hook.js';
 
 type Callback = (error?: Error | null, result?: unknown) => void;
 
@@ -30,6 +30,7 @@ export function hookPg<T extends { query: unknown; connect: unknown }>(target: T
 		if (!markHooked(target)) return target;
 		// Pool.query() gets its client through connect(), whose callback waits in the pool's queue.
 		bindCallbacksOf(target, 'connect', 'query');
+		trackQueuedWrites(target, 'connect', 'query');
 		(target as unknown as EventEmitter).prependListener('acquire', hookPg);
 	} else if (hasMethod(target, 'query') && hasMethod(target.constructor, 'Query')) {
 		if (markHooked(target)) hookClient(target as unknown as Client);
@@ -46,7 +47,9 @@ function hookClient(client: Client): void {
 	let previous = Promise.resolve();
 	const guard = transactionGuard();
 	let inTransaction = false;
-	client.connection?.on('readyForQuery', ({ status }: { status: string }) => (inTransaction = status !== 'I'));
+	client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => (inTransaction = status !== 'I'));
+	const tracker = new WorkTracker();
+	client.connection?.on('end', () => tracker.rolledBack());
 
 	bindCallbacksOf(client, 'connect');
 	client.query = (config, values, callback) => {
@@ -54,18 +57,22 @@ function hookClient(client: Client): void {
 		const { query, result } = toSubmittable(client, config, values, callback);
 		const set = setStatementFor(query.text);
 		const isAbandoned = watchClose(query);
+		const { refusal, done } = tracker.issue(query.text);
+		watchResult(query, (error, tag) => done({ error, inTransaction, changed: !/^(INSERT|UPDATE|DELETE|MERGE).* 0$/.test(tag), rolledBack: tag === 'ROLLBACK' }));
 		query.callback &&= bindCallback(query.callback);
 		if (query.emit) bindEmitter(query as Pick<EventEmitter, 'emit'>);
 		bindCallbacksOf(query, 'read', 'close');
 
 		previous = previous.then(async () => {
 			try {
+				if (refusal) throw refusal;
 				if (set !== undefined) {
 					await submit({ text: set, query_timeout: query.query_timeout });
 					const mismatch = guard(set, inTransaction);
 					if (mismatch) throw mismatch;
 				}
-				if (!isAbandoned()) submit(query);
+				if (isAbandoned()) done({ inTransaction, changed: false });
+				else submit(query);
 			} catch (error) {
 				// An exception in the application's callback must not break the chain.
 				process.nextTick(() => query.handleError(error as Error, client.connection));
@@ -98,6 +105,20 @@ function toSubmittable(client: Client, config: unknown, values: unknown, callbac
 		throw error;
 	});
 	return { query, result };
+}
+
+/** Reports a query's end, with its command tag unless it has several, before the application learns of it. */
+function watchResult(query: Submittable, report: (error: Error | undefined, tag: string) => void): void {
+	const before = <T>(name: string, listener: (first: T) => unknown) => {
+		const method = Reflect.get(query, name) as ((...args: unknown[]) => unknown) | undefined;
+		if (method) Reflect.set(query, name, (...args: unknown[]) => (listener(args[0] as T), method.apply(query, args)));
+	};
+	let tag: string | undefined;
+	before('handleCommandComplete', ({ text }: { text: string }) => (tag = tag === undefined ? text : ''));
+	before('handleReadyForQuery', () => report(undefined, tag ?? ''));
+	before('handleError', (error: Error) => report(error, ''));
+	// A query's timeout calls only the callback.
+	before('callback', (error?: Error) => report(error, ''));
 }
 
 /** Tells whether a cursor or stream was closed while it waited. If it were sent then, its portal would block the client. */

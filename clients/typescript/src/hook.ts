@@ -4,7 +4,9 @@
 // - The SET comes directly before its statement, and if the SET fails, the statement is not sent.
 // - A local transaction keeps the xid of its BEGIN. A statement with another xid has lost its context, and fails.
 // - Callbacks and listeners run with the xid of the code that issued the statement, since they may issue more.
-import { bindCallback, currentXid } from './context.js';
+// - A block or a callee's response waits for each write, and for each local transaction that has written.
+import { bindCallback, currentScope, currentXid, isUnbound } from './context.js';
+import type { Finish, Scope } from './scope.js';
 
 const ENDS_TRANSACTION =
 	/^\s*(?:(?:COMMIT|END|ABORT|ROLLBACK)(?:\s+(?:WORK|TRANSACTION))?|ROLLBACK\s+(?:(?:WORK|TRANSACTION)\s+)?TO\s[^;]*[^;\s])\s*(?:;\s*)?$/i;
@@ -15,7 +17,7 @@ const ENDS_TRANSACTION =
  */
 export function setStatementFor(sql: unknown): string | undefined {
 	if (typeof sql === 'string' && ENDS_TRANSACTION.test(sql)) return undefined;
-	return `SET treaty_xid_once = '${currentXid() ?? ''}'`;
+	return `SET treaty_xid_once = '${currentXid() ?? ''}'${isUnbound() ? ' /* unbound */' : ''}`;
 }
 
 /**
@@ -27,12 +29,99 @@ export function transactionGuard(): (set: string, inTransaction: boolean) => Err
 	const name = (set: string) => /'(.+)'/.exec(set)?.[1] ?? 'no global transaction';
 	return (set, inTransaction) => {
 		if (!inTransaction || atBegin === undefined) atBegin = set;
-		if (set === atBegin) return undefined;
+		if (name(set) === name(atBegin)) return undefined;
 		return new Error(
 			`this statement runs in ${name(set)}, but its local transaction began in ${name(atBegin)}; ` +
 				'begin and commit it inside the block. With Prisma, use the extension from the guide',
 		);
 	};
+}
+
+type Verb = 'write' | 'commit' | 'rollback' | 'other';
+const IN_FLIGHT = 'a write is still in flight';
+
+/** Classifies a statement by its keywords. The proxy, which parses SQL, covers the writes that this misses. */
+function verbOf(sql: unknown): Verb {
+	if (typeof sql !== 'string') return 'other';
+	const text = sql.replace(/^(?:[\s(]|(?:--|#).*|\/\*[^]*?\*\/)*/, '');
+	if (/^(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\b/i.test(text)) return 'write';
+	if (/^WITH\b|;/i.test(text) && /[();]\s*(?:INSERT|UPDATE|DELETE|REPLACE|MERGE)\s/i.test(text)) return 'write';
+	if (/^(?:COMMIT|END)\b/i.test(text)) return 'commit';
+	return /^(?:ROLLBACK|ABORT)\b(?!\s+(?:\w+\s+)?TO\b)/i.test(text) ? 'rollback' : 'other';
+}
+
+interface Outcome {
+	error?: (Error & { errno?: number }) | null | undefined;
+	inTransaction: boolean;
+	/** False if the statement certainly changed no row. */
+	changed?: boolean;
+	/** The server reported a rollback. */
+	rolledBack?: boolean;
+}
+
+/** Reports the writes and local transactions of one connection to their scopes. */
+export class WorkTracker {
+	#open: { scope: Scope; finish: Finish; deadlocked: boolean } | undefined;
+
+	/** Call it in the caller's context. With a `refusal`, the statement must not be sent. Only the first `done()` counts. */
+	issue(sql: unknown): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
+		const verb = verbOf(sql);
+		const scope = verb === 'write' ? currentScope() : undefined;
+		const finish = scope?.start(IN_FLIGHT);
+		let isDone = false;
+		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
+			if (isDone) return;
+			isDone = true;
+			if (scope && inTransaction && changed && !error)
+				this.#open ??= { scope, finish: scope.start('a local transaction that has written is still open'), deadlocked: false };
+			finish?.(error);
+			if (!this.#open) return;
+			this.#open.deadlocked ||= error?.errno === 1213;
+			// Both databases accept the COMMIT of a transaction that they have rolled back.
+			if (verb === 'commit' && !error && (rolledBack || this.#open.deadlocked))
+				this.#open.scope.lost ??= new Error('a local COMMIT stored nothing after an SQL error was ignored');
+			if (verb === 'rollback') this.rolledBack();
+			else if (verb === 'commit' || (!inTransaction && !this.#open.deadlocked)) this.#end(error);
+		};
+		return { refusal: scope?.refusal(), done };
+	}
+
+	/** Records a rollback, or the loss of the connection. */
+	rolledBack(): void {
+		this.#end(new Error('a local transaction was rolled back'));
+	}
+
+	#end(error: unknown): void {
+		this.#open?.finish(error);
+		this.#open = undefined;
+	}
+}
+
+/** Counts a write as in flight while one of the pool's `methods` waits for the callback of `acquire`. */
+export function trackQueuedWrites(pool: object, acquire: string, ...methods: string[]): void {
+	type Method = (...args: unknown[]) => unknown;
+	let writing = false;
+	for (const name of methods) {
+		const method = Reflect.get(pool, name) as Method;
+		Reflect.set(pool, name, (...args: unknown[]) => {
+			const { text, sql } = Object(args[0]) as { text?: unknown; sql?: unknown };
+			writing = verbOf(text ?? sql ?? args[0]) === 'write';
+			try {
+				return method.apply(pool, args);
+			} finally {
+				writing = false;
+			}
+		});
+	}
+	const inner = Reflect.get(pool, acquire) as Method;
+	Reflect.set(pool, acquire, (callback?: Method) => {
+		const finish = writing && callback && currentScope()?.start(IN_FLIGHT);
+		if (!finish) return inner.call(pool, callback);
+		return inner.call(pool, (error: unknown, ...rest: unknown[]) => {
+			finish(error);
+			callback(error, ...rest);
+		});
+	});
 }
 
 const HOOKED = Symbol.for('treaty.hooked');

@@ -2,20 +2,24 @@
 export { Barrier } from './barrier.js';
 export type { BarrierKey, BarrierOptions, BarrierResult } from './barrier.js';
 export { Treaty } from './client.js';
-export { currentXid, withXid } from './context.js';
+export { afterCommit, afterRollback, bind, currentXid, isXid, outside, withXid } from './context.js';
 export {
 	ConflictError,
+	isConflict,
 	RefusedError,
 	RejectedError,
+	rollbackHung,
 	RolledBackError,
 	TreatyError,
 	UnavailableError,
 	UnknownOutcomeError,
 } from './errors.js';
 export type { ErrorKind } from './errors.js';
+export type { Middleware } from './hold.js';
 export { hookMysql2 } from './hook-mysql2.js';
 export { hookPg } from './hook-pg.js';
+export { Once } from './once.js';
 export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
-export { xidFetch, xidMiddleware } from './propagation.js';
+export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propagation.js';
 export type * from './types.js';

@@ -1,32 +1,49 @@
 // Carries the xid from one service to the next in HTTP headers.
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import { bindEmitter, currentXid, isXid, withXid } from './context.js';
-import { respond } from './participant.js';
+import { currentXid, enterRequest, isXid } from './context.js';
+import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
+import { Scope } from './scope.js';
 
 // libtreaty and Seata use the first. nginx and other servers drop names with an underscore, but pass the second.
 const XID_HEADERS = ['TX_XID', 'TX-XID'];
 const CREDENTIAL_HEADERS = ['authorization', 'cookie', 'host', 'proxy-authorization'];
 const BODY_HEADERS = ['content-encoding', 'content-language', 'content-length', 'content-location', 'content-type'];
 
+/** The scope of each response that is held, since a request may pass `xidMiddleware()` twice. */
+const heldResponses = new WeakMap<object, Scope>();
+
+/** Middleware for the whole application: it binds each request to no transaction, and ignores its xid headers. */
+export function publicMiddleware(): Middleware {
+	return middleware((request, response, next) => enterRequest(heldResponses.get(response), [request, response], next));
+}
+
 /**
- * Express middleware that runs each request in the transaction that its headers name, or in none.
+ * Middleware for the routes that join: it runs each request in the transaction that its headers name, or in none.
  * It responds with 400 to an invalid xid, and with `required` also to a request without one.
+ *
+ * With an xid, it holds a status below 400 until the request's writes are committed. If they fail, or are still
+ * open after `holdMs` (default: 10,000), it responds with 500.
  */
-export function xidMiddleware({ required = false }: { required?: boolean } = {}) {
-	return (request: IncomingMessage, response: ServerResponse, next: () => void): void => {
+export function xidMiddleware({ required = false, holdMs = HOLD_MS }: { required?: boolean; holdMs?: number } = {}): Middleware {
+	return middleware((request, response, next) => {
 		const values = XID_HEADERS.flatMap((name) => request.headers[name.toLowerCase()] ?? []).flatMap((value) => value.split(','));
 		const [xid, ...others] = new Set(values.map((value) => value.trim()));
 		if (xid === undefined ? required : others.length > 0 || !isXid(xid)) {
 			const message = xid === undefined ? 'this route needs an xid in TX_XID or TX-XID' : 'TX_XID and TX-XID must hold one valid xid';
-			return respond(response, 400, JSON.stringify({ error: 'bad_request', message }));
+			return sendStored(response, errorResponse(400, 'bad_request', message));
 		}
-		withXid(xid, () => {
-			// Body parsers call next() from the request's events, which Node emits in the context of the socket.
-			bindEmitter(request);
-			bindEmitter(response);
-			next();
-		});
-	};
+		if (xid !== undefined && !heldResponses.has(response)) {
+			const scope = new Scope(xid, 'request');
+			heldResponses.set(response, scope);
+			holdResponse(response, scope, holdMs);
+		}
+		enterRequest(heldResponses.get(response), [request, response], next);
+	});
+}
+
+/** Returns the headers that pass the caller's xid on, for any HTTP client. Send them only to your own services. */
+export function xidHeaders(): Record<string, string> {
+	const xid = currentXid();
+	return xid === undefined ? {} : Object.fromEntries(XID_HEADERS.map((name) => [name, xid]));
 }
 
 /** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */

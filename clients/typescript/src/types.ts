@@ -34,6 +34,8 @@ export type TransactionOptions = WaitOptions &
 		independent: boolean;
 	}>;
 
+export type RetryOptions = TransactionOptions & Optional<{ /** The most transactions to begin. Default: 10. */ attempts: number }>;
+
 type TargetOptions = Optional<{
 	headers: Readonly<Record<string, string>>;
 	timeoutMs: number;

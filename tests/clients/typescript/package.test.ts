@@ -213,7 +213,7 @@ for (const [name, hooked] of Object.entries({
 			await db.query('COMMIT');
 		}
 		assert.equal(await isStored(name, id), false);
-		await db.query(insert(id));
+		await withXid(undefined, () => db.query(insert(id)));
 		assert.equal(await isStored(name, id), true);
 	});
 }

@@ -1,9 +1,13 @@
-// The test service of ../README.md, on Express and the installed package.
+// The test service of ../README.md, on the installed package and Express, or with the argument `fastify` on Fastify.
+import type { RequestListener } from 'node:http';
+import axios from 'axios';
 import express from 'express';
+import Fastify, { type RouteHandler } from 'fastify';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { Barrier, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
-import { RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
+import { publicMiddleware, RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
+import { buy, once, pay, type Purchase, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
 
 /** A step has the members that its `do` needs. */
@@ -15,6 +19,7 @@ interface Step {
 	new?: boolean;
 	xid: string;
 	url: string;
+	caller?: string;
 	body: unknown;
 	data: unknown;
 	hook: string;
@@ -50,6 +55,7 @@ class ApplicationError extends Error {}
 
 const env = (name: string) => process.env[name]!;
 const peerFetch = xidFetch(env('PEERS').split(','));
+const peerAxios = axios.create({ adapter: 'fetch', env: { fetch: peerFetch } });
 const openers = styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL'));
 const hooks: Record<string, Style | Promise<Style>> = {};
 const barriers: Record<string, Barrier<Queryable>> = {
@@ -88,7 +94,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		case 'catch':
 			return runSteps(treaty, step.steps, results).catch(() => undefined);
 		case 'call':
-			return results.push(await post(peerFetch, step.url, step.body));
+			return results.push(step.caller === 'axios' ? (await peerAxios.post(step.url, step.body)).data : await post(peerFetch, step.url, step.body));
 		case 'sql':
 			return (await (hooks[step.hook] ??= openers[step.hook]())).run(step.statements, step.local);
 		case 'tcc':
@@ -123,21 +129,22 @@ function describe(error: Error) {
 	return { kind: error instanceof ApplicationError ? 'application' : 'other', code: null, xid: null, text };
 }
 
-const app = express();
-app.use(xidMiddleware());
-app.get('/info', (_request, response) => {
+function info() {
 	const offered = env('LONG') ? Object.keys(openers) : ['pg-promise', 'pg-callback', 'mysql2-promise-execute', 'mysql2-callback-query'];
 	const names = offered.map((name) => [name, name.startsWith('pg') ? 'postgresql' : 'mysql']);
-	response.json({ hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch'] });
-});
-app.post('/required', xidMiddleware({ required: true }), (_request, response) => response.json({ xid: currentXid() }));
-app.post('/run', express.json(), async (request, response) => {
-	const { client, steps } = request.body as { client?: { servers?: string[]; token?: string; retry_ms?: number }; steps: Step[] };
+	return { hooks: Object.fromEntries(names), barriers: Object.keys(barriers), callers: ['fetch', 'axios'], shop: 'postgresql' };
+}
+
+async function run(body: unknown) {
+	const { client, steps } = body as { client?: { servers?: string[]; token?: string; retry_ms?: number }; steps: Step[] };
 	const treaty = new Treaty({ servers: client?.servers, token: client?.token, retryMs: client?.retry_ms });
 	const results: unknown[] = [];
 	const error = await runSteps(treaty, steps, results).then(() => null, describe);
-	response.json({ results, error });
-});
+	return { results, error };
+}
+
+/** The routes that read their own bodies. */
+const endpoints = new Map<string, RequestListener>();
 for (const [db, barrier] of Object.entries(barriers)) {
 	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: Call) => {
 		await recordEffect(db, connection, gid, op, order?.note);
@@ -148,7 +155,34 @@ for (const [db, barrier] of Object.entries(barriers)) {
 		return { did: op };
 	};
 	await barrier.createTable();
-	app.post(`/participant/${db}`, participant(barrier, { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle }));
-	app.get(`/check/${db}`, checkBack(barrier));
+	endpoints.set(`/participant/${db}`, participant(barrier, { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle }));
+	endpoints.set(`/check/${db}`, checkBack(barrier));
 }
-app.listen(Number(env('PORT')), '127.0.0.1');
+
+if (process.argv.includes('fastify')) {
+	const shop = (work: typeof buy): RouteHandler => async (request, reply) => {
+		const [status, body] = await work(request.body as Purchase);
+		return reply.code(status).send(body);
+	};
+	const app = Fastify().addHook('onRequest', publicMiddleware());
+	app.get('/info', info);
+	app.post('/required', { onRequest: xidMiddleware({ required: true }) }, () => ({ xid: currentXid() }));
+	app.post('/run', { onRequest: xidMiddleware() }, (request) => run(request.body));
+	app.post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
+	app.post('/shop/pay', { onRequest: xidMiddleware({ required: true }), preHandler: once.middleware() }, shop(pay));
+	for (const [path, handler] of endpoints) app.all(path, { onRequest: (request, reply) => handler(request.raw, reply.hijack().raw) }, () => {});
+	await app.listen({ port: Number(env('PORT')), host: '127.0.0.1' });
+} else {
+	const shop = (work: typeof buy): express.Handler => async (request, response) => {
+		const [status, body] = await work(request.body as Purchase);
+		response.status(status).json(body);
+	};
+	const app = express().use(publicMiddleware());
+	for (const [path, handler] of endpoints) app.all(path, xidMiddleware(), handler);
+	app.get('/info', (_request, response) => response.json(info()));
+	app.post('/required', xidMiddleware({ required: true }), (_request, response) => response.json({ xid: currentXid() }));
+	app.post('/run', xidMiddleware(), express.json(), async (request, response) => response.json(await run(request.body)));
+	app.use(express.json()).post('/shop/buy', shop(buy)).post('/shop/top-up', shop(topUp));
+	app.post('/shop/pay', xidMiddleware({ required: true }), once.middleware(), shop(pay));
+	app.listen(Number(env('PORT')), '127.0.0.1');
+}

@@ -1,0 +1,160 @@
+// Holds a callee's response until the request's writes are committed. It intercepts the methods of
+// ServerResponse, in which every framework's response ends.
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { warn } from './errors.js';
+import type { Scope } from './scope.js';
+
+export const HOLD_MS = 10_000;
+const HOLD_MAX_BYTES = 1 << 20;
+const METHODS = ['writeHead', 'flushHeaders', 'write', 'end'] as const;
+type Method = (typeof METHODS)[number];
+
+/** Middleware for Express, NestJS and `node:http`, which is also a hook for Fastify. */
+export type Middleware = (
+	request: IncomingMessage | { raw: IncomingMessage },
+	response: ServerResponse | { raw: ServerResponse },
+	next: () => void,
+) => void;
+
+/** Gives `handle` Node's own objects in any framework, and the parsed body if there is one. */
+export function middleware(handle: (request: IncomingMessage, response: ServerResponse, next: () => void, body: unknown) => void): Middleware {
+	return (request, response, next) =>
+		handle('rawHeaders' in request ? request : request.raw, 'writeHead' in response ? response : response.raw, next, Reflect.get(request, 'body'));
+}
+
+/** A complete response, in the form that the table treaty_calls stores. */
+export interface StoredResponse {
+	status: number;
+	headers: [string, string][];
+	/** In base64. */
+	body: string;
+}
+
+export function errorResponse(status: number, error: string, message: string): StoredResponse {
+	return { status, headers: [['content-type', 'application/json']], body: Buffer.from(JSON.stringify({ error, message })).toString('base64') };
+}
+
+export function sendStored(response: ServerResponse, { status, headers, body }: StoredResponse, end: (body: Buffer) => unknown = response.end.bind(response)): void {
+	response.statusCode = status;
+	setHeaders(response, headers);
+	end(Buffer.from(body, 'base64'));
+}
+
+function setHeaders(response: ServerResponse, headers: [string, string][]): void {
+	for (const [name] of headers) response.removeHeader(name);
+	for (const [name, value] of headers) {
+		const earlier = response.getHeader(name);
+		response.setHeader(name, earlier === undefined ? value : [earlier, value].flat().map(String));
+	}
+}
+
+/** Lists headers in any form that writeHead() takes. */
+function headerPairs(headers: OutgoingHttpHeaders | unknown[]): [string, string][] {
+	const list = Array.isArray(headers) ? headers : Object.entries(headers);
+	const pairs = Array.isArray(list[0]) ? (list as unknown[][]) : list.flatMap((name, i) => (i % 2 ? [] : [[name, list[i + 1]]]));
+	return pairs.flatMap(([name, values]) => [values].flat().map((value): [string, string] => [String(name), String(value)]));
+}
+
+/**
+ * Delays the start and the end of a response below 400 until the scope has settled. If it does not, the caller
+ * gets a 500, or a cut stream. With `store`, the whole response is held, and `store` returns the one to send.
+ */
+export function holdResponse(response: ServerResponse, scope: Scope, limitMs: number, store?: (complete: StoredResponse) => Promise<StoredResponse>): void {
+	const inner = {} as Record<Method, (...args: unknown[]) => unknown>;
+	let state: 'new' | 'held' | 'streaming' | 'released' | 'replaced' = 'new';
+	let head: Omit<StoredResponse, 'body'>;
+	let chunks: Buffer[] = [];
+	let size = 0;
+	let ended = false;
+	let streamed = false;
+	let flush = false;
+
+	// Frameworks read these to learn whether the handler has responded.
+	const pretend = (name: 'headersSent' | 'writableEnded') => Object.defineProperty(response, name, { value: true, configurable: true });
+
+	async function release(): Promise<void> {
+		const failure = head.status < 400 ? await scope.settle(limitMs) : undefined;
+		let replacement: StoredResponse | undefined;
+		if (failure) {
+			// The cause stays in the log, because an SQL error may hold private data.
+			warn(`failing a response in ${scope.xid}: ${failure.message}; commit before responding`);
+			if (streamed) return void response.destroy();
+			replacement = errorResponse(500, 'Unfinished', `the request's work in ${scope.xid} is still open or has failed; roll back, and see the service's log`);
+		}
+		if (store) {
+			if (size > HOLD_MAX_BYTES) replacement ??= errorResponse(500, 'TooLarge', 'the response exceeds the 1 MiB that can be stored; roll back');
+			replacement = await store(replacement ?? { ...head, body: Buffer.concat(chunks).toString('base64') });
+		}
+		for (const name of ['headersSent', 'writableEnded']) Reflect.deleteProperty(response, name);
+		state = ended ? 'released' : 'streaming';
+		if (replacement) {
+			for (const name of response.getHeaderNames()) response.removeHeader(name);
+			response.statusMessage &&= '';
+			sendStored(response, replacement, inner.end);
+			state = 'replaced';
+		} else {
+			if (!streamed) {
+				// An error handler may have changed the head meanwhile.
+				response.statusCode = head.status;
+				setHeaders(response, head.headers);
+			}
+			streamed = true;
+			const body = chunks.length ? Buffer.concat(chunks) : undefined;
+			if (ended) inner.end(body);
+			else if (body) inner.write(body);
+			else if (flush) inner.flushHeaders();
+			else inner.writeHead(head.status);
+		}
+		chunks = [];
+		if (!ended && size > HOLD_MAX_BYTES) response.emit('drain');
+	}
+
+	function intercept(method: Method, args: unknown[]): unknown {
+		// Node calls writeHead() itself when it sends the first bytes.
+		if (state === 'released' || (state === 'streaming' && method !== 'end')) return inner[method](...args);
+		if (state === 'replaced' && method === 'writeHead' && !response.headersSent) return inner.writeHead(...args);
+		const startsHold = state === 'new' || state === 'streaming';
+		if (state === 'new') {
+			const status = method === 'writeHead' ? Number(args[0]) : response.statusCode;
+			if (status >= 400 && !store) {
+				state = 'released';
+				return inner[method](...args);
+			}
+			for (const arg of method === 'writeHead' ? args : []) {
+				if (typeof arg === 'string') response.statusMessage = arg;
+				else if (typeof arg === 'object' && arg) setHeaders(response, headerPairs(arg as OutgoingHttpHeaders));
+			}
+			head = { status: (response.statusCode = status), headers: headerPairs(response.getHeaders()) };
+			scope.closed = true;
+			pretend('headersSent');
+		}
+		if (startsHold) state = 'held';
+		const callback = args.find((arg) => typeof arg === 'function') as (() => void) | undefined;
+		if (callback && method === 'end' && !response.writableFinished) response.once('finish', callback);
+		else if (callback) process.nextTick(callback);
+
+		if (state === 'held' && !ended) {
+			const [data, encoding] = args;
+			if (method !== 'writeHead' && (typeof data === 'string' || data instanceof Uint8Array)) {
+				const chunk = typeof data === 'string' ? Buffer.from(data, typeof encoding === 'string' ? (encoding as BufferEncoding) : 'utf8') : Buffer.from(data);
+				size += chunk.length;
+				if (!store || size <= HOLD_MAX_BYTES) chunks.push(chunk);
+			}
+			flush ||= method === 'flushHeaders';
+			ended = method === 'end';
+			if (ended) pretend('writableEnded');
+			if (store ? ended : startsHold) {
+				release().catch((error: unknown) => {
+					warn(error);
+					response.destroy();
+				});
+			}
+		}
+		return method === 'write' ? store !== undefined || state === 'replaced' || size <= HOLD_MAX_BYTES : response;
+	}
+
+	for (const method of METHODS) {
+		inner[method] = (response[method] as (...args: unknown[]) => unknown).bind(response);
+		Reflect.set(response, method, (...args: unknown[]) => intercept(method, args));
+	}
+}

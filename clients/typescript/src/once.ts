@@ -1,0 +1,124 @@
+// Applies each HTTP call once per global transaction, however often its caller retries it.
+import { createHash } from 'node:crypto';
+import { setTimeout } from 'node:timers/promises';
+import { currentXid, enterRequest, outside, withScope } from './context.js';
+import { warn } from './errors.js';
+import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
+import { stringifyJson } from './json.js';
+import { Scope } from './scope.js';
+
+/** How long a repeated call waits for the first call's response. */
+const REPLAY_WAIT_MS = 30_000;
+
+type Values = (string | number)[];
+type Row = { request: string; response: string | null };
+type Query = (sql: string, values: Values) => Promise<{ count: number; row: Row | undefined }>;
+
+const digest = (...lines: string[]) => createHash('sha256').update(lines.join('\n')).digest('hex');
+
+/** Records calls in the table `treaty_calls`. The pool must be hooked, so that a rollback removes them. */
+export class Once {
+	/** The statement that creates the table, for a migration. */
+	readonly ddl: string;
+	readonly #query: Query;
+	readonly #isMysql: boolean;
+
+	private constructor(isMysql: boolean, query: Query) {
+		this.#isMysql = isMysql;
+		this.#query = query;
+		this.ddl =
+			'CREATE TABLE IF NOT EXISTS treaty_calls (id varchar(64) PRIMARY KEY, xid varchar(128) NOT NULL, ' +
+			`request varchar(64) NOT NULL, response ${isMysql ? 'mediumtext' : 'text'}, created bigint NOT NULL)`;
+	}
+
+	/** On a Pool of node-pg. */
+	static postgresql(pool: { query(text: string, values: Values): Promise<{ rows: unknown[]; rowCount: number | null }> }): Once {
+		return new Once(false, async (sql, values) => {
+			let position = 0;
+			const { rows, rowCount } = await pool.query(sql.replaceAll('?', () => `$${++position}`), values);
+			return { count: rowCount ?? 0, row: rows[0] as Row | undefined };
+		});
+	}
+
+	/** On a pool of mysql2/promise. */
+	static mysql(pool: { execute(options: { sql: string; values: Values; rowsAsArray: false; nestTables: false }): Promise<[unknown, unknown]> }): Once {
+		return new Once(true, async (sql, values) => {
+			const [result] = await pool.execute({ sql, values, rowsAsArray: false, nestTables: false });
+			return { count: (result as { affectedRows: number }).affectedRows, row: (result as Row[])[0] };
+		});
+	}
+
+	/** Creates the table unless it exists. */
+	async createTable(): Promise<void> {
+		const create = () => outside(() => this.#query(this.ddl, []));
+		// PostgreSQL's IF NOT EXISTS fails if another session creates the table at the same time.
+		await create().catch(create);
+	}
+
+	/** Deletes at most 1,000 old calls, and returns how many. `ageMs` must exceed the lifetime of any transaction, hung ones included. */
+	async purge(ageMs: number): Promise<number> {
+		if (!(ageMs >= 1000)) throw new RangeError('the age must be at least 1000 ms');
+		const old = 'created < ? ORDER BY id LIMIT 1000';
+		const sql = `DELETE FROM treaty_calls WHERE ${this.#isMysql ? old : `id IN (SELECT id FROM treaty_calls WHERE ${old})`}`;
+		return (await outside(() => this.#query(sql, [Math.floor((Date.now() - ageMs) / 1000)]))).count;
+	}
+
+	/**
+	 * Runs the route at most once for an xid, a path and an `Idempotency-Key` header, and replays its response,
+	 * whatever the status, to each repeat. Mount it after `xidMiddleware()`, authentication and the body parser.
+	 *
+	 * It answers 400 without an xid or a key, 415 to a body that no parser has read, 422 if the key was used for
+	 * a different request, and 503 if the first call's result is unknown. A response over 1 MiB becomes a 500.
+	 */
+	middleware(): Middleware {
+		return middleware((request, response, next, body) => {
+			const answer = (stored: StoredResponse) => {
+				// A timeout middleware may have responded already.
+				if (!response.headersSent) sendStored(response, stored);
+			};
+			const xid = currentXid();
+			const key = request.headers['idempotency-key'];
+			if (xid === undefined || typeof key !== 'string' || key === '')
+				return answer(errorResponse(400, 'BadRequest', 'this route needs a global transaction and an Idempotency-Key header'));
+			const hasBody = Number(request.headers['content-length']) > 0 || 'transfer-encoding' in request.headers;
+			if (hasBody && (body === undefined || !request.readableEnded))
+				return answer(errorResponse(415, 'Unparsed', 'no parser has read the body; check its content type, and mount Once after the parser'));
+
+			// Express strips the path of a mounted router from `url`.
+			const [path = '', ...query] = String(Reflect.get(request, 'originalUrl') ?? request.url).split('?');
+			const id = digest(xid, path, key);
+			const fingerprint = digest(request.method ?? '', query.join('?'), hasBody ? stringifyJson(body) : '');
+			const unknown = (error: Error) => {
+				warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
+				return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);
+			};
+			const scope = new Scope(xid, 'request');
+			const store = (complete: StoredResponse) =>
+				withScope(scope, () => this.#query('UPDATE treaty_calls SET response = ? WHERE id = ?', [JSON.stringify(complete), id])).then(() => complete, unknown);
+			void this.#claim(id, xid, fingerprint)
+				.catch(unknown)
+				.then((earlier) => {
+					if (earlier) return answer(earlier);
+					holdResponse(response, scope, HOLD_MS, store);
+					enterRequest(scope, [request, response], next);
+				});
+		});
+	}
+
+	/** Records the first call. For a repeat, it waits for the first call's response and returns it. */
+	async #claim(id: string, xid: string, fingerprint: string): Promise<StoredResponse | undefined> {
+		const into = 'INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)';
+		const insert = this.#isMysql ? `INSERT IGNORE ${into}` : `INSERT ${into} ON CONFLICT (id) DO NOTHING`;
+		if ((await this.#query(insert, [id, xid, fingerprint, Math.floor(Date.now() / 1000)])).count > 0) return undefined;
+		for (const deadline = performance.now() + REPLAY_WAIT_MS; performance.now() < deadline; await setTimeout(100)) {
+			const { row } = await this.#query('SELECT request, response FROM treaty_calls WHERE id = ?', [id]);
+			if (!row) throw new Error('the first call was rolled back');
+			if (row.request !== fingerprint) return errorResponse(422, 'KeyReused', 'this Idempotency-Key was used for a different request');
+			if (row.response !== null) {
+				const stored = JSON.parse(row.response) as StoredResponse;
+				return { ...stored, headers: [...stored.headers, ['Idempotent-Replayed', 'true']] };
+			}
+		}
+		throw new Error('the first call has not responded');
+	}
+}

@@ -1,0 +1,70 @@
+// The unfinished work of a block, or of a request that joined a transaction.
+import { setImmediate } from 'node:timers/promises';
+import { isConflict, RejectedError } from './errors.js';
+
+/** Ends a piece of work, with its error if it failed. Only the first call counts. */
+export type Finish = (error?: unknown) => void;
+
+/**
+ * A scope closes when its code reports success: the block's function resolves, or the handler starts its
+ * response. That report cannot cover work that fails afterwards, so such work is lost.
+ */
+export class Scope {
+	/** A part of the transaction failed. This stops the commit even if the rollback request was lost. */
+	failed = false;
+	closed = false;
+	/** The block has ended, and takes no more work. */
+	ended = false;
+	/** A failure that the application's report does not cover. */
+	lost: Error | undefined;
+	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
+	readonly #pending = new Map<Finish, string>();
+	#wake: (() => void) | undefined;
+
+	constructor(
+		readonly xid: string,
+		readonly kind: 'block' | 'request',
+	) {}
+
+	/** The error for new work, once the block has ended. */
+	refusal(): Error | undefined {
+		if (!this.ended) return undefined;
+		const advice = 'await the work inside the block, bind() a callback for a shared queue, or use outside()';
+		return new RejectedError(`the block of ${this.xid} has ended; ${advice}`, { xid: this.xid, code: 'block_ended' });
+	}
+
+	/** Adds work. `state` describes it for errors, such as "a try is still in flight". */
+	start(state: string): Finish {
+		const finish: Finish = (error) => {
+			if (!this.#pending.delete(finish)) return;
+			if (error && this.closed) {
+				// Any cause but a conflict, such as an unknown outcome, would blur the block's own outcome.
+				const text = `work that was still in flight has failed${error instanceof Error ? `: ${error.message}` : ''}`;
+				this.lost ??= new Error(text, isConflict(error) ? { cause: error } : {});
+			}
+			this.#wake?.();
+		};
+		this.#pending.set(finish, state);
+		return finish;
+	}
+
+	/** Closes the scope, waits for its work, and returns the reason if any is unfinished or lost. A block's scope ends. */
+	async settle(limitMs: number): Promise<Error | undefined> {
+		this.closed = true;
+		const deadline = performance.now() + limitMs;
+		for (;;) {
+			// The application gets one turn of the event loop to issue its next statement.
+			await setImmediate();
+			if (this.#pending.size === 0 || this.lost || performance.now() >= deadline) break;
+			let timer: NodeJS.Timeout | undefined;
+			await new Promise<void>((resolve) => {
+				this.#wake = resolve;
+				timer = setTimeout(resolve, deadline - performance.now());
+			});
+			clearTimeout(timer);
+		}
+		this.ended = this.kind === 'block';
+		const [state] = this.#pending.values();
+		return this.lost ?? (state === undefined ? undefined : new Error(state));
+	}
+}

@@ -1,24 +1,32 @@
 #include "tls/link.h"
 
+#include "tls/server_tls.h"
+
 #include <arpa/inet.h>
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sys/socket.h>
 
 #define FROM_1_2 "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
 #define ONLY_1_3 "NORMAL:-VERS-ALL:+VERS-TLS1.3"
 
+/* For all calls on a tls_config.server. */
+static pthread_mutex_t server_lock = PTHREAD_MUTEX_INITIALIZER;
+
 struct tls_config {
 	gnutls_certificate_credentials_t credentials;
 	gnutls_priority_t priority;
-	bool is_listener;
+	struct server_tls *server; /* a listener's, in place of .credentials */
 	enum tls_verify verify;
 	const char *host;
 };
 
 struct tls_link {
 	gnutls_session_t session;
+	struct server_tls *server;
+	struct server_certs *certs; /* borrowed from .server; or NULL */
 	int fd;
 	bool established;
 	gnutls_typed_vdata_st expected[2]; /* of the server's certificate */
@@ -46,6 +54,7 @@ void tls_config_free(struct tls_config *c)
 {
 	if (!c)
 		return;
+	server_tls_free(c->server);
 	if (c->credentials)
 		gnutls_certificate_free_credentials(c->credentials);
 	if (c->priority)
@@ -55,7 +64,7 @@ void tls_config_free(struct tls_config *c)
 
 bool tls_config_is_listener(const struct tls_config *c)
 {
-	return c->is_listener;
+	return c->server != NULL;
 }
 
 static bool load_identity(struct tls_config *c, const char *cert_file,
@@ -75,13 +84,17 @@ int tls_config_for_listener(struct tls_config **out, const char *cert_file,
 			    const char *key_file, struct buf *why)
 {
 	struct tls_config *c = tls_config_new(FROM_1_2);
+	const struct server_tls_config files = { .cert = cert_file,
+						 .key = key_file,
+						 .for_proxy = true };
+	int rc;
 
 	if (!c)
 		return E_NOMEM;
-	c->is_listener = true;
-	if (!load_identity(c, cert_file, key_file, why)) {
+	rc = server_tls_new(&c->server, &mem_heap, &files, why);
+	if (rc != OK) {
 		tls_config_free(c);
-		return E_INVALID;
+		return rc;
 	}
 	*out = c;
 	return OK;
@@ -216,23 +229,31 @@ static bool configure_session(struct tls_link *l, const struct tls_config *c)
 	if (c->verify != TLS_VERIFY_NONE)
 		verify_server(l, c->verify == TLS_VERIFY_HOST ? c->host : NULL);
 	/* For libpq's sslnegotiation=direct. A client that offers none gets none. */
-	if (c->is_listener &&
+	if (c->server &&
 	    gnutls_alpn_set_protocols(l->session, &alpn, 1, 0) != 0)
 		return false;
 	if (c->host && !is_ip_address(c->host) &&
 	    gnutls_server_name_set(l->session, GNUTLS_NAME_DNS, c->host,
 				   strlen(c->host)) != 0)
 		return false;
-	return gnutls_priority_set(l->session, c->priority) == 0 &&
-	       gnutls_credentials_set(l->session, GNUTLS_CRD_CERTIFICATE,
-				      c->credentials) == 0;
+	if (gnutls_priority_set(l->session, c->priority) != 0)
+		return false;
+	if (!c->server)
+		return gnutls_credentials_set(l->session,
+					      GNUTLS_CRD_CERTIFICATE,
+					      c->credentials) == 0;
+	l->server = c->server;
+	(void)pthread_mutex_lock(&server_lock);
+	l->certs = server_tls_begin(c->server, l->session);
+	(void)pthread_mutex_unlock(&server_lock);
+	return l->certs != NULL;
 }
 
 struct tls_link *tls_link_new(const struct tls_config *c, int fd,
 			      struct bytes early)
 {
-	struct tls_link *l = start_session(fd, c->is_listener ? GNUTLS_SERVER
-							      : GNUTLS_CLIENT);
+	struct tls_link *l =
+		start_session(fd, c->server ? GNUTLS_SERVER : GNUTLS_CLIENT);
 
 	if (!l)
 		return NULL;
@@ -265,6 +286,11 @@ void tls_link_free(struct tls_link *l)
 	if (l->established && !l->resend)
 		(void)gnutls_bye(l->session, GNUTLS_SHUT_WR);
 	gnutls_deinit(l->session);
+	if (l->certs) {
+		(void)pthread_mutex_lock(&server_lock);
+		server_tls_end(l->server, l->certs);
+		(void)pthread_mutex_unlock(&server_lock);
+	}
 	buf_fini(&l->early);
 	mem_free(&mem_heap, l);
 }

@@ -5,8 +5,8 @@
  * TLS 1.2 and 1.3 on a non-blocking socket, by GnuTLS, for the agent, treatyd's
  * agent listener and the proxy.
  *
- * A configuration does not change, and threads share it. A link has one owner at a
- * time.
+ * Threads share a configuration. A listener's reloads its files (server_tls.h), and
+ * borrows their paths. A link has one owner at a time.
  */
 
 #include "base/buf.h"
@@ -34,7 +34,7 @@ struct tls_trust {
 	const char *cert_file, *key_file;
 };
 
-/* E_INVALID: *why names the file that cannot be used. E_NOMEM. */
+/* E_INVALID, E_IO: *why names the file that cannot be used. E_NOMEM. */
 MUST_CHECK int tls_config_for_listener(struct tls_config **out,
 				       const char *cert_file,
 				       const char *key_file, struct buf *why);

@@ -22,7 +22,7 @@
 
 #include "base/buf.h"
 #include "tc/door/door.h"
-#include "tc/door/server_tls.h"
+#include "tls/server_tls.h"
 
 struct agents_config {
 	const char *const *addresses; /* tcp://, tls://, ipc:// */

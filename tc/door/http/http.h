@@ -32,7 +32,7 @@
 #include "tc/door/door.h"
 #include "tc/door/http/oidc.h"
 #include "tc/door/http/server/rate.h"
-#include "tc/door/server_tls.h"
+#include "tls/server_tls.h"
 
 #define HTTP_ADDRESS_DEFAULT "127.0.0.1:7091"
 

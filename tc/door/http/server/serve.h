@@ -18,7 +18,7 @@
 #include "tc/door/http/events.h"
 #include "tc/door/http/server/client.h"
 #include "tc/door/http/server/rate.h"
-#include "tc/door/server_tls.h"
+#include "tls/server_tls.h"
 
 #include <microhttpd.h>
 

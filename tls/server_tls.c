@@ -1,4 +1,4 @@
-#include "tc/door/server_tls.h"
+#include "tls/server_tls.h"
 
 #include "base/log.h"
 #include "base/os/secret_access.h"
@@ -57,8 +57,8 @@ static int cannot_read(struct buf *error, const char *what, const char *path)
 	return E_IO;
 }
 
-static int check_key_file(int fd, const char *what, const char *path,
-			  struct buf *error)
+static int check_key_file(int fd, bool only_warn, const char *what,
+			  const char *path, struct buf *error)
 {
 	struct stat st;
 
@@ -66,6 +66,12 @@ static int check_key_file(int fd, const char *what, const char *path,
 		return cannot_read(error, what, path);
 	if (secret_access_of(fd, path, SECRET_GROUP_READS) == SECRET_PRIVATE)
 		return OK;
+	if (only_warn) {
+		LOG_WARN(
+			"other users could read or change the TLS key; check its owner, and chmod 600 it",
+			LOG_S("path", path));
+		return OK;
+	}
 	buf_printf(error,
 		   "%s %s: other users could read or change "
 		   "it (mode %04o); make root or treatyd's user its "
@@ -86,16 +92,17 @@ static int read_all(int fd, struct buf *out)
 	return n < 0 ? E_IO : buf_error(out);
 }
 
-/* `what` is the setting that names the file. */
-static int read_pem(const char *what, const char *path, bool secret,
-		    struct buf *out, struct buf *error)
+static int read_pem(const struct server_tls *tls, enum tls_file file,
+		    const char *path, struct buf *out, struct buf *error)
 {
+	const char *what = tls->setting[file];
 	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc = OK;
 
 	if (fd < 0)
 		return cannot_read(error, what, path);
-	if (secret)
-		rc = check_key_file(fd, what, path, error);
+	if (file == FILE_KEY)
+		rc = check_key_file(fd, tls->config.for_proxy, what, path,
+				    error);
 	if (rc == OK) {
 		rc = read_all(fd, out);
 		if (rc == E_LIMIT)
@@ -187,11 +194,9 @@ static int load_pair(struct server_certs *certs, const struct server_tls *tls,
 
 	buf_init(&cert, tls->mem);
 	buf_init(&key, tls->mem);
-	rc = read_pem(tls->setting[FILE_CERT], config->cert, false, &cert,
-		      error);
+	rc = read_pem(tls, FILE_CERT, config->cert, &cert, error);
 	if (rc == OK)
-		rc = read_pem(tls->setting[FILE_KEY], config->key, true, &key,
-			      error);
+		rc = read_pem(tls, FILE_KEY, config->key, &key, error);
 	c = datum(&cert);
 	k = datum(&key);
 	if (rc == OK) {
@@ -222,8 +227,7 @@ static int load_client_ca(struct server_certs *certs,
 	if (!given(config->client_ca))
 		return OK;
 	buf_init(&text, tls->mem);
-	rc = read_pem(tls->setting[FILE_CLIENT_CA], config->client_ca, false,
-		      &text, error);
+	rc = read_pem(tls, FILE_CLIENT_CA, config->client_ca, &text, error);
 	d = datum(&text);
 	if (rc == OK)
 		n = gnutls_certificate_set_x509_trust_mem(
@@ -301,9 +305,15 @@ int server_tls_new(struct server_tls **out, const struct mem *mem,
 	tls->mem = mem;
 	tls->config = *config;
 	for (size_t i = 0; i < TLS_FILES; i++)
-		(void)snprintf(
-			tls->setting[i], sizeof tls->setting[i], "%s_tls_%s",
-			config->listener ? config->listener : "http", names[i]);
+		if (config->for_proxy)
+			(void)snprintf(tls->setting[i], sizeof tls->setting[i],
+				       "tls_%s_file", names[i]);
+		else
+			(void)snprintf(tls->setting[i], sizeof tls->setting[i],
+				       "%s_tls_%s",
+				       config->listener ? config->listener
+							: "http",
+				       names[i]);
 	rc = server_tls_reload(tls, error);
 	if (rc == OK)
 		*out = tls;

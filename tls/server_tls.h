@@ -1,8 +1,8 @@
-#ifndef TC_DOOR_SERVER_TLS_H
-#define TC_DOOR_SERVER_TLS_H
+#ifndef TLS_SERVER_TLS_H
+#define TLS_SERVER_TLS_H
 
 /*
- * The certificates of a listener of treatyd, by GnuTLS.
+ * The certificates of a listener of treatyd or the proxy, by GnuTLS. One thread at a time.
  *
  * Rules
  * -----
@@ -27,6 +27,9 @@ struct server_tls_config {
 	const char *key;  /* PEM file, not encrypted */
 	const char *client_ca; /* PEM file; empty or NULL: clients show none */
 	bool client_required;
+	/* The proxy's: its settings are tls_cert_file and tls_key_file, and a key that
+	 * others can read only gets a warning. */
+	bool for_proxy;
 };
 
 /* What GnuTLS is allowed to speak; for the library's options. */

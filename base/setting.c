@@ -153,6 +153,10 @@ static int parse_word(const struct setting *s, const char *text, uint64_t *out)
 		*out = (uint64_t)level;
 		return OK;
 	}
+	if (s->type == SET_YES_NO && strcmp(text, "true") == 0)
+		text = yes;
+	if (s->type == SET_YES_NO && strcmp(text, "false") == 0)
+		text = no;
 	if (strcmp(text, yes) != 0 && strcmp(text, no) != 0)
 		return E_INVALID;
 	*out = strcmp(text, yes) == 0;

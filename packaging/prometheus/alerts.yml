@@ -33,7 +33,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} transactions are stuck: {{ $labels.cause }} {{ $labels.resource }}"
+          summary: "Incident {{ $labels.cause }} {{ $labels.resource }}: {{ $value }} affected"
           description: >-
             `treaty incidents` gives the last error and the command that suits
             the cause. See docs/operate/monitoring.md.

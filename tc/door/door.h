@@ -73,6 +73,7 @@ struct agent_view {
 	uint64_t connected_ms, heard_ms; /* on the clock of now_ms */
 	struct bytes problem;     /* that it reports about itself; or empty */
 	uint64_t problem_wall_ms; /* since when */
+	struct bytes application; /* if it reports one; may be cut */
 };
 
 /* Returns false to end the walk. */

@@ -139,6 +139,7 @@ static void listener_agents(const void *self, agent_each_fn *each, void *ctx)
 					.address = stream_address(c->stream),
 					.version = bytes_of(c->shown_version),
 					.problem = bytes_of(c->problem),
+					.application = bytes_of(c->application),
 					.problem_wall_ms = c->problem_wall_ms,
 					.connected_ms = c->up_ms,
 					.heard_ms = c->heard_ms };

@@ -32,6 +32,7 @@ struct connection {
 	char shown_version[2 * VERSION_MAX];
 	char problem[PROBLEM_MAX]; /* as its last hello reported; "": none */
 	uint64_t problem_wall_ms;  /* since when it reports any */
+	char application[256];     /* set with the problem */
 };
 
 struct listener_protocol {

@@ -31,8 +31,14 @@ enum cause_kind {
 	CAUSE_BLOCKING, /* subject: the name of the lock holder */
 	CAUSE_BACKLOG,  /* subject: a target whose backlog is high */
 	CAUSE_ORPHANED, /* of branches without a transaction: core_orphaned() */
+	CAUSE_FAILING_AGENTS, /* they report a problem; subject: the application */
 	CAUSE_KINDS,
 };
+
+static inline bool cause_counts_transactions(enum cause_kind kind)
+{
+	return kind != CAUSE_ORPHANED && kind != CAUSE_FAILING_AGENTS;
+}
 
 /* One transaction under one cause. */
 struct cause_view {

@@ -6,6 +6,8 @@
 #include "tc/door/agents/wire.h"
 #include "tc/door/seata/shared.h"
 
+#include <stdio.h>
+
 /*
  * What is said on the connection of an agent.
  */
@@ -99,6 +101,9 @@ static void note_problem(struct agent *a, const struct msg *m)
 
 	if (len > 0 && !c->problem[0]) {
 		c->problem_wall_ms = listener_wall(&a->door->base);
+		(void)snprintf(c->application, sizeof c->application, "%.*s",
+			       (int)m->application.len,
+			       (const char *)m->application.data);
 		LOG_WARN("an agent reports a problem", LOG_U("peer", c->peer),
 			 LOG_B("application", m->application),
 			 LOG_B("error", ((struct bytes){ m->text.data, len })));

@@ -39,6 +39,8 @@ static const struct cause_words {
 			    "are in the high backlog", "of" },
 	[CAUSE_ORPHANED] = { "orphaned_branches", NULL, "is orphaned",
 			     "are orphaned", "in" },
+	[CAUSE_FAILING_AGENTS] = { "failing_agents", NULL, "reports a problem",
+				   "report a problem", "" },
 };
 
 /* An open incident without transactions is about to be resolved. */
@@ -127,6 +129,8 @@ static void put_incident_summary(struct buf *out,
 	put_grouped(out, n);
 	if (incident->kind == CAUSE_ORPHANED)
 		buf_printf(out, " prepared XA branch%s", n == 1 ? "" : "es");
+	else if (incident->kind == CAUSE_FAILING_AGENTS)
+		buf_printf(out, " agent%s", n == 1 ? "" : "s");
 	else
 		buf_printf(out, " %s%s",
 			   kinds == 1u << KIND_SAGA      ? "saga"
@@ -150,7 +154,8 @@ static void put_members_of_tally(struct json *j,
 	const char *kind = "";
 
 	for (int k = KIND_PLAIN; k <= KIND_SAGA; k++)
-		if (t->kinds == 1u << k && incident->kind != CAUSE_ORPHANED)
+		if (t->kinds == 1u << k &&
+		    cause_counts_transactions(incident->kind))
 			kind = view_kind((enum gtx_kind)k);
 	json_bool(j, "no_agent", t->no_agent);
 	json_text_or_null(j, "kind", bytes_of(kind));
@@ -171,7 +176,7 @@ void incident_put_json(struct json *j, const struct incident *incident,
 {
 	const struct cause_words *words = &cause_words[incident->kind];
 	const bool open = incident->state == INCIDENT_OPEN;
-	const bool selects = open && incident->kind != CAUSE_ORPHANED;
+	const bool selects = open && cause_counts_transactions(incident->kind);
 	char id[ID_TEXT];
 	struct buf summary;
 

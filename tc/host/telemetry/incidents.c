@@ -198,7 +198,8 @@ static void count_cause(void *ctx, const struct cause_view *v)
 
 	if (incident)
 		tally_cause(&incident->counted, v);
-	if (v->young || v->kind == CAUSE_BACKLOG || v->kind == CAUSE_ORPHANED)
+	if (v->young || v->kind == CAUSE_BACKLOG ||
+	    !cause_counts_transactions(v->kind))
 		return;
 	count_once(&scan->n_stuck, &scan->last_stuck, v->gtx);
 	if (!incident)
@@ -219,6 +220,28 @@ static void count_orphan(void *ctx, struct orphaned_view orphan)
 	};
 
 	count_cause(all, &v);
+}
+
+/* So does each agent. Its heartbeats keep the scans going while its problem is young. */
+static bool count_failing_agent(void *ctx, const struct agent_view *agent)
+{
+	struct incidents *all = ctx;
+	const struct core *core = all->port->core(all->port->ctx);
+	struct cause_view v = {
+		.kind = CAUSE_FAILING_AGENTS,
+		.name = agent->application,
+		.error = agent->problem,
+		.since_wall_ms = agent->problem_wall_ms,
+		.gtx = agent->peer,
+	};
+
+	if (agent->problem.len == 0)
+		return true;
+	v.id = core_cause_id(core, v.kind, v.name);
+	v.young = incidents_wall_ms(all) <
+		  v.since_wall_ms + core_late_after_ms(core);
+	count_cause(all, &v);
+	return true;
 }
 
 /* ---- the end of a scan ---- */
@@ -338,7 +361,7 @@ static bool awaits_evidence(const struct incidents *all,
 	if (incident->kind == CAUSE_WAITING)
 		return incident->count > 0 && up_ms < late_ms;
 	return (incident->kind == CAUSE_BLOCKING ||
-		incident->kind == CAUSE_ORPHANED) &&
+		!cause_counts_transactions(incident->kind)) &&
 	       up_ms < 2 * late_ms;
 }
 
@@ -389,6 +412,7 @@ static void finish_scan(struct incidents *all)
 	size_t n;
 
 	(void)core_orphaned(core, now_ms, count_orphan, all);
+	all->port->agents(all->port->ctx, count_failing_agent, all);
 	n = all->n_tracked;
 	all->n_tracked = 0;
 	for (size_t i = 0; i < n; i++) {

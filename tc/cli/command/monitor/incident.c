@@ -22,6 +22,8 @@ static void print_incident_advice(struct cli *c, const cJSON *incident)
 		buf_put_text(&c->out, "    treaty hold\n");
 	} else if (bytes_equal(cause, BYTES("blocking"))) {
 		buf_put_text(&c->out, "    treaty lock blockers\n");
+	} else if (bytes_equal(cause, BYTES("failing_agents"))) {
+		buf_put_text(&c->out, "    treaty agent list\n");
 	} else if (!json_is_null(incident, "filter")) {
 		buf_put_text(&c->out, "    treaty tx ");
 		put_safe(&c->out, action.len > 0 ? action : BYTES("list"));

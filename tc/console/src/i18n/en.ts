@@ -127,6 +127,7 @@ export const en = {
 	'incident.in_doubt': '{n} {n|transaction|transactions}{names} {n|is|are} in doubt after a restore',
 	'incident.blocking': '{n} {n|transaction|transactions}{names} {n|holds|hold} locks that block others',
 	'incident.backlog.at': 'The backlog of {resource} is above half of its limit: {n} {n|message|messages}{names}',
+	'incident.failing_agents': '{n} {n|agent|agents}{names} {n|reports|report} a problem',
 	'incident.orphaned_branches': '{n} prepared XA {n|branch has|branches have} no transaction',
 	'incident.no.agent': 'No agent is connected for this resource.',
 	'incident.since': 'since {at}',

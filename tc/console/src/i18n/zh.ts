@@ -129,6 +129,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'incident.in_doubt': '{n} 个事务{names}在存储恢复后存疑',
 	'incident.blocking': '{n} 个事务{names}持有的锁阻塞了其他事务',
 	'incident.backlog.at': '{resource} 的积压已超过上限的一半：{n} 条消息{names}',
+	'incident.failing_agents': '{n} 个客户端{names}报告了故障',
 	'incident.orphaned_branches': '{n} 个已预提交的 XA 分支没有对应的事务',
 	'incident.no.agent': '该资源没有已连接的客户端。',
 	'incident.since': '始于 {at}',

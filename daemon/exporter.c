@@ -84,15 +84,31 @@ static int refuse(struct buf *why, const char *address, const char *what)
 	return E_INVALID;
 }
 
+/* ":PORT" stands for all addresses. */
+static const char *wildcard_host(const char *address)
+{
+	int fd;
+
+	if (*address != ':' || strchr(address + 1, ':'))
+		return "";
+	fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return "0.0.0.0";
+	(void)close(fd);
+	return "[::]";
+}
+
 static int resolve(const char *address, struct address *a,
 		   struct addrinfo **found, struct buf *why)
 {
 	const struct addrinfo want = { .ai_flags = AI_PASSIVE,
 				       .ai_socktype = SOCK_STREAM };
-	const char *rest = address;
-	char port[8];
+	char port[8], full[sizeof a->host + 16];
+	const char *rest = full;
 	int rc;
 
+	(void)snprintf(full, sizeof full, "%s%s", wildcard_host(address),
+		       address);
 	if (!address_read(a, &rest) || *rest)
 		return refuse(why, address, "must be host:port");
 	(void)snprintf(port, sizeof port, "%d", a->port);
@@ -123,13 +139,15 @@ static int start(struct exporter *m, const char *address,
 {
 	struct addrinfo *found;
 	struct address a;
+	const unsigned ipv6 =
+		*wildcard_host(address) ? MHD_USE_DUAL_STACK : MHD_USE_IPv6;
 	int rc = resolve(address, &a, &found, why);
 
 	if (rc != OK)
 		return rc;
 	*out = MHD_start_daemon(
 		MHD_USE_AUTO_INTERNAL_THREAD |
-			(found->ai_family == AF_INET6 ? MHD_USE_IPv6 : 0u),
+			(found->ai_family == AF_INET6 ? ipv6 : 0u),
 		(uint16_t)a.port, NULL, NULL, on_request, m,
 		MHD_OPTION_SOCK_ADDR, found->ai_addr,
 		MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS,

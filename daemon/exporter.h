@@ -36,8 +36,8 @@ MUST_CHECK int exporter_check(const char *address, struct buf *why);
 void exporter_init(struct exporter *m);
 void exporter_fini(struct exporter *m);
 
-/* Listen at host:port, or nowhere: "". E_INVALID, E_IO: *why says why not, and it
- * listens where it did. */
+/* Listen at host:port, everywhere (:port) or nowhere (""). E_INVALID, E_IO: *why says
+ * why not, and it listens where it did. */
 MUST_CHECK int exporter_listen(struct exporter *m, const char *address,
 			       struct buf *why);
 

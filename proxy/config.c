@@ -1,10 +1,15 @@
 #include "proxy/config.h"
 
 #include "base/conf_line.h"
+#include "base/log.h"
 
+#include <ctype.h>
 #include <errno.h>
+#include <fnmatch.h>
 #include <stdio.h>
+#include <unistd.h>
 
+#define ENV_PREFIX     "TREATY_PROXY_"
 #define LINE_MAX_BYTES 8192
 #define AT(member)     SETTING_AT(struct proxy_config, member)
 
@@ -35,7 +40,8 @@ static const struct proxy_setting settings[] = {
 	{ "0660", { "socket_mode", NULL, SET_TEXT, AT(socket_mode), 0, 0, false,
 	  "Permissions of the Unix sockets, in octal." } },
 	{ "", { "tls_cert_file", NULL, SET_TEXT, AT(tls_cert_file), 0, 0, false,
-	  "PEM certificate chain. With it the listeners offer TLS." } },
+	  "PEM certificate chain. With it the listeners offer TLS. The proxy reloads it\n"
+	  "and its key when they change." } },
 	{ "", { "tls_key_file", NULL, SET_TEXT, AT(tls_key_file), 0, 0, false,
 	  "PEM private key of that certificate." } },
 	{ "no", { "require_tls", NULL, SET_YES_NO, AT(require_tls), 0, 0, false,
@@ -94,7 +100,8 @@ static const struct proxy_setting settings[] = {
 	  "Functions whose writes need no undo, likewise." } },
 
 	{ "", { "metrics_listen", "Monitoring", SET_TEXT, AT(metrics_listen), 0, 0, false,
-	  "HOST:PORT for GET /metrics, /healthz and /readyz. They need no token." } },
+	  "HOST:PORT for GET /metrics, /healthz and /readyz. They need no token.\n"
+	  ":PORT listens on all addresses, IPv4 and IPv6." } },
 	{ "5s", { "database_check_interval", NULL, SET_TIME, AT(database_check_interval_ms), 0, HOUR, false,
 	  "How often the proxy logs in to each database, to check that phase two can and\n"
 	  "to notice a switchover. 0s: never." } },
@@ -115,7 +122,7 @@ static const struct proxy_setting settings[] = {
 /* clang-format on */
 _Static_assert(ARRAY_LEN(settings) <= 64, "one bit of config_source.seen each");
 
-/* The file, or the command line. */
+/* The file, the environment or the command line. */
 struct config_source {
 	struct proxy_config *config;
 	uint64_t seen;
@@ -137,6 +144,20 @@ static const struct setting *find_setting(struct bytes name, uint64_t *bit)
 			return &settings[i].s;
 	}
 	return NULL;
+}
+
+/* Finds the setting whose name, in any case, is the first word of `text`. */
+static const struct setting *find_setting_nocase(const char *text,
+						 uint64_t *bit)
+{
+	uint8_t lower[64];
+	size_t len = strcspn(text, "= \t");
+
+	if (len > sizeof lower)
+		return NULL;
+	for (size_t i = 0; i < len; i++)
+		lower[i] = (uint8_t)tolower((unsigned char)text[i]);
+	return find_setting((struct bytes){ lower, len }, bit);
 }
 
 /* The leading part of a text that looks like the name of a setting. */
@@ -183,6 +204,12 @@ static int read_config_line(struct config_source *src, char *line)
 	if (*text == '\0' || *text == '#' || *text == ';')
 		return OK;
 	name = leading_name(text);
+	s = find_setting_nocase(text, &bit);
+	if (s && name.len < strlen(s->name)) {
+		buf_printf(src->why, "write the name in lower case: %s",
+			   s->name);
+		return E_INVALID;
+	}
 	text = conf_skip_blanks(text + name.len);
 	if (*text != '=') {
 		buf_put_text(src->why, "expected name = value, or a comment");
@@ -234,6 +261,94 @@ static int read_config_file(struct proxy_config *c, const char *path,
 		(void)fclose(file);
 	explicit_bzero(line, sizeof line);
 	return rc;
+}
+
+/* ---- the environment ---- */
+
+/* The setting that "PREFIXNAME=value" names, or NULL. */
+static const struct setting *variable_setting(const char *entry,
+					      const char *prefix, uint64_t *bit)
+{
+	if (!bytes_has_prefix(bytes_of(entry), bytes_of(prefix)) ||
+	    !strchr(entry, '='))
+		return NULL;
+	return find_setting_nocase(entry + strlen(prefix), bit);
+}
+
+/* A variable cannot be repeated, so white space separates the items of a list. */
+static int apply_variable(struct config_source *src, const struct setting *s,
+			  uint64_t bit, const char *value)
+{
+	const char *word;
+	int rc = OK;
+
+	if (s->type != SET_WORDS || *value == '\0')
+		return apply_setting(src, s, bit, value);
+	while (rc == OK && (word = config_next_word(&src->config->arena, &value,
+						    " \t\r\n"))) {
+		if (s->offset == offsetof(struct proxy_config, database) &&
+		    !strstr(word, "://")) {
+			buf_put_text(
+				src->why,
+				"expected URLs; write a blank within one as %20");
+			return E_INVALID;
+		}
+		rc = apply_setting(src, s, bit, word);
+	}
+	return rc;
+}
+
+static int read_variables(struct proxy_config *c, struct buf *why)
+{
+	struct config_source src = { .config = c, .why = why };
+
+	for (char **entry = environ; *entry; entry++) {
+		int len = (int)strcspn(*entry, "="), rc;
+		uint64_t bit;
+		const struct setting *s =
+			variable_setting(*entry, ENV_PREFIX, &bit);
+
+		if (!s)
+			continue;
+		buf_printf(why, "%.*s: ", len, *entry);
+		rc = apply_variable(&src, s, bit, *entry + len + 1);
+		if (rc != OK)
+			return rc;
+		buf_clear(why);
+	}
+	return OK;
+}
+
+void proxy_config_warn_of_variables(void)
+{
+	static const char *const other_uses[] = {
+		"TREATY_COORDINATOR=*",
+		"TREATY_KEY_FILE=*",
+		"TREATY_TLS_*",
+		/* Kubernetes sets these for a Service named treaty-proxy…. */
+		"*_SERVICE_HOST=*",
+		"*_SERVICE_PORT*",
+		"*_PORT=tcp://*",
+		"*_PORT_[0-9]*_TCP*",
+	};
+
+	for (char **entry = environ; *entry; entry++) {
+		const struct bytes name = { (const uint8_t *)*entry,
+					    strcspn(*entry, "=") };
+		uint64_t bit;
+		bool warns =
+			bytes_has_prefix(name, BYTES(ENV_PREFIX))
+				? !variable_setting(*entry, ENV_PREFIX, &bit)
+				: variable_setting(*entry, "TREATY_", &bit) !=
+					  NULL;
+
+		for (size_t i = 0; warns && i < ARRAY_LEN(other_uses); i++)
+			warns = fnmatch(other_uses[i], *entry, 0) != 0;
+		if (warns)
+			LOG_WARN(
+				"environment variable is ignored; the proxy reads TREATY_PROXY_ plus the name of a setting",
+				LOG_B("variable", name));
+	}
 }
 
 /* ---- the command line ---- */
@@ -351,6 +466,8 @@ static int read_arguments(struct proxy_config *c, int argc, char **argv,
 	for (size_t i = 0; i < n && rc == OK; i++)
 		if (!options[i].setting)
 			rc = read_config_file(c, options[i].value, why);
+	if (rc == OK && c->action != ACTION_HELP && c->action != ACTION_VERSION)
+		rc = read_variables(c, why);
 	for (size_t i = 0; i < n && rc == OK; i++)
 		if (options[i].setting)
 			rc = apply_setting(&src, options[i].setting,
@@ -439,7 +556,8 @@ void proxy_config_print(struct buf *out)
 	buf_put_text(
 		out,
 		"# Configuration of treaty-proxy; see treaty-proxy(8).\n"
-		"# Each setting is also an option: lock_wait is --lock-wait.\n");
+		"# Each setting is also an option and a variable: lock_wait is --lock-wait\n"
+		"# and TREATY_PROXY_LOCK_WAIT.\n");
 	for (size_t i = 0; i < ARRAY_LEN(settings); i++) {
 		const struct proxy_setting *p = &settings[i];
 

@@ -2,8 +2,9 @@
 #define PROXY_CONFIG_H
 
 /*
- * The proxy's settings. Each has one name for the file (`lock_wait = 5s`) and for
- * the command line (`--lock-wait 5s`), which overrides the file.
+ * The proxy's settings. Each has one name for the file (`lock_wait = 5s`), the
+ * environment (TREATY_PROXY_LOCK_WAIT) and the command line (`--lock-wait 5s`). Each of
+ * these overrides the ones before.
  *
  * A database URL may hold a password, so no message quotes a line, an argument
  * or a URL, and parsing removes passwords from argv.
@@ -62,6 +63,9 @@ struct proxy_config {
 MUST_CHECK int proxy_config_load(struct proxy_config *c, int argc, char **argv,
 				 struct buf *why);
 void proxy_config_fini(struct proxy_config *c);
+
+/* Logs the variables that look like settings but have no effect. */
+void proxy_config_warn_of_variables(void);
 
 /* Every setting with its default, as a commented file. */
 void proxy_config_print(struct buf *out);

@@ -39,7 +39,8 @@ static const char usage[] =
 	"  --print-config         print all settings with their defaults and exit\n"
 	"  --version              print the version and exit\n"
 	"\n"
-	"Every setting is also an option. See treaty-proxy(8).\n";
+	"Every setting is also an option, and a variable such as TREATY_PROXY_LISTEN.\n"
+	"See treaty-proxy(8).\n";
 
 static void write_log_line(void *ctx, const char *line, size_t len)
 {
@@ -101,6 +102,7 @@ static void serve_until_signal(struct proxy *p, int signals)
 	bool delays;
 	size_t cut;
 
+	proxy_config_warn_of_variables();
 	log_listeners(p);
 	LOG_INFO("proxy ready", LOG_S("version", TREATY_VERSION));
 	(void)sd_notify(0, "READY=1");

@@ -25,6 +25,7 @@ static const char *const other_uses[] = {
 	"tls_cert_file=*",
 	"tls_key_file=*",
 	"xid=*",
+	"proxy_*",
 	"database_*",
 	"mysql_cnf_*",
 	/* Kubernetes sets these for each Service named treaty or treaty-…. */

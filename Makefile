@@ -118,7 +118,7 @@ fuzz:
 
 soak:
 	@scripts/setup $(build) databases tests slow polyglot kafka deb chroot buildah containers \
-		mysql postgresql18 go registries helm
+		mysql postgresql18 go registries helm kubernetes
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
 install: deps

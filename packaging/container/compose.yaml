@@ -1,4 +1,4 @@
-# A coordinator, and the two services of docs/start/two-services.md with their databases.
+# A coordinator, a proxy, and the two services of docs/start/two-services.md with their databases.
 # It is for trying Treaty on your own machine; see docs/operate/containers.md.
 name: treaty
 
@@ -50,6 +50,19 @@ services:
       test: [CMD, pg_isready, --host=127.0.0.1]
       interval: 2s
       start_period: 60s
+
+  proxy:
+    <<: *service
+    image: treaty:0.3.0
+    entrypoint: [treaty-proxy]
+    environment:
+      TREATY_PROXY_LISTEN: postgresql://127.0.0.1:6432
+      TREATY_PROXY_DATABASE: postgresql://postgres@postgres/bank_a postgresql://postgres@postgres/bank_b
+      TREATY_PROXY_COORDINATOR: tcp://treatyd:7090
+      TREATY_PROXY_APPLICATION: proxy
+      TREATY_PROXY_KEY_FILE: /credentials/proxy.key
+      TREATY_PROXY_STRICT: "yes"
+    network_mode: service:postgres # a sidecar of its client, which here is that container's psql
 
   receiver:
     <<: *service

@@ -10,6 +10,7 @@ sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
 from cli_world import check  # noqa: E402
 
 CHART = ROOT / "packaging/helm/treaty"
+RECIPE = ROOT / "packaging/kubernetes/proxy.yaml"
 RELEASE, NAMESPACE = "treaty", "shop"
 
 

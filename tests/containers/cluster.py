@@ -110,14 +110,14 @@ class Pod:
         found = {"PATH": os.environ["PATH"]}
         for variable in self.container.get("env", []):
             if "valueFrom" in variable:
-                check("a known field", variable["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.name"}})
+                check("a known field", variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name")
             found[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda m: found[m[1]], variable.get("value", self.name))
         return found
 
     def mount_command(self, mount):
         path = mount["mountPath"]
         volume = next((v for v in self.spec["volumes"] if v["name"] == mount["name"]), None)
-        if not volume:
+        if not volume or "persistentVolumeClaim" in volume:
             return f"mkdir -p {path}; mount --bind {self.volume} {path}\n"
         if "emptyDir" in volume:
             return f"mount -t tmpfs none {path}\n"
@@ -173,7 +173,7 @@ class Release:
             decode = (lambda text: base64.b64decode(text).decode()) if manifest["kind"] == "Secret" else str
             secrets = secrets | {manifest["metadata"]["name"]: {k: decode(v) for k, v in manifest["data"].items()}}
         for name, files in secrets.items():
-            (self.files / name).mkdir(parents=True)
+            (self.files / name).mkdir(parents=True, exist_ok=True)
             for key, text in files.items():
                 (self.files / name / key).write_text(text)
                 (self.files / name / key).chmod(0o600)

@@ -67,7 +67,7 @@ class Container:
         variables = {"PATH": "/usr/local/bin:/usr/bin"} | dict(v.split("=", 1) for v in self.image["env"])
         return subprocess.Popen(
             [shutil.which("unshare"), "--mount", "sh", "-ec", script, "sh",
-             *(command or self.service.get("command") or self.image["args"])],
+             *(command or self.service.get("command") or self.service.get("entrypoint") or self.image["args"])],
             env=variables | self.service.get("environment", {}), text=True, **more)
 
     def execute(self, *command):
@@ -103,6 +103,20 @@ def a_bare_first_start_makes_its_credentials(folder):
     check("it prints a password, and warns of nothing", "one-time password" in log and "level=warn" not in log, log)
 
 
+def the_proxy_undoes_a_write(containers: dict[str, Container], token: str) -> None:
+    psql = ["psql", "-XAtq", "postgresql://postgres@127.0.0.1:6432/bank_a", "-c"]
+    read = "SELECT balance FROM account"
+    proxy = containers["proxy"].spawn()
+    before = until("the proxy listens", lambda: subprocess.run(
+        [*psql, read], capture_output=True, text=True, check=False).stdout.strip())
+    post, url = ["curl", "-fsS", "--oauth2-bearer", token, "--json"], "http://127.0.0.1:7091/api/v1/transactions"
+    xid = json.loads(output(*post, '{"name": "psql"}', url))["xid"]
+    check("it writes", output(*psql, f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 0", "-c", read) == "0")
+    output(*post, "{}", f"{url}/{xid}/rollback")
+    until("the write is undone", lambda: output(*psql, read) == before)
+    stop(proxy)
+
+
 def the_compose_file_moves_money(folder):
     server = output(ROOT / "scripts/servers", "start", folder / "pg", "postgresql").split()[1]
     output("psql", "-Xq", "-v", "ON_ERROR_STOP=1", server, "-c", "CREATE ROLE postgres LOGIN SUPERUSER",
@@ -131,8 +145,10 @@ def the_compose_file_moves_money(folder):
         password = (folder / "credentials/admin-password").read_text().strip()
         containers["sender"].output("curl", "-fsS", "--json", json.dumps({"user": "admin", "password": password}),
                                     "http://127.0.0.1:7091/api/v1/login")
-        for process in *services, treatyd:
+        for process in services:
             stop(process)
+        the_proxy_undoes_a_write(containers, (folder / "store/token").read_text().strip())
+        stop(treatyd)
 
 
 def main():

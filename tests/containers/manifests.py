@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Validates each variant of the Helm chart, and the compose file. Nothing is started.
+"""Validates each variant of the Helm chart, the proxy's recipe and the compose file. Nothing is started.
 
-usage: manifests.py BUILD_DIR TREATYD
+usage: manifests.py BUILD_DIR TREATYD TREATY_PROXY
 """
 import re
 import subprocess
@@ -12,14 +12,15 @@ from pathlib import Path
 import yaml
 
 sys.dont_write_bytecode = True
-from chart import CHART, RELEASE, ROOT, check, helm_command, of_kind, output, render, tool  # noqa: E402
+from chart import CHART, RECIPE, RELEASE, ROOT, check, helm_command, of_kind, output, render, tool  # noqa: E402
 from python_env import python_env  # noqa: E402
 
-build, treatyd = sys.argv[1:]
+build, treatyd, proxy = sys.argv[1:]
 STORE = {"url": "postgresql://treaty@db1,db2/treaty", "passwordSecret": "store"}
 VARIANTS = {
     "single": {"credentials": {"applications": ["order"]}},
     "group": {"store": STORE, "podMonitor": {"enabled": True}},
+    "migration": {"store": STORE | {"migrate": True, "passwordKey": "pw"}, "userId": "auto"},
     "everything": {
         "store": STORE, "group": {"replicas": 5}, "image": {"pullSecrets": ["pull"]},
         "persistence": {"storageClass": "fast"}, "credentials": {"existingSecret": "mine"},
@@ -29,6 +30,9 @@ VARIANTS = {
         "settings": {"archive_max": 2000000, "core_dumps": False, "late_after": "5min"},
         "secrets": ["webhook"], "podAnnotations": {"team": "pay"}, "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"key": "db", "operator": "Exists"}], "priorityClassName": "high",
+        "ipv6": True, "userId": 1000660000, "podLabels": {"team": "pay"}, "serviceAccount": {"create": True},
+        "extraEnv": [{"name": "TREATY_LATE_AFTER", "value": "1min"}], "extraVolumes": [{"name": "more", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
         "affinity": {"podAntiAffinity": {}}}}
 
 
@@ -63,6 +67,12 @@ def check_variant(name, values, folder):
     [container] = of_kind(manifests, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"]
     variables = {v["name"]: v["value"].replace("$(POD_NAME)", "treaty-0") for v in container["env"] if "value" in v}
     check_settings(name, variables)
+    check(f"{name}: no variable is repeated", len(container["env"]) == len(variables) + 1)
+    user = values.get("userId", 65532)
+    for pod in (m["spec"]["template"] for m in manifests if "template" in m.get("spec", {})):
+        check(f"{name}: the user", {pod["spec"]["securityContext"].get(key, "auto")
+                                    for key in ("runAsUser", "runAsGroup", "fsGroup")} == {user})
+        check(f"{name}: the labels", values.get("podLabels", {}).items() <= pod["metadata"]["labels"].items())
     mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
     for value in variables.values():
         check(f"{name}: {value} is mounted", value[0] != "/" or mounts & {value, str(Path(value).parent)})
@@ -77,8 +87,10 @@ def main():
     validate = python_env(f"{build}/kubernetes-validate", str(Path(__file__).resolve().with_name("requirements.txt")))
     with tempfile.TemporaryDirectory() as folder:
         files = [check_variant(name, values, folder) for name, values in VARIANTS.items()]
-        output(f"{validate}/kubernetes-validate", "--strict", *files)
+        output(f"{validate}/kubernetes-validate", "--strict", RECIPE, *files)
     for values, says in (({"stoer": STORE}, "stoer"), ({"agents": {"clientCASecret": "ca"}}, "needs agents.tlsSecret"),
+                         ({"store": {"migrate": True}}, "needs store.url"), ({"userId": 0}, "userId"),
+                         ({"podLabels": {"app.kubernetes.io/name": "x"}}, "the chart sets"),
                          ({"store": {"passwordSecret": "store"}}, "needs store.url")):
         done = subprocess.run(helm_command("template", RELEASE), input=yaml.safe_dump(values),
                               capture_output=True, text=True, check=False)
@@ -87,8 +99,12 @@ def main():
     compose = ROOT / "packaging/container/compose.yaml"
     services = yaml.safe_load(output(tool("docker-compose"), "--file", compose, "config"))["services"]
     check_settings("compose", services["treatyd"]["environment"] | {"TREATY_AGENTS_AUTH": "required"})
+    known = {"TREATY_PROXY_" + name.upper() for name in re.findall(r"^#(\w+) =", output(proxy, "--print-config"), re.M)}
+    used = set(re.findall(r"TREATY_PROXY_\w+", compose.read_text() + RECIPE.read_text()))
+    check("the proxy knows its variables", used and used <= known, used - known)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    versions = {chart["version"], chart["appVersion"], *re.findall(r"image: treaty.*:(\S+)", compose.read_text())}
+    versions = {chart["version"], chart["appVersion"],
+                *re.findall(r"image: \S*treaty.*:(\S+)", compose.read_text() + RECIPE.read_text())}
     check("the versions are treatyd's", versions == {output(treatyd, "--version").split()[1]}, versions)
 
 

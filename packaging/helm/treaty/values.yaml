@@ -12,8 +12,10 @@ coordinator: ""
 # Without a URL, one node keeps the store on its volume. With one, a group of nodes
 # shares the store in your database.
 store:
-  url: "" # postgresql://treaty@db1,db2/treaty
-  passwordSecret: "" # a Secret with the key "password"
+  url: "" # postgresql://treaty@db1,db2/treaty; with --set, write the comma as \,
+  passwordSecret: "" # a Secret with the password
+  passwordKey: password # its key in that Secret
+  migrate: false # true: stops the single node, and runs a Job that copies its store to the URL
 
 group:
   replicas: 3
@@ -62,8 +64,26 @@ settings: {}
 # Further Secrets for settings that name a file. Each is mounted at /run/treaty/secrets/NAME.
 secrets: []
 
+# For treatyd's container, as in a pod's specification. A variable overrides a setting.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Listen on IPv6 as well as IPv4. Pods with an IPv6 address need it.
+ipv6: false
+
+# The user and group of all pods. auto: the platform assigns them, as OpenShift does.
+userId: 65532
+
+# For all pods. They do not call the Kubernetes API, and mount no token for it.
+serviceAccount:
+  create: false
+  name: "" # empty: the StatefulSet's name if the chart creates it, else the namespace's default
+  annotations: {}
+
 resources:
   requests: {cpu: 500m, memory: 512Mi}
+podLabels: {} # for all pods
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -61,15 +61,21 @@ podAntiAffinity:
             app.kubernetes.io/component: {{ .component }}
 {{- end }}
 
-{{/* What the pods of treatyd and HAProxy have in common. */}}
+{{/* What all pods have in common. */}}
 {{- define "treaty.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
+{{- with include "treaty.serviceAccount" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- if ne (toString .Values.userId) "auto" }}
+  {{- $id := .Values.userId | default 65532 | int64 }}
+  runAsUser: {{ $id }}
+  runAsGroup: {{ $id }}
+  fsGroup: {{ $id }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- with .Values.image.pullSecrets }}
@@ -90,4 +96,47 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "treaty.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "treaty.name" $ }}{{ end }}{{ end }}
+{{- end }}
+
+{{- define "treaty.podLabels" -}}
+{{- range $name, $value := .Values.podLabels }}
+{{- if or (hasKey (include "treaty.labels" $ | fromYaml) $name) (eq $name "app.kubernetes.io/component") }}
+{{- fail (printf "podLabels: the chart sets %s itself" $name) }}
+{{- end }}
+{{ quote $name }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
+{{/* What the containers of treatyd and of the migration have in common. */}}
+{{- define "treaty.container" -}}
+image: {{ required "set image.repository to where you pushed Treaty's image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "treaty.confined" . }}
+resources: {{ toJson .Values.resources }}
+volumeMounts:
+  - {name: data, mountPath: /var/lib/treaty}
+  - {name: tmp, mountPath: /tmp}
+  {{- range $i, $directory := include "treaty.secrets" . | fromYaml | keys | sortAlpha }}
+  - {name: secret-{{ $i }}, mountPath: /run/treaty/{{ $directory }}, readOnly: true}
+  {{- end }}
+  {{- range .Values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
+{{/* Their volumes, except "data". */}}
+{{- define "treaty.volumes" -}}
+{{- $secrets := include "treaty.secrets" . | fromYaml -}}
+- {name: tmp, emptyDir: {}}
+{{- range $i, $directory := keys $secrets | sortAlpha }}
+- name: secret-{{ $i }}
+  secret: {secretName: {{ get $secrets $directory | quote }}, defaultMode: 288} # 0440
+{{- end }}
+{{- range .Values.extraVolumes }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}

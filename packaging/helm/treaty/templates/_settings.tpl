@@ -4,14 +4,15 @@
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $pod := printf "$(POD_NAME).%s" (include "treaty.domain" .) }}
 {{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) $pod }}
+{{- $all := ternary "0.0.0.0" "[::]" (not .Values.ipv6) }}
 # A subdirectory, because treatyd's user does not own the volume's root.
 data_dir: /var/lib/treaty/data
 coordinator: {{ .Values.coordinator | default (printf "%s.%s:7090" .Release.Name .Release.Namespace) | quote }}
 admin_password_file: /run/treaty/credentials/admin-password
 credentials_dir: /run/treaty/credentials
-agents_listen: {{ include "treaty.agentsScheme" . }}://0.0.0.0:7090
+agents_listen: {{ include "treaty.agentsScheme" . }}://{{ $all }}:7090
 agents_auth: required
-http_listen: 0.0.0.0:7091
+http_listen: "{{ $all }}:7091"
 http_names: {{ concat $names .Values.http.names | join " " | quote }}
 {{- if .Values.agents.tlsSecret }}
 agents_tls_cert: /run/treaty/agents-tls/tls.crt
@@ -35,7 +36,7 @@ advertise_http: {{ include "treaty.httpScheme" . }}://{{ $pod }}:7091
 {{- end }}
 {{- if .Values.store.passwordSecret }}
 {{- $_ := required "store.passwordSecret needs store.url" .Values.store.url }}
-store_password_file: /run/treaty/store/password
+store_password_file: /run/treaty/store/{{ .Values.store.passwordKey | default "password" }}
 {{- end }}
 {{- end }}
 
@@ -47,6 +48,12 @@ store_password_file: /run/treaty/store/password
 {{- end -}}
 - name: POD_NAME
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{- range .Values.extraEnv }}
+{{- if hasPrefix "TREATY_" .name }}
+{{- $_ := unset $settings (trimPrefix "TREATY_" .name | lower) }}
+{{- end }}
+- {{ toJson . }}
+{{- end }}
 {{- range $name, $value := $settings }}
 - name: TREATY_{{ upper $name }}
   {{- if kindIs "bool" $value }}

@@ -20,7 +20,7 @@ defaults
   option redispatch
 
 listen leader
-  bind :7091
+  bind {{ if .Values.ipv6 }}:::7091 v4v6{{ else }}:7091{{ end }}
   option httpchk GET /readyz
   default-server check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 resolvers cluster init-addr none
   {{- range $i := until (int .Values.group.replicas) }}
@@ -29,7 +29,7 @@ listen leader
 
 frontend health
   mode http
-  bind :7092
+  bind {{ if .Values.ipv6 }}:::7092 v4v6{{ else }}:7092{{ end }}
   monitor-uri /healthz
 {{- end }}
 {{- if .Values.store.url }}
@@ -58,6 +58,7 @@ spec:
       labels:
         {{- include "treaty.selector" . | nindent 8 }}
         app.kubernetes.io/component: leader-proxy
+        {{- include "treaty.podLabels" . | nindent 8 }}
       annotations:
         checksum/config: {{ include "treaty.haproxy" . | sha256sum | quote }}
     spec:

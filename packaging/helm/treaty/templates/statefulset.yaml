@@ -1,4 +1,3 @@
-{{- $secrets := include "treaty.secrets" . | fromYaml }}
 {{- $scheme := include "treaty.httpScheme" . | upper }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -7,7 +6,7 @@ metadata:
   labels: {{- include "treaty.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "treaty.name" . }}-nodes
-  replicas: {{ include "treaty.replicas" . }}
+  replicas: {{ if .Values.store.migrate }}0{{ else }}{{ include "treaty.replicas" . }}{{ end }}
   # A pod that cannot start must not keep the others from starting.
   podManagementPolicy: Parallel
   # Time for the leader to learn of a restarted standby, before the next pod stops.
@@ -21,6 +20,7 @@ spec:
       labels:
         {{- include "treaty.labels" . | nindent 8 }}
         app.kubernetes.io/component: coordinator
+        {{- include "treaty.podLabels" . | nindent 8 }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "treaty.pod" . | nindent 6 }}
@@ -33,9 +33,7 @@ spec:
         {{- end }}
       containers:
         - name: treatyd
-          image: {{ required "set image.repository to where you pushed Treaty's image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          {{- include "treaty.confined" . | nindent 10 }}
+          {{- include "treaty.container" . | nindent 10 }}
           env: {{- include "treaty.env" . | nindent 12 }}
           ports:
             - {name: agents, containerPort: 7090}
@@ -56,19 +54,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          resources: {{ toJson .Values.resources }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/treaty}
-            - {name: tmp, mountPath: /tmp}
-            {{- range $i, $directory := keys $secrets | sortAlpha }}
-            - {name: secret-{{ $i }}, mountPath: /run/treaty/{{ $directory }}, readOnly: true}
-            {{- end }}
-      volumes:
-        - {name: tmp, emptyDir: {}}
-        {{- range $i, $directory := keys $secrets | sortAlpha }}
-        - name: secret-{{ $i }}
-          secret: {secretName: {{ get $secrets $directory | quote }}, defaultMode: 288} # 0440
-        {{- end }}
+      volumes: {{- include "treaty.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""Runs the manual's helm and kubectl commands against a real API server and controller manager.
+
+usage: kubernetes.py BUILD_DIR      as root
+
+Everything runs in a private network namespace, with the control plane on its loopback.
+There is no kubelet: cluster.py runs the pods that the API server has admitted.
+"""
+import json
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+sys.dont_write_bytecode = True
+from chart import NAMESPACE, ROOT, check, output, tool  # noqa: E402
+from cli_world import until  # noqa: E402
+from cluster import GATEWAY, Network, Pod, Release, fetch  # noqa: E402
+
+Object = dict[str, Any]
+BUILD = Path(sys.argv[1]).resolve()
+TREATYD, TREATY, PROXY = (BUILD / path for path in ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy"))
+UPGRADE = "helm upgrade treaty packaging/helm/treaty --reuse-values "
+
+
+def sh(command: str) -> str:
+    return output("sh", "-ec", command)
+
+
+def manual(heading: str) -> list[str]:
+    """The commands of a section."""
+    section = (ROOT / "docs/operate/containers.md").read_text().split(f"# {heading}\n")[1].split("\n#")[0]
+    return re.findall(r"^    \$ (.*)", section.replace("\\\n", ""), re.M)
+
+
+def get(*what: str) -> list[Object]:
+    return json.loads(output("kubectl", "get", "--output=json", *what))["items"]
+
+
+def pods(selector: str, count: int) -> list[Object]:
+    until(f"{count} pods have {selector}", lambda: len(get("pods", "-l", selector)) == count)
+    return get("pods", "-l", selector)
+
+
+def apply(version: str, kind: str, name: str, **members: Any) -> None:
+    output("kubectl", "apply", "-f-",
+           input=json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name}, **members}))
+
+
+def start_control_plane() -> None:
+    def start(command: str) -> None:
+        with open(command.split()[0] + ".log", "w", encoding="utf-8") as log:
+            subprocess.Popen(command.split(), stdout=log, stderr=log)
+
+    token = secrets.token_hex()
+    Path("tokens").write_text(f"{token},admin,admin,system:masters\n")
+    sh(f"""openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:127.0.0.1 -keyout key -out crt
+        kubectl config set-cluster test --server=https://127.0.0.1:6443 --certificate-authority=crt
+        kubectl config set-credentials admin --token={token}
+        kubectl config set-context test --cluster=test --user=admin --namespace={NAMESPACE}
+        kubectl config use-context test""")
+    start("etcd --unsafe-no-fsync")
+    start("""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1 --advertise-address=127.0.0.1
+        --endpoint-reconciler-type=none --tls-cert-file=crt --tls-private-key-file=key --token-auth-file=tokens
+        --authorization-mode=RBAC --service-account-issuer=test --service-account-key-file=key
+        --service-account-signing-key-file=key --service-cluster-ip-range=10.96.0.0/24""")
+    until("the API server is ready", lambda: fetch(
+        "https", ("127.0.0.1", 6443), "/readyz", Authorization="Bearer " + token)[0] == 200, 300)
+    start("kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0")
+    sh(f"""kubectl create namespace {NAMESPACE}
+        kubectl label namespace {NAMESPACE} pod-security.kubernetes.io/enforce=restricted""")
+    apply("storage.k8s.io/v1", "StorageClass", "disk", provisioner="disk.example", allowVolumeExpansion=True)
+    apply("v1", "PersistentVolume", "disk", spec={
+        "storageClassName": "disk", "capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"],
+        "csi": {"driver": "disk.example", "volumeHandle": "disk"}})
+
+
+def the_chart_installs_and_grows(port: str) -> None:
+    install, store_secret, _ = manual("The Helm chart")
+    sh(store_secret)
+    notes = sh(install + " --set ipv6=true,userId=1000660000,podLabels.team=pay,serviceAccount.create=true"
+               f",persistence.storageClass=disk --set-string 'extraEnv[0].name=PGPORT,extraEnv[0].value={port}'")
+    [pod] = pods("team=pay", 1)
+    check("it has its service account", pod["spec"]["serviceAccountName"] == "treaty" and "WARNING" not in notes)
+    read_secret = "kubectl get secret treaty-credentials -o jsonpath={.data}"
+    credentials = sh(read_secret)
+    notes = sh(UPGRADE + "--set 'credentials.applications={order,billing}'")
+    check("the notes name a missing key", re.findall(r"no key for (\w+)", notes) == ["billing"], notes)
+    check("an upgrade keeps the credentials", sh(read_secret) == credentials)
+
+    until("the claim is bound", lambda: get("pvc")[0]["status"]["phase"] == "Bound")
+    for command in manual("Grow the volume"):
+        sh(command)
+    claims = get("pvc") + get("statefulsets")[0]["spec"]["volumeClaimTemplates"]
+    check("the size is new", {claim["spec"]["resources"]["requests"]["storage"] for claim in claims} == {"20Gi"})
+    until("the same pod is adopted", lambda: any(
+        p["metadata"]["uid"] == pod["metadata"]["uid"] and "ownerReferences" in p["metadata"] for p in get("pods")))
+
+
+def inside(pod: Pod, *command: str | Path) -> str:
+    return output("ip", "netns", "exec", pod.namespace, *command)
+
+
+def answers_on_ipv6(pod: Pod) -> None:
+    for port in pod.container["ports"]:
+        inside(pod, "bash", "-c", f": </dev/tcp/::1/{port['containerPort']}")
+    probe = pod.container.get("startupProbe", pod.container.get("readinessProbe"))["httpGet"]
+    inside(pod, "curl", "-fsS", f"http://[::1]:{pod.port(probe['port'])}{probe['path']}")
+
+
+def run_release(network: Network) -> Release:
+    manifests = get("secrets", "--field-selector=type=Opaque") + get(
+        "configmaps,statefulsets,deployments", "-l", "app.kubernetes.io/name=treaty")
+    release = Release(network, Path.cwd(), manifests, {}, TREATYD)
+    for pod in release.pods + release.proxies:
+        answers_on_ipv6(pod)
+    network.addresses["treaty-0.treaty-nodes"] = release.pods[0].address
+    return release
+
+
+def run_proxy(release: Release, pod: Object, port: str) -> Pod:
+    name, spec = pod["metadata"]["name"], pod["spec"]
+    [container] = spec.get("initContainers", spec["containers"])
+    [settings] = get("configmaps", "--field-selector=metadata.name=" + container["envFrom"][0]["configMapRef"]["name"])
+    container["env"] = [{"name": key, "value": value} for key, value in (settings["data"] | {"PGPORT": port}).items()
+                        ] + container.get("env", [])
+    proxy = Pod(release, name, name, spec | {"containers": [container]}, PROXY)
+    proxy.wait_for("startupProbe")
+    answers_on_ipv6(proxy)
+    check("it uses all its variables", "is ignored" not in proxy.log.read_text())
+    return proxy
+
+
+def post(release: Release, path: str, **body: Any) -> Object:
+    leader = release.leader()
+    token = (leader.volume / "data/token").read_text().strip()
+    return json.loads(inside(leader, "curl", "-fsS", "--oauth2-bearer", token, "--json", json.dumps(body),
+                             "http://[::1]:7091/api/v1/transactions" + path))
+
+
+def migrate(release: Release) -> Release:
+    begin, wait, end = manual("Turn one node into a cluster")
+    sh(begin)
+    pods("app.kubernetes.io/component=coordinator", 0)
+    [job] = pods("app.kubernetes.io/component=migration", 1)
+    check("the Job mounts the node's volume",
+          {"claimName": get("pvc")[0]["metadata"]["name"]} in (v.get("persistentVolumeClaim") for v in job["spec"]["volumes"]))
+
+    def copy() -> int:
+        return Pod(release, "treaty-0", "job", job["spec"], TREATY).process.wait(90)
+
+    check("the copy is refused while treatyd runs", copy() != 0)
+    release.uninstall()
+    check("then it succeeds", copy() == 0)
+    output("kubectl", "patch", "pod", job["metadata"]["name"], "--subresource=status", "-p",
+           json.dumps({"status": {"phase": "Succeeded"}}))
+    sh(wait)
+    sh(end)
+    pods("app.kubernetes.io/component=coordinator", 3)
+    pods("app.kubernetes.io/component=leader-proxy,team=pay", 2)
+    return run_release(release.network)
+
+
+def play(top: Path) -> None:
+    network = Network(top)
+    network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
+    server = output(ROOT / "scripts/servers", "start", top / "pg", "postgresql",
+                    env=os.environ | {"SERVERS_HOST": GATEWAY}).split()[1]
+    port = re.findall(r":(\d+)/", server)[0]
+    output("psql", "-X", server, "-c", "CREATE DATABASE treaty", "-c", "CREATE DATABASE orders",
+           "-c", 'CREATE USER "order" SUPERUSER')
+    psql = ["psql", "-XAt", server.removesuffix("postgres") + "orders", "-c"]
+    output(*psql, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
+
+    start_control_plane()
+    the_chart_installs_and_grows(port)
+    for command in manual("The proxy as a sidecar"):
+        sh(command)
+    release = run_release(network)
+    service = pods("app=order", 2)[0]
+    check("the sidecar is native", service["spec"]["initContainers"][0]["restartPolicy"] == "Always")
+    sidecar, standing = (run_proxy(release, pod, port) for pod in (service, *pods("app=order-phase-two", 1)))
+    standing.wait_for("readinessProbe")
+    inside(release.leader(), TREATY, "--data-dir", release.leader().volume / "data", "key", "create", "billing")
+    xid = post(release, "", name="order", timeout_ms=3600000)["xid"]
+    inside(sidecar, "psql", "-X", service["spec"]["containers"][0]["env"][0]["value"],
+           "-c", f"SET treaty_xid = '{xid}'", "-c", "UPDATE account SET balance = 70 WHERE id = 1")
+    sh("kubectl scale deployment order --replicas=0")
+    pods("app=order", 0)
+    sidecar.delete()
+    check("the sidecar delays its stop", sidecar.process.returncode == 0 and "stop_delay" in sidecar.log.read_text())
+
+    release = migrate(release)
+    check("the write is still there", output(*psql, "SELECT balance FROM account") == "70")
+    post(release, f"/{xid}/rollback")
+    until("the standing proxy undoes it", lambda: output(*psql, "SELECT balance FROM account") == "100")
+    standing.delete()
+    release.uninstall()
+    sh("helm uninstall treaty; kubectl get secret/treaty-credentials pvc/data-treaty-0")
+    print("the chart and the recipe work on", output("kube-apiserver", "--version"))
+
+
+def main() -> None:
+    if os.getpid() == 1:
+        play(Path.cwd())
+        return
+    # Outside /tmp, which a pod replaces.
+    with tempfile.TemporaryDirectory(prefix="treaty-kubernetes-", dir="/var/tmp") as name:
+        top = Path(name)
+        top.chmod(0o711)
+        shutil.copytree(ROOT / "packaging", top / "packaging")
+        (top / "password").write_text("unused: the server trusts this network")
+        path = [os.environ["PATH"], "/usr/sbin"]
+        path[:0] = output(ROOT / "scripts/conda", "prefix", "kubernetes") + "/bin", str(tool("helm").parent)
+        # As the first process of a PID namespace, it leaves nothing running.
+        status = subprocess.call(
+            ["unshare", "--net", "--ipc", "--pid", "--mount-proc", "--kill-child", sys.executable, Path(__file__).resolve(), BUILD],
+            cwd=top, env={"PATH": ":".join(path), "HOME": name, "KUBECONFIG": f"{top}/kubeconfig"})
+        for log in top.glob("*.log") if status else ():
+            print(f"---- {log.name}", *log.read_text().splitlines()[-8:], sep="\n")
+        sys.exit(status)
+
+
+main()

@@ -27,26 +27,42 @@ type Database[T any] interface {
 type Barrier[T any] struct {
 	// Table is "name" or "schema.name". The default is "barrier".
 	Table string
-	// ErrorLog receives the errors that the handlers answer with 500.
+	// ErrorLog receives the errors that the handlers answer with 500, and warnings.
 	// The default is the log package's standard logger.
 	ErrorLog *log.Logger
 
 	db      Database[T]
 	dialect Dialect
+	results *resultTable
 }
 
 // NewBarrier returns a barrier for a driver that has no package of its own.
 // See treatysql.NewBarrier and treatypgx.NewBarrier.
 func NewBarrier[T any](db Database[T], dialect Dialect) *Barrier[T] {
-	return &Barrier[T]{db: db, dialect: dialect}
+	return &Barrier[T]{db: db, dialect: dialect, results: new(resultTable)}
 }
 
-// CreateTable creates the barrier table unless it exists.
+// CreateTable creates the barrier table and its result table unless they exist.
+// A failure to create the result table is only logged.
 func (b *Barrier[T]) CreateTable(ctx context.Context) error {
+	statements, err := b.dialect.barrierSQL(b.Table)
+	if err != nil {
+		return err
+	}
+	if err := b.runDDL(ctx, statements.create); err != nil {
+		return fmt.Errorf("treaty: creating the barrier table: %w", err)
+	}
+	if err := b.runDDL(ctx, statements.results.create); err != nil {
+		logf(b.ErrorLog, "treaty: cannot create the table %s: %v", statements.results.table, err)
+	}
+	return nil
+}
+
+func (b *Barrier[T]) runDDL(ctx context.Context, statements []string) error {
 	create := func(ctx context.Context, tx local[T]) error {
-		for _, statement := range tx.sql.create {
+		for _, statement := range statements {
 			if _, err := b.db.Exec(ctx, tx.tx, statement); err != nil {
-				return fmt.Errorf("treaty: creating the barrier table: %w", err)
+				return err
 			}
 		}
 		return nil
@@ -58,19 +74,32 @@ func (b *Barrier[T]) CreateTable(ctx context.Context) error {
 	return b.transact(ctx, create)
 }
 
-// Purge deletes at most 10,000 rows that are older than age, and returns how
-// many. An operation can run again once its row is gone, so keep rows for
+const purgeRowsMax = 10000
+
+// Purge deletes at most 10,000 barrier rows that are older than age, and as many
+// results. It returns the number of barrier rows.
+// An operation can run again once its row is gone, so keep rows for
 // longer than any call can arrive: a week is reasonable, an hour is not.
 func (b *Barrier[T]) Purge(ctx context.Context, age time.Duration) (deleted int64, err error) {
 	if age < time.Second {
 		return 0, fmt.Errorf("treaty: purging the barrier table: the age %v is less than a second", age)
 	}
 	err = b.transact(ctx, func(ctx context.Context, tx local[T]) (err error) {
-		deleted, err = b.db.Exec(ctx, tx.tx, fmt.Sprintf(tx.sql.purge, int64(age/time.Second), 10000))
+		deleted, err = b.db.Exec(ctx, tx.tx, fmt.Sprintf(tx.sql.purge, int64(age/time.Second), purgeRowsMax))
 		return err
 	})
 	if err != nil {
 		return 0, fmt.Errorf("treaty: purging the barrier table: %w", err)
+	}
+	err = b.transact(ctx, func(ctx context.Context, tx local[T]) error {
+		state, err := b.db.QueryString(ctx, tx.tx, tx.sql.results.state)
+		if err == nil && state != "missing" {
+			_, err = b.db.Exec(ctx, tx.tx, fmt.Sprintf(tx.sql.results.purge, int64(age/time.Second), purgeRowsMax))
+		}
+		return err
+	})
+	if err != nil {
+		logf(b.ErrorLog, "treaty: cannot purge the barrier's result table: %v", err)
 	}
 	return deleted, nil
 }
@@ -80,6 +109,8 @@ type local[T any] struct {
 	db  Database[T]
 	sql barrierSQL
 	tx  T
+
+	results *resultTable
 }
 
 // transact runs work in a local transaction and commits unless it fails. The
@@ -96,7 +127,7 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 		return fmt.Errorf("treaty: beginning the local transaction: %w", err)
 	}
 	defer b.db.Rollback(ctx, tx)
-	if err := work(ctx, local[T]{b.db, statements, tx}); err != nil {
+	if err := work(ctx, local[T]{b.db, statements, tx, b.results}); err != nil {
 		return err
 	}
 	return b.db.Commit(ctx, tx)
@@ -140,28 +171,41 @@ const (
 	verdictRun       verdict = iota + 1
 	verdictDuplicate         // the operation ran before
 	verdictEmpty             // there is nothing to undo; the commit stores the rollback fence
-	verdictSuspended         // the operation arrives after its compensation
+	verdictSuspended         // the operation arrives after the branch has ended the other way; roll back
+	verdictUntried           // a confirm without its try; roll back
 )
 
 var undoes = map[string]string{"cancel": "try", "compensate": "action"}
 
 // enter is the algorithm of docs/reference/barrier.md.
 func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
-	fenced := false
+	ifFirst := verdictRun
 	if origin := undoes[c.Op]; origin != "" {
-		var err error
-		if fenced, err = l.insert(ctx, c, origin, c.Op); err != nil {
+		if fenced, err := l.insert(ctx, c, origin, c.Op); err != nil {
 			return 0, err
+		} else if fenced {
+			ifFirst = verdictEmpty
 		}
 	}
-	first, err := l.insert(ctx, c, c.Op, c.Op)
-	switch {
-	case err != nil:
+	if c.Op == "confirm" {
+		if fenced, err := l.insert(ctx, c, "cancel", c.Op); err != nil {
+			return 0, err
+		} else if !fenced {
+			ifFirst = verdictSuspended
+		}
+	}
+	if first, err := l.insert(ctx, c, c.Op, c.Op); err != nil {
 		return 0, err
-	case first && fenced:
-		return verdictEmpty, nil
-	case first:
-		return verdictRun, nil
+	} else if first {
+		// Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
+		if c.Op == "confirm" && c.requireTry {
+			if untried, err := l.insert(ctx, c, "try", c.Op); err != nil {
+				return 0, err
+			} else if untried {
+				return verdictUntried, nil
+			}
+		}
+		return ifFirst, nil
 	}
 	reason, err := l.reason(ctx, c)
 	switch {

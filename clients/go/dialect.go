@@ -22,6 +22,8 @@ type barrierSQL struct {
 	insert string // trans_type, gid, branch_id, op, reason
 	reason string // gid, branch_id, op
 	purge  string // a format: the age in seconds, the most rows
+
+	results resultSQL
 }
 
 const (
@@ -32,6 +34,9 @@ const (
   barrier_id varchar(45) NOT NULL DEFAULT '',
   reason varchar(45) NOT NULL DEFAULT ''`
 	barrierKey = "(gid, branch_id, op, barrier_id)"
+	onConflict = " ON CONFLICT " + barrierKey + " DO NOTHING"
+	timeIndex  = "CREATE INDEX IF NOT EXISTS %s_create_time ON %s (create_time)"
+	innoDB     = " ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin"
 )
 
 var tablePattern = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
@@ -48,9 +53,7 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  id %s,\n  %s,\n  create_time %s,\n  update_time %[4]s,\n  %s\n)",
 			table, id, barrierColumns, timeType, keys)
 	}
-	const index = "CREATE INDEX IF NOT EXISTS %s_create_time ON %s (create_time)"
 	into := "INTO " + table + " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time) VALUES "
-	const onConflict = " ON CONFLICT " + barrierKey + " DO NOTHING"
 	reason := "SELECT reason FROM " + table + " WHERE barrier_id = '01' AND "
 	purge := "DELETE FROM " + table + " WHERE "
 	purgeByID := purge + "id IN (SELECT id FROM " + table + " WHERE "
@@ -60,33 +63,100 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 		return barrierSQL{
 			create: []string{
 				create("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "UNIQUE "+barrierKey),
-				fmt.Sprintf(index, name, table),
+				fmt.Sprintf(timeIndex, name, table),
 			},
 			insert: "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict,
 			reason: reason + "gid = $1 AND branch_id = $2 AND op = $3",
 			purge:  purgeByID + "create_time < now() - %d * interval '1 second' LIMIT %d)",
+
+			results: d.resultSQL(table + "_result"),
 		}, nil
 	case MySQL:
 		return barrierSQL{
 			create: []string{
-				create("bigint PRIMARY KEY AUTO_INCREMENT", "datetime DEFAULT NULL", "UNIQUE KEY "+barrierKey+",\n  KEY (create_time)") +
-					" ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin",
+				create("bigint PRIMARY KEY AUTO_INCREMENT", "datetime DEFAULT NULL", "UNIQUE KEY "+barrierKey+",\n  KEY (create_time)") + innoDB,
 			},
 			insert: "INSERT IGNORE " + into + "(?, ?, ?, ?, '01', ?, UTC_TIMESTAMP(), UTC_TIMESTAMP())",
 			// A plain SELECT may read a snapshot that lacks the row.
 			reason: reason + "gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			purge:  purge + "create_time < UTC_TIMESTAMP() - INTERVAL %d SECOND LIMIT %d",
+
+			results: d.resultSQL(table + "_result"),
 		}, nil
 	case SQLite:
 		return barrierSQL{
 			create: []string{
 				create("integer PRIMARY KEY AUTOINCREMENT", "datetime DEFAULT CURRENT_TIMESTAMP", "UNIQUE "+barrierKey),
-				fmt.Sprintf(index, table, name),
+				fmt.Sprintf(timeIndex, table, name),
 			},
 			insert: "INSERT " + into + "(?, ?, ?, ?, '01', ?, datetime('now'), datetime('now'))" + onConflict,
 			reason: reason + "gid = ? AND branch_id = ? AND op = ?",
 			purge:  purgeByID + "create_time < datetime('now', '-%d seconds') LIMIT %d)",
+
+			results: d.resultSQL(table + "_result"),
 		}, nil
 	}
 	return barrierSQL{}, fmt.Errorf("treaty: unknown dialect %d; use PostgreSQL, MySQL or SQLite", d)
+}
+
+// resultSQL holds the statements for the table of a barrier's results.
+type resultSQL struct {
+	table  string
+	create []string
+	state  string // returns "ready", "denied" or "missing"
+	insert string // gid, branch_id, op, result
+	load   string // gid, branch_id, op; returns "" if there is no row
+	remove string // gid, branch_id, op
+	purge  string // as in barrierSQL
+}
+
+func (d Dialect) resultSQL(table string) resultSQL {
+	schema, name, qualified := strings.Cut(table, ".")
+	if !qualified {
+		schema, name = "", table
+	}
+	create := func(textType, timeType string) string {
+		return "CREATE TABLE IF NOT EXISTS " + table + ` (
+  gid varchar(128) NOT NULL,
+  branch_id varchar(128) NOT NULL,
+  op varchar(45) NOT NULL,
+  barrier_id varchar(45) NOT NULL,
+  result ` + textType + " NOT NULL,\n  create_time " + timeType + ",\n  PRIMARY KEY " + barrierKey
+	}
+	state := func(allowed, columns string) string {
+		return "SELECT COALESCE(MAX(CASE WHEN " + allowed + " THEN 'ready' ELSE 'denied' END), 'missing') FROM " + columns + " = 'result'"
+	}
+	into := "INTO " + table + " (gid, branch_id, op, barrier_id, result, create_time) VALUES "
+	purge := "DELETE FROM " + table + " WHERE "
+	purgeByKey := purge + barrierKey + " IN (SELECT gid, branch_id, op, barrier_id FROM " + table + " WHERE "
+	s, key, lock := resultSQL{table: table}, "gid = ? AND branch_id = ? AND op = ?", ""
+
+	switch d {
+	case PostgreSQL:
+		key = "gid = $1 AND branch_id = $2 AND op = $3"
+		s.create = []string{create("text", "timestamptz(0) DEFAULT now()") + "\n)", fmt.Sprintf(timeIndex, name, table)}
+		s.state = state("has_table_privilege(attrelid, 'SELECT') AND has_table_privilege(attrelid, 'INSERT')",
+			"pg_attribute WHERE attrelid = to_regclass('"+table+"') AND attname")
+		s.insert = "INSERT " + into + "($1, $2, $3, '01', $4, now())" + onConflict
+		s.purge = purgeByKey + "create_time < now() - %d * interval '1 second' LIMIT %d)"
+	case MySQL:
+		database := "DATABASE()"
+		if qualified {
+			database = "'" + schema + "'"
+		}
+		lock = " LOCK IN SHARE MODE"
+		s.create = []string{create("longtext", "datetime DEFAULT NULL") + ",\n  KEY (create_time)\n)" + innoDB}
+		s.state = state("INSTR(privileges, 'select') AND INSTR(privileges, 'insert')",
+			"information_schema.columns WHERE table_schema = "+database+" AND table_name = '"+name+"' AND column_name")
+		s.insert = "INSERT IGNORE " + into + "(?, ?, ?, '01', ?, UTC_TIMESTAMP())"
+		s.purge = purge + "create_time < UTC_TIMESTAMP() - INTERVAL %d SECOND LIMIT %d"
+	case SQLite:
+		s.create = []string{create("text", "datetime DEFAULT CURRENT_TIMESTAMP") + "\n)", fmt.Sprintf(timeIndex, table, name)}
+		s.state = state("1", "pragma_table_info('"+name+"', NULLIF('"+schema+"', '')) WHERE name")
+		s.insert = "INSERT " + into + "(?, ?, ?, '01', ?, datetime('now'))" + onConflict
+		s.purge = purgeByKey + "create_time < datetime('now', '-%d seconds') LIMIT %d)"
+	}
+	row := " FROM " + table + " WHERE barrier_id = '01' AND " + key
+	s.load, s.remove = "SELECT COALESCE(MAX(result), '')"+row+lock, "DELETE"+row
+	return s
 }

@@ -18,7 +18,8 @@ type Call struct {
 	Header   http.Header
 	Body     []byte // the branch's data, the step's input or the message
 
-	transType string
+	transType  string
+	requireTry bool
 }
 
 // Decode decodes the JSON body into v. An empty body leaves v unchanged.
@@ -40,14 +41,16 @@ type Operation[T any] func(ctx context.Context, tx T, call *Call) (result any, e
 type Participant[T any] struct {
 	Try, Confirm, Cancel Operation[T]
 	Action, Compensate   Operation[T]
-	// Duplicate answers a repeated Try or Action, whose first response may have
-	// been lost. The barrier stores no results, so set it if the caller needs
-	// one. It must change nothing. By default the response is {}.
+	// Duplicate, if set, answers a repeated Try or Action in place of the stored
+	// result. It must change nothing.
 	Duplicate Operation[T]
+	// RequireTry refuses a confirm without a try, as setting Try does. Use it if
+	// try runs elsewhere, behind the same barrier table.
+	RequireTry bool
 }
 
 // Handler returns the HTTP handler of a participant: one URL for all its
-// operations. Each operation takes effect once, however often it is called.
+// operations. Each operation takes effect once, and a repeated call gets the first result.
 // A cancel or compensation whose try or action never ran does nothing, and
 // makes the handler refuse that try or action if it arrives later.
 //
@@ -68,11 +71,21 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
+		call.requireTry = p.RequireTry || p.Try != nil
+		hasResults, err := b.hasResults(r.Context())
+		if err != nil {
+			b.respond(w, call, nil, err)
+			return
+		}
 		var response []byte
 		err = b.transact(r.Context(), func(ctx context.Context, tx local[T]) error {
 			verdict, err := tx.enter(ctx, call)
 			var result any
 			switch {
+			case verdict == verdictUntried:
+				err = Refuse("NoTry", "the branch has no successful try to confirm; run the try and retry, or resolve the branch by hand")
+			case verdict == verdictSuspended && call.Op == "cancel":
+				err = Refuse("Suspended", "the branch is already confirmed")
 			case verdict == verdictSuspended:
 				err = Refuse("Suspended", "the branch is already rolled back")
 			case verdict == verdictRun:
@@ -84,9 +97,14 @@ func (b *Barrier[T]) Handler(p Participant[T]) http.Handler {
 					// The work is done, so a refusal must not reach the caller.
 					err = fmt.Errorf("answering a duplicate: %v", err)
 				}
+			case verdict == verdictDuplicate && hasResults:
+				response, err = tx.loadResult(ctx, call)
 			}
 			if err == nil && result != nil {
 				response, err = json.Marshal(result)
+			}
+			if err == nil && verdict == verdictRun && hasResults && response != nil && string(response) != "{}" {
+				err = tx.storeResult(ctx, call, response)
 			}
 			return err
 		})

@@ -452,7 +452,8 @@ def duplicate_calls_work_once(s, db):
     same(s.effects(note, db), ["confirm", "try"])
     same(s.world.sql[db]("SELECT trans_type, branch_id, op, barrier_id, reason FROM barrier"
                          f" WHERE gid = '{note}' AND create_time IS NOT NULL ORDER BY op"),
-         [("tcc", "7", op, "01", op) for op in ("confirm", "try")])
+         [("tcc", "7", "cancel", "01", "confirm")]
+         + [("tcc", "7", op, "01", op) for op in ("confirm", "try")])
 
 
 @case

@@ -15,6 +15,7 @@ import time
 import traceback
 
 sys.dont_write_bytecode = True
+import barrier_cases  # noqa: E402, F401
 import cases  # noqa: E402
 from world import ROOT, Process, World  # noqa: E402
 

@@ -200,6 +200,7 @@ class Peer(Mock):
 
     def answer(self, request, body):
         action = self.actions.get(urlsplit(request.path).path)
+        request.body = body
         result = action and action(request)
         if isinstance(result, tuple):
             return result

@@ -1,6 +1,8 @@
 // The barrier of docs/reference/barrier.md, on node-pg and mysql2 pools.
+import { mysqlStatements, postgresqlStatements, type Statements } from './barrier-sql.js';
 import { withXid } from './context.js';
-import { UnknownOutcomeError } from './errors.js';
+import { RefusedError, UnknownOutcomeError } from './errors.js';
+import { parseJson, stringifyJson } from './json.js';
 
 /** Names one operation of one branch, as the query of the coordinator's call does. */
 export interface BarrierKey {
@@ -15,7 +17,14 @@ export interface BarrierOptions {
 	table?: string | undefined;
 }
 
-export type BarrierResult<T> = { verdict: 'run'; result: T } | { verdict: 'duplicate' | 'empty' | 'suspended' };
+export interface RunOptions {
+	/** Stores the result of `work` as JSON, and returns it with the verdict `duplicate`. */
+	storeResult?: boolean | undefined;
+	/** Says that try uses this barrier table, so that a confirm without a try throws RefusedError. */
+	requireTry?: boolean | undefined;
+}
+
+export type BarrierResult<T> = { verdict: 'run'; result: T } | { verdict: 'duplicate' | 'empty' | 'suspended'; result?: T };
 
 interface PgConnection {
 	query(config: { text: string; values: string[]; rowMode: 'array' }): Promise<{ rows: unknown[][]; rowCount: number | null }>;
@@ -37,12 +46,6 @@ interface Session<Connection> {
 	release(broken: boolean): void;
 }
 
-interface Statements {
-	create: string[];
-	insert: string;
-	selectReason: string;
-}
-
 /** The local COMMIT failed, and may have been applied. */
 export class CommitError extends UnknownOutcomeError {}
 
@@ -51,10 +54,11 @@ const UNDOES = new Map([
 	['compensate', 'action'],
 	['rollback', 'action'],
 ]);
-const COLUMNS = '(trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time)';
-const TEXT_COLUMNS = `trans_type varchar(45) NOT NULL DEFAULT '', gid varchar(128) NOT NULL DEFAULT '',
-	branch_id varchar(128) NOT NULL DEFAULT '', op varchar(45) NOT NULL DEFAULT '',
-	barrier_id varchar(45) NOT NULL DEFAULT '', reason varchar(45) NOT NULL DEFAULT ''`;
+const CREATE_RETRY_MS = 60_000;
+
+function warn(message: string): void {
+	process.emitWarning(message, 'TreatyWarning');
+}
 
 function tableName({ table = 'barrier' }: BarrierOptions): string {
 	if (!/^([A-Za-z_]\w*\.)?[A-Za-z_]\w*$/.test(table))
@@ -68,13 +72,95 @@ export function isValidKey(key: BarrierKey): boolean {
 	return fits(key.transType, 45) && fits(key.gid, 128) && fits(key.branchId, 128) && fits(key.op, 45);
 }
 
+/** The barrier's statements for one key, in an open local transaction. The package does not export it. */
+export class BarrierTransaction<Connection> {
+	/** Makes the transaction end with ROLLBACK. */
+	rollbackOnly = false;
+
+	constructor(
+		private readonly session: Session<Connection>,
+		private readonly sql: Statements,
+		private readonly key: BarrierKey,
+		private readonly onResultError: () => void,
+	) {}
+
+	get connection(): Connection {
+		return this.session.connection;
+	}
+
+	async insert(op: string, reason = this.key.op): Promise<boolean> {
+		const { transType, gid, branchId } = this.key;
+		return (await this.session.query(this.sql.insert, [transType, gid, branchId, op, reason])).count > 0;
+	}
+
+	async reason(): Promise<string> {
+		const { gid, branchId, op } = this.key;
+		const { count, value } = await this.session.query(this.sql.selectReason, [gid, branchId, op]);
+		if (count === 0) throw new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`);
+		return String(value);
+	}
+
+	async enter(requireTry = false): Promise<BarrierResult<unknown>['verdict']> {
+		const { gid, op } = this.key;
+		const origin = UNDOES.get(op);
+		const fenced = origin !== undefined && (await this.insert(origin));
+		const cancelled = op === 'confirm' && !(await this.insert('cancel'));
+		const first = await this.insert(op);
+		if (!first && (await this.reason()) === op) return 'duplicate';
+		if (!first || cancelled) {
+			this.rollbackOnly = true;
+			return 'suspended';
+		}
+		// Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
+		const untried = op === 'confirm' && requireTry && (await this.insert('try'));
+		if (!untried) return fenced ? 'empty' : 'run';
+		const message = 'the branch has no successful try to confirm; run the try and retry, or resolve the branch by hand';
+		throw new RefusedError('no_try', message, { xid: gid });
+	}
+
+	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */
+	async confirmIntact(): Promise<void> {
+		if ((await this.reason()) !== this.key.op) throw new Error(`the local transaction for ${this.key.gid} was rolled back`);
+	}
+
+	/** Stores JSON, unless the operation has a result already. */
+	async insertResult(json: string, op = this.key.op): Promise<boolean> {
+		// A connection's character set could change anything but ASCII.
+		const ascii = json.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+		return (await this.#queryResults(this.sql.insertResult, op, Buffer.from(ascii).toString('hex'))).count > 0;
+	}
+
+	/** Also replaces a result that has outlived its barrier row. */
+	async storeResult(json: string): Promise<void> {
+		if (await this.insertResult(json)) return;
+		await this.#queryResults(this.sql.deleteResult, this.key.op);
+		await this.insertResult(json);
+	}
+
+	async loadResult(op = this.key.op): Promise<string | undefined> {
+		const { count, value } = await this.#queryResults(this.sql.selectResult, op);
+		return count > 0 ? String(value) : undefined;
+	}
+
+	#queryResults(sql: string, ...values: string[]): Promise<{ count: number; value: unknown }> {
+		return this.session.query(sql, [this.key.gid, this.key.branchId, ...values]).catch((error: unknown) => {
+			this.onResultError();
+			throw error;
+		});
+	}
+}
+
 /** Makes operations idempotent with a table in the database that they change. */
 export class Barrier<Connection> {
 	readonly #connect: () => Promise<Session<Connection>>;
+	readonly #table: string;
 	readonly #sql: Statements;
+	#resultsReady = false;
+	#createResultsAt = 0;
 
-	private constructor(connect: () => Promise<Session<Connection>>, sql: Statements) {
+	private constructor(connect: () => Promise<Session<Connection>>, table: string, sql: Statements) {
 		this.#connect = connect;
+		this.#table = table;
 		this.#sql = sql;
 	}
 
@@ -102,17 +188,7 @@ export class Barrier<Connection> {
 				},
 			};
 		};
-		return new Barrier(connect, {
-			create: [
-				`CREATE TABLE IF NOT EXISTS ${table} (id bigserial PRIMARY KEY, ${TEXT_COLUMNS},
-				create_time timestamptz(0) DEFAULT now(), update_time timestamptz(0) DEFAULT now(),
-				UNIQUE (gid, branch_id, op, barrier_id))`,
-				`CREATE INDEX IF NOT EXISTS ${table.replace(/.*\./, '')}_create_time ON ${table} (create_time)`,
-			],
-			insert: `INSERT INTO ${table} ${COLUMNS} VALUES ($1, $2, $3, $4, '01', $5, now(), now())
-				ON CONFLICT (gid, branch_id, op, barrier_id) DO NOTHING`,
-			selectReason: `SELECT reason FROM ${table} WHERE gid = $1 AND branch_id = $2 AND op = $3 AND barrier_id = '01'`,
-		});
+		return new Barrier(connect, table, postgresqlStatements(table));
 	}
 
 	/** A barrier on a pool of mysql2/promise, for MariaDB and MySQL. For a callback pool, pass `pool.promise()`. */
@@ -133,69 +209,110 @@ export class Barrier<Connection> {
 				release: (broken) => (broken ? connection.destroy() : connection.release()),
 			};
 		};
-		return new Barrier(connect, {
-			create: [
-				`CREATE TABLE IF NOT EXISTS ${table} (id bigint PRIMARY KEY AUTO_INCREMENT, ${TEXT_COLUMNS},
-				create_time datetime DEFAULT NULL, update_time datetime DEFAULT NULL,
-				UNIQUE KEY (gid, branch_id, op, barrier_id), KEY (create_time))
-				ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin`,
-			],
-			insert: `INSERT IGNORE INTO ${table} ${COLUMNS} VALUES (?, ?, ?, ?, '01', ?, UTC_TIMESTAMP(), UTC_TIMESTAMP())`,
-			// A plain SELECT may use a snapshot that lacks the row.
-			selectReason: `SELECT reason FROM ${table} WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'
-				LOCK IN SHARE MODE`,
-		});
+		return new Barrier(connect, table, mysqlStatements(table));
 	}
 
-	/** Creates the table unless it exists. */
+	/** Creates the barrier table and its result table unless they exist. A failure to create the latter is a warning. */
 	async createTable(): Promise<void> {
-		await this.#withSession(async (session) => {
-			for (const statement of this.#sql.create) await session.query(statement);
-		});
+		await this.#runDdl(this.#sql.create);
+		await this.hasResults();
 	}
 
 	/**
-	 * Runs `work` in one local transaction with the barrier's row, unless the operation is a duplicate, has
-	 * nothing to undo (`empty`) or was already undone (`suspended`). `work` runs in no global transaction.
+	 * Deletes at most 10,000 barrier rows that are older than `ageMs`, and as many results. Returns the number of
+	 * barrier rows. An operation can run again once its row is gone, so keep rows for longer than any call can arrive.
 	 */
-	run<T>(key: BarrierKey, work: (connection: Connection) => T | PromiseLike<T>): Promise<BarrierResult<T>> {
-		return this.#inTransaction(key, async (session): Promise<BarrierResult<T>> => {
-			const origin = UNDOES.get(key.op);
-			const fenced = origin !== undefined && (await this.#insert(session, { ...key, op: origin }, key.op));
-			if (!(await this.#insert(session, key, key.op)))
-				return { verdict: (await this.#reason(session, key)) === key.op ? 'duplicate' : 'suspended' };
-			if (fenced) return { verdict: 'empty' };
-			const result = await work(session.connection);
-			// If `work` caught an error that ended the transaction, COMMIT would succeed and store nothing.
-			if ((await this.#reason(session, key)) !== key.op) throw new Error(`the local transaction for ${key.gid} was rolled back`);
-			return { verdict: 'run', result };
+	async purge(ageMs: number): Promise<number> {
+		const seconds = Math.floor(ageMs / 1000);
+		if (!Number.isSafeInteger(seconds) || seconds < 1) throw new RangeError(`cannot purge ${this.#table}: the age must be a second or more`);
+		const purge = (table: string) =>
+			this.#withSession(async (session) => {
+				await session.query('BEGIN');
+				const { count } = await session.query(this.#sql.purge(table, seconds));
+				await session.query('COMMIT');
+				return count;
+			});
+		const deleted = await purge(this.#table);
+		try {
+			if ((await this.#resultsState()) !== 'missing') await purge(`${this.#table}_result`);
+		} catch (error) {
+			warn(`cannot purge the table ${this.#table}_result: ${String(error)}`);
+		}
+		return deleted;
+	}
+
+	/**
+	 * Runs `work` in one local transaction with the barrier's row, unless the operation is a duplicate, has nothing
+	 * to undo (`empty`) or finds its branch ended the other way (`suspended`). `work` runs in no global transaction.
+	 */
+	async run<T>(key: BarrierKey, work: (connection: Connection) => T | PromiseLike<T>, options: RunOptions = {}): Promise<BarrierResult<T>> {
+		const hasResults = options.storeResult && (await this.hasResults());
+		return this.transact(key, async (tx): Promise<BarrierResult<T>> => {
+			const verdict = await tx.enter(options.requireTry);
+			if (verdict !== 'run') {
+				const stored = verdict === 'duplicate' && hasResults && (await tx.loadResult());
+				return stored ? { verdict, result: parseJson(stored) as T } : { verdict };
+			}
+			const result = await work(tx.connection);
+			await tx.confirmIntact();
+			if (hasResults && result !== undefined) await tx.storeResult(stringifyJson(result));
+			return { verdict, result };
 		});
 	}
 
 	/** Answers a check-back: tells whether the message's local transaction committed. If not, it never will. */
 	isMessageCommitted(xid: string): Promise<boolean> {
-		const key = { transType: 'msg', gid: xid, branchId: '00', op: 'msg' };
-		return this.#inTransaction(key, async (session) => {
-			await this.#insert(session, key, 'rollback');
-			return (await this.#reason(session, key)) !== 'rollback';
+		return this.transact({ transType: 'msg', gid: xid, branchId: '00', op: 'msg' }, async (tx) => {
+			await tx.insert('msg', 'rollback');
+			return (await tx.reason()) !== 'rollback';
 		});
 	}
 
-	async #insert(session: Session<Connection>, key: BarrierKey, reason: string): Promise<boolean> {
-		return (await session.query(this.#sql.insert, [key.transType, key.gid, key.branchId, key.op, reason])).count > 0;
+	/** @internal Tells whether results can be stored, and creates their table if it is missing. */
+	async hasResults(): Promise<boolean> {
+		if (this.#resultsReady) return true;
+		const mayCreate = Date.now() >= this.#createResultsAt;
+		let state = await this.#resultsState();
+		let cause = 'SELECT or INSERT is denied';
+		if (state === 'missing' && mayCreate) {
+			await this.#runDdl(this.#sql.createResults).catch((error: unknown) => (cause = String(error)));
+			state = await this.#resultsState(); // another session may have created it
+		}
+		if (state === 'ready') {
+			this.#resultsReady = true;
+		} else if (mayCreate) {
+			this.#createResultsAt = Date.now() + CREATE_RETRY_MS;
+			warn(
+				`the barrier cannot use the table ${this.#table}_result (${cause}), so a repeated call loses its result; ` +
+					'create the table, and grant SELECT, INSERT and DELETE on it',
+			);
+		}
+		return state === 'ready';
 	}
 
-	async #reason(session: Session<Connection>, key: BarrierKey): Promise<string> {
-		const { count, value } = await session.query(this.#sql.selectReason, [key.gid, key.branchId, key.op]);
-		if (count === 0) throw new Error(`the barrier row of ${key.gid} is gone; did the handler ignore an SQL error?`);
-		return String(value);
+	async #resultsState(): Promise<string> {
+		const { count, value } = await this.#withSession((session) => session.query(this.#sql.selectResultsState));
+		return count > 0 ? String(value) : 'missing';
 	}
 
-	async #inTransaction<T>(key: BarrierKey, work: (session: Session<Connection>) => Promise<T>): Promise<T> {
+	#runDdl(statements: string[]): Promise<void> {
+		return this.#withSession(async (session) => {
+			for (const statement of statements) await session.query(statement);
+		});
+	}
+
+	/** @internal Runs `work` in a local transaction, and commits unless it throws. */
+	async transact<T>(key: BarrierKey, work: (tx: BarrierTransaction<Connection>) => Promise<T>): Promise<T> {
 		if (!isValidKey(key)) throw new TypeError('a barrier key must be printable ASCII without spaces, and fit its columns');
 		return this.#withSession(async (session) => {
 			await session.query('BEGIN');
-			const result = await work(session);
+			// After an error the result table may be gone, so the retry looks for it again.
+			const tx = new BarrierTransaction(session, this.#sql, key, () => (this.#resultsReady = false));
+			const result = await work(tx);
+			if (tx.rollbackOnly) {
+				await session.query('ROLLBACK');
+				return result;
+			}
 			await session.query('COMMIT').catch((cause: unknown) => {
 				throw new CommitError(`the local COMMIT for ${key.gid} failed, and its outcome is unknown`, { xid: key.gid, cause });
 			});

@@ -1,6 +1,6 @@
 // The package is CommonJS only. ES modules import the same files, so both share one context store.
 export { Barrier } from './barrier.js';
-export type { BarrierKey, BarrierOptions, BarrierResult } from './barrier.js';
+export type { BarrierKey, BarrierOptions, BarrierResult, RunOptions } from './barrier.js';
 export { Treaty } from './client.js';
 export { afterCommit, afterRollback, bind, currentXid, isXid, outside, withXid } from './context.js';
 export {

@@ -11,9 +11,12 @@ export interface Call extends BarrierKey {
 	request: IncomingMessage;
 }
 
-/** A handler runs in a local transaction on `connection`. Its result is the JSON response. */
+/**
+ * A handler runs in a local transaction on `connection`. Its result is the JSON response, also to a repeated call.
+ * `duplicate`, if given, answers a repeated try or action in place of the stored result, and must change nothing.
+ */
 export type Handlers<Connection, Data> = {
-	[Op in Operation]?: (connection: Connection, data: Data, call: Call) => unknown;
+	[Op in Operation | 'duplicate']?: (connection: Connection, data: Data, call: Call) => unknown;
 };
 
 export interface ParticipantOptions {
@@ -21,6 +24,8 @@ export interface ParticipantOptions {
 	onError?: ((error: unknown) => void) | undefined;
 	/** The largest request body. Default: 1 MiB. */
 	maxBodyBytes?: number | undefined;
+	/** Refuses a confirm without a try, as a `try` handler does. Use it if try runs elsewhere, behind the same barrier table. */
+	requireTry?: boolean | undefined;
 }
 
 /** A handler for Express or `node:http`. */
@@ -86,6 +91,8 @@ async function readData(request: IncomingMessage & { body?: unknown }, maxBytes:
 		bytes = Buffer.concat(chunks);
 	} else if (Buffer.isBuffer(request.body)) {
 		bytes = request.body;
+	} else if (request.body === undefined && (Number(request.headers['content-length']) > 0 || request.headers['transfer-encoding'])) {
+		throw new Error("a body parser has consumed the body; mount the participant before it (in Fastify, in the route's onRequest hook)");
 	} else if (hasRoundedInteger(request.body)) {
 		throw new Error('a body parser has rounded an integer beyond 2^53; mount the participant before that parser');
 	} else {
@@ -110,15 +117,33 @@ export function participant<Connection, Data = unknown>(
 ): RequestHandler {
 	return serve(options, async (request) => {
 		const key = parseKey(request, 'POST');
-		const handler = Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
+		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
 		if (!handler) throw new BadRequest(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
-		// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
-		const outcome = await barrier.run(key, async (connection) =>
-			stringifyJson((await handler(connection, data, { ...key, request })) ?? {}),
-		);
-		if (outcome.verdict === 'suspended') throw new RefusedError('suspended', `${key.op} arrived after its branch was undone`);
-		return outcome.verdict === 'run' ? outcome.result : '{}';
+		const duplicate = key.op === 'try' || key.op === 'action' ? handlers.duplicate : undefined;
+		const hasResults = await barrier.hasResults();
+		return barrier.transact(key, async (tx) => {
+			// The result is serialized before the commit, so that a result that cannot be sent rolls the work back.
+			const call = async (work: typeof handler) => stringifyJson((await work(tx.connection, data, { ...key, request })) ?? {});
+			switch (await tx.enter(options.requireTry || handlers.try !== undefined)) {
+				case 'suspended':
+					throw new RefusedError('suspended', `${key.op} arrived after its branch was ${key.op === 'cancel' ? 'confirmed' : 'undone'}`);
+				case 'empty':
+					return '{}';
+				case 'duplicate':
+					if (!duplicate) return (hasResults && (await tx.loadResult())) || '{}';
+					// The work is done, so a refusal must not reach the caller.
+					return call(duplicate).catch((cause: unknown) => {
+						throw new Error(`answering a duplicate of ${key.gid} failed`, { cause });
+					});
+				case 'run': {
+					const json = await call(handler);
+					await tx.confirmIntact();
+					if (hasResults && json !== '{}') await tx.storeResult(json);
+					return json;
+				}
+			}
+		});
 	});
 }
 

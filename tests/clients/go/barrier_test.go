@@ -61,7 +61,7 @@ func TestTheTableIsTheManuals(t *testing.T) {
 	for i, dialect := range []treaty.Dialect{treaty.PostgreSQL, treaty.MySQL, treaty.SQLite} {
 		statements := &statementLog{}
 		must(0, treaty.NewBarrier[int](statements, dialect).CreateTable(background))
-		same(t, statements.text, blocks[i][1])
+		same(t, statements.text, blocks[2*i][1]+blocks[2*i+1][1])
 	}
 	barrier := treaty.NewBarrier[int](&statementLog{}, treaty.SQLite)
 	barrier.Table = "a; b"
@@ -79,6 +79,40 @@ func TestADuplicateIsAnsweredUntilItsRowIsPurged(t *testing.T) {
 		same(t, serve(handler, "POST", "old", "action"), "200 1")
 		same(t, serve(handler, "POST", "new", "action"), "200 2")
 	})
+}
+
+func TestPurgeDeletesOldResults(t *testing.T) {
+	eachDatabase(t, []string{"postgresql", "mysql", "sqlite"}, func(t *testing.T, database string) {
+		barrier, db := newBarrier(t, database)
+		handler := barrier.Handler(treaty.Participant[*sql.Tx]{Action: answer(1)})
+		serve(handler, "POST", "old", "action")
+		serve(handler, "POST", "new", "action")
+		must(db.Exec("UPDATE " + barrier.Table + "_result SET create_time = '2020-01-01 00:00:00' WHERE gid = 'old'"))
+		must(barrier.Purge(background, time.Hour))
+		same(t, value(db, "SELECT max(gid) FROM "+barrier.Table+"_result"), "new")
+	})
+}
+
+func TestABarrierThatCannotCreateItsResultTableWarns(t *testing.T) {
+	eachDatabase(t, []string{"postgresql", "mysql", "sqlite"}, func(t *testing.T, database string) {
+		barrier, db := newBarrier(t, database)
+		var warnings strings.Builder
+		barrier.ErrorLog = log.New(&warnings, "", 0)
+		must(db.Exec("DROP TABLE " + barrier.Table + "_result"))
+		must(db.Exec("CREATE VIEW " + barrier.Table + "_result AS SELECT 1 AS taken"))
+		handler := barrier.Handler(treaty.Participant[*sql.Tx]{Action: answer(1)})
+		same(t, serve(handler, "POST", "a", "action"), "200 1")
+		same(t, serve(handler, "POST", "a", "action"), "200 {}")
+		same(t, strings.Count(warnings.String(), "loses its result"), 1)
+	})
+}
+
+func TestConfirmNeedsATryOnlyIfTryUsesTheBarrier(t *testing.T) {
+	barrier, _ := newBarrier(t, "postgresql")
+	p := treaty.Participant[*sql.Tx]{Confirm: answer(1), RequireTry: true}
+	same(t, serve(barrier.Handler(p), "POST", "a", "confirm")[:3], "409")
+	p.RequireTry = false
+	same(t, serve(barrier.Handler(p), "POST", "a", "confirm"), "200 1")
 }
 
 func TestAnIgnoredSQLErrorOrAPanicIsNoSuccess(t *testing.T) {

@@ -81,6 +81,7 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 			Note, Call   string
 			Refuse, Fail []string
 			Deadlock     bool
+			Result       json.RawMessage
 		}
 		err := call.Decode(&data)
 		if err == nil {
@@ -96,6 +97,9 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 			err = treaty.Refuse("NoMoney", "too little")
 		} else if slices.Contains(data.Fail, call.Op) {
 			err = errors.New("secret")
+		}
+		if data.Result != nil {
+			return data.Result, err
 		}
 		return object{"did": call.Op}, err
 	}

@@ -148,7 +148,8 @@ class Barriers(Case):
 
     def test_the_ddl_is_the_documented_one(self):
         with open(ROOT + "/docs/reference/barrier.md") as f:
-            documented = re.findall(r"```sql\n(CREATE.*?)```", f.read(), re.DOTALL)
+            blocks = re.findall(r"```sql\n(CREATE.*?)```", f.read(), re.DOTALL)
+        documented = [a + b for a, b in zip(blocks[::2], blocks[1::2], strict=True)]
         for dialect, text in zip(("postgresql", "mysql", "sqlite"), documented, strict=True):
             self.assertEqual(
                 re.findall(r"\w+|\S", ";".join(treaty.DBAPIBarrier(None, dialect).ddl()) + ";"),
@@ -176,6 +177,58 @@ class Barriers(Case):
                 statuses = [participant.handle("POST", query(self.prefix, "try"), body).status
                             for body in (b"error", b"rollback", b"", b"")]
             self.assertEqual((statuses, self.count(barrier.dialect)), ([500, 500, 200, 200], 1))
+
+    def test_a_duplicate_is_answered_until_its_rows_are_purged(self):
+        sqlite = treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"]), "sqlite")
+        for barrier in [*self.barriers(), sqlite]:
+            barrier.create_table()
+            old, new = uuid.uuid4().hex, uuid.uuid4().hex
+            participant = treaty.Participant(barrier)
+            participant.on("try")(lambda db, call: 1)
+            participant.on("duplicate")(lambda db, call: 2)
+            for gid in (old, new):
+                participant.handle("POST", query(gid, "try"), b"")
+            with barrier.transaction() as db:
+                for table in ("barrier", "barrier_result"):
+                    barrier.execute(db, f"UPDATE {table} SET create_time = '2020-01-01' WHERE gid = ?", [old])
+            self.assertEqual(barrier.purge(86400), 1)
+            with barrier.transaction() as db:
+                self.assertEqual([bool(barrier.execute(db, "SELECT 1 FROM barrier_result WHERE gid = ?", [gid]).row)
+                                  for gid in (old, new)], [False, True])
+            self.assertEqual([participant.handle("POST", query(gid, "try"), b"").body for gid in (old, new)],
+                             [b"1", b"2"])
+            self.assertEqual(participant.handle("POST", query(new, "duplicate"), b"").status, 400)
+            self.assertRaises(ValueError, barrier.purge, 0)
+
+    def test_a_user_without_rights_to_the_result_table_gets_a_warning(self):
+        user = "u" + self.prefix[:20]
+        url = urlsplit(ENV["MYSQL_URL"])
+        for owner, role, connect in (
+                (self.barriers()[0], f"{user}@'127.0.0.1'",
+                 partial(pymysql.connect, host=url.hostname, port=url.port, user=user, database=url.path[1:])),
+                (self.barriers()[1], user, partial(psycopg.connect, ENV["POSTGRESQL_URL"], user=user))):
+            sql = SQL[owner.dialect]
+            owner.create_table()
+            sql(f"CREATE USER {role}; GRANT SELECT, INSERT ON barrier TO {role}")
+            if owner.dialect == "postgresql":
+                sql(f"GRANT USAGE ON barrier_id_seq TO {role}")
+            participant = treaty.Participant(treaty.DBAPIBarrier(connect, owner.dialect))
+            participant.on("try")(lambda db, call: 1)
+            with self.assertLogs("treaty", "WARNING") as logged:
+                self.assertEqual([participant.handle("POST", query(user, "try"), b"") for _ in "12"],
+                                 [(200, b"1"), (200, b"{}")])
+            self.assertEqual(["loses its result" in line for line in logged.output], [True])
+            sql(f"GRANT SELECT, INSERT ON barrier_result TO {role}")
+            self.assertEqual([participant.handle("POST", query(self.prefix, "try"), b"") for _ in "12"],
+                             [(200, b"1")] * 2)
+
+    def test_confirm_needs_a_try_only_if_try_uses_the_barrier(self):
+        barrier = self.barriers()[0]
+        barrier.create_table()
+        for require_try, status in ((True, 409), (False, 200)):
+            participant = treaty.Participant(barrier, require_try=require_try)
+            participant.on("confirm")(lambda db, call: None)
+            self.assertEqual(participant.handle("POST", query(self.prefix, "confirm"), b"").status, status)
 
     def test_a_handler_that_would_never_run_is_refused(self):
         async def handler(db, call):

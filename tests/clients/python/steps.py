@@ -61,7 +61,7 @@ def finish_call(call):
         raise treaty.Refused("too little", code="NoMoney")
     if call.op in call.data.get("fail", ()):
         raise ApplicationError("secret")
-    return {"did": call.op}
+    return call.data.get("result", {"did": call.op})
 
 
 class Service:

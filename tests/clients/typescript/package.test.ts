@@ -150,6 +150,49 @@ await test('a handler that hides the end of its local transaction does not succe
 	await assert.rejects(Barrier.mysql(mariadb).run(key, (db) => db.query('ROLLBACK')), /barrier row .* is gone/);
 });
 
+await test('a barrier replays a result until it is purged, and warns if it cannot store one', async () => {
+	const table = `barrier_${randomUUID().slice(0, 8)}`;
+	const barriers: [Barrier<unknown>, (sql: string) => Promise<unknown>, (sql: string) => Promise<unknown>][] = [
+		[Barrier.postgresql(postgresql, { table }), (sql) => postgresql.query(sql), async (sql) => (await postgresql.query<object>(sql)).rows],
+		[Barrier.mysql(mariadb, { table }), (sql) => mariadb.query(sql), async (sql) => (await mariadb.query(sql))[0]],
+	];
+	for (const [barrier, execute, select] of barriers) {
+		const run = (gid: string, n: number) => barrier.run({ transType: 'saga', gid, branchId: '1', op: 'action' }, () => n, { storeResult: true });
+		await barrier.createTable();
+		for (const gid of ['old', 'new']) await run(gid, 1);
+		for (const name of [table, `${table}_result`]) await execute(`UPDATE ${name} SET create_time = '2020-01-01' WHERE gid = 'old'`);
+		assert.equal(await barrier.purge(3_600_000), 1);
+		assert.deepEqual(await select(`SELECT gid FROM ${table}_result`), [{ gid: 'new' }]);
+		assert.deepEqual([await run('old', 2), await run('new', 2)], [{ verdict: 'run', result: 2 }, { verdict: 'duplicate', result: 1 }]);
+		await assert.rejects(barrier.purge(NaN), RangeError);
+
+		await execute(`DROP TABLE ${table}_result`);
+		await execute(`CREATE VIEW ${table}_result AS SELECT 1 AS taken`);
+		await assert.rejects(run('bare', 1));
+		const warning = once(process, 'warning');
+		assert.deepEqual([await run('bare', 2), await run('bare', 3)], [{ verdict: 'run', result: 2 }, { verdict: 'duplicate' }]);
+		assert.match(String(await warning), /loses its result/);
+	}
+});
+
+await test('a participant follows its options, and does not run without the body that a parser took', async (t) => {
+	const errors: unknown[] = [];
+	const handlers = { action: () => 1, duplicate: () => 2, confirm: () => 3 };
+	const plain = participant(Barrier.postgresql(postgresql), handlers, { onError: (error) => errors.push(error) });
+	const app = express()
+		.post('/plain', plain)
+		.post('/strict', participant(Barrier.postgresql(postgresql), handlers, { requireTry: true }))
+		.post('/consumed', (request, response) => void readText(request).then(() => plain(request, response)));
+	const [url, gid] = [await listen(t, app), randomUUID()];
+	const call = async (path: string, op: string) => {
+		const response = await fetch(`${url}/${path}?gid=${gid}&branch_id=1&trans_type=tcc&op=${op}`, { method: 'POST', body: '30' });
+		return response.ok ? response.json() : response.status;
+	};
+	assert.deepEqual([await call('consumed', 'action'), await call('plain', 'action'), await call('plain', 'action')], [500, 1, 2]);
+	assert.match(String(errors), /consumed the body.*Fastify/);
+	assert.deepEqual([await call('strict', 'confirm'), await call('plain', 'confirm'), await call('plain', 'duplicate')], [409, 3, 400]);
+});
+
 await test('a message gets a delivery that its local transaction computed', async () => {
 	const url = `http://127.0.0.1:${env('PORT')}/nowhere`;
 	const xid = await treaty.sendOnCommit(Barrier.mysql(mariadb), { name: 'late', check: url }, async (_db, message) => {

@@ -40,6 +40,7 @@ interface Step {
 }
 
 interface Order {
+	result?: unknown;
 	note?: string;
 	refuse?: string[];
 	fail?: string[];
@@ -152,7 +153,7 @@ for (const [db, barrier] of Object.entries(barriers)) {
 		if (order?.call) await post(fetch, order.call, {});
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');
-		return { did: op };
+		return order?.result ?? { did: op };
 	};
 	await barrier.createTable();
 	endpoints.set(`/participant/${db}`, participant(barrier, { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle }));

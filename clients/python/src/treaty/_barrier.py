@@ -3,6 +3,7 @@
 The table and the algorithm are those of docs/reference/barrier.md. The algorithm
 is written once, as coroutines; see _io.py.
 """
+import logging
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -13,16 +14,23 @@ from contextlib import (
     contextmanager,
     suppress,
 )
+from datetime import timedelta
 from enum import Enum, auto
+from time import monotonic
 from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
+from ._context import bind
 from ._errors import Error
 from ._io import as_async, run
 
+log = logging.getLogger("treaty")
 DB = TypeVar("DB")
 
+_PURGE_ROWS_MAX = 10000
+_CREATE_RETRY_S = 60
 _UNDOES = {"cancel": "try", "compensate": "action", "rollback": "action"}
 _KEY = "gid, branch_id, op, barrier_id"
+_BY_KEY = "WHERE gid = ? AND branch_id = ? AND op = ? AND barrier_id = '01'"
 _COLUMNS = ", ".join(f"{name} varchar({size}) NOT NULL DEFAULT ''" for name, size in (
     ("trans_type", 45), ("gid", 128), ("branch_id", 128), ("op", 45), ("barrier_id", 45),
     ("reason", 45)))
@@ -40,6 +48,7 @@ class Verdict(Enum):
     DUPLICATE = auto()
     EMPTY = auto()
     SUSPENDED = auto()
+    UNTRIED = auto()  # a confirm without its try; roll back, as after SUSPENDED
 
 
 class Row(NamedTuple):
@@ -66,6 +75,12 @@ class BaseBarrier(ABC, Generic[DB]):
         if not re.fullmatch(r"([A-Za-z_]\w*\.)?[A-Za-z_]\w*", table, re.ASCII):
             raise ValueError(f"{table!r} is not a plain table name, or schema.table")
         self.table = table
+        self._results_ready = False
+        self._create_results_at = 0.0
+
+    @property
+    def _result_table(self) -> str:
+        return self.table + "_result"
 
     @abstractmethod
     def _begin(self) -> AbstractAsyncContextManager[DB]: ...
@@ -74,54 +89,187 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result: ...
 
     def ddl(self) -> list[str]:
-        """The statements that create the table, for a migration."""
+        """The statements that create the barrier table and its result table, for a migration."""
+        return self._barrier_ddl() + self._result_ddl()
+
+    def _barrier_ddl(self) -> list[str]:
         serial, time, _ = _DIALECTS[self.dialect]
-        start = (f"CREATE TABLE IF NOT EXISTS {self.table} (id {serial}, {_COLUMNS},"
-                 f" create_time {time}, update_time {time}, UNIQUE ({_KEY})")
+        return self._table_ddl(self.table, f"id {serial}, {_COLUMNS}, create_time {time},"
+                               f" update_time {time}, UNIQUE ({_KEY})")
+
+    def _result_ddl(self) -> list[str]:
+        return self._table_ddl(
+            self._result_table, "gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL,"
+            " op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL,"
+            f" result {'longtext' if self.dialect == 'mysql' else 'text'} NOT NULL,"
+            f" create_time {_DIALECTS[self.dialect][1]}, PRIMARY KEY ({_KEY})")
+
+    def _table_ddl(self, table: str, columns: str) -> list[str]:
+        start = f"CREATE TABLE IF NOT EXISTS {table} ({columns}"
         if self.dialect == "mysql":
             return [start + ", KEY (create_time)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4"
                     " COLLATE=utf8mb4_bin"]
         # SQLite wants the schema on the index, and PostgreSQL on the table.
-        name = self.table.rpartition(".")[2]
-        index, table = (self.table, name) if self.dialect == "sqlite" else (name, self.table)
+        name = table.rpartition(".")[2]
+        index, table = (table, name) if self.dialect == "sqlite" else (name, table)
         return [start + ")",
                 f"CREATE INDEX IF NOT EXISTS {index}_create_time ON {table} (create_time)"]
 
-    async def _create_table(self) -> None:
+    async def _run_ddl(self, statements: list[str]) -> None:
         async with self._begin() as db:
-            for statement in self.ddl():
+            for statement in statements:
                 await self._query(db, statement, ())
+
+    async def _create_table(self) -> None:
+        with bind(None):
+            await self._run_ddl(self._barrier_ddl())
+            try:
+                await self._run_ddl(self._result_ddl())
+            except Exception as error:
+                log.warning("cannot create the table %s: %s", self._result_table, error)
+
+    async def _result_table_state(self) -> str:
+        """Returns ready, denied or missing. An error means that the state is unknown."""
+        schema, _, name = self._result_table.rpartition(".")
+        if self.dialect == "postgresql":
+            allowed = ("has_table_privilege(attrelid, 'SELECT') AND"
+                       " has_table_privilege(attrelid, 'INSERT')")
+            columns = (f"pg_attribute WHERE attrelid = to_regclass('{self._result_table}')"
+                       " AND attname")
+        elif self.dialect == "mysql":
+            allowed = "INSTR(privileges, 'select') AND INSTR(privileges, 'insert')"
+            database = f"'{schema}'" if schema else "DATABASE()"
+            columns = (f"information_schema.columns WHERE table_schema = {database}"
+                       f" AND table_name = '{name}' AND column_name")
+        else:
+            allowed = "1"
+            columns = f"pragma_table_info('{name}', NULLIF('{schema}', '')) WHERE name"
+        async with self._begin() as db:
+            return await self._text(db, f"SELECT CASE WHEN {allowed} THEN 'ready' ELSE 'denied'"
+                                    f" END FROM {columns} = 'result'", ()) or "missing"
+
+    async def _has_results(self) -> bool:
+        """Tells whether results can be stored, and creates their table if it is missing.
+        Call it before the local transaction begins."""
+        if self._results_ready:
+            return True
+        may_create = monotonic() >= self._create_results_at
+        state = await self._result_table_state()
+        cause = "SELECT or INSERT is denied"
+        if state == "missing" and may_create:
+            try:
+                await self._run_ddl(self._result_ddl())
+            except Exception as error:
+                cause = str(error)
+            state = await self._result_table_state()  # another session may have created it
+        if state == "ready":
+            self._results_ready = True
+        elif may_create:
+            self._create_results_at = monotonic() + _CREATE_RETRY_S
+            log.warning("the barrier cannot use the table %s (%s), so a repeated call loses its"
+                        " result; create the table, and grant SELECT, INSERT and DELETE on it",
+                        self._result_table, cause)
+        return state == "ready"
+
+    async def _purge(self, age: float | timedelta) -> int:
+        seconds = int(age.total_seconds() if isinstance(age, timedelta) else age)
+        if seconds < 1:
+            raise ValueError(f"cannot purge {self.table}: the age is less than a second")
+        old = "create_time < " + {
+            "postgresql": f"now() - {seconds} * interval '1 second'",
+            "mysql": f"UTC_TIMESTAMP() - INTERVAL {seconds} SECOND",
+            "sqlite": f"datetime('now', '-{seconds} seconds')",
+        }[self.dialect] + f" LIMIT {_PURGE_ROWS_MAX}"
+
+        async def delete(table: str) -> int:
+            rows = (old if self.dialect == "mysql"
+                    else f"({_KEY}) IN (SELECT {_KEY} FROM {table} WHERE {old})")
+            async with self._begin() as db:
+                return (await self._query(db, f"DELETE FROM {table} WHERE {rows}", ())).rowcount
+
+        with bind(None):
+            deleted = await delete(self.table)
+            try:
+                if await self._result_table_state() != "missing":
+                    await delete(self._result_table)
+            except Exception as error:
+                log.warning("cannot purge the table %s: %s", self._result_table, error)
+        return deleted
+
+    async def _text(self, db: DB, sql: str, values: Sequence[str]) -> str | None:
+        found = (await self._query(db, sql, values)).row
+        if found is None:
+            return None
+        value = next(iter(found.values())) if isinstance(found, Mapping) else found[0]
+        return value.decode() if isinstance(value, bytes | bytearray) else str(value)
+
+    async def _select(self, db: DB, column: str, table: str, row: Row) -> str | None:
+        # On MySQL, a plain SELECT may use a snapshot that lacks the row.
+        lock = " LOCK IN SHARE MODE" if self.dialect == "mysql" else ""
+        return await self._text(db, f"SELECT {column} FROM {table} {_BY_KEY}{lock}", row[1:])
+
+    async def _insert_new(self, db: DB, table: str, rest: str, values: Sequence[str]) -> bool:
+        sql = (f"INSERT IGNORE INTO {table} {rest}" if self.dialect == "mysql"
+               else f"INSERT INTO {table} {rest} ON CONFLICT ({_KEY}) DO NOTHING")
+        count = (await self._query(db, sql, values)).rowcount
+        if count not in (0, 1):
+            raise Error(f"the driver reported {count} rows for an insert into {table}")
+        return count == 1
 
     async def _insert(self, db: DB, row: Row, reason: str) -> bool:
         now = _DIALECTS[self.dialect][2]
-        into = (f"INTO {self.table} (trans_type, {_KEY}, reason, create_time, update_time)"
-                f" VALUES (?, ?, ?, ?, '01', ?, {now}, {now})")
-        sql = (f"INSERT IGNORE {into}" if self.dialect == "mysql"
-               else f"INSERT {into} ON CONFLICT ({_KEY}) DO NOTHING")
-        count = (await self._query(db, sql, (*row, reason))).rowcount
-        if count not in (0, 1):
-            raise Error(f"the driver reported {count} rows for an insert into {self.table}")
-        return count == 1
+        return await self._insert_new(
+            db, self.table, f"(trans_type, {_KEY}, reason, create_time, update_time)"
+            f" VALUES (?, ?, ?, ?, '01', ?, {now}, {now})", (*row, reason))
 
     async def _reason(self, db: DB, row: Row) -> str:
         """Raises if the row is missing or the local transaction has failed."""
-        # On MySQL, a plain SELECT may use a snapshot that lacks the row.
-        found = (await self._query(
-            db, f"SELECT reason FROM {self.table} WHERE gid = ? AND branch_id = ? AND op = ? AND"
-            " barrier_id = '01'" + (" LOCK IN SHARE MODE" if self.dialect == "mysql" else ""),
-            row[1:])).row
-        if found is None:
+        reason = await self._select(db, "reason", self.table, row)
+        if reason is None:
             raise Error(f"the barrier row of {row.gid} is gone: the local transaction was"
                         " rolled back in the middle of its work", xid=row.gid)
-        reason = found["reason"] if isinstance(found, Mapping) else found[0]
-        return reason.decode() if isinstance(reason, bytes | bytearray) else str(reason)
+        return reason
 
-    async def _enter(self, db: DB, row: Row) -> Verdict:
+    @contextmanager
+    def _using_results(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception:
+            self._results_ready = False  # the table may be gone, so the retry looks again
+            raise
+
+    async def _insert_result(self, db: DB, row: Row, result: bytes) -> bool:
+        """Stores JSON from encode(), unless the row has a result already."""
+        with self._using_results():
+            return await self._insert_new(
+                db, self._result_table, f"({_KEY}, result, create_time) VALUES (?, ?, ?, '01', ?,"
+                f" {_DIALECTS[self.dialect][2]})", (*row[1:], result.decode("ascii")))
+
+    async def _store_result(self, db: DB, row: Row, result: bytes) -> None:
+        if not await self._insert_result(db, row, result):
+            # That result has outlived its barrier row.
+            await self._query(db, f"DELETE FROM {self._result_table} {_BY_KEY}", row[1:])
+            await self._insert_result(db, row, result)
+
+    async def _load_result(self, db: DB, row: Row) -> bytes | None:
+        with self._using_results():
+            result = await self._select(db, "result", self._result_table, row)
+        return result.encode() if result else None
+
+    async def _enter(self, db: DB, row: Row, require_try: bool = False) -> Verdict:
+        verdict = Verdict.RUN
         origin = _UNDOES.get(row.op)
-        fenced = origin is not None and await self._insert(db, row._replace(op=origin), row.op)
-        if await self._insert(db, row, row.op):
-            return Verdict.EMPTY if fenced else Verdict.RUN
-        return Verdict.DUPLICATE if await self._reason(db, row) == row.op else Verdict.SUSPENDED
+        if origin and await self._insert(db, row._replace(op=origin), row.op):
+            verdict = Verdict.EMPTY
+        confirms = row.op == "confirm"
+        if confirms and not await self._insert(db, row._replace(op="cancel"), row.op):
+            verdict = Verdict.SUSPENDED
+        if not await self._insert(db, row, row.op):
+            return Verdict.DUPLICATE if await self._reason(db, row) == row.op else Verdict.SUSPENDED
+        # Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
+        if confirms and require_try and await self._insert(db, row._replace(op="try"), row.op):
+            return Verdict.UNTRIED
+        return verdict
 
     async def _confirm_intact(self, db: DB, row: Row) -> None:
         """The work may have caught an SQL error that ended the local transaction.
@@ -152,6 +300,14 @@ class Barrier(BaseBarrier[DB]):
     def create_table(self) -> None:
         run(self._create_table())
 
+    def purge(self, age: float | timedelta) -> int:
+        """Deletes at most 10,000 barrier rows older than `age` seconds, and as many results.
+
+        Returns the number of barrier rows. An operation can run again once its row is
+        gone, so keep rows for longer than any call can arrive.
+        """
+        return run(self._purge(age))
+
     def _begin(self) -> AbstractAsyncContextManager[DB]:
         return as_async(self.transaction())
 
@@ -170,6 +326,9 @@ class AsyncBarrier(BaseBarrier[DB]):
 
     async def create_table(self) -> None:
         await self._create_table()
+
+    async def purge(self, age: float | timedelta) -> int:
+        return await self._purge(age)
 
     def _begin(self) -> AbstractAsyncContextManager[DB]:
         return self.transaction()

@@ -12,12 +12,13 @@ from urllib.parse import parse_qs
 
 from ._barrier import DB, AsyncBarrier, BaseBarrier, Row, Verdict
 from ._context import bind
-from ._errors import Refused
+from ._errors import Error, Refused
 from ._io import encode, run
 
 log = logging.getLogger("treaty")
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 
+_OPS = ("try", "confirm", "cancel", "action", "compensate")
 # MySQL's INSERT IGNORE would silently cut a longer value.
 _LENGTHS = {"trans_type": 45, "gid": 128, "branch_id": 128, "op": 45}
 
@@ -94,22 +95,27 @@ class Participant(Endpoint[DB]):
 
     Each handler runs at most once for a branch, in a local transaction that it
     must not end itself. It receives the connection and the Call, returns JSON or
-    None, and raises Refused to refuse permanently.
+    None, and raises Refused to refuse permanently. A repeated call gets the first result.
+
+    A confirm without a try is refused if there is a handler for try, or with
+    `require_try`, which says that try uses the same barrier table elsewhere.
     """
 
     _method = "POST"
 
-    def __init__(self, barrier: BaseBarrier[DB]) -> None:
+    def __init__(self, barrier: BaseBarrier[DB], *, require_try: bool = False) -> None:
         super().__init__(barrier)
+        self._require_try = require_try
         self._handlers: dict[str, Callable[[DB, Call], Any]] = {}
 
     def on(self, *ops: str) -> Callable[[Handler], Handler]:
         """Registers the handler of try, confirm, cancel, action or compensate.
 
-        A message's delivery is an action.
+        A message's delivery is an action. The handler of "duplicate" answers a repeated
+        try or action in place of the stored result, and must change nothing.
         """
-        if not ops or not set(ops) <= {"try", "confirm", "cancel", "action", "compensate"}:
-            raise ValueError("an op is try, confirm, cancel, action or compensate")
+        if not ops or not set(ops) <= {*_OPS, "duplicate"}:
+            raise ValueError("an op is try, confirm, cancel, action, compensate or duplicate")
 
         def register(handler: Handler) -> Handler:
             if inspect.iscoroutinefunction(handler) != self._is_async:
@@ -119,22 +125,39 @@ class Participant(Endpoint[DB]):
             return handler
         return register
 
+    async def _call(self, name: str, db: DB, row: Row, body: bytes) -> bytes:
+        result = self._handlers[name](db, Call(row.gid, row.branch_id, row.op, body))
+        if self._is_async:
+            result = await result
+        return encode({} if result is None else result)
+
     async def _answer(self, row: Row, body: bytes) -> Response:
-        handler = self._handlers.get(row.op)
-        if not handler:
+        if row.op not in _OPS or row.op not in self._handlers:
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
-        output = b"{}"
-        async with self._barrier._begin() as db:
-            verdict = await self._barrier._enter(db, row)
+        barrier, output = self._barrier, b"{}"
+        has_results = await barrier._has_results()
+        async with barrier._begin() as db:
+            verdict = await barrier._enter(db, row, self._require_try or "try" in self._handlers)
             if verdict is Verdict.SUSPENDED:
-                raise Refused(f"{row.op} of {row.gid} arrived after its branch was rolled back",
+                ended = "confirmed" if row.op == "cancel" else "rolled back"
+                raise Refused(f"{row.op} of {row.gid} arrived after its branch was {ended}",
                               code="Suspended")
+            if verdict is Verdict.UNTRIED:
+                raise Refused(f"branch {row.branch_id} of {row.gid} has no successful try to"
+                              " confirm; run the try and retry, or resolve the branch by hand",
+                              code="NoTry")
             if verdict is Verdict.RUN:
-                result = handler(db, Call(row.gid, row.branch_id, row.op, body))
-                if self._is_async:
-                    result = await result
-                output = encode({} if result is None else result)
-                await self._barrier._confirm_intact(db, row)
+                output = await self._call(row.op, db, row, body)
+                await barrier._confirm_intact(db, row)
+                if has_results and output != b"{}":
+                    await barrier._store_result(db, row, output)
+            elif row.op in ("try", "action") and "duplicate" in self._handlers:
+                try:
+                    output = await self._call("duplicate", db, row, body)
+                except Refused as refusal:
+                    raise Error("the work is done, so a duplicate cannot be refused") from refusal
+            elif verdict is Verdict.DUPLICATE and has_results:
+                output = await barrier._load_result(db, row) or output
         return Response(200, output)
 
 

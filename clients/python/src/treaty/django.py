@@ -151,9 +151,9 @@ class Barrier(_barrier.Barrier[BaseDatabaseWrapper]):
         super().__init__(connections[using].vendor, table)
         self._using = using
 
-    def create_table(self) -> None:
+    async def _run_ddl(self, statements: list[str]) -> None:
         with connections[self._using].cursor() as cursor:  # MySQL has no DDL in atomic()
-            for statement in self.ddl():
+            for statement in statements:
                 cursor.execute(statement)
 
     @contextmanager

@@ -1,0 +1,122 @@
+"""The shared cases for stored results, and for the order of try, confirm and cancel."""
+import json
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
+
+from cases import adapter_case, case, same, unique
+from world import fetch, until
+
+
+@adapter_case
+def barrier_keeps_the_ledger_balanced_when_responses_are_lost_and_repeated(s, db):
+    """Each delivery of `hold` draws another ticket, which the participant books and returns.
+    The next step and the compensations must get the ticket that was booked."""
+    attempts = Counter()
+
+    def deliver(query, data):
+        ticket = data.get("note") or unique()
+        return fetch(f"{s.participant(db)}?{query}", {"note": ticket, "result": {"ticket": ticket}})
+
+    def network(request):
+        query, data = urlsplit(request.path).query, json.loads(request.body)
+        with ThreadPoolExecutor(data["copies"]) as pool:
+            copies = [pool.submit(deliver, query, data) for _ in range(data["copies"])]
+        status, answer = copies[-1].result()
+        attempts[query] += 1
+        if attempts[query] <= data["losses"]:
+            return (200, {"Content-Length": 99}, b"") if attempts[query] == 1 else (504, {}, b"")
+        return status, {}, json.dumps(answer).encode()
+
+    url, refuse = s.world.peer.on(network), s.world.peer.on(lambda _: (409, {}, b"{}"))
+    runs = {}
+    for losses, copies in ((1, 1), (0, 3), (2, 2)):
+        faults = {"losses": losses, "copies": copies}
+        booked = faults | {"note": "$.[hold].ticket ?: 'lost'"}
+        steps = [{"name": name, "action": url, "input": data, "compensation": url,
+                  "compensation_input": booked} for name, data in (("hold", faults), ("pay", booked))]
+        for outcome, last in (("Committed", []), ("Rollbacked", [{"name": "no", "action": refuse}])):
+            runs[s.tc.api("sagas", {"definition": {"name": unique(), "steps": steps + last}})["xid"]] = outcome
+    for xid, outcome in runs.items():
+        same(s.tc.outcome(xid), outcome)
+        ledger = s.world.sql[db](f"SELECT op, note FROM effects WHERE gid = '{xid}' ORDER BY op")
+        ops = ["action"] * 2 + ["compensate"] * 2 * (outcome == "Rollbacked")
+        same(ledger, [(op, ledger[0][1]) for op in ops])
+
+
+@adapter_case
+def barrier_replays_any_json_value(s, db):
+    for result in ({"text": "ä€😀\0 ' \" \\ %s ? :v0 {}", "long": "x" * 70000}, [2 ** 62 + 1], 0, False, ""):
+        note = unique()
+        same([s.call(db, note, "try", note=note, result=given) for given in (result, "second")],
+             [(200, result)] * 2)
+
+
+@case
+def barrier_stores_nothing_for_a_refusal_or_an_error(s, db):
+    note = unique()
+    same([s.call(db, note, "action", note=note, **{how: ["action"]})[0] for how in ("refuse", "fail")],
+         [409, 500])
+    for table in ("barrier", "barrier_result"):
+        same(s.world.sql[db](f"SELECT op FROM {table} WHERE gid = '{note}'"), [])
+
+
+@case
+def barrier_shares_its_table_with_programs_that_store_no_results(s, db):
+    note = unique()
+    s.call(db, note, "action", note=note, result=1)
+    s.world.sql[db](f"DELETE FROM barrier WHERE gid = '{note}'")  # their purge
+    same([s.call(db, note, "action", note=note, result=n) for n in (2, 3)], [(200, 2)] * 2)
+    s.world.sql[db](f"DELETE FROM barrier_result WHERE gid = '{note}'")  # as after their action
+    same(s.call(db, note, "action", note=note), (200, {}))
+
+
+@adapter_case
+def barrier_creates_a_missing_result_table(s, db):
+    note = unique()
+    s.call(db, unique(), "action", note="first")
+    s.world.sql[db]("DROP TABLE barrier_result")
+    same((s.call(db, note, "action", note=note)[0], s.effects(note, db)), (500, []))
+    same([s.call(db, note, "action", note=note, result=n) for n in (1, 2)], [(200, 1)] * 2)
+
+
+@case
+def barrier_runs_only_one_of_confirm_and_cancel(s, db):
+    for first, second in (("cancel", "confirm"), ("confirm", "cancel")):
+        note = unique()
+        same([s.call(db, note, op, note=note)[0] for op in ("try", first, second, second, first)],
+             [200, 200, 409, 409, 200])
+        same(s.effects(note, db), [first, "try"])
+    note = unique()
+    same([s.call(db, note, op, note=note)[0] for op in ("cancel", "confirm")], [200, 409])
+    same(s.effects(note, db), [])
+
+
+@case
+def barrier_makes_confirm_wait_for_a_running_try_or_cancel(s, db):
+    def confirm_during(op, note):
+        confirms = []
+        with ThreadPoolExecutor(1) as pool:
+            def confirm(_):
+                confirms.append(pool.submit(s.call, db, note, "confirm", note=note))
+                time.sleep(0.1)  # either order must give the same result
+
+            same(s.call(db, note, op, note=note, call=s.world.peer.on(confirm))[0], 200)
+        return confirms[0].result()[0], s.effects(note, db)
+
+    same(confirm_during("try", unique()), (200, ["confirm", "try"]))
+    note = unique()
+    s.call(db, note, "try", note=note)
+    same(confirm_during("cancel", note), (409, ["cancel", "try"]))
+
+
+@case
+def barrier_hangs_a_branch_that_is_confirmed_without_a_try(s, db):
+    note, xid, url = unique(), s.tc.begin(), s.participant(db)
+    s.tc.api(f"transactions/{xid}/branches",
+             {"mode": "TCC", "confirm": url, "cancel": url, "data": {"note": note}})
+    s.tc.api(f"transactions/{xid}/commit", {})
+    until("the branch hangs", lambda: s.tc.status(xid) == "CommitFailed")
+    assert "no successful try" in json.dumps(s.tc.api("transactions/" + xid))
+    same((s.effects(note, db), s.world.sql[db](f"SELECT op FROM barrier WHERE gid = '{xid}'")), ([], []))

@@ -154,8 +154,8 @@ static int no_answer(const struct call *c, const char *what, struct bytes xid,
 	return rc;
 }
 
-static int failed(const struct call *c, const char *what, struct bytes xid,
-		  uint64_t timeout_ms)
+int call_failed(const struct call *c, const char *what, struct bytes xid,
+		uint64_t timeout_ms)
 {
 	const struct buf *b = &c->body;
 	const int xid_len = (int)xid.len;
@@ -189,24 +189,48 @@ static int failed(const struct call *c, const char *what, struct bytes xid,
 			  (const char *)xid.data, treaty_error_text(c->err));
 }
 
-int call_wait(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
-	      const char *what, struct call *c)
+/* Locked. */
+static void send_request(struct call *c, const struct msg *m,
+			 uint64_t timeout_ms)
 {
+	struct treaty *t = c->t;
 	uint64_t now = clock_ms();
 
-	call_init(c, t);
-	handle_lock(t);
 	/* A request that is written to a closed connection counts as sent. */
 	if (!t->agent->threaded)
 		loop_turn(t);
 	c->err =
 		session_request(t->agent->session, m, now + timeout_ms, c, now);
-	if (c->err == OK) {
+	c->done = c->err != OK;
+	if (!c->done)
 		loop_flush(t);
-		wait(t, c);
-	}
+}
+
+int call_wait(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
+	      const char *what, struct call *c)
+{
+	call_init(c, t);
+	handle_lock(t);
+	send_request(c, m, timeout_ms);
+	wait(t, c);
 	handle_unlock(t);
-	return c->err == OK ? OK : failed(c, what, m->xid, timeout_ms);
+	return c->err == OK ? OK : call_failed(c, what, m->xid, timeout_ms);
+}
+
+void call_start(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
+		struct call *c)
+{
+	call_init(c, t);
+	handle_lock(t);
+	send_request(c, m, timeout_ms);
+	handle_unlock(t);
+}
+
+void call_await(struct call *c)
+{
+	handle_lock(c->t);
+	wait(c->t, c);
+	handle_unlock(c->t);
 }
 
 /* Stands for a polling call in the session, and outlives it if it gives up. */
@@ -261,7 +285,7 @@ int call_poll(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
 	handle_unlock(t);
 	if (rc != OK)
 		return rc;
-	return c->err == OK ? OK : failed(c, what, m->xid, timeout_ms);
+	return c->err == OK ? OK : call_failed(c, what, m->xid, timeout_ms);
 }
 
 int call_later(struct treaty *t, const struct msg *m, uint64_t timeout_ms,

@@ -34,6 +34,14 @@ MUST_CHECK int call_wait(struct treaty *t, const struct msg *m,
 			 uint64_t timeout_ms, const char *what, struct call *c);
 void call_fini(struct call *c);
 
+/* call_wait() in steps, for a caller that works in between. The result is in .err, and
+ * only call_failed() sets a text. */
+void call_start(struct treaty *t, const struct msg *m, uint64_t timeout_ms,
+		struct call *c);
+void call_await(struct call *c);
+int call_failed(const struct call *c, const char *what, struct bytes xid,
+		uint64_t timeout_ms);
+
 /* call_wait() that runs `pause` between looks for the answer. If a pause fails,
  * its code is returned and the answer is dropped when it comes. */
 MUST_CHECK int call_poll(struct treaty *t, const struct msg *m,

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "rm-agent/call.h"
 #include "rm-agent/deferred.h"
+#include "rm-agent/pending.h"
 
 enum ask { ASK_COMMIT, ASK_ROLLBACK, ASKS };
 
@@ -403,7 +404,7 @@ static uint64_t wait_of(const struct treaty_tx *tx, enum ask ask)
 	const struct treaty_options *o = &tx->t->agent->options;
 
 	if (ask == ASK_ROLLBACK)
-		return o->rollback_wait_ms;
+		return tx->no_wait ? 0 : o->rollback_wait_ms;
 	return tx->message ? 0 : o->commit_wait_ms;
 }
 
@@ -470,8 +471,26 @@ static int end(struct treaty_tx *tx, enum ask what, const char *reason)
 	return rc;
 }
 
+/* No commit was sent or will be, so the outcome is certain even without an answer. */
+static int roll_back_instead(struct treaty_tx *tx, const char *why)
+{
+	tx->no_wait = pending_is_open(tx->pending);
+	(void)end(tx, ASK_ROLLBACK, why);
+	if (tx->state == TX_COMMITTED)
+		return agent_fail(
+			E_STATE,
+			"commit of %s: another party has committed it, although %s",
+			tx->xid, why);
+	if (tx->state == TX_ACTIVE)
+		tx->state = TX_ROLLBACK_UNKNOWN;
+	return agent_fail(E_ROLLED_BACK,
+			  "commit of %s: it is rolled back, because %s",
+			  tx->xid, why);
+}
+
 int treaty_commit(struct treaty_tx *tx)
 {
+	const char *why = NULL;
 	int rc;
 
 	if (!tx)
@@ -479,7 +498,9 @@ int treaty_commit(struct treaty_tx *tx)
 	rc = handle_enter(tx->t);
 	if (rc != OK)
 		return rc;
-	rc = end(tx, ASK_COMMIT, NULL);
+	if (check_end(tx, ASK_COMMIT) == OK && tx->state == TX_ACTIVE)
+		why = pending_objection(tx->pending);
+	rc = why ? roll_back_instead(tx, why) : end(tx, ASK_COMMIT, NULL);
 	handle_leave(tx->t);
 	return rc;
 }
@@ -549,6 +570,7 @@ void agent_tx_free(struct treaty_tx *tx)
 	if (!tx)
 		return;
 	unbind_for_good(tx);
+	pending_count_release(tx->pending);
 	mem_free(&mem_heap, tx->deferred);
 	mem_free(&mem_heap, tx);
 }

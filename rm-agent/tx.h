@@ -40,8 +40,10 @@ struct treaty_tx {
 	enum tx_state state;
 	int status;
 	uint64_t serial;
-	unsigned open;   /* branches that must be ended before a commit */
-	bool doomed;     /* a branch has voted no: it may only be rolled back */
+	struct pending_count *pending; /* pending.h; may be NULL */
+	unsigned open; /* branches that must be ended before a commit */
+	bool doomed;   /* a branch has voted no: it may only be rolled back */
+	bool no_wait; /* its undo may need the rows of an open local transaction */
 	bool has_branch; /* one was registered through this handle */
 	/* The coordinator will never know it: a restart or a restore has lost it. */
 	bool other_life;

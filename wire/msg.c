@@ -98,6 +98,7 @@ static const char *const names[] = {
 	[MSG_MACHINE_DROP] = "machine_drop",
 	[MSG_CANCEL] = "cancel",
 	[MSG_RESERVE] = "reserve",
+	[MSG_WORK] = "work",
 	[MSG_WELCOME] = "welcome",
 	[MSG_PONG] = "pong",
 	[MSG_REPLY] = "reply",
@@ -317,6 +318,8 @@ enum msg_level msg_level(const struct msg *m)
 		return m->n_list == 1 && lock_key_is_whole(m->list[0])
 			       ? LEVEL_WHOLE
 			       : LEVEL_FIRST;
+	case MSG_WORK:
+		return LEVEL_WORK;
 	case MSG_RESERVE:
 		return LEVEL_RESERVE;
 	case MSG_SAGA_SHOW:

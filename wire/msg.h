@@ -45,7 +45,7 @@ enum msg_type {
 	MSG_LOCK_CHECK = 9,
 	MSG_IDS = 10,
 	MSG_BRANCH_DONE = 11, /* the end of a MSG_COMMAND; not answered */
-	MSG_SUBSCRIBE = 12,   /* from here to MSG_RESERVE: by MSG_REPLY */
+	MSG_SUBSCRIBE = 12,   /* from here to MSG_WORK: by MSG_REPLY */
 	MSG_UNSUBSCRIBE = 13,
 	MSG_SAGA_START = 14,
 	MSG_SAGA_MOVE = 15,
@@ -54,6 +54,7 @@ enum msg_type {
 	MSG_MACHINE_DROP = 18,
 	MSG_CANCEL = 19,
 	MSG_RESERVE = 20,
+	MSG_WORK = 21,
 
 	/* coordinator -> agent */
 	MSG_WELCOME = 64, /* answers MSG_HELLO */
@@ -89,8 +90,8 @@ enum msg_level {
 	LEVEL_PAYLOADS = LEVEL_CANCEL, /* typed payloads (wire/payload.h) */
 	LEVEL_RESERVE = LEVEL_CANCEL,  /* MSG_RESERVE */
 	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
-	LEVEL_WORK = 7,
-	LEVEL_WHOLE = LEVEL_WORK, /* lock_key_put_whole() */
+	LEVEL_WORK = 7,                /* MSG_WORK */
+	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
 	LEVEL_OURS = LEVEL_WORK,
 };
 

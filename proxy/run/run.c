@@ -30,7 +30,7 @@ struct script_run {
 	uint64_t deadline_ms; /* of the command, later of phase two */
 	uint64_t pause_ms;
 	/* The first reason not to commit, with its exit status; "" if none. */
-	char failure[120];
+	char failure[600];
 	int status;
 };
 
@@ -300,9 +300,9 @@ static int commit_run(struct script_run *r, struct buf *why)
 		rc = treaty_commit(r->tx);
 	while (may_retry(rc) && pause_for_coordinator(r));
 	if (rc == TREATY_E_ROLLED_BACK) {
-		note_failure(
-			r, RUN_EXIT_NOT_COMMITTED,
-			"the command succeeded, but the transaction had timed out or was rolled back by another party");
+		note_failure(r, RUN_EXIT_NOT_COMMITTED,
+			     "the command succeeded, but not the %s",
+			     treaty_last_error());
 		return finish_rollback(r, why);
 	}
 	if (rc != TREATY_OK) {

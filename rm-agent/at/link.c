@@ -102,6 +102,7 @@ struct at_link at_link_to(struct treaty *t)
 		.check = check,
 		.enlist = enlist,
 		.failed = failed,
+		.announce = pending_start,
 		.lock_check = lock_check,
 		.lock_wait = lock_wait,
 		.lock_keys_max = lock_keys_max,

@@ -18,6 +18,7 @@
 
 #include "rm-agent/agent.h"
 #include "rm-agent/lock_wait.h"
+#include "rm-agent/pending.h"
 
 struct at_link {
 	void *ctx;
@@ -30,6 +31,9 @@ struct at_link {
 		      const struct agent_branch *branch, uint64_t *branch_id,
 		      struct agent_conflict *conflict);
 	void (*failed)(void *ctx, struct treaty_tx *tx, uint64_t branch_id);
+	/* pending_start(); NULL: the coordinator does not track open work. */
+	int (*announce)(struct treaty_tx *tx, enum branch_mode mode,
+			struct bytes resource, struct pending_work **out);
 	/* tx NULL: free of everybody. The last n_shared are wanted shared. */
 	int (*lock_check)(void *ctx, struct treaty_tx *tx,
 			  struct bytes resource, const struct bytes *keys,

@@ -288,6 +288,7 @@ void treaty_at_unwrap(struct treaty_at *at)
 		return;
 	if (!at->proxy)
 		registry_remove(at);
+	local_end_pending(at, PENDING_FAILED);
 	if (at->local.images || at->local.unfinished)
 		local_abandon(at);
 	if (at->shape_free)

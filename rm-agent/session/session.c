@@ -273,7 +273,7 @@ int session_request(struct session *s, const struct msg *m,
 	int rc;
 
 	REQUIRE((m->type >= MSG_BEGIN && m->type <= MSG_IDS) ||
-		(m->type >= MSG_SUBSCRIBE && m->type <= MSG_RESERVE));
+		(m->type >= MSG_SUBSCRIBE && m->type <= MSG_WORK));
 	REQUIRE(deadline_ms >= now_ms);
 	if (s->state == SESSION_READY && msg_level(m) > s->level)
 		return E_VERSION;

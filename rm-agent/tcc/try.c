@@ -1,6 +1,7 @@
 #include "rm-agent/tcc/operation.h"
 
 #include "rm-agent/handle.h"
+#include "rm-agent/pending.h"
 
 #include <stdio.h>
 
@@ -67,6 +68,8 @@ static int run_try(struct treaty_tcc *op, void *arg)
 static int try_in(struct treaty_tx *tx, const struct action *a,
 		  const char *context, void *arg)
 {
+	enum pending_end end = PENDING_WITHDRAWN;
+	struct pending_work *work = NULL;
 	struct treaty_tcc op;
 	uint64_t branch;
 	int rc = operation_init(&op, a, OPERATION_TRY, context_bytes(context));
@@ -74,12 +77,20 @@ static int try_in(struct treaty_tx *tx, const struct action *a,
 	if (rc != OK)
 		return agent_fail(rc, "out of memory for a TCC context");
 	op.tx = tx;
-	rc = register_branch(tx, a->name, context, &branch);
+	rc = pending_start(tx, MODE_TCC, bytes_of(a->name), &work);
+	if (rc == OK)
+		rc = register_branch(tx, a->name, context, &branch);
+	/* A branch that may exist must not be confirmed without its try. */
+	if (rc == OK || rc == E_UNKNOWN)
+		end = PENDING_FAILED;
+	if (rc == OK)
+		rc = pending_confirm(work);
 	if (rc == OK) {
 		op.xid = treaty_xid(tx);
 		operation_set_branch(&op, branch);
 		rc = run_try(&op, arg);
 	}
+	pending_finish(work, rc == OK ? PENDING_DONE : end);
 	operation_fini(&op);
 	return rc;
 }

@@ -28,6 +28,7 @@ static void init_lists(struct core *c)
 	list_init(&c->answers);
 	list_init(&c->refused);
 	list_init(&c->parked);
+	list_init(&c->held_commits);
 	list_init(&c->recalls.waiting);
 	list_init(&c->orphans);
 	list_init(&c->dead_gtxs);
@@ -178,6 +179,9 @@ static void free_all(struct core *c)
 		mem_free(c->mem, p->rq);
 		mem_free(c->mem, p);
 	}
+	LIST_EACH(node, &c->held_commits)
+		held_commit_free(c,
+				 CONTAINER_OF(node, struct held_commit, node));
 	recalls_fini(c);
 	free_gtxs(c);
 	model_sweep(c);
@@ -260,6 +264,7 @@ static int unit_timer(struct core *c)
 {
 	struct heap_node *first = heap_first(&c->timers);
 	struct timer *t;
+	struct held_commit *held;
 	struct gtx *g;
 	int rc = OK;
 
@@ -276,6 +281,12 @@ static int unit_timer(struct core *c)
 		break;
 	case TIMER_WAITER:
 		waiter_timeout(c, CONTAINER_OF(t, struct waiter, timer));
+		break;
+	case TIMER_COMMIT:
+		held = CONTAINER_OF(t, struct held_commit, timer);
+		rc = handle_request(c, held->rq);
+		if (rc == OK)
+			held_commit_free(c, held);
 		break;
 	case TIMER_ASK:
 		ask_timeout(c, CONTAINER_OF(t, struct ask, timer));

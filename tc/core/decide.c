@@ -168,6 +168,7 @@ static int carry_out(struct core *c, struct gtx *g, enum gtx_event event,
 		waiters_for_gtx(c, g);
 	}
 	waiters_of_gtx(c, g);
+	held_commits_wake(c, g);
 	if (d.ends)
 		ending_commit(c, g, &d.ending);
 	else
@@ -196,14 +197,14 @@ int decide_because(struct core *c, struct gtx *g, enum gtx_event event,
 	return carry_out(c, g, event, d);
 }
 
-int decide_against(struct core *c, struct gtx *g, const struct request *rq)
+int decide_against(struct core *c, struct gtx *g, const struct request *rq,
+		   const char *refusal, struct bytes why)
 {
 	struct decision d = plan(g, GTX_EV_ROLLBACK);
 
 	d.rq = rq;
-	d.refused = "an XA branch failed in phase one, so it cannot be "
-		    "committed and is rolled back";
-	d.why = BYTES("commit was asked, but an XA branch failed in phase one");
+	d.refused = refusal;
+	d.why = why;
 	return carry_out(c, g, GTX_EV_ROLLBACK, d);
 }
 

@@ -17,7 +17,8 @@ MUST_CHECK int decide(struct core *c, struct gtx *g, enum gtx_event event,
 
 /* The answer to a commit that cannot be: E_STATE, and it is rolled back. */
 MUST_CHECK int decide_against(struct core *c, struct gtx *g,
-			      const struct request *rq);
+			      const struct request *rq, const char *refusal,
+			      struct bytes why);
 /* The same without a request; `why` is for the history. */
 MUST_CHECK int decide_because(struct core *c, struct gtx *g,
 			      enum gtx_event event, struct bytes why);

@@ -4,6 +4,7 @@
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
 #include "tc/core/message.h"
+#include "tc/core/open_work.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
 #include "tc/core/recall.h"
@@ -257,7 +258,12 @@ static int handle_decision(struct core *c, const struct request *rq)
 	switch (gtx_rule(g->status, event).verdict) {
 	case VERDICT_MOVE:
 		if (event == GTX_EV_COMMIT && failed_for_all(g))
-			return decide_against(c, g, rq);
+			return decide_against(
+				c, g, rq,
+				"an XA branch failed in phase one, so it cannot be committed and is rolled back",
+				BYTES("commit was asked, but an XA branch failed in phase one"));
+		if (event == GTX_EV_COMMIT && g->work.len > 0)
+			return open_work_commit(c, g, rq);
 		return decide(c, g, event, rq);
 	case VERDICT_STAY:
 		return decided_before(c, g, rq);
@@ -485,6 +491,8 @@ static int handle_plain(struct core *c, const struct request *rq)
 		return handle_decision(c, rq);
 	case RQ_CANCEL:
 		return handle_cancel(c, rq);
+	case RQ_WORK:
+		return handle_work(c, rq);
 	case RQ_RESERVE:
 		return handle_reserve(c, rq);
 	case RQ_STATUS:

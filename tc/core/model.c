@@ -134,6 +134,8 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 				     : c->wiring->kinds[r->kind];
 	rc = g->hooks->init ? g->hooks->init(c, g, r) : OK;
 	if (rc == OK)
+		rc = model_dup(&g->work, c->mem, r->work);
+	if (rc == OK)
 		*out = g;
 	else
 		gtx_free(c, g);
@@ -161,6 +163,29 @@ void gtx_join_lines(struct core *c, struct gtx *g)
 	}
 }
 
+void held_commits_wake(struct core *c, const struct gtx *g)
+{
+	if (!g->commit_by_ms)
+		return;
+	LIST_EACH(node, &c->held_commits) {
+		struct held_commit *h =
+			CONTAINER_OF(node, struct held_commit, node);
+
+		if (h->gtx == g->party.number)
+			timer_set(c, &h->timer, c->now_ms);
+	}
+}
+
+void held_commit_free(struct core *c, struct held_commit *h)
+{
+	timer_stop(c, &h->timer);
+	list_remove(&h->node);
+	mem_free(c->mem, h->rq);
+	mem_free(c->mem, h);
+	c->n_timers--;
+	c->n_held_commits--;
+}
+
 void gtx_free(struct core *c, struct gtx *g)
 {
 	timer_stop(c, &g->timer);
@@ -174,6 +199,7 @@ void gtx_free(struct core *c, struct gtx *g)
 	}
 	lock_party_fini(&g->party, c->mem);
 	model_free_bytes(c->mem, g->stopped);
+	model_free_bytes(c->mem, g->work);
 	mem_free(c->mem, g);
 	c->n_timers--;
 }

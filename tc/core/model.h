@@ -163,6 +163,9 @@ struct gtx {
 	struct backlog_owner backlog;
 	/* Its own deadline, while .timer is set earlier by message_refused(). */
 	uint64_t deadline_ms;
+	struct bytes work; /* owned; open_work.h */
+	uint64_t
+		commit_by_ms; /* a commit waits for .work until then; 0: none */
 	struct list asks;
 	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
@@ -232,6 +235,14 @@ struct waiter {
 	struct list refused; /* on core.refused */
 	struct answer answer;
 	struct bytes key; /* of the conflict; borrowed from the set */
+};
+
+/* A commit request that waits for open work. Its timer handles it again. */
+struct held_commit {
+	struct list node;
+	struct timer timer;
+	uint64_t gtx;
+	struct request *rq; /* owned */
 };
 
 /* A request that waits for numbers. */
@@ -315,6 +326,7 @@ struct core {
 	struct heap timers;
 	size_t n_timers; /* objects that have one */
 	size_t n_waiters;
+	size_t n_held_commits;
 	size_t n_dead_letters;
 	uint64_t data_len;     /* of all branches and runs of sagas, bytes */
 	size_t n_jobs[PLACES]; /* but for PLACE_NONE */
@@ -324,6 +336,7 @@ struct core {
 	struct list answers;  /* asks whose time has come */
 	struct list refused;  /* waiters to be told */
 	struct list parked;
+	struct list held_commits;
 	struct list orphans;     /* loading: branches, by .of_gtx */
 	struct saga_core *sagas; /* opaque outside sagas/ */
 
@@ -348,6 +361,9 @@ void timer_set(struct core *c, struct timer *t, uint64_t due_ms);
 void timer_stop(struct core *c, struct timer *t);
 void promise_add(struct core *c, struct promise *p, enum promise_kind kind,
 		 uint64_t seq);
+
+void held_commits_wake(struct core *c, const struct gtx *g);
+void held_commit_free(struct core *c, struct held_commit *h);
 
 struct gtx *gtx_find(const struct core *c, uint64_t number);
 /* NULL also if the xid is malformed or another coordinator's. */

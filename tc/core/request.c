@@ -74,6 +74,7 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 	    rq->type == RQ_LOCK_CHECK || rq->type == RQ_RESOLVE ||
 	    rq->type == RQ_SAGA_MOVE || rq->type == RQ_SAGA_SHOW ||
 	    rq->type == RQ_STOP || rq->type == RQ_RESERVE ||
+	    rq->type == RQ_WORK ||
 	    (rq->type == RQ_GIVE_UP && tomb->mark != END_GIVEN_UP) ||
 	    (rq->type == RQ_DELETE && tomb->mark != END_DELETED) ||
 	    (rq->type == RQ_OUTCOME &&
@@ -106,7 +107,7 @@ static bool is_unknown(const struct core *c, const struct request *rq,
 		       uint64_t number)
 {
 	bool of_branch = rq->type == RQ_REGISTER || rq->type == RQ_REPORT ||
-			 rq->type == RQ_LOCK_CHECK;
+			 rq->type == RQ_LOCK_CHECK || rq->type == RQ_WORK;
 
 	return !ids_gave(&c->ids, number) &&
 	       !(of_branch && ids_in_tail(&c->ids, number));

@@ -88,6 +88,7 @@ struct gtx_record gtx_record(const struct gtx *g)
 		.told = g->told,
 		.generated_key = g->generated_key,
 		.stopped = g->stopped,
+		.work = g->work,
 	};
 
 	if (g->key) {

@@ -294,6 +294,7 @@ static int check_setting(struct treaty_at *at, const struct sql_statement *st)
 	if ((!st->changes_checks && !st->txn.together) || !l->images)
 		return OK;
 	if (l->record.n_items == 0) { /* begins anew with the next write */
+		local_end_pending(at, PENDING_DONE);
 		l->images = false;
 		l->serial = 0;
 		return OK;
@@ -593,6 +594,7 @@ static int check_same(struct treaty_at *at, struct treaty_tx *tx,
 	if (st->kind == SQL_TXN && st->txn.sort == SQL_TXN_ROLLBACK)
 		return OK;
 	if (l->record.n_items == 0) {
+		local_end_pending(at, PENDING_DONE);
 		l->serial = 0;
 		l->images = false;
 		return OK;

@@ -21,10 +21,24 @@ void local_unset(struct treaty_at *at)
 	at->local.set = at->local.unsettled = false;
 }
 
+void local_end_pending(struct treaty_at *at, enum pending_end end)
+{
+	struct local *l = &at->local;
+
+	if (end == PENDING_FAILED && l->record.n_items == 0)
+		end = PENDING_WITHDRAWN;
+	pending_finish(l->pending, end);
+	l->pending = NULL;
+}
+
 void local_drop_images(struct treaty_at *at)
 {
 	struct local *l = &at->local;
 
+	if (l->pending)
+		local_end_pending(at, db_state(at->db) == DB_GONE
+					      ? PENDING_FAILED
+					      : PENDING_WITHDRAWN);
 	audit_reset(at);
 	l->images = false;
 	l->serial = 0;
@@ -531,6 +545,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			 : commit_own(at, undo, n_undo);
 		changes_restore(at, mark);
 		if (rc == E_UNKNOWN) {
+			local_end_pending(at, PENDING_FAILED);
 			local_reset(at);
 			return rc;
 		}
@@ -553,6 +568,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		return rc;
 	}
 	at->stats.branches += branch_wanted;
+	local_end_pending(at, PENDING_DONE);
 	local_reset(at);
 	return OK;
 }

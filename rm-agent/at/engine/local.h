@@ -15,6 +15,7 @@
 
 #include "rm-agent/agent.h"
 #include "rm-agent/at/verify/audit.h"
+#include "rm-agent/pending.h"
 #include "undo/lock_keys.h"
 #include "undo/record.h"
 
@@ -69,6 +70,8 @@ struct local {
 	 * from its end; it may come again. */
 	bool sealed;
 	uint64_t serial; /* of the global transaction; 0: none */
+	struct pending_work
+		*pending; /* from an explicit one's first write on */
 	struct arena arena;
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
@@ -123,6 +126,8 @@ void local_fail_on_server(struct treaty_at *at);
 void local_expect_rollback(struct treaty_at *at);
 /* A sealed one is rolled back after all: its branch does nothing. */
 void local_unseal(struct treaty_at *at);
+/* The global commit no longer has to wait for it. */
+void local_end_pending(struct treaty_at *at, enum pending_end end);
 /* Forget the images, although the transaction may go on. */
 void local_drop_images(struct treaty_at *at);
 /* Forget images and keys; the database's transaction is over. */

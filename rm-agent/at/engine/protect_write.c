@@ -181,6 +181,35 @@ static int write_in_tx(struct work *w)
 	return rc;
 }
 
+/* The announcement travels while the database runs the first write. */
+static int write_announced(struct work *w)
+{
+	struct treaty_at *at = w->at;
+	struct local *l = &at->local;
+	int rc;
+
+	if (l->pending || !at->link.announce)
+		return write_in_tx(w);
+	rc = at->link.announce(w->tx, MODE_AT,
+			       bytes_of(at_resource_id(at->resource)),
+			       &l->pending);
+	if (rc != OK)
+		return at_fail_agent(at, rc);
+	rc = write_in_tx(w);
+	if (rc != OK) {
+		local_end_pending(at, PENDING_WITHDRAWN);
+		return rc;
+	}
+	rc = pending_confirm(l->pending);
+	if (rc == OK)
+		return OK;
+	w->run->drop(w->run);
+	w->run->unfinished = false;
+	rc = at_fail_agent(at, rc);
+	local_fail(at);
+	return rc;
+}
+
 /* ---- in autocommit: try, and try again ---- */
 
 struct tries {
@@ -360,7 +389,7 @@ static int write_alone(struct work *w)
 
 int protect_write(struct work *w)
 {
-	int rc = w->at->local.open ? write_in_tx(w) : write_alone(w);
+	int rc = w->at->local.open ? write_announced(w) : write_alone(w);
 
 	if (rc != OK)
 		return rc;

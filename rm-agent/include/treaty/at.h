@@ -213,7 +213,8 @@ TREATY_API int treaty_at_wrap_sqlite(struct treaty *t, struct sqlite3 *conn,
 TREATY_API int treaty_at_serve(struct treaty *t, const char *dsn,
 			       const struct treaty_at_options *options);
 
-/* Forget the connection; an open local transaction of ours is rolled back.
+/* Forget the connection; an open local transaction of ours is rolled back, and if
+ * it has written, its global transaction can no longer commit.
  * Phase two of the resource goes on until treaty_close(), before or after which
  * this may be called. NULL is fine. */
 TREATY_API void treaty_at_unwrap(struct treaty_at *at);

@@ -331,7 +331,8 @@ TREATY_API int treaty_join(struct treaty *t, const char *xid,
  *
  * TREATY_OK             committed: it will be in every branch, whatever happens
  * TREATY_E_ROLLED_BACK  it is (or is being) rolled back; the text says why,
- *                       e.g. timed out
+ *                       e.g. timed out, a local transaction that has written
+ *                       is still open, or a TCC try is running or has failed
  * TREATY_E_UNKNOWN      sent, but not answered in time: call again, or
  *                       treaty_status() later. Or the coordinator has no record of
  *                       it (expired, or lost in a restart or restore); then this

@@ -15,7 +15,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 
-enum timer_kind { TIMER_GTX, TIMER_JOB, TIMER_WAITER, TIMER_ASK };
+enum timer_kind { TIMER_GTX, TIMER_JOB, TIMER_WAITER, TIMER_ASK, TIMER_COMMIT };
 
 struct timer {
 	struct heap_node node; /* .kind: enum timer_kind */

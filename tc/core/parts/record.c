@@ -31,6 +31,7 @@ enum gtx_tag {
 	GTX_RESERVED_TURN = 31,
 	GTX_RESERVED_BRANCH = 32,
 	GTX_LABEL = 33,
+	GTX_WORK = 40,
 };
 
 enum branch_tag {
@@ -165,6 +166,7 @@ static const struct member of_gtx[] = {
 	[GTX_RESERVED_TURN] = { NUMBER, AT(reserved_turn), INT64_MAX },
 	[GTX_RESERVED_BRANCH] = { NUMBER, AT(reserved_branch), INT64_MAX },
 	[GTX_LABEL] = { TEXT, AT(label), 0 },
+	[GTX_WORK] = { TEXT, AT(work), 0 },
 };
 #undef AT
 

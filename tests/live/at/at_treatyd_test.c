@@ -10,6 +10,7 @@
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
 #include <treaty/sqlite.h>
+#include <treaty/tcc.h>
 
 #include <pthread.h>
 #include <setjmp.h>
@@ -160,6 +161,75 @@ static void test_three_databases_commit_and_roll_back_as_one(void **state)
 	assert_int_equal(left_over(&a), 0);
 	app_leave(&a);
 	must(treaty_close(t), "close");
+}
+
+static void test_an_open_local_transaction_prevents_the_commit(void **state)
+{
+	struct treaty *t = open_handle("at-test");
+	struct treaty_tx *tx;
+	struct app a;
+
+	(void)state;
+	app_connect(&a, t);
+	fill(&a);
+	for (int i = 0; i < 3; i++) {
+		must(treaty_begin(t, "half", 30000, &tx), "begin");
+		exec(a.at[(i + 1) % 3],
+		     "UPDATE acc SET n = n - 30 WHERE id = 1");
+		exec(a.at[i], "BEGIN");
+		exec(a.at[i], "UPDATE acc SET n = n + 30 WHERE id = 2");
+		assert_int_equal(treaty_commit(tx), TREATY_E_ROLLED_BACK);
+		assert_non_null(
+			strstr(treaty_last_error(), "had not finished"));
+		must(treaty_release(tx), "release");
+		exec(a.at[i], "ROLLBACK");
+		assert_int_equal(left_over(&a), 0);
+		assert_int_equal(total(&a), 600);
+	}
+	app_leave(&a);
+	must(treaty_close(t), "close");
+}
+
+static int refuse_try(void *ctx, struct treaty_tcc *op, void *arg)
+{
+	(void)ctx;
+	(void)op;
+	(void)arg;
+	return TREATY_E_AGAIN;
+}
+
+static enum treaty_tcc_outcome accept_phase_two(void *ctx,
+						struct treaty_tcc *op)
+{
+	(void)ctx;
+	(void)op;
+	return TREATY_TCC_DONE;
+}
+
+static void test_a_callees_refused_try_prevents_the_commit(void **state)
+{
+	const struct treaty_tcc_action action = { .size = sizeof action,
+						  .on_try = refuse_try,
+						  .on_confirm =
+							  accept_phase_two,
+						  .on_cancel =
+							  accept_phase_two };
+	struct treaty *caller = open_handle("caller"),
+		      *callee = open_handle("callee");
+	struct treaty_tx *tx, *joined;
+
+	(void)state;
+	must(treaty_tcc_register(callee, "pay", &action, NULL), "register");
+	must(treaty_begin(caller, "half", 30000, &tx), "begin");
+	must(treaty_join(callee, treaty_xid(tx), &joined), "join");
+	assert_int_equal(treaty_tcc_try(callee, "pay", NULL, NULL),
+			 TREATY_E_AGAIN);
+	assert_int_equal(treaty_commit(tx), TREATY_E_ROLLED_BACK);
+	assert_non_null(strstr(treaty_last_error(), "the try of pay"));
+	must(treaty_release(joined), "release");
+	must(treaty_release(tx), "release");
+	must(treaty_close(callee), "close");
+	must(treaty_close(caller), "close");
 }
 
 /* ---- an agent that dies ---- */
@@ -482,6 +552,10 @@ int main(void)
 			test_a_killed_agent_is_undone_by_its_successor),
 		cmocka_unit_test(test_undo_rows_of_a_killed_agent_are_purged),
 		cmocka_unit_test(test_money_is_conserved_when_many_move_it),
+		cmocka_unit_test(
+			test_an_open_local_transaction_prevents_the_commit),
+		cmocka_unit_test(
+			test_a_callees_refused_try_prevents_the_commit),
 		cmocka_unit_test(test_a_connection_outlives_the_handle),
 	};
 

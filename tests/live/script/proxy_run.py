@@ -86,6 +86,8 @@ ends("a background process that is still connected", start(
 run, xid, _ = paused()
 w.tc.decide(xid, "rollback")
 ends("success, but rolled back by an operator", run, 121, "is rolled back")
+ends("a local transaction that is left open", start(WRITE + f"psql -qX -c BEGIN -c '{ADD.format(5)}'"), 121,
+     "a local transaction on")
 balances_are("all of these are undone", [1, 2, 3, 4])
 
 ends("libpq cannot bypass the proxy", start(f"psql -X {direct[0]} -c 'SELECT 1'"), 2,

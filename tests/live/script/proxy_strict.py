@@ -6,6 +6,7 @@ usage: proxy_strict.py SOURCE TREATYD TREATY TREATY_PROXY
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 sys.dont_write_bytecode = True
 from cli_world import check, until  # noqa: E402
@@ -182,6 +183,61 @@ def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
     balance_is(kind, 100, "the procedure is rolled back")
 
 
+def commit(xid: str) -> str:
+    """Returns the refusal, if there is one."""
+    try:
+        w.tc.decide(xid, "commit")
+        return ""
+    except SystemExit as refusal:
+        return str(refusal)
+
+
+def half_done(kind: str, dsn: str) -> tuple[str, Client]:
+    """A transaction with a committed debit and an open top-up."""
+    reset(kind)
+    xid = holding(kind, DEBIT)
+    return xid, Client(dsn).run(f"SET treaty_xid = '{xid}'; BEGIN; {TOP_UP}")
+
+
+def commits_cover_open_work(kind: str) -> None:
+    dsn = plain.dsn[kind]
+    for ending, expected in (("COMMIT;", 120), ("ROLLBACK;", 70)):
+        xid, client = half_done(kind, dsn)
+        client.run(ending)
+        w.finish(xid, "commit")
+        client.close()
+        balance_is(kind, expected, "a commit after " + ending)
+    for text in (TOP_UP, "BEGIN; " + TOP_UP):
+        refused(dsn, f"SET treaty_xid = '{xid}'; {text}", "25000", xid)
+    balance_is(kind, 70, "no write under an ended xid")
+
+    xid, client = half_done(kind, dsn)
+    with ThreadPoolExecutor() as pool:
+        asked = pool.submit(commit, xid)
+        balance_is(kind, 70, "the top-up is not committed yet")
+        client.send("COMMIT;").close()
+    w.finish(xid, "rollback" if asked.result() else "commit")
+    balance_is(kind, 100 if asked.result() else 120, "all or nothing if the commits race")
+
+    xid, client = half_done(kind, dsn)
+    client.close()
+    check("a closed connection prevents the commit", "a local transaction on" in commit(xid))
+    w.finish(xid, "rollback")
+    balance_is(kind, 100, "the debit is undone")
+
+
+def open_work_outlasts_proxy_and_coordinator(kind: str) -> None:
+    mortal = w.proxy()
+    xid, client = half_done(kind, mortal.dsn[kind])
+    mortal.stop(signal.SIGKILL)
+    client.close()
+    w.tc.stop()
+    w.tc.start()
+    check("the commit says why", "had not finished" in commit(xid))
+    w.finish(xid, "rollback")
+    balance_is(kind, 100, "the debit is undone")
+
+
 strict = w.proxy("--strict", "--lock-wait=10min")
 hasty = w.proxy("--strict", "--lock-wait=20ms", "--rows-max=10")
 plain = w.proxy("--require-xid")
@@ -191,6 +247,8 @@ for each in w.kinds:
     outside_writes_leave_rollbacks_clean(each)
     outside_writes_wait(each)
     a_lock_taken_during_a_procedure_counts(each)
+    commits_cover_open_work(each)
+open_work_outlasts_proxy_and_coordinator("postgresql")
 
 lonely = w.proxy("--strict", "--request-timeout=300ms")
 w.tc.stop(signal.SIGKILL)

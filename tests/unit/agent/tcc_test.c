@@ -288,6 +288,12 @@ static void test_a_failed_try_fails_the_call_and_keeps_what_was_saved(void **s)
 	/* neither its later context nor a "failed": its cancel must come */
 	assert_int_equal(r.reports, 1);
 	assert_string_equal(r.reported, "[2]");
+	assert_int_equal(treaty_commit(treaty_current(r.t)),
+			 TREATY_E_ROLLED_BACK);
+	assert_says("a TCC try failed");
+	assert_int_equal(fake_seen(&r.fake, MSG_ROLLBACK), 1);
+	assert_int_equal(fake_seen(&r.fake, MSG_COMMIT), 0);
+	assert_int_equal(fake_seen(&r.fake, MSG_WORK), 0);
 	rig_stop(&r);
 }
 

@@ -265,6 +265,7 @@ static void test_each_request_becomes_the_event_it_means(void **state)
 		{ MSG_MACHINE_DROP, RQ_MACHINE_DROP },
 		{ MSG_CANCEL, RQ_CANCEL },
 		{ MSG_RESERVE, RQ_RESERVE },
+		{ MSG_WORK, RQ_WORK },
 	};
 	struct fixture *f = *state;
 

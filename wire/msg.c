@@ -75,6 +75,7 @@ static const struct field fields[] = {
 	[59] = { KIND_FLAG, offsetof(struct msg, generated_key) },
 	[60] = { KIND_FLAG, offsetof(struct msg, maybe_crash) },
 	[61] = { KIND_BYTES, offsetof(struct msg, label) },
+	[62] = { KIND_FLAG, offsetof(struct msg, remaining) },
 };
 
 static const char *const names[] = {
@@ -313,7 +314,7 @@ enum msg_level msg_level(const struct msg *m)
 	case MSG_MACHINE_DROP:
 		return LEVEL_SERVICES;
 	case MSG_CANCEL:
-		return LEVEL_CANCEL;
+		return m->remaining ? LEVEL_REMAINING : LEVEL_CANCEL;
 	case MSG_LOCK_CHECK:
 		return m->n_list == 1 && lock_key_is_whole(m->list[0])
 			       ? LEVEL_WHOLE

@@ -92,6 +92,7 @@ enum msg_level {
 	LEVEL_LABELS = LEVEL_CANCEL,   /* .label; older levels drop it */
 	LEVEL_WORK = 7,                /* MSG_WORK */
 	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
+	LEVEL_REMAINING = LEVEL_WORK,  /* MSG_CANCEL with .remaining */
 	LEVEL_OURS = LEVEL_WORK,
 };
 
@@ -139,6 +140,7 @@ struct msg {
 	uint64_t deliver_after_ms;
 	struct bytes message_key;
 	bool topic;
+	bool remaining;
 	struct bytes version;
 	struct bytes business_key;
 	struct bytes input;

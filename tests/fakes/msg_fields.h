@@ -34,7 +34,7 @@
 	{                                                                      \
 		&(m)->ordered, &(m)->topic, &(m)->existed, &(m)->in_progress,  \
 			&(m)->compensation, &(m)->signs, &(m)->generated_key,  \
-			&(m)->maybe_crash                                      \
+			&(m)->maybe_crash, &(m)->remaining                     \
 	}
 #define MSG_N_NUMBERS 22
 #define MSG_N_TEXTS   28

@@ -240,7 +240,7 @@ MUST_CHECK int agent_reserve(struct treaty_tx *tx, uint64_t number);
 
 /* See treaty_msg_cancel(). */
 MUST_CHECK int agent_cancel_message(struct treaty *t, struct bytes xid,
-				    struct bytes reason);
+				    struct bytes reason, bool remaining);
 
 /* E_NOTFOUND: unsubscribe: nobody of that name (or a lost answer before). */
 MUST_CHECK int agent_subscribe(struct treaty *t, struct bytes topic,

@@ -53,9 +53,12 @@ static int given(const struct buf *out)
 /* ---- messages and topics ---- */
 
 int agent_cancel_message(struct treaty *t, struct bytes xid,
-			 struct bytes reason)
+			 struct bytes reason, bool remaining)
 {
-	const struct msg m = { .type = MSG_CANCEL, .xid = xid, .text = reason };
+	const struct msg m = { .type = MSG_CANCEL,
+			       .remaining = remaining,
+			       .xid = xid,
+			       .text = reason };
 
 	return order(t, &m, "cancel", xid);
 }

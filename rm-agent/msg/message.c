@@ -356,7 +356,17 @@ int treaty_msg_cancel(struct treaty *t, const char *xid, const char *reason)
 	int rc = treaty_xid_check(xid);
 
 	return rc == OK ? agent_cancel_message(t, bytes_of(xid),
-					       bytes_of(reason))
+					       bytes_of(reason), false)
+			: rc;
+}
+
+int treaty_msg_cancel_remaining(struct treaty *t, const char *xid,
+				const char *reason)
+{
+	int rc = treaty_xid_check(xid);
+
+	return rc == OK ? agent_cancel_message(t, bytes_of(xid),
+					       bytes_of(reason), true)
 			: rc;
 }
 

@@ -72,6 +72,9 @@
  *  - RQ_CANCEL ends a submitted message as Rollbacked while every delivery still
  *    waits for its delay; later it is E_STATE. This is the only case in which a
  *    decision changes. Of one that is not submitted it is RQ_ROLLBACK.
+ *  - With .remaining it drops the deliveries that are not due, and in an ordered
+ *    message those behind them. The others are made, and the message commits.
+ *    E_STATE if there is nothing to drop, or the message is undecided.
  *  - Deliveries with a key queue up per target and key: at RQ_RESERVE, or else at
  *    the commit decision; a delayed one when it is due. A reservation is durable
  *    when it is answered, and holds back the queue until the message is decided.
@@ -238,6 +241,7 @@ struct request {
 	/* REGISTER of mode MSG: .resource names a topic; one branch for each
 	 * of its subscribers. E_NOTFOUND if it has none. */
 	bool topic;
+	bool remaining;                /* CANCEL: see "Messages" */
 	struct bytes application_data; /* REGISTER; REPORT: replaces, if any */
 	/* REGISTER: the asker's own number for this branch. The same number on
 	 * the same xid again is the same branch: the answer is repeated. */
@@ -260,7 +264,8 @@ struct request {
 	/* SAGA_START: .name is the machine and .version its version (empty:
 	 * the newest), or .text is a document of its own (name empty).
 	 * .business_key with the machine's name is given once: a repeated
-	 * start answers with the first run (.existed). .input is a JSON object
+	 * start answers with the first run (.existed), one with another definition
+	 * or input with E_CONFLICT. .input is a JSON object
 	 * or empty, .timeout_ms the run's deadline (0: the machine's), .wait_ms
 	 * waits for the end. MACHINE_PUT: .text; the answer has .name, .version
 	 * and, if the very same is there already, .existed. MACHINE_DROP: .name,
@@ -278,7 +283,9 @@ struct request {
 	/* SAGA_START: the token or user that finds the run by its business key
 	 * (core_sagas_by_key()); empty: the run's application does.
 	 * SAGA_SHOW with a .business_key, and a machine's .name or none, in place
-	 * of the xid answers with the xid of that run of the peer's application. */
+	 * of the xid answers with the xid of that run of the peer's application.
+	 * SAGA_MOVE: an answer whose xid was found by the key alone has that
+	 * .business_key, and the search's .own_only and owner. */
 	struct bytes starter;
 	/* Of what has a key of its own: a digest of what is asked for. Another one
 	 * with the same key is refused: E_CONFLICT. 0: not told. */

@@ -140,9 +140,10 @@ size_t core_orphaned(const struct core *c, uint64_t now_ms,
 
 struct saga_search {
 	struct bytes business_key;
-	struct bytes machine; /* empty: any */
-	bool own_only;        /* only the runs of … */
-	struct bytes owner;   /* … this token, user or application */
+	struct bytes machine;         /* empty: any */
+	bool own_only;                /* only the runs of … */
+	struct bytes owner;           /* … this token, user or application */
+	const struct request *answer; /* that is to be given; or NULL */
 };
 
 /* The runs with a business key, in no order: unfinished ones, and finished ones
@@ -150,8 +151,8 @@ struct saga_search {
 void core_sagas_by_key(const struct core *c, const struct saga_search *search,
 		       void (*each)(void *ctx, uint64_t number, bool finished),
 		       void *ctx);
-/* The unfinished one of them, or else the newest. E_NOTFOUND; E_CONFLICT:
- * several are unfinished. *why (a constant) says so. */
+/* The finished one for which alone .answer can be meant, else the unfinished one,
+ * else the newest. E_NOTFOUND; E_CONFLICT: several are unfinished. *why (a constant) says so. */
 MUST_CHECK int core_saga_by_key(const struct core *c,
 				const struct saga_search *search,
 				uint64_t *number, const char **why);
@@ -333,6 +334,8 @@ struct core_stats {
 	uint64_t deleted;  /* … and END_DELETED */
 	size_t dead_letters_now, subscribers_now;
 	uint64_t backlog_refusals;
+	uint64_t
+		delayed_now; /* transactions in the share of delayed messages */
 	uint64_t backlog_now; /* transactions in the backlog of any target */
 };
 

@@ -99,6 +99,8 @@ static enum branch_status end_of(const struct branch *b, const struct ender *by,
 		return BRANCH_UNKNOWN;
 	if (branch_finished(b->status))
 		return b->status;
+	if (b->delivery && b->delivery->cancelled)
+		return BRANCH_ROLLBACKED;
 	return end == GTX_COMMITTED ? BRANCH_COMMITTED : BRANCH_ROLLBACKED;
 }
 
@@ -185,6 +187,7 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 	}
 	out->tomb->keys.request = request_key_left(g, status);
 	out->tomb->generated_key = g->generated_key;
+	out->tomb->rest_cancelled = g->rest_cancelled;
 	out->tomb->number = g->party.number;
 	out->tomb->status = status;
 	out->tomb->mark = out->mark;
@@ -226,7 +229,8 @@ void ending_commit(struct core *c, struct gtx *g, struct ending *e)
 	struct tomb *tomb = e->tomb;
 
 	tomb->rows_seq = row_seq(c);
-	tomb->seq = g->decision.seq;
+	tomb->seq = g->cancel_seq > g->decision.seq ? g->cancel_seq
+						    : g->decision.seq;
 	tomb->lazy = g->kind == KIND_SAGA && e->lazy;
 	request_key_ending(c, g, tomb);
 	LIST_EACH(node, &g->asks)

@@ -280,6 +280,7 @@ static int load_keys(struct core *c, const struct tombstone_record *r,
 		*first = load_key(c, tomb, r->machine, r->business_key);
 		if (!*first)
 			return E_NOMEM;
+		(*first)->start = r->start;
 	}
 	if (r->request_key.len > 0 && !keys->request) {
 		keys->request =
@@ -308,6 +309,7 @@ static int load_tombstone(struct core *c, const struct row *row)
 	tomb->number = row->id;
 	tomb->status = r.status;
 	tomb->mark = r.mark;
+	tomb->rest_cancelled = r.rest_cancelled;
 	tomb->generated_key = r.generated_key;
 	if (model_dup(&tomb->answers, c->mem, r.answers) != OK ||
 	    load_keys(c, &r, tomb) != OK) {

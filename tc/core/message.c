@@ -102,8 +102,9 @@ void message_refused(struct core *c, struct gtx *g)
 static int message_timeout(struct core *c, struct gtx *g)
 {
 	if (g->deadline_ms != 0 && g->n_open == 0)
-		return decide_because(c, g, GTX_EV_ROLLBACK,
-				      BYTES("its target's backlog is full"));
+		return decide_because(
+			c, g, GTX_EV_ROLLBACK,
+			BYTES("there was no room for its delivery"));
 	if (g->deadline_ms != 0) {
 		timer_set(c, &g->timer, g->deadline_ms);
 		g->deadline_ms = 0;
@@ -320,6 +321,106 @@ static int cancel(struct core *c, struct gtx *g, const struct request *rq)
 	return OK;
 }
 
+/* Marks the deliveries that are not due, and those that wait behind them. None of
+ * them was ever sent: a delayed delivery leaves only after its row says so. */
+static uint32_t mark_remaining(const struct core *c, const struct gtx *g)
+{
+	uint32_t n = 0;
+
+	LIST_EACH(node, &g->branches) {
+		const struct branch *b = branch_at(node);
+
+		if (!b->delivery || branch_finished(b->status))
+			continue;
+		b->delivery->cancelled =
+			delivery_rest_ms(c, b) > 0 || (g->ordered && n > 0);
+		n += b->delivery->cancelled;
+	}
+	return n;
+}
+
+static bool is_cancelled(const struct branch *b)
+{
+	return b->delivery && b->delivery->cancelled;
+}
+
+/* Drops the n marked deliveries. g->rest_cancelled is set already, for the rows. */
+static int drop_remaining(struct core *c, struct gtx *g,
+			  const struct request *rq, uint32_t n)
+{
+	struct bytes why = model_cut(rq->text, c->config.text_max);
+	struct history line = { .gtx = g->party.number, .kind = HISTORY_NOTE };
+	struct answer a = answer_about(rq, OK, g);
+	struct gtx_record r = gtx_record(g);
+	bool ends = n == g->n_open;
+	struct ending ending;
+	struct ask *ask;
+
+	line.text = fx_printf(&c->fx,
+			      "remaining deliveries cancelled (%" PRIu32
+			      " of %" PRIu32 ")%s%.*s",
+			      n, g->n_branches, why.len ? ": " : "",
+			      (int)why.len, (const char *)why.data);
+	row_history(c, &line);
+	if (ends) {
+		a.status = GTX_COMMITTED;
+		if (ending_stage(c, g, a.status, true, NULL, &ending) != OK)
+			return E_NOMEM;
+	} else {
+		LIST_EACH(node, &g->branches)
+			if (is_cancelled(branch_at(node)))
+				row_delete_branch(c, branch_at(node));
+		row_put_gtx(c, g, &r, true);
+	}
+	if (!fx_ok(&c->fx) || answer_stage(c, &a, row_seq(c), 0, &ask) != OK) {
+		if (ends)
+			ending_discard(c, g, &ending);
+		return E_NOMEM;
+	}
+	g->cancel_seq = row_seq(c);
+	/* Last first, so that none of them gets its turn. */
+	for (struct list *node = g->branches.prev; node != &g->branches;
+	     node = node->prev) {
+		struct branch *b = branch_at(node);
+
+		if (!is_cancelled(b))
+			continue;
+		branch_becomes(c, b, BRANCH_ROLLBACKED);
+		phase_two_finish(c, b);
+		b->stored = false;
+	}
+	if (ends)
+		ending_commit(c, g, &ending);
+	answer_commit(c, ask);
+	return OK;
+}
+
+static int cancel_remaining(struct core *c, struct gtx *g,
+			    const struct request *rq)
+{
+	const struct answer again = answer_about(rq, OK, g);
+	uint32_t n;
+	int rc;
+
+	if (g->rest_cancelled)
+		return answer_give(c, &again, g->cancel_seq);
+	n = mark_remaining(c, g);
+	if (n == 0)
+		return request_refuse(
+			c, rq, g, E_STATE,
+			"it is too late to cancel: every remaining delivery is due or has been sent");
+	g->rest_cancelled = true;
+	rc = n == g->n_branches ? cancel(c, g, rq)
+				: drop_remaining(c, g, rq, n);
+	if (rc == OK)
+		return OK;
+	g->rest_cancelled = false;
+	LIST_EACH(node, &g->branches)
+		if (is_cancelled(branch_at(node)))
+			branch_at(node)->delivery->cancelled = false;
+	return rc;
+}
+
 int handle_cancel(struct core *c, const struct request *rq)
 {
 	struct gtx *g;
@@ -331,6 +432,11 @@ int handle_cancel(struct core *c, const struct request *rq)
 		return request_refuse(
 			c, rq, g, E_NOTFOUND,
 			"this transaction is not a message, so it cannot be cancelled");
+	/* An abort would also drop the deliveries that the caller counts on. */
+	if (g->status == GTX_BEGIN && rq->remaining)
+		return request_refuse(
+			c, rq, g, E_STATE,
+			"the message is not submitted yet: submit it first, or cancel all of it");
 	if (g->status == GTX_BEGIN)
 		return decide(c, g, GTX_EV_ROLLBACK, rq);
 	if (gtx_deciding_rollback(g->status)) {
@@ -338,6 +444,8 @@ int handle_cancel(struct core *c, const struct request *rq)
 
 		return answer_give(c, &a, answer_rests_on(c, g));
 	}
+	if (rq->remaining)
+		return cancel_remaining(c, g, rq);
 	if (!nothing_is_due(c, g))
 		return request_refuse(
 			c, rq, g, E_STATE,

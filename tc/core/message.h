@@ -16,7 +16,7 @@ extern const struct kind_hooks message_kind;
 MUST_CHECK int handle_reserve(struct core *c, const struct request *rq);
 MUST_CHECK int handle_cancel(struct core *c, const struct request *rq);
 
-/* A full backlog refused one of its deliveries. */
+/* A full backlog or share refused one of its deliveries. */
 void message_refused(struct core *c, struct gtx *g);
 
 #endif

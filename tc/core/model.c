@@ -111,6 +111,7 @@ int gtx_new(struct gtx **out, struct core *c, uint64_t number,
 		return E_NOMEM;
 	lock_party_init(&g->party, number);
 	g->backlog.number = number;
+	g->rest_cancelled = r->rest_cancelled;
 	list_init(&g->decision.node);
 	list_init(&g->branches);
 	list_init(&g->asks);
@@ -566,8 +567,7 @@ void branch_join(struct core *c, struct branch *b, struct gtx *g)
 	count_hung(c, b, true);
 	remember_key(c, b);
 	g->n_listed++;
-	if (b->delivery && b->delivery->after_ms == 0)
-		target_backlog_add(c, b);
+	target_join(c, b);
 }
 
 void branch_becomes(struct core *c, struct branch *b, enum branch_status next)

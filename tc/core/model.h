@@ -161,6 +161,9 @@ struct gtx {
 	uint64_t turn;
 	struct reservation reservation;
 	struct backlog_owner backlog;
+	uint32_t n_delayed; /* deliveries that are .delayed */
+	bool rest_cancelled; /* a cancel has dropped some of its deliveries … */
+	uint64_t cancel_seq; /* … in this step; 0: before the load */
 	/* Its own deadline, while .timer is set earlier by message_refused(). */
 	uint64_t deadline_ms;
 	struct bytes work; /* owned; open_work.h */
@@ -177,6 +180,8 @@ struct gtx {
 struct delivery {
 	uint64_t after_ms;
 	bool dispatched;       /* its row says that the delay is over */
+	bool delayed;          /* counted in core.delayed; see target.h */
+	bool cancelled;        /* dropped by a cancel of the remaining ones */
 	struct bytes schedule; /* record_schedule() */
 	struct bytes topic;
 	struct bytes subscriber;
@@ -316,7 +321,8 @@ struct core {
 	struct key_lines lines; /* of deliveries */
 	uint64_t turns;         /* given to transactions and deliveries */
 	struct backlogs backlogs;
-	uint64_t backlog_alerts; /* handed out so far */
+	struct backlog_size delayed; /* see target.h */
+	uint64_t backlog_alerts;     /* handed out so far */
 	struct orphaned orphaned;
 	struct ids ids;
 	struct hold hold;

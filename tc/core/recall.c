@@ -12,6 +12,10 @@
 #define LEAVING_MAX  1024        /* tombstones; then their rows are forced */
 #define KEY_SEED     0x7472656174790002u /* part of the store's format */
 
+/* The name of the key row with a run's answers. It is not UTF-8, so no machine or
+ * application has it. */
+#define ANSWERS_NAME BYTES("\xfd\xff")
+
 struct waiting_request {
 	struct list node; /* on recalls.waiting, oldest first */
 	struct recall question;
@@ -83,6 +87,7 @@ static const struct saga_key *found_key(struct recalls *r, uint64_t hash,
 			continue;
 		r->key.number = fx->row.id;
 		r->key.content = t.content;
+		r->key.start = t.start;
 		r->tomb = (struct tomb){ .number = fx->row.id,
 					 .status = t.status,
 					 .mark = t.mark };
@@ -106,6 +111,31 @@ int recall_key(struct core *c, const struct request *rq, enum recall_slot slot,
 	}
 	r->question.keys[slot] = hash;
 	return E_AGAIN;
+}
+
+int recall_answers(struct core *c, struct bytes key,
+		   void (*each)(void *ctx, struct bytes answers), void *ctx)
+{
+	struct recalls *r = &c->recalls;
+	uint64_t hash = key_hash(ANSWERS_NAME, key);
+
+	if (!r->store_has_keys)
+		return OK;
+	if (!r->answer || r->question.keys[RECALL_BUSINESS_KEY] != hash) {
+		r->question.keys[RECALL_BUSINESS_KEY] = hash;
+		return E_AGAIN;
+	}
+	for (size_t i = 0; i < r->answer->n_found; i++) {
+		const struct effect *fx = &r->answer->found[i];
+		struct tombstone_record t;
+
+		if (fx->type == FX_PUT && row_is_key(&fx->row) &&
+		    record_get_tombstone(&t, fx->row.body) == OK &&
+		    bytes_equal(t.machine, ANSWERS_NAME) &&
+		    bytes_equal(t.business_key, key))
+			each(ctx, t.answers);
+	}
+	return OK;
 }
 
 /* ---- waiting ---- */
@@ -251,7 +281,7 @@ void recalls_fini(struct core *c)
 /* ---- from memory to the store ---- */
 
 static void put_key_row(struct core *c, const struct tomb *tomb,
-			const struct saga_key *key)
+			const struct saga_key *key, struct bytes answers)
 {
 	uint64_t left_ms = tomb->expires_ms - c->now_ms;
 	uint64_t age_ms = c->config.tombstone_keep_ms > left_ms
@@ -264,6 +294,8 @@ static void put_key_row(struct core *c, const struct tomb *tomb,
 		.machine = key->name,
 		.business_key = key->key,
 		.content = key->content,
+		.start = key->start,
+		.answers = answers,
 	};
 	struct buf body;
 
@@ -278,14 +310,16 @@ static void put_key_row(struct core *c, const struct tomb *tomb,
  * is ignored, and the host asks again. */
 static void drop_key(struct core *c, struct saga_key *key)
 {
-	uint64_t hash;
+	uint64_t hash, of_answers;
 
 	if (key && !list_empty(&c->recalls.waiting)) {
 		hash = key_hash(key->name, key->key);
+		of_answers = key_hash(ANSWERS_NAME, key->key);
 		LIST_EACH(node, &c->recalls.waiting) {
 			struct recall *q = &waiting_at(node)->question;
 
-			if (q->keys[0] == hash || q->keys[1] == hash)
+			if (q->keys[0] == hash || q->keys[1] == hash ||
+			    q->keys[RECALL_BUSINESS_KEY] == of_answers)
 				q->id = ++c->recalls.last_id;
 		}
 	}
@@ -332,9 +366,17 @@ int unit_tombs(struct core *c)
 		!tomb->generated_key && tomb->expires_ms > c->now_ms;
 	early = c->config.recall && tomb->rows_seq > c->stored;
 	if (keeps && tomb->keys.business)
-		put_key_row(c, tomb, tomb->keys.business);
+		put_key_row(c, tomb, tomb->keys.business, BYTES(""));
+	if (keeps && tomb->keys.business &&
+	    tomb->answers.len > TOMB_OWNER_SIZE) {
+		const struct saga_key any_machine = {
+			.name = ANSWERS_NAME, .key = tomb->keys.business->key
+		};
+
+		put_key_row(c, tomb, &any_machine, tomb->answers);
+	}
 	if (keeps && tomb->keys.request)
-		put_key_row(c, tomb, tomb->keys.request);
+		put_key_row(c, tomb, tomb->keys.request, BYTES(""));
 	watermark = row_keep_watermark(c, tomb->number);
 	row_delete_tombstone(c, tomb->number, early);
 	if (!fx_ok(&c->fx))

@@ -40,6 +40,11 @@ struct tomb *recall_tomb(struct core *c, uint64_t number);
 MUST_CHECK int recall_key(struct core *c, const struct request *rq,
 			  enum recall_slot slot, struct bytes name,
 			  struct bytes key, const struct saga_key **out);
+/* Yields tomb.answers of each run with this business key that waited for an answer and
+ * whose tombstone has left memory. OK, or E_AGAIN as above. */
+MUST_CHECK int recall_answers(struct core *c, struct bytes key,
+			      void (*each)(void *ctx, struct bytes answers),
+			      void *ctx);
 
 MUST_CHECK int handle_recalled(struct core *c, const struct recalled *answer);
 /* Refuses a request whose lookup takes too long. */

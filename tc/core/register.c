@@ -518,7 +518,7 @@ int register_in(struct core *c, struct gtx *g, const struct request *rq)
 {
 	struct branch *same;
 	struct waiter *waits;
-	struct bytes full;
+	bool refused = false;
 	const char *bad;
 	int err;
 
@@ -543,9 +543,9 @@ int register_in(struct core *c, struct gtx *g, const struct request *rq)
 		waiter_aim(c, waits, rq);
 		return OK;
 	}
-	full = rq->mode == MODE_MSG ? target_full(c, g, rq) : BYTES("");
-	if (full.len > 0)
-		return target_refuse(c, g, rq, full);
+	err = rq->mode == MODE_MSG ? target_admit(c, g, rq, &refused) : OK;
+	if (refused)
+		return err;
 	if (!ids_have(&c->ids, branches_of(c, rq)))
 		return request_park(c, rq);
 	return rq->topic ? publish(c, g, rq) : with_keys(c, g, rq);

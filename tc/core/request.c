@@ -84,6 +84,13 @@ int answer_from_tomb(struct core *c, const struct request *rq,
 		a.err = E_STATE;
 		a.what = "it has already completed";
 	}
+	if (rq->type == RQ_CANCEL && rq->remaining && committed) {
+		if (tomb != tombs_find(&c->tombs, tomb->number))
+			return request_deny(
+				c, rq, E_NOTFOUND,
+				"the message has completed, and only its history still shows whether deliveries were cancelled");
+		known = tomb->rest_cancelled ? OK : known;
+	}
 	if (known == OK) { /* it was given before */
 		a.err = OK;
 		a.what = NULL;

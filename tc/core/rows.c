@@ -77,6 +77,7 @@ struct gtx_record gtx_record(const struct gtx *g)
 		.began_wall_ms = g->began_wall_ms,
 		.n_branches = g->n_branches,
 		.ordered = g->ordered,
+		.rest_cancelled = g->rest_cancelled,
 		.kind = g->kind,
 		.decided_wall_ms = g->decided_wall_ms,
 		.turn = g->turn,
@@ -217,6 +218,7 @@ void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 				      .ended_wall_ms = c->wall_ms,
 				      .mark = tomb->mark,
 				      .answers = tomb->answers,
+				      .rest_cancelled = tomb->rest_cancelled,
 				      .watermark = watermark(c, tomb->number) };
 	const struct tomb_keys *keys = &tomb->keys;
 	const struct saga_key *request = keys->request;
@@ -228,6 +230,7 @@ void row_put_tombstone(struct core *c, const struct tomb *tomb, bool forced)
 	if (first) {
 		r.machine = first->name;
 		r.business_key = first->key;
+		r.start = first->start;
 		r.generated_key = tomb->generated_key;
 	}
 	if (request && request != first) {

@@ -114,12 +114,62 @@ static void update_level(struct core *c, const struct delivery *d)
 	backlog_update_level(&c->backlogs, d->backlog.backlog, &budget);
 }
 
+static void leave_delayed(struct core *c, const struct branch *b)
+{
+	if (!b->delivery || !b->delivery->delayed)
+		return;
+	b->delivery->delayed = false;
+	c->delayed.transactions -= --b->gtx->n_delayed == 0;
+	c->delayed.bytes -= b->delivery->backlog.bytes;
+}
+
+static bool is_open_delivery(const struct branch *b)
+{
+	return b->delivery && !branch_finished(b->status);
+}
+
+/* Does a delivery that follows `node` have to wait for a delayed one? */
+static bool follows_delayed(const struct gtx *g, const struct list *node)
+{
+	for (; g->ordered && node != &g->branches; node = node->prev)
+		if (is_open_delivery(branch_at(node)))
+			return branch_at(node)->delivery->delayed;
+	return false;
+}
+
+void target_join(struct core *c, const struct branch *b)
+{
+	struct gtx *g = b->gtx;
+
+	if (!is_open_delivery(b))
+		return;
+	if (b->delivery->after_ms == 0 && !follows_delayed(g, b->of_gtx.prev)) {
+		target_backlog_add(c, b);
+		return;
+	}
+	/* A load may have brought the deliveries behind it first. */
+	for (const struct list *node = &b->of_gtx; node != &g->branches;
+	     node = g->ordered ? node->next : &g->branches) {
+		b = branch_at(node);
+		if (!is_open_delivery(b))
+			continue;
+		if (b->delivery->delayed)
+			return;
+		target_backlog_remove(c, b);
+		b->delivery->delayed = true;
+		b->delivery->backlog.bytes = b->application_data.len;
+		c->delayed.transactions += g->n_delayed++ == 0;
+		c->delayed.bytes += b->application_data.len;
+	}
+}
+
 void target_backlog_add(struct core *c, const struct branch *b)
 {
 	struct delivery *d = b->delivery;
 
 	if (!d || d->backlog.owner || branch_finished(b->status))
 		return;
+	leave_delayed(c, b);
 	backlog_count(&c->backlogs, &d->backlog, &b->gtx->backlog,
 		      b->application_data.len);
 	update_level(c, d);
@@ -129,6 +179,7 @@ void target_backlog_remove(struct core *c, const struct branch *b)
 {
 	struct delivery *d = b->delivery;
 
+	leave_delayed(c, b);
 	if (!d || !d->backlog.owner)
 		return;
 	backlog_uncount(&c->backlogs, &d->backlog);
@@ -136,8 +187,10 @@ void target_backlog_remove(struct core *c, const struct branch *b)
 		update_level(c, d);
 }
 
-struct bytes target_full(const struct core *c, const struct gtx *g,
-			 const struct request *rq)
+/* The target of this REGISTER, or a subscriber of its topic, whose backlog is full;
+ * empty if there is none. */
+static struct bytes target_full(const struct core *c, const struct gtx *g,
+				const struct request *rq)
 {
 	const struct backlog_budget budget = target_budget(c);
 	struct topic *topic;
@@ -158,8 +211,19 @@ struct bytes target_full(const struct core *c, const struct gtx *g,
 	return BYTES("");
 }
 
-int target_refuse(struct core *c, struct gtx *g, const struct request *rq,
-		  struct bytes target)
+static int refuse_delivery(struct core *c, struct gtx *g,
+			   const struct request *rq, struct bytes why)
+{
+	if (!fx_ok(&c->fx) ||
+	    request_refuse(c, rq, g, E_LIMIT, (const char *)why.data) != OK)
+		return E_NOMEM;
+	if (g->kind == KIND_MESSAGE)
+		message_refused(c, g);
+	return OK;
+}
+
+static int target_refuse(struct core *c, struct gtx *g,
+			 const struct request *rq, struct bytes target)
 {
 	const struct backlog_budget budget = target_budget(c);
 	struct backlog *b = backlog_find(&c->backlogs, target);
@@ -182,13 +246,65 @@ int target_refuse(struct core *c, struct gtx *g, const struct request *rq,
 		by_bytes ? "bytes" : "transactions", setting,
 		by_bytes ? limit.bytes : limit.transactions);
 
-	if (!fx_ok(&c->fx) ||
-	    request_refuse(c, rq, g, E_LIMIT, (const char *)why.data) != OK)
+	if (size.transactions == 0)
+		why = fx_printf(
+			&c->fx,
+			"there is no room for a delivery to %.*s: other transactions and the backlogs of other targets use up transactions_max; send again later",
+			(int)target.len, (const char *)target.data);
+	if (refuse_delivery(c, g, rq, why) != OK)
 		return E_NOMEM;
 	c->stats.backlog_refusals++;
 	if (size.transactions > 0)
 		backlog_raise(&c->backlogs, b, BACKLOG_FULL);
-	if (g->kind == KIND_MESSAGE)
-		message_refused(c, g);
+	return OK;
+}
+
+/* Three quarters of what other transactions leave. */
+static uint64_t delayed_share(uint64_t max, uint64_t in_use, uint64_t delayed)
+{
+	uint64_t left = capacity(max, in_use, delayed);
+
+	return left - (left + 3) / 4;
+}
+
+static int admit_delayed(struct core *c, struct gtx *g,
+			 const struct request *rq, bool *refused)
+{
+	const struct backlog_size size = c->delayed;
+	const struct backlog_size limit = {
+		delayed_share(c->config.gtx_max, c->roll.count,
+			      size.transactions + 1),
+		delayed_share(c->config.application_data_total_max, c->data_len,
+			      size.bytes),
+	};
+	bool by_bytes = size.bytes > 0 && size.bytes >= limit.bytes;
+	struct bytes why;
+
+	*refused = by_bytes || (g->n_delayed == 0 && size.transactions > 0 &&
+				size.transactions >= limit.transactions);
+	if (!*refused)
+		return OK;
+	why = fx_printf(
+		&c->fx,
+		"too many delayed messages: %" PRIu64
+		" %s wait for their time, and their share of %s is %" PRIu64
+		"; cancel those that are no longer needed, or raise that setting",
+		by_bytes ? size.bytes : size.transactions,
+		by_bytes ? "bytes" : "transactions",
+		by_bytes ? "application_data_total_max" : "transactions_max",
+		by_bytes ? limit.bytes : limit.transactions);
+	return refuse_delivery(c, g, rq, why);
+}
+
+int target_admit(struct core *c, struct gtx *g, const struct request *rq,
+		 bool *refused)
+{
+	struct bytes full = target_full(c, g, rq);
+
+	*refused = full.len > 0;
+	if (*refused)
+		return target_refuse(c, g, rq, full);
+	if (rq->deliver_after_ms > 0 || follows_delayed(g, g->branches.prev))
+		return admit_delayed(c, g, rq, refused);
 	return OK;
 }

@@ -18,22 +18,21 @@ MUST_CHECK int target_check(struct core *c, const struct request *rq,
 bool target_listed(const char *words, struct bytes name);
 
 /*
- * A delivery is in its target's backlog from its registration (a delayed one: from
- * when it is due) until it is finished. Both calls may be repeated, and ignore other
- * branches.
+ * An open delivery is counted in one of two places. If it has a delay, or follows such
+ * a delivery in an ordered transaction, it is in core.delayed until its time and its
+ * turn have come. Otherwise it is in its target's backlog. These calls ignore other
+ * branches, and the last two may be repeated.
  */
+void target_join(struct core *c, const struct branch *b);
 void target_backlog_add(struct core *c, const struct branch *b);
 void target_backlog_remove(struct core *c, const struct branch *b);
 
 /* The backlogs' capacity is what other transactions leave of the core's limits. */
 struct backlog_budget target_budget(const struct core *c);
 
-/* The target of this REGISTER, or a subscriber of its topic, whose backlog is full;
- * empty if there is none. */
-struct bytes target_full(const struct core *c, const struct gtx *g,
-			 const struct request *rq);
-/* Refuses the REGISTER for that reason. One unit: OK or E_NOMEM. */
-MUST_CHECK int target_refuse(struct core *c, struct gtx *g,
-			     const struct request *rq, struct bytes target);
+/* Refuses the REGISTER of a delivery, and sets *refused, if the share of delayed
+ * messages or the backlog of one of its targets is full. OK or E_NOMEM. */
+MUST_CHECK int target_admit(struct core *c, struct gtx *g,
+			    const struct request *rq, bool *refused);
 
 #endif

@@ -368,3 +368,52 @@ int frame_ended(struct run *r, uint32_t frame, enum saga_status result)
 		(struct failure){ f->error.len ? f->error : BYTES("failed"),
 				  f->message });
 }
+
+/* ---- what a failed run leaves in effect ---- */
+
+static bool is_leftover(const struct run *r, const struct task *t)
+{
+	const struct state *s = task_def(r, t);
+
+	if (t->undone || t->of != NONE || s->type != STATE_SERVICE ||
+	    (s->loop && t->loop == NONE) ||
+	    (s->service.len == 0 && s->pivot != PIVOT_YES))
+		return false;
+	/* A ServiceTask that compensates a sub-machine stands for all its steps. */
+	for (const struct frame *f = r->frames[t->frame]; f->by != NONE;
+	     f = frame_above(r, f))
+		if (f->result == SAGA_SUCCEEDED && r->tasks[f->by]->undone)
+			return false;
+	return t->st == TASK_DONE || t->st == TASK_UNKNOWN ||
+	       t->st == TASK_SKIPPED || t->acted;
+}
+
+int compensate_leftovers(const struct run *r, struct saga_turn *turn)
+{
+	struct saga_leftover *all;
+
+	turn->n_uncompensated = 0;
+	if (turn->status != SAGA_FAILED && turn->status != SAGA_COMPENSATED)
+		return OK;
+	all = arena_array(r->a, r->n_tasks + 1, sizeof *all);
+	if (!all)
+		return E_NOMEM;
+	turn->uncompensated = all;
+	for (size_t i = 0; i < r->n_tasks; i++) {
+		const struct task *t = r->tasks[i];
+		struct buf step;
+
+		if (!is_leftover(r, t))
+			continue;
+		buf_init(&step, &r->a->as_mem);
+		wait_put_step(r, t, &step);
+		if (buf_error(&step) != OK)
+			return E_NOMEM;
+		all[turn->n_uncompensated++] = (struct saga_leftover){
+			.task = t->id,
+			.step = buf_bytes(&step),
+			.certain = t->st == TASK_DONE,
+		};
+	}
+	return OK;
+}

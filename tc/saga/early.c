@@ -112,6 +112,14 @@ int early_resolve(struct run *r, struct bytes step, struct bytes *out)
 	return buf_error(&way);
 }
 
+struct bytes early_name(const struct run *r, const struct early *early)
+{
+	bool last = true;
+	const struct state *s = state_of_way(r->def, early->step, &last);
+
+	return s ? s->name : early->step;
+}
+
 /* ---- keeping ---- */
 
 const struct early *early_find(const struct run *r, struct bytes step)

@@ -267,6 +267,11 @@ int saga_live_path(struct saga_live *live, struct buf *out)
 	return put_path(&live->run, out);
 }
 
+int saga_live_waits(struct saga_live *live, struct buf *out)
+{
+	return wait_put_waits(&live->run, out);
+}
+
 int saga_live_early(struct saga_live *live, struct buf *out)
 {
 	struct json j;

@@ -261,6 +261,33 @@ int number_compare_texts(struct bytes a, struct bytes b)
 	return x.sign * sign_of(gap);
 }
 
+void number_write_canonical(struct bytes text, struct buf *out)
+{
+	struct decimal d = decimal_of(text);
+	int64_t point = magnitude_gap(&d, &(struct decimal){ 0 });
+	bool plain = point >= 0 && point <= 40;
+	int64_t whole = plain ? point : 0;
+
+	if (point > INT32_MAX || point < INT32_MIN) { /* it may be inexact */
+		buf_put(out, text);
+		return;
+	}
+	while (d.digits.len > 0 && (d.digits.data[d.digits.len - 1] == '0' ||
+				    d.digits.data[d.digits.len - 1] == '.'))
+		d.digits.len--;
+	if (d.sign < 0)
+		buf_put_char(out, '-');
+	if (whole == 0)
+		buf_put_char(out, '0');
+	for (int64_t i = 0; i < whole || d.digits.len > 0; i++) {
+		if (i == whole)
+			buf_put_char(out, '.');
+		buf_put_char(out, (char)('0' + decimal_next(&d)));
+	}
+	if (!plain)
+		buf_printf(out, "e%lld", (long long)point);
+}
+
 /* Long division yields the fraction's digits, as many as the text has. */
 int number_compare_text(struct bytes a, struct number b)
 {

@@ -33,6 +33,8 @@ int number_compare(struct number a, struct number b);
  * their length. */
 int number_compare_texts(struct bytes a, struct bytes b);
 int number_compare_text(struct bytes a, struct number b);
+/* Writes a valid JSON number in the one form that all equal numbers share. */
+void number_write_canonical(struct bytes text, struct buf *out);
 /* op is one of + - * / %. E_LIMIT: does not fit; E_INVALID: division by 0, or
  * a remainder of what are no integers. */
 MUST_CHECK int number_compute(char op, struct number a, struct number b,

@@ -394,6 +394,12 @@ uint64_t run_deadline(const struct run *r);
 /* Fails the run if that deadline has passed. */
 bool run_expire(struct run *r);
 
+/* ---- forecast.c ---- */
+
+/* Before a pivot is called: fails its frame, or one around it, if a kept refusal
+ * would fail that frame afterwards. E_NOMEM. */
+MUST_CHECK int forecast_refusals(struct run *r, const struct task *pivot);
+
 /* ---- own.c: E_INVALID means that *why is filled ---- */
 
 MUST_CHECK int own_keep_inputs(struct run *r, struct task *t,
@@ -415,6 +421,8 @@ MUST_CHECK int own_overlay(struct run *r, const struct task *of,
  * E_NOTFOUND, E_STATE: r->no says why. */
 MUST_CHECK int early_resolve(struct run *r, struct bytes step,
 			     struct bytes *out);
+/* The name of its state, without the way to it. */
+struct bytes early_name(const struct run *r, const struct early *early);
 /* NULL if no answer is kept for it. */
 const struct early *early_find(const struct run *r, struct bytes step);
 /* E_LIMIT: r->no says why. */
@@ -515,6 +523,8 @@ bool task_is_overdue(const struct run *r, const struct task *t);
 /* Keep its output, as the state says; E_INVALID: *why is filled. */
 MUST_CHECK int task_keep(struct run *r, struct task *t,
 			 const struct val *output, struct failure *why);
+/* The state's Catch for this error, or NULL. */
+const struct catch *state_catch(const struct state *s, struct bytes error);
 /* It cannot be retried: catch, or fail the frame. */
 MUST_CHECK int task_give_up(struct run *r, struct task *t, enum task_state st);
 void task_settle(struct run *r, struct task *t, enum task_state st);
@@ -555,6 +565,8 @@ MUST_CHECK int wait_look(const struct run *r, const struct heap *heap,
 			 struct saga_waiting *out);
 /* See saga_answers(). */
 MUST_CHECK int wait_put_answers(const struct run *r, struct buf *out);
+/* See saga_live_waits(). */
+MUST_CHECK int wait_put_waits(const struct run *r, struct buf *out);
 /* The step as people name it: "Parcels[2]/Approve". */
 void wait_put_step(const struct run *r, const struct task *t, struct buf *out);
 
@@ -607,6 +619,9 @@ MUST_CHECK int compensate_could(struct run *r, uint32_t frame, bool *out);
 bool task_undoable(const struct run *r, const struct task *t);
 /* Undo this task, whatever becomes of the others. */
 MUST_CHECK int compensate_one(struct run *r, const struct task *of);
+/* Fills turn->uncompensated according to turn->status. E_NOMEM. */
+MUST_CHECK int compensate_leftovers(const struct run *r,
+				    struct saga_turn *turn);
 /* It may be undone later. */
 void compensate_note(struct run *r, struct task *t);
 void compensate_done(struct run *r, struct task *t, enum task_state st);

@@ -78,6 +78,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 				      ->name;
 	rc = say_blocked(r, turn);
 	if (rc == OK)
+		rc = compensate_leftovers(r, turn);
+	if (rc == OK)
 		rc = wait_look(r, &r->agenda.awaiting, &turn->waiting);
 	return rc == OK ? wait_look(r, &r->agenda.sleeping, &turn->sleeping)
 			: rc;

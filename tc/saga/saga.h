@@ -257,6 +257,13 @@ struct saga_note {
 	struct bytes text;
 };
 
+/* A step that a failed run did not compensate. */
+struct saga_leftover {
+	uint32_t task;
+	struct bytes step; /* as in saga_event */
+	bool certain;      /* false: it may have run */
+};
+
 /* Of a run that is kept: what is stored beside its state. */
 struct saga_part {
 	uint32_t index;
@@ -286,6 +293,8 @@ struct saga_turn {
 	struct saga_waiting waiting;
 	struct saga_waiting sleeping;
 	struct bytes pivot; /* a point of no return that is passed; or empty */
+	const struct saga_leftover *uncompensated; /* FAILED, COMPENSATED */
+	size_t n_uncompensated;
 	const struct saga_note *notes;
 	size_t n_notes;
 	uint32_t answered; /* OUTSIDE: its task (SAGA_NO_TASK: it is kept) … */
@@ -399,5 +408,16 @@ MUST_CHECK int saga_answers(const struct saga_def *def, struct bytes state,
 /* Is this event's answer one of them? E_NOTFOUND, E_NOMEM; E_INVALID: no JSON. */
 MUST_CHECK int saga_was_answered(struct bytes answers, const struct mem *mem,
 				 const struct saga_event *event);
+
+/* Appends to such answers the steps at which the run waited. E_NOMEM. */
+MUST_CHECK int saga_live_waits(struct saga_live *live, struct buf *out);
+/* Did that run's wait at this step end without an answer? */
+bool saga_missed_answer(struct bytes answers, struct bytes step);
+/* Did that run wait at a step whose name a waiting step of `def` has too? */
+bool saga_shares_wait(struct bytes answers, const struct saga_def *def);
+
+/* A digest that is the same for equal JSON values, and never 0. `a` is scratch
+ * memory. E_INVALID: not JSON; E_NOMEM. */
+MUST_CHECK int saga_digest(struct bytes json, struct arena *a, uint64_t *out);
 
 #endif

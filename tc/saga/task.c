@@ -537,7 +537,7 @@ static void recover(struct run *r, struct task *t)
 		t->st = TASK_STUCK;
 }
 
-static const struct catch *catch_of(const struct state *s, struct bytes error)
+const struct catch *state_catch(const struct state *s, struct bytes error)
 {
 	for (size_t i = 0; i < s->n_catches; i++)
 		if (errors_fit(&s->catches[i].errors, error))
@@ -567,7 +567,7 @@ static int remember(struct run *r, const struct frame *f, const struct task *t)
 int task_give_up(struct run *r, struct task *t, enum task_state st)
 {
 	struct frame *f = frame_edit(r, r->frames[t->frame]);
-	const struct catch *c = catch_of(task_def(r, t), t->error);
+	const struct catch *c = state_catch(task_def(r, t), t->error);
 	bool element = t->loop != NONE;
 
 	/* No Catch leads around a pivot that may have run. */

@@ -335,27 +335,32 @@ static int find(struct run *r, const struct saga_event *e,
 
 /* ---- the answer ---- */
 
-/* As it is kept: what it says, not how, and never 0. */
-static int number_of(struct arena *a, const struct saga_event *e, uint64_t *out)
-{
-	struct bytes output = BYTES("null");
-	const struct val *v;
-	int rc = OK;
+/* The digests of an answer; neither is 0. */
+struct answer_digest {
+	uint64_t by_value; /* this one is stored */
+	uint64_t by_text;  /* as releases up to 0.3.0 stored it */
+};
 
-	if (e->answer == SAGA_DONE && e->output.len > 0)
-		rc = val_parse(a, e->output, &v);
-	if (rc == OK && e->answer == SAGA_DONE && e->output.len > 0)
+static int digest_answer(struct arena *a, const struct saga_event *e,
+			 struct answer_digest *out)
+{
+	struct bytes output = e->output.len > 0 ? e->output : BYTES("null");
+	bool done = e->answer == SAGA_DONE;
+	const struct val *v = &val_null;
+	int rc = done ? val_parse(a, output, &v) : OK;
+
+	if (rc == OK && done)
 		rc = val_print(v, a, &output);
-	*out = e->answer == SAGA_DONE ? hash_bytes(1, output)
-				      : hash_bytes(2, e->error);
-	if (*out == 0)
-		*out = 1;
-	return rc;
+	out->by_text = done ? hash_bytes(1, output) : hash_bytes(2, e->error);
+	out->by_text += out->by_text == 0;
+	out->by_value = out->by_text;
+	return rc == OK && done ? saga_digest(output, a, &out->by_value) : rc;
 }
 
-static int compare_answers(struct run *r, uint64_t first, uint64_t answer)
+static int compare_answers(struct run *r, uint64_t first,
+			   struct answer_digest answer)
 {
-	r->repeated = first == answer;
+	r->repeated = first == answer.by_value || first == answer.by_text;
 	if (r->repeated)
 		return OK;
 	return run_refuse(r, E_STATE, "", r->answered_step,
@@ -435,7 +440,7 @@ int wait_answer(struct run *r, const struct saga_event *e)
 	const struct frame *top = r->frames[0];
 	const struct early *early;
 	const struct task *t;
-	uint64_t answer;
+	struct answer_digest answer;
 	int rc = find(r, e, &t);
 
 	if (rc == OK)
@@ -443,7 +448,7 @@ int wait_answer(struct run *r, const struct saga_event *e)
 		       : early_resolve(r, e->step, &r->answered_step);
 	if (rc != OK)
 		return rc;
-	rc = number_of(r->a, e, &answer);
+	rc = digest_answer(r->a, e, &answer);
 	if (rc != OK) {
 		r->no = BYTES("the result is not JSON");
 		return rc;
@@ -455,10 +460,10 @@ int wait_answer(struct run *r, const struct saga_event *e)
 	if (early)
 		return compare_answers(r, early->number, answer);
 	if (t)
-		return answer_task(r, t, e, answer);
+		return answer_task(r, t, e, answer.by_value);
 	if (top->mode != FRAME_FORWARD && top->resume == NO_STATE)
 		return refuse_compensating(r);
-	return early_keep(r, r->answered_step, answer, e);
+	return early_keep(r, r->answered_step, answer.by_value, e);
 }
 
 /* ---- looking ---- */
@@ -511,23 +516,110 @@ int wait_put_answers(const struct run *r, struct buf *out)
 	return buf_error(out);
 }
 
+static bool has_hash(struct bytes answers, uint64_t hash)
+{
+	struct reader in = reader_of(answers);
+
+	while (reader_left(&in) >= sizeof hash)
+		if (read_u64(&in) == hash)
+			return true;
+	return false;
+}
+
+static bool has_answer(struct bytes answers, const struct saga_event *e,
+		       uint64_t answer)
+{
+	return has_hash(answers, e->task != SAGA_NO_TASK
+					 ? hash_u64(answer, e->task)
+					 : hash_bytes(answer, e->step));
+}
+
 int saga_was_answered(struct bytes answers, const struct mem *mem,
 		      const struct saga_event *event)
 {
-	struct reader in = reader_of(answers);
+	struct answer_digest answer;
 	struct arena a;
-	uint64_t answer;
 	int rc;
 
 	arena_init(&a, mem, 0);
-	rc = number_of(&a, event, &answer);
+	rc = digest_answer(&a, event, &answer);
 	arena_fini(&a);
-	if (rc != OK)
+	if (rc != OK || has_answer(answers, event, answer.by_value))
 		return rc;
-	answer = event->task != SAGA_NO_TASK ? hash_u64(answer, event->task)
-					     : hash_bytes(answer, event->step);
-	while (reader_left(&in) > 0)
-		if (read_u64(&in) == answer)
-			return OK;
-	return E_NOTFOUND;
+	return has_answer(answers, event, answer.by_text) ? OK : E_NOTFOUND;
+}
+
+/* Stored in place of an answer's digest. */
+#define STEP_WAITED     4
+#define STEP_UNANSWERED 5
+
+/* A step that a failed run never reached may still be sent its answer. */
+static void put_unreached(const struct state *s, struct buf *out)
+{
+	if (s->wait_ms > 0) {
+		put_answer(out, s->name, STEP_WAITED);
+		put_answer(out, s->name, STEP_UNANSWERED);
+	}
+	for (size_t i = 0; s->sub && s->sub->waits && i < s->sub->n_states; i++)
+		put_unreached(&s->sub->states[i], out);
+}
+
+int wait_put_waits(const struct run *r, struct buf *out)
+{
+	bool *entered;
+
+	if (!r->def->waits)
+		return OK;
+	entered = arena_array(r->a, r->def->n_states, sizeof *entered);
+	if (!entered)
+		return E_NOMEM;
+	for (size_t i = 0; i < r->n_tasks; i++) {
+		const struct task *t = r->tasks[i];
+		struct bytes name = task_def(r, t)->name, step;
+
+		if (t->frame == 0)
+			entered[t->state] = true;
+		if (!task_waits(r, t))
+			continue;
+		put_answer(out, name, STEP_WAITED);
+		if (t->answer)
+			continue;
+		if (step_of(r, t, &step) != OK)
+			return E_NOMEM;
+		put_answer(out, name, STEP_UNANSWERED);
+		if (!bytes_equal(step, name))
+			put_answer(out, step, STEP_UNANSWERED);
+	}
+	LIST_EACH(node, &r->early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+		struct bytes name = early_name(r, early);
+
+		put_answer(out, name, STEP_WAITED);
+		if (!bytes_equal(early->step, name))
+			put_answer(out, name, early->number);
+	}
+	for (size_t i = 0; i < r->def->n_states; i++)
+		if (!entered[i] && r->frames[0]->result != SAGA_SUCCEEDED)
+			put_unreached(&r->def->states[i], out);
+	return buf_error(out);
+}
+
+bool saga_missed_answer(struct bytes answers, struct bytes step)
+{
+	return has_hash(answers, hash_bytes(STEP_UNANSWERED, step));
+}
+
+bool saga_shares_wait(struct bytes answers, const struct saga_def *def)
+{
+	for (size_t i = 0; def->waits && i < def->n_states; i++) {
+		const struct state *s = &def->states[i];
+
+		if (s->wait_ms > 0 &&
+		    has_hash(answers, hash_bytes(STEP_WAITED, s->name)))
+			return true;
+		if (s->sub && saga_shares_wait(answers, s->sub))
+			return true;
+	}
+	return false;
 }

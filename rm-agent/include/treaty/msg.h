@@ -345,6 +345,19 @@ TREATY_API int treaty_msg_publish_with(
 TREATY_API int treaty_msg_cancel(struct treaty *t, const char *xid,
 				 const char *reason);
 
+/*
+ * Cancel the deliveries of a submitted message that are not due yet and, if it is
+ * ordered, all behind them. The others are still made, and the message commits; if
+ * there are no others, it ends as rolled back. Repeating the call is safe.
+ *
+ * TREATY_OK          durable: those deliveries were never sent, and never will be
+ * TREATY_E_STATE     nothing has changed: all are due, or it is not submitted yet
+ * TREATY_E_VERSION   the coordinator is 0.3.0 or older
+ * else               as treaty_msg_cancel()
+ */
+TREATY_API int treaty_msg_cancel_remaining(struct treaty *t, const char *xid,
+					   const char *reason);
+
 /* ---- topics ---- */
 
 /*

@@ -213,6 +213,8 @@ struct treaty_saga_run {
  * That it could be started says nothing about how it ends: see run.status.
  *
  * TREATY_E_INVALID   the document or an option is wrong; the text says where
+ * TREATY_E_CONFLICT  the business key started another definition or other input;
+ *                    with .input NULL the input is not compared
  * TREATY_E_NOTFOUND  no such machine or version
  * TREATY_E_UNKNOWN   sent and not answered. With a business key start it again;
  *                    without one it may run, and cannot be found by its key
@@ -259,7 +261,8 @@ TREATY_API void treaty_saga_free(char *json); /* NULL is fine */
  * to one that has ended, which is found while its tombstone lasts.
  *
  * TREATY_E_NOTFOUND  this application has no such run
- * TREATY_E_CONFLICT  it has several: name the machine
+ * TREATY_E_CONFLICT  several are unfinished, or a finished one waited at a step that
+ *                    the unfinished one has too: name the machine
  * TREATY_E_VERSION   the coordinator is older than 0.3.0
  * TREATY_E_INVALID, TREATY_E_TIMEOUT, TREATY_E_CLOSED, TREATY_E_NOMEM
  */

@@ -256,6 +256,12 @@ static void checkout_by(struct app *app, struct exchange *x, start_fn *start)
 	want.call_ms = (uint32_t)number_or(x, "call_ms", CALL_MS);
 	want.approval_ms = (uint32_t)number_or(x, "approval_ms", 0);
 	rc = start_and_wait(app, &want, start, &run);
+	if (rc == TREATY_E_CONFLICT) {
+		/* This token already has a saga, with an earlier order id. A
+		 * start without input looks that one up. */
+		want.options.input = NULL;
+		rc = start_and_wait(app, &want, start, &run);
+	}
 	answer_end(app, x, rc, &run, co.token);
 	treaty_saga_free(run.json);
 	free(input);

@@ -24,7 +24,7 @@
  *   I11 the first open branch in the order of phase two is not blocked; each branch of
  *       an ordered transaction runs alone, and an AT undo only beside its AT neighbours
  *   I12 during a hold, and only then, every saga and all that is undecided is in doubt
- *   I13 the backlogs count every open delivery without a delay, and no finished one
+ *   I13 an open delivery counts either as backlog or as delayed, a finished one as neither
  */
 
 static void check_place(const struct branch *b)
@@ -62,6 +62,7 @@ static void check_line(const struct branch *b)
 static void check_backlog(const struct core *c)
 {
 	struct backlog_size sum = { 0 };
+	uint64_t delayed = 0;
 
 	for (struct gtx *g = roll_after(&c->roll, 0); g;
 	     g = roll_after(&c->roll, g->party.number)) {
@@ -71,10 +72,14 @@ static void check_backlog(const struct core *c)
 			const struct branch *b = branch_at(node);
 			const struct delivery *d = b->delivery;
 
-			if (d && (d->after_ms == 0 ||
-				  branch_finished(b->status))) /* I13 */
-				REQUIRE(!d->backlog.owner ==
-					branch_finished(b->status));
+			if (d) /* I13 */
+				REQUIRE((d->backlog.owner != NULL) +
+						d->delayed +
+						branch_finished(b->status) ==
+					1);
+			if (d && d->delayed)
+				REQUIRE(g->n_delayed > 0 &&
+					(d->after_ms > 0 || g->ordered));
 			if (!d || !d->backlog.owner)
 				continue;
 			n++;
@@ -82,7 +87,9 @@ static void check_backlog(const struct core *c)
 		}
 		REQUIRE(n == g->backlog.n_counted);
 		sum.transactions += n > 0;
+		delayed += g->n_delayed > 0;
 	}
+	REQUIRE(delayed == c->delayed.transactions);
 	REQUIRE(sum.transactions == c->backlogs.total.transactions &&
 		sum.bytes == c->backlogs.total.bytes);
 }

@@ -530,6 +530,7 @@ struct core_stats core_stats(const struct core *c)
 	s.waiters_now = c->n_waiters;
 	s.peers_now = c->peers.n_agents;
 	s.dead_letters_now = c->n_dead_letters;
+	s.delayed_now = c->delayed.transactions;
 	s.backlog_now = c->backlogs.total.transactions;
 	s.subscribers_now = c->topics.n_subscribers;
 	s.origins_now = c->peers.by_id.count - c->peers.n_agents;

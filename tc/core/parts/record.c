@@ -32,6 +32,7 @@ enum gtx_tag {
 	GTX_RESERVED_BRANCH = 32,
 	GTX_LABEL = 33,
 	GTX_WORK = 40,
+	GTX_REST_CANCELLED = 34,
 };
 
 enum branch_tag {
@@ -78,6 +79,10 @@ enum tombstone_tag {
 	TOMB_CONTENT = 9,
 	TOMB_GENERATED = 10,
 	TOMB_WATERMARK = 11,
+	TOMB_DEFINITION = 12,
+	TOMB_INPUT = 13,
+	TOMB_DEPLOYED = 14,
+	TOMB_REST_CANCELLED = 15,
 };
 
 enum saga_tag {
@@ -88,7 +93,10 @@ enum saga_tag {
 	SAGA_TASKS = 5,
 	SAGA_PART = 6,
 	SAGA_NOW = 7,
-	SAGA_STARTER,
+	SAGA_STARTER = 8,
+	SAGA_DEFINITION = 9,
+	SAGA_INPUT = 10,
+	SAGA_DEPLOYED = 11,
 };
 
 enum machine_tag {
@@ -167,6 +175,7 @@ static const struct member of_gtx[] = {
 	[GTX_RESERVED_BRANCH] = { NUMBER, AT(reserved_branch), INT64_MAX },
 	[GTX_LABEL] = { TEXT, AT(label), 0 },
 	[GTX_WORK] = { TEXT, AT(work), 0 },
+	[GTX_REST_CANCELLED] = { FLAG, AT(rest_cancelled), 1 },
 };
 #undef AT
 
@@ -212,6 +221,10 @@ static const struct member of_tombstone[] = {
 	[TOMB_CONTENT] = { NUMBER, AT(content), UINT64_MAX },
 	[TOMB_WATERMARK] = { NUMBER, AT(watermark), INT64_MAX },
 	[TOMB_GENERATED] = { FLAG, AT(generated_key), 1 },
+	[TOMB_DEFINITION] = { NUMBER, AT(start.definition), UINT64_MAX },
+	[TOMB_INPUT] = { NUMBER, AT(start.input), UINT64_MAX },
+	[TOMB_DEPLOYED] = { FLAG, AT(start.deployed), 1 },
+	[TOMB_REST_CANCELLED] = { FLAG, AT(rest_cancelled), 1 },
 };
 #undef AT
 
@@ -225,6 +238,9 @@ static const struct member of_saga[] = {
 	[SAGA_PART] = { NUMBER, AT(part), UINT32_MAX },
 	[SAGA_NOW] = { NUMBER, AT(now_ms), INT64_MAX },
 	[SAGA_STARTER] = { TEXT, AT(starter), 0 },
+	[SAGA_DEFINITION] = { NUMBER, AT(start.definition), UINT64_MAX },
+	[SAGA_INPUT] = { NUMBER, AT(start.input), UINT64_MAX },
+	[SAGA_DEPLOYED] = { FLAG, AT(start.deployed), 1 },
 };
 #undef AT
 

@@ -24,6 +24,7 @@
 #include "base/status.h"
 #include "base/trace_context.h"
 #include "tc/core/parts/names.h"
+#include "tc/core/parts/saga_key.h"
 #include "tc/saga/saga.h"
 
 #define RECORD_VERSION 5
@@ -48,6 +49,7 @@ struct gtx_record {
 	uint64_t content;          /* and with what it was given */
 	bool generated_key;        /* by libtreaty, not by the caller */
 	struct bytes work;         /* see open_work.c */
+	bool rest_cancelled;       /* gtx.rest_cancelled */
 	struct trace trace;
 	uint64_t hung_wall_ms; /* since then; 0: it does not hang */
 	bool told;             /* of that, whoever wants to know it */
@@ -103,8 +105,10 @@ struct tombstone_record {
 	/* … which stands here if there are both. */
 	struct bytes request_name;
 	struct bytes request_key;
-	uint64_t content;   /* the request's */
-	bool generated_key; /* by libtreaty, not by the caller */
+	uint64_t content;          /* the request's */
+	bool generated_key;        /* by libtreaty, not by the caller */
+	struct start_digest start; /* the business key's */
+	bool rest_cancelled;
 	enum end_mark mark;
 	struct bytes answers; /* to steps of a saga (tc/saga/saga.h) */
 	uint64_t watermark;   /* when it was written (ids.h); 0: not known */
@@ -119,8 +123,9 @@ struct saga_record {
 	struct bytes participant;
 	struct bytes business_key;
 	struct bytes starter; /* request.starter, if it has a business key */
-	uint64_t tasks;       /* called up to here; 0: of an older version */
-	uint64_t now_ms;      /* tc/saga's clock then; 0: of an older version */
+	struct start_digest start;
+	uint64_t tasks;  /* called up to here; 0: of an older version */
+	uint64_t now_ms; /* tc/saga's clock then; 0: of an older version */
 };
 
 struct machine_record {

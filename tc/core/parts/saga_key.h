@@ -10,6 +10,13 @@
 
 #include "base/map.h"
 
+/* What a run was started with, as values of saga_digest(). All zero: not recorded. */
+struct start_digest {
+	uint64_t definition;
+	uint64_t input;
+	bool deployed; /* the definition was a deployed machine */
+};
+
 struct saga_key {
 	struct map_node node;
 	uint64_t number;   /* of the run */
@@ -17,6 +24,7 @@ struct saga_key {
 	struct bytes key;  /* never empty; both behind the struct */
 	/* What it was given with, of a request's (request_key.h); 0: not known. */
 	uint64_t content;
+	struct start_digest start; /* of a business key */
 };
 
 struct saga_keys {

@@ -50,7 +50,7 @@ static enum tomb_line line_of(const struct tomb *tomb)
 	/* A deferred begin is not repeated after its commit. */
 	bool kept = tomb->keys.business ||
 		    (tomb->keys.request && !tomb->generated_key) ||
-		    tomb->mark != END_CONFIRMED;
+		    tomb->mark != END_CONFIRMED || tomb->rest_cancelled;
 
 	if (tomb->leaving)
 		return TOMBS_LEAVING;

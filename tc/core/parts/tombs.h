@@ -35,6 +35,9 @@ struct tomb_keys {
 	struct saga_key *request;  /* with which it was begun */
 };
 
+/* With a business key, tomb.answers begins with this many bytes for the run's owner. */
+#define TOMB_OWNER_SIZE 16
+
 struct tomb {
 	struct map_node by_number;
 	struct list by_age;
@@ -43,10 +46,11 @@ struct tomb {
 	enum end_mark mark;
 	uint64_t seq; /* of the row that it rests on; 0: on none */
 	bool lazy;    /* nothing forces that row: it must be put once more */
-	bool generated_key; /* request_key_is_generated() */
-	bool leaving;       /* evicted: its row is deleted */
-	uint64_t rows_seq;  /* of its end; when leaving, of its eviction */
-	bool in_gap;        /* tomb_is_in_gap() */
+	bool generated_key;  /* request_key_is_generated() */
+	bool rest_cancelled; /* gtx.rest_cancelled */
+	bool leaving;        /* evicted: its row is deleted */
+	uint64_t rows_seq;   /* of its end; when leaving, of its eviction */
+	bool in_gap;         /* tomb_is_in_gap() */
 	struct tomb_keys keys;
 	struct bytes answers; /* of a saga (saga_answers()), or empty; owned */
 	uint64_t expires_ms;

@@ -30,6 +30,7 @@ struct machine {
 	uint64_t id;
 	uint64_t owner;        /* number of its run; 0: it was put */
 	struct bytes document; /* owned */
+	uint64_t digest;       /* of the document; 0: not computed yet */
 	struct saga_def *def;  /* NULL only while loading */
 	struct machine **subs; /* each once */
 	size_t n_subs;

@@ -92,15 +92,22 @@ static const char *bad_input(const struct request *rq)
 	return NULL;
 }
 
+static struct machine *named_machine(const struct core *c,
+				     const struct request *rq)
+{
+	const struct machines *ms = &c->sagas->machines;
+
+	return rq->version.len ? machines_version(ms, rq->name, rq->version)
+			       : machines_newest(ms, rq->name);
+}
+
 /* The machine that was put; *out NULL: it is answered. */
 static int find_machine(struct core *c, const struct request *rq,
 			struct machine **out)
 {
-	const struct machines *ms = &c->sagas->machines;
 	struct bytes what;
 
-	*out = rq->version.len ? machines_version(ms, rq->name, rq->version)
-			       : machines_newest(ms, rq->name);
+	*out = named_machine(c, rq);
 	if (*out)
 		return OK;
 	what = fx_printf(&c->fx,
@@ -113,20 +120,65 @@ static int find_machine(struct core *c, const struct request *rq,
 	return request_deny(c, rq, E_NOTFOUND, (const char *)what.data);
 }
 
+/* `machine` is NULL if the request names one that is not deployed. */
+static int digest_start(struct core *c, const struct request *rq,
+			struct machine *machine, struct start_digest *out)
+{
+	if (machine && machine->digest == 0 &&
+	    saga_digest(machine->document, &c->fx.arena, &machine->digest) !=
+		    OK)
+		return E_NOMEM;
+	out->definition = machine ? machine->digest : 0;
+	out->deployed = rq->text.len == 0;
+	return saga_digest(rq->input.len > 0 ? rq->input : BYTES("{}"),
+			   &c->fx.arena, &out->input);
+}
+
+/* Sets *conflict if this start is not the one that the business key names. A start
+ * without input is a look-up, and all versions of a deployed machine count as one. */
+static int compare_start(struct core *c, const struct request *rq,
+			 struct machine *machine,
+			 const struct start_digest *first,
+			 const char **conflict)
+{
+	bool lookup = rq->input.len == 0;
+	struct start_digest now;
+
+	if (first->definition == 0)
+		return OK;
+	if (digest_start(c, rq, machine, &now) != OK)
+		return E_NOMEM;
+	if (now.definition != first->definition &&
+	    !(now.deployed && (first->deployed || lookup)))
+		*conflict =
+			"this business key already started a saga of this name with a different definition; nothing was started, so use another key or name";
+	else if (!lookup && now.input != first->input)
+		*conflict =
+			"this business key already started this saga with different input; nothing was started, so use another key, or omit the input to look up the first run";
+	return OK;
+}
+
 /* A run with this key, of either kind, was there before: answer about it. */
 static int answer_known(struct core *c, const struct request *rq,
-			const struct saga_key *key)
+			struct machine *machine, const struct saga_key *key)
 {
 	const struct peer *p = peers_find(&c->peers, rq->peer);
 	struct gtx *g = gtx_find(c, key->number);
-	struct answer a;
+	struct answer a = answer_to(rq, E_CONFLICT);
 
-	if (!g)
-		return answer_from_tomb(c, rq, recall_tomb(c, key->number));
-	if (rq->own_only && p && !bytes_equal(p->application, g->application))
+	if (g && rq->own_only && p &&
+	    !bytes_equal(p->application, g->application))
 		return request_deny(c, rq, E_DENIED,
 				    "another application's run has this "
 				    "business key");
+	if (compare_start(c, rq, machine, &key->start, &a.what) != OK)
+		return E_NOMEM;
+	a.gtx = key->number;
+	if (a.what)
+		return answer_give(c, &a,
+				   answer_about_rests_on(c, key->number));
+	if (!g)
+		return answer_from_tomb(c, rq, recall_tomb(c, key->number));
 	a = answer_about(rq, OK, g);
 	a.existed = true;
 	return answer_now(c, rq, g, a);
@@ -197,7 +249,11 @@ static int stage_objects(struct core *c, const struct request *rq,
 		return E_NOMEM;
 	g->saga->key =
 		saga_key_new(&c->keys, g->party.number, name, rq->business_key);
-	return g->saga->key ? OK : E_NOMEM;
+	if (!g->saga->key)
+		return E_NOMEM;
+	return g->generated_key
+		       ? OK
+		       : digest_start(c, rq, b->machine, &g->saga->key->start);
 }
 
 static int stage_begin(struct core *c, const struct request *rq,
@@ -313,8 +369,10 @@ static int begin_own(struct core *c, const struct request *rq)
 	rc = known_key(c, rq, saga_def_name(b.machine->def), &key);
 	if (rc == OK && !key)
 		return begin(c, rq, &b);
+	if (rc == OK)
+		rc = answer_known(c, rq, b.machine, key);
 	machine_free(&c->sagas->machines, b.machine);
-	return rc == OK ? answer_known(c, rq, key) : rc;
+	return rc;
 }
 
 int handle_saga_start(struct core *c, const struct request *rq)
@@ -336,8 +394,10 @@ int handle_saga_start(struct core *c, const struct request *rq)
 		return request_key_refuse(c, rq, key);
 	if (!key && rq->name.len > 0)
 		rc = known_key(c, rq, rq->name, &key);
-	if (rc != OK || key)
-		return rc == OK ? answer_known(c, rq, key) : rc;
+	if (rc != OK)
+		return rc;
+	if (key)
+		return answer_known(c, rq, named_machine(c, rq), key);
 	if (c->roll.count >= c->config.gtx_max)
 		return request_deny(
 			c, rq, E_LIMIT,

@@ -2,7 +2,9 @@
 
 #include "base/hash.h"
 #include "tc/core/answer.h"
+#include "tc/core/recall.h"
 #include "tc/core/request.h"
+#include "tc/core/sagas/saga_wait.h"
 
 /* These are stored, so they do not depend on the core's seed. */
 #define ANY_OWNER  UINT64_C(0x7361676172756e73)
@@ -21,10 +23,10 @@ void saga_put_owner(const struct gtx *g, struct buf *answers)
 	buf_put_u64(answers, hash_bytes(OWNER_SEED, owner_of(g)));
 }
 
-static bool tomb_matches(const struct tomb *tomb,
-			 const struct saga_search *search)
+static bool owner_matches(struct bytes answers,
+			  const struct saga_search *search)
 {
-	struct reader in = reader_of(tomb->answers);
+	struct reader in = reader_of(answers);
 	uint64_t wanted = search->own_only
 				  ? hash_bytes(OWNER_SEED, search->owner)
 				  : ANY_OWNER;
@@ -53,12 +55,15 @@ void core_sagas_by_key(const struct core *c, const struct saga_search *search,
 		     bytes_equal(search->owner, owner_of(g))))
 			each(ctx, key->number, false);
 		else if (tomb && tomb->keys.business == key &&
-			 tomb_matches(tomb, search))
+			 owner_matches(tomb->answers, search))
 			each(ctx, key->number, true);
 	}
 }
 
 struct candidates {
+	const struct core *core;
+	const struct request *answer;
+	const struct tomb *answered; /* a finished run that has this answer */
 	size_t n_unfinished;
 	uint64_t unfinished;
 	uint64_t newest_finished;
@@ -67,7 +72,11 @@ struct candidates {
 static void add_candidate(void *ctx, uint64_t number, bool finished)
 {
 	struct candidates *found = ctx;
+	const struct tomb *tomb = tombs_find(&found->core->tombs, number);
 
+	if (tomb && found->answer &&
+	    saga_answer_among(found->core, found->answer, tomb->answers) == OK)
+		found->answered = tomb;
 	if (!finished) {
 		found->n_unfinished++;
 		found->unfinished = number;
@@ -76,10 +85,20 @@ static void add_candidate(void *ctx, uint64_t number, bool finished)
 	}
 }
 
+/* Is there no active run that could take the answer too? */
+static bool is_plain_repeat(const struct candidates *found)
+{
+	const struct gtx *g = gtx_find(found->core, found->unfinished);
+
+	return !g || (found->answer->task == TASK_ALL &&
+		      !saga_shares_wait(found->answered->answers,
+					g->saga->machine->def));
+}
+
 int core_saga_by_key(const struct core *c, const struct saga_search *search,
 		     uint64_t *number, const char **why)
 {
-	struct candidates found = { 0 };
+	struct candidates found = { .core = c, .answer = search->answer };
 
 	core_sagas_by_key(c, search, add_candidate, &found);
 	if (found.n_unfinished > 1) {
@@ -94,18 +113,82 @@ int core_saga_by_key(const struct core *c, const struct saga_search *search,
 		return E_NOTFOUND;
 	}
 	*number = found.n_unfinished ? found.unfinished : found.newest_finished;
+	if (found.answered && is_plain_repeat(&found))
+		*number = found.answered->number;
 	return OK;
 }
 
-int handle_saga_find(struct core *c, const struct request *rq)
+/* An agent always searches its application's runs. */
+static struct saga_search search_of(const struct core *c,
+				    const struct request *rq)
 {
 	const struct peer *p = peers_find(&c->peers, rq->peer);
-	const struct saga_search search = {
+
+	if (rq->type == RQ_SAGA_MOVE)
+		return (struct saga_search){ .business_key = rq->business_key,
+					     .own_only = rq->own_only,
+					     .owner = rq->starter,
+					     .answer = rq };
+	return (struct saga_search){
 		.business_key = rq->business_key,
 		.machine = rq->name,
 		.own_only = true,
 		.owner = p ? p->application : rq->application,
 	};
+}
+
+struct key_check {
+	const struct core *core;
+	struct saga_search search;
+	const struct saga_def *def; /* of the active run */
+	int rc;
+};
+
+/* An equal answer may be a repeat or the active run's own, and an answer to a step
+ * that got none may be late. A find does not say which answer will follow. */
+static void check_answers(void *ctx, struct bytes answers)
+{
+	struct key_check *check = ctx;
+	const struct request *answer = check->search.answer;
+	int known;
+
+	if (!owner_matches(answers, &check->search))
+		return;
+	known = answer ? saga_answer_among(check->core, answer, answers)
+		       : E_NOTFOUND;
+	if (known == E_NOMEM)
+		check->rc = known;
+	else if (known == OK ||
+		 (answer ? saga_missed_answer(answers, answer->name)
+			 : saga_shares_wait(answers, check->def)))
+		check->rc = E_CONFLICT;
+}
+
+static void check_finished(void *ctx, uint64_t number, bool finished)
+{
+	struct key_check *check = ctx;
+
+	if (finished)
+		check_answers(check,
+			      tombs_find(&check->core->tombs, number)->answers);
+}
+
+int saga_check_key(struct core *c, const struct request *rq,
+		   const struct gtx *g)
+{
+	struct key_check check = { c, search_of(c, rq), g->saga->machine->def,
+				   OK };
+	int rc = OK;
+
+	core_sagas_by_key(c, &check.search, check_finished, &check);
+	if (check.rc == OK)
+		rc = recall_answers(c, rq->business_key, check_answers, &check);
+	return rc == OK ? check.rc : rc;
+}
+
+int handle_saga_find(struct core *c, const struct request *rq)
+{
+	const struct saga_search search = search_of(c, rq);
 	struct answer a;
 	const struct gtx *g;
 	const char *why;
@@ -122,6 +205,13 @@ int handle_saga_find(struct core *c, const struct request *rq)
 		return answer_from_tomb(c, &status,
 					tombs_find(&c->tombs, number));
 	}
+	rc = rq->name.len == 0 ? saga_check_key(c, rq, g) : OK;
+	if (rc == E_CONFLICT)
+		return request_deny(
+			c, rq, rc,
+			"a completed saga with this business key waited at a step of the same name: specify the machine");
+	if (rc != OK)
+		return rc;
 	a = answer_about(rq, OK, g);
 	return answer_give(c, &a, answer_rests_on(c, g));
 }

@@ -13,6 +13,10 @@
 
 /* Appends those hashes for a run that ends, if it has a business key. */
 void saga_put_owner(const struct gtx *g, struct buf *answers);
+/* `rq` has reached g by its business key alone. E_CONFLICT: it may be meant for a
+ * finished run with that key. E_NOMEM; E_AGAIN of recall_answers(). */
+MUST_CHECK int saga_check_key(struct core *c, const struct request *rq,
+			      const struct gtx *g);
 /* RQ_SAGA_SHOW with a business key in place of the xid. */
 MUST_CHECK int handle_saga_find(struct core *c, const struct request *rq);
 

@@ -290,8 +290,10 @@ void row_put_saga(struct core *c, const struct gtx *g,
 	struct buf body;
 	struct row *row;
 
-	if (run->key)
+	if (run->key) {
 		r.business_key = run->key->key;
+		r.start = run->key->start;
+	}
 	buf_init(&body, &c->fx.arena.as_mem);
 	record_put_saga(&body, &r);
 	row = row_put(c, ROW_SAGA, g->party.number, fx_take(&c->fx, &body),

@@ -89,6 +89,7 @@ static int load_run(struct core *c, const struct row *row,
 		return rc;
 	run->number = row->id;
 	run->machine_id = r->machine;
+	run->loaded_start = r->start;
 	run->tasks = (uint32_t)r->tasks;
 	if (model_dup(&run->loaded_key, c->mem, r->business_key) != OK ||
 	    model_dup(&run->starter, c->mem, r->starter) != OK ||
@@ -134,6 +135,7 @@ static int take_key(struct core *c, struct saga_run *run)
 	run->key = saga_key_new(&c->keys, run->number, name, run->loaded_key);
 	if (!run->key)
 		return E_NOMEM;
+	run->key->start = run->loaded_start;
 	saga_keys_add(&c->keys, run->key);
 	return OK;
 }

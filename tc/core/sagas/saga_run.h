@@ -77,6 +77,7 @@ struct saga_run {
 	uint64_t number;         /* of its transaction */
 	uint64_t machine_id;     /* while loading */
 	struct bytes loaded_key; /* while loading; owned */
+	struct start_digest loaded_start;
 };
 
 struct call {

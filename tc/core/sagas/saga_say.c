@@ -138,6 +138,27 @@ void saga_say_notes(struct core *c, const struct gtx *g)
 			   });
 }
 
+#define LEFTOVERS_SHOWN 100 /* in the history; the run's JSON has all */
+
+static void say_uncompensated(struct core *c, const struct gtx *g)
+{
+	const struct saga_turn *turn = &c->sagas->turn;
+
+	for (size_t i = 0; i < turn->n_uncompensated && i < LEFTOVERS_SHOWN;
+	     i++) {
+		const struct saga_leftover *left = &turn->uncompensated[i];
+		struct history line = { .gtx = g->party.number,
+					.kind = HISTORY_NOTE,
+					.task = left->task + 1 };
+
+		line.text = fx_printf(
+			&c->fx, "step \"%.*s\" %s and was not compensated",
+			TEXT(left->step),
+			left->certain ? "ran" : "may have run");
+		row_history(c, &line);
+	}
+}
+
 void saga_say_status(struct core *c, const struct gtx *g)
 {
 	static const enum history_kind kinds[SAGA_STATUSES] = {
@@ -150,6 +171,7 @@ void saga_say_status(struct core *c, const struct gtx *g)
 	};
 	const struct saga_turn *turn = &c->sagas->turn;
 
+	say_uncompensated(c, g);
 	row_history(c, &(struct history){
 			       .gtx = g->party.number,
 			       .kind = kinds[turn->status],
@@ -275,6 +297,22 @@ static void put_calls(struct json *j, const struct saga_run *run,
 	json_end(j);
 }
 
+static void put_uncompensated(struct json *j, const struct saga_turn *turn)
+{
+	json_array(j, "uncompensated");
+	for (size_t i = 0; i < turn->n_uncompensated; i++) {
+		const struct saga_leftover *left = &turn->uncompensated[i];
+
+		json_object(j, NULL);
+		json_text(j, "step", left->step);
+		json_number(j, "task", left->task);
+		json_text(j, "is",
+			  bytes_of(left->certain ? "done" : "unknown"));
+		json_end(j);
+	}
+	json_end(j);
+}
+
 static int json_of(struct core *c, struct saga_live *live,
 		   int (*put)(struct saga_live *live, struct buf *out),
 		   struct bytes *out)
@@ -320,6 +358,8 @@ int saga_detail(struct core *c, const struct gtx *g,
 		json_text(&j, "point_of_no_return", turn->pivot);
 	if (!bytes_equal(early, BYTES("[]")))
 		json_raw(&j, "early_answers", early);
+	if (turn->n_uncompensated > 0)
+		put_uncompensated(&j, turn);
 	json_raw(&j, "path", path);
 	put_calls(&j, run, turn->status);
 	/* One that was put can be asked for by its name. */

@@ -90,6 +90,13 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 		return request_refuse(c, rq, g, E_LIMIT, bad);
 	if (!list_empty(&g->saga->resumes))
 		return E_NOMEM; /* it is not taken up yet */
+	rc = rq->business_key.len > 0 ? saga_check_key(c, rq, g) : OK;
+	if (rc == E_CONFLICT)
+		return request_refuse(
+			c, rq, g, E_STATE,
+			"this answer may be meant for a completed saga with the same business key, so it was not applied: specify the machine");
+	if (rc != OK)
+		return rc;
 	rc = saga_run_step(c, g, &e);
 	if (rc == E_NOTFOUND || rc == E_STATE || rc == E_INVALID ||
 	    rc == E_LIMIT)
@@ -172,6 +179,8 @@ int saga_keep_answers(struct core *c, const struct gtx *g, struct tomb *tomb)
 	buf_init(&answers, c->mem);
 	saga_put_owner(g, &answers);
 	rc = saga_live_answers(g->saga->live, &answers);
+	if (rc == OK && g->saga->key)
+		rc = saga_live_waits(g->saga->live, &answers);
 	if (rc == OK)
 		rc = model_dup(&tomb->answers, c->mem, buf_bytes(&answers));
 	buf_fini(&answers);
@@ -182,11 +191,17 @@ int saga_keep_answers(struct core *c, const struct gtx *g, struct tomb *tomb)
 int saga_answer_known(struct core *c, const struct request *rq,
 		      const struct tomb *tomb)
 {
+	return saga_answer_among(c, rq, tomb->answers);
+}
+
+int saga_answer_among(const struct core *c, const struct request *rq,
+		      struct bytes answers)
+{
 	struct saga_event e = event_of(rq);
 	int rc;
 
-	if (!saga_is_answer(rq) || tomb->answers.len == 0)
+	if (!saga_is_answer(rq) || answers.len == 0)
 		return E_NOTFOUND;
-	rc = saga_was_answered(tomb->answers, c->mem, &e);
+	rc = saga_was_answered(answers, c->mem, &e);
 	return rc == E_INVALID ? E_NOTFOUND : rc;
 }

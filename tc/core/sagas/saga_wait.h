@@ -25,5 +25,8 @@ MUST_CHECK int saga_keep_answers(struct core *c, const struct gtx *g,
 /* OK: this answer was given before. E_NOTFOUND: or it is another request. */
 MUST_CHECK int saga_answer_known(struct core *c, const struct request *rq,
 				 const struct tomb *tomb);
+/* The same, given only tomb.answers. */
+MUST_CHECK int saga_answer_among(const struct core *c, const struct request *rq,
+				 struct bytes answers);
 
 #endif

@@ -298,6 +298,8 @@ static void put_unfinished(struct writer *w, const struct metrics_facts *f)
 	      "Transactions in doubt during a hold.");
 	gauge(w, "treaty_dead_letters", f->core.dead_letters_now,
 	      "Dead letters waiting for an operator.");
+	gauge(w, "treaty_delayed_transactions", f->core.delayed_now,
+	      "Transactions with a delivery that waits for its time.");
 	gauge(w, "treaty_backlog_transactions", f->core.backlog_now,
 	      "Transactions in the backlog of any message target.");
 	head(w, "treaty_backlog_usage_ratio", METRIC_GAUGE,

@@ -596,6 +596,28 @@ static void test_a_delay_counts_on_over_a_crash(void **state)
 	assert_int_equal(cashier_arrived(CASHIER_PG), 10);
 }
 
+static void test_only_the_remaining_deliveries_are_cancelled(void **state)
+{
+	const struct treaty_msg_options o = { .size = sizeof o,
+					      .name = "gift" };
+	struct world *w = *state;
+	struct treaty_msg_delivery d = post_delivery(&w->p[0]);
+	struct treaty_msg *m;
+
+	assert_int_equal(treaty_msg_prepare(w->t, &o, &m), TREATY_OK);
+	assert_int_equal(treaty_msg_add(m, &d, NULL), TREATY_OK);
+	d.deliver_after_ms = 3600000;
+	assert_int_equal(treaty_msg_add(m, &d, NULL), TREATY_OK);
+	assert_int_equal(treaty_msg_submit(m), TREATY_OK);
+	assert_int_equal(
+		treaty_msg_cancel_remaining(w->t, treaty_msg_xid(m), "paid"),
+		TREATY_OK);
+	assert_int_equal(live_settled(w->t, treaty_msg_xid(m)),
+			 TREATY_STATUS_COMMITTED);
+	assert_int_equal(cashier_arrived(CASHIER_PG), 10);
+	treaty_msg_free(m);
+}
+
 static void test_a_delayed_message_is_cancelled_only_in_time(void **state)
 {
 	struct world *w = *state;
@@ -1010,6 +1032,7 @@ int main(int argc, char **argv)
 		OPEN(test_deliveries_with_a_key_keep_the_order),
 		OPEN(test_a_delay_counts_on_over_a_crash),
 		OPEN(test_a_delayed_message_is_cancelled_only_in_time),
+		OPEN(test_only_the_remaining_deliveries_are_cancelled),
 		OPEN(test_every_subscriber_of_a_topic_gets_its_own),
 		OPEN(test_an_outbox_goes_with_its_global_transaction),
 		PREPARED(test_killed_before_the_local_commit),

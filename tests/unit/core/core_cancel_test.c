@@ -182,6 +182,92 @@ static void test_a_message_is_either_cancelled_or_delivered(void **state)
 	assert_in_range(cancelled, 30, 270);
 }
 
+/* A crash clears the desk, so this comes first. True: a cancel was acknowledged. */
+static bool note_outputs(const struct desk *d, uint64_t first, bool sent[3])
+{
+	for (size_t i = 0; i < d->n_commands; i++)
+		sent[d->commands[i].branch - first] = true;
+	for (size_t i = 0; i < d->n_replies; i++)
+		if (d->replies[i].type == RQ_CANCEL && d->replies[i].err == OK)
+			return true;
+	return false;
+}
+
+/* An order, its deadline and what follows that, under crashes and a slow store. The
+ * oracle is which commands ever left. */
+static bool race_for_the_rest(uint64_t seed)
+{
+	struct core_config config = desk_config();
+	struct desk *d = desk_new(&config, true);
+	bool ordered = seed % 4 != 0, sent[3] = { false }, promised = false,
+	     cancelled;
+	const struct request start = { .type = RQ_BEGIN,
+				       .kind = KIND_MESSAGE,
+				       .name = BYTES("sale"),
+				       .ordered = ordered };
+	struct bytes xid = ask(d, start)->xid;
+	struct request rest = cancel(xid);
+	uint64_t first = add(d, xid, 0, "");
+	size_t answered = 0;
+
+	(void)add(d, xid, DELAY_MS, "");
+	(void)add(d, xid, 0, "");
+	rest.remaining = true;
+	assert_int_equal(ask(d, rest)->err, E_STATE);
+	d->auto_store = false;
+	(void)desk_ask_end(d, xid, true, 0);
+	if (seed % 7 == 0)
+		(void)desk_ask(d, rest);
+	desk_store(d);
+	for (int i = 0; i < 12; i++) {
+		uint64_t what = random_next(&seed) % 16;
+
+		if (what < 4) {
+			desk_pass(d, DELAY_MS / 2);
+		} else if (what < 8) {
+			desk_store(d);
+		} else if (what < 10) {
+			promised |= note_outputs(d, first, sent);
+			answered = 0;
+			d->wall_skew_ms -=
+				(int64_t)(random_next(&seed) % DELAY_MS);
+			assert_int_equal(desk_crash(d), OK);
+		} else if (what < 12) {
+			(void)desk_ask(d, rest);
+		} else if (answered < d->n_commands) {
+			desk_done(d, &d->commands[answered++], BRANCH_COMMITTED,
+				  "");
+		}
+	}
+	d->auto_store = true;
+	desk_store(d);
+	cancelled = ask(d, rest)->err == OK;
+	desk_pass(d, DELAY_MS);
+	while (answered < d->n_commands)
+		desk_done(d, &d->commands[answered++], BRANCH_COMMITTED, "");
+	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
+	promised |= note_outputs(d, first, sent);
+	assert_int_equal(promised, cancelled);
+	assert_true(sent[0]);
+	assert_int_equal(sent[1], !cancelled);
+	assert_int_equal(sent[2], !cancelled || !ordered);
+	desk_store(d);
+	assert_int_equal(desk_crash(d), OK);
+	assert_int_equal(ask(d, rest)->err, cancelled ? OK : E_STATE);
+	desk_free(d);
+	return cancelled;
+}
+
+static void test_the_rest_is_either_cancelled_or_delivered(void **state)
+{
+	int cancelled = 0;
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 300; seed++)
+		cancelled += race_for_the_rest(seed);
+	assert_in_range(cancelled, 30, 270);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -189,6 +275,8 @@ int main(void)
 		T(test_a_cancel_is_answered_when_it_is_durable),
 		T(test_one_delivery_that_left_makes_it_too_late),
 		T(test_only_messages_are_cancelled_and_a_prepared_one_is_aborted),
+		cmocka_unit_test(
+			test_the_rest_is_either_cancelled_or_delivered),
 		cmocka_unit_test(
 			test_a_message_is_either_cancelled_or_delivered),
 	};

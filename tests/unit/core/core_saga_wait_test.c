@@ -247,6 +247,26 @@ static const struct reply *find(uint64_t peer, const char *key)
 					      .business_key = bytes_of(key) }));
 }
 
+static void test_a_find_does_not_choose_between_runs_with_one_step(void **state)
+{
+	struct request rq = { .type = RQ_SAGA_START,
+			      .peer = 1,
+			      .business_key = BYTES("7") };
+	struct bytes xid;
+
+	(void)state;
+	rq.text = BYTES(
+		"{\"name\":\"charge\",\"steps\":[{\"name\":\"approve\",\"wait_for_answer_ms\":9}]}");
+	xid = ask(rq)->xid;
+	assert_int_equal(ask(complete(xid, "1"))->status, GTX_COMMITTED);
+	rq.text = BYTES("");
+	rq.name = BYTES("order");
+	xid = ask(rq)->xid;
+	assert_int_equal(find(1, "7")->err, E_CONFLICT);
+	rq.type = RQ_SAGA_SHOW;
+	assert_true(bytes_equal(ask(rq)->xid, xid));
+}
+
 static void test_an_agent_finds_only_its_applications_run(void **state)
 {
 	const struct reply *r;
@@ -282,6 +302,7 @@ int main(void)
 		TEST(test_an_answer_that_a_crash_took_may_be_given_anew),
 		TEST(test_an_answer_is_known_until_the_run_is_forgotten),
 		TEST(test_an_agent_finds_only_its_applications_run),
+		TEST(test_a_find_does_not_choose_between_runs_with_one_step),
 		TEST(test_who_answered_is_in_the_audit_log),
 		TEST(test_a_dry_run_answers_nothing),
 		TEST(test_it_is_said_what_is_waited_for),

@@ -397,10 +397,12 @@ enum http_verdict http_message_said(const struct http_api *api,
 
 struct cancel {
 	struct bytes why;
+	bool remaining;
 };
 
 static const struct field cancel_members[] = {
 	FIELD(struct cancel, why, FIELD_TEXT, false, REASON_MAX),
+	FIELD(struct cancel, remaining, FIELD_FLAG, false, 0),
 };
 
 struct reserve {
@@ -473,6 +475,7 @@ enum http_verdict http_message_cancel(const struct http_api *api,
 		       &cancel))
 		return HTTP_ANSWERED;
 	request->text = cancel.why;
+	request->remaining = cancel.remaining;
 	return HTTP_ASKED;
 }
 

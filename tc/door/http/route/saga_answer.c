@@ -50,13 +50,15 @@ static const struct field refuse_members[] = {
 
 /* As http_which(), for the saga with that key. */
 static bool find_by_key(const struct http_api *api, struct http_call *call,
-			struct http_answer *answer, const struct said *s)
+			struct http_answer *answer, const struct said *s,
+			struct request *request)
 {
 	const struct saga_search search = {
 		.business_key = s->business_key,
 		.machine = s->machine,
 		.own_only = !auth_allows(&call->actor, ACTION_READ),
 		.owner = call->actor.name,
+		.answer = request,
 	};
 	const char *why;
 	uint64_t number;
@@ -72,6 +74,11 @@ static bool find_by_key(const struct http_api *api, struct http_call *call,
 			     SHORT(s->business_key), why);
 		return false;
 	}
+	if (s->machine.len == 0) {
+		request->business_key = search.business_key;
+		request->own_only = search.own_only;
+		request->starter = search.owner;
+	}
 	buf_init(&xid, &call->arena->as_mem);
 	xid_format(&xid, api->port->coordinator, number);
 	if (buf_error(&xid) != OK) {
@@ -84,7 +91,7 @@ static bool find_by_key(const struct http_api *api, struct http_call *call,
 
 static enum http_verdict take(const struct http_api *api,
 			      struct http_call *call,
-			      struct http_answer *answer,
+			      struct http_answer *answer, enum saga_move move,
 			      const struct field *members, size_t n,
 			      struct request *request)
 {
@@ -92,7 +99,7 @@ static enum http_verdict take(const struct http_api *api,
 	bool by_key = call->vars[0].len == 0, dry_run;
 	struct order order;
 
-	*request = (struct request){ .type = RQ_SAGA_MOVE };
+	*request = (struct request){ .type = RQ_SAGA_MOVE, .move = move };
 	if ((!by_key && !http_which(api, call, answer)) ||
 	    !order_query(call, answer, &dry_run) ||
 	    !body_read(call, answer, members, by_key ? n : n - KEY_MEMBERS, &s))
@@ -103,14 +110,15 @@ static enum http_verdict take(const struct http_api *api,
 		return HTTP_ANSWERED;
 	}
 	order = (struct order){ s.reason, s.revision };
-	if (!order_take_any(call, answer, &order, request) ||
-	    (by_key && !find_by_key(api, call, answer, &s)))
+	if (!order_take_any(call, answer, &order, request))
 		return HTTP_ANSWERED;
-	request->xid = call->xid;
 	request->name = s.step;
 	request->task = (uint32_t)s.task;
 	request->input = s.result;
 	request->text = s.error;
+	if (by_key && !find_by_key(api, call, answer, &s, request))
+		return HTTP_ANSWERED;
+	request->xid = call->xid;
 	return HTTP_ASKED;
 }
 
@@ -119,11 +127,8 @@ enum http_verdict http_saga_complete(const struct http_api *api,
 				     struct http_answer *answer,
 				     struct request *request)
 {
-	enum http_verdict v = take(api, call, answer, complete_members,
-				   ARRAY_LEN(complete_members), request);
-
-	request->move = MOVE_COMPLETE;
-	return v;
+	return take(api, call, answer, MOVE_COMPLETE, complete_members,
+		    ARRAY_LEN(complete_members), request);
 }
 
 enum http_verdict http_saga_refuse(const struct http_api *api,
@@ -131,9 +136,6 @@ enum http_verdict http_saga_refuse(const struct http_api *api,
 				   struct http_answer *answer,
 				   struct request *request)
 {
-	enum http_verdict v = take(api, call, answer, refuse_members,
-				   ARRAY_LEN(refuse_members), request);
-
-	request->move = MOVE_REFUSE;
-	return v;
+	return take(api, call, answer, MOVE_REFUSE, refuse_members,
+		    ARRAY_LEN(refuse_members), request);
 }

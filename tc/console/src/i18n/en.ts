@@ -363,6 +363,7 @@ export const en = {
 	'is.awaiting': 'Awaiting answer',
 	'is.sleeping': 'Sleeping',
 	'sleeps.until': 'Sleeps until',
+	uncompensated: 'Not compensated',
 	'no.return': 'Point of no return',
 	'no.return.passed': 'This step may have run, so the saga only goes forward.',
 	'early.answer': 'Answered in advance',

@@ -126,6 +126,8 @@ const RULES: Rule[] = [
 	[/^register branch (\d+) (\w+) on (.*), to be delivered$/s, (id, mode, on) => `注册分支 ${id}（${mode}，${on}），待投递`],
 	[/^(commit|rollback) decided, (\d+) branch(?:es)?(?:: (.*))?$/s, (what, n, why) => `决定${word(what)}，${n} 个分支${more(why)}`],
 	[/^rollback (?:decided after timeout|after time-out decided), (\d+) branch(?:es)?(?:: (.*))?$/s, (n, why) => `决定超时回滚，${n} 个分支${more(why)}`],
+	[/^step "(.*)" (ran|may have run) and was not compensated$/s, (step, how) => `步骤“${step}”${how === 'ran' ? '已' : '可能已'}执行，且未补偿`],
+	[/^remaining deliveries cancelled \((\d+) of (\d+)\)(?:: (.*))?$/s, (n, all, why) => `已取消剩余投递（${n}/${all}）${why ? `：${why}` : ''}`],
 	[/^cancelled before any delivery was due(?:: (.*))?$/s, (why) => `在任何投递到期之前已取消${why ? `：${why}` : ''}`],
 	[/^branch (\d+): (\w+) -> (\w+)$/, (id, from, to) => `分支 ${id}：${branch(from)} → ${branch(to)}`],
 	[/^transaction: (\w+) -> (\w+)(, completed|, it has ended)?$/,

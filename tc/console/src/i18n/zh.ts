@@ -358,6 +358,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'is.awaiting': '等待答复',
 	'is.sleeping': '休眠中',
 	'sleeps.until': '休眠至',
+	uncompensated: '未补偿',
 	'no.return': '不可回退点',
 	'no.return.passed': '该步骤可能已执行，Saga 只能继续向前。',
 	'early.answer': '已提前答复',

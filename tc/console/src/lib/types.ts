@@ -140,6 +140,7 @@ export interface Run {
 	path: PathEntry[];
 	calls: Call[];
 	point_of_no_return?: string; /* a step that is one, and may have run */
+	uncompensated?: { step: string; task: number; is: string }[];
 	early_answers?: { step: string; is: string }[];
 	definition?: Json;
 }

@@ -39,6 +39,8 @@ function factsOf(run: Run): [string, string][] {
 	if (sleeping.length > 0) facts.push([t('sleeps.until'), sleeping.join(', ')]);
 	const early = (run.early_answers ?? []).map((a) => `${a.step}: ${word('is', a.is)}`);
 	if (early.length > 0) facts.push([t('early.answer'), early.join(', ')]);
+	const left = (run.uncompensated ?? []).map((s) => `${s.step}: ${word('is', s.is)}`);
+	if (left.length > 0) facts.push([t('uncompensated'), left.join(', ')]);
 	return facts;
 }
 

@@ -50,6 +50,7 @@ static const struct {
 	{ "machine", "drop", command_machine_drop },
 	{ "message", "list", command_message_list },
 	{ "message", "show", command_message_show },
+	{ "message", "cancel", command_message_cancel },
 	{ "message", "dead", command_message_dead },
 	{ "message", "replay", command_message_replay },
 	{ "message", "give-up", command_message_give_up },

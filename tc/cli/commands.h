@@ -51,7 +51,7 @@ command_fn command_machine_list, command_machine_show, command_machine_put,
 
 /* command/message.c */
 command_fn command_message_dead, command_message_replay,
-	command_message_give_up;
+	command_message_give_up, command_message_cancel;
 
 /* command/operate.c */
 command_fn command_retry, command_stop, command_resume, command_commit,

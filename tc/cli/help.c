@@ -86,9 +86,8 @@ static const struct {
 	  "skip;\n"
 	  "                      complete, refuse: answer a waiting step\n"
 	  "  treaty machine      list, show, put, drop: saga state machines\n"
-	  "  treaty message      list, show, dead, replay, give-up: messages "
-	  "and\n"
-	  "                      dead letters\n"
+	  "  treaty message      list, show, cancel, dead, replay, give-up: messages\n"
+	  "                      and dead letters\n"
 	  "  treaty topic        list, subscribe, unsubscribe\n"
 	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
@@ -357,6 +356,13 @@ static const struct {
 	  "  -n, --limit N       approximate page size, up to 1000 (default: "
 	  "50)\n"
 	  "  --after CURSOR      show the next page\n" },
+	{ "message cancel",
+	  "usage: treaty message cancel XID [OPTION …]\n"
+	  "\n"
+	  "Cancel a message before any of its deliveries is due.\n"
+	  "\n"
+	  "  --remaining         cancel only the deliveries that are not due yet\n"
+	  "  --reason TEXT       why, for the history\n" },
 	{ "message replay",
 	  "usage: treaty message replay XID BRANCH [OPTION …]\n"
 	  "\n"

@@ -43,6 +43,7 @@ class World:
         self.data = os.path.join(self.folder, "data")
         self.http, self.agents = free_port(), free_port()
         self.answers = {}
+        self.calls = []  # the path and query of each request
         world = self
 
         class Participant(BaseHTTPRequestHandler):
@@ -50,6 +51,7 @@ class World:
 
             def do_POST(self):
                 self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                world.calls.append(self.path)
                 status = world.answers.get(self.path.split("?")[0], 200)
                 self.send_response(status)
                 self.send_header("Content-Length", "0")

@@ -1,5 +1,6 @@
 #include "tc/cli/commands.h"
 
+#include "base/json.h"
 #include "tc/cli/client.h"
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
@@ -7,7 +8,8 @@
 #include "tc/cli/table.h"
 
 /*
- * treaty message dead, replay, give-up. (list and show are those of transactions.)
+ * treaty message dead, cancel, replay, give-up. (list and show are those of
+ * transactions.)
  */
 
 static void print_letters(struct cli *c, const cJSON *answer)
@@ -66,6 +68,51 @@ int command_message_dead(struct cli *c, int argc, char **argv)
 		answer_pass(c, &answer);
 	else if (rc == EXIT_OK)
 		print_letters(c, answer.json);
+	answer_free(&answer);
+	return rc;
+}
+
+int command_message_cancel(struct cli *c, int argc, char **argv)
+{
+	const char *reason = NULL;
+	bool remaining = false;
+	const struct option options[] = {
+		{ "reason", 0, &reason, NULL },
+		{ "remaining", 0, NULL, &remaining },
+	};
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1 };
+	struct answer answer;
+	struct buf body;
+	struct json j;
+	struct url u;
+	int rc;
+
+	if (!args_begin(c, "message cancel", &a, &rc))
+		return rc;
+	url_init(&u, c, "/api/v1/messages");
+	url_segment(&u, a.words[0]);
+	url_segment(&u, "cancel");
+	buf_init(&body, &c->arena.as_mem);
+	json_init(&j, &body);
+	json_object(&j, NULL);
+	json_text_or_null(&j, "why", bytes_of(reason));
+	if (remaining)
+		json_bool(&j, "remaining", true);
+	json_end(&j);
+	rc = ask(c, &u, &body, &answer);
+	if (rc == EXIT_OK && c->json) {
+		answer_pass(c, &answer);
+	} else if (rc == EXIT_OK) {
+		put_safe(&c->out, json_string(answer.json, "xid"));
+		buf_put_text(&c->out,
+			     remaining ? ": remaining deliveries cancelled\n"
+				       : ": cancelled\n");
+	}
 	answer_free(&answer);
 	return rc;
 }

@@ -180,6 +180,12 @@ static void print_remarks(struct cli *c, const cJSON *run)
 				     " sleeps until ",
 				     json_string(entry, "until"));
 	}
+	cJSON_ArrayForEach(entry, json_member(run, "uncompensated"))
+	{
+		print_remark(
+			c, json_string(entry, "step"),
+			" was not compensated: ", json_string(entry, "is"));
+	}
 	cJSON_ArrayForEach(entry, json_member(run, "early_answers"))
 	{
 		print_remark(

@@ -8,6 +8,7 @@
 #include <libpq-fe.h>
 #include <pwd.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define HOSTS_MAX 16
@@ -372,17 +373,20 @@ static int read_password(const struct database_url *u, struct arena *arena,
 int database_url_dsn(const struct database_url *u, size_t host,
 		     struct arena *arena, const char **out, struct buf *why)
 {
-	const char *url = u->host_dsns[host], *password;
+	const char *url = u->host_dsns[host], *password = u->password;
 	const char *rest = strstr(url, "://") + strlen("://");
 	const char *at = strchr(rest, '@');
+	struct stat file;
 	struct buf dsn;
-	int rc;
+	int rc = OK;
 
 	if (!u->password_file) {
 		*out = url;
 		return OK;
 	}
-	rc = read_password(u, arena, &password, why);
+	/* A pipe, or a file that was removed after the start, cannot be read again. */
+	if (stat(u->password_file, &file) == 0 && S_ISREG(file.st_mode))
+		rc = read_password(u, arena, &password, why);
 	if (rc != OK)
 		return rc;
 	buf_init(&dsn, &arena->as_mem);

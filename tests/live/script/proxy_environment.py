@@ -4,6 +4,7 @@
 usage: proxy_environment.py SOURCE TREATYD TREATY TREATY_PROXY [TEST…]
 """
 import atexit
+import os
 import socket
 import ssl
 import struct
@@ -99,6 +100,13 @@ def a_changed_password_is_reported_and_then_read() -> None:
     until("all is well again", lambda: picky.get("/readyz")[0] == 200 and not incidents())
     check("they stop", proxy.stop() == picky.stop() == 0)
 
+    pipe, writer = os.pipe()
+    os.write(writer, b"s3cr3t/@2\n")
+    os.close(writer)
+    proxy = w.proxy("--password-file=/dev/stdin", databases=urls[:1], stdin=pipe)
+    w.finish(withdraw(proxy), "rollback")
+    check("a pipe is read once", [balance(PG), balance(MY)] == [100, 100] and proxy.stop() == 0)
+
 
 def a_renewed_certificate_is_served() -> None:
     def issue() -> tuple[str, str]:
@@ -176,8 +184,13 @@ def variables_stand_between_the_file_and_the_options() -> None:
 def a_demoted_mariadb_gets_neither_rollbacks_nor_clients() -> None:
     atexit.register(servers, "stop", FOLDER / "other")
     other = servers("start", FOLDER / "other", "mariadb")[1]
-    w.sql(other, "SET GLOBAL read_only = 1")
     url = with_hosts(MY, port_of(other), port_of(MY))
+    w.sql(other, f"CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {port_of(MY)}; START SLAVE SQL_THREAD")
+    for query, chosen in ("", MY), ("?allow_replica=1", other):
+        proxy = w.proxy(databases=[url + query])
+        check("a writable replica" + query, w.sql(proxy.dsn["mysql"], "SELECT @@port") == port_of(chosen))
+        proxy.stop()
+    w.sql(other, "STOP SLAVE; SET GLOBAL read_only = 1")
     proxy = w.proxy("--database-check-interval=0s", databases=[url])
     xid = withdraw(proxy)
     w.sql(MY, "SET GLOBAL read_only = 1")  # the proxy's user could write all the same

@@ -80,13 +80,14 @@ def start_control_plane() -> None:
         "csi": {"driver": "disk.example", "volumeHandle": "disk"}})
 
 
-def the_chart_installs_and_grows(port: str) -> None:
+def the_chart_installs_and_grows() -> None:
     install, store_secret, _ = manual("The Helm chart")
     sh(store_secret)
     notes = sh(install + " --set ipv6=true,userId=1000660000,podLabels.team=pay,serviceAccount.create=true"
-               f",persistence.storageClass=disk --set-string 'extraEnv[0].name=PGPORT,extraEnv[0].value={port}'")
+               ",persistence.storageClass=disk --set-string 'extraEnv[0].name=PGAPPNAME,extraEnv[0].value=pay'")
     [pod] = pods("team=pay", 1)
     check("it has its service account", pod["spec"]["serviceAccountName"] == "treaty" and "WARNING" not in notes)
+    check("and its variable", {"name": "PGAPPNAME", "value": "pay"} in pod["spec"]["containers"][0]["env"])
     read_secret = "kubectl get secret treaty-credentials -o jsonpath={.data}"
     credentials = sh(read_secret)
     notes = sh(UPGRADE + "--set 'credentials.applications={order,billing}'")
@@ -123,12 +124,11 @@ def run_release(network: Network) -> Release:
     return release
 
 
-def run_proxy(release: Release, pod: Object, port: str) -> Pod:
+def run_proxy(release: Release, pod: Object) -> Pod:
     name, spec = pod["metadata"]["name"], pod["spec"]
     [container] = spec.get("initContainers", spec["containers"])
     [settings] = get("configmaps", "--field-selector=metadata.name=" + container["envFrom"][0]["configMapRef"]["name"])
-    container["env"] = [{"name": key, "value": value} for key, value in (settings["data"] | {"PGPORT": port}).items()
-                        ] + container.get("env", [])
+    container["env"] = [{"name": key, "value": value} for key, value in settings["data"].items()] + container.get("env", [])
     proxy = Pod(release, name, name, spec | {"containers": [container]}, PROXY)
     proxy.wait_for("startupProbe")
     answers_on_ipv6(proxy)
@@ -169,22 +169,23 @@ def migrate(release: Release) -> Release:
 def play(top: Path) -> None:
     network = Network(top)
     network.addresses |= dict.fromkeys(("db", "db1", "db2"), GATEWAY)
+    (top / "pg").mkdir()
+    (top / "pg/postgresql.port").write_text("5432")  # the manual's URLs name no port
     server = output(ROOT / "scripts/servers", "start", top / "pg", "postgresql",
                     env=os.environ | {"SERVERS_HOST": GATEWAY}).split()[1]
-    port = re.findall(r":(\d+)/", server)[0]
     output("psql", "-X", server, "-c", "CREATE DATABASE treaty", "-c", "CREATE DATABASE orders",
            "-c", 'CREATE USER "order" SUPERUSER')
     psql = ["psql", "-XAt", server.removesuffix("postgres") + "orders", "-c"]
     output(*psql, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)")
 
     start_control_plane()
-    the_chart_installs_and_grows(port)
+    the_chart_installs_and_grows()
     for command in manual("The proxy as a sidecar"):
         sh(command)
     release = run_release(network)
     service = pods("app=order", 2)[0]
     check("the sidecar is native", service["spec"]["initContainers"][0]["restartPolicy"] == "Always")
-    sidecar, standing = (run_proxy(release, pod, port) for pod in (service, *pods("app=order-phase-two", 1)))
+    sidecar, standing = (run_proxy(release, pod) for pod in (service, *pods("app=order-phase-two", 1)))
     standing.wait_for("readinessProbe")
     inside(release.leader(), TREATY, "--data-dir", release.leader().volume / "data", "key", "create", "billing")
     xid = post(release, "", name="order", timeout_ms=3600000)["xid"]

@@ -155,7 +155,7 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql)
 	return false;
 }
 
-static bool contains(struct bytes sql, const char *word)
+bool glance_contains(struct bytes sql, const char *word)
 {
 	while (sql.len > 0 && !starts(sql, word))
 		sql = behind(sql, 1);
@@ -213,10 +213,10 @@ bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql)
 		const uint8_t *end = memchr(sql.data, ';', sql.len);
 
 		if (glance_starts(sql, sets))
-			return contains(sql, "isolation") &&
-			       (contains(sql, "committed") ||
-				!(contains(sql, "repeatable") ||
-				  contains(sql, "serializable")));
+			return glance_contains(sql, "isolation") &&
+			       (glance_contains(sql, "committed") ||
+				!(glance_contains(sql, "repeatable") ||
+				  glance_contains(sql, "serializable")));
 		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
 	}
 	return false;

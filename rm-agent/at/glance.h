@@ -19,6 +19,9 @@ struct bytes glance_skip(enum dialect dialect, struct bytes sql);
 /* Whether the text starts with one of the words, in any case. NULL ends them. */
 bool glance_starts(struct bytes sql, const char *const *words);
 
+/* Whether the word occurs anywhere, in any case. */
+bool glance_contains(struct bytes sql, const char *word);
+
 /* False if the text is certain to leave alone what names mean, how SQL is
  * parsed and which constraints and triggers apply. */
 bool glance_may_change_session(enum dialect dialect, struct bytes sql);

@@ -95,24 +95,6 @@ static enum sql_dialect parser_dialect(enum dialect d)
 				     : SQL_SQLITE;
 }
 
-/* MySQL's information_schema is in InnoDB, so a query there starts the transaction's
- * snapshot. An application that locks a row and then reads would miss what the lock's
- * previous holder committed. */
-static bool read_catalog_outside(void *ctx, const struct db_stmt *stmt,
-				 struct arena *arena, struct db_result *out)
-{
-	struct treaty_at *at = ctx;
-
-	if (at->dialect != DIALECT_MYSQL || !at->local.open ||
-	    db_is_mariadb(at->db))
-		return false;
-	if (!at->resource && at_attach(at) != OK) {
-		at_error_clear(at); /* only a write needs the resource */
-		return false;
-	}
-	return at_resource_read_catalog(at->resource, at->db, stmt, arena, out);
-}
-
 static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 				const void *native,
 				const struct treaty_at_options *options)
@@ -129,6 +111,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	at->dialect = db_dialect(db);
 	at->stale = true;
 	at->changes = -1;
+	at->isolation = &at->own_isolation;
 	arena_init(&at->call_arena, at->mem, 0);
 	arena_init(&at->local.arena, at->mem, 0);
 	arena_init(&at->local.key_arena, at->mem, 0);
@@ -232,7 +215,7 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		at_fini(at);
 		return rc;
 	}
-	db_set_catalog_reader(db, read_catalog_outside, at);
+	snapshot_attach(at);
 	*out = at;
 	return OK;
 }
@@ -246,7 +229,7 @@ struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
 	if (!at)
 		return NULL;
 	at->proxy = proxy;
-	db_set_catalog_reader(db, read_catalog_outside, at);
+	snapshot_attach(at);
 	return at;
 }
 

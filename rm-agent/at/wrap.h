@@ -15,6 +15,7 @@
 #include "rm-agent/at/engine/trust.h"
 #include "rm-agent/at/previous/watch.h"
 #include "rm-agent/at/resource/resource.h"
+#include "rm-agent/at/verify/isolation.h"
 #include "rm-agent/at/verify/replay.h"
 
 struct at_proxy {
@@ -57,6 +58,8 @@ struct treaty_at {
 	/* MySQL: a transaction may run below REPEATABLE READ. It stays set, because
 	 * the server does not report the level of the current transaction. */
 	bool read_committed;
+	/* A proxy's gate has its own, because it sees texts before there is an engine. */
+	struct isolation *isolation, own_isolation;
 	unsigned holds_off; /* attempts that must not wait with their rows */
 	enum limit_cut cut; /* of the present statement */
 	/* A lock_keys_max that the coordinator has raised since; 0: none */

@@ -242,6 +242,9 @@ struct catalog_table {
 	/* MySQL, for another user's session: the start of .probe, which covers columns and
 	 * keys, and the number of foreign key actions that refer to the table. */
 	struct bytes current_sql;
+	/* MySQL: the whole probe for such a session. It fails or gives no row unless that
+	 * user sees all triggers, and no fewer foreign keys. */
+	struct bytes witness_sql;
 };
 
 /* PostgreSQL: a probe begins with this if a column was added after its snapshot. */

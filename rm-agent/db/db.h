@@ -194,6 +194,8 @@ struct db_stmt {
 	bool keep;
 	/* ROLLBACK and ROLLBACK TO: also in a transaction that has failed. */
 	bool even_failed;
+	/* db_read_catalog(): every user who gets a row gets the same one. */
+	bool any_user;
 	/* PostgreSQL: a statement that the server analyses first, and
 	 * does not run. That takes its table locks, and needs no privilege. */
 	struct bytes parse_first;

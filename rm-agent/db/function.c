@@ -76,8 +76,10 @@ int function_look_up(struct db *db, const struct sql_call *call,
 	out->overloads_builtin =
 		pg && bytes_equal(db_value(&r, 0, 1).data, BYTES("t"));
 	out->may_set = pg && bytes_equal(db_value(&r, 0, 2).data, BYTES("t"));
-	if (!out->may_write || !call->common)
-		return OK;
+	if (out->stored)
+		rc = function_search_reads(&s, call, &out->reads);
+	if (rc != OK || !out->may_write || !call->common)
+		return rc;
 	buf_init(&s.functions, &arena->as_mem);
 	buf_init(&s.relations, &arena->as_mem);
 	rc = pg ? function_search_oids(&s, suspects, BYTES(""))

@@ -18,8 +18,17 @@
 struct sql_call;
 struct sql_statement;
 
+/* MySQL: how a stored function reads tables. Of several, the highest counts. */
+enum function_reads {
+	FUNCTION_READS_NOTHING,
+	FUNCTION_READS_AS_CALLER, /* by subqueries, which lock unless a SELECT calls it */
+	FUNCTION_READS_UNKNOWN,
+	FUNCTION_READS_SNAPSHOT, /* by a SELECT statement or a cursor */
+};
+
 /* About all functions that a call's name may mean. */
 struct function_facts {
+	enum function_reads reads;
 	bool may_write;
 	bool stored;            /* MySQL: it is a stored function */
 	bool overloads_builtin; /* PostgreSQL: one of them is built in */

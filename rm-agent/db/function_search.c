@@ -1,7 +1,10 @@
 #include "rm-agent/db/function_search.h"
 
 #include "rm-agent/db/pg/catalog_pg_sql.h"
+#include "sqlparse/token.h"
 #include "sqlparse/trigger/trigger.h"
+
+#include <strings.h>
 
 static bool is_trusted(const struct function_search *s, struct bytes schema,
 		       struct bytes name)
@@ -217,6 +220,100 @@ static const char function_my[] =
 	" FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION'"
 	" AND ROUTINE_SCHEMA = ? AND ROUTINE_NAME = ?" MY_ALL_ROWS;
 
+static const char body_my[] =
+	"SELECT SQL_DATA_ACCESS, ROUTINE_DEFINITION, ROUTINE_SCHEMA"
+	" FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION'"
+	" AND ROUTINE_SCHEMA = " MY_SCHEMA " AND ROUTINE_NAME = ?" MY_ALL_ROWS;
+
+static void raise_reads(enum function_reads *reads, enum function_reads to)
+{
+	if (to > *reads)
+		*reads = to;
+}
+
+static bool token_spells(struct bytes text, const struct token *t,
+			 const char *word)
+{
+	return t->len == strlen(word) &&
+	       strncasecmp((const char *)text.data + t->at, word, t->len) == 0;
+}
+
+static int classify_body(struct function_search *s, struct bytes body,
+			 enum function_reads *reads)
+{
+	const struct sql_options options = { .mariadb = db_is_mariadb(s->db),
+					     .tokens_max = 1000000 };
+	bool selects = false, has_table = false, locks = false;
+	struct tokens tokens = { 0 };
+	size_t depth = 0;
+	int rc = tokens_cut(&tokens, &s->arena->as_mem, SQL_MYSQL, &options,
+			    body);
+
+	for (size_t i = 0; rc == OK && i < tokens.n; i++) {
+		const struct token *t = &tokens.items[i];
+
+		depth += t->kind == T_LEFT;
+		depth -= t->kind == T_RIGHT;
+		if (token_spells(body, t, "SELECT")) {
+			raise_reads(reads, FUNCTION_READS_AS_CALLER);
+			selects |= depth == 0;
+		}
+		selects |= token_spells(body, t, "CURSOR");
+		has_table |= selects && token_spells(body, t, "FROM");
+		locks |= token_spells(body, t, "UPDATE") ||
+			 token_spells(body, t, "SHARE") ||
+			 token_spells(body, t, "INSERT");
+		if (t->kind != T_SEMICOLON)
+			continue;
+		if (has_table)
+			raise_reads(reads, locks ? FUNCTION_READS_UNKNOWN
+						 : FUNCTION_READS_SNAPSHOT);
+		selects = has_table = locks = false;
+	}
+	tokens_fini(&tokens);
+	return rc;
+}
+
+static int search_reads_my(struct function_search *s, struct bytes schema,
+			   const struct sql_call *call, size_t depth,
+			   enum function_reads *reads)
+{
+	const struct bytes names[] = { call->schema.text.len ? call->schema.text
+							     : schema,
+				       call->name.text };
+	struct sql_routine routine;
+	struct db_result r;
+	struct bytes body;
+	int rc = query(s, body_my, names, 2, &r);
+
+	if (rc != OK || r.n_rows == 0)
+		return rc;
+	body = db_value(&r, 0, 1).data;
+	if (body.len == 0 && is(db_value(&r, 0, 0), "NO SQL"))
+		return OK;
+	rc = body.len > 0 && depth < DEPTH_MAX ? classify_body(s, body, reads)
+					       : E_UNSUPPORTED;
+	if (rc == OK)
+		rc = sql_routine_read(&routine, s->arena, SQL_MYSQL, body);
+	if (rc != OK || routine.writes) {
+		raise_reads(reads, FUNCTION_READS_UNKNOWN);
+		return rc == E_NOMEM ? rc : OK;
+	}
+	for (size_t i = 0;
+	     rc == OK && i < routine.n_calls && *reads < FUNCTION_READS_UNKNOWN;
+	     i++)
+		rc = search_reads_my(s, db_value(&r, 0, 2).data,
+				     &routine.calls[i], depth + 1, reads);
+	return rc;
+}
+
+int function_search_reads(struct function_search *s,
+			  const struct sql_call *call,
+			  enum function_reads *reads)
+{
+	return search_reads_my(s, BYTES(""), call, 0, reads);
+}
+
 /* `stored`: it is known to be a stored function, even if this user cannot see it. */
 static int search_function_my(struct function_search *s, struct bytes schema,
 			      const struct sql_call *call, bool stored,
@@ -232,7 +329,9 @@ static int search_function_my(struct function_search *s, struct bytes schema,
 	if (is_trusted(s, names[0], names[1]))
 		return OK;
 	s->calls_stored |= stored;
-	rc = query(s, function_my, names, 2, &r);
+	rc = depth == 0 ? search_reads_my(s, schema, call, 0, &s->reads) : OK;
+	if (rc == OK)
+		rc = query(s, function_my, names, 2, &r);
 	if (rc != OK || (r.n_rows == 0 && !stored) ||
 	    (r.n_rows > 0 && is(db_value(&r, 0, 0), "1")))
 		return rc;
@@ -299,8 +398,15 @@ static int search_relation_my(struct function_search *s, struct bytes schema,
 			      struct bytes name, size_t depth)
 {
 	struct bytes names[] = { schema, name };
+	const struct value params[] = { { VALUE_TEXT, schema },
+					{ VALUE_TEXT, name } };
+	const struct db_stmt stmt = { .sql = bytes_of(relation_my),
+				      .params = params,
+				      .n_params = 2,
+				      .keep = true,
+				      .any_user = true };
 	struct db_result r;
-	int rc = query(s, relation_my, names, 2, &r);
+	int rc = db_read_catalog(s->db, &stmt, s->arena, &r);
 
 	/* A view reads with its definer's rights, which this user may lack. */
 	if (rc == OK && r.n_rows == 0 && depth > 0)

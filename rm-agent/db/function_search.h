@@ -11,7 +11,7 @@
  */
 
 #include "base/buf.h"
-#include "rm-agent/db/db.h"
+#include "rm-agent/db/function.h"
 
 enum function_found {
 	FUNCTION_NONE,
@@ -28,7 +28,9 @@ struct function_search {
 
 	enum function_found found;
 	struct bytes schema, name;
-	bool calls_stored;        /* MySQL: a view calls a stored function */
+	enum function_reads
+		reads;     /* MySQL: of the functions that a view calls */
+	bool calls_stored; /* MySQL: a view calls a stored function */
 	struct bytes view_schema; /* MySQL: of the view that was asked about */
 	/* PostgreSQL: the oids that the result depends on, each behind a comma.
 	 * They add up over all searches; the caller initialises both. */
@@ -53,5 +55,10 @@ struct sql_call;
 MUST_CHECK int function_search_stored(struct function_search *s,
 				      struct bytes schema,
 				      const struct sql_call *call);
+
+/* MySQL: raises *reads to that of a stored function and its callees. Codes as db_exec(). */
+MUST_CHECK int function_search_reads(struct function_search *s,
+				     const struct sql_call *call,
+				     enum function_reads *reads);
 
 #endif

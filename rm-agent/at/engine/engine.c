@@ -29,8 +29,8 @@ static bool has_failed(struct treaty_at *at)
 bool at_concerned(struct treaty_at *at)
 {
 	return at->local.serial || at->local.audit.started ||
-	       at->opt.respect_global_locks || at->link.current(at->link.ctx) ||
-	       has_failed(at);
+	       at->local.snapshot.early || at->opt.respect_global_locks ||
+	       at->link.current(at->link.ctx) || has_failed(at);
 }
 
 bool at_prepares(const struct treaty_at *at, struct bytes sql)
@@ -54,6 +54,12 @@ static void notice_setting(struct treaty_at *at, struct bytes sql)
 	}
 }
 
+static void note_isolation(struct treaty_at *at, struct bytes sql)
+{
+	if (at->dialect == DIALECT_MYSQL && !at->proxy && !at->watch.statement)
+		isolation_note(at->isolation, sql, db_state(at->db) == DB_IDLE);
+}
+
 void at_passed_by(struct treaty_at *at, struct bytes sql)
 {
 	static const char *const rollback[] = { "ROLLBACK", NULL };
@@ -67,6 +73,9 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	};
 
 	watch_passed_by(at, sql);
+	note_isolation(at, sql);
+	at->local.snapshot.harmless =
+		false; /* the text may end the transaction */
 	sql = glance_skip(at->dialect, sql);
 	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
 	if (at->local.commit_refused && glance_starts(sql, rollback))
@@ -327,7 +336,11 @@ static int pass(struct treaty_at *at, struct at_run *run,
 	}
 	if (w.tx && audit_covers(at, script))
 		rc = audit_run_read(at, run, script);
-	else if (w.tx && script->n_statements == 1 && tally_covers(at, script))
+	else if (script->n_statements == 1 &&
+		 ((w.tx && tally_covers(at, script)) ||
+		  (at->local.snapshot.early &&
+		   (w.st->kind == SQL_READ || w.st->kind == SQL_CALL ||
+		    at->trust.calls_stored))))
 		rc = tally_run_read(&w);
 	else
 		rc = run_plain(at, run, "running the statement");
@@ -364,9 +377,13 @@ static int txn_begin(struct treaty_at *at, struct at_run *run)
 			       "a local transaction is open, BEGIN would "
 			       "commit it; commit it first");
 	rc = run_plain(at, run, "beginning");
-	if (rc == OK)
-		at->local.open = true;
-	return rc;
+	if (rc != OK)
+		return rc;
+	at->local.open = true;
+	at->local.snapshot = (struct snapshot){
+		.harmless = glance_contains(run->sql, "CONSISTENT SNAPSHOT")
+	};
+	return OK;
 }
 
 /* Refused because of what happened before. */
@@ -715,6 +732,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 {
 	const struct sql_statement *st = &script->statements[0];
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
+	const bool early = at->local.snapshot.early;
 	struct bytes text;
 	int rc = check_same(at, tx, st);
 
@@ -743,16 +761,18 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 			return run_plain(at, run, "running the statement");
 		}
 	}
-	for (size_t i = 0; rc == OK && tx && i < script->n_statements; i++)
+	for (size_t i = 0;
+	     rc == OK && (tx || early) && i < script->n_statements; i++)
 		rc = trust_check_calls(at, &script->statements[i]);
 	if (rc == OK && tx && script->n_statements == 1)
 		rc = refuse_untallied_calls(at, st);
 	if (rc != OK)
 		return rc;
+	snapshot_note_text(at, script);
 	if (script->n_statements > 1) {
 		if (run->several && (run->next || run->one_by_one))
 			return several_run(at, run, script);
-		if (!at->outside && (!tx || all_read(script)))
+		if (!early && !at->outside && (!tx || all_read(script)))
 			return pass_all(at, run, script);
 		if (run->several)
 			return several_run(at, run, script);
@@ -799,6 +819,7 @@ int at_look(struct treaty_at *at, struct bytes sql,
 		return rc;
 	at->read_committed |= glance_may_lower_isolation(at->dialect, sql);
 	at->trust.calls_stored = at->trust.reads_view = false;
+	at->trust.reads = FUNCTION_READS_NOTHING;
 	rc = scripts_get(&at->scripts, sql, script, &again);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
@@ -819,7 +840,7 @@ bool at_lets_pass(struct treaty_at *at, const struct sql_script *script)
 	bool sets = false;
 
 	if (has_failed(at) || db_state(at->db) == DB_FAILED ||
-	    !all_read(script) ||
+	    !all_read(script) || l->snapshot.early ||
 	    (l->serial &&
 	     (!tx || at->link.serial(at->link.ctx, tx) != l->serial)))
 		return false;
@@ -889,7 +910,12 @@ static int look_and_dispatch(struct treaty_at *at, struct at_run *run)
 
 int at_run_statement(struct treaty_at *at, struct at_run *run)
 {
-	return watch_statement(at, run, look_and_dispatch);
+	int rc;
+
+	note_isolation(at, run->sql);
+	rc = watch_statement(at, run, look_and_dispatch);
+	snapshot_end_statement(&at->local.snapshot);
+	return rc;
 }
 
 int at_end_batch(struct treaty_at *at)
@@ -922,6 +948,7 @@ int at_begin(struct treaty_at *at)
 	if (at->local.open && db_state(at->db) != DB_IDLE)
 		return at_fail(at, E_STATE, "a local transaction is open");
 	local_reset(at);
+	note_isolation(at, BYTES("BEGIN"));
 	rc = db_begin(at->db);
 	if (rc != OK)
 		return at_fail_db(at, rc, "beginning");
@@ -944,6 +971,7 @@ int at_commit(struct treaty_at *at)
 		local_reset(at);
 		return OK;
 	}
+	note_isolation(at, BYTES("COMMIT"));
 	return txn_commit(at, NULL);
 }
 

@@ -16,6 +16,7 @@
 void local_unset(struct treaty_at *at)
 {
 	db_locks_released(at->db);
+	at->local.snapshot = (struct snapshot){ 0 };
 	at->stale |= at->local.set;
 	at->unsettled |= at->local.unsettled;
 	at->local.set = at->local.unsettled = false;
@@ -626,6 +627,9 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	db_locks_released(at->db);
 	at->stale |= l->set; /* what was set before the savepoint stays */
 	at->unsettled |= l->unsettled;
+	/* InnoDB drops the snapshot if it joined the transaction after the savepoint. */
+	l->snapshot.harmless &=
+		known && (i >= l->snapshot.n_saves || n_items > 0);
 	if (!known && !l->saved_outside)
 		return;
 	if (l->images)

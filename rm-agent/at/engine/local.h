@@ -15,6 +15,7 @@
 
 #include "rm-agent/agent.h"
 #include "rm-agent/at/verify/audit.h"
+#include "rm-agent/at/verify/snapshot.h"
 #include "rm-agent/pending.h"
 #include "undo/lock_keys.h"
 #include "undo/record.h"
@@ -76,6 +77,7 @@ struct local {
 	struct bytes home; /* whose row it has locked; see home_joined() */
 	struct record record;
 	struct audit audit;
+	struct snapshot snapshot;
 	uint64_t trial_updates;    /* the engine's own, since tally_take() */
 	size_t rows, n_counted;    /* of so many items; see limit.c */
 	struct value_lock *values; /* in the order of items */

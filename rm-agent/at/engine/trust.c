@@ -14,7 +14,7 @@ struct named {
 	struct map_node node;
 	enum trusted what;
 	struct function_facts
-		facts; /* on .relations only .may_set and .stored */
+		facts; /* on .relations only .may_set, .stored and .reads */
 	uint64_t seen_ms;
 	size_t len;
 	bool is_view;
@@ -153,6 +153,14 @@ static bool is_fresh(const struct named *n)
 	return n && clock_ms() - n->seen_ms < CACHE_EXPIRY_MS;
 }
 
+static void note_stored(struct trust *t, const struct named *n)
+{
+	t->calls_stored |= n->facts.stored;
+	t->reads_view |= n->is_view;
+	if (n->facts.reads > t->reads)
+		t->reads = n->facts.reads;
+}
+
 static int check_call(struct treaty_at *at, const struct sql_statement *st,
 		      const struct sql_call *call, struct arena *arena)
 {
@@ -190,7 +198,7 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 		f->seen_ms = clock_ms();
 	}
 	t->runs_code |= f->facts.may_set;
-	t->calls_stored |= f->facts.stored;
+	note_stored(t, f);
 	writes = f->facts.may_write;
 	if (writes && call->common && f->facts.overloads_builtin) {
 		rc = function_needs_overload(at->db, st, call, arena, &writes);
@@ -265,8 +273,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	t->runs_code |= known && known->facts.may_set;
 	if (is_fresh(known) ||
 	    trust_has_table(t, table->schema.text, table->name.text)) {
-		t->calls_stored |= known && known->facts.stored;
-		t->reads_view |= known && known->is_view;
+		if (known)
+			note_stored(t, known);
 		*used |= known && known->calls_trusted;
 		return OK;
 	}
@@ -286,9 +294,9 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	if (!known)
 		return at_fail(at, E_NOMEM, "out of memory");
 	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
-	t->calls_stored |= known->facts.stored;
+	known->facts.reads = s.found ? FUNCTION_READS_UNKNOWN : s.reads;
 	known->is_view = s.view_schema.len > 0;
-	t->reads_view |= known->is_view;
+	note_stored(t, known);
 	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
 	known->facts.may_set = s.functions.len > 0;

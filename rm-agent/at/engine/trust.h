@@ -15,6 +15,7 @@
  */
 
 #include "base/map.h"
+#include "rm-agent/db/function.h"
 #include "sqlparse/sql.h"
 
 struct catalog_reason;
@@ -29,6 +30,7 @@ struct trust {
 	const struct mem *mem;
 	bool calls_stored; /* MySQL: the present text calls a stored function */
 	bool reads_view;   /* MySQL: it reads a view */
+	enum function_reads reads; /* MySQL: of the functions that it calls */
 	bool *used; /* optional: set whenever a lookup finds a trusted name */
 	struct map names;     /* that the application gave */
 	struct map functions; /* that the database was asked about */

@@ -291,16 +291,6 @@ static int outdated(struct work *w)
 
 /* ---- the before image, and the statement ---- */
 
-void work_warn_of_snapshot(const struct work *w)
-{
-	const struct treaty_at *at = w->at;
-
-	if (at->dialect == DIALECT_MYSQL && at->local.open &&
-	    !at->read_committed && at->resource)
-		at_resource_warn_of_snapshot(at->resource,
-					     w->target->table->name);
-}
-
 int work_read_before(struct work *w)
 {
 	const struct image_source source = { w->script, w->st, w->target,
@@ -361,6 +351,8 @@ int work_run(struct work *w, struct bytes text, bool rows)
 
 	if (rc == OK)
 		rc = audit_start_work(w);
+	if (rc == OK)
+		rc = snapshot_guard(w, &text);
 	if (rc != OK)
 		return rc;
 	/* The application's prepared statement may have frozen another 'today' than

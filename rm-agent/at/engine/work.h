@@ -63,7 +63,4 @@ MUST_CHECK int work_read_before(struct work *w);
  * front of it is judged first, and E_AGAIN is as if it had not run. */
 MUST_CHECK int work_run(struct work *w, struct bytes text, bool rows);
 
-/* Call before a read that cannot lock, and so may start InnoDB's snapshot. */
-void work_warn_of_snapshot(const struct work *w);
-
 #endif

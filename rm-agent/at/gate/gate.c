@@ -25,6 +25,8 @@ struct at_gate {
 	struct treaty_tx *tx; /* of the last xid; bound while it is in scope */
 	struct treaty_tx *outside; /* for treaty_at.outside */
 	struct passed passed;
+	struct isolation isolation;
+	bool busy;     /* a text was routed since at_gate_idle() */
 	bool implicit; /* at_gate_implicit(), until the engine knows */
 	/* The last ticket before the running statement. */
 	uint64_t routed_after;
@@ -247,6 +249,7 @@ static void catch_up(struct at_gate *g)
 	struct treaty_at *at = g->at;
 	struct passed *p = &g->passed;
 
+	at->isolation = &g->isolation;
 	if (p->altered) {
 		at->written.complete = false;
 		at->stale |= p->changed;
@@ -273,6 +276,7 @@ static enum at_route pass_unjudged(struct at_gate *g, struct bytes sql)
 		g->passed.altered |= g->at->local.set;
 		audit_end_waiver(g->at);
 		audit_note_outside(g->at, sql);
+		g->at->local.snapshot.harmless = false;
 	}
 	passed_text(&g->passed, sql);
 	return AT_ROUTE_PASS;
@@ -361,6 +365,8 @@ static int check_passed_query(struct at_gate *g, struct bytes sql)
 		rc = may_write(script, i) ? E_UNSUPPORTED : OK;
 	if (rc == OK)
 		rc = check_calls(at, script);
+	if (rc == OK)
+		snapshot_note_text(at, script);
 	sql_script_free(script);
 	return rc;
 }
@@ -461,6 +467,8 @@ static int choose_route(struct at_gate *g, struct at_gate_scope scope,
 	if (has_xid(scope) && at_lets_pass(at, script)) {
 		*route = AT_ROUTE_PASS;
 		rc = check_calls(at, script);
+		if (rc == OK)
+			snapshot_note_text(at, script);
 		if (tally_covers(at, script))
 			*route = AT_ROUTE_ENGINE;
 		return rc == OK && note_read(g, script) ? audit_start(at) : rc;
@@ -475,6 +483,9 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 {
 	enum at_route route;
 
+	if (g->session.dialect == DIALECT_MYSQL)
+		isolation_note(&g->isolation, sql, !g->busy);
+	g->busy = true;
 	if (!at_gate_judges(g, scope))
 		return pass_unjudged(g, sql);
 	g->routed_after = atomic_load(&last_cancel_ticket);
@@ -487,6 +498,8 @@ enum at_route at_gate_route(struct at_gate *g, struct at_gate_scope scope,
 		db_abort(g->at->db);
 		route = AT_ROUTE_REFUSE;
 	}
+	if (route != AT_ROUTE_ENGINE)
+		snapshot_end_statement(&g->at->local.snapshot);
 	g->at->first_look &= route == AT_ROUTE_ENGINE;
 	return route;
 }
@@ -558,7 +571,7 @@ int at_gate_read_check(struct at_gate *g, struct bytes *sql)
 void at_gate_idle(struct at_gate *g)
 {
 	passed_idle(&g->passed);
-	g->implicit = false;
+	g->implicit = g->busy = false;
 	if (g->at) {
 		local_unset(g->at);
 		g->at->local.wrote = g->at->local.saved_outside = false;
@@ -576,6 +589,7 @@ void at_gate_implicit(struct at_gate *g)
 void at_gate_passed_unknown(struct at_gate *g)
 {
 	passed_unknown(&g->passed);
+	g->isolation.level = ISOLATION_UNKNOWN;
 }
 
 void at_gate_session_changed(struct at_gate *g)
@@ -588,6 +602,7 @@ void at_gate_session_reset(struct at_gate *g)
 	passed_idle(&g->passed);
 	g->passed.changed = g->passed.altered = true;
 	g->passed.read_committed = false;
+	g->isolation.level = ISOLATION_SESSION;
 	if (g->at) {
 		local_reset(g->at);
 		g->at->read_committed = false;

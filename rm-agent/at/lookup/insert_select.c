@@ -125,7 +125,6 @@ static int read_from_insert_id(struct work *w, struct image *img)
 	buf_init(&sql, &w->arena->as_mem);
 	inserted_put_select(w, &sql);
 	quote_name(&sql, t->dialect, t->columns[insert_auto_column(t)].name);
-	work_warn_of_snapshot(w);
 	buf_printf(&sql, " >= %llu" MY_ALL_ROWS,
 		   (unsigned long long)w->done.insert_id);
 	return inserted_query(w, &sql, &none, img);

@@ -2,6 +2,7 @@
 
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
@@ -49,6 +50,8 @@ int rerun_exec(struct work *w, const struct db_stmt *stmt,
 	unsigned traits = source_traits(w);
 	bool writes = traits & SQL_WRITES;
 	struct db *db = w->at->db;
+	struct db_stmt query = *stmt;
+	struct buf sql;
 	int rc, undone;
 
 	/* SQLite sets no savepoint while the statement still returns rows. */
@@ -60,15 +63,24 @@ int rerun_exec(struct work *w, const struct db_stmt *stmt,
 	rc = local_begun(w->at);
 	if (rc != OK)
 		return rc;
-	if (w->st->source == SQL_FROM_SELECT)
-		work_warn_of_snapshot(w);
+	snapshot_note_evaluation(w);
+	/* The statement itself takes the same locks. */
+	if (snapshot_prefers_locks(w->at) && w->st->n_reads > 0 &&
+	    subqueries_find(stmt->sql, &w->at->scripts.options)) {
+		buf_init(&sql, &w->arena->as_mem);
+		buf_put(&sql, stmt->sql);
+		if (buf_error(&sql) != OK ||
+		    subqueries_lock(&sql, &w->at->scripts.options) != OK)
+			return at_fail(w->at, E_NOMEM, "out of memory");
+		query.sql = buf_bytes(&sql);
+	}
 	if (writes && w->at->dialect == DIALECT_MYSQL)
 		rc = join_innodb(w);
 	if (rc == OK && writes)
 		rc = db_savepoint(db, SAVEPOINT);
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "setting a savepoint");
-	rc = db_exec(db, stmt, w->arena, out);
+	rc = db_exec(db, &query, w->arena, out);
 	if (rc != OK)
 		rc = at_fail_db(w->at, rc, "reading the rows' image");
 	if (!writes || db_state(db) != DB_IN_TX)

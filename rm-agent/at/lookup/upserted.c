@@ -207,8 +207,49 @@ static bool generates_numbers(const struct insert *in, size_t column)
 				: insert_count_numbered(in) > 0);
 }
 
-/* A row that the statement met by the last number is in the after image, or the statement
- * changed it, and then even an old snapshot shows it. */
+/* Raises *highest to the column's maximum. A row that the statement met by the last number is
+ * in the after image, or the statement changed it, and then even an old snapshot shows it.
+ * Another session sees it too, unless this transaction inserted it. */
+static int read_highest(struct work *w, size_t c, unsigned long long *highest)
+{
+	const struct record *record = &w->at->local.record;
+	const struct table *t = w->target->table;
+	struct db_stmt stmt = { 0 };
+	struct db_error error;
+	struct db_result r;
+	struct buf sql;
+	uint64_t n;
+	int rc = OK;
+
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "SELECT GREATEST(MAX(");
+	quote_name(&sql, t->dialect, t->columns[c].name);
+	buf_put_text(&sql, "), 0) FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_put_text(&sql, MY_ALL_ROWS);
+	if (buf_error(&sql) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	stmt.sql = buf_bytes(&sql);
+	if (!snapshot_prefers_locks(w->at) ||
+	    at_resource_read_committed(w->at->resource, &stmt, w->arena, &r,
+				       &error) != OK)
+		rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return at_fail_db(w->at, rc,
+				  "reading the highest AUTO_INCREMENT value");
+	n = first_number(db_value(&r, 0, 0).data);
+	*highest = n > *highest ? n : *highest;
+	for (size_t i = 0; snapshot_prefers_locks(w->at) && i < record->n_items;
+	     i++) {
+		const struct image *after = &record->items[i].after;
+
+		n = table_equal(after->table, t) ? highest_in_image(after, c)
+						 : 0;
+		*highest = n > *highest ? n : *highest;
+	}
+	return OK;
+}
+
 static int check_numbers(struct work *w, const struct upserted *u)
 {
 	const struct table *t = w->target->table;
@@ -226,17 +267,14 @@ static int check_numbers(struct work *w, const struct upserted *u)
 	if (u->exact && !w->st->returning.len && highest < limit &&
 	    limit - highest > INCREMENT_MAX)
 		return OK;
-	work_warn_of_snapshot(w);
+	rc = read_highest(w, c, &highest);
+	if (rc != OK || (highest < limit && limit - highest > INCREMENT_MAX))
+		return rc;
 	buf_init(&sql, &w->arena->as_mem);
 	buf_printf(
 		&sql,
-		"SELECT 1 FROM DUAL WHERE GREATEST(%llu.0, (SELECT COALESCE(MAX(",
-		highest);
-	quote_name(&sql, t->dialect, t->columns[c].name);
-	buf_put_text(&sql, "), 0) FROM ");
-	quote_table(&sql, t->dialect, t->schema, t->name);
-	buf_printf(&sql, ")) + @@auto_increment_increment > %llu" MY_ALL_ROWS,
-		   limit);
+		"SELECT 1 FROM DUAL WHERE %llu.0 + @@auto_increment_increment > %llu" MY_ALL_ROWS,
+		highest, limit);
 	rc = run_sql(w, &sql, &none, &r);
 	if (rc != OK || r.n_rows == 0)
 		return rc;

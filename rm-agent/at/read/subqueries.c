@@ -100,3 +100,76 @@ int subqueries_lock(struct buf *sql, const struct sql_options *options)
 	*sql = out;
 	return buf_error(sql);
 }
+
+/* Whether the table reference at token `i` may name an InnoDB table. treaty_s is the
+ * name under which lookups repeat the query of an INSERT. */
+static bool names_table(const struct scan *w, size_t i)
+{
+	while (scan_is(w, i, "( LATERAL"))
+		i++;
+	return !scan_is(
+		w, i,
+		"SELECT WITH VALUES DUAL JSON_TABLE treaty_s " SYSTEM_SCHEMAS);
+}
+
+/* Looks at the SELECT that begins at token `first`, without its subqueries. */
+static bool reads_unlocked(const struct scan *w, size_t first, size_t *list_end)
+{
+	bool in_from = false, reads = false;
+	size_t depth = 0;
+
+	*list_end = first;
+	for (size_t i = first; i < w->n; i++) {
+		const enum token_kind kind = w->t[i].kind;
+
+		if (kind == T_RIGHT && depth == 0)
+			break;
+		depth += kind == T_LEFT;
+		depth -= kind == T_RIGHT;
+		if (!reads && !in_from)
+			*list_end = i;
+		if (depth > 0 || (kind != T_WORD && !in_from))
+			continue;
+		if (is_keyword(w, i, SET_OPERATORS))
+			break;
+		if (is_keyword(w, i, "LOCK") ||
+		    (scan_is(w, i, "FOR") && scan_is(w, i + 1, "UPDATE SHARE")))
+			return false;
+		if (is_keyword(w, i, "LIMIT") && scan_is(w, i + 1, "0") &&
+		    i + 2 == w->n && !scan_has(w, "SQL_CALC_FOUND_ROWS"))
+			return false;
+		if (is_keyword(w, i, "FROM TABLE") ||
+		    (in_from && is_keyword(w, i, ", JOIN STRAIGHT_JOIN"))) {
+			in_from = true;
+			reads |= names_table(w, i + 1);
+		} else if (is_keyword(w, i, "WHERE GROUP ORDER LIMIT")) {
+			in_from = false;
+		}
+	}
+	return reads;
+}
+
+unsigned subqueries_find(struct bytes sql, const struct sql_options *options)
+{
+	size_t outer_list_end = 0;
+	unsigned found = 0;
+	struct scan w;
+
+	if (scan_init(&w, options, sql) != OK)
+		found = SUBQUERIES_UNLOCKED | SUBQUERIES_IN_LIST;
+	if (scan_next(&w) && scan_is(&w, 0, "SELECT WITH TABLE VALUES"))
+		for (size_t i = 0, list_end; i < w.n; i++) {
+			if (w.t[i].kind != T_WORD ||
+			    !is_keyword(&w, i, "SELECT TABLE"))
+				continue;
+			if (reads_unlocked(&w, i, &list_end))
+				found |=
+					SUBQUERIES_UNLOCKED |
+					(i < outer_list_end ? SUBQUERIES_IN_LIST
+							    : 0u);
+			if (list_end > outer_list_end)
+				outer_list_end = list_end;
+		}
+	scan_fini(&w);
+	return found;
+}

@@ -16,4 +16,14 @@
 MUST_CHECK int subqueries_lock(struct buf *sql,
 			       const struct sql_options *options);
 
+enum subqueries_found {
+	SUBQUERIES_UNLOCKED =
+		1, /* a SELECT reads a table without a locking clause */
+	/* … in a select list, where such a clause would show in the column's name */
+	SUBQUERIES_IN_LIST = 2,
+};
+
+/* Those flags for a query; all of them without memory. 0 for another statement. */
+unsigned subqueries_find(struct bytes sql, const struct sql_options *options);
+
 #endif

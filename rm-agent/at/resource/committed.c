@@ -1,6 +1,5 @@
 #include "rm-agent/at/resource/resource_impl.h"
 
-#include "base/log.h"
 #include "undo/quote.h"
 
 int at_resource_read_committed(struct at_resource *r,
@@ -48,42 +47,6 @@ static int read_catalog_context(struct db *db, struct arena *arena,
 	return rc;
 }
 
-static bool is_first_warning(struct at_resource *r, bool *warned)
-{
-	bool first;
-
-	pthread_mutex_lock(&r->lock);
-	first = !*warned;
-	*warned = true;
-	pthread_mutex_unlock(&r->lock);
-	return first;
-}
-
-void at_resource_warn_of_snapshot(struct at_resource *r, struct bytes table)
-{
-	if (!is_first_warning(r, &r->warned_of_write))
-		return;
-	LOG_WARN(
-		"a write may start the REPEATABLE READ snapshot early",
-		LOG_S("resource", r->id), LOG_B("table", table),
-		LOG_S("remedy",
-		      "to avoid stale reads, take locks before this write, or use READ COMMITTED or locking reads"));
-}
-
-static void warn_of_catalog(struct at_resource *r, struct bytes session,
-			    struct bytes phase_two)
-{
-	if (!is_first_warning(r, &r->warned_of_catalog))
-		return;
-	LOG_WARN(
-		"catalog queries may start the REPEATABLE READ snapshot early",
-		LOG_S("resource", r->id), LOG_B("session", session),
-		LOG_B("phase_two",
-		      phase_two.len ? phase_two : BYTES("unavailable")),
-		LOG_S("remedy",
-		      "to avoid stale reads, give phase two the session's user, roles and database, or use READ COMMITTED or locking reads"));
-}
-
 bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
 			      const struct db_stmt *stmt, struct arena *arena,
 			      struct db_result *out)
@@ -96,19 +59,22 @@ bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
 		return false;
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
 		struct db *db = resource_take(r, &error, &rc);
+		bool same;
 
-		found = BYTES("");
 		if (!db)
 			break;
 		rc = read_catalog_context(db, arena, &found);
+		same = bytes_equal(wanted, found);
+		if (rc == OK && !same &&
+		    (!stmt->any_user || strcmp(db_facts(db).database,
+					       db_facts(theirs).database) != 0))
+			rc = E_DENIED;
 		if (rc == OK)
-			rc = bytes_equal(wanted, found)
-				     ? db_exec(db, stmt, arena, out)
-				     : E_DENIED;
+			rc = db_exec(db, stmt, arena, out);
+		if (rc == OK && !same && out->n_rows == 0)
+			rc = E_DENIED;
 		resource_give(r, db);
 	}
-	if (!bytes_equal(wanted, found))
-		warn_of_catalog(r, wanted, found);
 	return rc == OK;
 }
 

@@ -84,9 +84,6 @@ MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  struct db_result *out,
 					  struct db_error *error);
 
-/* Logs, once, that a write to `table` may start the application's snapshot. */
-void at_resource_warn_of_snapshot(struct at_resource *r, struct bytes table);
-
 /* MySQL: runs a catalog query on a connection of phase two. False if that fails, or if
  * the connection might get another answer than `theirs`, the application's. */
 bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,

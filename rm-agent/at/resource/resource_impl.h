@@ -47,7 +47,6 @@ struct at_resource {
 	uint64_t deleted;
 	bool has_home;              /* its table can be used */
 	char home[XID_LEN_MAX + 1]; /* the coordinator last seen there */
-	bool warned_of_catalog, warned_of_write; /* early snapshots */
 	bool stopping;
 	bool has_thread;
 	pthread_t thread;

@@ -170,8 +170,8 @@ static void avoid_snapshot(struct work *w, struct selection *s)
 		 (queries || ((w->st->where.flags | w->st->order_by.flags) &
 			      SQL_HAS_CALL))) ||
 		(at->trust.reads_view && queries && db_is_mariadb(at->db));
-	if (unlockable)
-		work_warn_of_snapshot(w);
+	if (queries || unlockable || (s->traits & SQL_WRITES))
+		snapshot_note_evaluation(w);
 	if (unlockable && at->local.open &&
 	    !(s->traits & (SQL_RANDOM | EFFECTS)))
 		s->form = SELECTION_AS_WRITTEN;

@@ -80,6 +80,25 @@ void my_put_sql(struct buf *out, const char *sql, const char *schema,
 	}
 }
 
+static int make_outside_probes(struct build *b, const char *name,
+			       enum my_sight sight)
+{
+	const char *schema = my_literal(b, b->table->schema);
+	struct buf current, witness;
+
+	buf_init(&current, &b->arena->as_mem);
+	my_put_sql(&current, current_text, schema, name);
+	b->out->current_sql = buf_bytes(&current);
+	buf_init(&witness, &b->arena->as_mem);
+	my_put_sql(&witness, probe_text, schema, name);
+	my_put_sql(&witness, my_foreign_probe(b, sight), schema, name);
+	buf_put_text(&witness, ") FROM DUAL WHERE ");
+	my_put_sees_all(b, &witness, sight);
+	buf_put_text(&witness, MY_ALL_ROWS);
+	b->out->witness_sql = buf_bytes(&witness);
+	return buf_error(&current) == OK ? buf_error(&witness) : E_NOMEM;
+}
+
 static int make_probe(struct build *b, struct bytes asked_schema,
 		      enum my_sight sight)
 {
@@ -89,13 +108,8 @@ static int make_probe(struct build *b, struct bytes asked_schema,
 				     : "DATABASE()";
 	const char *name = my_literal(b, b->table->name);
 
-	buf_init(&sql, &b->arena->as_mem);
-	if (!db_is_mariadb(b->db))
-		my_put_sql(&sql, current_text, my_literal(b, b->table->schema),
-			   name);
-	if (buf_error(&sql) != OK)
+	if (!db_is_mariadb(b->db) && make_outside_probes(b, name, sight) != OK)
 		return E_NOMEM;
-	b->out->current_sql = buf_bytes(&sql);
 	buf_init(&sql, &b->arena->as_mem);
 	my_put_sql(&sql, probe_text, schema, name);
 	my_put_sql(&sql, my_foreign_probe(b, sight), schema, name);

@@ -47,4 +47,7 @@ MUST_CHECK int my_judge_triggers(struct build *b);
  * role). Codes as db_exec(). */
 MUST_CHECK int my_may_trigger(struct build *b, bool *may);
 
+/* Appends a condition: this user sees all triggers, and has that sight of foreign keys. */
+void my_put_sees_all(struct build *b, struct buf *out, enum my_sight sight);
+
 #endif

@@ -155,6 +155,16 @@ int my_may_trigger(struct build *b, bool *may)
 	return rc;
 }
 
+void my_put_sees_all(struct build *b, struct buf *out, enum my_sight sight)
+{
+	buf_put_char(out, '(');
+	my_put_sql(out, may_trigger_here, my_literal(b, b->table->schema),
+		   my_literal(b, b->table->name));
+	buf_printf(out, ") + (%s" UNREVOKED ") > 0", may_trigger_everywhere);
+	if (sight == MY_LISTED)
+		buf_printf(out, " AND (%s" UNREVOKED ") > 0", may_everywhere);
+}
+
 /* ---- foreign keys ---- */
 
 /* MariaDB's list has room for 193 characters and cuts off what is longer. */

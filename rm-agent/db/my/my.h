@@ -74,12 +74,17 @@ struct my_db {
 	 * run a query. */
 	void (*on_command)(void *ctx, struct bytes sql);
 	void *on_command_ctx;
+	/* A second such hook, which runs no query. */
+	void (*observer)(void *ctx, struct bytes sql);
+	void *observer_ctx;
 };
 
 static inline void my_announce(struct my_db *m, struct bytes sql)
 {
 	if (m->on_command)
 		m->on_command(m->on_command_ctx, sql);
+	if (m->observer)
+		m->observer(m->observer_ctx, sql);
 }
 
 static inline struct my_db *my_of(struct db *db)

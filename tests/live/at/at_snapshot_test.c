@@ -1,9 +1,8 @@
 #include "tests/live/support/at_world.h"
 
-#include "base/log.h"
-
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -73,76 +72,213 @@ static void test_reads_of_other_tables_start_no_snapshot(void **state)
 		"UPDATE t SET n = (SELECT max(id) FROM part) WHERE id = 1",
 		"DELETE FROM t WHERE NOT EXISTS (SELECT 1 FROM part WHERE part.t = t.id)",
 		"UPDATE t JOIN (SELECT max(t) m FROM part) p ON p.m = t.id SET n = 0",
+		"INSERT INTO t (id, n) SELECT id, 0 FROM part",
+		"INSERT INTO t (id) SELECT t FROM part ON DUPLICATE KEY UPDATE n = 0",
+		"INSERT IGNORE INTO t (id) SELECT id FROM part UNION SELECT t FROM part",
+		"INSERT INTO t (id, n) VALUES (5, (SELECT max(id) FROM part))",
+		"INSERT INTO tag (name) VALUES ('a') ON DUPLICATE KEY UPDATE name = name",
 	};
 	struct at_world w;
 
 	(void)state;
 	world_open_on(&w, MARIADB, &options);
-	world_sql(&w, "CREATE TABLE part (id int PRIMARY KEY, t int,"
-		      " FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE);\n"
-		      "INSERT INTO part VALUES (7, 1)");
+	world_sql(
+		&w,
+		"CREATE TABLE part (id int PRIMARY KEY, t int,"
+		" FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE);\n"
+		"INSERT INTO part VALUES (7, 1);\n"
+		"CREATE TABLE tag (id tinyint AUTO_INCREMENT PRIMARY KEY, name char UNIQUE)");
 	for (size_t i = 0; i < ARRAY_LEN(statements); i++)
 		assert_no_snapshot_after(&w, statements[i]);
-	world_sql(&w, "DROP TABLE part");
+	world_sql(&w, "DROP TABLE part, tag");
 	world_close(&w);
 }
 
-static void count_warning(void *ctx, struct bytes line)
-{
-	const struct bytes text = BYTES("snapshot early");
+/* ---- where the snapshot does start early ---- */
 
-	if (memmem(line.data, line.len, text.data, text.len))
-		++*(int *)ctx;
+#define SUM "SELECT sum(n) FROM ledger"
+/* No locking clause reaches into the function, so its image query starts the snapshot. */
+#define EARLY_WRITE "UPDATE t SET s = 'x' WHERE id = 2 AND first_source() > 0"
+
+static void open_ledger(struct at_world *w, const char *phase_two_user)
+{
+	struct treaty_at_options options = { .no_thread = true };
+	char dsn[400];
+
+	world_open_on(w, MARIADB, &options);
+	world_sql(
+		w,
+		"CREATE TABLE IF NOT EXISTS ledger (id int AUTO_INCREMENT PRIMARY KEY, n int);\n"
+		"CREATE TABLE IF NOT EXISTS copy LIKE ledger;\n"
+		"CREATE OR REPLACE VIEW totals AS SELECT (" SUM
+		") n FROM ledger LIMIT 1;\n"
+		"CREATE FUNCTION IF NOT EXISTS total() RETURNS int READS SQL DATA RETURN (" SUM
+		");\n"
+		"CREATE FUNCTION IF NOT EXISTS same(x int) RETURNS int NO SQL RETURN x;\n"
+		"CREATE FUNCTION IF NOT EXISTS selected() RETURNS int READS SQL DATA"
+		" BEGIN DECLARE x int; SELECT sum(n) INTO x FROM ledger; RETURN x; END;\n"
+		"CREATE FUNCTION IF NOT EXISTS nested() RETURNS int READS SQL DATA RETURN selected();\n"
+		"CREATE OR REPLACE VIEW sources AS SELECT (SELECT count(n) + 2 FROM copy) n;\n"
+		"CREATE FUNCTION IF NOT EXISTS first_source() RETURNS int READS SQL DATA RETURN (SELECT n FROM sources);\n"
+		"CREATE USER IF NOT EXISTS dml IDENTIFIED BY 'pw', sighted IDENTIFIED BY 'pw';\n"
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON test.* TO dml, sighted;\n"
+		"GRANT PROCESS, TRIGGER ON *.* TO sighted");
+	if (!phase_two_user)
+		return;
+	world_close(w);
+	(void)snprintf(dsn, sizeof dsn, "mysql://%s:pw%s", phase_two_user,
+		       strchr(world_dsn(MARIADB), '@'));
+	options.dsn = dsn;
+	world_open_on(w, MARIADB, &options);
 }
 
-static void test_a_session_unlike_phase_two_is_reported_once(void **state)
+/* The ledger holds 1, and 3 if `payment`: another session commits after the write. */
+static struct treaty_tx *write_and_lock(struct at_world *w, const char *write,
+					bool payment)
 {
-	static const struct treaty_at_options options = { .no_thread = true };
-	static int warnings;
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+
+	world_sql(w, "DELETE FROM ledger;\nINSERT INTO ledger (n) VALUES (1)");
+	if (db_autocommit(w->at->db))
+		world_exec(w, "BEGIN", OK);
+	world_exec(w, write, OK);
+	if (payment)
+		world_sql(w, "INSERT INTO ledger (n) VALUES (2)");
+	world_exec(w, "SELECT n FROM t WHERE id = 1 FOR UPDATE", OK);
+	return tx;
+}
+
+static void assert_reads(struct at_world *w, const char *sql, const char *value)
+{
+	struct treaty_result *r;
+
+	if (treaty_at_exec(w->at, sql, NULL, 0, &r) != OK)
+		fail_msg("%s: %s", sql, treaty_at_error(w->at)->message);
+	assert_string_equal(treaty_result_value(r, 0, 0).data, value);
+	treaty_result_free(r);
+}
+
+static void roll_back(struct at_world *w, struct treaty_tx *tx)
+{
+	world_exec(w, "ROLLBACK", OK);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+}
+
+static void test_a_read_after_a_lock_is_current(void **state)
+{
+	static const char *const writes[] = {
+		"UPDATE t SET s = 'x' WHERE id = 2",
+		EARLY_WRITE,
+		"UPDATE t SET s = 'x' WHERE id IN (SELECT n FROM sources)",
+		"UPDATE t SET s = 'x' WHERE id IN (SELECT n FROM copy)",
+		"INSERT INTO copy (n) SELECT n FROM t",
+		"INSERT INTO t (id) SELECT n FROM sources ON DUPLICATE KEY UPDATE s = 'x'",
+	};
+	static const char *const sessions[] = {
+		"SELECT 1",
+		"SET autocommit = 0",
+		"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+	};
 
 	(void)state;
-	for (int differs = 0; differs <= 1; differs++) {
-		struct treaty_tx *tx;
+	for (size_t s = 0; s < ARRAY_LEN(sessions); s++) {
 		struct at_world w;
 
-		world_open_on(&w, MARIADB, &options);
-		log_set_sink(count_warning, &warnings);
-		if (differs)
-			world_exec(&w, "SET foreign_key_checks = 0", OK);
-		tx = at_desk_begin(&w.desk);
-		world_exec(&w, "BEGIN", OK);
-		world_exec(&w, "UPDATE t SET n = 0 WHERE id = 1", OK);
-		world_exec(&w, "DELETE FROM t WHERE id = 2", OK);
-		world_exec(&w, "COMMIT", OK);
-		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-		log_set_sink(NULL, NULL);
-		assert_int_equal(warnings, differs && !db_is_mariadb(w.eye));
+		open_ledger(&w, "dml");
+		world_exec(&w, sessions[s], OK);
+		for (size_t i = 0; i < ARRAY_LEN(writes); i++) {
+			struct treaty_tx *tx;
+
+			world_exec(
+				&w,
+				"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+				OK);
+			tx = write_and_lock(&w, writes[i], true);
+			assert_reads(&w, SUM, "3");
+			assert_reads(
+				&w,
+				"SELECT same(x) FROM (SELECT sum(n) x FROM ledger) d -- end",
+				"3");
+			roll_back(&w, tx);
+		}
 		world_close(&w);
 	}
 }
 
-static void test_a_write_that_needs_a_plain_read_is_reported_once(void **state)
+static void test_a_read_that_cannot_lock_fails_only_if_it_is_stale(void **state)
 {
-	static const struct treaty_at_options options = { .no_thread = true };
-	static const char upsert[] =
-		"INSERT INTO t (id) SELECT 1 FROM DUAL ON DUPLICATE KEY UPDATE t.n = t.n + 1";
-	static int warnings;
+	static const char *const reads[] = { "SELECT n FROM totals",
+					     "SELECT total()",
+					     "SELECT (" SUM ")" };
 	struct treaty_tx *tx;
 	struct at_world w;
 
 	(void)state;
-	world_open_on(&w, MARIADB, &options);
-	log_set_sink(count_warning, &warnings);
-	tx = at_desk_begin(&w.desk);
-	world_exec(&w, upsert, OK);
-	assert_int_equal(warnings, 0);
-	world_exec(&w, "BEGIN", OK);
-	world_exec(&w, upsert, OK);
-	world_exec(&w, upsert, OK);
-	world_exec(&w, "COMMIT", OK);
-	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-	log_set_sink(NULL, NULL);
-	assert_int_equal(warnings, 1);
+	open_ledger(&w, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(reads); i++) {
+		tx = write_and_lock(&w, EARLY_WRITE, true);
+		world_exec(&w, reads[i], E_CONFLICT);
+		roll_back(&w, tx);
+		tx = write_and_lock(&w, EARLY_WRITE, false);
+		assert_reads(&w, reads[i], "1");
+		roll_back(&w, tx);
+	}
+	tx = write_and_lock(&w, EARLY_WRITE, true);
+	world_exec(&w, "SELECT nested()", E_UNSUPPORTED);
+	world_exec(&w, "SET @x = selected()", E_UNSUPPORTED);
+	world_exec(&w, "UPDATE t SET n = selected() WHERE id = 1",
+		   E_UNSUPPORTED);
+	world_exec(&w, "SELECT n, rand() FROM totals", E_UNSUPPORTED);
+	world_exec(&w, "UPDATE t SET n = total() WHERE id = 1", OK);
+	assert_reads(&w, "SELECT n FROM t WHERE id = 1", "3");
+	world_exec(&w, "PREPARE s FROM '" SUM "'", OK);
+	assert_reads(&w, "EXECUTE s", "3");
+	roll_back(&w, tx);
+	world_close(&w);
+}
+
+static void test_other_transactions_keep_their_plain_reads(void **state)
+{
+	static const char *const cases[][3] = {
+		{ "SELECT 1", SUM, "1" },
+		{ "SELECT 1", "START TRANSACTION WITH CONSISTENT SNAPSHOT",
+		  "1" },
+		{ "SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "SELECT 1",
+		  "3" },
+		{ "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+		  "SELECT 1", "3" },
+	};
+	struct at_world w;
+
+	(void)state;
+	open_ledger(&w, "dml");
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx;
+
+		world_exec(&w, cases[i][0], OK);
+		tx = write_and_lock(&w, cases[i][1], true);
+		world_exec(&w, EARLY_WRITE, OK);
+		assert_reads(&w, SUM, cases[i][2]);
+		assert_reads(&w, "SELECT selected()", cases[i][2]);
+		world_sql(
+			&w,
+			"DELETE FROM ledger"); /* a shared lock would block it */
+		roll_back(&w, tx);
+	}
+	world_close(&w);
+}
+
+static void test_another_user_of_phase_two_confirms_descriptions(void **state)
+{
+	static const char update[] =
+		"UPDATE t SET n = 0 WHERE id IN (SELECT n FROM copy)";
+	struct at_world w;
+
+	(void)state;
+	open_ledger(&w, "sighted");
+	roll_back(&w, write_and_lock(&w, update, false));
+	usleep(CACHE_EXPIRY_MS * 1100);
+	assert_no_snapshot_after(&w, update);
 	world_close(&w);
 }
 
@@ -151,10 +287,13 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_locks_and_writes_start_no_snapshot),
 		cmocka_unit_test(test_reads_of_other_tables_start_no_snapshot),
+		cmocka_unit_test(test_a_read_after_a_lock_is_current),
 		cmocka_unit_test(
-			test_a_session_unlike_phase_two_is_reported_once),
+			test_a_read_that_cannot_lock_fails_only_if_it_is_stale),
 		cmocka_unit_test(
-			test_a_write_that_needs_a_plain_read_is_reported_once),
+			test_other_transactions_keep_their_plain_reads),
+		cmocka_unit_test(
+			test_another_user_of_phase_two_confirms_descriptions),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -349,6 +349,26 @@ def a_bulk_execution_is_atomic():
             fails(c.bulk(c.prepare("INSERT INTO t (n) VALUES (?)"), [(1,), (...,)]), REFUSED)
 
 
+def a_read_after_a_lock_is_current() -> None:
+    admin.run("CREATE TABLE payment (id int AUTO_INCREMENT PRIMARY KEY)",
+              "CREATE VIEW first_id AS SELECT (SELECT count(*) + 1 FROM other.t) id")
+    count = "SELECT count(*) FROM payment WHERE id > "
+    for begin in ("BEGIN", "SET autocommit = 0"):
+        c = Client(PROXIED, NEW | MULTI_STATEMENTS)
+        c.run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+              "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        with rolled_back(c):
+            c.run(begin, "UPDATE t SET n = 0 WHERE id IN (SELECT id FROM first_id)")
+            admin.run("INSERT INTO payment VALUES ()")
+            c.run("SELECT n FROM t WHERE id = 2 FOR UPDATE")
+            wanted = admin.run(count + "0").rows
+            same("as text", c.run(count + "0").rows, wanted)
+            same("among several", c.results(f"SELECT 1; {count}0")[1].rows, wanted)
+            same("prepared", *(x.execute(x.prepare(count + "?"), 0).rows for x in (c, admin)))
+            fails(c.execute(c.prepare(f"SELECT ({count}?)"), 0), 1213, "snapshot")
+            c.run("ROLLBACK")
+
+
 def round_trips_are_few():
     recording = recorder.session_of(c := Client(PROXIED))
     with rolled_back(c) as xid:
@@ -606,7 +626,7 @@ WITH_CAPABILITIES = [
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
     a_function_is_held_to_its_declaration,
-    session_state_is_the_applications,
+    session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,
     a_statement_is_judged_as_it_was_prepared, a_bulk_execution_is_atomic, round_trips_are_few,

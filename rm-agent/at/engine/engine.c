@@ -709,7 +709,7 @@ static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 	const struct sql_statement *st = &script->statements[0];
 	enum outside_check check;
 	bool same;
-	int rc = outside_classify(at, st, &check);
+	int rc = outside_classify(at, script, st, &check);
 
 	if (rc == OK && check == OUTSIDE_BEFORE)
 		rc = outside_await_database(at);
@@ -721,7 +721,7 @@ static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 		at->local.wrote |= at->local.open && st->verdict == SQL_REFUSE;
 		return pass(at, run, script);
 	}
-	rc = outside_run(at, run, st, check);
+	rc = outside_run(at, run, script, check);
 	if (check == OUTSIDE_DATABASE && changes_session(at, script, st))
 		notice_setting(at, script->text);
 	return rc;

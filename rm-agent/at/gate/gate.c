@@ -424,7 +424,7 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 		const struct sql_statement *st = &script->statements[i];
 		enum outside_check check;
 
-		rc = outside_classify(at, st, &check);
+		rc = outside_classify(at, script, st, &check);
 		if (rc != OK)
 			return rc;
 		waits |= check == OUTSIDE_BEFORE;

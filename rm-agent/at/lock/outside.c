@@ -16,8 +16,21 @@
 #define LAST_HOLDING_MS 1000
 #define BACKOFF_MS      10
 
-int outside_classify(struct treaty_at *at, const struct sql_statement *st,
-		     enum outside_check *out)
+/* MariaDB's SET STATEMENT ... FOR runs any statement. */
+static bool is_set_statement(struct bytes text)
+{
+	static const char *const set[] = { "SET", NULL };
+	static const char *const statement[] = { "STATEMENT", NULL };
+
+	return glance_starts(text, set) &&
+	       glance_starts(glance_skip(DIALECT_MYSQL,
+					 (struct bytes){ text.data + 3,
+							 text.len - 3 }),
+			     statement);
+}
+
+int outside_classify(struct treaty_at *at, const struct sql_script *script,
+		     const struct sql_statement *st, enum outside_check *out)
 {
 	static const char *const lock[] = { "LOCK", NULL };
 	const bool mysql = at->dialect == DIALECT_MYSQL;
@@ -26,8 +39,7 @@ int outside_classify(struct treaty_at *at, const struct sql_statement *st,
 	*out = OUTSIDE_NONE;
 	switch (st->kind) {
 	case SQL_LOCK_TABLES:
-		if (mysql &&
-		    glance_starts(sql_text(st->script, st->span), lock))
+		if (mysql && glance_starts(sql_text(script, st->span), lock))
 			return at_fail(
 				at, E_UNSUPPORTED,
 				"refused: a strict proxy runs each write in a transaction, which would release the locks of LOCK TABLES; use SELECT ... FOR UPDATE, or connect to the server directly");
@@ -42,7 +54,9 @@ int outside_classify(struct treaty_at *at, const struct sql_statement *st,
 	if (st->verdict == SQL_REFUSE) {
 		if (st->kind == SQL_BULK || (mysql && st->kind == SQL_TRUNCATE))
 			*out = OUTSIDE_BEFORE;
-		else if (st->kind != SQL_SESSION && st->kind != SQL_SELECT_LOCK)
+		else if (st->kind != SQL_SESSION ||
+			 (mysql &&
+			  is_set_statement(sql_text(script, st->span))))
 			*out = OUTSIDE_DATABASE;
 		return OK;
 	}
@@ -215,7 +229,8 @@ static int run_and_notice_end(struct work *w, bool *ended)
 	struct treaty_at *at = w->at;
 	const bool may_end =
 		at->dialect == DIALECT_MYSQL &&
-		(w->st->kind == SQL_CALL || w->st->kind == SQL_UNKNOWN);
+		(w->st->kind == SQL_CALL || w->st->kind == SQL_SESSION ||
+		 w->st->kind == SQL_UNKNOWN);
 	int rc = local_begun(at);
 
 	if (rc == OK && may_end && db_savepoint(at->db, "treaty_call") != OK)
@@ -261,6 +276,10 @@ static int write_unknown_rows(struct work w)
 
 static bool is_beyond_engine(const struct treaty_at *at, int rc)
 {
+	/* The table is missing, as the server has said. */
+	if (strcmp(at->error.sqlstate, "42P01") == 0 ||
+	    strcmp(at->error.sqlstate, "42S02") == 0)
+		return false;
 	return rc == E_UNSUPPORTED || rc == E_LIMIT || rc == E_INVALID ||
 	       at->error.class == DB_PERMISSION;
 }
@@ -328,12 +347,12 @@ static int lock_known_rows(const struct work *fresh)
 }
 
 int outside_run(struct treaty_at *at, struct at_run *run,
-		const struct sql_statement *st, enum outside_check check)
+		const struct sql_script *script, enum outside_check check)
 {
 	const struct work w = { .at = at,
 				.tx = at->outside,
-				.script = st->script,
-				.st = st,
+				.script = script,
+				.st = script->statements,
 				.run = run,
 				.arena = &at->local.arena };
 	int rc = at_attach(at);
@@ -342,6 +361,6 @@ int outside_run(struct treaty_at *at, struct at_run *run,
 		return rc;
 	if (check == OUTSIDE_DATABASE || run->elsewhere)
 		return write_unknown_rows(w);
-	return st->kind == SQL_SELECT_LOCK ? lock_known_rows(&w)
-					   : write_known_rows(&w);
+	return w.st->kind == SQL_SELECT_LOCK ? lock_known_rows(&w)
+					     : write_known_rows(&w);
 }

@@ -28,13 +28,14 @@ enum outside_check {
 /* All return the codes of at_run_statement(), and need treaty_at.outside. */
 
 MUST_CHECK int outside_classify(struct treaty_at *at,
+				const struct sql_script *script,
 				const struct sql_statement *st,
 				enum outside_check *out);
 /* Waits for the transactions that hold a global lock in the database now. */
 MUST_CHECK int outside_await_database(struct treaty_at *at);
-/* For OUTSIDE_ROWS and OUTSIDE_DATABASE. */
+/* One statement, for OUTSIDE_ROWS and OUTSIDE_DATABASE. */
 MUST_CHECK int outside_run(struct treaty_at *at, struct at_run *run,
-			   const struct sql_statement *st,
+			   const struct sql_script *script,
 			   enum outside_check check);
 
 #endif

@@ -97,6 +97,8 @@ def migrations_pass(kind: str) -> None:
         INSERT INTO keyless VALUES (1); UPDATE keyless SET n = 100;
         SELECT sum(id + m.n + keyless.n) FROM m, keyless; TRUNCATE m;""")
     check("a migration's rows", got == "228", got)
+    for text in ("NONSENSE;", "UPDATE m SET;"):
+        refused(dsn, OUTSIDE + text, "syntax")
     values = ", ".join(f"({i}, 0)" for i in range(20))
     got = w.sql(hasty.dsn[kind], OUTSIDE + f"INSERT INTO m VALUES {values}; UPDATE m SET n = 2; SELECT sum(n) FROM m")
     check("more rows than rows_max", got == "40", got)
@@ -143,10 +145,12 @@ def outside_writes_leave_rollbacks_clean(kind: str) -> None:
         skips = "INSERT INTO account VALUES (4, 0, 'd') ON CONFLICT DO NOTHING;"
     else:
         texts += ["UPDATE account, card SET balance = 0, n = 5;", f"PREPARE p FROM '{TOP_UP[:-1]}'; EXECUTE p;",
-                  f"SET autocommit = 0; {TOP_UP} COMMIT;", "SET @x = topped();"]
+                  f"SET autocommit = 0; {TOP_UP} COMMIT;", "SET @x = topped();", "DO topped();",
+                  "SET STATEMENT max_statement_time = 60 FOR " + TOP_UP]
         skips = "INSERT IGNORE INTO account VALUES (4, 0, 'd');"
     for text in texts:
         refused(hasty.dsn[kind], OUTSIDE + text, "40001", xid)
+    refused(hasty.dsn[kind], OUTSIDE + "DELETE FROM missing;", "exist")
     w.sql(hasty.dsn[kind], OUTSIDE + f"BEGIN; {skips} {free} COMMIT; UPDATE account SET balance = balance - 1 WHERE id = 4")
     w.finish(xid, "rollback")
     check("the rollback restores every row", w.sql(w.dsn[kind], everything) == before)

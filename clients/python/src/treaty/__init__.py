@@ -7,7 +7,7 @@ from typing import Unpack
 
 from ._barrier import AsyncBarrier, Barrier, DBAPIBarrier
 from ._client import AsyncClient, Client, Delivery, Message, Saga, Transaction
-from ._context import bind, current_xid, xid_headers
+from ._context import after_commit, after_rollback, bind, current_xid, outside, xid_headers
 from ._coordinator import Coordinator, Settings
 from ._errors import (
     Conflict,
@@ -18,21 +18,27 @@ from ._errors import (
     RolledBack,
     Unavailable,
     Unknown,
+    is_conflict,
+    rollback_hung,
 )
+from ._once import Once
 from ._participant import Call, CheckBack, Participant, Response
 
 __all__ = [
     "AsyncBarrier", "AsyncClient", "Barrier", "Call", "CheckBack", "Client", "Conflict",
-    "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Participant", "Refused",
-    "Rejected", "Response", "RolledBack", "Saga", "Settings", "Transaction", "Unavailable",
-    "Unknown", "aio", "begin", "bind", "commit", "configure", "current_xid", "message",
-    "publish", "rollback", "send", "start_saga", "status", "tcc", "transaction", "xid_headers",
+    "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Once", "Participant",
+    "Refused", "Rejected", "Response", "RolledBack", "Saga", "Settings", "Transaction",
+    "Unavailable", "Unknown", "after_commit", "after_rollback", "aio", "begin", "bind", "commit",
+    "configure", "current_xid", "is_conflict", "message", "outside", "publish", "retry",
+    "rollback", "rollback_hung", "send", "start_saga", "status", "tcc", "transaction",
+    "xid_headers",
 ]
 
 _default = Client()
 aio = AsyncClient()
 
 transaction = _default.transaction
+retry = _default.retry
 begin = _default.begin
 commit = _default.commit
 rollback = _default.rollback

@@ -1,9 +1,19 @@
 """Transactions, TCC branches, sagas and messages. All durations are in seconds."""
+import inspect
 import logging
 import math
 import ssl
+import time
 import uuid
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
@@ -11,16 +21,37 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unp
 from urllib.parse import quote, urlencode
 
 from ._barrier import DB, AsyncBarrier, Barrier, BaseBarrier, Verdict, sender_row
-from ._context import Binding, bind, checked, current_binding, use, xid_headers
+from ._context import (
+    Binding,
+    Block,
+    Outcome,
+    bind,
+    blocks,
+    checked,
+    current_binding,
+    enter,
+    xid_headers,
+)
 from ._coordinator import Coordinator, Settings
-from ._errors import Error, Refused, Rejected, RolledBack, Unavailable, Unknown
-from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, encode, run
+from ._dependency import in_dependency
+from ._errors import (
+    Error,
+    Refused,
+    Rejected,
+    RolledBack,
+    Unavailable,
+    Unknown,
+    is_conflict,
+    rollback_hung,
+)
+from ._io import AsyncIO, BlockingContext, BlockingIO, Connections, NoReply, backoff, encode, run
 
 log = logging.getLogger("treaty")
 P = ParamSpec("P")
 T = TypeVar("T")
 
 ROLLBACK_WAIT = 3.0
+IN_FLIGHT_WAIT = 2.0
 # Apart from the coordinator's, whose CA and client certificate are not for participants.
 _participants = Connections(ssl.create_default_context)
 
@@ -42,9 +73,33 @@ class Delivery(TypedDict, total=False):
     schedule_ms: Sequence[int]
 
 
+class BlockOptions(TypedDict, total=False):
+    """The options of transaction()."""
+
+    timeout: float | None
+    wait: float
+    ordered: bool
+    new: bool
+    business_key: str | None
+
+
 @dataclass(frozen=True)
 class Transaction:
     xid: str
+    _binding: Binding = field(default_factory=current_binding, repr=False, compare=False)
+
+    @property
+    def hung(self) -> bool:
+        """The block rolled back, but some changes remain until an operator acts."""
+        return self._binding.hung
+
+    def after_commit(self, callback: Callable[[], object]) -> None:
+        """See treaty.after_commit()."""
+        self._binding.after(True, callback)
+
+    def after_rollback(self, callback: Callable[[], object]) -> None:
+        """See treaty.after_rollback()."""
+        self._binding.after(False, callback)
 
 
 @dataclass(frozen=True)
@@ -87,6 +142,15 @@ def _require_transaction(function: str) -> tuple[Binding, str]:
     return binding, binding.xid
 
 
+def _report_hung(binding: Binding, error: BaseException) -> None:
+    """Marks the caller's own exception, which its `except` clauses must still match."""
+    if binding.hung and not rollback_hung(error):
+        note = (f"the rollback of {binding.xid} is hung, so some of its changes remain; see"
+                f" `treaty tx show {binding.xid}`")
+        log.error("%s", note)
+        vars(error).update(treaty_hung=True, __notes__=[*getattr(error, "__notes__", ()), note])
+
+
 class AsyncClient:
     """A client for asyncio. Tasks and event loops can share it."""
 
@@ -122,7 +186,19 @@ class AsyncClient:
         if not binding.failed:
             binding.failed = True
             # Only the type: the error's text may have the user's data.
-            await self._clean_up(self.rollback(xid, why=type(error).__name__))
+            await self._clean_up(self._roll_back_block(binding, xid, type(error).__name__))
+
+    async def _roll_back_block(self, binding: Binding, xid: str, why: str | None) -> None:
+        try:
+            answer = await self._post("transactions", xid, "rollback",
+                                      {"why": why, "wait_ms": _ms(ROLLBACK_WAIT)})
+        except RolledBack:
+            answer = await self._read(xid)
+        except Rejected as error:
+            if error.code == "wrong_state":  # committed by its xid, so no callback applies
+                binding.outcome = None
+            raise
+        binding.hung = bool(answer.get("hung"))
 
     async def begin(self, name: str, *, timeout: float | None = None,
                     ordered: bool = False, business_key: str | None = None) -> str:
@@ -184,33 +260,82 @@ class AsyncClient:
         joins that one, unless it is `new`; its failure then rolls back the whole.
         `business_key` is what operators search for; a block that joins ignores it.
         """
-        binding = Binding(None) if new else current_binding()
-        began = binding.xid is None
-        xid = binding.xid or await self.begin(name, timeout=timeout, ordered=ordered,
-                                              business_key=business_key)
-        if began:
-            binding = Binding(xid)
-        try:
-            with use(binding):
-                yield Transaction(xid)
-            if began and binding.failed:
-                raise RolledBack(f"{xid} is rolled back, because a part of it failed", xid=xid)
-            if began and any(is_open() for is_open in list(binding.local_transactions.values())):
-                raise Error(f"{xid} is rolled back, because one of its local transactions is"
-                            " still open; commit that inside the transaction block", xid=xid)
-        except BaseException as error:
-            await self._fail(binding, xid, error)
-            if began and isinstance(error, Unknown) and error.xid == xid:
-                # After Unknown the caller would repeat the commit, here of half the work.
-                raise RolledBack(f"{xid} is rolled back: {error}", xid=xid) from error
-            raise
-        if began:
+        outer = current_binding()
+        if outer.xid and not new:
+            outer.check_open("a nested block")
             try:
-                await self._commit(xid, wait)
+                with enter(outer):
+                    yield Transaction(outer.xid, outer)
             except BaseException as error:
+                await self._fail(outer, outer.xid, error)
+                _report_hung(outer, error)
+                raise
+            return
+        xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
+        outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
+        binding = blocks[xid] = Binding(xid, outcome=outcome)
+        if in_dependency():  # FastAPI responds first, unless the middleware holds the response
+            outer.watch(binding, lambda: not outcome.committed,
+                        f"the block of {xid} in a dependency has not committed")
+        committing = False
+        try:
+            async with self._body(binding):
+                yield Transaction(xid, binding)
+            committing = True
+            await self._commit(xid, wait)
+        except BaseException as error:
+            if committing and not isinstance(error, RolledBack):
                 if not isinstance(error, Exception):  # a cancellation cannot carry the xid
                     log.warning("commit of %s was interrupted; its outcome is unknown", xid)
                 raise
+            await self._fail(binding, xid, error)
+            _report_hung(binding, error)
+            if binding.outcome:
+                await self._io.shield(outcome.decide(False))
+            if isinstance(error, Unknown) and error.xid == xid:
+                # After Unknown the caller would repeat the commit, here of half the work.
+                raise RolledBack(f"{xid} is rolled back: {error}", xid=xid) from error
+            raise
+        await self._io.shield(outcome.decide(True))
+
+    @asynccontextmanager
+    async def _body(self, binding: Binding) -> AsyncIterator[None]:
+        """Runs the body of a block, and raises unless all of its work is complete."""
+        try:
+            with enter(binding):
+                yield
+            binding.closing = True
+            # An open local transaction is not waited for: it might still roll back unnoticed.
+            why = None if binding.calls else binding.unfinished()
+            await self._io.sleep(0)  # lets a task that was only just created start its call
+            deadline = time.monotonic() + IN_FLIGHT_WAIT
+            while binding.calls and time.monotonic() < deadline:
+                await self._io.sleep(0.005)
+        finally:
+            binding.ended = True
+        if why := why or binding.unfinished() or ("a part of it failed" if binding.failed else ""):
+            raise RolledBack(f"{binding.xid} is rolled back, because {why}", xid=binding.xid)
+
+    async def retry(self, name: str, work: Callable[[], Awaitable[T]], *, attempts: int = 10,
+                    **options: Unpack[BlockOptions]) -> T:
+        """Runs `work` in a block, and again in a new transaction after each lock conflict.
+
+        A block that only joins is not repeated, nor one whose rollback is hung.
+        """
+        if attempts < 1:
+            raise ValueError("attempts must be at least 1")
+        joins = current_binding().xid and not options.get("new")
+        failures = 0
+        while True:
+            try:
+                async with self.transaction(name, **options):
+                    return await work()
+            except Exception as error:
+                failures += 1
+                if (joins or failures >= attempts or not is_conflict(error)
+                        or isinstance(error, Unknown) or rollback_hung(error)):
+                    raise
+            await self._io.sleep(backoff(failures))
 
     async def _register(self, binding: Binding, xid: str, branch: Mapping[str, Any]) -> str:
         try:
@@ -229,10 +354,15 @@ class AsyncClient:
         If try fails, the transaction is rolled back, and this raises Refused or Unknown.
         """
         binding, xid = _require_transaction("tcc")
-        branch = await self._register(binding, xid, {
-            "mode": "TCC", "confirm": url, "cancel": url, "data": data,
-            "headers": dict(headers) if headers else None,
-            "lock_keys": lock_keys, "lock_wait_ms": _ms(lock_wait)})
+        with binding.in_flight("a try"):
+            branch = await self._register(binding, xid, {
+                "mode": "TCC", "confirm": url, "cancel": url, "data": data,
+                "headers": dict(headers) if headers else None,
+                "lock_keys": lock_keys, "lock_wait_ms": _ms(lock_wait)})
+            return await self._try(binding, xid, branch, url, data, headers, timeout)
+
+    async def _try(self, binding: Binding, xid: str, branch: str, url: str, data: Any,
+                   headers: Mapping[str, str] | None, timeout: float) -> Any:
         query = urlencode({"gid": xid, "trans_type": "tcc", "branch_id": branch, "op": "try"})
         subject = f"try of {xid} at {url.partition('?')[0]}"
         try:
@@ -284,7 +414,9 @@ class AsyncClient:
 
     async def send(self, **delivery: Unpack[Delivery]) -> None:
         """Adds a delivery to the current global transaction; it is made on commit."""
-        await self._register(*_require_transaction("send"), {"mode": "MSG", **delivery})
+        binding, xid = _require_transaction("send")
+        with binding.in_flight("a send()"):
+            await self._register(binding, xid, {"mode": "MSG", **delivery})
 
     @asynccontextmanager
     async def message(self, name: str, barrier: BaseBarrier[DB], *, check: str,
@@ -358,10 +490,21 @@ class Client:
 
     def transaction(self, name: str, *, timeout: float | None = None, wait: float = 0,
                     ordered: bool = False, new: bool = False, business_key: str | None = None,
-                    ) -> AbstractContextManager[Transaction, None]:
-        """See AsyncClient.transaction()."""
-        return BlockingContext(self._core.transaction(
-            name, timeout=timeout, wait=wait, ordered=ordered, new=new, business_key=business_key))
+                    ) -> Block[Transaction]:
+        """See AsyncClient.transaction(). It also decorates a function."""
+        return Block(lambda: BlockingContext(self._core.transaction(
+            name, timeout=timeout, wait=wait, ordered=ordered, new=new,
+            business_key=business_key)), does_io=True)
+
+    def retry(self, name: str, work: Callable[[], T], *, attempts: int = 10,
+              **options: Unpack[BlockOptions]) -> T:
+        """See AsyncClient.retry()."""
+        async def call() -> T:
+            if inspect.iscoroutine(result := work()):
+                result.close()
+                raise TypeError("retry an `async def` function with treaty.aio.retry()")
+            return result
+        return run(self._core.retry(name, call, attempts=attempts, **options))
 
     def message(self, name: str, barrier: Barrier[DB], *, check: str,
                 deliveries: Iterable[Delivery] = (), timeout: float | None = None,

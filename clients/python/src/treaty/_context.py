@@ -1,14 +1,23 @@
-"""The xid of the running thread or task, and its form in headers and in SQL."""
+"""The global transaction of the running thread or task, its unfinished work, and its headers."""
+import inspect
+import logging
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from functools import wraps
+from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
+from weakref import WeakValueDictionary
 
-from ._errors import InvalidXid
+from ._dependency import in_threaded_dependency, spans_yield
+from ._errors import Error, InvalidXid
+
+log = logging.getLogger("treaty")
+T = TypeVar("T")
+Function = TypeVar("Function", bound=Callable[..., Any])
 
 # libtreaty and Seata use the first. nginx, gunicorn and Django's runserver drop
 # headers with an underscore, so every request also carries the second.
@@ -17,20 +26,103 @@ MISSING = "this route runs only in a global transaction, but the header TX-XID i
 
 # No quote, backslash or placeholder, because an xid is written into SQL.
 _XID = re.compile(r"[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}")
-_ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
-_ONLY_READS = re.compile(r"[\s(]*(SELECT|SHOW|SET|SAVEPOINT)\b", re.IGNORECASE)
+_NEEDS_MIDDLEWARE = ("a block in a FastAPI dependency reaches the endpoint only through"
+                     " treaty.asgi.Middleware; add that to the application")
+
+
+class Outcome:
+    """The decision of a transaction that a block of this process began, and its callbacks."""
+
+    def __init__(self, xid: str, is_async: bool) -> None:
+        self._xid, self.is_async = xid, is_async
+        self.committed: bool | None = None
+        self._callbacks: list[tuple[bool, Callable[[], object]]] = []
+
+    def add(self, committed: bool, callback: Callable[[], object]) -> None:
+        if not callable(callback):
+            raise TypeError("a callback must be callable")
+        if inspect.iscoroutinefunction(callback) and not (self.is_async and self.committed is None):
+            raise TypeError("an `async def` callback needs an open `async with` block")
+        if self.committed is None:
+            self._callbacks.append((committed, callback))
+        elif self.committed == committed:
+            with outside():
+                callback()
+
+    async def decide(self, committed: bool) -> None:
+        self.committed = committed
+        callbacks, self._callbacks = self._callbacks, []
+        for callback in (callback for when, callback in callbacks if when == committed):
+            try:
+                with use(Binding(None)):
+                    if inspect.iscoroutine(result := callback()) and self.is_async:
+                        await result
+            except Exception:  # the caller would take it for the transaction's failure
+                log.exception("a callback after the %s of %s failed",
+                              "commit" if committed else "rollback", self._xid)
 
 
 @dataclass(eq=False)
 class Binding:
+    """The part of one block or request in a global transaction, or in none.
+
+    Threads share it without a lock: work registers before it reads `ended`, and a
+    block sets `ended` before it looks at the work.
+    """
+
     xid: str | None
-    # A part of the transaction failed, so the block must not commit.
-    failed: bool = False
-    # Local transactions of this xid, each with a function that says if it is still open.
-    local_transactions: dict[object, Callable[[], bool]] = field(default_factory=dict)
+    unbound: bool = False  # no block, middleware or outside() has bound this code
+    outcome: Outcome | None = None
+    failed: bool = False  # a part of the transaction failed, so the block must not commit
+    hung: bool = False
+    closing: bool = False  # the block's body has returned, and cannot see further errors
+    ended: bool = False
+    inner: "Binding | None" = None  # replaces this one while a FastAPI dependency is open
+    calls: dict[object, str] = field(default_factory=dict)
+    _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
+
+    def check_open(self, subject: str) -> None:
+        if self.ended:
+            raise Error(f"{subject} is refused, because the block of {self.xid} has ended; finish"
+                        " the work inside the block, or run it in treaty.outside()", xid=self.xid)
+
+    def watch(self, key: object, is_unfinished: Callable[[], bool], why: str) -> None:
+        self._work[key] = is_unfinished, why
+
+    @contextmanager
+    def in_flight(self, subject: str) -> Iterator[None]:
+        """Marks a call for which the end of the block waits."""
+        key = object()
+        self.calls[key] = subject
+        try:
+            self.check_open(subject)
+            yield
+        except BaseException as error:
+            if self.closing:
+                self.watch(key, lambda: True, f"{subject} that the block did not wait for failed"
+                           f" with {type(error).__name__}")
+            raise
+        finally:
+            del self.calls[key]
+
+    def unfinished(self) -> str | None:
+        """The reason why the work is not complete, or None."""
+        for subject in self.calls.copy().values():
+            return f"{subject} is still in flight; wait for it"
+        return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()),
+                    None)
+
+    def after(self, committed: bool, callback: Callable[[], object]) -> None:
+        if not self.outcome:
+            raise Error(f"{self.xid} is decided by the program that began it, so no callback can"
+                        " follow its outcome here; use treaty.send()" if self.xid else
+                        "a callback needs a transaction block", xid=self.xid)
+        self.outcome.add(committed, callback)
 
 
 _binding: ContextVar[Binding] = ContextVar("treaty_binding")
+# The blocks of this process, so that work under bind(xid) counts as theirs.
+blocks: WeakValueDictionary[str, Binding] = WeakValueDictionary()
 
 
 def checked(xid: str) -> str:
@@ -40,14 +132,20 @@ def checked(xid: str) -> str:
     return xid
 
 
-def _inherited_xid() -> str | None:
+def inherited_xid() -> str | None:
     """The transaction of `treaty run`, if that started this process."""
     xid = os.environ.get("TREATY_XID")
     return checked(xid) if xid else None
 
 
 def current_binding() -> Binding:
-    return _binding.get(None) or Binding(_inherited_xid())
+    binding = _binding.get(None)
+    if not binding:
+        xid = inherited_xid()
+        return Binding(xid, unbound=not xid and os.environ.get("TREATY_OUTSIDE") != "yes")
+    while inner := binding.inner:
+        binding = inner
+    return binding
 
 
 def current_xid() -> str | None:
@@ -64,9 +162,95 @@ def use(binding: Binding) -> Iterator[None]:
         _binding.reset(token)
 
 
-def bind(xid: str | None) -> AbstractContextManager[None]:
-    """Runs a block in that global transaction, or in none. It decides nothing."""
-    return use(Binding(None if xid is None else checked(xid)))
+@contextmanager
+def enter(binding: Binding) -> Iterator[None]:
+    """As use(), for the application's blocks, which may span the yield of a dependency."""
+    outer = current_binding()
+    if binding is outer:
+        yield
+        return
+    if in_threaded_dependency():
+        if _binding.get(None) and not binding.inner:
+            outer.inner = binding
+            try:
+                yield
+            finally:
+                outer.inner = None
+            return
+        if spans_yield():
+            raise Error(_NEEDS_MIDDLEWARE, xid=binding.xid)
+    with use(binding):
+        yield
+
+
+class Block(Generic[T]):
+    """A context manager that also decorates a function, with a new block for each call."""
+
+    def __init__(self, new: Callable[[], AbstractContextManager[T]], does_io: bool = False) -> None:
+        self._new, self._does_io = new, does_io
+        self._manager = new()
+
+    def __enter__(self) -> T:
+        return self._manager.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        self._manager.__exit__(*error)
+
+    def __call__(self, function: Function) -> Function:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("a generator runs after its call has returned: use `with` inside it")
+        is_async = inspect.iscoroutinefunction(function)
+        if is_async and self._does_io:
+            raise TypeError("decorate an `async def` function with treaty.aio.transaction()")
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            with self._new():
+                return function(*args, **kwargs)
+
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            with self._new():
+                return await function(*args, **kwargs)
+
+        return cast(Function, wraps(function)(call_async if is_async else call))
+
+
+def outside() -> Block[None]:
+    """Runs a block or a function deliberately outside any global transaction."""
+    return Block(lambda: enter(Binding(None)))
+
+
+@overload
+def bind(xid: str | None) -> Block[None]: ...
+@overload
+def bind(xid: Function) -> Function: ...
+def bind(xid: str | Callable[..., Any] | None) -> Any:
+    """Given a function, returns one that runs in the caller's transaction from any thread.
+
+    Given an xid or None, runs a block in that global transaction or in none, and decides nothing.
+    """
+    if xid is None:
+        return outside()
+    if isinstance(xid, str):
+        known = checked(xid)
+        return Block(lambda: enter(blocks.get(known) or Binding(known)))
+    binding = current_binding()
+
+    @contextmanager
+    def bound() -> Iterator[None]:
+        with use(binding), (binding.in_flight("a bound function")
+                            if binding.xid and not binding.ended else nullcontext()):
+            yield
+    return Block(bound)(xid)
+
+
+def after_commit(callback: Callable[[], object]) -> None:
+    """Runs the callback, outside any transaction, once the current block has committed."""
+    current_binding().after(True, callback)
+
+
+def after_rollback(callback: Callable[[], object]) -> None:
+    """Runs the callback, outside any transaction, once the current block has rolled back."""
+    current_binding().after(False, callback)
 
 
 def incoming_xid(header_values: Iterable[str]) -> str | None:
@@ -74,7 +258,7 @@ def incoming_xid(header_values: Iterable[str]) -> str | None:
     xids = {checked(part.strip(" \t")) for value in header_values for part in value.split(",")}
     if len(xids) > 1:
         raise InvalidXid("the headers TX_XID and TX-XID name different transactions")
-    return xids.pop() if xids else _inherited_xid()
+    return xids.pop() if xids else inherited_xid()
 
 
 def xid_headers() -> dict[str, str]:
@@ -104,27 +288,3 @@ class Origins:
             headers.pop(name, None)
         if _origin(url) in self._origins:
             headers.update(xid_headers())
-
-
-def set_xid_sql() -> str:
-    return f"SET treaty_xid_once = '{current_xid() or ''}'"
-
-
-def ends_transaction(sql: object) -> bool:
-    """Such a statement needs no xid, and must work in a failed transaction."""
-    return isinstance(sql, str) and bool(_ENDS_TRANSACTION.match(sql))
-
-
-def may_write(sql: object) -> bool:
-    return not (isinstance(sql, str) and _ONLY_READS.match(sql))
-
-
-def watch_local_transaction(key: object, is_open: Callable[[], bool]) -> None:
-    """Keeps the current block from committing before this local transaction has ended.
-
-    Its branch registers at the local COMMIT. After the global commit that would
-    be refused, and the other branches would stay committed without it.
-    """
-    binding = current_binding()
-    if binding.xid:
-        binding.local_transactions[key] = is_open

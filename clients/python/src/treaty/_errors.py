@@ -1,4 +1,5 @@
-"""The exceptions of the package."""
+"""The exceptions of the package, and tests on any exception."""
+from collections.abc import Iterator
 
 
 class Error(Exception):
@@ -47,3 +48,27 @@ class Refused(Error):
 
 class InvalidXid(Error, ValueError):
     """A text is not an xid, or a request's headers have different xids."""
+
+
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
+    seen = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        yield error
+        error = error.__cause__
+
+
+def is_conflict(error: BaseException) -> bool:
+    """True if the error or its cause is a lock conflict, of Treaty or of a database."""
+    return any(
+        isinstance(cause, Conflict)
+        or isinstance(cause, ExceptionGroup) and all(map(is_conflict, cause.exceptions))
+        or (getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None))
+        in ("40001", "40P01")
+        or type(cause).__name__ == "OperationalError" and cause.args[:1] in ((1205,), (1213,))
+        for cause in _causes(error))
+
+
+def rollback_hung(error: BaseException) -> bool:
+    """True if the error left a block whose rollback is hung, so that changes remain."""
+    return any("treaty_hung" in vars(cause) for cause in _causes(error))

@@ -7,13 +7,18 @@ import asyncio
 import http.client
 import json
 import os
+import random
 import select
 import ssl
-import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    suppress,
+)
 from dataclasses import dataclass
 from functools import cache
 from types import TracebackType
@@ -85,6 +90,11 @@ class BlockingIO(AsyncIO):
         await coroutine
 
 
+def backoff(failures: int) -> float:
+    """The pause after that many lock conflicts: from 50 ms to 2 s, with jitter."""
+    return min(0.025 * 2.0 ** min(failures, 7), 2) * random.uniform(0.5, 1)
+
+
 def encode(value: object) -> bytes:
     return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
 
@@ -114,7 +124,8 @@ class Connections:
 
     def __init__(self, tls: Callable[[], ssl.SSLContext]) -> None:
         self._tls = cache(tls)
-        self._lock = threading.Lock()
+        # No lock: pop() and append() are atomic, and a lock from before gevent's patching
+        # would block every greenlet.
         # The key has the process id, because a forked worker must not share sockets.
         self._idle: dict[tuple[int, str, str], list[http.client.HTTPConnection]] = {}
 
@@ -124,8 +135,8 @@ class Connections:
                 connection.close()
 
     def _take(self, key: tuple[int, str, str]) -> http.client.HTTPConnection:
-        with self._lock:
-            while self._idle.get(key):
+        with suppress(KeyError, IndexError):
+            while True:
                 connection = self._idle[key].pop()
                 if not _closed_by_peer(connection):
                     return connection
@@ -158,11 +169,10 @@ class Connections:
         except (OSError, http.client.HTTPException) as error:
             raise NoReply(error, sent) from error
         finally:
-            with self._lock:
-                if keep and len(self._idle.setdefault(key, [])) < IDLE_CONNECTIONS_MAX:
-                    self._idle[key].append(connection)
-                else:
-                    connection.close()
+            if keep and len(self._idle.setdefault(key, [])) < IDLE_CONNECTIONS_MAX:
+                self._idle[key].append(connection)
+            else:
+                connection.close()
 
 
 def _closed_by_peer(connection: http.client.HTTPConnection) -> bool:

@@ -1,9 +1,24 @@
 """Middleware and participants for ASGI."""
+import asyncio
+import time
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
+from contextlib import suppress
+from traceback import walk_tb
 from typing import Any
 
-from ._context import HEADERS, MISSING, bind, incoming_xid
-from ._errors import InvalidXid
+from ._callee import (
+    HOLD_BYTES_MAX,
+    HOLD_TIME,
+    Answer,
+    Routes,
+    declared_length,
+    matches,
+    refuse_success,
+)
+from ._context import HEADERS, Binding, incoming_xid, inherited_xid, use
+from ._errors import Error, InvalidXid
+from ._io import AsyncIO
+from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
 
 __all__ = ["App", "Middleware"]
@@ -11,6 +26,10 @@ __all__ = ["App", "Middleware"]
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
+Event = MutableMapping[str, Any]
+
+# How long a response without unfinished work waits for background tasks.
+BACKGROUND_WAIT = 0.25
 
 
 async def _respond(send: Send, response: Response) -> None:
@@ -24,29 +43,197 @@ def scope_xid(scope: Scope) -> str | None:
                         if name.decode("latin-1").upper() in HEADERS)
 
 
-class Middleware:
-    """Runs each HTTP request in the global transaction that its headers name.
+def _headers(event: Event) -> list[tuple[str, str]]:
+    return [(name.decode("latin-1"), value.decode("latin-1"))
+            for name, value in event.get("headers", ())]
 
-    A malformed xid gets 400. So does a missing one, if the path starts with one
-    of the prefixes in `require`.
+
+async def _answer(send: Send, answer: Answer) -> None:
+    await send({"type": "http.response.start", "status": answer.status, "headers": [
+        (name.encode("latin-1"), value.encode("latin-1")) for name, value in answer.headers]})
+    await send({"type": "http.response.body", "body": answer.body})
+
+
+async def _read_body(receive: Receive) -> bytes | None:
+    """None if the client has disconnected."""
+    body, more = bytearray(), True
+    while more:
+        event = await receive()
+        if event["type"] == "http.disconnect":
+            return None
+        body += event.get("body", b"")
+        more = event.get("more_body", False)
+    return bytes(body)
+
+
+class _HeldResponse:
+    """Holds a response until the application has returned.
+
+    FastAPI sends the response, runs the background tasks, and only then ends the dependencies,
+    which may commit. A stream passes once no work is unfinished, except for its last event.
     """
 
-    def __init__(self, app: Callable[..., Awaitable[None]], *, require: Sequence[str] = ()) -> None:
-        self._app = app
-        self._require = require if isinstance(require, str) else tuple(require)
+    def __init__(self, scope: Scope, send: Send, binding: Binding, hold: float) -> None:
+        self._scope, self._send, self._binding, self._hold = scope, send, binding, hold
+        self._held: list[Event] = []
+        self._status = self._size = 0
+        self._length = float("inf")
+        self._complete = self._started = self._passes = self._refused = False
+        self._awaited: str | None = None  # why only the application's return can release it
+        self._finished_at_response = False
+        self._lock = asyncio.Lock()
+        self._timer: asyncio.Task[None] | None = None
+
+    async def send(self, event: Event) -> None:
+        async with self._lock:
+            if event["type"] == "http.response.start":
+                event["headers"] = list(event.get("headers", ()))
+                self._status, self._length = event["status"], declared_length(_headers(event))
+                self._passes = not self._binding.xid and not self._binding.unfinished()
+                if self._status in (204, 304):
+                    self._length = 0
+            if self._refused:
+                raise OSError("the response was replaced by an error")
+            if self._passes or not self._status:
+                return await self._send(event)
+            self._held.append(event)
+            self._size += len(event.get("body", b""))
+            is_body = event["type"] != "http.response.start"
+            if self._size >= self._length or is_body and not event.get("more_body"):
+                self._complete = True
+                self._awaited = self._awaited or self._binding.unfinished()
+                self._finished_at_response = not self._awaited
+                if dependencies := self._scope.get("fastapi_inner_astack"):
+                    dependencies.callback(self._dependencies_end)
+            elif is_body:
+                why = None if self._started else self._binding.unfinished()
+                if not why:
+                    return await self._release()
+                if self._size > HOLD_BYTES_MAX:
+                    return await self._refuse(why)
+            if not self._timer:
+                with suppress(RuntimeError):  # under trio, only the return releases it
+                    self._timer = asyncio.get_running_loop().create_task(self._wait())
+
+    def _dependencies_end(self) -> None:
+        self._awaited = self._awaited or "its dependencies have not ended"
+
+    async def _wait(self) -> None:
+        deadline = time.monotonic() + self._hold
+        while self._held:
+            await asyncio.sleep(min(BACKGROUND_WAIT, self._hold))
+            async with self._lock:
+                why = self._awaited or self._binding.unfinished()
+                if not why or self._status >= 400:
+                    await self._release()
+                elif time.monotonic() >= deadline:
+                    await self._refuse(why)
+
+    def _take(self) -> list[Event]:
+        if self._timer and self._timer is not asyncio.current_task():
+            self._timer.cancel()
+        held, self._held, self._timer = self._held, [], None
+        return held
+
+    async def _release(self) -> None:
+        self._started, self._passes = True, self._complete
+        for event in self._take():
+            await self._send(event)
+
+    async def _refuse(self, why: str) -> None:
+        if self._status >= 400:
+            return await self._release()
+        self._take()
+        self._refused = True
+        answer = refuse_success(self._binding, why)
+        if not self._started:
+            await _answer(self._send, answer)
+
+    async def run(self, app: Callable[..., Awaitable[None]], receive: Receive) -> None:
+        why: str | None = "it raised an exception after its response; see the service's log"
+        try:
+            with use(self._binding):
+                await app(self._scope, receive, self.send)
+            why = self._binding.unfinished()
+        except Exception as error:
+            if self._finished_at_response and any(
+                    frame.f_globals.get("__name__") == "starlette.background"
+                    for frame, _ in walk_tb(error.__traceback__)):
+                why = None  # a background task's failure does not change the response
+            raise
+        finally:
+            async with self._lock:
+                if self._held:
+                    await (self._refuse(why) if why else self._release())
+        if self._refused and self._started:  # makes the server cut the stream
+            raise Error("a streamed response ended before its work", xid=self._binding.xid)
+
+
+class Middleware:
+    """Runs the routes in `join` in their caller's global transaction, and all others outside.
+
+    Routes are path prefixes. Those in `join` or `require` answer 400 without an xid, and
+    those in `may_join` run outside then. Without `join` and `may_join`, every route may join.
+    With `once`, the routes in `join` apply a repeated call once. A success is held for up to
+    `hold` seconds until the request's work is committed locally, and otherwise becomes 500.
+    """
+
+    def __init__(self, app: Callable[..., Awaitable[None]], *, join: Sequence[str] | None = None,
+                 may_join: Sequence[str] | None = None, require: Sequence[str] = (),
+                 once: Once | None = None, hold: float = HOLD_TIME) -> None:
+        if once and not join:
+            raise ValueError("once applies to the routes in join, so name those")
+        self._app, self._once, self._hold = app, once, hold
+        self._routes = Routes(join, may_join, require)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
-            return await self._app(scope, receive, send)
+            with use(Binding(inherited_xid())):
+                return await self._app(scope, receive, send)
         paths = (scope["path"], scope["path"].removeprefix(scope.get("root_path", "")))
         try:
-            xid = scope_xid(scope)
-            if not xid and any(path.startswith(self._require) for path in paths):
-                raise InvalidXid(MISSING)
+            binding = self._routes.binding(paths, lambda: scope_xid(scope))
         except InvalidXid as error:
             return await _respond(send, error_response(400, "InvalidXid", str(error)))
-        with bind(xid):
-            await self._app(scope, receive, send)
+        if self._once and matches(paths, self._routes.join) and scope["method"] not in SAFE_METHODS:
+            return await self._call_once(self._once, binding, scope, receive, send)
+        await _HeldResponse(scope, send, binding, self._hold).run(self._app, receive)
+
+    async def _call_once(self, once: Once, binding: Binding, scope: Scope, receive: Receive,
+                         send: Send) -> None:
+        body = await _read_body(receive)
+        if body is None:
+            return
+        call = OnceCall(once, AsyncIO(), binding.xid or "",
+                        dict(_headers(scope)).get("idempotency-key", ""), scope["method"],
+                        scope["path"], scope["query_string"].decode("latin-1"), body)
+        if answer := await call.claim():
+            return await _answer(send, answer)
+        # The application sees no disconnect before its response, which a retry will need.
+        incoming: asyncio.Queue[Event] = asyncio.Queue()
+        incoming.put_nowait({"type": "http.request", "body": body})
+        start: Event = {}
+        output, stored = bytearray(), False
+
+        async def store(answer: Answer) -> None:
+            nonlocal stored
+            if not stored:
+                stored = True
+                await _answer(send, await call.store(answer))
+                incoming.put_nowait({"type": "http.disconnect"})
+
+        async def collect(event: Event) -> None:
+            if event["type"] == "http.response.start":
+                start.update(event)
+            elif event["type"] == "http.response.body" and not stored:
+                output.extend(event.get("body", b""))
+                if not event.get("more_body") or len(output) > BODY_MAX:
+                    await store(Answer(start["status"], _headers(start), bytes(output)))
+
+        try:
+            await _HeldResponse(scope, collect, binding, self._hold).run(self._app, incoming.get)
+        finally:
+            await store(FAILED)
 
 
 class App:
@@ -58,12 +245,8 @@ class App:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return
-        body, more = bytearray(), True
-        while more:
-            event = await receive()
-            if event["type"] == "http.disconnect":
-                return
-            body += event.get("body", b"")
-            more = event.get("more_body", False)
+        body = await _read_body(receive)
+        if body is None:
+            return
         await _respond(send, await self._endpoint.handle_async(
-            scope["method"], scope["query_string"].decode("latin-1"), bytes(body)))
+            scope["method"], scope["query_string"].decode("latin-1"), body))

@@ -1,30 +1,35 @@
 """The hook, the middleware and the barrier for Django.
 
     INSTALLED_APPS = ["treaty.django.Hook", ...]
-    MIDDLEWARE = ["treaty.django.middleware", ...]
+    MIDDLEWARE = ["treaty.django.route_middleware", ...]
 """
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import wraps
 from typing import Any, TypeVar, cast
 
-from asgiref.sync import iscoroutinefunction
+from asgiref.sync import async_to_sync, iscoroutinefunction, sync_to_async
 from django.apps import AppConfig
+from django.core.handlers.exception import response_for_exception
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.backends.signals import connection_created
 from django.http import HttpRequest, HttpResponse
 from django.utils.decorators import sync_and_async_middleware
 from django.views.decorators.csrf import csrf_exempt
 
-from . import _barrier, _context
-from ._context import MISSING, Binding, current_binding, current_xid, use
-from ._errors import InvalidXid
+from . import _barrier, _django_hook, _once
+from ._callee import Answer, refuse_success
+from ._context import MISSING, Binding, current_binding, inherited_xid, outside, use
+from ._errors import Error, InvalidXid
+from ._io import BlockingIO, run
 from ._participant import Endpoint, Response, error_response
 from .asgi import scope_xid
-from .wsgi import BoundBody, environ_xid
+from .wsgi import BoundBody, environ_xid, read_limited
 
-__all__ = ["Barrier", "Hook", "middleware", "require_xid", "view"]
+__all__ = ["Barrier", "Hook", "Once", "may_join", "middleware", "require_xid", "route_middleware",
+           "view"]
 
 View = TypeVar("View", bound=Callable[..., Any])
 
@@ -40,97 +45,196 @@ class Hook(AppConfig):
     label = "treaty"
 
     def ready(self) -> None:
-        connection_created.connect(_install)
-        for connection in connections.all(initialized_only=True):
-            _install(connection)
-
-
-def _install(connection: BaseDatabaseWrapper, **signal: Any) -> None:
-    if (connection.vendor in ("postgresql", "mysql")
-            and connection.settings_dict.get("TREATY", True)
-            and _execute not in connection.execute_wrappers):
-        # Not at the end, from where an enclosing execute_wrapper() block would pop it.
-        connection.execute_wrappers.insert(0, _execute)
-
-
-def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
-             context: dict[str, Any]) -> Any:
-    connection = context["connection"]
-    if _context.ends_transaction(sql):
-        return execute(sql, params, many, context)
-    if many and connection.autocommit:  # the first row would use the xid up
-        with transaction.atomic(connection.alias):
-            return _execute(execute, sql, params, many, context)
-    connection.validate_no_broken_transaction()
-    with connection.wrap_database_errors, closing(connection.connection.cursor()) as cursor:
-        cursor.execute(_context.set_xid_sql())
-    if connection.atomic_blocks and _context.may_write(sql):
-        outermost = connection.atomic_blocks[:1]
-        _context.watch_local_transaction(connection,
-                                         lambda: connection.atomic_blocks[:1] == outermost)
-    return execute(sql, params, many, context)
+        _django_hook.install()
 
 
 def _http(response: Response) -> HttpResponse:
     return HttpResponse(response.body, status=response.status, content_type="application/json")
 
 
-def _request_binding(request: HttpRequest) -> Binding:
-    # Under ASGI, Django leaves headers with an underscore out of META.
-    scope = getattr(request, "scope", None)
-    return Binding(scope_xid(scope) if scope else environ_xid(request.META))
+def _answer(answer: Answer) -> HttpResponse:
+    response = HttpResponse(answer.body, status=answer.status)
+    for name, value in answer.headers:
+        if name.lower() == "set-cookie":
+            response.cookies.load(value)
+        else:
+            response[name] = value
+    return response
 
 
-async def _bound_chunks(chunks: AsyncIterator[bytes], binding: Binding) -> AsyncIterator[bytes]:
+@dataclass
+class _Request:
+    """A request behind a middleware. A view that joins replaces its binding."""
+
+    http: HttpRequest
+    binding: Binding
+
+    def join(self) -> None:
+        # Under ASGI, Django leaves headers with an underscore out of META.
+        scope = getattr(self.http, "scope", None)
+        xid = scope_xid(scope) if scope else environ_xid(self.http.META)
+        if xid != self.binding.xid:
+            self.binding = Binding(xid)
+
+    @contextmanager
+    def bound(self) -> Iterator[None]:
+        token = _request.set(self)
+        try:
+            with use(self.binding):
+                yield
+        finally:
+            _request.reset(token)
+
+
+_request: ContextVar[_Request] = ContextVar("treaty_request")
+
+
+def _check_end_of_stream(binding: Binding) -> None:
+    if why := binding.unfinished():
+        raise Error(f"the stream of {binding.xid} is cut, because {why}", xid=binding.xid)
+
+
+def _bound_chunks(chunks: Iterator[bytes], binding: Binding) -> Iterator[bytes]:
+    yield from BoundBody(chunks, binding)
+    _check_end_of_stream(binding)
+
+
+async def _bound_chunks_async(chunks: AsyncIterator[bytes],
+                              binding: Binding) -> AsyncIterator[bytes]:
+    current = binding
     while True:
-        with use(binding):
+        with use(current):
             chunk = await anext(chunks, None)
-            binding = current_binding()  # the body may yield inside a block of its own
+            current = current_binding()  # the body may yield inside a block of its own
         if chunk is None:
-            return
+            break
         yield chunk
+    _check_end_of_stream(binding)
 
 
-def _bind_stream(response: Any, binding: Binding) -> Any:
-    if binding.xid and response.streaming:
-        wrap = _bound_chunks if response.is_async else BoundBody
+def _checked(response: Any, binding: Binding) -> Any:
+    if response.status_code < 400 and (why := binding.unfinished()):
+        return _answer(refuse_success(binding, why))
+    if response.streaming and getattr(response, "file_to_stream", None) is None:
+        wrap = _bound_chunks_async if response.is_async else _bound_chunks
         response.streaming_content = wrap(response.streaming_content, binding)
     return response
 
 
 @sync_and_async_middleware
-def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
-    """Runs each request in the global transaction that its headers name."""
-    def handle(request: HttpRequest) -> Any:
-        try:
-            binding = _request_binding(request)
-        except InvalidXid as error:
-            return _http(error_response(400, "InvalidXid", str(error)))
-        with use(binding):
-            return _bind_stream(get_response(request), binding)
+def route_middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
+    """Runs each request outside any global transaction, unless its view joins one.
 
-    async def handle_async(request: HttpRequest) -> Any:
-        try:
-            binding = _request_binding(request)
-        except InvalidXid as error:
-            return _http(error_response(400, "InvalidXid", str(error)))
-        with use(binding):
-            return _bind_stream(await get_response(request), binding)
+    The success of a view that has joined becomes 500 if its work is not committed locally.
+    """
+    def handle(http: HttpRequest) -> Any:
+        request = _Request(http, Binding(inherited_xid()))
+        with request.bound():
+            return _checked(get_response(http), request.binding)
+
+    async def handle_async(http: HttpRequest) -> Any:
+        request = _Request(http, Binding(inherited_xid()))
+        with request.bound():
+            return _checked(await get_response(http), request.binding)
 
     return handle_async if iscoroutinefunction(get_response) else handle
 
 
+@sync_and_async_middleware
+def middleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
+    """As route_middleware, but every view may join. It is for services without public routes."""
+    return route_middleware(may_join(get_response))
+
+
+def _joining(function: View, required: bool) -> View:
+    def join() -> Binding | HttpResponse:
+        binding, request = current_binding(), _request.get(None)
+        try:
+            if request and binding is request.binding:
+                request.join()
+                binding = request.binding
+            if required and not binding.xid:
+                raise InvalidXid(MISSING if request else "this view joins a global transaction,"
+                                 " so MIDDLEWARE needs treaty.django.route_middleware")
+        except InvalidXid as error:
+            return _http(error_response(400, "InvalidXid", str(error)))
+        return binding
+
+    def joined(*args: Any, **kwargs: Any) -> Any:
+        if not isinstance(found := join(), Binding):
+            return found
+        with use(found):
+            return function(*args, **kwargs)
+
+    async def joined_async(*args: Any, **kwargs: Any) -> Any:
+        if not isinstance(found := join(), Binding):
+            return found
+        with use(found):
+            return await function(*args, **kwargs)
+
+    return cast(View, wraps(function)(joined_async if iscoroutinefunction(function) else joined))
+
+
 def require_xid(function: View) -> View:
-    """Makes a view answer 400 to a request without an xid."""
-    missing = error_response(400, "InvalidXid", MISSING)
+    """Runs a view in its caller's global transaction. A request without an xid gets 400."""
+    return _joining(function, required=True)
 
-    def guarded(*args: Any, **kwargs: Any) -> Any:
-        return function(*args, **kwargs) if current_xid() else _http(missing)
 
-    async def guarded_async(*args: Any, **kwargs: Any) -> Any:
-        return await function(*args, **kwargs) if current_xid() else _http(missing)
+def may_join(function: View) -> View:
+    """As require_xid, but a request without an xid runs outside."""
+    return _joining(function, required=False)
 
-    return cast(View, wraps(function)(guarded_async if iscoroutinefunction(function) else guarded))
+
+class Once(_once.Once):
+    """A decorator like require_xid, whose view applies a repeated call once."""
+
+    def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
+        super().__init__(Barrier(using))
+        self._using = using
+
+    def create_table(self) -> None:
+        with outside(), connections[self._using].cursor() as cursor:
+            cursor.execute(self.ddl()[0])
+
+    def __call__(self, function: View) -> View:
+        is_async = iscoroutinefunction(function)
+        exempt = set(getattr(function, "_non_atomic_requests", ()))
+
+        def run_view(request: HttpRequest, *args: Any, **kwargs: Any) -> Any:
+            with ExitStack() as atomic:  # ATOMIC_REQUESTS must not include the call's row
+                for alias in connections:
+                    if connections.settings[alias]["ATOMIC_REQUESTS"] and alias not in exempt:
+                        atomic.enter_context(transaction.atomic(alias))
+                return (async_to_sync(function) if is_async else function)(request, *args, **kwargs)
+
+        def call_once(request: HttpRequest, *args: Any, **kwargs: Any) -> Any:
+            if request.method in _once.SAFE_METHODS:
+                return run_view(request, *args, **kwargs)
+            binding = current_binding()
+            call = _once.OnceCall(self, BlockingIO(), binding.xid or "",
+                                  request.headers.get("Idempotency-Key", ""), request.method or "",
+                                  request.path, request.META.get("QUERY_STRING", ""), request.body)
+            if answer := run(call.claim()):
+                return _answer(answer)
+            try:
+                response = run_view(request, *args, **kwargs)
+                if hasattr(response, "render"):
+                    response = response.render()
+                response = _checked(response, binding)
+                body = read_limited(response)
+            except Exception as error:
+                response = response_for_exception(request, error)
+                body = response.content
+            cookies = [("set-cookie", c.OutputString()) for c in response.cookies.values()]
+            return _answer(run(call.store(
+                Answer(response.status_code, [*response.items(), *cookies], body))))
+
+        async def call_once_async(*args: Any, **kwargs: Any) -> Any:
+            return await sync_to_async(call_once)(*args, **kwargs)
+
+        wrapper: Any = require_xid(wraps(function)(call_once_async if is_async else call_once))
+        wrapper._non_atomic_requests = set(connections)
+        return cast(View, wrapper)
 
 
 def view(endpoint: Endpoint[Any]) -> Callable[[HttpRequest], HttpResponse]:

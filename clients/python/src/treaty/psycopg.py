@@ -3,18 +3,21 @@
 Use Connection or AsyncConnection in place of psycopg's, or as a pool's
 `connection_class`, with the address of treaty-proxy.
 """
+import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any
 
 import psycopg
 from psycopg.abc import PQGen
 from psycopg.pq import TransactionStatus
 from psycopg.rows import Row
+from psycopg.sql import Composable
 
 from . import _barrier
-from ._context import current_xid, set_xid_sql, watch_local_transaction
+from ._context import current_binding
 from ._errors import Error
+from ._statements import LocalTransaction, ends_transaction, may_write, set_xid_sql
 
 if TYPE_CHECKING:
     from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -28,28 +31,44 @@ if not all(hasattr(psycopg.BaseConnection, name) for name in ("_start_query", "_
 
 
 class _Hook(psycopg.BaseConnection[Any]):
-    # Identifies the open local transaction for watch_local_transaction().
-    _local_transaction: object = None
+    _local: LocalTransaction | None = None
+    _writing = False  # the last statement was a write
 
-    def _forget_ended_transaction(self) -> None:
-        if self.pgconn.transaction_status == TransactionStatus.IDLE:
-            self._local_transaction = None
+    def _note_result(self, next_sql: object) -> None:
+        status = self.pgconn.transaction_status
+        if status == TransactionStatus.IDLE:
+            self._local = None
+        elif self._local:
+            self._local.aborted = status == TransactionStatus.INERROR
+            self._local.wrote |= self._writing and not self._local.aborted
+            if next_sql in (b"COMMIT", "COMMIT"):
+                self._local.before_commit()
+        self._writing = False
 
-    def _exec_command(self, *args: Any, **kwargs: Any) -> PQGen[Any]:
-        self._forget_ended_transaction()  # the command may be a BEGIN
-        return super()._exec_command(*args, **kwargs)
+    def _exec_command(self, command: Any, *args: Any, **kwargs: Any) -> PQGen[Any]:
+        self._note_result(command)
+        return super()._exec_command(command, *args, **kwargs)
 
     def _start_query(self) -> PQGen[None]:
-        yield from super()._start_query()
+        # The cursor does not pass its query on. One that cannot be found counts as a write.
+        sql = sys._getframe(1).f_locals.get("query")
+        sql = (sql.as_string(self) if isinstance(sql, Composable)
+               else sql.decode("latin-1") if isinstance(sql, bytes) else sql)
+        self._note_result(sql)
         if self.pgconn.transaction_status == TransactionStatus.INERROR:
             return
-        yield from self._exec_command(set_xid_sql().encode())
-        if current_xid():
-            mine = self._local_transaction = self._local_transaction or object()
-            # The status is read first: the pool may give the connection to another thread.
-            watch_local_transaction(self, lambda: self.pgconn.transaction_status in (
-                TransactionStatus.INTRANS, TransactionStatus.INERROR,
-            ) and self._local_transaction is mine)
+        binding = current_binding()
+        writes = bool(binding.xid) and may_write(sql) and not ends_transaction(sql)
+        with binding.in_flight("a write") if writes else nullcontext():
+            yield from super()._start_query()
+            yield from self._exec_command(set_xid_sql().encode())
+            self._writing = writes
+            if writes and not self._local:
+                # The status is read first: the pool may give the connection to another thread.
+                mine: LocalTransaction = LocalTransaction(
+                    binding, lambda: self.pgconn.transaction_status not in (
+                        TransactionStatus.IDLE, TransactionStatus.UNKNOWN) and self._local is mine)
+                self._local = mine
 
 
 class Connection(psycopg.Connection[Row], _Hook):

@@ -1,12 +1,20 @@
 """The hook and the barrier for SQLAlchemy 2."""
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakValueDictionary
 
 from sqlalchemy import Connection, Engine, event, text
 
-from . import _barrier
-from ._context import ends_transaction, may_write, set_xid_sql, watch_local_transaction
+from . import _barrier, _session
+from ._context import current_binding
+from ._statements import (
+    LocalTransaction,
+    aborts_transaction,
+    ends_transaction,
+    may_write,
+    set_xid_sql,
+)
 
 if TYPE_CHECKING:  # the asyncio extension needs greenlet
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -15,16 +23,24 @@ __all__ = ["AsyncBarrier", "Barrier", "install"]
 
 AnyEngine = TypeVar("AnyEngine", bound="Engine | AsyncEngine")
 
+# An entry lives as long as the block or the request that watches it.
+_locals: WeakValueDictionary[int, LocalTransaction] = WeakValueDictionary()
+
 
 def install(engine: AnyEngine) -> AnyEngine:
     """Runs each statement in the caller's global transaction, or in none.
 
     The engine must connect to treaty-proxy. Returns the engine.
     """
-    target = getattr(engine, "sync_engine", engine)
+    target: Any = getattr(engine, "sync_engine", engine)
+    _session.install()
+    _session.hooked.add(target.dialect)
     for name, listener in (("do_execute", _before_execute),
                            ("do_execute_no_params", _before_execute),
-                           ("do_executemany", _execute_many)):
+                           ("do_executemany", _execute_many),
+                           ("after_cursor_execute", _after_execute),
+                           ("handle_error", _on_error),
+                           ("commit", _before_commit)):
         if not event.contains(target, name, listener):
             event.listen(target, name, listener)
     return engine
@@ -46,14 +62,48 @@ def _in_autocommit(connection: Connection) -> bool:
     return connection.dialect.detect_autocommit_setting(dbapi)
 
 
+def _local(connection: Connection | None) -> LocalTransaction | None:
+    transaction = connection.get_transaction() if connection else None
+    return _locals.get(id(transaction)) if transaction else None
+
+
 def _before_execute(cursor: Any, statement: str, *rest: Any) -> None:
     if ends_transaction(statement):
         return
-    connection: Connection = rest[-1].root_connection
+    context, binding = rest[-1], current_binding()
+    connection: Connection = context.root_connection
+    if binding.xid and may_write(statement):
+        # _after_execute() or _on_error() ends it.
+        context.treaty_write = ExitStack()
+        context.treaty_write.enter_context(binding.in_flight("a write"))
+        transaction = connection.get_transaction()
+        if transaction and not _local(connection) and not _in_autocommit(connection):
+            _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
     _run_unprepared(connection, set_xid_sql())
-    transaction = connection.get_transaction()
-    if transaction and may_write(statement) and not _in_autocommit(connection):
-        watch_local_transaction(transaction, lambda: transaction.is_active)
+
+
+def _after_execute(connection: Connection, cursor: Any, statement: str, parameters: Any,
+                   context: Any, many: bool) -> None:
+    write = getattr(context, "treaty_write", None)
+    if local := _local(connection):
+        local.wrote |= write is not None
+        local.aborted &= connection.dialect.name != "postgresql"  # a savepoint undid the error
+    if write:
+        write.close()
+
+
+def _on_error(failure: Any) -> None:
+    error = failure.original_exception
+    if (local := _local(failure.connection)) and isinstance(
+            error, failure.dialect.loaded_dbapi.Error):
+        local.aborted |= aborts_transaction(failure.dialect.name, error)
+    if write := getattr(failure.execution_context, "treaty_write", None):
+        write.__exit__(type(error), error, error.__traceback__)
+
+
+def _before_commit(connection: Connection) -> None:
+    if local := _local(connection):
+        local.before_commit()
 
 
 def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:

@@ -1,11 +1,27 @@
 """Middleware and participants for WSGI."""
-from collections.abc import Iterable, Iterator, Sequence
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
 from http import HTTPStatus
+from http.client import responses
+from io import BytesIO
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from ._context import MISSING, Binding, current_binding, incoming_xid, use
-from ._errors import InvalidXid
+from ._callee import (
+    HOLD_BYTES_MAX,
+    HOLD_TIME,
+    Answer,
+    Routes,
+    declared_length,
+    error_answer,
+    matches,
+    refuse_success,
+)
+from ._context import Binding, current_binding, incoming_xid, use
+from ._errors import Error, InvalidXid
+from ._io import BlockingIO, run
+from ._once import BODY_MAX, FAILED, SAFE_METHODS, Once, OnceCall
 from ._participant import Endpoint, Response, error_response
 
 __all__ = ["App", "Middleware"]
@@ -40,32 +56,148 @@ class BoundBody:
             yield chunk
 
     def close(self) -> None:
-        if close := getattr(self._body, "close", None):
+        body, self._body = self._body, ()
+        if close := getattr(body, "close", None):
             with use(self._binding):
                 close()
 
 
-class Middleware:
-    """Runs each request in the global transaction that its headers name.
+def _answer(start_response: StartResponse, answer: Answer) -> list[bytes]:
+    start_response(f"{answer.status} {responses.get(answer.status, 'Unknown')}", answer.headers)
+    return [answer.body]
 
-    A malformed xid gets 400. So does a missing one, if the path starts with one
-    of the prefixes in `require`.
+
+class _HeldResponse:
+    """Holds a success while work is unfinished: the body or its close() may still commit."""
+
+    def __init__(self, app: WSGIApplication, environ: WSGIEnvironment,
+                 start_response: StartResponse, binding: Binding, hold: float) -> None:
+        self._start_response, self._binding, self._hold = start_response, binding, hold
+        self._status, self._started = "", False
+        self._headers: list[tuple[str, str]] = []
+        self._held: list[bytes] = []
+        with use(binding):
+            self._body = BoundBody(app(environ, self._start), binding)
+        if self._status and not self._unfinished():
+            self._send_start()
+
+    def _start(self, status: str, headers: list[tuple[str, str]],
+               exc_info: Any = None) -> Callable[[bytes], object]:
+        if self._started:
+            self._start_response(status, headers, exc_info)
+        self._status, self._headers = status, headers
+        self._held.clear()
+        return self._held.append
+
+    def _unfinished(self) -> str | None:
+        return self._binding.unfinished() if self._status < "400" else None
+
+    def _send_start(self) -> None:
+        if not self._started:
+            self._started = True
+            self._start_response(self._status, self._headers)
+
+    def _release(self) -> bytes:
+        self._send_start()
+        data = b"".join(self._held)
+        self._held.clear()
+        return data
+
+    def __iter__(self) -> Iterator[bytes]:
+        deadline, size, why = time.monotonic() + self._hold, 0, None
+        for chunk in self._body:
+            self._held.append(chunk)
+            size += len(chunk)
+            if size >= declared_length(self._headers):
+                continue  # the client would take the response for complete
+            if self._started or not (why := self._unfinished()):
+                yield self._release()
+            elif size > HOLD_BYTES_MAX or time.monotonic() > deadline:
+                break
+        else:
+            if self._unfinished():
+                self.close()
+            why = self._unfinished()
+        if not why:
+            yield self._release()
+            return
+        answer = refuse_success(self._binding, why)
+        if self._started:  # makes the server cut the stream
+            raise Error("a streamed response ended before its work", xid=self._binding.xid)
+        yield from _answer(self._start_response, answer)
+
+    def close(self) -> None:
+        self._body.close()
+
+
+def read_limited(chunks: Iterable[bytes]) -> bytes:
+    """Stops once the body is too large to be stored."""
+    body = bytearray()
+    for chunk in chunks:
+        body += chunk
+        if len(body) > BODY_MAX:
+            break
+    return bytes(body)
+
+
+class Middleware:
+    """Runs the routes in `join` in their caller's global transaction, and all others outside.
+
+    Routes are path prefixes. Those in `join` or `require` answer 400 without an xid, and
+    those in `may_join` run outside then. Without `join` and `may_join`, every route may join.
+    With `once`, the routes in `join` apply a repeated call once. A success is held for up to
+    `hold` seconds until the request's work is committed locally, and otherwise becomes 500.
     """
 
-    def __init__(self, app: WSGIApplication, *, require: Sequence[str] = ()) -> None:
-        self._app = app
-        self._require = require if isinstance(require, str) else tuple(require)
+    def __init__(self, app: WSGIApplication, *, join: Sequence[str] | None = None,
+                 may_join: Sequence[str] | None = None, require: Sequence[str] = (),
+                 once: Once | None = None, hold: float = HOLD_TIME) -> None:
+        if once and not join:
+            raise ValueError("once applies to the routes in join, so name those")
+        self._app, self._once, self._hold = app, once, hold
+        self._routes = Routes(join, may_join, require)
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        paths = [environ.get("PATH_INFO", "")]
         try:
-            binding = Binding(environ_xid(environ))
-            if not binding.xid and environ.get("PATH_INFO", "").startswith(self._require):
-                raise InvalidXid(MISSING)
+            binding = self._routes.binding(paths, lambda: environ_xid(environ))
         except InvalidXid as error:
             return _respond(start_response, error_response(400, "InvalidXid", str(error)))
+        if (self._once and matches(paths, self._routes.join)
+                and environ["REQUEST_METHOD"] not in SAFE_METHODS):
+            return _answer(start_response, self._call_once(self._once, binding, environ))
+        if binding.xid:
+            return _HeldResponse(self._app, environ, start_response, binding, self._hold)
         with use(binding):
             body = self._app(environ, start_response)
-        return BoundBody(body, binding) if binding.xid else body
+        # Servers have fast paths for lists and files, which run none of the application's code.
+        plain = type(body) in (list, tuple, environ.get("wsgi.file_wrapper"))
+        return body if plain else BoundBody(body, binding)
+
+    def _call_once(self, once: Once, binding: Binding, environ: WSGIEnvironment) -> Answer:
+        length = int(environ.get("CONTENT_LENGTH") or 0)
+        body = environ["wsgi.input"].read(
+            length or (-1 if environ.get("wsgi.input_terminated") else 0))
+        if len(body) < length:
+            return error_answer(400, "BadRequest", "incomplete body")
+        environ["wsgi.input"] = BytesIO(body)
+        call = OnceCall(once, BlockingIO(), binding.xid or "",
+                        environ.get("HTTP_IDEMPOTENCY_KEY", ""), environ["REQUEST_METHOD"],
+                        environ["PATH_INFO"], environ.get("QUERY_STRING", ""), body)
+        if answer := run(call.claim()):
+            return answer
+        heads = []
+
+        def start(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
+            heads.append((int(status[:3]), headers))
+
+        try:
+            with closing(_HeldResponse(self._app, environ, start, binding, self._hold)) as response:
+                output = read_limited(response)
+        except Exception:
+            run(call.store(FAILED))
+            raise
+        return run(call.store(Answer(*heads[-1], output)))
 
 
 class App:

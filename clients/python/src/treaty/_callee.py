@@ -1,0 +1,61 @@
+"""What the middlewares share: the routes that join, and the responses that they make themselves."""
+import logging
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from ._context import MISSING, Binding, inherited_xid
+from ._errors import InvalidXid
+from ._participant import error_response
+
+log = logging.getLogger("treaty")
+
+HOLD_TIME = 10.0
+HOLD_BYTES_MAX = 16 << 20
+
+
+class Answer(NamedTuple):
+    """A complete HTTP response."""
+
+    status: int
+    headers: list[tuple[str, str]]
+    body: bytes
+
+
+def error_answer(status: int, error: str, message: str) -> Answer:
+    body = error_response(status, error, message).body
+    return Answer(status, [("content-type", "application/json"),
+                           ("content-length", str(len(body)))], body)
+
+
+def refuse_success(binding: Binding, why: str) -> Answer:
+    """The response that replaces a success. The request's further writes are refused."""
+    binding.ended = True
+    message = f"the request{f' of {binding.xid}' if binding.xid else ''} failed, because {why}"
+    log.error("%s", message)
+    return error_answer(500, "Unfinished", message)
+
+
+def declared_length(headers: Sequence[tuple[str, str]]) -> float:
+    return next((int(value) for name, value in headers
+                 if name.lower() == "content-length" and value.isdecimal()), float("inf"))
+
+
+def matches(paths: Sequence[str], prefixes: Sequence[str] | None) -> bool:
+    return any(path.startswith(prefixes if isinstance(prefixes, str) else tuple(prefixes or ()))
+               for path in paths)
+
+
+class Routes(NamedTuple):
+    join: Sequence[str] | None
+    may_join: Sequence[str] | None
+    require: Sequence[str]
+
+    def binding(self, paths: Sequence[str], read_xid: Callable[[], str | None]) -> Binding:
+        """Raises InvalidXid. `paths` are the spellings of one request's path."""
+        required = matches(paths, self.join) or matches(paths, self.require)
+        every_route = self.join is None and self.may_join is None
+        xid = (read_xid() if required or every_route or matches(paths, self.may_join)
+               else inherited_xid())
+        if required and not xid:
+            raise InvalidXid(MISSING)
+        return Binding(xid)

@@ -1,0 +1,144 @@
+"""Applies a repeated HTTP call once, and replays its response.
+
+The call's row is written under the caller's xid, so a rollback removes it with the call's work.
+"""
+import json
+import logging
+import time
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from functools import partial
+from hashlib import sha256
+from typing import Any
+
+from ._barrier import AsyncBarrier, Barrier, Result
+from ._callee import Answer, error_answer
+from ._context import Binding, use
+from ._errors import is_conflict
+from ._io import AsyncIO, BlockingIO, backoff, encode, run
+
+log = logging.getLogger("treaty")
+
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+BODY_MAX = 1 << 20
+REPLAY_WAIT = 30.0
+CONFLICT_RETRIES = 5
+FAILED = error_answer(500, "Failed", "the call failed; see the service's log")
+
+
+class Once:
+    """The table treaty_calls. `database` is a barrier on a hooked pool; only its
+    connections are used, not its table."""
+
+    def __init__(self, database: Barrier[Any] | AsyncBarrier[Any]) -> None:
+        self._database = database
+        self._mysql = database.dialect == "mysql"
+
+    def ddl(self) -> list[str]:
+        """The statements that create the table, for a migration."""
+        return ["CREATE TABLE IF NOT EXISTS treaty_calls (id varchar(64) PRIMARY KEY,"
+                " xid varchar(128) NOT NULL, request varchar(64) NOT NULL,"
+                f" response {'mediumtext' if self._mysql else 'text'}, created bigint NOT NULL)"]
+
+    def create_table(self) -> None:
+        run(self._execute(BlockingIO(), None, self.ddl()[0]))
+
+    async def create_table_async(self) -> None:
+        await self._execute(AsyncIO(), None, self.ddl()[0])
+
+    def purge(self, age: float) -> int:
+        """Deletes the calls that are older than `age` seconds, and returns their number."""
+        return run(self._purge(BlockingIO(), age))
+
+    async def purge_async(self, age: float) -> int:
+        return await self._purge(AsyncIO(), age)
+
+    async def _purge(self, io: AsyncIO, age: float) -> int:
+        return (await self._execute(
+            io, None, f"DELETE FROM treaty_calls WHERE created < {int(time.time() - age)}")).rowcount
+
+    async def _execute(self, io: AsyncIO, xid: str | None, sql: str, *values: str) -> Result:
+        """Runs one statement in a local transaction of its own."""
+        def blocking(database: Barrier[Any]) -> Result:
+            with use(Binding(xid)), database.transaction() as db:
+                return database.execute(db, sql, values)
+
+        retries = 0
+        while True:
+            try:
+                if isinstance(self._database, Barrier):
+                    return await io.call(partial(blocking, self._database))
+                if isinstance(io, BlockingIO):
+                    raise TypeError("this Once has an AsyncBarrier: use its asynchronous methods"
+                                    " and treaty.asgi.Middleware")
+                with use(Binding(xid)):
+                    async with self._database.transaction() as db:
+                        return await self._database.execute(db, sql, values)
+            except Exception as error:
+                if not is_conflict(error) or retries == CONFLICT_RETRIES:
+                    raise
+            retries += 1
+            await io.sleep(backoff(retries))
+
+
+class OnceCall:
+    """One arrival of a call. The handler runs only if claim() returns None."""
+
+    def __init__(self, once: Once, io: AsyncIO, xid: str, key: str, method: str, path: str,
+                 query: str, body: bytes) -> None:
+        self._io, self._xid, self._key, self._mysql = io, xid, key, once._mysql
+        self._execute = partial(once._execute, io, xid)
+        self._id = sha256(f"{xid}\n{path}\n{key}".encode()).hexdigest()
+        self._request = sha256(f"{method}\n{query}\n".encode() + body).hexdigest()
+
+    def _unknown(self, why: str) -> Answer:
+        return error_answer(503, "Unknown", f"this call of {self._xid} {why}; roll the"
+                            " transaction back")
+
+    async def claim(self) -> Answer | None:
+        if not self._key:
+            return error_answer(400, "BadRequest", "this route applies a call once, so it needs"
+                                " the header Idempotency-Key, with the same value in each retry")
+        into = f"INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, {int(time.time())})"
+        try:
+            inserted = await self._execute(
+                f"INSERT IGNORE {into}" if self._mysql
+                else f"INSERT {into} ON CONFLICT (id) DO NOTHING",
+                self._id, self._xid, self._request)
+            return None if inserted.rowcount == 1 else await self._replay()
+        except Exception:
+            log.exception("cannot record a call of %s in treaty_calls", self._xid)
+            return self._unknown("could not be recorded (see the service's log)")
+
+    async def _replay(self) -> Answer:
+        deadline = time.monotonic() + REPLAY_WAIT
+        while row := (await self._execute(
+                "SELECT request, response FROM treaty_calls WHERE id = ?", self._id)).row:
+            request, response = row.values() if isinstance(row, Mapping) else row
+            if request != self._request:
+                return error_answer(422, "KeyReused", f"another request of {self._xid} had this"
+                                    " Idempotency-Key; give each call a key of its own")
+            if response:
+                stored = json.loads(response)
+                headers = [(name, value) for name, value in stored["headers"]]
+                return Answer(stored["status"], [*headers, ("idempotent-replayed", "true")],
+                              b64decode(stored["body"]))
+            if time.monotonic() > deadline:
+                return self._unknown("repeats one that has not finished")
+            await self._io.sleep(0.1)
+        return self._unknown("repeats one that was undone")
+
+    async def store(self, answer: Answer) -> Answer:
+        """Returns the response to send. Failures are stored too: half of the work may be done."""
+        if len(answer.body) > BODY_MAX:
+            answer = error_answer(500, "TooLarge", f"the response to this call of {self._xid}"
+                                  " exceeds 1 MiB, so it cannot be stored for a retry")
+        stored = encode({"status": answer.status, "headers": answer.headers,
+                         "body": b64encode(answer.body).decode()}).decode()
+        try:
+            updated = await self._execute("UPDATE treaty_calls SET response = ? WHERE id = ?",
+                                          stored, self._id)
+        except Exception:
+            log.exception("cannot store the response to a call of %s in treaty_calls", self._xid)
+            return self._unknown("ran, but its response could not be stored")
+        return answer if updated.rowcount == 1 else self._unknown("was undone")

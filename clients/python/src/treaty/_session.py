@@ -1,0 +1,80 @@
+"""Ties the unflushed changes of SQLAlchemy's sessions to the global transaction that made them.
+
+A block does not commit while such a change is unflushed, and no flush stores it under another xid.
+"""
+from functools import cache, partial, wraps
+from typing import Any
+from weakref import WeakSet
+
+from sqlalchemy import Dialect, event
+from sqlalchemy.orm import InstanceState, Session, SessionTransaction
+
+from ._context import current_binding, current_xid
+from ._errors import Error
+
+hooked: WeakSet[Dialect] = WeakSet()  # each engine has a dialect object of its own
+_KEY = "treaty.changes"  # in Session.info: the changed objects of each xid
+
+
+def _note_change(session: Session | None, state: InstanceState[Any]) -> None:
+    binding = current_binding()
+    if session is not None and binding.xid:
+        session.info.setdefault(_KEY, {}).setdefault(binding.xid, set()).add(state)
+        binding.watch(session, partial(_has_unflushed, session, binding.xid),
+                      "an ORM session has unflushed changes; commit the session before the block"
+                      " or the request ends")
+
+
+def _is_hooked(session: Session, state: InstanceState[Any]) -> bool:
+    try:
+        return session.get_bind(state.mapper).dialect in hooked
+    except Exception:  # a sharded session cannot tell from the mapper alone
+        return True
+
+
+def _has_unflushed(session: Session, xid: str) -> bool:
+    deleted = session.deleted
+    return any((instance := state.obj()) is not None and state.session is session
+               and (state.pending or instance in deleted or session.is_modified(instance))
+               and _is_hooked(session, state)
+               for state in list(session.info.get(_KEY, {}).get(xid, ())))
+
+
+def _before_flush(session: Session, *rest: Any) -> None:
+    for xid in session.info.get(_KEY, ()):
+        if xid != current_xid() and _has_unflushed(session, xid):
+            raise Error(f"this session has changes that were made in {xid}, and cannot store them"
+                        " outside it; call session.rollback() after a block has failed", xid=xid)
+
+
+def _forget(session: Session, *rest: Any) -> None:
+    session.info.pop(_KEY, None)
+
+
+def _after_transaction_end(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None:
+        _forget(session)
+
+
+@cache
+def install() -> None:
+    event.listen(Session, "after_attach", _note_change, raw=True)
+    event.listen(Session, "before_flush", _before_flush)
+    event.listen(Session, "after_flush", _forget)
+    event.listen(Session, "after_transaction_end", _after_transaction_end)
+    # No session event reports a modified attribute or a delete() before the flush.
+    modified, delete = InstanceState._modified_event, Session._delete_impl
+
+    @wraps(modified)
+    def on_modified(state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
+        modified(state, *args, **kwargs)
+        if state.session_id:
+            _note_change(state.session, state)
+
+    @wraps(delete)
+    def on_delete(session: Session, state: InstanceState[Any], *args: Any, **kwargs: Any) -> None:
+        delete(session, state, *args, **kwargs)
+        _note_change(session, state)
+
+    InstanceState._modified_event = on_modified  # type: ignore[method-assign,assignment]
+    Session._delete_impl = on_delete  # type: ignore[method-assign,assignment]

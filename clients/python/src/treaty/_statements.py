@@ -1,0 +1,54 @@
+"""What the drivers' hooks share: the SET before a statement, and the watch on local transactions.
+
+A branch registers at its local COMMIT. After the global commit that would be
+refused, and the other branches would stay committed without it.
+"""
+import re
+from collections.abc import Callable
+
+from ._context import Binding, current_binding
+
+_ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
+_ONLY_READS = re.compile(
+    r"(?:[\s(]|--[^\n]*|/\*(?!M?!).*?\*/)*+(?:\Z|(?:SELECT|SHOW|SET|SAVEPOINT|VALUES|TABLE)\b"
+    r"|(?:WITH|EXPLAIN)\b(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))", re.IGNORECASE | re.DOTALL)
+_MYSQL_DEADLOCK = 1213
+
+
+def set_xid_sql() -> str:
+    binding = current_binding()
+    return (f"SET treaty_xid_once = '{binding.xid or ''}'"
+            + (" /* unbound */" if binding.unbound else ""))
+
+
+def ends_transaction(sql: object) -> bool:
+    """Such a statement needs no xid, and must work in a failed transaction."""
+    return isinstance(sql, str) and bool(_ENDS_TRANSACTION.match(sql))
+
+
+def may_write(sql: object) -> bool:
+    return not (isinstance(sql, str) and _ONLY_READS.match(sql))
+
+
+def aborts_transaction(dialect: str, error: BaseException) -> bool:
+    return dialect == "postgresql" or error.args[:1] == (_MYSQL_DEADLOCK,)
+
+
+class LocalTransaction:
+    """A local transaction that writes in a global one."""
+
+    def __init__(self, binding: Binding, is_open: Callable[[], bool]) -> None:
+        self.binding = binding
+        self.wrote = False  # a write has succeeded
+        self.aborted = False  # by an error, so that COMMIT will store nothing and raise nothing
+        binding.watch(self, is_open, "one of its local transactions is still open; commit that"
+                      " before the block or the request ends")
+
+    def report_lost_writes(self) -> None:
+        self.binding.watch(object(), lambda: True, "a local transaction lost its writes to an SQL"
+                           " error that was caught inside it; catch the error outside a"
+                           " savepoint, such as a nested atomic()")
+
+    def before_commit(self) -> None:
+        if self.wrote and self.aborted:
+            self.report_lost_writes()

@@ -38,6 +38,8 @@ def all_for(service, is_first):
     for function in CASES:
         if not (LONG or is_first or hasattr(function, "for_every_service")):
             continue
+        if hasattr(function, "needs_shop") and not service.info.get("shop"):
+            continue
         parameters = list(inspect.signature(function).parameters)[1:]
         if not parameters:
             yield function.__name__, function, ()

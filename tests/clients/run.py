@@ -17,6 +17,7 @@ import traceback
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
 import cases  # noqa: E402
+import shop_cases  # noqa: E402, F401
 from world import ROOT, Process, World  # noqa: E402
 
 

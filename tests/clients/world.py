@@ -30,7 +30,9 @@ ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
 TABLES = [
     "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64),"
     " bound varchar(128))",
-    "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)"]
+    "CREATE TABLE items (id varchar(64) PRIMARY KEY, n int NOT NULL DEFAULT 0)",
+    ("CREATE TABLE treaty_calls (id varchar(64) PRIMARY KEY, xid varchar(128) NOT NULL,"
+     " request varchar(64) NOT NULL, response text, created bigint NOT NULL)")]
 
 
 def until(what, true):
@@ -323,7 +325,7 @@ class World:
             port = self.proxy_ports[db]
             self.proxies[db] = Process(
                 [self.build + "/proxy/treaty-proxy", "--listen", f"{db}://127.0.0.1:{port}",
-                 "--database", self.urls[db], "--application", "cases-" + db, "--require-xid",
+                 "--database", self.urls[db], "--application", "cases-" + db, "--strict",
                  "--coordinator", f"tcp://127.0.0.1:{self.tc.agents}"],
                 port, f"{self.folder}/proxy-{db}.log").start()
 

@@ -9,7 +9,9 @@ import sys
 import tempfile
 import threading
 import unittest
+from unittest import mock
 
+import httpx
 import psycopg
 import requests
 from django.core.wsgi import get_wsgi_application
@@ -57,8 +59,8 @@ class Guide(unittest.TestCase):
     def test_every_example_is_run(self):
         with open(ROOT + "/docs/guides/python.md") as f:
             self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", f.read()), [
-                "outcomes.py", "middleware.py", "settings.py", "views.py", "pools.py",
-                "wallet.py", "caller.py"])
+                "outcomes.py", "effects.py", "middleware.py", "settings.py", "views.py",
+                "tests.py", "pools.py", "api.py", "wallet.py", "caller.py"])
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
@@ -75,6 +77,22 @@ class Guide(unittest.TestCase):
         result, xid = checkout(lambda: None)
         self.assertEqual((result, outcome(xid)), ("done", "Committed"))
         self.assertEqual(checkout(lambda: treaty.rollback(treaty.current_xid())), ("failed", None))
+
+    def test_effects(self):
+        calls = mock.Mock(**{"work.side_effect": [treaty.Conflict("locked"), 7]})
+        scope = example("effects.py", {"treaty": treaty, **{
+            name: getattr(calls, name) for name in ("work", "send_receipt", "apologize")}})
+        self.assertEqual((scope["order"], [call[0] for call in calls.mock_calls]),
+                         (7, ["work", "apologize", "work", "send_receipt"]))
+
+    def test_a_view_in_djangos_testcase(self):
+        views = example("views.py", {"Order": Order, "session": treaty.requests.Session([URL])})
+        urlpatterns.append(path("checkout", views["checkout"]))
+        SQL["postgresql"]("DELETE FROM orders")
+        result = unittest.defaultTestLoader.loadTestsFromTestCase(
+            example("tests.py", views)["CheckoutTest"]).run(unittest.TestResult())
+        self.assertEqual((result.testsRun, result.errors, result.failures), (1, [], []))
+        self.assertEqual(SQL["postgresql"]("SELECT id FROM orders"), [])
 
     def test_middleware(self):
         def echo(environ, start_response):
@@ -112,6 +130,17 @@ class Guide(unittest.TestCase):
         with self.assertRaises(psycopg.errors.UniqueViolation):
             scope["order"]()
         until("the second apple is back", lambda: SQL["mysql"]("SELECT n FROM stock") == [("4",)])
+
+        async def take_twice(app):
+            async with (httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client,
+                        treaty.aio.transaction("order")):
+                return [(await client.post(URL + "/internal/take", headers={
+                    "Idempotency-Key": "apple", **treaty.xid_headers()})).status_code
+                    for _ in range(2)]
+
+        SQL["mysql"]("DROP TABLE treaty_calls")
+        self.assertEqual(asyncio.run(take_twice(example("api.py", scope)["app"])), [200, 200])
+        self.assertEqual(SQL["mysql"]("SELECT n FROM stock"), [("3",)])
 
     def test_participant_and_caller(self):
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))

@@ -1,13 +1,14 @@
-"""The test service on uvicorn, with the asyncio forms of psycopg, SQLAlchemy and httpx."""
+"""The test service on FastAPI, with the asyncio forms of psycopg, SQLAlchemy and httpx."""
 import asyncio
-import json
 from contextlib import suppress
 
+import fastapi_shop
 import httpx
 import psycopg
 import sqlalchemy
 import steps
 import uvicorn
+from fastapi import FastAPI
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import create_async_engine
 from steps import ENV, LONG, PEERS, effect_sql, seconds
@@ -117,18 +118,29 @@ class Service(steps.Service):
                 case _:
                     super().steps(client, [step], results)
 
-    async def app(self, scope, receive, send):
-        path = scope["path"][1:]
-        if path in self.endpoints:
-            return await treaty.asgi.App(self.endpoints[path])(scope, receive, send)
-        events = [await receive()]
-        while events[-1].get("more_body"):
-            events.append(await receive())
-        body = b"".join(event["body"] for event in events)
-        answer = (await self.run(json.loads(body)) if path == "run" else
-                  self.info if path == "info" else {"xid": treaty.current_xid()})
-        await send({"type": "http.response.start", "status": 200, "headers": []})
-        await send({"type": "http.response.body", "body": json.dumps(answer).encode()})
+
+def application(service):
+    app = FastAPI()
+    app.add_middleware(treaty.asgi.Middleware, join=["/shop/pay"], once=fastapi_shop.once,
+                       may_join=["/run"], require=["/required"])
+    app.include_router(fastapi_shop.router)
+    app.add_exception_handler(sqlalchemy.exc.DBAPIError, fastapi_shop.database_error)
+    for path, endpoint in service.endpoints.items():
+        app.add_route("/" + path, treaty.asgi.App(endpoint))
+
+    @app.get("/info")
+    def info():
+        return service.info | {"shop": "postgresql"}
+
+    @app.post("/required")
+    def required():
+        return {"xid": treaty.current_xid()}
+
+    @app.post("/run")
+    async def run(request: dict):
+        return await service.run(request)
+
+    return app
 
 
 async def main():
@@ -150,7 +162,7 @@ async def main():
         for barrier in service.barriers.values():
             await barrier.create_table()
         await uvicorn.Server(uvicorn.Config(
-            treaty.asgi.Middleware(service.app, require=["/required"]), host="127.0.0.1",
+            application(service), host="127.0.0.1",
             port=int(ENV["PORT"]), lifespan="off", log_level="warning")).serve()
 
 

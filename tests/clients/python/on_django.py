@@ -6,14 +6,13 @@ import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from contextvars import copy_context
 
 import pymysql
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.db import connections, transaction
 from django.http import JsonResponse
-from django.urls import path
+from django.urls import include, path
 from steps import ENV, PEERS, Service, database, sqlalchemy_hook, wsgi_server
 
 import treaty.django
@@ -26,7 +25,9 @@ else:
     pymysql.install_as_MySQLdb()
 settings.configure(
     ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], INSTALLED_APPS=["treaty.django.Hook"],
-    MIDDLEWARE=["treaty.django.middleware"],
+    MIDDLEWARE=["treaty.django.route_middleware"],
+    LOGGING={"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler"}},
+             "root": {"handlers": ["stderr"]}, "disable_existing_loggers": False},
     DATABASES={
         "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"],
                     "OPTIONS": {"timeout": 60}},
@@ -34,6 +35,7 @@ settings.configure(
         "mysql": database("MYSQL_URL", TREATY=False),
         "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
             "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),
+        "shop": database("MYSQL_PROXY_URL"),
         "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
 app = get_wsgi_application()
 # Django has no pool for MySQL or psycopg2: a connection belongs to a worker thread.
@@ -56,8 +58,7 @@ def run_sql(alias, statements, local):
 def django_hook(db):
     if db == "postgresql" and not C_DRIVERS:
         return db, lambda *step: run_sql(db + "-proxy", *step)
-    return db, lambda *step: workers.submit(
-        copy_context().run, run_sql, db + "-proxy", *step).result()
+    return db, lambda *step: workers.submit(treaty.bind(run_sql), db + "-proxy", *step).result()
 
 
 service = Service(
@@ -69,8 +70,10 @@ service = Service(
     {"requests": treaty.requests.Session(PEERS)}, execute)
 service.callers["requests"].trust_env = False
 urlpatterns = [
-    path("info", lambda request: JsonResponse(service.info)),
-    path("run", lambda request: JsonResponse(service.run(json.loads(request.body)))),
+    path("info", lambda request: JsonResponse(service.info | {"shop": "mysql"})),
+    path("run", treaty.django.may_join(
+        lambda request: JsonResponse(service.run(json.loads(request.body))))),
+    path("shop/", include("django_shop")),
     path("required", treaty.django.require_xid(
         lambda request: JsonResponse({"xid": treaty.current_xid()}))),
     *(path(name, treaty.django.view(endpoint)) for name, endpoint in service.endpoints.items())]

@@ -1,0 +1,490 @@
+"""Checks that "committed" and a callee's success cover all of the work, in ordinary framework code."""
+import asyncio
+import contextvars
+import socket
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Annotated
+from unittest import mock
+
+import celery
+import gevent
+import package_test
+import requests
+import sqlalchemy
+import uvicorn
+from celery.contrib.testing.worker import start_worker
+from django.db import IntegrityError, OperationalError, connections, transaction
+from django.http import HttpResponse
+from django.test import AsyncRequestFactory, RequestFactory
+from fastapi import BackgroundTasks, Depends, FastAPI
+from fastapi.responses import StreamingResponse
+from fastapi_shop import Database, Item, once, wallets
+from package_test import INSERT, Failure
+from sqlalchemy.orm import Session
+from steps import ENV, wsgi_server
+from support import SQL, URL, api, outcome
+from urllib3.util import Retry
+from world import LIMIT_S
+
+import treaty.asgi
+import treaty.celery
+import treaty.django
+import treaty.psycopg
+import treaty.wsgi
+
+direct = SQL["postgresql"]
+
+
+class Case(package_test.Case):
+    def write(self, name="payment"):
+        with wallets.begin() as db:
+            db.exec_driver_sql(INSERT, (self.prefix + name,))
+
+    def django_write(self, name="order", alias="default"):
+        connections[alias].cursor().execute(INSERT, [self.prefix + name])
+
+    def add(self, n):
+        with wallets.begin() as db:
+            db.exec_driver_sql("UPDATE items SET n = n + %s WHERE id = %s", (n, self.prefix))
+
+    def open_wallet(self):
+        direct(f"INSERT INTO items VALUES ('{self.prefix}', 100)")
+
+    def rows(self):
+        return {name.removeprefix(self.prefix): int(n) for name, n in direct(
+            f"SELECT id, n FROM items WHERE id LIKE '{self.prefix}%'")}
+
+    def event(self):
+        self.addCleanup((event := threading.Event()).set)
+        return event
+
+    @contextmanager
+    def undone(self, why=None):
+        """A block that must roll back for that reason. Without one, it raises at its end."""
+        before = self.rows()
+        with (self.assertRaisesRegex(treaty.RolledBack, why) if why else self.assertRaises(Failure),
+              treaty.transaction("test") as tx):
+            self.write("first")
+            yield tx
+            if not why:
+                raise Failure
+        self.assertEqual((outcome(tx.xid), self.rows()), ("Rollbacked", before))
+
+    def serve_wsgi(self, app):
+        server = wsgi_server(app)
+        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+
+
+class UnfinishedWork(Case):
+    def test_djangos_manual_transaction(self):
+        transaction.set_autocommit(False)
+        self.addCleanup(transaction.set_autocommit, True)
+        with self.undone("still open"):
+            self.django_write()
+        transaction.rollback()
+        with treaty.transaction("test"):
+            self.django_write()
+            transaction.commit()
+        self.assertEqual(self.rows(), {"order": 0})
+
+    def test_a_commit_that_silently_rolls_back(self):
+        plain = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+        alchemy = self.enterContext(wallets.connect())
+        for begin, execute in ((plain.transaction, plain.execute),
+                               (alchemy.begin, alchemy.exec_driver_sql),
+                               (transaction.atomic, connections["default"].cursor().execute)):
+            with self.subTest(begin), self.undone("lost its writes"), begin():
+                execute(INSERT, (self.prefix,))
+                with self.assertRaisesRegex(Exception, "duplicate"):
+                    execute(INSERT, (self.prefix,))
+
+    def test_an_error_that_a_savepoint_contains_loses_nothing(self):
+        plain = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+        alchemy = self.enterContext(wallets.connect())
+        for begin, savepoint, execute in (
+                (plain.transaction, plain.transaction, plain.execute),
+                (alchemy.begin, alchemy.begin_nested, alchemy.exec_driver_sql),
+                (transaction.atomic, transaction.atomic, connections["default"].cursor().execute)):
+            self.setUp()
+            with treaty.transaction("test"), begin():
+                execute(INSERT, (self.prefix,))
+                with self.assertRaisesRegex(Exception, "duplicate"), savepoint():
+                    execute(INSERT, (self.prefix + "inner",))
+                    execute(INSERT, (self.prefix,))
+            self.assertEqual(self.rows(), {"": 0})
+
+    def test_an_atomic_that_silently_rolls_back(self):
+        def order(alias):
+            with transaction.atomic(alias):
+                self.django_write(alias=alias)
+                # As Model.save() does.
+                with suppress(IntegrityError), transaction.mark_for_rollback_on_error(alias):
+                    self.django_write(alias=alias)
+
+        for alias in connections:
+            with self.undone("lost its writes"):
+                order(alias)
+            with self.undone("lost its writes"), transaction.atomic(alias):
+                order(alias)
+
+    def test_a_local_transaction_that_only_read_may_stay_open(self):
+        db = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+        with treaty.transaction("test") as tx:
+            db.execute("/* report */ WITH a AS (SELECT 1) SELECT * FROM a")
+        self.assertEqual(outcome(tx.xid), "Committed")
+
+    def test_a_sessions_unflushed_changes_are_never_stored_later(self):
+        self.open_wallet()
+        session = self.enterContext(Session(wallets))
+        for change in (lambda item: session.add(Item(id=self.prefix + "order")),
+                       lambda item: setattr(item, "n", 70), session.delete):
+            for why in ("unflushed", None):
+                item = session.get(Item, self.prefix)
+                with self.undone(why):
+                    change(item)
+                with treaty.outside(), self.assertRaisesRegex(treaty.Error, "session.rollback"):
+                    session.commit()
+                session.rollback()
+        with treaty.transaction("test"):
+            item.n -= 1
+            session.commit()
+        self.assertEqual(self.rows(), {"": 99})
+
+    def test_a_try_that_is_not_awaited(self):
+        async def block(answer):
+            async with treaty.aio.transaction("test") as tx:
+                task = asyncio.create_task(treaty.aio.tcc(f"{URL}/{answer}"))
+                task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            return tx.xid
+
+        def participant(environ, start_response):
+            answer = environ["PATH_INFO"] if "op=try" in environ["QUERY_STRING"] else ""
+            if answer == "/never":
+                release.wait(LIMIT_S)
+            start_response("409 Conflict" if answer == "/no" else "200 OK", [])
+            return [b"{}"]
+
+        self.serve_wsgi(participant)
+        release = self.event()
+        for answer, wait, why in (("no", LIMIT_S, "Refused"), ("never", 0.2, "still in flight")):
+            with (mock.patch("treaty._client.IN_FLIGHT_WAIT", wait),
+                  self.assertRaisesRegex(treaty.RolledBack, why) as caught):
+                asyncio.run(block(answer))
+            self.assertEqual(outcome(caught.exception.xid), "Rollbacked")
+        with mock.patch("treaty._client.IN_FLIGHT_WAIT", LIMIT_S):
+            self.assertEqual(outcome(asyncio.run(block("yes"))), "Committed")
+
+
+class LostContext(Case):
+    def test_a_worker_is_refused_unless_it_is_bound(self):
+        async def in_executor(function):
+            await asyncio.get_running_loop().run_in_executor(None, function)
+
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        gevent.get_hub().exception_stream = None
+        for run in (lambda f: pool.submit(f).result(), lambda f: gevent.spawn(f).get(),
+                    lambda f: asyncio.run(in_executor(f))):
+            with self.undone():
+                with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "not bound"):
+                    run(self.write)
+                run(treaty.bind(self.write))
+                self.assertIn("payment", self.rows())
+
+    def test_a_job_says_that_it_is_outside(self):
+        treaty.outside()(self.write)("job")
+        with mock.patch.dict(ENV, TREATY_OUTSIDE="yes"):
+            self.django_write("migration")
+        self.assertEqual(self.rows(), {"job": 0, "migration": 0})
+
+    def test_work_after_its_block_is_refused(self):
+        db = self.enterContext(treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"]))
+        with treaty.transaction("test"):
+            late = contextvars.copy_context()
+        for work in (self.write, self.django_write, partial(db.execute, INSERT, [self.prefix]),
+                     partial(treaty.tcc, URL), partial(treaty.send, to=URL)):
+            with self.assertRaisesRegex(treaty.Error, "has ended"):
+                late.run(work)
+        self.assertEqual((late.run(db.execute, "SELECT 1").fetchone(), self.rows()), ((1,), {}))
+
+    def test_celery(self):
+        app = celery.Celery(broker="memory://", backend="cache+memory://")
+        app.conf.update(broker_transport_options={"polling_interval": 0.01},
+                        worker_hijack_root_logger=False)
+        joined = app.task(lambda: self.write(), name="joined", base=treaty.celery.JoinedTask)
+        plain = app.task(lambda: self.write(), name="plain")
+        with self.undone("has not succeeded"):
+            late = joined.delay()
+        with start_worker(app, perform_ping_check=False, loglevel="critical",
+                          shutdown_timeout=LIMIT_S), self.undone():
+            for result, why in ((late, "Rollbacked"), (plain.delay(), "not bound")):
+                with self.assertRaisesRegex(Exception, why):
+                    result.get(LIMIT_S, interval=0.01)
+            joined.delay().get(LIMIT_S, interval=0.01)
+            self.assertIn("payment", self.rows())
+
+    def test_gunicorn_with_gevent_and_preload(self):
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        server = self.enterContext(subprocess.Popen(
+            [sys.executable, "-B", "-Wignore", "-m", "gunicorn", "-k", "gevent", "--preload",
+             "--no-control-socket", "--log-level", "error", "--graceful-timeout", "0",
+             "-b", f"fd://{listener.fileno()}", "preloaded:app"], pass_fds=[listener.fileno()]))
+        self.addCleanup(server.terminate)
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        with ThreadPoolExecutor(12) as pool:
+            xids = set(pool.map(lambda _: requests.get(url, timeout=LIMIT_S).text, range(12)))
+        self.assertEqual([outcome(xid) for xid in xids], ["Committed"] * 12)
+
+
+class Outcomes(Case):
+    def test_callbacks_follow_the_decision(self):
+        seen = []
+
+        @treaty.transaction("test")
+        def block(end):
+            xid = treaty.current_xid()
+            with treaty.transaction("nested") as tx:
+                tx.after_commit(lambda: 1 / 0)
+                tx.after_rollback(lambda: seen.append(("undone", treaty.current_xid())))
+            with transaction.atomic():
+                transaction.on_commit(lambda: seen.append(outcome(xid)))
+            with suppress(Failure), transaction.atomic():
+                transaction.on_commit(lambda: seen.append("rolled back locally"))
+                raise Failure
+            end(xid)
+
+        with self.assertLogs("treaty"):
+            block(lambda xid: self.assertEqual(seen, []))
+        self.assertRaises(ValueError, block, int)
+        self.assertRaises(treaty.RolledBack, block, treaty.rollback)
+        with mock.patch.object(treaty.AsyncClient, "_commit", side_effect=treaty.Unknown("lost")):
+            self.assertRaises(treaty.Unknown, block, str)
+        self.assertEqual(seen, ["Committed", ("undone", None), ("undone", None)])
+        with treaty.bind("orders:1:5"), self.assertRaisesRegex(treaty.Error, "treaty.send"):
+            treaty.after_commit(print)
+
+    def test_a_hung_rollback_is_reported_and_not_retried(self):
+        def work():
+            xids.append(treaty.current_xid())
+            self.add(-30)
+            direct(f"UPDATE items SET n = n + 50 WHERE id = '{self.prefix}'")
+            raise treaty.Conflict("locked")
+
+        xids = []
+        self.open_wallet()
+        with (mock.patch("treaty._client.ROLLBACK_WAIT", 60), self.assertLogs("treaty"),
+              self.assertRaises(treaty.Conflict) as caught):
+            treaty.retry("test", work)
+        self.assertTrue(treaty.rollback_hung(caught.exception))
+        self.assertEqual([api("transactions/" + xid)["hung"] for xid in xids], [True])
+
+    def test_a_top_up_waits_for_the_rollback(self):
+        self.open_wallet()
+        top_up = threading.Thread(target=treaty.outside()(self.add), args=(50,))
+        with self.assertRaises(Failure), treaty.transaction("test") as tx:
+            self.add(-30)
+            top_up.start()
+            top_up.join(0.3)
+            raise Failure
+        top_up.join()
+        self.assertEqual((outcome(tx.xid), tx.hung, self.rows()), ("Rollbacked", False, {"": 150}))
+
+    def test_retry_repeats_the_whole_block_after_a_conflict(self):
+        def work():
+            xids.append(treaty.current_xid())
+            if len(xids) == 4:
+                treaty.commit(holder)
+            self.write(str(len(xids)))
+            with transaction.atomic():
+                self.django_write()
+                connections["default"].cursor().execute(
+                    "UPDATE items SET n = n - 30 WHERE id = %s", [self.prefix])
+            return "done"
+
+        self.open_wallet()
+        xids, holder = [], treaty.begin("holder")
+        with treaty.bind(holder):
+            self.add(-1)
+        with self.assertRaises(OperationalError):
+            treaty.retry("test", work, attempts=2)
+        self.assertEqual(treaty.retry("test", work), "done")
+        self.assertEqual([outcome(xid) for xid in xids], ["Rollbacked"] * 3 + ["Committed"])
+        self.assertEqual(self.rows(), {"": 69, "4": 0, "order": 0})
+
+
+class FastAPICallee(Case):
+    def serve(self, endpoint, *, wrapped=False, middleware=True, **options):
+        app = FastAPI()
+        app.post("/")(endpoint)
+        if wrapped:  # BaseHTTPMiddleware turns every response into a stream
+            app.middleware("http")(lambda request, call_next: call_next(request))
+        if middleware:
+            app.add_middleware(treaty.asgi.Middleware, **{"hold": LIMIT_S, **options})
+        listener = socket.create_server(("127.0.0.1", 0))
+        server = uvicorn.Server(uvicorn.Config(app, log_level="critical"))
+        self.url = f"http://127.0.0.1:{listener.getsockname()[1]}/"
+        threading.Thread(target=server.run, args=([listener],), daemon=True).start()
+        self.addCleanup(setattr, server, "should_exit", True)
+
+    def post(self, **options):
+        return requests.post(self.url, headers=treaty.xid_headers(), timeout=LIMIT_S, **options)
+
+    def test_success_waits_for_the_commit_in_a_dependency(self):
+        def slow(db: Database):
+            yield db
+            time.sleep(0.3)
+
+        def pay(db: Annotated[Session, Depends(slow)], stream: bool):
+            db.add(Item(id=self.prefix))
+            return StreamingResponse(iter("ok")) if stream else "ok"
+
+        for wrapped, stream in ((False, False), (True, False), (False, True)):
+            self.serve(pay, wrapped=wrapped)
+            post = partial(self.post, params={"stream": stream}, stream=True)
+            with self.undone():
+                with post() as response:
+                    self.assertEqual((response.status_code, "" in self.rows()), (200, True))
+                with self.assertLogs("treaty"), post() as duplicate:
+                    self.assertEqual(duplicate.status_code, 500)
+
+    def test_a_commit_that_takes_too_long_is_an_error(self):
+        def pay(db: Database, tasks: BackgroundTasks):
+            db.add(Item(id=self.prefix))
+            tasks.add_task(self.event().wait)
+
+        self.serve(pay, hold=0.1)
+        with self.undone(), self.assertLogs("treaty"):
+            self.assertEqual(self.post().json()["error"], "Unfinished")
+
+    def test_streams_and_background_tasks_do_not_hold_finished_work(self):
+        received, ran = self.event(), self.event()
+
+        def chunks():
+            yield "a"
+            yield "b" if received.wait(LIMIT_S) else "?"
+
+        def pay(db: Database, tasks: BackgroundTasks, kind: str):
+            db.add(Item(id=self.prefix + kind))
+            db.commit()
+            tasks.add_task({"slow": lambda: received.wait(LIMIT_S) and ran.set(),
+                            "failing": lambda: 1 / 0, "stream": str}[kind])
+            return StreamingResponse(chunks()) if kind == "stream" else kind
+
+        self.serve(pay)
+        with self.undone():
+            for kind in ("slow", "failing"):
+                self.assertEqual(self.post(params={"kind": kind}).json(), kind)
+            body = self.post(params={"kind": "stream"}, stream=True).iter_content()
+            self.assertEqual(next(body), b"a")
+            received.set()
+            self.assertEqual((list(body), ran.wait(LIMIT_S)), ([b"b"], True))
+
+    def test_a_block_in_a_dependency(self):
+        def threaded():
+            with treaty.transaction("request") as tx:
+                xids.append(tx.xid)
+                yield tx
+
+        async def awaited():
+            async with treaty.aio.transaction("request") as tx:
+                xids.append(tx.xid)
+                yield tx
+
+        for dependency in (awaited, threaded):
+            def buy(tx: Annotated[object, Depends(dependency)], db: Database, end: str):
+                self.write(end)
+                if end == "raise":
+                    raise Failure
+                if end == "timeout":
+                    return treaty.rollback(tx.xid)
+                return db.add(Item(id=self.prefix + "order"))
+
+            xids = []
+            self.setUp()
+            self.serve(buy, join=[])
+            with self.assertLogs("treaty"):
+                self.assertEqual([self.post(params={"end": end}).status_code
+                                  for end in ("commit", "raise", "timeout")], [200, 500, 500])
+            self.assertEqual([outcome(xid) for xid in xids], ["Committed"] + ["Rollbacked"] * 2)
+            self.assertEqual(self.rows(), {"commit": 0, "order": 0})
+        self.serve(buy, middleware=False)
+        with mock.patch.dict(ENV, TREATY_OUTSIDE="yes"):
+            self.assertEqual(self.post(params={"end": "lost"}).status_code, 500)
+        self.assertNotIn("lost", self.rows())
+
+    def test_a_call_that_is_retried_after_a_timeout_debits_once(self):
+        def pay():
+            self.add(-30)
+            time.sleep(0.7)
+            return "paid"
+
+        self.open_wallet()
+        self.serve(pay, join=["/"], once=once)
+        http = self.enterContext(requests.Session())
+        http.mount("http://", requests.adapters.HTTPAdapter(
+            max_retries=Retry(100, allowed_methods=None, backoff_factor=0.1)))
+        with treaty.transaction("test"):
+            paid = http.post(self.url, timeout=0.5,
+                             headers={"Idempotency-Key": "pay", **treaty.xid_headers()})
+        self.assertEqual((paid.json(), paid.headers["Idempotent-Replayed"], self.rows()),
+                         ("paid", "true", {"": 70}))
+        self.assertEqual(once.purge(86400), 0)
+        self.assertGreater(once.purge(-10), 0)
+        self.assertEqual(direct("SELECT id FROM treaty_calls"), [])
+
+
+class OtherCallees(Case):
+    def test_wsgi_holds_a_success_and_applies_a_call_once(self):
+        db = self.enterContext(wallets.connect())
+
+        def app(environ, start_response):
+            db.exec_driver_sql(INSERT, (self.prefix + environ["PATH_INFO"],))
+            start_response("200 OK", [("Content-Length", "2")])
+            yield b"ok"
+            if environ["PATH_INFO"] != "/open":
+                db.commit()
+
+        def post(route):
+            return requests.post(URL + route, b"body", timeout=LIMIT_S, headers={
+                "Idempotency-Key": "pay", **treaty.xid_headers()}).status_code
+
+        self.serve_wsgi(treaty.wsgi.Middleware(app, join=["/once"], may_join=["/"], once=once))
+        with self.undone(), self.assertLogs("treaty"):
+            self.assertEqual((post("/late"), "/late" in self.rows()), (200, True))
+            self.assertEqual([post("/once"), post("/once"), post("/open")], [200, 200, 500])
+            db.rollback()
+
+    def test_a_django_view_that_leaves_its_transaction_open_fails(self):
+        @treaty.django.require_xid
+        def view(request):
+            transaction.set_autocommit(False)
+            self.django_write()
+            return HttpResponse()
+
+        self.addCleanup(transaction.set_autocommit, True)
+        for middleware in (treaty.django.middleware, treaty.django.route_middleware):
+            with self.undone(), self.assertLogs("treaty"):
+                response = middleware(view)(RequestFactory().get("/", headers=treaty.xid_headers()))
+                transaction.rollback()
+                self.assertEqual(response.status_code, 500)
+
+    def test_an_asynchronous_django_view_applies_a_call_once(self):
+        @treaty.django.Once()
+        async def view(request):
+            await asyncio.to_thread(self.add, -30)
+            return HttpResponse("paid")
+
+        self.open_wallet()
+        with self.undone() as tx:
+            for _ in range(2):
+                response = asyncio.run(treaty.django.route_middleware(view)(
+                    AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid,
+                                                             "Idempotency-Key": "pay"})))
+                self.assertEqual((response.content, self.rows()[""]), (b"paid", 70))

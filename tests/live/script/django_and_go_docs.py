@@ -36,7 +36,7 @@ def check_listings(source):
 
 def main(source, build):
     check_listings(Path(source))
-    return doc_page.check_with_servers(source, build, PAGE, 12)
+    return doc_page.check_with_servers(source, build, PAGE, 13)
 
 
 if __name__ == "__main__":

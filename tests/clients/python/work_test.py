@@ -215,11 +215,14 @@ class LostContext(Case):
         self.assertEqual((late.run(db.execute, "SELECT 1").fetchone(), self.rows()), ((1,), {}))
 
     def test_celery(self):
+        def write():
+            self.write()
+
         app = celery.Celery(broker="memory://", backend="cache+memory://")
         app.conf.update(broker_transport_options={"polling_interval": 0.01},
                         worker_hijack_root_logger=False)
-        joined = app.task(lambda: self.write(), name="joined", base=treaty.celery.JoinedTask)
-        plain = app.task(lambda: self.write(), name="plain")
+        joined = app.task(write, name="joined", base=treaty.celery.JoinedTask)
+        plain = app.task(write, name="plain")
         with self.undone("has not succeeded"):
             late = joined.delay()
         with start_worker(app, perform_ping_check=False, loglevel="critical",
@@ -238,6 +241,7 @@ class LostContext(Case):
              "-b", f"fd://{listener.fileno()}", "preloaded:app"], pass_fds=[listener.fileno()]))
         self.addCleanup(server.terminate)
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        listener.close()
         with ThreadPoolExecutor(12) as pool:
             xids = set(pool.map(lambda _: requests.get(url, timeout=LIMIT_S).text, range(12)))
         self.assertEqual([outcome(xid) for xid in xids], ["Committed"] * 12)
@@ -269,6 +273,16 @@ class Outcomes(Case):
         self.assertEqual(seen, ["Committed", ("undone", None), ("undone", None)])
         with treaty.bind("orders:1:5"), self.assertRaisesRegex(treaty.Error, "treaty.send"):
             treaty.after_commit(print)
+
+    def test_on_commit_in_a_callee_waits_for_its_block_and_warns(self):
+        seen = []
+        for fails in (True, False):
+            with (self.assertWarnsRegex(RuntimeWarning, "treaty.send"), suppress(Failure),
+                  treaty.bind(treaty.begin("caller")), treaty.transaction("callee")):
+                transaction.on_commit(partial(seen.append, fails))
+                if fails:
+                    raise Failure
+        self.assertEqual(seen, [False])
 
     def test_a_hung_rollback_is_reported_and_not_retried(self):
         def work():
@@ -418,6 +432,19 @@ class FastAPICallee(Case):
         with mock.patch.dict(ENV, TREATY_OUTSIDE="yes"):
             self.assertEqual(self.post(params={"end": "lost"}).status_code, 500)
         self.assertNotIn("lost", self.rows())
+
+    def test_a_dependency_may_handle_the_failure_of_a_block_before_its_yield(self):
+        def bonus():
+            with suppress(Failure), treaty.transaction("bonus"):
+                raise Failure
+            yield
+
+        def endpoint(_: Annotated[None, Depends(bonus)]):
+            return {"xid": treaty.current_xid()}
+
+        for middleware in (True, False):
+            self.serve(endpoint, middleware=middleware)
+            self.assertEqual(self.post().json(), {"xid": None})
 
     def test_a_call_that_is_retried_after_a_timeout_debits_once(self):
         def pay():

@@ -142,6 +142,17 @@ def _require_transaction(function: str) -> tuple[Binding, str]:
     return binding, binding.xid
 
 
+def _hold_response(request: Binding, block: Binding, outcome: Outcome) -> None:
+    """FastAPI responds before its dependencies end. A block that is open then must commit."""
+    was_open = False
+
+    def is_unfinished() -> bool:
+        nonlocal was_open
+        was_open |= not block.ended
+        return was_open and not outcome.committed
+    request.watch(block, is_unfinished, f"the block of {block.xid} in a dependency has not committed")
+
+
 def _report_hung(binding: Binding, error: BaseException) -> None:
     """Marks the caller's own exception, which its `except` clauses must still match."""
     if binding.hung and not rollback_hung(error):
@@ -262,21 +273,14 @@ class AsyncClient:
         """
         outer = current_binding()
         if outer.xid and not new:
-            outer.check_open("a nested block")
-            try:
-                with enter(outer):
-                    yield Transaction(outer.xid, outer)
-            except BaseException as error:
-                await self._fail(outer, outer.xid, error)
-                _report_hung(outer, error)
-                raise
+            async with self._join(outer, outer.xid):
+                yield Transaction(outer.xid, outer)
             return
         xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
         outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
         binding = blocks[xid] = Binding(xid, outcome=outcome)
-        if in_dependency():  # FastAPI responds first, unless the middleware holds the response
-            outer.watch(binding, lambda: not outcome.committed,
-                        f"the block of {xid} in a dependency has not committed")
+        if in_dependency():
+            _hold_response(outer, binding, outcome)
         committing = False
         try:
             async with self._body(binding):
@@ -297,6 +301,23 @@ class AsyncClient:
                 raise RolledBack(f"{xid} is rolled back: {error}", xid=xid) from error
             raise
         await self._io.shield(outcome.decide(True))
+
+    @asynccontextmanager
+    async def _join(self, binding: Binding, xid: str) -> AsyncIterator[None]:
+        binding.check_open("a nested block")
+        end = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))
+        binding.joined_block = binding.joined_block or end
+        try:
+            with enter(binding):
+                yield
+        except BaseException as error:
+            await self._fail(binding, xid, error)
+            _report_hung(binding, error)
+            raise
+        finally:
+            if binding.joined_block is end:
+                binding.joined_block = None
+                await end.decide(not binding.failed)
 
     @asynccontextmanager
     async def _body(self, binding: Binding) -> AsyncIterator[None]:

@@ -31,7 +31,7 @@ _NEEDS_MIDDLEWARE = ("a block in a FastAPI dependency reaches the endpoint only 
 
 
 class Outcome:
-    """The decision of a transaction that a block of this process began, and its callbacks."""
+    """The result of a block, and the callbacks that wait for it."""
 
     def __init__(self, xid: str, is_async: bool) -> None:
         self._xid, self.is_async = xid, is_async
@@ -73,6 +73,7 @@ class Binding:
     xid: str | None
     unbound: bool = False  # no block, middleware or outside() has bound this code
     outcome: Outcome | None = None
+    joined_block: Outcome | None = None  # the end of the outermost block that only joined
     failed: bool = False  # a part of the transaction failed, so the block must not commit
     hung: bool = False
     closing: bool = False  # the block's body has returned, and cannot see further errors

@@ -108,11 +108,11 @@ def _set_rollback(set_rollback: Callable[..., None], connection: Any, rollback: 
 def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
                robust: bool = False) -> None:
     binding = current_binding()
-    outcome = binding.outcome
+    if binding.xid and not binding.outcome:
+        warnings.warn("on_commit() runs before the global outcome is known, because another"
+                      " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
+    outcome = binding.outcome or binding.joined_block
     if not outcome or not callable(func):
-        if binding.xid and not outcome:
-            warnings.warn("on_commit() runs before the global outcome is known, because another"
-                          " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
         return on_commit(connection, func, robust)
 
     @wraps(func)

@@ -187,6 +187,8 @@ class Middleware:
         self._routes = Routes(join, may_join, require)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":  # stays unbound, like the queue workers that it starts
+            return await self._app(scope, receive, send)
         if scope["type"] != "http":
             with use(Binding(inherited_xid())):
                 return await self._app(scope, receive, send)

@@ -35,7 +35,8 @@ settings.configure(
         "mysql": database("MYSQL_URL", TREATY=False),
         "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
             "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),
-        "shop": database("MYSQL_PROXY_URL"),
+        # PyMySQL would load the system's certificates for each request's connection.
+        "shop": database("MYSQL_PROXY_URL", OPTIONS={} if C_DRIVERS else {"ssl_disabled": True}),
         "mysql-proxy": database("MYSQL_PROXY_URL", CONN_MAX_AGE=None)})
 app = get_wsgi_application()
 # Django has no pool for MySQL or psycopg2: a connection belongs to a worker thread.

@@ -17,6 +17,7 @@ port = parser.parse_args().port
 os.environ["DJANGO_SETTINGS_MODULE"] = "order.settings"
 treaty.configure(application="order")
 application = get_wsgi_application()
-call_command("migrate", run_syncdb=True, verbosity=0)
+with treaty.outside():
+    call_command("migrate", run_syncdb=True, verbosity=0)
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 waitress.serve(application, host="127.0.0.1", port=port, threads=48)

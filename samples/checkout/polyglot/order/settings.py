@@ -2,6 +2,7 @@
 import os
 
 INSTALLED_APPS = ["treaty.django.Hook", "order"]
+MIDDLEWARE = ["treaty.django.route_middleware"]  # no view joins, so callers' xids are ignored
 DATABASES = {"default": {
     "ENGINE": "django.db.backends.postgresql",
     "HOST": "127.0.0.1",

@@ -50,6 +50,19 @@ class Monitored:
             if server is not master:
                 server.replicates(master)
 
+    def repair(self):
+        """A Sentinel that has not heard of a promotion in time reverts it. All Sentinels then
+        name a replica as master, and would notice only after down-after-milliseconds."""
+        named = {self.master(i) for i in range(len(self.sentinels))}
+        if len(named) > 1:
+            return False
+        master, = named
+        if master.info("role") == "slave":
+            master("REPLICAOF", "NO", "ONE")
+        return all(server.info("master_link_status") == "up"
+                   and server.info("master_port") == str(master.port)
+                   for server in self.servers if server is not master)
+
     def fail_over(self, sentinel):
         old, s = self.master(sentinel), self.sentinels[sentinel]
 
@@ -58,14 +71,12 @@ class Monitored:
             running = "failover_in_progress" in s.text("SENTINEL", "MASTER", "m")
             if self.master(sentinel) is not old:
                 return True
-            if not running:
+            if not running and self.repair():
                 s.text("SENTINEL", "FAILOVER", "m")
             return False
 
         until("there is a new master", has_failed_over)
-        self.settle(self.master(sentinel))
-        for i in range(len(self.sentinels)):
-            until("the Sentinels agree", lambda i=i: self.master(i) is self.master(sentinel))
+        until("the Sentinels agree, and the other servers replicate their master", self.repair)
 
 
 def a_planned_failover_loses_nothing(w):

@@ -7,10 +7,11 @@
 --
 -- KEYS[1] is treaty:{TAG}:barrier:GID:BRANCH and ARGV[1] is the operation. The
 -- other keys and arguments are yours. The reply is an array: {"run", result},
--- {"duplicate"}, {"empty"}, {"suspended"} or {"refused", reason}.
+-- {"duplicate", result}, {"empty"}, {"suspended"} or {"refused", reason}.
 --
 -- The key is a hash. Its fields and values are the columns `op` and `reason` of
--- the SQL barrier. docs/reference/barrier-redis.md has the rules.
+-- the SQL barrier, and the field "OP result" has a result in MessagePack.
+-- docs/reference/barrier-redis.md has the rules.
 
 local redis, server, treaty_barrier, treaty_refuse = redis
 do
@@ -22,25 +23,84 @@ do
 
   -- Redis does not roll a script back, so the barrier must know whether work
   -- that failed has changed anything. A command that is not listed here counts
-  -- as a write. The commands in CONDITIONAL changed nothing if they reply 0 or nil.
-  local READS = ' bitcount exists get getbit getrange hexists hget hgetall hkeys hlen hmget'
-    .. ' hscan hstrlen hvals lindex llen lpos lrange mget pttl scard sdiff sinter sismember'
-    .. ' smembers smismember srandmember sscan strlen sunion time ttl type xlen xrange'
-    .. ' xrevrange zcard zcount zmscore zrange zrangebyscore zrank zrevrange'
-    .. ' zrevrangebyscore zrevrank zscan zscore '
-  local CONDITIONAL = ' del hdel hsetnx lmove lpop lrem msetnx rpop rpoplpush sadd set setnx'
-    .. ' smove spop srem unlink zrem '
-  local working, marked, wrote = false, false, false
+  -- as a write. The commands in CONDITIONAL changed nothing if their reply is empty.
+  local READS = ' bitcount bitfield_ro bitpos dbsize dump echo exists expiretime geodist geohash'
+    .. ' geopos georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists'
+    .. ' hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen'
+    .. ' httl hvals info keys lcs lindex llen lpos lrange mget object pexpiretime pfcount ping'
+    .. ' pttl randomkey scan scard sdiff sinter sintercard sismember smembers smismember sort_ro'
+    .. ' srandmember sscan strlen substr sunion time touch ttl type xinfo xlen xpending xrange'
+    .. ' xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember'
+    .. ' zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore'
+    .. ' zrevrank zscan zscore zunion '
+  local CONDITIONAL = ' blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy del'
+    .. ' expire expireat getdel getex hdel hsetnx linsert lmove lmpop lpop lpushx lrem move'
+    .. ' msetnx persist pexpire pexpireat pfadd renamenx rpop rpoplpush rpushx sadd setnx smove'
+    .. ' spop srem unlink xack xadd xdel xtrim zmpop zpopmax zpopmin zrem zremrangebylex'
+    .. ' zremrangebyrank zremrangebyscore '
+  -- `assigned`: an unconditional HSET or ZADD has run, perhaps with the values that were there.
+  local working, marked, wrote, assigned = false, false, false, false
 
   local function is_error(reply)
     return type(reply) == 'table' and reply.err ~= nil
   end
 
-  -- SET ... GET replies nil although it has written.
-  local function has_option_get(_, _, ...)
-    for _, option in ipairs({ ... }) do
-      if string.lower(option) == 'get' then return true end
+  local function is_empty(reply)
+    if type(reply) == 'table' then return next(reply.set or reply) == nil end
+    return not reply or reply == 0 or reply == -1
+  end
+
+  -- Returns the set of the options of SET, ZADD or GEOADD, and the index after them.
+  local function options_of(name, args)
+    local options, i = {}, name == ' set ' and 3 or 2
+    while args[i] do
+      local word = string.lower(args[i])
+      if name ~= ' set ' and not string.find(' nx xx gt lt ch incr ', ' ' .. word .. ' ', 1, true) then
+        break
+      end
+      options[word], i = true, i + 1
     end
+    return options, i
+  end
+
+  -- HSET and ZADD reply 0 also after an update, so their effect shows only in the values.
+  -- Returns those of every second argument from `first`, or nil if they cannot be read.
+  local function read_values(command, args, first)
+    local values = {}
+    for i = first, #args, 2 do
+      values[i] = real.pcall(command, args[1], args[i])
+      if is_error(values[i]) then return nil end
+    end
+    return cmsgpack.pack(values)
+  end
+
+  -- Runs a write command. Returns its reply, and whether it may have changed anything.
+  local function write(call, name, command, ...)
+    local args, options, reader, first = { ... }, {}, nil, nil
+    if name == ' set ' or name == ' zadd ' or name == ' geoadd ' then
+      options, first = options_of(name, args)
+    end
+    if name == ' hset ' then
+      reader, first = 'HGET', 2
+    elseif name == ' zadd ' and not (options.nx or options.ch or options.incr) then
+      reader, first = 'ZSCORE', first + 1
+    end
+    local before = reader and read_values(reader, args, first)
+    local reply = call(command, ...)
+
+    if is_error(reply) then
+      return reply, false
+    elseif reader then
+      assigned = assigned or next(options) == nil
+      return reply, reply ~= 0 or not before or before ~= read_values(reader, args, first)
+    elseif name == ' setbit ' then
+      return reply, reply ~= tonumber(args[3])
+    elseif options.get then -- the reply is the old value
+      return reply, not (options.nx and reply or options.xx and not reply)
+    end
+    local conditional = name == ' set ' or options.nx or options.ch or options.incr
+      or string.find(CONDITIONAL, name, 1, true)
+    return reply, not (conditional and is_empty(reply))
   end
 
   local function tracked(call)
@@ -56,11 +116,9 @@ do
         real.call('HSET', key, op, 'partial')
         marked = true
       end
-      local reply = call(command, ...)
-      local no_effect = (reply == 0 or reply == false)
-        and string.find(CONDITIONAL, name, 1, true)
-        and not (name == ' set ' and has_option_get(...))
-      wrote = wrote or not (no_effect or is_error(reply))
+      if wrote then return call(command, ...) end
+      local reply
+      reply, wrote = write(call, name, command, ...)
       return reply
     end
   end
@@ -81,12 +139,14 @@ do
   end
 
   -- A key whose loss would change an outcome has no expiry: that of a committed
-  -- message, and that of a try which waits for its confirm or cancel.
+  -- message, that of a try which waits for its confirm or cancel, and that of an
+  -- action which can still be compensated, unless the script gives a time.
   local function set_expiry(rows, keep)
-    if rows.msg == 'msg' or (rows.try == 'try' and not rows.confirm and not rows.cancel) then
+    if rows.msg == 'msg' or (rows.try == 'try' and not rows.confirm and not rows.cancel)
+      or (rows.action == 'action' and not (keep or rows.compensate or rows.rollback)) then
       real.call('PERSIST', key)
     else
-      real.call('EXPIRE', key, keep)
+      real.call('EXPIRE', key, keep or WEEK)
     end
   end
 
@@ -97,8 +157,13 @@ do
     local refused = ok and type(result) == 'table' and result[REFUSAL]
 
     if ok and not refused and not is_error(result) then
-      if wrote or op ~= 'msg' then
-        real.call('HSET', key, op, op)
+      if wrote or assigned or op ~= 'msg' then
+        if result == nil then
+          real.call('HSET', key, op, op)
+        else
+          real.call('HSET', key, op, op, op .. ' result', cmsgpack.pack(result))
+        end
+        if op == 'confirm' then real.call('HSET', key, 'cancel', op) end
         rows[op] = op
         set_expiry(rows, keep)
         return { 'run', result }
@@ -114,7 +179,7 @@ do
     if refused and op == 'msg' then
       -- The sender aborts the message now, so no repetition may succeed.
       real.call('HSET', key, op, 'rollback')
-      real.call('EXPIRE', key, keep)
+      real.call('EXPIRE', key, keep or WEEK)
     elseif marked then
       real.call('HDEL', key, op)
     end
@@ -125,16 +190,17 @@ do
     return { [REFUSAL] = tostring(reason or 'refused') }
   end
 
-  -- keep: seconds until the key expires; a week by default.
-  treaty_barrier = function(work, keep)
-    keep = tonumber(keep or WEEK)
+  -- keep: seconds until the key expires, or nil; see set_expiry().
+  -- options: { require_try = true } refuses a confirm without a try.
+  treaty_barrier = function(work, keep, options)
+    keep = keep and (tonumber(keep) or 0)
     if not key or not string.find(key, '^treaty:{[^{}]+}:barrier:[!-~]+:[^: ]+$') then
       return fail('KEYS[1] must be treaty:{TAG}:barrier:GID:BRANCH')
     elseif not op or #op > 45 or not string.find(op, '^[!-~]+$') or op == 'partial' then
       return fail('ARGV[1] must be the operation, such as try, cancel or msg')
     elseif op == 'msg' and string.sub(key, -3) ~= ':00' then
       return fail('the BRANCH of a message must be 00, where the check-back looks for it')
-    elseif type(work) ~= 'function' or not keep or keep < 1 or keep > 2e9 or keep % 1 ~= 0 then
+    elseif type(work) ~= 'function' or keep and (keep < 1 or keep > 2e9 or keep % 1 ~= 0) then
       return fail('call treaty_barrier(function() ... end) with optional whole seconds to keep')
     end
 
@@ -146,9 +212,12 @@ do
     end
     if rows[op] == op then
       real.call('HSET', key, op, op) -- so that a WAIT after this call covers the first call
-      return { 'duplicate' }
-    elseif rows[op] then
+      local result = rows[op .. ' result']
+      return { 'duplicate', result and cmsgpack.unpack(result) }
+    elseif rows[op] or (op == 'confirm' and rows.cancel == 'cancel') then
       return { 'suspended' }
+    elseif op == 'confirm' and options and options.require_try and not rows.try then
+      return { 'refused', 'the branch has no successful try to confirm' }
     end
     local origin = ORIGIN[op]
     if origin and not rows[origin] then

@@ -119,8 +119,11 @@ class SqlBarrier:
     def call(self, op, work):
         origin = {"cancel": "try", "compensate": "action", "rollback": "action"}.get(op)
         fenced = origin and self.insert(origin, op)
+        cancelled = op == "confirm" and not self.insert("cancel", op)
         if not self.insert(op, op):
             verdict = "duplicate" if self.rows()[op] == op else "suspended"
+        elif cancelled:
+            verdict = "suspended"
         elif fenced:
             verdict = "empty"
         else:
@@ -273,9 +276,58 @@ class OneServer(Case):
             b.call(op)
             self.assertAlmostEqual(b.ttl(), WEEK, delta=600)
 
+    def test_an_action_expires_only_after_its_compensation(self):
+        for op in ("compensate", "rollback"):
+            b = RedisBarrier(self.redis)
+            b.call("action")
+            self.assertEqual(b.ttl(), -1)
+            b.call(op)
+            self.assertAlmostEqual(b.ttl(), WEEK, delta=600)
+
+    def test_a_duplicate_gets_the_first_result(self):
+        for result in ("redis.call('INCR', KEYS[2])", "0", "2^53 - 1", "'partial'", "'ä\\0'", "{}",
+                       "false", "nil", "{1, {'x', false}, nil, 2}", "redis.call('SET', KEYS[2], 1)"):
+            b = RedisBarrier(self.redis)
+            first = b.script("action", "return " + result)
+            self.assertEqual(b.script("action", "return 'again'"), ["duplicate", *first[1:]])
+
+    def test_confirm_needs_a_try_if_the_script_says_so(self):
+        self.assertEqual([self.b.script(op, "", "nil, {require_try = true}")[0]
+                          for op in ("confirm", "try", "confirm")], ["refused", "run", "run"])
+
+    def test_a_command_is_a_write_if_and_only_if_its_key_changes(self):
+        commands = {
+            "ZADD 1 a": "ZADD NX 2 a,ZADD XX 2 a,ZADD XX 2 b,ZADD GT 0 a,ZADD LT 0 a,ZADD CH 1 a,"
+                        "ZADD 1 a,ZADD 2 nx,ZADD 2 a,ZADD NX INCR 0 a,ZADD INCR -1 a,ZPOPMIN,"
+                        "ZPOPMAX 2,ZREMRANGEBYSCORE 5 6,ZRANDMEMBER,GEOADD NX 1 1 a,GEOADD 1 1 a",
+            "SETBIT 3 1": "SETBIT 3 1,SETBIT 2 1,BITPOS 1",
+            "SET 0": "SET x NX GET,SET x XX GET,SET x GET,SET x EX 999 NX,SET x XX,GETDEL,PERSIST,"
+                     "EXPIRE 999",
+            "SADD a": "SPOP 2,SPOP", "PFADD a": "PFADD a",
+            "HSET a 1 b 2": "HSET a 1 b 2,HSET a 1 b 3,HSETNX a 2",
+            "RPUSH a": "LPOP 2,LPUSHX b,LINSERT BEFORE z b,LINSERT BEFORE a b",
+            "XADD 1 a b": "XDEL 2,XTRIM MAXLEN 0,XADD NOMKSTREAM 2 a b"}
+        state = "return {redis.sha1hex(redis.call('DUMP', KEYS[1]) or ''), redis.call('TTL', KEYS[1])}"
+        for setup, listed in commands.items():
+            for command, exists, resp in itertools.product(listed.split(","), (True, False), (2, 3)):
+                b, (name, *args) = RedisBarrier(self.redis), command.split()
+                if exists:
+                    self.redis(setup.split()[0], b.data, *setup.split()[1:])
+                before = self.redis("EVAL", state, 1, b.data)
+                call = ", ".join([repr(name), "KEYS[2]", *map(repr, args)])
+                with self.assertRaisesRegex(RedisError, "bug"):
+                    b.script("try", f"redis.setresp({resp}) redis.call({call}) error('bug')")
+                changed = self.redis("EVAL", state, 1, b.data) != before
+                self.assertEqual(b.rows(), {"try": "partial"} if changed else {},
+                                 (command, exists, resp))
+
+    def test_a_sender_may_assign_the_value_that_was_there(self):
+        self.redis("HSET", self.b.data, "a", 1)
+        self.assertEqual(self.b.script("msg", "redis.call('HSET', KEYS[2], 'a', 1)"), ["run"])
+
     def test_all_other_keys_expire(self):
         for use in (lambda b: b.check(), lambda b: b.call("msg", "refuses"),
-                    lambda b: b.call("cancel"), lambda b: b.call("action")):
+                    lambda b: b.call("cancel"), lambda b: b.call("event")):
             b = RedisBarrier(self.redis)
             use(b)
             self.assertAlmostEqual(b.ttl(), WEEK, delta=600)

@@ -1,4 +1,6 @@
+#include "base/json.h"
 #include "rm-agent/agent.h"
+#include "rm-agent/barrier/barrier_result.h"
 #include "rm-agent/barrier/barrier_rule.h"
 #include "rm-agent/barrier/barrier_sql.h"
 
@@ -6,9 +8,11 @@
 
 /* What is to be done with whichever connection. */
 struct task {
-	enum { CALL, CONTENT, QUERY, CREATE, PURGE } what;
+	enum { CALL, TRIED, STORE, LOAD, CONTENT, QUERY, CREATE, PURGE } what;
 	struct treaty_barrier barrier;
 	const char *digest;
+	const char *result;
+	char **loaded;
 	const char *table;
 	enum treaty_barrier_verdict *verdict;
 	enum treaty_prepared *prepared;
@@ -22,6 +26,12 @@ static int run(struct db *db, const struct task *k)
 	switch (k->what) {
 	case CALL:
 		return barrier_call(db, &k->barrier, k->verdict);
+	case TRIED:
+		return barrier_call_tried(db, &k->barrier, k->verdict);
+	case STORE:
+		return barrier_result_store(db, &k->barrier, k->result);
+	case LOAD:
+		return barrier_result_load(db, &k->barrier, k->loaded);
 	case CONTENT:
 		return barrier_content(db, &k->barrier, k->digest, k->verdict);
 	case QUERY:
@@ -42,7 +52,10 @@ static int check(const void *conn, const struct task *k)
 
 	if (!conn)
 		why = "there is no connection";
-	else if (k->what == CALL || k->what == QUERY)
+	else if (k->what == STORE && !json_valid(bytes_of(k->result)))
+		why = "a result must be one JSON value in UTF-8";
+	else if (k->what == CALL || k->what == TRIED || k->what == STORE ||
+		 k->what == LOAD || k->what == QUERY)
 		(void)!barrier_check(&k->barrier, &why);
 	else if (k->what == CONTENT)
 		(void)!barrier_check_content(&k->barrier, k->digest, &why);
@@ -130,6 +143,93 @@ int treaty_barrier_call_sqlite(struct sqlite3 *conn,
 	const struct task k = call_task(b, verdict);
 
 	return on_sqlite(conn, &k);
+}
+
+int treaty_barrier_require_try_pg(struct pg_conn *conn,
+				  const struct treaty_barrier *b,
+				  enum treaty_barrier_verdict *verdict)
+{
+	const struct task k = { .what = TRIED,
+				.barrier = *b,
+				.verdict = verdict };
+
+	return on_pg(conn, &k);
+}
+
+int treaty_barrier_require_try_mysql(struct st_mysql *conn,
+				     const struct treaty_barrier *b,
+				     enum treaty_barrier_verdict *verdict)
+{
+	const struct task k = { .what = TRIED,
+				.barrier = *b,
+				.verdict = verdict };
+
+	return on_mysql(conn, &k);
+}
+
+int treaty_barrier_require_try_sqlite(struct sqlite3 *conn,
+				      const struct treaty_barrier *b,
+				      enum treaty_barrier_verdict *verdict)
+{
+	const struct task k = { .what = TRIED,
+				.barrier = *b,
+				.verdict = verdict };
+
+	return on_sqlite(conn, &k);
+}
+
+int treaty_barrier_store_pg(struct pg_conn *conn,
+			    const struct treaty_barrier *b, const char *json)
+{
+	const struct task k = { .what = STORE, .barrier = *b, .result = json };
+
+	return on_pg(conn, &k);
+}
+
+int treaty_barrier_store_mysql(struct st_mysql *conn,
+			       const struct treaty_barrier *b, const char *json)
+{
+	const struct task k = { .what = STORE, .barrier = *b, .result = json };
+
+	return on_mysql(conn, &k);
+}
+
+int treaty_barrier_store_sqlite(struct sqlite3 *conn,
+				const struct treaty_barrier *b,
+				const char *json)
+{
+	const struct task k = { .what = STORE, .barrier = *b, .result = json };
+
+	return on_sqlite(conn, &k);
+}
+
+int treaty_barrier_load_pg(struct pg_conn *conn, const struct treaty_barrier *b,
+			   char **json)
+{
+	const struct task k = { .what = LOAD, .barrier = *b, .loaded = json };
+
+	return on_pg(conn, &k);
+}
+
+int treaty_barrier_load_mysql(struct st_mysql *conn,
+			      const struct treaty_barrier *b, char **json)
+{
+	const struct task k = { .what = LOAD, .barrier = *b, .loaded = json };
+
+	return on_mysql(conn, &k);
+}
+
+int treaty_barrier_load_sqlite(struct sqlite3 *conn,
+			       const struct treaty_barrier *b, char **json)
+{
+	const struct task k = { .what = LOAD, .barrier = *b, .loaded = json };
+
+	return on_sqlite(conn, &k);
+}
+
+void treaty_barrier_free(char *json)
+{
+	mem_free(&mem_heap, json);
 }
 
 static struct task content_task(const struct treaty_barrier *b,

@@ -1,6 +1,7 @@
 #include "rm-agent/barrier/barrier_rule.h"
 
 #include "rm-agent/agent.h"
+#include "rm-agent/barrier/barrier_result.h"
 #include "rm-agent/barrier/barrier_sql.h"
 
 #include <stdio.h>
@@ -176,6 +177,54 @@ static int judge(struct asking *a, const struct treaty_barrier *b,
 	return OK;
 }
 
+/*
+ * A confirm also inserts the cancel's row, so that only one of the two can run.
+ * Inserting the try's row waits for a try in flight, and succeeds if there was none.
+ * It comes last, or InnoDB's gap lock on that row would deadlock two confirms.
+ */
+static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
+			 bool require_try, enum treaty_barrier_verdict *verdict)
+{
+	enum { CANCEL, CONFIRM, TRY, ROWS };
+	static const char *const ops[ROWS] = { "cancel", "confirm", "try" };
+	const size_t n = require_try ? ROWS : ROWS - 1;
+	struct db_stmt stmts[ROWS] = { 0 };
+	struct db_result done[ROWS] = { 0 };
+	struct bytes ended_by = BYTES("confirm");
+	size_t n_done = 0;
+	int rc;
+
+	for (size_t i = 0; i < n; i++) {
+		stmts[i] =
+			(struct db_stmt){ .sql = a->insert,
+					  .params = row_of(a, b, ops[i], b->op),
+					  .n_params = 6 };
+		if (!stmts[i].params)
+			return agent_fail(E_NOMEM, "barrier: out of memory");
+	}
+	rc = db_exec_all(a->db, stmts, n, &a->arena, done, &n_done);
+	if (rc != OK)
+		return db_failed(a, rc, b->op, b->gid);
+	if (done[CANCEL].affected == 0)
+		rc = read_column(a, stmts[CANCEL].params, COLUMN_REASON,
+				 &ended_by);
+	if (rc != OK)
+		return rc;
+	if (!bytes_equal(ended_by, BYTES("confirm")))
+		*verdict = TREATY_BARRIER_SUSPENDED;
+	else if (done[CONFIRM].affected == 0)
+		*verdict = TREATY_BARRIER_DUPLICATE;
+	else if (done[TRY].affected == 0)
+		*verdict = TREATY_BARRIER_RUN;
+	else
+		return agent_fail(
+			E_NOTFOUND,
+			"barrier in %s: branch %s of %s has no successful try to confirm; "
+			"run the try and retry, or resolve the branch by hand",
+			a->table, b->branch_id, b->gid);
+	return OK;
+}
+
 /* OK if a local transaction is open (or, on MySQL without autocommit, opens
  * by itself). */
 static int need_transaction(struct db *db)
@@ -198,8 +247,8 @@ static int need_transaction(struct db *db)
 				    "or a pipeline");
 }
 
-int barrier_call(struct db *db, const struct treaty_barrier *b,
-		 enum treaty_barrier_verdict *verdict)
+static int enter_barrier(struct db *db, const struct treaty_barrier *b,
+			 bool require_try, enum treaty_barrier_verdict *verdict)
 {
 	struct asking a;
 	int rc = need_transaction(db);
@@ -208,9 +257,23 @@ int barrier_call(struct db *db, const struct treaty_barrier *b,
 		rc = asking_init(&a, db, b->table);
 	if (rc != OK)
 		return rc;
-	rc = judge(&a, b, verdict);
+	rc = strcmp(b->op, "confirm") == 0
+		     ? judge_confirm(&a, b, require_try, verdict)
+		     : judge(&a, b, verdict);
 	arena_fini(&a.arena);
 	return rc;
+}
+
+int barrier_call(struct db *db, const struct treaty_barrier *b,
+		 enum treaty_barrier_verdict *verdict)
+{
+	return enter_barrier(db, b, false, verdict);
+}
+
+int barrier_call_tried(struct db *db, const struct treaty_barrier *b,
+		       enum treaty_barrier_verdict *verdict)
+{
+	return enter_barrier(db, b, true, verdict);
 }
 
 /* ---- one id, several contents ---- */
@@ -386,6 +449,8 @@ int barrier_create(struct db *db, const char *table)
 			(void)db_failed(&a, rc, "creating it", NULL);
 	}
 	buf_fini(&sql);
+	if (rc == OK)
+		barrier_result_create(db, table);
 	return rc;
 }
 
@@ -400,10 +465,12 @@ int barrier_purge(struct db *db, const char *table, uint64_t older_than_s,
 
 	if (rc != OK)
 		return rc;
+	if (rows_max == 0)
+		rows_max = 10000;
 	arena_init(&a.arena, &mem_heap, 0);
 	buf_init(&sql, &a.arena.as_mem);
 	barrier_sql_purge(&sql, db_dialect(db), a.table, older_than_s,
-			  rows_max ? rows_max : 10000);
+			  rows_max);
 	stmt.sql = buf_bytes(&sql);
 	rc = buf_error(&sql);
 	if (rc == OK)
@@ -412,6 +479,8 @@ int barrier_purge(struct db *db, const char *table, uint64_t older_than_s,
 		(void)db_failed(&a, rc, "purging", NULL);
 	else if (n)
 		*n = done.affected;
+	if (rc == OK)
+		barrier_result_purge(db, table, older_than_s, rows_max);
 	arena_fini(&a.arena);
 	return rc;
 }

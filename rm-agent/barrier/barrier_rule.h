@@ -13,6 +13,8 @@
 
 MUST_CHECK int barrier_call(struct db *db, const struct treaty_barrier *b,
 			    enum treaty_barrier_verdict *verdict);
+MUST_CHECK int barrier_call_tried(struct db *db, const struct treaty_barrier *b,
+				  enum treaty_barrier_verdict *verdict);
 MUST_CHECK int barrier_content(struct db *db, const struct treaty_barrier *b,
 			       const char *digest,
 			       enum treaty_barrier_verdict *verdict);

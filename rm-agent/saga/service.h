@@ -30,10 +30,11 @@ struct treaty_saga_call {
 	const struct agent_command *command;
 	bool compensates;
 	char task[24];
-	char *method;   /* owned */
-	char *input;    /* owned */
-	char *output;   /* owned; NULL: none */
-	bool no_output; /* the last one was refused; .error says why */
+	unsigned barrier_number; /* of the latest barrier */
+	char *method;            /* owned */
+	char *input;             /* owned */
+	char *output;            /* owned; NULL: none */
+	bool no_output;          /* the last one was refused; .error says why */
 	char error_name[129];
 	char error[1001];
 };

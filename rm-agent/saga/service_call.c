@@ -144,13 +144,28 @@ static int noted(struct treaty_saga_call *call, int rc)
 	return rc;
 }
 
+/* Takes `stored`, which may be NULL, as the output. */
+static int barrier_passed(struct treaty_saga_call *call, unsigned number,
+			  char *stored, int rc)
+{
+	call->barrier_number = number;
+	if (stored)
+		rc = treaty_saga_output(call, stored);
+	treaty_barrier_free(stored);
+	return noted(call, rc);
+}
+
 int treaty_saga_barrier_pg(struct treaty_saga_call *call, struct pg_conn *conn,
 			   unsigned number,
 			   enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(call, number);
+	char *stored = NULL;
+	int rc = treaty_barrier_call_pg(conn, &b, verdict);
 
-	return noted(call, treaty_barrier_call_pg(conn, &b, verdict));
+	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
+		rc = treaty_barrier_load_pg(conn, &b, &stored);
+	return barrier_passed(call, number, stored, rc);
 }
 
 int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
@@ -158,8 +173,12 @@ int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
 			      enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(call, number);
+	char *stored = NULL;
+	int rc = treaty_barrier_call_mysql(conn, &b, verdict);
 
-	return noted(call, treaty_barrier_call_mysql(conn, &b, verdict));
+	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
+		rc = treaty_barrier_load_mysql(conn, &b, &stored);
+	return barrier_passed(call, number, stored, rc);
 }
 
 int treaty_saga_barrier_sqlite(struct treaty_saga_call *call,
@@ -167,6 +186,42 @@ int treaty_saga_barrier_sqlite(struct treaty_saga_call *call,
 			       enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(call, number);
+	char *stored = NULL;
+	int rc = treaty_barrier_call_sqlite(conn, &b, verdict);
 
-	return noted(call, treaty_barrier_call_sqlite(conn, &b, verdict));
+	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
+		rc = treaty_barrier_load_sqlite(conn, &b, &stored);
+	return barrier_passed(call, number, stored, rc);
+}
+
+int treaty_saga_output_pg(struct treaty_saga_call *call, struct pg_conn *conn,
+			  const char *json)
+{
+	const struct treaty_barrier b = barrier_of(call, call->barrier_number);
+	int rc = treaty_saga_output(call, json);
+
+	return rc == OK ? noted(call, treaty_barrier_store_pg(conn, &b, json))
+			: rc;
+}
+
+int treaty_saga_output_mysql(struct treaty_saga_call *call,
+			     struct st_mysql *conn, const char *json)
+{
+	const struct treaty_barrier b = barrier_of(call, call->barrier_number);
+	int rc = treaty_saga_output(call, json);
+
+	return rc == OK
+		       ? noted(call, treaty_barrier_store_mysql(conn, &b, json))
+		       : rc;
+}
+
+int treaty_saga_output_sqlite(struct treaty_saga_call *call,
+			      struct sqlite3 *conn, const char *json)
+{
+	const struct treaty_barrier b = barrier_of(call, call->barrier_number);
+	int rc = treaty_saga_output(call, json);
+
+	return rc == OK ? noted(call,
+				treaty_barrier_store_sqlite(conn, &b, json))
+			: rc;
 }

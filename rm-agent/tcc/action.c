@@ -68,6 +68,10 @@ static enum treaty_tcc_outcome judge(struct treaty_tcc *op, struct buf *error)
 	const uint64_t max = op->action->a.attempts_max;
 	enum treaty_tcc_outcome outcome = ask(op);
 
+	if (op->barred) {
+		treaty_tcc_error(op, op->barred);
+		outcome = TREATY_TCC_REFUSED;
+	}
 	if (outcome == TREATY_TCC_DONE)
 		return outcome;
 	buf_printf(error, "%s of %s: %s", treaty_tcc_op(op), op->action->name,
@@ -118,6 +122,8 @@ static void phase_two(void *ctx, const struct agent_command *c,
 
 /* ---- offering ---- */
 
+#define ACTION_SIZE_FIRST offsetof(struct treaty_tcc_action, require_try)
+
 static void action_free(void *ctx)
 {
 	struct action *a = ctx;
@@ -142,7 +148,8 @@ static struct action *action_new(struct treaty *t, const char *name,
 		return NULL;
 	list_init(&a->link);
 	a->t = t;
-	a->a = *from;
+	memcpy(&a->a, from,
+	       from->size < sizeof a->a ? ACTION_SIZE_FIRST : sizeof a->a);
 	a->ctx = ctx;
 	a->name = mem_text(&mem_heap, bytes_of(name));
 	if (from->barrier_table)
@@ -172,7 +179,7 @@ static int check(const char *name, const struct treaty_tcc_action *a)
 		return agent_fail(E_INVALID, "the name of a TCC action is 1 to "
 					     "128 bytes without control "
 					     "characters");
-	if (!a || a->size < sizeof *a)
+	if (!a || a->size < ACTION_SIZE_FIRST)
 		return agent_fail(E_INVALID,
 				  "TCC action %s: its size is not set", name);
 	if (!a->on_confirm || !a->on_cancel)

@@ -161,8 +161,15 @@ static struct treaty_barrier barrier_of(const struct treaty_tcc *op,
 					.table = op->action->barrier_table };
 }
 
-static int noted(struct treaty_tcc *op, int rc)
+static int noted(struct treaty_tcc *op, int rc,
+		 const enum treaty_barrier_verdict *verdict)
 {
+	if (rc == E_NOTFOUND)
+		op->barred = "the branch has no successful try to confirm";
+	else if (rc == OK && *verdict == TREATY_BARRIER_SUSPENDED)
+		op->barred = op->type == OPERATION_CANCEL
+				     ? "the branch is already confirmed"
+				     : "the branch is already cancelled";
 	if (rc != OK)
 		treaty_tcc_error(op, treaty_last_error());
 	return rc;
@@ -172,8 +179,11 @@ int treaty_tcc_barrier_pg(struct treaty_tcc *op, struct pg_conn *conn,
 			  unsigned number, enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(op, number);
+	int rc = op->action->a.require_try
+			 ? treaty_barrier_require_try_pg(conn, &b, verdict)
+			 : treaty_barrier_call_pg(conn, &b, verdict);
 
-	return noted(op, treaty_barrier_call_pg(conn, &b, verdict));
+	return noted(op, rc, verdict);
 }
 
 int treaty_tcc_barrier_mysql(struct treaty_tcc *op, struct st_mysql *conn,
@@ -181,8 +191,11 @@ int treaty_tcc_barrier_mysql(struct treaty_tcc *op, struct st_mysql *conn,
 			     enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(op, number);
+	int rc = op->action->a.require_try
+			 ? treaty_barrier_require_try_mysql(conn, &b, verdict)
+			 : treaty_barrier_call_mysql(conn, &b, verdict);
 
-	return noted(op, treaty_barrier_call_mysql(conn, &b, verdict));
+	return noted(op, rc, verdict);
 }
 
 int treaty_tcc_barrier_sqlite(struct treaty_tcc *op, struct sqlite3 *conn,
@@ -190,6 +203,9 @@ int treaty_tcc_barrier_sqlite(struct treaty_tcc *op, struct sqlite3 *conn,
 			      enum treaty_barrier_verdict *verdict)
 {
 	const struct treaty_barrier b = barrier_of(op, number);
+	int rc = op->action->a.require_try
+			 ? treaty_barrier_require_try_sqlite(conn, &b, verdict)
+			 : treaty_barrier_call_sqlite(conn, &b, verdict);
 
-	return noted(op, treaty_barrier_call_sqlite(conn, &b, verdict));
+	return noted(op, rc, verdict);
 }

@@ -38,9 +38,10 @@ struct treaty_tcc {
 	uint64_t branch;
 	char branch_text[24];
 	uint64_t attempt;
-	char *context; /* owned */
-	bool changed;  /* not stored yet */
-	bool too_long; /* the last one was refused: try cannot succeed */
+	char *context;      /* owned */
+	bool changed;       /* not stored yet */
+	bool too_long;      /* the last one was refused: try cannot succeed */
+	const char *barred; /* why the barrier forbids this confirm or cancel */
 	char error[1001];
 };
 

@@ -85,7 +85,8 @@ static int prepare(struct treaty **t, char **argv)
 	const struct treaty_tcc_action deduct = { .size = sizeof deduct,
 						  .on_try = on_try,
 						  .on_confirm = on_confirm,
-						  .on_cancel = on_cancel };
+						  .on_cancel = on_cancel,
+						  .require_try = true };
 	struct treaty_options o;
 	sqlite3 *db = NULL;
 	int rc = sqlite3_open(argv[2], &db);

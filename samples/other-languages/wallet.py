@@ -39,19 +39,22 @@ def first_time(db, gid, branch_id, op, reason):
 
 def work(db, gid, branch_id, op, user, amount):
     """In one local transaction: the barrier, then the business."""
-    if op in UNDOES:
-        # What was never done needs no undoing; and if it comes late, it finds
-        # this row and must not be done any more.
-        never_done = first_time(db, gid, branch_id, UNDOES[op], op)
-        if not first_time(db, gid, branch_id, op, op) or never_done:
-            return
-    elif not first_time(db, gid, branch_id, op, op):
+    # What was never done needs no undoing; and if it comes late, it finds
+    # this row and must not be done any more.
+    never_done = op in UNDOES and first_time(db, gid, branch_id, UNDOES[op], op)
+    if not first_time(db, gid, branch_id, op, op):
         reason, = db.execute("SELECT reason FROM barrier WHERE gid = ? AND "
                              "branch_id = ? AND op = ?",
                              (gid, branch_id, op)).fetchone()
         if reason != op:
-            raise Refused("it is cancelled already")
+            raise Refused("it is confirmed already" if reason == "confirm"
+                          else "it is cancelled already")
         return  # it has been done before: a duplicate
+    if op == "confirm" and (first_time(db, gid, branch_id, "try", op) or
+                            not first_time(db, gid, branch_id, "cancel", op)):
+        raise Refused("there is no try to confirm, or it is cancelled")
+    if never_done:
+        return
     balance, frozen = WORK[op]
     try:
         changed = db.execute("UPDATE wallet SET balance = balance + ?, "

@@ -19,7 +19,7 @@
  *
  *   duplicates   the operation comes again: TREATY_BARRIER_DUPLICATE
  *   empty        a cancel comes and the try never ran: TREATY_BARRIER_EMPTY
- *   suspension   the try comes after its cancel: TREATY_BARRIER_SUSPENDED
+ *   suspension   a try or confirm after its cancel: TREATY_BARRIER_SUSPENDED
  *   both at once the second waits in the database for the first to end
  *
  * Rules
@@ -69,7 +69,8 @@ enum treaty_barrier_verdict {
 	/* What is to be undone never ran, and never will: skip the work,
 	 * COMMIT (that keeps a late try out), succeed. */
 	TREATY_BARRIER_EMPTY = 3,
-	/* It is undone already: roll back, and fail for good. */
+	/* It is undone already, or a cancel finds it confirmed:
+	 * roll back, and fail for good. */
 	TREATY_BARRIER_SUSPENDED = 4,
 };
 
@@ -101,6 +102,55 @@ TREATY_API int treaty_barrier_call_mysql(struct st_mysql *conn,
 TREATY_API int treaty_barrier_call_sqlite(struct sqlite3 *conn,
 					  const struct treaty_barrier *barrier,
 					  enum treaty_barrier_verdict *verdict);
+
+/*
+ * As treaty_barrier_call_pg(), for a TCC branch whose try uses this barrier, with
+ * the same number. A confirm without a committed try fails with
+ * TREATY_E_NOTFOUND: roll back and refuse.
+ */
+TREATY_API int treaty_barrier_require_try_pg(
+	struct pg_conn *conn, const struct treaty_barrier *barrier,
+	enum treaty_barrier_verdict *verdict);
+TREATY_API int treaty_barrier_require_try_mysql(
+	struct st_mysql *conn, const struct treaty_barrier *barrier,
+	enum treaty_barrier_verdict *verdict);
+TREATY_API int treaty_barrier_require_try_sqlite(
+	struct sqlite3 *conn, const struct treaty_barrier *barrier,
+	enum treaty_barrier_verdict *verdict);
+
+/* ---- results ---- */
+
+/*
+ * After the verdict RUN and before the commit: store the operation's result, one
+ * JSON value, in the table TABLE_result. If that table is missing or not granted,
+ * the call stores nothing, logs a warning and succeeds. Codes as
+ * treaty_barrier_call_pg().
+ */
+TREATY_API int treaty_barrier_store_pg(struct pg_conn *conn,
+				       const struct treaty_barrier *barrier,
+				       const char *json);
+TREATY_API int treaty_barrier_store_mysql(struct st_mysql *conn,
+					  const struct treaty_barrier *barrier,
+					  const char *json);
+TREATY_API int treaty_barrier_store_sqlite(struct sqlite3 *conn,
+					   const struct treaty_barrier *barrier,
+					   const char *json);
+
+/*
+ * After the verdict DUPLICATE: *json is the stored result, with non-ASCII
+ * characters escaped, or NULL if there is none. Free it with
+ * treaty_barrier_free(). Codes as treaty_barrier_call_pg().
+ */
+TREATY_API int treaty_barrier_load_pg(struct pg_conn *conn,
+				      const struct treaty_barrier *barrier,
+				      char **json);
+TREATY_API int treaty_barrier_load_mysql(struct st_mysql *conn,
+					 const struct treaty_barrier *barrier,
+					 char **json);
+TREATY_API int treaty_barrier_load_sqlite(struct sqlite3 *conn,
+					  const struct treaty_barrier *barrier,
+					  char **json);
+TREATY_API void treaty_barrier_free(char *json); /* NULL is fine */
 
 /* ---- events: one id, several contents ---- */
 
@@ -178,10 +228,12 @@ enum treaty_database {
 /* The statements that create the table "barrier", each ended by ";\n", for
  * your own migrations. NULL for another number. */
 TREATY_API const char *treaty_barrier_ddl(int database);
+/* The same for the table "barrier_result". */
+TREATY_API const char *treaty_barrier_result_ddl(int database);
 
 /* Create the table if it is missing (NULL: "barrier"). Several programs may do
  * so at once. No local transaction may be open: TREATY_E_STATE. Codes as
- * above. */
+ * above. It also creates the result table, and only warns if that fails. */
 TREATY_API int treaty_barrier_create_pg(struct pg_conn *conn,
 					const char *table);
 TREATY_API int treaty_barrier_create_mysql(struct st_mysql *conn,
@@ -194,7 +246,7 @@ TREATY_API int treaty_barrier_create_sqlite(struct sqlite3 *conn,
  * *n (optional) says how many. Whoever's row is gone may run again: the age
  * must be well beyond the longest time that a transaction can take, hung ones
  * and their repair included. A week is a good age, an hour is not; 0 is
- * TREATY_E_INVALID. Codes as above.
+ * TREATY_E_INVALID. As many old results are deleted too. Codes as above.
  */
 TREATY_API int treaty_barrier_purge_pg(struct pg_conn *conn, const char *table,
 				       uint64_t older_than_s, uint32_t rows_max,

@@ -105,8 +105,8 @@ TREATY_API const char *treaty_saga_input(const struct treaty_saga_call *call);
 
 /*
  * The result, JSON, for TREATY_SAGA_DONE; without it, null. The last call
- * counts. A duplicate is to give the same as the first time: compute it from
- * the input, or keep it in a row of yours.
+ * counts. A duplicate is to give the same as the first time: unless it follows
+ * from the input, use treaty_saga_output_pg().
  * TREATY_E_INVALID (not JSON), TREATY_E_LIMIT (longer than 1 MiB),
  * TREATY_E_NOMEM: an action that says DONE all the same is called again, as after
  * UNKNOWN, since the saga must not go on without its result.
@@ -128,7 +128,7 @@ TREATY_API void treaty_saga_error(struct treaty_saga_call *call,
  * treaty_saga_error(), so that returning TREATY_SAGA_UNKNOWN is enough.
  *
  *   RUN        the work, commit, DONE
- *   DUPLICATE  commit, DONE
+ *   DUPLICATE  commit, DONE; a stored result has become the output
  *   EMPTY      (of a compensation) commit, DONE
  *   SUSPENDED  (of an action) roll back, REFUSED: it is undone already
  */
@@ -141,6 +141,21 @@ TREATY_API int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
 TREATY_API int treaty_saga_barrier_sqlite(struct treaty_saga_call *call,
 					  struct sqlite3 *conn, unsigned number,
 					  enum treaty_barrier_verdict *verdict);
+
+/*
+ * As treaty_saga_output(), and stores the result with the call's latest barrier,
+ * which replays it to a duplicate. Call it after the verdict RUN and before the
+ * commit. Further codes as treaty_barrier_store_pg(); after any error, roll back
+ * and return TREATY_SAGA_UNKNOWN.
+ */
+TREATY_API int treaty_saga_output_pg(struct treaty_saga_call *call,
+				     struct pg_conn *conn, const char *json);
+TREATY_API int treaty_saga_output_mysql(struct treaty_saga_call *call,
+					struct st_mysql *conn,
+					const char *json);
+TREATY_API int treaty_saga_output_sqlite(struct treaty_saga_call *call,
+					 struct sqlite3 *conn,
+					 const char *json);
 
 /* ---- machines ---- */
 

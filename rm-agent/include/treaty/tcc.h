@@ -69,6 +69,9 @@ struct treaty_tcc_action {
 	 * (its setting attempts-max). */
 	uint32_t attempts_max;
 	const char *barrier_table; /* NULL: "barrier" */
+	/* Try uses the barrier, with the numbers that confirm uses. A confirm
+	 * without a try then fails, as by treaty_barrier_require_try_pg(). */
+	bool require_try;
 };
 
 /*
@@ -212,7 +215,9 @@ TREATY_API void treaty_tcc_error(struct treaty_tcc *op, const char *text);
  * The barrier of this operation; `number` 1, 2, … if the branch has several
  * local transactions. Call it within the local transaction. Verdicts and codes
  * as treaty_barrier_call_pg(); on a failure the text is also kept as by
- * treaty_tcc_error(), so that returning TREATY_TCC_RETRY is enough.
+ * treaty_tcc_error(), so that returning TREATY_TCC_RETRY is enough. If a confirm
+ * or cancel is SUSPENDED, or a required try is missing, the branch hangs
+ * whatever the callback returns.
  */
 TREATY_API int treaty_tcc_barrier_pg(struct treaty_tcc *op,
 				     struct pg_conn *conn, unsigned number,

@@ -44,11 +44,13 @@ int barrier_ask(struct connection *c, const struct treaty_barrier *barrier,
 	int rc;
 
 	if (c->kind == POSTGRESQL)
-		rc = treaty_barrier_call_pg(c->native, barrier, verdict);
+		rc = treaty_barrier_require_try_pg(c->native, barrier, verdict);
 	else if (c->kind == MARIADB)
-		rc = treaty_barrier_call_mysql(c->native, barrier, verdict);
+		rc = treaty_barrier_require_try_mysql(c->native, barrier,
+						      verdict);
 	else
-		rc = treaty_barrier_call_sqlite(c->native, barrier, verdict);
+		rc = treaty_barrier_require_try_sqlite(c->native, barrier,
+						       verdict);
 	if (rc != TREATY_OK) {
 		snprintf(c->error, sizeof c->error, "%s", treaty_last_error());
 		c->failed = true;
@@ -62,8 +64,11 @@ static enum barrier_end in_transaction(struct connection *c,
 				       barrier_work work, const cJSON *what)
 {
 	enum treaty_barrier_verdict verdict;
+	int rc = barrier_ask(c, barrier, &verdict);
 
-	if (barrier_ask(c, barrier, &verdict) != TREATY_OK)
+	if (rc == TREATY_E_NOTFOUND) /* a confirm without its try */
+		return BARRIER_LATE;
+	if (rc != TREATY_OK)
 		return BARRIER_FAILED;
 	if (verdict == TREATY_BARRIER_SUSPENDED) {
 		barrier_refuse(c, "too late: it is undone already");

@@ -38,24 +38,26 @@ static int on_try(void *ctx, struct treaty_tcc *op, void *arg)
 	}
 }
 
-/* Whatever was wrong, a confirmation must happen in the end, and so must a
- * cancellation: they are tried again, and an operator can see why. */
+/* A confirm or cancel is retried until it succeeds, unless the barrier forbids it. */
+static enum treaty_tcc_outcome outcome_of(enum barrier_end end)
+{
+	if (end == BARRIER_LATE)
+		return TREATY_TCC_REFUSED;
+	return end == BARRIER_DONE ? TREATY_TCC_DONE : TREATY_TCC_RETRY;
+}
+
 static enum treaty_tcc_outcome on_confirm(void *ctx, struct treaty_tcc *op)
 {
 	const struct tcc_part *part = ctx;
 
-	return run(part, op, part->on_confirm) == BARRIER_DONE
-		       ? TREATY_TCC_DONE
-		       : TREATY_TCC_RETRY;
+	return outcome_of(run(part, op, part->on_confirm));
 }
 
 static enum treaty_tcc_outcome on_cancel(void *ctx, struct treaty_tcc *op)
 {
 	const struct tcc_part *part = ctx;
 
-	return run(part, op, part->on_cancel) == BARRIER_DONE
-		       ? TREATY_TCC_DONE
-		       : TREATY_TCC_RETRY;
+	return outcome_of(run(part, op, part->on_cancel));
 }
 
 bool tcc_offer(struct app *app, struct tcc_part *part)

@@ -50,6 +50,8 @@ static enum treaty_barrier_verdict once(struct cashier *t,
 		rc = cashier_begin(t);
 		if (rc == OK)
 			rc = cashier_barrier(t, b, &verdict);
+		if (rc == OK && verdict == TREATY_BARRIER_SUSPENDED)
+			commit = false;
 		if (rc == OK && commit)
 			rc = cashier_commit(t);
 		if (rc != OK || !commit)
@@ -92,10 +94,14 @@ static enum treaty_barrier_verdict expect(struct model *m, int what)
 			v = TREATY_BARRIER_DUPLICATE;
 		m->tried = true;
 	} else if (what == CONFIRM) {
+		if (m->cancelled)
+			return TREATY_BARRIER_SUSPENDED;
 		if (m->confirmed)
 			v = TREATY_BARRIER_DUPLICATE;
 		m->confirmed = true;
 	} else {
+		if (m->confirmed)
+			return TREATY_BARRIER_SUSPENDED;
 		if (m->cancelled)
 			v = TREATY_BARRIER_DUPLICATE;
 		else if (!m->tried)

@@ -60,8 +60,9 @@ static void test_the_manual_has_the_text_of_the_table(void **state)
 	for (int i = 0; treaty_barrier_ddl(i); i++) {
 		assert_in_range(i, 0, ARRAY_LEN(headings) - 1);
 		(void)snprintf(section, sizeof section,
-			       "\n### %s\n\n```sql\n%s```\n", headings[i],
-			       treaty_barrier_ddl(i));
+			       "\n### %s\n\n```sql\n%s```\n\n```sql\n%s```\n",
+			       headings[i], treaty_barrier_ddl(i),
+			       treaty_barrier_result_ddl(i));
 		if (!strstr(page, section))
 			fail_msg("%s lacks:%s", BARRIER_PAGE, section);
 	}

@@ -5,8 +5,8 @@
  * that the frame can fail before its point of no return.
  *
  * A graph needs all of its steps. A machine is searched for a way to success around
- * the refused states. The search errs only towards success: every branch of a Choice
- * counts as possible, and a loop may never reach its refused element.
+ * the refused states. The search errs only towards success: it evaluates a Choice or a
+ * loop's collection only if no state that may still run writes the data that it reads.
  */
 
 struct forecast {
@@ -21,6 +21,11 @@ struct way_search {
 	const struct saga_def *def;
 	bool past_pivot; /* so a CompensationTrigger hangs */
 	bool ignore_refusals;
+	const struct val *data; /* NULL: its frame has not started */
+	const struct val
+		*written; /* the members of .data that may still change */
+	const struct val
+		*elements; /* of the active loop that is being checked */
 	const struct early *refusal; /* the first that blocked a way */
 };
 
@@ -76,17 +81,54 @@ static bool status_accepts(struct forecast *fc, const struct state *s,
 	return false;
 }
 
-/* The refusal that makes this state fail, or NULL. */
-static const struct early *refusal_of_state(struct forecast *fc,
-					    const struct state *s)
+struct read_check {
+	const struct val *written;
+	bool may_change;
+};
+
+static void check_read(void *ctx, struct bytes name, bool required)
+{
+	struct read_check *check = ctx;
+
+	(void)required;
+	check->may_change |= name.len == 0 ||
+			     bytes_equal(name, BYTES("exception")) ||
+			     val_find(check->written, name);
+}
+
+/* The value that the expression will have; NULL if that is still open. */
+static const struct val *known_value(struct forecast *fc,
+				     const struct way_search *search,
+				     const struct expr *e, enum json_type type)
+{
+	const struct expr_scope scope = { .root = search->data };
+	struct read_check check = { .written = search->written };
+	const struct val *value;
+	struct expr_error why;
+	int rc;
+
+	if (!search->data)
+		return NULL;
+	expr_visit(e, &(struct expr_visitor){ check_read, &check });
+	if (check.may_change)
+		return NULL;
+	rc = expr_eval(e, &scope, fc->run->a, &value, &why);
+	if (rc == E_NOMEM)
+		fc->rc = rc;
+	return rc == OK && value->type == type ? value : NULL;
+}
+
+/* The refusal that fails this state, or this element of its loop; or NULL. */
+static const struct early *refusal_of_task(struct forecast *fc,
+					   const struct state *s, size_t index)
 {
 	struct way_search inner = { .def = s->sub };
 	const struct early *refusal = NULL;
 	size_t len = fc->path.len;
 
-	if (s->loop)
-		return NULL;
 	buf_put(&fc->path, s->name);
+	if (s->loop)
+		buf_printf(&fc->path, "[%zu]", index);
 	if (s->wait_ms > 0) {
 		refusal = kept_refusal(fc);
 	} else if (s->sub && s->n_retries == 0 && !s->sub->forward) {
@@ -99,15 +141,35 @@ static const struct early *refusal_of_state(struct forecast *fc,
 	return refusal;
 }
 
+static const struct early *refusal_of_state(struct forecast *fc,
+					    const struct way_search *search,
+					    const struct state *s)
+{
+	const struct val *elements = search->elements;
+	const struct early *refusal = NULL;
+
+	if (search->ignore_refusals || (s->loop && s->loop->until))
+		return NULL;
+	if (!s->loop)
+		return refusal_of_task(fc, s, 0);
+	if (!elements)
+		elements = known_value(fc, search, s->loop->collection,
+				       JSON_ARRAY);
+	for (size_t i = 0; elements && i < elements->n && !refusal; i++)
+		refusal = refusal_of_task(fc, s, i);
+	return refusal;
+}
+
 /* Does the state fail, with no Status or Catch that could save the frame? */
 static bool blocks_way(struct forecast *fc, struct way_search *search,
 		       const struct state *s)
 {
-	const struct early *refusal =
-		search->ignore_refusals ? NULL : refusal_of_state(fc, s);
+	const struct early *refusal = refusal_of_state(fc, search, s);
 	/* A Catch may lead back to the state, which then waits anew. */
 	struct way_search handler = { .def = search->def,
 				      .past_pivot = search->past_pivot,
+				      .data = search->data,
+				      .written = search->written,
 				      .ignore_refusals = true };
 
 	/* A sub-machine may fail under another error name. */
@@ -140,6 +202,64 @@ static void push_unseen(struct state_stack *stack, uint32_t state)
 	stack->states[stack->n++] = state;
 }
 
+static bool stack_init(struct state_stack *stack, struct forecast *fc,
+		       const struct saga_def *def)
+{
+	stack->n = 0;
+	stack->seen =
+		arena_array(fc->run->a, def->n_states, sizeof *stack->seen);
+	stack->states =
+		arena_array(fc->run->a, def->n_states, sizeof *stack->states);
+	if (stack->seen && stack->states)
+		return true;
+	fc->rc = E_NOMEM;
+	return false;
+}
+
+static void push_successors(struct state_stack *stack, struct forecast *fc,
+			    const struct way_search *search,
+			    const struct state *s)
+{
+	for (size_t i = 0; i < s->n_choices; i++) {
+		const struct val *fits =
+			known_value(fc, search, s->choices[i].when, JSON_BOOL);
+
+		if (!fits || fits->truth)
+			push_unseen(stack, s->choices[i].next);
+		if (fits && fits->truth)
+			return;
+	}
+	push_unseen(stack, s->next);
+	for (size_t i = 0; i < s->n_catches; i++)
+		push_unseen(stack, s->catches[i].next);
+}
+
+/* The members that the frame's active tasks, or any state behind them, write. */
+static void find_written(struct forecast *fc, const struct frame *f,
+			 struct val_table *written)
+{
+	const struct way_search every_way = { .def = f->def };
+	struct state_stack todo;
+
+	val_table_init(written, f->def->fingerprint);
+	if (f->def->graph || !stack_init(&todo, fc, f->def))
+		return;
+	ACTIVE_TASKS(fc->run, t)
+	if (t->frame == f->id)
+		push_unseen(&todo, t->state);
+	while (todo.n > 0) {
+		const struct state *s = &f->def->states[todo.states[--todo.n]];
+
+		for (size_t i = 0; s->output && i < s->output->n; i++)
+			if (fc->rc == OK &&
+			    !val_find(&written->val, s->output->keys[i]))
+				fc->rc = val_table_add(written, fc->run->a,
+						       s->output->keys[i],
+						       &val_null);
+		push_successors(&todo, fc, &every_way, s);
+	}
+}
+
 /* A graph ignores `from`. */
 static bool can_succeed(struct forecast *fc, struct way_search *search,
 			uint32_t from)
@@ -150,15 +270,8 @@ static bool can_succeed(struct forecast *fc, struct way_search *search,
 	for (size_t i = 0; def->graph && i < def->n_states / 2; i++)
 		if (blocks_way(fc, search, &def->states[i]))
 			return false;
-	if (def->graph || from == NO_STATE)
+	if (def->graph || from == NO_STATE || !stack_init(&todo, fc, def))
 		return true;
-	todo.seen = arena_array(fc->run->a, def->n_states, sizeof *todo.seen);
-	todo.states =
-		arena_array(fc->run->a, def->n_states, sizeof *todo.states);
-	if (!todo.seen || !todo.states) {
-		fc->rc = E_NOMEM;
-		return true;
-	}
 	push_unseen(&todo, from);
 	while (todo.n > 0) {
 		const struct state *s = &def->states[todo.states[--todo.n]];
@@ -169,11 +282,7 @@ static bool can_succeed(struct forecast *fc, struct way_search *search,
 			continue;
 		if (s->next == NO_STATE && s->type != STATE_CHOICE)
 			return true;
-		push_unseen(&todo, s->next);
-		for (size_t i = 0; i < s->n_choices; i++)
-			push_unseen(&todo, s->choices[i].next);
-		for (size_t i = 0; i < s->n_catches; i++)
-			push_unseen(&todo, s->catches[i].next);
+		push_successors(&todo, fc, search, s);
 	}
 	return false;
 }
@@ -182,17 +291,31 @@ static bool can_succeed(struct forecast *fc, struct way_search *search,
 static const struct early *fatal_refusal(struct forecast *fc,
 					 const struct task *at)
 {
-	const struct run *r = fc->run;
-	struct way_search search = { .def = r->frames[at->frame]->def,
-				     .past_pivot = true };
+	struct run *r = fc->run;
+	const struct frame *f = r->frames[at->frame];
+	struct val_table written;
+	struct way_search search = { .def = f->def,
+				     .past_pivot = true,
+				     .data = f->data,
+				     .written = &written.val };
 
-	if (search.def->forward || !has_refusal_below(fc))
+	if (f->def->forward || !has_refusal_below(fc))
 		return NULL;
-	/* An asynchronous state keeps its refusal while its action is in flight. */
+	find_written(fc, f, &written);
+	/* A loop has further elements, and an asynchronous state keeps its refusal
+	 * while its action is in flight. */
 	ACTIVE_TASKS(r, t)
-	if (t->frame == at->frame && task_waits(r, t) &&
-	    blocks_way(fc, &search, task_def(r, t)))
-		return search.refusal;
+	{
+		if (t->frame != f->id || t->loop != NONE ||
+		    (t->st != TASK_LOOP && !task_waits(r, t)))
+			continue;
+		if (t->st == TASK_LOOP &&
+		    loop_list(r, t, &search.elements) != OK)
+			fc->rc = E_NOMEM;
+		if (blocks_way(fc, &search, task_def(r, t)))
+			return search.refusal;
+		search.elements = NULL;
+	}
 	return can_succeed(fc, &search, task_def(r, at)->next) ? NULL
 							       : search.refusal;
 }

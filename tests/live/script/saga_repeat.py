@@ -165,6 +165,7 @@ def task(name: str, **more: Any) -> Json:
 
 def a_refusal_in_advance_stops_the_shipment() -> None:
     waits = {"Type": "ServiceTask", "WaitForAnswerSeconds": 86400}
+    each = {"Loop": {"Collection": "$.[parcels]"}}
     ship = task("ship", PointOfNoReturn=True)
 
     def order(**rest: Json) -> Json:
@@ -175,13 +176,19 @@ def a_refusal_in_advance_stops_the_shipment() -> None:
     def catches(error: str) -> Json:
         return waits | {"Catch": [{"Exceptions": [error], "Next": "handler"}]}
 
+    def asks(condition: str, shipment: Json) -> Json:
+        choice = {"Type": "Choice", "Default": "end",
+                  "Choices": [{"Expression": condition, "Next": "signed"}]}
+        return order(ship=shipment | {"Next": "ask"}, ask=choice, signed=waits,
+                     end={"Type": "Succeed"})
+
     def sub(name: str, **more: Any) -> Json:
         return {"Type": "SubStateMachine", "StateMachineName": name, **more}
 
     deploy(machine("signing", signed=waits))
     deploy(machine("shipping", ship=ship))
     deploy(machine("both", ship=ship | {"Next": "signed"}, signed=waits))
-    cases = [
+    cases: list[tuple[Any, ...]] = [
         (False, graph("order", step("pay", compensation=w.url + "/refund"), wait("packed"),
                       step("ship", point_of_no_return=True), wait("signed"))),
         (False, order(signed=waits)),
@@ -193,13 +200,16 @@ def a_refusal_in_advance_stops_the_shipment() -> None:
         (False, order(ship=sub("both"))),
         (True, order(signed=catches("no"), handler={"Type": "Succeed"})),
         (True, order(signed=waits | {"Status": {"$Exception{no}": "SU"}})),
-        (True, order(ship=ship | {"Next": "ask"}, signed=waits, end={"Type": "Succeed"}, ask={
-            "Type": "Choice", "Choices": [{"Expression": "1 > 2", "Next": "signed"}],
-            "Default": "end"})),
+        (True, asks("[sum] > 100", ship)),
+        (False, asks("[sum] > 10", ship)),
+        (True, asks("[sum] > 10", ship | {"Output": {"sum": 0}})),
+        (False, order(signed=waits | each), "signed[1]"),
+        (False, order(ship=sub("both") | each), "ship[1]/signed"),
+        (True, order(signed=waits | {"Loop": {"Collection": "$.[none]"}}), "signed[1]"),
     ]
-    for ships, definition in cases:
-        xid = start(definition)
-        refusal = {"step": "signed", "error": "no"}
+    for ships, definition, *path in cases:
+        xid = start(definition, input={"sum": 30, "parcels": [1, 2], "none": []})
+        refusal = {"step": path[0] if path else "signed", "error": "no"}
         expect(200, f"sagas/{xid}/refuse", refusal)
         expect(200, f"sagas/{xid}/complete", {"step": "packed"})
         ended(xid, "Committed" if ships else "Rollbacked")

@@ -7,7 +7,7 @@ import os
 import re
 import sys
 
-SOURCES = ["tc/saga/read_graph.c", "tc/saga/read_machine.c"]
+SOURCES = ["tc/saga/read/read_graph.c", "tc/saga/read/read_machine.c"]
 
 
 def read(root, path):

@@ -2,7 +2,7 @@
 #define TC_DOOR_CALLER_REST_H
 
 /*
- * How a saga's step wants its URL to be called (tc/saga/read_http.c), with
+ * How a saga's step wants its URL to be called (tc/saga/read/read_http.c), with
  * members of the call's input in the place of {name} and {name.below}.
  *
  * Rules

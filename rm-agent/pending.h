@@ -8,7 +8,7 @@
  * Rules
  * -----
  *  - The object that began the transaction counts its own work, and sends nothing.
- *  - A joined one announces the work (tc/core/open_work.h), unless the coordinator is
+ *  - A joined one announces the work (tc/core/decide.h), unless the coordinator is
  *    Seata's or below LEVEL_WORK.
  *  - Work may outlive its transaction object and its handle. One thread uses it at a time.
  */

@@ -181,7 +181,7 @@ enum request_type {
 	RQ_END_HOLD, /* operator: release the hold (hold.h); OK if there is none */
 	RQ_CANCEL,  /* a message, before any of its deliveries is due */
 	RQ_RESERVE, /* a message's place in the order of its keys */
-	RQ_WORK,    /* .client_key, .report, .mode, .resource: open_work.h */
+	RQ_WORK,    /* .client_key, .report, .mode, .resource: decide.h */
 	RQ_TYPES,   /* how many */
 };
 

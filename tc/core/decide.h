@@ -23,4 +23,24 @@ MUST_CHECK int decide_against(struct core *c, struct gtx *g,
 MUST_CHECK int decide_because(struct core *c, struct gtx *g,
 			      enum gtx_event event, struct bytes why);
 
+/*
+ * Open work is announced by an agent and not finished: local transactions that have
+ * written, and TCC tries. A commit request waits for it.
+ *
+ * Rules
+ * -----
+ *  - Only the agent ends its work. If the agent dies, the work stays open.
+ *  - A commit rolls back if work has failed, is still open after OPEN_WORK_WAIT_MS, or
+ *    is withdrawn during that wait. Work that was withdrawn before does not count.
+ *  - The list is part of the transaction's row, and is written asynchronously. A
+ *    transaction without a row does not survive a restart anyway.
+ */
+#define OPEN_WORK_WAIT_MS 3000
+
+/* One unit each: OK or E_NOMEM. */
+MUST_CHECK int handle_work(struct core *c, const struct request *rq);
+/* A commit request for an undecided transaction whose .work is not empty. */
+MUST_CHECK int open_work_commit(struct core *c, struct gtx *g,
+				const struct request *rq);
+
 #endif

@@ -4,7 +4,6 @@
 #include "tc/core/decide.h"
 #include "tc/core/hold.h"
 #include "tc/core/message.h"
-#include "tc/core/open_work.h"
 #include "tc/core/operate.h"
 #include "tc/core/operation.h"
 #include "tc/core/recall.h"

@@ -166,7 +166,7 @@ struct gtx {
 	uint64_t cancel_seq; /* … in this step; 0: before the load */
 	/* Its own deadline, while .timer is set earlier by message_refused(). */
 	uint64_t deadline_ms;
-	struct bytes work; /* owned; open_work.h */
+	struct bytes work; /* owned; decide.h */
 	uint64_t
 		commit_by_ms; /* a commit waits for .work until then; 0: none */
 	struct list asks;

@@ -727,6 +727,20 @@ static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+static int dispatch_several(struct treaty_at *at, struct at_run *run,
+			    const struct sql_script *script, bool may_pass)
+{
+	if (run->several && (run->next || run->one_by_one))
+		return several_run(at, run, script);
+	if (may_pass)
+		return pass_all(at, run, script);
+	if (run->several)
+		return several_run(at, run, script);
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: this call takes one statement at a time in a global transaction; send them one by one");
+}
+
 static int dispatch(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
@@ -769,17 +783,10 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 	if (rc != OK)
 		return rc;
 	snapshot_note_text(at, script);
-	if (script->n_statements > 1) {
-		if (run->several && (run->next || run->one_by_one))
-			return several_run(at, run, script);
-		if (!early && !at->outside && (!tx || all_read(script)))
-			return pass_all(at, run, script);
-		if (run->several)
-			return several_run(at, run, script);
-		return at_fail(
-			at, E_UNSUPPORTED,
-			"refused: this call takes one statement at a time in a global transaction; send them one by one");
-	}
+	if (script->n_statements > 1)
+		return dispatch_several(at, run, script,
+					!early && !at->outside &&
+						(!tx || all_read(script)));
 	if (st->kind == SQL_TXN && st->verdict != SQL_REFUSE)
 		return transaction_control(at, run, st);
 	if (prepares(at, st))

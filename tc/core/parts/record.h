@@ -48,7 +48,7 @@ struct gtx_record {
 	struct bytes request_key;  /* of others; see request_key.h */
 	uint64_t content;          /* and with what it was given */
 	bool generated_key;        /* by libtreaty, not by the caller */
-	struct bytes work;         /* see open_work.c */
+	struct bytes work;         /* see decide.c */
 	bool rest_cancelled;       /* gtx.rest_cancelled */
 	struct trace trace;
 	uint64_t hung_wall_ms; /* since then; 0: it does not hang */

@@ -1,6 +1,6 @@
 /* A commit covers all announced work, or it rolls back. */
 
-#include "tc/core/open_work.h"
+#include "tc/core/decide.h"
 #include "tests/fakes/desk.h"
 
 #include <setjmp.h>

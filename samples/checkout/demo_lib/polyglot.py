@@ -90,7 +90,7 @@ class PolyglotStack(Stack):
             os.path.join(self.build, "proxy/treaty-proxy"),
             "--listen", f"{urlsplit(self.dsn[service]).scheme}://127.0.0.1:{port}",
             "--database", self.dsn[service], "--coordinator", coordinator,
-            "--application", service, "--require-xid", "--metrics-listen", metrics],
+            "--application", service, "--strict", "--metrics-listen", metrics],
             f"{self.dir}/{name}.log", lambda: ask("GET", f"http://{metrics}/readyz")[0] == 200)
 
     def command(self, service: str, proxy_port: int) -> list[str]:

@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 import express from 'express';
 import pg from 'pg';
-import { hookPg, xidMiddleware } from 'treaty';
+import { hookPg, outside, publicMiddleware, xidMiddleware } from 'treaty';
 import { breakpoint, demoRoutes } from './demo.js';
 
 const pool = hookPg(new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 48 }));
@@ -10,8 +10,10 @@ const pool = hookPg(new pg.Pool({ connectionString: process.env.DATABASE_URL, ma
 pool.on('error', () => {});
 pool.on('connect', (client) => client.on('error', (error) => console.error(error.message)));
 
-await pool.query('CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, quantity integer NOT NULL, price integer NOT NULL)');
-await pool.query('CREATE TABLE IF NOT EXISTS picking (token text PRIMARY KEY, item text NOT NULL, quantity integer NOT NULL)');
+await outside(async () => {
+	await pool.query('CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, quantity integer NOT NULL, price integer NOT NULL)');
+	await pool.query('CREATE TABLE IF NOT EXISTS picking (token text PRIMARY KEY, item text NOT NULL, quantity integer NOT NULL)');
+});
 
 const refusal = (status, message) => Object.assign(new Error(message), { status });
 
@@ -33,7 +35,7 @@ async function pick(db, { token, item, quantity }) {
 	return stock.price * quantity;
 }
 
-const app = express().use(express.json({ type: () => true }));
+const app = express().use(publicMiddleware(), express.json({ type: () => true }));
 
 app.post('/pick', xidMiddleware({ required: true }), async ({ body }, response) => {
 	if (!body?.token || !Number.isInteger(body.quantity) || body.quantity < 1)

@@ -37,7 +37,7 @@ type demoRequest struct {
 func addDemoRoutes(db *sql.DB) {
 	http.Handle("/wallet", route(func(r *http.Request, body demoRequest) (object, error) {
 		if r.Method == http.MethodPost {
-			_, err := db.Exec("INSERT INTO wallet (user_id, balance) VALUES (?, ?)", body.User, body.Balance)
+			_, err := db.ExecContext(r.Context(), "INSERT INTO wallet (user_id, balance) VALUES (?, ?)", body.User, body.Balance)
 			return object{}, err
 		}
 		var balance int64

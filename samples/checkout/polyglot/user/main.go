@@ -116,7 +116,7 @@ func main() {
 	}
 	db.SetMaxIdleConns(10)
 	for _, statement := range schema {
-		if _, err := db.Exec(statement); err != nil {
+		if _, err := db.ExecContext(treaty.Outside(context.Background()), statement); err != nil {
 			log.Fatal(err)
 		}
 	}
@@ -127,6 +127,6 @@ func main() {
 	addDemoRoutes(db)
 
 	stopped, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	go func() { log.Fatal(http.ListenAndServe("127.0.0.1:"+*port, nil)) }()
+	go func() { log.Fatal(http.ListenAndServe("127.0.0.1:"+*port, treaty.Public(http.DefaultServeMux))) }()
 	<-stopped.Done()
 }

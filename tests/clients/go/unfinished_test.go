@@ -181,3 +181,37 @@ func TestACallThatTimedOutIsAppliedOnce(t *testing.T) {
 		same(t, must(once.Purge(context.Background(), 24*time.Hour)), 1)
 	}
 }
+
+func TestAStrictProxyRefusesALostContext(t *testing.T) {
+	for _, h := range openHooks() {
+		p := rand.Text()
+		refused := func(ctx context.Context) {
+			code := describe(h.exec(ctx, insertOf(p+"lost")))["code"]
+			same(t, code == "25000" || code == "29999", true)
+		}
+		refused(context.Background())
+		router := newRouter()
+		router.GET("/", func(c *gin.Context) {
+			must(0, newClient().Transaction(c, "case", func(ctx context.Context) error {
+				refused(c)
+				return h.exec(treaty.Outside(ctx), insertOf(p+"audit"))
+			}))
+			must(0, h.exec(c, insertOf(p+"plain")))
+		})
+		treaty.Public(router).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		same(t, items(t, h.database, p), "audit plain")
+	}
+}
+
+func TestABlockReportsThatADirtyRowHangsItsRollback(t *testing.T) {
+	h, p, client := pgxHook(openPool()), rand.Text(), newClient()
+	failsWith(t, client.Transaction(background, "case", func(ctx context.Context) error {
+		must(0, h.exec(ctx, insertOf(p)))
+		must(direct(t, "postgresql").Exec("UPDATE items SET n = 50 WHERE id = $1", p))
+		// On a slow machine, phase two could outlast the block's own wait.
+		for xid := treaty.XID(ctx); !must(client.State(ctx, xid)).Hung; {
+			must(0, client.Rollback(ctx, xid, "test"))
+		}
+		return nil
+	}), treaty.ErrRollbackHung, "treaty tx show")
+}

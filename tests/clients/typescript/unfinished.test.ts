@@ -106,6 +106,16 @@ for (const db of DATABASES) {
 		assert.equal(await stored(db, p), expected);
 	});
 
+	await test(`a strict proxy refuses code that was never bound: ${db}`, async (t) => {
+		const p = randomUUID();
+		await assert.rejects(insert(pools[db], `${p}lost`), db === 'mysql' ? { sqlState: '25000' } : { code: '25000' });
+		await outside(() => insert(pools[db], `${p}job`));
+		process.env.TREATY_OUTSIDE = 'yes';
+		t.after(() => delete process.env.TREATY_OUTSIDE);
+		await insert(pools[db], `${p}migration`);
+		assert.equal(await stored(db, p), 'job migration');
+	});
+
 	await test(`a call that timed out is applied once: ${db}`, async (t) => {
 		const once = db === 'mysql' ? Once.mysql(pools.mysql) : Once.postgresql(pools.postgresql);
 		await once.createTable();

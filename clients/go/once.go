@@ -19,6 +19,8 @@ import (
 // replayWait is how long a repeated call waits for the first call's response.
 const replayWait = 30 * time.Second
 
+const mysqlDuplicateKey = 1062
+
 // Once applies each HTTP call once per global transaction, however often the
 // caller retries it. It records the calls in the table treaty_calls through
 // treaty-proxy, so a rollback removes them.
@@ -109,15 +111,15 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		}
 		id, request := digest(xid, r.URL.Path, key), digest(r.Method, r.URL.RawQuery, string(body))
 
-		const into = "INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)"
-		insert := "INSERT " + into + " ON CONFLICT (id) DO NOTHING"
-		if o.dialect == MySQL {
-			insert = "INSERT IGNORE " + into
+		// In AT mode, INSERT IGNORE takes a gap lock, on which concurrent calls deadlock.
+		insert := "INSERT INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)"
+		if o.dialect != MySQL {
+			insert += " ON CONFLICT (id) DO NOTHING"
 		}
 		ctx := uncancelled{r.Context()}
 		var response storedResponse
 		inserted, err := o.exec(ctx, insert, id, xid, request, time.Now().Unix())
-		if err == nil && inserted == 0 {
+		if err == nil && inserted == 0 || scope.MySQLNumber(err) == mysqlDuplicateKey {
 			response, err = o.replay(r.Context(), id, request)
 		} else if err == nil {
 			s := &scope.Scope{XID: xid, Kind: scope.Request}

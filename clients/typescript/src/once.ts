@@ -107,9 +107,13 @@ export class Once {
 
 	/** Records the first call. For a repeat, it waits for the first call's response and returns it. */
 	async #claim(id: string, xid: string, fingerprint: string): Promise<StoredResponse | undefined> {
-		const into = 'INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)';
-		const insert = this.#isMysql ? `INSERT IGNORE ${into}` : `INSERT ${into} ON CONFLICT (id) DO NOTHING`;
-		if ((await this.#query(insert, [id, xid, fingerprint, Math.floor(Date.now() / 1000)])).count > 0) return undefined;
+		// In AT mode, INSERT IGNORE takes a gap lock, on which concurrent calls deadlock.
+		const insert = `INSERT INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, ?)${this.#isMysql ? '' : ' ON CONFLICT (id) DO NOTHING'}`;
+		try {
+			if ((await this.#query(insert, [id, xid, fingerprint, Math.floor(Date.now() / 1000)])).count > 0) return undefined;
+		} catch (error) {
+			if ((error as { code?: string }).code !== 'ER_DUP_ENTRY') throw error;
+		}
 		for (const deadline = performance.now() + REPLAY_WAIT_MS; performance.now() < deadline; await setTimeout(100)) {
 			const { row } = await this.#query('SELECT request, response FROM treaty_calls WHERE id = ?', [id]);
 			if (!row) throw new Error('the first call was rolled back');

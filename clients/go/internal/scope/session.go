@@ -101,7 +101,7 @@ func (c *Session) After(changed, inTransaction bool, err error) {
 	}
 	c.statement.Finish(err)
 	c.statement = nil
-	c.aborted = c.aborted || c.open != nil && mysqlNumber(err) == 1213
+	c.aborted = c.aborted || c.open != nil && MySQLNumber(err) == 1213
 	if !inTransaction || c.verb == Commit || c.verb == Rollback {
 		c.End(c.verb, err)
 	}
@@ -136,13 +136,13 @@ func IsSQLConflict(err error) bool {
 	if errors.As(err, &pg) && (pg.SQLState() == "40001" || pg.SQLState() == "40P01") {
 		return true
 	}
-	number := mysqlNumber(err)
+	number := MySQLNumber(err)
 	return number == 1213 || number == 1205
 }
 
-// mysqlNumber returns the number of the go-sql-driver/mysql error that err
+// MySQLNumber returns the number of the go-sql-driver/mysql error that err
 // wraps, or 0. That type has no accessor, and this module imports no driver.
-func mysqlNumber(err error) uint64 {
+func MySQLNumber(err error) uint64 {
 	for ; err != nil; err = errors.Unwrap(err) {
 		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.Type().Name() == "MySQLError" {
 			if number := v.FieldByName("Number"); number.CanUint() {
@@ -151,7 +151,7 @@ func mysqlNumber(err error) uint64 {
 		}
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
 			for _, part := range joined.Unwrap() {
-				if number := mysqlNumber(part); number != 0 {
+				if number := MySQLNumber(part); number != 0 {
 					return number
 				}
 			}

@@ -100,6 +100,7 @@ static const char *const names[] = {
 	[MSG_CANCEL] = "cancel",
 	[MSG_RESERVE] = "reserve",
 	[MSG_WORK] = "work",
+	[MSG_CLAIM] = "claim",
 	[MSG_WELCOME] = "welcome",
 	[MSG_PONG] = "pong",
 	[MSG_REPLY] = "reply",
@@ -313,6 +314,8 @@ enum msg_level msg_level(const struct msg *m)
 	case MSG_MACHINE_PUT:
 	case MSG_MACHINE_DROP:
 		return LEVEL_SERVICES;
+	case MSG_CLAIM:
+		return LEVEL_CLAIMS;
 	case MSG_CANCEL:
 		return m->remaining ? LEVEL_REMAINING : LEVEL_CANCEL;
 	case MSG_LOCK_CHECK:

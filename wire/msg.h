@@ -55,6 +55,7 @@ enum msg_type {
 	MSG_CANCEL = 19,
 	MSG_RESERVE = 20,
 	MSG_WORK = 21,
+	MSG_CLAIM = 24, /* answered by MSG_REPLY */
 
 	/* coordinator -> agent */
 	MSG_WELCOME = 64, /* answers MSG_HELLO */
@@ -69,6 +70,15 @@ enum msg_type {
 /* REPLY: the .holder of a row, if the coordinator is a server of Seata's, which
  * does not say who it is. */
 #define MSG_SOMEBODY "?"
+
+/*
+ * CLAIM says that a database server holds .resource and accepts writes. .name is its
+ * address and .client_key its instance. By its clock, the database got the id at
+ * .first_id, and the instance took over at .count, which is .holder_age_ms ago.
+ * .existed: it may have a predecessor, which is the instance .branch unless that is 0.
+ * .check is the server's native id, if that differs. Agents repeat it at this interval.
+ */
+#define MSG_CLAIM_EVERY_MS 2000
 
 #define MSG_LIST_MAX     65536 /* members of a list; more is E_LIMIT */
 #define MSG_SCHEDULE_MAX 1024  /* intervals of a schedule; likewise */
@@ -93,6 +103,7 @@ enum msg_level {
 	LEVEL_WORK = 7,                /* MSG_WORK */
 	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
 	LEVEL_REMAINING = LEVEL_WORK,  /* MSG_CANCEL with .remaining */
+	LEVEL_CLAIMS = LEVEL_WORK,     /* MSG_CLAIM */
 	LEVEL_OURS = LEVEL_WORK,
 };
 

@@ -133,6 +133,8 @@ static void close_door(void *self)
 
 	end_withheld(d, false);
 	listener_fini(&d->base);
+	claims_fini(&d->claims);
+	claims_fini(&d->aliases);
 	server_tls_free(d->tls);
 	mem_free(d->base.mem, d);
 }
@@ -214,6 +216,8 @@ static int make(struct agents **out, const struct mem *mem,
 		return E_NOMEM;
 	d->config = *config;
 	list_init(&d->withheld);
+	claims_init(&d->claims, mem);
+	claims_init(&d->aliases, mem);
 	d->base = (struct listener){ .protocol = &protocol,
 				     .mem = mem,
 				     .port = port,

@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "tc/door/agents/agents.h"
+#include "tc/door/agents/claims.h"
 #include "tc/door/listener.h"
 #include "wire/msg.h"
 #include "wire/sp.h"
@@ -16,6 +17,7 @@
 struct agents {
 	struct listener base;
 	struct agents_config config;
+	struct claims claims, aliases;
 	struct server_tls *tls; /* NULL: no certificate is configured */
 	struct list withheld;   /* commands that were not sent; see agents.c */
 	size_t held;            /* agents with a hello that waits */

@@ -234,10 +234,36 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 				   "program would not see their row locks: "
 				   "upgrade its libtreaty");
 	}
+	if (rc == OK)
+		rc = claims_add_keys(&d->aliases, &ev->request,
+				     listener_now(&d->base), &d->base.arena);
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)
 		refuse(a, m->id, rc, buf_bytes(&why));
+}
+
+static void on_claim(struct agent *a, const struct msg *m)
+{
+	struct agents *d = a->door;
+	struct msg reply = { .type = MSG_REPLY, .id = m->id };
+	struct buf why;
+	int rc = OK;
+
+	buf_init(&why, &d->base.arena.as_mem);
+	if (key_of(a))
+		rc = agents_limits_offer(key_of(a), &m->resource, 1, &why);
+	reply.text = buf_bytes(&why);
+	if (rc == OK)
+		rc = claims_put(&d->claims, m, listener_now(&d->base),
+				&reply.text);
+	if (rc == OK)
+		reply.text = BYTES("");
+	if (rc == OK && m->check.len > 0 &&
+	    (!key_of(a) || app_key_allows(key_of(a), m->check)))
+		claims_put_alias(&d->aliases, m, listener_now(&d->base));
+	reply.err = (uint64_t)-rc;
+	agent_send(a, &reply);
 }
 
 const char agents_key_is_gone[] =
@@ -267,6 +293,10 @@ static int on_msg(struct agent *a, const struct msg *m, struct bytes body,
 	if (m->type == MSG_PING) {
 		if (!door_lead(d->base.port).stale)
 			answer(a, MSG_PONG, m->id);
+		return OK;
+	}
+	if (m->type == MSG_CLAIM) {
+		on_claim(a, m);
 		return OK;
 	}
 	rc = event_of_msg(&ev, m, a->conn.peer, stream_address(a->conn.stream),

@@ -338,7 +338,12 @@ void view_branch(struct json *j, const struct branch_view *branch,
 	json_bool(j, "stopped", branch->stopped);
 	json_bool(j, "given_up", branch->given_up);
 	put_detail(j, branch->detail);
-	view_participant(j, "participant", branch->participant);
+	/* That of an agent's AT or XA branch only identifies the database server. */
+	view_participant(j, "participant",
+			 (branch->mode == MODE_AT || branch->mode == MODE_XA) &&
+					 !url_is_http(branch->resource)
+				 ? BYTES("")
+				 : branch->participant);
 	json_text_or_null(j, "topic", branch->topic);
 	json_text_or_null(j, "subscriber", branch->subscriber);
 	json_text_or_null(j, "key", branch->key);

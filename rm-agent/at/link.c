@@ -95,6 +95,7 @@ struct at_link at_link_to(struct treaty *t)
 {
 	return (struct at_link){
 		.ctx = t,
+		.treatyd = agent_joins_seata(t) ? NULL : t,
 		.current = current,
 		.serial = serial,
 		.xid = xid,

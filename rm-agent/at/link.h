@@ -22,6 +22,7 @@
 
 struct at_link {
 	void *ctx;
+	struct treaty *treatyd; /* for claims; NULL with Seata or a fake */
 	struct treaty_tx *(*current)(void *ctx); /* of this thread, or NULL */
 	uint64_t (*serial)(void *ctx, const struct treaty_tx *tx);
 	const char *(*xid)(void *ctx, const struct treaty_tx *tx);

@@ -157,38 +157,6 @@ static int attach(struct treaty_at *at, const struct treaty_at_options *options,
 	return rc;
 }
 
-/* MySQL's default resource is "mysql:SERVER/DATABASE", and both parts may contain
- * slashes. A Seata server keeps all locks of a branch in the branch's resource. */
-static int find_server(struct treaty_at *at)
-{
-	const struct db_stmt stmt = {
-		.sql = BYTES("SELECT DATABASE()" MY_ALL_ROWS)
-	};
-	const char *id = at_resource_id(at->resource);
-	size_t slashes = 1, len = strlen(id);
-	struct bytes identity, database;
-	struct db_result r;
-	int rc;
-
-	if (at->dialect != DIALECT_MYSQL || at->link.seata)
-		return OK;
-	rc = db_identity(at->db, &at->call_arena, &identity);
-	if (rc == OK)
-		rc = db_exec(at->db, &stmt, &at->call_arena, &r);
-	if (rc != OK)
-		return agent_fail(rc, "asking which database it is: %s",
-				  db_error(at->db)->message);
-	if (!bytes_equal(identity, bytes_of(id))) /* the application named it */
-		return OK;
-	database = db_value(&r, 0, 0).data;
-	for (size_t i = 0; i < database.len; i++)
-		slashes += database.data[i] == '/';
-	while (slashes > 0 && len > 0)
-		slashes -= id[--len] == '/';
-	at->server_len = len + 1;
-	return OK;
-}
-
 int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	    const struct treaty_at_options *options, const char *dsn,
 	    struct treaty_at **out)
@@ -203,8 +171,6 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 	if (!at)
 		return agent_fail(E_NOMEM, "out of memory");
 	rc = attach(at, options, dsn);
-	if (rc == OK)
-		rc = find_server(at);
 	if (rc == OK) {
 		rc = registry_add(at);
 		if (rc == E_STATE)
@@ -235,32 +201,31 @@ struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
 
 int at_attach(struct treaty_at *at)
 {
-	struct at_resource *served;
-	struct bytes identity;
+	const struct identity_options any = { .owner = at->link.ctx,
+					      .mode = MODE_AT };
+	struct bytes native;
+	void *served;
 	int rc;
 
 	/* A local transaction is one branch, so it keeps its resource. */
-	if (!at->proxy ||
-	    (at->resource && (!at->database_changed || at->local.images)))
+	if (!at->proxy || (at->resource && at->local.images))
 		return OK;
-	rc = db_identity(at->db, &at->call_arena, &identity);
+	if (at->resource && !at->database_changed &&
+	    identity_is_holder(at_resource_identity(at->resource)))
+		return OK;
+	rc = identity_find(&any, at->db, &served);
+	if (rc == OK && !served)
+		rc = db_identity(at->db, &at->call_arena, &native);
 	if (rc != OK)
 		return at_fail_db(at, rc, "asking which database it is");
-	served = at->link.offered(at->link.ctx, identity);
 	if (!served)
 		return at_fail(
 			at, E_UNSUPPORTED,
 			"refused: this connection is to %.*s, for which the proxy cannot undo writes; connect to one of the proxy's databases, or add this one with --database",
-			(int)identity.len, (const char *)identity.data);
+			(int)native.len, (const char *)native.data);
 	at_resource_hold(served);
 	at_resource_release(at->resource);
 	at->resource = served;
-	rc = find_server(at);
-	if (rc != OK) {
-		at_resource_release(at->resource);
-		at->resource = NULL;
-		return at_fail_db(at, rc, "asking which database it is");
-	}
 	at->database_changed = false;
 	return OK;
 }

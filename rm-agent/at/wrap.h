@@ -40,9 +40,6 @@ struct treaty_at {
 	/* MySQL: how often a PREPARE has bypassed the engine. */
 	uint64_t unseen_prepares;
 	bool first_look; /* at_look() has just parsed a new text */
-	/* MySQL: the resource's id without the database's name is this long. 0:
-	 * the id does not name a database; see lock_keys.server. */
-	size_t server_len;
 	struct at_options opt;
 	struct db *db;
 	enum dialect dialect;

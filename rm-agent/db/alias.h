@@ -21,6 +21,8 @@ void db_set_alias_resolver(db_alias_resolver *resolver, void *ctx);
 void db_set_begin_check(struct db *db,
 			bool (*is_current)(void *ctx, struct db *db),
 			void *ctx);
+/* The resolver chose the server from these hosts. The text must outlive `db`. */
+void db_set_host_list(struct db *db, const char *hosts);
 /* The connection counts as lost once *epoch differs from `value`. */
 void db_expire_with(struct db *db, const _Atomic unsigned *epoch,
 		    unsigned value);

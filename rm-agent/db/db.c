@@ -135,6 +135,11 @@ void db_set_begin_check(struct db *db,
 	db->current_ctx = ctx;
 }
 
+void db_set_host_list(struct db *db, const char *hosts)
+{
+	db->host_list = hosts;
+}
+
 void db_expire_with(struct db *db, const _Atomic unsigned *epoch,
 		    unsigned value)
 {

@@ -63,6 +63,8 @@ struct db {
 	bool mariadb;
 	bool stale; /* settings must be read again before the next statement */
 	uint64_t lock_releases;
+	uint64_t instance;     /* see instance_cached() */
+	const char *host_list; /* of the alias that opened it, or NULL */
 	db_catalog_reader *catalog_reader;
 	void *catalog_ctx;
 	struct kept kept;

@@ -110,13 +110,29 @@ static int ready(struct treaty_xa *xa)
 	return OK;
 }
 
+static int admit_server(struct treaty_xa *xa)
+{
+	struct buf why;
+	int rc;
+
+	buf_init(&why, &mem_heap);
+	rc = identity_admit(xa->r->identity, xa->db, &why);
+	if (rc != OK)
+		(void)agent_fail(rc, "%s", buf_text(&why));
+	buf_fini(&why);
+	return rc;
+}
+
 static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 {
 	struct agent_branch b = { .mode = MODE_XA,
 				  .resource = bytes_of(xa->r->id) };
+	char stamp[IDENTITY_STAMP_MAX];
 	struct buf data;
 	int rc;
 
+	if (!agent_joins_seata(xa->r->t))
+		b.participant = identity_stamp(xa->r->identity, xa->db, stamp);
 	buf_init(&data, &mem_heap);
 	xa_data_put(&data, xa->session, "");
 	rc = buf_error(&data);
@@ -187,6 +203,8 @@ static int start(struct treaty_xa *xa, bool read_only)
 	rc = agent_tx_check(tx);
 	if (rc == OK)
 		rc = ready(xa);
+	if (rc == OK)
+		rc = admit_server(xa);
 	if (rc == OK)
 		rc = agent_tx_begin(tx);
 	if (rc != OK)

@@ -134,8 +134,31 @@ static enum branch_status on_own(const struct finishing *f, struct db *db)
 	return rc == OK ? judge(f, db, answer) : later_db(f, db, rc);
 }
 
+/* The session ended with its server, and its id may be another session's here. */
+static enum branch_status on_successor(const struct finishing *f, struct db *db,
+				       const struct standing *standing)
+{
+	enum xa_answer answer = XA_ANSWER_NOTA;
+	int rc = f->r->server->finish(db, f->gid, f->commit, &answer);
+
+	if (rc != OK)
+		return later_db(f, db, rc);
+	if (answer == XA_ANSWER_NOTA &&
+	    standing->succession != SUCCESSION_PROVEN)
+		return later_because(f, standing->why);
+	/* A replica that lagged has given the transaction id to another transaction. */
+	if (answer == XA_ANSWER_NOTA && standing->other_timeline) {
+		struct finishing untraced = *f;
+
+		untraced.mark.xact[0] = '\0';
+		return judge(&untraced, db, answer);
+	}
+	return judge(f, db, answer);
+}
+
 static enum branch_status elsewhere(const struct finishing *f)
 {
+	struct standing standing;
 	enum branch_status status;
 	struct db_error error;
 	int rc;
@@ -146,7 +169,16 @@ static enum branch_status elsewhere(const struct finishing *f)
 			   error.message);
 		return later(f);
 	}
-	status = on_own(f, db);
+	rc = identity_judge(f->r->identity, db, f->mark.stamp, &standing);
+	if (rc != OK)
+		status = later_db(f, db, rc);
+	else if (standing.succession == SUCCESSION_NONE)
+		status = later_because(f, standing.why);
+	else if (standing.other_machine || standing.other_timeline ||
+		 standing.succession != SUCCESSION_PROVEN)
+		status = on_successor(f, db, &standing);
+	else
+		status = on_own(f, db);
 	xa_give(f->r, db);
 	return status;
 }
@@ -325,6 +357,7 @@ static void finish_command(struct xa_resource *r,
 					: BRANCH_ROLLBACK_UNRETRYABLE;
 		return;
 	}
+	mark.stamp = command->participant;
 	result->status = xa_finish(r, &gid, &mark, commit, command->attempt,
 				   result->error);
 }
@@ -332,7 +365,9 @@ static void finish_command(struct xa_resource *r,
 void xa_phase_two(void *ctx, const struct agent_command *command,
 		  struct agent_result *result)
 {
-	struct xa_resource *r = ctx;
+	const struct xa_resource *first = ctx;
+	struct xa_resource *r =
+		identity_route(first->identity, command->participant);
 
 	finish_command(r, command, result);
 	acknowledge(r, command, result);

@@ -1,5 +1,7 @@
 #include "rm-agent/xa/resource.h"
 
+#include "rm-agent/handle.h"
+
 #include <libpq-fe.h>
 #include <mysql.h>
 #include <time.h>
@@ -22,12 +24,15 @@ struct db *xa_take(struct xa_resource *r, struct db_error *error, int *rc)
 	*rc = OK;
 	*error = (struct db_error){ 0 };
 	pthread_mutex_lock(&r->lock);
+	while (r->n_pool &&
+	       identity_is_outdated(r->identity, r->pool[r->n_pool - 1]))
+		db_free(r->pool[--r->n_pool]);
 	if (r->n_pool)
 		db = r->pool[--r->n_pool];
 	pthread_mutex_unlock(&r->lock);
 	if (db)
 		return db;
-	*rc = db_open(&db, &mem_heap, r->opt.dsn, error);
+	*rc = instance_connect(&db, r->opt.dsn, error);
 	if (*rc == OK) {
 		*rc = r->server->set_up(db);
 		if (*rc != OK)
@@ -93,7 +98,7 @@ static void resource_free(struct xa_resource *r)
 	while (r->n_pool)
 		db_free(r->pool[--r->n_pool]);
 	xa_options_fini(&r->opt);
-	mem_free(&mem_heap, r->id);
+	identity_free(r->identity);
 	mem_free(&mem_heap, r->table);
 	pthread_mutex_destroy(&r->lock);
 	pthread_mutex_destroy(&r->scanning);
@@ -133,6 +138,9 @@ static void withdraw(void *ctx)
 {
 	struct xa_resource *r = ctx;
 
+	identity_stop(r->identity);
+	if (identity_next(r->identity))
+		withdraw(identity_next(r->identity));
 	xa_recover_stop(r);
 	pthread_mutex_lock(&r->lock);
 	free_abandoned(r);
@@ -153,8 +161,7 @@ static void init_locks(struct xa_resource *r)
 }
 
 static struct xa_resource *resource_new(struct treaty *t,
-					const struct xa_server *server,
-					struct bytes id)
+					const struct xa_server *server)
 {
 	struct xa_resource *r = mem_alloc(&mem_heap, sizeof *r);
 
@@ -165,37 +172,38 @@ static struct xa_resource *resource_new(struct treaty *t,
 	r->t = t;
 	r->server = server;
 	r->refs = 1; /* the agent's */
-	r->id = mem_text(&mem_heap, id);
-	if (r->id)
-		return r;
-	resource_free(r);
-	return NULL;
+	return r;
 }
 
 /* ---- getting ---- */
 
-static int same_database(struct db *app, struct db *own)
+static void serve_alias(void *resource, struct bytes id)
 {
-	struct bytes a, b;
-	struct arena arena;
-	int rc;
+	static const struct agent_handler handler = { .run = xa_phase_two };
+	struct xa_resource *r = resource;
 
-	arena_init(&arena, &mem_heap, 0);
-	rc = db_identity(app, &arena, &a);
-	if (rc == OK)
-		rc = db_identity(own, &arena, &b);
-	if (rc != OK)
-		rc = xa_fail_db(app, rc, "asking which database it is");
-	else if (!bytes_equal(a, b))
-		rc = agent_fail(E_INVALID, ".dsn leads to another database "
-					   "than the connection");
-	arena_fini(&arena);
-	return rc;
+	if (!agent_resource_find(r->t, id))
+		(void)!agent_resource_add(r->t, id, MODE_XA, &handler, r);
+}
+
+static struct identity_options identity_options_of(struct treaty *t,
+						   const struct xa_options *o)
+{
+	return (struct identity_options){
+		.owner = t,
+		.t = agent_joins_seata(t) ? NULL : t,
+		.mode = MODE_XA,
+		.dsn = o->dsn,
+		.name = o->resource,
+		.may_create = o->may_create,
+		.no_thread = o->no_thread,
+		.serve_alias = serve_alias,
+	};
 }
 
 static int gate(struct xa_resource *r, struct db *app, struct db *own)
 {
-	int rc = app ? same_database(app, own) : OK;
+	int rc = app ? identity_compare(app, own) : OK;
 
 	if (rc != OK)
 		return rc;
@@ -210,6 +218,7 @@ static int gate(struct xa_resource *r, struct db *app, struct db *own)
 
 static int set_up(struct xa_resource *r, struct db *app)
 {
+	struct identity_options o = identity_options_of(r->t, &r->opt);
 	struct db_error error;
 	struct db *own;
 	int rc;
@@ -221,17 +230,21 @@ static int set_up(struct xa_resource *r, struct db *app)
 				  "phase (see treaty_xa_options.dsn): %s",
 				  error.message);
 	rc = gate(r, app, own);
+	o.resource = r;
+	if (rc == OK)
+		rc = identity_new(&r->identity, &o, own);
+	if (rc == OK)
+		r->id = identity_resource_id(r->identity);
 	xa_give(r, own);
 	return rc;
 }
 
-static int add(struct treaty *t, struct db *app, struct bytes id,
-	       const struct xa_server *server, struct xa_options *options,
-	       struct xa_resource **out)
+static int add(struct treaty *t, struct db *app, const struct xa_server *server,
+	       struct xa_options *options, void **out)
 {
 	static const struct agent_handler handler = { .run = xa_phase_two,
 						      .free = withdraw };
-	struct xa_resource *r = resource_new(t, server, id);
+	struct xa_resource *r = resource_new(t, server), *first = NULL;
 	int rc;
 
 	if (!r)
@@ -240,86 +253,57 @@ static int add(struct treaty *t, struct db *app, struct bytes id,
 	rc = set_up(r, app);
 	if (rc == OK && xa_recover_start(r) != OK)
 		rc = agent_fail(E_IO, "no thread for recovery");
-	r->refs++; /* the caller's, before the agent may drop its own */
-	if (rc == OK)
-		rc = agent_resource_add(t, id, MODE_XA, &handler, r);
-	if (rc != OK) {
+	if (rc == OK) {
+		rc = agent_resource_add(t, bytes_of(r->id), MODE_XA, &handler,
+					r);
+		if (rc == E_STATE) /* another thread, or another server */
+			first = agent_resource_find(t, bytes_of(r->id));
+	}
+	if (rc == OK || first) {
+		rc = OK;
+		*out = identity_start(r->identity,
+				      first ? first->identity : NULL);
+	}
+	if (rc != OK || *out != r) {
 		xa_recover_stop(r);
 		r->opt = (struct xa_options){ 0 }; /* stays the caller's */
 		resource_free(r);
 		return rc;
 	}
 	*options = (struct xa_options){ 0 };
-	*out = r;
 	return OK;
-}
-
-static struct xa_resource *find(struct treaty *t, struct bytes id)
-{
-	struct xa_resource *r = agent_resource_find(t, id);
-
-	if (r) {
-		pthread_mutex_lock(&r->lock);
-		r->refs++;
-		pthread_mutex_unlock(&r->lock);
-	}
-	return r;
-}
-
-static int id_of(struct db *any, const struct xa_options *options,
-		 struct buf *id)
-{
-	struct bytes identity;
-	struct arena arena;
-	int rc = OK;
-
-	if (options->resource) {
-		buf_put_text(id, options->resource);
-		return buf_error(id);
-	}
-	arena_init(&arena, &mem_heap, 0);
-	rc = db_identity(any, &arena, &identity);
-	if (rc == OK) {
-		/* AT may serve the same database by its plain identity. */
-		buf_put_text(id, "xa:");
-		buf_put(id, identity);
-		rc = buf_error(id);
-	}
-	arena_fini(&arena);
-	return rc;
 }
 
 int xa_resource_get(struct treaty *t, struct db *app,
 		    struct xa_options *options, struct xa_resource **out)
 {
+	const struct identity_options like = identity_options_of(t, options);
 	struct db_error error = { 0 };
 	struct db *any = app;
-	struct buf id;
-	int rc = OK;
+	void *found = NULL;
+	/* Inside the handle, the agent keeps its own reference. */
+	int rc = handle_enter(t);
 
-	buf_init(&id, &mem_heap);
+	if (rc != OK)
+		return rc;
 	if (!app)
 		rc = db_open(&any, &mem_heap, options->dsn, &error);
 	if (rc != OK) {
-		rc = agent_fail(rc, "cannot connect: %s", error.message);
-		any = NULL;
-	} else {
-		rc = id_of(any, options, &id);
-		if (rc != OK)
-			rc = xa_fail_db(any, rc, "asking which database it is");
+		handle_leave(t);
+		return agent_fail(rc, "cannot connect: %s", error.message);
 	}
-	if (rc == OK) {
-		*out = find(t, buf_bytes(&id));
-		if (!*out)
-			rc = add(t, app, buf_bytes(&id),
-				 xa_server_of(db_dialect(any)), options, out);
-		if (rc == E_STATE) { /* another thread was quicker */
-			*out = find(t, buf_bytes(&id));
-			rc = *out ? OK : E_STATE;
-		}
+	rc = identity_find(&like, any, &found);
+	if (rc == OK && !found)
+		rc = add(t, app, xa_server_of(db_dialect(any)), options,
+			 &found);
+	if (found) {
+		*out = found;
+		pthread_mutex_lock(&(*out)->lock);
+		(*out)->refs++;
+		pthread_mutex_unlock(&(*out)->lock);
 	}
 	if (any != app)
 		db_free(any);
-	buf_fini(&id);
+	handle_leave(t);
 	return rc;
 }

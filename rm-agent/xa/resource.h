@@ -24,6 +24,7 @@
 #include "base/log.h"
 #include "rm-agent/agent.h"
 #include "rm-agent/clock.h"
+#include "rm-agent/identity/identity.h"
 #include "rm-agent/xa/server.h"
 
 #include <treaty/xa.h>
@@ -78,8 +79,9 @@ struct xa_resource {
 	struct treaty *t;
 	const struct xa_server *server;
 	struct xa_options opt;
-	char *id;
-	char *table; /* MySQL: of traces */
+	struct identity *identity;
+	const char *id; /* the identity's */
+	char *table;    /* MySQL: of traces */
 
 	pthread_mutex_t lock;
 	pthread_cond_t changed;

@@ -19,8 +19,9 @@
 
 /* What the trace of a branch is looked up by. */
 struct xa_mark {
-	char xact[24];     /* PostgreSQL's 64-bit transaction id; "" unknown */
-	const char *table; /* MySQL: `schema`.`table` */
+	struct bytes stamp; /* identity_stamp(); empty: unknown */
+	char xact[24];      /* PostgreSQL's 64-bit transaction id; "" unknown */
+	const char *table;  /* MySQL: `schema`.`table` */
 };
 
 struct xa_server {

@@ -246,7 +246,8 @@ static bool is_wanted(const struct check_options *o,
 	for (const char *const *given = o->tables; given && *given; given++)
 		if (is_named(t, *given))
 			return true;
-	return !o->tables && !is_undo_table(t->name, "treaty_undo_log") &&
+	return !o->tables && !bytes_equal(t->name, BYTES(LINEAGE_TABLE)) &&
+	       !is_undo_table(t->name, "treaty_undo_log") &&
 	       !is_undo_table(t->name,
 			      o->undo_table ? o->undo_table : "undo_log");
 }

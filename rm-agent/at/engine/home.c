@@ -38,12 +38,29 @@ static int ask(struct treaty_at *at, const char *coordinator, struct buf *why)
 	return rc;
 }
 
+static int admit_server(struct treaty_at *at)
+{
+	struct buf why;
+	int rc;
+
+	buf_init(&why, at->mem);
+	rc = identity_admit(at_resource_identity(at->resource), at->db, &why);
+	if (rc == E_DENIED)
+		(void)at_fail(at, rc, "%s", buf_text(&why));
+	else if (rc != OK)
+		(void)at_fail_db(at, rc, "asking which database it is");
+	buf_fini(&why);
+	return rc;
+}
+
 int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 {
 	char coordinator[XID_LEN_MAX + 1];
 	struct buf why;
-	int rc;
+	int rc = tx ? admit_server(at) : OK;
 
+	if (rc != OK)
+		return rc;
 	name_coordinator(at, tx, coordinator);
 	if (!coordinator[0])
 		return OK;

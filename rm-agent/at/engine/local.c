@@ -165,11 +165,19 @@ int local_lock_keys(const struct treaty_at *at, struct arena *arena,
 		    struct lock_keys *k)
 {
 	struct bytes resource = bytes_of(at_resource_id(at->resource));
+	char server[INSTANCE_TEXT_MAX] = "";
 	int rc = lock_keys_init(k, arena, resource);
 
 	k->common = at->link.beside_seata(at->link.ctx, resource);
 	k->stored = at->link.seata;
-	k->server = (struct bytes){ resource.data, at->server_len };
+	/* A Seata server keeps all locks of a branch in the branch's resource. */
+	if (!at->link.seata)
+		identity_lock_prefix(at_resource_identity(at->resource),
+				     server);
+	k->server =
+		server[0] ? arena_bytes(arena, bytes_of(server)) : BYTES("");
+	if (!k->server.data)
+		rc = E_NOMEM;
 	k->is_common = at->link.beside_seata;
 	k->ctx = at->link.ctx;
 	return rc;
@@ -244,11 +252,16 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 		  uint64_t *branch, struct agent_conflict *c)
 {
 	struct lock_keys k = { 0 };
+	char stamp[IDENTITY_STAMP_MAX];
 	struct agent_branch b = { .mode = MODE_AT, .wait_ms = wait_ms };
 	int rc = collect_keys(at, &k);
 
 	if (rc == OK) {
 		b.resource = bytes_of(at_resource_id(at->resource));
+		if (!at->link.seata)
+			b.participant = identity_stamp(
+				at_resource_identity(at->resource), at->db,
+				stamp);
 		b.lock_keys = k.keys;
 		b.n_lock_keys = k.n;
 		b.n_shared_keys = k.n_shared;

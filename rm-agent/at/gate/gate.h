@@ -12,7 +12,7 @@
  *  - One thread uses a gate from its first xid to at_gate_free(), and uses no
  *    other gate meanwhile. Only at_gate_cancel() may come from another thread.
  *  - Global transactions work only in databases that were given to
- *    treaty_at_serve(). A session finds its own by db_identity().
+ *    treaty_at_serve(). A session finds its own by identity_find().
  *  - SQL is in the session's encoding.
  */
 

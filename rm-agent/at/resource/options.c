@@ -39,6 +39,20 @@ int at_options_init(struct at_options *out,
 	return OK;
 }
 
+int at_options_copy(struct at_options *out, const struct at_options *o)
+{
+	*out = *o;
+	out->resource = text_of(o->resource);
+	out->dsn = text_of(o->dsn);
+	out->undo_table = text_of(o->undo_table);
+	if ((o->undo_table && !out->undo_table) ||
+	    (o->resource && !out->resource) || (o->dsn && !out->dsn)) {
+		at_options_fini(out);
+		return E_NOMEM;
+	}
+	return OK;
+}
+
 void at_options_fini(struct at_options *o)
 {
 	mem_free(&mem_heap, o->resource);

@@ -9,7 +9,8 @@
  *
  *   read and lock the undo rows of the branch
  *     none          write the defence row: a late phase one then fails on
- *                   its unique key; done
+ *                   its unique key; done. Only on the branch's server or
+ *                   its proven successor (rm-agent/identity)
  *     defence row   done already
  *     a record      load the tables as they are now, read and check all rows,
  *                   look who refers to those that will be deleted, write them
@@ -573,6 +574,12 @@ static int undo_record(struct undoing *u, const struct db_result *rows)
 
 /* ---- the transaction ---- */
 
+static int wrong_server(struct undoing *u)
+{
+	return undoing_say(u, E_UNKNOWN, BRANCH_ROLLBACK_RETRYABLE,
+			   u->standing.why);
+}
+
 static int in_transaction(struct undoing *u)
 {
 	struct db_result rows, done;
@@ -580,6 +587,9 @@ static int in_transaction(struct undoing *u)
 
 	if (rc != OK)
 		return undoing_retry(u, rc, "reading the undo rows");
+	if ((rows.n_rows == 0 || is_defence(&rows)) &&
+	    u->standing.succession != SUCCESSION_PROVEN)
+		return wrong_server(u);
 	if (rows.n_rows == 0) {
 		rc = guard_defend(u);
 		if (rc != OK)
@@ -664,7 +674,14 @@ static void rollback(struct undoing *u)
 		put_ids(u);
 		buf_clear(u->result->error);
 		buf_clear(u->result->detail);
-		rc = undoing_once(u, in_transaction);
+		rc = identity_judge(u->r->identity, u->db,
+				    u->command->participant, &u->standing);
+		if (rc != OK)
+			rc = undoing_retry(u, rc, "identifying the server");
+		else if (u->standing.succession == SUCCESSION_NONE)
+			rc = wrong_server(u);
+		else
+			rc = undoing_once(u, in_transaction);
 		arena_fini(&u->arena);
 		if (check_keys(u, true) == OK && !u->lax && !u->spoiled)
 			resource_give(u->r, u->db);
@@ -688,7 +705,11 @@ static bool deletes_later(const struct at_resource *r)
 
 bool phase_two_commit_at_once(void *ctx, struct bytes xid, uint64_t branch)
 {
-	return deletes_later(ctx) && keeper_add(ctx, xid, branch) == OK;
+	struct at_resource *r = ctx;
+
+	/* With several servers, only the whole command tells which one it is for. */
+	return !identity_next(r->identity) && deletes_later(r) &&
+	       keeper_add(r, xid, branch) == OK;
 }
 
 static void commit(struct at_resource *r, const struct agent_command *c,
@@ -709,10 +730,12 @@ static void commit(struct at_resource *r, const struct agent_command *c,
 void phase_two_run(void *ctx, const struct agent_command *command,
 		   struct agent_result *result)
 {
-	struct undoing u = { .r = ctx, .command = command, .result = result };
+	struct at_resource *r =
+		identity_route(at_resource_identity(ctx), command->participant);
+	struct undoing u = { .r = r, .command = command, .result = result };
 
 	if (command->type == COMMAND_COMMIT)
-		commit(ctx, command, result);
+		commit(r, command, result);
 	else
 		rollback(&u);
 	if (result->error->len)

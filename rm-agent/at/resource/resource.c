@@ -8,6 +8,11 @@ const char *at_resource_id(const struct at_resource *r)
 	return r->id;
 }
 
+struct identity *at_resource_identity(const struct at_resource *r)
+{
+	return r->identity;
+}
+
 const struct at_undo_sql *at_resource_sql(const struct at_resource *r)
 {
 	return &r->sql;
@@ -44,13 +49,15 @@ static struct db *idle(struct at_resource *r)
 
 struct db *resource_take(struct at_resource *r, struct db_error *error, int *rc)
 {
-	struct db *db = idle(r);
+	struct db *db;
 
+	while ((db = idle(r)) && identity_is_outdated(r->identity, db))
+		db_free(db);
 	*rc = OK;
 	if (db)
 		return db;
 	*error = (struct db_error){ 0 };
-	*rc = db_open(&db, &mem_heap, r->opt.dsn, error);
+	*rc = instance_connect(&db, r->opt.dsn, error);
 	return *rc == OK ? db : NULL;
 }
 
@@ -171,6 +178,7 @@ void at_resource_release(struct at_resource *r)
 	pthread_mutex_unlock(&r->lock);
 	if (!last)
 		return;
+	identity_free(r->identity);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
 	at_options_fini(&r->opt);
@@ -192,6 +200,8 @@ static void resource_free(void *ctx)
 
 	if (!r)
 		return;
+	identity_stop(r->identity);
+	resource_free(identity_next(r->identity));
 	keeper_stop(r);
 	while ((db = idle(r)))
 		db_free(db);
@@ -238,24 +248,63 @@ int resource_fail(struct db *db, int rc, const char *what)
 
 /* ---- getting ---- */
 
-static int same_database(struct db *db, struct db *own)
+static void serve_alias(void *resource, struct bytes id)
 {
-	struct bytes a, b;
-	struct arena arena;
+	static const struct agent_handler handler = {
+		.run = phase_two_run, .commit_at_once = phase_two_commit_at_once
+	};
+	struct at_resource *r = resource;
+
+	if (!r->link.offered(r->link.ctx, id))
+		(void)r->link.offer(r->link.ctx, id, &handler, r);
+}
+
+static int serve_renamed(void *resource)
+{
+	struct at_resource *r = resource, *renamed;
+	struct at_options options;
+	struct db *db = NULL;
+	int rc = at_options_copy(&options, &r->opt);
+
+	if (rc == OK)
+		rc = db_open(&db, &mem_heap, options.dsn, NULL);
+	if (rc == OK)
+		rc = at_resource_get(&r->link, db, &options, &renamed);
+	db_free(db);
+	at_options_fini(&options);
+	return rc;
+}
+
+static struct identity_options identity_options_of(const struct at_link *link,
+						   const struct at_options *o)
+{
+	return (struct identity_options){
+		.owner = link->ctx,
+		.t = link->treatyd,
+		.mode = MODE_AT,
+		.dsn = o->dsn,
+		.name = o->resource,
+		.may_create = o->create_undo_table,
+		.no_thread = o->no_thread,
+		.serve_alias = serve_alias,
+		.renamed = serve_renamed,
+	};
+}
+
+/* Replaces the native id with the one that the database has stored. */
+static int identify(struct at_resource *r, struct db *own)
+{
+	struct identity_options o = identity_options_of(&r->link, &r->opt);
 	int rc;
 
-	arena_init(&arena, &mem_heap, 0);
-	rc = db_identity(db, &arena, &a);
-	if (rc == OK)
-		rc = db_identity(own, &arena, &b);
+	o.resource = r;
+	rc = identity_new(&r->identity, &o, own);
 	if (rc != OK)
-		rc = resource_fail(db, rc, "asking which database it is");
-	else if (!bytes_equal(a, b))
-		rc = agent_fail(E_INVALID,
-				".dsn leads to another database than the "
-				"connection");
-	arena_fini(&arena);
-	return rc;
+		return rc;
+	mem_free(&mem_heap, r->id);
+	r->id = mem_text(&mem_heap,
+			 bytes_of(identity_resource_id(r->identity)));
+	return r->id ? OK : agent_fail(E_NOMEM, "out of memory");
 }
 
 static int set_up(struct at_resource *r, struct db *db)
@@ -270,11 +319,13 @@ static int set_up(struct at_resource *r, struct db *db)
 				  "the agent cannot connect for the second "
 				  "phase (see treaty_at_options.dsn): %s",
 				  error.message);
-	rc = same_database(db, own);
+	rc = identity_compare(db, own);
 	if (rc == OK)
 		rc = undo_table_set_up(r, db, own);
 	if (rc == OK)
 		rc = guard_set_up(r, own);
+	if (rc == OK)
+		rc = identify(r, own);
 	if (rc == OK)
 		home_set_up(r, own);
 	resource_give(r, own);
@@ -288,6 +339,7 @@ static int add(const struct at_link *link, struct db *db, struct bytes id,
 		phase_two_run, resource_free, phase_two_commit_at_once
 	};
 	struct at_resource *r = resource_new(link, id);
+	struct at_resource *first = NULL, *used = NULL;
 	struct at_options given = *options;
 	int rc;
 
@@ -297,9 +349,20 @@ static int add(const struct at_link *link, struct db *db, struct bytes id,
 	rc = set_up(r, db);
 	if (rc == OK)
 		rc = keeper_start(r);
-	if (rc == OK)
-		rc = link->offer(link->ctx, id, &handler, r);
-	if (rc != OK) {
+	if (rc == OK) {
+		id = bytes_of(r->id);
+		first = link->offered(link->ctx, id);
+		rc = first ? OK : link->offer(link->ctx, id, &handler, r);
+		/* Another thread may have been quicker. */
+		if (rc == E_STATE)
+			first = link->offered(link->ctx, id);
+	}
+	if (rc == OK || first) {
+		rc = OK;
+		*out = used = identity_start(r->identity,
+					     first ? first->identity : NULL);
+	}
+	if (used != r) {
 		keeper_stop(r);                    /* its thread reads them */
 		r->opt = (struct at_options){ 0 }; /* stays the caller's */
 		r->opt.no_thread = given.no_thread;
@@ -307,7 +370,6 @@ static int add(const struct at_link *link, struct db *db, struct bytes id,
 		return rc;
 	}
 	*options = (struct at_options){ 0 };
-	*out = r;
 	return OK;
 }
 
@@ -315,25 +377,22 @@ int at_resource_get(const struct at_link *link, struct db *db,
 		    struct at_options *options, struct at_resource **out)
 {
 	struct arena arena;
+	const struct identity_options like = identity_options_of(link, options);
 	struct bytes id = { 0 };
-	int rc = OK;
+	void *found = NULL;
+	int rc = identity_find(&like, db, &found);
+
+	*out = found;
+	if (rc != OK || found)
+		return rc;
 
 	arena_init(&arena, &mem_heap, 0);
 	if (options->resource)
 		id = bytes_of(options->resource);
 	else
 		rc = db_identity(db, &arena, &id);
-	if (rc != OK) {
-		rc = resource_fail(db, rc, "asking which database it is");
-	} else {
-		*out = link->offered(link->ctx, id);
-		if (!*out)
-			rc = add(link, db, id, options, out);
-		if (rc == E_STATE) { /* another thread was quicker */
-			*out = link->offered(link->ctx, id);
-			rc = *out ? OK : E_STATE;
-		}
-	}
+	rc = rc == OK ? add(link, db, id, options, out)
+		      : resource_fail(db, rc, "asking which database it is");
 	arena_fini(&arena);
 	return rc;
 }

@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_RESOURCE_RESOURCE_H
 
 /*
- * A database that takes part in AT: one for each resource id of a handle,
+ * A database that takes part in AT: one for each resource id and server of a handle,
  * shared by all connections of the application to it. It answers the
  * coordinator's phase-two commands on connections of its own.
  *
@@ -16,6 +16,7 @@
 
 #include "rm-agent/at/link.h"
 #include "rm-agent/db/db.h"
+#include "rm-agent/identity/identity.h"
 #include "undo/undo_log.h"
 
 #include <treaty/at.h>
@@ -42,6 +43,8 @@ struct at_options {
 /* `options` may be NULL. E_NOMEM. */
 MUST_CHECK int at_options_init(struct at_options *out,
 			       const struct treaty_at_options *options);
+MUST_CHECK int at_options_copy(struct at_options *out,
+			       const struct at_options *o);
 void at_options_fini(struct at_options *o);
 
 /* SQL texts about the undo table. */
@@ -108,6 +111,7 @@ bool at_resource_view_only_reads(struct at_resource *r, struct bytes schema,
 MUST_CHECK int at_resource_try(struct db *theirs, const struct table *t,
 			       struct buf *why);
 
+struct identity *at_resource_identity(const struct at_resource *r);
 const char *at_resource_id(const struct at_resource *r);
 const struct at_undo_sql *at_resource_sql(const struct at_resource *r);
 /* The texts about the table of Seata's client, in which each of our records has a row

@@ -33,6 +33,7 @@ struct at_resource {
 	struct undo_log log;
 	char *schema; /* .log's */
 	char *id;
+	struct identity *identity;
 	struct at_undo_sql sql;
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */

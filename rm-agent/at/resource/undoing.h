@@ -18,6 +18,7 @@ struct undoing {
 	struct agent_result *result;
 	struct arena arena;
 	struct value ids[2];
+	struct standing standing; /* of the server of .db */
 	struct record record;
 	/* Recognizes values of the record that must not be written; or NULL. */
 	bool (*is_placeholder)(struct value v);

@@ -1,0 +1,290 @@
+#include "rm-agent/identity/instance.h"
+
+#include "base/hash.h"
+#include "myclient/myclient.h"
+#include "rm-agent/db/driver.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libpq-fe.h>
+#include <netdb.h>
+#include <sqlite3.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define PROBE_TIMEOUT_S 2
+
+enum { RUN, DATABASE, MACHINE, NOW, STARTED, READ_ONLY };
+
+#define PG_EPOCH(time, scale)                                                  \
+	"(pg_catalog.date_part('epoch', pg_catalog." time "()) * " scale       \
+	")::bigint::text"
+
+/* clang-format off */
+static const char pg_query[] =
+	"SELECT s.system_identifier::text || '/' || " PG_EPOCH("pg_postmaster_start_time", "1000000") ","
+	" pg_catalog.current_database()::text,"
+	" pg_catalog.concat_ws('/', s.system_identifier, pg_catalog.inet_server_addr(),"
+	" pg_catalog.current_setting('port')),"
+	PG_EPOCH("clock_timestamp", "1000") ", " PG_EPOCH("pg_postmaster_start_time", "1000") ","
+	" pg_catalog.pg_is_in_recovery()::integer::text"
+	" FROM pg_catalog.pg_control_system() s";
+
+/* UUID_SHORT() counts up from the server's start time times 2^24. A carry looks like
+ * a restart, which is harmless. */
+#define MY_STARTED "((UUID_SHORT() >> 24) & 4294967295)"
+#define MY_MACHINE "HEX(@@hostname), @@port, HEX(@@datadir)"
+static const char my_query[] =
+	"SELECT CONCAT_WS('/', " MY_MACHINE ", " MY_STARTED "), HEX(DATABASE()),"
+	" CONCAT_WS('/', " MY_MACHINE "),"
+	" TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000, "
+	MY_STARTED " * 1000, CONCAT(@@global.read_only) NOT IN ('0', 'OFF')" MY_ALL_ROWS;
+/* clang-format on */
+
+uint64_t instance_hash(uint64_t seed, struct bytes text)
+{
+	return hash_bytes(seed, text) >> 1 | 1;
+}
+
+uint64_t instance_cached(const struct db *db)
+{
+	return db->instance;
+}
+
+void instance_set_cached(struct db *db, uint64_t id)
+{
+	db->instance = id;
+}
+
+static uint64_t number_at(const struct db_result *r, size_t column)
+{
+	struct bytes digits = db_value(r, 0, column).data;
+	uint64_t n = 0;
+
+	for (size_t i = 0; i < digits.len; i++)
+		n = n * 10 + (uint64_t)(digits.data[i] - '0');
+	return n;
+}
+
+/* The device number is left out, because it changes when a volume is mounted again. */
+static int read_file_instance(struct db *db, struct instance *out)
+{
+	const char *path = sqlite3_db_filename(db_sqlite(db), "main");
+	struct statx file;
+	struct bytes native;
+	struct arena arena;
+	uint64_t born = 0, database;
+	int rc;
+
+	arena_init(&arena, db->mem, 0);
+	rc = db_identity(db, &arena, &native);
+	database = rc == OK ? instance_hash(0, native) : 0;
+	arena_fini(&arena);
+	if (rc != OK)
+		return rc;
+	if (statx(AT_FDCWD, path, 0, STATX_INO | STATX_BTIME, &file))
+		return driver_fail(db, E_IO, DB_OTHER, "", errno,
+				   "the database file cannot be examined");
+	if (file.stx_mask & STATX_BTIME)
+		born = (uint64_t)file.stx_btime.tv_sec * 1000000000 +
+		       file.stx_btime.tv_nsec;
+	*out = (struct instance){ .dialect = DIALECT_SQLITE };
+	out->run = instance_hash(hash_u64(born, file.stx_ino) ^ database,
+				 BYTES(""));
+	db->instance = out->id = out->run;
+	return OK;
+}
+
+int instance_read(struct db *db, struct instance *out)
+{
+	const enum dialect dialect = db_dialect(db);
+	const struct db_stmt stmt = {
+		.sql = bytes_of(dialect == DIALECT_MYSQL ? my_query : pg_query)
+	};
+	struct db_result r;
+	struct arena arena;
+	int rc;
+
+	if (dialect == DIALECT_SQLITE)
+		return read_file_instance(db, out);
+	arena_init(&arena, db->mem, 0);
+	rc = db_exec(db, &stmt, &arena, &r);
+	if (rc == OK && r.n_rows != 1)
+		rc = driver_fail(db, E_IO, DB_OTHER, "", 0,
+				 "the server did not identify itself");
+	if (rc == OK) {
+		*out = (struct instance){
+			.dialect = dialect,
+			.run = instance_hash(0, db_value(&r, 0, RUN).data),
+			.machine =
+				instance_hash(0, db_value(&r, 0, MACHINE).data),
+			.database = instance_hash(
+				dialect, db_value(&r, 0, DATABASE).data),
+			.name_len = db_value(&r, 0, DATABASE).data.len / 2,
+			.now_ms = number_at(&r, NOW),
+			.started_ms = number_at(&r, STARTED),
+			.read_only = number_at(&r, READ_ONLY) != 0,
+		};
+		out->id =
+			instance_hash(out->run, db_value(&r, 0, DATABASE).data);
+		db->instance = out->id;
+	}
+	arena_fini(&arena);
+	return rc;
+}
+
+uint64_t instance_timeline(struct db *db)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT ('x' || pg_catalog.left(pg_catalog.pg_walfile_name('0/1'), 8))::bit(32)::bigint::text")
+	};
+	uint64_t timeline = 0;
+	struct db_result r;
+	struct arena arena;
+
+	arena_init(&arena, db->mem, 0);
+	if (db_pg(db) && db_exec(db, &stmt, &arena, &r) == OK)
+		timeline = number_at(&r, 0);
+	arena_fini(&arena);
+	return timeline;
+}
+
+int instance_connect(struct db **out, const char *dsn, struct db_error *error)
+{
+	struct instance in;
+	struct db *db;
+	int rc = db_open(&db, &mem_heap, dsn, error);
+
+	if (rc != OK)
+		return rc;
+	rc = instance_read(db, &in);
+	if (rc == OK) {
+		*out = db;
+	} else {
+		*error = *db_error(db);
+		db_free(db);
+	}
+	return rc;
+}
+
+/* A hash of the DSN's hosts and ports, or 0 if it has one host. */
+static uint64_t hash_host_list(const struct db *db)
+{
+	PQconninfoOption *options;
+	bool several = false;
+	uint64_t hash = 0;
+
+	if (db->host_list)
+		return instance_hash(0, bytes_of(db->host_list));
+	options = db_pg(db) ? PQconninfo(db_pg(db)) : NULL;
+	for (const PQconninfoOption *o = options; o && o->keyword; o++)
+		if (o->val && (strncmp(o->keyword, "host", 4) == 0 ||
+			       strcmp(o->keyword, "port") == 0)) {
+			several |= strchr(o->val, ',') != NULL;
+			hash = instance_hash(hash, bytes_of(o->val));
+		}
+	PQconninfoFree(options);
+	return several ? hash : 0;
+}
+
+static void read_address(const struct db *db, struct instance *out)
+{
+	const PGconn *pg = db_pg(db);
+	MYSQL *my = db_mysql(db);
+	const uint64_t list = hash_host_list(db);
+	struct sockaddr_storage peer = { 0 };
+	socklen_t len = sizeof peer;
+	char host[NI_MAXHOST] = "", port[NI_MAXSERV] = "";
+
+	(void)getpeername(pg ? PQsocket(pg) : myclient_socket(my),
+			  (struct sockaddr *)&peer, &len);
+	if (peer.ss_family == AF_UNIX) {
+		(void)snprintf(out->address, sizeof out->address, "%s",
+			       ((struct sockaddr_un *)&peer)->sun_path);
+	} else {
+		(void)getnameinfo((struct sockaddr *)&peer, len, host,
+				  sizeof host, port, sizeof port,
+				  NI_NUMERICHOST | NI_NUMERICSERV);
+		(void)snprintf(out->address, sizeof out->address, "%s:%s",
+			       pg ? PQhost(pg) : my->host, port);
+	}
+	/* A local address means another server on each machine. */
+	if (!host[0] || strncmp(host, "127.", 4) == 0 ||
+	    strcmp(host, "::1") == 0)
+		(void)gethostname(host, sizeof host - 1);
+	else if (list)
+		host[0] = '\0';
+	out->endpoint = instance_hash(
+		list ? list : instance_hash(0, bytes_of(out->address)),
+		bytes_of(host));
+}
+
+int instance_locate(struct db *db, struct instance *out)
+{
+	struct bytes native;
+	struct arena arena;
+	int rc = instance_read(db, out);
+
+	arena_init(&arena, db->mem, 0);
+	if (rc == OK)
+		rc = db_identity(db, &arena, &native);
+	if (rc == OK) {
+		(void)snprintf(out->native, sizeof out->native, "%.*s",
+			       (int)native.len, (const char *)native.data);
+		/* MariaDB's server_uid may contain slashes. */
+		out->server_len = db_pg(db)
+					  ? strcspn(out->native, "/") + 1
+					  : strlen(out->native) - out->name_len;
+		read_address(db, out);
+	}
+	arena_fini(&arena);
+	return rc;
+}
+
+static enum liveness probe_socket(const struct sockaddr *to, socklen_t len)
+{
+	const struct timeval timeout = { .tv_sec = PROBE_TIMEOUT_S };
+	int fd = socket(to->sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0), error;
+
+	if (fd < 0)
+		return LIVENESS_UNKNOWN;
+	(void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
+	error = connect(fd, to, len) == 0 ? 0 : errno;
+	(void)close(fd);
+	if (error == ECONNREFUSED || error == ENOENT)
+		return LIVENESS_GONE;
+	return error ? LIVENESS_UNKNOWN : LIVENESS_LISTENS;
+}
+
+enum liveness instance_probe(const char *address)
+{
+	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
+					.ai_flags = AI_NUMERICSERV };
+	struct sockaddr_un local = { .sun_family = AF_UNIX };
+	const char *colon = strrchr(address, ':');
+	enum liveness result = LIVENESS_GONE;
+	char host[INSTANCE_TEXT_MAX];
+	struct addrinfo *all;
+
+	if (address[0] == '/' && strlen(address) < sizeof local.sun_path) {
+		memcpy(local.sun_path, address, strlen(address) + 1);
+		return probe_socket((struct sockaddr *)&local, sizeof local);
+	}
+	if (!colon)
+		return LIVENESS_UNKNOWN;
+	(void)snprintf(host, sizeof host, "%.*s", (int)(colon - address),
+		       address);
+	if (getaddrinfo(host, colon + 1, &hints, &all) != 0)
+		return LIVENESS_UNKNOWN;
+	for (const struct addrinfo *a = all; a; a = a->ai_next) {
+		enum liveness one = probe_socket(a->ai_addr, a->ai_addrlen);
+
+		result = one > result ? one : result;
+	}
+	freeaddrinfo(all);
+	return result;
+}

@@ -1,0 +1,402 @@
+#include "rm-agent/identity/lineage.h"
+
+#include "base/buf.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define CLOCK_SKEW_MS 2000 /* between two servers of one database */
+/* An operator's row must sort behind those that agents append meanwhile. */
+#define OPERATOR_SEQ_STEP 1000
+
+#define NUMBERS                                                                \
+	"seq, instance, machine, endpoint, predecessor, named_ms, since_ms"
+#define TEXTS "event, resource, native, address"
+#define CREATE_TABLE                                                           \
+	"CREATE TABLE IF NOT EXISTS " LINEAGE_TABLE                            \
+	" (scope bigint, seq bigint, nonce bigint, instance bigint,"           \
+	" machine bigint, endpoint bigint, predecessor bigint,"                \
+	" named_ms bigint, since_ms bigint, event text, resource text,"        \
+	" native text, address text, PRIMARY KEY (scope, seq, nonce))"
+
+static const char *const event_names[LINEAGE_EVENTS] = {
+	[LINEAGE_NAMED] = "named",       [LINEAGE_REACHED] = "reached",
+	[LINEAGE_PRESUMED] = "presumed", [LINEAGE_REPLACED] = "replaced",
+	[LINEAGE_FOLLOWED] = "followed", [LINEAGE_ADOPTED] = "adopted",
+	[LINEAGE_COPIED] = "copied",
+};
+
+static void set_text(char out[INSTANCE_TEXT_MAX], struct bytes text)
+{
+	(void)snprintf(out, INSTANCE_TEXT_MAX, "%.*s", (int)text.len,
+		       text.len ? (const char *)text.data : "");
+}
+
+/* ---- the table ---- */
+
+/* Services in several schemas of a PostgreSQL database share one id, so one table. */
+static int find_pg_table(struct lineage *l, struct db *db, struct arena *arena)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT c.oid::pg_catalog.regclass::text FROM pg_catalog.pg_class c"
+			" WHERE c.relname = '" LINEAGE_TABLE
+			"' AND c.relkind = 'r' AND c.relpersistence = 'p'"
+			" AND pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')"
+			" AND pg_catalog.has_table_privilege(c.oid, 'SELECT')"
+			" ORDER BY c.oid LIMIT 1")
+	};
+	struct db_result r;
+	int rc = db_exec(db, &stmt, arena, &r);
+
+	if (rc == OK)
+		set_text(l->table,
+			 r.n_rows ? db_value(&r, 0, 0).data : BYTES(""));
+	return rc;
+}
+
+static void parse_row(const struct value *v, struct lineage_row *row)
+{
+	uint64_t *const numbers[] = { &row->seq,         &row->instance,
+				      &row->machine,     &row->endpoint,
+				      &row->predecessor, &row->named_ms,
+				      &row->since_ms };
+	char digits[INSTANCE_TEXT_MAX];
+
+	*row = (struct lineage_row){ .event = LINEAGE_PRESUMED };
+	for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
+		set_text(digits, (v++)->data);
+		*numbers[i] = strtoull(digits, NULL, 10);
+	}
+	for (int i = 0; i < LINEAGE_EVENTS; i++)
+		if (bytes_equal(v->data, bytes_of(event_names[i])))
+			row->event = (enum lineage_event)i;
+	set_text(row->resource, v[1].data);
+	set_text(row->native, v[2].data);
+	set_text(row->address, v[3].data);
+}
+
+static int select_rows(struct lineage *l, struct db *db, struct arena *arena)
+{
+	char sql[2 * INSTANCE_TEXT_MAX];
+	struct db_result r;
+	int rc = OK;
+
+	set_text(l->table, BYTES(LINEAGE_TABLE));
+	if (db_dialect(db) == DIALECT_POSTGRES)
+		rc = find_pg_table(l, db, arena);
+	if (rc != OK || !l->table[0])
+		return rc;
+	(void)snprintf(sql, sizeof sql,
+		       "SELECT " NUMBERS ", " TEXTS
+		       " FROM %s WHERE scope = %" PRIu64
+		       " ORDER BY seq DESC, nonce DESC LIMIT %d",
+		       l->table, l->scope, LINEAGE_ROWS_MAX);
+	rc = db_exec(db, &(struct db_stmt){ .sql = bytes_of(sql) }, arena, &r);
+	if (rc != OK) {
+		enum db_class class = db_error(db)->class;
+
+		l->table[0] = '\0';
+		return class == DB_SYNTAX || class == DB_PERMISSION ? OK : rc;
+	}
+	for (size_t i = 0; i < r.n_rows && i < LINEAGE_ROWS_MAX; i++) {
+		parse_row(&r.values[i * r.n_columns], &l->rows[l->n]);
+		l->n += strcmp(l->rows[l->n].resource, l->rows[0].resource) ==
+			0;
+	}
+	if (!lineage_find(l, 0))
+		l->n = 0;
+	return OK;
+}
+
+int lineage_load(struct lineage *l, struct db *db, const struct instance *in,
+		 const char *name, bool may_create)
+{
+	const bool is_pg = in->dialect == DIALECT_POSTGRES;
+	const char *database = in->native + (is_pg ? 0 : in->server_len);
+	struct arena arena;
+	int rc;
+
+	l->n = 0;
+	l->table[0] = '\0';
+	l->scope = instance_hash(instance_hash(0, bytes_of(name ? name : "")),
+				 bytes_of(database));
+	if (!database[0]) /* MySQL without a default database */
+		return OK;
+	arena_init(&arena, &mem_heap, 0);
+	rc = select_rows(l, db, &arena);
+	if (rc == OK && !l->table[0] && may_create && !in->read_only) {
+		/* If this fails, another agent may have created the table. */
+		if (db_command(db, is_pg ? CREATE_TABLE
+					 : CREATE_TABLE
+					   " ENGINE=InnoDB CHARSET=utf8mb4") ==
+			    OK &&
+		    is_pg)
+			(void)!db_command(db, "GRANT SELECT ON " LINEAGE_TABLE
+					      " TO PUBLIC");
+		rc = select_rows(l, db, &arena);
+	}
+	arena_fini(&arena);
+	return rc;
+}
+
+static int insert_row(const struct lineage *l, struct db *db,
+		      const struct lineage_row *row)
+{
+	const struct value texts[] = {
+		{ VALUE_TEXT, bytes_of(event_names[row->event]) },
+		{ VALUE_TEXT, bytes_of(row->resource) },
+		{ VALUE_TEXT, bytes_of(row->native) },
+		{ VALUE_TEXT, bytes_of(row->address) },
+	};
+	const uint64_t numbers[] = { l->scope,         randombytes_random(),
+				     row->seq,         row->instance,
+				     row->machine,     row->endpoint,
+				     row->predecessor, row->named_ms,
+				     row->since_ms };
+	struct db_stmt stmt = { .params = texts, .n_params = ARRAY_LEN(texts) };
+	struct db_result done;
+	struct arena arena;
+	struct buf sql;
+	int rc;
+
+	arena_init(&arena, &mem_heap, 0);
+	buf_init(&sql, &arena.as_mem);
+	buf_printf(&sql,
+		   "INSERT INTO %s (scope, nonce, " NUMBERS ", " TEXTS
+		   ") VALUES (",
+		   l->table);
+	for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
+		buf_printf(&sql, "%" PRIu64 ", ", numbers[i]);
+	buf_put_text(&sql, db_pg(db) ? "$1, $2, $3, $4)" : "?, ?, ?, ?)");
+	stmt.sql = buf_bytes(&sql);
+	rc = buf_error(&sql) == OK ? db_exec(db, &stmt, &arena, &done)
+				   : E_NOMEM;
+	arena_fini(&arena);
+	return rc;
+}
+
+/* Behind the rows with at least its seq; the oldest row may drop out. */
+static void place_row(struct lineage *l, const struct lineage_row *row)
+{
+	size_t at = 0;
+
+	l->n -= l->n == LINEAGE_ROWS_MAX;
+	while (at < l->n && l->rows[at].seq >= row->seq)
+		at++;
+	memmove(&l->rows[at + 1], &l->rows[at], (l->n++ - at) * sizeof *row);
+	l->rows[at] = *row;
+}
+
+void lineage_keep_unsaved(struct lineage *l, const struct lineage *old)
+{
+	if (l->n == 0 && old->n > 0 && !old->rows[old->n - 1].unsaved)
+		return; /* they continue rows that this database lacks */
+	for (size_t i = 0; i < old->n && l->scope == old->scope; i++)
+		if (old->rows[i].unsaved &&
+		    (l->n == 0 ||
+		     strcmp(l->rows[0].resource, old->rows[i].resource) == 0))
+			place_row(l, &old->rows[i]);
+}
+
+int lineage_append(struct lineage *l, struct db *db, const struct instance *in,
+		   enum lineage_event event, uint64_t predecessor,
+		   const char *text)
+{
+	const struct lineage_row *last = lineage_find(l, 0);
+	const bool decreed = event == LINEAGE_NAMED || event == LINEAGE_ADOPTED;
+	struct lineage_row row = {
+		.seq = l->n ? l->rows[0].seq + (decreed ? OPERATOR_SEQ_STEP : 1)
+			    : 1,
+		.instance = in->id,
+		.machine = in->machine,
+		.endpoint = in->endpoint,
+		.predecessor = predecessor,
+		.named_ms = in->now_ms,
+		.since_ms = in->now_ms,
+		.event = event,
+	};
+	int rc;
+
+	REQUIRE(!in->read_only && (last || event == LINEAGE_NAMED));
+	if (event != LINEAGE_NAMED)
+		row.named_ms = last->named_ms;
+	if (!decreed && last->instance == in->id)
+		row.since_ms = last->since_ms;
+	set_text(row.resource,
+		 bytes_of(event == LINEAGE_NAMED ? text : last->resource));
+	set_text(row.native, bytes_of(in->native));
+	set_text(row.address,
+		 bytes_of(event == LINEAGE_COPIED ? text : in->address));
+	rc = l->table[0] ? insert_row(l, db, &row) : E_NOTFOUND;
+	row.unsaved = rc != OK;
+	if (event == LINEAGE_NAMED) {
+		l->n = 0;
+		/* Agents without a table must agree on the time, too. */
+		if (row.unsaved)
+			row.named_ms = row.since_ms = in->started_ms;
+	}
+	place_row(l, &row);
+	return rc;
+}
+
+/* ---- evidence ---- */
+
+const struct lineage_row *lineage_find(const struct lineage *l,
+				       uint64_t instance)
+{
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++)
+		if (r->event != LINEAGE_COPIED &&
+		    (!instance || r->instance == instance))
+			return r;
+	return NULL;
+}
+
+/* Walks from `instance` to its predecessors. A failback makes a cycle. */
+static bool descends(const struct lineage *l, uint64_t instance,
+		     const struct server_stamp *stamp, bool proven)
+{
+	uint64_t queue[LINEAGE_ROWS_MAX + 1] = { instance };
+	bool used[LINEAGE_ROWS_MAX] = { false };
+	size_t n = 1;
+
+	for (size_t next = 0; next < n; next++)
+		for (size_t i = 0; i < l->n; i++) {
+			const struct lineage_row *r = &l->rows[i];
+
+			if (used[i] || r->instance != queue[next] ||
+			    r->event == LINEAGE_COPIED ||
+			    stamp->seen_ms > r->since_ms + CLOCK_SKEW_MS)
+				continue;
+			if (r->event == LINEAGE_ADOPTED ||
+			    r->endpoint == stamp->endpoint)
+				return true;
+			if (proven && r->event == LINEAGE_PRESUMED)
+				continue;
+			if (r->predecessor == stamp->instance)
+				return true;
+			used[i] = true;
+			queue[n++] = r->predecessor;
+		}
+	return false;
+}
+
+enum succession lineage_succession(const struct lineage *l, uint64_t instance,
+				   const struct server_stamp *stamp)
+{
+	if (descends(l, instance, stamp, true))
+		return SUCCESSION_PROVEN;
+	/* Without the table, the branch's undo record is the only evidence. */
+	return descends(l, instance, stamp, false) ||
+			       (l->n > 0 && l->rows[l->n - 1].unsaved)
+		       ? SUCCESSION_PRESUMED
+		       : SUCCESSION_NONE;
+}
+
+/* What speaks for `in` as the successor of `holder`; COPIED if nothing does. */
+static enum lineage_event weigh_evidence(const struct lineage *l,
+					 const struct instance *in,
+					 uint64_t holder, uint64_t previous)
+{
+	enum lineage_event event = LINEAGE_COPIED;
+
+	if (previous == holder)
+		return LINEAGE_FOLLOWED;
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++) {
+		if (r->event == LINEAGE_COPIED)
+			continue;
+		if (r->instance == holder && r->endpoint == in->endpoint)
+			return LINEAGE_REPLACED;
+		if (r->instance == previous || r->machine == in->machine ||
+		    r->endpoint == in->endpoint ||
+		    strcmp(r->address, in->address) == 0)
+			event = LINEAGE_PRESUMED;
+	}
+	return event;
+}
+
+/* Returns an address of `holder` that is not known to be closed, or NULL. */
+static const char *probe_holder(struct lineage *l, struct db *db,
+				const struct instance *in, uint64_t holder)
+{
+	const char *unknown = NULL;
+
+	if (l->rows[0].event == LINEAGE_COPIED)
+		return l->rows[0].address;
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++) {
+		if (r->instance != holder || r->event == LINEAGE_COPIED)
+			continue;
+		switch (instance_probe(r->address)) {
+		case LIVENESS_LISTENS:
+			/* It must stay a copy while the original restarts. */
+			(void)lineage_append(l, db, in, LINEAGE_COPIED, 0,
+					     r->address);
+			return l->rows[0].address;
+		case LIVENESS_UNKNOWN:
+			unknown = r->address;
+			break;
+		case LIVENESS_GONE:
+			break;
+		}
+	}
+	return unknown;
+}
+
+const char *lineage_enter(struct lineage *l, struct db *db,
+			  const struct instance *in, uint64_t previous)
+{
+	const uint64_t holder = lineage_find(l, 0)->instance;
+	bool followed = !previous || previous == in->id, reached = false;
+
+	/* It was admitted, and then the coordinator found the original alive. */
+	if (l->rows[0].event == LINEAGE_COPIED && l->rows[0].instance == holder)
+		return l->rows[0].address;
+	if (holder != in->id) {
+		enum lineage_event event =
+			weigh_evidence(l, in, holder, previous);
+
+		if (event == LINEAGE_COPIED) {
+			const char *original = probe_holder(l, db, in, holder);
+
+			if (original)
+				return original;
+			event = LINEAGE_PRESUMED;
+		}
+		(void)lineage_append(l, db, in, event, holder, NULL);
+	}
+	/* Another agent may have admitted it, with less evidence. */
+	for (const struct lineage_row *r = l->rows;
+	     r < l->rows + l->n && r->instance == in->id; r++) {
+		followed |= r->event == LINEAGE_FOLLOWED &&
+			    r->predecessor == previous;
+		reached |= r->event != LINEAGE_COPIED &&
+			   strcmp(r->address, in->address) == 0;
+	}
+	if (!followed && lineage_find(l, previous))
+		(void)lineage_append(l, db, in, LINEAGE_FOLLOWED, previous,
+				     NULL);
+	else if (!reached && l->rows[0].event != LINEAGE_COPIED)
+		(void)lineage_append(l, db, in, LINEAGE_REACHED, 0, NULL);
+	return NULL;
+}
+
+/* The suffix is the same for all databases of the server, because MySQL sessions
+ * derive the ids of other databases from their own. */
+void lineage_new_id(const struct lineage *l, const struct instance *in,
+		    char out[INSTANCE_TEXT_MAX])
+{
+	bool taken = l->n == 0 || in->dialect == DIALECT_POSTGRES;
+
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++)
+		taken |= strcmp(r->resource, in->native) == 0 ||
+			 (r->event != LINEAGE_COPIED &&
+			  strcmp(r->native, in->native) == 0);
+	if (taken)
+		(void)snprintf(out, INSTANCE_TEXT_MAX, "%.*s-%012" PRIx64 "/%s",
+			       (int)in->server_len - 1, in->native,
+			       in->run >> 15, in->native + in->server_len);
+	else
+		set_text(out, bytes_of(in->native));
+}

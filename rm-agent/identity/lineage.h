@@ -1,0 +1,85 @@
+#ifndef RM_AGENT_IDENTITY_LINEAGE_H
+#define RM_AGENT_IDENTITY_LINEAGE_H
+
+/*
+ * The table undo_log_identity: a database's resource id and the instances that have
+ * held it. Rows have a scope, so a dump that is loaded under another database name,
+ * or into another PostgreSQL cluster, starts without any.
+ *
+ * One thread at a time. Codes are those of db_exec().
+ */
+
+#include "rm-agent/identity/instance.h"
+
+#define LINEAGE_TABLE    "undo_log_identity"
+#define LINEAGE_ROWS_MAX 64 /* the newest ones count */
+
+enum lineage_event {
+	LINEAGE_NAMED,    /* the database got this id */
+	LINEAGE_REACHED,  /* a further address of the instance */
+	LINEAGE_PRESUMED, /* probably the successor */
+	LINEAGE_REPLACED, /* found at its predecessor's endpoint */
+	LINEAGE_FOLLOWED, /* a running agent's DSN moved to it */
+	LINEAGE_ADOPTED,  /* an operator declared it the successor of all */
+	LINEAGE_COPIED,   /* it ran beside the original, at .address */
+	LINEAGE_EVENTS,
+};
+
+struct lineage_row {
+	uint64_t seq, instance, machine, endpoint, predecessor;
+	uint64_t named_ms; /* when the database got its id */
+	uint64_t since_ms; /* when the instance took over */
+	enum lineage_event event;
+	bool unsaved; /* only in memory */
+	char resource[INSTANCE_TEXT_MAX], native[INSTANCE_TEXT_MAX];
+	char address[INSTANCE_TEXT_MAX];
+};
+
+struct lineage {
+	char table[INSTANCE_TEXT_MAX]; /* quoted; "": none is usable */
+	uint64_t scope;
+	size_t n;
+	struct lineage_row rows[LINEAGE_ROWS_MAX]; /* of one id, newest first */
+};
+
+/* Reads the rows for `name`, a configured resource name or NULL. A table that is
+ * missing or forbidden has none. */
+MUST_CHECK int lineage_load(struct lineage *l, struct db *db,
+			    const struct instance *in, const char *name,
+			    bool may_create);
+/* Adds the rows of `old` that are only in memory. */
+void lineage_keep_unsaved(struct lineage *l, const struct lineage *old);
+
+/* Records an event of `in`. `text` is the id for NAMED, the original's address for
+ * COPIED, else NULL. On an error, or without a table, the row is .unsaved. */
+int lineage_append(struct lineage *l, struct db *db, const struct instance *in,
+		   enum lineage_event event, uint64_t predecessor,
+		   const char *text);
+
+/* The newest row, except COPIED, of that instance or (0) of any; or NULL. */
+const struct lineage_row *lineage_find(const struct lineage *l,
+				       uint64_t instance);
+
+/* Decides whether the writable instance `in` holds the id, and records why. The
+ * caller's DSN led to `previous` before (0: none). Returns NULL if it does, else the
+ * address of the server that may still hold it. Needs at least one row. */
+const char *lineage_enter(struct lineage *l, struct db *db,
+			  const struct instance *in, uint64_t previous);
+
+/* What a branch records of its instance. */
+struct server_stamp {
+	uint64_t instance, endpoint, machine, timeline;
+	uint64_t seen_ms; /* when it was last known to accept writes */
+};
+
+enum succession { SUCCESSION_NONE, SUCCESSION_PRESUMED, SUCCESSION_PROVEN };
+
+/* The evidence that `instance` has succeeded the stamped one. */
+enum succession lineage_succession(const struct lineage *l, uint64_t instance,
+				   const struct server_stamp *stamp);
+
+/* An id for the copy `in` that no server of its lineage uses. */
+void lineage_new_id(const struct lineage *l, const struct instance *in,
+		    char out[INSTANCE_TEXT_MAX]);
+
+#endif

@@ -83,6 +83,9 @@ static const struct proxy_setting settings[] = {
 	  "Time for all of its attempts together." } },
 	{ "100000", { "rows_max", NULL, SET_NUMBER, AT(at.rows_max), 1, UINT32_MAX, false,
 	  "The most rows that one statement may change." } },
+	{ "", { "resource", NULL, SET_TEXT, AT(at.resource), 0, 0, false,
+	  "The database's resource id, instead of the one that it has stored. All its agents\n"
+	  "must use the same. With several databases, append ?resource=NAME to each URL." } },
 	{ "", { "undo_table", NULL, SET_TEXT, AT(at.undo_table), 0, 0, false,
 	  "Default: undo_log, or treaty_undo_log if Seata's client owns that table." } },
 	{ "yes", { "create_undo_table", NULL, SET_YES_NO, AT(create_undo_table), 0, 0, false,
@@ -490,6 +493,8 @@ static const char *complete_config(struct proxy_config *c)
 
 	c->at.no_create_undo_table = !c->create_undo_table;
 	c->at.undo_keep_days = (uint32_t)((c->undo_keep_ms + DAY - 1) / DAY);
+	if (!*c->at.resource)
+		c->at.resource = NULL;
 	if (!*c->at.undo_table)
 		c->at.undo_table = NULL;
 	if (c->action == ACTION_RUN) {

@@ -463,12 +463,15 @@ int database_url_parse(struct database_url *out, struct arena *arena,
 	if (!dsn ||
 	    cut_parameter(dsn, "password_file=", arena, &out->password_file) !=
 		    OK ||
+	    cut_parameter(dsn, "resource=", arena, &out->resource) != OK ||
 	    cut_parameter(dsn, "allow_replica=", arena, &allow_replica) != OK)
 		return E_NOMEM;
 	out->allow_replica = is_text(allow_replica, "1");
 	wrong = read_url(out, dsn, arena);
 	if (!wrong && out->password_file && out->password)
 		wrong = "it has both a password and a password_file";
+	if (!wrong && out->resource && !*out->resource)
+		wrong = "its resource is empty";
 	if (!wrong && !out->allow_replica && !is_text(allow_replica, "0"))
 		wrong = "allow_replica must be 1 or 0";
 	if (wrong) {

@@ -4,7 +4,7 @@
 /*
  * Reads a `database` URL as libpq or Connector/C does, so that clients' sessions
  * reach the same server as phase two, with the same TLS verification. It adds the
- * parameters password_file and allow_replica, and host lists for MySQL.
+ * parameters password_file, resource and allow_replica, and host lists for MySQL.
  */
 
 #include "proxy/upstream.h"
@@ -17,6 +17,7 @@ struct database_url {
 	const char *user, *password; /* at startup; NULL if not given */
 	const char *password_file;   /* or NULL */
 	const char **host_dsns;      /* without the password from that file */
+	const char *resource;        /* or NULL */
 	bool allow_replica;
 	const char *dsn; /* for db_open(); see primary_init() */
 };

@@ -9,6 +9,31 @@
 #define RETRY_MAX_MS 2000
 #define LOG_EVERY_MS 60000
 
+static const char *resource_of(const struct proxy *p, size_t database)
+{
+	const char *own = p->databases[database].url.resource;
+
+	return own ? own : p->config->at.resource;
+}
+
+int phase_two_check_resources(const struct proxy *p, struct buf *why)
+{
+	for (size_t i = 0; i < p->n_databases; i++)
+		for (size_t k = 0; k < i; k++) {
+			const char *a = resource_of(p, k),
+				   *b = resource_of(p, i);
+
+			if (!a || !b || strcmp(a, b) != 0)
+				continue;
+			buf_printf(
+				why,
+				"databases %zu and %zu have the same resource; append ?resource=NAME to each URL",
+				k + 1, i + 1);
+			return E_INVALID;
+		}
+	return OK;
+}
+
 int phase_two_serve(struct proxy *p, struct buf *why)
 {
 	int first = OK;
@@ -16,11 +41,13 @@ int phase_two_serve(struct proxy *p, struct buf *why)
 	for (size_t i = 0; i < p->n_databases && !atomic_load(&p->stopping);
 	     i++) {
 		struct proxy_database *d = &p->databases[i];
+		struct treaty_at_options options = p->config->at;
 		int rc;
 
 		if (atomic_load(&d->served))
 			continue;
-		rc = treaty_at_serve(p->agent, d->url.dsn, &p->config->at);
+		options.resource = resource_of(p, i);
+		rc = treaty_at_serve(p->agent, d->url.dsn, &options);
 		if (rc == TREATY_OK) {
 			atomic_store(&d->served, true);
 			LOG_INFO("serving phase two",

@@ -9,6 +9,10 @@
 
 #include "proxy/proxy.h"
 
+/* E_INVALID with *why if two databases are configured with one resource id. */
+MUST_CHECK int phase_two_check_resources(const struct proxy *p,
+					 struct buf *why);
+
 /* Tries each database once. Returns the first error, with *why. */
 MUST_CHECK int phase_two_serve(struct proxy *p, struct buf *why);
 

@@ -182,6 +182,7 @@ static int open_primary(struct proxy *p, struct proxy_database *d,
 		if (rc == OK) {
 			adopt_host(p, u, host, epoch, *out);
 			db_set_begin_check(*out, is_still_primary, d);
+			db_set_host_list(*out, u->name);
 			break;
 		}
 		buf_printf(&reasons, "; %s: %.*s", u->hosts[host].name,

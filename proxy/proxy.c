@@ -174,6 +174,8 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 	}
 	rc = read_databases(p, why);
 	if (rc == OK)
+		rc = phase_two_check_resources(p, why);
+	if (rc == OK)
 		rc = primary_init(p);
 	/* `treaty run` makes private listeners, and may share a daemon's file. */
 	if (rc == OK && config->action != ACTION_RUN)

@@ -19,6 +19,10 @@ command_fn command_token_list, command_token_create, command_token_revoke;
 /* command/at_check.c */
 command_fn command_at_check;
 
+/* command/database_id.c */
+command_fn command_database_init, command_database_rename,
+	command_database_adopt;
+
 /* command/find/ */
 command_fn command_find, command_export_transactions, command_export_audit;
 /* command/audit.c */

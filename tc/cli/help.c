@@ -114,6 +114,7 @@ static const struct {
 	  "  treaty store        backup, restore, check, dump, compact, copy, "
 	  "unseal\n"
 	  "  treaty at check     check a database's tables and privileges for AT mode\n"
+	  "  treaty database     init, rename, adopt: a database's resource id\n"
 	  "  treaty completion   print shell completions\n"
 	  "\n"
 	  "Global options:\n"
@@ -618,6 +619,23 @@ static const struct {
 	  "restored coordinator starts on hold; see treaty hold.\n"
 	  "\n"
 	  "  --password-file FILE  password of the database user\n" },
+	{ "database init",
+	  "usage: treaty database init DSN|@FILE\n"
+	  "\n"
+	  "Store a database's resource id in it, unless it has one, and print the id.\n"
+	  "Agents do this themselves if they may create tables.\n" },
+	{ "database rename",
+	  "usage: treaty database rename DSN|@FILE\n"
+	  "\n"
+	  "Give a copy of a database a resource id of its own, and print it. Never rename\n"
+	  "a database with open branches: their locks and rollbacks keep the old id.\n" },
+	{ "database adopt",
+	  "usage: treaty database adopt DSN|@FILE [--resource NAME]\n"
+	  "\n"
+	  "Declare that this server has replaced the database's former servers for good.\n"
+	  "It accepts writes, and a branch that it lacks counts as rolled back.\n"
+	  "\n"
+	  "  --resource NAME     the agents' setting resource, if they have one\n" },
 	{ "at check",
 	  "usage: treaty at check DSN|@FILE [OPTION …]\n"
 	  "\n"

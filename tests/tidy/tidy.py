@@ -71,7 +71,7 @@ ARROW = {
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
                "wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "rm-agent/clock.h", "undo",
-               "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h",
+               "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "tc/door/seata/unpack.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol

@@ -199,6 +199,17 @@ live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy
             $<TARGET_FILE:treaty-relay>)
 live_script(proxy_pg ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 
+# Copies and failovers of the services' databases.
+add_executable(failover_service failover/service.c)
+target_link_libraries(failover_service PRIVATE treaty_agent)
+add_test(NAME live/failover_cases
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/failover/cases.py
+                 ${source} ${treaty_BINARY_DIR} postgresql mariadb sqlite)
+add_test(NAME live/failover_bank
+         COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/failover/bank.py
+                 ${source} ${treaty_BINARY_DIR})
+set_tests_properties(live/failover_cases live/failover_bank PROPERTIES LABELS long TIMEOUT 600)
+
 # Django and SQLAlchemy, unmodified.
 live_script(orm ${source} ${treaty_BINARY_DIR} ${treatyd}
             $<TARGET_FILE:orm_preload>)

@@ -1,0 +1,252 @@
+"""cases.py SOURCE BUILD_DIR KIND…: rollbacks reach the database that was written.
+
+KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server. With
+OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
+"""
+import atexit
+import os
+import shutil
+import sqlite3
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+from fleet import (BUILD, COORDINATOR, FOLDER, MYSQL, Proxy, Server, attempt, await_end, begin,
+                   check, decide, start_proxy, tc, until)
+from free_port import free_port
+from proxy_world import with_port
+
+DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
+NO_SUCCESSOR = "not known to be its successor;"
+
+
+class Service:
+    def __init__(self, dsn: str) -> None:
+        self.process = subprocess.Popen(
+            [BUILD + "/tests/live/failover_service", COORDINATOR, dsn], text=True,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        atexit.register(self.kill)
+        check("the service starts", (said := self.call()) == "ok", said)
+
+    def call(self, *words: str) -> str:
+        assert self.process.stdout
+        print(*words, file=self.process.stdin, flush=True)
+        return self.process.stdout.readline().strip()
+
+    def debit(self, mode: str, account: int) -> str:
+        xid = begin()
+        check("it writes", (said := self.call(mode, xid, DEBIT.format(account))) == "ok", said)
+        return xid
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+def try_debit(proxy: Proxy, account: int, xid: str = "") -> str:
+    """Returns the error."""
+    (dsn,) = proxy.dsn.values()
+    return attempt(dsn, f"SET treaty_xid = '{xid or begin()}'; " + DEBIT.format(account)).stderr
+
+
+def debit(proxy: Proxy, account: int) -> str:
+    xid = begin()
+    check("the proxy writes", not (error := try_debit(proxy, account, xid)), error, proxy.log())
+    return xid
+
+
+def lose_commit(server: Server, xid: str, account: int) -> None:
+    """Leaves the database as if the branch had registered and never committed."""
+    server.sql(f"DELETE FROM undo_log WHERE xid = '{xid}';"
+               f"UPDATE acct SET n = 100 WHERE id = {account}")
+
+
+def roll_back(*xids: str) -> None:
+    for xid in xids:
+        decide(xid, "rollback")
+        check("it is rolled back", await_end(xid) == "Rollbacked")
+
+
+def hangs(xid: str, reason: str, decision: str = "rollback") -> None:
+    def shows_reason() -> bool:
+        tx = tc.api("transactions/" + xid)
+        check("it does not end", tx["status"] not in ("Rollbacked", "Committed"), tx)
+        return reason in str(tx)
+
+    decide(xid, decision)
+    until(f"{xid} waits because of: {reason}", shows_reason)
+
+
+def names_both(error: str, a: Server, b: Server) -> None:
+    check("the refusal names both servers", a.address in error and b.address in error, error)
+
+
+def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
+    proxy, service = start_proxy([original]), Service(original.dsn)
+    inherited, prepared, lost = debit(proxy, 0), service.debit("xa", 1), debit(proxy, 2)
+    lose_commit(original, lost, 2)
+    proxy.stop()
+    service.kill()
+    copy = original.copies(1)[0].start()
+    proxy.start()
+    roll_back(lost)  # a restart of the server and the proxy needs no operator
+    later = debit(proxy, 3)
+    proxy.stop()
+
+    wrong, wrong_service = start_proxy([copy]), Service(copy.dsn)
+    names_both(try_debit(wrong, 4), original, copy)
+    for mode in ("at", "xa"):
+        names_both(wrong_service.call(mode, begin(), DEBIT.format(4)), original, copy)
+    hangs(inherited, NO_SUCCESSOR)
+    hangs(later, NO_SUCCESSOR)
+    hangs(prepared, NO_SUCCESSOR, "commit")
+    # One proxy for both servers, with the copy first.
+    second = with_port(original.dsn, port := free_port())
+    both = start_proxy([copy], f"--listen={original.scheme}://127.0.0.1:{port}",
+                       "--database", original.dsn)
+    names_both(try_debit(both, 4), original, copy)
+    done = attempt(second, f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(4))
+    check("the original keeps working", done.returncode == 0, done.stderr)
+    roll_back(xid, inherited, later)
+    both.stop()
+    proxy.start()
+    service = Service(original.dsn)
+    await_end(prepared)
+    check("the original has the outcomes",
+          [original.balance(i) for i in range(5)] == [100, 70, 100, 100, 100])
+
+    name = tc.good("database", "rename", copy.dsn)
+    check("the copy has its own id", name != tc.good("database", "init", original.dsn))
+    check("a repeated rename keeps it", name == tc.good("database", "rename", copy.dsn))
+    roll_back(debit(proxy, 4), debit(wrong, 4))  # they share no locks
+    check("both are restored", original.balance(4) == copy.balance(4) == 100)
+    for end in (proxy.stop, wrong.stop, service.kill, wrong_service.kill, copy.kill):
+        end()
+
+
+def the_coordinator_finds_a_copy_that_has_no_lineage(original: Server, copy: Server) -> None:
+    """On MariaDB, the same resource name stands for the same server_uid."""
+    same = () if original.pg else ("--resource=shard",)
+    proxy = start_proxy([original], *same)
+    held = debit(proxy, 5)
+    wrong = start_proxy([copy.start()], *same)
+    names_both(try_debit(wrong, 6), original, copy)
+    wrong.stop()
+    named = start_proxy([copy], urls=[f"{copy.dsn}?resource={copy.kind}-2"])
+    roll_back(debit(named, 5), debit(proxy, 6), held)
+    check("both are restored", original.balance(5) == copy.balance(5) == 100)
+    for end in (proxy.stop, named.stop, copy.kill):
+        end()
+
+
+def a_dump_under_another_name_has_its_own_id(server: Server) -> None:
+    server.sql("CREATE DATABASE twin TEMPLATE postgres" if server.pg else
+               "CREATE DATABASE twin; CREATE TABLE twin.undo_log_identity "
+               "SELECT * FROM undo_log_identity")
+    name = tc.good("database", "init", server.dsn.rpartition("/")[0] + "/twin")
+    check("it is named after itself", name.endswith("/twin\n"), name)
+
+
+def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
+    (replica,) = primary.copies(1)
+    replica.follow(primary)
+    urls = [primary.dsn.replace(primary.address, f"{primary.address},{replica.address}")]
+    name = tc.good("database", "init", primary.dsn).strip()
+    proxy, service = start_proxy([primary], urls=urls), Service(primary.dsn)
+    held, lost = debit(proxy, 7), debit(proxy, 8)
+    lose_commit(primary, lost, 8)
+    kept, undone = service.debit("xa", 9), service.debit("xa", 10)
+    check("the try runs", service.call("barrier", held, "try") == "run")
+    start_proxy([replica], urls=[replica.dsn + "?allow_replica=1"]).stop()
+    service.kill()
+    primary.kill()
+    replica.promote()
+    roll_back(debit(proxy, 11))
+
+    key = str(FOLDER / f"{primary.kind}.key")
+    tc.good("key", "create", primary.kind, "--resources", name, "--out", key)
+    limited = start_proxy([replica], "--key-file", key, application=primary.kind)
+    check("the lock holds", held in (error := try_debit(limited, 7)), error)
+    roll_back(debit(limited, 11))
+    limited.stop()
+
+    # Older agents use the new server's native id.
+    native = name if primary.pg else "mysql:{}/test".format(
+        replica.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid"))
+    old = (start_proxy([replica], program=os.environ["OLD_PROXY"]) if "OLD_PROXY" in os.environ
+           else start_proxy([replica], *([] if primary.pg else ["--resource", native])))
+    ours, theirs = debit(proxy, 12), debit(old, 13)
+    check("they exclude each other", ours in try_debit(old, 12) and theirs in try_debit(proxy, 13))
+    check("a lock from before the failover holds", held in try_debit(old, 7))
+    old.stop()
+    roll_back(ours, theirs, held, lost)
+
+    service = Service(replica.dsn)
+    check("the barrier has the try",
+          [service.call("barrier", held, op) for op in ("try", "cancel")] == ["skip", "run"])
+    decide(kept, "commit")
+    await_end(kept)
+    roll_back(undone)
+    check("the replica has the outcomes",
+          [replica.balance(i) for i in range(7, 14)] == [100, 100, 70, 100, 100, 100, 100])
+    proxy.stop()
+    service.kill()
+    return replica
+
+
+def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> None:
+    proxy = start_proxy([old])
+    held, lost = debit(proxy, 14), debit(proxy, 15)
+    lose_commit(old, lost, 15)
+    proxy.stop()
+    old.end("stop")
+    new = Server(old.kind, old).start()
+    proxy = start_proxy([new])
+    roll_back(debit(proxy, 16), held)
+    hangs(lost, NO_SUCCESSOR)
+    tc.good("database", "adopt", new.dsn)
+    await_end(lost)
+    check("all is restored", [new.balance(i) for i in (14, 15, 16)] == [100] * 3)
+    proxy.stop()
+    new.kill()
+
+
+def another_sqlite_file_at_the_same_path_is_no_answer() -> None:
+    path, copy, aside = (FOLDER / name for name in ("bank.db", "copy.db", "aside.db"))
+    with closing(sqlite3.connect(path)) as db:
+        db.executescript("CREATE TABLE acct (id INTEGER PRIMARY KEY, n int);"
+                         "INSERT INTO acct VALUES (0, 100)")
+    shutil.copy(path, copy)
+    service = Service(f"sqlite:{path}")
+    xid = service.debit("at", 0)
+    service.kill()
+    path.rename(aside)
+    copy.rename(path)
+    service = Service(f"sqlite:{path}")
+    hangs(xid, "another file")
+    service.kill()
+    for journal in FOLDER.glob("bank.db-*"):
+        journal.unlink()
+    aside.rename(path)
+    Service(f"sqlite:{path}")
+    await_end(xid)
+    with closing(sqlite3.connect(path, timeout=90)) as db:
+        check("the file is restored", db.execute("SELECT n FROM acct").fetchall() == [(100,)])
+
+
+def run(kind: str) -> None:
+    if kind == "sqlite":
+        another_sqlite_file_at_the_same_path_is_no_answer()
+        return
+    server = Server(kind).start().open_accounts(20)
+    the_coordinator_finds_a_copy_that_has_no_lineage(server, *server.copies(1))
+    a_copy_answers_for_no_branch_of_its_original(server)
+    a_dump_under_another_name_has_its_own_id(server)
+    server = a_failover_keeps_locks_and_branches(server)
+    an_unseen_move_needs_an_operator_only_for_a_missing_record(server)
+    print(kind, "passed")
+
+
+with ThreadPoolExecutor() as pool:
+    list(pool.map(run, sys.argv[3:]))

@@ -115,6 +115,25 @@ func TestConfirmNeedsATryOnlyIfTryUsesTheBarrier(t *testing.T) {
 	same(t, serve(barrier.Handler(p), "POST", "a", "confirm"), "200 1")
 }
 
+func TestABarrierOnAHookedPoolIsOutside(t *testing.T) {
+	eachDatabase(t, databases, func(t *testing.T, database string) {
+		db, unbound := openSQL(database), context.Background()
+		defer db.Close()
+		barrier := treatysql.NewBarrier(db, dialects[database])
+		barrier.Table = "barrier_" + strings.ToLower(rand.Text())
+		must(0, barrier.CreateTable(unbound))
+		handler := barrier.Handler(treaty.Participant[*sql.Tx]{
+			Action: func(ctx context.Context, tx *sql.Tx, _ *treaty.Call) (any, error) {
+				_, err := tx.ExecContext(ctx, "INSERT INTO items (id) VALUES ('"+barrier.Table+"')")
+				return 1, err
+			},
+		})
+		same(t, serve(handler, "POST", "a", "action"), "200 1")
+		same(t, serve(handler, "POST", "a", "action"), "200 1")
+		same(t, must(barrier.Purge(unbound, time.Hour)), 0)
+	})
+}
+
 func TestAnIgnoredSQLErrorOrAPanicIsNoSuccess(t *testing.T) {
 	barrier, db := newBarrier(t, "postgresql")
 	handler := barrier.Handler(treaty.Participant[*sql.Tx]{

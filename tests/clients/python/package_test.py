@@ -66,6 +66,18 @@ class Hooks(Case):
         return self.enterContext(
             treaty.psycopg.Connection.connect(ENV["POSTGRESQL_PROXY_URL"], **options))
 
+    def test_a_barrier_on_a_hooked_pool_is_outside(self):
+        for db in ("postgresql", "mysql"):
+            barrier = treaty.sqlalchemy.Barrier(self.engine(db), "b" + self.prefix)
+            participant = treaty.Participant(barrier)
+            participant.on("try", "confirm")(
+                lambda db, call: db.exec_driver_sql(INSERT, (self.prefix + call.op,)).rowcount)
+            with self.assertNoLogs("treaty", "WARNING"):
+                barrier.create_table()
+                self.assertEqual([participant.handle("POST", query("a", op), b"")
+                                  for op in ("try", "confirm") * 2], [(200, b"1")] * 4)
+                self.assertEqual((barrier.purge(3600), self.count(db)), (0, 2))
+
     def assert_undone(self, db, rows, work):
         with self.subTest(db):
             with self.assertRaises(Failure), treaty.transaction("test") as tx:

@@ -175,6 +175,20 @@ await test('a barrier replays a result until it is purged, and warns if it canno
 	}
 });
 
+await test('a barrier on a hooked pool is outside', async (t) => {
+	const table = `barrier_${randomUUID().slice(0, 8)}`;
+	const pools = [hookPg(new pg.Pool({ connectionString: env('POSTGRESQL_PROXY_URL') })), hookMysql2(mysql.createPool(env('MYSQL_PROXY_URL')))] as const;
+	t.after(() => Promise.all(pools.map((pool) => pool.end())));
+	const barriers: Barrier<{ query(sql: string): Promise<unknown> }>[] = [Barrier.postgresql(pools[0], { table }), Barrier.mysql(pools[1], { table })];
+	for (const barrier of barriers) {
+		const key = { transType: 'saga', gid: 'a', branchId: '1', op: 'action' };
+		await barrier.createTable();
+		for (const verdict of ['run', 'duplicate'])
+			assert.deepEqual(await barrier.run(key, (db) => db.query(insert(table)).then(() => 1), { storeResult: true }), { verdict, result: 1 });
+		assert.equal(await barrier.purge(3_600_000), 0);
+	}
+});
+
 await test('a participant follows its options, and does not run without the body that a parser took', async (t) => {
 	const errors: unknown[] = [];
 	const handlers = { action: () => 1, duplicate: () => 2, confirm: () => 3 };

@@ -187,34 +187,42 @@ func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
 			ifFirst = verdictEmpty
 		}
 	}
+	rows := []*Call{c}
 	if c.Op == "confirm" {
-		if fenced, err := l.insert(ctx, c, "cancel", c.Op); err != nil {
+		// A confirm also takes the cancel's row, so that only one of the two can run.
+		rows = []*Call{{XID: c.XID, BranchID: c.BranchID, Op: "cancel"}, c}
+	}
+	for _, row := range rows {
+		if first, err := l.insert(ctx, c, row.Op, c.Op); err != nil {
 			return 0, err
-		} else if !fenced {
-			ifFirst = verdictSuspended
+		} else if first {
+			continue
+		}
+		if reason, err := l.reason(ctx, row); err != nil {
+			return 0, err
+		} else if reason == c.Op {
+			return verdictDuplicate, nil
+		}
+		return verdictSuspended, nil
+	}
+	if c.Op == "confirm" && c.requireTry {
+		if untried, err := l.lacksTry(ctx, c); err != nil {
+			return 0, err
+		} else if untried {
+			return verdictUntried, nil
 		}
 	}
-	if first, err := l.insert(ctx, c, c.Op, c.Op); err != nil {
-		return 0, err
-	} else if first {
-		// Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
-		if c.Op == "confirm" && c.requireTry {
-			if untried, err := l.insert(ctx, c, "try", c.Op); err != nil {
-				return 0, err
-			} else if untried {
-				return verdictUntried, nil
-			}
-		}
-		return ifFirst, nil
+	return ifFirst, nil
+}
+
+// lacksTry waits for a try in flight. Roll back if it returns true.
+func (l local[T]) lacksTry(ctx context.Context, c *Call) (bool, error) {
+	if l.sql.count == "" {
+		return l.insert(ctx, c, "try", c.Op)
 	}
-	reason, err := l.reason(ctx, c)
-	switch {
-	case err != nil:
-		return 0, err
-	case reason == c.Op:
-		return verdictDuplicate, nil
-	}
-	return verdictSuspended, nil
+	// On MySQL an ignored insert blocks all other inserts until the commit.
+	n, err := l.db.QueryString(ctx, l.tx, l.sql.count, c.XID, c.BranchID, "try")
+	return n == "0", err
 }
 
 // senderCall identifies the row that a message's sender inserts.

@@ -21,6 +21,7 @@ type barrierSQL struct {
 	create []string
 	insert string // trans_type, gid, branch_id, op, reason
 	reason string // gid, branch_id, op
+	count  string // MySQL: gid, branch_id, op
 	purge  string // a format: the age in seconds, the most rows
 
 	results resultSQL
@@ -79,6 +80,7 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 			insert: "INSERT IGNORE " + into + "(?, ?, ?, ?, '01', ?, UTC_TIMESTAMP(), UTC_TIMESTAMP())",
 			// A plain SELECT may read a snapshot that lacks the row.
 			reason: reason + "gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
+			count:  "SELECT CONCAT(COUNT(*)) FROM " + table + " WHERE barrier_id = '01' AND gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			purge:  purge + "create_time < UTC_TIMESTAMP() - INTERVAL %d SECOND LIMIT %d",
 
 			results: d.resultSQL(table + "_result"),

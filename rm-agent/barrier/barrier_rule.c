@@ -180,7 +180,8 @@ static int judge(struct asking *a, const struct treaty_barrier *b,
 /*
  * A confirm also inserts the cancel's row, so that only one of the two can run.
  * Inserting the try's row waits for a try in flight, and succeeds if there was none.
- * It comes last, or InnoDB's gap lock on that row would deadlock two confirms.
+ * On MySQL an ignored insert blocks all other inserts until the commit, so there a
+ * locking read looks for the try, and no insert follows an ignored one.
  */
 static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
 			 bool require_try, enum treaty_barrier_verdict *verdict)
@@ -188,6 +189,7 @@ static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
 	enum { CANCEL, CONFIRM, TRY, ROWS };
 	static const char *const ops[ROWS] = { "cancel", "confirm", "try" };
 	const size_t n = require_try ? ROWS : ROWS - 1;
+	const bool mysql = db_dialect(a->db) == DIALECT_MYSQL;
 	struct db_stmt stmts[ROWS] = { 0 };
 	struct db_result done[ROWS] = { 0 };
 	struct bytes ended_by = BYTES("confirm");
@@ -202,7 +204,14 @@ static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
 		if (!stmts[i].params)
 			return agent_fail(E_NOMEM, "barrier: out of memory");
 	}
-	rc = db_exec_all(a->db, stmts, n, &a->arena, done, &n_done);
+	if (mysql && require_try)
+		stmts[TRY] = (struct db_stmt){ .sql = a->reason,
+					       .params = stmts[TRY].params + 1,
+					       .n_params = 4 };
+	rc = db_exec_all(a->db, stmts, mysql ? 1 : n, &a->arena, done, &n_done);
+	if (rc == OK && mysql && done[CANCEL].affected > 0)
+		rc = db_exec_all(a->db, stmts + 1, n - 1, &a->arena, done + 1,
+				 &n_done);
 	if (rc != OK)
 		return db_failed(a, rc, b->op, b->gid);
 	if (done[CANCEL].affected == 0)
@@ -214,7 +223,8 @@ static int judge_confirm(struct asking *a, const struct treaty_barrier *b,
 		*verdict = TREATY_BARRIER_SUSPENDED;
 	else if (done[CONFIRM].affected == 0)
 		*verdict = TREATY_BARRIER_DUPLICATE;
-	else if (done[TRY].affected == 0)
+	else if (!require_try ||
+		 (mysql ? done[TRY].n_rows > 0 : done[TRY].affected == 0))
 		*verdict = TREATY_BARRIER_RUN;
 	else
 		return agent_fail(

@@ -112,6 +112,16 @@ def barrier_makes_confirm_wait_for_a_running_try_or_cancel(s, db):
 
 
 @case
+def barrier_lets_other_branches_work_during_a_confirm(s):
+    note = unique()
+    other = note + "z"  # beyond the gaps that the confirm locks
+    s.call("mysql", note, "try", note=note)
+    meanwhile = s.world.peer.on(lambda _: s.call("mysql", other, "try", note=other)[0])
+    same(s.call("mysql", note, "confirm", note=note, call=meanwhile)[0], 200)
+    same(s.effects(other, "mysql"), ["try"])
+
+
+@case
 def barrier_hangs_a_branch_that_is_confirmed_without_a_try(s, db):
     note, xid, url = unique(), s.tc.begin(), s.participant(db)
     s.tc.api(f"transactions/{xid}/branches",

@@ -4,6 +4,8 @@ export interface Statements {
 	create: string[];
 	insert: string;
 	selectReason: string;
+	/** `selectReason` waits for a transaction that is inserting the row. */
+	selectWaits?: true;
 	createResults: string[];
 	/** Returns `ready`, `denied`, or no row if the table is missing. */
 	selectResultsState: string;
@@ -63,6 +65,7 @@ export function mysqlStatements(table: string): Statements {
 		insert: `INSERT IGNORE INTO ${table} ${COLUMNS} VALUES (?, ?, ?, ?, '01', ?, UTC_TIMESTAMP(), UTC_TIMESTAMP())`,
 		// A plain SELECT may use a snapshot that lacks the row.
 		selectReason: `SELECT reason FROM ${table} ${byKey} LOCK IN SHARE MODE`,
+		selectWaits: true,
 		createResults: [
 			`CREATE TABLE IF NOT EXISTS ${results} (${RESULT_KEY_COLUMNS}, result longtext NOT NULL,
 			create_time datetime DEFAULT NULL, PRIMARY KEY (${KEY}), KEY (create_time)) ${engine}`,

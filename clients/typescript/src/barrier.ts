@@ -93,8 +93,8 @@ export class BarrierTransaction<Connection> {
 		return (await this.session.query(this.sql.insert, [transType, gid, branchId, op, reason])).count > 0;
 	}
 
-	async reason(): Promise<string> {
-		const { gid, branchId, op } = this.key;
+	async reason(op = this.key.op): Promise<string> {
+		const { gid, branchId } = this.key;
 		const { count, value } = await this.session.query(this.sql.selectReason, [gid, branchId, op]);
 		if (count === 0) throw new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`);
 		return String(value);
@@ -104,18 +104,24 @@ export class BarrierTransaction<Connection> {
 		const { gid, op } = this.key;
 		const origin = UNDOES.get(op);
 		const fenced = origin !== undefined && (await this.insert(origin));
-		const cancelled = op === 'confirm' && !(await this.insert('cancel'));
-		const first = await this.insert(op);
-		if (!first && (await this.reason()) === op) return 'duplicate';
-		if (!first || cancelled) {
+		// A confirm also takes the cancel's row, so that only one of the two can run.
+		for (const own of op === 'confirm' ? ['cancel', op] : [op]) {
+			if (await this.insert(own)) continue;
+			if ((await this.reason(own)) === op) return 'duplicate';
 			this.rollbackOnly = true;
 			return 'suspended';
 		}
-		// Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
-		const untried = op === 'confirm' && requireTry && (await this.insert('try'));
+		const untried = op === 'confirm' && requireTry && (await this.#lacksTry());
 		if (!untried) return fenced ? 'empty' : 'run';
 		const message = 'the branch has no successful try to confirm; run the try and retry, or resolve the branch by hand';
 		throw new RefusedError('no_try', message, { xid: gid });
+	}
+
+	/** Waits for a try in flight. */
+	async #lacksTry(): Promise<boolean> {
+		if (!this.sql.selectWaits) return this.insert('try');
+		// On MySQL an ignored insert blocks all other inserts until the commit.
+		return (await this.session.query(this.sql.selectReason, [this.key.gid, this.key.branchId, 'try'])).count === 0;
 	}
 
 	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */

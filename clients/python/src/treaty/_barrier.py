@@ -257,19 +257,23 @@ class BaseBarrier(ABC, Generic[DB]):
         return result.encode() if result else None
 
     async def _enter(self, db: DB, row: Row, require_try: bool = False) -> Verdict:
-        verdict = Verdict.RUN
         origin = _UNDOES.get(row.op)
-        if origin and await self._insert(db, row._replace(op=origin), row.op):
-            verdict = Verdict.EMPTY
-        confirms = row.op == "confirm"
-        if confirms and not await self._insert(db, row._replace(op="cancel"), row.op):
-            verdict = Verdict.SUSPENDED
-        if not await self._insert(db, row, row.op):
-            return Verdict.DUPLICATE if await self._reason(db, row) == row.op else Verdict.SUSPENDED
-        # Last, or InnoDB's gap lock on the try's row would deadlock two confirms.
-        if confirms and require_try and await self._insert(db, row._replace(op="try"), row.op):
+        fenced = origin is not None and await self._insert(db, row._replace(op=origin), row.op)
+        # A confirm also takes the cancel's row, so that only one of the two can run.
+        for own in [row._replace(op="cancel"), row] if row.op == "confirm" else [row]:
+            if not await self._insert(db, own, row.op):
+                repeated = await self._reason(db, own) == row.op
+                return Verdict.DUPLICATE if repeated else Verdict.SUSPENDED
+        if row.op == "confirm" and require_try and await self._lacks(db, row._replace(op="try")):
             return Verdict.UNTRIED
-        return verdict
+        return Verdict.EMPTY if fenced else Verdict.RUN
+
+    async def _lacks(self, db: DB, row: Row) -> bool:
+        """Waits for a transaction that is inserting the row. Roll back after True."""
+        # On MySQL an ignored insert blocks all other inserts until the commit.
+        if self.dialect == "mysql":
+            return await self._select(db, "reason", self.table, row) is None
+        return await self._insert(db, row, "confirm")
 
     async def _confirm_intact(self, db: DB, row: Row) -> None:
         """The work may have caught an SQL error that ended the local transaction.

@@ -324,7 +324,7 @@ static struct at_run run_of(struct wire_call *call)
 {
 	return (struct at_run){
 		.must_return = my_has_returning(call->at->db),
-		.takes_behind = db_is_mariadb(call->at->db),
+		.takes_behind = true,
 		.several =
 			call->c->multi_statements && !call->request->statement,
 		.next = next_statement,

@@ -282,7 +282,9 @@ int image_read_one(struct treaty_at *at, const struct target *t,
 		image_sql_by_key(&sql, t, 1);
 	/* The read also runs if the statement is a deadlock's victim. The row may then be
 	 * the winner's, and the application must not wait for that to end. */
-	if (join->sql.len == 0 && db_facts(at->db).version >= SKIP_LOCKED_SINCE)
+	if (join->sql.len == 0 &&
+	    (!db_is_mariadb(at->db) ||
+	     db_facts(at->db).version >= SKIP_LOCKED_SINCE))
 		buf_put_text(&sql, " SKIP LOCKED");
 	if (!v || buf_error(&sql) != OK)
 		return at_fail(at, E_NOMEM, "out of memory for an image");

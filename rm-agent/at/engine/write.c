@@ -104,7 +104,7 @@ static bool wants_rows(const struct work *w, const struct selection *s)
 	       !w->st->tail.len && returning_is_possible(w);
 }
 
-/* For one row on MariaDB, the read that follows comes in the same round trip. */
+/* For one row on MariaDB and MySQL, the read that follows comes in the same round trip. */
 static int run_and_read(struct work *w, struct bytes text)
 {
 	int rc = OK;

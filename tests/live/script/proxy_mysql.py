@@ -384,7 +384,7 @@ def round_trips_are_few():
             return min(counts)
 
         trips = least_trips(lambda: c.execute(update, 1))
-        check("an UPDATE", trips <= (3 if c.mariadb else 5), trips)
+        check("an UPDATE", trips <= (3 if c.mariadb else 4), trips)
         same("a read", least_trips(lambda: c.run("SELECT n FROM t")), 1)
         recording.clear()
         c.run(f"SET treaty_xid_once = '{xid}'")

@@ -181,6 +181,7 @@ int at_wrap(const struct at_link *link, struct db *db, const void *native,
 		at_fini(at);
 		return rc;
 	}
+	at->targets.shared = at_resource_catalog(at->resource);
 	snapshot_attach(at);
 	*out = at;
 	return OK;
@@ -226,6 +227,7 @@ int at_attach(struct treaty_at *at)
 	at_resource_hold(served);
 	at_resource_release(at->resource);
 	at->resource = served;
+	at->targets.shared = at_resource_catalog(served);
 	at->database_changed = false;
 	return OK;
 }

@@ -330,11 +330,19 @@ int catalog_load_shape(struct db *db, struct bytes schema, struct bytes name,
 	return load(db, schema, name, true, arena, out);
 }
 
+int catalog_adopt(struct db *db, const struct catalog_table *t)
+{
+	return db_dialect(db) == DIALECT_POSTGRES ? catalog_adopt_pg(db, t)
+						  : OK;
+}
+
 int catalog_unchanged(struct db *db, const struct catalog_table *t,
 		      struct arena *arena, bool *same)
 {
 	struct bytes now;
-	int rc = probe(db, t->probe_sql, arena, &now);
+	/* A write runs .check_sql too, and planning it costs more than running it. */
+	int rc = probe(db, t->check_sql.len ? t->check_sql : t->probe_sql,
+		       arena, &now);
 
 	if (rc == OK)
 		*same = bytes_equal(now, t->probe);

@@ -116,6 +116,7 @@ struct catalog_column {
 	 * flagged in .inserted_from, which is NULL if there is no such prediction. */
 	struct bytes inserted[2];
 	const bool *inserted_from;
+	uint32_t type_oid; /* PostgreSQL */
 	size_t number; /* PostgreSQL: attnum, which counts dropped columns too */
 	/* PostgreSQL, for a NOT NULL column without a default: the value that ADD COLUMN
 	 * gave the existing rows, until the table is rewritten. Otherwise NULL. */
@@ -237,6 +238,9 @@ struct catalog_table {
 	/* PostgreSQL: the probe for another session; $1 is the oid, which .probe
 	 * has in front of its first slash. */
 	struct bytes probe_by_oid_sql;
+	/* PostgreSQL: a query for the user's privileges on which the description depends,
+	 * with the same $1, and its value; empty if there are none. */
+	struct bytes rights_sql, rights;
 	/* PostgreSQL: the oid that search_path finds; empty if a schema was given. */
 	struct bytes resolve_sql;
 	/* MySQL, for another user's session: the start of .probe, which covers columns and
@@ -268,6 +272,9 @@ MUST_CHECK int catalog_load(struct db *db, struct bytes schema,
 MUST_CHECK int catalog_load_shape(struct db *db, struct bytes schema,
 				  struct bytes name, struct arena *arena,
 				  struct catalog_table *out);
+
+/* Readies the connection for a description that another one has loaded. Codes as db_exec(). */
+MUST_CHECK int catalog_adopt(struct db *db, const struct catalog_table *t);
 
 /* True in *same if the definition is as it was. Codes as db_exec(). */
 MUST_CHECK int catalog_unchanged(struct db *db, const struct catalog_table *t,

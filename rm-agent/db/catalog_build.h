@@ -121,6 +121,7 @@ uint64_t value_number(struct value v); /* 0 if it is none */
 
 MUST_CHECK int catalog_load_pg(struct build *b, struct bytes schema,
 			       struct bytes name);
+MUST_CHECK int catalog_adopt_pg(struct db *db, const struct catalog_table *t);
 MUST_CHECK int catalog_load_my(struct build *b, struct bytes schema,
 			       struct bytes name);
 MUST_CHECK int catalog_load_lite(struct build *b, struct bytes schema,

@@ -897,12 +897,40 @@ static int dispatch_in_batch(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+/* Compares settings that have expired, and parses the text again if they have changed. */
+static int check_settings_expiry(struct treaty_at *at, struct at_run *run,
+				 const struct sql_script **script)
+{
+	bool same;
+	int rc;
+
+	if ((*script)->statements[0].verdict != SQL_PROTECT ||
+	    db_state(at->db) == DB_FAILED || !trust_doubts_settings(at))
+		return OK;
+	rc = verify_settings(at, &same);
+	if (rc != OK || same)
+		return rc;
+	at->stale = true;
+	at->local.unsettled |=
+		at->dialect == DIALECT_POSTGRES && at->local.open;
+	rc = at_look(at, run->sql, script);
+	if (rc != OK || !at->local.images ||
+	    at->local.record.unchecked == at->unchecked)
+		return rc;
+	rc = check_setting(at,
+			   &(struct sql_statement){ .changes_checks = true });
+	at->local.failed |= rc != OK;
+	return rc;
+}
+
 static int look_and_dispatch(struct treaty_at *at, struct at_run *run)
 {
 	const struct sql_script *script;
 	struct bytes pinned;
 	int rc = at_look(at, run->sql, &script);
 
+	if (rc == OK)
+		rc = check_settings_expiry(at, run, &script);
 	at->first_look = false;
 	if (rc == OK)
 		rc = watch_pin(at, run, script, &pinned);

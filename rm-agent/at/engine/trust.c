@@ -161,12 +161,37 @@ static void note_stored(struct trust *t, const struct named *n)
 		t->reads = n->facts.reads;
 }
 
+static bool find_shared(struct treaty_at *at, enum shared_kind kind,
+			struct bytes schema, struct bytes name,
+			struct shared_facts *out)
+{
+	if (at->dialect != DIALECT_MYSQL || db_state(at->db) == DB_FAILED)
+		return false;
+	if (!at->resource && at_attach(at) != OK)
+		at_error_clear(at); /* only a write needs the resource */
+	return targets_find_facts(&at->targets, at->db, kind, schema, name,
+				  out);
+}
+
+static void share_named(struct treaty_at *at, enum shared_kind kind,
+			struct bytes schema, struct bytes name,
+			const struct named *n)
+{
+	const struct shared_facts facts = { .true_ms = snapshot_oldest_ms(at),
+					    .ddl_count = at->targets.ddl_count,
+					    .function = n->facts,
+					    .is_view = n->is_view };
+
+	/* Another connection may trust other functions. */
+	if (at->dialect == DIALECT_MYSQL && !n->calls_trusted)
+		targets_put_facts(&at->targets, kind, schema, name, &facts);
+}
+
 static int check_call(struct treaty_at *at, const struct sql_statement *st,
 		      const struct sql_call *call, struct arena *arena)
 {
 	struct trust *t = &at->trust;
 	const bool failed = db_state(at->db) == DB_FAILED;
-	struct function_facts facts;
 	struct named *f;
 	struct buf full;
 	bool writes;
@@ -186,7 +211,14 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 	if (failed && call->common)
 		return OK;
 	if (!f || (!failed && !is_fresh(f))) {
-		rc = function_look_up(at->db, call, arena, &facts);
+		struct shared_facts facts = { 0 };
+		const bool shared =
+			find_shared(at, SHARED_FUNCTION, call->schema.text,
+				    call->name.text, &facts);
+
+		rc = shared ? OK
+			    : function_look_up(at->db, call, arena,
+					       &facts.function);
 		if (rc != OK)
 			return at_fail_db(at, rc, "asking about a function");
 		if (!f)
@@ -194,8 +226,11 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 				buf_bytes(&full));
 		if (!f)
 			return at_fail(at, E_NOMEM, "out of memory");
-		f->facts = facts;
-		f->seen_ms = clock_ms();
+		f->facts = facts.function;
+		f->seen_ms = shared ? facts.true_ms : clock_ms();
+		if (!shared)
+			share_named(at, SHARED_FUNCTION, call->schema.text,
+				    call->name.text, f);
 	}
 	t->runs_code |= f->facts.may_set;
 	note_stored(t, f);
@@ -259,7 +294,9 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	struct trust *t = &at->trust;
 	uint64_t now = clock_ms();
 	bool *const used = t->used, calls_trusted = false;
+	struct shared_facts facts = { 0 };
 	struct named *known;
+	bool shared;
 	struct buf full;
 	int rc;
 
@@ -278,8 +315,12 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 		*used |= known && known->calls_trusted;
 		return OK;
 	}
+	shared = find_shared(at, SHARED_RELATION, table->schema.text,
+			     table->name.text, &facts);
 	t->used = &calls_trusted;
-	rc = function_search_relation(&s, table->schema.text, table->name.text);
+	rc = shared ? OK
+		    : function_search_relation(&s, table->schema.text,
+					       table->name.text);
 	t->used = used;
 	*used |= calls_trusted;
 	if (rc != OK)
@@ -296,10 +337,18 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
 	known->facts.reads = s.found ? FUNCTION_READS_UNKNOWN : s.reads;
 	known->is_view = s.view_schema.len > 0;
-	note_stored(t, known);
 	known->calls_trusted = calls_trusted;
 	known->seen_ms = now;
 	known->facts.may_set = s.functions.len > 0;
+	if (shared) {
+		known->facts = facts.function;
+		known->is_view = facts.is_view;
+		known->seen_ms = facts.true_ms;
+	} else {
+		share_named(at, SHARED_RELATION, table->schema.text,
+			    table->name.text, known);
+	}
+	note_stored(t, known);
 	t->runs_code |= known->facts.may_set;
 	return OK;
 }
@@ -321,18 +370,15 @@ static int check_reads(struct treaty_at *at, const struct sql_statement *st)
 	return rc;
 }
 
-/* The previous statement may have changed settings. Comparing them takes a round trip,
- * and is impossible if the session has temporary objects. */
-static void doubt_settings(struct treaty_at *at)
+bool trust_doubts_settings(struct treaty_at *at)
 {
 	struct targets *t = &at->targets;
 
 	at->trust.code_runs += at->trust.runs_code;
 	t->doubted |= at->trust.runs_code;
 	at->trust.runs_code = false;
-	if (t->doubted && t->settings.len > 0 &&
-	    clock_ms() - t->verified_ms >= CACHE_EXPIRY_MS)
-		t->unverified = true;
+	return (t->doubted || at->dialect == DIALECT_MYSQL) && !t->unverified &&
+	       clock_ms() - t->verified_ms >= CACHE_EXPIRY_MS;
 }
 
 int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
@@ -340,7 +386,7 @@ int trust_check_calls(struct treaty_at *at, const struct sql_statement *st)
 	struct arena arena;
 	int rc = OK;
 
-	doubt_settings(at);
+	(void)trust_doubts_settings(at);
 	if (st->verdict == SQL_REFUSE)
 		return OK;
 	arena_init(&arena, at->mem, 0);

@@ -69,6 +69,10 @@ MUST_CHECK int trust_check_calls(struct treaty_at *at,
 /* Whether that is known to be OK without a query. If so, it may be left out. */
 bool trust_knows_calls(struct trust *t, const struct sql_statement *st);
 
+/* Notes that the previous statement has ended. True if the session's settings are due to be
+ * compared: a function may have changed them, and on MySQL they include the grants. */
+bool trust_doubts_settings(struct treaty_at *at);
+
 /* Whether a call that trust_check_calls() has accepted may write. */
 bool trust_lets_write(const struct trust *t, const struct sql_call *call);
 

@@ -28,6 +28,11 @@ int at_resource_read_committed(struct at_resource *r,
 	return rc;
 }
 
+struct shared_catalog *at_resource_catalog(struct at_resource *r)
+{
+	return &r->catalog;
+}
+
 /* The session state on which the answer to a catalog query depends. */
 static int read_catalog_context(struct db *db, struct arena *arena,
 				struct bytes *out)

@@ -179,6 +179,7 @@ void at_resource_release(struct at_resource *r)
 	if (!last)
 		return;
 	identity_free(r->identity);
+	shared_catalog_fini(&r->catalog);
 	at_undo_sql_fini(&r->sql);
 	at_undo_sql_fini(&r->guard);
 	at_options_fini(&r->opt);
@@ -229,6 +230,7 @@ static struct at_resource *resource_new(const struct at_link *link,
 	if (!r)
 		return NULL;
 	init_locks(r);
+	shared_catalog_init(&r->catalog);
 	r->holders = 1;
 	r->link = *link;
 	r->id = mem_text(&mem_heap, id);

@@ -87,6 +87,9 @@ MUST_CHECK int at_resource_read_committed(struct at_resource *r,
 					  struct db_result *out,
 					  struct db_error *error);
 
+/* Borrowed for as long as the resource is held. */
+struct shared_catalog *at_resource_catalog(struct at_resource *r);
+
 /* MySQL: runs a catalog query on a connection of phase two. False if that fails, or if
  * the connection might get another answer than `theirs`, the application's. */
 bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,

@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "rm-agent/at/resource/resource.h"
+#include "rm-agent/at/resource/shared_catalog.h"
 
 #include <pthread.h>
 
@@ -37,6 +38,7 @@ struct at_resource {
 	struct at_undo_sql sql;
 	struct undo_log guard_log; /* see guard.c */
 	struct at_undo_sql guard;  /* all NULL: none */
+	struct shared_catalog catalog;
 
 	pthread_mutex_t lock; /* guards what follows */
 	pthread_cond_t changed;

@@ -1,5 +1,6 @@
 #include "rm-agent/at/verify/description.h"
 
+#include "base/hash.h"
 #include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/clock.h"
@@ -89,31 +90,79 @@ static bool is_confirmed_outside(struct work *w)
 
 static int compare_catalog(struct work *w)
 {
-	bool same = false;
+	struct target *t = w->target;
+	uint64_t true_ms = clock_ms();
+	bool same = is_confirmed_outside(w);
+
+	if (!same) {
+		int rc;
+
+		true_ms = snapshot_oldest_ms(w->at);
+		rc = catalog_unchanged(w->at->db, &t->cat, w->arena, &same);
+		if (rc != OK)
+			return at_fail_db(w->at, rc, "reading the catalog");
+		rc = same ? check_mysql_snapshot(w) : description_drop(w);
+		if (rc != OK)
+			return rc;
+	}
+	if (w->at->dialect == DIALECT_MYSQL) {
+		t->true_ms = true_ms;
+		t->ddl_count = w->at->targets.ddl_count;
+	}
+	return OK;
+}
+
+static struct bytes table_oid(const struct target *t)
+{
+	struct bytes oid = { t->cat.probe.data, 0 };
+
+	while (oid.len < t->cat.probe.len && oid.data[oid.len] != '/')
+		oid.len++;
+	return oid;
+}
+
+static int compare_rights(struct work *w)
+{
+	struct target *t = w->target;
+	const struct value oid = { VALUE_TEXT, table_oid(t) };
+	const struct db_stmt stmt = { .sql = t->cat.rights_sql,
+				      .params = &oid,
+				      .n_params = 1,
+				      .keep = true };
+	struct db_result r;
 	int rc;
 
-	if (is_confirmed_outside(w))
+	if (stmt.sql.len == 0 || clock_ms() - t->rights_ms < CACHE_EXPIRY_MS ||
+	    bytes_has_prefix(t->cat.probe, BYTES(CATALOG_PROBE_OUTDATED)))
 		return OK;
-	rc = catalog_unchanged(w->at->db, &w->target->cat, w->arena, &same);
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
 	if (rc != OK)
 		return at_fail_db(w->at, rc, "reading the catalog");
-	return same ? check_mysql_snapshot(w) : description_drop(w);
+	t->rights_ms = clock_ms();
+	return bytes_equal(db_value(&r, 0, 0).data, t->cat.rights)
+		       ? OK
+		       : description_drop(w);
 }
 
 int description_check_expiry(struct work *w)
 {
 	struct target *t = w->target;
-	uint64_t now = clock_ms();
-	int rc;
+	uint64_t now;
+	int rc = compare_rights(w);
 
+	if (rc != OK || clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
+		return rc;
+	targets_take_check(&w->at->targets, t);
+	now = clock_ms();
 	if (now - t->seen_ms < CACHE_EXPIRY_MS)
 		return OK;
 	rc = compare_catalog(w);
 	if (rc != OK)
 		return rc;
 	t->seen_ms = now;
-	if (t->full_check_ms)
+	if (t->full_check_ms || t->definition)
 		t->full_check_ms = now;
+	targets_share(&w->at->targets, t);
 	/* That query may have read an old snapshot, and the table's lock does not cover
 	 * the functions of its triggers. */
 	if (w->at->dialect == DIALECT_POSTGRES)
@@ -259,33 +308,23 @@ static struct bytes without_counter(struct bytes d, struct arena *arena)
  * definition is compared. It lacks triggers, and the foreign keys of other tables. */
 static int judge_mysql(struct work *w, const struct db_result *r)
 {
-	struct bytes definition = without_counter(only_row(r, 1), w->arena);
+	const uint64_t definition =
+		hash_bytes(0, without_counter(only_row(r, 1), w->arena)) | 1;
 	struct target *t = w->target;
 	uint64_t now = clock_ms();
 	int rc;
 
-	if (t->definition.len > 0 && !bytes_equal(definition, t->definition))
+	if (t->definition && definition != t->definition)
 		return description_drop(w);
 	if (t->full_check_ms && now - t->full_check_ms < CACHE_EXPIRY_MS)
 		return OK;
 	rc = compare_catalog(w);
 	if (rc != OK)
 		return rc;
-	if (t->definition.len == 0)
-		t->definition = arena_bytes(&t->arena, definition);
-	if (!t->definition.data)
-		return at_fail(w->at, E_NOMEM, "out of memory");
+	t->definition = definition;
 	t->full_check_ms = now;
+	targets_share(&w->at->targets, t);
 	return OK;
-}
-
-static struct bytes table_oid(const struct target *t)
-{
-	struct bytes oid = { t->cat.probe.data, 0 };
-
-	while (oid.len < t->cat.probe.len && oid.data[oid.len] != '/')
-		oid.len++;
-	return oid;
 }
 
 /* The description matches the transaction's snapshot. Sets *current if it matches the
@@ -348,6 +387,8 @@ static int judge_postgres(struct work *w, const struct db_result *results)
 	rc = expect_value(w, &probe, t->cat.probe);
 	if (rc == OK && !current)
 		rc = check_snapshot(w, &current);
+	if (rc == OK && current)
+		targets_share(&w->at->targets, t);
 	if (rc == OK && current && glance.len > 2 &&
 	    glance.len < sizeof t->glance &&
 	    glance.data[glance.len - 1] == 'f') {

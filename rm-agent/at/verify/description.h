@@ -12,6 +12,8 @@
  *  - PostgreSQL runs a statement by the current catalog, but from REPEATABLE READ on, a
  *    catalog query sees the transaction's snapshot. Unless the glance proves that nothing has
  *    changed, another session reads the version, too. On MySQL it does so at each expiry.
+ *  - Another connection's description is compared before its first use. On MySQL that
+ *    connection's check counts until it expires, or the server starts DDL.
  *  - Everything else expires after CACHE_EXPIRY_MS.
  *
  * Failures set the connection's error. E_AGAIN: the statement must start over, and

@@ -4,6 +4,7 @@
 #include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/clock.h"
 #include "rm-agent/db/my/my.h"
 #include "sqlparse/traits.h"
 
@@ -18,6 +19,12 @@ static bool is_at_risk(const struct treaty_at *at)
 bool snapshot_prefers_locks(const struct treaty_at *at)
 {
 	return is_at_risk(at) && !at->read_committed;
+}
+
+uint64_t snapshot_oldest_ms(const struct treaty_at *at)
+{
+	return at->local.open && !db_is_mariadb(at->db) ? at->isolation->idle_ms
+							: clock_ms();
 }
 
 static void observe_command(void *ctx, struct bytes sql)

@@ -44,6 +44,9 @@ void snapshot_end_statement(struct snapshot *s);
 /* A query of Treaty's is about to evaluate the statement's views and functions. */
 void snapshot_note_evaluation(const struct work *w);
 
+/* A catalog query on this connection shows the state at this time, or later. */
+uint64_t snapshot_oldest_ms(const struct treaty_at *at);
+
 /* Whether a non-locking read should be avoided, even at the cost of a lock. */
 bool snapshot_prefers_locks(const struct treaty_at *at);
 

@@ -237,10 +237,14 @@ int tally_check(struct work *w, const struct tally *before)
 	}
 	if (!is_write(w))
 		return rc;
-	if (rc != OK)
+	if (rc != OK) {
 		record_truncate(&at->local.record, before->n_items);
-	else if (w->done.affected > 0)
+		targets_put_facts(&at->targets, SHARED_TABLE, w->target->schema,
+				  w->target->name, NULL);
+	} else if (w->done.affected > 0) {
 		w->target->tallied_ms[counter_of(w->st)] = clock_ms();
+		targets_share(&at->targets, w->target);
+	}
 	return rc;
 }
 

@@ -206,6 +206,22 @@ static int is_opaque(struct pg_db *p, const struct pg_type *t, bool *opaque)
 	return rc;
 }
 
+/* The driver cannot look a type up in the middle of a pipeline. */
+int catalog_adopt_pg(struct db *db, const struct catalog_table *t)
+{
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < t->table->n_columns; i++) {
+		const struct pg_type *type;
+		bool opaque;
+
+		rc = base_type(pg_of(db), t->columns[i].type_oid, &type);
+		if (rc == OK)
+			rc = is_opaque(pg_of(db), type, &opaque);
+	}
+	return rc;
+}
+
 static int read_column(struct build *b, const struct db_result *r, size_t i)
 {
 	struct pg_db *p = pg_of(b->db);
@@ -231,6 +247,7 @@ static int read_column(struct build *b, const struct db_result *r, size_t i)
 		.auto_increment = identity.data.len > 0 ||
 				  value_starts(db_value(r, i, 6), "nextval("),
 	};
+	b->spelled[i].type_oid = oid;
 	b->spelled[i].number = value_number(db_value(r, i, 10));
 	if (db_value(r, i, 11).type != VALUE_NULL &&
 	    b->columns[i].class != VALUE_BYTES)
@@ -362,6 +379,28 @@ static int read_foreign_keys(struct build *b, struct bytes oid)
 	return rc == OK ? build_links(b, &r) : rc;
 }
 
+/* Whether policies apply to this user, and which parents of NOT VALID foreign keys it can read. */
+static const char about_rights[] =
+	"SELECT pg_catalog.concat((SELECT pg_catalog.row_security_active(c.oid)"
+	" FROM pg_catalog.pg_class c WHERE c.oid = " THE_TABLE
+	" AND c.relrowsecurity),"
+	" (SELECT pg_catalog.array_agg(pg_catalog.has_table_privilege(coalesce("
+	"pg_catalog.pg_partition_root(f.confrelid)::pg_catalog.oid, f.confrelid), 'SELECT')"
+	" ORDER BY f.oid) FROM pg_catalog.pg_constraint f WHERE f.contype = 'f'"
+	" AND NOT f.convalidated AND f.conrelid = ANY " THE_TREE "))";
+
+static int read_rights(struct build *b, struct bytes oid)
+{
+	struct db_result r;
+	int rc = build_query(b, about_rights, &oid, 1, &r);
+
+	if (rc == OK && db_value(&r, 0, 0).data.len > 0) {
+		b->out->rights = db_value(&r, 0, 0).data;
+		b->out->rights_sql = bytes_of(about_rights);
+	}
+	return rc;
+}
+
 #define FIRST_USER_OID 16384
 
 int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
@@ -400,6 +439,8 @@ int catalog_load_pg(struct build *b, struct bytes schema, struct bytes name)
 	}
 	if (rc == OK)
 		rc = choose_key(b, &columns, oid);
+	if (rc == OK && !b->shape_only)
+		rc = read_rights(b, oid);
 	if (rc == OK)
 		rc = read_foreign_keys(b, oid);
 	if (rc == OK)

@@ -98,6 +98,7 @@ static void postpone_catalog_checks(struct at_world *w)
 {
 	struct map *tables = &w->at->targets.map;
 
+	w->at->targets.verified_ms = clock_ms();
 	for (struct map_node *n = map_next(tables, NULL); n;
 	     n = map_next(tables, n)) {
 		struct target *t = CONTAINER_OF(n, struct target, node);

@@ -1,0 +1,57 @@
+#ifndef RM_AGENT_AT_RESOURCE_SHARED_CATALOG_H
+#define RM_AGENT_AT_RESOURCE_SHARED_CATALOG_H
+
+/*
+ * A cache of catalog facts for all connections to one resource. It proves nothing: see
+ * engine/target.h for its keys, and verify/description.h for the checks.
+ *
+ * Thread-safe. Without memory, an entry is not stored.
+ */
+
+#include "base/map.h"
+#include "rm-agent/db/catalog.h"
+#include "rm-agent/db/function.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+/* A table's description. It never changes once it is loaded. */
+struct shared_table {
+	atomic_uint references;
+	uint64_t loaded_ms;
+	struct arena arena;
+	struct catalog_table cat;
+};
+
+/* About a table, or a function or view that statements use. Only MySQL has more than .table. */
+struct shared_facts {
+	struct shared_table *table; /* may be NULL */
+	uint64_t true_ms;           /* they were true at this time or later */
+	uint64_t ddl_count;         /* of the server, before then; 0: unknown */
+	uint64_t definition;        /* as in struct target */
+	uint64_t tallied_ms[3];
+	struct function_facts function;
+	bool is_view;
+};
+
+struct shared_catalog {
+	pthread_mutex_t lock;
+	struct map entries;
+};
+
+/* An empty one with one reference, or NULL. */
+struct shared_table *shared_table_new(void);
+void shared_table_release(struct shared_table *t); /* NULL is fine */
+
+void shared_catalog_init(struct shared_catalog *c);
+void shared_catalog_fini(struct shared_catalog *c);
+
+/* All zero if there is no entry. The caller must release .table. */
+struct shared_facts shared_catalog_get(struct shared_catalog *c,
+				       struct bytes key);
+/* Replaces the entry, unless it has a newer table. For the same table, the later times count.
+ * NULL removes it. */
+void shared_catalog_put(struct shared_catalog *c, struct bytes key,
+			const struct shared_facts *facts);
+
+#endif

@@ -1,0 +1,75 @@
+#!/usr/bin/env python3
+"""What a request costs the database if it opens a new connection, as Django does by default.
+
+usage: connect.py BUILD [--requests N] [--only SERVER] [--python PROGRAM]
+
+A Django view writes three small tables. The figures are the server's CPU time per request,
+including phase two. The ways take turns, and the median of three rounds counts.
+"""
+import argparse
+import os
+import statistics
+import subprocess
+import sys
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+SOURCE = Path(__file__).resolve().parents[2]
+sys.path.append(str(SOURCE / "tests/live/script"))
+from cli_world import check  # noqa: E402
+from proxy_world import ProxyWorld  # noqa: E402
+from transfer import cpu_us  # noqa: E402
+
+SERVERS = ("postgresql", "mariadb", "mysql")
+ROUNDS = 3
+
+
+def measure_server(server: str, build: Path, python: str, requests: int) -> None:
+    kind = "postgresql" if server == "postgresql" else "mysql"
+    if kind == "mysql":
+        os.environ["SERVERS_MARIADB"] = server
+    w = ProxyWorld(str(SOURCE), *(str(build / program) for program in
+                                  ("tc/host/treatyd", "tc/cli/treaty", "proxy/treaty-proxy")),
+                   kinds=(kind,))
+    direct, proxy = w.dsn[kind], w.proxy()
+    pid_file = w.sql(direct, "SELECT @@pid_file" if kind == "mysql" else
+                     "SELECT current_setting('data_directory') || '/postmaster.pid'")
+    pid = int(Path(pid_file).read_text().split()[0])
+
+    def milliseconds(way: str, count: int) -> float:
+        before = cpu_us(pid)
+        subprocess.run(
+            [python, "-B", SOURCE / "tests/bench/connect_app.py", way,
+             proxy.dsn[kind] if way in ("new", "kept") else direct, str(count)], check=True,
+            env={**w.tc.environment(), "PYTHONPATH": str(SOURCE / "clients/python/src")})
+        return float(cpu_us(pid) - before) / 1000 / count
+
+    milliseconds("migrate", 1)
+    rounds = [[milliseconds(way, requests) for way in ("plain", "new", "kept")]
+              for _ in range(ROUNDS)]
+    plain, new, kept = map(statistics.median, zip(*rounds, strict=True))
+    check("every request has committed",
+          int(w.sql(direct, "SELECT count(*) FROM shop_order")) == 1 + 3 * ROUNDS * requests)
+    print(f"| {server} | {plain:.1f} | {new:.1f} | {new / plain:.1f} | {kept:.1f} |", flush=True)
+    proxy.stop()
+    w.stop_servers()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("build", type=Path)
+    parser.add_argument("--requests", type=int, default=300)
+    parser.add_argument("--only", choices=SERVERS)
+    parser.add_argument("--python", help="a Python that has Django, psycopg and PyMySQL")
+    args = parser.parse_args()
+    build = args.build.resolve()
+    if not args.python:
+        subprocess.run([SOURCE / "tests/clients/python/build", build / "bench-python"], check=True)
+    print("| Server | Without Treaty, ms | Through the proxy, ms | Ratio | "
+          "Through the proxy, persistent connection, ms |\n|---|---|---|---|---|")
+    for server in [args.only] if args.only else SERVERS:
+        measure_server(server, build, args.python or f"{build}/bench-python/env/bin/python",
+                       args.requests)
+
+
+main()

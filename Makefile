@@ -99,7 +99,7 @@ test-slow:
 	@scripts/test slow
 
 bench:
-	@scripts/setup build databases kafka
+	@scripts/setup build databases kafka mysql polyglot
 	@CONSOLE=no scripts/build release bench -DBUILD_TESTING=ON
 	@PAGE=$(PAGE) tests/bench/$(if $(GROWTH),compare.py,run) build/release \
 		$(if $(UNFINISHED),--unfinished $(UNFINISHED)) \

@@ -2,7 +2,7 @@
 """The end-to-end benchmark: transfers from MariaDB to PostgreSQL, in every mode.
 
 usage: transfer.py BUILD [--seconds N] [--rounds N] [--only TEXT] [--ways A,B]
-                   [--baseline LIBDIR] [--page FILE]
+                   [--baseline LIBDIR] [--page FILE | --mysql]
 
 A transfer is one UPDATE by key on each database. For each scenario the ways take
 turns, and each figure is the median of the rounds; a share of plain SQL is the
@@ -105,7 +105,9 @@ class Databases:
         self.both("CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, "
                   "frozen bigint NOT NULL); CREATE TABLE undo_by_hand (client int, "
                   "n bigint, record text, PRIMARY KEY (client, n))")
-        self.my(f"INSERT INTO account SELECT seq, 0, 0 FROM seq_1_to_{ACCOUNTS}")
+        self.my("INSERT INTO account WITH RECURSIVE s (n) AS (SELECT 0 UNION ALL SELECT n + 1 "
+                "FROM s WHERE n < 999) SELECT a.n * 1000 + b.n + 1, 0, 0 FROM s a, s b "
+                f"WHERE a.n < {ACCOUNTS // 1000} ORDER BY 1")
         self.pg(f"INSERT INTO account SELECT generate_series(1, {ACCOUNTS}), 0, 0; "
                 "ANALYZE account")
         self.expected = [0, 0, 0, 0, 0, 0]
@@ -273,9 +275,12 @@ def main():
                         help="also measure AT with the libtreaty.so in this folder")
     parser.add_argument("--page", type=Path, metavar="FILE",
                         help="write the tables into this page")
+    parser.add_argument("--mysql", action="store_true", help="use MySQL in place of MariaDB")
     options = parser.parse_args()
-    if options.page and (options.only or options.ways != ",".join(WAYS)):
-        parser.error("--page needs all scenarios and ways")
+    if options.mysql:
+        os.environ["SERVERS_MARIADB"] = "mysql"
+    if options.page and (options.only or options.mysql or options.ways != ",".join(WAYS)):
+        parser.error("--page needs all scenarios and ways, on MariaDB")
     ways = [way for way in WAYS if way in ["plain", *options.ways.split(",")] and
             (way != "baseline" or options.baseline)]
     measure.treaty = str(options.build.resolve() / "tc/cli/treaty")
@@ -286,8 +291,8 @@ def main():
         for scenario in SCENARIOS:
             if options.only in scenario.name:
                 figures = results[scenario] = bench.compare(scenario, ways)
-                print(f"\n{scenario.name}\n" +
-                      ways_table(figures, figures if scenario.far else {}))
+                text = f"\n{scenario.name}\n" + ways_table(figures, figures if scenario.far else {})
+                print(text.replace("MariaDB", "MySQL") if options.mysql else text)
                 for way, f in figures.items():
                     if f["conflicts"]:
                         print(f"{way}: {f['conflicts']:.2f} retries per transfer")

@@ -311,6 +311,9 @@ struct request {
 	 * without).
 	 */
 	struct bytes actor;
+	/* Without .actor: the person who sent a service's COMMIT, ROLLBACK, CANCEL or REPORT.
+	 * The request keeps its meaning and needs no reason, but is audited. */
+	struct bytes person;
 	/* The same five and five: the gtx_view.revision that the operator saw; 0: any.
 	 * If it is another one now: E_CONFLICT, with the present one. */
 	uint64_t revision;

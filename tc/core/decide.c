@@ -121,7 +121,7 @@ static int stage(struct core *c, struct gtx *g, struct decision *d)
 	int rc;
 
 	/* The history is the only record of who decided it in bulk. */
-	if (g->stored || (d->rq && d->rq->in_bulk))
+	if (g->stored || (d->rq && (d->rq->in_bulk || is_personal(d->rq))))
 		say_decision(c, g, d);
 	rc = stage_rows(c, g, d);
 	if (rc != OK || !d->rq)

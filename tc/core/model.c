@@ -615,6 +615,7 @@ static const size_t texts[] = {
 	offsetof(struct request, input),
 	offsetof(struct request, subscriber),
 	offsetof(struct request, actor),
+offsetof(struct request, person),
 	offsetof(struct request, traceparent),
 	offsetof(struct request, key),
 };

@@ -303,6 +303,7 @@ struct core {
 	uint64_t life;    /* in the upper bits of a call's number */
 
 	struct operation *operation; /* under way in this unit, or NULL */
+	const struct operation *personal; /* see operate_as_service() */
 
 	uint64_t seq;        /* of the last step that had rows */
 	uint64_t stored;     /* durable up to here */

@@ -24,9 +24,14 @@ static bool is_xid(struct bytes xid, struct bytes wanted)
 	       memcmp(xid.data + at, wanted.data, wanted.len) == 0;
 }
 
+static bool concerns_transactions(const struct audit *a)
+{
+return a->xid.len > 0 || bytes_has_prefix(a->detail, BYTES("{\"job\":")) || bytes_equal(a->action, BYTES("hold_release"));
+}
+
 static bool audit_passes(const struct audit_filter *f, const struct audit *a)
 {
-	return a->wall_ms >= f->since_wall_ms &&
+	return a->wall_ms >= f->since_wall_ms && (!f->transactions_only || concerns_transactions(a)) &&
 	       (f->until_wall_ms == 0 || a->wall_ms < f->until_wall_ms) &&
 	       (f->actor.len == 0 || is_actor(a->actor, f->actor)) &&
 	       (f->action.len == 0 || match_equal(a->action, f->action)) &&
@@ -67,7 +72,7 @@ bool query_equal(const struct store_query *a, const struct store_query *b)
 	       f->age_ms_min == g->age_ms_min &&
 	       f->age_ms_max == g->age_ms_max &&
 	       f->since_wall_ms == g->since_wall_ms &&
-	       f->until_wall_ms == g->until_wall_ms &&
+	       f->until_wall_ms == g->until_wall_ms && a->audit_filter.transactions_only == b->audit_filter.transactions_only &&
 	       a->audit_filter.since_wall_ms == b->audit_filter.since_wall_ms &&
 	       a->audit_filter.until_wall_ms == b->audit_filter.until_wall_ms;
 }

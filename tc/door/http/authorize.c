@@ -57,6 +57,11 @@ struct bytes http_actor(const struct http_call *call)
 				      : BYTES("somebody (no memory)");
 }
 
+struct bytes http_person(const struct http_call *call)
+{
+return call->actor.kind == ACTOR_USER ? http_actor(call) : none;
+}
+
 /* ---- refusals ---- */
 
 static bool unauthenticated(struct http_answer *answer, const char *why)

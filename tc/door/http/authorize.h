@@ -27,4 +27,7 @@ bool http_may_still(const struct http_api *api, struct http_call *call);
  * "token ci", "local"; "nobody". In the call's arena; never empty. */
 struct bytes http_actor(const struct http_call *call);
 
+/* As http_actor() for a login session; empty for a token, which a service may hold. */
+struct bytes http_person(const struct http_call *call);
+
 #endif

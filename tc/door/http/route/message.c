@@ -1,5 +1,6 @@
 #include "tc/door/http/routes.h"
 
+#include "tc/door/http/authorize.h"
 #include "tc/door/http/body.h"
 #include "tc/door/http/content.h"
 #include "tc/door/http/recipient.h"
@@ -475,6 +476,8 @@ enum http_verdict http_message_cancel(const struct http_api *api,
 		       &cancel))
 		return HTTP_ANSWERED;
 	request->text = cancel.why;
+/* `treaty message cancel` also comes with a token, and has no operator's form. */
+if (auth_allows(&call->actor, ACTION_OPERATE)) request->person = http_actor(call);
 	request->remaining = cancel.remaining;
 	return HTTP_ASKED;
 }

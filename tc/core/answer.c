@@ -208,8 +208,9 @@ int answer_stage(struct core *c, const struct answer *a, uint64_t rests_on,
 	int rc;
 
 	*out = NULL;
-	if (c->personal && operation_note_personal(c, a, &rests_on) != OK) return E_NOMEM;
-if (!c->operation)
+	if (c->personal && operation_note_personal(c, a, &rests_on) != OK)
+		return E_NOMEM;
+	if (!c->operation)
 		return stage(c, a, rests_on, until_ms, out);
 	rc = operation_note(c, &full, &rests_on);
 	return rc == OK ? stage(c, &full, rests_on, 0, out) : rc;

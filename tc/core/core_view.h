@@ -122,6 +122,8 @@ MUST_CHECK int core_show(const struct core *c, uint64_t number, uint64_t now_ms,
 /* Whether this store would have heard if that transaction had committed. If not, the
  * number is of another life of this coordinator, and nothing may be presumed. */
 bool core_gave(const struct core *c, uint64_t number);
+/* Whether the number lies between the store's first id and its latest one, gaps included. */
+bool core_is_id(const struct core *c, uint64_t number);
 
 /* After EV_READY: the first number that this life gives, and how many below it
  * are of another one since the last start. */

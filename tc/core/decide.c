@@ -147,10 +147,17 @@ static void free_locks(struct core *c, struct gtx *g)
 static int carry_out(struct core *c, struct gtx *g, enum gtx_event event,
 		     struct decision d)
 {
-	int rc = stage(c, g, &d);
+	struct bytes reason =
+		model_cut(d.why, d.commit ? 0 : c->config.text_max);
+	int rc = model_dup(&g->rollback_reason, c->mem, reason);
 
-	if (rc != OK)
+	if (rc == OK)
+		rc = stage(c, g, &d);
+	if (rc != OK) {
+		model_free_bytes(c->mem, g->rollback_reason);
+		g->rollback_reason = (struct bytes){ 0 };
 		return rc;
+	}
 	gtx_becomes(c, g, d.status);
 	g->in_doubt = false;
 	g->decided_ms = c->now_ms;

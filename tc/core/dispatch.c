@@ -560,7 +560,8 @@ static int route_request(struct core *c, const struct request *rq)
 	if (rq->dry_run)
 		return request_deny(c, rq, E_INVALID,
 				    "this request does not support a dry run");
-if (is_personal(rq)) return operate_as_service(c, rq, handle_plain);
+	if (is_personal(rq))
+		return operate_as_service(c, rq, handle_plain);
 	return handle_plain(c, rq);
 }
 

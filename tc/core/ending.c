@@ -1,5 +1,6 @@
 #include "tc/core/ending.h"
 
+#include "base/credential.h"
 #include "base/json.h"
 #include "tc/core/answer.h"
 #include "tc/core/model.h"
@@ -85,7 +86,8 @@ static void mark(struct core *c, const struct gtx *g, const struct ender *by,
 
 /* ---- what it was ---- */
 
-#define KEPT_MAX 100 /* branches of one transaction */
+#define KEPT_MAX       100 /* branches of one transaction */
+#define ERROR_KEPT_MAX 512 /* bytes */
 
 /* The last one may be finished by this very step. */
 static enum branch_status end_of(const struct branch *b, const struct ender *by,
@@ -145,26 +147,58 @@ static void keep_branches(struct json *j, const struct gtx *g,
 	json_end(j);
 }
 
+static struct bytes final_error(const struct gtx *g, const struct gtx_facts *f)
+{
+	struct bytes error = f->error.len > 0 ? f->error : g->past_error;
+
+	if (error.len == 0 && g->inquiry)
+		error = g->inquiry->error;
+	LIST_EACH(node, &g->branches)
+		if (branch_trouble(branch_at(node))->error.len > 0)
+			error = branch_trouble(branch_at(node))->error;
+	return error;
+}
+
+/* Masks first, because a URL that is cut short may no longer show where its password is. */
+static void keep_error(struct core *c, struct json *j, struct bytes error)
+{
+	struct buf masked;
+
+	buf_init(&masked, &c->fx.arena.as_mem);
+	credential_put(&masked, error);
+	json_text_or_null(j, NULL,
+			  model_cut(fx_take(&c->fx, &masked), ERROR_KEPT_MAX));
+}
+
 /* As parts/summary.h has it. */
 static struct bytes summary_of(struct core *c, const struct gtx *g,
-			       const struct ender *by, enum gtx_status end)
+			       const struct ender *by, const struct ending *e)
 {
 	const struct gtx_facts f = gtx_facts(g);
+	const struct bytes error = final_error(g, &f);
+	bool failed = error.len + e->rollback_reason.len > 0;
 	bool saga = g->kind == KIND_SAGA;
 	struct json j;
 	struct buf out;
 
-	if (!saga && f.key.len == 0 && list_empty(&g->branches))
+	if (!saga && !failed && f.key.len == 0 && list_empty(&g->branches))
 		return (struct bytes){ 0 };
 	buf_init(&out, &c->fx.arena.as_mem);
 	json_init(&j, &out);
 	json_array(&j, NULL);
-	keep_branches(&j, g, by, end);
-	if (saga || f.key.len > 0)
+	keep_branches(&j, g, by, e->status);
+	if (saga || failed || f.key.len > 0)
 		json_text_or_null(&j, NULL, f.key);
 	if (saga) {
 		json_text(&j, NULL, f.machine);
 		json_text_or_null(&j, NULL, f.version);
+		json_raw(&j, NULL, e->resources);
+	} else if (failed) {
+		json_raw(&j, NULL, BYTES("null,null,null"));
+	}
+	if (failed) {
+		keep_error(c, &j, error);
+		keep_error(c, &j, e->rollback_reason);
 	}
 	json_end(&j);
 	return fx_take(&c->fx, &out);
@@ -177,7 +211,7 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 {
 	*out = (struct ending){ .status = status, .lazy = !forced };
 	mark(c, g, by, out);
-	out->summary = summary_of(c, g, by, status);
+	out->rollback_reason = g->rollback_reason;
 	out->tomb = mem_alloc(c->mem, sizeof *out->tomb);
 	if (!out->tomb)
 		return E_NOMEM;
@@ -185,6 +219,7 @@ int ending_stage(struct core *c, struct gtx *g, enum gtx_status status,
 		ending_discard(c, g, out);
 		return E_NOMEM;
 	}
+	out->summary = summary_of(c, g, by, out);
 	out->tomb->keys.request = request_key_left(g, status);
 	out->tomb->generated_key = g->generated_key;
 	out->tomb->rest_cancelled = g->rest_cancelled;

@@ -20,6 +20,8 @@ struct ending {
 	struct tomb *tomb;
 	struct bytes summary; /* these in the step's arena */
 	struct bytes detail;
+	struct bytes resources; /* of a saga's steps, as a JSON array */
+	struct bytes rollback_reason;
 	enum end_mark mark;
 	struct bytes unconfirmed;
 };

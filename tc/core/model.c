@@ -201,6 +201,8 @@ void gtx_free(struct core *c, struct gtx *g)
 	lock_party_fini(&g->party, c->mem);
 	model_free_bytes(c->mem, g->stopped);
 	model_free_bytes(c->mem, g->work);
+	model_free_bytes(c->mem, g->past_error);
+	model_free_bytes(c->mem, g->rollback_reason);
 	mem_free(c->mem, g);
 	c->n_timers--;
 }
@@ -615,7 +617,7 @@ static const size_t texts[] = {
 	offsetof(struct request, input),
 	offsetof(struct request, subscriber),
 	offsetof(struct request, actor),
-offsetof(struct request, person),
+	offsetof(struct request, person),
 	offsetof(struct request, traceparent),
 	offsetof(struct request, key),
 };
@@ -698,6 +700,14 @@ void gtx_retire(struct core *c, struct gtx *g)
 	inquiry_stop(c, g);
 	list_remove(&g->decision.node);
 	list_append(&c->dead_gtxs, &g->decision.node);
+}
+
+void gtx_keep_error(struct core *c, struct gtx *g, struct bytes error)
+{
+	if (error.len == 0)
+		return;
+	model_free_bytes(c->mem, g->past_error);
+	g->past_error = error;
 }
 
 void gtx_bury(struct core *c, struct gtx *g)

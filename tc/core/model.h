@@ -169,6 +169,9 @@ struct gtx {
 	struct bytes work; /* owned; decide.h */
 	uint64_t
 		commit_by_ms; /* a commit waits for .work until then; 0: none */
+	/* For the archive; owned, and lost in a restart: the last error that a later attempt
+	 * overcame, and the reason given for the rollback. */
+	struct bytes past_error, rollback_reason;
 	struct list asks;
 	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
@@ -302,7 +305,7 @@ struct core {
 	uint64_t command; /* last one given */
 	uint64_t life;    /* in the upper bits of a call's number */
 
-	struct operation *operation; /* under way in this unit, or NULL */
+	struct operation *operation;      /* under way in this unit, or NULL */
 	const struct operation *personal; /* see operate_as_service() */
 
 	uint64_t seq;        /* of the last step that had rows */
@@ -472,5 +475,8 @@ size_t request_size(const struct request *rq);
 void gtx_bury(struct core *c, struct gtx *g);
 /* The same, but it stays on the roll: for core_free(). */
 void gtx_retire(struct core *c, struct gtx *g);
+
+/* Takes over an owned error text that no longer applies, as gtx.past_error. */
+void gtx_keep_error(struct core *c, struct gtx *g, struct bytes error);
 
 #endif

@@ -81,8 +81,8 @@ static const char *action_name(enum request_type type)
 		[RQ_COMMIT] = "commit",
 		[RQ_ROLLBACK] = "rollback",
 		[RQ_CANCEL] = "cancel",
-[RQ_REPORT] = "report",
-[RQ_RETRY] = "retry",
+		[RQ_REPORT] = "report",
+		[RQ_RETRY] = "retry",
 		[RQ_RESOLVE] = "resolve",
 		[RQ_MACHINE_PUT] = "machine_put",
 		[RQ_MACHINE_DROP] = "machine_drop",
@@ -126,15 +126,16 @@ static struct bytes reason_of(const struct request *rq)
 
 static struct bytes author_of(const struct request *rq)
 {
-return rq->actor.len > 0 ? rq->actor : rq->person;
+	return rq->actor.len > 0 ? rq->actor : rq->person;
 }
 
 struct bytes request_why(struct core *c, const struct request *rq)
 {
 	struct bytes why = model_cut(reason_of(rq), c->config.text_max);
-struct bytes author = author_of(rq);
+	struct bytes author = author_of(rq);
 
-if (author.len == 0) return why;
+	if (author.len == 0)
+		return why;
 	return fx_printf(&c->fx, "%.*s%s(%.*s)", (int)why.len,
 			 (const char *)why.data, why.len ? " " : "",
 			 (int)author.len, (const char *)author.data);
@@ -418,27 +419,33 @@ int operate(struct core *c, const struct request *rq,
 
 bool is_personal(const struct request *rq)
 {
-return rq->person.len > 0 && (rq->type == RQ_COMMIT || rq->type == RQ_ROLLBACK || rq->type == RQ_CANCEL || rq->type == RQ_REPORT);
+	return rq->person.len > 0 &&
+	       (rq->type == RQ_COMMIT || rq->type == RQ_ROLLBACK ||
+		rq->type == RQ_CANCEL || rq->type == RQ_REPORT);
 }
 
-int operate_as_service(struct core *c, const struct request *rq, int (*handle)(struct core *, const struct request *))
+int operate_as_service(struct core *c, const struct request *rq,
+		       int (*handle)(struct core *, const struct request *))
 {
-const struct operation op = { .rq = rq, .mark = c->fx.n };
-int rc;
+	const struct operation op = { .rq = rq, .mark = c->fx.n };
+	int rc;
 
-c->personal = &op;
-rc = handle(c, rq);
-c->personal = NULL;
-return rc;
+	c->personal = &op;
+	rc = handle(c, rq);
+	c->personal = NULL;
+	return rc;
 }
 
-int operation_note_personal(struct core *c, const struct answer *a, uint64_t *rests_on)
+int operation_note_personal(struct core *c, const struct answer *a,
+			    uint64_t *rests_on)
 {
-struct answer audited = *a;
+	struct answer audited = *a;
 
-if (!fx_ok(&c->fx)) return E_NOMEM;
-audited.change = change_of(c, c->personal, a, a->gtx ? gtx_find(c, a->gtx) : NULL);
-put_audit(c, c->personal->rq, &audited);
-*rests_on = row_seq(c);
-return fx_ok(&c->fx) ? OK : E_NOMEM;
+	if (!fx_ok(&c->fx))
+		return E_NOMEM;
+	audited.change = change_of(c, c->personal, a,
+				   a->gtx ? gtx_find(c, a->gtx) : NULL);
+	put_audit(c, c->personal->rq, &audited);
+	*rests_on = row_seq(c);
+	return fx_ok(&c->fx) ? OK : E_NOMEM;
 }

@@ -51,8 +51,10 @@ uint64_t gtx_revision(const struct gtx *g);
 bool is_personal(const struct request *rq);
 /* Handles it as a service's, and audits its answer. */
 MUST_CHECK int operate_as_service(struct core *c, const struct request *rq,
- int (*handle)(struct core *, const struct request *));
+				  int (*handle)(struct core *,
+						const struct request *));
 /* For answer_stage(): stages that audit entry, on which the answer then rests. */
-MUST_CHECK int operation_note_personal(struct core *c, const struct answer *a, uint64_t *rests_on);
+MUST_CHECK int operation_note_personal(struct core *c, const struct answer *a,
+				       uint64_t *rests_on);
 
 #endif

@@ -459,7 +459,10 @@ static void take_texts(struct core *c, struct branch *b, struct outcome *o)
 
 	if (!t)
 		return; /* there are none */
-	model_free_bytes(c->mem, t->error);
+	if (o->done)
+		gtx_keep_error(c, b->gtx, t->error);
+	else
+		model_free_bytes(c->mem, t->error);
 	model_free_bytes(c->mem, t->detail);
 	t->error = o->error;
 	t->detail = o->detail;

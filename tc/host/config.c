@@ -291,6 +291,7 @@ struct flags {
 	enum config_action action;
 	const char *file;
 	struct config *c; /* NULL: only look for the file and the action */
+	bool *given; /* with .c: for each setting, whether a flag has set it */
 	struct buf *error;
 };
 
@@ -344,6 +345,20 @@ static int set_port(struct flags *f, const char *value)
 	return f->c->agents_listen && f->c->http_listen ? rc : E_NOMEM;
 }
 
+/* The first flag of a list replaces the value from the file or the environment, and further
+ * ones add to it. */
+static int set_from_flag(struct flags *f, const struct setting *s,
+			 const char *value)
+{
+	bool is_list = s->type == SET_WORDS ||
+		       s->offset == offsetof(struct config, agents_listen);
+	bool adds = is_list && f->given[s - settings];
+
+	f->given[s - settings] = true;
+	return adds ? setting_add(f->c, &f->c->arena, s, value)
+		    : setting_parse(f->c, &f->c->arena, s, value, f->error);
+}
+
 static int set_flag(struct flags *f, struct bytes name, const char *value)
 {
 	const struct setting *s = setting_find(name);
@@ -357,7 +372,7 @@ static int set_flag(struct flags *f, struct bytes name, const char *value)
 	if (is_flag(name, "port"))
 		return set_port(f, value);
 	if (s)
-		return setting_parse(f->c, &f->c->arena, s, value, f->error);
+		return set_from_flag(f, s, value);
 	buf_printf(f->error, "unknown flag --%.*s; see treatyd --help",
 		   (int)name.len, (const char *)name.data);
 	return E_INVALID;
@@ -724,8 +739,9 @@ int config_read(struct config *c, int argc, char *const argv[],
 	if (rc == OK)
 		rc = read_env(c, env, error);
 	f.c = c;
+	f.given = arena_array(&c->arena, n_settings, sizeof *f.given);
 	if (rc == OK)
-		rc = read_flags(&f);
+		rc = f.given ? read_flags(&f) : E_NOMEM;
 	return rc == OK ? check(c, error) : rc;
 }
 

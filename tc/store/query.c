@@ -26,12 +26,15 @@ static bool is_xid(struct bytes xid, struct bytes wanted)
 
 static bool concerns_transactions(const struct audit *a)
 {
-return a->xid.len > 0 || bytes_has_prefix(a->detail, BYTES("{\"job\":")) || bytes_equal(a->action, BYTES("hold_release"));
+	return a->xid.len > 0 ||
+	       bytes_has_prefix(a->detail, BYTES("{\"job\":")) ||
+	       bytes_equal(a->action, BYTES("hold_release"));
 }
 
 static bool audit_passes(const struct audit_filter *f, const struct audit *a)
 {
-	return a->wall_ms >= f->since_wall_ms && (!f->transactions_only || concerns_transactions(a)) &&
+	return a->wall_ms >= f->since_wall_ms &&
+	       (!f->transactions_only || concerns_transactions(a)) &&
 	       (f->until_wall_ms == 0 || a->wall_ms < f->until_wall_ms) &&
 	       (f->actor.len == 0 || is_actor(a->actor, f->actor)) &&
 	       (f->action.len == 0 || match_equal(a->action, f->action)) &&
@@ -51,8 +54,9 @@ bool query_passes(const struct store_query *q, const struct effect *fx,
 		&(q)->filter.text, &(q)->filter.name,                          \
 			&(q)->filter.application, &(q)->filter.business_key,   \
 			&(q)->filter.key_end, &(q)->filter.digits,             \
-			&(q)->filter.resource, &(q)->audit_filter.actor,       \
-			&(q)->audit_filter.action, &(q)->audit_filter.xid      \
+			&(q)->filter.resource, &(q)->filter.error,             \
+			&(q)->audit_filter.actor, &(q)->audit_filter.action,   \
+			&(q)->audit_filter.xid                                 \
 	}
 
 bool query_equal(const struct store_query *a, const struct store_query *b)
@@ -69,10 +73,13 @@ bool query_equal(const struct store_query *a, const struct store_query *b)
 	       f->status == g->status && f->kinds == g->kinds &&
 	       f->modes == g->modes && f->verbatim == g->verbatim &&
 	       f->exact_resource == g->exact_resource &&
+	       f->branch == g->branch && f->numbers_only == g->numbers_only &&
 	       f->age_ms_min == g->age_ms_min &&
 	       f->age_ms_max == g->age_ms_max &&
 	       f->since_wall_ms == g->since_wall_ms &&
-	       f->until_wall_ms == g->until_wall_ms && a->audit_filter.transactions_only == b->audit_filter.transactions_only &&
+	       f->until_wall_ms == g->until_wall_ms &&
+	       a->audit_filter.transactions_only ==
+		       b->audit_filter.transactions_only &&
 	       a->audit_filter.since_wall_ms == b->audit_filter.since_wall_ms &&
 	       a->audit_filter.until_wall_ms == b->audit_filter.until_wall_ms;
 }

@@ -25,10 +25,18 @@ static void offer_record(struct table_search *x, struct bytes record)
 	uint64_t line;
 	const struct effect fx = entry_effect(record, &line);
 
-	if (x->left > 0 && query_passes(x->q, &fx, &x->room)) {
+	if (x->left == 0 || !query_passes(x->q, &fx, &x->room))
+		return;
+	if (x->q->filter.numbers_only)
+		batch_put(x->out,
+			  &(struct effect){
+				  .type = FX_ARCHIVE,
+				  .archive = { .gtx = fx.archive.gtx } },
+			  0);
+	else
 		buf_put(x->out, record);
-		x->left--;
-	}
+	/* Only one transaction has a given branch. */
+	x->left = x->q->filter.branch ? 0 : x->left - 1;
 }
 
 /* ---- candidates from the index ---- */
@@ -215,6 +223,9 @@ static int search_archive(struct table_search *x, struct arena *arena)
 	uint64_t before = x->q->number;
 	int rc;
 
+	/* Branches and transactions draw their numbers from one sequence. */
+	if (x->q->filter.branch && x->q->filter.branch < before)
+		before = x->q->filter.branch;
 	x->scan = segment_scan_new(arena, &x->q->filter);
 	if (!x->scan)
 		return E_NOMEM;

@@ -14,6 +14,9 @@
 /* A segment is pruned as a whole, so it must not keep an old key for much longer. */
 #define OPEN_MS (3600 * UINT64_C(1000))
 
+/* A search by branch id tolerates a wall clock that was set back by this much. */
+#define CLOCK_STEP_MS 10000
+
 /* ---- encoding ---- */
 
 static void put_varint(struct buf *out, uint64_t v)
@@ -355,12 +358,13 @@ static void widen_ranges(struct segment *s, const struct archive *a)
 
 #define SHAPE_MODES 2 /* their offset in a shape */
 
-/* Fills .name, .key and .shape. */
-static void describe_entry(struct archive_index *ix, const struct archive *a)
+/* Fills .name, .key and .shape. Returns the offset of the errors in the shape. */
+static size_t describe_entry(struct archive_index *ix, const struct archive *a)
 {
 	struct summary_reader summary;
 	struct bytes resource;
 	uint64_t modes = 0;
+	size_t errors_at;
 
 	buf_clear(&ix->name);
 	buf_clear(&ix->key);
@@ -375,12 +379,23 @@ static void describe_entry(struct archive_index *ix, const struct archive *a)
 	(void)put_lower_case(&ix->shape, a->application);
 	while (summary_next_branch(&summary, &modes, &resource))
 		put_string(&ix->shape, resource);
+	while (summary_next_resource(&summary, &resource))
+		put_string(&ix->shape, resource);
+	errors_at = ix->shape.len;
+	for (size_t i = 0; i < SUMMARY_ERRORS; i++) {
+		struct bytes error = summary_error(&summary, i);
+
+		if (error.len > 0)
+			put_varint(&ix->shape, error.len);
+		(void)put_lower_case(&ix->shape, error);
+	}
 	if (buf_error(&ix->shape) == OK)
 		buf_set_u64(&ix->shape, SHAPE_MODES, modes);
 	if (ix->name.len + ix->key.len + ix->shape.len > ENTRY_MAX) {
 		ix->name.len = ix->key.len = ix->shape.len = 0;
 		memset(ix->bloom, 0xff, sizeof ix->bloom);
 	}
+	return errors_at;
 }
 
 static uint64_t age_between(uint64_t began_ms, uint64_t ended_ms)
@@ -394,19 +409,24 @@ int archive_index_add(struct archive_index *ix, const struct archive *a)
 	uint32_t bits[SEGMENT_NUMBER_PROBES + KEY_BITS + KEY_END_BITS] = {
 		BIT_ALWAYS
 	};
+	size_t errors_at;
 
 	if (!has_room_for(ix, a)) {
 		if (archive_index_flush(ix) != OK)
 			return E_NOMEM;
 		open_segment(ix, a);
 	}
-	describe_entry(ix, a);
+	errors_at = describe_entry(ix, a);
 	widen_ranges(&ix->open, a);
 	put_delta(&ix->entries, &ix->last_gtx, a->gtx);
 	put_delta(&ix->entries, &ix->last_began_ms, a->began_wall_ms);
 	put_varint(&ix->entries,
 		   age_between(a->began_wall_ms, a->ended_wall_ms));
 	if (dictionary_put(&ix->shapes, buf_bytes(&ix->shape), &ix->entries)) {
+		if (ix->shape.len > errors_at)
+			set_grams(ix->bloom,
+				  (struct bytes){ ix->shape.data + errors_at,
+						  ix->shape.len - errors_at });
 		ix->shape.len = 0; /* an error stays */
 		set_grams(ix->bloom,
 			  put_lower_case(&ix->shape, a->application));
@@ -485,6 +505,8 @@ static void plan_probes(struct segment_scan *scan)
 		probe_grams(f->text, text, SEGMENT_TEXT_PROBES);
 		if (d->modulus)
 			number_bits(d->remainder, d->modulus, number);
+	} else if (f->error.len > 0) {
+		probe_grams(f->error, text, SEGMENT_TEXT_PROBES);
 	} else {
 		probe_grams(f->name.len > 0 ? f->name : f->application, text,
 			    SEGMENT_TEXT_PROBES);
@@ -501,8 +523,9 @@ struct segment_scan *segment_scan_new(struct arena *arena,
 {
 	struct segment_scan *scan = arena_alloc(arena, sizeof *scan);
 	struct gtx_filter f = *filter;
-	struct bytes *const texts[] = { &f.text, &f.name, &f.application,
-					&f.business_key, &f.key_end };
+	struct bytes *const texts[] = { &f.text,        &f.name,
+					&f.application, &f.business_key,
+					&f.key_end,     &f.error };
 
 	if (!scan)
 		return NULL;
@@ -557,7 +580,8 @@ static enum shape_verdict judge_shape(const struct gtx_filter *f,
 		return SHAPE_UNKNOWN;
 	if ((f->status >= 0 && f->status != status) ||
 	    (f->kinds && !(f->kinds & 1u << kind)) ||
-	    (f->modes && !(f->modes & modes)) ||
+	    (f->modes && !(f->modes & modes)) || (f->branch && !modes) ||
+	    !match_contains(shape, f->error) ||
 	    (f->application.len > 0 &&
 	     !match_equal(*application, f->application)))
 		return SHAPE_FAILS;
@@ -629,6 +653,16 @@ static bool entry_passes(const struct segment_scan *scan,
 	       match_filter(f, subject);
 }
 
+/* The index has no branch ids. But a branch was registered after every transaction with a lower
+ * number had begun, and before its own transaction ended. */
+static bool may_have_branch(struct segment_scan *scan, uint64_t began_ms,
+			    uint64_t age_ms)
+{
+	if (began_ms > scan->branch_after_ms)
+		scan->branch_after_ms = began_ms;
+	return began_ms + age_ms + CLOCK_STEP_MS >= scan->branch_after_ms;
+}
+
 int segment_scan(struct segment_scan *scan, const struct segment *s,
 		 void (*each)(void *ctx, uint64_t gtx), void *ctx)
 {
@@ -652,6 +686,9 @@ int segment_scan(struct segment_scan *scan, const struct segment *s,
 			return E_CORRUPT;
 		if (scan->verdicts[shape] == SHAPE_FAILS ||
 		    subject.number < p->from || subject.number >= p->before)
+			continue;
+		if (scan->filter->branch &&
+		    !may_have_branch(scan, subject.began_wall_ms, age_ms))
 			continue;
 		subject.application = scan->applications[shape];
 		if (p->needs_names)

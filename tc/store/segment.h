@@ -111,6 +111,8 @@ struct segment_scan {
 	const struct gtx_filter *filter;
 	struct gtx_filter folded;
 	struct segment_digits digits, text_digits;
+	uint64_t
+		branch_after_ms; /* the filter's .branch was registered after this */
 	struct bytes names[SEGMENT_ENTRIES], applications[SEGMENT_ENTRIES];
 	uint8_t verdicts[SEGMENT_ENTRIES]; /* of the shapes */
 };

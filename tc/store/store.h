@@ -126,8 +126,8 @@ struct audit_filter {
 	 * In the action a hyphen or blank stands for an underscore. */
 	struct bytes actor, action;
 	struct bytes xid; /* or only its number */
-/* Only actions on transactions: single ones, jobs, and the release of a hold. */
-bool transactions_only;
+	/* Only actions on transactions: single ones, jobs, and the release of a hold. */
+	bool transactions_only;
 };
 
 /* The same for store_audits(). */

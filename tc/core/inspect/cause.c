@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "tc/core/inspect/core_causes.h"
 #include "tc/core/inspect/late.h"
+#include "tc/core/parts/match.h"
 
 struct cause_walk {
 	const struct core *core;
@@ -240,6 +241,7 @@ uint64_t core_causes(const struct core *c, uint64_t after, size_t limit,
 
 struct cause_search {
 	uint64_t id;
+	const struct gtx_filter *filter; /* by its .resource; NULL: by .id */
 	bool found;
 };
 
@@ -247,13 +249,14 @@ static void match_cause(void *ctx, const struct cause_view *v)
 {
 	struct cause_search *search = ctx;
 
-	search->found |= v->id == search->id;
+	search->found |= search->filter
+				 ? match_resource(search->filter, v->resource)
+				 : v->id == search->id;
 }
 
-bool cause_applies(const struct core *c, const struct gtx *g, uint64_t id,
-		   uint64_t now_ms)
+static bool find_cause(const struct core *c, const struct gtx *g,
+		       struct cause_search search, uint64_t now_ms)
 {
-	struct cause_search search = { .id = id };
 	struct cause_walk w = { .core = c,
 				.now_ms = now_ms,
 				.wall_ms = late_wall_ms(c, now_ms),
@@ -262,4 +265,16 @@ bool cause_applies(const struct core *c, const struct gtx *g, uint64_t id,
 
 	classify_gtx(&w, g);
 	return search.found;
+}
+
+bool cause_applies(const struct core *c, const struct gtx *g, uint64_t id,
+		   uint64_t now_ms)
+{
+	return find_cause(c, g, (struct cause_search){ .id = id }, now_ms);
+}
+
+bool cause_names_resource(const struct core *c, const struct gtx *g,
+			  const struct gtx_filter *f, uint64_t now_ms)
+{
+	return find_cause(c, g, (struct cause_search){ .filter = f }, now_ms);
 }

@@ -9,9 +9,14 @@
  */
 
 #include "tc/core/model.h"
+#include "tc/core/parts/gtx_filter.h"
 
 /* Whether the transaction has the cause with this id. */
 bool cause_applies(const struct core *c, const struct gtx *g, uint64_t id,
 		   uint64_t now_ms);
+
+/* Whether an incident would count the transaction for the filter's .resource. */
+bool cause_names_resource(const struct core *c, const struct gtx *g,
+			  const struct gtx_filter *f, uint64_t now_ms);
 
 #endif

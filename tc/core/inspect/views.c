@@ -235,6 +235,34 @@ static bool on_resource(const struct gtx *g, const struct gtx_filter *f)
 	return false;
 }
 
+/* A saga has no branches; it is on the resource of the step that it calls or retries. */
+static bool calls_resource(const struct gtx *g, const struct gtx_filter *f)
+{
+	const struct gtx_facts facts = gtx_facts(g);
+
+	return (facts.asked &&
+		match_resource(f, facts.asked->resource->name)) ||
+	       (facts.hindered &&
+		match_resource(f, facts.hindered->resource->name));
+}
+
+static bool has_error(const struct gtx *g, const struct gtx_filter *f)
+{
+	LIST_EACH(node, &g->branches)
+		if (match_error(f, branch_trouble(branch_at(node))->error))
+			return true;
+	return match_error(f, gtx_facts(g).error) ||
+	       match_error(f, g->rollback_reason) ||
+	       (inquiry_is_open(g) && match_error(f, g->inquiry->error));
+}
+
+static bool has_branch(const struct core *c, const struct gtx *g, uint64_t id)
+{
+	const struct branch *b = branch_find(c, id);
+
+	return b && b->gtx == g;
+}
+
 static bool has_mode(const struct gtx *g, uint64_t modes)
 {
 	LIST_EACH(node, &g->branches)
@@ -304,7 +332,12 @@ static bool matches(const struct core *c, const struct gtx *g,
 		return false;
 	if (f->incident && !cause_applies(c, g, f->incident, now_ms))
 		return false;
-	return f->resource.len == 0 || on_resource(g, f);
+	if (f->branch && !has_branch(c, g, f->branch))
+		return false;
+	if (f->error.len > 0 && !has_error(g, f))
+		return false;
+	return f->resource.len == 0 || on_resource(g, f) ||
+	       calls_resource(g, f) || cause_names_resource(c, g, f, now_ms);
 }
 
 static size_t first_place(const struct core *c, const struct gtx_filter *f)
@@ -419,6 +452,11 @@ int core_show(const struct core *c, uint64_t number, uint64_t now_ms,
 bool core_gave(const struct core *c, uint64_t number)
 {
 	return ids_gave(&c->ids, number);
+}
+
+bool core_is_id(const struct core *c, uint64_t number)
+{
+	return ids_within(&c->ids, number);
 }
 
 size_t core_orphaned(const struct core *c, uint64_t now_ms,

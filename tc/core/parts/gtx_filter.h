@@ -29,10 +29,14 @@ struct gtx_filter {
 	struct bytes business_key; /* all of it; empty: any */
 	struct bytes key_end;      /* its last words; empty: any */
 	struct bytes digits;       /* the last ones of its number; empty: any */
-	struct bytes resource;     /* has a branch on it; empty: any */
+	struct bytes resource;     /* has a branch or step on it; empty: any */
 	/* .resource must be the whole name or the masked one. Otherwise it also selects
 	 * the names that differ from it only in their masked part. */
 	bool exact_resource;
+	/* Part of a last error or of the reason for the rollback; empty: any. */
+	struct bytes error;
+	uint64_t branch;   /* has the branch with this id; 0: any */
+	bool numbers_only; /* for counting: the store may omit a record's texts */
 	uint64_t age_ms_min;
 	uint64_t age_ms_max; /* 0: any */
 	/* It began at or after the first and before the second; 0: any. */

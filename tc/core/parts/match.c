@@ -153,3 +153,14 @@ bool match_resource(const struct gtx_filter *f, struct bytes resource)
 	return bytes_equal(resource, wanted) ||
 	       equal_once_masked(resource, wanted, f->exact_resource);
 }
+
+bool match_error(const struct gtx_filter *f, struct bytes error)
+{
+	struct credential_walk walk = { .text = error };
+	struct bytes piece;
+
+	while (credential_next(&walk, &piece))
+		if (has_part(piece, f->error, f->verbatim))
+			return true;
+	return false;
+}

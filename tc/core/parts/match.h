@@ -33,4 +33,7 @@ bool match_filter(const struct gtx_filter *f, const struct match_subject *s);
 /* Whether the filter's .resource selects a branch on this resource. */
 bool match_resource(const struct gtx_filter *f, struct bytes resource);
 
+/* Whether the filter's .error is part of this text. A password in the text never matches. */
+bool match_error(const struct gtx_filter *f, struct bytes error);
+
 #endif

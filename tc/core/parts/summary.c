@@ -4,10 +4,14 @@
 #include "tc/core/parts/names.h"
 
 /* By place. */
-enum { BRANCHES, BUSINESS_KEY };
-static const char *const members[] = {
-	[BRANCHES] = "branches", "business_key", "machine", "version"
-};
+enum { BRANCHES, BUSINESS_KEY, RESOURCES = 4, ERRORS };
+static const char *const members[] = { [BRANCHES] = "branches",
+				       "business_key",
+				       "machine",
+				       "version",
+				       [RESOURCES] = "resources",
+				       [ERRORS] = "last_error",
+				       "rollback_reason" };
 enum { ID, MODE, STATUS, RESOURCE };
 static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",
@@ -130,12 +134,14 @@ static struct bytes unquoted(struct bytes value, struct buf *room)
 struct bytes summary_read(struct summary_reader *r, struct bytes summary,
 			  struct buf *room)
 {
-	struct bytes values[BUSINESS_KEY + 1];
+	struct bytes values[ERRORS + SUMMARY_ERRORS];
 
 	first_values(json_valid(summary) ? summary : BYTES("[]"), members,
 		     values, ARRAY_LEN(values));
 	r->room = room;
 	json_walk_init(&r->branches, values[BRANCHES]);
+	json_walk_init(&r->resources, values[RESOURCES]);
+	memcpy(r->errors, values + ERRORS, sizeof r->errors);
 	return unquoted(values[BUSINESS_KEY], room);
 }
 
@@ -157,8 +163,31 @@ bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 			mode++;
 	if (mode <= MODE_MSG)
 		*modes |= UINT64_C(1) << mode;
+	r->id = values[ID];
 	*resource = unquoted(values[RESOURCE], r->room);
 	return true;
+}
+
+bool summary_next_resource(struct summary_reader *r, struct bytes *resource)
+{
+	struct bytes none, value;
+
+	if (!json_walk(&r->resources, &none, &value))
+		return false;
+	*resource = unquoted(value, r->room);
+	return true;
+}
+
+struct bytes summary_error(struct summary_reader *r, size_t i)
+{
+	return unquoted(r->errors[i], r->room);
+}
+
+static uint64_t last_branch_id(struct summary_reader *r, uint64_t gtx)
+{
+	return json_type(r->id) == JSON_NUMBER
+		       ? gtx + number_of(r->id)
+		       : number_of(unquoted(r->id, r->room));
 }
 
 struct match_subject summary_subject(const struct archive *gtx,
@@ -181,6 +210,7 @@ bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
 				  ? gtx->ended_wall_ms - gtx->began_wall_ms
 				  : 0;
 	bool on_resource = f->resource.len == 0;
+	bool has_branch = f->branch == 0, has_error = f->error.len == 0;
 	struct summary_reader reader;
 	struct match_subject subject;
 	struct bytes resource;
@@ -192,10 +222,18 @@ bool summary_matches(const struct gtx_filter *f, const struct archive *gtx,
 	subject = summary_subject(gtx, &reader, room);
 	if (!match_filter(f, &subject))
 		return false;
-	while ((f->modes || !on_resource) &&
-	       summary_next_branch(&reader, &modes, &resource))
+	while ((f->modes || !on_resource || !has_branch) &&
+	       summary_next_branch(&reader, &modes, &resource)) {
 		on_resource = on_resource || match_resource(f, resource);
-	return on_resource && (!f->modes || (f->modes & modes));
+		has_branch = has_branch ||
+			     last_branch_id(&reader, gtx->gtx) == f->branch;
+	}
+	while (!on_resource && summary_next_resource(&reader, &resource))
+		on_resource = match_resource(f, resource);
+	for (size_t i = 0; !has_error && i < SUMMARY_ERRORS; i++)
+		has_error = match_error(f, summary_error(&reader, i));
+	return on_resource && has_branch && has_error &&
+	       (!f->modes || (f->modes & modes));
 }
 
 /* ---- as SQL: an object without its members that are null ---- */
@@ -241,6 +279,6 @@ static void put_sql(struct buf *out, size_t place)
 void summary_put_sql(struct buf *out)
 {
 	buf_put_text(out, "CASE WHEN summary LIKE '[%' THEN ");
-	put_object(out, members, ARRAY_LEN(members), put_sql);
+	put_object(out, members, RESOURCES, put_sql);
 	buf_put_text(out, " ELSE summary END");
 }

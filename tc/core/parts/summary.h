@@ -4,7 +4,7 @@
 /*
  * What a finished transaction was. Each has one, and few are ever read, so it is kept short:
  *
- *   [branches, business_key, machine, version]
+ *   [branches, business_key, machine, version, resources, last_error, rollback_reason]
  *   branches: [[id, mode, status, resource, application, attempts, topic, subscriber, key], …]
  *
  * `id` counts from the transaction's number; mode and status are theirs. What there is not is
@@ -24,14 +24,18 @@ bool summary_is_short(struct bytes summary);
  * buf_error(). */
 struct archive summary_whole(const struct archive *gtx, struct buf *room);
 
-/* The same as an expression of SQLite's, of the columns gtx and summary. */
+/* The same up to `version` as an expression of SQLite's, of the columns gtx and summary. */
 void summary_put_sql(struct buf *out);
+
+#define SUMMARY_ERRORS 2 /* last_error and rollback_reason */
 
 /* Reads the parts of a summary, short or not, that filters look at. A text borrows from the
  * summary or from `room`, until the next call: ask buf_error(). */
 struct summary_reader {
 	struct buf *room;
-	struct json_walk branches;
+	struct json_walk branches, resources;
+	struct bytes errors[SUMMARY_ERRORS]; /* JSON */
+	struct bytes id; /* of the last branch that was read; JSON */
 };
 
 /* Returns the business key. A summary that is not JSON has neither key nor branches. */
@@ -40,6 +44,10 @@ struct bytes summary_read(struct summary_reader *r, struct bytes summary,
 /* Sets the mode's bit (1 << enum branch_mode) in *modes. False at the end. */
 bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 			 struct bytes *resource);
+
+/* The resources of a saga's steps. False at the end. */
+bool summary_next_resource(struct summary_reader *r, struct bytes *resource);
+struct bytes summary_error(struct summary_reader *r, size_t i);
 
 /* What filters compare. Its business key may stand in `room`: ask buf_error(). */
 struct match_subject summary_subject(const struct archive *gtx,

@@ -1,6 +1,7 @@
 #include "tc/core/sagas/saga_call.h"
 
 #include "base/hash.h"
+#include "base/json.h"
 #include "base/url.h"
 #include "tc/core/sagas/saga_say.h"
 
@@ -34,6 +35,61 @@ int call_lane_get(struct lane **out, struct core *c, struct bytes service)
 	return fx_ok(&c->fx)
 		       ? lane_get(out, &c->peers, resource, BYTES(""), true)
 		       : E_NOMEM;
+}
+
+#define RESOURCES_MAX 100
+
+struct resource_set {
+	struct core *core;
+	struct bytes names[RESOURCES_MAX];
+	const struct machine *visited[RESOURCES_MAX];
+	size_t n_names, n_visited;
+};
+
+static bool add_step_resource(void *ctx, struct bytes state,
+			      struct bytes service, struct bytes method)
+{
+	struct resource_set *set = ctx;
+	struct bytes name = resource_of(set->core, service);
+
+	(void)state;
+	(void)method;
+	for (size_t i = 0; i < set->n_names; i++)
+		if (bytes_equal(set->names[i], name))
+			return true;
+	if (service.len > 0 && set->n_names < RESOURCES_MAX)
+		set->names[set->n_names++] = name;
+	return set->n_names < RESOURCES_MAX;
+}
+
+static void add_machine_resources(struct resource_set *set,
+				  const struct machine *m)
+{
+	for (size_t i = 0; i < set->n_visited; i++)
+		if (set->visited[i] == m)
+			return;
+	if (set->n_visited == RESOURCES_MAX)
+		return;
+	set->visited[set->n_visited++] = m;
+	(void)saga_def_services(m->def, add_step_resource, set);
+	for (size_t i = 0; i < m->n_subs; i++)
+		add_machine_resources(set, m->subs[i]);
+}
+
+struct bytes call_resources(struct core *c, const struct machine *machine)
+{
+	struct resource_set set = { .core = c };
+	struct buf out;
+	struct json j;
+
+	add_machine_resources(&set, machine);
+	buf_init(&out, &c->fx.arena.as_mem);
+	json_init(&j, &out);
+	json_array(&j, NULL);
+	for (size_t i = 0; i < set.n_names; i++)
+		json_text(&j, NULL, set.names[i]);
+	json_end(&j);
+	return fx_take(&c->fx, &out);
 }
 
 static struct bytes put_behind(uint8_t **to, struct bytes b)

@@ -29,4 +29,8 @@ void calls_give_up(struct core *c, struct saga_run *run);
 /* A unit: a call whose peer went away. */
 MUST_CHECK int unit_lost_call(struct core *c);
 
+/* The distinct resources that a machine and its sub-machines can call, up to a hundred, as a
+ * JSON array in the step's arena. */
+struct bytes call_resources(struct core *c, const struct machine *machine);
+
 #endif

@@ -386,6 +386,10 @@ void saga_run_commit(struct core *c, struct gtx *g, struct saga_move_staged *m)
 		set_timer(c, g, 1); /* a time that moves nothing is no loop */
 		return;
 	}
+	if (m->error.len == 0) {
+		gtx_keep_error(c, g, g->saga->error);
+		g->saga->error = (struct bytes){ 0 };
+	}
 	take_state(c, g->saga, m);
 	calls_give_up(c, g->saga);
 	if (m->ends) {
@@ -511,6 +515,7 @@ int unit_saga(struct core *c)
 int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
 		      struct ending *e)
 {
+	const struct saga_turn *turn = &c->sagas->turn;
 	const struct machine *machine = g->saga->machine;
 	int rc = by ? saga_run_look(c, g->saga)
 		    : OK; /* else it has just moved */
@@ -522,6 +527,11 @@ int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
 		rc = saga_detail(c, g, &c->sagas->turn, &e->detail);
 	if (rc != OK)
 		return rc;
+	e->resources = call_resources(c, machine);
+	if (e->status != GTX_COMMITTED)
+		e->rollback_reason = FX_LINE(
+			&c->fx, turn->error,
+			bytes_of(turn->message.len ? ": " : ""), turn->message);
 	e->tomb->keys.business = g->saga->key;
 	if (g->stored) {
 		row_delete_saga(c, g);

@@ -16,7 +16,7 @@ bool filter_is_any(const struct gtx_filter *f)
 	return f->status < 0 && !f->kinds && !f->modes && !f->hung &&
 	       !f->late && !f->stopped && !f->in_doubt && !f->age_ms_min &&
 	       !f->age_ms_max && !f->since_wall_ms && !f->until_wall_ms &&
-	       !f->incident &&
+	       !f->incident && !f->branch && f->error.len == 0 &&
 	       f->name.len + f->application.len + f->text.len +
 			       f->resource.len + f->business_key.len +
 			       f->key_end.len + f->digits.len ==
@@ -110,6 +110,11 @@ static const char *take_value(struct gtx_filter *f, struct target_param p,
 		return parse_incident(p.value, &f->incident)
 			       ? NULL
 			       : "an incident's id: 16 hexadecimal digits";
+	if (bytes_equal(p.name, BYTES("branch")))
+		return http_number(p.value, INT64_MAX, &f->branch) &&
+				       f->branch > 0
+			       ? NULL
+			       : "a branch id";
 	*known = false;
 	return "one of " FILTER_NAMES;
 }
@@ -127,6 +132,7 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 		{ BYTES("business_key"), &f->business_key },
 		{ BYTES("text"), &f->text },
 		{ BYTES("resource"), &f->resource },
+		{ BYTES("error"), &f->error },
 	};
 
 	*known = true;

@@ -17,6 +17,22 @@ static void refuse(const struct http_call *call, struct http_answer *answer,
 			SHORT(param.name), SHORT(param.value), want);
 }
 
+/* Whether the parameter would replace an earlier value. Only those of paging may. */
+static bool replaces_value(const struct target *t, size_t at)
+{
+	const struct target_param p = t->params[at];
+
+	if (bytes_equal(p.name, BYTES("limit")) ||
+	    bytes_equal(p.name, BYTES("after")) ||
+	    bytes_equal(p.name, BYTES("before")))
+		return false;
+	for (size_t i = 0; i < at; i++)
+		if (bytes_equal(t->params[i].name, p.name) &&
+		    !bytes_equal(t->params[i].value, p.value))
+			return true;
+	return false;
+}
+
 bool query_read(const struct http_call *call, struct http_answer *answer,
 		query_take_fn *take, void *ctx)
 {
@@ -25,6 +41,8 @@ bool query_read(const struct http_call *call, struct http_answer *answer,
 	for (size_t i = 0; i < t->n_params; i++) {
 		const char *want = take(ctx, t->params[i]);
 
+		if (!want && replaces_value(t, i))
+			want = "one value, but the query has two";
 		if (!want)
 			continue;
 		refuse(call, answer, t->params[i], want);

@@ -161,12 +161,12 @@ void view_unconfirmed(struct json *j, struct bytes list)
 void view_archived(struct json *j, struct bytes coordinator,
 		   const struct archive *gtx)
 {
-	static const char *const unknown[] = { "next_due_ms", "last_error",
-					       "why",         "revision",
-					       "check",       "awaited",
-					       "late_ms",     "next_due" };
+	static const char *const unknown[] = {
+		"why", "revision", "check", "awaited", "late_ms", "next_due"
+	};
 	static const char *const kept[] = { "machine", "version",
 					    "business_key" };
+	const struct bytes reason = archive_member(gtx, "rollback_reason");
 
 	put_identity(j, coordinator, gtx->gtx, gtx->status, true);
 	json_text(j, "kind", bytes_of(view_kind(gtx->kind)));
@@ -181,9 +181,13 @@ void view_archived(struct json *j, struct bytes coordinator,
 	json_null(j, "timeout_ms");
 	json_number(j, "branch_count", gtx->n_branches);
 	json_number(j, "lock_count", 0);
+	json_null(j, "next_due_ms");
+	json_raw(j, "last_error", archive_member(gtx, "last_error"));
 	put_nulls(j, unknown, ARRAY_LEN(unknown));
 	for (size_t i = 0; i < ARRAY_LEN(kept); i++)
 		json_raw(j, kept[i], archive_member(gtx, kept[i]));
+	if (json_type(reason) == JSON_TEXT)
+		json_raw(j, "rollback_reason", reason);
 	put_end(j, gtx->mark);
 }
 

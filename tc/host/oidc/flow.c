@@ -329,9 +329,10 @@ static int fetch_user_info(struct oidc_flow *f, struct bytes tokens,
 /* Some providers send the flag as a string. Others, such as Entra ID, omit it. */
 static bool email_is_unverified(struct oidc_flow *f, struct bytes claims)
 {
-struct bytes flag = claims_find(f->arena, claims, "email_verified");
+	struct bytes flag = claims_find(f->arena, claims, "email_verified");
 
-return flag.len > 0 && !bytes_equal(flag, BYTES("true")) && !bytes_equal(flag, BYTES("\"true\""));
+	return flag.len > 0 && !bytes_equal(flag, BYTES("true")) &&
+	       !bytes_equal(flag, BYTES("\"true\""));
 }
 
 static int identify_user(struct oidc_flow *f, struct bytes tokens,
@@ -363,10 +364,20 @@ static int identify_user(struct oidc_flow *f, struct bytes tokens,
 	buf_put_text(&user, OIDC_USER_PREFIX);
 	buf_put(&user, name);
 	result->user = buf_bytes(&user);
-if ((strcmp(c->user_claim, "email") == 0 || strcmp(c->groups_claim, "email") == 0) && (email_is_unverified(f, claims) || email_is_unverified(f, info)))
-return flow_fail(f, E_DENIED, "the identity provider has not verified the e-mail address (email_verified); verify it there, then log in again");
-if (groups.len == 0 && claims_find(f->arena, claims_find(f->arena, claims, "_claim_names"), c->groups_claim).len > 0)
-return flow_fail(f, E_DENIED, "the identity provider sent a reference (_claim_names) in place of the claim %s, as Entra ID does for a user in over 200 groups; have it send only the groups assigned to the application, or use app roles", c->groups_claim);
+	if ((strcmp(c->user_claim, "email") == 0 ||
+	     strcmp(c->groups_claim, "email") == 0) &&
+	    (email_is_unverified(f, claims) || email_is_unverified(f, info)))
+		return flow_fail(
+			f, E_DENIED,
+			"the identity provider has not verified the e-mail address (email_verified); verify it there, then log in again");
+	if (groups.len == 0 &&
+	    claims_find(f->arena, claims_find(f->arena, claims, "_claim_names"),
+			c->groups_claim)
+			    .len > 0)
+		return flow_fail(
+			f, E_DENIED,
+			"the identity provider sent a reference (_claim_names) in place of the claim %s, as Entra ID does for a user in over 200 groups; have it send only the groups assigned to the application, or use app roles",
+			c->groups_claim);
 	result->role = claims_role(f->arena, c, groups, &result->groups);
 	return buf_error(&user);
 }

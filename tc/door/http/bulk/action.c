@@ -61,6 +61,15 @@ static bool has_name(const struct bytes *names, size_t n, struct bytes name)
 	return false;
 }
 
+/* Blanks are a name like any other, but as a part of a text they select next to everything. */
+static bool is_empty_filter(struct target_param p)
+{
+	bool is_part = bytes_equal(p.name, BYTES("text")) ||
+		       bytes_equal(p.name, BYTES("error"));
+
+	return (is_part ? http_trim(p.value) : p.value).len == 0;
+}
+
 int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 		      struct bytes object, uint64_t wall_ms,
 		      struct bulk_filter_error *error)
@@ -92,6 +101,9 @@ int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 		if (rc != OK)
 			return rc;
 		error->wanted = filter_take(filter, p, wall_ms, &known);
+		if (!error->wanted && is_empty_filter(p))
+			error->wanted =
+				"a text that is not empty, because an empty one selects every transaction; nothing was done";
 		if (error->wanted)
 			return E_INVALID;
 	}

@@ -33,16 +33,20 @@ const char *audit_page_take(struct audit_filter *f, struct target_param p,
 /* The account, application, topic, state machine or job of an entry without an xid, as JSON. */
 static struct bytes audit_target(const struct audit *a)
 {
-static const char *const members[] = { "\"whom\"", "\"application\"", "\"name\"", "\"job\"" };
-struct bytes key, value;
-struct json_walk walk;
+	static const char *const members[] = { "\"whom\"", "\"application\"",
+					       "\"name\"", "\"job\"" };
+	struct bytes key, value;
+	struct json_walk walk;
 
-if (a->xid.len > 0 || !json_valid(a->detail)) return BYTES("null");
-json_walk_init(&walk, a->detail);
-while (walk.object && json_walk(&walk, &key, &value))
-for (size_t i = 0; i < ARRAY_LEN(members); i++)
-if (bytes_equal(key, bytes_of(members[i])) && json_type(value) == JSON_TEXT) return value;
-return BYTES("null");
+	if (a->xid.len > 0 || !json_valid(a->detail))
+		return BYTES("null");
+	json_walk_init(&walk, a->detail);
+	while (walk.object && json_walk(&walk, &key, &value))
+		for (size_t i = 0; i < ARRAY_LEN(members); i++)
+			if (bytes_equal(key, bytes_of(members[i])) &&
+			    json_type(value) == JSON_TEXT)
+				return value;
+	return BYTES("null");
 }
 
 static void put_audit_entry(struct json *j, const struct audit *a)
@@ -65,7 +69,7 @@ static void put_audit_entry(struct json *j, const struct audit *a)
 		json_masked_raw(j, "change", a->detail);
 	else
 		json_null(j, "change");
-json_masked_raw(j, "target", audit_target(a));
+	json_masked_raw(j, "target", audit_target(a));
 	json_end(j);
 }
 

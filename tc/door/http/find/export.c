@@ -286,7 +286,8 @@ static bool read_export_query(struct http_export *x, struct http_call *call,
 	uint64_t number;
 
 	c->filter.limit = x->audit.limit = PAGE_ROWS;
-x->audit.transactions_only = !auth_allows(&call->actor, ACTION_ADMINISTER);
+	x->audit.transactions_only =
+		!auth_allows(&call->actor, ACTION_ADMINISTER);
 	if (!query_read(call, answer, take_export_param, x))
 		return false;
 	/* The archive knows a transaction by its number only. The cursor excludes the

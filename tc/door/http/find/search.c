@@ -16,10 +16,18 @@
  * A cursor is PASS-NUMBER: in which pass to continue, and below which number.
  */
 
-enum search_pass { BY_KEY, BY_DIGITS, BY_TEXT, SEARCH_PASSES };
+enum search_pass {
+	BY_KEY,
+	BY_DIGITS,
+	BY_TEXT,
+	BY_BRANCH,
+	BY_ERROR,
+	SEARCH_PASSES
+};
 
 static const char *const pass_names[SEARCH_PASSES] = { "business_key", "number",
-						       "text" };
+						       "text", "branch",
+						       "error" };
 
 /* The route runs again for each answer of the store; this keeps the cursors' copies. */
 struct search_state {
@@ -60,7 +68,7 @@ static const char *take_search_param(void *ctx, struct target_param p)
 						       : QUERY_LIMIT_WANTED;
 	if (!bytes_equal(p.name, BYTES("after")))
 		return "one of q, limit, after";
-	s->continues = take_cursor_part(&p.value, BY_TEXT, &s->pass) &&
+	s->continues = take_cursor_part(&p.value, BY_ERROR, &s->pass) &&
 		       take_cursor_part(&p.value, INT64_MAX, &s->after) &&
 		       p.value.len == 0;
 	return s->continues ? NULL : QUERY_AFTER_WANTED;
@@ -85,6 +93,8 @@ static void plan_search(struct search_state *s, const struct door_port *port,
 	s->filters[BY_KEY].key_end = s->text;
 	s->filters[BY_DIGITS].digits = s->text;
 	s->filters[BY_TEXT].text = s->text;
+	s->filters[BY_BRANCH].branch = s->number;
+	s->filters[BY_ERROR].error = s->text;
 	for (size_t i = 0; i < SEARCH_PASSES; i++) {
 		struct tx_cursor *c = &s->cursors[i];
 
@@ -95,28 +105,47 @@ static void plan_search(struct search_state *s, const struct door_port *port,
 					 .matched = pass_names[i],
 					 .except_number = s->number,
 					 .except = s->filters,
-					 .n_except = i };
+					 .n_except = i < BY_BRANCH
+							     ? i
+							     : BY_BRANCH };
 		c->filter.limit = s->limit;
 		c->filter.after = i == s->pass ? s->after : 0;
 		tx_cursor_init(c, &arena->as_mem);
 	}
 }
 
+/* A text that can be an id is not looked for in errors, so the last two passes never overlap. */
+static bool pass_applies(const struct search_state *s,
+			 const struct door_port *port, uint64_t pass)
+{
+	bool is_id =
+		s->number > 0 && core_is_id(port->core(port->ctx), s->number);
+
+	if (pass == BY_DIGITS)
+		return can_end_an_xid(s->text);
+	if (pass == BY_BRANCH)
+		return is_id && !s->is_xid;
+	return pass != BY_ERROR || !is_id;
+}
+
 /* Writes the rows. With end->more, *pass is where the search continues. */
 static int run_search(struct search_state *s, const struct door_port *port,
 		      struct json *j, struct page_end *end, uint64_t *pass)
 {
+	bool is_transaction;
 	int rc = OK;
 
 	*end = (struct page_end){ 0 };
 	if (s->number > 0 && !s->continues)
 		rc = tx_row_by_number(port, s->number, "xid", j, &end->rows);
-	if (rc != OK || (s->is_xid && end->rows > 0))
+	is_transaction = end->rows > 0;
+	if (rc != OK || (s->is_xid && is_transaction))
 		return rc;
 	for (*pass = s->pass; *pass < SEARCH_PASSES; ++*pass) {
 		struct page_end part;
 
-		if (*pass == BY_DIGITS && !can_end_an_xid(s->text))
+		if (!pass_applies(s, port, *pass) ||
+		    (*pass == BY_BRANCH && is_transaction))
 			continue;
 		rc = tx_cursor_read(&s->cursors[*pass], s->limit - end->rows, j,
 				    &part);

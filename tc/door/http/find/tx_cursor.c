@@ -93,7 +93,8 @@ static bool copy_active(void *ctx, struct gtx_view gtx)
 	if (is_excepted(c, &subject))
 		return true;
 	json_init(&j, &c->text);
-	put_active_row(&j, c->port, &gtx, c->matched);
+	if (!c->filter.numbers_only)
+		put_active_row(&j, c->port, &gtx, c->matched);
 	note_copy(c, gtx.number, at);
 	return buf_error(&c->copies) == OK &&
 	       count_copies(c) <= c->filter.limit;
@@ -269,6 +270,38 @@ int tx_cursor_read(struct tx_cursor *c, size_t limit, struct json *j,
 		(void)give_copies(&m, 0);
 	*end = m.end;
 	return OK;
+}
+
+/* ---- counting ---- */
+
+struct tx_count {
+	const struct tx_cursor *cursor;
+	size_t n;
+};
+
+static bool count_archived(void *ctx, const struct archive *gtx)
+{
+	struct tx_count *count = ctx;
+	const struct tx_cursor *c = count->cursor;
+	const struct copied_row row = { .number = gtx->gtx };
+
+	count->n += count_copies(c) == 0 ||
+		    !bsearch(&row, c->copies.data, count_copies(c), sizeof row,
+			     by_number_descending);
+	return true;
+}
+
+int tx_cursor_count(struct tx_cursor *c, size_t *count)
+{
+	int rc = c->copied_all ? OK : copy_from_memory(c);
+	struct tx_count sum = { c, count_copies(c) };
+
+	if (rc == OK && sum.n < c->filter.limit)
+		rc = store_search(c->port->store(c->port->ctx), &c->filter,
+				  count_archived, &sum);
+	if (rc == OK)
+		*count = sum.n < c->filter.limit ? sum.n : c->filter.limit;
+	return rc;
 }
 
 /* ---- one transaction ---- */

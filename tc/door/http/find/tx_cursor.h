@@ -43,6 +43,10 @@ void tx_cursor_fini(struct tx_cursor *c);
 MUST_CHECK int tx_cursor_read(struct tx_cursor *c, size_t limit, struct json *j,
 			      struct page_end *end);
 
+/* Counts the matches, up to filter.limit, in place of reading them. The cursor has
+ * .finished and filter.numbers_only. Returns as tx_cursor_read(). */
+MUST_CHECK int tx_cursor_count(struct tx_cursor *c, size_t *count);
+
 /* Appends the row of one transaction, wherever it is, and counts it in *rows. Nothing
  * if there is no record of it. Returns as tx_cursor_read(). */
 MUST_CHECK int tx_row_by_number(const struct door_port *port, uint64_t number,

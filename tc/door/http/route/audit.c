@@ -44,7 +44,8 @@ enum http_verdict http_audit(const struct http_api *api, struct http_call *call,
 	int rc;
 
 	(void)request;
-r.filter.transactions_only = !auth_allows(&call->actor, ACTION_ADMINISTER);
+	r.filter.transactions_only =
+		!auth_allows(&call->actor, ACTION_ADMINISTER);
 	if (!query_read(call, answer, take_audit_param, &r))
 		return HTTP_ANSWERED;
 	j = http_answer_json(answer, 200);

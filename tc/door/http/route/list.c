@@ -37,6 +37,7 @@ struct page {
 	struct bytes coordinator;
 	const struct gtx_filter *filter;
 	struct page_end end;
+	size_t total;
 };
 
 /* ---- the query ---- */
@@ -100,8 +101,6 @@ static bool check_finished(const struct question *q, struct http_answer *answer)
 
 	if (!wrong && q->oldest_first)
 		wrong = "sort";
-	if (!wrong && q->total)
-		wrong = "total";
 	if (wrong)
 		filter_refuse_finished(answer, wrong);
 	return !wrong;
@@ -135,36 +134,47 @@ static void list_unfinished(const struct http_api *api, struct page *page)
 			each_unfinished, page);
 }
 
-/* The cursor outlives this call, because the route runs again for the store's answer. */
+/* These outlive the call, because the route runs again for each answer of the store. */
+struct list_cursors {
+	struct tx_cursor rows, total;
+};
+
 static int list_with_finished(const struct http_api *api,
 			      struct http_call *call, const struct question *q,
 			      struct page *page)
 {
-	struct tx_cursor *c = call->work;
+	struct list_cursors *c = call->work;
+	int rc;
 
 	if (!c) {
 		c = call->work = arena_alloc(call->arena, sizeof *c);
 		if (!c)
 			return E_NOMEM;
-		*c = (struct tx_cursor){ .port = api->port,
-					 .filter = q->filter,
-					 .unfinished = q->unfinished,
-					 .finished = true };
-		tx_cursor_init(c, &call->arena->as_mem);
+		c->rows = (struct tx_cursor){ .port = api->port,
+					      .filter = q->filter,
+					      .unfinished = q->unfinished,
+					      .finished = true };
+		c->total = c->rows;
+		c->total.filter.after = 0;
+		c->total.filter.limit = TOTAL_MAX;
+		c->total.filter.numbers_only = true;
+		tx_cursor_init(&c->rows, &call->arena->as_mem);
+		tx_cursor_init(&c->total, &call->arena->as_mem);
 	}
-	return tx_cursor_read(c, q->filter.limit, page->json, &page->end);
+	rc = tx_cursor_read(&c->rows, q->filter.limit, page->json, &page->end);
+	return rc == OK && q->total ? tx_cursor_count(&c->total, &page->total)
+				    : rc;
 }
 
-static void put_total(const struct http_api *api, const struct question *q,
-		      struct json *j)
+static size_t count_unfinished(const struct http_api *api,
+			       const struct question *q)
 {
 	const struct door_port *port = api->port;
 	struct gtx_filter filter = q->filter;
 
 	filter.limit = TOTAL_MAX;
-	json_number(j, "total",
-		    core_count(port->core(port->ctx), &filter,
-			       port->now_ms(port->ctx)));
+	return core_count(port->core(port->ctx), &filter,
+			  port->now_ms(port->ctx));
 }
 
 /* ---- a service's own sagas ---- */
@@ -294,9 +304,13 @@ enum http_verdict http_list_kinds(const struct http_api *api,
 	if (q.finished)
 		page_put_reach(&j, PAGE_OF_ARCHIVE, reach);
 	if (q.total && is_xid)
-		json_number(&j, "total", page.end.rows);
-	else if (q.total)
-		put_total(api, &q, &j);
+		page.total = page.end.rows;
+	else if (q.total && !q.finished)
+		page.total = count_unfinished(api, &q);
+	if (q.total)
+		json_number(&j, "total", page.total);
+	if (page.total == TOTAL_MAX)
+		json_bool(&j, "total_capped", true);
 	json_end(&j);
 	return page_answered(api, answer, rc);
 }

@@ -124,7 +124,7 @@ enum http_verdict http_report(const struct http_api *api,
 		return HTTP_ANSWERED;
 	}
 	request->application_data = report.data;
-request->person = http_person(call);
+	request->person = http_person(call);
 	return HTTP_ASKED;
 }
 
@@ -185,7 +185,7 @@ static enum http_verdict decide(const struct http_api *api,
 		return order_decision(call, answer, &d, request);
 	request->wait_ms = call->wait_ms = d.wait_ms;
 	request->text = d.why;
-request->person = http_person(call);
+	request->person = http_person(call);
 	return HTTP_ASKED;
 }
 

@@ -4,6 +4,7 @@
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -133,7 +134,7 @@ static int run_help(struct cli *c, int argc, char **argv)
 		buf_put_text(&name, i > 0 ? " " : "");
 		buf_put_text(&name, argv[i]);
 	}
-	print_help(c, buf_text(&name));
+	print_help(c, terms_command(buf_text(&name)));
 	if (c->out.len > 0)
 		return EXIT_OK;
 	complain("unknown command \"%s\"; see treaty --help", buf_text(&name));
@@ -157,8 +158,22 @@ static int run_group(struct cli *c, int argc, char **argv)
 	return EXIT_USAGE;
 }
 
+/* The second word of a command, with an alias resolved. */
+static const char *second_word(struct cli *c, int argc, char **argv)
+{
+	const char *blank;
+	struct buf both;
+
+	buf_init(&both, &c->arena.as_mem);
+	buf_printf(&both, "%s %s", argv[0], argc > 1 ? argv[1] : "");
+	blank = strchr(terms_command(buf_text(&both)), ' ');
+	return blank ? blank + 1 : "";
+}
+
 static int run(struct cli *c, int argc, char **argv)
 {
+	const char *second;
+
 	if (argc == 0) {
 		print_help(c, "");
 		return c->help ? EXIT_OK : EXIT_USAGE;
@@ -169,11 +184,12 @@ static int run(struct cli *c, int argc, char **argv)
 		buf_put_text(&c->out, "treaty " TREATY_VERSION "\n");
 		return EXIT_OK;
 	}
+	second = second_word(c, argc, argv);
 	for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
 		int words = commands[i].second ? 2 : 1;
 
 		if (is_word(argc, argv, 0, commands[i].first) &&
-		    (words == 1 || is_word(argc, argv, 1, commands[i].second)))
+		    (words == 1 || strcmp(second, commands[i].second) == 0))
 			return commands[i].run(c, argc - words, argv + words);
 	}
 	return run_group(c, argc, argv);

@@ -16,7 +16,7 @@ bool filter_given(const struct filter *f)
 	return f->status || f->kind || f->mode || f->application ||
 	       f->resource || f->name || f->business_key || f->text ||
 	       f->min_age || f->max_age || f->hung || f->late || f->stopped ||
-	       f->in_doubt || f->since || f->until || f->incident;
+	       f->in_doubt || f->since || f->until || f->incident || f->error;
 }
 
 /* A parameter that is not needed is not sent: an older treatyd refuses what it
@@ -56,7 +56,9 @@ static bool read_clock_time(const char *text, struct tm *tm, const char **rest)
 		"%Y-%m-%d",
 		"%H:%M:%S",
 		"%H:%M",
+		"today %H:%M",
 		"today",
+		"yesterday %H:%M",
 		"yesterday",
 	};
 
@@ -72,18 +74,25 @@ static bool read_clock_time(const char *text, struct tm *tm, const char **rest)
 	return false;
 }
 
-/* False also for a date that does not exist. */
-static bool read_typed_time(const char *text, uint64_t *wall_ms)
+static uint64_t wall_now_ms(void)
 {
 	struct timespec now;
+
+	(void)clock_gettime(CLOCK_REALTIME, &now);
+	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+/* A local time is moved back by `days_back`. False also for a date that does not exist. */
+static bool read_typed_time(const char *text, int days_back, uint64_t *wall_ms)
+{
+	const time_t now = (time_t)(wall_now_ms() / 1000);
 	const char *zone;
 	struct tm tm, utc;
 	time_t at;
 
 	if (instant_read(bytes_of(text), wall_ms))
 		return true;
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	if (!localtime_r(&now.tv_sec, &tm))
+	if (!localtime_r(&now, &tm))
 		return false;
 	tm.tm_hour = tm.tm_min = tm.tm_sec = 0;
 	tm.tm_isdst = -1;
@@ -95,7 +104,8 @@ static bool read_typed_time(const char *text, uint64_t *wall_ms)
 		return false;
 	zone += strspn(zone, " ");
 	if (*zone == '\0') {
-		tm.tm_mday -= strcmp(text, "yesterday") == 0;
+		tm.tm_mday -= days_back + bytes_has_prefix(bytes_of(text),
+							   BYTES("yesterday"));
 		at = mktime(&tm);
 	} else if (!strptime(text, "%Y-", &utc)) {
 		return false; /* today's date depends on the zone */
@@ -109,38 +119,102 @@ static bool read_typed_time(const char *text, uint64_t *wall_ms)
 	return at >= 0;
 }
 
-static int put_time_param(struct url *u, const char *name, const char *text)
-{
-	struct buf value;
-	uint64_t ms;
+/* One end of a range. */
+struct time_bound {
+	const char *name, *text; /* text NULL: not given */
+	bool is_span;
+	uint64_t ms; /* that long ago, or since 1970 */
+};
 
-	if (!text)
-		return EXIT_OK;
-	buf_init(&value, u->text.mem);
-	if (parse_span(text, &ms)) {
-		buf_printf(&value, "%llums", (unsigned long long)ms);
-	} else if (read_typed_time(text, &ms)) {
-		instant_put(&value, ms);
-	} else {
-		complain("--%s: \"%s\" is neither a time nor a duration; for "
-			 "example: 10s, 2h, 14:30, yesterday, 2026-03-01, "
-			 "\"2026-03-01 14:30\", 2026-03-01T14:30:00Z",
-			 name, text);
-		return EXIT_USAGE;
-	}
-	url_param(u, name, buf_text(&value));
-	if (buf_error(&value) != OK)
-		u->text.error = E_NOMEM;
-	buf_fini(&value);
-	return EXIT_OK;
+static bool is_time_of_day(const char *text)
+{
+	return text && strchr(text, ':') &&
+	       text[strspn(text, "0123456789: ")] == '\0';
+}
+
+static bool read_bound(struct time_bound *b, int days_back)
+{
+	b->is_span = b->text && parse_span(b->text, &b->ms);
+	if (!b->text || b->is_span ||
+	    read_typed_time(b->text, days_back, &b->ms))
+		return true;
+	complain("--%s: \"%s\" is neither a time nor a duration; for "
+		 "example: 10s, 2h, 14:30, yesterday, 2026-03-01, "
+		 "\"2026-03-01 14:30\", 2026-03-01T14:30:00Z",
+		 b->name, b->text);
+	return false;
+}
+
+/* At 08:00, "22:00 to 23:00" lies in yesterday, and "22:00 to 06:00" spans midnight. */
+static bool read_range(struct time_bound range[2], const char *since,
+		       const char *until)
+{
+	range[0] = (struct time_bound){ .name = "since", .text = since };
+	range[1] = (struct time_bound){ .name = "until", .text = until };
+	if (!read_bound(&range[0], 0) || !read_bound(&range[1], 0))
+		return false;
+	if (!is_time_of_day(since) || range[0].ms <= wall_now_ms())
+		return true;
+	return read_bound(&range[1], is_time_of_day(until) &&
+					     range[1].ms >= range[0].ms) &&
+	       read_bound(&range[0], 1);
 }
 
 /* A time without a zone is local. */
 static int filter_put_times(struct url *u, const char *since, const char *until)
 {
-	int rc = put_time_param(u, "since", since);
+	struct time_bound range[2];
 
-	return rc == EXIT_OK ? put_time_param(u, "until", until) : rc;
+	if (!read_range(range, since, until))
+		return EXIT_USAGE;
+	for (size_t i = 0; i < ARRAY_LEN(range); i++) {
+		struct buf value;
+
+		if (!range[i].text)
+			continue;
+		buf_init(&value, u->text.mem);
+		if (range[i].is_span)
+			buf_printf(&value, "%llums",
+				   (unsigned long long)range[i].ms);
+		else
+			instant_put(&value, range[i].ms);
+		url_param(u, range[i].name, buf_text(&value));
+		if (buf_error(&value) != OK)
+			u->text.error = E_NOMEM;
+		buf_fini(&value);
+	}
+	return EXIT_OK;
+}
+
+void filter_report_range(struct cli *c, const char *since, const char *until,
+			 bool for_program)
+{
+	struct time_bound range[2];
+	struct buf line;
+
+	if ((!since && !until) || !read_range(range, since, until))
+		return;
+	buf_init(&line, &c->arena.as_mem);
+	buf_put_text(&line, "searched");
+	for (size_t i = 0; i < ARRAY_LEN(range); i++) {
+		char text[64];
+		struct tm tm;
+		time_t at;
+
+		if (range[i].is_span)
+			range[i].ms = wall_now_ms() - range[i].ms;
+		at = (time_t)(range[i].ms / 1000);
+		if (range[i].text && localtime_r(&at, &tm) &&
+		    strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S %z", &tm) >
+			    0)
+			buf_printf(&line, " %s %s", range[i].name, text);
+	}
+	if (since && until && range[1].ms < range[0].ms)
+		buf_put_text(&line, ", which ends before it starts");
+	if (for_program)
+		complain("%s", buf_text(&line));
+	else
+		buf_printf(&c->out, "%s\n", buf_text(&line));
 }
 
 /* ---- all of it ---- */
@@ -155,6 +229,7 @@ int filter_put(struct url *u, const struct filter *f)
 	url_param(u, "name", f->name);
 	url_param(u, "business_key", f->business_key);
 	url_param(u, "text", f->text);
+	url_param(u, "error", f->error);
 	url_param(u, "min_age", f->min_age);
 	url_param(u, "hung", f->hung ? "true" : NULL);
 	url_param(u, "late", f->late ? "true" : NULL);

@@ -12,7 +12,7 @@
 struct filter {
 	const char *status, *kind, *mode, *application, *resource, *name;
 	const char *business_key, *text, *min_age, *max_age, *limit;
-	const char *since, *until, *incident;
+	const char *since, *until, *incident, *error;
 	bool hung, late, stopped, in_doubt;
 };
 
@@ -24,6 +24,7 @@ struct filter {
 		{ "name", 0, &(f)->name, NULL },                               \
 		{ "business-key", 0, &(f)->business_key, NULL },               \
 		{ "text", 0, &(f)->text, NULL },                               \
+		{ "error", 0, &(f)->error, NULL },                             \
 		{ "min-age", 0, &(f)->min_age, NULL },                         \
 		{ "max-age", 0, &(f)->max_age, NULL },                         \
 		{ "since", 0, &(f)->since, NULL },                             \
@@ -60,5 +61,10 @@ struct audit_options {
 
 /* As filter_put(). */
 MUST_CHECK int filter_put_audit(struct url *u, const struct audit_options *f);
+
+/* After an empty result: says how --since and --until were understood, if either is given.
+ * It goes to standard error if a program reads the output. */
+void filter_report_range(struct cli *c, const char *since, const char *until,
+			 bool for_program);
 
 #endif

@@ -1,5 +1,7 @@
 #include "tc/cli/help.h"
 
+#include "tc/cli/terms.h"
+
 #define SEATA_RECORD_HELP                                                        \
 	"  --time-zone ZONE    the time zone of the Java service, such as UTC\n" \
 	"  --accept-lossy      accept values that a Seata client may have rounded\n"
@@ -10,26 +12,32 @@
 	"  --dry-run           show what would change, and do nothing\n"       \
 	"  -y, --yes           do not ask for confirmation\n"
 
-#define FILTER_HELP                                                                  \
-	"  --hung              only those that need attention\n"                     \
-	"  --late              only overdue ones: phase two has taken\n"             \
-	"                      longer than late_after\n"                             \
-	"  --stopped           only paused ones\n"                                   \
-	"  --in-doubt          only those in doubt during a hold\n"                  \
-	"  --status STATUS     a name such as RollbackRetrying, or a code\n"         \
-	"  --kind plain|message|saga\n"                                              \
-	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"                  \
-	"  --application NAME  begun by this application\n"                          \
-	"  --resource ID       with a branch on this resource\n"                     \
-	"  --name NAME         with this name\n"                                     \
-	"  --business-key TEXT  with this business key\n"                            \
-	"  --text TEXT         with this text in the name, application or\n"         \
-	"                      business key, or these last digits of the xid\n"      \
-	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"          \
-	"  --max-age SPAN      at most this old\n"                                   \
-	"  --incident ID       only those of this incident (treaty status)\n"        \
-	"  --since TIME        begun at or after this time: 10s or 2h ago, 14:30,\n" \
-	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"        \
+#define FILTER_HELP                                                                   \
+	"  --hung              only those that need attention\n"                      \
+	"  --needs-attention   same as --hung\n"                                      \
+	"  --late              only overdue ones: phase two has taken\n"              \
+	"                      longer than late_after\n"                              \
+	"  --overdue           same as --late\n"                                      \
+	"  --stopped           only paused ones\n"                                    \
+	"  --paused            same as --stopped\n"                                   \
+	"  --in-doubt          only those in doubt during a hold\n"                   \
+	"  --status STATUS     a name such as RollbackRetrying, or a code\n"          \
+	"  --kind plain|message|saga\n"                                               \
+	"  --mode AT|TCC|XA|SAGA|MSG  with a branch in this mode\n"                   \
+	"  --application NAME  begun by this application\n"                           \
+	"  --resource ID       with a branch or saga step on this resource\n"         \
+	"  --name NAME         with this name\n"                                      \
+	"  --business-key TEXT  with this business key\n"                             \
+	"  --text TEXT         with this text in the name, application or\n"          \
+	"                      business key, or these last digits of the xid\n"       \
+	"  --error TEXT        with this text in the last error or rollback reason\n" \
+	"  --min-age SPAN      at least this old: 500ms, 30s, 5m, 2h, 1d\n"           \
+	"  --older-than SPAN   same as --min-age\n"                                   \
+	"  --max-age SPAN      at most this old\n"                                    \
+	"  --newer-than SPAN   same as --max-age\n"                                   \
+	"  --incident ID       only those of this incident (treaty status)\n"         \
+	"  --since TIME        begun at or after this time: 10s or 2h ago, 14:30,\n"  \
+	"                      yesterday, 2026-03-01, 2026-03-01T14:30:00Z\n"         \
 	"  --until TIME        begun before this time\n"
 
 #define AUDIT_HELP                                                                  \
@@ -51,9 +59,11 @@
 
 #define PAGE_HELP                                                              \
 	"  --finished          list completed ones instead, newest first\n"    \
+	"  --completed         same as --finished\n"                           \
 	"  --sort number|-number|age  sort order\n"                            \
 	"  -n, --limit N       page size, up to 1000 (default: 50)\n"          \
 	"  --after CURSOR      show the next page\n"                           \
+	"  --count             print only how many match\n"                    \
 	"  --all               show all pages\n"                               \
 	"  -q, --quiet         print only xids, one per line\n"
 
@@ -71,23 +81,23 @@ static const struct {
 	  "Operate a Treaty coordinator (treatyd) through its HTTP API.\n"
 	  "\n"
 	  "Transactions:\n"
-	  "  treaty find         search by xid, last digits, business key or name\n"
+	  "  treaty find         search by business key, name, xid, branch id or error\n"
 	  "  treaty tx list      list transactions, those that need attention "
 	  "first\n"
 	  "  treaty tx show      show branches, errors, dirty rows and "
 	  "suggested actions\n"
 	  "  treaty tx watch     follow one transaction, or all changes\n"
-	  "  treaty tx retry, stop, resume, commit, rollback, give-up, delete\n"
+	  "  treaty tx retry, pause, resume, commit, rollback, force-complete, delete\n"
 	  "                      operator actions, on one transaction or in "
 	  "bulk\n"
 	  "  treaty tx resolve   resolve dirty rows or a heuristic XA outcome\n"
 	  "  treaty job          list, show, results, watch, cancel: bulk actions\n"
-	  "  treaty saga         list, show, start, forward, compensate, "
+	  "  treaty saga         list, show, start, resume, compensate, "
 	  "skip;\n"
-	  "                      complete, refuse: answer a waiting step\n"
-	  "  treaty machine      list, show, put, drop: saga state machines\n"
-	  "  treaty message      list, show, cancel, dead, replay, give-up: messages\n"
-	  "                      and dead letters\n"
+	  "                      complete, reject: answer a waiting step\n"
+	  "  treaty machine      list, show, deploy, delete: saga state machines\n"
+	  "  treaty message      list, show, cancel, dead, replay, force-complete:\n"
+	  "                      messages and dead letters\n"
 	  "  treaty topic        list, subscribe, unsubscribe\n"
 	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
@@ -106,7 +116,7 @@ static const struct {
 	  "\n"
 	  "Administration:\n"
 	  "  treaty login        log in; see also password, logout, whoami\n"
-	  "  treaty user         list, add, set, remove: user accounts\n"
+	  "  treaty user         list, add, set, delete: user accounts\n"
 	  "  treaty token        list, create, revoke: API tokens\n"
 	  "  treaty key          list, create, revoke: application keys\n"
 	  "  treaty group        list, move: cluster nodes and leadership\n"
@@ -236,6 +246,8 @@ static const struct {
 	  "RESOLUTION is one of\n"
 	  "  --give-back         revert only the branch's own change\n"
 	  "  --use-undo          restore the before image\n"
+	  "  --revert            same as --give-back\n"
+	  "  --restore           same as --use-undo\n"
 	  "  --keep-current      keep the current values (the only choice for "
 	  "XA)\n"
 	  "  --values FILE       write the values in this JSON file (- for "
@@ -421,8 +433,8 @@ static const struct {
 	  "usage: treaty find TEXT [OPTION …]\n"
 	  "\n"
 	  "Search active and completed transactions. TEXT is an xid, at least three of its\n"
-	  "last digits, a business key or its last word, or a name, in any case. Exits\n"
-	  "with 3 if nothing matches.\n"
+	  "last digits, a business key or its last word, a name, a branch id or part of an\n"
+	  "error, in any case. Exits with 3 if nothing matches.\n"
 	  "\n"
 	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
 	  "  --after CURSOR      show the next page\n"
@@ -796,6 +808,60 @@ static const struct {
 	  "source\n" },
 };
 
+static const struct {
+	const char *command, *line;
+} examples[] = {
+	{ "find", "find order-4711" },
+	{ "tx list",
+	  "tx list --completed --status rolled-back --since 22:00 --count" },
+	{ "tx show", "tx show 4096000000001" },
+	{ "tx watch", "tx watch 4096000000001 --timeout 5m" },
+	{ "tx retry",
+	  "tx retry --all-matching --resource http://pay -r \"it is back\"" },
+	{ "tx stop",
+	  "tx pause --all-matching --resource http://pay -r maintenance" },
+	{ "tx resume",
+	  "tx resume --all-matching --paused -r \"maintenance is over\"" },
+	{ "tx commit", "tx commit 4096000000001 -r \"the order was shipped\"" },
+	{ "tx rollback",
+	  "tx rollback --all-matching --name import --older-than 1h --dry-run" },
+	{ "tx give-up",
+	  "tx force-complete 4096000000001 -r \"refunded by hand\"" },
+	{ "tx delete", "tx delete 4096000000001 -r \"test data\"" },
+	{ "tx resolve",
+	  "tx resolve 4096000000001 4096000000002 --revert -r refund" },
+	{ "saga list", "saga list --needs-attention" },
+	{ "saga show", "saga show 4096000000001" },
+	{ "saga start", "saga start trip --key trip-17 --wait 30s" },
+	{ "saga forward",
+	  "saga resume 4096000000001 -r \"the hotel is back\"" },
+	{ "saga compensate",
+	  "saga compensate 4096000000001 -r \"the customer cancelled\"" },
+	{ "saga skip",
+	  "saga skip 4096000000001 --task 2 -r \"booked by phone\"" },
+	{ "saga complete",
+	  "saga complete --business-key trip-17 approval -r approved" },
+	{ "saga refuse",
+	  "saga reject --business-key trip-17 approval -r \"over budget\"" },
+	{ "message list", "message list --error 503" },
+	{ "message replay",
+	  "message replay 4096000000001 4096000000002 -r \"consumer fixed\"" },
+	{ "lock list", "lock list --key accounts --waited-for" },
+	{ "audit", "audit --since 22:00 --until 06:00" },
+	{ "export transactions",
+	  "export transactions --since yesterday --until today -o day.csv" },
+	{ "export audit", "export audit --actor alice -o alice.json" },
+	{ "user add", "user add alice --role operator" },
+	{ "token create",
+	  "token create checkout --scope service -o checkout.token" },
+	{ "key create", "key create checkout -o checkout.key" },
+	{ "at check", "at check @shop.dsn --tables orders,stock" },
+	{ "store backup",
+	  "store backup /var/lib/treaty /backup/treaty-monday" },
+	{ "run",
+	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },
+};
+
 size_t help_pages(void)
 {
 	return ARRAY_LEN(pages);
@@ -839,6 +905,9 @@ static void print_group(struct cli *c, const char *group)
 		any = true;
 		buf_printf(&c->out, "  treaty %-20s ", command);
 		put_about(&c->out, pages[i].text);
+		if (terms_alias_of(command))
+			buf_printf(&c->out, " (also: %s)",
+				   terms_alias_of(command) + len + 1);
 		buf_put_char(&c->out, '\n');
 	}
 	if (any)
@@ -848,10 +917,17 @@ static void print_group(struct cli *c, const char *group)
 
 void print_help(struct cli *c, const char *command)
 {
-	const char *text = help_text(command);
+	const char *text = help_text(command), *alias = terms_alias_of(command);
 
 	if (text)
 		buf_put_text(&c->out, text);
 	else
 		print_group(c, command);
+	if (alias)
+		buf_printf(&c->out, "\ntreaty %s is the same command.\n",
+			   alias);
+	for (size_t i = 0; i < ARRAY_LEN(examples); i++)
+		if (strcmp(examples[i].command, command) == 0)
+			buf_printf(&c->out, "\nExample:\n  treaty %s\n",
+				   examples[i].line);
 }

@@ -2,6 +2,7 @@
 
 #include "tc/cli/help.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 #include "tc/cli/token.h"
 
 /* The option that `name` spells, as a word or as one letter. */
@@ -24,8 +25,62 @@ static int usage(const char *command, const char *what, const char *arg)
 	return EXIT_USAGE;
 }
 
+/* The options that select what a command lists or acts on. */
+#define SELECTORS                                                              \
+	"status kind mode application resource name business-key text error "  \
+	"min-age max-age since until incident branch task machine version "    \
+	"revision seen actor action xid key outcome"
+
+static bool is_among(const char *name, const char *names)
+{
+	while (names && *names) {
+		size_t len = strcspn(names, " ");
+
+		if (len == strlen(name) && memcmp(names, name, len) == 0)
+			return true;
+		names += len + (names[len] == ' ');
+	}
+	return false;
+}
+
+/* Sets one of the command's own options, unless that would lose a value or widen an action. */
+static int set_own_option(struct cli *c, const char *command, struct args *a,
+			  const struct option *o, const char *value)
+{
+	const uint64_t bit = UINT64_C(1) << (o - a->options);
+	bool is_action =
+		find(a->options, a->n_options, BYTES("dry-run"), false) != NULL;
+	bool repeated = (a->given & bit) && strcmp(*o->value, value) != 0;
+	bool selects = is_among(o->name, SELECTORS);
+	struct buf list;
+
+	a->given |= bit;
+	if (selects && is_action && value[strspn(value, " \t\r\n")] == '\0') {
+		complain(
+			"--%s is empty, so it would not restrict %s; nothing was done",
+			o->name, command);
+		return EXIT_USAGE;
+	}
+	if (repeated && is_among(o->name, a->lists)) {
+		buf_init(&list, &c->arena.as_mem);
+		buf_printf(&list, "%s,%s", *o->value, value);
+		value = buf_text(&list);
+		if (buf_error(&list) != OK) {
+			complain("out of memory");
+			return EXIT_FAILED;
+		}
+	} else if (repeated && selects) {
+		complain(
+			"--%s is given twice, but takes one value; run %s once for each",
+			o->name, command);
+		return EXIT_USAGE;
+	}
+	*o->value = value;
+	return EXIT_OK;
+}
+
 /* One option at argv[*i]; takes the argument behind it if it must. */
-static int take_option(const char *command, struct args *a,
+static int take_option(struct cli *c, const char *command, struct args *a,
 		       const struct option *global, size_t n_global, int *i)
 {
 	const char *arg = a->argv[*i];
@@ -33,13 +88,13 @@ static int take_option(const char *command, struct args *a,
 	const char *name = arg + (letter ? 1 : 2);
 	const char *equals = letter ? NULL : strchr(name, '=');
 	struct bytes spelt = bytes_of(name);
-	const struct option *o;
+	const struct option *o, *own;
+	const char *value;
 
 	if (equals)
 		spelt.len = (size_t)(equals - name);
-	o = find(a->options, a->n_options, spelt, letter);
-	if (!o)
-		o = find(global, n_global, spelt, letter);
+	own = find(a->options, a->n_options, terms_option(spelt), letter);
+	o = own ? own : find(global, n_global, spelt, letter);
 	if (!o)
 		return usage(command, "unknown option", arg);
 	if (o->flag) {
@@ -48,11 +103,14 @@ static int take_option(const char *command, struct args *a,
 			      : EXIT_OK;
 	}
 	if (equals)
-		*o->value = equals + 1;
+		value = equals + 1;
 	else if (*i + 1 < a->argc)
-		*o->value = a->argv[++*i];
+		value = a->argv[++*i];
 	else
 		return usage(command, "missing value for", arg);
+	if (own)
+		return set_own_option(c, command, a, own, value);
+	*o->value = value;
 	return EXIT_OK;
 }
 
@@ -106,7 +164,7 @@ int args_front(struct cli *c, int argc, char **argv)
 	for (; i < argc && argv[i][0] == '-'; i++) {
 		if (strcmp(argv[i], "--version") == 0)
 			break;
-		if (take_option("", &a, global, ARRAY_LEN(global), &i) !=
+		if (take_option(c, "", &a, global, ARRAY_LEN(global), &i) !=
 		    EXIT_OK)
 			return -1;
 	}
@@ -121,14 +179,15 @@ int args_parse(struct cli *c, const char *command, struct args *a)
 	bool only_words = false;
 	int rc = EXIT_OK;
 
+	REQUIRE(a->n_options <= 64);
 	for (int i = 0; i < a->argc && rc == EXIT_OK; i++) {
 		const char *arg = a->argv[i];
 
 		if (!only_words && strcmp(arg, "--") == 0)
 			only_words = true;
 		else if (!only_words && arg[0] == '-' && arg[1] != '\0')
-			rc = take_option(command, a, global, ARRAY_LEN(global),
-					 &i);
+			rc = take_option(c, command, a, global,
+					 ARRAY_LEN(global), &i);
 		else if (a->n_words == a->words_max)
 			rc = usage(command, "too many arguments:", arg);
 		else

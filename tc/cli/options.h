@@ -22,6 +22,10 @@ struct args {
 	size_t words_min, words_max;
 	const char *words[3]; /* what is no option */
 	size_t n_words;
+	/* The names of the options that take a list separated by commas, with blanks between
+	 * them; or NULL. Repeating such an option adds to its list. */
+	const char *lists;
+	uint64_t given; /* a bit for each of .options */
 	bool anonymous; /* nobody wants to know who asks */
 };
 

@@ -205,3 +205,44 @@ void table_print(struct table *t)
 		buf_put_char(&c->out, '\n');
 	}
 }
+
+/* A wider column in front would push the status off the line. */
+#define LEADING_WIDTH_MAX 40
+
+static void move_to_front(struct table *t, const char **heads, const char *head)
+{
+	size_t column = 0, width = 0;
+
+	while (column < t->columns && strcmp(heads[column], head) != 0)
+		column++;
+	if (column == t->columns)
+		return;
+	for (size_t i = column; i < t->n_cells; i += t->columns)
+		if (text_width(t->cells[i]) > width)
+			width = text_width(t->cells[i]);
+	if (width == 0 || width > LEADING_WIDTH_MAX)
+		return;
+	memmove(heads + 1, heads, column * sizeof *heads);
+	heads[0] = head;
+	for (size_t i = 0; i + t->columns <= t->n_cells; i += t->columns) {
+		const struct bytes cell = t->cells[i + column];
+
+		memmove(&t->cells[i + 1], &t->cells[i], column * sizeof cell);
+		t->cells[i] = cell;
+	}
+}
+
+void table_print_transactions(struct table *t)
+{
+	const char *heads[COLUMNS_MAX];
+	struct table reordered = *t;
+
+	memcpy(heads, t->heads, t->columns * sizeof *heads);
+	reordered.heads = heads;
+	if (t->cli->width > 0) {
+		move_to_front(&reordered, heads, "MACHINE");
+		move_to_front(&reordered, heads, "NAME");
+		move_to_front(&reordered, heads, "KEY");
+	}
+	table_print(&reordered);
+}

@@ -35,4 +35,8 @@ void table_row_paint(struct table *t, enum paint paint);
  * row goes on in the next line, indented; the last column is cut at the edge. */
 void table_print(struct table *t);
 
+/* The same for a list of transactions. At a terminal the business key and the name come first;
+ * in a pipe the xid does, because scripts count columns. */
+void table_print_transactions(struct table *t);
+
 #endif

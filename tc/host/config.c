@@ -350,9 +350,13 @@ static int set_port(struct flags *f, const char *value)
 static int set_from_flag(struct flags *f, const struct setting *s,
 			 const char *value)
 {
-	bool is_list = s->type == SET_WORDS ||
-		       s->offset == offsetof(struct config, agents_listen);
-	bool adds = is_list && f->given[s - settings];
+	bool repeated = f->given[s - settings];
+	bool adds = repeated && s->type == SET_WORDS;
+
+	/* Wrappers override this one. Adding could leave a plain listener open beside TLS. */
+	if (repeated && s->offset == offsetof(struct config, agents_listen) &&
+	    strcmp(f->c->agents_listen, value) != 0)
+		f->c->agents_listen_replaced = true;
 
 	f->given[s - settings] = true;
 	return adds ? setting_add(f->c, &f->c->arena, s, value)

@@ -32,9 +32,10 @@ struct config {
 	const char *data_dir;
 	const char *coordinator; /* empty: found out at the first start */
 	const char *agents_listen;
-	const char *seata_listen;        /* or "off" */
-	const char *seata_databases;     /* tc/door/seata/shared.h */
-	const char *http_listen;         /* likewise */
+	bool agents_listen_replaced; /* a flag has replaced an earlier flag */
+	const char *seata_listen;    /* or "off" */
+	const char *seata_databases; /* tc/door/seata/shared.h */
+	const char *http_listen;     /* likewise */
 	const char *admin_password_file; /* or "" */
 	const char *credentials_dir;     /* or "" */
 	uint64_t hold_s; /* when the operator asked for a hold; 0: never */

@@ -47,6 +47,16 @@ static int complain(struct buf *text)
 	return 2;
 }
 
+static void warn_of_ignored(const struct config *c,
+			    const struct server_args *args)
+{
+	environment_warn_of_unknown(args->env);
+	if (c->agents_listen_replaced)
+		LOG_WARN(
+			"only the last --agents-listen applies; put several addresses into one value",
+			LOG_S("agents_listen", c->agents_listen));
+}
+
 static int act(enum config_action action, struct config *c,
 	       const struct server_args *args, struct buf *text)
 {
@@ -61,14 +71,14 @@ static int act(enum config_action action, struct config *c,
 		config_print(text, c);
 		break;
 	case CONFIG_CHECK:
-		environment_warn_of_unknown(args->env);
+		warn_of_ignored(c, args);
 		if (server_check(c, text) != OK)
 			return complain(text);
 		buf_put_text(text, "configuration is good\n");
 		break;
 	case CONFIG_RUN:
 		log_set_level((enum log_level)c->log_level);
-		environment_warn_of_unknown(args->env);
+		warn_of_ignored(c, args);
 		if (!c->core_dumps)
 			hide_memory();
 		return server_run(c, args);

@@ -265,6 +265,7 @@ int command_at_check(struct cli *c, int argc, char **argv)
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
+			  .lists = "tables trust-tables trust-functions",
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
 			  .words_min = 1,

@@ -238,6 +238,7 @@ int command_bench(struct cli *c, int argc, char **argv)
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
+			  .lists = "mode",
 			  .options = options,
 			  .n_options = ARRAY_LEN(options) };
 	uint64_t n_clients = 64, n_in_flight, n_branches = 1;

@@ -5,6 +5,7 @@
 #include "tc/cli/help.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 #include "tc/cli/token.h"
 
 #include <fcntl.h>
@@ -287,9 +288,9 @@ static void take_plain(struct completion *x, const char *word)
 	buf_put_text(&name, word);
 	if (buf_error(&name) != OK)
 		return;
-	x->page = help_text(buf_text(&name));
+	x->page = help_text(terms_command(buf_text(&name)));
 	if (x->page)
-		x->command = buf_text(&name);
+		x->command = terms_command(buf_text(&name));
 	else
 		x->group = x->group ? x->group : word;
 }

@@ -161,6 +161,7 @@ int command_token_create(struct cli *c, int argc, char **argv)
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
+			  .lists = "scope",
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
 			  .words_min = 1,

@@ -276,6 +276,7 @@ int command_key_create(struct cli *c, int argc, char **argv)
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
+			  .lists = "resources",
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
 			  .words_min = 1,

@@ -209,9 +209,15 @@ int command_user_set(struct cli *c, int argc, char **argv)
 
 int command_user_remove(struct cli *c, int argc, char **argv)
 {
-	struct args a = {
-		.argc = argc, .argv = argv, .words_min = 1, .words_max = 1
-	};
+	bool yes =
+		false; /* it never asks, but scripts pass this to any destructive command */
+	const struct option options[] = { { "yes", 'y', NULL, &yes } };
+	struct args a = { .argc = argc,
+			  .argv = argv,
+			  .options = options,
+			  .n_options = ARRAY_LEN(options),
+			  .words_min = 1,
+			  .words_max = 1 };
 	struct url u;
 	int rc;
 

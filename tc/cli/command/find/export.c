@@ -153,7 +153,8 @@ static int finish_export(struct cli *c, struct export_run *x, int rc)
 	return EXIT_FAILED;
 }
 
-static int run_export(struct cli *c, struct export_run *x, struct url *u)
+static int run_export(struct cli *c, struct export_run *x, struct url *u,
+		      const char *since, const char *until)
 {
 	const char *dot = x->path ? strrchr(x->path, '.') : NULL;
 	struct answer a;
@@ -171,7 +172,12 @@ static int run_export(struct cli *c, struct export_run *x, struct url *u)
 	u->sink_ctx = x;
 	rc = ask(c, u, NULL, &a);
 	answer_free(&a);
-	return finish_export(c, x, rc);
+	rc = finish_export(c, x, rc);
+	if (rc == EXIT_OK &&
+	    behind_last(x, x->as_json ? "\"count\":0,\"complete\""
+				      : "end_of_export\r\n,"))
+		filter_report_range(c, since, until, true);
+	return rc;
 }
 
 int command_export_transactions(struct cli *c, int argc, char **argv)
@@ -205,7 +211,8 @@ int command_export_transactions(struct cli *c, int argc, char **argv)
 	if (active != finished)
 		url_param(&u, "state", active ? "unfinished" : "finished");
 	rc = filter_put(&u, &filter);
-	return rc == EXIT_OK ? run_export(c, &x, &u) : rc;
+	return rc == EXIT_OK ? run_export(c, &x, &u, filter.since, filter.until)
+			     : rc;
 }
 
 int command_export_audit(struct cli *c, int argc, char **argv)
@@ -228,5 +235,6 @@ int command_export_audit(struct cli *c, int argc, char **argv)
 		return rc;
 	url_init(&u, c, "/api/v1/export/audit");
 	rc = filter_put_audit(&u, &filter);
-	return rc == EXIT_OK ? run_export(c, &x, &u) : rc;
+	return rc == EXIT_OK ? run_export(c, &x, &u, filter.since, filter.until)
+			     : rc;
 }

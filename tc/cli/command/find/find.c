@@ -3,6 +3,7 @@
 #include "tc/cli/command/find/pages.h"
 #include "tc/cli/options.h"
 #include "tc/cli/table.h"
+#include "tc/cli/terms.h"
 
 /*
  * treaty find TEXT: active and completed transactions by xid, last digits, business key
@@ -23,11 +24,15 @@ static void print_matches(struct cli *c, const cJSON *rows)
 	cJSON_ArrayForEach(tx, rows)
 	{
 		for (size_t i = 0; i < ARRAY_LEN(members); i++)
-			table_cell(&t, json_string(tx, members[i]));
+			table_cell(&t, strcmp(members[i], "status") == 0
+					       ? terms_status(c, tx)
+					       : json_string(tx, members[i]));
 		if (json_flag(tx, "hung"))
 			table_row_paint(&t, PAINT_RED);
+		else if (*terms_forced_end(tx))
+			table_row_paint(&t, PAINT_YELLOW);
 	}
-	table_print(&t);
+	table_print_transactions(&t);
 }
 
 static int print_search(struct cli *c, const struct paged_list *list,

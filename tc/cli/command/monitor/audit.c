@@ -13,8 +13,8 @@
 
 static void print_audit(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "TIME",  "ACTOR",  "ACTION",
-					     "XID",   "BRANCH", "OUTCOME",
+	static const char *const heads[] = { "TIME",   "ACTOR",  "ACTION",
+					     "TARGET", "BRANCH", "OUTCOME",
 					     "REASON" };
 	const cJSON *entries = json_member(answer, "audit"), *e;
 	struct table t;
@@ -25,7 +25,8 @@ static void print_audit(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_string(e, "at"));
 		table_cell(&t, json_string(e, "actor"));
 		table_cell(&t, json_string(e, "action"));
-		table_cell(&t, json_string(e, "xid"));
+		table_cell(&t, json_string(e, json_is_null(e, "xid") ? "target"
+								     : "xid"));
 		table_cell(&t, json_string(e, "branch"));
 		table_cell(&t, json_string(e, "outcome"));
 		table_cell(&t, json_string(e, "reason"));
@@ -102,11 +103,16 @@ int command_audit(struct cli *c, int argc, char **argv)
 	if (c->json) {
 		url_param(&u, "before", list.from);
 		url_param(&u, "limit", list.limit);
-		return show_answer(c, &u, print_audit);
 	}
-	rc = pages_ask(c, &u, &list, &answer);
-	if (rc == EXIT_OK)
+	rc = c->json ? ask(c, &u, NULL, &answer)
+		     : pages_ask(c, &u, &list, &answer);
+	if (rc == EXIT_OK && c->json)
+		answer_pass(c, &answer);
+	else if (rc == EXIT_OK)
 		print_audit_page(c, &list, answer.json, changes);
+	if (rc == EXIT_OK &&
+	    cJSON_GetArraySize(json_member(answer.json, "audit")) == 0)
+		filter_report_range(c, filter.since, filter.until, c->json);
 	answer_free(&answer);
 	return rc;
 }

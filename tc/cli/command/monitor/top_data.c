@@ -294,5 +294,5 @@ void top_print_rows(struct cli *c, const struct top_data *d, size_t from,
 		table_count(&t, json_count(tx, "lock_count"));
 		table_cell(&t, json_string(tx, "last_error"));
 	}
-	table_print(&t);
+	table_print_transactions(&t);
 }

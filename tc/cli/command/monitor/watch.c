@@ -6,6 +6,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 #include "tc/cli/token.h"
 #include "tc/cli/turn.h"
 
@@ -85,7 +86,7 @@ static void print_line(struct cli *c, const cJSON *line)
 	put_safe(&c->out, json_string(line, "at"));
 	paint(c, PAINT_PLAIN);
 	buf_put_text(&c->out, "  ");
-	put_safe(&c->out, json_string(line, "text"));
+	terms_put_history(&c->out, json_string(line, "text"));
 	buf_put_char(&c->out, '\n');
 }
 
@@ -96,7 +97,7 @@ static void print_status(struct cli *c, const cJSON *tx)
 	put_safe(&c->out, json_string(tx, "xid"));
 	buf_put_text(&c->out, " is ");
 	paint(c, hung ? PAINT_RED : PAINT_BOLD);
-	put_safe(&c->out, json_string(tx, "status"));
+	put_safe(&c->out, terms_status(c, tx));
 	paint(c, PAINT_PLAIN);
 	if (hung)
 		buf_put_text(&c->out, " (needs attention)");
@@ -211,7 +212,7 @@ static void say(struct cli *turn, struct bytes xid, const char *what,
 	buf_printf(&turn->out, "  %s", what);
 	if (json_flag(tx, "hung"))
 		paint(turn, PAINT_RED);
-	put_safe(&turn->out, json_string(tx, "status"));
+	put_safe(&turn->out, terms_status(turn, tx));
 	if (json_flag(tx, "hung"))
 		paint(turn, PAINT_PLAIN);
 	if (json_string(tx, "name").len > 0) {

@@ -6,6 +6,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/progress.h"
 #include "tc/cli/table.h"
+#include "tc/cli/terms.h"
 #include "tc/cli/token.h"
 #include "tc/cli/turn.h"
 
@@ -169,9 +170,9 @@ static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 		table_cell(&t, dry_run && is_outcome(r, "done")
 				       ? BYTES("would be done")
 				       : json_string(r, "outcome"));
-		table_cell(&t, json_string(r, json_is_null(r, "detail")
-						      ? "status"
-						      : "detail"));
+		table_cell(&t, json_is_null(r, "detail")
+				       ? terms_status(c, r)
+				       : json_string(r, "detail"));
 		if (is_outcome(r, "refused") || is_outcome(r, "cancelled"))
 			table_row_paint(&t, PAINT_RED);
 	}
@@ -379,7 +380,7 @@ static int print_selection(struct cli_job *job)
 	answer_free(&a);
 	if (rc != EXIT_OK)
 		return rc;
-	table_print(&t);
+	table_print_transactions(&t);
 	if (matched > ROWS_SHOWN)
 		buf_printf(&c->out, "and %" PRIu64 " more\n", matched - 20);
 	if (job_count(job, "total") > matched)
@@ -462,6 +463,9 @@ int job_run_all(struct order *o, const struct filter *filter, size_t limit)
 		if (rc == EXIT_OK)
 			rc = start_job(&job, o);
 	}
+	if (rc == EXIT_OK && none)
+		filter_report_range(o->cli, filter->since, filter->until,
+				    o->cli->json);
 	answer_free(&job.state);
 	return rc;
 }

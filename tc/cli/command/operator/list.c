@@ -8,6 +8,7 @@
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
+#include "tc/cli/terms.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -35,7 +36,7 @@ struct list {
 	const struct listing *of;
 	struct filter filter;
 	const char *after, *sort;
-	bool finished, quiet, all;
+	bool finished, quiet, all, count;
 	struct table table;
 	struct bytes next;     /* cursor of the page behind; in the arena */
 	bool next_hung;        /* that page is one of those that hang */
@@ -55,6 +56,13 @@ static void cell_age(struct table *t, const cJSON *tx)
 		table_span(t, json_count(tx, "age_ms"));
 }
 
+static struct bytes error_of(const cJSON *tx)
+{
+	struct bytes error = json_string(tx, "last_error");
+
+	return error.len > 0 ? error : json_string(tx, "rollback_reason");
+}
+
 /* ---- columns ---- */
 
 static const char *const tx_heads[] = { "XID",       "STATUS",      "AGE",
@@ -71,7 +79,7 @@ static void add_tx(struct table *t, const cJSON *tx)
 	table_cell(t, json_string(tx, "name"));
 	table_cell(t, json_string(tx, "application"));
 	table_cell(t, json_string(tx, "business_key"));
-	table_cell(t, json_string(tx, "last_error"));
+	table_cell(t, error_of(tx));
 }
 
 static const char *const message_heads[] = {
@@ -87,7 +95,7 @@ static void add_message(struct table *t, const cJSON *tx)
 	table_cell(t, json_string(tx, "name"));
 	table_cell(t, json_string(tx, "application"));
 	table_cell(t, json_string(tx, "business_key"));
-	table_cell(t, json_string(tx, "last_error"));
+	table_cell(t, error_of(tx));
 }
 
 static const char *const saga_heads[] = { "XID",  "STATUS",    "AGE",
@@ -106,7 +114,7 @@ static void add_saga(struct table *t, const cJSON *tx)
 	table_cell(t, json_string(tx, "version"));
 	table_cell(t, json_string(tx, "business_key"));
 	/* No error, but what it waits for. */
-	table_cell(t, json_string(tx, waits ? "why" : "last_error"));
+	table_cell(t, waits ? json_string(tx, "why") : error_of(tx));
 }
 
 static const struct listing transactions = {
@@ -142,11 +150,12 @@ static void add_row(struct list *l, const cJSON *tx)
 		return;
 	}
 	table_cell(&l->table, json_string(tx, "xid"));
-	table_cell(&l->table, status);
+	table_cell(&l->table, terms_status(l->cli, tx));
 	l->of->add(&l->table, tx);
 	if (json_flag(tx, "hung"))
 		table_row_paint(&l->table, PAINT_RED);
-	else if (is_retrying(status) || json_flag(tx, "stopped"))
+	else if (is_retrying(status) || json_flag(tx, "stopped") ||
+		 *terms_forced_end(tx))
 		table_row_paint(&l->table, PAINT_YELLOW);
 }
 
@@ -226,7 +235,7 @@ static void print_rest(struct list *l)
 			   l->next.len ? "no %s %s so far\n" : "no %s %s\n",
 			   l->finished ? "completed" : "active", l->of->what);
 	else
-		table_print(&l->table);
+		table_print_transactions(&l->table);
 	if (l->next.len == 0) {
 		buf_put(out, buf_bytes(&l->reach));
 		return;
@@ -309,6 +318,36 @@ static int run(struct list *l)
 					    : fetch(l, l->filter.hung, false);
 	if (rc == EXIT_OK && !l->cli->json)
 		print_rest(l);
+	if (rc == EXIT_OK && l->shown == 0)
+		filter_report_range(l->cli, l->filter.since, l->filter.until,
+				    l->quiet || l->cli->json);
+	return rc;
+}
+
+static int print_count(struct list *l)
+{
+	struct cli *c = l->cli;
+	struct answer a;
+	struct url u;
+	int rc;
+
+	url_init(&u, c, l->of->path);
+	url_param(&u, "state", l->finished ? "finished" : NULL);
+	rc = filter_put(&u, &l->filter);
+	if (rc != EXIT_OK)
+		return rc;
+	url_param(&u, "limit", "1");
+	url_param(&u, "total", "true");
+	rc = ask(c, &u, NULL, &a);
+	l->total = json_count(a.json, "total");
+	if (rc == EXIT_OK && c->json)
+		answer_pass(c, &a);
+	else if (rc == EXIT_OK)
+		buf_printf(&c->out, "%llu%s\n", (unsigned long long)l->total,
+			   l->total < TOTAL_MAX ? "" : " or more");
+	if (rc == EXIT_OK && l->total == 0)
+		filter_report_range(c, l->filter.since, l->filter.until, true);
+	answer_free(&a);
 	return rc;
 }
 
@@ -320,6 +359,7 @@ static int list(struct cli *c, const struct listing *of, int argc, char **argv)
 		{ "after", 0, &l.after, NULL },
 		{ "sort", 0, &l.sort, NULL },
 		{ "all", 0, NULL, &l.all },
+		{ "count", 0, NULL, &l.count },
 		{ "finished", 0, NULL, &l.finished },
 		{ "quiet", 'q', NULL, &l.quiet },
 	};
@@ -335,7 +375,7 @@ static int list(struct cli *c, const struct listing *of, int argc, char **argv)
 		print_help(c, of->command);
 		return EXIT_OK;
 	}
-	return run(&l);
+	return l.count ? print_count(&l) : run(&l);
 }
 
 int command_list(struct cli *c, int argc, char **argv)

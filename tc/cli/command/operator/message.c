@@ -35,7 +35,7 @@ static void print_letters(struct cli *c, const cJSON *answer)
 		table_cell(&t, json_string(l, "last_error"));
 	}
 	if (t.n_cells > 0)
-		table_print(&t);
+		table_print_transactions(&t);
 	print_next(c, answer, "after");
 }
 

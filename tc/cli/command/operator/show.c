@@ -10,6 +10,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
+#include "tc/cli/terms.h"
 
 #define DATA_MAX 400 /* columns of a participant's data that are shown */
 
@@ -90,8 +91,12 @@ static void put_end(struct cli *c, const cJSON *tx)
 
 void print_head(struct cli *c, const cJSON *tx)
 {
-	bool hung = json_flag(tx, "hung");
+	bool hung = json_flag(tx, "hung"), at_terminal = c->width > 0;
 
+	if (at_terminal) {
+		field(c, "business key", tx, "business_key");
+		field(c, "name", tx, "name");
+	}
 	field(c, "transaction", tx, "xid");
 	label(c, "status");
 	paint(c, hung ? PAINT_RED : PAINT_BOLD);
@@ -107,7 +112,8 @@ void print_head(struct cli *c, const cJSON *tx)
 	buf_put_char(&c->out, '\n');
 	if (!bytes_equal(json_string(tx, "kind"), BYTES("plain")))
 		field(c, "kind", tx, "kind");
-	field(c, "name", tx, "name");
+	if (!at_terminal)
+		field(c, "name", tx, "name");
 	field(c, "application", tx, "application");
 	field(c, "started", tx, "began_at");
 	field(c, "ended", tx, "ended_at");
@@ -116,10 +122,12 @@ void print_head(struct cli *c, const cJSON *tx)
 	print_due(c, tx);
 	field(c, "machine", tx, "machine");
 	field(c, "version", tx, "version");
-	field(c, "business key", tx, "business_key");
+	if (!at_terminal)
+		field(c, "business key", tx, "business_key");
 	field(c, "check-back", tx, "check");
 	field(c, "last error", tx, "last_error");
 	field(c, "why", tx, "why");
+	field(c, "reason", tx, "rollback_reason");
 }
 
 void cell_next(struct table *t, const cJSON *tx)
@@ -320,7 +328,7 @@ void print_history(struct cli *c, const cJSON *history)
 		put_safe(&c->out, json_string(line, "at"));
 		paint(c, PAINT_PLAIN);
 		buf_put_text(&c->out, "  ");
-		put_safe(&c->out, json_string(line, "text"));
+		terms_put_history(&c->out, json_string(line, "text"));
 		buf_put_char(&c->out, '\n');
 	}
 }

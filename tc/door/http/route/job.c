@@ -306,12 +306,13 @@ static void put_job_result(struct json *j, struct bytes coordinator,
 			   const struct bulk_job *job,
 			   const struct bulk_item *item)
 {
+	const enum request_type type = job->head.action->type;
 	const char *status = NULL, *problem = NULL;
 
 	if (item->has_status)
 		status = gtx_status_name((int)item->status);
 	if (item->outcome == BULK_REFUSED)
-		problem = bulk_problem_code(job->head.action->type, item);
+		problem = bulk_problem_code(type, item);
 	json_object(j, NULL);
 	view_xid(j, "xid", coordinator, item->number);
 	json_text(j, "name", item->name);
@@ -319,6 +320,11 @@ static void put_job_result(struct json *j, struct bytes coordinator,
 	json_text_or_null(j, "status", bytes_of(status));
 	json_text_or_null(j, "problem", bytes_of(problem));
 	json_masked_or_null(j, "detail", item->detail);
+	if (item->outcome == BULK_DONE && !job->head.dry_run &&
+	    (type == RQ_GIVE_UP || type == RQ_DELETE))
+		json_text(j, "ended",
+			  type == RQ_DELETE ? BYTES("deleted")
+					    : BYTES("given_up"));
 	json_end(j);
 }
 

@@ -2,6 +2,7 @@
 
 #include "tc/core/answer.h"
 #include "tc/core/decide.h"
+#include "tc/core/operation.h"
 #include "tc/core/phase_two.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -289,7 +290,7 @@ static bool nothing_is_due(const struct core *c, const struct gtx *g)
 
 static int cancel(struct core *c, struct gtx *g, const struct request *rq)
 {
-	struct bytes why = model_cut(rq->text, c->config.text_max);
+	struct bytes why = request_why(c, rq);
 	struct answer a = answer_about(rq, OK, g);
 	struct ending ending;
 	struct ask *ask;
@@ -348,7 +349,7 @@ static bool is_cancelled(const struct branch *b)
 static int drop_remaining(struct core *c, struct gtx *g,
 			  const struct request *rq, uint32_t n)
 {
-	struct bytes why = model_cut(rq->text, c->config.text_max);
+	struct bytes why = request_why(c, rq);
 	struct history line = { .gtx = g->party.number, .kind = HISTORY_NOTE };
 	struct answer a = answer_about(rq, OK, g);
 	struct gtx_record r = gtx_record(g);

@@ -224,6 +224,22 @@ async function sessions() {
 	assert.deepEqual([tokenRequest.form.get('client_id'), tokenRequest.basic], ['treaty', undefined]);
 }
 
+async function emailAddresses() {
+	const email = 'ann@example.com';
+	await restart('--oidc-groups-claim=groups');
+	await accepted({ claims: { email, email_verified: false } });
+	await refused({ claims: { groups: undefined, _claim_names: { groups: 'src1' } } }, /over 200 groups/);
+	for (const [user, ...flags] of [
+		[`oidc:${email}`, '--oidc-user-claim=email'],
+		['oidc:ann', '--oidc-user-claim=preferred_username', '--oidc-groups-claim=email', `--oidc-operator-groups=${email}`],
+	]) {
+		await restart(...flags);
+		for (const flag of [true, 'true', undefined]) await accepted({ claims: { email, email_verified: flag } }, user);
+		for (const flag of [false, 'false']) await refused({ claims: { email, email_verified: flag } }, /email_verified/);
+		await refused({ info: { email, email_verified: false } }, /email_verified/);
+	}
+}
+
 function settings(good) {
 	writeFileSync(`${secretFile}.empty`, '\n', { mode: 0o600 });
 	for (const [flag, message] of [
@@ -251,7 +267,7 @@ try {
 		'--oidc-audiences=project', '--console-url=https://treaty.example/', '--log-level=debug'];
 	settings(options);
 	await world.begin(...options);
-	for (const part of [requests, signatures, claims, failures, sessions]) await part();
+	for (const part of [requests, signatures, claims, failures, sessions, emailAddresses]) await part();
 } finally {
 	provider.closeAllConnections();
 	provider.close();

@@ -140,6 +140,7 @@ live_script(cli_terminal ${treatyd} ${treaty})
 live_script(cli_operate ${treatyd} ${treaty})
 live_script(seata_repair ${source} ${treatyd} ${treaty})
 live_script(find ${treatyd} ${treaty})
+live_script(cli_select ${treatyd} ${treaty})
 live_page(search_docs docs/operate/search.md 4)
 live_script(cli_lost ${treatyd} ${treaty})
 live_script(cli_bench ${treatyd} ${treaty})
@@ -154,7 +155,8 @@ foreach(kind postgresql mariadb)
   add_test(NAME live/money_on_${kind}
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/script/on_store.py
                    ${source} ${kind} "${Python3_EXECUTABLE} \
-${CMAKE_CURRENT_SOURCE_DIR}/script/http_money.py ${source} ${treatyd}")
+${CMAKE_CURRENT_SOURCE_DIR}/script/http_money.py ${source} ${treatyd}" "${Python3_EXECUTABLE} \
+${CMAKE_CURRENT_SOURCE_DIR}/script/cli_select.py ${treatyd} ${treaty}")
   set_tests_properties(live/money_on_${kind} PROPERTIES LABELS live TIMEOUT 600)
 endforeach()
 add_custom_target(on_store DEPENDS live_fault_kill_test live_tcc_test live_saga_test

@@ -1,0 +1,217 @@
+#!/usr/bin/env python3
+"""Actions reach what was named, and lists and the audit log show what happened.
+
+usage: cli_select.py TREATYD TREATY
+
+With TREATY_STORE (see on_store.py) it runs on a remote store.
+"""
+import datetime
+import http.client
+import json
+import os
+import pty
+import shlex
+import shutil
+import subprocess
+import sys
+import termios
+from typing import Any
+
+from cli_world import World, check, until
+
+PASSWORD = "only for this test run"
+w = World(*sys.argv[1:3])
+HOTEL = w.url.replace("127.0.0.1", "localhost")
+# The second --http-targets must not displace the World's.
+FLAGS = ["--http-targets", HOTEL + "/ net:127.0.0.1", "--late-after=1s", "--retry-max=1s"]
+
+
+def same(what: str, got: object, wanted: object) -> None:
+    check(what, got == wanted, got, wanted)
+
+
+def ask(path: str, body: Any, who: dict[str, str]) -> tuple[http.client.HTTPResponse, Any]:
+    link = http.client.HTTPConnection("127.0.0.1", w.http, timeout=90)
+    link.request("GET" if body is None else "POST", "/api/v1/" + path,
+                 None if body is None else json.dumps(body),
+                 {"Content-Type": "application/json", **who})
+    response = link.getresponse()
+    return response, json.load(response)
+
+
+def log_in(name: str, role: str) -> dict[str, str]:
+    w.api("users", {"name": name, "role": role, "password": PASSWORD})
+    response, body = ask("login", {"user": name, "password": PASSWORD}, {})
+    return {"Cookie": response.headers["Set-Cookie"].split(";")[0], "X-Treaty-CSRF": body["csrf"]}
+
+
+def listed(*options: str) -> set[str]:
+    return set(w.good("tx", "list", "-q", "--all", *options).split())
+
+
+def found(text: str) -> list[tuple[str, str]]:
+    return [(tx["xid"], tx["matched"]) for tx in w.api("search?q=" + text)["transactions"]]
+
+
+def await_archive(*xids: str) -> None:
+    until("they are archived", lambda: set(xids) <= listed("--completed"))
+
+
+def empty_and_repeated_filters_are_refused(ann: dict[str, str]) -> None:
+    xid = w.begin("import")
+    action = ["tx", "rollback", "--all-matching", "-r", "test", "--yes"]
+    for name in "business_key", "name", "application", "resource", "text", "error":
+        flag = "--" + name.replace("_", "-")
+        for options in [flag, ""], [flag + "= "], [flag, "other", flag, "import"]:
+            done = w.treaty(*action, *options)
+            check("a usage error", done.returncode == 2 and flag in done.stderr, done)
+        for path in "jobs", "jobs?dry_run=1", "batch":
+            response, body = ask(path, {"action": "rollback", "reason": "test",
+                                        "filter": {"kind": "plain", name: ""}}, ann)
+            check(path, response.status == 400 and name in body["detail"], body)
+    same("an empty branch", w.treaty("tx", "pause", xid, "--branch=", "-r", "x").returncode, 2)
+    same("two in a query", ask("transactions?name=a&name=b", None, ann)[0].status, 400)
+    same("untouched", w.status(xid), "Begin")
+    same("a list takes both", listed("--text=", "--name=import", "--name=import"), {xid})
+    w.good("token", "create", "both", "--scope", "read", "--scope", "service")
+    same("a list adds up", sorted(w.api("tokens")["tokens"][0]["scopes"]), ["read", "service"])
+    done = subprocess.run([w.treatyd, "--check-config", "--data-dir", w.folder + "/other",
+                           "--agents-listen=tcp://127.0.0.1:1", "--agents-listen=tcp://127.0.0.1:0"],
+                          capture_output=True, text=True, check=False)
+    check("a warning", "only the last --agents-listen" in done.stderr, done)
+
+
+def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
+    def message(submit: bool) -> str:
+        return str(w.api("messages", {"name": "mail", "submit": submit, "check": w.url + "/check",
+                                      "deliveries": [{"to": w.url + "/mail",
+                                                      "deliver_after_ms": 600000}]})["xid"])
+
+    for xid, path, action in [(w.begin("pay"), "transactions/%s/commit", "commit"),
+                              (w.begin("pay"), "transactions/%s/rollback", "rollback"),
+                              (message(False), "messages/%s/submit", "commit"),
+                              (message(False), "messages/%s/abort", "rollback"),
+                              (message(True), "messages/%s/cancel", "cancel")]:
+        same(path, ask(path % xid, {}, ann)[0].status, 200)
+        entries = ask("audit?xid=" + xid, None, ann)[1]["audit"]
+        same(path, [(e["actor"], e["action"], e["reason"]) for e in entries],
+             [("user ann", action, None)])
+        check("the history names her", "(user ann)" in w.good("tx", "show", xid), path)
+    waited = ask("transactions/%s/commit" % w.begin("pay"), {"wait_ms": 30000}, ann)[1]
+    same("her commit still waits", waited["status"], "Committed")
+    xid = w.begin("pay")
+    w.decide(xid, "commit")
+    same("a service is not audited", w.api("audit?xid=" + xid)["audit"], [])
+
+    w.good("tx", "retry", "--all-matching", "--name=mail", "-r", "a job", "--yes")
+    for path in "audit", "export/audit?format=json":
+        same(path, {e["action"] for e in ask(path, None, ann)[1]["audit"]},
+             {"commit", "rollback", "cancel", "retry"})
+    same("no accounts", ask("audit?action=user_add", None, ann)[1]["audit"], [])
+    same("a viewer", ask("audit", None, log_in("vic", "viewer"))[0].status, 403)
+    same("the target", w.api("audit?action=user_add")["audit"][0]["target"], "vic")
+
+
+def a_future_time_of_day_is_the_last_one() -> None:
+    now = datetime.datetime.now(datetime.timezone.utc)
+    zone = f"XXX{now.hour - 8:+d}"  # it is 08:xx there
+    today, yesterday = now.date(), now.date() - datetime.timedelta(days=1)
+    check("last night", "login" in w.treaty("audit", "--since=22:00", TZ=zone).stdout)
+    for command in (["audit"], ["tx", "list"], ["export", "audit"], ["export", "audit", "--json"],
+                    ["tx", "retry", "--all-matching", "--dry-run"]):
+        for since, end, day in (("22:00", "23:00", yesterday), ("22:00", "06:00", today),
+                                ("yesterday 22:00", "06:00", today)):
+            done = w.treaty(*command, "--since", since, "--until", end, TZ=zone)
+            said = done.stdout + done.stderr
+            check("the range", f"since {yesterday} 22:00" in said and f"until {day} {end}" in said, done)
+
+
+def forced_ends_are_marked() -> None:
+    for action, mark in ("force-complete", "(force-completed)"), ("delete", "(deleted)"):
+        xid = w.hang("never-" + action, "/refuses")
+        same("the alias", listed("--needs-attention"), {xid})
+        results = w.good("tx", action, "--all-matching", "--hung", "-r", "test", "--yes")
+        await_archive(xid)
+        for text in (results, w.good("find", "never-" + action), w.treaty("tx", "watch", xid).stdout,
+                     w.good("tx", "list", "--completed", "--name", "never-" + action)):
+            check("marked", mark in text, text)
+        history = w.good("tx", "show", xid).split("\nhistory\n")[1]
+        check("plain words", "commit failed" in history and "PhaseTwo" not in history, history)
+
+
+def a_terminal_leads_with_the_key() -> None:
+    xid = w.api("transactions", {"name": "checkout", "business_key": "order-x"})["xid"]
+    ours, theirs = pty.openpty()
+    termios.tcsetwinsize(theirs, (40, 200))
+    subprocess.run([w.program, "--no-color", "find", "order-x"], stdout=theirs,
+                   env=w.environment(), check=True)
+    with open(ours, encoding="utf-8") as screen:
+        screen.readline()
+        same("at a terminal", screen.readline().split()[:3], ["order-x", "checkout", xid])
+    os.close(theirs)
+    same("in a pipe", w.good("find", "order-x").splitlines()[1].split()[0], xid)
+
+
+def examples_are_valid_commands() -> None:
+    for command in ("find", "audit", "tx list", "tx show", "tx retry", "tx pause", "tx rollback",
+                    "tx force-complete", "tx resolve", "saga resume", "saga reject", "lock list"):
+        example = w.good(*command.split(), "--help").split("Example:\n")[1]
+        w.good(*shlex.split(example)[1:], "--help")
+
+
+def filters_find_active_and_completed_ones() -> None:
+    w.answers.update({"/unbook": 503, "/card": 409, "/flaky/confirm": 502})
+    sagas = {w.api("sagas", {"definition": {"name": "trip", "steps": [
+        {"name": "hotel", "action": HOTEL + "/book", "compensation": HOTEL + "/unbook"},
+        {"name": "card", "action": w.url + "/card", "compensation": w.url + "/ok"}]}})["xid"]
+        for _ in range(3)}
+    until("the incident", lambda: any((i["count"], i["resource"]) == (3, HOTEL)
+                                      for i in w.api("incidents")["incidents"]))
+    same("its sagas", listed("--resource", HOTEL), sagas)
+    same("they wait for no other", listed("--resource", w.url, "--kind=saga"), set())
+
+    flaky = w.begin("flaky", "/flaky")
+    for i in range(60):
+        w.decide(w.begin("between"), "rollback" if i % 3 else "commit")
+    w.api(f"transactions/{flaky}/branches",
+          {"mode": "TCC", "confirm": w.url + "/ok", "cancel": w.url + "/ok"})
+    branches = [b["id"] for b in w.api("transactions/" + flaky)["branches"]]
+    w.decide(flaky, "commit")
+    until("its error", lambda: listed("--error", "FLAKY/confirm") == {flaky})
+    same("an active branch", found(branches[0]), [(flaky, "branch")])
+    refused = w.begin("refused")
+    w.api(f"transactions/{refused}/rollback", {"why": 'Out of "stock" at mysql://u:hunter2@db/x'})
+    w.answers.clear()
+    await_archive(flaky, refused, *sagas)
+    until("all are archived", lambda: len(listed("--completed", "--name=between")) == 60)
+
+    for restart in False, True:  # from the pending batches, then from the index
+        if restart:
+            w.stop()
+            w.start(*FLAGS)
+        same("by resource", listed("--completed", "--resource", HOTEL), sagas)
+        same("a saga's error", listed("--completed", "--error", "/unbook"), sagas)
+        same("why it compensated", listed("--completed", "--error", "/card"), sagas)
+        same("by reason", listed("--completed", "--error", 'out of "Stock"'), {refused})
+        same("a password", found("hunter2"), [])
+        same("by error", found("flaky/confirm"), [(flaky, "error")])
+        same("only once", found("flaky"), [(flaky, "text")])
+        for branch in branches:
+            same("by branch", found(branch), [(flaky, "branch")])
+        same("the count", w.good("tx", "list", "--completed", "--name=between",
+                                 "--status=rolled-back", "--count"), "40\n")
+    w.begin("between")
+    same("with active ones", w.api("transactions?state=all&name=between&total=1&limit=1")["total"], 61)
+
+
+w.start(*FLAGS)
+operator = log_in("ann", "operator")
+empty_and_repeated_filters_are_refused(operator)
+decisions_of_people_are_audited(operator)
+a_future_time_of_day_is_the_last_one()
+forced_ends_are_marked()
+a_terminal_leads_with_the_key()
+examples_are_valid_commands()
+filters_find_active_and_completed_ones()
+w.stop()
+shutil.rmtree(w.folder)

@@ -319,6 +319,11 @@ size_t core_count(const struct core *c, const struct gtx_filter *filter,
 }
 
 /* Numbers of another life begin with a nine and have many digits; 42 is none. */
+bool core_is_id(const struct core *c, uint64_t number)
+{
+	return core_gave(c, number);
+}
+
 bool core_gave(const struct core *c, uint64_t number)
 {
 	(void)c;

@@ -143,7 +143,7 @@ until("all of it", lambda: t.read(0.5) and len(t.lines) == 20 and
       t.lines[19].startswith("q quit"))
 text, lines = t.text(), t.lines
 check("a full screen", t.other and t.hidden and len(lines) == 20, text)
-check("heads", lines[4].startswith("XID"), text)
+check("heads", lines[4].startswith("NAME"), text)
 check("the hung one first, and chosen", hung in lines[5] and
       t.marks[5] == "\033[7m", lines[5], t.marks)
 check("no line is too long", all(len(x) <= 120 for x in lines), text)

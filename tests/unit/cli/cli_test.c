@@ -151,13 +151,13 @@ static void test_a_narrow_terminal_folds_what_does_not_fit(void **state)
 	assert_int_equal(run_at_terminal("tx list --no-color", ""), 0);
 	assert_string_equal(
 		t.out,
-		"XID               STATUS            AGE    NEXT  BRANCHES\r\n"
-		"    LOCKS  NAME      APPLICATION  KEY\r\n"
+		"NAME      XID               STATUS            AGE    NEXT\r\n"
+		"    BRANCHES  LOCKS  APPLICATION  KEY\r\n"
 		"    LAST ERROR\r\n"
-		"10.0.0.1:8091:11  RollbackFailed    3m12s  -     2\r\n"
-		"    3      checkout  shop\r\n"
-		"10.0.0.1:8091:10  RollbackRetrying  850ms  4s    2\r\n"
-		"    3      \xe8\xae\xa2\xe5\x8d\x95      shop\r\n"
+		"checkout  10.0.0.1:8091:11  RollbackFailed    3m12s  -\r\n"
+		"    2         3      shop\r\n"
+		"\xe8\xae\xa2\xe5\x8d\x95      10.0.0.1:8091:10  RollbackRetrying  850ms  4s\r\n"
+		"    2         3      shop\r\n"
 		"    connection refused by the \xe4\xbb\x93\xe5\xba\x93 of "
 		"the wallets\r\n");
 }
@@ -571,8 +571,8 @@ static void test_colours_are_for_terminals_only(void **state)
 {
 	(void)state;
 	assert_int_equal(run_at_terminal("tx list", ""), 0);
-	EXPECT_IN(t.out, "\033[1;31m10.0.0.1:8091:11");
-	EXPECT_IN(t.out, "\033[33m10.0.0.1:8091:10");
+	EXPECT_IN(t.out, "\033[1;31mcheckout");
+	EXPECT_IN(t.out, "\033[33mpay");
 	assert_null(strstr(t.out, "pay\033"));
 	assert_int_equal(run_at_terminal("tx list --no-color", ""), 0);
 	assert_null(strchr(t.out, '\033'));

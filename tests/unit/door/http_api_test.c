@@ -308,7 +308,7 @@ static void test_a_wrong_parameter_is_named(void **state)
 		{ "state=finished&hung=1", "hung" },
 		{ "state=finished&stopped=1", "stopped" },
 		{ "state=finished&sort=age", "sort" },
-		{ "state=finished&total=1", "total" },
+		{ "name=a&name=b", "name" },
 		{ "mode=SAGA_ANNOTATION", "mode" },
 		{ "mode=2pc", "mode" },
 		{ "sort=-age", "sort" },

@@ -186,7 +186,7 @@ static void test_an_order_that_is_not_clear_is_not_given(void **state)
 		{ "{\"action\":\"retry\",\"filter\":{},\"reason\":\"r\"}",
 		  "expect" },
 		{ "{\"action\":\"retry\",\"filter\":{\"name\":null,"
-		  "\"hung\":false,\"text\":\"\",\"age_ms_min\":0},"
+		  "\"hung\":false,\"age_ms_min\":0},"
 		  "\"reason\":\"r\"}",
 		  "expect" },
 		{ "{\"action\":\"retry\",\"filter\":[],\"reason\":\"r\"}",
@@ -265,7 +265,7 @@ static void test_out_of_memory_is_said(void **state)
 	(void)state;
 	sweep_call("POST", BATCH "?dry_run=1",
 		   "{\"action\":\"retry\",\"filter\":{\"hung\":true,"
-		   "\"name\":\"\"},\"reason\":\"r\"}",
+		   "\"name\":null},\"reason\":\"r\"}",
 		   0);
 }
 

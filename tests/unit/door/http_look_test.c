@@ -238,11 +238,11 @@ static void test_the_audit_log_says_who_did_what(void **state)
 		"\"actor\":\"user al\",\"action\":\"retry\","
 		"\"xid\":\"10.0.0.1:8091:12\",\"branch\":\"7\","
 		"\"reason\":\"why\",\"done\":true,\"outcome\":\"ok\","
-		"\"change\":{\"changes\":[]}}],\"next\":\"40\",\"cut_short\":false,\"log\":{\"since\":null}}");
+		"\"change\":{\"changes\":[]},\"target\":null}],\"next\":\"40\",\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get(
 		"/api/v1/audit?before=38", 200,
 		"\"branch\":null,\"reason\":\"why\",\"done\":false,"
-		"\"outcome\":\"wrong state\",\"change\":null}],\"next\":null,\"cut_short\":false,\"log\":{\"since\":null}}");
+		"\"outcome\":\"wrong state\",\"change\":null,\"target\":null}],\"next\":null,\"cut_short\":false,\"log\":{\"since\":null}}");
 	expect_get("/api/v1/audit?action=login", 200,
 		   "{\"audit\":[{\"id\":\"38\"");
 	expect_get("/api/v1/audit?actor=user%20bob", 200,

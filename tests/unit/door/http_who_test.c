@@ -140,9 +140,8 @@ static void walk(struct visitor *v)
 #define TX "/api/v1/transactions"
 
 /* These, and what is below them, are for admins, and these for everybody. */
-static const char *const admins[] = { "/api/v1/users",        "/api/v1/tokens",
-				      "/api/v1/applications", "/api/v1/audit",
-				      "/api/v1/export/audit", "/api/v1/webhook",
+static const char *const admins[] = { "/api/v1/users", "/api/v1/tokens",
+				      "/api/v1/applications", "/api/v1/webhook",
 				      "/api/v1/group/move" };
 static const char *const anybodys[] = { "/healthz", "/readyz",
 					"/api/v1/openapi.json", "/api/v1/login",
@@ -170,6 +169,8 @@ static const char *const services[] = {
 static const char *const looks[] = { "GET " TX "/{}", "GET /api/v1/messages/{}",
 				     "GET /api/v1/sagas",
 				     "GET /api/v1/sagas/{}" };
+
+static const char *const audits[] = { "/api/v1/audit", "/api/v1/export/audit" };
 
 static bool below(const char *path, const char *const tops[], size_t n)
 {
@@ -199,6 +200,8 @@ static enum auth_action action_of(const struct http_route *r)
 {
 	if (below(r->pattern, admins, ARRAY_LEN(admins)))
 		return ACTION_ADMINISTER;
+	if (below(r->pattern, audits, ARRAY_LEN(audits)))
+		return ACTION_OPERATE;
 	if (below(r->pattern, anybodys, ARRAY_LEN(anybodys)))
 		return ACTION_PROBE;
 	if (below(r->pattern, own, ARRAY_LEN(own)))

@@ -376,7 +376,7 @@ static bool is_leftover(const struct run *r, const struct task *t)
 	const struct state *s = task_def(r, t);
 
 	if (t->undone || t->of != NONE || s->type != STATE_SERVICE ||
-	    (s->loop && t->loop == NONE) ||
+	    code_resumes(r, t) || (s->loop && t->loop == NONE) ||
 	    (s->service.len == 0 && s->pivot != PIVOT_YES))
 		return false;
 	/* A ServiceTask that compensates a sub-machine stands for all its steps. */

@@ -30,7 +30,9 @@ static void read_document(struct reading *r, struct bytes json)
 		read_graph(r, v);
 	else if (val_find(v, BYTES("nodes")))
 		v = read_drawing(r, v);
-	if (r->rc == OK && !r->def->graph)
+	else if (val_find(v, BYTES("code")))
+		read_code(r, v);
+	if (r->rc == OK && !r->def->graph && !r->def->code)
 		read_machine(r, v);
 	if (r->rc == OK)
 		find_own_members(r);

@@ -152,6 +152,7 @@ struct saga_def {
 	struct bytes version;
 	uint64_t fingerprint;
 	bool graph;
+	bool code;            /* a service chooses the steps (code.c) */
 	bool forward;         /* recovery */
 	bool waits;           /* a state, here or in a sub-machine, does */
 	bool strict;          /* an absent value is an error */
@@ -251,6 +252,7 @@ struct bytes read_http(struct reading *r, const struct path *at,
 const struct val *read_drawing(struct reading *r, const struct val *v);
 void read_machine_state(struct reading *r, const struct path *at,
 			const struct val *v, struct state *s);
+void read_code(struct reading *r, const struct val *v);
 void read_graph(struct reading *r, const struct val *v);
 /* What is only visible in the whole: unreachable, endless. */
 void check_machine(struct reading *r);

@@ -97,7 +97,8 @@ int early_resolve(struct run *r, struct bytes step, struct bytes *out)
 	size_t n;
 
 	*out = step;
-	if (state_of_way(r->def, step, &last))
+	if (r->def->code ? code_is_name(step)
+			 : state_of_way(r->def, step, &last) != NULL)
 		return OK;
 	buf_init(&way, &r->a->as_mem);
 	n = count_named(r->def, step, &way);

@@ -357,7 +357,8 @@ int forecast_refusals(struct run *r, const struct task *pivot)
 {
 	struct forecast fc = { .run = r };
 
-	if (list_empty(&r->early))
+	if (list_empty(&r->early) ||
+	    r->def->code) /* code may catch any refusal */
 		return OK;
 	buf_init(&fc.path, &r->a->as_mem);
 	wait_put_step(r, pivot, &fc.path);

@@ -130,10 +130,12 @@ static void enter_fail(struct run *r, struct frame *f, struct task *t)
 {
 	const struct state *s = task_def(r, t);
 	bool fails = pivot_lets_fail(r, f);
+	struct failure why = { s->error.len ? s->error : BYTES("failed"),
+			       s->message };
 
-	fail_at(r, f, t,
-		(struct failure){ s->error.len ? s->error : BYTES("failed"),
-				  s->message });
+	if (r->def->code)
+		why = (struct failure){ t->error, t->message };
+	fail_at(r, f, t, why);
 	if (fails)
 		t->st = TASK_DONE; /* it did what it is for */
 }
@@ -169,6 +171,8 @@ int frame_enter(struct run *r, uint32_t frame, uint32_t state)
 		return OK;
 	}
 	rc = run_add_task(r, frame, state, &t);
+	if (rc == OK && r->def->code)
+		rc = code_enter(r, t);
 	if (rc != OK)
 		return rc;
 	pass_if_async(f, s);
@@ -351,6 +355,9 @@ static int end_machine(struct run *r, uint32_t frame)
 		if (r->tasks[i - 1]->frame == frame &&
 		    is_left_behind(r, r->tasks[i - 1]))
 			return compensate_one(r, r->tasks[i - 1]);
+	rc = r->def->code ? code_finish(r) : OK;
+	if (rc != OK)
+		return rc;
 	if (!f->undone || f->pivots > 0)
 		return frame_ended(r, frame, SAGA_SUCCEEDED);
 	/* Behind a trigger another way may have led to the end. */

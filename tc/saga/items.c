@@ -185,7 +185,7 @@ void run_sweep(struct run *r)
 
 int run_note(struct run *r, const struct task *t, struct bytes text)
 {
-	struct bytes name = task_def(r, t)->name;
+	struct bytes name = task_name(r, t);
 	struct buf line;
 
 	if (r->n_notes == NOTES_MAX)

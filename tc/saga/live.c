@@ -228,12 +228,13 @@ static void put_task(struct json *j, const struct run *r, const struct task *t)
 		"waiting", "calling", "sub-machine", "loop",    "hung",
 		"done",    "refused", "unknown",     "skipped", "dropped"
 	};
-	const struct state *s = task_def(r, t);
 
+	if (code_resumes(r, t) && t->st == TASK_DONE)
+		return;
 	json_object(j, NULL);
 	json_number(j, "task", t->id);
 	json_text(j, "machine", r->frames[t->frame]->def->name);
-	json_text(j, "state", s->name);
+	json_text(j, "state", task_name(r, t));
 	if (t->of != NONE)
 		json_number(j, "of", t->of);
 	if (t->loop != NONE)

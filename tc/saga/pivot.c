@@ -290,12 +290,13 @@ int pivot_release(struct run *r)
 	return rc;
 }
 
-/* Forward recovery never hangs by itself, so there a failing task is enough. */
+/* Forward recovery and code retry without limit, so there a failing task is enough. */
 static bool needs_operator(const struct run *r)
 {
 	ACTIVE_TASKS(r, t)
 	if (t->st == TASK_STUCK ||
-	    (t->failures > 0 && r->frames[t->frame]->def->forward))
+	    (t->failures > 0 &&
+	     (r->frames[t->frame]->def->forward || r->def->code)))
 		return true;
 	return r->frames[0]->mode == FRAME_ENDED;
 }
@@ -309,7 +310,7 @@ int pivot_overrule(struct run *r, bool cancel, struct bytes *message)
 	if (list_empty(&r->pivots))
 		return OK;
 	first = CONTAINER_OF(r->pivots.next, struct task, passed);
-	name = task_def(r, first)->name;
+	name = task_name(r, first);
 	if (cancel || !needs_operator(r))
 		return run_refuse(
 			r, E_STATE,

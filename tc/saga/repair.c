@@ -31,6 +31,10 @@ int repair_input(struct run *r, const struct saga_event *e)
 	struct task *t;
 	int rc;
 
+	if (r->def->code)
+		return no(
+			r,
+			"the steps of a saga as code take their input from the code");
 	if (e->task == SAGA_NO_TASK)
 		return no(r, "an input applies to one task: specify the task");
 	if (e->task >= r->n_tasks)

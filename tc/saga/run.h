@@ -210,6 +210,7 @@ struct task {
 	/* Its input is the data of its frame as they were when their JSON was so
 	 * long (but for the last brace); 0: it is .input. */
 	uint32_t seen;
+	struct bytes label; /* the name that a saga's code gave it */
 	struct bytes input;
 	struct bytes output; /* loop: the collection; element: its Output */
 	struct bytes own;    /* JSON object, for its compensation (own.c) */
@@ -255,6 +256,7 @@ struct run {
 	size_t cap_calls;
 	struct saga_note *notes;
 	size_t n_notes;
+	uint32_t planned;  /* from code_keep_response() to code_route() */
 	bool moved;        /* something changed since it was cleared */
 	uint32_t answered; /* as in saga_turn, and so are these */
 	struct bytes answered_step;
@@ -294,6 +296,14 @@ static inline const struct state *task_def(const struct run *r,
 					   const struct task *t)
 {
 	return &r->frames[t->frame]->def->states[t->state];
+}
+
+/* The name that users know the task by. */
+static inline struct bytes task_name(const struct run *r, const struct task *t)
+{
+	const struct task *step = t->of == NONE ? t : r->tasks[t->of];
+
+	return step->label.len > 0 ? step->label : task_def(r, t)->name;
 }
 
 static inline bool task_sleeps(const struct run *r, const struct task *t)
@@ -393,6 +403,31 @@ MUST_CHECK int pivot_overrule(struct run *r, bool cancel,
 uint64_t run_deadline(const struct run *r);
 /* Fails the run if that deadline has passed. */
 bool run_expire(struct run *r);
+
+/* ---- code.c: for a run with def->code; E_INVALID means that *why is filled ---- */
+
+/* Can a step have this name? */
+bool code_is_name(struct bytes name);
+/* Does the task only ask the code for its next step? False in any other run. */
+bool code_resumes(const struct run *r, const struct task *t);
+/* Gives a new task its planned name, duration or error. */
+MUST_CHECK int code_enter(struct run *r, struct task *t);
+/* The body of the task's call, in the turn's arena. */
+MUST_CHECK int code_body(struct run *r, const struct task *t,
+			 struct bytes *out);
+/* Keeps the service's response: a result and the next plan. */
+MUST_CHECK int code_keep_response(struct run *r, struct task *t,
+				  const struct val *response,
+				  struct failure *why);
+/* Keeps an answer from outside, or an operator's result. */
+MUST_CHECK int code_keep_result(struct run *r, struct task *t,
+				const struct val *result, struct failure *why);
+/* The state after a task that was completed or skipped; NO_STATE for none. */
+uint32_t code_route(struct run *r, const struct task *t);
+/* The way back into the code after a refusal; NULL after any other failure. */
+const struct catch *code_catch(struct run *r, struct task *t);
+/* Adds the function's return value to the data. */
+MUST_CHECK int code_finish(struct run *r);
 
 /* ---- forecast.c ---- */
 

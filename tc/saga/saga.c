@@ -73,9 +73,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	turn->n_notes = r->n_notes;
 	turn->pivot = (struct bytes){ 0 };
 	if (!list_empty(&r->pivots))
-		turn->pivot = task_def(r, CONTAINER_OF(r->pivots.next,
-						       struct task, passed))
-				      ->name;
+		turn->pivot = task_name(
+			r, CONTAINER_OF(r->pivots.next, struct task, passed));
 	rc = say_blocked(r, turn);
 	if (rc == OK)
 		rc = compensate_leftovers(r, turn);

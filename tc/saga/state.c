@@ -18,7 +18,8 @@
  * Version 3 adds early answers, and an extension behind a task whose state has
  * the bit TASK_EXTENDED: flags (pivot, acted), .own and .response. A run has this
  * version from the first such item on. Releases before 0.3.0 then refuse it,
- * as they would compensate it by the wrong rules.
+ * as they would compensate it by the wrong rules. In a saga as code, a third flag
+ * says that .label follows.
  */
 
 #define OLD_VERSION      1
@@ -49,7 +50,7 @@ static bool is_extended(const struct item *item)
 
 	return item->kind == ITEM_EARLY ||
 	       (item->kind == ITEM_TASK &&
-		(t->pivot || t->acted || t->own.len));
+		(t->pivot || t->acted || t->own.len || t->label.len));
 }
 
 static void put_task(struct buf *b, const struct task *t)
@@ -79,9 +80,12 @@ static void put_task(struct buf *b, const struct task *t)
 	if (t->answer)
 		buf_put_u64(b, t->answer);
 	if (is_extended(&t->item)) {
-		buf_put_u8(b, (uint8_t)(t->pivot | t->acted << 1));
+		buf_put_u8(b, (uint8_t)(t->pivot | t->acted << 1 |
+					(t->label.len > 0) << 2));
 		buf_put_bytes(b, t->own);
 		buf_put_bytes(b, t->response);
+		if (t->label.len > 0)
+			buf_put_bytes(b, t->label);
 	}
 }
 
@@ -349,6 +353,8 @@ static void get_task(struct task *t, struct reader *in, bool old)
 	t->acted = flags >> 1 & 1;
 	t->own = read_bytes(in);
 	t->response = read_bytes(in);
+	if (flags >> 2 & 1)
+		t->label = read_bytes(in);
 }
 
 static void get_early(struct early *early, struct reader *in)

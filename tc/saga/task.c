@@ -114,6 +114,8 @@ static int prepare(struct run *r, struct task *t, struct failure *why)
 {
 	int rc;
 
+	if (r->def->code)
+		return OK;
 	if (t->of != NONE)
 		return undoing_input(r, t, why);
 	if (task_def(r, t)->type == STATE_SLEEP)
@@ -147,6 +149,8 @@ int task_add_call(struct run *r, const struct task *t, uint64_t timeout_ms)
 	int rc = t->seen ? data_text(r, r->frames[t->frame], t->seen, &input)
 			 : OK;
 
+	if (r->def->code)
+		rc = code_body(r, t, &input);
 	if (rc != OK)
 		return rc;
 	if (r->n_calls == r->cap_calls) {
@@ -163,7 +167,7 @@ int task_add_call(struct run *r, const struct task *t, uint64_t timeout_ms)
 		.attempt = t->attempt,
 		.compensation = t->of != NONE,
 		.of = t->of,
-		.step = s->name,
+		.step = task_name(r, t),
 		.service = s->service,
 		.method = s->method,
 		.http = s->http,
@@ -274,8 +278,8 @@ void task_route(struct run *r, const struct task *t)
 	    s->async || r->frames[t->frame]->def->graph)
 		return;
 	f = frame_edit(r, r->frames[t->frame]);
-	f->next = s->next;
-	if (s->next == NO_STATE)
+	f->next = r->def->code ? code_route(r, t) : s->next;
+	if (f->next == NO_STATE)
 		f->end = AT_LAST_STATE;
 }
 
@@ -321,8 +325,11 @@ int task_keep(struct run *r, struct task *t, const struct val *output,
 {
 	const struct frame *f = r->frames[t->frame];
 	const struct val *values;
-	int rc = task_values(r, t, task_def(r, t), output, &values, why);
+	int rc;
 
+	if (r->def->code)
+		return code_keep_result(r, t, output, why);
+	rc = task_values(r, t, task_def(r, t), output, &values, why);
 	if (rc == OK)
 		rc = own_keep_outputs(r, t, output, values, why);
 	if (rc != OK)
@@ -341,6 +348,8 @@ static int take_output(struct run *r, struct task *t, const struct val *output,
 	int rc = judge(r, t, &scope, s->n_rules ? TASK_UNKNOWN : TASK_DONE, st,
 		       why);
 
+	if (r->def->code && !task_waits(r, t))
+		return code_keep_response(r, t, output, why);
 	return rc == OK ? task_keep(r, t, output, why) : rc;
 }
 
@@ -434,6 +443,10 @@ static const struct saga_policy *policy_of(const struct run *r,
 		    (rule->errors.n == 0 && !t->refused))
 			return rule->never ? NULL : &rule->policy;
 	}
+	/* Code outlasts an outage or a bad release; an unusable response recurs. */
+	if (r->def->code && !t->refused &&
+	    !bytes_equal(t->error, BYTES("output")))
+		return &r->limits->recovery;
 	if (!s->has_retry && !t->refused)
 		return &r->limits->unknown;
 	return NULL;
@@ -567,7 +580,9 @@ static int remember(struct run *r, const struct frame *f, const struct task *t)
 int task_give_up(struct run *r, struct task *t, enum task_state st)
 {
 	struct frame *f = frame_edit(r, r->frames[t->frame]);
-	const struct catch *c = state_catch(task_def(r, t), t->error);
+	const struct catch *c = r->def->code
+					? code_catch(r, t)
+					: state_catch(task_def(r, t), t->error);
 	bool element = t->loop != NONE;
 
 	/* No Catch leads around a pivot that may have run. */
@@ -596,7 +611,7 @@ int task_give_up(struct run *r, struct task *t, enum task_state st)
 	}
 	f->next = c->next;
 	f->end = GOES_ON;
-	return remember(r, f, t);
+	return r->def->code ? OK : remember(r, f, t);
 }
 
 /* Unknown stays unknown: no Status can make a timeout a "not done", and neither

@@ -276,7 +276,7 @@ void wait_put_step(const struct run *r, const struct task *t, struct buf *out)
 		buf_put(out, r->frames[f->up]->def->states[f->up_state].name);
 		buf_put_char(out, '/');
 	}
-	buf_put(out, task_def(r, t)->name);
+	buf_put(out, task_name(r, t));
 	if (t->loop != NONE)
 		buf_printf(out, "[%u]", (unsigned)t->index);
 }
@@ -294,7 +294,7 @@ static bool ends_with(struct bytes step, struct bytes name)
 static int is_meant(const struct run *r, const struct task *t,
 		    struct bytes step, bool *out)
 {
-	struct bytes name = task_def(r, t)->name, way;
+	struct bytes name = task_name(r, t), way;
 	bool again = t->frame != 0 && !task_around(r, t->frame);
 	int rc = step_of(r, t, &way);
 
@@ -494,7 +494,7 @@ int wait_put_answers(const struct run *r, struct buf *out)
 
 	for (size_t i = 0; r->def->waits && i < r->n_tasks; i++) {
 		const struct task *t = r->tasks[i];
-		struct bytes name = task_def(r, t)->name;
+		struct bytes name = task_name(r, t);
 		int rc;
 
 		if (!t->answer)
@@ -552,6 +552,8 @@ int saga_was_answered(struct bytes answers, const struct mem *mem,
 /* Stored in place of an answer's digest. */
 #define STEP_WAITED     4
 #define STEP_UNANSWERED 5
+/* Failed code may have had a wait of any name ahead of it. */
+#define ANY_UNANSWERED hash_u64(6, 0)
 
 /* A step that a failed run never reached may still be sent its answer. */
 static void put_unreached(const struct state *s, struct buf *out)
@@ -575,7 +577,7 @@ int wait_put_waits(const struct run *r, struct buf *out)
 		return E_NOMEM;
 	for (size_t i = 0; i < r->n_tasks; i++) {
 		const struct task *t = r->tasks[i];
-		struct bytes name = task_def(r, t)->name, step;
+		struct bytes name = task_name(r, t), step;
 
 		if (t->frame == 0)
 			entered[t->state] = true;
@@ -599,6 +601,8 @@ int wait_put_waits(const struct run *r, struct buf *out)
 		if (!bytes_equal(early->step, name))
 			put_answer(out, name, early->number);
 	}
+	if (r->def->code && r->frames[0]->result != SAGA_SUCCEEDED)
+		buf_put_u64(out, ANY_UNANSWERED);
 	for (size_t i = 0; i < r->def->n_states; i++)
 		if (!entered[i] && r->frames[0]->result != SAGA_SUCCEEDED)
 			put_unreached(&r->def->states[i], out);
@@ -607,11 +611,14 @@ int wait_put_waits(const struct run *r, struct buf *out)
 
 bool saga_missed_answer(struct bytes answers, struct bytes step)
 {
-	return has_hash(answers, hash_bytes(STEP_UNANSWERED, step));
+	return has_hash(answers, hash_bytes(STEP_UNANSWERED, step)) ||
+	       has_hash(answers, ANY_UNANSWERED);
 }
 
 bool saga_shares_wait(struct bytes answers, const struct saga_def *def)
 {
+	if (def->code || (def->waits && has_hash(answers, ANY_UNANSWERED)))
+		return true;
 	for (size_t i = 0; def->waits && i < def->n_states; i++) {
 		const struct state *s = &def->states[i];
 

@@ -403,6 +403,9 @@ static void read_sub(struct reading *r, const struct path *at,
 	if (!s->sub)
 		reading_fail(r, &here, "no machine is called '%.*s'",
 			     (int)name.len, (const char *)name.data);
+	else if (s->sub->code)
+		reading_fail(r, &here,
+			     "a saga as code cannot be a sub-machine");
 	else if (contains(s->sub, r->def->name))
 		reading_fail(r, &here, "'%.*s' contains this machine",
 			     (int)name.len, (const char *)name.data);

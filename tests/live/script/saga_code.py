@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""The coordinator's side of sagas as code: restarts, limits and unusable plans.
+
+usage: saga_code.py BUILD_DIR
+
+The service follows a list of plans in the run's input. The oracle is its log of calls.
+"""
+import json
+import sys
+import tempfile
+import time
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2] / "clients"))
+from cases import same  # noqa: E402
+from world import Coordinator, Peer, fetch, until  # noqa: E402
+
+Json = dict[str, Any]
+DONE = {"kind": "done", "result": 7}
+FAIL = {"kind": "fail", "name": "NoLuck"}
+calls: dict[str, list[Json]] = {}
+down = {"down"}
+
+
+def serve(request: Any) -> tuple[int, Json, bytes]:
+    body = json.loads(request.body)
+    calls.setdefault(request.headers["TX_XID"], []).append(body | {"undo": "op=compensate" in request.path, "at": time.time()})
+    if "op=compensate" in request.path:
+        return 200, {}, b"{}"
+    name = body.get("step", {}).get("name", "")
+    if name == "wordy":
+        return 409, {}, json.dumps({"error": "Wordy", "message": "🙂é" * 5000}).encode()
+    if name in down:
+        return 503, {}, b"{}"
+    plans = body["input"]["plans"]
+    plan = plans[min(len(body["journal"]) + ("step" in body), len(plans) - 1)]
+    return 200, {}, json.dumps({"result": name * body["input"]["times"], "next": plan}).encode()
+
+
+def plan(kind: str, name: str, ms: int = 600000) -> Json:
+    return {"kind": kind, "name": name, "ms": ms}
+
+
+def start(*plans: Json | None, times: int = 1, name: str = "code", **more: Any) -> str:
+    return tc.api("sagas", {"definition": {"name": name, "code": url}, "input": {"plans": plans, "times": times}, **more})["xid"]
+
+
+def ended(xid: str, status: str) -> Json:
+    same(tc.outcome(xid), status)
+    return until("the run is archived", lambda: tc.api("sagas/" + xid)["run"])
+
+
+def reaches(xid: str, state: str) -> None:
+    until(state, lambda: tc.api("sagas/" + xid)["run"]["path"][-1]["is"] == state)
+
+
+def status_of(path: str, body: Json) -> int:
+    token = Path(tc.data, "token").read_text().strip()
+    return fetch(f"{tc.url}/api/v1/{path}", body, {"Authorization": "Bearer " + token})[0]
+
+
+def undone(xid: str) -> list[Json]:
+    return [call["step"] for call in calls[xid] if call["undo"]]
+
+
+def a_journal_and_a_sleep_survive_kill_9() -> None:
+    names = [f"step {n}" for n in range(30)]
+    xid = start(*(plan("undoable", name) for name in names), plan("wait", "paid"), plan("wait", "early"), FAIL, times=50)
+    reaches(xid, "awaiting")
+    tc.api(f"sagas/{xid}/refuse", {"step": "early", "error": "No", "reason": "why"})
+    sleeper = start(plan("sleep", "nap", 500), DONE)
+    until("the sleep begins", lambda: "nap" in str((tc.api("sagas/" + sleeper)["run"] or {}).get("path")))
+    tc.kill()
+    tc.start().ready()
+    tc.api(f"sagas/{xid}/complete", {"step": "paid", "result": [1]})
+    same(ended(xid, "Rollbacked")["error"], "NoLuck")
+    steps = [{"kind": "undoable", "name": name, "result": name * 50} for name in names]
+    same(undone(xid), steps[::-1])
+    same(max((call["journal"] for call in calls[xid]), key=len), [
+        *steps, {"kind": "wait", "name": "paid", "result": [1]}, {"kind": "wait", "name": "early", "error": "No", "message": "why"}])
+    same(ended(sleeper, "Committed")["data"]["result"], 7)
+    assert calls[sleeper][-1]["at"] - calls[sleeper][0]["at"] > 0.45
+
+
+def the_code_receives_long_refusals_and_early_answers() -> None:
+    xid = start(plan("pivot", "wordy"), plan("wait", "gate"), plan("wait", "instant", 0), DONE)
+    for step in ("instant", "gate"):
+        tc.api(f"sagas/{xid}/complete", {"step": step, "result": 2 ** 70})
+    ended(xid, "Committed")
+    same([entry.get("error") or entry["result"] for entry in calls[xid][-1]["journal"]], ["Wordy", 2 ** 70, 2 ** 70])
+
+
+def limits_end_an_endless_run() -> None:
+    for times, steps in ((1, 49), (100000, 3)):
+        xid = start(plan("undoable", "x"), times=times)
+        same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("limit", steps))
+
+
+def an_unusable_plan_fails_the_run() -> None:
+    for plans in ([None], [plan("undo", "x")], [plan("step", "")], [plan("step", "x" * 256)], [plan("sleep", "x", -1)],
+                  [plan("wait", "x", 10 ** 15)], [plan("wait", "twice", 0)]):
+        xid = start(plan("undoable", "first"), *plans)
+        same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("output", 1))
+
+
+def a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on() -> None:
+    final, middle = (start(plan("undoable", "first"), plan("step", "down"), last) for last in (DONE, plan("wait", "w")))
+    for xid in (final, middle):
+        until("the step is called", lambda xid=xid: len(calls.get(xid, ())) > 2)
+        same(status_of(f"transactions/{xid}/rollback", {}), 409)
+    down.clear()
+    ended(final, "Committed")
+    reaches(middle, "awaiting")
+    tc.api(f"transactions/{middle}/rollback", {})
+    same([left["step"] for left in ended(middle, "Rollbacked")["uncompensated"]], ["down"])
+
+
+def a_webhook_never_answers_another_saga_of_its_order() -> None:
+    for key, plans in (("repeated", [plan("wait", "paid"), DONE]), ("late", [FAIL])):
+        answer = {"business_key": key, "step": "paid", "result": 1}
+        first = start(*plans, name="charge", business_key=key)
+        if key == "repeated":
+            tc.api("sagas/complete", answer)
+        tc.outcome(first)
+        second = start(plan("wait", "paid"), DONE, name="refund", business_key=key)
+        same(status_of("sagas/complete", answer), 409)
+        tc.api("sagas/complete", answer | {"machine": "refund"})
+        ended(second, "Committed")
+
+
+with tempfile.TemporaryDirectory() as folder:
+    peer = Peer()
+    url = peer.on(serve)
+    tc = Coordinator(SimpleNamespace(folder=folder, build=sys.argv[1], service_url=url, peer=peer), "tc",
+                     "--saga-tasks-max", "50").start().ready()
+    try:
+        a_journal_and_a_sleep_survive_kill_9()
+        the_code_receives_long_refusals_and_early_answers()
+        limits_end_an_endless_run()
+        an_unusable_plan_fails_the_run()
+        a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on()
+        a_webhook_never_answers_another_saga_of_its_order()
+    finally:
+        tc.kill()

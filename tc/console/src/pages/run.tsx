@@ -18,14 +18,17 @@ function useGraph(run: Run) {
 		run.definition ? null : path(['machines', run.machine], { version: run.version ?? undefined }),
 		{ every: 0 },
 	);
-	const drawn = graphOf(run.definition ?? live.data?.document);
+	const document = run.definition ?? live.data?.document;
+	const drawn = graphOf(document);
+	// A saga as code has no graph but its path.
+	const isCode = typeof document === 'object' && document !== null && 'code' in document;
 	// A machine of the same name need not be the one: it must have the states.
 	const fits = drawn && run.path
 		.filter((e) => e.machine === run.machine)
 		.every((e) => drawn.nodes.some((n) => n.id === e.state));
 	return {
 		graph: fits ? drawn : graphOfPath(run.path),
-		known: !!fits,
+		known: !!fits || isCode,
 		loading: !run.definition && live.loading,
 	};
 }

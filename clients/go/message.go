@@ -95,6 +95,23 @@ func (c *Client) Publish(ctx context.Context, m Message) (xid string, err error)
 	return state.XID, nil
 }
 
+// CancelOptions are the options of [Client.CancelMessage].
+type CancelOptions struct {
+	Why string // for the history
+	// Remaining drops the deliveries that are not due, even if others were made.
+	Remaining bool
+}
+
+// CancelMessage cancels a delayed message, and returns [ErrRejected] if it is too
+// late. It is safe to repeat.
+func (c *Client) CancelMessage(ctx context.Context, xid string, options CancelOptions) error {
+	body := object{"why": optional(options.Why)}
+	if options.Remaining {
+		body["remaining"] = true
+	}
+	return c.do(ctx, request{op: "cancel", path: "messages/{xid}/cancel", xid: xid, body: body}, new(State))
+}
+
 // Send adds a delivery to the global transaction of ctx. The coordinator
 // delivers it on commit, and drops it on rollback.
 func (c *Client) Send(ctx context.Context, d Delivery) error {

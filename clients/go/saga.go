@@ -96,3 +96,32 @@ func (c *Client) SagaState(ctx context.Context, xid string) (state SagaState, er
 	err = c.do(ctx, request{op: "status", path: "sagas/{xid}", xid: xid, harmless: true}, &state)
 	return state, err
 }
+
+// WaitingStep identifies a saga's waiting step. Set XID or BusinessKey.
+type WaitingStep struct {
+	Name        string
+	XID         string
+	BusinessKey string
+	// Machine is the saga's name, which tells apart the sagas of one business key.
+	Machine string
+}
+
+// CompleteStep completes a waiting step, also before the saga reaches it. It is safe to repeat.
+func (c *Client) CompleteStep(ctx context.Context, step WaitingStep, result any) error {
+	return c.answerStep(ctx, "complete", step, object{"result": result})
+}
+
+// RefuseStep refuses a waiting step with an error name and a message. It is safe to repeat.
+func (c *Client) RefuseStep(ctx context.Context, step WaitingStep, name, message string) error {
+	return c.answerStep(ctx, "refuse", step, object{"error": optional(name), "reason": optional(message)})
+}
+
+func (c *Client) answerStep(ctx context.Context, verb string, step WaitingStep, body object) error {
+	path := "sagas/{xid}/" + verb
+	if step.XID == "" {
+		path = "sagas/" + verb
+		body["business_key"], body["machine"] = step.BusinessKey, optional(step.Machine)
+	}
+	body["step"] = step.Name
+	return c.do(ctx, request{op: verb, path: path, xid: step.XID, body: body}, new(State))
+}

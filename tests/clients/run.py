@@ -17,6 +17,7 @@ import traceback
 sys.dont_write_bytecode = True
 import barrier_cases  # noqa: E402, F401
 import cases  # noqa: E402
+import saga_cases  # noqa: E402, F401
 import shop_cases  # noqa: E402, F401
 from world import ROOT, Process, World  # noqa: E402
 
@@ -42,6 +43,7 @@ def run_cases(world, program, is_first, words):
     variant = os.path.basename(program)
     process = Process([program], world.service_port, f"{world.folder}/{variant}.log",
                       world.service_env()).start()
+    world.service = process
     service = cases.Service(world)
     results = [attempt(f"{variant}: {name}", case, service, *arguments)
                for _ in range(int(os.environ.get("ROUNDS", 1)))

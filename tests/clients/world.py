@@ -179,6 +179,10 @@ class Mock:
         class Server(ThreadingHTTPServer):
             request_queue_size = 128
 
+            def handle_error(self, request, address):
+                if not isinstance(sys.exc_info()[1], ConnectionError):  # a killed client
+                    super().handle_error(request, address)
+
         self.server = Server(("127.0.0.1", 0), Handler)
         if tls:
             self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)

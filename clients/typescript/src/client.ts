@@ -176,6 +176,29 @@ export class Treaty {
 		return this.#transport.request({ action: `query of ${xid}`, path: pathOf('sagas', xid), effect: 'none', xid, signal });
 	}
 
+	/** Completes a saga's waiting step, also before the saga reaches it. It is safe to repeat. */
+	async completeStep(step: api.WaitingStep, result?: unknown, options: api.AnswerOptions = {}): Promise<void> {
+		await this.#answer('complete', step, { result }, options);
+	}
+
+	/** Refuses a saga's waiting step with the error name `error`. It is safe to repeat. */
+	async refuseStep(step: api.WaitingStep, error: string, options: api.AnswerOptions = {}): Promise<void> {
+		await this.#answer('refuse', step, { error }, options);
+	}
+
+	#answer(verb: string, step: api.WaitingStep, answer: object, { signal, reason }: api.AnswerOptions): Promise<unknown> {
+		const { xid, ...address } = { xid: undefined, ...step };
+		const path = `${xid === undefined ? 'sagas' : pathOf('sagas', xid)}/${verb}`;
+		const body = { ...snakeCase(address), ...answer, reason };
+		return this.#transport.request({ action: `answer to step ${JSON.stringify(step.step)}`, path, body, effect: 'change', xid, signal });
+	}
+
+	/** Cancels a delayed message. Throws RejectedError if it is too late. It is safe to repeat. */
+	async cancelMessage(xid: string, { signal, why, remaining }: api.CancelOptions = {}): Promise<void> {
+		const body = { why, ...(remaining && { remaining }) };
+		await this.#transport.request({ action: `cancel of ${xid}`, path: `${pathOf('messages', xid)}/cancel`, body, effect: 'change', xid, signal });
+	}
+
 	/** Sends a message that is tied to no transaction, and returns its xid. */
 	async publish(name: string, deliveries: readonly api.Delivery[], options: api.PublishOptions = {}): Promise<string> {
 		const message = { name, submit: true, deliveries: deliveries.map(snakeCase), ...options };

@@ -22,4 +22,6 @@ export { Once } from './once.js';
 export { checkBack, participant } from './participant.js';
 export type { Call, Handlers, Operation, ParticipantOptions } from './participant.js';
 export { publicMiddleware, xidFetch, xidHeaders, xidMiddleware } from './propagation.js';
+export { defineSaga } from './saga.js';
+export type { SagaFunction, SagaRun, StepCall, StepOptions, UndoCall } from './saga.js';
 export type * from './types.js';

@@ -29,12 +29,14 @@ export interface ParticipantOptions {
 }
 
 /** A handler for Express or `node:http`. */
-type RequestHandler = (request: IncomingMessage, response: ServerResponse) => void;
+export type RequestHandler = (request: IncomingMessage, response: ServerResponse) => void;
 
-class BadRequest extends Error {
+/** An error whose text may be shown to the caller. */
+export class CallError extends Error {
 	constructor(
 		message: string,
 		readonly status = 400,
+		readonly code = 'bad_request',
 	) {
 		super(message);
 	}
@@ -44,7 +46,7 @@ export function respond(response: ServerResponse, status: number, json: string):
 	response.writeHead(status, { 'content-type': 'application/json' }).end(json);
 }
 
-function serve(options: ParticipantOptions, handle: (request: IncomingMessage) => Promise<string>): RequestHandler {
+export function serve(options: ParticipantOptions, handle: (request: IncomingMessage) => Promise<string>): RequestHandler {
 	return (request, response) => {
 		const answer = (status: number, json: string) => {
 			// A timeout middleware may have responded already.
@@ -54,7 +56,7 @@ function serve(options: ParticipantOptions, handle: (request: IncomingMessage) =
 			(json) => answer(200, json),
 			(error: unknown) => {
 				if (error instanceof RefusedError) return answer(409, stringifyJson({ error: error.code, message: error.message }));
-				if (error instanceof BadRequest) return answer(error.status, stringifyJson({ error: 'bad_request', message: error.message }));
+				if (error instanceof CallError) return answer(error.status, stringifyJson({ error: error.code, message: error.message }));
 				// Operators see the body, so the error's text stays in this service's log.
 				answer(500, stringifyJson({ error: 'internal', message: "the call failed; see the participant's log" }));
 				(options.onError ?? console.error)(error);
@@ -63,13 +65,13 @@ function serve(options: ParticipantOptions, handle: (request: IncomingMessage) =
 	};
 }
 
-function parseKey(request: IncomingMessage, method: string): BarrierKey {
-	if (request.method !== method) throw new BadRequest(`the method must be ${method}`, 405);
+export function parseKey(request: IncomingMessage, method: string): BarrierKey {
+	if (request.method !== method) throw new CallError(`the method must be ${method}`, 405);
 	const query = new URLSearchParams(request.url?.replace(/^[^?]*/, ''));
 	const only = (name: string) => (query.getAll(name).length === 1 && query.get(name)) || '';
 	const key = { transType: only('trans_type'), gid: only('gid'), branchId: only('branch_id'), op: only('op') };
 	if (!isValidKey(key))
-		throw new BadRequest('the query needs gid, branch_id, op and trans_type, once each, in printable ASCII and within their limits');
+		throw new CallError('the query needs gid, branch_id, op and trans_type, once each, in printable ASCII and within their limits');
 	return key;
 }
 
@@ -78,7 +80,7 @@ function hasRoundedInteger(value: unknown): boolean {
 	return typeof value === 'object' && value !== null && Object.values(value).some(hasRoundedInteger);
 }
 
-async function readData(request: IncomingMessage & { body?: unknown }, maxBytes: number): Promise<unknown> {
+export async function readData(request: IncomingMessage & { body?: unknown }, maxBytes: number): Promise<unknown> {
 	let bytes: Buffer;
 	if (!request.readableEnded) {
 		const chunks: Buffer[] = [];
@@ -87,7 +89,7 @@ async function readData(request: IncomingMessage & { body?: unknown }, maxBytes:
 			size += chunk.length;
 			if (size <= maxBytes) chunks.push(chunk);
 		}
-		if (size > maxBytes) throw new BadRequest(`the body is longer than ${maxBytes} bytes`, 413);
+		if (size > maxBytes) throw new CallError(`the body is longer than ${maxBytes} bytes`, 413);
 		bytes = Buffer.concat(chunks);
 	} else if (Buffer.isBuffer(request.body)) {
 		bytes = request.body;
@@ -101,7 +103,7 @@ async function readData(request: IncomingMessage & { body?: unknown }, maxBytes:
 	try {
 		return bytes.length ? parseJson(bytes.toString()) : undefined;
 	} catch {
-		throw new BadRequest('the body is not JSON');
+		throw new CallError('the body is not JSON');
 	}
 }
 
@@ -118,7 +120,7 @@ export function participant<Connection, Data = unknown>(
 	return serve(options, async (request) => {
 		const key = parseKey(request, 'POST');
 		const handler = key.op !== 'duplicate' && Object.hasOwn(handlers, key.op) ? handlers[key.op as Operation] : undefined;
-		if (!handler) throw new BadRequest(`this participant has no handler for ${key.op}`);
+		if (!handler) throw new CallError(`this participant has no handler for ${key.op}`);
 		const data = (await readData(request, options.maxBodyBytes ?? 1 << 20)) as Data;
 		const duplicate = key.op === 'try' || key.op === 'action' ? handlers.duplicate : undefined;
 		const hasResults = await barrier.hasResults();

@@ -87,6 +87,12 @@ export type SagaStart = ({ machine: string; version?: string | undefined } | { d
 		refused: readonly (number | object)[];
 	}>;
 
+/** A saga's waiting step. `machine` is the saga's name, which tells apart the sagas of one business key. */
+export type WaitingStep = { step: string } & ({ xid: string } | { businessKey: string; machine?: string | undefined });
+export type AnswerOptions = CallOptions & Optional<{ /** For the history; in a refusal also its message. */ reason: string }>;
+export type CancelOptions = CallOptions &
+	Optional<{ why: string; /** Drops the deliveries that are not due, even if others were made. */ remaining: boolean }>;
+
 export interface TransactionState {
 	xid: string;
 	/** The status by its name in the HTTP API, such as `Committed`. */

@@ -106,6 +106,7 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 	handle("/participant/"+name, barrier.Handler(treaty.Participant[T]{
 		Try: operation, Confirm: operation, Cancel: operation, Action: operation, Compensate: operation,
 	}))
+	handle("/saga/"+name, orderSaga(insertEffect).Handler(barrier))
 	handle("/check/"+name, barrier.CheckBack())
 	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(context.Context, string) error) error {
 		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {

@@ -18,7 +18,7 @@ import (
 
 type step struct {
 	Do, Name, XID, URL, Hook, Local, DB, Check, Note string
-	Deadlock                                         bool
+	Deadlock, Remaining                              bool
 
 	New            bool
 	Steps          []step
@@ -92,6 +92,7 @@ func (r *run) step(ctx context.Context, s step) error {
 		r.push(xid, nil)
 		return r.steps(ctx, s.Steps)
 	}
+	waiting := treaty.WaitingStep{Name: "confirmed", XID: s.XID, BusinessKey: s.BusinessKey, Machine: "order"}
 	switch s.Do {
 	case "xid":
 		return r.push(treaty.XID(ctx), nil)
@@ -119,6 +120,12 @@ func (r *run) step(ctx context.Context, s step) error {
 		return r.push(object{"xid": state.XID, "status": state.Status}, err)
 	case "publish":
 		return r.push(r.client.Publish(ctx, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, IdempotencyKey: s.IdempotencyKey, BusinessKey: s.BusinessKey}))
+	case "complete":
+		return r.client.CompleteStep(ctx, waiting, s.Data)
+	case "refuse":
+		return r.client.RefuseStep(ctx, waiting, "Declined", "no thanks")
+	case "cancel":
+		return r.client.CancelMessage(ctx, s.XID, treaty.CancelOptions{Remaining: s.Remaining})
 	case "send":
 		return r.client.Send(ctx, s.Delivery)
 	case "message":

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 import fastapi_shop
 import httpx
+import order_saga
 import psycopg
 import sqlalchemy
 import steps
@@ -101,6 +102,8 @@ class Service(steps.Service):
                         step["name"], step["deliveries"],
                         business_key=step.get("business_key"),
                         idempotency_key=step.get("idempotency_key")))
+                case "complete" | "refuse" | "cancel":
+                    await order_saga.answer_or_cancel(client, step)
                 case "send":
                     await client.send(**step["delivery"])
                 case "message":

@@ -6,6 +6,7 @@ from contextlib import suppress
 from urllib.parse import urlsplit
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
+import order_saga
 import sqlalchemy
 
 import treaty
@@ -76,6 +77,8 @@ class Service:
             participant = self.endpoints["participant/" + db] = treaty.Participant(barrier)
             participant.on(*OPS)(self.handle)
             self.endpoints["check/" + db] = treaty.CheckBack(barrier)
+            saga = order_saga.blocking if isinstance(barrier, treaty.Barrier) else order_saga.asynchronous
+            self.endpoints["saga/" + db] = saga(execute).endpoint(barrier)
 
     def handle(self, db, call):
         self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
@@ -126,6 +129,8 @@ class Service:
                     results.append(client.publish(step["name"], step["deliveries"],
                                                   business_key=step.get("business_key"),
                                                   idempotency_key=step.get("idempotency_key")))
+                case "complete" | "refuse" | "cancel":
+                    order_saga.answer_or_cancel(client, step)
                 case "send":
                     client.send(**step["delivery"])
                 case "message":

@@ -7,6 +7,7 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { Barrier, type Call, checkBack, currentXid, type Delivery, participant } from 'treaty';
 import { publicMiddleware, RefusedError, Treaty, TreatyError, xidFetch, xidMiddleware } from 'treaty';
+import { orderSaga } from './order-saga.js';
 import { buy, once, pay, type Purchase, topUp } from './shop.js';
 import { type Local, type Style, styles } from './styles.js';
 
@@ -37,6 +38,7 @@ interface Step {
 	check: string;
 	note: string;
 	deadlock?: boolean;
+	remaining?: boolean;
 }
 
 interface Order {
@@ -83,6 +85,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		results.push(xid);
 		return runSteps(treaty, step.steps, results);
 	};
+	const waiting = { step: 'confirmed', ...(step.business_key ? { businessKey: step.business_key, machine: 'order' } : { xid: step.xid }) };
 	switch (step.do) {
 		case 'xid':
 			return results.push(currentXid() ?? null);
@@ -107,6 +110,12 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 		}
 		case 'publish':
 			return results.push(await treaty.publish(step.name, step.deliveries, { idempotencyKey: step.idempotency_key, businessKey: step.business_key }));
+		case 'complete':
+			return treaty.completeStep(waiting, step.data);
+		case 'refuse':
+			return treaty.refuseStep(waiting, 'Declined', { reason: 'no thanks' });
+		case 'cancel':
+			return treaty.cancelMessage(step.xid, { remaining: step.remaining });
 		case 'send':
 			return treaty.send(step.delivery);
 		case 'message': {
@@ -157,6 +166,7 @@ for (const [db, barrier] of Object.entries(barriers)) {
 	};
 	await barrier.createTable();
 	endpoints.set(`/participant/${db}`, participant(barrier, { try: handle, confirm: handle, cancel: handle, action: handle, compensate: handle }));
+	endpoints.set(`/saga/${db}`, orderSaga<Queryable>((...effect) => recordEffect(db, ...effect)).handler(barrier));
 	endpoints.set(`/check/${db}`, checkBack(barrier));
 }
 

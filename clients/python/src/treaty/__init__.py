@@ -23,15 +23,17 @@ from ._errors import (
 )
 from ._once import Once
 from ._participant import Call, CheckBack, Participant, Response
+from ._saga import AsyncSagaRun, SagaFunction, SagaRun, Step, saga
 
 __all__ = [
-    "AsyncBarrier", "AsyncClient", "Barrier", "Call", "CheckBack", "Client", "Conflict",
-    "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Once", "Participant",
-    "Refused", "Rejected", "Response", "RolledBack", "Saga", "Settings", "Transaction",
-    "Unavailable", "Unknown", "after_commit", "after_rollback", "aio", "begin", "bind", "commit",
-    "configure", "current_xid", "is_conflict", "message", "outside", "publish", "retry",
-    "rollback", "rollback_hung", "send", "start_saga", "status", "tcc", "transaction",
-    "xid_headers",
+    "AsyncBarrier", "AsyncClient", "AsyncSagaRun", "Barrier", "Call", "CheckBack", "Client",
+    "Conflict", "DBAPIBarrier", "Delivery", "Error", "InvalidXid", "Message", "Once",
+    "Participant", "Refused", "Rejected", "Response", "RolledBack", "Saga", "SagaFunction",
+    "SagaRun", "Settings", "Step", "Transaction", "Unavailable", "Unknown", "after_commit",
+    "after_rollback", "aio", "begin", "bind", "cancel_message", "commit", "complete_step",
+    "configure", "current_xid", "is_conflict", "message", "outside", "publish", "refuse_step",
+    "retry", "rollback", "rollback_hung", "saga", "send", "start_saga", "status", "tcc",
+    "transaction", "xid_headers",
 ]
 
 _default = Client()
@@ -45,6 +47,9 @@ rollback = _default.rollback
 status = _default.status
 tcc = _default.tcc
 start_saga = _default.start_saga
+complete_step = _default.complete_step
+refuse_step = _default.refuse_step
+cancel_message = _default.cancel_message
 publish = _default.publish
 send = _default.send
 message = _default.message

@@ -421,6 +421,42 @@ class AsyncClient:
         return Saga(answer["xid"], answer["status"], answer["finished"], answer["existed"],
                     answer["run"])
 
+    async def complete_step(self, step: str, result: Any = None, *, xid: str | None = None,
+                            business_key: str | None = None, machine: str | None = None,
+                            reason: str | None = None) -> None:
+        """Completes a saga's waiting step, also before the saga reaches it. It is safe to repeat.
+
+        Identify the saga by `xid`, or by `business_key` and its name as `machine`.
+        """
+        await self._answer("complete", xid, business_key, machine,
+                           {"step": step, "result": result, "reason": reason})
+
+    async def refuse_step(self, step: str, error: str, *, xid: str | None = None,
+                          business_key: str | None = None, machine: str | None = None,
+                          reason: str | None = None) -> None:
+        """As complete_step(), but refuses the step with an error name, and `reason` as its message."""
+        await self._answer("refuse", xid, business_key, machine,
+                           {"step": step, "error": error, "reason": reason})
+
+    async def _answer(self, verb: str, xid: str | None, business_key: str | None,
+                      machine: str | None, body: Mapping[str, Any]) -> None:
+        if (xid is None) == (business_key is None):
+            raise TypeError("identify the saga by either xid or business_key")
+        if xid is not None:
+            await self._post("sagas", xid, verb, body)
+        else:
+            await self._coordinator.request(
+                self._io, f"the answer to step {body['step']!r}", "sagas/" + verb,
+                {**body, "business_key": business_key, "machine": machine})
+
+    async def cancel_message(self, xid: str, *, remaining: bool = False,
+                             why: str | None = None) -> None:
+        """Cancels a delayed message, and raises Rejected if it is too late. It is safe to repeat.
+
+        `remaining` drops the deliveries that are not due, even if others were made.
+        """
+        await self._post("messages", xid, "cancel", {"why": why, "remaining": remaining or None})
+
     async def publish(self, name: str, deliveries: Iterable[Delivery], *,
                       idempotency_key: str | None = None, wait: float = 0,
                       business_key: str | None = None) -> str:
@@ -506,6 +542,9 @@ class Client:
     status = _blocking(AsyncClient.status)
     tcc = _blocking(AsyncClient.tcc)
     start_saga = _blocking(AsyncClient.start_saga)
+    complete_step = _blocking(AsyncClient.complete_step)
+    refuse_step = _blocking(AsyncClient.refuse_step)
+    cancel_message = _blocking(AsyncClient.cancel_message)
     publish = _blocking(AsyncClient.publish)
     send = _blocking(AsyncClient.send)
 

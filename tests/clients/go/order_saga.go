@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"treaty.invalid/treaty"
+)
+
+type sagaCart struct {
+	Note, Bank string
+	Extra      []string
+	Timeout    time.Duration
+}
+
+// orderSaga returns the saga of ../README.md.
+func orderSaga[T any](insertEffect func(context.Context, T, ...any) error) treaty.SagaFunc[T, sagaCart] {
+	run := func(flow *treaty.Flow[T], cart sagaCart) (any, error) {
+		work := func(ctx context.Context, tx T, name, key string, result *object) (object, error) {
+			if err := insertEffect(ctx, tx, flow.XID(), name, cart.Note, treaty.XID(ctx)); err != nil {
+				return nil, err
+			}
+			if name == "nested" {
+				_ = flow.Sleep("inside", 0) // the step must fail even so
+				return nil, nil
+			}
+			response, err := post(ctx, http.DefaultClient, cart.Bank, object{"name": name, "key": key, "result": result})
+			answer, _ := response.(object)
+			if answer["refuse"] != nil {
+				err = treaty.Refuse("NoMoney", "too little")
+			} else if answer["fail"] != nil {
+				err = errors.New("the bank is down")
+			}
+			return answer, err
+		}
+		action := func(name string) treaty.Action[T, object] {
+			return func(ctx context.Context, tx T, key string) (object, error) { return work(ctx, tx, name, key, nil) }
+		}
+		undoable := func(name string) (object, error) {
+			return treaty.Do(flow, name, action(name), func(ctx context.Context, tx T, key string, result *object) error {
+				_, err := work(ctx, tx, "undo "+name, key, result)
+				return err
+			})
+		}
+
+		seat, err := undoable("reserve")
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range cart.Extra {
+			if _, err := treaty.Do(flow, name, action(name), nil); err != nil {
+				return nil, err
+			}
+		}
+		var caught string
+		var refusal *treaty.Refusal
+		if _, err = undoable("voucher"); errors.As(err, &refusal) {
+			caught = refusal.Name + ": " + refusal.Message
+			_, err = undoable("charge")
+		}
+		if err != nil {
+			return nil, err
+		}
+		_ = flow.Sleep("cool-off", 10*time.Millisecond) // ignoring ErrPaused must do no harm
+		var answer any
+		if err := flow.Wait("confirmed", cart.Timeout*time.Millisecond, &answer); err != nil {
+			return nil, err
+		}
+		if _, err := treaty.PointOfNoReturn(flow, "ship", action("ship")); err != nil {
+			return nil, err
+		}
+		_, err = treaty.Do(flow, "mail", action("mail"), nil)
+		return object{"seat": seat, "answer": answer, "version": flow.Version(), "caught": caught}, err
+	}
+	return treaty.SagaFunc[T, sagaCart]{Name: "order", Version: 2, Run: run}
+}

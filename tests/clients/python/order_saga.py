@@ -1,0 +1,89 @@
+"""The saga of ../README.md, synchronous and asynchronous."""
+import asyncio
+import json
+import urllib.request
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import treaty
+
+Json = dict[str, Any]
+Work = Callable[[Any, treaty.Step], Any]
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def effect(name: str, step: treaty.Step) -> str:
+    return f"INSERT INTO effects VALUES ('{step.xid}', '{name}', '{step.input['note']}', '{treaty.current_xid() or ''}')"
+
+
+def call_bank(name: str, step: treaty.Step) -> Json:
+    with opener.open(step.input["bank"], json.dumps({"name": name, "key": step.key, "result": step.result}).encode()) as response:
+        answer = json.load(response)
+    if "refuse" in answer:
+        raise treaty.Refused("too little", code="NoMoney")
+    if "fail" in answer:
+        raise OSError("the bank is down")
+    return answer
+
+
+def blocking(execute: Callable[[Any, str], object]) -> treaty.SagaFunction:
+    @treaty.saga(version=2)
+    def order(saga: treaty.SagaRun, cart: Json) -> Json:
+        def work(name: str) -> Work:
+            def run(db: Any, step: treaty.Step) -> Json:
+                execute(db, effect(name, step))
+                if name == "nested":
+                    saga.sleep("inside", 0)
+                return call_bank(name, step)
+            return run
+
+        seat, caught = saga.step("reserve", work("reserve"), undo=work("undo reserve")), ""
+        for name in cart["extra"]:
+            saga.step(name, work(name))
+        try:
+            saga.step("voucher", work("voucher"), undo=work("undo voucher"))
+        except treaty.Refused as refusal:
+            caught = f"{refusal.code}: {refusal}"
+            saga.step("charge", work("charge"), undo=work("undo charge"))
+        saga.sleep("cool-off", 0.01)
+        answer = saga.wait("confirmed", timeout=cart["timeout"] / 1000)
+        saga.step("ship", work("ship"), point_of_no_return=True)
+        saga.step("mail", work("mail"))
+        return {"seat": seat, "answer": answer, "version": saga.version, "caught": caught}
+    return order
+
+
+def asynchronous(execute: Callable[[Any, str], Awaitable[object]]) -> treaty.SagaFunction:
+    @treaty.saga(version=2)
+    async def order(saga: treaty.AsyncSagaRun, cart: Json) -> Json:
+        def work(name: str) -> Work:
+            async def run(db: Any, step: treaty.Step) -> Json:
+                await execute(db, effect(name, step))
+                if name == "nested":
+                    await saga.sleep("inside", 0)
+                return await asyncio.to_thread(call_bank, name, step)
+            return run
+
+        seat, caught = await saga.step("reserve", work("reserve"), undo=work("undo reserve")), ""
+        for name in cart["extra"]:
+            await saga.step(name, work(name))
+        try:
+            await saga.step("voucher", work("voucher"), undo=work("undo voucher"))
+        except treaty.Refused as refusal:
+            caught = f"{refusal.code}: {refusal}"
+            await saga.step("charge", work("charge"), undo=work("undo charge"))
+        await saga.sleep("cool-off", 0.01)
+        answer = await saga.wait("confirmed", timeout=cart["timeout"] / 1000)
+        await saga.step("ship", work("ship"), point_of_no_return=True)
+        await saga.step("mail", work("mail"))
+        return {"seat": seat, "answer": answer, "version": saga.version, "caught": caught}
+    return order
+
+
+def answer_or_cancel(client: Any, step: Json) -> Any:
+    if step["do"] == "cancel":
+        return client.cancel_message(step["xid"], remaining=step.get("remaining", False))
+    address = {"xid": step.get("xid"), "business_key": step.get("business_key"), "machine": "order"}
+    if step["do"] == "complete":
+        return client.complete_step("confirmed", step["data"], **address)
+    return client.refuse_step("confirmed", "Declined", reason="no thanks", **address)

@@ -19,7 +19,8 @@ SCENARIOS = ("success", "the same checkout twice", "balance too low", "timeout",
              "two buyers of the last item", "an answer lost on the network",
              "a request that comes after the end", "goods killed before its commit",
              "order proxy killed after its rollback", "user proxy killed once it has registered",
-             "goods proxy killed before its rollback")
+             "goods proxy killed before its rollback", "saga as code: confirmed",
+             "saga as code: cancelled and killed")
 
 
 def check_what_is_kept(text):

@@ -70,7 +70,7 @@ class PolyglotStack(Stack):
         ports = {name: free_port() for name in SERVICES}
         self.url = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
         self.lossy = LossyProxy(ports["user"])
-        self.start_treatyd(self.heartbeat_options())
+        self.start_treatyd([*self.heartbeat_options(), "--http-targets", self.url["order"] + "/saga/"])
         made = self.treaty("token", "create", "order", "--scope", "service", "--out", f"{self.dir}/order.token")
         if made.returncode:
             raise RuntimeError(made.stdout)
@@ -99,7 +99,7 @@ class PolyglotStack(Stack):
         return ["env", *{
             "order": [f"PGPORT={proxy_port}", f"PGUSER={db.username}", f"PGDATABASE={db.path[1:]}",
                       f"GOODS_URL={self.url['goods']}", f"USER_URL=http://127.0.0.1:{self.lossy.port}",
-                      f"TREATY_SERVER={self.url['treatyd']}",
+                      f"ORDER_URL={self.url['order']}", f"TREATY_SERVER={self.url['treatyd']}",
                       f"TREATY_TOKEN_FILE={self.dir}/order.token",
                       f"PYTHONPATH={home}", home + "/env/bin/python", "-m", "order"],
             "user": [f"DATABASE_DSN={db.username}:{db.password}@tcp(127.0.0.1:{proxy_port}){db.path}",

@@ -4,6 +4,7 @@ import express from 'express';
 import pg from 'pg';
 import { hookPg, outside, publicMiddleware, xidMiddleware } from 'treaty';
 import { breakpoint, demoRoutes } from './demo.js';
+import { pickStep } from './saga.js';
 
 const pool = hookPg(new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 48 }));
 // Without these listeners, a lost connection would end the process. The pool replaces it.
@@ -51,6 +52,7 @@ app.post('/pick', xidMiddleware({ required: true }), async ({ body }, response) 
 	}
 });
 
+app.post('/saga/pick', await pickStep(pool));
 app.use(demoRoutes(pool));
 app.use((error, _request, response, _next) => {
 	const conflict = ['40001', '25000'].includes(error.code); // a lock conflict, or the checkout is already decided

@@ -12,6 +12,7 @@ DATABASES = {"default": {
     "CONN_MAX_AGE": None,
     "CONN_HEALTH_CHECKS": True,
 }}
+ORDER_URL = os.environ["ORDER_URL"]
 GOODS_URL = os.environ["GOODS_URL"]
 USER_URL = os.environ["USER_URL"]
 

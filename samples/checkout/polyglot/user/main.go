@@ -124,6 +124,11 @@ func main() {
 	http.Handle("/deduct", treaty.RequireXID(route(func(r *http.Request, d deduction) (object, error) {
 		return deduct(r.Context(), db, d)
 	})))
+	barrier := treatysql.NewBarrier(db, treaty.MySQL)
+	if err := barrier.CreateTable(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	http.Handle("/saga/deduct", barrier.Handler(treaty.Participant[*sql.Tx]{Action: deductStep, Compensate: deductStep}))
 	addDemoRoutes(db)
 
 	stopped, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)

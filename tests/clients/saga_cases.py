@@ -5,7 +5,6 @@ reaches the service through a relay, which sees every step boundary.
 """
 import json
 import threading
-import time
 from collections.abc import Callable
 from http.client import HTTPException
 from typing import Any
@@ -109,25 +108,13 @@ class Order:
             same((run["error"], run["message"], run.get("uncompensated") or []), ("Declined", "no thanks", []))
 
 
-def first_time(act: Callable[[], object] = lambda: None, only: str | None = None) -> Callable[[str], bool]:
-    seen = set()
-
-    def fault(point: str) -> bool:
-        if point in seen or only not in (None, point):
-            return False
-        seen.add(point)
-        act()
-        return True
-    return fault
-
-
 @adapter_case
 def saga_code_survives_lost_calls_and_late_duplicates(s: Service, db: str) -> None:
-    def lose_responses() -> Callable[[str], bool]:
-        lose = first_time()
-        return lambda point: point.startswith("after") and lose(point)
+    def losing_first_responses() -> Order:
+        order = Order(s, db, fault=lambda point: point.startswith("after") and order.points.count(point) == 1)
+        return order
 
-    orders = {verb: Order(s, db, fault=lose_responses()).start(verb) for verb in ("complete", "refuse")}
+    orders = {verb: losing_first_responses().start(verb) for verb in ("complete", "refuse")}
     for verb, order in orders.items():
         order.judge_answer(verb)
         order.refuse = ()
@@ -137,48 +124,41 @@ def saga_code_survives_lost_calls_and_late_duplicates(s: Service, db: str) -> No
         order.judge_answer(verb)
 
 
+def kill_at(s: Service, db: str, *groups: list[tuple[str, str]]) -> None:
+    """Stops one run at each (point, answer), group by group, and then kills the service."""
+    restarted, orders = threading.Event(), []
+
+    def stop_at(target: str, verb: str) -> Order:
+        def fault(point: str) -> bool:
+            return target in order.points and not restarted.is_set() and restarted.wait(3 * LIMIT_S)
+        order = Order(s, db, fault=fault)
+        return order.start(verb)
+
+    try:
+        for group in groups:
+            orders += [(point, verb, stop_at(point, verb)) for point, verb in group]
+            until("every run is at its point", lambda: all(point in order.points for point, _, order in orders))
+        s.world.service.kill()
+        s.world.service.start()
+    finally:
+        restarted.set()
+    for _, verb, order in orders:
+        order.judge_answer(verb)
+
+
 @case
 def saga_code_survives_kills_at_every_boundary_and_inside_every_step(s: Service) -> None:
-    """Each point has a run that stops there. One SIGKILL serves all the runs that have stopped."""
-    held: list[threading.Event] = []
-    restarting = threading.Lock()
-
-    def stop_at(target: str) -> Callable[[str], bool]:
-        def hold() -> None:
-            with restarting:
-                held.append(killed := threading.Event())
-            killed.wait(LIMIT_S)
-        stop = first_time(hold, target)
-
-        def fault(point: str) -> bool:
-            with restarting:  # keeps the backoff short
-                pass
-            return stop(point)
-        return fault
-
     for db in [db for db in s.info["barriers"] if db != "sqlite"] if LONG else [s.db]:
         verbs = {}
         for verb in ("refuse", "complete"):
             order = Order(s, db).start(verb)
             order.judge_answer(verb)
-            verbs.update({(point, LONG and verb): verb for point in order.points})
-        assert len(verbs) >= 36, verbs
-        with restarting:
-            orders = [(verb, Order(s, db, fault=stop_at(point)).start(verb)) for (point, _), verb in verbs.items()]
-        left = len(orders)
-        while left:
-            count = 0
-            while count < (count := until("a run stops", lambda: len(held))):
-                time.sleep(0.2)
-            with restarting:
-                s.world.service.kill()
-                s.world.service.start()
-                left -= len(held)
-                print(f"killed with {len(held)} runs at their points; {left} to go", flush=True)
-                while held:
-                    held.pop().set()
-        for verb, order in orders:
-            order.judge_answer(verb)
+            verbs.update(dict.fromkeys(order.points, verb))
+        boundaries = [item for item in verbs.items() if item[0].startswith(("before", "after"))]
+        inside = [item for item in verbs.items() if item not in boundaries]
+        same((len(boundaries), len(inside)), (22, 14))
+        for n in range(4):  # a run inside a step holds a connection, and the smallest pool has four
+            kill_at(s, db, boundaries[n::4], inside[n::4])
 
 
 @case

@@ -167,8 +167,9 @@ def saga_code_shows_its_own_names_and_takes_one_answer(s: Service) -> None:
     order.reaches("confirmed", "awaiting")
     same(order.path(), [("reserve", "done"), ("voucher", "refused"), ("charge", "done"),
                         ("cool-off", "done"), ("confirmed", "awaiting")])
-    history = " ".join(line["text"] for line in s.tc.api("transactions/" + order.xid)["history"])
-    assert all(f'"{name}"' in history for name, _ in order.path()), history
+    for name, _ in order.path():
+        until("the history names " + name, lambda name=name: any(
+            f'"{name}"' in line["text"] for line in s.tc.api("transactions/" + order.xid)["history"]))
     xid = order.xid
     same(order.start().xid, xid)
     order.answer("complete", xid=xid)

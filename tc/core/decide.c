@@ -291,6 +291,7 @@ static size_t put_updated(struct buf *out, const struct gtx *g,
 int handle_work(struct core *c, const struct request *rq)
 {
 	struct bytes list = { 0 };
+	uint64_t rests_on = 0;
 	struct buf updated;
 	struct answer a;
 	struct gtx *g;
@@ -326,8 +327,12 @@ int handle_work(struct core *c, const struct request *rq)
 
 		r.work = list;
 		row_put_gtx(c, g, &r, false);
+		/* The agent does not wait for this reply. Until it has it, it repeats
+		 * the request after a reconnect, so a crash cannot reopen the work. */
+		if (rq->report == BRANCH_PHASE_ONE_DONE)
+			rests_on = row_seq(c);
 	}
-	if (!fx_ok(&c->fx) || answer_give(c, &a, 0) != OK) {
+	if (!fx_ok(&c->fx) || answer_give(c, &a, rests_on) != OK) {
 		model_free_bytes(c->mem, list);
 		return E_NOMEM;
 	}

@@ -90,6 +90,26 @@ static void test_open_work_survives_a_restart_and_then_times_out(void **state)
 	assert_true(desk_said(d, "on orders had not finished"));
 }
 
+static void test_the_end_of_work_is_acknowledged_when_durable(void **state)
+{
+	const struct request done = { .type = RQ_WORK,
+				      .xid = xid,
+				      .client_key = 1,
+				      .report = BRANCH_PHASE_ONE_DONE };
+	uint64_t repeated;
+
+	(void)state;
+	d->auto_store = false;
+	assert_null(desk_find_reply(d, desk_ask(d, done)));
+	assert_int_equal(desk_crash(d), OK);
+	repeated = desk_ask(d, done);
+	desk_store(d);
+	assert_int_equal(desk_reply(d, repeated)->err, OK);
+	d->auto_store = true;
+	assert_int_equal(desk_crash(d), OK);
+	assert_int_equal(desk_reply(d, ask_commit())->err, OK);
+}
+
 static void test_work_withdrawn_before_the_commit_does_not_count(void **state)
 {
 	(void)state;
@@ -143,6 +163,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_a_commit_waits_for_all_work_without_an_fsync),
 		T(test_open_work_survives_a_restart_and_then_times_out),
+		T(test_the_end_of_work_is_acknowledged_when_durable),
 		T(test_work_withdrawn_before_the_commit_does_not_count),
 		T(test_work_withdrawn_during_the_wait_rolls_back),
 		T(test_failed_work_rolls_back_at_once),

@@ -62,4 +62,8 @@ static inline bool payload_is_typed(struct bytes data)
 	       memcmp(data.data, PAYLOAD_MARK, sizeof PAYLOAD_MARK - 1) == 0;
 }
 
+/* Bytes of a branch's SQL summary (wire/sql_summary.h), and of each name in it. */
+#define SQL_SUMMARY_MAX      1024
+#define SQL_SUMMARY_NAME_MAX 192
+
 #endif

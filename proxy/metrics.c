@@ -92,6 +92,25 @@ static void put_database_gauge(struct buf *out, const struct proxy *p,
 	}
 }
 
+static void put_refusals(struct buf *out, const struct proxy_totals totals[2])
+{
+	const char *name = "treaty_proxy_refusals_total";
+
+	metric_head(out, name, METRIC_COUNTER,
+		    "Refused statements, by reason.");
+	for (size_t d = 0; d < ARRAY_LEN(dialects); d++)
+		for (size_t r = 0; r < REFUSAL_REASONS; r++) {
+			const struct metric_label labels[METRIC_LABELS] = {
+				{ "protocol", bytes_of(database_url_scheme_name(
+						      dialects[d])) },
+				{ "reason", bytes_of(refusals_reason(r)) },
+			};
+
+			metric_put(out, name, labels,
+				   totals[d].refusals[r].total, 1);
+		}
+}
+
 void proxy_put_metrics(void *proxy, struct buf *out)
 {
 	struct proxy_totals totals[ARRAY_LEN(dialects)];
@@ -121,6 +140,7 @@ void proxy_put_metrics(void *proxy, struct buf *out)
 			metric_put(out, name, labels, value, 1);
 		}
 	}
+	put_refusals(out, totals);
 	put_gauge(out, "treaty_proxy_connections_max", p->connections_max,
 		  "The limit on client connections that is in force.");
 	put_gauge(out, "treaty_proxy_coordinator_connected",

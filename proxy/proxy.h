@@ -11,6 +11,7 @@
 #include "proxy/health.h"
 #include "proxy/listener.h"
 #include "proxy/primary.h"
+#include "proxy/refusals.h"
 #include "proxy/session.h"
 
 #define PROXY_DATABASES_MAX 64
@@ -28,6 +29,7 @@ struct proxy_database {
 struct proxy_totals {
 	uint64_t open, accepted, rejected, connect_errors;
 	uint64_t counts[SESSION_COUNTERS]; /* of sessions that have ended */
+	struct refusal_tally refusals[REFUSAL_REASONS];
 };
 
 struct proxy {

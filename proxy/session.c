@@ -120,6 +120,9 @@ static void init_session(struct session *s, struct proxy *p,
 	s->client_tls = p->listener_tls;
 	s->client_tls_required = p->listener_tls && c->require_tls && !l->path;
 	s->message_max = c->message_max;
+	s->login = (struct db_client){ .database = s->database,
+				       .user = s->user,
+				       .application = s->application };
 	s->client_fd = fd;
 	s->server_fd = -1;
 	xid_state_init(&s->xid, c->require_xid || c->strict, p->pinned_xid);
@@ -188,11 +191,24 @@ int session_connect(struct session *s, struct buf *why)
 	(void)pthread_mutex_unlock(&p->lock);
 	s->server.fd = fd;
 	s->server.deadline_ms = s->client.deadline_ms;
-	if (rc != OK)
+	if (rc == OK)
+		s->login.host = s->host->name;
+	else
 		LOG_WARN("cannot connect a client to its database",
 			 LOG_U("connection", s->id),
 			 LOG_S("error", buf_text(why)));
 	return rc;
+}
+
+void session_set_name(char name[SESSION_NAME_SIZE], struct bytes value)
+{
+	const size_t len = value.len < SESSION_NAME_SIZE
+				   ? value.len
+				   : SESSION_NAME_SIZE - 1;
+
+	if (len > 0)
+		memcpy(name, value.data, len);
+	name[len] = '\0';
 }
 
 void session_logged_in(struct session *s)
@@ -377,6 +393,7 @@ int session_open_gate(struct session *s,
 		.abandoned = client_has_gone,
 		.wrapped = trust_configured_names,
 		.ctx = s,
+		.client = &s->login,
 	};
 	struct proxy *p = s->proxy;
 	struct at_gate *gate;

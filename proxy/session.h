@@ -17,7 +17,8 @@
 
 struct proxy;
 
-#define SESSION_KEY_MAX 260
+#define SESSION_KEY_MAX   260
+#define SESSION_NAME_SIZE 200
 
 /* The protocols count these with session_count(). */
 enum session_counter {
@@ -45,6 +46,11 @@ struct session {
 	size_t message_max;
 	uint64_t id;   /* for the log: LOG_U("connection", s->id) */
 	char peer[64]; /* the client's address, or "local" */
+	/* For branches and the log. It points to the names below, which the protocol
+	 * keeps current with session_set_name(). */
+	struct db_client login;
+	char database[SESSION_NAME_SIZE], user[SESSION_NAME_SIZE],
+		application[SESSION_NAME_SIZE];
 
 	/* Private. */
 	struct proxy *proxy;
@@ -66,6 +72,8 @@ struct session {
 /* Connects .server to the upstream, without TLS. Codes as upstream_connect();
  * the failure is logged and counted. */
 MUST_CHECK int session_connect(struct session *s, struct buf *why);
+/* Cuts a value that is too long. */
+void session_set_name(char name[SESSION_NAME_SIZE], struct bytes value);
 /* The server accepted the login: lifts the login deadline from both streams. */
 void session_logged_in(struct session *s);
 

@@ -115,6 +115,7 @@ struct agent_branch {
 	size_t n_shared_keys;
 	struct bytes application; /* whose it is; empty: this program's own */
 	struct bytes application_data;
+	struct bytes sql; /* wire/sql_summary.h; may be empty */
 	uint64_t wait_ms; /* for locks; 0: refuse at once */
 
 	/* What the caller of URLs must know (JSON): agent_target(). */
@@ -372,6 +373,8 @@ struct agent_handler {
 	/* Commits a branch without a worker, if that takes no I/O; false leaves
 	 * it to run(). Called under the handle's lock. May be NULL. */
 	bool (*commit_at_once)(void *ctx, struct bytes xid, uint64_t branch);
+	/* For display: "host:port/name", if the resource is a database. Copied. */
+	struct bytes database;
 };
 
 /*

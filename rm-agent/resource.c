@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "wire/sql_summary.h"
 
 struct resource *resource_find(const struct runner *r, struct bytes id)
 {
@@ -42,14 +43,28 @@ static int tell(struct treaty *t)
 	struct bytes *ids =
 		mem_array(&mem_heap, r->resources.count + 1, sizeof *ids);
 	struct map_node *n = NULL;
-	size_t i = 0;
+	struct buf names;
+	size_t i = 0, names_len = 0;
 	int rc;
 
 	if (!ids)
 		return E_NOMEM;
-	while ((n = map_next(&r->resources, n)))
-		ids[i++] = bytes_of(CONTAINER_OF(n, struct resource, node)->id);
-	rc = session_resources(t->agent->session, ids, i, clock_ms());
+	buf_init(&names, &mem_heap);
+	while ((n = map_next(&r->resources, n))) {
+		const struct resource *s =
+			CONTAINER_OF(n, struct resource, node);
+
+		ids[i++] = bytes_of(s->id);
+		sql_summary_put_database(&names, s->handler.database);
+		if (s->handler.database.len > 0)
+			names_len = names.len;
+	}
+	rc = buf_error(&names);
+	if (rc == OK)
+		rc = session_named_resources(
+			t->agent->session, ids, i,
+			(struct bytes){ names.data, names_len }, clock_ms());
+	buf_fini(&names);
 	mem_free(&mem_heap, ids);
 	if (rc == OK)
 		loop_flush(t);
@@ -75,7 +90,8 @@ static int insert(struct treaty *t, struct resource *s)
 static int add(struct treaty *t, struct bytes id, enum branch_mode mode,
 	       const struct agent_handler *handler, void *ctx)
 {
-	struct resource *s = mem_alloc(&mem_heap, sizeof *s);
+	struct resource *s =
+		mem_alloc(&mem_heap, sizeof *s + handler->database.len);
 	int rc;
 
 	if (!s)
@@ -83,6 +99,10 @@ static int add(struct treaty *t, struct bytes id, enum branch_mode mode,
 	s->id = mem_text(&mem_heap, id);
 	s->mode = mode;
 	s->handler = *handler;
+	if (handler->database.len > 0)
+		s->handler.database.data =
+			memcpy(s->database, handler->database.data,
+			       handler->database.len);
 	s->ctx = ctx;
 	rc = E_NOMEM;
 	if (s->id) {

@@ -38,6 +38,7 @@ struct resource {
 	struct agent_handler handler;
 	void *ctx;
 	unsigned running;
+	uint8_t database[]; /* of .handler */
 };
 
 struct runner {

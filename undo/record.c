@@ -112,8 +112,9 @@ int record_add(struct record *r, enum item_kind kind,
 			return E_NOMEM;
 		r->tables[r->n_tables++] = table;
 	}
-	r->items[r->n_items] =
-		(struct record_item){ kind, at, *before, *after };
+	r->items[r->n_items] = (struct record_item){
+		.kind = kind, .table = at, .before = *before, .after = *after
+	};
 	r->items[r->n_items].before.table = r->tables[at];
 	r->items[r->n_items].after.table = r->tables[at];
 	r->n_items++;

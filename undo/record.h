@@ -59,6 +59,10 @@ struct record_item {
 	size_t table;        /* place in record.tables */
 	struct image before; /* of record.tables[table] */
 	struct image after;
+	/* For the branch's SQL summary; not stored. */
+	const char *verb;
+	size_t statement; /* equal for the items of one statement */
+	uint64_t n_written;
 };
 
 struct record {

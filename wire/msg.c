@@ -76,6 +76,7 @@ static const struct field fields[] = {
 	[60] = { KIND_FLAG, offsetof(struct msg, maybe_crash) },
 	[61] = { KIND_BYTES, offsetof(struct msg, label) },
 	[62] = { KIND_FLAG, offsetof(struct msg, remaining) },
+	[63] = { KIND_BYTES, offsetof(struct msg, sql) },
 };
 
 static const char *const names[] = {

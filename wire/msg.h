@@ -104,6 +104,7 @@ enum msg_level {
 	LEVEL_WHOLE = LEVEL_WORK,      /* lock_key_put_whole() */
 	LEVEL_REMAINING = LEVEL_WORK,  /* MSG_CANCEL with .remaining */
 	LEVEL_CLAIMS = LEVEL_WORK,     /* MSG_CLAIM */
+	LEVEL_SQL = LEVEL_WORK,        /* .sql; older levels drop it */
 	LEVEL_OURS = LEVEL_WORK,
 };
 
@@ -123,6 +124,7 @@ struct msg {
 	uint64_t mode; /* enum branch_mode */
 	struct bytes resource;
 	struct bytes application_data;
+	struct bytes sql; /* REGISTER, HELLO: wire/sql_summary.h */
 	uint64_t client_key;
 	uint64_t wait_ms;
 	uint64_t status; /* enum gtx_status or branch_status */

@@ -210,7 +210,10 @@ union my_fixed;
 /* Runs it through the engine. The end of the reply is left in .last. */
 void myproxy_run_in_engine(struct myproxy *c, struct myproxy_request *request);
 /* Puts the gate's error into .last. */
-void myproxy_gate_error(struct myproxy *c);
+void myproxy_gate_error(struct myproxy *c, struct bytes sql);
+/* A refusal by the proxy itself. In both, `sql` is for the log, and may be empty. */
+void myproxy_unsupported(struct myproxy *c, struct bytes sql,
+			 const char *message);
 
 /* For at_gate_session.open; `ctx` is the struct myproxy. */
 MUST_CHECK int myproxy_open_db(void *ctx, struct db **out,

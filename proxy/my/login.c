@@ -202,7 +202,10 @@ static int authenticate(struct myproxy *c, const struct mywire_login *login)
 {
 	struct auth_exchange a = { .caching_sha2 = bytes_equal(login->plugin,
 							       CACHING_SHA2) };
+	char user[SESSION_NAME_SIZE], program[SESSION_NAME_SIZE];
 
+	session_set_name(user, login->user);
+	session_set_name(program, login->program);
 	myproxy_set_database(c, login->database);
 	explicit_bzero(c->request.data, c->request.cap);
 	for (int step = 0; step < AUTH_STEPS_MAX; step++) {
@@ -224,8 +227,11 @@ static int authenticate(struct myproxy *c, const struct mywire_login *login)
 			continue;
 		}
 		c->status_unsure = !mywire_read_ok(message, &ok);
-		if (!c->status_unsure)
+		if (!c->status_unsure) {
 			c->status = ok.status;
+			session_set_name(c->s->user, bytes_of(user));
+			session_set_name(c->s->application, bytes_of(program));
+		}
 		buf_clear(&c->last);
 		buf_put(&c->last, message);
 		myproxy_finish(c);

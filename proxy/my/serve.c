@@ -24,17 +24,20 @@ static bool forward_and_wait(struct myproxy *c)
 /* Its effect is not known: it may write or, as COM_REFRESH does, commit. */
 static int serve_unknown_command(struct myproxy *c, uint8_t command)
 {
+	struct buf why;
+
 	if (!at_gate_judges(c->s->gate, session_scope(c->s))) {
 		at_gate_passed_unknown(c->s->gate);
 		return myproxy_forward(c, NULL);
 	}
 	if (myproxy_await_replies(c) != OK)
 		return c->broken;
-	session_count(c->s, COUNT_REFUSED);
-	myproxy_error(
-		c, TREATY_MYSQL_ERRNO, "0A000",
+	buf_init(&why, &c->arena.as_mem);
+	buf_printf(
+		&why,
 		"refused: the protocol command 0x%02x cannot be undone; end the local transaction, and SET treaty_xid = '' first, or bypass a strict proxy",
 		command);
+	myproxy_unsupported(c, BYTES(""), buf_text(&why));
 	myproxy_finish(c);
 	return c->broken;
 }

@@ -1,5 +1,6 @@
 #include "proxy/my/connection.h"
 
+#include "proxy/refusals.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/shape/mysql_shape.h"
 
@@ -28,7 +29,23 @@ struct wire_call {
 	uint64_t n_rows, n_matched, n_changed;
 };
 
-void myproxy_gate_error(struct myproxy *c)
+static void note_refusal(struct myproxy *c, const char *sqlstate,
+			 const char *message, struct bytes sql)
+{
+	const struct sql_options options = myproxy_sql_options(c);
+
+	session_count(c->s, COUNT_REFUSED);
+	refusals_note(c->s, sqlstate, message, sql, &options);
+}
+
+void myproxy_unsupported(struct myproxy *c, struct bytes sql,
+			 const char *message)
+{
+	note_refusal(c, "0A000", message, sql);
+	myproxy_error(c, TREATY_MYSQL_ERRNO, "0A000", "%s", message);
+}
+
+void myproxy_gate_error(struct myproxy *c, struct bytes sql)
 {
 	const struct at_gate_error e = at_gate_error(c->s->gate);
 	struct bytes message = bytes_of(e.message), converted;
@@ -36,7 +53,7 @@ void myproxy_gate_error(struct myproxy *c)
 	if (e.conflict)
 		session_count(c->s, COUNT_CONFLICTS);
 	else if (e.number == TREATY_MYSQL_ERRNO)
-		session_count(c->s, COUNT_REFUSED);
+		note_refusal(c, e.sqlstate, e.message, sql);
 	/* Treaty writes UTF-8; the server's messages are converted already. */
 	if (c->db && (e.conflict || e.number == TREATY_MYSQL_ERRNO) &&
 	    charset_from_utf8(&c->db->results, &c->arena, message,
@@ -244,7 +261,7 @@ static void settle_reply(struct at_run *run, int rc, bool more)
 	drop_reply(run);
 	/* Of a COMMIT that may have happened, Treaty's message says more. */
 	if (!run->native || rc == E_UNKNOWN || !myproxy_last_is_error(c))
-		myproxy_gate_error(c);
+		myproxy_gate_error(c, call->request->sql);
 	else if (c->db->lost)
 		(void)myproxy_check(c, E_CLOSED);
 }

@@ -1,4 +1,5 @@
 #include "proxy/my/connection.h"
+#include "proxy/refusals.h"
 
 #include <stdio.h>
 #include <treaty/mysql.h>
@@ -68,11 +69,14 @@ static int set_xid(struct myproxy *c, const struct xid_command *command)
 	    myproxy_confirm_status(c) != OK)
 		return c->broken;
 	buf_init(&why, &c->arena.as_mem);
-	if (session_set_xid(c->s, command, &why) == OK)
+	if (session_set_xid(c->s, command, &why) == OK) {
 		myproxy_ok(c);
-	else
+	} else {
+		refusals_note(c->s, XID_SQLSTATE, buf_text(&why), BYTES(""),
+			      NULL);
 		myproxy_error(c, TREATY_MYSQL_ERRNO, XID_SQLSTATE, "%s",
 			      buf_text(&why));
+	}
 	myproxy_finish(c);
 	return c->broken;
 }
@@ -178,8 +182,7 @@ static bool pin_request(struct myproxy *c,
 		why = PREVIOUS_ELSEWHERE;
 	if (!why)
 		return true;
-	session_count(c->s, COUNT_REFUSED);
-	myproxy_error(c, TREATY_MYSQL_ERRNO, "0A000", "%s", why);
+	myproxy_unsupported(c, request->sql, why);
 	return false;
 }
 
@@ -242,9 +245,9 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 	if (request->statement && gate_judges(c) &&
 	    mywire_syntax_differs(request->statement->syntax, c->syntax,
 				  request->sql)) {
-		session_count(c->s, COUNT_REFUSED);
-		myproxy_error(
-			c, TREATY_MYSQL_ERRNO, "0A000",
+		/* Its literals cannot be told from its names any more. */
+		myproxy_unsupported(
+			c, BYTES(""),
 			"refused: sql_mode or the character set was changed after the statement was prepared; prepare it again");
 		return;
 	}
@@ -256,7 +259,7 @@ static void route_statement(struct myproxy *c, struct myproxy_request *request)
 		route = at_gate_route(c->s->gate, scope, request->sql);
 	}
 	if (route == AT_ROUTE_REFUSE) {
-		myproxy_gate_error(c);
+		myproxy_gate_error(c, request->sql);
 		return;
 	}
 	session_count(c->s, in_xid ? COUNT_IN_XID : COUNT_PASSED);

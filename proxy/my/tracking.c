@@ -40,6 +40,7 @@ void myproxy_set_database(struct myproxy *c, struct bytes name)
 	if (name.len > 0)
 		memcpy(c->database, name.data, name.len);
 	c->database[name.len] = '\0';
+	session_set_name(c->s->database, name);
 }
 
 /* The name is only compared, so any that was not used before will do. A real one
@@ -48,6 +49,7 @@ void myproxy_lose_database(struct myproxy *c)
 {
 	(void)snprintf(c->database, sizeof c->database, "(unknown %u) ",
 		       ++c->n_unknown_databases);
+	session_set_name(c->s->database, BYTES(""));
 }
 
 void myproxy_note_use(struct myproxy *c, const struct mywire_text *text)

@@ -73,8 +73,8 @@ void pg_send_error(struct pg_connection *c, const char *sqlstate,
 /* The same with severity FATAL; the connection then closes. */
 void pg_send_fatal(struct pg_connection *c, const char *sqlstate,
 		   const char *message);
-/* Sends at_gate_error(). */
-void pg_send_gate_error(struct pg_connection *c);
+/* Sends at_gate_error(). `sql` is for the log, and may be empty. */
+void pg_send_gate_error(struct pg_connection *c, struct bytes sql);
 /* Closes the connection unless rc is OK, for lack of memory. Returns rc == OK. */
 bool pg_has_memory(struct pg_connection *c, int rc);
 

@@ -160,6 +160,9 @@ static bool send_startup(struct pg_connection *c, struct bytes packet)
 	else
 		buf_put(&s->server.out, buf_bytes(&rewritten));
 	c->replication = found.replication;
+	session_set_name(s->user, found.user);
+	session_set_name(s->database,
+			 found.database.len ? found.database : found.user);
 	buf_fini(&rewritten);
 	buf_fini(&xid);
 	buf_fini(&why);

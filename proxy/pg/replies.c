@@ -1,5 +1,7 @@
 #include "proxy/pg/connection.h"
 
+#include "proxy/pg/request.h"
+#include "proxy/refusals.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/charset.h"
 
@@ -34,6 +36,8 @@ static void note_parameter(struct pg_connection *c, struct bytes body)
 	const char *value = (const char *)pg_read_string(&r).data;
 	struct treaty_at *at = c->s->gate ? at_gate_engine(c->s->gate) : NULL;
 
+	if (bytes_equal(name, BYTES("application_name")))
+		session_set_name(c->s->application, bytes_of(value));
 	if (bytes_equal(name, BYTES("server_version"))) {
 		c->version = parse_version(value);
 		return;
@@ -92,6 +96,7 @@ static bool send_audit_refusal(struct pg_connection *c,
 		  audit_put_refusal(&text, pg_find_field(error->body, 'M'));
 	if (refused) {
 		session_count(c->s, COUNT_REFUSED);
+		refusals_note(c->s, "0A000", buf_text(&text), BYTES(""), NULL);
 		pg_put_error(&c->s->client.out, "ERROR", "0A000",
 			     buf_bytes(&text));
 	}
@@ -183,6 +188,7 @@ void pg_send_error(struct pg_connection *c, const char *sqlstate,
 		   const char *message)
 {
 	session_count(c->s, COUNT_REFUSED);
+	refusals_note(c->s, sqlstate, message, BYTES(""), NULL);
 	put_own_error(c, "ERROR", sqlstate, message);
 }
 
@@ -194,8 +200,10 @@ void pg_send_fatal(struct pg_connection *c, const char *sqlstate,
 	c->closing = true;
 }
 
-void pg_send_gate_error(struct pg_connection *c)
+void pg_send_gate_error(struct pg_connection *c, struct bytes sql)
 {
+	const struct sql_options options = { .backslash_strings =
+						     pg_reads_backslashes(c) };
 	struct at_gate_error e = at_gate_error(c->s->gate);
 	struct buf *out = &c->s->client.out;
 
@@ -210,6 +218,9 @@ void pg_send_gate_error(struct pg_connection *c)
 	} else {
 		session_count(c->s,
 			      e.conflict ? COUNT_CONFLICTS : COUNT_REFUSED);
+		if (!e.conflict)
+			refusals_note(c->s, e.sqlstate, e.message, sql,
+				      &options);
 		put_own_error(c, "ERROR", e.sqlstate, e.message);
 	}
 }

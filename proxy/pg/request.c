@@ -95,7 +95,7 @@ void pg_end_group(struct pg_connection *c)
 
 	if (c->in_batch && (t->ran || t->status != 'I') && !c->closing) {
 		if (at_end_batch(at_gate_engine(c->s->gate)) != OK)
-			pg_send_gate_error(c);
+			pg_send_gate_error(c, BYTES(""));
 		/* A group that has only bound portals leaves a `once` unused. */
 		if (t->ran)
 			pg_note_statement(c);
@@ -207,7 +207,7 @@ bool pg_route_text(struct pg_connection *c, struct bytes sql,
 		c->in_batch = true;
 	}
 	if (*route == AT_ROUTE_REFUSE)
-		pg_send_gate_error(c);
+		pg_send_gate_error(c, sql);
 	return true;
 }
 

@@ -328,7 +328,7 @@ static void report_failure(struct wire_call *w, int rc)
 					pg_message_bytes(&m));
 		c->closing |= c->s->server.error != OK;
 	} else {
-		pg_send_gate_error(c);
+		pg_send_gate_error(c, w->sql);
 	}
 	if (!c->closing)
 		pg_fail_transaction(c);

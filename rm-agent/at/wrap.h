@@ -22,6 +22,7 @@ struct at_proxy {
 	/* Whether a wait for a global lock must end now. */
 	bool (*interrupted)(void *ctx);
 	void *ctx;
+	const struct db_client *client; /* may be NULL */
 };
 
 struct treaty_at {

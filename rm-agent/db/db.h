@@ -31,6 +31,7 @@
  */
 
 #include "base/arena.h"
+#include "base/buf.h"
 #include "base/dialect.h"
 #include "undo/value.h"
 
@@ -130,6 +131,19 @@ struct db_facts {
 
 /* Asks the server nothing. */
 struct db_facts db_facts(struct db *db);
+
+/* Where a connection leads and whose it is, for display. A text may be NULL. */
+struct db_client {
+	const char *host; /* or a socket's path */
+	unsigned port;    /* 0: none, or part of .host */
+	const char *database, *user, *application;
+};
+
+/* From the client library, so it is empty for a proxy's session. Asks the server
+ * nothing. Texts are borrowed until the next call on `db`. */
+struct db_client db_client(const struct db *db);
+/* Appends "host:port/database". */
+void db_client_put_database(struct buf *out, const struct db_client *client);
 
 /* MySQL's sql_select_limit cuts off a SELECT that has no LIMIT of its own, so
  * every one of ours that may run in the application's session ends so. */

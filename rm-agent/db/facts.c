@@ -1,5 +1,11 @@
 #include "rm-agent/db/my/my.h"
 
+#include "base/decimal.h"
+
+#include <libpq-fe.h>
+#include <sqlite3.h>
+#include <stdlib.h>
+
 static void facts_of_mysql(struct db *db, struct db_facts *out)
 {
 	struct my_session_facts session = my_session_of(db);
@@ -21,6 +27,49 @@ struct db_facts db_facts(struct db *db)
 	if (!facts.database)
 		facts.database = "";
 	return facts;
+}
+
+struct db_client db_client(const struct db *db)
+{
+	const PGconn *pg = db_pg(db);
+	const MYSQL *my = db_mysql(db);
+	struct db_client c = { 0 };
+
+	if (pg) {
+		const char *port = PQport(pg);
+
+		c.host = PQhost(pg);
+		c.port = port ? (unsigned)strtoul(port, NULL, 10) : 0;
+		c.database = PQdb(pg);
+		c.user = PQuser(pg);
+		c.application = PQparameterStatus(pg, "application_name");
+	} else if (my) {
+		c.host = my->unix_socket ? my->unix_socket : my->host;
+		c.port = my->unix_socket ? 0 : my->port;
+		c.database = my->db;
+		c.user = my->user;
+	} else if (db_sqlite(db)) {
+		c.database = sqlite3_db_filename(db_sqlite(db), "main");
+	}
+	return c;
+}
+
+void db_client_put_database(struct buf *out, const struct db_client *client)
+{
+	const struct bytes host = bytes_of(client->host);
+	const struct bytes name = bytes_of(client->database);
+
+	if (host.len > 0 && client->port && strchr(client->host, ':'))
+		buf_printf(out, "[%s]", client->host);
+	else
+		buf_put(out, host);
+	if (client->port) {
+		buf_put_char(out, ':');
+		decimal_put(out, client->port);
+	}
+	if (host.len > 0 && name.len > 0)
+		buf_put_char(out, '/');
+	buf_put(out, name);
 }
 
 void db_abort(struct db *db)

@@ -97,7 +97,7 @@ static bool valid(const struct session_config *c)
 /* A hello with a new number, so that a welcome for an older one, which did not
  * know all resources, is not taken for this one's. */
 static int make_hello(struct session *s, const struct bytes *ids, size_t n,
-		      struct buf *out)
+		      struct bytes databases, struct buf *out)
 {
 	const struct msg m = {
 		.type = MSG_HELLO,
@@ -107,6 +107,7 @@ static int make_hello(struct session *s, const struct bytes *ids, size_t n,
 		.version = BYTES(TREATY_VERSION),
 		.level = LEVEL_OURS,
 		.text = bytes_of(s->problem),
+		.sql = databases,
 		.signs = proof_wanted(&s->proof),
 		.list = ids,
 		.n_list = n,
@@ -155,7 +156,7 @@ int session_new(struct session **out, const struct mem *mem,
 	if (!s->application || !s->instance)
 		rc = E_NOMEM;
 	if (rc == OK) {
-		rc = make_hello(s, NULL, 0, &hello);
+		rc = make_hello(s, NULL, 0, BYTES(""), &hello);
 		use_hello(s, &hello);
 	}
 	if (rc == OK)
@@ -307,8 +308,14 @@ static bool has_consumer(const struct bytes *ids, size_t n)
 int session_resources(struct session *s, const struct bytes *ids, size_t n,
 		      uint64_t now_ms)
 {
+	return session_named_resources(s, ids, n, BYTES(""), now_ms);
+}
+
+int session_named_resources(struct session *s, const struct bytes *ids,
+			    size_t n, struct bytes databases, uint64_t now_ms)
+{
 	struct buf hello;
-	int rc = make_hello(s, ids, n, &hello);
+	int rc = make_hello(s, ids, n, databases, &hello);
 
 	if (rc != OK) {
 		buf_fini(&hello);

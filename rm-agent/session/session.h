@@ -127,6 +127,10 @@ MUST_CHECK int session_done(struct session *s, const struct msg *m);
  * nothing changed. */
 MUST_CHECK int session_resources(struct session *s, const struct bytes *ids,
 				 size_t n, uint64_t now_ms);
+/* The same with their databases; see sql_summary_put_database(). */
+MUST_CHECK int session_named_resources(struct session *s,
+				       const struct bytes *ids, size_t n,
+				       struct bytes databases, uint64_t now_ms);
 /* Sets the problem ("": none) that hellos report from the next session_resources()
  * on. Returns false if the text is unchanged. */
 bool session_set_problem(struct session *s, const char *text);

@@ -1,3 +1,4 @@
+#include "rm-agent/at/branch_sql.h"
 #include "rm-agent/xa/resource.h"
 
 #include <mysql.h>
@@ -128,20 +129,24 @@ static int enlist(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t *branch)
 	struct agent_branch b = { .mode = MODE_XA,
 				  .resource = bytes_of(xa->r->id) };
 	char stamp[IDENTITY_STAMP_MAX];
-	struct buf data;
+	struct buf data, sql;
 	int rc;
 
 	if (!agent_joins_seata(xa->r->t))
 		b.participant = identity_stamp(xa->r->identity, xa->db, stamp);
 	buf_init(&data, &mem_heap);
+	buf_init(&sql, &mem_heap);
 	xa_data_put(&data, xa->session, "");
-	rc = buf_error(&data);
+	branch_sql_put_client(&sql, xa->db);
+	rc = buf_error(&data) != OK ? buf_error(&data) : buf_error(&sql);
+	b.sql = buf_bytes(&sql);
 	b.application_data = buf_bytes(&data);
 	if (rc == OK)
 		rc = agent_register(tx, &b, branch, NULL);
 	else
 		rc = agent_fail(rc, "out of memory");
 	buf_fini(&data);
+	buf_fini(&sql);
 	return rc;
 }
 

@@ -239,11 +239,13 @@ static int set_up(struct xa_resource *r, struct db *app)
 	return rc;
 }
 
-static int add(struct treaty *t, struct db *app, const struct xa_server *server,
+/* `app` may be NULL; `any` is a connection to the same database. */
+static int add(struct treaty *t, struct db *app, const struct db *any,
 	       struct xa_options *options, void **out)
 {
-	static const struct agent_handler handler = { .run = xa_phase_two,
-						      .free = withdraw };
+	struct agent_handler handler = { .run = xa_phase_two,
+					 .free = withdraw };
+	const struct xa_server *server = xa_server_of(db_dialect(any));
 	struct xa_resource *r = resource_new(t, server), *first = NULL;
 	int rc;
 
@@ -254,8 +256,15 @@ static int add(struct treaty *t, struct db *app, const struct xa_server *server,
 	if (rc == OK && xa_recover_start(r) != OK)
 		rc = agent_fail(E_IO, "no thread for recovery");
 	if (rc == OK) {
+		const struct db_client client = db_client(any);
+		struct buf name;
+
+		buf_init(&name, &mem_heap);
+		db_client_put_database(&name, &client);
+		handler.database = buf_bytes(&name);
 		rc = agent_resource_add(t, bytes_of(r->id), MODE_XA, &handler,
 					r);
+		buf_fini(&name);
 		if (rc == E_STATE) /* another thread, or another server */
 			first = agent_resource_find(t, bytes_of(r->id));
 	}
@@ -294,8 +303,7 @@ int xa_resource_get(struct treaty *t, struct db *app,
 	}
 	rc = identity_find(&like, any, &found);
 	if (rc == OK && !found)
-		rc = add(t, app, xa_server_of(db_dialect(any)), options,
-			 &found);
+		rc = add(t, app, any, options, &found);
 	if (found) {
 		*out = found;
 		pthread_mutex_lock(&(*out)->lock);

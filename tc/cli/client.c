@@ -458,6 +458,23 @@ struct bytes json_string(const cJSON *object, const char *name)
 	return bytes_of(cJSON_GetStringValue(json_member(object, name)));
 }
 
+struct bytes json_resource(struct cli *c, const cJSON *object)
+{
+	const struct bytes database = json_string(object, "database");
+	struct buf text;
+
+	buf_init(&text, &c->arena.as_mem);
+	buf_put(&text, json_string(object, "resource"));
+	if (database.len > 0) {
+		buf_put_text(&text, " (");
+		buf_put(&text, database);
+		buf_put_char(&text, ')');
+	}
+	if (buf_error(&text) != OK)
+		c->out.error = E_NOMEM;
+	return buf_bytes(&text);
+}
+
 uint64_t json_count(const cJSON *object, const char *name)
 {
 	const cJSON *item = json_member(object, name);

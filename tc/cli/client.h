@@ -67,6 +67,8 @@ void put_json_line(struct cli *c, const cJSON *value);
 /* ---- reading it; what is not there is "", 0, false ---- */
 
 struct bytes json_string(const cJSON *object, const char *name);
+/* Its "resource", and its "database" in brackets if it has one. In the arena. */
+struct bytes json_resource(struct cli *c, const cJSON *object);
 uint64_t json_count(const cJSON *object, const char *name);
 bool json_flag(const cJSON *object, const char *name);
 bool json_is_null(const cJSON *object, const char *name);

@@ -265,6 +265,7 @@ struct peer_up {
 	 * passed over: origins are called, they are nobody's to offer. */
 	const struct bytes *resources;
 	size_t n_resources;
+	struct bytes databases; /* their names in order, each ended by a tab */
 };
 
 /* ---- events ---- */

@@ -243,6 +243,7 @@ struct request {
 	bool topic;
 	bool remaining;                /* CANCEL: see "Messages" */
 	struct bytes application_data; /* REGISTER; REPORT: replaces, if any */
+	struct bytes sql;              /* REGISTER: wire/sql_summary.h */
 	/* REGISTER: the asker's own number for this branch. The same number on
 	 * the same xid again is the same branch: the answer is repeated. */
 	uint64_t client_key;

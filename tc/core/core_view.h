@@ -75,6 +75,7 @@ struct branch_view {
 	struct bytes application;
 	struct bytes instance;
 	struct bytes application_data;
+	struct bytes sql; /* wire/sql_summary.h; may be empty */
 	uint32_t attempts;
 	uint64_t next_due_ms; /* from now; UINT64_MAX: nothing is due */
 	bool in_flight;       /* a command waits for its answer */
@@ -164,6 +165,8 @@ MUST_CHECK int core_saga_by_key(const struct core *c,
  * the unfinished ones, or no branch of it. */
 MUST_CHECK int core_owner(const struct core *c, struct bytes xid,
 			  uint64_t branch, struct bytes *application);
+/* The "host:port/name" that an agent last gave for the resource; may be empty. */
+struct bytes core_database(const struct core *c, struct bytes resource);
 /* On which resource the branch is; likewise. */
 MUST_CHECK int core_resource(const struct core *c, struct bytes xid,
 			     uint64_t branch, struct bytes *resource);
@@ -263,6 +266,7 @@ MUST_CHECK int core_peer_resources(const struct core *c, uint64_t peer,
 /* What transactions wait for, now that they are decided. */
 struct resource_view {
 	struct bytes name;
+	struct bytes database; /* as core_database() */
 	size_t n_waiting;
 	size_t n_late;           /* of them, those whose wait is longer than
 			   * late_after_ms */

@@ -3,6 +3,7 @@
 #include "base/credential.h"
 #include "tc/core/answer.h"
 #include "tc/core/operation.h"
+#include "tc/core/parts/lock_denial.h"
 #include "tc/core/register.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -91,6 +92,17 @@ static void say_decision(struct core *c, const struct gtx *g,
 		       });
 }
 
+static void say_lock_denial(struct core *c, const struct gtx *g)
+{
+	struct buf text;
+
+	buf_init(&text, &c->fx.arena.as_mem);
+	lock_denial_print(&text, g->denial, &c->peers, c->config.coordinator);
+	row_history(c, &(struct history){ .gtx = g->party.number,
+					  .kind = HISTORY_NOTE,
+					  .text = fx_take(&c->fx, &text) });
+}
+
 static int stage_rows(struct core *c, struct gtx *g, struct decision *d)
 {
 	struct gtx_record r = gtx_record(g);
@@ -118,10 +130,14 @@ static int stage_answer(struct core *c, struct gtx *g, struct decision *d)
 
 static int stage(struct core *c, struct gtx *g, struct decision *d)
 {
+	const bool denied = !d->commit && g->denial && g->denial->holder;
 	int rc;
 
+	if (denied)
+		say_lock_denial(c, g);
 	/* The history is the only record of who decided it in bulk. */
-	if (g->stored || (d->rq && (d->rq->in_bulk || is_personal(d->rq))))
+	if (g->stored || denied ||
+	    (d->rq && (d->rq->in_bulk || is_personal(d->rq))))
 		say_decision(c, g, d);
 	rc = stage_rows(c, g, d);
 	if (rc != OK || !d->rq)

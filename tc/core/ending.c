@@ -122,6 +122,9 @@ static void keep_branch(struct json *j, const struct branch *b,
 		json_text_or_null(j, NULL, d->topic);
 		json_text_or_null(j, NULL, d->subscriber);
 		json_text_or_null(j, NULL, d->key);
+	} else if (b->sql.len > 0) {
+		json_raw(j, NULL, BYTES("null,null,null"));
+		json_text(j, NULL, b->sql);
 	}
 	json_end(j);
 }

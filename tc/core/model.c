@@ -200,6 +200,7 @@ void gtx_free(struct core *c, struct gtx *g)
 	}
 	lock_party_fini(&g->party, c->mem);
 	model_free_bytes(c->mem, g->stopped);
+	mem_free(c->mem, g->denial);
 	model_free_bytes(c->mem, g->work);
 	model_free_bytes(c->mem, g->past_error);
 	model_free_bytes(c->mem, g->rollback_reason);
@@ -345,12 +346,15 @@ static int copy_spec(struct branch *b, struct core *c,
 {
 	b->job.instance = spec->instance;
 	b->participant = spec->participant;
-	(void)pack(&b->participant, pack(&b->job.instance, (uint8_t *)(b + 1)));
+	b->sql = spec->sql;
+	(void)pack(&b->sql, pack(&b->participant,
+				 pack(&b->job.instance, (uint8_t *)(b + 1))));
 	if (lane_get(&b->job.lane, &c->peers, spec->resource, spec->application,
 		     branch_for_anyone(spec->mode)) != OK ||
 	    model_dup(&b->application_data, c->mem, spec->application_data) !=
 		    OK)
 		return E_NOMEM;
+	resource_note_database(b->job.lane->resource, b->sql);
 	if (spec->mode != MODE_MSG)
 		return OK;
 	b->delivery = delivery_new(c->mem, &spec->delivery);
@@ -367,7 +371,8 @@ int branch_new(struct branch **out, struct core *c,
 	       const struct branch_spec *spec)
 {
 	struct branch *b = mem_alloc(c->mem, sizeof *b + spec->instance.len +
-						     spec->participant.len);
+						     spec->participant.len +
+						     spec->sql.len);
 	int rc;
 
 	if (!b)
@@ -608,6 +613,7 @@ static const size_t texts[] = {
 	offsetof(struct request, resource),
 	offsetof(struct request, participant),
 	offsetof(struct request, application_data),
+	offsetof(struct request, sql),
 	offsetof(struct request, text),
 	offsetof(struct request, reason),
 	offsetof(struct request, version),

@@ -172,6 +172,7 @@ struct gtx {
 	/* For the archive; owned, and lost in a restart: the last error that a later attempt
 	 * overcame, and the reason given for the rollback. */
 	struct bytes past_error, rollback_reason;
+	struct lock_denial *denial; /* owned; NULL until its first conflict */
 	struct list asks;
 	struct saga_run *saga; /* KIND_SAGA; opaque outside sagas/ */
 	/* By an operator: by whom and why; owned. Empty: it is not. .status
@@ -226,6 +227,7 @@ struct branch {
 	struct job job;                /* its phase two; .instance is behind */
 	struct bytes application_data; /* owned */
 	struct bytes participant;      /* behind it */
+	struct bytes sql;              /* behind it */
 	struct delivery *delivery;     /* NULL: not of mode MSG */
 	struct lock_set *locks;        /* NULL: none, or given up */
 	struct trouble *trouble;       /* or NULL; read by branch_trouble() */
@@ -424,7 +426,7 @@ struct branch_spec {
 	uint64_t id;
 	enum branch_mode mode;
 	uint64_t client_key;
-	struct bytes resource, application, instance, application_data;
+	struct bytes resource, application, instance, application_data, sql;
 	struct bytes participant;
 	uint64_t call_timeout_ms;
 	struct delivery delivery; /* mode MSG */

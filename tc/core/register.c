@@ -2,6 +2,7 @@
 
 #include "tc/core/answer.h"
 #include "tc/core/branch_ask.h"
+#include "tc/core/parts/lock_denial.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
 #include "tc/core/target.h"
@@ -230,6 +231,9 @@ static void waiter_conflict(struct core *c, struct waiter *w, int err)
 	struct lock_party *by = blocked ? block.by : NULL;
 
 	note_conflict(c, w->wait.party, w->set);
+	if (by)
+		lock_denial_note(w->gtx->denial, w->set->keys[block.key],
+				 by->number, err == E_DEADLOCK);
 	waiter_refuse(c, w, err, NULL);
 	if (by)
 		name_holder(c, &w->answer, by, w->set->keys[block.key]);
@@ -286,6 +290,9 @@ static void refuse_queue(struct core *c, struct lock *l, struct gtx *holder,
 		if (slot->wait->party == &holder->party ||
 		    (shared && lock_slot_shared(slot)))
 			continue;
+		lock_denial_note(w->gtx->denial,
+				 (struct bytes){ l->key, l->len },
+				 holder->party.number, false);
 		waiter_refuse(c, w, E_CONFLICT, NULL);
 		name_holder(c, &w->answer, &holder->party,
 			    (struct bytes){ l->key, l->len });
@@ -361,6 +368,7 @@ int unit_grant(struct core *c)
 	if (rc != OK)
 		return rc;
 	c->n_waiters--;
+	lock_denial_granted(g->denial, w->set);
 	lock_wait_leave(wait, &c->locks);
 	if (wait->takes) {
 		note_granted(c, w->set);
@@ -456,6 +464,10 @@ static int conflict(struct core *c, struct gtx *g, const struct request *rq,
 {
 	struct answer a = answer_about(rq, E_CONFLICT, g);
 
+	if (lock_denial_reserve(&g->denial, c->mem, set) != OK)
+		return E_NOMEM;
+	lock_denial_note(g->denial, set->keys[block->key], block->by->number,
+			 false);
 	note_conflict(c, &g->party, set);
 	if (rq->wait_ms > 0 && !block->closing) {
 		if (c->n_waiters < c->config.waiters_max && lock_bytes_fit(c))
@@ -485,6 +497,7 @@ static int with_set(struct core *c, struct gtx *g, const struct request *rq,
 
 	if (set && lock_set_blocked(set, &c->locks, &g->party, NULL, &block))
 		return conflict(c, g, rq, set, &block);
+	lock_denial_granted(g->denial, set);
 	full = rq->type == RQ_REGISTER ? no_room(c, g, rq, set) : NULL;
 	if (!full && rq->type == RQ_REGISTER) {
 		rc = admit(c, g, rq, set);

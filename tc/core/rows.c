@@ -153,6 +153,7 @@ struct branch_record branch_record(const struct branch *b)
 		.application = b->job.lane->application,
 		.instance = b->job.instance,
 		.application_data = b->application_data,
+		.sql = b->sql,
 		.participant = b->participant,
 		.call_timeout_ms = b->job.timeout_ms,
 		.deliver_after_ms = d->after_ms,

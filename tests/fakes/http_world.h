@@ -398,6 +398,13 @@ void core_resources(const struct core *c, uint64_t now_ms,
 }
 
 /* Each has two, named after it. */
+struct bytes core_database(const struct core *c, struct bytes resource)
+{
+	(void)c;
+	(void)resource;
+	return BYTES("");
+}
+
 int core_peer_resources(const struct core *c, uint64_t peer,
 			bool (*each)(void *ctx, struct bytes name), void *ctx)
 {

@@ -76,6 +76,22 @@ static struct bytes read_auth(struct reader *r, uint64_t capabilities)
 	return mywire_read_cstring(r);
 }
 
+/* Reads a copy, because only the server may reject a login for its attributes. */
+static struct bytes find_program_name(struct reader r, uint64_t capabilities)
+{
+	if (!(capabilities & MYWIRE_CONNECT_ATTRS))
+		return BYTES("");
+	r = reader_of(mywire_read_string(&r));
+	while (!r.failed && reader_left(&r) > 0) {
+		const struct bytes name = mywire_read_string(&r);
+		const struct bytes value = mywire_read_string(&r);
+
+		if (bytes_equal(name, BYTES("program_name")))
+			return value;
+	}
+	return BYTES("");
+}
+
 bool mywire_read_login(uint64_t server_capabilities, struct bytes message,
 		       struct mywire_login *out)
 {
@@ -91,12 +107,13 @@ bool mywire_read_login(uint64_t server_capabilities, struct bytes message,
 		.is_ssl_request = capabilities & MYWIRE_SSL && reader_done(&r),
 	};
 	if (!out->is_ssl_request) {
-		(void)mywire_read_cstring(&r); /* the user */
+		out->user = mywire_read_cstring(&r);
 		out->auth = read_auth(&r, capabilities);
 		if (capabilities & MYWIRE_CONNECT_WITH_DB)
 			out->database = mywire_read_cstring(&r);
 		if (capabilities & MYWIRE_PLUGIN_AUTH)
 			out->plugin = mywire_read_cstring(&r);
+		out->program = find_program_name(r, capabilities);
 	}
 	return !r.failed && capabilities & MYWIRE_PROTOCOL_41;
 }
@@ -117,12 +134,13 @@ bool mywire_read_change_user(uint64_t capabilities, struct bytes message,
 
 	*out = (struct mywire_login){ .capabilities = capabilities };
 	(void)read_u8(&r);
-	(void)mywire_read_cstring(&r); /* the user */
+	out->user = mywire_read_cstring(&r);
 	out->auth = read_auth(&r, capabilities & ~MYWIRE_LENENC_AUTH);
 	out->database = mywire_read_cstring(&r);
 	if (capabilities & MYWIRE_PLUGIN_AUTH && reader_left(&r) > 2) {
 		(void)read_raw(&r, 2); /* the collation */
 		out->plugin = mywire_read_cstring(&r);
+		out->program = find_program_name(r, capabilities);
 	}
 	return !r.failed;
 }

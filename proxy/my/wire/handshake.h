@@ -39,7 +39,8 @@ void mywire_set_greeting_capabilities(uint8_t *message,
 struct mywire_login {
 	uint64_t capabilities;
 	bool is_ssl_request; /* then only .capabilities is set */
-	struct bytes auth, database, plugin;
+	struct bytes user, auth, database, plugin;
+	struct bytes program; /* the connection attribute program_name */
 };
 
 /* False for anything but protocol 4.1. */

@@ -27,6 +27,7 @@
 #define MYWIRE_SECURE_CONNECTION (1ull << 15)
 #define MYWIRE_MULTI_STATEMENTS  (1ull << 16)
 #define MYWIRE_PLUGIN_AUTH       (1ull << 19)
+#define MYWIRE_CONNECT_ATTRS     (1ull << 20)
 #define MYWIRE_LENENC_AUTH       (1ull << 21)
 #define MYWIRE_SESSION_TRACK     (1ull << 23)
 #define MYWIRE_DEPRECATE_EOF     (1ull << 24)

@@ -121,6 +121,10 @@ bool pg_startup_rewrite(struct bytes packet, struct buf *out, struct buf *xid,
 			parameter = value;
 			continue;
 		}
+		if (bytes_equal(name, BYTES("user")))
+			found->user = value;
+		if (bytes_equal(name, BYTES("database")))
+			found->database = value;
 		if (bytes_equal(name, BYTES("replication")))
 			found->replication |= !is_false(value);
 		pg_put_string(out, name);

@@ -21,6 +21,7 @@
 struct pg_startup {
 	bool replication;
 	bool has_xid;
+	struct bytes user, database; /* borrowed from the packet */
 };
 
 /*

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/local.h"
 
+#include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/glance.h"
@@ -255,8 +256,14 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	char stamp[IDENTITY_STAMP_MAX];
 	struct agent_branch b = { .mode = MODE_AT, .wait_ms = wait_ms };
 	int rc = collect_keys(at, &k);
+	struct buf sql;
 
+	buf_init(&sql, &at->local.arena.as_mem);
+	branch_sql_put(&sql, at);
+	if (rc == OK && buf_error(&sql) != OK)
+		rc = at_fail(at, E_NOMEM, "out of memory for the SQL summary");
 	if (rc == OK) {
+		b.sql = buf_bytes(&sql);
 		b.resource = bytes_of(at_resource_id(at->resource));
 		if (!at->link.seata)
 			b.participant = identity_stamp(

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/one_trip.h"
 
+#include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/one_trip_sql.h"
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/wrap.h"
@@ -243,7 +244,8 @@ int one_trip_write(struct work *w, struct agent_conflict *conflict)
 	if (!row || local_enter(at, w->tx) != OK ||
 	    image_add(&w->before, row, NULL) != OK ||
 	    record_add(&at->local.record, ITEM_UPDATE, &w->before,
-		       &w->before) != OK)
+		       &w->before) != OK ||
+	    branch_sql_note(w, 0) != OK)
 		return E_AGAIN;
 	rc = local_register(at, w->tx, 0, &branch, conflict);
 	if (rc == OK)

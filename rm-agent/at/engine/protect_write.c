@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/protect.h"
 
+#include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/one_trip.h"
 #include "rm-agent/at/engine/values.h"
@@ -67,6 +68,7 @@ static int check_json(struct work *w)
 
 static int write_one(struct work *w)
 {
+	const size_t first_item = w->at->local.record.n_items;
 	struct tally tally;
 	int rc;
 
@@ -95,7 +97,8 @@ static int write_one(struct work *w)
 		w->at->local.record.looks = true;
 	if (w->target->cat.sets)
 		w->at->local.record.sets = true;
-	return values_note(w, w->n_items);
+	rc = branch_sql_note(w, first_item);
+	return rc == OK ? values_note(w, w->n_items) : rc;
 }
 
 int protect_try_write(struct work *w)

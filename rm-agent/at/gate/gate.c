@@ -67,7 +67,7 @@ int at_gate_new(struct treaty *t, const struct treaty_at_options *options,
 	g->t = t;
 	g->options = options;
 	g->session = *session;
-	g->proxy = (struct at_proxy){ wait_must_end, g };
+	g->proxy = (struct at_proxy){ wait_must_end, g, session->client };
 	buf_init(&g->message, &mem_heap);
 	buf_init(&g->read_check, &mem_heap);
 	passed_init(&g->passed, &mem_heap, session->dialect);

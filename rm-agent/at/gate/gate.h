@@ -32,6 +32,8 @@ struct at_gate_session {
 	 * OK or E_NOMEM. May be NULL. */
 	int (*wrapped)(void *ctx, struct treaty_at *at);
 	void *ctx;
+	/* Read whenever a branch registers. May be NULL. */
+	const struct db_client *client;
 };
 
 /* `options` may be NULL, and must outlive the gate. Asks no server. E_NOMEM. */

@@ -2,6 +2,12 @@
 #include "undo/quote.h"
 
 #include <sqlite3.h>
+#include <stdio.h>
+
+const char *at_resource_database(const struct at_resource *r)
+{
+	return r->database;
+}
 
 const char *at_resource_id(const struct at_resource *r)
 {
@@ -334,12 +340,28 @@ static int set_up(struct at_resource *r, struct db *db)
 	return rc;
 }
 
+static int offer_database(const struct at_link *link, struct at_resource *r,
+			  const struct db *db)
+{
+	const struct db_client client = db_client(db);
+	struct agent_handler handler = { .run = phase_two_run,
+					 .free = resource_free,
+					 .commit_at_once =
+						 phase_two_commit_at_once };
+	struct buf name;
+	int rc;
+
+	buf_init(&name, &mem_heap);
+	db_client_put_database(&name, &client);
+	handler.database = buf_bytes(&name);
+	rc = link->offer(link->ctx, bytes_of(r->id), &handler, r);
+	buf_fini(&name);
+	return rc;
+}
+
 static int add(const struct at_link *link, struct db *db, struct bytes id,
 	       struct at_options *options, struct at_resource **out)
 {
-	static const struct agent_handler handler = {
-		phase_two_run, resource_free, phase_two_commit_at_once
-	};
 	struct at_resource *r = resource_new(link, id);
 	struct at_resource *first = NULL, *used = NULL;
 	struct at_options given = *options;
@@ -348,13 +370,15 @@ static int add(const struct at_link *link, struct db *db, struct bytes id,
 	if (!r)
 		return agent_fail(E_NOMEM, "out of memory");
 	r->opt = given;
+	(void)snprintf(r->database, sizeof r->database, "%s",
+		       db_facts(db).database);
 	rc = set_up(r, db);
 	if (rc == OK)
 		rc = keeper_start(r);
 	if (rc == OK) {
 		id = bytes_of(r->id);
 		first = link->offered(link->ctx, id);
-		rc = first ? OK : link->offer(link->ctx, id, &handler, r);
+		rc = first ? OK : offer_database(link, r, db);
 		/* Another thread may have been quicker. */
 		if (rc == E_STATE)
 			first = link->offered(link->ctx, id);

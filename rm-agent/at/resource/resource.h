@@ -116,6 +116,8 @@ MUST_CHECK int at_resource_try(struct db *theirs, const struct table *t,
 
 struct identity *at_resource_identity(const struct at_resource *r);
 const char *at_resource_id(const struct at_resource *r);
+/* MySQL: the name of its database. */
+const char *at_resource_database(const struct at_resource *r);
 const struct at_undo_sql *at_resource_sql(const struct at_resource *r);
 /* The texts about the table of Seata's client, in which each of our records has a row
  * (UNDO_SEATA_PUT); NULL: there need not be one. See guard.c. */

@@ -55,6 +55,7 @@ struct at_resource {
 	pthread_t thread;
 	pthread_mutex_t flushing; /* one flush at a time */
 	struct asking asking;
+	char database[200]; /* at_resource_database() */
 };
 
 /* A connection of our own: an idle one or a new one. NULL: *error says why,

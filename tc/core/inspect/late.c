@@ -177,6 +177,7 @@ void core_resources(const struct core *c, uint64_t now_ms,
 	     r = next_resource(c, r)) {
 		const struct resource_view v = {
 			.name = r->name,
+			.database = bytes_of(r->database),
 			.n_waiting = r->tally.n_waiting,
 			.n_late = r->tally.n_late,
 			.late_ms = r->tally.late_ms,

@@ -401,6 +401,7 @@ static struct branch_view view_of_branch(const struct core *c,
 		.application = b->job.lane->application,
 		.instance = b->job.instance,
 		.application_data = b->application_data,
+		.sql = b->sql,
 		.attempts = b->job.attempts,
 		.next_due_ms = until(&b->job.timer, now_ms),
 		.in_flight = b->job.place == PLACE_FLIGHT,
@@ -514,6 +515,11 @@ int core_owner(const struct core *c, struct bytes xid, uint64_t branch,
 			       ? b->job.lane->application
 			       : g->application;
 	return OK;
+}
+
+struct bytes core_database(const struct core *c, struct bytes resource)
+{
+	return peers_database(&c->peers, resource);
 }
 
 int core_resource(const struct core *c, struct bytes xid, uint64_t branch,

@@ -64,18 +64,46 @@ static void free_bytes(const struct mem *mem, struct bytes b)
 	mem_free(mem, (void *)(uintptr_t)b.data);
 }
 
+static struct resource *resource_find(const struct peers *ps, struct bytes name,
+				      uint64_t hash)
+{
+	for (struct map_node *n = map_find(&ps->resources, hash); n;
+	     n = map_find_next(n)) {
+		struct resource *r = CONTAINER_OF(n, struct resource, by_name);
+
+		if (bytes_equal(r->name, name))
+			return r;
+	}
+	return NULL;
+}
+
+void resource_note_database(struct resource *r, struct bytes sql)
+{
+	const uint8_t *tab = sql.len ? memchr(sql.data, '\t', sql.len) : NULL;
+	const size_t len = tab ? (size_t)(tab - sql.data) : 0;
+
+	if (len == 0 || len >= sizeof r->database)
+		return;
+	memcpy(r->database, sql.data, len);
+	r->database[len] = '\0';
+}
+
+struct bytes peers_database(const struct peers *ps, struct bytes resource)
+{
+	const struct resource *r =
+		resource_find(ps, resource, hash_bytes(ps->seed, resource));
+
+	return bytes_of(r ? r->database : "");
+}
+
 static struct resource *resource_get(struct peers *ps, struct bytes name)
 {
 	uint64_t hash = hash_bytes(ps->seed, name);
-	struct map_node *n = map_find(&ps->resources, hash);
-	struct resource *r;
+	struct resource *r = resource_find(ps, name, hash);
 
-	for (; n; n = map_find_next(n)) {
-		r = CONTAINER_OF(n, struct resource, by_name);
-		if (bytes_equal(r->name, name)) {
-			r->refs++;
-			return r;
-		}
+	if (r) {
+		r->refs++;
+		return r;
 	}
 	r = mem_alloc(ps->mem, sizeof *r);
 	if (!r)
@@ -610,6 +638,26 @@ static int call_origin(struct peers *ps, struct resource *r)
 	return OK;
 }
 
+/* A hello has the names from the agent's start, so a branch's name takes precedence. */
+static void note_databases(struct peers *ps, const struct peer_up *up)
+{
+	struct bytes rest = up->databases;
+
+	for (size_t i = 0; i < up->n_resources && rest.len > 0; i++) {
+		const struct bytes id = up->resources[i];
+		struct resource *r =
+			resource_find(ps, id, hash_bytes(ps->seed, id));
+		const uint8_t *tab = memchr(rest.data, '\t', rest.len);
+
+		if (!tab)
+			return;
+		if (r && !r->database[0] && !r->called)
+			resource_note_database(r, rest);
+		rest.len -= (size_t)(tab + 1 - rest.data);
+		rest.data = tab + 1;
+	}
+}
+
 int peers_up(struct peers *ps, const struct peer_up *up, struct peer **out)
 {
 	struct peer *p = peers_find(ps, up->peer);
@@ -633,6 +681,7 @@ int peers_up(struct peers *ps, const struct peer_up *up, struct peer **out)
 		insert(ps, p);
 	}
 	link_all(ps, p, &links);
+	note_databases(ps, up);
 	*out = p;
 	return OK;
 }

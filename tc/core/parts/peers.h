@@ -48,6 +48,7 @@ struct resource {
 	struct list lanes;
 	struct peer *called; /* an origin's own peer, else NULL */
 	struct tally tally;  /* scratch of the caller */
+	char database[SQL_SUMMARY_NAME_MAX + 1]; /* for display only */
 };
 
 struct lane {
@@ -103,6 +104,11 @@ void peer_resources(const struct peer *p,
 		    bool (*each)(void *ctx, struct bytes name), void *ctx);
 
 struct peer *peers_find(const struct peers *ps, uint64_t id);
+
+/* Keeps the first field of an SQL summary (wire/sql_summary.h), if there is one. */
+void resource_note_database(struct resource *r, struct bytes sql);
+/* That field; empty if it or the resource is unknown. */
+struct bytes peers_database(const struct peers *ps, struct bytes resource);
 
 /* A peer came, or has other resources now; URLs among them are passed over.
  * OK, E_NOMEM, E_LIMIT: peers_max. */

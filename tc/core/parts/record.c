@@ -65,6 +65,7 @@ enum branch_tag {
 	BR_KEY = 25,
 	BR_TURN = 26,
 	BR_DISPATCHED = 27,
+	BR_SQL = 28,
 };
 
 enum tombstone_tag {
@@ -205,6 +206,7 @@ static const struct member of_branch[] = {
 	[BR_DETAIL] = { TEXT, AT(detail), 0 },
 	[BR_STOPPED] = { TEXT, AT(stopped), 0 },
 	[BR_GIVEN_UP] = { TEXT, AT(given_up), 0 },
+	[BR_SQL] = { TEXT, AT(sql), 0 },
 };
 #undef AT
 

@@ -70,6 +70,7 @@ struct branch_record {
 	struct bytes application;
 	struct bytes instance;
 	struct bytes application_data;
+	struct bytes sql;
 	struct bytes participant;
 	uint64_t call_timeout_ms;
 	uint64_t deliver_after_ms;

@@ -17,6 +17,7 @@ static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",
 	"resource",  "application",   "attempts",
 	"topic",     "subscriber",    "key",
+	"sql",
 };
 
 bool summary_is_short(struct bytes summary)

@@ -33,7 +33,8 @@ static int up_of(struct event *out, const struct msg *m, uint64_t peer,
 				    .instance = m->instance,
 				    .address = bytes_of(address),
 				    .resources = m->list,
-				    .n_resources = m->n_list };
+				    .n_resources = m->n_list,
+				    .databases = m->sql };
 	return OK;
 }
 
@@ -166,6 +167,7 @@ static int request_of(struct event *out, const struct msg *m, uint64_t peer,
 		.remaining = m->remaining,
 		.application_data = m->application_data,
 		.client_key = m->client_key,
+		.sql = m->sql.len <= SQL_SUMMARY_MAX ? m->sql : BYTES(""),
 		.lock_keys = m->list,
 		.n_lock_keys = m->n_list,
 		.n_shared_keys = m->n_shared,

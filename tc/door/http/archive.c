@@ -71,6 +71,7 @@ static struct branch_view read_branch(struct past_reader *r)
 		.topic = text(r, "topic"),
 		.subscriber = text(r, "subscriber"),
 		.key = text(r, "key"),
+		.sql = text(r, "sql"),
 		.next_due_ms = UINT64_MAX,
 	};
 	uint64_t attempts = 0;

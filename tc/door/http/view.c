@@ -9,6 +9,7 @@
 #include "tc/door/http/archive.h"
 #include "tc/door/participant.h"
 #include "wire/payload.h"
+#include "wire/sql_summary.h"
 
 /* ---- instants ---- */
 
@@ -318,6 +319,36 @@ static void put_why(struct json *j, const struct branch_view *branch)
 	buf_fini(&text);
 }
 
+void view_database(struct json *j, struct bytes database)
+{
+	if (database.len > 0)
+		json_masked(j, "database", database);
+}
+
+static void put_sql_summary(struct json *j, struct bytes text)
+{
+	struct sql_summary s;
+
+	if (!sql_summary_read(&s, text))
+		return;
+	view_database(j, s.database);
+	json_object(j, "sql");
+	json_text_or_null(j, "user", s.user);
+	json_text_or_null(j, "application_name", s.application);
+	json_array(j, "statements");
+	for (size_t i = 0; i < s.n_lines; i++) {
+		json_object(j, NULL);
+		json_text(j, "verb", s.lines[i].verb);
+		json_text(j, "table", s.lines[i].table);
+		json_number(j, "rows", s.lines[i].rows);
+		json_number(j, "count", s.lines[i].count);
+		json_end(j);
+	}
+	json_end(j);
+	json_number(j, "omitted", s.omitted);
+	json_end(j);
+}
+
 void view_branch(struct json *j, const struct branch_view *branch,
 		 const char *address)
 {
@@ -351,6 +382,7 @@ void view_branch(struct json *j, const struct branch_view *branch,
 	json_text_or_null(j, "topic", branch->topic);
 	json_text_or_null(j, "subscriber", branch->subscriber);
 	json_text_or_null(j, "key", branch->key);
+	put_sql_summary(j, branch->sql);
 	json_end(j);
 }
 

@@ -69,4 +69,7 @@ const char *view_state(enum host_state state);
  * if that is no such document. */
 void view_participant(struct json *j, const char *key, struct bytes document);
 
+/* The member "database", unless the name is empty. */
+void view_database(struct json *j, struct bytes database);
+
 #endif

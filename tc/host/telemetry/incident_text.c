@@ -143,6 +143,11 @@ static void put_incident_summary(struct buf *out,
 		return;
 	buf_printf(out, " %s ", words->before_resource);
 	buf_put(out, buf_bytes(&incident->resource));
+	if (incident->database.len == 0)
+		return;
+	buf_put_text(out, " (");
+	buf_put(out, buf_bytes(&incident->database));
+	buf_put_char(out, ')');
 }
 
 /* ---- JSON ---- */
@@ -184,6 +189,7 @@ void incident_put_json(struct json *j, const struct incident *incident,
 	json_text(j, "cause", bytes_of(words->name));
 	json_text(j, "state", open ? BYTES("open") : BYTES("resolved"));
 	json_text_or_null(j, "resource", buf_bytes(&incident->resource));
+	view_database(j, buf_bytes(&incident->database));
 	json_number(j, "count", incident->count);
 	json_number(j, "peak", incident->peak);
 	json_text_or_null(j, "trend",

@@ -34,6 +34,7 @@ static struct incident *incident_new(const struct mem *mem)
 	if (!incident)
 		return NULL;
 	buf_init(&incident->resource, mem);
+	buf_init(&incident->database, mem);
 	buf_init(&incident->shown.error, mem);
 	buf_init(&incident->counted.error, mem);
 	return incident;
@@ -42,6 +43,7 @@ static struct incident *incident_new(const struct mem *mem)
 static void incident_free(const struct mem *mem, struct incident *incident)
 {
 	buf_fini(&incident->resource);
+	buf_fini(&incident->database);
 	buf_fini(&incident->shown.error);
 	buf_fini(&incident->counted.error);
 	mem_free(mem, incident);
@@ -186,6 +188,18 @@ static void tally_cause(struct incident_tally *t, const struct cause_view *v)
 		t->since_wall_ms = v->since_wall_ms;
 }
 
+static void note_database(struct incidents *all, struct incident *incident,
+			  struct bytes resource)
+{
+	const struct bytes name =
+		core_database(all->port->core(all->port->ctx), resource);
+
+	if (name.len == 0)
+		return;
+	buf_clear(&incident->database);
+	credential_put(&incident->database, name);
+}
+
 static void count_cause(void *ctx, const struct cause_view *v)
 {
 	struct incidents *all = ctx;
@@ -196,6 +210,8 @@ static void count_cause(void *ctx, const struct cause_view *v)
 		: v->young ? NULL
 			   : suspect_cause(all, v);
 
+	if (incident && incident->counted.count == 0)
+		note_database(all, incident, v->resource);
 	if (incident)
 		tally_cause(&incident->counted, v);
 	if (v->young || v->kind == CAUSE_BACKLOG ||

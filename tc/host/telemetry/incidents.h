@@ -61,6 +61,7 @@ struct incident {
 	enum cause_kind kind;
 	enum incident_state state;
 	struct buf resource; /* masked */
+	struct buf database; /* core_database(), masked; not stored */
 	uint64_t since_wall_ms, opened_wall_ms, resolved_wall_ms;
 	size_t count, peak;
 	struct incident_tally shown;   /* of the last scan that found any */

@@ -9,6 +9,20 @@
  * treaty agent list, show: who is connected, and the origins that are called.
  */
 
+static struct bytes shown_resource(struct cli *c, const cJSON *agent,
+				   const cJSON *name)
+{
+	const struct bytes id = bytes_of(cJSON_GetStringValue(name));
+	const cJSON *known;
+
+	cJSON_ArrayForEach(known, json_member(agent, "databases"))
+	{
+		if (bytes_equal(json_string(known, "resource"), id))
+			return json_resource(c, known);
+	}
+	return id;
+}
+
 /* "nine, ten, …" */
 static struct bytes resources(struct cli *c, const cJSON *agent)
 {
@@ -20,7 +34,7 @@ static struct bytes resources(struct cli *c, const cJSON *agent)
 	cJSON_ArrayForEach(name, list)
 	{
 		buf_put_text(&text, between);
-		buf_put_text(&text, cJSON_GetStringValue(name));
+		buf_put(&text, shown_resource(c, agent, name));
 		between = ", ";
 	}
 	if (buf_error(&text) != OK)
@@ -56,7 +70,7 @@ static void print_missing(struct cli *c, const cJSON *missing)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(one, missing)
 	{
-		table_cell(&t, json_string(one, "resource"));
+		table_cell(&t, json_resource(c, one));
 		table_count(&t, json_count(one, "waiting"));
 		table_count(&t, json_count(one, "late"));
 		table_row_paint(&t, PAINT_RED);
@@ -187,7 +201,7 @@ static void print_agent(struct cli *c, const cJSON *agent)
 	line(c, "last failure", json_string(agent, "last_failed_at"));
 	line(c, "last error", json_string(agent, "last_error"));
 	cJSON_ArrayForEach(name, json_member(agent, "resources"))
-		line(c, "resource", bytes_of(cJSON_GetStringValue(name)));
+		line(c, "resource", shown_resource(c, agent, name));
 }
 
 int command_agent_show(struct cli *c, int argc, char **argv)

@@ -161,7 +161,7 @@ static void print_blocker(struct cli *c, const cJSON *blocker)
 		buf_put_text(&c->out, "\n  on ");
 		put_safe(&c->out, json_string(blocker, "key"));
 		buf_put_text(&c->out, " in ");
-		put_safe(&c->out, json_string(blocker, "resource"));
+		put_safe(&c->out, json_resource(c, blocker));
 	}
 	buf_put_char(&c->out, '\n');
 }

@@ -213,6 +213,44 @@ static void print_about(struct cli *c, const cJSON *branch)
 		print_data(c, branch);
 }
 
+static void put_if_known(struct cli *c, const char *label, struct bytes value)
+{
+	if (value.len == 0)
+		return;
+	buf_put_text(&c->out, label);
+	put_safe(&c->out, value);
+}
+
+static void print_sql(struct cli *c, const cJSON *branch)
+{
+	const cJSON *sql = json_member(branch, "sql"), *statement;
+	unsigned long long omitted;
+
+	if (!cJSON_IsObject(sql))
+		return;
+	put_if_known(c, "\nbranch ", json_string(branch, "id"));
+	put_if_known(c, " on ", json_string(branch, "database"));
+	put_if_known(c, ", user ", json_string(sql, "user"));
+	put_if_known(c, ", application ", json_string(sql, "application_name"));
+	buf_put_char(&c->out, '\n');
+	cJSON_ArrayForEach(statement, json_member(sql, "statements"))
+	{
+		const unsigned long long rows = json_count(statement, "rows");
+		const unsigned long long count = json_count(statement, "count");
+
+		put_if_known(c, "  ", json_string(statement, "verb"));
+		put_if_known(c, " ", json_string(statement, "table"));
+		buf_printf(&c->out, ": %llu row%s", rows, rows == 1 ? "" : "s");
+		if (count > 1)
+			buf_printf(&c->out, " in %llu statements", count);
+		buf_put_char(&c->out, '\n');
+	}
+	omitted = json_count(sql, "omitted");
+	if (omitted > 0)
+		buf_printf(&c->out, "  and %llu more statement%s\n", omitted,
+			   omitted == 1 ? "" : "s");
+}
+
 static void print_branches(struct cli *c, const cJSON *branches)
 {
 	static const char *const heads[] = { "BRANCH",      "MODE",
@@ -241,6 +279,7 @@ static void print_branches(struct cli *c, const cJSON *branches)
 	buf_put_char(&c->out, '\n');
 	table_print(&t);
 	cJSON_ArrayForEach(branch, branches) print_about(c, branch);
+	cJSON_ArrayForEach(branch, branches) print_sql(c, branch);
 }
 
 static void print_locks(struct cli *c, const cJSON *branch)

@@ -110,6 +110,39 @@ static bool each_resource(void *ctx, struct bytes name)
 	return true;
 }
 
+struct database_list {
+	struct json *j;
+	const struct core *core;
+	bool begun;
+};
+
+static bool put_database(void *ctx, struct bytes resource)
+{
+	struct database_list *list = ctx;
+	const struct bytes database = core_database(list->core, resource);
+
+	if (database.len == 0)
+		return true;
+	if (!list->begun)
+		json_array(list->j, "databases");
+	list->begun = true;
+	json_object(list->j, NULL);
+	json_masked(list->j, "resource", resource);
+	view_database(list->j, database);
+	json_end(list->j);
+	return true;
+}
+
+static void put_databases(struct json *j, const struct core *core,
+			  uint64_t peer)
+{
+	struct database_list list = { j, core, false };
+
+	REQUIRE(core_peer_resources(core, peer, put_database, &list) == OK);
+	if (list.begun)
+		json_end(j);
+}
+
 static void put_health(struct json *j, const struct peer_view *p)
 {
 	view_when(j, "last_done_at", p->done_wall_ms);
@@ -147,6 +180,7 @@ static void put_row(struct json *j, const struct agent_row *row,
 	REQUIRE(core_peer_resources(port->core(port->ctx), p->peer,
 				    each_resource, &resources) == OK);
 	json_end(j);
+	put_databases(j, port->core(port->ctx), p->peer);
 	json_number(j, "in_flight", p->n_in_flight);
 	json_number(j, "queued", p->n_queued);
 	json_number(j, "waiting", resources.n_waiting);

@@ -80,6 +80,7 @@ static void put_blocker(struct json *j, const struct door_port *port,
 	json_number(j, "blocking_ms", v->blocking_ms);
 	json_number(j, "last_blocked_ms", v->last_blocked_ms);
 	json_masked_or_null(j, "resource", v->resource);
+	view_database(j, core_database(port->core(port->ctx), v->resource));
 	json_text_or_null(j, "key", buf_bytes(key));
 	json_id(j, "revision", gtx.revision);
 	json_text_or_null(j, "action",

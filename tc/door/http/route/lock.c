@@ -28,6 +28,7 @@ struct question {
 struct page {
 	struct json *json;
 	struct bytes coordinator;
+	const struct core *core;
 	const struct question *question;
 	struct buf text; /* the key at hand */
 	size_t given, seen;
@@ -79,6 +80,7 @@ static void put_lock(struct page *page, const struct lock_view *lock)
 
 	json_object(j, NULL);
 	json_masked(j, "resource", lock->resource);
+	view_database(j, core_database(page->core, lock->resource));
 	json_text(j, "key", buf_bytes(&page->text));
 	view_xid(j, "xid", page->coordinator, lock->gtx);
 	json_id(j, "branch", lock->branch);
@@ -136,7 +138,9 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 	const struct door_port *port = api->port;
 	struct question q = { .filter = { .limit = SIZE_MAX },
 			      .limit = QUERY_LIMIT };
-	struct page page = { .coordinator = port->coordinator, .question = &q };
+	struct page page = { .core = port->core(port->ctx),
+			     .coordinator = port->coordinator,
+			     .question = &q };
 	struct json j;
 
 	(void)request;
@@ -177,6 +181,7 @@ static bool each_wait(void *ctx, struct wait_view wait)
 	json_bool(j, "held", wait.held);
 	json_bool(j, "takes", wait.takes);
 	json_masked(j, "resource", wait.resource);
+	view_database(j, core_database(page->core, wait.resource));
 	json_text(j, "key", buf_bytes(&page->text));
 	json_number(j, "waited_ms", wait.waited_ms);
 	json_number(j, "left_ms", wait.left_ms);
@@ -191,7 +196,8 @@ enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 			     struct request *request)
 {
 	const struct door_port *port = api->port;
-	struct page page = { .coordinator = port->coordinator };
+	struct page page = { .core = port->core(port->ctx),
+			     .coordinator = port->coordinator };
 	struct json j;
 
 	(void)request;

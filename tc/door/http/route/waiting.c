@@ -1,6 +1,7 @@
 #include "tc/door/http/route/waiting.h"
 
 #include "base/credential.h"
+#include "tc/door/http/view.h"
 
 #include <stdlib.h>
 
@@ -72,6 +73,7 @@ void waiting_put_missing(struct json *j, const char *key,
 			continue;
 		json_object(j, NULL);
 		json_masked(j, "resource", v->name);
+		view_database(j, v->database);
 		json_number(j, "waiting", v->n_waiting);
 		json_number(j, "late", v->n_late);
 		json_end(j);

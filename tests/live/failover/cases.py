@@ -195,7 +195,7 @@ def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
     return replica
 
 
-def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> None:
+def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> Server:
     proxy = start_proxy([old])
     held, lost = debit(proxy, 14), debit(proxy, 15)
     lose_commit(old, lost, 15)
@@ -209,7 +209,22 @@ def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> N
     await_end(lost)
     check("all is restored", [new.balance(i) for i in (14, 15, 16)] == [100] * 3)
     proxy.stop()
-    new.kill()
+    return new
+
+
+def a_crash_needs_no_operator_without_the_table(server: Server) -> None:
+    server.sql("DROP TABLE undo_log_identity")
+    proxy = start_proxy([server], "--create-undo-table=no")
+    check("the proxy warns", "identity cannot be stored" in proxy.log())
+    held, lost = debit(proxy, 17), debit(proxy, 18)
+    lose_commit(server, lost, 18)
+    proxy.stop()
+    server.kill()
+    server.start()
+    roll_back(debit(proxy.start(), 19), held, lost)
+    check("all is restored", [server.balance(i) for i in (17, 18, 19)] == [100] * 3)
+    proxy.stop()
+    server.kill()
 
 
 def another_sqlite_file_at_the_same_path_is_no_answer() -> None:
@@ -244,7 +259,8 @@ def run(kind: str) -> None:
     a_copy_answers_for_no_branch_of_its_original(server)
     a_dump_under_another_name_has_its_own_id(server)
     server = a_failover_keeps_locks_and_branches(server)
-    an_unseen_move_needs_an_operator_only_for_a_missing_record(server)
+    server = an_unseen_move_needs_an_operator_only_for_a_missing_record(server)
+    a_crash_needs_no_operator_without_the_table(server)
     print(kind, "passed")
 
 

@@ -2,6 +2,7 @@
 
 #include "base/instant.h"
 #include "tc/cli/say.h"
+#include "tc/cli/terms.h"
 
 #include <strings.h>
 #include <time.h>
@@ -244,7 +245,7 @@ int filter_put(struct url *u, const struct filter *f)
 int filter_put_audit(struct url *u, const struct audit_options *f)
 {
 	url_param(u, "actor", f->actor);
-	url_param(u, "action", f->action);
+	url_param(u, "action", terms_audit_action(f->action));
 	url_param(u, "xid", f->xid);
 	return filter_put_times(u, f->since, f->until);
 }

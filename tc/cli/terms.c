@@ -52,6 +52,19 @@ const char *terms_command(const char *command)
 	return command;
 }
 
+const char *terms_audit_action(const char *action)
+{
+	static const struct synonym actions[] = {
+		{ "pause", "stop" },
+		{ "force-complete", "give_up" },
+	};
+
+	for (size_t i = 0; action && i < ARRAY_LEN(actions); i++)
+		if (strcmp(action, actions[i].plain) == 0)
+			return actions[i].api;
+	return action;
+}
+
 const char *terms_alias_of(const char *command)
 {
 	for (size_t i = 0; i < ARRAY_LEN(command_aliases); i++)

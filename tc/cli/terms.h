@@ -11,6 +11,8 @@
 /* "tx stop" for "tx pause". Any other command or option is returned as it is. */
 const char *terms_command(const char *command);
 struct bytes terms_option(struct bytes name);
+/* "give_up" for the audit log's action "force-complete". NULL stays NULL. */
+const char *terms_audit_action(const char *action);
 /* "tx pause" for "tx stop"; NULL: it has no alias. */
 const char *terms_alias_of(const char *command);
 

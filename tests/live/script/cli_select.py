@@ -132,6 +132,7 @@ def forced_ends_are_marked() -> None:
         same("the alias", listed("--needs-attention"), {xid})
         results = w.good("tx", action, "--all-matching", "--hung", "-r", "test", "--yes")
         await_archive(xid)
+        check("audited", "test" in w.good("audit", "--action", action))
         for text in (results, w.good("find", "never-" + action), w.treaty("tx", "watch", xid).stdout,
                      w.good("tx", "list", "--completed", "--name", "never-" + action)):
             check("marked", mark in text, text)

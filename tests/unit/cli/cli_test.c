@@ -607,7 +607,7 @@ static void test_status_and_ping_tell_how_it_is(void **state)
 		  "STATUS        ACTIVE  NOTE\nBegin         4\nCommitFailed  "
 		  "3       needs attention\n\nOLDER THAN  ACTIVE  NEED "
 		  "ATTENTION\n10s         5       2\n\n3 transactions need "
-		  "attention: treaty tx list --hung\n");
+		  "attention: treaty tx list --needs-attention\n");
 	EXPECT(0, "ping");
 	EXPECT_IN(t.out, " is ready, ");
 	world.state = HOST_DRAINING;

@@ -170,7 +170,7 @@ static void print_late(struct cli *c, const cJSON *unfinished)
 		   (unsigned long long)n,
 		   n == 1 ? "transaction is" : "transactions are");
 	put_span(&c->out, json_count(unfinished, "oldest_late_ms"));
-	buf_put_text(&c->out, ": treaty tx list --late");
+	buf_put_text(&c->out, ": treaty tx list --overdue");
 	paint(c, PAINT_PLAIN);
 	buf_put_char(&c->out, '\n');
 }
@@ -225,7 +225,7 @@ static int print_unfinished(struct cli *c)
 		buf_printf(&c->out, "%llu %s attention%s",
 			   (unsigned long long)n,
 			   n == 1 ? "transaction needs" : "transactions need",
-			   n > 0 ? ": treaty tx list --hung" : "");
+			   n > 0 ? ": treaty tx list --needs-attention" : "");
 		paint(c, PAINT_PLAIN);
 		buf_put_char(&c->out, '\n');
 		print_late(c, a.json);

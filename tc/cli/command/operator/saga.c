@@ -82,7 +82,7 @@ static void advise_answer(struct cli *c, const cJSON *tx)
 	static const char *const ways[][3] = {
 		{ "complete the step, optionally with a result:",
 		  "saga complete", "[--result JSON]" },
-		{ "refuse the step:", "saga refuse", "[--error NAME]" },
+		{ "reject the step:", "saga reject", "[--error NAME]" },
 	};
 	struct bytes step = json_string(json_member(tx, "awaited"), "step");
 	struct buf word;
@@ -113,7 +113,7 @@ static void advise_undo(struct cli *c, const cJSON *tx)
 	advise_way(c, tx,
 		   json_flag(tx, "hung") ? "retry the compensation:"
 					 : "retry the compensation now:",
-		   "saga forward");
+		   "saga resume");
 	if (json_flag(tx, "hung"))
 		advise_way(
 			c, tx,
@@ -138,7 +138,7 @@ static void advise(struct cli *c, const cJSON *tx)
 		   status == GTX_ROLLBACK_FAILED) {
 		advise_undo(c, tx);
 	} else {
-		advise_way(c, tx, "retry the failing step:", "saga forward");
+		advise_way(c, tx, "retry the failing step:", "saga resume");
 		advise_way(
 			c, tx,
 			json_member(json_member(tx, "run"),

@@ -97,11 +97,12 @@ static int take_option(struct cli *c, const char *command, struct args *a,
 	o = own ? own : find(global, n_global, spelt, letter);
 	if (!o)
 		return usage(command, "unknown option", arg);
-	if (o->flag) {
+	if (o->flag)
 		*o->flag = true;
-		return equals ? usage(command, "unexpected value for", arg)
-			      : EXIT_OK;
-	}
+	if (o->flag && !equals)
+		return EXIT_OK;
+	if (!o->value)
+		return usage(command, "unexpected value for", arg);
 	if (equals)
 		value = equals + 1;
 	else if (*i + 1 < a->argc)

@@ -10,7 +10,7 @@
 struct option {
 	const char *name;   /* without the dashes */
 	char letter;        /* 0: none */
-	const char **value; /* one of these two */
+	const char **value; /* with a flag too, "=VALUE" is optional */
 	bool *flag;
 };
 

@@ -282,7 +282,7 @@ int core_show(const struct core *c, uint64_t number, uint64_t now_ms,
 	for (size_t i = 0; i < world.n_gtx; i++) {
 		if (world.gtx[i].number != number)
 			continue;
-		for (size_t b = 0; b < world.n_branches; b++)
+		for (size_t b = 0; branch && b < world.n_branches; b++)
 			branch(ctx, world.branches[b]);
 		*view = world.gtx[i];
 		return OK;

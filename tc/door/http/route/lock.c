@@ -33,6 +33,8 @@ struct page {
 	struct buf text; /* the key at hand */
 	size_t given, seen;
 	uint64_t gtx, branch; /* looked at last */
+	const struct door_port *port;
+	struct gtx_view holder; /* of the lock that was listed last */
 	bool more;
 };
 
@@ -76,6 +78,7 @@ static const char *take(void *ctx, struct target_param p)
 
 static void put_lock(struct page *page, const struct lock_view *lock)
 {
+	const struct door_port *port = page->port;
 	struct json *j = page->json;
 
 	json_object(j, NULL);
@@ -89,6 +92,12 @@ static void put_lock(struct page *page, const struct lock_view *lock)
 	json_number(j, "age_ms", lock->age_ms);
 	json_number(j, "waiters", lock->n_waiters);
 	json_bool(j, "shared", lock->shared);
+	if (page->holder.number == lock->gtx ||
+	    core_show(port->core(port->ctx), lock->gtx, port->now_ms(port->ctx),
+		      &page->holder, NULL, NULL) == OK) {
+		json_text(j, "name", page->holder.name);
+		json_text_or_null(j, "business_key", page->holder.business_key);
+	}
 	json_end(j);
 }
 
@@ -140,7 +149,8 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 			      .limit = QUERY_LIMIT };
 	struct page page = { .core = port->core(port->ctx),
 			     .coordinator = port->coordinator,
-			     .question = &q };
+			     .question = &q,
+			     .port = port };
 	struct json j;
 
 	(void)request;

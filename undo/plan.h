@@ -106,7 +106,9 @@ struct subject *plan_find(const struct plan *p, size_t table,
 size_t plan_items(const struct plan *p);
 /* Give a verdict to every subject that is not idle. */
 void plan_judge(struct plan *p);
-/* Of a dirty row: ,"back":{…} (compensate.h). */
+/* Of a dirty row: ,"back":{…} (compensate.h). Unless "back" has exactly the numeric
+ * columns that the branch changed, "back_numeric" follows with those; false stands
+ * for a value that cannot be computed. */
 void plan_put_back(struct buf *out, const struct table *t,
 		   const struct subject *s);
 /* Whether a collation may take two texts as equal: but for blanks at the end and

@@ -71,35 +71,94 @@ static void refuse(struct buf *out, struct bytes column, const char *why)
 	buf_printf(out, "%s%s\"", column.len ? " " : "", why);
 }
 
+/*
+ * True if the column may hold an amount. That includes amounts without exact arithmetic
+ * (floats, money, digits in a text column): keeping those unasked would lose the refund.
+ */
+static bool is_numeric(const struct table *t, const struct subject *s, size_t i)
+{
+	const struct value states[] = { s->first->before->values[i],
+					s->last->after->values[i],
+					s->now->values[i] };
+	char text[DECIMAL_TEXT];
+
+	if (t->columns[i].stamped)
+		return false;
+	for (size_t k = 0; k < ARRAY_LEN(states); k++)
+		if (states[k].type == VALUE_INT ||
+		    states[k].type == VALUE_NUMBER ||
+		    states[k].type == VALUE_FLOAT)
+			return true;
+	return bytes_equal(t->columns[i].type, BYTES("money")) ||
+	       decimal_give_back(text, states[2].data, states[0].data,
+				 states[1].data);
+}
+
+static void put_reverted(struct buf *out, const struct table *t,
+			 const struct subject *s, bool only_numeric)
+{
+	const char *between = "";
+	char text[DECIMAL_TEXT];
+	struct value v;
+
+	buf_put_text(out, only_numeric ? ",\"back_numeric\":{" : ",\"back\":{");
+	for (size_t i = 0; i < t->n_columns; i++) {
+		bool computed;
+
+		if (!is_changed(t, s, i))
+			continue;
+		computed = !of_column(t, s, i, text, &v);
+		if (only_numeric ? !is_numeric(t, s, i) : !computed)
+			continue;
+		buf_put_text(out, between);
+		json_put_string(out, t->columns[i].name);
+		buf_put_char(out, ':');
+		if (computed)
+			json_put_value(out, t->columns[i].class, v);
+		else
+			buf_put_text(out, "false");
+		between = ",";
+	}
+	buf_put_char(out, '}');
+}
+
 void plan_put_back(struct buf *out, const struct table *t,
 		   const struct subject *s)
 {
-	const char *between = "", *why = wrong_row(t, s);
+	const char *why = wrong_row(t, s);
+	bool number_computed = false, number_failed = false,
+	     other_computed = false;
+	struct bytes culprit = BYTES("");
 	char text[DECIMAL_TEXT];
 	struct value v;
 
 	if (why) {
-		refuse(out, BYTES(""), why);
+		refuse(out, culprit, why);
 		return;
 	}
 	for (size_t i = 0; i < t->n_columns; i++) {
-		if (is_changed(t, s, i))
-			why = of_column(t, s, i, text, &v);
-		if (why) {
-			refuse(out, t->columns[i].name, why);
-			return;
-		}
-	}
-	buf_put_text(out, ",\"back\":{");
-	for (size_t i = 0; i < t->n_columns; i++) {
+		const char *failure;
+		bool numeric;
+
 		if (!is_changed(t, s, i))
 			continue;
-		(void)of_column(t, s, i, text, &v);
-		buf_put_text(out, between);
-		json_put_string(out, t->columns[i].name);
-		buf_put_char(out, ':');
-		json_put_value(out, t->columns[i].class, v);
-		between = ",";
+		numeric = is_numeric(t, s, i);
+		failure = of_column(t, s, i, text, &v);
+		number_computed |= !failure && numeric;
+		other_computed |= !failure && !numeric;
+		if (failure && !number_failed && (numeric || !why)) {
+			why = failure;
+			culprit = t->columns[i].name;
+			number_failed = numeric;
+		}
 	}
-	buf_put_char(out, '}');
+	/* Beside a reverted amount, a non-numeric column that both have written stays as it is. */
+	if (number_computed && !number_failed)
+		why = NULL;
+	if (why)
+		refuse(out, culprit, why);
+	else
+		put_reverted(out, t, s, false);
+	if (why || other_computed)
+		put_reverted(out, t, s, true);
 }

@@ -245,6 +245,7 @@ static const struct {
 	  "\n"
 	  "RESOLUTION is one of\n"
 	  "  --give-back         revert only the branch's own change\n"
+	  "  --give-back=COL,…   the same for these columns; the others are kept\n"
 	  "  --use-undo          restore the before image\n"
 	  "  --revert            same as --give-back\n"
 	  "  --restore           same as --use-undo\n"

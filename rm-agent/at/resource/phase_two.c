@@ -339,7 +339,7 @@ static int dirty(struct undoing *u)
 {
 	return undoing_say(
 		u, E_DIRTY, BRANCH_ROLLBACK_UNRETRYABLE,
-		"rows were changed from outside since the branch committed; nothing is overwritten, the difference says what is there; resolve it");
+		"rows were changed from outside since the branch committed; nothing was overwritten: compare the dirty rows and resolve the branch");
 }
 
 static bool is_delete(const struct statement *s)

@@ -20,8 +20,7 @@ static const char difference[] =
 	"\"reason\":\"somebody wrote it\"}]}";
 
 static const char difference_printed[] =
-	"  stock (id = 1, shop = b\\x1b[2Jx): before present, after present, "
-	"now present\n"
+	"  stock (id = 1, shop = b\\x1b[2Jx)\n"
 	"    somebody wrote it\n"
 	"    COLUMN  TYPE  BEFORE  AFTER  CURRENT\n"
 	"    amount  int   10      9      5\n"

@@ -88,8 +88,10 @@ static void print_columns(struct cli *c, const cJSON *columns,
 		difference_cell(&t, json_member(column, "before"));
 		difference_cell(&t, json_member(column, "after"));
 		difference_cell(&t, json_member(column, "now"));
-		if (cJSON_IsObject(back))
+		if (cJSON_IsObject(back) && member_named(back, column))
 			difference_cell(&t, member_named(back, column));
+		else if (cJSON_IsObject(back))
+			table_cell(&t, BYTES("(kept)"));
 	}
 	table_print(&t);
 }
@@ -145,9 +147,12 @@ static void print_row(struct cli *c, const cJSON *row)
 	buf_put_text(out, " (");
 	put_key(out, json_member(row, "key"));
 	buf_put_char(out, ')');
-	put_member(out, ": before ", row, "before");
-	put_member(out, ", after ", row, "after");
-	put_member(out, ", now ", row, "now");
+	if (bytes_equal(json_string(row, "before"), BYTES("absent")))
+		buf_put_text(out, ", inserted by the branch");
+	if (bytes_equal(json_string(row, "after"), BYTES("absent")))
+		buf_put_text(out, ", deleted by the branch");
+	if (bytes_equal(json_string(row, "now"), BYTES("absent")))
+		buf_put_text(out, ", no longer exists");
 	buf_put_char(out, '\n');
 	if (json_string(row, "reason").len > 0)
 		put_member(out, "    ", row, "reason");

@@ -8,6 +8,7 @@
 #include "tc/cli/options.h"
 #include "tc/cli/order.h"
 #include "tc/cli/repair/repair.h"
+#include "tc/cli/repair/revert_columns.h"
 #include "tc/cli/say.h"
 #include "tc/cli/send.h"
 
@@ -20,6 +21,7 @@ struct resolve {
 	struct order order;
 	struct cli *cli;
 	const char *xid, *branch, *file, *seen;
+	const char *columns; /* of --give-back; NULL: all */
 	struct undo_options direct;
 	bool undo, keep, back;
 	struct buf values;
@@ -37,6 +39,8 @@ static int check_order(struct resolve *o)
 	if (o->undo + o->keep + o->back + (o->file != NULL) != 1)
 		return bad_order("pass exactly one of --give-back, --use-undo, "
 				 "--keep-current, --values FILE");
+	if (o->columns && !*o->columns)
+		return bad_order("the column list of --give-back is empty");
 	return o->file ? read_object(o->file, &o->values) : EXIT_OK;
 }
 
@@ -117,6 +121,25 @@ static int refuse_back(const struct resolve *o, const cJSON *rows)
 	return EXIT_REFUSED;
 }
 
+static int select_columns(const struct resolve *o, cJSON *detail)
+{
+	struct buf why, text;
+	int rc;
+
+	if (!o->columns)
+		return EXIT_OK;
+	buf_init(&why, &o->cli->arena.as_mem);
+	buf_init(&text, &o->cli->arena.as_mem);
+	rc = revert_columns_select(detail, o->columns, &why);
+	if (rc == OK)
+		return EXIT_OK;
+	put_safe(&text,
+		 rc == E_NOMEM ? BYTES("out of memory") : buf_bytes(&why));
+	complain("branch %s of %s was not changed: %s", o->branch, o->xid,
+		 buf_text(&text));
+	return rc == E_NOMEM ? EXIT_FAILED : EXIT_REFUSED;
+}
+
 /* What --give-back writes, if the row is still as it was shown. */
 static int note_back(struct resolve *o, const cJSON *detail)
 {
@@ -176,13 +199,16 @@ static void set_action(struct resolve *o, const char *action)
 static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 			    const cJSON *branch)
 {
-	const cJSON *detail = json_member(branch, "detail");
+	cJSON *detail = cJSON_GetObjectItemCaseSensitive(branch, "detail");
 	struct order *order = &o->order;
-	int rc = EXIT_OK;
+	int rc;
 
 	if (o->direct.database || o->seen)
 		return bad_order(
 			"--undo and --seen are for AT branches of Seata's clients; this branch is resolved without them");
+	rc = select_columns(o, detail);
+	if (rc != EXIT_OK)
+		return rc;
 	if (!o->cli->json && has_difference(branch))
 		print_difference(o->cli, detail);
 	if (o->back)
@@ -252,11 +278,16 @@ static int review_repair(struct resolve *o, struct repair *r)
 {
 	char seen[REPAIR_SEEN_SIZE];
 	cJSON *detail;
-	int rc = EXIT_OK;
+	int rc;
 
 	if (repair_inspect(r, &o->cli->arena) != OK)
 		return refuse_repair(o, "", buf_bytes(&r->error));
 	detail = cJSON_Parse(buf_text(&r->difference));
+	rc = select_columns(o, detail);
+	if (rc != EXIT_OK) {
+		cJSON_Delete(detail);
+		return rc;
+	}
 	if (!o->cli->json && r->difference.len == 0)
 		buf_put_text(
 			&o->cli->out,
@@ -295,11 +326,12 @@ static int prepare_retry(struct resolve *o)
 	if (rc != EXIT_OK)
 		return rc;
 	buf_init(&reason, &o->cli->arena.as_mem);
-	buf_printf(&reason, "resolved in the database with --%s: %s",
+	buf_printf(&reason, "resolved in the database with --%s%s%s: %s",
 		   o->undo   ? "use-undo"
 		   : o->back ? "give-back"
 		   : o->keep ? "keep-current"
 			     : "values",
+		   o->columns ? "=" : "", o->columns ? o->columns : "",
 		   order->reason ? order->reason : "");
 	order->reason = buf_text(&reason);
 	set_action(o, "retry");
@@ -389,7 +421,7 @@ int command_resolve(struct cli *c, int argc, char **argv)
 {
 	struct resolve o = { .cli = c };
 	const struct option options[] = {
-		{ "give-back", 0, NULL, &o.back },
+		{ "give-back", 0, &o.columns, &o.back },
 		{ "use-undo", 0, NULL, &o.undo },
 		{ "keep-current", 0, NULL, &o.keep },
 		{ "values", 0, &o.file, NULL },
@@ -401,6 +433,7 @@ int command_resolve(struct cli *c, int argc, char **argv)
 			  .argv = argv,
 			  .options = options,
 			  .n_options = ARRAY_LEN(options),
+			  .lists = "give-back",
 			  .words_min = 2,
 			  .words_max = 2 };
 	const cJSON *branch = NULL;

@@ -33,6 +33,7 @@ export class Poller {
 	private due = 0; /* when the timer fires; 0: it is not set */
 	private ran = 0;
 	private abort: AbortController | undefined;
+	private outdated = false; /* an event came during the request in flight */
 	private closed = false;
 
 	constructor(
@@ -47,6 +48,7 @@ export class Poller {
 	async run(): Promise<void> {
 		this.stop();
 		this.abort?.abort();
+		this.outdated = false;
 		this.ran = Date.now();
 		const abort = (this.abort = new AbortController());
 		try {
@@ -60,14 +62,16 @@ export class Poller {
 			this.onError(asProblem(e));
 		}
 		this.abort = undefined;
-		if (this.due > 0) return; // an event came meanwhile
 		if (this.every() > 0 || this.failures > 0) this.after(nextDelay(this.every(), this.failures));
+		if (this.outdated) this.soon();
 	}
 
 	/* It has changed: ask, but however often this is called not more often than
-	 * is good. A question under way may have been answered before the change. */
+	 * is good. A request in flight is never aborted, or a slow link would deliver
+	 * nothing. Its response may predate the change, so another request follows it. */
 	soon(): void {
-		if (this.closed) return;
+		this.outdated = true;
+		if (this.closed || this.abort) return;
 		const wait = Math.max(0, this.ran + EVENTS_APART - Date.now());
 		if (this.due === 0 || this.due > Date.now() + wait) this.after(wait);
 	}

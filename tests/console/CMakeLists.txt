@@ -39,6 +39,16 @@ add_test(NAME console/on_call
 add_test(NAME console/seata
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/seata.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
+add_test(NAME console/lists
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/lists.mjs ${CONSOLE_OUT}
+                 $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
+if(TARGET treaty-proxy)
+  add_test(NAME console/behind_proxy
+           COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/behind_proxy.mjs ${CONSOLE_OUT}
+                   $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:treaty_cli>
+                   ${CONSOLE_OUT}-shots ${treaty_SOURCE_DIR}/scripts/servers)
+  set_tests_properties(console/behind_proxy PROPERTIES LABELS console TIMEOUT 600)
+endif()
 if(TARGET checkout-order)
   add_test(NAME console/tour
            COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/tour.mjs ${CONSOLE_OUT}
@@ -48,6 +58,6 @@ if(TARGET checkout-order)
   set_tests_properties(console/tour PROPERTIES LABELS console TIMEOUT 600)
 endif()
 set_tests_properties(console/code console/pages console/many console/group console/seata
-                     console/on_call
+                     console/on_call console/lists
                      PROPERTIES LABELS console TIMEOUT 600)
 treaty_long_first(console/pages)

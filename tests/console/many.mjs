@@ -86,9 +86,9 @@ try {
 	await bounded(page, 'the list', count);
 	for (const what of ['next page', 'the one after'])
 		await timed(what, async () => {
-			const before = await page.locator('tbody td').first().innerText();
+			const before = await page.locator('tbody tr').first().getAttribute('data-xid');
 			await page.keyboard.press('n');
-			await page.waitForFunction((old) => document.querySelector('tbody td').innerText !== old, before);
+			await page.waitForFunction((old) => document.querySelector('tbody tr').dataset.xid !== old, before);
 		});
 	await bounded(page, 'two more pages', count);
 	await timed('newest first', async () => {

@@ -19,13 +19,13 @@ const PASSWORD = 'a quiet harbour at dawn';
 const WORDS = {
 	en: {
 		payments: 250,
-		waiting: /^250 transactions \(pay\) wait for http:\/\/127/, refused: /connection failed/, retryAll: 'Retry all',
+		waiting: /^250 messages \(pay\) wait for http:\/\/127/, refused: /connection failed/, retryAll: 'Retry all',
 		blocked: /^stocktaking has blocked 4 others for /, rollBack: 'Roll back', audit: 'Audit log', jobs: 'Jobs',
 		locks: 'Locks', transactions: 'Transactions', reach: /reaches back to \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
 	},
 	zh: {
 		payments: 120,
-		waiting: /^120 个事务.*pay.*正在等待 http:\/\/127/, refused: /连接失败/, retryAll: '全部重试',
+		waiting: /^120 条消息.*pay.*正在等待 http:\/\/127/, refused: /连接失败/, retryAll: '全部重试',
 		blocked: /^stocktaking 已阻塞 4 个事务/, rollBack: '强制回滚', audit: '审计日志', jobs: '批量任务',
 		locks: '全局锁', transactions: '事务', reach: /最早可查到 \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
 	},
@@ -92,13 +92,14 @@ async function findOrder(page, lang, order) {
 		},
 	);
 	await page.locator('.facts', { hasText: 'order-4711' }).waitFor();
-	assert.equal(await text(page, 'h1'), order);
+	assert.equal(await text(page, 'h1'), 'order-4711');
+	assert.equal(await text(page, '.head .xid'), order);
 
 	await search(page, 'order-0');
 	await page.locator('.empty .reach', { hasText: WORDS[lang].reach }).waitFor();
 	await show(page, `not-found-${lang}`);
 	await search(page, ` ${order} `);
-	await page.getByRole('heading', { name: order, exact: true }).waitFor();
+	await page.getByRole('heading', { name: 'order-4711', exact: true }).waitFor();
 }
 
 /* Payments to a wallet that is down. Returns their ids. */
@@ -191,7 +192,7 @@ async function seeWhoBlocks(page, lang) {
 	await show(page, `locks-${lang}`);
 
 	await line.locator('a').click();
-	await page.getByRole('heading', { name: holder }).waitFor();
+	await page.locator('.head .xid', { hasText: holder }).waitFor();
 	await line.waitFor();
 	await show(page, `holder-${lang}`);
 	await line.getByRole('button', { name: WORDS[lang].rollBack }).click();
@@ -296,7 +297,7 @@ async function searchFurther(page, order) {
 		return route.fulfill({ json: pages < 3 ? { ...found, transactions: [], cut_short: true, next: `${pages + 1}` } : found });
 	});
 	await search(page, '4711');
-	await page.locator('tbody a', { hasText: order }).waitFor();
+	await page.locator(`tbody a[href$="${order}"]`).waitFor();
 }
 
 world.endOnSignals(() => web?.close());

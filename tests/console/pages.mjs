@@ -129,7 +129,7 @@ async function locks(page, shot) {
 }
 
 async function names(page) {
-	return page.locator('tbody td:first-child').allInnerTexts();
+	return page.locator('tbody tr').evaluateAll((rows) => rows.map((row) => row.dataset.xid));
 }
 
 /* Filters and pages are in the address, so they can be sent and gone back to. */
@@ -139,11 +139,11 @@ async function pageThrough(page) {
 	assert.equal(first.length, 50);
 	await page.keyboard.press('n');
 	await page.waitForURL(/after=/);
-	await page.waitForFunction((old) => document.querySelector('tbody td').innerText !== old, first[0]);
+	await page.waitForFunction((old) => document.querySelector('tbody tr').dataset.xid !== old, first[0]);
 	const second = await names(page);
 	assert.equal(new Set([...first, ...second]).size, 100);
 	await page.goBack();
-	await page.waitForFunction((old) => document.querySelector('tbody td').innerText === old, first[0]);
+	await page.waitForFunction((old) => document.querySelector('tbody tr').dataset.xid === old, first[0]);
 	await page.locator('main input[type=search]').fill('waits 117');
 	await page.waitForURL(/text=waits\+117/);
 	await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 1);
@@ -197,7 +197,7 @@ async function retryByKeyboard(xid, [user, password]) {
 	await page.locator('tbody tr').first().waitFor(); // the page that was asked for
 	assert.ok(page.url().endsWith('/console/transactions?hung=1'));
 	await page.keyboard.press('j');
-	while (!(await page.evaluate(() => document.activeElement.innerText)).endsWith(xid)) {
+	while (!(await page.evaluate(() => document.activeElement.href)).endsWith(xid)) {
 		await page.keyboard.press('j');
 	}
 	await page.keyboard.press('Enter');
@@ -245,9 +245,9 @@ async function stopAndResume(page, xid) {
 	await page.locator('dialog').waitFor({ state: 'detached' });
 	// Where it was, and when that is not there any more at the page's head: never
 	// on another button that took its place.
-	assert.ok(['Pause', xid].includes(await page.evaluate(() => document.activeElement.innerText)));
+	assert.ok(['Pause', 'nobody is there'].includes(await page.evaluate(() => document.activeElement.innerText)));
 	await page.locator('.facts .badge', { hasText: 'Paused' }).waitFor();
-	assert.equal(await page.evaluate(() => document.activeElement.innerText), xid);
+	assert.equal(await page.evaluate(() => document.activeElement.innerText), 'nobody is there');
 	await act('Resume');
 	await verb.click();
 	await page.locator('.facts .badge', { hasText: 'Paused' }).waitFor({ state: 'detached' });
@@ -311,7 +311,7 @@ async function live(page) {
 	assert.ok(before[0] > 0);
 	const xid = (await names(page))[3];
 	await world.api(`transactions/${xid}/rollback`, {});
-	await page.locator('tbody a', { hasText: new RegExp(`${xid}$`) }).waitFor({ state: 'detached' });
+	await page.locator(`tbody a[href$="${xid}"]`).waitFor({ state: 'detached' });
 	const [y, focused] = await page.evaluate(() => [scrollY, document.activeElement.innerText]);
 	assert.equal(focused, before[1]);
 	assert.ok(Math.abs(y - before[0]) < 80, `it scrolled from ${before[0]} to ${y}`);

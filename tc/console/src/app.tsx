@@ -1,6 +1,6 @@
 /* The frame around every page, and which page is where. */
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
-import { announced, Announcer } from './dialog';
+import { announced, Announcer, needs } from './dialog';
 import { HelpDialog, placesOf, useKeys } from './help';
 import { setLanguage, t, useLanguage, word } from './i18n';
 import { apiUrl, asProblem, connection } from './lib/api';
@@ -10,7 +10,7 @@ import { useLive } from './lib/live';
 import { logout, whoAmI } from './lib/login';
 import { hanging } from './lib/pulse';
 import { Link, urlOf, usePlace, type Place } from './lib/router';
-import { may, session, type Me } from './lib/session';
+import { may, session, type Me, type Power } from './lib/session';
 import { useStore } from './lib/store';
 import type { Stats } from './lib/types';
 import { setUtc, utc } from './lib/zone';
@@ -73,18 +73,18 @@ function view({ parts, query }: Place, me: Me) {
 		case 'account':
 			return <Account me={me} />;
 		case 'audit':
-			return may('administer', me) ? <AuditPage query={query} /> : <NotAllowed me={me} />;
+			return may('operate', me) ? <AuditPage query={query} /> : <NotAllowed power="operate" me={me} />;
 		case 'access':
-			return may('administer', me) ? <AccessPage /> : <NotAllowed me={me} />;
+			return may('administer', me) ? <AccessPage /> : <NotAllowed power="administer" me={me} />;
 		default:
 			return <Missing />;
 	}
 }
 
-function NotAllowed({ me }: { me: Me }) {
+function NotAllowed({ power, me }: { power: Power; me: Me }) {
 	return (
 		<Page title={t('forbidden')}>
-			<p>{t('needs.admin', { role: word('role', me.role ?? 'none') })}</p>
+			<p>{needs(power, me)}</p>
 		</Page>
 	);
 }

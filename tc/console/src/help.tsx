@@ -15,7 +15,7 @@ const PLACES: [string, string, Key, Power?][] = [
 	['a', 'agents', 'menu.agents'],
 	['c', 'machines', 'menu.machines'],
 	['p', 'topics', 'menu.topics'],
-	['u', 'audit', 'menu.audit', 'administer'],
+	['u', 'audit', 'menu.audit', 'operate'],
 	['x', 'access', 'menu.access', 'administer'],
 ];
 
@@ -25,7 +25,7 @@ export function placesOf(me: Me | null): [string, string, Key, Power?][] {
 }
 
 function isTyping(target: EventTarget | null): boolean {
-	return target instanceof HTMLElement &&
+	return target instanceof HTMLElement && !target.matches('[type=checkbox]') &&
 		(target.isContentEditable || /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName));
 }
 

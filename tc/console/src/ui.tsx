@@ -86,6 +86,48 @@ export function XidLink({ xid, kind }: { xid: string; kind?: string | null }) {
 	);
 }
 
+interface Named {
+	xid: string;
+	kind?: string | null;
+	name?: string | null;
+	machine?: string | null;
+	business_key?: string | null;
+}
+
+/* The name by which people know a transaction. */
+export function labelOf(tx: Named): string {
+	return [tx.business_key, tx.machine, tx.name].find((label) => label?.trim()) ?? tx.xid;
+}
+
+export function TxLink({ tx }: { tx: Named }) {
+	const label = labelOf(tx);
+	return (
+		<Link class="label" to={urlOf([pageOf(tx.kind), tx.xid])} title={label}>
+			{label}
+		</Link>
+	);
+}
+
+/* For tables without a column for the xid. */
+export function TxCell({ tx }: { tx: Named }) {
+	return (
+		<td class="wrap business">
+			<TxLink tx={tx} />
+			{labelOf(tx) !== tx.xid && <small class="below quiet mono wrap">{tx.xid}</small>}
+		</td>
+	);
+}
+
+/* A database by host and name, above its id; any other resource by its id alone. */
+export function Resource({ id, database }: { id: string; database?: string | null }) {
+	return (
+		<>
+			<span class="mono wrap">{database || id}</span>
+			{database && <small class="below quiet mono wrap">{id}</small>}
+		</>
+	);
+}
+
 export function sentence(error: Problem): string {
 	const key = `problem.${error.code}`;
 	return hasKey(key) ? t(key) : t('problem.http', { status: error.status });
@@ -178,11 +220,12 @@ function nameCells(table: HTMLTableElement | null): void {
 
 /* A table that is wider than the window scrolls by itself, by keys too; in a
  * narrow window each row is a card, unless the table is `small`. */
-export function Table({ label, heads, busy, small, children }: {
+export function Table({ label, heads, busy, small, dense, children }: {
 	label: string;
-	heads: (string | { text: string; class: string })[];
+	heads: (string | { text: ComponentChildren; class: string })[];
 	busy?: boolean;
 	small?: boolean;
+	dense?: boolean; /* rows have two lines at most */
 	children: ComponentChildren;
 }) {
 	const table = useRef<HTMLTableElement>(null);
@@ -190,7 +233,7 @@ export function Table({ label, heads, busy, small, children }: {
 		if (!small) nameCells(table.current);
 	});
 	return (
-		<div class={`table ${small ? '' : 'cards'}`} role="region" aria-label={label} tabIndex={0} aria-busy={busy}>
+		<div class={`table ${small ? '' : 'cards'} ${dense ? 'dense' : ''}`} role="region" aria-label={label} tabIndex={0} aria-busy={busy}>
 			<table ref={table}>
 				<caption class="sr">{label}</caption>
 				<thead>

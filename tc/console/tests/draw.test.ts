@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { curve, labelAt, layout, NODE_H, NODE_W, type EdgeIn } from '../src/lib/layered';
 import { graphOf, graphOfPath, taken, visits } from '../src/lib/machine';
+import { canGiveBack } from '../src/lib/revert';
 import { laneOf, tickStep, timeline, toneOf } from '../src/lib/timeline';
 import type { Branch, Line, PathEntry, Run, TxDetail, Wait } from '../src/lib/types';
-import { canGiveBack, differenceOf, keyText, resolution, valueText } from '../src/pages/dirty';
+import { differenceOf, keyText, resolution, valueText } from '../src/pages/dirty';
 import { branchWays, nextOf, troubleOf, waysOf } from '../src/pages/tx-acts';
 import { arrowsOf } from '../src/pages/waits';
 

@@ -1,10 +1,11 @@
 /*
- * Translates the coordinator's English sentences into Chinese. Any other text, such as
- * a participant's own error, is shown unchanged.
+ * Translates the coordinator's English sentences into Chinese, or into English without the
+ * API's status names. Any other text, such as a participant's own error, is shown unchanged.
  *
  * History lines and errors are stored as text, so a store of 0.1.0 or 0.2.0 holds that
  * release's wording. Where a pattern has two spellings, the second is that one.
  */
+import type { Branch, Line } from '../lib/types';
 import { hasKey, language, translate, type Lang } from './index';
 
 type Rule = [RegExp, string | ((...parts: string[]) => string)];
@@ -89,6 +90,7 @@ const RULES: Rule[] = [
 	[/^the outcome of transaction (\S+) is unknown: it is not recorded/, (xid) => `事务 ${xid} 的结果未知：没有它的记录，且它开始于 treatyd 重启或存储被替换、恢复之前`],
 	[/^the store is not responding, or has failed/, '存储没有响应，或已出错且 treatyd 即将退出；恢复后请检查操作是否已执行'],
 	// what went wrong
+	[/^unknown: (.*)$/s, (why) => `结果未知${more(why)}`],
 	[/^rows were changed from outside since the branch committed/, '分支提交后，数据行被外部修改；未覆盖任何数据，等待处理'],
 	[/^the row was changed from outside since the branch wrote it$/, '分支写入之后，该行被外部修改'],
 	[/^the row was deleted from outside since the branch/, '分支写入之后，该行被外部删除'],
@@ -99,6 +101,12 @@ const RULES: Rule[] = [
 		(call, error, why) => `${call}：${CALL_ERRORS[error]}${why ? `（${why}）` : ''}`],
 	[/^in progress(?:: (.*))?$/s, (why) => `处理中${more(why)}`],
 	[/^(\S+) (\S+) answered (\d{3})(.*)$/s, (method, url, code, rest) => `${method} ${url} 返回 ${code}${rest.replace(/^: /, '：')}`],
+	// why a dirty row cannot be reverted
+	[/^the row was not there all the time$/, '该行曾被插入或删除'],
+	[/^something else wrote the row inside of the branch$/, '分支执行期间该行被其他操作修改'],
+	[/^(\S+) is NULL$/, (column) => `${column} 为 NULL`],
+	[/^(.*) (?:is no whole or decimal number|has no number that can be added to)$/s, (column) => `${column} 不是整数或定点数`],
+	[/^(.*) would be out of its range$/s, (column) => `${column} 将超出取值范围`],
 	// why it is refused
 	[/^transaction (\S+) began before this coordinator's store was replaced/, (xid) => `事务 ${xid} 开始于协调器的存储被更换或恢复之前，结果未知，请人工判断`],
 	[/^no transaction (\S+): /, (xid) => `没有事务 ${xid}：从未在此开始、因重启而回滚，或结束已久`],
@@ -224,6 +232,37 @@ function zh(text: string): string {
 	return text;
 }
 
+/* The places where the coordinator names a status. The same word in a reason or an error stays. */
+const STATUS_PLACES: [RegExp, string][] = [
+	[/^((?:branch|step) \d+(?: attempt \d+ failed)?: )(\w+)(?: -> (\w+))?/, 'branch'],
+	[/^(branch \d+, \w+ on .*, was )(\w+)/s, 'branch'],
+	[/^(transaction: )(\w+) -> (\w+)/, 'status'],
+];
+
+function en(text: string): string {
+	for (const [pattern, kind] of STATUS_PLACES) {
+		const found = pattern.exec(text);
+		if (!found) continue;
+		const statuses = found.slice(2).filter(Boolean).map((name) => {
+			const key = `${kind}.${name}`;
+			return hasKey(key) ? translate('en', key).replace(/^./, (first) => first.toLowerCase()) : name;
+		});
+		return found[1] + statuses.join(' → ') + text.slice(found[0].length);
+	}
+	return text.replace(/^unknown: /, 'outcome unknown: ');
+}
+
 export function said(text: string, lang: Lang = language.get()): string {
-	return lang === 'zh' ? zh(text) : text;
+	return lang === 'zh' ? zh(text) : en(text);
+}
+
+/* A line of the timeline, which shows the branch id in a column of its own. */
+export function eventText(line: Line, branches: Branch[], lang: Lang = language.get()): string {
+	if (!line.branch) return said(line.text, lang);
+	const { resource, database } = branches.find(({ id }) => id === line.branch) ?? {};
+	const text = database ? line.text.replace(` on ${resource},`, () => ` on ${database},`) : line.text;
+	return said(text, lang)
+		.replace(/^register branch \d+ (\w+)/, '$1 branch')
+		.replace(/^注册分支 \d+/, '注册分支')
+		.replace(/^(?:branch|分支) \d+[:,：]? ?/, '');
 }

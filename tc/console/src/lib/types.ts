@@ -27,6 +27,7 @@ export interface Tx {
 	next_due?: 'attempt' | 'rollback' | 'check' | 'delivery' | 'answer' | null; /* what is due then */
 	late_ms?: number | null; /* for how long its decision waits, if that is too long */
 	last_error: string | null;
+	rollback_reason?: string | null;
 	check: string | null;
 	machine: string | null;
 	version: string | null;
@@ -44,6 +45,7 @@ export interface Page {
 	transactions: Tx[];
 	next: string | null;
 	total?: number | null;
+	total_capped?: boolean; /* counting stopped at its limit */
 	cut_short?: boolean; /* the scan budget ended before the page was full */
 	archive?: Reach;
 }
@@ -52,11 +54,21 @@ export interface Participant {
 	[url: string]: Json;
 }
 
+/* The statements of an AT branch, summed up by verb and table. */
+export interface BranchSql {
+	user: string | null;
+	application_name: string | null;
+	statements: { verb: string; table: string; rows: number; count: number }[];
+	omitted: number; /* further statements that did not fit */
+}
+
 export interface Branch {
 	id: string;
 	mode: string;
 	status: string;
 	resource: string;
+	database?: string | null; /* host and name of the resource */
+	sql?: BranchSql | null;
 	application: string;
 	instance: string;
 	attempts: number;
@@ -234,6 +246,7 @@ export interface DirtyRow {
 	after?: string;
 	now?: string;
 	back?: Record<string, Json> | null; /* the row without the branch's own change */
+	back_numeric?: Record<string, Json>; /* absent: as `back`; a value false cannot be computed */
 	back_why?: string; /* there is no such thing */
 	statement?: string;
 	seen?: string;
@@ -291,7 +304,9 @@ export interface Job {
 }
 
 export interface JobResults {
-	results: { xid: string; name: string | null; outcome: string; status: string | null; detail: string | null }[];
+	results: {
+		xid: string; name: string | null; ended?: string | null; outcome: string; status: string | null; detail: string | null;
+	}[];
 	next: string | null;
 }
 
@@ -300,6 +315,7 @@ export interface Incident {
 	cause: string;
 	state: 'open' | 'resolved';
 	resource: string | null;
+	database?: string | null;
 	no_agent: boolean;
 	count: number;
 	peak: number;
@@ -335,6 +351,7 @@ export interface Blocker {
 	blocking_ms: number;
 	last_blocked_ms: number;
 	resource: string | null;
+	database?: string | null;
 	key: string | null;
 	action: 'rollback' | null;
 }
@@ -346,8 +363,11 @@ export interface Blockers {
 
 export interface Lock {
 	resource: string;
+	database?: string | null;
 	key: string;
 	xid: string;
+	name?: string | null;
+	business_key?: string | null;
 	branch: string;
 	status: string;
 	hung: boolean;
@@ -361,6 +381,7 @@ export interface Wait {
 	holder: string;
 	held: boolean;
 	resource: string;
+	database?: string | null;
 	key: string;
 	waited_ms: number;
 	left_ms: number | null;
@@ -374,6 +395,7 @@ export interface Agent {
 	address: string | null;
 	version: string | null;
 	resources: string[];
+	databases?: { resource: string; database: string }[];
 	in_flight: number;
 	queued: number;
 	waiting?: number; /* transactions */
@@ -402,6 +424,7 @@ export interface AuditLine {
 	action: string;
 	xid: string | null;
 	branch: string | null;
+	target?: string | null;
 	reason: string | null;
 	outcome: string | null;
 	change?: Json;

@@ -64,10 +64,11 @@ function NobodyHas({ missing }: { missing: Missing[] }) {
 	);
 }
 
-function Resources({ names }: { names: string[] }) {
+function Resources({ names, databases = [] }: { names: string[]; databases?: Agent['databases'] }) {
+	const hosts = new Map(databases.map((d) => [d.resource, d.database]));
 	const link = (name: string) => (
-		<Link class="mono wrap" to={urlOf(['transactions'], { resource: name })}>
-			{name}
+		<Link class="mono wrap" to={urlOf(['transactions'], { resource: name })} title={name}>
+			{hosts.get(name) ?? name}
 		</Link>
 	);
 	if (names.length <= 3)
@@ -127,7 +128,7 @@ function Connected({ agents }: { agents: Agent[] }) {
 					<td class="right">{number(a.queued)}</td>
 					<td class="right">{number(a.waiting ?? 0)}</td>
 					<td class="wrap">
-						<Resources names={a.resources} />
+						<Resources names={a.resources} databases={a.databases} />
 					</td>
 				</tr>
 			))}

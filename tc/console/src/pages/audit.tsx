@@ -10,8 +10,9 @@ import { PeriodFilter } from './period';
 import { ExportLinks, NoResults, ShortReach } from './results';
 
 const ACTIONS = [
-	'commit', 'rollback', 'retry', 'resolve', 'stop', 'resume', 'give_up',
-	'delete', 'release', 'job_cancel', 'saga_forward', 'saga_compensate', 'saga_skip', 'machine_put', 'machine_drop',
+	'commit', 'rollback', 'cancel', 'report', 'retry', 'resolve', 'stop', 'resume', 'give_up',
+	'delete', 'release', 'job_cancel', 'saga_forward', 'saga_compensate', 'saga_skip', 'saga_complete', 'saga_refuse',
+	'hold_release', 'machine_put', 'machine_drop',
 	'subscribe', 'unsubscribe', 'login', 'login_failed', 'logout', 'password_change', 'user_add',
 	'user_set', 'user_remove', 'token_create', 'token_revoke', 'key_create', 'key_revoke', 'webhook_test',
 ];
@@ -30,6 +31,7 @@ function Subject({ line }: { line: AuditLine }) {
 		<>
 			{line.xid && <XidLink xid={line.xid} />}
 			{typeof job === 'string' && <Link to={urlOf(['jobs', job])}>{t('job.n', { id: job })}</Link>}
+			{!line.xid && typeof job !== 'string' && <span class="wrap">{line.target}</span>}
 			{typeof matched === 'number' && <span class="below quiet">{t('transactions.n', { n: number(matched) })}</span>}
 			{line.branch && <span class="below quiet mono wrap">{line.branch}</span>}
 		</>

@@ -32,7 +32,7 @@ function Lines({ live }: { live: Live<Blockers> }) {
 									<XidLink xid={b.xid} /> <Status status={b.status} hung={b.hung} />{' '}
 									<span class="quiet">{[b.business_key, b.application].filter(Boolean).join(' · ')}</span>
 								</span>
-								{b.key && <span class="below mono wrap">{[b.resource, b.key].filter(Boolean).join(' · ')}</span>}
+								{b.key && <span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>}
 							</div>
 							<div class="since quiet">
 								{b.waiting > 0

@@ -7,7 +7,7 @@ import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import type { Letter } from '../lib/types';
-import { Code, Empty, Page, Shown, Table, When, XidLink } from '../ui';
+import { Code, Empty, Page, Shown, Table, TxCell, When } from '../ui';
 import { Pages } from './filters';
 
 interface Letters {
@@ -39,15 +39,12 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 							>
 								{page.dead_letters.map((l) => (
 									<tr key={`${l.xid} ${l.branch}`}>
-										<td>
-											<XidLink xid={l.xid} kind="message" />
-											<span class="below quiet">
-												{t('delivery')} <span class="mono">{l.branch}</span>
-											</span>
-										</td>
+										<TxCell tx={{ ...l, kind: 'message' }} />
 										<td class="wrap">
 											{l.name}
-											{l.business_key && <span class="below quiet">{l.business_key}</span>}
+											<small class="below quiet">
+												{t('delivery')} <span class="mono">{l.branch}</span>
+											</small>
 										</td>
 										<td class="wrap">
 											<span class="mono wrap">{l.topic ? `${l.topic} → ${l.subscriber ?? l.resource}` : l.resource}</span>

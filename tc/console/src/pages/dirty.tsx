@@ -6,6 +6,7 @@ import { t, word } from '../i18n';
 import { said } from '../i18n/said';
 import { path } from '../lib/api';
 import { Exact, printJson, type Json } from '../lib/json';
+import { canGiveBack, revertColumns, revertDocument, revertedValues, type Picks, type RevertColumn } from '../lib/revert';
 import type { Branch, Difference, DirtyColumn, DirtyRow } from '../lib/types';
 import { CodeOf } from '../ui';
 
@@ -39,7 +40,17 @@ function differs(a: Json | undefined, b: Json | undefined): boolean {
 	return valueText(a) !== valueText(b);
 }
 
-function Column({ column: c, back }: { column: DirtyColumn; back?: Record<string, Json> | null }) {
+function NewValue({ value, now }: { value: Json | undefined; now: Json | undefined }) {
+	if (value === false) return <td class="dirty">{t('revert.unknown')}</td>;
+	if (value !== undefined) return <td class="mono wrap reverted">{valueText(value)}</td>;
+	return (
+		<td class="mono wrap quiet">
+			{valueText(now)} <span class="tag">{t('revert.kept')}</span>
+		</td>
+	);
+}
+
+function Column({ column: c, back }: { column: DirtyColumn; back?: Map<string, Json> }) {
 	const outside = differs(c.after, c.now);
 	return (
 		<tr class={outside ? 'outside' : ''}>
@@ -54,12 +65,12 @@ function Column({ column: c, back }: { column: DirtyColumn; back?: Record<string
 				{valueText(c.now)}
 				{outside && <span class="sr"> ({t('changed.outside')})</span>}
 			</td>
-			{back && <td class="mono wrap">{c.name in back ? valueText(back[c.name]) : '–'}</td>}
+			{back && <NewValue value={back.get(c.name)} now={c.now} />}
 		</tr>
 	);
 }
 
-function Row({ row }: { row: DirtyRow }) {
+function Row({ row, back }: { row: DirtyRow; back?: Map<string, Json> }) {
 	const summary = (['before', 'after', 'now'] as const)
 		.filter((when) => row[when])
 		.map((when) => `${t(`row.${when}`)}: ${word('row', row[when]!)}`)
@@ -82,12 +93,12 @@ function Row({ row }: { row: DirtyRow }) {
 							<th scope="col">{t('row.before')}</th>
 							<th scope="col">{t('row.after')}</th>
 							<th scope="col">{t('row.now')}</th>
-							{row.back && <th scope="col">{t('row.back')}</th>}
+							{back && <th scope="col">{t('row.back')}</th>}
 						</tr>
 					</thead>
 					<tbody>
 						{row.columns.map((c) => (
-							<Column column={c} back={row.back} />
+							<Column column={c} back={back} />
 						))}
 					</tbody>
 				</table>
@@ -96,13 +107,15 @@ function Row({ row }: { row: DirtyRow }) {
 	);
 }
 
-export function DirtyRows({ difference }: { difference: Difference }) {
+/* With `picks` null, the rows have no preview of a revert. */
+export function DirtyRows({ difference, picks = {} }: { difference: Difference; picks?: Picks | null }) {
+	const columns = picks && canGiveBack(difference) ? revertColumns(difference, picks) : undefined;
 	const more = difference.dirty - difference.rows.length;
 	return (
 		<div class="dirty-rows">
 			<h3>{t('dirty.rows', { n: difference.dirty || difference.rows.length })}</h3>
 			{difference.rows.map((row) => (
-				<Row row={row} />
+				<Row row={row} back={columns && revertedValues(row, columns)} />
 			))}
 			{more > 0 && <p class="quiet">{t('dirty.more', { n: more })}</p>}
 		</div>
@@ -147,17 +160,29 @@ export function valuesOf(difference: Difference, edits: Edits): Json {
 	return { rows };
 }
 
-/* Every dirty row is here, and can do without the branch's own change. */
-export function canGiveBack(difference: Difference): boolean {
-	return difference.dirty <= difference.rows.length && difference.rows.every((row) => row.back && row.seen);
+function whyNoRevert({ dirty, rows }: Difference): string {
+	if (dirty > rows.length) return t('revert.too.many');
+	const row = rows.find((r) => r.back_why && !r.back_numeric) ?? rows.find((r) => r.back_why);
+	return row ? t('revert.refused', { table: row.table, why: said(row.back_why!) }) : t('revert.unproposed');
 }
 
-function backOf(difference: Difference): Json {
-	return {
-		rows: difference.rows.map((row) => ({
-			table: row.table, key: row.key, seen: row.seen!, choice: 'values', values: row.back!,
-		})),
-	};
+function ColumnPicker({ columns, onPick }: { columns: RevertColumn[]; onPick: (id: string, selected: boolean) => void }) {
+	const qualified = columns.some((c) => c.table !== columns[0].table);
+	const nameOf = (c: RevertColumn) => (qualified ? `${c.table}.${c.name}` : c.name);
+	const failed = columns.filter((c) => c.selected && !c.computable);
+	return (
+		<fieldset class="revert-columns">
+			<legend>{t('revert.columns')}</legend>
+			{columns.map((c) => (
+				<label class="check" key={c.id}>
+					<input type="checkbox" checked={c.selected} onChange={(e) => onPick(c.id, e.currentTarget.checked)} />
+					<span class="mono wrap">{nameOf(c)}</span>
+				</label>
+			))}
+			<span class="quiet">{columns.some((c) => c.selected) ? t('revert.hint') : t('revert.none')}</span>
+			{failed.length > 0 && <p class="notice warn" role="alert">{t('revert.failed', { list: failed.map(nameOf).join(', ') })}</p>}
+		</fieldset>
+	);
 }
 
 /* Texts can be typed; what is wrapped ({"base64"}, {"type"}) stays as it is. */
@@ -214,8 +239,11 @@ function Values({ difference, edits, onEdit }: {
 
 /* With `seen` of each row that was shown, so that a row which changed again
  * since stays dirty; without it (older agents) the decision is for all. */
-export function resolution(way: Way, difference: Difference, edits: Edits): { [name: string]: Json } {
-	if (way === 'give_back') return { resolution: 'values', values: backOf(difference) };
+export function resolution(way: Way, difference: Difference, edits: Edits, picks: Picks = {}): { [name: string]: Json } | null {
+	if (way === 'give_back') {
+		const values = revertDocument(difference, picks);
+		return values === null ? null : { resolution: 'values', values };
+	}
 	if (way === 'values') return { resolution: way, values: valuesOf(difference, edits) };
 	const seen = difference.rows.filter((row) => row.seen);
 	if (seen.length !== difference.rows.length) return { resolution: way };
@@ -234,13 +262,15 @@ export function ResolveDialog({ xid, branch, onClose }: {
 	const [difference] = useState(() => differenceOf(branch.detail)!);
 	const [way, setWay] = useState<Way | undefined>();
 	const [edits, setEdits] = useState<Edits>({});
-	const choice = (value: Way) => (
+	const [picks, setPicks] = useState<Picks>({});
+	const body = way ? resolution(way, difference, edits, picks) : null;
+	const choice = (value: Way, whyNot?: string) => (
 		<label class="choice">
-			<input type="radio" name="way" checked={way === value} onChange={() => setWay(value)} />
+			<input type="radio" name="way" disabled={!!whyNot} checked={way === value} onChange={() => setWay(value)} />
 			<span>
 				<strong>{t(`resolve.${value}`)}</strong>
 				<br />
-				<span class="quiet">{t(`resolve.${value}.explain`)}</span>
+				<span class="quiet">{whyNot ?? t(`resolve.${value}.explain`)}</span>
 			</span>
 		</label>
 	);
@@ -252,14 +282,20 @@ export function ResolveDialog({ xid, branch, onClose }: {
 			danger
 			extra={
 				<>
-					<DirtyRows difference={difference} />
-					<fieldset class="choices">
+					<fieldset class="choices resolutions">
 						<legend>{t('resolve.how')}</legend>
-						{canGiveBack(difference) && choice('give_back')}
+						{choice('give_back', canGiveBack(difference) ? undefined : whyNoRevert(difference))}
 						{choice('use_undo')}
 						{choice('keep_current')}
 						{difference.rows.some((r) => r.columns?.length) && choice('values')}
 					</fieldset>
+					{way === 'give_back' && (
+						<ColumnPicker
+							columns={revertColumns(difference, picks)}
+							onPick={(id, selected) => setPicks((old) => ({ ...old, [id]: selected }))}
+						/>
+					)}
+					<DirtyRows difference={difference} picks={!way || way === 'give_back' ? picks : null} />
 					{way === 'values' && (
 						<Values
 							difference={difference}
@@ -269,16 +305,16 @@ export function ResolveDialog({ xid, branch, onClose }: {
 							}
 						/>
 					)}
-					{way && (
+					{body && (
 						<details>
 							<summary>{t('resolve.request')}</summary>
-							<CodeOf value={resolution(way, difference, edits)} />
+							<CodeOf value={body} />
 						</details>
 					)}
 				</>
 			}
 			path={path(['transactions', xid, 'branches', branch.id, 'resolve'])}
-			body={way ? resolution(way, difference, edits) : null}
+			body={body}
 			onClose={onClose}
 		/>
 	);

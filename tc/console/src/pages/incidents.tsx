@@ -23,7 +23,8 @@ function Cause({ incident }: { incident: Incident }) {
 	const list = [...names.map(({ name }) => name).filter(Boolean), ...(others && names.length > 0 ? ['…'] : [])];
 	const parts = {
 		names: list.length > 0 && <Sentence text="incident.names" parts={{ list: list.join(', ') }} />,
-		resource: <span class="mono wrap">{resource}</span>,
+		resource: <span class="mono wrap" title={resource ?? undefined}>{incident.database ?? resource}</span>,
+		what: t(`counted.${incident.kind ?? 'plain'}`, { n: number(n) }),
 	};
 	return <Sentence text={text} n={n} parts={parts} />;
 }

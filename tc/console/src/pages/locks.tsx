@@ -7,7 +7,7 @@ import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import { go, Link, urlOf } from '../lib/router';
 import type { Lock, Wait } from '../lib/types';
-import { Empty, Page, right, Shown, Span, Status, Table, XidLink } from '../ui';
+import { Empty, Page, Resource, right, Shown, Span, Status, Table, TxCell } from '../ui';
 import { BlockerList } from './blockers';
 import { Pages, Typed } from './filters';
 import { WaitGraph } from './waits';
@@ -59,13 +59,13 @@ function Rows({ locks, busy, onRelease }: {
 		>
 			{locks.map((lock) => (
 				<tr key={`${lock.branch} ${lock.resource} ${lock.key}`}>
-					<td>
-						<XidLink xid={lock.xid} />
-					</td>
+					<TxCell tx={lock} />
 					<td>
 						<Status status={lock.status} hung={lock.hung} />
 					</td>
-					<td class="mono wrap">{lock.resource}</td>
+					<td class="wrap">
+						<Resource id={lock.resource} database={lock.database} />
+					</td>
 					<td class="mono wrap">
 						{lock.key} {lock.shared && <span class="tag">{t('lock.shared')}</span>}
 					</td>

@@ -7,6 +7,7 @@ import { store, useStore } from '../lib/store';
 import type { Page as TxPage } from '../lib/types';
 import { Empty, Page, pageOf, Shown } from '../ui';
 import { Pages, type Query } from './filters';
+import { SelectionButton, SelectionDialog, useSelection } from './jobs/selection';
 import { NoResults } from './results';
 import { TxTable } from './tx-list';
 
@@ -45,6 +46,7 @@ function Found({ q, after }: { q: string; after: string | undefined }) {
 		every: 10_000,
 	});
 	const rows = scan.data?.transactions ?? [];
+	const selection = useSelection(rows, q);
 	const exact = rows.length === 1 && rows[0].matched === 'xid' ? rows[0] : undefined;
 	useEffect(() => {
 		if (exact) go(urlOf([pageOf(exact.kind), exact.xid]), true);
@@ -53,11 +55,21 @@ function Found({ q, after }: { q: string; after: string | undefined }) {
 		<Shown live={scan}>
 			{(page) => (
 				<>
+					{selection.opened && (
+						<SelectionDialog
+							rows={selection.opened}
+							onClose={(applied) => {
+								selection.close(applied);
+								scan.refresh();
+							}}
+						/>
+					)}
 					{rows.length > 0 ? (
-						<TxTable list={rows} label={t('search')} state="all" />
+						<TxTable list={rows} label={t('search')} state="all" selection={selection} />
 					) : (
 						<NoResults searching={scan.searching} next={page.next} continued={!!after} kept="archive" reach={page.archive} />
 					)}
+					{selection.inUse && <p class="pinned"><SelectionButton selection={selection} /></p>}
 					{rows.length > 0 && page.cut_short && <p class="quiet">{t('searched.partly')}</p>}
 					{!scan.searching && <Pages place={['search']} query={after ? { q, after } : { q }} next={page.next} />}
 				</>

@@ -1,11 +1,11 @@
 /* The history, to scale and line by line. */
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { t, word } from '../i18n';
-import { said } from '../i18n/said';
+import { eventText } from '../i18n/said';
 import { duration } from '../lib/format';
 import { timeline, toneOf, type Lane } from '../lib/timeline';
-import type { TxDetail } from '../lib/types';
-import { Empty, Table, When, wide } from '../ui';
+import type { Line, TxDetail } from '../lib/types';
+import { Empty, Sentence, Table, When, wide, XidLink } from '../ui';
 
 const LEFT = 190;
 const LEAST = 640;
@@ -25,7 +25,7 @@ export function laneName(lane: Lane, tx: TxDetail): string {
 	const branch = tx.branches.find((b) => b.id === lane.branch);
 	const told = tx.history.find((l) => l.branch === lane.branch && l.kind === 'registered');
 	const [, mode, resource] = /^register branch \d+ (\S+) on (.*), /.exec(told?.text ?? '') ?? [];
-	const who = branch?.application || branch?.resource || resource?.replace(/^.*[/:](?=.)/, '');
+	const who = branch?.sql?.application_name || branch?.application || branch?.resource || resource?.replace(/^.*[/:](?=.)/, '');
 	const id = `…${lane.branch!.slice(-4)}`;
 	return who ? `${cut(`${branch?.mode ?? mode} ${who}`)} ${id}` : t('branch.n', { id });
 }
@@ -44,6 +44,26 @@ function useWidth() {
 		return () => watch.disconnect();
 	}, []);
 	return { place, width };
+}
+
+const LOCK_FAILURE = /^global lock not granted: (.*) on (.*) is held by (\S+)( \(deadlock\))?$/s;
+
+function EventText({ line, tx }: { line: Line; tx: TxDetail }) {
+	const [, row, database, holder, deadlock] = LOCK_FAILURE.exec(line.text) ?? [];
+	if (!holder) return <>{eventText(line, tx.branches)}</>;
+	const parts = { row: <code>{row}</code>, database: <code>{database}</code>, holder: <XidLink xid={holder} /> };
+	return <Sentence text={deadlock ? 'lock.deadlock' : 'lock.failure'} parts={parts} />;
+}
+
+/* The last global lock that the transaction did not get, unless it committed nonetheless. */
+export function LockFailure({ tx }: { tx: TxDetail }) {
+	const line = tx.history.filter(({ text }) => LOCK_FAILURE.test(text)).pop();
+	if (!line || /Commit/.test(tx.status)) return null;
+	return (
+		<p class="notice warn wrap">
+			<EventText line={line} tx={tx} />
+		</p>
+	);
 }
 
 export function TimelineView({ tx }: { tx: TxDetail }) {
@@ -120,7 +140,7 @@ export function TimelineView({ tx }: { tx: TxDetail }) {
 											class={`mark ${mark.tone} ${mark.lines.some((l) => picked.includes(l)) ? 'picked' : ''}`}
 											onClick={() => setPicked(mark.lines)}
 										>
-											<title>{mark.lines.map((l) => said(tx.history[l].text)).join('\n')}</title>
+											<title>{mark.lines.map((l) => eventText(tx.history[l], tx.branches)).join('\n')}</title>
 											<circle cx={x(mark.x)} cy={y} r={mark.lines.length > 1 ? 8 : 6} />
 											{mark.lines.length > 1 && (
 												<text x={x(mark.x)} y={y + 3.5} text-anchor="middle">
@@ -136,7 +156,7 @@ export function TimelineView({ tx }: { tx: TxDetail }) {
 				</div>
 			)}
 			{tx.history.length > 0 && (
-				<Table label={t('history')} heads={[t('time'), wide(t('since.before'), 'right'), t('kind'), wide(t('branch')), t('what')]}>
+				<Table label={t('history')} heads={[t('time'), wide(t('since.before'), 'right'), t('kind'), t('branch'), t('what')]}>
 					{tx.history.map((entry, i) => {
 						const before = i > 0 ? tx.history[i - 1].at : tx.began_at;
 						const gap = entry.at && before ? Date.parse(entry.at) - Date.parse(before) : null;
@@ -149,8 +169,8 @@ export function TimelineView({ tx }: { tx: TxDetail }) {
 								<td>
 									<span class={`dot ${toneOf(entry)}`} aria-hidden="true" /> {word('line', entry.kind)}
 								</td>
-								<td class="mono wide">{entry.branch ?? entry.task}</td>
-								<td class="wrap story">{said(entry.text)}</td>
+								<td class="mono">{entry.branch ?? entry.task}</td>
+								<td class="wrap story"><EventText line={entry} tx={tx} /></td>
 							</tr>
 						);
 					})}

@@ -4,12 +4,15 @@ import { useState } from 'preact/hooks';
 import { Act } from '../dialog';
 import { t, word, type Key } from '../i18n';
 import { said } from '../i18n/said';
-import { duration, number } from '../lib/format';
+import { path } from '../lib/api';
+import { duration, number, shortXid } from '../lib/format';
+import { useLive } from '../lib/live';
 import { go, urlOf } from '../lib/router';
 import { useScan } from '../lib/scan';
 import type { Page as TxPage, Tx } from '../lib/types';
-import { Page, right, Shown, Span, Status, Table, When, wide, XidLink } from '../ui';
+import { ErrorBox, labelOf, Page, right, Shown, Span, Status, Table, TxLink, When, wide } from '../ui';
 import { BulkDialog } from './jobs/bulk';
+import { SelectionButton, SelectionDialog, useSelection, type Selection } from './jobs/selection';
 import { Check, Choice, Pages, Typed, type Change, type Query } from './filters';
 import { PeriodFilter } from './period';
 import { ExportLinks, NoResults, ShortReach } from './results';
@@ -29,11 +32,11 @@ const AGES_MS = [1000, 10_000, 60_000, 300_000, 900_000, 3_600_000, 86_400_000];
 const TOTAL_MAX = 100_000; /* the coordinator counts no further */
 const MODES = ['AT', 'TCC', 'SAGA', 'XA', 'MSG'];
 const NAMES = [
-	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'business_key', 'text',
+	'state', 'status', 'kind', 'mode', 'application', 'resource', 'name', 'business_key', 'text', 'error', 'branch',
 	'since', 'until', 'min_age', 'age_ms_max', 'hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort',
 ];
 const ONLY_UNFINISHED = ['hung', 'late', 'stopped', 'in_doubt', 'incident', 'sort'];
-const RARE = ['mode', 'application', 'resource', 'name', 'min_age', 'age_ms_max', 'sort'];
+const RARE = ['mode', 'application', 'resource', 'name', 'business_key', 'error', 'branch', 'min_age', 'age_ms_max', 'sort'];
 
 /* What may be asked together. */
 export function cleanQuery(query: Query, source: Source): Query {
@@ -66,6 +69,9 @@ function Rare({ active, query, change }: { active: boolean; query: Query; change
 			{open && (
 				<div class="rare">
 					<Typed name="name" label={t('name')} query={query} change={change} />
+					<Typed name="business_key" label={t('business.key')} query={query} change={change} />
+					<Typed name="error" label={t('error.text')} query={query} change={change} />
+					<Typed name="branch" label={t('branch.id')} query={query} change={change} />
 					<Typed name="application" label={t('application')} query={query} change={change} />
 					<Choice
 						name="min_age" label={t('older.than')} query={query} change={change}
@@ -141,38 +147,43 @@ function Filters({ source, query }: { source: Source; query: Query }) {
 	);
 }
 
-/* Why an active transaction waits, and what happens next. */
-function Waiting({ tx }: { tx: Tx }) {
-	return (
-		<td class="error wrap">
-			{said(tx.last_error ?? tx.why ?? '')}
-			{tx.next_due_ms !== null && !tx.finished && (
-				<span class="below quiet">
-					{tx.next_due ? t(`next.${tx.next_due}`) : t('next')} <Span ms={tx.next_due_ms} />
-				</span>
-			)}
-		</td>
-	);
-}
+const XID_DIGITS = 8; /* shown in a row; the search box finds an xid by them */
 
-function Row({ tx, saga, state }: { tx: Tx; saga: boolean; state: State }) {
+function Row({ tx, saga, state, selection }: { tx: Tx; saga: boolean; state: State; selection?: Selection }) {
+	const label = labelOf(tx);
+	const kind = !saga && tx.kind && tx.kind !== 'plain' && word('kind', tx.kind);
+	const about = [kind, tx.business_key && (tx.machine ?? tx.name), tx.application].filter(Boolean).join(' · ');
+	const why = said(tx.last_error ?? tx.rollback_reason ?? tx.why ?? '');
 	return (
-		<tr class={tx.hung || tx.late_ms ? 'hung' : ''}>
-			<td>
-				<XidLink xid={tx.xid} kind={tx.kind} />
+		<tr class={tx.hung || tx.late_ms ? 'hung' : ''} data-xid={tx.xid}>
+			<td class="lead">
+				<div>
+					{selection && (
+						<input
+							type="checkbox"
+							aria-label={t('select.one', { name: label })}
+							disabled={tx.finished}
+							checked={selection.rows.includes(tx)}
+							onChange={(e) => selection.set([tx], e.currentTarget.checked)}
+						/>
+					)}
+					<div>
+						<TxLink tx={tx} />
+						{about && <small class="below quiet" title={about}>{about}</small>}
+					</div>
+				</div>
 			</td>
 			<td>
 				<Status status={tx.status} hung={tx.hung} due={tx.next_due} />
-				{!!tx.late_ms && <span class="badge bad">{t('late.by', { span: duration(tx.late_ms) })}</span>}
 				{!!tx.stopped_count && <span class="tag">{t('stopped.n', { n: tx.stopped_count })}</span>}
-				{tx.ended && tx.ended !== 'confirmed' && <span class="below quiet">{word('end', tx.ended)}</span>}
+				{tx.ended && tx.ended !== 'confirmed' && <small class="below urgent">{word('end', tx.ended)}</small>}
+				{tx.next_due_ms !== null && !tx.finished && (
+					<small class="below quiet">
+						{tx.next_due ? t(`next.${tx.next_due}`) : t('next')} <Span ms={tx.next_due_ms} />
+					</small>
+				)}
 			</td>
-			<td class="wrap business">{tx.business_key}</td>
-			<td class="wrap">
-				{saga ? (tx.machine ?? tx.name) : tx.name}
-				{!saga && tx.kind && tx.kind !== 'plain' && <span class="tag">{word('kind', tx.kind)}</span>}
-				{tx.application && <span class="below quiet">{tx.application}</span>}
-			</td>
+			<td class="reason" title={why}>{why && <div>{why}</div>}</td>
 			<td>
 				<When at={tx.began_at} />
 			</td>
@@ -183,43 +194,81 @@ function Row({ tx, saga, state }: { tx: Tx; saga: boolean; state: State }) {
 			)}
 			<td class="right">
 				<Span ms={tx.age_ms} />
+				{!!tx.late_ms && <small class="below urgent">{t('late.by', { span: duration(tx.late_ms) })}</small>}
 			</td>
 			{!saga && <td class="right wide widest">{number(tx.branch_count ?? 0)}</td>}
 			{!saga && state === 'unfinished' && <td class="right wide widest">{number(tx.lock_count ?? 0)}</td>}
-			{state !== 'finished' && <Waiting tx={tx} />}
+			<td class="mono quiet num" title={tx.xid}>…{shortXid(tx.xid).slice(-XID_DIGITS)}</td>
 		</tr>
 	);
 }
 
-export function TxTable({ list, label, busy, source = 'transactions', state = 'unfinished' }: {
+export function TxTable({ list, label, busy, source = 'transactions', state = 'unfinished', selection }: {
 	list: Tx[];
 	label: string;
 	busy?: boolean;
 	source?: Source;
 	state?: State;
+	selection?: Selection;
 }) {
 	const saga = source === 'sagas';
+	const active = list.filter((tx) => !tx.finished);
+	const lead = (
+		<div>
+			{selection && (
+				<input
+					type="checkbox"
+					aria-label={t('select.page')}
+					disabled={active.length === 0}
+					checked={active.length > 0 && selection.rows.length === active.length}
+					onChange={(e) => selection.set(active, e.currentTarget.checked)}
+				/>
+			)}
+			{t('key.or.name')}
+		</div>
+	);
 	return (
 		<Table
 			label={label}
 			busy={busy}
+			dense
 			heads={[
-				t('transaction'),
+				{ text: lead, class: 'lead' },
 				t('status'),
-				t('business.key'),
-				saga ? t('machine') : t('name'),
+				t(state === 'finished' ? 'last.error' : 'why'),
 				t('began'),
 				...(state === 'finished' ? [t('ended')] : []),
 				right(state === 'unfinished' ? t('age') : t('took')),
 				...(saga ? [] : [wide(t('branches'), 'right widest')]),
 				...(!saga && state === 'unfinished' ? [wide(t('locks'), 'right widest')] : []),
-				...(state === 'finished' ? [] : [t('why')]),
+				'XID',
 			]}
 		>
 			{list.map((tx) => (
-				<Row key={tx.xid} tx={tx} saga={saga} state={state} />
+				<Row key={tx.xid} tx={tx} saga={saga} state={state} selection={selection} />
 			))}
 		</Table>
+	);
+}
+
+function Total({ page }: { page: TxPage | undefined }) {
+	if (typeof page?.total !== 'number') return null;
+	const capped = page.total_capped ?? page.total >= TOTAL_MAX;
+	return <span class="quiet total">{t(capped ? 'total.more' : 'total', { n: number(page.total) })}</span>;
+}
+
+/* Counting completed transactions reads the archive, so it runs only on request. */
+function ArchiveCount({ url }: { url: string }) {
+	const [wanted, setWanted] = useState(false);
+	const live = useLive<TxPage>(wanted ? url : null, { every: 0 });
+	return (
+		<>
+			<Total page={live.data} />
+			<button type="button" class="count" onClick={() => (wanted ? live.refresh() : setWanted(true))}>
+				{t(!wanted ? 'count' : live.loading ? 'busy' : 'count.again')}
+			</button>
+			{live.error && live.error.code !== 'offline' && <ErrorBox error={live.error} />}
+		</>
 	);
 }
 
@@ -235,12 +284,16 @@ export function TxList({ source, query }: { source: Source; query: Query }) {
 	const [bulk, setBulk] = useState<Query | undefined>();
 	const label = t(`menu.${source}` as Key);
 	const filter = source === 'transactions' ? filterOf(clean) : { ...filterOf(clean), kind: source.slice(0, -1) };
+	const countUrl = path([source], { ...filterOf(clean), limit: '1', total: '1' });
+	const selection = useSelection(scan.data?.transactions ?? [], path([source], clean));
 	return (
 		<Page
 			title={label}
+			after={state === 'unfinished' ? !scan.loading && <Total page={scan.data} /> : <ArchiveCount key={countUrl} url={countUrl} />}
 			aside={
 				<>
-					{state === 'unfinished' && <Act onClick={() => setBulk(filter)}>{t('bulk')}</Act>}
+					<SelectionButton selection={selection} />
+					{state === 'unfinished' && !selection.inUse && <Act onClick={() => setBulk(filter)}>{t('bulk')}</Act>}
 					<ExportLinks what="transactions" filter={{ ...filter, state }} />
 				</>
 			}
@@ -252,7 +305,10 @@ export function TxList({ source, query }: { source: Source; query: Query }) {
 						{page.transactions.length > 0 ? (
 							<>
 								<ShortReach kept="archive" reach={page.archive} query={clean} />
-								<TxTable list={page.transactions} label={label} busy={scan.loading} source={source} state={state} />
+								<TxTable
+									list={page.transactions} label={label} busy={scan.loading} source={source} state={state}
+									selection={state === 'finished' ? undefined : selection}
+								/>
 								{page.cut_short && <p class="quiet">{t('searched.partly')}</p>}
 							</>
 						) : (
@@ -260,15 +316,11 @@ export function TxList({ source, query }: { source: Source; query: Query }) {
 								searching={scan.searching} next={page.next} continued={!!clean.after} kept="archive" reach={page.archive}
 							/>
 						)}
-						{typeof page.total === 'number' && page.total > 0 && (
-							<p class="quiet total">
-								{t(page.total < TOTAL_MAX ? 'total' : 'total.more', { n: number(page.total) })}
-							</p>
-						)}
 						{!scan.searching && <Pages place={[source]} query={clean} next={page.next} />}
 					</>
 				)}
 			</Shown>
+			{selection.opened && <SelectionDialog rows={selection.opened} onClose={selection.close} />}
 			{bulk && <BulkDialog filter={bulk} onClose={() => setBulk(undefined)} />}
 		</Page>
 	);

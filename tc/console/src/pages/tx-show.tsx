@@ -10,15 +10,15 @@ import { useLive } from '../lib/live';
 import { Link, urlOf } from '../lib/router';
 import { may, session } from '../lib/session';
 import { useStore } from '../lib/store';
-import type { Branch, TxDetail } from '../lib/types';
+import type { Branch, BranchSql, TxDetail } from '../lib/types';
 import {
-	Code, CodeOf, Copy, Empty, ErrorBox, Facts, Loading, Page, right, Span, Status, Table, When,
+	Code, CodeOf, Copy, Empty, ErrorBox, Facts, labelOf, Loading, Page, Resource, right, Span, Status, Table, When,
 } from '../ui';
 import { OwnBlocking } from './blockers';
 import { DirtyRows, differenceOf } from './dirty';
 import { Awaited, StepDialog, type Step } from './saga-acts';
 import { RunView } from './run';
-import { TimelineView } from './timeline';
+import { LockFailure, TimelineView } from './timeline';
 import {
 	branchWays, isSeataDirty, isStopped, nextOf, troubleOf, TxDialog, Ways, waysOf, type Chosen,
 } from './tx-acts';
@@ -49,14 +49,34 @@ function LockKeys({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
 	);
 }
 
+function Statements({ sql }: { sql: BranchSql }) {
+	const client = [
+		sql.user && t('sql.user', { name: sql.user }),
+		sql.application_name && t('sql.application', { name: sql.application_name }),
+	].filter(Boolean);
+	return (
+		<ul class="statements" aria-label={t('sql.statements')}>
+			{sql.statements.map((s) => (
+				<li>
+					<code><strong>{s.verb}</strong> {s.table}</code> · {t('sql.rows', { n: number(s.rows) })}
+					{s.count > 1 && ` · ${t('sql.count', { n: number(s.count) })}`}
+				</li>
+			))}
+			{sql.omitted > 0 && <li class="quiet">{t('sql.omitted', { n: number(sql.omitted) })}</li>}
+			{client.length > 0 && <li class="quiet">{client.join(' · ')}</li>}
+		</ul>
+	);
+}
+
 function BranchMore({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) {
 	const other = b.detail !== null && b.detail !== undefined && !differenceOf(b.detail);
 	const locks = b.lock_keys.length > 0 || !!b.released?.length;
 	const why = !tx.hung && b.why;
-	if (!why && !b.last_error && !other && !locks && !b.application_data && !b.participant) return null;
+	if (!b.sql && !why && !b.last_error && !other && !locks && !b.application_data && !b.participant) return null;
 	return (
 		<tr class="more">
 			<td colSpan={6}>
+				{b.sql && <Statements sql={b.sql} />}
 				{why && <p class="why">{said(why)}</p>}
 				{b.last_error && <p class="why wrap">{said(b.last_error)}</p>}
 				{other && (
@@ -98,7 +118,7 @@ function BranchRow({ tx, b, onAct }: { tx: TxDetail; b: Branch; onAct: OnAct }) 
 					{b.given_up && <span class="tag">{t('given.up')}</span>}
 				</td>
 				<td class="resource">
-					<span class="mono wrap">{b.topic ? `${b.topic} → ${b.subscriber ?? b.resource}` : b.resource}</span>
+					<Resource id={b.topic ? `${b.topic} → ${b.subscriber ?? b.resource}` : b.resource} database={b.database} />
 					<span class="below quiet wrap">
 						{[b.application, b.address, b.instance, b.key && `${t('key')}: ${b.key}`].filter(Boolean).join(' · ')}
 					</span>
@@ -180,7 +200,7 @@ function NotConfirmed({ tx }: { tx: TxDetail }) {
 			<ul>
 				{list.map((u) => (
 					<li class="wrap">
-						{[u.saga !== undefined ? t('kind.saga') : String(u.branch ?? ''), u.mode, u.resource, u.status, u.error, u.why]
+						{[u.saga !== undefined ? t('kind.saga') : String(u.branch ?? ''), u.mode, u.resource, u.status && word('branch', u.status), u.error, u.why]
 							.filter(Boolean)
 							.join(' · ')}
 					</li>
@@ -268,8 +288,13 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 	};
 	return (
 		<Page
-			title={tx?.xid ?? xid}
-			after={<Copy text={tx?.xid ?? xid} label={t('copy.of', { what: t('transaction') })} />}
+			title={tx ? labelOf(tx) : xid}
+			after={
+				<>
+					{tx && labelOf(tx) !== tx.xid && <span class="xid mono quiet wrap">{tx.xid}</span>}
+					<Copy text={tx?.xid ?? xid} label={t('copy.of', { what: t('transaction') })} />
+				</>
+			}
 			aside={tx && <Ways ways={waysOf(tx)} onAct={setChosen} />}
 		>
 			{live.error && live.error.code !== 'offline' && (
@@ -280,6 +305,7 @@ export function TxShow({ source, xid }: { source: Source; xid: string }) {
 				<>
 					{!tx.finished && !!tx.lock_count && <OwnBlocking xid={tx.xid} />}
 					<Notices tx={tx} onAct={setChosen} />
+					<LockFailure tx={tx} />
 					{tx.run && !tx.finished && <Awaited run={tx.run} onGive={setGiven} />}
 					<Head tx={tx} />
 					{tx.run && (

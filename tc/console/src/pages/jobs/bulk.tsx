@@ -73,6 +73,19 @@ function Preview({ job }: { job: Job | undefined }) {
 	);
 }
 
+export function ActionChoice({ action, disabled, onChange }: { action: string; disabled: boolean; onChange: (action: string) => void }) {
+	return (
+		<label class="field">
+			<span>{t('action')}</span>
+			<select value={action} disabled={disabled} onChange={(e) => onChange(e.currentTarget.value)}>
+				{ACTIONS.map((name) => (
+					<option value={name}>{word('act', name)}</option>
+				))}
+			</select>
+		</label>
+	);
+}
+
 /* With `action` there is nothing to choose; `subject` then describes the filter in words. */
 export function BulkDialog({ filter, action: fixed, subject, onClose }: {
 	filter: Query;
@@ -115,16 +128,7 @@ export function BulkDialog({ filter, action: fixed, subject, onClose }: {
 					</>
 				)}
 			</p>
-			{!fixed && (
-				<label class="field">
-					<span>{t('action')}</span>
-					<select value={action} disabled={busy} onChange={(e) => setAction(e.currentTarget.value)}>
-						{ACTIONS.map((name) => (
-							<option value={name}>{word('act', name)}</option>
-						))}
-					</select>
-				</label>
-			)}
+			{!fixed && <ActionChoice action={action} disabled={busy} onChange={setAction} />}
 			<p class="quiet">{t(`act.${action}.explain` as Key)}</p>
 			{dryRunError ? <ErrorBox error={dryRunError} retry={again} /> : <Preview job={job} />}
 			<div class="foot">

@@ -8,7 +8,7 @@ import { number } from '../../lib/format';
 import { useLive } from '../../lib/live';
 import { go, Link, urlOf } from '../../lib/router';
 import type { Job, JobResults } from '../../lib/types';
-import { Empty, ErrorBox, Facts, Page, Shown, Status, Table, When, XidLink, type Tone } from '../../ui';
+import { Empty, ErrorBox, Facts, Page, Shown, Status, Table, TxCell, When, type Tone } from '../../ui';
 import { Choice, Pages, type Query } from '../filters';
 
 const OUTCOMES = ['done', 'refused', 'skipped', 'pending', 'cancelled'] as const;
@@ -128,18 +128,18 @@ function Results({ job, query }: { job: Job; query: Query }) {
 							<Table
 								label={t('job.results')}
 								busy={live.loading}
-								heads={[t('transaction'), t('name'), t('outcome'), t('job.status.then'), t('detail')]}
+								heads={[t('transaction'), t('outcome'), t('job.status.then'), t('detail')]}
 							>
 								{results.map((r) => (
 									<tr key={r.xid} class={r.outcome === 'refused' ? 'hung' : ''}>
-										<td>
-											<XidLink xid={r.xid} />
-										</td>
-										<td class="wrap">{r.name}</td>
+										<TxCell tx={r} />
 										<td>
 											<span class={`badge ${OUTCOME_TONES[r.outcome] ?? 'mute'}`}>{word('result', r.outcome)}</span>
 										</td>
-										<td>{r.status && <Status status={r.status} />}</td>
+										<td>
+											{r.status && <Status status={r.status} />}
+											{r.ended && r.ended !== 'confirmed' && <small class="below urgent">{word('end', r.ended)}</small>}
+										</td>
 										<td class="wrap">{r.detail && said(r.detail)}</td>
 									</tr>
 								))}

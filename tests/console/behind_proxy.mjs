@@ -1,0 +1,183 @@
+#!/usr/bin/env node
+/*
+ * "Which statement made this branch?" and "repair this row", for a service behind treaty-proxy,
+ * in both languages: behind_proxy.mjs CONSOLE_OUT TREATYD PROXY CLI SHOTS SERVERS
+ *
+ * psql is the service. A direct connection to PostgreSQL is the other writer, and the oracle.
+ */
+import { strict as assert } from 'node:assert';
+import { execFile, spawn } from 'node:child_process';
+import { chmodSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
+import { Browser, login, text } from './browser.mjs';
+import { folderOf, freePort, stop, until, World } from './world.mjs';
+
+const [out, treatyd, proxy, cli, shots, servers] = process.argv.slice(2).map((p) => resolve(p));
+const PASSWORD = 'seven green umbrellas';
+const WORDS = {
+	en: { update: /UPDATE \S*accounts · 2 rows/, insert: /INSERT \S*ledger · 1 row/, kept: 'kept' },
+	zh: { update: /UPDATE \S*accounts · 2 行/, insert: /INSERT \S*ledger · 1 行/, kept: '保留' },
+};
+const LATER = '2030-01-03 09:30:00';
+const run = promisify(execFile);
+const world = new World(treatyd);
+let web, postgres, direct, proxied;
+
+async function sql(url, ...statements) {
+	const { stdout } = await run('psql', [url.href, '-XqAt', '-vON_ERROR_STOP=1', ...statements.map((s) => `--command=${s}`)]);
+	return stdout.trim();
+}
+
+async function startDatabaseAndProxy() {
+	chmodSync(world.folder, 0o711); // PostgreSQL may run as another user
+	postgres = spawn(servers, ['run', join(world.folder, 'db'), String(process.pid), 'postgresql'], { stdio: ['ignore', 'pipe', 'inherit'] });
+	for await (const line of createInterface({ input: postgres.stdout })) {
+		if (!line.startsWith('postgresql ')) continue;
+		direct = new URL(line.split(' ')[1]);
+		break;
+	}
+	assert.ok(direct, 'PostgreSQL did not start');
+	await sql(direct, 'CREATE TABLE ledger (id serial PRIMARY KEY, memo text)',
+		'CREATE TABLE accounts (id int PRIMARY KEY, balance numeric(12,2), version int, note text, updated_at timestamp, rate float8, fee money, credit text)');
+	proxied = new URL(`${direct.href}?application_name=invoicer`);
+	proxied.port = String(await freePort());
+	const child = spawn(proxy, ['--listen', `postgresql://${proxied.host}`, '--database', direct.href,
+		'--coordinator', world.agents, '--application', 'billing', '--lock-wait=200ms'], { stdio: ['ignore', 'inherit', 'pipe'] });
+	world.children.push(child);
+	let log = '';
+	child.stderr.on('data', (more) => (log += more));
+	await until('the proxy', () => {
+		assert.equal(child.exitCode, null, log);
+		return log.includes('proxy ready');
+	});
+}
+
+const begin = async (key) => (await world.api('transactions', { name: 'charge', business_key: key, timeout_ms: 600000 })).xid;
+
+/* Takes 60 from two accounts. Both this and the other writer also make the assignments in `more`. */
+async function charge(key, more = '') {
+	await sql(direct, 'DELETE FROM accounts',
+		"INSERT INTO accounts SELECT i, 1000 * i, 1, 'open', '2030-01-01', 1, 1, '1' FROM generate_series(1, 2) i");
+	const xid = await begin(key);
+	await sql(proxied, `SET treaty_xid = '${xid}'`, 'BEGIN',
+		`UPDATE accounts SET balance = balance - 60, version = version + 1, note = 'charged', updated_at = '2030-01-02' ${more} WHERE id < 3`,
+		"INSERT INTO ledger (memo) VALUES ('card-Zq7x')", 'COMMIT');
+	return xid;
+}
+
+/* Another writer adds 5, so the rollback finds dirty rows. */
+async function failRollback(xid, more = '') {
+	await sql(direct, `UPDATE accounts SET balance = balance + 5, version = version + 1, updated_at = '${LATER}' ${more}`);
+	await world.api(`transactions/${xid}/rollback`, {});
+	await until('the dirty rows', async () => (await world.api(`transactions/${xid}`)).hung);
+}
+
+async function expectRepaired(xid, version, note) {
+	await until('the archive', async () => (await world.api('transactions?state=finished')).transactions.some((tx) => tx.xid === xid));
+	assert.equal(await sql(direct, 'SELECT balance, version, note, updated_at FROM accounts ORDER BY id', 'SELECT count(*) FROM ledger'),
+		`1005.00|${version}|${note}|${LATER}\n2005.00|${version}|${note}|${LATER}\n0`);
+}
+
+async function show(page, name) {
+	await page.screenshot({ path: join(shots, `proxy-${name}.png`) });
+	await web.audit(page, name);
+}
+
+async function seeStatements(page, lang, xid) {
+	await web.go(page, `/transactions/${xid}`, '.statements');
+	const shown = await text(page, '.statements');
+	for (const part of [WORDS[lang].update, WORDS[lang].insert, new RegExp(`${direct.username} · .*invoicer`)]) assert.match(shown, part);
+	assert.equal(await text(page, 'td.resource span'), direct.host + direct.pathname);
+	assert.doesNotMatch(await page.locator('main').innerText(), /Zq7x|Phase(One|Two)_/);
+}
+
+async function seeLockHolder(page, lang, holder) {
+	const xid = await begin(`refund-${lang}`);
+	await assert.rejects(sql(proxied, `SET treaty_xid = '${xid}'`, 'UPDATE accounts SET balance = 0 WHERE id = 2'), new RegExp(holder));
+	await world.api(`transactions/${xid}/rollback`, { wait_ms: 60000 });
+	await until('the archive', async () => (await world.api(`transactions?state=finished&business_key=refund-${lang}`)).transactions.length);
+	await web.go(page, `/transactions/${xid}`, `.notice a[href$="${holder}"]`);
+	assert.match(await text(page, '.notice:has(a)'), /accounts\(2\)/);
+	await show(page, `lock-failure-${lang}`);
+	await web.go(page, '/locks', 'tbody tr', `proxy-locks-${lang}`);
+	assert.equal(await text(page, 'section:has(#held) tbody a'), `invoice-${lang}`);
+	assert.ok((await text(page, 'section:has(#held) tbody tr')).includes(direct.host));
+}
+
+async function repairInConsole(page, lang, xid) {
+	await web.go(page, `/transactions/${xid}`, '.trouble');
+	await page.locator('.trouble .next button').click();
+	const lastChoice = await page.locator('dialog .choice').last().boundingBox();
+	assert.ok(lastChoice.y + lastChoice.height < (await page.locator('dialog .foot').boundingBox()).y, 'a choice is out of sight');
+	await page.locator('dialog .choice input').first().check();
+	await page.locator('.revert-columns').waitFor();
+	assert.deepEqual(await page.locator('.revert-columns label:has(:checked)').allInnerTexts(), ['balance', 'version']);
+	await page.getByRole('checkbox', { name: 'version' }).uncheck();
+	await page.locator('dialog textarea').fill('refund');
+	await page.locator('dialog button[type=submit]:enabled').waitFor();
+	assert.deepEqual(await page.locator('dialog .dirty-row', { hasText: 'id = 1' }).locator('td:last-child').allInnerTexts(),
+		['1005.00', ...['3', 'charged', LATER].map((value) => `${value} ${WORDS[lang].kept}`)]);
+	await show(page, `repair-${lang}`);
+	await page.locator('dialog button[type=submit]').click();
+	await expectRepaired(xid, 3, 'charged');
+}
+
+async function repairByCli() {
+	const resolveWith = async (xid, ...flags) => {
+		const [branch] = (await world.api(`transactions/${xid}`)).branches;
+		return run(cli, ['--data-dir', world.data, 'tx', 'resolve', xid, branch.id, ...flags, '--reason', 'refund', '--yes']);
+	};
+	let xid = await charge('no list');
+	await failRollback(xid);
+	for (const [list, code] of [['', 2], ['balance,', 5], ['balanse', 5], ['ledger.balance', 5], ['balance,updated_at', 5]])
+		await assert.rejects(resolveWith(xid, `--give-back=${list}`), { code });
+	assert.match((await resolveWith(xid, '--give-back')).stdout, /updated_at .*\(kept\)/);
+	await expectRepaired(xid, 2, 'open');
+
+	xid = await charge('repeated flag');
+	await failRollback(xid);
+	await resolveWith(xid, '--give-back=accounts.balance', '--give-back=note');
+	await expectRepaired(xid, 3, 'open');
+
+	// An amount without exact arithmetic is kept only if the operator leaves it out.
+	for (const [column, value] of [['rate', 'rate * 2'], ['fee', 'fee * 2'], ['credit', "credit || '0'"]]) {
+		xid = await charge(column, `, ${column} = ${value}`);
+		await failRollback(xid, `, ${column} = ${value}`);
+		for (const flag of ['--give-back', `--give-back=balance,${column}`])
+			await assert.rejects(resolveWith(xid, flag), { code: 5, stderr: new RegExp(column) });
+		await resolveWith(xid, '--give-back=balance');
+		await expectRepaired(xid, 3, 'charged');
+	}
+}
+
+world.endOnSignals(() => web?.close());
+try {
+	await world.begin();
+	await world.api('users', { name: 'ann', role: 'operator', password: PASSWORD });
+	await startDatabaseAndProxy();
+	await repairByCli();
+	web = new Browser(world.base, folderOf(shots));
+	await web.launch(out);
+	for (const lang of ['en', 'zh']) {
+		const page = await web.open(lang, 'light', { viewport: { width: 1280, height: 800 } });
+		await page.goto(`${world.base}/console/account`);
+		await login(page, 'ann', PASSWORD);
+		await page.locator('.facts').waitFor();
+		const xid = await charge(`invoice-${lang}`);
+		await seeStatements(page, lang, xid);
+		await show(page, `statements-${lang}`);
+		await seeLockHolder(page, lang, xid);
+		await failRollback(xid);
+		await repairInConsole(page, lang, xid);
+		await seeStatements(page, lang, xid);
+		await web.picture(page, `proxy-archived-${lang}`);
+		await page.context().close();
+	}
+	assert.deepEqual(web.problems, []);
+} finally {
+	await web?.close();
+	await stop(postgres, 'SIGTERM');
+	await world.end();
+}

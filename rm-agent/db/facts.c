@@ -3,7 +3,6 @@
 #include "base/decimal.h"
 
 #include <libpq-fe.h>
-#include <sqlite3.h>
 #include <stdlib.h>
 
 static void facts_of_mysql(struct db *db, struct db_facts *out)
@@ -29,6 +28,7 @@ struct db_facts db_facts(struct db *db)
 	return facts;
 }
 
+/* SQLite has no client, and its resource id already is the path. */
 struct db_client db_client(const struct db *db)
 {
 	const PGconn *pg = db_pg(db);
@@ -48,8 +48,6 @@ struct db_client db_client(const struct db *db)
 		c.port = my->unix_socket ? 0 : my->port;
 		c.database = my->db;
 		c.user = my->user;
-	} else if (db_sqlite(db)) {
-		c.database = sqlite3_db_filename(db_sqlite(db), "main");
 	}
 	return c;
 }

@@ -26,9 +26,9 @@
 			&(m)->coordinator, &(m)->nonce, &(m)->signature,       \
 			&(m)->traceparent, &(m)->check, &(m)->participant,     \
 			&(m)->version, &(m)->business_key, &(m)->input,        \
-			&(m)->subscriber, &(m)->error_name, &(m)->service,     \
-			&(m)->method, &(m)->key_id, &(m)->message_key,         \
-			&(m)->leader, &(m)->label                              \
+			&(m)->subscriber, &(m)->sql, &(m)->error_name,         \
+			&(m)->service, &(m)->method, &(m)->key_id,             \
+			&(m)->message_key, &(m)->leader, &(m)->label           \
 	}
 #define MSG_FLAGS(m)                                                           \
 	{                                                                      \
@@ -37,6 +37,6 @@
 			&(m)->maybe_crash, &(m)->remaining                     \
 	}
 #define MSG_N_NUMBERS 22
-#define MSG_N_TEXTS   28
+#define MSG_N_TEXTS   29
 
 #endif

@@ -706,6 +706,7 @@ export const en = {
 	'problem.key_not_found': 'Key not found',
 	'timeline.idle': 'No events for {span}.',
 	'timeline.whole': 'Show full time range',
+	'why.or.error': 'Wait reason or last error',
 	'why': 'Wait reason',
 	'problem.password_change_required': 'Password change required',
 	'made.by': 'Created by',

@@ -694,6 +694,7 @@ export const zh: Record<keyof typeof en, string> = {
 	'problem.key_not_found': '密钥不存在',
 	'timeline.idle': '已有 {span} 没有新事件。',
 	'timeline.whole': '显示完整时间范围',
+	'why.or.error': '等待原因或最近错误',
 	'why': '等待原因',
 	'problem.password_change_required': '请先修改密码',
 	'made.by': '创建者',

@@ -235,7 +235,7 @@ export function TxTable({ list, label, busy, source = 'transactions', state = 'u
 			heads={[
 				{ text: lead, class: 'lead' },
 				t('status'),
-				t(state === 'finished' ? 'last.error' : 'why'),
+				t(state === 'finished' ? 'last.error' : state === 'all' ? 'why.or.error' : 'why'),
 				t('began'),
 				...(state === 'finished' ? [t('ended')] : []),
 				right(state === 'unfinished' ? t('age') : t('took')),

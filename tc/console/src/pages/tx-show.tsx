@@ -141,7 +141,7 @@ function Branches({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 		<section aria-labelledby="branches">
 			<h2 id="branches">{tx.kind === 'message' ? t('deliveries') : t('branches')}</h2>
 			{tx.branches.length === 0 ? (
-				<Empty>{tx.finished ? t('branches.gone', { n: tx.branch_count ?? 0 }) : t('branches.none')}</Empty>
+				<Empty>{tx.finished && tx.branch_count !== 0 ? t('branches.gone', { n: tx.branch_count ?? 0 }) : t('branches.none')}</Empty>
 			) : (
 				<Table
 					label={t('branches')}
@@ -262,6 +262,7 @@ function Hung({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 function Notices({ tx, onAct }: { tx: TxDetail; onAct: OnAct }) {
 	if (tx.hung) return <Hung tx={tx} onAct={onAct} />;
 	if (tx.ended && tx.ended !== 'confirmed') return <NotConfirmed tx={tx} />;
+	if (tx.finished) return null; // the timeline has its past errors
 	if (!tx.last_error && (!tx.why || (tx.kind === 'saga' && !isStopped(tx)))) return null; // its graph tells
 	return (
 		<div class={`notice ${tx.last_error ? 'warn' : 'info'}`}>

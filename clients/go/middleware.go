@@ -84,6 +84,7 @@ func RequireXID(next http.Handler) http.Handler {
 }
 
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.
+// A block waits for the response to such a request, unless it is a GET, HEAD or OPTIONS.
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
@@ -110,7 +111,18 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	return t.base().RoundTrip(r)
+	if !listed || xid == "" || r.Method == "" || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
+		return t.base().RoundTrip(r)
+	}
+	// Start fails after the block has ended. The callee's proxy then refuses any write.
+	work, _ := scope.Of(r.Context()).Start("a call to a service is still in flight")
+	response, err := t.base().RoundTrip(r)
+	failure := err
+	if response != nil && response.StatusCode >= 400 {
+		failure = fmt.Errorf("a call to a service got status %d", response.StatusCode)
+	}
+	work.Finish(failure)
+	return response, err
 }
 
 // CloseIdleConnections lets [http.Client.CloseIdleConnections] reach Base.

@@ -77,6 +77,30 @@ func TestABlockWithAnOpenLocalTransactionRollsBack(t *testing.T) {
 	}
 }
 
+func TestABlockWithACallInFlightRollsBack(t *testing.T) {
+	t.Parallel()
+	h, p := pgxHook(openPool()), rand.Text()
+	arrived, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	call := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			close(arrived)
+			<-release
+		}
+		w.WriteHeader(http.StatusPaymentRequired)
+	}))
+	failsWith(t, ended(t, func(ctx context.Context) error {
+		go call(ctx, "/slow")
+		<-arrived
+		return h.exec(ctx, insertOf(p+"unpaid"))
+	}), treaty.ErrRolledBack, "a call to a service")
+	same(t, ended(t, func(ctx context.Context) error {
+		must(call(ctx, "/")).Body.Close()
+		return h.exec(ctx, insertOf(p+"handled"))
+	}), nil)
+	same(t, items(t, "postgresql", p), "handled")
+}
+
 func TestABlockRollsBackIfALocalCommitStoredNothing(t *testing.T) {
 	h, p := pgxHook(openPool()), rand.Text()
 	failsWith(t, ended(t, func(ctx context.Context) error {
@@ -197,9 +221,16 @@ func TestAStrictProxyRefusesALostContext(t *testing.T) {
 				return h.exec(treaty.Outside(ctx), insertOf(p+"audit"))
 			}))
 			must(0, h.exec(c, insertOf(p+"plain")))
+			for id, inner := range map[string]context.Context{"lost": c, "said": treaty.Outside(c)} {
+				err := h.transact(c, func(exec execFunc) error {
+					must(0, exec(c, insertOf(p+id+"1")))
+					return newClient().Transaction(c, "case", func(context.Context) error { return exec(inner, insertOf(p+id+"2")) })
+				})
+				same(t, err != nil, id == "lost")
+			}
 		})
 		treaty.Public(router).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
-		same(t, items(t, h.database, p), "audit plain")
+		same(t, items(t, h.database, p), "audit plain said1 said2")
 	}
 }
 

@@ -68,8 +68,12 @@ type Session struct {
 // which refuses it if the transaction has written.
 func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, send func(set string) error) error {
 	s := Of(ctx)
-	if inTransaction && c.scope != nil && s.XID == "" && (c.set != unboundSet || verb == Commit || verb == Rollback) {
-		s = c.scope
+	if inTransaction && c.scope != nil && s.XID == "" {
+		// A bound context replaces a lost one.
+		own, _ := c.scope.SetStatement()
+		if own != unboundSet || s.Kind == Unbound || verb == Commit || verb == Rollback {
+			s = c.scope
+		}
 	}
 	set, err := s.SetStatement()
 	if err != nil {
@@ -81,7 +85,8 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 			return err
 		}
 	}
-	if !inTransaction || s != c.scope && set != c.set {
+	// The SET of a request's scope changes while one of its blocks runs.
+	if !inTransaction || set != c.set && (s != c.scope || verb == Write) {
 		if err := send(set); err != nil {
 			statement.Finish(err)
 			return fmt.Errorf("treaty: %s failed (the DSN must point to treaty-proxy): %w", set, err)

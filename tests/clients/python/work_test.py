@@ -14,6 +14,7 @@ from unittest import mock
 
 import celery
 import gevent
+import httpx
 import package_test
 import requests
 import sqlalchemy
@@ -22,6 +23,8 @@ from celery.contrib.testing.worker import start_worker
 from django.db import IntegrityError, OperationalError, connections, transaction
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, RequestFactory
+from django.utils.decorators import method_decorator
+from django.views import View
 from fastapi import BackgroundTasks, Depends, FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi_shop import Database, Item, once, wallets
@@ -35,7 +38,9 @@ from world import LIMIT_S
 import treaty.asgi
 import treaty.celery
 import treaty.django
+import treaty.httpx
 import treaty.psycopg
+import treaty.requests
 import treaty.wsgi
 
 direct = SQL["postgresql"]
@@ -158,6 +163,32 @@ class UnfinishedWork(Case):
             session.commit()
         self.assertEqual(self.rows(), {"": 99})
 
+    def test_a_call_that_is_not_awaited(self):
+        def refuse_late(environ, start_response):
+            arrived.release()
+            returned.acquire(timeout=LIMIT_S)
+            time.sleep(0.3)
+            start_response("402 Payment Required", [])
+            return []
+
+        async def post(url):
+            async with treaty.httpx.install(httpx.AsyncClient(), [URL]) as client:
+                return await client.post(url)
+
+        arrived, returned = threading.Semaphore(0), threading.Semaphore(0)
+        self.serve_wsgi(refuse_late)
+        for call in (self.enterContext(treaty.requests.Session([URL])).post,
+                     self.enterContext(treaty.httpx.install(httpx.Client(), [URL])).post,
+                     lambda url: asyncio.run(post(url))):
+            with ThreadPoolExecutor() as pool, self.undone("a call to a service"):
+                pool.submit(contextvars.copy_context().run, call, URL)
+                arrived.acquire(timeout=LIMIT_S)
+                returned.release()
+            with treaty.transaction("a refusal that the block has seen"):
+                returned.release()
+                self.assertEqual(call(URL).status_code, 402)
+                arrived.acquire()
+
     def test_a_try_that_is_not_awaited(self):
         async def block(answer):
             async with treaty.aio.transaction("test") as tx:
@@ -197,6 +228,32 @@ class LostContext(Case):
                     run(self.write)
                 run(treaty.bind(self.write))
                 self.assertIn("payment", self.rows())
+
+    def test_a_plain_function_that_returns_a_coroutine(self):
+        def hidden():
+            return asyncio.to_thread(self.write)
+
+        self.assertRaisesRegex(TypeError, "treaty.aio", treaty.transaction("test")(hidden))
+        with self.undone():
+            bound = treaty.bind(hidden)
+            with treaty.outside():
+                asyncio.run(bound())
+            self.assertIn("payment", self.rows())
+
+    def test_a_block_that_spans_the_chunks_of_a_stream(self):
+        def chunks():
+            with self.undone():
+                yield "working"
+                self.write()
+            with treaty.transaction("test"):
+                yield ", "
+                self.write("order")
+            yield "done"
+
+        app = treaty.asgi.Middleware(StreamingResponse(chunks()), join=[])
+        client = httpx.AsyncClient(transport=httpx.ASGITransport(app))
+        self.assertEqual(asyncio.run(client.get(URL)).text, "working, done")
+        self.assertEqual(self.rows(), {"order": 0})
 
     def test_a_job_says_that_it_is_outside(self):
         treaty.outside()(self.write)("job")
@@ -501,6 +558,32 @@ class OtherCallees(Case):
                 response = middleware(view)(RequestFactory().get("/", headers=treaty.xid_headers()))
                 transaction.rollback()
                 self.assertEqual(response.status_code, 500)
+
+    def test_an_asynchronous_class_based_view_joins(self):
+        write = self.write
+
+        @method_decorator(treaty.django.require_xid, name="dispatch")
+        class Pay(View):
+            async def post(self, request):
+                write()
+                return HttpResponse()
+
+        with self.undone():
+            request = RequestFactory().post("/", headers=treaty.xid_headers())
+            asyncio.run(treaty.django.route_middleware(Pay.as_view())(request))
+            self.assertIn("payment", self.rows())
+
+    def test_the_writes_of_a_callees_on_commit_are_undone(self):
+        def pay(request):
+            transaction.on_commit(self.django_write)
+            return HttpResponse()
+
+        for view in (transaction.atomic(treaty.django.require_xid(pay)),  # as ATOMIC_REQUESTS does
+                     treaty.django.require_xid(treaty.transaction("callee")(pay))):
+            with self.undone(), self.assertWarns(RuntimeWarning):
+                request = RequestFactory().post("/", headers=treaty.xid_headers())
+                treaty.django.route_middleware(view)(request)
+                self.assertIn("order", self.rows())
 
     def test_an_asynchronous_django_view_applies_a_call_once(self):
         @treaty.django.Once()

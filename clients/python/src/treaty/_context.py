@@ -3,7 +3,7 @@ import inspect
 import logging
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar, cast, overload
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
-from ._dependency import in_threaded_dependency, spans_yield
+from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid
 
 log = logging.getLogger("treaty")
@@ -26,7 +26,8 @@ MISSING = "this route runs only in a global transaction, but the header TX-XID i
 
 # No quote, backslash or placeholder, because an xid is written into SQL.
 _XID = re.compile(r"[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}")
-_NEEDS_MIDDLEWARE = ("a block in a FastAPI dependency reaches the endpoint only through"
+_NEEDS_AIO = "decorate an `async def` function with treaty.aio.transaction()"
+_NEEDS_MIDDLEWARE = ("a block that spans the yield of a FastAPI dependency or stream needs"
                      " treaty.asgi.Middleware; add that to the application")
 
 
@@ -78,7 +79,7 @@ class Binding:
     hung: bool = False
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
-    inner: "Binding | None" = None  # replaces this one while a FastAPI dependency is open
+    inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
     calls: dict[object, str] = field(default_factory=dict)
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
@@ -165,12 +166,12 @@ def use(binding: Binding) -> Iterator[None]:
 
 @contextmanager
 def enter(binding: Binding) -> Iterator[None]:
-    """As use(), for the application's blocks, which may span the yield of a dependency."""
+    """As use(), for the application's blocks, which may span a yield in a worker thread."""
     outer = current_binding()
     if binding is outer:
         yield
         return
-    if in_threaded_dependency():
+    if in_threaded_dependency() or in_threaded_stream():
         if _binding.get(None) and not binding.inner:
             outer.inner = binding
             try:
@@ -199,14 +200,25 @@ class Block(Generic[T]):
 
     def __call__(self, function: Function) -> Function:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError("a generator runs after its call has returned: use `with` inside it")
+            raise TypeError("a generator runs after its call has returned: use `with` inside it,"
+                            " between its yields")
         is_async = inspect.iscoroutinefunction(function)
         if is_async and self._does_io:
-            raise TypeError("decorate an `async def` function with treaty.aio.transaction()")
+            raise TypeError(_NEEDS_AIO)
+
+        async def resume(coroutine: Awaitable[Any]) -> Any:
+            with self._new():
+                return await coroutine
 
         def call(*args: Any, **kwargs: Any) -> Any:
             with self._new():
-                return function(*args, **kwargs)
+                # A lambda or a plain decorator can hide an `async def` function.
+                if not inspect.iscoroutine(result := function(*args, **kwargs)):
+                    return result
+                if self._does_io:
+                    result.close()
+                    raise TypeError(_NEEDS_AIO)
+            return resume(result)
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             with self._new():
@@ -283,6 +295,22 @@ class Origins:
             if parts.scheme not in ("http", "https") or not parts.hostname or parts.path.strip("/"):
                 raise ValueError("an origin is a scheme, a host and a port, such as http://stock:8080")
             self._origins.add(_origin(url))
+
+    @contextmanager
+    def call(self, method: str | None, url: str) -> Iterator[Callable[[int], None]]:
+        """Makes the block wait for a call that may write. Pass its status to the yielded function."""
+        binding = current_binding()
+        if (not binding.xid or binding.ended or method in ("GET", "HEAD", "OPTIONS")
+                or _origin(url) not in self._origins):
+            yield lambda status: None
+            return
+
+        def responded(status: int) -> None:
+            if status >= 400 and binding.closing:
+                binding.watch(responded, lambda: True, "a call to a service that the block did not"
+                              f" wait for failed with status {status}")
+        with binding.in_flight("a call to a service"):
+            yield responded
 
     def set_headers(self, url: str, headers: MutableMapping[str, Any]) -> None:
         for name in HEADERS:  # a redirect copies those of the previous request

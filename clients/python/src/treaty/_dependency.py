@@ -2,6 +2,7 @@
 
 FastAPI runs the two halves of a `def` dependency and the endpoint in three copies of the
 request's context, so a context variable that the first half sets reaches neither of the others.
+Starlette does the same with each step of a `def` generator that produces a response.
 """
 import ast
 import linecache
@@ -13,7 +14,7 @@ from types import FrameType
 
 
 def _stack() -> Iterator[FrameType]:
-    frame = sys._getframe() if "fastapi" in sys.modules else None
+    frame = sys._getframe() if "starlette" in sys.modules else None
     while frame:
         yield frame
         frame = frame.f_back
@@ -29,14 +30,22 @@ def in_threaded_dependency() -> bool:
                for frame, caller in pairwise(_stack()))
 
 
+def in_threaded_stream() -> bool:
+    """True if a worker thread was started only to produce one chunk of a response."""
+    return any(frame.f_code.co_name == "_next" and _module(frame) == "starlette.concurrency"
+               for frame in _stack())
+
+
 def in_dependency() -> bool:
     return in_threaded_dependency() or any(
         _module(frame).startswith("fastapi.dependencies.") for frame in _stack())
 
 
 def spans_yield() -> bool:
-    """True if the dependency is entering a `with` statement that contains its `yield`."""
+    """True if the generator is entering a `with` statement that contains its `yield`."""
     frame = [frame for frame in _stack() if frame.f_code.co_flags & CO_GENERATOR][-1]
+    if _module(frame).startswith("treaty."):  # the application's iterator is no generator
+        return False
     source = ast.parse("".join(linecache.getlines(frame.f_code.co_filename)))
     return any(isinstance(node, ast.With) and node.lineno <= frame.f_lineno < node.body[0].lineno
                and any(isinstance(inner, ast.Yield) for inner in ast.walk(node))

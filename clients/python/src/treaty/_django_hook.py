@@ -11,7 +11,7 @@ from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ._context import Binding, current_binding
+from ._context import Binding, Block, current_binding, use
 from ._statements import (
     LocalTransaction,
     aborts_transaction,
@@ -111,6 +111,8 @@ def _on_commit(on_commit: Callable[..., None], connection: Any, func: Any,
     if binding.xid and not binding.outcome:
         warnings.warn("on_commit() runs before the global outcome is known, because another"
                       " service decides it; use treaty.send()", RuntimeWarning, stacklevel=4)
+        if callable(func):  # a later rollback must undo the callback's writes
+            func = Block(lambda: use(binding))(func)
     outcome = binding.outcome or binding.joined_block
     if not outcome or not callable(func):
         return on_commit(connection, func, robust)

@@ -21,7 +21,7 @@ from django.views.decorators.csrf import csrf_exempt
 
 from . import _barrier, _django_hook, _once
 from ._callee import Answer, refuse_success
-from ._context import MISSING, Binding, current_binding, inherited_xid, outside, use
+from ._context import MISSING, Binding, Block, current_binding, inherited_xid, outside, use
 from ._errors import Error, InvalidXid
 from ._io import BlockingIO, run
 from ._participant import Endpoint, Response, error_response
@@ -163,8 +163,8 @@ def _joining(function: View, required: bool) -> View:
     def joined(*args: Any, **kwargs: Any) -> Any:
         if not isinstance(found := join(), Binding):
             return found
-        with use(found):
-            return function(*args, **kwargs)
+        # The dispatch() of an asynchronous class-based view returns a coroutine.
+        return Block(lambda: use(found))(function)(*args, **kwargs)
 
     async def joined_async(*args: Any, **kwargs: Any) -> Any:
         if not isinstance(found := join(), Binding):

@@ -1,6 +1,6 @@
 """Passes the xid on with httpx."""
 from collections.abc import Iterable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import httpx
 
@@ -21,6 +21,22 @@ def install(client: Client, origins: Iterable[str]) -> Client:
     async def async_hook(request: httpx.Request) -> None:
         hook(request)
 
-    client.event_hooks["request"].append(
-        async_hook if isinstance(client, httpx.AsyncClient) else hook)
+    # No event hook runs when a request fails.
+    inner: Any = client.send
+
+    def send(request: httpx.Request, **options: Any) -> Any:
+        with allowed.call(request.method, str(request.url)) as responded:
+            response = inner(request, **options)
+            responded(response.status_code)
+        return response
+
+    async def async_send(request: httpx.Request, **options: Any) -> Any:
+        with allowed.call(request.method, str(request.url)) as responded:
+            response = await inner(request, **options)
+            responded(response.status_code)
+        return response
+
+    is_async = isinstance(client, httpx.AsyncClient)
+    client.event_hooks["request"].append(async_hook if is_async else hook)
+    vars(client)["send"] = async_send if is_async else send
     return client

@@ -18,4 +18,7 @@ class Session(requests.Session):
 
     def send(self, request: requests.PreparedRequest, **kwargs: Any) -> requests.Response:
         self._origins.set_headers(request.url or "", request.headers)
-        return super().send(request, **kwargs)
+        with self._origins.call(request.method, request.url or "") as responded:
+            response = super().send(request, **kwargs)
+            responded(response.status_code)
+        return response

@@ -34,7 +34,24 @@ export function currentXid(): string | undefined {
 
 /** Runs `work` and everything that it starts in the given transaction, or in none. */
 export function withXid<T>(xid: string | undefined, work: () => T): T {
-	return store.run(xid === undefined ? null : checkXid(xid), work);
+	return store.run(xid === undefined ? null : checkXid(xid), () => bindLazy(work()));
+}
+
+/** Ties a query builder, such as Knex's or Prisma's, to the caller's xid. It starts only when other code awaits it. */
+function bindLazy<T>(result: T): T {
+	if (typeof result !== 'object' || result === null || result instanceof Promise || typeof Reflect.get(result, 'then') !== 'function') return result;
+	const methods = ['then', 'catch', 'finally']
+		.map((name) => [name, Reflect.get(result, name) as (...args: unknown[]) => unknown] as const)
+		.filter(([, method]) => typeof method === 'function');
+	for (const [name, method] of methods) {
+		const start = bindCallback(method);
+		Reflect.set(result, name, (...handlers: unknown[]) => {
+			// The builder may run again in another transaction.
+			for (const [other, original] of methods) Reflect.set(result, other, original);
+			return start.apply(result, handlers.map(bindCallback));
+		});
+	}
+	return result;
 }
 
 /** Runs `work` deliberately in no global transaction, as a job or a migration does. */
@@ -58,12 +75,33 @@ export function withScope<T>(scope: Scope | undefined, work: () => T): T {
 }
 
 /** Runs the rest of a request in the scope, or outside. */
-export function enterRequest(scope: Scope | undefined, emitters: EventEmitter[], next: () => void): void {
+export function enterRequest(scope: Scope | undefined, emitters: [request: EventEmitter, response: EventEmitter], next: () => void): void {
+	bindListenersOfBlocks(emitters[0]);
 	withScope(scope, () => {
 		// Body parsers call next() from the request's events, which Node emits in the context of the socket.
 		emitters.forEach(bindEmitter);
 		next();
 	});
+}
+
+const requests = new WeakSet<EventEmitter>();
+
+/** Ties the listeners that a block adds to that block. An upload that it reads would otherwise be stored outside. */
+function bindListenersOfBlocks(request: EventEmitter): void {
+	if (requests.has(request)) return;
+	requests.add(request);
+	for (const name of ['on', 'addListener', 'prependListener'] as const) {
+		const add = request[name].bind(request);
+		request[name] = (event: string | symbol, listener: ((...args: unknown[]) => void) & { listener?: unknown }) => {
+			if (currentScope()?.kind !== 'block') return add(event, listener);
+			// removeListener() finds a wrapper by its property `listener`. once() passes such a wrapper itself.
+			const bound = bindCallback((...args: unknown[]) => {
+				if (listener.listener) request.removeListener(event, bound);
+				listener.apply(request, args);
+			});
+			return add(event, Object.assign(bound, { listener: listener.listener ?? listener }));
+		};
+	}
 }
 
 /** Makes the caller's block or response wait for `work`. */
@@ -107,7 +145,9 @@ export function afterRollback(callback: () => unknown): void {
 
 /** Ties a function to the caller's transaction. A shared queue would otherwise run it in that of another request. */
 export function bind<F extends (...args: never[]) => unknown>(callback: F): F {
-	return bindCallback(callback);
+	return bindCallback(function (this: unknown, ...args: never[]): unknown {
+		return bindLazy(callback.apply(this, args));
+	}) as F;
 }
 
 /**

@@ -38,7 +38,13 @@ export function transactionGuard(): (set: string, inTransaction: boolean) => Err
 }
 
 type Verb = 'write' | 'commit' | 'rollback' | 'other';
-const IN_FLIGHT = 'a write is still in flight';
+
+/** Adds a statement to the caller's work. A block also waits for a read or a BEGIN, because a write often follows. */
+function startStatement(verb: Verb): Finish | undefined {
+	const scope = currentScope();
+	if (verb === 'write') return scope?.start('a write is still in flight');
+	return scope?.kind === 'block' ? scope.start() : undefined;
+}
 
 /** Classifies a statement by its keywords. The proxy, which parses SQL, covers the writes that this misses. */
 function verbOf(sql: unknown): Verb {
@@ -67,7 +73,7 @@ export class WorkTracker {
 	issue(sql: unknown): { refusal: Error | undefined; done: (outcome: Outcome) => void } {
 		const verb = verbOf(sql);
 		const scope = verb === 'write' ? currentScope() : undefined;
-		const finish = scope?.start(IN_FLIGHT);
+		const finish = startStatement(verb);
 		let isDone = false;
 		const done = ({ error, inTransaction, changed = true, rolledBack = false }: Outcome) => {
 			if (isDone) return;
@@ -97,25 +103,25 @@ export class WorkTracker {
 	}
 }
 
-/** Counts a write as in flight while one of the pool's `methods` waits for the callback of `acquire`. */
+/** Counts a statement as in flight while one of the pool's `methods` waits for the callback of `acquire`. */
 export function trackQueuedWrites(pool: object, acquire: string, ...methods: string[]): void {
 	type Method = (...args: unknown[]) => unknown;
-	let writing = false;
+	let verb: Verb | undefined;
 	for (const name of methods) {
 		const method = Reflect.get(pool, name) as Method;
 		Reflect.set(pool, name, (...args: unknown[]) => {
 			const { text, sql } = Object(args[0]) as { text?: unknown; sql?: unknown };
-			writing = verbOf(text ?? sql ?? args[0]) === 'write';
+			verb = verbOf(text ?? sql ?? args[0]);
 			try {
 				return method.apply(pool, args);
 			} finally {
-				writing = false;
+				verb = undefined;
 			}
 		});
 	}
 	const inner = Reflect.get(pool, acquire) as Method;
 	Reflect.set(pool, acquire, (callback?: Method) => {
-		const finish = writing && callback && currentScope()?.start(IN_FLIGHT);
+		const finish = verb && callback && startStatement(verb);
 		if (!finish) return inner.call(pool, callback);
 		return inner.call(pool, (error: unknown, ...rest: unknown[]) => {
 			finish(error);

@@ -1,5 +1,5 @@
 // Carries the xid from one service to the next in HTTP headers.
-import { currentXid, enterRequest, isXid } from './context.js';
+import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
 import { Scope } from './scope.js';
 
@@ -46,6 +46,12 @@ export function xidHeaders(): Record<string, string> {
 	return xid === undefined ? {} : Object.fromEntries(XID_HEADERS.map((name) => [name, xid]));
 }
 
+/** Makes the caller's block or response wait for a call that may write. */
+function trackCall(call: Promise<Response>): void {
+	const finish = currentScope()?.start('a call to a service is still in flight');
+	if (finish) void Promise.resolve(call).then(({ status }) => finish(status >= 400 && new Error(`a call to a service got status ${status}`)), finish);
+}
+
 /** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */
 export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): typeof fetch {
 	const allowed = new Set(origins.map((origin) => new URL(origin).origin));
@@ -68,7 +74,9 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 				if (allowed.has(url.origin)) headers.set(name, xid);
 				else headers.delete(name);
 			}
-			const response = await send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
+			const call = send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
+			if (allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method)) trackCall(call);
+			const response = await call;
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
 				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });

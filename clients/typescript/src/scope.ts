@@ -18,7 +18,7 @@ export class Scope {
 	/** A failure that the application's report does not cover. */
 	lost: Error | undefined;
 	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
-	readonly #pending = new Map<Finish, string>();
+	readonly #pending = new Map<Finish, string | undefined>();
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -33,11 +33,11 @@ export class Scope {
 		return new RejectedError(`the block of ${this.xid} has ended; ${advice}`, { xid: this.xid, code: 'block_ended' });
 	}
 
-	/** Adds work. `state` describes it for errors, such as "a try is still in flight". */
-	start(state: string): Finish {
+	/** Adds work. `state` describes it for errors, such as "a try is still in flight". Work without one is only waited for. */
+	start(state?: string): Finish {
 		const finish: Finish = (error) => {
 			if (!this.#pending.delete(finish)) return;
-			if (error && this.closed) {
+			if (error && state && this.closed) {
 				// Any cause but a conflict, such as an unknown outcome, would blur the block's own outcome.
 				const text = `work that was still in flight has failed${error instanceof Error ? `: ${error.message}` : ''}`;
 				this.lost ??= new Error(text, isConflict(error) ? { cause: error } : {});
@@ -64,7 +64,7 @@ export class Scope {
 			clearTimeout(timer);
 		}
 		this.ended = this.kind === 'block';
-		const [state] = this.#pending.values();
+		const state = [...this.#pending.values()].find(Boolean);
 		return this.lost ?? (state === undefined ? undefined : new Error(state));
 	}
 }

@@ -15,7 +15,7 @@ import mysql from 'mysql2/promise';
 import PQueue from 'p-queue';
 import pg from 'pg';
 import { afterCommit, afterRollback, bind, ConflictError, currentXid, hookMysql2, hookPg, Once, outside } from 'treaty';
-import { publicMiddleware, rollbackHung, Treaty, withXid, xidHeaders, xidMiddleware } from 'treaty';
+import { publicMiddleware, rollbackHung, Treaty, withXid, xidFetch, xidHeaders, xidMiddleware } from 'treaty';
 import { styles } from './styles.js';
 
 type Db = { query(sql: string): Promise<unknown> };
@@ -76,6 +76,55 @@ await test('a block rolls back while a local transaction is open or a try is in 
 	const slowTry = block(() => Promise.race([treaty.tcc(`${url}/`), event(participant, 'request')]));
 	await Promise.all([...DATABASES.map(openLocal), assert.rejects(slowTry, { kind: 'rolled_back', message: /a try is still in flight/ })]);
 	assert.deepEqual(operations, ['try', 'cancel']);
+});
+
+await test('a call that is not awaited is part of the outcome', async (t) => {
+	const url = await listen(t, http.createServer((_request, response) => response.writeHead(402).end()));
+	const [p, call] = [randomUUID(), xidFetch([url])];
+	const order = (id: string, pay: () => unknown) => block(() => insert(pools.postgresql, p + id).then(pay));
+	await assert.rejects(order('unpaid', () => void call(url, { method: 'POST' })), { kind: 'rolled_back', message: /a call to a service/ });
+	await order('handled', () => call(url, { method: 'POST' }));
+	await order('read', () => void call(url).catch(() => {}));
+	assert.equal(await stored('postgresql', p), 'handled read');
+});
+
+await test('a block waits for a read, and for the write that follows it', async () => {
+	for (const db of DATABASES) {
+		const [p, pool]: [string, Db] = [randomUUID(), pools[db]];
+		const work = async () => [await insert(pool, p + 'a'), void pool.query('SELECT 1').then(() => insert(pool, p + 'a')).catch(() => {})];
+		await assert.rejects(block(work), { kind: 'rolled_back' });
+		await block(async () => [await insert(pool, p + 'b'), void pool.query('SELECT 1 FROM nowhere').catch(() => {})]);
+		assert.equal(await stored(db, p), 'b');
+	}
+});
+
+await test('a query builder runs in the transaction of the function that returned it', async () => {
+	const p = randomUUID();
+	const builder = (id: string): PromiseLike<unknown> => ({ then: (...handlers) => insert(pools.postgresql, p + id).then(...handlers) });
+	await declined(async () => {
+		const [xid, task] = [currentXid(), bind(() => builder('bound'))];
+		await outside(async () => [await task(), await withXid(xid, () => builder('named'))]);
+		await outside(() => builder('audit')).then(() => insert(pools.postgresql, `${p}next`));
+		assert.equal(await stored('postgresql', p), 'audit bound named next');
+	});
+	assert.equal(await stored('postgresql', p), 'audit');
+});
+
+await test('the listeners that a block adds to its request run in the block', async (t) => {
+	const p = randomUUID();
+	const app = express().use(publicMiddleware());
+	app.post('/', async (request, response) => {
+		await declined(async () => {
+			const writes: Promise<unknown>[] = [];
+			const [chunk, end, removed] = ['chunk', 'end', 'removed'].map((id) => () => void writes.push(insert(pools.postgresql, p + id)));
+			await event(request.once('data', chunk!).on('end', end!).once('end', removed!).off('end', removed!), 'end');
+			await Promise.all(writes);
+			response.locals.seen = [await stored('postgresql', p), request.listenerCount('data')];
+		});
+		response.json(response.locals.seen);
+	});
+	assert.deepEqual(await (await post(await listen(t, http.createServer(app)))).json(), ['chunk end', 0]);
+	assert.equal(await stored('postgresql', p), '');
 });
 
 for (const [name, open] of Object.entries(styles(env('POSTGRESQL_PROXY_URL'), env('MYSQL_PROXY_URL')))) {

@@ -173,3 +173,122 @@ unsigned subqueries_find(struct bytes sql, const struct sql_options *options)
 	scan_fini(&w);
 	return found;
 }
+
+/* ---- queries that the optimizer answers without reading a table ---- */
+
+#define NESTING_MAX 16
+#define AFTER_WHERE "GROUP HAVING WINDOW ORDER LIMIT INTO FOR LOCK"
+
+/* The first token from `i` that is in the list or closes the present level; else `end`. */
+static size_t find_on_level(const struct scan *w, size_t i, size_t end,
+			    const char *list)
+{
+	for (size_t depth = 0; i < end; i++) {
+		if (depth == 0 &&
+		    (w->t[i].kind == T_RIGHT || is_keyword(w, i, list)))
+			break;
+		depth += w->t[i].kind == T_LEFT;
+		depth -= w->t[i].kind == T_RIGHT;
+	}
+	return i;
+}
+
+/* -1 unless the token is a one-digit number or a truth value. */
+static int small_constant(const struct scan *w, size_t i)
+{
+	if (w->t[i].kind == T_NUMBER && w->t[i].len == 1)
+		return w->sql.data[w->t[i].at] - '0';
+	return scan_is(w, i, "TRUE FALSE") ? scan_is(w, i, "TRUE") : -1;
+}
+
+static bool is_false_comparison(const struct scan *w, size_t i)
+{
+	const int a = small_constant(w, i), b = small_constant(w, i + 2);
+
+	if (a < 0 || b < 0)
+		return false;
+	if (a == b)
+		return scan_is(w, i + 1, "<> != < >");
+	return scan_is(w, i + 1, a < b ? "= > >=" : "= < <=");
+}
+
+static bool is_false(const struct scan *w, size_t i, size_t end, int nesting);
+
+static bool is_false_term(const struct scan *w, size_t i, size_t end,
+			  int nesting)
+{
+	if (i + 1 == end)
+		return small_constant(w, i) == 0 || scan_is(w, i, "NULL");
+	if (scan_is(w, i, "("))
+		return find_on_level(w, i + 1, end, "SELECT") + 1 == end &&
+		       is_false(w, i + 1, end - 1, nesting + 1);
+	if (i + 3 == end && is_false_comparison(w, i))
+		return true;
+	while (scan_is(w, i + 1, "."))
+		i += 2;
+	return (i + 3 == end && scan_is(w, i + 1, "=") &&
+		scan_is(w, i + 2, "NULL")) ||
+	       (i + 5 == end && scan_is(w, i + 1, "IN") &&
+		scan_is(w, i + 3, "NULL"));
+}
+
+/* Whether each alternative of the condition has a term that is never true. */
+static bool is_false(const struct scan *w, size_t i, size_t end, int nesting)
+{
+	bool found = false;
+
+	if (nesting > NESTING_MAX || find_on_level(w, i, end, "CASE") < end)
+		return false;
+	for (size_t next; i < end; i = next + 1) {
+		next = find_on_level(w, i, end, "AND OR XOR ||");
+		if (find_on_level(w, i, next, "BETWEEN") < next)
+			next = find_on_level(w, next + 1, end, "AND OR XOR ||");
+		else
+			found |= is_false_term(w, i, next, nesting);
+		if (next < end && !scan_is(w, next, "AND")) {
+			if (!found)
+				return false;
+			found = false;
+		}
+	}
+	return found;
+}
+
+static bool selects_nothing(const struct scan *w, size_t first, size_t end)
+{
+	const size_t where = find_on_level(w, first, end, "WHERE") + 1;
+	size_t count = find_on_level(w, first, end, "LIMIT") + 1;
+
+	if (scan_is(w, count + 1, ","))
+		count += 2;
+	if (count < end && scan_is(w, count, "0") &&
+	    !scan_has(w, "SQL_CALC_FOUND_ROWS"))
+		return true;
+	return is_false(w, where, find_on_level(w, where, end, AFTER_WHERE), 0);
+}
+
+bool subqueries_start_snapshot(struct bytes sql,
+			       const struct sql_options *options,
+			       bool function_reads)
+{
+	bool starts = false;
+	struct scan w;
+
+	if (scan_init(&w, options, sql) != OK || !scan_next(&w) ||
+	    !scan_is(&w, 0, "SELECT WITH TABLE VALUES")) {
+		scan_fini(&w);
+		return function_reads;
+	}
+	for (size_t i = 0, end, list_end; !starts && i < w.n; i++) {
+		if (!is_keyword(&w, i, "SELECT TABLE VALUES"))
+			continue;
+		end = find_on_level(&w, i, w.n, SET_OPERATORS);
+		if (selects_nothing(&w, i, end))
+			i = end;
+		else
+			starts = function_reads ||
+				 reads_unlocked(&w, i, &list_end);
+	}
+	scan_fini(&w);
+	return starts;
+}

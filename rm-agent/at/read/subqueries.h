@@ -26,4 +26,10 @@ enum subqueries_found {
 /* Those flags for a query; all of them without memory. 0 for another statement. */
 unsigned subqueries_find(struct bytes sql, const struct sql_options *options);
 
+/* Predicts whether a read starts InnoDB's snapshot. A SELECT does not if it has LIMIT 0, or a
+ * condition such as ORMs write for an empty list. `function_reads`: it calls one that does. */
+bool subqueries_start_snapshot(struct bytes sql,
+			       const struct sql_options *options,
+			       bool function_reads);
+
 #endif

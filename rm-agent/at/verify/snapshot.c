@@ -8,6 +8,8 @@
 #include "rm-agent/db/my/my.h"
 #include "sqlparse/traits.h"
 
+#include <stdio.h>
+
 /* ---- who started the snapshot ---- */
 
 static bool is_at_risk(const struct treaty_at *at)
@@ -77,10 +79,13 @@ void snapshot_note_text(struct treaty_at *at, const struct sql_script *script)
 	/* The catalog queries that precede a plain read start the snapshot at the same point. */
 	if (is_at_risk(at) && !at->local.snapshot.early &&
 	    st->kind == SQL_READ &&
-	    ((script->n_statements == 1 &&
-	      at->trust.reads != FUNCTION_READS_NOTHING) ||
-	     subqueries_find(sql_text(script, st->span), &at->scripts.options)))
+	    subqueries_start_snapshot(
+		    sql_text(script, st->span), &at->scripts.options,
+		    script->n_statements == 1 &&
+			    at->trust.reads != FUNCTION_READS_NOTHING)) {
 		note_harmless(at);
+		at->local.snapshot.predicted = true;
+	}
 }
 
 void snapshot_end_statement(struct snapshot *s)
@@ -88,18 +93,6 @@ void snapshot_end_statement(struct snapshot *s)
 	s->early |= s->pending;
 	s->pending = 0;
 }
-
-void snapshot_note_evaluation(const struct work *w)
-{
-	struct treaty_at *at = w->at;
-
-	/* The trust options hide what a function or a view does. */
-	if (is_at_risk(at) && (at->trust.reads != FUNCTION_READS_NOTHING ||
-			       at->trust.reads_view || at->local.audit.waived))
-		at->local.snapshot.pending |= SNAPSHOT_BY_LOOKUP;
-}
-
-/* ---- statements after an early start ---- */
 
 static int read_scalar(struct work *w, const struct db_stmt *stmt,
 		       struct bytes *out)
@@ -131,6 +124,58 @@ static int read_isolation(struct work *w, bool *lower)
 	return rc == OK ? OK
 			: at_fail_db(w->at, rc, "reading the isolation level");
 }
+
+/* Whether the server shows that the transaction has no snapshot. Only InnoDB's monitor does,
+ * on the line after the transaction's statement. It needs PROCESS, and omits a transaction
+ * that has touched no row; on MySQL, one that has taken no exclusive lock. */
+static bool lacks_snapshot(struct work *w)
+{
+	static const char view[] = "\nTrx read view";
+	const struct db_stmt id_query = {
+		.sql = BYTES("SELECT CAST(CONNECTION_ID() AS BINARY) LIMIT 1")
+	};
+	const char *report, *own;
+	struct db_result r;
+	struct bytes id;
+	char sql[96];
+
+	if (read_scalar(w, &id_query, &id) != OK)
+		return false;
+	(void)snprintf(sql, sizeof sql,
+		       "SHOW /* treaty %.*s */ ENGINE INNODB STATUS",
+		       (int)id.len, (const char *)id.data);
+	if (my_query(my_of(w->at->db), bytes_of(sql), w->arena, &r) != OK ||
+	    r.n_rows != 1 || r.n_columns != 3)
+		return false;
+	report = (const char *)db_value(&r, 0, 2).data.data;
+	if (!report || !strstr(report, "END OF INNODB MONITOR OUTPUT") ||
+	    strstr(report, "... truncated..."))
+		return false;
+	own = strstr(report, sql);
+	if (own)
+		return strncmp(own + strlen(sql), view, strlen(view)) != 0;
+	return db_is_mariadb(w->at->db);
+}
+
+void snapshot_note_evaluation(struct work *w)
+{
+	struct treaty_at *at = w->at;
+	struct snapshot *s = &at->local.snapshot;
+	const bool hidden = at->trust.reads != FUNCTION_READS_NOTHING ||
+			    at->trust.reads_view;
+	bool lower;
+
+	if (hidden && at->local.open && s->harmless && s->predicted) {
+		s->predicted = false;
+		s->harmless = read_isolation(w, &lower) == OK &&
+			      (lower || !lacks_snapshot(w));
+	}
+	/* The trust options hide what a function or a view does. */
+	if (is_at_risk(at) && (hidden || at->local.audit.waived))
+		s->pending |= SNAPSHOT_BY_LOOKUP;
+}
+
+/* ---- statements after an early start ---- */
 
 /* A retry finds the catalog's answers in the cache, but repeats a lookup. */
 static int fail_unverifiable(struct treaty_at *at, unsigned causes)
@@ -240,7 +285,7 @@ int snapshot_guard(struct work *w, struct bytes *text)
 	int rc;
 
 	if (!causes) {
-		if (is_at_risk(at) &&
+		if (is_at_risk(at) && w->st->kind != SQL_READ &&
 		    at->trust.reads == FUNCTION_READS_SNAPSHOT)
 			note_harmless(at);
 		return OK;

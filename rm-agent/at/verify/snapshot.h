@@ -28,6 +28,7 @@ enum snapshot_cause { SNAPSHOT_BY_CATALOG = 1, SNAPSHOT_BY_LOOKUP = 2 };
 /* Part of struct local; all zero when a transaction begins. */
 struct snapshot {
 	bool harmless; /* the application started it, or the transaction keeps none */
+	bool predicted;   /* .harmless rests on the text of a read alone */
 	size_t n_saves;   /* the application's savepoints at that time */
 	unsigned early;   /* causes during earlier statements */
 	unsigned pending; /* causes during the present one */
@@ -41,8 +42,9 @@ void snapshot_attach(struct treaty_at *at);
 void snapshot_note_text(struct treaty_at *at, const struct sql_script *script);
 /* The present statement has ended. */
 void snapshot_end_statement(struct snapshot *s);
-/* A query of Treaty's is about to evaluate the statement's views and functions. */
-void snapshot_note_evaluation(const struct work *w);
+/* A query of Treaty's is about to evaluate the statement's views and functions.
+ * May run a query. */
+void snapshot_note_evaluation(struct work *w);
 
 /* A catalog query on this connection shows the state at this time, or later. */
 uint64_t snapshot_oldest_ms(const struct treaty_at *at);

@@ -1,3 +1,4 @@
+#include "rm-agent/at/read/subqueries.h"
 #include "tests/live/support/at_world.h"
 
 #include <setjmp.h>
@@ -268,6 +269,50 @@ static void test_other_transactions_keep_their_plain_reads(void **state)
 	world_close(&w);
 }
 
+static void assert_sum_after(struct at_world *w, const char *read,
+			     const char *sum)
+{
+	struct treaty_tx *tx = write_and_lock(w, read, false);
+
+	world_exec(w, EARLY_WRITE, OK);
+	world_sql(w, "INSERT INTO ledger (n) VALUES (2)");
+	assert_reads(w, SUM, sum);
+	roll_back(w, tx);
+}
+
+static void test_a_read_that_touches_no_row_starts_no_snapshot(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "SELECT * FROM t WHERE 1=0", "3" },
+		{ "SELECT * FROM t LIMIT 0 OFFSET 1", "3" },
+		{ "SELECT * FROM t LIMIT 1, 0", "3" },
+		{ "SELECT * FROM t WHERE t.id IN (NULL) ORDER BY n", "3" },
+		{ "SELECT count(*) FROM t WHERE n > 0 AND (1 != 1 OR false)",
+		  "3" },
+		{ "SELECT EXISTS (SELECT * FROM t WHERE 0 = 1)", "3" },
+		{ "SELECT * FROM t WHERE 1=0 OR n > 0", "1" },
+		{ "SELECT * FROM t WHERE 1=1 AND NOT (1=0)", "1" },
+		{ "SELECT * FROM t WHERE n BETWEEN -1 AND 0", "1" },
+		{ "SELECT * FROM t WHERE id = 99 LIMIT 0, 1", "1" },
+		{ "SELECT n FROM t WHERE 0 UNION SELECT n FROM t", "1" },
+	};
+	struct at_world w;
+
+	(void)state;
+	open_ledger(&w, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		assert_int_equal(subqueries_start_snapshot(
+					 bytes_of(cases[i][0]),
+					 &w.at->scripts.options, false),
+				 cases[i][1][0] == '1');
+		assert_sum_after(&w, cases[i][0], cases[i][1]);
+	}
+	/* Only the server knows these. */
+	assert_sum_after(&w, "SELECT * FROM t WHERE id IS NULL", "3");
+	assert_sum_after(&w, "WITH x AS (SELECT 1) SELECT * FROM x", "3");
+	world_close(&w);
+}
+
 static void test_another_user_of_phase_two_confirms_descriptions(void **state)
 {
 	static const char update[] =
@@ -288,6 +333,8 @@ int main(void)
 		cmocka_unit_test(test_locks_and_writes_start_no_snapshot),
 		cmocka_unit_test(test_reads_of_other_tables_start_no_snapshot),
 		cmocka_unit_test(test_a_read_after_a_lock_is_current),
+		cmocka_unit_test(
+			test_a_read_that_touches_no_row_starts_no_snapshot),
 		cmocka_unit_test(
 			test_a_read_that_cannot_lock_fails_only_if_it_is_stale),
 		cmocka_unit_test(

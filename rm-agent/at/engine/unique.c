@@ -45,13 +45,13 @@ static const char *const default_sql[] = {
 		"SELECT column_name, column_default, "
 		"extra LIKE '%DEFAULT_GENERATED%' "
 		"FROM information_schema.columns WHERE table_schema = ? "
-		"AND table_name = ? AND column_default IS NOT NULL" MY_ALL_ROWS,
+		"AND table_name = ?" MY_ALL_ROWS,
 	[DIALECT_SQLITE] =
 		"SELECT name, dflt_value FROM pragma_table_xinfo(?2, ?1) "
 		"WHERE dflt_value IS NOT NULL",
 };
 
-static int ask(struct target *t, struct db *db, const char *sql,
+static int ask(struct target *t, struct db *db, const char *sql, bool any_user,
 	       struct db_result *out)
 {
 	const struct table *table = t->table;
@@ -59,7 +59,8 @@ static int ask(struct target *t, struct db *db, const char *sql,
 			      { VALUE_TEXT, table->name } };
 	struct db_stmt stmt = { .sql = bytes_of(sql),
 				.params = v,
-				.n_params = 2 };
+				.n_params = 2,
+				.any_user = any_user };
 	struct buf name;
 
 	if (table->dialect == DIALECT_POSTGRES) {
@@ -109,7 +110,7 @@ static int load_uniques(struct target *t, struct db *db)
 	struct db_result r;
 	struct unique *list;
 	size_t n = 0;
-	int rc = ask(t, db, unique_sql[table->dialect], &r);
+	int rc = ask(t, db, unique_sql[table->dialect], true, &r);
 
 	if (rc != OK)
 		return rc;
@@ -164,8 +165,12 @@ static int load_defaults(struct target *t, struct db *db)
 	struct bytes *list =
 		arena_array(&t->arena, table->n_columns, sizeof *list);
 	struct db_result r;
-	int rc = ask(t, db, default_sql[table->dialect], &r);
+	int rc = ask(t, db, default_sql[table->dialect], true, &r);
 
+	/* MySQL shows another user all of a table's indexes, but maybe not all columns. */
+	if (rc == OK && table->dialect == DIALECT_MYSQL && !db_is_mariadb(db) &&
+	    r.n_rows < table->n_columns)
+		rc = ask(t, db, default_sql[table->dialect], false, &r);
 	if (rc != OK)
 		return rc;
 	if (!list)
@@ -173,7 +178,8 @@ static int load_defaults(struct target *t, struct db *db)
 	for (size_t i = 0; i < r.n_rows; i++) {
 		size_t c = table_find_column(table, db_value(&r, i, 0).data);
 
-		if (c == table->n_columns)
+		if (c == table->n_columns ||
+		    db_value(&r, i, 1).type == VALUE_NULL)
 			continue;
 		list[c] = db_value(&r, i, 1).data;
 		if (table->dialect == DIALECT_MYSQL && !db_is_mariadb(db))

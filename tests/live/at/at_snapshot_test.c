@@ -324,6 +324,9 @@ static void test_another_user_of_phase_two_confirms_descriptions(void **state)
 	roll_back(&w, write_and_lock(&w, update, false));
 	usleep(CACHE_EXPIRY_MS * 1100);
 	assert_no_snapshot_after(&w, update);
+	assert_no_snapshot_after(
+		&w,
+		"INSERT INTO t (id) VALUES (1) ON DUPLICATE KEY UPDATE n = 0");
 	world_close(&w);
 }
 

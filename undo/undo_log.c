@@ -83,6 +83,7 @@ static const char *const postgres[UNDO_LOG_TEXTS] = {
 	[UNDO_HOME_JOIN] = "",
 	[UNDO_HOME_LOCK] = "LOCK TABLE ^ IN EXCLUSIVE MODE NOWAIT",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = %varchar ",
+	[UNDO_HOME_LOCK_GAP] = "",
 	[UNDO_SEATA_SEE] = "SELECT log_status, context FROM @ WHERE "
 			   "xid = %varchar AND branch_id = %bigint FOR UPDATE",
 	[UNDO_SEATA_PUT] =
@@ -153,6 +154,8 @@ static const char *const mysql[UNDO_LOG_TEXTS] = {
 	[UNDO_HOME_LOCK] = "SELECT coordinator FROM ^ WHERE id = 1 "
 			   "FOR UPDATE NOWAIT",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = % WHERE id = 1",
+	[UNDO_HOME_LOCK_GAP] =
+		"SELECT id FROM ^ WHERE id = 0 LIMIT 1 FOR UPDATE",
 	[UNDO_SEATA_SEE] =
 		"SELECT log_status, context FROM @ WHERE xid = % AND "
 		"branch_id = CAST(% AS SIGNED) FOR UPDATE",
@@ -217,6 +220,7 @@ static const char *const sqlite[UNDO_LOG_TEXTS] = {
 	/* There is one writer. */
 	[UNDO_HOME_LOCK] = "UPDATE ^ SET coordinator = coordinator",
 	[UNDO_HOME_MOVE] = "UPDATE ^ SET coordinator = % ",
+	[UNDO_HOME_LOCK_GAP] = "",
 	[UNDO_SEATA_SEE] = "SELECT log_status, context FROM @ WHERE xid = % "
 			   "AND branch_id = % ",
 	[UNDO_SEATA_PUT] =

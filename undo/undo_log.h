@@ -80,6 +80,7 @@ enum undo_log_text {
 	UNDO_HOME_LOCK,
 	/* coordinator text. */
 	UNDO_HOME_MOVE,
+	UNDO_HOME_LOCK_GAP, /* MySQL: an exclusive lock that blocks no session */
 	/* About the table in which clients of Apache Seata keep their records; it
 	 * has no parts. xid text, branch_id int -> log_status, context; locked. */
 	UNDO_SEATA_SEE,

@@ -125,9 +125,23 @@ static int read_isolation(struct work *w, bool *lower)
 			: at_fail_db(w->at, rc, "reading the isolation level");
 }
 
+/* MySQL's monitor lists a transaction only after its first exclusive lock. */
+static int enter_monitor(struct work *w)
+{
+	struct treaty_at *at = w->at;
+	struct db_stmt stmt = { 0 };
+	struct bytes none;
+
+	if (db_is_mariadb(at->db) || !at_resource_has_home(at->resource))
+		return OK;
+	stmt.sql = bytes_of(
+		at_resource_sql(at->resource)->text[UNDO_HOME_LOCK_GAP]);
+	return read_scalar(w, &stmt, &none);
+}
+
 /* Whether the server shows that the transaction has no snapshot. Only InnoDB's monitor does,
- * on the line after the transaction's statement. It needs PROCESS, and omits a transaction
- * that has touched no row; on MySQL, one that has taken no exclusive lock. */
+ * on the line after the transaction's statement. It needs PROCESS. MariaDB omits a
+ * transaction that has touched no row. */
 static bool lacks_snapshot(struct work *w)
 {
 	static const char view[] = "\nTrx read view";
@@ -139,7 +153,7 @@ static bool lacks_snapshot(struct work *w)
 	struct bytes id;
 	char sql[96];
 
-	if (read_scalar(w, &id_query, &id) != OK)
+	if (enter_monitor(w) != OK || read_scalar(w, &id_query, &id) != OK)
 		return false;
 	(void)snprintf(sql, sizeof sql,
 		       "SHOW /* treaty %.*s */ ENGINE INNODB STATUS",

@@ -272,8 +272,11 @@ static void test_other_transactions_keep_their_plain_reads(void **state)
 static void assert_sum_after(struct at_world *w, const char *read,
 			     const char *sum)
 {
-	struct treaty_tx *tx = write_and_lock(w, read, false);
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
 
+	world_sql(w, "DELETE FROM ledger;\nINSERT INTO ledger (n) VALUES (1)");
+	world_exec(w, "BEGIN", OK);
+	world_exec(w, read, OK);
 	world_exec(w, EARLY_WRITE, OK);
 	world_sql(w, "INSERT INTO ledger (n) VALUES (2)");
 	assert_reads(w, SUM, sum);

@@ -268,7 +268,8 @@ static void test_every_undo_log_text_is_complete(void **state)
 			if ((dialects[d] == DIALECT_MYSQL &&
 			     i == UNDO_LOG_CREATE_INDEX) ||
 			    (dialects[d] != DIALECT_MYSQL &&
-			     i == UNDO_HOME_JOIN) ||
+			     (i == UNDO_HOME_JOIN ||
+			      i == UNDO_HOME_LOCK_GAP)) ||
 			    (dialects[d] != DIALECT_POSTGRES &&
 			     i == UNDO_LOG_INSERT_MADE))
 				assert_int_equal(f->b.len, 0);

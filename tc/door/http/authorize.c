@@ -59,7 +59,10 @@ struct bytes http_actor(const struct http_call *call)
 
 struct bytes http_person(const struct http_call *call)
 {
-	return call->actor.kind == ACTOR_USER ? http_actor(call) : none;
+	return call->actor.kind != ACTOR_LOCAL &&
+			       auth_allows(&call->actor, ACTION_OPERATE)
+		       ? http_actor(call)
+		       : none;
 }
 
 /* ---- refusals ---- */

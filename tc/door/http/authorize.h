@@ -27,7 +27,8 @@ bool http_may_still(const struct http_api *api, struct http_call *call);
  * "token ci", "local"; "nobody". In the call's arena; never empty. */
 struct bytes http_actor(const struct http_call *call);
 
-/* As http_actor() for a login session; empty for a token, which a service may hold. */
+/* As http_actor() for a user or API token with an operator's permissions. Empty for a
+ * service's token and for the local token, which programs on this machine use. */
 struct bytes http_person(const struct http_call *call);
 
 #endif

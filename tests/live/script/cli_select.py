@@ -102,6 +102,12 @@ def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     xid = w.begin("pay")
     w.decide(xid, "commit")
     same("a service is not audited", w.api("audit?xid=" + xid)["audit"], [])
+    for scope, actors in ("operate", ["token operate"]), ("admin", ["token admin"]), ("service", []):
+        token = w.api("tokens", {"label": scope, "scopes": [scope]})["token"]
+        for action in "commit", "rollback":
+            xid = w.begin("pay")
+            same(scope, ask(f"transactions/{xid}/{action}", {}, {"Authorization": "Bearer " + token})[0].status, 200)
+            same(scope, [e["actor"] for e in w.api("audit?xid=" + xid)["audit"]], actors)
 
     w.good("tx", "retry", "--all-matching", "--name=mail", "-r", "a job", "--yes")
     for path in "audit", "export/audit?format=json":

@@ -476,7 +476,7 @@ enum http_verdict http_message_cancel(const struct http_api *api,
 		       &cancel))
 		return HTTP_ANSWERED;
 	request->text = cancel.why;
-	/* `treaty message cancel` also comes with a token, and has no operator's form. */
+	/* `treaty message cancel` also uses the local token, and has no operator's form. */
 	if (auth_allows(&call->actor, ACTION_OPERATE))
 		request->person = http_actor(call);
 	request->remaining = cancel.remaining;

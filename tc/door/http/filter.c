@@ -123,6 +123,8 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 			uint64_t wall_ms, bool *known)
 {
 	struct bytes trimmed = http_trim(p.value);
+	const uint64_t age_ms_min = f->age_ms_min;
+	const char *wanted;
 	const struct {
 		struct bytes name;
 		struct bytes *to;
@@ -156,7 +158,11 @@ const char *filter_take(struct gtx_filter *f, struct target_param p,
 		return query_time(p.value, wall_ms, &f->until_wall_ms)
 			       ? NULL
 			       : QUERY_TIME_WANTED;
-	return take_value(f, p, known);
+	wanted = take_value(f, p, known);
+	/* min_age and age_ms_min set the same bound, and both must hold. */
+	if (f->age_ms_min < age_ms_min)
+		f->age_ms_min = age_ms_min;
+	return wanted;
 }
 
 /* ---- finished ones ---- */

@@ -81,6 +81,19 @@ def empty_and_repeated_filters_are_refused(ann: dict[str, str]) -> None:
     check("a warning", "only the last --agents-listen" in done.stderr, done)
 
 
+def no_condition_is_dropped(ann: dict[str, str]) -> None:
+    xid = w.hang("spared", "/refuses")
+    for path in "jobs", "jobs?dry_run=1", "batch":
+        response, body = ask(path, {"action": "delete", "reason": "test",
+                                    "filter": {"name": "spared", "hung": False}}, ann)
+        same(path, (response.status, body.get("parameter")), (400, "filter.hung"))
+    for ages in "min_age=1h&age_ms_min=0", "age_ms_min=3600000&min_age=1ms":
+        same(ages, w.api("transactions?" + ages)["transactions"], [])
+    same("untouched", listed("--hung"), {xid})
+    same("no match is paused", w.api("batch", {"action": "delete", "reason": "test", "filter": {
+        "name": "spared", "stopped": False, "hung": None}})["done"], 1)
+
+
 def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     def message(submit: bool) -> str:
         return str(w.api("messages", {"name": "mail", "submit": submit, "check": w.url + "/check",
@@ -216,6 +229,7 @@ operator = log_in("ann", "operator")
 empty_and_repeated_filters_are_refused(operator)
 decisions_of_people_are_audited(operator)
 a_future_time_of_day_is_the_last_one()
+no_condition_is_dropped(operator)
 forced_ends_are_marked()
 a_terminal_leads_with_the_key()
 examples_are_valid_commands()

@@ -110,6 +110,47 @@ int bulk_filter_parse(struct gtx_filter *filter, struct arena *arena,
 	return OK;
 }
 
+/* A flag that is false does not filter, but a caller may mean "stopped": false to spare the
+ * paused transactions. E_INVALID if the two readings select different transactions. */
+static int check_false_flags(const struct door_port *port, struct arena *arena,
+			     const struct gtx_filter *filter,
+			     struct bytes object,
+			     struct bulk_filter_error *error)
+{
+	struct gtx_filter flagged;
+	const struct {
+		struct bytes name;
+		bool *value;
+	} flags[] = {
+		{ BYTES("hung"), &flagged.hung },
+		{ BYTES("late"), &flagged.late },
+		{ BYTES("stopped"), &flagged.stopped },
+		{ BYTES("in_doubt"), &flagged.in_doubt },
+	};
+	struct bytes key, value;
+	struct json_walk walk;
+
+	error->wanted =
+		"true or omitted: false excludes nothing, and some matching transactions are in that state; nothing was done";
+	json_walk_init(&walk, object);
+	while (json_walk(&walk, &key, &value)) {
+		if (member_text(arena, key, &error->member) != OK)
+			return E_NOMEM;
+		for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
+			flagged = *filter;
+			if (!bytes_equal(error->member, flags[i].name) ||
+			    *flags[i].value || json_type(value) == JSON_NULL)
+				continue;
+			*flags[i].value = true;
+			flagged.limit = 1;
+			if (core_count(port->core(port->ctx), &flagged,
+				       port->now_ms(port->ctx)) > 0)
+				return E_INVALID;
+		}
+	}
+	return OK;
+}
+
 const struct bulk_action *bulk_body_take(const struct http_api *api,
 					 struct http_call *call,
 					 struct http_answer *answer,
@@ -132,6 +173,9 @@ const struct bulk_action *bulk_body_take(const struct http_api *api,
 	filter->verbatim = body->verbatim;
 	rc = bulk_filter_parse(filter, call->arena, body->filter,
 			       api->port->wall_ms(api->port->ctx), &error);
+	if (rc == OK && action->irreversible)
+		rc = check_false_flags(api->port, call->arena, filter,
+				       body->filter, &error);
 	if (rc == E_NOMEM) {
 		(void)http_no_memory(answer);
 		return NULL;

@@ -212,7 +212,7 @@ void filter_report_range(struct cli *c, const char *since, const char *until,
 	}
 	if (since && until && range[1].ms < range[0].ms)
 		buf_put_text(&line, ", which ends before it starts");
-	if (for_program)
+	if (for_program || c->width == 0)
 		complain("%s", buf_text(&line));
 	else
 		buf_printf(&c->out, "%s\n", buf_text(&line));

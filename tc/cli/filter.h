@@ -63,7 +63,7 @@ struct audit_options {
 MUST_CHECK int filter_put_audit(struct url *u, const struct audit_options *f);
 
 /* After an empty result: says how --since and --until were understood, if either is given.
- * It goes to standard error if a program reads the output. */
+ * It goes to standard error if a program reads the output, as in a pipe. */
 void filter_report_range(struct cli *c, const char *since, const char *until,
 			 bool for_program);
 

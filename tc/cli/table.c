@@ -49,9 +49,22 @@ void table_cell(struct table *t, struct bytes text)
 	}
 	buf_init(&safe, &t->cli->arena.as_mem);
 	put_safe(&safe, text);
+	if (t->note.len > 0 &&
+	    (t->cli->width > 0 || (t->n_cells + 1) % t->columns == 0)) {
+		buf_put_text(&safe, text.len > 0 ? " (" : "(");
+		put_safe(&safe, t->note);
+		buf_put_char(&safe, ')');
+		t->note.len = 0;
+	}
 	t->cells[t->n_cells++] = buf_bytes(&safe);
 	if (buf_error(&safe) != OK)
 		t->cli->out.error = E_NOMEM;
+}
+
+void table_noted(struct table *t, struct bytes text, struct bytes note)
+{
+	t->note = note;
+	table_cell(t, text);
 }
 
 void table_count(struct table *t, uint64_t n)

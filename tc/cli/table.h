@@ -18,6 +18,7 @@ struct table {
 	bool flat;           /* a line a row, however long */
 	struct bytes *cells; /* row by row */
 	enum paint *paints;  /* of a row */
+	struct bytes note;   /* for the end of the current row */
 	size_t n_cells;
 	size_t cap;
 };
@@ -26,6 +27,9 @@ void table_init(struct table *t, struct cli *c, const char *const *heads,
 		size_t columns);
 /* The next cell, safe and copied; rows fill up from left to right. */
 void table_cell(struct table *t, struct bytes text);
+/* A cell with a note in brackets, unless that is empty; one per row. In a pipe the note goes
+ * to the end of the row, because scripts count columns. */
+void table_noted(struct table *t, struct bytes text, struct bytes note);
 void table_count(struct table *t, uint64_t n);
 /* As put_span() writes it. */
 void table_span(struct table *t, uint64_t ms);

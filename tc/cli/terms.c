@@ -87,8 +87,8 @@ const char *terms_forced_end(const cJSON *tx)
 
 	if (ended.len == 0 || bytes_equal(ended, BYTES("confirmed")))
 		return "";
-	return bytes_equal(ended, BYTES("deleted")) ? " (deleted)"
-						    : " (force-completed)";
+	return bytes_equal(ended, BYTES("deleted")) ? "deleted"
+						    : "force-completed";
 }
 
 struct bytes terms_status(struct cli *c, const cJSON *tx)
@@ -97,7 +97,8 @@ struct bytes terms_status(struct cli *c, const cJSON *tx)
 
 	buf_init(&text, &c->arena.as_mem);
 	buf_put(&text, json_string(tx, "status"));
-	buf_put_text(&text, terms_forced_end(tx));
+	if (*terms_forced_end(tx))
+		buf_printf(&text, " (%s)", terms_forced_end(tx));
 	if (buf_error(&text) != OK)
 		c->out.error = E_NOMEM;
 	return buf_bytes(&text);

@@ -129,6 +129,8 @@ def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
     same("no accounts", ask("audit?action=user_add", None, ann)[1]["audit"], [])
     same("a viewer", ask("audit", None, log_in("vic", "viewer"))[0].status, 403)
     same("the target", w.api("audit?action=user_add")["audit"][0]["target"], "vic")
+    same("a pipe keeps its columns", w.good("audit", "--action=user_add").splitlines()[1].split()[1:],
+         ["local", "user_add", "ok", "(vic)"])
 
 
 def a_future_time_of_day_is_the_last_one() -> None:
@@ -155,6 +157,8 @@ def forced_ends_are_marked() -> None:
         for text in (results, w.good("find", "never-" + action), w.treaty("tx", "watch", xid).stdout,
                      w.good("tx", "list", "--completed", "--name", "never-" + action)):
             check("marked", mark in text, text)
+        row = w.good("find", "never-" + action).splitlines()[1].split()
+        same("a pipe keeps its columns", row[3:], ["never-" + action, "text", mark])
         history = w.good("tx", "show", xid).split("\nhistory\n")[1]
         check("plain words", "commit failed" in history and "PhaseTwo" not in history, history)
 

@@ -190,7 +190,7 @@ def audit_filters():
     check("a bare name", xid in w.good("audit", "--actor", "night-shift", "--action", "Give-Up",
                                        "--since", "1h"))
     oldest = w.api("audit?limit=1000")["audit"][-1]["at"]
-    same("an empty result", w.good("audit", "--until", "1h").split("searched until ")[0],
+    same("an empty result", w.good("audit", "--until", "1h"),
          f"no entries\nthe audit log reaches back to {oldest}\n")
     row, = read_csv(w.good("export", "audit", "--xid", xid))
     same("its export", (row["actor"], row["reason"], "changes" in json.loads(row["change"])),

@@ -103,6 +103,8 @@ def a_denied_lock_names_the_row_and_the_holder(kind: str) -> None:
     holder = write(kind, update)
     [row] = [lock["key"] for lock in w.tc.api("locks")["locks"]]
     check("the row", row.endswith("account(2)"), row)
+    cells = w.tc.good("lock", "list").splitlines()[1].split()
+    check("a pipe keeps its columns", cells[1:3] == [row, holder] and cells[-1] == f"({database(kind)})", cells)
     for text in update, f"BEGIN; {update} COMMIT;", "SELECT * FROM account WHERE id = 2 FOR UPDATE":
         xid = w.begin()
         check("it fails", holder in w.attempt(proxy.dsn[kind], f"SET treaty_xid = '{xid}';\n{text}").stderr)

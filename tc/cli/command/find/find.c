@@ -24,9 +24,11 @@ static void print_matches(struct cli *c, const cJSON *rows)
 	cJSON_ArrayForEach(tx, rows)
 	{
 		for (size_t i = 0; i < ARRAY_LEN(members); i++)
-			table_cell(&t, strcmp(members[i], "status") == 0
-					       ? terms_status(c, tx)
-					       : json_string(tx, members[i]));
+			if (strcmp(members[i], "status") == 0)
+				table_noted(&t, json_string(tx, "status"),
+					    bytes_of(terms_forced_end(tx)));
+			else
+				table_cell(&t, json_string(tx, members[i]));
 		if (json_flag(tx, "hung"))
 			table_row_paint(&t, PAINT_RED);
 		else if (*terms_forced_end(tx))

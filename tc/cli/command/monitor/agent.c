@@ -70,7 +70,8 @@ static void print_missing(struct cli *c, const cJSON *missing)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(one, missing)
 	{
-		table_cell(&t, json_resource(c, one));
+		table_noted(&t, json_string(one, "resource"),
+			    json_string(one, "database"));
 		table_count(&t, json_count(one, "waiting"));
 		table_count(&t, json_count(one, "late"));
 		table_row_paint(&t, PAINT_RED);

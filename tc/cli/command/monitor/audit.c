@@ -13,8 +13,8 @@
 
 static void print_audit(struct cli *c, const cJSON *answer)
 {
-	static const char *const heads[] = { "TIME",   "ACTOR",  "ACTION",
-					     "TARGET", "BRANCH", "OUTCOME",
+	static const char *const heads[] = { "TIME",  "ACTOR",  "ACTION",
+					     "XID",   "BRANCH", "OUTCOME",
 					     "REASON" };
 	const cJSON *entries = json_member(answer, "audit"), *e;
 	struct table t;
@@ -24,9 +24,9 @@ static void print_audit(struct cli *c, const cJSON *answer)
 	{
 		table_cell(&t, json_string(e, "at"));
 		table_cell(&t, json_string(e, "actor"));
-		table_cell(&t, json_string(e, "action"));
-		table_cell(&t, json_string(e, json_is_null(e, "xid") ? "target"
-								     : "xid"));
+		table_noted(&t, json_string(e, "action"),
+			    json_string(e, "target"));
+		table_cell(&t, json_string(e, "xid"));
 		table_cell(&t, json_string(e, "branch"));
 		table_cell(&t, json_string(e, "outcome"));
 		table_cell(&t, json_string(e, "reason"));

@@ -150,7 +150,7 @@ static void add_row(struct list *l, const cJSON *tx)
 		return;
 	}
 	table_cell(&l->table, json_string(tx, "xid"));
-	table_cell(&l->table, terms_status(l->cli, tx));
+	table_noted(&l->table, status, bytes_of(terms_forced_end(tx)));
 	l->of->add(&l->table, tx);
 	if (json_flag(tx, "hung"))
 		table_row_paint(&l->table, PAINT_RED);

@@ -25,7 +25,8 @@ static void print_locks(struct cli *c, const cJSON *answer)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(l, locks)
 	{
-		table_cell(&t, json_resource(c, l));
+		table_noted(&t, json_string(l, "resource"),
+			    json_string(l, "database"));
 		table_cell(&t, json_string(l, "key"));
 		table_cell(&t, json_string(l, "xid"));
 		table_cell(&t, json_string(l, "branch"));
@@ -94,7 +95,8 @@ static void print_waits(struct cli *c, const cJSON *answer)
 			       : json_count(e, "holders") > 1
 				       ? BYTES("shared holder")
 				       : BYTES("holder"));
-		table_cell(&t, json_resource(c, e));
+		table_noted(&t, json_string(e, "resource"),
+			    json_string(e, "database"));
 		table_cell(&t, json_string(e, "key"));
 		table_span(&t, json_count(e, "waited_ms"));
 		table_span(&t, json_count(e, "left_ms"));

@@ -59,6 +59,9 @@ static int select_column(const cJSON *row, struct bytes name, struct buf *why)
 			    true))
 			continue;
 		if (!value || cJSON_IsFalse(value)) {
+			/* The agent explains only the first column that failed. */
+			if (!value && proposed_values(row))
+				reason = "it is not numeric";
 			buf_printf(
 				why,
 				"--give-back cannot compute %s.%s%s%s; omit the column, or use --values",

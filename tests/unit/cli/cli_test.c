@@ -508,6 +508,17 @@ static void test_the_difference_is_given_back_where_it_can_be(void **state)
 	restart();
 	EXPECT(5, "tx resolve 11 7 --give-back -r r -y");
 	EXPECT_IN(t.err, "for every dirty row; t: balance is NULL");
+	assert_null(strstr(t.err, "COLUMN"));
+	assert_false(noted(&w));
+	world.branches[0].detail = BYTES(
+		"{\"dirty\":1,\"rows\":[{\"table\":\"t\",\"key\":"
+		"{\"id\":\"1\"},\"seen\":\"9f\",\"back\":null,"
+		"\"back_numeric\":{\"balance\":\"137\",\"rate\":false}}]}");
+	restart();
+	EXPECT(0, "tx show 11");
+	EXPECT_IN(t.out, "7 --give-back=COLUMN,... --reason TEXT\n");
+	EXPECT(5, "tx resolve 11 7 --give-back -r r -y");
+	EXPECT_IN(t.err, "--give-back=COLUMN");
 	assert_false(noted(&w));
 	world.branches[0].detail =
 		BYTES("{\"dirty\":1,\"rows\":[{\"table\":\"t\",\"key\":"

@@ -188,6 +188,26 @@ bool can_give_back(const cJSON *detail)
 	return true;
 }
 
+bool can_give_back_columns(const cJSON *detail)
+{
+	const cJSON *rows = json_member(detail, "rows"), *row, *value;
+	bool computed = false;
+
+	cJSON_ArrayForEach(row, rows)
+	{
+		const cJSON *values = json_member(row, "back");
+
+		if (!cJSON_IsObject(values))
+			values = json_member(row, "back_numeric");
+		if (!values)
+			return false;
+		cJSON_ArrayForEach(value, values) computed |=
+			!cJSON_IsFalse(value);
+	}
+	return computed && json_count(detail, "dirty") <=
+				   (uint64_t)cJSON_GetArraySize(rows);
+}
+
 void print_difference(struct cli *c, const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows"), *row;

@@ -12,6 +12,8 @@
 void print_difference(struct cli *c, const cJSON *detail);
 /* Every dirty row says what it is without the branch's change: "back". */
 bool can_give_back(const cJSON *detail);
+/* --give-back with a column list can revert at least one column. */
+bool can_give_back_columns(const cJSON *detail);
 
 /* A value as undo/json.h writes it, NULL for none; the members of a row's key. */
 void difference_cell(struct table *t, const cJSON *value);

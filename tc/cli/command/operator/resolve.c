@@ -101,9 +101,9 @@ static void note_rows(struct resolve *o, const cJSON *branch)
 	json_end(&j);
 }
 
-static int refuse_back(const struct resolve *o, const cJSON *rows)
+static int refuse_back(const struct resolve *o, const cJSON *detail)
 {
-	const cJSON *row;
+	const cJSON *rows = json_member(detail, "rows"), *row;
 	struct buf why;
 
 	buf_init(&why, &o->cli->arena.as_mem);
@@ -116,8 +116,12 @@ static int refuse_back(const struct resolve *o, const cJSON *rows)
 		buf_put_text(&why, ": ");
 		put_safe(&why, json_string(row, "back_why"));
 	}
-	complain("--give-back is not possible for every dirty row%s",
-		 buf_text(&why));
+	complain(
+		"--give-back is not possible for every dirty row%s%s",
+		buf_text(&why),
+		!o->columns && can_give_back_columns(detail)
+			? "; name the columns to revert: --give-back=COLUMN,..."
+			: "");
 	return EXIT_REFUSED;
 }
 
@@ -148,7 +152,7 @@ static int note_back(struct resolve *o, const cJSON *detail)
 	struct json j;
 
 	if (!can_give_back(detail))
-		return refuse_back(o, rows);
+		return refuse_back(o, detail);
 	json_init(&j, &o->values);
 	json_object(&j, NULL);
 	json_array(&j, "rows");

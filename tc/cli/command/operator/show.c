@@ -429,11 +429,20 @@ static bool is_dead_letter(const cJSON *branch)
 			    BYTES("PhaseTwo_CommitFailed_Unretryable")));
 }
 
-enum way { WAY_GIVE_BACK, WAY_USE_UNDO, WAY_KEEP, WAY_VALUES, WAYS };
+enum way {
+	WAY_GIVE_BACK,
+	WAY_COLUMNS,
+	WAY_USE_UNDO,
+	WAY_KEEP,
+	WAY_VALUES,
+	WAYS
+};
 
 static enum way first_way(const cJSON *difference)
 {
-	return can_give_back(difference) ? WAY_GIVE_BACK : WAY_USE_UNDO;
+	if (can_give_back(difference))
+		return WAY_GIVE_BACK;
+	return can_give_back_columns(difference) ? WAY_COLUMNS : WAY_USE_UNDO;
 }
 
 /* Suggests the resolutions from `first` up to `end`, each with the options in `more`. */
@@ -443,6 +452,8 @@ static void advise_dirty(struct cli *c, const cJSON *tx, struct bytes branch,
 	static const char *const ways[WAYS][2] = {
 		{ "revert only the branch's own change (writes NEW VALUE):",
 		  "--give-back" },
+		{ "revert the change of some columns, and keep the others (a status, a version):",
+		  "--give-back=COLUMN,..." },
 		{ "restore the before image, overwriting the current values:",
 		  "--use-undo" },
 		{ "keep the current values:", "--keep-current" },

@@ -1,7 +1,6 @@
 #include "tc/door/agents/claims.h"
 
 #include "base/hash.h"
-#include "base/lock_key.h"
 
 #define CLAIMS_MAX   65536
 #define RESOURCE_MAX 1024
@@ -122,48 +121,13 @@ int claims_put(struct claims *c, const struct msg *m, uint64_t now_ms,
 	return OK;
 }
 
-/* An alias is a claim on the native id, with the stored id in place of an address. */
-void claims_put_alias(struct claims *aliases, const struct msg *m,
-		      uint64_t now_ms)
+struct bytes claims_get(struct claims *c, struct bytes resource,
+			uint64_t now_ms)
 {
-	const struct msg alias = { .resource = m->check, .name = m->resource };
-	struct bytes none;
+	const struct claim *held;
 
-	(void)!claims_put(aliases, &alias, now_ms, &none);
-}
-
-int claims_add_keys(struct claims *aliases, struct request *rq, uint64_t now_ms,
-		    struct arena *arena)
-{
-	const size_t n_exclusive = rq->n_lock_keys - rq->n_shared_keys;
-	const struct claim *alias;
-	struct bytes *keys;
-	size_t n = 0;
-
-	expire_claims(aliases, now_ms);
-	alias = rq->n_lock_keys ? find_claim(aliases, rq->resource) : NULL;
-	if (!alias || lock_key_is_whole(rq->lock_keys[0]))
-		return OK;
-	keys = arena_array(arena, 2 * rq->n_lock_keys, sizeof *keys);
-	if (!keys)
-		return E_NOMEM;
-	for (size_t i = 0; i < rq->n_lock_keys; i++) {
-		struct reader rest = reader_of(rq->lock_keys[i]);
-		struct buf twin;
-
-		keys[n++] = rq->lock_keys[i];
-		if (!bytes_equal(read_bytes(&rest), rq->resource))
-			continue;
-		buf_init(&twin, &arena->as_mem);
-		buf_put_bytes(&twin, (struct bytes){ alias->address,
-						     alias->address_len });
-		buf_put(&twin, (struct bytes){ rest.p, reader_left(&rest) });
-		if (buf_error(&twin) != OK)
-			return E_NOMEM;
-		keys[n++] = buf_bytes(&twin);
-		rq->n_shared_keys += i >= n_exclusive;
-	}
-	rq->lock_keys = keys;
-	rq->n_lock_keys = n;
-	return OK;
+	expire_claims(c, now_ms);
+	held = find_claim(c, resource);
+	return held ? (struct bytes){ held->address, held->address_len }
+		    : BYTES("");
 }

@@ -7,10 +7,8 @@
  * longest keeps it. See rm-agent/identity/README.md.
  */
 
-#include "base/arena.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "tc/core/core.h"
 #include "wire/msg.h"
 
 #define CLAIM_EXPIRY_MS 10000
@@ -34,12 +32,8 @@ void claims_fini(struct claims *c);
 MUST_CHECK int claims_put(struct claims *c, const struct msg *m,
 			  uint64_t now_ms, struct bytes *rival);
 
-/* Notes in a second table that the claim's native id stands for its resource. */
-void claims_put_alias(struct claims *aliases, const struct msg *m,
-		      uint64_t now_ms);
-/* Gives a request under a native id the same lock keys under the stored id, so that
- * an older agent meets the locks from before a failover. E_NOMEM. */
-MUST_CHECK int claims_add_keys(struct claims *aliases, struct request *rq,
-			       uint64_t now_ms, struct arena *arena);
+/* The .name of the resource's current claim; empty if it has none. */
+struct bytes claims_get(struct claims *c, struct bytes resource,
+			uint64_t now_ms);
 
 #endif

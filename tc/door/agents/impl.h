@@ -38,6 +38,8 @@ struct agent {
 
 extern const char agents_key_is_gone[]; /* for people */
 
+/* NULL: it did not sign its hello. */
+const struct app_key_record *agent_key(const struct agent *a);
 void agent_send(struct agent *a, const struct msg *m);
 /* The last that it hears; the connection ends when that has left. */
 void agent_bye(struct agent *a, int err, const char *why);
@@ -45,6 +47,15 @@ void agent_bye(struct agent *a, int err, const char *why);
 MUST_CHECK int agent_hear(struct agent *a, struct bytes body, const char **why);
 /* The stream's: what arrived. */
 int agent_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used);
+
+/* ---- agents/aliases.c ---- */
+
+/* Notes that the claim's native id stands for its resource. E_NOMEM, E_LIMIT. */
+MUST_CHECK int aliases_record(const struct agent *a, const struct msg *claim);
+/* Gives a request under a native id the same lock keys under the stored id. E_NOMEM;
+ * E_DENIED, with *why, if its locks would not exclude an older agent. */
+MUST_CHECK int aliases_apply(const struct agent *a, struct request *rq,
+			     struct buf *why);
 
 /* ---- agents/standby.c ---- */
 

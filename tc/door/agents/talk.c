@@ -124,7 +124,7 @@ static void note_hello(struct agent *a, const struct msg *m)
 	note_problem(a, m);
 }
 
-static const struct app_key_record *key_of(const struct agent *a)
+const struct app_key_record *agent_key(const struct agent *a)
 {
 	return agent_id_key(&a->conn.id, a->door->base.port->auth,
 			    listener_wall(&a->door->base));
@@ -193,7 +193,8 @@ static void on_hello(struct agent *a, const struct msg *m, struct event *ev)
 		return;
 	}
 	if (rc == OK && a->conn.id.is_signed) {
-		rc = agents_limits_offer(key_of(a), m->list, m->n_list, &text);
+		rc = agents_limits_offer(agent_key(a), m->list, m->n_list,
+					 &text);
 		why = buf_text(&text);
 	}
 	if (rc == OK)
@@ -206,7 +207,7 @@ static void on_hello(struct agent *a, const struct msg *m, struct event *ev)
 static int check_limits(const struct agent *a, struct request *rq,
 			struct buf *why)
 {
-	const struct app_key_record *key = key_of(a);
+	const struct app_key_record *key = agent_key(a);
 	const struct door_port *port = a->door->base.port;
 
 	if (!key)
@@ -235,8 +236,7 @@ static void on_request(struct agent *a, const struct msg *m, struct event *ev)
 				   "upgrade its libtreaty");
 	}
 	if (rc == OK)
-		rc = claims_add_keys(&d->aliases, &ev->request,
-				     listener_now(&d->base), &d->base.arena);
+		rc = aliases_apply(a, &ev->request, &why);
 	if (rc == OK && d->base.port->event(d->base.port->ctx, ev) != OK)
 		rc = E_NOMEM;
 	if (rc != OK)
@@ -251,17 +251,16 @@ static void on_claim(struct agent *a, const struct msg *m)
 	int rc = OK;
 
 	buf_init(&why, &d->base.arena.as_mem);
-	if (key_of(a))
-		rc = agents_limits_offer(key_of(a), &m->resource, 1, &why);
+	if (agent_key(a))
+		rc = agents_limits_offer(agent_key(a), &m->resource, 1, &why);
 	reply.text = buf_bytes(&why);
 	if (rc == OK)
 		rc = claims_put(&d->claims, m, listener_now(&d->base),
 				&reply.text);
 	if (rc == OK)
 		reply.text = BYTES("");
-	if (rc == OK && m->check.len > 0 &&
-	    (!key_of(a) || app_key_allows(key_of(a), m->check)))
-		claims_put_alias(&d->aliases, m, listener_now(&d->base));
+	if (rc == OK && m->check.len > 0)
+		rc = aliases_record(a, m);
 	reply.err = (uint64_t)-rc;
 	agent_send(a, &reply);
 }

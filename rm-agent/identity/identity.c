@@ -18,6 +18,8 @@
 #define RECONNECT_CHECKS 30
 /* Longer than a claim lasts, so that one delayed claim does not mark a copy. */
 #define RIVAL_CONFIRMED_MS 15000
+/* A possible copy yields to its original, if that comes back within this time. */
+#define PROBATION_MS 3600000
 
 #define STAMP_HEAD "{\"headers\":{\"Instance\":\""
 #define XA_PREFIX  "xa:"
@@ -129,6 +131,7 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 {
 	struct lineage *l = &id->lineage;
 	const struct lineage_row *row = lineage_find(l, 0);
+	const bool unverified = lineage_is_unverified(l);
 	const struct msg m = {
 		.type = MSG_CLAIM,
 		.resource = bytes_of(id->id),
@@ -138,11 +141,17 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 				 : BYTES(""),
 		.client_key = s->in.id,
 		.first_id = row->named_ms,
-		.count = row->since_ms,
+		.count = row->since_ms +
+			 (unverified && s->in.now_ms <
+						  row->since_ms + PROBATION_MS
+				  ? PROBATION_MS
+				  : 0),
 		.holder_age_ms = s->in.now_ms > row->since_ms
 					 ? s->in.now_ms - row->since_ms
 					 : 0,
-		.branch = row->event == LINEAGE_PRESUMED ? row->predecessor : 0,
+		.branch = unverified || row->event == LINEAGE_PRESUMED
+				  ? row->predecessor
+				  : 0,
 		.existed = row->since_ms != row->named_ms || row->unsaved,
 	};
 	char rival[INSTANCE_TEXT_MAX];
@@ -269,6 +278,10 @@ static int check_on(struct identity *id, struct db *db, bool is_new,
 		s.timeline = s.in.id == was.in.id && !was.in.read_only
 				     ? was.timeline
 				     : instance_timeline(db);
+	/* A server that does not tell is asked only once per connection. */
+	if (rc == OK && id->o.t && !s.in.read_only &&
+	    (is_new || was.in.position))
+		s.in.position = instance_position(db);
 	if (rc == OK)
 		rc = read_tenure(id, db, &s);
 	if (rc != OK)
@@ -691,10 +704,11 @@ struct bytes identity_stamp(struct identity *id, const struct db *app,
 
 	(void)snprintf(out, IDENTITY_STAMP_MAX,
 		       STAMP_HEAD "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64
-				  ".%" PRIx64 "\"}}",
+				  ".%" PRIx64 ".%" PRIx64 "\"}}",
 		       instance, s.in.endpoint, same ? s.in.machine : 0,
 		       same ? s.timeline : 0,
-		       same && !s.in.read_only ? s.in.now_ms : 0);
+		       same && !s.in.read_only ? s.in.now_ms : 0,
+		       same ? s.in.position : 0);
 	return bytes_of(out);
 }
 
@@ -705,8 +719,8 @@ static struct server_stamp parse_stamp(struct bytes participant)
 {
 	struct server_stamp stamp = { 0 };
 	uint64_t *const fields[] = { &stamp.instance, &stamp.endpoint,
-				     &stamp.machine, &stamp.timeline,
-				     &stamp.seen_ms };
+				     &stamp.machine,  &stamp.timeline,
+				     &stamp.seen_ms,  &stamp.position };
 	char text[IDENTITY_STAMP_MAX], *p = text + strlen(STAMP_HEAD);
 
 	if (!bytes_has_prefix(participant, BYTES(STAMP_HEAD)))

@@ -9,7 +9,7 @@
 #include "rm-agent/agent.h"
 #include "rm-agent/identity/lineage.h"
 
-#define IDENTITY_STAMP_MAX 128
+#define IDENTITY_STAMP_MAX 144
 
 struct identity;
 

@@ -136,21 +136,77 @@ int instance_read(struct db *db, struct instance *out)
 	return rc;
 }
 
-uint64_t instance_timeline(struct db *db)
+/* The last column of the only row, or 0. */
+static uint64_t query_number(struct db *db, const char *sql)
 {
-	const struct db_stmt stmt = {
-		.sql = BYTES(
-			"SELECT ('x' || pg_catalog.left(pg_catalog.pg_walfile_name('0/1'), 8))::bit(32)::bigint::text")
-	};
-	uint64_t timeline = 0;
+	const struct db_stmt stmt = { .sql = bytes_of(sql) };
+	uint64_t n = 0;
 	struct db_result r;
 	struct arena arena;
 
 	arena_init(&arena, db->mem, 0);
-	if (db_pg(db) && db_exec(db, &stmt, &arena, &r) == OK)
-		timeline = number_at(&r, 0);
+	if (db_exec(db, &stmt, &arena, &r) == OK && r.n_rows == 1)
+		n = number_at(&r, r.n_columns - 1);
 	arena_fini(&arena);
-	return timeline;
+	return n;
+}
+
+uint64_t instance_timeline(struct db *db)
+{
+	static const char sql[] =
+		"SELECT ('x' || pg_catalog.left(pg_catalog.pg_walfile_name('0/1'), 8))::bit(32)::bigint::text";
+
+	return db_pg(db) ? query_number(db, sql) : 0;
+}
+
+uint64_t instance_position(struct db *db)
+{
+	static const char pg[] =
+		"SELECT pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_flush_lsn(), '0/0')::bigint::text";
+	static const char my[] =
+		"SHOW GLOBAL STATUS WHERE Variable_name IN"
+		" ('Innodb_lsn_flushed', 'Innodb_redo_log_flushed_to_disk_lsn')";
+
+	return query_number(db, db_pg(db) ? pg : my);
+}
+
+/* A hash of the first value; 0 if there is no row. */
+static uint64_t query_hash(struct db *db, const char *sql)
+{
+	const struct db_stmt stmt = { .sql = bytes_of(sql) };
+	uint64_t hash = 0;
+	struct db_result r;
+	struct arena arena;
+
+	arena_init(&arena, db->mem, 0);
+	if (db_exec(db, &stmt, &arena, &r) == OK && r.n_rows > 0)
+		hash = instance_hash(0, db_value(&r, 0, 0).data);
+	arena_fini(&arena);
+	return hash;
+}
+
+uint64_t instance_storage(struct db *db)
+{
+	static const char pg[] =
+		"SELECT pg_catalog.concat_ws('/', pg_catalog.inet_server_addr(), setting)"
+		" FROM pg_catalog.pg_settings WHERE name = 'data_directory'";
+	static const char my[] =
+		"SELECT CONCAT_WS('/', HEX(@@hostname), HEX(@@datadir))" MY_ALL_ROWS;
+
+	return query_hash(db, db_pg(db) ? pg : my);
+}
+
+bool instance_was_replica(struct db *db)
+{
+	static const char pg[] =
+		"SELECT 'yes' WHERE pg_catalog.pg_last_wal_receive_lsn() IS NOT NULL";
+	static const char my[] =
+		"SHOW GLOBAL STATUS WHERE Value NOT IN ('0', 'OFF') AND Variable_name IN"
+		" ('Com_start_slave', 'Com_stop_slave', 'Com_stop_all_slaves',"
+		" 'Com_slave_stop', 'Com_replica_start', 'Com_replica_stop',"
+		" 'Com_group_replication_start', 'Slave_running', 'wsrep_ready')";
+
+	return query_hash(db, db_pg(db) ? pg : my) != 0;
 }
 
 int instance_connect(struct db **out, const char *dsn, struct db_error *error)

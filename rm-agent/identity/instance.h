@@ -26,6 +26,8 @@ struct instance {
 	size_t server_len;               /* of .native up to the database */
 	char address[INSTANCE_TEXT_MAX]; /* HOST:PORT or a socket's path */
 	uint64_t endpoint; /* the address with its IP, or the host list */
+
+	uint64_t position; /* instance_position(), if the caller reads it */
 };
 
 uint64_t instance_hash(uint64_t seed, struct bytes text);
@@ -37,6 +39,15 @@ MUST_CHECK int instance_locate(struct db *db, struct instance *out);
 
 /* The timeline of a PostgreSQL primary; 0 if the server does not tell. */
 uint64_t instance_timeline(struct db *db);
+
+/* How far a primary has flushed its WAL or redo log; 0 if the server does not tell.
+ * A restart or crash never lowers it. */
+uint64_t instance_position(struct db *db);
+
+/* A hash of the server's host and data directory; 0 if the user may not read them. */
+uint64_t instance_storage(struct db *db);
+/* Whether the server has replicated from another since it started. */
+bool instance_was_replica(struct db *db);
 
 /* db_open() and instance_read(). */
 MUST_CHECK int instance_connect(struct db **out, const char *dsn,

@@ -12,20 +12,21 @@
 #define OPERATOR_SEQ_STEP 1000
 
 #define NUMBERS                                                                \
-	"seq, instance, machine, endpoint, predecessor, named_ms, since_ms"
+	"seq, instance, machine, endpoint, predecessor, named_ms, since_ms, lsn, storage"
 #define TEXTS "event, resource, native, address"
 #define CREATE_TABLE                                                           \
 	"CREATE TABLE IF NOT EXISTS " LINEAGE_TABLE                            \
 	" (scope bigint, seq bigint, nonce bigint, instance bigint,"           \
 	" machine bigint, endpoint bigint, predecessor bigint,"                \
-	" named_ms bigint, since_ms bigint, event text, resource text,"        \
+	" named_ms bigint, since_ms bigint, lsn bigint,"                       \
+	" storage bigint, event text, resource text,"                          \
 	" native text, address text, PRIMARY KEY (scope, seq, nonce))"
 
 static const char *const event_names[LINEAGE_EVENTS] = {
 	[LINEAGE_NAMED] = "named",       [LINEAGE_REACHED] = "reached",
 	[LINEAGE_PRESUMED] = "presumed", [LINEAGE_REPLACED] = "replaced",
 	[LINEAGE_FOLLOWED] = "followed", [LINEAGE_ADOPTED] = "adopted",
-	[LINEAGE_COPIED] = "copied",
+	[LINEAGE_COPIED] = "copied",     [LINEAGE_APPEARED] = "appeared",
 };
 
 static void set_text(char out[INSTANCE_TEXT_MAX], struct bytes text)
@@ -62,7 +63,8 @@ static void parse_row(const struct value *v, struct lineage_row *row)
 	uint64_t *const numbers[] = { &row->seq,         &row->instance,
 				      &row->machine,     &row->endpoint,
 				      &row->predecessor, &row->named_ms,
-				      &row->since_ms };
+				      &row->since_ms,    &row->position,
+				      &row->storage };
 	char digits[INSTANCE_TEXT_MAX];
 
 	*row = (struct lineage_row){ .event = LINEAGE_PRESUMED };
@@ -155,7 +157,8 @@ static int insert_row(const struct lineage *l, struct db *db,
 				     row->seq,         row->instance,
 				     row->machine,     row->endpoint,
 				     row->predecessor, row->named_ms,
-				     row->since_ms };
+				     row->since_ms,    row->position,
+				     row->storage };
 	struct db_stmt stmt = { .params = texts, .n_params = ARRAY_LEN(texts) };
 	struct db_result done;
 	struct arena arena;
@@ -216,6 +219,8 @@ int lineage_append(struct lineage *l, struct db *db, const struct instance *in,
 		.predecessor = predecessor,
 		.named_ms = in->now_ms,
 		.since_ms = in->now_ms,
+		.position = in->position,
+		.storage = instance_storage(db),
 		.event = event,
 	};
 	int rc;
@@ -223,8 +228,10 @@ int lineage_append(struct lineage *l, struct db *db, const struct instance *in,
 	REQUIRE(!in->read_only && (last || event == LINEAGE_NAMED));
 	if (event != LINEAGE_NAMED)
 		row.named_ms = last->named_ms;
-	if (!decreed && last->instance == in->id)
+	if (!decreed && last->instance == in->id) {
 		row.since_ms = last->since_ms;
+		row.position = last->position;
+	}
 	set_text(row.resource,
 		 bytes_of(event == LINEAGE_NAMED ? text : last->resource));
 	set_text(row.native, bytes_of(in->native));
@@ -273,7 +280,8 @@ static bool descends(const struct lineage *l, uint64_t instance,
 			if (r->event == LINEAGE_ADOPTED ||
 			    r->endpoint == stamp->endpoint)
 				return true;
-			if (proven && r->event == LINEAGE_PRESUMED)
+			if (r->event == LINEAGE_APPEARED ||
+			    (proven && r->event == LINEAGE_PRESUMED))
 				continue;
 			if (r->predecessor == stamp->instance)
 				return true;
@@ -283,10 +291,38 @@ static bool descends(const struct lineage *l, uint64_t instance,
 	return false;
 }
 
+/*
+ * Whether this database split off before the branch ran. A copy can have its original's
+ * name and address, and so pass for a restart. But it either ran beside the stamped
+ * instance, or came up with a shorter log. Its own later restarts change neither fact.
+ */
+static bool has_forked(const struct lineage *l,
+		       const struct server_stamp *stamp)
+{
+	const struct lineage_row *origin = lineage_find(l, stamp->instance);
+	const struct lineage_row *end = origin ? origin : l->rows + l->n;
+	bool forked = false;
+
+	for (const struct lineage_row *r = l->rows; r < end; r++) {
+		if (r->event == LINEAGE_COPIED)
+			continue;
+		if (stamp->seen_ms > r->since_ms + CLOCK_SKEW_MS)
+			forked |= origin != NULL;
+		else if (r->event == LINEAGE_ADOPTED ||
+			 (r->event == LINEAGE_FOLLOWED &&
+			  r->predecessor == stamp->instance))
+			return false;
+		else if (r->machine == stamp->machine && r->position &&
+			 (origin || r->since_ms > stamp->seen_ms))
+			forked |= r->position < stamp->position;
+	}
+	return forked;
+}
+
 enum succession lineage_succession(const struct lineage *l, uint64_t instance,
 				   const struct server_stamp *stamp)
 {
-	if (descends(l, instance, stamp, true))
+	if (descends(l, instance, stamp, true) && !has_forked(l, stamp))
 		return SUCCESSION_PROVEN;
 	/* Without the table, the branch's undo record is the only evidence. */
 	return descends(l, instance, stamp, false) ||
@@ -344,6 +380,26 @@ static const char *probe_holder(struct lineage *l, struct db *db,
 	return unknown;
 }
 
+/* Whether the server is a promoted replica, or runs on the files of `holder`. */
+static bool continues_holder(const struct lineage *l, struct db *db,
+			     uint64_t holder)
+{
+	const uint64_t storage = instance_storage(db);
+
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++)
+		if (r->instance == holder && storage && r->storage == storage)
+			return true;
+	return instance_was_replica(db);
+}
+
+bool lineage_is_unverified(const struct lineage *l)
+{
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++)
+		if (r->event != LINEAGE_REACHED && r->event != LINEAGE_COPIED)
+			return r->event == LINEAGE_APPEARED;
+	return false;
+}
+
 const char *lineage_enter(struct lineage *l, struct db *db,
 			  const struct instance *in, uint64_t previous)
 {
@@ -362,7 +418,9 @@ const char *lineage_enter(struct lineage *l, struct db *db,
 
 			if (original)
 				return original;
-			event = LINEAGE_PRESUMED;
+			event = continues_holder(l, db, holder)
+					? LINEAGE_PRESUMED
+					: LINEAGE_APPEARED;
 		}
 		(void)lineage_append(l, db, in, event, holder, NULL);
 	}

@@ -17,6 +17,7 @@
 enum lineage_event {
 	LINEAGE_NAMED,    /* the database got this id */
 	LINEAGE_REACHED,  /* a further address of the instance */
+	LINEAGE_APPEARED, /* moved or copied; its predecessor was down */
 	LINEAGE_PRESUMED, /* probably the successor */
 	LINEAGE_REPLACED, /* found at its predecessor's endpoint */
 	LINEAGE_FOLLOWED, /* a running agent's DSN moved to it */
@@ -27,8 +28,10 @@ enum lineage_event {
 
 struct lineage_row {
 	uint64_t seq, instance, machine, endpoint, predecessor;
+	uint64_t storage;  /* instance_storage() */
 	uint64_t named_ms; /* when the database got its id */
 	uint64_t since_ms; /* when the instance took over */
+	uint64_t position; /* of its log at that time; 0: unknown */
 	enum lineage_event event;
 	bool unsaved; /* only in memory */
 	char resource[INSTANCE_TEXT_MAX], native[INSTANCE_TEXT_MAX];
@@ -66,10 +69,14 @@ const struct lineage_row *lineage_find(const struct lineage *l,
 const char *lineage_enter(struct lineage *l, struct db *db,
 			  const struct instance *in, uint64_t previous);
 
+/* Whether the holder has only APPEARED, and so may be a copy. */
+bool lineage_is_unverified(const struct lineage *l);
+
 /* What a branch records of its instance. */
 struct server_stamp {
 	uint64_t instance, endpoint, machine, timeline;
-	uint64_t seen_ms; /* when it was last known to accept writes */
+	uint64_t seen_ms;  /* when it was last known to accept writes */
+	uint64_t position; /* of its log at that time; 0: unknown */
 };
 
 enum succession { SUCCESSION_NONE, SUCCESSION_PRESUMED, SUCCESSION_PROVEN };

@@ -9,6 +9,8 @@ import shutil
 import sqlite3
 import subprocess
 import sys
+import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -80,6 +82,17 @@ def hangs(xid: str, reason: str, decision: str = "rollback") -> None:
 
 def names_both(error: str, a: Server, b: Server) -> None:
     check("the refusal names both servers", a.address in error and b.address in error, error)
+
+
+def start_old_proxy(server: Server, *options: str, application: str = "shop") -> Proxy:
+    """A proxy that knows the database only by the server's native id."""
+    if "OLD_PROXY" in os.environ:
+        return start_proxy([server], *options, application=application,
+                           program=os.environ["OLD_PROXY"])
+    if not server.pg:
+        uid = server.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid")
+        options += (f"--resource=mysql:{uid}/test",)
+    return start_proxy([server], *options, application=application)
 
 
 def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
@@ -171,11 +184,7 @@ def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
     roll_back(debit(limited, 11))
     limited.stop()
 
-    # Older agents use the new server's native id.
-    native = name if primary.pg else "mysql:{}/test".format(
-        replica.sql("SELECT @@server_uuid" if MYSQL else "SELECT @@server_uid"))
-    old = (start_proxy([replica], program=os.environ["OLD_PROXY"]) if "OLD_PROXY" in os.environ
-           else start_proxy([replica], *([] if primary.pg else ["--resource", native])))
+    old = start_old_proxy(replica)
     ours, theirs = debit(proxy, 12), debit(old, 13)
     check("they exclude each other", ours in try_debit(old, 12) and theirs in try_debit(proxy, 13))
     check("a lock from before the failover holds", held in try_debit(old, 7))
@@ -201,7 +210,8 @@ def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> S
     lose_commit(old, lost, 15)
     proxy.stop()
     old.end("stop")
-    new = Server(old.kind, old).start()
+    (old.folder / f"{old.kind}.port").write_text(f"{free_port()}\n")
+    new = old.start()
     proxy = start_proxy([new])
     roll_back(debit(proxy, 16), held)
     hangs(lost, NO_SUCCESSOR)
@@ -210,6 +220,97 @@ def an_unseen_move_needs_an_operator_only_for_a_missing_record(old: Server) -> S
     check("all is restored", [new.balance(i) for i in (14, 15, 16)] == [100] * 3)
     proxy.stop()
     return new
+
+
+def a_copy_does_not_replace_a_stopped_original(original: Server) -> None:
+    proxy = start_proxy([original])
+    inherited = debit(proxy, 2)
+    proxy.stop()
+    original.end("stop")
+    copy = Server(original.kind, original).start()
+    wrong = start_proxy([copy])
+    hangs(inherited, NO_SUCCESSOR)
+    original.start()
+    roll_back(debit(proxy.start(), 3), inherited)
+    check("the original is restored", original.balance(2) == original.balance(3) == 100)
+    until("the copy is refused", lambda: "same resource id" in try_debit(wrong, 4))
+    for end in (proxy.stop, wrong.stop, copy.kill):
+        end()
+
+
+def a_replica_under_a_new_dsn_finishes_rollbacks(primary: Server) -> None:
+    (replica,) = primary.copies(1)
+    replica.follow(primary)
+    proxy = start_proxy([primary])
+    held = debit(proxy, 19)
+    proxy.stop()
+    primary.kill()
+    replica.promote()
+    proxy = start_proxy([replica])
+    roll_back(held)
+    check("the replica is restored", replica.balance(19) == 100)
+    proxy.stop()
+    replica.kill()
+
+
+def an_older_copy_at_the_same_address_is_no_restart(server: Server) -> None:
+    def swap_files() -> None:
+        server.end("stop")
+        aside = server.data.rename(server.folder / "aside")
+        image.data.rename(server.data)
+        aside.rename(image.data)
+        server.start()
+
+    def write_log(table: str) -> None:
+        server.sql(f"CREATE TABLE {table} AS SELECT repeat('x', 200) AS x "
+                   "FROM acct a, acct b, acct c")
+
+    tc.good("database", "init", server.dsn)
+    (image,) = server.copies(1)
+    write_log("history")
+    time.sleep(1)  # MariaDB's start time has whole seconds
+    proxy = start_proxy([server])
+    xid, second = debit(proxy, 0), debit(proxy, 1)
+    proxy.stop()
+    swap_files()
+    proxy.start()
+    hangs(xid, NO_SUCCESSOR)
+    # Neither a longer log nor a restart makes it the successor.
+    write_log("more")
+    write_log("still_more")
+    server.kill()
+    server.start()
+    hangs(second, NO_SUCCESSOR)
+    proxy.stop()
+    swap_files()
+    proxy.start()
+    roll_back(xid, second)
+    check("the original is restored", server.balance(0) == server.balance(1) == 100)
+    proxy.stop()
+
+
+def a_key_for_the_old_id_excludes_older_agents(before: Server) -> None:
+    narrow, wide = str(FOLDER / "narrow.key"), str(FOLDER / "wide.key")
+    name = tc.good("database", "init", before.dsn).strip()
+    tc.good("key", "create", "till", "--resources", name, "--out", narrow)
+    tc.good("key", "create", "till", "--out", wide)
+    before.end("stop")
+    server = Server(before.kind, before).start()
+    new = start_proxy([server], "--key-file", narrow, application="till")
+    ours = debit(new, 2)
+    old = start_old_proxy(server, "--key-file", wide, application="till")
+    theirs = debit(old, 3)
+    check("they exclude each other", ours in try_debit(old, 2) and theirs in try_debit(new, 3))
+
+    stranger = start_old_proxy(server)
+    until("the key is refused beside another application", lambda: "both ids" in try_debit(new, 3))
+    roll_back(debit(stranger, 4))
+    stranger.stop()
+    until("the key works again", lambda: theirs in try_debit(new, 3))
+    roll_back(ours, theirs)
+    check("all is restored", [server.balance(i) for i in (2, 3, 4)] == [100] * 3)
+    for end in (new.stop, old.stop, server.kill):
+        end()
 
 
 def a_crash_needs_no_operator_without_the_table(server: Server) -> None:
@@ -250,19 +351,38 @@ def another_sqlite_file_at_the_same_path_is_no_answer() -> None:
         check("the file is restored", db.execute("SELECT n FROM acct").fetchall() == [(100,)])
 
 
-def run(kind: str) -> None:
-    if kind == "sqlite":
-        another_sqlite_file_at_the_same_path_is_no_answer()
-        return
-    server = Server(kind).start().open_accounts(20)
+def copies(server: Server) -> None:
     the_coordinator_finds_a_copy_that_has_no_lineage(server, *server.copies(1))
     a_copy_answers_for_no_branch_of_its_original(server)
     a_dump_under_another_name_has_its_own_id(server)
+    if not server.pg:
+        a_key_for_the_old_id_excludes_older_agents(server)
+
+
+def failovers(server: Server) -> None:
     server = a_failover_keeps_locks_and_branches(server)
     server = an_unseen_move_needs_an_operator_only_for_a_missing_record(server)
     a_crash_needs_no_operator_without_the_table(server)
-    print(kind, "passed")
 
 
-with ThreadPoolExecutor() as pool:
-    list(pool.map(run, sys.argv[3:]))
+def lookalikes(server: Server) -> None:
+    an_older_copy_at_the_same_address_is_no_restart(server)
+    a_copy_does_not_replace_a_stopped_original(server)
+    a_replica_under_a_new_dsn_finishes_rollbacks(server)
+
+
+def run(kind: str, cases: Callable[[Server], None]) -> None:
+    cases(server := Server(kind).start().open_accounts(20))
+    server.kill()
+    print(kind, cases.__name__, "passed", flush=True)
+
+
+# The cases mostly wait for servers, so each group has its own and all run at once.
+GROUPS = (copies, failovers, lookalikes)
+with ThreadPoolExecutor(len(GROUPS) * len(sys.argv[3:])) as pool:
+    runs = [pool.submit(run, kind, group)
+            for kind in sys.argv[3:] if kind != "sqlite" for group in GROUPS]
+    if "sqlite" in sys.argv[3:]:
+        another_sqlite_file_at_the_same_path_is_no_answer()
+    for finished in runs:
+        finished.result()

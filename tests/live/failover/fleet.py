@@ -18,6 +18,7 @@ from proxy_world import Proxy, client_command
 
 SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])
 MYSQL = os.environ.get("SERVERS_MARIADB") == "mysql"
+os.environ.pop("TREATY_TEMPLATES", None)  # PostgreSQL servers from one template share their id
 FOLDER = Path(tempfile.mkdtemp(prefix="treaty-failover-"))
 FOLDER.chmod(0o711)
 atexit.register(shutil.rmtree, FOLDER, ignore_errors=True)

@@ -161,10 +161,10 @@ class Barriers(Case):
     def test_the_ddl_is_the_documented_one(self):
         with open(ROOT + "/docs/reference/barrier.md") as f:
             blocks = re.findall(r"```sql\n(CREATE.*?)```", f.read(), re.DOTALL)
-        documented = [a + b for a, b in zip(blocks[::2], blocks[1::2], strict=True)]
-        for dialect, text in zip(("postgresql", "mysql", "sqlite"), documented, strict=True):
+        barriers = [treaty.DBAPIBarrier(None, dialect) for dialect in ("postgresql", "mysql", "sqlite")]
+        for ddl, text in zip((ddl for b in barriers for ddl in (b.ddl(), b.result_ddl())), blocks, strict=True):
             self.assertEqual(
-                re.findall(r"\w+|\S", ";".join(treaty.DBAPIBarrier(None, dialect).ddl()) + ";"),
+                re.findall(r"\w+|\S", ";".join(ddl) + ";"),
                 re.findall(r"\w+|\S", text.replace("UNIQUE KEY", "UNIQUE")))
         with self.assertRaises(ValueError):
             treaty.DBAPIBarrier(None, "sqlite", "barrier; DROP TABLE items")

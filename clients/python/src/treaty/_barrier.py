@@ -89,15 +89,13 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _query(self, db: DB, sql: str, values: Sequence[str]) -> Result: ...
 
     def ddl(self) -> list[str]:
-        """The statements that create the barrier table and its result table, for a migration."""
-        return self._barrier_ddl() + self._result_ddl()
-
-    def _barrier_ddl(self) -> list[str]:
+        """The statements that create the barrier table, for a migration."""
         serial, time, _ = _DIALECTS[self.dialect]
         return self._table_ddl(self.table, f"id {serial}, {_COLUMNS}, create_time {time},"
                                f" update_time {time}, UNIQUE ({_KEY})")
 
-    def _result_ddl(self) -> list[str]:
+    def result_ddl(self) -> list[str]:
+        """The statements that create the result table, for a migration."""
         return self._table_ddl(
             self._result_table, "gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL,"
             " op varchar(45) NOT NULL, barrier_id varchar(45) NOT NULL,"
@@ -122,9 +120,9 @@ class BaseBarrier(ABC, Generic[DB]):
 
     async def _create_table(self) -> None:
         with bind(None):
-            await self._run_ddl(self._barrier_ddl())
+            await self._run_ddl(self.ddl())
             try:
-                await self._run_ddl(self._result_ddl())
+                await self._run_ddl(self.result_ddl())
             except Exception as error:
                 log.warning("cannot create the table %s: %s", self._result_table, error)
 
@@ -158,7 +156,7 @@ class BaseBarrier(ABC, Generic[DB]):
         cause = "SELECT or INSERT is denied"
         if state == "missing" and may_create:
             try:
-                await self._run_ddl(self._result_ddl())
+                await self._run_ddl(self.result_ddl())
             except Exception as error:
                 cause = str(error)
             state = await self._result_table_state()  # another session may have created it

@@ -138,12 +138,19 @@ do
       .. ' the field ' .. field .. ', or complete them and HSET it to ' .. field)
   end
 
+  -- A delivery's operation is `action` too, but its BRANCH is a 64-bit branch id,
+  -- whereas a saga numbers its tasks in 32 bits.
+  local function may_be_saga_step()
+    return tonumber(string.match(key, ':(%d+)#?%d*$') or 0) < 2 ^ 32
+  end
+
   -- A key whose loss would change an outcome has no expiry: that of a committed
-  -- message, that of a try which waits for its confirm or cancel, and that of an
-  -- action which can still be compensated, unless the script gives a time.
+  -- message, that of a try which waits for its confirm or cancel, and that of a
+  -- saga step which can still be compensated, unless the script gives a time.
   local function set_expiry(rows, keep)
     if rows.msg == 'msg' or (rows.try == 'try' and not rows.confirm and not rows.cancel)
-      or (rows.action == 'action' and not (keep or rows.compensate or rows.rollback)) then
+      or (rows.action == 'action' and may_be_saga_step()
+        and not (keep or rows.compensate or rows.rollback)) then
       real.call('PERSIST', key)
     else
       real.call('EXPIRE', key, keep or WEEK)

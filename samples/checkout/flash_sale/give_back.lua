@@ -6,4 +6,4 @@ local xid, buyer = ARGV[2], ARGV[3]
 return treaty_barrier(function()
   redis.call('RPUSH', log, 'returned ' .. xid .. ' ' .. buyer)
   return redis.call('INCR', stock)
-end, 604800) -- A delivery is never compensated, so its key may expire.
+end)

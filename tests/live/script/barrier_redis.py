@@ -284,6 +284,14 @@ class OneServer(Case):
             b.call(op)
             self.assertAlmostEqual(b.ttl(), WEEK, delta=600)
 
+    def test_a_delivery_expires_and_a_saga_step_does_not(self):
+        for branch, ttl in (("1017875648000000031", WEEK), ("1017875648000000031#2", WEEK),
+                            ("4294967295", -1), ("7#2", -1), ("reserve", -1)):
+            b = RedisBarrier(self.redis)
+            b.key = b.key.removesuffix("00") + branch
+            b.call("action")
+            self.assertAlmostEqual(b.ttl(), ttl, delta=600 if ttl > 0 else 0)
+
     def test_a_duplicate_gets_the_first_result(self):
         for result in ("redis.call('INCR', KEYS[2])", "0", "2^53 - 1", "'partial'", "'ä\\0'", "{}",
                        "false", "nil", "{1, {'x', false}, nil, 2}", "redis.call('SET', KEYS[2], 1)"):

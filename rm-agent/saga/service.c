@@ -70,6 +70,16 @@ static void run(void *ctx, const struct agent_command *c,
 	/* What follows would go on without it: it is to be given again. */
 	if (answer == TREATY_SAGA_DONE && call.no_output && !call.compensates)
 		answer = TREATY_SAGA_UNKNOWN;
+	/* Only a warning: the first call may have had no output either. */
+	if (answer == TREATY_SAGA_DONE && call.duplicate && !call.output &&
+	    !call.compensates)
+		LOG_WARN(
+			"a repeated saga step has no output",
+			LOG_S("xid", c->xid),
+			LOG_S("service", service->resource),
+			LOG_S("task", call.task),
+			LOG_S("action",
+			      "if its first call had one, check the run, and store outputs with treaty_saga_output_pg(), _mysql() or _sqlite()"));
 	result->status = status_of(c, answer);
 	result->in_progress = answer == TREATY_SAGA_IN_PROGRESS;
 	put_error(&call, answer, result);

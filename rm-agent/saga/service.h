@@ -31,6 +31,7 @@ struct treaty_saga_call {
 	bool compensates;
 	char task[24];
 	unsigned barrier_number; /* of the latest barrier */
+	bool duplicate;          /* its verdict */
 	char *method;            /* owned */
 	char *input;             /* owned */
 	char *output;            /* owned; NULL: none */

@@ -146,8 +146,10 @@ static int noted(struct treaty_saga_call *call, int rc)
 
 /* Takes `stored`, which may be NULL, as the output. */
 static int barrier_passed(struct treaty_saga_call *call, unsigned number,
+			  const enum treaty_barrier_verdict *verdict,
 			  char *stored, int rc)
 {
+	call->duplicate = rc == OK && *verdict == TREATY_BARRIER_DUPLICATE;
 	call->barrier_number = number;
 	if (stored)
 		rc = treaty_saga_output(call, stored);
@@ -165,7 +167,7 @@ int treaty_saga_barrier_pg(struct treaty_saga_call *call, struct pg_conn *conn,
 
 	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
 		rc = treaty_barrier_load_pg(conn, &b, &stored);
-	return barrier_passed(call, number, stored, rc);
+	return barrier_passed(call, number, verdict, stored, rc);
 }
 
 int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
@@ -178,7 +180,7 @@ int treaty_saga_barrier_mysql(struct treaty_saga_call *call,
 
 	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
 		rc = treaty_barrier_load_mysql(conn, &b, &stored);
-	return barrier_passed(call, number, stored, rc);
+	return barrier_passed(call, number, verdict, stored, rc);
 }
 
 int treaty_saga_barrier_sqlite(struct treaty_saga_call *call,
@@ -191,7 +193,7 @@ int treaty_saga_barrier_sqlite(struct treaty_saga_call *call,
 
 	if (rc == OK && *verdict == TREATY_BARRIER_DUPLICATE)
 		rc = treaty_barrier_load_sqlite(conn, &b, &stored);
-	return barrier_passed(call, number, stored, rc);
+	return barrier_passed(call, number, verdict, stored, rc);
 }
 
 int treaty_saga_output_pg(struct treaty_saga_call *call, struct pg_conn *conn,

@@ -1,3 +1,4 @@
+#include "base/log.h"
 #include "tests/fakes/asserts.h"
 #include "tests/live/support/cashier.h"
 #include "tests/live/support/live.h"
@@ -7,6 +8,7 @@
 #include <treaty/tcc.h>
 
 #include <stdatomic.h>
+#include <stdio.h>
 
 /* The barrier's stored results and its rules for confirm, on three real databases. */
 
@@ -110,8 +112,20 @@ static void test_the_barrier_works_without_a_result_table(void **state)
 
 struct bank {
 	enum cashier_kind kind;
-	atomic_int runs;
+	atomic_bool stores_nothing;
+	atomic_int runs, warnings;
 };
+
+static void count_warnings(void *ctx, struct bytes line)
+{
+	struct bank *bank = ctx;
+	char text[256];
+
+	(void)snprintf(text, sizeof text, "%.*s", (int)line.len,
+		       (const char *)line.data);
+	if (strstr(text, "a repeated saga step has no output"))
+		atomic_fetch_add(&bank->warnings, 1);
+}
 
 /* The action chooses a sum, and its response is lost. The compensation gets that sum as input. */
 static enum treaty_saga_answer on_step(void *ctx, struct treaty_saga_call *call)
@@ -133,7 +147,9 @@ static enum treaty_saga_answer on_step(void *ctx, struct treaty_saga_call *call)
 		rc = cashier_move(&c,
 				  undoes ? -cashier_sum(treaty_saga_input(call))
 					 : 37);
-		if (rc == OK && !undoes)
+		if (rc == OK && !undoes && bank->stores_nothing)
+			rc = treaty_saga_output(call, "{\"sum\":37}");
+		else if (rc == OK && !undoes)
 			rc = ON(&c, treaty_saga_output, call, c.native,
 				"{\"sum\":37}");
 	}
@@ -164,6 +180,8 @@ static void test_a_lost_response_leaves_the_ledger_balanced(void **state)
 		struct bank bank = { .kind = kind };
 		struct treaty_saga_run run;
 
+		log_set_level(LOG_LEVEL_WARN);
+		log_set_sink(count_warnings, &bank);
 		OKAY(treaty_saga_service_add(t, "bank", &service, &bank));
 		OKAY(treaty_saga_start(t, &options, &run));
 		treaty_saga_free(run.json);
@@ -171,7 +189,16 @@ static void test_a_lost_response_leaves_the_ledger_balanced(void **state)
 				 TREATY_STATUS_ROLLBACKED);
 		assert_int_equal(bank.runs, 2);
 		assert_int_equal(cashier_left(kind), 0);
+		assert_int_equal(bank.warnings, 0);
+
+		bank.stores_nothing = true;
+		OKAY(treaty_saga_start(t, &options, &run));
+		treaty_saga_free(run.json);
+		assert_int_equal(live_settled(t, run.xid),
+				 TREATY_STATUS_ROLLBACKED);
+		assert_true(bank.warnings > 0);
 		OKAY(treaty_close(t));
+		log_set_sink(NULL, NULL);
 	}
 	treatyd_remove(&d);
 }

@@ -246,6 +246,8 @@ struct branch_done {
 	/* Nothing of the command ever left: no connection, no such name. Only
 	 * with what may be tried again. */
 	bool unsent;
+	/* CALL: it reported success, in a response longer than call_answer_max. */
+	bool output_cut;
 	/* The participant's Retry-After: the next attempt, if there is one, waits at
 	 * least this long. At most RETRY_AFTER_MS_MAX; 0: it named no time. */
 	uint64_t retry_after_ms;

@@ -17,6 +17,10 @@
  *  - The data stays the start's input until the run succeeds.
  *  - A step without a compensation may turn out to be the final one, so it is a
  *    pivot until it is refused or the code goes on.
+ *  - Only the code knows whether it survives the early refusal of a later wait.
+ *    It therefore receives that refusal from its point of no return, which is not
+ *    called unless the code asks for it again.
+ *  - Waits share a name only after a timeout, so a name has at most one answer.
  */
 
 #define NAME_BYTES_MAX 255
@@ -136,9 +140,10 @@ static const char *check_plan(const struct run *r, const struct val *plan)
 		return "a sleep or wait must last from 0 to a hundred years";
 	for (size_t i = 0; state == CODE_WAIT && i < r->n_tasks; i++)
 		if (r->tasks[i]->state == CODE_WAIT &&
+		    (r->tasks[i]->answer || r->tasks[i]->st == TASK_SKIPPED) &&
 		    bytes_equal(r->tasks[i]->label, name))
-			return "the code waits twice under one name, so an answer "
-			       "would be ambiguous: number the waits";
+			return "the code waits again under a name that has its "
+			       "answer already: number the waits";
 	return NULL;
 }
 
@@ -189,6 +194,40 @@ const struct catch *code_catch(struct run *r, struct task *t)
 	if (t->state == CODE_STEP)
 		pivot_set(r, t, false);
 	return &resume;
+}
+
+static bool was_refused(const struct run *r, const struct task *pivot,
+			struct bytes error)
+{
+	for (size_t i = 0; i < pivot->id; i++) {
+		const struct task *t = r->tasks[i];
+
+		if (t->state == CODE_PIVOT && t->refused &&
+		    bytes_equal(t->label, pivot->label) &&
+		    bytes_equal(t->error, error))
+			return true;
+	}
+	return false;
+}
+
+int code_admit(struct run *r, struct task *t)
+{
+	if (t->state != CODE_PIVOT || r->frames[0]->pivots > 0)
+		return OK;
+	LIST_EACH(node, &r->early) {
+		const struct early *early =
+			CONTAINER_OF(node, struct early, kept);
+		struct failure why = { refusal_error(early), early->message };
+		int rc;
+
+		if (!early->refusal || was_refused(r, t, why.error))
+			continue;
+		rc = run_note(
+			r, t,
+			BYTES("is not called, because a later wait was refused"));
+		return rc == OK ? task_failed(r, t, HOW_REFUSED, why) : rc;
+	}
+	return OK;
 }
 
 int code_finish(struct run *r)
@@ -301,6 +340,9 @@ int code_keep_response(struct run *r, struct task *t,
 	const struct val *plan = val_member(response, BYTES("next"));
 	const char *wrong = check_plan(r, plan);
 
+	if (t->state == CODE_STEP && planned_state(plan) <= CODE_WAIT)
+		pivot_set(r, t,
+			  false); /* also if the plan cannot be followed */
 	if (wrong) {
 		*why = (struct failure){ BYTES("output"), bytes_of(wrong) };
 		return E_INVALID;

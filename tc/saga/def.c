@@ -107,6 +107,11 @@ struct bytes saga_def_version(const struct saga_def *def)
 	return def->version;
 }
 
+bool saga_def_is_code(const struct saga_def *def)
+{
+	return def->code;
+}
+
 size_t saga_def_steps(const struct saga_def *def)
 {
 	return def->graph ? def->n_states / 2 : 0;

@@ -55,7 +55,7 @@ static bool has_refusal_below(struct forecast *fc)
 	return false;
 }
 
-static struct bytes refusal_error(const struct early *refusal)
+struct bytes refusal_error(const struct early *refusal)
 {
 	return refusal->error.len > 0 ? refusal->error : BYTES("refused");
 }
@@ -357,8 +357,7 @@ int forecast_refusals(struct run *r, const struct task *pivot)
 {
 	struct forecast fc = { .run = r };
 
-	if (list_empty(&r->early) ||
-	    r->def->code) /* code may catch any refusal */
+	if (list_empty(&r->early))
 		return OK;
 	buf_init(&fc.path, &r->a->as_mem);
 	wait_put_step(r, pivot, &fc.path);

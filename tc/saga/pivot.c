@@ -216,8 +216,8 @@ int pivot_admit(struct run *r, struct task *t, bool *allowed)
 			frame_fail(r, r->frames[failed->frame], why);
 		return rc;
 	}
-	rc = forecast_refusals(r, t);
-	if (rc != OK || !goes_forward(r, t))
+	rc = r->def->code ? code_admit(r, t) : forecast_refusals(r, t);
+	if (rc != OK || !task_active(t) || !goes_forward(r, t))
 		return rc;
 	*allowed = true;
 	return task_def(r, t)->service.len > 0 ? pivot_pass(r, t) : OK;

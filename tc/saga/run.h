@@ -426,11 +426,15 @@ MUST_CHECK int code_keep_result(struct run *r, struct task *t,
 uint32_t code_route(struct run *r, const struct task *t);
 /* The way back into the code after a refusal; NULL after any other failure. */
 const struct catch *code_catch(struct run *r, struct task *t);
+/* Before a pivot is called: settles it as refused if the run keeps an early refusal
+ * that the code has not received from this step yet. E_NOMEM. */
+MUST_CHECK int code_admit(struct run *r, struct task *t);
 /* Adds the function's return value to the data. */
 MUST_CHECK int code_finish(struct run *r);
 
 /* ---- forecast.c ---- */
 
+struct bytes refusal_error(const struct early *refusal);
 /* Before a pivot is called: fails its frame, or one around it, if a kept refusal
  * would fail that frame afterwards. E_NOMEM. */
 MUST_CHECK int forecast_refusals(struct run *r, const struct task *pivot);

@@ -130,6 +130,7 @@ MUST_CHECK int saga_def_load(struct saga_def **out, const struct mem *mem,
 
 struct bytes saga_def_name(const struct saga_def *def);
 struct bytes saga_def_version(const struct saga_def *def); /* or empty */
+bool saga_def_is_code(const struct saga_def *def);
 /* How many steps a graph has: each is entered once. 0: a machine. */
 size_t saga_def_steps(const struct saga_def *def);
 /* Every service that it calls itself, state by state: `method` is empty in a

@@ -446,7 +446,9 @@ static const struct saga_policy *policy_of(const struct run *r,
 	/* Code outlasts an outage or a bad release; an unusable response recurs. */
 	if (r->def->code && !t->refused &&
 	    !bytes_equal(t->error, BYTES("output")))
-		return &r->limits->recovery;
+		return bytes_equal(t->error, BYTES("limit"))
+			       ? NULL
+			       : &r->limits->recovery;
 	if (!s->has_retry && !t->refused)
 		return &r->limits->unknown;
 	return NULL;

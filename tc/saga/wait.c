@@ -324,7 +324,8 @@ static int find(struct run *r, const struct saga_event *e,
 			rc = is_meant(r, t, e->step, &meant);
 		if (!meant)
 			continue;
-		if (*out)
+		if (*out &&
+		    !r->def->code) /* there, the earlier ones timed out */
 			return run_refuse(r, E_STATE, "the saga reached ",
 					  e->step,
 					  " more than once: specify the task");

@@ -434,13 +434,23 @@ static int saga_answered(struct core *c, const struct branch_done *done)
 	struct gtx *g = run_of_xid(c, done->xid);
 	struct call *call = g ? find_call(c, g, done) : NULL;
 	struct saga_event e;
+	bool too_long;
 
 	if (!call || !job_may_answer(c, &call->job, done))
 		return OK; /* late, or repeated, or nobody's to answer */
 	e = event_of(c, call, done);
-	if (e.answer == SAGA_DONE && e.output.len > c->config.saga_data_max)
+	too_long =
+		e.answer == SAGA_DONE && e.output.len > c->config.saga_data_max;
+	if (too_long)
 		distrust(&e, "the participant reported success, with an output "
 			     "longer than saga_data_max");
+	/* Code would be retried without end, and replay the same stored result. */
+	if ((too_long || done->output_cut) &&
+	    saga_def_is_code(g->saga->machine->def)) {
+		e.error = BYTES("limit");
+		e.message = BYTES(
+			"the response exceeds saga_data_max or call_answer_max: return a smaller result");
+	}
 	return answered(c, g, call, &e);
 }
 

@@ -252,6 +252,7 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 	if (broken)
 		m = UNKNOWN;
 	done->status = status_of(done->type, m);
+	done->output_cut = output && answer->cut;
 	done->in_progress = m == IN_PROGRESS;
 	if (m == DONE) {
 		if (output)

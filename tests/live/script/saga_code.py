@@ -94,14 +94,14 @@ def the_code_receives_long_refusals_and_early_answers() -> None:
 
 
 def limits_end_an_endless_run() -> None:
-    for times, steps in ((1, 49), (100000, 3)):
+    for times, steps in ((1, 49), (100000, 3), (300000, 1)):
         xid = start(plan("undoable", "x"), times=times)
         same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("limit", steps))
 
 
 def an_unusable_plan_fails_the_run() -> None:
     for plans in ([None], [plan("undo", "x")], [plan("step", "")], [plan("step", "x" * 256)], [plan("sleep", "x", -1)],
-                  [plan("wait", "x", 10 ** 15)], [plan("wait", "twice", 0)]):
+                  [plan("wait", "x", 10 ** 15)]):
         xid = start(plan("undoable", "first"), *plans)
         same((ended(xid, "Rollbacked")["error"], len(undone(xid))), ("output", 1))
 
@@ -116,6 +116,32 @@ def a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on() -> No
     reaches(middle, "awaiting")
     tc.api(f"transactions/{middle}/rollback", {})
     same([left["step"] for left in ended(middle, "Rollbacked")["uncompensated"]], ["down"])
+
+
+def an_early_refusal_stops_the_point_of_no_return() -> None:
+    ship = plan("pivot", "ship")
+    for rest, status, shipped in (([FAIL], "Rollbacked", []), ([plan("pivot", "courier"), FAIL], "Rollbacked", []),
+                                  ([ship, plan("wait", "tip"), DONE], "Committed", ["ship"])):
+        xid = start(plan("undoable", "first"), plan("wait", "gate"), ship, *rest)
+        refusal = {"step": "tip", "error": "No", "reason": "why"}
+        tc.api(f"sagas/{xid}/refuse", refusal)
+        tc.api(f"sagas/{xid}/complete", {"step": "gate"})
+        same(ended(xid, status).get("uncompensated") or [], [])
+        same([call["step"]["name"] for call in calls[xid] if call.get("step", {}).get("kind") == "pivot"], shipped)
+        journal = max((call["journal"] for call in calls[xid]), key=len)
+        same([(entry["error"], entry["message"]) for entry in (journal[2], journal[-1])], [("No", "why")] * 2)
+        same(status_of(f"sagas/{xid}/refuse", refusal), 200)
+
+
+def a_wait_can_be_repeated_until_it_has_an_answer() -> None:
+    for last, status in ((DONE, "Committed"), (plan("wait", "paid"), "Rollbacked")):
+        xid = start(plan("wait", "paid", 0), plan("step", "remind"), plan("wait", "paid"), plan("step", "thank"), last)
+        until("the reminder is sent", lambda xid=xid: any("step" in call for call in calls.get(xid, ())))
+        reaches(xid, "awaiting")
+        for result, http in ((30, 200), (30, 200), (31, 409)):
+            same(status_of(f"sagas/{xid}/complete", {"step": "paid", "result": result}), http)
+        ended(xid, status)
+        same([entry.get("error") or entry["result"] for entry in calls[xid][-1]["journal"]], ["timeout", "remind", 30])
 
 
 def a_webhook_never_answers_another_saga_of_its_order() -> None:
@@ -142,6 +168,8 @@ with tempfile.TemporaryDirectory() as folder:
         limits_end_an_endless_run()
         an_unusable_plan_fails_the_run()
         a_step_without_undo_holds_off_a_rollback_only_until_the_code_goes_on()
+        an_early_refusal_stops_the_point_of_no_return()
+        a_wait_can_be_repeated_until_it_has_an_answer()
         a_webhook_never_answers_another_saga_of_its_order()
     finally:
         tc.kill()

@@ -116,3 +116,10 @@ type Refusal struct {
 func Refuse(name, message string) error { return &Refusal{name, message} }
 
 func (r *Refusal) Error() string { return "refused: " + r.Name + ": " + r.Message }
+
+// Is compares by value, so that a sentinel also matches the copy that a saga's
+// journal replays. A target without a message matches any message.
+func (r *Refusal) Is(target error) bool {
+	t, ok := target.(*Refusal)
+	return ok && t != nil && r.Name == t.Name && (t.Message == "" || r.Message == t.Message)
+}

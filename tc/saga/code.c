@@ -233,7 +233,7 @@ int code_admit(struct run *r, struct task *t)
 int code_finish(struct run *r)
 {
 	const struct val *plan, *values = &val_empty;
-	struct failure why;
+	struct failure why = { 0 };
 	int rc = latest_plan(r, &plan);
 
 	if (rc == OK)

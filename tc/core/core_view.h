@@ -59,6 +59,7 @@ struct gtx_view {
 	size_t n_stopped; /* else: branches of it that are stopped */
 	/* Branches that were given up, while others are still open. */
 	size_t n_given_up;
+	size_t n_skipped; /* a saga's steps that an operator has skipped */
 	/* Steps of a saga that wait for an answer from outside; if there are
 	 * any, the one whose time is over first. */
 	size_t n_awaited;

@@ -199,10 +199,12 @@ static struct bytes summary_of(struct core *c, const struct gtx *g,
 	} else if (failed) {
 		json_raw(&j, NULL, BYTES("null,null,null"));
 	}
-	if (failed) {
+	if (failed || e->skipped > 0) {
 		keep_error(c, &j, error);
 		keep_error(c, &j, e->rollback_reason);
 	}
+	if (e->skipped > 0)
+		json_number(&j, NULL, e->skipped);
 	json_end(&j);
 	return fx_take(&c->fx, &out);
 }

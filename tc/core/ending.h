@@ -22,6 +22,7 @@ struct ending {
 	struct bytes detail;
 	struct bytes resources; /* of a saga's steps, as a JSON array */
 	struct bytes rollback_reason;
+	size_t skipped; /* a saga's steps that an operator has skipped */
 	enum end_mark mark;
 	struct bytes unconfirmed;
 };

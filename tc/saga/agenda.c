@@ -57,6 +57,7 @@ static void file_in_lists(struct run *r, struct task *t)
 
 	recount(&r->agenda.moving, &filing->moves, moves);
 	recount(&r->agenda.retrying, &filing->retries, moves && t->failures);
+	recount(&r->agenda.skipped, &filing->skipped, t->st == TASK_SKIPPED);
 	recount(&f->actions, &filing->acts, acts);
 	recount(&f->compensations, &filing->undoes, task_active(t) && !acts);
 	list_remove(&filing->listed);

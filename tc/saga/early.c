@@ -242,6 +242,15 @@ int early_explain(const struct run *r, const struct early *early,
 	return buf_error(&text);
 }
 
+size_t early_count_skipped(const struct run *r)
+{
+	size_t n = 0;
+
+	LIST_EACH(node, &r->early)
+		n += CONTAINER_OF(node, struct early, kept)->skipped;
+	return n;
+}
+
 size_t early_skip(struct run *r)
 {
 	size_t n = 0;

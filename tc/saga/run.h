@@ -159,7 +159,7 @@ struct filing {
 	struct list listed; /* on agenda.loops or frame.stoppable */
 	struct heap_node due, hindrance, until;
 	struct heap *due_in, *hindrance_in, *until_in;
-	bool moves, retries, acts, undoes; /* it is counted as such */
+	bool moves, retries, acts, undoes, skipped; /* it is counted as such */
 };
 
 /* An index of the active tasks (agenda.c). */
@@ -172,6 +172,7 @@ struct agenda {
 		hindered; /* the oldest hung one, or the newest failing one */
 	struct heap awaiting; /* by .lost_ms */
 	struct heap sleeping; /* by .due_ms */
+	size_t skipped;       /* in TASK_SKIPPED */
 	size_t moving;        /* in TASK_WAIT or TASK_CALL … */
 	size_t retrying;      /* … after a failure */
 };
@@ -479,6 +480,7 @@ MUST_CHECK int early_explain(const struct run *r, const struct early *early,
 			     struct failure *out);
 /* The operator skips the blocking completions; returns how many there were. */
 size_t early_skip(struct run *r);
+size_t early_count_skipped(const struct run *r);
 
 /* ---- state.c ---- */
 

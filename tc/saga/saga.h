@@ -281,6 +281,7 @@ struct saga_turn {
 	bool backward;   /* it goes, or hangs, on the way back, and no trigger
 			* lets it go on from there */
 	bool retrying;   /* something failed and will be tried again */
+	size_t skipped;  /* steps that an operator has skipped */
 	uint64_t due_ms; /* hand in SAGA_EV_TIME then; UINT64_MAX: never */
 	const struct saga_call *calls;
 	size_t n_calls;

@@ -217,6 +217,7 @@ static struct gtx_view view_of(const struct core *c, const struct gtx *g,
 		.stopped = g->stopped.len > 0,
 		.n_stopped = n_stopped(g),
 		.n_given_up = n_given_up(g),
+		.n_skipped = f.skipped,
 	};
 
 	if (g->inquiry && !v.by_engine)

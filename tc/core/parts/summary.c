@@ -11,7 +11,8 @@ static const char *const members[] = { [BRANCHES] = "branches",
 				       "version",
 				       [RESOURCES] = "resources",
 				       [ERRORS] = "last_error",
-				       "rollback_reason" };
+				       "rollback_reason",
+				       "skipped_count" };
 enum { ID, MODE, STATUS, RESOURCE };
 static const char *const of_branch[] = {
 	[ID] = "id", [MODE] = "mode", [STATUS] = "status",

@@ -32,6 +32,7 @@ static void describe_saga(const struct gtx *g, struct gtx_facts *f)
 	f->version = saga_def_version(run->machine->def);
 	f->error = run->error;
 	f->waits = run->waits;
+	f->skipped = run->skipped;
 	f->hindered = run->hindered;
 	f->moved_wall_ms = run->moved_wall_ms;
 	f->next = next_event_of(run);

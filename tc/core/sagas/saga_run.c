@@ -354,6 +354,7 @@ static void take_state(struct core *c, struct saga_run *run,
 	run->status = c->sagas->turn.status;
 	run->backward = c->sagas->turn.backward;
 	run->retrying = c->sagas->turn.retrying;
+	run->skipped = (uint32_t)c->sagas->turn.skipped;
 	run->tasks = m->tasks;
 }
 
@@ -527,6 +528,7 @@ int saga_ending_stage(struct core *c, struct gtx *g, const struct ender *by,
 		rc = saga_detail(c, g, &c->sagas->turn, &e->detail);
 	if (rc != OK)
 		return rc;
+	e->skipped = turn->skipped;
 	e->resources = call_resources(c, machine);
 	if (e->status != GTX_COMMITTED)
 		e->rollback_reason = FX_LINE(

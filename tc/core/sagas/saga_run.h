@@ -63,6 +63,7 @@ struct saga_run {
 	bool backward;
 	bool retrying;           /* something failed, and is tried again */
 	struct saga_waits waits; /* its texts are owned */
+	uint32_t skipped;        /* steps, by an operator */
 	uint32_t tasks;          /* called up to here */
 	struct list calls;       /* attempts, oldest first */
 	uint64_t silent_ms;      /* none of them is taken for lost before */

@@ -67,6 +67,14 @@ void table_noted(struct table *t, struct bytes text, struct bytes note)
 	table_cell(t, text);
 }
 
+void table_xid(struct table *t, struct bytes xid, struct bytes label)
+{
+	if (t->cli->width > 0 && label.len > 0)
+		table_noted(t, label, xid);
+	else
+		table_cell(t, xid);
+}
+
 void table_count(struct table *t, uint64_t n)
 {
 	struct buf text;

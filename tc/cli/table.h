@@ -30,6 +30,8 @@ void table_cell(struct table *t, struct bytes text);
 /* A cell with a note in brackets, unless that is empty; one per row. In a pipe the note goes
  * to the end of the row, because scripts count columns. */
 void table_noted(struct table *t, struct bytes text, struct bytes note);
+/* An xid. At a terminal it follows the label, a business key or name, unless that is empty. */
+void table_xid(struct table *t, struct bytes xid, struct bytes label);
 void table_count(struct table *t, uint64_t n);
 /* As put_span() writes it. */
 void table_span(struct table *t, uint64_t ms);

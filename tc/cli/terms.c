@@ -85,10 +85,13 @@ const char *terms_forced_end(const cJSON *tx)
 {
 	struct bytes ended = json_string(tx, "ended");
 
-	if (ended.len == 0 || bytes_equal(ended, BYTES("confirmed")))
-		return "";
-	return bytes_equal(ended, BYTES("deleted")) ? "deleted"
-						    : "force-completed";
+	if (bytes_equal(ended, BYTES("deleted")))
+		return "deleted";
+	if (ended.len > 0 && !bytes_equal(ended, BYTES("confirmed")))
+		return "force-completed";
+	if (json_count(tx, "given_up_count") > 0)
+		return "partly force-completed";
+	return json_count(tx, "skipped_count") > 0 ? "step skipped" : "";
 }
 
 struct bytes terms_status(struct cli *c, const cJSON *tx)

@@ -16,7 +16,7 @@ const char *terms_audit_action(const char *action);
 /* "tx pause" for "tx stop"; NULL: it has no alias. */
 const char *terms_alias_of(const char *command);
 
-/* "force-completed" or "deleted" for a transaction that an operator ended; else "". */
+/* The mark of a transaction that an operator forced in whole or in part, such as "deleted"; else "". */
 const char *terms_forced_end(const cJSON *tx);
 /* Its status with that mark, in the arena. */
 struct bytes terms_status(struct cli *c, const cJSON *tx);

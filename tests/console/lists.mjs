@@ -6,13 +6,14 @@
 import { strict as assert } from 'node:assert';
 import { join, resolve } from 'node:path';
 import { Browser, login, text } from './browser.mjs';
+import { holdAndWait } from './things.mjs';
 import { folderOf, sleep, until, World } from './world.mjs';
 
 const [out, treatyd, shots] = process.argv.slice(2).map((p) => resolve(p));
 const PASSWORD = 'seven green umbrellas';
 const WORDS = {
-	en: { applied: /Applied/, changed: /has changed/, forced: /Force-completed/ },
-	zh: { applied: /已执行/, changed: /变化/, forced: /强制结束/ },
+	en: { applied: /Applied/, changed: /has changed/, forced: /Force-completed/, partly: /Partly/, skipped: /1 step skipped/ },
+	zh: { applied: /已执行/, changed: /变化/, forced: /强制结束/, partly: /部分/, skipped: /跳过 1/ },
 };
 const world = new World(treatyd);
 let web;
@@ -81,6 +82,49 @@ async function findCompleted(page, lang, xids) {
 	await page.locator('tbody tr', { hasText: `written off (${lang})` }).nth(1).waitFor();
 }
 
+/* Two of a message's three dead letters are checked, and another one arrives while the dialog is open. */
+async function actOnCheckedLetters(page, lang) {
+	const letters = async () => (await world.api('dead-letters')).dead_letters.map((letter) => letter.branch);
+	const send = async (key, n) => {
+		const deliveries = Array(n).fill({ to: world.at('/refuse') });
+		await world.api('messages', { name: 'mail', business_key: key, submit: true, deliveries });
+		await page.locator('main tbody tr', { hasText: key }).nth(n - 1).waitFor();
+	};
+	await web.go(page, '/dead-letters', 'tbody tr, .empty');
+	await send(`receipt-${lang}`, 3);
+	const [first, , third] = (await letters()).slice(-3);
+	for (const id of [first, third]) await page.locator(`input[aria-label$=" ${id}"]`).check();
+	await show(page, `letters-${lang}`);
+	await page.locator('.head button.primary').click();
+	await page.locator('dialog select').selectOption('give-up');
+	await page.locator('dialog textarea').fill('sent by hand');
+	await send(`late-${lang}`, 1);
+	const before = await letters();
+	await page.locator('dialog button[type=submit]:enabled').click();
+	await page.locator('dialog textarea').waitFor({ state: 'detached' });
+	await show(page, `letters-applied-${lang}`);
+	assert.deepEqual(await letters(), before.filter((id) => id !== first && id !== third));
+	await web.go(page, `/messages?text=receipt-${lang}`, 'tbody tr');
+	assert.match(await text(page, 'tbody tr'), WORDS[lang].partly);
+}
+
+async function seeSkippedStep(page, lang) {
+	const definition = { name: `ship-${lang}`, recovery: 'forward', steps: [{ name: 'label', action: world.at('/busy') }] };
+	const { xid } = await world.api('sagas', { definition });
+	await until('the failure', async () => (await world.api(`sagas/${xid}`)).last_error);
+	await world.api(`sagas/${xid}/skip`, { reason: 'printed by hand' });
+	await web.go(page, `/sagas?state=finished&text=ship-${lang}`, 'tbody tr');
+	assert.match(await text(page, 'tbody tr'), WORDS[lang].skipped);
+}
+
+async function seeLockWait(page, lang) {
+	const held = await holdAndWait(world);
+	await web.go(page, '/locks', 'section:has(#waits) tbody tr');
+	assert.deepEqual(await page.locator('section:has(#waits) tbody a').allInnerTexts(), ['waits', 'holds']);
+	await show(page, `waits-${lang}`);
+	await held.end();
+}
+
 /* Each response takes 1.5 s, and transactions keep beginning until the list has loaded and refreshed. */
 async function loadOverSlowLink(page) {
 	await page.route('**/api/v1/transactions?*', (route) => sleep(1500).then(() => route.continue()).catch(() => {}));
@@ -108,6 +152,9 @@ try {
 		await page.locator('.facts').waitFor();
 		await actOnCheckedRows(page, lang, xids);
 		await findCompleted(page, lang, xids);
+		await actOnCheckedLetters(page, lang);
+		await seeSkippedStep(page, lang);
+		await seeLockWait(page, lang);
 		if (lang === 'en') await loadOverSlowLink(page);
 		await page.context().close();
 	}

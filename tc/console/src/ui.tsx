@@ -86,7 +86,7 @@ export function XidLink({ xid, kind }: { xid: string; kind?: string | null }) {
 	);
 }
 
-interface Named {
+export interface Named {
 	xid: string;
 	kind?: string | null;
 	name?: string | null;
@@ -109,11 +109,12 @@ export function TxLink({ tx }: { tx: Named }) {
 }
 
 /* For tables without a column for the xid. */
-export function TxCell({ tx }: { tx: Named }) {
+export function TxCell({ tx, children }: { tx: Named; children?: ComponentChildren }) {
 	return (
 		<td class="wrap business">
 			<TxLink tx={tx} />
 			{labelOf(tx) !== tx.xid && <small class="below quiet mono wrap">{tx.xid}</small>}
+			{children}
 		</td>
 	);
 }

@@ -128,6 +128,8 @@ void view_gtx(struct json *j, struct bytes coordinator,
 	json_bool(j, "stopped", gtx->stopped);
 	json_number(j, "stopped_count", gtx->n_stopped);
 	json_number(j, "given_up_count", gtx->n_given_up);
+	if (gtx->n_skipped > 0)
+		json_number(j, "skipped_count", gtx->n_skipped);
 	json_null(j, "ended");
 	json_masked_or_null(j, "check", gtx->check);
 	json_text_or_null(j, "machine", gtx->machine);
@@ -168,6 +170,7 @@ void view_archived(struct json *j, struct bytes coordinator,
 	static const char *const kept[] = { "machine", "version",
 					    "business_key" };
 	const struct bytes reason = archive_member(gtx, "rollback_reason");
+	const struct bytes skipped = archive_member(gtx, "skipped_count");
 
 	put_identity(j, coordinator, gtx->gtx, gtx->status, true);
 	json_text(j, "kind", bytes_of(view_kind(gtx->kind)));
@@ -189,6 +192,8 @@ void view_archived(struct json *j, struct bytes coordinator,
 		json_raw(j, kept[i], archive_member(gtx, kept[i]));
 	if (json_type(reason) == JSON_TEXT)
 		json_raw(j, "rollback_reason", reason);
+	if (json_type(skipped) == JSON_NUMBER)
+		json_raw(j, "skipped_count", skipped);
 	put_end(j, gtx->mark);
 }
 

@@ -163,16 +163,110 @@ def forced_ends_are_marked() -> None:
         check("plain words", "commit failed" in history and "PhaseTwo" not in history, history)
 
 
-def a_terminal_leads_with_the_key() -> None:
-    xid = w.api("transactions", {"name": "checkout", "business_key": "order-x"})["xid"]
+def failing_saga(key: str) -> str:
+    """A saga whose two steps fail until they are skipped."""
+    w.answers.update({"/first": 503, "/second": 503})
+    xid = w.api("sagas", {"business_key": key, "definition": {
+        "name": "stuck", "recovery": "forward", "retry": {"attempts": 0, "interval_ms": 100},
+        "steps": [{"name": step, "action": f"{w.url}/{step}", "compensation": w.url + "/ok"}
+                  for step in ("first", "second")]}})["xid"]
+    await_error(xid, "/first")
+    return str(xid)
+
+
+def await_error(xid: str, text: str) -> None:
+    until("it fails", lambda: xid in listed("--error", text))
+
+
+def dead_message(key: str) -> tuple[str, list[str]]:
+    """The xid of a message, and the ids of its two dead letters."""
+    w.answers["/dead"] = 409
+    xid = w.api("messages", {"name": "mail", "business_key": key, "submit": True,
+                             "deliveries": [{"to": w.url + "/dead"}] * 2})["xid"]
+
+    def letters() -> list[str]:
+        return [d["branch"] for d in w.api("dead-letters")["dead_letters"] if d["xid"] == xid]
+
+    until("both are dead", lambda: len(letters()) == 2)
+    return xid, letters()
+
+
+def skipped_steps_and_abandoned_deliveries_are_marked() -> None:
+    def expect(kind: str, mark: str, *state: str) -> None:
+        only = ["--business-key", "forced-" + kind, *state]
+        for command in ["find", "forced-" + kind], ["tx", "list", *only], [kind, "list", *only]:
+            row = w.good(*command).splitlines()[1]
+            check(mark, row.endswith(mark), command, row)
+
+    saga, (message, letters) = failing_saga("forced-saga"), dead_message("forced-message")
+    check("not marked yet", "(" not in w.good("find", "forced-"))
+    w.good("saga", "skip", saga, "-r", "test", "--yes")
+    w.good("message", "give-up", message, letters[0], "-r", "test", "--yes")
+    for restart in False, True:
+        if restart:
+            w.stop()
+            w.start(*FLAGS)
+        expect("saga", "(step skipped)")
+        expect("message", "(partly force-completed)")
+    await_error(saga, "/second")
+    w.good("saga", "skip", saga, "-r", "test", "--yes")
+    w.answers["/dead"] = 200
+    w.good("message", "replay", message, letters[1], "-r", "test", "--yes")
+    await_archive(saga, message)
+    expect("saga", "(step skipped)", "--completed")
+    expect("message", "(force-completed)", "--completed")
+    rows = w.api("export/transactions?format=json&state=finished&text=forced-")["transactions"]
+    same("the export", {r["kind"]: (r["ended"], r.get("skipped_count")) for r in rows},
+         {"saga": ("confirmed", 2), "message": ("given_up", None)})
+
+
+def the_local_token_decides_nothing_unaudited() -> None:
+    def actors(xid: str) -> list[str]:
+        return [e["actor"] for e in w.api("audit?xid=" + xid)["audit"]]
+
+    hung, saga, (message, letters) = w.hang("local", "/refuses"), failing_saga("local"), dead_message("local")
+    for command in (["tx", "commit", w.begin("local")], ["tx", "rollback", w.begin("local")],
+                    ["tx", "pause", hung], ["tx", "force-complete", hung],
+                    ["tx", "delete", w.hang("local", "/refuses")], ["saga", "skip", saga],
+                    ["saga", "compensate", saga], *(["message", "give-up", message, d] for d in letters)):
+        before = actors(command[2])
+        for no_reason in [], ["--reason="]:
+            done = w.treaty(*command, *no_reason, "--yes")
+            check("a reason is required", done.returncode == 2 and "--reason" in done.stderr, done)
+        w.good(*command, "-r", "test", "--yes")
+        same(str(command), actors(command[2]), [*before, "local"])
+    xid = w.api("messages", {"name": "mail", "submit": True,
+                             "deliveries": [{"to": w.url + "/mail", "deliver_after_ms": 600000}]})["xid"]
+    w.good("message", "cancel", xid)
+    same("a cancellation needs no reason", actors(xid), ["local"])
+
+
+def first_row_at_a_terminal(*command: str) -> list[str]:
     ours, theirs = pty.openpty()
     termios.tcsetwinsize(theirs, (40, 200))
-    subprocess.run([w.program, "--no-color", "find", "order-x"], stdout=theirs,
+    subprocess.run([w.program, "--no-color", *command], stdout=theirs,
                    env=w.environment(), check=True)
     with open(ours, encoding="utf-8") as screen:
         screen.readline()
-        same("at a terminal", screen.readline().split()[:3], ["order-x", "checkout", xid])
+        row = screen.readline().split()
     os.close(theirs)
+    return row
+
+
+def job_results_lead_with_the_key() -> None:
+    xids = [w.api("transactions", {"name": "sweep", "business_key": key})["xid"] for key in ("cart-1", None, "cart-3")]
+    w.good("tx", "rollback", "--all-matching", "--name=sweep", "-r", "sweep", "--yes")
+    w.stop()
+    w.start(*FLAGS)
+    [job] = [j["id"] for j in w.api("jobs")["jobs"] if j["reason"] == "sweep"]
+    same("stored", [r.get("business_key") for r in w.api(f"jobs/{job}/results")["results"]], ["cart-1", None, "cart-3"])
+    same("at a terminal", first_row_at_a_terminal("job", "results", job)[:2], ["cart-1", f"({xids[0]})"])
+    same("in a pipe", w.good("job", "results", job).splitlines()[1].split()[:2], [xids[0], "done"])
+
+
+def a_terminal_leads_with_the_key() -> None:
+    xid = w.api("transactions", {"name": "checkout", "business_key": "order-x"})["xid"]
+    same("at a terminal", first_row_at_a_terminal("find", "order-x")[:3], ["order-x", "checkout", xid])
     same("in a pipe", w.good("find", "order-x").splitlines()[1].split()[0], xid)
 
 
@@ -238,5 +332,8 @@ forced_ends_are_marked()
 a_terminal_leads_with_the_key()
 examples_are_valid_commands()
 filters_find_active_and_completed_ones()
+skipped_steps_and_abandoned_deliveries_are_marked()
+the_local_token_decides_nothing_unaudited()
+job_results_lead_with_the_key()
 w.stop()
 shutil.rmtree(w.folder)

@@ -6,6 +6,7 @@
 #include "tc/cli/progress.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
+#include "tc/cli/terms.h"
 
 #include <stdlib.h>
 
@@ -285,7 +286,8 @@ void top_print_rows(struct cli *c, const struct top_data *d, size_t from,
 		const cJSON *tx = d->rows[i];
 
 		table_cell(&t, json_string(tx, "xid"));
-		table_cell(&t, json_string(tx, "status"));
+		table_noted(&t, json_string(tx, "status"),
+			    bytes_of(terms_forced_end(tx)));
 		table_span(&t, json_count(tx, "age_ms"));
 		table_cell(&t, json_string(tx, "name"));
 		table_cell(&t, json_string(tx, "application"));

@@ -159,14 +159,18 @@ static bool is_outcome(const cJSON *result, const char *outcome)
 
 static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 {
-	static const char *const heads[] = { "XID", "RESULT", "DETAIL" };
+	const char *const heads[] = { c->width > 0 ? "TRANSACTION" : "XID",
+				      "RESULT", "DETAIL" };
 	const cJSON *r;
 	struct table t;
 
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(r, json_member(page, "results"))
 	{
-		table_cell(&t, json_string(r, "xid"));
+		struct bytes key = json_string(r, "business_key");
+
+		table_xid(&t, json_string(r, "xid"),
+			  key.len > 0 ? key : json_string(r, "name"));
 		table_cell(&t, dry_run && is_outcome(r, "done")
 				       ? BYTES("would be done")
 				       : json_string(r, "outcome"));
@@ -373,7 +377,10 @@ static int print_selection(struct cli_job *job)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(r, json_member(a.json, "results"))
 	{
-		table_cell(&t, json_string(r, "xid"));
+		struct bytes key = json_string(r, "business_key");
+
+		table_xid(&t, json_string(r, "xid"),
+			  key.len > 0 ? key : json_string(r, "name"));
 		table_cell(&t, json_string(r, "status"));
 		table_cell(&t, json_string(r, "name"));
 	}

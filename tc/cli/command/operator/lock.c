@@ -89,8 +89,10 @@ static void print_waits(struct cli *c, const cJSON *answer)
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(e, edges)
 	{
-		table_cell(&t, json_string(e, "waiter"));
-		table_cell(&t, json_string(e, "holder"));
+		table_xid(&t, json_string(e, "waiter"),
+			  json_string(e, "waiter_label"));
+		table_xid(&t, json_string(e, "holder"),
+			  json_string(e, "holder_label"));
 		table_cell(&t, !json_flag(e, "held") ? BYTES("earlier waiter")
 			       : json_count(e, "holders") > 1
 				       ? BYTES("shared holder")

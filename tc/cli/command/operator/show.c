@@ -87,6 +87,8 @@ static void put_end(struct cli *c, const cJSON *tx)
 	else if (bytes_equal(ended, BYTES("deleted")))
 		buf_put_text(&c->out, " (deleted by an operator: its "
 				      "participants were not notified)");
+	else if (json_count(tx, "skipped_count") > 0)
+		buf_put_text(&c->out, " (step skipped by an operator)");
 }
 
 void print_head(struct cli *c, const cJSON *tx)

@@ -11,6 +11,7 @@ export interface Tx {
 	stopped?: boolean;
 	stopped_count?: number; /* branches, if it is not all of it */
 	given_up_count?: number;
+	skipped_count?: number;
 	ended?: string | null; /* "confirmed", or what an operator did */
 	revision?: string | null;
 	why?: string | null;
@@ -305,7 +306,8 @@ export interface Job {
 
 export interface JobResults {
 	results: {
-		xid: string; name: string | null; ended?: string | null; outcome: string; status: string | null; detail: string | null;
+		xid: string; name: string | null; business_key?: string;
+		ended?: string | null; outcome: string; status: string | null; detail: string | null;
 	}[];
 	next: string | null;
 }
@@ -379,6 +381,8 @@ export interface Lock {
 export interface Wait {
 	waiter: string;
 	holder: string;
+	waiter_label?: string;
+	holder_label?: string;
 	held: boolean;
 	resource: string;
 	database?: string | null;

@@ -6,7 +6,7 @@ import { path } from '../lib/api';
 import { duration, number } from '../lib/format';
 import { useLive, type Live } from '../lib/live';
 import type { Blocker, Blockers } from '../lib/types';
-import { Empty, ErrorBox, Sentence, Shown, Status, XidLink } from '../ui';
+import { Empty, ErrorBox, Sentence, Shown, Status, TxLink } from '../ui';
 
 const FRESH = { on: ['locks'], every: 2000, quiet: 2000 };
 
@@ -29,8 +29,8 @@ function Lines({ live }: { live: Live<Blockers> }) {
 									<Blocked blocker={b} />
 								</strong>
 								<span class="below">
-									<XidLink xid={b.xid} /> <Status status={b.status} hung={b.hung} />{' '}
-									<span class="quiet">{[b.business_key, b.application].filter(Boolean).join(' · ')}</span>
+									<TxLink tx={b} /> <Status status={b.status} hung={b.hung} />{' '}
+									<span class="quiet">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
 								</span>
 								{b.key && <span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>}
 							</div>

@@ -7,8 +7,9 @@ import { path } from '../lib/api';
 import { number } from '../lib/format';
 import { useLive } from '../lib/live';
 import type { Letter } from '../lib/types';
-import { Code, Empty, Page, Shown, Table, TxCell, When } from '../ui';
+import { Code, Empty, labelOf, Page, Shown, Table, TxCell, When } from '../ui';
 import { Pages } from './filters';
+import { SelectionButton, SelectionDialog, useSelection } from './jobs/selection';
 
 interface Letters {
 	dead_letters: Letter[];
@@ -21,8 +22,18 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 		{ on: ['dead_letters', 'transactions'], keep: true, quiet: 10_000 },
 	);
 	const [chosen, setChosen] = useState<{ what: 'replay' | 'give-up'; letter: Letter } | undefined>();
+	const letters = live.data?.dead_letters ?? [];
+	const selection = useSelection(letters, query.after ?? '');
+	const checkBox = (rows: Letter[], label: string) => (
+		<input
+			type="checkbox"
+			aria-label={label}
+			checked={rows.every((row) => selection.rows.includes(row))}
+			onChange={(e) => selection.set(rows, e.currentTarget.checked)}
+		/>
+	);
 	return (
-		<Page title={t('menu.dead-letters')}>
+		<Page title={t('menu.dead-letters')} aside={<SelectionButton selection={selection} />}>
 			<p class="quiet">{t('letters.explain')}</p>
 			<Shown live={live}>
 				{(page) => (
@@ -34,11 +45,13 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 								label={t('menu.dead-letters')}
 								busy={live.loading}
 								heads={[
+									{ text: checkBox(letters, t('select.letters.page')), class: '' },
 									t('message'), t('name'), t('to'), t('began'), t('last.error'), t('actions'),
 								]}
 							>
 								{page.dead_letters.map((l) => (
 									<tr key={`${l.xid} ${l.branch}`}>
+										<td>{checkBox([l], t('select.one', { name: `${labelOf(l)} ${l.branch}` }))}</td>
 										<TxCell tx={{ ...l, kind: 'message' }} />
 										<td class="wrap">
 											{l.name}
@@ -75,6 +88,7 @@ export function DeadLetters({ query }: { query: Record<string, string> }) {
 					</>
 				)}
 			</Shown>
+			{selection.opened && <SelectionDialog rows={selection.opened} onClose={selection.close} />}
 			{chosen && (
 				<ActDialog
 					title={t('act.of', { verb: word('act', chosen.what), id: chosen.letter.branch })}

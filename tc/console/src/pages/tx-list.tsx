@@ -177,6 +177,8 @@ function Row({ tx, saga, state, selection }: { tx: Tx; saga: boolean; state: Sta
 				<Status status={tx.status} hung={tx.hung} due={tx.next_due} />
 				{!!tx.stopped_count && <span class="tag">{t('stopped.n', { n: tx.stopped_count })}</span>}
 				{tx.ended && tx.ended !== 'confirmed' && <small class="below urgent">{word('end', tx.ended)}</small>}
+				{!!tx.given_up_count && <small class="below urgent">{t('end.partly')}</small>}
+				{!!tx.skipped_count && <small class="below urgent">{t('skipped.n', { n: tx.skipped_count })}</small>}
 				{tx.next_due_ms !== null && !tx.finished && (
 					<small class="below quiet">
 						{tx.next_due ? t(`next.${tx.next_due}`) : t('next')} <Span ms={tx.next_due_ms} />

@@ -5,7 +5,7 @@ import { duration, shortXid } from '../lib/format';
 import { curve, labelAt, layout, NODE_H, NODE_W } from '../lib/layered';
 import { go, urlOf } from '../lib/router';
 import type { Wait } from '../lib/types';
-import { Resource, right, Span, Table, XidLink } from '../ui';
+import { Resource, right, Span, Table, TxCell } from '../ui';
 
 const PAD = 16;
 const DRAWN_MAX = 120; /* transactions; more are only a table */
@@ -112,15 +112,13 @@ export function WaitGraph({ edges }: { edges: Wait[] }) {
 			>
 				{edges.map((w) => (
 					<tr key={`${w.waiter} ${w.holder} ${w.resource} ${w.key}`}>
-						<td>
-							<XidLink xid={w.waiter} />
-						</td>
-						<td>
-							<XidLink xid={w.holder} /> {!w.held && <span class="tag">{t('waits.too')}</span>}
+						<TxCell tx={{ xid: w.waiter, name: w.waiter_label }} />
+						<TxCell tx={{ xid: w.holder, name: w.holder_label }}>
+							{!w.held && <span class="tag">{t('waits.too')}</span>}
 							{w.held && w.holders > 1 && (
 								<span class="tag">{t('waits.others', { n: w.holders - 1 })}</span>
 							)}
-						</td>
+						</TxCell>
 						<td class="wrap">
 							<Resource id={w.resource} database={w.database} />
 						</td>

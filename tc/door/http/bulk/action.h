@@ -35,7 +35,7 @@ enum bulk_outcome {
 struct bulk_item {
 	uint64_t number;
 	uint64_t revision; /* that it must still have; 0: any */
-	struct bytes name;
+	struct bytes name, business_key;
 	enum bulk_outcome outcome;
 	bool has_status;
 	enum gtx_status status;

@@ -112,7 +112,9 @@ void bulk_job_items(const struct bulk_job *job, size_t chunk,
 
 		*item = (struct bulk_item){ .number = item->number,
 					    .revision = item->revision,
-					    .name = item->name };
+					    .name = item->name,
+					    .business_key =
+						    item->business_key };
 	}
 }
 

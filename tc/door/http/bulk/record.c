@@ -20,6 +20,7 @@ enum bulk_tag {
 	BULK_TAG_REASON,
 	BULK_TAG_CANCELLED_BY,
 	BULK_TAG_ITEMS,
+	BULK_TAG_KEYS,
 	BULK_TAGS,
 };
 
@@ -99,6 +100,20 @@ int bulk_head_get(struct bulk_head *head, struct bytes body)
 	return OK;
 }
 
+static void put_business_keys(struct buf *out, const struct bulk_items *items)
+{
+	size_t len = 0;
+
+	for (size_t i = 0; i < items->n; i++)
+		len += items->item[i].business_key.len;
+	if (len == 0)
+		return;
+	buf_put_u8(out, BULK_TAG_KEYS);
+	buf_put_u32(out, (uint32_t)(len + items->n * sizeof(uint32_t)));
+	for (size_t i = 0; i < items->n; i++)
+		buf_put_bytes(out, items->item[i].business_key);
+}
+
 void bulk_items_put(struct buf *out, const struct bulk_items *items)
 {
 	size_t start;
@@ -123,12 +138,13 @@ void bulk_items_put(struct buf *out, const struct bulk_items *items)
 	if (buf_error(out) == OK)
 		buf_set_u32(out, start - sizeof(uint32_t),
 			    (uint32_t)(out->len - start));
+	put_business_keys(out, items);
 }
 
 int bulk_items_get(struct bulk_items *items, struct bytes body)
 {
 	struct bulk_fields f;
-	struct reader r;
+	struct reader r, keys;
 	int rc = get_fields(&f, body);
 
 	if (rc != OK)
@@ -136,6 +152,7 @@ int bulk_items_get(struct bulk_items *items, struct bytes body)
 	items->dry_run = f.number[BULK_TAG_DRY_RUN] != 0;
 	items->n = 0;
 	r = reader_of(f.text[BULK_TAG_ITEMS]);
+	keys = reader_of(f.text[BULK_TAG_KEYS]);
 	while (reader_left(&r) > 0 && !r.failed && items->n < BULK_CHUNK_MAX) {
 		struct bulk_item *item = &items->item[items->n++];
 		uint8_t outcome, status;
@@ -152,6 +169,10 @@ int bulk_items_get(struct bulk_items *items, struct bytes body)
 		item->err = -(int)read_u8(&r);
 		item->name = read_bytes(&r);
 		item->detail = read_bytes(&r);
+		item->business_key =
+			reader_left(&keys) > 0 ? read_bytes(&keys) : BYTES("");
 	}
-	return reader_done(&r) && items->n > 0 ? OK : E_CORRUPT;
+	return reader_done(&r) && reader_done(&keys) && items->n > 0
+		       ? OK
+		       : E_CORRUPT;
 }

@@ -12,6 +12,8 @@
  *
  *   item = number u64, revision u64, outcome u8, status + 1 (0: unknown) u8, -err u8,
  *          name bytes, detail bytes
+ *
+ * An optional second field has each item's business key as bytes, in the same order.
  */
 
 #include "tc/door/http/bulk/action.h"

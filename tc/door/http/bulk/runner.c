@@ -39,6 +39,7 @@ static bool count_match(void *ctx, struct gtx_view gtx)
 		.number = gtx.number,
 		.revision = c->head->action->irreversible ? gtx.revision : 0,
 		.name = gtx.name,
+		.business_key = gtx.business_key,
 	};
 	return true;
 }

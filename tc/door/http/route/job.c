@@ -316,6 +316,8 @@ static void put_job_result(struct json *j, struct bytes coordinator,
 	json_object(j, NULL);
 	view_xid(j, "xid", coordinator, item->number);
 	json_text(j, "name", item->name);
+	if (item->business_key.len > 0)
+		json_text(j, "business_key", item->business_key);
 	json_text(j, "outcome", bytes_of(outcome_name(job, item->outcome)));
 	json_text_or_null(j, "status", bytes_of(status));
 	json_text_or_null(j, "problem", bytes_of(problem));

@@ -34,7 +34,7 @@ struct page {
 	size_t given, seen;
 	uint64_t gtx, branch; /* looked at last */
 	const struct door_port *port;
-	struct gtx_view holder; /* of the lock that was listed last */
+	struct gtx_view holder, waiter; /* of the last row */
 	bool more;
 };
 
@@ -76,9 +76,19 @@ static const char *take(void *ctx, struct target_param p)
 	return NULL;
 }
 
-static void put_lock(struct page *page, const struct lock_view *lock)
+/* Consecutive rows often name the same transaction, so *view serves as a cache. */
+static bool look_up(const struct page *page, uint64_t number,
+		    struct gtx_view *view)
 {
 	const struct door_port *port = page->port;
+
+	return view->number == number ||
+	       core_show(page->core, number, port->now_ms(port->ctx), view,
+			 NULL, NULL) == OK;
+}
+
+static void put_lock(struct page *page, const struct lock_view *lock)
+{
 	struct json *j = page->json;
 
 	json_object(j, NULL);
@@ -92,9 +102,7 @@ static void put_lock(struct page *page, const struct lock_view *lock)
 	json_number(j, "age_ms", lock->age_ms);
 	json_number(j, "waiters", lock->n_waiters);
 	json_bool(j, "shared", lock->shared);
-	if (page->holder.number == lock->gtx ||
-	    core_show(port->core(port->ctx), lock->gtx, port->now_ms(port->ctx),
-		      &page->holder, NULL, NULL) == OK) {
+	if (look_up(page, lock->gtx, &page->holder)) {
 		json_text(j, "name", page->holder.name);
 		json_text_or_null(j, "business_key", page->holder.business_key);
 	}
@@ -171,6 +179,11 @@ enum http_verdict http_locks(const struct http_api *api, struct http_call *call,
 
 /* ---- waits ---- */
 
+static struct bytes key_or_name(const struct gtx_view *gtx)
+{
+	return gtx->business_key.len > 0 ? gtx->business_key : gtx->name;
+}
+
 static bool each_wait(void *ctx, struct wait_view wait)
 {
 	struct page *page = ctx;
@@ -197,6 +210,10 @@ static bool each_wait(void *ctx, struct wait_view wait)
 	json_number(j, "left_ms", wait.left_ms);
 	json_bool(j, "shared", wait.shared);
 	json_number(j, "holders", wait.n_holders);
+	if (look_up(page, wait.waiter, &page->waiter))
+		json_text(j, "waiter_label", key_or_name(&page->waiter));
+	if (look_up(page, wait.holder, &page->holder))
+		json_text(j, "holder_label", key_or_name(&page->holder));
 	json_end(j);
 	return true;
 }
@@ -207,7 +224,8 @@ enum http_verdict http_waits(const struct http_api *api, struct http_call *call,
 {
 	const struct door_port *port = api->port;
 	struct page page = { .core = port->core(port->ctx),
-			     .coordinator = port->coordinator };
+			     .coordinator = port->coordinator,
+			     .port = port };
 	struct json j;
 
 	(void)request;

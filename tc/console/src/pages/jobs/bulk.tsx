@@ -9,7 +9,7 @@ import { number } from '../../lib/format';
 import { useLive } from '../../lib/live';
 import { go, urlOf } from '../../lib/router';
 import type { Job, JobResults } from '../../lib/types';
-import { ErrorBox, XidLink } from '../../ui';
+import { ErrorBox, TxLink } from '../../ui';
 import type { Query } from '../filters';
 import { filterText } from './jobs';
 
@@ -47,7 +47,7 @@ function Ineligible({ job }: { job: Job }) {
 	return (
 		<ul>
 			{live.data?.results.map((r) => (
-				<li class="wrap">{r.detail ? said(r.detail) : <XidLink xid={r.xid} />}</li>
+				<li class="wrap">{r.detail ? said(r.detail) : <TxLink tx={r} />}</li>
 			))}
 		</ul>
 	);
@@ -73,12 +73,17 @@ function Preview({ job }: { job: Job | undefined }) {
 	);
 }
 
-export function ActionChoice({ action, disabled, onChange }: { action: string; disabled: boolean; onChange: (action: string) => void }) {
+export function ActionChoice({ action, actions = ACTIONS, disabled, onChange }: {
+	action: string;
+	actions?: readonly string[];
+	disabled: boolean;
+	onChange: (action: string) => void;
+}) {
 	return (
 		<label class="field">
 			<span>{t('action')}</span>
 			<select value={action} disabled={disabled} onChange={(e) => onChange(e.currentTarget.value)}>
-				{ACTIONS.map((name) => (
+				{actions.map((name) => (
 					<option value={name}>{word('act', name)}</option>
 				))}
 			</select>

@@ -1,5 +1,5 @@
 /*
- * Applies one action to the checked rows of a list. Each transaction gets its own dry run and
+ * Applies one action to the checked rows of a list. Each row gets its own dry run and
  * its own request, by xid and with the previewed revision, so no filter can widen the action.
  */
 import { useEffect, useState } from 'preact/hooks';
@@ -7,34 +7,43 @@ import { Act, Buttons, Frame, Reason } from '../../dialog';
 import { t, word, type Key } from '../../i18n';
 import { said } from '../../i18n/said';
 import { asProblem, path, Problem, send } from '../../lib/api';
-import type { Acted, Tx } from '../../lib/types';
-import { sentence, Status, Table, TxCell } from '../../ui';
+import type { Acted } from '../../lib/types';
+import { sentence, Status, Table, TxCell, type Named } from '../../ui';
 import { ActionChoice } from './bulk';
 
+/* A transaction, or with `branch` one dead letter of a message. */
+interface Row extends Named {
+	finished?: boolean;
+	branch?: string;
+	resource?: string;
+}
+
+const idOf = (row: Row): string => `${row.xid} ${row.branch ?? ''}`;
+
 export interface Selection {
-	rows: Tx[]; /* checked, visible and still active */
+	rows: Row[]; /* checked, visible and still active */
 	inUse: boolean; /* stays true if the checked rows leave the list */
-	opened?: Tx[]; /* the rows of the open dialog */
-	set: (rows: Tx[], checked: boolean) => void;
+	opened?: Row[]; /* the rows of the open dialog */
+	set: (rows: Row[], checked: boolean) => void;
 	open: () => void;
 	close: (applied: boolean) => void;
 }
 
 /* The selection is cleared when `scope`, the list's filter and page, changes. */
-export function useSelection(list: Tx[], scope: string): Selection {
-	const [xids, setXids] = useState<string[]>([]);
-	const [opened, setOpened] = useState<Tx[] | undefined>();
-	useEffect(() => () => setXids([]), [scope]);
-	const rows = list.filter((tx) => !tx.finished && xids.includes(tx.xid));
+export function useSelection(list: Row[], scope: string): Selection {
+	const [ids, setIds] = useState<string[]>([]);
+	const [opened, setOpened] = useState<Row[] | undefined>();
+	useEffect(() => () => setIds([]), [scope]);
+	const rows = list.filter((tx) => !tx.finished && ids.includes(idOf(tx)));
 	return {
 		rows,
-		inUse: xids.length > 0,
+		inUse: ids.length > 0,
 		opened,
-		set: (changed, checked) => setXids([...rows.filter((tx) => !changed.includes(tx)), ...(checked ? changed : [])].map((tx) => tx.xid)),
+		set: (changed, checked) => setIds([...rows.filter((tx) => !changed.includes(tx)), ...(checked ? changed : [])].map(idOf)),
 		open: () => setOpened(rows),
 		close: (applied) => {
 			setOpened(undefined);
-			if (applied) setXids([]);
+			if (applied) setIds([]);
 		},
 	};
 }
@@ -74,14 +83,15 @@ function ReplyCell({ action, reply, applied }: { action: string; reply: Reply | 
 	);
 }
 
-export function SelectionDialog({ rows, onClose }: { rows: Tx[]; onClose: (applied: boolean) => void }) {
-	const [action, setAction] = useState('retry');
+export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (applied: boolean) => void }) {
+	const letters = rows.some((row) => row.branch);
+	const [action, setAction] = useState(letters ? 'replay' : 'retry');
 	const [reason, setReason] = useState('');
 	const [busy, setBusy] = useState(false);
 	const [dryRun, setDryRun] = useState<{ action: string; replies: Reply[] } | undefined>();
 	const [results, setResults] = useState<(Reply | undefined)[] | undefined>();
-	const post = (tx: Tx, body: object, query = {}): Promise<Reply> =>
-		send<Acted>('POST', path(['transactions', tx.xid, action], query), body).catch(asProblem);
+	const post = (tx: Row, body: object, query = {}): Promise<Reply> =>
+		send<Acted>('POST', path(tx.branch ? ['dead-letters', tx.xid, tx.branch, action] : ['transactions', tx.xid, action], query), body).catch(asProblem);
 	useEffect(() => {
 		let abandoned = false;
 		void Promise.all(rows.map((tx) => post(tx, {}, { dry_run: '1' }))).then((replies) => abandoned || setDryRun({ action, replies }));
@@ -95,21 +105,28 @@ export function SelectionDialog({ rows, onClose }: { rows: Tx[]; onClose: (appli
 	const apply = async () => {
 		if (!ready) return;
 		setBusy(true);
+		// Settling a dead letter changes its message's revision, so letters of one message cannot
+		// send it. The coordinator still refuses a delivery that is no longer a dead letter.
+		const alone = (row: Row) => rows.every((other) => other === row || other.xid !== row.xid);
 		setResults(await Promise.all(previews.map(async (preview, i) =>
-			preview instanceof Problem ? undefined : post(rows[i], { reason: reason.trim(), revision: preview.revision ?? undefined }))));
+			preview instanceof Problem
+				? undefined
+				: post(rows[i], { reason: reason.trim(), revision: alone(rows[i]) ? preview.revision ?? undefined : undefined }))));
 		setBusy(false);
 	};
 	const close = () => onClose(!!results);
 	const heading = results ? t('outcome') : t('plan');
 	return (
-		<Frame title={t('select.title', { n: rows.length })} busy={busy} onSubmit={() => void apply()} onClose={close}>
-			<ActionChoice action={action} disabled={busy || !!results} onChange={setAction} />
+		<Frame title={t(letters ? 'select.letters.title' : 'select.title', { n: rows.length })} busy={busy} onSubmit={() => void apply()} onClose={close}>
+			<ActionChoice action={action} actions={letters ? ['replay', 'give-up'] : undefined} disabled={busy || !!results} onChange={setAction} />
 			<p class="quiet">{t(`act.${action}.explain` as Key)}</p>
 			<div class="field" aria-live="polite">
 				<Table label={heading} heads={[t('transaction'), heading]}>
 					{rows.map((tx, i) => (
-						<tr key={tx.xid}>
-							<TxCell tx={tx} />
+						<tr key={idOf(tx)}>
+							<TxCell tx={tx}>
+								{tx.branch && <small class="below wrap">{t('delivery')} {tx.branch} → {tx.resource}</small>}
+							</TxCell>
 							<ReplyCell action={action} reply={results?.[i] ?? previews[i]} applied={!!results?.[i]} />
 						</tr>
 					))}
@@ -125,7 +142,7 @@ export function SelectionDialog({ rows, onClose }: { rows: Tx[]; onClose: (appli
 						<Reason value={reason} onInput={setReason} focus={false} />
 						<Buttons
 							verb={t('bulk.verb', { verb: word('act', action), n: eligible })}
-							danger={action !== 'retry' && action !== 'resume'}
+							danger={!['retry', 'replay', 'resume'].includes(action)}
 							busy={busy}
 							ready={ready}
 							onClose={close}

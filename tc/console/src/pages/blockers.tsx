@@ -30,7 +30,7 @@ function Lines({ live }: { live: Live<Blockers> }) {
 								</strong>
 								<span class="below">
 									<TxLink tx={b} /> <Status status={b.status} hung={b.hung} />{' '}
-									<span class="quiet">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
+									<span class="quiet wrap">{[b.application, b.xid].filter(Boolean).join(' · ')}</span>
 								</span>
 								{b.key && <span class="below mono wrap">{[b.database ?? b.resource, b.key].filter(Boolean).join(' · ')}</span>}
 							</div>

@@ -64,12 +64,13 @@ type Reply = Acted | Problem;
 
 const FORCED_ENDS: Record<string, Key> = { 'give-up': 'end.given_up', 'delete': 'end.deleted' };
 
-function ReplyCell({ action, reply, applied }: { action: string; reply: Reply | undefined; applied: boolean }) {
+function ReplyCell({ row, action, reply, applied }: { row: Row; action: string; reply: Reply | undefined; applied: boolean }) {
 	if (!reply) return <td class="quiet">{t('loading')}</td>;
 	if (!(reply instanceof Problem))
 		return (
 			<td>
-				{t(applied ? 'result.done' : 'select.eligible')} → <Status status={reply.change?.after?.status ?? reply.status} />
+				{t(applied ? 'result.done' : 'select.eligible')}
+				{!row.branch && <> → <Status status={reply.change?.after?.status ?? reply.status} /></>}
 				{applied && FORCED_ENDS[action] && <small class="below urgent">{t(FORCED_ENDS[action])}</small>}
 			</td>
 		);
@@ -108,10 +109,15 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 		// Settling a dead letter changes its message's revision, so letters of one message cannot
 		// send it. The coordinator still refuses a delivery that is no longer a dead letter.
 		const alone = (row: Row) => rows.every((other) => other === row || other.xid !== row.xid);
-		setResults(await Promise.all(previews.map(async (preview, i) =>
-			preview instanceof Problem
-				? undefined
-				: post(rows[i], { reason: reason.trim(), revision: alone(rows[i]) ? preview.revision ?? undefined : undefined }))));
+		const replies: Promise<Reply | undefined>[] = [];
+		for (const [i, preview] of previews.entries()) {
+			replies.push(preview instanceof Problem
+				? Promise.resolve(undefined)
+				: post(rows[i], { reason: reason.trim(), revision: alone(rows[i]) ? preview.revision ?? undefined : undefined }));
+			// Deliveries with the same key must be replayed in order.
+			if (letters) await replies[i];
+		}
+		setResults(await Promise.all(replies));
 		setBusy(false);
 	};
 	const close = () => onClose(!!results);
@@ -127,7 +133,7 @@ export function SelectionDialog({ rows, onClose }: { rows: Row[]; onClose: (appl
 							<TxCell tx={tx}>
 								{tx.branch && <small class="below wrap">{t('delivery')} {tx.branch} → {tx.resource}</small>}
 							</TxCell>
-							<ReplyCell action={action} reply={results?.[i] ?? previews[i]} applied={!!results?.[i]} />
+							<ReplyCell row={tx} action={action} reply={results?.[i] ?? previews[i]} applied={!!results?.[i]} />
 						</tr>
 					))}
 				</Table>

@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import Annotated
 from unittest import mock
@@ -41,6 +41,7 @@ import treaty.django
 import treaty.httpx
 import treaty.psycopg
 import treaty.requests
+import treaty.sqlalchemy
 import treaty.wsgi
 
 direct = SQL["postgresql"]
@@ -254,6 +255,79 @@ class LostContext(Case):
         client = httpx.AsyncClient(transport=httpx.ASGITransport(app))
         self.assertEqual(asyncio.run(client.get(URL)).text, "working, done")
         self.assertEqual(self.rows(), {"order": 0})
+
+    def test_a_raw_cursor_follows_its_caller(self):
+        for db, driver in (("postgresql", "psycopg"), ("mysql", "pymysql")):
+            engine = treaty.sqlalchemy.install(sqlalchemy.create_engine(
+                ENV[db.upper() + "_PROXY_URL"].replace("://", f"+{driver}://")))
+            self.addCleanup(engine.dispose)
+            with treaty.outside(), engine.connect() as connection:
+                connection.exec_driver_sql("SELECT 1")
+                cursor = connection.connection.cursor()
+                with self.undone():
+                    cursor.execute(INSERT, (self.prefix + "undone",))
+                    connection.commit()
+                with self.undone("still open"):
+                    cursor.execute(INSERT, (self.prefix + "open",))
+            for name, block in (("job", treaty.outside()), ("kept", treaty.transaction("test"))):
+                with closing(engine.raw_connection()) as raw, block:
+                    raw.cursor().execute(INSERT, (self.prefix + name,))
+                    raw.commit()
+            with self.undone(), engine.execution_options(isolation_level="AUTOCOMMIT").connect() as auto:
+                auto.connection.cursor().executemany(INSERT, [(self.prefix + n,) for n in "ab"])
+            self.assertEqual(sorted(row[0].removeprefix(self.prefix) for row in SQL[db](
+                f"SELECT id FROM items WHERE id LIKE '{self.prefix}%'")), ["job", "kept"])
+
+    def test_djangos_copy_follows_its_caller(self):
+        def copy(name):
+            with connections["default"].cursor().copy("COPY items (id) FROM STDIN") as rows:
+                rows.write_row([self.prefix + name])
+
+        for debug in (False, True):
+            with mock.patch.object(connections["default"], "force_debug_cursor", debug), treaty.outside():
+                copy(str(debug))
+                with self.assertRaisesRegex(Exception, "COPY"), transaction.atomic():
+                    connections["default"].cursor().execute("SELECT 1")
+                    treaty.transaction("test")(copy)("refused")
+        self.assertEqual(self.rows(), {"False": 0, "True": 0})
+
+    def test_a_generator_keeps_outside_from_its_consumer(self):
+        def xids():
+            with treaty.outside():
+                yield treaty.current_xid()
+                yield treaty.current_xid()
+
+        async def async_xids():
+            with treaty.outside():
+                yield treaty.current_xid()
+
+        async def consume():
+            async for xid in async_xids():
+                self.assertIsNone(xid)
+                self.write("async")
+                with self.assertRaisesRegex(Exception, "outside"):
+                    await asyncio.to_thread(self.write, "ambiguous")
+                await asyncio.to_thread(treaty.bind(self.write), "bound")
+
+        @contextmanager
+        def job():
+            with treaty.outside():
+                yield
+
+        with treaty.outside():
+            next(early := xids())
+            with self.undone():
+                list(early)
+                asyncio.run(consume())
+                for i, pair in enumerate(zip(xids(), xids(), strict=True)):
+                    self.assertEqual(pair, (None, None))
+                    self.write(str(i))
+                with job():
+                    self.assertIsNone(treaty.current_xid())
+                self.write("last")
+                next(abandoned := xids())
+            abandoned.close()
+            self.assertIsNone(treaty.current_xid())
 
     def test_a_job_says_that_it_is_outside(self):
         treaty.outside()(self.write)("job")

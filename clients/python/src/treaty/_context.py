@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 from ._dependency import in_threaded_dependency, in_threaded_stream, spans_yield
 from ._errors import Error, InvalidXid
+from ._generator import is_on_stack, thread_or_task, yielding_frame
 
 log = logging.getLogger("treaty")
 T = TypeVar("T")
@@ -80,6 +81,7 @@ class Binding:
     closing: bool = False  # the block's body has returned, and cannot see further errors
     ended: bool = False
     inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
+    resolve: "Callable[[], Binding] | None" = None  # picks a generator's binding or its consumer's
     calls: dict[object, str] = field(default_factory=dict)
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
@@ -145,9 +147,13 @@ def current_binding() -> Binding:
     if not binding:
         xid = inherited_xid()
         return Binding(xid, unbound=not xid and os.environ.get("TREATY_OUTSIDE") != "yes")
+    return _innermost(binding)
+
+
+def _innermost(binding: Binding) -> Binding:
     while inner := binding.inner:
         binding = inner
-    return binding
+    return binding.resolve() if binding.resolve else binding
 
 
 def current_xid() -> str | None:
@@ -161,7 +167,9 @@ def use(binding: Binding) -> Iterator[None]:
     try:
         yield
     finally:
-        _binding.reset(token)
+        # A generator may end after its consumer has entered or left a block.
+        if not binding.resolve or _binding.get(None) is binding:
+            _binding.reset(token)
 
 
 @contextmanager
@@ -227,9 +235,34 @@ class Block(Generic[T]):
         return cast(Function, wraps(function)(call_async if is_async else call))
 
 
+@contextmanager
+def _outside() -> Iterator[None]:
+    own, generator = Binding(None), yielding_frame()
+    if not generator:
+        with enter(own):
+            yield
+        return
+    previous, outer, consumer = _binding.get(None), current_binding(), thread_or_task()
+
+    def resolve() -> Binding:
+        is_consumer = thread_or_task() is consumer
+        # A running generator has a caller. SQLAlchemy's greenlets hide it from the stack.
+        if not outer.xid or generator and (generator.f_back if is_consumer
+                                           else is_on_stack(generator)):
+            return _innermost(own)
+        if is_consumer:
+            return previous.resolve() if previous and previous.resolve else outer
+        return Binding(None, unbound=True)  # either of the two may have started this task
+    try:
+        with enter(Binding(None, resolve=resolve)):
+            yield
+    finally:
+        generator = None
+
+
 def outside() -> Block[None]:
     """Runs a block or a function deliberately outside any global transaction."""
-    return Block(lambda: enter(Binding(None)))
+    return Block(_outside)
 
 
 @overload

@@ -3,7 +3,7 @@ import sys
 import warnings
 from collections.abc import Callable
 from contextlib import closing, nullcontext
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -13,6 +13,7 @@ from django.db.backends.signals import connection_created
 
 from ._context import Binding, Block, current_binding, use
 from ._statements import (
+    UNTRACKED_METHODS,
     LocalTransaction,
     aborts_transaction,
     ends_transaction,
@@ -69,6 +70,33 @@ def _execute(execute: Callable[..., Any], sql: Any, params: Any, many: bool,
         if local and writes:
             local.wrote, local.savepoints = True, list(connection.savepoint_ids)
         return result
+
+
+@cache
+def _hooked_cursor(base: type) -> type:
+    """Adds the hook to the cursor methods that bypass Django's execute wrappers."""
+    def hooked(name: str) -> property:
+        def get(cursor: Any) -> Callable[..., Any]:
+            method = (partial(getattr(base, name), cursor) if hasattr(base, name)
+                      else getattr(cursor.cursor, name))
+
+            def call(*args: Any, **kwargs: Any) -> Any:
+                # On PostgreSQL, callproc() is a SELECT.
+                sql = (args[0] if name == "stream" and args
+                       else "" if cursor.db.vendor == "postgresql" else "CALL")
+                return _execute(lambda *_: method(*args, **kwargs), sql, None, False,
+                                {"connection": cursor.db})
+            return call
+        return property(get)
+    return type(base.__name__, (base,),
+                {name: hooked(name) for name in ("callproc", "stream", *UNTRACKED_METHODS)})
+
+
+def _prepare_cursor(prepare: Callable[..., Any], connection: Any, cursor: Any) -> Any:
+    wrapper = prepare(connection, cursor)
+    if _execute in connection.execute_wrappers:
+        wrapper.__class__ = _hooked_cursor(wrapper.__class__)
+    return wrapper
 
 
 def _commit(commit: Callable[..., None], connection: Any) -> None:
@@ -144,6 +172,7 @@ def install() -> None:
     for connection in connections.all(initialized_only=True):
         _hook(connection)
     # Django has no signals for these.
+    _wrap("_prepare_cursor", _prepare_cursor)
     _wrap("commit", _commit)
     _wrap("rollback", _rollback)
     _wrap("close", _close)

@@ -13,6 +13,8 @@ _ONLY_READS = re.compile(
     r"(?:[\s(]|--[^\n]*|/\*(?!M?!).*?\*/)*+(?:\Z|(?:SELECT|SHOW|SET|SAVEPOINT|VALUES|TABLE)\b"
     r"|(?:WITH|EXPLAIN)\b(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))", re.IGNORECASE | re.DOTALL)
 _MYSQL_DEADLOCK = 1213
+# Cursor methods that need the xid but store nothing under one: the proxy refuses COPY FROM there.
+UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
 
 
 def set_xid_sql() -> str:

@@ -1,12 +1,13 @@
 """The hook and the barrier for SQLAlchemy 2."""
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakValueDictionary
 
 from sqlalchemy import Connection, Engine, event, text
 
-from . import _barrier, _session
+from . import _barrier, _raw, _session
 from ._context import current_binding
 from ._statements import (
     LocalTransaction,
@@ -34,6 +35,9 @@ def install(engine: AnyEngine) -> AnyEngine:
     """
     target: Any = getattr(engine, "sync_engine", engine)
     _session.install()
+    if target.dialect not in _session.hooked:
+        event.listen(target, "checkout", partial(_raw.on_checkout, target.dialect))
+        event.listen(target, "checkin", _raw.on_checkin)
     _session.hooked.add(target.dialect)
     for name, listener in (("do_execute", _before_execute),
                            ("do_execute_no_params", _before_execute),
@@ -44,17 +48,6 @@ def install(engine: AnyEngine) -> AnyEngine:
         if not event.contains(target, name, listener):
             event.listen(target, name, listener)
     return engine
-
-
-def _run_unprepared(connection: Connection, sql: str) -> None:
-    """Bypasses the driver's statement cache, which each new xid would pollute."""
-    dbapi: Any = connection.connection.dbapi_connection
-    driver = connection.dialect.driver
-    if driver == "asyncpg":
-        dbapi.run_async(lambda raw: raw.execute(sql))
-        return
-    with closing(dbapi.cursor()) as cursor:
-        cursor.execute(sql, **({"prepare": False} if driver == "psycopg" else {}))
 
 
 def _in_autocommit(connection: Connection) -> bool:
@@ -79,7 +72,7 @@ def _before_execute(cursor: Any, statement: str, *rest: Any) -> None:
         transaction = connection.get_transaction()
         if transaction and not _local(connection) and not _in_autocommit(connection):
             _locals[id(transaction)] = LocalTransaction(binding, lambda: transaction.is_active)
-    _run_unprepared(connection, set_xid_sql())
+    _raw.run_unprepared(connection.dialect, connection.connection.dbapi_connection, set_xid_sql())
 
 
 def _after_execute(connection: Connection, cursor: Any, statement: str, parameters: Any,
@@ -112,14 +105,8 @@ def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) ->
     _before_execute(cursor, statement, context)
     if not _in_autocommit(connection) or connection.dialect.driver == "asyncpg":
         return False  # asyncpg's executemany() is one transaction already
-    _run_unprepared(connection, "BEGIN")
-    try:
+    with _raw.one_transaction(connection.dialect, connection.connection.dbapi_connection):
         connection.dialect.do_executemany(cursor, statement, parameters, context)
-    except BaseException:
-        with suppress(Exception):
-            _run_unprepared(connection, "ROLLBACK")
-        raise
-    _run_unprepared(connection, "COMMIT")
     return True
 
 

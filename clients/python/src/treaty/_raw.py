@@ -1,0 +1,137 @@
+"""The hook for the DBAPI connections that SQLAlchemy's pool hands out, whose cursors fire no event."""
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, nullcontext, suppress
+from functools import partial
+from typing import Any
+
+from sqlalchemy import Dialect
+
+from ._context import current_binding
+from ._statements import (
+    UNTRACKED_METHODS,
+    LocalTransaction,
+    aborts_transaction,
+    ends_transaction,
+    may_write,
+    set_xid_sql,
+)
+
+_KEY = "treaty.raw"  # in the pool entry's record_info
+_SETS_XID = re.compile(r"\s*SET\s+(?:SESSION\s+)?treaty_xid", re.IGNORECASE)
+_ENDS = re.compile(r"\s*(?:(COMMIT)|ROLLBACK)\b(?!.*\bTO\b)", re.IGNORECASE)
+
+
+def run_unprepared(dialect: Dialect, dbapi: Any, sql: str) -> None:
+    """Bypasses the driver's statement cache, which each new xid would pollute."""
+    if dialect.driver == "asyncpg":
+        dbapi.run_async(lambda raw: raw.execute(sql))
+        return
+    with closing(dbapi.cursor()) as cursor:
+        cursor.execute(sql, **({"prepare": False} if dialect.driver == "psycopg" else {}))
+
+
+@contextmanager
+def one_transaction(dialect: Dialect, dbapi: Any) -> Iterator[None]:
+    """For executemany() in autocommit, whose first row would use the xid up."""
+    run_unprepared(dialect, dbapi, "BEGIN")
+    try:
+        yield
+    except BaseException:
+        with suppress(Exception):
+            run_unprepared(dialect, dbapi, "ROLLBACK")
+        raise
+    run_unprepared(dialect, dbapi, "COMMIT")
+
+
+class _Checkout:
+    """One use of a pooled connection."""
+
+    def __init__(self, dialect: Dialect, dbapi: Any) -> None:
+        self._dialect, self._dbapi = dialect, dbapi
+        self.local: LocalTransaction | None = None
+        self._manual = False  # the application sets the xid itself
+
+    def cursor(self, *args: Any, **kwargs: Any) -> Any:
+        cursor = self._dbapi.cursor(*args, **kwargs)
+        if sys._getframe(1).f_globals.get("__name__", "").startswith("sqlalchemy."):
+            return cursor  # the engine's events cover it
+        # A subclass passes the type checks of the driver's helpers, which a wrapper would fail.
+        base = type(cursor)
+        hooked = type(base.__name__, (base,), {"__slots__": ()} | {
+            name: self._hooked(name, getattr(base, name))
+            for name in ("execute", "executemany", "callproc", "stream", *UNTRACKED_METHODS)
+            if hasattr(base, name)})
+        if self._dialect.driver == "psycopg2":  # an instance of a C type cannot change its class
+            return self._dbapi.cursor(cursor.name, hooked, cursor.withhold, cursor.scrollable)
+        cursor.__class__ = hooked
+        return cursor
+
+    def execute(self, *args: Any, **kwargs: Any) -> Any:
+        return self.cursor().execute(*args, **kwargs)
+
+    def end(self, verb: str) -> None:
+        if self.local and verb == "commit":
+            self.local.before_commit()
+        getattr(self._dbapi, verb)()
+        self.local = None
+
+    def _in_transaction(self) -> bool | None:
+        """None if the driver does not tell."""
+        if self._dialect.name == "postgresql" and (info := getattr(self._dbapi, "info", None)):
+            return bool(info.transaction_status)
+        status = getattr(self._dbapi, "server_status", None)
+        return None if status is None else bool(status & 1)
+
+    def _hooked(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        def call(cursor: Any, *args: Any, **kwargs: Any) -> Any:
+            sql: Any = "" if name in UNTRACKED_METHODS else args[0] if args else kwargs.get("query")
+            sql = (sql.as_string(cursor) if hasattr(sql, "as_string")
+                   else sql.decode("latin-1") if isinstance(sql, bytes) else str(sql))
+            self._manual |= bool(_SETS_XID.match(sql))
+            if self.local and (end := _ENDS.match(sql)):
+                if end[1]:
+                    self.local.before_commit()
+                self.local = None
+            if ends_transaction(sql) and self.local and self._dialect.name == "postgresql":
+                self.local.aborted = False  # a savepoint undoes the error
+            with (nullcontext() if self._manual or ends_transaction(sql)
+                  else self._statement(sql, name == "executemany")):
+                return method(cursor, *args, **kwargs)
+        return call
+
+    @contextmanager
+    def _statement(self, sql: str, many: bool) -> Iterator[None]:
+        dialect, dbapi, binding = self._dialect, self._dbapi, current_binding()
+        writes = bool(binding.xid) and may_write(sql)
+        autocommit = dialect.detect_autocommit_setting(dbapi)
+        with binding.in_flight("a write") if writes else nullcontext():
+            if writes and not autocommit and not (self.local and self.local.binding is binding):
+                mine: LocalTransaction = LocalTransaction(
+                    binding, lambda: self.local is mine and self._in_transaction() is not False)
+                self.local = mine
+            try:
+                run_unprepared(dialect, dbapi, set_xid_sql())
+                with (one_transaction(dialect, dbapi)
+                      if many and autocommit and self._in_transaction() is False else nullcontext()):
+                    yield
+            except dialect.loaded_dbapi.Error as error:
+                if self.local:
+                    self.local.aborted |= aborts_transaction(dialect.name, error)
+                raise
+            if self.local:
+                self.local.wrote |= writes
+
+
+def on_checkout(dialect: Dialect, dbapi: Any, entry: Any, pooled: Any) -> None:
+    checkout = entry.record_info[_KEY] = _Checkout(dialect, dbapi)
+    vars(pooled).update(cursor=checkout.cursor, commit=partial(checkout.end, "commit"),
+                        rollback=partial(checkout.end, "rollback"))
+    if dialect.driver == "psycopg":
+        pooled.execute = checkout.execute
+
+
+def on_checkin(dbapi: Any, entry: Any) -> None:
+    if checkout := entry.record_info.pop(_KEY, None):
+        checkout.local = None

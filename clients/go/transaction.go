@@ -90,8 +90,8 @@ func (c *Client) TransactionWith(ctx context.Context, name string, options TxOpt
 	if err != nil {
 		return err
 	}
-	outer.Blocks.Add(1)
-	defer outer.Blocks.Add(-1)
+	endBlock := outer.BeginBlock()
+	defer endBlock()
 	return c.runBlock(scope.With(ctx, &scope.Scope{XID: xid, Kind: scope.Block}), true, options, body)
 }
 

@@ -206,6 +206,31 @@ func TestACallThatTimedOutIsAppliedOnce(t *testing.T) {
 	}
 }
 
+func TestAJobsOuterContextIsLostInsideItsBlock(t *testing.T) {
+	t.Setenv("TREATY_OUTSIDE", "yes")
+	for _, h := range openHooks() {
+		for _, job := range []context.Context{treaty.Outside(background), context.Background()} {
+			p, results, resume := rand.Text(), make(chan error), make(chan struct{})
+			go func() {
+				results <- h.transact(job, func(exec execFunc) error {
+					return newClient().Transaction(job, "case", func(context.Context) error {
+						results <- h.exec(job, insertOf(p+"lost"))
+						go func() { results <- h.exec(job, insertOf(p+"child")) }()
+						<-resume
+						must(0, h.exec(treaty.Outside(job), insertOf(p+"audit")))
+						return exec(context.Background(), insertOf(p+"tx"))
+					})
+				})
+			}()
+			same(t, <-results != nil && <-results != nil, true)
+			must(0, h.exec(job, insertOf(p+"worker")))
+			close(resume)
+			same(t, <-results != nil, true)
+			same(t, items(t, h.database, p), "audit worker")
+		}
+	}
+}
+
 func TestAStrictProxyRefusesALostContext(t *testing.T) {
 	for _, h := range openHooks() {
 		p := rand.Text()

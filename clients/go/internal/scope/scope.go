@@ -53,10 +53,9 @@ type Scope struct {
 	// Failed keeps the block from committing after a part of the transaction
 	// has failed, even if the rollback did not reach the coordinator.
 	Failed atomic.Bool
-	// Blocks counts the running blocks that were begun from this scope.
-	Blocks atomic.Int32
 
 	mutex         sync.Mutex
+	blocks        map[string]int // running blocks begun from this scope, by goroutine ("" for any)
 	pending       map[*Work]struct{}
 	idle          chan struct{} // closed when pending becomes empty
 	lost          error
@@ -72,6 +71,9 @@ type Callback struct {
 
 type key struct{}
 
+// processOutside is the scope of every unbound context under TREATY_OUTSIDE=yes.
+var processOutside = &Scope{}
+
 // With returns a context that is bound to s.
 func With(ctx context.Context, s *Scope) context.Context { return context.WithValue(ctx, key{}, s) }
 
@@ -85,8 +87,11 @@ func Of(ctx context.Context) *Scope {
 			return s
 		}
 	}
-	if xid := os.Getenv("TREATY_XID"); xid != "" || os.Getenv("TREATY_OUTSIDE") == "yes" {
+	if xid := os.Getenv("TREATY_XID"); xid != "" {
 		return &Scope{XID: xid}
+	}
+	if os.Getenv("TREATY_OUTSIDE") == "yes" {
+		return processOutside
 	}
 	return &Scope{Kind: Unbound}
 }
@@ -113,8 +118,8 @@ func (s *Scope) SetStatement() (string, error) {
 		if err := CheckXID(s.XID); err != nil {
 			return "", err
 		}
-	} else if s.Kind == Unbound || s.Kind == Request && s.Blocks.Load() > 0 {
-		// A handler that uses its request's context inside a block has lost the block's.
+	} else if s.Kind == Unbound || s.insideBlock() {
+		// Code that uses the outer context inside a block has lost the block's.
 		return unboundSet, nil
 	}
 	return "SET treaty_xid_once = '" + s.XID + "'", nil

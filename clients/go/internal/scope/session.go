@@ -71,7 +71,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 	if inTransaction && c.scope != nil && s.XID == "" {
 		// A bound context replaces a lost one.
 		own, _ := c.scope.SetStatement()
-		if own != unboundSet || s.Kind == Unbound || verb == Commit || verb == Rollback {
+		if own != unboundSet || s.Kind == Unbound || s == processOutside || verb == Commit || verb == Rollback {
 			s = c.scope
 		}
 	}
@@ -85,7 +85,7 @@ func (c *Session) Before(ctx context.Context, verb Verb, inTransaction bool, sen
 			return err
 		}
 	}
-	// The SET of a request's scope changes while one of its blocks runs.
+	// The SET of a scope without an xid changes while one of its blocks runs.
 	if !inTransaction || set != c.set && (s != c.scope || verb == Write) {
 		if err := send(set); err != nil {
 			statement.Finish(err)

@@ -1,7 +1,9 @@
 // The xid of the running code, kept in an AsyncLocalStorage.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
+import type { IncomingMessage } from 'node:http';
 import type { Scope } from './scope.js';
+import { watchUpload } from './upload.js';
 
 // Two installed copies of the package must see the same xid, so the store is global.
 // It holds null where code runs in no transaction on purpose.
@@ -75,7 +77,8 @@ export function withScope<T>(scope: Scope | undefined, work: () => T): T {
 }
 
 /** Runs the rest of a request in the scope, or outside. */
-export function enterRequest(scope: Scope | undefined, emitters: [request: EventEmitter, response: EventEmitter], next: () => void): void {
+export function enterRequest(scope: Scope | undefined, emitters: [request: IncomingMessage, response: EventEmitter], next: () => void): void {
+	watchUpload(emitters[0]);
 	bindListenersOfBlocks(emitters[0]);
 	withScope(scope, () => {
 		// Body parsers call next() from the request's events, which Node emits in the context of the socket.

@@ -6,6 +6,7 @@ import { warn } from './errors.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored, type StoredResponse } from './hold.js';
 import { stringifyJson } from './json.js';
 import { Scope } from './scope.js';
+import { isUpload, uploadDigest } from './upload.js';
 
 /** How long a repeated call waits for the first call's response. */
 const REPLAY_WAIT_MS = 30_000;
@@ -83,11 +84,13 @@ export class Once {
 			const hasBody = Number(request.headers['content-length']) > 0 || 'transfer-encoding' in request.headers;
 			if (hasBody && (body === undefined || !request.readableEnded))
 				return answer(errorResponse(415, 'Unparsed', 'no parser has read the body; check its content type, and mount Once after the parser'));
+			const content = !hasBody ? '' : isUpload(request) ? uploadDigest(request) : stringifyJson(body);
+			if (content === undefined) return answer(errorResponse(415, 'Unparsed', 'the upload was read too early; mount xidMiddleware() before its parser'));
 
 			// Express strips the path of a mounted router from `url`.
 			const [path = '', ...query] = String(Reflect.get(request, 'originalUrl') ?? request.url).split('?');
 			const id = digest(xid, path, key);
-			const fingerprint = digest(request.method ?? '', query.join('?'), hasBody ? stringifyJson(body) : '');
+			const fingerprint = digest(request.method ?? '', query.join('?'), content);
 			const unknown = (error: Error) => {
 				warn(`the call ${JSON.stringify(key)} in ${xid} has no result in treaty_calls: ${error.message}`);
 				return errorResponse(503, 'Unknown', `the result of this call in ${xid} is unknown; roll back, and see the service's log`);

@@ -88,6 +88,23 @@ await test('a call that is not awaited is part of the outcome', async (t) => {
 	assert.equal(await stored('postgresql', p), 'handled read');
 });
 
+await test('Once compares uploaded files, whatever their boundary', async (t) => {
+	const once = Once.postgresql(pools.postgresql);
+	await once.createTable();
+	let runs = 0;
+	// Like multer, this parser keeps files out of the body.
+	const parser: express.RequestHandler = (request, _response, next) => void request.resume().on('end', () => ((request.body = {}), next()));
+	const app = express().post('/late', parser, xidMiddleware(), once.middleware());
+	app.post('/', publicMiddleware(), xidMiddleware(), parser, once.middleware(), (_request, response) => void response.json(++runs));
+	const url = await listen(t, http.createServer(app));
+	const upload = async (text: string, path = '/') => {
+		const body = new FormData();
+		body.set('file', new Blob([text.padEnd(300_000)]));
+		return (await post(url + path, { body, headers: { ...xidHeaders(), 'idempotency-key': 'call' } })).status;
+	};
+	await block(async () => assert.deepEqual([await upload('a'), await upload('a'), await upload('b'), await upload('a', '/late'), runs], [200, 200, 422, 415, 1]));
+});
+
 await test('a block waits for a read, and for the write that follows it', async () => {
 	for (const db of DATABASES) {
 		const [p, pool]: [string, Db] = [randomUUID(), pools[db]];

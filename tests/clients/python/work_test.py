@@ -32,6 +32,7 @@ from package_test import INSERT, Failure
 from sqlalchemy.orm import Session
 from steps import ENV, wsgi_server
 from support import SQL, URL, api, outcome
+from urllib3.exceptions import ProtocolError
 from urllib3.util import Retry
 from world import LIMIT_S
 
@@ -190,6 +191,40 @@ class UnfinishedWork(Case):
                 self.assertEqual(call(URL).status_code, 402)
                 arrived.acquire()
 
+    def test_a_call_lasts_until_its_body_ends(self):
+        def callee(environ, start_response):
+            start_response("200 OK", [("Content-Length", "2")])
+            yield b"a"
+            if environ["PATH_INFO"] != "/cut":
+                time.sleep(0.05)
+                self.write(environ["PATH_INFO"])
+                yield b"b"
+
+        def with_httpx(url):
+            with treaty.httpx.install(httpx.Client(), [URL]) as client, client.stream("POST", url) as r:
+                r.raise_for_status()
+
+        async def with_async(url):
+            async with (treaty.httpx.install(httpx.AsyncClient(), [URL]) as client,
+                        client.stream("POST", url) as response):
+                response.raise_for_status()
+
+        def first_chunk(url):
+            with post(url) as response:
+                next(response.iter_content(1))
+
+        self.serve_wsgi(treaty.wsgi.Middleware(callee))
+        post = partial(self.enterContext(treaty.requests.Session([URL])).post, stream=True)
+        for i, call in enumerate((with_httpx, lambda url: asyncio.run(with_async(url)), first_chunk,
+                                  lambda url: post(url).close(), lambda url: post(url).raw.read())):
+            with treaty.transaction("test"):
+                call(f"{URL}/{i}")
+            self.assertIn(f"/{i}", self.rows())
+            with self.undone("was cut"), suppress(ProtocolError):
+                call(URL + "/cut")
+        with self.undone("has not ended"):
+            self.enterContext(post(URL + "/unread"))
+
     def test_a_try_that_is_not_awaited(self):
         async def block(answer):
             async with treaty.aio.transaction("test") as tx:
@@ -286,7 +321,7 @@ class LostContext(Case):
         for debug in (False, True):
             with mock.patch.object(connections["default"], "force_debug_cursor", debug), treaty.outside():
                 copy(str(debug))
-                with self.assertRaisesRegex(Exception, "COPY"), transaction.atomic():
+                with self.assertRaisesRegex(Exception, "bulk load"), transaction.atomic():
                     connections["default"].cursor().execute("SELECT 1")
                     treaty.transaction("test")(copy)("refused")
         self.assertEqual(self.rows(), {"False": 0, "True": 0})

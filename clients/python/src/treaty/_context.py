@@ -83,6 +83,7 @@ class Binding:
     inner: "Binding | None" = None  # replaces this one while a worker thread's block is open
     resolve: "Callable[[], Binding] | None" = None  # picks a generator's binding or its consumer's
     calls: dict[object, str] = field(default_factory=dict)
+    streams: set[object] = field(default_factory=set)  # callees' responses that have not ended
     _work: dict[object, tuple[Callable[[], bool], str]] = field(default_factory=dict)
 
     def check_open(self, subject: str) -> None:
@@ -109,8 +110,13 @@ class Binding:
         finally:
             del self.calls[key]
 
-    def unfinished(self) -> str | None:
-        """The reason why the work is not complete, or None."""
+    def unfinished(self, final: bool = True) -> str | None:
+        """The reason why the work is not complete, or None.
+
+        The check at the start of a stream is not final: that stream may relay a callee's.
+        """
+        if final and self.streams:
+            return "the response of a call to a service was cut or has not ended; read it to its end"
         for subject in self.calls.copy().values():
             return f"{subject} is still in flight; wait for it"
         return next((why for is_unfinished, why in self._work.copy().values() if is_unfinished()),
@@ -330,18 +336,22 @@ class Origins:
             self._origins.add(_origin(url))
 
     @contextmanager
-    def call(self, method: str | None, url: str) -> Iterator[Callable[[int], None]]:
-        """Makes the block wait for a call that may write. Pass its status to the yielded function."""
+    def call(self, method: str | None, url: str) -> Iterator[Callable[[int], Binding | None]]:
+        """Makes the block wait for a call that may write.
+
+        Given the status, the yielded function returns the binding that must see the body's end.
+        """
         binding = current_binding()
         if (not binding.xid or binding.ended or method in ("GET", "HEAD", "OPTIONS")
                 or _origin(url) not in self._origins):
             yield lambda status: None
             return
 
-        def responded(status: int) -> None:
+        def responded(status: int) -> Binding | None:
             if status >= 400 and binding.closing:
                 binding.watch(responded, lambda: True, "a call to a service that the block did not"
                               f" wait for failed with status {status}")
+            return binding if 200 <= status < 300 and status != 204 else None
         with binding.in_flight("a call to a service"):
             yield responded
 

@@ -106,7 +106,7 @@ class _HeldResponse:
                 if dependencies := self._scope.get("fastapi_inner_astack"):
                     dependencies.callback(self._dependencies_end)
             elif is_body:
-                why = None if self._started else self._binding.unfinished()
+                why = None if self._started else self._binding.unfinished(final=False)
                 if not why:
                     return await self._release()
                 if self._size > HOLD_BYTES_MAX:
@@ -123,7 +123,7 @@ class _HeldResponse:
         while self._held:
             await asyncio.sleep(min(BACKGROUND_WAIT, self._hold))
             async with self._lock:
-                why = self._awaited or self._binding.unfinished()
+                why = self._awaited or self._binding.unfinished(final=self._complete)
                 if not why or self._status >= 400:
                     await self._release()
                 elif time.monotonic() >= deadline:

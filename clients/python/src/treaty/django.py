@@ -113,9 +113,10 @@ async def _bound_chunks_async(chunks: AsyncIterator[bytes],
 
 
 def _checked(response: Any, binding: Binding) -> Any:
-    if response.status_code < 400 and (why := binding.unfinished()):
+    streams = response.streaming and getattr(response, "file_to_stream", None) is None
+    if response.status_code < 400 and (why := binding.unfinished(final=not response.streaming)):
         return _answer(refuse_success(binding, why))
-    if response.streaming and getattr(response, "file_to_stream", None) is None:
+    if streams or response.streaming and binding.streams:
         wrap = _bound_chunks_async if response.is_async else _bound_chunks
         response.streaming_content = wrap(response.streaming_content, binding)
     return response

@@ -1,14 +1,51 @@
 """Passes the xid on with httpx."""
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import suppress
 from typing import Any, TypeVar
 
+import anyio
 import httpx
 
-from ._context import Origins
+from ._context import Binding, Origins
+from ._stream import DRAIN_TIME, Stream
 
 __all__ = ["install"]
 
 Client = TypeVar("Client", bound=httpx.Client | httpx.AsyncClient)
+
+
+class _Body(httpx.SyncByteStream):
+    def __init__(self, inner: Any, binding: Binding) -> None:
+        self._inner, self._stream = inner, Stream(binding)
+        self._chunks = self._stream.chunks(inner)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return self._chunks
+
+    def close(self) -> None:
+        self._stream.close(self._chunks, self._inner.close)
+
+
+class _AsyncBody(httpx.AsyncByteStream):
+    def __init__(self, inner: Any, binding: Binding) -> None:
+        self._inner, self._stream = inner, Stream(binding)
+        self._chunks = self._read()
+
+    async def _read(self) -> AsyncIterator[bytes]:
+        async for chunk in self._inner:
+            yield chunk
+        self._stream.end()
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return self._chunks
+
+    async def aclose(self) -> None:
+        try:
+            with anyio.move_on_after(DRAIN_TIME), suppress(Exception):  # it stays unfinished
+                while self._stream.is_awaited():
+                    await anext(self._chunks)
+        finally:
+            await self._inner.aclose()
 
 
 def install(client: Client, origins: Iterable[str]) -> Client:
@@ -27,13 +64,15 @@ def install(client: Client, origins: Iterable[str]) -> Client:
     def send(request: httpx.Request, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = inner(request, **options)
-            responded(response.status_code)
+            if (binding := responded(response.status_code)) and not response.is_closed:
+                response.stream = _Body(response.stream, binding)
         return response
 
     async def async_send(request: httpx.Request, **options: Any) -> Any:
         with allowed.call(request.method, str(request.url)) as responded:
             response = await inner(request, **options)
-            responded(response.status_code)
+            if (binding := responded(response.status_code)) and not response.is_closed:
+                response.stream = _AsyncBody(response.stream, binding)
         return response
 
     is_async = isinstance(client, httpx.AsyncClient)

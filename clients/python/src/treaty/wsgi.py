@@ -89,8 +89,8 @@ class _HeldResponse:
         self._held.clear()
         return self._held.append
 
-    def _unfinished(self) -> str | None:
-        return self._binding.unfinished() if self._status < "400" else None
+    def _unfinished(self, final: bool = True) -> str | None:
+        return self._binding.unfinished(final) if self._status < "400" else None
 
     def _send_start(self) -> None:
         if not self._started:
@@ -110,7 +110,7 @@ class _HeldResponse:
             size += len(chunk)
             if size >= declared_length(self._headers):
                 continue  # the client would take the response for complete
-            if self._started or not (why := self._unfinished()):
+            if self._started or not (why := self._unfinished(final=False)):
                 yield self._release()
             elif size > HOLD_BYTES_MAX or time.monotonic() > deadline:
                 break

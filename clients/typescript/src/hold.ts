@@ -73,7 +73,7 @@ export function holdResponse(response: ServerResponse, scope: Scope, limitMs: nu
 	const pretend = (name: 'headersSent' | 'writableEnded') => Object.defineProperty(response, name, { value: true, configurable: true });
 
 	async function release(): Promise<void> {
-		const failure = head.status < 400 ? await scope.settle(limitMs) : undefined;
+		const failure = head.status < 400 ? await scope.settle(limitMs, () => ended) : undefined;
 		let replacement: StoredResponse | undefined;
 		if (failure) {
 			// The cause stays in the log, because an SQL error may hold private data.

@@ -2,6 +2,7 @@
 import { currentScope, currentXid, enterRequest, isXid } from './context.js';
 import { errorResponse, HOLD_MS, holdResponse, type Middleware, middleware, sendStored } from './hold.js';
 import { Scope } from './scope.js';
+import { watchBody } from './stream.js';
 
 // libtreaty and Seata use the first. nginx and other servers drop names with an underscore, but pass the second.
 const XID_HEADERS = ['TX_XID', 'TX-XID'];
@@ -47,9 +48,18 @@ export function xidHeaders(): Record<string, string> {
 }
 
 /** Makes the caller's block or response wait for a call that may write. */
-function trackCall(call: Promise<Response>): void {
-	const finish = currentScope()?.start('a call to a service is still in flight');
-	if (finish) void Promise.resolve(call).then(({ status }) => finish(status >= 400 && new Error(`a call to a service got status ${status}`)), finish);
+async function trackCall(call: Promise<Response>): Promise<Response> {
+	const scope = currentScope();
+	if (!scope || scope.ended) return call;
+	const finish = scope.start('a call to a service is still in flight');
+	try {
+		const response = watchBody(scope, await call);
+		finish(response.status >= 400 && new Error(`a call to a service got status ${response.status}`));
+		return response;
+	} catch (error) {
+		finish(error);
+		throw error;
+	}
 }
 
 /** Returns a `fetch` that sends the caller's xid to the listed origins, such as `http://stock:8080`, and to no others. */
@@ -75,8 +85,8 @@ export function xidFetch(origins: readonly string[], baseFetch?: typeof fetch): 
 				else headers.delete(name);
 			}
 			const call = send(url, { ...init, method, headers, body, ...(signal && { signal }), redirect: redirect === 'follow' ? 'manual' : redirect });
-			if (allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method)) trackCall(call);
-			const response = await call;
+			const mayWrite = allowed.has(url.origin) && !/^(?:GET|HEAD|OPTIONS)$/i.test(method);
+			const response = await (mayWrite ? trackCall(call) : call);
 			const location = response.headers.get('location');
 			if (redirect !== 'follow' || location === null || ![301, 302, 303, 307, 308].includes(response.status))
 				return hops === 0 ? response : Object.defineProperty(response, 'redirected', { value: true });

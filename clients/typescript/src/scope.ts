@@ -19,6 +19,7 @@ export class Scope {
 	lost: Error | undefined;
 	readonly callbacks = { commit: [] as (() => unknown)[], rollback: [] as (() => unknown)[] };
 	readonly #pending = new Map<Finish, string | undefined>();
+	readonly #streams = new WeakSet<Finish>();
 	#wake: (() => void) | undefined;
 
 	constructor(
@@ -48,14 +49,25 @@ export class Scope {
 		return finish;
 	}
 
-	/** Closes the scope, waits for its work, and returns the reason if any is unfinished or lost. A block's scope ends. */
-	async settle(limitMs: number): Promise<Error | undefined> {
+	/** Adds the body of a callee's response as work. */
+	startStream(): Finish {
+		const finish = this.start('the response of a call to a service has not ended');
+		this.#streams.add(finish);
+		return finish;
+	}
+
+	/**
+	 * Closes the scope, waits for its work, and returns the reason if any is unfinished or lost. A block's scope ends.
+	 * The start of a streamed response is not final, and ignores callees' streams, which it may be relaying.
+	 */
+	async settle(limitMs: number, isFinal = () => true): Promise<Error | undefined> {
+		const pending = () => [...this.#pending].filter(([finish]) => isFinal() || !this.#streams.has(finish)).map(([, state]) => state);
 		this.closed = true;
 		const deadline = performance.now() + limitMs;
 		for (;;) {
 			// The application gets one turn of the event loop to issue its next statement.
 			await setImmediate();
-			if (this.#pending.size === 0 || this.lost || performance.now() >= deadline) break;
+			if (pending().length === 0 || this.lost || performance.now() >= deadline) break;
 			let timer: NodeJS.Timeout | undefined;
 			await new Promise<void>((resolve) => {
 				this.#wake = resolve;
@@ -64,7 +76,7 @@ export class Scope {
 			clearTimeout(timer);
 		}
 		this.ended = this.kind === 'block';
-		const state = [...this.#pending.values()].find(Boolean);
+		const state = pending().find(Boolean);
 		return this.lost ?? (state === undefined ? undefined : new Error(state));
 	}
 }

@@ -88,6 +88,35 @@ await test('a call that is not awaited is part of the outcome', async (t) => {
 	assert.equal(await stored('postgresql', p), 'handled read');
 });
 
+await test('a call lasts until its body ends, also through a relay', async (t) => {
+	const [app, events] = [express().use(xidMiddleware()), new EventEmitter()];
+	const url = await listen(t, http.createServer(app));
+	const call = (path: string) => xidFetch([url])(url + path, { method: 'POST' });
+	app.post('/callee', async (_request, response) => {
+		response.write('a');
+		await insert(pools.postgresql, String(await event(events, 'proceed'))).catch(() => {});
+		response.end('b');
+	});
+	app.post('/relay', async (_request, response) => {
+		await call('/callee');
+		response.write('a');
+		await event(events, 'proceed');
+		response.end('b');
+	});
+	for (const use of [(r: Response) => r.ok, (r: Response) => r.body?.cancel(), (r: Response) => r.text().then((text) => assert.equal(text, 'ab'), () => {})]) {
+		const p = randomUUID();
+		const order = async () => {
+			const response = await call('/relay');
+			events.emit('proceed', `${p}late`);
+			await use(response);
+		};
+		await block(order);
+		assert.equal(await stored('postgresql', p), 'late');
+		// The key is a duplicate now.
+		await assert.rejects(block(order), { kind: 'rolled_back', message: /was cut/ });
+	}
+});
+
 await test('Once compares uploaded files, whatever their boundary', async (t) => {
 	const once = Once.postgresql(pools.postgresql);
 	await once.createTable();

@@ -86,7 +86,7 @@ func (h *heldResponse) start(status int) {
 		h.mutex.Lock()
 		defer h.mutex.Unlock()
 		if !h.released {
-			h.release(h.scope.Settle(0))
+			h.release(h.scope.SettleLocal(0))
 			h.flushInner()
 		}
 	})
@@ -145,7 +145,7 @@ func (h *heldResponse) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	if !h.released {
-		err := h.scope.Settle(h.limit)
+		err := h.scope.SettleLocal(h.limit)
 		if err != nil {
 			err = fmt.Errorf("%w, and the response exceeds the %d bytes that can be held", err, holdMax)
 		}
@@ -162,7 +162,7 @@ func (h *heldResponse) Flush() {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	h.start(http.StatusOK)
-	if !h.released && h.scope.Settle(0) == nil {
+	if !h.released && h.scope.SettleLocal(0) == nil {
 		h.release(nil)
 	}
 	if h.released {
@@ -178,7 +178,7 @@ func (h *heldResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, http.ErrNotSupported
 	}
 	if h.status != 0 && !h.released {
-		h.release(h.scope.Settle(h.limit))
+		h.release(h.scope.SettleLocal(h.limit))
 	}
 	conn, buffer, err := hijacker.Hijack()
 	if err == nil {

@@ -84,7 +84,7 @@ func RequireXID(next http.Handler) http.Handler {
 }
 
 // Transport is an [http.RoundTripper] that passes on the xid of each request's context.
-// A block waits for the response to such a request, unless it is a GET, HEAD or OPTIONS.
+// A block waits for the whole response to such a request, unless it is a GET, HEAD or OPTIONS.
 type Transport struct {
 	// Origins lists the services that receive the xid, such as
 	// "http://stock:8080". It is required. Requests to other origins, also
@@ -120,6 +120,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	failure := err
 	if response != nil && response.StatusCode >= 400 {
 		failure = fmt.Errorf("a call to a service got status %d", response.StatusCode)
+	}
+	if s := scope.Of(r.Context()); failure == nil && response != nil && s.Kind != scope.Explicit {
+		watchBody(s, response)
 	}
 	work.Finish(failure)
 	return response, err

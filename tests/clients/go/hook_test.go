@@ -108,7 +108,7 @@ func TestAPreparedStatementFollowsTheContextOfEachExecution(t *testing.T) {
 		defer db.Close()
 		rolledBack(t, func(ctx context.Context) {
 			stmt := must(db.PrepareContext(ctx, insertItem(database)))
-			must(stmt.ExecContext(background, p+"plain"))
+			must(stmt.ExecContext(treaty.Outside(ctx), p+"plain"))
 			must(stmt.ExecContext(ctx, p+"a"))
 			must(db.ExecContext(ctx, insertItem(database), p+"b"))
 			must(0, must(db.QueryContext(ctx, insertItem(database), p+"c")).Close())
@@ -130,7 +130,7 @@ func TestAnOpenTransactionJoinsOnlyBeforeItsFirstWrite(t *testing.T) {
 			tx := must(db.Begin())
 			must(tx.ExecContext(ctx, insertItem(database), p+"a"))
 			must(0, tx.Commit())
-			tx = must(db.BeginTx(background, nil))
+			tx = must(db.BeginTx(treaty.Outside(ctx), nil))
 			must(tx.Exec(insertItem(database), p+"b"))
 			_, err := tx.ExecContext(ctx, insertItem(database), p+"c")
 			same(t, err != nil, true)
@@ -147,7 +147,7 @@ func TestAnAcquiredPgxConnectionFollowsTheContextOfEachCall(t *testing.T) {
 	rolledBack(t, func(ctx context.Context) {
 		conn := must(pool.Acquire(ctx))
 		defer conn.Release()
-		must(conn.Exec(background, insert, p+"plain"))
+		must(conn.Exec(treaty.Outside(ctx), insert, p+"plain"))
 		must(conn.Exec(ctx, insert, p+"a"))
 		must(0, conn.QueryRow(ctx, insert+" RETURNING id", p+"b").Scan(new(string)))
 		batch := &pgx.Batch{}

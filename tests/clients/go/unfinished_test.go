@@ -101,6 +101,31 @@ func TestABlockWithACallInFlightRollsBack(t *testing.T) {
 	same(t, items(t, "postgresql", p), "handled")
 }
 
+func TestACallLastsUntilItsBodyEnds(t *testing.T) {
+	h, proceed := pgxHook(openPool()), make(chan string, 1)
+	callee := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.(http.Flusher).Flush()
+		_ = h.exec(r.Context(), insertOf(<-proceed))
+	})))
+	relay := startServer(t, treaty.RequireXID(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		must(callee(r.Context(), "/"))
+		w.(http.Flusher).Flush()
+	})))
+	for _, closes := range []bool{false, true} {
+		p := rand.Text()
+		order := func(ctx context.Context) error {
+			response := must(relay(ctx, "/"))
+			if proceed <- p + "late"; closes {
+				response.Body.Close()
+			}
+			return nil
+		}
+		same(t, ended(t, order), nil)
+		same(t, items(t, "postgresql", p), "late")
+		failsWith(t, ended(t, order), treaty.ErrRolledBack, "was cut") // by a duplicate key
+	}
+}
+
 func TestABlockRollsBackIfALocalCommitStoredNothing(t *testing.T) {
 	h, p := pgxHook(openPool()), rand.Text()
 	failsWith(t, ended(t, func(ctx context.Context) error {

@@ -57,7 +57,7 @@ type Scope struct {
 	mutex         sync.Mutex
 	blocks        map[string]int // running blocks begun from this scope, by goroutine ("" for any)
 	pending       map[*Work]struct{}
-	idle          chan struct{} // closed when pending becomes empty
+	progress      chan struct{} // closed and replaced whenever work finishes
 	lost          error
 	closed, ended bool
 	callbacks     []Callback
@@ -127,21 +127,27 @@ func (s *Scope) SetStatement() (string, error) {
 
 // Work is a write, local transaction, try or nested block that its scope waits for.
 type Work struct {
-	scope *Scope
-	state string // such as "a try is still in flight"
+	scope  *Scope
+	state  string // such as "a try is still in flight"
+	stream bool
 }
 
 // Start adds work to the scope. It fails if the scope's block has ended.
-func (s *Scope) Start(state string) (*Work, error) {
+func (s *Scope) Start(state string) (*Work, error) { return s.start(state, false) }
+
+// StartStream is Start for the body of a callee's response.
+func (s *Scope) StartStream(state string) (*Work, error) { return s.start(state, true) }
+
+func (s *Scope) start(state string, stream bool) (*Work, error) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if s.ended {
 		return nil, s.errEnded()
 	}
-	if len(s.pending) == 0 {
-		s.pending, s.idle = map[*Work]struct{}{}, make(chan struct{})
+	if s.pending == nil {
+		s.pending, s.progress = map[*Work]struct{}{}, make(chan struct{})
 	}
-	w := &Work{s, state}
+	w := &Work{s, state, stream}
 	s.pending[w] = struct{}{}
 	return w, nil
 }
@@ -161,9 +167,9 @@ func (w *Work) Finish(err error) {
 	if err != nil && s.closed && s.lost == nil {
 		s.lost = fmt.Errorf("work that was still in flight has failed: %w", err)
 	}
-	if delete(s.pending, w); len(s.pending) == 0 {
-		close(s.idle)
-	}
+	delete(s.pending, w)
+	close(s.progress)
+	s.progress = make(chan struct{})
 }
 
 // Lose records a failure that the application cannot see.
@@ -185,15 +191,21 @@ func (s *Scope) Close() {
 // Settle closes the scope, waits for its work for at most limit, and fails if
 // any is unfinished or lost. A block's scope ends in the same critical section,
 // so that no work can start between the check and the commit.
-func (s *Scope) Settle(limit time.Duration) error {
+func (s *Scope) Settle(limit time.Duration) error { return s.settle(limit, true) }
+
+// SettleLocal is Settle for the start of a streamed response. It ignores
+// callees' streams, which that response may be relaying.
+func (s *Scope) SettleLocal(limit time.Duration) error { return s.settle(limit, false) }
+
+func (s *Scope) settle(limit time.Duration, streams bool) error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	s.closed = true
-	for deadline := time.Now().Add(limit); len(s.pending) > 0 && s.lost == nil && time.Now().Before(deadline); {
-		idle, timer := s.idle, time.NewTimer(time.Until(deadline))
+	for deadline := time.Now().Add(limit); s.unfinished(streams) != nil && s.lost == nil && time.Now().Before(deadline); {
+		progress, timer := s.progress, time.NewTimer(time.Until(deadline))
 		s.mutex.Unlock()
 		select {
-		case <-idle:
+		case <-progress:
 		case <-timer.C:
 		}
 		timer.Stop()
@@ -203,8 +215,14 @@ func (s *Scope) Settle(limit time.Duration) error {
 	if s.lost != nil {
 		return s.lost
 	}
+	return s.unfinished(streams)
+}
+
+func (s *Scope) unfinished(streams bool) error {
 	for w := range s.pending {
-		return errors.New(w.state)
+		if streams || !w.stream {
+			return errors.New(w.state)
+		}
 	}
 	return nil
 }

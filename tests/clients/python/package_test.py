@@ -1,6 +1,7 @@
 """What the shared cases cannot express, because only Python has it."""
 import asyncio
 import contextlib
+import json
 import os
 import re
 import sqlite3
@@ -148,6 +149,32 @@ class Hooks(Case):
         with (treaty.psycopg.Connection.connect(ENV["POSTGRESQL_URL"]) as db,
               self.assertRaisesRegex(psycopg.Error, "treaty_xid_once")):
             db.execute(INSERT, [self.prefix])
+
+
+class Sagas(Case):
+    def refuse(self, refusal: treaty.Refused) -> tuple[int, object]:
+        barrier = treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"]), "sqlite")
+        barrier.create_table()
+        order = treaty.saga(name="order")(lambda saga, _: saga.step("a", mock.Mock(side_effect=refusal)))
+        call = {"saga": "order", "version": 1, "input": {}, "journal": [], "step": {"kind": "step", "name": "a"}}
+        response = order.endpoint(barrier).handle("POST", query(self.prefix, "action"), json.dumps(call).encode())
+        return response.status, json.loads(response.body)["error"]
+
+    def test_a_subclass_of_refused_fails_until_the_code_is_fixed(self) -> None:
+        class OutOfStock(treaty.Refused):
+            pass
+
+        with self.assertLogs("treaty"):
+            self.assertEqual(self.refuse(OutOfStock("none left")), (500, "RefusalSubclass"))
+        self.assertEqual(self.refuse(treaty.Refused("none left", code="SoldOut")), (409, "SoldOut"))
+
+    def test_an_integer_code_is_sent_as_text(self) -> None:
+        self.assertEqual(self.refuse(treaty.Refused("declined", code=402)), (409, "402"))
+
+    def test_an_oversized_input_is_rejected(self) -> None:
+        definition = {"name": "wait", "steps": [{"name": "approve", "wait_for_answer_ms": 1000}]}
+        with self.assertRaisesRegex(treaty.Rejected, "saga_data_max"):
+            treaty.start_saga(definition, {"text": "x" * 300_000})
 
 
 class Barriers(Case):

@@ -50,6 +50,12 @@ class InvalidXid(Error, ValueError):
     """A text is not an xid, or a request's headers have different xids."""
 
 
+def refusal_name(refusal: Refused) -> str:
+    """The refusal's code as text, because the coordinator ignores any other type."""
+    code: object = refusal.code
+    return (code if code is None or isinstance(code, str) else str(code)) or "Refused"
+
+
 def _causes(error: BaseException | None) -> Iterator[BaseException]:
     seen = set()
     while error is not None and id(error) not in seen:

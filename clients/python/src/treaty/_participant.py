@@ -12,7 +12,7 @@ from urllib.parse import parse_qs
 
 from ._barrier import DB, AsyncBarrier, BaseBarrier, Row, Verdict
 from ._context import bind
-from ._errors import Error, Refused
+from ._errors import Error, Refused, refusal_name
 from ._io import encode, run
 
 log = logging.getLogger("treaty")
@@ -81,7 +81,7 @@ class Endpoint(ABC, Generic[DB]):
             with bind(None):
                 return await self._answer(row, body)
         except Refused as refusal:
-            return error_response(409, refusal.code or "Refused", str(refusal))
+            return error_response(409, refusal_name(refusal), str(refusal))
         except Exception:
             log.exception("%s of %s, branch %s, failed", row.op, row.gid, row.branch_id)
             return error_response(500, "Failed", f"{row.op} failed; see the participant's log")

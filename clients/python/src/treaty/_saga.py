@@ -13,7 +13,7 @@ from datetime import timedelta
 from typing import Any, NoReturn, overload
 
 from ._barrier import DB, BaseBarrier, Row, Verdict
-from ._errors import Error, Refused
+from ._errors import Error, Refused, refusal_name
 from ._io import encode, run
 from ._participant import Endpoint, Response, error_response, log
 
@@ -155,8 +155,13 @@ class _Pass:
                     raise Error("a concurrent attempt has refused this step")
             return outcome
         except Refused as refusal:
+            if type(refusal) is not Refused:
+                message = (f"an action raised {type(refusal).__name__}, but a replay cannot restore a subclass of"
+                           " Refused; raise Refused itself, and compare its code")
+                log.error("saga %s: %s", row.gid, message)
+                self.stop(error_response(500, "RefusalSubclass", message))
             async with barrier._begin() as db:
-                await barrier._insert_result(db, row, encode({"error": refusal.code or "Refused", "message": str(refusal)}))
+                await barrier._insert_result(db, row, encode({"error": refusal_name(refusal), "message": str(refusal)}))
                 return await self.stored(db, row)
 
     async def undo(self, undo: Work, outcome: Json) -> None:
@@ -186,7 +191,7 @@ class _Pass:
             else:
                 result = function.code(SagaRun(self), self.request["input"])
         except Refused as refusal:
-            self.reach({"kind": "fail", "name": refusal.code or "Refused", "message": str(refusal)})
+            self.reach({"kind": "fail", "name": refusal_name(refusal), "message": str(refusal)})
         except (Exception, BaseExceptionGroup) as error:
             self.stop(error if isinstance(error, Exception) else Error(repr(error)))
         else:

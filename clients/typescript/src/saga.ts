@@ -188,6 +188,10 @@ class Pass<Connection> implements SagaRun<Connection> {
 			});
 		} catch (error) {
 			if (!(error instanceof RefusedError)) throw error;
+			if (error.constructor !== RefusedError) {
+				const why = `an action threw ${error.constructor.name}, but a replay cannot restore a subclass of RefusedError`;
+				throw new CallError(`${why}; throw RefusedError itself, and compare its code`, 500, 'RefusalSubclass');
+			}
 			return this.barrier.transact(this.key, async (tx) => {
 				await tx.insertResult(stringifyJson({ error: refusalName(error), message: error.message }));
 				return storedOutcome(tx);

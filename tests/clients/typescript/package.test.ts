@@ -9,7 +9,7 @@ import express from 'express';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import Cursor from 'pg-cursor';
-import { Barrier, currentXid, hookMysql2, hookPg, participant, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
+import { Barrier, currentXid, defineSaga, hookMysql2, hookPg, participant, RefusedError, Treaty, withXid, xidFetch, xidMiddleware } from 'treaty';
 import { xidInCommonJs } from './commonjs.cjs';
 import { styles } from './styles.js';
 
@@ -141,6 +141,21 @@ await test('a commit of a running saga is rejected and leaves it running', async
 	const { xid } = await treaty.startSaga({ definition: { name: 'wait', steps: [{ name: 'approve', wait_for_answer_ms: 3_600_000 }] } });
 	await assert.rejects(treaty.commit(xid), { kind: 'rejected', code: 'wrong_state' });
 	assert.equal((await treaty.saga(xid)).run?.status, 'running');
+});
+
+await test('a subclass of RefusedError fails a step until the code is fixed', async (t) => {
+	class OutOfStock extends RefusedError {}
+	const barrier = Barrier.postgresql(postgresql, { table: `barrier_${randomUUID().slice(0, 8)}` });
+	await barrier.createTable();
+	const refuse = async (refusal: RefusedError) => {
+		const order = defineSaga({ name: 'order' }, (saga) => saga.step('a', () => Promise.reject(refusal)));
+		const url = await listen(t, express().post('/', order.handler(barrier, { onError: () => {} })));
+		const body = JSON.stringify({ saga: 'order', version: 1, input: {}, journal: [], step: { kind: 'step', name: 'a' } });
+		const response = await fetch(`${url}/?gid=a&branch_id=1&trans_type=saga&op=action`, { method: 'POST', body });
+		return [response.status, ((await response.json()) as { error: string }).error];
+	};
+	assert.deepEqual(await refuse(new OutOfStock('None')), [500, 'RefusalSubclass']);
+	assert.deepEqual(await refuse(new RefusedError('SoldOut')), [409, 'SoldOut']);
 });
 
 await test('a handler that hides the end of its local transaction does not succeed', async () => {

@@ -132,6 +132,8 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 	struct lineage *l = &id->lineage;
 	const struct lineage_row *row = lineage_find(l, 0);
 	const bool unverified = lineage_is_unverified(l);
+	/* Claims omit the OID, or a recreated database would be its own rival. */
+	const uint64_t oid_bits = INSTANCE_OID_BITS(&s->in);
 	const struct msg m = {
 		.type = MSG_CLAIM,
 		.resource = bytes_of(id->id),
@@ -139,7 +141,7 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 		.check = id->o.mode == MODE_AT && has_alias(id, &s->in)
 				 ? bytes_of(s->in.native)
 				 : BYTES(""),
-		.client_key = s->in.id,
+		.client_key = s->in.id ^ oid_bits,
 		.first_id = row->named_ms,
 		.count = row->since_ms +
 			 (unverified && s->in.now_ms <
@@ -150,7 +152,7 @@ static void claim_id(struct identity *id, struct db *db, struct sighting *s)
 					 ? s->in.now_ms - row->since_ms
 					 : 0,
 		.branch = unverified || row->event == LINEAGE_PRESUMED
-				  ? row->predecessor
+				  ? row->predecessor ^ oid_bits
 				  : 0,
 		.existed = row->since_ms != row->named_ms || row->unsaved,
 	};
@@ -704,11 +706,11 @@ struct bytes identity_stamp(struct identity *id, const struct db *app,
 
 	(void)snprintf(out, IDENTITY_STAMP_MAX,
 		       STAMP_HEAD "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64
-				  ".%" PRIx64 ".%" PRIx64 "\"}}",
+				  ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 "\"}}",
 		       instance, s.in.endpoint, same ? s.in.machine : 0,
 		       same ? s.timeline : 0,
 		       same && !s.in.read_only ? s.in.now_ms : 0,
-		       same ? s.in.position : 0);
+		       same ? s.in.position : 0, s.in.oid);
 	return bytes_of(out);
 }
 
@@ -720,7 +722,8 @@ static struct server_stamp parse_stamp(struct bytes participant)
 	struct server_stamp stamp = { 0 };
 	uint64_t *const fields[] = { &stamp.instance, &stamp.endpoint,
 				     &stamp.machine,  &stamp.timeline,
-				     &stamp.seen_ms,  &stamp.position };
+				     &stamp.seen_ms,  &stamp.position,
+				     &stamp.oid };
 	char text[IDENTITY_STAMP_MAX], *p = text + strlen(STAMP_HEAD);
 
 	if (!bytes_has_prefix(participant, BYTES(STAMP_HEAD)))
@@ -768,7 +771,7 @@ static void judge_successor(struct identity *id, const struct sighting *s,
 	own = lineage_find(&id->lineage, s->in.id);
 	out->succession =
 		s->tenure == TENURE_HOLDER && own
-			? lineage_succession(&id->lineage, s->in.id, stamp)
+			? lineage_succession(&id->lineage, &s->in, stamp)
 			: SUCCESSION_NONE;
 	if (out->succession != SUCCESSION_NONE && id->o.t &&
 	    stamp->machine != s->in.machine && own->event != LINEAGE_ADOPTED &&
@@ -777,6 +780,9 @@ static void judge_successor(struct identity *id, const struct sighting *s,
 					  ? SUCCESSION_PRESUMED
 					  : SUCCESSION_NONE;
 		remedy = " yet; it took over seconds ago";
+	} else if (stamp->oid != s->in.oid) {
+		remedy =
+			"; another database has taken the name: give it back to the original, or run `treaty database adopt`";
 	}
 	(void)snprintf(
 		out->why, sizeof out->why,

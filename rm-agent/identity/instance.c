@@ -17,7 +17,7 @@
 
 #define PROBE_TIMEOUT_S 2
 
-enum { RUN, DATABASE, MACHINE, NOW, STARTED, READ_ONLY };
+enum { RUN, DATABASE, MACHINE, NOW, STARTED, READ_ONLY, PG_OID };
 
 #define PG_EPOCH(time, scale)                                                  \
 	"(pg_catalog.date_part('epoch', pg_catalog." time "()) * " scale       \
@@ -30,7 +30,9 @@ static const char pg_query[] =
 	" pg_catalog.concat_ws('/', s.system_identifier, pg_catalog.inet_server_addr(),"
 	" pg_catalog.current_setting('port')),"
 	PG_EPOCH("clock_timestamp", "1000") ", " PG_EPOCH("pg_postmaster_start_time", "1000") ","
-	" pg_catalog.pg_is_in_recovery()::integer::text"
+	" pg_catalog.pg_is_in_recovery()::integer::text,"
+	" (SELECT d.oid::text FROM pg_catalog.pg_database d"
+	" WHERE d.datname = pg_catalog.current_database())"
 	" FROM pg_catalog.pg_control_system() s";
 
 /* UUID_SHORT() counts up from the server's start time times 2^24. A carry looks like
@@ -128,8 +130,11 @@ int instance_read(struct db *db, struct instance *out)
 			.started_ms = number_at(&r, STARTED),
 			.read_only = number_at(&r, READ_ONLY) != 0,
 		};
+		if (dialect == DIALECT_POSTGRES)
+			out->oid = number_at(&r, PG_OID);
 		out->id =
 			instance_hash(out->run, db_value(&r, 0, DATABASE).data);
+		out->id ^= INSTANCE_OID_BITS(out);
 		db->instance = out->id;
 	}
 	arena_fini(&arena);

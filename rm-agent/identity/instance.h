@@ -16,6 +16,7 @@ struct instance {
 	uint64_t id;       /* of .run and the database */
 	uint64_t run;      /* changes with each start; SQLite: the file */
 	uint64_t database; /* of its name */
+	uint64_t oid;      /* PostgreSQL: of the database; replicas share it */
 	uint64_t machine;  /* survives a restart; a clone may have it too */
 	uint64_t now_ms, started_ms; /* by the server's clock */
 	size_t name_len;             /* MySQL: of the database's name */
@@ -29,6 +30,9 @@ struct instance {
 
 	uint64_t position; /* instance_position(), if the caller reads it */
 };
+
+/* The OID's part of .id, which XOR adds or removes. */
+#define INSTANCE_OID_BITS(in) ((in)->oid << 1)
 
 uint64_t instance_hash(uint64_t seed, struct bytes text);
 

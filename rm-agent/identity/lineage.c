@@ -319,13 +319,25 @@ static bool has_forked(const struct lineage *l,
 	return forked;
 }
 
-enum succession lineage_succession(const struct lineage *l, uint64_t instance,
+static bool adopted_since(const struct lineage *l, uint64_t ms)
+{
+	for (const struct lineage_row *r = l->rows; r < l->rows + l->n; r++)
+		if (r->event == LINEAGE_ADOPTED && r->since_ms >= ms)
+			return true;
+	return false;
+}
+
+enum succession lineage_succession(const struct lineage *l,
+				   const struct instance *in,
 				   const struct server_stamp *stamp)
 {
-	if (descends(l, instance, stamp, true) && !has_forked(l, stamp))
+	/* Another database has taken the name. The stamped one may still exist. */
+	if (stamp->oid != in->oid && !adopted_since(l, stamp->seen_ms))
+		return SUCCESSION_NONE;
+	if (descends(l, in->id, stamp, true) && !has_forked(l, stamp))
 		return SUCCESSION_PROVEN;
 	/* Without the table, the branch's undo record is the only evidence. */
-	return descends(l, instance, stamp, false) ||
+	return descends(l, in->id, stamp, false) ||
 			       (l->n > 0 && l->rows[l->n - 1].unsaved)
 		       ? SUCCESSION_PRESUMED
 		       : SUCCESSION_NONE;

@@ -74,15 +74,16 @@ bool lineage_is_unverified(const struct lineage *l);
 
 /* What a branch records of its instance. */
 struct server_stamp {
-	uint64_t instance, endpoint, machine, timeline;
+	uint64_t instance, endpoint, machine, timeline, oid;
 	uint64_t seen_ms;  /* when it was last known to accept writes */
 	uint64_t position; /* of its log at that time; 0: unknown */
 };
 
 enum succession { SUCCESSION_NONE, SUCCESSION_PRESUMED, SUCCESSION_PROVEN };
 
-/* The evidence that `instance` has succeeded the stamped one. */
-enum succession lineage_succession(const struct lineage *l, uint64_t instance,
+/* The evidence that `in` has succeeded the stamped one. */
+enum succession lineage_succession(const struct lineage *l,
+				   const struct instance *in,
 				   const struct server_stamp *stamp);
 
 /* An id for the copy `in` that no server of its lineage uses. */

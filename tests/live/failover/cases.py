@@ -161,6 +161,45 @@ def a_dump_under_another_name_has_its_own_id(server: Server) -> None:
     check("it is named after itself", name.endswith("/twin\n"), name)
 
 
+def a_database_that_takes_the_name_is_no_successor(server: Server) -> None:
+    def balances(name: str) -> list[str]:
+        return attempt(f"{host}/{name}", "SELECT n FROM acct WHERE id > 17").stdout.split()
+
+    def swap() -> None:
+        server.sql("ALTER DATABASE live ALLOW_CONNECTIONS false;"
+                   "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'live';"
+                   "BEGIN; ALTER DATABASE live RENAME TO aside; ALTER DATABASE spare RENAME TO live;"
+                   "ALTER DATABASE aside RENAME TO spare; COMMIT;"
+                   "ALTER DATABASE spare ALLOW_CONNECTIONS true")
+
+    def write(account: int) -> str:
+        done = attempt(proxy.dsn["postgresql"].rpartition("/")[0] + "/live",
+                       f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(account))
+        check("the proxy writes", done.returncode == 0, done.stderr)
+        return xid
+
+    host = server.dsn.rpartition("/")[0]
+    server.sql("CREATE DATABASE live TEMPLATE postgres; CREATE DATABASE spare TEMPLATE postgres")
+    proxy = start_proxy([server], urls=[host + "/live"])
+    held = write(18)
+    swap()
+    hangs(held, "has taken the name")
+    roll_back(write(19))
+    proxy.stop()
+    swap()
+    proxy.start()
+    roll_back(held)
+    check("both are restored", balances("live") == balances("spare") == ["100"] * 2)
+    held = write(18)
+    proxy.stop()
+    swap()
+    proxy.start()
+    hangs(held, "has taken the name")
+    tc.good("database", "adopt", host + "/live")
+    await_end(held)
+    proxy.stop()
+
+
 def a_failover_keeps_locks_and_branches(primary: Server) -> Server:
     (replica,) = primary.copies(1)
     replica.follow(primary)
@@ -355,7 +394,9 @@ def copies(server: Server) -> None:
     the_coordinator_finds_a_copy_that_has_no_lineage(server, *server.copies(1))
     a_copy_answers_for_no_branch_of_its_original(server)
     a_dump_under_another_name_has_its_own_id(server)
-    if not server.pg:
+    if server.pg:
+        a_database_that_takes_the_name_is_no_successor(server)
+    else:
         a_key_for_the_old_id_excludes_older_agents(server)
 
 

@@ -811,7 +811,8 @@ int identity_judge(struct identity *id, struct db *own,
 		}
 		return OK;
 	}
-	if (instance_cached(own) != stamp.instance)
+	/* Behind a pooler, a connection outlives its instance. */
+	if (instance_cached(own) != stamp.instance || db_facts(own).pooled)
 		rc = instance_read(own, &in);
 	if (rc != OK || instance_cached(own) == stamp.instance)
 		return rc;

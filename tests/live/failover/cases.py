@@ -161,6 +161,20 @@ def a_dump_under_another_name_has_its_own_id(server: Server) -> None:
     check("it is named after itself", name.endswith("/twin\n"), name)
 
 
+def start_pooler(server: Server) -> str:
+    """Returns the DSN of the database `live` behind a PgBouncer."""
+    port, path = free_port(), f"{FOLDER}/pooler.ini"
+    with open(path, "w", encoding="ascii") as file:
+        file.write(f"[databases]\nlive = host={server.address.replace(':', ' port=')} user=treaty\n"
+                   f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+                   "auth_type = any\npool_mode = transaction\nserver_login_retry = 0\n"
+                   + ("user = postgres\n" if os.geteuid() == 0 else ""))
+    atexit.register(subprocess.Popen(["pgbouncer", "-q", path]).kill)
+    dsn = f"postgresql://treaty@127.0.0.1:{port}/live"
+    until("the pooler listens", lambda: attempt(dsn, "SELECT 1").returncode == 0)
+    return dsn
+
+
 def a_database_that_takes_the_name_is_no_successor(server: Server) -> None:
     def balances(name: str) -> list[str]:
         return attempt(f"{host}/{name}", "SELECT n FROM acct WHERE id > 17").stdout.split()
@@ -197,6 +211,15 @@ def a_database_that_takes_the_name_is_no_successor(server: Server) -> None:
     hangs(held, "has taken the name")
     tc.good("database", "adopt", host + "/live")
     await_end(held)
+    proxy.stop()
+    # Behind a pooler, phase two's connection survives the swap.
+    proxy = start_proxy([server], urls=[start_pooler(server)])
+    roll_back(write(19))
+    held = write(19)
+    swap()
+    hangs(held, "has taken the name")
+    swap()
+    roll_back(held)
     proxy.stop()
 
 

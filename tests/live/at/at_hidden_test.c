@@ -210,9 +210,11 @@ static void test_only_its_own_catalog_change_is_a_truncate(void **state)
 	(void)state;
 	open_with_ledger(&w, PG);
 	tx = at_desk_begin(&w.desk);
-	assert_int_equal(run_lines(&w, "BEGIN\nLOCK ledger", false), OK);
+	assert_int_equal(run_lines(&w, "BEGIN\nLOCK child", false), OK);
 	world_sql(&w, "GRANT SELECT ON ledger TO PUBLIC");
-	assert_int_equal(run_lines(&w, "SELECT 1 FROM ledger\nCOMMIT", false),
+	assert_int_equal(run_lines(&w,
+				   "LOCK ledger\nSELECT 1 FROM ledger\nCOMMIT",
+				   false),
 			 OK);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	world_sql(

@@ -239,7 +239,7 @@ void agents_config_default(struct agents_config *config)
 		.output_max = 16 << 20,
 		.heartbeat_ms = 5000,
 		.hello_ms = 5000,
-		.tls = { "agents", "", "", "", true },
+		.tls = { "agents", "", "", "", true, false },
 	};
 }
 

@@ -75,6 +75,10 @@ def is_conflict(error: BaseException) -> bool:
         for cause in _causes(error))
 
 
+def is_mysql_duplicate(error: BaseException) -> bool:
+    return any(cause.args[:1] == (1062,) for cause in _causes(error))
+
+
 def rollback_hung(error: BaseException) -> bool:
     """True if the error left a block whose rollback is hung, so that changes remain."""
     return any("treaty_hung" in vars(cause) for cause in _causes(error))

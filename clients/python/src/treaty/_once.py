@@ -14,7 +14,7 @@ from typing import Any
 from ._barrier import AsyncBarrier, Barrier, Result
 from ._callee import Answer, error_answer
 from ._context import Binding, use
-from ._errors import is_conflict
+from ._errors import is_conflict, is_mysql_duplicate
 from ._io import AsyncIO, BlockingIO, backoff, encode, run
 
 log = logging.getLogger("treaty")
@@ -99,16 +99,23 @@ class OnceCall:
         if not self._key:
             return error_answer(400, "BadRequest", "this route applies a call once, so it needs"
                                 " the header Idempotency-Key, with the same value in each retry")
-        into = f"INTO treaty_calls (id, xid, request, created) VALUES (?, ?, ?, {int(time.time())})"
         try:
-            inserted = await self._execute(
-                f"INSERT IGNORE {into}" if self._mysql
-                else f"INSERT {into} ON CONFLICT (id) DO NOTHING",
-                self._id, self._xid, self._request)
-            return None if inserted.rowcount == 1 else await self._replay()
+            return None if await self._insert() else await self._replay()
         except Exception:
             log.exception("cannot record a call of %s in treaty_calls", self._xid)
             return self._unknown("could not be recorded (see the service's log)")
+
+    async def _insert(self) -> bool:
+        # In AT mode, INSERT IGNORE takes a gap lock, on which concurrent calls deadlock.
+        sql = ("INSERT INTO treaty_calls (id, xid, request, created)"
+               f" VALUES (?, ?, ?, {int(time.time())})"
+               + ("" if self._mysql else " ON CONFLICT (id) DO NOTHING"))
+        try:
+            return (await self._execute(sql, self._id, self._xid, self._request)).rowcount == 1
+        except Exception as error:
+            if is_mysql_duplicate(error):
+                return False
+            raise
 
     async def _replay(self) -> Answer:
         deadline = time.monotonic() + REPLAY_WAIT

@@ -7,7 +7,7 @@ project(treaty VERSION 0.3.0 LANGUAGES C
 option(TREATY_PROGRAMS "build treatyd, treaty and the samples, too"
        ${PROJECT_IS_TOP_LEVEL})
 
-list(APPEND CMAKE_MODULE_PATH ${treaty_SOURCE_DIR}/cmake)
+list(APPEND CMAKE_MODULE_PATH ${treaty_SOURCE_DIR}/scripts/cmake)
 include(GNUInstallDirs)
 if(PROJECT_IS_TOP_LEVEL)
   include(CTest)
@@ -25,7 +25,8 @@ pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 
 # One target a folder; the order is that of the arrow, innermost first.
-set(TREATY_FOLDERS base wire sqlparse undo myclient tls rm-agent libtreaty)
+set(TREATY_FOLDERS base base/wire base/myclient base/net sqlparse undo rm-agent
+                   rm-agent/lib)
 if(TREATY_PROGRAMS)
   pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
@@ -37,15 +38,19 @@ if(TREATY_PROGRAMS)
   pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)
   # The tests play an agent of release 0.2.0, which used nanomsg.
   pkg_check_modules(NANOMSG IMPORTED_TARGET nanomsg)
-  # For redisclient/, relay/ and consume/ alone.
+  # For brokers/ alone.
   pkg_check_modules(HIREDIS IMPORTED_TARGET hiredis)
   pkg_check_modules(RDKAFKA IMPORTED_TARGET rdkafka)
   pkg_check_modules(NATS IMPORTED_TARGET libnats)
   pkg_check_modules(RABBITMQ IMPORTED_TARGET librabbitmq)
   list(APPEND TREATY_FOLDERS tc/auth tc/saga tc/core tc/store tc/console tc/door
-                             tc/host tc/cli redisclient daemon relay consume proxy
+                             tc/host tc/cli base/sidecar brokers/redis brokers/relay
+                             brokers/consume proxy
                              samples/checkout samples/two-services tests docs packaging)
 endif()
+# Programs link the libraries from these folders of a build.
+set(built_in_rm-agent/lib libtreaty)
+set(built_in_brokers/consume consume)
 foreach(folder IN LISTS TREATY_FOLDERS)
-  add_subdirectory(${folder})
+  add_subdirectory(${folder} ${built_in_${folder}})
 endforeach()

@@ -2,8 +2,8 @@
 
 #include "base/hex.h"
 #include "base/mysql_url.h"
+#include "base/sidecar/secret.h"
 #include "base/url.h"
-#include "daemon/secret.h"
 
 #include <libpq-fe.h>
 #include <pwd.h>

@@ -7,8 +7,8 @@
  * parameters password_file, resource and allow_replica, and host lists for MySQL.
  */
 
+#include "base/net/link.h"
 #include "proxy/upstream.h"
-#include "tls/link.h"
 
 struct database_url {
 	struct upstream server; /* without its hosts' .tls */

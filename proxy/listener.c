@@ -1,6 +1,6 @@
 #include "proxy/listener.h"
 
-#include "daemon/address.h"
+#include "base/sidecar/address.h"
 #include "proxy/database_url.h"
 #include "proxy/socket.h"
 

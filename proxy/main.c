@@ -1,8 +1,8 @@
 /* treaty-proxy: AT for any client of PostgreSQL, MySQL and MariaDB. */
 #include "base/credential.h"
 #include "base/log.h"
-#include "daemon/exporter.h"
-#include "daemon/secret.h"
+#include "base/sidecar/exporter.h"
+#include "base/sidecar/secret.h"
 #include "proxy/metrics.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/run.h"

@@ -1,21 +1,7 @@
 # One library of all sub-folders; the installable libtreaty is made of it.
-file(GLOB sources CONFIGURE_DEPENDS *.c */*.c */*/*.c)
-if(NOT sources)
-  return()
-endif()
-
-set(libs treaty_base treaty_tls PkgConfig::PQ treaty_myclient PkgConfig::SQLITE
-         PkgConfig::SODIUM Threads::Threads)
-foreach(lib treaty_wire treaty_undo treaty_sqlparse)
-  if(TARGET ${lib})
-    list(PREPEND libs ${lib})
-  endif()
-endforeach()
-
-add_library(treaty_agent STATIC ${sources})
-target_include_directories(treaty_agent PUBLIC ${treaty_SOURCE_DIR}
-                                               ${CMAKE_CURRENT_SOURCE_DIR}/include)
-target_link_libraries(treaty_agent PUBLIC ${libs})
+treaty_folder(treaty_agent LIBS treaty_sqlparse treaty_undo treaty_wire treaty_base
+              treaty_net treaty_myclient PkgConfig::PQ PkgConfig::SQLITE
+              PkgConfig::SODIUM Threads::Threads)
 target_compile_definitions(treaty_agent PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 
 # The scripts of the Redis barrier are installed, and compiled in as byte arrays.

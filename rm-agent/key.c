@@ -2,7 +2,7 @@
 
 #include "base/os/secret_access.h"
 #include "base/utf8.h"
-#include "wire/seata/digest.h"
+#include "base/wire/seata/digest.h"
 
 #include <errno.h>
 #include <fcntl.h>

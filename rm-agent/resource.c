@@ -2,7 +2,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "wire/sql_summary.h"
+#include "base/wire/sql_summary.h"
 
 struct resource *resource_find(const struct runner *r, struct bytes id)
 {

@@ -24,8 +24,8 @@
 #include "base/arena.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/wire/msg.h"
 #include "rm-agent/agent.h"
-#include "wire/msg.h"
 
 #include <pthread.h>
 

@@ -1,7 +1,7 @@
 #include "proxy/run/run.h"
 
+#include "base/sidecar/secret.h"
 #include "base/status.h"
-#include "daemon/secret.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/environment.h"
 #include "proxy/signals.h"

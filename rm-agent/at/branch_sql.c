@@ -1,8 +1,8 @@
 #include "rm-agent/at/branch_sql.h"
 
+#include "base/wire/sql_summary.h"
 #include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/wrap.h"
-#include "wire/sql_summary.h"
 
 static const char *statement_verb(const struct sql_statement *st)
 {

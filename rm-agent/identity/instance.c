@@ -1,7 +1,7 @@
 #include "rm-agent/identity/instance.h"
 
 #include "base/hash.h"
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/db/driver.h"
 
 #include <errno.h>

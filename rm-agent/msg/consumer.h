@@ -12,8 +12,8 @@
  *    consumer, of which it therefore keeps nothing.
  */
 
+#include "base/wire/payload.h"
 #include "rm-agent/agent.h"
-#include "wire/payload.h"
 
 #include <treaty/msg.h>
 

@@ -2,9 +2,9 @@
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/wire/payload.h"
 #include "rm-agent/barrier/barrier_sql.h"
 #include "rm-agent/msg/target.h"
-#include "wire/payload.h"
 
 #include <stdatomic.h>
 

@@ -9,8 +9,8 @@
  * the coordinator sent before it closed, such as its bye, are never dropped.
  */
 
+#include "base/wire/sp.h"
 #include "rm-agent/net/tls_client.h"
-#include "wire/sp.h"
 
 struct sp_stream {
 	int fd; /* -1: closed */

@@ -7,7 +7,7 @@
  * so new certificates need no restart.
  */
 
-#include "tls/link.h"
+#include "base/net/link.h"
 
 /* Paths, each NULL if there is none. */
 struct tls_files {

@@ -21,7 +21,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "wire/msg.h"
+#include "base/wire/msg.h"
 
 struct pending {
 	struct list link;

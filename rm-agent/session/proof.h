@@ -15,8 +15,8 @@
  */
 
 #include "base/arena.h"
-#include "wire/hello.h"
-#include "wire/msg.h"
+#include "base/wire/hello.h"
+#include "base/wire/msg.h"
 
 /* Made by the signer for one challenge. */
 struct proof_signed {

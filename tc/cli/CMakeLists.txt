@@ -6,6 +6,7 @@ treaty_folder(tc_cli LIBS tc_store tc_core tc_auth treaty_agent treaty_undo trea
 target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/unpack.c)
 target_compile_definitions(tc_cli PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 add_executable(treaty_cli main.c)
+treaty_program(treaty_cli tc/cli/treaty)
 set_target_properties(treaty_cli PROPERTIES OUTPUT_NAME treaty)
 target_link_libraries(treaty_cli PRIVATE tc_cli)
 install(TARGETS treaty_cli RUNTIME)

@@ -1,4 +1,4 @@
-set(libs treaty_base treaty_tls PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON
+set(libs treaty_base treaty_net PkgConfig::MHD PkgConfig::CURL PkgConfig::CJSON
          PkgConfig::ZLIB PkgConfig::ZSTD PkgConfig::LZ4)
 foreach(lib treaty_wire tc_auth tc_core tc_store tc_console)
   if(TARGET ${lib})

@@ -21,10 +21,10 @@
  */
 
 #include "base/arena.h"
+#include "base/wire/hello.h"
+#include "base/wire/msg.h"
 #include "tc/auth/auth.h"
 #include "tc/auth/challenge.h"
-#include "wire/hello.h"
-#include "wire/msg.h"
 
 /* Of one connection; all zero but .mem at first. */
 struct agent_id {

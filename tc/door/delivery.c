@@ -1,7 +1,7 @@
 #include "tc/door/delivery.h"
 
+#include "base/wire/payload.h"
 #include "tc/door/participant.h"
-#include "wire/payload.h"
 
 static int refuse(struct buf *why, const char *text)
 {

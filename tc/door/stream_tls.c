@@ -2,8 +2,8 @@
 #include "tc/door/stream_impl.h"
 
 #include "base/log.h"
-#include "tls/link.h"
-#include "tls/server_tls.h"
+#include "base/net/link.h"
+#include "base/net/server_tls.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -9,6 +9,7 @@ target_compile_definitions(tc_host
                            PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 
 add_executable(treatyd main.c)
+treaty_program(treatyd tc/host/treatyd)
 target_link_libraries(treatyd PRIVATE tc_host)
 target_compile_definitions(treatyd
                            PRIVATE TREATY_VERSION="${PROJECT_VERSION}")

@@ -24,7 +24,7 @@ from xml.etree import ElementTree
 
 HERE = Path(__file__).resolve().parent
 BASELINE = HERE / "last_release.abi"
-INCLUDES = ("rm-agent/include", "consume/include")
+INCLUDES = ("rm-agent/include", "brokers/consume/include")
 LIBRARIES = {"libtreaty": "libtreaty", "libtreaty-consume": "consume"}
 FIRST_VERSION = "TREATY_0.2"  # of the functions that were released without one
 
@@ -71,7 +71,7 @@ def probe_source(headers, functions):
 
 def describe(source, functions):
     """The ABI of the headers in that source tree, in abidw's format."""
-    folders = [source / folder for folder in INCLUDES]
+    folders = [source / folder for folder in (*INCLUDES, "consume/include")]  # up to 0.3.0
     headers = sorted(header for folder in folders for header in folder.glob("treaty/*.h"))
     with tempfile.TemporaryDirectory() as work:
         Path(work, "probe.c").write_text(probe_source(headers, functions))

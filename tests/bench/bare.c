@@ -9,8 +9,8 @@
  * needs to know.
  */
 #include "base/arena.h"
+#include "base/wire/msg.h"
 #include "base/xid.h"
-#include "wire/msg.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>

@@ -12,9 +12,9 @@
  */
 
 #include "base/arena.h"
+#include "base/wire/msg.h"
+#include "base/wire/sp.h"
 #include "tests/fakes/patience.h"
-#include "wire/msg.h"
-#include "wire/sp.h"
 
 #include <pthread.h>
 

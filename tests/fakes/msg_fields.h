@@ -5,7 +5,7 @@
  * is missing. For arrays: uint64_t *numbers[] = MSG_NUMBERS(&m). Apart
  * from them there are the list and the schedule. */
 
-#include "wire/msg.h"
+#include "base/wire/msg.h"
 
 #define MSG_NUMBERS(m)                                                         \
 	{                                                                      \

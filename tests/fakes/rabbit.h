@@ -17,7 +17,7 @@
  */
 
 #include "base/base.h"
-#include "relay/amqp/rabbitmq.h"
+#include "brokers/relay/amqp/rabbitmq.h"
 #include "tests/fakes/free_port.h"
 
 #include <netinet/in.h>

@@ -9,8 +9,8 @@
 #include "base/buf.h"
 #include "base/command.h"
 #include "base/status.h"
-#include "relay/config.h"
-#include "relay/relay.h"
+#include "brokers/relay/config.h"
+#include "brokers/relay/relay.h"
 #include "tests/fakes/asserts.h"
 #include "tests/fakes/coordinator.h"
 

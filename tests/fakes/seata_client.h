@@ -6,9 +6,9 @@
  * says what it is told, also what real ones rarely do.
  */
 
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 #include "tests/fakes/patience.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
 
 struct seata_client {
 	int fd; /* -1: not connected */

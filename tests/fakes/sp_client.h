@@ -8,9 +8,9 @@
  */
 
 #include "base/arena.h"
+#include "base/wire/hello.h"
+#include "base/wire/msg.h"
 #include "tests/fakes/patience.h"
-#include "wire/hello.h"
-#include "wire/msg.h"
 
 struct sp_client {
 	int fd; /* -1: not connected */

@@ -1,4 +1,4 @@
-#include "relay/rocket/rocket_wire.h"
+#include "brokers/relay/rocket/rocket_wire.h"
 #include "tests/fuzz/fuzz.h"
 
 /*

@@ -1,7 +1,7 @@
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 #include "tc/door/seata/unpack.h"
 #include "tests/fuzz/fuzz.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
 
 /*
  * A stream of Seata's protocol: its frames do not depend on how it is split, and

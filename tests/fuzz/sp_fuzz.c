@@ -1,5 +1,5 @@
+#include "base/wire/sp.h"
 #include "tests/fuzz/fuzz.h"
-#include "wire/sp.h"
 
 /*
  * However a stream is split, the same messages come out of it and the same

@@ -1,8 +1,8 @@
 #include "base/arena.h"
 #include "base/lock_key.h"
+#include "base/wire/msg.h"
+#include "base/wire/sp.h"
 #include "tests/live/support/live.h"
-#include "wire/msg.h"
-#include "wire/sp.h"
 
 #include <cJSON.h>
 #include <errno.h>

@@ -1,4 +1,4 @@
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "tests/live/support/at_world.h"
 
 #include <treaty/barrier.h>

@@ -1,6 +1,6 @@
 #include "tests/random/calls.h"
 
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 
 #include <treaty/mysql.h>
 #include <treaty/pq.h>

@@ -103,7 +103,7 @@ def write_one_command_per_file(build, folder):
 def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
-    known = [f"--extra-arg=-I{root}/consume/include",
+    known = [f"--extra-arg=-I{root}/brokers/consume/include",
              "--extra-arg=-Wno-unused-function"]
     lately = changed_lately(root, files)
 

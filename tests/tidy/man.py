@@ -109,7 +109,7 @@ compare("libtreaty", set(re.findall(r"\b(treaty_\w+)\(", declared)),
         set(re.findall(r"^\.Fn (\w+)", library, re.M)))
 compare("libtreaty", set(re.findall(r"\bTREATY_E_\w+(?= = )", header)),
         set(re.findall(r"^\.It Bq Dv (\w+)", library, re.M)))
-consume = os.path.join(source, "consume/include/treaty")
+consume = os.path.join(source, "brokers/consume/include/treaty")
 compare("libtreaty", set(os.listdir(public) + os.listdir(consume)),
         set(re.findall(r"^\.It In treaty/(\S+)", library, re.M)))
 shown = re.search(r"^\.Bd -literal\n(.*?)^\.Ed$", library, re.M | re.S)

@@ -3,7 +3,7 @@
 
 usage: protocol.py SOURCE_DIR
 
-Tags and kinds are those of wire/msg.c, message types those of wire/msg.h,
+Tags and kinds are those of base/wire/msg.c, message types those of base/wire/msg.h,
 error codes those of base/base.h, statuses and modes those of base/status.h.
 """
 import os
@@ -40,7 +40,7 @@ def enum(text, prefix):
 
 
 docs = read("docs/reference/protocol.md")
-msg_c, status_h = read("wire/msg.c"), read("base/status.h")
+msg_c, status_h = read("base/wire/msg.c"), read("base/status.h")
 
 fields = {int(t): "%s, %s" % (name, kind.lower()) for t, kind, name in
           re.findall(r"\[(\d+)\] = \{ KIND_(\w+), "
@@ -48,7 +48,7 @@ fields = {int(t): "%s, %s" % (name, kind.lower()) for t, kind, name in
 for name, tag in re.findall(r"#define TAG_(\w+) +(\d+)", msg_c):
     fields[int(tag)] = name.lower() + ", bytes"
 compare("tag", fields, table("### Tags"))
-compare("type", enum(read("wire/msg.h"), "MSG"), table("### Types"))
+compare("type", enum(read("base/wire/msg.h"), "MSG"), table("### Types"))
 compare("error", {int(n): name.lower() for name, n in
                   re.findall(r"^\tE_(\w+) = -(\d+),", read("base/base.h"),
                              re.M)}, table("## Errors"))
@@ -56,10 +56,10 @@ compare("transaction status", enum(status_h, "GTX"),
         table("### Transaction statuses"))
 compare("branch status", enum(status_h, "BRANCH"), table("### Branch statuses"))
 compare("mode", enum(status_h, "MODE"), table("### Modes"))
-compare("level", enum(read("wire/msg.h"), "LEVEL"), table("### Levels"))
+compare("level", enum(read("base/wire/msg.h"), "LEVEL"), table("### Levels"))
 
 if len(fields) < 20:
-    wrong.append("the tags of wire/msg.c were not found")
+    wrong.append("the tags of base/wire/msg.c were not found")
 for line in wrong:
     print(line)
 sys.exit(1 if wrong else 0)

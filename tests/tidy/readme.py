@@ -54,7 +54,7 @@ def shape(text):
 
 def files(text):
     return sorted(set(re.findall(
-        r"`((?:samples|docs|tc|rm-agent|tests|base|wire|undo|sqlparse|scripts"
+        r"`((?:samples|docs|tc|rm-agent|tests|base|brokers|undo|sqlparse|scripts"
         r"|packaging)/[^` …]*)`", text)))
 
 

@@ -15,6 +15,7 @@ from concurrent import futures
 
 # Who may include from where. The longest key, a folder or a file, wins.
 # FOLDER/* stands for the headers in that folder itself, without its subfolders.
+# "base" leaves out the parts of base/ that have a key: they link further libraries.
 CORE = ["tc/core/*", "tc/core/parts", "base"]
 CORE_API = ["tc/core/inspect/core_causes.h",
             "tc/core/core.h", "tc/core/core_request.h", "tc/core/core_view.h",
@@ -23,20 +24,20 @@ STORE_TOP = ["tc/store/*", *CORE_API, "base"]
 DRIVER = ["rm-agent/db/*", "undo", "base"]
 CHECKOUT = ["samples/checkout/common", "treaty"]
 PROXY_PURE = ["proxy/xid", "rm-agent/at/glance.h", "sqlparse", "base"]
-PROXY = ["proxy/*", "daemon", "tls", "rm-agent", "treaty", "undo", *PROXY_PURE]
+PROXY = ["proxy/*", "base/sidecar", "base/net", "rm-agent", "treaty", "undo", *PROXY_PURE]
 ARROW = {
     "base": ["base"],
-    "wire": ["wire", "base"],
+    "base/wire": ["base/wire", "base"],
     "sqlparse": ["sqlparse", "base"],
     "undo": ["undo", "base"],
-    "rm-agent/session": ["rm-agent/session", "wire", "base"],
-    "myclient": ["myclient", "treaty/build.h", "base"],
-    "tls": ["tls", "base"],
-    "rm-agent": ["rm-agent", "treaty", "myclient", "tls", "sqlparse", "undo", "wire", "base"],
+    "rm-agent/session": ["rm-agent/session", "base/wire", "base"],
+    "base/myclient": ["base/myclient", "base"],
+    "base/net": ["base/net", "base"],
+    "rm-agent": ["rm-agent", "treaty", "base/myclient", "base/net", "sqlparse", "undo", "base/wire", "base"],
     # a driver sees the interface, and no other driver
     **{f"rm-agent/db/{d}": [f"rm-agent/db/{d}", *DRIVER]
        for d in ("pg", "lite")},
-    "rm-agent/db/my": ["rm-agent/db/my", "myclient", *DRIVER],
+    "rm-agent/db/my": ["rm-agent/db/my", "base/myclient", *DRIVER],
     "rm-agent/db": ["rm-agent/db", "sqlparse", "undo", "base"],
     "rm-agent/include": ["treaty"],
     "tc/saga": ["tc/saga", "base"],
@@ -54,11 +55,11 @@ ARROW = {
     "tc/store/sqlite": ["tc/store/sqlite", "tc/store/journal", *STORE_TOP],
     "tc/store/remote": ["tc/store/remote/*", *STORE_TOP],
     "tc/store/remote/pg": ["tc/store/remote/pg", "tc/store/remote/*", *STORE_TOP],
-    "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", "myclient",
+    "tc/store/remote/my": ["tc/store/remote/my", "tc/store/remote/*", "base/myclient",
                            *STORE_TOP],
     # the HTTP door shows what the store's archive keeps
     "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
-                "tc/console/console.h", "tc/auth", "tls", "wire", "base"],
+                "tc/console/console.h", "tc/auth", "base/net", "base/wire", "base"],
     "tc/console": ["tc/console", "base"],
     "tc/host": ["tc/host", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
     # `treaty store` reads the file of a coordinator that does not run, and
@@ -69,7 +70,7 @@ ARROW = {
                "tc/store/remote/store_remote.h", "tc/store/remote/store_group.h", "tc/store/copy.h",
                "tc/store/sqlite/sqlite_snapshot.h",
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
-               "wire", "rm-agent/key.h", "rm-agent/session/proof.h",
+               "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "rm-agent/clock.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "tc/door/seata/unpack.h", "base"],
@@ -84,13 +85,14 @@ ARROW = {
     # the checkout's services share only common/
     **{f"samples/checkout/{s}": [f"samples/checkout/{s}", *CHECKOUT]
        for s in ("common", "order", "user", "goods", "events", "flash_sale")},
-    "redisclient": ["redisclient", "relay/clock.h", "base"],
+    "brokers/redis": ["brokers/redis", "brokers/relay/clock.h", "base"],
     # an agent like any other: it has the public headers
-    "daemon": ["daemon", "base"],
-    "relay": ["relay", "daemon", "redisclient", "treaty", "base"],
+    "base/sidecar": ["base/sidecar", "base"],
+    "brokers/kafka": ["base"],
+    "brokers/relay": ["brokers/relay", "brokers/kafka", "base/sidecar", "brokers/redis", "treaty", "base"],
     # likewise; what it has in common with the relay is a clock, and how
     # Kafka's library is set up
-    "consume": ["consume", "redisclient", "treaty", "relay/clock.h", "relay/kafka_conf.h",
+    "brokers/consume": ["brokers/consume", "brokers/redis", "treaty", "brokers/relay/clock.h", "brokers/kafka/kafka_conf.h",
                 "base"],
 }
 
@@ -104,7 +106,7 @@ PURE = {  # folder: (library, further symbols that it may want)
     "tc/saga": ("tc/saga/libtc_saga.a", r"$^"),
     "tc/auth": ("tc/auth/libtc_auth.a",
                 r"sodium_\w+|randombytes_buf|crypto_(generichash|auth)\w*"),
-    "wire": ("wire/libtreaty_wire.a",
+    "base/wire": ("base/wire/libtreaty_wire.a",
              r"sodium_(memzero|bin2base64)|crypto_auth_hmacsha256_\w+"),
     "sqlparse": ("sqlparse/libtreaty_sqlparse.a", r"$^"),
     "undo": ("undo/libtreaty_undo.a",
@@ -170,7 +172,8 @@ def check_includes(path, text):
         if ours and kind == '"' and "/" not in name:
             yield i, f'include "{name}" by its path from the root'
         elif ours and allowed is not None and not any(
-                name == a or name.startswith(a + "/")
+                name == a or (name.startswith(a + "/")
+                              and (a != "base" or folder_of(name, ARROW) == "base"))
                 or os.path.dirname(name) + "/*" == a for a in allowed):
             yield i, f"{name} is against the arrow"
         if not ours and pure and name in IMPURE_HEADERS:
@@ -240,7 +243,7 @@ def check_alone(root, cc, headers):
     def compile_one(header):
         return subprocess.run([cc, "-std=c11", "-Wall", "-Wextra", "-Wpedantic",
                                "-Werror", "-D_GNU_SOURCE", "-I.",
-                               "-Irm-agent/include", "-Iconsume/include",
+                               "-Irm-agent/include", "-Ibrokers/consume/include",
                                "-I/usr/include/postgresql",
                                "-I/usr/include/mariadb",
                                "-I/usr/include/cjson", "-fsyntax-only", "-x",

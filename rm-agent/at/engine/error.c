@@ -1,8 +1,8 @@
 #include "rm-agent/at/engine/error.h"
 
+#include "base/wire/msg.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
-#include "wire/msg.h"
 
 void at_error_clear(struct treaty_at *at)
 {

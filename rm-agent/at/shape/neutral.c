@@ -1,4 +1,4 @@
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/driver.h"

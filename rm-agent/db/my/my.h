@@ -12,7 +12,7 @@
  * parameters and columns with the client library's structs.
  */
 
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/db/driver.h"
 
 struct my_db;

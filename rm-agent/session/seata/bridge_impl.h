@@ -10,10 +10,10 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/wire/seata/frame.h"
 #include "base/xid.h"
 #include "rm-agent/session/seata/bridge.h"
 #include "rm-agent/session/seata/words.h"
-#include "wire/seata/frame.h"
 
 struct line {
 	bool open;

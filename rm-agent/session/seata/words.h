@@ -19,8 +19,8 @@
  * Pure.
  */
 
-#include "wire/msg.h"
-#include "wire/seata/msg.h"
+#include "base/wire/msg.h"
+#include "base/wire/seata/msg.h"
 
 /*
  * OK           *out can be sent; its texts are m's, or are in `rows`

@@ -10,7 +10,7 @@
  */
 
 #include "base/arena.h"
-#include "wire/msg.h"
+#include "base/wire/msg.h"
 
 struct epoll_event;
 

@@ -1,9 +1,9 @@
 #include "tc/cli/bench/load.h"
 
 #include "base/status.h"
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 #include "tc/cli/bench/conn.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -21,8 +21,8 @@
  */
 
 #include "base/buf.h"
+#include "base/net/server_tls.h"
 #include "tc/door/door.h"
-#include "tls/server_tls.h"
 
 struct agents_config {
 	const char *const *addresses; /* tcp://, tls://, ipc:// */

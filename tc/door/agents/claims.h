@@ -9,7 +9,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "wire/msg.h"
+#include "base/wire/msg.h"
 
 #define CLAIM_EXPIRY_MS 10000
 

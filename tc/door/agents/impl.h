@@ -8,11 +8,11 @@
  */
 
 #include "base/list.h"
+#include "base/wire/msg.h"
+#include "base/wire/sp.h"
 #include "tc/door/agents/agents.h"
 #include "tc/door/agents/claims.h"
 #include "tc/door/listener.h"
-#include "wire/msg.h"
-#include "wire/sp.h"
 
 struct agents {
 	struct listener base;

@@ -3,8 +3,8 @@
 
 /* Messages of agents to events of the core, effects to messages. Pure. */
 
+#include "base/wire/msg.h"
 #include "tc/core/core.h"
-#include "wire/msg.h"
 
 /* The event that a message is, for MSG_HELLO and everything from MSG_BEGIN to
  * MSG_BRANCH_DONE. Borrows from the message. E_INVALID: *why says it. */

@@ -1,8 +1,8 @@
 #include "tc/door/caller/request.h"
 
 #include "base/decimal.h"
+#include "base/wire/payload.h"
 #include "tc/door/caller/rest.h"
-#include "wire/payload.h"
 
 #include <strings.h>
 

@@ -29,10 +29,10 @@
  */
 
 #include "base/buf.h"
+#include "base/net/server_tls.h"
 #include "tc/door/door.h"
 #include "tc/door/http/oidc.h"
 #include "tc/door/http/server/rate.h"
-#include "tls/server_tls.h"
 
 #define HTTP_ADDRESS_DEFAULT "127.0.0.1:7091"
 

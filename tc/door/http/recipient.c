@@ -1,10 +1,10 @@
 #include "tc/door/http/recipient.h"
 
+#include "base/wire/payload.h"
 #include "tc/door/delivery.h"
 #include "tc/door/http/reply.h"
 #include "tc/door/http/value.h"
 #include "tc/door/participant.h"
-#include "wire/payload.h"
 
 #include <sodium.h>
 

@@ -5,11 +5,11 @@
 #include "base/instant.h"
 #include "base/lock_key.h"
 #include "base/utf8.h"
+#include "base/wire/payload.h"
+#include "base/wire/sql_summary.h"
 #include "base/xid.h"
 #include "tc/door/http/archive.h"
 #include "tc/door/participant.h"
-#include "wire/payload.h"
-#include "wire/sql_summary.h"
 
 /* ---- instants ---- */
 

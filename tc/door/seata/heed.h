@@ -7,7 +7,7 @@
  * Pure.
  */
 
-#include "wire/seata/msg.h"
+#include "base/wire/seata/msg.h"
 
 /* By what a client knows that it could not commit. */
 enum seata_heed {

@@ -8,11 +8,11 @@
  */
 
 #include "base/list.h"
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 #include "tc/door/listener.h"
 #include "tc/door/seata/seata.h"
 #include "tc/door/seata/wire.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
 
 struct seata {
 	struct listener base;

@@ -1,6 +1,6 @@
 #include "tc/door/seata/proof.h"
 
-#include "wire/seata/digest.h"
+#include "base/wire/seata/digest.h"
 
 #define SKEW_MS UINT64_C(300000)
 

@@ -17,8 +17,8 @@
  * Pure.
  */
 
+#include "base/wire/seata/msg.h"
 #include "tc/door/auth.h"
-#include "wire/seata/msg.h"
 
 struct seata_proof {
 	const struct auth *auth; /* NULL: nobody has a key */

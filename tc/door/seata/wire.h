@@ -27,9 +27,9 @@
  */
 
 #include "base/arena.h"
+#include "base/wire/seata/msg.h"
 #include "tc/core/core.h"
 #include "tc/door/seata/heed.h"
-#include "wire/seata/msg.h"
 
 struct seata_rules {
 	/* What becomes of lock texts. */

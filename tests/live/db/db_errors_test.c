@@ -1,5 +1,5 @@
 #include "base/buf.h"
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "rm-agent/db/db.h"
 #include "tests/fakes/free_port.h"
 #include "tests/live/support/native.h"

@@ -36,7 +36,7 @@ from free_port import free_port
 
 AGENTS, HTTP = "7090", "7091"
 PORTS = [AGENTS, HTTP, "6306", "6432", *map(str, range(8080, 8090))]
-TREATYD = "tc/host/treatyd"
+TREATYD = "bin/treatyd"
 
 
 def wait_for(port):

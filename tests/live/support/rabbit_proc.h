@@ -9,7 +9,7 @@
  * What cannot be started ends the test.
  */
 
-#include "relay/amqp/rabbitmq.h"
+#include "brokers/relay/amqp/rabbitmq.h"
 #include "tests/live/support/broker_proc.h"
 
 struct rabbit {

@@ -1,9 +1,9 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/log.h"
+#include "base/wire/msg.h"
 #include "rm-agent/transport.h"
 #include "tests/fakes/patience.h"
-#include "wire/msg.h"
 
 #include <poll.h>
 #include <setjmp.h>

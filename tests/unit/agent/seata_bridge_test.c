@@ -3,11 +3,11 @@
 #include "base/arena.h"
 #include "base/command.h"
 #include "base/lock_key.h"
+#include "base/wire/msg.h"
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 #include "rm-agent/session/seata/rows.h"
 #include "tests/fakes/flaky.h"
-#include "wire/msg.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

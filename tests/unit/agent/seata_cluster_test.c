@@ -2,8 +2,8 @@
 
 #include "base/base.h"
 #include "base/buf.h"
+#include "base/wire/msg.h"
 #include "tests/fakes/seata_client.h"
-#include "wire/msg.h"
 
 #include <netinet/in.h>
 #include <setjmp.h>

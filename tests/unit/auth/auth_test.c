@@ -7,13 +7,13 @@
 #include <cmocka.h>
 
 #include "base/tagged.h"
+#include "base/wire/hello.h"
 #include "tc/auth/api_token.h"
 #include "tc/auth/app_key.h"
 #include "tc/auth/auth.h"
 #include "tc/auth/challenge.h"
 #include "tc/auth/role.h"
 #include "tc/auth/user.h"
-#include "wire/hello.h"
 
 #define ARGON "$argon2id$v=19$m=65536,t=2,p=1$c2FsdA$aGFzaA"
 

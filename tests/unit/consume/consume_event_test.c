@@ -1,4 +1,4 @@
-#include "consume/event.h"
+#include "brokers/consume/event.h"
 #include "tests/fakes/asserts.h"
 #include "tests/fakes/free_port.h"
 

@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "base/hex.h"
-#include "wire/seata/frame.h"
-#include "wire/seata/msg.h"
+#include "base/wire/seata/frame.h"
+#include "base/wire/seata/msg.h"
 
 #define XID "10.0.0.1:8091:42"
 /* BYTES() for what is static. */

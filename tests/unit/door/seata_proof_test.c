@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "base/log.h"
+#include "base/wire/seata/digest.h"
 #include "tests/fakes/seata_world.h"
-#include "wire/seata/digest.h"
 
 #define NOW_MS UINT64_C(1700000000000)
 

@@ -8,7 +8,7 @@
  * 2.5.0 differ in their version, and in what the oldest says of an INSERT.
  */
 
-#include "wire/seata/frame.h"
+#include "base/wire/seata/frame.h"
 
 struct said {
 	int connection; /* 1: of transactions, 2: of branches */

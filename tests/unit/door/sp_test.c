@@ -6,7 +6,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
-#include "wire/sp.h"
+#include "base/wire/sp.h"
 
 #define BODY_MAX 1000
 

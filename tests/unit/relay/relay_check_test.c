@@ -1,5 +1,5 @@
-#include "relay/check.h"
-#include "relay/config.h"
+#include "brokers/relay/check.h"
+#include "brokers/relay/config.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

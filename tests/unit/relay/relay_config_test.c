@@ -1,6 +1,6 @@
-#include "daemon/secret.h"
-#include "relay/config.h"
-#include "relay/setting.h"
+#include "base/sidecar/secret.h"
+#include "brokers/relay/config.h"
+#include "brokers/relay/setting.h"
 #include "tests/fakes/asserts.h"
 
 #include <setjmp.h>

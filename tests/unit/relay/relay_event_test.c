@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "relay/event.h"
+#include "brokers/relay/event.h"
 #include "rm-agent/msg/consumer.h"
 
 /* What a broker gets for a delivery. */

@@ -1,4 +1,4 @@
-#include "daemon/exporter.h"
+#include "base/sidecar/exporter.h"
 #include "tests/fakes/free_port.h"
 #include "tests/fakes/relay_rig.h"
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "relay/recent.h"
+#include "brokers/relay/recent.h"
 
 #define ALL ((size_t)RECENT_MAX)
 

@@ -1,5 +1,5 @@
-#include "relay/broker.h"
-#include "relay/rocket/rocket_wire.h"
+#include "brokers/relay/broker.h"
+#include "brokers/relay/rocket/rocket_wire.h"
 #include "tests/fakes/free_port.h"
 #include "tests/fakes/relay_rig.h"
 

@@ -1,8 +1,8 @@
 #include "base/arena.h"
 #include "base/hash.h"
+#include "base/wire/msg.h"
 #include "tests/fakes/flaky.h"
 #include "tests/fakes/msg_fields.h"
-#include "wire/msg.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

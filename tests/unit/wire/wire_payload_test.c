@@ -1,6 +1,6 @@
+#include "base/wire/msg.h"
+#include "base/wire/payload.h"
 #include "tc/core/parts/record.h"
-#include "wire/msg.h"
-#include "wire/payload.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "wire/sql_summary.h"
+#include "base/wire/sql_summary.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -14,11 +14,11 @@
  */
 
 #include "base/list.h"
+#include "base/net/server_tls.h"
 #include "tc/door/http/api.h"
 #include "tc/door/http/events.h"
 #include "tc/door/http/server/client.h"
 #include "tc/door/http/server/rate.h"
-#include "tls/server_tls.h"
 
 #include <microhttpd.h>
 

@@ -3,7 +3,7 @@
 
 /* The dialect (remote_kind.h) for MariaDB and MySQL, including Galera. */
 
-#include "myclient/myclient.h"
+#include "base/myclient/myclient.h"
 #include "tc/store/remote/remote_kind.h"
 
 extern const struct remote_sql my_sql;

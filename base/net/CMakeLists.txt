@@ -1,0 +1,1 @@
+treaty_folder(treaty_net LIBS treaty_base PkgConfig::GNUTLS)

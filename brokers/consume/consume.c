@@ -1,0 +1,360 @@
+#include "brokers/consume/consumer.h"
+
+#include "base/log.h"
+#include "brokers/relay/clock.h"
+
+#include <stdio.h>
+
+/*
+ * One thread takes an event from the broker, tries it until it is done or
+ * Treaty has it, and only then the next one. While it pauses, and between two
+ * events, it serves what comes back from Treaty.
+ */
+
+#define ALIVE_MS 1000
+
+static enum treaty_msg_answer try(struct treaty_consume *c,
+				  struct treaty_event *e)
+{
+	enum treaty_msg_answer answer;
+
+	e->error[0] = '\0';
+	treaty_set_traceparent(e->traceparent.len ? treaty_event_traceparent(e)
+						  : NULL);
+	answer = c->o.on_event(c->o.ctx, e);
+	treaty_set_traceparent(NULL);
+	if (answer == TREATY_MSG_DONE)
+		return answer;
+	if (answer < TREATY_MSG_RETRY || answer > TREATY_MSG_IN_PROGRESS) {
+		treaty_event_error(e, "on_event gave an answer that means "
+				      "nothing here");
+		answer = TREATY_MSG_RETRY;
+	}
+	return answer;
+}
+
+/* A message that was sent to this name without a broker. */
+static int read_direct(struct treaty_event *e, const struct treaty_delivery *d)
+{
+	struct bytes payload;
+	int rc;
+
+	consume_event_clear(e);
+	e->attempt = treaty_delivery_attempt(d);
+	e->tombstone = treaty_delivery_is_tombstone(d);
+	payload.data = (const uint8_t *)treaty_delivery_bytes(d, &payload.len);
+	rc = consume_event_set(e, &e->payload, payload);
+	if (rc == OK)
+		rc = consume_event_set(
+			e, &e->content_type,
+			bytes_of(treaty_delivery_content_type(d)));
+	if (rc == OK)
+		rc = consume_event_set(
+			e, &e->key, bytes_of(treaty_delivery_message_key(d)));
+	if (rc == OK)
+		rc = consume_event_set(e, &e->headers,
+				       bytes_of(treaty_delivery_headers(d)));
+	if (rc == OK)
+		rc = consume_event_identify(e, bytes_of(treaty_delivery_xid(d)),
+					    bytes_of(treaty_delivery_key(d)),
+					    BYTES(""));
+	return rc;
+}
+
+/* Replaces a reference with the event that it names. E_NOTFOUND: the broker has
+ * deleted that event. On any error, e->error says why. */
+static int resolve_reference(struct treaty_consume *c, struct treaty_event *e)
+{
+	char *position = mem_text(&mem_heap, e->position);
+	const uint64_t attempt = e->attempt;
+	char digest[sizeof e->digest];
+	int rc;
+
+	if (!position)
+		return E_NOMEM;
+	memcpy(digest, e->digest, sizeof digest);
+	consume_event_clear(e);
+	rc = c->kind->fetch(c->source, position, e);
+	if (rc == OK)
+		consume_event_complete(e);
+	if (rc == OK && strcmp(digest, e->digest) != 0)
+		rc = E_NOTFOUND;
+	if (rc == E_NOTFOUND)
+		(void)snprintf(
+			e->error, sizeof e->error,
+			"the event was too large to be stored in the coordinator, and the broker no longer has it at %.400s; recover it from its producer",
+			position);
+	e->attempt = attempt;
+	mem_free(&mem_heap, position);
+	return rc;
+}
+
+/* An event that waited in Treaty, or a direct message. */
+static void serve(struct treaty_consume *c, struct letter *letter)
+{
+	const struct treaty_delivery *d = letter->delivery;
+	enum treaty_msg_answer answer = TREATY_MSG_IN_PROGRESS;
+	struct treaty_event *e = &c->back;
+	bool final;
+	int rc;
+
+	consume_event_clear(e);
+	e->attempt = 0;
+	rc = letter_unwrap(e, d, &final);
+	e->attempt += treaty_delivery_attempt(d) - 1;
+	if (rc == E_INVALID) {
+		rc = read_direct(e, d);
+	} else if (rc == OK && e->position.len > 0) {
+		rc = resolve_reference(c, e);
+		answer = rc == E_NOTFOUND ? TREATY_MSG_REFUSED
+					  : TREATY_MSG_RETRY;
+	}
+	if (rc == OK && letter->traceparent[0])
+		rc = consume_event_set(e, &e->traceparent,
+				       bytes_of(letter->traceparent));
+	if (rc == OK) {
+		consume_event_complete(e);
+		answer = try(c, e);
+	}
+	letter_end(letter, answer, e->error);
+}
+
+/* Serve what comes from Treaty for so long. However much that is, the broker is
+ * to hear of us. False: the end. */
+static bool attend(struct treaty_consume *c, uint64_t ms)
+{
+	uint64_t now = clock_ms(), until = now + ms;
+	struct letter *letter;
+
+	consumer_health_publish(&c->health);
+	while (letters_take(c->letters, until, &letter)) {
+		if (letter)
+			serve(c, letter);
+		if (!letter || clock_ms() - now >= ALIVE_MS)
+			return true;
+	}
+	return false;
+}
+
+/* Pause, with signs of life. False: the end; the event stays with the broker. */
+static bool again(struct treaty_consume *c)
+{
+	uint64_t left = c->pause_ms;
+
+	c->pause_ms =
+		left * 2 < c->o.pause_max_ms ? left * 2 : c->o.pause_max_ms;
+	while (left > 0) {
+		uint64_t part = left < ALIVE_MS ? left : ALIVE_MS;
+
+		if (!attend(c, part))
+			return false;
+		c->kind->keep(c->source, c->begun);
+		left -= part;
+	}
+	return true;
+}
+
+/* The coordinator answers, and has no record: another submit would tell no more. */
+static bool is_forgotten(struct treaty_consume *c, struct treaty_msg *m)
+{
+	int status;
+	int rc = treaty_status(c->t, treaty_msg_xid(m), &status);
+
+	return rc == TREATY_E_NOTFOUND || rc == TREATY_E_UNKNOWN;
+}
+
+/* Submitted is submitted, even if the first answers are lost. If the outcome stays
+ * unknown the caller hands the event over again: twice is better than never. */
+static int submit(struct treaty_consume *c, struct treaty_msg *m)
+{
+	int rc = treaty_msg_submit(m);
+
+	while ((rc == TREATY_E_UNKNOWN || rc == TREATY_E_TIMEOUT) && again(c)) {
+		rc = treaty_msg_submit(m);
+		if (rc == TREATY_E_UNKNOWN && is_forgotten(c, m))
+			break;
+	}
+	return rc;
+}
+
+static int send(struct treaty_consume *c, bool final, bool reference)
+{
+	const struct treaty_msg_options o = { .size = sizeof o,
+					      .name = c->o.name };
+	const uint64_t none = 0;
+	char key[129];
+	struct treaty_msg_delivery d = {
+		.size = sizeof d,
+		.to = c->o.name,
+		.schedule_ms = c->o.n_schedule ? c->o.schedule_ms : &none,
+		.n_schedule = c->o.n_schedule ? c->o.n_schedule : 1,
+		.key = key,
+	};
+	struct treaty_msg *m = NULL;
+	bool refused = false;
+	struct buf json;
+	int rc;
+
+	consume_event_message_key(&c->event, key);
+	buf_init(&json, &mem_heap);
+	if (reference) {
+		consume_event_wrap_reference(&json, &c->event, final);
+		d.bytes = buf_bytes(&json).data;
+		d.n_bytes = json.len;
+		d.content_type = EVENT_REFERENCE;
+	} else {
+		consume_event_wrap(&json, &c->event, final);
+		d.payload = buf_text(&json);
+	}
+	rc = buf_error(&json);
+	if (rc == OK)
+		rc = treaty_msg_prepare(c->t, &o, &m);
+	if (rc == TREATY_OK) {
+		rc = treaty_msg_add(m, &d, NULL);
+		if (rc == TREATY_OK)
+			rc = submit(c, m);
+		else
+			refused = true;
+	}
+	/* Before the next call overwrites it. */
+	(void)snprintf(c->refusal, sizeof c->refusal, "%s",
+		       rc == E_NOMEM ? "out of memory" : treaty_last_error());
+	if (refused)
+		(void)treaty_msg_abort(m, "it could not be added");
+	treaty_msg_free(m);
+	buf_fini(&json);
+	return rc;
+}
+
+/* TREATY_E_LIMIT also means "too many", which passes. Only the text names the
+ * limit. */
+static bool is_too_large(const struct treaty_consume *c, int rc)
+{
+	return rc == TREATY_E_LIMIT &&
+	       (strstr(c->refusal, "application_data_max") ||
+		strstr(c->refusal, "message_max"));
+}
+
+/* The dead letter has to tell the operator that the broker holds the only copy. */
+static void note_reference(struct treaty_event *e)
+{
+	char text[2 * EVENT_ERROR_MAX];
+
+	(void)snprintf(
+		text, sizeof text,
+		"%.500s (the event is too large for the coordinator and stays in the broker at %.300s; replay it before the broker deletes it)",
+		e->error[0] ? e->error : "on_event gave no reason",
+		(const char *)e->position.data);
+	treaty_event_error(e, text);
+}
+
+static void set_begun(struct treaty_consume *c, uint64_t n)
+{
+	c->begun = n;
+	c->kind->keep(c->source, n);
+}
+
+/* To Treaty, until it has it. */
+static void hand_over(struct treaty_consume *c, bool final)
+{
+	struct treaty_event *e = &c->event;
+	bool reference = false;
+
+	c->pause_ms = c->o.pause_first_ms;
+	do {
+		int rc = send(c, final, reference);
+
+		if (!reference && is_too_large(c, rc)) {
+			reference = true;
+			note_reference(e);
+			rc = send(c, final, reference);
+		}
+		if (rc == OK) {
+			c->kind->done(c->source);
+			consumer_health_event_ended(&c->health, true);
+			LOG_WARN("an event waits in Treaty now",
+				 LOG_S("consumer", c->o.name),
+				 LOG_B("event", e->id),
+				 LOG_S("error", e->error));
+			return;
+		}
+		LOG_WARN("Treaty does not have an event yet, trying on",
+			 LOG_S("consumer", c->o.name), LOG_B("event", e->id),
+			 LOG_S("error", c->refusal));
+		consumer_health_event_failed(&c->health, TREATY_CONSUME_BLOCKED,
+					     treaty_event_id(e), c->refusal);
+	} while (again(c));
+}
+
+static void say_failed(const struct treaty_consume *c)
+{
+	const struct treaty_event *e = &c->event;
+
+	LOG_WARN("an event is not done", LOG_S("consumer", c->o.name),
+		 LOG_B("event", e->id), LOG_U("attempt", e->attempt),
+		 LOG_S("error", e->error[0] ? e->error : "it gave no reason"));
+}
+
+/* The program has ended since, and all attempts are used up: in the last one, or,
+ * if one more was counted, on the way to Treaty. True: it is not to be tried
+ * again, as it would end the next one, too. */
+static bool ends_programs(struct treaty_consume *c)
+{
+	const uint64_t used_up = (uint64_t)c->o.attempts_max + 1;
+	bool in_the_last = c->event.attempt == used_up;
+
+	treaty_event_error(
+		&c->event,
+		in_the_last
+			? "the program ended in the last attempt, and reasons of earlier ones with it"
+			: "the program ended before Treaty had the event, and the reason with it");
+	c->event.attempt = used_up;
+	return in_the_last;
+}
+
+static void consume(struct treaty_consume *c)
+{
+	const uint64_t max = c->o.attempts_max;
+	struct treaty_event *e = &c->event;
+	bool final = e->attempt > max && ends_programs(c);
+
+	consume_event_complete(e);
+	c->pause_ms = c->o.pause_first_ms;
+	while (e->attempt <= max) {
+		enum treaty_msg_answer answer = try(c, e);
+
+		if (answer == TREATY_MSG_DONE) {
+			c->kind->done(c->source);
+			consumer_health_event_ended(&c->health, false);
+			return;
+		}
+		consumer_health_event_failed(
+			&c->health, TREATY_CONSUME_RETRYING, treaty_event_id(e),
+			e->error[0] ? e->error : "on_event gave no reason");
+		if (answer != TREATY_MSG_IN_PROGRESS) {
+			say_failed(c);
+			e->attempt++;
+		}
+		final = answer == TREATY_MSG_REFUSED;
+		if (final || e->attempt > max)
+			break;
+		c->begun = e->attempt - 1;
+		if (!again(c))
+			return;
+		set_begun(c, e->attempt);
+	}
+	set_begun(c, final ? e->attempt - 1 : e->attempt);
+	hand_over(c, final || c->o.n_schedule == 0);
+}
+
+void *consumer_work(void *arg)
+{
+	struct treaty_consume *c = arg;
+
+	while (attend(c, 0)) {
+		consume_event_clear(&c->event);
+		if (c->kind->next(c->source, &c->event))
+			consume(c);
+	}
+	return NULL;
+}

@@ -1,0 +1,496 @@
+#include "brokers/consume/kafka_record.h"
+#include "brokers/consume/source.h"
+#include "brokers/kafka/kafka_conf.h"
+#include "brokers/relay/clock.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/*
+ * A Kafka topic, read by a consumer group. The library connects, shares out the
+ * partitions and commits; what it commits is only what was stored here, behind an
+ * event that is done.
+ *
+ * It must be asked for events now and then, or it leaves the group. While one is
+ * worked at for long, it is asked with all partitions paused.
+ *
+ * After a fatal error, such as being fenced by a process with the same
+ * group.instance.id, a client never works again, so it is replaced.
+ */
+
+#define SEEK_MS  1000
+#define PROBE_MS 1000
+#define FETCH_MS 5000
+/* The backoff before a client is replaced. It grows while clients fail within its
+ * maximum, as two processes do that keep fencing each other. */
+#define REOPEN_MS_MIN 1000
+#define REOPEN_MS_MAX 30000
+
+struct source {
+	const struct source_config *c;
+	rd_kafka_t *kafka; /* NULL after a fatal error, until .reopen_ms */
+	uint64_t opened_ms, reopen_ms, backoff_ms;
+	uint64_t probed_ms;
+	rd_kafka_message_t *message;  /* in hand, or NULL */
+	char cause[HEALTH_TEXT_SIZE]; /* the last error of a single broker */
+	uint64_t asked_ms;
+	uint64_t silence_ms; /* longest time without asking */
+	rd_kafka_topic_partition_list_t *paused; /* or NULL */
+	rd_kafka_resp_err_t error; /* the last one that was logged */
+};
+
+/* ---- settings ---- */
+
+/* What the promises rest on, or an option says. */
+static const struct kafka_own ours[] = {
+	{ "bootstrap.servers", "the option from" },
+	{ "metadata.broker.list", "the option from" },
+	{ "group.id", "the option name" },
+	{ "sasl.username", "the option user" },
+	{ "sasl.password", "the option password" },
+	{ "enable.auto.commit", NULL },
+	{ "enable.auto.offset.store", NULL },
+};
+
+/* Other defaults than the library's. */
+static const struct {
+	const char *name, *value;
+} defaults[] = {
+	{ "auto.offset.reset", "earliest" },
+	{ "auto.commit.interval.ms", "1000" },
+	{ "topic.metadata.refresh.interval.ms", "10000" },
+	{ "reconnect.backoff.max.ms", "2000" },
+};
+
+static int configure(rd_kafka_conf_t *conf, const struct source_config *c,
+		     struct buf *why)
+{
+	const char *const fixed[][2] = {
+		{ "bootstrap.servers", c->servers },
+		{ "group.id", c->group },
+		{ "enable.auto.commit", "true" },
+		{ "enable.auto.offset.store", "false" },
+		{ "sasl.username", c->user },
+		{ "sasl.password", c->password },
+	};
+	int rc = OK;
+
+	for (size_t i = 0; i < ARRAY_LEN(defaults) && rc == OK; i++)
+		rc = kafka_conf_set(conf, defaults[i].name, defaults[i].value,
+				    why);
+	for (size_t i = 0; c->properties[i] && rc == OK; i += 2)
+		rc = kafka_conf_choose(conf, ours, ARRAY_LEN(ours),
+				       c->properties[i], c->properties[i + 1],
+				       why);
+	for (size_t i = 0; i < ARRAY_LEN(fixed) && rc == OK; i++)
+		if (fixed[i][1])
+			rc = kafka_conf_set(conf, fixed[i][0], fixed[i][1],
+					    why);
+	return rc;
+}
+
+static void on_log(const rd_kafka_t *kafka, int level, const char *facility,
+		   const char *text)
+{
+	const struct source *s = rd_kafka_opaque(kafka);
+
+	LOG_AT(kafka_log_level(level), "librdkafka",
+	       LOG_S("consumer", s->c->group), LOG_S("about", facility),
+	       LOG_S("text", text));
+	/* The library resets the offset by itself, and says so nowhere else. It
+	 * does not say how many records it skipped. */
+	if (strcmp(facility, "OFFSET") == 0 &&
+	    strstr(text,
+		   rd_kafka_err2str(RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE)) &&
+	    kafka_log_level(level) == LOG_LEVEL_WARN)
+		consumer_health_lost(s->c->health, 1);
+}
+
+/* A single broker that is down is no reason for alarm: others take over. */
+static void on_error(rd_kafka_t *kafka, int error, const char *text,
+		     void *opaque)
+{
+	struct source *s = opaque;
+
+	on_log(kafka, 3, "ERROR", text);
+	if (error != RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN)
+		(void)snprintf(s->cause, sizeof s->cause, "%s", text);
+	else
+		consumer_health_broker(s->c->health,
+				       s->cause[0] ? s->cause : text);
+}
+
+/* Well below the time after which the library leaves the group. */
+static uint64_t silence_of(const rd_kafka_conf_t *conf)
+{
+	char text[24] = "";
+	size_t size = sizeof text;
+
+	(void)rd_kafka_conf_get(conf, "max.poll.interval.ms", text, &size);
+	return strtoull(text, NULL, 10) / 4;
+}
+
+/* ---- an event ---- */
+
+/* `first`: it is to come again; else those behind it are to come. */
+static rd_kafka_topic_partition_list_t *place_of(const rd_kafka_message_t *m,
+						 bool first)
+{
+	rd_kafka_topic_partition_list_t *list =
+		rd_kafka_topic_partition_list_new(1);
+
+	rd_kafka_topic_partition_list_add(list, rd_kafka_topic_name(m->rkt),
+					  m->partition)
+		->offset = m->offset + !first;
+	return list;
+}
+
+/* Not before that is certain may an event behind it be done: it would be skipped.
+ * Another error means that the partition is not ours any more. */
+static void put_back(struct source *s, const rd_kafka_message_t *m)
+{
+	rd_kafka_resp_err_t code;
+
+	do {
+		rd_kafka_topic_partition_list_t *list = place_of(m, true);
+		rd_kafka_error_t *error =
+			rd_kafka_seek_partitions(s->kafka, list, SEEK_MS);
+
+		code = rd_kafka_error_code(error);
+		rd_kafka_error_destroy(error);
+		rd_kafka_topic_partition_list_destroy(list);
+	} while (code == RD_KAFKA_RESP_ERR__TIMED_OUT);
+}
+
+/* A message, or NULL. Errors other than fatal ones pass by themselves. */
+static rd_kafka_message_t *ask(struct source *s, int wait_ms)
+{
+	rd_kafka_message_t *m = rd_kafka_consumer_poll(s->kafka, wait_ms);
+
+	s->asked_ms = clock_ms();
+	if (!m)
+		return NULL;
+	if (m->err != s->error && m->err != RD_KAFKA_RESP_ERR_NO_ERROR)
+		LOG_WARN("no events from the broker, trying on",
+			 LOG_S("consumer", s->c->group),
+			 LOG_S("address", s->c->servers),
+			 LOG_S("topic", s->c->stream),
+			 LOG_S("error", rd_kafka_message_errstr(m)));
+	s->error = m->err;
+	consumer_health_broker(s->c->health,
+			       m->err ? rd_kafka_message_errstr(m) : NULL);
+	if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR)
+		return m;
+	rd_kafka_message_destroy(m);
+	return NULL;
+}
+
+/* A partition stays paused if it goes to another process and comes back, so
+ * exactly what was paused is resumed. */
+static void resume(struct source *s)
+{
+	if (!s->paused)
+		return;
+	(void)rd_kafka_resume_partitions(s->kafka, s->paused);
+	rd_kafka_topic_partition_list_destroy(s->paused);
+	s->paused = NULL;
+}
+
+static void pause_all(struct source *s)
+{
+	resume(s);
+	if (rd_kafka_assignment(s->kafka, &s->paused) ==
+	    RD_KAFKA_RESP_ERR_NO_ERROR)
+		(void)rd_kafka_pause_partitions(s->kafka, s->paused);
+}
+
+/* ---- the client ---- */
+
+static void let_go(struct source *s)
+{
+	if (s->message)
+		rd_kafka_message_destroy(s->message);
+	s->message = NULL;
+}
+
+/* `single_read`: for kafka_fetch(). */
+static int new_client(rd_kafka_t **out, struct source *s, bool single_read,
+		      struct buf *why)
+{
+	static const char *const for_single_read[][2] = {
+		{ "enable.auto.commit", "false" },
+		{ "auto.offset.reset", "error" },
+		{ "enable.partition.eof", "true" },
+	};
+	rd_kafka_conf_t *conf = rd_kafka_conf_new();
+	char error[512];
+	int rc = configure(conf, s->c, why);
+
+	rd_kafka_conf_set_opaque(conf, s);
+	rd_kafka_conf_set_log_cb(conf, on_log);
+	if (!single_read)
+		rd_kafka_conf_set_error_cb(conf, on_error);
+	for (size_t i = 0;
+	     single_read && i < ARRAY_LEN(for_single_read) && rc == OK; i++)
+		rc = kafka_conf_set(conf, for_single_read[i][0],
+				    for_single_read[i][1], why);
+	s->silence_ms = silence_of(conf);
+	if (rc == OK)
+		*out = rd_kafka_new(RD_KAFKA_CONSUMER, conf, error,
+				    sizeof error);
+	if (rc == OK && !*out) {
+		buf_printf(why, "librdkafka says: %s", error);
+		rc = E_INVALID;
+	}
+	if (rc != OK)
+		rd_kafka_conf_destroy(conf);
+	return rc;
+}
+
+static int subscribe(struct source *s)
+{
+	rd_kafka_topic_partition_list_t *topics =
+		rd_kafka_topic_partition_list_new(1);
+	rd_kafka_resp_err_t error;
+
+	rd_kafka_topic_partition_list_add(topics, s->c->stream,
+					  RD_KAFKA_PARTITION_UA);
+	error = rd_kafka_subscribe(s->kafka, topics);
+	rd_kafka_topic_partition_list_destroy(topics);
+	return error == RD_KAFKA_RESP_ERR_NO_ERROR ? OK : E_INVALID;
+}
+
+static void close_client(struct source *s)
+{
+	let_go(s);
+	if (!s->kafka)
+		return;
+	resume(s);
+	(void)rd_kafka_consumer_close(s->kafka); /* commits */
+	/* After a fatal error that call does nothing, and destroying hangs without
+	 * this flag. */
+	rd_kafka_destroy_flags(s->kafka, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+	s->kafka = NULL;
+}
+
+static int open_client(struct source *s, struct buf *why)
+{
+	int rc = new_client(&s->kafka, s, false, why);
+
+	s->opened_ms = clock_ms();
+	if (rc == OK && (rd_kafka_poll_set_consumer(s->kafka) !=
+				 RD_KAFKA_RESP_ERR_NO_ERROR ||
+			 *s->c->stream == '^' || subscribe(s) != OK)) {
+		buf_printf(why, "librdkafka does not take the topic \"%.200s\"",
+			   s->c->stream);
+		close_client(s);
+		rc = E_INVALID;
+	}
+	return rc;
+}
+
+static void schedule_reopening(struct source *s, const char *error)
+{
+	if (!s->backoff_ms || clock_ms() - s->opened_ms > REOPEN_MS_MAX)
+		s->backoff_ms = REOPEN_MS_MIN;
+	else if ((s->backoff_ms *= 2) > REOPEN_MS_MAX)
+		s->backoff_ms = REOPEN_MS_MAX;
+	s->reopen_ms = clock_ms() + s->backoff_ms;
+	LOG_ERROR("the Kafka client has failed and will be replaced",
+		  LOG_S("consumer", s->c->group), LOG_S("topic", s->c->stream),
+		  LOG_U("backoff_ms", s->backoff_ms), LOG_S("error", error));
+	consumer_health_broker(s->c->health, error);
+}
+
+/* Replaces a client after a fatal error. False: there is none at the moment. */
+static bool ensure_client(struct source *s)
+{
+	char error[HEALTH_TEXT_SIZE];
+	struct buf why;
+
+	if (s->kafka && rd_kafka_fatal_error(s->kafka, error, sizeof error)) {
+		close_client(s);
+		schedule_reopening(s, error);
+	}
+	if (s->kafka)
+		return true;
+	if (clock_ms() < s->reopen_ms) {
+		(void)poll(NULL, 0, SOURCE_WAIT_MS);
+		return false;
+	}
+	buf_init(&why, &mem_heap);
+	if (open_client(s, &why) != OK)
+		schedule_reopening(s, buf_text(&why));
+	buf_fini(&why);
+	return s->kafka != NULL;
+}
+
+/* The library reports failures, but no recovery. While the topic is idle, this finds
+ * out whether the client is in its group and the topic can be read. */
+static void probe(struct source *s)
+{
+	const struct rd_kafka_metadata *metadata;
+	rd_kafka_topic_t *topic;
+	char *member;
+
+	if (consumer_health_broker_works(s->c->health) ||
+	    clock_ms() - s->probed_ms < PROBE_MS ||
+	    rd_kafka_fatal_error(s->kafka, NULL, 0))
+		return;
+	member = rd_kafka_memberid(s->kafka);
+	topic = member && *member
+			? rd_kafka_topic_new(s->kafka, s->c->stream, NULL)
+			: NULL;
+	rd_kafka_mem_free(s->kafka, member);
+	if (topic &&
+	    rd_kafka_metadata(s->kafka, 0, topic, &metadata, PROBE_MS) ==
+		    RD_KAFKA_RESP_ERR_NO_ERROR) {
+		if (metadata->topic_cnt == 1 && !metadata->topics[0].err) {
+			s->cause[0] = '\0';
+			consumer_health_broker(s->c->health, NULL);
+		}
+		rd_kafka_metadata_destroy(metadata);
+	}
+	if (topic)
+		rd_kafka_topic_destroy(topic);
+	s->probed_ms = clock_ms();
+}
+
+/* ---- the kind ---- */
+
+static bool kafka_next(struct source *s, struct treaty_event *e)
+{
+	let_go(s);
+	if (!ensure_client(s))
+		return false;
+	resume(s);
+	s->message = ask(s, SOURCE_WAIT_MS);
+	if (!s->message) {
+		probe(s);
+		return false;
+	}
+	if (kafka_record_read(e, s->message) == OK)
+		return true;
+	LOG_ERROR("out of memory for an event, trying on",
+		  LOG_S("consumer", s->c->group));
+	put_back(s, s->message);
+	return false;
+}
+
+static void kafka_keep(struct source *s, uint64_t begun)
+{
+	rd_kafka_message_t *m;
+
+	(void)begun;
+	if (clock_ms() - s->asked_ms < s->silence_ms)
+		return;
+	pause_all(s);
+	m = ask(s, 0);
+	if (!m)
+		return;
+	put_back(s, m); /* of a partition that has just become ours */
+	rd_kafka_message_destroy(m);
+}
+
+/* An error means that the partition is another one's by now, and so is the
+ * event. */
+static void kafka_done(struct source *s)
+{
+	rd_kafka_topic_partition_list_t *list = place_of(s->message, false);
+
+	(void)rd_kafka_offsets_store(s->kafka, list);
+	rd_kafka_topic_partition_list_destroy(list);
+}
+
+/* Polls a client that was assigned the position, until the record is there. */
+static int await_record(rd_kafka_t *kafka, int64_t offset,
+			struct treaty_event *e)
+{
+	rd_kafka_message_t *m = rd_kafka_consumer_poll(kafka, FETCH_MS);
+	int rc = E_IO;
+
+	if (!m) {
+		treaty_event_error(e, "Kafka did not return the event in time");
+		return rc;
+	}
+	if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR)
+		rc = m->offset == offset ? kafka_record_read(e, m) : E_NOTFOUND;
+	else if (m->err == RD_KAFKA_RESP_ERR__AUTO_OFFSET_RESET ||
+		 m->err == RD_KAFKA_RESP_ERR__PARTITION_EOF)
+		rc = E_NOTFOUND;
+	else
+		treaty_event_error(e, rd_kafka_message_errstr(m));
+	rd_kafka_message_destroy(m);
+	return rc;
+}
+
+/* The position is "TOPIC/PARTITION/OFFSET@TIME". A client of its own reads it, which
+ * neither joins the group nor commits. */
+static int kafka_fetch(struct source *s, const char *position,
+		       struct treaty_event *e)
+{
+	const char *slash = strchr(position, '/');
+	rd_kafka_topic_partition_list_t *list;
+	rd_kafka_t *kafka = NULL;
+	int32_t partition;
+	int64_t offset;
+	struct buf why;
+	char *end;
+	int rc;
+
+	if (!slash)
+		return E_NOTFOUND;
+	partition = (int32_t)strtol(slash + 1, &end, 10);
+	if (*end != '/')
+		return E_NOTFOUND;
+	offset = strtoll(end + 1, NULL, 10);
+	buf_init(&why, &mem_heap);
+	rc = new_client(&kafka, s, true, &why);
+	treaty_event_error(e, buf_text(&why));
+	buf_fini(&why);
+	if (rc != OK)
+		return rc;
+	list = rd_kafka_topic_partition_list_new(1);
+	rd_kafka_topic_partition_list_add(list, s->c->stream, partition)
+		->offset = offset;
+	(void)rd_kafka_assign(kafka, list); /* on failure no record comes */
+	rd_kafka_topic_partition_list_destroy(list);
+	rc = await_record(kafka, offset, e);
+	rd_kafka_destroy(kafka);
+	return rc;
+}
+
+static void kafka_close(struct source *s)
+{
+	close_client(s);
+	mem_free(&mem_heap, s);
+}
+
+static int kafka_open(struct source **out, const struct source_config *c,
+		      struct buf *why)
+{
+	struct source *s = mem_alloc(&mem_heap, sizeof *s);
+	int rc;
+
+	if (!s)
+		return E_NOMEM;
+	s->c = c;
+	rc = open_client(s, why);
+	if (rc == OK)
+		*out = s;
+	else
+		kafka_close(s);
+	return rc;
+}
+
+const struct source_kind kafka_source = {
+	.scheme = "kafka",
+	.open = kafka_open,
+	.next = kafka_next,
+	.keep = kafka_keep,
+	.done = kafka_done,
+	.fetch = kafka_fetch,
+	.close = kafka_close,
+};

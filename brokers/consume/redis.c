@@ -1,0 +1,424 @@
+#include "base/log.h"
+#include "brokers/consume/redis_entry.h"
+#include "brokers/consume/redis_link.h"
+#include "brokers/consume/redis_trim.h"
+#include "brokers/relay/clock.h"
+
+#include <hiredis/hiredis.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/*
+ * A Redis stream, read by a consumer group. The group remembers whose each entry
+ * is until it is acknowledged, and how often it was begun:
+ *
+ *   XREADGROUP >    a new entry; ours from then on
+ *   XCLAIM … ours   between attempts: a sign of life, and the count of attempts
+ *   XACK            done
+ *
+ * After a start or a lost connection what was ours comes first (XREADGROUP with
+ * an id), and now and then what others have left lying (XAUTOCLAIM). Entries are
+ * read one by one, so a crash leaves one entry, and no other member sees as dead
+ * what only waits here.
+ *
+ * A process may be the successor of one with another member name, as a restarted
+ * pod is. To keep the order, it reads no new entry while an entry that was pending
+ * at its start is still another member's.
+ */
+
+/* Allows for the rounding of our clock and of Redis'. */
+#define CLOCK_SLACK_MS 10
+
+struct source {
+	const struct source_config *c;
+	struct redis_link link;
+	char entry[48]; /* in hand; "": none */
+	bool done;      /* it is to be acknowledged */
+	long old;       /* entries that were ours before, and are yet to come */
+	char last[48];  /* of those */
+	struct redis_trim trim;
+	uint64_t started_ms; /* of the first connection; 0: none yet */
+	char inherited[48];  /* the last entry that was pending then, or "" */
+	bool in_hand;        /* .entry is neither done nor given up */
+	uint64_t look_ms;    /* when to look for what others have left */
+};
+
+/* How many entries are ours already. */
+static bool count_old(struct source *s)
+{
+	const char *const pending[] = { "XPENDING", s->c->stream, s->c->group,
+					NULL };
+	redisReply *r = redis_link_ask(&s->link, pending);
+	const redisReply *members;
+
+	if (!r)
+		return false;
+	s->old = 0;
+	(void)snprintf(s->last, sizeof s->last, "0");
+	if (!s->started_ms && r->element[2]->str)
+		(void)snprintf(s->inherited, sizeof s->inherited, "%s",
+			       r->element[2]->str);
+	if (!s->started_ms)
+		s->started_ms = clock_ms();
+	members = r->element[3];
+	for (size_t i = 0; i < members->elements; i++)
+		if (strcmp(members->element[i]->element[0]->str,
+			   s->c->member) == 0)
+			s->old = strtol(members->element[i]->element[1]->str,
+					NULL, 10);
+	freeReplyObject(r);
+	return true;
+}
+
+static bool is_error(const redisReply *r, const char *code)
+{
+	return r->type == REDIS_REPLY_ERROR &&
+	       strncmp(r->str, code, strlen(code)) == 0;
+}
+
+/* Creates the group only if it is missing: a Redis at maxmemory refuses XGROUP
+ * CREATE even for one that exists, and only consuming can free its memory. */
+static bool ensure_group(struct source *s)
+{
+	const char *const pending[] = { "XPENDING", s->c->stream, s->c->group,
+					NULL };
+	const char *const create[] = { "XGROUP",    "CREATE", s->c->stream,
+				       s->c->group, "0",      "MKSTREAM",
+				       NULL };
+	redisReply *r;
+	bool exists;
+
+	redis_link_put(&s->link, pending);
+	r = redis_link_reply(&s->link);
+	if (r && is_error(r, "NOGROUP")) {
+		freeReplyObject(r);
+		redis_link_put(&s->link, create);
+		r = redis_link_reply(&s->link);
+	}
+	if (!r)
+		return false;
+	exists = r->type != REDIS_REPLY_ERROR || is_error(r, "BUSYGROUP");
+	if (!exists)
+		redis_link_end(&s->link, r->str);
+	freeReplyObject(r);
+	return exists;
+}
+
+static bool is_ready(struct source *s)
+{
+	if (s->link.redis)
+		return true;
+	s->trim = (struct redis_trim){ .warned = s->trim.warned };
+	return redis_link_connect(&s->link) && ensure_group(s) && count_old(s);
+}
+
+static void update_health(const struct source *s)
+{
+	if (s->link.works)
+		consumer_health_broker(s->c->health, NULL);
+	else if (s->link.error[0])
+		consumer_health_broker(s->c->health, s->link.error);
+}
+
+/* ---- an entry ---- */
+
+static void report_deleted(const struct source *s, const char *entry)
+{
+	LOG_ERROR("an entry was deleted before it was consumed",
+		  LOG_S("consumer", s->c->group), LOG_S("stream", s->c->stream),
+		  LOG_S("entry", entry));
+	consumer_health_lost(s->c->health, 1);
+}
+
+static void put_acknowledgement(struct source *s)
+{
+	const char *const argv[] = { "XACK", s->c->stream, s->c->group,
+				     s->entry, NULL };
+
+	redis_link_put(&s->link, argv);
+}
+
+static bool get_acknowledgement(struct source *s)
+{
+	if (!redis_link_got(&s->link))
+		return false;
+	s->done = false;
+	return true;
+}
+
+/* Acknowledges the last entry now, if that is due, instead of with the next read. */
+static bool acknowledge(struct source *s)
+{
+	if (!s->done)
+		return true;
+	put_acknowledgement(s);
+	return get_acknowledgement(s);
+}
+
+/* Ask for an entry behind that id, or for a new one; and say that the last one is
+ * done, in one go, since Redis may sync its disk for each. False: there is none,
+ * or none that can be worked at. */
+static bool read_entry(struct source *s, struct treaty_event *e,
+		       const char *behind)
+{
+	char wait[16];
+	const char *const argv[] = { "XREADGROUP", "GROUP", s->c->group,
+				     s->c->member, "COUNT", "1",
+				     "BLOCK",      wait,    "STREAMS",
+				     s->c->stream, behind,  NULL };
+	const redisReply *entries, *entry;
+	redisReply *r;
+	int rc = OK;
+
+	(void)snprintf(wait, sizeof wait, "%d", SOURCE_WAIT_MS);
+	if (s->done)
+		put_acknowledgement(s);
+	redis_trim_put(&s->trim, &s->link, s->c);
+	redis_link_put(&s->link, argv);
+	redis_trim_put_save(&s->trim, &s->link, s->c);
+	if ((s->done && !get_acknowledgement(s)) ||
+	    !redis_trim_get(&s->trim, &s->link, s->c))
+		return false;
+	r = redis_link_get(&s->link);
+	if (!r || !redis_trim_get_save(&s->trim, &s->link, s->c)) {
+		redis_reply_free(r);
+		return false;
+	}
+	redis_link_works(&s->link);
+	entries = r->elements ? r->element[0]->element[1] : r;
+	if (entries->elements == 0) {
+		freeReplyObject(r);
+		s->old = 0;
+		return false;
+	}
+	entry = entries->element[0];
+	(void)snprintf(s->entry, sizeof s->entry, "%s", entry->element[0]->str);
+	memcpy(s->last, s->entry, sizeof s->last);
+	if (entry->element[1]->type == REDIS_REPLY_ARRAY) {
+		rc = redis_entry_read(e, s->c->stream, s->entry,
+				      entry->element[1]);
+	} else {
+		report_deleted(s, s->entry);
+		s->done = true;
+	}
+	freeReplyObject(r);
+	if (rc != OK)
+		redis_link_end(&s->link, "out of memory for an event");
+	return rc == OK && !s->done;
+}
+
+/* One that was begun before: how often? */
+static bool read_old(struct source *s, struct treaty_event *e)
+{
+	const char *const pending[] = { "XPENDING", s->c->stream, s->c->group,
+					s->entry,   s->entry,     "1",
+					NULL };
+	redisReply *r;
+
+	s->old--;
+	if (!read_entry(s, e, s->last))
+		return false;
+	r = redis_link_ask(&s->link, pending);
+	if (!r)
+		return false;
+	if (r->elements == 1)
+		e->attempt = (uint64_t)r->element[0]->element[3]->integer;
+	freeReplyObject(r);
+	return true;
+}
+
+/* Make ours what others have had for too long. */
+static bool take_over(struct source *s)
+{
+	char idle[16], from[48] = "0-0";
+	const char *const argv[] = { "XAUTOCLAIM", s->c->stream, s->c->group,
+				     s->c->member, idle,         from,
+				     "COUNT",      "100",        "JUSTID",
+				     NULL };
+	size_t taken = 0;
+
+	/* Otherwise our finished entry would count as lost if it is deleted by now. */
+	if (!acknowledge(s))
+		return false;
+	(void)snprintf(idle, sizeof idle, "%" PRIu32, s->c->takeover_ms);
+	do {
+		redisReply *r = redis_link_ask(&s->link, argv);
+
+		if (!r)
+			return false;
+		(void)snprintf(from, sizeof from, "%s", r->element[0]->str);
+		taken += r->element[1]->elements;
+		/* Redis 7 drops deleted entries from the group, and names them. */
+		for (size_t i = 0;
+		     r->elements > 2 && i < r->element[2]->elements; i++)
+			report_deleted(s, r->element[2]->element[i]->str);
+		freeReplyObject(r);
+	} while (strcmp(from, "0-0") != 0);
+	s->look_ms = clock_ms() + s->c->takeover_ms / 2;
+	if (taken > 0)
+		LOG_INFO("taking over events that another process has left",
+			 LOG_S("consumer", s->c->group),
+			 LOG_S("stream", s->c->stream), LOG_U("events", taken));
+	return taken == 0 || count_old(s);
+}
+
+/* Waits a little if an entry from before our start is still pending. Without
+ * strict order, only a member that has shown no sign of life since then counts.
+ * Returns false if new entries must not be read yet. */
+static bool await_inherited(struct source *s)
+{
+	char idle[24], why[200];
+	const char *const argv[] = { "XPENDING",   s->c->stream, s->c->group,
+				     "IDLE",       idle,         "-",
+				     s->inherited, "1",          NULL };
+	const redisReply *entry;
+	redisReply *r;
+
+	if (!acknowledge(s))
+		return false;
+	(void)snprintf(idle, sizeof idle, "%" PRIu64,
+		       s->c->strict_order || clock_ms() - s->started_ms <
+						     CLOCK_SLACK_MS
+			       ? 0
+			       : clock_ms() - s->started_ms - CLOCK_SLACK_MS);
+	r = redis_link_ask(&s->link, argv);
+	if (!r)
+		return false;
+	redis_link_works(&s->link);
+	if (r->elements == 0) {
+		freeReplyObject(r);
+		s->inherited[0] = '\0';
+		consumer_health_event_resumed(s->c->health);
+		return true;
+	}
+	entry = r->element[0];
+	(void)snprintf(
+		why, sizeof why,
+		"member %.60s has it; it is taken over after takeover_ms without a sign of life",
+		entry->element[1]->str);
+	consumer_health_event_failed(s->c->health, TREATY_CONSUME_RETRYING,
+				     entry->element[0]->str, why);
+	if ((uint64_t)entry->element[2]->integer >= s->c->takeover_ms)
+		s->look_ms = 0;
+	else
+		(void)poll(NULL, 0, SOURCE_WAIT_MS / 4);
+	freeReplyObject(r);
+	return false;
+}
+
+static bool read_next(struct source *s, struct treaty_event *e)
+{
+	if (!is_ready(s) || (clock_ms() >= s->look_ms && !take_over(s)))
+		return false;
+	if (s->old > 0)
+		return read_old(s, e);
+	return (!s->inherited[0] || await_inherited(s)) &&
+	       read_entry(s, e, ">");
+}
+
+/* ---- the kind ---- */
+
+static bool redis_next(struct source *s, struct treaty_event *e)
+{
+	s->in_hand = read_next(s, e);
+	update_health(s);
+	return s->in_hand;
+}
+
+static void redis_keep(struct source *s, uint64_t begun)
+{
+	char count[24];
+	const char *const argv[] = { "XCLAIM",     s->c->stream, s->c->group,
+				     s->c->member, "0",          s->entry,
+				     "RETRYCOUNT", count,        "JUSTID",
+				     NULL };
+
+	(void)snprintf(count, sizeof count, "%" PRIu64, begun);
+	if (is_ready(s)) {
+		redis_link_put(&s->link, argv);
+		if (redis_link_got(&s->link))
+			redis_link_works(&s->link);
+	}
+	update_health(s);
+}
+
+/* The position is "STREAM/ENTRY". */
+static int redis_fetch(struct source *s, const char *position,
+		       struct treaty_event *e)
+{
+	const char *slash = strrchr(position, '/');
+	const char *entry = slash ? slash + 1 : position;
+	const char *const argv[] = { "XRANGE", s->c->stream, entry, entry,
+				     NULL };
+	redisReply *r = is_ready(s) ? redis_link_ask(&s->link, argv) : NULL;
+	int rc = E_NOTFOUND;
+
+	if (!r) {
+		treaty_event_error(e, s->link.error);
+		return E_IO;
+	}
+	if (r->elements == 1)
+		rc = redis_entry_read(e, s->c->stream, entry,
+				      r->element[0]->element[1]);
+	freeReplyObject(r);
+	return rc;
+}
+
+/* Backdates the entry in hand, so that a successor need not wait takeover_ms. */
+static void release_entry(struct source *s)
+{
+	char idle[16];
+	const char *const argv[] = { "XCLAIM",     s->c->stream, s->c->group,
+				     s->c->member, "0",          s->entry,
+				     "IDLE",       idle,         "JUSTID",
+				     NULL };
+
+	(void)snprintf(idle, sizeof idle, "%" PRIu32, s->c->takeover_ms);
+	redis_link_put(&s->link, argv);
+	(void)redis_link_got(&s->link);
+}
+
+static void redis_done(struct source *s)
+{
+	s->done = true;
+	s->in_hand = false;
+}
+
+static void redis_close(struct source *s)
+{
+	if (s->link.redis)
+		(void)acknowledge(s);
+	if (s->in_hand && s->link.redis)
+		release_entry(s);
+	redis_link_fini(&s->link);
+	mem_free(&mem_heap, s);
+}
+
+static int redis_open(struct source **out, const struct source_config *c,
+		      struct buf *why)
+{
+	struct source *s = mem_alloc(&mem_heap, sizeof *s);
+	int rc;
+
+	if (!s)
+		return E_NOMEM;
+	s->c = c;
+	rc = redis_link_init(&s->link, c, why);
+	if (rc == OK)
+		*out = s;
+	else
+		mem_free(&mem_heap, s);
+	return rc;
+}
+
+const struct source_kind redis_source = {
+	.scheme = "redis",
+	.open = redis_open,
+	.next = redis_next,
+	.keep = redis_keep,
+	.done = redis_done,
+	.fetch = redis_fetch,
+	.close = redis_close,
+};

@@ -1,0 +1,387 @@
+#include "brokers/relay/config.h"
+
+#include "base/conf_line.h"
+#include "base/hash.h"
+#include "base/sidecar/address.h"
+#include "brokers/relay/broker.h"
+#include "brokers/relay/setting.h"
+
+#include <errno.h>
+#include <ini.h>
+#include <stdio.h>
+
+#define CLUSTERS_MAX   64
+#define PROPERTIES_MAX 64
+#define TOPICS_MAX     4000 /* an agent offers no more */
+#define TARGET_MAX     123  /* so does a consumer's name */
+
+struct state {
+	struct relay_config *c;
+	struct cluster_config *cluster; /* NULL: at the head of the file */
+	FILE *file;
+	struct buf *why;
+	struct buf value; /* of this line */
+	int line;
+	bool goes_on;  /* with the setting before it */
+	uint64_t seen; /* settings of this section, a bit for each */
+	int rc;
+};
+
+void relay_config_where(const struct relay_config *c, int line, struct buf *why)
+{
+	buf_clear(why);
+	buf_printf(why, "%s:%d: ", c->path, line);
+}
+
+/* The first thing that is wrong is the one that is told. */
+static int fails(struct state *st, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static int fails(struct state *st, const char *fmt, ...)
+{
+	va_list args;
+
+	if (st->rc != OK)
+		return st->rc;
+	relay_config_where(st->c, st->line, st->why);
+	va_start(args, fmt);
+	buf_vprintf(st->why, fmt, args);
+	va_end(args);
+	return st->rc = E_INVALID;
+}
+
+static int set_defaults(struct state *st, void *config,
+			const struct relay_setting *all, size_t n,
+			const char *scheme)
+{
+	int rc = OK;
+
+	for (size_t i = 0; i < n && rc == OK; i++) {
+		const struct relay_setting *r = &all[i];
+
+		if (!r->scheme || strcmp(r->scheme, scheme) == 0)
+			rc = setting_parse(config, &st->c->arena, &r->s,
+					   r->value ? r->value : "", st->why);
+	}
+	return rc;
+}
+
+/* ---- sections ---- */
+
+/* What must be given is. */
+static void end_section(struct state *st)
+{
+	for (size_t i = 0; st->cluster && i < n_cluster_settings; i++) {
+		if (cluster_settings[i].value || (st->seen & 1ull << i))
+			continue;
+		if (cluster_settings[i].s.type == SET_WORDS)
+			continue; /* split_topics() knows if any are needed */
+		st->line = st->cluster->line;
+		(void)fails(st, "[%s] has no %s; add: %s = …",
+			    st->cluster->name, cluster_settings[i].s.name,
+			    cluster_settings[i].s.name);
+	}
+	st->seen = 0;
+}
+
+static bool good_name(const char *name)
+{
+	size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyz"
+				"ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._");
+
+	return n > 0 && n <= 64 && name[n] == '\0';
+}
+
+static void begin_section(struct state *st, char *text)
+{
+	char *end = strchr(text, ']'), *slashes;
+	const struct broker_kind *kind = NULL;
+	struct relay_config *c = st->c;
+
+	end_section(st);
+	if (!end) {
+		(void)fails(st, "the ] of [section] is missing");
+		return;
+	}
+	*end = '\0';
+	slashes = strstr(text, "://");
+	if (slashes)
+		kind = broker_kind_find((struct bytes){
+			(uint8_t *)text, (size_t)(slashes - text) });
+	if (!kind || !good_name(slashes + 3)) {
+		(void)fails(
+			st,
+			"[%s]: a section is a cluster, e.g. [redis://cache] or [kafka://prod]; its name has letters, digits and -._",
+			text);
+		return;
+	}
+	for (size_t i = 0; i < c->n_clusters; i++)
+		if (strcmp(c->clusters[i].name, text) == 0)
+			(void)fails(st, "[%s] is in line %d already", text,
+				    c->clusters[i].line);
+	if (c->n_clusters == CLUSTERS_MAX)
+		(void)fails(st, "more than %d sections", CLUSTERS_MAX);
+	if (st->rc != OK)
+		return;
+	st->cluster = &c->clusters[c->n_clusters++];
+	st->cluster->name = arena_text(&c->arena, bytes_of(text));
+	st->cluster->kind = kind;
+	st->cluster->line = st->line;
+	st->cluster->properties =
+		arena_array(&c->arena, PROPERTIES_MAX, sizeof(struct property));
+	if (!st->cluster->name || !st->cluster->properties)
+		st->rc = E_NOMEM;
+	else
+		st->rc = set_defaults(st, st->cluster, cluster_settings,
+				      n_cluster_settings, kind->scheme);
+}
+
+/* ---- settings ---- */
+
+static int add_property(struct state *st, const char *name, const char *value)
+{
+	struct cluster_config *k = st->cluster;
+	struct property *p = &k->properties[k->n_properties];
+
+	if (k->n_properties == PROPERTIES_MAX)
+		return fails(st, "more than %d properties", PROPERTIES_MAX);
+	p->name = arena_text(&st->c->arena, bytes_of(name));
+	p->value = value;
+	p->line = st->line;
+	k->n_properties++;
+	return p->name ? OK : E_NOMEM;
+}
+
+static bool is_address(const char *text)
+{
+	struct address address;
+
+	return address_read(&address, &text) && *text == '\0';
+}
+
+static int set(struct state *st, const char *name, const char *value)
+{
+	const struct relay_setting *all =
+		st->cluster ? cluster_settings : head_settings;
+	size_t n = st->cluster ? n_cluster_settings : n_head_settings;
+	const struct relay_setting *r = relay_setting_find(all, n, name);
+	void *base = st->cluster ? (void *)st->cluster : st->c;
+	const char *scheme = st->cluster ? st->cluster->kind->scheme : "";
+	struct buf why;
+	uint64_t bit;
+	int rc;
+
+	if (!r && st->cluster && strchr(name, '.') && !st->goes_on)
+		return add_property(st, name, value);
+	if (!r || (r->scheme && strcmp(r->scheme, scheme) != 0))
+		return fails(
+			st,
+			"unknown setting %s %s%s; see treaty-relay --print-config",
+			name,
+			st->cluster ? "in " : "before the first [section]",
+			st->cluster ? st->cluster->name : "");
+	bit = 1ull << (r - all);
+	if (r->s.type != SET_WORDS && (st->goes_on || (st->seen & bit)))
+		return fails(st,
+			     "%s is given twice, or a line begins with a blank",
+			     name);
+	if (strcmp(name, "metrics_listen") == 0 && *value && !is_address(value))
+		return fails(st, "%s = %s: must be host:port", name, value);
+	/* Other errors would print the address, and the password with it. */
+	if (st->cluster && strcmp(name, "address") == 0 && *value != '/' &&
+	    strchr(value, '@'))
+		return fails(
+			st,
+			"address must be host:port; user and password_file have settings of their own");
+	buf_init(&why, &mem_heap);
+	rc = st->seen & bit
+		     ? setting_add(base, &st->c->arena, &r->s, value)
+		     : setting_parse(base, &st->c->arena, &r->s, value, &why);
+	st->seen |= bit;
+	if (rc == E_INVALID)
+		(void)fails(st, "%s", buf_text(&why));
+	buf_fini(&why);
+	return rc;
+}
+
+static int on_pair(void *ctx, const char *section, const char *name,
+		   const char *value)
+{
+	struct state *st = ctx;
+
+	(void)section; /* read_line() has seen to it, and to the value */
+	value = arena_text(&st->c->arena, buf_bytes(&st->value));
+	if (st->rc == OK)
+		st->rc = value ? set(st, name, value) : E_NOMEM;
+	return st->rc == OK;
+}
+
+/* ---- lines ---- */
+
+/* The library finds names; sections and what stands behind a name we read. */
+static void read_line(struct state *st, char *line)
+{
+	char *text = line + (conf_skip_blanks(line) - line);
+	const char *sep = strchr(text, '='), *why = NULL;
+
+	buf_clear(&st->value);
+	if (*text == '[') {
+		begin_section(st, text + 1);
+		line[0] = '\0';
+		return;
+	}
+	if (*text == '\0' || *text == '#' || *text == ';')
+		return;
+	st->goes_on = text > line && !sep;
+	if (conf_value(&st->value, sep ? sep + 1 : text, &why) != OK)
+		(void)fails(st, "%s", why);
+	if (!st->goes_on)
+		memmove(line, text, strlen(text) + 1);
+}
+
+static char *next_line(char *text, int size, void *ctx)
+{
+	struct state *st = ctx;
+	char *got = fgets(text, size, st->file);
+	size_t len = got ? strlen(got) : 0;
+
+	if (!got)
+		return NULL;
+	st->line++;
+	if (len + 1 == (size_t)size && got[len - 1] != '\n')
+		(void)fails(st, "a line longer than %d characters", size - 2);
+	read_line(st, got);
+	return got;
+}
+
+/* ---- the whole ---- */
+
+static bool listed(const struct cluster_config *k, const char *topic)
+{
+	for (size_t i = 0; i < k->n_topics; i++)
+		if (strcmp(k->topics[i], topic) == 0)
+			return true;
+	return false;
+}
+
+static int split_topics(struct state *st, struct cluster_config *k)
+{
+	char *rest = arena_text(&st->c->arena, bytes_of(k->words));
+
+	k->topics = arena_array(&st->c->arena, TOPICS_MAX, sizeof *k->topics);
+	if (!rest || !k->topics)
+		return E_NOMEM;
+	st->line = k->line;
+	while (*(rest += strspn(rest, " \t")) != '\0') {
+		char *topic = rest;
+
+		rest += strcspn(rest, " \t");
+		if (*rest != '\0')
+			*rest++ = '\0';
+		if (strlen(k->name) + 1 + strlen(topic) > TARGET_MAX)
+			return fails(st, "%s/%s is longer than %d characters",
+				     k->name, topic, TARGET_MAX);
+		if (listed(k, topic))
+			continue;
+		if (k->n_topics == TOPICS_MAX)
+			return fails(st, "[%s] has more than %d topics",
+				     k->name, TOPICS_MAX);
+		k->topics[k->n_topics++] = topic;
+	}
+	if (k->n_topics > 0 || (k->barrier_tags && *k->barrier_tags))
+		return OK;
+	return fails(st, "[%s] has no topics; add: topics = …", k->name);
+}
+
+static void check_clusters(struct state *st)
+{
+	struct relay_config *c = st->c;
+
+	for (size_t i = 0; i < c->n_clusters && st->rc == OK; i++) {
+		struct cluster_config *k = &c->clusters[i];
+		struct buf why;
+		int line = k->line;
+
+		st->rc = split_topics(st, k);
+		if (st->rc != OK)
+			return;
+		buf_init(&why, &mem_heap);
+		if (k->kind->check(k, &line, &why) != OK) {
+			st->line = line;
+			(void)fails(st, "%s", buf_text(&why));
+		}
+		buf_fini(&why);
+	}
+	if (st->rc == OK && c->n_clusters == 0)
+		(void)fails(
+			st,
+			"there is no cluster; add a section, e.g. [redis://cache] with address and topics");
+}
+
+static int read_file(struct state *st)
+{
+	int line;
+
+	st->file = fopen(st->c->path, "re");
+	if (!st->file) {
+		buf_printf(st->why, "%s: cannot be read: %s", st->c->path,
+			   strerror(errno));
+		return E_IO;
+	}
+	buf_init(&st->value, &mem_heap);
+	line = ini_parse_stream(next_line, st, on_pair, st);
+	(void)fclose(st->file);
+	buf_fini(&st->value);
+	if (line > 0) {
+		st->line = line;
+		(void)fails(st, "neither a comment nor name = value");
+	}
+	end_section(st);
+	check_clusters(st);
+	return st->rc;
+}
+
+int relay_config_load(struct relay_config **out, const char *path,
+		      struct buf *why)
+{
+	struct relay_config *c = mem_alloc(&mem_heap, sizeof *c);
+	struct state st = { .c = c, .why = why };
+	int rc = E_NOMEM;
+
+	if (!c)
+		return E_NOMEM;
+	arena_init(&c->arena, &mem_heap, 0);
+	c->path = arena_text(&c->arena, bytes_of(path));
+	c->clusters = arena_array(&c->arena, CLUSTERS_MAX, sizeof *c->clusters);
+	if (c->path && c->clusters)
+		rc = set_defaults(&st, c, head_settings, n_head_settings, "");
+	if (rc == OK)
+		rc = read_file(&st);
+	if (rc == OK)
+		*out = c;
+	else
+		relay_config_free(c);
+	return rc;
+}
+
+void relay_config_free(struct relay_config *c)
+{
+	if (!c)
+		return;
+	arena_fini(&c->arena);
+	mem_free(&mem_heap, c);
+}
+
+void relay_config_options(const struct relay_config *c,
+			  struct treaty_options *o)
+{
+	treaty_options_init(o, sizeof *o);
+	o->address = c->address;
+	o->application = c->application;
+	if (*c->key_file)
+		o->key_file = c->key_file;
+	o->tls_ca_file =
+		*c->coordinator_ca_file ? c->coordinator_ca_file : NULL;
+	o->tls_cert_file =
+		*c->coordinator_cert_file ? c->coordinator_cert_file : NULL;
+	o->tls_key_file =
+		*c->coordinator_key_file ? c->coordinator_key_file : NULL;
+}

@@ -1,0 +1,418 @@
+#include "base/log.h"
+#include "brokers/relay/broker.h"
+#include "brokers/relay/clock.h"
+#include "brokers/relay/config.h"
+#include "brokers/relay/nats/nats_message.h"
+#include "brokers/relay/nats/nats_options.h"
+#include "brokers/relay/worker.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/*
+ * NATS JetStream. Each message is published with a reply subject of its own, to
+ * which the stream that has stored it answers:
+ *
+ *   send() -> queue -> waiting -> sent -> answered, or its time is over
+ *                         ^        |
+ *                         +--------+ connection lost
+ *
+ * One thread connects and publishes; answers come on one of the library. What
+ * was sent and not answered when the connection is lost is sent again: the
+ * stream knows it by its header Nats-Msg-Id, and drops the second one.
+ *
+ * The library could reconnect and await acknowledgements by itself. But it ends
+ * for good when a password is refused twice, leaves what was under way to its
+ * time-out, and does not say when its last callback has ended.
+ */
+
+#define CONNECT_MS  3000
+#define REST_MS_MAX 60000
+
+struct broker {
+	const struct cluster_config *c;
+	natsOptions *options;
+	natsInbox *inbox; /* where answers go, each to a number below it */
+	struct worker worker;
+
+	pthread_mutex_t lock;
+	pthread_cond_t ended;
+	struct list sent; /* locked, as is this */
+	bool over;        /* no answer comes any more from this connection */
+
+	/* of the thread alone */
+	struct list waiting;
+	natsConnection *nats; /* NULL: not connected */
+	natsSubscription *answers;
+	uint64_t number; /* of the last one that was sent */
+	struct back_off back_off;
+	char error[256]; /* why it is not connected */
+};
+
+/* ---- answers ---- */
+
+/* The one that was sent with this number, if it still waits for its answer. */
+static struct parcel *take_sent(struct broker *b, uint64_t number)
+{
+	struct parcel *found = NULL;
+
+	(void)pthread_mutex_lock(&b->lock);
+	LIST_EACH(node, &b->sent) {
+		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+
+		if (p->number != number)
+			continue;
+		list_remove(node);
+		found = p;
+		break;
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+	return found;
+}
+
+static void on_answer(natsConnection *nats, natsSubscription *sub, natsMsg *m,
+		      void *ctx)
+{
+	const char *dot = strrchr(natsMsg_GetSubject(m), '.');
+	struct parcel *p =
+		dot ? take_sent(ctx, strtoull(dot + 1, NULL, 10)) : NULL;
+	enum treaty_msg_answer end;
+	struct buf why;
+
+	(void)nats;
+	(void)sub;
+	if (p) {
+		buf_init(&why, &mem_heap);
+		end = nats_message_judge(m, &why);
+		parcel_end(p, end, buf_text(&why));
+		buf_fini(&why);
+	}
+	natsMsg_Destroy(m);
+}
+
+static void on_over(void *ctx)
+{
+	struct broker *b = ctx;
+
+	(void)pthread_mutex_lock(&b->lock);
+	b->over = true;
+	worker_wake(&b->worker);
+	(void)pthread_cond_signal(&b->ended);
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
+static bool is_over(struct broker *b)
+{
+	bool over;
+
+	(void)pthread_mutex_lock(&b->lock);
+	over = b->over;
+	(void)pthread_mutex_unlock(&b->lock);
+	return over;
+}
+
+/* ---- the connection ---- */
+
+/* Why it is lost: the server's words, if there are any. */
+static const char *last_error(const struct broker *b, natsStatus s)
+{
+	const char *text = NULL;
+
+	if (b->nats)
+		(void)natsConnection_GetLastError(b->nats, &text);
+	else
+		text = nats_GetLastError(NULL);
+	return text && *text ? text : natsStatus_GetText(s);
+}
+
+static void disconnect(struct broker *b)
+{
+	natsConnection_Close(b->nats);
+	(void)pthread_mutex_lock(&b->lock);
+	while (!b->over)
+		(void)pthread_cond_wait(&b->ended, &b->lock);
+	parcels_put_back(&b->sent, &b->waiting);
+	(void)pthread_mutex_unlock(&b->lock);
+	natsSubscription_Destroy(b->answers);
+	natsConnection_Destroy(b->nats);
+	b->answers = NULL;
+	b->nats = NULL;
+}
+
+static void lose(struct broker *b, const char *why)
+{
+	char error[sizeof b->error];
+
+	(void)snprintf(error, sizeof error, "%s (%s): %s", b->c->name,
+		       b->c->address, why);
+	if (strcmp(error, b->error) != 0) /* once, not at each attempt */
+		LOG_WARN("no connection to the broker, trying on",
+			 LOG_S("cluster", b->c->name), LOG_S("error", why));
+	memcpy(b->error, error, sizeof error);
+	disconnect(b);
+	back_off_more(&b->back_off);
+}
+
+/* Also that answers may come is certain, else each message would be there as
+ * often as it is tried. */
+static natsStatus listen(struct broker *b)
+{
+	char subject[128];
+	const char *text;
+	natsStatus s;
+
+	(void)snprintf(subject, sizeof subject, "%s.*", b->inbox);
+	s = natsConnection_Subscribe(&b->answers, b->nats, subject, on_answer,
+				     b);
+	if (s == NATS_OK)
+		s = natsSubscription_SetPendingLimits(b->answers, -1, -1);
+	if (s != NATS_OK)
+		return s;
+	b->over = false;
+	s = natsSubscription_SetOnCompleteCB(b->answers, on_over, b);
+	if (s != NATS_OK) {
+		b->over = true;
+		return s;
+	}
+	s = natsConnection_FlushTimeout(b->nats, CONNECT_MS);
+	return s == NATS_OK ? natsConnection_GetLastError(b->nats, &text) : s;
+}
+
+static void connect_now(struct broker *b)
+{
+	natsStatus s = natsConnection_Connect(&b->nats, b->options);
+
+	if (s == NATS_OK)
+		s = listen(b);
+	if (s != NATS_OK) {
+		lose(b, last_error(b, s));
+		return;
+	}
+	back_off_end(&b->back_off);
+	b->error[0] = '\0';
+	LOG_INFO("connected to the broker", LOG_S("cluster", b->c->name),
+		 LOG_S("address", b->c->address));
+}
+
+/* ---- deliveries ---- */
+
+static natsStatus publish(struct broker *b, const struct parcel *p)
+{
+	char reply[128];
+	natsMsg *m = NULL;
+	natsStatus s;
+
+	(void)snprintf(reply, sizeof reply, "%s.%" PRIu64, b->inbox, p->number);
+	s = nats_message_make(&m, p, reply);
+	if (s == NATS_OK)
+		s = natsConnection_PublishMsg(b->nats, m);
+	natsMsg_Destroy(m);
+	return s;
+}
+
+/* From now on it can be answered. */
+static struct parcel *next_to_send(struct broker *b)
+{
+	struct parcel *p;
+
+	do
+		p = parcel_first(&b->waiting);
+	while (p && parcel_end_if_stale(p));
+	if (!p)
+		return NULL;
+	list_remove(&p->link);
+	p->number = ++b->number;
+	parcel_allow(p, b->c->timeout_ms);
+	(void)pthread_mutex_lock(&b->lock);
+	list_append(&b->sent, &p->link);
+	(void)pthread_mutex_unlock(&b->lock);
+	return p;
+}
+
+static void refuse_header(struct parcel *p, const char *name)
+{
+	char why[200];
+
+	(void)snprintf(
+		why, sizeof why,
+		"NATS gets no header of the sender's called \"%.60s\": names are without blanks and colons, and do not begin with Nats-",
+		name);
+	parcel_end(p, TREATY_MSG_REFUSED, why);
+}
+
+static void publish_all(struct broker *b)
+{
+	struct parcel *p;
+
+	while (b->nats && (p = next_to_send(b))) {
+		const char *bad = nats_message_bad_header(&p->event);
+		natsStatus s;
+
+		if (bad) {
+			refuse_header(take_sent(b, b->number), bad);
+			continue;
+		}
+		s = publish(b, p); /* which may be the end of it */
+		if (s == NATS_OK)
+			continue;
+		if (s != NATS_MAX_PAYLOAD && s != NATS_NO_MEMORY) {
+			lose(b, last_error(b, s));
+			continue;
+		}
+		p = take_sent(b, b->number);
+		if (p && s == NATS_MAX_PAYLOAD)
+			parcel_end(
+				p, TREATY_MSG_REFUSED,
+				"with its headers it is larger than the server's max_payload");
+		else if (p)
+			parcel_end(p, TREATY_MSG_RETRY,
+				   "the relay is out of memory");
+	}
+}
+
+/* What the server has said of this subject, if it has; it does not say of which
+ * message. */
+static const char *why_unanswered(const struct broker *b,
+				  const struct parcel *p)
+{
+	const char *text;
+
+	if (natsConnection_GetLastError(b->nats, &text) == NATS_NOT_PERMITTED &&
+	    strstr(text, p->target->topic))
+		return text;
+	return "no acknowledgement in time";
+}
+
+/* End those whose time is over; when the next one's is. */
+static uint64_t end_due(struct broker *b)
+{
+	uint64_t now = clock_ms(), next = now + REST_MS_MAX;
+	struct list due;
+
+	(void)parcels_end_due(&b->waiting, now, b->error);
+	list_init(&due);
+	(void)pthread_mutex_lock(&b->lock);
+	LIST_EACH(node, &b->sent) {
+		uint64_t due_ms =
+			CONTAINER_OF(node, struct parcel, link)->due_ms;
+
+		if (due_ms <= now) {
+			list_remove(node);
+			list_append(&due, node);
+		} else if (due_ms < next) {
+			next = due_ms;
+		}
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+	LIST_EACH(node, &due) {
+		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+
+		list_remove(node);
+		parcel_end(p, TREATY_MSG_RETRY, why_unanswered(b, p));
+	}
+	return next;
+}
+
+static void *work(void *arg)
+{
+	struct broker *b = arg;
+
+	while (worker_take(&b->worker, &b->waiting)) {
+		uint64_t next;
+
+		if (b->nats && is_over(b))
+			lose(b, last_error(b, NATS_CONNECTION_CLOSED));
+		if (!b->nats && clock_ms() >= b->back_off.until_ms)
+			connect_now(b);
+		publish_all(b);
+		next = end_due(b);
+		worker_wait(&b->worker, &b->waiting,
+			    b->nats ? next : b->back_off.until_ms);
+	}
+	if (b->nats)
+		disconnect(b);
+	(void)parcels_end_due(&b->waiting, UINT64_MAX, "the relay is closing");
+	return NULL;
+}
+
+/* ---- the kind ---- */
+
+static int nats_check(const struct cluster_config *c, int *line,
+		      struct buf *why)
+{
+	natsOptions *o = NULL;
+	int rc = natsOptions_Create(&o) == NATS_OK
+			 ? nats_options_set(o, c, line, why)
+			 : E_NOMEM;
+
+	natsOptions_Destroy(o);
+	return rc;
+}
+
+static void nats_free(struct broker *b)
+{
+	natsInbox_Destroy(b->inbox);
+	natsOptions_Destroy(b->options);
+	(void)pthread_cond_destroy(&b->ended);
+	(void)pthread_mutex_destroy(&b->lock);
+	mem_free(&mem_heap, b);
+}
+
+static int nats_open(struct broker **out, const struct cluster_config *c,
+		     struct buf *why)
+{
+	struct broker *b = mem_alloc(&mem_heap, sizeof *b);
+	int line, rc = E_NOMEM;
+
+	if (!b)
+		return E_NOMEM;
+	b->c = c;
+	b->over = true;
+	list_init(&b->waiting);
+	list_init(&b->sent);
+	REQUIRE(pthread_cond_init(&b->ended, NULL) == 0 &&
+		pthread_mutex_init(&b->lock, NULL) == 0);
+	if (natsOptions_Create(&b->options) == NATS_OK &&
+	    natsInbox_Create(&b->inbox) == NATS_OK)
+		rc = nats_options_set(b->options, c, &line, why);
+	if (rc == OK && *c->password_file)
+		rc = nats_options_password(b->options, c, why);
+	if (rc == OK)
+		rc = worker_start(&b->worker, work, b, why);
+	if (rc == OK)
+		*out = b;
+	else
+		nats_free(b);
+	return rc;
+}
+
+static void nats_send(struct broker *b, struct parcel *p)
+{
+	parcel_allow(p, b->c->timeout_ms);
+	worker_give(&b->worker, p);
+}
+
+static bool nats_broken(struct broker *b)
+{
+	(void)b; /* it connects anew by itself */
+	return false;
+}
+
+static void nats_close(struct broker *b)
+{
+	worker_stop(&b->worker);
+	nats_free(b);
+}
+
+const struct broker_kind nats_kind = {
+	.scheme = "nats",
+	.check = nats_check,
+	.lint = nats_lint,
+	.probe = nats_probe,
+	.open = nats_open,
+	.send = nats_send,
+	.broken = nats_broken,
+	.close = nats_close,
+};

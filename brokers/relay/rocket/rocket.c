@@ -1,0 +1,466 @@
+#include "base/log.h"
+#include "base/sidecar/secret.h"
+#include "brokers/relay/broker.h"
+#include "brokers/relay/rocket/rocket_probe.h"
+#include "brokers/relay/rocket/rocket_routes.h"
+#include "brokers/relay/worker.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+
+/*
+ * RocketMQ as a target. One thread keeps a connection to a name server and one to
+ * each broker that it sends to. A parcel passes three lists:
+ *
+ *   broker.unrouted  until its topic has a route
+ *   link.waiting     until the connection takes bytes; .number is the queue id
+ *   link.sent        until the broker replies; .number is the request's opaque
+ *
+ * A parcel for a broker that is known to be down fails at once. Holding it would
+ * occupy the coordinator's slots, which deliveries to the other brokers need.
+ */
+
+#define LINKS_MAX   256
+#define CONNECT_MS  3000
+#define BATCH_BYTES 65536 /* encoded ahead of one write */
+#define WHY_SIZE    700
+
+/* The connection to one broker. */
+struct link {
+	struct broker *broker;
+	char address[ROCKET_ADDRESS_MAX + 1];
+	struct rocket_socket socket;
+	struct list waiting, sent;
+	struct back_off back_off;
+	char error[WHY_SIZE]; /* of the last failure; "" after a reply */
+};
+
+struct broker {
+	const struct cluster_config *c;
+	struct worker worker;
+	struct buf secret;
+	struct rocket_credentials credentials;
+
+	/* of the thread alone */
+	struct rocket_routes routes;
+	struct list unrouted;
+	struct link *links[LINKS_MAX];
+	size_t n_links;
+	uint32_t opaque;
+};
+
+/* Ends an unlinked parcel, which is to come again, perhaps by another route. */
+static void retry(struct broker *b, struct parcel *p, const char *why)
+{
+	rocket_routes_doubt(&b->routes,
+			    rocket_routes_find(&b->routes, p->target->topic));
+	parcel_end(p, TREATY_MSG_RETRY, why);
+}
+
+static void retry_all(struct broker *b, struct list *parcels, const char *why)
+{
+	LIST_EACH(node, parcels) {
+		list_remove(node);
+		retry(b, CONTAINER_OF(node, struct parcel, link), why);
+	}
+}
+
+/* ---- one broker ---- */
+
+static void link_fail(struct link *l, const char *why)
+{
+	rocket_socket_close(&l->socket);
+	if (list_empty(&l->waiting) && list_empty(&l->sent))
+		return; /* brokers close idle connections */
+	if (!l->error[0])
+		LOG_WARN("a RocketMQ broker has failed",
+			 LOG_S("cluster", l->broker->c->name),
+			 LOG_S("address", l->address), LOG_S("error", why));
+	(void)snprintf(l->error, sizeof l->error,
+		       "RocketMQ's broker at %s: %.200s", l->address, why);
+	back_off_more(&l->back_off);
+	retry_all(l->broker, &l->sent, l->error);
+	retry_all(l->broker, &l->waiting, l->error);
+}
+
+static const char *explain(const struct rocket_frame *f)
+{
+	switch (f->code) {
+	case ROCKET_FLUSH_DISK_TIMEOUT:
+		return "the message is stored, but was not flushed to disk in time";
+	case ROCKET_SLAVE_NOT_AVAILABLE:
+	case ROCKET_FLUSH_SLAVE_TIMEOUT:
+		return "the message is stored, but no replica has confirmed it";
+	default:
+		return f->remark;
+	}
+}
+
+static void on_reply(void *ctx, const struct rocket_frame *f)
+{
+	struct link *l = ctx;
+	char why[WHY_SIZE];
+
+	l->error[0] = '\0';
+	back_off_end(&l->back_off);
+	LIST_EACH(node, &l->sent) {
+		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+
+		if (p->number != f->opaque)
+			continue;
+		list_remove(node);
+		if (f->code == ROCKET_SUCCESS) {
+			parcel_end(p, TREATY_MSG_DONE, NULL);
+			return;
+		}
+		(void)snprintf(why, sizeof why,
+			       "RocketMQ's broker at %s answers code %" PRIu32
+			       ": %.300s",
+			       l->address, f->code, explain(f));
+		if (f->code == ROCKET_MESSAGE_ILLEGAL)
+			parcel_end(p, TREATY_MSG_REFUSED, why);
+		else
+			retry(l->broker, p, why);
+		return;
+	}
+}
+
+/* Parcels are encoded only when the socket has taken all earlier ones, so that none
+ * grows stale in a buffer of ours. */
+static bool link_write(struct link *l)
+{
+	struct rocket_socket *s = &l->socket;
+	struct broker *b = l->broker;
+
+	while (s->connected && s->out.len == 0 && !list_empty(&l->waiting)) {
+		struct parcel *p;
+
+		while (s->out.len < BATCH_BYTES &&
+		       (p = parcel_first(&l->waiting))) {
+			if (parcel_end_if_stale(p))
+				continue;
+			b->opaque = (b->opaque + 1) & INT32_MAX;
+			rocket_put_send(&s->out, &b->credentials, b->opaque,
+					p->target->topic, (uint32_t)p->number,
+					&p->event);
+			p->number = b->opaque;
+			parcel_allow(p, b->c->timeout_ms);
+			list_remove(&p->link);
+			list_append(&l->sent, &p->link);
+		}
+		if (!rocket_socket_flush(s))
+			return false;
+	}
+	return true;
+}
+
+static uint64_t earliest_due(const struct list *parcels, uint64_t due_ms)
+{
+	LIST_EACH(node, parcels) {
+		const struct parcel *p =
+			CONTAINER_OF(node, struct parcel, link);
+
+		due_ms = p->due_ms < due_ms ? p->due_ms : due_ms;
+	}
+	return due_ms;
+}
+
+/* When the link counts as failed, unless something happens. */
+static uint64_t link_deadline(const struct link *l)
+{
+	const struct rocket_socket *s = &l->socket;
+	uint64_t due = s->fd >= 0 && !s->connected ? s->opened_ms + CONNECT_MS
+						   : UINT64_MAX;
+
+	return earliest_due(&l->waiting, earliest_due(&l->sent, due));
+}
+
+static void link_advance(struct link *l)
+{
+	const char *text = l->address;
+	struct address address;
+
+	if (l->socket.fd < 0 && list_empty(&l->waiting))
+		return;
+	if (clock_ms() >= link_deadline(l))
+		link_fail(l, "it does not respond");
+	else if (l->socket.fd < 0 && !address_read(&address, &text))
+		link_fail(
+			l,
+			"the name server gave an address that is not host:port");
+	else if ((l->socket.fd < 0 &&
+		  !rocket_socket_open(&l->socket, &address)) ||
+		 !link_write(l))
+		link_fail(l, l->socket.error);
+}
+
+/* NULL: out of memory, or too many brokers are in use. */
+static struct link *link_to(struct broker *b, const char *address)
+{
+	struct link *l = NULL;
+
+	for (size_t i = 0; i < b->n_links; i++) {
+		if (strcmp(b->links[i]->address, address) == 0)
+			return b->links[i];
+		if (b->n_links == LINKS_MAX && b->links[i]->socket.fd < 0 &&
+		    list_empty(&b->links[i]->waiting))
+			l = b->links[i];
+	}
+	if (!l && b->n_links < LINKS_MAX &&
+	    (l = mem_alloc(&mem_heap, sizeof *l)))
+		b->links[b->n_links++] = l;
+	if (!l)
+		return NULL;
+	*l = (struct link){ .broker = b };
+	(void)snprintf(l->address, sizeof l->address, "%s", address);
+	rocket_socket_init(&l->socket);
+	list_init(&l->waiting);
+	list_init(&l->sent);
+	return l;
+}
+
+/* ---- the thread ---- */
+
+/* Gives an unlinked parcel to its broker. One without a key tries each in turn. */
+static void route(struct broker *b, struct rocket_topic *t, struct parcel *p)
+{
+	size_t tries = *p->event.key ? 1 : t->route.n;
+	char why[WHY_SIZE] = "";
+
+	while (tries-- > 0) {
+		uint32_t queue;
+		const struct rocket_broker *to = rocket_topic_choose(
+			t, p->event.key, &queue, why, sizeof why);
+		struct link *l = to ? link_to(b, to->address) : NULL;
+
+		if (l && clock_ms() >= l->back_off.until_ms) {
+			p->number = queue;
+			list_append(&l->waiting, &p->link);
+			return;
+		}
+		if (to)
+			(void)snprintf(
+				why, sizeof why, "%s",
+				l ? l->error
+				  : "no memory for another connection to RocketMQ");
+	}
+	retry(b, p, why);
+}
+
+static void route_all(struct broker *b)
+{
+	LIST_EACH(node, &b->unrouted) {
+		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct rocket_topic *t =
+			rocket_routes_find(&b->routes, p->target->topic);
+
+		if (t->route.n == 0 && !t->error[0])
+			continue;
+		list_remove(node);
+		if (t->route.n > 0)
+			route(b, t, p);
+		else
+			retry(b, p, t->error);
+	}
+	(void)parcels_end_due(
+		&b->unrouted, clock_ms(),
+		b->routes.error[0] ? b->routes.error
+				   : "RocketMQ's name server does not respond");
+}
+
+static void wait_and_receive(struct broker *b)
+{
+	uint64_t due =
+		earliest_due(&b->unrouted, rocket_routes_serve(&b->routes, 0));
+	const size_t n = b->n_links;
+	struct pollfd fds[LINKS_MAX + 2];
+	uint64_t now = clock_ms();
+
+	for (size_t i = 0; i < n; i++) {
+		uint64_t deadline = link_deadline(b->links[i]);
+
+		due = deadline < due ? deadline : due;
+		fds[i] = rocket_socket_poll(&b->links[i]->socket);
+	}
+	fds[n] = rocket_socket_poll(&b->routes.socket);
+	fds[n + 1] = (struct pollfd){ .fd = b->worker.wake, .events = POLLIN };
+	if (poll(fds, n + 2,
+		 due <= now          ? 0
+		 : due - now > 60000 ? 60000
+				     : (int)(due - now)) <= 0)
+		return;
+	for (size_t i = 0; i < n; i++) {
+		struct link *l = b->links[i];
+
+		if (!rocket_socket_serve(&l->socket, fds[i].revents, on_reply,
+					 l))
+			link_fail(l, l->socket.error);
+	}
+	(void)rocket_routes_serve(&b->routes, fds[n].revents);
+}
+
+static void *work(void *ctx)
+{
+	static const char stops[] = "the relay stops";
+	struct broker *b = ctx;
+
+	while (worker_take(&b->worker, &b->unrouted)) {
+		route_all(b);
+		for (size_t i = 0; i < b->n_links; i++)
+			link_advance(b->links[i]);
+		wait_and_receive(b);
+	}
+	retry_all(b, &b->unrouted, stops);
+	for (size_t i = 0; i < b->n_links; i++) {
+		rocket_socket_close(&b->links[i]->socket);
+		retry_all(b, &b->links[i]->sent, stops);
+		retry_all(b, &b->links[i]->waiting, stops);
+		mem_free(&mem_heap, b->links[i]);
+	}
+	return NULL;
+}
+
+/* ---- the kind ---- */
+
+static int check_layout(const struct cluster_config *c,
+			const struct property *p, struct buf *why)
+{
+	const size_t prefix = strlen(ROCKET_LAYOUT_SETTING);
+	struct rocket_queues layout;
+	bool listed = false;
+	int rc;
+
+	if (strncmp(p->name, ROCKET_LAYOUT_SETTING, prefix) != 0) {
+		buf_printf(
+			why,
+			"%s is not a setting for RocketMQ, which has only queues.TOPIC; TLS is not supported",
+			p->name);
+		return E_INVALID;
+	}
+	for (size_t i = 0; i < c->n_topics; i++)
+		listed = listed || strcmp(c->topics[i], p->name + prefix) == 0;
+	if (!listed) {
+		buf_printf(why,
+			   "%s: that topic is not among the section's topics",
+			   p->name);
+		return E_INVALID;
+	}
+	rc = rocket_read_layout(&layout, &mem_heap, bytes_of(p->value));
+	if (rc == OK)
+		rocket_queues_fini(&layout, &mem_heap);
+	else
+		buf_printf(
+			why,
+			"%s: list each broker once with its number of queues, such as broker-a:8,broker-b:8",
+			p->name);
+	return rc;
+}
+
+static int rocket_check(const struct cluster_config *c, int *line,
+			struct buf *why)
+{
+	static const char letters[] =
+		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789%-_|";
+	const char *rest = c->address;
+	struct address address;
+	int rc = OK;
+
+	do {
+		if (!address_read(&address, &rest) ||
+		    strpbrk(address.host, ";/@")) {
+			buf_put_text(
+				why,
+				"address: list RocketMQ's name servers as host:port, separated by commas");
+			return E_INVALID;
+		}
+	} while (*rest);
+	if (!*c->user != !*c->password_file) {
+		buf_put_text(
+			why,
+			"RocketMQ needs both user (the access key) and password_file (the secret key), or neither");
+		return E_INVALID;
+	}
+	for (size_t i = 0; i < c->n_topics; i++)
+		if (c->topics[i][strspn(c->topics[i], letters)]) {
+			buf_printf(
+				why,
+				"topics: RocketMQ does not accept \"%s\"; a name has letters, digits and %%-_|",
+				c->topics[i]);
+			return E_INVALID;
+		}
+	for (size_t i = 0; i < c->n_properties && rc == OK; i++) {
+		rc = check_layout(c, &c->properties[i], why);
+		if (rc != OK)
+			*line = c->properties[i].line;
+	}
+	return rc;
+}
+
+static void rocket_free(struct broker *b)
+{
+	rocket_routes_fini(&b->routes);
+	if (b->secret.data)
+		sodium_memzero(b->secret.data, b->secret.cap);
+	buf_fini(&b->secret);
+	mem_free(&mem_heap, b);
+}
+
+static int rocket_open(struct broker **out, const struct cluster_config *c,
+		       struct buf *why)
+{
+	struct broker *b = mem_alloc(&mem_heap, sizeof *b);
+	int rc;
+
+	if (!b)
+		return E_NOMEM;
+	b->c = c;
+	list_init(&b->unrouted);
+	buf_init(&b->secret, &mem_heap);
+	rc = rocket_routes_init(&b->routes, c, &b->credentials);
+	if (rc == OK && *c->password_file)
+		rc = secret_read_file(c->password_file, &b->secret, why);
+	b->credentials =
+		(struct rocket_credentials){ c->user, buf_bytes(&b->secret) };
+	if (rc == OK)
+		rc = worker_start(&b->worker, work, b, why);
+	if (rc == OK)
+		*out = b;
+	else
+		rocket_free(b);
+	return rc;
+}
+
+static void rocket_send(struct broker *b, struct parcel *p)
+{
+	char why[WHY_SIZE];
+
+	if (!rocket_event_fits(&p->event, why, sizeof why)) {
+		parcel_end(p, TREATY_MSG_REFUSED, why);
+		return;
+	}
+	parcel_allow(p, b->c->timeout_ms);
+	worker_give(&b->worker, p);
+}
+
+static bool rocket_broken(struct broker *b)
+{
+	(void)b;
+	return false;
+}
+
+static void rocket_close(struct broker *b)
+{
+	worker_stop(&b->worker);
+	rocket_free(b);
+}
+
+const struct broker_kind rocket_kind = {
+	.scheme = "rocketmq",
+	.check = rocket_check,
+	.probe = rocket_probe,
+	.open = rocket_open,
+	.send = rocket_send,
+	.broken = rocket_broken,
+	.close = rocket_close,
+};

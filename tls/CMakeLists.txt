@@ -1,1 +1,0 @@
-treaty_folder(treaty_tls LIBS treaty_base PkgConfig::GNUTLS)

@@ -41,6 +41,9 @@ static bool is_free(int port)
 
 	REQUIRE(fd >= 0);
 	free = bind(fd, (struct sockaddr *)&here, sizeof here) == 0;
+	/* A copy in a child that another thread forks must not block the port. */
+	(void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 },
+			 sizeof(int));
 	(void)close(fd);
 	return free;
 }

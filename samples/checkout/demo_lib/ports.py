@@ -19,6 +19,9 @@ def free_port() -> int:
             mark.bind(f"\0treaty-port-{port}")
             with socket.socket() as s:
                 s.bind(("127.0.0.1", port))
+                # A child that another thread is starting holds a copy of this
+                # socket until its exec. That copy must not block the server.
+                s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         except OSError:
             mark.close()
             continue

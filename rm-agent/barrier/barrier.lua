@@ -11,7 +11,7 @@
 --
 -- The key is a hash. Its fields and values are the columns `op` and `reason` of
 -- the SQL barrier, and the field "OP result" has a result in MessagePack.
--- docs/reference/barrier-redis.md has the rules.
+-- docs/reference/barrier.md has the rules.
 
 local redis, server, treaty_barrier, treaty_refuse = redis
 do

@@ -42,7 +42,7 @@ live_runs(group TREATY_BINARY treaty_cli)
 target_link_libraries(live_operator_test PRIVATE PkgConfig::CURL
                                                  PkgConfig::CJSON)
 
-# The examples of docs/guides/tcc.md, msg.md, saga.md and consuming.md, as programs of a user's …
+# The programs in samples/minimal, which docs/guides/c.md refers to …
 foreach(mode tcc msg saga)
   add_executable(example_${mode} ${treaty_SOURCE_DIR}/samples/minimal/${mode}.c)
   target_link_libraries(example_${mode} PRIVATE treaty_agent)
@@ -111,8 +111,8 @@ live_page(http_docs docs/reference/http-api.md 70)
 
 # The barrier for Redis, and its two pages.
 live_script(barrier_redis ${source})
-live_page(barrier_redis_docs docs/reference/barrier-redis.md 9)
-live_page(flash_sale_docs docs/guides/flash-sale.md 14)
+live_page(barrier_redis_docs docs/reference/barrier.md 9)
+live_page(flash_sale_docs samples/checkout/flash_sale/README.md 14)
 
 # What starts the databases of all these.
 live_script(servers ${source})

@@ -98,7 +98,7 @@ def dead_links(name):
 
 pages = sorted(glob.glob("docs/**/*.md", root_dir=source, recursive=True))
 for name in [*PAGES, *pages, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md",
-             "samples/checkout/README.md", "tc/store/README.md"]:
+             "samples/checkout/README.md", "samples/checkout/flash_sale/README.md", "tc/store/README.md"]:
     wrong += ["%s: a column has no heading: %s" % (name, head) for head in
               re.findall(r"^ *(\|.*)\n *\|[-:| ]+$", prose(read(name)), re.M)
               if re.search(r"\|\s*\|", head)]

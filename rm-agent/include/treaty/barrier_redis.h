@@ -16,7 +16,7 @@
  *
  * The reply is an array whose first element is a treaty_barrier_verdict_text()
  * or "refused". After an error reply or a lost connection the outcome is
- * unknown, and the call may be repeated. docs/reference/barrier-redis.md has
+ * unknown, and the call may be repeated. docs/reference/barrier.md has
  * the rules for scripts and for the expiry of keys.
  */
 

@@ -91,7 +91,7 @@ struct treaty_consume_options {
 	const char *password;
 	/* "name", "value", …, NULL. Kafka: further settings of librdkafka, TLS among
 	 * them. Redis: sentinel.master, sentinel.user, sentinel.password, tls.ca_file,
-	 * tls.cert_file, tls.key_file, tls.server_name (docs/guides/redis.md). */
+	 * tls.cert_file, tls.key_file, tls.server_name (docs/guides/brokers.md). */
 	const char *const *properties;
 	uint32_t database; /* Redis: its number */
 	/* Redis: which of the group's processes this is. With the same name after

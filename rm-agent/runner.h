@@ -17,7 +17,7 @@
  *    for goes on.
  *  - What finds no room, no resource or no memory is answered as retryable, so
  *    that the coordinator comes again.
- *  - A handler may leave the answer to another thread (later.c). Then its task
+ *  - A handler may leave the answer to another thread (async_reply.c). Then its task
  *    stays until that has answered, and holds no worker.
  */
 

@@ -13,27 +13,27 @@
  */
 
 /* A row on its way back. */
-struct hop {
+struct row_restore {
 	struct touch *touch;
 	size_t waits_for; /* so many others still have a value that it had */
 	bool gone;
 };
 
 /* It had this value of a unique index before. */
-struct wish {
+struct wanted_value {
 	struct map_node node;
 	const struct unique_key *unique;
-	struct hop *hop;
+	struct row_restore *restore;
 };
 
 struct order {
 	struct plan *plan;
 	const struct unique_key *uniques;
 	size_t n_uniques;
-	struct map wishes;
-	struct hop *hops;
+	struct map wanted;
+	struct row_restore *restores;
 	size_t n;
-	struct hop **ready; /* in the order of going */
+	struct row_restore **ready; /* in the order of going */
 	size_t n_ready;
 };
 
@@ -75,31 +75,33 @@ static bool same_value(const struct unique_key *u, const struct row *a,
 }
 
 /* Another row that had the value which this one has now, or NULL. */
-static struct hop *who_waits(const struct order *o, const struct unique_key *u,
-			     const struct hop *hop)
+static struct row_restore *find_waiting_restore(
+	const struct order *o, const struct unique_key *u,
+	const struct row_restore *restore)
 {
-	const struct row *now = hop->touch->after;
+	const struct row *now = restore->touch->after;
 	struct map_node *n =
-		has_null(u, now) ? NULL : map_find(&o->wishes, hash_of(u, now));
+		has_null(u, now) ? NULL : map_find(&o->wanted, hash_of(u, now));
 
 	for (; n; n = map_find_next(n)) {
-		const struct wish *w = CONTAINER_OF(n, struct wish, node);
+		const struct wanted_value *w =
+			CONTAINER_OF(n, struct wanted_value, node);
 
-		if (w->unique == u && w->hop != hop &&
-		    same_value(u, w->hop->touch->before, now))
-			return w->hop;
+		if (w->unique == u && w->restore != restore &&
+		    same_value(u, w->restore->touch->before, now))
+			return w->restore;
 	}
 	return NULL;
 }
 
-static int list_wishes(struct order *o)
+static int index_wanted_values(struct order *o)
 {
 	for (size_t i = 0; i < o->n; i++) {
-		const struct row *was = o->hops[i].touch->before;
+		const struct row *was = o->restores[i].touch->before;
 
 		for (size_t k = 0; k < o->n_uniques; k++) {
 			const struct unique_key *u = &o->uniques[k];
-			struct wish *w;
+			struct wanted_value *w;
 
 			if (has_null(u, was))
 				continue;
@@ -107,43 +109,43 @@ static int list_wishes(struct order *o)
 			if (!w)
 				return E_NOMEM;
 			w->unique = u;
-			w->hop = &o->hops[i];
-			map_insert(&o->wishes, &w->node, hash_of(u, was));
+			w->restore = &o->restores[i];
+			map_insert(&o->wanted, &w->node, hash_of(u, was));
 		}
 	}
 	return OK;
 }
 
-static void go(struct order *o, struct hop *hop)
+static void schedule_restore(struct order *o, struct row_restore *restore)
 {
-	hop->gone = true;
-	o->ready[o->n_ready++] = hop;
+	restore->gone = true;
+	o->ready[o->n_ready++] = restore;
 }
 
 static void put_in_order(struct order *o)
 {
 	for (size_t i = 0; i < o->n; i++)
 		for (size_t k = 0; k < o->n_uniques; k++) {
-			struct hop *w =
-				who_waits(o, &o->uniques[k], &o->hops[i]);
+			struct row_restore *w = find_waiting_restore(
+				o, &o->uniques[k], &o->restores[i]);
 
 			if (w)
 				w->waits_for++;
 		}
 	for (size_t i = o->n; i > 0; i--)
-		if (o->hops[i - 1].waits_for == 0)
-			go(o, &o->hops[i - 1]);
+		if (o->restores[i - 1].waits_for == 0)
+			schedule_restore(o, &o->restores[i - 1]);
 	for (size_t i = 0; i < o->n_ready; i++)
 		for (size_t k = 0; k < o->n_uniques; k++) {
-			struct hop *w =
-				who_waits(o, &o->uniques[k], o->ready[i]);
+			struct row_restore *w = find_waiting_restore(
+				o, &o->uniques[k], o->ready[i]);
 
 			if (w && --w->waits_for == 0 && !w->gone)
-				go(o, w);
+				schedule_restore(o, w);
 		}
 	for (size_t i = o->n; i > 0; i--)
-		if (!o->hops[i - 1].gone)
-			go(o, &o->hops[i - 1]);
+		if (!o->restores[i - 1].gone)
+			schedule_restore(o, &o->restores[i - 1]);
 }
 
 /* The updated rows of an item change places in its list; the rest stays. */
@@ -151,16 +153,17 @@ static int order_item(struct order *o, struct touches *item)
 {
 	size_t at = 0;
 
-	o->hops = arena_array(o->plan->arena, item->n, sizeof *o->hops);
-	o->ready = arena_array(o->plan->arena, item->n, sizeof(struct hop *));
-	if (!o->hops || !o->ready ||
-	    map_init(&o->wishes, &o->plan->arena->as_mem) != OK)
+	o->restores = arena_array(o->plan->arena, item->n, sizeof *o->restores);
+	o->ready = arena_array(o->plan->arena, item->n,
+			       sizeof(struct row_restore *));
+	if (!o->restores || !o->ready ||
+	    map_init(&o->wanted, &o->plan->arena->as_mem) != OK)
 		return E_NOMEM;
 	o->n = o->n_ready = 0;
 	for (size_t i = 0; i < item->n; i++)
 		if (item->list[i]->before && item->list[i]->after)
-			o->hops[o->n++].touch = item->list[i];
-	if (list_wishes(o) != OK)
+			o->restores[o->n++].touch = item->list[i];
+	if (index_wanted_values(o) != OK)
 		return E_NOMEM;
 	put_in_order(o);
 	/* The list is walked from its end. */
@@ -194,7 +197,7 @@ struct orphan {
 	bool seen;
 };
 
-struct family {
+struct self_references {
 	const struct self_reference *ref;
 	struct map parents;
 	struct orphan *list, **stack, **ready;
@@ -202,7 +205,8 @@ struct family {
 };
 
 /* The deleted row that this one refers to, if it has no place yet. */
-static struct orphan *parent_of(const struct family *f, const struct orphan *o)
+static struct orphan *parent_of(const struct self_references *f,
+				const struct orphan *o)
 {
 	const struct self_reference *ref = f->ref;
 	const struct row *row = o->touch->before;
@@ -223,7 +227,7 @@ static struct orphan *parent_of(const struct family *f, const struct orphan *o)
 	return NULL;
 }
 
-static void place(struct family *f, struct orphan *o)
+static void place(struct self_references *f, struct orphan *o)
 {
 	while (o) {
 		o->seen = true;
@@ -237,7 +241,7 @@ static void place(struct family *f, struct orphan *o)
 static int parents_first(struct plan *p, struct touches *item,
 			 const struct self_reference *ref)
 {
-	struct family f = { .ref = ref };
+	struct self_references f = { .ref = ref };
 	size_t at = 0;
 
 	f.list = arena_array(p->arena, item->n + 1, sizeof *f.list);

@@ -9,7 +9,7 @@
  * type, up to a blank.
  */
 
-/* Of PostgreSQL; see rm-agent/at/resource/home.c. */
+/* Of PostgreSQL; see rm-agent/at/resource/owner.c. */
 #define LOCKS_ROW                                                              \
 	"CASE current_setting('transaction_isolation') WHEN 'read committed' " \
 	"THEN true ELSE (SELECT true FROM ^ FOR SHARE) END"

@@ -13,8 +13,8 @@
 
 #define ALIVE_MS 1000
 
-static enum treaty_msg_answer try(struct treaty_consume *c,
-				  struct treaty_event *e)
+static enum treaty_msg_answer call_handler(struct treaty_consume *c,
+					   struct treaty_event *e)
 {
 	enum treaty_msg_answer answer;
 
@@ -90,9 +90,9 @@ static int resolve_reference(struct treaty_consume *c, struct treaty_event *e)
 }
 
 /* An event that waited in Treaty, or a direct message. */
-static void serve(struct treaty_consume *c, struct letter *letter)
+static void serve(struct treaty_consume *c, struct redelivery *redelivery)
 {
-	const struct treaty_delivery *d = letter->delivery;
+	const struct treaty_delivery *d = redelivery->delivery;
 	enum treaty_msg_answer answer = TREATY_MSG_IN_PROGRESS;
 	struct treaty_event *e = &c->back;
 	bool final;
@@ -100,7 +100,7 @@ static void serve(struct treaty_consume *c, struct letter *letter)
 
 	consume_event_clear(e);
 	e->attempt = 0;
-	rc = letter_unwrap(e, d, &final);
+	rc = redelivery_unwrap(e, d, &final);
 	e->attempt += treaty_delivery_attempt(d) - 1;
 	if (rc == E_INVALID) {
 		rc = read_direct(e, d);
@@ -109,35 +109,35 @@ static void serve(struct treaty_consume *c, struct letter *letter)
 		answer = rc == E_NOTFOUND ? TREATY_MSG_REFUSED
 					  : TREATY_MSG_RETRY;
 	}
-	if (rc == OK && letter->traceparent[0])
+	if (rc == OK && redelivery->traceparent[0])
 		rc = consume_event_set(e, &e->traceparent,
-				       bytes_of(letter->traceparent));
+				       bytes_of(redelivery->traceparent));
 	if (rc == OK) {
 		consume_event_complete(e);
-		answer = try(c, e);
+		answer = call_handler(c, e);
 	}
-	letter_end(letter, answer, e->error);
+	redelivery_end(redelivery, answer, e->error);
 }
 
 /* Serve what comes from Treaty for so long. However much that is, the broker is
  * to hear of us. False: the end. */
-static bool attend(struct treaty_consume *c, uint64_t ms)
+static bool serve_redeliveries(struct treaty_consume *c, uint64_t ms)
 {
 	uint64_t now = clock_ms(), until = now + ms;
-	struct letter *letter;
+	struct redelivery *redelivery;
 
 	consumer_health_publish(&c->health);
-	while (letters_take(c->letters, until, &letter)) {
-		if (letter)
-			serve(c, letter);
-		if (!letter || clock_ms() - now >= ALIVE_MS)
+	while (redelivery_queue_take(c->redeliveries, until, &redelivery)) {
+		if (redelivery)
+			serve(c, redelivery);
+		if (!redelivery || clock_ms() - now >= ALIVE_MS)
 			return true;
 	}
 	return false;
 }
 
 /* Pause, with signs of life. False: the end; the event stays with the broker. */
-static bool again(struct treaty_consume *c)
+static bool wait_backoff(struct treaty_consume *c)
 {
 	uint64_t left = c->pause_ms;
 
@@ -146,7 +146,7 @@ static bool again(struct treaty_consume *c)
 	while (left > 0) {
 		uint64_t part = left < ALIVE_MS ? left : ALIVE_MS;
 
-		if (!attend(c, part))
+		if (!serve_redeliveries(c, part))
 			return false;
 		c->kind->keep(c->source, c->begun);
 		left -= part;
@@ -169,7 +169,8 @@ static int submit(struct treaty_consume *c, struct treaty_msg *m)
 {
 	int rc = treaty_msg_submit(m);
 
-	while ((rc == TREATY_E_UNKNOWN || rc == TREATY_E_TIMEOUT) && again(c)) {
+	while ((rc == TREATY_E_UNKNOWN || rc == TREATY_E_TIMEOUT) &&
+	       wait_backoff(c)) {
 		rc = treaty_msg_submit(m);
 		if (rc == TREATY_E_UNKNOWN && is_forgotten(c, m))
 			break;
@@ -283,7 +284,7 @@ static void hand_over(struct treaty_consume *c, bool final)
 			 LOG_S("error", c->refusal));
 		consumer_health_event_failed(&c->health, TREATY_CONSUME_BLOCKED,
 					     treaty_event_id(e), c->refusal);
-	} while (again(c));
+	} while (wait_backoff(c));
 }
 
 static void say_failed(const struct treaty_consume *c)
@@ -298,7 +299,7 @@ static void say_failed(const struct treaty_consume *c)
 /* The program has ended since, and all attempts are used up: in the last one, or,
  * if one more was counted, on the way to Treaty. True: it is not to be tried
  * again, as it would end the next one, too. */
-static bool ends_programs(struct treaty_consume *c)
+static bool is_poison_event(struct treaty_consume *c)
 {
 	const uint64_t used_up = (uint64_t)c->o.attempts_max + 1;
 	bool in_the_last = c->event.attempt == used_up;
@@ -316,12 +317,12 @@ static void consume(struct treaty_consume *c)
 {
 	const uint64_t max = c->o.attempts_max;
 	struct treaty_event *e = &c->event;
-	bool final = e->attempt > max && ends_programs(c);
+	bool final = e->attempt > max && is_poison_event(c);
 
 	consume_event_complete(e);
 	c->pause_ms = c->o.pause_first_ms;
 	while (e->attempt <= max) {
-		enum treaty_msg_answer answer = try(c, e);
+		enum treaty_msg_answer answer = call_handler(c, e);
 
 		if (answer == TREATY_MSG_DONE) {
 			c->kind->done(c->source);
@@ -339,7 +340,7 @@ static void consume(struct treaty_consume *c)
 		if (final || e->attempt > max)
 			break;
 		c->begun = e->attempt - 1;
-		if (!again(c))
+		if (!wait_backoff(c))
 			return;
 		set_begun(c, e->attempt);
 	}
@@ -351,7 +352,7 @@ void *consumer_work(void *arg)
 {
 	struct treaty_consume *c = arg;
 
-	while (attend(c, 0)) {
+	while (serve_redeliveries(c, 0)) {
 		consume_event_clear(&c->event);
 		if (c->kind->next(c->source, &c->event))
 			consume(c);

@@ -1,7 +1,7 @@
 #ifndef CONSUME_CONSUMER_H
 #define CONSUME_CONSUMER_H
 
-#include "brokers/consume/letters.h"
+#include "brokers/consume/redelivery.h"
 #include "brokers/consume/source.h"
 
 #include <pthread.h>
@@ -13,7 +13,7 @@ struct treaty_consume {
 	const struct source_kind *kind;
 	struct treaty *t;
 	struct source *source;
-	struct letters *letters;
+	struct redelivery_queue *redeliveries;
 	struct consumer_health health;
 	pthread_t thread;
 

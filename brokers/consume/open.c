@@ -198,7 +198,7 @@ static int start(struct treaty_consume *c)
 {
 	sigset_t every, old;
 	const char *why;
-	int rc = letters_open(&c->letters, c->t, c->o.name, &why);
+	int rc = redelivery_queue_open(&c->redeliveries, c->t, c->o.name, &why);
 
 	if (rc != OK)
 		return fail(rc, "consumer %s: %s", c->o.name, why);
@@ -209,8 +209,8 @@ static int start(struct treaty_consume *c)
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 	if (rc == 0)
 		return OK;
-	letters_close(c->letters);
-	letters_leave(c->letters);
+	redelivery_queue_close(c->redeliveries);
+	redelivery_queue_release(c->redeliveries);
 	return fail(E_IO, "consumer %s: no thread: %s", c->o.name,
 		    strerror(rc));
 }
@@ -263,9 +263,9 @@ void treaty_consume_close(struct treaty_consume *c)
 {
 	if (!c)
 		return;
-	letters_close(c->letters);
+	redelivery_queue_close(c->redeliveries);
 	(void)pthread_join(c->thread, NULL);
-	letters_leave(c->letters);
+	redelivery_queue_release(c->redeliveries);
 	consume_free(c);
 }
 

@@ -6,17 +6,17 @@
  *
  * Rules
  * -----
- *  - send() never waits. It takes the parcel, and parcel_end() is called for it
+ *  - send() never waits. It takes the delivery, and inflight_end() is called for it
  *    once, from any thread, also within send(): DONE when the broker has
  *    acknowledged it, REFUSED when it never will, RETRY for everything else.
  *  - What may have arrived without being acknowledged is RETRY. Whether that
  *    makes a second entry is what docs/guides/events.md says about each broker.
- *  - parcel_end_if_stale() comes immediately before every write of a parcel.
- *  - close() ends every parcel that is still there.
+ *  - inflight_end_if_stale() comes immediately before every write of a delivery.
+ *  - close() ends every delivery that is still there.
  */
 
 #include "base/buf.h"
-#include "brokers/relay/parcel.h"
+#include "brokers/relay/inflight.h"
 
 struct broker;
 struct cluster_config;
@@ -40,7 +40,7 @@ struct broker_kind {
 		    struct buf *why);
 	/* Optional: offer resources besides the topics. Returns a TREATY_ code. */
 	int (*offer)(struct broker *b, struct treaty *t);
-	void (*send)(struct broker *b, struct parcel *p);
+	void (*send)(struct broker *b, struct inflight *p);
 	/* It will never work again and is to be opened anew. */
 	bool (*broken)(struct broker *b);
 	void (*close)(struct broker *b);

@@ -29,7 +29,7 @@ struct cluster {
 	struct broker *broker; /* NULL: broken, and not yet opened anew */
 	struct treaty *t;
 	struct offer *offers; /* for each topic */
-	struct recent *recent;
+	struct dedup *dedup;
 	uint64_t opened_ms;
 };
 
@@ -49,24 +49,24 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 {
 	struct offer *o = ctx;
 	const struct broker_kind *kind = o->cluster->c->kind;
-	struct recent *recent = o->cluster->recent;
-	enum recent_is is = recent_begin(recent, treaty_delivery_key(d));
-	struct parcel *p;
+	struct dedup *dedup = o->cluster->dedup;
+	enum dedup_state is = dedup_begin(dedup, treaty_delivery_key(d));
+	struct inflight *p;
 
-	if (is != RECENT_NEW) /* by a treatyd that has died since */
-		return is == RECENT_DONE ? TREATY_MSG_DONE
-					 : TREATY_MSG_IN_PROGRESS;
-	p = parcel_new(&o->target, d);
+	if (is != DEDUP_NEW) /* by a treatyd that has died since */
+		return is == DEDUP_DONE ? TREATY_MSG_DONE
+					: TREATY_MSG_IN_PROGRESS;
+	p = inflight_new(&o->target, d);
 	if (!p) {
-		recent_end(recent, treaty_delivery_key(d), false);
+		dedup_end(dedup, treaty_delivery_key(d), false);
 		return TREATY_MSG_IN_PROGRESS;
 	}
 	if (p->event.tombstone && !kind->tombstones)
-		parcel_end(
+		inflight_end(
 			p, TREATY_MSG_REFUSED,
 			"this broker has no tombstones, only Kafka has; send an event that means \"deleted\" instead");
 	else if (p->event.invalid)
-		parcel_end(p, TREATY_MSG_REFUSED, p->event.invalid);
+		inflight_end(p, TREATY_MSG_REFUSED, p->event.invalid);
 	else
 		kind->send(o->cluster->broker, p);
 	return TREATY_MSG_LATER;
@@ -74,12 +74,12 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 
 /* ---- one cluster ---- */
 
-static struct recent *memory_of(const struct relay *before, const char *cluster)
+static struct dedup *memory_of(const struct relay *before, const char *cluster)
 {
 	for (size_t i = 0; before && i < before->n_clusters; i++)
 		if (strcmp(before->clusters[i].c->name, cluster) == 0)
-			return recent_share(before->clusters[i].recent);
-	return recent_new();
+			return dedup_share(before->clusters[i].dedup);
+	return dedup_new();
 }
 
 static int prepare(struct relay *r, struct cluster *k,
@@ -90,8 +90,8 @@ static int prepare(struct relay *r, struct cluster *k,
 	int rc = OK;
 
 	k->offers = arena_array(a, k->c->n_topics, sizeof *k->offers);
-	k->recent = memory_of(before, k->c->name);
-	if (!k->offers || !k->recent)
+	k->dedup = memory_of(before, k->c->name);
+	if (!k->offers || !k->dedup)
 		return E_NOMEM;
 	buf_init(&name, &mem_heap);
 	for (size_t i = 0; i < k->c->n_topics; i++) {
@@ -102,7 +102,7 @@ static int prepare(struct relay *r, struct cluster *k,
 		o->cluster = k;
 		o->target.topic = k->c->topics[i];
 		o->target.cloudevents = k->c->cloudevents != 0;
-		o->target.recent = k->recent;
+		o->target.dedup = k->dedup;
 		o->target.name = arena_text(a, buf_bytes(&name));
 		if (buf_error(&name) != OK || !o->target.name)
 			rc = E_NOMEM;
@@ -208,7 +208,7 @@ void relay_stop(struct relay *r)
 {
 	for (size_t i = 0; i < r->n_clusters; i++) {
 		close_cluster(&r->clusters[i]);
-		recent_leave(r->clusters[i].recent);
+		dedup_release(r->clusters[i].dedup);
 	}
 	if (r->config)
 		relay_log(r, false);

@@ -46,7 +46,7 @@ void worker_stop(struct worker *w)
 	(void)pthread_mutex_destroy(&w->lock);
 }
 
-void worker_give(struct worker *w, struct parcel *p)
+void worker_give(struct worker *w, struct inflight *p)
 {
 	bool was_empty;
 
@@ -81,8 +81,8 @@ void worker_wait(const struct worker *w, const struct list *waiting,
 	uint64_t now = clock_ms();
 
 	LIST_EACH(node, waiting) {
-		const struct parcel *p =
-			CONTAINER_OF(node, struct parcel, link);
+		const struct inflight *p =
+			CONTAINER_OF(node, struct inflight, link);
 
 		until_ms = p->due_ms < until_ms ? p->due_ms : until_ms;
 	}

@@ -2,13 +2,13 @@
 #define RELAY_WORKER_H
 
 /*
- * A thread that owns the connection to a broker, and how parcels get to it:
+ * A thread that owns the connection to a broker, and how deliveries get to it:
  * given by any thread, which never waits, and taken by this one, which can wait
  * for them and for its connection in one poll().
  */
 
 #include "base/buf.h"
-#include "brokers/relay/parcel.h"
+#include "brokers/relay/inflight.h"
 
 #include <pthread.h>
 
@@ -26,7 +26,7 @@ MUST_CHECK int worker_start(struct worker *w, void *(*work)(void *), void *ctx,
 /* Wait for its end. Nobody may give it anything any more. */
 void worker_stop(struct worker *w);
 
-void worker_give(struct worker *w, struct parcel *p);
+void worker_give(struct worker *w, struct inflight *p);
 /* Have it look at what else has changed. */
 void worker_wake(const struct worker *w);
 /* Append to `to` what it was given. False: that was all, end. */

@@ -337,7 +337,7 @@ static void remove_tomb(struct core *c, struct tomb *tomb)
 
 /* Key rows ride on the next fsync, unless the tombstones that wait for it are too many or
  * too old. Deleting a row again is harmless, and forces all rows before it. */
-static int hurry_leaving(struct core *c, const struct tomb *first)
+static int force_evicted_rows(struct core *c, const struct tomb *first)
 {
 	if (!tombs_leave_late(&c->tombs, LEAVING_MAX, c->now_ms))
 		return 0;
@@ -360,7 +360,7 @@ int unit_tombs(struct core *c)
 	}
 	tomb = tombs_surplus(&c->tombs, c->config.tombstones_max, c->now_ms);
 	if (!tomb)
-		return leaving ? hurry_leaving(c, leaving) : 0;
+		return leaving ? force_evicted_rows(c, leaving) : 0;
 	keeps = c->config.recall &&
 		(tomb->keys.business || tomb->keys.request) &&
 		!tomb->generated_key && tomb->expires_ms > c->now_ms;

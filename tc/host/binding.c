@@ -190,8 +190,8 @@ static int guard_check(struct store_guard *g, struct store_identity *identity,
 
 	/* A store restored from a dump of 0.2.0 has no identity, and neither has a lost one.
 	 * The high-water mark refuses both, until an operator accepts the loss. */
-	if (identity->id == 0 &&
-	    (seen_last(b->seen).epoch > 0 || b->config->store_accept_loss)) {
+	if (identity->id == 0 && (high_water_last(b->seen).epoch > 0 ||
+				  b->config->store_accept_loss)) {
 		identity->id = b->id;
 		identity->generation = b->generation;
 		return OK;
@@ -200,7 +200,7 @@ static int guard_check(struct store_guard *g, struct store_identity *identity,
 	if (rc != OK || b->id == 0 || identity->generation == b->generation)
 		return rc;
 	/* A copy numbers its epochs and batches anew. */
-	if (seen_forget(b->seen) != OK) {
+	if (high_water_reset(b->seen) != OK) {
 		(void)refuse(b, error, "cannot write the file `seen`");
 		return E_IO;
 	}

@@ -17,13 +17,14 @@
 #include "tc/host/config.h"
 #include "tc/host/data_dir.h"
 #include "tc/store/identity.h"
-#include "tc/store/remote/seen.h"
+#include "tc/store/remote/high_water.h"
 
 struct binding {
 	struct store_guard guard; /* for store_place.guard */
 	const struct config *config;
 	struct data_dir *dir;
-	struct seen *seen; /* the caller sets it, before the guard is used */
+	struct high_water
+		*seen; /* the caller sets it, before the guard is used */
 	/* private */
 	uint64_t id, generation; /* the expected store; id 0: any */
 	char location[STORE_LOCATION_MAX];

@@ -46,7 +46,7 @@ struct config {
 	const char *store_url;           /* "sqlite", or where it is */
 	const char *store_password_file; /* or "" */
 	uint64_t store_timeout_ms;
-	uint64_t store_accept_loss; /* tc/store/remote/seen.h */
+	uint64_t store_accept_loss; /* tc/store/remote/high_water.h */
 	/* Of a group (tc/host/group/member.h); the texts may be "". */
 	const char *node, *advertise_agents, *advertise_http;
 	uint64_t lease_ms;

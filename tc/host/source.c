@@ -84,16 +84,17 @@ static int open_seen(struct source *s, struct data_dir *dir, struct buf *error)
 	buf_printf(&path, "%s/seen", buf_text(&dir->path));
 	rc = buf_error(&path);
 	if (rc == OK)
-		rc = seen_open(&s->place.seen, s->mem, buf_text(&path), error);
+		rc = high_water_open(&s->place.seen, s->mem, buf_text(&path),
+				     error);
 	buf_fini(&path);
 	s->binding.seen = s->place.seen;
 	s->place.guard = &s->binding.guard;
 	if (rc != OK || accepted == 0 ||
-	    seen_last(s->place.seen).batch != accepted)
+	    high_water_last(s->place.seen).batch != accepted)
 		return rc;
 	LOG_WARN("an operator accepted that the store lost batches",
 		 LOG_U("last", accepted));
-	rc = seen_forget(s->place.seen);
+	rc = high_water_reset(s->place.seen);
 	if (rc != OK)
 		buf_put_text(error, "the file `seen` in the data directory "
 				    "cannot be written");
@@ -124,7 +125,7 @@ void source_close(struct source *s)
 {
 	if (!s->mem)
 		return;
-	seen_close(s->place.seen);
+	high_water_close(s->place.seen);
 	forget(&s->password);
 	*s = (struct source){ 0 };
 }

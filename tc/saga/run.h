@@ -214,7 +214,8 @@ struct task {
 	struct bytes label; /* the name that a saga's code gave it */
 	struct bytes input;
 	struct bytes output; /* loop: the collection; element: its Output */
-	struct bytes own;    /* JSON object, for its compensation (own.c) */
+	struct bytes
+		own; /* JSON object, for its compensation (task_inputs.c) */
 	struct bytes
 		response; /* of a waiting step's action, until the answer */
 	const struct val *list; /* loop: .output, once it was looked at … */
@@ -440,7 +441,7 @@ struct bytes refusal_error(const struct early *refusal);
  * would fail that frame afterwards. E_NOMEM. */
 MUST_CHECK int forecast_refusals(struct run *r, const struct task *pivot);
 
-/* ---- own.c: E_INVALID means that *why is filled ---- */
+/* ---- task_inputs.c: E_INVALID means that *why is filled ---- */
 
 MUST_CHECK int own_keep_inputs(struct run *r, struct task *t,
 			       struct failure *why);

@@ -34,7 +34,7 @@
  *  - A sub-machine is started with the first object of its Input, and its data
  *    is the output of its state. Behind a Catch there is [exception] with name
  *    and message. A graph's step without "input" gets all data.
- *  - A compensation sees what its own task read and wrote (own.c).
+ *  - A compensation sees what its own task read and wrote (task_inputs.c).
  *  - An absent value fails the step of a strict definition. Otherwise it is
  *    null, and the turn has a note about it.
  *

@@ -4,8 +4,8 @@ foreach(name cli_test cli_services_test cli_undo_test)
     add_dependencies(unit_${name} treaty_cli) # it runs it
   endif()
 endforeach()
-if(TARGET unit_spread_test)
-  target_link_libraries(unit_spread_test PRIVATE tc_cli)
+if(TARGET unit_histogram_test)
+  target_link_libraries(unit_histogram_test PRIVATE tc_cli)
 endif()
 if(TARGET unit_consume_event_test)
   target_link_libraries(unit_consume_event_test PRIVATE treaty_consume_parts

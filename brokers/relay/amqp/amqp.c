@@ -66,7 +66,7 @@ static bool set_error(struct broker *b, const char *what, struct bytes why)
 static void take_all_back(struct broker *b)
 {
 	for (size_t i = 0; i < RABBIT_CHANNELS; i++)
-		channel_take_back(&b->channels[i], &b->waiting);
+		channel_requeue(&b->channels[i], &b->waiting);
 }
 
 static void disconnect(struct broker *b, struct bytes why)
@@ -152,8 +152,8 @@ static void hear(struct broker *b)
 		if (rc != AMQP_STATUS_OK)
 			break;
 		if (f.channel > 0 && f.channel <= b->n_channels)
-			rc = channel_hear(&b->channels[f.channel - 1], &f,
-					  &b->waiting);
+			rc = channel_on_frame(&b->channels[f.channel - 1], &f,
+					      &b->waiting);
 		else if (f.frame_type == AMQP_FRAME_METHOD)
 			on_connection(b, &f.payload.method);
 		if (b->conn)
@@ -166,7 +166,7 @@ static void hear(struct broker *b)
 
 /* ---- deliveries ---- */
 
-static struct channel *channel_of(struct broker *b, const struct parcel *p)
+static struct channel *channel_of(struct broker *b, const struct inflight *p)
 {
 	amqp_bytes_t exchange = channel_exchange(p->target->topic);
 
@@ -180,14 +180,14 @@ static bool send_some(struct broker *b)
 	int n = 0, rc = AMQP_STATUS_OK;
 
 	LIST_EACH(node, &b->waiting) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 		struct channel *c = channel_of(b, p);
 
 		if (b->blocked || n == BATCH)
 			break;
 		if (channel_is_free(c)) {
 			list_remove(node);
-			parcel_allow(p, b->c->timeout_ms);
+			inflight_set_deadline(p, b->c->timeout_ms);
 			rc = channel_send(c, p);
 			n++;
 		} else {
@@ -209,7 +209,7 @@ static bool look(struct broker *b)
 
 	if (now >= b->look_ms) {
 		b->look_ms = now + LOOK_MS;
-		(void)parcels_end_due(
+		(void)inflight_expire(
 			&b->waiting, now,
 			*b->error ? b->error
 				  : "the broker has not taken it in time");
@@ -251,14 +251,14 @@ static void *work(void *arg)
 			exchange(b);
 			continue;
 		}
-		(void)parcels_end_due(&b->waiting, clock_ms(), b->error);
+		(void)inflight_expire(&b->waiting, clock_ms(), b->error);
 		worker_wait(&b->worker, &b->waiting, b->back_off.until_ms);
 	}
 	if (b->conn && !b->blocked)
 		(void)amqp_connection_close(b->conn, AMQP_REPLY_SUCCESS);
 	(void)amqp_destroy_connection(b->conn); /* NULL is fine */
 	take_all_back(b);
-	(void)parcels_end_due(&b->waiting, UINT64_MAX, "the relay is closing");
+	(void)inflight_expire(&b->waiting, UINT64_MAX, "the relay is closing");
 	return NULL;
 }
 
@@ -294,9 +294,9 @@ static int amqp_open(struct broker **out, const struct cluster_config *c,
 	return rc;
 }
 
-static void amqp_send(struct broker *b, struct parcel *p)
+static void amqp_send(struct broker *b, struct inflight *p)
 {
-	parcel_allow(p, b->c->timeout_ms);
+	inflight_set_deadline(p, b->c->timeout_ms);
 	worker_give(&b->worker, p);
 }
 

@@ -133,7 +133,7 @@ static const char *set_headers(amqp_basic_properties_t *about,
 	return wrong;
 }
 
-int channel_send(struct channel *c, struct parcel *p)
+int channel_send(struct channel *c, struct inflight *p)
 {
 	const struct treaty_delivery *d = p->delivery;
 	amqp_table_entry_t *headers = arena_array(
@@ -150,15 +150,15 @@ int channel_send(struct channel *c, struct parcel *p)
 	const char *wrong;
 
 	if (!headers) {
-		parcel_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
+		inflight_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
 		return AMQP_STATUS_OK;
 	}
 	wrong = set_headers(&about, &p->event);
 	if (wrong) {
-		parcel_end(p, TREATY_MSG_REFUSED, wrong);
+		inflight_end(p, TREATY_MSG_REFUSED, wrong);
 		return AMQP_STATUS_OK;
 	}
-	if (parcel_end_if_stale(p))
+	if (inflight_end_if_stale(p))
 		return AMQP_STATUS_OK;
 	p->number = ++c->tag;
 	list_append(&c->sent, &p->link);
@@ -175,14 +175,14 @@ static void answer(struct channel *c, uint64_t tag, bool multiple,
 		   enum treaty_msg_answer answer, const char *why)
 {
 	LIST_EACH(node, &c->sent) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
 		if (p->number > tag)
 			return;
 		if (p->number < tag && !multiple)
 			continue;
 		list_remove(node);
-		parcel_end(p, answer, why);
+		inflight_end(p, answer, why);
 	}
 }
 
@@ -190,7 +190,7 @@ static void answer(struct channel *c, uint64_t tag, bool multiple,
 static void returned(struct channel *c, amqp_bytes_t id)
 {
 	LIST_EACH(node, &c->sent) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 		const char *topic = p->target->topic;
 		amqp_bytes_t exchange = channel_exchange(topic);
 		struct buf why;
@@ -210,7 +210,7 @@ static void returned(struct channel *c, amqp_bytes_t id)
 				"the exchange \"%.*s\" has no queue for the key \"%s\": bind one, or correct the target",
 				(int)exchange.len, topic, routing_key(topic));
 		list_remove(node);
-		parcel_end(p, TREATY_MSG_RETRY, buf_text(&why));
+		inflight_end(p, TREATY_MSG_RETRY, buf_text(&why));
 		buf_fini(&why);
 		return;
 	}
@@ -218,15 +218,15 @@ static void returned(struct channel *c, amqp_bytes_t id)
 
 /* ---- what becomes of the channel ---- */
 
-void channel_take_back(struct channel *c, struct list *waiting)
+void channel_requeue(struct channel *c, struct list *waiting)
 {
-	parcels_put_back(&c->sent, waiting);
+	inflight_requeue(&c->sent, waiting);
 	c->state = CHANNEL_CLOSED;
 }
 
 void channel_give_up(struct channel *c, uint64_t now_ms, const char *why)
 {
-	c->gave_up |= parcels_end_due(&c->sent, now_ms, why) > 0;
+	c->gave_up |= inflight_expire(&c->sent, now_ms, why) > 0;
 }
 
 /* Errors that stay until somebody changes something, and then the dead letter is
@@ -242,7 +242,7 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 {
 	amqp_channel_close_ok_t ok = { 0 };
 	uint64_t left = c->alone > c->tag ? c->alone - c->tag : 0;
-	struct parcel *p = parcel_first(&c->sent);
+	struct inflight *p = inflight_first(&c->sent);
 	struct buf why;
 
 	if (p && p->link.next == &c->sent && !c->gave_up) {
@@ -253,15 +253,15 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 			buf_put_text(&why,
 				     ": declare it, or correct the target");
 		list_remove(&p->link);
-		parcel_end(p,
-			   is_final(close->reply_code) ? TREATY_MSG_REFUSED
-						       : TREATY_MSG_RETRY,
-			   buf_text(&why));
+		inflight_end(p,
+			     is_final(close->reply_code) ? TREATY_MSG_REFUSED
+							 : TREATY_MSG_RETRY,
+			     buf_text(&why));
 		buf_fini(&why);
 	}
 	LIST_EACH(node, &c->sent)
 		left++;
-	channel_take_back(c, waiting);
+	channel_requeue(c, waiting);
 	c->tag = 0;
 	c->alone = left;
 	c->gave_up = c->returns = false;
@@ -269,7 +269,8 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 				AMQP_CHANNEL_CLOSE_OK_METHOD, &ok);
 }
 
-int channel_hear(struct channel *c, const amqp_frame_t *f, struct list *waiting)
+int channel_on_frame(struct channel *c, const amqp_frame_t *f,
+		     struct list *waiting)
 {
 	const void *said = f->payload.method.decoded;
 	const amqp_basic_properties_t *about;

@@ -22,7 +22,7 @@
  */
 
 #include "brokers/relay/amqp/rabbitmq.h"
-#include "brokers/relay/parcel.h"
+#include "brokers/relay/inflight.h"
 
 enum channel_state { CHANNEL_CLOSED, CHANNEL_OPENING, CHANNEL_READY };
 
@@ -46,15 +46,15 @@ void channel_reset(struct channel *c, amqp_connection_state_t conn,
 bool channel_is_free(const struct channel *c);
 MUST_CHECK int channel_open(struct channel *c); /* if it is closed */
 /* Put it on `sent`, and send it. */
-MUST_CHECK int channel_send(struct channel *c, struct parcel *p);
+MUST_CHECK int channel_send(struct channel *c, struct inflight *p);
 /* A frame of this channel. What is to be sent again goes to the front of
  * `waiting`. */
-MUST_CHECK int channel_hear(struct channel *c, const amqp_frame_t *f,
-			    struct list *waiting);
+MUST_CHECK int channel_on_frame(struct channel *c, const amqp_frame_t *f,
+				struct list *waiting);
 /* End those that were not confirmed in time. */
 void channel_give_up(struct channel *c, uint64_t now_ms, const char *why);
 /* The connection is lost: all that was sent goes to the front of `waiting`. */
-void channel_take_back(struct channel *c, struct list *waiting);
+void channel_requeue(struct channel *c, struct list *waiting);
 
 /* The exchange of a target: what is before its slash, or the default one, "". */
 amqp_bytes_t channel_exchange(const char *topic);

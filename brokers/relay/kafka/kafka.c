@@ -38,7 +38,7 @@ struct broker {
 		error; /* the last one since something was delivered */
 };
 
-/* ---- ending a parcel ---- */
+/* ---- ending a delivery ---- */
 
 /* Errors that one message can cause for its whole batch. */
 static bool is_about_batch(rd_kafka_resp_err_t error)
@@ -59,13 +59,13 @@ static bool is_final(rd_kafka_resp_err_t error)
 	       error == RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED;
 }
 
-static void end(struct parcel *p, rd_kafka_resp_err_t error)
+static void end(struct inflight *p, rd_kafka_resp_err_t error)
 {
-	parcel_end(p, is_final(error) ? TREATY_MSG_REFUSED : TREATY_MSG_RETRY,
-		   rd_kafka_err2str(error));
+	inflight_end(p, is_final(error) ? TREATY_MSG_REFUSED : TREATY_MSG_RETRY,
+		     rd_kafka_err2str(error));
 }
 
-static void unlist(struct broker *b, struct parcel *p)
+static void unlist(struct broker *b, struct inflight *p)
 {
 	(void)pthread_mutex_lock(&b->lock);
 	list_remove(&p->link);
@@ -82,7 +82,7 @@ static rd_kafka_vu_t bytes_arg(rd_kafka_vtype_t type, const char *data,
 }
 
 /* NULL: no memory. */
-static rd_kafka_headers_t *headers_of(const struct parcel *p)
+static rd_kafka_headers_t *headers_of(const struct inflight *p)
 {
 	const struct event *e = &p->event;
 	rd_kafka_headers_t *all = rd_kafka_headers_new(e->n_headers + 1);
@@ -106,7 +106,7 @@ static rd_kafka_headers_t *headers_of(const struct parcel *p)
  * message. (It can also make them itself, and frees them twice in 2.0.2 if it
  * does not take the message.)
  */
-static void produce(struct broker *b, rd_kafka_t *kafka, struct parcel *p)
+static void produce(struct broker *b, rd_kafka_t *kafka, struct inflight *p)
 {
 	const char *key = p->event.key;
 	rd_kafka_headers_t *headers = headers_of(p);
@@ -124,7 +124,7 @@ static void produce(struct broker *b, rd_kafka_t *kafka, struct parcel *p)
 	rd_kafka_error_t *error;
 
 	if (!headers) {
-		parcel_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
+		inflight_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
 		return;
 	}
 	(void)pthread_mutex_lock(&b->lock);
@@ -141,18 +141,18 @@ static void produce(struct broker *b, rd_kafka_t *kafka, struct parcel *p)
 	rd_kafka_error_destroy(error);
 }
 
-static void kafka_send(struct broker *b, struct parcel *p)
+static void kafka_send(struct broker *b, struct inflight *p)
 {
-	if (!parcel_end_if_stale(p))
+	if (!inflight_end_if_stale(p))
 		produce(b, b->kafka, p);
 }
 
-static void send_alone(struct broker *b, struct parcel *p)
+static void send_alone(struct broker *b, struct inflight *p)
 {
 	struct buf why;
 
 	if (atomic_load(&b->stop)) {
-		parcel_end(p, TREATY_MSG_RETRY, "the relay is closing");
+		inflight_end(p, TREATY_MSG_RETRY, "the relay is closing");
 		return;
 	}
 	buf_init(&why, &mem_heap);
@@ -160,8 +160,8 @@ static void send_alone(struct broker *b, struct parcel *p)
 		b->single =
 			kafka_producer(rd_kafka_conf_dup(b->single_conf), &why);
 	if (!b->single)
-		parcel_end(p, TREATY_MSG_RETRY, buf_text(&why));
-	else if (!parcel_end_if_stale(p))
+		inflight_end(p, TREATY_MSG_RETRY, buf_text(&why));
+	else if (!inflight_end_if_stale(p))
 		produce(b, b->single, p);
 	buf_fini(&why);
 }
@@ -171,7 +171,7 @@ static void send_alone(struct broker *b, struct parcel *p)
 /* These two run on our thread. */
 static void on_report(rd_kafka_t *kafka, const rd_kafka_message_t *m, void *ctx)
 {
-	struct parcel *p = m->_private;
+	struct inflight *p = m->_private;
 	struct broker *b = ctx;
 	char why[sizeof b->error.text + 40];
 	bool purged = m->err == RD_KAFKA_RESP_ERR__PURGE_QUEUE;
@@ -179,7 +179,7 @@ static void on_report(rd_kafka_t *kafka, const rd_kafka_message_t *m, void *ctx)
 	unlist(b, p);
 	if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR) {
 		b->error.text[0] = '\0';
-		parcel_end(p, TREATY_MSG_DONE, NULL);
+		inflight_end(p, TREATY_MSG_DONE, NULL);
 	} else if (is_about_batch(m->err) && kafka == b->kafka) {
 		send_alone(b, p);
 	} else if (purged && !treaty_delivery_is_stale(p->delivery) &&
@@ -190,7 +190,7 @@ static void on_report(rd_kafka_t *kafka, const rd_kafka_message_t *m, void *ctx)
 		   *b->error.text) {
 		(void)snprintf(why, sizeof why, "not acknowledged in time: %s",
 			       b->error.text);
-		parcel_end(p, TREATY_MSG_RETRY, why);
+		inflight_end(p, TREATY_MSG_RETRY, why);
 	} else {
 		end(p, m->err);
 	}
@@ -222,8 +222,8 @@ static bool holds_stale(struct broker *b, uint64_t now_ms)
 
 	(void)pthread_mutex_lock(&b->lock);
 	LIST_EACH(node, &b->sent) {
-		const struct parcel *p =
-			CONTAINER_OF(node, struct parcel, link);
+		const struct inflight *p =
+			CONTAINER_OF(node, struct inflight, link);
 
 		if (stale || p->due_ms > now_ms)
 			break;

@@ -54,13 +54,13 @@ struct broker {
 /* ---- answers ---- */
 
 /* The one that was sent with this number, if it still waits for its answer. */
-static struct parcel *take_sent(struct broker *b, uint64_t number)
+static struct inflight *take_sent(struct broker *b, uint64_t number)
 {
-	struct parcel *found = NULL;
+	struct inflight *found = NULL;
 
 	(void)pthread_mutex_lock(&b->lock);
 	LIST_EACH(node, &b->sent) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
 		if (p->number != number)
 			continue;
@@ -76,7 +76,7 @@ static void on_answer(natsConnection *nats, natsSubscription *sub, natsMsg *m,
 		      void *ctx)
 {
 	const char *dot = strrchr(natsMsg_GetSubject(m), '.');
-	struct parcel *p =
+	struct inflight *p =
 		dot ? take_sent(ctx, strtoull(dot + 1, NULL, 10)) : NULL;
 	enum treaty_msg_answer end;
 	struct buf why;
@@ -86,7 +86,7 @@ static void on_answer(natsConnection *nats, natsSubscription *sub, natsMsg *m,
 	if (p) {
 		buf_init(&why, &mem_heap);
 		end = nats_message_judge(m, &why);
-		parcel_end(p, end, buf_text(&why));
+		inflight_end(p, end, buf_text(&why));
 		buf_fini(&why);
 	}
 	natsMsg_Destroy(m);
@@ -133,7 +133,7 @@ static void disconnect(struct broker *b)
 	(void)pthread_mutex_lock(&b->lock);
 	while (!b->over)
 		(void)pthread_cond_wait(&b->ended, &b->lock);
-	parcels_put_back(&b->sent, &b->waiting);
+	inflight_requeue(&b->sent, &b->waiting);
 	(void)pthread_mutex_unlock(&b->lock);
 	natsSubscription_Destroy(b->answers);
 	natsConnection_Destroy(b->nats);
@@ -198,7 +198,7 @@ static void connect_now(struct broker *b)
 
 /* ---- deliveries ---- */
 
-static natsStatus publish(struct broker *b, const struct parcel *p)
+static natsStatus publish(struct broker *b, const struct inflight *p)
 {
 	char reply[128];
 	natsMsg *m = NULL;
@@ -213,25 +213,25 @@ static natsStatus publish(struct broker *b, const struct parcel *p)
 }
 
 /* From now on it can be answered. */
-static struct parcel *next_to_send(struct broker *b)
+static struct inflight *next_to_send(struct broker *b)
 {
-	struct parcel *p;
+	struct inflight *p;
 
 	do
-		p = parcel_first(&b->waiting);
-	while (p && parcel_end_if_stale(p));
+		p = inflight_first(&b->waiting);
+	while (p && inflight_end_if_stale(p));
 	if (!p)
 		return NULL;
 	list_remove(&p->link);
 	p->number = ++b->number;
-	parcel_allow(p, b->c->timeout_ms);
+	inflight_set_deadline(p, b->c->timeout_ms);
 	(void)pthread_mutex_lock(&b->lock);
 	list_append(&b->sent, &p->link);
 	(void)pthread_mutex_unlock(&b->lock);
 	return p;
 }
 
-static void refuse_header(struct parcel *p, const char *name)
+static void refuse_header(struct inflight *p, const char *name)
 {
 	char why[200];
 
@@ -239,12 +239,12 @@ static void refuse_header(struct parcel *p, const char *name)
 		why, sizeof why,
 		"NATS gets no header of the sender's called \"%.60s\": names are without blanks and colons, and do not begin with Nats-",
 		name);
-	parcel_end(p, TREATY_MSG_REFUSED, why);
+	inflight_end(p, TREATY_MSG_REFUSED, why);
 }
 
 static void publish_all(struct broker *b)
 {
-	struct parcel *p;
+	struct inflight *p;
 
 	while (b->nats && (p = next_to_send(b))) {
 		const char *bad = nats_message_bad_header(&p->event);
@@ -263,19 +263,19 @@ static void publish_all(struct broker *b)
 		}
 		p = take_sent(b, b->number);
 		if (p && s == NATS_MAX_PAYLOAD)
-			parcel_end(
+			inflight_end(
 				p, TREATY_MSG_REFUSED,
 				"with its headers it is larger than the server's max_payload");
 		else if (p)
-			parcel_end(p, TREATY_MSG_RETRY,
-				   "the relay is out of memory");
+			inflight_end(p, TREATY_MSG_RETRY,
+				     "the relay is out of memory");
 	}
 }
 
 /* What the server has said of this subject, if it has; it does not say of which
  * message. */
 static const char *why_unanswered(const struct broker *b,
-				  const struct parcel *p)
+				  const struct inflight *p)
 {
 	const char *text;
 
@@ -291,12 +291,12 @@ static uint64_t end_due(struct broker *b)
 	uint64_t now = clock_ms(), next = now + REST_MS_MAX;
 	struct list due;
 
-	(void)parcels_end_due(&b->waiting, now, b->error);
+	(void)inflight_expire(&b->waiting, now, b->error);
 	list_init(&due);
 	(void)pthread_mutex_lock(&b->lock);
 	LIST_EACH(node, &b->sent) {
 		uint64_t due_ms =
-			CONTAINER_OF(node, struct parcel, link)->due_ms;
+			CONTAINER_OF(node, struct inflight, link)->due_ms;
 
 		if (due_ms <= now) {
 			list_remove(node);
@@ -307,10 +307,10 @@ static uint64_t end_due(struct broker *b)
 	}
 	(void)pthread_mutex_unlock(&b->lock);
 	LIST_EACH(node, &due) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
 		list_remove(node);
-		parcel_end(p, TREATY_MSG_RETRY, why_unanswered(b, p));
+		inflight_end(p, TREATY_MSG_RETRY, why_unanswered(b, p));
 	}
 	return next;
 }
@@ -333,7 +333,7 @@ static void *work(void *arg)
 	}
 	if (b->nats)
 		disconnect(b);
-	(void)parcels_end_due(&b->waiting, UINT64_MAX, "the relay is closing");
+	(void)inflight_expire(&b->waiting, UINT64_MAX, "the relay is closing");
 	return NULL;
 }
 
@@ -388,9 +388,9 @@ static int nats_open(struct broker **out, const struct cluster_config *c,
 	return rc;
 }
 
-static void nats_send(struct broker *b, struct parcel *p)
+static void nats_send(struct broker *b, struct inflight *p)
 {
-	parcel_allow(p, b->c->timeout_ms);
+	inflight_set_deadline(p, b->c->timeout_ms);
 	worker_give(&b->worker, p);
 }
 

@@ -18,7 +18,7 @@ const char *nats_message_bad_header(const struct event *e)
 	return NULL;
 }
 
-natsStatus nats_message_make(natsMsg **out, const struct parcel *p,
+natsStatus nats_message_make(natsMsg **out, const struct inflight *p,
 			     const char *reply)
 {
 	const struct event *e = &p->event;

@@ -4,7 +4,7 @@
 /* What goes to a JetStream stream, and what it answers. */
 
 #include "base/buf.h"
-#include "brokers/relay/parcel.h"
+#include "brokers/relay/inflight.h"
 
 #include <nats/nats.h>
 
@@ -12,7 +12,7 @@
  * deletes a stream's messages), or that is no line of its own. NULL: none is. */
 const char *nats_message_bad_header(const struct event *e);
 /* Answers go to `reply`. Freed by natsMsg_Destroy(), also after a failure. */
-MUST_CHECK natsStatus nats_message_make(natsMsg **out, const struct parcel *p,
+MUST_CHECK natsStatus nats_message_make(natsMsg **out, const struct inflight *p,
 					const char *reply);
 /* Whether the stream has it; if not, *why. */
 enum treaty_msg_answer nats_message_judge(natsMsg *m, struct buf *why);

@@ -67,11 +67,11 @@ struct broker {
 	char error[REDIS_ERROR_SIZE]; /* the last one in the log */
 };
 
-/* A parcel while the client has it. */
+/* A delivery while the client has it. */
 struct redis_append {
 	struct redis_request request;
 	struct broker *broker;
-	struct parcel *parcel;
+	struct inflight *inflight;
 	bool sharded; /* its marker was named for a cluster */
 };
 
@@ -99,7 +99,7 @@ static void log_connection(void *ctx, const char *address, const char *error)
  */
 static struct bytes name_marker(struct redis_append *a)
 {
-	const char *stream = a->parcel->target->topic;
+	const char *stream = a->inflight->target->topic;
 	struct buf *marker = &a->broker->marker;
 	const bool tagged = a->sharded && redis_hash_tag(stream).len > 0;
 
@@ -107,7 +107,7 @@ static struct bytes name_marker(struct redis_append *a)
 	buf_put_text(marker, tagged ? "treaty:" : "treaty:{");
 	buf_put_text(marker, stream);
 	buf_put_text(marker, tagged ? ":" : "}:");
-	buf_put_text(marker, treaty_delivery_key(a->parcel->delivery));
+	buf_put_text(marker, treaty_delivery_key(a->inflight->delivery));
 	return buf_bytes(marker);
 }
 
@@ -115,7 +115,7 @@ static bool withdraw_if_stale(struct redis_request *r)
 {
 	struct redis_append *a = CONTAINER_OF(r, struct redis_append, request);
 
-	if (!parcel_end_if_stale(a->parcel))
+	if (!inflight_end_if_stale(a->inflight))
 		return false;
 	mem_free(&mem_heap, a);
 	return true;
@@ -126,7 +126,7 @@ static bool write_append(struct redis_request *r,
 {
 	struct redis_append *a = CONTAINER_OF(r, struct redis_append, request);
 	struct broker *b = a->broker;
-	const struct parcel *p = a->parcel;
+	const struct inflight *p = a->inflight;
 	const char *headers = treaty_delivery_headers(p->delivery);
 	const char *type = p->event.content_type;
 	const char *const optional[][2] = {
@@ -195,42 +195,42 @@ static void end_append(struct redis_request *r, redisReply *reply)
 	struct broker *b = a->broker;
 
 	if (!reply) {
-		parcel_end(a->parcel, TREATY_MSG_RETRY, r->error);
+		inflight_end(a->inflight, TREATY_MSG_RETRY, r->error);
 	} else if (reply->type == REDIS_REPLY_STRING) {
 		b->error[0] = '\0';
-		parcel_end(a->parcel, TREATY_MSG_DONE, NULL);
+		inflight_end(a->inflight, TREATY_MSG_DONE, NULL);
 	} else if (reply->type != REDIS_REPLY_ERROR) {
-		parcel_end(a->parcel, TREATY_MSG_RETRY,
-			   "Redis did not return the entry's id");
+		inflight_end(a->inflight, TREATY_MSG_RETRY,
+			     "Redis did not return the entry's id");
 	} else if (redis_reply_is(reply, "CROSSSLOT") && a->sharded) {
-		parcel_end(a->parcel, TREATY_MSG_REFUSED,
-			   "CROSSSLOT: in a cluster, a stream whose name "
-			   "contains } needs a hash tag; rename the stream");
+		inflight_end(a->inflight, TREATY_MSG_REFUSED,
+			     "CROSSSLOT: in a cluster, a stream whose name "
+			     "contains } needs a hash tag; rename the stream");
 	} else {
 		/* An ACL or a proxy can hide from the client that it is a cluster. */
 		b->sharded = b->sharded || redis_reply_is(reply, "CROSSSLOT");
 		if (redis_reply_is(reply, "LATE")) /* or Redis' clock was set */
 			redis_client_resync(b->client);
-		parcel_end(a->parcel,
-			   is_final(reply->str) ? TREATY_MSG_REFUSED
-						: TREATY_MSG_RETRY,
-			   reply->str);
+		inflight_end(a->inflight,
+			     is_final(reply->str) ? TREATY_MSG_REFUSED
+						  : TREATY_MSG_RETRY,
+			     reply->str);
 	}
 	redis_reply_free(reply);
 	mem_free(&mem_heap, a);
 }
 
-static void submit_parcel(struct broker *b, struct parcel *p)
+static void submit_delivery(struct broker *b, struct inflight *p)
 {
 	struct redis_append *a = mem_alloc(&mem_heap, sizeof *a);
 
 	list_remove(&p->link);
 	if (!a) {
-		parcel_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
+		inflight_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
 		return;
 	}
 	a->broker = b;
-	a->parcel = p;
+	a->inflight = p;
 	a->request.key = p->target->topic;
 	a->request.idempotent = a->request.replicated = true;
 	a->request.send_by_ms = p->due_ms;
@@ -244,16 +244,16 @@ static void *run_client(void *arg)
 {
 	struct broker *b = arg;
 	struct list taken;
-	struct parcel *p;
+	struct inflight *p;
 
 	list_init(&taken);
 	while (worker_take(&b->worker, &taken)) {
-		while ((p = parcel_first(&taken)))
-			submit_parcel(b, p);
+		while ((p = inflight_first(&taken)))
+			submit_delivery(b, p);
 		redis_producers_submit(b->producers, b->client);
 		redis_client_run(b->client, b->worker.wake);
 	}
-	(void)parcels_end_due(&taken, UINT64_MAX, "the relay is closing");
+	(void)inflight_expire(&taken, UINT64_MAX, "the relay is closing");
 	redis_producers_submit(b->producers, b->client);
 	redis_client_abort(b->client, "the relay is closing");
 	return NULL;
@@ -323,9 +323,9 @@ static int redis_offer(struct broker *b, struct treaty *t)
 	return redis_producers_offer(b->producers, t);
 }
 
-static void redis_send(struct broker *b, struct parcel *p)
+static void redis_send(struct broker *b, struct inflight *p)
 {
-	parcel_allow(p, b->c->timeout_ms);
+	inflight_set_deadline(p, b->c->timeout_ms);
 	worker_give(&b->worker, p);
 }
 

@@ -50,8 +50,8 @@ int redis_settings_init(struct redis_settings *s,
 		.wait_replicas = (uint32_t)c->wait_replicas,
 		.connect_ms = c->timeout_ms < CONNECT_MS_MAX ? c->timeout_ms
 							     : CONNECT_MS_MAX,
-		.answer_ms =
-			c->timeout_ms / 2, /* as parcel_allow() divides it */
+		.answer_ms = c->timeout_ms /
+			     2, /* as inflight_set_deadline() divides it */
 	};
 	buf_init(&s->password, &mem_heap);
 	buf_init(&s->sentinel_password, &mem_heap);

@@ -11,13 +11,13 @@
 
 /*
  * RocketMQ as a target. One thread keeps a connection to a name server and one to
- * each broker that it sends to. A parcel passes three lists:
+ * each broker that it sends to. A delivery passes three lists:
  *
  *   broker.unrouted  until its topic has a route
  *   link.waiting     until the connection takes bytes; .number is the queue id
  *   link.sent        until the broker replies; .number is the request's opaque
  *
- * A parcel for a broker that is known to be down fails at once. Holding it would
+ * A delivery for a broker that is known to be down fails at once. Holding it would
  * occupy the coordinator's slots, which deliveries to the other brokers need.
  */
 
@@ -50,19 +50,20 @@ struct broker {
 	uint32_t opaque;
 };
 
-/* Ends an unlinked parcel, which is to come again, perhaps by another route. */
-static void retry(struct broker *b, struct parcel *p, const char *why)
+/* Ends an unlinked delivery, which is to come again, perhaps by another route. */
+static void retry(struct broker *b, struct inflight *p, const char *why)
 {
 	rocket_routes_doubt(&b->routes,
 			    rocket_routes_find(&b->routes, p->target->topic));
-	parcel_end(p, TREATY_MSG_RETRY, why);
+	inflight_end(p, TREATY_MSG_RETRY, why);
 }
 
-static void retry_all(struct broker *b, struct list *parcels, const char *why)
+static void retry_all(struct broker *b, struct list *deliveries,
+		      const char *why)
 {
-	LIST_EACH(node, parcels) {
+	LIST_EACH(node, deliveries) {
 		list_remove(node);
-		retry(b, CONTAINER_OF(node, struct parcel, link), why);
+		retry(b, CONTAINER_OF(node, struct inflight, link), why);
 	}
 }
 
@@ -105,13 +106,13 @@ static void on_reply(void *ctx, const struct rocket_frame *f)
 	l->error[0] = '\0';
 	back_off_end(&l->back_off);
 	LIST_EACH(node, &l->sent) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
 		if (p->number != f->opaque)
 			continue;
 		list_remove(node);
 		if (f->code == ROCKET_SUCCESS) {
-			parcel_end(p, TREATY_MSG_DONE, NULL);
+			inflight_end(p, TREATY_MSG_DONE, NULL);
 			return;
 		}
 		(void)snprintf(why, sizeof why,
@@ -119,14 +120,14 @@ static void on_reply(void *ctx, const struct rocket_frame *f)
 			       ": %.300s",
 			       l->address, f->code, explain(f));
 		if (f->code == ROCKET_MESSAGE_ILLEGAL)
-			parcel_end(p, TREATY_MSG_REFUSED, why);
+			inflight_end(p, TREATY_MSG_REFUSED, why);
 		else
 			retry(l->broker, p, why);
 		return;
 	}
 }
 
-/* Parcels are encoded only when the socket has taken all earlier ones, so that none
+/* Deliveries are encoded only when the socket has taken all earlier ones, so that none
  * grows stale in a buffer of ours. */
 static bool link_write(struct link *l)
 {
@@ -134,18 +135,18 @@ static bool link_write(struct link *l)
 	struct broker *b = l->broker;
 
 	while (s->connected && s->out.len == 0 && !list_empty(&l->waiting)) {
-		struct parcel *p;
+		struct inflight *p;
 
 		while (s->out.len < BATCH_BYTES &&
-		       (p = parcel_first(&l->waiting))) {
-			if (parcel_end_if_stale(p))
+		       (p = inflight_first(&l->waiting))) {
+			if (inflight_end_if_stale(p))
 				continue;
 			b->opaque = (b->opaque + 1) & INT32_MAX;
 			rocket_put_send(&s->out, &b->credentials, b->opaque,
 					p->target->topic, (uint32_t)p->number,
 					&p->event);
 			p->number = b->opaque;
-			parcel_allow(p, b->c->timeout_ms);
+			inflight_set_deadline(p, b->c->timeout_ms);
 			list_remove(&p->link);
 			list_append(&l->sent, &p->link);
 		}
@@ -155,11 +156,11 @@ static bool link_write(struct link *l)
 	return true;
 }
 
-static uint64_t earliest_due(const struct list *parcels, uint64_t due_ms)
+static uint64_t earliest_due(const struct list *deliveries, uint64_t due_ms)
 {
-	LIST_EACH(node, parcels) {
-		const struct parcel *p =
-			CONTAINER_OF(node, struct parcel, link);
+	LIST_EACH(node, deliveries) {
+		const struct inflight *p =
+			CONTAINER_OF(node, struct inflight, link);
 
 		due_ms = p->due_ms < due_ms ? p->due_ms : due_ms;
 	}
@@ -222,8 +223,8 @@ static struct link *link_to(struct broker *b, const char *address)
 
 /* ---- the thread ---- */
 
-/* Gives an unlinked parcel to its broker. One without a key tries each in turn. */
-static void route(struct broker *b, struct rocket_topic *t, struct parcel *p)
+/* Gives an unlinked delivery to its broker. One without a key tries each in turn. */
+static void route(struct broker *b, struct rocket_topic *t, struct inflight *p)
 {
 	size_t tries = *p->event.key ? 1 : t->route.n;
 	char why[WHY_SIZE] = "";
@@ -251,7 +252,7 @@ static void route(struct broker *b, struct rocket_topic *t, struct parcel *p)
 static void route_all(struct broker *b)
 {
 	LIST_EACH(node, &b->unrouted) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 		struct rocket_topic *t =
 			rocket_routes_find(&b->routes, p->target->topic);
 
@@ -263,7 +264,7 @@ static void route_all(struct broker *b)
 		else
 			retry(b, p, t->error);
 	}
-	(void)parcels_end_due(
+	(void)inflight_expire(
 		&b->unrouted, clock_ms(),
 		b->routes.error[0] ? b->routes.error
 				   : "RocketMQ's name server does not respond");
@@ -431,15 +432,15 @@ static int rocket_open(struct broker **out, const struct cluster_config *c,
 	return rc;
 }
 
-static void rocket_send(struct broker *b, struct parcel *p)
+static void rocket_send(struct broker *b, struct inflight *p)
 {
 	char why[WHY_SIZE];
 
 	if (!rocket_event_fits(&p->event, why, sizeof why)) {
-		parcel_end(p, TREATY_MSG_REFUSED, why);
+		inflight_end(p, TREATY_MSG_REFUSED, why);
 		return;
 	}
-	parcel_allow(p, b->c->timeout_ms);
+	inflight_set_deadline(p, b->c->timeout_ms);
 	worker_give(&b->worker, p);
 }
 

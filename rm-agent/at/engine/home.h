@@ -3,7 +3,7 @@
 
 /*
  * What a wrapped connection does about the home of its database; what that is
- * stands in rm-agent/at/resource/home.c.
+ * stands in rm-agent/at/resource/owner.c.
  *
  * Rules
  * -----

@@ -35,13 +35,13 @@
 
 struct part {
 	struct part *next; /* those before it */
-	struct all *all;
+	struct cte_statement *statement;
 	size_t place; /* in withs; behind them: the statement itself */
 	struct work w;
 	struct at_run run;
 };
 
-struct all {
+struct cte_statement {
 	struct work *w;
 	int (*write)(struct work *w);
 	struct part *parts; /* the last one first */
@@ -52,7 +52,7 @@ struct all {
 	size_t n_hidden;
 };
 
-static int no_memory(const struct all *x)
+static int no_memory(const struct cte_statement *x)
 {
 	return at_fail(x->w->at, E_NOMEM, "out of memory");
 }
@@ -62,13 +62,15 @@ static size_t end_of(struct sql_span s)
 	return s.at + s.len;
 }
 
-static struct bytes text_between(const struct all *x, size_t from, size_t to)
+static struct bytes text_between(const struct cte_statement *x, size_t from,
+				 size_t to)
 {
 	return (struct bytes){ x->w->script->text.data + from, to - from };
 }
 
 /* "name (columns) AS (" */
-static struct bytes head_of(const struct all *x, const struct sql_with *with)
+static struct bytes head_of(const struct cte_statement *x,
+			    const struct sql_with *with)
 {
 	return text_between(x, with->span.at, with->body.at);
 }
@@ -96,7 +98,8 @@ static bool mentions(struct bytes text, struct bytes name)
 }
 
 /* The first hidden query that the text names, or NULL. */
-static const struct sql_name *hidden_in(const struct all *x, struct bytes text)
+static const struct sql_name *hidden_in(const struct cte_statement *x,
+					struct bytes text)
 {
 	for (size_t i = 0; i < x->n_hidden; i++)
 		if (mentions(text, x->hidden[i]->text))
@@ -104,12 +107,12 @@ static const struct sql_name *hidden_in(const struct all *x, struct bytes text)
 	return NULL;
 }
 
-static void hide(struct all *x, const struct sql_with *with)
+static void hide(struct cte_statement *x, const struct sql_with *with)
 {
 	x->hidden[x->n_hidden++] = &with->name;
 }
 
-static void put_query(struct all *x, const struct sql_with *with)
+static void put_query(struct cte_statement *x, const struct sql_with *with)
 {
 	struct bytes text = sql_text(x->w->script, with->span);
 
@@ -153,8 +156,8 @@ static bool returns_old(const struct part *p)
 }
 
 /* A SELECT of what the write gives back, or it is hidden from those behind. */
-static void put_seen(struct all *x, const struct part *p,
-		     const struct sql_with *with)
+static void put_returning_select(struct cte_statement *x, const struct part *p,
+				 const struct sql_with *with)
 {
 	const struct sql_statement *st = p->w.st;
 	const struct sql_script *s = p->w.script;
@@ -204,7 +207,7 @@ static bool may_update(const struct part *p)
 #define MET_YET "COALESCE(NULLIF(current_setting(" MET ", true), ''), '0')"
 
 /* The write with a DO UPDATE that counts. */
-static void put_counting(struct all *x, const struct part *p)
+static void put_counting(struct cte_statement *x, const struct part *p)
 {
 	const struct sql_upsert *u = &p->w.st->upserts[0];
 	struct bytes sql = p->run.sql;
@@ -224,7 +227,7 @@ static void put_counting(struct all *x, const struct part *p)
 }
 
 /* The write, and what counts its rows under the number n. */
-static void put_write(struct all *x, const struct part *p,
+static void put_write(struct cte_statement *x, const struct part *p,
 		      const struct sql_with *with, struct bytes text,
 		      uint64_t n)
 {
@@ -291,7 +294,7 @@ static int refuse_shared_rows(const struct part *p)
 			continue;
 		if (share_a_row(p->w.arena, &o->w.before, &p->w.before,
 				&shared) != OK)
-			return no_memory(p->all);
+			return no_memory(p->statement);
 		if (shared)
 			return at_fail(
 				p->w.at, E_UNSUPPORTED,
@@ -310,7 +313,7 @@ static int ask_number(const struct part *p, const struct buf *sql,
 	int rc;
 
 	if (buf_error(sql) != OK)
-		return no_memory(p->all);
+		return no_memory(p->statement);
 	rc = db_exec(p->w.at->db, &stmt, p->w.arena, &r);
 	if (rc != OK)
 		return at_fail_db(p->w.at, rc, "counting the rows of a write");
@@ -341,7 +344,7 @@ static int count(struct part *p, uint64_t n, struct at_done *out)
 
 /* ---- one after the other ---- */
 
-static int go_on(struct all *x, size_t place);
+static int run_next_write(struct cte_statement *x, size_t place);
 
 /* The text behind the WITH that the engine has seen. */
 static struct bytes behind_with(const struct part *p, struct bytes text)
@@ -357,7 +360,7 @@ static int run_part(struct at_run *run, struct bytes text, bool rows,
 		    struct arena *arena, struct at_done *out)
 {
 	struct part *p = run->ctx;
-	struct all *x = p->all;
+	struct cte_statement *x = p->statement;
 	const struct sql_with *with = &x->w->st->withs[p->place];
 	uint64_t n = p->place;
 	int rc = refuse_shared_rows(p);
@@ -366,8 +369,8 @@ static int run_part(struct at_run *run, struct bytes text, bool rows,
 	(void)arena;
 	if (rc == OK) {
 		put_write(x, p, with, behind_with(p, text), n);
-		put_seen(x, p, with);
-		rc = go_on(x, p->place + 1);
+		put_returning_select(x, p, with);
+		rc = run_next_write(x, p->place + 1);
 	}
 	if (rc == OK)
 		rc = count(p, n, out);
@@ -382,13 +385,13 @@ static int run_all(struct at_run *run, struct bytes text, bool rows,
 		   struct arena *arena, struct at_done *out)
 {
 	struct part *p = run->ctx;
-	struct work *w = p->all->w;
+	struct work *w = p->statement->w;
 	struct at_run *real = w->run;
 	int rc = refuse_shared_rows(p);
 
-	buf_put(&p->all->runs, behind_with(p, text));
-	if (rc == OK && buf_error(&p->all->runs) != OK)
-		rc = no_memory(p->all);
+	buf_put(&p->statement->runs, behind_with(p, text));
+	if (rc == OK && buf_error(&p->statement->runs) != OK)
+		rc = no_memory(p->statement);
 	if (rc != OK) {
 		run->native = true;
 		return rc;
@@ -396,7 +399,7 @@ static int run_all(struct at_run *run, struct bytes text, bool rows,
 	real->hidden = run->hidden;
 	real->as = run->as;
 	real->n_as = run->n_as;
-	rc = real->run(real, buf_bytes(&p->all->runs), rows, arena, out);
+	rc = real->run(real, buf_bytes(&p->statement->runs), rows, arena, out);
 	real->hidden = 0;
 	run->native = real->native;
 	w->ran = true;
@@ -424,7 +427,7 @@ static bool reads_before(const struct sql_statement *st)
 
 static int look_at(struct part *p, struct bytes text)
 {
-	struct all *x = p->all;
+	struct cte_statement *x = p->statement;
 	struct treaty_at *at = x->w->at;
 	const struct sql_name *hidden = hidden_in(x, text);
 	struct sql_script *script;
@@ -456,7 +459,7 @@ static int look_at(struct part *p, struct bytes text)
 	return OK;
 }
 
-static int write_part(struct all *x, size_t place, struct bytes text)
+static int write_part(struct cte_statement *x, size_t place, struct bytes text)
 {
 	bool last = place == x->w->st->n_withs;
 	struct part *p = arena_alloc(x->w->arena, sizeof *p);
@@ -465,7 +468,7 @@ static int write_part(struct all *x, size_t place, struct bytes text)
 	if (!p)
 		return no_memory(x);
 	*p = (struct part){ .next = x->parts,
-			    .all = x,
+			    .statement = x,
 			    .place = place,
 			    .w = *x->w,
 			    .run = *x->w->run };
@@ -487,7 +490,7 @@ static int write_part(struct all *x, size_t place, struct bytes text)
 	return x->write(&p->w);
 }
 
-static int go_on(struct all *x, size_t place)
+static int run_next_write(struct cte_statement *x, size_t place)
 {
 	const struct sql_statement *st = x->w->st;
 	struct bytes rest = text_between(x, end_of(st->with), end_of(st->span));
@@ -511,7 +514,7 @@ static int go_on(struct all *x, size_t place)
 /* ---- the order in which the record has them ---- */
 
 /* Whether rows of the one table refer to rows of the other. */
-static bool refers(const struct all *x, const struct table *from,
+static bool refers(const struct cte_statement *x, const struct table *from,
 		   const struct table *to)
 {
 	for (const struct part *p = x->parts; p; p = p->next) {
@@ -529,7 +532,8 @@ static bool refers(const struct all *x, const struct table *from,
 
 /* The undo goes backwards: who refers is gone before the row that it refers to,
  * and comes back after it; a unique value is free again before it is taken. */
-static bool must_precede(const struct all *x, const struct record_item *a,
+static bool must_precede(const struct cte_statement *x,
+			 const struct record_item *a,
 			 const struct record_item *b)
 {
 	const struct table *one = a->before.table, *two = b->before.table;
@@ -541,7 +545,7 @@ static bool must_precede(const struct all *x, const struct record_item *a,
 	       (refers(x, one, two) && b->kind == ITEM_DELETE);
 }
 
-static int put_in_order(const struct all *x, size_t first)
+static int put_in_order(const struct cte_statement *x, size_t first)
 {
 	struct record *r = &x->w->at->local.record;
 
@@ -572,7 +576,7 @@ static int put_in_order(const struct all *x, size_t first)
 int with_write(struct work *w, int (*write)(struct work *w))
 {
 	const struct sql_statement *st = w->st;
-	struct all x = { .w = w, .write = write };
+	struct cte_statement x = { .w = w, .write = write };
 	size_t first = w->at->local.record.n_items;
 	int rc;
 
@@ -587,6 +591,6 @@ int with_write(struct work *w, int (*write)(struct work *w))
 	if (!x.hidden)
 		return no_memory(&x);
 	w->at->repeated = false; /* the texts have the rows' keys in them */
-	rc = go_on(&x, 0);
+	rc = run_next_write(&x, 0);
 	return rc == OK ? put_in_order(&x, first) : rc;
 }

@@ -128,7 +128,7 @@ uint64_t at_resource_deleted(const struct at_resource *r);
 
 /*
  * May `coordinator` have branches in this database? Asks the database only if it
- * is not known; takes the home over if nobody needs it, see home.c. `theirs`:
+ * is not known; takes the home over if nobody needs it, see owner.c. `theirs`:
  * the application's connection, if a transaction on it keeps all others from
  * writing (SQLite); else NULL.
  *

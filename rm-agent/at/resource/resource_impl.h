@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_RESOURCE_RESOURCE_IMPL_H
 
 /*
- * The inside of a resource, for resource.c, undo_table.c, guard.c, home.c, phase_two.c and
+ * The inside of a resource, for resource.c, undo_table.c, guard.c, owner.c, phase_two.c and
  * keeper.c.
  */
 
@@ -20,7 +20,7 @@ struct committed {
 	uint64_t branch;
 };
 
-/* For the home of the database; see home.c. */
+/* For the home of the database; see owner.c. */
 struct asking {
 	pthread_mutex_t lock; /* held while somebody asks */
 	uint64_t failed_ms;   /* when he had .failed with .why; 0: had not */
@@ -80,7 +80,7 @@ MUST_CHECK int undo_table_set_up(struct at_resource *r, struct db *db,
 
 MUST_CHECK int guard_set_up(struct at_resource *r, struct db *own);
 
-/* ---- home.c ---- */
+/* ---- owner.c ---- */
 
 /* Make its table if need be and allowed. Without it a line is logged. */
 void home_set_up(struct at_resource *r, struct db *db);

@@ -2,7 +2,7 @@
 #define RM_AGENT_AT_RESOURCE_UNDOING_H
 
 /*
- * One try to undo one branch, for phase_two.c and look.c. `treaty tx resolve` uses it
+ * One try to undo one branch, for phase_two.c and child_check.c. `treaty tx resolve` uses it
  * for the records of Seata's clients, without a resource.
  */
 

@@ -6,7 +6,7 @@
 /*
  * libmysqlclient's query calls. A protected statement is followed by ones of
  * ours, so its rows are put aside for the application, and what the library says
- * of it is said again; see mysql_said.c.
+ * of it is said again; see mysql_status.c.
  */
 
 static void forget_more(struct mysql_shape *s)

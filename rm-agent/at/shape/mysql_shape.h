@@ -89,7 +89,7 @@ MUST_CHECK int mysql_param_of_row(struct treaty_at *at, const MYSQL_STMT *stmt,
 				  MYSQL_BIND *out, unsigned long *len,
 				  my_bool *null, bool *skip);
 
-/* ---- mysql_behind.c: at_run.behind ---- */
+/* ---- mysql_pipeline.c: at_run.behind ---- */
 
 /* What follows the application's statement in the same round trip. */
 struct mysql_followers {

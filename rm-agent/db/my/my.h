@@ -172,7 +172,7 @@ void my_drop(struct db *db, struct kept_stmt *stmt);
 int my_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 		 struct arena *arena, uint64_t *affected);
 
-/* ---- my_line.c: see driver.h ---- */
+/* ---- my_pipeline.c: see driver.h ---- */
 
 int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 		  struct arena *arena, struct db_result *results, size_t *done);

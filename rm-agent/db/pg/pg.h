@@ -130,7 +130,7 @@ MUST_CHECK int pg_exec_with(struct db *db, struct pg_own *own,
 MUST_CHECK int pg_decode_reply(struct pg_db *p, const struct pg_reply *r,
 			       struct arena *arena, struct db_result *out);
 
-/* ---- pg_kept.c: statements kept prepared ---- */
+/* ---- pg_stmt_cache.c: statements kept prepared ---- */
 
 struct pg_name {
 	char text[48];

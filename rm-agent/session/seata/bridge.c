@@ -38,7 +38,7 @@ int bridge_new(struct bridge **out, const struct mem *mem,
 	return rc;
 }
 
-static void free_letter(struct bridge *b, struct letter *l)
+static void free_letter(struct bridge *b, struct queued_message *l)
 {
 	if (!l)
 		return;
@@ -46,7 +46,7 @@ static void free_letter(struct bridge *b, struct letter *l)
 	mem_free(b->mem, l);
 }
 
-static void forget_told(struct bridge *b, struct told *t)
+static void forget_told(struct bridge *b, struct pending_command *t)
 {
 	list_remove(&t->link);
 	map_remove(&b->told_by_id, &t->by_id);
@@ -61,10 +61,10 @@ void bridge_free(struct bridge *b)
 		return;
 	asked_free_all(b);
 	while ((l = list_first(&b->told)))
-		forget_told(b, CONTAINER_OF(l, struct told, link));
+		forget_told(b, CONTAINER_OF(l, struct pending_command, link));
 	while ((l = list_first(&b->letters))) {
 		list_remove(l);
-		free_letter(b, CONTAINER_OF(l, struct letter, link));
+		free_letter(b, CONTAINER_OF(l, struct queued_message, link));
 	}
 	free_letter(b, b->taken);
 	for (size_t i = 0; b->servers && i < b->config.servers; i++)
@@ -85,7 +85,7 @@ void bridge_free(struct bridge *b)
 
 int bridge_say(struct bridge *b, const struct msg *m)
 {
-	struct letter *l = mem_alloc(b->mem, sizeof *l);
+	struct queued_message *l = mem_alloc(b->mem, sizeof *l);
 	int rc;
 
 	if (!l)
@@ -114,7 +114,7 @@ bool bridge_take(struct bridge *b, struct bytes *body)
 	if (!first)
 		return false;
 	list_remove(first);
-	b->taken = CONTAINER_OF(first, struct letter, link);
+	b->taken = CONTAINER_OF(first, struct queued_message, link);
 	*body = buf_bytes(&b->taken->body);
 	return true;
 }
@@ -178,7 +178,7 @@ static int answer_ping(struct bridge *b)
 void bridge_told(struct bridge *b, size_t server, uint32_t frame,
 		 const struct seata_msg *m, uint64_t now_ms)
 {
-	struct told *t;
+	struct pending_command *t;
 	struct msg command;
 
 	if (words_command(m, &command) != OK)
@@ -186,13 +186,14 @@ void bridge_told(struct bridge *b, size_t server, uint32_t frame,
 	t = mem_alloc(b->mem, sizeof *t);
 	if (!t)
 		return; /* it comes again */
-	*t = (struct told){ .id = ++b->last_told,
-			    .at_ms = now_ms,
-			    .server = server,
-			    .opened =
-				    b->servers[server].lines[BRIDGE_RM].opened,
-			    .frame = frame,
-			    .type = m->type };
+	*t = (struct pending_command){
+		.id = ++b->last_told,
+		.at_ms = now_ms,
+		.server = server,
+		.opened = b->servers[server].lines[BRIDGE_RM].opened,
+		.frame = frame,
+		.type = m->type
+	};
 	list_init(&t->link);
 	list_append(&b->told, &t->link);
 	map_insert(&b->told_by_id, &t->by_id, t->id);
@@ -204,7 +205,8 @@ void bridge_told(struct bridge *b, size_t server, uint32_t frame,
 static int command_done(struct bridge *b, const struct msg *m, uint64_t now_ms)
 {
 	struct map_node *node = map_find(&b->told_by_id, m->id);
-	struct told *t = node ? CONTAINER_OF(node, struct told, by_id) : NULL;
+	struct pending_command *t =
+		node ? CONTAINER_OF(node, struct pending_command, by_id) : NULL;
 	struct seata_msg words;
 	struct line *l;
 	struct buf out;
@@ -257,7 +259,8 @@ void bridge_time(struct bridge *b, uint64_t now_ms)
 	lines_time(b, now_ms);
 	asked_time(b, now_ms);
 	while ((first = list_first(&b->told))) {
-		struct told *t = CONTAINER_OF(first, struct told, link);
+		struct pending_command *t =
+			CONTAINER_OF(first, struct pending_command, link);
 
 		if (t->at_ms + TOLD_MS > now_ms)
 			break;

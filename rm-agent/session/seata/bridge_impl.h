@@ -3,7 +3,7 @@
 
 /*
  * The inside of a bridge, for bridge.c (hello, commands, what the session hears),
- * bridge_line.c (frames, registration, silence) and bridge_ask.c (requests).
+ * bridge_conn.c (frames, registration, silence) and bridge_request.c (requests).
  */
 
 #include "base/arena.h"
@@ -13,7 +13,7 @@
 #include "base/wire/seata/frame.h"
 #include "base/xid.h"
 #include "rm-agent/session/seata/bridge.h"
-#include "rm-agent/session/seata/words.h"
+#include "rm-agent/session/seata/translate.h"
 
 struct line {
 	bool open;
@@ -44,7 +44,7 @@ enum asked_state {
 };
 
 /* One request of the session. */
-struct asked {
+struct pending_request {
 	struct map_node by_id;
 	struct map_node by_frame; /* if OUT */
 	struct heap_node due;     /* WAIT: send it; else: forget it */
@@ -65,7 +65,7 @@ struct asked {
 };
 
 /* One command that the session has heard. */
-struct told {
+struct pending_command {
 	struct list link; /* oldest first */
 	struct map_node by_id;
 	uint64_t id;
@@ -76,7 +76,7 @@ struct told {
 	uint64_t type;
 };
 
-struct letter {
+struct queued_message {
 	struct list link;
 	struct buf body;
 };
@@ -100,7 +100,7 @@ struct bridge {
 	uint64_t last_told;
 
 	struct list letters;
-	struct letter *taken;
+	struct queued_message *taken;
 	struct arena arena;
 };
 
@@ -113,7 +113,7 @@ void bridge_welcome(struct bridge *b);
 void bridge_told(struct bridge *b, size_t server, uint32_t frame,
 		 const struct seata_msg *m, uint64_t now_ms);
 
-/* ---- bridge_line.c ---- */
+/* ---- bridge_conn.c ---- */
 
 bool server_is_in(const struct server *s);
 uint32_t line_number(struct bridge *b);
@@ -125,7 +125,7 @@ void lines_join(struct bridge *b, uint64_t now_ms);
 void lines_time(struct bridge *b, uint64_t now_ms);
 uint64_t lines_deadline(const struct bridge *b);
 
-/* ---- bridge_ask.c ---- */
+/* ---- bridge_request.c ---- */
 
 MUST_CHECK int asked_request(struct bridge *b, const struct msg *m,
 			     uint64_t now_ms);

@@ -92,7 +92,7 @@ static void decided(struct load *l, size_t place)
 		l->refused++;
 	} else {
 		l->decided++;
-		spread_add(&l->times, now - p->due_us);
+		latency_histogram_add(&l->times, now - p->due_us);
 	}
 	leave(l, place);
 	if (l->on && l->plan->rate == 0)

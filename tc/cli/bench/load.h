@@ -20,7 +20,7 @@
  *    Anything else that is refused ends the load: .why says what it was.
  */
 
-#include "tc/cli/bench/spread.h"
+#include "tc/cli/bench/histogram.h"
 
 #include "base/buf.h"
 
@@ -101,7 +101,7 @@ struct load {
 	uint64_t to_hold, held; /* of those that stay undecided */
 	double next_due_us;
 
-	struct spread times;
+	struct latency_histogram times;
 	uint64_t decided, refused;
 	uint64_t told, to_be_told; /* commands of phase two */
 	int trouble;               /* not OK: it is over */

@@ -53,36 +53,36 @@ static void put_html(struct buf *out, struct bytes text)
 
 /* ---- what is plotted, second by second; less than 0: not known ---- */
 
-static double rate_of(const struct moment *m)
+static double rate_of(const struct sample *m)
 {
 	return m->us ? (double)m->decided * 1e6 / (double)m->us : 0;
 }
 
-static double half_of(const struct moment *m)
+static double half_of(const struct sample *m)
 {
 	return m->decided ? (double)m->half_us / 1000 : -1;
 }
 
-static double most_of(const struct moment *m)
+static double most_of(const struct sample *m)
 {
 	return m->decided ? (double)m->most_us / 1000 : -1;
 }
 
-static double cpu_of(const struct moment *m)
+static double cpu_of(const struct sample *m)
 {
 	return m->cpu_us == UNKNOWN || m->us == 0
 		       ? -1
 		       : (double)m->cpu_us * 100 / (double)m->us;
 }
 
-static double memory_of(const struct moment *m)
+static double memory_of(const struct sample *m)
 {
 	return m->memory == UNKNOWN ? -1 : (double)m->memory / 1e6;
 }
 
 static const struct plot {
 	const char *title;
-	double (*values[2])(const struct moment *m);
+	double (*values[2])(const struct sample *m);
 } plots[] = {
 	{ "Transactions per second", { rate_of, NULL } },
 	{ "Latency to the decision, ms: <b class=a>p50</b>, <b class=b>p99</b>",
@@ -103,7 +103,7 @@ static double round_up(double value)
 }
 
 static void put_curve(struct buf *out, const struct outcome *o,
-		      double (*of)(const struct moment *m), char class,
+		      double (*of)(const struct sample *m), char class,
 		      double top)
 {
 	double at_us = 0;
@@ -111,7 +111,7 @@ static void put_curve(struct buf *out, const struct outcome *o,
 
 	buf_printf(out, "<path class=%c d=\"", class);
 	for (size_t i = 0; i < o->n_moments; i++) {
-		const struct moment *m = &o->moments[i];
+		const struct sample *m = &o->moments[i];
 		double us = (double)m->us, y = of(m);
 
 		/* Each second is a step of its own width, or a gap. */
@@ -174,9 +174,12 @@ static void put_row(struct buf *out, const struct outcome *o)
 	buf_printf(out, "<tr><td>%s<td>%zu", mode_name(o->plan.mode),
 		   o->plan.branches);
 	put_cell(out, "%.0f", per_second(o));
-	put_cell(out, "%.2f", (double)spread_us(&o->times, 500) / 1000);
-	put_cell(out, "%.2f", (double)spread_us(&o->times, 990) / 1000);
-	put_cell(out, "%.2f", (double)spread_us(&o->times, 999) / 1000);
+	put_cell(out, "%.2f",
+		 (double)latency_histogram_quantile_us(&o->times, 500) / 1000);
+	put_cell(out, "%.2f",
+		 (double)latency_histogram_quantile_us(&o->times, 990) / 1000);
+	put_cell(out, "%.2f",
+		 (double)latency_histogram_quantile_us(&o->times, 999) / 1000);
 	put_cell(out, "%.2f", (double)o->times.max_us / 1000);
 	put_cell(out, "%.0f", cost_each(o, o->before.cpu_us, o->after.cpu_us));
 	put_cell(out, "%.3f", cost_each(o, o->before.syncs, o->after.syncs));

@@ -57,9 +57,9 @@ static void print_row(struct table *t, const struct outcome *o)
 	table_cell(t, bytes_of(mode_name(o->plan.mode)));
 	table_count(t, o->plan.branches);
 	cell(t, "%.0f", per_second(o));
-	cell_time(t, spread_us(&o->times, 500));
-	cell_time(t, spread_us(&o->times, 990));
-	cell_time(t, spread_us(&o->times, 999));
+	cell_time(t, latency_histogram_quantile_us(&o->times, 500));
+	cell_time(t, latency_histogram_quantile_us(&o->times, 990));
+	cell_time(t, latency_histogram_quantile_us(&o->times, 999));
 	cell_time(t, o->times.max_us);
 	cell(t, "%.0f us", cost_each(o, o->before.cpu_us, o->after.cpu_us));
 	cell(t, "%.3f", cost_each(o, o->before.syncs, o->after.syncs));
@@ -156,7 +156,7 @@ static void put_known(struct json *j, const char *name, uint64_t value)
 		json_number(j, name, value);
 }
 
-static void put_times(struct json *j, const struct spread *times)
+static void put_times(struct json *j, const struct latency_histogram *times)
 {
 	static const struct {
 		const char *name;
@@ -170,7 +170,8 @@ static void put_times(struct json *j, const struct spread *times)
 	json_object(j, "latency_us");
 	for (size_t i = 0; i < ARRAY_LEN(shares); i++)
 		json_number(j, shares[i].name,
-			    spread_us(times, shares[i].of_1000));
+			    latency_histogram_quantile_us(times,
+							  shares[i].of_1000));
 	json_number(j, "max", times->max_us);
 	put_fraction(j, "mean",
 		     times->n ? (double)times->sum_us / (double)times->n : 0);
@@ -181,7 +182,7 @@ static void put_moments(struct json *j, const struct outcome *o)
 {
 	json_array(j, "timeline");
 	for (size_t i = 0; i < o->n_moments; i++) {
-		const struct moment *m = &o->moments[i];
+		const struct sample *m = &o->moments[i];
 
 		json_object(j, NULL);
 		json_number(j, "us", m->us);

@@ -21,7 +21,7 @@ struct run {
 	char doing[80];
 	long pid;
 	uint64_t began_us, end_us;
-	struct moment moment; /* its .cpu_us: at its beginning */
+	struct sample moment; /* its .cpu_us: at its beginning */
 	uint64_t moment_us;
 };
 
@@ -70,7 +70,7 @@ static int check_same(struct cli *c, struct load *l)
 }
 
 /* Why there is no more load. */
-static int trouble(const struct load *l)
+static int load_error(const struct load *l)
 {
 	complain("%.*s", (int)l->why.len, (const char *)l->why.data);
 	return l->trouble == E_IO || l->trouble == E_TIMEOUT ? EXIT_UNREACHABLE
@@ -91,7 +91,7 @@ static int sweep_by(struct cli *c, const struct load_plan *plan, bool must,
 	if (load_init(l, plan) == OK)
 		rc = watch_sweep(c, l, SWEEP_MS, left);
 	else if (must)
-		rc = trouble(l);
+		rc = load_error(l);
 	load_fini(l);
 	mem_free(&mem_heap, l);
 	return rc;
@@ -146,19 +146,21 @@ static void begin_moment(struct run *r, uint64_t now)
 
 static void end_moment(struct run *r, uint64_t now)
 {
-	const struct spread *times = &r->load.times;
-	struct moment *m = &r->out->moments[r->out->n_moments++];
+	const struct latency_histogram *times = &r->load.times;
+	struct sample *m = &r->out->moments[r->out->n_moments++];
 	uint64_t cpu_us = watch_cpu_us(r->pid);
 
-	*m = (struct moment){ .us = now - r->moment_us,
+	*m = (struct sample){ .us = now - r->moment_us,
 			      .decided = times->n,
-			      .half_us = spread_us(times, 500),
-			      .most_us = spread_us(times, 990),
+			      .half_us =
+				      latency_histogram_quantile_us(times, 500),
+			      .most_us =
+				      latency_histogram_quantile_us(times, 990),
 			      .cpu_us = UNKNOWN,
 			      .memory = watch_memory(r->pid) };
 	if (cpu_us != UNKNOWN && r->moment.cpu_us != UNKNOWN)
 		m->cpu_us = cpu_us - r->moment.cpu_us;
-	spread_join(&r->out->times, times);
+	latency_histogram_merge(&r->out->times, times);
 	(void)snprintf(r->doing, sizeof r->doing, "%s, %llu tx/s",
 		       mode_name(r->load.plan->mode),
 		       (unsigned long long)(m->decided * 1000000 /
@@ -214,7 +216,7 @@ static int measure(struct run *r, uint64_t ms)
 /* ---- to the end ---- */
 
 /* Until phase two of the last one is over. */
-static int let_end(struct run *r)
+static int drain(struct run *r)
 {
 	uint64_t end = load_now_us() + ENDING_MS * 1000;
 	int rc = OK;
@@ -236,7 +238,7 @@ static int begin_held(struct run *r, uint64_t n)
 		interrupt_end(r->cli, false);
 	o->held = r->load.held;
 	if (rc != OK)
-		return trouble(&r->load);
+		return load_error(&r->load);
 	if (r->load.why.len == 0)
 		return watch_usage(r->cli, &o->before);
 	complain("could not open %llu undecided transactions: %s",
@@ -270,11 +272,11 @@ static int run_all(struct run *r, uint64_t ms, uint64_t hold)
 	if (o->interrupted)
 		complain("completing open transactions");
 	if (rc == OK)
-		rc = let_end(r);
+		rc = drain(r);
 	buf_put(&o->why, buf_bytes(&r->load.why));
 	o->transactions = r->load.decided;
 	if (rc != OK)
-		return trouble(&r->load);
+		return load_error(&r->load);
 	rc = watch_usage(r->cli, &o->after);
 	if (rc == EXIT_OK)
 		rc = watch_sweep(r->cli, &r->load, ENDING_MS, &o->left);
@@ -305,7 +307,7 @@ int bench_run(struct cli *c, const struct load_plan *plan, uint64_t ms,
 	rc = sweep_before(c, plan);
 	if (rc == EXIT_OK) {
 		rc = load_init(&r->load, plan) == OK ? run_all(r, ms, hold)
-						     : trouble(&r->load);
+						     : load_error(&r->load);
 		load_fini(&r->load);
 	}
 	mem_free(&mem_heap, r);

@@ -8,7 +8,7 @@
 #include "tc/cli/bench/watch.h"
 
 /* What one second was like. */
-struct moment {
+struct sample {
 	uint64_t us; /* how long it was */
 	uint64_t decided;
 	uint64_t half_us, most_us; /* 50 %, 99 % took no longer */
@@ -19,10 +19,10 @@ struct outcome {
 	struct load_plan plan;
 	/* After the warm-up, until no more were begun. */
 	uint64_t us;
-	struct spread times;
+	struct latency_histogram times;
 	uint64_t refused; /* branches; their transactions were rolled back */
 	uint64_t late;    /* open loop: due, and not begun by the end */
-	struct moment *moments;
+	struct sample *moments;
 	size_t n_moments;
 	/* Of those that stayed undecided all the time, and what treatyd had
 	 * before they were begun. */

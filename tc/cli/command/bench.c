@@ -20,7 +20,7 @@
 #define LISTEN       "127.0.0.1:7099"
 #define SPAN_MS_MAX  86400000u
 
-struct wishes {
+struct bench_options {
 	struct load_plan plan; /* but for .mode */
 	enum load_mode modes[LOAD_MODES];
 	size_t n_modes;
@@ -45,7 +45,7 @@ static bool take_number(const char *option, const char *text, uint64_t max,
 	return false;
 }
 
-static bool take_mode(struct wishes *w, struct bytes name)
+static bool take_mode(struct bench_options *w, struct bytes name)
 {
 	for (size_t m = 0; m < LOAD_MODES; m++) {
 		bool seen = false;
@@ -65,7 +65,7 @@ static bool take_mode(struct wishes *w, struct bytes name)
 }
 
 /* "at,tcc" */
-static bool take_modes(struct wishes *w, const char *text)
+static bool take_modes(struct bench_options *w, const char *text)
 {
 	while (true) {
 		size_t n = strcspn(text, ",");
@@ -83,7 +83,7 @@ static bool take_modes(struct wishes *w, const char *text)
 }
 
 /* Before anything is measured, as it would be lost. */
-static int open_page(struct wishes *w)
+static int open_page(struct bench_options *w)
 {
 	w->page = w->html ? fopen(w->html, "we") : NULL;
 	if (!w->html || w->page)
@@ -92,7 +92,7 @@ static int open_page(struct wishes *w)
 	return EXIT_USAGE;
 }
 
-static int write_page(struct cli *c, const struct wishes *w,
+static int write_page(struct cli *c, const struct bench_options *w,
 		      const struct outcome *all, size_t n)
 {
 	struct buf page;
@@ -112,7 +112,7 @@ static int write_page(struct cli *c, const struct wishes *w,
 	return good ? EXIT_OK : EXIT_FAILED;
 }
 
-static int measure_all(struct cli *c, const struct wishes *w)
+static int measure_all(struct cli *c, const struct bench_options *w)
 {
 	struct outcome *all = mem_array(&mem_heap, w->n_modes, sizeof *all);
 	int rc = all ? EXIT_OK : EXIT_FAILED;
@@ -144,7 +144,7 @@ static int measure_all(struct cli *c, const struct wishes *w)
 	return rc;
 }
 
-static bool has_mode(const struct wishes *w, enum load_mode mode)
+static bool has_mode(const struct bench_options *w, enum load_mode mode)
 {
 	for (size_t i = 0; i < w->n_modes; i++)
 		if (w->modes[i] == mode)
@@ -152,7 +152,7 @@ static bool has_mode(const struct wishes *w, enum load_mode mode)
 	return false;
 }
 
-static int find_seata(struct cli *c, struct wishes *w)
+static int find_seata(struct cli *c, struct bench_options *w)
 {
 	struct load_plan *p = &w->plan;
 
@@ -172,7 +172,7 @@ static int find_seata(struct cli *c, struct wishes *w)
 }
 
 /* By which door, and as whom. */
-static int find_door(struct cli *c, struct wishes *w, const char *door)
+static int find_door(struct cli *c, struct bench_options *w, const char *door)
 {
 	struct load_plan *p = &w->plan;
 	bool agents = strcmp(door, "agents") == 0;
@@ -218,7 +218,7 @@ int command_bench(struct cli *c, int argc, char **argv)
 		   *in_flight = NULL, *branches = NULL, *rate = NULL,
 		   *unfinished = NULL, *duration = "5s";
 	bool in_use = false;
-	struct wishes w = { .plan = { .listen = LISTEN } };
+	struct bench_options w = { .plan = { .listen = LISTEN } };
 	const struct option options[] = {
 		{ "mode", 'm', &mode, NULL },
 		{ "clients", 'c', &clients, NULL },

@@ -2,9 +2,9 @@
 #define TC_DOOR_SEATA_IMPL_H
 
 /*
- * The inside of the door for Seata's clients: seata.c is the door, join.c who
- * comes, resources.c which commands a client gets, talk.c what is said on a
- * connection, ask.c what the core was asked and call.c what clients were told to do.
+ * The inside of the door for Seata's clients: seata.c is the door, register.c who
+ * comes, resources.c which commands a client gets, dispatch.c what is said on a
+ * connection, request.c what the core was asked and command.c what clients were told to do.
  */
 
 #include "base/list.h"
@@ -57,7 +57,7 @@ void client_send(struct client *c, const struct seata_frame *head,
 /* The connection ends, when what is in the output went out. */
 void client_bye(struct client *c, const char *why);
 
-/* ---- join.c ---- */
+/* ---- register.c ---- */
 
 /* JOIN_TM or JOIN_RM. */
 void client_join(struct client *c, const struct seata_frame *f,
@@ -84,27 +84,27 @@ void resources_changed(struct seata *d);
 /* If it is due, finds clients for the resources that no client has named. */
 void resources_assume(struct seata *d);
 
-/* ---- talk.c ---- */
+/* ---- dispatch.c ---- */
 
 /* The stream's: what arrived. */
 int client_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used);
 
-/* ---- ask.c ---- */
+/* ---- request.c ---- */
 
 /* Where an answer goes: a frame of its own, or a place among others. */
-struct ask_place {
-	struct seata_frame head; /* of the request */
-	struct warp *warp;       /* NULL: alone */
+struct reply_slot {
+	struct seata_frame head;     /* of the request */
+	struct merged_reply *merged; /* NULL: alone */
 	size_t index;
 	uint32_t id; /* of a request that came with others, answered alone */
 	bool batch;
 };
 
 /* Hand a request to the core, or refuse it. */
-void ask_core(struct client *c, const struct ask_place *place,
+void ask_core(struct client *c, const struct reply_slot *place,
 	      const struct seata_msg *m);
 /* Without the core. */
-void ask_refuse(struct client *c, const struct ask_place *place, uint64_t type,
+void ask_refuse(struct client *c, const struct reply_slot *place, uint64_t type,
 		const char *why);
 /* The core's answer. */
 void ask_reply(struct seata *d, const struct reply *r);
@@ -113,10 +113,10 @@ void asks_forget(struct client *c);
 
 /* Answers that go in one frame. n > 0; NULL: no memory. Whoever has a place in it
  * must fill it. */
-struct warp *warp_new(struct client *c, const struct seata_frame *head,
-		      size_t n);
+struct merged_reply *merged_reply_new(struct client *c,
+				      const struct seata_frame *head, size_t n);
 
-/* ---- call.c ---- */
+/* ---- command.c ---- */
 
 void call_command(struct seata *d, const struct command *c);
 /* BRANCH_…_DONE. */

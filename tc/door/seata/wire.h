@@ -14,7 +14,7 @@
  *    they do not know for done. So a refused commit never has a status that reads
  *    as committed: it is a time-out's, or Finished for what is not known. Where
  *    nothing can be said there is no answer, and the client asks again.
- *  - Some do not even look at that (tc/door/seata/heed.h). They must not take a refused
+ *  - Some do not even look at that (tc/door/seata/client_version.h). They must not take a refused
  *    commit for done either.
  *  - A status that not every client knows is given as the nearest one.
  *  - Seata's saga engine runs in the client (tc/core/sagas/engine.h). It begins a
@@ -29,7 +29,7 @@
 #include "base/arena.h"
 #include "base/wire/seata/msg.h"
 #include "tc/core/core.h"
-#include "tc/door/seata/heed.h"
+#include "tc/door/seata/client_version.h"
 
 struct seata_rules {
 	/* What becomes of lock texts. */

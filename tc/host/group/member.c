@@ -111,7 +111,7 @@ uint64_t member_epoch(struct member *m)
 void member_lead(struct member *m)
 {
 	if (m->watch)
-		watch_hear(m->watch, LEASE_EV_LOADED);
+		election_on_event(m->watch, LEASE_EV_LOADED);
 }
 
 static void hand_over(struct member *m, struct loop *loop, struct bytes node)
@@ -119,8 +119,8 @@ static void hand_over(struct member *m, struct loop *loop, struct bytes node)
 	struct door_lead next = watch_address(m->watch, node);
 	int rc;
 
-	watch_hear(m->watch, LEASE_EV_GIVEN);
-	rc = watch_give(m->watch, node);
+	election_on_event(m->watch, LEASE_EV_GIVEN);
+	rc = election_transfer(m->watch, node);
 	if (rc != OK)
 		LOG_WARN(
 			"cannot release leadership; another node takes over when the lease expires",
@@ -151,7 +151,7 @@ bool member_part(struct member *m, struct loop *loop, int rc)
 	}
 	led = state == LEASE_LEADER || state == LEASE_LOADING;
 	if (led && rc != OK)
-		watch_hear(m->watch, LEASE_EV_LOST);
+		election_on_event(m->watch, LEASE_EV_LOST);
 	if (rc == E_CORRUPT)
 		watch_warn(m->watch);
 	if (!led)

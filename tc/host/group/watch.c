@@ -155,7 +155,8 @@ static bool is_free(const struct watch *w, const struct group_view *v)
 
 /* Somebody of our name is at work: not an earlier process of ours, of which no more
  * than the turn can come that it had sent. */
-static bool has_twin(const struct watch *w, const struct group_view *v)
+static bool has_duplicate_node_name(const struct watch *w,
+				    const struct group_view *v)
 {
 	return v->session && !v->ours && v->epoch == w->lease.epoch &&
 	       v->batch > w->first_batch + 1 &&
@@ -163,7 +164,8 @@ static bool has_twin(const struct watch *w, const struct group_view *v)
 }
 
 /* What is in the store could not be loaded, so nobody must wait for that. */
-static bool is_stranger(const struct watch *w, const struct group_view *v)
+static bool has_other_coordinator_name(const struct watch *w,
+				       const struct group_view *v)
 {
 	return v->coordinator.len > 0 && w->coordinator.len > 0 &&
 	       !bytes_equal(v->coordinator, w->coordinator);
@@ -172,9 +174,9 @@ static bool is_stranger(const struct watch *w, const struct group_view *v)
 /* False: this node must not be of the group, as it is configured. */
 static bool belongs(struct watch *w, const struct group_view *v)
 {
-	bool stranger = is_stranger(w, v);
+	bool stranger = has_other_coordinator_name(w, v);
 
-	if (!stranger && !has_twin(w, v))
+	if (!stranger && !has_duplicate_node_name(w, v))
 		return true;
 	w->err = stranger ? E_INVALID : E_CONFLICT;
 	buf_clear(&w->error);
@@ -538,7 +540,7 @@ int watch_refuses(struct watch *w, struct buf *error)
 	return err;
 }
 
-void watch_hear(struct watch *w, enum lease_event event)
+void election_on_event(struct watch *w, enum lease_event event)
 {
 	lock(w);
 	(void)lease_hear(&w->lease, event);
@@ -713,7 +715,7 @@ void watch_warn(struct watch *w)
 			 LOG_S("error", store_group_error(w->group)));
 }
 
-int watch_give(struct watch *w, struct bytes next)
+int election_transfer(struct watch *w, struct bytes next)
 {
 	end_thread(w);
 	return store_group_release(w->group, w->epoch, next);

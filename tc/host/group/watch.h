@@ -9,14 +9,14 @@
  *   watch_new(&w, mem, group, &config);
  *   …                       serve as a standby, until watch_state() is LOADING
  *   store_load()            of a store made with watch_epoch()
- *   watch_hear(w, LEASE_EV_LOADED);
+ *   election_on_event(w, LEASE_EV_LOADED);
  *   …                       lead, until the store refuses, or as long as one likes
- *   watch_hear(w, LEASE_EV_LOST);       or: watch_give(w, next)
+ *   election_on_event(w, LEASE_EV_LOST);       or: election_transfer(w, next)
  *   watch_free(w);
  *
  * Rules
  * -----
- *  - All but watch_new(), watch_give() and watch_free() return at once, however
+ *  - All but watch_new(), election_transfer() and watch_free() return at once, however
  *    long the store takes to answer.
  *  - Everything here is the loop's; the thread is inside.
  *  - Who says hello to a standby makes it look at once, if it has not just done so:
@@ -57,7 +57,7 @@ bool watch_is_settled(struct watch *w);
  * E_CONFLICT: another node has our name. *error. */
 MUST_CHECK int watch_refuses(struct watch *w, struct buf *error);
 struct door_lead watch_lead(struct watch *w); /* borrowed until the next call */
-void watch_hear(struct watch *w, enum lease_event event);
+void election_on_event(struct watch *w, enum lease_event event);
 
 /* ---- the leader's turns; see lease.h ---- */
 
@@ -93,7 +93,7 @@ void watch_leave(struct watch *w);
 /* The last that is done with it: give the group up, when the store is closed. `next`
  * takes it at once; no bytes: whoever comes first. Errors of
  * store_group_release(). */
-MUST_CHECK int watch_give(struct watch *w, struct bytes next);
+MUST_CHECK int election_transfer(struct watch *w, struct bytes next);
 
 /* Where each other node answers HTTP; "": nowhere. */
 void watch_nodes(struct watch *w, void (*each)(void *ctx, const char *http),

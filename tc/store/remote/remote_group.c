@@ -30,21 +30,22 @@ int remote_group_lost(struct remote_link *l, struct bytes who, uint64_t batch,
 
 /* Checks that the store has everything up to `seen`, and raises the high-water mark.
  * `seen` was read before the query, because another thread may have raised it since. */
-static int check_seen(struct remote_link *l, const struct seen_batch *seen,
+static int check_seen(struct remote_link *l,
+		      const struct high_water_batch *seen,
 		      const struct remote_state *state, uint64_t mark,
 		      uint64_t reach)
 {
-	const struct seen_batch now = { state->epoch, state->mark,
-					state->batch };
+	const struct high_water_batch now = { state->epoch, state->mark,
+					      state->batch };
 
 	if (seen->epoch > 0 && (mark != seen->mark || reach < seen->batch))
 		return remote_group_lost(l, BYTES("this node"), seen->batch,
 					 reach < seen->batch ? reach : 0);
-	(void)seen_raise(l->place->seen, &now);
+	(void)high_water_raise(l->place->seen, &now);
 	return OK;
 }
 
-static int no_tables(struct remote_link *l, const struct seen_batch *seen)
+static int no_tables(struct remote_link *l, const struct high_water_batch *seen)
 {
 	const struct remote_state none = { 0 };
 
@@ -54,7 +55,7 @@ static int no_tables(struct remote_link *l, const struct seen_batch *seen)
 int remote_group_look(struct remote_link *l, struct remote_state *state,
 		      struct remote_result *found)
 {
-	const struct seen_batch seen = seen_last(l->place->seen);
+	const struct high_water_batch seen = high_water_last(l->place->seen);
 	struct remote_args args = { 0 };
 	struct remote_statement s = { .sql = l->place->kind->sql->look,
 				      .args = &args };
@@ -124,7 +125,7 @@ int remote_group_take(struct remote_link *l, const struct remote_state *seen,
 		      struct bytes node, struct remote_state *taken)
 {
 	struct remote_state next = { seen->epoch + 1, 0, seen->batch };
-	struct seen_batch now;
+	struct high_water_batch now;
 	int rc = OK;
 
 	while (getrandom(&next.mark, sizeof next.mark, 0) !=
@@ -146,8 +147,8 @@ int remote_group_take(struct remote_link *l, const struct remote_state *seen,
 	}
 	if (rc != OK)
 		return rc;
-	now = (struct seen_batch){ next.epoch, next.mark, next.batch };
-	(void)seen_raise(l->place->seen, &now);
+	now = (struct high_water_batch){ next.epoch, next.mark, next.batch };
+	(void)high_water_raise(l->place->seen, &now);
 	return OK;
 }
 
@@ -312,7 +313,7 @@ static int drop_own_witness(struct remote_group *g, struct bytes name)
 
 static int put_node(struct store_group *base, const struct group_node *node)
 {
-	uint64_t seen = seen_last(self(base)->place.seen).batch;
+	uint64_t seen = high_water_last(self(base)->place.seen).batch;
 	struct remote_args args = { 0 };
 	int rc = drop_own_witness(self(base), node->name);
 

@@ -36,7 +36,7 @@ struct remote_place {
 	/* The URL's host that a link of this place connected to last; the dialect's. */
 	_Atomic size_t *last_host;
 	uint64_t timeout_ms;
-	struct seen *seen;
+	struct high_water *seen;
 	uint64_t accepted; /* as struct store_place has it, and the rest */
 	char *password_file;
 	int (*read_secret)(struct buf *out, const char *path,

@@ -53,7 +53,7 @@ static int take_over(struct store_remote *s, struct remote_state *state)
  * same number. */
 static bool is_ours(struct store_remote *s, const struct remote_state *state)
 {
-	const struct seen_batch seen = seen_last(s->place.seen);
+	const struct high_water_batch seen = high_water_last(s->place.seen);
 
 	return seen.epoch != state->epoch || seen.mark == state->mark;
 }

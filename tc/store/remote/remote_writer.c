@@ -141,7 +141,7 @@ static int write_batch(struct remote_writer *w, const struct batch *b)
 
 static int write_next(struct remote_writer *w, struct batch *b)
 {
-	struct seen_batch seen;
+	struct high_water_batch seen;
 	int rc;
 
 	b->number = w->last.batch + 1;
@@ -149,8 +149,9 @@ static int write_next(struct remote_writer *w, struct batch *b)
 	if (rc != OK)
 		return rc;
 	w->last.batch = b->number;
-	seen = (struct seen_batch){ w->last.epoch, w->last.mark, b->number };
-	(void)seen_raise(w->link.place->seen, &seen);
+	seen = (struct high_water_batch){ w->last.epoch, w->last.mark,
+					  b->number };
+	(void)high_water_raise(w->link.place->seen, &seen);
 	return OK;
 }
 

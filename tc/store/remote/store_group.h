@@ -26,7 +26,7 @@
  *
  * E_IO       the database is unreachable or refuses, so the leader is unknown
  * E_TIMEOUT  the same, for lack of a response
- * E_CORRUPT  the store has lost batches that this node saw (seen.h), and must not be
+ * E_CORRUPT  the store has lost batches that this node saw (high_water.h), and must not be
  *            taken over
  * E_VERSION  a later version created the tables
  * E_INVALID  the URL leads to a pooler that shares sessions between its clients, the store
@@ -36,14 +36,14 @@
 
 #include "base/buf.h"
 #include "tc/store/identity.h"
-#include "tc/store/remote/seen.h"
+#include "tc/store/remote/high_water.h"
 
 /* The location of a remote store. Everything but .seen is copied. */
 struct store_place {
-	const char *url;      /* postgresql://USER@HOST,HOST/DATABASE */
-	const char *password; /* NULL or "": none */
-	uint64_t timeout_ms;  /* for connecting, and for each response */
-	struct seen *seen;    /* this node's high-water mark, or NULL */
+	const char *url;         /* postgresql://USER@HOST,HOST/DATABASE */
+	const char *password;    /* NULL or "": none */
+	uint64_t timeout_ms;     /* for connecting, and for each response */
+	struct high_water *seen; /* this node's high-water mark, or NULL */
 	/* An operator accepted the loss of the batches up to this one; 0: none. */
 	uint64_t accepted;
 	/* If set, each new connection reads its password from this file with read_secret(),
@@ -136,7 +136,7 @@ struct group_node {
 	uint64_t silent_ms; /* since its last update, by the database's clock */
 };
 
-/* Inserts or updates the node; .silent_ms is ignored. Its stored .seen_batch never falls,
+/* Inserts or updates the node; .silent_ms is ignored. Its stored .high_water_batch never falls,
  * because it may be the only record of lost batches. Deletes other nodes that have been
  * silent for a week, unless they saw batches that are missing. */
 MUST_CHECK int store_group_put_node(struct store_group *g,

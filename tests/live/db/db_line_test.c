@@ -13,7 +13,7 @@
 
 /*
  * Several statements in one round trip to MariaDB, whose server goes on behind
- * one that failed; see rm-agent/db/my/my_line.c. The first time each is by itself,
+ * one that failed; see rm-agent/db/my/my_pipeline.c. The first time each is by itself,
  * because it must be prepared, so everything happens more than once.
  */
 

@@ -185,7 +185,7 @@ static void test_an_epoch_of_the_same_number_is_not_ours(void **state)
 	store_group_close(g);
 	store_close(f->life.s);
 	f->life.s = NULL;
-	seen_close(f->options.place.seen);
+	high_water_close(f->options.place.seen);
 	(void)unlink(path);
 }
 

@@ -14,8 +14,8 @@
 
 #include <pthread.h>
 
+#include "tc/store/remote/high_water.h"
 #include "tc/store/remote/remote_kind.h"
-#include "tc/store/remote/seen.h"
 #include "tc/store/remote/store_remote.h"
 #include "tests/fakes/store_contract.h"
 #include "tests/live/support/live.h"
@@ -223,12 +223,13 @@ static void see_node(void *ctx, const struct group_node *n)
 	assert_true(n->silent_ms < 60000);
 }
 
-static inline struct seen *open_file(struct fixture *f, const char *path)
+static inline struct high_water *open_file(struct fixture *f, const char *path)
 {
-	struct seen *seen;
+	struct high_water *seen;
 
 	(void)unlink(path);
-	assert_int_equal(seen_open(&seen, &mem_heap, path, &f->error), OK);
+	assert_int_equal(high_water_open(&seen, &mem_heap, path, &f->error),
+			 OK);
 	return seen;
 }
 
@@ -240,7 +241,7 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	struct group_node node = { .name = BYTES("a") };
 	struct store_group *a, *b;
 	struct group_view view;
-	struct seen_batch last;
+	struct high_water_batch last;
 	char path[300];
 	uint64_t epoch;
 
@@ -252,13 +253,13 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	f->options.place.seen = open_file(f, path);
 	a = open_group(f);
 	assert_int_equal(store_group_look(a, &view), OK);
-	last = seen_last(f->options.place.seen);
+	last = high_water_last(f->options.place.seen);
 	last.batch += 109;
-	assert_int_equal(seen_raise(f->options.place.seen, &last), OK);
+	assert_int_equal(high_water_raise(f->options.place.seen, &last), OK);
 	assert_int_equal(store_group_look(a, &view), E_CORRUPT);
 	assert_int_equal(store_group_put_node(a, &node), OK);
 	store_group_close(a);
-	seen_close(f->options.place.seen);
+	high_water_close(f->options.place.seen);
 	f->options.place.seen = NULL;
 	/* The node comes back with an empty data directory. */
 	assert_int_equal(store_group_put_node(b, &node), OK);

@@ -6,7 +6,7 @@
 #include "base/wire/msg.h"
 #include "base/wire/seata/frame.h"
 #include "base/wire/seata/msg.h"
-#include "rm-agent/session/seata/rows.h"
+#include "rm-agent/session/seata/lock_keys.h"
 #include "tests/fakes/flaky.h"
 
 #include <setjmp.h>

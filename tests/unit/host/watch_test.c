@@ -149,7 +149,7 @@ static const char *ask_leader(struct watch *w)
 static void lead(struct watch *w)
 {
 	await(w, LEASE_LOADING);
-	watch_hear(w, LEASE_EV_LOADED);
+	election_on_event(w, LEASE_EV_LOADED);
 	watch_sent(w, watch_clock());
 	watch_confirmed(w, watch_clock());
 }
@@ -188,8 +188,8 @@ static void test_a_move_is_to_a_node_that_is_there(void **state)
 	assert_int_equal(watch_can_move(a, BYTES("a")), E_STATE);
 	assert_int_equal(watch_can_move(a, BYTES("d")), E_NOTFOUND);
 
-	watch_hear(a, LEASE_EV_GIVEN);
-	assert_int_equal(watch_give(a, BYTES("b")), OK);
+	election_on_event(a, LEASE_EV_GIVEN);
+	assert_int_equal(election_transfer(a, BYTES("b")), OK);
 	watch_free(a);
 	lead(b);
 	assert_int_equal(watch_epoch(b), 2);

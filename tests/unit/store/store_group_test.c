@@ -46,27 +46,38 @@ static void test_seen_goes_up_only(void **state)
 {
 	char path[] = "/tmp/treaty-seen-XXXXXX";
 	struct buf error;
-	struct seen *s;
+	struct high_water *s;
 
 	(void)state;
 	assert_true(close(mkstemp(path)) == 0);
 	buf_init(&error, &mem_heap);
-	assert_int_equal(seen_open(&s, &mem_heap, path, &error), OK);
-	assert_int_equal(seen_last(s).epoch, 0);
-	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 7, 100 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 7, 99 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_batch){ 2, 8, 101 }), OK);
-	assert_int_equal(seen_raise(s, &(struct seen_batch){ 1, 7, 101 }), OK);
-	assert_int_equal(seen_last(s).batch, 100);
-	seen_close(s);
-	assert_int_equal(seen_open(&s, &mem_heap, path, &error), OK);
-	assert_int_equal(seen_last(s).batch, 100);
-	assert_int_equal(seen_last(s).mark, 7);
-	assert_int_equal(seen_raise(s, &(struct seen_batch){ 3, 9, 50 }), OK);
-	assert_int_equal(seen_last(s).batch, 50);
-	seen_close(s);
+	assert_int_equal(high_water_open(&s, &mem_heap, path, &error), OK);
+	assert_int_equal(high_water_last(s).epoch, 0);
+	assert_int_equal(
+		high_water_raise(s, &(struct high_water_batch){ 2, 7, 100 }),
+		OK);
+	assert_int_equal(
+		high_water_raise(s, &(struct high_water_batch){ 2, 7, 99 }),
+		OK);
+	assert_int_equal(
+		high_water_raise(s, &(struct high_water_batch){ 2, 8, 101 }),
+		OK);
+	assert_int_equal(
+		high_water_raise(s, &(struct high_water_batch){ 1, 7, 101 }),
+		OK);
+	assert_int_equal(high_water_last(s).batch, 100);
+	high_water_close(s);
+	assert_int_equal(high_water_open(&s, &mem_heap, path, &error), OK);
+	assert_int_equal(high_water_last(s).batch, 100);
+	assert_int_equal(high_water_last(s).mark, 7);
+	assert_int_equal(
+		high_water_raise(s, &(struct high_water_batch){ 3, 9, 50 }),
+		OK);
+	assert_int_equal(high_water_last(s).batch, 50);
+	high_water_close(s);
 	assert_int_equal(truncate(path, 20), 0);
-	assert_int_equal(seen_open(&s, &mem_heap, path, &error), E_CORRUPT);
+	assert_int_equal(high_water_open(&s, &mem_heap, path, &error),
+			 E_CORRUPT);
 	assert_non_null(strstr(buf_text(&error), path));
 	buf_fini(&error);
 	(void)unlink(path);

@@ -22,35 +22,35 @@
 #define ERROR_MAX   255
 #define KEY_MEMBERS 2 /* the last ones; only without an xid */
 
-struct said {
+struct step_answer {
 	struct bytes step, result, error, reason, revision;
 	struct bytes business_key, machine;
 	uint64_t task;
 };
 
 static const struct field complete_members[] = {
-	FIELD(struct said, step, FIELD_TEXT, false, TEXT_MAX),
-	FIELD(struct said, task, FIELD_NUMBER, false, TASK_ALL - 1),
-	FIELD(struct said, result, FIELD_ANY, false, 0),
-	FIELD(struct said, reason, FIELD_TEXT, false, REASON_MAX),
-	FIELD(struct said, revision, FIELD_TEXT, false, REVISION_MAX),
-	FIELD(struct said, business_key, FIELD_TEXT, true, TEXT_MAX),
-	FIELD(struct said, machine, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct step_answer, step, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct step_answer, task, FIELD_NUMBER, false, TASK_ALL - 1),
+	FIELD(struct step_answer, result, FIELD_ANY, false, 0),
+	FIELD(struct step_answer, reason, FIELD_TEXT, false, REASON_MAX),
+	FIELD(struct step_answer, revision, FIELD_TEXT, false, REVISION_MAX),
+	FIELD(struct step_answer, business_key, FIELD_TEXT, true, TEXT_MAX),
+	FIELD(struct step_answer, machine, FIELD_TEXT, false, TEXT_MAX),
 };
 
 static const struct field refuse_members[] = {
-	FIELD(struct said, step, FIELD_TEXT, false, TEXT_MAX),
-	FIELD(struct said, task, FIELD_NUMBER, false, TASK_ALL - 1),
-	FIELD(struct said, error, FIELD_TEXT, false, ERROR_MAX),
-	FIELD(struct said, reason, FIELD_TEXT, false, REASON_MAX),
-	FIELD(struct said, revision, FIELD_TEXT, false, REVISION_MAX),
-	FIELD(struct said, business_key, FIELD_TEXT, true, TEXT_MAX),
-	FIELD(struct said, machine, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct step_answer, step, FIELD_TEXT, false, TEXT_MAX),
+	FIELD(struct step_answer, task, FIELD_NUMBER, false, TASK_ALL - 1),
+	FIELD(struct step_answer, error, FIELD_TEXT, false, ERROR_MAX),
+	FIELD(struct step_answer, reason, FIELD_TEXT, false, REASON_MAX),
+	FIELD(struct step_answer, revision, FIELD_TEXT, false, REVISION_MAX),
+	FIELD(struct step_answer, business_key, FIELD_TEXT, true, TEXT_MAX),
+	FIELD(struct step_answer, machine, FIELD_TEXT, false, TEXT_MAX),
 };
 
 /* As http_which(), for the saga with that key. */
 static bool find_by_key(const struct http_api *api, struct http_call *call,
-			struct http_answer *answer, const struct said *s,
+			struct http_answer *answer, const struct step_answer *s,
 			struct request *request)
 {
 	const struct saga_search search = {
@@ -95,7 +95,7 @@ static enum http_verdict take(const struct http_api *api,
 			      const struct field *members, size_t n,
 			      struct request *request)
 {
-	struct said s = { .task = TASK_ALL };
+	struct step_answer s = { .task = TASK_ALL };
 	bool by_key = call->vars[0].len == 0, dry_run;
 	struct order order;
 

@@ -39,9 +39,9 @@ static void pong(struct client *c, const struct seata_frame *f)
 
 /* ---- requests ---- */
 
-static struct ask_place place_of(const struct seata_frame *f)
+static struct reply_slot place_of(const struct seata_frame *f)
 {
-	struct ask_place place = { .head = *f };
+	struct reply_slot place = { .head = *f };
 
 	place.head.kind = SEATA_ANSWER;
 	place.head.compressor = SEATA_PLAIN;
@@ -59,7 +59,7 @@ static const char *why_damaged(int err)
 
 /* What waits for an answer gets one that it can read, if not the one it waits
  * for. */
-static void refuse_damaged(struct client *c, const struct ask_place *place,
+static void refuse_damaged(struct client *c, const struct reply_slot *place,
 			   uint64_t type, int err)
 {
 	const char *why = why_damaged(err);
@@ -75,29 +75,31 @@ static void refuse_damaged(struct client *c, const struct ask_place *place,
 
 /* ---- merged requests ---- */
 
-static struct ask_place place_among(struct client *c,
-				    const struct seata_frame *f,
-				    struct warp *warp, size_t i, uint32_t id)
+static struct reply_slot place_among(struct client *c,
+				     const struct seata_frame *f,
+				     struct merged_reply *merged, size_t i,
+				     uint32_t id)
 {
-	struct ask_place place = place_of(f);
+	struct reply_slot place = place_of(f);
 
 	(void)c;
-	place.warp = warp;
+	place.merged = merged;
 	place.index = i;
 	place.id = id;
-	place.batch = warp == NULL;
+	place.batch = merged == NULL;
 	return place;
 }
 
 /* Nothing of it is done. */
 static void refuse_merged(struct client *c, struct seata_merged *all,
-			  const struct seata_frame *f, struct warp *warp)
+			  const struct seata_frame *f,
+			  struct merged_reply *merged)
 {
 	uint64_t type = SEATA_REGISTER;
 	struct seata_msg m;
 
 	for (size_t i = 0; i < all->n; i++) {
-		struct ask_place place = place_among(c, f, warp, i, 0);
+		struct reply_slot place = place_among(c, f, merged, i, 0);
 
 		if (seata_msg_take(&all->messages, f->version, &m) == OK)
 			type = m.type;
@@ -106,13 +108,13 @@ static void refuse_merged(struct client *c, struct seata_merged *all,
 }
 
 static void ask_merged(struct client *c, struct seata_merged *all,
-		       const struct seata_frame *f, struct warp *warp)
+		       const struct seata_frame *f, struct merged_reply *merged)
 {
 	struct seata_msg m;
 
 	for (size_t i = 0; i < all->n; i++) {
 		uint32_t id = read_u32(&all->ids);
-		struct ask_place place = place_among(c, f, warp, i, id);
+		struct reply_slot place = place_among(c, f, merged, i, id);
 		int rc = seata_msg_take(&all->messages, f->version, &m);
 
 		REQUIRE(rc == OK); /* all of it was looked through */
@@ -131,9 +133,9 @@ static bool one_by_one(const struct client *c, const struct seata_merged *all)
 static void on_merged(struct client *c, const struct seata_frame *f,
 		      struct reader *r)
 {
-	struct ask_place place = place_of(f);
+	struct reply_slot place = place_of(f);
 	struct seata_merged all;
-	struct warp *warp = NULL;
+	struct merged_reply *merged = NULL;
 	int rc = seata_merged_take(r, f->version, &all);
 
 	if (all.n == 0) {
@@ -141,16 +143,16 @@ static void on_merged(struct client *c, const struct seata_frame *f,
 		return;
 	}
 	if (rc != OK || !one_by_one(c, &all)) {
-		warp = warp_new(c, &place.head, all.n);
-		if (!warp) {
+		merged = merged_reply_new(c, &place.head, all.n);
+		if (!merged) {
 			client_bye(c, "the coordinator is out of memory");
 			return;
 		}
 	}
 	if (rc == OK)
-		ask_merged(c, &all, f, warp);
+		ask_merged(c, &all, f, merged);
 	else
-		refuse_merged(c, &all, f, warp);
+		refuse_merged(c, &all, f, merged);
 }
 
 /* ---- in ---- */
@@ -163,7 +165,7 @@ static bool is_join(uint64_t type)
 static void on_msg(struct client *c, const struct seata_frame *f,
 		   const struct seata_msg *m)
 {
-	struct ask_place place = place_of(f);
+	struct reply_slot place = place_of(f);
 
 	if (is_join(m->type))
 		client_join(c, f, m);
@@ -177,7 +179,7 @@ static void on_msg(struct client *c, const struct seata_frame *f,
 static void on_body(struct client *c, const struct seata_frame *f,
 		    struct bytes body)
 {
-	struct ask_place place = place_of(f);
+	struct reply_slot place = place_of(f);
 	struct reader r = reader_of(body);
 	struct seata_msg m;
 	int rc = seata_msg_take(&r, f->version, &m);

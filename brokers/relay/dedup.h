@@ -1,5 +1,5 @@
-#ifndef RELAY_RECENT_H
-#define RELAY_RECENT_H
+#ifndef BROKERS_RELAY_DEDUP_H
+#define BROKERS_RELAY_DEDUP_H
 
 /*
  * Deliveries that are on their way to a cluster, or were acknowledged lately.
@@ -19,23 +19,23 @@
 
 #include "base/base.h"
 
-#define RECENT_MAX 4096
+#define DEDUP_MAX 4096
 
-struct recent;
+struct dedup;
 
-struct recent *recent_new(void); /* with one user; NULL: no memory */
+struct dedup *dedup_new(void); /* with one user; NULL: no memory */
 /* These two by one thread. The last user frees it; NULL is fine. */
-struct recent *recent_share(struct recent *r);
-void recent_leave(struct recent *r);
+struct dedup *dedup_share(struct dedup *r);
+void dedup_release(struct dedup *r);
 
-enum recent_is {
-	RECENT_NEW, /* it is noted as being sent now: recent_end() */
-	RECENT_SENT,
-	RECENT_DONE,
+enum dedup_state {
+	DEDUP_NEW, /* it is noted as being sent now: dedup_end() */
+	DEDUP_SENT,
+	DEDUP_DONE,
 };
 
-enum recent_is recent_begin(struct recent *r, const char *id);
+enum dedup_state dedup_begin(struct dedup *r, const char *id);
 /* Acknowledged, or to be sent anew. */
-void recent_end(struct recent *r, const char *id, bool done);
+void dedup_end(struct dedup *r, const char *id, bool done);
 
 #endif

@@ -1,5 +1,5 @@
-#ifndef CONSUME_LETTERS_H
-#define CONSUME_LETTERS_H
+#ifndef BROKERS_CONSUME_REDELIVERY_H
+#define BROKERS_CONSUME_REDELIVERY_H
 
 /*
  * Events that wait in Treaty come back here: deliveries to the consumer's name,
@@ -19,33 +19,35 @@
 
 #include <treaty/msg.h>
 
-struct letters;
+struct redelivery_queue;
 struct treaty_event;
 
-struct letter {
+struct redelivery {
 	struct list link;
 	struct treaty_delivery *delivery; /* to be answered by its taker */
 	char traceparent[TRACE_TEXT];
 };
 
 /* On an error *why is a sentence; it may be that of treaty_last_error(). */
-MUST_CHECK int letters_open(struct letters **out, struct treaty *t,
-			    const char *name, const char **why);
+MUST_CHECK int redelivery_queue_open(struct redelivery_queue **out,
+				     struct treaty *t, const char *name,
+				     const char **why);
 /* Whoever waits returns; what is there comes again. */
-void letters_close(struct letters *l);
+void redelivery_queue_close(struct redelivery_queue *l);
 /* Nobody takes any more: the next consumer may open them. */
-void letters_leave(struct letters *l);
+void redelivery_queue_release(struct redelivery_queue *l);
 
 /* Reads the envelope of a delivery; codes as consume_event_unwrap(). For a
  * reference, only id, digest, attempt, error and position are set. */
-MUST_CHECK int letter_unwrap(struct treaty_event *e,
-			     const struct treaty_delivery *d, bool *final);
+MUST_CHECK int redelivery_unwrap(struct treaty_event *e,
+				 const struct treaty_delivery *d, bool *final);
 
 /* Wait until that time for the next one; *out is NULL if none came. False: it is
  * closed. */
-bool letters_take(struct letters *l, uint64_t until_ms, struct letter **out);
+bool redelivery_queue_take(struct redelivery_queue *l, uint64_t until_ms,
+			   struct redelivery **out);
 /* Answer it, and free it. */
-void letter_end(struct letter *letter, enum treaty_msg_answer answer,
-		const char *error);
+void redelivery_end(struct redelivery *redelivery,
+		    enum treaty_msg_answer answer, const char *error);
 
 #endif

@@ -21,7 +21,7 @@
 #define SECOND       0x80000000u /* a question about a request that is out */
 #define ROOM         64          /* a frame's head, and more */
 
-static void forget(struct bridge *b, struct asked *a)
+static void forget(struct bridge *b, struct pending_request *a)
 {
 	if (a->state == ASKED_OUT)
 		map_remove(&b->frames, &a->by_frame);
@@ -36,11 +36,11 @@ void asked_free_all(struct bridge *b)
 	struct map_node *n;
 
 	while (b->asked.buckets && (n = map_next(&b->asked, NULL)))
-		forget(b, CONTAINER_OF(n, struct asked, by_id));
+		forget(b, CONTAINER_OF(n, struct pending_request, by_id));
 }
 
-static void rest(struct bridge *b, struct asked *a, enum asked_state state,
-		 uint64_t due_ms)
+static void rest(struct bridge *b, struct pending_request *a,
+		 enum asked_state state, uint64_t due_ms)
 {
 	if (a->state == ASKED_OUT)
 		map_remove(&b->frames, &a->by_frame);
@@ -48,13 +48,14 @@ static void rest(struct bridge *b, struct asked *a, enum asked_state state,
 	heap_set(&b->due, &a->due, due_ms);
 }
 
-static void idle(struct bridge *b, struct asked *a)
+static void idle(struct bridge *b, struct pending_request *a)
 {
 	rest(b, a, ASKED_IDLE, a->end_ms);
 }
 
 /* Without memory the session asks again; what was done is then in doubt. */
-static void answer(struct bridge *b, struct asked *a, struct msg *reply)
+static void answer(struct bridge *b, struct pending_request *a,
+		   struct msg *reply)
 {
 	reply->type = MSG_REPLY;
 	reply->id = a->id;
@@ -66,14 +67,14 @@ static void answer(struct bridge *b, struct asked *a, struct msg *reply)
 	idle(b, a);
 }
 
-static void answer_error(struct bridge *b, struct asked *a, int err,
+static void answer_error(struct bridge *b, struct pending_request *a, int err,
 			 const char *text)
 {
 	answer(b, a,
 	       &(struct msg){ .err = (uint64_t)-err, .text = bytes_of(text) });
 }
 
-static void unknown_branch(struct bridge *b, struct asked *a)
+static void unknown_branch(struct bridge *b, struct pending_request *a)
 {
 	answer_error(b, a, E_UNKNOWN,
 		     "the connection to Seata's server broke before it "
@@ -90,13 +91,14 @@ static bool can_ask(const struct bridge *b, size_t i, uint64_t now_ms)
 	       !s->lines[BRIDGE_RM].broken && s->shy_until_ms <= now_ms;
 }
 
-static bool gave_out(const struct server *s, struct bytes coordinator)
+static bool issued_xid(const struct server *s, struct bytes coordinator)
 {
 	return bytes_equal(coordinator, bytes_of(s->name));
 }
 
 /* The server that gave out the xid, or any. False: there is none. */
-static bool choose(const struct bridge *b, struct asked *a, uint64_t now_ms)
+static bool choose(const struct bridge *b, struct pending_request *a,
+		   uint64_t now_ms)
 {
 	struct bytes coordinator = { 0 };
 	bool found = false;
@@ -109,7 +111,7 @@ static bool choose(const struct bridge *b, struct asked *a, uint64_t now_ms)
 	for (size_t i = 0; i < b->config.servers && !a->sure; i++) {
 		if (!can_ask(b, i, now_ms))
 			continue;
-		a->sure = gave_out(&b->servers[i], coordinator);
+		a->sure = issued_xid(&b->servers[i], coordinator);
 		if (a->sure || !found)
 			a->server = i;
 		found = true;
@@ -117,7 +119,7 @@ static bool choose(const struct bridge *b, struct asked *a, uint64_t now_ms)
 	return found;
 }
 
-static void send(struct bridge *b, struct asked *a, uint64_t now_ms)
+static void send(struct bridge *b, struct pending_request *a, uint64_t now_ms)
 {
 	struct line *l = &b->servers[a->server].lines[a->role];
 
@@ -129,7 +131,8 @@ static void send(struct bridge *b, struct asked *a, uint64_t now_ms)
 }
 
 /* It takes long: is it decided at least? */
-static void look(struct bridge *b, const struct asked *a, uint64_t now_ms)
+static void poll_status(struct bridge *b, const struct pending_request *a,
+			uint64_t now_ms)
 {
 	const struct seata_msg m = { .type = SEATA_STATUS,
 				     .xid = bytes_of(a->xid) };
@@ -145,11 +148,12 @@ static void look(struct bridge *b, const struct asked *a, uint64_t now_ms)
 
 /* ---- what the session asks ---- */
 
-static int ask_again(struct bridge *b, struct asked *a, uint64_t now_ms)
+static int ask_again(struct bridge *b, struct pending_request *a,
+		     uint64_t now_ms)
 {
 	if (a->state == ASKED_OUT &&
 	    (a->type == MSG_COMMIT || a->type == MSG_ROLLBACK))
-		look(b, a, now_ms);
+		poll_status(b, a, now_ms);
 	if (a->state != ASKED_IDLE)
 		return OK;
 	if (a->type == MSG_REGISTER && a->doubt) {
@@ -162,15 +166,15 @@ static int ask_again(struct bridge *b, struct asked *a, uint64_t now_ms)
 	return OK;
 }
 
-static int put_words(struct bridge *b, struct asked *a, const struct msg *m,
-		     const char **why)
+static int put_words(struct bridge *b, struct pending_request *a,
+		     const struct msg *m, const char **why)
 {
 	struct seata_msg words;
 	struct buf rows;
 	int rc;
 
 	buf_init(&rows, b->mem);
-	rc = words_ask(m, &rows, &words, why);
+	rc = seata_encode_request(m, &rows, &words, why);
 	if (rc == OK) {
 		a->role = m->type == MSG_REGISTER || m->type == MSG_REPORT ||
 					  m->type == MSG_LOCK_CHECK
@@ -189,10 +193,10 @@ static int put_words(struct bridge *b, struct asked *a, const struct msg *m,
 }
 
 /* Not on the map yet. */
-static struct asked *asked_new(struct bridge *b, const struct msg *m,
-			       uint64_t now_ms)
+static struct pending_request *asked_new(struct bridge *b, const struct msg *m,
+					 uint64_t now_ms)
 {
-	struct asked *a = mem_alloc(b->mem, sizeof *a);
+	struct pending_request *a = mem_alloc(b->mem, sizeof *a);
 
 	if (!a)
 		return NULL;
@@ -223,7 +227,7 @@ static int answer_here(struct bridge *b, const struct msg *m, int rc,
 static int ask_first(struct bridge *b, const struct msg *m, uint64_t now_ms)
 {
 	const char *why = "";
-	struct asked *a;
+	struct pending_request *a;
 	int rc;
 
 	if (heap_reserve(&b->due, b->asked.count + 1) != OK)
@@ -250,13 +254,15 @@ int asked_request(struct bridge *b, const struct msg *m, uint64_t now_ms)
 {
 	struct map_node *n = map_find(&b->asked, m->id);
 
-	return n ? ask_again(b, CONTAINER_OF(n, struct asked, by_id), now_ms)
+	return n ? ask_again(b, CONTAINER_OF(n, struct pending_request, by_id),
+			     now_ms)
 		 : ask_first(b, m, now_ms);
 }
 
 /* ---- what the servers answer ---- */
 
-static void try_later(struct bridge *b, struct asked *a, uint64_t now_ms)
+static void try_later(struct bridge *b, struct pending_request *a,
+		      uint64_t now_ms)
 {
 	uint64_t at = now_ms + a->pause_ms;
 
@@ -265,8 +271,8 @@ static void try_later(struct bridge *b, struct asked *a, uint64_t now_ms)
 	rest(b, a, ASKED_WAIT, at);
 }
 
-static void taken(struct bridge *b, struct asked *a, struct msg *reply,
-		  uint64_t now_ms)
+static void on_lock_conflict(struct bridge *b, struct pending_request *a,
+			     struct msg *reply, uint64_t now_ms)
 {
 	if (now_ms < a->until_ms) {
 		try_later(b, a, now_ms);
@@ -278,7 +284,7 @@ static void taken(struct bridge *b, struct asked *a, struct msg *reply,
 }
 
 /* No such transaction, says the server. */
-static void gone(struct bridge *b, struct asked *a)
+static void on_unknown_xid(struct bridge *b, struct pending_request *a)
 {
 	bool ends = a->type == MSG_COMMIT || a->type == MSG_ROLLBACK;
 
@@ -307,19 +313,19 @@ static void learn_name(struct server *s, struct bytes xid)
 	memcpy(s->name, name.data, name.len);
 }
 
-static void act(struct bridge *b, struct asked *a, const struct seata_msg *m,
-		uint64_t now_ms)
+static void act(struct bridge *b, struct pending_request *a,
+		const struct seata_msg *m, uint64_t now_ms)
 {
 	struct msg reply;
 
-	switch (words_answer(a->type, m, &reply)) {
+	switch (seata_decode_reply(a->type, m, &reply)) {
 	case WORDS_DONE:
 		if (m->type == SEATA_BEGIN_DONE && m->ok)
 			learn_name(&b->servers[a->server], m->xid);
 		answer(b, a, &reply);
 		break;
 	case WORDS_TAKEN:
-		taken(b, a, &reply, now_ms);
+		on_lock_conflict(b, a, &reply, now_ms);
 		break;
 	case WORDS_AGAIN:
 		if (m->code == SEATA_CODE_NOT_LEADER)
@@ -327,7 +333,7 @@ static void act(struct bridge *b, struct asked *a, const struct seata_msg *m,
 		try_later(b, a, now_ms);
 		break;
 	case WORDS_GONE:
-		gone(b, a);
+		on_unknown_xid(b, a);
 		break;
 	}
 }
@@ -336,14 +342,15 @@ void asked_answered(struct bridge *b, size_t server, uint32_t frame,
 		    const struct seata_msg *m, uint64_t now_ms)
 {
 	struct map_node *n = map_find(&b->frames, frame & ~SECOND);
-	struct asked *a = n ? CONTAINER_OF(n, struct asked, by_frame) : NULL;
+	struct pending_request *a =
+		n ? CONTAINER_OF(n, struct pending_request, by_frame) : NULL;
 	struct msg reply;
 
 	if (!a || a->server != server)
 		return;
 	if (!(frame & SECOND))
 		act(b, a, m, now_ms);
-	else if (words_answer(a->type, m, &reply) == WORDS_DONE)
+	else if (seata_decode_reply(a->type, m, &reply) == WORDS_DONE)
 		answer(b, a, &reply); /* decided; what is left goes on there */
 }
 
@@ -354,7 +361,8 @@ void asked_lost(struct bridge *b, size_t server, enum bridge_role role)
 	struct map_node *n = map_next(&b->asked, NULL);
 
 	while (n) {
-		struct asked *a = CONTAINER_OF(n, struct asked, by_id);
+		struct pending_request *a =
+			CONTAINER_OF(n, struct pending_request, by_id);
 
 		n = map_next(&b->asked, n);
 		if (a->state != ASKED_OUT || a->server != server ||
@@ -373,7 +381,8 @@ void asked_time(struct bridge *b, uint64_t now_ms)
 	struct heap_node *first;
 
 	while ((first = heap_first(&b->due)) && first->due <= now_ms) {
-		struct asked *a = CONTAINER_OF(first, struct asked, due);
+		struct pending_request *a =
+			CONTAINER_OF(first, struct pending_request, due);
 
 		if (a->state != ASKED_WAIT || a->end_ms <= now_ms)
 			forget(b, a);

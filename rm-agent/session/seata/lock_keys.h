@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_SESSION_SEATA_ROWS_H
-#define RM_AGENT_SESSION_SEATA_ROWS_H
+#ifndef RM_AGENT_SESSION_SEATA_LOCK_KEYS_H
+#define RM_AGENT_SESSION_SEATA_LOCK_KEYS_H
 
 /*
  * Row locks as Seata's clients write them, "table:key,key;table:key", so that

@@ -1,4 +1,4 @@
-#include "tc/door/seata/heed.h"
+#include "tc/door/seata/client_version.h"
 
 static uint64_t take_number(struct bytes *text)
 {

@@ -1,5 +1,5 @@
-#ifndef TC_DOOR_SEATA_HEED_H
-#define TC_DOOR_SEATA_HEED_H
+#ifndef TC_DOOR_SEATA_CLIENT_VERSION_H
+#define TC_DOOR_SEATA_CLIENT_VERSION_H
 
 /*
  * What clients make of an answer depends on who wrote them, and when.

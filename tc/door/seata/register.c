@@ -94,8 +94,8 @@ const struct app_key_record *client_key(const struct client *c)
 }
 
 /* The same process's other connection, or one beside it, that signed. */
-static const struct book_entry *key_beside(const struct client *c,
-					   struct bytes application)
+static const struct book_entry *sibling_connection_key(const struct client *c,
+						       struct bytes application)
 {
 	const struct auth *auth = c->door->base.port->auth;
 	struct bytes host = host_of(c);
@@ -114,7 +114,8 @@ static const struct book_entry *key_beside(const struct client *c,
 	return NULL;
 }
 
-static int prove(struct client *c, const struct seata_msg *m, const char **why)
+static int authenticate(struct client *c, const struct seata_msg *m,
+			const char **why)
 {
 	struct seata *d = c->door;
 	const struct seata_proof at = { .auth = d->base.port->auth,
@@ -127,7 +128,7 @@ static int prove(struct client *c, const struct seata_msg *m, const char **why)
 		return OK;
 	if (m->type == SEATA_JOIN_TM)
 		return seata_proof_check(&at, m, &c->conn.id, why);
-	e = key_beside(c, m->application);
+	e = sibling_connection_key(c, m->application);
 	*why = "this application has a key, or keys are required: its connection "
 	       "for transactions must sign, from the same host, before the one "
 	       "for branches";
@@ -162,8 +163,8 @@ static const char *say_error(int err)
 	}
 }
 
-static void turn_away(struct client *c, const struct seata_frame *f,
-		      const struct seata_msg *m, const char *why)
+static void reject_client(struct client *c, const struct seata_frame *f,
+			  const struct seata_msg *m, const char *why)
 {
 	LOG_WARN("Seata client refused", LOG_U("peer", c->conn.peer),
 		 LOG_B("application", m->application),
@@ -173,7 +174,8 @@ static void turn_away(struct client *c, const struct seata_frame *f,
 	client_bye(c, why);
 }
 
-static const char *why_not(const struct client *c, const struct seata_msg *m)
+static const char *check_registration(const struct client *c,
+				      const struct seata_msg *m)
 {
 	if (m->application.len == 0)
 		return "a client without an application: set "
@@ -187,8 +189,8 @@ static const char *why_not(const struct client *c, const struct seata_msg *m)
 void client_join(struct client *c, const struct seata_frame *f,
 		 const struct seata_msg *m)
 {
-	const char *why = why_not(c, m);
-	int rc = why ? E_INVALID : prove(c, m, &why);
+	const char *why = check_registration(c, m);
+	int rc = why ? E_INVALID : authenticate(c, m, &why);
 
 	if (rc == OK)
 		rc = take_names(c, m);
@@ -197,9 +199,10 @@ void client_join(struct client *c, const struct seata_frame *f,
 	if (rc == OK)
 		rc = resources_announce(c, &why);
 	if (rc != OK) {
-		turn_away(c, f, m,
-			  rc == E_INVALID || rc == E_DENIED ? why
-							    : say_error(rc));
+		reject_client(c, f, m,
+			      rc == E_INVALID || rc == E_DENIED
+				      ? why
+				      : say_error(rc));
 		return;
 	}
 	if (!c->conn.up) {

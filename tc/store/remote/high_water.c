@@ -1,4 +1,4 @@
-#include "tc/store/remote/seen.h"
+#include "tc/store/remote/high_water.h"
 
 #include "base/hash.h"
 
@@ -7,37 +7,37 @@
 #include <pthread.h>
 #include <unistd.h>
 
-#define SEEN_MAGIC 0x547254796e656553u /* "TrTyneeS" */
+#define HIGH_WATER_MAGIC 0x547254796e656553u /* "TrTyneeS" */
 
-struct seen {
+struct high_water {
 	const struct mem *mem;
 	int fd;
 	pthread_mutex_t lock;
-	struct seen_batch last;
+	struct high_water_batch last;
 };
 
 /* The whole file, in native byte order: it never leaves the machine. */
-struct seen_file {
+struct high_water_file {
 	uint64_t magic;
-	struct seen_batch last;
+	struct high_water_batch last;
 	uint64_t checksum;
 };
 
-static uint64_t checksum(const struct seen_batch *t)
+static uint64_t checksum(const struct high_water_batch *t)
 {
-	return hash_bytes(SEEN_MAGIC,
+	return hash_bytes(HIGH_WATER_MAGIC,
 			  (struct bytes){ (const uint8_t *)t, sizeof *t });
 }
 
 /* An empty file has just been created. */
-static int read_file(struct seen *s, const char *path, struct buf *error)
+static int read_file(struct high_water *s, const char *path, struct buf *error)
 {
-	struct seen_file file;
+	struct high_water_file file;
 	ssize_t n = pread(s->fd, &file, sizeof file, 0);
 
 	if (n == 0)
 		return OK;
-	if (n == (ssize_t)sizeof file && file.magic == SEEN_MAGIC &&
+	if (n == (ssize_t)sizeof file && file.magic == HIGH_WATER_MAGIC &&
 	    file.checksum == checksum(&file.last)) {
 		s->last = file.last;
 		return OK;
@@ -51,10 +51,10 @@ static int read_file(struct seen *s, const char *path, struct buf *error)
 	return E_CORRUPT;
 }
 
-int seen_open(struct seen **out, const struct mem *mem, const char *path,
-	      struct buf *error)
+int high_water_open(struct high_water **out, const struct mem *mem,
+		    const char *path, struct buf *error)
 {
-	struct seen *s = mem_alloc(mem, sizeof *s);
+	struct high_water *s = mem_alloc(mem, sizeof *s);
 	int rc;
 
 	if (!s)
@@ -70,14 +70,14 @@ int seen_open(struct seen **out, const struct mem *mem, const char *path,
 		rc = read_file(s, path, error);
 	}
 	if (rc != OK) {
-		seen_close(s);
+		high_water_close(s);
 		return rc;
 	}
 	*out = s;
 	return OK;
 }
 
-void seen_close(struct seen *s)
+void high_water_close(struct high_water *s)
 {
 	if (!s)
 		return;
@@ -87,9 +87,9 @@ void seen_close(struct seen *s)
 	mem_free(s->mem, s);
 }
 
-struct seen_batch seen_last(struct seen *s)
+struct high_water_batch high_water_last(struct high_water *s)
 {
-	struct seen_batch last = { 0 };
+	struct high_water_batch last = { 0 };
 
 	if (!s)
 		return last;
@@ -99,7 +99,8 @@ struct seen_batch seen_last(struct seen *s)
 	return last;
 }
 
-static bool is_later(const struct seen_batch *a, const struct seen_batch *b)
+static bool is_later(const struct high_water_batch *a,
+		     const struct high_water_batch *b)
 {
 	return a->epoch > b->epoch ||
 	       (a->epoch == b->epoch && a->mark == b->mark &&
@@ -107,9 +108,10 @@ static bool is_later(const struct seen_batch *a, const struct seen_batch *b)
 }
 
 /* With the lock. */
-static int put(struct seen *s, const struct seen_batch *batch)
+static int put(struct high_water *s, const struct high_water_batch *batch)
 {
-	const struct seen_file file = { SEEN_MAGIC, *batch, checksum(batch) };
+	const struct high_water_file file = { HIGH_WATER_MAGIC, *batch,
+					      checksum(batch) };
 
 	s->last = *batch;
 	return pwrite(s->fd, &file, sizeof file, 0) == (ssize_t)sizeof file
@@ -117,7 +119,7 @@ static int put(struct seen *s, const struct seen_batch *batch)
 		       : E_IO;
 }
 
-int seen_raise(struct seen *s, const struct seen_batch *batch)
+int high_water_raise(struct high_water *s, const struct high_water_batch *batch)
 {
 	int rc = OK;
 
@@ -130,9 +132,9 @@ int seen_raise(struct seen *s, const struct seen_batch *batch)
 	return rc;
 }
 
-int seen_forget(struct seen *s)
+int high_water_reset(struct high_water *s)
 {
-	const struct seen_batch none = { 0 };
+	const struct high_water_batch none = { 0 };
 	int rc;
 
 	if (!s)

@@ -16,14 +16,14 @@ struct ask {
 	struct list of_client;
 	uint64_t id; /* in the core */
 	struct client *client;
-	struct ask_place place;
+	struct reply_slot place;
 	struct seata_asked asked;
 	bool holds_rows; /* .fail_fast is for such only */
 };
 
 /* ---- some answers in one frame ---- */
 
-struct warp {
+struct merged_reply {
 	struct seata *door;
 	struct seata_frame head;
 	size_t n, n_open;
@@ -31,11 +31,11 @@ struct warp {
 	struct bytes answers[];
 };
 
-struct warp *warp_new(struct client *c, const struct seata_frame *head,
-		      size_t n)
+struct merged_reply *merged_reply_new(struct client *c,
+				      const struct seata_frame *head, size_t n)
 {
 	struct seata *d = c->door;
-	struct warp *w =
+	struct merged_reply *w =
 		mem_alloc(d->base.mem, sizeof *w + n * sizeof(struct bytes));
 
 	if (!w)
@@ -46,7 +46,7 @@ struct warp *warp_new(struct client *c, const struct seata_frame *head,
 	return w;
 }
 
-static void warp_free(struct warp *w)
+static void merged_reply_free(struct merged_reply *w)
 {
 	for (size_t i = 0; i < w->n; i++)
 		mem_free(w->door->base.mem,
@@ -54,7 +54,7 @@ static void warp_free(struct warp *w)
 	mem_free(w->door->base.mem, w);
 }
 
-static void warp_send(const struct warp *w, struct client *c)
+static void merged_reply_send(const struct merged_reply *w, struct client *c)
 {
 	struct buf *out = stream_out(c->conn.stream);
 	size_t frame = seata_frame_begin(out, &w->head);
@@ -68,17 +68,17 @@ static void warp_send(const struct warp *w, struct client *c)
 }
 
 /* One place is done with: the last one sends all, if somebody is there. */
-static void warp_close(struct warp *w, struct client *c)
+static void merged_reply_release(struct merged_reply *w, struct client *c)
 {
 	if (--w->n_open > 0)
 		return;
 	if (c && !w->silent)
-		warp_send(w, c);
-	warp_free(w);
+		merged_reply_send(w, c);
+	merged_reply_free(w);
 }
 
-static void warp_fill(struct warp *w, struct client *c, size_t index,
-		      const struct seata_msg *m)
+static void merged_reply_fill(struct merged_reply *w, struct client *c,
+			      size_t index, const struct seata_msg *m)
 {
 	struct buf b;
 
@@ -89,12 +89,12 @@ static void warp_fill(struct warp *w, struct client *c, size_t index,
 		w->silent = true;
 		buf_fini(&b);
 	}
-	warp_close(w, c);
+	merged_reply_release(w, c);
 }
 
 /* ---- answers ---- */
 
-static void send_batch(struct client *c, const struct ask_place *place,
+static void send_batch(struct client *c, const struct reply_slot *place,
 		       const struct seata_msg *m)
 {
 	struct buf *out = stream_out(c->conn.stream);
@@ -111,30 +111,30 @@ static void send_batch(struct client *c, const struct ask_place *place,
 }
 
 /* NULL: nothing true can be said. */
-static void give(struct client *c, const struct ask_place *place,
-		 const struct seata_msg *m)
+static void send_reply(struct client *c, const struct reply_slot *place,
+		       const struct seata_msg *m)
 {
-	if (place->warp)
-		warp_fill(place->warp, c, place->index, m);
+	if (place->merged)
+		merged_reply_fill(place->merged, c, place->index, m);
 	else if (m && place->batch)
 		send_batch(c, place, m);
 	else if (m)
 		client_send(c, &place->head, m);
 }
 
-void ask_refuse(struct client *c, const struct ask_place *place, uint64_t type,
+void ask_refuse(struct client *c, const struct reply_slot *place, uint64_t type,
 		const char *why)
 {
 	const struct seata_asked asked = { .type = type, .heed = c->heed };
 	struct seata_msg m;
 	bool said = seata_refusal(&m, &asked, bytes_of(why));
 
-	give(c, place, said ? &m : NULL);
+	send_reply(c, place, said ? &m : NULL);
 }
 
 /* ---- what is under way ---- */
 
-static struct ask *ask_new(struct client *c, const struct ask_place *place,
+static struct ask *ask_new(struct client *c, const struct reply_slot *place,
 			   uint64_t type)
 {
 	struct seata *d = c->door;
@@ -179,8 +179,8 @@ void asks_forget(struct client *c)
 	LIST_EACH(node, &c->asks) {
 		struct ask *a = CONTAINER_OF(node, struct ask, of_client);
 
-		if (a->place.warp)
-			warp_close(a->place.warp, NULL);
+		if (a->place.merged)
+			merged_reply_release(a->place.merged, NULL);
 		ask_free(a);
 	}
 }
@@ -194,8 +194,8 @@ static void note_mode(void *ctx, struct branch_view b)
 	*others = *others || b.mode != MODE_AT;
 }
 
-static bool show(const struct seata *d, struct bytes xid, struct gtx_view *g,
-		 bool *others)
+static bool find_transaction(const struct seata *d, struct bytes xid,
+			     struct gtx_view *g, bool *others)
 {
 	struct bytes coordinator;
 	uint64_t number;
@@ -219,7 +219,8 @@ static uint64_t wait_of(const struct seata *d, const struct request *rq)
 
 	if (rq->type == RQ_ROLLBACK)
 		return d->config.end_wait_ms;
-	if (rq->type != RQ_COMMIT || !show(d, rq->xid, &g, &others) || !others)
+	if (rq->type != RQ_COMMIT ||
+	    !find_transaction(d, rq->xid, &g, &others) || !others)
 		return 0;
 	return d->config.end_wait_ms;
 }
@@ -229,7 +230,7 @@ static bool rolls_back(const struct seata *d, struct bytes xid)
 	struct gtx_view g;
 	bool others;
 
-	if (!show(d, xid, &g, &others))
+	if (!find_transaction(d, xid, &g, &others))
 		return false;
 	return g.status != GTX_BEGIN && g.status != GTX_COMMITTING &&
 	       g.status != GTX_COMMIT_RETRYING;
@@ -241,7 +242,7 @@ static bool is_stray_step(const struct seata *d, const struct seata_msg *m)
 	bool others;
 
 	return m->type == SEATA_REGISTER && m->mode == MODE_SAGA &&
-	       show(d, m->xid, &g, &others) && !g.by_engine;
+	       find_transaction(d, m->xid, &g, &others) && !g.by_engine;
 }
 
 /* {"autoCommit":false}: the client keeps its rows locked while it asks again. */
@@ -269,11 +270,11 @@ static const char *why_refused(int err, const char *why)
 
 /* Whether it was decided is not known to who ends a transaction and is told that
  * there is no memory. */
-static void refuse(struct client *c, const struct ask_place *place,
+static void refuse(struct client *c, const struct reply_slot *place,
 		   uint64_t type, int err, const char *why)
 {
 	if (err == E_NOMEM && (type == SEATA_COMMIT || type == SEATA_ROLLBACK))
-		give(c, place, NULL);
+		send_reply(c, place, NULL);
 	else
 		ask_refuse(c, place, type, why_refused(err, why));
 }
@@ -295,7 +296,7 @@ static int check_limits(const struct client *c, struct request *rq,
 	return rc;
 }
 
-void ask_core(struct client *c, const struct ask_place *place,
+void ask_core(struct client *c, const struct reply_slot *place,
 	      const struct seata_msg *m)
 {
 	struct seata *d = c->door;
@@ -344,7 +345,7 @@ void ask_core(struct client *c, const struct ask_place *place,
 void ask_reply(struct seata *d, const struct reply *r)
 {
 	struct ask *a = ask_find(d, r->id);
-	struct ask_place place;
+	struct reply_slot place;
 	struct client *c;
 	struct seata_msg m;
 	bool said;
@@ -362,5 +363,5 @@ void ask_reply(struct seata *d, const struct reply *r)
 	place = a->place;
 	c = a->client;
 	ask_free(a);
-	give(c, &place, said ? &m : NULL);
+	send_reply(c, &place, said ? &m : NULL);
 }

@@ -1,4 +1,4 @@
-#include "tc/cli/bench/spread.h"
+#include "tc/cli/bench/histogram.h"
 
 #define FINE_BITS 5u
 #define FINE      (1u << FINE_BITS)
@@ -13,7 +13,7 @@ static size_t bucket_of(uint64_t us)
 	while (us >> shift >= TWICE)
 		shift++;
 	i = ((size_t)shift << FINE_BITS) + (size_t)(us >> shift);
-	return i < SPREAD_BUCKETS ? i : SPREAD_BUCKETS - 1;
+	return i < LATENCY_BUCKETS ? i : LATENCY_BUCKETS - 1;
 }
 
 /* Its longest time. */
@@ -24,7 +24,7 @@ static uint64_t bound_us(size_t bucket)
 	return ((uint64_t)(bucket - (shift << FINE_BITS) + 1) << shift) - 1;
 }
 
-void spread_add(struct spread *s, uint64_t us)
+void latency_histogram_add(struct latency_histogram *s, uint64_t us)
 {
 	s->counts[bucket_of(us)]++;
 	s->n++;
@@ -33,9 +33,10 @@ void spread_add(struct spread *s, uint64_t us)
 		s->max_us = us;
 }
 
-void spread_join(struct spread *s, const struct spread *more)
+void latency_histogram_merge(struct latency_histogram *s,
+			     const struct latency_histogram *more)
 {
-	for (size_t i = 0; i < SPREAD_BUCKETS; i++)
+	for (size_t i = 0; i < LATENCY_BUCKETS; i++)
 		s->counts[i] += more->counts[i];
 	s->n += more->n;
 	s->sum_us += more->sum_us;
@@ -43,13 +44,14 @@ void spread_join(struct spread *s, const struct spread *more)
 		s->max_us = more->max_us;
 }
 
-uint64_t spread_us(const struct spread *s, unsigned of_1000)
+uint64_t latency_histogram_quantile_us(const struct latency_histogram *s,
+				       unsigned of_1000)
 {
 	uint64_t want = (s->n * of_1000 + 999) / 1000, seen = 0, us;
 
 	if (s->n == 0)
 		return 0;
-	for (size_t i = 0; i + 1 < SPREAD_BUCKETS; i++) {
+	for (size_t i = 0; i + 1 < LATENCY_BUCKETS; i++) {
 		seen += s->counts[i];
 		if (seen < want || seen == 0)
 			continue;

@@ -1,12 +1,12 @@
-#include "brokers/consume/letters.h"
+#include "brokers/consume/redelivery.h"
 
 #include "base/json.h"
 #include "brokers/consume/event.h"
 
 #include <pthread.h>
 
-struct letters {
-	struct letters *next; /* of all, locked by `all_lock` */
+struct redelivery_queue {
+	struct redelivery_queue *next; /* of all, locked by `all_lock` */
 	struct treaty *t;
 	char *name;
 	pthread_mutex_t lock;
@@ -17,12 +17,12 @@ struct letters {
 };
 
 static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct letters *all;
+static struct redelivery_queue *all;
 
 /* ---- the agent's side ---- */
 
-int letter_unwrap(struct treaty_event *e, const struct treaty_delivery *d,
-		  bool *final)
+int redelivery_unwrap(struct treaty_event *e, const struct treaty_delivery *d,
+		      bool *final)
 {
 	const char *type = treaty_delivery_content_type(d);
 	struct bytes payload;
@@ -35,7 +35,7 @@ int letter_unwrap(struct treaty_event *e, const struct treaty_delivery *d,
 	return consume_event_unwrap(e, payload, final);
 }
 
-/* Whether this delivery is answered already: see letters.h. */
+/* Whether this delivery is answered already: see redelivery.h. */
 static bool carry_over(struct treaty_delivery *d,
 		       enum treaty_msg_answer *answer)
 {
@@ -45,7 +45,7 @@ static bool carry_over(struct treaty_delivery *d,
 	if (treaty_delivery_attempt(d) != 1)
 		return false;
 	consume_event_init(&e, "", NULL);
-	if (letter_unwrap(&e, d, &final) == OK) {
+	if (redelivery_unwrap(&e, d, &final) == OK) {
 		treaty_delivery_error(d, e.error);
 		*answer = final ? TREATY_MSG_REFUSED : TREATY_MSG_RETRY;
 		is_first = true;
@@ -58,44 +58,45 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 {
 	const char *trace = treaty_traceparent();
 	enum treaty_msg_answer answer = TREATY_MSG_IN_PROGRESS;
-	struct letters *l = ctx;
-	struct letter *letter;
+	struct redelivery_queue *l = ctx;
+	struct redelivery *redelivery;
 
 	if (carry_over(d, &answer))
 		return answer;
-	letter = mem_alloc(&mem_heap, sizeof *letter);
-	if (!letter)
+	redelivery = mem_alloc(&mem_heap, sizeof *redelivery);
+	if (!redelivery)
 		return answer;
-	list_init(&letter->link);
-	letter->delivery = d;
-	if (trace && strlen(trace) < sizeof letter->traceparent)
-		memcpy(letter->traceparent, trace, strlen(trace) + 1);
+	list_init(&redelivery->link);
+	redelivery->delivery = d;
+	if (trace && strlen(trace) < sizeof redelivery->traceparent)
+		memcpy(redelivery->traceparent, trace, strlen(trace) + 1);
 	(void)pthread_mutex_lock(&l->lock);
 	if (l->open && treaty_delivery_later(d) == TREATY_OK) {
-		list_append(&l->queue, &letter->link);
+		list_append(&l->queue, &redelivery->link);
 		(void)pthread_cond_signal(&l->changed);
 		answer = TREATY_MSG_LATER;
 	}
 	(void)pthread_mutex_unlock(&l->lock);
 	if (answer != TREATY_MSG_LATER)
-		mem_free(&mem_heap, letter);
+		mem_free(&mem_heap, redelivery);
 	return answer;
 }
 
 /* ---- opening ---- */
 
-static struct letters *find(const struct treaty *t, const char *name)
+static struct redelivery_queue *find(const struct treaty *t, const char *name)
 {
-	struct letters *l = all;
+	struct redelivery_queue *l = all;
 
 	while (l && (l->t != t || strcmp(l->name, name) != 0))
 		l = l->next;
 	return l;
 }
 
-static struct letters *letters_new(struct treaty *t, const char *name)
+static struct redelivery_queue *redelivery_queue_new(struct treaty *t,
+						     const char *name)
 {
-	struct letters *l = mem_alloc(&mem_heap, sizeof *l);
+	struct redelivery_queue *l = mem_alloc(&mem_heap, sizeof *l);
 	pthread_condattr_t monotonic;
 
 	if (!l)
@@ -115,7 +116,7 @@ static struct letters *letters_new(struct treaty *t, const char *name)
 	return l;
 }
 
-static void letters_free(struct letters *l)
+static void redelivery_queue_free(struct redelivery_queue *l)
 {
 	(void)pthread_cond_destroy(&l->changed);
 	(void)pthread_mutex_destroy(&l->lock);
@@ -124,7 +125,7 @@ static void letters_free(struct letters *l)
 }
 
 /* False: somebody has it, perhaps one who is about to end. */
-static bool take(struct letters *l)
+static bool take(struct redelivery_queue *l)
 {
 	bool is_free;
 
@@ -136,7 +137,7 @@ static bool take(struct letters *l)
 	return is_free;
 }
 
-void letters_leave(struct letters *l)
+void redelivery_queue_release(struct redelivery_queue *l)
 {
 	(void)pthread_mutex_lock(&l->lock);
 	l->taken = l->open = false;
@@ -144,15 +145,16 @@ void letters_leave(struct letters *l)
 }
 
 /* Under `all_lock`. */
-static int offer(struct letters **out, struct treaty *t, const char *name,
-		 const char **why)
+static int offer(struct redelivery_queue **out, struct treaty *t,
+		 const char *name, const char **why)
 {
 	const struct treaty_msg_consumer consumer = { .size = sizeof consumer,
 						      .any_payload = true,
 						      .on_message =
 							      on_message };
-	struct letters *known = find(t, name);
-	struct letters *l = known ? known : letters_new(t, name);
+	struct redelivery_queue *known = find(t, name);
+	struct redelivery_queue *l =
+		known ? known : redelivery_queue_new(t, name);
 	int rc;
 
 	*why = "out of memory";
@@ -174,14 +176,14 @@ static int offer(struct letters **out, struct treaty *t, const char *name,
 	}
 	*why = treaty_last_error();
 	if (known)
-		letters_leave(l);
+		redelivery_queue_release(l);
 	else
-		letters_free(l);
+		redelivery_queue_free(l);
 	return rc;
 }
 
-int letters_open(struct letters **out, struct treaty *t, const char *name,
-		 const char **why)
+int redelivery_queue_open(struct redelivery_queue **out, struct treaty *t,
+			  const char *name, const char **why)
 {
 	int rc;
 
@@ -191,22 +193,23 @@ int letters_open(struct letters **out, struct treaty *t, const char *name,
 	return rc;
 }
 
-void letters_close(struct letters *l)
+void redelivery_queue_close(struct redelivery_queue *l)
 {
 	(void)pthread_mutex_lock(&l->lock);
 	l->open = false;
 	(void)pthread_cond_broadcast(&l->changed);
 	LIST_EACH(node, &l->queue) {
 		list_remove(node);
-		letter_end(CONTAINER_OF(node, struct letter, link),
-			   TREATY_MSG_IN_PROGRESS, NULL);
+		redelivery_end(CONTAINER_OF(node, struct redelivery, link),
+			       TREATY_MSG_IN_PROGRESS, NULL);
 	}
 	(void)pthread_mutex_unlock(&l->lock);
 }
 
 /* ---- the consumer's side ---- */
 
-bool letters_take(struct letters *l, uint64_t until_ms, struct letter **out)
+bool redelivery_queue_take(struct redelivery_queue *l, uint64_t until_ms,
+			   struct redelivery **out)
 {
 	const struct timespec until = {
 		.tv_sec = (time_t)(until_ms / 1000),
@@ -224,16 +227,16 @@ bool letters_take(struct letters *l, uint64_t until_ms, struct letter **out)
 	if (node)
 		list_remove(node);
 	(void)pthread_mutex_unlock(&l->lock);
-	*out = node ? CONTAINER_OF(node, struct letter, link) : NULL;
+	*out = node ? CONTAINER_OF(node, struct redelivery, link) : NULL;
 	return open;
 }
 
-void letter_end(struct letter *letter, enum treaty_msg_answer answer,
-		const char *error)
+void redelivery_end(struct redelivery *redelivery,
+		    enum treaty_msg_answer answer, const char *error)
 {
 	if (error && *error)
-		treaty_delivery_error(letter->delivery, error);
+		treaty_delivery_error(redelivery->delivery, error);
 	/* Closed: Treaty asks again, which is all that can be done. */
-	(void)treaty_delivery_answer(letter->delivery, answer);
-	mem_free(&mem_heap, letter);
+	(void)treaty_delivery_answer(redelivery->delivery, answer);
+	mem_free(&mem_heap, redelivery);
 }

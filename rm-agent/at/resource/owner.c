@@ -49,7 +49,7 @@
 #define NAP_MS      30
 
 /* What B sees. */
-struct sight {
+struct owner_row {
 	char home[XID_LEN_MAX + 1];     /* "": nobody yet */
 	char stranger[XID_LEN_MAX + 1]; /* an undo record of another's, or "" */
 	bool busy;                      /* somebody is writing one just now */
@@ -141,7 +141,7 @@ static int run(struct at_resource *r, struct db *db, enum undo_log_text which,
 }
 
 static int look(struct at_resource *r, struct db *db, const char *coordinator,
-		struct sight *s)
+		struct owner_row *s)
 {
 	int rc = run(r, db, UNDO_HOME_READ, NULL, s->home);
 
@@ -166,7 +166,7 @@ static bool is_busy(const struct db *db)
 
 /* In a transaction. */
 static int move_locked(struct at_resource *r, struct db *db,
-		       const char *coordinator, struct sight *s)
+		       const char *coordinator, struct owner_row *s)
 {
 	int rc = run(r, db, UNDO_HOME_LOCK, NULL, NULL);
 
@@ -178,7 +178,7 @@ static int move_locked(struct at_resource *r, struct db *db,
 }
 
 static int move(struct at_resource *r, struct db *db, const char *coordinator,
-		struct sight *s)
+		struct owner_row *s)
 {
 	bool ours = db_state(db) == DB_IDLE;
 	int rc = ours ? db_begin(db) : OK;
@@ -200,7 +200,7 @@ static int move(struct at_resource *r, struct db *db, const char *coordinator,
 
 /* One try. OK also if it is refused: then *s says why. */
 static int settle(struct at_resource *r, struct db *db, const char *coordinator,
-		  struct sight *s)
+		  struct owner_row *s)
 {
 	int rc = look(r, db, coordinator, s);
 
@@ -214,7 +214,7 @@ static int settle(struct at_resource *r, struct db *db, const char *coordinator,
 }
 
 static int refuse(const struct at_resource *r, const char *coordinator,
-		  const struct sight *s, struct buf *why)
+		  const struct owner_row *s, struct buf *why)
 {
 	struct bytes home = bytes_of(s->home);
 	uint64_t number;
@@ -243,8 +243,8 @@ static int refuse(const struct at_resource *r, const char *coordinator,
 	return E_DENIED;
 }
 
-static int settle_patiently(struct at_resource *r, struct db *db,
-			    const char *coordinator, struct sight *s)
+static int claim_with_retry(struct at_resource *r, struct db *db,
+			    const char *coordinator, struct owner_row *s)
 {
 	uint64_t until_ms = clock_ms() + PATIENCE_MS;
 	int rc;
@@ -259,9 +259,9 @@ static int settle_patiently(struct at_resource *r, struct db *db,
 static int ask(struct at_resource *r, struct db *db, bool theirs,
 	       const char *coordinator, struct buf *why)
 {
-	struct sight s = { .busy = false };
+	struct owner_row s = { .busy = false };
 	int rc = theirs ? settle(r, db, coordinator, &s)
-			: settle_patiently(r, db, coordinator, &s);
+			: claim_with_retry(r, db, coordinator, &s);
 
 	if (rc == E_DENIED) {
 		at_resource_without_home(r, db_error(db)->message);
@@ -294,8 +294,8 @@ static int ask_alone(struct at_resource *r, const char *coordinator,
 
 /* One thread asks. Those that wait meanwhile have the same answer, or many
  * would connect at once and be refused one after the other. */
-static int ask_for_all(struct at_resource *r, const char *coordinator,
-		       struct buf *why)
+static int claim_single_flight(struct at_resource *r, const char *coordinator,
+			       struct buf *why)
 {
 	struct asking *a = &r->asking;
 	uint64_t since_ms = clock_ms();
@@ -321,7 +321,7 @@ int at_resource_home(struct at_resource *r, struct db *theirs,
 	if (!works(r) || remembers(r, coordinator))
 		return OK;
 	return theirs ? ask(r, theirs, true, coordinator, why)
-		      : ask_for_all(r, coordinator, why);
+		      : claim_single_flight(r, coordinator, why);
 }
 
 /* ---- the table ---- */

@@ -1,5 +1,5 @@
-#ifndef TC_STORE_REMOTE_SEEN_H
-#define TC_STORE_REMOTE_SEEN_H
+#ifndef TC_STORE_REMOTE_HIGH_WATER_H
+#define TC_STORE_REMOTE_HIGH_WATER_H
 
 /*
  * This node's high-water mark: the last batch of the remote store that it has seen, kept in
@@ -17,24 +17,25 @@
 
 #include "base/buf.h"
 
-struct seen;
+struct high_water;
 
-struct seen_batch {
+struct high_water_batch {
 	uint64_t epoch; /* 0: none yet */
 	uint64_t mark;  /* of that epoch */
 	uint64_t batch;
 };
 
 /* Opens or creates the file. E_IO, E_CORRUPT, E_NOMEM; *error has the text. */
-MUST_CHECK int seen_open(struct seen **out, const struct mem *mem,
-			 const char *path, struct buf *error);
+MUST_CHECK int high_water_open(struct high_water **out, const struct mem *mem,
+			       const char *path, struct buf *error);
 /* Accepts NULL, as do the functions below. */
-void seen_close(struct seen *s);
+void high_water_close(struct high_water *s);
 
-struct seen_batch seen_last(struct seen *s);
+struct high_water_batch high_water_last(struct high_water *s);
 /* Ignores a batch that is not later than the mark. E_IO: the file was not updated. */
-int seen_raise(struct seen *s, const struct seen_batch *batch);
+int high_water_raise(struct high_water *s,
+		     const struct high_water_batch *batch);
 /* Resets the mark durably, after an accepted loss or a move of the store. E_IO. */
-MUST_CHECK int seen_forget(struct seen *s);
+MUST_CHECK int high_water_reset(struct high_water *s);
 
 #endif

@@ -1,11 +1,11 @@
-#include "brokers/relay/parcel.h"
+#include "brokers/relay/inflight.h"
 
 #include "base/log.h"
 #include "brokers/relay/clock.h"
 
-struct parcel *parcel_new(struct target *target, struct treaty_delivery *d)
+struct inflight *inflight_new(struct target *target, struct treaty_delivery *d)
 {
-	struct parcel *p = mem_alloc(&mem_heap, sizeof *p);
+	struct inflight *p = mem_alloc(&mem_heap, sizeof *p);
 	const char *trace = treaty_traceparent();
 
 	if (!p)
@@ -35,8 +35,8 @@ struct parcel *parcel_new(struct target *target, struct treaty_delivery *d)
 	return p;
 }
 
-void parcel_end(struct parcel *p, enum treaty_msg_answer answer,
-		const char *why)
+void inflight_end(struct inflight *p, enum treaty_msg_answer answer,
+		  const char *why)
 {
 	struct target *t = p->target;
 	atomic_ulong *count = answer == TREATY_MSG_DONE      ? &t->delivered
@@ -45,8 +45,8 @@ void parcel_end(struct parcel *p, enum treaty_msg_answer answer,
 
 	if (answer != TREATY_MSG_DONE)
 		treaty_delivery_error(p->delivery, why);
-	recent_end(t->recent, treaty_delivery_key(p->delivery),
-		   answer == TREATY_MSG_DONE);
+	dedup_end(t->dedup, treaty_delivery_key(p->delivery),
+		  answer == TREATY_MSG_DONE);
 	(void)atomic_fetch_add(count, 1);
 	(void)atomic_fetch_sub(&t->in_flight, 1);
 	/* Closed: the coordinator asks again, which is all that can be done. */
@@ -55,7 +55,7 @@ void parcel_end(struct parcel *p, enum treaty_msg_answer answer,
 	mem_free(&mem_heap, p);
 }
 
-void parcel_allow(struct parcel *p, uint64_t timeout_ms)
+void inflight_set_deadline(struct inflight *p, uint64_t timeout_ms)
 {
 	uint64_t now = clock_ms();
 
@@ -66,7 +66,7 @@ void parcel_allow(struct parcel *p, uint64_t timeout_ms)
 		p->due_ms = p->last_ms;
 }
 
-bool parcel_end_if_stale(struct parcel *p)
+bool inflight_end_if_stale(struct inflight *p)
 {
 	if (!treaty_delivery_is_stale(p->delivery))
 		return false;
@@ -76,18 +76,18 @@ bool parcel_end_if_stale(struct parcel *p)
 			LOG_S("target", p->target->name),
 			LOG_S("id", treaty_delivery_key(p->delivery)));
 	list_remove(&p->link);
-	parcel_end(p, TREATY_MSG_IN_PROGRESS, "it is stale");
+	inflight_end(p, TREATY_MSG_IN_PROGRESS, "it is stale");
 	return true;
 }
 
-struct parcel *parcel_first(const struct list *l)
+struct inflight *inflight_first(const struct list *l)
 {
 	struct list *node = list_first(l);
 
-	return node ? CONTAINER_OF(node, struct parcel, link) : NULL;
+	return node ? CONTAINER_OF(node, struct inflight, link) : NULL;
 }
 
-void parcels_put_back(struct list *from, struct list *to)
+void inflight_requeue(struct list *from, struct list *to)
 {
 	while (!list_empty(from)) {
 		struct list *last = from->prev;
@@ -97,17 +97,17 @@ void parcels_put_back(struct list *from, struct list *to)
 	}
 }
 
-size_t parcels_end_due(struct list *l, uint64_t now_ms, const char *why)
+size_t inflight_expire(struct list *l, uint64_t now_ms, const char *why)
 {
 	size_t n = 0;
 
 	LIST_EACH(node, l) {
-		struct parcel *p = CONTAINER_OF(node, struct parcel, link);
+		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
 		if (p->due_ms > now_ms)
 			continue;
 		list_remove(node);
-		parcel_end(p, TREATY_MSG_RETRY, why);
+		inflight_end(p, TREATY_MSG_RETRY, why);
 		n++;
 	}
 	return n;

@@ -1,4 +1,4 @@
-#include "brokers/relay/recent.h"
+#include "brokers/relay/dedup.h"
 
 #include "base/hash.h"
 #include "base/map.h"
@@ -10,23 +10,23 @@
 /* "XID/BRANCH/action" */
 #define ID_MAX (TREATY_XID_MAX + 40)
 
-struct recent_one {
+struct dedup_entry {
 	struct map_node by_id;
 	char id[ID_MAX]; /* "": the place is free */
 	bool done;
 };
 
-struct recent {
+struct dedup {
 	unsigned users;
 	pthread_mutex_t lock;
 	struct map by_id;
 	size_t n; /* places that were ever taken */
-	struct recent_one ring[RECENT_MAX];
+	struct dedup_entry ring[DEDUP_MAX];
 };
 
-struct recent *recent_new(void)
+struct dedup *dedup_new(void)
 {
-	struct recent *r = mem_alloc(&mem_heap, sizeof *r);
+	struct dedup *r = mem_alloc(&mem_heap, sizeof *r);
 
 	if (!r || map_init(&r->by_id, &mem_heap) != OK) {
 		mem_free(&mem_heap, r);
@@ -37,13 +37,13 @@ struct recent *recent_new(void)
 	return r;
 }
 
-struct recent *recent_share(struct recent *r)
+struct dedup *dedup_share(struct dedup *r)
 {
 	r->users++;
 	return r;
 }
 
-void recent_leave(struct recent *r)
+void dedup_release(struct dedup *r)
 {
 	if (!r || --r->users > 0)
 		return;
@@ -52,13 +52,13 @@ void recent_leave(struct recent *r)
 	mem_free(&mem_heap, r);
 }
 
-static struct recent_one *find(const struct recent *r, const char *id)
+static struct dedup_entry *find(const struct dedup *r, const char *id)
 {
 	struct map_node *n = map_find(&r->by_id, hash_bytes(0, bytes_of(id)));
 
 	for (; n; n = map_find_next(n)) {
-		struct recent_one *one =
-			CONTAINER_OF(n, struct recent_one, by_id);
+		struct dedup_entry *one =
+			CONTAINER_OF(n, struct dedup_entry, by_id);
 
 		if (strcmp(one->id, id) == 0)
 			return one;
@@ -66,16 +66,16 @@ static struct recent_one *find(const struct recent *r, const char *id)
 	return NULL;
 }
 
-static void forget(struct recent *r, struct recent_one *one)
+static void forget(struct dedup *r, struct dedup_entry *one)
 {
 	if (one->id[0])
 		map_remove(&r->by_id, &one->by_id);
 	one->id[0] = '\0';
 }
 
-static void note(struct recent *r, const char *id)
+static void note(struct dedup *r, const char *id)
 {
-	struct recent_one *one = &r->ring[r->n++ % RECENT_MAX];
+	struct dedup_entry *one = &r->ring[r->n++ % DEDUP_MAX];
 
 	forget(r, one);
 	one->done = false;
@@ -83,26 +83,26 @@ static void note(struct recent *r, const char *id)
 	map_insert(&r->by_id, &one->by_id, hash_bytes(0, bytes_of(id)));
 }
 
-enum recent_is recent_begin(struct recent *r, const char *id)
+enum dedup_state dedup_begin(struct dedup *r, const char *id)
 {
-	enum recent_is is = RECENT_NEW;
-	const struct recent_one *one;
+	enum dedup_state is = DEDUP_NEW;
+	const struct dedup_entry *one;
 
 	if (strlen(id) >= ID_MAX)
 		return is;
 	(void)pthread_mutex_lock(&r->lock);
 	one = find(r, id);
 	if (one)
-		is = one->done ? RECENT_DONE : RECENT_SENT;
+		is = one->done ? DEDUP_DONE : DEDUP_SENT;
 	else
 		note(r, id);
 	(void)pthread_mutex_unlock(&r->lock);
 	return is;
 }
 
-void recent_end(struct recent *r, const char *id, bool done)
+void dedup_end(struct dedup *r, const char *id, bool done)
 {
-	struct recent_one *one;
+	struct dedup_entry *one;
 
 	(void)pthread_mutex_lock(&r->lock);
 	one = find(r, id);

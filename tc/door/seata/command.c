@@ -74,7 +74,7 @@ static struct seata_frame head_of(const struct client *c, enum seata_kind kind,
 }
 
 /* Somebody gave such a resource to something else than a branch of these modes. */
-static bool can_be_told(const struct command *command)
+static bool supports_command(const struct command *command)
 {
 	return (command->type == COMMAND_COMMIT ||
 		command->type == COMMAND_ROLLBACK) &&
@@ -89,7 +89,7 @@ void call_command(struct seata *d, const struct command *command)
 	struct seata_frame head;
 	struct call *call;
 
-	if (!c || stream_closing(c->conn.stream) || !can_be_told(command))
+	if (!c || stream_closing(c->conn.stream) || !supports_command(command))
 		return;
 	forget_old(d);
 	call = mem_alloc(d->base.mem, sizeof *call);

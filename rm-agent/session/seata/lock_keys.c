@@ -1,4 +1,4 @@
-#include "rm-agent/session/seata/rows.h"
+#include "rm-agent/session/seata/lock_keys.h"
 
 #include "base/hex.h"
 #include "base/lock_key.h"

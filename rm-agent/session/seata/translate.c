@@ -1,8 +1,8 @@
-#include "rm-agent/session/seata/words.h"
+#include "rm-agent/session/seata/translate.h"
 
 #include "base/command.h"
 #include "base/utf8.h"
-#include "rm-agent/session/seata/rows.h"
+#include "rm-agent/session/seata/lock_keys.h"
 
 #define TIMEOUT_MS 60000 /* Seata's own default; it takes 0 for "at once" */
 
@@ -117,8 +117,8 @@ static int ask_about(enum seata_type type, const struct msg *m,
 	return OK;
 }
 
-int words_ask(const struct msg *m, struct buf *rows, struct seata_msg *out,
-	      const char **why)
+int seata_encode_request(const struct msg *m, struct buf *rows,
+			 struct seata_msg *out, const char **why)
 {
 	int rc;
 
@@ -263,8 +263,9 @@ static enum words_end still_counts(const struct seata_msg *answer,
 	}
 }
 
-enum words_end words_answer(enum msg_type type, const struct seata_msg *answer,
-			    struct msg *reply)
+enum words_end seata_decode_reply(enum msg_type type,
+				  const struct seata_msg *answer,
+				  struct msg *reply)
 {
 	*reply = (struct msg){ .type = MSG_REPLY };
 	switch (type) {

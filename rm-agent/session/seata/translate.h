@@ -1,5 +1,5 @@
-#ifndef RM_AGENT_SESSION_SEATA_WORDS_H
-#define RM_AGENT_SESSION_SEATA_WORDS_H
+#ifndef RM_AGENT_SESSION_SEATA_TRANSLATE_H
+#define RM_AGENT_SESSION_SEATA_TRANSLATE_H
 
 /*
  * One message of ours (wire/msg.h) in Seata's words (wire/seata/msg.h), and what is
@@ -27,8 +27,8 @@
  * E_NOTFOUND   nothing need be asked: the answer is yes
  * other codes  that is the answer, and *why
  */
-MUST_CHECK int words_ask(const struct msg *m, struct buf *rows,
-			 struct seata_msg *out, const char **why);
+MUST_CHECK int seata_encode_request(const struct msg *m, struct buf *rows,
+				    struct seata_msg *out, const char **why);
 
 enum words_end {
 	WORDS_DONE,  /* *reply is the answer */
@@ -38,8 +38,9 @@ enum words_end {
 };
 
 /* What `answer` means to a request of this type. Texts are borrowed from it. */
-enum words_end words_answer(enum msg_type type, const struct seata_msg *answer,
-			    struct msg *reply);
+enum words_end seata_decode_reply(enum msg_type type,
+				  const struct seata_msg *answer,
+				  struct msg *reply);
 
 /* The command for a branch; .id is not set. E_INVALID: it is none. */
 MUST_CHECK int words_command(const struct seata_msg *m, struct msg *out);

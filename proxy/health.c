@@ -1,8 +1,8 @@
 #include "proxy/health.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "proxy/proxy.h"
-#include "rm-agent/clock.h"
 
 #include <poll.h>
 #include <stdio.h>

@@ -1,13 +1,13 @@
 /* treaty-proxy: AT for any client of PostgreSQL, MySQL and MariaDB. */
 #include "base/credential.h"
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/sidecar/exporter.h"
 #include "base/sidecar/secret.h"
 #include "proxy/metrics.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/run.h"
 #include "proxy/signals.h"
-#include "rm-agent/clock.h"
 
 #include <errno.h>
 #include <signal.h>

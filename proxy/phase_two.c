@@ -1,7 +1,8 @@
 #include "proxy/phase_two.h"
 
+#include "base/backoff.h"
 #include "base/log.h"
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 #include <poll.h>
 
@@ -82,8 +83,7 @@ static void *retry_databases(void *proxy)
 		buf_clear(&why);
 		if (poll_until(&stop, 1, clock_ms() + pause_ms) == OK)
 			break;
-		pause_ms = 2 * pause_ms < RETRY_MAX_MS ? 2 * pause_ms
-						       : RETRY_MAX_MS;
+		pause_ms = backoff_next(pause_ms, 0, RETRY_MAX_MS);
 	}
 	if (logged_ms != 0 && !atomic_load(&p->stopping))
 		health_report(p, NULL);

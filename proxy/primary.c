@@ -1,8 +1,8 @@
 #include "proxy/primary.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "proxy/proxy.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/db/alias.h"
 #include "rm-agent/db/driver.h"
 

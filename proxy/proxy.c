@@ -1,8 +1,8 @@
 #include "proxy/proxy.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "proxy/phase_two.h"
-#include "rm-agent/clock.h"
 
 #include <errno.h>
 #include <malloc.h>

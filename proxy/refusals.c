@@ -1,9 +1,9 @@
 #include "proxy/refusals.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/utf8.h"
 #include "proxy/proxy.h"
-#include "rm-agent/clock.h"
 #include "sqlparse/token.h"
 
 #define WINDOW_MS        10000

@@ -1,10 +1,10 @@
 #include "proxy/session.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "proxy/protocol.h"
 #include "proxy/proxy.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 #include <poll.h>
 #include <stdio.h>

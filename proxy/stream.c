@@ -1,7 +1,7 @@
 #include "proxy/stream.h"
 
 #include "base/net/link.h"
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 #include <errno.h>
 #include <limits.h>

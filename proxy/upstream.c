@@ -1,8 +1,8 @@
 #include "proxy/upstream.h"
 
+#include "base/os/clock.h"
 #include "proxy/socket.h"
 #include "proxy/stream.h"
-#include "rm-agent/clock.h"
 
 #include <errno.h>
 #include <netdb.h>

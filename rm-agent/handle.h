@@ -16,9 +16,9 @@
  *    error code and not a crash. It is small, the rest hangs on .agent.
  */
 
+#include "base/os/clock.h"
 #include "base/trace_context.h"
 #include "rm-agent/agent.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/key.h"
 #include "rm-agent/runner.h"
 #include "rm-agent/session/session.h"

@@ -1,10 +1,11 @@
 #include "base/myclient/myclient.h"
 
+#include "base/os/clock.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdlib.h>
-#include <time.h>
 
 /* The parts of myclient.h that are the same with both libraries. */
 
@@ -54,25 +55,16 @@ unsigned long myclient_server_version(MYSQL *conn)
 	return version;
 }
 
-static uint64_t monotonic_ms(void)
-{
-	struct timespec t;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
 enum myclient_outcome myclient_poll(int socket, short events,
 				    struct myclient_limit limit)
 {
 	struct pollfd fds[] = { { socket, events, 0 },
 				{ limit.stop_fd, POLLIN, 0 } };
-	uint64_t until = monotonic_ms() + limit.silence_ms;
+	uint64_t until = clock_ms() + limit.silence_ms;
 	int n;
 
 	do {
-		uint64_t now = monotonic_ms(),
-			 left = now < until ? until - now : 0;
+		uint64_t now = clock_ms(), left = now < until ? until - now : 0;
 
 		n = poll(fds, 2, left < INT_MAX ? (int)left : INT_MAX);
 	} while (n < 0 && errno == EINTR);

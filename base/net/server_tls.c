@@ -1,13 +1,13 @@
 #include "base/net/server_tls.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/os/secret_access.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <gnutls/gnutls.h>
@@ -34,7 +34,7 @@ enum tls_file { FILE_CERT, FILE_KEY, FILE_CLIENT_CA, TLS_FILES };
 struct server_tls {
 	char setting[TLS_FILES][32]; /* the names, for errors */
 	struct file_version tried[TLS_FILES];
-	time_t checked_s;
+	uint64_t checked_s;
 	const struct mem *mem;
 	struct server_tls_config config;
 	struct server_certs *now;
@@ -344,13 +344,12 @@ void server_tls_free(struct server_tls *tls)
 /* Checks once a second at most. Nobody sends SIGHUP when Kubernetes renews a secret. */
 static void reload_if_changed(struct server_tls *tls)
 {
-	struct timespec now;
+	const uint64_t now_s = clock_ms() / 1000;
 	struct buf error;
 
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	if (now.tv_sec == tls->checked_s)
+	if (now_s == tls->checked_s)
 		return;
-	tls->checked_s = now.tv_sec;
+	tls->checked_s = now_s;
 	if (!note_file_versions(tls))
 		return;
 	buf_init(&error, tls->mem);

@@ -1,7 +1,8 @@
+#include "base/backoff.h"
 #include "brokers/consume/consumer.h"
 
 #include "base/log.h"
-#include "brokers/relay/clock.h"
+#include "base/os/clock.h"
 
 #include <stdio.h>
 
@@ -141,8 +142,7 @@ static bool wait_backoff(struct treaty_consume *c)
 {
 	uint64_t left = c->pause_ms;
 
-	c->pause_ms =
-		left * 2 < c->o.pause_max_ms ? left * 2 : c->o.pause_max_ms;
+	c->pause_ms = backoff_next(left, 0, c->o.pause_max_ms);
 	while (left > 0) {
 		uint64_t part = left < ALIVE_MS ? left : ALIVE_MS;
 

@@ -1,7 +1,7 @@
 #include "brokers/consume/health.h"
 
 #include "base/buf.h"
-#include "brokers/relay/clock.h"
+#include "base/os/clock.h"
 
 #include <inttypes.h>
 #include <pthread.h>

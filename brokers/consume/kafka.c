@@ -1,7 +1,8 @@
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "brokers/consume/kafka_record.h"
 #include "brokers/consume/source.h"
 #include "brokers/kafka/kafka_conf.h"
-#include "brokers/relay/clock.h"
 
 #include <inttypes.h>
 #include <poll.h>
@@ -293,10 +294,10 @@ static int open_client(struct source *s, struct buf *why)
 
 static void schedule_reopening(struct source *s, const char *error)
 {
-	if (!s->backoff_ms || clock_ms() - s->opened_ms > REOPEN_MS_MAX)
-		s->backoff_ms = REOPEN_MS_MIN;
-	else if ((s->backoff_ms *= 2) > REOPEN_MS_MAX)
-		s->backoff_ms = REOPEN_MS_MAX;
+	if (clock_ms() - s->opened_ms > REOPEN_MS_MAX)
+		s->backoff_ms = 0;
+	s->backoff_ms =
+		backoff_next(s->backoff_ms, REOPEN_MS_MIN, REOPEN_MS_MAX);
 	s->reopen_ms = clock_ms() + s->backoff_ms;
 	LOG_ERROR("the Kafka client has failed and will be replaced",
 		  LOG_S("consumer", s->c->group), LOG_S("topic", s->c->stream),

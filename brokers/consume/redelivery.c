@@ -1,6 +1,7 @@
 #include "brokers/consume/redelivery.h"
 
 #include "base/json.h"
+#include "base/os/clock.h"
 #include "brokers/consume/event.h"
 
 #include <pthread.h>
@@ -97,7 +98,6 @@ static struct redelivery_queue *redelivery_queue_new(struct treaty *t,
 						     const char *name)
 {
 	struct redelivery_queue *l = mem_alloc(&mem_heap, sizeof *l);
-	pthread_condattr_t monotonic;
 
 	if (!l)
 		return NULL;
@@ -109,10 +109,7 @@ static struct redelivery_queue *redelivery_queue_new(struct treaty *t,
 	}
 	list_init(&l->queue);
 	REQUIRE(pthread_mutex_init(&l->lock, NULL) == 0);
-	REQUIRE(pthread_condattr_init(&monotonic) == 0);
-	REQUIRE(pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC) == 0);
-	REQUIRE(pthread_cond_init(&l->changed, &monotonic) == 0);
-	(void)pthread_condattr_destroy(&monotonic);
+	clock_cond_init(&l->changed);
 	return l;
 }
 
@@ -211,10 +208,7 @@ void redelivery_queue_close(struct redelivery_queue *l)
 bool redelivery_queue_take(struct redelivery_queue *l, uint64_t until_ms,
 			   struct redelivery **out)
 {
-	const struct timespec until = {
-		.tv_sec = (time_t)(until_ms / 1000),
-		.tv_nsec = (long)(until_ms % 1000) * 1000000,
-	};
+	const struct timespec until = clock_timespec_ms(until_ms);
 	struct list *node;
 	int rc = 0;
 	bool open;

@@ -1,8 +1,8 @@
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "brokers/consume/redis_entry.h"
 #include "brokers/consume/redis_link.h"
 #include "brokers/consume/redis_trim.h"
-#include "brokers/relay/clock.h"
 
 #include <hiredis/hiredis.h>
 #include <inttypes.h>

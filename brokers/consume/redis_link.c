@@ -30,7 +30,7 @@ void redis_link_end(struct redis_link *l, const char *why)
 	drop_calls(l, error);
 	l->redis = NULL;
 	l->works = false;
-	back_off_more(&l->back_off);
+	backoff_fail(&l->backoff, clock_ms());
 }
 
 void redis_link_put(struct redis_link *l, const char *const argv[])
@@ -88,8 +88,8 @@ bool redis_link_connect(struct redis_link *l)
 {
 	uint64_t now = clock_ms();
 
-	if (now < l->back_off.until_ms) {
-		uint64_t rest = l->back_off.until_ms - now;
+	if (now < l->backoff.until_ms) {
+		uint64_t rest = l->backoff.until_ms - now;
 
 		(void)poll(
 			NULL, 0,
@@ -105,7 +105,7 @@ void redis_link_works(struct redis_link *l)
 	if (l->works)
 		return;
 	l->works = true;
-	back_off_end(&l->back_off);
+	backoff_reset(&l->backoff);
 	l->error[0] = '\0';
 	LOG_INFO(
 		"taking events from the broker", LOG_S("consumer", l->c->group),

@@ -8,9 +8,10 @@
  * the consumer must then find out which entries are pending; it is logged if it is new.
  */
 
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "brokers/consume/source.h"
 #include "brokers/redis/client.h"
-#include "brokers/relay/clock.h"
 
 #define REDIS_LINK_PIPELINE_MAX 8
 
@@ -25,7 +26,7 @@ struct redis_link {
 	/* A reply may have come from another server, which can happen within a session.
 	 * The caller resets it. */
 	bool switched;
-	struct back_off back_off;
+	struct backoff backoff;
 	char error[REDIS_ERROR_SIZE]; /* why it is not connected */
 };
 

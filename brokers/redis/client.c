@@ -282,10 +282,10 @@ static void read_request_reply(struct redis_client *c, struct redis_node *node,
 		freeReplyObject(reply);
 	} else if (reply->type == REDIS_REPLY_ERROR ||
 		   !needs_confirmation(c, r)) {
-		back_off_end(&node->connection.back_off);
+		backoff_reset(&node->connection.backoff);
 		end_request(c, r, reply);
 	} else {
-		back_off_end(&node->connection.back_off);
+		backoff_reset(&node->connection.backoff);
 		r->reply = reply;
 		list_remove(&r->link);
 		list_append(&node->answered, &r->link);

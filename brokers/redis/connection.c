@@ -68,7 +68,7 @@ void redis_connection_fail(struct redis_connection *c, const char *why)
 	redis_address_print(&c->address, address);
 	(void)snprintf(c->error, sizeof c->error, "%s: %.200s", address, why);
 	redis_connection_close(c);
-	back_off_more(&c->back_off);
+	backoff_fail(&c->backoff, clock_ms());
 }
 
 void redis_connection_put(struct redis_connection *c, const char *const argv[])

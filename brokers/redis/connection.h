@@ -6,8 +6,9 @@
  * backoff. A call that fails closes it and leaves the reason in `error`.
  */
 
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "brokers/redis/options.h"
-#include "brokers/relay/clock.h"
 
 #include <hiredis/hiredis.h>
 
@@ -15,9 +16,9 @@ struct redis_tls;
 
 struct redis_connection {
 	struct redis_address address;
-	redisContext *redis;      /* NULL: closed */
-	bool refused;             /* nothing listened at the last attempt */
-	struct back_off back_off; /* the owner ends it */
+	redisContext *redis;    /* NULL: closed */
+	bool refused;           /* nothing listened at the last attempt */
+	struct backoff backoff; /* the owner ends it */
 	char error[REDIS_ERROR_SIZE];
 };
 

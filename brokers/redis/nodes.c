@@ -168,7 +168,7 @@ static bool connect_node(struct redis_nodes *nodes, struct redis_node *node)
 
 	if (c->redis)
 		return true;
-	if (began < c->back_off.until_ms) {
+	if (began < c->backoff.until_ms) {
 		set_error(nodes, c->error);
 		return false;
 	}
@@ -179,7 +179,7 @@ static bool connect_node(struct redis_nodes *nodes, struct redis_node *node)
 	    (setup->script && !load_script(node, setup->script))) {
 		/* A shard that hangs must leave time for the others. */
 		if (nodes->cluster)
-			c->back_off.until_ms += (clock_ms() - began) * 2;
+			c->backoff.until_ms += (clock_ms() - began) * 2;
 		set_error(nodes, c->error);
 		redis_nodes_report(nodes, c->error);
 		return false;
@@ -207,8 +207,7 @@ static struct redis_node *connect_to(struct redis_nodes *nodes,
 		if (redis_address_equal(&known->connection.address, address))
 			return connect_node(nodes, known) ? known : NULL;
 		if (!known->connection.redis &&
-		    now > known->connection.back_off.until_ms +
-				    REDIS_REFRESH_MS)
+		    now > known->connection.backoff.until_ms + REDIS_REFRESH_MS)
 			node = known;
 	}
 	if (!node && nodes->n < REDIS_NODES_MAX) {

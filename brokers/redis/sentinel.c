@@ -113,7 +113,7 @@ static bool read_view(struct redis_sentinels *s, struct redis_connection *c,
 			strtoll(reply_field(r[0], "config-epoch"), NULL, 10);
 		out->replicas = r[2];
 		r[2] = NULL;
-		back_off_end(&c->back_off);
+		backoff_reset(&c->backoff);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(queries); i++)
 		redis_reply_free(r[i]);
@@ -127,13 +127,13 @@ static bool ask_sentinel(struct redis_sentinels *s, struct redis_connection *c,
 	const bool was_open =
 		c->redis != NULL; /* its peer may have closed it */
 
-	if (!was_open && began < c->back_off.until_ms)
+	if (!was_open && began < c->backoff.until_ms)
 		return false;
 	if (read_view(s, c, out) ||
 	    (was_open && clock_ms() - began < QUERY_MS && read_view(s, c, out)))
 		return true;
 	/* A Sentinel that hangs may take a tenth of the caller's time. */
-	c->back_off.until_ms += (clock_ms() - began) * 9;
+	c->backoff.until_ms += (clock_ms() - began) * 9;
 	(void)snprintf(s->error, sizeof s->error,
 		       "no Sentinel names the master %.100s: %.360s",
 		       s->o->sentinel_master, c->error);

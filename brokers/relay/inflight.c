@@ -1,7 +1,7 @@
 #include "brokers/relay/inflight.h"
 
 #include "base/log.h"
-#include "brokers/relay/clock.h"
+#include "base/os/clock.h"
 
 struct inflight *inflight_new(struct target *target, struct treaty_delivery *d)
 {

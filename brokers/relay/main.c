@@ -1,9 +1,9 @@
 /* treaty-relay: takes Treaty's messages to brokers. */
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/sidecar/exporter.h"
 #include "base/sidecar/secret.h"
 #include "brokers/relay/check.h"
-#include "brokers/relay/clock.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/relay.h"
 #include "brokers/relay/setting.h"

@@ -1,8 +1,8 @@
 #include "brokers/relay/relay.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "brokers/relay/broker.h"
-#include "brokers/relay/clock.h"
 #include "brokers/relay/config.h"
 
 /* An acknowledgement is awaited that long when the relay ends. */

@@ -1,6 +1,6 @@
 #include "brokers/relay/worker.h"
 
-#include "brokers/relay/clock.h"
+#include "base/os/clock.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -1,8 +1,8 @@
 /* The main loop of a PostgreSQL connection. */
 
+#include "base/os/clock.h"
 #include "proxy/pg/request.h"
 #include "proxy/protocol.h"
-#include "rm-agent/clock.h"
 
 #include <poll.h>
 #include <stdio.h>

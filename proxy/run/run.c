@@ -1,11 +1,12 @@
 #include "proxy/run/run.h"
 
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "base/sidecar/secret.h"
 #include "base/status.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/environment.h"
 #include "proxy/signals.h"
-#include "rm-agent/clock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -229,8 +230,7 @@ static bool pause_for_coordinator(struct script_run *r)
 {
 	struct pollfd p = { .fd = r->signals, .events = POLLIN };
 
-	r->pause_ms = r->pause_ms < POLL_MAX_MS / 2 ? 2 * r->pause_ms + 1
-						    : POLL_MAX_MS;
+	r->pause_ms = backoff_next(r->pause_ms, 1, POLL_MAX_MS);
 	(void)poll(&p, 1, (int)r->pause_ms);
 	return !take_signals(r) && clock_ms() < r->deadline_ms;
 }

@@ -1,9 +1,9 @@
 #include "rm-agent/barrier/barrier_result.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/utf8.h"
 #include "rm-agent/agent.h"
-#include "rm-agent/clock.h"
 
 #include <stdarg.h>
 #include <stdatomic.h>

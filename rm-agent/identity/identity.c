@@ -1,8 +1,8 @@
 #include "rm-agent/identity/identity.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "rm-agent/call.h"
-#include "rm-agent/clock.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -350,9 +350,7 @@ static struct sighting check_server(struct identity *id, struct db **kept)
 /* False once the identity is stopping. */
 static bool pause_watcher(struct identity *id, uint64_t ms)
 {
-	const uint64_t until_ms = clock_ms() + ms;
-	const struct timespec until = { (time_t)(until_ms / 1000),
-					(long)(until_ms % 1000) * 1000000 };
+	const struct timespec until = clock_after_ms(ms);
 	bool stopping;
 
 	pthread_mutex_lock(&id->lock);
@@ -459,7 +457,6 @@ int identity_new(struct identity **out, const struct identity_options *o,
 		 struct db *own)
 {
 	struct identity *id = mem_alloc(&mem_heap, sizeof *id);
-	pthread_condattr_t attr;
 	int rc;
 
 	if (!id)
@@ -469,10 +466,7 @@ int identity_new(struct identity **out, const struct identity_options *o,
 	list_init(&id->link);
 	pthread_mutex_init(&id->checking, NULL);
 	pthread_mutex_init(&id->lock, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&id->stop, &attr);
-	pthread_condattr_destroy(&attr);
+	clock_cond_init(&id->stop);
 	rc = read_first(id, own);
 	if (rc != OK) {
 		identity_free(id);

@@ -1,5 +1,6 @@
 #include "rm-agent/net/dialer.h"
 
+#include "base/backoff.h"
 #include "rm-agent/net/dial.h"
 
 #include <ctype.h>
@@ -171,9 +172,8 @@ static void *dialer_main(void *arg)
 		else
 			d->failed = true;
 		(void)eventfd_write(d->attempted, 1);
-		pause_ms = pause_ms < BACKOFF_MS ? BACKOFF_MS : 2 * pause_ms;
-		if (pause_ms > BACKOFF_MS_MAX)
-			pause_ms = BACKOFF_MS_MAX;
+		pause_ms = (int)backoff_next((uint64_t)pause_ms, BACKOFF_MS,
+					     BACKOFF_MS_MAX);
 	}
 	d->ended = true;
 	return NULL;

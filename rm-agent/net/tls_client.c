@@ -1,7 +1,7 @@
 #include "rm-agent/net/tls_client.h"
 
+#include "base/os/clock.h"
 #include "base/os/secret_access.h"
-#include "rm-agent/clock.h"
 
 #include <fcntl.h>
 #include <poll.h>

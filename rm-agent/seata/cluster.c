@@ -1,7 +1,8 @@
 #include "rm-agent/seata/cluster.h"
 
+#include "base/backoff.h"
 #include "base/log.h"
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 #include "rm-agent/net/dial.h"
 #include "rm-agent/session/seata/bridge.h"
 
@@ -175,8 +176,7 @@ static void dial_later(struct member *m)
 		m->again_ms = AGAIN_MS;
 	m->dialed_ms = 0;
 	m->dial_ms = now + m->again_ms;
-	m->again_ms =
-		m->again_ms * 2 < AGAIN_MS_MAX ? m->again_ms * 2 : AGAIN_MS_MAX;
+	m->again_ms = backoff_next(m->again_ms, 0, AGAIN_MS_MAX);
 }
 
 static void hang_up(struct member *m, enum bridge_role role, const char *why)

@@ -22,8 +22,8 @@
 
 #include "base/list.h"
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "rm-agent/agent.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/identity/identity.h"
 #include "rm-agent/xa/server.h"
 

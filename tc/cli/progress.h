@@ -6,7 +6,7 @@
  * only when it takes longer than a moment, and gone at the end.
  */
 
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 #include "tc/cli/cli.h"
 
 struct progress {

@@ -1,6 +1,6 @@
 #include "tc/store/batch.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #define RECORD_TYPICAL 150 /* bytes */
 
@@ -140,7 +140,8 @@ int batch_encode(struct batch **out, const struct mem *mem,
 		 struct batch_sequences *sequences,
 		 const struct effect *effects, size_t n, size_t record_max)
 {
-	struct batch *b = batch_new(mem, 0, wall_now_ms(), n * RECORD_TYPICAL);
+	struct batch *b =
+		batch_new(mem, 0, clock_wall_ms(), n * RECORD_TYPICAL);
 	int rc = b ? OK : E_NOMEM;
 
 	for (size_t i = 0; i < n && rc == OK; i++) {

@@ -1,6 +1,6 @@
 #include "tc/store/checkpointer.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #define WINDOW_ENOUGH   (8u << 20) /* bytes; such a window is written early */
 #define CHORES_EVERY_MS 1000       /* an idle store prunes by age this often */
@@ -57,7 +57,7 @@ void checkpointer_wait(struct checkpointer *c)
 bool checkpointer_is_due(const struct checkpointer *c)
 {
 	return c->ahead->size >= WINDOW_ENOUGH ||
-	       wall_now_ms() - c->ahead->since_ms >= c->window_ms;
+	       clock_wall_ms() - c->ahead->since_ms >= c->window_ms;
 }
 
 bool checkpointer_claim_chores(struct checkpointer *c, uint64_t wall_ms)

@@ -1,6 +1,6 @@
 #include "tc/store/identity.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <stdio.h>
 #include <sys/random.h>
@@ -21,7 +21,7 @@ struct store_identity store_identity_draw(void)
 struct store_identity store_identity_successor(const struct store_identity *of)
 {
 	struct store_identity next = { .id = of->id,
-				       .generation = wall_now_ms(),
+				       .generation = clock_wall_ms(),
 				       .state = STORE_ACTIVE };
 
 	if (next.generation <= of->generation)

@@ -1,8 +1,8 @@
 #include "tc/store/keys.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "tc/core/parts/record.h"
-#include "tc/store/clock.h"
 
 #define PORTION       16384 /* keys to delete in one round, beyond as many as came */
 #define WARN_EVERY_MS 60000
@@ -54,7 +54,7 @@ uint64_t key_table_retention_ms(const struct key_table *t)
 
 	if (atomic_load(&t->count) < atomic_load(&t->max))
 		return keep_ms;
-	wall_ms = wall_now_ms();
+	wall_ms = clock_wall_ms();
 	if (wall_ms <= oldest_ms)
 		return 0;
 	return wall_ms - oldest_ms < keep_ms ? wall_ms - oldest_ms : keep_ms;
@@ -73,8 +73,8 @@ bool key_table_pruned(struct key_table *t, const struct key_pruning *p,
 		return first >= p->to;
 	(void)atomic_fetch_add(&t->dropped, excess);
 	if (t->warned_ms == 0 ||
-	    now_us() / 1000 >= t->warned_ms + WARN_EVERY_MS) {
-		t->warned_ms = now_us() / 1000;
+	    clock_us() / 1000 >= t->warned_ms + WARN_EVERY_MS) {
+		t->warned_ms = clock_us() / 1000;
 		LOG_WARN(
 			"keys are forgotten before tombstone_keep is over, so a "
 			"late repeat of a request runs again; raise keys_max",

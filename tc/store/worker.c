@@ -1,6 +1,6 @@
 #include "tc/store/worker.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -47,17 +47,13 @@ static void release(struct store_worker *w)
 int store_worker_start(struct store_worker *w)
 {
 	int fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	pthread_condattr_t monotonic;
 
 	if (fd < 0)
 		return E_NOMEM;
 	*w = (struct store_worker){ .started = true, .fd = fd };
 	list_init(&w->queue);
 	(void)pthread_mutex_init(&w->lock, NULL);
-	(void)pthread_condattr_init(&monotonic);
-	(void)pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&w->changed, &monotonic);
-	(void)pthread_condattr_destroy(&monotonic);
+	clock_cond_init(&w->changed);
 	if (pthread_create(&w->thread, NULL, run_jobs, w) == 0)
 		return OK;
 	release(w);
@@ -94,14 +90,13 @@ void store_worker_submit(struct store_worker *w, struct store_job *job)
 static uint64_t deadline_us(uint64_t timeout_ms)
 {
 	return timeout_ms == WORKER_FOREVER ? WORKER_FOREVER
-					    : now_us() + timeout_ms * 1000;
+					    : clock_us() + timeout_ms * 1000;
 }
 
 /* With the lock. False: the deadline has passed. */
 static bool await_change(struct store_worker *w, uint64_t until_us)
 {
-	const struct timespec until = { (time_t)(until_us / 1000000),
-					(long)(until_us % 1000000) * 1000 };
+	const struct timespec until = clock_timespec_us(until_us);
 
 	if (until_us == WORKER_FOREVER)
 		return pthread_cond_wait(&w->changed, &w->lock) == 0;

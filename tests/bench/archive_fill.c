@@ -10,7 +10,7 @@
  */
 #include "base/arena.h"
 #include "base/hash.h"
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 #include "tc/store/remote/store_remote.h"
 #include "tc/store/sqlite/store_sqlite.h"
 
@@ -140,7 +140,7 @@ int main(int argc, char **argv)
 {
 	static struct effect fx[BATCH * (LINES + 2)];
 	uint64_t total = argc == 3 ? strtoull(argv[2], NULL, 10) : 0;
-	uint64_t epoch, start_ms = wall_now_ms() - SPAN_MS - 1000;
+	uint64_t epoch, start_ms = clock_wall_ms() - SPAN_MS - 1000;
 	struct arena arena;
 	struct store *s;
 

@@ -1,6 +1,6 @@
 #include "tests/fakes/at_desk.h"
 
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 #include <stdlib.h>
 #include <time.h>

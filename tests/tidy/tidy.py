@@ -71,7 +71,7 @@ ARROW = {
                "tc/store/sqlite/sqlite_snapshot.h",
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
                "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
-               "rm-agent/db/db.h", "rm-agent/at/check/check.h", "rm-agent/clock.h", "undo",
+               "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "tc/door/seata/unpack.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
@@ -85,14 +85,13 @@ ARROW = {
     # the checkout's services share only common/
     **{f"samples/checkout/{s}": [f"samples/checkout/{s}", *CHECKOUT]
        for s in ("common", "order", "user", "goods", "events", "flash_sale")},
-    "brokers/redis": ["brokers/redis", "brokers/relay/clock.h", "base"],
+    "brokers/redis": ["brokers/redis", "base"],
     # an agent like any other: it has the public headers
     "base/sidecar": ["base/sidecar", "base"],
     "brokers/kafka": ["base"],
     "brokers/relay": ["brokers/relay", "brokers/kafka", "base/sidecar", "brokers/redis", "treaty", "base"],
-    # likewise; what it has in common with the relay is a clock, and how
-    # Kafka's library is set up
-    "brokers/consume": ["brokers/consume", "brokers/redis", "treaty", "brokers/relay/clock.h", "brokers/kafka/kafka_conf.h",
+    # likewise; what it has in common with the relay is how Kafka's library is set up
+    "brokers/consume": ["brokers/consume", "brokers/redis", "treaty", "brokers/kafka/kafka_conf.h",
                 "base"],
 }
 

@@ -1,6 +1,6 @@
 /* The proxy's buffered sockets, against a peer on a socket pair. */
+#include "base/os/clock.h"
 #include "proxy/stream.h"
-#include "rm-agent/clock.h"
 
 #include <fcntl.h>
 #include <pthread.h>

@@ -1,10 +1,11 @@
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "base/sidecar/secret.h"
 #include "brokers/relay/amqp/amqp_channel.h"
 #include "brokers/relay/amqp/amqp_login.h"
 #include "brokers/relay/broker.h"
-#include "brokers/relay/clock.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/worker.h"
 
@@ -40,7 +41,7 @@ struct broker {
 	struct channel channels[RABBIT_CHANNELS];
 	size_t n_channels; /* that the broker allows */
 	struct list waiting;
-	struct back_off back_off;
+	struct backoff backoff;
 	uint64_t look_ms;
 	unsigned attempts;
 	bool blocked;    /* the broker takes no messages now */
@@ -77,7 +78,7 @@ static void disconnect(struct broker *b, struct bytes why)
 	(void)amqp_destroy_connection(b->conn); /* `why` may be in it */
 	b->conn = NULL;
 	b->blocked = false;
-	back_off_more(&b->back_off);
+	backoff_fail(&b->backoff, clock_ms());
 	take_all_back(b);
 }
 
@@ -100,7 +101,7 @@ static void connect_now(struct broker *b)
 	for (size_t i = 0; i < b->n_channels; i++)
 		channel_reset(&b->channels[i], b->conn,
 			      (amqp_channel_t)(i + 1));
-	back_off_end(&b->back_off);
+	backoff_reset(&b->backoff);
 	b->error[0] = '\0';
 	LOG_INFO("connected to the broker", LOG_S("cluster", b->c->name),
 		 LOG_S("address", b->c->address));
@@ -245,14 +246,14 @@ static void *work(void *arg)
 	struct broker *b = arg;
 
 	while (worker_take(&b->worker, &b->waiting)) {
-		if (!b->conn && clock_ms() >= b->back_off.until_ms)
+		if (!b->conn && clock_ms() >= b->backoff.until_ms)
 			connect_now(b);
 		if (b->conn) {
 			exchange(b);
 			continue;
 		}
 		(void)inflight_expire(&b->waiting, clock_ms(), b->error);
-		worker_wait(&b->worker, &b->waiting, b->back_off.until_ms);
+		worker_wait(&b->worker, &b->waiting, b->backoff.until_ms);
 	}
 	if (b->conn && !b->blocked)
 		(void)amqp_connection_close(b->conn, AMQP_REPLY_SUCCESS);

@@ -1,5 +1,5 @@
+#include "base/os/clock.h"
 #include "brokers/relay/broker.h"
-#include "brokers/relay/clock.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/kafka/kafka_options.h"
 

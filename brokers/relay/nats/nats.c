@@ -1,6 +1,7 @@
+#include "base/backoff.h"
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "brokers/relay/broker.h"
-#include "brokers/relay/clock.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/nats/nats_message.h"
 #include "brokers/relay/nats/nats_options.h"
@@ -47,7 +48,7 @@ struct broker {
 	natsConnection *nats; /* NULL: not connected */
 	natsSubscription *answers;
 	uint64_t number; /* of the last one that was sent */
-	struct back_off back_off;
+	struct backoff backoff;
 	char error[256]; /* why it is not connected */
 };
 
@@ -152,7 +153,7 @@ static void lose(struct broker *b, const char *why)
 			 LOG_S("cluster", b->c->name), LOG_S("error", why));
 	memcpy(b->error, error, sizeof error);
 	disconnect(b);
-	back_off_more(&b->back_off);
+	backoff_fail(&b->backoff, clock_ms());
 }
 
 /* Also that answers may come is certain, else each message would be there as
@@ -190,7 +191,7 @@ static void connect_now(struct broker *b)
 		lose(b, last_error(b, s));
 		return;
 	}
-	back_off_end(&b->back_off);
+	backoff_reset(&b->backoff);
 	b->error[0] = '\0';
 	LOG_INFO("connected to the broker", LOG_S("cluster", b->c->name),
 		 LOG_S("address", b->c->address));
@@ -324,12 +325,12 @@ static void *work(void *arg)
 
 		if (b->nats && is_over(b))
 			lose(b, last_error(b, NATS_CONNECTION_CLOSED));
-		if (!b->nats && clock_ms() >= b->back_off.until_ms)
+		if (!b->nats && clock_ms() >= b->backoff.until_ms)
 			connect_now(b);
 		publish_all(b);
 		next = end_due(b);
 		worker_wait(&b->worker, &b->waiting,
-			    b->nats ? next : b->back_off.until_ms);
+			    b->nats ? next : b->backoff.until_ms);
 	}
 	if (b->nats)
 		disconnect(b);

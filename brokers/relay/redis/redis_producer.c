@@ -1,6 +1,7 @@
 #include "brokers/relay/redis/redis_producer.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "brokers/redis/client.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/worker.h"
@@ -145,7 +146,8 @@ void redis_producers_submit(struct redis_producers *all,
  * thread frees it. */
 static bool run_check(struct redis_producers *all, struct redis_check *check)
 {
-	struct timespec until;
+	const struct timespec until =
+		clock_after_ms(WAIT_SECONDS * UINT64_C(1000));
 	bool ended;
 
 	check->all = all;
@@ -160,8 +162,6 @@ static bool run_check(struct redis_producers *all, struct redis_check *check)
 		.done = end_check,
 	};
 	list_init(&check->request.link);
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += WAIT_SECONDS;
 	(void)pthread_mutex_lock(&all->lock);
 	list_append(&all->waiting, &check->request.link);
 	worker_wake(all->worker);
@@ -218,7 +218,6 @@ int redis_producers_new(struct redis_producers **out,
 			const struct worker *worker, struct buf *why)
 {
 	struct redis_producers *all = mem_alloc(&mem_heap, sizeof *all);
-	pthread_condattr_t monotonic;
 	int rc;
 
 	if (!all)
@@ -226,10 +225,7 @@ int redis_producers_new(struct redis_producers **out,
 	all->worker = worker;
 	list_init(&all->waiting);
 	REQUIRE(pthread_mutex_init(&all->lock, NULL) == 0);
-	REQUIRE(pthread_condattr_init(&monotonic) == 0);
-	REQUIRE(pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC) == 0);
-	REQUIRE(pthread_cond_init(&all->ended, &monotonic) == 0);
-	(void)pthread_condattr_destroy(&monotonic);
+	clock_cond_init(&all->ended);
 	rc = list_producers(all, c, why);
 	if (rc == OK)
 		*out = all;

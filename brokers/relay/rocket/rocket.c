@@ -1,3 +1,4 @@
+#include "base/backoff.h"
 #include "base/log.h"
 #include "base/sidecar/secret.h"
 #include "brokers/relay/broker.h"
@@ -32,7 +33,7 @@ struct link {
 	char address[ROCKET_ADDRESS_MAX + 1];
 	struct rocket_socket socket;
 	struct list waiting, sent;
-	struct back_off back_off;
+	struct backoff backoff;
 	char error[WHY_SIZE]; /* of the last failure; "" after a reply */
 };
 
@@ -80,7 +81,7 @@ static void link_fail(struct link *l, const char *why)
 			 LOG_S("address", l->address), LOG_S("error", why));
 	(void)snprintf(l->error, sizeof l->error,
 		       "RocketMQ's broker at %s: %.200s", l->address, why);
-	back_off_more(&l->back_off);
+	backoff_fail(&l->backoff, clock_ms());
 	retry_all(l->broker, &l->sent, l->error);
 	retry_all(l->broker, &l->waiting, l->error);
 }
@@ -104,7 +105,7 @@ static void on_reply(void *ctx, const struct rocket_frame *f)
 	char why[WHY_SIZE];
 
 	l->error[0] = '\0';
-	back_off_end(&l->back_off);
+	backoff_reset(&l->backoff);
 	LIST_EACH(node, &l->sent) {
 		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
 
@@ -235,7 +236,7 @@ static void route(struct broker *b, struct rocket_topic *t, struct inflight *p)
 			t, p->event.key, &queue, why, sizeof why);
 		struct link *l = to ? link_to(b, to->address) : NULL;
 
-		if (l && clock_ms() >= l->back_off.until_ms) {
+		if (l && clock_ms() >= l->backoff.until_ms) {
 			p->number = queue;
 			list_append(&l->waiting, &p->link);
 			return;

@@ -1,5 +1,6 @@
 #include "brokers/relay/rocket/rocket_request.h"
 
+#include "base/os/clock.h"
 #include "brokers/relay/rocket/rocket_wire.h"
 
 #include <gnutls/crypto.h>
@@ -7,7 +8,6 @@
 #include <sodium.h>
 #include <stdio.h>
 #include <strings.h>
-#include <time.h>
 
 #define FIELDS_MAX 9
 #define SHA1_LEN   20
@@ -159,11 +159,8 @@ void rocket_put_send(struct buf *out, const struct rocket_credentials *c,
 {
 	char born[24], queue_id[12];
 	struct buf properties;
-	struct timespec now;
 
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	(void)snprintf(born, sizeof born, "%" PRId64,
-		       (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000);
+	(void)snprintf(born, sizeof born, "%" PRIu64, clock_wall_ms());
 	(void)snprintf(queue_id, sizeof queue_id, "%" PRIu32, queue);
 	buf_init(&properties, &mem_heap);
 	put_properties(&properties, e);

@@ -235,7 +235,7 @@ static void on_reply(void *ctx, const struct rocket_frame *f)
 	r->n_asked--;
 	r->reply_due_ms = clock_ms() + REPLY_MS;
 	r->error[0] = '\0';
-	back_off_end(&r->back_off);
+	backoff_reset(&r->backoff);
 	set_due(r, t, clock_ms() + REFRESH_MS);
 	error = take_route(r, t, f);
 	if (error && !t->error[0])
@@ -263,7 +263,7 @@ static void leave_server(struct rocket_routes *r, const char *why)
 	(void)snprintf(r->error, sizeof r->error,
 		       "RocketMQ's name server %s:%d: %.190s", r->server.host,
 		       r->server.port, why);
-	back_off_more(&r->back_off);
+	backoff_fail(&r->backoff, clock_ms());
 	for (size_t i = 0; i < r->c->n_topics; i++)
 		r->topics[i].asked = false;
 	r->n_asked = 0;
@@ -306,10 +306,9 @@ uint64_t rocket_routes_serve(struct rocket_routes *r, short revents)
 		leave_server(r, r->socket.error);
 	if (r->n_asked > 0 && now >= r->reply_due_ms)
 		leave_server(r, "it does not respond");
-	if (now >= r->due_ms && now >= r->back_off.until_ms)
+	if (now >= r->due_ms && now >= r->backoff.until_ms)
 		ask_for_due_topics(r, now);
-	due = r->due_ms > r->back_off.until_ms ? r->due_ms
-					       : r->back_off.until_ms;
+	due = r->due_ms > r->backoff.until_ms ? r->due_ms : r->backoff.until_ms;
 	return r->n_asked > 0 && r->reply_due_ms < due ? r->reply_due_ms : due;
 }
 

@@ -17,7 +17,8 @@
  * One thread owns it.
  */
 
-#include "brokers/relay/clock.h"
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "brokers/relay/config.h"
 #include "brokers/relay/rocket/rocket_request.h"
 #include "brokers/relay/rocket/rocket_socket.h"
@@ -48,7 +49,7 @@ struct rocket_routes {
 	struct address server;
 	size_t n_asked;
 	uint64_t reply_due_ms; /* while n_asked > 0 */
-	struct back_off back_off;
+	struct backoff backoff;
 	char error[500]; /* of the last name server that failed */
 };
 

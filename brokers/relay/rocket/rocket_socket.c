@@ -1,6 +1,6 @@
 #include "brokers/relay/rocket/rocket_socket.h"
 
-#include "brokers/relay/clock.h"
+#include "base/os/clock.h"
 
 #include <errno.h>
 #include <netdb.h>

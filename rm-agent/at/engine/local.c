@@ -1,11 +1,11 @@
 #include "rm-agent/at/engine/local.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/engine.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 #include "base/log.h"
 

@@ -1,11 +1,11 @@
 #include "rm-agent/at/engine/lock_rows.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/key_column.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "undo/lock_keys.h"
 
 static bool waits_as(const struct sql_statement *st, enum sql_lock_wait wait)

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/protect.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/insert.h"
@@ -8,7 +9,6 @@
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 /*
  * Locking reads (see lock_rows.h), and outside a global transaction writes that

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/protect.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/one_trip.h"
@@ -12,7 +13,6 @@
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "undo/mysql_json.h"
 
 /* ---- one statement, one try ---- */

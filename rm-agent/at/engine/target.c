@@ -1,7 +1,7 @@
 #include "rm-agent/at/engine/target.h"
 
 #include "base/hash.h"
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 #include "rm-agent/db/catalog_build.h"
 #include "rm-agent/db/my/my.h"
 

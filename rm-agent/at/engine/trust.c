@@ -2,9 +2,9 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/with.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/db/catalog_judge.h"
 #include "rm-agent/db/function.h"
 #include "rm-agent/db/function_search.h"

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/work.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/image_sql.h"
@@ -9,7 +10,6 @@
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 /* The second phase has a session of its own, without the tenant that the
  * application may have set in this one. */

@@ -1,12 +1,12 @@
 #include "rm-agent/at/lock/outside.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/home.h"
 #include "rm-agent/at/engine/protect.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/lock/wait.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 #define SAVEPOINT "treaty_outside"
 

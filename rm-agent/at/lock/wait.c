@@ -1,7 +1,7 @@
 #include "rm-agent/at/lock/wait.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/db/number.h"
 
 #include <sqlite3.h>

@@ -1,5 +1,5 @@
+#include "base/os/clock.h"
 #include "rm-agent/at/resource/resource_impl.h"
-#include "rm-agent/clock.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 #include "rm-agent/at/resource/shared_catalog.h"
 
 #include "base/hash.h"
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 /* A schema for each tenant multiplies the entries. At this limit the cache starts over. */
 #define ENTRIES_MAX 2048

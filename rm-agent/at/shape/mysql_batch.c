@@ -1,6 +1,6 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 /* Makes the rows of an array of parameters atomic, as the server does. */
 

@@ -1,5 +1,5 @@
+#include "base/os/clock.h"
 #include "rm-agent/at/shape/shape.h"
-#include "rm-agent/clock.h"
 
 #include <treaty/sqlite.h>
 

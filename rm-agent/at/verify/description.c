@@ -1,9 +1,9 @@
 #include "rm-agent/at/verify/description.h"
 
 #include "base/hash.h"
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/db/catalog_build.h"
 #include "undo/quote.h"
 

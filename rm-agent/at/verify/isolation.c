@@ -1,7 +1,7 @@
 #include "rm-agent/at/verify/isolation.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/glance.h"
-#include "rm-agent/clock.h"
 
 void isolation_note(struct isolation *i, struct bytes sql, bool idle)
 {

@@ -1,10 +1,10 @@
 #include "rm-agent/at/verify/snapshot.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/engine/work.h"
 #include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/verify/selection.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 #include "rm-agent/db/my/my.h"
 #include "sqlparse/traits.h"
 

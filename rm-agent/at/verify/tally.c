@@ -1,7 +1,7 @@
 #include "rm-agent/at/verify/tally.h"
 
+#include "base/os/clock.h"
 #include "rm-agent/at/wrap.h"
-#include "rm-agent/clock.h"
 
 #include <sqlite3.h>
 

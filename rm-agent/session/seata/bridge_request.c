@@ -1,3 +1,4 @@
+#include "base/backoff.h"
 #include "rm-agent/session/seata/bridge_impl.h"
 
 #include "base/hash.h"
@@ -266,8 +267,7 @@ static void try_later(struct bridge *b, struct pending_request *a,
 {
 	uint64_t at = now_ms + a->pause_ms;
 
-	a->pause_ms =
-		a->pause_ms * 2 < PAUSE_MS_MAX ? a->pause_ms * 2 : PAUSE_MS_MAX;
+	a->pause_ms = backoff_next(a->pause_ms, 0, PAUSE_MS_MAX);
 	rest(b, a, ASKED_WAIT, at);
 }
 

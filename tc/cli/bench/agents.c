@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "tc/cli/bench/load.h"
 
 #include "base/lock_key.h"
@@ -229,7 +230,7 @@ static int agents_turn(struct load *l, uint64_t wait_us)
 {
 	struct agents *a = l->of_door;
 	struct epoll_event events[EVENTS_MAX];
-	uint64_t now = load_now_us();
+	uint64_t now = clock_us();
 	int n, rc;
 
 	if (now >= a->next_ping_us)
@@ -419,7 +420,7 @@ static int agents_open(struct load *l)
 	buf_put_text(&l->resource, LOAD_NAME);
 	l->at_once = l->plan->mode == LOAD_SAGA;
 	a->row = ROWS_FIRST;
-	a->begun[0] = load_now_us();
+	a->begun[0] = clock_us();
 	if (l->plan->key) {
 		rc = key_open(&a->signs, l->plan->key, LOAD_NAME, &l->why);
 		if (rc != OK) {

@@ -1,16 +1,8 @@
 #include "tc/cli/bench/load.h"
 
-#include <time.h>
+#include "base/os/clock.h"
 
 #define TURN_US 100000u /* nobody waits longer without a look around */
-
-uint64_t load_now_us(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
-}
 
 int load_fail(struct load *l, int err, const char *fmt, ...)
 {
@@ -85,7 +77,7 @@ static void enter(struct load *l, uint64_t due_us)
 static void decided(struct load *l, size_t place)
 {
 	struct load_place *p = &l->places[place];
-	uint64_t now = load_now_us();
+	uint64_t now = clock_us();
 
 	l->to_be_told += p->branches;
 	if (p->step == STEP_UNDO) {
@@ -105,7 +97,7 @@ static void hold(struct load *l, size_t place)
 	leave(l, place);
 	l->held++;
 	if (l->on && l->held + (l->n_places - l->n_free) < l->to_hold)
-		enter(l, load_now_us());
+		enter(l, clock_us());
 }
 
 static void refused(struct load *l, size_t place, const struct load_answer *a)
@@ -160,7 +152,7 @@ void load_answered(struct load *l, size_t place, const struct load_answer *a)
 
 void load_begin(struct load *l)
 {
-	uint64_t now = load_now_us();
+	uint64_t now = clock_us();
 
 	l->on = true;
 	l->next_due_us = (double)now;
@@ -203,7 +195,7 @@ static uint64_t catch_up(struct load *l, uint64_t now)
 
 int load_serve(struct load *l, uint64_t until_us)
 {
-	uint64_t now = load_now_us(), wait_us;
+	uint64_t now = clock_us(), wait_us;
 
 	do {
 		wait_us = catch_up(l, now);
@@ -213,7 +205,7 @@ int load_serve(struct load *l, uint64_t until_us)
 			wait_us = until_us - now;
 		if (l->trouble == OK)
 			(void)l->door->turn(l, wait_us);
-		now = load_now_us();
+		now = clock_us();
 	} while (l->trouble == OK && now < until_us);
 	return l->trouble;
 }
@@ -235,9 +227,9 @@ int load_hold(struct load *l, uint64_t n, bool (*over)(void))
 	l->to_hold = n;
 	l->on = true;
 	while (l->n_free > 0 && l->n_places - l->n_free < n)
-		enter(l, load_now_us());
+		enter(l, clock_us());
 	while (rc == OK && l->n_free < l->n_places) {
-		rc = load_serve(l, load_now_us() + TURN_US);
+		rc = load_serve(l, clock_us() + TURN_US);
 		l->on = l->on && !over();
 	}
 	l->on = false;

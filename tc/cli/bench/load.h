@@ -132,7 +132,4 @@ void load_answered(struct load *l, size_t place, const struct load_answer *a);
 /* Set .why, unless it is set, and .trouble. Returns `err`. */
 int load_fail(struct load *l, int err, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-/* A clock that never goes back. */
-uint64_t load_now_us(void);
-
 #endif

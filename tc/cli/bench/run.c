@@ -1,5 +1,6 @@
 #include "tc/cli/bench/run.h"
 
+#include "base/os/clock.h"
 #include "tc/cli/client.h"
 #include "tc/cli/interrupt.h"
 #include "tc/cli/progress.h"
@@ -171,13 +172,13 @@ static void end_moment(struct run *r, uint64_t now)
 /* Serve until then, with a look around in between. */
 static int go_on(struct run *r, uint64_t until_us)
 {
-	uint64_t now = load_now_us(), next;
+	uint64_t now = clock_us(), next;
 	int rc = OK;
 
 	while (rc == OK && now < until_us && !r->cli->over()) {
 		next = now + SLICE_US < until_us ? now + SLICE_US : until_us;
 		rc = load_serve(&r->load, next);
-		now = load_now_us();
+		now = clock_us();
 		progress_at(&r->progress, (now - r->began_us) / 1000);
 	}
 	return rc;
@@ -189,26 +190,26 @@ static int measure(struct run *r, uint64_t ms)
 	uint64_t us = ms * 1000, from;
 	int rc;
 
-	r->began_us = load_now_us();
+	r->began_us = clock_us();
 	load_begin(&r->load);
 	rc = go_on(r,
 		   r->began_us + (us / 5 < WARM_UP_US ? us / 5 : WARM_UP_US));
-	from = load_now_us();
+	from = clock_us();
 	r->end_us = r->began_us + us;
 	r->load.refused = 0;
 	begin_moment(r, from);
-	while (rc == OK && load_now_us() < r->end_us && !r->cli->over()) {
+	while (rc == OK && clock_us() < r->end_us && !r->cli->over()) {
 		uint64_t next = r->moment_us + MOMENT_US;
 
 		/* The last one is no crumb. */
 		if (next + MOMENT_US / 2 > r->end_us)
 			next = r->end_us;
 		rc = go_on(r, next);
-		end_moment(r, load_now_us());
+		end_moment(r, clock_us());
 	}
-	o->us = load_now_us() - from;
+	o->us = clock_us() - from;
 	o->refused = r->load.refused;
-	o->late = load_late(&r->load, load_now_us());
+	o->late = load_late(&r->load, clock_us());
 	load_end(&r->load);
 	return rc;
 }
@@ -218,11 +219,11 @@ static int measure(struct run *r, uint64_t ms)
 /* Until phase two of the last one is over. */
 static int drain(struct run *r)
 {
-	uint64_t end = load_now_us() + ENDING_MS * 1000;
+	uint64_t end = clock_us() + ENDING_MS * 1000;
 	int rc = OK;
 
-	while (rc == OK && !load_quiet(&r->load) && load_now_us() < end)
-		rc = load_serve(&r->load, load_now_us() + 1000);
+	while (rc == OK && !load_quiet(&r->load) && clock_us() < end)
+		rc = load_serve(&r->load, clock_us() + 1000);
 	return rc;
 }
 

@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "tc/cli/bench/load.h"
 
 #include "base/status.h"
@@ -196,7 +197,7 @@ static bool try_again(struct load *l, size_t place)
 	if (++s->tries[place] >= TRIES_MAX)
 		return false;
 	s->agains[at] =
-		(struct again){ (uint32_t)place, load_now_us() + AGAIN_US };
+		(struct again){ (uint32_t)place, clock_us() + AGAIN_US };
 	s->n_agains++;
 	return true;
 }
@@ -319,7 +320,7 @@ static int seata_turn(struct load *l, uint64_t wait_us)
 {
 	struct seata *s = l->of_door;
 	struct epoll_event events[EVENTS_MAX];
-	uint64_t now = load_now_us();
+	uint64_t now = clock_us();
 	int n, rc;
 
 	if (now >= s->next_ping_us)

@@ -1,5 +1,7 @@
 #include "tc/cli/bench/watch.h"
 
+#include "base/backoff.h"
+#include "base/os/clock.h"
 #include "tc/cli/client.h"
 #include "tc/cli/say.h"
 #include "tc/cli/token.h"
@@ -273,25 +275,23 @@ static int count_locks(struct cli *c, struct load *l, uint64_t *n)
 
 int watch_sweep(struct cli *c, struct load *l, uint64_t ms, struct remains *out)
 {
-	uint64_t end = load_now_us() + ms * 1000, pause_us = 10000, told = 0;
+	uint64_t end = clock_us() + ms * 1000, pause_us = 10000, told = 0;
 	int rc;
 
 	for (;;) {
 		if (l->told != told) { /* it goes on */
-			end = load_now_us() + ms * 1000;
+			end = clock_us() + ms * 1000;
 			pause_us = 10000;
 		}
 		told = l->told;
 		rc = look(c, l, &out->unfinished);
-		if (rc != EXIT_OK || out->unfinished == 0 ||
-		    load_now_us() >= end)
+		if (rc != EXIT_OK || out->unfinished == 0 || clock_us() >= end)
 			break;
-		if (load_serve(l, load_now_us() + pause_us) != OK) {
+		if (load_serve(l, clock_us() + pause_us) != OK) {
 			complain("%s", buf_text(&l->why));
 			return EXIT_FAILED;
 		}
-		if (pause_us < 500000)
-			pause_us *= 2;
+		pause_us = backoff_next(pause_us, 0, 640000);
 	}
 	return rc == EXIT_OK ? count_locks(c, l, &out->locks) : rc;
 }

@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
@@ -16,7 +17,6 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 /*
@@ -359,7 +359,6 @@ static int back_up(struct cli *c, bool restoring, int argc, char **argv)
 			  .words_max = 2,
 			  .anonymous = true };
 	struct backup b = { .cli = c, .restoring = restoring, .lock = -1 };
-	struct timespec now;
 	struct bytes to;
 	int rc;
 
@@ -373,9 +372,7 @@ static int back_up(struct cli *c, bool restoring, int argc, char **argv)
 	if (!read_store_password(c, file, &b.password))
 		return EXIT_USAGE;
 	(void)umask(077); /* the store has keys and password hashes */
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	b.began_wall_ms =
-		(uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+	b.began_wall_ms = clock_wall_ms();
 	b.from = a.words[0];
 	to = bytes_of(a.words[1]);
 	while (to.len > 1 && to.data[to.len - 1] == '/')

@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "tc/host/group/watch_impl.h"
 
 #include "base/log.h"
@@ -5,7 +6,6 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <sys/eventfd.h>
@@ -22,10 +22,7 @@
 
 uint64_t watch_clock(void)
 {
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_BOOTTIME, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+	return clock_read_us(CLOCK_BOOTTIME) / 1000;
 }
 
 static void lock(struct watch *w)
@@ -343,13 +340,7 @@ static void wait_until(struct watch *w, uint64_t at_ms)
 
 	if (at_ms <= now)
 		return;
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	ts.tv_sec += (time_t)((at_ms - now) / 1000);
-	ts.tv_nsec += (long)((at_ms - now) % 1000) * 1000000;
-	if (ts.tv_nsec >= 1000000000) {
-		ts.tv_nsec -= 1000000000;
-		ts.tv_sec++;
-	}
+	ts = clock_after_ms(at_ms - now);
 	(void)pthread_cond_timedwait(&w->wake, &w->lock, &ts);
 }
 
@@ -411,7 +402,6 @@ int watch_new(struct watch **out, const struct mem *mem,
 	      struct store_group *group, const struct watch_config *config)
 {
 	struct watch *w = mem_alloc(mem, sizeof *w);
-	pthread_condattr_t attr;
 	int rc;
 
 	if (!w) {
@@ -425,10 +415,7 @@ int watch_new(struct watch **out, const struct mem *mem,
 	for (int i = 0; i < 2; i++)
 		roster_init(&w->rosters[i], mem);
 	(void)pthread_mutex_init(&w->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&w->wake, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	clock_cond_init(&w->wake);
 	lease_init(&w->lease, config->lease_ms, watch_clock());
 	w->self.lease_ms = config->lease_ms;
 	w->lease.looked_ms = 0; /* look at once */
@@ -699,7 +686,6 @@ struct door_lead watch_address(struct watch *w, struct bytes node)
  * has taken over. */
 void watch_warn(struct watch *w)
 {
-	const struct timespec pause = { .tv_nsec = 50000000 };
 	uint64_t end = watch_clock() + w->lease.lease_ms;
 	int rc;
 
@@ -709,7 +695,7 @@ void watch_warn(struct watch *w)
 	w->self.state = BYTES("misses turns");
 	do {
 		rc = store_group_put_node(w->group, &w->self);
-	} while (rc != OK && watch_clock() < end && !nanosleep(&pause, NULL));
+	} while (rc != OK && watch_clock() < end && clock_sleep_ms(50));
 	if (rc != OK)
 		LOG_WARN("cannot record the lost batches for the other nodes",
 			 LOG_S("error", store_group_error(w->group)));

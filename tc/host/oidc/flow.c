@@ -1,12 +1,12 @@
 #include "tc/host/oidc/flow.h"
 
 #include "base/json.h"
+#include "base/os/clock.h"
 #include "base/url.h"
 #include "tc/host/oidc/claims.h"
 #include "tc/host/oidc/jws.h"
 
 #include <sodium.h>
-#include <time.h>
 
 #define RESPONSE_MAX (1U << 20)
 
@@ -280,18 +280,16 @@ static int validate_id_token(struct oidc_flow *f, struct bytes token,
 {
 	struct provider_call keys = { .what = "key set" };
 	const char *why = "is missing from the provider's response";
-	struct timespec now;
 	int rc = find_endpoint(f, "jwks_uri", &keys.url);
 
 	if (rc == OK)
 		rc = call_provider(f, &keys);
 	if (rc != OK)
 		return rc;
-	(void)clock_gettime(CLOCK_REALTIME, &now);
 	if (token.len > 0 &&
 	    jws_verify(f->arena, token, keys.response, claims, &why) == OK)
 		why = claims_problem(f->arena, f->config, *claims,
-				     f->request->nonce, (uint64_t)now.tv_sec);
+				     f->request->nonce, clock_wall_ms() / 1000);
 	return why ? flow_fail(f, E_DENIED, "the ID token %s", why) : OK;
 }
 

@@ -1,13 +1,13 @@
 #include "tc/host/registry/registrar.h"
 
 #include "base/log.h"
+#include "base/os/clock.h"
 #include "tc/host/group/watch.h"
 #include "tc/host/registry/client.h"
 
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
-#include <time.h>
 
 #define EXIT_WAIT_MS 1000 /* for the deregistration when the process ends */
 #define ADDRESS_MAX  272  /* tcp://, a host name and a port */
@@ -43,17 +43,6 @@ struct registrar {
 	struct registrar_stats stats;
 	char error[ERROR_MAX];
 };
-
-static struct timespec time_after(long ms)
-{
-	struct timespec t;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	t.tv_nsec += ms % 1000 * 1000000;
-	t.tv_sec += ms / 1000 + t.tv_nsec / 1000000000;
-	t.tv_nsec %= 1000000000;
-	return t;
-}
 
 /* Logs in and runs the operation, at each server in turn until one succeeds. The
  * password is read each time, so that it can be changed without a restart. */
@@ -165,7 +154,7 @@ static void *registrar_thread(void *ctx)
 
 	(void)pthread_mutex_lock(&r->lock);
 	while (!r->stopped) {
-		const struct timespec next = time_after(REGISTRY_RENEW_MS);
+		const struct timespec next = clock_after_ms(REGISTRY_RENEW_MS);
 		const bool last_round = r->stopping;
 		char wanted[ADDRESS_MAX] = "";
 
@@ -189,15 +178,11 @@ static void *registrar_thread(void *ctx)
 /* The thread blocks all signals, which belong to the event loop. */
 static int start_thread(struct registrar *r)
 {
-	pthread_condattr_t attr;
 	sigset_t all, before;
 	int rc;
 
 	(void)pthread_mutex_init(&r->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&r->changed, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	clock_cond_init(&r->changed);
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
 	rc = pthread_create(&r->thread, NULL, registrar_thread, r);
@@ -286,7 +271,7 @@ void registrar_leave(struct registrar *r)
 
 void registrar_free(struct registrar *r)
 {
-	const struct timespec limit = time_after(EXIT_WAIT_MS);
+	const struct timespec limit = clock_after_ms(EXIT_WAIT_MS);
 
 	if (!r)
 		return;

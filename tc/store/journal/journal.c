@@ -1,5 +1,5 @@
 #include "tc/store/journal/journal.h"
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <sqlite3.h>
 #include <xxhash.h>
@@ -90,12 +90,12 @@ static bool is_marker(const struct journal *j, const uint8_t *p)
 
 static int sync_file(struct journal *j, sqlite3_file *f)
 {
-	uint64_t from_us = now_us();
+	uint64_t from_us = clock_us();
 	int rc = f->pMethods->xSync(f,
 				    SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
 
 	j->synced.syncs++;
-	j->synced.sync_us_total += now_us() - from_us;
+	j->synced.sync_us_total += clock_us() - from_us;
 	return rc;
 }
 

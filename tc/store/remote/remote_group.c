@@ -1,6 +1,6 @@
 #include "tc/store/remote/remote_group.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 #include "tc/store/remote/remote_identity.h"
 #include "tc/store/remote/store_group_impl.h"
 
@@ -191,9 +191,9 @@ static int report(struct remote_group *g, int rc)
 static int read_status(struct remote_group *g, struct group_view *out)
 {
 	struct remote_status status;
-	uint64_t began_ms = now_ms();
+	uint64_t began_ms = clock_ms();
 	int rc = g->place.kind->status(&g->link, &status);
-	int64_t half_trip_ms = (int64_t)(now_ms() - began_ms) / 2 + 1;
+	int64_t half_trip_ms = (int64_t)(clock_ms() - began_ms) / 2 + 1;
 
 	out->clock_error_ms = INT64_MAX / 2;
 	if (rc != OK)
@@ -201,7 +201,7 @@ static int read_status(struct remote_group *g, struct group_view *out)
 	out->replica_wait_ms = status.replica_wait_ms;
 	out->put_node_waits = g->place.kind->put_node_waits;
 	out->clock_offset_ms = (int64_t)status.wall_ms -
-			       ((int64_t)wall_now_ms() - half_trip_ms);
+			       ((int64_t)clock_wall_ms() - half_trip_ms);
 	out->clock_error_ms = half_trip_ms;
 	return OK;
 }

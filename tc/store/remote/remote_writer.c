@@ -1,8 +1,9 @@
 #include "tc/store/remote/remote_writer.h"
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <xxhash.h>
 
@@ -124,14 +125,14 @@ static int write_batch(struct remote_writer *w, const struct batch *b)
 		reason = hash_bytes(0, buf_bytes(&w->link.error));
 		if (pause > PAUSE_MIN &&
 		    (reason != logged_reason ||
-		     now_ms() >= logged_ms + COMPLAIN_MS)) {
+		     clock_ms() >= logged_ms + COMPLAIN_MS)) {
 			LOG_WARN("cannot write a batch to the store; retrying",
 				 LOG_S("error", remote_link_error(&w->link)),
 				 LOG_U("turn", b->number));
-			logged_ms = now_ms();
+			logged_ms = clock_ms();
 			logged_reason = reason;
 		}
-		pause = pause * 2 < PAUSE_MAX ? pause * 2 : PAUSE_MAX;
+		pause = backoff_next(pause, 0, PAUSE_MAX);
 	}
 	if (rc == OK && logged_ms > 0)
 		LOG_INFO("the store accepts batches again",

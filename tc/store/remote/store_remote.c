@@ -1,6 +1,6 @@
 #include "tc/store/remote/remote_impl.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 #include "tc/store/remote/remote_identity.h"
 
 #include <sys/eventfd.h>
@@ -37,7 +37,7 @@ static int begin(struct store *base, const struct effect *effects, size_t n,
 		return base->failed =
 			       store_refuse(base, E_NOMEM, "out of memory");
 	base->stats.rows += s->begun->records;
-	s->begun_us = now_us();
+	s->begun_us = clock_us();
 	window_add(s->checkpointer.base.ahead, s->begun);
 	remote_writer_begin(&s->writer, s->begun);
 	return OK;
@@ -50,7 +50,7 @@ static int end(struct store *base)
 	int rc = remote_writer_end(&s->writer, s->place.timeout_ms);
 
 	base->stats.syncs++;
-	base->stats.sync_us_total += now_us() - s->begun_us;
+	base->stats.sync_us_total += clock_us() - s->begun_us;
 	if (rc == E_TIMEOUT) /* the writer still has the batch */
 		return base->failed = store_refuse(
 			       base, E_IO,
@@ -104,7 +104,7 @@ static uint64_t waits_ms(const struct store *base)
 	const struct store_remote *s =
 		CONTAINER_OF(base, struct store_remote, base);
 
-	return s->begun ? (now_us() - s->begun_us) / 1000 : 0;
+	return s->begun ? (clock_us() - s->begun_us) / 1000 : 0;
 }
 
 static int relabel(struct store *base, const struct store_identity *identity)

@@ -1,7 +1,7 @@
 #include "tc/store/sqlite/sqlite_vfs.h"
 
 #include "base/buf.h"
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <sqlite3.h>
 #include <stdatomic.h>
@@ -65,12 +65,12 @@ static int file_sync(sqlite3_file *f, int flags)
 	sqlite3_file *b = below_file(f);
 	struct counted_file *counted = (struct counted_file *)f;
 	struct store_stats *stats = counted->vfs->stats;
-	uint64_t from = now_us();
+	uint64_t from = clock_us();
 	int rc = b->pMethods->xSync(b, flags);
 
 	counted->unsynced = 0;
 	stats->syncs++;
-	stats->sync_us_total += now_us() - from;
+	stats->sync_us_total += clock_us() - from;
 	return rc;
 }
 

@@ -1,4 +1,4 @@
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 #include "tests/live/support/at_world.h"
 
 #include <setjmp.h>

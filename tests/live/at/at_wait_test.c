@@ -3,7 +3,7 @@
 #include "tests/live/support/servers.h"
 #include "tests/live/support/sql.h"
 
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 #include <treaty/mysql.h>
 #include <treaty/pq.h>

@@ -1,6 +1,6 @@
 #include "tests/random/session/lockstep.h"
 
-#include "rm-agent/clock.h"
+#include "base/os/clock.h"
 
 #include <mysqld_error.h>
 #include <sqlite3.h>

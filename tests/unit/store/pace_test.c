@@ -1,6 +1,6 @@
 /* Rests are counted: the kernel says how often a thread went to sleep. Of their length
  * only the least is sure. */
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 #include "tc/store/sqlite/pace.h"
 
 #include <setjmp.h>
@@ -71,9 +71,9 @@ static void test_a_wait_for_the_disk_is_followed_by_a_longer_rest(void **state)
 	(void)state;
 	pace_begin(&p);
 	assert_int_equal(nanosleep(&sync, NULL), 0);
-	from_us = now_us();
+	from_us = clock_us();
 	pace_keep(&p);
-	assert_true(now_us() - from_us >= 3000);
+	assert_true(clock_us() - from_us >= 3000);
 }
 
 int main(void)

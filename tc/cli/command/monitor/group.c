@@ -1,3 +1,4 @@
+#include "base/os/clock.h"
 #include "tc/cli/commands.h"
 
 #include "base/json.h"
@@ -6,8 +7,6 @@
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 #include "tc/cli/table.h"
-
-#include <time.h>
 
 /*
  * treaty group [list], move: the coordinators that share a store.
@@ -104,14 +103,6 @@ int command_group(struct cli *c, int argc, char **argv)
 
 /* ---- move ---- */
 
-static uint64_t now_ms(void)
-{
-	struct timespec ts;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
 /* Where the node can be asked, from now on by us, too: only there its lead is sure,
  * and it says so to everybody. */
 static int find_node(struct cli *c, const char *node, const char **http)
@@ -147,23 +138,22 @@ static bool leads(struct cli *c)
 
 static int await_lead(struct cli *c, const char *node)
 {
-	const struct timespec pause = { 0, AGAIN_MS * 1000000L };
-	uint64_t from = now_ms();
+	uint64_t from = clock_ms();
 
 	c->quiet = true;
 	c->timeout_ms = ASK_MS;
 	while (!leads(c)) {
-		if (now_ms() - from > MOVE_MS) {
+		if (clock_ms() - from > MOVE_MS) {
 			complain("%s has not become the leader yet; see treaty "
 				 "group",
 				 node);
 			return EXIT_FAILED;
 		}
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(AGAIN_MS);
 	}
 	put_safe(&c->out, bytes_of(node));
 	buf_put_text(&c->out, " became the leader after ");
-	put_span(&c->out, now_ms() - from);
+	put_span(&c->out, clock_ms() - from);
 	buf_put_char(&c->out, '\n');
 	return EXIT_OK;
 }

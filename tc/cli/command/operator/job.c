@@ -1,5 +1,6 @@
 #include "tc/cli/command/operator/job.h"
 
+#include "base/backoff.h"
 #include "base/json.h"
 #include "tc/cli/commands.h"
 #include "tc/cli/interrupt.h"
@@ -113,7 +114,7 @@ static int follow_job(struct cli_job *job, const char *what)
 			    counting ? job_count(job, "total")
 				     : bar.total - job_count(job, "pending"));
 		pause_ms(wait_ms);
-		wait_ms = wait_ms * 2 < POLL_MS ? wait_ms * 2 : POLL_MS;
+		wait_ms = backoff_next(wait_ms, 0, POLL_MS);
 		rc = is_interrupted(job->cli) ? EXIT_FAILED
 					      : ask_job(job, NULL, NULL, true);
 	}

@@ -1,6 +1,6 @@
 #include "tc/store/remote/my/my.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <sys/socket.h>
 
@@ -148,7 +148,7 @@ static int set_up(struct remote_link *l)
 	}
 	remote_statements_clear(s, ARRAY_LEN(s));
 	session->channels_hidden = false;
-	session->checked_ms = now_ms();
+	session->checked_ms = clock_ms();
 	if (rc == OK)
 		rc = myreplica_refuse(l);
 	if (rc == OK && galera) {
@@ -234,7 +234,7 @@ static int run_on_primary(struct remote_link *l, const char *doing,
 			  struct remote_statement *statements, size_t n)
 {
 	struct my_session *s = l->session;
-	uint64_t now = now_ms();
+	uint64_t now = clock_ms();
 	int rc = OK;
 
 	if (now >= s->checked_ms + RECHECK_MS) {

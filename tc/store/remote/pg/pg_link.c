@@ -1,6 +1,6 @@
 #include "tc/store/remote/pg/pg.h"
 
-#include "tc/store/clock.h"
+#include "base/os/clock.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -270,7 +270,7 @@ static int send(struct remote_link *l, const struct remote_statement *s)
 /* Waits until libpq has a result. False: the connection is unusable. */
 static bool await(struct remote_link *l, const char *doing)
 {
-	uint64_t until = now_ms() + l->timeout_ms;
+	uint64_t until = clock_ms() + l->timeout_ms;
 	int left = PQflush(l->session);
 
 	while (left > 0 || (left == 0 && PQisBusy(l->session))) {
@@ -278,7 +278,7 @@ static bool await(struct remote_link *l, const char *doing)
 			{ PQsocket(l->session), POLLIN, 0 },
 			{ l->stop_fd, POLLIN, 0 },
 		};
-		uint64_t now = now_ms();
+		uint64_t now = clock_ms();
 		int n;
 
 		if (left > 0)
@@ -296,7 +296,7 @@ static bool await(struct remote_link *l, const char *doing)
 		}
 		if (!PQconsumeInput(l->session))
 			break;
-		until = now_ms() +
+		until = clock_ms() +
 			l->timeout_ms; /* the timeout is per response part */
 		left = PQflush(l->session);
 	}

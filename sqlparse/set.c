@@ -1,3 +1,4 @@
+#include "base/utf8.h"
 #include "sqlparse/parser.h"
 
 /*
@@ -36,11 +37,21 @@ static bool is_plain(const struct parser *p, const char *text)
 static void check_charset(struct parser *p)
 {
 	static const char *const known[] = {
-		"utf8mb4", "utf8",  "utf8mb3", "utf-8",    "unicode",
-		"latin1",  "ascii", "binary",  "sql_ascii"
+		"utf8mb4", "utf8",    "utf8mb3", "utf-8",     "unicode",
+		"latin1",  "ascii",   "binary",  "sql_ascii", "latin2",
+		"latin5",  "latin7",  "latin9",  "cp1250",    "cp1251",
+		"cp1257",  "win1250", "win1251", "win1252",   "win1253",
+		"win1254", "win1257", "koi8r",   "koi8u"
 	};
+	const struct bytes text = p->script->text,
+			   value = token_text(p, peek_token(p));
 
 	p->st->changes_syntax = true;
+	/* The agent reads the value back. Until then, only ASCII is safe to parse. */
+	if (is_kind(p, T_VARIABLE) &&
+	    utf8_is_ascii((struct bytes){
+		    value.data, (size_t)(text.data + text.len - value.data) }))
+		return;
 	for (size_t i = 0; i < ARRAY_LEN(known); i++)
 		if (is_plain(p, known[i]))
 			return;

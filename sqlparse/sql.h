@@ -314,6 +314,14 @@ struct sql_txn {
 	bool together;           /* autocommit is set with other things */
 };
 
+/* Statements of a dump that the agent may admit after it has asked the server. */
+enum sql_dump {
+	SQL_DUMP_NONE,
+	SQL_DUMP_UNLOCK, /* UNLOCK TABLES */
+	SQL_DUMP_KEYS,   /* ALTER TABLE .target DISABLE KEYS, or ENABLE KEYS */
+	SQL_DUMP_SETVAL, /* SELECT pg_catalog.setval() of three constants */
+};
+
 struct sql_statement {
 	struct sql_span span; /* first to last token, without the ; */
 	enum sql_kind kind;
@@ -325,6 +333,9 @@ struct sql_statement {
 	 * ask the session before the next text is parsed. */
 	bool changes_syntax;
 	bool changes_checks; /* it turns checks of constraints on or off */
+	enum sql_dump dump;
+	struct bytes
+		setval; /* SQL_DUMP_SETVAL: the arguments, in parentheses */
 
 	/* PREPARE, EXECUTE, and MySQL's DEALLOCATE: whose name. PostgreSQL:
 	 * .query is what was prepared, .rows has the arguments. MySQL: .query

@@ -11,16 +11,16 @@ static const char ddl[] =
 static const char admin[] =
 	"administrative statements are not allowed in a global transaction: run the statement outside it";
 static const char bulk[] =
-	"Treaty cannot record the rows of a bulk load: use INSERT";
+	"Treaty cannot record the rows of a bulk load: use INSERT (pg_dump: --rows-per-insert=1000)";
 static const char call[] =
 	"Treaty cannot see the changes made by a procedure or an anonymous block: run its statements directly";
 static const char prepare[] =
 	"Treaty cannot see the changes made by this prepared statement: run the statement directly, or use Treaty's prepare call";
 static const char truncated[] = "TRUNCATE cannot be undone: use DELETE";
 static const char notify[] =
-	"a notification cannot be recalled: send it after the global transaction";
+	"a notification cannot be recalled: send it from an after-commit callback, or as a transactional message";
 static const char tables[] =
-	"LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE";
+	"LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE, or dump with --skip-add-locks";
 static const char attach[] =
 	"attach and detach databases before the global transaction begins";
 static const char discard[] =
@@ -558,7 +558,7 @@ static bool by_first_word(struct parser *p)
 
 bool parse_statement(struct parser *p)
 {
-	if (!by_first_word(p))
+	if (!note_dump_statement(p) || !by_first_word(p))
 		return false;
 	return is_kind(p, T_END) || parse_fail(p, "the end of the statement");
 }

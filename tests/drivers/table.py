@@ -65,7 +65,7 @@ CLIENTS = [
 
 REFUSALS = [
     Refusal("psycopg", "NOTIFY", PG, "a notification cannot be recalled",
-            "Send it after the global transaction. Receiving notifications works"),
+            "Send it from an after-commit callback. Receiving notifications works"),
     Refusal("psycopg", "COPY FROM", PG, "bulk load", "Use `executemany()`"),
     Refusal("sequelize", "findOrCreate()", PG, "schema changes are not allowed",
             "It creates a function in `pg_temp`. Use `findCreateFind()`"),

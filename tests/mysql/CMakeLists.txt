@@ -50,3 +50,8 @@ add_test(NAME mysql/proxy COMMAND ${proxy_test} all)
 add_test(NAME mysql/proxy_mariadb_large COMMAND ${proxy_test} large_messages_pass_and_stream)
 set_tests_properties(mysql/proxy PROPERTIES ENVIRONMENT SERVERS_MARIADB=mysql)
 set_tests_properties(mysql/proxy mysql/proxy_mariadb_large PROPERTIES LABELS mysql TIMEOUT 900)
+add_test(NAME mysql/proxy_dumps
+         COMMAND ${Python3_EXECUTABLE} ${scripts}/proxy_dumps.py ${treaty_SOURCE_DIR}
+                 $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty_cli> $<TARGET_FILE:treaty-proxy>)
+set_tests_properties(mysql/proxy_dumps PROPERTIES LABELS mysql TIMEOUT 600
+                     ENVIRONMENT SERVERS_MARIADB=mysql)

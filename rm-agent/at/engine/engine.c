@@ -6,6 +6,7 @@
 #include "rm-agent/at/engine/several.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/lock/outside.h"
+#include "rm-agent/at/verify/dump_guard.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 
@@ -536,6 +537,14 @@ static int refuse(struct treaty_at *at, struct at_run *run,
 	return at_fail_statement(at, script, st);
 }
 
+static int pass_dump_statement(struct treaty_at *at, struct at_run *run,
+			       const struct sql_script *script)
+{
+	int rc = dump_guard_check(at, script->statements);
+
+	return rc == OK ? run_plain(at, run, "running the statement") : rc;
+}
+
 static int protect(struct treaty_at *at, struct at_run *run,
 		   const struct sql_script *script,
 		   const struct sql_statement *st, struct treaty_tx *tx)
@@ -797,6 +806,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		return pass(at, run, script);
 	if (st->verdict == SQL_REFUSE && !tx)
 		return pass(at, run, script);
+	if (st->dump != SQL_DUMP_NONE && at->opt.unprotected != TREATY_WARN)
+		return pass_dump_statement(at, run, script);
 	rc = at_attach(at);
 	if (rc != OK)
 		return rc;

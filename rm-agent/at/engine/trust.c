@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/os/clock.h"
 #include "rm-agent/at/engine/with.h"
+#include "rm-agent/at/verify/dump_guard.h"
 #include "rm-agent/at/wrap.h"
 #include "rm-agent/db/catalog_judge.h"
 #include "rm-agent/db/function.h"
@@ -242,10 +243,13 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 	}
 	if (!writes)
 		return OK;
+	if (st->dump == SQL_DUMP_SETVAL && at->opt.triggers != TREATY_WARN &&
+	    at->link.current(at->link.ctx))
+		return dump_guard_check(at, st);
 	if (at->opt.triggers != TREATY_WARN)
 		return at_fail(
 			at, E_UNSUPPORTED,
-			"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()",
+			"refused: the function %s may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message",
 			f->text);
 	LOG_WARN(
 		"statement calls a function that may change rows that cannot be undone",

@@ -282,32 +282,32 @@ TRUNCATE pair, other RESTART IDENTITY CASCADE
 -- case: in a SELECT
 -- on: postgresql mariadb
 -- expect: refused, read
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT take(5)
 -- case: with its schema
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function shop.pay may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function shop.pay may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT shop.pay()
 -- case: in a condition
 -- on: postgresql mariadb
 -- expect: refused, update
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 UPDATE other SET x = 1 WHERE take(1) > 0
 -- case: in a value
 -- on: postgresql mariadb
 -- expect: refused, insert
--- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function take may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 INSERT INTO other VALUES (9, take(1), 1)
 -- case: a notification
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function pg_notify may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT pg_notify('stock', 'low')
 -- case: a large object
 -- on: postgresql
 -- expect: refused, read
--- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function()
+-- because: refused: the function lo_create may change rows that cannot be undone; run its statements directly, declare it read-only, or pass it to treaty_at_trust_function(). To enqueue a job or to notify, use an after-commit callback or a transactional message
 SELECT lo_create(0)
 
 -- group: Read-only functions
@@ -334,12 +334,12 @@ SELECT uuid_generate_v4()
 -- case: COPY FROM
 -- on: postgresql
 -- expect: refused, bulk
--- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT
+-- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT (pg_dump: --rows-per-insert=1000)
 COPY pair FROM STDIN
 -- case: LOAD DATA
 -- on: mariadb
 -- expect: refused, bulk
--- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT
+-- because: refused, cannot be undone: Treaty cannot record the rows of a bulk load: use INSERT (pg_dump: --rows-per-insert=1000)
 LOAD DATA INFILE '/tmp/none' INTO TABLE pair
 -- case: into a file
 -- on: mariadb
@@ -468,7 +468,7 @@ DECLARE c CURSOR FOR SELECT * FROM account FOR UPDATE
 -- case: LOCK TABLES
 -- on: mariadb
 -- expect: refused, lock tables
--- because: refused, cannot be undone: LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE
+-- because: refused, cannot be undone: LOCK TABLES causes an implicit commit: use SELECT FOR UPDATE, or dump with --skip-add-locks
 LOCK TABLES account WRITE
 
 -- group: Maintenance and administration
@@ -485,7 +485,7 @@ FLUSH TABLES
 -- case: NOTIFY
 -- on: postgresql
 -- expect: refused
--- because: refused, cannot be undone: a notification cannot be recalled: send it after the global transaction
+-- because: refused, cannot be undone: a notification cannot be recalled: send it from an after-commit callback, or as a transactional message
 NOTIFY channel, 'x'
 -- case: ATTACH
 -- on: sqlite

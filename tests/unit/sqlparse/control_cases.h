@@ -215,7 +215,7 @@ static const struct sql_case control_cases[] = {
 	  "", NULL },
 	{ P, SQL_SESSION, SQL_REFUSE, "",
 	  "NOTIFY c, 'x'",
-	  "", "a notification cannot be recalled: send it after the global transaction" },
+	  "", "a notification cannot be recalled: send it from an after-commit callback, or as a transactional message" },
 	{ P, SQL_SESSION, SQL_PASS, "",
 	  "DEALLOCATE x",
 	  "", NULL },

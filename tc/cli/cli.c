@@ -101,6 +101,7 @@ static const struct {
 	{ "database", "rename", command_database_rename },
 	{ "database", "adopt", command_database_adopt },
 	{ "run", NULL, command_run },
+	{ "dev", NULL, command_dev },
 	{ "top", NULL, command_top },
 	{ "bench", NULL, command_bench },
 	{ "status", NULL, command_status },

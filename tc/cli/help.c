@@ -101,6 +101,7 @@ static const struct {
 	  "  treaty topic        list, subscribe, unsubscribe\n"
 	  "  treaty lock         list, blockers, waits, release: global locks\n"
 	  "  treaty run          run a script in one global transaction\n"
+	  "  treaty dev          run a coordinator and proxies for development\n"
 	  "\n"
 	  "Monitoring:\n"
 	  "  treaty status       incidents, counters and latency\n"
@@ -661,6 +662,24 @@ static const struct {
 	  "  --trust-functions LIST  those passed to treaty_at_trust_function()\n"
 	  "  --undo-table NAME   the service's option undo_table\n"
 	  "  --strict            also exit with 9 if a write is only partly protected\n" },
+	{ "dev",
+	  "usage: treaty dev [--database URL …] [OPTION …] [-- COMMAND …]\n"
+	  "\n"
+	  "Run a coordinator, its console and a strict proxy for each database, on\n"
+	  "loopback. COMMAND gets $TREATY_DATABASE_n, $TREATY_SERVER and $TREATY_TOKEN.\n"
+	  "When it ends, or on Ctrl-C, treaty dev rolls back undecided transactions and\n"
+	  "finishes phase two. The AT settings of treaty-proxy(8) are options, too.\n"
+	  "\n"
+	  "  --database URL      postgresql://USER@HOST:PORT/NAME or mysql://…; repeatable\n"
+	  "  --password-file FILE  password for each URL that has none\n"
+	  "  --data-dir DIR      keep the store there (default: a throw-away directory)\n"
+	  "  --port N            agents on port N, HTTP on N+1, and the database servers\n"
+	  "                      from N+2 on (default: free ports)\n"
+	  "  --application NAME  whose key $TREATY_KEY_FILE is (default: treaty-dev)\n"
+	  "  --finish-timeout TIME  wait this long for phase two (default: 30s)\n"
+	  "\n"
+	  "Exit status: COMMAND's, or 0 without one. 122 replaces 0 if phase two is\n"
+	  "incomplete; 123 the coordinator died; 125 not started.\n" },
 	{ "run",
 	  "usage: treaty run --database URL --coordinator ADDRESS [OPTION …] -- COMMAND …\n"
 	  "\n"
@@ -859,6 +878,7 @@ static const struct {
 	{ "at check", "at check @shop.dsn --tables orders,stock" },
 	{ "store backup",
 	  "store backup /var/lib/treaty /backup/treaty-monday" },
+	{ "dev", "dev --database postgresql://me@localhost/shop -- pytest" },
 	{ "run",
 	  "run --config proxy.conf -- psql -v ON_ERROR_STOP=1 -f fix.sql" },
 };

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 /*
- * treaty run: replaces this process with `treaty-proxy --run`, which parses the
- * options and does the work.
+ * treaty run and treaty dev: replace this process with `treaty-proxy --run` or `--dev`,
+ * which parses the options and does the work.
  */
 
 #define PROXY            "treaty-proxy"
@@ -31,16 +31,17 @@ static void exec_installed_proxy(char **argv)
 	}
 }
 
-int command_run(struct cli *c, int argc, char **argv)
+static int exec_proxy(struct cli *c, char *action, int argc, char **argv)
 {
-	static char program[] = PROXY, action[] = "--run";
+	static char program[] = PROXY;
+	const char *command = action + strlen("--");
 	char **all = arena_array(&c->arena, (size_t)argc + 3, sizeof *all);
 
 	for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
 		c->help |= strcmp(argv[i], "--help") == 0 ||
 			   strcmp(argv[i], "-h") == 0;
 	if (c->help) {
-		print_help(c, "run");
+		print_help(c, command);
 		return EXIT_OK;
 	}
 	if (!all) {
@@ -52,8 +53,18 @@ int command_run(struct cli *c, int argc, char **argv)
 	memcpy(all + 2, argv, (size_t)argc * sizeof *all);
 	exec_installed_proxy(all);
 	(void)execvp(PROXY, all);
-	complain("treaty run needs " PROXY
+	complain("treaty %s needs " PROXY
 		 ", in ../sbin of this program or in PATH: %s",
-		 strerror(errno));
+		 command, strerror(errno));
 	return EXIT_NOT_STARTED;
+}
+
+int command_run(struct cli *c, int argc, char **argv)
+{
+	return exec_proxy(c, (char[]){ "--run" }, argc, argv);
+}
+
+int command_dev(struct cli *c, int argc, char **argv)
+{
+	return exec_proxy(c, (char[]){ "--dev" }, argc, argv);
 }

@@ -55,12 +55,12 @@ live_runs(consume EXAMPLE_CONSUME example_consume)
 foreach(test barrier_event consume consume_failed consume_kafka consume_loss)
   target_link_libraries(live_${test}_test PRIVATE treaty_consume_parts treaty_agent)
 endforeach()
-# … and those of at.md and xa.md, as parts of their tests.
+# … and its examples of AT and XA, as parts of their tests.
 foreach(mode at xa)
   file(GLOB source */${mode}_example_test.c)
   string(TOUPPER ${mode}_PAGE macro)
   target_compile_definitions(live_${mode}_example_test PRIVATE
-    ${macro}="${treaty_SOURCE_DIR}/docs/guides/${mode}.md"
+    ${macro}="${treaty_SOURCE_DIR}/docs/guides/c.md"
     SOURCE="${source}")
 endforeach()
 

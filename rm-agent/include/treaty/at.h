@@ -232,7 +232,7 @@ TREATY_API int treaty_at_trust_table(struct treaty_at *at, const char *name);
 /*
  * PostgreSQL: let an UPDATE by key in autocommit take one round trip to the database
  * instead of two. Only agents that have this function can undo it, so turn it on when all
- * on that database do. docs/guides/at.md says for which statements it works; others run as ever.
+ * on that database do. docs/guides/c.md says for which statements it works; others run as ever.
  * TREATY_OK, TREATY_E_INVALID; TREATY_E_UNSUPPORTED: another database.
  */
 TREATY_API int treaty_at_one_trip(struct treaty_at *at, bool on);

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/guides/python.md."""
+"""Runs the Python examples of the guides."""
 import asyncio
 import contextlib
 import re
@@ -18,8 +18,8 @@ from django.core.wsgi import get_wsgi_application
 from django.db import models
 from django.test import RequestFactory
 from django.urls import path
-from steps import ENV, wsgi_server
-from support import ROOT, SQL, URL, example, outcome, until
+from steps import wsgi_server
+from support import ROOT, SQL, URL, example, guides, outcome, until
 
 import treaty
 import treaty.requests
@@ -57,10 +57,9 @@ class Guide(unittest.TestCase):
         self.addCleanup(server.shutdown)
 
     def test_every_example_is_run(self):
-        with open(ROOT + "/docs/guides/python.md") as f:
-            self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", f.read()), [
-                "outcomes.py", "effects.py", "middleware.py", "settings.py", "views.py",
-                "tests.py", "pools.py", "api.py", "wallet.py", "caller.py"])
+        self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", guides()), [
+            "effects.py", "middleware.py", "settings.py", "views.py", "tests.py", "pools.py",
+            "api.py", "wallet.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py"])
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
@@ -126,9 +125,9 @@ class Guide(unittest.TestCase):
     def test_pools(self):
         scope = example("pools.py", {})
         self.addCleanup(scope["pool"].close)
-        scope["order"]()
+        example("order.py", scope)
         with self.assertRaises(psycopg.errors.UniqueViolation):
-            scope["order"]()
+            example("order.py", scope)
         until("the second apple is back", lambda: SQL["mysql"]("SELECT n FROM stock") == [("4",)])
 
         async def take_twice(app):
@@ -142,18 +141,37 @@ class Guide(unittest.TestCase):
         self.assertEqual(asyncio.run(take_twice(example("api.py", scope)["app"])), [200, 200])
         self.assertEqual(SQL["mysql"]("SELECT n FROM stock"), [("3",)])
 
-    def test_participant_and_caller(self):
+    def serve_wallet(self):
+        """Returns the scope of wallet.py, and a function that reads balance and frozen."""
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         db = self.enterContext(contextlib.closing(sqlite3.connect("wallet.db")))
-        db.executescript("CREATE TABLE wallet (balance); INSERT INTO wallet VALUES (100);"
+        db.executescript("CREATE TABLE wallet (balance, frozen);"
+                         "INSERT INTO wallet VALUES (100, 0);"
                          "CREATE TABLE sales (id integer PRIMARY KEY)")
         scope = example("wallet.py", {})
         self.serve(lambda environ, start: scope["routes"][environ["PATH_INFO"]](environ, start))
-        example("caller.py", scope)
-        until("all five are paid",
-              lambda: db.execute("SELECT * FROM wallet").fetchall() == [(69,)])
-        self.assertEqual(scope["saga"].status, "Committed")
-        with self.assertRaises(treaty.Refused) as caught, treaty.transaction("buy"):
-            treaty.tcc(f"http://127.0.0.1:{ENV['PORT']}/pay", {"amount": 70})
-        self.assertEqual((caught.exception.code, outcome(caught.exception.xid)),
-                         ("NoMoney", "Rollbacked"))
+        return scope, lambda: db.execute("SELECT * FROM wallet").fetchall()[0]
+
+    def test_tcc_confirms_cancels_and_refuses(self):
+        scope, wallet = self.serve_wallet()
+        buy = example("hold.py", scope)["buy"]
+        scope["routes"]["/hold"] = treaty.wsgi.App(scope["hold"])
+        buy(30, lambda: self.assertEqual(wallet(), (100, 30)))
+        until("the reservation is spent", lambda: wallet() == (70, 0))
+        self.assertRaises(KeyError, buy, 20, mock.Mock(side_effect=KeyError))
+        until("the reservation is released", lambda: wallet() == (70, 0))
+        with self.assertRaises(treaty.Refused) as caught:
+            buy(71, self.fail)
+        self.assertEqual((caught.exception.code, outcome(caught.exception.xid), wallet()),
+                         ("NoMoney", "Rollbacked", (70, 0)))
+
+    def test_a_saga_pays_twice_or_refunds_the_deposit(self):
+        scope, wallet = self.serve_wallet()
+        buy = example("saga.py", scope)["buy"]
+        self.assertEqual((buy("order-7", 30), wallet()), ("Committed", (40, 0)))
+        self.assertEqual((buy("order-8", 30), wallet()), ("Rollbacked", (40, 0)))
+
+    def test_messages(self):
+        scope, wallet = self.serve_wallet()
+        example("send.py", scope)
+        until("all three are paid", lambda: wallet() == (100 - 16 - 2 - 8, 0))

@@ -2,6 +2,7 @@
 import os
 import re
 import sys
+from pathlib import Path
 
 import django
 import pymysql
@@ -26,10 +27,15 @@ def outcome(xid):
     return api("transactions/" + xid)["status"]
 
 
+def guides() -> str:
+    """The guides whose Python examples guide_test.py runs."""
+    return "".join(Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8")
+                   for page in ("python", "at", "tcc", "sagas", "messages", "errors"))
+
+
 def example(name, scope):
-    """Runs the guide's code block of that name, with this test's addresses."""
-    with open(ROOT + "/docs/guides/python.md") as f:
-        code = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", f.read(), re.DOTALL))[name]
+    """Runs the guides' code block of that name, with this test's addresses."""
+    code = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", guides(), re.DOTALL))[name]
     for shown, real in {
         "http://stock:8080": URL, "http://wallet:8080": URL,
         "postgresql://shop@127.0.0.1:5433/shop": ENV["POSTGRESQL_PROXY_URL"],

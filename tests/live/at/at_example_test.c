@@ -15,10 +15,9 @@
 #include <mysql.h>
 #include <treaty/pq.h>
 
-/* The example of docs/guides/at.md, which must be this very text: with a sale that
+/* The example of docs/guides/c.md, which must be this very text: with a sale that
  * works, ones that are refused on either side, and many at once. */
 
-/* example { */
 /* Sells pens: they leave the shelf in PostgreSQL and are paid from a wallet in
  * MariaDB. Both connections were wrapped once, by treaty_at_wrap_pg() and
  * treaty_at_wrap_mysql(). */
@@ -42,6 +41,7 @@ static int take_pens(PGconn *shelf, const char *pens)
 	return rc;
 }
 
+/* example { */
 static int pay(struct treaty_at *wallet, const char *pens)
 {
 	/* The same for any database. */

@@ -9,7 +9,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
-/* The example of docs/guides/xa.md, which must be this very text, and a heap of
+/* The example of docs/guides/c.md, which must be this very text, and a heap of
  * transfers by several threads whose sum must stay what it was. */
 
 /* example { */

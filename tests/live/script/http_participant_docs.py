@@ -198,19 +198,7 @@ def certificates(folder):
     server.shutdown()
 
 
-def page():
-    with open(source + "/docs/guides/http-participants.md", encoding="utf-8") as file:
-        text = file.read()
-    with open(source + "/samples/other-languages/wallet.py",
-              encoding="utf-8") as file:
-        example = re.search(r"```python\n(.*?)```", text, re.S).group(1)
-        check("def work(" in example and example in file.read(),
-              "the example of the page is not from samples/other-languages/"
-              "wallet.py")
-
-
 def main():
-    page()
     with tempfile.TemporaryDirectory(prefix="treaty-docs-") as folder:
         example(folder)
         certificates(folder)

@@ -152,8 +152,7 @@ static void test_the_machine_on_the_page_runs(void **state)
 static void test_the_graphs_in_the_guide_are_accepted(void **state)
 {
 	const char *const headings[] = {
-		"\n## Defining and starting a saga\n",
-		"\n## Waiting for a person or an event\n"
+		"\n## Sleeping\n", "\n## Waiting for a person or an event\n"
 	};
 	struct saga_def *def;
 	struct buf why;

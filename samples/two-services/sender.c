@@ -44,11 +44,14 @@ static const char *call_receiver(const struct service *s,
 	long status = 0;
 	bool answered;
 
-	/* This header is all that the receiver needs to join. */
+	/* The receiver needs only the xid to join. It travels in two headers,
+	 * because nginx drops the one with an underscore. */
 	(void)snprintf(header, sizeof header, TREATY_XID_HEADER ": %s", xid);
 	headers = curl_slist_append(NULL, header);
+	(void)snprintf(header, sizeof header, "TX-XID: %s", xid);
 	answered =
 		curl && from && to && headers &&
+		curl_slist_append(headers, header) &&
 		(size_t)snprintf(
 			url, sizeof url, "%s?from=%s&to=%s&amount=%" PRId64,
 			s->receiver_url, from, to, t->amount) < sizeof url &&

@@ -61,6 +61,9 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *c,
 	unsigned status;
 
 	(void)url, (void)version, (void)body, (void)body_size, (void)state;
+	if (!t.xid)
+		t.xid = MHD_lookup_connection_value(c, MHD_HEADER_KIND,
+						    "TX-XID");
 	if (strcmp(method, "POST") != 0 || !t.from || !t.to || !t.amount)
 		status = reply(&t, 400, "usage: POST /?from=A&to=B&amount=N");
 	else

@@ -20,7 +20,7 @@ struct service {
 struct transfer {
 	const char *from, *to;
 	int64_t amount;  /* positive */
-	const char *xid; /* the header TX_XID, or NULL */
+	const char *xid; /* the header TX_XID or TX-XID, or NULL */
 	char reply[1024];
 };
 

@@ -70,6 +70,9 @@ static struct curl_slist *headers(const char *xid)
 	if (xid) {
 		snprintf(line, sizeof line, TREATY_XID_HEADER ": %s", xid);
 		list = curl_slist_append(list, line);
+		/* nginx drops headers with an underscore. */
+		snprintf(line, sizeof line, "TX-XID: %s", xid);
+		list = curl_slist_append(list, line);
 	}
 	return list;
 }

@@ -3,7 +3,7 @@
 
 /*
  * One service calls another: JSON over HTTP with libcurl, the transaction's
- * id in the header TX_XID.
+ * id in the headers TX_XID and TX-XID.
  */
 
 #include <cjson/cJSON.h>

@@ -153,6 +153,9 @@ static enum MHD_Result answer(const struct service *s,
 
 	x.xid = MHD_lookup_connection_value(connection, MHD_HEADER_KIND,
 					    TREATY_XID_HEADER);
+	if (!x.xid)
+		x.xid = MHD_lookup_connection_value(connection, MHD_HEADER_KIND,
+						    "TX-XID");
 	if (upload->too_large)
 		answer_error(&x, 413, "the body is too large");
 	else if (!cJSON_IsObject(body))

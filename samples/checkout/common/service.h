@@ -19,7 +19,7 @@
 struct exchange {
 	const char *path;
 	const cJSON *body; /* the request's JSON object; empty for GET */
-	const char *xid;   /* header TX_XID, or NULL */
+	const char *xid;   /* header TX_XID or TX-XID, or NULL */
 	void *connection;  /* struct MHD_Connection */
 	int status;        /* HTTP status of the answer; starts as 200 */
 	cJSON *answer;     /* an empty object to fill */

@@ -14,7 +14,7 @@
  *
  *   treaty_begin(t, "checkout", 30000, &tx);     now bound to this thread
  *   … SQL through <treaty/at.h>, calls of other services with the header
- *     TX_XID: treaty_xid(tx) …
+ *     TX_XID and TX-XID: treaty_xid(tx) …
  *   rc = treaty_commit(tx);                      or treaty_rollback(tx)
  *   treaty_release(tx);
  *
@@ -307,7 +307,7 @@ TREATY_API int treaty_begin_with(struct treaty *t,
 				 const struct treaty_begin_options *options,
 				 struct treaty_tx **out);
 
-/* The name of the HTTP header that carries an xid from service to service. */
+/* The xid's HTTP header. nginx drops it, so send and accept TX-XID too. */
 #define TREATY_XID_HEADER "TX_XID"
 #define TREATY_XID_MAX    128 /* bytes, without the NUL */
 

@@ -7,12 +7,12 @@
 #include <stdio.h>
 
 /*
- * One thread takes an event from the broker, tries it until it is done or
- * Treaty has it, and only then the next one. While it pauses, and between two
- * events, it serves what comes back from Treaty.
+ * The consumer's thread. It retries each event from the broker until the handler
+ * succeeds or the coordinator has stored the event, and only then reads the next.
+ * Between events and during backoff it serves the coordinator's redeliveries.
  */
 
-#define ALIVE_MS 1000
+#define HEARTBEAT_MS 1000
 
 static enum treaty_msg_answer call_handler(struct treaty_consume *c,
 					   struct treaty_event *e)
@@ -34,7 +34,7 @@ static enum treaty_msg_answer call_handler(struct treaty_consume *c,
 	return answer;
 }
 
-/* A message that was sent to this name without a broker. */
+/* Reads a message that was sent to this consumer directly, without a broker. */
 static int read_direct(struct treaty_event *e, const struct treaty_delivery *d)
 {
 	struct bytes payload;
@@ -90,12 +90,13 @@ static int resolve_reference(struct treaty_consume *c, struct treaty_event *e)
 	return rc;
 }
 
-/* An event that waited in Treaty, or a direct message. */
-static void serve(struct treaty_consume *c, struct redelivery *redelivery)
+/* Runs the handler on a redelivered event or a direct message. */
+static void handle_redelivery(struct treaty_consume *c,
+			      struct redelivery *redelivery)
 {
 	const struct treaty_delivery *d = redelivery->delivery;
 	enum treaty_msg_answer answer = TREATY_MSG_IN_PROGRESS;
-	struct treaty_event *e = &c->back;
+	struct treaty_event *e = &c->redelivered;
 	bool final;
 	int rc;
 
@@ -120,8 +121,8 @@ static void serve(struct treaty_consume *c, struct redelivery *redelivery)
 	redelivery_end(redelivery, answer, e->error);
 }
 
-/* Serve what comes from Treaty for so long. However much that is, the broker is
- * to hear of us. False: the end. */
+/* Serves redeliveries for `ms`, but returns in time for the broker's heartbeat. False on
+ * shutdown. */
 static bool serve_redeliveries(struct treaty_consume *c, uint64_t ms)
 {
 	uint64_t now = clock_ms(), until = now + ms;
@@ -130,31 +131,32 @@ static bool serve_redeliveries(struct treaty_consume *c, uint64_t ms)
 	consumer_health_publish(&c->health);
 	while (redelivery_queue_take(c->redeliveries, until, &redelivery)) {
 		if (redelivery)
-			serve(c, redelivery);
-		if (!redelivery || clock_ms() - now >= ALIVE_MS)
+			handle_redelivery(c, redelivery);
+		if (!redelivery || clock_ms() - now >= HEARTBEAT_MS)
 			return true;
 	}
 	return false;
 }
 
-/* Pause, with signs of life. False: the end; the event stays with the broker. */
+/* Waits for the next retry while sending heartbeats. False on shutdown, which leaves the
+ * event in the broker. */
 static bool wait_backoff(struct treaty_consume *c)
 {
 	uint64_t left = c->pause_ms;
 
 	c->pause_ms = backoff_next(left, 0, c->o.pause_max_ms);
 	while (left > 0) {
-		uint64_t part = left < ALIVE_MS ? left : ALIVE_MS;
+		uint64_t part = left < HEARTBEAT_MS ? left : HEARTBEAT_MS;
 
 		if (!serve_redeliveries(c, part))
 			return false;
-		c->kind->keep(c->source, c->begun);
+		c->kind->heartbeat(c->source, c->attempts_started);
 		left -= part;
 	}
 	return true;
 }
 
-/* The coordinator answers, and has no record: another submit would tell no more. */
+/* True if the coordinator has no record of the message, so resubmitting is pointless. */
 static bool is_forgotten(struct treaty_consume *c, struct treaty_msg *m)
 {
 	int status;
@@ -163,9 +165,9 @@ static bool is_forgotten(struct treaty_consume *c, struct treaty_msg *m)
 	return rc == TREATY_E_NOTFOUND || rc == TREATY_E_UNKNOWN;
 }
 
-/* Submitted is submitted, even if the first answers are lost. If the outcome stays
- * unknown the caller hands the event over again: twice is better than never. */
-static int submit(struct treaty_consume *c, struct treaty_msg *m)
+/* Submitting is idempotent, so it is retried when a reply is lost. If the outcome stays
+ * unknown, the caller hands the event over again: a duplicate is better than a loss. */
+static int submit_handover(struct treaty_consume *c, struct treaty_msg *m)
 {
 	int rc = treaty_msg_submit(m);
 
@@ -178,7 +180,7 @@ static int submit(struct treaty_consume *c, struct treaty_msg *m)
 	return rc;
 }
 
-static int send(struct treaty_consume *c, bool final, bool reference)
+static int send_handover(struct treaty_consume *c, bool final, bool reference)
 {
 	const struct treaty_msg_options o = { .size = sizeof o,
 					      .name = c->o.name };
@@ -213,12 +215,12 @@ static int send(struct treaty_consume *c, bool final, bool reference)
 	if (rc == TREATY_OK) {
 		rc = treaty_msg_add(m, &d, NULL);
 		if (rc == TREATY_OK)
-			rc = submit(c, m);
+			rc = submit_handover(c, m);
 		else
 			refused = true;
 	}
-	/* Before the next call overwrites it. */
-	(void)snprintf(c->refusal, sizeof c->refusal, "%s",
+	/* Save the error before the next call overwrites it. */
+	(void)snprintf(c->handover_error, sizeof c->handover_error, "%s",
 		       rc == E_NOMEM ? "out of memory" : treaty_last_error());
 	if (refused)
 		(void)treaty_msg_abort(m, "it could not be added");
@@ -227,13 +229,12 @@ static int send(struct treaty_consume *c, bool final, bool reference)
 	return rc;
 }
 
-/* TREATY_E_LIMIT also means "too many", which passes. Only the text names the
- * limit. */
+/* TREATY_E_LIMIT also covers transient limits. Only the text says which one applies. */
 static bool is_too_large(const struct treaty_consume *c, int rc)
 {
 	return rc == TREATY_E_LIMIT &&
-	       (strstr(c->refusal, "application_data_max") ||
-		strstr(c->refusal, "message_max"));
+	       (strstr(c->handover_error, "application_data_max") ||
+		strstr(c->handover_error, "message_max"));
 }
 
 /* The dead letter has to tell the operator that the broker holds the only copy. */
@@ -249,13 +250,13 @@ static void note_reference(struct treaty_event *e)
 	treaty_event_error(e, text);
 }
 
-static void set_begun(struct treaty_consume *c, uint64_t n)
+static void record_attempts(struct treaty_consume *c, uint64_t n)
 {
-	c->begun = n;
-	c->kind->keep(c->source, n);
+	c->attempts_started = n;
+	c->kind->heartbeat(c->source, n);
 }
 
-/* To Treaty, until it has it. */
+/* Hands the current event to the coordinator, retrying until success or shutdown. */
 static void hand_over(struct treaty_consume *c, bool final)
 {
 	struct treaty_event *e = &c->event;
@@ -263,12 +264,12 @@ static void hand_over(struct treaty_consume *c, bool final)
 
 	c->pause_ms = c->o.pause_first_ms;
 	do {
-		int rc = send(c, final, reference);
+		int rc = send_handover(c, final, reference);
 
 		if (!reference && is_too_large(c, rc)) {
 			reference = true;
 			note_reference(e);
-			rc = send(c, final, reference);
+			rc = send_handover(c, final, reference);
 		}
 		if (rc == OK) {
 			c->kind->done(c->source);
@@ -281,13 +282,14 @@ static void hand_over(struct treaty_consume *c, bool final)
 		}
 		LOG_WARN("Treaty does not have an event yet, trying on",
 			 LOG_S("consumer", c->o.name), LOG_B("event", e->id),
-			 LOG_S("error", c->refusal));
+			 LOG_S("error", c->handover_error));
 		consumer_health_event_failed(&c->health, TREATY_CONSUME_BLOCKED,
-					     treaty_event_id(e), c->refusal);
+					     treaty_event_id(e),
+					     c->handover_error);
 	} while (wait_backoff(c));
 }
 
-static void say_failed(const struct treaty_consume *c)
+static void log_failed_attempt(const struct treaty_consume *c)
 {
 	const struct treaty_event *e = &c->event;
 
@@ -296,24 +298,24 @@ static void say_failed(const struct treaty_consume *c)
 		 LOG_S("error", e->error[0] ? e->error : "it gave no reason"));
 }
 
-/* The program has ended since, and all attempts are used up: in the last one, or,
- * if one more was counted, on the way to Treaty. True: it is not to be tried
- * again, as it would end the next one, too. */
+/* Classifies an event that arrives with its attempts exhausted. The process died either
+ * in the last attempt or, if one more was counted, during the handover. True in the
+ * first case: a retry could kill the next process too. */
 static bool is_poison_event(struct treaty_consume *c)
 {
-	const uint64_t used_up = (uint64_t)c->o.attempts_max + 1;
-	bool in_the_last = c->event.attempt == used_up;
+	const uint64_t exhausted = (uint64_t)c->o.attempts_max + 1;
+	bool died_in_handler = c->event.attempt == exhausted;
 
 	treaty_event_error(
 		&c->event,
-		in_the_last
+		died_in_handler
 			? "the program ended in the last attempt, and reasons of earlier ones with it"
 			: "the program ended before Treaty had the event, and the reason with it");
-	c->event.attempt = used_up;
-	return in_the_last;
+	c->event.attempt = exhausted;
+	return died_in_handler;
 }
 
-static void consume(struct treaty_consume *c)
+static void process_event(struct treaty_consume *c)
 {
 	const uint64_t max = c->o.attempts_max;
 	struct treaty_event *e = &c->event;
@@ -333,29 +335,29 @@ static void consume(struct treaty_consume *c)
 			&c->health, TREATY_CONSUME_RETRYING, treaty_event_id(e),
 			e->error[0] ? e->error : "on_event gave no reason");
 		if (answer != TREATY_MSG_IN_PROGRESS) {
-			say_failed(c);
+			log_failed_attempt(c);
 			e->attempt++;
 		}
 		final = answer == TREATY_MSG_REFUSED;
 		if (final || e->attempt > max)
 			break;
-		c->begun = e->attempt - 1;
+		c->attempts_started = e->attempt - 1;
 		if (!wait_backoff(c))
 			return;
-		set_begun(c, e->attempt);
+		record_attempts(c, e->attempt);
 	}
-	set_begun(c, final ? e->attempt - 1 : e->attempt);
+	record_attempts(c, final ? e->attempt - 1 : e->attempt);
 	hand_over(c, final || c->o.n_schedule == 0);
 }
 
-void *consumer_work(void *arg)
+void *consumer_thread(void *arg)
 {
 	struct treaty_consume *c = arg;
 
 	while (serve_redeliveries(c, 0)) {
 		consume_event_clear(&c->event);
 		if (c->kind->next(c->source, &c->event))
-			consume(c);
+			process_event(c);
 	}
 	return NULL;
 }

@@ -7,8 +7,8 @@
 #include <pthread.h>
 
 struct treaty_consume {
-	struct arena arena;              /* texts of the options */
-	struct treaty_consume_options o; /* no zero is a default any more */
+	struct arena arena;              /* holds the options' strings */
+	struct treaty_consume_options o; /* with defaults filled in */
 	struct source_config config;
 	const struct source_kind *kind;
 	struct treaty *t;
@@ -17,15 +17,15 @@ struct treaty_consume {
 	struct consumer_health health;
 	pthread_t thread;
 
-	/* of the thread alone */
-	struct treaty_event event; /* of the broker */
-	struct treaty_event back;  /* from Treaty */
-	char refusal[512];         /* why the last hand-over failed */
-	uint64_t pause_ms;         /* the next one */
-	uint64_t begun; /* attempts; what the broker is to remember */
+	/* Owned by the consumer's thread. */
+	struct treaty_event event;       /* the current event from the broker */
+	struct treaty_event redelivered; /* from the coordinator */
+	char handover_error[512];
+	uint64_t pause_ms;         /* the next backoff */
+	uint64_t attempts_started; /* stored in the broker by heartbeat() */
 };
 
-/* The thread: until .letters is closed. */
-void *consumer_work(void *consumer);
+/* Consumes events until the redelivery queue is closed. */
+void *consumer_thread(void *consumer);
 
 #endif

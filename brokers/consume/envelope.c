@@ -5,7 +5,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 
-/* An event as a message of Treaty, and back. */
+/* Encodes an event as the payload of a Treaty message, and decodes it. */
 
 #define ENVELOPE "treaty_event"
 #define BASE64   sodium_base64_VARIANT_ORIGINAL
@@ -133,8 +133,8 @@ static bool is_named(struct bytes key, const char *name)
 	return key.len == len + 2 && memcmp(key.data + 1, name, len) == 0;
 }
 
-/* In place: the bytes are fewer than their letters. */
-static int decode(struct bytes *text)
+/* Decodes in place, since the result is shorter than the input. */
+static int decode_base64(struct bytes *text)
 {
 	uint8_t *data = (uint8_t *)(uintptr_t)text->data;
 
@@ -148,14 +148,15 @@ static int decode(struct bytes *text)
 static int get_exact(struct treaty_event *e, struct bytes *out,
 		     struct bytes value)
 {
-	bool coded = json_type(value) == JSON_OBJECT;
+	bool is_base64 = json_type(value) == JSON_OBJECT;
 	struct json_walk w;
 	struct bytes key;
 	struct buf b;
 	int rc;
 
 	json_walk_init(&w, value);
-	if (coded && (!json_walk(&w, &key, &value) || !is_named(key, "base64")))
+	if (is_base64 &&
+	    (!json_walk(&w, &key, &value) || !is_named(key, "base64")))
 		return E_INVALID;
 	if (json_type(value) != JSON_TEXT)
 		return E_INVALID;
@@ -165,7 +166,7 @@ static int get_exact(struct treaty_event *e, struct bytes *out,
 	if (rc == OK)
 		rc = consume_event_set(e, out, buf_bytes(&b));
 	buf_fini(&b);
-	return rc == OK && coded ? decode(out) : rc;
+	return rc == OK && is_base64 ? decode_base64(out) : rc;
 }
 
 static int get_fields(struct treaty_event *e, struct bytes array)
@@ -221,7 +222,7 @@ static int get_member(struct treaty_event *e, struct bytes key,
 		e->tombstone = value.data[0] == 't';
 	if (is_named(key, "fields"))
 		rc = get_fields(e, value);
-	if (is_named(key, "attempts")) /* something stands behind it */
+	if (is_named(key, "attempts")) /* a JSON delimiter ends the number */
 		e->attempt = strtoull((const char *)value.data, NULL, 10);
 	for (size_t i = 0; i < ARRAY_LEN(texts) && rc == OK; i++)
 		if (is_named(key, texts[i].name))

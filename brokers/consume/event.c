@@ -45,7 +45,7 @@ int consume_event_set(struct treaty_event *e, struct bytes *text,
 	return OK;
 }
 
-/* "XID/branch/action" */
+/* True if `id` has the form "XID/BRANCH/action". */
 static bool is_delivery(struct bytes xid, struct bytes id)
 {
 	const char *text = (const char *)id.data;
@@ -64,7 +64,7 @@ static bool is_delivery(struct bytes xid, struct bytes id)
 }
 
 int consume_event_identify(struct treaty_event *e, struct bytes xid,
-			   struct bytes id, struct bytes own)
+			   struct bytes id, struct bytes fallback_id)
 {
 	int rc = consume_event_set(e, &e->xid, xid);
 
@@ -73,7 +73,7 @@ int consume_event_identify(struct treaty_event *e, struct bytes xid,
 	if (rc != OK || is_delivery(e->xid, e->id))
 		return rc;
 	e->xid = BYTES("");
-	return consume_event_set(e, &e->id, own);
+	return consume_event_set(e, &e->id, fallback_id);
 }
 
 int consume_event_reserve_fields(struct treaty_event *e, size_t n)
@@ -98,7 +98,7 @@ int consume_event_add_field(struct treaty_event *e, struct bytes name,
 
 /* ---- the content ---- */
 
-/* "LENGTH:" and the bytes, without the part `omit` of them. */
+/* Hashes "LENGTH:" and the bytes, leaving out the subrange `omit`. */
 static void hash_part(crypto_hash_sha256_state *h, struct bytes b,
 		      struct bytes omit)
 {
@@ -180,7 +180,7 @@ void consume_event_complete(struct treaty_event *e)
 	(void)snprintf(e->op, sizeof e->op, "event:%.32s", e->digest);
 }
 
-/* ---- asking ---- */
+/* ---- accessors ---- */
 
 static const char *text_of(struct bytes b, size_t *len)
 {
@@ -281,7 +281,7 @@ void treaty_event_error(struct treaty_event *e, const char *text)
 
 /* ---- the barrier ---- */
 
-/* The row is the event's and the group's, whichever way it comes. */
+/* The barrier row depends only on the event and the group, so a redelivery finds it too. */
 static struct treaty_barrier barrier_of(const struct treaty_event *e)
 {
 	return (struct treaty_barrier){ .trans_type = "event",
@@ -299,7 +299,7 @@ struct treaty_barrier treaty_event_barrier(const struct treaty_event *e)
 	return b;
 }
 
-static int noted(struct treaty_event *e, int rc)
+static int record_error(struct treaty_event *e, int rc)
 {
 	if (rc != TREATY_OK)
 		treaty_event_error(e, treaty_last_error());
@@ -311,8 +311,8 @@ int treaty_event_barrier_pg(struct treaty_event *e, struct pg_conn *conn,
 {
 	const struct treaty_barrier b = barrier_of(e);
 
-	return noted(e,
-		     treaty_barrier_content_pg(conn, &b, e->digest, verdict));
+	return record_error(
+		e, treaty_barrier_content_pg(conn, &b, e->digest, verdict));
 }
 
 int treaty_event_barrier_mysql(struct treaty_event *e, struct st_mysql *conn,
@@ -320,7 +320,7 @@ int treaty_event_barrier_mysql(struct treaty_event *e, struct st_mysql *conn,
 {
 	const struct treaty_barrier b = barrier_of(e);
 
-	return noted(
+	return record_error(
 		e, treaty_barrier_content_mysql(conn, &b, e->digest, verdict));
 }
 
@@ -329,6 +329,6 @@ int treaty_event_barrier_sqlite(struct treaty_event *e, struct sqlite3 *conn,
 {
 	const struct treaty_barrier b = barrier_of(e);
 
-	return noted(
+	return record_error(
 		e, treaty_barrier_content_sqlite(conn, &b, e->digest, verdict));
 }

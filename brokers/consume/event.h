@@ -2,20 +2,21 @@
 #define CONSUME_EVENT_H
 
 /*
- * An event, wherever it came from, and the form in which it waits in Treaty.
+ * An event from any broker, and the envelope in which the coordinator stores it for
+ * retries.
  *
- * A message of Treaty has a JSON payload; an event may be any bytes. So it
- * travels in an envelope, and comes out of it as it was:
+ * A Treaty message has a JSON payload, while an event may be any bytes. The envelope
+ * preserves them exactly:
  *
  *   {"treaty_event":{"id":"orders/1-1","attempts":10,"final":false,
  *    "error":"database is locked","payload":"…"}}
  *
- * A value that is not UTF-8, or has a NUL, is written as {"base64":"…"}.
+ * A value that is not UTF-8, or contains a NUL, is written as {"base64":"…"}.
  *
- * An event that is too large for the coordinator travels as a reference: an
- * envelope with its id, digest and position in the broker, but without content.
- * It is sent as bytes of the type EVENT_REFERENCE, which consumers of 0.2.0 do not
- * accept: they would take it for an empty event.
+ * An event that is too large for the coordinator travels as a reference: an envelope
+ * with its id, digest and position in the broker, but without content. It has the
+ * content type EVENT_REFERENCE, which 0.2.0 consumers reject; they would otherwise read
+ * it as an empty event.
  */
 
 #include "base/arena.h"
@@ -33,7 +34,7 @@ struct event_field {
 	struct bytes value; /* .data is NULL for Kafka's null */
 };
 
-/* Texts are the arena's, and have a NUL behind them. */
+/* Strings live in the arena and are NUL-terminated. */
 struct treaty_event {
 	struct arena arena;
 	struct bytes id, payload, key, xid, traceparent;
@@ -45,7 +46,7 @@ struct treaty_event {
 	size_t n_fields;
 	char digest[EVENT_DIGEST_LEN + 1]; /* "" until it is computed */
 	char gid[129], op[46];             /* for the barrier */
-	uint64_t attempt;                  /* the present one, or the next */
+	uint64_t attempt; /* the current or next attempt, from 1 */
 	const char *group;
 	const char *barrier_table; /* or NULL */
 	char error[EVENT_ERROR_MAX + 1];
@@ -54,19 +55,20 @@ struct treaty_event {
 void consume_event_init(struct treaty_event *e, const char *group,
 			const char *barrier_table);
 void consume_event_fini(struct treaty_event *e);
-/* Ready for the next one. */
+/* Resets the event for reuse. */
 void consume_event_clear(struct treaty_event *e);
 
-/* E_NOMEM: it is not to be used. */
+/* Copies `value` into the event's arena. After E_NOMEM the event is unusable. */
 MUST_CHECK int consume_event_set(struct treaty_event *e, struct bytes *text,
 				 struct bytes value);
 /*
- * Set .xid and .id if they are a delivery of Treaty, else .id to `own`. Others
- * may have such fields, too, and mean something else: two of their events with
- * the same "id" are two events.
+ * Sets .xid and .id if they identify a Treaty delivery, and otherwise sets .id to
+ * `fallback_id`. Other producers may use the same field names for values that are not
+ * unique.
  */
 MUST_CHECK int consume_event_identify(struct treaty_event *e, struct bytes xid,
-				      struct bytes id, struct bytes own);
+				      struct bytes id,
+				      struct bytes fallback_id);
 
 /* Makes room for n calls of consume_event_add_field(), which copies. E_NOMEM. */
 MUST_CHECK int consume_event_reserve_fields(struct treaty_event *e, size_t n);
@@ -79,21 +81,20 @@ void consume_event_digest(struct treaty_event *e,
 /* Sets .gid and .op, and .digest unless it is set. Call it before on_event. */
 void consume_event_complete(struct treaty_event *e);
 
-/* ---- in Treaty ---- */
+/* ---- envelopes ---- */
 
 void consume_put_base64(struct buf *out, struct bytes value);
 
-/* `final`: it is to be a dead letter at once. */
+/* With `final`, the event becomes a dead letter without further retries. */
 void consume_event_wrap(struct buf *out, const struct treaty_event *e,
 			bool final);
 void consume_event_wrap_reference(struct buf *out, const struct treaty_event *e,
 				  bool final);
-/* E_INVALID: the payload is no envelope, nothing was set. .attempt is the number
- * of attempts before. */
+/* Sets .attempt to the number of earlier attempts. E_INVALID: the payload is not an
+ * envelope. */
 MUST_CHECK int consume_event_unwrap(struct treaty_event *e,
 				    struct bytes payload, bool *final);
-/* The key with which it is sent, so that those of one key keep their order; ""
- * for none. */
+/* The message key that keeps events with the same key in order, or "". */
 void consume_event_message_key(const struct treaty_event *e, char out[129]);
 
 #endif

@@ -8,16 +8,16 @@
 #include <stdio.h>
 
 #define PUBLISH_EVERY_MS 1000
-/* Operators do not hear of retries that end sooner. */
+/* Shorter runs of retries are not reported to operators. */
 #define RETRYING_QUIET_MS 5000
-/* A loss is over at once, but has to stay visible for a while. */
+/* A loss is a single event, so it stays visible for this long. */
 #define LOST_SHOWN_MS 3600000
 
 /* `lock` guards every struct consumer_health. `publishing` keeps reports in order, and is
  * taken first. A log callback may take `lock` while libtreaty holds its own. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_mutex_t publishing = PTHREAD_MUTEX_INITIALIZER;
-static struct list all = { &all, &all };
+static struct list consumers = { &consumers, &consumers };
 
 static enum treaty_consume_state state_of(const struct consumer_health *h)
 {
@@ -33,7 +33,7 @@ static const char *error_of(const struct consumer_health *h)
 							: h->event_error;
 }
 
-/* Locked. */
+/* Needs the lock. */
 static void set_state(struct consumer_health *h,
 		      enum treaty_consume_state *part,
 		      enum treaty_consume_state value)
@@ -66,7 +66,7 @@ static void put_problem(struct buf *out, const struct consumer_health *h,
 			   out->len ? "; " : "", h->name, h->lost);
 }
 
-static void report(struct treaty *t)
+static void report_problems(struct treaty *t)
 {
 	struct buf text;
 	uint64_t now;
@@ -75,7 +75,7 @@ static void report(struct treaty *t)
 	(void)pthread_mutex_lock(&publishing);
 	(void)pthread_mutex_lock(&lock);
 	now = clock_ms();
-	LIST_EACH(node, &all) {
+	LIST_EACH(node, &consumers) {
 		const struct consumer_health *h =
 			CONTAINER_OF(node, struct consumer_health, link);
 
@@ -96,7 +96,7 @@ void consumer_health_publish(struct consumer_health *h)
 	if (now - h->published_ms < PUBLISH_EVERY_MS)
 		return;
 	h->published_ms = now;
-	report(h->t);
+	report_problems(h->t);
 }
 
 /* ---- changes ---- */
@@ -111,7 +111,7 @@ void consumer_health_init(struct consumer_health *h, struct treaty *t,
 				       .changed_ms = clock_ms() };
 	list_init(&h->link);
 	(void)pthread_mutex_lock(&lock);
-	list_append(&all, &h->link);
+	list_append(&consumers, &h->link);
 	(void)pthread_mutex_unlock(&lock);
 }
 
@@ -121,7 +121,7 @@ void consumer_health_fini(struct consumer_health *h)
 	list_remove(&h->link);
 	(void)pthread_mutex_unlock(&lock);
 	if (h->published_ms)
-		report(h->t);
+		report_problems(h->t);
 }
 
 void consumer_health_broker(struct consumer_health *h, const char *error)
@@ -135,14 +135,14 @@ void consumer_health_broker(struct consumer_health *h, const char *error)
 	(void)pthread_mutex_unlock(&lock);
 }
 
-bool consumer_health_broker_works(const struct consumer_health *h)
+bool consumer_health_broker_is_up(const struct consumer_health *h)
 {
-	bool works;
+	bool healthy;
 
 	(void)pthread_mutex_lock(&lock);
-	works = h->broker == TREATY_CONSUME_RUNNING;
+	healthy = h->broker == TREATY_CONSUME_RUNNING;
 	(void)pthread_mutex_unlock(&lock);
-	return works;
+	return healthy;
 }
 
 void consumer_health_event_failed(struct consumer_health *h,

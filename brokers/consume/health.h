@@ -36,16 +36,16 @@ void consumer_health_init(struct consumer_health *h, struct treaty *t,
 /* Also withdraws what was reported to the coordinator. */
 void consumer_health_fini(struct consumer_health *h);
 
-/* Why the broker cannot be read; NULL: it can. */
+/* Records why the broker cannot be read, or its recovery if `error` is NULL. */
 void consumer_health_broker(struct consumer_health *h, const char *error);
-bool consumer_health_broker_works(const struct consumer_health *h);
-/* The event in hand failed (RETRYING), or cannot be handed over (BLOCKED). */
+bool consumer_health_broker_is_up(const struct consumer_health *h);
+/* The current event failed (RETRYING), or cannot be handed over (BLOCKED). */
 void consumer_health_event_failed(struct consumer_health *h,
 				  enum treaty_consume_state state,
 				  const char *id, const char *error);
-/* The consumer waits for no event any longer. */
+/* No event blocks the consumer any longer. */
 void consumer_health_event_resumed(struct consumer_health *h);
-/* The event in hand is done, or the coordinator has stored it. */
+/* The current event is done, or the coordinator has stored it. */
 void consumer_health_event_ended(struct consumer_health *h, bool handed_over);
 /* The broker deleted n events that the group had not consumed. */
 void consumer_health_lost(struct consumer_health *h, uint64_t n);

@@ -10,15 +10,14 @@
 #include <stdlib.h>
 
 /*
- * A Kafka topic, read by a consumer group. The library connects, shares out the
- * partitions and commits; what it commits is only what was stored here, behind an
- * event that is done.
+ * Reads a Kafka topic as a member of a consumer group. librdkafka connects, assigns the
+ * partitions and commits, but only offsets that kafka_done() has stored.
  *
- * It must be asked for events now and then, or it leaves the group. While one is
- * worked at for long, it is asked with all partitions paused.
+ * A client that stops polling leaves the group. While an event is being retried, the
+ * source therefore polls with all partitions paused.
  *
- * After a fatal error, such as being fenced by a process with the same
- * group.instance.id, a client never works again, so it is replaced.
+ * A client never recovers from a fatal error, such as being fenced by a process with the
+ * same group.instance.id, so the source replaces it.
  */
 
 #define SEEK_MS  1000
@@ -34,18 +33,18 @@ struct source {
 	rd_kafka_t *kafka; /* NULL after a fatal error, until .reopen_ms */
 	uint64_t opened_ms, reopen_ms, backoff_ms;
 	uint64_t probed_ms;
-	rd_kafka_message_t *message;  /* in hand, or NULL */
+	rd_kafka_message_t *message;  /* the current event, or NULL */
 	char cause[HEALTH_TEXT_SIZE]; /* the last error of a single broker */
-	uint64_t asked_ms;
-	uint64_t silence_ms; /* longest time without asking */
+	uint64_t polled_ms;
+	uint64_t poll_interval_ms; /* the longest gap between polls */
 	rd_kafka_topic_partition_list_t *paused; /* or NULL */
 	rd_kafka_resp_err_t error; /* the last one that was logged */
 };
 
 /* ---- settings ---- */
 
-/* What the promises rest on, or an option says. */
-static const struct kafka_own ours[] = {
+/* Properties that an option sets, or that the delivery guarantees depend on. */
+static const struct kafka_own reserved_properties[] = {
 	{ "bootstrap.servers", "the option from" },
 	{ "metadata.broker.list", "the option from" },
 	{ "group.id", "the option name" },
@@ -55,7 +54,7 @@ static const struct kafka_own ours[] = {
 	{ "enable.auto.offset.store", NULL },
 };
 
-/* Other defaults than the library's. */
+/* Overrides of librdkafka's defaults. */
 static const struct {
 	const char *name, *value;
 } defaults[] = {
@@ -65,8 +64,8 @@ static const struct {
 	{ "reconnect.backoff.max.ms", "2000" },
 };
 
-static int configure(rd_kafka_conf_t *conf, const struct source_config *c,
-		     struct buf *why)
+static int configure_client(rd_kafka_conf_t *conf,
+			    const struct source_config *c, struct buf *why)
 {
 	const char *const fixed[][2] = {
 		{ "bootstrap.servers", c->servers },
@@ -82,7 +81,8 @@ static int configure(rd_kafka_conf_t *conf, const struct source_config *c,
 		rc = kafka_conf_set(conf, defaults[i].name, defaults[i].value,
 				    why);
 	for (size_t i = 0; c->properties[i] && rc == OK; i += 2)
-		rc = kafka_conf_choose(conf, ours, ARRAY_LEN(ours),
+		rc = kafka_conf_choose(conf, reserved_properties,
+				       ARRAY_LEN(reserved_properties),
 				       c->properties[i], c->properties[i + 1],
 				       why);
 	for (size_t i = 0; i < ARRAY_LEN(fixed) && rc == OK; i++)
@@ -109,7 +109,7 @@ static void on_log(const rd_kafka_t *kafka, int level, const char *facility,
 		consumer_health_lost(s->c->health, 1);
 }
 
-/* A single broker that is down is no reason for alarm: others take over. */
+/* One failed broker does not make the consumer unhealthy, because others take over. */
 static void on_error(rd_kafka_t *kafka, int error, const char *text,
 		     void *opaque)
 {
@@ -124,7 +124,7 @@ static void on_error(rd_kafka_t *kafka, int error, const char *text,
 }
 
 /* Well below the time after which the library leaves the group. */
-static uint64_t silence_of(const rd_kafka_conf_t *conf)
+static uint64_t poll_interval_of(const rd_kafka_conf_t *conf)
 {
 	char text[24] = "";
 	size_t size = sizeof text;
@@ -135,27 +135,27 @@ static uint64_t silence_of(const rd_kafka_conf_t *conf)
 
 /* ---- an event ---- */
 
-/* `first`: it is to come again; else those behind it are to come. */
-static rd_kafka_topic_partition_list_t *place_of(const rd_kafka_message_t *m,
-						 bool first)
+/* The message's own offset if `inclusive`, otherwise the next offset. */
+static rd_kafka_topic_partition_list_t *offset_list_of(
+	const rd_kafka_message_t *m, bool inclusive)
 {
 	rd_kafka_topic_partition_list_t *list =
 		rd_kafka_topic_partition_list_new(1);
 
 	rd_kafka_topic_partition_list_add(list, rd_kafka_topic_name(m->rkt),
 					  m->partition)
-		->offset = m->offset + !first;
+		->offset = m->offset + !inclusive;
 	return list;
 }
 
-/* Not before that is certain may an event behind it be done: it would be skipped.
- * Another error means that the partition is not ours any more. */
-static void put_back(struct source *s, const rd_kafka_message_t *m)
+/* Rewinds to the message. Timeouts are retried, because finishing a later event would
+ * skip this one. Any other error means that the partition was revoked. */
+static void seek_back(struct source *s, const rd_kafka_message_t *m)
 {
 	rd_kafka_resp_err_t code;
 
 	do {
-		rd_kafka_topic_partition_list_t *list = place_of(m, true);
+		rd_kafka_topic_partition_list_t *list = offset_list_of(m, true);
 		rd_kafka_error_t *error =
 			rd_kafka_seek_partitions(s->kafka, list, SEEK_MS);
 
@@ -165,12 +165,12 @@ static void put_back(struct source *s, const rd_kafka_message_t *m)
 	} while (code == RD_KAFKA_RESP_ERR__TIMED_OUT);
 }
 
-/* A message, or NULL. Errors other than fatal ones pass by themselves. */
-static rd_kafka_message_t *ask(struct source *s, int wait_ms)
+/* Returns a message or NULL. librdkafka recovers from non-fatal errors by itself. */
+static rd_kafka_message_t *poll_message(struct source *s, int wait_ms)
 {
 	rd_kafka_message_t *m = rd_kafka_consumer_poll(s->kafka, wait_ms);
 
-	s->asked_ms = clock_ms();
+	s->polled_ms = clock_ms();
 	if (!m)
 		return NULL;
 	if (m->err != s->error && m->err != RD_KAFKA_RESP_ERR_NO_ERROR)
@@ -190,7 +190,7 @@ static rd_kafka_message_t *ask(struct source *s, int wait_ms)
 
 /* A partition stays paused if it goes to another process and comes back, so
  * exactly what was paused is resumed. */
-static void resume(struct source *s)
+static void resume_partitions(struct source *s)
 {
 	if (!s->paused)
 		return;
@@ -199,9 +199,9 @@ static void resume(struct source *s)
 	s->paused = NULL;
 }
 
-static void pause_all(struct source *s)
+static void pause_partitions(struct source *s)
 {
-	resume(s);
+	resume_partitions(s);
 	if (rd_kafka_assignment(s->kafka, &s->paused) ==
 	    RD_KAFKA_RESP_ERR_NO_ERROR)
 		(void)rd_kafka_pause_partitions(s->kafka, s->paused);
@@ -209,7 +209,7 @@ static void pause_all(struct source *s)
 
 /* ---- the client ---- */
 
-static void let_go(struct source *s)
+static void release_message(struct source *s)
 {
 	if (s->message)
 		rd_kafka_message_destroy(s->message);
@@ -227,7 +227,7 @@ static int new_client(rd_kafka_t **out, struct source *s, bool single_read,
 	};
 	rd_kafka_conf_t *conf = rd_kafka_conf_new();
 	char error[512];
-	int rc = configure(conf, s->c, why);
+	int rc = configure_client(conf, s->c, why);
 
 	rd_kafka_conf_set_opaque(conf, s);
 	rd_kafka_conf_set_log_cb(conf, on_log);
@@ -237,7 +237,7 @@ static int new_client(rd_kafka_t **out, struct source *s, bool single_read,
 	     single_read && i < ARRAY_LEN(for_single_read) && rc == OK; i++)
 		rc = kafka_conf_set(conf, for_single_read[i][0],
 				    for_single_read[i][1], why);
-	s->silence_ms = silence_of(conf);
+	s->poll_interval_ms = poll_interval_of(conf);
 	if (rc == OK)
 		*out = rd_kafka_new(RD_KAFKA_CONSUMER, conf, error,
 				    sizeof error);
@@ -265,10 +265,10 @@ static int subscribe(struct source *s)
 
 static void close_client(struct source *s)
 {
-	let_go(s);
+	release_message(s);
 	if (!s->kafka)
 		return;
-	resume(s);
+	resume_partitions(s);
 	(void)rd_kafka_consumer_close(s->kafka); /* commits */
 	/* After a fatal error that call does nothing, and destroying hangs without
 	 * this flag. */
@@ -330,13 +330,13 @@ static bool ensure_client(struct source *s)
 
 /* The library reports failures, but no recovery. While the topic is idle, this finds
  * out whether the client is in its group and the topic can be read. */
-static void probe(struct source *s)
+static void probe_recovery(struct source *s)
 {
 	const struct rd_kafka_metadata *metadata;
 	rd_kafka_topic_t *topic;
 	char *member;
 
-	if (consumer_health_broker_works(s->c->health) ||
+	if (consumer_health_broker_is_up(s->c->health) ||
 	    clock_ms() - s->probed_ms < PROBE_MS ||
 	    rd_kafka_fatal_error(s->kafka, NULL, 0))
 		return;
@@ -359,47 +359,47 @@ static void probe(struct source *s)
 	s->probed_ms = clock_ms();
 }
 
-/* ---- the kind ---- */
+/* ---- struct source_kind ---- */
 
 static bool kafka_next(struct source *s, struct treaty_event *e)
 {
-	let_go(s);
+	release_message(s);
 	if (!ensure_client(s))
 		return false;
-	resume(s);
-	s->message = ask(s, SOURCE_WAIT_MS);
+	resume_partitions(s);
+	s->message = poll_message(s, SOURCE_WAIT_MS);
 	if (!s->message) {
-		probe(s);
+		probe_recovery(s);
 		return false;
 	}
 	if (kafka_record_read(e, s->message) == OK)
 		return true;
 	LOG_ERROR("out of memory for an event, trying on",
 		  LOG_S("consumer", s->c->group));
-	put_back(s, s->message);
+	seek_back(s, s->message);
 	return false;
 }
 
-static void kafka_keep(struct source *s, uint64_t begun)
+static void kafka_heartbeat(struct source *s, uint64_t attempts_started)
 {
 	rd_kafka_message_t *m;
 
-	(void)begun;
-	if (clock_ms() - s->asked_ms < s->silence_ms)
+	(void)attempts_started;
+	if (clock_ms() - s->polled_ms < s->poll_interval_ms)
 		return;
-	pause_all(s);
-	m = ask(s, 0);
+	pause_partitions(s);
+	m = poll_message(s, 0);
 	if (!m)
 		return;
-	put_back(s, m); /* of a partition that has just become ours */
+	seek_back(s, m); /* from a newly assigned partition */
 	rd_kafka_message_destroy(m);
 }
 
-/* An error means that the partition is another one's by now, and so is the
- * event. */
+/* An error means that another member now owns the partition, and with it the event. */
 static void kafka_done(struct source *s)
 {
-	rd_kafka_topic_partition_list_t *list = place_of(s->message, false);
+	rd_kafka_topic_partition_list_t *list =
+		offset_list_of(s->message, false);
 
 	(void)rd_kafka_offsets_store(s->kafka, list);
 	rd_kafka_topic_partition_list_destroy(list);
@@ -427,7 +427,7 @@ static int await_record(rd_kafka_t *kafka, int64_t offset,
 	return rc;
 }
 
-/* The position is "TOPIC/PARTITION/OFFSET@TIME". A client of its own reads it, which
+/* The position is "TOPIC/PARTITION/OFFSET@TIME". A separate client reads it, which
  * neither joins the group nor commits. */
 static int kafka_fetch(struct source *s, const char *position,
 		       struct treaty_event *e)
@@ -490,7 +490,7 @@ const struct source_kind kafka_source = {
 	.scheme = "kafka",
 	.open = kafka_open,
 	.next = kafka_next,
-	.keep = kafka_keep,
+	.heartbeat = kafka_heartbeat,
 	.done = kafka_done,
 	.fetch = kafka_fetch,
 	.close = kafka_close,

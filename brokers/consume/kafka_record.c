@@ -5,7 +5,7 @@
 
 #include <inttypes.h>
 
-static struct bytes header(const struct treaty_event *e, const char *name)
+static struct bytes header_value(const struct treaty_event *e, const char *name)
 {
 	struct bytes value;
 
@@ -77,7 +77,7 @@ int kafka_record_read(struct treaty_event *e, const rd_kafka_message_t *m)
 	struct buf position;
 	int rc = set_fields(e, m);
 
-	/* With its time: the offsets of a recreated topic begin at 0 again. */
+	/* Includes the timestamp, because a recreated topic reuses offsets. */
 	buf_init(&position, &mem_heap);
 	buf_printf(&position, "%s/%" PRId32 "/%" PRId64 "@%" PRId64,
 		   rd_kafka_topic_name(m->rkt), m->partition, m->offset,
@@ -89,8 +89,8 @@ int kafka_record_read(struct treaty_event *e, const rd_kafka_message_t *m)
 	buf_fini(&position);
 	e->tombstone = !m->payload;
 	if (rc == OK)
-		rc = consume_event_identify(e, header(e, "treaty-xid"),
-					    header(e, "treaty-id"),
+		rc = consume_event_identify(e, header_value(e, "treaty-xid"),
+					    header_value(e, "treaty-id"),
 					    e->position);
 	if (rc == OK)
 		rc = consume_event_set(e, &e->payload,
@@ -100,9 +100,9 @@ int kafka_record_read(struct treaty_event *e, const rd_kafka_message_t *m)
 				       (struct bytes){ m->key, m->key_len });
 	if (rc == OK)
 		rc = consume_event_set(e, &e->traceparent,
-				       header(e, "traceparent"));
+				       header_value(e, "traceparent"));
 	if (rc == OK)
 		rc = consume_event_set(e, &e->content_type,
-				       header(e, "content-type"));
+				       header_value(e, "content-type"));
 	return rc == OK ? set_headers(e) : rc;
 }

@@ -7,12 +7,12 @@
 #include <stdio.h>
 #include <unistd.h>
 
-/* Options, and the beginning and the end of a consumer. */
+/* Opens and closes a consumer, and validates its options. */
 
 static const struct source_kind *const kinds[] = { &redis_source,
 						   &kafka_source };
 
-/* ---- errors and lines ---- */
+/* ---- errors and logging ---- */
 
 static _Thread_local char last_error[1024];
 static void (*user_log)(void *ctx, const char *line, size_t len);
@@ -22,7 +22,7 @@ const char *treaty_consume_error(void)
 	return last_error;
 }
 
-static int PRINTF_LIKE(2, 3) fail(int err, const char *fmt, ...)
+static int PRINTF_LIKE(2, 3) set_last_error(int err, const char *fmt, ...)
 {
 	va_list args;
 
@@ -32,7 +32,7 @@ static int PRINTF_LIKE(2, 3) fail(int err, const char *fmt, ...)
 	return err;
 }
 
-static void to_user(void *ctx, struct bytes line)
+static void forward_log_line(void *ctx, struct bytes line)
 {
 	user_log(ctx, (const char *)line.data, line.len);
 }
@@ -42,13 +42,13 @@ void treaty_consume_set_log(void (*log)(void *ctx, const char *line,
 			    void *ctx, enum treaty_log_level from)
 {
 	user_log = log;
-	log_set_sink(log ? to_user : NULL, ctx);
+	log_set_sink(log ? forward_log_line : NULL, ctx);
 	log_set_level((enum log_level)from);
 }
 
 /* ---- opening ---- */
 
-static bool is_name(const char *name)
+static bool is_valid_name(const char *name)
 {
 	size_t n = 0;
 
@@ -57,29 +57,33 @@ static bool is_name(const char *name)
 	return n > 0 && n <= 123 && name[n] == '\0';
 }
 
-static int check(struct treaty *t, const struct treaty_consume_options *o)
+static int check_options(struct treaty *t,
+			 const struct treaty_consume_options *o)
 {
 	if (!t || !o || o->size < sizeof *o)
-		return fail(E_INVALID, "consume: there is no handle, or the "
-				       "size of the options is not set");
-	if (!is_name(o->name))
-		return fail(E_INVALID, "consume: the name must be 1 to 123 "
-				       "visible ASCII letters");
+		return set_last_error(E_INVALID,
+				      "consume: there is no handle, or the "
+				      "size of the options is not set");
+	if (!is_valid_name(o->name))
+		return set_last_error(E_INVALID,
+				      "consume: the name must be 1 to 123 "
+				      "visible ASCII letters");
 	if (!o->from || !o->on_event)
-		return fail(E_INVALID,
-			    "consumer %s: from and on_event must be given",
-			    o->name);
+		return set_last_error(
+			E_INVALID,
+			"consumer %s: from and on_event must be given",
+			o->name);
 	if (o->n_schedule > 0 && !o->schedule_ms)
-		return fail(E_INVALID,
-			    "consumer %s: n_schedule without a "
-			    "schedule_ms",
-			    o->name);
+		return set_last_error(E_INVALID,
+				      "consumer %s: n_schedule without a "
+				      "schedule_ms",
+				      o->name);
 	return OK;
 }
 
-/* A copy; NULL stays NULL, and *ok turns false without memory. */
-static const char *keep_text(struct treaty_consume *c, const char *text,
-			     bool *ok)
+/* Copies a string or NULL into the arena. Clears *ok if out of memory. */
+static const char *copy_option_text(struct treaty_consume *c, const char *text,
+				    bool *ok)
 {
 	const char *copy = text ? arena_text(&c->arena, bytes_of(text)) : NULL;
 
@@ -87,15 +91,15 @@ static const char *keep_text(struct treaty_consume *c, const char *text,
 	return copy;
 }
 
-static bool keep_schedule(struct treaty_consume *c)
+static bool copy_schedule(struct treaty_consume *c)
 {
-	static const uint64_t usual[] = { 60000, 600000, 3600000 };
+	static const uint64_t default_schedule[] = { 60000, 600000, 3600000 };
 	struct treaty_consume_options *o = &c->o;
 	uint64_t *copy;
 
 	if (!o->schedule_ms) {
-		o->schedule_ms = usual;
-		o->n_schedule = ARRAY_LEN(usual);
+		o->schedule_ms = default_schedule;
+		o->n_schedule = ARRAY_LEN(default_schedule);
 	}
 	copy = arena_array(&c->arena, o->n_schedule + 1, sizeof *copy);
 	if (copy)
@@ -104,7 +108,7 @@ static bool keep_schedule(struct treaty_consume *c)
 	return copy != NULL;
 }
 
-static bool keep_properties(struct treaty_consume *c)
+static bool copy_properties(struct treaty_consume *c)
 {
 	const char *const *from = c->o.properties;
 	const char **copy;
@@ -115,20 +119,20 @@ static bool keep_properties(struct treaty_consume *c)
 		n++;
 	copy = arena_array(&c->arena, n + 1, sizeof *copy);
 	for (size_t i = 0; copy && i < n; i++)
-		copy[i] = keep_text(c, from[i], &ok);
+		copy[i] = copy_option_text(c, from[i], &ok);
 	c->config.properties = copy;
 	return copy && ok;
 }
 
-static int keep_options(struct treaty_consume *c)
+static int copy_options(struct treaty_consume *c)
 {
 	struct treaty_consume_options *o = &c->o;
 	char host[256] = "";
 	bool ok = true;
 
 	(void)gethostname(host, sizeof host - 1);
-	o->name = keep_text(c, o->name, &ok);
-	o->barrier_table = keep_text(c, o->barrier_table, &ok);
+	o->name = copy_option_text(c, o->name, &ok);
+	o->barrier_table = copy_option_text(c, o->barrier_table, &ok);
 	if (o->attempts_max == 0)
 		o->attempts_max = 10;
 	if (o->pause_first_ms == 0)
@@ -137,22 +141,23 @@ static int keep_options(struct treaty_consume *c)
 		o->pause_max_ms = 10000;
 	c->config = (struct source_config){
 		.group = o->name,
-		.user = keep_text(c, o->user, &ok),
-		.password = keep_text(c, o->password, &ok),
-		.member = keep_text(c, o->member ? o->member : host, &ok),
+		.user = copy_option_text(c, o->user, &ok),
+		.password = copy_option_text(c, o->password, &ok),
+		.member =
+			copy_option_text(c, o->member ? o->member : host, &ok),
 		.database = o->database,
 		.takeover_ms = o->takeover_ms ? o->takeover_ms : 60000,
 		.strict_order = o->attempts_max == TREATY_CONSUME_FOR_EVER,
 		.health = &c->health,
 	};
-	ok = keep_schedule(c) && ok;
-	return keep_properties(c) && ok
+	ok = copy_schedule(c) && ok;
+	return copy_properties(c) && ok
 		       ? OK
-		       : fail(E_NOMEM, "consume: out of memory");
+		       : set_last_error(E_NOMEM, "consume: out of memory");
 }
 
 /* SCHEME://SERVERS/STREAM */
-static int read_from(struct treaty_consume *c)
+static int parse_source_url(struct treaty_consume *c)
 {
 	const char *from = c->o.from, *rest = strstr(from, "://");
 	const char *slash = rest ? strchr(rest + 3, '/') : NULL;
@@ -166,18 +171,18 @@ static int read_from(struct treaty_consume *c)
 	if (c->config.tls)
 		c->kind = &redis_source;
 	if (!slash || !c->kind || slash == rest + 3 || !slash[1])
-		return fail(E_INVALID,
-			    "consumer %s: \"%.200s\" is not "
-			    "redis://HOST:PORT/STREAM or "
-			    "kafka://HOST:PORT/TOPIC",
-			    c->o.name, from);
+		return set_last_error(E_INVALID,
+				      "consumer %s: \"%.200s\" is not "
+				      "redis://HOST:PORT/STREAM or "
+				      "kafka://HOST:PORT/TOPIC",
+				      c->o.name, from);
 	c->config.servers = arena_text(
 		&c->arena, (struct bytes){ (const uint8_t *)rest + 3,
 					   (size_t)(slash - rest) - 3 });
 	c->config.stream = arena_text(&c->arena, bytes_of(slash + 1));
 	return c->config.servers && c->config.stream
 		       ? OK
-		       : fail(E_NOMEM, "consume: out of memory");
+		       : set_last_error(E_NOMEM, "consume: out of memory");
 }
 
 static int open_source(struct treaty_consume *c)
@@ -188,31 +193,32 @@ static int open_source(struct treaty_consume *c)
 	buf_init(&why, &mem_heap);
 	rc = c->kind->open(&c->source, &c->config, &why);
 	if (rc != OK)
-		(void)fail(rc, "consumer %s: %s", c->o.name,
-			   why.len ? buf_text(&why) : "out of memory");
+		(void)set_last_error(rc, "consumer %s: %s", c->o.name,
+				     why.len ? buf_text(&why)
+					     : "out of memory");
 	buf_fini(&why);
 	return rc;
 }
 
-static int start(struct treaty_consume *c)
+static int start_thread(struct treaty_consume *c)
 {
 	sigset_t every, old;
 	const char *why;
 	int rc = redelivery_queue_open(&c->redeliveries, c->t, c->o.name, &why);
 
 	if (rc != OK)
-		return fail(rc, "consumer %s: %s", c->o.name, why);
-	/* Signals are the program's. */
+		return set_last_error(rc, "consumer %s: %s", c->o.name, why);
+	/* The thread must not receive the application's signals. */
 	(void)sigfillset(&every);
 	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
-	rc = pthread_create(&c->thread, NULL, consumer_work, c);
+	rc = pthread_create(&c->thread, NULL, consumer_thread, c);
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 	if (rc == 0)
 		return OK;
 	redelivery_queue_close(c->redeliveries);
 	redelivery_queue_release(c->redeliveries);
-	return fail(E_IO, "consumer %s: no thread: %s", c->o.name,
-		    strerror(rc));
+	return set_last_error(E_IO, "consumer %s: no thread: %s", c->o.name,
+			      strerror(rc));
 }
 
 static void consume_free(struct treaty_consume *c)
@@ -221,7 +227,7 @@ static void consume_free(struct treaty_consume *c)
 		c->kind->close(c->source);
 	consumer_health_fini(&c->health);
 	consume_event_fini(&c->event);
-	consume_event_fini(&c->back);
+	consume_event_fini(&c->redelivered);
 	arena_wipe(&c->arena); /* the password */
 	arena_fini(&c->arena);
 	mem_free(&mem_heap, c);
@@ -232,26 +238,26 @@ int treaty_consume_open(struct treaty *t,
 			struct treaty_consume **out)
 {
 	struct treaty_consume *c;
-	int rc = check(t, options);
+	int rc = check_options(t, options);
 
 	if (rc != OK)
 		return rc;
 	c = mem_alloc(&mem_heap, sizeof *c);
 	if (!c)
-		return fail(E_NOMEM, "consume: out of memory");
+		return set_last_error(E_NOMEM, "consume: out of memory");
 	arena_init(&c->arena, &mem_heap, 0);
 	c->t = t;
 	c->o = *options;
-	rc = keep_options(c);
+	rc = copy_options(c);
 	consumer_health_init(&c->health, t, c->o.name ? c->o.name : "");
 	consume_event_init(&c->event, c->o.name, c->o.barrier_table);
-	consume_event_init(&c->back, c->o.name, c->o.barrier_table);
+	consume_event_init(&c->redelivered, c->o.name, c->o.barrier_table);
 	if (rc == OK)
-		rc = read_from(c);
+		rc = parse_source_url(c);
 	if (rc == OK)
 		rc = open_source(c);
 	if (rc == OK)
-		rc = start(c);
+		rc = start_thread(c);
 	if (rc == OK)
 		*out = c;
 	else
@@ -275,8 +281,9 @@ int treaty_consume_get_health(const struct treaty_consume *c,
 	size_t size;
 
 	if (!c || !health || health->size < sizeof *health)
-		return fail(E_INVALID, "consume: there is no consumer, or the "
-				       "size of the health is not set");
+		return set_last_error(E_INVALID,
+				      "consume: there is no consumer, or the "
+				      "size of the health is not set");
 	size = health->size;
 	consumer_health_read(&c->health, health);
 	health->size = size;

@@ -7,18 +7,18 @@
 #include <pthread.h>
 
 struct redelivery_queue {
-	struct redelivery_queue *next; /* of all, locked by `all_lock` */
+	struct redelivery_queue *next; /* protected by queues_lock */
 	struct treaty *t;
 	char *name;
 	pthread_mutex_t lock;
-	pthread_cond_t changed; /* something came, or it was closed */
-	bool taken;             /* by a consumer; locked, as are the next */
+	pthread_cond_t changed; /* on a new delivery, and on close */
+	bool claimed; /* by a consumer; `lock` protects this and the rest */
 	bool open;
 	struct list queue;
 };
 
-static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct redelivery_queue *all;
+static pthread_mutex_t queues_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct redelivery_queue *queues;
 
 /* ---- the agent's side ---- */
 
@@ -36,9 +36,9 @@ int redelivery_unwrap(struct treaty_event *e, const struct treaty_delivery *d,
 	return consume_event_unwrap(e, payload, final);
 }
 
-/* Whether this delivery is answered already: see redelivery.h. */
-static bool carry_over(struct treaty_delivery *d,
-		       enum treaty_msg_answer *answer)
+/* True if this is the first delivery after a handover (redelivery.h). Sets *answer. */
+static bool answer_first_delivery(struct treaty_delivery *d,
+				  enum treaty_msg_answer *answer)
 {
 	struct treaty_event e;
 	bool final, is_first = false;
@@ -59,10 +59,10 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 {
 	const char *trace = treaty_traceparent();
 	enum treaty_msg_answer answer = TREATY_MSG_IN_PROGRESS;
-	struct redelivery_queue *l = ctx;
+	struct redelivery_queue *q = ctx;
 	struct redelivery *redelivery;
 
-	if (carry_over(d, &answer))
+	if (answer_first_delivery(d, &answer))
 		return answer;
 	redelivery = mem_alloc(&mem_heap, sizeof *redelivery);
 	if (!redelivery)
@@ -71,13 +71,13 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 	redelivery->delivery = d;
 	if (trace && strlen(trace) < sizeof redelivery->traceparent)
 		memcpy(redelivery->traceparent, trace, strlen(trace) + 1);
-	(void)pthread_mutex_lock(&l->lock);
-	if (l->open && treaty_delivery_later(d) == TREATY_OK) {
-		list_append(&l->queue, &redelivery->link);
-		(void)pthread_cond_signal(&l->changed);
+	(void)pthread_mutex_lock(&q->lock);
+	if (q->open && treaty_delivery_later(d) == TREATY_OK) {
+		list_append(&q->queue, &redelivery->link);
+		(void)pthread_cond_signal(&q->changed);
 		answer = TREATY_MSG_LATER;
 	}
-	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_mutex_unlock(&q->lock);
 	if (answer != TREATY_MSG_LATER)
 		mem_free(&mem_heap, redelivery);
 	return answer;
@@ -85,97 +85,98 @@ static enum treaty_msg_answer on_message(void *ctx, struct treaty_delivery *d)
 
 /* ---- opening ---- */
 
-static struct redelivery_queue *find(const struct treaty *t, const char *name)
+static struct redelivery_queue *find_queue(const struct treaty *t,
+					   const char *name)
 {
-	struct redelivery_queue *l = all;
+	struct redelivery_queue *q = queues;
 
-	while (l && (l->t != t || strcmp(l->name, name) != 0))
-		l = l->next;
-	return l;
+	while (q && (q->t != t || strcmp(q->name, name) != 0))
+		q = q->next;
+	return q;
 }
 
 static struct redelivery_queue *redelivery_queue_new(struct treaty *t,
 						     const char *name)
 {
-	struct redelivery_queue *l = mem_alloc(&mem_heap, sizeof *l);
+	struct redelivery_queue *q = mem_alloc(&mem_heap, sizeof *q);
 
-	if (!l)
+	if (!q)
 		return NULL;
-	l->t = t;
-	l->name = mem_text(&mem_heap, bytes_of(name));
-	if (!l->name) {
-		mem_free(&mem_heap, l);
+	q->t = t;
+	q->name = mem_text(&mem_heap, bytes_of(name));
+	if (!q->name) {
+		mem_free(&mem_heap, q);
 		return NULL;
 	}
-	list_init(&l->queue);
-	REQUIRE(pthread_mutex_init(&l->lock, NULL) == 0);
-	clock_cond_init(&l->changed);
-	return l;
+	list_init(&q->queue);
+	REQUIRE(pthread_mutex_init(&q->lock, NULL) == 0);
+	clock_cond_init(&q->changed);
+	return q;
 }
 
-static void redelivery_queue_free(struct redelivery_queue *l)
+static void redelivery_queue_free(struct redelivery_queue *q)
 {
-	(void)pthread_cond_destroy(&l->changed);
-	(void)pthread_mutex_destroy(&l->lock);
-	mem_free(&mem_heap, l->name);
-	mem_free(&mem_heap, l);
+	(void)pthread_cond_destroy(&q->changed);
+	(void)pthread_mutex_destroy(&q->lock);
+	mem_free(&mem_heap, q->name);
+	mem_free(&mem_heap, q);
 }
 
-/* False: somebody has it, perhaps one who is about to end. */
-static bool take(struct redelivery_queue *l)
+/* False if another consumer has the queue, even one that is closing. */
+static bool claim_queue(struct redelivery_queue *q)
 {
 	bool is_free;
 
-	(void)pthread_mutex_lock(&l->lock);
-	is_free = !l->taken;
+	(void)pthread_mutex_lock(&q->lock);
+	is_free = !q->claimed;
 	if (is_free)
-		l->taken = l->open = true;
-	(void)pthread_mutex_unlock(&l->lock);
+		q->claimed = q->open = true;
+	(void)pthread_mutex_unlock(&q->lock);
 	return is_free;
 }
 
-void redelivery_queue_release(struct redelivery_queue *l)
+void redelivery_queue_release(struct redelivery_queue *q)
 {
-	(void)pthread_mutex_lock(&l->lock);
-	l->taken = l->open = false;
-	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_mutex_lock(&q->lock);
+	q->claimed = q->open = false;
+	(void)pthread_mutex_unlock(&q->lock);
 }
 
-/* Under `all_lock`. */
-static int offer(struct redelivery_queue **out, struct treaty *t,
-		 const char *name, const char **why)
+/* Needs queues_lock. */
+static int register_queue(struct redelivery_queue **out, struct treaty *t,
+			  const char *name, const char **why)
 {
 	const struct treaty_msg_consumer consumer = { .size = sizeof consumer,
 						      .any_payload = true,
 						      .on_message =
 							      on_message };
-	struct redelivery_queue *known = find(t, name);
-	struct redelivery_queue *l =
+	struct redelivery_queue *known = find_queue(t, name);
+	struct redelivery_queue *q =
 		known ? known : redelivery_queue_new(t, name);
 	int rc;
 
 	*why = "out of memory";
-	if (!l)
+	if (!q)
 		return E_NOMEM;
 	*why = "this handle has a consumer of that name already";
-	if (!take(l))
+	if (!claim_queue(q))
 		return E_STATE;
-	rc = treaty_msg_consumer_add(t, name, &consumer, l);
+	rc = treaty_msg_consumer_add(t, name, &consumer, q);
 	if (rc == TREATY_E_STATE && known)
-		rc = TREATY_OK; /* it is still offered */
+		rc = TREATY_OK; /* the name is still registered */
 	if (rc == TREATY_OK) {
 		if (!known) {
-			l->next = all;
-			all = l;
+			q->next = queues;
+			queues = q;
 		}
-		*out = l;
+		*out = q;
 		return OK;
 	}
 	*why = treaty_last_error();
 	if (known)
-		redelivery_queue_release(l);
+		redelivery_queue_release(q);
 	else
-		redelivery_queue_free(l);
+		redelivery_queue_free(q);
 	return rc;
 }
 
@@ -184,28 +185,28 @@ int redelivery_queue_open(struct redelivery_queue **out, struct treaty *t,
 {
 	int rc;
 
-	(void)pthread_mutex_lock(&all_lock);
-	rc = offer(out, t, name, why);
-	(void)pthread_mutex_unlock(&all_lock);
+	(void)pthread_mutex_lock(&queues_lock);
+	rc = register_queue(out, t, name, why);
+	(void)pthread_mutex_unlock(&queues_lock);
 	return rc;
 }
 
-void redelivery_queue_close(struct redelivery_queue *l)
+void redelivery_queue_close(struct redelivery_queue *q)
 {
-	(void)pthread_mutex_lock(&l->lock);
-	l->open = false;
-	(void)pthread_cond_broadcast(&l->changed);
-	LIST_EACH(node, &l->queue) {
+	(void)pthread_mutex_lock(&q->lock);
+	q->open = false;
+	(void)pthread_cond_broadcast(&q->changed);
+	LIST_EACH(node, &q->queue) {
 		list_remove(node);
 		redelivery_end(CONTAINER_OF(node, struct redelivery, link),
 			       TREATY_MSG_IN_PROGRESS, NULL);
 	}
-	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_mutex_unlock(&q->lock);
 }
 
 /* ---- the consumer's side ---- */
 
-bool redelivery_queue_take(struct redelivery_queue *l, uint64_t until_ms,
+bool redelivery_queue_take(struct redelivery_queue *q, uint64_t until_ms,
 			   struct redelivery **out)
 {
 	const struct timespec until = clock_timespec_ms(until_ms);
@@ -213,14 +214,14 @@ bool redelivery_queue_take(struct redelivery_queue *l, uint64_t until_ms,
 	int rc = 0;
 	bool open;
 
-	(void)pthread_mutex_lock(&l->lock);
-	while (l->open && list_empty(&l->queue) && rc == 0)
-		rc = pthread_cond_timedwait(&l->changed, &l->lock, &until);
-	open = l->open;
-	node = list_first(&l->queue);
+	(void)pthread_mutex_lock(&q->lock);
+	while (q->open && list_empty(&q->queue) && rc == 0)
+		rc = pthread_cond_timedwait(&q->changed, &q->lock, &until);
+	open = q->open;
+	node = list_first(&q->queue);
 	if (node)
 		list_remove(node);
-	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_mutex_unlock(&q->lock);
 	*out = node ? CONTAINER_OF(node, struct redelivery, link) : NULL;
 	return open;
 }
@@ -230,7 +231,7 @@ void redelivery_end(struct redelivery *redelivery,
 {
 	if (error && *error)
 		treaty_delivery_error(redelivery->delivery, error);
-	/* Closed: Treaty asks again, which is all that can be done. */
+	/* If the handle is closed, the coordinator redelivers. */
 	(void)treaty_delivery_answer(redelivery->delivery, answer);
 	mem_free(&mem_heap, redelivery);
 }

@@ -11,21 +11,21 @@
 #include <stdlib.h>
 
 /*
- * A Redis stream, read by a consumer group. The group remembers whose each entry
- * is until it is acknowledged, and how often it was begun:
+ * Reads a Redis stream as a member of a consumer group. Until an entry is acknowledged,
+ * the group records its owner and its delivery count.
  *
- *   XREADGROUP >    a new entry; ours from then on
- *   XCLAIM … ours   between attempts: a sign of life, and the count of attempts
- *   XACK            done
+ *   XREADGROUP >   reads and takes ownership of a new entry
+ *   XCLAIM         between attempts: resets the idle time, stores the attempt count
+ *   XACK           acknowledges the entry
  *
- * After a start or a lost connection what was ours comes first (XREADGROUP with
- * an id), and now and then what others have left lying (XAUTOCLAIM). Entries are
- * read one by one, so a crash leaves one entry, and no other member sees as dead
- * what only waits here.
+ * After a start or a reconnect, the member first rereads its own pending entries
+ * (XREADGROUP with an id). It also claims other members' idle entries periodically
+ * (XAUTOCLAIM). It reads one entry at a time, so a crash strands only one, and no entry
+ * looks abandoned while it waits in a local buffer.
  *
- * A process may be the successor of one with another member name, as a restarted
- * pod is. To keep the order, it reads no new entry while an entry that was pending
- * at its start is still another member's.
+ * A process may replace one with another member name, as a restarted pod does. To keep
+ * the order, it reads no new entry while another member owns an entry that was pending
+ * at its start.
  */
 
 /* Allows for the rounding of our clock and of Redis'. */
@@ -34,29 +34,29 @@
 struct source {
 	const struct source_config *c;
 	struct redis_link link;
-	char entry[48]; /* in hand; "": none */
-	bool done;      /* it is to be acknowledged */
-	long old;       /* entries that were ours before, and are yet to come */
-	char last[48];  /* of those */
+	char entry[48];     /* the current entry's id, or "" */
+	bool done;          /* .entry awaits its XACK */
+	long n_pending;     /* own pending entries left to reread */
+	char last_read[48]; /* the cursor for rereading them */
 	struct redis_trim trim;
-	uint64_t started_ms; /* of the first connection; 0: none yet */
-	char inherited[48];  /* the last entry that was pending then, or "" */
-	bool in_hand;        /* .entry is neither done nor given up */
-	uint64_t look_ms;    /* when to look for what others have left */
+	uint64_t started_ms;   /* of the first connection; 0: none yet */
+	char inherited[48];    /* the last entry that was pending then, or "" */
+	bool has_current;      /* .entry is neither done nor given up */
+	uint64_t claim_due_ms; /* the next XAUTOCLAIM */
 };
 
-/* How many entries are ours already. */
-static bool count_old(struct source *s)
+/* Counts this member's pending entries. */
+static bool count_pending(struct source *s)
 {
 	const char *const pending[] = { "XPENDING", s->c->stream, s->c->group,
 					NULL };
-	redisReply *r = redis_link_ask(&s->link, pending);
+	redisReply *r = redis_link_call(&s->link, pending);
 	const redisReply *members;
 
 	if (!r)
 		return false;
-	s->old = 0;
-	(void)snprintf(s->last, sizeof s->last, "0");
+	s->n_pending = 0;
+	(void)snprintf(s->last_read, sizeof s->last_read, "0");
 	if (!s->started_ms && r->element[2]->str)
 		(void)snprintf(s->inherited, sizeof s->inherited, "%s",
 			       r->element[2]->str);
@@ -66,8 +66,8 @@ static bool count_old(struct source *s)
 	for (size_t i = 0; i < members->elements; i++)
 		if (strcmp(members->element[i]->element[0]->str,
 			   s->c->member) == 0)
-			s->old = strtol(members->element[i]->element[1]->str,
-					NULL, 10);
+			s->n_pending = strtol(
+				members->element[i]->element[1]->str, NULL, 10);
 	freeReplyObject(r);
 	return true;
 }
@@ -90,12 +90,12 @@ static bool ensure_group(struct source *s)
 	redisReply *r;
 	bool exists;
 
-	redis_link_put(&s->link, pending);
-	r = redis_link_reply(&s->link);
+	redis_link_queue(&s->link, pending);
+	r = redis_link_read_raw(&s->link);
 	if (r && is_error(r, "NOGROUP")) {
 		freeReplyObject(r);
-		redis_link_put(&s->link, create);
-		r = redis_link_reply(&s->link);
+		redis_link_queue(&s->link, create);
+		r = redis_link_read_raw(&s->link);
 	}
 	if (!r)
 		return false;
@@ -106,17 +106,18 @@ static bool ensure_group(struct source *s)
 	return exists;
 }
 
-static bool is_ready(struct source *s)
+static bool ensure_session(struct source *s)
 {
 	if (s->link.redis)
 		return true;
 	s->trim = (struct redis_trim){ .warned = s->trim.warned };
-	return redis_link_connect(&s->link) && ensure_group(s) && count_old(s);
+	return redis_link_connect(&s->link) && ensure_group(s) &&
+	       count_pending(s);
 }
 
 static void update_health(const struct source *s)
 {
-	if (s->link.works)
+	if (s->link.healthy)
 		consumer_health_broker(s->c->health, NULL);
 	else if (s->link.error[0])
 		consumer_health_broker(s->c->health, s->link.error);
@@ -132,17 +133,17 @@ static void report_deleted(const struct source *s, const char *entry)
 	consumer_health_lost(s->c->health, 1);
 }
 
-static void put_acknowledgement(struct source *s)
+static void queue_ack(struct source *s)
 {
 	const char *const argv[] = { "XACK", s->c->stream, s->c->group,
 				     s->entry, NULL };
 
-	redis_link_put(&s->link, argv);
+	redis_link_queue(&s->link, argv);
 }
 
-static bool get_acknowledgement(struct source *s)
+static bool read_ack(struct source *s)
 {
-	if (!redis_link_got(&s->link))
+	if (!redis_link_expect_ok(&s->link))
 		return false;
 	s->done = false;
 	return true;
@@ -153,49 +154,49 @@ static bool acknowledge(struct source *s)
 {
 	if (!s->done)
 		return true;
-	put_acknowledgement(s);
-	return get_acknowledgement(s);
+	queue_ack(s);
+	return read_ack(s);
 }
 
-/* Ask for an entry behind that id, or for a new one; and say that the last one is
- * done, in one go, since Redis may sync its disk for each. False: there is none,
- * or none that can be worked at. */
+/* Reads the entry after `after_id`, or a new one for ">". The previous entry's XACK
+ * shares the pipeline, because Redis may fsync once per round trip. False if there is no
+ * usable entry. */
 static bool read_entry(struct source *s, struct treaty_event *e,
-		       const char *behind)
+		       const char *after_id)
 {
 	char wait[16];
-	const char *const argv[] = { "XREADGROUP", "GROUP", s->c->group,
-				     s->c->member, "COUNT", "1",
-				     "BLOCK",      wait,    "STREAMS",
-				     s->c->stream, behind,  NULL };
+	const char *const argv[] = { "XREADGROUP", "GROUP",  s->c->group,
+				     s->c->member, "COUNT",  "1",
+				     "BLOCK",      wait,     "STREAMS",
+				     s->c->stream, after_id, NULL };
 	const redisReply *entries, *entry;
 	redisReply *r;
 	int rc = OK;
 
 	(void)snprintf(wait, sizeof wait, "%d", SOURCE_WAIT_MS);
 	if (s->done)
-		put_acknowledgement(s);
-	redis_trim_put(&s->trim, &s->link, s->c);
-	redis_link_put(&s->link, argv);
-	redis_trim_put_save(&s->trim, &s->link, s->c);
-	if ((s->done && !get_acknowledgement(s)) ||
-	    !redis_trim_get(&s->trim, &s->link, s->c))
+		queue_ack(s);
+	redis_trim_queue_check(&s->trim, &s->link, s->c);
+	redis_link_queue(&s->link, argv);
+	redis_trim_queue_save(&s->trim, &s->link, s->c);
+	if ((s->done && !read_ack(s)) ||
+	    !redis_trim_read_check(&s->trim, &s->link, s->c))
 		return false;
-	r = redis_link_get(&s->link);
-	if (!r || !redis_trim_get_save(&s->trim, &s->link, s->c)) {
+	r = redis_link_read(&s->link);
+	if (!r || !redis_trim_read_save(&s->trim, &s->link, s->c)) {
 		redis_reply_free(r);
 		return false;
 	}
-	redis_link_works(&s->link);
+	redis_link_mark_healthy(&s->link);
 	entries = r->elements ? r->element[0]->element[1] : r;
 	if (entries->elements == 0) {
 		freeReplyObject(r);
-		s->old = 0;
+		s->n_pending = 0;
 		return false;
 	}
 	entry = entries->element[0];
 	(void)snprintf(s->entry, sizeof s->entry, "%s", entry->element[0]->str);
-	memcpy(s->last, s->entry, sizeof s->last);
+	memcpy(s->last_read, s->entry, sizeof s->last_read);
 	if (entry->element[1]->type == REDIS_REPLY_ARRAY) {
 		rc = redis_entry_read(e, s->c->stream, s->entry,
 				      entry->element[1]);
@@ -209,18 +210,18 @@ static bool read_entry(struct source *s, struct treaty_event *e,
 	return rc == OK && !s->done;
 }
 
-/* One that was begun before: how often? */
-static bool read_old(struct source *s, struct treaty_event *e)
+/* Rereads a pending entry and restores its attempt count. */
+static bool read_pending(struct source *s, struct treaty_event *e)
 {
 	const char *const pending[] = { "XPENDING", s->c->stream, s->c->group,
 					s->entry,   s->entry,     "1",
 					NULL };
 	redisReply *r;
 
-	s->old--;
-	if (!read_entry(s, e, s->last))
+	s->n_pending--;
+	if (!read_entry(s, e, s->last_read))
 		return false;
-	r = redis_link_ask(&s->link, pending);
+	r = redis_link_call(&s->link, pending);
 	if (!r)
 		return false;
 	if (r->elements == 1)
@@ -229,8 +230,8 @@ static bool read_old(struct source *s, struct treaty_event *e)
 	return true;
 }
 
-/* Make ours what others have had for too long. */
-static bool take_over(struct source *s)
+/* Claims the entries that have been idle for takeover_ms. */
+static bool claim_idle_entries(struct source *s)
 {
 	char idle[16], from[48] = "0-0";
 	const char *const argv[] = { "XAUTOCLAIM", s->c->stream, s->c->group,
@@ -244,7 +245,7 @@ static bool take_over(struct source *s)
 		return false;
 	(void)snprintf(idle, sizeof idle, "%" PRIu32, s->c->takeover_ms);
 	do {
-		redisReply *r = redis_link_ask(&s->link, argv);
+		redisReply *r = redis_link_call(&s->link, argv);
 
 		if (!r)
 			return false;
@@ -256,17 +257,17 @@ static bool take_over(struct source *s)
 			report_deleted(s, r->element[2]->element[i]->str);
 		freeReplyObject(r);
 	} while (strcmp(from, "0-0") != 0);
-	s->look_ms = clock_ms() + s->c->takeover_ms / 2;
+	s->claim_due_ms = clock_ms() + s->c->takeover_ms / 2;
 	if (taken > 0)
 		LOG_INFO("taking over events that another process has left",
 			 LOG_S("consumer", s->c->group),
 			 LOG_S("stream", s->c->stream), LOG_U("events", taken));
-	return taken == 0 || count_old(s);
+	return taken == 0 || count_pending(s);
 }
 
-/* Waits a little if an entry from before our start is still pending. Without
- * strict order, only a member that has shown no sign of life since then counts.
- * Returns false if new entries must not be read yet. */
+/* Waits briefly if an entry from before this process started is still pending. Without
+ * strict order, only a member that has sent no heartbeat since then counts. False if new
+ * entries must not be read yet. */
 static bool await_inherited(struct source *s)
 {
 	char idle[24], why[200];
@@ -283,10 +284,10 @@ static bool await_inherited(struct source *s)
 						     CLOCK_SLACK_MS
 			       ? 0
 			       : clock_ms() - s->started_ms - CLOCK_SLACK_MS);
-	r = redis_link_ask(&s->link, argv);
+	r = redis_link_call(&s->link, argv);
 	if (!r)
 		return false;
-	redis_link_works(&s->link);
+	redis_link_mark_healthy(&s->link);
 	if (r->elements == 0) {
 		freeReplyObject(r);
 		s->inherited[0] = '\0';
@@ -301,7 +302,7 @@ static bool await_inherited(struct source *s)
 	consumer_health_event_failed(s->c->health, TREATY_CONSUME_RETRYING,
 				     entry->element[0]->str, why);
 	if ((uint64_t)entry->element[2]->integer >= s->c->takeover_ms)
-		s->look_ms = 0;
+		s->claim_due_ms = 0;
 	else
 		(void)poll(NULL, 0, SOURCE_WAIT_MS / 4);
 	freeReplyObject(r);
@@ -310,24 +311,25 @@ static bool await_inherited(struct source *s)
 
 static bool read_next(struct source *s, struct treaty_event *e)
 {
-	if (!is_ready(s) || (clock_ms() >= s->look_ms && !take_over(s)))
+	if (!ensure_session(s) ||
+	    (clock_ms() >= s->claim_due_ms && !claim_idle_entries(s)))
 		return false;
-	if (s->old > 0)
-		return read_old(s, e);
+	if (s->n_pending > 0)
+		return read_pending(s, e);
 	return (!s->inherited[0] || await_inherited(s)) &&
 	       read_entry(s, e, ">");
 }
 
-/* ---- the kind ---- */
+/* ---- struct source_kind ---- */
 
 static bool redis_next(struct source *s, struct treaty_event *e)
 {
-	s->in_hand = read_next(s, e);
+	s->has_current = read_next(s, e);
 	update_health(s);
-	return s->in_hand;
+	return s->has_current;
 }
 
-static void redis_keep(struct source *s, uint64_t begun)
+static void redis_heartbeat(struct source *s, uint64_t attempts_started)
 {
 	char count[24];
 	const char *const argv[] = { "XCLAIM",     s->c->stream, s->c->group,
@@ -335,11 +337,11 @@ static void redis_keep(struct source *s, uint64_t begun)
 				     "RETRYCOUNT", count,        "JUSTID",
 				     NULL };
 
-	(void)snprintf(count, sizeof count, "%" PRIu64, begun);
-	if (is_ready(s)) {
-		redis_link_put(&s->link, argv);
-		if (redis_link_got(&s->link))
-			redis_link_works(&s->link);
+	(void)snprintf(count, sizeof count, "%" PRIu64, attempts_started);
+	if (ensure_session(s)) {
+		redis_link_queue(&s->link, argv);
+		if (redis_link_expect_ok(&s->link))
+			redis_link_mark_healthy(&s->link);
 	}
 	update_health(s);
 }
@@ -352,7 +354,8 @@ static int redis_fetch(struct source *s, const char *position,
 	const char *entry = slash ? slash + 1 : position;
 	const char *const argv[] = { "XRANGE", s->c->stream, entry, entry,
 				     NULL };
-	redisReply *r = is_ready(s) ? redis_link_ask(&s->link, argv) : NULL;
+	redisReply *r =
+		ensure_session(s) ? redis_link_call(&s->link, argv) : NULL;
 	int rc = E_NOTFOUND;
 
 	if (!r) {
@@ -366,7 +369,7 @@ static int redis_fetch(struct source *s, const char *position,
 	return rc;
 }
 
-/* Backdates the entry in hand, so that a successor need not wait takeover_ms. */
+/* Backdates the current entry, so that a successor need not wait takeover_ms. */
 static void release_entry(struct source *s)
 {
 	char idle[16];
@@ -376,21 +379,21 @@ static void release_entry(struct source *s)
 				     NULL };
 
 	(void)snprintf(idle, sizeof idle, "%" PRIu32, s->c->takeover_ms);
-	redis_link_put(&s->link, argv);
-	(void)redis_link_got(&s->link);
+	redis_link_queue(&s->link, argv);
+	(void)redis_link_expect_ok(&s->link);
 }
 
 static void redis_done(struct source *s)
 {
 	s->done = true;
-	s->in_hand = false;
+	s->has_current = false;
 }
 
 static void redis_close(struct source *s)
 {
 	if (s->link.redis)
 		(void)acknowledge(s);
-	if (s->in_hand && s->link.redis)
+	if (s->has_current && s->link.redis)
 		release_entry(s);
 	redis_link_fini(&s->link);
 	mem_free(&mem_heap, s);
@@ -417,7 +420,7 @@ const struct source_kind redis_source = {
 	.scheme = "redis",
 	.open = redis_open,
 	.next = redis_next,
-	.keep = redis_keep,
+	.heartbeat = redis_heartbeat,
 	.done = redis_done,
 	.fetch = redis_fetch,
 	.close = redis_close,

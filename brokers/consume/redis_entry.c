@@ -11,7 +11,7 @@ static struct bytes text_of(const redisReply *r)
 }
 
 /* The first field of that name; .data is NULL if there is none. */
-static struct bytes field(const struct treaty_event *e, const char *name)
+static struct bytes field_value(const struct treaty_event *e, const char *name)
 {
 	for (size_t i = 0; i < e->n_fields; i++)
 		if (bytes_equal(e->fields[i].name, bytes_of(name)))
@@ -56,15 +56,15 @@ static int set_payload_of_fields(struct treaty_event *e)
 }
 
 /* Fields beside the payload that the relay does not write are content, too. */
-static bool is_foreign(struct bytes name)
+static bool is_content_field(struct bytes name)
 {
-	static const char *const relays[] = { "xid",         "id",
-					      "key",         "headers",
-					      "traceparent", "content-type",
-					      "payload" };
+	static const char *const relay_fields[] = {
+		"xid",         "id",           "key",    "headers",
+		"traceparent", "content-type", "payload"
+	};
 
-	for (size_t i = 0; i < ARRAY_LEN(relays); i++)
-		if (bytes_equal(name, bytes_of(relays[i])))
+	for (size_t i = 0; i < ARRAY_LEN(relay_fields); i++)
+		if (bytes_equal(name, bytes_of(relay_fields[i])))
 			return false;
 	return true;
 }
@@ -73,42 +73,43 @@ int redis_entry_read(struct treaty_event *e, const char *stream,
 		     const char *entry, const redisReply *fields)
 {
 	struct bytes headers, type;
-	struct buf own;
+	struct buf position;
 	int rc = consume_event_reserve_fields(e, fields->elements / 2);
 
 	for (size_t i = 0; i + 1 < fields->elements && rc == OK; i += 2)
 		rc = consume_event_add_field(e, text_of(fields->element[i]),
 					     text_of(fields->element[i + 1]));
-	buf_init(&own, &mem_heap);
-	buf_printf(&own, "%s/%s", stream, entry);
+	buf_init(&position, &mem_heap);
+	buf_printf(&position, "%s/%s", stream, entry);
 	if (rc == OK)
-		rc = buf_error(&own);
+		rc = buf_error(&position);
 	if (rc == OK)
-		rc = consume_event_identify(e, field(e, "xid"), field(e, "id"),
-					    buf_bytes(&own));
+		rc = consume_event_identify(e, field_value(e, "xid"),
+					    field_value(e, "id"),
+					    buf_bytes(&position));
 	if (rc == OK)
-		rc = consume_event_set(e, &e->position, buf_bytes(&own));
-	buf_fini(&own);
+		rc = consume_event_set(e, &e->position, buf_bytes(&position));
+	buf_fini(&position);
 	if (rc == OK)
-		rc = consume_event_set(e, &e->key, field(e, "key"));
+		rc = consume_event_set(e, &e->key, field_value(e, "key"));
 	if (rc == OK)
 		rc = consume_event_set(e, &e->traceparent,
-				       field(e, "traceparent"));
+				       field_value(e, "traceparent"));
 	if (rc != OK)
 		return rc;
-	headers = field(e, "headers");
+	headers = field_value(e, "headers");
 	if (json_valid(headers) && json_type(headers) == JSON_OBJECT)
 		e->headers = headers;
-	type = field(e, "content-type");
-	if (!field(e, "payload").data) {
+	type = field_value(e, "content-type");
+	if (!field_value(e, "payload").data) {
 		e->content_type = BYTES("application/json");
 		return set_payload_of_fields(e);
 	}
-	e->payload = field(e, "payload");
+	e->payload = field_value(e, "payload");
 	if (type.data)
 		e->content_type = type;
 	else if (e->xid.len > 0) /* the relay omits this one */
 		e->content_type = BYTES("application/json");
-	consume_event_digest(e, is_foreign);
+	consume_event_digest(e, is_content_field);
 	return OK;
 }

@@ -29,11 +29,11 @@ void redis_link_end(struct redis_link *l, const char *why)
 	memcpy(l->error, error, sizeof error);
 	drop_calls(l, error);
 	l->redis = NULL;
-	l->works = false;
+	l->healthy = false;
 	backoff_fail(&l->backoff, clock_ms());
 }
 
-void redis_link_put(struct redis_link *l, const char *const argv[])
+void redis_link_queue(struct redis_link *l, const char *const argv[])
 {
 	struct redis_call *call;
 
@@ -43,7 +43,7 @@ void redis_link_put(struct redis_link *l, const char *const argv[])
 	redis_call_submit(l->client, call, argv);
 }
 
-redisReply *redis_link_reply(struct redis_link *l)
+redisReply *redis_link_read_raw(struct redis_link *l)
 {
 	struct redis_call *call;
 	redisReply *r;
@@ -59,9 +59,9 @@ redisReply *redis_link_reply(struct redis_link *l)
 	return r;
 }
 
-redisReply *redis_link_get(struct redis_link *l)
+redisReply *redis_link_read(struct redis_link *l)
 {
-	redisReply *r = redis_link_reply(l);
+	redisReply *r = redis_link_read_raw(l);
 
 	if (!r || r->type != REDIS_REPLY_ERROR)
 		return r;
@@ -70,15 +70,15 @@ redisReply *redis_link_get(struct redis_link *l)
 	return NULL;
 }
 
-redisReply *redis_link_ask(struct redis_link *l, const char *const argv[])
+redisReply *redis_link_call(struct redis_link *l, const char *const argv[])
 {
-	redis_link_put(l, argv);
-	return redis_link_get(l);
+	redis_link_queue(l, argv);
+	return redis_link_read(l);
 }
 
-bool redis_link_got(struct redis_link *l)
+bool redis_link_expect_ok(struct redis_link *l)
 {
-	redisReply *r = redis_link_get(l);
+	redisReply *r = redis_link_read(l);
 
 	redis_reply_free(r);
 	return r != NULL;
@@ -100,11 +100,11 @@ bool redis_link_connect(struct redis_link *l)
 	return true;
 }
 
-void redis_link_works(struct redis_link *l)
+void redis_link_mark_healthy(struct redis_link *l)
 {
-	if (l->works)
+	if (l->healthy)
 		return;
-	l->works = true;
+	l->healthy = true;
 	backoff_reset(&l->backoff);
 	l->error[0] = '\0';
 	LOG_INFO(

@@ -22,7 +22,7 @@ struct redis_link {
 	struct redis_client *redis; /* `client` during a session; else NULL */
 	struct redis_call calls[REDIS_LINK_PIPELINE_MAX];
 	size_t n_calls, n_read;
-	bool works;
+	bool healthy;
 	/* A reply may have come from another server, which can happen within a session.
 	 * The caller resets it. */
 	bool switched;
@@ -35,26 +35,26 @@ MUST_CHECK int redis_link_init(struct redis_link *l,
 			       const struct source_config *c, struct buf *why);
 void redis_link_fini(struct redis_link *l);
 
-/* Begins a session, whose first command connects. During the backoff it waits a little
+/* Begins a session, whose first command connects. During the backoff it sleeps briefly
  * and returns false. */
 bool redis_link_connect(struct redis_link *l);
 void redis_link_end(struct redis_link *l, const char *why);
-/* It gives what it is for. Until then a new connection is no reason to try the
- * next one soon, or to log the same error again. */
-void redis_link_works(struct redis_link *l);
+/* Resets the backoff and the logged error after a successful stream command. A new
+ * connection alone does not prove recovery. */
+void redis_link_mark_healthy(struct redis_link *l);
 
-/* Send a command, whose arguments end with NULL, with the next get(). It may use no
- * key but the stream. */
-void redis_link_put(struct redis_link *l, const char *const argv[]);
-/* The next reply, to be freed. NULL: it is no good one, and there is no
- * connection any more. */
-struct redisReply *redis_link_get(struct redis_link *l);
+/* Queues a command for the next read. `argv` ends with NULL, and the stream must be its
+ * only key. */
+void redis_link_queue(struct redis_link *l, const char *const argv[]);
+/* Returns the next reply, which the caller frees. Any error ends the session and returns
+ * NULL. */
+struct redisReply *redis_link_read(struct redis_link *l);
 /* Likewise, but an error reply is returned, and keeps the connection. */
-struct redisReply *redis_link_reply(struct redis_link *l);
-/* redis_link_put() and redis_link_get(). */
-struct redisReply *redis_link_ask(struct redis_link *l,
-				  const char *const argv[]);
-/* Likewise, when the reply says nothing. */
-bool redis_link_got(struct redis_link *l);
+struct redisReply *redis_link_read_raw(struct redis_link *l);
+/* Sends one command and reads its reply. */
+struct redisReply *redis_link_call(struct redis_link *l,
+				   const char *const argv[]);
+/* Reads and discards a reply. False on error. */
+bool redis_link_expect_ok(struct redis_link *l);
 
 #endif

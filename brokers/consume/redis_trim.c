@@ -75,24 +75,24 @@ static void disable_detection(struct redis_trim *t,
 	t->warned = true;
 }
 
-void redis_trim_put(const struct redis_trim *t, struct redis_link *l,
-		    const struct source_config *c)
+void redis_trim_queue_check(const struct redis_trim *t, struct redis_link *l,
+			    const struct source_config *c)
 {
 	const char *const argv[] = { "EVAL",    check_script, "1",
 				     c->stream, c->group,     NULL };
 
 	if (!t->unavailable)
-		redis_link_put(l, argv);
+		redis_link_queue(l, argv);
 }
 
-bool redis_trim_get(struct redis_trim *t, struct redis_link *l,
-		    const struct source_config *c)
+bool redis_trim_read_check(struct redis_trim *t, struct redis_link *l,
+			   const struct source_config *c)
 {
 	redisReply *r;
 
 	if (t->unavailable)
 		return true;
-	r = redis_link_reply(l);
+	r = redis_link_read_raw(l);
 	if (!r)
 		return false;
 	t->calibrated = t->calibrated && !l->switched;
@@ -119,26 +119,26 @@ bool redis_trim_get(struct redis_trim *t, struct redis_link *l,
 	return true;
 }
 
-void redis_trim_put_save(struct redis_trim *t, struct redis_link *l,
-			 const struct source_config *c)
+void redis_trim_queue_save(struct redis_trim *t, struct redis_link *l,
+			   const struct source_config *c)
 {
 	const char *const argv[] = { "EVAL",   save_script, "1", c->stream,
 				     c->group, c->member,   NULL };
 
 	t->saving = !t->unavailable;
 	if (t->saving)
-		redis_link_put(l, argv);
+		redis_link_queue(l, argv);
 }
 
-bool redis_trim_get_save(struct redis_trim *t, struct redis_link *l,
-			 const struct source_config *c)
+bool redis_trim_read_save(struct redis_trim *t, struct redis_link *l,
+			  const struct source_config *c)
 {
 	redisReply *r;
 
 	if (!t->saving)
 		return true;
 	t->saving = false;
-	r = redis_link_reply(l);
+	r = redis_link_read_raw(l);
 	if (!r)
 		return false;
 	if (r->type == REDIS_REPLY_ERROR)

@@ -22,15 +22,15 @@ struct redis_trim {
 };
 
 /* Queues the check, and takes its reply. False: the connection has ended. */
-void redis_trim_put(const struct redis_trim *t, struct redis_link *l,
-		    const struct source_config *c);
-bool redis_trim_get(struct redis_trim *t, struct redis_link *l,
-		    const struct source_config *c);
+void redis_trim_queue_check(const struct redis_trim *t, struct redis_link *l,
+			    const struct source_config *c);
+bool redis_trim_read_check(struct redis_trim *t, struct redis_link *l,
+			   const struct source_config *c);
 
 /* Likewise for saving the counter; queue it directly after the read. */
-void redis_trim_put_save(struct redis_trim *t, struct redis_link *l,
-			 const struct source_config *c);
-bool redis_trim_get_save(struct redis_trim *t, struct redis_link *l,
-			 const struct source_config *c);
+void redis_trim_queue_save(struct redis_trim *t, struct redis_link *l,
+			   const struct source_config *c);
+bool redis_trim_read_save(struct redis_trim *t, struct redis_link *l,
+			  const struct source_config *c);
 
 #endif

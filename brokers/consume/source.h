@@ -2,24 +2,24 @@
 #define CONSUME_SOURCE_H
 
 /*
- * What a consumer wants of a kind of broker: a few functions, one file each.
+ * The interface between a consumer and a type of broker.
  *
- * One event is in hand at a time: next() brings it; done() says that it will not
- * be needed again, and the broker hears so with the following next(), or with
- * close(). An event that was never done comes again.
+ * A source has one current event at a time. next() returns it and done() marks it as
+ * processed. The acknowledgement reaches the broker with the following next(), or with
+ * close(). The broker redelivers an event that was never done.
  *
- * One thread calls all of it.
+ * Not thread-safe.
  */
 
 #include "brokers/consume/event.h"
 #include "brokers/consume/health.h"
 
-/* next() returns about that soon, so that the thread can do something else. */
+/* next() waits about this long at most, so that the thread can serve redeliveries. */
 #define SOURCE_WAIT_MS 200
 
 struct source;
 
-/* Texts live as long as the source. */
+/* The strings must outlive the source. */
 struct source_config {
 	const char *group;
 	const char *servers; /* "host:port", or several */
@@ -38,19 +38,19 @@ struct source_config {
 
 struct source_kind {
 	const char *scheme; /* "redis" of redis://127.0.0.1:6379/orders */
-	/* Asks no server. E_INVALID: *why is a sentence. */
+	/* Contacts no server. E_INVALID sets *why. */
 	int (*open)(struct source **out, const struct source_config *c,
 		    struct buf *why);
-	/* Connect if need be, and wait for the next event. False: none yet. */
+	/* Connects if necessary and waits for the next event. False if none arrived. */
 	bool (*next)(struct source *s, struct treaty_event *e);
-	/* The event is still worked at: to be called now and then, lest another
-	 * process takes it over. If this one ends now, the event comes again with
-	 * .attempt = begun + 1 (of brokers that count). */
-	void (*keep)(struct source *s, uint64_t begun);
+	/* Call this periodically to keep another process from claiming the current
+	 * event. After a crash, a broker that counts attempts redelivers it with
+	 * .attempt = attempts_started + 1. */
+	void (*heartbeat)(struct source *s, uint64_t attempts_started);
 	void (*done)(struct source *s);
-	/* Reads the event at a .position again, without touching the one in hand.
-	 * E_NOTFOUND: the broker has deleted it. On any other error, the broker
-	 * could not be asked, and the event's .error says why. */
+	/* Rereads the event at a .position, without affecting the current one.
+	 * E_NOTFOUND: the broker has deleted it. After any other error, the event's
+	 * .error says why. */
 	int (*fetch)(struct source *s, const char *position,
 		     struct treaty_event *e);
 	void (*close)(struct source *s);

@@ -2,19 +2,17 @@
 #define BROKERS_RELAY_DEDUP_H
 
 /*
- * Deliveries that are on their way to a cluster, or were acknowledged lately.
+ * Suppresses duplicates of deliveries that are in flight or were recently acknowledged.
  *
- * A treatyd that dies has not written down every answer, and asks for those
- * deliveries again. Most brokers would take them a second time; the relay that
- * sent them still knows.
+ * A treatyd that crashes may lose some answers, and then repeats those deliveries. Most
+ * brokers would accept them twice.
  *
  * Rules
  * -----
- *  - The oldest are forgotten, and all with the process: this makes duplicates
- *    rare, not impossible.
- *  - An id is compared whole, so that no message can be taken for another.
+ *  - The cache is bounded and in memory, so duplicates are rare but possible.
+ *  - Ids are compared in full, so a hash collision cannot drop a message.
  *
- * Thread-safe, but for who uses it.
+ * Thread-safe, except for the reference count.
  */
 
 #include "base/base.h"
@@ -23,19 +21,19 @@
 
 struct dedup;
 
-struct dedup *dedup_new(void); /* with one user; NULL: no memory */
-/* These two by one thread. The last user frees it; NULL is fine. */
+struct dedup *dedup_new(void); /* one reference; NULL if out of memory */
+/* Call these from one thread. The last release frees the cache; NULL is accepted. */
 struct dedup *dedup_share(struct dedup *r);
 void dedup_release(struct dedup *r);
 
 enum dedup_state {
-	DEDUP_NEW, /* it is noted as being sent now: dedup_end() */
+	DEDUP_NEW, /* now recorded as in flight; call dedup_end() */
 	DEDUP_SENT,
 	DEDUP_DONE,
 };
 
 enum dedup_state dedup_begin(struct dedup *r, const char *id);
-/* Acknowledged, or to be sent anew. */
+/* Marks the delivery as acknowledged, or removes it so that it can be resent. */
 void dedup_end(struct dedup *r, const char *id, bool done);
 
 #endif

@@ -49,7 +49,7 @@ void inflight_end(struct inflight *p, enum treaty_msg_answer answer,
 		  answer == TREATY_MSG_DONE);
 	(void)atomic_fetch_add(count, 1);
 	(void)atomic_fetch_sub(&t->in_flight, 1);
-	/* Closed: the coordinator asks again, which is all that can be done. */
+	/* If the handle is closed, the coordinator redelivers. */
 	(void)treaty_delivery_answer(p->delivery, answer);
 	event_fini(&p->event);
 	mem_free(&mem_heap, p);

@@ -2,7 +2,7 @@
 #define BROKERS_RELAY_INFLIGHT_H
 
 /*
- * A delivery on its way to a broker, and the target that counts it.
+ * A delivery in flight to a broker, and its target's counters.
  *
  * Thread-safe.
  */
@@ -17,14 +17,14 @@
 
 #include <treaty/msg.h>
 
-/* What became of deliveries to redis://cache/orders. */
+/* A destination such as redis://cache/orders. */
 struct target {
 	const char *name;
 	const char *topic;   /* the last part of the name */
-	bool cloudevents;    /* what it gets are CloudEvents */
+	bool cloudevents;    /* publish as CloudEvents */
 	struct dedup *dedup; /* of its cluster */
 	atomic_ulong delivered;
-	atomic_ulong failed;  /* and will come again */
+	atomic_ulong failed;  /* will be retried */
 	atomic_ulong refused; /* dead letters */
 	atomic_ulong in_flight;
 	atomic_bool logged_stale;  /* since the last target_log() */
@@ -33,25 +33,26 @@ struct target {
 };
 
 struct inflight {
-	struct list link; /* for the broker, as are these */
-	uint64_t last_ms; /* to be answered by then */
-	uint64_t due_ms;  /* to be sent by then, or acknowledged */
-	uint64_t number;  /* by which the broker's answer names it */
+	struct list link; /* the broker module owns this and the next three */
+	uint64_t last_ms; /* the overall deadline */
+	uint64_t
+		due_ms; /* the deadline for sending, or for the acknowledgement */
+	uint64_t number; /* matches the broker's acknowledgement */
 	struct target *target;
 	struct treaty_delivery *delivery;
 	char traceparent[TRACE_TEXT]; /* "": none */
 	struct event event;
 };
 
-/* Within a consumer's callback. NULL: not now, the delivery is to come again. */
+/* Call this in a consumer's callback. On NULL, the delivery must be retried later. */
 struct inflight *inflight_new(struct target *target, struct treaty_delivery *d);
 
-/* Answer the delivery; the delivery is gone. `why` unless it is DONE. */
+/* Answers the delivery and frees `p`. Every answer but DONE needs `why`. */
 void inflight_end(struct inflight *p, enum treaty_msg_answer answer,
 		  const char *why);
 
-/* Give it half of `timeout_ms` from now, to be sent and then to be acknowledged,
- * but no more than all of it from the first time on. */
+/* Allows half of `timeout_ms` for the next step, sending or acknowledgement, and at most
+ * `timeout_ms` since the first call. */
 void inflight_set_deadline(struct inflight *p, uint64_t timeout_ms);
 
 /* Call this immediately before the delivery is written to a connection, also when
@@ -59,14 +60,13 @@ void inflight_set_deadline(struct inflight *p, uint64_t timeout_ms);
  * another relay, so the delivery was unlinked and ended instead of being sent. */
 bool inflight_end_if_stale(struct inflight *p);
 
-struct inflight *inflight_first(const struct list *l); /* NULL: there is none */
-/* To the front of the others, in their order. */
+struct inflight *inflight_first(const struct list *l); /* NULL if empty */
+/* Prepends `from` to `to`, keeping the order. */
 void inflight_requeue(struct list *from, struct list *to);
-/* Those whose time is over come again. How many that are. */
+/* Ends overdue deliveries with RETRY, and returns their number. */
 size_t inflight_expire(struct list *l, uint64_t now_ms, const char *why);
 
-/* "target=… delivered=… …" into the log, if anything has moved or is under way,
- * or `always`. */
+/* Logs the target's counters if there was activity, or with `always`. */
 void target_log(struct target *target, bool always);
 
 #endif

@@ -131,7 +131,7 @@ static int add_members(struct cluster *c, const char *text)
 
 static void tell_news(struct cluster *c)
 {
-	if (c->kept.data || bridge_has_news(c->bridge))
+	if (c->kept.data || bridge_has_message(c->bridge))
 		(void)eventfd_write(c->news, 1);
 }
 
@@ -219,8 +219,8 @@ static void read_some(struct member *m, enum bridge_role role)
 	if (n < 0)
 		why = strerror(errno);
 	if (n <= 0 ||
-	    bridge_hear(m->cluster->bridge, m->at, role, buf_bytes(&c->in),
-			&used, clock_ms(), &why) != OK) {
+	    bridge_receive(m->cluster->bridge, m->at, role, buf_bytes(&c->in),
+			   &used, clock_ms(), &why) != OK) {
 		hang_up(m, role, why);
 		return;
 	}
@@ -309,7 +309,7 @@ static void *member_main(void *arg)
 	(void)pthread_mutex_lock(&c->lock);
 	while (!c->stop) {
 		mend(m);
-		bridge_time(c->bridge, clock_ms());
+		bridge_run_timers(c->bridge, clock_ms());
 		write_all(c, m);
 		tell_news(c);
 		wait_and_read(m);
@@ -325,7 +325,7 @@ int cluster_send(struct cluster *c, struct bytes body)
 	int rc;
 
 	(void)pthread_mutex_lock(&c->lock);
-	rc = bridge_ask(c->bridge, body, clock_ms());
+	rc = bridge_submit(c->bridge, body, clock_ms());
 	write_all(c, NULL);
 	tell_news(c);
 	(void)pthread_mutex_unlock(&c->lock);
@@ -367,8 +367,8 @@ int cluster_fd(const struct cluster *c)
 
 /* ---- open and close ---- */
 
-static int introduce(void *ctx, const char *ip, struct buf *out,
-		     const char **why)
+static int put_credentials(void *ctx, const char *ip, struct buf *out,
+			   const char **why)
 {
 	const struct cluster *c = ctx;
 
@@ -417,8 +417,8 @@ int cluster_open(struct cluster **out, const struct cluster_options *o,
 			.application = bytes_of(o->application),
 			.servers = c->n,
 			.message_max = o->message_max,
-			.patience_ms = o->patience_ms,
-			.introduce = introduce,
+			.reply_timeout_ms = o->patience_ms,
+			.put_credentials = put_credentials,
 			.ctx = c,
 		};
 

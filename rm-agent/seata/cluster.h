@@ -23,7 +23,7 @@ struct cluster_options {
 	const char *application;
 	struct key *key; /* NULL: it signs nothing; must outlive the cluster */
 	size_t message_max;
-	uint64_t patience_ms; /* see session/seata/bridge.h */
+	uint64_t patience_ms; /* bridge_config.reply_timeout_ms */
 };
 
 bool cluster_is_meant(const char *addresses);

@@ -3,7 +3,7 @@ treaty_folder(tc_cli LIBS tc_store tc_core tc_auth treaty_agent treaty_undo trea
                           treaty_base PkgConfig::CURL PkgConfig::CJSON
                           PkgConfig::ZLIB PkgConfig::ZSTD PkgConfig::LZ4)
 # What Seata's clients compress, without the doors.
-target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/unpack.c)
+target_sources(tc_cli PRIVATE ${treaty_SOURCE_DIR}/tc/door/seata/decompress.c)
 target_compile_definitions(tc_cli PRIVATE TREATY_VERSION="${PROJECT_VERSION}")
 add_executable(treaty_cli main.c)
 treaty_program(treaty_cli tc/cli/treaty)

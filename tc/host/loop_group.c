@@ -17,19 +17,19 @@ static struct door_lead port_lead(void *ctx)
 
 	if (l->parting.gone)
 		return l->parting.lead;
-	return watch_lead(l->watch);
+	return election_leader(l->watch);
 }
 
 static void port_group(void *ctx, struct buf *out)
 {
-	watch_write(((struct loop *)ctx)->watch, out);
+	election_write_status(((struct loop *)ctx)->watch, out);
 }
 
 static void port_nodes(void *ctx,
 		       void (*each)(void *each_ctx, const char *http),
 		       void *each_ctx)
 {
-	watch_nodes(((struct loop *)ctx)->watch, each, each_ctx);
+	election_each_peer(((struct loop *)ctx)->watch, each, each_ctx);
 }
 
 static int port_move(void *ctx, struct bytes node)
@@ -37,7 +37,7 @@ static int port_move(void *ctx, struct bytes node)
 	struct loop *l = ctx;
 	int rc = store_waits_ms(l->store) > SILENT_MS
 			 ? E_CLOSED
-			 : watch_can_move(l->watch, node);
+			 : election_can_transfer(l->watch, node);
 
 	if (rc == OK)
 		loop_move(l, node);
@@ -47,7 +47,7 @@ static int port_move(void *ctx, struct bytes node)
 static void on_news(void *ctx, int fd)
 {
 	(void)fd;
-	watch_collect(ctx);
+	election_drain_fd(ctx);
 }
 
 int loop_join(struct loop *l, struct watch *watch)
@@ -57,7 +57,7 @@ int loop_join(struct loop *l, struct watch *watch)
 	l->port.group = port_group;
 	l->port.nodes = port_nodes;
 	l->port.move = port_move;
-	return loop_watch(l, watch_fd(watch), on_news, watch);
+	return loop_watch(l, election_fd(watch), on_news, watch);
 }
 
 /* ---- the leader ---- */
@@ -66,13 +66,14 @@ int loop_join(struct loop *l, struct watch *watch)
  * somebody else may have taken over. */
 bool loop_may_speak(const struct loop *l)
 {
-	return !l->watch || watch_holds(l->watch);
+	return !l->watch || election_holds_lease(l->watch);
 }
 
 uint64_t loop_sign_due_ms(const struct loop *l)
 {
-	return l->watch && !l->syncing ? l->now_ms + watch_sign_in(l->watch)
-				       : UINT64_MAX;
+	return l->watch && !l->syncing
+		       ? l->now_ms + election_heartbeat_due_ms(l->watch)
+		       : UINT64_MAX;
 }
 
 void loop_batch_sent(struct loop *l)
@@ -80,13 +81,13 @@ void loop_batch_sent(struct loop *l)
 	if (!l->watch)
 		return;
 	l->sent_ms = watch_clock();
-	watch_sent(l->watch, l->sent_ms);
+	election_batch_sent(l->watch, l->sent_ms);
 }
 
 void loop_batch_stored(struct loop *l)
 {
 	if (l->watch)
-		watch_confirmed(l->watch, l->sent_ms);
+		election_batch_confirmed(l->watch, l->sent_ms);
 }
 
 /* ---- giving it up ---- */
@@ -113,7 +114,7 @@ void loop_move(struct loop *l, struct bytes next)
 /* What is unfinished goes on there, so nobody need wait for it here. */
 bool loop_move_to_any(struct loop *l)
 {
-	struct bytes next = watch_successor(l->watch);
+	struct bytes next = election_successor(l->watch);
 
 	if (next.len > 0)
 		loop_move(l, next);

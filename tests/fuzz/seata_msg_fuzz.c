@@ -1,6 +1,6 @@
 #include "base/wire/seata/frame.h"
 #include "base/wire/seata/msg.h"
-#include "tc/door/seata/unpack.h"
+#include "tc/door/seata/decompress.h"
 #include "tests/fuzz/fuzz.h"
 
 /*
@@ -83,7 +83,7 @@ static void check_frame(const struct seata_frame *f)
 		return;
 	}
 	buf_init(&b, &mem_heap);
-	rc = seata_unpack(&b, f->compressor, f->body, BODY_MAX, &why);
+	rc = seata_decompress(&b, f->compressor, f->body, BODY_MAX, &why);
 	REQUIRE(rc == OK || why);
 	if (rc == OK) {
 		REQUIRE(b.len <= BODY_MAX);

@@ -25,10 +25,11 @@ static void check_put(const struct seata_msg *m)
 static void check_said(struct desk *d, uint64_t type)
 {
 	for (size_t i = 0; i < d->n_replies; i++) {
-		struct seata_asked asked = { .type = type };
+		struct seata_request_info asked = { .type = type };
 		struct seata_msg m;
 
-		for (; asked.heed <= SEATA_HEEDS_SILENCE; asked.heed++)
+		for (; asked.failure_signal <= SEATA_SIGNAL_NO_REPLY;
+		     asked.failure_signal++)
 			if (seata_msg_of_reply(&m, &asked, &d->replies[i]))
 				check_put(&m);
 	}
@@ -63,7 +64,7 @@ static void give(struct desk *d, uint64_t peer, struct bytes body)
 	rc = seata_request_of(&e.request, &m, &rules, &a, &why);
 	REQUIRE(rc == OK || why);
 	if (rc != OK) {
-		const struct seata_asked asked = { .type = m.type };
+		const struct seata_request_info asked = { .type = m.type };
 
 		REQUIRE(seata_refusal(&m, &asked, bytes_of(why)));
 		check_put(&m);

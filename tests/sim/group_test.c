@@ -190,7 +190,7 @@ static void load(struct node *n)
 					      .resources = resources,
 					      .n_resources = 1 } });
 	w.takeovers++;
-	REQUIRE(lease_hear(&n->lease, LEASE_EV_LOADED) == LEASE_LEAD);
+	REQUIRE(lease_on_event(&n->lease, LEASE_EV_LOADED) == LEASE_LEAD);
 }
 
 static bool reaches_store(const struct node *n)
@@ -201,7 +201,7 @@ static bool reaches_store(const struct node *n)
 static void take(struct node *n)
 {
 	const uint64_t epoch = n->lease.epoch, batch = n->lease.batch;
-	enum lease_event ev = LEASE_EV_BLIND;
+	enum lease_event ev = LEASE_EV_POLL_FAILED;
 
 	REQUIRE(!w.store.backwards); /* I7 */
 	if (reaches_store(n) && w.store.epoch == epoch &&
@@ -211,19 +211,19 @@ static void take(struct node *n)
 		w.losses += !w.store.released;
 		w.store.released = false;
 		sim_store_crash(&w.store.rows); /* its numbers begin anew */
-		ev = chance(5) ? LEASE_EV_BLIND : LEASE_EV_TAKEN;
+		ev = chance(5) ? LEASE_EV_POLL_FAILED : LEASE_EV_TAKEN;
 	} else if (reaches_store(n)) {
-		ev = LEASE_EV_BEATEN;
+		ev = LEASE_EV_RACE_LOST;
 	}
-	if (lease_hear(&n->lease, ev) == LEASE_LOAD)
+	if (lease_on_event(&n->lease, ev) == LEASE_LOAD)
 		load(n);
 }
 
 static void look(struct node *n)
 {
 	const struct node *other = &w.nodes[n == w.nodes];
-	const struct lease_sight s = {
-		.asked_ms = clock_of(n),
+	const struct lease_poll s = {
+		.query_start_ms = clock_of(n),
 		.now_ms = clock_of(n),
 		.epoch = w.store.epoch,
 		.batch = w.store.batch,
@@ -236,11 +236,11 @@ static void look(struct node *n)
 
 	if (!reaches_store(n) || w.store.batch < n->seen) {
 		w.refused += w.store.batch < n->seen;
-		lease_blind(&n->lease, clock_of(n));
+		lease_on_poll_failure(&n->lease, clock_of(n));
 		return;
 	}
 	n->seen = w.store.batch;
-	action = lease_saw(&n->lease, &s);
+	action = lease_on_poll(&n->lease, &s);
 	if (action == LEASE_TAKE)
 		take(n);
 	else if (action == LEASE_LOAD)
@@ -295,7 +295,7 @@ static void arrive(struct node *n)
 		confirm(n);
 	} else {
 		w.fenced++;
-		REQUIRE(lease_hear(&n->lease, LEASE_EV_LOST) == LEASE_END);
+		REQUIRE(lease_on_event(&n->lease, LEASE_EV_LOST) == LEASE_END);
 		die(n, 1000);
 	}
 }
@@ -323,7 +323,7 @@ static void give(struct node *n)
 		w.store.released = true;
 		w.moves++;
 	}
-	REQUIRE(lease_hear(&n->lease, LEASE_EV_GIVEN) == LEASE_END);
+	REQUIRE(lease_on_event(&n->lease, LEASE_EV_RELEASED) == LEASE_END);
 	die(n, dice(1000));
 }
 
@@ -446,14 +446,14 @@ static void turn_node(struct node *n)
 	if (n->life == 0 || w.now < n->frozen_until)
 		return;
 	if (n->lease.state == LEASE_STANDBY) {
-		if (clock_of(n) >= lease_look_at(&n->lease))
+		if (clock_of(n) >= lease_next_poll_ms(&n->lease))
 			look(n);
 		return;
 	}
 	if (!n->parts_until && core_deadline(n->core) <= clock_of(n))
 		(void)step(n, (struct event){ .type = EV_TIME });
 	if (!n->flies && (n->turns[n->open].rows.n > 0 || !n->led ||
-			  clock_of(n) >= lease_sign_at(&n->lease)))
+			  clock_of(n) >= lease_next_heartbeat_ms(&n->lease)))
 		send_turn(n);
 	if (n->flies)
 		arrive(n);

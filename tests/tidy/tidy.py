@@ -73,7 +73,7 @@ ARROW = {
                "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
-               "tc/door/seata/unpack.h", "base"],
+               "tc/door/seata/decompress.h", "base"],
     # the proxy is a driver and a shape for the agent's AT engine; a protocol sees
     # the host and not the other protocol
     "proxy": PROXY,

@@ -13,44 +13,44 @@
 #include <stdio.h>
 
 /*
- * RabbitMQ. One thread owns the connection, since the library knows no others:
+ * Publishes deliveries to RabbitMQ. One thread owns the connection, because librabbitmq
+ * is not thread-safe.
  *
  *   send() -> queue -> waiting -> sent on a channel -> confirmed
  *                         ^              |
  *                         +-- connection or channel lost
  *
- * A message that is wrong costs the channel that it came by, and what else was
- * on its way there. So each exchange has a channel, and disturbs no other one
- * (unless their hashes are equal).
+ * A bad message closes its channel and drops the other messages in flight there. So
+ * exchanges are hashed to separate channels, and affect each other only on a collision.
  *
- * RabbitMQ knows no duplicates. What may have arrived is sent again with the
- * same message_id.
+ * RabbitMQ does not deduplicate. An unconfirmed message is resent with the same
+ * message_id.
  */
 
-#define BATCH   16   /* messages, before it listens again */
-#define LOOK_MS 100  /* between two looks at what is due */
-#define IDLE_MS 2000 /* less than between two heartbeats */
+#define BATCH              16 /* messages sent between two reads */
+#define EXPIRY_INTERVAL_MS 100
+#define IDLE_MS            2000 /* shorter than the heartbeat interval */
 
 struct broker {
 	const struct cluster_config *c;
 	struct buf password;
 	struct worker worker;
 
-	/* of the thread alone */
+	/* Owned by the worker thread. */
 	amqp_connection_state_t conn; /* NULL: not connected */
 	struct channel channels[RABBIT_CHANNELS];
-	size_t n_channels; /* that the broker allows */
+	size_t n_channels; /* negotiated with the broker */
 	struct list waiting;
 	struct backoff backoff;
-	uint64_t look_ms;
+	uint64_t expiry_due_ms;
 	unsigned attempts;
-	bool blocked;    /* the broker takes no messages now */
+	bool blocked;    /* after connection.blocked */
 	char error[256]; /* why it is not connected, or blocked */
 };
 
 /* ---- the connection ---- */
 
-/* Why nothing is sent now. False: that is known already. */
+/* Records why publishing has stopped. False if the reason is unchanged. */
 static bool set_error(struct broker *b, const char *what, struct bytes why)
 {
 	char error[sizeof b->error];
@@ -64,7 +64,7 @@ static bool set_error(struct broker *b, const char *what, struct bytes why)
 	return true;
 }
 
-static void take_all_back(struct broker *b)
+static void requeue_all(struct broker *b)
 {
 	for (size_t i = 0; i < RABBIT_CHANNELS; i++)
 		channel_requeue(&b->channels[i], &b->waiting);
@@ -75,11 +75,11 @@ static void disconnect(struct broker *b, struct bytes why)
 	if (set_error(b, "", why)) /* once, not at each attempt */
 		LOG_WARN("no connection to the broker, trying on",
 			 LOG_S("cluster", b->c->name), LOG_B("error", why));
-	(void)amqp_destroy_connection(b->conn); /* `why` may be in it */
+	(void)amqp_destroy_connection(b->conn); /* may free `why` */
 	b->conn = NULL;
 	b->blocked = false;
 	backoff_fail(&b->backoff, clock_ms());
-	take_all_back(b);
+	requeue_all(b);
 }
 
 static void connect_now(struct broker *b)
@@ -107,15 +107,15 @@ static void connect_now(struct broker *b)
 		 LOG_S("address", b->c->address));
 }
 
-/* ---- what the broker says ---- */
+/* ---- input ---- */
 
-static void on_connection(struct broker *b, const amqp_method_t *said)
+static void on_connection_method(struct broker *b, const amqp_method_t *method)
 {
-	const amqp_connection_blocked_t *blocked = said->decoded;
-	const amqp_connection_close_t *close = said->decoded;
+	const amqp_connection_blocked_t *blocked = method->decoded;
+	const amqp_connection_close_t *close = method->decoded;
 	amqp_connection_close_ok_t ok = { 0 };
 
-	switch (said->id) {
+	switch (method->id) {
 	case AMQP_CONNECTION_BLOCKED_METHOD:
 		b->blocked = true;
 		(void)set_error(b, "takes no messages now: ",
@@ -140,8 +140,8 @@ static void on_connection(struct broker *b, const amqp_method_t *said)
 	}
 }
 
-/* Read what is there; the library also keeps up its heartbeats here. */
-static void hear(struct broker *b)
+/* Reads the available frames. librabbitmq also sends its heartbeats here. */
+static void receive_frames(struct broker *b)
 {
 	const struct timeval now = { 0 };
 	int rc = AMQP_STATUS_OK;
@@ -156,7 +156,7 @@ static void hear(struct broker *b)
 			rc = channel_on_frame(&b->channels[f.channel - 1], &f,
 					      &b->waiting);
 		else if (f.frame_type == AMQP_FRAME_METHOD)
-			on_connection(b, &f.payload.method);
+			on_connection_method(b, &f.payload.method);
 		if (b->conn)
 			amqp_maybe_release_buffers_on_channel(b->conn,
 							      f.channel);
@@ -175,8 +175,8 @@ static struct channel *channel_of(struct broker *b, const struct inflight *p)
 			    b->n_channels];
 }
 
-/* Send what can be sent. True: there may be more, but listen first. */
-static bool send_some(struct broker *b)
+/* Publishes up to BATCH deliveries. True if more may be waiting. */
+static bool send_batch(struct broker *b)
 {
 	int n = 0, rc = AMQP_STATUS_OK;
 
@@ -186,7 +186,7 @@ static bool send_some(struct broker *b)
 
 		if (b->blocked || n == BATCH)
 			break;
-		if (channel_is_free(c)) {
+		if (channel_can_send(c)) {
 			list_remove(node);
 			inflight_set_deadline(p, b->c->timeout_ms);
 			rc = channel_send(c, p);
@@ -202,31 +202,30 @@ static bool send_some(struct broker *b)
 	return n == BATCH;
 }
 
-/* Give up what took too long. True: something is under way. */
-static bool look(struct broker *b)
+/* Fails overdue deliveries. True if any delivery is still pending. */
+static bool expire_deliveries(struct broker *b)
 {
 	uint64_t now = clock_ms();
 	bool any = false;
 
-	if (now >= b->look_ms) {
-		b->look_ms = now + LOOK_MS;
+	if (now >= b->expiry_due_ms) {
+		b->expiry_due_ms = now + EXPIRY_INTERVAL_MS;
 		(void)inflight_expire(
 			&b->waiting, now,
 			*b->error ? b->error
 				  : "the broker has not taken it in time");
 		for (size_t i = 0; i < b->n_channels; i++)
-			channel_give_up(
-				&b->channels[i], now,
-				"the broker did not confirm it in time");
+			channel_expire(&b->channels[i], now,
+				       "the broker did not confirm it in time");
 	}
 	for (size_t i = 0; i < b->n_channels && !any; i++)
 		any = !list_empty(&b->channels[i].sent);
 	return any || !list_empty(&b->waiting);
 }
 
-static void exchange(struct broker *b)
+static void poll_connection(struct broker *b)
 {
-	bool more = send_some(b), busy = look(b);
+	bool more = send_batch(b), busy = expire_deliveries(b);
 
 	if (b->conn) {
 		struct pollfd fds[] = {
@@ -234,14 +233,17 @@ static void exchange(struct broker *b)
 			{ .fd = b->worker.wake, .events = POLLIN }
 		};
 
-		(void)poll(fds, 2, more ? 0 : busy ? LOOK_MS : IDLE_MS);
-		hear(b);
+		(void)poll(fds, 2,
+			   more   ? 0
+			   : busy ? EXPIRY_INTERVAL_MS
+				  : IDLE_MS);
+		receive_frames(b);
 	}
 }
 
-/* ---- the kind ---- */
+/* ---- struct broker_kind ---- */
 
-static void *work(void *arg)
+static void *amqp_thread(void *arg)
 {
 	struct broker *b = arg;
 
@@ -249,7 +251,7 @@ static void *work(void *arg)
 		if (!b->conn && clock_ms() >= b->backoff.until_ms)
 			connect_now(b);
 		if (b->conn) {
-			exchange(b);
+			poll_connection(b);
 			continue;
 		}
 		(void)inflight_expire(&b->waiting, clock_ms(), b->error);
@@ -257,8 +259,8 @@ static void *work(void *arg)
 	}
 	if (b->conn && !b->blocked)
 		(void)amqp_connection_close(b->conn, AMQP_REPLY_SUCCESS);
-	(void)amqp_destroy_connection(b->conn); /* NULL is fine */
-	take_all_back(b);
+	(void)amqp_destroy_connection(b->conn); /* accepts NULL */
+	requeue_all(b);
 	(void)inflight_expire(&b->waiting, UINT64_MAX, "the relay is closing");
 	return NULL;
 }
@@ -287,7 +289,7 @@ static int amqp_open(struct broker **out, const struct cluster_config *c,
 	if (*c->password_file)
 		rc = secret_read_file(c->password_file, &b->password, why);
 	if (rc == OK)
-		rc = worker_start(&b->worker, work, b, why);
+		rc = worker_start(&b->worker, amqp_thread, b, why);
 	if (rc == OK)
 		*out = b;
 	else
@@ -303,7 +305,7 @@ static void amqp_send(struct broker *b, struct inflight *p)
 
 static bool amqp_broken(struct broker *b)
 {
-	(void)b; /* it connects anew by itself */
+	(void)b; /* the thread reconnects by itself */
 	return false;
 }
 

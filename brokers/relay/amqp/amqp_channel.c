@@ -36,10 +36,10 @@ static const char *routing_key(const char *topic)
 
 /* ---- sending ---- */
 
-bool channel_is_free(const struct channel *c)
+bool channel_can_send(const struct channel *c)
 {
 	return c->state == CHANNEL_READY &&
-	       (c->tag > c->alone || list_empty(&c->sent));
+	       (c->tag > c->isolate_until_tag || list_empty(&c->sent));
 }
 
 int channel_open(struct channel *c)
@@ -53,7 +53,7 @@ int channel_open(struct channel *c)
 				&open);
 }
 
-static amqp_table_entry_t header(const char *name, const char *value)
+static amqp_table_entry_t header_entry(const char *name, const char *value)
 {
 	return (amqp_table_entry_t){ amqp_cstring_bytes(name),
 				     { .kind = AMQP_FIELD_KIND_UTF8,
@@ -71,7 +71,7 @@ static bool is_number(const char *text, uint64_t max, uint64_t *out)
 
 /* Sets the property that a header called amqp-NAME stands for. Returns why its
  * value is refused, or NULL. */
-static const char *set_property(amqp_basic_properties_t *about,
+static const char *set_property(amqp_basic_properties_t *properties,
 				const char *name, const char *value)
 {
 	const struct {
@@ -79,23 +79,23 @@ static const char *set_property(amqp_basic_properties_t *about,
 		amqp_flags_t flag;
 		amqp_bytes_t *text;
 	} texts[] = {
-		{ "app-id", AMQP_BASIC_APP_ID_FLAG, &about->app_id },
+		{ "app-id", AMQP_BASIC_APP_ID_FLAG, &properties->app_id },
 		{ "content-encoding", AMQP_BASIC_CONTENT_ENCODING_FLAG,
-		  &about->content_encoding },
+		  &properties->content_encoding },
 		{ "correlation-id", AMQP_BASIC_CORRELATION_ID_FLAG,
-		  &about->correlation_id },
+		  &properties->correlation_id },
 		{ "expiration", AMQP_BASIC_EXPIRATION_FLAG,
-		  &about->expiration },
-		{ "reply-to", AMQP_BASIC_REPLY_TO_FLAG, &about->reply_to },
-		{ "type", AMQP_BASIC_TYPE_FLAG, &about->type },
+		  &properties->expiration },
+		{ "reply-to", AMQP_BASIC_REPLY_TO_FLAG, &properties->reply_to },
+		{ "type", AMQP_BASIC_TYPE_FLAG, &properties->type },
 	};
 	uint64_t n;
 
 	if (strcmp(name, "priority") == 0) {
 		if (!is_number(value, UINT8_MAX, &n))
 			return "the header amqp-priority must be a number from 0 to 255";
-		about->_flags |= AMQP_BASIC_PRIORITY_FLAG;
-		about->priority = (uint8_t)n;
+		properties->_flags |= AMQP_BASIC_PRIORITY_FLAG;
+		properties->priority = (uint8_t)n;
 	}
 	if (strcmp(name, "expiration") == 0 &&
 	    !is_number(value, UINT32_MAX, &n))
@@ -105,32 +105,35 @@ static const char *set_property(amqp_basic_properties_t *about,
 			continue;
 		if (strlen(value) > UINT8_MAX)
 			return "the value of an amqp- header is longer than 255 bytes, the limit of AMQP's properties";
-		about->_flags |= texts[i].flag;
+		properties->_flags |= texts[i].flag;
 		*texts[i].text = amqp_cstring_bytes(value);
 	}
 	return NULL;
 }
 
 /* Returns why the sender's headers are refused, or NULL. */
-static const char *set_headers(amqp_basic_properties_t *about,
+static const char *set_headers(amqp_basic_properties_t *properties,
 			       const struct event *e)
 {
-	amqp_table_t *table = &about->headers;
-	const char *wrong = NULL;
+	amqp_table_t *table = &properties->headers;
+	const char *problem = NULL;
 
-	for (size_t i = 0; i < e->n_headers && !wrong; i++) {
+	for (size_t i = 0; i < e->n_headers && !problem; i++) {
 		const struct event_header *h = &e->headers[i];
 
 		if (strcmp(h->name, "CC") == 0 || strcmp(h->name, "BCC") == 0)
-			wrong = "RabbitMQ takes the headers CC and BCC for addresses: send to each target by itself";
+			problem =
+				"RabbitMQ takes the headers CC and BCC for addresses: send to each target by itself";
 		else if (strncmp(h->name, "amqp-", 5) == 0)
-			wrong = set_property(about, h->name + 5, h->value);
+			problem =
+				set_property(properties, h->name + 5, h->value);
 		table->entries[table->num_entries++] =
-			header(h->name, h->value);
+			header_entry(h->name, h->value);
 	}
 	if (*e->key)
-		table->entries[table->num_entries++] = header("key", e->key);
-	return wrong;
+		table->entries[table->num_entries++] =
+			header_entry("key", e->key);
+	return problem;
 }
 
 int channel_send(struct channel *c, struct inflight *p)
@@ -138,7 +141,7 @@ int channel_send(struct channel *c, struct inflight *p)
 	const struct treaty_delivery *d = p->delivery;
 	amqp_table_entry_t *headers = arena_array(
 		&p->event.arena, p->event.n_headers + 1, sizeof *headers);
-	amqp_basic_properties_t about = {
+	amqp_basic_properties_t properties = {
 		._flags = AMQP_BASIC_CONTENT_TYPE_FLAG |
 			  AMQP_BASIC_DELIVERY_MODE_FLAG |
 			  AMQP_BASIC_MESSAGE_ID_FLAG | AMQP_BASIC_HEADERS_FLAG,
@@ -147,15 +150,15 @@ int channel_send(struct channel *c, struct inflight *p)
 		.message_id = amqp_cstring_bytes(treaty_delivery_key(d)),
 		.headers = { 0, headers },
 	};
-	const char *wrong;
+	const char *problem;
 
 	if (!headers) {
 		inflight_end(p, TREATY_MSG_RETRY, "the relay is out of memory");
 		return AMQP_STATUS_OK;
 	}
-	wrong = set_headers(&about, &p->event);
-	if (wrong) {
-		inflight_end(p, TREATY_MSG_REFUSED, wrong);
+	problem = set_headers(&properties, &p->event);
+	if (problem) {
+		inflight_end(p, TREATY_MSG_REFUSED, problem);
 		return AMQP_STATUS_OK;
 	}
 	if (inflight_end_if_stale(p))
@@ -164,15 +167,16 @@ int channel_send(struct channel *c, struct inflight *p)
 	list_append(&c->sent, &p->link);
 	return amqp_basic_publish(
 		c->conn, c->number, channel_exchange(p->target->topic),
-		amqp_cstring_bytes(routing_key(p->target->topic)), 1, 0, &about,
+		amqp_cstring_bytes(routing_key(p->target->topic)), 1, 0,
+		&properties,
 		(amqp_bytes_t){ p->event.payload_len,
 				(void *)(uintptr_t)p->event.payload });
 }
 
-/* ---- what the broker says of messages ---- */
+/* ---- confirms and returns ---- */
 
-static void answer(struct channel *c, uint64_t tag, bool multiple,
-		   enum treaty_msg_answer answer, const char *why)
+static void settle_deliveries(struct channel *c, uint64_t tag, bool multiple,
+			      enum treaty_msg_answer answer, const char *why)
 {
 	LIST_EACH(node, &c->sent) {
 		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
@@ -186,8 +190,8 @@ static void answer(struct channel *c, uint64_t tag, bool multiple,
 	}
 }
 
-/* It went to no queue. The broker will acknowledge it all the same. */
-static void returned(struct channel *c, amqp_bytes_t id)
+/* The message was unroutable. The broker will still acknowledge it. */
+static void on_returned_message(struct channel *c, amqp_bytes_t id)
 {
 	LIST_EACH(node, &c->sent) {
 		struct inflight *p = CONTAINER_OF(node, struct inflight, link);
@@ -216,7 +220,7 @@ static void returned(struct channel *c, amqp_bytes_t id)
 	}
 }
 
-/* ---- what becomes of the channel ---- */
+/* ---- channel state ---- */
 
 void channel_requeue(struct channel *c, struct list *waiting)
 {
@@ -224,28 +228,31 @@ void channel_requeue(struct channel *c, struct list *waiting)
 	c->state = CHANNEL_CLOSED;
 }
 
-void channel_give_up(struct channel *c, uint64_t now_ms, const char *why)
+void channel_expire(struct channel *c, uint64_t now_ms, const char *why)
 {
-	c->gave_up |= inflight_expire(&c->sent, now_ms, why) > 0;
+	c->has_expired |= inflight_expire(&c->sent, now_ms, why) > 0;
 }
 
-/* Errors that stay until somebody changes something, and then the dead letter is
- * to be sent again. An exchange that is not there may be made any moment. */
-static bool is_final(uint16_t code)
+/* These errors need an operator, who then replays the dead letter. A missing exchange is
+ * not among them, because it may be declared at any moment. */
+static bool is_permanent_error(uint16_t code)
 {
 	return code == AMQP_CONTENT_TOO_LARGE || code == AMQP_ACCESS_REFUSED ||
 	       code == AMQP_PRECONDITION_FAILED;
 }
 
-static int closed(struct channel *c, const amqp_channel_close_t *close,
-		  struct list *waiting)
+static int on_channel_close(struct channel *c,
+			    const amqp_channel_close_t *close,
+			    struct list *waiting)
 {
 	amqp_channel_close_ok_t ok = { 0 };
-	uint64_t left = c->alone > c->tag ? c->alone - c->tag : 0;
+	uint64_t left = c->isolate_until_tag > c->tag
+				? c->isolate_until_tag - c->tag
+				: 0;
 	struct inflight *p = inflight_first(&c->sent);
 	struct buf why;
 
-	if (p && p->link.next == &c->sent && !c->gave_up) {
+	if (p && p->link.next == &c->sent && !c->has_expired) {
 		buf_init(&why, &mem_heap);
 		buf_put(&why, (struct bytes){ close->reply_text.bytes,
 					      close->reply_text.len });
@@ -254,8 +261,9 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 				     ": declare it, or correct the target");
 		list_remove(&p->link);
 		inflight_end(p,
-			     is_final(close->reply_code) ? TREATY_MSG_REFUSED
-							 : TREATY_MSG_RETRY,
+			     is_permanent_error(close->reply_code)
+				     ? TREATY_MSG_REFUSED
+				     : TREATY_MSG_RETRY,
 			     buf_text(&why));
 		buf_fini(&why);
 	}
@@ -263,8 +271,8 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 		left++;
 	channel_requeue(c, waiting);
 	c->tag = 0;
-	c->alone = left;
-	c->gave_up = c->returns = false;
+	c->isolate_until_tag = left;
+	c->has_expired = c->expects_return_header = false;
 	return amqp_send_method(c->conn, c->number,
 				AMQP_CHANNEL_CLOSE_OK_METHOD, &ok);
 }
@@ -272,16 +280,16 @@ static int closed(struct channel *c, const amqp_channel_close_t *close,
 int channel_on_frame(struct channel *c, const amqp_frame_t *f,
 		     struct list *waiting)
 {
-	const void *said = f->payload.method.decoded;
-	const amqp_basic_properties_t *about;
+	const void *method = f->payload.method.decoded;
+	const amqp_basic_properties_t *properties;
 	const amqp_basic_nack_t *nack;
 	const amqp_basic_ack_t *ack;
 	amqp_confirm_select_t select = { 0 };
 
-	if (f->frame_type == AMQP_FRAME_HEADER && c->returns) {
-		about = f->payload.properties.decoded;
-		returned(c, about->message_id);
-		c->returns = false;
+	if (f->frame_type == AMQP_FRAME_HEADER && c->expects_return_header) {
+		properties = f->payload.properties.decoded;
+		on_returned_message(c, properties->message_id);
+		c->expects_return_header = false;
 	}
 	if (f->frame_type != AMQP_FRAME_METHOD)
 		return AMQP_STATUS_OK;
@@ -293,20 +301,21 @@ int channel_on_frame(struct channel *c, const amqp_frame_t *f,
 		c->state = CHANNEL_READY;
 		break;
 	case AMQP_BASIC_RETURN_METHOD:
-		c->returns = true;
+		c->expects_return_header = true;
 		break;
 	case AMQP_BASIC_ACK_METHOD:
-		ack = said;
-		answer(c, ack->delivery_tag, ack->multiple, TREATY_MSG_DONE,
-		       NULL);
+		ack = method;
+		settle_deliveries(c, ack->delivery_tag, ack->multiple,
+				  TREATY_MSG_DONE, NULL);
 		break;
 	case AMQP_BASIC_NACK_METHOD:
-		nack = said;
-		answer(c, nack->delivery_tag, nack->multiple, TREATY_MSG_RETRY,
-		       "a queue did not take it: it is full, or has failed");
+		nack = method;
+		settle_deliveries(
+			c, nack->delivery_tag, nack->multiple, TREATY_MSG_RETRY,
+			"a queue did not take it: it is full, or has failed");
 		break;
 	case AMQP_CHANNEL_CLOSE_METHOD:
-		return closed(c, said, waiting);
+		return on_channel_close(c, method, waiting);
 	default:
 		break;
 	}

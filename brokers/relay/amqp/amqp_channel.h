@@ -2,23 +2,21 @@
 #define RELAY_AMQP_CHANNEL_H
 
 /*
- * One of the channels of a connection to RabbitMQ, with the messages that are
- * on their way through it.
+ * One channel of a RabbitMQ connection, with its unconfirmed messages.
  *
  *            send open, confirm.select      both are answered
  *   CLOSED -----------------------> OPENING ---------------> READY
  *      ^                                                       |
- *      +------- the broker closes it: a message was wrong -----+
+ *      +------- the broker closes it over a bad message -------+
  *
  * Rules
  * -----
- *  - Which message was wrong RabbitMQ does not say, and it has dropped those
- *    behind it. So what was under way is sent again, each message alone; if the
- *    channel is closed then, it was that one.
- *  - Nothing here waits for an answer.
+ *  - RabbitMQ does not identify the bad message, and drops those after it. So the
+ *    unconfirmed messages are resent one at a time, and the next close identifies it.
+ *  - No function waits for a reply.
  *
- * Functions give a status of the library; if it is not AMQP_STATUS_OK, the
- * connection is of no use any more.
+ * Functions return a librabbitmq status. Anything but AMQP_STATUS_OK is fatal for the
+ * connection.
  */
 
 #include "brokers/relay/amqp/rabbitmq.h"
@@ -30,33 +28,33 @@ struct channel {
 	amqp_connection_state_t conn;
 	amqp_channel_t number;
 	enum channel_state state;
-	struct list sent; /* and not confirmed; in the order of their tags */
+	struct list sent; /* unconfirmed, in delivery tag order */
 	uint64_t tag;     /* of the last message */
-	uint64_t alone;   /* up to this tag each is sent alone */
-	bool gave_up;     /* on a message that may yet be found wrong */
-	bool returns;     /* the header of a returned message follows */
+	uint64_t
+		isolate_until_tag; /* messages up to it are sent one at a time */
+	bool has_expired; /* an expired message may still cause a close */
+	bool expects_return_header; /* after basic.return */
 };
 
 void channel_init(struct channel *c);
-/* For a new connection. */
+/* Attaches the channel to a new connection. */
 void channel_reset(struct channel *c, amqp_connection_state_t conn,
 		   amqp_channel_t number);
 
 /* Whether channel_send() may be called now. */
-bool channel_is_free(const struct channel *c);
+bool channel_can_send(const struct channel *c);
 MUST_CHECK int channel_open(struct channel *c); /* if it is closed */
-/* Put it on `sent`, and send it. */
+/* Publishes the delivery and appends it to `sent`. */
 MUST_CHECK int channel_send(struct channel *c, struct inflight *p);
-/* A frame of this channel. What is to be sent again goes to the front of
- * `waiting`. */
+/* Handles a frame of this channel. Prepends deliveries that need a resend to `waiting`. */
 MUST_CHECK int channel_on_frame(struct channel *c, const amqp_frame_t *f,
 				struct list *waiting);
-/* End those that were not confirmed in time. */
-void channel_give_up(struct channel *c, uint64_t now_ms, const char *why);
-/* The connection is lost: all that was sent goes to the front of `waiting`. */
+/* Fails the deliveries that were not confirmed in time. */
+void channel_expire(struct channel *c, uint64_t now_ms, const char *why);
+/* Marks the channel closed and prepends its unconfirmed deliveries to `waiting`. */
 void channel_requeue(struct channel *c, struct list *waiting);
 
-/* The exchange of a target: what is before its slash, or the default one, "". */
+/* A target's exchange: the part before the slash, or "" for the default exchange. */
 amqp_bytes_t channel_exchange(const char *topic);
 
 #endif

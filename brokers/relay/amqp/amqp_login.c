@@ -14,7 +14,7 @@
 
 /* ---- TLS ---- */
 
-enum tls { TLS_CA, TLS_CERT, TLS_KEY, TLS_VERIFY, TLS_COUNT };
+enum tls_property { TLS_CA, TLS_CERT, TLS_KEY, TLS_VERIFY, TLS_COUNT };
 
 static const char *const tls_names[TLS_COUNT] = {
 	[TLS_CA] = "tls.ca_file",
@@ -23,9 +23,10 @@ static const char *const tls_names[TLS_COUNT] = {
 	[TLS_VERIFY] = "tls.verify",
 };
 
-/* Put each property where it belongs; *line is that of an unknown one. */
-static int sort_tls(const struct property *out[TLS_COUNT],
-		    const struct cluster_config *c, int *line, struct buf *why)
+/* Indexes the properties by name. An unknown one sets *line. */
+static int index_tls_properties(const struct property *out[TLS_COUNT],
+				const struct cluster_config *c, int *line,
+				struct buf *why)
 {
 	for (size_t i = 0; i < c->n_properties; i++) {
 		const struct property *p = &c->properties[i];
@@ -47,7 +48,7 @@ static int sort_tls(const struct property *out[TLS_COUNT],
 	return OK;
 }
 
-/* What of the broker's certificate is looked at. */
+/* Applies tls.verify. False if the value is invalid. */
 static bool set_verify(amqp_socket_t *s, const char *value)
 {
 	const bool full = strcmp(value, "full") == 0;
@@ -63,41 +64,44 @@ static int set_tls(amqp_socket_t *s, const struct property *const tls[],
 {
 	const struct property *ca = tls[TLS_CA], *cert = tls[TLS_CERT],
 			      *key = tls[TLS_KEY], *verify = tls[TLS_VERIFY];
-	const char *wrong = NULL;
+	const char *problem = NULL;
 
 	/* An encrypted key is refused; without this the library would ask for
 	 * its password at the terminal. */
 	amqp_ssl_socket_set_key_passwd(s, "");
 	if (verify && !set_verify(s, verify->value)) {
 		*line = verify->line;
-		wrong = "tls.verify: must be full, ca (any name) or none";
+		problem = "tls.verify: must be full, ca (any name) or none";
 	} else if (!ca && !(verify && strcmp(verify->value, "none") == 0)) {
-		wrong = "tls.ca_file is missing: the certificates that the broker's is checked with, e.g. /etc/ssl/certs/ca-certificates.crt";
+		problem =
+			"tls.ca_file is missing: the certificates that the broker's is checked with, e.g. /etc/ssl/certs/ca-certificates.crt";
 	} else if (ca &&
 		   amqp_ssl_socket_set_cacert(s, ca->value) != AMQP_STATUS_OK) {
 		*line = ca->line;
-		wrong = "tls.ca_file: cannot be read, or has no certificates (PEM)";
+		problem =
+			"tls.ca_file: cannot be read, or has no certificates (PEM)";
 	} else if (!cert != !key) {
 		*line = cert ? cert->line : key->line;
-		wrong = "tls.cert_file and tls.key_file belong together";
+		problem = "tls.cert_file and tls.key_file belong together";
 	} else if (cert &&
 		   amqp_ssl_socket_set_key(s, cert->value, key->value) !=
 			   AMQP_STATUS_OK) {
 		*line = cert->line;
-		wrong = "tls.cert_file, tls.key_file: cannot be read, do not belong together, or the key has a password";
+		problem =
+			"tls.cert_file, tls.key_file: cannot be read, do not belong together, or the key has a password";
 	}
-	if (wrong)
-		buf_put_text(why, wrong);
-	return wrong ? E_INVALID : OK;
+	if (problem)
+		buf_put_text(why, problem);
+	return problem ? E_INVALID : OK;
 }
 
-/* A socket as the section wants it, which belongs to `conn`. */
+/* Creates a TCP or TLS socket, which `conn` owns. */
 static int new_socket(amqp_socket_t **out, amqp_connection_state_t conn,
 		      const struct cluster_config *c, int *line,
 		      struct buf *why)
 {
 	const struct property *tls[TLS_COUNT] = { NULL };
-	int rc = sort_tls(tls, c, line, why);
+	int rc = index_tls_properties(tls, c, line, why);
 
 	if (rc != OK)
 		return rc;
@@ -108,7 +112,7 @@ static int new_socket(amqp_socket_t **out, amqp_connection_state_t conn,
 	return c->n_properties > 0 ? set_tls(*out, tls, line, why) : OK;
 }
 
-/* ---- what the section says ---- */
+/* ---- settings ---- */
 
 static unsigned count_addresses(const char *text)
 {
@@ -121,7 +125,7 @@ static unsigned count_addresses(const char *text)
 }
 
 /* QUEUE, EXCHANGE/KEY or EXCHANGE/ */
-static bool good_topic(const char *topic)
+static bool is_valid_topic(const char *topic)
 {
 	for (const char *p = topic; *p; p++)
 		if ((unsigned char)*p < 0x20 || *p == 0x7f)
@@ -136,7 +140,7 @@ int rabbit_check(const struct cluster_config *c, int *line, struct buf *why)
 	int rc = E_INVALID;
 
 	for (size_t i = 0; i < c->n_topics; i++) {
-		if (good_topic(c->topics[i]))
+		if (is_valid_topic(c->topics[i]))
 			continue;
 		buf_printf(
 			why,
@@ -175,7 +179,7 @@ void rabbit_lint(const struct cluster_config *c, struct findings *f)
 
 /* ---- the connection ---- */
 
-static amqp_field_value_t yes(void)
+static amqp_field_value_t true_field(void)
 {
 	return (amqp_field_value_t){ .kind = AMQP_FIELD_KIND_BOOLEAN,
 				     .value.boolean = 1 };
@@ -185,19 +189,20 @@ static amqp_rpc_reply_t login(amqp_connection_state_t conn,
 			      const struct cluster_config *c,
 			      const char *password)
 {
-	amqp_table_entry_t can[] = {
-		{ amqp_cstring_bytes("publisher_confirms"), yes() },
-		{ amqp_cstring_bytes("basic.nack"), yes() },
-		{ amqp_cstring_bytes("connection.blocked"), yes() },
+	amqp_table_entry_t capabilities[] = {
+		{ amqp_cstring_bytes("publisher_confirms"), true_field() },
+		{ amqp_cstring_bytes("basic.nack"), true_field() },
+		{ amqp_cstring_bytes("connection.blocked"), true_field() },
 	};
-	/* The name is what RabbitMQ's lists of connections show. */
+	/* RabbitMQ shows this name in its connection lists. */
 	amqp_table_entry_t all[] = {
 		{ amqp_cstring_bytes("connection_name"),
 		  { .kind = AMQP_FIELD_KIND_UTF8,
 		    .value.bytes = amqp_cstring_bytes("treaty-relay") } },
 		{ amqp_cstring_bytes("capabilities"),
 		  { .kind = AMQP_FIELD_KIND_TABLE,
-		    .value.table = { ARRAY_LEN(can), can } } },
+		    .value.table = { ARRAY_LEN(capabilities),
+				     capabilities } } },
 	};
 	const amqp_table_t properties = { ARRAY_LEN(all), all };
 
@@ -207,7 +212,7 @@ static amqp_rpc_reply_t login(amqp_connection_state_t conn,
 		*c->user ? c->user : "guest", *c->user ? password : "guest");
 }
 
-void rabbit_explain(struct buf *out, amqp_rpc_reply_t reply)
+void rabbit_format_error(struct buf *out, amqp_rpc_reply_t reply)
 {
 	const amqp_connection_close_t *close = reply.reply.decoded;
 	const amqp_channel_close_t *channel = reply.reply.decoded;
@@ -227,8 +232,8 @@ static bool connect_to(amqp_connection_state_t conn, const struct address *a,
 		       struct buf *why)
 {
 	const unsigned ms = (unsigned)(c->timeout_ms / 3);
-	const struct timeval patience = { .tv_sec = ms / 1000,
-					  .tv_usec = (long)(ms % 1000) * 1000 };
+	const struct timeval timeout = { .tv_sec = ms / 1000,
+					 .tv_usec = (long)(ms % 1000) * 1000 };
 	const struct timeval second = { .tv_sec = 1 };
 	amqp_rpc_reply_t reply;
 	amqp_socket_t *s;
@@ -236,7 +241,7 @@ static bool connect_to(amqp_connection_state_t conn, const struct address *a,
 
 	if (new_socket(&s, conn, c, &line, why) != OK)
 		return false;
-	rc = amqp_socket_open_noblock(s, a->host, a->port, &patience);
+	rc = amqp_socket_open_noblock(s, a->host, a->port, &timeout);
 	if (rc != AMQP_STATUS_OK) {
 		buf_put_text(why, rc == AMQP_STATUS_SOCKET_ERROR
 					  ? "nobody answers there"
@@ -245,11 +250,11 @@ static bool connect_to(amqp_connection_state_t conn, const struct address *a,
 	}
 	(void)setsockopt(amqp_get_sockfd(conn), IPPROTO_TCP, TCP_USER_TIMEOUT,
 			 &ms, sizeof ms);
-	(void)amqp_set_handshake_timeout(conn, &patience);
-	(void)amqp_set_rpc_timeout(conn, &second); /* for the goodbye */
+	(void)amqp_set_handshake_timeout(conn, &timeout);
+	(void)amqp_set_rpc_timeout(conn, &second); /* for connection.close */
 	reply = login(conn, c, password);
 	if (reply.reply_type != AMQP_RESPONSE_NORMAL)
-		rabbit_explain(why, reply);
+		rabbit_format_error(why, reply);
 	return reply.reply_type == AMQP_RESPONSE_NORMAL;
 }
 
@@ -267,13 +272,13 @@ amqp_connection_state_t rabbit_connect(const struct cluster_config *c,
 		;
 	if (conn && connect_to(conn, &a, c, password, why))
 		return conn;
-	(void)amqp_destroy_connection(conn); /* NULL is fine */
+	(void)amqp_destroy_connection(conn); /* accepts NULL */
 	return NULL;
 }
 
 /* ---- --connect ---- */
 
-/* A passive declaration creates nothing, and fails if the thing is missing. */
+/* A passive declaration creates nothing, and fails if the exchange or queue is missing. */
 static bool probe_topic(amqp_connection_state_t conn, const char *topic)
 {
 	amqp_bytes_t exchange = channel_exchange(topic);
@@ -290,7 +295,7 @@ static bool probe_topic(amqp_connection_state_t conn, const char *topic)
 static bool probe_node(const struct cluster_config *c, const char *password,
 		       unsigned number, struct buf *why)
 {
-	const struct timeval patience = {
+	const struct timeval timeout = {
 		.tv_sec = (time_t)(c->timeout_ms / 1000 + 1)
 	};
 	amqp_connection_state_t conn = rabbit_connect(c, password, number, why);
@@ -298,12 +303,12 @@ static bool probe_node(const struct cluster_config *c, const char *password,
 
 	if (!conn)
 		return false;
-	(void)amqp_set_rpc_timeout(conn, &patience);
+	(void)amqp_set_rpc_timeout(conn, &timeout);
 	good = amqp_channel_open(conn, 1) != NULL;
 	for (size_t i = 0; i < c->n_topics && good; i++)
 		good = probe_topic(conn, c->topics[i]);
 	if (!good)
-		rabbit_explain(why, amqp_get_rpc_reply(conn));
+		rabbit_format_error(why, amqp_get_rpc_reply(conn));
 	(void)amqp_connection_close(conn, AMQP_REPLY_SUCCESS);
 	(void)amqp_destroy_connection(conn);
 	return good;

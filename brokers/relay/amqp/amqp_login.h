@@ -1,15 +1,13 @@
 #ifndef RELAY_AMQP_LOGIN_H
 #define RELAY_AMQP_LOGIN_H
 
-/*
- * What a section says about its RabbitMQ, up to a connection that is logged in.
- */
+/* Validates a RabbitMQ section of the settings, connects and logs in. */
 
 #include "base/buf.h"
 #include "brokers/relay/amqp/rabbitmq.h"
 #include "brokers/relay/check.h"
 
-#define RABBIT_CHANNELS 64 /* that a connection asks for */
+#define RABBIT_CHANNELS 64 /* requested per connection */
 
 struct cluster_config;
 
@@ -19,18 +17,17 @@ void rabbit_lint(const struct cluster_config *c, struct findings *f);
 int rabbit_probe(const struct cluster_config *c, struct buf *why);
 
 /*
- * Connect to the address with that number, going round, and log in. NULL: *why
- * says what is wrong. Takes as long as a third of `timeout` for each of the two.
+ * Connects to address `number`, modulo the address count, and logs in. Each step may
+ * take a third of `timeout`. On failure, returns NULL and sets *why.
  *
- * Afterwards the broker has that long to take what is written to it; else the
- * connection is lost, and nobody waits in a write for ever.
+ * The same limit applies to unacknowledged writes, so no write blocks forever.
  */
 amqp_connection_state_t rabbit_connect(const struct cluster_config *c,
 				       const char *password, unsigned number,
 				       struct buf *why);
 
-/* What a reply that is no good says. */
-void rabbit_explain(struct buf *out, amqp_rpc_reply_t reply);
+/* Appends the error text of a failed RPC. */
+void rabbit_format_error(struct buf *out, amqp_rpc_reply_t reply);
 
 static inline struct bytes rabbit_bytes(amqp_bytes_t b)
 {

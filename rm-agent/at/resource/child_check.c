@@ -2,9 +2,9 @@
 
 #include "rm-agent/at/cascade/reach.h"
 
-static int look_once(struct undoing *u, const struct referrer *r,
-		     const struct statement *s, const enum value_type *types,
-		     size_t n_types)
+static int read_child_rows(struct undoing *u, const struct referrer *r,
+			   const struct statement *s,
+			   const enum value_type *types, size_t n_types)
 {
 	struct db_stmt stmt = { .sql = s->sql,
 				.params = s->params,
@@ -25,7 +25,8 @@ static int look_once(struct undoing *u, const struct referrer *r,
 				      err_name(rc));
 }
 
-static int look(struct undoing *u, size_t table, const struct catalog_link *l)
+static int check_foreign_key(struct undoing *u, size_t table,
+			     const struct catalog_link *l)
 {
 	struct bytes *to = arena_array(&u->arena, l->n, sizeof *to);
 	struct referrer r = { .to = table,
@@ -50,7 +51,7 @@ static int look(struct undoing *u, size_t table, const struct catalog_link *l)
 		if (rc == E_NOTFOUND)
 			return OK;
 		if (rc == OK)
-			rc = look_once(u, &r, &s, types, n_types);
+			rc = read_child_rows(u, &r, &s, types, n_types);
 		else
 			break;
 	}
@@ -72,7 +73,7 @@ static bool may_delete(const struct record *r, size_t table)
 	return false;
 }
 
-static int watch_hidden(struct undoing *u)
+static int snapshot_hidden_counters(struct undoing *u)
 {
 	size_t n = 0;
 	int rc;
@@ -100,7 +101,7 @@ static int watch_hidden(struct undoing *u)
 	for (size_t i = 0; i < n; i++) {
 		const struct counters *c = &u->counters[i];
 
-		/* Without counters, the look fails and the undo is retried. */
+		/* Without counters, the child query fails and the undo is retried. */
 		if (!c->counting || (c->readable && !c->filtered))
 			continue;
 		u->hidden[u->n_hidden] = u->hidden[i];
@@ -133,7 +134,8 @@ int undoing_check_hidden(struct undoing *u)
 	return OK;
 }
 
-static bool is_watched(const struct undoing *u, const struct catalog_link *l)
+static bool is_hidden_link(const struct undoing *u,
+			   const struct catalog_link *l)
 {
 	for (size_t i = 0; i < u->n_hidden; i++)
 		if (u->hidden[i] == l)
@@ -141,14 +143,15 @@ static bool is_watched(const struct undoing *u, const struct catalog_link *l)
 	return false;
 }
 
-/* Keys that only forbid are the database's business, until it has refused. */
+/* A foreign key without an ON DELETE action is checked only after the database has
+ * rejected the undo. */
 int undoing_look(struct undoing *u)
 {
 	int rc = OK;
 
 	u->n_hidden = 0;
 	if (db_dialect(u->db) == DIALECT_POSTGRES)
-		rc = watch_hidden(u);
+		rc = snapshot_hidden_counters(u);
 	for (size_t i = 0; !u->unchecked && i < u->record.n_tables; i++) {
 		const struct catalog_table *t = &u->tables[i];
 
@@ -156,8 +159,8 @@ int undoing_look(struct undoing *u)
 			const struct catalog_link *l = &t->links[k];
 
 			if (!l->refers && (l->on_delete || u->careful) &&
-			    !is_watched(u, l))
-				rc = look(u, i, l);
+			    !is_hidden_link(u, l))
+				rc = check_foreign_key(u, i, l);
 		}
 	}
 	return rc;

@@ -52,7 +52,7 @@ static int read_catalog_context(struct db *db, struct arena *arena,
 	return rc;
 }
 
-bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
+bool at_resource_read_catalog(struct at_resource *r, struct db *app_db,
 			      const struct db_stmt *stmt, struct arena *arena,
 			      struct db_result *out)
 {
@@ -60,7 +60,7 @@ bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
 	struct db_error error;
 	int rc = E_CLOSED;
 
-	if (read_catalog_context(theirs, arena, &wanted) != OK)
+	if (read_catalog_context(app_db, arena, &wanted) != OK)
 		return false;
 	for (int i = 0; rc == E_CLOSED && i <= POOL_MAX; i++) {
 		struct db *db = resource_take(r, &error, &rc);
@@ -72,7 +72,7 @@ bool at_resource_read_catalog(struct at_resource *r, struct db *theirs,
 		same = bytes_equal(wanted, found);
 		if (rc == OK && !same &&
 		    (!stmt->any_user || strcmp(db_facts(db).database,
-					       db_facts(theirs).database) != 0))
+					       db_facts(app_db).database) != 0))
 			rc = E_DENIED;
 		if (rc == OK)
 			rc = db_exec(db, stmt, arena, out);

@@ -2,29 +2,28 @@
 #include "undo/quote.h"
 
 /*
- * On a Seata server, services with Seata's own client may write the same database.
- * If no process of a branch's application is there, the server has any other that
- * offers the database undo the branch, also one of the other kind. That one would
- * find no record of its own, leave a defence row, and say that all is undone.
+ * Keeps agents and Seata clients from falsely completing each other's rollbacks on a
+ * Seata server. If a branch's application is down, the server sends the rollback to any
+ * client of the database. A client of the other kind would find no undo record, insert a
+ * rollback fence and report success.
  *
- * So beside each record of ours there is a row in their table undo_log: one that
- * their client knows for a record and cannot read, which makes it say "try again
- * later". And before we call a branch undone that has no record of ours, we look
- * there for one of theirs, and write the defence row in both tables.
+ * So the agent pairs each undo record with a guard row in Seata's table undo_log. A
+ * Seata client treats that row as a record, fails to parse it, and requests a retry.
+ * Conversely, when the agent has no record of a branch, it checks Seata's table for one,
+ * and writes the fence into both tables.
  *
- * A branch may be forgotten by either kind: theirs deletes only the row in their
- * table, and our record stays, as the server cannot tell later that it was
- * committed.
+ * Either kind may receive the commit. A Seata client deletes only the guard row. The
+ * agent's record then remains, because the server cannot confirm the commit later.
  */
 
-#define THEIRS "undo_log"
+#define SEATA_UNDO_TABLE "undo_log"
 
 int guard_set_up(struct at_resource *r, struct db *own)
 {
 	const bool lite = db_dialect(own) == DIALECT_SQLITE;
 	const struct undo_log log = { .dialect = r->log.dialect,
 				      .schema = r->log.schema,
-				      .name = BYTES(THEIRS) };
+				      .name = BYTES(SEATA_UNDO_TABLE) };
 	struct buf sql;
 	int rc;
 
@@ -38,11 +37,11 @@ int guard_set_up(struct at_resource *r, struct db *own)
 	rc = buf_error(&sql) == OK ? db_command(own, buf_text(&sql)) : E_NOMEM;
 	buf_fini(&sql);
 	if (rc != OK && db_error(own)->class == DB_SYNTAX)
-		return OK; /* nobody of that kind writes here */
+		return OK; /* no table, so no Seata clients */
 	if (rc != OK)
 		return resource_fail(own, rc,
 				     "the user of the second phase must read "
-				     "and write " THEIRS
+				     "and write " SEATA_UNDO_TABLE
 				     ", the table of Seata's client, too");
 	r->guard_log = log;
 	rc = at_undo_sql_init(&r->guard, &log);
@@ -54,8 +53,8 @@ const struct at_undo_sql *at_resource_guard(const struct at_resource *r)
 	return r->guard.touch ? &r->guard : NULL;
 }
 
-static int run(struct undoing *u, enum undo_log_text which, const char *status,
-	       struct db_result *out)
+static int exec_guard_sql(struct undoing *u, enum undo_log_text which,
+			  const char *status, struct db_result *out)
 {
 	const struct value params[] = { u->ids[0],
 					u->ids[1],
@@ -75,8 +74,9 @@ int guard_forget(struct undoing *u)
 {
 	struct db_result done;
 
-	return at_resource_guard(u->r) ? run(u, UNDO_LOG_DELETE, NULL, &done)
-				       : OK;
+	return at_resource_guard(u->r)
+		       ? exec_guard_sql(u, UNDO_LOG_DELETE, NULL, &done)
+		       : OK;
 }
 
 int guard_defend(struct undoing *u)
@@ -86,11 +86,11 @@ int guard_defend(struct undoing *u)
 
 	if (!at_resource_guard(u->r))
 		return OK;
-	rc = run(u, UNDO_SEATA_SEE, NULL, &rows);
+	rc = exec_guard_sql(u, UNDO_SEATA_SEE, NULL, &rows);
 	if (rc != OK)
 		return rc;
 	if (rows.n_rows == 0)
-		return run(u, UNDO_SEATA_PUT, "1", &rows);
+		return exec_guard_sql(u, UNDO_SEATA_PUT, "1", &rows);
 	if (bytes_equal(db_value(&rows, 0, 0).data, BYTES("1")))
 		return OK;
 	return undoing_say(u, E_STATE, BRANCH_ROLLBACK_RETRYABLE,

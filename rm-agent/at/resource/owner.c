@@ -4,92 +4,90 @@
 #include <stdio.h>
 
 /*
- * The home of a database: the one coordinator whose transactions may have AT
- * branches there, because the row locks are in its memory and another one would
- * not see them. A table beside the undo table names it. Without undo records of
- * others any coordinator takes the home over; with one it is refused.
+ * Enforces that a database has one owning coordinator, which SQL and messages call its
+ * home. Only the owner may have AT branches there, because global row locks live in its
+ * memory. The table undo_log_home names the owner. Another coordinator may take over
+ * only if no other coordinator has undo records.
  *
- * Why no two coordinators have undecided branches there at once
- * -------------------------------------------------------------
- * Process A works for the home. It has looked, and remembers; process B takes the
- * home over for another coordinator, as there is no undo record; a moment later
- * A would write one. So looking is only for an early answer. What counts is in
- * A's INSERT of the record itself (UNDO_LOG_INSERT_AT_HOME): its xid comes out of
- * the home's row, is NULL if that names another coordinator, and NULL is refused.
- * From that look until the end of A's transaction B cannot take over, and B looks
- * for records after it has locked the home. So either B sees A's record, or A
- * sees B's name.
+ * Why two coordinators never have undecided branches at once
+ * ----------------------------------------------------------
+ * Process A works for the owner and has cached that fact. Process B finds no undo record
+ * and takes over for another coordinator, just before A writes one. So the cached check
+ * only gives an early error. The binding check is part of A's INSERT of the record
+ * (UNDO_LOG_INSERT_AT_HOME). It selects the xid through the owner row, which yields NULL
+ * for another owner, and the column rejects NULL. From that check to the end of A's
+ * transaction B cannot take over, and B searches for records after locking the owner
+ * row. So either B sees A's record, or A sees the new owner.
  *
- *   SQLite      has one writer: A's look and its COMMIT are in one write
- *               transaction, B's are in another.
- *   MariaDB     A's look locks the row, shared. That reads the newest version at
- *   and MySQL   every isolation level. B locks it alone, and not before A's
- *               end; its first plain read comes later and sees A's record.
- *               So the look may as well be earlier in A's transaction: for an
- *               UPDATE of one row it is a part of the after image (home_join()).
- *   PostgreSQL  A's INSERT locks the table of the home (ROW SHARE) before it
- *               takes its snapshot; B's lock (EXCLUSIVE) excludes that. From
- *               REPEATABLE READ on, A's snapshot may be older than B's
- *               move: there A locks the row as well, which PostgreSQL refuses
- *               if it has changed since. Not always, because a lock on a row
- *               that all share is written to the disk, and each combination of
- *               holders uses up a number (a multixact).
+ *   SQLite      There is one writer. A's check and COMMIT are in one write
+ *               transaction, B's in another.
+ *   MariaDB     A's check takes a shared row lock, which reads the latest version at
+ *   and MySQL   every isolation level. B gets its exclusive lock only after A ends,
+ *               so its first plain read sees A's record. The check may therefore come
+ *               earlier in A's transaction: a single-row UPDATE joins it to the after
+ *               image (home_join()).
+ *   PostgreSQL  A's INSERT locks the owner table (ROW SHARE) before it takes its
+ *               snapshot, and B's lock (EXCLUSIVE) conflicts with that. At REPEATABLE
+ *               READ and above, A's snapshot may predate the takeover. There A also
+ *               locks the row, which fails if it has changed. Lower levels avoid that
+ *               row lock, because it writes to disk and consumes multixact ids.
  *
- * A's locks are shared, so branches of one coordinator do not wait for each other.
- * B never waits for a lock, so nobody has to wait behind B.
+ * A's locks are shared, so branches of one coordinator do not block each other. B never
+ * waits for a lock, so no transaction queues behind it.
  *
- * A record is there as long as its branch is undecided, or decided and not yet
- * undone. So no row lock of the old home matters any more when the last is gone.
+ * An undo record exists until its branch is committed or undone. Once the last one is
+ * gone, the previous owner's global locks protect nothing.
  *
- * Agents that are older than this table neither look nor lock, but their records
- * count. Where the table cannot be had, all is as with them.
+ * Agents that predate the table neither check nor lock it, but their records still
+ * prevent a takeover. An agent that cannot use the table behaves the same way.
  */
 
-#define PATIENCE_MS 300 /* records of committed branches go within 50 ms */
-#define NAP_MS      30
+#define CLAIM_TIMEOUT_MS 300 /* committed branches' records last up to 50 ms */
+#define CLAIM_RETRY_MS   30
 
-/* What B sees. */
+/* The database's owner, as read from `undo_log_home`. */
 struct owner_row {
-	char home[XID_LEN_MAX + 1];     /* "": nobody yet */
-	char stranger[XID_LEN_MAX + 1]; /* an undo record of another's, or "" */
-	bool busy;                      /* somebody is writing one just now */
+	char home[XID_LEN_MAX + 1]; /* "": no owner yet */
+	char foreign_xid[XID_LEN_MAX +
+			 1]; /* of another coordinator's record, or "" */
+	bool busy;           /* another transaction has locked the owner row */
 };
 
-static bool works(struct at_resource *r)
+static bool has_owner_table(struct at_resource *r)
 {
-	bool yes;
+	bool result;
 
 	pthread_mutex_lock(&r->lock);
-	yes = r->has_home;
+	result = r->has_home;
 	pthread_mutex_unlock(&r->lock);
-	return yes;
+	return result;
 }
 
-static void remember(struct at_resource *r, const char *home)
+static void cache_owner(struct at_resource *r, const char *home)
 {
 	pthread_mutex_lock(&r->lock);
 	memcpy(r->home, home, strlen(home) + 1);
 	pthread_mutex_unlock(&r->lock);
 }
 
-static bool remembers(struct at_resource *r, const char *home)
+static bool is_cached_owner(struct at_resource *r, const char *home)
 {
-	bool yes;
+	bool result;
 
 	pthread_mutex_lock(&r->lock);
-	yes = strcmp(r->home, home) == 0;
+	result = strcmp(r->home, home) == 0;
 	pthread_mutex_unlock(&r->lock);
-	return yes;
+	return result;
 }
 
 void at_resource_forget_home(struct at_resource *r)
 {
-	remember(r, "");
+	cache_owner(r, "");
 }
 
 bool at_resource_has_home(struct at_resource *r)
 {
-	return works(r);
+	return has_owner_table(r);
 }
 
 void at_resource_without_home(struct at_resource *r, const char *why)
@@ -109,12 +107,13 @@ void at_resource_without_home(struct at_resource *r, const char *why)
 			 LOG_S("rights", "SELECT, INSERT, UPDATE"));
 }
 
-/* ---- looking ---- */
+/* ---- reading the owner ---- */
 
-/* Run a text with `param`, or without if it is NULL; the first value goes to
- * `out`, if there is room for it. */
-static int run(struct at_resource *r, struct db *db, enum undo_log_text which,
-	       const char *param, char *out)
+/* Runs a statement with an optional parameter. Copies its first value to `out` unless
+ * that is NULL, truncated to XID_LEN_MAX. */
+static int exec_owner_sql(struct at_resource *r, struct db *db,
+			  enum undo_log_text which, const char *param,
+			  char *out)
 {
 	struct value v = { VALUE_TEXT, bytes_of(param) };
 	struct db_stmt stmt = { .sql = bytes_of(r->sql.text[which]),
@@ -140,88 +139,93 @@ static int run(struct at_resource *r, struct db *db, enum undo_log_text which,
 	return rc;
 }
 
-static int look(struct at_resource *r, struct db *db, const char *coordinator,
-		struct owner_row *s)
+static int read_owner(struct at_resource *r, struct db *db,
+		      const char *coordinator, struct owner_row *row)
 {
-	int rc = run(r, db, UNDO_HOME_READ, NULL, s->home);
+	int rc = exec_owner_sql(r, db, UNDO_HOME_READ, NULL, row->home);
 
-	s->stranger[0] = '\0';
-	if (rc == OK && strcmp(s->home, coordinator) != 0)
-		rc = run(r, db, UNDO_LOG_STRANGER, coordinator, s->stranger);
+	row->foreign_xid[0] = '\0';
+	if (rc == OK && strcmp(row->home, coordinator) != 0)
+		rc = exec_owner_sql(r, db, UNDO_LOG_STRANGER, coordinator,
+				    row->foreign_xid);
 	return rc;
 }
 
 /* ---- taking over ---- */
 
-/* Somebody writes a record just now, or takes over as well. */
+/* True if the error came from a concurrent undo record write or takeover. */
 static bool is_busy(const struct db *db)
 {
 	enum db_class class = db_error(db)->class;
 
-	if (db_dialect(db) == DIALECT_SQLITE) /* anybody who writes anything */
+	if (db_dialect(db) == DIALECT_SQLITE) /* any writer would cause it */
 		return false;
 	return class == DB_LOCK_TIMEOUT || class == DB_DEADLOCK ||
 	       class == DB_SERIALIZATION;
 }
 
-/* In a transaction. */
-static int move_locked(struct at_resource *r, struct db *db,
-		       const char *coordinator, struct owner_row *s)
+/* Must run in a transaction. */
+static int lock_and_set_owner(struct at_resource *r, struct db *db,
+			      const char *coordinator, struct owner_row *row)
 {
-	int rc = run(r, db, UNDO_HOME_LOCK, NULL, NULL);
+	int rc = exec_owner_sql(r, db, UNDO_HOME_LOCK, NULL, NULL);
 
 	if (rc == OK)
-		rc = look(r, db, coordinator, s);
-	if (rc == OK && strcmp(s->home, coordinator) != 0 && !s->stranger[0])
-		rc = run(r, db, UNDO_HOME_MOVE, coordinator, NULL);
+		rc = read_owner(r, db, coordinator, row);
+	if (rc == OK && strcmp(row->home, coordinator) != 0 &&
+	    !row->foreign_xid[0])
+		rc = exec_owner_sql(r, db, UNDO_HOME_MOVE, coordinator, NULL);
 	return rc;
 }
 
-static int move(struct at_resource *r, struct db *db, const char *coordinator,
-		struct owner_row *s)
+static int take_ownership(struct at_resource *r, struct db *db,
+			  const char *coordinator, struct owner_row *row)
 {
-	bool ours = db_state(db) == DB_IDLE;
-	int rc = ours ? db_begin(db) : OK;
+	bool own_transaction = db_state(db) == DB_IDLE;
+	int rc = own_transaction ? db_begin(db) : OK;
 
 	if (rc == OK)
-		rc = move_locked(r, db, coordinator, s);
-	s->busy = rc != OK && is_busy(db);
-	if (ours && rc == OK)
+		rc = lock_and_set_owner(r, db, coordinator, row);
+	row->busy = rc != OK && is_busy(db);
+	if (own_transaction && rc == OK)
 		rc = db_commit(db);
-	else if (ours && db_rollback(db) != OK)
+	else if (own_transaction && db_rollback(db) != OK)
 		return rc;
-	if (rc == OK && !s->stranger[0] && strcmp(s->home, coordinator) != 0)
+	if (rc == OK && !row->foreign_xid[0] &&
+	    strcmp(row->home, coordinator) != 0)
 		LOG_INFO("the database has a new home",
 			 LOG_S("resource", r->id),
 			 LOG_S("coordinator", coordinator),
-			 LOG_S("before", s->home));
-	return s->busy ? OK : rc;
+			 LOG_S("before", row->home));
+	return row->busy ? OK : rc;
 }
 
-/* One try. OK also if it is refused: then *s says why. */
-static int settle(struct at_resource *r, struct db *db, const char *coordinator,
-		  struct owner_row *s)
+/* Attempts the claim once. A refusal also returns OK, with the reason in *row. */
+static int try_claim(struct at_resource *r, struct db *db,
+		     const char *coordinator, struct owner_row *row)
 {
-	int rc = look(r, db, coordinator, s);
+	int rc = read_owner(r, db, coordinator, row);
 
-	s->busy = false;
-	if (rc != OK || strcmp(s->home, coordinator) == 0 || s->stranger[0])
+	row->busy = false;
+	if (rc != OK || strcmp(row->home, coordinator) == 0 ||
+	    row->foreign_xid[0])
 		return rc;
-	/* Somebody may have emptied the table. */
-	if (!s->home[0])
-		rc = run(r, db, UNDO_HOME_FILL, NULL, NULL);
-	return rc == OK ? move(r, db, coordinator, s) : rc;
+	/* The table may have been emptied. */
+	if (!row->home[0])
+		rc = exec_owner_sql(r, db, UNDO_HOME_FILL, NULL, NULL);
+	return rc == OK ? take_ownership(r, db, coordinator, row) : rc;
 }
 
-static int refuse(const struct at_resource *r, const char *coordinator,
-		  const struct owner_row *s, struct buf *why)
+static int refuse_other_owner(const struct at_resource *r,
+			      const char *coordinator,
+			      const struct owner_row *row, struct buf *why)
 {
-	struct bytes home = bytes_of(s->home);
+	struct bytes home = bytes_of(row->home);
 	uint64_t number;
 
-	if (s->stranger[0] &&
-	    xid_parse(bytes_of(s->stranger), &home, &number) != OK)
-		home = bytes_of(s->stranger);
+	if (row->foreign_xid[0] &&
+	    xid_parse(bytes_of(row->foreign_xid), &home, &number) != OK)
+		home = bytes_of(row->foreign_xid);
 	if (home.len == 0) {
 		buf_put_text(why, "another coordinator is just taking over the "
 				  "home of this database; try again");
@@ -229,9 +233,9 @@ static int refuse(const struct at_resource *r, const char *coordinator,
 	}
 	buf_printf(why, "the home of this database is the coordinator %.*s, ",
 		   (int)home.len, (const char *)home.data);
-	if (s->stranger[0])
+	if (row->foreign_xid[0])
 		buf_printf(why, "whose transaction %s has an undo record there",
-			   s->stranger);
+			   row->foreign_xid);
 	else
 		buf_put_text(why, "which is changing rows there just now");
 	buf_printf(why,
@@ -244,24 +248,25 @@ static int refuse(const struct at_resource *r, const char *coordinator,
 }
 
 static int claim_with_retry(struct at_resource *r, struct db *db,
-			    const char *coordinator, struct owner_row *s)
+			    const char *coordinator, struct owner_row *row)
 {
-	uint64_t until_ms = clock_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_ms() + CLAIM_TIMEOUT_MS;
 	int rc;
 
-	while ((rc = settle(r, db, coordinator, s)) == OK &&
-	       (s->busy || s->stranger[0]) && clock_ms() < until_ms)
-		clock_sleep_ms(NAP_MS);
+	while ((rc = try_claim(r, db, coordinator, row)) == OK &&
+	       (row->busy || row->foreign_xid[0]) && clock_ms() < until_ms)
+		clock_sleep_ms(CLAIM_RETRY_MS);
 	return rc;
 }
 
-/* `db` is ours or, if `theirs`, in a transaction of the application. */
-static int ask(struct at_resource *r, struct db *db, bool theirs,
-	       const char *coordinator, struct buf *why)
+/* `db` is a pooled connection or, with `app_tx`, in the application's transaction. */
+static int claim_on_connection(struct at_resource *r, struct db *db,
+			       bool app_tx, const char *coordinator,
+			       struct buf *why)
 {
-	struct owner_row s = { .busy = false };
-	int rc = theirs ? settle(r, db, coordinator, &s)
-			: claim_with_retry(r, db, coordinator, &s);
+	struct owner_row row = { .busy = false };
+	int rc = app_tx ? try_claim(r, db, coordinator, &row)
+			: claim_with_retry(r, db, coordinator, &row);
 
 	if (rc == E_DENIED) {
 		at_resource_without_home(r, db_error(db)->message);
@@ -269,22 +274,22 @@ static int ask(struct at_resource *r, struct db *db, bool theirs,
 	}
 	if (rc != OK)
 		buf_put_text(why, db_error(db)->message);
-	else if (s.busy || s.stranger[0])
-		rc = refuse(r, coordinator, &s, why);
-	else if (!theirs) /* else it may be rolled back */
-		remember(r, coordinator);
+	else if (row.busy || row.foreign_xid[0])
+		rc = refuse_other_owner(r, coordinator, &row, why);
+	else if (!app_tx) /* the application might roll the claim back */
+		cache_owner(r, coordinator);
 	return rc;
 }
 
-static int ask_alone(struct at_resource *r, const char *coordinator,
-		     struct buf *why)
+static int claim_on_pool(struct at_resource *r, const char *coordinator,
+			 struct buf *why)
 {
 	struct db_error error = { 0 };
 	int rc = OK;
 	struct db *db = resource_take(r, &error, &rc);
 
 	if (db) {
-		rc = ask(r, db, false, coordinator, why);
+		rc = claim_on_connection(r, db, false, coordinator, why);
 		resource_give(r, db);
 	} else {
 		buf_put_text(why, error.message);
@@ -292,8 +297,8 @@ static int ask_alone(struct at_resource *r, const char *coordinator,
 	return rc;
 }
 
-/* One thread asks. Those that wait meanwhile have the same answer, or many
- * would connect at once and be refused one after the other. */
+/* One thread makes the claim, and threads that wait meanwhile share its result.
+ * Otherwise each would connect and be refused in turn. */
 static int claim_single_flight(struct at_resource *r, const char *coordinator,
 			       struct buf *why)
 {
@@ -302,8 +307,8 @@ static int claim_single_flight(struct at_resource *r, const char *coordinator,
 	int rc = OK;
 
 	pthread_mutex_lock(&a->lock);
-	if (!remembers(r, coordinator) && a->failed_ms <= since_ms) {
-		rc = ask_alone(r, coordinator, why);
+	if (!is_cached_owner(r, coordinator) && a->failed_ms <= since_ms) {
+		rc = claim_on_pool(r, coordinator, why);
 		a->failed = rc;
 		a->failed_ms = rc == OK ? 0 : clock_ms();
 		(void)snprintf(a->why, sizeof a->why, "%s", buf_text(why));
@@ -315,12 +320,12 @@ static int claim_single_flight(struct at_resource *r, const char *coordinator,
 	return rc;
 }
 
-int at_resource_home(struct at_resource *r, struct db *theirs,
+int at_resource_home(struct at_resource *r, struct db *app_tx,
 		     const char *coordinator, struct buf *why)
 {
-	if (!works(r) || remembers(r, coordinator))
+	if (!has_owner_table(r) || is_cached_owner(r, coordinator))
 		return OK;
-	return theirs ? ask(r, theirs, true, coordinator, why)
+	return app_tx ? claim_on_connection(r, app_tx, true, coordinator, why)
 		      : claim_single_flight(r, coordinator, why);
 }
 
@@ -329,15 +334,16 @@ int at_resource_home(struct at_resource *r, struct db *theirs,
 void home_set_up(struct at_resource *r, struct db *db)
 {
 	char home[XID_LEN_MAX + 1];
-	int rc = run(r, db, UNDO_HOME_READ, NULL, home);
+	int rc = exec_owner_sql(r, db, UNDO_HOME_READ, NULL, home);
 
 	r->has_home = true;
 	if (rc != OK && r->opt.create_undo_table) {
 		rc = db_command(db, r->sql.text[UNDO_HOME_CREATE]);
 		if (rc == OK)
 			rc = db_command(db, r->sql.text[UNDO_HOME_FILL]);
-		/* Another process may have been quicker. */
-		if (rc != OK && run(r, db, UNDO_HOME_READ, NULL, home) == OK)
+		/* Another process may have created it first. */
+		if (rc != OK &&
+		    exec_owner_sql(r, db, UNDO_HOME_READ, NULL, home) == OK)
 			rc = OK;
 	}
 	if (rc != OK)

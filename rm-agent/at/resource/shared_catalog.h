@@ -41,7 +41,7 @@ struct shared_catalog {
 
 /* An empty one with one reference, or NULL. */
 struct shared_table *shared_table_new(void);
-void shared_table_release(struct shared_table *t); /* NULL is fine */
+void shared_table_release(struct shared_table *t); /* accepts NULL */
 
 void shared_catalog_init(struct shared_catalog *c);
 void shared_catalog_fini(struct shared_catalog *c);

@@ -4,19 +4,19 @@
 #include <strings.h>
 
 /*
- * Where undo records are: in the table that the options name, or in undo_log. Seata's
- * client calls its own table so, too. Where that is in the database, or the agent had
- * to give way to it before, the name is treaty_undo_log. A table undo_log of the agent's
- * own stays in use, for it may have records.
+ * Chooses and creates the undo table: the one that the options name, or undo_log. Seata
+ * clients use that name too. If their table exists, or treaty_undo_log already does, the
+ * agent uses treaty_undo_log. An undo_log in the agent's format always takes precedence,
+ * because it may hold records.
  */
 
-#define USUAL  "undo_log"
-#define BESIDE "treaty_undo_log" /* Seata's */
+#define DEFAULT_TABLE  "undo_log"
+#define FALLBACK_TABLE "treaty_undo_log"
 
-/* As far as this user sees it. */
-enum owner { NOBODY, AGENTS, SEATA };
+/* The table's format. OWNER_NONE includes a table that this user cannot read. */
+enum undo_table_owner { OWNER_NONE, OWNER_AGENT, OWNER_SEATA };
 
-/* In which schema it is, or would be made. */
+/* Finds the schema in which the table exists or would be created. */
 static int find_schema(struct at_resource *r, struct db *db, const char *name)
 {
 	struct value v = { VALUE_TEXT, bytes_of(name) };
@@ -68,7 +68,8 @@ static bool has_column(const struct db_result *result, const char *name)
 	return false;
 }
 
-static int find_owner(struct at_resource *r, struct db *db, enum owner *out)
+static int find_owner(struct at_resource *r, struct db *db,
+		      enum undo_table_owner *out)
 {
 	struct db_stmt stmt = { 0 };
 	struct db_result result;
@@ -77,7 +78,7 @@ static int find_owner(struct at_resource *r, struct db *db, enum owner *out)
 	struct buf sql;
 	int rc;
 
-	*out = NOBODY;
+	*out = OWNER_NONE;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);
 	buf_put_text(&sql, "SELECT * FROM ");
@@ -88,50 +89,52 @@ static int find_owner(struct at_resource *r, struct db *db, enum owner *out)
 				   : E_NOMEM;
 	class = db_error(db)->class;
 	if (rc == OK && has_column(&result, "rollback_info"))
-		*out = has_column(&result, "part") ? AGENTS : SEATA;
+		*out = has_column(&result, "part") ? OWNER_AGENT : OWNER_SEATA;
 	else if (rc != E_NOMEM &&
 		 (class == DB_SYNTAX || class == DB_PERMISSION))
-		rc = OK; /* it is not there, or not for us */
+		rc = OK; /* missing or not accessible */
 	else if (rc != OK)
 		rc = resource_fail(db, rc, "looking for the undo table");
 	arena_fini(&arena);
 	return rc;
 }
 
-static int find(struct at_resource *r, struct db *db, struct db *own,
-		const char *name, enum owner *out)
+static int inspect_undo_table(struct at_resource *r, struct db *db,
+			      struct db *own, const char *name,
+			      enum undo_table_owner *out)
 {
 	int rc = find_schema(r, db, name);
 
 	return rc == OK ? find_owner(r, own, out) : rc;
 }
 
-/* Every process of a database must come to the same name: any of them may be told
- * to undo what another one did. */
-static int choose(struct at_resource *r, struct db *db, struct db *own,
-		  enum owner *out)
+/* All processes must choose the same table, because any of them may have to undo
+ * another's branch. */
+static int choose_undo_table(struct at_resource *r, struct db *db,
+			     struct db *own, enum undo_table_owner *out)
 {
-	enum owner usual = NOBODY;
+	enum undo_table_owner default_owner = OWNER_NONE;
 	int rc;
 
 	if (r->opt.undo_table)
-		return find(r, db, own, r->opt.undo_table, out);
-	rc = find(r, db, own, USUAL, &usual);
-	*out = usual;
-	if (rc == OK && usual != AGENTS)
-		rc = find(r, db, own, BESIDE, out);
-	if (rc == OK && usual == NOBODY && *out != AGENTS)
-		rc = find(r, db, own, USUAL, out);
-	if (rc == OK && usual == SEATA)
-		LOG_INFO("the table " USUAL " is that of Seata's client, so "
-			 "undo records are in " BESIDE,
+		return inspect_undo_table(r, db, own, r->opt.undo_table, out);
+	rc = inspect_undo_table(r, db, own, DEFAULT_TABLE, &default_owner);
+	*out = default_owner;
+	if (rc == OK && default_owner != OWNER_AGENT)
+		rc = inspect_undo_table(r, db, own, FALLBACK_TABLE, out);
+	if (rc == OK && default_owner == OWNER_NONE && *out != OWNER_AGENT)
+		rc = inspect_undo_table(r, db, own, DEFAULT_TABLE, out);
+	if (rc == OK && default_owner == OWNER_SEATA)
+		LOG_INFO("the table " DEFAULT_TABLE
+			 " is that of Seata's client, so "
+			 "undo records are in " FALLBACK_TABLE,
 			 LOG_S("resource", r->id));
 	return rc;
 }
 
-static int make_table(struct at_resource *r, struct db *db)
+static int create_undo_table(struct at_resource *r, struct db *db)
 {
-	enum owner owner;
+	enum undo_table_owner owner;
 	int rc;
 
 	if (!r->opt.create_undo_table)
@@ -143,22 +146,23 @@ static int make_table(struct at_resource *r, struct db *db)
 	rc = db_command(db, r->sql.text[UNDO_LOG_CREATE]);
 	if (rc == OK && r->sql.text[UNDO_LOG_CREATE_INDEX][0])
 		rc = db_command(db, r->sql.text[UNDO_LOG_CREATE_INDEX]);
-	/* Another process may have been quicker. */
+	/* Another process may have created it first. */
 	if (rc != OK) {
 		(void)resource_fail(db, rc, "creating the undo table");
-		return find_owner(r, db, &owner) == OK && owner == AGENTS ? OK
-									  : rc;
+		return find_owner(r, db, &owner) == OK && owner == OWNER_AGENT
+			       ? OK
+			       : rc;
 	}
 	return OK;
 }
 
 /*
- * May the second phase write the undo table? Without the rights a first phase
- * could commit what no rollback can ever undo. Other troubles, a server that
- * is read-only for now, say, need not keep a program from starting. The
- * statements meet no row: nothing is locked and no trigger of a row runs.
+ * Checks that phase two may write the undo table. Otherwise phase one could commit
+ * changes that no rollback can undo. Other errors, such as a temporarily read-only
+ * server, do not prevent startup. The statements match no row, so they lock none and
+ * fire no row trigger.
  */
-static int check_rights(struct at_resource *r, struct db *db)
+static int check_privileges(struct at_resource *r, struct db *db)
 {
 #define COLUMNS                                                                \
 	"xid, branch_id, part, context, rollback_info, log_status, "           \
@@ -201,18 +205,18 @@ static int check_rights(struct at_resource *r, struct db *db)
 
 int undo_table_set_up(struct at_resource *r, struct db *db, struct db *own)
 {
-	enum owner owner = NOBODY;
-	int rc = choose(r, db, own, &owner);
+	enum undo_table_owner owner = OWNER_NONE;
+	int rc = choose_undo_table(r, db, own, &owner);
 
 	if (rc == OK && at_undo_sql_init(&r->sql, &r->log) != OK)
 		return agent_fail(E_NOMEM, "out of memory");
-	if (rc == OK && owner == SEATA)
+	if (rc == OK && owner == OWNER_SEATA)
 		return agent_fail(E_STATE,
 				  "the table %.*s is that of Seata's client; "
 				  "name another one as .undo_table, or none",
 				  (int)r->log.name.len,
 				  (const char *)r->log.name.data);
-	if (rc == OK && owner == NOBODY)
-		rc = make_table(r, own);
-	return rc == OK ? check_rights(r, own) : rc;
+	if (rc == OK && owner == OWNER_NONE)
+		rc = create_undo_table(r, own);
+	return rc == OK ? check_privileges(r, own) : rc;
 }

@@ -2,8 +2,9 @@
 #define RM_AGENT_AT_RESOURCE_UNDOING_H
 
 /*
- * One try to undo one branch, for phase_two.c and child_check.c. `treaty tx resolve` uses it
- * for the records of Seata's clients, without a resource.
+ * The state of one attempt to roll back a branch, shared by phase_two.c, child_check.c
+ * and guard.c. `treaty tx resolve` uses it without a resource, for the records of Seata
+ * clients.
  */
 
 #include "rm-agent/at/cascade/counters.h"
@@ -23,16 +24,17 @@ struct undoing {
 	/* Recognizes values of the record that must not be written; or NULL. */
 	bool (*is_placeholder)(struct value v);
 	struct plan *plan;
-	const struct catalog_table *tables; /* of the record, as they are now */
-	/* The second way, see be_careful(). */
+	const struct catalog_table
+		*tables; /* the record's tables in today's catalog */
+	/* The second strategy, after a constraint violation: see be_careful(). */
 	bool careful;
-	bool updates_first; /* the third */
+	bool updates_first; /* the third strategy */
 	bool unchecked;     /* foreign keys are off */
-	/* MySQL: values that only a lax sql_mode lets in are written back, too,
-	 * and all is read again. */
+	/* MySQL: also restores values that only a lax sql_mode accepts, and rereads the
+	 * rows to verify them. */
 	bool lax;
 	bool migrated; /* the record was adapted to altered tables */
-	bool spoiled;  /* the session is not as others expect it */
+	bool spoiled;  /* session state changed; do not reuse the connection */
 	/* PostgreSQL: foreign keys with an ON DELETE action into tables that phase
 	 * two may not read, and their counters before the first write. */
 	const struct catalog_link **hidden;
@@ -40,13 +42,13 @@ struct undoing {
 	size_t n_hidden;
 };
 
-/* Keys of a read, rows of a write; see undo/compensate.h. */
+/* The batch size in keys per read and rows per write; see undo/compensate.h. */
 #define AT_ONCE 1000
 
-/* What the coordinator and the operator hear; both return rc. */
+/* Sets the status and error text for the coordinator and the operator. Returns rc. */
 int undoing_say(struct undoing *u, int rc, enum branch_status status,
 		const char *text);
-/* The database failed at `what`; it may be better later. */
+/* Reports a retryable database error during `what`. Returns rc. */
 int undoing_retry(struct undoing *u, int rc, const char *what);
 
 /* Runs `work` in a local transaction, and commits if it returns OK. */
@@ -59,15 +61,15 @@ MUST_CHECK int undoing_check(struct undoing *u);
 /* Restores the rows, after undoing_check() has returned OK. */
 MUST_CHECK int undoing_write(struct undoing *u);
 
-/* The branch is undone: its row in the table of Seata's client goes, too. */
+/* Deletes the guard row from Seata's undo table after a rollback. */
 MUST_CHECK int guard_forget(struct undoing *u);
-/* We have no record of the branch: see that they have none either, and that none can
- * come. E_STATE: they have one. */
+/* For a branch without an agent's undo record, inserts a rollback fence into Seata's
+ * undo table. E_STATE: that table has a record of the branch. */
 MUST_CHECK int guard_defend(struct undoing *u);
 
 /*
- * Look for rows of others that refer to rows which the undo will delete; these
- * become dirty. All rows are read, none is written. Codes as db_exec().
+ * Finds other transactions' child rows that reference rows which the undo will delete,
+ * and marks those parents dirty. Writes nothing. Codes as db_exec().
  */
 MUST_CHECK int undoing_look(struct undoing *u);
 /* After the last write. E_DIRTY: a DELETE of the undo cascaded into rows that

@@ -4,305 +4,314 @@
 #include "base/hash.h"
 
 /*
- * The life of a request:
+ * Sends the session's requests to Seata servers, and retries them.
  *
- *           +---- a row is taken, the server is busy ----> WAIT
- *           |                                               |
- *   ------> OUT <--------------- when it is due ------------+
- *           | ^
- *           | +-- the session asks again --- IDLE
- *           +------ the line is lost --------> |
- *           v                                  v
- *       answered                     forgotten, as the session has
+ *   SENT     -> freed    on the final reply
+ *   SENT     -> BACKOFF  on a lock conflict or a busy server
+ *   SENT     -> IDLE     when the connection closes
+ *   BACKOFF  -> SENT     when the retry is due
+ *   IDLE     -> SENT     when the session resends the request
+ *
+ * In every state, a request is freed when the session stops waiting for it.
  */
 
-#define PAUSE_MS     10 /* for a row, at first */
-#define PAUSE_MS_MAX 200
-#define SHY_MS       1000
-#define SECOND       0x80000000u /* a question about a request that is out */
-#define ROOM         64          /* a frame's head, and more */
+#define PAUSE_MS        10 /* initial backoff */
+#define PAUSE_MS_MAX    200
+#define AVOID_SERVER_MS 1000
+#define STATUS_POLL_BIT 0x80000000u /* in a frame id: see poll_status() */
+#define FRAME_OVERHEAD  64          /* an upper bound for the frame header */
 
-static void forget(struct bridge *b, struct pending_request *a)
+static void free_request(struct bridge *b, struct pending_request *rq)
 {
-	if (a->state == ASKED_OUT)
-		map_remove(&b->frames, &a->by_frame);
-	map_remove(&b->asked, &a->by_id);
-	heap_remove(&b->due, &a->due);
-	buf_fini(&a->words);
-	mem_free(b->mem, a);
+	if (rq->state == PENDING_SENT)
+		map_remove(&b->frames, &rq->by_frame);
+	map_remove(&b->requests, &rq->by_id);
+	heap_remove(&b->due, &rq->due);
+	buf_fini(&rq->body);
+	mem_free(b->mem, rq);
 }
 
-void asked_free_all(struct bridge *b)
+void bridge_requests_free(struct bridge *b)
 {
 	struct map_node *n;
 
-	while (b->asked.buckets && (n = map_next(&b->asked, NULL)))
-		forget(b, CONTAINER_OF(n, struct pending_request, by_id));
+	while (b->requests.buckets && (n = map_next(&b->requests, NULL)))
+		free_request(b, CONTAINER_OF(n, struct pending_request, by_id));
 }
 
-static void rest(struct bridge *b, struct pending_request *a,
-		 enum asked_state state, uint64_t due_ms)
+static void park_request(struct bridge *b, struct pending_request *rq,
+			 enum pending_state state, uint64_t due_ms)
 {
-	if (a->state == ASKED_OUT)
-		map_remove(&b->frames, &a->by_frame);
-	a->state = state;
-	heap_set(&b->due, &a->due, due_ms);
+	if (rq->state == PENDING_SENT)
+		map_remove(&b->frames, &rq->by_frame);
+	rq->state = state;
+	heap_set(&b->due, &rq->due, due_ms);
 }
 
-static void idle(struct bridge *b, struct pending_request *a)
+static void await_resend(struct bridge *b, struct pending_request *rq)
 {
-	rest(b, a, ASKED_IDLE, a->end_ms);
+	park_request(b, rq, PENDING_IDLE, rq->expires_ms);
 }
 
-/* Without memory the session asks again; what was done is then in doubt. */
-static void answer(struct bridge *b, struct pending_request *a,
-		   struct msg *reply)
+/* If the reply cannot be queued, the request stays in doubt until the session resends
+ * it. */
+static void complete_request(struct bridge *b, struct pending_request *rq,
+			     struct msg *reply)
 {
 	reply->type = MSG_REPLY;
-	reply->id = a->id;
-	if (bridge_say(b, reply) == OK) {
-		forget(b, a);
+	reply->id = rq->id;
+	if (bridge_enqueue(b, reply) == OK) {
+		free_request(b, rq);
 		return;
 	}
-	a->doubt = true;
-	idle(b, a);
+	rq->in_doubt = true;
+	await_resend(b, rq);
 }
 
-static void answer_error(struct bridge *b, struct pending_request *a, int err,
+static void fail_request(struct bridge *b, struct pending_request *rq, int err,
 			 const char *text)
 {
-	answer(b, a,
-	       &(struct msg){ .err = (uint64_t)-err, .text = bytes_of(text) });
+	complete_request(
+		b, rq,
+		&(struct msg){ .err = (uint64_t)-err, .text = bytes_of(text) });
 }
 
-static void unknown_branch(struct bridge *b, struct pending_request *a)
+static void fail_registration_in_doubt(struct bridge *b,
+				       struct pending_request *rq)
 {
-	answer_error(b, a, E_UNKNOWN,
+	fail_request(b, rq, E_UNKNOWN,
 		     "the connection to Seata's server broke before it "
 		     "answered; the branch may be registered");
 }
 
 /* ---- sending ---- */
 
-static bool can_ask(const struct bridge *b, size_t i, uint64_t now_ms)
+static bool server_is_available(const struct bridge *b, size_t i,
+				uint64_t now_ms)
 {
-	const struct server *s = &b->servers[i];
+	const struct bridge_server *s = &b->servers[i];
 
-	return server_is_in(s) && !s->lines[BRIDGE_TM].broken &&
-	       !s->lines[BRIDGE_RM].broken && s->shy_until_ms <= now_ms;
+	return bridge_server_is_registered(s) && !s->conns[BRIDGE_TM].broken &&
+	       !s->conns[BRIDGE_RM].broken && s->avoid_until_ms <= now_ms;
 }
 
-static bool issued_xid(const struct server *s, struct bytes coordinator)
+static bool issued_xid(const struct bridge_server *s, struct bytes coordinator)
 {
 	return bytes_equal(coordinator, bytes_of(s->name));
 }
 
-/* The server that gave out the xid, or any. False: there is none. */
-static bool choose(const struct bridge *b, struct pending_request *a,
-		   uint64_t now_ms)
+/* Prefers the server that issued the xid. False if no server is available. */
+static bool choose_server(const struct bridge *b, struct pending_request *rq,
+			  uint64_t now_ms)
 {
 	struct bytes coordinator = { 0 };
 	bool found = false;
 	uint64_t number;
 
-	a->sure = false;
-	if (a->xid[0] &&
-	    xid_parse(bytes_of(a->xid), &coordinator, &number) != OK)
+	rq->at_issuer = false;
+	if (rq->xid[0] &&
+	    xid_parse(bytes_of(rq->xid), &coordinator, &number) != OK)
 		coordinator.len = 0;
-	for (size_t i = 0; i < b->config.servers && !a->sure; i++) {
-		if (!can_ask(b, i, now_ms))
+	for (size_t i = 0; i < b->config.servers && !rq->at_issuer; i++) {
+		if (!server_is_available(b, i, now_ms))
 			continue;
-		a->sure = issued_xid(&b->servers[i], coordinator);
-		if (a->sure || !found)
-			a->server = i;
+		rq->at_issuer = issued_xid(&b->servers[i], coordinator);
+		if (rq->at_issuer || !found)
+			rq->server = i;
 		found = true;
 	}
 	return found;
 }
 
-static void send(struct bridge *b, struct pending_request *a, uint64_t now_ms)
+static void send_request(struct bridge *b, struct pending_request *rq,
+			 uint64_t now_ms)
 {
-	struct line *l = &b->servers[a->server].lines[a->role];
+	struct bridge_conn *conn = &b->servers[rq->server].conns[rq->role];
 
-	a->frame = line_number(b);
-	line_put(l, SEATA_REQUEST, a->frame, buf_bytes(&a->words), now_ms);
-	a->state = ASKED_OUT;
-	map_insert(&b->frames, &a->by_frame, a->frame);
-	heap_set(&b->due, &a->due, a->end_ms);
+	rq->frame = bridge_next_frame_id(b);
+	bridge_conn_send(conn, SEATA_REQUEST, rq->frame, buf_bytes(&rq->body),
+			 now_ms);
+	rq->state = PENDING_SENT;
+	map_insert(&b->frames, &rq->by_frame, rq->frame);
+	heap_set(&b->due, &rq->due, rq->expires_ms);
 }
 
-/* It takes long: is it decided at least? */
-static void poll_status(struct bridge *b, const struct pending_request *a,
+/* Queries whether a slow commit or rollback has been decided. */
+static void poll_status(struct bridge *b, const struct pending_request *rq,
 			uint64_t now_ms)
 {
 	const struct seata_msg m = { .type = SEATA_STATUS,
-				     .xid = bytes_of(a->xid) };
-	struct line *l = &b->servers[a->server].lines[BRIDGE_TM];
-	struct buf words;
+				     .xid = bytes_of(rq->xid) };
+	struct bridge_conn *conn = &b->servers[rq->server].conns[BRIDGE_TM];
+	struct buf encoded;
 
-	buf_init(&words, b->mem);
-	if (seata_msg_put(&words, 1, &m) == OK)
-		line_put(l, SEATA_REQUEST, a->frame | SECOND, buf_bytes(&words),
-			 now_ms);
-	buf_fini(&words);
+	buf_init(&encoded, b->mem);
+	if (seata_msg_put(&encoded, 1, &m) == OK)
+		bridge_conn_send(conn, SEATA_REQUEST,
+				 rq->frame | STATUS_POLL_BIT,
+				 buf_bytes(&encoded), now_ms);
+	buf_fini(&encoded);
 }
 
-/* ---- what the session asks ---- */
+/* ---- requests from the session ---- */
 
-static int ask_again(struct bridge *b, struct pending_request *a,
-		     uint64_t now_ms)
+static int resubmit_request(struct bridge *b, struct pending_request *rq,
+			    uint64_t now_ms)
 {
-	if (a->state == ASKED_OUT &&
-	    (a->type == MSG_COMMIT || a->type == MSG_ROLLBACK))
-		poll_status(b, a, now_ms);
-	if (a->state != ASKED_IDLE)
+	if (rq->state == PENDING_SENT &&
+	    (rq->type == MSG_COMMIT || rq->type == MSG_ROLLBACK))
+		poll_status(b, rq, now_ms);
+	if (rq->state != PENDING_IDLE)
 		return OK;
-	if (a->type == MSG_REGISTER && a->doubt) {
-		unknown_branch(b, a);
+	if (rq->type == MSG_REGISTER && rq->in_doubt) {
+		fail_registration_in_doubt(b, rq);
 		return OK;
 	}
-	if (!choose(b, a, now_ms))
+	if (!choose_server(b, rq, now_ms))
 		return E_AGAIN;
-	send(b, a, now_ms);
+	send_request(b, rq, now_ms);
 	return OK;
 }
 
-static int put_words(struct bridge *b, struct pending_request *a,
-		     const struct msg *m, const char **why)
+static int encode_body(struct bridge *b, struct pending_request *rq,
+		       const struct msg *m, const char **why)
 {
-	struct seata_msg words;
-	struct buf rows;
+	struct seata_msg encoded;
+	struct buf lock_keys;
 	int rc;
 
-	buf_init(&rows, b->mem);
-	rc = seata_encode_request(m, &rows, &words, why);
+	buf_init(&lock_keys, b->mem);
+	rc = seata_encode_request(m, &lock_keys, &encoded, why);
 	if (rc == OK) {
-		a->role = m->type == MSG_REGISTER || m->type == MSG_REPORT ||
-					  m->type == MSG_LOCK_CHECK
-				  ? BRIDGE_RM
-				  : BRIDGE_TM;
-		rc = seata_msg_put(&a->words, 1, &words);
-		if (rc == OK && a->words.len + ROOM > b->config.message_max)
+		rq->role = m->type == MSG_REGISTER || m->type == MSG_REPORT ||
+					   m->type == MSG_LOCK_CHECK
+				   ? BRIDGE_RM
+				   : BRIDGE_TM;
+		rc = seata_msg_put(&rq->body, 1, &encoded);
+		if (rc == OK &&
+		    rq->body.len + FRAME_OVERHEAD > b->config.message_max)
 			rc = E_LIMIT;
 		if (rc == E_LIMIT)
 			*why = "this is more than one message may have "
 			       "(option message_max); change fewer rows at "
 			       "once";
 	}
-	buf_fini(&rows);
+	buf_fini(&lock_keys);
 	return rc;
 }
 
-/* Not on the map yet. */
-static struct pending_request *asked_new(struct bridge *b, const struct msg *m,
-					 uint64_t now_ms)
+/* The caller inserts the request into b->requests. */
+static struct pending_request *new_request(struct bridge *b,
+					   const struct msg *m, uint64_t now_ms)
 {
-	struct pending_request *a = mem_alloc(b->mem, sizeof *a);
+	struct pending_request *rq = mem_alloc(b->mem, sizeof *rq);
 
-	if (!a)
+	if (!rq)
 		return NULL;
-	buf_init(&a->words, b->mem);
-	a->state = ASKED_IDLE;
-	a->type = m->type;
-	a->id = m->id;
-	a->wait_ms = m->wait_ms;
-	a->until_ms = now_ms + a->wait_ms;
-	a->end_ms = a->until_ms + b->config.patience_ms;
-	a->pause_ms = PAUSE_MS;
+	buf_init(&rq->body, b->mem);
+	rq->state = PENDING_IDLE;
+	rq->type = m->type;
+	rq->id = m->id;
+	rq->wait_ms = m->wait_ms;
+	rq->lock_deadline_ms = now_ms + rq->wait_ms;
+	rq->expires_ms = rq->lock_deadline_ms + b->config.reply_timeout_ms;
+	rq->pause_ms = PAUSE_MS;
 	if (m->xid.len <= XID_LEN_MAX && m->xid.len > 0)
-		memcpy(a->xid, m->xid.data, m->xid.len);
-	return a;
+		memcpy(rq->xid, m->xid.data, m->xid.len);
+	return rq;
 }
 
-/* Nothing was sent. E_NOTFOUND: nothing need be, and the answer is yes. */
-static int answer_here(struct bridge *b, const struct msg *m, int rc,
-		       const char *why)
+/* Answers a request that was not sent. E_NOTFOUND means success: see translate.h. */
+static int reply_locally(struct bridge *b, const struct msg *m, int rc,
+			 const char *why)
 {
-	return bridge_say(
+	return bridge_enqueue(
 		b, &(struct msg){ .type = MSG_REPLY,
 				  .id = m->id,
 				  .err = rc == E_NOTFOUND ? 0 : (uint64_t)-rc,
 				  .text = bytes_of(why) });
 }
 
-static int ask_first(struct bridge *b, const struct msg *m, uint64_t now_ms)
+static int submit_new_request(struct bridge *b, const struct msg *m,
+			      uint64_t now_ms)
 {
 	const char *why = "";
-	struct pending_request *a;
+	struct pending_request *rq;
 	int rc;
 
-	if (heap_reserve(&b->due, b->asked.count + 1) != OK)
+	if (heap_reserve(&b->due, b->requests.count + 1) != OK)
 		return E_NOMEM;
-	a = asked_new(b, m, now_ms);
-	if (!a)
+	rq = new_request(b, m, now_ms);
+	if (!rq)
 		return E_NOMEM;
-	rc = put_words(b, a, m, &why);
-	if (rc == OK && !choose(b, a, now_ms))
+	rc = encode_body(b, rq, m, &why);
+	if (rc == OK && !choose_server(b, rq, now_ms))
 		rc = E_AGAIN;
 	if (rc != OK) {
-		buf_fini(&a->words);
-		mem_free(b->mem, a);
+		buf_fini(&rq->body);
+		mem_free(b->mem, rq);
 		return rc == E_NOMEM || rc == E_AGAIN
 			       ? rc
-			       : answer_here(b, m, rc, why);
+			       : reply_locally(b, m, rc, why);
 	}
-	map_insert(&b->asked, &a->by_id, a->id);
-	send(b, a, now_ms);
+	map_insert(&b->requests, &rq->by_id, rq->id);
+	send_request(b, rq, now_ms);
 	return OK;
 }
 
-int asked_request(struct bridge *b, const struct msg *m, uint64_t now_ms)
+int bridge_request_submit(struct bridge *b, const struct msg *m,
+			  uint64_t now_ms)
 {
-	struct map_node *n = map_find(&b->asked, m->id);
+	struct map_node *n = map_find(&b->requests, m->id);
 
-	return n ? ask_again(b, CONTAINER_OF(n, struct pending_request, by_id),
-			     now_ms)
-		 : ask_first(b, m, now_ms);
+	return n ? resubmit_request(
+			   b, CONTAINER_OF(n, struct pending_request, by_id),
+			   now_ms)
+		 : submit_new_request(b, m, now_ms);
 }
 
-/* ---- what the servers answer ---- */
+/* ---- replies from servers ---- */
 
-static void try_later(struct bridge *b, struct pending_request *a,
-		      uint64_t now_ms)
+static void schedule_retry(struct bridge *b, struct pending_request *rq,
+			   uint64_t now_ms)
 {
-	uint64_t at = now_ms + a->pause_ms;
+	uint64_t at = now_ms + rq->pause_ms;
 
-	a->pause_ms = backoff_next(a->pause_ms, 0, PAUSE_MS_MAX);
-	rest(b, a, ASKED_WAIT, at);
+	rq->pause_ms = backoff_next(rq->pause_ms, 0, PAUSE_MS_MAX);
+	park_request(b, rq, PENDING_BACKOFF, at);
 }
 
-static void on_lock_conflict(struct bridge *b, struct pending_request *a,
+static void on_lock_conflict(struct bridge *b, struct pending_request *rq,
 			     struct msg *reply, uint64_t now_ms)
 {
-	if (now_ms < a->until_ms) {
-		try_later(b, a, now_ms);
+	if (now_ms < rq->lock_deadline_ms) {
+		schedule_retry(b, rq, now_ms);
 		return;
 	}
-	if (a->wait_ms > 0)
+	if (rq->wait_ms > 0)
 		reply->err = (uint64_t)-E_TIMEOUT;
-	answer(b, a, reply);
+	complete_request(b, rq, reply);
 }
 
-/* No such transaction, says the server. */
-static void on_unknown_xid(struct bridge *b, struct pending_request *a)
+static void on_unknown_xid(struct bridge *b, struct pending_request *rq)
 {
-	bool ends = a->type == MSG_COMMIT || a->type == MSG_ROLLBACK;
+	bool is_decision = rq->type == MSG_COMMIT || rq->type == MSG_ROLLBACK;
 
-	if (ends && !a->sure)
-		idle(b, a); /* others need not know it */
-	else if (a->type == MSG_COMMIT && a->doubt)
-		answer_error(b, a, E_UNKNOWN,
+	if (is_decision && !rq->at_issuer)
+		await_resend(b, rq); /* only the issuer is sure to have it */
+	else if (rq->type == MSG_COMMIT && rq->in_doubt)
+		fail_request(b, rq, E_UNKNOWN,
 			     "the connection to Seata's server broke while it "
 			     "committed, and now it knows nothing of the "
 			     "transaction any more: the data tell");
 	else
-		answer_error(b, a, E_NOTFOUND,
+		fail_request(b, rq, E_NOTFOUND,
 			     "Seata's server knows no such transaction: it has "
 			     "ended, or was never there");
 }
 
-/* "ip:port" in front of the xids that it gives out. */
-static void learn_name(struct server *s, struct bytes xid)
+/* Records the "ip:port" with which the server's xids start. */
+static void learn_xid_prefix(struct bridge_server *s, struct bytes xid)
 {
 	struct bytes name;
 	uint64_t number;
@@ -313,82 +322,86 @@ static void learn_name(struct server *s, struct bytes xid)
 	memcpy(s->name, name.data, name.len);
 }
 
-static void act(struct bridge *b, struct pending_request *a,
-		const struct seata_msg *m, uint64_t now_ms)
+static void handle_reply(struct bridge *b, struct pending_request *rq,
+			 const struct seata_msg *m, uint64_t now_ms)
 {
 	struct msg reply;
 
-	switch (seata_decode_reply(a->type, m, &reply)) {
-	case WORDS_DONE:
+	switch (seata_decode_reply(rq->type, m, &reply)) {
+	case SEATA_REPLY_FINAL:
 		if (m->type == SEATA_BEGIN_DONE && m->ok)
-			learn_name(&b->servers[a->server], m->xid);
-		answer(b, a, &reply);
+			learn_xid_prefix(&b->servers[rq->server], m->xid);
+		complete_request(b, rq, &reply);
 		break;
-	case WORDS_TAKEN:
-		on_lock_conflict(b, a, &reply, now_ms);
+	case SEATA_REPLY_LOCKED:
+		on_lock_conflict(b, rq, &reply, now_ms);
 		break;
-	case WORDS_AGAIN:
+	case SEATA_REPLY_RETRY:
 		if (m->code == SEATA_CODE_NOT_LEADER)
-			b->servers[a->server].shy_until_ms = now_ms + SHY_MS;
-		try_later(b, a, now_ms);
+			b->servers[rq->server].avoid_until_ms =
+				now_ms + AVOID_SERVER_MS;
+		schedule_retry(b, rq, now_ms);
 		break;
-	case WORDS_GONE:
-		on_unknown_xid(b, a);
+	case SEATA_REPLY_UNKNOWN_XID:
+		on_unknown_xid(b, rq);
 		break;
 	}
 }
 
-void asked_answered(struct bridge *b, size_t server, uint32_t frame,
-		    const struct seata_msg *m, uint64_t now_ms)
+void bridge_request_on_reply(struct bridge *b, size_t server, uint32_t frame,
+			     const struct seata_msg *m, uint64_t now_ms)
 {
-	struct map_node *n = map_find(&b->frames, frame & ~SECOND);
-	struct pending_request *a =
+	struct map_node *n = map_find(&b->frames, frame & ~STATUS_POLL_BIT);
+	struct pending_request *rq =
 		n ? CONTAINER_OF(n, struct pending_request, by_frame) : NULL;
 	struct msg reply;
 
-	if (!a || a->server != server)
+	if (!rq || rq->server != server)
 		return;
-	if (!(frame & SECOND))
-		act(b, a, m, now_ms);
-	else if (seata_decode_reply(a->type, m, &reply) == WORDS_DONE)
-		answer(b, a, &reply); /* decided; what is left goes on there */
+	if (!(frame & STATUS_POLL_BIT))
+		handle_reply(b, rq, m, now_ms);
+	else if (seata_decode_reply(rq->type, m, &reply) == SEATA_REPLY_FINAL)
+		complete_request(
+			b, rq,
+			&reply); /* decided; the server finishes phase two */
 }
 
-/* ---- losses and time ---- */
+/* ---- disconnects and timers ---- */
 
-void asked_lost(struct bridge *b, size_t server, enum bridge_role role)
+void bridge_requests_on_close(struct bridge *b, size_t server,
+			      enum bridge_role role)
 {
-	struct map_node *n = map_next(&b->asked, NULL);
+	struct map_node *n = map_next(&b->requests, NULL);
 
 	while (n) {
-		struct pending_request *a =
+		struct pending_request *rq =
 			CONTAINER_OF(n, struct pending_request, by_id);
 
-		n = map_next(&b->asked, n);
-		if (a->state != ASKED_OUT || a->server != server ||
-		    a->role != role)
+		n = map_next(&b->requests, n);
+		if (rq->state != PENDING_SENT || rq->server != server ||
+		    rq->role != role)
 			continue;
-		a->doubt = true;
-		if (a->type == MSG_REGISTER)
-			unknown_branch(b, a);
+		rq->in_doubt = true;
+		if (rq->type == MSG_REGISTER)
+			fail_registration_in_doubt(b, rq);
 		else
-			idle(b, a);
+			await_resend(b, rq);
 	}
 }
 
-void asked_time(struct bridge *b, uint64_t now_ms)
+void bridge_requests_run_timers(struct bridge *b, uint64_t now_ms)
 {
 	struct heap_node *first;
 
 	while ((first = heap_first(&b->due)) && first->due <= now_ms) {
-		struct pending_request *a =
+		struct pending_request *rq =
 			CONTAINER_OF(first, struct pending_request, due);
 
-		if (a->state != ASKED_WAIT || a->end_ms <= now_ms)
-			forget(b, a);
-		else if (choose(b, a, now_ms))
-			send(b, a, now_ms);
+		if (rq->state != PENDING_BACKOFF || rq->expires_ms <= now_ms)
+			free_request(b, rq);
+		else if (choose_server(b, rq, now_ms))
+			send_request(b, rq, now_ms);
 		else
-			try_later(b, a, now_ms);
+			schedule_retry(b, rq, now_ms);
 	}
 }

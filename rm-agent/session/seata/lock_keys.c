@@ -9,26 +9,26 @@ static bool begins(struct bytes b, struct bytes with)
 	return b.len > with.len && memcmp(b.data, with.data, with.len) == 0;
 }
 
-static struct bytes behind(struct bytes b, size_t n)
+static struct bytes skip_bytes(struct bytes b, size_t n)
 {
 	return (struct bytes){ b.data + n, b.len - n };
 }
 
-static struct bytes their_name(struct bytes resource, struct bytes table)
+static struct bytes seata_table_name(struct bytes resource, struct bytes table)
 {
 	const struct bytes public = BYTES("public.");
 	const uint8_t *dot = memchr(table.data, '.', table.len);
 
 	if (begins(resource, BYTES("jdbc:postgresql:")) &&
 	    begins(table, public))
-		return behind(table, public.len);
+		return skip_bytes(table, public.len);
 	if (dot && (begins(resource, BYTES("jdbc:mysql:")) ||
 		    begins(resource, BYTES("jdbc:mariadb:"))))
-		return behind(table, (size_t)(dot + 1 - table.data));
+		return skip_bytes(table, (size_t)(dot + 1 - table.data));
 	return table;
 }
 
-/* Bytes that are no text would reach the server as something else. */
+/* The server would corrupt bytes that are not UTF-8, so they are sent as hex. */
 static void put_value(struct buf *out, struct bytes value)
 {
 	if (utf8_valid(value))
@@ -53,8 +53,8 @@ static void put_values(struct buf *out, struct bytes values)
 	}
 }
 
-/* Cut it where the server would, and see that something is left. */
-static bool cut(struct buf *out, size_t from)
+/* Cuts the key at its first ';', as the server does. False if the rest is blank. */
+static bool truncate_key(struct buf *out, size_t from)
 {
 	for (size_t i = from; i < out->len; i++)
 		if (out->data[i] == ';')
@@ -65,7 +65,7 @@ static bool cut(struct buf *out, size_t from)
 	return false;
 }
 
-int rows_put(struct buf *out, const struct bytes *keys, size_t n)
+int seata_format_lock_keys(struct buf *out, const struct bytes *keys, size_t n)
 {
 	struct bytes last = { 0 };
 
@@ -77,7 +77,7 @@ int rows_put(struct buf *out, const struct bytes *keys, size_t n)
 			return E_INVALID;
 		if (!lock_key_is_row(keys[i]))
 			continue;
-		table = their_name(resource, table);
+		table = seata_table_name(resource, table);
 		if (last.data && bytes_equal(table, last)) {
 			buf_put_char(out, ',');
 		} else {
@@ -91,7 +91,7 @@ int rows_put(struct buf *out, const struct bytes *keys, size_t n)
 		put_values(out, values);
 		if (buf_error(out) != OK)
 			return buf_error(out);
-		if (!cut(out, from))
+		if (!truncate_key(out, from))
 			return E_UNSUPPORTED;
 	}
 	return buf_error(out);

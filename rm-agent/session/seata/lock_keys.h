@@ -2,20 +2,20 @@
 #define RM_AGENT_SESSION_SEATA_LOCK_KEYS_H
 
 /*
- * Row locks as Seata's clients write them, "table:key,key;table:key", so that
- * services of both kinds exclude each other on a Seata server.
+ * Formats row locks as Seata's clients do, "table:key,key;table:key", so that agents and
+ * Seata clients exclude each other on a Seata server.
  *
  * Rules
  * -----
- *  - The resource is the JDBC URL that the others register; it says how they name
- *    tables: in PostgreSQL without "public.", in MariaDB and MySQL without the
- *    database.
- *  - Values of a key of several columns are joined by '_'.
- *  - The server splits the text at ',' and ';', which nobody can mark. Of a key
- *    with a ';' it knows what stands before the first one, and forgets all that
- *    follows; so only that part is written, here and there the same lock.
- *  - What is not a row (a unique value, a row referred to) is left out: the others
- *    do not lock it, and there are no shared locks.
+ *  - The resource is the JDBC URL that the Seata clients register. It determines the
+ *    table names: without "public." on PostgreSQL, without the database on MariaDB and
+ *    MySQL.
+ *  - The values of a composite key are joined by '_'.
+ *  - The server splits the string at ',' and ';' and has no escaping. It ignores
+ *    everything after a ';' inside a key, so the key is cut there, which yields the same
+ *    lock.
+ *  - Locks on unique values and referenced rows are omitted. Seata clients do not take
+ *    them, and the server has no shared locks.
  *
  * Pure.
  */
@@ -23,10 +23,11 @@
 #include "base/buf.h"
 
 /*
- * Append the rows among keys[0..n), which are of base/lock_key.h. E_INVALID: not
- * such a key. E_UNSUPPORTED: the server would lock nothing for it, for the key is
- * empty or blank. Errors of the buffer.
+ * Appends the row locks among `keys` (base/lock_key.h). E_INVALID: a malformed key.
+ * E_UNSUPPORTED: an empty or blank key, which the server would not lock. Also returns
+ * the buffer's error.
  */
-MUST_CHECK int rows_put(struct buf *out, const struct bytes *keys, size_t n);
+MUST_CHECK int seata_format_lock_keys(struct buf *out, const struct bytes *keys,
+				      size_t n);
 
 #endif

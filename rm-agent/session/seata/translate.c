@@ -4,31 +4,33 @@
 #include "base/utf8.h"
 #include "rm-agent/session/seata/lock_keys.h"
 
-#define TIMEOUT_MS 60000 /* Seata's own default; it takes 0 for "at once" */
+#define TIMEOUT_MS 60000 /* Seata's default; 0 would expire at once */
 
-/* So the server says when the holder of a row must undo rows that we may have
- * locked in the database (SEATA_CODE_LOCK_CONFLICT_FAIL_FAST). */
-#define HOLDS_ROWS BYTES("{\"autoCommit\":false}")
+/* Makes the server reply SEATA_CODE_LOCK_CONFLICT_FAIL_FAST if the lock holder must undo
+ * rows that this branch may have locked in the database. */
+#define HOLDS_ROW_LOCKS BYTES("{\"autoCommit\":false}")
 
-static int refuse(int err, const char **why, const char *text)
+static int refuse_request(int err, const char **why, const char *text)
 {
 	*why = text;
 	return err;
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
-static int ask_begin(const struct msg *m, struct seata_msg *out,
-		     const char **why)
+static int encode_begin(const struct msg *m, struct seata_msg *out,
+			const char **why)
 {
 	if (m->kind != KIND_PLAIN)
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server keeps no messages; this needs "
-			      "treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server keeps no messages; this needs "
+			"treatyd");
 	if (m->timeout_ms > INT32_MAX)
-		return refuse(E_INVALID, why,
-			      "Seata's server takes time-outs of at most 24 "
-			      "days");
+		return refuse_request(
+			E_INVALID, why,
+			"Seata's server takes time-outs of at most 24 "
+			"days");
 	*out = (struct seata_msg){ .type = SEATA_BEGIN,
 				   .name = m->name,
 				   .timeout_ms = m->timeout_ms ? m->timeout_ms
@@ -36,61 +38,71 @@ static int ask_begin(const struct msg *m, struct seata_msg *out,
 	return OK;
 }
 
-static int put_rows(const struct msg *m, struct buf *rows, const char **why)
+static int encode_lock_keys(const struct msg *m, struct buf *lock_keys,
+			    const char **why)
 {
-	int rc = rows_put(rows, m->list, m->n_list - m->n_shared);
+	int rc = seata_format_lock_keys(lock_keys, m->list,
+					m->n_list - m->n_shared);
 
 	if (rc == E_UNSUPPORTED)
-		return refuse(rc, why,
-			      "a row whose key is empty or blank cannot be "
-			      "locked on a Seata server");
-	return rc == OK ? OK : refuse(rc, why, "its rows cannot be named");
+		return refuse_request(
+			rc, why,
+			"a row whose key is empty or blank cannot be "
+			"locked on a Seata server");
+	return rc == OK ? OK
+			: refuse_request(rc, why, "its rows cannot be named");
 }
 
-static int ask_register(const struct msg *m, struct buf *rows,
-			struct seata_msg *out, const char **why)
+static int encode_register(const struct msg *m, struct buf *lock_keys,
+			   struct seata_msg *out, const char **why)
 {
 	if (m->mode != MODE_AT && m->mode != MODE_TCC && m->mode != MODE_XA)
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server has branches of the modes AT, "
-			      "TCC and XA only; this needs treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server has branches of the modes AT, "
+			"TCC and XA only; this needs treatyd");
 	if (m->participant.len > 0)
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server calls no URLs; this needs "
-			      "treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server calls no URLs; this needs "
+			"treatyd");
 	if (m->application.len > 0)
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server takes a branch for that of who "
-			      "registers it; let the other application do so");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server takes a branch for that of who "
+			"registers it; let the other application do so");
 	if (memchr(m->resource.data, ',', m->resource.len))
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server takes no resource with a comma "
-			      "in its name");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server takes no resource with a comma "
+			"in its name");
 	if (!utf8_valid(m->application_data))
-		return refuse(E_INVALID, why,
-			      "Seata's server keeps application data only if "
-			      "they are text in UTF-8");
+		return refuse_request(
+			E_INVALID, why,
+			"Seata's server keeps application data only if "
+			"they are text in UTF-8");
 	*out = (struct seata_msg){ .type = SEATA_REGISTER,
 				   .xid = m->xid,
 				   .mode = m->mode,
 				   .resource = m->resource,
 				   .application_data =
 					   m->mode == MODE_AT
-						   ? HOLDS_ROWS
+						   ? HOLDS_ROW_LOCKS
 						   : m->application_data };
-	return put_rows(m, rows, why);
+	return encode_lock_keys(m, lock_keys, why);
 }
 
-static int ask_report(const struct msg *m, struct seata_msg *out,
-		      const char **why)
+static int encode_report(const struct msg *m, struct seata_msg *out,
+			 const char **why)
 {
 	*out = (struct seata_msg){ .type = SEATA_STATUS, .xid = m->xid };
 	if (m->status == BRANCH_PHASE_ONE_DONE && m->application_data.len == 0)
 		return OK;
 	if (!utf8_valid(m->application_data))
-		return refuse(E_INVALID, why,
-			      "Seata's server keeps application data only if "
-			      "they are text in UTF-8");
+		return refuse_request(
+			E_INVALID, why,
+			"Seata's server keeps application data only if "
+			"they are text in UTF-8");
 	out->type = SEATA_REPORT;
 	out->branch = m->branch;
 	out->status = m->status;
@@ -98,198 +110,209 @@ static int ask_report(const struct msg *m, struct seata_msg *out,
 	return OK;
 }
 
-static int ask_locks(const struct msg *m, struct buf *rows,
-		     struct seata_msg *out, const char **why)
+static int encode_lock_query(const struct msg *m, struct buf *lock_keys,
+			     struct seata_msg *out, const char **why)
 {
-	int rc = put_rows(m, rows, why);
+	int rc = encode_lock_keys(m, lock_keys, why);
 
 	*out = (struct seata_msg){ .type = SEATA_LOCK_QUERY,
 				   .xid = m->xid,
 				   .mode = MODE_AT,
 				   .resource = m->resource };
-	return rc == OK && rows->len == 0 ? E_NOTFOUND : rc;
+	return rc == OK && lock_keys->len == 0 ? E_NOTFOUND : rc;
 }
 
-static int ask_about(enum seata_type type, const struct msg *m,
-		     struct seata_msg *out)
+static int encode_xid_request(enum seata_type type, const struct msg *m,
+			      struct seata_msg *out)
 {
 	*out = (struct seata_msg){ .type = type, .xid = m->xid };
 	return OK;
 }
 
-int seata_encode_request(const struct msg *m, struct buf *rows,
+int seata_encode_request(const struct msg *m, struct buf *lock_keys,
 			 struct seata_msg *out, const char **why)
 {
 	int rc;
 
 	switch (m->type) {
 	case MSG_BEGIN:
-		return ask_begin(m, out, why);
+		return encode_begin(m, out, why);
 	case MSG_REGISTER:
-		rc = ask_register(m, rows, out, why);
+		rc = encode_register(m, lock_keys, out, why);
 		break;
 	case MSG_LOCK_CHECK:
-		rc = ask_locks(m, rows, out, why);
+		rc = encode_lock_query(m, lock_keys, out, why);
 		break;
 	case MSG_REPORT:
-		return ask_report(m, out, why);
+		return encode_report(m, out, why);
 	case MSG_COMMIT:
-		return ask_about(SEATA_COMMIT, m, out);
+		return encode_xid_request(SEATA_COMMIT, m, out);
 	case MSG_ROLLBACK:
-		return ask_about(SEATA_ROLLBACK, m, out);
+		return encode_xid_request(SEATA_ROLLBACK, m, out);
 	case MSG_STATUS:
-		return ask_about(SEATA_STATUS, m, out);
+		return encode_xid_request(SEATA_STATUS, m, out);
 	case MSG_IDS:
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server gives out no numbers; this needs "
-			      "treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server gives out no numbers; this needs "
+			"treatyd");
 	case MSG_SUBSCRIBE:
 	case MSG_UNSUBSCRIBE:
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server has no topics; this needs "
-			      "treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server has no topics; this needs "
+			"treatyd");
 	case MSG_CANCEL:
 	case MSG_RESERVE:
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server has no messages; this needs "
-			      "treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server has no messages; this needs "
+			"treatyd");
 	default:
-		return refuse(E_UNSUPPORTED, why,
-			      "Seata's server runs no sagas for others; this "
-			      "needs treatyd");
+		return refuse_request(
+			E_UNSUPPORTED, why,
+			"Seata's server runs no sagas for others; this "
+			"needs treatyd");
 	}
-	out->lock_keys = buf_bytes(rows);
+	out->lock_keys = buf_bytes(lock_keys);
 	return rc;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-static enum words_end fail(struct msg *reply, int err)
+static enum seata_reply_kind set_reply_error(struct msg *reply, int err)
 {
 	reply->err = (uint64_t)-err;
-	return WORDS_DONE;
+	return SEATA_REPLY_FINAL;
 }
 
-/* A request failed, and not for a row. What is not said to have left everything as
- * it was is unknown. */
-static enum words_end failed(const struct seata_msg *answer, struct msg *reply)
+/* Decodes a failure other than a lock conflict. The outcome is unknown unless the code
+ * guarantees that nothing changed. */
+static enum seata_reply_kind decode_error(const struct seata_msg *answer,
+					  struct msg *reply)
 {
 	reply->text = answer->text;
 	switch (answer->code) {
 	case SEATA_CODE_NO_TRANSACTION:
-		return WORDS_GONE;
+		return SEATA_REPLY_UNKNOWN_XID;
 	case SEATA_CODE_NO_BRANCH:
-		return fail(reply, E_NOTFOUND);
+		return set_reply_error(reply, E_NOTFOUND);
 	case SEATA_CODE_NOT_ACTIVE:
 	case SEATA_CODE_STATUS_INVALID:
 	case SEATA_CODE_TIMEOUT:
-		return fail(reply, E_STATE);
+		return set_reply_error(reply, E_STATE);
 	case SEATA_CODE_BUSY:
 	case SEATA_CODE_NOT_LEADER:
-		return WORDS_AGAIN;
+		return SEATA_REPLY_RETRY;
 	default:
-		return fail(reply, E_UNKNOWN);
+		return set_reply_error(reply, E_UNKNOWN);
 	}
 }
 
-static enum words_end taken(struct msg *reply, bool again)
+static enum seata_reply_kind set_lock_conflict(struct msg *reply,
+					       bool retryable)
 {
 	reply->holder = BYTES(MSG_SOMEBODY);
-	(void)fail(reply, E_CONFLICT);
-	return again ? WORDS_TAKEN : WORDS_DONE;
+	(void)set_reply_error(reply, E_CONFLICT);
+	return retryable ? SEATA_REPLY_LOCKED : SEATA_REPLY_FINAL;
 }
 
-static enum words_end begun(const struct seata_msg *answer, struct msg *reply)
+static enum seata_reply_kind decode_begin(const struct seata_msg *answer,
+					  struct msg *reply)
 {
-	enum words_end end;
+	enum seata_reply_kind kind;
 
 	reply->xid = answer->xid;
 	reply->status = GTX_BEGIN;
 	if (answer->ok)
-		return WORDS_DONE;
-	end = failed(answer, reply);
-	return end == WORDS_DONE ? fail(reply, E_IO) : end; /* nothing began */
+		return SEATA_REPLY_FINAL;
+	kind = decode_error(answer, reply);
+	return kind == SEATA_REPLY_FINAL ? set_reply_error(reply, E_IO)
+					 : kind; /* nothing began */
 }
 
-static enum words_end locked(const struct seata_msg *answer, struct msg *reply)
+static enum seata_reply_kind decode_lock_reply(const struct seata_msg *answer,
+					       struct msg *reply)
 {
 	reply->branch = answer->branch;
 	if (answer->ok && (answer->yes || answer->type == SEATA_REGISTER_DONE))
-		return WORDS_DONE;
+		return SEATA_REPLY_FINAL;
 	if (answer->ok || answer->code == SEATA_CODE_LOCK_CONFLICT)
-		return taken(reply, true);
+		return set_lock_conflict(reply, true);
 	if (answer->code == SEATA_CODE_LOCK_CONFLICT_FAIL_FAST)
-		return taken(reply, false);
-	return failed(answer, reply);
+		return set_lock_conflict(reply, false);
+	return decode_error(answer, reply);
 }
 
-/* The status counts, also beside an error: it says where the transaction is. */
-static enum words_end ended(const struct seata_msg *answer, struct msg *reply)
+/* The status is authoritative, even in an error reply. */
+static enum seata_reply_kind decode_decision(const struct seata_msg *answer,
+					     struct msg *reply)
 {
 	if (answer->status == GTX_FINISHED)
-		return WORDS_GONE;
+		return SEATA_REPLY_UNKNOWN_XID;
 	if (answer->status <= GTX_BEGIN)
-		return WORDS_AGAIN;
+		return SEATA_REPLY_RETRY;
 	reply->status = answer->status;
-	return WORDS_DONE;
+	return SEATA_REPLY_FINAL;
 }
 
-static enum words_end stands(const struct seata_msg *answer, struct msg *reply)
+static enum seata_reply_kind decode_status(const struct seata_msg *answer,
+					   struct msg *reply)
 {
 	if (answer->status == GTX_UNKNOWN)
-		return WORDS_AGAIN;
+		return SEATA_REPLY_RETRY;
 	reply->status = answer->status;
-	return WORDS_DONE;
+	return SEATA_REPLY_FINAL;
 }
 
-/* A status in place of a report's answer. */
-static enum words_end still_counts(const struct seata_msg *answer,
-				   struct msg *reply)
+/* Decodes the status query that replaced a phase-one report. */
+static enum seata_reply_kind decode_status_as_report(
+	const struct seata_msg *answer, struct msg *reply)
 {
 	switch (answer->status) {
 	case GTX_UNKNOWN:
-		return WORDS_AGAIN;
+		return SEATA_REPLY_RETRY;
 	case GTX_BEGIN:
 	case GTX_COMMITTING:
 	case GTX_COMMIT_RETRYING:
 	case GTX_ASYNC_COMMITTING:
 	case GTX_COMMITTED:
-		return WORDS_DONE;
+		return SEATA_REPLY_FINAL;
 	case GTX_FINISHED:
-		return WORDS_GONE;
+		return SEATA_REPLY_UNKNOWN_XID;
 	default:
 		reply->text = BYTES("the transaction is rolled back");
-		return fail(reply, E_STATE);
+		return set_reply_error(reply, E_STATE);
 	}
 }
 
-enum words_end seata_decode_reply(enum msg_type type,
-				  const struct seata_msg *answer,
-				  struct msg *reply)
+enum seata_reply_kind seata_decode_reply(enum msg_type type,
+					 const struct seata_msg *answer,
+					 struct msg *reply)
 {
 	*reply = (struct msg){ .type = MSG_REPLY };
 	switch (type) {
 	case MSG_BEGIN:
-		return begun(answer, reply);
+		return decode_begin(answer, reply);
 	case MSG_REGISTER:
 	case MSG_LOCK_CHECK:
-		return locked(answer, reply);
+		return decode_lock_reply(answer, reply);
 	case MSG_COMMIT:
 	case MSG_ROLLBACK:
-		return ended(answer, reply);
+		return decode_decision(answer, reply);
 	case MSG_STATUS:
-		return stands(answer, reply);
+		return decode_status(answer, reply);
 	default:
 		break;
 	}
 	if (answer->type == SEATA_STATUS_DONE)
-		return still_counts(answer, reply);
-	return answer->ok ? WORDS_DONE : failed(answer, reply);
+		return decode_status_as_report(answer, reply);
+	return answer->ok ? SEATA_REPLY_FINAL : decode_error(answer, reply);
 }
 
 /* ---- commands ---- */
 
-int words_command(const struct seata_msg *m, struct msg *out)
+int seata_decode_command(const struct seata_msg *m, struct msg *out)
 {
 	if (m->type != SEATA_BRANCH_COMMIT && m->type != SEATA_BRANCH_ROLLBACK)
 		return E_INVALID;
@@ -306,9 +329,9 @@ int words_command(const struct seata_msg *m, struct msg *out)
 	return m->xid.len > 0 && m->branch != 0 ? OK : E_INVALID;
 }
 
-/* After a while the server takes a branch that its database does not know for
- * finished; ours says so also of one that is held by a session that lives. */
-static uint64_t told_status(uint64_t status)
+/* The server eventually treats XAER_NOTA as finished. The agent also reports it for a
+ * branch that a live session still holds, so the server must retry instead. */
+static uint64_t reported_branch_status(uint64_t status)
 {
 	if (status == BRANCH_COMMIT_NOTA)
 		return BRANCH_COMMIT_RETRYABLE;
@@ -317,12 +340,13 @@ static uint64_t told_status(uint64_t status)
 	return status;
 }
 
-void words_command_done(const struct msg *done, uint64_t asked,
-			struct seata_msg *out)
+void seata_encode_command_result(const struct msg *done, uint64_t command_type,
+				 struct seata_msg *out)
 {
-	*out = (struct seata_msg){ .type = seata_answer_type(asked),
+	*out = (struct seata_msg){ .type = seata_answer_type(command_type),
 				   .ok = 1,
 				   .xid = done->xid,
 				   .branch = done->branch,
-				   .status = told_status(done->status) };
+				   .status = reported_branch_status(
+					   done->status) };
 }

@@ -2,19 +2,17 @@
 #define RM_AGENT_SESSION_SEATA_TRANSLATE_H
 
 /*
- * One message of ours (wire/msg.h) in Seata's words (wire/seata/msg.h), and what is
- * answered in ours.
+ * Translates between Treaty's messages (base/wire/msg.h) and Seata's
+ * (base/wire/seata/msg.h).
  *
  * Rules
  * -----
- *  - What a Seata server cannot do is refused here, with a sentence that says so,
- *    and nothing is sent.
- *  - The end of a branch's phase one is told only with new application data, or if
- *    it failed: a report without data would make the server forget those of the
- *    registration. Otherwise the transaction's status is asked for, which says
- *    whether the branch still counts.
- *  - A transaction that the server does not know any more has ended, and nobody
- *    there knows how: WORDS_GONE.
+ *  - A request that a Seata server cannot serve is refused with a reason, and not sent.
+ *  - Phase one is reported only if it failed or has new application data, because a
+ *    report without data erases the registration's data. Otherwise a status query checks
+ *    that the transaction has not been rolled back.
+ *  - A transaction that the server no longer has is finished, with an unknown outcome:
+ *    SEATA_REPLY_UNKNOWN_XID.
  *
  * Pure.
  */
@@ -23,29 +21,29 @@
 #include "base/wire/seata/msg.h"
 
 /*
- * OK           *out can be sent; its texts are m's, or are in `rows`
- * E_NOTFOUND   nothing need be asked: the answer is yes
- * other codes  that is the answer, and *why
+ * OK           send *out, which borrows from `m` and `lock_keys`
+ * E_NOTFOUND   the request succeeds without a round trip
+ * other codes  the request fails with this code and *why
  */
-MUST_CHECK int seata_encode_request(const struct msg *m, struct buf *rows,
+MUST_CHECK int seata_encode_request(const struct msg *m, struct buf *lock_keys,
 				    struct seata_msg *out, const char **why);
 
-enum words_end {
-	WORDS_DONE,  /* *reply is the answer */
-	WORDS_TAKEN, /* a row is held by others: ask again, or *reply */
-	WORDS_AGAIN, /* it could not be done just now, and is not */
-	WORDS_GONE,  /* no such transaction there */
+enum seata_reply_kind {
+	SEATA_REPLY_FINAL,       /* deliver *reply */
+	SEATA_REPLY_LOCKED,      /* lock conflict: retry, or deliver *reply */
+	SEATA_REPLY_RETRY,       /* a transient failure without effect */
+	SEATA_REPLY_UNKNOWN_XID, /* the server has no such transaction */
 };
 
-/* What `answer` means to a request of this type. Texts are borrowed from it. */
-enum words_end seata_decode_reply(enum msg_type type,
-				  const struct seata_msg *answer,
-				  struct msg *reply);
+/* Decodes the answer to a request of this type. *reply borrows from `answer`. */
+enum seata_reply_kind seata_decode_reply(enum msg_type type,
+					 const struct seata_msg *answer,
+					 struct msg *reply);
 
-/* The command for a branch; .id is not set. E_INVALID: it is none. */
-MUST_CHECK int words_command(const struct seata_msg *m, struct msg *out);
-/* What becomes of it, as the answer to a message of type `asked`. */
-void words_command_done(const struct msg *done, uint64_t asked,
-			struct seata_msg *out);
+/* Decodes a phase-two command, except for .id. E_INVALID for any other message. */
+MUST_CHECK int seata_decode_command(const struct seata_msg *m, struct msg *out);
+/* Encodes the reply to a command of type `command_type`. */
+void seata_encode_command_result(const struct msg *done, uint64_t command_type,
+				 struct seata_msg *out);
 
 #endif

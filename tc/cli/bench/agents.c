@@ -16,38 +16,37 @@
 #include <sys/epoll.h>
 
 /*
- * The load by way of the agents' door: each client is an agent with a
- * connection of its own, whose requests are numbered by their places. What
- * treatyd commands is answered with "done" at once.
+ * The load driver for the agent protocol. Each client is an agent with its own
+ * connection, and a request's id is its slot. Every command succeeds at once.
  */
 
 #define EVENTS_MAX   64
-#define TIMEOUT_MS   60000u /* of what a killed run leaves behind */
+#define TIMEOUT_MS   60000u /* ends the transactions of a killed run */
 #define HELD_MS      86400000u
-#define ROWS_FIRST   (UINT64_C(1) << 32) /* apart from the hot ones */
+#define ROWS_FIRST   (UINT64_C(1) << 32) /* above the hot rows */
 #define WAIT_MS      10000u              /* for a lock, or the end of a saga */
 #define HELLO_MS     5000
 #define PING_US      10000000u
 #define SERVICE_NAME "saga:" LOAD_NAME
 
-/* Numbers of requests that belong to no place. */
-#define ID_NOBODY UINT32_MAX
+/* The id of requests that belong to no slot. */
+#define ID_NO_SLOT UINT32_MAX
 
-struct agents {
+struct agents_driver {
 	int epoll;
 	struct conn *conns;
 	size_t n;
 	uint64_t ping_us, next_ping_us;
-	uint64_t row;      /* the next one to be locked */
-	uint64_t begun[2]; /* key of a deferred begin: this run, a count */
+	uint64_t row;          /* the next one to be locked */
+	uint64_t begin_key[2]; /* for deferred begins: run id, counter */
 	struct buf key;
-	struct key *signs;         /* the application's, or NULL */
-	char version[24];          /* of the saga's machine */
-	const struct conn *served; /* what is queued there leaves by itself */
-	bool queued;               /* on others */
+	struct key *signs;          /* the application's, or NULL */
+	char version[24];           /* of the saga's machine */
+	const struct conn *serving; /* flushed after its input is handled */
+	bool needs_flush;           /* another connection has output */
 };
 
-/* ---- what is asked ---- */
+/* ---- requests ---- */
 
 static const struct {
 	enum branch_mode mode;
@@ -63,7 +62,7 @@ static const struct {
 
 static void put_begin(const struct load *l, struct conn *c, uint64_t id)
 {
-	const struct agents *a = l->of_door;
+	const struct agents_driver *a = l->driver_state;
 	struct msg m = { .type = MSG_BEGIN,
 			 .id = id,
 			 .name = BYTES(LOAD_NAME),
@@ -81,12 +80,12 @@ static void put_begin(const struct load *l, struct conn *c, uint64_t id)
 }
 
 static void put_branch(struct load *l, struct conn *c, uint64_t id,
-		       const struct load_place *p)
+		       const struct load_slot *p)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	enum load_mode mode = l->plan->mode;
 	uint64_t row = mode == LOAD_HOT_ROW ? p->branches : a->row++;
-	char begun[2 * sizeof a->begun + 1];
+	char begin_key[2 * sizeof a->begin_key + 1];
 	struct bytes key;
 	struct msg m = { .type = MSG_REGISTER,
 			 .id = id,
@@ -96,10 +95,10 @@ static void put_branch(struct load *l, struct conn *c, uint64_t id,
 			 .client_key = p->branches + 1 };
 
 	if (m.xid.len == 0) {
-		a->begun[1]++;
+		a->begin_key[1]++;
 		m.business_key = bytes_of(sodium_bin2hex(
-			begun, sizeof begun, (const uint8_t *)a->begun,
-			sizeof a->begun));
+			begin_key, sizeof begin_key,
+			(const uint8_t *)a->begin_key, sizeof a->begin_key));
 		m.name = BYTES(LOAD_NAME);
 		m.timeout_ms = TIMEOUT_MS;
 	}
@@ -116,42 +115,42 @@ static void put_branch(struct load *l, struct conn *c, uint64_t id,
 	conn_put(c, &m);
 }
 
-static void agents_ask(struct load *l, size_t place)
+static void agents_request(struct load *l, size_t slot)
 {
-	struct agents *a = l->of_door;
-	const struct load_place *p = &l->places[place];
-	struct conn *c = &a->conns[place % a->n];
+	struct agents_driver *a = l->driver_state;
+	const struct load_slot *p = &l->slots[slot];
+	struct conn *c = &a->conns[slot % a->n];
 	bool undo = p->step == STEP_UNDO || l->plan->mode == LOAD_ROLLBACK;
 	struct msg end = { .type = undo ? MSG_ROLLBACK : MSG_COMMIT,
-			   .id = place,
+			   .id = slot,
 			   .xid = bytes_of(p->xid) };
 
-	a->queued |= c != a->served;
+	a->needs_flush |= c != a->serving;
 	if (p->step == STEP_BEGIN)
-		put_begin(l, c, place);
+		put_begin(l, c, slot);
 	else if (p->step == STEP_BRANCH)
-		put_branch(l, c, place, p);
+		put_branch(l, c, slot, p);
 	else
 		conn_put(c, &end);
 }
 
 static void agents_roll_back(struct load *l, struct bytes xid)
 {
-	struct agents *a = l->of_door;
-	struct msg m = { .type = MSG_ROLLBACK, .id = ID_NOBODY, .xid = xid };
+	struct agents_driver *a = l->driver_state;
+	struct msg m = { .type = MSG_ROLLBACK, .id = ID_NO_SLOT, .xid = xid };
 
-	a->queued = true;
+	a->needs_flush = true;
 	conn_put(&a->conns[0], &m);
 }
 
-/* ---- what comes ---- */
+/* ---- input ---- */
 
 static void on_command(struct load *l, struct conn *c, const struct msg *m)
 {
 	static const enum branch_status done[] = {
 		BRANCH_COMMITTED,  /* commit, deliver */
 		BRANCH_ROLLBACKED, /* roll back */
-		BRANCH_ROLLBACKED, /* has it committed? */
+		BRANCH_ROLLBACKED, /* a message's check-back */
 		BRANCH_COMMITTED,  /* a saga's call */
 	};
 	struct msg answer = { .type = MSG_BRANCH_DONE,
@@ -161,23 +160,23 @@ static void on_command(struct load *l, struct conn *c, const struct msg *m)
 			      .command = m->command };
 
 	if (m->command >= ARRAY_LEN(done))
-		return; /* of a newer treatyd, and not for us */
+		return; /* a newer treatyd's command */
 	answer.status = done[m->command];
 	conn_put(c, &answer);
-	l->told++;
+	l->commands_received++;
 }
 
 static void on_reply(struct load *l, const struct msg *m)
 {
-	struct load_answer a = { .err = -(int)m->err,
-				 .xid = m->xid,
-				 .text = m->text };
+	struct load_reply a = { .err = -(int)m->err,
+				.xid = m->xid,
+				.text = m->text };
 
-	if (m->id < l->n_places)
-		load_answered(l, (size_t)m->id, &a);
+	if (m->id < l->n_slots)
+		load_on_reply(l, (size_t)m->id, &a);
 }
 
-static int serve(struct load *l, struct conn *c)
+static int serve_connection(struct load *l, struct conn *c)
 {
 	struct msg m;
 	int rc = conn_fill(c);
@@ -194,77 +193,77 @@ static int serve(struct load *l, struct conn *c)
 					 (const char *)m.text.data);
 	}
 	if (rc == E_AGAIN && c->out.len > 0)
-		rc = conn_push(c);
+		rc = conn_flush(c);
 	return rc == E_AGAIN || rc == OK
 		       ? OK
 		       : load_fail(l, rc, "lost the connection to treatyd (%s)",
 				   err_name(rc));
 }
 
-/* Who says nothing for long is sent away. */
-static void ping_all(struct agents *a, uint64_t now)
+/* treatyd closes connections without heartbeats. */
+static void ping_all(struct agents_driver *a, uint64_t now)
 {
-	const struct msg ping = { .type = MSG_PING, .id = ID_NOBODY };
+	const struct msg ping = { .type = MSG_PING, .id = ID_NO_SLOT };
 
 	for (size_t i = 0; i < a->n && a->next_ping_us > 0; i++)
 		conn_put(&a->conns[i], &ping);
-	a->queued |= a->next_ping_us > 0;
+	a->needs_flush |= a->next_ping_us > 0;
 	a->next_ping_us = now + a->ping_us;
 }
 
-static int push_all(struct load *l)
+static int flush_all(struct load *l)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	int rc = OK;
 
-	a->queued = false;
+	a->needs_flush = false;
 	for (size_t i = 0; i < a->n && rc == OK; i++)
 		if (a->conns[i].out.len > 0)
-			rc = conn_push(&a->conns[i]);
+			rc = conn_flush(&a->conns[i]);
 	return rc == OK ? OK
 			: load_fail(l, rc, "cannot send to treatyd (%s)",
 				    err_name(rc));
 }
 
-static int agents_turn(struct load *l, uint64_t wait_us)
+static int agents_poll(struct load *l, uint64_t wait_us)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	struct epoll_event events[EVENTS_MAX];
 	uint64_t now = clock_us();
 	int n, rc;
 
 	if (now >= a->next_ping_us)
 		ping_all(a, now);
-	rc = a->queued ? push_all(l) : OK;
+	rc = a->needs_flush ? flush_all(l) : OK;
 	if (rc != OK)
 		return rc;
 	n = conn_wait(a->epoll, events, EVENTS_MAX, wait_us);
 	for (int i = 0; i < n && rc == OK; i++) {
-		a->served = events[i].data.ptr;
-		rc = serve(l, events[i].data.ptr);
+		a->serving = events[i].data.ptr;
+		rc = serve_connection(l, events[i].data.ptr);
 	}
-	a->served = NULL;
+	a->serving = NULL;
 	return rc;
 }
 
 /* ---- hello ---- */
 
-/* The next message, with patience: before there is an epoll. */
-static int await(struct conn *c, struct msg *out)
+/* Blocks for the next message, outside the epoll loop. */
+static int await_message(struct conn *c, struct msg *out)
 {
 	struct pollfd p = { c->fd, POLLIN, 0 };
-	int rc = conn_push(c);
+	int rc = conn_flush(c);
 
 	while (rc == OK && (rc = conn_next(c, out)) == E_AGAIN)
 		rc = poll(&p, 1, HELLO_MS) > 0 ? conn_fill(c) : E_TIMEOUT;
 	return rc;
 }
 
-/* Prove who we are; the coordinator proves itself in *m, its welcome. */
-static int prove(struct load *l, struct conn *c, const struct msg *hello,
-		 struct msg *m)
+/* Answers the challenge in *m, and verifies the welcome that replaces it. */
+static int authenticate(struct load *l, struct conn *c, const struct msg *hello,
+			struct msg *m)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	struct proof_signer signer = key_signer(a->signs);
 	struct proof proof;
 	struct buf body;
@@ -279,7 +278,7 @@ static int prove(struct load *l, struct conn *c, const struct msg *hello,
 	if (rc == OK) {
 		conn_put_body(c, hello->id, buf_bytes(&proof.answer));
 		why = "no response to the signed hello";
-		rc = await(c, m);
+		rc = await_message(c, m);
 	}
 	if (rc == OK && m->type == MSG_WELCOME)
 		rc = proof_welcome(&proof, m->signature, &why);
@@ -290,33 +289,33 @@ static int prove(struct load *l, struct conn *c, const struct msg *hello,
 	return rc;
 }
 
-static int hello(struct load *l, struct conn *c, size_t i)
+static int send_hello(struct load *l, struct conn *c, size_t i)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	const struct bytes resources[] = { BYTES(LOAD_NAME),
 					   BYTES(SERVICE_NAME) };
 	char instance[48] = "";
-	struct msg ours = { .type = MSG_HELLO,
-			    .id = ID_NOBODY,
-			    .application = BYTES(LOAD_NAME),
-			    .level = LEVEL_OURS,
-			    .signs = a->signs != NULL,
-			    .list = resources,
-			    .n_list = ARRAY_LEN(resources) };
+	struct msg request = { .type = MSG_HELLO,
+			       .id = ID_NO_SLOT,
+			       .application = BYTES(LOAD_NAME),
+			       .level = LEVEL_OURS,
+			       .signs = a->signs != NULL,
+			       .list = resources,
+			       .n_list = ARRAY_LEN(resources) };
 	struct msg m;
 	int rc;
 
 	(void)snprintf(instance, sizeof instance, "%ld.%zu", (long)getpid(), i);
-	ours.instance = bytes_of(instance);
-	conn_greet(c);
-	conn_put(c, &ours);
-	rc = await(c, &m);
+	request.instance = bytes_of(instance);
+	conn_put_handshake(c);
+	conn_put(c, &request);
+	rc = await_message(c, &m);
 	if (rc != OK)
 		return load_fail(l, rc,
 				 "%s does not respond like a treatyd (%s)",
 				 l->plan->agents, err_name(rc));
 	if (m.type == MSG_CHALLENGE)
-		rc = prove(l, c, &ours, &m);
+		rc = authenticate(l, c, &request, &m);
 	if (rc != OK)
 		return rc;
 	if (m.type != MSG_WELCOME)
@@ -335,7 +334,7 @@ static int hello(struct load *l, struct conn *c, size_t i)
 
 static int connect_one(struct load *l, size_t i)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	struct conn *c = &a->conns[i];
 	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = c };
 	int rc = conn_open(c, l->plan->agents);
@@ -349,19 +348,19 @@ static int connect_one(struct load *l, size_t i)
 			"\"%s\" is not an agent listener address without TLS; for example: "
 			"tcp://127.0.0.1:7090 or ipc:///run/treaty/agents",
 			l->plan->agents);
-	rc = hello(l, c, i);
+	rc = send_hello(l, c, i);
 	if (rc == OK && epoll_ctl(a->epoll, EPOLL_CTL_ADD, c->fd, &ev) != 0)
 		rc = load_fail(l, E_IO, "epoll: %s", strerror(errno));
 	return rc;
 }
 
-/* ---- a machine for sagas ---- */
+/* ---- the saga's state machine ---- */
 
-static int put_machine(struct load *l)
+static int deploy_machine(struct load *l)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 	struct conn *c = &a->conns[0];
-	struct msg m = { .type = MSG_MACHINE_PUT, .id = ID_NOBODY };
+	struct msg m = { .type = MSG_MACHINE_PUT, .id = ID_NO_SLOT };
 	struct buf text;
 	int rc;
 
@@ -378,8 +377,8 @@ static int put_machine(struct load *l)
 	buf_put_text(&text, "]}");
 	m.text = buf_bytes(&text);
 	conn_put(c, &m);
-	do { /* commands for what an earlier run left may come first */
-		rc = await(c, &m);
+	do { /* commands for an earlier run's leftovers may come first */
+		rc = await_message(c, &m);
 		if (rc == OK && m.type == MSG_COMMAND)
 			on_command(l, c, &m);
 	} while (rc == OK && m.type == MSG_COMMAND);
@@ -393,38 +392,38 @@ static int put_machine(struct load *l)
 	return OK;
 }
 
-static void drop_machine(struct agents *a)
+static void drop_machine(struct agents_driver *a)
 {
 	struct msg m = { .type = MSG_MACHINE_DROP,
-			 .id = ID_NOBODY,
+			 .id = ID_NO_SLOT,
 			 .name = BYTES(LOAD_NAME),
 			 .version = bytes_of(a->version) };
 
 	conn_put(&a->conns[0], &m);
-	if (conn_push(&a->conns[0]) == OK)
-		(void)await(&a->conns[0], &m); /* it is there, or it is not */
+	if (conn_flush(&a->conns[0]) == OK)
+		(void)await_message(&a->conns[0], &m); /* best effort */
 }
 
-/* ---- all of them ---- */
+/* ---- opening and closing ---- */
 
 static int agents_open(struct load *l)
 {
-	struct agents *a = mem_alloc(&mem_heap, sizeof *a);
+	struct agents_driver *a = mem_alloc(&mem_heap, sizeof *a);
 	int rc = OK;
 
-	l->of_door = a;
+	l->driver_state = a;
 	if (!a)
 		return load_fail(l, E_NOMEM, "out of memory");
 	a->epoll = epoll_create1(EPOLL_CLOEXEC);
 	buf_init(&a->key, &mem_heap);
 	buf_put_text(&l->resource, LOAD_NAME);
-	l->at_once = l->plan->mode == LOAD_SAGA;
+	l->single_request = l->plan->mode == LOAD_SAGA;
 	a->row = ROWS_FIRST;
-	a->begun[0] = clock_us();
+	a->begin_key[0] = clock_us();
 	if (l->plan->key) {
 		rc = key_open(&a->signs, l->plan->key, LOAD_NAME, &l->why);
 		if (rc != OK) {
-			l->trouble = rc == E_IO ? E_INVALID : rc;
+			l->error = rc == E_IO ? E_INVALID : rc;
 			return rc;
 		}
 	}
@@ -437,19 +436,19 @@ static int agents_open(struct load *l)
 		rc = connect_one(l, a->n);
 	}
 	if (rc == OK && l->plan->mode == LOAD_SAGA)
-		rc = put_machine(l);
-	/* What came right behind a welcome is not heard of again. */
+		rc = deploy_machine(l);
+	/* epoll does not report input that was buffered with the welcome. */
 	for (size_t i = 0; i < a->n && rc == OK; i++)
-		rc = serve(l, &a->conns[i]);
-	l->told = 0;
+		rc = serve_connection(l, &a->conns[i]);
+	l->commands_received = 0;
 	return rc;
 }
 
 static void agents_close(struct load *l)
 {
-	struct agents *a = l->of_door;
+	struct agents_driver *a = l->driver_state;
 
-	if (a->version[0] != '\0' && l->trouble == OK)
+	if (a->version[0] != '\0' && l->error == OK)
 		drop_machine(a);
 	for (size_t i = 0; i < a->n; i++)
 		conn_fini(&a->conns[i]);
@@ -461,5 +460,6 @@ static void agents_close(struct load *l)
 	mem_free(&mem_heap, a);
 }
 
-const struct load_door load_agents = { agents_open, agents_close, agents_ask,
-				       agents_turn, agents_roll_back };
+const struct load_driver load_agents = { agents_open, agents_close,
+					 agents_request, agents_poll,
+					 agents_roll_back };

@@ -13,9 +13,9 @@
 #include <sys/time.h>
 #include <sys/un.h>
 
-#define SEND_S    10 /* a treatyd that takes nothing for so long is gone */
-#define FRAME_MAX (64u << 20)
-#define BACKLOG   1024
+#define SEND_TIMEOUT_S 10
+#define FRAME_MAX      (64u << 20)
+#define BACKLOG        1024
 
 static const uint8_t our_hello[] = { 0, 'S', 'P', 0, 0, 48, 0, 0 };
 static const uint8_t their_hello[] = { 0, 'S', 'P', 0, 0, 49, 0, 0 };
@@ -38,7 +38,7 @@ void conn_fini(struct conn *c)
 	arena_fini(&c->arena);
 }
 
-/* ---- to somewhere ---- */
+/* ---- connecting ---- */
 
 static int open_ipc(const char *path)
 {
@@ -60,7 +60,7 @@ static int open_ipc(const char *path)
 	return -1;
 }
 
-/* What to do with a socket and an address. */
+/* Connects or binds a socket. */
 typedef int use_fn(int fd, const struct sockaddr *address, socklen_t len);
 
 static int use_to_listen(int fd, const struct sockaddr *address, socklen_t len)
@@ -112,7 +112,7 @@ int conn_listen(const char *address)
 
 int conn_open(struct conn *c, const char *address)
 {
-	const struct timeval patience = { .tv_sec = SEND_S };
+	const struct timeval timeout = { .tv_sec = SEND_TIMEOUT_S };
 	int on = 1;
 
 	c->ipc = strncmp(address, "ipc://", 6) == 0;
@@ -127,20 +127,20 @@ int conn_open(struct conn *c, const char *address)
 	if (!c->ipc)
 		(void)setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &on,
 				 sizeof on);
-	(void)setsockopt(c->fd, SOL_SOCKET, SO_SNDTIMEO, &patience,
-			 sizeof patience);
+	(void)setsockopt(c->fd, SOL_SOCKET, SO_SNDTIMEO, &timeout,
+			 sizeof timeout);
 	return OK;
 }
 
-/* ---- out ---- */
+/* ---- output ---- */
 
-void conn_greet(struct conn *c)
+void conn_put_handshake(struct conn *c)
 {
 	buf_put(&c->out, (struct bytes){ our_hello, sizeof our_hello });
 }
 
-/* What stands in front of a body; where its length belongs. */
-static size_t put_front(struct conn *c, uint64_t id)
+/* Returns the offset of the length field, for end_body(). */
+static size_t put_frame_header(struct conn *c, uint64_t id)
 {
 	if (c->ipc)
 		buf_put_u8(&c->out, 1);
@@ -158,7 +158,7 @@ static void end_body(struct conn *c, size_t at)
 
 void conn_put(struct conn *c, const struct msg *m)
 {
-	size_t at = put_front(c, m->id);
+	size_t at = put_frame_header(c, m->id);
 	int rc = msg_encode(&c->out, m);
 
 	if (rc != OK)
@@ -168,13 +168,13 @@ void conn_put(struct conn *c, const struct msg *m)
 
 void conn_put_body(struct conn *c, uint64_t id, struct bytes body)
 {
-	size_t at = put_front(c, id);
+	size_t at = put_frame_header(c, id);
 
 	buf_put(&c->out, body);
 	end_body(c, at);
 }
 
-int conn_push(struct conn *c)
+int conn_flush(struct conn *c)
 {
 	struct bytes rest = buf_bytes(&c->out);
 	int rc = buf_error(&c->out);
@@ -191,16 +191,16 @@ int conn_push(struct conn *c)
 	return rc;
 }
 
-/* ---- in ---- */
+/* ---- input ---- */
 
-static void drop_taken(struct conn *c)
+static void discard_consumed(struct conn *c)
 {
-	size_t left = c->in.len - c->taken;
+	size_t left = c->in.len - c->consumed;
 
-	if (c->taken > 0 && left > 0)
-		memmove(c->in.data, c->in.data + c->taken, left);
+	if (c->consumed > 0 && left > 0)
+		memmove(c->in.data, c->in.data + c->consumed, left);
 	c->in.len = left;
-	c->taken = 0;
+	c->consumed = 0;
 }
 
 int conn_fill(struct conn *c)
@@ -208,7 +208,7 @@ int conn_fill(struct conn *c)
 	uint8_t block[65536];
 	ssize_t n;
 
-	drop_taken(c);
+	discard_consumed(c);
 	do {
 		n = recv(c->fd, block, sizeof block, MSG_DONTWAIT);
 		if (n > 0)
@@ -219,16 +219,16 @@ int conn_fill(struct conn *c)
 	return buf_error(&c->in);
 }
 
-struct bytes conn_rest(const struct conn *c)
+struct bytes conn_unread(const struct conn *c)
 {
 	struct reader r = reader_of(buf_bytes(&c->in));
 
-	(void)read_raw(&r, c->taken);
+	(void)read_raw(&r, c->consumed);
 	return read_raw(&r, reader_left(&r));
 }
 
-/* The 8 bytes that come before all else. */
-static int greet(struct conn *c, struct reader *r)
+/* Consumes the peer's 8-byte SP protocol header. */
+static int read_handshake(struct conn *c, struct reader *r)
 {
 	struct bytes hello;
 
@@ -237,8 +237,8 @@ static int greet(struct conn *c, struct reader *r)
 	hello = read_raw(r, sizeof their_hello);
 	if (memcmp(hello.data, their_hello, sizeof their_hello) != 0)
 		return E_CORRUPT;
-	c->taken += sizeof their_hello;
-	c->greeted = true;
+	c->consumed += sizeof their_hello;
+	c->handshake_done = true;
 	return OK;
 }
 
@@ -249,8 +249,8 @@ int conn_next(struct conn *c, struct msg *out)
 	uint64_t len;
 	int rc;
 
-	(void)read_raw(&r, c->taken);
-	rc = c->greeted ? OK : greet(c, &r);
+	(void)read_raw(&r, c->consumed);
+	rc = c->handshake_done ? OK : read_handshake(c, &r);
 	if (rc != OK)
 		return rc;
 	if (c->ipc)
@@ -264,7 +264,7 @@ int conn_next(struct conn *c, struct msg *out)
 		return E_AGAIN;
 	(void)read_u32(&r);
 	body = read_raw(&r, (size_t)len - 4);
-	c->taken = c->in.len - reader_left(&r);
+	c->consumed = c->in.len - reader_left(&r);
 	arena_reset(&c->arena);
 	return msg_decode(out, &c->arena.as_mem, body);
 }

@@ -2,11 +2,11 @@
 #define TC_CLI_BENCH_CONN_H
 
 /*
- * A connection that nobody waits for: it takes what is there, and sends what was
- * queued in one piece. The messages are those of docs/reference/protocol.md; who speaks
- * HTTP looks into .in and .out.
+ * A buffered connection of the load generator. Reads never block, and queued output is
+ * sent in one write. The message functions implement docs/reference/protocol.md; the
+ * other drivers use .in and .out directly.
  *
- * One owner; a program has as many as it likes, and one epoll for them.
+ * Not thread-safe. The caller polls its connections with epoll.
  */
 
 #include "base/arena.h"
@@ -16,42 +16,40 @@ struct epoll_event;
 
 struct conn {
 	int fd; /* -1: not connected */
-	bool ipc, greeted;
+	bool ipc, handshake_done;
 	struct buf in, out;
-	size_t taken; /* of .in */
+	size_t consumed; /* of .in */
 	struct arena arena;
 };
 
 void conn_init(struct conn *c);
 void conn_fini(struct conn *c);
 
-/* tcp://host:port or ipc:///path. E_INVALID: it is neither; E_IO: errno says
- * why. */
+/* Connects to tcp://host:port or ipc:///path. E_INVALID: bad address. E_IO: see errno. */
 MUST_CHECK int conn_open(struct conn *c, const char *address);
 
-/* A socket that listens on host:port; -1: errno says why, EINVAL if that is no
- * address. */
+/* Returns a socket that listens on host:port, or -1 with errno (EINVAL: bad address). */
 MUST_CHECK int conn_listen(const char *address);
 
-/* Queue what comes before all messages. */
-void conn_greet(struct conn *c);
-/* Queue a message; an error of it is told by conn_push(). */
+/* Queues the SP protocol header, which precedes all messages. */
+void conn_put_handshake(struct conn *c);
+/* Queues a message. conn_flush() reports an encoding error. */
 void conn_put(struct conn *c, const struct msg *m);
-/* The same, of one that is encoded. */
+/* Queues a message that is already encoded. */
 void conn_put_body(struct conn *c, uint64_t id, struct bytes body);
-/* Send what is queued. E_CLOSED, E_NOMEM. */
-MUST_CHECK int conn_push(struct conn *c);
+/* Sends the queued output. E_CLOSED, E_NOMEM. */
+MUST_CHECK int conn_flush(struct conn *c);
 
-/* Read what has come by now. E_CLOSED, E_NOMEM; OK also if there is nothing. */
+/* Reads the available input, if any. E_CLOSED, E_NOMEM. */
 MUST_CHECK int conn_fill(struct conn *c);
-/* What of it was not taken yet. */
-struct bytes conn_rest(const struct conn *c);
-/* The next whole message of it, valid until the next call. E_AGAIN: there is
- * none; E_CORRUPT: that is no treatyd; or what msg_decode() says. */
+/* The input that has not been consumed yet. */
+struct bytes conn_unread(const struct conn *c);
+/* Decodes the next message, valid until the next call. E_AGAIN: it is incomplete.
+ * E_CORRUPT: the peer is not a treatyd. Also returns the errors of msg_decode(). */
 MUST_CHECK int conn_next(struct conn *c, struct msg *out);
 
-/* epoll_wait() to the microsecond; to the millisecond where the kernel is older
- * than 5.11. */
+/* epoll_wait() with a timeout in microseconds, rounded to milliseconds before Linux
+ * 5.11. */
 int conn_wait(int epoll, struct epoll_event *events, int n, uint64_t wait_us);
 
 #endif

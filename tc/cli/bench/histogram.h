@@ -1,10 +1,7 @@
 #ifndef TC_CLI_BENCH_HISTOGRAM_H
 #define TC_CLI_BENCH_HISTOGRAM_H
 
-/*
- * How a great many times spread: counted in buckets of which none is wider than
- * a thirty-second of its times, so that any percentile is known that well.
- */
+/* A log-linear latency histogram. Every quantile is accurate to 1/32 of its value. */
 
 #include "base/base.h"
 
@@ -15,10 +12,10 @@ struct latency_histogram {
 	uint64_t n, sum_us, max_us;
 };
 
-void latency_histogram_add(struct latency_histogram *s, uint64_t us);
-void latency_histogram_merge(struct latency_histogram *s,
-			     const struct latency_histogram *more);
-/* So many of a thousand took no longer; 0 if there is none at all. */
-uint64_t latency_histogram_quantile_us(const struct latency_histogram *s,
-				       unsigned of_1000);
+void latency_histogram_add(struct latency_histogram *h, uint64_t us);
+void latency_histogram_merge(struct latency_histogram *h,
+			     const struct latency_histogram *other);
+/* The latency at this quantile, in thousandths. 0 if the histogram is empty. */
+uint64_t latency_histogram_quantile_us(const struct latency_histogram *h,
+				       unsigned per_mille);
 #endif

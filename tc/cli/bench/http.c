@@ -14,47 +14,47 @@
 #include <sys/socket.h>
 
 /*
- * The load by way of the HTTP door: each place has a connection of its own, as
- * HTTP answers one request after another. treatyd calls the participants by URL,
- * and they are this process, too: whatever it calls is answered with 200.
+ * The load driver for the HTTP API. Each slot has its own connection, because HTTP/1.1
+ * answers requests in sequence. This process also serves the participants' URLs, and
+ * answers every call with 200.
  */
 
-#define EVENTS_MAX 64
-#define TIMEOUT_MS "60000"
-#define HELD_MS    "86400000"
-#define WAIT_MS    "10000"
-#define ANSWER_MS  10000
+#define EVENTS_MAX          64
+#define TIMEOUT_MS          "60000"
+#define HELD_MS             "86400000"
+#define WAIT_MS             "10000"
+#define RESPONSE_TIMEOUT_MS 10000
 
-struct caller {
+struct load_http_conn {
 	struct conn conn;
-	bool participant; /* treatyd asks here; else it answers */
-	size_t place;
-	size_t waits;   /* for so many answers */
-	size_t ignored; /* answers that nobody waits for */
-	struct caller *next;
+	bool participant; /* an inbound connection from treatyd */
+	size_t slot;
+	size_t n_pending; /* outstanding responses */
+	size_t ignored;   /* responses to discard */
+	struct load_http_conn *next;
 };
 
-struct http {
-	int epoll, listens;
-	struct caller *callers; /* one for each place */
+struct http_driver {
+	int epoll, listen_fd;
+	struct load_http_conn *conns; /* one per slot */
 	size_t n;
-	struct caller *participants; /* those that treatyd opened */
+	struct load_http_conn *participants; /* inbound connections */
 	struct buf body;
-	struct buf head;      /* of a request, behind its path */
-	struct buf branch[2]; /* how that of a TCC or XA branch begins */
+	struct buf head;      /* the request text after the path */
+	struct buf branch[2]; /* body prefixes for TCC and XA branches */
 	char version[80];     /* of the saga's machine */
-	const struct caller *served;
-	bool queued;
+	const struct load_http_conn *serving;
+	bool needs_flush;
 };
 
 static int connect_one(struct load *l, size_t i)
 {
-	struct http *h = l->of_door;
-	struct caller *c = &h->callers[i];
+	struct http_driver *h = l->driver_state;
+	struct load_http_conn *c = &h->conns[i];
 	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = c };
 
 	conn_init(&c->conn);
-	c->place = i;
+	c->slot = i;
 	if (conn_open(&c->conn, l->plan->http) != OK)
 		return load_fail(l, E_IO, "cannot connect to %s: %s",
 				 l->plan->http, strerror(errno));
@@ -63,17 +63,18 @@ static int connect_one(struct load *l, size_t i)
 	return OK;
 }
 
-/* ---- what is asked ---- */
+/* ---- requests ---- */
 
-static void put_request(struct load *l, struct caller *c, const char *method,
-			const char *path, const char *xid, const char *more)
+static void put_request(struct load *l, struct load_http_conn *c,
+			const char *method, const char *path, const char *xid,
+			const char *more)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
-	if (c->conn.fd < 0 && connect_one(l, c->place) != OK)
+	if (c->conn.fd < 0 && connect_one(l, c->slot) != OK)
 		return;
-	c->waits++;
-	/* Nothing is formatted: it is treatyd that is to be measured. */
+	c->n_pending++;
+	/* Avoids printf, so that the generator does not become the bottleneck. */
 	buf_put_text(&c->conn.out, method);
 	buf_put_text(&c->conn.out, " /api/v1/");
 	buf_put_text(&c->conn.out, path);
@@ -83,13 +84,13 @@ static void put_request(struct load *l, struct caller *c, const char *method,
 	decimal_put(&c->conn.out, h->body.len);
 	buf_put_text(&c->conn.out, "\r\n\r\n");
 	buf_put(&c->conn.out, buf_bytes(&h->body));
-	h->queued |= c != h->served;
+	h->needs_flush |= c != h->serving;
 }
 
-/* A message is begun, submitted and told of its deliveries in one request. */
-static void ask_message(struct load *l, struct caller *c)
+/* One request creates a message with its deliveries and submits it. */
+static void request_message(struct load *l, struct load_http_conn *c)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
 	buf_put_text(&h->body,
 		     "{\"name\":\"" LOAD_NAME "\",\"application\":\"" LOAD_NAME
@@ -101,13 +102,13 @@ static void ask_message(struct load *l, struct caller *c)
 	put_request(l, c, "POST", "messages", "", "");
 }
 
-static void ask_begin(struct load *l, struct caller *c)
+static void request_begin(struct load *l, struct load_http_conn *c)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
-	if (l->at_once && l->plan->mode == LOAD_MESSAGE) {
-		ask_message(l, c);
-	} else if (l->at_once) {
+	if (l->single_request && l->plan->mode == LOAD_MESSAGE) {
+		request_message(l, c);
+	} else if (l->single_request) {
 		buf_printf(&h->body,
 			   "{\"machine\":\"" LOAD_NAME
 			   "\",\"application\":\"" LOAD_NAME
@@ -124,14 +125,14 @@ static void ask_begin(struct load *l, struct caller *c)
 	}
 }
 
-/* What is the same in each request is written once. */
-static int write_parts(struct load *l)
+/* Formats the constant parts of the requests once. */
+static int build_templates(struct load *l)
 {
 	static const char *const verbs[][3] = {
 		{ "TCC", "confirm", "cancel" }, { "XA", "commit", "rollback" }
 	};
 	const char *listen = l->plan->listen;
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 	int rc;
 
 	buf_printf(&h->head,
@@ -150,10 +151,10 @@ static int write_parts(struct load *l)
 	return rc == OK ? OK : load_fail(l, rc, "out of memory");
 }
 
-static void ask_branch(struct load *l, struct caller *c,
-		       const struct load_place *p)
+static void request_branch(struct load *l, struct load_http_conn *c,
+			   const struct load_slot *p)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
 	buf_put(&h->body, buf_bytes(&h->branch[l->plan->mode == LOAD_XA]));
 	if (l->plan->mode == LOAD_HOT_ROW)
@@ -165,18 +166,18 @@ static void ask_branch(struct load *l, struct caller *c,
 	put_request(l, c, "POST", "transactions/", p->xid, "/branches");
 }
 
-static void http_ask(struct load *l, size_t place)
+static void http_queue_request(struct load *l, size_t slot)
 {
-	struct http *h = l->of_door;
-	const struct load_place *p = &l->places[place];
-	struct caller *c = &h->callers[place];
+	struct http_driver *h = l->driver_state;
+	const struct load_slot *p = &l->slots[slot];
+	struct load_http_conn *c = &h->conns[slot];
 	bool undo = p->step == STEP_UNDO || l->plan->mode == LOAD_ROLLBACK;
 
 	buf_clear(&h->body);
 	if (p->step == STEP_BEGIN) {
-		ask_begin(l, c);
+		request_begin(l, c);
 	} else if (p->step == STEP_BRANCH) {
-		ask_branch(l, c, p);
+		request_branch(l, c, p);
 	} else {
 		buf_put_text(&h->body, "{}");
 		put_request(l, c, "POST", "transactions/", p->xid,
@@ -184,10 +185,10 @@ static void http_ask(struct load *l, size_t place)
 	}
 }
 
-/* Only while all places are free, so no answer is taken for another one. */
+/* Requires all slots to be free, or the wrong response would be discarded. */
 static void http_roll_back(struct load *l, struct bytes xid)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 	char text[LOAD_XID_MAX + 1];
 
 	if (xid.len > LOAD_XID_MAX)
@@ -196,22 +197,22 @@ static void http_roll_back(struct load *l, struct bytes xid)
 	text[xid.len] = '\0';
 	buf_clear(&h->body);
 	buf_put_text(&h->body, "{}");
-	put_request(l, &h->callers[0], "POST", "transactions/", text,
+	put_request(l, &h->conns[0], "POST", "transactions/", text,
 		    "/rollback");
-	h->callers[0].ignored++;
+	h->conns[0].ignored++;
 }
 
-/* ---- what comes ---- */
+/* ---- input ---- */
 
-struct message {
+struct load_http_message {
 	struct bytes head, body;
 };
 
-/* The next one that is all there. E_AGAIN: none is; E_CORRUPT. */
-static int next_message(struct conn *c, struct message *m)
+/* Parses the next request or response. E_AGAIN if it is incomplete. */
+static int next_message(struct conn *c, struct load_http_message *m)
 {
 	static const char name[] = "Content-Length:";
-	struct bytes rest = conn_rest(c);
+	struct bytes rest = conn_unread(c);
 	const uint8_t *end =
 		rest.len ? memmem(rest.data, rest.len, "\r\n\r\n", 4) : NULL;
 	size_t len = 0, head;
@@ -219,7 +220,7 @@ static int next_message(struct conn *c, struct message *m)
 	if (!end)
 		return E_AGAIN;
 	head = (size_t)(end - rest.data) + 4;
-	/* Each line but the first begins behind a line feed. */
+	/* Each header follows a line feed. */
 	for (const uint8_t *p = rest.data;
 	     (p = memchr(p, '\n', (size_t)(end + 1 - p)));)
 		if (strncasecmp((const char *)++p, name, sizeof name - 1) == 0)
@@ -227,13 +228,14 @@ static int next_message(struct conn *c, struct message *m)
 				       10);
 	if (len > rest.len - head)
 		return E_AGAIN;
-	*m = (struct message){ { rest.data, head }, { end + 4, len } };
-	c->taken += head + len;
+	*m = (struct load_http_message){ { rest.data, head },
+					 { end + 4, len } };
+	c->consumed += head + len;
 	return OK;
 }
 
-/* "NAME":"…" of an answer, as it stands there: xids need no escapes. */
-static struct bytes member(struct bytes body, const char *name)
+/* Returns the raw string after `name`. xids need no unescaping. */
+static struct bytes string_member(struct bytes body, const char *name)
 {
 	size_t n = strlen(name);
 	const uint8_t *at =
@@ -249,47 +251,49 @@ static struct bytes member(struct bytes body, const char *name)
 	return (struct bytes){ at, end ? (size_t)(end - at) : left };
 }
 
-static void on_answer(struct load *l, struct caller *c, const struct message *m)
+static void on_reply(struct load *l, struct load_http_conn *c,
+		     const struct load_http_message *m)
 {
 	long status = m->head.len > 12
 			      ? strtol((const char *)m->head.data + 9, NULL, 10)
 			      : 0;
-	struct load_answer a = { .xid = member(m->body, "\"xid\":\"") };
+	struct load_reply a = { .xid = string_member(m->body, "\"xid\":\"") };
 
-	c->waits--;
+	c->n_pending--;
 	if (c->ignored > 0) {
 		c->ignored--;
 		return;
 	}
 	if (status != 200 && status != 201) {
 		a.err = status == 0 ? E_CORRUPT : E_DENIED;
-		a.text = member(m->body, "\"detail\":\"");
+		a.text = string_member(m->body, "\"detail\":\"");
 	}
-	load_answered(l, c->place, &a);
+	load_on_reply(l, c->slot, &a);
 }
 
-static int serve(struct load *l, struct caller *c)
+static int serve_connection(struct load *l, struct load_http_conn *c)
 {
-	struct message m;
+	struct load_http_message m;
 	int rc = conn_fill(&c->conn);
 
 	while (rc == OK && (rc = next_message(&c->conn, &m)) == OK) {
 		if (!c->participant) {
-			on_answer(l, c, &m);
+			on_reply(l, c, &m);
 			continue;
 		}
 		buf_put_text(&c->conn.out,
 			     "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-		l->told++;
+		l->commands_received++;
 	}
 	if (rc == E_AGAIN && c->conn.out.len > 0)
-		rc = conn_push(&c->conn);
+		rc = conn_flush(&c->conn);
 	return rc == E_AGAIN ? OK : rc;
 }
 
-static void let_go(struct http *h, struct caller *gone)
+static void close_participant(struct http_driver *h,
+			      struct load_http_conn *gone)
 {
-	struct caller **at = &h->participants;
+	struct load_http_conn **at = &h->participants;
 
 	while (*at != gone)
 		at = &(*at)->next;
@@ -298,19 +302,20 @@ static void let_go(struct http *h, struct caller *gone)
 	mem_free(&mem_heap, gone);
 }
 
-static int take_call(struct load *l)
+static int accept_participant(struct load *l)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 	struct epoll_event ev = { .events = EPOLLIN };
-	int fd = accept4(h->listens, NULL, NULL, SOCK_CLOEXEC);
-	struct caller *c = fd >= 0 ? mem_alloc(&mem_heap, sizeof *c) : NULL;
+	int fd = accept4(h->listen_fd, NULL, NULL, SOCK_CLOEXEC);
+	struct load_http_conn *c =
+		fd >= 0 ? mem_alloc(&mem_heap, sizeof *c) : NULL;
 
 	if (fd >= 0 && !c) {
 		(void)close(fd);
 		return load_fail(l, E_NOMEM, "out of memory");
 	}
 	if (!c)
-		return OK; /* it has thought better of it */
+		return OK; /* the peer aborted the connection */
 	conn_init(&c->conn);
 	c->conn.fd = fd;
 	c->participant = true;
@@ -322,41 +327,41 @@ static int take_call(struct load *l)
 	return OK;
 }
 
-static int push_all(struct load *l)
+static int flush_all(struct load *l)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
-	h->queued = false;
+	h->needs_flush = false;
 	for (size_t i = 0; i < h->n; i++)
-		if (h->callers[i].conn.out.len > 0 &&
-		    conn_push(&h->callers[i].conn) != OK)
+		if (h->conns[i].conn.out.len > 0 &&
+		    conn_flush(&h->conns[i].conn) != OK)
 			return load_fail(l, E_CLOSED, "cannot send to treatyd");
 	return OK;
 }
 
-static int http_turn(struct load *l, uint64_t wait_us)
+static int http_poll(struct load *l, uint64_t wait_us)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 	struct epoll_event events[EVENTS_MAX];
-	int n, rc = h->queued ? push_all(l) : OK;
+	int n, rc = h->needs_flush ? flush_all(l) : OK;
 
 	if (rc != OK)
 		return rc;
 	n = conn_wait(h->epoll, events, EVENTS_MAX, wait_us);
 	for (int i = 0; i < n && rc == OK; i++) {
-		struct caller *c = events[i].data.ptr;
+		struct load_http_conn *c = events[i].data.ptr;
 
 		if (!c) {
-			rc = take_call(l);
+			rc = accept_participant(l);
 			continue;
 		}
-		h->served = c;
-		rc = serve(l, c);
+		h->serving = c;
+		rc = serve_connection(l, c);
 		if (rc != OK && c->participant) {
-			let_go(h, c); /* treatyd needs it no more */
+			close_participant(h, c); /* treatyd closed it */
 			rc = OK;
-		} else if (rc != OK && c->waits == 0) {
-			conn_fini(&c->conn); /* it was idle for long */
+		} else if (rc != OK && c->n_pending == 0) {
+			conn_fini(&c->conn); /* idle timeout */
 			rc = OK;
 		} else if (rc != OK) {
 			rc = load_fail(
@@ -367,41 +372,42 @@ static int http_turn(struct load *l, uint64_t wait_us)
 				err_name(rc), h->n);
 		}
 	}
-	h->served = NULL;
+	h->serving = NULL;
 	return rc;
 }
 
-/* ---- a machine for sagas ---- */
+/* ---- the saga's state machine ---- */
 
-/* Ask one thing before there is any load, or after. */
-static int ask_alone(struct load *l, const char *method, const char *path,
-		     const char *rest)
+/* Sends one request and waits for its response, before or after the load. */
+static int request_blocking(struct load *l, const char *method,
+			    const char *path, const char *rest)
 {
-	struct http *h = l->of_door;
-	struct caller *c = &h->callers[0];
+	struct http_driver *h = l->driver_state;
+	struct load_http_conn *c = &h->conns[0];
 	struct pollfd p = { c->conn.fd, POLLIN, 0 };
-	struct message m;
+	struct load_http_message m;
 	int rc;
 
 	put_request(l, c, method, path, rest, "");
-	rc = conn_push(&c->conn);
-	c->waits = 0;
+	rc = conn_flush(&c->conn);
+	c->n_pending = 0;
 	while (rc == OK && (rc = next_message(&c->conn, &m)) == E_AGAIN)
-		rc = poll(&p, 1, ANSWER_MS) > 0 ? conn_fill(&c->conn)
-						: E_TIMEOUT;
+		rc = poll(&p, 1, RESPONSE_TIMEOUT_MS) > 0 ? conn_fill(&c->conn)
+							  : E_TIMEOUT;
 	if (rc != OK)
 		return load_fail(l, rc, "%s does not respond (%s)",
 				 l->plan->http, err_name(rc));
 	if (m.head.len > 9 && m.head.data[9] == '2')
 		return OK;
-	return load_fail(l, E_DENIED, "refused: %.*s",
-			 (int)member(m.body, "\"detail\":\"").len,
-			 (const char *)member(m.body, "\"detail\":\"").data);
+	return load_fail(
+		l, E_DENIED, "refused: %.*s",
+		(int)string_member(m.body, "\"detail\":\"").len,
+		(const char *)string_member(m.body, "\"detail\":\"").data);
 }
 
-static int put_machine(struct load *l)
+static int deploy_machine(struct load *l)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
 	(void)snprintf(h->version, sizeof h->version, "%zu-%s",
 		       l->plan->branches, l->plan->listen);
@@ -415,84 +421,86 @@ static int put_machine(struct load *l)
 			   "\"action\":\"http://%s/step\"}",
 			   i > 0 ? "," : "", i, l->plan->listen);
 	buf_put_text(&h->body, "]}");
-	return ask_alone(l, "POST", "machines", "");
+	return request_blocking(l, "POST", "machines", "");
 }
 
-/* ---- all of them ---- */
+/* ---- opening and closing ---- */
 
-static int listen_there(struct load *l)
+static int open_callback_listener(struct load *l)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = NULL };
 
-	h->listens = conn_listen(l->plan->listen);
-	if (h->listens < 0)
+	h->listen_fd = conn_listen(l->plan->listen);
+	if (h->listen_fd < 0)
 		return load_fail(
 			l, errno == EINVAL ? E_INVALID : E_IO,
 			"cannot listen on %s for treatyd's calls: %s; choose "
 			"another address with --listen HOST:PORT",
 			l->plan->listen, strerror(errno));
-	if (epoll_ctl(h->epoll, EPOLL_CTL_ADD, h->listens, &ev) != 0)
+	if (epoll_ctl(h->epoll, EPOLL_CTL_ADD, h->listen_fd, &ev) != 0)
 		return load_fail(l, E_IO, "epoll: %s", strerror(errno));
 	return OK;
 }
 
 static int http_open(struct load *l)
 {
-	struct http *h = mem_alloc(&mem_heap, sizeof *h);
+	struct http_driver *h = mem_alloc(&mem_heap, sizeof *h);
 	int rc = OK;
 
-	l->of_door = h;
+	l->driver_state = h;
 	if (!h)
 		return load_fail(l, E_NOMEM, "out of memory");
-	h->listens = -1;
+	h->listen_fd = -1;
 	buf_init(&h->body, &mem_heap);
 	buf_init(&h->head, &mem_heap);
 	buf_init(&h->branch[0], &mem_heap);
 	buf_init(&h->branch[1], &mem_heap);
 	buf_printf(&l->resource, "http://%s", l->plan->listen);
-	l->at_once =
+	l->single_request =
 		l->plan->mode == LOAD_SAGA || l->plan->mode == LOAD_MESSAGE;
 	h->epoll = epoll_create1(EPOLL_CLOEXEC);
-	h->callers = mem_array(&mem_heap, l->n_places, sizeof *h->callers);
-	if (!h->callers || h->epoll < 0)
+	h->conns = mem_array(&mem_heap, l->n_slots, sizeof *h->conns);
+	if (!h->conns || h->epoll < 0)
 		return load_fail(l, E_NOMEM,
 				 "out of memory or file descriptors");
-	rc = write_parts(l);
+	rc = build_templates(l);
 	if (rc == OK)
-		rc = listen_there(l);
-	for (; h->n < l->n_places && rc == OK; h->n++)
+		rc = open_callback_listener(l);
+	for (; h->n < l->n_slots && rc == OK; h->n++)
 		rc = connect_one(l, h->n);
 	if (rc == OK && l->plan->mode == LOAD_SAGA)
-		rc = put_machine(l);
-	h->queued = false;
+		rc = deploy_machine(l);
+	h->needs_flush = false;
 	return rc;
 }
 
 static void http_close(struct load *l)
 {
-	struct http *h = l->of_door;
+	struct http_driver *h = l->driver_state;
 
-	if (h->version[0] != '\0' && l->trouble == OK) {
+	if (h->version[0] != '\0' && l->error == OK) {
 		buf_clear(&h->body);
-		(void)ask_alone(l, "DELETE",
-				"machines/" LOAD_NAME "?version=", h->version);
+		(void)request_blocking(
+			l, "DELETE",
+			"machines/" LOAD_NAME "?version=", h->version);
 	}
 	for (size_t i = 0; i < h->n; i++)
-		conn_fini(&h->callers[i].conn);
+		conn_fini(&h->conns[i].conn);
 	while (h->participants)
-		let_go(h, h->participants);
-	if (h->listens >= 0)
-		(void)close(h->listens);
+		close_participant(h, h->participants);
+	if (h->listen_fd >= 0)
+		(void)close(h->listen_fd);
 	if (h->epoll >= 0)
 		(void)close(h->epoll);
 	buf_fini(&h->body);
 	buf_fini(&h->head);
 	buf_fini(&h->branch[0]);
 	buf_fini(&h->branch[1]);
-	mem_free(&mem_heap, h->callers);
+	mem_free(&mem_heap, h->conns);
 	mem_free(&mem_heap, h);
 }
 
-const struct load_door load_http = { http_open, http_close, http_ask, http_turn,
-				     http_roll_back };
+const struct load_driver load_http = { http_open, http_close,
+				       http_queue_request, http_poll,
+				       http_roll_back };

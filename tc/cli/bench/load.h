@@ -2,29 +2,28 @@
 #define TC_CLI_BENCH_LOAD_H
 
 /*
- * Transactions without end, for `treaty bench`: who begins them, in which order
- * they ask, and how long they take. What a request looks like is the door's
- * matter (agents.c, http.c, seata.c).
+ * The load generator of `treaty bench`. It starts transactions, sequences their requests
+ * and measures their latency. A driver encodes the requests for one protocol (agents.c,
+ * http.c, seata.c).
  *
  * Rules
  * -----
- *  - There is a fixed number of places, each with one transaction at a time.
- *    Closed loop: a place begins the next one when the last one is decided.
- *    Open loop (.rate): they are due at even intervals, whether places are free
- *    or not, and a time counts from when it was due. So a coordinator that
- *    stands still for a second is seen to do so.
- *  - A time ends with the answer that the decision is made. Phase two goes on
- *    behind it; load_quiet() says when it is over, too.
- *  - All participants are this process.
- *  - A branch that is refused is counted, and its transaction rolled back.
- *    Anything else that is refused ends the load: .why says what it was.
+ *  - A fixed number of slots each run one transaction at a time. In a closed loop, a
+ *    slot starts the next when the last is decided. In an open loop (.rate),
+ *    transactions are due at fixed intervals and latency counts from the due time, which
+ *    avoids coordinated omission.
+ *  - Latency ends with the reply to the decision. Phase two continues afterwards, until
+ *    load_is_drained().
+ *  - This process plays all participants.
+ *  - A refused branch is counted, and its transaction is rolled back. Any other refusal
+ *    stops the load and sets .why.
  */
 
 #include "tc/cli/bench/histogram.h"
 
 #include "base/buf.h"
 
-/* By these everybody knows what is not real. */
+/* Names the benchmark's application, resource and transactions. */
 #define LOAD_NAME "treaty-bench"
 
 #define LOAD_XID_MAX 128
@@ -38,98 +37,99 @@ enum load_mode {
 	LOAD_SAGA,
 	LOAD_ROLLBACK,
 	LOAD_HOT_ROW,
-	LOAD_MODES, /* how many */
+	LOAD_MODES, /* the count */
 };
 
 struct load_plan {
 	enum load_mode mode;
-	/* The address of the door: one of these; both NULL: the HTTP door. */
+	/* The listener's address. At most one is set; with neither, the load uses HTTP. */
 	const char *agents, *seata;
 	const char *key;    /* the file of an application's key, or NULL */
-	const char *http;   /* of that one, tcp://host:port */
-	const char *head;   /* lines that say who asks there */
-	const char *listen; /* where this process is called, host:port */
+	const char *http;   /* the HTTP listener, as tcp://host:port */
+	const char *head;   /* HTTP authentication headers */
+	const char *listen; /* host:port for treatyd's callbacks */
 	size_t clients, in_flight;
-	size_t branches; /* of a saga: steps */
-	uint64_t rate;   /* begun in a second; 0: closed loop */
+	size_t branches; /* or steps, for a saga */
+	uint64_t rate;   /* transactions per second; 0: closed loop */
 	bool deferred;   /* agents: the begin travels with the first branch */
 };
 
 enum load_step { STEP_BEGIN, STEP_BRANCH, STEP_DECIDE, STEP_UNDO };
 
-struct load_place {
+struct load_slot {
 	enum load_step step;
 	size_t branches; /* registered */
 	uint64_t due_us;
 	char xid[LOAD_XID_MAX + 1];
 };
 
-/* What is answered to a place. */
-struct load_answer {
+/* The coordinator's reply to a slot's request. */
+struct load_reply {
 	int err;
 	struct bytes xid, text;
 };
 
 struct load;
 
-struct load_door {
-	/* Connect. OK, or anything else with l->why. */
+struct load_driver {
+	/* Connects. An error sets l->why. */
 	int (*open)(struct load *l);
 	void (*close)(struct load *l);
-	/* Queue the request of l->places[i].step. */
-	void (*ask)(struct load *l, size_t i);
-	/* Send what is queued, wait for something to come, but not for longer
-	 * than that, and hand it to load_answered(). Not OK: with l->why. */
-	int (*turn)(struct load *l, uint64_t wait_us);
-	/* Roll back one that nobody here knows, and forget the answer. */
+	/* Queues the request for l->slots[i].step. */
+	void (*request)(struct load *l, size_t i);
+	/* Flushes the output, waits up to `wait_us`, and passes replies to
+	 * load_on_reply(). An error sets l->why. */
+	int (*poll)(struct load *l, uint64_t wait_us);
+	/* Rolls back a transaction that has no slot, and ignores the reply. */
 	void (*roll_back)(struct load *l, struct bytes xid);
 };
 
 struct load {
 	const struct load_plan *plan;
-	const struct load_door *door;
-	void *of_door;
-	struct buf coordinator; /* whom the door belongs to; empty: not said */
-	struct buf resource;    /* whose locks are taken */
-	bool at_once;           /* one request begins and decides */
+	const struct load_driver *driver;
+	void *driver_state;
+	struct buf coordinator; /* its name, if the protocol reports it */
+	struct buf resource;    /* the resource on which the load takes locks */
+	bool single_request;    /* one request begins and decides */
 
-	struct load_place *places;
-	size_t n_places;
-	uint32_t *free_places; /* a ring */
+	struct load_slot *slots;
+	size_t n_slots;
+	uint32_t *free_slots; /* a ring */
 	size_t first_free, n_free;
-	bool on;                /* more are begun */
-	uint64_t to_hold, held; /* of those that stay undecided */
+	bool running;           /* new transactions are started */
+	uint64_t to_hold, held; /* transactions kept undecided */
 	double next_due_us;
 
-	struct latency_histogram times;
+	struct latency_histogram latency;
 	uint64_t decided, refused;
-	uint64_t told, to_be_told; /* commands of phase two */
-	int trouble;               /* not OK: it is over */
-	struct buf why;            /* of it, or of the first refusal */
+	uint64_t commands_received, commands_expected; /* phase two */
+	int error;                                     /* stops the load */
+	struct buf why; /* the error, or the first refusal */
 };
 
-/* load_fini() it in any case. Not OK: .why. */
+/* An error sets .why. Call load_fini() even then. */
 MUST_CHECK int load_init(struct load *l, const struct load_plan *plan);
 void load_fini(struct load *l);
 
-/* Begin so many that stay undecided; `over` ends it early. Not OK: .why. */
+/* Begins n transactions that stay undecided, or fewer if over() turns true. An error
+ * sets .why. */
 MUST_CHECK int load_hold(struct load *l, uint64_t n, bool (*over)(void));
 void load_begin(struct load *l);
-/* Serve until then. Not OK: it is over, .why. */
+/* Runs the load until `until_us`. An error is final and sets .why. */
 MUST_CHECK int load_serve(struct load *l, uint64_t until_us);
-/* Begin no more. */
+/* Stops starting transactions. */
 void load_end(struct load *l);
-/* Nothing is open here, and every participant was told. */
-bool load_quiet(const struct load *l);
-/* How many are late to begin; only in an open loop. */
-uint64_t load_late(const struct load *l, uint64_t now_us);
+/* True once all slots are free and all phase-two commands have arrived. */
+bool load_is_drained(const struct load *l);
+/* The number of overdue transactions in an open loop. */
+uint64_t load_backlog(const struct load *l, uint64_t now_us);
 
-/* ---- for the doors ---- */
+/* ---- for the drivers ---- */
 
-extern const struct load_door load_agents, load_http, load_seata;
+extern const struct load_driver load_agents, load_http, load_seata;
 
-void load_answered(struct load *l, size_t place, const struct load_answer *a);
-/* Set .why, unless it is set, and .trouble. Returns `err`. */
+void load_on_reply(struct load *l, size_t slot, const struct load_reply *a);
+/* Sets .error, and .why for the first error. Returns `err`. */
 int load_fail(struct load *l, int err, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 #endif

@@ -5,35 +5,38 @@
 
 #include <stdio.h>
 
-double cost_each(const struct outcome *o, uint64_t before, uint64_t after)
+double cost_per_transaction(const struct bench_result *o, uint64_t before,
+			    uint64_t after)
 {
 	if (before == UNKNOWN || after == UNKNOWN || o->transactions == 0)
 		return -1;
 	return (double)(after - before) / (double)o->transactions;
 }
 
-double per_second(const struct outcome *o)
+double bench_throughput(const struct bench_result *o)
 {
-	return o->us == 0 ? 0 : (double)o->times.n * 1e6 / (double)o->us;
+	return o->us == 0 ? 0 : (double)o->latency.n * 1e6 / (double)o->us;
 }
 
-bool is_clean(const struct outcome *o)
+bool bench_is_clean(const struct bench_result *o)
 {
 	return o->left.unfinished == 0 && o->left.locks == 0;
 }
 
-/* What an undecided one takes of memory. */
-static double held_bytes(const struct outcome *o)
+/* Memory per undecided transaction. Negative if unknown. */
+static double held_bytes(const struct bench_result *o)
 {
 	if (o->held == 0 || o->before.memory == UNKNOWN ||
-	    o->empty_memory == UNKNOWN || o->before.memory < o->empty_memory)
+	    o->baseline_memory == UNKNOWN ||
+	    o->before.memory < o->baseline_memory)
 		return -1;
-	return (double)(o->before.memory - o->empty_memory) / (double)o->held;
+	return (double)(o->before.memory - o->baseline_memory) /
+	       (double)o->held;
 }
 
-/* ---- for people ---- */
+/* ---- text ---- */
 
-static void cell(struct table *t, const char *fmt, double value)
+static void cell_number(struct table *t, const char *fmt, double value)
 {
 	char text[48];
 
@@ -47,29 +50,32 @@ static void cell(struct table *t, const char *fmt, double value)
 static void cell_time(struct table *t, uint64_t us)
 {
 	if (us < 10000)
-		cell(t, "%.2f ms", (double)us / 1000);
+		cell_number(t, "%.2f ms", (double)us / 1000);
 	else
-		cell(t, "%.0f ms", (double)us / 1000);
+		cell_number(t, "%.0f ms", (double)us / 1000);
 }
 
-static void print_row(struct table *t, const struct outcome *o)
+static void print_row(struct table *t, const struct bench_result *o)
 {
 	table_cell(t, bytes_of(mode_name(o->plan.mode)));
 	table_count(t, o->plan.branches);
-	cell(t, "%.0f", per_second(o));
-	cell_time(t, latency_histogram_quantile_us(&o->times, 500));
-	cell_time(t, latency_histogram_quantile_us(&o->times, 990));
-	cell_time(t, latency_histogram_quantile_us(&o->times, 999));
-	cell_time(t, o->times.max_us);
-	cell(t, "%.0f us", cost_each(o, o->before.cpu_us, o->after.cpu_us));
-	cell(t, "%.3f", cost_each(o, o->before.syncs, o->after.syncs));
-	cell(t, "%.0f MB",
-	     o->after.memory == UNKNOWN ? -1 : (double)o->after.memory / 1e6);
-	if (!is_clean(o))
+	cell_number(t, "%.0f", bench_throughput(o));
+	cell_time(t, latency_histogram_quantile_us(&o->latency, 500));
+	cell_time(t, latency_histogram_quantile_us(&o->latency, 990));
+	cell_time(t, latency_histogram_quantile_us(&o->latency, 999));
+	cell_time(t, o->latency.max_us);
+	cell_number(t, "%.0f us",
+		    cost_per_transaction(o, o->before.cpu_us, o->after.cpu_us));
+	cell_number(t, "%.3f",
+		    cost_per_transaction(o, o->before.syncs, o->after.syncs));
+	cell_number(t, "%.0f MB",
+		    o->after.memory == UNKNOWN ? -1
+					       : (double)o->after.memory / 1e6);
+	if (!bench_is_clean(o))
 		table_row_paint(t, PAINT_RED);
 }
 
-static void print_notes(struct cli *c, const struct outcome *o)
+static void print_notes(struct cli *c, const struct bench_result *o)
 {
 	const char *mode = mode_name(o->plan.mode);
 
@@ -91,7 +97,7 @@ static void print_notes(struct cli *c, const struct outcome *o)
 			"%s: %llu scheduled transactions had not begun by the "
 			"end: the coordinator cannot sustain this rate\n",
 			mode, (unsigned long long)o->late);
-	if (is_clean(o))
+	if (bench_is_clean(o))
 		return;
 	paint(c, PAINT_RED);
 	buf_printf(&c->out,
@@ -103,7 +109,7 @@ static void print_notes(struct cli *c, const struct outcome *o)
 	buf_put_char(&c->out, '\n');
 }
 
-void report_text(struct cli *c, const struct outcome *all, size_t n)
+void report_text(struct cli *c, const struct bench_result *all, size_t n)
 {
 	static const char *const heads[] = { "MODE",  "BRANCHES", "TX/S",
 					     "p50",   "p99",      "p99.9",
@@ -128,14 +134,14 @@ void report_text(struct cli *c, const struct outcome *all, size_t n)
 	buf_put_char(&c->out, '\n');
 	for (size_t i = 0; i < n; i++) {
 		print_notes(c, &all[i]);
-		clean &= is_clean(&all[i]);
+		clean &= bench_is_clean(&all[i]);
 	}
 	if (clean)
 		buf_put_text(&c->out,
 			     "audit: no active transactions, no locks held\n");
 }
 
-/* ---- for programs ---- */
+/* ---- JSON ---- */
 
 static void put_fraction(struct json *j, const char *name, double value)
 {
@@ -148,7 +154,7 @@ static void put_fraction(struct json *j, const char *name, double value)
 		json_raw(j, name, bytes_of(text));
 }
 
-static void put_known(struct json *j, const char *name, uint64_t value)
+static void put_number_or_null(struct json *j, const char *name, uint64_t value)
 {
 	if (value == UNKNOWN)
 		json_null(j, name);
@@ -156,47 +162,48 @@ static void put_known(struct json *j, const char *name, uint64_t value)
 		json_number(j, name, value);
 }
 
-static void put_times(struct json *j, const struct latency_histogram *times)
+static void put_latency(struct json *j, const struct latency_histogram *latency)
 {
 	static const struct {
 		const char *name;
-		unsigned of_1000;
-	} shares[] = { { "p50", 500 },
-		       { "p90", 900 },
-		       { "p95", 950 },
-		       { "p99", 990 },
-		       { "p99_9", 999 } };
+		unsigned per_mille;
+	} quantiles[] = { { "p50", 500 },
+			  { "p90", 900 },
+			  { "p95", 950 },
+			  { "p99", 990 },
+			  { "p99_9", 999 } };
 
 	json_object(j, "latency_us");
-	for (size_t i = 0; i < ARRAY_LEN(shares); i++)
-		json_number(j, shares[i].name,
-			    latency_histogram_quantile_us(times,
-							  shares[i].of_1000));
-	json_number(j, "max", times->max_us);
+	for (size_t i = 0; i < ARRAY_LEN(quantiles); i++)
+		json_number(j, quantiles[i].name,
+			    latency_histogram_quantile_us(
+				    latency, quantiles[i].per_mille));
+	json_number(j, "max", latency->max_us);
 	put_fraction(j, "mean",
-		     times->n ? (double)times->sum_us / (double)times->n : 0);
+		     latency->n ? (double)latency->sum_us / (double)latency->n
+				: 0);
 	json_end(j);
 }
 
-static void put_moments(struct json *j, const struct outcome *o)
+static void put_samples(struct json *j, const struct bench_result *o)
 {
 	json_array(j, "timeline");
-	for (size_t i = 0; i < o->n_moments; i++) {
-		const struct sample *m = &o->moments[i];
+	for (size_t i = 0; i < o->n_samples; i++) {
+		const struct sample *m = &o->samples[i];
 
 		json_object(j, NULL);
 		json_number(j, "us", m->us);
 		json_number(j, "transactions", m->decided);
-		json_number(j, "p50_us", m->half_us);
-		json_number(j, "p99_us", m->most_us);
-		put_known(j, "cpu_us", m->cpu_us);
-		put_known(j, "memory_bytes", m->memory);
+		json_number(j, "p50_us", m->p50_us);
+		json_number(j, "p99_us", m->p99_us);
+		put_number_or_null(j, "cpu_us", m->cpu_us);
+		put_number_or_null(j, "memory_bytes", m->memory);
 		json_end(j);
 	}
 	json_end(j);
 }
 
-static void put_outcome(struct json *j, const struct outcome *o)
+static void put_result(struct json *j, const struct bench_result *o)
 {
 	const struct load_plan *p = &o->plan;
 
@@ -206,7 +213,7 @@ static void put_outcome(struct json *j, const struct outcome *o)
 	json_number(j, "in_flight", p->in_flight);
 	json_number(j, "branches", p->branches);
 	json_bool(j, "deferred", p->deferred);
-	put_known(j, "rate", p->rate > 0 ? p->rate : UNKNOWN);
+	put_number_or_null(j, "rate", p->rate > 0 ? p->rate : UNKNOWN);
 	json_text(j, "door",
 		  p->agents  ? BYTES("agents")
 		  : p->seata ? BYTES("seata")
@@ -214,27 +221,28 @@ static void put_outcome(struct json *j, const struct outcome *o)
 	json_number(j, "unfinished", o->held);
 	put_fraction(j, "memory_per_unfinished_bytes", held_bytes(o));
 	json_number(j, "measured_us", o->us);
-	json_number(j, "transactions", o->times.n);
-	put_fraction(j, "transactions_per_second", per_second(o));
-	put_times(j, &o->times);
+	json_number(j, "transactions", o->latency.n);
+	put_fraction(j, "transactions_per_second", bench_throughput(o));
+	put_latency(j, &o->latency);
 	json_number(j, "refused", o->refused);
 	json_number(j, "late", o->late);
-	put_fraction(j, "cpu_us_per_transaction",
-		     cost_each(o, o->before.cpu_us, o->after.cpu_us));
+	put_fraction(
+		j, "cpu_us_per_transaction",
+		cost_per_transaction(o, o->before.cpu_us, o->after.cpu_us));
 	put_fraction(j, "syncs_per_transaction",
-		     cost_each(o, o->before.syncs, o->after.syncs));
-	put_known(j, "memory_before_bytes", o->before.memory);
-	put_known(j, "memory_after_bytes", o->after.memory);
+		     cost_per_transaction(o, o->before.syncs, o->after.syncs));
+	put_number_or_null(j, "memory_before_bytes", o->before.memory);
+	put_number_or_null(j, "memory_after_bytes", o->after.memory);
 	json_object(j, "audit");
 	json_number(j, "unfinished", o->left.unfinished);
 	json_number(j, "locks", o->left.locks);
 	json_end(j);
 	json_bool(j, "interrupted", o->interrupted);
-	put_moments(j, o);
+	put_samples(j, o);
 	json_end(j);
 }
 
-void report_json(struct cli *c, const struct outcome *all, size_t n)
+void report_json(struct cli *c, const struct bench_result *all, size_t n)
 {
 	struct json j;
 
@@ -243,7 +251,7 @@ void report_json(struct cli *c, const struct outcome *all, size_t n)
 	json_text(&j, "server", bytes_of(c->server));
 	json_array(&j, "runs");
 	for (size_t i = 0; i < n; i++)
-		put_outcome(&j, &all[i]);
+		put_result(&j, &all[i]);
 	json_end(&j);
 	json_end(&j);
 	buf_put_char(&c->out, '\n');

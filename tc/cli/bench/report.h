@@ -1,19 +1,18 @@
 #ifndef TC_CLI_BENCH_REPORT_H
 #define TC_CLI_BENCH_REPORT_H
 
-/*
- * What was measured, for people and for programs.
- */
+/* Prints benchmark results as text or JSON. */
 
 #include "tc/cli/bench/run.h"
 
-void report_text(struct cli *c, const struct outcome *all, size_t n);
-void report_json(struct cli *c, const struct outcome *all, size_t n);
+void report_text(struct cli *c, const struct bench_result *all, size_t n);
+void report_json(struct cli *c, const struct bench_result *all, size_t n);
 
-/* What a transaction cost of something; less than 0: it is not known. */
-double cost_each(const struct outcome *o, uint64_t before, uint64_t after);
-double per_second(const struct outcome *o);
-/* Nothing is unfinished, and no lock is held. */
-bool is_clean(const struct outcome *o);
+/* A counter's increase per transaction. Negative if unknown. */
+double cost_per_transaction(const struct bench_result *o, uint64_t before,
+			    uint64_t after);
+double bench_throughput(const struct bench_result *o);
+/* True if the run left no unfinished transaction and no lock. */
+bool bench_is_clean(const struct bench_result *o);
 
 #endif

@@ -5,42 +5,43 @@
  * One measurement of `treaty bench`, from the first connection to the audit.
  */
 
-#include "tc/cli/bench/watch.h"
+#include "tc/cli/bench/monitor.h"
 
-/* What one second was like. */
+/* The measurements of about one second. */
 struct sample {
-	uint64_t us; /* how long it was */
+	uint64_t us; /* the exact duration */
 	uint64_t decided;
-	uint64_t half_us, most_us; /* 50 %, 99 % took no longer */
-	uint64_t cpu_us, memory;   /* of treatyd; or UNKNOWN */
+	uint64_t p50_us, p99_us;
+	uint64_t cpu_us, memory; /* of treatyd; or UNKNOWN */
 };
 
-struct outcome {
+struct bench_result {
 	struct load_plan plan;
-	/* After the warm-up, until no more were begun. */
+	/* Measured from the end of the warm-up until the load stops. */
 	uint64_t us;
-	struct latency_histogram times;
+	struct latency_histogram latency;
 	uint64_t refused; /* branches; their transactions were rolled back */
 	uint64_t late;    /* open loop: due, and not begun by the end */
-	struct sample *moments;
-	size_t n_moments;
-	/* Of those that stayed undecided all the time, and what treatyd had
-	 * before they were begun. */
-	uint64_t held, empty_memory;
-	/* From the first one to the end of the last one's phase two. */
+	struct sample *samples;
+	size_t n_samples;
+	/* The number of transactions kept undecided, and treatyd's memory before they
+	 * began. */
+	uint64_t held, baseline_memory;
+	/* Measured over the whole run, including warm-up and phase two. */
 	uint64_t transactions;
-	struct usage before, after;
-	/* At the end of it all. */
-	struct remains left;
+	struct bench_usage before, after;
+	/* The final audit. */
+	struct bench_leftovers left;
 	bool interrupted;
 	struct buf why; /* the first refusal */
 };
 
-/* For so long, beside `hold` undecided ones. outcome_fini() it in any case. EXIT_OK, also if something is left; or after
- * complaining. */
+/* Runs the load for `ms` while `hold` other transactions stay undecided. Returns EXIT_OK
+ * even if the audit finds leftovers; otherwise it has printed the error. Always call
+ * bench_result_fini(). */
 MUST_CHECK int bench_run(struct cli *c, const struct load_plan *plan,
-			 uint64_t ms, uint64_t hold, struct outcome *out);
-void outcome_fini(struct outcome *o);
+			 uint64_t ms, uint64_t hold, struct bench_result *out);
+void bench_result_fini(struct bench_result *o);
 
 const char *mode_name(enum load_mode mode);
 

@@ -14,43 +14,41 @@
 #include <sys/epoll.h>
 
 /*
- * The load by way of the door for Seata's clients. Each client has two connections,
- * as a Java service does: one begins and ends transactions, the other registers
- * branches, each in a merged message of its own, and is told their phase two. A row
- * that is locked is asked for again and again.
+ * The load driver for Seata's protocol. Like a Java service, each client has two
+ * connections. One begins and ends transactions. The other registers branches, one per
+ * merged message, and receives phase-two commands. Lock conflicts are retried.
  */
 
-#define EVENTS_MAX  64
-#define FRAME_MAX   ((size_t)8 << 20)
-#define TIMEOUT_MS  60000u /* of what a killed run leaves behind */
-#define HELD_MS     86400000u
-#define PATIENCE_MS 5000 /* for a registration */
-#define PING_US     5000000u
-#define AGAIN_US    10000u /* between two tries to lock a row, as with clients */
-#define TRIES_MAX   1000
-#define RELEASE     "2.6.0" /* of the clients that are played */
+#define EVENTS_MAX          64
+#define FRAME_MAX           ((size_t)8 << 20)
+#define TIMEOUT_MS          60000u /* ends the transactions of a killed run */
+#define HELD_MS             86400000u
+#define REGISTER_TIMEOUT_MS 5000
+#define PING_US             5000000u
+#define LOCK_RETRY_US       10000u /* as in Seata's clients */
+#define TRIES_MAX           1000
+#define CLIENT_VERSION      "2.6.0" /* the emulated client */
 
-struct again {
-	uint32_t place;
+struct lock_retry {
+	uint32_t slot;
 	uint64_t due_us;
 };
 
-struct seata {
+struct seata_driver {
 	int epoll;
-	struct conn
-		*conns; /* of each client, for transactions and for branches */
+	struct conn *conns; /* two per client: TM, then RM */
 	size_t n;
 	uint64_t next_ping_us;
 	uint64_t row; /* the next one to be locked */
-	const struct conn *served;
-	bool queued;
-	/* Places whose row was locked, a ring. */
-	struct again *agains;
-	size_t first_again, n_agains;
-	uint32_t *tries; /* of each place, for the branch at hand */
+	const struct conn *serving;
+	bool needs_flush;
+	/* A ring of the slots that wait to retry a lock. */
+	struct lock_retry *retries;
+	size_t first_retry, n_retries;
+	uint32_t *tries; /* per slot, for its current branch */
 };
 
-/* ---- out ---- */
+/* ---- requests ---- */
 
 static size_t begin_frame(struct conn *c, enum seata_kind kind, uint32_t id)
 {
@@ -69,8 +67,8 @@ static void end_frame(struct conn *c, size_t begin, int rc)
 		seata_frame_end(&c->out, begin);
 }
 
-static void put(struct conn *c, enum seata_kind kind, uint32_t id,
-		const struct seata_msg *m)
+static void put_message(struct conn *c, enum seata_kind kind, uint32_t id,
+			const struct seata_msg *m)
 {
 	size_t begin = begin_frame(c, kind, id);
 
@@ -89,15 +87,15 @@ static void put_merged(struct conn *c, uint32_t id, const struct seata_msg *m)
 	end_frame(c, begin, rc);
 }
 
-static void put_branch(struct load *l, struct conn *c, uint32_t place)
+static void put_branch(struct load *l, struct conn *c, uint32_t slot)
 {
 	static const enum branch_mode modes[LOAD_MODES] = {
 		[LOAD_AT] = MODE_AT,      [LOAD_TCC] = MODE_TCC,
 		[LOAD_XA] = MODE_XA,      [LOAD_ROLLBACK] = MODE_AT,
 		[LOAD_HOT_ROW] = MODE_AT,
 	};
-	const struct load_place *p = &l->places[place];
-	struct seata *s = l->of_door;
+	const struct load_slot *p = &l->slots[slot];
+	struct seata_driver *s = l->driver_state;
 	enum load_mode mode = l->plan->mode;
 	uint64_t row = mode == LOAD_HOT_ROW ? p->branches : s->row++;
 	struct seata_msg m = { .type = SEATA_REGISTER,
@@ -111,23 +109,23 @@ static void put_branch(struct load *l, struct conn *c, uint32_t place)
 			       (unsigned long long)row);
 		m.lock_keys = bytes_of(keys);
 	}
-	put_merged(c, place, &m);
+	put_merged(c, slot, &m);
 }
 
-static void seata_ask(struct load *l, size_t place)
+static void seata_request(struct load *l, size_t slot)
 {
-	struct seata *s = l->of_door;
-	const struct load_place *p = &l->places[place];
-	struct conn *c = &s->conns[place % l->plan->clients * 2];
+	struct seata_driver *s = l->driver_state;
+	const struct load_slot *p = &l->slots[slot];
+	struct conn *c = &s->conns[slot % l->plan->clients * 2];
 	bool undo = p->step == STEP_UNDO || l->plan->mode == LOAD_ROLLBACK;
 	struct seata_msg m = { .type = undo ? SEATA_ROLLBACK : SEATA_COMMIT,
 			       .xid = bytes_of(p->xid) };
 
 	if (p->step == STEP_BRANCH)
 		c++;
-	s->queued |= c != s->served;
+	s->needs_flush |= c != s->serving;
 	if (p->step == STEP_BRANCH) {
-		put_branch(l, c, (uint32_t)place);
+		put_branch(l, c, (uint32_t)slot);
 		return;
 	}
 	if (p->step == STEP_BEGIN)
@@ -136,19 +134,19 @@ static void seata_ask(struct load *l, size_t place)
 			.name = BYTES(LOAD_NAME),
 			.timeout_ms = l->to_hold > 0 ? HELD_MS : TIMEOUT_MS,
 		};
-	put(c, SEATA_REQUEST, (uint32_t)place, &m);
+	put_message(c, SEATA_REQUEST, (uint32_t)slot, &m);
 }
 
 static void seata_roll_back(struct load *l, struct bytes xid)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 	const struct seata_msg m = { .type = SEATA_ROLLBACK, .xid = xid };
 
-	s->queued = true;
-	put(&s->conns[0], SEATA_REQUEST, UINT32_MAX, &m);
+	s->needs_flush = true;
+	put_message(&s->conns[0], SEATA_REQUEST, UINT32_MAX, &m);
 }
 
-/* ---- what comes ---- */
+/* ---- input ---- */
 
 static void on_command(struct load *l, struct conn *c,
 		       const struct seata_frame *f, const struct seata_msg *m)
@@ -163,12 +161,12 @@ static void on_command(struct load *l, struct conn *c,
 		.status = commit ? BRANCH_COMMITTED : BRANCH_ROLLBACKED,
 	};
 
-	put(c, SEATA_ANSWER, f->id, &done);
-	l->told++;
+	put_message(c, SEATA_ANSWER, f->id, &done);
+	l->commands_received++;
 }
 
-/* Commits and rollbacks tell by a status alone how they went. */
-static int outcome(const struct seata_msg *m)
+/* Only the status shows whether a commit or rollback succeeded. */
+static int reply_error(const struct seata_msg *m)
 {
 	switch (m->type) {
 	case SEATA_COMMIT_DONE:
@@ -188,37 +186,37 @@ static int outcome(const struct seata_msg *m)
 	}
 }
 
-/* Somebody has the row: wait as clients do. False: long enough. */
-static bool try_again(struct load *l, size_t place)
+/* False once the retries are exhausted. */
+static bool schedule_lock_retry(struct load *l, size_t slot)
 {
-	struct seata *s = l->of_door;
-	size_t at = (s->first_again + s->n_agains) % l->n_places;
+	struct seata_driver *s = l->driver_state;
+	size_t at = (s->first_retry + s->n_retries) % l->n_slots;
 
-	if (++s->tries[place] >= TRIES_MAX)
+	if (++s->tries[slot] >= TRIES_MAX)
 		return false;
-	s->agains[at] =
-		(struct again){ (uint32_t)place, clock_us() + AGAIN_US };
-	s->n_agains++;
+	s->retries[at] = (struct lock_retry){ (uint32_t)slot,
+					      clock_us() + LOCK_RETRY_US };
+	s->n_retries++;
 	return true;
 }
 
-static void on_answer(struct load *l, const struct seata_frame *f,
-		      const struct seata_msg *m)
+static void on_reply(struct load *l, const struct seata_frame *f,
+		     const struct seata_msg *m)
 {
-	struct seata *s = l->of_door;
-	struct load_answer a = { .err = outcome(m),
-				 .xid = m->xid,
-				 .text = m->text };
+	struct seata_driver *s = l->driver_state;
+	struct load_reply a = { .err = reply_error(m),
+				.xid = m->xid,
+				.text = m->text };
 
-	if (f->id >= l->n_places)
+	if (f->id >= l->n_slots)
 		return;
 	if (a.err == E_STATE)
 		a.text = BYTES("the transaction had an unexpected outcome");
 	if (a.err != OK && m->code == SEATA_CODE_LOCK_CONFLICT &&
-	    try_again(l, f->id))
+	    schedule_lock_retry(l, f->id))
 		return;
 	s->tries[f->id] = 0;
-	load_answered(l, f->id, &a);
+	load_on_reply(l, f->id, &a);
 }
 
 static int on_frame(struct load *l, struct conn *c, const struct seata_frame *f)
@@ -230,7 +228,7 @@ static int on_frame(struct load *l, struct conn *c, const struct seata_frame *f)
 	if (f->body.len == 0)
 		return OK; /* a pong */
 	rc = seata_msg_take(&r, f->version, &m);
-	if (m.type == SEATA_MERGED_DONE) { /* of one, always */
+	if (m.type == SEATA_MERGED_DONE) { /* always holds one reply */
 		(void)read_u32(&r);
 		(void)read_u16(&r);
 		rc = seata_msg_take(&r, f->version, &m);
@@ -240,22 +238,22 @@ static int on_frame(struct load *l, struct conn *c, const struct seata_frame *f)
 	if (m.type == SEATA_BRANCH_COMMIT || m.type == SEATA_BRANCH_ROLLBACK)
 		on_command(l, c, f, &m);
 	else if (f->kind == SEATA_ANSWER)
-		on_answer(l, f, &m);
+		on_reply(l, f, &m);
 	return OK;
 }
 
-/* The next frame of what has come. E_AGAIN. */
+/* Parses the next buffered frame. E_AGAIN if it is incomplete. */
 static int next_frame(struct load *l, struct conn *c, struct seata_frame *f)
 {
 	const char *why = "";
 	size_t used;
-	int rc = seata_frame_take(conn_rest(c), FRAME_MAX, &used, f, &why);
+	int rc = seata_frame_take(conn_unread(c), FRAME_MAX, &used, f, &why);
 
-	c->taken += rc == OK ? used : 0;
+	c->consumed += rc == OK ? used : 0;
 	return rc == OK || rc == E_AGAIN ? rc : load_fail(l, rc, "%s", why);
 }
 
-static int serve(struct load *l, struct conn *c)
+static int serve_connection(struct load *l, struct conn *c)
 {
 	struct seata_frame f;
 	int rc = conn_fill(c);
@@ -263,108 +261,107 @@ static int serve(struct load *l, struct conn *c)
 	while (rc == OK && (rc = next_frame(l, c, &f)) == OK)
 		rc = on_frame(l, c, &f);
 	if (rc == E_AGAIN)
-		rc = c->out.len > 0 ? conn_push(c) : OK;
+		rc = c->out.len > 0 ? conn_flush(c) : OK;
 	return rc == OK
 		       ? OK
 		       : load_fail(l, rc, "lost the connection to treatyd (%s)",
 				   err_name(rc));
 }
 
-/* ---- turns ---- */
+/* ---- polling ---- */
 
-/* Who says nothing for long is sent away. */
-static void ping_all(struct seata *s, uint64_t now)
+/* treatyd closes connections without heartbeats. */
+static void ping_all(struct seata_driver *s, uint64_t now)
 {
 	for (size_t i = 0; i < s->n && s->next_ping_us > 0; i++) {
 		struct conn *c = &s->conns[i];
 
 		end_frame(c, begin_frame(c, SEATA_PING, 0), OK);
 	}
-	s->queued |= s->next_ping_us > 0;
+	s->needs_flush |= s->next_ping_us > 0;
 	s->next_ping_us = now + PING_US;
 }
 
-/* Ask again for rows; how long until the next one is due. */
-static uint64_t ask_again(struct load *l, uint64_t now, uint64_t wait_us)
+/* Returns `wait_us`, shortened to the time until the next retry. */
+static uint64_t send_due_retries(struct load *l, uint64_t now, uint64_t wait_us)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 
-	while (s->n_agains > 0) {
-		const struct again *a = &s->agains[s->first_again];
+	while (s->n_retries > 0) {
+		const struct lock_retry *a = &s->retries[s->first_retry];
 
 		if (a->due_us > now)
 			return a->due_us - now < wait_us ? a->due_us - now
 							 : wait_us;
-		s->first_again = (s->first_again + 1) % l->n_places;
-		s->n_agains--;
-		seata_ask(l, a->place);
+		s->first_retry = (s->first_retry + 1) % l->n_slots;
+		s->n_retries--;
+		seata_request(l, a->slot);
 	}
 	return wait_us;
 }
 
-static int push_all(struct load *l)
+static int flush_all(struct load *l)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 	int rc = OK;
 
-	s->queued = false;
+	s->needs_flush = false;
 	for (size_t i = 0; i < s->n && rc == OK; i++)
 		if (s->conns[i].out.len > 0)
-			rc = conn_push(&s->conns[i]);
+			rc = conn_flush(&s->conns[i]);
 	return rc == OK ? OK
 			: load_fail(l, rc, "cannot send to treatyd (%s)",
 				    err_name(rc));
 }
 
-static int seata_turn(struct load *l, uint64_t wait_us)
+static int seata_poll(struct load *l, uint64_t wait_us)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 	struct epoll_event events[EVENTS_MAX];
 	uint64_t now = clock_us();
 	int n, rc;
 
 	if (now >= s->next_ping_us)
 		ping_all(s, now);
-	wait_us = ask_again(l, now, wait_us);
-	rc = s->queued ? push_all(l) : OK;
+	wait_us = send_due_retries(l, now, wait_us);
+	rc = s->needs_flush ? flush_all(l) : OK;
 	if (rc != OK)
 		return rc;
 	n = conn_wait(s->epoll, events, EVENTS_MAX, wait_us);
 	for (int i = 0; i < n && rc == OK; i++) {
-		s->served = events[i].data.ptr;
-		rc = serve(l, events[i].data.ptr);
+		s->serving = events[i].data.ptr;
+		rc = serve_connection(l, events[i].data.ptr);
 	}
-	s->served = NULL;
+	s->serving = NULL;
 	return rc;
 }
 
-/* ---- coming and going ---- */
+/* ---- opening and closing ---- */
 
-/* What comes before the answer, if an earlier run has left something, is for the
- * participant that this is. */
-static int join(struct load *l, struct conn *c, bool branches)
+/* Skips commands for an earlier run's leftovers, which may precede the reply. */
+static int register_client(struct load *l, struct conn *c, bool is_rm)
 {
 	const struct seata_msg m = {
-		.type = branches ? SEATA_JOIN_RM : SEATA_JOIN_TM,
-		.version = BYTES(RELEASE),
+		.type = is_rm ? SEATA_JOIN_RM : SEATA_JOIN_TM,
+		.version = BYTES(CLIENT_VERSION),
 		.application = BYTES(LOAD_NAME),
 		.group = BYTES(LOAD_NAME),
-		.resources = branches ? BYTES(LOAD_NAME) : BYTES(""),
+		.resources = is_rm ? BYTES(LOAD_NAME) : BYTES(""),
 	};
 	struct pollfd p = { c->fd, POLLIN, 0 };
 	struct seata_msg answer = { 0 };
 	struct seata_frame f;
 	int rc;
 
-	put(c, SEATA_REQUEST, UINT32_MAX, &m);
-	rc = conn_push(c);
+	put_message(c, SEATA_REQUEST, UINT32_MAX, &m);
+	rc = conn_flush(c);
 	while (rc == OK && answer.type != seata_answer_type(m.type)) {
 		struct reader r;
 
 		rc = next_frame(l, c, &f);
 		if (rc == E_AGAIN) {
-			rc = poll(&p, 1, PATIENCE_MS) > 0 ? conn_fill(c)
-							  : E_TIMEOUT;
+			rc = poll(&p, 1, REGISTER_TIMEOUT_MS) > 0 ? conn_fill(c)
+								  : E_TIMEOUT;
 			continue;
 		}
 		r = reader_of(f.body);
@@ -385,7 +382,7 @@ static int join(struct load *l, struct conn *c, bool branches)
 
 static int connect_one(struct load *l, size_t i)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 	struct conn *c = &s->conns[i];
 	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = c };
 	int rc = conn_open(c, l->plan->seata);
@@ -398,7 +395,7 @@ static int connect_one(struct load *l, size_t i)
 				 "\"%s\" is not a Seata listener address; for "
 				 "example: tcp://127.0.0.1:8091",
 				 l->plan->seata);
-	rc = join(l, c, i % 2 == 1);
+	rc = register_client(l, c, i % 2 == 1);
 	if (rc == OK && epoll_ctl(s->epoll, EPOLL_CTL_ADD, c->fd, &ev) != 0)
 		rc = load_fail(l, E_IO, "epoll: %s", strerror(errno));
 	return rc;
@@ -406,46 +403,46 @@ static int connect_one(struct load *l, size_t i)
 
 static int seata_open(struct load *l)
 {
-	struct seata *s = mem_alloc(&mem_heap, sizeof *s);
+	struct seata_driver *s = mem_alloc(&mem_heap, sizeof *s);
 	size_t n = l->plan->clients * 2;
 	int rc = OK;
 
-	l->of_door = s;
+	l->driver_state = s;
 	if (!s)
 		return load_fail(l, E_NOMEM, "out of memory");
 	s->epoll = epoll_create1(EPOLL_CLOEXEC);
 	buf_put_text(&l->resource, "seata:" LOAD_NAME);
-	s->row = (uint64_t)1 << 32; /* apart from the hot ones */
+	s->row = (uint64_t)1 << 32; /* above the hot rows */
 	s->conns = mem_array(&mem_heap, n, sizeof *s->conns);
-	s->agains = mem_array(&mem_heap, l->n_places, sizeof *s->agains);
-	s->tries = mem_array(&mem_heap, l->n_places, sizeof *s->tries);
-	if (!s->conns || !s->agains || !s->tries || s->epoll < 0)
+	s->retries = mem_array(&mem_heap, l->n_slots, sizeof *s->retries);
+	s->tries = mem_array(&mem_heap, l->n_slots, sizeof *s->tries);
+	if (!s->conns || !s->retries || !s->tries || s->epoll < 0)
 		return load_fail(l, E_NOMEM,
 				 "out of memory or file descriptors");
 	for (; s->n < n && rc == OK; s->n++) {
 		conn_init(&s->conns[s->n]);
 		rc = connect_one(l, s->n);
 	}
-	/* What came right behind an answer is not heard of again. */
+	/* epoll does not report input that was buffered with the reply. */
 	for (size_t i = 0; i < s->n && rc == OK; i++)
-		rc = serve(l, &s->conns[i]);
-	l->told = 0;
+		rc = serve_connection(l, &s->conns[i]);
+	l->commands_received = 0;
 	return rc;
 }
 
 static void seata_close(struct load *l)
 {
-	struct seata *s = l->of_door;
+	struct seata_driver *s = l->driver_state;
 
 	for (size_t i = 0; i < s->n; i++)
 		conn_fini(&s->conns[i]);
 	if (s->epoll >= 0)
 		(void)close(s->epoll);
 	mem_free(&mem_heap, s->conns);
-	mem_free(&mem_heap, s->agains);
+	mem_free(&mem_heap, s->retries);
 	mem_free(&mem_heap, s->tries);
 	mem_free(&mem_heap, s);
 }
 
-const struct load_door load_seata = { seata_open, seata_close, seata_ask,
-				      seata_turn, seata_roll_back };
+const struct load_driver load_seata = { seata_open, seata_close, seata_request,
+					seata_poll, seata_roll_back };

@@ -1,6 +1,6 @@
 #include "tc/cli/commands.h"
 
-#include "tc/cli/bench/page.h"
+#include "tc/cli/bench/report_html.h"
 #include "tc/cli/options.h"
 #include "tc/cli/say.h"
 
@@ -8,12 +8,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/*
- * treaty bench: what a coordinator can do on its machine.
- */
+/* treaty bench: measures a coordinator's throughput and latency. */
 
 #define CLIENTS_MAX  10000
-#define PLACES_MAX   1000000
+#define SLOTS_MAX    1000000
 #define BRANCHES_MAX 1000
 #define RATE_MAX     10000000
 #define HELD_MAX     100000000
@@ -21,15 +19,15 @@
 #define SPAN_MS_MAX  86400000u
 
 struct bench_options {
-	struct load_plan plan; /* but for .mode */
+	struct load_plan plan; /* except for .mode */
 	enum load_mode modes[LOAD_MODES];
 	size_t n_modes;
 	uint64_t ms, unfinished;
 	const char *html; /* a file, or NULL */
-	FILE *page;       /* it, open */
+	FILE *page;       /* that file, opened */
 };
 
-static bool take_number(const char *option, const char *text, uint64_t max,
+static bool parse_count(const char *option, const char *text, uint64_t max,
 			uint64_t *out)
 {
 	char *end;
@@ -45,7 +43,7 @@ static bool take_number(const char *option, const char *text, uint64_t max,
 	return false;
 }
 
-static bool take_mode(struct bench_options *w, struct bytes name)
+static bool add_mode(struct bench_options *opt, struct bytes name)
 {
 	for (size_t m = 0; m < LOAD_MODES; m++) {
 		bool seen = false;
@@ -54,10 +52,10 @@ static bool take_mode(struct bench_options *w, struct bytes name)
 				 bytes_of(mode_name((enum load_mode)m))) &&
 		    !bytes_equal(name, BYTES("all")))
 			continue;
-		for (size_t i = 0; i < w->n_modes; i++)
-			seen |= w->modes[i] == (enum load_mode)m;
+		for (size_t i = 0; i < opt->n_modes; i++)
+			seen |= opt->modes[i] == (enum load_mode)m;
 		if (!seen)
-			w->modes[w->n_modes++] = (enum load_mode)m;
+			opt->modes[opt->n_modes++] = (enum load_mode)m;
 		if (!bytes_equal(name, BYTES("all")))
 			return true;
 	}
@@ -65,12 +63,13 @@ static bool take_mode(struct bench_options *w, struct bytes name)
 }
 
 /* "at,tcc" */
-static bool take_modes(struct bench_options *w, const char *text)
+static bool parse_modes(struct bench_options *opt, const char *text)
 {
 	while (true) {
 		size_t n = strcspn(text, ",");
 
-		if (!take_mode(w, (struct bytes){ (const uint8_t *)text, n })) {
+		if (!add_mode(opt,
+			      (struct bytes){ (const uint8_t *)text, n })) {
 			complain("unknown mode \"%.*s\"; use empty, at, tcc, "
 				 "xa, message, saga, rollback, hot-row or all",
 				 (int)n, text);
@@ -82,53 +81,55 @@ static bool take_modes(struct bench_options *w, const char *text)
 	}
 }
 
-/* Before anything is measured, as it would be lost. */
-static int open_page(struct bench_options *w)
+/* Opens the file first, so that a bad path does not waste a run. */
+static int open_page(struct bench_options *opt)
 {
-	w->page = w->html ? fopen(w->html, "we") : NULL;
-	if (!w->html || w->page)
+	opt->page = opt->html ? fopen(opt->html, "we") : NULL;
+	if (!opt->html || opt->page)
 		return EXIT_OK;
-	complain("%s: %s", w->html, strerror(errno));
+	complain("%s: %s", opt->html, strerror(errno));
 	return EXIT_USAGE;
 }
 
-static int write_page(struct cli *c, const struct bench_options *w,
-		      const struct outcome *all, size_t n)
+static int write_page(struct cli *c, const struct bench_options *opt,
+		      const struct bench_result *all, size_t n)
 {
 	struct buf page;
 	bool good;
 
-	if (!w->page)
+	if (!opt->page)
 		return EXIT_OK;
 	buf_init(&page, &mem_heap);
 	if (n > 0)
-		report_page(&page, c->server, all, n);
+		report_html(&page, c->server, all, n);
 	good = buf_error(&page) == OK &&
-	       fwrite(buf_text(&page), 1, page.len, w->page) == page.len;
+	       fwrite(buf_text(&page), 1, page.len, opt->page) == page.len;
 	buf_fini(&page);
-	good = fclose(w->page) == 0 && good;
+	good = fclose(opt->page) == 0 && good;
 	if (!good)
-		complain("cannot write %s", w->html);
+		complain("cannot write %s", opt->html);
 	return good ? EXIT_OK : EXIT_FAILED;
 }
 
-static int measure_all(struct cli *c, const struct bench_options *w)
+static int measure_all(struct cli *c, const struct bench_options *opt)
 {
-	struct outcome *all = mem_array(&mem_heap, w->n_modes, sizeof *all);
+	struct bench_result *all =
+		mem_array(&mem_heap, opt->n_modes, sizeof *all);
 	int rc = all ? EXIT_OK : EXIT_FAILED;
 	size_t n = 0, done = 0;
 
 	if (!all)
 		complain("out of memory; the benchmark did not start");
-	while (rc == EXIT_OK && n < w->n_modes) {
-		struct load_plan plan = w->plan;
+	while (rc == EXIT_OK && n < opt->n_modes) {
+		struct load_plan plan = opt->plan;
 
-		plan.mode = w->modes[n];
+		plan.mode = opt->modes[n];
 		if (plan.mode == LOAD_EMPTY)
 			plan.branches = 0;
-		rc = bench_run(c, &plan, w->ms, w->unfinished, &all[n]);
+		rc = bench_run(c, &plan, opt->ms, opt->unfinished, &all[n]);
 		done += rc == EXIT_OK;
-		if (rc == EXIT_OK && (all[n].interrupted || !is_clean(&all[n])))
+		if (rc == EXIT_OK &&
+		    (all[n].interrupted || !bench_is_clean(&all[n])))
 			rc = EXIT_FAILED;
 		n++;
 	}
@@ -136,33 +137,33 @@ static int measure_all(struct cli *c, const struct bench_options *w)
 		report_json(c, all, done);
 	else if (done > 0)
 		report_text(c, all, done);
-	if (write_page(c, w, all, done) != EXIT_OK && rc == EXIT_OK)
+	if (write_page(c, opt, all, done) != EXIT_OK && rc == EXIT_OK)
 		rc = EXIT_FAILED;
 	for (size_t i = 0; i < n; i++)
-		outcome_fini(&all[i]);
+		bench_result_fini(&all[i]);
 	mem_free(&mem_heap, all);
 	return rc;
 }
 
-static bool has_mode(const struct bench_options *w, enum load_mode mode)
+static bool has_mode(const struct bench_options *opt, enum load_mode mode)
 {
-	for (size_t i = 0; i < w->n_modes; i++)
-		if (w->modes[i] == mode)
+	for (size_t i = 0; i < opt->n_modes; i++)
+		if (opt->modes[i] == mode)
 			return true;
 	return false;
 }
 
-static int find_seata(struct cli *c, struct bench_options *w)
+static int find_seata(struct cli *c, struct bench_options *opt)
 {
-	struct load_plan *p = &w->plan;
+	struct load_plan *p = &opt->plan;
 
-	if (has_mode(w, LOAD_MESSAGE) || has_mode(w, LOAD_SAGA)) {
+	if (has_mode(opt, LOAD_MESSAGE) || has_mode(opt, LOAD_SAGA)) {
 		complain("Seata clients have no messages and run sagas "
 			 "themselves; --door seata supports empty, at, tcc, "
 			 "xa, rollback and hot-row");
 		return EXIT_USAGE;
 	}
-	p->seata = p->seata ? p->seata : watch_seata(c);
+	p->seata = p->seata ? p->seata : monitor_seata_address(c);
 	if (p->seata)
 		return EXIT_OK;
 	complain("the address of treatyd's Seata listener is unknown; set "
@@ -171,10 +172,11 @@ static int find_seata(struct cli *c, struct bench_options *w)
 	return EXIT_USAGE;
 }
 
-/* By which door, and as whom. */
-static int find_door(struct cli *c, struct bench_options *w, const char *door)
+/* Resolves --door to a listener address and credentials. */
+static int select_protocol(struct cli *c, struct bench_options *opt,
+			   const char *door)
 {
-	struct load_plan *p = &w->plan;
+	struct load_plan *p = &opt->plan;
 	bool agents = strcmp(door, "agents") == 0;
 	bool seata = strcmp(door, "seata") == 0;
 
@@ -192,24 +194,24 @@ static int find_door(struct cli *c, struct bench_options *w, const char *door)
 		return EXIT_USAGE;
 	}
 	if (p->deferred &&
-	    (!agents || has_mode(w, LOAD_EMPTY) || has_mode(w, LOAD_MESSAGE) ||
-	     has_mode(w, LOAD_SAGA))) {
+	    (!agents || has_mode(opt, LOAD_EMPTY) ||
+	     has_mode(opt, LOAD_MESSAGE) || has_mode(opt, LOAD_SAGA))) {
 		complain("--deferred requires --door agents and mode at, tcc, "
 			 "xa, rollback or hot-row");
 		return EXIT_USAGE;
 	}
 	if (agents)
-		p->agents = p->agents ? p->agents : watch_agents(c);
+		p->agents = p->agents ? p->agents : monitor_agents_address(c);
 	if (agents)
 		return EXIT_OK;
 	if (seata)
-		return find_seata(c, w);
-	if (has_mode(w, LOAD_AT)) {
+		return find_seata(c, opt);
+	if (has_mode(opt, LOAD_AT)) {
 		complain("AT needs agents; --door http supports empty, tcc, "
 			 "xa, message, saga, rollback and hot-row");
 		return EXIT_USAGE;
 	}
-	return watch_http(c, p);
+	return monitor_http_endpoint(c, p);
 }
 
 int command_bench(struct cli *c, int argc, char **argv)
@@ -218,7 +220,7 @@ int command_bench(struct cli *c, int argc, char **argv)
 		   *in_flight = NULL, *branches = NULL, *rate = NULL,
 		   *unfinished = NULL, *duration = "5s";
 	bool in_use = false;
-	struct bench_options w = { .plan = { .listen = LISTEN } };
+	struct bench_options opt = { .plan = { .listen = LISTEN } };
 	const struct option options[] = {
 		{ "mode", 'm', &mode, NULL },
 		{ "clients", 'c', &clients, NULL },
@@ -228,13 +230,13 @@ int command_bench(struct cli *c, int argc, char **argv)
 		{ "duration", 'd', &duration, NULL },
 		{ "unfinished", 0, &unfinished, NULL },
 		{ "door", 0, &door, NULL },
-		{ "agents", 0, &w.plan.agents, NULL },
-		{ "seata", 0, &w.plan.seata, NULL },
-		{ "agent-key", 0, &w.plan.key, NULL },
-		{ "listen", 0, &w.plan.listen, NULL },
-		{ "deferred", 0, NULL, &w.plan.deferred },
+		{ "agents", 0, &opt.plan.agents, NULL },
+		{ "seata", 0, &opt.plan.seata, NULL },
+		{ "agent-key", 0, &opt.plan.key, NULL },
+		{ "listen", 0, &opt.plan.listen, NULL },
+		{ "deferred", 0, NULL, &opt.plan.deferred },
 		{ "in-use", 0, NULL, &in_use },
-		{ "html", 0, &w.html, NULL },
+		{ "html", 0, &opt.html, NULL },
 	};
 	struct args a = { .argc = argc,
 			  .argv = argv,
@@ -249,29 +251,30 @@ int command_bench(struct cli *c, int argc, char **argv)
 	if (!mode)
 		mode = strcmp(door, "http") == 0 ? "tcc" : "at";
 	n_in_flight = strcmp(door, "http") == 0 ? 1 : 8;
-	if (!take_modes(&w, mode) ||
-	    !take_number("clients", clients, CLIENTS_MAX, &n_clients) ||
-	    !take_number("in-flight", in_flight, PLACES_MAX / n_clients,
+	if (!parse_modes(&opt, mode) ||
+	    !parse_count("clients", clients, CLIENTS_MAX, &n_clients) ||
+	    !parse_count("in-flight", in_flight, SLOTS_MAX / n_clients,
 			 &n_in_flight) ||
-	    !take_number("branches", branches, BRANCHES_MAX, &n_branches) ||
-	    !take_number("rate", rate, RATE_MAX, &w.plan.rate) ||
-	    !take_number("unfinished", unfinished, HELD_MAX, &w.unfinished))
+	    !parse_count("branches", branches, BRANCHES_MAX, &n_branches) ||
+	    !parse_count("rate", rate, RATE_MAX, &opt.plan.rate) ||
+	    !parse_count("unfinished", unfinished, HELD_MAX, &opt.unfinished))
 		return EXIT_USAGE;
-	if (!parse_span(duration, &w.ms) || w.ms == 0 || w.ms > SPAN_MS_MAX) {
+	if (!parse_span(duration, &opt.ms) || opt.ms == 0 ||
+	    opt.ms > SPAN_MS_MAX) {
 		complain("--duration must be at most a day (for example 500ms, "
 			 "30s, 5m), not \"%s\"",
 			 duration);
 		return EXIT_USAGE;
 	}
-	w.plan.clients = (size_t)n_clients;
-	w.plan.in_flight = (size_t)n_in_flight;
-	w.plan.branches = (size_t)n_branches;
-	rc = find_door(c, &w, door);
+	opt.plan.clients = (size_t)n_clients;
+	opt.plan.in_flight = (size_t)n_in_flight;
+	opt.plan.branches = (size_t)n_branches;
+	rc = select_protocol(c, &opt, door);
 	if (rc == EXIT_OK && !in_use)
-		rc = watch_others(c);
+		rc = monitor_require_unused(c);
 	if (rc == EXIT_OK)
-		rc = watch_alone(c);
+		rc = monitor_require_no_benchmark(c);
 	if (rc == EXIT_OK)
-		rc = open_page(&w);
-	return rc == EXIT_OK ? measure_all(c, &w) : rc;
+		rc = open_page(&opt);
+	return rc == EXIT_OK ? measure_all(c, &opt) : rc;
 }

@@ -1,7 +1,7 @@
 #include "tc/cli/repair/undo_rows.h"
 
 #include "base/json.h"
-#include "tc/door/seata/unpack.h"
+#include "tc/door/seata/decompress.h"
 #include "undo/quote.h"
 
 #include <strings.h>
@@ -191,8 +191,8 @@ int undo_rows_document(struct seata_document *out, const struct undo_rows *u,
 		return refuse(why, E_UNSUPPORTED,
 			      "unsupported compression: ", packed);
 	if (compressor != SEATA_PLAIN &&
-	    seata_unpack(&plain, compressor, buf_bytes(&info), RECORD_MAX,
-			 &damage) != OK)
+	    seata_decompress(&plain, compressor, buf_bytes(&info), RECORD_MAX,
+			     &damage) != OK)
 		return refuse(why, E_CORRUPT, damage, BYTES(""));
 	out->json = buf_bytes(compressor == SEATA_PLAIN ? &info : &plain);
 	return json_valid(out->json)

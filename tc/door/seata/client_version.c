@@ -11,23 +11,27 @@ static uint64_t take_number(struct bytes *text)
 	return n;
 }
 
-bool seata_is_since(struct bytes release, uint64_t major, uint64_t minor)
+bool seata_version_at_least(struct bytes version, uint64_t major,
+			    uint64_t minor)
 {
-	uint64_t first = take_number(&release);
+	uint64_t first = take_number(&version);
 
-	if (first != major || release.len == 0)
+	if (first != major || version.len == 0)
 		return first > major;
-	release.data++; /* the point */
-	release.len--;
-	return take_number(&release) >= minor;
+	version.data++; /* skip the dot */
+	version.len--;
+	return take_number(&version) >= minor;
 }
 
-/* Only Java's say more about themselves, and PHP's, which are 0.7. */
-enum seata_heed seata_heed_of(const struct seata_msg *join)
+/* Only the Java and PHP clients send extra data, and PHP's version is 0.7. */
+enum seata_failure_signal seata_failure_signal_of(
+	const struct seata_msg *registration)
 {
-	if (seata_is_since(join->version, 1, 7))
-		return SEATA_HEEDS_STATUS;
-	return join->extra.len > 0 && seata_is_since(join->version, 1, 4)
-		       ? SEATA_HEEDS_TYPE
-		       : SEATA_HEEDS_SILENCE;
+	if (seata_version_at_least(registration->version, 1, 7))
+		return SEATA_SIGNAL_STATUS;
+	return registration->extra.len > 0 &&
+			       seata_version_at_least(registration->version, 1,
+						      4)
+		       ? SEATA_SIGNAL_WRONG_TYPE
+		       : SEATA_SIGNAL_NO_REPLY;
 }

@@ -8,20 +8,19 @@
 #include <stdint.h>
 
 /*
- * What clients are told: phase two of their branches, and to delete what is left
- * in their undo logs.
+ * Sends commands to clients: phase two of their branches, and undo log purges.
  *
- * A client answers on whatever connection it has then, so the ids count for the
- * whole door. An answer whose call is forgotten, or was another life's, is known
- * by its xid and branch: the core takes a "done" from it.
+ * A client may reply on another connection, so frame ids are unique across the listener.
+ * If the command has expired or predates a restart, the core matches the reply by xid
+ * and branch, and still accepts a success.
  */
 
-#define PATIENCE 2 /* times the time-out: then a call is forgotten */
+#define EXPIRY_FACTOR 2 /* a command expires after this many timeouts */
 
-#define DAY_MS     UINT64_C(86400000)
-#define CLEAN_DAYS 7 /* of records that stay */
+#define DAY_MS         UINT64_C(86400000)
+#define RETENTION_DAYS 7 /* younger undo records are kept */
 
-struct call {
+struct sent_command {
 	struct map_node node;
 	struct list link;
 	uint32_t id;
@@ -32,40 +31,43 @@ struct call {
 	uint64_t due_ms;
 };
 
-static void call_free(struct seata *d, struct call *call)
+static void sent_command_free(struct seata *d, struct sent_command *sent)
 {
-	map_remove(&d->calls, &call->node);
-	list_remove(&call->link);
-	mem_free(d->base.mem, call);
+	map_remove(&d->commands, &sent->node);
+	list_remove(&sent->link);
+	mem_free(d->base.mem, sent);
 }
 
-void calls_forget(struct seata *d)
+void seata_commands_free(struct seata *d)
 {
-	LIST_EACH(node, &d->called)
-		call_free(d, CONTAINER_OF(node, struct call, link));
+	LIST_EACH(node, &d->commands_by_age)
+		sent_command_free(
+			d, CONTAINER_OF(node, struct sent_command, link));
 }
 
-static void forget_old(struct seata *d)
+static void expire_commands(struct seata *d)
 {
 	uint64_t now = listener_now(&d->base);
 
-	LIST_EACH(node, &d->called) {
-		struct call *call = CONTAINER_OF(node, struct call, link);
+	LIST_EACH(node, &d->commands_by_age) {
+		struct sent_command *sent =
+			CONTAINER_OF(node, struct sent_command, link);
 
-		if (call->due_ms > now)
+		if (sent->due_ms > now)
 			return;
-		call_free(d, call);
+		sent_command_free(d, sent);
 	}
 }
 
-static uint32_t next_id(struct seata *d)
+static uint32_t next_frame_id(struct seata *d)
 {
-	d->last_call = d->last_call == INT32_MAX ? 1 : d->last_call + 1;
-	return d->last_call;
+	d->last_command_id =
+		d->last_command_id == INT32_MAX ? 1 : d->last_command_id + 1;
+	return d->last_command_id;
 }
 
-static struct seata_frame head_of(const struct client *c, enum seata_kind kind,
-				  uint32_t id)
+static struct seata_frame frame_header(const struct client *c,
+				       enum seata_kind kind, uint32_t id)
 {
 	return (struct seata_frame){ .version = c->version,
 				     .kind = kind,
@@ -73,7 +75,7 @@ static struct seata_frame head_of(const struct client *c, enum seata_kind kind,
 				     .id = id };
 }
 
-/* Somebody gave such a resource to something else than a branch of these modes. */
+/* Other APIs can name a Seata resource in work that Seata's protocol cannot express. */
 static bool supports_command(const struct command *command)
 {
 	return (command->type == COMMAND_COMMIT ||
@@ -81,45 +83,47 @@ static bool supports_command(const struct command *command)
 	       command->mode <= MODE_SAGA_ANNOTATION;
 }
 
-/* Without memory the core takes it for lost, and calls again. */
-void call_command(struct seata *d, const struct command *command)
+/* A command that cannot be sent is dropped; the core times out and retries. */
+void seata_command_send(struct seata *d, const struct command *command)
 {
 	struct client *c = client_find(d, command->peer);
 	struct seata_msg m;
 	struct seata_frame head;
-	struct call *call;
+	struct sent_command *sent;
 
 	if (!c || stream_closing(c->conn.stream) || !supports_command(command))
 		return;
-	forget_old(d);
-	call = mem_alloc(d->base.mem, sizeof *call);
-	if (!call)
+	expire_commands(d);
+	sent = mem_alloc(d->base.mem, sizeof *sent);
+	if (!sent)
 		return;
-	*call = (struct call){ .id = next_id(d),
-			       .command = command->id,
-			       .branch = command->branch,
-			       .type = command->type,
-			       .mode = command->mode,
-			       .due_ms = listener_now(&d->base) +
-					 PATIENCE * command->timeout_ms };
-	list_init(&call->link);
-	list_append(&d->called, &call->link);
-	map_insert(&d->calls, &call->node, hash_number(0, call->id));
+	*sent = (struct sent_command){ .id = next_frame_id(d),
+				       .command = command->id,
+				       .branch = command->branch,
+				       .type = command->type,
+				       .mode = command->mode,
+				       .due_ms = listener_now(&d->base) +
+						 EXPIRY_FACTOR *
+							 command->timeout_ms };
+	list_init(&sent->link);
+	list_append(&d->commands_by_age, &sent->link);
+	map_insert(&d->commands, &sent->node, hash_number(0, sent->id));
 	m = seata_msg_of_command(command);
-	head = head_of(c, SEATA_REQUEST, call->id);
+	head = frame_header(c, SEATA_REQUEST, sent->id);
 	client_send(c, &head, &m);
 }
 
-static struct call *call_find(const struct seata *d, uint32_t id,
-			      uint64_t branch)
+static struct sent_command *sent_command_find(const struct seata *d,
+					      uint32_t id, uint64_t branch)
 {
-	struct map_node *n = map_find(&d->calls, hash_number(0, id));
+	struct map_node *n = map_find(&d->commands, hash_number(0, id));
 
 	for (; n; n = map_find_next(n)) {
-		struct call *call = CONTAINER_OF(n, struct call, node);
+		struct sent_command *sent =
+			CONTAINER_OF(n, struct sent_command, node);
 
-		if (call->id == id && call->branch == branch)
-			return call;
+		if (sent->id == id && sent->branch == branch)
+			return sent;
 	}
 	return NULL;
 }
@@ -127,66 +131,68 @@ static struct call *call_find(const struct seata *d, uint32_t id,
 /* ---- XA branches that the database does not know ---- */
 
 /*
- * Clients say so for a branch that was never prepared, and for one that was ended
- * before. Seata takes both for done after a while. Nothing is to be rolled back
- * then, indeed. But a commit is only done if one of our own commands did it, which
- * must have stayed without an answer; else somebody else ended the branch, and that
- * is for people to look at.
+ * Clients report XAER_NOTA both for a branch that was never prepared and for one that
+ * has already ended. Seata treats both as done after a grace period. That is right for a
+ * rollback. A commit is done only if an earlier, unanswered command of this coordinator
+ * performed it. Otherwise a third party ended the branch, and an operator must check it.
  *
- * The while counts from the decision, for the service may still be at work: a
- * client prepares a branch up to a minute after it was registered, or for longer if
- * it is configured so, as the time-out is then.
+ * The grace period starts at the decision, because the service may still be working. A
+ * client prepares a branch up to a minute after registering it, or later if it is
+ * configured with a longer timeout.
  */
 
-#define NOTA_MS UINT64_C(60000)
+#define NOTA_GRACE_MS UINT64_C(60000)
 
-struct search {
+struct branch_search {
 	uint64_t branch;
 	struct branch_view found;
 };
 
 static void find_branch(void *ctx, struct branch_view b)
 {
-	struct search *s = ctx;
+	struct branch_search *s = ctx;
 
 	if (b.id == s->branch)
 		s->found = b;
 }
 
-static bool is_early(const struct gtx_view *g, enum branch_status said)
+static bool in_grace_period(const struct gtx_view *g,
+			    enum branch_status reported)
 {
-	return g->decided_ms < NOTA_MS ||
-	       (said == BRANCH_ROLLBACK_NOTA && g->decided_ms < g->timeout_ms);
+	return g->decided_ms < NOTA_GRACE_MS ||
+	       (reported == BRANCH_ROLLBACK_NOTA &&
+		g->decided_ms < g->timeout_ms);
 }
 
-static enum branch_status judge(const struct seata *d,
-				const struct seata_msg *m)
+static enum branch_status resolve_nota(const struct seata *d,
+				       const struct seata_msg *m)
 {
-	enum branch_status said = (enum branch_status)m->status;
-	struct search s = { .branch = m->branch };
+	enum branch_status reported = (enum branch_status)m->status;
+	struct branch_search s = { .branch = m->branch };
 	struct bytes coordinator;
 	struct gtx_view g;
 	uint64_t number;
 
-	if ((said != BRANCH_COMMIT_NOTA && said != BRANCH_ROLLBACK_NOTA) ||
+	if ((reported != BRANCH_COMMIT_NOTA &&
+	     reported != BRANCH_ROLLBACK_NOTA) ||
 	    xid_parse(m->xid, &coordinator, &number) != OK ||
 	    core_show(d->base.port->core(d->base.port->ctx), number,
 		      listener_now(&d->base), &g, find_branch, &s) != OK ||
-	    is_early(&g, said))
-		return said;
-	if (said == BRANCH_ROLLBACK_NOTA)
+	    in_grace_period(&g, reported))
+		return reported;
+	if (reported == BRANCH_ROLLBACK_NOTA)
 		return BRANCH_ROLLBACKED;
-	/* Of an earlier life nobody knows what was sent. */
+	/* Commands sent before a restart are not recorded. */
 	return s.found.unheard ||
 			       g.age_ms > listener_now(&d->base) - d->opened_ms
 		       ? BRANCH_COMMITTED
-		       : said;
+		       : reported;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-static struct bytes why_failed(const struct call *call,
-			       const struct seata_msg *m)
+static struct bytes failure_text(const struct sent_command *sent,
+				 const struct seata_msg *m)
 {
 	if (m->text.len > 0)
 		return m->text;
@@ -194,83 +200,85 @@ static struct bytes why_failed(const struct call *call,
 	    m->status == BRANCH_ROLLBACK_NOTA)
 		return BYTES("the database does not know this XA branch");
 	/* A client gives up an AT rollback for this reason only. The console matches the text. */
-	if (m->status == BRANCH_ROLLBACK_UNRETRYABLE && call &&
-	    call->mode == MODE_AT)
+	if (m->status == BRANCH_ROLLBACK_UNRETRYABLE && sent &&
+	    sent->mode == MODE_AT)
 		return BYTES(
 			"dirty rows: the client's rollback found rows that were changed outside Treaty");
 	return BYTES("the client says no more; its log does");
 }
 
-void call_answered(struct client *c, const struct seata_frame *f,
-		   const struct seata_msg *m)
+void seata_command_on_reply(struct client *c, const struct seata_frame *f,
+			    const struct seata_msg *m)
 {
 	struct seata *d = c->door;
-	struct call *call = call_find(d, f->id, m->branch);
+	struct sent_command *sent = sent_command_find(d, f->id, m->branch);
 	bool known = m->ok && m->status < BRANCH_STATUSES;
 	struct event ev = {
 		.type = EV_BRANCH_DONE,
 		.done = { .peer = c->conn.peer,
-			  .command = call ? call->command : 0,
+			  .command = sent ? sent->command : 0,
 			  .type = m->type == SEATA_BRANCH_COMMIT_DONE
 					  ? COMMAND_COMMIT
 					  : COMMAND_ROLLBACK,
 			  .xid = m->xid,
 			  .branch = m->branch,
-			  .status = known ? judge(d, m) : BRANCH_UNKNOWN,
-			  .error = why_failed(call, m) },
+			  .status = known ? resolve_nota(d, m) : BRANCH_UNKNOWN,
+			  .error = failure_text(sent, m) },
 	};
 
-	if (call)
-		call_free(d, call);
+	if (sent)
+		sent_command_free(d, sent);
 	(void)d->base.port->event(d->base.port->ctx,
-				  &ev); /* lost: told again */
+				  &ev); /* the core retries */
 }
 
 /* ---- undo logs ---- */
 
 /*
- * A rollback that finds nothing leaves a record behind, so that what comes late
- * cannot commit. Clients delete the old ones, but only when they are told.
+ * A rollback that finds no undo record inserts a rollback fence, so that a late phase
+ * one cannot commit. Clients delete old fences only on request.
  *
- * They delete all that are old, also those of a rollback that waits for people. It
- * would find nothing then, and be called done. So as long as there is such a one
- * nobody is told; of any database, for it may be registered by several URLs.
+ * They then delete every old row, including the undo records of a rollback that waits
+ * for an operator. That rollback would find nothing and report success. So no purge is
+ * sent while such a transaction exists, for any database, because one database can have
+ * several URLs.
  */
 
-struct seen {
-	struct seen *next;
+struct purged_resource {
+	struct purged_resource *next;
 	struct bytes resource;
 };
 
-static bool is_new(struct seen *seen, struct bytes resource)
+static bool needs_purge(struct purged_resource *purged, struct bytes resource)
 {
-	for (; seen; seen = seen->next)
-		if (bytes_equal(seen->resource, resource))
+	for (; purged; purged = purged->next)
+		if (bytes_equal(purged->resource, resource))
 			return false;
 	return true;
 }
 
-static void clean_for(struct client *c, struct seen **seen)
+static void send_purge_requests(struct client *c,
+				struct purged_resource **purged)
 {
-	struct seata_frame head = head_of(c, SEATA_ONE_WAY, 0);
+	struct seata_frame head = frame_header(c, SEATA_ONE_WAY, 0);
 	struct bytes name = { 0 };
 
 	while (client_resource(c, &name)) {
 		const struct seata_msg m = { .type = SEATA_DELETE_UNDO_LOG,
 					     .mode = MODE_AT,
 					     .resource = name,
-					     .days = CLEAN_DAYS };
-		struct seen *s;
+					     .days = RETENTION_DAYS };
+		struct purged_resource *s;
 
 		if (name.len < 5 || memcmp(name.data, "jdbc:", 5) != 0 ||
-		    !is_new(*seen, name))
+		    !needs_purge(*purged, name))
 			continue;
 		s = arena_alloc(&c->door->base.arena, sizeof *s);
 		if (!s)
-			return; /* another day */
-		*s = (struct seen){ *seen, name };
-		*seen = s;
-		head.id = next_id(c->door);
+			return; /* tomorrow's purge retries */
+		*s = (struct purged_resource){ *purged, name };
+		*purged = s;
+		head.id = next_frame_id(c->door);
 		client_send(c, &head, &m);
 	}
 }
@@ -281,11 +289,12 @@ static bool note_number(void *ctx, struct gtx_view g)
 	return false;
 }
 
-static bool still_needed(const struct seata *d)
+static bool old_undo_records_needed(const struct seata *d)
 {
 	const struct gtx_filter old = { .status = -1,
 					.modes = UINT64_C(1) << MODE_AT,
-					.age_ms_min = (CLEAN_DAYS - 1) * DAY_MS,
+					.age_ms_min =
+						(RETENTION_DAYS - 1) * DAY_MS,
 					.limit = 1 };
 	uint64_t number = 0;
 
@@ -298,14 +307,14 @@ static bool still_needed(const struct seata *d)
 	return number != 0;
 }
 
-void call_clean(struct seata *d)
+void seata_purge_undo_logs(struct seata *d)
 {
-	struct seen *seen = NULL;
+	struct purged_resource *purged = NULL;
 
-	if (listener_now(&d->base) < d->clean_due_ms)
+	if (listener_now(&d->base) < d->purge_due_ms)
 		return;
-	d->clean_due_ms = listener_now(&d->base) + DAY_MS;
-	if (still_needed(d))
+	d->purge_due_ms = listener_now(&d->base) + DAY_MS;
+	if (old_undo_records_needed(d))
 		return;
 	arena_reset(&d->base.arena);
 	for (struct map_node *n = map_next(&d->base.connections, NULL); n;
@@ -313,6 +322,6 @@ void call_clean(struct seata *d)
 		struct client *c = CONTAINER_OF(n, struct client, conn.node);
 
 		if (c->conn.up && !stream_closing(c->conn.stream))
-			clean_for(c, &seen);
+			send_purge_requests(c, &purged);
 	}
 }

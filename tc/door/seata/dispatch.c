@@ -1,14 +1,11 @@
 #include "tc/door/seata/impl.h"
 
 #include "base/log.h"
-#include "tc/door/seata/unpack.h"
+#include "tc/door/seata/decompress.h"
 
-/*
- * What is said on the connection of a client: frames, what is in them, and who
- * answers it.
- */
+/* Decodes the frames of a client connection and dispatches their messages. */
 
-/* ---- out ---- */
+/* ---- output ---- */
 
 void client_send(struct client *c, const struct seata_frame *head,
 		 const struct seata_msg *m)
@@ -20,11 +17,11 @@ void client_send(struct client *c, const struct seata_frame *head,
 	seata_frame_end(out, begin);
 	c->door->base.messages_out++;
 	if (rc == OK || buf_error(out) != OK)
-		return; /* the stream closes by itself when its buffer broke */
+		return; /* a buffer error closes the stream anyway */
 	stream_close(c->conn.stream, "a message could not be encoded", false);
 }
 
-static void pong(struct client *c, const struct seata_frame *f)
+static void send_pong(struct client *c, const struct seata_frame *f)
 {
 	struct buf *out = stream_out(c->conn.stream);
 	struct seata_frame head = *f;
@@ -39,17 +36,17 @@ static void pong(struct client *c, const struct seata_frame *f)
 
 /* ---- requests ---- */
 
-static struct reply_slot place_of(const struct seata_frame *f)
+static struct reply_slot reply_slot_of(const struct seata_frame *f)
 {
-	struct reply_slot place = { .head = *f };
+	struct reply_slot slot = { .head = *f };
 
-	place.head.kind = SEATA_ANSWER;
-	place.head.compressor = SEATA_PLAIN;
-	place.head.body = (struct bytes){ 0 };
-	return place;
+	slot.head.kind = SEATA_ANSWER;
+	slot.head.compressor = SEATA_PLAIN;
+	slot.head.body = (struct bytes){ 0 };
+	return slot;
 }
 
-static const char *why_damaged(int err)
+static const char *decode_error_text(int err)
 {
 	return err == E_UNSUPPORTED
 		       ? "a message that this coordinator does not know"
@@ -57,107 +54,109 @@ static const char *why_damaged(int err)
 			 "than 65535 bytes";
 }
 
-/* What waits for an answer gets one that it can read, if not the one it waits
- * for. */
-static void refuse_damaged(struct client *c, const struct reply_slot *place,
-			   uint64_t type, int err)
+/* Sends an error that the client can decode, even if the request's type is unknown. */
+static void refuse_malformed(struct client *c, const struct reply_slot *slot,
+			     uint64_t type, int err)
 {
-	const char *why = why_damaged(err);
+	const char *why = decode_error_text(err);
 
 	c->door->base.malformed++;
 	LOG_WARN("a Seata client's message cannot be read",
 		 LOG_U("peer", c->conn.peer),
 		 LOG_S("address", stream_address(c->conn.stream)),
 		 LOG_U("type", type), LOG_S("error", why));
-	ask_refuse(c, place, seata_answer_type(type) ? type : SEATA_STATUS,
-		   why);
+	client_request_refuse(
+		c, slot, seata_answer_type(type) ? type : SEATA_STATUS, why);
 }
 
 /* ---- merged requests ---- */
 
-static struct reply_slot place_among(struct client *c,
-				     const struct seata_frame *f,
-				     struct merged_reply *merged, size_t i,
-				     uint32_t id)
+static struct reply_slot merged_slot_of(struct client *c,
+					const struct seata_frame *f,
+					struct merged_reply *merged, size_t i,
+					uint32_t id)
 {
-	struct reply_slot place = place_of(f);
+	struct reply_slot slot = reply_slot_of(f);
 
 	(void)c;
-	place.merged = merged;
-	place.index = i;
-	place.id = id;
-	place.batch = merged == NULL;
-	return place;
+	slot.merged = merged;
+	slot.index = i;
+	slot.id = id;
+	slot.batch = merged == NULL;
+	return slot;
 }
 
-/* Nothing of it is done. */
-static void refuse_merged(struct client *c, struct seata_merged *all,
+/* Refuses every request of a malformed batch. */
+static void refuse_merged(struct client *c, struct seata_merged *batch,
 			  const struct seata_frame *f,
 			  struct merged_reply *merged)
 {
 	uint64_t type = SEATA_REGISTER;
 	struct seata_msg m;
 
-	for (size_t i = 0; i < all->n; i++) {
-		struct reply_slot place = place_among(c, f, merged, i, 0);
+	for (size_t i = 0; i < batch->n; i++) {
+		struct reply_slot slot = merged_slot_of(c, f, merged, i, 0);
 
-		if (seata_msg_take(&all->messages, f->version, &m) == OK)
+		if (seata_msg_take(&batch->messages, f->version, &m) == OK)
 			type = m.type;
-		refuse_damaged(c, &place, type, E_INVALID);
+		refuse_malformed(c, &slot, type, E_INVALID);
 	}
 }
 
-static void ask_merged(struct client *c, struct seata_merged *all,
-		       const struct seata_frame *f, struct merged_reply *merged)
+static void submit_merged(struct client *c, struct seata_merged *batch,
+			  const struct seata_frame *f,
+			  struct merged_reply *merged)
 {
 	struct seata_msg m;
 
-	for (size_t i = 0; i < all->n; i++) {
-		uint32_t id = read_u32(&all->ids);
-		struct reply_slot place = place_among(c, f, merged, i, id);
-		int rc = seata_msg_take(&all->messages, f->version, &m);
+	for (size_t i = 0; i < batch->n; i++) {
+		uint32_t id = read_u32(&batch->ids);
+		struct reply_slot slot = merged_slot_of(c, f, merged, i, id);
+		int rc = seata_msg_take(&batch->messages, f->version, &m);
 
-		REQUIRE(rc == OK); /* all of it was looked through */
-		ask_core(c, &place, &m);
+		REQUIRE(rc == OK); /* seata_merged_take() validated it */
+		client_request_submit(c, &slot, &m);
 	}
 }
 
-/* Clients since 1.5 understand answers one by one, so that no request waits for
- * the end of another transaction. For branches, which wait for nothing, it is as
- * their own coordinator does it. */
-static bool one_by_one(const struct client *c, const struct seata_merged *all)
+/* Clients since 1.5 accept individual replies, so no request has to wait for another
+ * transaction's phase two. Branch requests never wait, and get a merged reply as from
+ * Seata's server. */
+static bool replies_individually(const struct client *c,
+				 const struct seata_merged *batch)
 {
-	return c->ends && reader_left(&all->ids) > 0;
+	return c->is_tm && reader_left(&batch->ids) > 0;
 }
 
 static void on_merged(struct client *c, const struct seata_frame *f,
 		      struct reader *r)
 {
-	struct reply_slot place = place_of(f);
-	struct seata_merged all;
+	struct reply_slot slot = reply_slot_of(f);
+	struct seata_merged batch;
 	struct merged_reply *merged = NULL;
-	int rc = seata_merged_take(r, f->version, &all);
+	int rc = seata_merged_take(r, f->version, &batch);
 
-	if (all.n == 0) {
-		refuse_damaged(c, &place, SEATA_MERGED, E_INVALID);
+	if (batch.n == 0) {
+		refuse_malformed(c, &slot, SEATA_MERGED, E_INVALID);
 		return;
 	}
-	if (rc != OK || !one_by_one(c, &all)) {
-		merged = merged_reply_new(c, &place.head, all.n);
+	if (rc != OK || !replies_individually(c, &batch)) {
+		merged = merged_reply_new(c, &slot.head, batch.n);
 		if (!merged) {
-			client_bye(c, "the coordinator is out of memory");
+			client_disconnect(c,
+					  "the coordinator is out of memory");
 			return;
 		}
 	}
 	if (rc == OK)
-		ask_merged(c, &all, f, merged);
+		submit_merged(c, &batch, f, merged);
 	else
-		refuse_merged(c, &all, f, merged);
+		refuse_merged(c, &batch, f, merged);
 }
 
-/* ---- in ---- */
+/* ---- input ---- */
 
-static bool is_join(uint64_t type)
+static bool is_registration(uint64_t type)
 {
 	return type == SEATA_JOIN_TM || type == SEATA_JOIN_RM;
 }
@@ -165,34 +164,34 @@ static bool is_join(uint64_t type)
 static void on_msg(struct client *c, const struct seata_frame *f,
 		   const struct seata_msg *m)
 {
-	struct reply_slot place = place_of(f);
+	struct reply_slot slot = reply_slot_of(f);
 
-	if (is_join(m->type))
-		client_join(c, f, m);
+	if (is_registration(m->type))
+		client_register(c, f, m);
 	else if (m->type == SEATA_BRANCH_COMMIT_DONE ||
 		 m->type == SEATA_BRANCH_ROLLBACK_DONE)
-		call_answered(c, f, m);
+		seata_command_on_reply(c, f, m);
 	else if (f->kind != SEATA_ANSWER)
-		ask_core(c, &place, m);
+		client_request_submit(c, &slot, m);
 }
 
 static void on_body(struct client *c, const struct seata_frame *f,
 		    struct bytes body)
 {
-	struct reply_slot place = place_of(f);
+	struct reply_slot slot = reply_slot_of(f);
 	struct reader r = reader_of(body);
 	struct seata_msg m;
 	int rc = seata_msg_take(&r, f->version, &m);
 
 	c->door->base.messages_in++;
-	if (!c->conn.up && !is_join(m.type))
-		client_bye(c, "it did not register before it asked");
+	if (!c->conn.up && !is_registration(m.type))
+		client_disconnect(c, "it did not register before it asked");
 	else if (m.type == SEATA_MERGED)
 		on_merged(c, f, &r);
 	else if (rc == OK)
 		on_msg(c, f, &m);
 	else if (f->kind != SEATA_ANSWER)
-		refuse_damaged(c, &place, m.type, rc);
+		refuse_malformed(c, &slot, m.type, rc);
 }
 
 static const char *check_codec(uint8_t codec)
@@ -222,7 +221,7 @@ static const char *check_codec(uint8_t codec)
 	}
 }
 
-/* OK, or the connection cannot go on, and *why says it. */
+/* An error is fatal for the connection and sets *why. */
 static int on_frame(struct client *c, const struct seata_frame *f,
 		    const char **why)
 {
@@ -231,7 +230,7 @@ static int on_frame(struct client *c, const struct seata_frame *f,
 
 	c->conn.heard_ms = listener_now(&d->base);
 	if (f->kind == SEATA_PING)
-		pong(c, f);
+		send_pong(c, f);
 	if (f->kind == SEATA_PING || f->kind == SEATA_PONG)
 		return OK;
 	*why = check_codec(f->codec);
@@ -243,8 +242,8 @@ static int on_frame(struct client *c, const struct seata_frame *f,
 		return OK;
 	}
 	buf_clear(&d->body);
-	rc = seata_unpack(&d->body, f->compressor, f->body, d->config.frame_max,
-			  why);
+	rc = seata_decompress(&d->body, f->compressor, f->body,
+			      d->config.frame_max, why);
 	if (rc == OK)
 		on_body(c, f, buf_bytes(&d->body));
 	else if (rc == E_NOMEM)
@@ -276,6 +275,6 @@ int client_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used)
 	LOG_WARN("a client at the address for Seata's is turned away",
 		 LOG_U("peer", c->conn.peer),
 		 LOG_S("address", stream_address(s)), LOG_S("error", why));
-	client_bye(c, why);
+	client_disconnect(c, why);
 	return OK;
 }

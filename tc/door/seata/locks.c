@@ -4,22 +4,22 @@
 
 #include <stdint.h>
 
-#define NUMBER_MAX 40  /* digits; more are text */
-#define TABLES_MAX 256 /* each key may be looked at for each of them */
+#define NUMBER_MAX 40  /* a longer digit string counts as text */
+#define TABLES_MAX 256 /* bounds the work, which is keys times tables */
 
-struct table {
-	struct table *next;
+struct locked_table {
+	struct locked_table *next;
 	struct bytes name; /* in lower case */
-	bool numbers;      /* all keys so far */
-	bool whole;        /* a key of it says too little */
+	bool numeric_keys; /* every key so far is a number */
+	bool exclusive;    /* a key is too imprecise for a row lock */
 };
 
-struct locks {
+struct lock_parser {
 	struct arena *arena;
 	struct bytes resource;
-	enum seata_rows rows;
-	struct table *tables;
-	struct table *present; /* the one that was named last */
+	enum seata_key_style style;
+	struct locked_table *tables;
+	struct locked_table *current; /* the table named last */
 	size_t n_tables;
 	struct bytes *keys;
 	size_t n, cap, max;
@@ -39,7 +39,7 @@ static bool is_number(struct bytes text)
 	return true;
 }
 
-static int grow(struct locks *l)
+static int grow_keys(struct lock_parser *l)
 {
 	size_t cap = l->cap ? 2 * l->cap : 16;
 	struct bytes *keys = arena_array(l->arena, cap, sizeof *keys);
@@ -53,42 +53,43 @@ static int grow(struct locks *l)
 	return OK;
 }
 
-static int add_key(struct locks *l, struct bytes key)
+static int add_key(struct lock_parser *l, struct bytes key)
 {
 	if (l->n == l->max)
 		return E_LIMIT;
-	if (l->n == l->cap && grow(l) != OK)
+	if (l->n == l->cap && grow_keys(l) != OK)
 		return E_NOMEM;
 	l->keys[l->n++] = key;
 	return OK;
 }
 
-static int add_row(struct locks *l, struct table *t, struct bytes value)
+static int add_row(struct lock_parser *l, struct locked_table *t,
+		   struct bytes value)
 {
 	struct buf key;
 
 	buf_init(&key, &l->arena->as_mem);
-	if (l->rows == SEATA_OWN) {
+	if (l->style == SEATA_OWN) {
 		lock_key_begin(&key, l->resource, t->name);
 		lock_key_value(&key, value);
 	} else if (!common_key_row(&key, l->resource, t->name, value,
-				   l->rows == SEATA_COMMON_FOLDED)) {
-		t->whole = true;
+				   l->style == SEATA_COMMON_FOLDED)) {
+		t->exclusive = true;
 		return OK;
 	}
 	return buf_error(&key) == OK ? add_key(l, buf_bytes(&key)) : E_NOMEM;
 }
 
-/* Each table's own key: first those of which nobody else may write a row. */
-static int add_tables(struct locks *l, bool whole, size_t *n)
+/* Adds the table-level keys, either the exclusive or the shared ones. */
+static int add_tables(struct lock_parser *l, bool exclusive, size_t *n)
 {
 	const size_t before = l->n;
 	int rc = OK;
 
-	for (struct table *t = l->tables; t && rc == OK; t = t->next) {
+	for (struct locked_table *t = l->tables; t && rc == OK; t = t->next) {
 		struct buf key;
 
-		if (t->whole != whole)
+		if (t->exclusive != exclusive)
 			continue;
 		buf_init(&key, &l->arena->as_mem);
 		common_key_table(&key, l->resource, t->name);
@@ -101,7 +102,7 @@ static int add_tables(struct locks *l, bool whole, size_t *n)
 
 /* ---- tables ---- */
 
-static struct bytes lower_case(struct locks *l, struct bytes name)
+static struct bytes lower_case(struct lock_parser *l, struct bytes name)
 {
 	char *text = arena_text(l->arena, name);
 
@@ -111,10 +112,10 @@ static struct bytes lower_case(struct locks *l, struct bytes name)
 	return (struct bytes){ (const uint8_t *)text, name.len };
 }
 
-/* From here on keys are of this table. */
-static int name_table(struct locks *l, struct bytes name)
+/* Makes this the current table, adding it if it is new. */
+static int select_table(struct lock_parser *l, struct bytes name)
 {
-	struct table *t;
+	struct locked_table *t;
 
 	name = lower_case(l, name);
 	if (!name.data)
@@ -127,19 +128,19 @@ static int name_table(struct locks *l, struct bytes name)
 		t = arena_alloc(l->arena, sizeof *t);
 		if (!t)
 			return E_NOMEM;
-		*t = (struct table){ .next = l->tables,
-				     .name = name,
-				     .numbers = true };
+		*t = (struct locked_table){ .next = l->tables,
+					    .name = name,
+					    .numeric_keys = true };
 		l->tables = t;
 	}
-	l->present = t;
+	l->current = t;
 	return OK;
 }
 
-/* ---- the text ---- */
+/* ---- parsing ---- */
 
-/* What stands before the first `end`; *rest begins behind it, or is empty. */
-static struct bytes before(struct bytes text, char end, struct bytes *rest)
+/* Returns the text before the first `end`, and sets *rest to the text after it. */
+static struct bytes split_at(struct bytes text, char end, struct bytes *rest)
 {
 	const uint8_t *at = text.len ? memchr(text.data, end, text.len) : NULL;
 	size_t len = at ? (size_t)(at - text.data) : text.len;
@@ -149,65 +150,66 @@ static struct bytes before(struct bytes text, char end, struct bytes *rest)
 	return (struct bytes){ text.data, len };
 }
 
-static int sure_key(struct locks *l, struct bytes value)
+static int add_current_key(struct lock_parser *l, struct bytes value)
 {
-	l->present->numbers = l->present->numbers && is_number(value);
-	return add_row(l, l->present, value);
+	l->current->numeric_keys = l->current->numeric_keys && is_number(value);
+	return add_row(l, l->current, value);
 }
 
-/* Behind a comma: a key of the present table, or of one before it whose last key
- * only seemed to end. */
-static int next_key(struct locks *l, struct bytes value)
+/* A key after a comma belongs to the current table, or to an earlier table whose last
+ * key contained a ';'. */
+static int add_ambiguous_key(struct lock_parser *l, struct bytes value)
 {
-	int rc = sure_key(l, value);
+	int rc = add_current_key(l, value);
 
-	for (struct table *t = l->tables; t && rc == OK; t = t->next)
-		if (t != l->present && !(t->numbers && is_number(value)))
+	for (struct locked_table *t = l->tables; t && rc == OK; t = t->next)
+		if (t != l->current && !(t->numeric_keys && is_number(value)))
 			rc = add_row(l, t, value);
 	return rc;
 }
 
-/* "table:key"; without a colon it is the end of a key that has a ';'. */
-static int take_table(struct locks *l, struct bytes part)
+/* Parses "table:key". Text without a colon is the tail of a key that contains a ';'. */
+static int parse_table(struct lock_parser *l, struct bytes part)
 {
-	struct bytes value, name = before(part, ':', &value);
+	struct bytes value, name = split_at(part, ':', &value);
 	int rc;
 
 	if (name.len == part.len)
 		return OK;
-	rc = name_table(l, name);
-	return rc == OK ? sure_key(l, value) : rc;
+	rc = select_table(l, name);
+	return rc == OK ? add_current_key(l, value) : rc;
 }
 
-/* What stands between two commas. */
-static int take_piece(struct locks *l, struct bytes piece)
+/* Parses the text between two commas. */
+static int parse_segment(struct lock_parser *l, struct bytes segment)
 {
-	struct bytes rest, first = before(piece, ';', &rest);
-	int rc = l->present ? next_key(l, first) : take_table(l, first);
+	struct bytes rest, first = split_at(segment, ';', &rest);
+	int rc = l->current ? add_ambiguous_key(l, first)
+			    : parse_table(l, first);
 
 	while (rc == OK && rest.len > 0)
-		rc = take_table(l, before(rest, ';', &rest));
+		rc = parse_table(l, split_at(rest, ';', &rest));
 	return rc;
 }
 
 int seata_locks(struct arena *arena, struct bytes resource,
-		enum seata_rows rows, struct bytes text, size_t max,
+		enum seata_key_style style, struct bytes text, size_t max,
 		struct seata_keys *out)
 {
-	struct locks l = {
-		.arena = arena, .resource = resource, .rows = rows, .max = max
+	struct lock_parser l = {
+		.arena = arena, .resource = resource, .style = style, .max = max
 	};
-	size_t alone, shared = 0;
+	size_t n_exclusive, shared = 0;
 	int rc = OK;
 
 	while (rc == OK && text.len > 0) {
-		rc = take_piece(&l, before(text, ',', &text));
-		if (rc == OK && !l.present)
+		rc = parse_segment(&l, split_at(text, ',', &text));
+		if (rc == OK && !l.current)
 			rc = E_INVALID;
 	}
-	if (rc == OK && rows != SEATA_OWN)
-		rc = add_tables(&l, true, &alone);
-	if (rc == OK && rows != SEATA_OWN)
+	if (rc == OK && style != SEATA_OWN)
+		rc = add_tables(&l, true, &n_exclusive);
+	if (rc == OK && style != SEATA_OWN)
 		rc = add_tables(&l, false, &shared);
 	*out = (struct seata_keys){ l.keys, l.n, shared };
 	return rc;

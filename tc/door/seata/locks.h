@@ -2,46 +2,45 @@
 #define TC_DOOR_SEATA_LOCKS_H
 
 /*
- * The rows that a client names in one text, "table:key,key;table:key", as lock
- * keys (base/lock_key.h).
+ * Parses a client's lock string, "table:key,key;table:key", into lock keys
+ * (base/lock_key.h).
  *
  * Rules
  * -----
- *  - Two branches that touch the same row always have a lock key in common, also
- *    where the text can be read in two ways: then it is locked in both.
- *      - A key of several columns comes joined by '_' and is one value: a_b and c,
- *        a and b_c are the same lock.
- *      - A key may have ';' and ':' in it, which nobody marks. What follows the
- *        first ';' does not count, and whatever looks like another table is one,
- *        while the keys behind it are also those of the tables before.
- *      - Only where a table's keys and the one in question are all numbers they
- *        are taken for a column of numbers, which has no ';'.
- *  - Tables differ in more than the case of their letters.
+ *  - Two branches that touch the same row always share a lock key. An ambiguous string
+ *    is locked under every reading.
+ *  - A composite key arrives joined by '_' and is one value, so (a_b, c) and (a, b_c)
+ *    take the same lock.
+ *  - Clients do not escape ';' or ':' in a key. The parser cuts a key at its first ';'
+ *    and treats anything that looks like a table name as one. It also locks the
+ *    following keys in the preceding tables.
+ *  - The exception is a numeric key after a table with only numeric keys: that column is
+ *    assumed to be numeric, so it contains no ';'.
+ *  - Table names are case-insensitive.
  *
  * Pure.
  */
 
 #include "base/arena.h"
 
-enum seata_rows {
-	SEATA_OWN,    /* nobody else writes them */
-	SEATA_COMMON, /* agents do: the keys are those of base/common_key.h */
-	SEATA_COMMON_FOLDED, /* and the database may take other letters for equal */
+enum seata_key_style {
+	SEATA_OWN,           /* only Seata clients write the database */
+	SEATA_COMMON,        /* agents write it too: see base/common_key.h */
+	SEATA_COMMON_FOLDED, /* likewise, and collations may equate letters */
 };
 
 struct seata_keys {
-	struct bytes *keys; /* one may come twice */
+	struct bytes *keys; /* may contain duplicates */
 	size_t n;
-	size_t n_shared; /* so many at their end are wanted shared */
+	size_t n_shared; /* the last n_shared keys are shared locks */
 };
 
 /*
- * *out and what it points at are in the arena. `resource` stands in front of each
- * key. E_INVALID: a text without a table. E_LIMIT: more than `max`, or hundreds of
- * tables. E_NOMEM.
+ * Allocates the keys in the arena, each prefixed with `resource`. E_INVALID: the string
+ * names no table. E_LIMIT: more than `max` keys or 256 tables. E_NOMEM.
  */
 MUST_CHECK int seata_locks(struct arena *arena, struct bytes resource,
-			   enum seata_rows rows, struct bytes text, size_t max,
-			   struct seata_keys *out);
+			   enum seata_key_style style, struct bytes text,
+			   size_t max, struct seata_keys *out);
 
 #endif

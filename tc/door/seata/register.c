@@ -1,18 +1,17 @@
 #include "tc/door/seata/impl.h"
 
 #include "base/log.h"
-#include "tc/door/seata/proof.h"
+#include "tc/door/seata/signature.h"
 
-/*
- * Who a client is.
- */
+/* Registers a client: authenticates it, names its instance and announces it to the core. */
 
-#define RELEASE "2.3.0" /* of Seata's server, whose behaviour clients find */
-#define NUMBERS 64
+#define SERVER_VERSION                                                         \
+	"2.3.0" /* the Seata version that this listener emulates */
+#define INSTANCES_MAX 64
 
 /* ---- names ---- */
 
-/* Its address without the port. */
+/* The client's address without the port. */
 static struct bytes host_of(const struct client *c)
 {
 	const char *address = stream_address(c->conn.stream);
@@ -34,21 +33,21 @@ static bool is_instance(const struct client *c, struct bytes application,
 		return false;
 	end = c->instance + prefix.len;
 	*number = 0;
-	for (; *end >= '0' && *end <= '9' && *number < NUMBERS; end++)
+	for (; *end >= '0' && *end <= '9' && *number < INSTANCES_MAX; end++)
 		*number = *number * 10 + (unsigned)(*end - '0');
-	return *end == '\0' && *number >= 1 && *number <= NUMBERS;
+	return *end == '\0' && *number >= 1 && *number <= INSTANCES_MAX;
 }
 
-/* "10.0.0.7/rm1": the first number that no other client of this application and
- * host has. */
+/* Builds a name such as "10.0.0.7/rm1", with the lowest number that is free for this
+ * application and host. */
 static void name_instance(const struct client *c, struct bytes application,
-			  bool ends, struct buf *out)
+			  bool is_tm, struct buf *out)
 {
 	uint64_t taken = 0;
 	unsigned number;
 
 	buf_put(out, host_of(c));
-	buf_put_text(out, ends ? "/tm" : "/rm");
+	buf_put_text(out, is_tm ? "/tm" : "/rm");
 	if (buf_error(out) != OK)
 		return;
 	for (struct map_node *n = map_next(&c->door->base.connections, NULL); n;
@@ -56,14 +55,14 @@ static void name_instance(const struct client *c, struct bytes application,
 		if (is_instance(CONTAINER_OF(n, struct client, conn.node),
 				application, buf_bytes(out), &number))
 			taken |= UINT64_C(1) << (number - 1);
-	for (number = 1; number <= NUMBERS && (taken & 1); number++)
+	for (number = 1; number <= INSTANCES_MAX && (taken & 1); number++)
 		taken >>= 1;
 	buf_printf(out, "%llu",
-		   number <= NUMBERS ? (unsigned long long)number
-				     : (unsigned long long)c->conn.peer);
+		   number <= INSTANCES_MAX ? (unsigned long long)number
+					   : (unsigned long long)c->conn.peer);
 }
 
-static int take_names(struct client *c, const struct seata_msg *m)
+static int assign_names(struct client *c, const struct seata_msg *m)
 {
 	const struct mem *mem = c->door->base.mem;
 	struct buf instance, saga;
@@ -72,7 +71,7 @@ static int take_names(struct client *c, const struct seata_msg *m)
 		return OK;
 	buf_init(&instance, &c->door->base.arena.as_mem);
 	name_instance(c, m->application, m->type == SEATA_JOIN_TM, &instance);
-	/* The engine of a process registers this name. */
+	/* The client's saga engine registers this resource name. */
 	buf_init(&saga, &c->door->base.arena.as_mem);
 	buf_put(&saga, m->application);
 	buf_put_char(&saga, '#');
@@ -85,7 +84,7 @@ static int take_names(struct client *c, const struct seata_msg *m)
 	return c->instance && c->saga && c->application ? OK : E_NOMEM;
 }
 
-/* ---- keys ---- */
+/* ---- authentication ---- */
 
 const struct app_key_record *client_key(const struct client *c)
 {
@@ -93,7 +92,7 @@ const struct app_key_record *client_key(const struct client *c)
 			    listener_wall(&c->door->base));
 }
 
-/* The same process's other connection, or one beside it, that signed. */
+/* Finds the key of an authenticated TM connection from the same application and host. */
 static const struct book_entry *sibling_connection_key(const struct client *c,
 						       struct bytes application)
 {
@@ -105,7 +104,7 @@ static const struct book_entry *sibling_connection_key(const struct client *c,
 		const struct client *o =
 			CONTAINER_OF(n, struct client, conn.node);
 
-		if (o->conn.up && o->ends && client_key(o) &&
+		if (o->conn.up && o->is_tm && client_key(o) &&
 		    bytes_equal(bytes_of(o->application), application) &&
 		    bytes_equal(host_of(o), host))
 			return book_key(auth->book, application,
@@ -118,16 +117,16 @@ static int authenticate(struct client *c, const struct seata_msg *m,
 			const char **why)
 {
 	struct seata *d = c->door;
-	const struct seata_proof at = { .auth = d->base.port->auth,
-					.required = d->config.auth_required,
-					.wall_ms = listener_wall(&d->base),
-					.arena = &d->base.arena };
+	const struct seata_auth context = { .auth = d->base.port->auth,
+					    .required = d->config.auth_required,
+					    .wall_ms = listener_wall(&d->base),
+					    .arena = &d->base.arena };
 	const struct book_entry *e;
 
-	if (client_key(c) || seata_proof_free(&at, m->application))
+	if (client_key(c) || seata_auth_is_optional(&context, m->application))
 		return OK;
 	if (m->type == SEATA_JOIN_TM)
-		return seata_proof_check(&at, m, &c->conn.id, why);
+		return seata_auth_check(&context, m, &c->conn.id, why);
 	e = sibling_connection_key(c, m->application);
 	*why = "this application has a key, or keys are required: its connection "
 	       "for transactions must sign, from the same host, before the one "
@@ -135,16 +134,17 @@ static int authenticate(struct client *c, const struct seata_msg *m,
 	return e ? agent_id_take(&c->conn.id, e) : E_DENIED;
 }
 
-/* ---- joining ---- */
+/* ---- registration ---- */
 
-static void answer(struct client *c, const struct seata_frame *f,
-		   const struct seata_msg *m, const char *why)
+static void send_registration_reply(struct client *c,
+				    const struct seata_frame *f,
+				    const struct seata_msg *m, const char *why)
 {
 	const struct seata_msg out = { .type = seata_answer_type(m->type),
 				       .ok = why == NULL,
 				       .text = bytes_of(why),
 				       .yes = why == NULL,
-				       .version = BYTES(RELEASE) };
+				       .version = BYTES(SERVER_VERSION) };
 	struct seata_frame head = *f;
 
 	head.kind = SEATA_ANSWER;
@@ -152,7 +152,7 @@ static void answer(struct client *c, const struct seata_frame *f,
 	client_send(c, &head, &out);
 }
 
-static const char *say_error(int err)
+static const char *registration_error_text(int err)
 {
 	switch (err) {
 	case E_LIMIT:
@@ -170,8 +170,8 @@ static void reject_client(struct client *c, const struct seata_frame *f,
 		 LOG_B("application", m->application),
 		 LOG_S("address", stream_address(c->conn.stream)),
 		 LOG_S("error", why));
-	answer(c, f, m, why);
-	client_bye(c, why);
+	send_registration_reply(c, f, m, why);
+	client_disconnect(c, why);
 }
 
 static const char *check_registration(const struct client *c,
@@ -186,14 +186,14 @@ static const char *check_registration(const struct client *c,
 	return NULL;
 }
 
-void client_join(struct client *c, const struct seata_frame *f,
-		 const struct seata_msg *m)
+void client_register(struct client *c, const struct seata_frame *f,
+		     const struct seata_msg *m)
 {
 	const char *why = check_registration(c, m);
 	int rc = why ? E_INVALID : authenticate(c, m, &why);
 
 	if (rc == OK)
-		rc = take_names(c, m);
+		rc = assign_names(c, m);
 	if (rc == OK)
 		rc = resources_add(c, m->resources);
 	if (rc == OK)
@@ -202,7 +202,7 @@ void client_join(struct client *c, const struct seata_frame *f,
 		reject_client(c, f, m,
 			      rc == E_INVALID || rc == E_DENIED
 				      ? why
-				      : say_error(rc));
+				      : registration_error_text(rc));
 		return;
 	}
 	if (!c->conn.up) {
@@ -218,12 +218,13 @@ void client_join(struct client *c, const struct seata_frame *f,
 	c->conn.up = true;
 	stream_know(c->conn.stream);
 	if (m->type == SEATA_JOIN_TM) {
-		c->ends = true;
-		c->heed = seata_heed_of(m);
-		c->is_go = c->heed == SEATA_HEEDS_SILENCE && m->extra.len == 0;
+		c->is_tm = true;
+		c->failure_signal = seata_failure_signal_of(m);
+		c->is_go = c->failure_signal == SEATA_SIGNAL_NO_REPLY &&
+			   m->extra.len == 0;
 	}
 	resources_changed(c->door);
 	c->version = f->version;
 	connection_set_version(&c->conn, &c->door->base, m->version);
-	answer(c, f, m, NULL);
+	send_registration_reply(c, f, m, NULL);
 }

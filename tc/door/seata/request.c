@@ -7,28 +7,26 @@
 #include "tc/core/core_view.h"
 #include "tc/door/agents/limits.h"
 
-/*
- * What the core was asked, and where its answers go.
- */
+/* Tracks the clients' requests while the core handles them, and routes the replies. */
 
-struct ask {
+struct client_request {
 	struct map_node node;
-	struct list of_client;
+	struct list client_link;
 	uint64_t id; /* in the core */
 	struct client *client;
-	struct reply_slot place;
-	struct seata_asked asked;
-	bool holds_rows; /* .fail_fast is for such only */
+	struct reply_slot slot;
+	struct seata_request_info info;
+	bool holds_row_locks; /* a precondition of info.fail_fast */
 };
 
-/* ---- some answers in one frame ---- */
+/* ---- merged replies ---- */
 
 struct merged_reply {
 	struct seata *door;
 	struct seata_frame head;
-	size_t n, n_open;
-	bool silent; /* one of them cannot be given */
-	struct bytes answers[];
+	size_t n, n_pending;
+	bool suppressed; /* one reply is withheld, so the whole frame is */
+	struct bytes replies[];
 };
 
 struct merged_reply *merged_reply_new(struct client *c,
@@ -42,7 +40,7 @@ struct merged_reply *merged_reply_new(struct client *c,
 		return NULL;
 	w->door = d;
 	w->head = *head;
-	w->n = w->n_open = n;
+	w->n = w->n_pending = n;
 	return w;
 }
 
@@ -50,7 +48,7 @@ static void merged_reply_free(struct merged_reply *w)
 {
 	for (size_t i = 0; i < w->n; i++)
 		mem_free(w->door->base.mem,
-			 (void *)(uintptr_t)w->answers[i].data);
+			 (void *)(uintptr_t)w->replies[i].data);
 	mem_free(w->door->base.mem, w);
 }
 
@@ -61,18 +59,18 @@ static void merged_reply_send(const struct merged_reply *w, struct client *c)
 	size_t many = seata_many_begin(out, SEATA_MERGED_DONE, w->n);
 
 	for (size_t i = 0; i < w->n; i++)
-		buf_put(out, w->answers[i]);
+		buf_put(out, w->replies[i]);
 	seata_many_end(out, many);
 	seata_frame_end(out, frame);
 	c->door->base.messages_out++;
 }
 
-/* One place is done with: the last one sends all, if somebody is there. */
+/* Releases one slot. The last release sends the frame, unless `c` is NULL. */
 static void merged_reply_release(struct merged_reply *w, struct client *c)
 {
-	if (--w->n_open > 0)
+	if (--w->n_pending > 0)
 		return;
-	if (c && !w->silent)
+	if (c && !w->suppressed)
 		merged_reply_send(w, c);
 	merged_reply_free(w);
 }
@@ -84,169 +82,180 @@ static void merged_reply_fill(struct merged_reply *w, struct client *c,
 
 	buf_init(&b, w->door->base.mem);
 	if (m && seata_msg_put(&b, w->head.version, m) == OK) {
-		w->answers[index] = buf_bytes(&b); /* the warp's now */
+		w->replies[index] = buf_bytes(&b); /* takes ownership */
 	} else {
-		w->silent = true;
+		w->suppressed = true;
 		buf_fini(&b);
 	}
 	merged_reply_release(w, c);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-static void send_batch(struct client *c, const struct reply_slot *place,
+static void send_batch(struct client *c, const struct reply_slot *slot,
 		       const struct seata_msg *m)
 {
 	struct buf *out = stream_out(c->conn.stream);
-	size_t frame = seata_frame_begin(out, &place->head);
+	size_t frame = seata_frame_begin(out, &slot->head);
 	size_t many = seata_many_begin(out, SEATA_BATCH_DONE, 1);
 
-	if (seata_msg_put(out, place->head.version, m) != OK)
+	if (seata_msg_put(out, slot->head.version, m) != OK)
 		stream_close(c->conn.stream, "an answer could not be encoded",
 			     false);
-	buf_put_u32(out, place->id);
+	buf_put_u32(out, slot->id);
 	seata_many_end(out, many);
 	seata_frame_end(out, frame);
 	c->door->base.messages_out++;
 }
 
-/* NULL: nothing true can be said. */
-static void send_reply(struct client *c, const struct reply_slot *place,
+/* A NULL message withholds the reply. */
+static void send_reply(struct client *c, const struct reply_slot *slot,
 		       const struct seata_msg *m)
 {
-	if (place->merged)
-		merged_reply_fill(place->merged, c, place->index, m);
-	else if (m && place->batch)
-		send_batch(c, place, m);
+	if (slot->merged)
+		merged_reply_fill(slot->merged, c, slot->index, m);
+	else if (m && slot->batch)
+		send_batch(c, slot, m);
 	else if (m)
-		client_send(c, &place->head, m);
+		client_send(c, &slot->head, m);
 }
 
-void ask_refuse(struct client *c, const struct reply_slot *place, uint64_t type,
-		const char *why)
+void client_request_refuse(struct client *c, const struct reply_slot *slot,
+			   uint64_t type, const char *why)
 {
-	const struct seata_asked asked = { .type = type, .heed = c->heed };
+	const struct seata_request_info info = { .type = type,
+						 .failure_signal =
+							 c->failure_signal };
 	struct seata_msg m;
-	bool said = seata_refusal(&m, &asked, bytes_of(why));
+	bool has_reply = seata_refusal(&m, &info, bytes_of(why));
 
-	send_reply(c, place, said ? &m : NULL);
+	send_reply(c, slot, has_reply ? &m : NULL);
 }
 
-/* ---- what is under way ---- */
+/* ---- pending requests ---- */
 
-static struct ask *ask_new(struct client *c, const struct reply_slot *place,
-			   uint64_t type)
+static struct client_request *request_new(struct client *c,
+					  const struct reply_slot *slot,
+					  uint64_t type)
 {
 	struct seata *d = c->door;
-	struct ask *a = mem_alloc(d->base.mem, sizeof *a);
+	struct client_request *pending =
+		mem_alloc(d->base.mem, sizeof *pending);
 
-	if (!a)
+	if (!pending)
 		return NULL;
-	a->id = ++d->last_ask;
-	a->client = c;
-	a->place = *place;
-	a->asked = (struct seata_asked){ .type = type, .heed = c->heed };
-	list_init(&a->of_client);
-	list_append(&c->asks, &a->of_client);
-	map_insert(&d->asks, &a->node, hash_number(0, a->id));
-	return a;
+	pending->id = ++d->last_request_id;
+	pending->client = c;
+	pending->slot = *slot;
+	pending->info = (struct seata_request_info){
+		.type = type, .failure_signal = c->failure_signal
+	};
+	list_init(&pending->client_link);
+	list_append(&c->requests, &pending->client_link);
+	map_insert(&d->requests, &pending->node, hash_number(0, pending->id));
+	return pending;
 }
 
-static void ask_free(struct ask *a)
+static void request_free(struct client_request *pending)
 {
-	struct seata *d = a->client->door;
+	struct seata *d = pending->client->door;
 
-	list_remove(&a->of_client);
-	map_remove(&d->asks, &a->node);
-	mem_free(d->base.mem, a);
+	list_remove(&pending->client_link);
+	map_remove(&d->requests, &pending->node);
+	mem_free(d->base.mem, pending);
 }
 
-static struct ask *ask_find(const struct seata *d, uint64_t id)
+static struct client_request *request_find(const struct seata *d, uint64_t id)
 {
-	struct map_node *n = map_find(&d->asks, hash_number(0, id));
+	struct map_node *n = map_find(&d->requests, hash_number(0, id));
 
 	for (; n; n = map_find_next(n)) {
-		struct ask *a = CONTAINER_OF(n, struct ask, node);
+		struct client_request *pending =
+			CONTAINER_OF(n, struct client_request, node);
 
-		if (a->id == id)
-			return a;
+		if (pending->id == id)
+			return pending;
 	}
 	return NULL;
 }
 
-void asks_forget(struct client *c)
+void client_requests_drop(struct client *c)
 {
-	LIST_EACH(node, &c->asks) {
-		struct ask *a = CONTAINER_OF(node, struct ask, of_client);
+	LIST_EACH(node, &c->requests) {
+		struct client_request *pending =
+			CONTAINER_OF(node, struct client_request, client_link);
 
-		if (a->place.merged)
-			merged_reply_release(a->place.merged, NULL);
-		ask_free(a);
+		if (pending->slot.merged)
+			merged_reply_release(pending->slot.merged, NULL);
+		request_free(pending);
 	}
 }
 
-/* ---- questions to the core ---- */
+/* ---- requests to the core ---- */
 
 static void note_mode(void *ctx, struct branch_view b)
 {
-	bool *others = ctx;
+	bool *has_non_at = ctx;
 
-	*others = *others || b.mode != MODE_AT;
+	*has_non_at = *has_non_at || b.mode != MODE_AT;
 }
 
 static bool find_transaction(const struct seata *d, struct bytes xid,
-			     struct gtx_view *g, bool *others)
+			     struct gtx_view *g, bool *has_non_at)
 {
 	struct bytes coordinator;
 	uint64_t number;
 
-	*others = false;
+	*has_non_at = false;
 	if (xid_parse(xid, &coordinator, &number) != OK)
 		return false;
 	return core_show(d->base.port->core(d->base.port->ctx), number,
-			 listener_now(&d->base), g, note_mode, others) == OK;
+			 listener_now(&d->base), g, note_mode,
+			 has_non_at) == OK;
 }
 
 /*
- * A service relies on what it finds when the end of its transaction is answered:
- * the old rows, and what its own commit and rollback methods do. That an undo
- * record is deleted nobody waits for.
+ * After the reply, a service expects its rows to be restored and its own commit or
+ * rollback methods to have run. An AT-only commit just deletes undo records, so it does
+ * not wait.
  */
-static uint64_t wait_of(const struct seata *d, const struct request *rq)
+static uint64_t phase_two_wait_ms(const struct seata *d,
+				  const struct request *rq)
 {
 	struct gtx_view g;
-	bool others;
+	bool has_non_at;
 
 	if (rq->type == RQ_ROLLBACK)
 		return d->config.end_wait_ms;
 	if (rq->type != RQ_COMMIT ||
-	    !find_transaction(d, rq->xid, &g, &others) || !others)
+	    !find_transaction(d, rq->xid, &g, &has_non_at) || !has_non_at)
 		return 0;
 	return d->config.end_wait_ms;
 }
 
-static bool rolls_back(const struct seata *d, struct bytes xid)
+static bool is_rolling_back(const struct seata *d, struct bytes xid)
 {
 	struct gtx_view g;
-	bool others;
+	bool has_non_at;
 
-	if (!find_transaction(d, xid, &g, &others))
+	if (!find_transaction(d, xid, &g, &has_non_at))
 		return false;
 	return g.status != GTX_BEGIN && g.status != GTX_COMMITTING &&
 	       g.status != GTX_COMMIT_RETRYING;
 }
 
-static bool is_stray_step(const struct seata *d, const struct seata_msg *m)
+static bool is_nested_saga_step(const struct seata *d,
+				const struct seata_msg *m)
 {
 	struct gtx_view g;
-	bool others;
+	bool has_non_at;
 
 	return m->type == SEATA_REGISTER && m->mode == MODE_SAGA &&
-	       find_transaction(d, m->xid, &g, &others) && !g.by_engine;
+	       find_transaction(d, m->xid, &g, &has_non_at) && !g.by_engine;
 }
 
-/* {"autoCommit":false}: the client keeps its rows locked while it asks again. */
-static bool holds_rows(const struct seata_msg *m)
+/* With {"autoCommit":false}, the client keeps its database row locks while it retries. */
+static bool holds_row_locks(const struct seata_msg *m)
 {
 	struct bytes key, value;
 	struct json_walk w;
@@ -261,25 +270,25 @@ static bool holds_rows(const struct seata_msg *m)
 	return false;
 }
 
-static const char *why_refused(int err, const char *why)
+static const char *refusal_text(int err, const char *why)
 {
 	if (err == E_NOMEM)
 		return "the coordinator is out of memory; ask again later";
 	return why;
 }
 
-/* Whether it was decided is not known to who ends a transaction and is told that
- * there is no memory. */
-static void refuse(struct client *c, const struct reply_slot *place,
-		   uint64_t type, int err, const char *why)
+/* A commit or rollback gets no reply on E_NOMEM, because the transaction may already be
+ * decided. */
+static void refuse_with_error(struct client *c, const struct reply_slot *slot,
+			      uint64_t type, int err, const char *why)
 {
 	if (err == E_NOMEM && (type == SEATA_COMMIT || type == SEATA_ROLLBACK))
-		send_reply(c, place, NULL);
+		send_reply(c, slot, NULL);
 	else
-		ask_refuse(c, place, type, why_refused(err, why));
+		client_request_refuse(c, slot, type, refusal_text(err, why));
 }
 
-/* What the application's key allows. */
+/* Enforces the limits of the application's key. */
 static int check_limits(const struct client *c, struct request *rq,
 			const char **why)
 {
@@ -296,8 +305,8 @@ static int check_limits(const struct client *c, struct request *rq,
 	return rc;
 }
 
-void ask_core(struct client *c, const struct reply_slot *place,
-	      const struct seata_msg *m)
+void client_request_submit(struct client *c, const struct reply_slot *slot,
+			   const struct seata_msg *m)
 {
 	struct seata *d = c->door;
 	const size_t *max = d->config.lock_keys_max;
@@ -306,10 +315,10 @@ void ask_core(struct client *c, const struct reply_slot *place,
 					   bytes_of(c->saga) };
 	struct event ev = { .type = EV_REQUEST };
 	const char *why = "";
-	struct ask *a = NULL;
+	struct client_request *pending = NULL;
 	int rc = seata_request_of(&ev.request, m, &rules, &d->base.arena, &why);
 
-	if (rc == OK && is_stray_step(d, m)) {
+	if (rc == OK && is_nested_saga_step(d, m)) {
 		rc = E_INVALID;
 		why = "a saga of Seata's engine in another global transaction, "
 		      "with which it would not be undone: start it outside of it";
@@ -317,51 +326,52 @@ void ask_core(struct client *c, const struct reply_slot *place,
 	if (rc == OK)
 		rc = check_limits(c, &ev.request, &why);
 	if (rc == OK)
-		a = ask_new(c, place, m->type);
-	if (a) {
+		pending = request_new(c, slot, m->type);
+	if (pending) {
 		/* A step of a saga gets no command. */
 		if (m->type == SEATA_REGISTER && m->mode != MODE_SAGA)
 			resources_note_branch(c, m->resource);
 		ev.request.peer = c->conn.peer;
-		ev.request.id = a->id;
-		ev.request.wait_ms = wait_of(d, &ev.request);
+		ev.request.id = pending->id;
+		ev.request.wait_ms = phase_two_wait_ms(d, &ev.request);
 		ev.request.skip_retries = true;
-		a->asked.saves_context =
+		pending->info.saves_context =
 			ev.request.type == RQ_REPORT &&
 			ev.request.report == BRANCH_REGISTERED &&
 			m->application_data.len > 0;
-		a->asked.waited = ev.request.wait_ms > 0;
-		/* Clients before 1.5 cannot read that code. */
-		a->holds_rows = holds_rows(m) &&
-				seata_is_since(bytes_of(c->conn.version), 1, 5);
+		pending->info.waited = ev.request.wait_ms > 0;
+		/* Clients before 1.5 cannot decode the fail-fast code. */
+		pending->holds_row_locks =
+			holds_row_locks(m) &&
+			seata_version_at_least(bytes_of(c->conn.version), 1, 5);
 		rc = d->base.port->event(d->base.port->ctx, &ev);
 		if (rc == OK)
 			return;
-		ask_free(a);
+		request_free(pending);
 	}
-	refuse(c, place, m->type, rc == OK ? E_NOMEM : rc, why);
+	refuse_with_error(c, slot, m->type, rc == OK ? E_NOMEM : rc, why);
 }
 
-void ask_reply(struct seata *d, const struct reply *r)
+void client_request_on_reply(struct seata *d, const struct reply *r)
 {
-	struct ask *a = ask_find(d, r->id);
-	struct reply_slot place;
+	struct client_request *pending = request_find(d, r->id);
+	struct reply_slot slot;
 	struct client *c;
 	struct seata_msg m;
-	bool said;
+	bool has_reply;
 
-	if (!a)
-		return; /* its connection is gone */
-	if (a->holds_rows && r->err == E_CONFLICT)
-		a->asked.fail_fast = rolls_back(d, r->holder);
-	said = seata_msg_of_reply(&m, &a->asked, r);
-	if (!said)
+	if (!pending)
+		return; /* the connection has closed */
+	if (pending->holds_row_locks && r->err == E_CONFLICT)
+		pending->info.fail_fast = is_rolling_back(d, r->holder);
+	has_reply = seata_msg_of_reply(&m, &pending->info, r);
+	if (!has_reply)
 		LOG_WARN("a client is not answered, or it would take this for "
 			 "done; it will ask again, and then report a failure",
 			 LOG_B("xid", r->xid),
 			 LOG_S("error", err_name(r->err)));
-	place = a->place;
-	c = a->client;
-	ask_free(a);
-	send_reply(c, &place, said ? &m : NULL);
+	slot = pending->slot;
+	c = pending->client;
+	request_free(pending);
+	send_reply(c, &slot, has_reply ? &m : NULL);
 }

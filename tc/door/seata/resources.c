@@ -18,13 +18,13 @@
  * a Java client that has not sent the name: that one fails an XA branch for good.
  */
 
-#define BYTES_MAX     ((size_t)1 << 20) /* of each list of one client */
-#define RESOURCES_MAX 4096 /* each new one is looked for among all */
+#define BYTES_MAX     ((size_t)1 << 20) /* per list and client */
+#define RESOURCES_MAX 4096              /* bounds the linear duplicate search */
 /* A starting Go client names its resources within this time. It also limits how often
  * resources_assume() walks all clients. */
 #define SETTLE_MS 2000
 
-/* ---- lists of names, each with a NUL behind it ---- */
+/* ---- lists of NUL-terminated names ---- */
 
 static bool names_next(const struct buf *names, struct bytes *last)
 {
@@ -79,7 +79,7 @@ bool client_resource(const struct client *c, struct bytes *last)
 	return names_next(&c->resources, last);
 }
 
-/* ---- what a client names ---- */
+/* ---- registered resources ---- */
 
 static struct bytes bytes_from(struct bytes text, size_t at)
 {
@@ -117,7 +117,7 @@ int resources_add(struct client *c, struct bytes list)
 {
 	if (list.len > 0 && memchr(list.data, ',', list.len))
 		(void)names_add(&c->lists, list);
-	c->has_named = c->has_named || list.len > 0;
+	c->has_named_resource = c->has_named_resource || list.len > 0;
 	for (size_t n = 0; list.len > 0; n++) {
 		/* The Go client sends one name at a time. */
 		size_t len = c->is_go ? list.len : first_name_len(list);
@@ -148,9 +148,9 @@ static bool was_listed(const struct client *c, struct bytes name)
 	return false;
 }
 
-/* ---- telling the core ---- */
+/* ---- notifying the core ---- */
 
-/* Appends the names as the core has them; they are in the door's arena. */
+/* Appends the names with SEATA_PREFIX, allocated in the listener's arena. */
 static int with_prefixes(struct seata *d, const struct buf *names,
 			 struct bytes *out, size_t *n)
 {
@@ -209,13 +209,13 @@ int resources_announce(struct client *c, const char **why)
 	return rc == OK ? d->base.port->event(d->base.port->ctx, &ev) : rc;
 }
 
-/* On failure the connection ends, so that the door and the core cannot disagree. */
+/* Closes the connection on failure, so that the listener and the core cannot disagree. */
 static void announce_or_close(struct client *c)
 {
 	const char *why = "";
 
 	if (c->n_resources > RESOURCES_MAX || resources_announce(c, &why) != OK)
-		client_bye(
+		client_disconnect(
 			c,
 			"its resources could not be recorded: too many, or out of memory");
 }
@@ -232,15 +232,15 @@ void resources_note_branch(struct client *c, struct bytes name)
 /* ---- assumed resources ---- */
 
 /* A resource of an unfinished branch that no client of its application has. */
-struct unnamed {
-	struct unnamed *next;
+struct unnamed_resource {
+	struct unnamed_resource *next;
 	struct bytes resource; /* with the prefix */
 	struct bytes application;
 };
 
 struct unnamed_search {
 	struct seata *door;
-	struct unnamed *first; /* in the door's arena */
+	struct unnamed_resource *first; /* in the listener's arena */
 	bool failed;
 };
 
@@ -261,7 +261,7 @@ static void note_if_unnamed(void *ctx, struct bytes resource,
 {
 	struct unnamed_search *s = ctx;
 	struct arena *arena = &s->door->base.arena;
-	struct unnamed *u;
+	struct unnamed_resource *u;
 	char *resource_copy, *application_copy;
 
 	if (!bytes_has_prefix(resource, BYTES(SEATA_PREFIX)))
@@ -278,14 +278,14 @@ static void note_if_unnamed(void *ctx, struct bytes resource,
 		s->failed = true;
 		return;
 	}
-	*u = (struct unnamed){ s->first, bytes_of(resource_copy),
-			       bytes_of(application_copy) };
+	*u = (struct unnamed_resource){ s->first, bytes_of(resource_copy),
+					bytes_of(application_copy) };
 	s->first = u;
 }
 
-static void assume_for(struct client *c, const struct unnamed *u)
+static void assume_for(struct client *c, const struct unnamed_resource *u)
 {
-	bool reconnected = c->is_go && !c->has_named;
+	bool reconnected = c->is_go && !c->has_named_resource;
 	const char *why;
 	struct buf assumed;
 

@@ -2,27 +2,27 @@
 
 #include "base/log.h"
 
-#define BEAT_MS        5000 /* that clients are silent before they ping */
-#define FIRST_CLEAN_MS UINT64_C(180000) /* until clients are here again */
+#define HEARTBEAT_MS   5000             /* idle time after which clients ping */
+#define FIRST_PURGE_MS UINT64_C(180000) /* gives clients time to reconnect */
 
-/* ---- coming and going ---- */
+/* ---- connections ---- */
 
 struct client *client_find(const struct seata *d, uint64_t peer)
 {
 	return (struct client *)listener_find(&d->base, peer);
 }
 
-void client_bye(struct client *c, const char *why)
+void client_disconnect(struct client *c, const char *why)
 {
 	if (!stream_closing(c->conn.stream))
 		connection_close(&c->conn, &c->door->base, why);
 }
 
-/* Seata's protocol has no message for it. */
+/* Seata's protocol has no goodbye message. */
 static void on_bye(struct connection *c, int err, const char *why)
 {
 	(void)err;
-	client_bye((struct client *)c, why);
+	client_disconnect((struct client *)c, why);
 }
 
 static int on_opened(void *ctx, struct stream *s)
@@ -36,7 +36,7 @@ static int on_opened(void *ctx, struct stream *s)
 	connection_init(&c->conn, &d->base, s);
 	c->version = 1;
 	resources_init(c);
-	list_init(&c->asks);
+	list_init(&c->requests);
 	return OK;
 }
 
@@ -57,7 +57,7 @@ static void on_closed(void *ctx, struct stream *s, const char *why)
 	struct client *c = stream_data(s);
 	struct seata *d = ctx;
 
-	asks_forget(c);
+	client_requests_drop(c);
 	if (c->conn.up)
 		LOG_INFO("Seata client gone", LOG_U("peer", c->conn.peer),
 			 LOG_S("address", stream_address(s)),
@@ -75,47 +75,47 @@ static void on_closed(void *ctx, struct stream *s, const char *why)
 	mem_free(d->base.mem, c);
 }
 
-/* ---- the door ---- */
+/* ---- the listener ---- */
 
-static bool process(void *self, uint64_t now_ms)
+static bool process_events(void *self, uint64_t now_ms)
 {
 	struct seata *d = self;
 	bool more = streams_process(d->base.streams, now_ms);
 
-	call_clean(d);
+	seata_purge_undo_logs(d);
 	resources_assume(d);
 	return more;
 }
 
-static uint64_t deadline(const void *self)
+static uint64_t next_deadline(const void *self)
 {
 	const struct seata *d = self;
 	uint64_t due = streams_deadline(d->base.streams);
 
 	if (d->assume_due_ms < due)
 		due = d->assume_due_ms;
-	return due < d->clean_due_ms ? due : d->clean_due_ms;
+	return due < d->purge_due_ms ? due : d->purge_due_ms;
 }
 
-static void reply(void *self, const struct reply *r)
+static void on_core_reply(void *self, const struct reply *r)
 {
-	ask_reply(self, r);
+	client_request_on_reply(self, r);
 }
 
-static void command(void *self, const struct command *c)
+static void on_core_command(void *self, const struct command *c)
 {
-	call_command(self, c);
+	seata_command_send(self, c);
 }
 
-static void close_door(void *self)
+static void seata_close(void *self)
 {
 	struct seata *d = self;
 
 	listener_fini(&d->base);
-	if (d->called.next)
-		calls_forget(d);
-	map_fini(&d->asks);
-	map_fini(&d->calls);
+	if (d->commands_by_age.next)
+		seata_commands_free(d);
+	map_fini(&d->requests);
+	map_fini(&d->commands);
 	buf_fini(&d->body);
 	mem_free(d->base.mem, d);
 }
@@ -129,8 +129,9 @@ static const struct listener_protocol protocol = {
 	.bye = on_bye,
 };
 
-static int make(struct seata **out, const struct mem *mem,
-		const struct seata_config *config, const struct door_port *port)
+static int seata_new(struct seata **out, const struct mem *mem,
+		     const struct seata_config *config,
+		     const struct door_port *port)
 {
 	struct seata *d = mem_alloc(mem, sizeof *d);
 	const struct stream_options options = {
@@ -145,27 +146,27 @@ static int make(struct seata **out, const struct mem *mem,
 	if (!d)
 		return E_NOMEM;
 	d->config = *config;
-	if (d->config.heartbeat_ms < BEAT_MS)
-		d->config.heartbeat_ms = BEAT_MS;
+	if (d->config.heartbeat_ms < HEARTBEAT_MS)
+		d->config.heartbeat_ms = HEARTBEAT_MS;
 	d->base = (struct listener){ .protocol = &protocol,
 				     .mem = mem,
 				     .port = port,
 				     .hello_ms = config->hello_ms,
 				     .heartbeat_ms = d->config.heartbeat_ms };
 	d->opened_ms = listener_now(&d->base);
-	d->clean_due_ms = d->opened_ms + FIRST_CLEAN_MS;
+	d->purge_due_ms = d->opened_ms + FIRST_PURGE_MS;
 	d->assume_due_ms = UINT64_MAX;
-	list_init(&d->called);
+	list_init(&d->commands_by_age);
 	buf_init(&d->body, mem);
 	rc = listener_init(&d->base, &options, &user);
 	if (rc == OK)
-		rc = map_init(&d->asks, mem);
+		rc = map_init(&d->requests, mem);
 	if (rc == OK)
-		rc = map_init(&d->calls, mem);
+		rc = map_init(&d->commands, mem);
 	if (rc == OK)
 		*out = d;
 	else
-		close_door(d);
+		seata_close(d);
 	return rc;
 }
 
@@ -175,7 +176,7 @@ void seata_config_default(struct seata_config *config)
 		.connections_max = 10000,
 		.frame_max = 8 << 20,
 		.output_max = 16 << 20,
-		.heartbeat_ms = BEAT_MS,
+		.heartbeat_ms = HEARTBEAT_MS,
 		.hello_ms = 5000,
 		.end_wait_ms = 15000,
 	};
@@ -202,7 +203,7 @@ int seata_open(struct door *out, const struct mem *mem,
 	       struct buf *error)
 {
 	struct seata *d;
-	int rc = make(&d, mem, config, port);
+	int rc = seata_new(&d, mem, config, port);
 
 	if (rc != OK) {
 		buf_clear(error);
@@ -214,14 +215,14 @@ int seata_open(struct door *out, const struct mem *mem,
 		rc = streams_listen(d->base.streams, config->address,
 				    &d->base.address, error);
 	if (rc != OK) {
-		close_door(d);
+		seata_close(d);
 		return rc;
 	}
 	*out = listener_door(&d->base);
-	out->process = process;
-	out->deadline = deadline;
-	out->reply = reply;
-	out->command = command;
-	out->close = close_door;
+	out->process = process_events;
+	out->deadline = next_deadline;
+	out->reply = on_core_reply;
+	out->command = on_core_command;
+	out->close = seata_close;
 	return OK;
 }

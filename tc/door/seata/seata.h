@@ -2,23 +2,22 @@
 #define TC_DOOR_SEATA_SEATA_H
 
 /*
- * The door for clients of Apache Seata, which change nothing but the address.
+ * The listener for Apache Seata clients, which need only a new server address.
  *
  * Rules
  * -----
- *  - A connection is a peer of the core from its first registration until it
- *    goes. Clients have one to begin and end transactions and one for their
- *    branches; some have one for both. Resources that are registered later are
- *    added.
- *  - A process is known again by its application, its host and a small number:
- *    the first that is free. So a branch's commands find the process when it
- *    connects again, and others of its application when it does not.
- *  - Whatever asks is answered, also what cannot be read: else a client waits for
- *    half a minute. Only what ends a transaction is not answered while nothing
- *    true can be said; clients then ask again.
- *  - Bodies in another codec than Seata's own end the connection, with a line in
- *    the log that says which setting of the client to change.
- *  - A client that has sent a heartbeat, and is then silent for three, is gone.
+ *  - A connection is a peer of the core from its first registration until it closes.
+ *    Most clients have one connection as transaction manager (TM) and one as resource
+ *    manager (RM); some use one for both. Later registrations add resources.
+ *  - A process is identified by its application, its host and the lowest free instance
+ *    number. A branch's commands therefore reach the same process after a reconnect, and
+ *    otherwise another process of the application.
+ *  - Every request gets a reply, even a malformed one, because the client would wait 30
+ *    seconds. The exception is a commit or rollback for which every reply would mislead
+ *    the client, which then retries.
+ *  - A codec other than Seata's own closes the connection. The log names the client
+ *    setting to change.
+ *  - After its first heartbeat, a client is disconnected if it misses three in a row.
  */
 
 #include "base/buf.h"
@@ -27,21 +26,21 @@
 struct seata_config {
 	const char *address; /* tcp://host:port, ipc:///path */
 	size_t connections_max;
-	size_t frame_max;      /* bytes of one message, also unpacked */
+	size_t frame_max;      /* bytes per message, also after decompression */
 	size_t output_max;     /* bytes waiting for one slow reader */
-	uint64_t heartbeat_ms; /* no less than 5000 counts: theirs is fixed */
+	uint64_t heartbeat_ms; /* raised to 5000, the clients' fixed interval */
 	uint64_t hello_ms;     /* from connecting to the registration */
-	/* The longest that the end of a transaction waits for the first attempts of
-	 * phase two; Go's clients wait 20 seconds for its answer, Java's 30. */
+	/* How long a commit or rollback waits for the first attempts of phase two. The
+	 * Go client times out after 20 seconds, the Java client after 30. */
 	uint64_t end_wait_ms;
-	const size_t *lock_keys_max; /* of a branch; NULL: any */
-	/* Those that agents write, too (tc/door/seata/shared.h); or NULL. */
+	const size_t *lock_keys_max; /* per branch; NULL: unlimited */
+	/* Databases that agents also write (shared.h), or NULL. */
 	const char *databases;
 	bool auth_required;
 	bool allow_unauthenticated;
 };
 
-/* Sensible values for everything but the address. */
+/* Sets defaults for everything except the address. */
 void seata_config_default(struct seata_config *config);
 
 /* As agents_open(). */

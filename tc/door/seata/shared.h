@@ -2,15 +2,15 @@
 #define TC_DOOR_SEATA_SHARED_H
 
 /*
- * Databases that services with libtreaty write, too. There rows have the keys of
- * base/common_key.h, so that both kinds exclude each other.
+ * Databases that both Seata clients and libtreaty agents write. Their rows use the lock
+ * keys of base/common_key.h, so that the two kinds of service exclude each other.
  *
  * Rules
  * -----
- *  - Which these are people say, as words "JDBC-URL=RESOURCE", for a URL does not
- *    tell the resource. The URL is as the client registers it.
- *  - An agent learns it by its welcome. One whose library is too old to know such
- *    keys is refused: it would not see the rows of the others.
+ *  - The operator lists them in a setting of "JDBC-URL=RESOURCE" entries, because a URL
+ *    does not determine the resource. The URL must be the one that the client registers.
+ *  - An agent receives the list in its welcome message. An agent too old for common keys
+ *    is refused, because it would miss the Seata clients' locks.
  *
  * Pure.
  */
@@ -18,17 +18,17 @@
 #include "base/arena.h"
 #include "tc/core/core_request.h"
 
-/* The resource; no bytes if nobody else writes this database. Borrowed. */
-struct bytes seata_shared_find(const char *words, struct bytes url);
-/* Every word is as above, of a database that can be shared. */
-bool seata_shared_check(const char *words);
-/* Its database takes letters for equal that look different. */
+/* The URL's resource, borrowed from the setting. Empty if the database is not shared. */
+struct bytes seata_shared_find(const char *setting, struct bytes url);
+/* True if every entry is well-formed and names a supported database. */
+bool seata_shared_check(const char *setting);
+/* True if the database's collations may treat different letters as equal. */
 bool seata_shared_folds(struct bytes url);
 
-/* The resources, in the arena; NULL: no memory, or there's none. */
-const struct bytes *seata_shared_resources(const char *words,
+/* Lists the resources in the arena. NULL if there are none, or out of memory. */
+const struct bytes *seata_shared_resources(const char *setting,
 					   struct arena *arena, size_t *n);
-/* Does an agent's request name rows of them without common keys? */
-bool seata_shared_misses(const char *words, const struct request *rq);
+/* True if an agent's request locks rows of a shared database without common keys. */
+bool seata_shared_misses(const char *setting, const struct request *rq);
 
 #endif

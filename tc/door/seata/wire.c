@@ -4,7 +4,7 @@
 #include "tc/door/seata/locks.h"
 #include "tc/door/seata/shared.h"
 
-static int refuse(int err, const char **why, const char *text)
+static int refuse_message(int err, const char **why, const char *text)
 {
 	*why = text;
 	return err;
@@ -28,18 +28,19 @@ static int resource_of(struct bytes *out, const struct seata_msg *m,
 		       struct arena *arena, const char **why)
 {
 	if (m->resource.len == 0)
-		return refuse(E_INVALID, why, "a branch without a resource");
+		return refuse_message(E_INVALID, why,
+				      "a branch without a resource");
 	return with_prefix(out, m->resource, arena);
 }
 
-static int begin_of(struct request *out, const struct seata_msg *m,
-		    const struct seata_rules *rules, struct arena *arena)
+static int translate_begin(struct request *out, const struct seata_msg *m,
+			   const struct seata_rules *rules, struct arena *arena)
 {
 	struct bytes saga = BYTES(SEATA_SAGA_NAME);
 
 	out->type = RQ_BEGIN;
 	out->name = m->name;
-	/* A negative one is none. */
+	/* A negative timeout counts as unset. */
 	out->timeout_ms = m->timeout_ms > INT32_MAX ? 0 : m->timeout_ms;
 	if (m->name.len < saga.len ||
 	    memcmp(m->name.data, saga.data, saga.len) != 0)
@@ -47,21 +48,21 @@ static int begin_of(struct request *out, const struct seata_msg *m,
 	return with_prefix(&out->engine, rules->saga, arena);
 }
 
-static int rows_of(struct request *out, const struct seata_msg *m,
-		   const struct seata_rules *rules, struct arena *arena,
-		   const char **why)
+static int translate_lock_keys(struct request *out, const struct seata_msg *m,
+			       const struct seata_rules *rules,
+			       struct arena *arena, const char **why)
 {
 	struct bytes shared = seata_shared_find(rules->shared, m->resource);
-	enum seata_rows rows = shared.len == 0 ? SEATA_OWN
-			       : seata_shared_folds(m->resource)
-				       ? SEATA_COMMON_FOLDED
-				       : SEATA_COMMON;
+	enum seata_key_style style = shared.len == 0 ? SEATA_OWN
+				     : seata_shared_folds(m->resource)
+					     ? SEATA_COMMON_FOLDED
+					     : SEATA_COMMON;
 	struct seata_keys keys;
 	int rc = resource_of(&out->resource, m, arena, why);
 
 	if (rc != OK || m->mode != MODE_AT)
 		return rc;
-	rc = seata_locks(arena, shared.len ? shared : out->resource, rows,
+	rc = seata_locks(arena, shared.len ? shared : out->resource, style,
 			 m->lock_keys, rules->lock_keys_max, &keys);
 	out->lock_keys = keys.keys;
 	out->n_lock_keys = keys.n;
@@ -74,27 +75,27 @@ static int rows_of(struct request *out, const struct seata_msg *m,
 	return rc;
 }
 
-static int register_of(struct request *out, const struct seata_msg *m,
-		       const struct seata_rules *rules, struct arena *arena,
-		       const char **why)
+static int translate_register(struct request *out, const struct seata_msg *m,
+			      const struct seata_rules *rules,
+			      struct arena *arena, const char **why)
 {
 	if (m->mode > MODE_SAGA_ANNOTATION)
-		return refuse(E_INVALID, why,
-			      "a branch type that does not "
-			      "exist");
+		return refuse_message(E_INVALID, why,
+				      "a branch type that does not "
+				      "exist");
 	out->type = RQ_REGISTER;
 	out->mode = (enum branch_mode)m->mode;
 	out->application_data = m->application_data;
-	return rows_of(out, m, rules, arena, why);
+	return translate_lock_keys(out, m, rules, arena, why);
 }
 
 /*
- * What the engine says when it is through with a saga, and what Seata's server makes
- * of it. Finished: it failed before anything was changed. CommitRetrying: a step may
- * have been done or not. UnKnown: nothing of the kind, and it is undone.
+ * Interprets the saga engine's final report as Seata's server does. Finished: the saga
+ * failed before any change. CommitRetrying: a step's outcome is unknown. UnKnown: any
+ * other failure, which is compensated.
  */
-static int outcome_of(struct request *out, const struct seata_msg *m,
-		      const char **why)
+static int translate_saga_outcome(struct request *out,
+				  const struct seata_msg *m, const char **why)
 {
 	out->type = RQ_OUTCOME;
 	switch (m->status) {
@@ -112,13 +113,14 @@ static int outcome_of(struct request *out, const struct seata_msg *m,
 		out->outcome = GTX_ROLLBACK_RETRYING;
 		return OK;
 	default:
-		return refuse(E_INVALID, why,
-			      "a status in which no saga can end or get stuck");
+		return refuse_message(
+			E_INVALID, why,
+			"a status in which no saga can end or get stuck");
 	}
 }
 
-static void end_of(struct request *out, enum request_type type,
-		   const struct seata_msg *m)
+static void translate_xid_request(struct request *out, enum request_type type,
+				  const struct seata_msg *m)
 {
 	out->type = type;
 	out->xid = m->xid;
@@ -131,23 +133,23 @@ int seata_request_of(struct request *out, const struct seata_msg *m,
 	*out = (struct request){ .xid = m->xid };
 	switch (m->type) {
 	case SEATA_BEGIN:
-		return begin_of(out, m, rules, arena);
+		return translate_begin(out, m, rules, arena);
 	case SEATA_COMMIT:
-		end_of(out, RQ_COMMIT, m);
+		translate_xid_request(out, RQ_COMMIT, m);
 		return OK;
 	case SEATA_ROLLBACK:
-		end_of(out, RQ_ROLLBACK, m);
+		translate_xid_request(out, RQ_ROLLBACK, m);
 		return OK;
 	case SEATA_STATUS:
-		end_of(out, RQ_STATUS, m);
+		translate_xid_request(out, RQ_STATUS, m);
 		return OK;
 	case SEATA_GLOBAL_REPORT:
-		return outcome_of(out, m, why);
+		return translate_saga_outcome(out, m, why);
 	case SEATA_REGISTER:
-		return register_of(out, m, rules, arena, why);
+		return translate_register(out, m, rules, arena, why);
 	case SEATA_LOCK_QUERY:
 		out->type = RQ_LOCK_CHECK;
-		return rows_of(out, m, rules, arena, why);
+		return translate_lock_keys(out, m, rules, arena, why);
 	case SEATA_REPORT:
 		out->type = RQ_REPORT;
 		out->branch = m->branch;
@@ -157,15 +159,16 @@ int seata_request_of(struct request *out, const struct seata_msg *m,
 		out->application_data = m->application_data;
 		return OK;
 	default:
-		return refuse(E_UNSUPPORTED, why,
-			      "a message that is not for a coordinator");
+		return refuse_message(
+			E_UNSUPPORTED, why,
+			"a message that is not for a coordinator");
 	}
 }
 
 /* ---- statuses ---- */
 
-/* As every client knows it. */
-static enum gtx_status known(enum gtx_status status)
+/* Maps a status to one that every client version has. */
+static enum gtx_status portable_status(enum gtx_status status)
 {
 	switch (status) {
 	case GTX_COMMIT_RETRY_TIMEOUT:
@@ -183,11 +186,10 @@ static enum gtx_status known(enum gtx_status status)
 	}
 }
 
-/* Whoever wanted to commit must hear that it is rolled back: clients see it only
- * in the status of a time-out. */
-static enum gtx_status not_committed(enum gtx_status status)
+/* Clients recognise a rolled-back commit only by a timeout status. */
+static enum gtx_status refused_commit_status(enum gtx_status status)
 {
-	switch (known(status)) {
+	switch (portable_status(status)) {
 	case GTX_ROLLBACKED:
 	case GTX_TIMEOUT_ROLLBACKED:
 		return GTX_TIMEOUT_ROLLBACKED;
@@ -199,8 +201,8 @@ static enum gtx_status not_committed(enum gtx_status status)
 	}
 }
 
-/* Clients before 1.7 know one status of a rollback that is not done. */
-static enum gtx_status not_rolled_back(enum gtx_status status)
+/* Clients before 1.7 recognise only one status for an unfinished rollback. */
+static enum gtx_status legacy_rollback_status(enum gtx_status status)
 {
 	switch (status) {
 	case GTX_ROLLBACKING:
@@ -214,32 +216,33 @@ static enum gtx_status not_rolled_back(enum gtx_status status)
 	}
 }
 
-/* An xid of another coordinator, of which nothing is known here. */
-static bool is_foreign(const struct reply *r)
+/* True if another coordinator issued the xid. */
+static bool is_foreign_xid(const struct reply *r)
 {
 	return r->err == E_NOTFOUND && r->xid.len == 0;
 }
 
-/* False: nothing can be said. */
-static bool commit_status(uint64_t *out, const struct seata_asked *asked,
+/* False if no status would be truthful. */
+static bool commit_status(uint64_t *out, const struct seata_request_info *info,
 			  const struct reply *r)
 {
-	bool under_way = r->status == GTX_COMMITTING ||
-			 r->status == GTX_ASYNC_COMMITTING;
+	bool in_progress = r->status == GTX_COMMITTING ||
+			   r->status == GTX_ASYNC_COMMITTING;
 
 	switch (r->err) {
 	case OK:
-		*out = under_way && !asked->waited ? GTX_COMMITTED
-						   : known(r->status);
+		*out = in_progress && !info->waited
+			       ? GTX_COMMITTED
+			       : portable_status(r->status);
 		return true;
 	case E_STATE:
-		*out = not_committed(r->status);
+		*out = refused_commit_status(r->status);
 		return true;
-	/* Seata's client takes Unknown after a commit for success. Of Finished it makes a
-	 * CommitHeuristic exception: the outcome is not known. */
+	/* Seata's client treats Unknown after a commit as success. Finished raises
+	 * CommitHeuristic, which means that the outcome is unknown. */
 	case E_NOTFOUND:
 	case E_UNKNOWN:
-	case E_INVALID: /* no xid of ours */
+	case E_INVALID: /* not this coordinator's xid */
 		*out = GTX_FINISHED;
 		return true;
 	default:
@@ -252,12 +255,12 @@ static bool rollback_status(uint64_t *out, const struct reply *r)
 	switch (r->err) {
 	case OK:
 	case E_STATE:
-		*out = known(r->status);
+		*out = portable_status(r->status);
 		return true;
 	/* The client reads Finished as "rolled back", which is sound: it sends a rollback
 	 * only in place of a commit. */
 	case E_NOTFOUND:
-		*out = is_foreign(r) ? GTX_ROLLBACK_FAILED : GTX_FINISHED;
+		*out = is_foreign_xid(r) ? GTX_ROLLBACK_FAILED : GTX_FINISHED;
 		return true;
 	case E_UNKNOWN: /* it may have been committed */
 	case E_INVALID:
@@ -268,42 +271,42 @@ static bool rollback_status(uint64_t *out, const struct reply *r)
 	}
 }
 
-static bool present_status(uint64_t *out, const struct reply *r)
+static bool current_status(uint64_t *out, const struct reply *r)
 {
-	*out = r->err == OK                             ? known(r->status)
-	       : r->err == E_NOTFOUND && !is_foreign(r) ? GTX_FINISHED
-							: GTX_UNKNOWN;
+	*out = r->err == OK ? portable_status(r->status)
+	       : r->err == E_NOTFOUND && !is_foreign_xid(r) ? GTX_FINISHED
+							    : GTX_UNKNOWN;
 	return r->err != E_NOMEM && r->err != E_CLOSED;
 }
 
-/* An engine logs it. One whose saga is not known has nothing to ask again for. */
+/* The saga engine only logs this status. For an unknown saga a retry would not help. */
 static uint64_t reported_status(const struct reply *r)
 {
 	if (r->err == OK || r->err == E_STATE)
-		return known(r->status);
+		return portable_status(r->status);
 	return r->err == E_NOTFOUND ? GTX_FINISHED : GTX_UNKNOWN;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-static uint64_t code_of(const struct seata_asked *asked, int err)
+static uint64_t error_code_of(const struct seata_request_info *info, int err)
 {
 	switch (err) {
 	case E_CONFLICT:
 	case E_DEADLOCK:
 	case E_TIMEOUT:
-		return asked->fail_fast ? SEATA_CODE_LOCK_CONFLICT_FAIL_FAST
-					: SEATA_CODE_LOCK_CONFLICT;
+		return info->fail_fast ? SEATA_CODE_LOCK_CONFLICT_FAIL_FAST
+				       : SEATA_CODE_LOCK_CONFLICT;
 	case E_STATE:
 		return SEATA_CODE_NOT_ACTIVE;
 	case E_NOTFOUND:
 	case E_UNKNOWN:
-		return asked->type == SEATA_REPORT ? SEATA_CODE_NO_BRANCH
-						   : SEATA_CODE_NO_TRANSACTION;
+		return info->type == SEATA_REPORT ? SEATA_CODE_NO_BRANCH
+						  : SEATA_CODE_NO_TRANSACTION;
 	default:
 		break;
 	}
-	switch (asked->type) {
+	switch (info->type) {
 	case SEATA_BEGIN:
 		return SEATA_CODE_BEGIN_FAILED;
 	case SEATA_REGISTER:
@@ -317,39 +320,42 @@ static uint64_t code_of(const struct seata_asked *asked, int err)
 	}
 }
 
-/* A refused commit, as this client hears it. */
-static bool refuse_commit(struct seata_msg *out, enum seata_heed heed)
+/* Signals a refused commit in the way that this client detects. False: send no reply. */
+static bool refuse_commit(struct seata_msg *out,
+			  enum seata_failure_signal failure_signal)
 {
-	if (heed == SEATA_HEEDS_TYPE)
+	if (failure_signal == SEATA_SIGNAL_WRONG_TYPE)
 		out->type = SEATA_STATUS_DONE;
-	return heed != SEATA_HEEDS_SILENCE;
+	return failure_signal != SEATA_SIGNAL_NO_REPLY;
 }
 
-bool seata_msg_of_reply(struct seata_msg *out, const struct seata_asked *asked,
+bool seata_msg_of_reply(struct seata_msg *out,
+			const struct seata_request_info *info,
 			const struct reply *r)
 {
-	*out = (struct seata_msg){ .type = seata_answer_type(asked->type),
+	*out = (struct seata_msg){ .type = seata_answer_type(info->type),
 				   .ok = r->err == OK,
 				   .text = r->text,
 				   .code = SEATA_CODE_NONE };
 	if (r->err != OK)
-		out->code = code_of(asked, r->err);
-	switch (asked->type) {
+		out->code = error_code_of(info, r->err);
+	switch (info->type) {
 	case SEATA_BEGIN:
 		out->xid = r->err == OK ? r->xid : (struct bytes){ 0 };
 		return true;
 	case SEATA_COMMIT:
-		return commit_status(&out->status, asked, r) &&
-		       (r->err == OK || refuse_commit(out, asked->heed));
+		return commit_status(&out->status, info, r) &&
+		       (r->err == OK ||
+			refuse_commit(out, info->failure_signal));
 	case SEATA_ROLLBACK:
 		if (!rollback_status(&out->status, r))
 			return false;
-		if (asked->heed != SEATA_HEEDS_STATUS)
-			out->status =
-				not_rolled_back((enum gtx_status)out->status);
+		if (info->failure_signal != SEATA_SIGNAL_STATUS)
+			out->status = legacy_rollback_status(
+				(enum gtx_status)out->status);
 		return true;
 	case SEATA_STATUS:
-		return present_status(&out->status, r);
+		return current_status(&out->status, r);
 	case SEATA_GLOBAL_REPORT:
 		out->status = reported_status(r);
 		return true;
@@ -357,11 +363,12 @@ bool seata_msg_of_reply(struct seata_msg *out, const struct seata_asked *asked,
 		out->branch = r->err == OK ? r->branch : 0;
 		return true;
 	case SEATA_REPORT:
-		/* It came after the decision, which does not rest on it. Without
-		 * this a client repeats it, and then hides its own error. But a
-		 * try must know that its context will never reach phase two. */
+		/* A report after the decision cannot affect it, so it is acknowledged.
+		 * Otherwise the client would retry and then hide its original error. A
+		 * TCC try, however, must learn that its context will never reach phase
+		 * two. */
 		if (r->err == E_STATE && r->status != GTX_BEGIN &&
-		    !asked->saves_context)
+		    !info->saves_context)
 			out->ok = 1;
 		return true;
 	case SEATA_LOCK_QUERY:
@@ -373,12 +380,12 @@ bool seata_msg_of_reply(struct seata_msg *out, const struct seata_asked *asked,
 	}
 }
 
-bool seata_refusal(struct seata_msg *out, const struct seata_asked *asked,
+bool seata_refusal(struct seata_msg *out, const struct seata_request_info *info,
 		   struct bytes why)
 {
 	const struct reply r = { .err = E_INVALID, .text = why };
 
-	return seata_msg_of_reply(out, asked, &r);
+	return seata_msg_of_reply(out, info, &r);
 }
 
 struct seata_msg seata_msg_of_command(const struct command *c)

@@ -2,26 +2,23 @@
 #define TC_DOOR_SEATA_WIRE_H
 
 /*
- * Messages of Seata's clients to requests of the core, its answers and commands
- * to messages.
+ * Translates Seata messages into core requests, and the core's replies and commands into
+ * Seata messages.
  *
  * Rules
  * -----
- *  - Resources have SEATA_PREFIX in the core, so that nobody but clients of this
- *    kind gets their commands: a C agent could not read a Java service's undo
- *    log.
- *  - Clients look at the status alone when they end a transaction, and take what
- *    they do not know for done. So a refused commit never has a status that reads
- *    as committed: it is a time-out's, or Finished for what is not known. Where
- *    nothing can be said there is no answer, and the client asks again.
- *  - Some do not even look at that (tc/door/seata/client_version.h). They must not take a refused
- *    commit for done either.
- *  - A status that not every client knows is given as the nearest one.
+ *  - Resource names carry SEATA_PREFIX in the core, so that only Seata clients receive
+ *    their commands. A C agent cannot read a Java service's undo log.
+ *  - After a commit, clients check only the status and treat an unfamiliar one as
+ *    success. A refused commit therefore gets a timeout status, or Finished if the
+ *    outcome is unknown. If no status is truthful, no reply is sent and the client
+ *    retries.
+ *  - Some clients ignore even the status, and need another signal (client_version.h).
+ *  - A status that older clients lack is mapped to the closest one that they have.
  *  - Seata's saga engine runs in the client (tc/core/sagas/engine.h). It begins a
- *    transaction with a name of its own, says how the saga ended with
- *    GLOBAL_REPORT, and can be told to take one up: with the command for a branch of
- *    mode SAGA whose number is of no importance. Only if it is configured so it
- *    registers each step as a branch, and never waits for a command to that.
+ *    transaction under a reserved name and reports the outcome with GLOBAL_REPORT. A
+ *    command for a SAGA branch, with any branch id, makes it resume a saga. It registers
+ *    steps as branches only if so configured, and expects no commands for them.
  *
  * Pure.
  */
@@ -32,32 +29,33 @@
 #include "tc/door/seata/client_version.h"
 
 struct seata_rules {
-	/* What becomes of lock texts. */
+	/* Settings for parsing lock strings. */
 	size_t lock_keys_max;
 	const char *shared; /* tc/door/seata/shared.h; NULL: none */
-	/* The resource of those who can take up a saga that this client begins. */
+	/* The resource of the engines that can resume this client's sagas. */
 	struct bytes saga;
 };
 
-/* OK; E_INVALID, E_LIMIT, E_UNSUPPORTED: *why says what is wrong; E_NOMEM. All
- * but .peer and .id; the rest is borrowed or in the arena. */
+/* Fills *out except for .peer and .id, with data borrowed from `m` or in the arena.
+ * E_INVALID, E_LIMIT and E_UNSUPPORTED set *why. E_NOMEM. */
 MUST_CHECK int seata_request_of(struct request *out, const struct seata_msg *m,
 				const struct seata_rules *rules,
 				struct arena *arena, const char **why);
 
-struct seata_asked {
+struct seata_request_info {
 	uint64_t type; /* enum seata_type */
-	enum seata_heed heed;
-	bool fail_fast; /* who has the lock must undo rows that the asker locks */
-	bool waited;    /* for phase two; else it was not to be */
+	enum seata_failure_signal failure_signal;
+	bool fail_fast; /* the lock holder must undo rows that the requester locks */
+	bool waited;        /* the request waited for phase two */
 	bool saves_context; /* a report of new application data */
 };
 
-/* False: say nothing. */
-bool seata_msg_of_reply(struct seata_msg *out, const struct seata_asked *asked,
+/* Builds the client's reply. False if none must be sent. */
+bool seata_msg_of_reply(struct seata_msg *out,
+			const struct seata_request_info *info,
 			const struct reply *r);
-/* That it was not even tried. False: say nothing. */
-bool seata_refusal(struct seata_msg *out, const struct seata_asked *asked,
+/* Builds the reply to a request that never reached the core. False if none must be sent. */
+bool seata_refusal(struct seata_msg *out, const struct seata_request_info *info,
 		   struct bytes why);
 
 struct seata_msg seata_msg_of_command(const struct command *c);

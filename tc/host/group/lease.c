@@ -2,35 +2,35 @@
 
 #define NEVER UINT64_MAX
 
-/* In parts of the lease, so that one setting is enough. */
-#define LOOK_PART  10 /* 0.5 s of 5 s */
-#define SIGN_PART  5
-#define DOUBT_PART 2 /* two signs of life are missing */
-#define GAP_PART   2 /* without a look: begin to count anew */
-/* Between two sights of a leader that is gone. */
-#define GONE_MS 100
+/* Intervals are fractions of the lease, so that one setting controls them all. */
+#define POLL_DIVISOR      10 /* 0.5 s of 5 s */
+#define HEARTBEAT_DIVISOR 5
+#define SUSPECT_DIVISOR   2 /* two heartbeats are missing */
+#define POLL_GAP_DIVISOR  2 /* a longer gap between polls restarts the timer */
+/* A leader must be found dead by two polls this far apart. */
+#define CONFIRM_DEAD_MS 100
 
 /* clang-format off */
-#define RULE(a, s) { LEASE_##a, LEASE_##s }
+#define RULE(a, poll) { LEASE_##a, LEASE_##poll }
 /* clang-format on */
 
-/* What is not written here is forbidden; lease_test.c walks every pair. */
+/* Transitions not listed are forbidden; lease_test.c walks every pair. */
 static const struct lease_rule rules[LEASE_STATES][LEASE_EVENTS] = {
-	[LEASE_STANDBY][LEASE_EV_LIVES] = RULE(WAIT, STANDBY),
+	[LEASE_STANDBY][LEASE_EV_HELD] = RULE(WAIT, STANDBY),
 	[LEASE_STANDBY][LEASE_EV_FREE] = RULE(TAKE, TAKING),
-	/* The answer to our question was lost, and it had been taken. */
+	/* The takeover succeeded, but its reply was lost. */
 	[LEASE_STANDBY][LEASE_EV_OURS] = RULE(LOAD, LOADING),
-	[LEASE_STANDBY][LEASE_EV_BLIND] = RULE(WAIT, STANDBY),
+	[LEASE_STANDBY][LEASE_EV_POLL_FAILED] = RULE(WAIT, STANDBY),
 
 	[LEASE_TAKING][LEASE_EV_TAKEN] = RULE(LOAD, LOADING),
-	[LEASE_TAKING][LEASE_EV_BEATEN] = RULE(WAIT, STANDBY),
-	[LEASE_TAKING][LEASE_EV_BLIND] = RULE(WAIT, STANDBY),
+	[LEASE_TAKING][LEASE_EV_RACE_LOST] = RULE(WAIT, STANDBY),
+	[LEASE_TAKING][LEASE_EV_POLL_FAILED] = RULE(WAIT, STANDBY),
 
 	[LEASE_LOADING][LEASE_EV_LOADED] = RULE(LEAD, LEADER),
 	[LEASE_LOADING][LEASE_EV_LOST] = RULE(END, OVER),
 
 	[LEASE_LEADER][LEASE_EV_LOST] = RULE(END, OVER),
-	[LEASE_LEADER][LEASE_EV_GIVEN] = RULE(END, OVER),
+	[LEASE_LEADER][LEASE_EV_RELEASED] = RULE(END, OVER),
 };
 
 struct lease_rule lease_rule(enum lease_state state, enum lease_event event)
@@ -41,91 +41,97 @@ struct lease_rule lease_rule(enum lease_state state, enum lease_event event)
 
 void lease_init(struct lease *l, uint64_t lease_ms, uint64_t now_ms)
 {
-	REQUIRE(lease_ms >= LOOK_PART);
+	REQUIRE(lease_ms >= POLL_DIVISOR);
 	*l = (struct lease){ .lease_ms = lease_ms,
-			     .patience_ms = lease_ms,
-			     .since_ms = now_ms,
-			     .looked_ms = now_ms,
+			     .timeout_ms = lease_ms,
+			     .stalled_since_ms = now_ms,
+			     .polled_ms = now_ms,
 			     .gone_ms = NEVER,
 			     .confirmed_ms = NEVER };
 }
 
-enum lease_action lease_hear(struct lease *l, enum lease_event event)
+enum lease_action lease_on_event(struct lease *l, enum lease_event event)
 {
 	struct lease_rule rule = lease_rule(l->state, event);
 
 	REQUIRE(rule.action != LEASE_FORBIDDEN);
 	l->state = rule.next;
-	if (event == LEASE_EV_BLIND)
-		l->blind = true;
+	if (event == LEASE_EV_POLL_FAILED)
+		l->poll_failed = true;
 	return rule.action;
 }
 
 /* ---- a standby ---- */
 
-uint64_t lease_look_at(const struct lease *l)
+uint64_t lease_next_poll_ms(const struct lease *l)
 {
-	return l->looked_ms +
-	       (l->gone_ms != NEVER ? GONE_MS : l->lease_ms / LOOK_PART);
+	return l->polled_ms + (l->gone_ms != NEVER
+				       ? CONFIRM_DEAD_MS
+				       : l->lease_ms / POLL_DIVISOR);
 }
 
-/* How long did it stand still before our eyes? Begun anew where it moved, and
- * where we did not look for a while. */
-static void watch(struct lease *l, const struct lease_sight *s)
+/* Measures how long the leader has stalled. Progress or a gap in the polls restarts the
+ * timer. */
+static void track_progress(struct lease *l, const struct lease_poll *poll)
 {
-	bool moved = s->epoch != l->epoch || s->batch != l->batch;
-	bool missed = s->asked_ms - l->looked_ms > l->lease_ms / GAP_PART;
+	bool progressed = poll->epoch != l->epoch || poll->batch != l->batch;
+	bool missed = poll->query_start_ms - l->polled_ms >
+		      l->lease_ms / POLL_GAP_DIVISOR;
 
-	if (moved || missed || l->blind || s->replica_wait) {
-		l->since_ms = s->now_ms;
+	if (progressed || missed || l->poll_failed || poll->replica_wait) {
+		l->stalled_since_ms = poll->now_ms;
 		l->gone_ms = NEVER;
 	}
-	if (!s->gone)
+	if (!poll->gone)
 		l->gone_ms = NEVER;
 	else if (l->gone_ms == NEVER)
-		l->gone_ms = s->now_ms;
-	l->epoch = s->epoch;
-	l->batch = s->batch;
-	l->patience_ms = s->lease_ms > l->lease_ms ? s->lease_ms : l->lease_ms;
-	l->looked_ms = s->now_ms;
-	l->blind = false;
+		l->gone_ms = poll->now_ms;
+	l->epoch = poll->epoch;
+	l->batch = poll->batch;
+	l->timeout_ms =
+		poll->lease_ms > l->lease_ms ? poll->lease_ms : l->lease_ms;
+	l->polled_ms = poll->now_ms;
+	l->poll_failed = false;
 }
 
-static enum lease_event judge(const struct lease *l,
-			      const struct lease_sight *s)
+static enum lease_event classify_poll(const struct lease *l,
+				      const struct lease_poll *poll)
 {
-	if (s->replica_wait)
-		return LEASE_EV_LIVES;
-	if (s->ours)
+	if (poll->replica_wait)
+		return LEASE_EV_HELD;
+	if (poll->ours)
 		return LEASE_EV_OURS;
-	if (s->epoch == 0 || s->released)
+	if (poll->epoch == 0 || poll->released)
 		return LEASE_EV_FREE;
-	if (l->gone_ms != NEVER && s->asked_ms >= l->gone_ms + GONE_MS)
+	if (l->gone_ms != NEVER &&
+	    poll->query_start_ms >= l->gone_ms + CONFIRM_DEAD_MS)
 		return LEASE_EV_FREE;
-	return s->asked_ms >= l->since_ms + l->patience_ms ? LEASE_EV_FREE
-							   : LEASE_EV_LIVES;
+	return poll->query_start_ms >= l->stalled_since_ms + l->timeout_ms
+		       ? LEASE_EV_FREE
+		       : LEASE_EV_HELD;
 }
 
-enum lease_action lease_saw(struct lease *l, const struct lease_sight *s)
+enum lease_action lease_on_poll(struct lease *l, const struct lease_poll *poll)
 {
-	REQUIRE(s->asked_ms <= s->now_ms);
-	watch(l, s);
-	return lease_hear(l, judge(l, s));
+	REQUIRE(poll->query_start_ms <= poll->now_ms);
+	track_progress(l, poll);
+	return lease_on_event(l, classify_poll(l, poll));
 }
 
-void lease_blind(struct lease *l, uint64_t now_ms)
+void lease_on_poll_failure(struct lease *l, uint64_t now_ms)
 {
-	(void)lease_hear(l, LEASE_EV_BLIND);
-	l->looked_ms = now_ms;
+	(void)lease_on_event(l, LEASE_EV_POLL_FAILED);
+	l->polled_ms = now_ms;
 }
 
 bool lease_has_leader(const struct lease *l, uint64_t now_ms)
 {
 	if (l->state != LEASE_STANDBY || l->epoch == 0)
 		return false;
-	/* Who cannot look sends others to the last that it knew. */
-	return l->blind || (l->gone_ms == NEVER &&
-			    now_ms < l->since_ms + l->patience_ms / DOUBT_PART);
+	/* A node that cannot poll redirects to the last known leader. */
+	return l->poll_failed ||
+	       (l->gone_ms == NEVER &&
+		now_ms < l->stalled_since_ms + l->timeout_ms / SUSPECT_DIVISOR);
 }
 
 /* ---- the leader ---- */
@@ -140,9 +146,9 @@ void lease_confirmed(struct lease *l, uint64_t sent_ms)
 	l->confirmed_ms = sent_ms;
 }
 
-uint64_t lease_sign_at(const struct lease *l)
+uint64_t lease_next_heartbeat_ms(const struct lease *l)
 {
-	return l->sent_ms + l->lease_ms / SIGN_PART;
+	return l->sent_ms + l->lease_ms / HEARTBEAT_DIVISOR;
 }
 
 bool lease_holds(const struct lease *l, uint64_t now_ms)

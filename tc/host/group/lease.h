@@ -2,35 +2,32 @@
 #define TC_HOST_GROUP_LEASE_H
 
 /*
- * Who leads a group of coordinators, as one of them sees it: when to take over,
- * and what a leader may still say.
+ * The leader election's state machine on one node. It decides when a standby takes over,
+ * and when a leader may answer from memory.
  *
- *          still for the lease,            epoch
- *          released, or gone               taken            loaded
+ *          lease expired or released,      epoch
+ *          or leader dead                  taken            loaded
  *   STANDBY --------------------> TAKING --------> LOADING --------> LEADER
  *      ^                            |                 |                |
- *      '---- somebody was quicker --'                 '---> OVER <-----'
- *                                                      the store refuses,
- *                                                      or we gave it up
+ *      '------- race lost ----------'                 '---> OVER <-----'
+ *                                                     fenced or released
  *
  * Rules
  * -----
- *  - This says when to try. What keeps two leaders from doing harm is the store,
- *    which takes turns of the newest epoch only.
- *  - No clock of another machine counts: a leader is late when its turns stood
- *    still for `lease_ms` of our own time, while we looked. What happened while we
- *    could not look, or were suspended ourselves, counts for nothing: the store
- *    may have been away for everybody.
- *  - Nor does time count in which the store's commits wait for a replica: no node could
- *    write then, so none takes over, not even from a leader that is gone.
- *  - While a new lease is set on one node after the other, the longer one of ours and
- *    the leader's counts: it goes by its own.
- *  - A leader without work writes an empty turn each fifth of the lease.
- *  - What it answers from memory alone (is this row locked?) is true only as long
- *    as nobody else can lead. So such an answer leaves only if a turn that was
- *    sent less than three fifths of the lease ago was confirmed; asked when the
- *    answer is there, so that a pause before that does no harm.
- *  - Times are milliseconds of CLOCK_BOOTTIME, which counts a machine's sleep.
+ *  - The lease only decides when to attempt a takeover. Safety comes from the store,
+ *    which accepts batches from the newest epoch only.
+ *  - Only the local clock is used. A lease expires when this node has observed no new
+ *    batch for `lease_ms`. Time in which it could not poll, or was suspended, does not
+ *    count, because the store may have been down for all nodes.
+ *  - Nor does time count in which the store's commits wait for a replica. No node can
+ *    write then, so none takes over, even from a dead leader.
+ *  - During a rolling change of the setting, a standby applies the longer of its own
+ *    lease and the leader's.
+ *  - An idle leader writes an empty batch as a heartbeat every 0.2 x lease.
+ *  - An answer from memory, such as a lock check, is valid only while no other node can
+ *    lead. It requires a confirmed batch that was sent within the last 0.6 x lease. The
+ *    check runs after the answer is computed, so an earlier pause is harmless.
+ *  - Times are milliseconds of CLOCK_BOOTTIME, which includes suspend.
  *
  * Pure.
  */
@@ -39,34 +36,34 @@
 
 enum lease_state {
 	LEASE_STANDBY,
-	LEASE_TAKING,  /* the next epoch is asked for */
-	LEASE_LOADING, /* it is ours */
+	LEASE_TAKING,  /* requesting the next epoch */
+	LEASE_LOADING, /* owns the epoch, and loads the store */
 	LEASE_LEADER,
-	LEASE_OVER,   /* for this process */
-	LEASE_STATES, /* how many */
+	LEASE_OVER,   /* final */
+	LEASE_STATES, /* the count */
 };
 
 enum lease_event {
-	LEASE_EV_LIVES,  /* looked: there is a leader, or may be */
-	LEASE_EV_FREE,   /* looked: there is none */
-	LEASE_EV_OURS,   /* looked: the epoch is the one that we asked for */
-	LEASE_EV_BLIND,  /* the store did not answer, or lacks turns */
-	LEASE_EV_TAKEN,  /* the store gave us the next epoch */
-	LEASE_EV_BEATEN, /* somebody else was quicker */
+	LEASE_EV_HELD,        /* poll: a leader may be alive */
+	LEASE_EV_FREE,        /* poll: there is no leader */
+	LEASE_EV_OURS,        /* poll: this node owns the epoch */
+	LEASE_EV_POLL_FAILED, /* the store is down or has lost batches */
+	LEASE_EV_TAKEN,       /* the store granted the next epoch */
+	LEASE_EV_RACE_LOST,   /* another node took it first */
 	LEASE_EV_LOADED,
-	LEASE_EV_LOST,  /* the store takes nothing of ours any more */
-	LEASE_EV_GIVEN, /* we gave the group up */
-	LEASE_EVENTS,   /* how many */
+	LEASE_EV_LOST,     /* the store rejects this node's writes */
+	LEASE_EV_RELEASED, /* this node stepped down */
+	LEASE_EVENTS,      /* the count */
 };
 
-/* What is to be done. */
+/* The caller's next step. */
 enum lease_action {
-	LEASE_FORBIDDEN, /* a programming error: nothing can cause it */
-	LEASE_WAIT,      /* look again at lease_look_at() */
-	LEASE_TAKE,      /* ask for the next epoch */
+	LEASE_FORBIDDEN, /* an impossible transition */
+	LEASE_WAIT,      /* poll again at lease_next_poll_ms() */
+	LEASE_TAKE,      /* request the next epoch */
 	LEASE_LOAD,
-	LEASE_LEAD, /* open the doors */
-	LEASE_END,  /* answer nothing any more */
+	LEASE_LEAD, /* start serving requests */
+	LEASE_END,  /* stop serving requests */
 };
 
 struct lease_rule {
@@ -76,17 +73,16 @@ struct lease_rule {
 
 struct lease_rule lease_rule(enum lease_state state, enum lease_event event);
 
-/* What the store said. */
-struct lease_sight {
-	uint64_t asked_ms; /* before it was asked */
-	uint64_t now_ms;   /* when it had answered */
-	uint64_t epoch;    /* 0: nobody has ever led */
+/* The result of polling the store. */
+struct lease_poll {
+	uint64_t query_start_ms;
+	uint64_t now_ms; /* when the result arrived */
+	uint64_t epoch;  /* 0: there has never been a leader */
 	uint64_t batch;
 	uint64_t lease_ms; /* the leader's; 0: not known */
 	bool ours;
-	bool released; /* the leader gave it up, for us or for anybody */
-	/* The leader has no session with the database, and where it listened
-	 * connections are refused. */
+	bool released; /* to this node, or to any node */
+	/* The leader has no database session, and its address refuses connections. */
 	bool gone;
 	bool replica_wait; /* a commit waits for the store's replica */
 };
@@ -94,14 +90,14 @@ struct lease_sight {
 struct lease {
 	enum lease_state state;
 	uint64_t lease_ms;
-	/* A standby's. */
-	bool blind;
+	/* Standby state. */
+	bool poll_failed;
 	uint64_t epoch, batch;
-	uint64_t patience_ms; /* for how long they may stand still */
-	uint64_t since_ms;    /* they stand still */
-	uint64_t looked_ms;
-	uint64_t gone_ms; /* since when the leader is; UINT64_MAX: it is not */
-	/* The leader's: when the last turns that were sent and confirmed left. */
+	uint64_t timeout_ms;       /* the longer of the two leases */
+	uint64_t stalled_since_ms; /* when epoch or batch last changed */
+	uint64_t polled_ms;
+	uint64_t gone_ms; /* when the leader was found dead, or UINT64_MAX */
+	/* Leader state: the send times of the last sent and last confirmed batch. */
 	uint64_t sent_ms;
 	uint64_t confirmed_ms; /* UINT64_MAX: none yet */
 };
@@ -110,26 +106,25 @@ void lease_init(struct lease *l, uint64_t lease_ms, uint64_t now_ms);
 
 /* ---- a standby ---- */
 
-/* When to look at the store next. */
-uint64_t lease_look_at(const struct lease *l);
-enum lease_action lease_saw(struct lease *l, const struct lease_sight *sight);
-/* The store did not answer, or lacks turns that this node saw. */
-void lease_blind(struct lease *l, uint64_t now_ms);
-/* Anything but a sight. */
-enum lease_action lease_hear(struct lease *l, enum lease_event event);
-/* Is there a leader to send others to? If not, it will be known soon. */
+uint64_t lease_next_poll_ms(const struct lease *l);
+enum lease_action lease_on_poll(struct lease *l, const struct lease_poll *poll);
+/* Records that the store did not respond, or lacks batches that this node has seen. */
+void lease_on_poll_failure(struct lease *l, uint64_t now_ms);
+/* Applies an event other than a poll result. */
+enum lease_action lease_on_event(struct lease *l, enum lease_event event);
+/* True if there is a leader to redirect clients to. Otherwise the election settles soon. */
 bool lease_has_leader(const struct lease *l, uint64_t now_ms);
 
 /* ---- the leader ---- */
 
 void lease_sent(struct lease *l, uint64_t now_ms);
-/* The store took what left at that time. */
+/* Records that the store confirmed the batch sent at `sent_ms`. */
 void lease_confirmed(struct lease *l, uint64_t sent_ms);
-/* When to write an empty turn, if nothing else is written before. */
-uint64_t lease_sign_at(const struct lease *l);
-/* May an answer leave that rests on no row? */
+/* When an empty batch is due, unless another batch is written first. */
+uint64_t lease_next_heartbeat_ms(const struct lease *l);
+/* True if the leader may answer from memory. */
 bool lease_holds(const struct lease *l, uint64_t now_ms);
-/* Was the store silent for so long that another node may have taken over? */
+/* True if no batch was confirmed for a whole lease, so another node may have taken over. */
 bool lease_is_stale(const struct lease *l, uint64_t now_ms);
 
 #endif

@@ -23,8 +23,8 @@ int member_init(struct member *m, const struct mem *mem,
 void member_close(struct member *m)
 {
 	if (!m->node.mem)
-		return; /* it was never begun */
-	watch_free(m->watch);
+		return; /* never initialised */
+	election_free(m->watch);
 	buf_fini(&m->node);
 	buf_fini(&m->agents);
 	buf_fini(&m->http);
@@ -32,19 +32,20 @@ void member_close(struct member *m)
 	m->watch = NULL;
 }
 
-/* "SCHEME://0.0.0.0:7090 …" to "SCHEME://HOST:7090": an address by which others
- * reach us, as far as we can know it. */
-static void advertise(struct buf *out, const char *scheme, const char *bound)
+/* Writes the first bound address, with the host name in place of a wildcard:
+ * "SCHEME://0.0.0.0:7090 …" becomes "SCHEME://HOST:7090". */
+static void put_advertised_address(struct buf *out, const char *scheme,
+				   const char *bound)
 {
-	static const char *const everywhere[] = { "0.0.0.0:", "[::]:" };
+	static const char *const wildcards[] = { "0.0.0.0:", "[::]:" };
 	size_t len = strcspn(bound, " ");
 	char host[65] = "localhost";
 
 	buf_put_text(out, scheme);
-	for (size_t i = 0; i < ARRAY_LEN(everywhere); i++) {
-		size_t n = strlen(everywhere[i]);
+	for (size_t i = 0; i < ARRAY_LEN(wildcards); i++) {
+		size_t n = strlen(wildcards[i]);
 
-		if (strncmp(bound, everywhere[i], n) != 0)
+		if (strncmp(bound, wildcards[i], n) != 0)
 			continue;
 		(void)gethostname(host, sizeof host - 1);
 		buf_printf(out, "%s:", host);
@@ -60,17 +61,18 @@ static int find_addresses(struct member *m, const struct config *config,
 	if (config->advertise_agents[0])
 		buf_put_text(&m->agents, config->advertise_agents);
 	else if (strncmp(agents, "tcp://", 6) == 0)
-		advertise(&m->agents, "tcp://", agents + 6);
+		put_advertised_address(&m->agents, "tcp://", agents + 6);
 	else if (strncmp(agents, "tls://", 6) == 0)
-		advertise(&m->agents, "tls://", agents + 6);
+		put_advertised_address(&m->agents, "tls://", agents + 6);
 	else
-		advertise(&m->agents, "", agents);
+		put_advertised_address(&m->agents, "", agents);
 	if (config->advertise_http[0])
 		buf_put_text(&m->http, config->advertise_http);
 	else if (http[0])
-		advertise(&m->http,
-			  config->http.tls.cert[0] ? "https://" : "http://",
-			  http);
+		put_advertised_address(&m->http,
+				       config->http.tls.cert[0] ? "https://"
+								: "http://",
+				       http);
 	return buf_error(&m->agents) ? E_NOMEM : buf_error(&m->http);
 }
 
@@ -79,9 +81,9 @@ int member_join(struct member *m, const struct source *source,
 		const char *agents, const char *http, struct loop *loop,
 		struct buf *error)
 {
-	struct watch_config own = { .version = TREATY_VERSION,
-				    .coordinator = coordinator,
-				    .lease_ms = config->lease_ms };
+	struct election_config own = { .version = TREATY_VERSION,
+				       .coordinator = coordinator,
+				       .lease_ms = config->lease_ms };
 	struct store_group *group;
 	int rc;
 
@@ -95,7 +97,7 @@ int member_join(struct member *m, const struct source *source,
 	own.node = buf_text(&m->node);
 	own.agents = buf_text(&m->agents);
 	own.http = buf_text(&m->http);
-	rc = watch_new(&m->watch, source->mem, group, &own);
+	rc = election_new(&m->watch, source->mem, group, &own);
 	if (rc == OK)
 		rc = loop_join(loop, m->watch);
 	if (rc != OK)
@@ -105,7 +107,7 @@ int member_join(struct member *m, const struct source *source,
 
 uint64_t member_epoch(struct member *m)
 {
-	return m->watch ? watch_epoch(m->watch) : 0;
+	return m->watch ? election_epoch(m->watch) : 0;
 }
 
 void member_lead(struct member *m)
@@ -114,12 +116,13 @@ void member_lead(struct member *m)
 		election_on_event(m->watch, LEASE_EV_LOADED);
 }
 
-static void hand_over(struct member *m, struct loop *loop, struct bytes node)
+static void transfer_leadership(struct member *m, struct loop *loop,
+				struct bytes node)
 {
-	struct door_lead next = watch_address(m->watch, node);
+	struct door_lead next = election_node_address(m->watch, node);
 	int rc;
 
-	election_on_event(m->watch, LEASE_EV_GIVEN);
+	election_on_event(m->watch, LEASE_EV_RELEASED);
 	rc = election_transfer(m->watch, node);
 	if (rc != OK)
 		LOG_WARN(
@@ -132,33 +135,33 @@ static void hand_over(struct member *m, struct loop *loop, struct bytes node)
 void member_leave(struct member *m)
 {
 	if (m->watch)
-		watch_leave(m->watch);
+		election_leave(m->watch);
 }
 
 bool member_part(struct member *m, struct loop *loop, int rc)
 {
 	enum lease_state state;
 	struct bytes node;
-	bool led;
+	bool was_leader;
 
 	if (!m->watch)
 		return false;
 	state = watch_state(m->watch);
 	if (state == LEASE_LEADER && rc == OK) {
 		(void)loop_moves(loop, &node);
-		hand_over(m, loop, node);
+		transfer_leadership(m, loop, node);
 		return true;
 	}
-	led = state == LEASE_LEADER || state == LEASE_LOADING;
-	if (led && rc != OK)
+	was_leader = state == LEASE_LEADER || state == LEASE_LOADING;
+	if (was_leader && rc != OK)
 		election_on_event(m->watch, LEASE_EV_LOST);
 	if (rc == E_CORRUPT)
-		watch_warn(m->watch);
-	if (!led)
+		election_report_lost_batches(m->watch);
+	if (!was_leader)
 		return false;
 	if (rc == E_IO)
 		return state == LEASE_LOADING ||
 		       (state == LEASE_LEADER && loop_moves(loop, &node));
-	/* Our turns are refused, or the epoch was over before it was loaded. */
+	/* This node was fenced, while leading or while loading. */
 	return rc == E_STATE || rc == E_CONFLICT;
 }

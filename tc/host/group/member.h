@@ -2,10 +2,10 @@
 #define TC_HOST_GROUP_MEMBER_H
 
 /*
- * This treatyd as a node of the group that shares its store: what it tells others
- * of itself, how it waits for the lead, and how it gives it up.
+ * This treatyd's membership in the cluster that shares its store: it advertises the
+ * node's addresses, joins the election and steps down.
  *
- * Fine, and without any effect, where the store is a file.
+ * With a local store there is no election, and the calls have no effect.
  */
 
 #include "tc/host/config.h"
@@ -14,32 +14,33 @@
 #include "tc/host/source.h"
 
 struct member {
-	struct watch *watch; /* NULL: the store is a file */
+	struct watch *watch; /* NULL with a local store */
 	struct buf node, agents, http;
-	struct buf next; /* address of who leads after us */
+	struct buf next; /* the successor's address */
 };
 
-/* Its name in the group, also where there is none. E_NOMEM. */
+/* Sets the node's name, even outside a cluster. E_NOMEM. */
 MUST_CHECK int member_init(struct member *m, const struct mem *mem,
 			   const struct config *config);
-/* When the loop is gone. */
+/* Call this after the event loop is freed. */
 void member_close(struct member *m);
 
-/* With the doors open: `coordinator` is the name in our xids, `agents` and `http` say
- * where ("tcp://… …", "host:port", or ""). E_IO, E_NOMEM, E_INVALID; *error. */
+/* Joins the election once the listeners are open. `coordinator` is the name in xids.
+ * `agents` ("tcp://… …") and `http` ("host:port" or "") are the bound addresses. E_IO,
+ * E_NOMEM or E_INVALID, with *error. */
 MUST_CHECK int member_join(struct member *m, const struct source *source,
 			   const struct config *config, const char *coordinator,
 			   const char *agents, const char *http,
 			   struct loop *loop, struct buf *error);
-/* What the store is to be made with; 0 where it is a file. */
+/* The epoch with which to open the store; 0 for a local store. */
 uint64_t member_epoch(struct member *m);
-/* The store is loaded. */
+/* Starts leading, after the store has been loaded. */
 void member_lead(struct member *m);
-/* The loop has ended with this, or a load has failed: hand the lead over if it is
- * ours. True: we can stand by again, because another one leads or will, or E_IO: the
- * store fell silent before we led, or when we gave the lead away. */
+/* Steps down after the event loop or the load ended with `rc`. True if the node can
+ * become a standby again: another node leads or will lead, or the store failed with E_IO
+ * during the load or a transfer. */
 bool member_part(struct member *m, struct loop *loop, int rc);
-/* Behind it, in an orderly end of the process: the others need not ask themselves. */
+/* Records a clean shutdown after member_part(), so that other nodes need no timeout. */
 void member_leave(struct member *m);
 
 #endif

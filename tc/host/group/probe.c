@@ -6,7 +6,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define AGAIN_MS 60000
+#define RESOLVE_RETRY_MS 60000
 
 static void set_path(struct probe *p, const char *path)
 {
@@ -20,7 +20,7 @@ static void set_path(struct probe *p, const char *path)
 	p->len = sizeof *un;
 }
 
-/* Cuts the text. */
+/* Modifies `host`. */
 static void set_host(struct probe *p, char *host)
 {
 	const struct addrinfo hints = { .ai_flags = AI_NUMERICSERV,
@@ -50,9 +50,9 @@ void probe_set(struct probe *p, struct bytes address, uint64_t now_ms)
 
 	if (address.len >= sizeof text ||
 	    (bytes_equal(bytes_of(p->address), address) &&
-	     (p->len > 0 || now_ms < p->again_ms)))
+	     (p->len > 0 || now_ms < p->resolve_due_ms)))
 		return;
-	*p = (struct probe){ .again_ms = now_ms + AGAIN_MS };
+	*p = (struct probe){ .resolve_due_ms = now_ms + RESOLVE_RETRY_MS };
 	if (address.len == 0)
 		return;
 	memcpy(p->address, address.data, address.len);
@@ -85,6 +85,6 @@ bool probe_refused(const struct probe *p, int timeout_ms)
 			(void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &err, &len);
 	}
 	(void)close(fd);
-	/* A socket file is gone with an orderly stop. */
+	/* A clean shutdown removes the socket file. */
 	return err == ECONNREFUSED || err == ENOENT;
 }

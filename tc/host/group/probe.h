@@ -2,11 +2,12 @@
 #define TC_HOST_GROUP_PROBE_H
 
 /*
- * Is there nobody any more where a coordinator listened? Only a refusal says so:
- * a machine that does not answer may be cut off, and go on.
+ * Probes a coordinator's address to detect that its process has died. Only a refused
+ * connection proves that: a host that does not respond may be partitioned and still
+ * running.
  *
- * Names are looked up when the address is set, not when it is asked: that may
- * take seconds. So a name that was not found is left alone for a minute.
+ * Name resolution can take seconds, so it happens in probe_set(), and a failure is
+ * cached for a minute.
  */
 
 #include "base/base.h"
@@ -16,11 +17,11 @@
 struct probe {
 	char address[256];
 	struct sockaddr_storage to;
-	socklen_t len;     /* 0: it cannot be asked */
-	uint64_t again_ms; /* then its name is looked up once more */
+	socklen_t len;           /* 0: the address is unresolved */
+	uint64_t resolve_due_ms; /* when to retry a failed resolution */
 };
 
-/* A tcp://, tls:// or ipc:// address; the same one again costs nothing. */
+/* Sets a tcp://, tls:// or ipc:// address. An unchanged address is not resolved again. */
 void probe_set(struct probe *p, struct bytes address, uint64_t now_ms);
 /* True if a connection is refused. Blocks for up to timeout_ms. */
 bool probe_refused(const struct probe *p, int timeout_ms);

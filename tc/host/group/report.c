@@ -17,7 +17,7 @@ static const char *state_name(enum lease_state state)
 	return names[state];
 }
 
-static const char *copies_name(const struct watch *w)
+static const char *replication_name(const struct watch *w)
 {
 	static const char *const names[] = {
 		[COPIES_NONE] = "none",
@@ -25,33 +25,35 @@ static const char *copies_name(const struct watch *w)
 		[COPIES_AT_ONCE] = "synchronous",
 	};
 
-	return w->copies_known ? names[w->copies] : "unknown";
+	return w->replication_known ? names[w->replication] : "unknown";
 }
 
-static bool leads(const struct watch *w)
+static bool is_leading(const struct watch *w)
 {
 	return w->lease.state == LEASE_LEADER ||
 	       w->lease.state == LEASE_LOADING;
 }
 
-static struct bytes leader(const struct watch *w)
+static struct bytes leader_name(const struct watch *w)
 {
-	return leads(w) ? w->self.name : bytes_of(w->leader.node);
+	return is_leading(w) ? w->self.name : bytes_of(w->leader.node);
 }
 
-/* As it said last. If that was no farewell, and is long ago, or it says that it leads and
- * another one does: silent. */
-static struct bytes state_of(const struct watch *w, const struct group_node *n,
-			     uint64_t silent_ms)
+/* The node's last reported state. A node that has not stopped is shown as "silent" if
+ * its report is stale, or if it claims to lead while another node does. */
+static struct bytes displayed_state(const struct watch *w,
+				    const struct group_node *n,
+				    uint64_t silent_ms)
 {
-	bool leads = bytes_equal(n->state, BYTES("leader")) ||
-		     bytes_equal(n->state, BYTES("loading"));
+	bool claims_lead = bytes_equal(n->state, BYTES("leader")) ||
+			   bytes_equal(n->state, BYTES("loading"));
 
 	if (bytes_equal(n->state, BYTES("stopped")) ||
 	    bytes_equal(n->state, BYTES("misses turns")))
 		return n->state;
 	return (silent_ms > 2 * w->lease.lease_ms && !w->reports_wait) ||
-			       (leads && !bytes_equal(n->name, leader(w)))
+			       (claims_lead &&
+				!bytes_equal(n->name, leader_name(w)))
 		       ? BYTES("silent")
 		       : n->state;
 }
@@ -68,8 +70,8 @@ static void put_nodes(const struct watch *w, struct json *j)
 
 		json_object(j, NULL);
 		json_text(j, "node", n->name);
-		json_bool(j, "leads", bytes_equal(n->name, leader(w)));
-		json_text(j, "state", state_of(w, n, silent_ms));
+		json_bool(j, "leads", bytes_equal(n->name, leader_name(w)));
+		json_text(j, "state", displayed_state(w, n, silent_ms));
 		json_text(j, "agents", n->agents);
 		json_text_or_null(j, "http", n->http);
 		json_text(j, "version", n->version);
@@ -80,11 +82,11 @@ static void put_nodes(const struct watch *w, struct json *j)
 	json_end(j);
 }
 
-void watch_nodes(struct watch *w, void (*each)(void *ctx, const char *http),
-		 void *ctx)
+void election_each_peer(struct watch *w,
+			void (*each)(void *ctx, const char *http), void *ctx)
 {
 	const struct roster *r;
-	char http[WATCH_ADDRESS_MAX];
+	char http[NODE_ADDRESS_MAX];
 
 	(void)pthread_mutex_lock(&w->lock);
 	r = &w->rosters[w->newest];
@@ -104,7 +106,7 @@ void watch_nodes(struct watch *w, void (*each)(void *ctx, const char *http),
 
 static void put_error(const struct watch *w, struct json *j)
 {
-	uint64_t late = watch_late_ms(w, watch_clock());
+	uint64_t late = election_query_delay_ms(w, watch_clock());
 	char text[64];
 
 	if (w->err != OK || late == 0) {
@@ -118,7 +120,7 @@ static void put_error(const struct watch *w, struct json *j)
 	json_text(j, "error", bytes_of(text));
 }
 
-void watch_write(struct watch *w, struct buf *out)
+void election_write_status(struct watch *w, struct buf *out)
 {
 	struct json j;
 
@@ -127,11 +129,11 @@ void watch_write(struct watch *w, struct buf *out)
 	json_object(&j, NULL);
 	json_text(&j, "node", w->self.name);
 	json_text(&j, "state", bytes_of(state_name(w->lease.state)));
-	json_text_or_null(&j, "leader", leader(w));
-	json_id(&j, "epoch", leads(w) ? w->epoch : w->lease.epoch);
+	json_text_or_null(&j, "leader", leader_name(w));
+	json_id(&j, "epoch", is_leading(w) ? w->epoch : w->lease.epoch);
 	json_id(&j, "turn", w->lease.batch);
 	json_number(&j, "lease_ms", w->lease.lease_ms);
-	json_text(&j, "replication", bytes_of(copies_name(w)));
+	json_text(&j, "replication", bytes_of(replication_name(w)));
 	json_number(&j, "replica_wait_ms", w->replica_wait_ms);
 	put_error(w, &j);
 	put_nodes(w, &j);
@@ -139,15 +141,15 @@ void watch_write(struct watch *w, struct buf *out)
 	(void)pthread_mutex_unlock(&w->lock);
 }
 
-static void gauge(struct buf *out, const char *name, uint64_t value,
-		  const char *help)
+static void put_gauge(struct buf *out, const char *name, uint64_t value,
+		      const char *help)
 {
 	metric_head(out, name, METRIC_GAUGE, help);
 	metric_put(out, name, NULL, value, 1);
 }
 
-static void gauge_ms(struct buf *out, const char *name, uint64_t ms,
-		     const char *help)
+static void put_gauge_ms(struct buf *out, const char *name, uint64_t ms,
+			 const char *help)
 {
 	metric_head(out, name, METRIC_GAUGE, help);
 	metric_put(out, name, NULL, ms, 1000);
@@ -156,30 +158,32 @@ static void gauge_ms(struct buf *out, const char *name, uint64_t ms,
 void watch_metrics(struct watch *w, struct buf *out)
 {
 	const struct roster *r;
-	uint64_t now = watch_clock(), there = 0;
+	uint64_t now = watch_clock(), n_alive = 0;
 
 	(void)pthread_mutex_lock(&w->lock);
 	r = &w->rosters[w->newest];
 	for (size_t i = 0; i < r->n; i++)
-		there += roster_silent_ms(r, &r->nodes[i], now) <
-			 2 * w->lease.lease_ms;
-	gauge(out, "treaty_group_leader", lease_holds(&w->lease, now),
-	      "1 if this node is the leader and its lease is valid.");
-	gauge(out, "treaty_group_nodes", there,
-	      "Cluster nodes seen within twice the lease time.");
-	gauge(out, "treaty_group_epoch", leads(w) ? w->epoch : w->lease.epoch,
-	      "Leadership epoch; increases with each new leader.");
-	gauge(out, "treaty_group_replicated",
-	      w->copies_known && w->copies == COPIES_AT_ONCE,
-	      "1 if the store replicates synchronously.");
-	gauge(out, "treaty_group_store_up",
-	      w->err == OK && watch_late_ms(w, now) == 0,
-	      "1 if this node can query the store for the leader.");
-	gauge_ms(
+		n_alive += roster_silent_ms(r, &r->nodes[i], now) <
+			   2 * w->lease.lease_ms;
+	put_gauge(out, "treaty_group_leader", lease_holds(&w->lease, now),
+		  "1 if this node is the leader and its lease is valid.");
+	put_gauge(out, "treaty_group_nodes", n_alive,
+		  "Cluster nodes seen within twice the lease time.");
+	put_gauge(out, "treaty_group_epoch",
+		  is_leading(w) ? w->epoch : w->lease.epoch,
+		  "Leadership epoch; increases with each new leader.");
+	put_gauge(out, "treaty_group_replicated",
+		  w->replication_known && w->replication == COPIES_AT_ONCE,
+		  "1 if the store replicates synchronously.");
+	put_gauge(out, "treaty_group_store_up",
+		  w->err == OK && election_query_delay_ms(w, now) == 0,
+		  "1 if this node can query the store for the leader.");
+	put_gauge_ms(
 		out, "treaty_group_replica_wait_seconds", w->replica_wait_ms,
 		"How long a commit of the store has been waiting for a synchronous replica.");
-	gauge_ms(out, "treaty_group_clock_skew_seconds",
-		 (uint64_t)llabs(watch_clock_offset_ms(w)),
-		 "Difference between this machine's clock and the database's.");
+	put_gauge_ms(
+		out, "treaty_group_clock_skew_seconds",
+		(uint64_t)llabs(watch_clock_offset_ms(w)),
+		"Difference between this machine's clock and the database's.");
 	(void)pthread_mutex_unlock(&w->lock);
 }

@@ -11,7 +11,7 @@ void roster_fini(struct roster *r)
 	arena_fini(&r->arena);
 }
 
-static struct group_node *grow(struct roster *r)
+static struct group_node *append_slot(struct roster *r)
 {
 	size_t cap = r->cap ? r->cap * 2 : 8;
 	struct group_node *nodes;
@@ -28,10 +28,10 @@ static struct group_node *grow(struct roster *r)
 	return &r->nodes[r->n++];
 }
 
-static void add(void *ctx, const struct group_node *from)
+static void add_node(void *ctx, const struct group_node *from)
 {
 	struct roster *r = ctx;
-	struct group_node *n = grow(r);
+	struct group_node *n = append_slot(r);
 
 	if (!n) {
 		r->err = E_NOMEM;
@@ -57,7 +57,7 @@ int roster_read(struct roster *r, struct store_group *g, uint64_t now_ms)
 	r->n = r->cap = 0;
 	r->err = OK;
 	r->read_ms = now_ms;
-	rc = store_group_nodes(g, add, r);
+	rc = store_group_nodes(g, add_node, r);
 	if (rc == OK)
 		rc = r->err;
 	if (rc != OK)

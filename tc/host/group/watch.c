@@ -10,10 +10,10 @@
 
 #include <sys/eventfd.h>
 
-#define LIST_MS  UINT64_C(2000) /* between two looks at the nodes */
-#define FRESH_MS 100            /* what is so old is good enough for who asks */
-#define LATE_MS  1000 /* the store does not answer: say what was known */
-#define PROBE_MS 200  /* for a connection to be refused */
+#define ROSTER_INTERVAL_MS UINT64_C(2000)
+#define FRESH_MS           100 /* a poll this recent is good enough for a redirect */
+#define QUERY_OVERDUE_MS   1000 /* after this, redirects use the last poll */
+#define PROBE_MS           200  /* the probe's connect timeout */
 
 #define REPLICA_LATE_MS  1000 /* a shorter wait for a replica is not reported */
 #define REPLICA_DOUBT_MS 2500 /* see is_replica_wait() */
@@ -35,29 +35,29 @@ static void unlock(struct watch *w)
 	(void)pthread_mutex_unlock(&w->lock);
 }
 
-/* ---- the thread; locked but for the calls of the store ---- */
+/* ---- the thread, which holds the lock except during queries ---- */
 
-static void tell_loop(struct watch *w)
+static void notify_loop(struct watch *w)
 {
 	(void)eventfd_write(w->fd, 1);
 }
 
-/* Begin and end a call that may take long. */
-static void ask(struct watch *w)
+/* These two release the lock around a query, which may block. */
+static void begin_query(struct watch *w)
 {
-	w->asked_ms = watch_clock();
+	w->query_start_ms = watch_clock();
 	unlock(w);
 }
 
-static void asked(struct watch *w)
+static void end_query(struct watch *w)
 {
 	lock(w);
-	w->asked_ms = 0;
+	w->query_start_ms = 0;
 }
 
-static void copy(char to[WATCH_ADDRESS_MAX], struct bytes from)
+static void copy_address(char to[NODE_ADDRESS_MAX], struct bytes from)
 {
-	size_t n = from.len < WATCH_ADDRESS_MAX ? from.len : 0;
+	size_t n = from.len < NODE_ADDRESS_MAX ? from.len : 0;
 
 	if (n > 0)
 		memcpy(to, from.data, n);
@@ -101,8 +101,8 @@ static void note_replica(struct watch *w, const struct group_view *v)
 	w->replica_wait_ms = late ? v->replica_wait_ms : 0;
 	w->reports_wait = late && v->put_node_waits;
 	if (late)
-		w->moved_ms =
-			watch_clock(); /* no lease runs out: see may_list() */
+		w->progress_ms =
+			watch_clock(); /* no lease runs out: see may_refresh_roster() */
 }
 
 /* Changes the offset only when a measurement disproves it, so that the network's jitter
@@ -128,21 +128,22 @@ static void note_clock(struct watch *w, const struct group_view *v)
 
 static void note_leader(struct watch *w, const struct group_view *v)
 {
-	bool news = !bytes_equal(bytes_of(w->leader.node), v->leader) ||
-		    v->epoch != w->lease.epoch;
+	bool changed = !bytes_equal(bytes_of(w->leader.node), v->leader) ||
+		       v->epoch != w->lease.epoch;
 
-	copy(w->leader.node, v->leader);
-	copy(w->leader.agents, v->agents);
-	copy(w->leader.http, v->http);
-	if (news && v->epoch > 0)
+	copy_address(w->leader.node, v->leader);
+	copy_address(w->leader.agents, v->agents);
+	copy_address(w->leader.http, v->http);
+	if (changed && v->epoch > 0)
 		LOG_INFO("another coordinator leads the group",
 			 LOG_B("node", v->leader), LOG_B("address", v->agents),
 			 LOG_U("epoch", v->epoch));
 }
 
-/* To us, or to anybody. An earlier process of this node (its name is ours alone) has
- * ended, and may not have come to say so. */
-static bool is_free(const struct watch *w, const struct group_view *v)
+/* True if the lease was released to this node or to any node. It is also free if it
+ * belongs to a dead earlier process of this node, since node names are unique. */
+static bool is_lease_available(const struct watch *w,
+			       const struct group_view *v)
 {
 	if (v->released)
 		return v->next.len == 0 || bytes_equal(v->next, w->self.name);
@@ -150,8 +151,8 @@ static bool is_free(const struct watch *w, const struct group_view *v)
 	       bytes_equal(v->leader, w->self.name);
 }
 
-/* Somebody of our name is at work: not an earlier process of ours, of which no more
- * than the turn can come that it had sent. */
+/* Detects a live leader with this node's name. An earlier process of this node could add
+ * at most the one batch that it had in flight. */
 static bool has_duplicate_node_name(const struct watch *w,
 				    const struct group_view *v)
 {
@@ -160,7 +161,7 @@ static bool has_duplicate_node_name(const struct watch *w,
 	       bytes_equal(v->leader, w->self.name);
 }
 
-/* What is in the store could not be loaded, so nobody must wait for that. */
+/* Such a node could not load the store, so it must not delay a failover by trying. */
 static bool has_other_coordinator_name(const struct watch *w,
 				       const struct group_view *v)
 {
@@ -168,16 +169,16 @@ static bool has_other_coordinator_name(const struct watch *w,
 	       !bytes_equal(v->coordinator, w->coordinator);
 }
 
-/* False: this node must not be of the group, as it is configured. */
-static bool belongs(struct watch *w, const struct group_view *v)
+/* False if this node's configuration conflicts with the cluster. Sets w->err. */
+static bool check_membership(struct watch *w, const struct group_view *v)
 {
-	bool stranger = has_other_coordinator_name(w, v);
+	bool wrong_coordinator = has_other_coordinator_name(w, v);
 
-	if (!stranger && !has_duplicate_node_name(w, v))
+	if (!wrong_coordinator && !has_duplicate_node_name(w, v))
 		return true;
-	w->err = stranger ? E_INVALID : E_CONFLICT;
+	w->err = wrong_coordinator ? E_INVALID : E_CONFLICT;
 	buf_clear(&w->error);
-	if (stranger)
+	if (wrong_coordinator)
 		buf_printf(
 			&w->error,
 			"this cluster's transactions belong to coordinator %.*s, but this node is configured as %.*s; set coordinator = %.*s on every node",
@@ -192,114 +193,117 @@ static bool belongs(struct watch *w, const struct group_view *v)
 	return false;
 }
 
-static void note_life(struct watch *w, const struct group_view *v)
+static void note_progress(struct watch *w, const struct group_view *v)
 {
 	if (v->epoch != w->lease.epoch)
 		w->first_batch = v->batch;
 	if (v->epoch != w->lease.epoch || v->batch != w->lease.batch)
-		w->moved_ms = watch_clock();
+		w->progress_ms = watch_clock();
 }
 
-/* A short wait may be the start of an outage, which then grows long and renews moved_ms. Later
+/* A short wait may be the start of an outage, which then grows long and renews progress_ms. Later
  * it is an ordinary commit, of an application that shares the database. */
 static bool is_replica_wait(const struct watch *w, const struct group_view *v)
 {
 	return v->replica_wait_ms > 0 &&
-	       watch_clock() < w->moved_ms + REPLICA_DOUBT_MS;
+	       watch_clock() < w->progress_ms + REPLICA_DOUBT_MS;
 }
 
-static enum lease_action take(struct watch *w, uint64_t epoch, uint64_t batch)
+static enum lease_action take_epoch(struct watch *w, uint64_t epoch,
+				    uint64_t batch)
 {
 	uint64_t taken = 0;
 	int rc;
 
 	LOG_INFO("taking over the group", LOG_U("epoch", epoch + 1),
 		 LOG_U("turn", batch), LOG_S("from", w->leader.node));
-	ask(w);
+	begin_query(w);
 	rc = store_group_take(w->group, epoch, batch, w->self.name, &taken);
-	asked(w);
+	end_query(w);
 	if (rc == OK) {
 		w->epoch = taken;
-		return lease_hear(&w->lease, LEASE_EV_TAKEN);
+		return lease_on_event(&w->lease, LEASE_EV_TAKEN);
 	}
 	if (rc == E_CONFLICT)
-		return lease_hear(&w->lease, LEASE_EV_BEATEN);
+		return lease_on_event(&w->lease, LEASE_EV_RACE_LOST);
 	note_error(w, rc);
-	return lease_hear(&w->lease, LEASE_EV_BLIND);
+	return lease_on_event(&w->lease, LEASE_EV_POLL_FAILED);
 }
 
-static void look(struct watch *w)
+static void poll_leader(struct watch *w)
 {
-	struct lease_sight s = { .asked_ms = watch_clock() };
+	struct lease_poll s = { .query_start_ms = watch_clock() };
 	struct group_view v;
 	enum lease_action action;
 	int rc;
 
-	w->hurry = false;
-	ask(w);
+	w->poll_now = false;
+	begin_query(w);
 	rc = store_group_look(w->group, &v);
 	s.now_ms = watch_clock();
 	s.gone = rc == OK && v.epoch > 0 && !v.session &&
 		 probe_refused(&w->probe, PROBE_MS);
-	/* Also of one that was gone before we came. */
+	/* Also probe a leader that died before this node started. */
 	if (rc == OK && (v.session || !w->probe.address[0]))
 		probe_set(&w->probe, v.agents, s.now_ms);
-	asked(w);
+	end_query(w);
 	note_error(w, rc);
 	if (rc != OK) {
-		lease_blind(&w->lease, watch_clock());
+		lease_on_poll_failure(&w->lease, watch_clock());
 		return;
 	}
 	s.epoch = v.epoch;
 	s.batch = v.batch;
 	s.lease_ms = v.lease_ms;
 	s.ours = v.ours;
-	s.released = is_free(w, &v);
+	s.released = is_lease_available(w, &v);
 	note_replica(w, &v);
 	note_clock(w, &v);
-	note_life(w, &v);
+	note_progress(w, &v);
 	s.replica_wait = is_replica_wait(w, &v);
-	if (!belongs(w, &v)) {
-		lease_blind(&w->lease, watch_clock());
+	if (!check_membership(w, &v)) {
+		lease_on_poll_failure(&w->lease, watch_clock());
 		return;
 	}
 	if (!v.ours)
 		note_leader(w, &v);
-	action = lease_saw(&w->lease, &s);
+	action = lease_on_poll(&w->lease, &s);
 	if (action == LEASE_TAKE)
-		action = take(w, v.epoch, v.batch);
+		action = take_epoch(w, v.epoch, v.batch);
 	else if (action == LEASE_LOAD)
 		w->epoch = v.epoch;
 	if (action == LEASE_LOAD)
-		w->list_at_ms = 0; /* others must know where we are */
+		w->roster_due_ms =
+			0; /* publish this node's addresses at once */
 }
 
-/* Tell the others of us, and read who they are. */
-static void list(struct watch *w)
+/* Publishes this node's status and reads that of the others. */
+static void refresh_roster(struct watch *w)
 {
 	static const char *const states[LEASE_STATES] = {
 		"standby", "taking over", "loading", "leader", "stopping"
 	};
 	struct roster *spare = &w->rosters[!w->newest];
-	enum group_copies copies = COPIES_NONE;
+	enum group_copies replication = COPIES_NONE;
 	struct group_view v = { .batch = w->lease.batch };
 	int rc;
 
 	w->self.state = bytes_of(states[w->lease.state]);
 	w->self.seen_batch = w->lease.batch;
-	ask(w);
+	begin_query(w);
 	rc = store_group_look(w->group, &v);
-	/* A write that hangs would blind this thread, which has to report why. */
+	/* A blocked write would keep this thread from reporting the replica wait. */
 	if (rc == OK &&
 	    !(v.put_node_waits && v.replica_wait_ms >= REPLICA_LATE_MS))
 		rc = store_group_put_node(w->group, &w->self);
 	if (rc == OK)
 		rc = roster_read(spare, w->group, watch_clock());
 	if (rc == OK)
-		rc = store_group_copies(w->group, &copies);
-	asked(w);
-	w->list_at_ms = watch_clock() + LIST_MS;
-	if (w->lease.state != LEASE_STANDBY) /* else the next look tells */
+		rc = store_group_copies(w->group, &replication);
+	end_query(w);
+	w->roster_due_ms = watch_clock() + ROSTER_INTERVAL_MS;
+	if (w->lease.state !=
+	    LEASE_STANDBY) /* a standby's next poll reports it */
 		note_error(w, rc);
 	if (rc != OK)
 		return;
@@ -307,30 +311,32 @@ static void list(struct watch *w)
 	if (w->lease.state != LEASE_STANDBY) {
 		note_replica(w, &v);
 		note_clock(w, &v);
-		w->lease.batch = v.batch; /* for people */
+		w->lease.batch = v.batch; /* for the status page */
 	}
-	w->copies = copies;
-	w->copies_known = true;
+	w->replication = replication;
+	w->replication_known = true;
 }
 
-/* A list may take so long that time is counted anew (lease.h), so who waits for the
- * end of a lease does nothing else. */
-static bool may_list(const struct watch *w)
+/* A slow refresh would restart the lease timer (lease.h), so a standby skips it while
+ * the lease is running out. */
+static bool may_refresh_roster(const struct watch *w)
 {
 	if (w->lease.state != LEASE_STANDBY)
 		return true;
-	/* Before anybody has led there are no tables to be in. */
+	/* The tables do not exist before the first leader. */
 	return w->lease.epoch > 0 &&
-	       watch_clock() < w->moved_ms + w->lease.lease_ms / 2;
+	       watch_clock() < w->progress_ms + w->lease.lease_ms / 2;
 }
 
-static uint64_t next_at(const struct watch *w)
+static uint64_t next_wakeup_ms(const struct watch *w)
 {
-	uint64_t look_at = w->lease.state == LEASE_STANDBY
-				   ? lease_look_at(&w->lease)
-				   : UINT64_MAX;
+	uint64_t poll_due_ms = w->lease.state == LEASE_STANDBY
+				       ? lease_next_poll_ms(&w->lease)
+				       : UINT64_MAX;
 
-	return may_list(w) && w->list_at_ms < look_at ? w->list_at_ms : look_at;
+	return may_refresh_roster(w) && w->roster_due_ms < poll_due_ms
+		       ? w->roster_due_ms
+		       : poll_due_ms;
 }
 
 static void wait_until(struct watch *w, uint64_t at_ms)
@@ -344,7 +350,7 @@ static void wait_until(struct watch *w, uint64_t at_ms)
 	(void)pthread_cond_timedwait(&w->wake, &w->lock, &ts);
 }
 
-static void *run(void *ctx)
+static void *election_thread(void *ctx)
 {
 	struct watch *w = ctx;
 
@@ -353,23 +359,23 @@ static void *run(void *ctx)
 		uint64_t now = watch_clock();
 
 		if (w->lease.state == LEASE_STANDBY &&
-		    (w->hurry || now >= lease_look_at(&w->lease))) {
-			look(w);
-			tell_loop(w);
-		} else if (now >= next_at(w)) {
-			list(w);
-			tell_loop(w);
+		    (w->poll_now || now >= lease_next_poll_ms(&w->lease))) {
+			poll_leader(w);
+			notify_loop(w);
+		} else if (now >= next_wakeup_ms(w)) {
+			refresh_roster(w);
+			notify_loop(w);
 		} else {
-			wait_until(w, next_at(w));
+			wait_until(w, next_wakeup_ms(w));
 		}
 	}
 	unlock(w);
 	return NULL;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
-static int keep_texts(struct watch *w, const struct watch_config *c)
+static int copy_config(struct watch *w, const struct election_config *c)
 {
 	struct group_node *self = &w->self;
 
@@ -384,22 +390,23 @@ static int keep_texts(struct watch *w, const struct watch_config *c)
 		       : E_NOMEM;
 }
 
-/* The process's signals are for the loop. */
-static int start(struct watch *w)
+/* Blocks all signals in the thread, because the event loop handles them. */
+static int start_thread(struct watch *w)
 {
 	sigset_t all, before;
 	int rc;
 
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&w->thread, NULL, run, w);
+	rc = pthread_create(&w->thread, NULL, election_thread, w);
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 	w->started = rc == 0;
 	return rc == 0 ? OK : E_IO;
 }
 
-int watch_new(struct watch **out, const struct mem *mem,
-	      struct store_group *group, const struct watch_config *config)
+int election_new(struct watch **out, const struct mem *mem,
+		 struct store_group *group,
+		 const struct election_config *config)
 {
 	struct watch *w = mem_alloc(mem, sizeof *w);
 	int rc;
@@ -418,20 +425,20 @@ int watch_new(struct watch **out, const struct mem *mem,
 	clock_cond_init(&w->wake);
 	lease_init(&w->lease, config->lease_ms, watch_clock());
 	w->self.lease_ms = config->lease_ms;
-	w->lease.looked_ms = 0; /* look at once */
+	w->lease.polled_ms = 0; /* poll at once */
 	w->fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	rc = keep_texts(w, config);
+	rc = copy_config(w, config);
 	if (rc == OK)
-		rc = w->fd < 0 ? E_IO : start(w);
+		rc = w->fd < 0 ? E_IO : start_thread(w);
 	if (rc != OK) {
-		watch_free(w);
+		election_free(w);
 		return rc;
 	}
 	*out = w;
 	return OK;
 }
 
-static void end_thread(struct watch *w)
+static void stop_thread(struct watch *w)
 {
 	if (!w->started)
 		return;
@@ -443,11 +450,11 @@ static void end_thread(struct watch *w)
 	w->started = false;
 }
 
-void watch_free(struct watch *w)
+void election_free(struct watch *w)
 {
 	if (!w)
 		return;
-	end_thread(w);
+	stop_thread(w);
 	store_group_close(w->group);
 	(void)pthread_cond_destroy(&w->wake);
 	(void)pthread_mutex_destroy(&w->lock);
@@ -460,19 +467,19 @@ void watch_free(struct watch *w)
 	mem_free(w->mem, w);
 }
 
-/* ---- the loop's ---- */
+/* ---- called by the event loop ---- */
 
 int64_t watch_clock_offset_ms(const struct watch *w)
 {
 	return atomic_load_explicit(&w->clock_offset_ms, memory_order_relaxed);
 }
 
-int watch_fd(const struct watch *w)
+int election_fd(const struct watch *w)
 {
 	return w->fd;
 }
 
-void watch_collect(struct watch *w)
+void election_drain_fd(struct watch *w)
 {
 	eventfd_t n;
 
@@ -489,7 +496,7 @@ enum lease_state watch_state(struct watch *w)
 	return state;
 }
 
-uint64_t watch_epoch(struct watch *w)
+uint64_t election_epoch(struct watch *w)
 {
 	uint64_t epoch;
 
@@ -530,38 +537,39 @@ int watch_refuses(struct watch *w, struct buf *error)
 void election_on_event(struct watch *w, enum lease_event event)
 {
 	lock(w);
-	(void)lease_hear(&w->lease, event);
-	w->list_at_ms = 0;
+	(void)lease_on_event(&w->lease, event);
+	w->roster_due_ms = 0;
 	(void)pthread_cond_signal(&w->wake);
 	unlock(w);
 }
 
-uint64_t watch_late_ms(const struct watch *w, uint64_t now_ms)
+uint64_t election_query_delay_ms(const struct watch *w, uint64_t now_ms)
 {
-	return w->asked_ms > 0 && now_ms > w->asked_ms + LATE_MS
-		       ? now_ms - w->asked_ms
+	return w->query_start_ms > 0 &&
+			       now_ms > w->query_start_ms + QUERY_OVERDUE_MS
+		       ? now_ms - w->query_start_ms
 		       : 0;
 }
 
-/* As a standby knows it; locked. */
+/* Fills in the leader's addresses on a standby. Needs the lock. */
 static void find_leader(struct watch *w, uint64_t now, struct door_lead *out)
 {
-	bool late = watch_late_ms(w, now) > 0;
-	bool fresh = now < w->lease.looked_ms + FRESH_MS;
+	bool late = election_query_delay_ms(w, now) > 0;
+	bool fresh = now < w->lease.polled_ms + FRESH_MS;
 	bool known = late || lease_has_leader(&w->lease, now);
 
 	if (!fresh && !late) {
-		w->hurry = true;
+		w->poll_now = true;
 		(void)pthread_cond_signal(&w->wake);
 	}
-	w->told = w->leader;
-	if (known && w->told.http[0])
-		out->http = w->told.http;
-	if (known && (fresh || late) && w->told.agents[0])
-		out->agents = w->told.agents;
+	w->returned = w->leader;
+	if (known && w->returned.http[0])
+		out->http = w->returned.http;
+	if (known && (fresh || late) && w->returned.agents[0])
+		out->agents = w->returned.agents;
 }
 
-struct door_lead watch_lead(struct watch *w)
+struct door_lead election_leader(struct watch *w)
 {
 	struct door_lead out = { .ours = false };
 	uint64_t now = watch_clock();
@@ -580,31 +588,31 @@ struct door_lead watch_lead(struct watch *w)
 	return out;
 }
 
-void watch_sent(struct watch *w, uint64_t now_ms)
+void election_batch_sent(struct watch *w, uint64_t now_ms)
 {
 	lock(w);
 	lease_sent(&w->lease, now_ms);
 	unlock(w);
 }
 
-void watch_confirmed(struct watch *w, uint64_t sent_ms)
+void election_batch_confirmed(struct watch *w, uint64_t sent_ms)
 {
 	lock(w);
 	lease_confirmed(&w->lease, sent_ms);
 	unlock(w);
 }
 
-uint64_t watch_sign_in(struct watch *w)
+uint64_t election_heartbeat_due_ms(struct watch *w)
 {
 	uint64_t now = watch_clock(), at;
 
 	lock(w);
-	at = lease_sign_at(&w->lease);
+	at = lease_next_heartbeat_ms(&w->lease);
 	unlock(w);
 	return at > now ? at - now : 0;
 }
 
-bool watch_holds(struct watch *w)
+bool election_holds_lease(struct watch *w)
 {
 	uint64_t now = watch_clock();
 	bool holds;
@@ -615,7 +623,7 @@ bool watch_holds(struct watch *w)
 	return holds;
 }
 
-bool watch_is_expired(struct watch *w)
+bool election_lease_expired(struct watch *w)
 {
 	uint64_t now = watch_clock();
 	bool expired;
@@ -627,16 +635,16 @@ bool watch_is_expired(struct watch *w)
 	return expired;
 }
 
-/* Locked. Of those that had the newest list. */
+/* True for another standby that has reported recently. Needs the lock. */
 static bool can_lead(const struct watch *w, const struct group_node *n)
 {
 	return roster_silent_ms(&w->rosters[w->newest], n, watch_clock()) <=
-		       2 * LIST_MS + w->lease.lease_ms &&
+		       2 * ROSTER_INTERVAL_MS + w->lease.lease_ms &&
 	       bytes_equal(n->state, BYTES("standby")) &&
 	       !bytes_equal(n->name, w->self.name);
 }
 
-int watch_can_move(struct watch *w, struct bytes node)
+int election_can_transfer(struct watch *w, struct bytes node)
 {
 	const struct group_node *n;
 	int rc;
@@ -651,7 +659,7 @@ int watch_can_move(struct watch *w, struct bytes node)
 	return rc;
 }
 
-struct bytes watch_successor(struct watch *w)
+struct bytes election_successor(struct watch *w)
 {
 	const struct roster *r;
 	const struct group_node *best = NULL;
@@ -662,34 +670,34 @@ struct bytes watch_successor(struct watch *w)
 		if (can_lead(w, &r->nodes[i]) &&
 		    (!best || r->nodes[i].silent_ms < best->silent_ms))
 			best = &r->nodes[i];
-	copy(w->told.node, best ? best->name : BYTES(""));
+	copy_address(w->returned.node, best ? best->name : BYTES(""));
 	unlock(w);
-	return bytes_of(w->told.node);
+	return bytes_of(w->returned.node);
 }
 
-struct door_lead watch_address(struct watch *w, struct bytes node)
+struct door_lead election_node_address(struct watch *w, struct bytes node)
 {
 	const struct group_node *n;
 
 	lock(w);
 	n = roster_find(&w->rosters[w->newest], node);
-	copy(w->told.agents, n ? n->agents : BYTES(""));
-	copy(w->told.http, n ? n->http : BYTES(""));
+	copy_address(w->returned.agents, n ? n->agents : BYTES(""));
+	copy_address(w->returned.http, n ? n->http : BYTES(""));
 	unlock(w);
 	return (struct door_lead){
-		.agents = w->told.agents[0] ? w->told.agents : NULL,
-		.http = w->told.http[0] ? w->told.http : NULL,
+		.agents = w->returned.agents[0] ? w->returned.agents : NULL,
+		.http = w->returned.http[0] ? w->returned.http : NULL,
 	};
 }
 
-/* The session may be one with the server that is gone. Later than this somebody else
- * has taken over. */
-void watch_warn(struct watch *w)
+/* Retries, because the connection may still point to the failed database server. After
+ * one lease, another node has taken over anyway. */
+void election_report_lost_batches(struct watch *w)
 {
 	uint64_t end = watch_clock() + w->lease.lease_ms;
 	int rc;
 
-	end_thread(w);
+	stop_thread(w);
 	if (w->epoch == 0 && w->lease.epoch == 0)
 		return;
 	w->self.state = BYTES("misses turns");
@@ -703,15 +711,15 @@ void watch_warn(struct watch *w)
 
 int election_transfer(struct watch *w, struct bytes next)
 {
-	end_thread(w);
+	stop_thread(w);
 	return store_group_release(w->group, w->epoch, next);
 }
 
-void watch_leave(struct watch *w)
+void election_leave(struct watch *w)
 {
 	int rc = OK;
 
-	end_thread(w);
+	stop_thread(w);
 	w->self.state = BYTES("stopped");
 	if (w->lease.state == LEASE_LOADING)
 		rc = store_group_release(w->group, w->epoch, BYTES(""));

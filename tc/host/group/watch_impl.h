@@ -1,7 +1,7 @@
 #ifndef TC_HOST_GROUP_WATCH_IMPL_H
 #define TC_HOST_GROUP_WATCH_IMPL_H
 
-/* watch.c has the thread and what the loop asks, report.c what people see. */
+/* Internals shared by watch.c (the election) and report.c (status and metrics). */
 
 #include "base/buf.h"
 #include "tc/host/group/probe.h"
@@ -11,17 +11,17 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#define WATCH_ADDRESS_MAX 256
+#define NODE_ADDRESS_MAX 256
 
-struct watch_leader {
-	char node[WATCH_ADDRESS_MAX];
-	char agents[WATCH_ADDRESS_MAX];
-	char http[WATCH_ADDRESS_MAX];
+struct node_addresses {
+	char node[NODE_ADDRESS_MAX];
+	char agents[NODE_ADDRESS_MAX];
+	char http[NODE_ADDRESS_MAX];
 };
 
 struct watch {
 	const struct mem *mem;
-	struct arena arena; /* of the texts of the next two */
+	struct arena arena; /* holds the strings of the next two */
 	struct group_node self;
 	struct bytes coordinator;
 	int fd;
@@ -29,37 +29,35 @@ struct watch {
 	bool started;
 	_Atomic int64_t clock_offset_ms; /* see watch_clock_offset_ms() */
 
-	/* the thread's */
+	/* Owned by the election thread. */
 	struct store_group *group;
 	struct probe probe; /* where the leader listens */
-	uint64_t list_at_ms;
-	uint64_t moved_ms; /* when the leader was last seen to do something */
-	uint64_t first_batch; /* that was seen of its epoch */
+	uint64_t roster_due_ms;
+	uint64_t progress_ms; /* when the leader last made progress */
+	uint64_t first_batch; /* the first one observed in this epoch */
 
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
-	/* under the lock */
+	/* Protected by the lock. */
 	bool stop;
-	bool hurry; /* somebody wants to know who leads */
+	bool poll_now; /* a client needs the leader's address */
 	struct lease lease;
-	uint64_t
-		asked_ms; /* the store is being asked since then; 0: it is not */
+	uint64_t query_start_ms; /* 0: no query is running */
 	uint64_t epoch;
-	struct watch_leader leader;
-	int err;          /* of the last look */
-	struct buf error; /* its story */
+	struct node_addresses leader;
+	int err;          /* of the last poll */
+	struct buf error; /* its message */
 	struct roster rosters[2];
-	int newest; /* of them; the other is the thread's */
-	bool copies_known;
-	enum group_copies copies;
-	uint64_t
-		replica_wait_ms; /* as in the last view, if that is long; else 0 */
-	bool reports_wait;       /* so nodes cannot update their rows either */
+	int newest; /* the published roster; the thread fills the other */
+	bool replication_known;
+	enum group_copies replication;
+	uint64_t replica_wait_ms; /* from the last poll; 0 if short */
+	bool reports_wait; /* that wait also blocks the nodes' status rows */
 
-	struct watch_leader told; /* the loop's: what watch_lead() gave away */
+	struct node_addresses returned; /* strings lent to the event loop */
 };
 
-/* For how long the store has kept us waiting, if that is too long; else 0. Locked. */
-uint64_t watch_late_ms(const struct watch *w, uint64_t now_ms);
+/* How long the running query has taken if it is overdue, otherwise 0. Needs the lock. */
+uint64_t election_query_delay_ms(const struct watch *w, uint64_t now_ms);
 
 #endif

@@ -158,7 +158,7 @@ static void *registrar_thread(void *ctx)
 		const bool last_round = r->stopping;
 		char wanted[ADDRESS_MAX] = "";
 
-		if (!r->watch || !watch_is_expired(r->watch))
+		if (!r->watch || !election_lease_expired(r->watch))
 			memcpy(wanted, r->wanted, sizeof wanted);
 		r->has_news = false;
 		(void)pthread_mutex_unlock(&r->lock);

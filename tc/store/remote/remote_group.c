@@ -359,7 +359,7 @@ static int drop_witnesses(struct remote_group *g,
 }
 
 /* A node that finds batches missing records that in the store before it exits
- * (watch_warn()). But a node that saw a later batch may also mean that the leader is
+ * (election_report_lost_batches()). But a node that saw a later batch may also mean that the leader is
  * alive. */
 static int check_nodes(struct remote_group *g, uint64_t batch)
 {

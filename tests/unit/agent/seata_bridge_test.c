@@ -29,8 +29,8 @@ struct rig {
 	uint32_t frame; /* and in which frame */
 };
 
-static int introduce(void *ctx, const char *ip, struct buf *out,
-		     const char **why)
+static int put_credentials(void *ctx, const char *ip, struct buf *out,
+			   const char **why)
 {
 	(void)ctx;
 	(void)why;
@@ -76,8 +76,8 @@ static void put(struct rig *r, enum seata_kind kind, uint32_t id,
 	begin = seata_frame_begin(&b, &head);
 	buf_put(&b, words);
 	seata_frame_end(&b, begin);
-	assert_int_equal(bridge_hear(r->b, r->server, r->role, buf_bytes(&b),
-				     &used, r->now, &why),
+	assert_int_equal(bridge_receive(r->b, r->server, r->role, buf_bytes(&b),
+					&used, r->now, &why),
 			 OK);
 	assert_int_equal(used, b.len);
 	buf_fini(&b);
@@ -103,7 +103,7 @@ static int try_ask(struct rig *r, struct msg *m)
 		m->id = ++r->last_id;
 	buf_init(&body, &mem_heap);
 	assert_int_equal(msg_encode(&body, m), OK);
-	rc = bridge_ask(r->b, buf_bytes(&body), r->now);
+	rc = bridge_submit(r->b, buf_bytes(&body), r->now);
 	buf_fini(&body);
 	return rc;
 }
@@ -147,8 +147,9 @@ static void start(struct rig *r)
 	const struct bridge_config config = { .application = BYTES("stock"),
 					      .servers = 2,
 					      .message_max = 1 << 20,
-					      .patience_ms = 10000,
-					      .introduce = introduce };
+					      .reply_timeout_ms = 10000,
+					      .put_credentials =
+						      put_credentials };
 	const struct bytes db = BYTES("jdbc:r");
 
 	*r = (struct rig){ .now = 1000 };
@@ -203,10 +204,11 @@ static void check_rows(const char *resource, const char *const (*rows)[3],
 	for (size_t i = 0; i < n; i++)
 		keys[i].data = all.data + (uintptr_t)keys[i].data;
 	if (wanted) {
-		assert_int_equal(rows_put(&text, keys, n), OK);
+		assert_int_equal(seata_format_lock_keys(&text, keys, n), OK);
 		assert_string_equal(buf_text(&text), wanted);
 	} else {
-		assert_int_equal(rows_put(&text, keys, n), E_UNSUPPORTED);
+		assert_int_equal(seata_format_lock_keys(&text, keys, n),
+				 E_UNSUPPORTED);
 	}
 	buf_fini(&all);
 	buf_fini(&text);
@@ -271,7 +273,7 @@ static void test_a_taken_row_is_asked_for_until_time_is_over(void **state)
 	answer(&r, &taken);
 	assert_int_equal(heard(&r).type, 0);
 	r.now = bridge_deadline(r.b);
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	assert_int_equal(said(&r, 0, BRIDGE_RM).type, SEATA_REGISTER);
 	r.now = 1100;
 	answer(&r, &taken);
@@ -394,7 +396,7 @@ static void test_a_request_is_known_as_long_as_it_is_waited_for(void **state)
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	r.now += 250000;
 	put(&r, SEATA_PONG, 0, (struct bytes){ 0 });
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	answer(&r, &(struct seata_msg){ .type = SEATA_COMMIT_DONE,
 					.ok = 1,
 					.status = GTX_COMMITTED });
@@ -408,7 +410,7 @@ static void test_a_request_is_known_as_long_as_it_is_waited_for(void **state)
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	lose(&r, 0);
 	r.now += 250000;
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	let_in(&r, 0);
 	ask(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
@@ -519,11 +521,11 @@ static void test_a_silent_server_is_given_up(void **state)
 	(void)state;
 	start(&r);
 	r.now = bridge_deadline(r.b);
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	assert_true(bridge_out(r.b, 0, BRIDGE_TM).len > 0); /* a ping */
 	assert_false(bridge_is_broken(r.b, 0, BRIDGE_TM));
 	r.now += 15000;
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	assert_true(bridge_is_broken(r.b, 0, BRIDGE_TM));
 	stop(&r);
 }
@@ -540,7 +542,7 @@ static void test_a_server_that_is_given_up_is_not_asked(void **state)
 	buf_init(&key, &mem_heap);
 	reg = registration(&key, keys, 0);
 	r.now += 15000;
-	bridge_time(r.b, r.now);
+	bridge_run_timers(r.b, r.now);
 	assert_true(bridge_is_broken(r.b, 0, BRIDGE_RM));
 	assert_int_equal(try_ask(&r, &reg), E_AGAIN);
 	buf_fini(&key);
@@ -625,7 +627,7 @@ static int register_somehow(struct rig *r)
 		(void)try_ask(r, welcome ? &reg : &hello);
 		mend(r, open);
 		n += serve(r);
-		bridge_time(r->b, r->now);
+		bridge_run_timers(r->b, r->now);
 		while ((m = heard(r)).type && m.type != MSG_REPLY)
 			welcome = m.type == MSG_WELCOME;
 		if (m.type == MSG_REPLY)
@@ -642,8 +644,8 @@ static void test_without_memory_no_branch_is_registered_twice(void **state)
 	struct bridge_config config = { .application = BYTES("stock"),
 					.servers = 1,
 					.message_max = 1 << 20,
-					.patience_ms = 10000,
-					.introduce = introduce };
+					.reply_timeout_ms = 10000,
+					.put_credentials = put_credentials };
 	struct flaky f;
 	long n = 0;
 

@@ -104,7 +104,7 @@ static bool exclude(const struct lock_keys *a, const struct seata_keys *b)
 static bool meets(enum dialect dialect, const struct column_case *c, size_t n,
 		  const char *text)
 {
-	const enum seata_rows rows =
+	const enum seata_key_style rows =
 		dialect == DIALECT_MYSQL ? SEATA_COMMON_FOLDED : SEATA_COMMON;
 	struct lock_keys ours;
 	struct seata_keys theirs;

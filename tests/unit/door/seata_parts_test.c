@@ -8,8 +8,8 @@
 #include <zstd.h>
 
 #include "base/lock_key.h"
+#include "tc/door/seata/decompress.h"
 #include "tc/door/seata/locks.h"
-#include "tc/door/seata/unpack.h"
 
 /* ---- compression ---- */
 
@@ -65,23 +65,24 @@ static void test_what_clients_compress_comes_whole_or_not_at_all(void **state)
 				       packed, sizeof packed);
 
 		buf_clear(&b);
-		assert_int_equal(seata_unpack(&b, kinds[i], in, LONG, &why),
+		assert_int_equal(seata_decompress(&b, kinds[i], in, LONG, &why),
 				 OK);
 		assert_int_equal(b.len, LONG);
 		assert_memory_equal(b.data, text, LONG);
 		buf_clear(&b);
-		assert_int_equal(seata_unpack(&b, kinds[i], in, LONG - 1, &why),
-				 E_LIMIT);
+		assert_int_equal(
+			seata_decompress(&b, kinds[i], in, LONG - 1, &why),
+			E_LIMIT);
 		buf_clear(&b);
 		in.len /= 2;
-		assert_int_equal(seata_unpack(&b, kinds[i], in, LONG, &why),
+		assert_int_equal(seata_decompress(&b, kinds[i], in, LONG, &why),
 				 E_INVALID);
 		buf_clear(&b);
-		assert_int_equal(
-			seata_unpack(&b, kinds[i], BYTES("noise"), LONG, &why),
-			E_INVALID);
+		assert_int_equal(seata_decompress(&b, kinds[i], BYTES("noise"),
+						  LONG, &why),
+				 E_INVALID);
 	}
-	assert_int_equal(seata_unpack(&b, 4, BYTES("x"), LONG, &why),
+	assert_int_equal(seata_decompress(&b, 4, BYTES("x"), LONG, &why),
 			 E_UNSUPPORTED);
 	assert_non_null(strstr(why, "transport.compressor"));
 	buf_fini(&b);
@@ -108,17 +109,17 @@ static void test_both_forms_of_lz4_are_read(void **state)
 		struct bytes in = packed[i];
 
 		buf_clear(&b);
-		assert_int_equal(seata_unpack(&b, SEATA_LZ4, in, 100, &why),
+		assert_int_equal(seata_decompress(&b, SEATA_LZ4, in, 100, &why),
 				 OK);
 		assert_string_equal(buf_text(&b),
 				    "hello hello hello hello hello hello");
 		buf_clear(&b);
-		assert_int_equal(seata_unpack(&b, SEATA_LZ4, in, 34, &why),
+		assert_int_equal(seata_decompress(&b, SEATA_LZ4, in, 34, &why),
 				 E_LIMIT);
 		for (in.len = 0; in.len < packed[i].len; in.len++) {
 			buf_clear(&b);
 			assert_int_equal(
-				seata_unpack(&b, SEATA_LZ4, in, 100, &why),
+				seata_decompress(&b, SEATA_LZ4, in, 100, &why),
 				E_INVALID);
 		}
 	}

@@ -13,7 +13,7 @@
 struct watcher {
 	struct lease l;
 	uint64_t now;
-	struct lease_sight next; /* what the store will say */
+	struct lease_poll next; /* what the store will say */
 };
 
 static void watcher_init(struct watcher *w)
@@ -25,11 +25,11 @@ static void watcher_init(struct watcher *w)
 
 static enum lease_action look(struct watcher *w)
 {
-	if (w->now < lease_look_at(&w->l))
-		w->now = lease_look_at(&w->l);
-	w->next.asked_ms = w->now;
+	if (w->now < lease_next_poll_ms(&w->l))
+		w->now = lease_next_poll_ms(&w->l);
+	w->next.query_start_ms = w->now;
 	w->next.now_ms = w->now += 2;
-	return lease_saw(&w->l, &w->next);
+	return lease_on_poll(&w->l, &w->next);
 }
 
 /* Until it takes over; how long that was. */
@@ -54,8 +54,8 @@ static void test_a_leader_that_stands_still_is_followed(void **state)
 	assert_true(lease_has_leader(&w.l, w.now));
 	assert_in_range(until_take(&w), LEASE - 10, LEASE + 510);
 	assert_false(lease_has_leader(&w.l, w.now));
-	assert_int_equal(lease_hear(&w.l, LEASE_EV_TAKEN), LEASE_LOAD);
-	assert_int_equal(lease_hear(&w.l, LEASE_EV_LOADED), LEASE_LEAD);
+	assert_int_equal(lease_on_event(&w.l, LEASE_EV_TAKEN), LEASE_LOAD);
+	assert_int_equal(lease_on_event(&w.l, LEASE_EV_LOADED), LEASE_LEAD);
 }
 
 /* A new lease comes to one node after the other. */
@@ -115,7 +115,7 @@ static void test_what_was_not_seen_does_not_count(void **state)
 	watcher_init(&w);
 	(void)look(&w);
 	for (int i = 0; i < 30; i++, w.now += 1000)
-		lease_blind(&w.l, w.now);
+		lease_on_poll_failure(&w.l, w.now);
 	/* Perhaps only we cannot see it: others are sent where it was. */
 	assert_true(lease_has_leader(&w.l, w.now));
 	assert_in_range(until_take(&w), LEASE, LEASE + 510);
@@ -153,16 +153,17 @@ static void test_after_a_pause_of_its_own_it_counts_anew(void **state)
 static void test_a_late_answer_counts_from_its_question(void **state)
 {
 	struct lease l;
-	struct lease_sight s = { .epoch = 7, .batch = 40 };
+	struct lease_poll s = { .epoch = 7, .batch = 40 };
 
 	(void)state;
 	lease_init(&l, LEASE, 1000);
-	for (s.asked_ms = 1000; s.asked_ms < 7000; s.asked_ms += 1000) {
-		s.now_ms = s.asked_ms + 999;
-		assert_int_equal(lease_saw(&l, &s), LEASE_WAIT);
+	for (s.query_start_ms = 1000; s.query_start_ms < 7000;
+	     s.query_start_ms += 1000) {
+		s.now_ms = s.query_start_ms + 999;
+		assert_int_equal(lease_on_poll(&l, &s), LEASE_WAIT);
 	}
-	s.now_ms = s.asked_ms;
-	assert_int_equal(lease_saw(&l, &s), LEASE_TAKE);
+	s.now_ms = s.query_start_ms;
+	assert_int_equal(lease_on_poll(&l, &s), LEASE_TAKE);
 }
 
 static void test_a_lost_answer_to_a_takeover_is_found_out(void **state)
@@ -172,14 +173,16 @@ static void test_a_lost_answer_to_a_takeover_is_found_out(void **state)
 	(void)state;
 	watcher_init(&w);
 	(void)until_take(&w);
-	assert_int_equal(lease_hear(&w.l, LEASE_EV_BLIND), LEASE_WAIT);
+	assert_int_equal(lease_on_event(&w.l, LEASE_EV_POLL_FAILED),
+			 LEASE_WAIT);
 	w.next.epoch++;
 	w.next.ours = true;
 	assert_int_equal(look(&w), LEASE_LOAD);
 
 	watcher_init(&w);
 	(void)until_take(&w);
-	assert_int_equal(lease_hear(&w.l, LEASE_EV_BLIND), LEASE_WAIT);
+	assert_int_equal(lease_on_event(&w.l, LEASE_EV_POLL_FAILED),
+			 LEASE_WAIT);
 	w.next.epoch++; /* another one's */
 	assert_int_equal(look(&w), LEASE_WAIT);
 	assert_true(lease_has_leader(&w.l, w.now));
@@ -187,12 +190,12 @@ static void test_a_lost_answer_to_a_takeover_is_found_out(void **state)
 
 static void lead(struct lease *l, uint64_t now)
 {
-	const struct lease_sight s = { .asked_ms = now, .now_ms = now };
+	const struct lease_poll s = { .query_start_ms = now, .now_ms = now };
 
 	lease_init(l, LEASE, now);
-	assert_int_equal(lease_saw(l, &s), LEASE_TAKE);
-	(void)lease_hear(l, LEASE_EV_TAKEN);
-	(void)lease_hear(l, LEASE_EV_LOADED);
+	assert_int_equal(lease_on_poll(l, &s), LEASE_TAKE);
+	(void)lease_on_event(l, LEASE_EV_TAKEN);
+	(void)lease_on_event(l, LEASE_EV_LOADED);
 }
 
 static void test_a_leader_answers_from_memory_for_three_seconds(void **state)
@@ -203,7 +206,7 @@ static void test_a_leader_answers_from_memory_for_three_seconds(void **state)
 	lead(&l, 1000);
 	assert_false(lease_holds(&l, 1000)); /* no turn yet */
 	lease_sent(&l, 1100);
-	assert_int_equal(lease_sign_at(&l), 2100);
+	assert_int_equal(lease_next_heartbeat_ms(&l), 2100);
 	assert_false(lease_holds(&l, 1200));
 	lease_sent(&l, 1900);
 	lease_confirmed(&l, 1100); /* long ago, but it tells of 1100 only */
@@ -213,7 +216,7 @@ static void test_a_leader_answers_from_memory_for_three_seconds(void **state)
 	assert_true(lease_is_stale(&l, 6100));
 	lease_confirmed(&l, 1900);
 	assert_true(lease_holds(&l, 4100));
-	assert_int_equal(lease_hear(&l, LEASE_EV_LOST), LEASE_END);
+	assert_int_equal(lease_on_event(&l, LEASE_EV_LOST), LEASE_END);
 	assert_false(lease_holds(&l, 4100));
 }
 

@@ -85,17 +85,17 @@ static int tear_down(void **state)
 static struct watch *hasty_node(struct fixture *f, const char *name,
 				const char *agents, uint64_t lease_ms)
 {
-	const struct watch_config config = { .node = name,
-					     .agents = agents,
-					     .http = "http://h:1",
-					     .version = "1",
-					     .coordinator = "shop:1",
-					     .lease_ms = lease_ms };
+	const struct election_config config = { .node = name,
+						.agents = agents,
+						.http = "http://h:1",
+						.version = "1",
+						.coordinator = "shop:1",
+						.lease_ms = lease_ms };
 	struct store_group *g;
 	struct watch *w;
 
 	assert_int_equal(group_memory_open(&g, &mem_heap, &f->m), OK);
-	assert_int_equal(watch_new(&w, &mem_heap, g, &config), OK);
+	assert_int_equal(election_new(&w, &mem_heap, g, &config), OK);
 	return w;
 }
 
@@ -107,20 +107,20 @@ static struct watch *node(struct fixture *f, const char *name,
 
 static void await(struct watch *w, enum lease_state state)
 {
-	struct pollfd p = { .fd = watch_fd(w), .events = POLLIN };
+	struct pollfd p = { .fd = election_fd(w), .events = POLLIN };
 
 	for (int left = PATIENCE_MS; watch_state(w) != state; left -= 10) {
 		assert_true(left > 0);
-		(void)watch_lead(w); /* agents come here, and it looks */
+		(void)election_leader(w); /* agents come here, and it looks */
 		(void)poll(&p, 1, 10);
-		watch_collect(w);
+		election_drain_fd(w);
 	}
 }
 
 static const char *report(struct fixture *f, struct watch *w)
 {
 	buf_clear(&f->text);
-	watch_write(w, &f->text);
+	election_write_status(w, &f->text);
 	return buf_text(&f->text);
 }
 
@@ -129,7 +129,7 @@ static void await_report(struct fixture *f, struct watch *w, const char *part)
 	for (int left = PATIENCE_MS; !strstr(report(f, w), part); left -= 10) {
 		if (left <= 0)
 			fail_msg("no %s in %s", part, buf_text(&f->text));
-		(void)watch_lead(w);
+		(void)election_leader(w);
 		(void)poll(NULL, 0, 10);
 	}
 }
@@ -140,7 +140,7 @@ static const char *ask_leader(struct watch *w)
 	const char *agents = NULL;
 
 	for (int left = PATIENCE_MS; !agents && left > 0; left -= 5) {
-		agents = watch_lead(w).agents;
+		agents = election_leader(w).agents;
 		(void)poll(NULL, 0, agents ? 0 : 5);
 	}
 	return agents ? agents : "nobody";
@@ -150,8 +150,8 @@ static void lead(struct watch *w)
 {
 	await(w, LEASE_LOADING);
 	election_on_event(w, LEASE_EV_LOADED);
-	watch_sent(w, watch_clock());
-	watch_confirmed(w, watch_clock());
+	election_batch_sent(w, watch_clock());
+	election_batch_confirmed(w, watch_clock());
 }
 
 static void test_one_leads_and_the_other_names_it(void **state)
@@ -160,18 +160,18 @@ static void test_one_leads_and_the_other_names_it(void **state)
 	struct watch *a = node(f, "a", "tcp://a:7090"), *b;
 
 	lead(a);
-	assert_int_equal(watch_epoch(a), 1);
-	assert_true(watch_lead(a).ours && watch_lead(a).sure);
+	assert_int_equal(election_epoch(a), 1);
+	assert_true(election_leader(a).ours && election_leader(a).sure);
 	await_report(f, a, "\"node\":\"a\",\"leads\":true");
 	b = node(f, "b", "tcp://b:7090");
 	assert_string_equal(ask_leader(b), "tcp://a:7090");
-	assert_string_equal(watch_lead(b).http, "http://h:1");
-	assert_false(watch_lead(b).ours);
+	assert_string_equal(election_leader(b).http, "http://h:1");
+	assert_false(election_leader(b).ours);
 	await_report(f, b, "\"replication\":\"synchronous\"");
 	await_report(f, b, "\"node\":\"b\",\"leads\":false");
 	assert_int_equal(watch_state(b), LEASE_STANDBY);
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 static void test_a_move_is_to_a_node_that_is_there(void **state)
@@ -184,19 +184,19 @@ static void test_a_move_is_to_a_node_that_is_there(void **state)
 	c = node(f, "c", "tcp://c:7090");
 	await_report(f, a, "\"node\":\"b\"");
 	await_report(f, a, "\"node\":\"c\"");
-	assert_int_equal(watch_can_move(a, BYTES("b")), OK);
-	assert_int_equal(watch_can_move(a, BYTES("a")), E_STATE);
-	assert_int_equal(watch_can_move(a, BYTES("d")), E_NOTFOUND);
+	assert_int_equal(election_can_transfer(a, BYTES("b")), OK);
+	assert_int_equal(election_can_transfer(a, BYTES("a")), E_STATE);
+	assert_int_equal(election_can_transfer(a, BYTES("d")), E_NOTFOUND);
 
-	election_on_event(a, LEASE_EV_GIVEN);
+	election_on_event(a, LEASE_EV_RELEASED);
 	assert_int_equal(election_transfer(a, BYTES("b")), OK);
-	watch_free(a);
+	election_free(a);
 	lead(b);
-	assert_int_equal(watch_epoch(b), 2);
+	assert_int_equal(election_epoch(b), 2);
 	assert_string_equal(ask_leader(c), "tcp://b:7090");
 	assert_int_equal(watch_state(c), LEASE_STANDBY);
-	watch_free(b);
-	watch_free(c);
+	election_free(b);
+	election_free(c);
 }
 
 /* A port of ours that refuses connections once it is closed. */
@@ -230,8 +230,8 @@ static void test_a_leader_whose_process_ended_is_followed(void **state)
 	assert_int_equal(watch_state(b), LEASE_STANDBY);
 	(void)close(fd);
 	lead(b);
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 static void test_its_own_earlier_process_is_known_to_be_gone(void **state)
@@ -240,11 +240,11 @@ static void test_its_own_earlier_process_is_known_to_be_gone(void **state)
 	struct watch *a = node(f, "a", "tcp://a:7090");
 
 	lead(a);
-	watch_free(a);
+	election_free(a);
 	group_memory_session(&f->m, false);
 	a = node(f, "a", "tcp://a:7090");
 	lead(a);
-	watch_free(a);
+	election_free(a);
 }
 
 static void test_two_nodes_of_one_name_are_noticed(void **state)
@@ -259,14 +259,14 @@ static void test_two_nodes_of_one_name_are_noticed(void **state)
 	for (int ms = 0; watch_refuses(twin, &error) == OK; ms += 10) {
 		assert_true(ms < PATIENCE_MS);
 		group_memory_batch(&f->m);
-		(void)watch_lead(twin);
+		(void)election_leader(twin);
 		(void)poll(NULL, 0, 10);
 	}
 	assert_non_null(strstr(buf_text(&error), "a unique name"));
 	assert_int_equal(watch_refuses(a, &error), OK);
 	buf_fini(&error);
-	watch_free(a);
-	watch_free(twin);
+	election_free(a);
+	election_free(twin);
 }
 
 /* What a process had sent when it was killed may be written when the next one of its
@@ -287,8 +287,8 @@ static void test_a_last_turn_is_of_no_twin(void **state)
 	group_memory_session(&f->m, false);
 	lead(a);
 	buf_fini(&error);
-	watch_free(a);
-	watch_free(killed);
+	election_free(a);
+	election_free(killed);
 }
 
 /* Else it would take the lead, and be refused by what it loads. */
@@ -310,8 +310,8 @@ static void test_a_node_of_another_coordinator_does_not_stand_by(void **state)
 	}
 	assert_non_null(strstr(buf_text(&error), "coordinator = bank:1"));
 	buf_fini(&error);
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 /* Its session stays, and nothing says that its process has ended. */
@@ -324,8 +324,8 @@ static void follow_frozen(struct fixture *f, const char *agents,
 	await_report(f, a, "\"node\":\"a\"");
 	b = hasty_node(f, "b", "tcp://b:7090", lease_ms);
 	await(b, LEASE_LOADING);
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 static void test_a_slow_store_does_not_hide_a_frozen_leader(void **state)
@@ -350,13 +350,13 @@ static void test_who_has_stopped_is_not_given_the_lead(void **state)
 	lead(a);
 	b = node(f, "b", "tcp://b:7090");
 	await_report(f, a, "\"node\":\"b\"");
-	assert_int_equal(watch_successor(a).len, 1);
-	watch_leave(b);
-	watch_free(b);
+	assert_int_equal(election_successor(a).len, 1);
+	election_leave(b);
+	election_free(b);
 	await_report(f, a, "\"state\":\"stopped\"");
-	assert_int_equal(watch_can_move(a, BYTES("b")), E_STATE);
-	assert_int_equal(watch_successor(a).len, 0);
-	watch_free(a);
+	assert_int_equal(election_can_transfer(a, BYTES("b")), E_STATE);
+	assert_int_equal(election_successor(a).len, 0);
+	election_free(a);
 }
 
 /* What it knew of the others grows old, and it says that the store is away. */
@@ -368,17 +368,17 @@ static void test_a_leader_tells_that_the_store_is_away(void **state)
 	lead(a);
 	b = node(f, "b", "tcp://b:7090");
 	await_report(f, a, "\"node\":\"b\"");
-	assert_int_equal(watch_can_move(a, BYTES("b")), OK);
+	assert_int_equal(election_can_transfer(a, BYTES("b")), OK);
 	group_memory_fail(&f->m, E_IO);
 	await_report(f, a, "\"error\":\"the database is away\"");
-	for (int ms = 0; watch_can_move(a, BYTES("b")) == OK; ms += 10) {
+	for (int ms = 0; election_can_transfer(a, BYTES("b")) == OK; ms += 10) {
 		assert_true(ms < PATIENCE_MS);
 		(void)poll(NULL, 0, 10);
 	}
 	group_memory_fail(&f->m, OK);
 	await_report(f, a, "\"error\":null");
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 static void test_without_the_store_it_sends_others_to_the_last_leader(
@@ -398,8 +398,8 @@ static void test_without_the_store_it_sends_others_to_the_last_leader(
 	(void)poll(NULL, 0, 150);
 	assert_string_equal(ask_leader(b), "tcp://a:7090");
 	await_report(f, b, "\"error\":null");
-	watch_free(a);
-	watch_free(b);
+	election_free(a);
+	election_free(b);
 }
 
 int main(void)

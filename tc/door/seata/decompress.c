@@ -1,4 +1,4 @@
-#include "tc/door/seata/unpack.h"
+#include "tc/door/seata/decompress.h"
 
 #include <limits.h>
 #include <lz4.h>
@@ -6,19 +6,19 @@
 #include <zlib.h>
 #include <zstd.h>
 
-#define PIECE        16384
+#define CHUNK_SIZE   16384
 #define GZIP_OR_ZLIB (MAX_WBITS + 32)
 
 static const char damaged[] = "a compressed message that is damaged";
 static const char too_long[] = "a compressed message longer than allowed";
 
-static int refuse(int err, const char **why, const char *text)
+static int reject_body(int err, const char **why, const char *text)
 {
 	*why = text;
 	return err;
 }
 
-/* ---- by zlib ---- */
+/* ---- zlib ---- */
 
 static void *zlib_alloc(void *ctx, unsigned n, unsigned size)
 {
@@ -33,21 +33,21 @@ static void zlib_free(void *ctx, void *p)
 static int inflate_all(z_stream *z, struct buf *out, size_t end,
 		       const char **why)
 {
-	uint8_t piece[PIECE];
+	uint8_t chunk[CHUNK_SIZE];
 	int rc = Z_OK;
 
 	while (rc == Z_OK) {
-		z->next_out = piece;
-		z->avail_out = sizeof piece;
+		z->next_out = chunk;
+		z->avail_out = sizeof chunk;
 		rc = inflate(z, Z_NO_FLUSH);
 		buf_put(out,
-			(struct bytes){ piece, sizeof piece - z->avail_out });
+			(struct bytes){ chunk, sizeof chunk - z->avail_out });
 		if (out->len > end)
-			return refuse(E_LIMIT, why, too_long);
+			return reject_body(E_LIMIT, why, too_long);
 	}
 	if (rc == Z_MEM_ERROR)
 		return E_NOMEM;
-	return rc == Z_STREAM_END ? OK : refuse(E_INVALID, why, damaged);
+	return rc == Z_STREAM_END ? OK : reject_body(E_INVALID, why, damaged);
 }
 
 static int unpack_zlib(struct buf *out, struct bytes in, int format, size_t max,
@@ -61,7 +61,7 @@ static int unpack_zlib(struct buf *out, struct bytes in, int format, size_t max,
 	int rc;
 
 	if (in.len > UINT_MAX)
-		return refuse(E_LIMIT, why, too_long);
+		return reject_body(E_LIMIT, why, too_long);
 	if (inflateInit2(&z, format) != Z_OK)
 		return E_NOMEM;
 	rc = inflate_all(&z, out, out->len + max, why);
@@ -69,7 +69,8 @@ static int unpack_zlib(struct buf *out, struct bytes in, int format, size_t max,
 	return rc;
 }
 
-/* The file's head: its length is in one behind it, as its end tells, too. */
+/* Skips the local file header. The size follows the data, but the deflate stream marks
+ * its own end. */
 static int unpack_zip(struct buf *out, struct bytes in, size_t max,
 		      const char **why)
 {
@@ -79,19 +80,19 @@ static int unpack_zip(struct buf *out, struct bytes in, size_t max,
 
 	if (in.len < head || memcmp(in.data, magic, sizeof magic) != 0 ||
 	    in.data[8] != Z_DEFLATED)
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	skip = head + in.data[26] + ((size_t)in.data[27] << 8) + in.data[28] +
 	       ((size_t)in.data[29] << 8);
 	if (skip > in.len)
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	in.data += skip;
 	in.len -= skip;
 	return unpack_zlib(out, in, -MAX_WBITS, max, why);
 }
 
-/* ---- by libzstd ---- */
+/* ---- libzstd ---- */
 
-/* Clients write one frame with its length, and can read no other. */
+/* Clients write a single frame that states its content size. */
 static int unpack_zstd(struct buf *out, struct bytes in, size_t max,
 		       const char **why)
 {
@@ -99,21 +100,21 @@ static int unpack_zstd(struct buf *out, struct bytes in, size_t max,
 	uint8_t *to;
 
 	if (len == ZSTD_CONTENTSIZE_ERROR || len == ZSTD_CONTENTSIZE_UNKNOWN)
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	if (len > max)
-		return refuse(E_LIMIT, why, too_long);
+		return reject_body(E_LIMIT, why, too_long);
 	to = buf_room(out, (size_t)len);
 	if (!to)
 		return buf_error(out);
 	if (ZSTD_decompress(to, (size_t)len, in.data, in.len) != len)
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	return OK;
 }
 
-/* ---- by liblz4 ---- */
+/* ---- liblz4 ---- */
 
 #define LZ4_MAGIC "LZ4Block"
-#define LZ4_RAW   0x10 /* in the upper half of the method */
+#define LZ4_RAW   0x10 /* in the method's high nibble */
 
 static uint32_t read_le32(struct reader *r)
 {
@@ -135,21 +136,22 @@ static int unpack_block(struct buf *out, struct reader *r, size_t end,
 	(void)read_u32(r);
 	in = read_raw(r, packed);
 	if (r->failed || !bytes_equal(magic, BYTES(LZ4_MAGIC)))
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	if (len == 0)
 		return E_AGAIN;
 	if (len > end - out->len)
-		return refuse(E_LIMIT, why, too_long);
+		return reject_body(E_LIMIT, why, too_long);
 	if (method == LZ4_RAW) {
 		buf_put(out, in);
-		return in.len == len ? OK : refuse(E_INVALID, why, damaged);
+		return in.len == len ? OK
+				     : reject_body(E_INVALID, why, damaged);
 	}
 	to = buf_room(out, len);
 	if (!to)
 		return buf_error(out);
 	if (LZ4_decompress_safe((const char *)in.data, (char *)to, (int)in.len,
 				(int)len) != (int)len)
-		return refuse(E_INVALID, why, damaged);
+		return reject_body(E_INVALID, why, damaged);
 	return OK;
 }
 
@@ -168,18 +170,18 @@ static int unpack_blocks(struct buf *out, struct bytes in, size_t end,
 static int unpack_frame(LZ4F_dctx *f, struct buf *out, struct bytes in,
 			size_t end, const char **why)
 {
-	uint8_t piece[PIECE];
+	uint8_t chunk[CHUNK_SIZE];
 	size_t wanted = 1;
 
 	while (wanted > 0) {
-		size_t n = sizeof piece, used = in.len;
+		size_t n = sizeof chunk, used = in.len;
 
-		wanted = LZ4F_decompress(f, piece, &n, in.data, &used, NULL);
+		wanted = LZ4F_decompress(f, chunk, &n, in.data, &used, NULL);
 		if (LZ4F_isError(wanted) || (n == 0 && used == 0 && wanted > 0))
-			return refuse(E_INVALID, why, damaged);
-		buf_put(out, (struct bytes){ piece, n });
+			return reject_body(E_INVALID, why, damaged);
+		buf_put(out, (struct bytes){ chunk, n });
 		if (out->len > end)
-			return refuse(E_LIMIT, why, too_long);
+			return reject_body(E_LIMIT, why, too_long);
 		in.data += used;
 		in.len -= used;
 	}
@@ -202,8 +204,8 @@ static int unpack_lz4(struct buf *out, struct bytes in, size_t max,
 	return rc;
 }
 
-int seata_unpack(struct buf *out, uint8_t compressor, struct bytes in,
-		 size_t max, const char **why)
+int seata_decompress(struct buf *out, uint8_t compressor, struct bytes in,
+		     size_t max, const char **why)
 {
 	int rc;
 
@@ -222,11 +224,12 @@ int seata_unpack(struct buf *out, uint8_t compressor, struct bytes in,
 		rc = unpack_lz4(out, in, max, why);
 		break;
 	default:
-		return refuse(E_UNSUPPORTED, why,
-			      "this client compresses in a way that is not "
-			      "known here: set transport.compressor = none, "
-			      "gzip, zip, deflater, lz4 or zstd in its "
-			      "configuration");
+		return reject_body(
+			E_UNSUPPORTED, why,
+			"this client compresses in a way that is not "
+			"known here: set transport.compressor = none, "
+			"gzip, zip, deflater, lz4 or zstd in its "
+			"configuration");
 	}
 	return rc == OK ? buf_error(out) : rc;
 }

@@ -1,4 +1,4 @@
-#include "tc/cli/bench/watch.h"
+#include "tc/cli/bench/monitor.h"
 
 #include "base/backoff.h"
 #include "base/os/clock.h"
@@ -14,10 +14,10 @@
 
 #define PAGE "1000"
 
-/* ---- what it uses ---- */
+/* ---- resource usage ---- */
 
 /* "NAME VALUE" on a line of its own. */
-static uint64_t metric(const char *text, const char *name, double scale)
+static uint64_t parse_metric(const char *text, const char *name, double scale)
 {
 	const char *at = strstr(text, name);
 
@@ -25,7 +25,7 @@ static uint64_t metric(const char *text, const char *name, double scale)
 		  : UNKNOWN;
 }
 
-long watch_pid(struct cli *c)
+long monitor_pid(struct cli *c)
 {
 	const char *pid = coordinator_says(c, "pid");
 
@@ -48,34 +48,34 @@ static bool read_proc(long pid, const char *name, char *out, size_t size)
 	return n > 0;
 }
 
-uint64_t watch_memory(long pid)
+uint64_t monitor_memory(long pid)
 {
 	char text[128], *rest;
 
 	if (!read_proc(pid, "statm", text, sizeof text))
 		return UNKNOWN;
-	(void)strtoull(text, &rest, 10); /* all of it; then what is resident */
+	(void)strtoull(text, &rest, 10); /* skip the total size */
 	return strtoull(rest, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-uint64_t watch_cpu_us(long pid)
+uint64_t monitor_cpu_us(long pid)
 {
 	char text[1024], *at;
 	uint64_t ticks;
 
 	if (!read_proc(pid, "stat", text, sizeof text))
 		return UNKNOWN;
-	at = strrchr(text, ')'); /* the name may hold anything */
+	at = strrchr(text, ')'); /* the command name may contain spaces */
 	for (int i = 0; at && i < 12; i++)
 		at = strchr(at + 1, ' ');
 	if (!at)
 		return UNKNOWN;
-	ticks = strtoull(at, &at, 10);   /* user time, the 14th */
-	ticks += strtoull(at, NULL, 10); /* and the system's */
+	ticks = strtoull(at, &at, 10);   /* field 14: utime */
+	ticks += strtoull(at, NULL, 10); /* field 15: stime */
 	return ticks * 1000000 / (uint64_t)sysconf(_SC_CLK_TCK);
 }
 
-int watch_usage(struct cli *c, struct usage *out)
+int monitor_usage(struct cli *c, struct bench_usage *out)
 {
 	struct answer a;
 	struct url u;
@@ -87,28 +87,30 @@ int watch_usage(struct cli *c, struct usage *out)
 	if (rc == EXIT_OK) {
 		const char *text = buf_text(&a.body);
 
-		out->cpu_us = metric(text, "\nprocess_cpu_seconds_total ", 1e6);
-		out->memory =
-			metric(text, "\nprocess_resident_memory_bytes ", 1);
-		out->syncs = metric(text, "\ntreaty_store_syncs_total ", 1);
+		out->cpu_us =
+			parse_metric(text, "\nprocess_cpu_seconds_total ", 1e6);
+		out->memory = parse_metric(
+			text, "\nprocess_resident_memory_bytes ", 1);
+		out->syncs =
+			parse_metric(text, "\ntreaty_store_syncs_total ", 1);
 		if (out->memory == UNKNOWN)
-			out->memory = watch_memory(watch_pid(c));
+			out->memory = monitor_memory(monitor_pid(c));
 	}
 	answer_free(&a);
 	return rc;
 }
 
-/* ---- where it is ---- */
+/* ---- addresses ---- */
 
-const char *watch_agents(struct cli *c)
+const char *monitor_agents_address(struct cli *c)
 {
-	const char *said = coordinator_says(c, "agents");
+	const char *recorded = coordinator_says(c, "agents");
 	const char *host = strstr(c->server, "://");
 	struct buf text;
 	size_t n;
 
-	if (said)
-		return said;
+	if (recorded)
+		return recorded;
 	host = host ? host + 3 : c->server;
 	n = strcspn(host, "/");
 	while (n > 0 && host[n - 1] != ':' && host[n - 1] != ']')
@@ -122,12 +124,12 @@ const char *watch_agents(struct cli *c)
 	return buf_text(&text);
 }
 
-const char *watch_seata(struct cli *c)
+const char *monitor_seata_address(struct cli *c)
 {
 	return coordinator_says(c, "seata");
 }
 
-int watch_http(struct cli *c, struct load_plan *plan)
+int monitor_http_endpoint(struct cli *c, struct load_plan *plan)
 {
 	static const char scheme[] = "http://";
 	const char *host = c->server + sizeof scheme - 1;
@@ -154,15 +156,16 @@ int watch_http(struct cli *c, struct load_plan *plan)
 	return EXIT_OK;
 }
 
-/* ---- who else is there ---- */
+/* ---- other clients ---- */
 
-/* How many of a list are ours, or are not; `array` is what the answer calls it. */
-static int count(struct cli *c, bool ours, const char *path, const char *state,
-		 const char *array, uint64_t *n)
+/* Counts the items in the response's `array` that belong to the benchmark (`ours`), or
+ * to other applications. */
+static int count_listed(struct cli *c, bool ours, const char *path,
+			const char *state, const char *array, uint64_t *n)
 {
 	struct answer a;
 	struct url u;
-	const cJSON *one;
+	const cJSON *item;
 	int rc;
 
 	*n = 0;
@@ -171,28 +174,29 @@ static int count(struct cli *c, bool ours, const char *path, const char *state,
 	url_param(&u, "limit", state ? PAGE : NULL);
 	rc = ask(c, &u, NULL, &a);
 	if (rc == EXIT_OK)
-		cJSON_ArrayForEach(one, json_member(a.json, array))
+		cJSON_ArrayForEach(item, json_member(a.json, array))
 		{
 			/* An origin that was called once is still listed. */
-			*n += !json_flag(one, "url") &&
-			      bytes_equal(json_string(one, "application"),
+			*n += !json_flag(item, "url") &&
+			      bytes_equal(json_string(item, "application"),
 					  BYTES(LOAD_NAME)) == ours;
 		}
 	answer_free(&a);
 	return rc;
 }
 
-int watch_others(struct cli *c)
+int monitor_require_unused(struct cli *c)
 {
 	uint64_t agents = 0, unfinished = 0, finished = 0;
-	int rc = count(c, false, "/api/v1/agents", NULL, "agents", &agents);
+	int rc = count_listed(c, false, "/api/v1/agents", NULL, "agents",
+			      &agents);
 
 	if (rc == EXIT_OK)
-		rc = count(c, false, "/api/v1/transactions", "unfinished",
-			   "transactions", &unfinished);
+		rc = count_listed(c, false, "/api/v1/transactions",
+				  "unfinished", "transactions", &unfinished);
 	if (rc == EXIT_OK)
-		rc = count(c, false, "/api/v1/transactions", "finished",
-			   "transactions", &finished);
+		rc = count_listed(c, false, "/api/v1/transactions", "finished",
+				  "transactions", &finished);
 	if (rc != EXIT_OK || agents + unfinished + finished == 0)
 		return rc;
 	complain("%s is in use: %llu agents, %llu active and %llu completed "
@@ -204,14 +208,15 @@ int watch_others(struct cli *c)
 	return EXIT_REFUSED;
 }
 
-int watch_alone(struct cli *c)
+int monitor_require_no_benchmark(struct cli *c)
 {
 	uint64_t n = 0;
 	int rc = EXIT_OK;
 
-	/* The connections of the last one may just be ending. */
+	/* The previous run's connections may still be closing. */
 	for (int i = 0; i < 20 && rc == EXIT_OK; i++) {
-		rc = count(c, true, "/api/v1/agents", NULL, "agents", &n);
+		rc = count_listed(c, true, "/api/v1/agents", NULL, "agents",
+				  &n);
 		if (rc != EXIT_OK || n == 0)
 			return rc;
 		(void)poll(NULL, 0, 100);
@@ -222,11 +227,10 @@ int watch_alone(struct cli *c)
 	return rc == EXIT_OK ? EXIT_REFUSED : rc;
 }
 
-/* ---- what is left ---- */
+/* ---- leftovers ---- */
 
-/* One page of what is unfinished; what nobody decided is rolled back by `l`, if
- * there is one. */
-static int look(struct cli *c, struct load *l, uint64_t *n)
+/* Counts one page of unfinished transactions. With `l`, rolls back the undecided ones. */
+static int scan_unfinished(struct cli *c, struct load *l, uint64_t *n)
 {
 	struct answer a;
 	struct url u;
@@ -247,15 +251,15 @@ static int look(struct cli *c, struct load *l, uint64_t *n)
 					BYTES("Begin")) &&
 			    !bytes_equal(json_string(tx, "kind"),
 					 BYTES("saga")))
-				l->door->roll_back(l, json_string(tx, "xid"));
+				l->driver->roll_back(l, json_string(tx, "xid"));
 		}
 	answer_free(&a);
 	return rc;
 }
 
-int watch_left(struct cli *c, uint64_t *n)
+int monitor_count_unfinished(struct cli *c, uint64_t *n)
 {
-	return look(c, NULL, n);
+	return scan_unfinished(c, NULL, n);
 }
 
 static int count_locks(struct cli *c, struct load *l, uint64_t *n)
@@ -273,18 +277,20 @@ static int count_locks(struct cli *c, struct load *l, uint64_t *n)
 	return rc;
 }
 
-int watch_sweep(struct cli *c, struct load *l, uint64_t ms, struct remains *out)
+int monitor_clean_up(struct cli *c, struct load *l, uint64_t ms,
+		     struct bench_leftovers *out)
 {
-	uint64_t end = clock_us() + ms * 1000, pause_us = 10000, told = 0;
+	uint64_t end = clock_us() + ms * 1000, pause_us = 10000,
+		 commands_received = 0;
 	int rc;
 
 	for (;;) {
-		if (l->told != told) { /* it goes on */
+		if (l->commands_received != commands_received) { /* progress */
 			end = clock_us() + ms * 1000;
 			pause_us = 10000;
 		}
-		told = l->told;
-		rc = look(c, l, &out->unfinished);
+		commands_received = l->commands_received;
+		rc = scan_unfinished(c, l, &out->unfinished);
 		if (rc != EXIT_OK || out->unfinished == 0 || clock_us() >= end)
 			break;
 		if (load_serve(l, clock_us() + pause_us) != OK) {

@@ -1,8 +1,8 @@
-#include "tc/cli/bench/page.h"
+#include "tc/cli/bench/report_html.h"
 
 #include <stdio.h>
 
-/* A plot, in the units of its picture; there is room for numbers around it. */
+/* The plot area in SVG units, with margins for the labels. */
 #define WIDTH  420.0
 #define HEIGHT 120.0
 #define LEFT   52.0
@@ -38,7 +38,7 @@ static const char head[] =
 	"</style>\n"
 	"<h1>treaty bench</h1>\n";
 
-/* Text of somebody else. */
+/* Escapes untrusted text. */
 static void put_html(struct buf *out, struct bytes text)
 {
 	for (size_t i = 0; i < text.len; i++) {
@@ -51,21 +51,21 @@ static void put_html(struct buf *out, struct bytes text)
 	}
 }
 
-/* ---- what is plotted, second by second; less than 0: not known ---- */
+/* ---- plotted values; negative means unknown ---- */
 
 static double rate_of(const struct sample *m)
 {
 	return m->us ? (double)m->decided * 1e6 / (double)m->us : 0;
 }
 
-static double half_of(const struct sample *m)
+static double p50_of(const struct sample *m)
 {
-	return m->decided ? (double)m->half_us / 1000 : -1;
+	return m->decided ? (double)m->p50_us / 1000 : -1;
 }
 
-static double most_of(const struct sample *m)
+static double p99_of(const struct sample *m)
 {
-	return m->decided ? (double)m->most_us / 1000 : -1;
+	return m->decided ? (double)m->p99_us / 1000 : -1;
 }
 
 static double cpu_of(const struct sample *m)
@@ -86,12 +86,12 @@ static const struct plot {
 } plots[] = {
 	{ "Transactions per second", { rate_of, NULL } },
 	{ "Latency to the decision, ms: <b class=a>p50</b>, <b class=b>p99</b>",
-	  { half_of, most_of } },
+	  { p50_of, p99_of } },
 	{ "CPU time of treatyd, % of a core", { cpu_of, NULL } },
 	{ "Memory of treatyd, MB", { memory_of, NULL } },
 };
 
-/* 1, 2 or 5, with zeros: the next one that is not less. */
+/* Rounds up to 1, 2 or 5 times a power of ten. */
 static double round_up(double value)
 {
 	static const double steps[] = { 2, 2.5, 2 };
@@ -102,43 +102,44 @@ static double round_up(double value)
 	return top;
 }
 
-static void put_curve(struct buf *out, const struct outcome *o,
-		      double (*of)(const struct sample *m), char class,
+static void put_curve(struct buf *out, const struct bench_result *o,
+		      double (*value_of)(const struct sample *m), char class,
 		      double top)
 {
 	double at_us = 0;
-	bool on = false;
+	bool pen_down = false;
 
 	buf_printf(out, "<path class=%c d=\"", class);
-	for (size_t i = 0; i < o->n_moments; i++) {
-		const struct sample *m = &o->moments[i];
-		double us = (double)m->us, y = of(m);
+	for (size_t i = 0; i < o->n_samples; i++) {
+		const struct sample *m = &o->samples[i];
+		double us = (double)m->us, y = value_of(m);
 
-		/* Each second is a step of its own width, or a gap. */
+		/* Each sample is a horizontal step, or a gap if unknown. */
 		if (y >= 0)
-			buf_printf(out, "%s%.1f %.1fH%.1f", on ? "L" : "M",
+			buf_printf(out, "%s%.1f %.1fH%.1f",
+				   pen_down ? "L" : "M",
 				   LEFT + WIDTH * at_us / (double)o->us,
 				   TOP + HEIGHT * (1 - y / top),
 				   LEFT + WIDTH * (at_us + us) / (double)o->us);
-		on = y >= 0;
+		pen_down = y >= 0;
 		at_us += us;
 	}
 	buf_put_text(out, "\"/>");
 }
 
-static void put_plot(struct buf *out, const struct outcome *o,
+static void put_plot(struct buf *out, const struct bench_result *o,
 		     const struct plot *p)
 {
 	double max = -1, top;
 
 	for (size_t v = 0; v < 2 && p->values[v]; v++)
-		for (size_t i = 0; i < o->n_moments; i++) {
-			double value = p->values[v](&o->moments[i]);
+		for (size_t i = 0; i < o->n_samples; i++) {
+			double value = p->values[v](&o->samples[i]);
 
 			max = value > max ? value : max;
 		}
 	if (max < 0)
-		return; /* nobody knows */
+		return; /* no data */
 	top = round_up(max);
 	buf_printf(out,
 		   "<figure><figcaption>%s</figcaption>"
@@ -159,7 +160,7 @@ static void put_plot(struct buf *out, const struct outcome *o,
 	buf_put_text(out, "</svg></figure>\n");
 }
 
-/* ---- numbers ---- */
+/* ---- the summary table ---- */
 
 static void put_cell(struct buf *out, const char *fmt, double value)
 {
@@ -169,24 +170,29 @@ static void put_cell(struct buf *out, const char *fmt, double value)
 	buf_printf(out, "<td>%s", value < 0 ? "unknown" : text);
 }
 
-static void put_row(struct buf *out, const struct outcome *o)
+static void put_row(struct buf *out, const struct bench_result *o)
 {
 	buf_printf(out, "<tr><td>%s<td>%zu", mode_name(o->plan.mode),
 		   o->plan.branches);
-	put_cell(out, "%.0f", per_second(o));
+	put_cell(out, "%.0f", bench_throughput(o));
 	put_cell(out, "%.2f",
-		 (double)latency_histogram_quantile_us(&o->times, 500) / 1000);
+		 (double)latency_histogram_quantile_us(&o->latency, 500) /
+			 1000);
 	put_cell(out, "%.2f",
-		 (double)latency_histogram_quantile_us(&o->times, 990) / 1000);
+		 (double)latency_histogram_quantile_us(&o->latency, 990) /
+			 1000);
 	put_cell(out, "%.2f",
-		 (double)latency_histogram_quantile_us(&o->times, 999) / 1000);
-	put_cell(out, "%.2f", (double)o->times.max_us / 1000);
-	put_cell(out, "%.0f", cost_each(o, o->before.cpu_us, o->after.cpu_us));
-	put_cell(out, "%.3f", cost_each(o, o->before.syncs, o->after.syncs));
+		 (double)latency_histogram_quantile_us(&o->latency, 999) /
+			 1000);
+	put_cell(out, "%.2f", (double)o->latency.max_us / 1000);
+	put_cell(out, "%.0f",
+		 cost_per_transaction(o, o->before.cpu_us, o->after.cpu_us));
+	put_cell(out, "%.3f",
+		 cost_per_transaction(o, o->before.syncs, o->after.syncs));
 	put_cell(out, "%.0f",
 		 o->after.memory == UNKNOWN ? -1
 					    : (double)o->after.memory / 1e6);
-	if (is_clean(o))
+	if (bench_is_clean(o))
 		buf_put_text(out, "<td>clean\n");
 	else
 		buf_printf(out, "<td class=bad>%llu active, %llu locks\n",
@@ -194,8 +200,8 @@ static void put_row(struct buf *out, const struct outcome *o)
 			   (unsigned long long)o->left.locks);
 }
 
-void report_page(struct buf *out, const char *server, const struct outcome *all,
-		 size_t n)
+void report_html(struct buf *out, const char *server,
+		 const struct bench_result *all, size_t n)
 {
 	const struct load_plan *p = &all[0].plan;
 

@@ -52,7 +52,7 @@ static struct bytes trim(struct bytes v)
 	return v;
 }
 
-static int order(struct bytes a, struct bytes b)
+static int compare_values(struct bytes a, struct bytes b)
 {
 	size_t len = a.len < b.len ? a.len : b.len;
 	int way = len > 0 ? memcmp(a.data, b.data, len) : 0;
@@ -64,7 +64,7 @@ static void insert(struct values *v, struct bytes one)
 {
 	size_t at = v->n++;
 
-	for (; at > 0 && order(one, v->list[at - 1]) < 0; at--)
+	for (; at > 0 && compare_values(one, v->list[at - 1]) < 0; at--)
 		v->list[at] = v->list[at - 1];
 	v->list[at] = one;
 }
@@ -76,7 +76,7 @@ static bool is_plain(uint8_t c, bool ascii)
 
 /* Between '_', which values may have, too: whoever joined them, the parts are the
  * same. */
-static bool cut(struct values *v, struct bytes text, bool ascii)
+static bool split_values(struct values *v, struct bytes text, bool ascii)
 {
 	size_t from = 0;
 
@@ -99,7 +99,8 @@ static bool cut(struct values *v, struct bytes text, bool ascii)
 }
 
 /* Without schema and quotes, in lower case. */
-static void begin(struct buf *out, struct bytes resource, struct bytes table)
+static void begin_common_key(struct buf *out, struct bytes resource,
+			     struct bytes table)
 {
 	const struct bytes column = BYTES(COLUMN);
 	struct buf name;
@@ -125,7 +126,7 @@ bool common_key_row(struct buf *out, struct bytes resource, struct bytes table,
 	struct values v;
 	struct buf joined;
 
-	if (!cut(&v, values, ascii))
+	if (!split_values(&v, values, ascii))
 		return false;
 	buf_init(&joined, out->mem);
 	for (size_t i = 0; i < v.n; i++) {
@@ -135,7 +136,7 @@ bool common_key_row(struct buf *out, struct bytes resource, struct bytes table,
 	}
 	if (buf_error(&joined) != OK)
 		out->error = buf_error(&joined);
-	begin(out, resource, table);
+	begin_common_key(out, resource, table);
 	lock_key_value(out, buf_bytes(&joined));
 	buf_fini(&joined);
 	return true;
@@ -144,7 +145,7 @@ bool common_key_row(struct buf *out, struct bytes resource, struct bytes table,
 void common_key_table(struct buf *out, struct bytes resource,
 		      struct bytes table)
 {
-	begin(out, resource, table);
+	begin_common_key(out, resource, table);
 	lock_key_value(out, BYTES("*"));
 }
 

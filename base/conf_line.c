@@ -6,7 +6,7 @@ static bool starts(const char *text, const char *with)
 }
 
 /* How many bytes of a blank are here; 0: none. */
-static size_t blank(const char *p)
+static size_t blank_length(const char *p)
 {
 	static const char *const all[] = {
 		" ",
@@ -31,13 +31,13 @@ const char *conf_skip_blanks(const char *text)
 {
 	size_t n;
 
-	while ((n = blank(text)) > 0)
+	while ((n = blank_length(text)) > 0)
 		text += n;
 	return text;
 }
 
 /* What closes the quote that opens here; NULL: none does. */
-static const char *closing(const char *p, size_t *len)
+static const char *closing_quote(const char *p, size_t *len)
 {
 	static const char *const quotes[][2] = {
 		{ "\"", "\"" },         { "'", "'" },
@@ -78,16 +78,16 @@ int conf_value(struct buf *out, const char *text, const char **why)
 	const char *p = conf_skip_blanks(text), *close;
 	size_t len;
 
-	close = closing(p, &len);
+	close = closing_quote(p, &len);
 	if (close)
 		return quoted(out, p + len, close, why);
 	while (!is_end(p)) { /* a word */
 		const char *next;
 
-		while (*p && blank(p) == 0)
+		while (*p && blank_length(p) == 0)
 			buf_put_char(out, *p++);
 		next = conf_skip_blanks(p);
-		for (; !is_end(next) && p < next; p += blank(p))
+		for (; !is_end(next) && p < next; p += blank_length(p))
 			buf_put_char(out, ' ');
 		p = next;
 	}

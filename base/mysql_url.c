@@ -16,7 +16,7 @@ static const char bad_parameter[] =
 	"are socket" MYSQL_URL_TLS(NAME);
 
 /* Ends the text at the first `c` and returns what follows, or NULL. */
-static char *cut(char *text, char c)
+static char *split_at_char(char *text, char c)
 {
 	char *at = strchr(text, c);
 
@@ -53,11 +53,11 @@ static bool parse_host(struct mysql_url_host *host, char *text)
 	unsigned long n;
 
 	if (*text == '[') {
-		port = cut(++text, ']');
+		port = split_at_char(++text, ']');
 		if (!port || (*port && *port++ != ':'))
 			return false;
 	} else {
-		port = cut(text, ':');
+		port = split_at_char(text, ':');
 	}
 	host->name = *text ? text : NULL;
 	if (port && *port) {
@@ -72,7 +72,7 @@ static bool parse_host(struct mysql_url_host *host, char *text)
 static bool parse_parameter(struct mysql_url *u, char *name,
 			    enum mysql_url_use use)
 {
-	char *value = cut(name, '=');
+	char *value = split_at_char(name, '=');
 	const char **to = strcmp(name, "socket") == 0 ? &u->socket : NULL;
 
 	if (!value || !decode(value))
@@ -101,14 +101,15 @@ static bool parse_parameter(struct mysql_url *u, char *name,
 static const char *parse_parts(struct mysql_url *u, char *text,
 			       enum mysql_url_use use)
 {
-	char *query = cut(text, '?'), *database = cut(text, '/');
+	char *query = split_at_char(text, '?'),
+	     *database = split_at_char(text, '/');
 	char *at = strrchr(text, '@'), *next;
 
 	if (at) {
 		char *password;
 
 		*at = '\0';
-		password = cut(text, ':');
+		password = split_at_char(text, ':');
 		if (!decode(text) || (password && !decode(password)))
 			return malformed;
 		u->user = text;
@@ -117,7 +118,7 @@ static const char *parse_parts(struct mysql_url *u, char *text,
 		text = at + 1;
 	}
 	for (; text; text = next) {
-		next = use == MYSQL_URL_STORE ? cut(text, ',') : NULL;
+		next = use == MYSQL_URL_STORE ? split_at_char(text, ',') : NULL;
 		if (u->n_hosts == MYSQL_URL_HOSTS_MAX ||
 		    !parse_host(&u->hosts[u->n_hosts++], text))
 			return malformed;
@@ -126,7 +127,7 @@ static const char *parse_parts(struct mysql_url *u, char *text,
 		return malformed;
 	u->database = database && *database ? database : NULL;
 	for (; query; query = next) {
-		next = cut(query, '&');
+		next = split_at_char(query, '&');
 		if (!parse_parameter(u, query, use))
 			return bad_parameter;
 	}

@@ -112,7 +112,8 @@ static int has_member(struct bytes body, struct bytes name, struct bytes value,
 	return 0;
 }
 
-static int fits(struct bytes body, struct bytes object, const struct mem *mem)
+static int has_all_members(struct bytes body, struct bytes object,
+			   const struct mem *mem)
 {
 	struct json_walk w;
 	struct bytes key, value;
@@ -144,7 +145,7 @@ int refusals_have(struct bytes list, int status, struct bytes body,
 		if (json_type(item) == JSON_NUMBER)
 			rc = status_of(item) == status;
 		else if (object)
-			rc = fits(body, item, mem);
+			rc = has_all_members(body, item, mem);
 		if (rc != 0)
 			return rc;
 	}

@@ -70,7 +70,7 @@ bool agent_command_is_stale(const struct agent_command *command)
 	return stale;
 }
 
-static void settled(struct treaty *t, struct task *k)
+static void end_async_reply(struct treaty *t, struct task *k)
 {
 	k->later = false;
 	t->agent->runner.n_later--;
@@ -81,7 +81,7 @@ static void settled(struct treaty *t, struct task *k)
 void task_take_back(struct treaty *t, struct task *k)
 {
 	if (k->later)
-		settled(t, k);
+		end_async_reply(t, k);
 }
 
 int agent_answer(const struct agent_command *command,
@@ -98,7 +98,7 @@ int agent_answer(const struct agent_command *command,
 	open = k->later;
 	if (open && !closed) {
 		runner_answer(t, k, result);
-		settled(t, k);
+		end_async_reply(t, k);
 		k->answered = true;
 	}
 	if (open && !k->running)

@@ -43,7 +43,7 @@ struct server_tls {
 	struct server_certs *retired;
 };
 
-static bool given(const char *text)
+static bool is_set(const char *text)
 {
 	return text && *text;
 }
@@ -120,8 +120,8 @@ static int read_pem(const struct server_tls *tls, enum tls_file file,
 /* ---- certificates ---- */
 
 /* The library's own answer and what is wrong with the file. */
-static int refused(struct buf *error, const char *what, const char *path,
-		   int code)
+static int report_tls_file_error(struct buf *error, const char *what,
+				 const char *path, int code)
 {
 	buf_printf(error, "%s %s: %s", what, path, gnutls_strerror(code));
 	return code == GNUTLS_E_MEMORY_ERROR ? E_NOMEM : E_INVALID;
@@ -205,8 +205,9 @@ static int load_pair(struct server_certs *certs, const struct server_tls *tls,
 
 		if (code < 0) {
 			buf_printf(error, "%s, ", tls->setting[FILE_CERT]);
-			rc = refused(error, tls->setting[FILE_KEY],
-				     config->cert, code);
+			rc = report_tls_file_error(error,
+						   tls->setting[FILE_KEY],
+						   config->cert, code);
 		}
 	}
 	if (key.data)
@@ -224,7 +225,7 @@ static int load_client_ca(struct server_certs *certs,
 	gnutls_datum_t d;
 	int rc, n = 0;
 
-	if (!given(config->client_ca))
+	if (!is_set(config->client_ca))
 		return OK;
 	buf_init(&text, tls->mem);
 	rc = read_pem(tls, FILE_CLIENT_CA, config->client_ca, &text, error);
@@ -234,8 +235,9 @@ static int load_client_ca(struct server_certs *certs,
 			certs->credentials, &d, GNUTLS_X509_FMT_PEM);
 	buf_fini(&text);
 	if (rc == OK && n < 0)
-		return refused(error, tls->setting[FILE_CLIENT_CA],
-			       config->client_ca, n);
+		return report_tls_file_error(error,
+					     tls->setting[FILE_CLIENT_CA],
+					     config->client_ca, n);
 	if (rc == OK && n == 0) {
 		buf_printf(error, "%s %s: contains no certificate",
 			   tls->setting[FILE_CLIENT_CA], config->client_ca);
@@ -261,7 +263,7 @@ static bool note_file_versions(struct server_tls *tls)
 		struct file_version *v = &tls->tried[i];
 		struct stat st;
 
-		if (!given(paths[i]) || stat(paths[i], &st) != 0)
+		if (!is_set(paths[i]) || stat(paths[i], &st) != 0)
 			continue;
 		changed = changed || v->inode != st.st_ino ||
 			  v->changed_s != st.st_ctim.tv_sec ||

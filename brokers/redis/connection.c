@@ -102,8 +102,8 @@ redisReply *redis_connection_get(struct redis_connection *c)
 	return NULL;
 }
 
-redisReply *redis_connection_ask(struct redis_connection *c,
-				 const char *const argv[])
+redisReply *redis_connection_call(struct redis_connection *c,
+				  const char *const argv[])
 {
 	redis_connection_put(c, argv);
 	return redis_connection_get(c);
@@ -111,7 +111,7 @@ redisReply *redis_connection_ask(struct redis_connection *c,
 
 bool redis_connection_run(struct redis_connection *c, const char *const argv[])
 {
-	redis_reply_free(redis_connection_ask(c, argv));
+	redis_reply_free(redis_connection_call(c, argv));
 	return c->redis != NULL;
 }
 

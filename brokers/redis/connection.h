@@ -40,8 +40,8 @@ redisReply *redis_connection_reply(struct redis_connection *c);
 /* Likewise, but an error reply fails the connection too. */
 redisReply *redis_connection_get(struct redis_connection *c);
 /* redis_connection_put() and redis_connection_get(). */
-redisReply *redis_connection_ask(struct redis_connection *c,
-				 const char *const argv[]);
+redisReply *redis_connection_call(struct redis_connection *c,
+				  const char *const argv[]);
 /* Likewise, for a command whose reply does not matter. */
 bool redis_connection_run(struct redis_connection *c, const char *const argv[]);
 

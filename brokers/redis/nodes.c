@@ -108,7 +108,7 @@ static bool check_topology(struct redis_nodes *nodes, struct redis_node *node)
 	redisReply *r;
 
 	if (nodes->sentinels) {
-		r = redis_connection_ask(c, role);
+		r = redis_connection_call(c, role);
 		if (r && (r->elements == 0 ||
 			  !bytes_equal(redis_reply_text(r->element[0]),
 				       BYTES("master"))))
@@ -141,7 +141,7 @@ static bool load_script(struct redis_node *node, const char *script)
 	const char *const load[] = { "SCRIPT", "LOAD", script, NULL };
 	static const char *const now[] = { "TIME", NULL };
 	struct redis_connection *c = &node->connection;
-	redisReply *r = redis_connection_ask(c, load);
+	redisReply *r = redis_connection_call(c, load);
 
 	if (!r)
 		return false;

@@ -120,8 +120,9 @@ static bool read_view(struct redis_sentinels *s, struct redis_connection *c,
 	return c->redis != NULL;
 }
 
-static bool ask_sentinel(struct redis_sentinels *s, struct redis_connection *c,
-			 struct sentinel_view *out)
+static bool query_sentinel(struct redis_sentinels *s,
+			   struct redis_connection *c,
+			   struct sentinel_view *out)
 {
 	const uint64_t began = clock_ms();
 	const bool was_open =
@@ -194,7 +195,7 @@ const struct redis_address *redis_sentinels_master(struct redis_sentinels *s,
 	for (size_t i = 0; i < s->o->n_seeds; i++) {
 		struct sentinel_view view;
 
-		if (!ask_sentinel(s, &s->sentinels[i], &view))
+		if (!query_sentinel(s, &s->sentinels[i], &view))
 			continue;
 		if (newest < 0)
 			s->too_many = false;
@@ -242,19 +243,19 @@ enum replica_state {
 	REPLICA_UNREACHABLE,
 };
 
-static enum replica_state ask_replica(struct redis_sentinels *s,
-				      struct sentinel_replica *replica,
-				      const char *master_info)
+static enum replica_state query_replica(struct redis_sentinels *s,
+					struct sentinel_replica *replica,
+					const char *master_info)
 {
 	static const char *const query[] = { "INFO", "replication", NULL };
 	struct redis_connection *c = &replica->connection;
-	redisReply *r = c->redis ? redis_connection_ask(c, query) : NULL;
+	redisReply *r = c->redis ? redis_connection_call(c, query) : NULL;
 	enum replica_state state;
 	const char *info;
 
 	/* Sentinel closes a server's connections when it reconfigures it. */
 	if (!r && redis_connection_open(c, s->tls, &s->o->login, QUERY_MS))
-		r = redis_connection_ask(c, query);
+		r = redis_connection_call(c, query);
 	if (!r)
 		return c->refused && !replica->reachable ? REPLICA_OUT_OF_SYNC
 							 : REPLICA_UNREACHABLE;
@@ -276,13 +277,13 @@ static bool confirm_at_replica(struct redis_sentinels *s,
 			       struct sentinel_replica *replica,
 			       const char *master_info, uint64_t until_ms)
 {
-	enum replica_state state = ask_replica(s, replica, master_info);
+	enum replica_state state = query_replica(s, replica, master_info);
 	char address[REDIS_ADDRESS_SIZE];
 
 	for (int pause_ms = 0; state == REPLICA_LAGS && clock_ms() < until_ms;
 	     pause_ms++) {
 		(void)poll(NULL, 0, pause_ms);
-		state = ask_replica(s, replica, master_info);
+		state = query_replica(s, replica, master_info);
 	}
 	if (state == REPLICA_HAS_WRITES || state == REPLICA_OUT_OF_SYNC)
 		return true;

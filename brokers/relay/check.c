@@ -7,7 +7,8 @@
 
 #include <treaty/treaty.h>
 
-static void report(struct findings *f, int line, const char *text, bool warning)
+static void report_finding(struct findings *f, int line, const char *text,
+			   bool warning)
 {
 	struct buf all;
 
@@ -30,14 +31,14 @@ void finding(struct findings *f, int line, const char *fmt, ...)
 	va_start(args, fmt);
 	buf_vprintf(&text, fmt, args);
 	va_end(args);
-	report(f, line, buf_text(&text), false);
+	report_finding(f, line, buf_text(&text), false);
 	buf_fini(&text);
 	f->n++;
 }
 
 void finding_warn(struct findings *f, int line, const char *text)
 {
-	report(f, line, text, true);
+	report_finding(f, line, text, true);
 }
 
 /* ---- without a broker ---- */

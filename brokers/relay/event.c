@@ -54,7 +54,7 @@ const char *event_header(const struct event *e, const char *header)
 }
 
 /* The first of a name counts. */
-static void add(struct event *e, const char *name, const char *value)
+static void add_header(struct event *e, const char *name, const char *value)
 {
 	if (*value && !event_header(e, name))
 		e->headers[e->n_headers++] =
@@ -74,9 +74,9 @@ static int add_headers(struct event *e, const struct treaty_delivery *d,
 	e->headers = arena_array(&e->arena, n, sizeof *e->headers);
 	if (!e->headers)
 		return E_NOMEM;
-	add(e, "treaty-xid", treaty_delivery_xid(d));
-	add(e, "treaty-id", treaty_delivery_key(d));
-	add(e, "traceparent", traceparent);
+	add_header(e, "treaty-xid", treaty_delivery_xid(d));
+	add_header(e, "treaty-id", treaty_delivery_key(d));
+	add_header(e, "traceparent", traceparent);
 	json_walk_init(&w, json);
 	while (json_walk(&w, &key, &value)) {
 		const char *name = text_of(e, key), *text = text_of(e, value);
@@ -85,7 +85,7 @@ static int add_headers(struct event *e, const struct treaty_delivery *d,
 			return E_NOMEM;
 		/* The coordinator has made it the payload's content type. */
 		if (strcasecmp(name, "content-type") != 0)
-			add(e, name, text);
+			add_header(e, name, text);
 	}
 	return OK;
 }
@@ -101,8 +101,8 @@ struct attributes {
 	int rc;
 };
 
-static const char *joined(struct attributes *a, const char *prefix,
-			  const char *text, size_t len)
+static const char *prefixed_text(struct attributes *a, const char *prefix,
+				 const char *text, size_t len)
 {
 	struct buf both;
 
@@ -114,13 +114,14 @@ static const char *joined(struct attributes *a, const char *prefix,
 	return text;
 }
 
-static void put(struct attributes *a, const char *name, const char *value)
+static void put_attribute(struct attributes *a, const char *name,
+			  const char *value)
 {
 	if (a->j)
 		json_text(a->j, name, bytes_of(value));
 	else
 		a->headers[a->n_headers++] = (struct event_header){
-			joined(a, "ce_", name, strlen(name)), value
+			prefixed_text(a, "ce_", name, strlen(name)), value
 		};
 }
 
@@ -129,7 +130,7 @@ static void put_default(struct attributes *a, const char *header,
 			const char *value)
 {
 	if (!event_header(a->e, header) && *value)
-		put(a, header + 3, value);
+		put_attribute(a, header + 3, value);
 }
 
 /* Consumers compare payloads to find duplicates, so the order must not change. */
@@ -143,11 +144,11 @@ static int put_attributes(struct attributes *a, const struct treaty_delivery *d,
 				 sizeof *a->headers);
 	if (!a->headers)
 		return E_NOMEM;
-	put(a, "specversion", "1.0");
-	put(a, "id", treaty_delivery_key(d));
+	put_attribute(a, "specversion", "1.0");
+	put_attribute(a, "id", treaty_delivery_key(d));
 	put_default(a, "ce-source",
-		    joined(a, "//", xid,
-			   colon ? (size_t)(colon - xid) : strlen(xid)));
+		    prefixed_text(a, "//", xid,
+				  colon ? (size_t)(colon - xid) : strlen(xid)));
 	put_default(a, "ce-type", topic);
 	put_default(a, "ce-partitionkey", e->key);
 	put_default(a, "ce-traceparent", traceparent);
@@ -156,7 +157,7 @@ static int put_attributes(struct attributes *a, const struct treaty_delivery *d,
 		const char *name = attribute(h->name);
 
 		if (name && !is_ours(name)) {
-			put(a, name, h->value);
+			put_attribute(a, name, h->value);
 			continue;
 		}
 		a->headers[a->n_headers++] = *h;

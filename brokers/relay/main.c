@@ -112,7 +112,7 @@ static void reload(struct relay **r, const char *path,
 	buf_fini(&why);
 }
 
-static int run(const char *path)
+static int run_relay(const char *path)
 {
 	const struct timespec second = { .tv_sec = 1 };
 	uint64_t status_ms, logged_ms = clock_ms();
@@ -162,7 +162,7 @@ static void print_finding(void *ctx, const char *text, bool warning)
 		      warning ? "warning: " : "", text);
 }
 
-static int check(const char *path, bool connect)
+static int check_config_file(const char *path, bool connect)
 {
 	struct findings f = { .report = print_finding };
 	struct relay_config *c;
@@ -239,6 +239,7 @@ int main(int argc, char *argv[])
 		secret_hide_memory();
 		/* A broker that is gone is an error of who writes to it. */
 		(void)signal(SIGPIPE, SIG_IGN);
-		return action == 'k' ? check(path, connect) : run(path);
+		return action == 'k' ? check_config_file(path, connect)
+				     : run_relay(path);
 	}
 }

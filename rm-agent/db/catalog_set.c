@@ -17,8 +17,9 @@
 
 /* ---- which columns ---- */
 
-static void refuse(struct build *b, unsigned events, const struct trigger *s,
-		   struct bytes column, const char *why)
+static void refuse_set_column(struct build *b, unsigned events,
+			      const struct trigger *s, struct bytes column,
+			      const char *why)
 {
 	if (events & ON_UPDATE)
 		events |= ON_UPDATE_UNDONE;
@@ -43,7 +44,7 @@ static bool is_conditional(const struct trigger *s, const struct sql_set *set)
 	       (s->of || !u->tests_all || u->n_tested > 0 || u->unpredictable);
 }
 
-static void stamp(struct column *c, bool conditional)
+static void mark_stamped(struct column *c, bool conditional)
 {
 	c->conditional = conditional && (c->conditional || !c->stamped);
 	c->stamped = true;
@@ -58,18 +59,20 @@ static void judge_update(struct build *b, const struct trigger *s,
 	if (c < b->table->n_columns)
 		b->spelled[c].set_by_update = true;
 	if (c == b->table->n_columns || b->columns[c].generated)
-		refuse(b, ON_UPDATE, s, name,
-		       ", which is generated or does not exist");
+		refuse_set_column(b, ON_UPDATE, s, name,
+				  ", which is generated or does not exist");
 	else if (table_is_key(b->table, c))
-		refuse(b, ON_UPDATE, s, name, ", which is part of the key");
+		refuse_set_column(b, ON_UPDATE, s, name,
+				  ", which is part of the key");
 	else if (is_every_time(set) && build_is_constrained(b, c))
-		refuse(b, ON_UPDATE, s, name,
-		       " to a new value each time, and a constraint uses that column");
+		refuse_set_column(
+			b, ON_UPDATE, s, name,
+			" to a new value each time, and a constraint uses that column");
 	else if (set->frozen && set->when != SQL_ALWAYS)
-		refuse(b, ON_UPDATE, s, name,
-		       " back to its old value under a condition");
+		refuse_set_column(b, ON_UPDATE, s, name,
+				  " back to its old value under a condition");
 	else if (is_every_time(set))
-		stamp(&b->columns[c], is_conditional(s, set));
+		mark_stamped(&b->columns[c], is_conditional(s, set));
 }
 
 static void judge_insert(struct build *b, const struct trigger *s,
@@ -79,24 +82,24 @@ static void judge_insert(struct build *b, const struct trigger *s,
 	size_t c = build_find(b, name);
 
 	if (c == b->table->n_columns || b->columns[c].generated) {
-		refuse(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
-		       ", which is generated or does not exist");
+		refuse_set_column(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
+				  ", which is generated or does not exist");
 		return;
 	}
 	if (table_is_key(b->table, c)) {
-		refuse(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
-		       ", which is part of the key");
+		refuse_set_column(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
+				  ", which is part of the key");
 		return;
 	}
 	/* RETURNING does not show what a later UPDATE sets. */
 	if (s->insert.own_table.text.len > 0 && !b->columns[c].stamped) {
-		refuse(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
-		       " after the row is inserted");
+		refuse_set_column(b, ON_INSERT | ON_DELETE_UNDONE, s, name,
+				  " after the row is inserted");
 		return;
 	}
 	if (build_is_constrained(b, c))
-		refuse(b, set->clock ? ON_DELETE_UNDONE : 0, s, name,
-		       ", which a constraint uses");
+		refuse_set_column(b, set->clock ? ON_DELETE_UNDONE : 0, s, name,
+				  ", which a constraint uses");
 	b->columns[c].overwritten =
 		!b->columns[c].stamped || b->columns[c].conditional;
 	b->out->refills = b->out->refills || b->columns[c].overwritten;
@@ -122,13 +125,15 @@ static void judge_frozen(struct build *b, const struct trigger *s)
 
 		if (set->frozen && c < b->table->n_columns &&
 		    b->columns[c].overwritten)
-			refuse(b, ON_DELETE_UNDONE, s, set->column.text,
-			       " back to its old value, so a deleted row could not be restored exactly");
+			refuse_set_column(
+				b, ON_DELETE_UNDONE, s, set->column.text,
+				" back to its old value, so a deleted row could not be restored exactly");
 		/* A version that somebody remembers would be there again, for
 		 * another row than he saw. */
 		if (set->counts && build_is_set_at_insert(b, c))
-			refuse(b, ON_DELETE_UNDONE, s, set->column.text,
-			       ", a counter that would restart when a deleted row is restored");
+			refuse_set_column(
+				b, ON_DELETE_UNDONE, s, set->column.text,
+				", a counter that would restart when a deleted row is restored");
 	}
 }
 
@@ -141,8 +146,9 @@ static void judge_reads(struct build *b, unsigned events,
 
 		if (c == b->table->n_columns || b->columns[c].generated ||
 		    b->columns[c].stamped)
-			refuse(b, events, s, t->reads[i].text,
-			       " or reads it to set others, and its value is not known in advance");
+			refuse_set_column(
+				b, events, s, t->reads[i].text,
+				" or reads it to set others, and its value is not known in advance");
 	}
 }
 

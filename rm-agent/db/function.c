@@ -38,7 +38,7 @@
 
 /* clang-format on */
 
-static const char *question(enum dialect dialect, bool with_schema)
+static const char *function_query_sql(enum dialect dialect, bool with_schema)
 {
 	if (dialect == DIALECT_POSTGRES)
 		return with_schema ? ABOUT_PG("$2::pg_catalog.text::pg_catalog"
@@ -66,7 +66,7 @@ int function_look_up(struct db *db, const struct sql_call *call,
 	*out = (struct function_facts){ 0 };
 	if (db_dialect(db) == DIALECT_SQLITE)
 		return OK;
-	stmt.sql = bytes_of(question(db_dialect(db), qualified));
+	stmt.sql = bytes_of(function_query_sql(db_dialect(db), qualified));
 	rc = db_read_catalog(db, &stmt, arena, &r);
 	if (rc != OK)
 		return rc;

@@ -12,8 +12,9 @@ static bool is_trusted(const struct function_search *s, struct bytes schema,
 	return s->trusts && s->trusts(s->ctx, schema, name);
 }
 
-static int report(struct function_search *s, enum function_found found,
-		  struct bytes schema, struct bytes name)
+static int set_search_result(struct function_search *s,
+			     enum function_found found, struct bytes schema,
+			     struct bytes name)
 {
 	s->found = found;
 	s->schema = schema;
@@ -21,8 +22,9 @@ static int report(struct function_search *s, enum function_found found,
 	return OK;
 }
 
-static int query(struct function_search *s, const char *sql,
-		 const struct bytes *params, size_t n, struct db_result *out)
+static int query_catalog(struct function_search *s, const char *sql,
+			 const struct bytes *params, size_t n,
+			 struct db_result *out)
 {
 	struct value *values = arena_array(s->arena, n, sizeof *values);
 	struct db_stmt stmt = { .sql = bytes_of(sql),
@@ -37,7 +39,7 @@ static int query(struct function_search *s, const char *sql,
 	return db_read_catalog(s->db, &stmt, s->arena, out);
 }
 
-static bool is(struct value v, const char *text)
+static bool value_has_text(struct value v, const char *text)
 {
 	return bytes_equal(v.data, bytes_of(text));
 }
@@ -121,17 +123,18 @@ static int follow_row(struct function_search *s, const struct db_result *r,
 	struct bytes schema = db_value(r, row, SCHEMA).data;
 	struct bytes name = db_value(r, row, NAME).data;
 	struct value kind = db_value(r, row, KIND);
-	bool writes = is(kind, "w");
+	bool writes = value_has_text(kind, "w");
 	int rc = OK;
 
 	if (s->versions)
 		put_item(s->versions, ',', db_value(r, row, VERSION).data);
-	if (!is(kind, "r") && (is(kind, "n") || is_trusted(s, schema, name)))
+	if (!value_has_text(kind, "r") &&
+	    (value_has_text(kind, "n") || is_trusted(s, schema, name)))
 		return OK;
-	if (is(kind, "b"))
+	if (value_has_text(kind, "b"))
 		rc = follow_body(s, db_value(r, row, BODY).data, next, &writes);
 	if (rc == OK && writes)
-		return report(s, FUNCTION_WRITER, schema, name);
+		return set_search_result(s, FUNCTION_WRITER, schema, name);
 	put_item(&next->functions, ',', db_value(r, row, CALLS).data);
 	put_item(&next->relations, ',', db_value(r, row, READS).data);
 	return rc;
@@ -184,10 +187,11 @@ int function_search_oids(struct function_search *s, struct bytes functions,
 
 		rc = level_error(&now) == OK ? level_error(&seen) : E_NOMEM;
 		if (rc == OK)
-			rc = query(s, level_pg, params, ARRAY_LEN(params), &r);
+			rc = query_catalog(s, level_pg, params,
+					   ARRAY_LEN(params), &r);
 		level_init(&now, s->arena);
 		for (size_t i = 0; rc == OK && !s->found && i < r.n_rows; i++) {
-			put_item(is(db_value(&r, i, KIND), "r")
+			put_item(value_has_text(db_value(&r, i, KIND), "r")
 					 ? &seen.relations
 					 : &seen.functions,
 				 ',', db_value(&r, i, OID).data);
@@ -284,12 +288,12 @@ static int search_reads_my(struct function_search *s, struct bytes schema,
 	struct sql_routine routine;
 	struct db_result r;
 	struct bytes body;
-	int rc = query(s, body_my, names, 2, &r);
+	int rc = query_catalog(s, body_my, names, 2, &r);
 
 	if (rc != OK || r.n_rows == 0)
 		return rc;
 	body = db_value(&r, 0, 1).data;
-	if (body.len == 0 && is(db_value(&r, 0, 0), "NO SQL"))
+	if (body.len == 0 && value_has_text(db_value(&r, 0, 0), "NO SQL"))
 		return OK;
 	rc = body.len > 0 && depth < DEPTH_MAX ? classify_body(s, body, reads)
 					       : E_UNSUPPORTED;
@@ -331,9 +335,9 @@ static int search_function_my(struct function_search *s, struct bytes schema,
 	s->calls_stored |= stored;
 	rc = depth == 0 ? search_reads_my(s, schema, call, 0, &s->reads) : OK;
 	if (rc == OK)
-		rc = query(s, function_my, names, 2, &r);
+		rc = query_catalog(s, function_my, names, 2, &r);
 	if (rc != OK || (r.n_rows == 0 && !stored) ||
-	    (r.n_rows > 0 && is(db_value(&r, 0, 0), "1")))
+	    (r.n_rows > 0 && value_has_text(db_value(&r, 0, 0), "1")))
 		return rc;
 	rc = r.n_rows > 0 && db_value(&r, 0, 1).data.len > 0 &&
 			     depth < DEPTH_MAX
@@ -343,7 +347,8 @@ static int search_function_my(struct function_search *s, struct bytes schema,
 	if (rc == E_NOMEM)
 		return rc;
 	if (rc != OK || body.writes || body.queries)
-		return report(s, FUNCTION_WRITER, names[0], names[1]);
+		return set_search_result(s, FUNCTION_WRITER, names[0],
+					 names[1]);
 	for (size_t i = 0; rc == OK && !s->found && i < body.n_calls; i++)
 		rc = search_function_my(s, names[0], &body.calls[i],
 					body.calls[i].schema.text.len > 0,
@@ -369,7 +374,7 @@ static int search_view_my(struct function_search *s,
 	const struct sql_statement *st;
 	struct sql_script *script;
 	struct db_result r;
-	int rc = query(s, view_my, names, 2, &r);
+	int rc = query_catalog(s, view_my, names, 2, &r);
 
 	if (rc == OK)
 		rc = sql_parse(&s->arena->as_mem, SQL_MYSQL, &options,
@@ -380,7 +385,8 @@ static int search_view_my(struct function_search *s,
 		return rc;
 	st = &script->statements[0];
 	if (st->kind != SQL_READ || depth == DEPTH_MAX)
-		return report(s, FUNCTION_UNSEEN, names[0], names[1]);
+		return set_search_result(s, FUNCTION_UNSEEN, names[0],
+					 names[1]);
 	for (size_t i = 0; rc == OK && !s->found && i < st->n_calls; i++)
 		if (st->calls[i].name.quoted)
 			rc = search_function_my(s, names[0], &st->calls[i],
@@ -410,9 +416,11 @@ static int search_relation_my(struct function_search *s, struct bytes schema,
 
 	/* A view reads with its definer's rights, which this user may lack. */
 	if (rc == OK && r.n_rows == 0 && depth > 0)
-		return report(s, FUNCTION_UNSEEN, schema, name);
-	if (rc != OK || r.n_rows == 0 || !is(db_value(&r, 0, 1), "VIEW") ||
-	    is(db_value(&r, 0, 0), "sys") || is(db_value(&r, 0, 0), "mysql"))
+		return set_search_result(s, FUNCTION_UNSEEN, schema, name);
+	if (rc != OK || r.n_rows == 0 ||
+	    !value_has_text(db_value(&r, 0, 1), "VIEW") ||
+	    value_has_text(db_value(&r, 0, 0), "sys") ||
+	    value_has_text(db_value(&r, 0, 0), "mysql"))
 		return rc;
 	names[0] = db_value(&r, 0, 0).data;
 	if (depth == 0)
@@ -432,7 +440,7 @@ int function_search_relation(struct function_search *s, struct bytes schema,
 		return OK;
 	if (db_dialect(s->db) == DIALECT_MYSQL)
 		return search_relation_my(s, names[0], name, 0);
-	rc = query(s, relation_pg, names, 2, &r);
+	rc = query_catalog(s, relation_pg, names, 2, &r);
 	if (rc != OK || r.n_rows == 0)
 		return rc;
 	return function_search_oids(s, BYTES(""), db_value(&r, 0, 0).data);

@@ -392,7 +392,7 @@ static void *watch_server(void *arg)
 
 /* ---- life cycle ---- */
 
-static int fail_asking(struct db *db, int rc)
+static int fail_identity_query(struct db *db, int rc)
 {
 	return agent_fail(rc, "asking which database it is: %s",
 			  rc == E_NOMEM ? "out of memory"
@@ -413,7 +413,7 @@ int identity_compare(struct db *app, struct db *own)
 		if (rc == OK)
 			rc = instance_read(both[i], &in[i]);
 		if (rc != OK)
-			(void)fail_asking(both[i], rc);
+			(void)fail_identity_query(both[i], rc);
 	}
 	if (rc == OK &&
 	    (!bytes_equal(native[0], native[1]) ||
@@ -470,7 +470,7 @@ int identity_new(struct identity **out, const struct identity_options *o,
 	rc = read_first(id, own);
 	if (rc != OK) {
 		identity_free(id);
-		return fail_asking(own, rc);
+		return fail_identity_query(own, rc);
 	}
 	if (id->seen.tenure == TENURE_COPY)
 		log_copy(id, &id->seen);
@@ -610,7 +610,7 @@ int identity_find(const struct identity_options *like, struct db *db,
 	int rc = instance_read(db, &in);
 
 	if (rc != OK)
-		return fail_asking(db, rc);
+		return fail_identity_query(db, rc);
 	*resource = find_instance(like, db, &in, false);
 	if (!*resource)
 		*resource = find_instance(like, db, &in, true);

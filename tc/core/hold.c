@@ -173,7 +173,7 @@ size_t hold_consequences(struct core *c, struct bytes out[HOLD_SENTENCES_MAX])
 	return n;
 }
 
-static void thaw(struct core *c, struct gtx *g)
+static void resume_held_transaction(struct core *c, struct gtx *g)
 {
 	g->in_doubt = false;
 	if (g->stopped.len > 0)
@@ -211,7 +211,7 @@ int handle_end_hold(struct core *c, const struct request *rq)
 	c->hold = (struct hold){ .released_wall_ms = released };
 	while ((g = roll_up(&c->roll, &at)))
 		if (g->in_doubt)
-			thaw(c, g);
+			resume_held_transaction(c, g);
 	answer_commit(c, ask);
 	return OK;
 }

@@ -3,7 +3,7 @@
 #include "base/wire/payload.h"
 #include "tc/door/participant.h"
 
-static int refuse(struct buf *why, const char *text)
+static int refuse_delivery(struct buf *why, const char *text)
 {
 	buf_put_text(why, text);
 	return E_INVALID;
@@ -23,14 +23,16 @@ static int type_from_header(struct request *q, struct arena *arena,
 	if (type.len == 0)
 		return OK;
 	if (q->type == RQ_SUBSCRIBE)
-		return refuse(why, "a subscriber cannot have a Content-Type "
-				   "header; each message has its own type");
+		return refuse_delivery(
+			why, "a subscriber cannot have a Content-Type "
+			     "header; each message has its own type");
 	/* PAYLOAD_BYTES is only the default for bytes, so the header replaces it. */
 	if (payload_is_typed(q->application_data) &&
 	    !bytes_equal(payload->content_type, BYTES(PAYLOAD_BYTES)) &&
 	    !bytes_equal(type, payload->content_type))
-		return refuse(why, "the Content-Type header contradicts the "
-				   "payload's content type; omit the header");
+		return refuse_delivery(
+			why, "the Content-Type header contradicts the "
+			     "payload's content type; omit the header");
 	if (payload_type_error(type)) {
 		buf_printf(why, "the Content-Type header must be %s",
 			   payload_type_error(type));
@@ -53,11 +55,12 @@ int delivery_check(struct request *q, struct arena *arena, struct buf *why)
 	    (q->type != RQ_REGISTER || q->mode != MODE_MSG))
 		return OK;
 	if (!payload_read(&payload, q->application_data))
-		return refuse(why, "the typed payload is malformed");
+		return refuse_delivery(why, "the typed payload is malformed");
 	if (payload.content_type.len == 0 && q->key.len == 0)
-		return refuse(why, "a tombstone needs a key");
+		return refuse_delivery(why, "a tombstone needs a key");
 	if (payload.content_type.len == 0 && url_is_http(q->resource))
-		return refuse(why, "a tombstone cannot be sent to a URL");
+		return refuse_delivery(why,
+				       "a tombstone cannot be sent to a URL");
 	if (q->participant.len == 0 || url_is_http(q->resource))
 		return OK;
 	return type_from_header(q, arena, &payload, why);

@@ -11,11 +11,11 @@
 #define FILE_NAME "store-id"
 #define LOCAL     "sqlite"
 
-static int refuse(const struct binding *b, struct buf *error, const char *fmt,
-		  ...) PRINTF_LIKE(3, 4);
+static int refuse_data_dir(const struct binding *b, struct buf *error,
+			   const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-static int refuse(const struct binding *b, struct buf *error, const char *fmt,
-		  ...)
+static int refuse_data_dir(const struct binding *b, struct buf *error,
+			   const char *fmt, ...)
 {
 	va_list args;
 
@@ -67,7 +67,7 @@ static int read_binding(struct binding *b, struct buf *error)
 					       strcspn(at + 6, "\n") });
 		b->remote = strcmp(b->location, LOCAL) != 0;
 	} else if (rc != E_NOTFOUND) {
-		(void)refuse(
+		(void)refuse_data_dir(
 			b, error,
 			"the file `" FILE_NAME
 			"`, which names this directory's store, is unreadable or damaged; check its owner and mode, or make sure that the setting store is right and remove the file");
@@ -98,9 +98,9 @@ int binding_keep(struct binding *b, const struct store_identity *identity,
 	if (strcmp(location, LOCAL) == 0)
 		data_dir_remove(b->dir, "seen");
 	if (data_dir_write(b->dir, FILE_NAME, bytes_of(text)) != OK) {
-		(void)refuse(b, error,
-			     "cannot write the file `" FILE_NAME
-			     "`; check that the disk isn't full");
+		(void)refuse_data_dir(b, error,
+				      "cannot write the file `" FILE_NAME
+				      "`; check that the disk isn't full");
 		return E_IO;
 	}
 	b->id = identity->id;
@@ -127,7 +127,7 @@ static int check_same_store(const struct binding *b,
 	if (found->id != b->id)
 		what = found->id ? "another store" : "no store, or another one";
 	store_location(location, bytes_of(b->config->store_url));
-	return refuse(
+	return refuse_data_dir(
 		b, error,
 		"this data directory belongs to store %016llx, last seen at store = %s, but store = %s holds %s; correct the setting or put the right store back. To use this one deliberately, %s",
 		(unsigned long long)b->id, b->location, location, what,
@@ -145,7 +145,7 @@ static int check_local(const struct binding *b, int peeked,
 	if (file->generation > b->generation && (!b->id || file->id == b->id))
 		return OK; /* the store was moved or restored here */
 	if (b->remote || has_file(b, "seen"))
-		return refuse(
+		return refuse_data_dir(
 			b, error,
 			"this data directory belongs to a node of a cluster with a remote store%s%s, but the setting store is missing or says sqlite; set it again, or use an empty data directory for an independent coordinator%s",
 			b->remote ? " at " : "", b->remote ? b->location : "",
@@ -156,7 +156,7 @@ static int check_local(const struct binding *b, int peeked,
 	/* In its first run 0.2.0 may keep even the tables in the WAL. */
 	if (peeked != OK &&
 	    (b->id || (peeked == E_STATE && has_file(b, "coordinator"))))
-		return refuse(
+		return refuse_data_dir(
 			b, error,
 			"treaty.db is missing or empty, although a coordinator has run here; put all files of the store (treaty.db*) back together, or restore a backup. For a new store, use an empty data directory");
 	return check_same_store(b, file, error);
@@ -171,7 +171,7 @@ static int check_first_remote(struct binding *b, int peeked,
 	    file->state == STORE_INCOMPLETE)
 		return OK;
 	if (file->state != STORE_SEALED)
-		return refuse(
+		return refuse_data_dir(
 			b, error,
 			"the setting store names a database, but this data directory has a local store, whose transactions would be abandoned; stop treatyd and move it with `treaty store copy %s URL`, or remove the setting. If the database already holds it (copied by version 0.2.0, or restored), or it is not needed, move treaty.db* and `" FILE_NAME
 			"` out of the directory",
@@ -201,7 +201,7 @@ static int guard_check(struct store_guard *g, struct store_identity *identity,
 		return rc;
 	/* A copy numbers its epochs and batches anew. */
 	if (high_water_reset(b->seen) != OK) {
-		(void)refuse(b, error, "cannot write the file `seen`");
+		(void)refuse_data_dir(b, error, "cannot write the file `seen`");
 		return E_IO;
 	}
 	return binding_keep(b, identity, error);

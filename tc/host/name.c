@@ -17,7 +17,7 @@ void name_fini(struct name *n)
 	buf_fini(&n->before);
 }
 
-static int refuse(struct buf *error, int err, const char *text)
+static int refuse_name(struct buf *error, int err, const char *text)
 {
 	buf_clear(error);
 	buf_put_text(error, text);
@@ -26,10 +26,11 @@ static int refuse(struct buf *error, int err, const char *text)
 
 static int no_file(struct buf *error)
 {
-	return refuse(error, E_IO,
-		      "the file `" FILE_NAME
-		      "` in the data directory cannot be read or written; "
-		      "check its owner and mode, and that the disk isn't full");
+	return refuse_name(
+		error, E_IO,
+		"the file `" FILE_NAME
+		"` in the data directory cannot be read or written; "
+		"check its owner and mode, and that the disk isn't full");
 }
 
 /* "tcp://127.0.0.1:7090 …" to "127.0.0.1:7090"; a socket file has no port, so
@@ -76,9 +77,10 @@ int name_find(struct name *n, struct data_dir *dir, const char *configured,
 	if (!sure)
 		n->before.len = 0;
 	if (buf_error(&n->text) != OK)
-		return refuse(error, E_NOMEM, "out of memory");
+		return refuse_name(error, E_NOMEM, "out of memory");
 	if (!config_good_name(buf_bytes(&n->text)))
-		return refuse(error, E_INVALID, FILE_NAME " " CONFIG_NAME_RULE);
+		return refuse_name(error, E_INVALID,
+				   FILE_NAME " " CONFIG_NAME_RULE);
 	return OK;
 }
 
@@ -108,6 +110,6 @@ int name_keep(const struct name *n, struct data_dir *dir, size_t unfinished,
 		rc = data_dir_write(dir, FILE_NAME, buf_bytes(&line));
 	buf_fini(&line);
 	if (rc == E_NOMEM)
-		return refuse(error, rc, "out of memory");
+		return refuse_name(error, rc, "out of memory");
 	return rc == OK ? OK : no_file(error);
 }

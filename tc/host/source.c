@@ -32,7 +32,7 @@ static struct store_place place_of_store(const struct config *config,
 	};
 }
 
-static void forget(struct buf *password)
+static void wipe_password(struct buf *password)
 {
 	if (password->len > 0)
 		explicit_bzero(password->data, password->len);
@@ -69,7 +69,7 @@ int source_check(const struct config *config, struct buf *error)
 	if (rc == OK)
 		rc = store_group_open(&group, &mem_heap, &place, error);
 	store_group_close(group);
-	forget(&password);
+	wipe_password(&password);
 	return rc;
 }
 
@@ -126,7 +126,7 @@ void source_close(struct source *s)
 	if (!s->mem)
 		return;
 	high_water_close(s->place.seen);
-	forget(&s->password);
+	wipe_password(&s->password);
 	*s = (struct source){ 0 };
 }
 

@@ -294,10 +294,10 @@ int saga_live_early(struct saga_live *live, struct buf *out)
 }
 
 /* For what is only looked at. */
-static int look_into(const struct saga_def *def, struct bytes state,
-		     const struct mem *mem,
-		     int (*look)(const struct run *r, struct buf *out),
-		     struct buf *out)
+static int inspect_state(const struct saga_def *def, struct bytes state,
+			 const struct mem *mem,
+			 int (*inspect)(const struct run *r, struct buf *out),
+			 struct buf *out)
 {
 	struct arena a;
 	struct run r;
@@ -307,7 +307,7 @@ static int look_into(const struct saga_def *def, struct bytes state,
 	run_init(&r, def, &a, &a);
 	rc = run_read(&r, state, NULL, 0);
 	if (rc == OK)
-		rc = look(&r, out);
+		rc = inspect(&r, out);
 	arena_fini(&a);
 	return rc;
 }
@@ -315,7 +315,7 @@ static int look_into(const struct saga_def *def, struct bytes state,
 int saga_path(const struct saga_def *def, struct bytes state,
 	      const struct mem *mem, struct buf *out)
 {
-	return look_into(def, state, mem, put_path, out);
+	return inspect_state(def, state, mem, put_path, out);
 }
 
 /* ---- after the end ---- */
@@ -328,5 +328,5 @@ int saga_live_answers(struct saga_live *live, struct buf *out)
 int saga_answers(const struct saga_def *def, struct bytes state,
 		 const struct mem *mem, struct buf *out)
 {
-	return look_into(def, state, mem, wait_put_answers, out);
+	return inspect_state(def, state, mem, wait_put_answers, out);
 }

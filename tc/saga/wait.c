@@ -58,8 +58,8 @@ static void note_acted(struct task *t)
 		    (t->asking || (t->failures && !t->unsent && !t->refused));
 }
 
-static int settle(struct run *r, struct task *t, const struct saga_event *e,
-		  uint64_t answer)
+static int apply_step_answer(struct run *r, struct task *t,
+			     const struct saga_event *e, uint64_t answer)
 {
 	const struct val *v = &val_null;
 	int rc = OK;
@@ -95,7 +95,7 @@ static int take_early(struct run *r, struct task *t, bool only_refusal)
 		return rc;
 	rc = run_note(r, t, BYTES("takes the answer that was kept for it"));
 	e = early_take(r, early);
-	return rc == OK ? settle(r, t, &e, early->number) : rc;
+	return rc == OK ? apply_step_answer(r, t, &e, early->number) : rc;
 }
 
 /* No answer in time is a refusal. It does not prove that a pivot's action did
@@ -229,7 +229,7 @@ static int take_unreached(struct run *r, const struct early *early,
 	if (rc != OK)
 		return rc;
 	/* Its input may need a step that has failed; the task is settled then. */
-	return task_active(t) ? settle(r, t, &e, early->number)
+	return task_active(t) ? apply_step_answer(r, t, &e, early->number)
 			      : own_keep_response(r, t, e.output);
 }
 
@@ -304,8 +304,8 @@ static int is_meant(const struct run *r, const struct task *t,
 }
 
 /* *out stays NULL if the run has not reached a step of that name. */
-static int find(struct run *r, const struct saga_event *e,
-		const struct task **out)
+static int find_waiting_task(struct run *r, const struct saga_event *e,
+			     const struct task **out)
 {
 	int rc = OK;
 
@@ -428,7 +428,7 @@ static int answer_task(struct run *r, const struct task *t,
 	if (e->answer != SAGA_DONE && wait_is_acting(r, t))
 		return early_keep(r, r->answered_step, answer, e);
 	r->answered = t->id;
-	rc = settle(r, task_edit(r, t), e, answer);
+	rc = apply_step_answer(r, task_edit(r, t), e, answer);
 	if (rc == OK && is_unfit(t, e)) {
 		r->no = t->message;
 		return E_INVALID;
@@ -442,7 +442,7 @@ int wait_answer(struct run *r, const struct saga_event *e)
 	const struct early *early;
 	const struct task *t;
 	struct answer_digest answer;
-	int rc = find(r, e, &t);
+	int rc = find_waiting_task(r, e, &t);
 
 	if (rc == OK)
 		rc = t ? step_of(r, t, &r->answered_step)

@@ -68,7 +68,7 @@ struct effect entry_effect(struct bytes at, uint64_t *line)
 	return fx;
 }
 
-static struct entry *find(const struct window *w, int table, uint64_t id)
+static struct entry *find_entry(const struct window *w, int table, uint64_t id)
 {
 	struct map_node *n = map_find(&w->by_key, key_of(table, id));
 
@@ -85,13 +85,13 @@ static struct entry *find(const struct window *w, int table, uint64_t id)
 
 struct entry *window_story(const struct window *w, uint64_t gtx)
 {
-	return find(w, ROW_TABLES, gtx);
+	return find_entry(w, ROW_TABLES, gtx);
 }
 
 struct entry *window_row(const struct window *w, enum row_table table,
 			 uint64_t id)
 {
-	return find(w, (int)table, id);
+	return find_entry(w, (int)table, id);
 }
 
 const struct entry *window_key(const struct window *w, uint64_t hash,
@@ -112,7 +112,7 @@ const struct entry *window_key(const struct window *w, uint64_t hash,
 /* Finds or creates the entry. NULL: out of memory. */
 static struct entry *entry_of(struct window *w, int table, uint64_t id)
 {
-	struct entry *e = find(w, table, id);
+	struct entry *e = find_entry(w, table, id);
 
 	if (e)
 		return e;

@@ -159,7 +159,7 @@ static void begin(struct world *w, const char *path)
 					  .n_resources = 1 } });
 }
 
-static void run(const struct shape *s, const char *path)
+static void run_shape(const struct shape *s, const char *path)
 {
 	struct world w = { .now_ms = 1000 };
 	struct buf graph, input;
@@ -223,7 +223,7 @@ int main(int argc, char **argv)
 	for (size_t i = 0; i < ARRAY_LEN(shapes); i++) {
 		if (argc > 1 && strtoul(argv[1], NULL, 10) != i)
 			continue;
-		run(&shapes[i], path);
+		run_shape(&shapes[i], path);
 		(void)unlink(path);
 		(void)unlink(wal);
 	}

@@ -7,7 +7,7 @@
 struct handle {
 	struct store_group base;
 	struct group_memory *m;
-	struct group_memory seen; /* what look() gave away */
+	struct group_memory seen; /* what query_view() gave away */
 };
 
 static struct handle *self(struct store_group *g)
@@ -46,7 +46,8 @@ static int leave(struct store_group *g, int rc)
 	return rc;
 }
 
-static struct group_memory_node *find(struct group_memory *m, struct bytes name)
+static struct group_memory_node *find_node(struct group_memory *m,
+					   struct bytes name)
 {
 	for (size_t i = 0; i < m->n_nodes; i++)
 		if (bytes_equal(bytes_of(m->nodes[i].name), name))
@@ -54,7 +55,7 @@ static struct group_memory_node *find(struct group_memory *m, struct bytes name)
 	return NULL;
 }
 
-static int look(struct store_group *g, struct group_view *out)
+static int query_view(struct store_group *g, struct group_view *out)
 {
 	struct handle *h = self(g);
 	struct group_memory_node *n;
@@ -63,7 +64,7 @@ static int look(struct store_group *g, struct group_view *out)
 	if (rc != OK)
 		return rc;
 	h->seen = *h->m;
-	n = find(&h->seen, bytes_of(h->seen.leader));
+	n = find_node(&h->seen, bytes_of(h->seen.leader));
 	*out = (struct group_view){
 		.epoch = h->seen.epoch,
 		.batch = h->seen.batch,
@@ -124,7 +125,7 @@ static int put_node(struct store_group *g, const struct group_node *node)
 	rc = enter(g);
 	if (rc != OK)
 		return rc;
-	n = find(m, node->name);
+	n = find_node(m, node->name);
 	if (!n) {
 		REQUIRE(m->n_nodes < GROUP_MEMORY_NODES);
 		n = &m->nodes[m->n_nodes++];
@@ -174,7 +175,7 @@ static int drop_node(struct store_group *g, struct bytes name)
 
 	if (rc != OK)
 		return rc;
-	n = find(m, name);
+	n = find_node(m, name);
 	if (!n)
 		return leave(g, E_NOTFOUND);
 	*n = m->nodes[--m->n_nodes];
@@ -198,7 +199,7 @@ static void close_group(struct store_group *g)
 }
 
 static const struct store_group_ops ops = {
-	.look = look,
+	.query_view = query_view,
 	.take = take,
 	.release = release,
 	.put_node = put_node,

@@ -6,7 +6,7 @@
 
 /* ---- the core ---- */
 
-static const struct reply *ask(struct life *s, struct request rq)
+static const struct reply *send_request(struct life *s, struct request rq)
 {
 	struct recall q;
 
@@ -26,7 +26,7 @@ static void repeat_after_eviction(struct life *s)
 	give(s, (struct event){ .type = EV_READY });
 	for (int again = 0; again < 2; again++)
 		for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
-			const struct reply *r = ask(
+			const struct reply *r = send_request(
 				s, (struct request){
 					   .type = RQ_BEGIN,
 					   .business_key = bytes_of(keys[i]) });
@@ -36,8 +36,8 @@ static void repeat_after_eviction(struct life *s)
 			if (!again)
 				xids[i] = r->xid;
 			assert_true(bytes_equal(r->xid, xids[i]));
-			r = ask(s, (struct request){ .type = RQ_COMMIT,
-						     .xid = xids[i] });
+			r = send_request(s, (struct request){ .type = RQ_COMMIT,
+							      .xid = xids[i] });
 			assert_int_equal(r->status, GTX_COMMITTED);
 		}
 	assert_int_equal(s->d->n_keys, 2);

@@ -273,7 +273,7 @@ static void live(struct world *w, bool power_stays)
 	w->flaky.fail_at = -1;
 }
 
-static void run(uint64_t seed)
+static void run_seed(uint64_t seed)
 {
 	static struct world w;
 
@@ -300,9 +300,9 @@ static void test_a_start_finds_what_a_batch_left(void **state)
 
 	(void)state;
 	if (one)
-		run(strtoull(one, NULL, 10));
+		run_seed(strtoull(one, NULL, 10));
 	for (uint64_t seed = 1; !one && seed <= SEEDS; seed++)
-		run(seed);
+		run_seed(seed);
 }
 
 int main(void)

@@ -127,7 +127,7 @@ static void count_line(void *ctx, const struct history *h)
 }
 
 /* How many have their story. */
-static uint64_t look(struct world *w)
+static uint64_t check_archive(struct world *w)
 {
 	uint64_t stories = 0;
 
@@ -169,11 +169,11 @@ static bool crash_at(enum limit limit, enum fault_loss loss, long n)
 	fault_vfs_restart(w.disk, loss, &random);
 
 	start(&w);
-	(void)look(&w);
+	(void)check_archive(&w);
 	w.tried = w.newest;
 	for (int i = 0; i < 2; i++) /* and the limit holds again */
 		assert_int_equal(batch(&w), OK);
-	assert_int_equal(look(&w), KEPT);
+	assert_int_equal(check_archive(&w), KEPT);
 	store_close(w.s);
 	fault_vfs_free(w.disk);
 	return rc != OK;

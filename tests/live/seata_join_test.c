@@ -36,7 +36,7 @@ struct rig {
 	_Atomic int confirms, cancels;
 };
 
-static int64_t ask(struct rig *r, const char *sql)
+static int64_t query_number(struct rig *r, const char *sql)
 {
 	sqlite3_stmt *s;
 	int64_t n;
@@ -50,7 +50,7 @@ static int64_t ask(struct rig *r, const char *sql)
 
 static void until(struct rig *r, const char *sql, int64_t wanted)
 {
-	for (int ms = 0; ask(r, sql) != wanted; ms += 20) {
+	for (int ms = 0; query_number(r, sql) != wanted; ms += 20) {
 		assert_true(ms < PATIENCE_MS);
 		(void)usleep(20000);
 	}
@@ -169,11 +169,14 @@ static void test_it_commits_and_undoes(void **state)
 	move(&r, -50, 1);
 	move(&r, 50, 2);
 	ok(treaty_tcc_try(r.t, "points", NULL, NULL));
-	assert_int_equal(ask(&r, "SELECT money FROM acc WHERE id = 2"), 150);
+	assert_int_equal(query_number(&r, "SELECT money FROM acc WHERE id = 2"),
+			 150);
 	ok(treaty_rollback(tx, "no"));
 	ok(treaty_release(tx));
-	assert_int_equal(ask(&r, "SELECT money FROM acc WHERE id = 1"), 90);
-	assert_int_equal(ask(&r, "SELECT money FROM acc WHERE id = 2"), 100);
+	assert_int_equal(query_number(&r, "SELECT money FROM acc WHERE id = 1"),
+			 90);
+	assert_int_equal(query_number(&r, "SELECT money FROM acc WHERE id = 2"),
+			 100);
 	for (int ms = 0; r.confirms < 1 || r.cancels < 1; ms += 20) {
 		assert_true(ms < PATIENCE_MS);
 		(void)usleep(20000);
@@ -197,7 +200,7 @@ static void test_a_transaction_outlives_the_server(void **state)
 	move(&r, -5, 2);
 	ok(treaty_rollback(tx, NULL));
 	ok(treaty_release(tx));
-	assert_int_equal(ask(&r, "SELECT sum(money) FROM acc"), 200);
+	assert_int_equal(query_number(&r, "SELECT sum(money) FROM acc"), 200);
 	stop(&r);
 }
 

@@ -39,7 +39,8 @@ static void find_address(const struct treatyd *d, char to[64])
 }
 
 /* The answer to it; commands that come before are passed over. */
-static struct seata_msg ask(struct seata_client *c, const struct seata_msg *m)
+static struct seata_msg send_request(struct seata_client *c,
+				     const struct seata_msg *m)
 {
 	uint32_t id = seata_ask(c, m);
 	struct seata_heard h;
@@ -61,10 +62,10 @@ static void join(struct service *s, const struct treatyd *d)
 	find_address(d, address);
 	assert_int_equal(seata_connect(&s->tm, address), OK);
 	assert_int_equal(seata_connect(&s->rm, address), OK);
-	assert_int_equal(ask(&s->tm, &m).yes, 1);
+	assert_int_equal(send_request(&s->tm, &m).yes, 1);
 	m.type = SEATA_JOIN_RM;
 	m.resources = BYTES(DB);
-	assert_int_equal(ask(&s->rm, &m).yes, 1);
+	assert_int_equal(send_request(&s->rm, &m).yes, 1);
 }
 
 static void begin(struct service *s, char xid[64])
@@ -72,7 +73,7 @@ static void begin(struct service *s, char xid[64])
 	const struct seata_msg m = { .type = SEATA_BEGIN,
 				     .timeout_ms = 600000,
 				     .name = BYTES("buy") };
-	struct bytes got = ask(&s->tm, &m).xid;
+	struct bytes got = send_request(&s->tm, &m).xid;
 
 	assert_true(got.len > 0 && got.len < 64);
 	memcpy(xid, got.data, got.len);
@@ -87,7 +88,7 @@ static struct seata_msg add_branch(struct service *s, const char *xid,
 				     .resource = BYTES(DB),
 				     .lock_keys = bytes_of(rows) };
 
-	return ask(&s->rm, &m);
+	return send_request(&s->rm, &m);
 }
 
 /* It is told to undo the branch, and says that it did. */
@@ -160,16 +161,16 @@ static void test_the_archive_answers_clients_and_agents(void **state)
 	for (int i = 0; i < 3; i++) {
 		begin(&s, xids[i]);
 		m.xid = bytes_of(xids[i]);
-		assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+		assert_int_equal(send_request(&s.tm, &m).status, GTX_COMMITTED);
 	}
 	/* It waits for an fsync, after which the first tombstone is gone. */
 	begin(&s, xids[2]);
 	assert_int_equal(add_branch(&s, xids[2], "orders:1").ok, 1);
 
 	m.xid = bytes_of(xids[0]);
-	assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+	assert_int_equal(send_request(&s.tm, &m).status, GTX_COMMITTED);
 	m.type = SEATA_STATUS;
-	assert_int_equal(ask(&s.tm, &m).status, GTX_COMMITTED);
+	assert_int_equal(send_request(&s.tm, &m).status, GTX_COMMITTED);
 	assert_int_equal(add_branch(&s, xids[0], "orders:2").code,
 			 SEATA_CODE_NOT_ACTIVE);
 	t = live_open(d.agents, "stock", 1);

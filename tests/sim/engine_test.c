@@ -96,7 +96,7 @@ static void report(const struct saga *s)
 						.outcome = said[s->log] });
 }
 
-static void run(struct saga *s)
+static void run_saga(struct saga *s)
 {
 	static const enum log ends[] = { LOG_DONE, LOG_DONE, LOG_STUCK,
 					 LOG_UNDOING, LOG_UNDONE };
@@ -112,7 +112,7 @@ static enum branch_status go_on(struct saga *s)
 		return BRANCH_COMMITTED;
 	if (s->log == LOG_UNDOING || s->log == LOG_UNDONE || s->runner)
 		return BRANCH_COMMIT_RETRYABLE; /* refused */
-	run(s);
+	run_saga(s);
 	return s->log == LOG_DONE      ? BRANCH_COMMITTED
 	       : s->log == LOG_UNDONE  ? BRANCH_ROLLBACKED
 	       : s->log == LOG_UNDOING ? BRANCH_ROLLBACK_RETRYABLE
@@ -217,7 +217,7 @@ static void work(void)
 		if (s->runner && !is_alive(s->runner))
 			s->runner = 0;
 		if (s->runner && s->due <= w.d->now_ms)
-			run(s);
+			run_saga(s);
 	}
 }
 

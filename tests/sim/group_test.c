@@ -219,7 +219,7 @@ static void take(struct node *n)
 		load(n);
 }
 
-static void look(struct node *n)
+static void poll_store(struct node *n)
 {
 	const struct node *other = &w.nodes[n == w.nodes];
 	const struct lease_poll s = {
@@ -447,7 +447,7 @@ static void turn_node(struct node *n)
 		return;
 	if (n->lease.state == LEASE_STANDBY) {
 		if (clock_of(n) >= lease_next_poll_ms(&n->lease))
-			look(n);
+			poll_store(n);
 		return;
 	}
 	if (!n->parts_until && core_deadline(n->core) <= clock_of(n))
@@ -466,7 +466,7 @@ static void turn_node(struct node *n)
 /* ---- services ---- */
 
 /* To anybody who thinks that it leads. */
-static void ask(struct request rq)
+static void send_request(struct request rq)
 {
 	struct node *n = &w.nodes[dice(NODES)];
 
@@ -488,12 +488,12 @@ static void check_a_row(void)
 		return;
 	w.checks[id % CHECKS].id = id;
 	w.checks[id % CHECKS].held = w.holder[key] && w.holder[key] != j;
-	ask((struct request){ .type = RQ_LOCK_CHECK,
-			      .id = id,
-			      .xid = bytes_of(j->xid),
-			      .resource = BYTES("db"),
-			      .lock_keys = keys,
-			      .n_lock_keys = 1 });
+	send_request((struct request){ .type = RQ_LOCK_CHECK,
+				       .id = id,
+				       .xid = bytes_of(j->xid),
+				       .resource = BYTES("db"),
+				       .lock_keys = keys,
+				       .n_lock_keys = 1 });
 }
 
 static void plan(struct job *j)
@@ -535,7 +535,7 @@ static void work(struct job *j)
 		rq.lock_keys = keys;
 		rq.n_lock_keys = 1;
 	}
-	ask(rq);
+	send_request(rq);
 }
 
 /* ---- trouble ---- */
@@ -591,7 +591,7 @@ static void say_seed(int sig)
 	(void)!write(STDERR_FILENO, failure, failure_len);
 }
 
-static void run(uint64_t seed)
+static void run_seed(uint64_t seed)
 {
 	unsigned before;
 
@@ -635,7 +635,7 @@ static void test_two_leaders_do_no_harm(void **state)
 	(void)state;
 	(void)signal(SIGABRT, say_seed);
 	for (uint64_t seed = one ? one : 1; seed <= (one ? one : n); seed++) {
-		run(seed);
+		run_seed(seed);
 		commits += w.commits;
 		takeovers += w.takeovers;
 		fenced += w.fenced;

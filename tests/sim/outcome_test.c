@@ -835,7 +835,7 @@ static bool tick(void)
 	return scan_prepared() > 0 || busy;
 }
 
-static void run(uint64_t seed)
+static void run_seed(uint64_t seed)
 {
 	memset(&sim, 0, sizeof sim);
 	memset(&w, 0, sizeof w);
@@ -883,7 +883,7 @@ static void test_nobody_is_told_the_opposite_of_another(void **state)
 	(void)state;
 	assert_int_equal(sigaction(SIGABRT, &trace, NULL), 0);
 	for (uint64_t seed = one ? one : 1; seed <= (one ? one : n); seed++)
-		run(seed);
+		run_seed(seed);
 	print_message(
 		"%" PRIu64 " commits, %" PRIu64 " crashes, %" PRIu64
 		" restores, %" PRIu64 " lookups, %" PRIu64 " repeated keys\n",

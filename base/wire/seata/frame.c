@@ -7,7 +7,7 @@
 #define NULL_TEXT  UINT16_MAX
 #define NEWEST     2 /* what is newer is answered like this */
 
-static int refuse(int err, const char **why, const char *text)
+static int refuse_frame(int err, const char **why, const char *text)
 {
 	*why = text;
 	return err;
@@ -24,17 +24,18 @@ static bool begins(struct bytes in, const char *text)
 static int refuse_stranger(struct bytes in, const char **why)
 {
 	if (begins(in, "PR"))
-		return refuse(
+		return refuse_frame(
 			E_INVALID, why,
 			"this client speaks gRPC: set transport.protocol = "
 			"seata in its configuration");
 	if (begins(in, "\x16\x03"))
-		return refuse(
+		return refuse_frame(
 			E_INVALID, why,
 			"this client speaks TLS, and this door does not: "
 			"switch it off in the client's configuration, and "
 			"keep strangers out by the network");
-	return refuse(E_INVALID, why, "not the protocol of Seata's clients");
+	return refuse_frame(E_INVALID, why,
+			    "not the protocol of Seata's clients");
 }
 
 static int check_start(struct bytes in, const char **why)
@@ -44,9 +45,10 @@ static int check_start(struct bytes in, const char **why)
 	if (in.data[0] != MAGIC >> 8 || in.data[1] != (MAGIC & 0xFF))
 		return refuse_stranger(in, why);
 	if (in.len > 2 && in.data[2] == 0)
-		return refuse(E_INVALID, why,
-			      "this client speaks the protocol of Seata before "
-			      "0.8: it needs a newer library");
+		return refuse_frame(
+			E_INVALID, why,
+			"this client speaks the protocol of Seata before "
+			"0.8: it needs a newer library");
 	return in.len < LENGTH_END ? E_AGAIN : OK;
 }
 
@@ -82,13 +84,14 @@ static int read_head(struct bytes all, struct seata_frame *out,
 	if (out->version > NEWEST)
 		out->version = NEWEST;
 	if (kind >= SEATA_KINDS)
-		return refuse(E_INVALID, why,
-			      "a frame of a kind that does not "
-			      "exist");
+		return refuse_frame(E_INVALID, why,
+				    "a frame of a kind that does not "
+				    "exist");
 	out->kind = (enum seata_kind)kind;
 	if (head < HEAD_LEN || head > all.len ||
 	    !is_head_map(read_raw(&r, head - HEAD_LEN)))
-		return refuse(E_INVALID, why, "a frame whose head is damaged");
+		return refuse_frame(E_INVALID, why,
+				    "a frame whose head is damaged");
 	out->body = read_raw(&r, reader_left(&r));
 	return OK;
 }
@@ -106,9 +109,11 @@ int seata_frame_take(struct bytes in, size_t max, size_t *used,
 	(void)read_raw(&r, LENGTH_AT);
 	len = read_u32(&r);
 	if (len < HEAD_LEN)
-		return refuse(E_INVALID, why, "a frame shorter than its head");
+		return refuse_frame(E_INVALID, why,
+				    "a frame shorter than its head");
 	if (len > max)
-		return refuse(E_LIMIT, why, "a frame longer than allowed");
+		return refuse_frame(E_LIMIT, why,
+				    "a frame longer than allowed");
 	if (in.len < len)
 		return E_AGAIN;
 	rc = read_head((struct bytes){ in.data, len }, out, why);

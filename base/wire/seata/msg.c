@@ -174,7 +174,7 @@ int seata_msg_take(struct reader *r, uint8_t version, struct seata_msg *out)
 /* ---- writing ---- */
 
 /* The beginning of it that clients can read, in whole characters. */
-static struct bytes cut(struct bytes text)
+static struct bytes truncate_text(struct bytes text)
 {
 	if (text.len <= SEATA_TEXT_MAX)
 		return text;
@@ -196,7 +196,7 @@ static int put_text(struct buf *out, struct bytes text)
 static int put_result(struct buf *out, const struct seata_msg *m)
 {
 	buf_put_u8(out, m->ok != 0);
-	return m->ok ? OK : put_text(out, cut(m->text));
+	return m->ok ? OK : put_text(out, truncate_text(m->text));
 }
 
 static int put_field(struct buf *out, uint8_t version, const struct field *f,

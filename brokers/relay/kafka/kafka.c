@@ -59,7 +59,7 @@ static bool is_final(rd_kafka_resp_err_t error)
 	       error == RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED;
 }
 
-static void end(struct inflight *p, rd_kafka_resp_err_t error)
+static void fail_delivery(struct inflight *p, rd_kafka_resp_err_t error)
 {
 	inflight_end(p, is_final(error) ? TREATY_MSG_REFUSED : TREATY_MSG_RETRY,
 		     rd_kafka_err2str(error));
@@ -137,7 +137,7 @@ static void produce(struct broker *b, rd_kafka_t *kafka, struct inflight *p)
 		return;
 	unlist(b, p);
 	rd_kafka_headers_destroy(headers);
-	end(p, rd_kafka_error_code(error));
+	fail_delivery(p, rd_kafka_error_code(error));
 	rd_kafka_error_destroy(error);
 }
 
@@ -192,7 +192,7 @@ static void on_report(rd_kafka_t *kafka, const rd_kafka_message_t *m, void *ctx)
 			       b->error.text);
 		inflight_end(p, TREATY_MSG_RETRY, why);
 	} else {
-		end(p, m->err);
+		fail_delivery(p, m->err);
 	}
 }
 
@@ -245,7 +245,7 @@ static void destroy(struct broker *b, rd_kafka_t *kafka)
 
 /* A message can become stale while it waits in the library for a broker. The
  * library cannot drop one message, so all that are not yet sent are taken back. */
-static void look(struct broker *b, uint64_t now_ms)
+static void purge_stale_messages(struct broker *b, uint64_t now_ms)
 {
 	const int queued =
 		RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_NON_BLOCKING;
@@ -261,7 +261,7 @@ static void look(struct broker *b, uint64_t now_ms)
 		(void)rd_kafka_purge(b->single, queued);
 }
 
-static void *work(void *arg)
+static void *kafka_thread(void *arg)
 {
 	struct broker *b = arg;
 	uint64_t look_ms = 0;
@@ -275,7 +275,7 @@ static void *work(void *arg)
 			(void)rd_kafka_poll(b->single, 0);
 		now = clock_ms();
 		if (now >= look_ms) {
-			look(b, now);
+			purge_stale_messages(b, now);
 			look_ms = now + POLL_MS;
 		}
 	}
@@ -296,7 +296,7 @@ static void kafka_free(struct broker *b)
 	mem_free(&mem_heap, b);
 }
 
-static int start(struct broker *b, struct buf *why)
+static int start_producer(struct broker *b, struct buf *why)
 {
 	rd_kafka_conf_t *conf = kafka_options(b->c, why);
 	int rc;
@@ -312,7 +312,7 @@ static int start(struct broker *b, struct buf *why)
 	if (!b->kafka || kafka_conf_set(b->single_conf, "batch.num.messages",
 					"1", why) != OK)
 		return E_INVALID;
-	rc = pthread_create(&b->thread, NULL, work, b);
+	rc = pthread_create(&b->thread, NULL, kafka_thread, b);
 	if (rc == 0)
 		return OK;
 	buf_printf(why, "no thread: %s", strerror(rc));
@@ -330,7 +330,7 @@ static int kafka_open(struct broker **out, const struct cluster_config *c,
 	b->c = c;
 	list_init(&b->sent);
 	REQUIRE(pthread_mutex_init(&b->lock, NULL) == 0);
-	rc = start(b, why);
+	rc = start_producer(b, why);
 	if (rc == OK)
 		*out = b;
 	else

@@ -142,7 +142,7 @@ static void disconnect(struct broker *b)
 	b->nats = NULL;
 }
 
-static void lose(struct broker *b, const char *why)
+static void drop_connection(struct broker *b, const char *why)
 {
 	char error[sizeof b->error];
 
@@ -158,7 +158,7 @@ static void lose(struct broker *b, const char *why)
 
 /* Also that answers may come is certain, else each message would be there as
  * often as it is tried. */
-static natsStatus listen(struct broker *b)
+static natsStatus subscribe_to_acks(struct broker *b)
 {
 	char subject[128];
 	const char *text;
@@ -186,9 +186,9 @@ static void connect_now(struct broker *b)
 	natsStatus s = natsConnection_Connect(&b->nats, b->options);
 
 	if (s == NATS_OK)
-		s = listen(b);
+		s = subscribe_to_acks(b);
 	if (s != NATS_OK) {
-		lose(b, last_error(b, s));
+		drop_connection(b, last_error(b, s));
 		return;
 	}
 	backoff_reset(&b->backoff);
@@ -259,7 +259,7 @@ static void publish_all(struct broker *b)
 		if (s == NATS_OK)
 			continue;
 		if (s != NATS_MAX_PAYLOAD && s != NATS_NO_MEMORY) {
-			lose(b, last_error(b, s));
+			drop_connection(b, last_error(b, s));
 			continue;
 		}
 		p = take_sent(b, b->number);
@@ -316,7 +316,7 @@ static uint64_t end_due(struct broker *b)
 	return next;
 }
 
-static void *work(void *arg)
+static void *nats_thread(void *arg)
 {
 	struct broker *b = arg;
 
@@ -324,7 +324,8 @@ static void *work(void *arg)
 		uint64_t next;
 
 		if (b->nats && is_over(b))
-			lose(b, last_error(b, NATS_CONNECTION_CLOSED));
+			drop_connection(b,
+					last_error(b, NATS_CONNECTION_CLOSED));
 		if (!b->nats && clock_ms() >= b->backoff.until_ms)
 			connect_now(b);
 		publish_all(b);
@@ -381,7 +382,7 @@ static int nats_open(struct broker **out, const struct cluster_config *c,
 	if (rc == OK && *c->password_file)
 		rc = nats_options_password(b->options, c, why);
 	if (rc == OK)
-		rc = worker_start(&b->worker, work, b, why);
+		rc = worker_start(&b->worker, nats_thread, b, why);
 	if (rc == OK)
 		*out = b;
 	else

@@ -12,8 +12,8 @@
 #define PING_MS     2000 /* two without an answer: the server is gone */
 #define SERVERS_MAX 32
 
-static bool tell(struct buf *why, const char *what, const char *value,
-		 natsStatus s)
+static bool check_option_status(struct buf *why, const char *what,
+				const char *value, natsStatus s)
 {
 	const char *text = s == NATS_OK ? NULL : nats_GetLastError(NULL);
 
@@ -58,10 +58,10 @@ static int set_servers(natsOptions *o, const struct cluster_config *c,
 			c->address, SERVERS_MAX);
 		return E_INVALID;
 	}
-	good = tell(why, "address", c->address,
-		    natsOptions_SetServers(o, servers, n)) &&
-	       (!tls || tell(why, "address", c->address,
-			     natsOptions_SetSecure(o, true)));
+	good = check_option_status(why, "address", c->address,
+				   natsOptions_SetServers(o, servers, n)) &&
+	       (!tls || check_option_status(why, "address", c->address,
+					    natsOptions_SetSecure(o, true)));
 	return good ? OK : E_INVALID;
 }
 
@@ -77,9 +77,10 @@ static int set_tls(natsOptions *o, const struct cluster_config *c, int *line,
 
 		*line = p->line;
 		if (strcmp(p->name, "tls.ca_file") == 0) {
-			good = tell(why, p->name, p->value,
-				    natsOptions_LoadCATrustedCertificates(
-					    o, p->value));
+			good = check_option_status(
+				why, p->name, p->value,
+				natsOptions_LoadCATrustedCertificates(
+					o, p->value));
 		} else if (strcmp(p->name, "tls.cert_file") == 0) {
 			cert = p->value;
 		} else if (strcmp(p->name, "tls.key_file") == 0) {
@@ -100,11 +101,12 @@ static int set_tls(natsOptions *o, const struct cluster_config *c, int *line,
 		good = false;
 	}
 	if (good && cert)
-		good = tell(why, "tls.cert_file", cert,
-			    natsOptions_LoadCertificatesChain(o, cert, key));
+		good = check_option_status(
+			why, "tls.cert_file", cert,
+			natsOptions_LoadCertificatesChain(o, cert, key));
 	if (good && c->n_properties > 0)
-		good = tell(why, "address", c->address,
-			    natsOptions_SetSecure(o, true));
+		good = check_option_status(why, "address", c->address,
+					   natsOptions_SetSecure(o, true));
 	return good ? OK : E_INVALID;
 }
 
@@ -170,7 +172,8 @@ int nats_options_password(natsOptions *o, const struct cluster_config *c,
 				o, c->password_file, NULL);
 		else
 			s = natsOptions_SetToken(o, text);
-		if (!tell(why, "password_file", c->password_file, s))
+		if (!check_option_status(why, "password_file", c->password_file,
+					 s))
 			rc = E_INVALID;
 	}
 	if (secret.data)
@@ -248,8 +251,8 @@ int nats_probe(const struct cluster_config *c, struct buf *why)
 		rc = nats_options_set(o, c, &line, why);
 	if (rc == OK && *c->password_file)
 		rc = nats_options_password(o, c, why);
-	if (rc == OK &&
-	    !tell(why, "address", c->address, natsConnection_Connect(&nats, o)))
+	if (rc == OK && !check_option_status(why, "address", c->address,
+					     natsConnection_Connect(&nats, o)))
 		rc = E_IO;
 	for (size_t i = 0; i < c->n_topics && rc == OK; i++)
 		rc = probe_subject(nats, c->topics[i], why);

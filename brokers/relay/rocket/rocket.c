@@ -86,7 +86,7 @@ static void link_fail(struct link *l, const char *why)
 	retry_all(l->broker, &l->waiting, l->error);
 }
 
-static const char *explain(const struct rocket_frame *f)
+static const char *response_error_text(const struct rocket_frame *f)
 {
 	switch (f->code) {
 	case ROCKET_FLUSH_DISK_TIMEOUT:
@@ -119,7 +119,7 @@ static void on_reply(void *ctx, const struct rocket_frame *f)
 		(void)snprintf(why, sizeof why,
 			       "RocketMQ's broker at %s answers code %" PRIu32
 			       ": %.300s",
-			       l->address, f->code, explain(f));
+			       l->address, f->code, response_error_text(f));
 		if (f->code == ROCKET_MESSAGE_ILLEGAL)
 			inflight_end(p, TREATY_MSG_REFUSED, why);
 		else
@@ -225,7 +225,8 @@ static struct link *link_to(struct broker *b, const char *address)
 /* ---- the thread ---- */
 
 /* Gives an unlinked delivery to its broker. One without a key tries each in turn. */
-static void route(struct broker *b, struct rocket_topic *t, struct inflight *p)
+static void route_delivery(struct broker *b, struct rocket_topic *t,
+			   struct inflight *p)
 {
 	size_t tries = *p->event.key ? 1 : t->route.n;
 	char why[WHY_SIZE] = "";
@@ -261,7 +262,7 @@ static void route_all(struct broker *b)
 			continue;
 		list_remove(node);
 		if (t->route.n > 0)
-			route(b, t, p);
+			route_delivery(b, t, p);
 		else
 			retry(b, p, t->error);
 	}
@@ -302,7 +303,7 @@ static void wait_and_receive(struct broker *b)
 	(void)rocket_routes_serve(&b->routes, fds[n].revents);
 }
 
-static void *work(void *ctx)
+static void *rocket_thread(void *ctx)
 {
 	static const char stops[] = "the relay stops";
 	struct broker *b = ctx;
@@ -425,7 +426,7 @@ static int rocket_open(struct broker **out, const struct cluster_config *c,
 	b->credentials =
 		(struct rocket_credentials){ c->user, buf_bytes(&b->secret) };
 	if (rc == OK)
-		rc = worker_start(&b->worker, work, b, why);
+		rc = worker_start(&b->worker, rocket_thread, b, why);
 	if (rc == OK)
 		*out = b;
 	else

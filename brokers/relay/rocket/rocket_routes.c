@@ -273,7 +273,7 @@ static void leave_server(struct rocket_routes *r, const char *why)
 	REQUIRE(address_read(&r->server, &r->next_server));
 }
 
-static void ask_for_due_topics(struct rocket_routes *r, uint64_t now)
+static void request_due_routes(struct rocket_routes *r, uint64_t now)
 {
 	r->due_ms = UINT64_MAX;
 	for (size_t i = 0; i < r->c->n_topics; i++) {
@@ -307,7 +307,7 @@ uint64_t rocket_routes_serve(struct rocket_routes *r, short revents)
 	if (r->n_asked > 0 && now >= r->reply_due_ms)
 		leave_server(r, "it does not respond");
 	if (now >= r->due_ms && now >= r->backoff.until_ms)
-		ask_for_due_topics(r, now);
+		request_due_routes(r, now);
 	due = r->due_ms > r->backoff.until_ms ? r->due_ms : r->backoff.until_ms;
 	return r->n_asked > 0 && r->reply_due_ms < due ? r->reply_due_ms : due;
 }

@@ -41,7 +41,7 @@ struct bytes lite_next_word(struct bytes *sql)
 	return (struct bytes){ (const uint8_t *)start, (size_t)(p - start) };
 }
 
-static bool is(struct bytes word, const char *text)
+static bool is_keyword(struct bytes word, const char *text)
 {
 	return word.len == strlen(text) &&
 	       strncasecmp((const char *)word.data, text, word.len) == 0;
@@ -58,14 +58,15 @@ static struct bytes next_item(struct bytes *sql, bool *last)
 	for (;;) {
 		struct bytes w = lite_next_word(sql);
 
-		if (w.len == 0 || (depth == 0 && is(w, ")")))
+		if (w.len == 0 || (depth == 0 && is_keyword(w, ")")))
 			return item;
-		*last = depth > 0 || !is(w, ",");
+		*last = depth > 0 || !is_keyword(w, ",");
 		if (!*last)
 			return item;
-		depth += is(w, "(");
-		depth -= is(w, ")");
-		if (depth > 0 || (!is(w, "asc") && !is(w, "desc")))
+		depth += is_keyword(w, "(");
+		depth -= is_keyword(w, ")");
+		if (depth > 0 ||
+		    (!is_keyword(w, "asc") && !is_keyword(w, "desc")))
 			item.len = (size_t)(w.data + w.len - item.data);
 	}
 }
@@ -77,11 +78,11 @@ static void put_item(struct buf *out, struct bytes item, struct bytes collation)
 	int n = (int)item.len;
 	const char *e = (const char *)item.data, *fold = "%.*s";
 
-	if (is(collation, "nocase"))
+	if (is_keyword(collation, "nocase"))
 		fold = "lower(%.*s\n)";
-	else if (is(collation, "rtrim"))
+	else if (is_keyword(collation, "rtrim"))
 		fold = "rtrim(%.*s\n, ' ')";
-	else if (!is(collation, "binary"))
+	else if (!is_keyword(collation, "binary"))
 		fold = "substr(%.*s\n, 1, 0)"; /* unknown: all alike */
 	buf_printf(out, "CASE typeof(%.*s\n) WHEN 'null' THEN NULL ", n, e);
 	buf_printf(out, "WHEN 'blob' THEN 'b' || hex(%.*s\n) ", n, e);
@@ -99,12 +100,12 @@ static int put_index(const struct db_result *r, size_t from, size_t to,
 
 	do
 		w = lite_next_word(&sql);
-	while (w.len > 0 && !is(w, "("));
+	while (w.len > 0 && !is_keyword(w, "("));
 	buf_put_text(out, "CASE WHEN ");
 	w = sql;
 	while (!last)
 		(void)next_item(&w, &last);
-	if (is(lite_next_word(&w), "where"))
+	if (is_keyword(lite_next_word(&w), "where"))
 		buf_put(out, w);
 	else
 		buf_put_text(out, "1");

@@ -17,8 +17,9 @@ static bool is_fixed(enum enum_field_types type)
 
 /* One binding for `times` of them, `width` apart. E_UNSUPPORTED: the types
  * differ. */
-static int join(const MYSQL_BIND *each, size_t times, size_t width,
-		struct arena *arena, MYSQL_BIND *out)
+static int make_array_binding(const MYSQL_BIND *each, size_t times,
+			      size_t width, struct arena *arena,
+			      MYSQL_BIND *out)
 {
 	char *null = arena_alloc(arena, times);
 	unsigned long *len = arena_array(arena, times, sizeof(*len));
@@ -66,7 +67,7 @@ static int bind_all(struct my_db *m, const struct db_stmt *stmt, size_t times,
 		return driver_nomem(&m->db);
 	rc = my_bind_params(m, &all, arena, &each);
 	for (size_t i = 0; rc == OK && i < n; i++) {
-		rc = join(&each[i], times, n, arena, &binds[i]);
+		rc = make_array_binding(&each[i], times, n, arena, &binds[i]);
 		if (rc == E_NOMEM)
 			(void)driver_nomem(&m->db);
 	}
@@ -74,8 +75,8 @@ static int bind_all(struct my_db *m, const struct db_stmt *stmt, size_t times,
 	return rc;
 }
 
-static int run(struct my_db *m, MYSQL_STMT *handle, MYSQL_BIND *binds,
-	       size_t times, uint64_t *affected)
+static int execute_bulk(struct my_db *m, MYSQL_STMT *handle, MYSQL_BIND *binds,
+			size_t times, uint64_t *affected)
 {
 	int rc = OK;
 
@@ -110,7 +111,7 @@ int my_exec_each(struct db *db, const struct db_stmt *stmt, size_t times,
 	if (mysql_stmt_param_count(handle) != stmt->n_params)
 		rc = E_UNSUPPORTED; /* db_exec() says why */
 	else
-		rc = run(m, handle, binds, times, affected);
+		rc = execute_bulk(m, handle, binds, times, affected);
 	if (!kept)
 		(void)mysql_stmt_close(handle);
 	return rc;

@@ -15,8 +15,8 @@ static bool begins(const struct db_stmt *stmt)
 	return bytes_equal(stmt->sql, BYTES(BEGIN));
 }
 
-static int one(struct my_db *m, const struct db_stmt *stmt, struct arena *arena,
-	       struct db_result *out)
+static int exec_unpipelined(struct my_db *m, const struct db_stmt *stmt,
+			    struct arena *arena, struct db_result *out)
 {
 	struct db_stmt begin = { .sql = BYTES(BEGIN), .keep = true };
 	int rc;
@@ -36,7 +36,7 @@ static int one_by_one(struct my_db *m, const struct db_stmt *stmts, size_t n,
 	int rc = OK;
 
 	while (rc == OK && *done < n) {
-		rc = one(m, &stmts[*done], arena, &results[*done]);
+		rc = exec_unpipelined(m, &stmts[*done], arena, &results[*done]);
 		*done += rc == OK;
 	}
 	return rc;

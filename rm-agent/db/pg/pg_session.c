@@ -35,7 +35,7 @@ static const char settings[] =
 	" WHERE pg_catalog.current_setting(s.name, true) IS NOT NULL";
 
 /* By the simple protocol, of which one round trip takes several statements. */
-static int run(struct pg_db *p, const char *sql, bool local)
+static int exec_with_settings(struct pg_db *p, const char *sql, bool local)
 {
 	struct buf text;
 	PGresult *r;
@@ -57,10 +57,11 @@ static int run(struct pg_db *p, const char *sql, bool local)
 
 int pg_session_begin(struct pg_db *p)
 {
-	int rc = run(p,
-		     "BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE,"
-		     " NOT DEFERRABLE; ",
-		     true);
+	int rc = exec_with_settings(
+		p,
+		"BEGIN ISOLATION LEVEL READ COMMITTED, READ WRITE,"
+		" NOT DEFERRABLE; ",
+		true);
 
 	if (rc != OK && PQtransactionStatus(p->link) != PQTRANS_IDLE)
 		PQclear(PQexec(p->link, "ROLLBACK"));
@@ -80,5 +81,5 @@ int pg_session_set_up(struct pg_db *p)
 
 	(void)PQsetNoticeReceiver(p->link, ignore_notice, NULL);
 	rc = pg_kept_look(p);
-	return rc == OK && !p->pooled ? run(p, "", false) : rc;
+	return rc == OK && !p->pooled ? exec_with_settings(p, "", false) : rc;
 }

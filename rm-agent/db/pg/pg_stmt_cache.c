@@ -36,7 +36,7 @@ struct pg_name pg_kept_name(const struct pg_db *p, uint64_t id)
 /* ---- whose session it is ---- */
 
 /* A pooler makes up the process id that it tells its clients. */
-static int look_for_pooler(struct pg_db *p)
+static int detect_pooler(struct pg_db *p)
 {
 	struct pg_reply r;
 	struct arena arena;
@@ -76,7 +76,7 @@ int pg_kept_look(struct pg_db *p)
 		return OK;
 	/* New, or another one after PQreset(). */
 	pg_kept_lost(p);
-	rc = look_for_pooler(p);
+	rc = detect_pooler(p);
 	if (rc == OK && !p->pooled)
 		rc = make_guard(p);
 	if (rc == OK)

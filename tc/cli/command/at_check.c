@@ -223,8 +223,8 @@ static bool split(struct cli *c, const char *given, const char *const **out)
 	return n > 0;
 }
 
-static int check(struct cli *c, struct db *db, const struct check_options *o,
-		 bool strict)
+static int check_database(struct cli *c, struct db *db,
+			  const struct check_options *o, bool strict)
 {
 	struct check_report report;
 	struct summary summary;
@@ -284,7 +284,7 @@ int command_at_check(struct cli *c, int argc, char **argv)
 	}
 	rc = database_open(c, a.words[0], "the database", &db);
 	if (rc == EXIT_OK)
-		rc = check(c, db, &o, strict);
+		rc = check_database(c, db, &o, strict);
 	db_free(db);
 	return rc;
 }

@@ -63,7 +63,7 @@ bool seata_record_is_placeholder(struct value v)
 	       memcmp(v.data.data, PLACEHOLDER, strlen(PLACEHOLDER)) == 0;
 }
 
-static int damaged(struct translator *x)
+static int refuse_damaged_record(struct translator *x)
 {
 	buf_put_text(x->t->error, "the record is damaged");
 	return E_UNSUPPORTED;
@@ -144,7 +144,7 @@ static int find_table(struct translator *x, struct bytes json,
 	int rc;
 
 	if (json.len == 0 || json_type(json) != JSON_TEXT)
-		return damaged(x);
+		return refuse_damaged_record(x);
 	for (n = x->tables; n; n = n->next)
 		if (bytes_equal(n->name, json)) {
 			*out = n->table;
@@ -295,7 +295,7 @@ static int respell(struct translator *x, const struct table *t,
 			continue;
 		values[i] = db_value(&result, 0, n++);
 		if (values[i].type == VALUE_NULL)
-			return damaged(x);
+			return refuse_damaged_record(x);
 		values[i].type = t->columns[i].class;
 	}
 	return OK;
@@ -328,7 +328,7 @@ static int read_fields(struct translator *x, const struct table *t,
 		size_t at;
 
 		if (name.len == 0 || json_type(name) != JSON_TEXT)
-			return damaged(x);
+			return refuse_damaged_record(x);
 		at = find_column(x, t, name);
 		if (at == t->n_columns) {
 			buf_printf(x->t->error,
@@ -485,7 +485,7 @@ static int read_item(struct translator *x, struct bytes json,
 	if (bytes_equal(seata_json_member(json, "sqlType"),
 			BYTES("\"UPDATE\"")) &&
 	    before.n != after.n)
-		return damaged(x);
+		return refuse_damaged_record(x);
 	item->n_before = before.n;
 	item->n_after = after.n;
 	item->rows = arena_array(x->arena, before.n + after.n + 1,
@@ -555,7 +555,7 @@ int seata_record_translate(struct record *out,
 		return E_UNSUPPORTED;
 	}
 	if (items.len == 0 || json_type(items) != JSON_ARRAY)
-		return damaged(&x);
+		return refuse_damaged_record(&x);
 	buf_init(&x.text, &x.arena->as_mem);
 	buf_init(&x.sql, &x.arena->as_mem);
 	sql_init(&x.select, x.arena);

@@ -148,7 +148,8 @@ static bool put_together(const struct undo_rows *u, size_t row, struct buf *out)
 	return true;
 }
 
-static int refuse(struct buf *why, int rc, const char *what, struct bytes name)
+static int refuse_undo_row(struct buf *why, int rc, const char *what,
+			   struct bytes name)
 {
 	buf_put_text(why, what);
 	buf_put(why, name);
@@ -178,24 +179,26 @@ int undo_rows_document(struct seata_document *out, const struct undo_rows *u,
 	else if (bytes_equal(serializer, BYTES("fastjson")))
 		out->serializer = SERIALIZER_FASTJSON;
 	else
-		return refuse(why, E_UNSUPPORTED,
-			      go ? "only Go can read the serializer "
-				 : "only Java can read the serializer ",
-			      serializer);
+		return refuse_undo_row(
+			why, E_UNSUPPORTED,
+			go ? "only Go can read the serializer "
+			   : "only Java can read the serializer ",
+			serializer);
 	if (!put_together(u, row, &info))
-		return refuse(why, E_CORRUPT, "part of the record is missing",
-			      BYTES(""));
+		return refuse_undo_row(why, E_CORRUPT,
+				       "part of the record is missing",
+				       BYTES(""));
 	/* seata-go names the configured compressor, but does not apply it. */
 	if (!(go && json_valid(buf_bytes(&info))) &&
 	    !find_compressor(packed, &compressor))
-		return refuse(why, E_UNSUPPORTED,
-			      "unsupported compression: ", packed);
+		return refuse_undo_row(why, E_UNSUPPORTED,
+				       "unsupported compression: ", packed);
 	if (compressor != SEATA_PLAIN &&
 	    seata_decompress(&plain, compressor, buf_bytes(&info), RECORD_MAX,
 			     &damage) != OK)
-		return refuse(why, E_CORRUPT, damage, BYTES(""));
+		return refuse_undo_row(why, E_CORRUPT, damage, BYTES(""));
 	out->json = buf_bytes(compressor == SEATA_PLAIN ? &info : &plain);
 	return json_valid(out->json)
 		       ? OK
-		       : refuse(why, E_CORRUPT, damage, BYTES(""));
+		       : refuse_undo_row(why, E_CORRUPT, damage, BYTES(""));
 }

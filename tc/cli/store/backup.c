@@ -50,8 +50,8 @@ struct backup {
 	bool held;
 };
 
-static const char *join(struct cli *c, const char *first, const char *between,
-			const char *second)
+static const char *join_path(struct cli *c, const char *first,
+			     const char *between, const char *second)
 {
 	struct buf path;
 
@@ -62,7 +62,7 @@ static const char *join(struct cli *c, const char *first, const char *between,
 
 static const char *file_of(const struct backup *b, const char *name)
 {
-	return join(b->cli, b->dir, "/", name);
+	return join_path(b->cli, b->dir, "/", name);
 }
 
 static int fail_on(const char *path)
@@ -105,7 +105,7 @@ static int make_temporary(struct backup *b, const char *prefix)
 {
 	char *name = arena_text(
 		&b->cli->arena,
-		bytes_of(join(b->cli, prefix, ".", "partial-XXXXXX")));
+		bytes_of(join_path(b->cli, prefix, ".", "partial-XXXXXX")));
 
 	if (!name || !mkdtemp(name))
 		return fail_on(prefix);
@@ -121,7 +121,7 @@ static int claim_directory(struct backup *b, const char *to)
 	if (access(to, F_OK) != 0)
 		return make_temporary(b, to);
 	if (is_empty(to))
-		b->lock = open(join(b->cli, to, "/", "lock"),
+		b->lock = open(join_path(b->cli, to, "/", "lock"),
 			       O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (b->lock < 0 || flock(b->lock, LOCK_EX | LOCK_NB) != 0 ||
 	    !is_empty(to)) {
@@ -169,7 +169,7 @@ static int publish(struct backup *b, const char *to)
 	if (rc == EXIT_OK && b->coordinator[0])
 		rc = write_private(
 			b->cli, file_of(b, "coordinator"),
-			bytes_of(join(b->cli, b->coordinator, "\n", "")));
+			bytes_of(join_path(b->cli, b->coordinator, "\n", "")));
 	if (rc == EXIT_OK)
 		rc = give_to_owner(b);
 	if (rc == EXIT_OK)
@@ -241,15 +241,15 @@ static int verify_and_hold(struct backup *b, struct buf *error)
 
 static int copy_directory(struct backup *b, struct buf *error)
 {
-	const char *file = join(b->cli, b->from, "/", "treaty.db");
+	const char *file = join_path(b->cli, b->from, "/", "treaty.db");
 	int rc = E_CORRUPT;
 
-	b->coordinator =
-		text_in_file(b->cli, join(b->cli, b->from, "/", "coordinator"));
+	b->coordinator = text_in_file(
+		b->cli, join_path(b->cli, b->from, "/", "coordinator"));
 	if (!b->coordinator)
 		b->coordinator = "";
 	/* A treaty.db there would be from before the move. */
-	if (access(join(b->cli, b->from, "/", "seen"), F_OK) == 0) {
+	if (access(join_path(b->cli, b->from, "/", "seen"), F_OK) == 0) {
 		buf_printf(error,
 			   "%s belongs to a node with a remote store; name "
 			   "that store's URL instead",
@@ -290,7 +290,7 @@ static int take_backup(struct backup *b)
 
 /* ---- the commands ---- */
 
-static void report(const struct backup *b)
+static void print_backup_summary(const struct backup *b)
 {
 	struct cli *c = b->cli;
 	struct json j;
@@ -334,9 +334,9 @@ static int into_directory(struct backup *b, const char *to)
 static int into_database(struct backup *b, const char *url)
 {
 	const char *folder = getenv("TMPDIR");
-	int rc = make_temporary(b, join(b->cli,
-					folder && *folder ? folder : "/var/tmp",
-					"/", "treaty-restore"));
+	int rc = make_temporary(
+		b, join_path(b->cli, folder && *folder ? folder : "/var/tmp",
+			     "/", "treaty-restore"));
 
 	if (rc == EXIT_OK)
 		rc = take_backup(b);
@@ -384,7 +384,7 @@ static int back_up(struct cli *c, bool restoring, int argc, char **argv)
 	else
 		rc = fail_on("the target");
 	if (rc == EXIT_OK)
-		report(&b);
+		print_backup_summary(&b);
 	return rc;
 }
 

@@ -53,7 +53,7 @@ static int shown_length(const char *where)
 	return (int)(is_database(where) ? strcspn(where, "?") : strlen(where));
 }
 
-static int refuse(const char *where, const char *why)
+static int refuse_location(const char *where, const char *why)
 {
 	complain("%.*s: %s", shown_length(where), where, why);
 	return EXIT_REFUSED;
@@ -76,13 +76,13 @@ static int lock_folder(struct side *s, bool make)
 	const char *path = in_folder(s, "lock");
 
 	if (make && mkdir(s->where, 0700) != 0 && errno != EEXIST)
-		return refuse(s->where, strerror(errno));
+		return refuse_location(s->where, strerror(errno));
 	s->lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (s->lock < 0)
-		return refuse(path, strerror(errno));
+		return refuse_location(path, strerror(errno));
 	if (flock(s->lock, LOCK_EX | LOCK_NB) != 0)
-		return refuse(s->where,
-			      "a treatyd is running there; stop it first");
+		return refuse_location(
+			s->where, "a treatyd is running there; stop it first");
 	return EXIT_OK;
 }
 
@@ -134,7 +134,7 @@ static int take_group(struct side *s, const struct store_place *place,
 		complain("%s", buf_text(error));
 		return EXIT_USAGE;
 	}
-	rc = store_group_look(s->group, &view);
+	rc = store_group_query(s->group, &view);
 	if (rc == OK && view.session) {
 		complain("%.*s: a coordinator is using this store (%.*s); stop "
 			 "all nodes of its cluster first",
@@ -147,9 +147,10 @@ static int take_group(struct side *s, const struct store_place *place,
 		rc = store_group_take(s->group, view.epoch, view.batch,
 				      BYTES(NODE), &s->epoch);
 	if (rc == E_CONFLICT)
-		return refuse(s->where,
-			      "a coordinator has just taken over this store; "
-			      "stop all nodes of its cluster first");
+		return refuse_location(
+			s->where,
+			"a coordinator has just taken over this store; "
+			"stop all nodes of its cluster first");
 	if (rc == OK && s->coordinator)
 		return EXIT_OK;
 	complain("%s", store_group_error(s->group));
@@ -212,7 +213,7 @@ static void side_close(struct side *s)
 	store_close(s->store);
 	if (s->epoch > 0 &&
 	    store_group_release(s->group, s->epoch, BYTES("")) != OK)
-		(void)refuse(s->where, store_group_error(s->group));
+		(void)refuse_location(s->where, store_group_error(s->group));
 	store_group_close(s->group);
 	if (s->lock >= 0)
 		(void)close(s->lock);
@@ -227,7 +228,7 @@ static bool tick(void *ctx, const struct store_copied *copied)
 	return true;
 }
 
-static void report(const struct copy_run *x)
+static void print_copy_summary(const struct copy_run *x)
 {
 	const struct store_copied *n = &x->copied;
 	struct cli *c = x->from.cli;
@@ -285,7 +286,7 @@ static void forget_name(struct side *to)
 		(void)unlink(in_folder(to, "coordinator"));
 }
 
-static int copy(struct copy_run *x)
+static int copy_store(struct copy_run *x)
 {
 	const char *location = x->to.where;
 	char path[PATH_MAX];
@@ -302,7 +303,7 @@ static int copy(struct copy_run *x)
 			x, &x->copied, &error);
 	progress_end(&x->bar);
 	if (rc == OK) {
-		report(x);
+		print_copy_summary(x);
 		return EXIT_OK;
 	}
 	complain("%s", buf_text(&error));
@@ -419,7 +420,7 @@ int command_store_copy(struct cli *c, int argc, char **argv)
 			     ? open_database(&x.to, x.from.coordinator)
 			     : open_folder(&x.to, true);
 	if (rc == EXIT_OK)
-		rc = copy(&x);
+		rc = copy_store(&x);
 	side_close(&x.to);
 	side_close(&x.from);
 	return rc;
@@ -447,7 +448,7 @@ static int open_snapshot(struct side *s)
 		complain("%s", error.len ? buf_text(&error) : "out of memory");
 		return EXIT_USAGE;
 	}
-	if (store_group_look(s->group, &view) != OK) {
+	if (store_group_query(s->group, &view) != OK) {
 		complain("%s", store_group_error(s->group));
 		return EXIT_FAILED;
 	}

@@ -1,6 +1,6 @@
 #include "tc/core/inspect/late.h"
 
-static uint64_t since(uint64_t wall_ms, uint64_t then_ms)
+static uint64_t elapsed_ms(uint64_t wall_ms, uint64_t then_ms)
 {
 	return wall_ms > then_ms ? wall_ms - then_ms : 0;
 }
@@ -16,12 +16,13 @@ static uint64_t branch_waited_ms(const struct branch *b, uint64_t decided_ms)
 
 	if (branch_finished(b->status) || branch_trouble(b)->stopped.len > 0)
 		return 0;
-	return since(decided_ms, after);
+	return elapsed_ms(decided_ms, after);
 }
 
 uint64_t late_waited_ms(const struct gtx *g, uint64_t wall_ms)
 {
-	uint64_t decided_ms = since(wall_ms, g->decided_wall_ms), waited = 0;
+	uint64_t decided_ms = elapsed_ms(wall_ms, g->decided_wall_ms),
+		 waited = 0;
 
 	if (g->decided_wall_ms == 0)
 		return 0;
@@ -77,8 +78,8 @@ static struct bytes why_late(const struct core *c, const struct branch *b)
 	return branch_trouble(b)->error;
 }
 
-static void count(struct resource *r, const struct gtx *g, uint64_t late_ms,
-		  struct bytes error)
+static void count_waiting_transaction(struct resource *r, const struct gtx *g,
+				      uint64_t late_ms, struct bytes error)
 {
 	struct tally *t = &r->tally;
 
@@ -96,7 +97,7 @@ static void count(struct resource *r, const struct gtx *g, uint64_t late_ms,
 
 /* Is it its participant that it waits for? Who stands in a line for it does, too,
  * whoever is first there. */
-static bool is_asked(const struct branch *b)
+static bool waits_for_participant(const struct branch *b)
 {
 	enum place at = b->job.place;
 
@@ -110,9 +111,10 @@ bool late_branch_waits(const struct core *c, const struct branch *b,
 		       struct bytes *error)
 {
 	uint64_t decided_wall_ms = b->gtx->decided_wall_ms;
-	uint64_t waited = branch_waited_ms(b, since(wall_ms, decided_wall_ms));
+	uint64_t waited =
+		branch_waited_ms(b, elapsed_ms(wall_ms, decided_wall_ms));
 
-	if (decided_wall_ms == 0 || !is_asked(b) ||
+	if (decided_wall_ms == 0 || !waits_for_participant(b) ||
 	    (waited == 0 && b->delivery && b->delivery->after_ms > 0))
 		return false;
 	*waited_ms = waited;
@@ -130,15 +132,17 @@ static void count_gtx(const struct core *c, const struct gtx *g,
 	if (gtx_is_frozen(g))
 		return;
 	if (f.asked)
-		count(f.asked->resource, g, late_by(c, g, wall_ms), f.error);
+		count_waiting_transaction(f.asked->resource, g,
+					  late_by(c, g, wall_ms), f.error);
 	LIST_EACH(node, &g->branches) {
 		const struct branch *b = branch_at(node);
 		struct bytes error;
 		uint64_t waited;
 
 		if (late_branch_waits(c, b, wall_ms, &waited, &error))
-			count(b->job.lane->resource, g,
-			      waited > after_ms ? waited : 0, error);
+			count_waiting_transaction(
+				b->job.lane->resource, g,
+				waited > after_ms ? waited : 0, error);
 	}
 }
 

@@ -18,8 +18,8 @@ static uint64_t hash_of(const struct key_lines *l, const struct key_place *p)
 	return hash_bytes(hash_bytes(l->seed, p->target), p->key);
 }
 
-static struct key_place *find(const struct key_lines *l,
-			      const struct key_place *p)
+static struct key_place *find_queue_head(const struct key_lines *l,
+					 const struct key_place *p)
 {
 	struct map_node *n = map_find(&l->first, hash_of(l, p));
 
@@ -34,7 +34,7 @@ static struct key_place *find(const struct key_lines *l,
 	return NULL;
 }
 
-static void lead(struct key_lines *l, struct key_place *p)
+static void make_queue_head(struct key_lines *l, struct key_place *p)
 {
 	p->first = true;
 	map_insert(&l->first, &p->by_key, hash_of(l, p));
@@ -46,13 +46,13 @@ bool key_lines_join(struct key_lines *l, struct key_place *p)
 
 	if (p->stands)
 		return p->first;
-	first = find(l, p);
+	first = find_queue_head(l, p);
 	p->stands = true;
 	list_init(&p->behind);
 	if (first)
 		list_append(&first->behind, &p->behind);
 	else
-		lead(l, p);
+		make_queue_head(l, p);
 	return p->first;
 }
 
@@ -69,12 +69,12 @@ struct key_place *key_lines_leave(struct key_lines *l, struct key_place *p)
 	list_remove(&p->behind);
 	p->stands = p->first = false;
 	if (heir)
-		lead(l, heir);
+		make_queue_head(l, heir);
 	return heir;
 }
 
 const struct key_place *key_lines_first(const struct key_lines *l,
 					const struct key_place *p)
 {
-	return p->first ? p : find(l, p);
+	return p->first ? p : find_queue_head(l, p);
 }

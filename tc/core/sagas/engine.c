@@ -89,8 +89,8 @@ static enum gtx_status back_again(enum gtx_status way)
 			      : GTX_ROLLBACK_RETRYING;
 }
 
-static struct bytes say_way(struct core *c, const struct inquiry *e,
-			    enum gtx_status way)
+static struct bytes format_direction(struct core *c, const struct inquiry *e,
+				     enum gtx_status way)
 {
 	struct bytes who = e->job.lane->resource->name;
 
@@ -111,11 +111,11 @@ static int stage_way(struct core *c, const struct inquiry *e,
 	if (r.decided_wall_ms == 0)
 		r.decided_wall_ms = c->wall_ms;
 	row_put_gtx(c, g, &r, true);
-	row_history(c,
-		    &(struct history){ .gtx = g->party.number,
-				       .kind = HISTORY_SENT,
-				       .text = FX_LINE(&c->fx, why, BYTES(": "),
-						       say_way(c, e, way)) });
+	row_history(c, &(struct history){
+			       .gtx = g->party.number,
+			       .kind = HISTORY_SENT,
+			       .text = FX_LINE(&c->fx, why, BYTES(": "),
+					       format_direction(c, e, way)) });
 	return fx_ok(&c->fx) ? OK : E_NOMEM;
 }
 
@@ -253,7 +253,7 @@ static enum gtx_status next_way(const struct inquiry *e,
 }
 
 /* As of one that reports its end (handle_outcome): only a look tells. */
-static int doubt(struct core *c, struct inquiry *e)
+static int mark_outcome_in_doubt(struct core *c, struct inquiry *e)
 {
 	int rc;
 
@@ -275,7 +275,7 @@ static int engine_answered(struct core *c, const struct branch_done *done)
 	switch (done->status) {
 	case BRANCH_COMMITTED:
 		if (e->undoing && !job_answered_by(&e->job, done))
-			return doubt(c, e);
+			return mark_outcome_in_doubt(c, e);
 		return decide_because(c, e->gtx, end_of(e, true), BYTES(DONE));
 	case BRANCH_ROLLBACKED:
 	case BRANCH_PHASE_ONE_FAILED: /* before anything was done */
@@ -322,7 +322,8 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 }
 
 /* It is so already. */
-static int stay(struct core *c, struct gtx *g, const struct request *rq)
+static int reply_unchanged(struct core *c, struct gtx *g,
+			   const struct request *rq)
 {
 	struct answer a = answer_about(rq, OK, g);
 	struct ask *ask;
@@ -341,12 +342,12 @@ static int engine_decision(struct core *c, struct gtx *g,
 		return request_refuse(c, rq, g, E_STATE,
 				      "only the engine that runs this saga can "
 				      "report its success");
-	return goes_back(g->inquiry->way) ? stay(c, g, rq)
+	return goes_back(g->inquiry->way) ? reply_unchanged(c, g, rq)
 					  : take_way(c, g, rq, GTX_ROLLBACKING);
 }
 
-static int end_said(struct core *c, struct gtx *g, const struct request *rq,
-		    bool done)
+static int end_as_reported(struct core *c, struct gtx *g,
+			   const struct request *rq, bool done)
 {
 	struct request said = *rq;
 
@@ -368,19 +369,19 @@ int handle_outcome(struct core *c, const struct request *rq)
 	switch (rq->outcome) {
 	case GTX_COMMITTED:
 		if (!g->inquiry->undoing)
-			return end_said(c, g, rq, true);
+			return end_as_reported(c, g, rq, true);
 		return goes_back(g->inquiry->way)
 			       ? take_way(c, g, rq, GTX_COMMIT_RETRYING)
-			       : stay(c, g, rq);
+			       : reply_unchanged(c, g, rq);
 	case GTX_ROLLBACKED:
-		return end_said(c, g, rq, false);
+		return end_as_reported(c, g, rq, false);
 	case GTX_COMMIT_RETRYING:
 		return g->inquiry->way == rq->outcome
-			       ? stay(c, g, rq)
+			       ? reply_unchanged(c, g, rq)
 			       : take_way(c, g, rq, rq->outcome);
 	case GTX_ROLLBACK_RETRYING:
 		return goes_back(g->inquiry->way)
-			       ? stay(c, g, rq)
+			       ? reply_unchanged(c, g, rq)
 			       : take_way(c, g, rq, rq->outcome);
 	default:
 		return request_refuse(c, rq, g, E_INVALID,

@@ -39,8 +39,8 @@ static const char *bad_answer(const struct core *c, const struct request *rq)
 	return NULL;
 }
 
-static void say_answer(struct core *c, const struct gtx *g,
-		       const struct request *rq)
+static void record_step_answer(struct core *c, const struct gtx *g,
+			       const struct request *rq)
 {
 	struct bytes why = request_why(c, rq), name = rq->name;
 	bool kept = c->sagas->turn.answered == SAGA_NO_TASK;
@@ -67,8 +67,8 @@ static void say_answer(struct core *c, const struct gtx *g,
 		   });
 }
 
-static int refuse(struct core *c, const struct request *rq, const struct gtx *g,
-		  int err)
+static int refuse_step_answer(struct core *c, const struct request *rq,
+			      const struct gtx *g, int err)
 {
 	struct bytes no = c->sagas->turn.no;
 	struct bytes what =
@@ -100,12 +100,12 @@ int saga_take_answer(struct core *c, const struct request *rq, struct gtx *g)
 	rc = saga_run_step(c, g, &e);
 	if (rc == E_NOTFOUND || rc == E_STATE || rc == E_INVALID ||
 	    rc == E_LIMIT)
-		return refuse(c, rq, g, rc);
+		return refuse_step_answer(c, rq, g, rc);
 	REQUIRE(rc == OK || rc == E_NOMEM);
 	if (rc != OK)
 		return rc;
 	if (!c->sagas->turn.repeated)
-		say_answer(c, g, rq);
+		record_step_answer(c, g, rq);
 	task = c->sagas->turn.answered;
 	rc = saga_move_and_answer(c, rq, g);
 	if (rc == OK && task != SAGA_NO_TASK &&

@@ -66,7 +66,7 @@ int agent_refer(struct agent *a, uint64_t level, struct bytes hello)
 }
 
 /* As if it all had come just now. */
-static void hear_again(struct agent *a)
+static void replay_held_input(struct agent *a)
 {
 	struct buf held = a->held;
 	struct reader r = reader_of(buf_bytes(&held));
@@ -102,7 +102,7 @@ void agents_look_who_leads(struct agents *d)
 		struct agent *a = CONTAINER_OF(n, struct agent, conn.node);
 
 		if (a->held.len > 0 && !stream_closing(a->conn.stream))
-			hear_again(a);
+			replay_held_input(a);
 		else if (resigned && a->conn.up)
 			send_on(a, a->level, lead.agents);
 	}

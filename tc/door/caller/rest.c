@@ -71,8 +71,8 @@ static int look_up(const struct filling *f, struct bytes name,
 	return E_INVALID;
 }
 
-static int fill(const struct filling *f, struct bytes text, bool escape,
-		struct bytes *out)
+static int expand_placeholders(const struct filling *f, struct bytes text,
+			       bool escape, struct bytes *out)
 {
 	struct buf b;
 	int rc = OK;
@@ -128,7 +128,7 @@ static int read_headers(const struct filling *f, struct participant *p,
 		if (rc == OK)
 			rc = text_of(f->arena, value, &value);
 		if (rc == OK)
-			rc = fill(f, value, false, &h.value);
+			rc = expand_placeholders(f, value, false, &h.value);
 		if (rc != OK)
 			return rc;
 		while (i < p->n_headers &&
@@ -181,7 +181,7 @@ int caller_rest_read(struct caller_rest *out, struct participant *p,
 	if (rc == OK && path.len > 0)
 		rc = text_of(arena, path, &path);
 	if (rc == OK)
-		rc = fill(&f, path, true, &rest.path);
+		rc = expand_placeholders(&f, path, true, &rest.path);
 	if (rc == OK && headers.len > 0)
 		rc = read_headers(&f, p, headers);
 	if (rc == OK && refused.len > 0) {

@@ -59,7 +59,7 @@ void http_later_forget(struct call *call)
 
 /* Who is told about people, tokens and keys hears of every change, so that answer
  * waits for all of them. So does one that shows a bulk job. */
-static bool tells_of_changes(const struct call *call)
+static bool needs_all_writes_durable(const struct call *call)
 {
 	return (call->http.route->action == ACTION_ADMINISTER ||
 		call->http.route->waits_for_store) &&
@@ -71,7 +71,7 @@ bool http_later_may_leave(struct call *call, uint64_t kept)
 	struct door_kept now = door_kept(call->door->port);
 
 	if (now.durable == now.all ||
-	    (now.all == kept && !tells_of_changes(call)))
+	    (now.all == kept && !needs_all_writes_durable(call)))
 		return true;
 	call->rests_on = now.all;
 	call->id = 0;

@@ -4,7 +4,7 @@
 #include "tc/door/http/reply.h"
 #include "tc/door/http/routes.h"
 
-static void ask_again(struct http_answer *answer, const char *why)
+static void reply_retry_later(struct http_answer *answer, const char *why)
 {
 	http_problem(answer, PROBLEM_CLOSING, "%s; retry in a moment", why);
 	answer->retry_after_s = 1;
@@ -33,9 +33,10 @@ bool http_refer(const struct http_api *api, struct http_call *call,
 	if (call->route->here)
 		return true;
 	if (!lead.http) {
-		ask_again(answer,
-			  "this coordinator is a standby and does not know the "
-			  "leader yet");
+		reply_retry_later(
+			answer,
+			"this coordinator is a standby and does not know the "
+			"leader yet");
 		return false;
 	}
 	buf_init(&location, &call->arena->as_mem);
@@ -64,8 +65,9 @@ void http_doubt(const struct http_api *api, const struct http_call *call,
 		return;
 	lead = door_lead(api->port);
 	if (!lead.ours || !lead.sure)
-		ask_again(answer,
-			  "this coordinator could not renew its leader lease "
-			  "in time, probably because the database is not "
-			  "responding; no data is lost");
+		reply_retry_later(
+			answer,
+			"this coordinator could not renew its leader lease "
+			"in time, probably because the database is not "
+			"responding; no data is lost");
 }

@@ -239,7 +239,7 @@ static void poll_leader(struct watch *w)
 
 	w->poll_now = false;
 	begin_query(w);
-	rc = store_group_look(w->group, &v);
+	rc = store_group_query(w->group, &v);
 	s.now_ms = watch_clock();
 	s.gone = rc == OK && v.epoch > 0 && !v.session &&
 		 probe_refused(&w->probe, PROBE_MS);
@@ -291,7 +291,7 @@ static void refresh_roster(struct watch *w)
 	w->self.state = bytes_of(states[w->lease.state]);
 	w->self.seen_batch = w->lease.batch;
 	begin_query(w);
-	rc = store_group_look(w->group, &v);
+	rc = store_group_query(w->group, &v);
 	/* A blocked write would keep this thread from reporting the replica wait. */
 	if (rc == OK &&
 	    !(v.put_node_waits && v.replica_wait_ms >= REPLICA_LATE_MS))

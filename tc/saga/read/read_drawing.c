@@ -23,7 +23,7 @@ struct drawing {
 	const struct val *machine;
 };
 
-static bool is(const struct box *b, const char *type)
+static bool box_has_type(const struct box *b, const char *type)
 {
 	return bytes_equal(b->type, bytes_of(type));
 }
@@ -35,22 +35,23 @@ static struct bytes text_of(const struct val *of, const char *key)
 	return v->type == JSON_TEXT ? v->text : (struct bytes){ 0 };
 }
 
-static void take(struct reading *r, int rc)
+static void keep_first_error(struct reading *r, int rc)
 {
 	if (r->rc == OK)
 		r->rc = rc;
 }
 
-static void set(struct reading *r, const struct val **object, const char *key,
-		const struct val *value)
+static void set_member(struct reading *r, const struct val **object,
+		       const char *key, const struct val *value)
 {
-	take(r, value ? val_set(r->a, object, bytes_of(key), value) : E_NOMEM);
+	keep_first_error(r, value ? val_set(r->a, object, bytes_of(key), value)
+				  : E_NOMEM);
 }
 
 static void set_name(struct reading *r, const struct val **object,
 		     const char *key, struct bytes name)
 {
-	set(r, object, key, val_text(r->a, name));
+	set_member(r, object, key, val_text(r->a, name));
 }
 
 /* One more at the end of a list. */
@@ -62,13 +63,13 @@ static void append(struct reading *r, const struct val **object,
 	const struct val *list = val_array(r->a, n + 1);
 
 	if (!list) {
-		take(r, E_NOMEM);
+		keep_first_error(r, E_NOMEM);
 		return;
 	}
 	for (size_t i = 0; i < n; i++)
 		list->items[i] = old->items[i];
 	list->items[n] = item;
-	set(r, object, key, list);
+	set_member(r, object, key, list);
 }
 
 /* ---- boxes ---- */
@@ -79,13 +80,13 @@ static void read_box(struct drawing *d, const struct val *node, struct box *b)
 
 	*b = (struct box){ node, text_of(node, "stateId"),
 			   text_of(node, "stateType"), NULL };
-	if (is(b, "Start")) {
+	if (box_has_type(b, "Start")) {
 		d->machine = val_member(props, BYTES("StateMachine"));
-	} else if (!is(b, "Catch")) {
+	} else if (!box_has_type(b, "Catch")) {
 		b->state = props;
 		set_name(d->r, &b->state, "Type",
-			 is(b, "Compensation") ? BYTES("ServiceTask")
-					       : b->type);
+			 box_has_type(b, "Compensation") ? BYTES("ServiceTask")
+							 : b->type);
 	}
 }
 
@@ -146,8 +147,9 @@ static struct box *task_under(const struct drawing *d, const struct box *of)
 	for (size_t i = 0; i < d->n; i++) {
 		struct box *b = &d->boxes[i];
 
-		if ((is(b, "ServiceTask") || is(b, "ScriptTask") ||
-		     is(b, "SubStateMachine")) &&
+		if ((box_has_type(b, "ServiceTask") ||
+		     box_has_type(b, "ScriptTask") ||
+		     box_has_type(b, "SubStateMachine")) &&
 		    touch(of->node, b->node, false) &&
 		    touch(of->node, b->node, true))
 			return b;
@@ -166,7 +168,8 @@ static void read_choice(struct reading *r, struct box *from,
 		set_name(r, &from->state, "Default", to);
 		return;
 	}
-	set(r, &choice, "Expression", val_member(props, BYTES("Expression")));
+	set_member(r, &choice, "Expression",
+		   val_member(props, BYTES("Expression")));
 	set_name(r, &choice, "Next", to);
 	append(r, &from->state, "Choices", choice);
 }
@@ -183,23 +186,24 @@ static void read_arrow(struct drawing *d, const struct path *at,
 	if (!from || !to || !to->state) {
 		reading_fail(r, at,
 			     "this arrow does not lead from a box to a state");
-	} else if (is(from, "Start")) {
+	} else if (box_has_type(from, "Start")) {
 		set_name(r, &d->machine, "StartState", to->name);
-	} else if (is(from, "Choice")) {
+	} else if (box_has_type(from, "Choice")) {
 		read_choice(r, from, props, to->name);
-	} else if (is(from, "Catch")) {
+	} else if (box_has_type(from, "Catch")) {
 		task = task_under(d, from);
 		if (!task) {
 			reading_fail(r, at, "its Catch lies on no task");
 			return;
 		}
-		set(r, &item, "Exceptions",
-		    val_member(props, BYTES("Exceptions")));
+		set_member(r, &item, "Exceptions",
+			   val_member(props, BYTES("Exceptions")));
 		set_name(r, &item, "Next", to->name);
 		append(r, &task->state, "Catch", item);
 	} else {
 		set_name(r, &from->state,
-			 is(to, "Compensation") ? "CompensateState" : "Next",
+			 box_has_type(to, "Compensation") ? "CompensateState"
+							  : "Next",
 			 to->name);
 	}
 }
@@ -234,9 +238,9 @@ const struct val *read_drawing(struct reading *r, const struct val *v)
 			reading_fail(r, &here, "there are two states '%.*s'",
 				     (int)d.boxes[i].name.len,
 				     (const char *)d.boxes[i].name.data);
-		take(r,
-		     val_set(r->a, &states, d.boxes[i].name, d.boxes[i].state));
+		keep_first_error(r, val_set(r->a, &states, d.boxes[i].name,
+					    d.boxes[i].state));
 	}
-	set(r, &d.machine, "States", states);
+	set_member(r, &d.machine, "States", states);
 	return r->rc == OK ? d.machine : NULL;
 }

@@ -108,7 +108,8 @@ static bool is_later(const struct high_water_batch *a,
 }
 
 /* With the lock. */
-static int put(struct high_water *s, const struct high_water_batch *batch)
+static int write_mark(struct high_water *s,
+		      const struct high_water_batch *batch)
 {
 	const struct high_water_file file = { HIGH_WATER_MAGIC, *batch,
 					      checksum(batch) };
@@ -127,7 +128,7 @@ int high_water_raise(struct high_water *s, const struct high_water_batch *batch)
 		return OK;
 	(void)pthread_mutex_lock(&s->lock);
 	if (is_later(batch, &s->last))
-		rc = put(s, batch);
+		rc = write_mark(s, batch);
 	(void)pthread_mutex_unlock(&s->lock);
 	return rc;
 }
@@ -140,7 +141,7 @@ int high_water_reset(struct high_water *s)
 	if (!s)
 		return OK;
 	(void)pthread_mutex_lock(&s->lock);
-	rc = put(s, &none);
+	rc = write_mark(s, &none);
 	if (rc == OK && fsync(s->fd) != 0)
 		rc = E_IO;
 	(void)pthread_mutex_unlock(&s->lock);

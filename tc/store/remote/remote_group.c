@@ -52,12 +52,12 @@ static int no_tables(struct remote_link *l, const struct high_water_batch *seen)
 	return check_seen(l, seen, &none, 0, 0);
 }
 
-int remote_group_look(struct remote_link *l, struct remote_state *state,
-		      struct remote_result *found)
+int remote_group_query(struct remote_link *l, struct remote_state *state,
+		       struct remote_result *found)
 {
 	const struct high_water_batch seen = high_water_last(l->place->seen);
 	struct remote_args args = { 0 };
-	struct remote_statement s = { .sql = l->place->kind->sql->look,
+	struct remote_statement s = { .sql = l->place->kind->sql->query_view,
 				      .args = &args };
 	int rc;
 
@@ -176,7 +176,7 @@ static const struct remote_sql *sql_of(struct store_group *g)
 }
 
 /* Maps a link's error to that of store_group.h, and copies its text. */
-static int report(struct remote_group *g, int rc)
+static int map_link_error(struct remote_group *g, int rc)
 {
 	if (rc == OK || rc == E_CONFLICT || rc == E_NOTFOUND)
 		return rc;
@@ -207,15 +207,15 @@ static int read_status(struct remote_group *g, struct group_view *out)
 }
 
 /* The identity changes only in an epoch that a tool took. The first check comes before the
- * look, because the high-water mark does not apply to a copy of the store. The node is bound
+ * query, because the high-water mark does not apply to a copy of the store. The node is bound
  * after it, because only that mark tells whether a node of 0.2.0 has the right store. */
-static int look_and_admit(struct remote_group *g, struct remote_state *state)
+static int query_and_admit(struct remote_group *g, struct remote_state *state)
 {
 	int rc =
 		g->admitted ? OK : remote_identity_admit(&g->link, ADMIT_CHECK);
 
 	if (rc == OK)
-		rc = remote_group_look(&g->link, state, &g->found);
+		rc = remote_group_query(&g->link, state, &g->found);
 	if (rc == E_CORRUPT && !g->admitted)
 		buf_put_text(
 			&g->link.error,
@@ -230,21 +230,21 @@ static int look_and_admit(struct remote_group *g, struct remote_state *state)
 	return rc;
 }
 
-static int look(struct store_group *base, struct group_view *out)
+static int query_view(struct store_group *base, struct group_view *out)
 {
 	struct remote_group *g = self(base);
 	struct remote_state state;
 	int rc;
 
 	remote_result_clear(&g->found);
-	rc = look_and_admit(g, &state);
+	rc = query_and_admit(g, &state);
 	if (rc != OK)
-		return report(g, rc);
+		return map_link_error(g, rc);
 	*out = (struct group_view){ .epoch = state.epoch,
 				    .batch = state.batch };
 	rc = read_status(g, out);
 	if (rc != OK || g->found.n == 0)
-		return report(g, rc);
+		return map_link_error(g, rc);
 	out->coordinator = remote_bytes(&g->found, 0, LOOK_COORDINATOR);
 	out->leader = remote_bytes(&g->found, 0, LOOK_LEADER);
 	out->agents = remote_bytes(&g->found, 0, LOOK_AGENTS);
@@ -258,8 +258,9 @@ static int look(struct store_group *base, struct group_view *out)
 }
 
 /* Runs one statement. Returns `none` if it changes no row. */
-static int change(struct remote_group *g, const char *doing, const char *sql,
-		  const struct remote_args *args, int none)
+static int exec_update(struct remote_group *g, const char *doing,
+		       const char *sql, const struct remote_args *args,
+		       int none)
 {
 	struct remote_statement s = { .sql = sql, .args = args };
 	int rc = remote_link_run(&g->link, doing, &s, 1);
@@ -267,7 +268,7 @@ static int change(struct remote_group *g, const char *doing, const char *sql,
 	if (rc == OK && s.result.changed == 0)
 		rc = none;
 	remote_statements_clear(&s, 1);
-	return report(g, rc);
+	return map_link_error(g, rc);
 }
 
 static int release(struct store_group *base, uint64_t epoch, struct bytes next)
@@ -277,8 +278,8 @@ static int release(struct store_group *base, uint64_t epoch, struct bytes next)
 	remote_args_number(&args, epoch);
 	remote_args_bytes(&args, next);
 	remote_args_number(&args, self(base)->our_mark);
-	return change(self(base), "resigning as leader", sql_of(base)->release,
-		      &args, E_CONFLICT);
+	return exec_update(self(base), "resigning as leader",
+			   sql_of(base)->release, &args, E_CONFLICT);
 }
 
 static int drop_node(struct store_group *base, struct bytes name)
@@ -286,8 +287,8 @@ static int drop_node(struct store_group *base, struct bytes name)
 	struct remote_args args = { 0 };
 
 	remote_args_bytes(&args, name);
-	return change(self(base), "removing a node", sql_of(base)->drop_node,
-		      &args, E_NOTFOUND);
+	return exec_update(self(base), "removing a node",
+			   sql_of(base)->drop_node, &args, E_NOTFOUND);
 }
 
 /* A node may have recorded a loss after the leader's takeover removed the other witnesses.
@@ -301,7 +302,8 @@ static int drop_own_witness(struct remote_group *g, struct bytes name)
 	if (!g->place.accepted || g->witness_dropped || g->found.n == 0 ||
 	    remote_number(&g->found, 0, LOOK_SESSION) == 0)
 		return OK;
-	rc = report(g, remote_link_run(&g->link, "reading its nodes", &s, 1));
+	rc = map_link_error(
+		g, remote_link_run(&g->link, "reading its nodes", &s, 1));
 	for (int i = 0; rc == OK && i < s.result.n; i++)
 		if (bytes_equal(remote_bytes(&s.result, i, 0), name) &&
 		    remote_number(&s.result, i, 5) == g->place.accepted)
@@ -327,8 +329,8 @@ static int put_node(struct store_group *base, const struct group_node *node)
 	remote_args_number(&args,
 			   seen > node->seen_batch ? seen : node->seen_batch);
 	remote_args_number(&args, node->lease_ms);
-	return change(self(base), "registering this node",
-		      sql_of(base)->put_node, &args, E_IO);
+	return exec_update(self(base), "registering this node",
+			   sql_of(base)->put_node, &args, E_IO);
 }
 
 /* The node that saw the highest batch beyond `batch`, or -1. */
@@ -373,7 +375,7 @@ static int check_nodes(struct remote_group *g, uint64_t batch)
 		uint64_t seen = remote_number(&s.result, witness, 5);
 
 		remote_result_clear(&g->found);
-		rc = remote_group_look(&g->link, &now, &g->found);
+		rc = remote_group_query(&g->link, &now, &g->found);
 		if (rc == OK && now.batch != batch)
 			rc = E_CONFLICT;
 		else if (rc == OK && seen == g->place.accepted)
@@ -396,13 +398,13 @@ static int take(struct store_group *base, uint64_t epoch, uint64_t batch,
 	int rc = epoch > 0 ? check_nodes(g, batch) : OK;
 
 	if (rc != OK)
-		return report(g, rc);
+		return map_link_error(g, rc);
 	rc = remote_group_take(&g->link, &seen, node, &next);
 	if (rc != E_CONFLICT)
 		g->our_mark = next.mark;
 	if (rc == OK)
 		*taken = next.epoch;
-	return report(g, rc);
+	return map_link_error(g, rc);
 }
 
 static int nodes(struct store_group *base,
@@ -427,14 +429,14 @@ static int nodes(struct store_group *base,
 		each(ctx, &node);
 	}
 	remote_statements_clear(&s, 1);
-	return report(g, rc);
+	return map_link_error(g, rc);
 }
 
 static int copies(struct store_group *base, enum group_copies *out)
 {
 	struct remote_group *g = self(base);
 
-	return report(g, g->place.kind->copies(&g->link, out));
+	return map_link_error(g, g->place.kind->copies(&g->link, out));
 }
 
 static void close_group(struct store_group *base)
@@ -449,7 +451,7 @@ static void close_group(struct store_group *base)
 }
 
 static const struct store_group_ops ops = {
-	.look = look,
+	.query_view = query_view,
 	.take = take,
 	.release = release,
 	.put_node = put_node,

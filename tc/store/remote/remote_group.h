@@ -18,7 +18,7 @@ struct remote_state {
 	uint64_t epoch, mark, batch;
 };
 
-/* Further columns of the row that remote_group_look() returns. */
+/* Further columns of the row that remote_group_query() returns. */
 enum remote_look {
 	LOOK_LEADER = 6, /* text, as all but the next two */
 	LOOK_AGENTS,
@@ -30,11 +30,11 @@ enum remote_look {
 	LOOK_LEASE, /* a number */
 };
 
-/* As store_group_look() and store_group_take(). The caller clears *found. It has no row,
+/* As store_group_query() and store_group_take(). The caller clears *found. It has no row,
  * and the state is zero, if there are no tables yet. */
-MUST_CHECK int remote_group_look(struct remote_link *l,
-				 struct remote_state *state,
-				 struct remote_result *found);
+MUST_CHECK int remote_group_query(struct remote_link *l,
+				  struct remote_state *state,
+				  struct remote_result *found);
 MUST_CHECK int remote_group_take(struct remote_link *l,
 				 const struct remote_state *seen,
 				 struct bytes node, struct remote_state *taken);

@@ -27,7 +27,7 @@ static int check_name(struct store_remote *s, struct bytes stored)
 }
 
 /* The leader finds out with its next batch. Retries, because a batch of a leader that has
- * just exited may arrive between the look and the take. */
+ * just exited may arrive between the query and the takeover. */
 static int take_over(struct store_remote *s, struct remote_state *state)
 {
 	struct remote_state seen;
@@ -35,7 +35,7 @@ static int take_over(struct store_remote *s, struct remote_state *state)
 	int rc = E_CONFLICT;
 
 	for (int i = 0; i < TAKE_TRIES && rc == E_CONFLICT; i++) {
-		rc = remote_group_look(&s->reader.link, &seen, &found);
+		rc = remote_group_query(&s->reader.link, &seen, &found);
 		remote_result_clear(&found);
 		if (rc == OK)
 			rc = remote_group_take(&s->reader.link, &seen,
@@ -60,8 +60,9 @@ static bool is_ours(struct store_remote *s, const struct remote_state *state)
 
 /* Records this store's session as the leader of the epoch, and reads where the log and
  * the tables stand. */
-static int enter(struct store_remote *s, struct remote_state *state,
-		 uint64_t *checkpointed)
+static int register_leader_session(struct store_remote *s,
+				   struct remote_state *state,
+				   uint64_t *checkpointed)
 {
 	struct remote_args args = { 0 };
 	struct remote_statement st = { .sql = s->place.kind->sql->enter,
@@ -91,7 +92,7 @@ static int enter(struct store_remote *s, struct remote_state *state,
 
 /* ---- pending batches ---- */
 
-static int damaged(struct store_remote *s, uint64_t number)
+static int refuse_damaged_batch(struct store_remote *s, uint64_t number)
 {
 	return store_refuse(&s->base, E_CORRUPT,
 			    "%s: batch %llu is missing or damaged in the table "
@@ -115,7 +116,7 @@ static int take_batch(struct store_remote *s, const struct remote_result *r,
 		rc = store_refuse(&s->base, E_NOMEM, "out of memory");
 	else if (*i == first ||
 		 checksum != remote_batch_checksum(number, batch_body(b)))
-		rc = damaged(s, number);
+		rc = refuse_damaged_batch(s, number);
 	if (rc == OK)
 		window_add(s->checkpointer.base.ahead, b);
 	else
@@ -148,13 +149,13 @@ static int load_batches(struct store_remote *s, uint64_t from, uint64_t to)
 		if (rc != OK)
 			return remote_store_refuse(s, &s->reader.link, rc);
 		if (st.result.n == 0)
-			rc = damaged(s, from + 1);
+			rc = refuse_damaged_batch(s, from + 1);
 		for (int i = 0; i < st.result.n && from < to && rc == OK;)
 			rc = take_batch(s, &st.result, &i, ++from);
 		remote_statements_clear(&st, 1);
 	}
 	if (rc == OK && window_index(s->checkpointer.base.ahead) != OK)
-		rc = damaged(s, to);
+		rc = refuse_damaged_batch(s, to);
 	return rc;
 }
 
@@ -337,7 +338,7 @@ static int check_still_ours(struct store_remote *s,
 	int looked;
 
 	remote_link_init(&link, &s->place, s->stop_fd);
-	looked = remote_group_look(&link, &now, &found);
+	looked = remote_group_query(&link, &now, &found);
 	remote_result_clear(&found);
 	if (looked != OK)
 		rc = remote_store_refuse(s, &link, looked);
@@ -388,7 +389,7 @@ int remote_store_load(struct store *base,
 	if (rc == OK)
 		rc = remote_load_index(s);
 	if (rc == OK)
-		rc = enter(s, &state, &checkpointed);
+		rc = register_leader_session(s, &state, &checkpointed);
 	if (rc == OK)
 		rc = load_identity(&ld);
 	ld.found.mark = state.mark;
@@ -454,7 +455,7 @@ static int begin_snapshot(struct loading *ld, struct remote_state *state)
 		ld->found.batch = remote_number(&st[1].result, 0, 0);
 	remote_statements_clear(st, ARRAY_LEN(st));
 	if (rc == OK)
-		rc = remote_group_look(link, state, &found);
+		rc = remote_group_query(link, state, &found);
 	remote_result_clear(&found);
 	if (rc != OK)
 		return remote_store_refuse(s, link, rc);

@@ -7,7 +7,7 @@
 #define PORTION         4096 /* rows per statement, beyond the excess */
 #define COUNTED_AT_ONCE 50000
 
-static void less(uint64_t *n, uint64_t gone)
+static void subtract_saturating(uint64_t *n, uint64_t gone)
 {
 	*n -= gone < *n ? gone : *n;
 }
@@ -42,7 +42,7 @@ static int count_archive(struct remote_checkpointer *m)
 
 /* Counts the rows, at the start and after each error. It fences earlier sessions first,
  * so that none deletes rows after they were counted. */
-static int count(struct remote_checkpointer *m)
+static int count_archive_rows(struct remote_checkpointer *m)
 {
 	const struct remote_sql *sql = m->link.place->kind->sql;
 	struct remote_args epoch = { 0 };
@@ -104,8 +104,8 @@ static int prune_portion(struct remote_checkpointer *m,
 	if (rule->n == &m->n_archive && gone > 0)
 		m->index_outdated = true;
 	if (rule->n != &m->n_history)
-		less(rule->n, gone);
-	less(&m->n_history, remote_number(&s.result, 0, 1));
+		subtract_saturating(rule->n, gone);
+	subtract_saturating(&m->n_history, remote_number(&s.result, 0, 1));
 	if (rule->from_ms && remote_number(&s.result, 0, 2) > *rule->from_ms)
 		*rule->from_ms = remote_number(&s.result, 0, 2);
 	if (gone >= surplus + PORTION)
@@ -128,7 +128,7 @@ int remote_checkpointer_prune(struct remote_checkpointer *m)
 		{ "pruning the audit log", sql->prune_audits, NULL, &m->n_audit,
 		  o->audit_max, o->audit_keep_ms },
 	};
-	int rc = count(m);
+	int rc = count_archive_rows(m);
 
 	m->base.prune_more = false;
 	for (size_t i = 0; i < ARRAY_LEN(rules) && rc == OK; i++)

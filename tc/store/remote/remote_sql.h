@@ -31,7 +31,7 @@ struct remote_sql {
 
 	/* The epoch that this node saw last. Returns one row: format, epoch, mark, batch,
 	 * the given epoch's mark (0: none) and last batch, then enum remote_look. */
-	const char *look;
+	const char *query_view;
 	/* The expected epoch and batch, the next epoch's mark, node (text). Changes no
 	 * row if they no longer match. */
 	const char *take;

@@ -80,7 +80,7 @@ static int explain_refusal(struct remote_writer *w, uint64_t number, bool sent)
 {
 	struct remote_state now;
 	struct remote_result found;
-	int rc = remote_group_look(&w->link, &now, &found);
+	int rc = remote_group_query(&w->link, &now, &found);
 
 	if (rc != OK)
 		return rc;

@@ -31,9 +31,9 @@ int store_group_open(struct store_group **out, const struct mem *mem,
 	return rc == OK ? E_INVALID : rc;
 }
 
-int store_group_look(struct store_group *g, struct group_view *out)
+int store_group_query(struct store_group *g, struct group_view *out)
 {
-	return g->ops->look(g, out);
+	return g->ops->query_view(g, out);
 }
 
 int store_group_take(struct store_group *g, uint64_t epoch, uint64_t batch,

@@ -5,7 +5,7 @@
  * Leader election for a cluster of coordinators that share a remote store: what a standby
  * watches, and how it takes over. Tests use tests/fakes/group_memory.h.
  *
- *   store_group_look(g, &view);           every half second, until view.batch has not
+ *   store_group_query(g, &view);           every half second, until view.batch has not
  *                                         changed for a lease
  *   store_group_take(g, view.epoch, view.batch, node, &epoch);
  *   store_load(), of a store that was created with that epoch
@@ -99,7 +99,7 @@ struct group_view {
 };
 
 /* If the database has no tables yet, returns OK and a zeroed view. */
-MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
+MUST_CHECK int store_group_query(struct store_group *g, struct group_view *out);
 
 /*
  * Begins the next epoch, if epoch and batch are still as given. *taken is the value for
@@ -108,9 +108,9 @@ MUST_CHECK int store_group_look(struct store_group *g, struct group_view *out);
  * spares a session that waits for a replica: ending that would publish an unreplicated commit.
  *
  * OK
- * E_CONFLICT  another node was quicker, or the leader is alive: look again
+ * E_CONFLICT  another node was quicker, or the leader is alive: query again
  * E_CORRUPT   a node has recorded in the store that it saw batches which are missing
- * E_IO, E_TIMEOUT  the outcome is unknown: look again, and read .ours
+ * E_IO, E_TIMEOUT  the outcome is unknown: query again, and read .ours
  */
 MUST_CHECK int store_group_take(struct store_group *g, uint64_t epoch,
 				uint64_t batch, struct bytes node,

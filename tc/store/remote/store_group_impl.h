@@ -7,7 +7,7 @@
 #include "tc/store/remote/store_group.h"
 
 struct store_group_ops {
-	int (*look)(struct store_group *g, struct group_view *out);
+	int (*query_view)(struct store_group *g, struct group_view *out);
 	int (*take)(struct store_group *g, uint64_t epoch, uint64_t batch,
 		    struct bytes node, uint64_t *taken);
 	int (*release)(struct store_group *g, uint64_t epoch,

@@ -16,7 +16,7 @@
 static struct at_world w;
 static bool native; /* all tests run in both shapes */
 
-static void run(const char *sql, int expected)
+static void run_statement(const char *sql, int expected)
 {
 	PGresult *r;
 
@@ -47,7 +47,7 @@ static void define(const char *sql)
 	struct treaty_tx *tx = at_desk_begin(&w.desk);
 
 	world_sql(&w, sql);
-	run("UPDATE t SET n = n WHERE false", OK);
+	run_statement("UPDATE t SET n = n WHERE false", OK);
 	assert_int_equal(at_desk_commit(&w.desk, tx), 0);
 }
 
@@ -77,7 +77,7 @@ static void there_and_back(const char *sql, bool one_trip)
 	struct treaty_tx *tx = at_desk_begin(&w.desk);
 	char *before = world_look(&w, all), *now;
 
-	run(sql, OK);
+	run_statement(sql, OK);
 	if (made() != one_trip)
 		fail_msg("it went the other way: %s", sql);
 	now = world_look(&w, all);
@@ -189,9 +189,9 @@ static void test_the_record_is_the_agents_in_any_session(void **state)
 	char sql[300], *seen[2];
 
 	(void)state;
-	run("SET DateStyle = 'German'", OK);
-	run("SET TimeZone = 'Asia/Kathmandu'", OK);
-	run("SET standard_conforming_strings = off", OK);
+	run_statement("SET DateStyle = 'German'", OK);
+	run_statement("SET TimeZone = 'Asia/Kathmandu'", OK);
+	run_statement("SET standard_conforming_strings = off", OK);
 	for (size_t i = 0; i < ARRAY_LEN(values); i++) {
 		live_print(
 			sql, sizeof sql,
@@ -202,7 +202,7 @@ static void test_the_record_is_the_agents_in_any_session(void **state)
 			struct treaty_tx *tx = at_desk_begin(&w.desk);
 
 			assert_int_equal(treaty_at_one_trip(w.at, on), OK);
-			run(update, OK);
+			run_statement(update, OK);
 			assert_int_equal(made(), on);
 			seen[on] = images();
 			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
@@ -240,10 +240,10 @@ static void test_both_ways_meet_at_one_lock(void **state)
 		live_print(sql, sizeof sql, ADD " AND k = '%s'",
 			   keys[i / 2][1]);
 		holder = at_desk_begin(&w.desk);
-		run(ways[i % 2], OK);
+		run_statement(ways[i % 2], OK);
 		assert_int_equal(made(), i % 2);
 		other = at_desk_begin(&w.desk);
-		run(ways[1 - i % 2], E_TIMEOUT);
+		run_statement(ways[1 - i % 2], E_TIMEOUT);
 		assert_string_equal(treaty_at_error(w.at)->holder, holder->xid);
 		assert_int_equal(at_desk_rollback(&w.desk, other), 0);
 		assert_int_equal(at_desk_rollback(&w.desk, holder), 0);
@@ -273,7 +273,7 @@ static void test_parameters_and_prepared_statements(void **state)
 				    0));
 	assert_int_equal(made(), 1);
 	PQclear(PQexec(w.native, "DEALLOCATE ALL"));
-	run(ADD, OK);
+	run_statement(ADD, OK);
 	assert_int_equal(treaty_at_exec(w.at,
 					"UPDATE t SET s = $1 WHERE id = 1",
 					&zero, 1, NULL),
@@ -289,17 +289,17 @@ static void test_what_changes_nothing_gives_its_branch_up(void **state)
 	struct treaty_tx *tx = at_desk_begin(&w.desk);
 
 	(void)state;
-	run(ADD " AND n > 100", OK);
-	run("UPDATE t SET n = 0 WHERE id = 3", OK);
-	run("UPDATE t SET n = -1 WHERE id = 1", E_INVALID);
+	run_statement(ADD " AND n > 100", OK);
+	run_statement("UPDATE t SET n = 0 WHERE id = 3", OK);
+	run_statement("UPDATE t SET n = -1 WHERE id = 1", E_INVALID);
 	assert_string_equal(treaty_at_error(w.at)->sqlstate, "23514");
 	assert_int_equal(w.desk.n_branches, 3);
 	for (size_t i = 0; i < 3; i++)
 		assert_true(w.desk.branches[i].failed);
 	assert_int_equal(made(), 0);
 	assert_int_equal(w.at->stats.retries, 0);
-	run("UPDATE t SET n = n WHERE id = 1",
-	    OK); /* it is written all the same */
+	run_statement("UPDATE t SET n = n WHERE id = 1",
+		      OK); /* it is written all the same */
 	assert_int_equal(made(), 1);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	assert_int_equal(world_count(&w, "SELECT count(*) FROM undo_log"), 0);
@@ -323,7 +323,7 @@ static void test_a_changed_table_and_a_large_row_are_noticed(void **state)
 		&w,
 		"CREATE RULE r AS ON UPDATE TO t DO ALSO DELETE FROM t WHERE id = 2");
 	tx = at_desk_begin(&w.desk);
-	run(ADD, E_UNSUPPORTED);
+	run_statement(ADD, E_UNSUPPORTED);
 	assert_int_equal(world_sum(&w), 30);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 }
@@ -340,7 +340,7 @@ static void test_a_rollback_that_comes_first_wins(void **state)
 	(void)state;
 	w.desk.on_enlist_ctx = at_desk_begin(&w.desk);
 	w.desk.on_enlist = roll_back;
-	run(ADD, E_STATE);
+	run_statement(ADD, E_STATE);
 	at_desk_bind(NULL);
 	assert_int_equal(world_sum(&w), 30);
 }
@@ -361,7 +361,7 @@ static void test_a_later_branch_that_writes_first_is_undone_last(void **state)
 	world_open_second(&second, &w, NULL);
 	w.desk.on_enlist_ctx = &second;
 	w.desk.on_enlist = overtake;
-	run(ADD, OK);
+	run_statement(ADD, OK);
 	assert_int_equal(world_sum(&w), 30);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	assert_int_equal(world_sum(&w), 30);
@@ -374,7 +374,7 @@ static void test_who_has_joined_goes_the_usual_way(void **state)
 
 	(void)state;
 	tx->joined = true;
-	run(ADD, OK);
+	run_statement(ADD, OK);
 	assert_int_equal(made(), 0);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	assert_int_equal(world_sum(&w), 30);
@@ -408,7 +408,7 @@ static void test_it_waits_for_a_row_without_the_global_lock(void **state)
 	(void)state;
 	world_sql(&w, "BEGIN;\n" ADD);
 	pthread_create(&thread, NULL, commit_then, &was_free);
-	run(ADD, OK);
+	run_statement(ADD, OK);
 	pthread_join(thread, NULL);
 	assert_true(was_free);
 	assert_int_equal(world_sum(&w), 32);
@@ -437,7 +437,7 @@ static void test_a_row_that_appears_meanwhile_gets_its_image(void **state)
 	(void)state;
 	world_sql(&w, "BEGIN;\nLOCK t IN SHARE MODE");
 	pthread_create(&thread, NULL, insert_then, NULL);
-	run("UPDATE t SET n = n + 1 WHERE id = 3", OK);
+	run_statement("UPDATE t SET n = n + 1 WHERE id = 3", OK);
 	pthread_join(thread, NULL);
 	assert_int_equal(w.at->stats.retries, 1);
 	assert_int_equal(world_sum(&w), 36);
@@ -454,7 +454,7 @@ static void test_another_home_keeps_it_out(void **state)
 		&w,
 		"UPDATE undo_log_home SET coordinator = 'other:1';\n"
 		"INSERT INTO undo_log VALUES (1, 'other:1:5', 1, '', '', 0, now(), now())");
-	run(ADD, E_DENIED);
+	run_statement(ADD, E_DENIED);
 	assert_int_equal(world_sum(&w), 30);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	world_sql(&w, "DELETE FROM undo_log");
@@ -482,7 +482,7 @@ static void test_damage_and_dirty_rows_stop_the_undo(void **state)
 	char *text;
 
 	(void)state;
-	run(ADD, OK);
+	run_statement(ADD, OK);
 	assert_int_equal(made(), 1);
 	branch = w.desk.branches[0].id;
 	text = world_look(
@@ -518,10 +518,10 @@ static void test_partitions_and_narrow_rights(void **state)
 	world_sql(
 		&w,
 		"CREATE ROLE narrow;\nGRANT ALL ON undo_log, undo_log_home TO narrow");
-	run("SET ROLE narrow", OK);
+	run_statement("SET ROLE narrow", OK);
 	define("GRANT SELECT (id, n), UPDATE (n) ON t TO narrow");
 	there_and_back(ADD, false);
-	run("RESET ROLE", OK);
+	run_statement("RESET ROLE", OK);
 	world_sql(&w, "DROP OWNED BY narrow;\nDROP ROLE narrow");
 }
 
@@ -556,7 +556,7 @@ static void test_a_statement_that_updates_other_rows_fails_its_trip(
 static void test_it_needs_the_servers_count_of_rows(void **state)
 {
 	(void)state;
-	run("SET track_counts = off", OK);
+	run_statement("SET track_counts = off", OK);
 	define("SELECT 1");
 	there_and_back(ADD, false);
 }

@@ -132,7 +132,7 @@ static void test_rollbacks_are_whole_through_a_pooler(void **state)
 	PQfinish(other);
 }
 
-static const char *ask(PGconn *conn, const char *sql)
+static const char *query_text(PGconn *conn, const char *sql)
 {
 	static char text[100];
 	PGresult *r = PQexec(conn, sql);
@@ -153,12 +153,14 @@ static void test_nothing_is_left_in_the_sessions(void **state)
 		both[i] = native_pg(through);
 		PQclear(PQexec(both[i], "BEGIN"));
 		assert_string_equal(
-			ask(both[i],
-			    "SELECT count(*) FROM pg_prepared_statements"),
+			query_text(
+				both[i],
+				"SELECT count(*) FROM pg_prepared_statements"),
 			"0");
-		assert_string_equal(ask(both[i], "SHOW lock_timeout"), "0");
-		assert_string_equal(ask(both[i], "SHOW extra_float_digits"),
-				    "1");
+		assert_string_equal(query_text(both[i], "SHOW lock_timeout"),
+				    "0");
+		assert_string_equal(
+			query_text(both[i], "SHOW extra_float_digits"), "1");
 	}
 	for (int i = 0; i < 2; i++)
 		PQfinish(both[i]);

@@ -31,7 +31,7 @@ static int compare(void *ctx, int n, const void *a, int m, const void *b)
 	return n == m ? memcmp(a, b, (size_t)n) : n - m;
 }
 
-static void run(struct at_world *w, const char *sql)
+static void run_statement(struct at_world *w, const char *sql)
 {
 	if (sqlite3_exec(w->native, sql, NULL, NULL, NULL) != SQLITE_OK)
 		fail_msg("%s: %s", sql, sqlite3_errmsg(w->native));
@@ -48,8 +48,9 @@ static void open_program(struct at_world *w, const char *table)
 	assert_int_equal(sqlite3_create_collation(w->native, "ours",
 						  SQLITE_UTF8, NULL, compare),
 			 SQLITE_OK);
-	run(w, table);
-	run(w, "INSERT INTO c (id, s, n) VALUES (1, 'a', 1), (2, 'b', 2)");
+	run_statement(w, table);
+	run_statement(
+		w, "INSERT INTO c (id, s, n) VALUES (1, 'a', 1), (2, 'b', 2)");
 }
 
 static void test_what_the_second_phase_could_not_write_is_refused(void **state)

@@ -41,7 +41,7 @@ static int each_row(void *out, int n, char **values, char **names)
 	return 0;
 }
 
-static void run(struct at_world *w, const char *sql, struct buf *ids)
+static void run_statement(struct at_world *w, const char *sql, struct buf *ids)
 {
 	MYSQL_RES *rows;
 	MYSQL_ROW row;
@@ -77,7 +77,7 @@ static void play(struct at_world *w, bool commit, const char *begin,
 	tx = at_desk_begin(&w->desk);
 	world_exec(w, begin, OK);
 	for (size_t i = 0; i < ARRAY_LEN(inserts); i++)
-		run(w, inserts[i], &ids);
+		run_statement(w, inserts[i], &ids);
 	world_exec(w, end, OK);
 	assert_string_equal(buf_text(&ids), IDS);
 	buf_fini(&ids);
@@ -119,7 +119,8 @@ static void test_rows_are_found_behind_an_older_number(void **state)
 	world_exec(&w, "BEGIN", OK);
 	if (treaty_mysql_query(w.native, "REPLACE INTO usr VALUES (5, 'x')"))
 		fail_msg("%s", treaty_mysql_error(w.native));
-	run(&w, "INSERT INTO usr (name) VALUES ('ann') RETURNING id", &ids);
+	run_statement(&w, "INSERT INTO usr (name) VALUES ('ann') RETURNING id",
+		      &ids);
 	world_exec(&w, "COMMIT", OK);
 	assert_string_equal(buf_text(&ids), "6 ");
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);

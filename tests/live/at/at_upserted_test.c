@@ -33,7 +33,7 @@ static void roll_back(struct treaty_tx *tx)
 		fail_msg("%s %s", w.desk.error, w.desk.detail);
 }
 
-static void run(const char *sql)
+static void run_statement(const char *sql)
 {
 	if (treaty_mysql_query(w.native, sql))
 		fail_msg("%s: %s", sql, treaty_mysql_error(w.native));
@@ -71,13 +71,13 @@ static void test_the_source_is_newer_than_the_snapshot(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(copies); i++) {
 		struct treaty_tx *tx = at_desk_begin(&w.desk);
 
-		run("BEGIN");
-		run("SELECT * FROM source");
+		run_statement("BEGIN");
+		run_statement("SELECT * FROM source");
 		world_sql(&w, "INSERT INTO source VALUES (3, 30, 'c')");
 		run_failing(copies[i], E_CONFLICT);
-		run("COMMIT");
+		run_statement("COMMIT");
 		assert_rows("1|10\n2|20\n");
-		run(copies[i]);
+		run_statement(copies[i]);
 		assert_rows("1|10\n2|20\n3|30\n");
 		roll_back(tx);
 		assert_rows("1|10\n2|20\n");
@@ -94,12 +94,12 @@ static void test_read_committed_copies_a_quiet_source(void **state)
 	(void)state;
 	open_with_source();
 	world_sql(&w, "INSERT INTO source VALUES (3, 30, 'c')");
-	run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+	run_statement("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
 	tx = at_desk_begin(&w.desk);
-	run("BEGIN");
+	run_statement("BEGIN");
 	for (size_t i = 0; i < ARRAY_LEN(copies); i++) {
-		run("DELETE FROM t WHERE id > 1");
-		run(copies[i]);
+		run_statement("DELETE FROM t WHERE id > 1");
+		run_statement(copies[i]);
 	}
 	assert_int_equal(
 		treaty_at_exec(
@@ -107,7 +107,7 @@ static void test_read_committed_copies_a_quiet_source(void **state)
 			"REPLACE INTO t WITH c AS (SELECT * FROM source WHERE id > ?) SELECT * FROM c",
 			&least, 1, NULL),
 		OK);
-	run("COMMIT");
+	run_statement("COMMIT");
 	assert_rows("1|10\n2|20\n3|30\n");
 	roll_back(tx);
 	assert_rows("1|10\n2|20\n");
@@ -151,15 +151,15 @@ static void test_a_row_of_another_session_is_not_taken_for_new(void **state)
 
 		world_open_on(&w, 1, NULL);
 		world_sql(&w, "DO GET_LOCK('gate', 120)");
-		run(cases[i].level);
-		run("BEGIN");
+		run_statement(cases[i].level);
+		run_statement("BEGIN");
 		tx = at_desk_begin(&w.desk);
 		assert_int_equal(pthread_create(&other, NULL,
 						insert_and_open_the_gate, NULL),
 				 0);
 		run_failing(cases[i].sql, E_CONFLICT);
 		assert_int_equal(pthread_join(other, NULL), 0);
-		run("COMMIT");
+		run_statement("COMMIT");
 		roll_back(tx);
 		assert_rows("1|10\n2|20\n3|99\n");
 		world_close(&w);
@@ -176,8 +176,8 @@ static void test_replace_deletes_no_row_that_has_no_image(void **state)
 	world_open_on(&w, 1, NULL);
 	world_sql(&w,
 		  "ALTER TABLE t ADD UNIQUE (s);\nDO GET_LOCK('gate', 120)");
-	run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
-	run("BEGIN");
+	run_statement("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+	run_statement("BEGIN");
 	tx = at_desk_begin(&w.desk);
 	assert_int_equal(
 		pthread_create(&other, NULL, insert_and_open_the_gate, NULL),
@@ -189,7 +189,7 @@ static void test_replace_deletes_no_row_that_has_no_image(void **state)
 	if (db_is_mariadb(w.eye))
 		run_failing("REPLACE INTO t VALUES (4, 40, 'd') RETURNING id",
 			    E_UNSUPPORTED);
-	run("COMMIT");
+	run_statement("COMMIT");
 	roll_back(tx);
 	assert_rows("1|10\n2|20\n3|99\n");
 	world_close(&w);
@@ -214,11 +214,12 @@ static void test_read_committed_refuses_a_query_that_can_lose_rows(void **state)
 			       queries[i]);
 		open_with_source();
 		tx = at_desk_begin(&w.desk);
-		run(sql);
-		run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+		run_statement(sql);
+		run_statement(
+			"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
 		run_failing(sql, E_UNSUPPORTED);
-		run("DELETE FROM t WHERE id = 1");
-		run(sql); /* the count is exact */
+		run_statement("DELETE FROM t WHERE id = 1");
+		run_statement(sql); /* the count is exact */
 		roll_back(tx);
 		assert_rows("1|10\n2|20\n");
 		world_close(&w);
@@ -248,7 +249,7 @@ static void test_replace_moves_no_referenced_value(void **state)
 		assert_int_not_equal(treaty_mysql_query(w.native, moves[i]), 0);
 		assert_rows("1|10\n2|20\n");
 	}
-	run("REPLACE INTO t VALUES (3, 30, 'b')");
+	run_statement("REPLACE INTO t VALUES (3, 30, 'b')");
 	assert_rows("1|10\n3|30\n");
 	roll_back(tx);
 	assert_rows("1|10\n2|20\n");
@@ -271,19 +272,19 @@ static void test_an_exhausted_counter_overwrites_no_row(void **state)
 		&w,
 		"ALTER TABLE t MODIFY id tinyint AUTO_INCREMENT, ADD UNIQUE (s)");
 	tx = at_desk_begin(&w.desk);
-	run(upserts[0]);
+	run_statement(upserts[0]);
 	assert_int_equal(world_sum(&w), 35);
 	roll_back(tx);
 	world_sql(&w, "INSERT INTO t VALUES (127, 70, 'z')");
 	tx = at_desk_begin(&w.desk);
-	run("BEGIN");
+	run_statement("BEGIN");
 	for (size_t i = 0; i < ARRAY_LEN(upserts); i++)
 		if (db_is_mariadb(w.eye))
 			assert_int_not_equal(
 				treaty_mysql_query(w.native, upserts[i]), 0);
 		else
 			run_failing(upserts[i], E_UNSUPPORTED);
-	run("COMMIT");
+	run_statement("COMMIT");
 	assert_rows("1|10\n2|20\n127|70\n");
 	roll_back(tx);
 	assert_rows("1|10\n2|20\n127|70\n");

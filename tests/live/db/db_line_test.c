@@ -17,7 +17,7 @@
  * because it must be prepared, so everything happens more than once.
  */
 
-static const char *ask(struct db *db, const char *sql)
+static const char *query_text(struct db *db, const char *sql)
 {
 	struct db_result r = sql_run(db, sql);
 
@@ -128,7 +128,8 @@ static void test_what_failed_is_told_and_the_rest_is_passed_over(void **state)
 		assert_int_equal(done, 0);
 		assert_int_equal(db_error(db)->class, DB_CONSTRAINT);
 		assert_int_equal(db_state(db), DB_IN_TX);
-		assert_string_equal(ask(db, "SELECT COUNT(*) FROM t"), "3");
+		assert_string_equal(query_text(db, "SELECT COUNT(*) FROM t"),
+				    "3");
 	}
 	assert_int_equal(db_commit(db), OK);
 	db_free(db);
@@ -155,7 +156,7 @@ static void test_a_table_with_other_columns_is_read_anew(void **state)
 	assert_int_equal(done, 1);
 	assert_int_equal(db_error(db)->class, DB_SYNTAX);
 	assert_int_equal(db_rollback(db), OK);
-	assert_string_equal(ask(db, "SELECT 5"), "5");
+	assert_string_equal(query_text(db, "SELECT 5"), "5");
 	db_free(db);
 	db_free(other);
 }
@@ -225,14 +226,15 @@ static void test_commit_only_behind_what_went_well(void **state)
 		assert_int_equal(failed, 0);
 		assert_int_equal(db_error(db)->class, DB_CONSTRAINT);
 		assert_int_equal(db_state(db), DB_IN_TX);
-		assert_string_equal(ask(other, "SELECT v FROM t WHERE id = 1"),
-				    "a");
+		assert_string_equal(
+			query_text(other, "SELECT v FROM t WHERE id = 1"), "a");
 		assert_int_equal(insert_and_commit(db, "3", &failed), OK);
 		assert_int_equal(db_state(db), DB_IDLE);
-		assert_string_equal(ask(other, "SELECT v FROM t WHERE id = 1"),
-				    "x");
-		assert_string_equal(ask(other, "SELECT v FROM t WHERE id = 3"),
-				    "undo");
+		assert_string_equal(
+			query_text(other, "SELECT v FROM t WHERE id = 1"), "x");
+		assert_string_equal(
+			query_text(other, "SELECT v FROM t WHERE id = 3"),
+			"undo");
 		sql_do(db, "UPDATE t SET v = 'a' WHERE id = 1");
 	}
 	db_free(db);
@@ -305,7 +307,8 @@ static void test_a_commit_without_memory_for_its_answer(void **state)
 		sql_do(other, "CREATE TABLE t (id INT PRIMARY KEY, v TEXT)");
 		do {
 			int rc = commit_with_little(dsn, i % 2, &f, ++n);
-			const char *rows = ask(other, "SELECT COUNT(*) FROM t");
+			const char *rows =
+				query_text(other, "SELECT COUNT(*) FROM t");
 
 			if (rc == E_UNKNOWN)
 				unknown++;

@@ -180,11 +180,11 @@ static void test_a_node_with_small_write_sets_is_refused(void **state)
 	place.url = url;
 	(void)sql_ask(root, "SET GLOBAL wsrep_max_ws_size = 1048576");
 	assert_int_equal(store_group_open(&g, &mem_heap, &place, &error), OK);
-	assert_int_not_equal(store_group_look(g, &view), OK);
+	assert_int_not_equal(store_group_query(g, &view), OK);
 	assert_non_null(strstr(store_group_error(g),
 			       "SET GLOBAL wsrep_max_ws_size = 2147483647"));
 	(void)sql_ask(root, "SET GLOBAL wsrep_max_ws_size = 2147483647");
-	assert_int_equal(store_group_look(g, &view), OK);
+	assert_int_equal(store_group_query(g, &view), OK);
 	store_group_close(g);
 	buf_fini(&error);
 }

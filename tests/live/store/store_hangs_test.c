@@ -28,7 +28,7 @@ struct client {
 static struct treatyd d;
 static struct wire wire;
 
-static void *run(void *arg)
+static void *client_thread(void *arg)
 {
 	struct client *c = arg;
 	char *answer = live_http(&d, c->request, c->body);
@@ -38,10 +38,10 @@ static void *run(void *arg)
 	return NULL;
 }
 
-static void ask(struct client *c)
+static void start_request(struct client *c)
 {
 	c->code = 0;
-	assert_int_equal(pthread_create(&c->thread, NULL, run, c), 0);
+	assert_int_equal(pthread_create(&c->thread, NULL, client_thread, c), 0);
 }
 
 static int code_of(struct client *c)
@@ -101,7 +101,7 @@ static uint64_t time_of(struct client *c, int want)
 {
 	uint64_t since = live_now_ms();
 
-	(void)run(c);
+	(void)client_thread(c);
 	assert_int_equal(c->code, want);
 	return live_now_ms() - since;
 }
@@ -119,8 +119,8 @@ static bool others_go_on(struct treaty *t, struct client *user)
 	int listed;
 
 	hold(1);
-	ask(&lists);
-	ask(user);
+	start_request(&lists);
+	start_request(user);
 	live_nap(HANDED_IN_MS);
 	since = live_now_ms();
 	for (int i = 0; i < 5; i++) {
@@ -174,9 +174,9 @@ static void test_a_long_silence_is_said(void **state)
 
 	(void)state;
 	hold(1);
-	ask(&lists);
+	start_request(&lists);
 	live_nap(HANDED_IN_MS);
-	ask(&token);
+	start_request(&token);
 	assert_int_equal(code_of(&lists), 503);
 	assert_int_equal(token.code, 0);
 	hold(0);
@@ -226,7 +226,7 @@ static void test_a_leader_keeps_the_lead_of_a_silent_store(void **state)
 		live_nap(10);
 	}
 	hold(1);
-	ask(&token);
+	start_request(&token);
 	live_nap(1500);
 	(void)time_of(&move, 503);
 	hold(0);
@@ -234,7 +234,7 @@ static void test_a_leader_keeps_the_lead_of_a_silent_store(void **state)
 	assert_true(is_ready());
 
 	hold(1);
-	ask(&token);
+	start_request(&token);
 	live_nap(HANDED_IN_MS);
 	treatyd_signal(&d, SIGTERM);
 	live_nap(500);

@@ -53,7 +53,7 @@ static void test_a_half_sent_turn_keeps_nobody_out(void **state)
 	sql_do(half, sql);
 	sql_do(half, "BEGIN");
 	sql_do(half, sql);
-	assert_int_equal(store_group_look(g, &view), OK);
+	assert_int_equal(store_group_query(g, &view), OK);
 	assert_true(view.session);
 	assert_int_equal(
 		store_group_take(g, view.epoch, view.batch, BYTES("b"), &epoch),
@@ -103,7 +103,8 @@ static void set_packet(const char *size)
 	(void)sql_ask(servers.mariadb, sql);
 }
 
-static int64_t ask(const struct fixture *f, const char *what, const char *table)
+static int64_t query_number(const struct fixture *f, const char *what,
+			    const char *table)
 {
 	char sql[160];
 
@@ -125,10 +126,10 @@ static void test_a_turn_longer_than_a_packet_goes_in_parts(void **state)
 	}
 	assert_int_equal(reopen(&f->life), OK);
 	apply(f, fx, ROWS);
-	assert_true(ask(f, "MAX(part)", "treaty_turn") > 10);
+	assert_true(query_number(f, "MAX(part)", "treaty_turn") > 10);
 	assert_loads(f, ROWS, (size_t)ROWS * LEN);
 	settle(f->life.s);
-	assert_int_equal(ask(f, "COUNT(*)", "treaty_row"), ROWS);
+	assert_int_equal(query_number(f, "COUNT(*)", "treaty_row"), ROWS);
 	assert_loads(f, ROWS, (size_t)ROWS * LEN);
 }
 
@@ -144,11 +145,11 @@ static void test_pieces_go_with_their_row(void **state)
 	assert_int_equal(reopen(&f->life), OK);
 	apply(f, fx, 3);
 	settle(f->life.s);
-	assert_int_equal(ask(f, "COUNT(*)", "treaty_long"), 9);
+	assert_int_equal(query_number(f, "COUNT(*)", "treaty_long"), 9);
 	fx[0].type = FX_DELETE;
 	apply(f, fx, 1);
 	settle(f->life.s);
-	assert_int_equal(ask(f, "COUNT(*)", "treaty_long"), 6);
+	assert_int_equal(query_number(f, "COUNT(*)", "treaty_long"), 6);
 }
 
 /* ---- what is refused ---- */

@@ -74,7 +74,7 @@ static void kill_and_judge(void)
 	load_judge(&l);
 }
 
-static int64_t ask(const char *what, const char *table)
+static int64_t query_number(const char *what, const char *table)
 {
 	char sql[160];
 
@@ -129,7 +129,8 @@ static void test_a_lost_answer_to_a_commit_is_found_out(void **state)
 		atomic_store(&w.c->hold_down, 0);
 	}
 	run_for(100);
-	assert_true(ask("done", "treaty_group") > 0); /* of the second kind */
+	assert_true(query_number("done", "treaty_group") >
+		    0); /* of the second kind */
 	kill_and_judge();
 	wire_stop(&w);
 }
@@ -292,7 +293,7 @@ static void test_a_store_that_went_backwards_is_refused(void **state)
 	(void)state;
 	assert_true(treatyd_start(&l.d, FLAGS));
 	assert_int_equal(treatyd_stop(&l.d), 0); /* none is under way */
-	batch = ask("turn", "treaty_group");
+	batch = query_number("turn", "treaty_group");
 	live_print(sql, sizeof sql,
 		   "DELETE FROM %s.treaty_turn WHERE turn > %lld", schema,
 		   (long long)batch - 1);

@@ -33,7 +33,7 @@ static void test_a_half_sent_turn_keeps_nobody_out(void **state)
 	assert_int_equal(reopen(&f->life), OK);
 	store_close(f->life.s);
 	f->life.s = NULL;
-	assert_int_equal(store_group_look(g, &view), OK);
+	assert_int_equal(store_group_query(g, &view), OK);
 	sql_do(half, "BEGIN");
 	live_print(sql, sizeof sql,
 		   "UPDATE %s.treaty_group SET leader_pid = pg_backend_pid()",

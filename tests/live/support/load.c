@@ -217,7 +217,8 @@ static bool finished(uint64_t status)
 }
 
 /* Ask for one transaction; commands are answered meanwhile. */
-static struct msg ask(struct load *l, struct gtx *g, enum msg_type type)
+static struct msg send_request(struct load *l, struct gtx *g,
+			       enum msg_type type)
 {
 	struct msg m = { .type = type, .id = 7, .xid = bytes_of(g->xid) }, r;
 
@@ -247,7 +248,7 @@ static void decide_lost(struct load *l, struct gtx *g)
 
 	if (g->stage != LOST || g->xid[0] == '\0')
 		return;
-	r = ask(l, g, MSG_ROLLBACK);
+	r = send_request(l, g, MSG_ROLLBACK);
 	if (unrecorded(&r)) /* begin was never stored: fine if alone */
 		assert_int_equal(n_registered(g), 0);
 	else
@@ -261,7 +262,7 @@ static void await_end(struct load *l, struct gtx *g)
 	struct msg r;
 
 	do {
-		r = ask(l, g, MSG_STATUS);
+		r = send_request(l, g, MSG_STATUS);
 		if (unrecorded(&r) || finished(r.status))
 			break;
 		assert_true(live_now_ms() < end);

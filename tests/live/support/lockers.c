@@ -209,7 +209,7 @@ static void *run_worker(void *ctx)
 
 /* ---- lookers ---- */
 
-static void look(struct locker *k)
+static void check_random_lock(struct locker *k)
 {
 	const uint8_t row = (uint8_t)(random_next(&k->random) % LOCKERS_KEYS);
 	const struct bytes keys = { &row, 1 };
@@ -236,7 +236,7 @@ static void *run_looker(void *ctx)
 
 	while (!k->w->over) {
 		if (k->c.fd >= 0 || greet(k, k->node))
-			look(k);
+			check_random_lock(k);
 		live_nap(k->c.fd >= 0 ? 1 : 50);
 	}
 	return NULL;

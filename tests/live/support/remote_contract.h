@@ -252,11 +252,11 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	b = open_group(f);
 	f->options.place.seen = open_file(f, path);
 	a = open_group(f);
-	assert_int_equal(store_group_look(a, &view), OK);
+	assert_int_equal(store_group_query(a, &view), OK);
 	last = high_water_last(f->options.place.seen);
 	last.batch += 109;
 	assert_int_equal(high_water_raise(f->options.place.seen, &last), OK);
-	assert_int_equal(store_group_look(a, &view), E_CORRUPT);
+	assert_int_equal(store_group_query(a, &view), E_CORRUPT);
 	assert_int_equal(store_group_put_node(a, &node), OK);
 	store_group_close(a);
 	high_water_close(f->options.place.seen);
@@ -265,7 +265,7 @@ static inline void test_what_one_node_misses_all_of_them_miss(void **state)
 	assert_int_equal(store_group_put_node(b, &node), OK);
 
 	for (int i = 0; i < 2; i++) { /* also after a second thought */
-		assert_int_equal(store_group_look(b, &view), OK);
+		assert_int_equal(store_group_query(b, &view), OK);
 		assert_int_equal(store_group_take(b, view.epoch, view.batch,
 						  BYTES("b"), &epoch),
 				 E_CORRUPT);
@@ -298,7 +298,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	struct effect fx = put(ROW_GTX, 1, 0, "x");
 	uint64_t epoch = 0, none;
 
-	assert_int_equal(store_group_look(a, &view), OK);
+	assert_int_equal(store_group_query(a, &view), OK);
 	assert_int_equal(view.epoch + view.batch, 0);
 	assert_int_equal(store_group_take(a, 0, 0, node.name, &epoch), OK);
 	assert_int_equal(epoch, 1);
@@ -308,7 +308,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	f->options.epoch = epoch;
 	assert_int_equal(reopen(&f->life), OK);
 	assert_int_equal(f->life.epoch, epoch);
-	assert_int_equal(store_group_look(b, &seen), OK);
+	assert_int_equal(store_group_query(b, &seen), OK);
 	assert_true(seen.session && !seen.ours && !seen.released);
 	assert_true(bytes_equal(seen.agents, node.agents));
 	assert_int_equal(seen.lease_ms, 7000);
@@ -320,7 +320,7 @@ static inline void test_a_group_is_taken_over_by_who_saw_the_last_turn(
 	store_close(f->life.s);
 	f->life.s = NULL;
 	assert_int_equal(store_group_release(a, epoch, BYTES("b")), OK);
-	assert_int_equal(store_group_look(b, &seen), OK);
+	assert_int_equal(store_group_query(b, &seen), OK);
 	assert_true(seen.released && bytes_equal(seen.next, BYTES("b")));
 	assert_int_equal(store_group_take(b, seen.epoch, seen.batch, BYTES("b"),
 					  &f->options.epoch),
@@ -661,7 +661,7 @@ static inline void test_half_a_window_is_taken_over(void **state)
 	apply(f, &fx[2], 2);
 	store_close(f->life.s);
 	f->life.s = NULL;
-	assert_int_equal(store_group_look(g, &view), OK);
+	assert_int_equal(store_group_query(g, &view), OK);
 	assert_int_equal(
 		remote_place_init(&p, &mem_heap, &f->options.place, &f->error),
 		OK);

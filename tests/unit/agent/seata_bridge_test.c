@@ -108,7 +108,7 @@ static int try_ask(struct rig *r, struct msg *m)
 	return rc;
 }
 
-static void ask(struct rig *r, struct msg *m)
+static void send_request(struct rig *r, struct msg *m)
 {
 	assert_int_equal(try_ask(r, m), OK);
 }
@@ -155,7 +155,8 @@ static void start(struct rig *r)
 	*r = (struct rig){ .now = 1000 };
 	arena_init(&r->arena, &mem_heap, 0);
 	assert_int_equal(bridge_new(&r->b, &mem_heap, &config), OK);
-	ask(r, &(struct msg){ .type = MSG_HELLO, .list = &db, .n_list = 1 });
+	send_request(r, &(struct msg){
+				.type = MSG_HELLO, .list = &db, .n_list = 1 });
 	assert_int_equal(heard(r).type, 0);
 	let_in(r, 0);
 	assert_int_equal(heard(r).type, MSG_WELCOME);
@@ -266,7 +267,7 @@ static void test_a_taken_row_is_asked_for_until_time_is_over(void **state)
 	start(&r);
 	buf_init(&key, &mem_heap);
 	reg = registration(&key, keys, 100);
-	ask(&r, &reg);
+	send_request(&r, &reg);
 	m = said(&r, 0, BRIDGE_RM);
 	assert_int_equal(m.type, SEATA_REGISTER);
 	assert_true(bytes_equal(m.lock_keys, BYTES("t:1")));
@@ -284,7 +285,7 @@ static void test_a_taken_row_is_asked_for_until_time_is_over(void **state)
 
 	/* Its holder must undo rows that we may have locked. */
 	reg.id = 0;
-	ask(&r, &reg);
+	send_request(&r, &reg);
 	assert_int_equal(said(&r, 0, BRIDGE_RM).type, SEATA_REGISTER);
 	m = taken;
 	m.code = SEATA_CODE_LOCK_CONFLICT_FAIL_FAST;
@@ -305,8 +306,8 @@ static void test_a_registration_leaves_once(void **state)
 	start(&r);
 	buf_init(&key, &mem_heap);
 	reg = registration(&key, keys, 0);
-	ask(&r, &reg);
-	ask(&r, &reg); /* the session is impatient */
+	send_request(&r, &reg);
+	send_request(&r, &reg); /* the session is impatient */
 	assert_int_equal(said(&r, 0, BRIDGE_RM).type, SEATA_REGISTER);
 	assert_int_equal(said(&r, 0, BRIDGE_RM).type, 0);
 	bridge_closed(r.b, 0, BRIDGE_RM);
@@ -329,23 +330,23 @@ static void test_a_commit_that_may_be_done_is_unknown(void **state)
 
 	(void)state;
 	start(&r);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	answer(&r, &gone);
 	assert_int_equal(heard(&r).err, -E_NOTFOUND);
 
 	commit.id = 0;
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	lose(&r, 0);
 	/* Another server need not know it. */
 	let_in(&r, 1);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 1, BRIDGE_TM).type, SEATA_COMMIT);
 	answer(&r, &gone);
 	assert_int_equal(heard(&r).type, 0);
 	let_in(&r, 0);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	answer(&r, &gone);
 	assert_int_equal(heard(&r).err, -E_UNKNOWN);
@@ -360,15 +361,15 @@ static void test_a_slow_commit_is_answered_when_it_is_decided(void **state)
 
 	(void)state;
 	start(&r);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_STATUS);
 	answer(&r, &(struct seata_msg){ .type = SEATA_STATUS_DONE,
 					.ok = 1,
 					.status = GTX_BEGIN });
 	assert_int_equal(heard(&r).type, 0);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_STATUS);
 	answer(&r, &(struct seata_msg){ .type = SEATA_STATUS_DONE,
 					.ok = 1,
@@ -392,7 +393,7 @@ static void test_a_request_is_known_as_long_as_it_is_waited_for(void **state)
 
 	(void)state;
 	start(&r);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	r.now += 250000;
 	put(&r, SEATA_PONG, 0, (struct bytes){ 0 });
@@ -406,13 +407,13 @@ static void test_a_request_is_known_as_long_as_it_is_waited_for(void **state)
 	lose(&r, 0);
 	let_in(&r, 0);
 	commit.id = 0;
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	lose(&r, 0);
 	r.now += 250000;
 	bridge_run_timers(r.b, r.now);
 	let_in(&r, 0);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	answer(&r, &finished);
 	assert_int_equal(heard(&r).err, -E_UNKNOWN);
@@ -428,7 +429,7 @@ static void test_another_server_at_the_address_need_not_know(void **state)
 	start(&r);
 	lose(&r, 0);
 	let_in_as(&r, 0, "10.0.0.7:8091");
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 0, BRIDGE_TM).type, SEATA_COMMIT);
 	answer(&r, &finished);
 	assert_int_equal(heard(&r).type, 0);
@@ -445,9 +446,9 @@ static void test_a_lost_server_makes_the_session_ask_again(void **state)
 	(void)state;
 	start(&r);
 	let_in(&r, 1);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	lose(&r, 0);
-	ask(&r, &commit);
+	send_request(&r, &commit);
 	assert_int_equal(said(&r, 1, BRIDGE_TM).type, SEATA_COMMIT);
 	stop(&r);
 }
@@ -493,7 +494,7 @@ static void test_a_command_comes_and_goes_in_seatas_bytes(void **state)
 	assert_true(bytes_equal(command.application_data, BYTES("d")));
 	command.type = MSG_BRANCH_DONE;
 	command.status = BRANCH_COMMITTED;
-	ask(&r, &command);
+	send_request(&r, &command);
 	assert_int_equal(seata_frame_take(bridge_out(r.b, 0, BRIDGE_RM), 4096,
 					  &used, &f, &why),
 			 OK);
@@ -509,7 +510,7 @@ static void test_a_command_comes_and_goes_in_seatas_bytes(void **state)
 	bridge_open(r.b, 0, BRIDGE_RM, "x", "y", r.now);
 	assert_int_equal(said(&r, 0, BRIDGE_RM).type, SEATA_JOIN_RM);
 	command.type = MSG_BRANCH_DONE;
-	ask(&r, &command);
+	send_request(&r, &command);
 	assert_int_equal(bridge_out(r.b, 0, BRIDGE_RM).len, 0);
 	stop(&r);
 }
@@ -562,13 +563,13 @@ static void test_what_seata_lacks_is_refused(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(types); i++) {
 		struct msg m = { .type = types[i] }, reply;
 
-		ask(&r, &m);
+		send_request(&r, &m);
 		reply = heard(&r);
 		assert_int_equal(reply.id, m.id);
 		assert_int_equal(reply.err, -E_UNSUPPORTED);
 		assert_true(reply.text.len > 0);
 	}
-	ask(&r, &letter);
+	send_request(&r, &letter);
 	assert_int_equal(heard(&r).err, -E_UNSUPPORTED);
 	stop(&r);
 }

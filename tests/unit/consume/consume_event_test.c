@@ -122,8 +122,8 @@ static void test_what_is_no_envelope_is_a_payload(void **state)
 
 /* ---- the barrier ---- */
 
-static enum treaty_barrier_verdict ask(sqlite3 *db, const char *group,
-				       const char *stream)
+static enum treaty_barrier_verdict query_barrier(sqlite3 *db, const char *group,
+						 const char *stream)
 {
 	enum treaty_barrier_verdict verdict;
 	struct treaty_event e;
@@ -154,14 +154,14 @@ static void test_a_barrier_is_of_one_event_and_one_group(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
 		char *last = names[i] + strlen(names[i]) - 1;
 
-		assert_int_equal(ask(db, "points", names[i]),
+		assert_int_equal(query_barrier(db, "points", names[i]),
 				 TREATY_BARRIER_RUN);
-		assert_int_equal(ask(db, "points", names[i]),
+		assert_int_equal(query_barrier(db, "points", names[i]),
 				 TREATY_BARRIER_DUPLICATE);
-		assert_int_equal(ask(db, "mails", names[i]),
+		assert_int_equal(query_barrier(db, "mails", names[i]),
 				 TREATY_BARRIER_RUN);
 		*last = '2';
-		assert_int_equal(ask(db, "points", names[i]),
+		assert_int_equal(query_barrier(db, "points", names[i]),
 				 TREATY_BARRIER_RUN);
 	}
 	(void)sqlite3_close(db);

@@ -26,29 +26,30 @@ static int teardown(void **state)
 	return 0;
 }
 
-static const struct reply *ask(struct desk *d, struct request rq)
+static const struct reply *send_request(struct desk *d, struct request rq)
 {
 	return desk_reply(d, desk_ask(d, rq));
 }
 
 static const struct reply *begin(struct desk *d, const char *key)
 {
-	return ask(d, (struct request){ .type = RQ_BEGIN,
-					.kind = KIND_MESSAGE,
-					.name = BYTES("reminder"),
-					.business_key = bytes_of(key) });
+	return send_request(d,
+			    (struct request){ .type = RQ_BEGIN,
+					      .kind = KIND_MESSAGE,
+					      .name = BYTES("reminder"),
+					      .business_key = bytes_of(key) });
 }
 
 static uint64_t add(struct desk *d, struct bytes xid, uint64_t after_ms,
 		    const char *key)
 {
-	const struct reply *r =
-		ask(d, (struct request){ .type = RQ_REGISTER,
-					 .xid = xid,
-					 .mode = MODE_MSG,
-					 .resource = BYTES("http://mail:80"),
-					 .deliver_after_ms = after_ms,
-					 .key = bytes_of(key) });
+	const struct reply *r = send_request(
+		d, (struct request){ .type = RQ_REGISTER,
+				     .xid = xid,
+				     .mode = MODE_MSG,
+				     .resource = BYTES("http://mail:80"),
+				     .deliver_after_ms = after_ms,
+				     .key = bytes_of(key) });
 
 	assert_int_equal(r->err, OK);
 	return r->branch;
@@ -91,7 +92,7 @@ static void test_a_cancel_is_answered_when_it_is_durable(void **state)
 	assert_int_equal(desk_crash(d), OK);
 	desk_pass(d, DELAY_MS);
 	assert_int_equal(d->n_commands, 0);
-	assert_int_equal(ask(d, cancel(xid))->err, OK);
+	assert_int_equal(send_request(d, cancel(xid))->err, OK);
 	/* A late repeat of the send does not bring it back. */
 	assert_true(begin(d, "order-7")->existed);
 	assert_int_equal(desk_reply(d, desk_ask_end(d, xid, true, 0))->err,
@@ -105,14 +106,14 @@ static void test_one_delivery_that_left_makes_it_too_late(void **state)
 	uint64_t now = add(d, xid, 0, ""), later = add(d, xid, DELAY_MS, "");
 
 	submit(d, xid);
-	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+	assert_int_equal(send_request(d, cancel(xid))->err, E_STATE);
 	desk_done(d, desk_command(d, now), BRANCH_COMMITTED, "");
 	desk_store(d);
 	assert_int_equal(desk_crash(d), OK);
-	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+	assert_int_equal(send_request(d, cancel(xid))->err, E_STATE);
 	desk_pass(d, DELAY_MS);
 	desk_done(d, desk_command(d, later), BRANCH_COMMITTED, "");
-	assert_int_equal(ask(d, cancel(xid))->err, E_STATE);
+	assert_int_equal(send_request(d, cancel(xid))->err, E_STATE);
 }
 
 static void test_only_messages_are_cancelled_and_a_prepared_one_is_aborted(
@@ -123,9 +124,9 @@ static void test_only_messages_are_cancelled_and_a_prepared_one_is_aborted(
 
 	(void)add(d, plain, DELAY_MS, "");
 	submit(d, plain);
-	assert_int_equal(ask(d, cancel(plain))->err, E_NOTFOUND);
+	assert_int_equal(send_request(d, cancel(plain))->err, E_NOTFOUND);
 	(void)add(d, xid, 0, "");
-	assert_int_equal(ask(d, cancel(xid))->err, OK);
+	assert_int_equal(send_request(d, cancel(xid))->err, OK);
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
 	assert_int_equal(d->n_commands, 0);
 }
@@ -162,7 +163,7 @@ static bool race(uint64_t seed)
 	}
 	d->auto_store = true;
 	desk_store(d);
-	cancelled = ask(d, cancel(xid))->err == OK;
+	cancelled = send_request(d, cancel(xid))->err == OK;
 	desk_pass(d, DELAY_MS);
 	assert_int_equal(d->n_commands == 0, cancelled);
 	for (size_t i = 0; i < d->n_replies; i++)
@@ -205,7 +206,7 @@ static bool race_for_the_rest(uint64_t seed)
 				       .kind = KIND_MESSAGE,
 				       .name = BYTES("sale"),
 				       .ordered = ordered };
-	struct bytes xid = ask(d, start)->xid;
+	struct bytes xid = send_request(d, start)->xid;
 	struct request rest = cancel(xid);
 	uint64_t first = add(d, xid, 0, "");
 	size_t answered = 0;
@@ -213,7 +214,7 @@ static bool race_for_the_rest(uint64_t seed)
 	(void)add(d, xid, DELAY_MS, "");
 	(void)add(d, xid, 0, "");
 	rest.remaining = true;
-	assert_int_equal(ask(d, rest)->err, E_STATE);
+	assert_int_equal(send_request(d, rest)->err, E_STATE);
 	d->auto_store = false;
 	(void)desk_ask_end(d, xid, true, 0);
 	if (seed % 7 == 0)
@@ -241,7 +242,7 @@ static bool race_for_the_rest(uint64_t seed)
 	}
 	d->auto_store = true;
 	desk_store(d);
-	cancelled = ask(d, rest)->err == OK;
+	cancelled = send_request(d, rest)->err == OK;
 	desk_pass(d, DELAY_MS);
 	while (answered < d->n_commands)
 		desk_done(d, &d->commands[answered++], BRANCH_COMMITTED, "");
@@ -253,7 +254,7 @@ static bool race_for_the_rest(uint64_t seed)
 	assert_int_equal(sent[2], !cancelled || !ordered);
 	desk_store(d);
 	assert_int_equal(desk_crash(d), OK);
-	assert_int_equal(ask(d, rest)->err, cancelled ? OK : E_STATE);
+	assert_int_equal(send_request(d, rest)->err, cancelled ? OK : E_STATE);
 	desk_free(d);
 	return cancelled;
 }

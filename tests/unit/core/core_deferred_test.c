@@ -43,7 +43,8 @@ static struct request first(const char *key)
 				 .n_lock_keys = 1 };
 }
 
-static struct reply ask(struct desk *d, struct request rq, int expected)
+static struct reply send_request(struct desk *d, struct request rq,
+				 int expected)
 {
 	const struct reply *r = desk_reply(d, desk_ask(d, rq));
 
@@ -73,29 +74,30 @@ static void test_one_answer_tells_both_when_they_are_durable(void **state)
 static void test_the_same_again_is_the_same_after_a_crash_too(void **state)
 {
 	struct desk *d = *state;
-	struct reply r = ask(d, first("k"), OK), again;
+	struct reply r = send_request(d, first("k"), OK), again;
 	struct request begin = first("k");
 
 	begin.type = RQ_BEGIN;
 	for (int i = 0; i < 2; i++) {
-		again = ask(d, first("k"), OK);
+		again = send_request(d, first("k"), OK);
 		assert_true(bytes_equal(again.xid, r.xid));
 		assert_int_equal(again.branch, r.branch);
-		assert_true(bytes_equal(ask(d, begin, OK).xid, r.xid));
+		assert_true(bytes_equal(send_request(d, begin, OK).xid, r.xid));
 		assert_int_equal(desk_crash(d), OK);
 		desk_peer(d, 1, "shop", "a", "db");
 	}
 	desk_ask_end(d, r.xid, true, 0);
 	desk_done(d, desk_command(d, r.branch), BRANCH_COMMITTED, NULL);
-	assert_int_equal(ask(d, first("k"), E_STATE).status, GTX_COMMITTED);
+	assert_int_equal(send_request(d, first("k"), E_STATE).status,
+			 GTX_COMMITTED);
 	assert_int_equal(desk_count(d, ROW_GTX), 0);
 }
 
 static void test_a_branch_may_be_refused_or_wait(void **state)
 {
 	struct desk *d = *state;
-	struct reply holder = ask(d, first("k"), OK);
-	struct reply refused = ask(d, first("l"), E_CONFLICT);
+	struct reply holder = send_request(d, first("k"), OK);
+	struct reply refused = send_request(d, first("l"), E_CONFLICT);
 	struct request patient = first("m");
 	uint64_t id;
 
@@ -105,8 +107,8 @@ static void test_a_branch_may_be_refused_or_wait(void **state)
 	id = desk_ask(d, patient);
 	assert_null(desk_find_reply(d, id));
 	/* There is no room for a fourth; but the first is none. */
-	assert_int_equal(ask(d, first("n"), E_LIMIT).xid.len, 0);
-	assert_int_equal(ask(d, first("k"), OK).branch, holder.branch);
+	assert_int_equal(send_request(d, first("n"), E_LIMIT).xid.len, 0);
+	assert_int_equal(send_request(d, first("k"), OK).branch, holder.branch);
 	desk_ask_end(d, holder.xid, true, 0);
 	assert_int_equal(desk_reply(d, id)->err, OK);
 }
@@ -114,19 +116,19 @@ static void test_a_branch_may_be_refused_or_wait(void **state)
 static void test_only_its_application_rolls_it_back_by_the_key(void **state)
 {
 	struct desk *d = *state;
-	struct reply r = ask(d, first("k"), OK);
+	struct reply r = send_request(d, first("k"), OK);
 	struct request back = { .type = RQ_ROLLBACK,
 				.peer = 2,
 				.business_key = BYTES("k") };
 
 	desk_peer(d, 2, "other", "b", "db2");
-	(void)ask(d, back, E_NOTFOUND);
+	(void)send_request(d, back, E_NOTFOUND);
 	back.peer = 1;
 	back.kind = KIND_MESSAGE;
-	(void)ask(d, back, E_INVALID);
+	(void)send_request(d, back, E_INVALID);
 	assert_int_equal(desk_status(d, r.xid), GTX_BEGIN);
 	back.kind = KIND_PLAIN;
-	(void)ask(d, back, OK);
+	(void)send_request(d, back, OK);
 	assert_int_equal(desk_command(d, r.branch)->type, COMMAND_ROLLBACK);
 }
 
@@ -183,8 +185,8 @@ static void test_without_memory_nothing_is_begun(void **state)
 		flaky.fail_at = -1;
 		if (rc != OK) {
 			assert_int_equal(rc, E_NOMEM);
-			(void)ask(d, back, E_NOTFOUND);
-			(void)ask(d, first("l"), OK);
+			(void)send_request(d, back, E_NOTFOUND);
+			(void)send_request(d, first("l"), OK);
 		}
 		desk_free(d);
 		assert_int_equal(flaky.live, 0);

@@ -45,17 +45,17 @@ static void restart(uint64_t hold_wall_ms)
 	connect_agents();
 }
 
-static const struct reply *ask(struct request rq)
+static const struct reply *send_request(struct request rq)
 {
 	return desk_reply(d, desk_ask(d, rq));
 }
 
 static const struct reply *act(enum request_type type, struct bytes xid)
 {
-	return ask((struct request){ .type = type,
-				     .xid = xid,
-				     .actor = BYTES("user eve"),
-				     .reason = BYTES("ticket 7") });
+	return send_request((struct request){ .type = type,
+					      .xid = xid,
+					      .actor = BYTES("user eve"),
+					      .reason = BYTES("ticket 7") });
 }
 
 static void release(void)
@@ -81,7 +81,7 @@ static struct bytes begin(struct xid_text *to, struct request rq)
 
 	rq.type = RQ_BEGIN;
 	rq.peer = 9;
-	r = ask(rq);
+	r = send_request(rq);
 	assert_int_equal(r->err, OK);
 	return keep(to, r->xid);
 }
@@ -91,9 +91,9 @@ static struct bytes start_trip(struct xid_text *to, uint64_t deadline_ms)
 	const struct reply *r;
 
 	assert_int_equal(saga_put(TRIP)->err, OK);
-	r = ask((struct request){ .type = RQ_SAGA_START,
-				  .name = BYTES("trip"),
-				  .timeout_ms = deadline_ms });
+	r = send_request((struct request){ .type = RQ_SAGA_START,
+					   .name = BYTES("trip"),
+					   .timeout_ms = deadline_ms });
 	assert_int_equal(r->err, OK);
 	keep(to, r->xid);
 	saga_done("book", "{}");
@@ -158,11 +158,12 @@ static void test_clients_wait_and_operators_decide(void **state)
 	(void)state;
 	restart(1);
 	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
-		assert_int_equal(ask((struct request){ .type = refused[i],
+		assert_int_equal(
+			send_request((struct request){ .type = refused[i],
 						       .peer = 9,
 						       .xid = a })
-					 ->err,
-				 E_CLOSED);
+				->err,
+			E_CLOSED);
 	assert_int_equal(desk_status(d, a), GTX_BEGIN);
 	assert_int_equal(act(RQ_COMMIT, a)->status, GTX_COMMITTING);
 	assert_int_equal(act(RQ_ROLLBACK, b)->status, GTX_ROLLBACKING);
@@ -187,12 +188,12 @@ static void test_a_transaction_without_a_row_is_unknown_for_good(void **state)
 	(void)state;
 	desk_register(d, later, 9, MODE_TCC, "R", "");
 	restart(1);
-	assert_int_equal(ask(status)->err, E_UNKNOWN);
-	assert_false(ask(status)->maybe_crash);
+	assert_int_equal(send_request(status)->err, E_UNKNOWN);
+	assert_false(send_request(status)->maybe_crash);
 	release();
 	restart(0);
-	assert_int_equal(ask(status)->err, E_UNKNOWN);
-	assert_false(ask(status)->maybe_crash);
+	assert_int_equal(send_request(status)->err, E_UNKNOWN);
+	assert_false(send_request(status)->maybe_crash);
 	assert_int_equal(desk_status(d, later), GTX_BEGIN);
 }
 
@@ -269,14 +270,17 @@ static void test_the_release_is_previewed_audited_and_stored(void **state)
 	desk_register(d, begin(&t, (struct request){ 0 }), 9, MODE_TCC, "R",
 		      "");
 	restart(1);
-	r = ask((struct request){ .type = RQ_END_HOLD, .dry_run = true });
+	r = send_request(
+		(struct request){ .type = RQ_END_HOLD, .dry_run = true });
 	assert_true(saga_has(r->change, "roll back at their timeout"));
-	assert_int_equal(ask((struct request){ .type = RQ_END_HOLD })->err,
-			 E_INVALID);
-	assert_int_equal(ask((struct request){ .type = RQ_END_HOLD,
+	assert_int_equal(
+		send_request((struct request){ .type = RQ_END_HOLD })->err,
+		E_INVALID);
+	assert_int_equal(
+		send_request((struct request){ .type = RQ_END_HOLD,
 					       .actor = BYTES("user eve") })
-				 ->err,
-			 E_INVALID);
+			->err,
+		E_INVALID);
 	assert_true(core_hold(d->core).on);
 	assert_int_equal(d->n_audits, 0);
 	release();

@@ -52,7 +52,7 @@ static void answer_all(void)
 			desk_step(d, desk_recalled(d, first_question())), OK);
 }
 
-static const struct reply *ask(struct request rq)
+static const struct reply *send_request(struct request rq)
 {
 	uint64_t id = desk_ask(d, rq);
 
@@ -70,13 +70,14 @@ static struct request keyed(const char *key)
 
 static struct bytes commit_new(struct request begin)
 {
-	const struct reply *r = ask(begin);
+	const struct reply *r = send_request(begin);
 	struct bytes xid = r->xid;
 
 	assert_int_equal(r->err, OK);
 	assert_false(r->existed);
 	assert_int_equal(
-		ask((struct request){ .type = RQ_COMMIT, .xid = xid })->err,
+		send_request((struct request){ .type = RQ_COMMIT, .xid = xid })
+			->err,
 		OK);
 	return xid;
 }
@@ -165,7 +166,7 @@ static void test_only_an_empty_answer_means_not_found(void **state)
 	assert_int_equal(desk_step(d, desk_recalled(d, late)), OK);
 	assert_int_equal(d->n_replies, 0);
 
-	assert_int_equal(ask(commit)->err, E_NOTFOUND);
+	assert_int_equal(send_request(commit)->err, E_NOTFOUND);
 }
 
 static void test_waiting_requests_are_bounded_and_go_with_their_peer(
@@ -208,7 +209,7 @@ static void test_a_tombstone_stays_until_its_successor_is_durable(void **state)
 	desk_store(d);
 	assert_int_equal(core_stats(d->core).tombstones_now, 2 * KEPT);
 	assert_int_equal(desk_count(d, ROW_TOMBSTONE), 2 * KEPT);
-	assert_true(bytes_equal(ask(keyed("pay"))->xid, paid));
+	assert_true(bytes_equal(send_request(keyed("pay"))->xid, paid));
 }
 
 static void test_a_key_outlives_its_tombstone_and_a_crash(void **state)
@@ -224,14 +225,14 @@ static void test_a_key_outlives_its_tombstone_and_a_crash(void **state)
 	desk_clear(d); /* a key needs no archive */
 	d->start.has_keys = true;
 	assert_int_equal(desk_crash(d), OK);
-	r = ask(keyed("pay"));
+	r = send_request(keyed("pay"));
 	assert_true(r->err == OK && r->existed && r->status == GTX_COMMITTED);
 	assert_true(bytes_equal(r->xid, xid));
-	assert_true(bytes_equal(ask(message)->xid, sent));
+	assert_true(bytes_equal(send_request(message)->xid, sent));
 	other.content++;
-	assert_int_equal(ask(other)->err, E_CONFLICT);
+	assert_int_equal(send_request(other)->err, E_CONFLICT);
 	other.application = BYTES("bank");
-	assert_false(ask(other)->existed);
+	assert_false(send_request(other)->existed);
 }
 
 static void test_both_keys_of_a_saga_outlive_its_tombstone(void **state)
@@ -244,16 +245,16 @@ static void test_both_keys_of_a_saga_outlive_its_tombstone(void **state)
 
 	(void)state;
 	saga_agents();
-	xid = ask(start)->xid;
+	xid = send_request(start)->xid;
 	saga_done("book", "1");
 	saga_done("fly", "2");
 	evict_all();
 	start.request_key = BYTES("second"); /* takes two lookups */
-	assert_true(bytes_equal(ask(start)->xid, xid));
+	assert_true(bytes_equal(send_request(start)->xid, xid));
 	start.request_key = BYTES("first");
 	start.business_key = BYTES("");
-	assert_true(bytes_equal(ask(start)->xid, xid));
-	assert_int_equal(ask(start)->status, GTX_COMMITTED);
+	assert_true(bytes_equal(send_request(start)->xid, xid));
+	assert_int_equal(send_request(start)->status, GTX_COMMITTED);
 	assert_int_equal(core_stats(d->core).gtx_now, 0);
 }
 
@@ -314,7 +315,7 @@ static void test_only_callers_keys_cost_a_row_or_a_lookup(void **state)
 		desk_find_reply(d, desk_ask(d, keyed("none is evicted"))));
 	(void)commit_new(deferred);
 	(void)commit_new(begin);
-	(void)ask(start);
+	(void)send_request(start);
 	saga_done("book", "1");
 	saga_done("fly", "2");
 	assert_int_equal(desk_crash(d), OK);

@@ -29,7 +29,7 @@ static int teardown(void **state)
 	return 0;
 }
 
-static struct bytes ask(struct desk *d, struct request rq)
+static struct bytes send_request(struct desk *d, struct request rq)
 {
 	const struct reply *r = desk_reply(d, desk_ask(d, rq));
 
@@ -84,17 +84,18 @@ static struct bytes with_tcc_branch(struct desk *d)
 static struct bytes with_delivery(struct desk *d, const uint64_t *schedule_ms,
 				  size_t n)
 {
-	struct bytes xid = ask(d, (struct request){ .type = RQ_BEGIN,
-						    .kind = KIND_MESSAGE,
-						    .check = BYTES(ORIGIN),
-						    .timeout_ms = 1000 });
+	struct bytes xid =
+		send_request(d, (struct request){ .type = RQ_BEGIN,
+						  .kind = KIND_MESSAGE,
+						  .check = BYTES(ORIGIN),
+						  .timeout_ms = 1000 });
 
-	return ask(d, (struct request){ .type = RQ_REGISTER,
-					.xid = xid,
-					.mode = MODE_MSG,
-					.resource = BYTES(ORIGIN),
-					.schedule_ms = schedule_ms,
-					.n_schedule = n });
+	return send_request(d, (struct request){ .type = RQ_REGISTER,
+						 .xid = xid,
+						 .mode = MODE_MSG,
+						 .resource = BYTES(ORIGIN),
+						 .schedule_ms = schedule_ms,
+						 .n_schedule = n });
 }
 
 static void test_a_confirm_waits(void **state)
@@ -138,8 +139,8 @@ static void start_saga(struct desk *d, const char *more)
 		"\"compensation\":\"" ORIGIN "/undo\"%s},"
 		"{\"name\":\"b\",\"action\":\"" ORIGIN "/b\"}]}",
 		more);
-	(void)ask(d, (struct request){ .type = RQ_SAGA_START,
-				       .text = bytes_of(definition) });
+	(void)send_request(d, (struct request){ .type = RQ_SAGA_START,
+						.text = bytes_of(definition) });
 }
 
 static void test_a_step_and_its_compensation_wait(void **state)

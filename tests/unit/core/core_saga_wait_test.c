@@ -58,7 +58,7 @@ static struct request complete(struct bytes xid, const char *result)
 				 .reason = BYTES("fine") };
 }
 
-static const struct reply *ask(struct request rq)
+static const struct reply *send_request(struct request rq)
 {
 	return desk_reply(d, desk_ask(d, rq));
 }
@@ -98,8 +98,8 @@ static void test_an_answer_that_a_crash_took_may_be_given_anew(void **state)
 	assert_int_equal(desk_crash(d), OK);
 	d->auto_store = true;
 	saga_agents();
-	assert_int_equal(ask(complete(xid, "2"))->err, OK);
-	assert_int_equal(ask(complete(xid, "1"))->err, E_STATE);
+	assert_int_equal(send_request(complete(xid, "2"))->err, OK);
+	assert_int_equal(send_request(complete(xid, "1"))->err, E_STATE);
 }
 
 static void test_an_answer_is_known_until_the_run_is_forgotten(void **state)
@@ -109,8 +109,8 @@ static void test_an_answer_is_known_until_the_run_is_forgotten(void **state)
 
 	(void)state;
 	for (int life = 0; life < 3; life++) {
-		assert_int_equal(ask(complete(xid, "[1]"))->err, OK);
-		r = ask(complete(xid, "[2]"));
+		assert_int_equal(send_request(complete(xid, "[1]"))->err, OK);
+		r = send_request(complete(xid, "[2]"));
 		assert_int_equal(r->err, E_STATE);
 		assert_true(saga_has(r->text, life < 2 ? "a different answer"
 						       : "completed"));
@@ -120,9 +120,10 @@ static void test_an_answer_is_known_until_the_run_is_forgotten(void **state)
 			saga_done("fly", "");
 	}
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
-	assert_int_equal(ask(complete(xid, "[1]"))->status, GTX_COMMITTED);
+	assert_int_equal(send_request(complete(xid, "[1]"))->status,
+			 GTX_COMMITTED);
 	desk_pass(d, d->config.tombstone_keep_ms + 1000);
-	assert_int_equal(ask(complete(xid, "[1]"))->err, E_NOTFOUND);
+	assert_int_equal(send_request(complete(xid, "[1]"))->err, E_NOTFOUND);
 }
 
 static void test_who_answered_is_in_the_audit_log(void **state)
@@ -134,14 +135,14 @@ static void test_who_answered_is_in_the_audit_log(void **state)
 	rq.text = BYTES("too_large");
 	rq.input = rq.actor = rq.reason = (struct bytes){ 0 };
 	rq.peer = 2;
-	assert_int_equal(ask(rq)->status, GTX_ROLLBACKING);
+	assert_int_equal(send_request(rq)->status, GTX_ROLLBACKING);
 	assert_int_equal(d->n_audits, 1);
 	assert_true(bytes_equal(d->audits[0].actor, BYTES("application shop")));
 	assert_true(bytes_equal(d->audits[0].action, BYTES("saga_refuse")));
 	assert_true(saga_has(d->audits[0].detail, "is refused: too_large"));
 	rq.text = BYTES("no");
 	rq.peer = 0;
-	assert_int_equal(ask(rq)->err, E_STATE);
+	assert_int_equal(send_request(rq)->err, E_STATE);
 	assert_int_equal(d->n_audits, 2);
 	assert_int_equal(d->audits[1].err, E_STATE);
 	assert_true(bytes_equal(d->audits[1].actor, BYTES("local")));
@@ -154,14 +155,14 @@ static void test_a_dry_run_answers_nothing(void **state)
 
 	(void)state;
 	rq.dry_run = true;
-	r = ask(rq);
+	r = send_request(rq);
 	assert_int_equal(r->err, OK);
 	assert_true(saga_has(r->change, "approve"));
 	assert_int_equal(d->n_audits, 0);
 	rq.dry_run = false;
 	rq.revision = r->revision;
-	assert_int_equal(ask(rq)->err, OK);
-	assert_int_equal(ask(rq)->err, E_CONFLICT);
+	assert_int_equal(send_request(rq)->err, OK);
+	assert_int_equal(send_request(rq)->err, E_CONFLICT);
 }
 
 static void test_it_is_said_what_is_waited_for(void **state)
@@ -196,7 +197,7 @@ static void test_it_is_said_what_is_waited_for(void **state)
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKING);
 	core_census(d->core, UINT64_MAX / 2, &census);
 	assert_int_equal(census.older[0], 1);
-	assert_int_equal(ask(complete(xid, "1"))->err, E_STATE);
+	assert_int_equal(send_request(complete(xid, "1"))->err, E_STATE);
 }
 
 static void test_an_answer_counts_while_the_saga_is_stopped(void **state)
@@ -208,11 +209,11 @@ static void test_an_answer_counts_while_the_saga_is_stopped(void **state)
 				.reason = BYTES("wait") };
 
 	(void)state;
-	assert_int_equal(ask(stop)->err, OK);
-	assert_int_equal(ask(complete(xid, "1"))->err, OK);
+	assert_int_equal(send_request(stop)->err, OK);
+	assert_int_equal(send_request(complete(xid, "1"))->err, OK);
 	saga_called("book");
 	stop.type = RQ_RESUME;
-	assert_int_equal(ask(stop)->err, OK);
+	assert_int_equal(send_request(stop)->err, OK);
 	saga_done("fly", "");
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
 }
@@ -231,14 +232,14 @@ static void test_who_was_to_take_note_is_not_told_after_the_answer(void **state)
 	rq = complete(xid, "1");
 	rq.name = (struct bytes){ 0 };
 	rq.task = 0;
-	assert_int_equal(ask(rq)->err, OK);
+	assert_int_equal(send_request(rq)->err, OK);
 	saga_called("fly");
 	desk_peer(d, 9, "post", "i", "saga:mail");
 	saga_done("fly", "");
 	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
 }
 
-static const struct reply *find(uint64_t peer, const char *key)
+static const struct reply *find_by_key(uint64_t peer, const char *key)
 {
 	return desk_reply(
 		d,
@@ -257,14 +258,15 @@ static void test_a_find_does_not_choose_between_runs_with_one_step(void **state)
 	(void)state;
 	rq.text = BYTES(
 		"{\"name\":\"charge\",\"steps\":[{\"name\":\"approve\",\"wait_for_answer_ms\":9}]}");
-	xid = ask(rq)->xid;
-	assert_int_equal(ask(complete(xid, "1"))->status, GTX_COMMITTED);
+	xid = send_request(rq)->xid;
+	assert_int_equal(send_request(complete(xid, "1"))->status,
+			 GTX_COMMITTED);
 	rq.text = BYTES("");
 	rq.name = BYTES("order");
-	xid = ask(rq)->xid;
-	assert_int_equal(find(1, "7")->err, E_CONFLICT);
+	xid = send_request(rq)->xid;
+	assert_int_equal(find_by_key(1, "7")->err, E_CONFLICT);
 	rq.type = RQ_SAGA_SHOW;
-	assert_true(bytes_equal(ask(rq)->xid, xid));
+	assert_true(bytes_equal(send_request(rq)->xid, xid));
 }
 
 static void test_an_agent_finds_only_its_applications_run(void **state)
@@ -280,18 +282,18 @@ static void test_an_agent_finds_only_its_applications_run(void **state)
 						 .name = BYTES("order"),
 						 .business_key = BYTES("7") }));
 	xid = r->xid;
-	assert_true(bytes_equal(find(1, "7")->xid, xid));
-	assert_int_equal(find(1, "8")->err, E_NOTFOUND);
-	assert_int_equal(find(9, "7")->err, E_NOTFOUND);
+	assert_true(bytes_equal(find_by_key(1, "7")->xid, xid));
+	assert_int_equal(find_by_key(1, "8")->err, E_NOTFOUND);
+	assert_int_equal(find_by_key(9, "7")->err, E_NOTFOUND);
 	assert_int_equal(desk_reply(d, desk_ask(d, complete(xid, "1")))->err,
 			 OK);
 	saga_done("book", "1");
 	saga_done("fly", "");
-	r = find(1, "7");
+	r = find_by_key(1, "7");
 	assert_int_equal(r->err, OK);
 	assert_int_equal(r->status, GTX_COMMITTED);
 	assert_true(bytes_equal(r->xid, xid));
-	assert_int_equal(find(9, "7")->err, E_NOTFOUND);
+	assert_int_equal(find_by_key(9, "7")->err, E_NOTFOUND);
 }
 
 int main(void)

@@ -23,7 +23,7 @@ static void watcher_init(struct watcher *w)
 	lease_init(&w->l, LEASE, w->now);
 }
 
-static enum lease_action look(struct watcher *w)
+static enum lease_action poll_store(struct watcher *w)
 {
 	if (w->now < lease_next_poll_ms(&w->l))
 		w->now = lease_next_poll_ms(&w->l);
@@ -37,7 +37,7 @@ static uint64_t until_take(struct watcher *w)
 {
 	uint64_t from = w->now;
 
-	while (look(w) == LEASE_WAIT)
+	while (poll_store(w) == LEASE_WAIT)
 		assert_true(w->now < from + 100000);
 	assert_int_equal(w->l.state, LEASE_TAKING);
 	return w->now - from;
@@ -50,7 +50,7 @@ static void test_a_leader_that_stands_still_is_followed(void **state)
 	(void)state;
 	watcher_init(&w);
 	for (unsigned i = 0; i < 50; i++, w.next.batch += i % 2)
-		assert_int_equal(look(&w), LEASE_WAIT);
+		assert_int_equal(poll_store(&w), LEASE_WAIT);
 	assert_true(lease_has_leader(&w.l, w.now));
 	assert_in_range(until_take(&w), LEASE - 10, LEASE + 510);
 	assert_false(lease_has_leader(&w.l, w.now));
@@ -66,11 +66,11 @@ static void test_a_leader_with_a_longer_lease_has_it(void **state)
 	(void)state;
 	watcher_init(&w);
 	w.next.lease_ms = UINT64_C(3) * LEASE;
-	(void)look(&w);
+	(void)poll_store(&w);
 	assert_in_range(until_take(&w), 3 * LEASE - 10, 3 * LEASE + 510);
 	watcher_init(&w);
 	w.next.lease_ms = LEASE / 5;
-	(void)look(&w);
+	(void)poll_store(&w);
 	assert_in_range(until_take(&w), LEASE - 10, LEASE + 510);
 }
 
@@ -81,12 +81,12 @@ static void test_where_nobody_leads_it_takes_over_at_once(void **state)
 	(void)state;
 	watcher_init(&w);
 	w.next.epoch = w.next.batch = 0;
-	assert_int_equal(look(&w), LEASE_TAKE);
+	assert_int_equal(poll_store(&w), LEASE_TAKE);
 	watcher_init(&w);
-	(void)look(&w);
+	(void)poll_store(&w);
 	w.next.released = true;
 	w.next.batch++;
-	assert_int_equal(look(&w), LEASE_TAKE);
+	assert_int_equal(poll_store(&w), LEASE_TAKE);
 }
 
 static void test_a_leader_that_is_gone_must_be_seen_so_twice(void **state)
@@ -95,14 +95,14 @@ static void test_a_leader_that_is_gone_must_be_seen_so_twice(void **state)
 
 	(void)state;
 	watcher_init(&w);
-	(void)look(&w);
+	(void)poll_store(&w);
 	w.next.gone = true;
-	assert_int_equal(look(&w), LEASE_WAIT);
+	assert_int_equal(poll_store(&w), LEASE_WAIT);
 	assert_false(lease_has_leader(&w.l, w.now));
 	w.next.gone = false; /* it had only lost its session */
-	assert_int_equal(look(&w), LEASE_WAIT);
+	assert_int_equal(poll_store(&w), LEASE_WAIT);
 	w.next.gone = true;
-	assert_int_equal(look(&w), LEASE_WAIT);
+	assert_int_equal(poll_store(&w), LEASE_WAIT);
 	assert_in_range(until_take(&w), 100, 110);
 }
 
@@ -113,7 +113,7 @@ static void test_what_was_not_seen_does_not_count(void **state)
 
 	(void)state;
 	watcher_init(&w);
-	(void)look(&w);
+	(void)poll_store(&w);
 	for (int i = 0; i < 30; i++, w.now += 1000)
 		lease_on_poll_failure(&w.l, w.now);
 	/* Perhaps only we cannot see it: others are sent where it was. */
@@ -131,7 +131,7 @@ static void test_a_wait_for_the_replica_does_not_count(void **state)
 	w.next.replica_wait = true;
 	for (int i = 0; i < 100; i++) {
 		w.next.gone = w.next.released = i >= 50;
-		assert_int_equal(look(&w), LEASE_WAIT);
+		assert_int_equal(poll_store(&w), LEASE_WAIT);
 	}
 	w.next.gone = w.next.released = w.next.replica_wait = false;
 	assert_in_range(until_take(&w), LEASE, LEASE + 510);
@@ -144,7 +144,7 @@ static void test_after_a_pause_of_its_own_it_counts_anew(void **state)
 
 	(void)state;
 	watcher_init(&w);
-	(void)look(&w);
+	(void)poll_store(&w);
 	w.now += 60000;
 	assert_in_range(until_take(&w), LEASE, LEASE + 510);
 }
@@ -177,14 +177,14 @@ static void test_a_lost_answer_to_a_takeover_is_found_out(void **state)
 			 LEASE_WAIT);
 	w.next.epoch++;
 	w.next.ours = true;
-	assert_int_equal(look(&w), LEASE_LOAD);
+	assert_int_equal(poll_store(&w), LEASE_LOAD);
 
 	watcher_init(&w);
 	(void)until_take(&w);
 	assert_int_equal(lease_on_event(&w.l, LEASE_EV_POLL_FAILED),
 			 LEASE_WAIT);
 	w.next.epoch++; /* another one's */
-	assert_int_equal(look(&w), LEASE_WAIT);
+	assert_int_equal(poll_store(&w), LEASE_WAIT);
 	assert_true(lease_has_leader(&w.l, w.now));
 }
 
@@ -231,7 +231,7 @@ static void test_nobody_leads_while_another_answers_from_memory(void **state)
 		watcher_init(&w);
 		lead(&leader, w.now);
 		w.now += phase;
-		(void)look(&w);
+		(void)poll_store(&w);
 		lease_sent(&leader, w.now); /* its last turn, seen at once */
 		lease_confirmed(&leader, w.now);
 		w.next.batch++;

@@ -63,7 +63,7 @@ static void open_door(struct loop *loop, char address[64])
 	buf_fini(&error);
 }
 
-static int ask(const char *address, const char *path)
+static int request_status(const char *address, const char *path)
 {
 	struct sockaddr_in to = { .sin_family = AF_INET };
 	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -112,9 +112,9 @@ static void test_probes_are_answered_while_rows_are_read(void **state)
 	assert_int_equal(config_new(&config, &mem_heap), OK);
 	assert_int_equal(loop_new(&loop, &mem_heap, config), OK);
 	open_door(loop, address);
-	health = ask(address, "/healthz");
-	ready = ask(address, "/readyz");
-	other = ask(address, "/api/v1/transactions");
+	health = request_status(address, "/healthz");
+	ready = request_status(address, "/readyz");
+	other = request_status(address, "/api/v1/transactions");
 	if (loop_load(loop, &store, &core, 0, &error) != OK)
 		fail_msg("%s", buf_text(&error));
 	assert_heard(health, " 200 ", "\"ok\"");

@@ -69,7 +69,7 @@ static void on_other(void *ctx, int fd)
 }
 
 /* Runs until the other descriptor was served. */
-static struct fixture run(uint64_t busy_poll_us)
+static struct fixture run_loop(uint64_t busy_poll_us)
 {
 	struct fixture f = { .busy = eventfd(1, EFD_CLOEXEC),
 			     .other = eventfd(0, EFD_CLOEXEC) };
@@ -110,8 +110,8 @@ static struct fixture run(uint64_t busy_poll_us)
 static void test_a_busy_client_starves_no_other_descriptor(void **state)
 {
 	(void)state;
-	assert_int_equal(run(1000).served, ENOUGH);
-	assert_int_equal(run(0).served, ENOUGH);
+	assert_int_equal(run_loop(1000).served, ENOUGH);
+	assert_int_equal(run_loop(0).served, ENOUGH);
 }
 
 int main(void)

@@ -53,7 +53,7 @@ static int listen_at(struct rig *r, int port, char said[200])
 	return rc;
 }
 
-static const char *ask(struct rig *r, const char *line)
+static const char *send_request(struct rig *r, const char *line)
 {
 	const struct sockaddr_in to = { .sin_family = AF_INET,
 					.sin_port = htons((uint16_t)r->port),
@@ -89,15 +89,15 @@ static void test_it_counts_what_became_of_deliveries(void **state)
 	assert_int_equal(
 		rig_deliver(&r->relay, "kafka://prod/orders", BYTES("1")),
 		BRANCH_COMMIT_RETRYABLE);
-	assert_non_null(strstr(ask(r, "GET /metrics"), "200 OK"));
+	assert_non_null(strstr(send_request(r, "GET /metrics"), "200 OK"));
 	assert_non_null(strstr(
 		r->answer,
 		"\ntreaty_relay_deliveries_total{target=\"kafka://prod/orders\",outcome=\"failed\"} 1\n"));
 	assert_non_null(strstr(
 		r->answer,
 		"\ntreaty_relay_in_flight{target=\"kafka://prod/orders\"} 0\n"));
-	assert_non_null(strstr(ask(r, "GET /"), " 404 "));
-	assert_non_null(strstr(ask(r, "DELETE /metrics"), " 404 "));
+	assert_non_null(strstr(send_request(r, "GET /"), " 404 "));
+	assert_non_null(strstr(send_request(r, "DELETE /metrics"), " 404 "));
 }
 
 static void test_an_address_that_is_taken_leaves_the_old_one(void **state)
@@ -116,7 +116,7 @@ static void test_an_address_that_is_taken_leaves_the_old_one(void **state)
 	assert_int_equal(listen_at(r, r->port, said), OK);
 	assert_int_equal(listen_at(r, ntohs(taken.sin_port), said), E_IO);
 	assert_non_null(strstr(said, "Address already in use"));
-	assert_non_null(strstr(ask(r, "GET /metrics"), "200 OK"));
+	assert_non_null(strstr(send_request(r, "GET /metrics"), "200 OK"));
 	(void)close(fd);
 }
 

@@ -106,7 +106,7 @@ static inline int complete(const char *name, const char *result)
 					 .output = bytes_of(result) });
 }
 
-static inline int refuse(const char *name, const char *error)
+static inline int refuse_step(const char *name, const char *error)
 {
 	return step((struct saga_event){ .type = SAGA_EV_OUTSIDE,
 					 .task = SAGA_NO_TASK,

@@ -53,7 +53,7 @@ static void test_an_early_refusal_replaces_the_action(void **state)
 {
 	(void)state;
 	begin(opening, "{}");
-	assert_int_equal(refuse("pay", "declined"), OK);
+	assert_int_equal(refuse_step("pay", "declined"), OK);
 	answer_task(0, SAGA_DONE);
 	expect_call("untake", NULL);
 	expect_text(turn()->error, "declined");
@@ -92,7 +92,7 @@ static void test_an_unreached_step_that_was_completed_is_compensated(
 		assert_int_equal(turn()->status, SAGA_COMPENSATED);
 		end();
 		begin(graphs[i], "{}");
-		assert_int_equal(refuse("paid", "declined"), OK);
+		assert_int_equal(refuse_step("paid", "declined"), OK);
 		answer_task(0, SAGA_REFUSED);
 		assert_int_equal(turn()->status, SAGA_FAILED);
 		end();
@@ -373,7 +373,7 @@ static void test_a_refusal_or_cancel_compensates_the_action(void **state)
 		called(SAGA_DONE, "");
 		called(SAGA_DONE, "{\"id\":4}");
 		assert_int_equal(cancel ? happens(SAGA_EV_COMPENSATE)
-					: refuse("pay", "no"),
+					: refuse_step("pay", "no"),
 				 OK);
 		expect_call("unpay", "{\"id\":4}");
 		called(SAGA_DONE, "");
@@ -389,7 +389,7 @@ static void test_a_compensation_does_not_overtake_the_action(void **state)
 		begin(opening, "{}");
 		called(SAGA_DONE, "");
 		assert_int_equal(cancel ? happens(SAGA_EV_COMPENSATE)
-					: refuse("pay", "no"),
+					: refuse_step("pay", "no"),
 				 OK);
 		assert_int_equal(turn()->n_calls, 0);
 		expect_no(complete("pay", "1"), E_STATE, "answer");

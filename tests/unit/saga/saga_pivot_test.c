@@ -249,7 +249,7 @@ static void test_a_refusal_takes_back_a_waiting_pivot(void **state)
 	called(SAGA_DONE, "");
 	called(SAGA_DONE, "");
 	expect_no(cancel(), E_STATE, "refuse that step");
-	assert_int_equal(refuse("ship", "lost"), OK);
+	assert_int_equal(refuse_step("ship", "lost"), OK);
 	expect_call("unpay", NULL);
 	end();
 }

@@ -141,7 +141,7 @@ static void put_script(struct play *p, size_t i, size_t n)
 		put_catch(p, i, n);
 }
 
-static const struct saga_def *find(void *ctx, struct bytes name)
+static const struct saga_def *find_definition(void *ctx, struct bytes name)
 {
 	const struct play *p = ctx;
 
@@ -152,7 +152,7 @@ static const struct saga_def *find(void *ctx, struct bytes name)
 
 static struct saga_def *define(struct play *p)
 {
-	const struct saga_lookup lookup = { find, p };
+	const struct saga_lookup lookup = { find_definition, p };
 	struct saga_def *def = NULL;
 	struct buf why;
 

@@ -50,7 +50,7 @@ static void test_the_first_answer_counts(void **state)
 	assert_int_equal(turn()->n_calls, 0);
 	expect_no(complete("approve", "{\"limit\":71}"), E_STATE,
 		  "a different answer");
-	expect_no(refuse("approve", "no"), E_STATE, "a different answer");
+	expect_no(refuse_step("approve", "no"), E_STATE, "a different answer");
 	end();
 }
 
@@ -59,12 +59,12 @@ static void test_a_refusal_undoes_what_was_done(void **state)
 	(void)state;
 	begin(order, "{}");
 	called(SAGA_DONE, "1");
-	assert_int_equal(refuse("approve", "too_large"), OK);
+	assert_int_equal(refuse_step("approve", "too_large"), OK);
 	assert_int_equal(turn()->status, SAGA_COMPENSATING);
 	assert_true(bytes_equal(turn()->error, BYTES("too_large")));
 	assert_true(bytes_equal(turn()->message, BYTES("too much")));
 	assert_int_equal(turn()->calls[0].of, 0);
-	assert_int_equal(refuse("approve", "too_large"), OK);
+	assert_int_equal(refuse_step("approve", "too_large"), OK);
 	assert_true(turn()->repeated);
 	expect_no(complete("approve", ""), E_STATE, "a different answer");
 	end();
@@ -155,7 +155,7 @@ static void test_an_answer_may_come_before_the_note(void **state)
 	begin(told, "{}");
 	assert_int_equal(happens(SAGA_EV_RESUME), OK);
 	assert_int_equal(turn()->n_calls, 1); /* a crash left it unheard */
-	assert_int_equal(refuse("approve", ""), OK);
+	assert_int_equal(refuse_step("approve", ""), OK);
 	/* Nothing was done, whatever the service has heard. */
 	assert_int_equal(turn()->status, SAGA_FAILED);
 	end();
@@ -237,9 +237,9 @@ static void test_recovery_forward_hangs_where_somebody_said_no(void **state)
 	begin("{\"name\":\"g\",\"recovery\":\"forward\",\"steps\":[{\"name\":"
 	      "\"a\",\"wait_for_answer_ms\":5}]}",
 	      "{}");
-	assert_int_equal(refuse("a", "no"), OK);
+	assert_int_equal(refuse_step("a", "no"), OK);
 	assert_int_equal(turn()->status, SAGA_HUNG);
-	assert_int_equal(refuse("a", "no"), OK);
+	assert_int_equal(refuse_step("a", "no"), OK);
 	assert_true(turn()->repeated);
 	/* Who has answered is not asked again. */
 	assert_int_equal(happens(SAGA_EV_FORWARD), E_STATE);

@@ -21,19 +21,19 @@ static void test_one_of_two_takes_over(void **state)
 	group_memory_init(&m);
 	assert_int_equal(group_memory_open(&a, &mem_heap, &m), OK);
 	assert_int_equal(group_memory_open(&b, &mem_heap, &m), OK);
-	assert_int_equal(store_group_look(b, &view), OK);
+	assert_int_equal(store_group_query(b, &view), OK);
 	assert_int_equal(store_group_take(a, 0, 0, BYTES("a"), &epoch), OK);
 	assert_int_equal(epoch, 1);
 	assert_int_equal(
 		store_group_take(b, view.epoch, view.batch, BYTES("b"), &epoch),
 		E_CONFLICT);
 	group_memory_batch(&m);
-	assert_int_equal(store_group_look(b, &view), OK);
+	assert_int_equal(store_group_query(b, &view), OK);
 	assert_int_equal(view.batch, 1);
 	assert_true(view.session && !view.ours && !view.released);
 	assert_true(bytes_equal(view.leader, BYTES("a")));
 	assert_int_equal(store_group_release(a, 1, BYTES("b")), OK);
-	assert_int_equal(store_group_look(b, &view), OK);
+	assert_int_equal(store_group_query(b, &view), OK);
 	assert_true(view.released && bytes_equal(view.next, BYTES("b")));
 	assert_int_equal(store_group_take(b, 1, 1, BYTES("b"), &epoch), OK);
 	assert_int_equal(store_group_release(a, 1, BYTES("")), E_CONFLICT);

@@ -7,7 +7,7 @@
 
 #define DEFAULT_LIMIT 50 /* the coordinator's */
 
-static int ask_one_page(struct cli *c, const struct url *base,
+static int request_page(struct cli *c, const struct url *base,
 			const struct paged_list *list, struct answer *out)
 {
 	struct url u = *base;
@@ -32,7 +32,7 @@ int pages_ask(struct cli *c, const struct url *u, const struct paged_list *list,
 {
 	long limit =
 		list->limit ? strtol(list->limit, NULL, 10) : DEFAULT_LIMIT;
-	int rc = ask_one_page(c, u, list, out);
+	int rc = request_page(c, u, list, out);
 
 	for (int i = 1; rc == EXIT_OK && i < SHORT_PAGES_MAX; i++) {
 		cJSON *rows = rows_of_page(out, list), *row;
@@ -46,7 +46,7 @@ int pages_ask(struct cli *c, const struct url *u, const struct paged_list *list,
 		if (!rest.from || missing <= 0)
 			break;
 		rest.limit = decimal_text(digits, (uint64_t)missing);
-		rc = ask_one_page(c, u, &rest, &next);
+		rc = request_page(c, u, &rest, &next);
 		while (rc == EXIT_OK &&
 		       (row = cJSON_DetachItemFromArray(
 				rows, cJSON_GetArraySize(rows) - 1)))

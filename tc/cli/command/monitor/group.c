@@ -124,7 +124,7 @@ static int find_node(struct cli *c, const char *node, const char **http)
 	return rc;
 }
 
-static bool leads(struct cli *c)
+static bool server_is_leader(struct cli *c)
 {
 	struct answer answer;
 	struct url u;
@@ -142,7 +142,7 @@ static int await_lead(struct cli *c, const char *node)
 
 	c->quiet = true;
 	c->timeout_ms = ASK_MS;
-	while (!leads(c)) {
+	while (!server_is_leader(c)) {
 		if (clock_ms() - from > MOVE_MS) {
 			complain("%s has not become the leader yet; see treaty "
 				 "group",

@@ -112,7 +112,7 @@ int command_incidents(struct cli *c, int argc, char **argv)
 }
 
 /* An older treatyd has no such route, and a service's token may not read it. */
-static bool ask_optional(struct cli *c, struct url *u, struct answer *a)
+static bool request_optional(struct cli *c, struct url *u, struct answer *a)
 {
 	const bool quiet = c->quiet;
 	int rc;
@@ -129,7 +129,7 @@ void print_incidents_of_server(struct cli *c)
 	struct url u;
 
 	url_init(&u, c, "/api/v1/incidents");
-	if (ask_optional(c, &u, &a))
+	if (request_optional(c, &u, &a))
 		print_some_incidents(c, a.json, STATUS_INCIDENTS,
 				     STATUS_RESOLVED);
 	answer_free(&a);
@@ -222,7 +222,7 @@ void print_blocking_of(struct cli *c, const cJSON *tx)
 		return;
 	url_init(&u, c, "/api/v1/blockers");
 	url_param(&u, "xid", cJSON_GetStringValue(json_member(tx, "xid")));
-	if (ask_optional(c, &u, &a))
+	if (request_optional(c, &u, &a))
 		blocker =
 			cJSON_GetArrayItem(json_member(a.json, "blockers"), 0);
 	if (blocker) {

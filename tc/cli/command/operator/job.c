@@ -48,8 +48,8 @@ static bool is_interrupted(const struct cli *c)
 
 /* Like ask(), for a request that is safe to repeat. It waits for a coordinator that
  * restarts or fails over. */
-static int ask_patiently(struct cli *c, struct url *u, const struct buf *body,
-			 struct answer *a)
+static int request_with_retry(struct cli *c, struct url *u,
+			      const struct buf *body, struct answer *a)
 {
 	uint64_t until_ms = clock_ms() + PATIENCE_MS;
 
@@ -75,8 +75,8 @@ static int ask_patiently(struct cli *c, struct url *u, const struct buf *body,
 }
 
 /* Gets the job's state, or posts `verb` to it. The state stays as it was on a failure. */
-static int ask_job(struct cli_job *job, const char *verb, const char *reason,
-		   bool patiently)
+static int request_job(struct cli_job *job, const char *verb,
+		       const char *reason, bool retry)
 {
 	struct answer a;
 	struct buf body;
@@ -88,8 +88,8 @@ static int ask_job(struct cli_job *job, const char *verb, const char *reason,
 	buf_put_text(&body, "{\"reason\":");
 	json_put_text(&body, bytes_of(reason));
 	buf_put_char(&body, '}');
-	rc = (patiently ? ask_patiently : ask)(job->cli, &u,
-					       verb ? &body : NULL, &a);
+	rc = (retry ? request_with_retry : ask)(job->cli, &u,
+						verb ? &body : NULL, &a);
 	answer_free(rc == EXIT_OK ? &job->state : &a);
 	if (rc == EXIT_OK)
 		job->state = a;
@@ -115,8 +115,9 @@ static int follow_job(struct cli_job *job, const char *what)
 				     : bar.total - job_count(job, "pending"));
 		pause_ms(wait_ms);
 		wait_ms = backoff_next(wait_ms, 0, POLL_MS);
-		rc = is_interrupted(job->cli) ? EXIT_FAILED
-					      : ask_job(job, NULL, NULL, true);
+		rc = is_interrupted(job->cli)
+			     ? EXIT_FAILED
+			     : request_job(job, NULL, NULL, true);
 	}
 	progress_end(&bar);
 	return rc;
@@ -184,8 +185,9 @@ static void print_result_rows(struct cli *c, const cJSON *page, bool dry_run)
 	table_print(&t);
 }
 
-static int ask_results(struct cli_job *job, const char *outcome,
-		       const char *after, const char *limit, struct answer *a)
+static int request_results(struct cli_job *job, const char *outcome,
+			   const char *after, const char *limit,
+			   struct answer *a)
 {
 	struct url u;
 
@@ -193,7 +195,7 @@ static int ask_results(struct cli_job *job, const char *outcome,
 	url_param(&u, "outcome", outcome);
 	url_param(&u, "after", after);
 	url_param(&u, "limit", limit);
-	return ask_patiently(job->cli, &u, NULL, a);
+	return request_with_retry(job->cli, &u, NULL, a);
 }
 
 /* The cursor of the next page, in the arena; NULL after the last one. */
@@ -218,8 +220,8 @@ static int print_outcome(struct cli_job *job)
 	int rc = EXIT_OK;
 
 	if (!large || job_count(job, "refused") > 0)
-		rc = ask_results(job, large ? "refused" : NULL, NULL, "100",
-				 &a);
+		rc = request_results(job, large ? "refused" : NULL, NULL, "100",
+				     &a);
 	if (rc == EXIT_OK && a.json)
 		print_result_rows(c, a.json,
 				  json_flag(job->state.json, "dry_run"));
@@ -273,7 +275,7 @@ static int pass_outcome(struct cli_job *job)
 		struct answer a;
 		const cJSON *r;
 
-		rc = ask_results(job, NULL, after, "1000", &a);
+		rc = request_results(job, NULL, after, "1000", &a);
 		cJSON_ArrayForEach(r, json_member(a.json, "results"))
 			put_outcome_result(&j, r, dry_run);
 		after = next_cursor(c, a.json);
@@ -372,8 +374,8 @@ static int print_selection(struct cli_job *job)
 	struct answer a;
 	const cJSON *r;
 	struct table t;
-	int rc = ask_results(job, NULL, NULL,
-			     matched > ROWS_SHOWN ? "20" : "100", &a);
+	int rc = request_results(job, NULL, NULL,
+				 matched > ROWS_SHOWN ? "20" : "100", &a);
 
 	table_init(&t, c, heads, ARRAY_LEN(heads));
 	cJSON_ArrayForEach(r, json_member(a.json, "results"))
@@ -425,7 +427,7 @@ static int start_job(struct cli_job *job, const struct order *o)
 	if (rc != EXIT_OK)
 		return rc;
 	held = interrupt_begin(c);
-	rc = ask_job(job, "start", o->reason, true);
+	rc = request_job(job, "start", o->reason, true);
 	refused =
 		rc == EXIT_USAGE || rc == EXIT_NOT_FOUND || rc == EXIT_REFUSED;
 	if (rc == EXIT_OK)
@@ -434,7 +436,8 @@ static int start_job(struct cli_job *job, const struct order *o)
 	if (held)
 		interrupt_end(c, false);
 	if (interrupted && rc != EXIT_OK)
-		rc = ask_job(job, "cancel", "interrupted by Control-C", false);
+		rc = request_job(job, "cancel", "interrupted by Control-C",
+				 false);
 	if (rc == EXIT_OK && !json_flag(job->state.json, "dry_run")) {
 		rc = report_outcome(job);
 	} else if (!refused) {
@@ -576,7 +579,7 @@ int command_job_show(struct cli *c, int argc, char **argv)
 			       (struct args){ .argc = argc, .argv = argv },
 			       &rc))
 		return rc;
-	rc = ask_job(&job, NULL, NULL, false);
+	rc = request_job(&job, NULL, NULL, false);
 	if (rc == EXIT_OK)
 		print_job(&job);
 	answer_free(&job.state);
@@ -592,7 +595,7 @@ int command_job_watch(struct cli *c, int argc, char **argv)
 			       (struct args){ .argc = argc, .argv = argv },
 			       &rc))
 		return rc;
-	rc = ask_job(&job, NULL, NULL, false);
+	rc = request_job(&job, NULL, NULL, false);
 	if (rc == EXIT_OK && follow_job(&job, "job") != EXIT_OK)
 		rc = EXIT_FAILED;
 	if (rc == EXIT_OK) {
@@ -617,7 +620,7 @@ int command_job_cancel(struct cli *c, int argc, char **argv)
 					      .n_options = ARRAY_LEN(options) },
 			       &rc))
 		return rc;
-	rc = ask_job(&job, "cancel", reason, false);
+	rc = request_job(&job, "cancel", reason, false);
 	if (rc == EXIT_OK)
 		print_job(&job);
 	if (rc == EXIT_OK && json_is_null(job.state.json, "cancelled_by")) {
@@ -646,12 +649,12 @@ int command_job_results(struct cli *c, int argc, char **argv)
 					      .n_options = ARRAY_LEN(options) },
 			       &rc))
 		return rc;
-	rc = ask_job(&job, NULL, NULL, false);
+	rc = request_job(&job, NULL, NULL, false);
 	while (rc == EXIT_OK) {
 		struct answer a;
 
-		rc = ask_results(&job, outcome, after,
-				 all && !limit ? "1000" : limit, &a);
+		rc = request_results(&job, outcome, after,
+				     all && !limit ? "1000" : limit, &a);
 		if (rc == EXIT_OK && c->json)
 			answer_pass(c, &a);
 		else if (rc == EXIT_OK)

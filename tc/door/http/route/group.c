@@ -45,7 +45,8 @@ static const struct field members[] = {
 	FIELD(struct move, node, FIELD_TEXT, true, NODE_MAX),
 };
 
-static void refuse(struct http_answer *answer, int err, struct bytes node)
+static void refuse_transfer(struct http_answer *answer, int err,
+			    struct bytes node)
 {
 	if (err == E_NOTFOUND)
 		http_problem(answer, PROBLEM_NOT_FOUND,
@@ -84,7 +85,7 @@ enum http_verdict http_group_move(const struct http_api *api,
 	if (account_note(api, call, "group_move", m.node, rc) != OK)
 		return account_closed(answer);
 	if (rc != OK) {
-		refuse(answer, rc, m.node);
+		refuse_transfer(answer, rc, m.node);
 		return HTTP_ANSWERED;
 	}
 	j = http_answer_json(answer, 200);

@@ -89,11 +89,12 @@ static bool find_by_key(const struct http_api *api, struct http_call *call,
 	return http_which(api, call, answer);
 }
 
-static enum http_verdict take(const struct http_api *api,
-			      struct http_call *call,
-			      struct http_answer *answer, enum saga_move move,
-			      const struct field *members, size_t n,
-			      struct request *request)
+static enum http_verdict parse_step_answer(const struct http_api *api,
+					   struct http_call *call,
+					   struct http_answer *answer,
+					   enum saga_move move,
+					   const struct field *members,
+					   size_t n, struct request *request)
 {
 	struct step_answer s = { .task = TASK_ALL };
 	bool by_key = call->vars[0].len == 0, dry_run;
@@ -127,8 +128,9 @@ enum http_verdict http_saga_complete(const struct http_api *api,
 				     struct http_answer *answer,
 				     struct request *request)
 {
-	return take(api, call, answer, MOVE_COMPLETE, complete_members,
-		    ARRAY_LEN(complete_members), request);
+	return parse_step_answer(api, call, answer, MOVE_COMPLETE,
+				 complete_members, ARRAY_LEN(complete_members),
+				 request);
 }
 
 enum http_verdict http_saga_refuse(const struct http_api *api,
@@ -136,6 +138,6 @@ enum http_verdict http_saga_refuse(const struct http_api *api,
 				   struct http_answer *answer,
 				   struct request *request)
 {
-	return take(api, call, answer, MOVE_REFUSE, refuse_members,
-		    ARRAY_LEN(refuse_members), request);
+	return parse_step_answer(api, call, answer, MOVE_REFUSE, refuse_members,
+				 ARRAY_LEN(refuse_members), request);
 }

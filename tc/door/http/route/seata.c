@@ -165,7 +165,8 @@ struct watch {
 };
 
 /* False: there is no news. `late`: the watch has had its time. */
-static bool tell(const struct watch *w, bool late, struct http_answer *answer)
+static bool notify_watcher(const struct watch *w, bool late,
+			   struct http_answer *answer)
 {
 	struct door_lead lead = door_lead(w->api->port);
 	bool news = ((lead.ours || lead.http) && lead.epoch != w->epoch) ||
@@ -205,7 +206,7 @@ enum http_verdict http_seata_watch(const struct http_api *api,
 			     "the body must be form-encoded as GROUP=TERM");
 		return HTTP_ANSWERED;
 	}
-	if (tell(w, false, answer))
+	if (notify_watcher(w, false, answer))
 		return HTTP_ANSWERED;
 	call->work = w;
 	if (!door_lead(api->port).ours)
@@ -218,5 +219,5 @@ enum http_verdict http_seata_watch(const struct http_api *api,
 void http_seata_watched(const struct http_call *call,
 			struct http_answer *answer)
 {
-	(void)tell(call->work, true, answer);
+	(void)notify_watcher(call->work, true, answer);
 }

@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-static bool grow(struct waiting *w)
+static bool grow_rows(struct waiting *w)
 {
 	size_t cap = w->cap ? w->cap * 2 : 16;
 	struct resource_view *rows = arena_array(w->arena, cap, sizeof *rows);
@@ -19,13 +19,13 @@ static bool grow(struct waiting *w)
 	return true;
 }
 
-static bool each(void *ctx, struct resource_view v)
+static bool collect_waiting_resource(void *ctx, struct resource_view v)
 {
 	struct waiting *w = ctx;
 
 	if (v.n_waiting == 0)
 		return true;
-	w->failed = w->n == w->cap && !grow(w);
+	w->failed = w->n == w->cap && !grow_rows(w);
 	if (w->failed)
 		return false;
 	w->rows[w->n++] = v;
@@ -44,8 +44,8 @@ int waiting_read(struct waiting *out, const struct http_api *api,
 	const struct door_port *port = api->port;
 
 	*out = (struct waiting){ .arena = arena };
-	core_resources(port->core(port->ctx), port->now_ms(port->ctx), each,
-		       out);
+	core_resources(port->core(port->ctx), port->now_ms(port->ctx),
+		       collect_waiting_resource, out);
 	if (out->failed)
 		return E_NOMEM;
 	if (out->n > 0)

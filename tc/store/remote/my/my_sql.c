@@ -16,7 +16,7 @@
 /* Names the server, because connection ids are unique only within one. */
 #define HERE "CONCAT(@@hostname, ':', @@port)"
 
-#define LOOK                                                                                                                              \
+#define QUERY_VIEW                                                                                                                        \
 	"SELECT g.format, g.epoch, g.mark, g.turn, "                                                                                      \
 	"COALESCE((SELECT mark FROM treaty_epoch WHERE epoch = $1), 0), "                                                                 \
 	"COALESCE((SELECT MIN(turn) FROM treaty_epoch WHERE epoch > $1), "                                                                \
@@ -243,7 +243,7 @@
 #define SELECT_KEYS "SELECT gtx, hash, body, checksum, seq FROM treaty_key "
 
 const struct remote_sql my_sql = {
-	.look = LOOK,
+	.query_view = QUERY_VIEW,
 	.take = TAKE,
 	.release = "UPDATE treaty_group SET released = 1, next_node = $2, "
 		   "leader_pid = 0 WHERE epoch = $1 AND mark = $3",

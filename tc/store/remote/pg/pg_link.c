@@ -48,7 +48,7 @@ static const struct {
 };
 
 /* Reports libpq's message. */
-static int lost(struct remote_link *l, const char *doing)
+static int report_lost_connection(struct remote_link *l, const char *doing)
 {
 	return remote_link_refuse(l, E_CLOSED, doing,
 				  PQerrorMessage(l->session), "");
@@ -61,7 +61,7 @@ static int fail(struct remote_link *l, const char *doing, const PGresult *r)
 	size_t i = 0;
 
 	if (!state) /* libpq's own: the connection, or no memory */
-		return lost(l, doing);
+		return report_lost_connection(l, doing);
 	while (strncmp(states[i].prefix, state, strlen(states[i].prefix)) != 0)
 		i++;
 	l->why = states[i].why;
@@ -137,8 +137,8 @@ static PGconn *connect_to(const struct remote_place *p, const char *password)
 #define LOCK_MS 1000
 #define POOL_MS 1000 /* for a pooler to find a free session */
 
-static int run(struct remote_link *l, const char *doing,
-	       struct remote_statement *s, size_t n);
+static int run_pipeline(struct remote_link *l, const char *doing,
+			struct remote_statement *s, size_t n);
 
 static int set_up(struct remote_link *l, uint64_t *pid)
 {
@@ -152,7 +152,7 @@ static int set_up(struct remote_link *l, uint64_t *pid)
 		       (unsigned long long)(half < LOCK_MS ? half : LOCK_MS));
 	remote_args_bytes(&args, bytes_of(l->place->schema));
 	remote_args_bytes(&args, bytes_of(lock_ms));
-	rc = run(l, "connecting", &s, 1);
+	rc = run_pipeline(l, "connecting", &s, 1);
 	if (rc == OK)
 		*pid = remote_number(&s.result, 0, SET_UP_PID);
 	remote_statements_clear(&s, 1);
@@ -196,7 +196,7 @@ static int connect_link(struct remote_link *l, const char *password)
 static int read_pid(struct remote_link *l, uint64_t *pid)
 {
 	struct remote_statement s = { .sql = "SELECT pg_backend_pid()" };
-	int rc = run(l, "connecting", &s, 1);
+	int rc = run_pipeline(l, "connecting", &s, 1);
 
 	if (rc == OK)
 		*pid = remote_number(&s.result, 0, 0);
@@ -268,7 +268,7 @@ static int send(struct remote_link *l, const struct remote_statement *s)
 }
 
 /* Waits until libpq has a result. False: the connection is unusable. */
-static bool await(struct remote_link *l, const char *doing)
+static bool await_result(struct remote_link *l, const char *doing)
 {
 	uint64_t until = clock_ms() + l->timeout_ms;
 	int left = PQflush(l->session);
@@ -310,17 +310,17 @@ static PGresult *next_result(struct remote_link *l, const char *doing)
 
 	/* A NULL stands between the results of two statements. */
 	for (int i = 0; i < 2 && !r; i++) {
-		if (!await(l, doing))
+		if (!await_result(l, doing))
 			return NULL;
 		r = PQgetResult(l->session);
 	}
 	if (!r)
-		(void)lost(l, doing);
+		(void)report_lost_connection(l, doing);
 	return r;
 }
 
 /* Rows that it inserted, updated or deleted. */
-static uint64_t changed(PGresult *r)
+static uint64_t affected_rows(PGresult *r)
 {
 	const char *digits = PQcmdTuples(r);
 	uint64_t n = 0;
@@ -331,8 +331,8 @@ static uint64_t changed(PGresult *r)
 }
 
 /* Reads the result of one statement. */
-static int take(struct remote_link *l, const char *doing,
-		struct remote_statement *s)
+static int read_statement_result(struct remote_link *l, const char *doing,
+				 struct remote_statement *s)
 {
 	PGresult *r = next_result(l, doing);
 	ExecStatusType status;
@@ -343,14 +343,15 @@ static int take(struct remote_link *l, const char *doing,
 	if (s->keep && !l->kept && PQresultStatus(r) == PGRES_COMMAND_OK) {
 		l->kept = true;
 		PQclear(r);
-		return take(l, doing, s);
+		return read_statement_result(l, doing, s);
 	}
 	status = PQresultStatus(r);
 	if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-		s->result = (struct remote_result){ .kind = &pg_kind,
-						    .native = r,
-						    .n = PQntuples(r),
-						    .changed = changed(r) };
+		s->result =
+			(struct remote_result){ .kind = &pg_kind,
+						.native = r,
+						.n = PQntuples(r),
+						.changed = affected_rows(r) };
 		return OK;
 	}
 	rc = fail(l, doing, r);
@@ -376,8 +377,8 @@ static int end_pipeline(struct remote_link *l, const char *doing, int rc)
 	return rc;
 }
 
-static int run(struct remote_link *l, const char *doing,
-	       struct remote_statement *s, size_t n)
+static int run_pipeline(struct remote_link *l, const char *doing,
+			struct remote_statement *s, size_t n)
 {
 	int sent = 1, rc = OK;
 
@@ -385,9 +386,9 @@ static int run(struct remote_link *l, const char *doing,
 	for (size_t i = 0; i < n && sent; i++)
 		sent = send(l, &s[i]);
 	if (!sent || !PQpipelineSync(l->session))
-		return lost(l, doing);
+		return report_lost_connection(l, doing);
 	for (size_t i = 0; i < n && rc == OK; i++)
-		rc = take(l, doing, &s[i]);
+		rc = read_statement_result(l, doing, &s[i]);
 	return end_pipeline(l, doing, rc);
 }
 
@@ -425,7 +426,7 @@ const struct remote_kind pg_kind = {
 	.read_url = pg_read_url,
 	.open = open_session,
 	.close = close_session,
-	.run = run,
+	.run = run_pipeline,
 	.value = value,
 	.number = number,
 	.clear = clear,

@@ -2,7 +2,7 @@
 #include "tc/store/remote/pg/pg.h"
 
 /* $1: the epoch that this node saw last; how far it went here, and its mark. */
-#define LOOK                                                                    \
+#define QUERY_VIEW                                                              \
 	"SELECT g.format, g.epoch, g.mark, g.turn, "                            \
 	"COALESCE((SELECT mark FROM treaty_epoch WHERE epoch = $1::int8), 0), " \
 	"COALESCE((SELECT min(turn) FROM treaty_epoch WHERE epoch > "           \
@@ -306,7 +306,7 @@
 #define SELECT_KEYS "SELECT gtx, hash, body, checksum, seq FROM treaty_key "
 
 const struct remote_sql pg_sql = {
-	.look = LOOK,
+	.query_view = QUERY_VIEW,
 	.take = TAKE,
 	.release = "UPDATE treaty_group SET released = true, next = $2::text "
 		   "WHERE epoch = $1::int8 AND mark = $3::int8",

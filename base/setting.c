@@ -112,8 +112,10 @@ void setting_print_allowed(struct buf *out, const struct setting *s)
 {
 	switch (s->type) {
 	case SET_TEXT:
-	case SET_WORDS:
 		buf_put_text(out, "a text");
+		return;
+	case SET_WORDS:
+		buf_put_text(out, "a list");
 		return;
 	case SET_YES_NO:
 		buf_put_text(out, "yes or no");

@@ -60,7 +60,7 @@
 #define PAGE_HELP                                                              \
 	"  --finished          list completed ones instead, newest first\n"    \
 	"  --completed         same as --finished\n"                           \
-	"  --sort number|-number|age  sort order\n"                            \
+	"  --sort number|-number|age  sort order (default: number)\n"          \
 	"  -n, --limit N       page size, up to 1000 (default: 50)\n"          \
 	"  --after CURSOR      show the next page\n"                           \
 	"  --count             print only how many match\n"                    \
@@ -70,6 +70,7 @@
 /*
  * Also what the shells complete (complete.c), so each option stands on a line
  * of its own: "  -x, --name VALUE  text", and the usage names what is no option.
+ * `make reference` generates treaty(1) and docs/reference/cli.md from these pages.
  */
 static const struct {
 	const char *command;
@@ -153,12 +154,22 @@ static const struct {
 	  "3 not found, 4 unreachable, 5 refused, 6 bulk action partly "
 	  "refused.\n"
 	  "See treaty(1).\n" },
-	{ "tx list", "usage: treaty tx list [OPTION …]\n"
-		     "\n"
-		     "List active transactions. Those that need attention come "
-		     "first, then the\n"
-		     "others, oldest first.\n"
-		     "\n" FILTER_HELP PAGE_HELP },
+	{ "tx list",
+	  "usage: treaty tx list [OPTION …]\n"
+	  "\n"
+	  "List active transactions. Those that need attention come "
+	  "first, then the\n"
+	  "others, oldest first.\n"
+	  "\n" FILTER_HELP PAGE_HELP "\n"
+	  "The columns are xid, status, age, time to the next event, branches, global\n"
+	  "locks, name, application, business key and last error. The last line gives the\n"
+	  "number of matches and the cursor. --count counts up to 100,000.\n"
+	  "\n"
+	  "Filters ignore case, and a slash at the end of a resource. --text with a full\n"
+	  "xid also finds a completed transaction. A TIME without a zone is local, such as\n"
+	  "today or 2026-03-01 14:30; a time of day that is still ahead means yesterday's.\n"
+	  "With --finished the age is the duration, and --hung, --late, --stopped,\n"
+	  "--in-doubt and --incident are not available.\n" },
 	{ "tx show",
 	  "usage: treaty tx show XID [OPTION …]\n"
 	  "\n"
@@ -170,20 +181,34 @@ static const struct {
 	  "written\n"
 	  "                      by agents or Seata clients; put a DSN that "
 	  "contains\n"
-	  "                      a password in a file\n" SEATA_RECORD_HELP },
-	{ "tx watch", "usage: treaty tx watch XID [OPTION …]\n"
-		      "       treaty tx watch [OPTION …]\n"
-		      "\n"
-		      "Follow a transaction until it completes. Exits with 0 "
-		      "if it commits, 7 if it\n"
-		      "rolls back and 8 if it needs attention. Without an XID, "
-		      "prints status changes\n"
-		      "of all active transactions.\n"
-		      "\n"
-		      "  --timeout SPAN      stop watching after this time, "
-		      "with exit status 1\n"
-		      "  --keep              keep watching when it needs "
-		      "attention\n" FILTER_HELP },
+	  "                      a password in a file\n" SEATA_RECORD_HELP "\n"
+	  "The output also says why the transaction waits, and lists its global locks. For\n"
+	  "a dirty row it has the before image, after image and current value of each\n"
+	  "column that differs.\n"
+	  "\n"
+	  "--undo takes an agent's DSN, such as mysql://USER:PASSWORD@HOST/DATABASE, and\n"
+	  "reads undo_log, treaty_undo_log or seata_undo_log. A Seata client's record\n"
+	  "needs the jackson, fastjson or json serializer; if its undo has failed, the\n"
+	  "dirty rows are shown too. ZONE is a name or an offset, such as +08:00; in\n"
+	  "ZONE,ZONE the second is that of the service's MySQL connections.\n" },
+	{ "tx watch",
+	  "usage: treaty tx watch XID [OPTION …]\n"
+	  "       treaty tx watch [OPTION …]\n"
+	  "\n"
+	  "Follow a transaction until it completes. Exits with 0 "
+	  "if it commits, 7 if it\n"
+	  "rolls back and 8 if it needs attention. Without an XID, "
+	  "prints status changes\n"
+	  "of all active transactions.\n"
+	  "\n"
+	  "  --timeout SPAN      stop watching after this time, "
+	  "with exit status 1\n"
+	  "  --keep              keep watching when it needs "
+	  "attention\n" FILTER_HELP "\n"
+	  "The exit status is 1 if an operator force-completes or deletes the transaction.\n"
+	  "Without an XID, the command watches the oldest 1000 that match. If the\n"
+	  "coordinator goes down, it retries until that is back. With --json, each change\n"
+	  "is one line with the whole transaction.\n" },
 	{ "tx retry",
 	  "usage: treaty tx retry XID [OPTION …]\n"
 	  "       treaty tx retry --all-matching [OPTION …]\n"
@@ -214,7 +239,8 @@ static const struct {
 		       "\n"
 		       "Commit an undecided transaction. Acts for the "
 		       "application that began it.\n"
-		       "\n" ORDER_HELP MANY_HELP },
+		       "\n" ORDER_HELP MANY_HELP "\n"
+		       "A decision cannot be changed.\n" },
 	{ "tx rollback", "usage: treaty tx rollback XID [OPTION …]\n"
 			 "       treaty tx rollback --all-matching [OPTION …]\n"
 			 "\n"
@@ -236,7 +262,8 @@ static const struct {
 		       "Delete a hung or paused transaction. Its locks are "
 		       "released, and its\n"
 		       "participants are not notified.\n"
-		       "\n" ORDER_HELP MANY_HELP },
+		       "\n" ORDER_HELP MANY_HELP "\n"
+		       "The participants keep whatever they hold.\n" },
 	{ "tx resolve",
 	  "usage: treaty tx resolve XID BRANCH RESOLUTION [OPTION …]\n"
 	  "\n"
@@ -258,13 +285,29 @@ static const struct {
 	  "A Seata client's AT branch is repaired directly in its database:\n"
 	  "  --undo DSN|@FILE    the service's database\n" SEATA_RECORD_HELP
 	  "  --seen ID           only if the rows are as tx show --undo printed them\n"
-	  "\n" ORDER_HELP },
-	{ "saga list", "usage: treaty saga list [OPTION …]\n"
-		       "\n"
-		       "List active sagas. Those that need attention come "
-		       "first, then the others,\n"
-		       "oldest first.\n"
-		       "\n" FILTER_HELP PAGE_HELP },
+	  "\n" ORDER_HELP "\n"
+	  "A resolution applies only to the values shown: a row that changes again stays\n"
+	  "dirty. If there are too many dirty rows to list, it applies to all of them.\n"
+	  "\n"
+	  "--give-back keeps later writes: with before image 10000, after image 9940 and\n"
+	  "current value 77, it writes 137, shown as NEW VALUE. COL may be TABLE.COLUMN.\n"
+	  "Without a list it computes every numeric column, even a status or a version,\n"
+	  "restores other columns that only the branch wrote, and keeps those that were\n"
+	  "written again, such as updated_at. It refuses floating-point and NULL values,\n"
+	  "and a result that does not fit the column.\n"
+	  "\n"
+	  "For XA, --keep-current marks the branch as done, so repair the data first. The\n"
+	  "format of --values is in treaty(1); reading stdin requires --yes. With --undo,\n"
+	  "the command repairs the rows and deletes the undo record in one local\n"
+	  "transaction, and then retries the branch.\n" },
+	{ "saga list",
+	  "usage: treaty saga list [OPTION …]\n"
+	  "\n"
+	  "List active sagas. Those that need attention come "
+	  "first, then the others,\n"
+	  "oldest first.\n"
+	  "\n" FILTER_HELP PAGE_HELP "\n"
+	  "The list also shows each saga's machine, version and business key.\n" },
 	{ "saga show",
 	  "usage: treaty saga show XID\n"
 	  "\n"
@@ -318,7 +361,9 @@ static const struct {
 	  "  --business-key KEY  find the saga by its key, in place of XID\n"
 	  "  --machine NAME      the saga's machine, if several have that key\n"
 	  "  --result JSON       the step's output; @FILE reads a "
-	  "file\n" ORDER_HELP },
+	  "file\n" ORDER_HELP "\n"
+	  "A different second answer is refused. An answer to a step that the saga has not\n"
+	  "reached yet is kept until it does.\n" },
 	{ "saga refuse",
 	  "usage: treaty saga refuse XID STEP [--error NAME] [OPTION …]\n"
 	  "       treaty saga refuse XID --task N …\n"
@@ -345,7 +390,10 @@ static const struct {
 	{ "machine put",
 	  "usage: treaty machine put FILE\n"
 	  "\n"
-	  "Validate and deploy a state machine. FILE may be - for stdin.\n" },
+	  "Validate and deploy a state machine. FILE may be - for stdin.\n"
+	  "\n"
+	  "Deploying an identical definition again is harmless; a different one with the\n"
+	  "same version is refused.\n" },
 	{ "machine drop",
 	  "usage: treaty machine drop NAME --version V\n"
 	  "\n"
@@ -370,14 +418,19 @@ static const struct {
 	  "\n"
 	  "  -n, --limit N       approximate page size, up to 1000 (default: "
 	  "50)\n"
-	  "  --after CURSOR      show the next page\n" },
+	  "  --after CURSOR      show the next page\n"
+	  "\n"
+	  "The list includes the deliveries of plain transactions.\n" },
 	{ "message cancel",
 	  "usage: treaty message cancel XID [OPTION …]\n"
 	  "\n"
 	  "Cancel a message before any of its deliveries is due.\n"
 	  "\n"
 	  "  --remaining         cancel only the deliveries that are not due yet\n"
-	  "  --reason TEXT       why, for the history\n" },
+	  "  --reason TEXT       why, for the history\n"
+	  "\n"
+	  "--remaining also cancels the deliveries behind those. The audit log records the\n"
+	  "reason too.\n" },
 	{ "message replay",
 	  "usage: treaty message replay XID BRANCH [OPTION …]\n"
 	  "\n"
@@ -398,17 +451,25 @@ static const struct {
 	  "  --waited-for        only locks that have waiters\n"
 	  "  -n, --limit N       approximate page size, up to 1000 (default: "
 	  "50)\n"
-	  "  --after CURSOR      show the next page\n" },
+	  "  --after CURSOR      show the next page\n"
+	  "\n"
+	  "A shared lock has one line per holder.\n" },
 	{ "lock blockers",
 	  "usage: treaty lock blockers [OPTION …]\n"
 	  "\n"
 	  "List the lock holders that block other transactions, or have done so, by how\n"
 	  "many they have blocked.\n"
 	  "\n"
-	  "  -n, --limit N       at most N (default 50)\n" },
-	{ "lock waits", "usage: treaty lock waits\n"
-			"\n"
-			"List lock waits: the edges of the wait-for graph.\n" },
+	  "  -n, --limit N       at most N (default 50)\n"
+	  "\n"
+	  "`treaty tx show` prints the same for one holder.\n" },
+	{ "lock waits",
+	  "usage: treaty lock waits\n"
+	  "\n"
+	  "List lock waits: the edges of the wait-for graph.\n"
+	  "\n"
+	  "Each line has the waiter, its blocker, the row, the time waited and the time\n"
+	  "left.\n" },
 	{ "lock release",
 	  "usage: treaty lock release XID BRANCH KEY [OPTION …]\n"
 	  "\n"
@@ -416,9 +477,15 @@ static const struct {
 	  "can then\n"
 	  "change the row. Write KEY as tx show or lock list prints it.\n"
 	  "\n" ORDER_HELP },
-	{ "agent list", "usage: treaty agent list\n"
-			"\n"
-			"List connected agents and HTTP participants.\n" },
+	{ "agent list",
+	  "usage: treaty agent list\n"
+	  "\n"
+	  "List connected agents and HTTP participants.\n"
+	  "\n"
+	  "The state is healthy, failing (all recent commands failed; the last error is\n"
+	  "shown) or unresponsive. WAITING counts the transactions that wait for the\n"
+	  "agent's resources. A second table lists resources that have waiting\n"
+	  "transactions but no agent.\n" },
 	{ "agent show", "usage: treaty agent show NAME\n"
 			"\n"
 			"Show an agent's details. NAME is a peer, application, "
@@ -440,20 +507,26 @@ static const struct {
 	  "\n"
 	  "  -n, --limit N       page size, up to 1000 (default: 50)\n"
 	  "  --after CURSOR      show the next page\n"
-	  "  -q, --quiet         print only xids, one per line\n" },
+	  "  -q, --quiet         print only xids, one per line\n"
+	  "\n"
+	  "TEXT may also be part of a key, name or application. If nothing matches, the\n"
+	  "command says how far back the archive reaches.\n" },
 	{ "export transactions",
 	  "usage: treaty export transactions [OPTION …]\n"
 	  "\n"
 	  "Export active and completed transactions, newest first. Exits with 1 if the\n"
 	  "export is incomplete.\n"
 	  "\n" EXPORT_HELP "  --active            only active ones\n"
-	  "  --finished          only completed ones\n" FILTER_HELP },
+	  "  --finished          only completed ones\n" FILTER_HELP "\n"
+	  "The default output is stdout, which must not be a terminal. The formats are in\n"
+	  "docs/operate/console.md.\n" },
 	{ "export audit",
 	  "usage: treaty export audit [OPTION …]\n"
 	  "\n"
 	  "Export the audit log, newest entry first. Exits with 1 if the export is\n"
 	  "incomplete.\n"
-	  "\n" EXPORT_HELP AUDIT_HELP },
+	  "\n" EXPORT_HELP AUDIT_HELP "\n"
+	  "The default output is stdout, which must not be a terminal.\n" },
 	{ "topic list", "usage: treaty topic list [TOPIC]\n"
 			"\n"
 			"List the subscribers of one topic or all topics.\n" },
@@ -467,15 +540,19 @@ static const struct {
 	  "usage: treaty topic unsubscribe TOPIC SUBSCRIBER\n"
 	  "\n"
 	  "Unsubscribe from a topic. Pending deliveries are still made.\n" },
-	{ "login", "usage: treaty login USER\n"
-		   "\n"
-		   "Log in. Prompts for the password, or reads it from the "
-		   "first line of stdin.\n"
-		   "A one-time password must be changed: the new one is "
-		   "prompted for, or read\n"
-		   "from the second line. The session is kept in "
-		   "~/.config/treaty/token until it\n"
-		   "expires or you run treaty logout.\n" },
+	{ "login",
+	  "usage: treaty login USER\n"
+	  "\n"
+	  "Log in. Prompts for the password, or reads it from the "
+	  "first line of stdin.\n"
+	  "A one-time password must be changed: the new one is "
+	  "prompted for, or read\n"
+	  "from the second line. The session is kept in "
+	  "~/.config/treaty/token until it\n"
+	  "expires or you run treaty logout.\n"
+	  "\n"
+	  "That file has mode 600, and one session per coordinator. A session ends after\n"
+	  "30 idle minutes or after 12 hours; it survives a restart and a failover.\n" },
 	{ "password",
 	  "usage: treaty password\n"
 	  "\n"
@@ -512,10 +589,14 @@ static const struct {
 	  "  --reset-password    issue a one-time password and end the user's "
 	  "sessions\n"
 	  "  -r, --reason TEXT   reason for the audit log (required)\n" },
-	{ "user remove", "usage: treaty user remove NAME\n"
-			 "\n"
-			 "Remove a user and end their sessions. Tokens that "
-			 "they created stay valid.\n" },
+	{ "user remove",
+	  "usage: treaty user remove NAME\n"
+	  "\n"
+	  "Remove a user and end their sessions. Tokens that "
+	  "they created stay valid.\n"
+	  "\n"
+	  "For a single sign-on user, oidc:NAME, this only ends the sessions. The last\n"
+	  "admin cannot be removed, disabled or given another role.\n" },
 	{ "token list", "usage: treaty token list\n"
 			"\n"
 			"List API tokens, without their secrets.\n" },
@@ -529,7 +610,9 @@ static const struct {
 	  "                      decide, send, start)\n"
 	  "  --expires SPAN      lifetime, such as 30d; at most a year "
 	  "(default: never)\n"
-	  "  -o, --out FILE      write the token to this file (mode 600)\n" },
+	  "  -o, --out FILE      write the token to this file (mode 600)\n"
+	  "\n"
+	  "The token is alone on stdout. --out replaces the file's contents.\n" },
 	{ "token revoke", "usage: treaty token revoke ID\n"
 			  "\n"
 			  "Revoke an API token, with immediate effect.\n" },
@@ -538,15 +621,23 @@ static const struct {
 			  "Send a test alert to webhook_url. Prints the "
 			  "response, and exits with 1 unless\n"
 			  "its status is 2xx.\n" },
-	{ "group list", "usage: treaty group [list]\n"
-			"\n"
-			"List the cluster's nodes. Also shows the leader, and "
-			"whether the store commits\n"
-			"to a replica.\n" },
-	{ "group move", "usage: treaty group move NODE\n"
-			"\n"
-			"Transfer leadership to another node. Waits until that "
-			"node is the leader.\n" },
+	{ "group list",
+	  "usage: treaty group [list]\n"
+	  "\n"
+	  "List the cluster's nodes. Also shows the leader, and "
+	  "whether the store commits\n"
+	  "to a replica.\n"
+	  "\n"
+	  "The list says when each node was last seen. A standby answers this command\n"
+	  "itself, without authentication; other commands follow its redirect to the\n"
+	  "leader. See docs/operate/high-availability.md.\n" },
+	{ "group move",
+	  "usage: treaty group move NODE\n"
+	  "\n"
+	  "Transfer leadership to another node. Waits until that "
+	  "node is the leader.\n"
+	  "\n"
+	  "Active transactions continue there, and agents reconnect automatically.\n" },
 	{ "job list", "usage: treaty job list\n"
 		      "\n"
 		      "List the jobs of bulk actions, newest first.\n" },
@@ -566,16 +657,24 @@ static const struct {
 	  "usage: treaty job watch ID\n"
 	  "\n"
 	  "Follow a job until it ends. Exits with 6 if it was cancelled or a\n"
-	  "transaction was refused. Control-C leaves the job running.\n" },
+	  "transaction was refused. Control-C leaves the job running.\n"
+	  "\n"
+	  "The command waits up to 30 seconds for a coordinator that restarts.\n" },
 	{ "job cancel", "usage: treaty job cancel ID [OPTION …]\n"
 			"\n"
 			"Cancel a job. What it has done stays done.\n"
 			"\n"
-			"  -r, --reason TEXT   audit log reason\n" },
+			"  -r, --reason TEXT   audit log reason\n"
+			"\n"
+			"Exits with 5 if the job has already completed.\n" },
 	{ "hold show",
 	  "usage: treaty hold [show]\n"
 	  "\n"
-	  "Show the hold after a restore, and list the transactions in doubt.\n" },
+	  "Show the hold after a restore, and list the transactions in doubt.\n"
+	  "\n"
+	  "During a hold no transaction begins or times out, and no saga makes a call.\n"
+	  "`treaty tx commit` and `treaty tx rollback` decide a transaction or saga in\n"
+	  "doubt. See docs/operate/backup.md.\n" },
 	{ "hold release",
 	  "usage: treaty hold release [OPTION …]\n"
 	  "\n"
@@ -606,7 +705,16 @@ static const struct {
 	  "  --own-transactions  allow it to end only transactions that it "
 	  "began\n"
 	  "  --expires SPAN      lifetime: 12h, 30d\n"
-	  "  -r, --reason TEXT   reason for the audit log\n" },
+	  "  -r, --reason TEXT   reason for the audit log\n"
+	  "\n"
+	  "Rotation needs no restart if processes read the key from key_file or\n"
+	  "TREATY_KEY_FILE. The file of --out must not exist: write a new one and rename\n"
+	  "it into place. The lifetime is at most a year.\n"
+	  "\n"
+	  "--resources lists the names, or prefixes that end in *, which the application\n"
+	  "may offer, register, subscribe to and lock (default: all). With\n"
+	  "--own-transactions it also inspects only its own transactions, and reports only\n"
+	  "its own branches.\n" },
 	{ "key revoke",
 	  "usage: treaty key revoke APPLICATION KEY [--allow-unsigned]\n"
 	  "\n"
@@ -616,7 +724,9 @@ static const struct {
 	  "\n"
 	  "  --allow-unsigned    revoke even the last key; any agent can then "
 	  "act as\n"
-	  "                      this application\n" },
+	  "                      this application\n"
+	  "\n"
+	  "While agents_auth is optional, the last key needs --allow-unsigned.\n" },
 	{ "store backup",
 	  "usage: treaty store backup FROM TO [--password-file FILE]\n"
 	  "\n"
@@ -624,7 +734,10 @@ static const struct {
 	  "URL. TO is a new or empty directory; it will hold credentials, so only its\n"
 	  "owner can read it.\n"
 	  "\n"
-	  "  --password-file FILE  password of the database user\n" },
+	  "  --password-file FILE  password of the database user\n"
+	  "\n"
+	  "FROM is only read, and its treatyd may also be stopped. The backup has all that\n"
+	  "was acknowledged before the command began, and is verified as at a start.\n" },
 	{ "store restore",
 	  "usage: treaty store restore FROM TO [--password-file FILE]\n"
 	  "\n"
@@ -632,12 +745,17 @@ static const struct {
 	  "directory or a database URL. Stop every treatyd of the old store first. The\n"
 	  "restored coordinator starts on hold; see treaty hold.\n"
 	  "\n"
-	  "  --password-file FILE  password of the database user\n" },
+	  "  --password-file FILE  password of the database user\n"
+	  "\n"
+	  "The backup is only read. A restore into a database needs room for a copy in\n"
+	  "TMPDIR (default: /var/tmp). See docs/operate/backup.md.\n" },
 	{ "database init",
 	  "usage: treaty database init DSN|@FILE\n"
 	  "\n"
 	  "Store a database's resource id in it, unless it has one, and print the id.\n"
-	  "Agents do this themselves if they may create tables.\n" },
+	  "Agents do this themselves if they may create tables.\n"
+	  "\n"
+	  "See docs/operate/failover.md.\n" },
 	{ "database rename",
 	  "usage: treaty database rename DSN|@FILE\n"
 	  "\n"
@@ -661,7 +779,9 @@ static const struct {
 	  "  --trust-tables LIST  those passed to treaty_at_trust_table()\n"
 	  "  --trust-functions LIST  those passed to treaty_at_trust_function()\n"
 	  "  --undo-table NAME   the service's option undo_table\n"
-	  "  --strict            also exit with 9 if a write is only partly protected\n" },
+	  "  --strict            also exit with 9 if a write is only partly protected\n"
+	  "\n"
+	  "See docs/operate/schema-check.md.\n" },
 	{ "dev",
 	  "usage: treaty dev [--database URL …] [OPTION …] [-- COMMAND …]\n"
 	  "\n"
@@ -701,7 +821,14 @@ static const struct {
 	  "\n"
 	  "Exit status: 0 committed; 121 the command succeeded but is undone; 122 the undo\n"
 	  "is incomplete; 123 outcome unknown; 124 timed out and undone; 125 not started.\n"
-	  "Any other status is the command's, and its changes are undone.\n" },
+	  "Any other status is the command's, and its changes are undone.\n"
+	  "That includes 128 plus a signal, 126 (not executable) and 127 (not found).\n"
+	  "\n"
+	  "The command reaches its databases through a private proxy, which ignores the\n"
+	  "listeners of --config. The global options do not apply. At the timeout the\n"
+	  "command gets SIGTERM, and SIGKILL five seconds later. SIGINT, SIGTERM, SIGHUP\n"
+	  "and SIGQUIT are passed on, and undo its changes whatever it exits with. Its\n"
+	  "environment is described in docs/guides/proxy.md.\n" },
 	{ "store check",
 	  "usage: treaty store check [FILE] [--data-dir DIR]\n"
 	  "\n"
@@ -710,7 +837,11 @@ static const struct {
 	  "that the rows are consistent. Changes nothing; exits with 1 on any "
 	  "problem.\n"
 	  "\n"
-	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
+	  "  --data-dir DIR      data directory of a stopped treatyd\n"
+	  "\n"
+	  "Here and for dump and compact, FILE is treaty.db or its directory (default:\n"
+	  "--data-dir, then TREATY_DATA_DIR). To inspect a live or a remote store, take a\n"
+	  "backup.\n" },
 	{ "store dump",
 	  "usage: treaty store dump [FILE] [--data-dir DIR]\n"
 	  "\n"
@@ -719,14 +850,21 @@ static const struct {
 	  "headers, and business data are omitted.\n"
 	  "\n"
 	  "  --data-dir DIR      data directory of a stopped treatyd\n"
-	  "  --xid XID           only this transaction\n" },
+	  "  --xid XID           only this transaction\n"
+	  "\n"
+	  "Each line has its type in the member \"is\". Omitted values are replaced by their\n"
+	  "lengths. Names, errors, lock keys, business keys and operators' reasons are\n"
+	  "included.\n" },
 	{ "store compact",
 	  "usage: treaty store compact [FILE] [--data-dir DIR]\n"
 	  "\n"
 	  "Rewrite a store to reclaim free space. Needs disk space for both "
 	  "copies.\n"
 	  "\n"
-	  "  --data-dir DIR      data directory of a stopped treatyd\n" },
+	  "  --data-dir DIR      data directory of a stopped treatyd\n"
+	  "\n"
+	  "The new file is compared with the old one row by row, fsynced and renamed, so a\n"
+	  "crash leaves one of them intact. A store with problems is left unchanged.\n" },
 	{ "store copy",
 	  "usage: treaty store copy FROM TO [--password-file FILE]\n"
 	  "\n"
@@ -737,7 +875,10 @@ static const struct {
 	  "running on\n"
 	  "either. FROM is then sealed, and treatyd starts only with TO.\n"
 	  "\n"
-	  "  --password-file FILE  password of the database user\n" },
+	  "  --password-file FILE  password of the database user\n"
+	  "\n"
+	  "The copy includes the ranges of issued numbers. FROM keeps its data. If the\n"
+	  "command is interrupted, repeat it.\n" },
 	{ "store unseal",
 	  "usage: treaty store unseal FROM [TO] [OPTION …]\n"
 	  "\n"
@@ -745,7 +886,9 @@ static const struct {
 	  "again. Refused if a coordinator has run on TO.\n"
 	  "\n"
 	  "  --password-file FILE  password of the database user\n"
-	  "  --force               in place of TO, if it was never used and no longer exists\n" },
+	  "  --force               in place of TO, if it was never used and no longer exists\n"
+	  "\n"
+	  "--force verifies nothing.\n" },
 	{ "top",
 	  "usage: treaty top [OPTION …]\n"
 	  "\n"
@@ -757,7 +900,16 @@ static const struct {
 	  "  --hung              show only transactions that need attention\n"
 	  "  --text TEXT         show only transactions that match this text\n"
 	  "  --interval SPAN     refresh interval: 500ms, 2s (default: 1s)\n"
-	  "  --once              print once and exit\n" },
+	  "  --once              print once and exit\n"
+	  "\n"
+	  "Keys:\n"
+	  "  arrows, Enter  select a transaction, show its details\n"
+	  "  r, t, c        retry, pause or resume it; prompts for a reason\n"
+	  "  s              change the sort order\n"
+	  "  h              show only transactions that need attention\n"
+	  "  /              filter by name or application\n"
+	  "  q              go back, or quit\n"
+	  "  Control-Z      suspend\n" },
 	{ "bench",
 	  "usage: treaty bench [OPTION …]\n"
 	  "\n"
@@ -802,17 +954,34 @@ static const struct {
 	  "required:\n"
 	  "                      treaty key create treaty-bench --out FILE\n"
 	  "  --in-use            run even if the coordinator is in use\n"
-	  "  --html FILE         also write an HTML report with plots\n" },
+	  "  --html FILE         also write an HTML report with plots\n"
+	  "\n"
+	  "Latency runs from the begin, or with --rate from the scheduled start, to the\n"
+	  "acknowledged decision. The first fifth of a run, at most one second, is\n"
+	  "warm-up. Control-C ends the run and reports the results so far. If a run is\n"
+	  "killed, the next one completes its transactions. The exit status is 1 if a\n"
+	  "transaction or a lock remains.\n"
+	  "\n"
+	  "The mode empty has no branches, rollback is AT rolled back, and hot-row is AT\n"
+	  "on one row. Over HTTP there is no AT, the default is tcc, and each transaction\n"
+	  "in flight has its own connection. Seata's protocol has no message or saga.\n"
+	  "--deferred needs the agent protocol, and a mode that registers branches of a\n"
+	  "plain transaction. --unfinished also reports memory use.\n" },
 	{ "status",
 	  "usage: treaty status\n"
 	  "\n"
 	  "Show the coordinator's state, incidents, counters and latency. Also counts\n"
-	  "active transactions by status and age.\n" },
+	  "active transactions by status and age.\n"
+	  "\n"
+	  "Latencies are p50, p95 and p99 since startup. The output also lists orphaned XA\n"
+	  "branches, which are prepared and whose outcome is unknown.\n" },
 	{ "incidents",
 	  "usage: treaty incidents\n"
 	  "\n"
 	  "List the causes for which transactions are stuck, each with its last error and\n"
-	  "the command that suits it, and those that were resolved in the last hour.\n" },
+	  "the command that suits it, and those that were resolved in the last hour.\n"
+	  "\n"
+	  "Each incident has a count, an age and a trend.\n" },
 	{ "ping", "usage: treaty ping\n"
 		  "\n"
 		  "Check that the coordinator is ready. Exits with 0 if it is, "
@@ -825,7 +994,9 @@ static const struct {
 	  "  in ~/.bashrc:  source <(treaty completion bash)\n"
 	  "  in ~/.zshrc, after compinit:  source <(treaty completion zsh)\n"
 	  "  in ~/.config/fish/config.fish:  treaty completion fish | "
-	  "source\n" },
+	  "source\n"
+	  "\n"
+	  "The shells also complete xids and branches, by querying the coordinator.\n" },
 };
 
 static const struct {

@@ -789,7 +789,7 @@ void config_print(struct buf *out, const struct config *c)
 			buf_printf(out, "\n# ---- %s ----\n", s->group);
 		buf_put_char(out, '\n');
 		setting_print_help(out, s);
-		if (!setting_is_text(s)) {
+		if (s->type != SET_TEXT || s->reload) {
 			buf_put_text(out, "# Allowed: ");
 			setting_print_allowed(out, s);
 			buf_put_text(out, s->reload ? "; reloaded on SIGHUP.\n"

@@ -6,7 +6,9 @@
 /* clang-format off */
 const struct setting settings[] = {
 	{ "data_dir", "General", SET_TEXT, AT(data_dir), 0, 0, false,
-	  "Directory of the local store. Created with mode 0700 if it is missing." },
+	  "Directory of the local store. Created with mode 0700 if it is missing. The\n"
+	  "default is /var/lib/treaty if that exists and is writable, otherwise\n"
+	  "./treaty-data." },
 	{ "agents_listen", NULL, SET_TEXT, AT(agents_listen), 0, 0, false,
 	  "Up to 8 addresses for agents, separated by spaces: tcp://host:port,\n"
 	  "tcp://[v6]:port, tls://host:port or ipc:///path. Port 0 selects a free port." },
@@ -79,8 +81,9 @@ const struct setting settings[] = {
 	{ "application_data_total_max", NULL, SET_BYTES,
 	  AT(core.application_data_total_max),
 	  0, 1024 * GIB, true,
-	  "Maximum application data of all active branches, deliveries and sagas; it\n"
-	  "is held in memory." },
+	  "Maximum application data of all active branches, deliveries and sagas; it is\n"
+	  "held in memory. The result of a saga step or TCC try that has already done\n"
+	  "its work is accepted beyond this limit." },
 	{ "participant_max", NULL, SET_BYTES, AT(core.participant_max),
 	  KIB, MIB, true,
 	  "Maximum size of one HTTP participant's URLs and headers." },
@@ -236,13 +239,15 @@ const struct setting settings[] = {
 	{ "http_tls_client_ca", NULL, SET_TEXT, AT(http.tls.client_ca), 0, 0,
 	  false,
 	  "CA certificates (PEM) for mutual TLS. Empty: no client certificates. A\n"
-	  "client with a certificate still needs a login or token." },
+	  "client with a certificate still needs a login or token. The certificate must\n"
+	  "be currently valid and issued for client authentication." },
 	{ "http_tls_client", NULL, SET_REQUIRED, AT(http.tls.client_required),
 	  0, 1, false,
 	  "With http_tls_client_ca: whether clients must present a certificate." },
 	{ "http_names", NULL, SET_WORDS, AT(http.names), 0, 0, false,
 	  "Names accepted in the Host header, separated by spaces, in addition to\n"
-	  "localhost and the address of http_listen." },
+	  "localhost and the address of http_listen. Other names are refused, to\n"
+	  "prevent DNS rebinding." },
 	{ "http_behind_proxy", NULL, SET_YES_NO, AT(http.behind_proxy), 0, 1,
 	  false,
 	  "Set this if only your TLS-terminating proxy can reach http_listen. It\n"
@@ -313,14 +318,20 @@ const struct setting settings[] = {
 
 	{ "http_targets", "HTTP participants", SET_WORDS, AT(http_targets),
 	  0, 0, true,
-	  "URLs that treatyd may call, separated by spaces or on several lines.\n"
-	  "Empty: none. http://host:port/path/ also allows everything below the path,\n"
-	  "and https://*.example/ every host in that domain. Host names must resolve\n"
-	  "to public addresses, or into a listed range such as net:10.0.0.0/8.\n"
-	  "Reloaded on SIGHUP." },
+	  "URLs that treatyd may call. Empty: every HTTP participant is refused at\n"
+	  "registration. https://pay.example/tx/ allows that scheme, host and port (80\n"
+	  "or 443 by default) and the paths below /tx/, compared literally. Without the\n"
+	  "final slash it also allows /tx, and without a path any path.\n"
+	  "http://*.svc.internal:8080/ allows every host in that domain. A host name\n"
+	  "must resolve to a public address, not to a loopback, private, link-local\n"
+	  "(cloud metadata) or other special one, or else into a listed range such as\n"
+	  "net:10.0.0.0/8, which must lie within one non-public range. A literal\n"
+	  "address needs no range. treatyd checks the address for each connection and\n"
+	  "each call." },
 	{ "call_timeout", NULL, SET_TIME, AT(caller.call_ms_max),
 	  1, DAY, false,
-	  "Maximum duration of one call; command_timeout also applies." },
+	  "Maximum duration of one call; command_timeout also applies. So does a\n"
+	  "timeout that was registered with the participant." },
 	{ "connect_timeout", NULL, SET_TIME, AT(caller.connect_ms),
 	  1, HOUR, false,
 	  "Maximum time to establish the connection of a call." },
@@ -329,7 +340,9 @@ const struct setting settings[] = {
 	  "Maximum concurrent calls and idle connections." },
 	{ "calls_per_target_max", NULL, SET_NUMBER,
 	  AT(caller.calls_per_target_max), 1, 100000, false,
-	  "Maximum concurrent calls and idle connections per scheme, host and port." },
+	  "Maximum concurrent calls and idle connections per scheme, host and port.\n"
+	  "After a timeout, that method and path get one call at a time until they\n"
+	  "respond." },
 	{ "call_answer_max", NULL, SET_BYTES, AT(caller.answer_max),
 	  KIB, GIB, false,
 	  "Maximum size of a response body." },
@@ -340,7 +353,8 @@ const struct setting settings[] = {
 	  0, 0, false,
 	  "OTLP/HTTP (JSON) endpoint for spans, such as\n"
 	  "http://127.0.0.1:4318/v1/traces. Empty: no spans are exported, but\n"
-	  "traceparents are still propagated." },
+	  "traceparents are still propagated. Give the whole URL, with its path. HTTPS\n"
+	  "certificates are verified." },
 	{ "otlp_begin_traces", NULL, SET_YES_NO, AT(outlets.otlp.begins),
 	  0, 1, false,
 	  "Start a trace for a transaction that begins without a traceparent." },
@@ -361,7 +375,8 @@ const struct setting settings[] = {
 	  "Maximum number of queued spans. Further ones are dropped." },
 	{ "otlp_transactions_max", NULL, SET_NUMBER, AT(outlets.otlp.gtx_max),
 	  1, 1000000, false,
-	  "Maximum number of active transactions that are traced." },
+	  "Maximum number of active transactions that are traced. There is room for 8\n"
+	  "branches each on average." },
 	{ "webhook_url", NULL, SET_TEXT, AT(outlets.webhook.url), 0, 0, false,
 	  "URL that receives a POST when an incident is opened or resolved, and for\n"
 	  "each transaction that hangs. Empty: no alerts." },
@@ -407,14 +422,16 @@ const struct setting settings[] = {
 	  "that of seata_listen, which with a registry must not be a wildcard." },
 
 	{ "store", "Store and cluster", SET_TEXT, AT(store_url), 0, 0, false,
-	  "\"sqlite\" for a local store in data_dir, or the URL of a remote store that\n"
-	  "a cluster of coordinators can share: postgresql://USER@HOST,HOST/DATABASE,\n"
+	  "\"sqlite\" for a local store in data_dir, or the URL of a remote store that a\n"
+	  "cluster of coordinators can share: postgresql://USER@HOST,HOST/DATABASE,\n"
 	  "with libpq's parameters and schema=NAME, or\n"
-	  "mysql://USER@HOST,HOST:PORT/DATABASE for MariaDB, MySQL and Galera." },
+	  "mysql://USER@HOST,HOST:PORT/DATABASE for MariaDB, MySQL and Galera. treatyd\n"
+	  "skips a mysql:// host that replicates from another server, unless the URL\n"
+	  "has allow_replica=1." },
 	{ "store_password_file", NULL, SET_TEXT, AT(store_password_file), 0, 0,
 	  false,
-	  "File (mode 0600) with the password for the remote store. Empty: libpq\n"
-	  "finds the password, or none is needed." },
+	  "File (mode 0600 or 0440) with the password for the remote store, read for\n"
+	  "each new connection. Empty: libpq finds the password, or none is needed." },
 	{ "store_timeout", NULL, SET_TIME, AT(store_timeout_ms),
 	  100, HOUR, false,
 	  "Timeout for connecting to the remote store and for its responses. After\n"

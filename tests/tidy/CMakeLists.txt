@@ -18,7 +18,10 @@ if(TARGET treatyd AND TARGET treaty_cli)
                    ${treaty_SOURCE_DIR} $<TARGET_FILE:treaty_cli>
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty-relay>
                    $<TARGET_FILE:treaty-proxy>)
-  set_tests_properties(tidy_man PROPERTIES LABELS tidy TIMEOUT 600)
+  add_test(NAME tidy_reference
+           COMMAND ${Python3_EXECUTABLE} ${treaty_SOURCE_DIR}/scripts/manual/reference.py
+                   --check ${treaty_BINARY_DIR}/bin)
+  set_tests_properties(tidy_man tidy_reference PROPERTIES LABELS tidy TIMEOUT 600)
 endif()
 add_test(NAME tidy_protocol
          COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/protocol.py

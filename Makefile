@@ -21,7 +21,10 @@
 #                   BASELINE=COMMIT: compares with it instead of release 0.1.0
 #   make install    PREFIX=/usr/local, SYSCONFDIR=PREFIX/etc, DESTDIR=;
 #                   PROFILE=yes: profile-guided optimization, with GCC 11 or later
-#   make dist       build/treaty-VERSION.tar.gz: the last commit and the built console
+#   make docs       the manual as a site, in build/manual/html; fails on a broken link
+#   make reference  regenerates the references and man pages for settings and the CLI
+#   make dist       build/treaty-VERSION.tar.gz: the last commit, the built console and
+#                   the site; SITE=no or SITE=DIR: as for CONSOLE
 #   make deb        Debian packages from that tarball, in build/deb
 #   make image      container images from those packages; ENGINE=docker or podman
 #                   instead of buildah; BASE=IMAGE: the Debian image to build in
@@ -59,6 +62,8 @@ SEED ?= 1
 prebuilt = $(wildcard tc/console/built/dist)
 CONSOLE ?= $(or $(prebuilt),yes)
 export CONSOLE
+# The site needs npm too, so by default it is built only if the console is.
+site = $(if $(filter yes,$(or $(SITE),$(CONSOLE))),docs)
 build = build $(if $(filter yes,$(CONSOLE)),console)
 export CMAKE_BUILD_PARALLEL_LEVEL ?= $(shell nproc)
 export CLICOLOR_FORCE =
@@ -95,7 +100,7 @@ test:
 	@scripts/test quick
 
 test-slow:
-	@scripts/setup $(build) databases tests slow polyglot mysql postgresql18 go registries helm
+	@scripts/setup $(build) databases tests slow docs polyglot mysql postgresql18 go registries helm
 	@scripts/test slow
 
 bench:
@@ -117,7 +122,7 @@ fuzz:
 	@tests/fuzz/run build/fuzz $(SECONDS)
 
 soak:
-	@scripts/setup $(build) databases tests slow polyglot kafka deb chroot buildah containers \
+	@scripts/setup $(build) databases tests slow docs polyglot kafka deb chroot buildah containers \
 		mysql postgresql18 go registries helm kubernetes
 	@scripts/soak $(COUNT) $(SEED) $(PARTS)
 
@@ -127,12 +132,21 @@ install: deps
 	@cmake --install build/release
 	@[ -n "$(DESTDIR)" ] || ldconfig 2>/dev/null || true # so that libtreaty is found
 
+docs:
+	@scripts/setup docs
+	@scripts/manual/build build/manual build/manual/html
+	@echo "open build/manual/html/index.html"
+
+reference: build/dev
+	@scripts/manual/reference.py build/dev/bin
+
 dist:
 	@$(if $(filter console,$(build)),scripts/setup console)
+	@$(if $(site),scripts/setup docs)
 	@scripts/dist
 
 deb:
-	@MYSQL_CLIENT=libmariadb scripts/setup $(build) deb
+	@MYSQL_CLIENT=libmariadb scripts/setup $(build) $(site) deb
 	@scripts/deb
 
 image: deb
@@ -142,4 +156,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install dist deb image clean
+.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb image clean

@@ -10,6 +10,8 @@ endif()
 # The manual keeps the layout of the source tree, so that its links, its tutorial for two
 # services and the paths in error messages work from the documentation folder.
 install(DIRECTORY ./ DESTINATION ${CMAKE_INSTALL_DOCDIR}/docs PATTERN CMakeLists.txt EXCLUDE)
+# The source tarball comes with the site; see scripts/dist.
+install(DIRECTORY ../scripts/manual/built/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/html OPTIONAL)
 foreach(page README.md README.zh-CN.md CHANGELOG.md SECURITY.md)
   install(FILES ${treaty_SOURCE_DIR}/${page} DESTINATION ${CMAKE_INSTALL_DOCDIR})
 endforeach()

@@ -39,6 +39,9 @@ add_test(NAME console/on_call
 add_test(NAME console/seata
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/seata.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
+add_test(NAME console/manual
+         COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/manual.mjs ${CONSOLE_OUT}
+                 ${treaty_SOURCE_DIR} ${treaty_BINARY_DIR}/../manual)
 add_test(NAME console/lists
          COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/lists.mjs ${CONSOLE_OUT}
                  $<TARGET_FILE:treatyd> ${CONSOLE_OUT}-shots)
@@ -58,6 +61,6 @@ if(TARGET checkout-order)
   set_tests_properties(console/tour PROPERTIES LABELS console TIMEOUT 600)
 endif()
 set_tests_properties(console/code console/pages console/many console/group console/seata
-                     console/on_call console/lists
+                     console/on_call console/lists console/manual
                      PROPERTIES LABELS console TIMEOUT 600)
 treaty_long_first(console/pages)

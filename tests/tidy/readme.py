@@ -6,7 +6,7 @@ usage: readme.py SOURCE_DIR
 Both have the same sections in number and depth, the same code blocks (but for
 comments behind a command), the same tables and the same links to files, and
 link to each other. The links of every page lead to a file, and to a heading in
-it, each file or folder that a page names is there, and README.md leads to every
+it, each file or folder that a page names is there, and docs/README.md leads to every
 page in docs/. Every column of a table has a heading, and every page that code, a
 man page or a dashboard names exists.
 """
@@ -106,8 +106,9 @@ for name in [*PAGES, *pages, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md",
               for link in dead_links(name)]
     wrong += ["%s: there is no %s" % (name, path) for path in files(read(name))
               if not os.path.exists(os.path.join(source, path))]
-wrong += ["README.md does not lead to " + name
-          for name in pages if name not in links(english)]
+index = ["README.md", *links(read("docs/README.md"))]
+wrong += ["docs/README.md does not lead to " + name
+          for name in pages if name.removeprefix("docs/") not in index]
 named = subprocess.run(["git", "-C", source, "grep", "-oE", r"\bdocs/[a-z/-]+\.md"],
                        check=True, capture_output=True, text=True).stdout
 for line in sorted(set(named.splitlines())):

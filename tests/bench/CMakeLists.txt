@@ -18,6 +18,10 @@ add_executable(bench_rows rows_bench.c)
 target_link_libraries(bench_rows PRIVATE fakes live_servers ${TREATY_ALL}
                                          PkgConfig::CMOCKA)
 
+add_executable(bench_bulk bulk_bench.c)
+target_link_libraries(bench_bulk PRIVATE fakes live_servers ${TREATY_ALL}
+                                         PkgConfig::CMOCKA)
+
 add_executable(bench_caller caller_bench.c)
 target_link_libraries(bench_caller PRIVATE fakes ${TREATY_ALL})
 
@@ -33,4 +37,4 @@ target_link_libraries(bench_relay PRIVATE fakes live_servers ${TREATY_ALL}
                                           PkgConfig::CMOCKA)
 
 add_custom_target(bench DEPENDS treatyd treaty_cli treaty-proxy bare distance transfer_load bench_at bench_rows
-                                bench_caller bench_saga bench_relay archive_fill)
+                                bench_bulk bench_caller bench_saga bench_relay archive_fill)

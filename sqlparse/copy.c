@@ -32,6 +32,8 @@ static int add(struct sql_binds *b, size_t number)
 		b->cap = cap;
 	}
 	b->numbers[b->n++] = number;
+	if (number > b->highest)
+		b->highest = number;
 	return OK;
 }
 
@@ -39,7 +41,7 @@ static int add(struct sql_binds *b, size_t number)
 static int rebind(struct sql_binds *b, enum sql_dialect dialect, size_t number,
 		  size_t *out)
 {
-	size_t i = 0;
+	size_t i = number > b->highest ? b->n : 0;
 	int rc;
 
 	if (dialect == SQL_MYSQL)

@@ -493,6 +493,7 @@ struct sql_binds {
 	const struct mem *mem;
 	size_t first; /* number of the copy's first parameter, from 1 */
 	size_t *numbers;
+	size_t highest; /* of them */
 	size_t n;
 	size_t cap;
 	/* PostgreSQL and MySQL: the types that the application gave its parameters, by

@@ -141,6 +141,10 @@ static bool may_list(const struct table *t, const struct row *const *keys,
 static void put_where(struct sql *s, const struct table *t,
 		      const struct row *const *keys, size_t n)
 {
+	/* PostgreSQL expands a list of rows to a chain of OR terms, and SQLite scans the table for
+	 * a bare VALUES. */
+	const bool values = t->dialect != DIALECT_MYSQL && t->n_key > 1;
+
 	buf_put_text(&s->text, " WHERE ");
 	if (n == 1 || !may_list(t, keys, n)) {
 		for (size_t i = 0; i < n; i++) {
@@ -150,15 +154,13 @@ static void put_where(struct sql *s, const struct table *t,
 		return;
 	}
 	put_key_names(s, t);
-	/* SQLite knows no list of row values, but a VALUES. */
-	buf_put_text(&s->text, t->dialect == DIALECT_SQLITE && t->n_key > 1
-				       ? " IN (VALUES "
-				       : " IN (");
+	buf_put_text(&s->text,
+		     values ? " IN (SELECT * FROM (VALUES " : " IN (");
 	for (size_t i = 0; i < n; i++) {
 		buf_put_text(&s->text, i ? ", " : "");
 		put_key_values(s, t, keys[i]);
 	}
-	buf_put_char(&s->text, ')');
+	buf_put_text(&s->text, values ? ") treaty_k)" : ")");
 }
 
 /* ---- statements ---- */

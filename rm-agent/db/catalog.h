@@ -215,6 +215,7 @@ struct catalog_table {
 	bool row_security; /* PostgreSQL: some users see some rows only */
 	/* PostgreSQL: an INSERT cannot return system columns of it. */
 	bool partitioned;
+	bool primary;       /* MySQL: its key is the index PRIMARY */
 	bool without_rowid; /* SQLite */
 	bool triggers;      /* MySQL: it has some that this user sees */
 	/* It ends with the session, so that nobody else could undo a change of

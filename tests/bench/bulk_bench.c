@@ -118,7 +118,8 @@ static void measure_server(const char *name, int which, const char *dsn)
 
 	if (only_server && strcmp(only_server, name) != 0)
 		return;
-	assert_int_equal(servers_start_in(&servers, servers_memory(), which), 0);
+	assert_int_equal(servers_start_in(&servers, servers_memory(), which),
+			 0);
 	write_rig_open(&rig, dsn ? dsn : world_dsn(2));
 	printf("\n| %s | 1 row | 100 | 1,000 | 9,000 | × plain | Growth | Rollback | Growth |\n"
 	       "|---|---|---|---|---|---|---|---|---|\n",

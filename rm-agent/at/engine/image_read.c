@@ -77,10 +77,14 @@ int image_read_merge(struct treaty_at *at, struct image *img,
 		img->n_more = from->n_more;
 	for (size_t i = 0; rc == OK && i < img->n_rows; i++)
 		rc = see(&seen, img, i);
-	for (size_t i = 0; rc == OK && i < from->n_rows; i++)
-		if (!is_seen(&seen, img, &from->rows[i]))
-			rc = image_add(img, from->rows[i].values,
-				       from->rows[i].lock_text);
+	for (size_t i = 0; rc == OK && i < from->n_rows; i++) {
+		if (is_seen(&seen, img, &from->rows[i]))
+			continue;
+		rc = image_add(img, from->rows[i].values,
+			       from->rows[i].lock_text);
+		if (rc == OK && img->table->n_key > 0)
+			rc = see(&seen, img, img->n_rows - 1);
+	}
 	map_fini(&seen);
 	return rc == OK ? OK : at_fail(at, rc, "out of memory for an image");
 }
@@ -137,6 +141,19 @@ static int refuse_too_long(struct treaty_at *at, const struct table *t,
 	return OK;
 }
 
+static int fail_rows_max(struct treaty_at *at, size_t n)
+{
+	return at_fail(at, E_LIMIT,
+		       "the statement touches %zu rows, .rows_max allows %u", n,
+		       at->opt.rows_max);
+}
+
+int image_read_check_size(struct treaty_at *at, const struct image *img)
+{
+	return img->n_rows > at->opt.rows_max ? fail_rows_max(at, img->n_rows)
+					      : limit_image(at, img);
+}
+
 /* The image's columns begin at `from`. */
 static int read_rows(struct treaty_at *at, const struct target *t,
 		     const struct db_result *r, size_t from, struct image *img)
@@ -149,10 +166,7 @@ static int read_rows(struct treaty_at *at, const struct target *t,
 	if (!lock)
 		return at_fail(at, E_NOMEM, "out of memory for an image");
 	if (r->n_rows > at->opt.rows_max)
-		return at_fail(at, E_LIMIT,
-			       "the statement touches %zu rows, .rows_max "
-			       "allows %u",
-			       r->n_rows, at->opt.rows_max);
+		return fail_rows_max(at, r->n_rows);
 	retag_image(t, r, from);
 	rc = refuse_too_long(at, t->table, r, from);
 	for (size_t i = 0; rc == OK && t->cat.lossy.len && i < r->n_rows; i++)
@@ -212,9 +226,6 @@ int image_read(struct treaty_at *at, const struct db_stmt *stmt,
 	return image_read_last(at, t, &r, img);
 }
 
-/* Keys of one read by key; far below every database's limit of parameters. */
-#define KEYS_AT_ONCE 200
-
 /* Rows from.. of the image, by their keys. */
 static int again_stmt(struct treaty_at *at, const struct target *t,
 		      const struct image *of, size_t from, size_t n,
@@ -255,6 +266,7 @@ static int pinned_stmt(struct treaty_at *at, const struct target *t,
 	image_sql_list(&sql, t, BYTES(""));
 	buf_put_text(&sql, " FROM ");
 	quote_table(&sql, DIALECT_MYSQL, t->table->schema, t->table->name);
+	image_sql_force_key(&sql, t);
 	buf_put_text(&sql, " WHERE ");
 	image_sql_pin(&sql, of, t, BYTES(""));
 	buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
@@ -308,7 +320,8 @@ int image_read_again(struct treaty_at *at, const struct target *t,
 		struct image part = *of;
 		struct db_stmt stmt;
 
-		n = n > KEYS_AT_ONCE ? KEYS_AT_ONCE : n;
+		if (n > image_sql_batch(t->table))
+			n = image_sql_batch(t->table);
 		part.rows += from;
 		part.n_rows = n;
 		rc = mysql_text_in_keys(&part)

@@ -23,6 +23,9 @@ MUST_CHECK int image_read_last(struct treaty_at *at, const struct target *t,
 /* Add the rows of `from` whose keys *img does not have. */
 MUST_CHECK int image_read_merge(struct treaty_at *at, struct image *img,
 				const struct image *from);
+/* Checks the limits for an image that several queries have read. E_LIMIT. */
+MUST_CHECK int image_read_check_size(struct treaty_at *at,
+				     const struct image *img);
 /* Remove from *img the rows whose keys `which` has, and add them to *to unless that is
  * NULL. */
 MUST_CHECK int image_read_move(struct treaty_at *at, struct image *img,

@@ -74,6 +74,31 @@ void image_sql_list(struct buf *out, const struct target *t, struct bytes q)
 	buf_put_char(out, ')');
 }
 
+void image_sql_select(struct buf *out, const struct target *t)
+{
+	struct buf q;
+
+	buf_init(&q, out->mem);
+	quote_table(&q, t->table->dialect, BYTES(""), t->table->name);
+	if (buf_error(&q) != OK)
+		out->error = buf_error(&q);
+	buf_put_text(out, "SELECT ");
+	image_sql_list(out, t, buf_bytes(&q));
+	buf_put_text(out, " FROM ");
+	buf_fini(&q);
+}
+
+void image_sql_force_key(struct buf *out, const struct target *t)
+{
+	buf_put_text(out, t->cat.primary ? " FORCE INDEX (PRIMARY)" : "");
+}
+
+/* Under row security, only leakproof operators can use an index. */
+bool image_sql_may_probe(const struct target *t)
+{
+	return t->table->dialect == DIALECT_POSTGRES && !t->cat.row_security;
+}
+
 static int copy(struct buf *out, struct sql_binds *binds,
 		const struct image_source *s, const char *before,
 		struct sql_span span)
@@ -191,9 +216,8 @@ static void put_placeholder(struct buf *out, enum dialect dialect, size_t n)
 		buf_put_char(out, '?');
 }
 
-/* Terms in one pair of brackets, and values in one IN list. SQLite limits the depth of an
- * expression to 1000, and MariaDB turns a list of 1000 values into a subquery. */
-#define GROUP_MAX 100
+/* Terms in one pair of brackets. */
+#define GROUP_MAX 30
 
 struct key_rows {
 	const struct target *target;
@@ -202,6 +226,18 @@ struct key_rows {
 	size_t n;
 	bool stored; /* see mysql_text_in_keys(); a list would mix types */
 };
+
+static void put_bare_value(struct buf *out, const struct key_rows *rows,
+			   size_t row, size_t k)
+{
+	const struct table *t = rows->target->table;
+
+	if (rows->literals)
+		image_sql_literal(out, t->dialect,
+				  row_key(t, &rows->literals->rows[row], k));
+	else
+		put_placeholder(out, t->dialect, 1 + row * t->n_key + k);
+}
 
 /* Key column k of a row, spelled as the catalog wants it. */
 static void put_key_value(struct buf *out, const struct key_rows *rows,
@@ -219,15 +255,16 @@ static void put_key_value(struct buf *out, const struct key_rows *rows,
 			return;
 		}
 	}
+	if (bytes_equal(rows->target->cat.columns[t->key[k]].param,
+			BYTES("%P"))) {
+		put_bare_value(out, rows, row, k);
+		return;
+	}
 	buf_init(&name, out->mem);
 	buf_init(&value, out->mem);
 	put_column(&name, t->dialect, rows->qualifier,
 		   t->columns[t->key[k]].name);
-	if (rows->literals)
-		image_sql_literal(&value, t->dialect,
-				  row_key(t, &rows->literals->rows[row], k));
-	else
-		put_placeholder(&value, t->dialect, 1 + row * t->n_key + k);
+	put_bare_value(&value, rows, row, k);
 	if (buf_error(&name) != OK || buf_error(&value) != OK)
 		out->error = E_NOMEM;
 	else
@@ -286,27 +323,99 @@ static bool key_fits_list(const struct table *t)
 		class == VALUE_TEXT || class == VALUE_BYTES);
 }
 
+static void put_key_list(struct buf *out, const struct key_rows *rows,
+			 size_t first, size_t n, size_t k)
+{
+	const struct table *t = rows->target->table;
+
+	put_column(out, t->dialect, rows->qualifier,
+		   t->columns[t->key[k]].name);
+	for (size_t i = 0; i < n; i++) {
+		buf_put_text(out, i ? ", " : " IN (");
+		put_key_value(out, rows, first + i, k);
+	}
+	buf_put_char(out, ')');
+}
+
+static void put_key_columns(struct buf *out, const struct key_rows *rows)
+{
+	const struct table *t = rows->target->table;
+
+	for (size_t k = 0; k < t->n_key; k++) {
+		buf_put_text(out, k ? ", " : "(");
+		put_column(out, t->dialect, rows->qualifier,
+			   t->columns[t->key[k]].name);
+	}
+	buf_put_char(out, ')');
+}
+
+/* All keys as the table treaty_k. On PostgreSQL, the first row gives the others their types. */
+static void put_key_values(struct buf *out, const struct key_rows *rows)
+{
+	const struct table *t = rows->target->table;
+
+	for (size_t i = 0; i < rows->n; i++) {
+		buf_put_text(out, i ? "), (" : "(VALUES (");
+		for (size_t k = 0; k < t->n_key; k++) {
+			buf_put_text(out, k ? ", " : "");
+			put_key_value(out, rows, i, k);
+			if (i > 0 || t->dialect != DIALECT_POSTGRES)
+				continue;
+			buf_put_text(out, "::");
+			buf_put(out, t->columns[t->key[k]].type);
+		}
+	}
+	buf_put_text(out, ")) treaty_k");
+}
+
+/* MySQL's lists of rows miss matches (see undo/sql.c), and a chain of n terms costs n steps for
+ * each row. A list for each column lets the server skip a whole group of terms by binary search;
+ * "+ 0" hides it from the range optimizer. */
+static void put_group_filter(struct buf *out, const struct key_rows *rows,
+			     size_t first, size_t n)
+{
+	const struct table *t = rows->target->table;
+
+	for (size_t k = 0; k < t->n_key; k++) {
+		enum value_type class = t->columns[t->key[k]].class;
+
+		if (class == VALUE_TIME || class == VALUE_FLOAT ||
+		    class == VALUE_BIT || class == VALUE_TIMESTAMPTZ ||
+		    (class == VALUE_TEXT && rows->stored))
+			continue;
+		buf_put_char(out, '(');
+		put_key_list(out, rows, first, n, k);
+		buf_put_text(out, ") + 0 AND ");
+	}
+}
+
 /* The condition for n rows from `first` on. */
 static void put_key_rows(struct buf *out, const struct key_rows *rows,
 			 size_t first, size_t n)
 {
 	const struct table *t = rows->target->table;
+	const bool mysql = t->dialect == DIALECT_MYSQL;
 	size_t step = 1;
 
 	if (n == 1) {
 		put_key_row(out, rows, first);
 		return;
 	}
-	if (n <= GROUP_MAX && key_fits_list(t) && !rows->stored) {
-		put_column(out, t->dialect, rows->qualifier,
-			   t->columns[t->key[0]].name);
-		for (size_t i = 0; i < n; i++) {
-			buf_put_text(out, i ? ", " : " IN (");
-			put_key_value(out, rows, first + i, 0);
-		}
+	if ((!mysql || n <= KEY_LIST_MAX) && key_fits_list(t) &&
+	    !rows->stored) {
+		put_key_list(out, rows, first, n, 0);
+		return;
+	}
+	if (!mysql && n > GROUP_MAX) {
+		put_key_columns(out, rows);
+		buf_put_text(out, " IN (SELECT * FROM ");
+		put_key_values(out, rows);
 		buf_put_char(out, ')');
 		return;
 	}
+	if (rows->literals && rows->n > KEY_CHAIN_MAX && n < rows->n &&
+	    n <= KEY_LIST_MAX)
+		put_group_filter(out, rows, first, n);
 	while (n > step * GROUP_MAX)
 		step *= GROUP_MAX;
 	for (size_t i = 0; i < n; i += step) {
@@ -316,24 +425,40 @@ static void put_key_rows(struct buf *out, const struct key_rows *rows,
 	buf_put_char(out, ')');
 }
 
-static void key_condition(struct buf *out, const struct target *t, size_t n,
-			  struct bytes q)
+size_t image_sql_batch(const struct table *t)
 {
-	const struct key_rows rows = { .target = t, .qualifier = q, .n = n };
-
-	put_key_rows(out, &rows, 0, n);
+	return t->dialect == DIALECT_POSTGRES || key_fits_list(t)
+		       ? KEY_LIST_MAX
+		       : KEY_CHAIN_MAX;
 }
 
 void image_sql_by_key(struct buf *out, const struct target *t, size_t n)
 {
 	const struct table *table = t->table;
+	const struct key_rows rows = { .target = t, .n = n };
+	const bool probes = n > GROUP_MAX && image_sql_may_probe(t);
 
+	if (probes) {
+		buf_put_text(out, "SELECT treaty_r.* FROM ");
+		put_key_values(out, &rows);
+		buf_put_text(out, ", LATERAL (");
+	}
 	buf_put_text(out, "SELECT ");
 	image_sql_list(out, t, BYTES(""));
 	buf_put_text(out, " FROM ");
 	quote_table(out, table->dialect, table->schema, table->name);
+	if (n > 1)
+		image_sql_force_key(out, t);
 	buf_put_text(out, " WHERE ");
-	key_condition(out, t, n, BYTES(""));
+	if (probes) {
+		put_key_columns(out, &rows);
+		for (size_t k = 0; k < table->n_key; k++)
+			buf_printf(out, "%streaty_k.column%zu",
+				   k ? ", " : " = (", k + 1);
+		buf_put_text(out, ") OFFSET 0) treaty_r");
+		return;
+	}
+	put_key_rows(out, &rows, 0, n);
 	/* A plain read may show an older version of a row that the statement
 	 * left as it was. */
 	if (table->dialect == DIALECT_MYSQL)
@@ -354,7 +479,9 @@ void image_sql_joined(struct buf *out, const struct target *t,
 	buf_put(out, q);
 	buf_put(out, join);
 	buf_put_text(out, "WHERE ");
-	key_condition(out, t, 1, q);
+	put_key_row(out,
+		    &(struct key_rows){ .target = t, .qualifier = q, .n = 1 },
+		    0);
 	buf_put_text(out, MY_ALL_ROWS " LOCK IN SHARE MODE");
 }
 

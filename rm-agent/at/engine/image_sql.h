@@ -19,6 +19,11 @@
 #include "sqlparse/sql.h"
 #include "undo/image.h"
 
+/* The most values in one IN list: MariaDB turns a list of 1000 into a subquery. */
+#define KEY_LIST_MAX 900
+/* The most rows in one chain of OR terms, which the server evaluates for each of them. */
+#define KEY_CHAIN_MAX 100
+
 /* A statement of one table, and what to read it with. */
 struct image_source {
 	const struct sql_script *script;
@@ -32,6 +37,14 @@ struct bytes image_sql_qualifier(const struct image_source *s);
 
 /* The select list, columns qualified by `q` (SQL; may be empty). */
 void image_sql_list(struct buf *out, const struct target *t, struct bytes q);
+
+/* "SELECT list FROM ", columns qualified by the table's name. */
+void image_sql_select(struct buf *out, const struct target *t);
+/* MySQL: the hint behind the table's name that rules out a scan, which would lock every row. */
+void image_sql_force_key(struct buf *out, const struct target *t);
+/* PostgreSQL: whether "LATERAL (… OFFSET 0)" may force one index probe for each key. The
+ * planner itself prefers a scan from about one key in 200 rows. */
+bool image_sql_may_probe(const struct target *t);
 
 /*
  * The rows that an UPDATE or DELETE will change, or a locking SELECT has
@@ -47,6 +60,8 @@ MUST_CHECK int image_sql_before(struct buf *out, struct sql_binds *binds,
  * whatever the column's collation is, and finds one row. */
 bool image_sql_needs_list(const struct table *t, size_t column);
 
+/* The most rows for one image_sql_by_key(). */
+size_t image_sql_batch(const struct table *t);
 /* Rows by key: n rows, one parameter for each key value, row by row. */
 void image_sql_by_key(struct buf *out, const struct target *t, size_t n);
 

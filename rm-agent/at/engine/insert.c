@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/insert.h"
 
+#include "base/hash.h"
 #include "rm-agent/at/cascade/replaced.h"
 #include "rm-agent/at/engine/image_read.h"
 #include "rm-agent/at/engine/insert_sql.h"
@@ -10,6 +11,7 @@
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lookup/insert_select.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/key_lookup.h"
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/lookup/upserted.h"
@@ -273,39 +275,35 @@ static int insert_plain(struct work *w, const struct insert *in)
 
 /* ---- with a conflict clause ---- */
 
+/* Whether the statement can tell which rows it wrote. */
+static bool reports_rows(const struct work *w)
+{
+	return w->at->dialect != DIALECT_MYSQL &&
+	       !(own_returning(w) && w->run->split == AT_SPLIT_NO);
+}
+
 static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 			  struct image *img, size_t *loose)
 {
+	struct insert_lookup how = { .locks = lock,
+				     .indexed_only = reports_rows(w) };
 	const char *why = "";
 	struct sql_binds b;
 	struct buf sql;
-	int rc = OK;
+	int rc = insert_check_conflicts(in, loose, &why);
 
+	if (rc != OK)
+		return refuse(w, why);
+	if (in->n_rows != 1) {
+		rc = key_lookup_read(w, in, how, img);
+		how.match = MATCH_STORED;
+		return rc == OK ? key_lookup_read(w, in, how, img) : rc;
+	}
 	buf_init(&sql, &w->arena->as_mem);
 	inserted_binds_init(w, &b);
-	if (in->st->source == SQL_FROM_SELECT)
-		rc = insert_put_with(in, "", &b, &sql);
-	inserted_put_select(w, &sql);
-	if (rc == OK)
-		rc = insert_put_conflicts(in, &b, &sql, loose, &why);
-	if (rc == E_UNSUPPORTED)
-		return refuse(w, why);
-	if (rc != OK)
-		return at_fail(w->at, rc, "out of memory");
-	if (w->at->dialect == DIALECT_MYSQL)
-		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	if (w->at->dialect == DIALECT_POSTGRES && lock)
-		buf_put_text(&sql, " FOR UPDATE");
-	return rerun_query(w, &sql, &b, lock, img);
-}
-
-static const struct row *find_row(const struct image *img,
-				  const struct row *row)
-{
-	for (size_t i = 0; i < img->n_rows; i++)
-		if (row_same_key(img->table, &img->rows[i], row))
-			return &img->rows[i];
-	return NULL;
+	rc = insert_put_conflicts(in, how, &b, &sql);
+	return rc == OK ? rerun_query(w, &sql, &b, lock, img)
+			: at_fail(w->at, rc, "out of memory");
 }
 
 struct tally {
@@ -315,14 +313,14 @@ struct tally {
 	size_t gone;    /* only before */
 };
 
-static struct tally tally(const struct work *w)
+static struct tally tally(const struct work *w, const struct row *const *before)
 {
 	const struct table *t = w->target->table;
 	struct tally n = { 0 };
 
 	for (size_t i = 0; i < w->after.n_rows; i++) {
 		const struct row *now = &w->after.rows[i];
-		const struct row *was = find_row(&w->before, now);
+		const struct row *was = before[i];
 
 		if (!was)
 			n.fresh++;
@@ -390,42 +388,62 @@ static uint64_t least_count(const struct work *w, const struct tally *n)
 				: n->fresh + n->gone + 2 * n->changed;
 }
 
-/* The same row for the database, however its key is spelled. */
-static bool same_for_database(const struct table *t, const struct row *a,
-			      const struct row *b)
+/* The text by which the database compares a key value; .data NULL: the value itself. */
+static struct bytes compared_key(const struct row *row, size_t k)
 {
-	for (size_t k = 0; k < t->n_key; k++) {
-		struct bytes x =
-			a->lock_text ? a->lock_text[k] : (struct bytes){ 0 };
-		struct bytes y =
-			b->lock_text ? b->lock_text[k] : (struct bytes){ 0 };
+	struct bytes text =
+		row->lock_text ? row->lock_text[k] : (struct bytes){ 0 };
 
-		/* "*": all rows share one lock, which tells nothing. */
-		if (x.data && y.data && !bytes_equal(x, BYTES("*"))
-			    ? !bytes_equal(x, y)
-			    : !value_equal(row_key(t, a, k), row_key(t, b, k)))
-			return false;
-	}
-	return true;
+	/* "*": all rows share one lock, which tells nothing. */
+	return text.data && !bytes_equal(text, BYTES("*"))
+		       ? text
+		       : (struct bytes){ 0 };
 }
 
-static bool is_there(const struct image *img, const struct row *row)
+/* The slot of the hash table that has this row's key, or the empty slot for it. */
+static const struct row **find_slot(const struct row **slots, size_t size,
+				    const struct table *t,
+				    const struct row *row)
 {
-	for (size_t i = 0; i < img->n_rows; i++)
-		if (same_for_database(img->table, &img->rows[i], row))
-			return true;
-	return false;
+	uint64_t hash = 0;
+
+	for (size_t k = 0; k < t->n_key; k++) {
+		struct bytes x = compared_key(row, k);
+
+		hash = hash_bytes(hash, x.data ? x : row_key(t, row, k).data);
+	}
+	for (size_t at = hash % size;; at = (at + 1) % size) {
+		bool same = true;
+
+		for (size_t k = 0; slots[at] && same && k < t->n_key; k++) {
+			struct bytes x = compared_key(row, k),
+				     y = compared_key(slots[at], k);
+
+			same = x.data && y.data
+				       ? bytes_equal(x, y)
+				       : value_equal(row_key(t, row, k),
+						     row_key(t, slots[at], k));
+		}
+		if (same)
+			return &slots[at];
+	}
 }
 
 /* Rows of the before image that are not in *img yet, by key. */
 static int add_rest(struct work *w, struct image *img)
 {
+	const struct table *t = w->target->table;
+	const size_t size = 2 * img->n_rows + 1;
+	const struct row **slots =
+		arena_array(w->arena, size, sizeof(const struct row *));
+	int rc = slots ? OK : E_NOMEM;
 	struct image rest;
-	int rc = OK;
 
-	image_init(&rest, w->arena, w->target->table);
+	image_init(&rest, w->arena, t);
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++)
+		*find_slot(slots, size, t, &img->rows[i]) = &img->rows[i];
 	for (size_t i = 0; rc == OK && i < w->before.n_rows; i++)
-		if (!is_there(img, &w->before.rows[i]))
+		if (!*find_slot(slots, size, t, &w->before.rows[i]))
 			rc = image_add(&rest, w->before.rows[i].values,
 				       w->before.rows[i].lock_text);
 	if (rc != OK)
@@ -436,7 +454,11 @@ static int add_rest(struct work *w, struct image *img)
 /* The rows that the statement gave back, as they are after all of it. */
 static int after_returned(struct work *w, const struct image *returned)
 {
-	int rc = image_read_again(w->at, w->target, returned, &w->after);
+	/* PostgreSQL writes each row once. */
+	int rc = w->at->dialect == DIALECT_POSTGRES && returning_is_final(w)
+			 ? image_read_merge(w->at, &w->after, returned)
+			 : image_read_again(w->at, w->target, returned,
+					    &w->after);
 
 	return rc == OK ? add_rest(w, &w->after) : rc;
 }
@@ -535,6 +557,7 @@ static int explain_missed_row(struct work *w, const struct insert *in,
 			      const struct image *returned)
 {
 	const struct catalog_table *cat = &w->target->cat;
+	const struct row **known;
 	struct image found;
 	size_t loose;
 	int rc;
@@ -545,12 +568,15 @@ static int explain_missed_row(struct work *w, const struct insert *in,
 		return E_AGAIN;
 	image_init(&found, w->arena, w->target->table);
 	rc = read_conflicts(w, in, false, &found, &loose);
+	if (rc == OK)
+		rc = image_read_merge(w->at, &found, &w->before);
 	if (rc != OK)
 		return rc;
+	known = image_pair(returned, &found, w->arena);
+	if (!known)
+		return at_fail(w->at, E_NOMEM, "out of memory");
 	for (size_t i = 0; i < returned->n_rows; i++)
-		if (!(w->fresh && w->fresh[i]) &&
-		    !find_row(&w->before, &returned->rows[i]) &&
-		    !find_row(&found, &returned->rows[i]))
+		if (!(w->fresh && w->fresh[i]) && !known[i])
 			return refuse_unforeseen(w);
 	return E_AGAIN;
 }
@@ -727,36 +753,29 @@ static int no_fit(struct work *w, const struct upserted *u,
 /* SQLite does not count what a REPLACE deletes, nor does MariaDB with RETURNING. A value that
  * the column keeps otherwise, as 2.4 in one of integers, may have met a row that nobody
  * looked for: then the new row is not found by it either. */
-static int check_replaced(struct work *w, const struct insert *in)
+static int check_replaced(struct work *w, const struct insert *in,
+			  const struct row *const *before, size_t loose)
 {
+	const struct row **as_given;
 	struct image found;
-	struct sql_binds b;
-	struct buf sql;
-	int rc = OK;
+	int rc;
 
 	if (action_of(w->st) != SQL_CONFLICT_REPLACE ||
 	    (w->at->dialect == DIALECT_MYSQL && !own_returning(w)) ||
+	    (in->n_rows == 0 && loose > 0) ||
 	    (in->n_rows == 0 && reads_itself(w))) /* it gives other rows now */
 		return OK;
 	image_init(&found, w->arena, w->target->table);
-	buf_init(&sql, &w->arena->as_mem);
-	inserted_binds_init(w, &b);
-	if (in->n_rows == 0)
-		rc = insert_put_with(in, "", &b, &sql);
-	inserted_put_select(w, &sql);
-	if (rc == OK)
-		rc = insert_put_made(in, &b, &sql);
-	if (rc != OK)
-		return at_fail(w->at, rc, "out of memory");
-	if (w->at->dialect == DIALECT_MYSQL)
-		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	rc = rerun_query(w, &sql, &b, false, &found);
+	rc = key_lookup_whole(w, in, &found);
+	as_given = image_pair(&w->after, &found, w->arena);
+	if (!as_given)
+		return at_fail(w->at, E_NOMEM, "out of memory");
 	for (size_t i = 0; rc == OK && i < w->after.n_rows; i++) {
 		const struct row *now = &w->after.rows[i];
-		const struct row *was = find_row(&w->before, now);
+		const struct row *was = before[i];
 
 		if ((!was || !row_equal(w->target->table, was, now)) &&
-		    !find_row(&found, now))
+		    !as_given[i] && loose-- == 0)
 			rc = refuse(
 				w,
 				"the database converted a value given for a unique key; give the value exactly as the column stores it");
@@ -801,6 +820,7 @@ static int insert_conflict(struct work *w, const struct insert *in)
 	struct upserted u = { .in = in,
 			      .ignores =
 				      action_of(w->st) == SQL_CONFLICT_IGNORE };
+	const struct row **before; /* of each row of the after image */
 	size_t loose = 0;
 	struct tally n;
 	int rc = refuse_upserts(w);
@@ -833,21 +853,21 @@ static int insert_conflict(struct work *w, const struct insert *in)
 					     : 0);
 	if (rc != OK)
 		return rc;
-	if (w->at->dialect == DIALECT_MYSQL ||
-	    (own_returning(w) && w->run->split == AT_SPLIT_NO))
-		rc = run_conflict_found(w, &u, loose);
-	else
-		rc = run_conflict_returning(w, in);
+	rc = reports_rows(w) ? run_conflict_returning(w, in)
+			     : run_conflict_found(w, &u, loose);
 	if (rc != OK)
 		return rc;
-	n = tally(w);
+	before = image_pair(&w->after, &w->before, w->arena);
+	if (!before)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	n = tally(w, before);
 	if (!count_fits(w, &n))
 		return no_fit(w, &u, &n);
 	u.exact = w->done.affected == least_count(w, &n);
 	u.all_loose = in->n_rows > 0 && loose == in->n_rows;
 	rc = upserted_verify(w, &u);
 	if (rc == OK)
-		rc = check_replaced(w, in);
+		rc = check_replaced(w, in, before, loose);
 	if (rc == OK && w->st->kind == SQL_REPLACE)
 		rc = replaced_check(w);
 	if (rc != OK)

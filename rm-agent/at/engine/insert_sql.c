@@ -221,6 +221,20 @@ enum insert_given insert_given(const struct insert *in, size_t row,
 	return GIVEN_VALUE;
 }
 
+/* As insert_given(), but also for a query, whose values have no *expr. */
+static enum insert_given given_in_source(const struct insert *in, size_t row,
+					 size_t column,
+					 const struct sql_expr **expr)
+{
+	*expr = NULL;
+	if (in->target->table->columns[column].generated)
+		return GIVEN_UNKNOWN;
+	if (in->n_rows > 0)
+		return insert_given(in, row, column, expr);
+	return in->places[column] == SIZE_MAX ? absent(in, column)
+					      : GIVEN_VALUE;
+}
+
 /* ---- conditions ---- */
 
 static void put_name(const struct insert *in, struct buf *out, size_t column)
@@ -288,12 +302,31 @@ static void end_cast(const struct insert *in, struct buf *out, size_t column)
 	}
 }
 
+static bool is_mysql_string(const struct table *t, size_t column)
+{
+	return t->dialect == DIALECT_MYSQL &&
+	       (has_type(&t->columns[column], "varchar") ||
+		has_type(&t->columns[column], "char"));
+}
+
+/* MySQL would compare each text of the column as a number, without the index. */
+static bool is_number_for_text(const struct insert *in, size_t column,
+			       const struct sql_expr *e)
+{
+	const struct value *v = param_of(in, e);
+
+	return is_mysql_string(in->target->table, column) &&
+	       (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER);
+}
+
 static int put_value(const struct insert *in, struct buf *out,
 		     struct sql_binds *b, size_t column,
 		     const struct sql_expr *e)
 {
 	int rc;
 
+	if (is_number_for_text(in, column, e))
+		buf_put_text(out, "CONCAT");
 	begin_cast(in, out, column);
 	rc = sql_copy(in->script, in->st, e->span, b, out);
 	end_cast(in, out, column);
@@ -303,7 +336,7 @@ static int put_value(const struct insert *in, struct buf *out,
 /* SQLite takes that of an operand on the left, but for one that is said. */
 static void put_collation(struct buf *out, const struct unique *u, size_t i)
 {
-	if (!u->collations)
+	if (!u->collations || u->collations[i].len == 0)
 		return;
 	buf_put_text(out, " COLLATE ");
 	quote_name(out, DIALECT_SQLITE, u->collations[i]);
@@ -362,15 +395,17 @@ static int meets(const struct insert *in, size_t row, const struct unique *u,
 	if (!*can)
 		return refuse_generated(in, u, why);
 	for (size_t i = 0; i < u->n; i++) {
-		switch (insert_given(in, row, u->columns[i], &e)) {
+		switch (given_in_source(in, row, u->columns[i], &e)) {
 		case GIVEN_NULL:
 		case GIVEN_AUTO:
 			*can = false;
 			return OK;
 		case GIVEN_UNKNOWN:
-			*why = "a value of a unique key is an expression whose "
-			       "result cannot be known before it runs; compute "
-			       "it first and give it as a parameter";
+			*why = in->n_rows == 0
+				       ? "a column of a unique key has a default that cannot be known before the statement runs"
+				       : "a value of a unique key is an expression whose "
+					 "result cannot be known before it runs; compute "
+					 "it first and give it as a parameter";
 			return E_UNSUPPORTED;
 		default:
 			break;
@@ -552,21 +587,20 @@ int insert_put_given_parts(const struct insert *in, size_t row,
 	return rc;
 }
 
-int insert_put_keys(const struct insert *in, struct sql_binds *b,
-		    struct buf *out, size_t *n)
+bool insert_row_is_determined(const struct insert *in, size_t row)
 {
-	int rc = OK;
+	struct unique u;
 
-	*n = 0;
-	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
-		struct unique u;
+	return find_determined(in, row, &u);
+}
 
-		if (!find_determined(in, r, &u))
-			continue;
-		buf_put_text(out, (*n)++ ? " OR " : "");
-		rc = put_match(in, r, &u, b, out);
-	}
-	return rc;
+int insert_put_key(const struct insert *in, size_t row, struct sql_binds *b,
+		   struct buf *out)
+{
+	struct unique u;
+
+	return find_determined(in, row, &u) ? put_match(in, row, &u, b, out)
+					    : E_INVALID;
 }
 
 /* ---- the rows that a conflict clause meets ---- */
@@ -584,25 +618,37 @@ static bool is_impossible(const struct insert *in, size_t row)
 	return false;
 }
 
-static int put_row(const struct insert *in, size_t row, struct sql_binds *b,
-		   struct buf *out, bool *any, const char **why)
+int insert_check_conflicts(const struct insert *in, size_t *loose,
+			   const char **why)
 {
-	bool found = false, can;
-	int rc = OK;
-
-	for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++) {
-		const struct unique *u = &in->target->uniques[i];
-
-		rc = meets(in, row, u, &can, why);
-		if (rc != OK || !can)
-			continue;
-		buf_put_text(out, *any ? " OR " : "");
-		rc = put_match(in, row, u, b, out);
-		*any = found = true;
+	*loose = 0;
+	if (in->target->odd_unique) {
+		*why = "the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined";
+		return E_UNSUPPORTED;
 	}
-	if (rc != OK || found || is_impossible(in, row))
-		return rc;
-	return E_NOTFOUND;
+	for (size_t r = 0; r == 0 || r < in->n_rows; r++) {
+		bool found = false, can;
+
+		for (size_t i = 0; i < in->target->n_uniques; i++) {
+			int rc = meets(in, r, &in->target->uniques[i], &can,
+				       why);
+
+			if (rc != OK)
+				return rc;
+			found = found || can;
+		}
+		*loose += !found && (in->n_rows == 0 || !is_impossible(in, r));
+	}
+	return OK;
+}
+
+bool insert_gives_key(const struct insert *in, size_t row,
+		      const struct unique *u)
+{
+	const char *why;
+	bool can;
+
+	return u->n > 0 && meets(in, row, u, &can, &why) == OK && can;
 }
 
 /* ---- INSERT … SELECT ---- */
@@ -646,104 +692,7 @@ void insert_put_selected(const struct insert *in, size_t column,
 	end_cast(in, out, column);
 }
 
-/* One unique key: EXISTS, unless a column is always NULL or made up. */
-static int put_exists(const struct insert *in, const struct unique *u,
-		      struct buf *out, bool *any, const char **why)
-{
-	size_t start = out->len;
-
-	if (has_generated(in, u))
-		return refuse_generated(in, u, why);
-	buf_put_text(out, *any ? " OR " : "");
-	buf_put_text(out, "EXISTS (SELECT 1 FROM treaty_s WHERE ");
-	for (size_t i = 0; i < u->n; i++) {
-		size_t c = u->columns[i];
-		enum insert_given g = GIVEN_VALUE;
-
-		if (in->places[c] == SIZE_MAX)
-			g = absent(in, c);
-		if (g == GIVEN_NULL || g == GIVEN_AUTO) {
-			out->len = start;
-			return OK;
-		}
-		if (g == GIVEN_UNKNOWN) {
-			*why = "a column of a unique key has a default that "
-			       "cannot be known before the statement runs";
-			return E_UNSUPPORTED;
-		}
-		buf_put_text(out, i ? " AND " : "");
-		put_name(in, out, c);
-		buf_put_text(out, " = ");
-		if (g == GIVEN_VALUE)
-			insert_put_selected(in, c, out);
-		else
-			buf_put(out, in->target->defaults[c]);
-		put_collation(out, u, i);
-	}
-	buf_put_char(out, ')');
-	*any = true;
-	return OK;
-}
-
-/* One row of values, by each unique key that it can meet another one by. */
-static int put_all(const struct insert *in, size_t row, struct sql_binds *b,
-		   struct buf *out)
-{
-	const char *why;
-	int rc = OK;
-
-	for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++) {
-		const struct unique *u = &in->target->uniques[i];
-		bool can;
-
-		rc = meets(in, row, u, &can, &why);
-		if (rc != OK || !can)
-			continue;
-		rc = put_match(in, row, u, b, out);
-		buf_put_text(out, " AND ");
-	}
-	buf_put_text(out, "1 = 1");
-	return rc;
-}
-
-int insert_put_made(const struct insert *in, struct sql_binds *b,
-		    struct buf *out)
-{
-	const char *why;
-	int rc = OK;
-
-	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
-		buf_put_text(out, r ? " OR (" : "(");
-		rc = put_all(in, r, b, out);
-		buf_put_char(out, ')');
-	}
-	if (in->n_rows > 0)
-		return rc;
-	for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++) {
-		bool any = false;
-
-		rc = put_exists(in, &in->target->uniques[i], out, &any, &why);
-		buf_put_text(out, any ? " AND " : "");
-	}
-	buf_put_text(out, "1 = 1");
-	return rc;
-}
-
 /* ---- PostgreSQL: keys that triggers set, and NULLS NOT DISTINCT ---- */
-
-/* As insert_given(), but also for a query, whose values have no *expr. */
-static enum insert_given given_in_source(const struct insert *in, size_t row,
-					 size_t column,
-					 const struct sql_expr **expr)
-{
-	*expr = NULL;
-	if (in->target->table->columns[column].generated)
-		return GIVEN_UNKNOWN;
-	if (in->n_rows > 0)
-		return insert_given(in, row, column, expr);
-	return in->places[column] == SIZE_MAX ? absent(in, column)
-					      : GIVEN_VALUE;
-}
 
 static bool is_input_of(const struct insert *in, size_t input, size_t column)
 {
@@ -752,7 +701,7 @@ static bool is_input_of(const struct insert *in, size_t input, size_t column)
 	return inputs ? inputs[input] : input == column;
 }
 
-/* Whether the row needs put_stored_match() for this key, and has all values for it. */
+/* Whether the row needs MATCH_STORED for this key, and has all values for it. */
 static bool needs_stored_match(const struct insert *in, size_t row,
 			       const struct unique *u)
 {
@@ -810,86 +759,303 @@ static int put_stored(const struct insert *in, size_t row, size_t column,
 	return rc;
 }
 
-static void put_key_names(const struct insert *in, struct buf *out)
+/* ---- lookups ---- */
+
+static bool takes_part(const struct insert *in, const struct insert_lookup *how,
+		       size_t row)
+{
+	struct unique u;
+
+	if (how->match == MATCH_STORED)
+		return needs_stored_match(in, row, how->key);
+	if (how->match == MATCH_DETERMINED)
+		return find_determined(in, row, &u) &&
+		       u.columns == how->key->columns;
+	return insert_gives_key(in, row, how->key);
+}
+
+/* MySQL: whether IN compares the row's value as = does, whatever else the list has. */
+static bool fits_list(const struct insert *in, size_t row,
+		      const struct unique *u)
 {
 	const struct table *t = in->target->table;
+	const size_t c = u->columns[0];
+	const struct sql_expr *e;
+	const struct value *v;
 
-	for (size_t k = 0; k < t->n_key; k++) {
-		buf_put_text(out, k ? ", " : "");
-		put_name(in, out, t->key[k]);
+	if (u->n > 1 || insert_given(in, row, c, &e) != GIVEN_VALUE)
+		return false;
+	v = param_of(in, e);
+	if (t->columns[c].class == VALUE_INT)
+		return (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER) &&
+		       !may_convert(in, &t->columns[c], e);
+	return is_mysql_string(t, c) &&
+	       (v ? v->type == VALUE_TEXT
+		  : e->simple == SQL_STRING &&
+				sql_text(in->script, e->span).data[0] == '\'');
+}
+
+size_t insert_next_batch(const struct insert *in,
+			 const struct insert_lookup *how, size_t *from,
+			 size_t to, size_t rows[KEY_LIST_MAX])
+{
+	const bool mysql = in->target->table->dialect == DIALECT_MYSQL;
+	size_t n = 0, max = KEY_LIST_MAX;
+
+	if (how->match == MATCH_STORED ||
+	    in->target->table->dialect == DIALECT_SQLITE)
+		max = KEY_CHAIN_MAX;
+	for (; *from < to; ++*from) {
+		if (!takes_part(in, how, *from))
+			continue;
+		if (mysql && in->n_rows > 0 && !fits_list(in, *from, how->key))
+			max = KEY_CHAIN_MAX;
+		if (n >= max)
+			break;
+		rows[n++] = *from;
+	}
+	return n;
+}
+
+/* The row's value for the i-th column of the key. */
+static int put_part(const struct insert *in, const struct insert_lookup *how,
+		    size_t row, size_t i, struct sql_binds *b, struct buf *out)
+{
+	const size_t c = how->key->columns[i];
+	const struct sql_expr *e;
+
+	if (how->match == MATCH_STORED)
+		return put_stored(in, row, c, b, out);
+	if (given_in_source(in, row, c, &e) != GIVEN_VALUE) {
+		begin_cast(in, out, c);
+		buf_put(out, in->target->defaults[c]);
+		end_cast(in, out, c);
+	} else if (e) {
+		return put_value(in, out, b, c, e);
+	} else {
+		insert_put_selected(in, c, out);
+	}
+	return OK;
+}
+
+/* MySQL's defaults name the table, so they stay out of treaty_k. */
+static bool is_joined(const struct insert *in, size_t column)
+{
+	return in->target->table->dialect != DIALECT_MYSQL ||
+	       in->places[column] != SIZE_MAX;
+}
+
+/* treaty_k: the values of the key, as column1, column2 and so on. They must not bring their own
+ * collation or, on SQLite, affinity, because the comparison could not use the index then. */
+static int put_key_table(const struct insert *in,
+			 const struct insert_lookup *how, const size_t *rows,
+			 size_t n, struct sql_binds *b, struct buf *out)
+{
+	const struct table *t = in->target->table;
+	const bool query = in->n_rows == 0;
+	int rc = OK;
+
+	buf_put_text(out,
+		     query ? "(SELECT DISTINCT 1 AS column0" : "(VALUES (");
+	for (size_t r = 0; r < n; r++) {
+		buf_put_text(out, r ? "), (" : "");
+		for (size_t i = 0; rc == OK && i < how->key->n; i++) {
+			const size_t c = how->key->columns[i];
+			const struct column *column = &t->columns[c];
+			struct bytes collation = { 0 };
+			const uint8_t *end = NULL;
+
+			if (!is_joined(in, c))
+				continue;
+			if (is_mysql_string(t, c))
+				collation = in->target->collations[c];
+			if (collation.len > 0)
+				end = memchr(collation.data, '_',
+					     collation.len);
+			buf_put_text(out, i || query ? ", " : "");
+			buf_put_text(out, end ? "CONVERT("
+					  : t->dialect == DIALECT_SQLITE ? "+"
+									 : "");
+			rc = put_part(in, how, rows[r], i, b, out);
+			if (!query)
+				continue;
+			if (end)
+				buf_printf(out, " USING %.*s) COLLATE %.*s",
+					   (int)(end - collation.data),
+					   (const char *)collation.data,
+					   (int)collation.len,
+					   (const char *)collation.data);
+			else if (t->dialect == DIALECT_POSTGRES &&
+				 column->class == VALUE_TEXT &&
+				 (has_type(column, "text") ||
+				  has_type(column, "character")))
+				buf_put_text(out,
+					     " COLLATE pg_catalog.\"default\"");
+			buf_printf(out, " AS column%zu", i + 1);
+			/* DISTINCT must not merge values that the key tells apart. */
+			if (rc != OK || end || t->dialect == DIALECT_POSTGRES ||
+			    (t->dialect == DIALECT_MYSQL &&
+			     column->class == VALUE_INT))
+				continue;
+			buf_put_text(out, t->dialect == DIALECT_MYSQL
+						  ? ", HEX("
+						  : ", quote(");
+			rc = put_part(in, how, rows[r], i, b, out);
+			buf_printf(out, ") AS exact%zu", i + 1);
+		}
+	}
+	buf_put_text(out, query ? " FROM treaty_s) treaty_k" : ")) treaty_k");
+	return rc;
+}
+
+/* Compares the key with treaty_k if `joined`, else with the values of row 0. */
+static int put_key_equal(const struct insert *in,
+			 const struct insert_lookup *how, bool joined,
+			 struct sql_binds *b, struct buf *out)
+{
+	const bool sqlite = in->target->table->dialect == DIALECT_SQLITE;
+	const struct unique *u = how->key;
+	/* IS NOT DISTINCT FROM could not use the index. */
+	const int terms = u->nulls_equal && how->match == MATCH_STORED ? 2 : 1;
+	int rc = OK;
+
+	for (size_t i = 0; i < u->n; i++) {
+		buf_put_text(out, i ? " AND (" : "(");
+		for (int null = 0; rc == OK && null < terms; null++) {
+			buf_put_text(out, null ? " OR " : "");
+			put_name(in, out, u->columns[i]);
+			buf_put_text(out, null ? " IS NULL AND " : " = ");
+			if (joined && is_joined(in, u->columns[i]))
+				buf_printf(out, "%streaty_k.column%zu",
+					   sqlite ? "+" : "", i + 1);
+			else
+				rc = put_part(in, how, 0, i, b, out);
+			buf_put_text(out, null ? " IS NULL" : "");
+		}
+		put_collation(out, u, i);
+		buf_put_char(out, ')');
+	}
+	return rc;
+}
+
+static void put_predicate(const struct insert_lookup *how, struct buf *out)
+{
+	if (!how->indexed_only || how->key->predicate.len == 0)
+		return;
+	buf_put_text(out, " AND (");
+	buf_put(out, how->key->predicate);
+	buf_put_char(out, ')');
+}
+
+static void put_lookup_lock(const struct table *t, bool locks, struct buf *out)
+{
+	if (t->dialect == DIALECT_MYSQL) {
+		buf_put_text(out, MY_ALL_ROWS " FOR UPDATE");
+	} else if (t->dialect == DIALECT_POSTGRES && locks) {
+		buf_put_text(out, " FOR UPDATE OF ");
+		quote_name(out, t->dialect, t->name);
 	}
 }
 
-/* Neither IS NOT DISTINCT FROM nor a correlated EXISTS could use the index. */
-static int put_stored_match(const struct insert *in, size_t row,
-			    const struct unique *u, struct sql_binds *b,
-			    struct buf *out)
+int insert_put_conflicts(const struct insert *in, struct insert_lookup how,
+			 struct sql_binds *b, struct buf *out)
 {
-	const struct table *t = in->target->table;
+	const struct target *target = in->target;
+	const struct table *t = target->table;
+	size_t indexes = 0, terms = 0;
 	int rc = OK;
 
-	buf_put_char(out, '(');
-	if (in->n_rows == 0) {
-		put_key_names(in, out);
-		buf_put_text(out, ") IN (SELECT ");
-		put_key_names(in, out);
-		buf_put_text(out, " FROM treaty_s, ");
-		quote_table(out, t->dialect, t->schema, t->name);
-		buf_put_text(out, " WHERE ");
+	REQUIRE(in->n_rows == 1);
+	image_sql_select(out, target);
+	quote_table(out, t->dialect, t->schema, t->name);
+	for (size_t i = 0; i < target->n_uniques; i++) {
+		const struct unique *u = &target->uniques[i];
+
+		if (u->index.len == 0 || !insert_gives_key(in, 0, u))
+			continue;
+		buf_put_text(out, indexes++ ? ", " : " FORCE INDEX (");
+		quote_name(out, t->dialect, u->index);
 	}
-	for (size_t i = 0; rc == OK && i < u->n; i++) {
-		buf_put_text(out, i ? " AND (" : "(");
-		put_name(in, out, u->columns[i]);
-		buf_put_text(out, " = ");
-		rc = put_stored(in, row, u->columns[i], b, out);
-		if (rc == OK && u->nulls_equal) {
-			buf_put_text(out, " OR ");
-			put_name(in, out, u->columns[i]);
-			buf_put_text(out, " IS NULL AND ");
-			rc = put_stored(in, row, u->columns[i], b, out);
-			buf_put_text(out, " IS NULL");
-		}
-		buf_put_char(out, ')');
+	buf_put_text(out, indexes ? ") WHERE " : " WHERE ");
+	for (size_t i = 0; rc == OK && i < 2 * target->n_uniques; i++) {
+		how.key = &target->uniques[i / 2];
+		how.match = i % 2 ? MATCH_STORED : MATCH_GIVEN;
+		if (!takes_part(in, &how, 0))
+			continue;
+		buf_put_text(out, terms++ ? " OR " : "");
+		rc = how.match == MATCH_STORED
+			     ? put_key_equal(in, &how, false, b, out)
+			     : put_match(in, 0, how.key, b, out);
+		put_predicate(&how, out);
+	}
+	buf_put_text(out, terms ? "" : "1 = 0");
+	put_lookup_lock(t, how.locks, out);
+	return rc;
+}
+
+/* MySQL would give the values of a derived table a common type and a collation. */
+static int put_mysql_matches(const struct insert *in,
+			     const struct insert_lookup *how,
+			     const size_t *rows, size_t n, struct sql_binds *b,
+			     struct buf *out)
+{
+	bool list = true;
+	int rc = OK;
+
+	for (size_t r = 0; list && r < n; r++)
+		list = fits_list(in, rows[r], how->key);
+	if (list)
+		put_name(in, out, how->key->columns[0]);
+	buf_put_text(out, list ? " IN (" : "(");
+	for (size_t r = 0; rc == OK && r < n; r++) {
+		if (r > 0)
+			buf_put_text(out, list ? ", " : " OR ");
+		rc = list ? put_part(in, how, rows[r], 0, b, out)
+			  : put_match(in, rows[r], how->key, b, out);
 	}
 	buf_put_char(out, ')');
 	return rc;
 }
 
-int insert_put_conflicts(const struct insert *in, struct sql_binds *b,
-			 struct buf *out, size_t *loose, const char **why)
+int insert_put_lookup(const struct insert *in, const struct insert_lookup *how,
+		      const size_t *rows, size_t n, struct sql_binds *b,
+		      struct buf *out)
 {
-	bool any = false;
-	int rc = OK;
+	const struct table *t = in->target->table;
+	const struct unique *u = how->key;
+	const bool mysql = t->dialect == DIALECT_MYSQL;
+	const bool joined = !mysql || in->n_rows == 0;
+	/* Without a usable index, the planner's hash join is the lesser evil. */
+	const bool lateral = image_sql_may_probe(in->target) && !u->unusable &&
+			     (how->indexed_only || u->predicate.len == 0);
+	int rc = in->n_rows == 0 ? insert_put_with(in, "", b, out) : OK;
 
-	*loose = 0;
-	if (in->target->odd_unique) {
-		*why = "the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined";
-		return E_UNSUPPORTED;
+	if (lateral)
+		buf_put_text(out, "SELECT treaty_r.* FROM ");
+	else
+		image_sql_select(out, in->target);
+	if (rc == OK && joined)
+		rc = put_key_table(in, how, rows, n, b, out);
+	if (lateral) {
+		buf_put_text(out, ", LATERAL (");
+		image_sql_select(out, in->target);
+	} else if (joined) {
+		buf_put_text(out, mysql ? " STRAIGHT_JOIN " : " CROSS JOIN ");
 	}
-	if (in->st->source == SQL_FROM_SELECT) {
-		for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++)
-			rc = put_exists(in, &in->target->uniques[i], out, &any,
-					why);
-		*loose = !any;
+	quote_table(out, t->dialect, t->schema, t->name);
+	if (u->index.len > 0) {
+		buf_put_text(out, " FORCE INDEX (");
+		quote_name(out, t->dialect, u->index);
+		buf_put_char(out, ')');
+	} else if (u->columns == t->key) {
+		image_sql_force_key(out, in->target);
 	}
-	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
-		rc = put_row(in, r, b, out, &any, why);
-		if (rc == E_NOTFOUND) {
-			++*loose;
-			rc = OK;
-		}
-	}
-	for (size_t r = 0; r == 0 || r < in->n_rows; r++)
-		for (size_t i = 0; rc == OK && i < in->target->n_uniques; i++) {
-			const struct unique *u = &in->target->uniques[i];
-
-			if (!needs_stored_match(in, r, u))
-				continue;
-			buf_put_text(out, any ? " OR " : "");
-			rc = put_stored_match(in, r, u, b, out);
-			any = true;
-		}
-	if (!any)
-		buf_put_text(out, "1 = 0");
+	buf_put_text(out, " WHERE ");
+	if (rc == OK)
+		rc = joined ? put_key_equal(in, how, true, b, out)
+			    : put_mysql_matches(in, how, rows, n, b, out);
+	put_predicate(how, out);
+	put_lookup_lock(t, how->locks, out);
+	buf_put_text(out, lateral ? " OFFSET 0) treaty_r" : "");
 	return rc;
 }

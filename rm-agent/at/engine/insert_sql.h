@@ -57,10 +57,11 @@ size_t insert_count_numbered(const struct insert *in);
 /* Whether the text gives the key of every row, or the key is a number that the server gives
  * to every row. With .any_way: whether each row is numbered or has a known unique key. */
 bool insert_is_determined(const struct insert *in);
-/* Append the condition that finds the *n rows with known values for a unique key; nothing
- * if there are none. As sql_copy(). */
-MUST_CHECK int insert_put_keys(const struct insert *in, struct sql_binds *b,
-			       struct buf *out, size_t *n);
+/* Whether the text gives a unique key of this row, as insert_is_determined() wants it. */
+bool insert_row_is_determined(const struct insert *in, size_t row);
+/* Append the condition that finds such a row. As sql_copy(). */
+MUST_CHECK int insert_put_key(const struct insert *in, size_t row,
+			      struct sql_binds *b, struct buf *out);
 /* MySQL: whether the server may round or truncate a key, so that this condition misses
  * the row. */
 bool insert_may_convert_key(const struct insert *in);
@@ -72,19 +73,43 @@ MUST_CHECK int insert_put_given_parts(const struct insert *in, size_t row,
 				      struct sql_binds *b, struct buf *out);
 
 /*
- * Append the condition that finds every row that may be in the way of this
- * INSERT by any unique key.
- * E_UNSUPPORTED: cannot be said; *why is a sentence. *loose: how many rows of the
- * INSERT this condition will not find afterwards; for a query, 1 stands for all.
+ * Whether every row that may be in the way of this INSERT can be looked up.
+ * E_UNSUPPORTED: no; *why is a sentence. *loose: how many rows of the INSERT that
+ * lookup will not find afterwards; for a query, 1 stands for all.
  */
-MUST_CHECK int insert_put_conflicts(const struct insert *in,
-				    struct sql_binds *b, struct buf *out,
-				    size_t *loose, const char **why);
+MUST_CHECK int insert_check_conflicts(const struct insert *in, size_t *loose,
+				      const char **why);
+/* Whether the row, or the query as row 0, has a value for each column of the key. */
+bool insert_gives_key(const struct insert *in, size_t row,
+		      const struct unique *u);
 
-/* Append the condition that finds the rows that it has made, if each of their unique keys
- * is as it was given. As insert_put_conflicts(), which went well before. */
-MUST_CHECK int insert_put_made(const struct insert *in, struct sql_binds *b,
-			       struct buf *out);
+enum insert_match {
+	MATCH_GIVEN, /* the key's values as the statement gives them */
+	MATCH_STORED, /* PostgreSQL: as triggers set them, and NULLS NOT DISTINCT */
+	MATCH_DETERMINED, /* as given, but each row by one key only */
+};
+
+struct insert_lookup {
+	const struct unique *key;
+	enum insert_match match;
+	bool locks;        /* on MySQL every lookup does */
+	bool indexed_only; /* rows that a partial index leaves out are not needed */
+};
+
+/* Append the query for the rows in the way of a single row of values, by all keys and
+ * matches at once. As sql_copy(). */
+MUST_CHECK int insert_put_conflicts(const struct insert *in,
+				    struct insert_lookup how,
+				    struct sql_binds *b, struct buf *out);
+/* Collects the rows for one query from *from..to, advances *from, and returns their number. */
+size_t insert_next_batch(const struct insert *in,
+			 const struct insert_lookup *how, size_t *from,
+			 size_t to, size_t rows[KEY_LIST_MAX]);
+/* Append that query. As sql_copy(). */
+MUST_CHECK int insert_put_lookup(const struct insert *in,
+				 const struct insert_lookup *how,
+				 const size_t *rows, size_t n,
+				 struct sql_binds *b, struct buf *out);
 
 /* Append "WITH … treaty_s (c0, c1, …) AS (query lock) ", for INSERT … SELECT. */
 MUST_CHECK int insert_put_with(const struct insert *in, const char *lock,

@@ -247,13 +247,16 @@ static int read_by_json(struct work *w, struct bytes keys,
 	int rc;
 
 	buf_init(&sql, &w->arena->as_mem);
-	buf_put_text(&sql, "SELECT ");
-	image_sql_list(&sql, w->target, BYTES("treaty_t"));
-	buf_put_text(&sql, ", treaty_k.k ->> 0 FROM ");
-	quote_table(&sql, t->dialect, t->schema, t->name);
-	buf_put_text(&sql, " AS treaty_t, pg_catalog.json_array_elements(");
+	buf_put_text(
+		&sql,
+		"SELECT treaty_r.*, treaty_k.k ->> 0 FROM pg_catalog.json_array_elements(");
 	buf_put(&sql, keys);
-	buf_put_text(&sql, "::pg_catalog.json) AS treaty_k (k)");
+	buf_put_text(&sql,
+		     "::pg_catalog.json) AS treaty_k (k), LATERAL (SELECT ");
+	image_sql_list(&sql, w->target, BYTES("treaty_t"));
+	buf_put_text(&sql, " FROM ");
+	quote_table(&sql, t->dialect, t->schema, t->name);
+	buf_put_text(&sql, " AS treaty_t");
 	for (size_t k = 0; k < count_key_texts(t); k++) {
 		buf_put_text(&sql, k ? " AND treaty_t." : " WHERE treaty_t.");
 		put_key_name(&sql, t, k);
@@ -262,6 +265,8 @@ static int read_by_json(struct work *w, struct bytes keys,
 				       : BYTES("pg_catalog.tid"));
 		buf_put_char(&sql, ')');
 	}
+	buf_printf(&sql, "%s) AS treaty_r",
+		   image_sql_may_probe(w->target) ? " OFFSET 0" : "");
 	if (buf_error(&sql) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");
 	stmt.sql = buf_bytes(&sql);

@@ -28,7 +28,10 @@ struct unique {
 	size_t n;
 	/* SQLite: by which collation it compares each of them; NULL: by the column's. */
 	const struct bytes *collations;
-	bool nulls_equal; /* PostgreSQL: NULLS NOT DISTINCT */
+	bool nulls_equal;       /* PostgreSQL: NULLS NOT DISTINCT */
+	struct bytes index;     /* MySQL: its name, if a query may use it */
+	struct bytes predicate; /* SQL, of a partial index; else empty */
+	bool unusable; /* PostgreSQL: the columns' own = cannot search it */
 };
 
 struct value_key;
@@ -67,7 +70,8 @@ struct target {
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */
 	size_t n_uniques;
-	bool odd_unique; /* also one over an expression */
+	const struct bytes *collations; /* MySQL: of each column, or empty */
+	bool odd_unique;                /* also one over an expression */
 	const struct bytes
 		*defaults; /* SQL for each column; .data NULL: none */
 };

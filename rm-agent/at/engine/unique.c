@@ -2,6 +2,8 @@
 
 #include "undo/quote.h"
 
+#include <strings.h>
+
 /*
  * Unique keys and defaults from the catalog: what an INSERT with a conflict
  * clause must look at before it runs.
@@ -9,11 +11,14 @@
 
 /* index, column or NULL (an expression, or a part of the column), in order; SQLite:
  * collation, which need not be the column's; PostgreSQL: NULLS NOT DISTINCT, which
- * pg_index has from version 15 on */
+ * pg_index has from version 15 on; MySQL: whether the index is visible. PostgreSQL and SQLite:
+ * the predicate, or the CREATE INDEX that ends in it. PostgreSQL: see unique.unusable. */
 static const char *const unique_sql[] = {
 	[DIALECT_POSTGRES] =
 		"SELECT i.indexrelid::text, a.attname::text, "
-		"pg_catalog.to_jsonb(i) ->> 'indnullsnotdistinct' "
+		"pg_catalog.to_jsonb(i) ->> 'indnullsnotdistinct', "
+		"pg_catalog.pg_get_expr(i.indpred, i.indrelid), "
+		"(NOT i.indisvalid OR i.indcollation[k.place - 1] <> a.attcollation)::text "
 		"FROM pg_catalog.pg_index i CROSS JOIN LATERAL "
 		"unnest(i.indkey::int2[]) WITH ORDINALITY AS k (n, place) "
 		"LEFT JOIN pg_catalog.pg_attribute a "
@@ -22,12 +27,14 @@ static const char *const unique_sql[] = {
 		"AND k.place <= i.indnkeyatts "
 		"ORDER BY i.indexrelid, k.place",
 	[DIALECT_MYSQL] =
-		"SELECT index_name, IF(sub_part IS NULL, column_name, NULL) "
+		"SELECT index_name, IF(sub_part IS NULL, column_name, NULL), "
+		"1 /*!80000 AND is_visible = 'YES' */ /*M!100600 AND ignored = 'NO' */ "
 		"FROM information_schema.statistics WHERE table_schema = ? "
 		"AND table_name = ? AND non_unique = 0 "
 		"ORDER BY index_name, seq_in_index" MY_ALL_ROWS,
 	[DIALECT_SQLITE] =
-		"SELECT l.name, i.name, i.coll "
+		"SELECT l.name, i.name, i.coll, CASE WHEN l.partial AND ?1 = 'main' THEN "
+		"(SELECT sql FROM main.sqlite_master WHERE type = 'index' AND name = l.name) END "
 		"FROM pragma_index_list(?2, ?1) AS l, "
 		"pragma_index_xinfo(l.name, ?1) AS i "
 		"WHERE l.\"unique\" AND i.key ORDER BY l.seq, i.seqno",
@@ -43,7 +50,7 @@ static const char *const default_sql[] = {
 		"AND a.attgenerated = ''",
 	[DIALECT_MYSQL] =
 		"SELECT column_name, column_default, "
-		"extra LIKE '%DEFAULT_GENERATED%' "
+		"extra LIKE '%DEFAULT_GENERATED%', collation_name "
 		"FROM information_schema.columns WHERE table_schema = ? "
 		"AND table_name = ?" MY_ALL_ROWS,
 	[DIALECT_SQLITE] =
@@ -74,6 +81,27 @@ static int ask(struct target *t, struct db *db, const char *sql, bool any_user,
 	return db_read_catalog(db, &stmt, &t->arena, out);
 }
 
+/* The text behind the WHERE of SQLite's CREATE INDEX. Empty if the word occurs twice, or a
+ * comment might hide it. */
+static struct bytes sqlite_predicate(struct bytes sql)
+{
+	struct bytes found = { 0 };
+
+	for (size_t i = 0; i < sql.len; i++) {
+		const char *p = (const char *)sql.data + i;
+		size_t left = sql.len - i;
+
+		if (left >= 2 && (!memcmp(p, "--", 2) || !memcmp(p, "/*", 2)))
+			return BYTES("");
+		if (left < 5 || strncasecmp(p, "WHERE", 5) != 0)
+			continue;
+		if (found.data)
+			return BYTES("");
+		found = (struct bytes){ sql.data + i + 5, left - 5 };
+	}
+	return found;
+}
+
 /* One index: rows from..to of the answer. */
 static int add_unique(struct target *t, const struct db_result *r, size_t from,
 		      size_t to, struct unique *u)
@@ -96,7 +124,16 @@ static int add_unique(struct target *t, const struct db_result *r, size_t from,
 			columns[u->n++] = c;
 		if (t->table->dialect == DIALECT_SQLITE)
 			collations[i - from] = db_value(r, i, 2).data;
+		if (t->table->dialect == DIALECT_POSTGRES)
+			u->unusable |= bytes_equal(db_value(r, i, 4).data,
+						   BYTES("true"));
 	}
+	if (t->table->dialect == DIALECT_POSTGRES)
+		u->predicate = db_value(r, from, 3).data;
+	else if (t->table->dialect == DIALECT_SQLITE)
+		u->predicate = sqlite_predicate(db_value(r, from, 3).data);
+	else if (bytes_equal(db_value(r, from, 2).data, BYTES("1")))
+		u->index = db_value(r, from, 0).data;
 	u->columns = columns;
 	u->collations = t->table->dialect == DIALECT_SQLITE ? collations : NULL;
 	u->nulls_equal = t->table->dialect == DIALECT_POSTGRES &&
@@ -109,6 +146,7 @@ static int load_uniques(struct target *t, struct db *db)
 	const struct table *table = t->table;
 	struct db_result r;
 	struct unique *list;
+	bool has_key = false;
 	size_t n = 0;
 	int rc = ask(t, db, unique_sql[table->dialect], true, &r);
 
@@ -124,9 +162,20 @@ static int load_uniques(struct target *t, struct db *db)
 		for (to = from + 1; to < r.n_rows; to++)
 			if (!bytes_equal(db_value(&r, to, 0).data, index))
 				break;
+		list[n] = (struct unique){ 0 };
 		rc = add_unique(t, &r, from, to, &list[n]);
-		if (list[n].n == to - from)
+		if (rc != OK || list[n].n != to - from)
+			continue;
+		if (has_key || list[n].n != table->n_key ||
+		    list[n].predicate.len ||
+		    memcmp(list[n].columns, table->key,
+			   table->n_key * sizeof *table->key) != 0) {
 			n++;
+			continue;
+		}
+		list[0] = list[n];
+		list[0].columns = table->key;
+		has_key = true;
 	}
 	t->uniques = list;
 	t->n_uniques = n;
@@ -164,6 +213,8 @@ static int load_defaults(struct target *t, struct db *db)
 	const struct table *table = t->table;
 	struct bytes *list =
 		arena_array(&t->arena, table->n_columns, sizeof *list);
+	struct bytes *collations =
+		arena_array(&t->arena, table->n_columns, sizeof *collations);
 	struct db_result r;
 	int rc = ask(t, db, default_sql[table->dialect], true, &r);
 
@@ -173,11 +224,14 @@ static int load_defaults(struct target *t, struct db *db)
 		rc = ask(t, db, default_sql[table->dialect], false, &r);
 	if (rc != OK)
 		return rc;
-	if (!list)
+	if (!list || !collations)
 		return E_NOMEM;
+	t->collations = collations;
 	for (size_t i = 0; i < r.n_rows; i++) {
 		size_t c = table_find_column(table, db_value(&r, i, 0).data);
 
+		if (c < table->n_columns && table->dialect == DIALECT_MYSQL)
+			collations[c] = db_value(&r, i, 3).data;
 		if (c == table->n_columns ||
 		    db_value(&r, i, 1).type == VALUE_NULL)
 			continue;

@@ -1,6 +1,7 @@
 #include "rm-agent/at/lookup/inserted.h"
 
 #include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/lookup/key_lookup.h"
 #include "rm-agent/at/lookup/lift.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/quote.h"
@@ -18,15 +19,8 @@ void inserted_binds_init(struct work *w, struct sql_binds *binds)
 void inserted_put_select(struct work *w, struct buf *sql)
 {
 	const struct table *t = w->target->table;
-	struct buf q;
 
-	buf_init(&q, &w->arena->as_mem);
-	quote_table(&q, t->dialect, BYTES(""), t->name);
-	if (buf_error(&q) != OK)
-		sql->error = buf_error(&q);
-	buf_put_text(sql, "SELECT ");
-	image_sql_list(sql, w->target, buf_bytes(&q));
-	buf_put_text(sql, " FROM ");
+	image_sql_select(sql, w->target);
 	quote_table(sql, t->dialect, t->schema, t->name);
 	buf_put_text(sql, " WHERE ");
 }
@@ -70,35 +64,53 @@ static void put_number(struct work *w, size_t i, struct buf *sql)
 	buf_printf(sql, " + %zu * @@auto_increment_increment", i);
 }
 
-static void put_numbers(struct work *w, size_t n, struct buf *sql)
+/* `all`: every row was inserted, so the i-th numbered row has the i-th number. */
+static int read_numbered(struct work *w, const struct insert *in, bool all,
+			 struct image *img)
 {
 	const struct table *t = w->target->table;
-
-	quote_name(sql, t->dialect, t->columns[insert_auto_column(t)].name);
-	for (size_t i = 0; i < n; i++) {
-		buf_put_text(sql, i ? ", " : " IN (");
-		put_number(w, i, sql);
-	}
-	buf_put_char(sql, ')');
-}
-
-/* A lookup by a part of the key would lock the gap in which others insert. */
-static int put_composite_keys(struct work *w, const struct insert *in,
-			      struct sql_binds *binds, struct buf *sql)
-{
-	const struct table *t = w->target->table;
-	size_t i = 0;
+	const size_t counter = insert_auto_column(t);
+	/* A lookup by a part of the key would lock the gap in which others insert. */
+	const bool whole_keys = all && t->n_key > 1;
+	const size_t batch = whole_keys ? KEY_CHAIN_MAX : KEY_LIST_MAX;
+	size_t row = 0, number = 0;
+	struct buf sql;
 	int rc = OK;
 
-	for (size_t r = 0; rc == OK && r < in->n_rows; r++) {
-		if (!insert_is_numbered(in, r))
-			continue;
-		buf_put_text(sql, i ? " OR " : "");
-		quote_name(sql, t->dialect,
-			   t->columns[insert_auto_column(t)].name);
-		buf_put_text(sql, " = ");
-		put_number(w, i++, sql);
-		rc = insert_put_given_parts(in, r, binds, sql);
+	buf_init(&sql, &w->arena->as_mem);
+	while (rc == OK && row < in->n_rows) {
+		struct sql_binds binds;
+		size_t n = 0;
+
+		buf_clear(&sql);
+		inserted_binds_init(w, &binds);
+		image_sql_select(&sql, w->target);
+		quote_table(&sql, t->dialect, t->schema, t->name);
+		if (t->n_key > 0 && t->key[0] == counter)
+			image_sql_force_key(&sql, w->target);
+		for (; rc == OK && row < in->n_rows && n < batch; row++) {
+			if (!insert_is_numbered(in, row))
+				continue;
+			if (n == 0 || whole_keys) {
+				buf_put_text(&sql, n ? " OR " : " WHERE ");
+				quote_name(&sql, t->dialect,
+					   t->columns[counter].name);
+			}
+			buf_put_text(&sql, whole_keys ? " = "
+					   : n        ? ", "
+						      : " IN (");
+			put_number(w, number + n++, &sql);
+			if (whole_keys)
+				rc = insert_put_given_parts(in, row, &binds,
+							    &sql);
+		}
+		if (rc != OK)
+			return at_fail(w->at, rc, "out of memory");
+		buf_printf(&sql, "%s" MY_ALL_ROWS " FOR UPDATE",
+			   whole_keys ? "" : ")");
+		number += n;
+		if (n > 0)
+			rc = inserted_query(w, &sql, &binds, img);
 	}
 	return rc;
 }
@@ -106,14 +118,23 @@ static int put_composite_keys(struct work *w, const struct insert *in,
 int inserted_read_numbered(struct work *w, const struct insert *in,
 			   struct image *img)
 {
-	const struct sql_binds none = { 0 };
-	struct buf sql;
+	return read_numbered(w, in, false, img);
+}
 
-	buf_init(&sql, &w->arena->as_mem);
-	inserted_put_select(w, &sql);
-	put_numbers(w, insert_count_numbered(in), &sql);
-	buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
-	return inserted_query(w, &sql, &none, img);
+static int read_in_batches(struct work *w, const struct insert *in,
+			   struct image *img)
+{
+	const struct insert_lookup how = { .match = MATCH_DETERMINED };
+	size_t row = 0;
+	int rc = OK;
+
+	while (row < in->n_rows && insert_row_is_determined(in, row))
+		row++;
+	if (row < in->n_rows)
+		rc = read_numbered(w, in, true, img);
+	if (rc == OK)
+		rc = key_lookup_read(w, in, how, img);
+	return rc == OK ? image_read_check_size(w->at, img) : rc;
 }
 
 /* The one row whose key is the insert id, by a query that stays prepared. */
@@ -141,24 +162,18 @@ int inserted_read(struct work *w, const struct insert *in, struct image *img)
 	struct value *params;
 	struct lift lift;
 	struct buf sql;
-	size_t by_key;
 	int rc;
 
 	if (in->n_rows == 1 && insert_is_numbered(in, 0) && t->n_key == 1 &&
 	    t->key[0] == insert_auto_column(t) && w->done.insert_id &&
 	    !w->st->returning.len)
 		return read_by_insert_id(w, img);
+	if (in->n_rows > 1 || !insert_row_is_determined(in, 0))
+		return read_in_batches(w, in, img);
 	buf_init(&sql, &w->arena->as_mem);
 	lift_inserted_key(&lift, w, in);
 	inserted_put_select(w, &sql);
-	rc = insert_put_keys(in, &lift.binds, &sql, &by_key);
-	if (rc == OK && by_key < in->n_rows) {
-		buf_put_text(&sql, by_key > 0 ? " OR " : "");
-		if (t->n_key > 1)
-			rc = put_composite_keys(w, in, &lift.binds, &sql);
-		else
-			put_numbers(w, insert_count_numbered(in), &sql);
-	}
+	rc = insert_put_key(in, 0, &lift.binds, &sql);
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	if (rc == OK)
@@ -172,8 +187,7 @@ int inserted_read(struct work *w, const struct insert *in, struct image *img)
 	stmt.sql = buf_bytes(&sql);
 	stmt.params = params;
 	stmt.n_params = lift.binds.n;
-	/* Generated numbers stand in the text. */
-	stmt.keep = by_key == in->n_rows && lift_may_keep(&lift, w);
+	stmt.keep = lift_may_keep(&lift, w);
 	return image_read(w->at, &stmt, w->target, img);
 }
 

@@ -515,10 +515,35 @@ static int see_that_all_is_back(struct undoing *u)
 		"the database would write other values back than there were; nothing is undone");
 }
 
+/* PostgreSQL would scan the table once for each batch of keys. With these costs it chooses the
+ * plan that examines the fewest rows. */
+static int prefer_indexes(struct undoing *u)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT pg_catalog.set_config(n, v, true) FROM (VALUES ('cpu_tuple_cost', '10'),"
+			" ('jit', 'off'), ('max_parallel_workers_per_gather', '0')) s (n, v)")
+	};
+	struct db_result r;
+	size_t rows = 0;
+	int rc;
+
+	for (size_t i = 0; i < u->record.n_items; i++)
+		rows += u->record.items[i].before.n_rows +
+			u->record.items[i].after.n_rows;
+	if (db_dialect(u->db) != DIALECT_POSTGRES || rows < 20)
+		return OK;
+	rc = db_exec(u->db, &stmt, &u->arena, &r);
+	return rc == OK ? OK
+			: undoing_retry(u, rc, "setting the planner's costs");
+}
+
 int undoing_check(struct undoing *u)
 {
 	int rc = make_plan(u);
 
+	if (rc == OK)
+		rc = prefer_indexes(u);
 	if (rc == OK)
 		rc = read_all(u);
 	if (rc == OK)

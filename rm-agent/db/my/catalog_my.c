@@ -581,8 +581,11 @@ static int choose_key(struct build *b, const struct db_result *columns,
 		if (unique)
 			rc = whole ? build_unique(b, r, i, i + n, 1)
 				   : add_derived(b, columns, r, i, i + n);
-		if (usable && b->table->n_key == 0)
+		if (usable && b->table->n_key == 0) {
 			read_key(b, columns, r, i, n);
+			b->out->primary =
+				value_is(db_value(r, i, 0), "PRIMARY");
+		}
 	}
 	return rc;
 }

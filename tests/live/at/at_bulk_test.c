@@ -69,9 +69,10 @@ static struct write_meter read_rows_examined(struct write_rig *rig)
 		m.server = (double)read_postgres_rows(w);
 	} else if (w->dialect == DIALECT_MYSQL) {
 		char *status = world_look(
-			w, db_is_mariadb(w->eye)
-				   ? "SHOW GLOBAL STATUS LIKE 'Rows_read'"
-				   : "SHOW GLOBAL STATUS LIKE 'Innodb_rows_read'");
+			w,
+			db_is_mariadb(w->eye)
+				? "SHOW GLOBAL STATUS LIKE 'Rows_read'"
+				: "SHOW GLOBAL STATUS LIKE 'Innodb_rows_read'");
 
 		m.server = strtod(status + strcspn(status, "|") + 1, NULL);
 		free(status);
@@ -91,7 +92,8 @@ static void check_every_form(int which)
 	for (const struct write_form *f = write_forms; f->name; f++)
 		for (size_t i = 0;
 		     write_form_applies(&rig, f) && i < ARRAY_LEN(sizes); i++) {
-			struct write_costs c = write_form_run(&rig, f, sizes[i]);
+			struct write_costs c =
+				write_form_run(&rig, f, sizes[i]);
 			/* The rest is for the catalog. */
 			double own = 10.0 * sizes[i] + 500;
 

@@ -22,7 +22,8 @@ static const struct fixture {
 	{ "by_pair",
 	  "(a int, id varchar(20), u int UNIQUE, n int, PRIMARY KEY (a, id))",
 	  "1, s, i, 0", NULL },
-	{ "by_ints", "(a int, id int, u int UNIQUE, n int, PRIMARY KEY (a, id))",
+	{ "by_ints",
+	  "(a int, id int, u int UNIQUE, n int, PRIMARY KEY (a, id))",
 	  "i, i, i, 0", NULL },
 	{ "by_serial", "(id %S, u int UNIQUE, n int)", "-i, i, 0", NULL },
 	{ "parent",
@@ -30,7 +31,8 @@ static const struct fixture {
 	  "CREATE TABLE child (id int PRIMARY KEY, p int,"
 	  " FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE);\n"
 	  "CREATE INDEX child_p ON child (p)",
-	  "i, i, 0", "INSERT INTO child SELECT id, id FROM parent WHERE id > %o" },
+	  "i, i, 0",
+	  "INSERT INTO child SELECT id, id FROM parent WHERE id > %o" },
 };
 
 #define ALL       "pmys"
@@ -142,8 +144,8 @@ static const char *expand(struct expansion *x, const char *p, int row)
 			struct treaty_value v =
 				treaty_int(*p == '?' ? half : old);
 
-			buf_put(&x->params,
-				(struct bytes){ (const uint8_t *)&v, sizeof v });
+			buf_put(&x->params, (struct bytes){ (const uint8_t *)&v,
+							    sizeof v });
 			buf_printf(out, pg ? "$%zu" : "?",
 				   x->params.len / sizeof v);
 		} else if (*p == 't') {
@@ -225,10 +227,11 @@ void write_rig_open(struct write_rig *rig, const char *dsn)
 	for (size_t i = 0; i < ARRAY_LEN(fixtures); i++)
 		buf_printf(&sql, "DROP TABLE IF EXISTS %s;\n",
 			   fixtures[i].name);
-	buf_put_text(&sql,
-		     "DROP TABLE IF EXISTS numbers;\n"
-		     "CREATE TABLE numbers (i int PRIMARY KEY, s varchar(20));\n"
-		     "INSERT INTO numbers VALUES (0, 'k0')");
+	buf_put_text(
+		&sql,
+		"DROP TABLE IF EXISTS numbers;\n"
+		"CREATE TABLE numbers (i int PRIMARY KEY, s varchar(20));\n"
+		"INSERT INTO numbers VALUES (0, 'k0')");
 	for (int i = 1; i <= rig->table_rows * 3 / 2; i++)
 		buf_printf(&sql, ", (%d, 'k%d')", i, i);
 	buf_printf(&sql, ";\nANALYZE %s numbers",

@@ -204,7 +204,10 @@ static int conflicts(struct fixture *f, struct insert *in, size_t *loose,
 
 	assert_int_equal(insert_init(in, &f->source, NULL, 0, &f->arena, &what),
 			 OK);
-	return insert_put_conflicts(in, &f->binds, &f->out, loose, why);
+	if (insert_check_conflicts(in, loose, why) != OK)
+		return E_UNSUPPORTED;
+	return insert_put_conflicts(in, (struct insert_lookup){ 0 }, &f->binds,
+				    &f->out);
 }
 
 static void test_rows_in_the_way_are_found_by_every_unique_key(void **state)
@@ -216,13 +219,12 @@ static void test_rows_in_the_way_are_found_by_every_unique_key(void **state)
 
 	(void)state;
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,
-		     "REPLACE INTO t VALUES (1, 'a', 2), (3, 'b', 4)");
+		     "REPLACE INTO t VALUES (1, 'a', 2)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), OK);
 	assert_int_equal(loose, 0);
-	assert_string_equal(buf_text(&f.out),
-			    "(\"t\".\"id\" = (1)) OR (\"t\".\"code\" = ('a')) "
-			    "OR (\"t\".\"id\" = (3)) OR (\"t\".\"code\" = "
-			    "('b'))");
+	assert_string_equal(
+		strstr(buf_text(&f.out), "WHERE"),
+		"WHERE (\"t\".\"id\" = (1)) OR (\"t\".\"code\" = ('a'))");
 	assert_true(insert_is_determined(&in));
 	close_fixture(&f);
 }
@@ -247,7 +249,7 @@ static void test_what_cannot_be_known_is_not_guessed(void **state)
 		     "INSERT OR IGNORE INTO t (n) VALUES (2)");
 	assert_int_equal(conflicts(&f, &in, &loose, &why), OK);
 	assert_int_equal(loose, 1);
-	assert_string_equal(buf_text(&f.out), "1 = 0");
+	assert_string_equal(strstr(buf_text(&f.out), "WHERE"), "WHERE 1 = 0");
 	close_fixture(&f);
 	columns[0].rowid = false; /* then nothing can come of it */
 	open_fixture(&f, DIALECT_SQLITE, key_id, 1,

@@ -6,7 +6,7 @@ usage: transfer.py BUILD [--seconds N] [--rounds N] [--only TEXT] [--ways A,B]
 
 A transfer is one UPDATE by key on each database. For each scenario the ways take
 turns, and each figure is the median of the rounds; a share of plain SQL is the
-median of each round's own ratio. No speed is asserted, but the books must balance
+quotient of two such medians. No speed is asserted, but the books must balance
 after every run.
 """
 import argparse
@@ -226,15 +226,13 @@ class Bench:
     def compare(self, scenario, ways):
         """The medians of each way."""
         ways = [way for way in ways if scenario.suits(way)]
-        rounds = []
-        for _ in range(self.options.rounds):
-            runs = {way: self.run(scenario, way)
-                    for way in random.sample(ways, len(ways))}
-            for run in runs.values():
-                run["share"] = run["rate"] / runs["plain"]["rate"]
-            rounds.append(runs)
-        return {way: {figure: statistics.median(r[way][figure] for r in rounds)
-                      for figure in rounds[0][way]} for way in ways}
+        rounds = [{way: self.run(scenario, way) for way in random.sample(ways, len(ways))}
+                  for _ in range(self.options.rounds)]
+        medians = {way: {figure: statistics.median(r[way][figure] for r in rounds)
+                         for figure in rounds[0][way]} for way in ways}
+        for figures in medians.values():
+            figures["share"] = figures["rate"] / medians["plain"]["rate"]
+        return medians
 
 
 def ways_table(figures, counted):

@@ -36,7 +36,7 @@ if(TREATY_PROGRAMS)
   pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
   pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
   pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)
-  # The tests play an agent of release 0.2.0, which used nanomsg.
+  # For samples/nanomsg, and for the tests of the agent protocol.
   pkg_check_modules(NANOMSG IMPORTED_TARGET nanomsg)
   # For brokers/ alone.
   pkg_check_modules(HIREDIS IMPORTED_TARGET hiredis)
@@ -46,7 +46,8 @@ if(TREATY_PROGRAMS)
   list(APPEND TREATY_FOLDERS tc/auth tc/saga tc/core tc/store tc/console tc/door
                              tc/host tc/cli base/sidecar brokers/redis brokers/relay
                              brokers/consume proxy
-                             samples/checkout samples/two-services tests docs packaging)
+                             samples/checkout samples/two-services samples/nanomsg
+                             tests docs packaging)
 endif()
 # Programs link the libraries from these folders of a build.
 set(built_in_rm-agent/lib libtreaty)

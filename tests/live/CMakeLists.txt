@@ -88,6 +88,7 @@ set(treaty $<TARGET_FILE:treaty_cli>)
 # its bytes; the participant in Python of docs/guides/http-participants.md; the
 # sessions of docs/operate/runbook.md, with the trouble that they repair.
 live_script(protocol_docs ${source} ${treatyd})
+live_script(nanomsg_sample ${treatyd} ${treaty} $<TARGET_FILE:nanomsg-publish>)
 live_script(group_docs ${source} ${treatyd} ${treaty})
 live_script(http_participant_docs ${source} ${treatyd})
 live_script(testing_docs ${source} ${treatyd} ${treaty})

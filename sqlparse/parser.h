@@ -207,8 +207,6 @@ bool merge_statement(struct parser *p);
 bool assign_list(struct parser *p, struct sql_assign **items, size_t *n);
 /* SET, RESET, PRAGMA */
 bool set_statement(struct parser *p);
-/* Sets .dump, and takes no token. */
-bool note_dump_statement(struct parser *p);
 bool pragma_statement(struct parser *p);
 /* True with *is false if it is no transaction control. */
 bool txn_statement(struct parser *p, bool *is);

@@ -90,6 +90,7 @@ void xid_state_reset(struct xid_state *s)
 
 const char *xid_state_current(const struct xid_state *s)
 {
+	REQUIRE(s->said || (!*s->xid && !s->pinned));
 	return *s->xid ? s->xid : NULL;
 }
 

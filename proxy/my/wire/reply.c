@@ -146,9 +146,11 @@ static enum mywire_part take_part(struct mywire_reply *r, struct bytes message)
 	case MYWIRE_REPLY_PREPARED:
 		return take_prepared(r, message);
 	case MYWIRE_REPLY_PARAMS:
+		REQUIRE(r->left > 0);
 		r->left--;
 		return MYWIRE_PART_OTHER;
 	case MYWIRE_REPLY_COLUMNS:
+		REQUIRE(r->left > 0);
 		r->left--;
 		return MYWIRE_PART_COLUMN;
 	case MYWIRE_REPLY_PARAMS_END:

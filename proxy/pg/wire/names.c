@@ -46,6 +46,7 @@ struct pg_statement *pg_statement_hold(struct pg_statement *s)
 
 void pg_statement_release(struct pg_statement *s)
 {
+	REQUIRE(!s || s->references > 0);
 	if (!s || --s->references > 0)
 		return;
 	buf_fini(&s->described_types);

@@ -11,6 +11,7 @@
 
 static struct pg_sent *request_at(const struct pg_tracker *t, uint64_t number)
 {
+	REQUIRE(number < t->next && t->next - number <= t->capacity);
 	return &t->ring[number & (t->capacity - 1)];
 }
 
@@ -53,12 +54,14 @@ static void retire_request(struct pg_tracker *t, bool applied)
 	struct pg_sent r = *request_at(t, t->first++);
 	const struct pg_effect *effect = effect_of_request(&r);
 
+	REQUIRE(!ends_group(r.type) || t->n_groups > 0);
 	t->n_groups -= ends_group(r.type);
 	t->n_resets -= effect && effect->resets;
 	if (r.slot) {
 		struct pg_statement *defined =
 			r.type == 'P' ? r.statement : NULL;
 
+		REQUIRE(r.slot->in_flight > 0);
 		r.slot->in_flight--;
 		if (r.type == 'P' && r.hidden && defined && !applied)
 			defined->unsent = true;
@@ -75,6 +78,7 @@ static void retire_unanswered(struct pg_tracker *t)
 	while ((r = oldest_request(t)) &&
 	       (r->type == IGNORED || r->type == COPY_END))
 		retire_request(t, false);
+	REQUIRE(r || t->n_groups == 0);
 	if (!r && t->capacity > RING_KEPT) {
 		mem_free(t->names.mem, t->ring);
 		t->ring = NULL;
@@ -268,6 +272,7 @@ static void begin_copy(struct pg_tracker *t)
 			return;
 		}
 		if (r->type == 'S') {
+			REQUIRE(t->n_groups > 0);
 			r->type = IGNORED;
 			t->n_groups--;
 		}

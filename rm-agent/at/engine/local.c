@@ -258,6 +258,10 @@ static int enlist(struct treaty_at *at, struct treaty_tx *tx, uint64_t wait_ms,
 	int rc = collect_keys(at, &k);
 	struct buf sql;
 
+	/* The images, and so the lock keys, are those of this global transaction. */
+	REQUIRE(at->local.images &&
+		at->local.serial == at->link.serial(at->link.ctx, tx));
+	REQUIRE(k.n_shared <= k.n);
 	buf_init(&sql, &at->local.arena.as_mem);
 	branch_sql_put(&sql, at);
 	if (rc == OK && buf_error(&sql) != OK)
@@ -409,6 +413,7 @@ static int undo_stmts(struct treaty_at *at, struct db_stmt **out, size_t *n)
 	struct buf why;
 	int rc;
 
+	REQUIRE(at->local.record.n_items > 0 && !at->local.sealed);
 	buf_init(&why, at->mem);
 	rc = record_encode(&at->local.record, &limits, &at->local.arena, &parts,
 			   &why);
@@ -562,6 +567,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 	if (rc == OK) {
 		const struct changes_mark mark = changes_mark(at);
 
+		/* No change commits without its undo record. */
+		REQUIRE(!branch_wanted || l->sealed || n_undo > 0);
 		rc = run ? commit_theirs(at, undo, n_undo, run)
 			 : commit_own(at, undo, n_undo);
 		changes_restore(at, mark);

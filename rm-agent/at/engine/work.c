@@ -140,6 +140,7 @@ static void line_up(struct work *w, const struct db_stmt *read)
 		a->stmts[a->n++] = w->look;
 	for (size_t i = 0; i < w->check.n; i++)
 		a->stmts[a->n++] = w->check.stmts[i];
+	REQUIRE(a->n <= ARRAY_LEN(a->stmts));
 	a->stmts[first].parse_first = w->check.lock_sql;
 }
 

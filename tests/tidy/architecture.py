@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/internals/architecture.md leads to what is there.
+"""docs/internals/architecture.md and the parts' READMEs lead to what is there.
 
 usage: architecture.py SOURCE_DIR
 
@@ -35,7 +35,9 @@ def folders_of(root: str) -> list[str]:
 
 
 def main(root: str) -> int:
-    page = read(root, "docs/internals/architecture.md")
+    page = "".join(read(root, path) for path in (
+        "docs/internals/architecture.md", "tc/core/README.md", "tc/door/README.md",
+        "rm-agent/at/README.md", "brokers/README.md"))
     places = re.findall(r"`(\w+(?:\(\)|\[\]))`[^|]*\| `([\w/.-]+\.c)`", page)
     folders = re.findall(r"`((?:[\w-]+/)+)`", page)
     if len(places) < 20 or len(folders) < 20:
@@ -49,7 +51,7 @@ def main(root: str) -> int:
               if not any(("/" + room).endswith("/" + name)
                          for room in rooms)]
     for line in wrong:
-        print("docs/internals/architecture.md:", line)
+        print("architecture.md or a part's README:", line)
     return 1 if wrong else 0
 
 

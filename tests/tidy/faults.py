@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/internals/faults.md names only tests that exist, and all 32 faults.
+"""tests/README.md names only tests that exist, and all 32 faults.
 
     faults.py ROOT
 """
@@ -32,11 +32,11 @@ def missing_faults(text):
 
 
 def main(root):
-    with open(os.path.join(root, "docs/internals/faults.md"), encoding="utf-8") as doc:
+    with open(os.path.join(root, "tests/README.md"), encoding="utf-8") as doc:
         text = doc.read()
     breaches = [*missing_tests(root, text), *missing_faults(text)]
     for breach in breaches:
-        print("docs/internals/faults.md:", breach)
+        print("tests/README.md:", breach)
     return 1 if breaches else 0
 
 

@@ -183,7 +183,7 @@ groups:
           description: >-
             The receiver at webhook_url did not accept it within webhook_keep.
             Run `treaty webhook test`, then `treaty tx list --hung` and `treaty
-            tx list --late`. See docs/operate/alerts.md.
+            tx list --late`. See docs/operate/monitoring.md.
 
       - alert: TreatySpansLost
         expr: rate(treaty_spans_lost_total[10m]) > 0
@@ -194,7 +194,7 @@ groups:
           description: >-
             The collector at otlp_url is down or too slow, or active
             transactions exceed otlp_transactions_max. Transactions are not
-            affected. See docs/operate/traces.md.
+            affected. See docs/operate/monitoring.md.
 
       - alert: TreatyRefuses
         expr: >-

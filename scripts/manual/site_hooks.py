@@ -35,6 +35,7 @@ def as_markdown(path: Path, docs: Path) -> str:
     if path.parent == docs / "man":
         html = subprocess.check_output(["mandoc", "-Thtml", "-Ofragment", path], encoding="utf-8")
         html = re.sub(r"(</?h)([12])", lambda tag: f"{tag[1]}{int(tag[2]) + 1}", html)
+        html = re.sub(r'<a class="Xr"[^>]*>(.*?)</a>', r"\1", html)  # these have no target
         return f"# {path.stem}({path.suffix[1:]})\n\n{html}"
     code = path.read_text("utf-8", errors="replace")
     return f"---\nsearch: {{exclude: true}}\n---\n{title}````{path.suffix[1:]}\n{code}\n````\n"

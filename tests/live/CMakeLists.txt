@@ -143,7 +143,7 @@ live_script(cli_operate ${treatyd} ${treaty})
 live_script(seata_repair ${source} ${treatyd} ${treaty})
 live_script(find ${treatyd} ${treaty})
 live_script(cli_select ${treatyd} ${treaty})
-live_page(search_docs docs/operate/search.md 4)
+live_page(search_docs docs/operate/console.md 4)
 live_script(cli_lost ${treatyd} ${treaty})
 live_script(cli_bench ${treatyd} ${treaty})
 

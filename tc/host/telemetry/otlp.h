@@ -2,7 +2,7 @@
 #define TC_HOST_TELEMETRY_OTLP_H
 
 /*
- * Sends spans to a collector, by OTLP/HTTP with JSON (docs/operate/traces.md).
+ * Sends spans to a collector, by OTLP/HTTP with JSON (docs/operate/monitoring.md).
  *
  * Rules
  * -----

@@ -3,7 +3,7 @@
 
 /*
  * Posts an alert for each incident that is opened or resolved, and for each
- * transaction that becomes hung (docs/operate/alerts.md).
+ * transaction that becomes hung (docs/operate/monitoring.md).
  *
  * Rules
  * -----

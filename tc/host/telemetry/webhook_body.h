@@ -7,7 +7,7 @@
  *   Treaty-Signature: t=1700000000,v1=…
  *
  * t is the time of sending, in seconds since 1970; v1 is the HMAC-SHA256, in
- * hexadecimal, of "t.body" under the secret. docs/operate/alerts.md says how to check
+ * hexadecimal, of "t.body" under the secret. docs/operate/monitoring.md says how to check
  * it.
  */
 

@@ -28,7 +28,7 @@ TO = "http://127.0.0.1:%d" % shop.port
 
 
 def is_signed(header, body):
-    """As docs/operate/alerts.md shows it."""
+    """As docs/operate/monitoring.md shows it."""
     parts = dict(p.split("=", 1) for p in header.split(","))
     if abs(time.time() - int(parts["t"])) > 300:
         return False

@@ -23,7 +23,7 @@ try {
 	cpSync(join(source, 'scripts/manual'), join(small, 'scripts/manual'), { recursive: true });
 	mkdirSync(join(small, 'docs'));
 	writeFileSync(join(small, 'NOTES.md'), '# Notes\n');
-	writeFileSync(join(small, 'docs/unlisted.md'), '# Unlisted\n');
+	writeFileSync(join(small, 'docs', 'unlisted.md'), '# Unlisted\n');
 	const broken = ['gone.md', '#gone', '../gone.c', '../NOTES.md#gone'];
 	const links = [...broken, '../NOTES.md#notes'].map((link) => `[link](${link})`);
 	writeFileSync(join(small, 'docs/README.md'), `# Index\n\n${links.join('\n')}\n`);

@@ -16,6 +16,7 @@ struct allow_list {
 	size_t n_entries;
 	struct address_range *nets;
 	size_t n_nets;
+	bool loopback;
 };
 
 /* ---- reading ---- */
@@ -131,6 +132,10 @@ static int add(struct allow_list *l, struct bytes word, struct buf *why)
 			   ALLOW_LIST_MAX);
 		return E_LIMIT;
 	}
+	if (bytes_equal(word, BYTES("loopback"))) {
+		l->loopback = true;
+		return OK;
+	}
 	if (is_net(word))
 		return add_net(l, word, why);
 	return add_url(l, word, why);
@@ -235,6 +240,24 @@ static const struct entry *find(const struct allow_list *l,
 	return NULL;
 }
 
+static bool is_loopback(const struct address *a)
+{
+	static const struct address v6 = { .v6 = true, .bits[15] = 1 };
+
+	return a->v6 ? address_equal(a, &v6) : a->bits[0] == 127;
+}
+
+static bool fits_loopback(const struct allow_list *l, const struct url *url)
+{
+	struct address a;
+
+	if (!l || !l->loopback)
+		return false;
+	if (url->v4 || url->v6)
+		return address_parse(&a, url->host) == OK && is_loopback(&a);
+	return bytes_equal(url->host, BYTES("localhost"));
+}
+
 static void put_url(struct buf *out, const struct url *url)
 {
 	url_put_origin(out, url);
@@ -244,9 +267,9 @@ static void put_url(struct buf *out, const struct url *url)
 int allow_list_url(const struct allow_list *l, const struct url *url,
 		   struct buf *why)
 {
-	if (find(l, url))
+	if (find(l, url) || fits_loopback(l, url))
 		return OK;
-	if (!l || l->n_entries == 0) {
+	if (!l || (l->n_entries == 0 && !l->loopback)) {
 		buf_put_text(why, "treatyd calls no URLs: its setting "
 				  "http_targets is empty; to allow this one "
 				  "add ");
@@ -313,6 +336,8 @@ int allow_list_address(const struct allow_list *l, const struct url *url,
 			return OK;
 		return refuse_address(url, a, ADDRESS_NEVER, why);
 	}
+	if (fits_loopback(l, url) && is_loopback(a))
+		return OK;
 	kind = address_kind(a);
 	if (kind == ADDRESS_PUBLIC || (kind == ADDRESS_OWN && in_net(l, a)))
 		return OK;

@@ -14,6 +14,7 @@
  *   https://pay.example        any path
  *   http://10.1.2.3:8080/      an address, written in numbers in the URL
  *   net:10.0.0.0/8             names may also lead to addresses of this range
+ *   loopback                   any URL of localhost, 127.0.0.0/8 or ::1
  *
  * A host of the form "*.svc.internal" stands for every name that ends in
  * ".svc.internal".

@@ -319,6 +319,7 @@ const struct setting settings[] = {
 	{ "http_targets", "HTTP participants", SET_WORDS, AT(http_targets),
 	  0, 0, true,
 	  "URLs that treatyd may call. Empty: every HTTP participant is refused at\n"
+	  "For development, the word loopback allows every port on localhost.\n"
 	  "registration. https://pay.example/tx/ allows that scheme, host and port (80\n"
 	  "or 443 by default) and the paths below /tx/, compared literally. Without the\n"
 	  "final slash it also allows /tx, and without a path any path.\n"

@@ -370,6 +370,23 @@ static void expect_address(struct fixture *f, const char *text,
 	assert_int_equal(f->why.len > 0, !allowed);
 }
 
+static void test_loopback_allows_this_machine_only(void **state)
+{
+	struct fixture f;
+
+	(void)state;
+	setup(&f, "loopback http://a");
+	expect_url(&f, "http://127.0.0.1:8080/x", true);
+	expect_url(&f, "https://[::1]:1/", true);
+	expect_url(&f, "http://localhost:3000/", true);
+	expect_url(&f, "http://localhost.example/", false);
+	expect_url(&f, "http://10.1.2.3/", false);
+	expect_address(&f, "http://localhost", "::1", true);
+	expect_address(&f, "http://localhost", "10.1.2.3", false);
+	expect_address(&f, "http://a", "127.0.0.1", false);
+	teardown(&f);
+}
+
 static void test_names_lead_to_public_addresses_or_named_ranges(void **state)
 {
 	struct fixture f;
@@ -557,6 +574,7 @@ int main(void)
 		cmocka_unit_test(
 			test_names_lead_to_public_addresses_or_named_ranges),
 		cmocka_unit_test(test_entries_that_make_no_sense_are_refused),
+		cmocka_unit_test(test_loopback_allows_this_machine_only),
 		cmocka_unit_test(test_there_is_a_limit_of_entries),
 		cmocka_unit_test(test_each_url_of_a_participant_is_asked_about),
 		cmocka_unit_test(test_without_memory_there_is_no_list),

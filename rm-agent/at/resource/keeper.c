@@ -157,7 +157,9 @@ static int purge_defence(struct at_resource *r, struct db *db,
 }
 
 struct left_over {
-	size_t skip; /* rows in front that stay */
+	unsigned age_s;              /* of the youngest row to look at */
+	char stays[XID_LEN_MAX + 1]; /* the xid of a row that stays */
+	size_t skip;                 /* rows in front that stay */
 	bool more;
 	size_t unknown; /* whose outcome the coordinator cannot know */
 	char xid[XID_LEN_MAX + 1]; /* one of them */
@@ -205,7 +207,7 @@ static bool read_branch(const struct db_result *result, size_t row,
 static int purge_some(struct at_resource *r, struct db *db, struct arena *arena,
 		      struct left_over *l)
 {
-	struct value v[2] = { number(arena, LEFT_OVER_S),
+	struct value v[2] = { number(arena, l->age_s),
 			      number(arena, l->skip + LEFT_OVER_MAX) };
 	struct db_stmt stmt = { .sql = bytes_of(r->sql.text[UNDO_LOG_LIST_OLD]),
 				.params = v,
@@ -224,6 +226,8 @@ static int purge_some(struct at_resource *r, struct db *db, struct arena *arena,
 			rc = ask_committed(r, c.xid, l, &gone);
 		if (rc == OK && gone)
 			rc = delete_rows(r, db, &c, 1);
+		else if (*c.xid)
+			memcpy(l->stays, c.xid, sizeof l->stays);
 		l->skip += rc == OK && !gone;
 	}
 	return rc;
@@ -232,7 +236,7 @@ static int purge_some(struct at_resource *r, struct db *db, struct arena *arena,
 static int purge_left_over(struct at_resource *r, struct db *db,
 			   struct arena *arena)
 {
-	struct left_over l = { .more = true };
+	struct left_over l = { .age_s = LEFT_OVER_S, .more = true };
 	int rc = OK;
 
 	while (rc == OK && l.more && !stopping(r)) {
@@ -263,6 +267,22 @@ int keeper_purge(struct at_resource *r)
 	arena_fini(&arena);
 	resource_give(r, db);
 	return rc;
+}
+
+int at_resource_sweep(struct at_resource *r, struct db *db, struct buf *stays)
+{
+	struct left_over l = { .more = true };
+	struct arena arena;
+	int rc = at_resource_flush(r);
+
+	arena_init(&arena, &mem_heap, 0);
+	while (rc == OK && l.more) {
+		arena_reset(&arena);
+		rc = purge_some(r, db, &arena, &l);
+	}
+	arena_fini(&arena);
+	buf_put_text(stays, l.stays);
+	return rc == OK ? buf_error(stays) : rc;
 }
 
 /* ---- the thread ---- */

@@ -148,5 +148,9 @@ void at_resource_without_home(struct at_resource *r, const char *why);
 /* Undo rows of committed branches are deleted now and not later. For tests and
  * a service that is about to stop. Codes as db_exec(). */
 MUST_CHECK int at_resource_flush(struct at_resource *r);
+/* That, and the committed rows that a crash has left, however young. If an undo record
+ * remains, *stays gets its xid. */
+MUST_CHECK int at_resource_sweep(struct at_resource *r, struct db *db,
+				 struct buf *stays);
 
 #endif

@@ -120,7 +120,13 @@ static const struct proxy_setting settings[] = {
 	{ "10min", { "timeout", NULL, SET_TIME, AT(timeout_ms), 100, 30 * DAY, false,
 	  "After this time the command is terminated and its changes are undone." } },
 	{ "5min", { "finish_timeout", NULL, SET_TIME, AT(finish_timeout_ms), 100, 30 * DAY, false,
-	  "How long to wait for the outcome and for phase two." } },
+	  "How long to wait for the outcome and for phase two. `treaty dev` has it too,\n"
+	  "with a default of 30s." } },
+
+	{ "", { "data_dir", "Only for `treaty dev`", SET_TEXT, AT(data_dir), 0, 0, false,
+	  "The coordinator's data directory. Default: a throw-away one." } },
+	{ "0", { "port", NULL, SET_NUMBER, AT(port), 0, 65000, false,
+	  "The agents' port. HTTP and the database servers get the next ones. 0: free ports." } },
 };
 /* clang-format on */
 _Static_assert(ARRAY_LEN(settings) <= 64, "one bit of config_source.seen each");
@@ -326,6 +332,7 @@ void proxy_config_warn_of_variables(void)
 {
 	static const char *const other_uses[] = {
 		"TREATY_COORDINATOR=*",
+		"TREATY_DATA_DIR=*",
 		"TREATY_KEY_FILE=*",
 		"TREATY_TLS_*",
 		/* Kubernetes sets these for a Service named treaty-proxy…. */
@@ -385,6 +392,7 @@ static bool take_action(struct proxy_config *c, const char *argument)
 		enum proxy_action action;
 	} actions[] = {
 		{ "--run", ACTION_RUN },
+		{ "--dev", ACTION_DEV },
 		{ "--check-config", ACTION_CHECK_CONFIG },
 		{ "--print-config", ACTION_PRINT_CONFIG },
 		{ "--version", ACTION_VERSION },
@@ -429,7 +437,7 @@ static int take_option(struct proxy_config *c, char **argv, int *i,
 		else
 			buf_printf(
 				why, "an argument is no option%s; see --help",
-				c->action == ACTION_RUN
+				proxy_config_wraps(c)
 					? ", and the command belongs behind --"
 					: "");
 		return E_INVALID;
@@ -461,10 +469,14 @@ static int read_arguments(struct proxy_config *c, int argc, char **argv,
 	size_t n = 0;
 
 	for (int i = 1; i < argc && rc == OK && !c->command; i++) {
-		if (strcmp(argv[i], "--") == 0 && c->action == ACTION_RUN)
+		if (strcmp(argv[i], "--") == 0 && proxy_config_wraps(c))
 			c->command = argv + i + 1;
 		else if (!take_action(c, argv[i]))
 			rc = take_option(c, argv, &i, &options[n++], why);
+	}
+	if (c->action == ACTION_DEV) {
+		c->strict = true;
+		c->finish_timeout_ms = 30000;
 	}
 	for (size_t i = 0; i < n && rc == OK; i++)
 		if (!options[i].setting)
@@ -502,12 +514,19 @@ static const char *complete_config(struct proxy_config *c)
 			return "the command is missing: treaty run --database URL --coordinator ADDRESS -- COMMAND";
 		if (!*c->application)
 			c->application = "treaty-run";
+	} else if (c->action == ACTION_DEV) {
+		if (c->command && !*c->command)
+			return "the command is missing behind --";
+		if (*c->listen || *c->metrics_listen || *c->tls_cert_file)
+			return "listen, metrics_listen and tls_cert_file do not apply; choose the ports with --port";
+		if (!*c->application)
+			c->application = "treaty-dev";
 	} else if (!*c->listen) {
 		return "no listener; give --listen postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT, or --config FILE";
 	}
-	if (!*c->database)
+	if (!*c->database && c->action != ACTION_DEV)
 		return "no database; give --database postgresql://USER@HOST:PORT/NAME or mysql://USER@HOST:PORT/NAME";
-	if (!*c->coordinator)
+	if (!*c->coordinator && c->action != ACTION_DEV)
 		return "no coordinator; give --coordinator tcp://HOST:7090";
 	if (!*c->application)
 		return "no application; give --application NAME";

@@ -17,6 +17,7 @@
 enum proxy_action {
 	ACTION_SERVE,
 	ACTION_RUN, /* `treaty run` */
+	ACTION_DEV, /* `treaty dev` */
 	ACTION_CHECK_CONFIG,
 	ACTION_PRINT_CONFIG,
 	ACTION_VERSION,
@@ -28,7 +29,7 @@ struct proxy_config {
 	struct arena arena;
 	bool in_use; /* by a thread that outlives the proxy: it is never freed */
 	enum proxy_action action;
-	char **command; /* ACTION_RUN: points into argv */
+	char **command; /* NULL, or points into argv */
 
 	const char *listen, *database, *password_file;
 	const char *coordinator, *application, *key_file;
@@ -53,10 +54,27 @@ struct proxy_config {
 	const char *triggers, *unprotected;
 	const char *trust_tables, *trust_functions;
 
-	const char *name; /* these four: ACTION_RUN only */
+	const char *name; /* these three: ACTION_RUN only */
 	const char *business_key;
-	uint64_t timeout_ms, finish_timeout_ms;
+	uint64_t timeout_ms;
+	uint64_t finish_timeout_ms;
+	const char *data_dir; /* these two: ACTION_DEV only */
+	uint64_t port;
 };
+
+/* Whether the proxy wraps a command, behind listeners of its own choice. */
+static inline bool proxy_config_wraps(const struct proxy_config *c)
+{
+	return c->action == ACTION_RUN || c->action == ACTION_DEV;
+}
+
+/* The name by which the user called the program. */
+static inline const char *proxy_config_program(const struct proxy_config *c)
+{
+	return c->action == ACTION_RUN   ? "treaty run"
+	       : c->action == ACTION_DEV ? "treaty dev"
+					 : "treaty-proxy";
+}
 
 /* Reads the command line and the file that it names. *c must not move, and needs
  * proxy_config_fini() in any case. E_INVALID, E_IO: *why says what to change. */

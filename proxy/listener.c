@@ -80,6 +80,12 @@ static const char *bind_and_listen(struct listener *l,
 	    bind(fd, address, len) == 0 &&
 	    (!l->path || chmod(l->path, mode) == 0) &&
 	    listen(fd, SOMAXCONN) == 0) {
+		struct sockaddr_in bound = { 0 };
+
+		len = sizeof bound;
+		if (address->sa_family == AF_INET && l->port == 0 &&
+		    getsockname(fd, (struct sockaddr *)&bound, &len) == 0)
+			l->port = ntohs(bound.sin_port);
 		l->fd = fd;
 		return NULL;
 	}

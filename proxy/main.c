@@ -4,6 +4,7 @@
 #include "base/os/clock.h"
 #include "base/sidecar/exporter.h"
 #include "base/sidecar/secret.h"
+#include "proxy/dev/dev.h"
 #include "proxy/metrics.h"
 #include "proxy/phase_two.h"
 #include "proxy/run/run.h"
@@ -54,8 +55,7 @@ static void print_error(const struct proxy_config *c, struct buf *why)
 
 	buf_init(&masked, &mem_heap);
 	credential_put(&masked, buf_bytes(why));
-	(void)fprintf(stderr, "%s: %s\n",
-		      c->action == ACTION_RUN ? "treaty run" : "treaty-proxy",
+	(void)fprintf(stderr, "%s: %s\n", proxy_config_program(c),
 		      masked.len > 0 ? buf_text(&masked) : "out of memory");
 	buf_fini(&masked);
 }
@@ -175,16 +175,20 @@ static int run_action(struct proxy_config *c, struct buf *why)
 
 	/* The standard error of `treaty run` belongs to its command. */
 	if (c->action != ACTION_SERVE && level == LOG_LEVEL_INFO)
-		level = c->action == ACTION_RUN ? LOG_LEVEL_WARN
-						: LOG_LEVEL_ERROR;
-	treaty_set_log(write_log_line, NULL, (enum treaty_log_level)level);
-	if (c->action != ACTION_RUN)
+		level = proxy_config_wraps(c) ? LOG_LEVEL_WARN
+					      : LOG_LEVEL_ERROR;
+	treaty_set_log(c->action == ACTION_DEV ? dev_print_log_line
+					       : write_log_line,
+		       NULL, (enum treaty_log_level)level);
+	if (!proxy_config_wraps(c))
 		secret_hide_memory();
 	if (proxy_init(&proxy, c, why) != OK)
-		status = c->action == ACTION_RUN ? RUN_EXIT_NOT_STARTED
-						 : EXIT_CONFIG;
+		status = proxy_config_wraps(c) ? RUN_EXIT_NOT_STARTED
+					       : EXIT_CONFIG;
 	else if (c->action == ACTION_RUN)
 		status = run_in_transaction(&proxy, why);
+	else if (c->action == ACTION_DEV)
+		status = dev_run(&proxy, why);
 	else if (c->action == ACTION_CHECK_CONFIG)
 		status = check_config(&proxy, why);
 	else
@@ -202,7 +206,7 @@ int main(int argc, char *argv[])
 	buf_init(&why, &mem_heap);
 	buf_init(&text, &mem_heap);
 	if (proxy_config_load(&config, argc, argv, &why) != OK)
-		status = config.action == ACTION_RUN ? RUN_EXIT_NOT_STARTED
+		status = proxy_config_wraps(&config) ? RUN_EXIT_NOT_STARTED
 						     : EXIT_CONFIG;
 	else if (config.action == ACTION_HELP)
 		buf_put_text(&text, usage);

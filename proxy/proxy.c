@@ -178,7 +178,7 @@ int proxy_init(struct proxy *p, struct proxy_config *config, struct buf *why)
 	if (rc == OK)
 		rc = primary_init(p);
 	/* `treaty run` makes private listeners, and may share a daemon's file. */
-	if (rc == OK && config->action != ACTION_RUN)
+	if (rc == OK && !proxy_config_wraps(config))
 		rc = read_listeners(p, why);
 	return rc;
 }
@@ -255,7 +255,7 @@ static void fit_descriptor_limit(struct proxy *p)
 	p->connections_max = limit.rlim_cur > reserved + 2
 				     ? (limit.rlim_cur - reserved) / 2
 				     : 1;
-	if (p->config->action != ACTION_RUN)
+	if (!proxy_config_wraps(p->config))
 		LOG_WARN(
 			"connections_max is lowered to fit the limit on open files; raise LimitNOFILE",
 			LOG_U("connections_max", p->connections_max),

@@ -92,7 +92,8 @@ static bool count_refusal(struct session *s, size_t reason,
 		t->window_end_ms = now_ms + WINDOW_MS;
 		t->logged = 0;
 	}
-	logs = t->logged < LINES_PER_WINDOW;
+	logs = t->logged < LINES_PER_WINDOW ||
+	       s->proxy->config->action == ACTION_DEV;
 	t->total++;
 	t->logged += logs;
 	*suppressed = t->suppressed;
@@ -121,15 +122,23 @@ void refusals_note(struct session *s, const char *sqlstate, const char *message,
 	if (sql.len > 0)
 		put_without_literals(&statement, s->upstream->dialect, options,
 				     sql);
-	LOG_WARN("statement refused", LOG_S("reason", reasons[reason].name),
-		 LOG_S("xid", scope.xid),
-		 LOG_B("database", buf_bytes(&database)),
-		 LOG_S("user", s->login.user),
-		 LOG_S("application_name", s->login.application),
-		 LOG_S("client", s->peer), LOG_U("connection", s->id),
-		 LOG_U("suppressed", suppressed),
-		 LOG_B("statement", buf_bytes(&statement)),
-		 LOG_S("error", message));
+	if (s->proxy->config->action == ACTION_DEV)
+		LOG_WARN("statement refused",
+			 LOG_B("statement", buf_bytes(&statement)),
+			 LOG_S("error", message),
+			 LOG_B("database", buf_bytes(&database)),
+			 LOG_S("xid", scope.xid));
+	else
+		LOG_WARN("statement refused",
+			 LOG_S("reason", reasons[reason].name),
+			 LOG_S("xid", scope.xid),
+			 LOG_B("database", buf_bytes(&database)),
+			 LOG_S("user", s->login.user),
+			 LOG_S("application_name", s->login.application),
+			 LOG_S("client", s->peer), LOG_U("connection", s->id),
+			 LOG_U("suppressed", suppressed),
+			 LOG_B("statement", buf_bytes(&statement)),
+			 LOG_S("error", message));
 	buf_fini(&database);
 	buf_fini(&statement);
 }

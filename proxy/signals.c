@@ -17,6 +17,8 @@ int signals_open(bool for_child)
 	if (for_child) {
 		(void)sigaddset(&set, SIGQUIT);
 		(void)sigaddset(&set, SIGCHLD);
+		/* While it is ignored, exit statuses are lost. */
+		(void)signal(SIGCHLD, SIG_DFL);
 	}
 	(void)signal(SIGPIPE, SIG_IGN);
 	(void)sigprocmask(SIG_BLOCK, &set, NULL);

@@ -5,14 +5,14 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* libpq names a socket by a port. Upstream i gets PG_PORT + i. */
 #define PG_PORT 5432u
-/* A path in the directory. It is under /tmp, since a socket's path is short. */
-#define PATH_SIZE 96
 
 static const struct listener *listener_of(const struct proxy *p,
 					  const struct proxy_database *db)
@@ -31,16 +31,17 @@ static const struct proxy_database *first_database(const struct proxy *p,
 
 /* ---- files ---- */
 
-/* Empties `text`. */
-static int write_private_file(const struct run_directory *d, const char *name,
-			      struct buf *text, struct buf *why)
+int run_directory_write(const struct run_directory *d, const char *name,
+			struct buf *text, struct buf *why)
 {
-	char path[PATH_SIZE];
+	char path[PATH_MAX], staged[PATH_MAX];
 	int fd, rc = buf_error(text);
 
 	(void)snprintf(path, sizeof path, "%s/%s", d->path, name);
-	fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t)text->len) {
+	(void)snprintf(staged, sizeof staged, "%s/.%s-XXXXXX", d->path, name);
+	fd = mkostemp(staged, O_CLOEXEC);
+	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t)text->len ||
+	    rename(staged, path) != 0) {
 		buf_printf(why, "cannot write %s: %s", path, strerror(errno));
 		rc = E_IO;
 	}
@@ -75,8 +76,15 @@ static void put_mysql_option(struct buf *out, const char *name,
 static void put_mysql_options(struct buf *out, const struct proxy *p,
 			      const struct proxy_database *db)
 {
-	buf_put_text(out, "[client]\nhost=localhost\nprotocol=socket\n");
-	put_mysql_option(out, "socket", listener_of(p, db)->path);
+	const struct listener *l = listener_of(p, db);
+
+	if (l->path)
+		buf_put_text(out,
+			     "[client]\nhost=localhost\nprotocol=socket\n");
+	else
+		buf_printf(out, "[client]\nhost=%s\nprotocol=tcp\nport=%u\n",
+			   l->host, l->port);
+	put_mysql_option(out, "socket", l->path);
 	put_mysql_option(out, "user", db->url.user);
 	put_mysql_option(out, "password", db->url.password);
 	buf_put_text(out, "[mysql]\n");
@@ -108,58 +116,85 @@ static int write_client_files(const struct run_directory *d,
 	for (size_t i = 0; i < p->n_databases; i++)
 		put_pgpass_line(&text, p, &p->databases[i]);
 	if (text.len > 0)
-		rc = write_private_file(d, "pgpass", &text, why);
+		rc = run_directory_write(d, "pgpass", &text, why);
 	if (rc == OK && mysql) {
 		put_mysql_options(&text, p, mysql);
-		rc = write_private_file(d, "my.cnf", &text, why);
+		rc = run_directory_write(d, "my.cnf", &text, why);
 	}
 	for (size_t i = 0; i < p->n_databases && rc == OK; i++) {
 		if (p->databases[i].upstream->dialect != DIALECT_MYSQL)
 			continue;
 		(void)snprintf(name, sizeof name, "%zu.cnf", i + 1);
 		put_mysql_options(&text, p, &p->databases[i]);
-		rc = write_private_file(d, name, &text, why);
+		rc = run_directory_write(d, name, &text, why);
 	}
 	return rc;
 }
 
 int run_directory_make(struct run_directory *d, struct proxy *p,
-		       struct buf *why)
+		       const char *path, struct buf *why)
 {
-	(void)snprintf(d->path, sizeof d->path, "/tmp/treaty-run-XXXXXX");
-	if (!mkdtemp(d->path)) {
-		buf_printf(why, "cannot make a directory in /tmp: %s",
+	/* Not in $TMPDIR, because a socket's path must be short. */
+	char *name =
+		arena_text(&p->config->arena,
+			   bytes_of(path ? path : "/tmp/treaty-run-XXXXXX"));
+
+	if (!name)
+		return E_NOMEM;
+	run_directory_remove(&(struct run_directory){ path });
+	if (path ? mkdir(name, 0700) != 0 : !mkdtemp(name)) {
+		buf_printf(why, "cannot make the directory %s: %s", name,
 			   strerror(errno));
-		d->path[0] = '\0';
 		return E_IO;
 	}
-	for (unsigned i = 0; i < p->n_upstreams; i++) {
-		enum dialect dialect = p->upstreams[i].dialect;
-		char *path = arena_alloc(&p->config->arena, PATH_SIZE);
+	d->path = name;
+	return OK;
+}
 
-		if (!path)
-			return E_NOMEM;
-		if (dialect == DIALECT_POSTGRES)
-			(void)snprintf(path, PATH_SIZE, "%s/.s.PGSQL.%u",
-				       d->path, PG_PORT + i);
-		else
-			(void)snprintf(path, PATH_SIZE, "%s/mysql%u.sock",
-				       d->path, i + 1);
-		p->listeners[p->n_listeners++] = (struct listener){
-			.url = path,
-			.dialect = dialect,
-			.path = path,
-			.port = (uint16_t)(PG_PORT + i),
-			.upstream = &p->upstreams[i],
-			.fd = -1,
-		};
+int run_directory_listen(const struct run_directory *d, struct proxy *p,
+			 struct buf *why)
+{
+	struct proxy_config *c = p->config;
+	int rc = OK;
+
+	for (unsigned i = 0; i < p->n_upstreams && rc == OK; i++) {
+		const struct upstream *u = &p->upstreams[i];
+		struct listener *l = &p->listeners[p->n_listeners++];
+		unsigned port = c->port ? (unsigned)c->port + 2 + i : 0;
+		bool tcp = c->action == ACTION_DEV;
+		struct buf url;
+
+		/* With peer authentication, a port would lend our login to every local user. */
+		for (size_t h = 0; h < u->n_hosts; h++)
+			tcp &= !u->hosts[h].socket;
+		buf_init(&url, &c->arena.as_mem);
+		if (tcp) {
+			buf_printf(&url, "127.0.0.1:%u", port);
+			*l = (struct listener){ .url = buf_text(&url),
+						.dialect = u->dialect,
+						.host = "127.0.0.1",
+						.fd = -1 };
+		} else {
+			port = PG_PORT + i;
+			if (u->dialect == DIALECT_POSTGRES)
+				buf_printf(&url, "postgresql://%s/.s.PGSQL.%u",
+					   d->path, port);
+			else
+				buf_printf(&url, "mysql://%s/mysql%u.sock",
+					   d->path, i + 1);
+			rc = listener_parse(l, &c->arena, buf_text(&url), why);
+		}
+		l->port = (uint16_t)port;
+		l->upstream = u;
 	}
-	return write_client_files(d, p, why);
+	if (rc == OK)
+		rc = proxy_listen(p, why);
+	return rc == OK ? write_client_files(d, p, why) : rc;
 }
 
 void run_directory_remove(struct run_directory *d)
 {
-	DIR *dir = *d->path ? opendir(d->path) : NULL;
+	DIR *dir = d->path ? opendir(d->path) : NULL;
 	const struct dirent *entry;
 
 	if (!dir)
@@ -168,101 +203,116 @@ void run_directory_remove(struct run_directory *d)
 		(void)unlinkat(dirfd(dir), entry->d_name, 0);
 	(void)closedir(dir);
 	(void)rmdir(d->path);
-	d->path[0] = '\0';
+	d->path = NULL;
 }
 
 /* ---- variables ---- */
 
-static bool set_variable(const char *name, const char *format, ...)
-	PRINTF_LIKE(2, 3);
-static bool set_variable(const char *name, const char *format, ...)
+void run_put_variable(struct buf *list, const char *format, ...)
 {
-	struct buf value;
 	va_list args;
-	bool done;
 
-	buf_init(&value, &mem_heap);
 	va_start(args, format);
-	buf_vprintf(&value, format, args);
+	buf_vprintf(list, format, args);
 	va_end(args);
-	done = buf_error(&value) == OK &&
-	       setenv(name, buf_text(&value), 1) == 0;
-	buf_fini(&value);
-	return done;
+	buf_put_char(list, '\0');
 }
 
-/* TREATY_DATABASE_n is a URL without the password. */
-static bool set_database_variables(const struct run_directory *d,
-				   const struct proxy *p, size_t i)
+void run_put_url(struct buf *out, const struct run_directory *d,
+		 const struct proxy *p, size_t database, bool with_password)
 {
-	const struct proxy_database *db = &p->databases[i];
-	const struct listener *l = listener_of(p, db);
-	bool mysql = l->dialect == DIALECT_MYSQL, done;
-	struct buf url;
-	char name[48];
+	const struct database_url *url = &p->databases[database].url;
+	const struct listener *l = listener_of(p, &p->databases[database]);
+	bool mysql = l->dialect == DIALECT_MYSQL;
 
-	buf_init(&url, &mem_heap);
-	buf_printf(&url, "%s://", database_url_scheme_name(l->dialect));
-	url_put_escaped(&url, bytes_of(db->url.user));
-	buf_printf(&url, "%s%s/", db->url.user ? "@" : "",
-		   mysql ? "localhost" : "");
-	url_put_escaped(&url, bytes_of(db->url.name));
-	if (mysql)
-		buf_printf(&url, "?socket=%s", l->path);
+	buf_printf(out, "%s://", database_url_scheme_name(l->dialect));
+	url_put_escaped(out, bytes_of(url->user));
+	if (with_password && url->user && url->password) {
+		buf_put_char(out, ':');
+		url_put_escaped(out, bytes_of(url->password));
+	}
+	buf_put_text(out, url->user ? "@" : "");
+	if (l->path)
+		buf_put_text(out, mysql ? "localhost/" : "/");
 	else
-		buf_printf(&url, "?host=%s&port=%u", d->path, l->port);
-	(void)snprintf(name, sizeof name, "TREATY_DATABASE_%zu", i + 1);
-	done = buf_error(&url) == OK &&
-	       set_variable(name, "%s", buf_text(&url));
-	buf_fini(&url);
-	(void)snprintf(name, sizeof name, "TREATY_MYSQL_CNF_%zu", i + 1);
-	return done &&
-	       (!mysql || set_variable(name, "%s/%zu.cnf", d->path, i + 1));
+		buf_printf(out, "%s:%u/", l->host, l->port);
+	url_put_escaped(out, bytes_of(url->name));
+	if (!l->path)
+		return;
+	buf_put_text(out, mysql ? "?socket=" : "?host=");
+	for (const char *c = mysql ? l->path : d->path; *c; c++) {
+		if (*c == '/')
+			buf_put_char(out, '/');
+		else
+			url_put_escaped(
+				out, (struct bytes){ (const uint8_t *)c, 1 });
+	}
+	if (!mysql)
+		buf_printf(out, "&port=%u", l->port);
 }
 
-static bool set_postgres_variables(const struct run_directory *d,
-				   const struct proxy *p, const char *xid)
+static void put_postgres_variables(struct buf *list,
+				   const struct run_directory *d,
+				   const struct proxy_database *db,
+				   const struct listener *l)
 {
-	const struct proxy_database *db = first_database(p, DIALECT_POSTGRES);
-	const char *options = getenv("PGOPTIONS");
-	char pgpass[PATH_SIZE];
+	char pgpass[PATH_MAX];
 
-	/* A real server refuses the option, so libpq cannot bypass the proxy. */
-	if (!set_variable("PGOPTIONS", "%s%s-c treaty_xid=%s",
-			  options ? options : "", options ? " " : "", xid))
-		return false;
-	if (!db)
-		return true;
-	(void)unsetenv("PGHOSTADDR");
-	(void)unsetenv("PGSERVICE");
+	run_put_variable(list, "PGHOSTADDR");
+	run_put_variable(list, "PGSERVICE");
 	(void)snprintf(pgpass, sizeof pgpass, "%s/pgpass", d->path);
 	if (access(pgpass, F_OK) == 0) {
-		(void)unsetenv("PGPASSWORD");
-		if (!set_variable("PGPASSFILE", "%s", pgpass))
-			return false;
+		run_put_variable(list, "PGPASSWORD");
+		run_put_variable(list, "PGPASSFILE=%s", pgpass);
 	}
-	return set_variable("PGHOST", "%s", d->path) &&
-	       set_variable("PGPORT", "%u", listener_of(p, db)->port) &&
-	       set_variable("PGDATABASE", "%s", db->url.name) &&
-	       (!db->url.user || set_variable("PGUSER", "%s", db->url.user));
+	run_put_variable(list, "PGHOST=%s", l->path ? d->path : l->host);
+	run_put_variable(list, "PGPORT=%u", l->port);
+	run_put_variable(list, "PGDATABASE=%s", db->url.name);
+	if (db->url.user)
+		run_put_variable(list, "PGUSER=%s", db->url.user);
 }
 
-int run_environment_set(const struct run_directory *d, const struct proxy *p,
-			const char *xid)
+void run_environment_put(struct buf *list, const struct run_directory *d,
+			 const struct proxy *p)
 {
+	const struct proxy_database *postgres =
+		first_database(p, DIALECT_POSTGRES);
 	const struct proxy_database *mysql = first_database(p, DIALECT_MYSQL);
-	bool done = set_variable("TREATY_XID", "%s", xid) &&
-		    set_postgres_variables(d, p, xid);
+	const char *options = getenv("PGOPTIONS");
 
-	for (size_t i = 0; i < p->n_databases && done; i++)
-		done = set_database_variables(d, p, i);
-	if (done && mysql) {
-		(void)unsetenv("MYSQL_TCP_PORT");
-		done = set_variable("MYSQL_UNIX_PORT", "%s",
-				    listener_of(p, mysql)->path) &&
-		       set_variable("MYSQL_HOST", "localhost") &&
-		       set_variable("MYSQL_HOME", "%s", d->path) &&
-		       set_variable("MARIADB_HOME", "%s", d->path);
+	if (p->pinned_xid) {
+		run_put_variable(list, "TREATY_XID=%s", p->pinned_xid);
+		/* A real server refuses the option, so libpq cannot bypass the proxy. */
+		run_put_variable(list, "PGOPTIONS=%s%s-c treaty_xid=%s",
+				 options ? options : "", options ? " " : "",
+				 p->pinned_xid);
 	}
-	return done ? OK : E_NOMEM;
+	for (size_t i = 0; i < p->n_databases; i++) {
+		buf_printf(list, "TREATY_DATABASE_%zu=", i + 1);
+		/* The drivers of services read no option files. */
+		run_put_url(list, d, p, i, p->config->action == ACTION_DEV);
+		buf_put_char(list, '\0');
+		if (p->databases[i].upstream->dialect == DIALECT_MYSQL)
+			run_put_variable(list,
+					 "TREATY_MYSQL_CNF_%zu=%s/%zu.cnf",
+					 i + 1, d->path, i + 1);
+	}
+	if (postgres)
+		put_postgres_variables(list, d, postgres,
+				       listener_of(p, postgres));
+	if (mysql) {
+		const struct listener *l = listener_of(p, mysql);
+
+		if (l->path) {
+			run_put_variable(list, "MYSQL_TCP_PORT");
+			run_put_variable(list, "MYSQL_UNIX_PORT=%s", l->path);
+		} else {
+			run_put_variable(list, "MYSQL_TCP_PORT=%u", l->port);
+		}
+		run_put_variable(list, "MYSQL_HOST=%s",
+				 l->path ? "localhost" : l->host);
+		run_put_variable(list, "MYSQL_HOME=%s", d->path);
+		run_put_variable(list, "MARIADB_HOME=%s", d->path);
+	}
+	buf_put_char(list, '\0');
 }

@@ -5,11 +5,11 @@
 #include "base/sidecar/secret.h"
 #include "base/status.h"
 #include "proxy/phase_two.h"
+#include "proxy/run/child.h"
 #include "proxy/run/environment.h"
 #include "proxy/signals.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <signal.h>
@@ -17,16 +17,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define KILL_AFTER_MS 5000 /* from asking the command to end until SIGKILL */
-#define POLL_MAX_MS   500
+#define POLL_MAX_MS 500
 
 struct script_run {
 	struct proxy *proxy;
 	struct run_directory directory;
 	struct treaty_tx *tx;
 	const char *xid;
-	pid_t child;
-	int xid_pipe; /* the child starts the command when it reads the xid */
+	struct run_child child;
 	int signals;
 	uint64_t deadline_ms; /* of the command, later of phase two */
 	uint64_t pause_ms;
@@ -51,46 +49,6 @@ static void note_failure(struct script_run *r, int status, const char *format,
 }
 
 /* ---- the command ---- */
-
-static _Noreturn void become_command(struct script_run *r, int xid_pipe)
-{
-	char **command = r->proxy->config->command;
-	char xid[XID_LEN_MAX + 1] = "";
-	int error;
-
-	if (read(xid_pipe, xid, XID_LEN_MAX) <= 0 ||
-	    run_environment_set(&r->directory, r->proxy, xid) != OK)
-		_exit(RUN_EXIT_NOT_STARTED);
-	execvp(command[0], command);
-	error = errno;
-	(void)fprintf(stderr, "treaty run: cannot run %s: %s\n", command[0],
-		      strerror(error));
-	_exit(error == ENOENT ? RUN_EXIT_NOT_FOUND : RUN_EXIT_CANNOT_EXECUTE);
-}
-
-/* Forks before the proxy has threads or connections, so that the command inherits
- * the caller's descriptors, limits and signal mask, and nothing of ours. */
-static int fork_command(struct script_run *r, struct buf *why)
-{
-	int ends[2];
-
-	(void)signal(SIGCHLD,
-		     SIG_DFL); /* if ignored, the exit status is lost */
-	if (pipe2(ends, O_CLOEXEC) != 0) {
-		buf_printf(why, "pipe: %s", strerror(errno));
-		return E_IO;
-	}
-	r->child = fork();
-	if (r->child == 0) {
-		(void)close(ends[1]);
-		become_command(r, ends[0]);
-	}
-	if (r->child < 0)
-		buf_printf(why, "fork: %s", strerror(errno));
-	(void)close(ends[0]);
-	r->xid_pipe = ends[1];
-	return r->child < 0 ? E_IO : OK;
-}
 
 static int begin_transaction(struct script_run *r, struct buf *why)
 {
@@ -120,10 +78,10 @@ static int begin_transaction(struct script_run *r, struct buf *why)
 static int prepare_run(struct script_run *r, struct buf *why)
 {
 	struct proxy *p = r->proxy;
-	int rc = run_directory_make(&r->directory, p, why);
+	int rc = run_directory_make(&r->directory, p, NULL, why);
 
 	if (rc == OK)
-		rc = fork_command(r, why);
+		rc = run_child_fork(&r->child, p->config, why);
 	if (rc != OK)
 		return rc;
 	secret_hide_memory();
@@ -136,7 +94,7 @@ static int prepare_run(struct script_run *r, struct buf *why)
 	if (rc == OK)
 		rc = phase_two_serve(p, why);
 	if (rc == OK)
-		rc = proxy_listen(p, why);
+		rc = run_directory_listen(&r->directory, p, why);
 	return rc == OK ? begin_transaction(r, why) : rc;
 }
 
@@ -154,9 +112,7 @@ static bool take_signals(struct script_run *r)
 		stop = true;
 		note_failure(r, 128 + number, "interrupted by signal %d",
 			     number);
-		/* The terminal sends Ctrl-C to the command as well. */
-		if (r->child > 0 && info.ssi_code != SI_KERNEL)
-			(void)kill(r->child, number);
+		run_child_forward(&r->child, &info);
 	}
 	return stop;
 }
@@ -165,9 +121,8 @@ static bool reap_command(struct script_run *r)
 {
 	int status;
 
-	if (waitpid(r->child, &status, WNOHANG) != r->child)
+	if (!run_child_reap(&r->child, &status))
 		return false;
-	r->child = -1;
 	if (WIFSIGNALED(status))
 		note_failure(r, 128 + WTERMSIG(status),
 			     "the command was killed by signal %d",
@@ -182,15 +137,15 @@ static bool reap_command(struct script_run *r)
 static void serve_command(struct script_run *r)
 {
 	bool ending = take_signals(r);
+	struct buf variables;
 	size_t cut;
 
+	buf_init(&variables, &r->proxy->config->arena.as_mem);
 	if (ending)
 		r->deadline_ms = clock_ms() + KILL_AFTER_MS;
-	else if (write(r->xid_pipe, r->xid, strlen(r->xid)) < 0)
-		note_failure(r, RUN_EXIT_NOT_STARTED,
-			     "the command could not be started");
-	(void)close(r->xid_pipe);
-	r->xid_pipe = -1;
+	else
+		run_environment_put(&variables, &r->directory, r->proxy);
+	run_child_start(&r->child, &variables);
 	while (!reap_command(r)) {
 		bool late = proxy_accept_until(r->proxy, r->signals,
 					       r->deadline_ms) == E_TIMEOUT;
@@ -198,7 +153,7 @@ static void serve_command(struct script_run *r)
 		if (late) {
 			note_failure(r, RUN_EXIT_TIMEOUT,
 				     "the command exceeded --timeout");
-			(void)kill(r->child, ending ? SIGKILL : SIGTERM);
+			(void)kill(r->child.pid, ending ? SIGKILL : SIGTERM);
 		}
 		if (late || (take_signals(r) && !ending)) {
 			ending = true;
@@ -329,9 +284,7 @@ static int commit_run(struct script_run *r, struct buf *why)
 
 int run_in_transaction(struct proxy *p, struct buf *why)
 {
-	struct script_run r = {
-		.proxy = p, .child = -1, .xid_pipe = -1, .signals = -1
-	};
+	struct script_run r = { .proxy = p, .signals = -1 };
 	int status = RUN_EXIT_NOT_STARTED;
 
 	if (prepare_run(&r, why) == OK)
@@ -343,10 +296,7 @@ int run_in_transaction(struct proxy *p, struct buf *why)
 				    : commit_run(&r, why);
 		(void)treaty_release(r.tx);
 	}
-	if (r.xid_pipe >= 0) /* the waiting child exits */
-		(void)close(r.xid_pipe);
-	if (r.child > 0)
-		(void)waitpid(r.child, NULL, 0);
+	run_child_fini(&r.child);
 	if (r.signals >= 0)
 		(void)close(r.signals);
 	return status;

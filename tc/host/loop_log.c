@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/xid.h"
 #include "tc/core/core_view.h"
+#include "tc/core/parts/names.h"
 #include "tc/core/parts/record.h"
 #include "tc/core/parts/sentence.h"
 
@@ -72,7 +73,10 @@ static void log_with_xid(struct buf *xid, struct bytes coordinator,
 		LOG_DEBUG("transaction finished", LOG_B("xid", buf_bytes(xid)),
 			  LOG_B("name", fx->archive.name),
 			  LOG_S("status",
-				gtx_status_name((int)fx->archive.status)));
+				gtx_status_name((int)fx->archive.status)),
+			  LOG_S(fx->archive.mark == END_CONFIRMED ? NULL
+								  : "ended",
+				end_mark_name((int)fx->archive.mark)));
 	else if (fx->type == FX_PUT && fx->row.table == ROW_GTX)
 		log_gtx(buf_bytes(xid), &fx->row);
 	else if (fx->type == FX_PUT && fx->row.table == ROW_BRANCH)

@@ -319,10 +319,10 @@ const struct setting settings[] = {
 	{ "http_targets", "HTTP participants", SET_WORDS, AT(http_targets),
 	  0, 0, true,
 	  "URLs that treatyd may call. Empty: every HTTP participant is refused at\n"
-	  "For development, the word loopback allows every port on localhost.\n"
 	  "registration. https://pay.example/tx/ allows that scheme, host and port (80\n"
 	  "or 443 by default) and the paths below /tx/, compared literally. Without the\n"
 	  "final slash it also allows /tx, and without a path any path.\n"
+	  "For development, the word loopback allows every port on localhost.\n"
 	  "http://*.svc.internal:8080/ allows every host in that domain. A host name\n"
 	  "must resolve to a public address, not to a loopback, private, link-local\n"
 	  "(cloud metadata) or other special one, or else into a listed range such as\n"

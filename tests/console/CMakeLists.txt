@@ -50,7 +50,9 @@ if(TARGET treaty-proxy)
            COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/behind_proxy.mjs ${CONSOLE_OUT}
                    $<TARGET_FILE:treatyd> $<TARGET_FILE:treaty-proxy> $<TARGET_FILE:treaty_cli>
                    ${CONSOLE_OUT}-shots ${treaty_SOURCE_DIR}/scripts/servers)
-  set_tests_properties(console/behind_proxy PROPERTIES LABELS console TIMEOUT 600)
+  add_test(NAME console/dev_link
+           COMMAND ${NODE} ${CMAKE_CURRENT_SOURCE_DIR}/dev_link.mjs ${CONSOLE_OUT} $<TARGET_FILE:treaty_cli>)
+  set_tests_properties(console/dev_link console/behind_proxy PROPERTIES LABELS console TIMEOUT 600)
 endif()
 if(TARGET checkout-order)
   add_test(NAME console/tour

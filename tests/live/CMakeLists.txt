@@ -200,6 +200,7 @@ live_script(proxy_environment ${source} ${treatyd} ${treaty} $<TARGET_FILE:treat
 live_script(proxy_sql_side ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_run ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_dumps ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
+live_script(proxy_dev ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(proxy_mysql ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>)
 live_script(agents_tls ${source} ${treatyd} ${treaty} $<TARGET_FILE:treaty-proxy>
             $<TARGET_FILE:treaty-relay>)

@@ -78,7 +78,8 @@ ARROW = {
     # the host and not the other protocol
     "proxy": PROXY,
     "proxy/xid": PROXY_PURE,
-    **{f: ["proxy/run", *PROXY] for f in ("proxy/run", "proxy/main.c")},
+    "proxy/run": ["proxy/run", *PROXY],
+    **{f: ["proxy/dev", "proxy/run", *PROXY] for f in ("proxy/dev", "proxy/main.c")},
     **{f"proxy/{p}": [f"proxy/{p}", *PROXY] for p in ("pg", "my")},
     **{f"proxy/{p}/wire": [f"proxy/{p}/wire", *PROXY_PURE] for p in ("pg", "my")},
     "samples": ["samples", "treaty"],
@@ -128,7 +129,7 @@ BANNED = {
     r"time|usleep|sleep": ["tests/"],
     r"getenv": ["tc/host/", "tc/cli/", "tests/", "samples/",
                 "rm-agent/key.c", "rm-agent/net/tls_client.c",
-                "proxy/database_url.c", "proxy/run/environment.c"],
+                "proxy/database_url.c", "proxy/run/environment.c", "proxy/dev/"],
     r"system|popen": ["tests/"],
 }
 # What lint.py leaves alone: the files from before there was a lint, and what is

@@ -25,6 +25,15 @@ export async function login(user: string, password: string): Promise<void> {
 	session.set(await enter('login', { user, password }));
 }
 
+/* Logs in by the link that `treaty dev` prints. A browser sends no fragment to a server. */
+export async function loginFromLink(): Promise<void> {
+	const password = /^#admin=([0-9a-f]+)$/.exec(location.hash)?.[1];
+	if (!password || location.hostname !== '127.0.0.1') return;
+	history.replaceState(null, '', location.pathname + location.search);
+	// After the link of an earlier run, the login page appears.
+	await login('admin', password).catch(() => undefined);
+}
+
 const RETURN_KEY = 'treaty.return';
 
 /* Leaves for the identity provider, which redirects back to /console/login. */

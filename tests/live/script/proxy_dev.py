@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+"""treaty dev, with PostgreSQL and MariaDB. Direct connections are the oracle.
+
+usage: proxy_dev.py SOURCE TREATYD TREATY TREATY_PROXY
+"""
+import atexit
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from cli_world import check, until  # noqa: E402
+from proxy_world import ProxyWorld, client_command  # noqa: E402
+
+w = ProxyWorld(*sys.argv[1:5])
+direct = list(w.dsn.values())
+for dsn in direct:
+    w.sql(dsn, "CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 0)")
+w.sql(direct[1], "CREATE TABLE legacy (id int PRIMARY KEY) ENGINE=MyISAM")
+state = Path(w.folder, "it's state")
+PRELUDE = """
+api() { curl -sS --oauth2-bearer "$TREATY_TOKEN" --json "$2" "$TREATY_SERVER/api/v1/$1"; }
+begin() { xid=$(api transactions '{"name": "'$1'", "timeout_ms": 600000}' | jq -r .xid); }
+add='UPDATE account SET balance = balance + 1'
+write() { begin $1; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c "$add"
+          mariadb -e "SET treaty_xid = '$xid'; $add"; }
+pause() { echo "paused $xid"; exec cat; }
+"""
+
+
+class Dev:
+    def __init__(self, script: str | None, *options: str, databases: list[str] = direct) -> None:
+        handle, self.log = tempfile.mkstemp(dir=w.folder)
+        self.process = subprocess.Popen(
+            [w.tc.program, "dev", *options, *(f"--database={dsn}" for dsn in databases),
+             *(["--", "sh", "-ec", PRELUDE + script] if script else [])],
+            stdin=subprocess.PIPE, stdout=handle, stderr=handle, start_new_session=True,
+            env=os.environ | {"XDG_STATE_HOME": str(state), "TREATY_STORE": "not for its treatyd"})
+        os.close(handle)
+        atexit.register(self.process.kill)
+
+    def text(self) -> str:
+        return Path(self.log).read_text()
+
+    def says(self, pattern: str) -> str:
+        until(pattern, lambda: re.search(pattern, self.text()) or self.process.poll() is not None)
+        found = re.findall(pattern, self.text())
+        check(f"it says {pattern}", found, self.text())
+        return found[0]
+
+    def ends(self, status: int, pattern: str = "") -> str:
+        self.process.communicate(timeout=120)
+        check(f"it exits with {status}", self.process.returncode == status, self.process.returncode, self.text())
+        self.says(pattern)
+        return self.text()
+
+    def stop(self, number: int) -> "Dev":
+        os.killpg(self.process.pid, number)
+        self.process.wait(120)
+        return self
+
+
+def stores() -> list[Path]:
+    return list(state.glob("treaty/*"))
+
+
+def is_clean(what: str, balance: int) -> None:
+    found = [w.sql(dsn, "SELECT balance FROM account; SELECT count(*) FROM undo_log WHERE log_status = 0")
+             for dsn in direct]
+    check(what, found == [f"{balance}\n0"] * 2 and not stores(), found, stores())
+
+
+def http_status(*arguments: str) -> str:
+    return subprocess.check_output(["curl", "-so", "/dev/null", "-w", "%{http_code}", *arguments], text=True)
+
+
+said = Dev("""write kept; api transactions/$xid/commit {}
+              for i in $(seq 12); do echo "$add;"; done | psql -qX 2> /dev/null
+              echo "$TREATY_DATABASE_2" | grep -q treaty:treaty@
+              write abandoned; exit 7""").ends(7, "cannot protect.* table=legacy")
+check("each transaction and refusal has one line", said.count("statement refused") == 12 and re.findall(
+    r"finished: xid=\S+ name=(\w+) status=(\w+)", said) == [("kept", "Committed"), ("abandoned", "Rollbacked")], said)
+check("it prints no database password, and no needless warning",
+      "treaty:treaty" not in said and said.count("treaty dev:") == 16, said)
+is_clean("the commit stays, and the undecided transaction is undone", 1)
+
+dev = Dev(None)
+variables, url, password = dev.says(r"variables +(.*)\n"), dev.says(r"(http:\S+)/console"), dev.says(r"#admin=(\w+)")
+subprocess.run(["sh", "-ec", f"{variables}{PRELUDE} write elsewhere"], check=True)
+check("the API needs a token", http_status(url + "/api/v1/transactions") == "401")
+check("the link's password logs in", http_status(
+    url + "/api/v1/login", "--json", json.dumps({"user": "admin", "password": password})) == "200")
+for port in set(re.findall(r"127\.0\.0\.1:(\d+)", dev.text())):
+    check("it listens on loopback only", subprocess.check_output(
+        ["ss", "-Hltn", f"sport = :{port}"], text=True).split()[3::5] == [f"127.0.0.1:{port}"])
+Dev("true").ends(125, "another treaty dev is running")
+with subprocess.Popen(client_command(direct[0]), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as blocker:
+    blocker.stdin.write(b"BEGIN; SELECT id FROM account FOR UPDATE;\n")
+    blocker.stdout.readline()
+    os.killpg(dev.process.pid, signal.SIGINT)
+    dev.says("waiting for phase two")
+dev.ends(0, "name=elsewhere status=Rollbacked")
+is_clean("Ctrl-C rolls back, and waits for a slow rollback", 1)
+
+# A kill leaves an undecided transaction, and may leave the record of a committed one.
+dev = Dev("""write kept; PGOPTIONS='-c treaty_xid=' psql -qX -c 'CREATE TABLE saved AS TABLE undo_log'
+             api transactions/$xid/commit '{"wait_ms": 60000}'; write killed; pause""")
+dev.says("paused")
+dev.stop(signal.SIGKILL)
+w.sql(direct[0], "INSERT INTO undo_log TABLE saved ON CONFLICT DO NOTHING; DROP TABLE saved")
+killed, = stores()
+Dev("true", databases=direct[:1]).ends(125, "from another treaty dev.* --data-dir " + re.escape(str(killed)))
+Dev("echo sees $(psql -XAtc 'SELECT balance FROM account')", databases=direct[::-1]).ends(0, "sees 2")
+is_clean("the next run recovers before its command starts", 2)
+
+dev = Dev("write dirty; pause")
+xid = dev.says(r"paused (\S+)")
+w.sql(direct[0], "UPDATE account SET balance = 50")
+dev.ends(122, "1 hung.*The store is kept")
+w.sql(direct[0], "UPDATE account SET balance = 3")
+Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is unfinished")
+is_clean("a later run can repair a hung rollback", 2)
+
+named = Path(w.folder, "named")
+dev = Dev("write orphan; pause", f"--data-dir={named}")
+dev.says("paused")
+os.kill(int((named / "address").read_text().split()[-1]), signal.SIGKILL)
+dev.process.wait(120)
+dev.ends(123, "treatyd has died")
+Dev("true").ends(125, "only its own coordinator can finish")
+dev = Dev("write interrupted; pause", f"--data-dir={named}")
+dev.says("paused")
+dev.stop(signal.SIGTERM).ends(128 + signal.SIGTERM, "name=orphan status=Rollbacked")
+is_clean("a named store recovers too", 2)
+check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
+
+Dev("""api messages '{"name": "later", "submit": true,
+         "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'""",
+    f"--data-dir={named}", databases=[]).ends(0, "0 in phase two.* 1 scheduled")
+
+Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did not make")
+Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
+Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")
+is_clean("a failed start leaves nothing", 2)

@@ -22,6 +22,7 @@ from steps import wsgi_server
 from support import ROOT, SQL, URL, example, guides, outcome, until
 
 import treaty
+import treaty.django
 import treaty.requests
 
 urlpatterns = []
@@ -59,7 +60,8 @@ class Guide(unittest.TestCase):
     def test_every_example_is_run(self):
         self.assertEqual(re.findall(r"```python\n(?:# )?(.*)", guides()), [
             "effects.py", "middleware.py", "settings.py", "views.py", "tests.py", "pools.py",
-            "api.py", "wallet.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py"])
+            "api.py", "wallet.py", "order.py", "hold.py", "saga.py", "send.py", "outcomes.py",
+            "checkout.py", "version.py"])
 
     def test_the_package_installs_from_a_git_url_and_needs_nothing_else(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
@@ -170,6 +172,21 @@ class Guide(unittest.TestCase):
         buy = example("saga.py", scope)["buy"]
         self.assertEqual((buy("order-7", 30), wallet()), ("Committed", (40, 0)))
         self.assertEqual((buy("order-8", 30), wallet()), ("Rollbacked", (40, 0)))
+
+    def test_a_saga_as_code_charges_after_a_refused_voucher(self):
+        calls = mock.Mock(**{"reserve.return_value": "14C", "ship.return_value": None,
+                             "redeem.side_effect": treaty.Refused("expired")})
+        treaty.django.Barrier().create_table()
+        scope = example("checkout.py", {"treaty": treaty, "path": path, "COOL_OFF_SECONDS": 0.01, **{
+            name: getattr(calls, name)
+            for name in ("bank", "reserve", "release", "redeem", "restore", "ship")}})
+        urlpatterns.insert(0, *scope["urlpatterns"])
+        self.addCleanup(urlpatterns.pop, 0)
+        self.serve(get_wsgi_application())
+        self.assertEqual(outcome(scope["run"].xid), "Committed")
+        self.assertEqual([call[0] for call in calls.mock_calls],
+                         ["reserve", "redeem", "bank.charge", "ship"])
+        self.assertEqual(example("version.py", scope)["checkout"].version, 2)
 
     def test_messages(self):
         scope, wallet = self.serve_wallet()

@@ -30,14 +30,15 @@ def outcome(xid):
 def guides() -> str:
     """The guides whose Python examples guide_test.py runs."""
     return "".join(Path(ROOT, f"docs/guides/{page}.md").read_text(encoding="utf-8")
-                   for page in ("python", "at", "tcc", "sagas", "messages", "errors"))
+                   for page in ("python", "at", "tcc", "sagas", "messages", "errors",
+                                "sagas-as-code"))
 
 
 def example(name, scope):
     """Runs the guides' code block of that name, with this test's addresses."""
     code = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", guides(), re.DOTALL))[name]
     for shown, real in {
-        "http://stock:8080": URL, "http://wallet:8080": URL,
+        "http://stock:8080": URL, "http://wallet:8080": URL, "http://shop:8000": URL,
         "postgresql://shop@127.0.0.1:5433/shop": ENV["POSTGRESQL_PROXY_URL"],
         "://shop@127.0.0.1:3307/shop": ENV["MYSQL_PROXY_URL"].removeprefix("mysql"),
     }.items():

@@ -2,15 +2,14 @@
 #include "rm-agent/task.h"
 
 /*
- * Answers that come after the handler has returned, from any thread.
+ * Lets any thread answer a command after its handler has returned.
  *
- * A task has two who use it then: the handler, as long as it runs, and whoever
- * will answer. The one who is done last frees it. A handle that is closed
- * leaves its open tasks to them: struct treaty itself is never freed, so its
- * lock still guards them.
+ * Such a task has two users: the running handler and the thread that will answer. The
+ * last to finish frees it, even after the handle is closed. struct treaty is never
+ * freed, so its lock still protects the task.
  */
 
-/* Behind a const pointer, as a handler has it, is a task of ours. */
+/* The command that a handler receives is embedded in its task. */
 static struct task *task_of(const struct agent_command *command)
 {
 	return CONTAINER_OF((struct agent_command *)(uintptr_t)command,

@@ -4,9 +4,9 @@
 #include "undo/plan.h"
 
 /*
- * "Give back the difference": what a dirty row would be without the branch's
- * own change, and with that of whoever wrote it since. Before 10000, after 9940,
- * now 77: the branch took 60, so 137.
+ * Computes a dirty row's values with the branch's change reverted and later changes
+ * kept. With 10000 before, 9940 after and 77 now, the branch subtracted 60, so the
+ * result is 137.
  */
 
 /* What the column shall be, or why there is no such thing. `text` is where a new
@@ -64,7 +64,7 @@ static const char *wrong_row(const struct table *t, const struct subject *s)
 	return NULL;
 }
 
-static void refuse(struct buf *out, struct bytes column, const char *why)
+static void refuse_delta(struct buf *out, struct bytes column, const char *why)
 {
 	buf_put_text(out, ",\"back\":null,\"back_why\":\"");
 	json_put_escaped(out, column);
@@ -133,7 +133,7 @@ void plan_put_back(struct buf *out, const struct table *t,
 	struct value v;
 
 	if (why) {
-		refuse(out, culprit, why);
+		refuse_delta(out, culprit, why);
 		return;
 	}
 	for (size_t i = 0; i < t->n_columns; i++) {
@@ -156,7 +156,7 @@ void plan_put_back(struct buf *out, const struct table *t,
 	if (number_computed && !number_failed)
 		why = NULL;
 	if (why)
-		refuse(out, culprit, why);
+		refuse_delta(out, culprit, why);
 	else
 		put_reverted(out, t, s, false);
 	if (why || other_computed)

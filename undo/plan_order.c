@@ -12,14 +12,14 @@
  * wrote twice), its rows keep their places and the database decides.
  */
 
-/* A row on its way back. */
+/* An updated row to restore. */
 struct row_restore {
 	struct touch *touch;
-	size_t waits_for; /* so many others still have a value that it had */
+	size_t waits_for; /* rows that still hold one of its old values */
 	bool gone;
 };
 
-/* It had this value of a unique index before. */
+/* A unique value that a row needs back. */
 struct wanted_value {
 	struct map_node node;
 	const struct unique_key *unique;
@@ -33,7 +33,7 @@ struct order {
 	struct map wanted;
 	struct row_restore *restores;
 	size_t n;
-	struct row_restore **ready; /* in the order of going */
+	struct row_restore **ready; /* in restore order */
 	size_t n_ready;
 };
 
@@ -227,7 +227,7 @@ static struct orphan *parent_of(const struct self_references *f,
 	return NULL;
 }
 
-static void place(struct self_references *f, struct orphan *o)
+static void schedule_parents_first(struct self_references *f, struct orphan *o)
 {
 	while (o) {
 		o->seen = true;
@@ -262,7 +262,7 @@ static int parents_first(struct plan *p, struct touches *item,
 	/* The list is walked from its end. */
 	for (size_t i = f.n; i > 0; i--)
 		if (!f.list[i - 1].seen)
-			place(&f, &f.list[i - 1]);
+			schedule_parents_first(&f, &f.list[i - 1]);
 	for (size_t i = 0; i < item->n; i++)
 		if (item->list[i]->before && !item->list[i]->after)
 			item->list[i] = f.ready[f.n - 1 - at++]->touch;

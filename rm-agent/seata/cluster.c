@@ -129,7 +129,7 @@ static int add_members(struct cluster *c, const char *text)
 
 /* ---- all of them; locked ---- */
 
-static void tell_news(struct cluster *c)
+static void notify_session(struct cluster *c)
 {
 	if (c->kept.data || bridge_has_message(c->bridge))
 		(void)eventfd_write(c->news, 1);
@@ -250,7 +250,7 @@ static void dial_again(struct member *m, enum bridge_role role)
 	dial_later(m);
 }
 
-static void mend(struct member *m)
+static void repair_connections(struct member *m)
 {
 	for (unsigned role = 0; role < BRIDGE_ROLES; role++) {
 		if (m->connections[role].fd >= 0 &&
@@ -262,7 +262,7 @@ static void mend(struct member *m)
 	}
 }
 
-static int patience(const struct member *m)
+static int poll_timeout_ms(const struct member *m)
 {
 	uint64_t now = clock_ms(), at = now + LOOK_MS;
 	uint64_t due = bridge_deadline(m->cluster->bridge);
@@ -279,7 +279,7 @@ static void wait_and_read(struct member *m)
 {
 	struct cluster *c = m->cluster;
 	struct pollfd p[BRIDGE_ROLES + 1] = { { .fd = 0 } };
-	int timeout_ms = patience(m);
+	int timeout_ms = poll_timeout_ms(m);
 	eventfd_t n;
 
 	for (unsigned role = 0; role < BRIDGE_ROLES; role++) {
@@ -308,10 +308,10 @@ static void *member_main(void *arg)
 
 	(void)pthread_mutex_lock(&c->lock);
 	while (!c->stop) {
-		mend(m);
+		repair_connections(m);
 		bridge_run_timers(c->bridge, clock_ms());
 		write_all(c, m);
-		tell_news(c);
+		notify_session(c);
 		wait_and_read(m);
 	}
 	(void)pthread_mutex_unlock(&c->lock);
@@ -327,7 +327,7 @@ int cluster_send(struct cluster *c, struct bytes body)
 	(void)pthread_mutex_lock(&c->lock);
 	rc = bridge_submit(c->bridge, body, clock_ms());
 	write_all(c, NULL);
-	tell_news(c);
+	notify_session(c);
 	(void)pthread_mutex_unlock(&c->lock);
 	return rc == E_NOMEM ? E_AGAIN : rc;
 }
@@ -376,7 +376,7 @@ static int put_credentials(void *ctx, const char *ip, struct buf *out,
 }
 
 /* The program's signals are not for our threads. */
-static int start(struct cluster *c)
+static int start_threads(struct cluster *c)
 {
 	sigset_t every, old;
 	int rc = 0;
@@ -427,7 +427,7 @@ int cluster_open(struct cluster **out, const struct cluster_options *o,
 	if (rc == OK) {
 		*why = "no thread or descriptor: are the system's limits "
 		       "reached?";
-		rc = c->news < 0 ? E_IO : start(c);
+		rc = c->news < 0 ? E_IO : start_threads(c);
 	}
 	if (rc == OK)
 		*out = c;

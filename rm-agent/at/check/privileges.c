@@ -25,8 +25,8 @@ static struct bytes quoted(struct survey *s, const struct table *t)
 	return buf_error(&name) == OK ? buf_bytes(&name) : (struct bytes){ 0 };
 }
 
-static int ask(struct survey *s, const char *sql, struct bytes param,
-	       struct db_result *out)
+static int query_privileges(struct survey *s, const char *sql,
+			    struct bytes param, struct db_result *out)
 {
 	struct value v = { VALUE_TEXT, param };
 	struct db_stmt stmt = { .sql = bytes_of(sql),
@@ -80,7 +80,9 @@ static int read_pg(struct survey *s, struct surveyed *t)
 static int may_prepare(struct survey *s, struct bytes sql, bool *may)
 {
 	struct db_result r;
-	int rc = sql.data ? ask(s, "SET @treaty_check = ?", sql, &r) : E_NOMEM;
+	int rc = sql.data
+			 ? query_privileges(s, "SET @treaty_check = ?", sql, &r)
+			 : E_NOMEM;
 
 	if (rc != OK)
 		return rc;
@@ -218,7 +220,7 @@ static int report_create(struct survey *s, const char *undo_table)
 	int rc = OK;
 
 	if (db_dialect(s->db) == DIALECT_POSTGRES) {
-		rc = ask(
+		rc = query_privileges(
 			s,
 			"SELECT COALESCE(has_schema_privilege(current_schema(), 'CREATE'), false)",
 			BYTES(""), &r);
@@ -290,7 +292,7 @@ int privileges_report(struct survey *s, const char *undo_table)
 			       : OK;
 	rc = need_undo_table(s, undo_table);
 	if (rc == OK)
-		rc = ask(
+		rc = query_privileges(
 			s,
 			db_dialect(s->db) == DIALECT_POSTGRES
 				? "SELECT quote_ident(current_user)"

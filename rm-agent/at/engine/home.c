@@ -25,7 +25,8 @@ static void name_coordinator(struct treaty_at *at, struct treaty_tx *tx,
 
 /* SQLite: with an open transaction the write lock is this connection's, and no
  * other could take the home over. The application's counters stay. */
-static int ask(struct treaty_at *at, const char *coordinator, struct buf *why)
+static int claim_ownership(struct treaty_at *at, const char *coordinator,
+			   struct buf *why)
 {
 	struct sqlite3 *lite = db_sqlite(at->db);
 	bool theirs = lite && db_state(at->db) == DB_IN_TX;
@@ -65,7 +66,7 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 	if (!coordinator[0])
 		return OK;
 	buf_init(&why, at->mem);
-	rc = ask(at, coordinator, &why);
+	rc = claim_ownership(at, coordinator, &why);
 	if (rc == E_DENIED)
 		(void)at_fail(at, rc, "refused: %s", buf_text(&why));
 	else if (rc != OK)
@@ -78,7 +79,7 @@ int home_enter(struct treaty_at *at, struct treaty_tx *tx)
 
 /* ---- in the midst of a statement ---- */
 
-static int again(struct treaty_at *at, const char *why)
+static int fail_retryable(struct treaty_at *at, const char *why)
 {
 	bool whole = at->local.open || at->local.unfinished;
 
@@ -87,23 +88,25 @@ static int again(struct treaty_at *at, const char *why)
 		       why);
 }
 
-static int moved(struct treaty_at *at)
+static int fail_owner_changed(struct treaty_at *at)
 {
 	at_resource_forget_home(at->resource);
-	return again(at, "another coordinator has taken over the home of the "
-			 "database");
+	return fail_retryable(
+		at, "another coordinator has taken over the home of the "
+		    "database");
 }
 
 /* The agent's own user may have more rights. */
-static int denied(struct treaty_at *at)
+static int fail_owner_unreadable(struct treaty_at *at)
 {
 	at_resource_without_home(at->resource, db_error(at->db)->message);
-	return again(at, "the home of the database cannot be looked up");
+	return fail_retryable(at,
+			      "the home of the database cannot be looked up");
 }
 
-static int look_by(struct treaty_at *at, struct treaty_tx *tx,
-		   enum undo_log_text which, struct arena *arena,
-		   struct db_stmt *out)
+static int build_owner_query(struct treaty_at *at, struct treaty_tx *tx,
+			     enum undo_log_text which, struct arena *arena,
+			     struct db_stmt *out)
 {
 	const char *sql = at_resource_sql(at->resource)->text[which];
 	char coordinator[XID_LEN_MAX + 1];
@@ -129,12 +132,12 @@ static int look_by(struct treaty_at *at, struct treaty_tx *tx,
 int home_look(struct treaty_at *at, struct treaty_tx *tx, struct arena *arena,
 	      struct db_stmt *out)
 {
-	return look_by(at, tx, UNDO_HOME_SEE, arena, out);
+	return build_owner_query(at, tx, UNDO_HOME_SEE, arena, out);
 }
 
 int home_seen(struct treaty_at *at, const struct db_result *r)
 {
-	return r->n_rows == 1 ? OK : moved(at);
+	return r->n_rows == 1 ? OK : fail_owner_changed(at);
 }
 
 int home_join(struct treaty_at *at, struct treaty_tx *tx, struct db_stmt *out)
@@ -144,7 +147,7 @@ int home_join(struct treaty_at *at, struct treaty_tx *tx, struct db_stmt *out)
 	 * back to a savepoint. */
 	if (!tx || at->local.open)
 		return OK;
-	return look_by(at, tx, UNDO_HOME_JOIN, &at->local.arena, out);
+	return build_owner_query(at, tx, UNDO_HOME_JOIN, &at->local.arena, out);
 }
 
 void home_joined(struct treaty_at *at, const struct db_stmt *join)
@@ -169,6 +172,6 @@ int home_failed(struct treaty_at *at)
 	if (!at_resource_has_home(at->resource))
 		return OK;
 	if (db_error(at->db)->class == DB_PERMISSION)
-		return denied(at);
-	return was_null(at) ? moved(at) : OK;
+		return fail_owner_unreadable(at);
+	return was_null(at) ? fail_owner_changed(at) : OK;
 }

@@ -39,7 +39,8 @@ struct keys {
 
 /* The exclusive keys of the rows. A key that several rows have is
  * listed for each of them. */
-static int collect(struct work *w, const struct image *rows, struct keys *k)
+static int collect_exclusive_keys(struct work *w, const struct image *rows,
+				  struct keys *k)
 {
 	const size_t n = rows->n_rows;
 	struct image one = *rows;
@@ -68,8 +69,8 @@ static int collect(struct work *w, const struct image *rows, struct keys *k)
 				  err_name(rc));
 }
 
-static int ask(struct work *w, const struct bytes *keys, size_t n,
-	       struct agent_conflict *c)
+static int request_lock_check(struct work *w, const struct bytes *keys,
+			      size_t n, struct agent_conflict *c)
 {
 	struct treaty_at *at = w->at;
 	int rc;
@@ -96,7 +97,7 @@ static int find_held(struct work *w, const struct keys *k,
 		if (c->key_len && bytes_equal(k->keys[*at], key))
 			return OK;
 		if (!c->key_len)
-			rc = ask(w, &k->keys[*at], 1, &one);
+			rc = request_lock_check(w, &k->keys[*at], 1, &one);
 		if (rc != OK)
 			return one.holder[0] ? OK : rc;
 	}
@@ -104,7 +105,7 @@ static int find_held(struct work *w, const struct keys *k,
 	return OK;
 }
 
-static void forget(struct keys *k, size_t row)
+static void drop_row_keys(struct keys *k, size_t row)
 {
 	size_t kept = 0;
 
@@ -122,10 +123,11 @@ static int find_held_rows(struct work *w, const struct image *rows,
 {
 	struct agent_conflict c;
 	struct keys k;
-	int rc = collect(w, rows, &k);
+	int rc = collect_exclusive_keys(w, rows, &k);
 
 	image_init(held, w->arena, rows->table);
-	while (rc == OK && (rc = ask(w, k.keys, k.n, &c)) != OK &&
+	while (rc == OK &&
+	       (rc = request_lock_check(w, k.keys, k.n, &c)) != OK &&
 	       c.holder[0]) {
 		const struct row *row;
 		size_t at;
@@ -136,7 +138,7 @@ static int find_held_rows(struct work *w, const struct image *rows,
 		row = &rows->rows[k.rows[at]];
 		if (image_add(held, row->values, row->lock_text) != OK)
 			return at_fail(w->at, E_NOMEM, "out of memory");
-		forget(&k, k.rows[at]);
+		drop_row_keys(&k, k.rows[at]);
 	}
 	return rc;
 }
@@ -147,10 +149,10 @@ static int check_rows(struct work *w, const struct image *rows,
 {
 	struct keys k;
 	struct lock_keys keep;
-	int rc = collect(w, rows, &k);
+	int rc = collect_exclusive_keys(w, rows, &k);
 
 	if (rc == OK)
-		rc = ask(w, k.keys, k.n, c);
+		rc = request_lock_check(w, k.keys, k.n, c);
 	if (rc == OK || !c->holder[0])
 		return rc;
 	keep = (struct lock_keys){ .keys = k.keys, .n = k.n };

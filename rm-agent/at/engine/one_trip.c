@@ -197,7 +197,7 @@ static bool line_up(struct work *w, const struct value *row)
 	return true;
 }
 
-static int travel(struct work *w)
+static int run_pipelined(struct work *w)
 {
 	struct treaty_at *at = w->at;
 	int rc;
@@ -249,7 +249,7 @@ int one_trip_write(struct work *w, struct agent_conflict *conflict)
 		return E_AGAIN;
 	rc = local_register(at, w->tx, 0, &branch, conflict);
 	if (rc == OK)
-		rc = line_up(w, row) ? travel(w) : E_AGAIN;
+		rc = line_up(w, row) ? run_pipelined(w) : E_AGAIN;
 	if (rc == OK && w->done.matched > 0)
 		at->stats.branches++;
 	else if (branch && rc != E_UNKNOWN)

@@ -5,7 +5,8 @@
 
 /* A row for each parameter, at least one: text, whether by SQL, type. That has the name
  * of the catalog: "character" is one character long. */
-static int ask(struct treaty_at *at, struct bytes name, struct db_result *out)
+static int query_prepared_statement(struct treaty_at *at, struct bytes name,
+				    struct db_result *out)
 {
 	struct value param = { VALUE_TEXT, name };
 	const struct db_stmt stmt = {
@@ -31,8 +32,8 @@ static int ask(struct treaty_at *at, struct bytes name, struct db_result *out)
 
 /* The PREPARE of that name, the last in its text; or the text itself, if it was
  * prepared by a call. */
-static const struct sql_statement *find(const struct sql_script *s,
-					struct bytes name, bool by_sql)
+static const struct sql_statement *find_prepare(const struct sql_script *s,
+						struct bytes name, bool by_sql)
 {
 	if (!by_sql)
 		return s->n_statements == 1 ? &s->statements[0] : NULL;
@@ -101,7 +102,7 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 	struct db_result known;
 	struct buf text;
 	bool by_sql;
-	int rc = ask(at, name, &known);
+	int rc = query_prepared_statement(at, name, &known);
 
 	if (rc != OK)
 		return rc;
@@ -122,7 +123,7 @@ int prepared_run(struct treaty_at *at, struct at_run *run,
 		       db_value(&known, 0, 0).data, &s);
 	if (rc != OK)
 		return at_fail(at, rc, "out of memory for parsing");
-	st = find(s, name, by_sql);
+	st = find_prepare(s, name, by_sql);
 	buf_init(&text, &at->call_arena.as_mem);
 	if (!st || !are_plain(&a) || a.n > known.n_rows)
 		rc = E_UNSUPPORTED;

@@ -15,7 +15,7 @@
  * in a variable of the session: it goes when the prepared statement goes.
  */
 
-/* The columns of ask()'s result. */
+/* The columns of query_prepared_text()'s result. */
 enum { KEPT_TEXT, KEPT_DATABASE, KEPT_MODE, CURRENT_MODE, FIRST_ARGUMENT };
 
 /* Names differ by case only; a variable's may not be long. */
@@ -43,7 +43,8 @@ bool prepared_anywhere(const struct sql_statement *st)
 }
 
 /* Beside it, in which database that was: the server looks for its tables there. */
-static int set(struct treaty_at *at, struct bytes name, struct bytes to)
+static int store_prepared_text(struct treaty_at *at, struct bytes name,
+			       struct bytes to)
 {
 	struct db_stmt stmt = { 0 };
 	struct db_result r;
@@ -67,22 +68,25 @@ static int set(struct treaty_at *at, struct bytes name, struct bytes to)
 
 int prepared_forget(struct treaty_at *at, const struct sql_statement *st)
 {
-	return set(at, st->prepared.text, BYTES("NULL"));
+	return store_prepared_text(at, st->prepared.text, BYTES("NULL"));
 }
 
 int prepared_keep(struct treaty_at *at, const struct sql_script *script,
 		  const struct sql_statement *st)
 {
 	struct bytes text = sql_text(script, st->query.span);
-	int rc = text.len ? set(at, st->prepared.text, text) : OK;
+	int rc = text.len ? store_prepared_text(at, st->prepared.text, text)
+			  : OK;
 
 	return text.len && rc == OK ? OK : prepared_forget(at, st);
 }
 
 /* The text, the database in which it was prepared if that is not the present one, sql_mode
  * then and now, and the values behind USING. */
-static int ask(struct treaty_at *at, const struct sql_script *script,
-	       const struct sql_statement *st, struct db_result *out)
+static int query_prepared_text(struct treaty_at *at,
+			       const struct sql_script *script,
+			       const struct sql_statement *st,
+			       struct db_result *out)
 {
 	struct bytes list = sql_text(script, st->from.span);
 	struct db_stmt stmt = { 0 };
@@ -189,7 +193,7 @@ static int run_as_execute(struct at_run *run, struct bytes text, bool rows,
 }
 
 /* Whether the list has only variables and literals. MariaDB takes any expression, which
- * ask() has evaluated already. */
+ * query_prepared_text() has evaluated already. */
 static bool may_evaluate_again(struct treaty_at *at, struct bytes list)
 {
 	struct scan w;
@@ -223,7 +227,7 @@ static bool keeps_parameters(const struct sql_script *s,
 }
 
 /* A literal in place of a ? would have another type, name a column in another way, and
- * be a position in ORDER BY. `r` is the result of ask(). */
+ * be a position in ORDER BY. `r` is the result of query_prepared_text(). */
 static int run_with_parameters(struct treaty_at *at, struct at_run *run,
 			       struct bytes list, const struct db_result *r)
 {
@@ -307,7 +311,7 @@ int prepared_run_my(struct treaty_at *at, struct at_run *run,
 	const char *mode;
 	struct db_result r;
 	struct buf text;
-	int rc = ask(at, script, execute, &r);
+	int rc = query_prepared_text(at, script, execute, &r);
 
 	if (rc != OK)
 		return rc;

@@ -69,7 +69,8 @@ int several_run_one(struct treaty_at *at, struct at_run *run, struct bytes sql)
 
 /* Why they cannot run one by one as the server would run them; or NULL. In a
  * transaction SQLite passes over a PRAGMA about foreign keys. */
-static const char *judge(const struct sql_script *s, bool in_tx, bool apart)
+static const char *why_not_splittable(const struct sql_script *s, bool in_tx,
+				      bool apart)
 {
 	bool lite = s->dialect == SQL_SQLITE;
 
@@ -156,7 +157,7 @@ int several_run(struct treaty_at *at, struct at_run *run,
 	bool begins = script->statements[0].kind == SQL_TXN &&
 		      script->statements[0].txn.sort == SQL_TXN_BEGIN;
 	bool own = db_state(at->db) == DB_IDLE && !begins && !run->next;
-	const char *why = judge(script, !own, run->next);
+	const char *why = why_not_splittable(script, !own, run->next);
 	size_t n = script->n_statements;
 	struct bytes *texts;
 	int rc = OK;

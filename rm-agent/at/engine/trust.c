@@ -34,7 +34,7 @@ int trust_init(struct trust *t, const struct mem *mem)
 	return rc == OK ? map_init(&t->functions, mem) : rc;
 }
 
-static void forget(struct trust *t, struct map *m)
+static void clear_trusted(struct trust *t, struct map *m)
 {
 	struct map_node *n = m->buckets ? map_next(m, NULL) : NULL;
 
@@ -49,21 +49,21 @@ static void forget(struct trust *t, struct map *m)
 
 void trust_forget_functions(struct trust *t)
 {
-	forget(t, &t->functions);
-	forget(t, &t->relations);
+	clear_trusted(t, &t->functions);
+	clear_trusted(t, &t->relations);
 }
 
 void trust_fini(struct trust *t)
 {
 	trust_forget_functions(t);
-	forget(t, &t->names);
+	clear_trusted(t, &t->names);
 	map_fini(&t->relations);
 	map_fini(&t->functions);
 	map_fini(&t->names);
 }
 
-static struct named *find(const struct map *m, enum trusted what,
-			  struct bytes text)
+static struct named *find_trusted(const struct map *m, enum trusted what,
+				  struct bytes text)
 {
 	struct map_node *n = map_find(m, hash_bytes(what, text));
 
@@ -77,8 +77,8 @@ static struct named *find(const struct map *m, enum trusted what,
 	return NULL;
 }
 
-static struct named *add(struct trust *t, struct map *m, enum trusted what,
-			 struct bytes text)
+static struct named *add_trusted(struct trust *t, struct map *m,
+				 enum trusted what, struct bytes text)
 {
 	struct named *named = mem_alloc(t->mem, sizeof *named + text.len + 1);
 
@@ -110,9 +110,10 @@ static bool is_trusted(const struct trust *t, enum trusted what,
 		return false;
 	buf_init(&full, t->mem);
 	put_full_name(&full, schema, name);
-	is = buf_error(&full) == OK && find(&t->names, what, buf_bytes(&full));
+	is = buf_error(&full) == OK &&
+	     find_trusted(&t->names, what, buf_bytes(&full));
 	buf_fini(&full);
-	is = is || find(&t->names, what, name);
+	is = is || find_trusted(&t->names, what, name);
 	if (is && t->used)
 		*t->used = true;
 	return is;
@@ -136,7 +137,8 @@ bool trust_next(const struct trust *t, enum trusted what,
 
 int trust_add(struct trust *t, enum trusted what, struct bytes name)
 {
-	return find(&t->names, what, name) || add(t, &t->names, what, name)
+	return find_trusted(&t->names, what, name) ||
+			       add_trusted(t, &t->names, what, name)
 		       ? OK
 		       : E_NOMEM;
 }
@@ -207,7 +209,7 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 	put_full_name(&full, call->schema.text, call->name.text);
 	if (buf_error(&full) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
-	f = find(&t->functions, TRUSTED_FUNCTION, buf_bytes(&full));
+	f = find_trusted(&t->functions, TRUSTED_FUNCTION, buf_bytes(&full));
 	/* A failed transaction answers no query. */
 	if (failed && call->common)
 		return OK;
@@ -223,8 +225,8 @@ static int check_call(struct treaty_at *at, const struct sql_statement *st,
 		if (rc != OK)
 			return at_fail_db(at, rc, "asking about a function");
 		if (!f)
-			f = add(t, &t->functions, TRUSTED_FUNCTION,
-				buf_bytes(&full));
+			f = add_trusted(t, &t->functions, TRUSTED_FUNCTION,
+					buf_bytes(&full));
 		if (!f)
 			return at_fail(at, E_NOMEM, "out of memory");
 		f->facts = facts.function;
@@ -310,7 +312,7 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 	put_full_name(&full, table->schema.text, table->name.text);
 	if (buf_error(&full) != OK)
 		return at_fail(at, E_NOMEM, "out of memory");
-	known = find(&t->relations, TRUSTED_TABLE, buf_bytes(&full));
+	known = find_trusted(&t->relations, TRUSTED_TABLE, buf_bytes(&full));
 	t->runs_code |= known && known->facts.may_set;
 	if (is_fresh(known) ||
 	    trust_has_table(t, table->schema.text, table->name.text)) {
@@ -335,7 +337,8 @@ static int check_read(struct treaty_at *at, const struct sql_table *table,
 					  table->name.text, arena)))
 		return refuse_read(at, table->name.text, &s);
 	if (!known)
-		known = add(t, &t->relations, TRUSTED_TABLE, buf_bytes(&full));
+		known = add_trusted(t, &t->relations, TRUSTED_TABLE,
+				    buf_bytes(&full));
 	if (!known)
 		return at_fail(at, E_NOMEM, "out of memory");
 	known->facts.stored = s.calls_stored || s.found == FUNCTION_UNSEEN;
@@ -410,7 +413,7 @@ static const struct named *find_named(const struct trust *t,
 	buf_init(&full, t->mem);
 	put_full_name(&full, schema, name);
 	if (buf_error(&full) == OK)
-		named = find(m, what, buf_bytes(&full));
+		named = find_trusted(m, what, buf_bytes(&full));
 	buf_fini(&full);
 	return named;
 }

@@ -20,7 +20,8 @@ static void put_select(struct work *w, struct buf *sql,
 	buf_put_text(sql, ") AND ");
 }
 
-static int ask(struct work *w, const struct buf *sql, struct db_result *out)
+static int exec_validation_query(struct work *w, const struct buf *sql,
+				 struct db_result *out)
 {
 	struct db_stmt stmt = { .sql = buf_bytes(sql) };
 	int rc = buf_error(sql);
@@ -52,7 +53,7 @@ static int find_row(struct work *w, const struct image *rows,
 	/* As they are now, and not in a snapshot; they are locked already. */
 	if (w->at->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, " FOR UPDATE");
-	rc = ask(w, &sql, &r);
+	rc = exec_validation_query(w, &sql, &r);
 	*found = rc == OK && r.n_rows > 0;
 	return rc;
 }
@@ -313,11 +314,11 @@ static int refuse_orphans(struct work *w, const struct catalog_link *l)
 
 	buf_init(&sql, &w->arena->as_mem);
 	put_orphans(w, &sql, l, lock);
-	rc = ask(w, &sql, &r);
+	rc = exec_validation_query(w, &sql, &r);
 	if (rc == OK && r.n_rows > 0 && !lock && t->dialect == DIALECT_MYSQL) {
 		buf_clear(&sql);
 		put_orphans(w, &sql, l, true);
-		rc = ask(w, &sql, &r);
+		rc = exec_validation_query(w, &sql, &r);
 	}
 	/* MariaDB lets a user write rows that refer to what it may not read. */
 	if (rc != OK && !pg && db_error(w->at->db)->class == DB_PERMISSION) {

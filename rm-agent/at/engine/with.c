@@ -107,7 +107,7 @@ static const struct sql_name *hidden_in(const struct cte_statement *x,
 	return NULL;
 }
 
-static void hide(struct cte_statement *x, const struct sql_with *with)
+static void hide_cte_name(struct cte_statement *x, const struct sql_with *with)
 {
 	x->hidden[x->n_hidden++] = &with->name;
 }
@@ -119,7 +119,7 @@ static void put_query(struct cte_statement *x, const struct sql_with *with)
 	buf_put_text(&x->runs, ", ");
 	buf_put(&x->runs, text);
 	if (hidden_in(x, text)) {
-		hide(x, with);
+		hide_cte_name(x, with);
 		return;
 	}
 	buf_put_text(&x->seen, ", ");
@@ -169,7 +169,7 @@ static void put_returning_select(struct cte_statement *x, const struct part *p,
 		     (st->from.span.len || p->w.target->cat.temporary);
 
 	if (!st->returning.len || !returns_old(p)) {
-		hide(x, with);
+		hide_cte_name(x, with);
 		return;
 	}
 	buf_put_text(&x->seen, ", ");
@@ -304,8 +304,8 @@ static int refuse_shared_rows(const struct part *p)
 	return OK;
 }
 
-static int ask_number(const struct part *p, const struct buf *sql,
-		      uint64_t *out)
+static int query_number(const struct part *p, const struct buf *sql,
+			uint64_t *out)
 {
 	struct db_stmt stmt = { .sql = buf_bytes(sql) };
 	struct db_result r;
@@ -324,14 +324,14 @@ static int ask_number(const struct part *p, const struct buf *sql,
 	return OK;
 }
 
-static int count(struct part *p, uint64_t n, struct at_done *out)
+static int count_affected_rows(struct part *p, uint64_t n, struct at_done *out)
 {
 	struct buf sql;
 	int rc;
 
 	buf_init(&sql, &p->w.arena->as_mem);
 	returning_put_count(&sql, n);
-	rc = ask_number(p, &sql, &out->affected);
+	rc = query_number(p, &sql, &out->affected);
 	out->matched = out->affected;
 	p->run.met = 0;
 	if (rc != OK || !may_update(p))
@@ -339,7 +339,7 @@ static int count(struct part *p, uint64_t n, struct at_done *out)
 	buf_clear(&sql);
 	buf_printf(&sql, "SELECT " MET_YET ", set_config(" MET ", '', true)",
 		   p->place, p->place);
-	return ask_number(p, &sql, &p->run.met);
+	return query_number(p, &sql, &p->run.met);
 }
 
 /* ---- one after the other ---- */
@@ -373,7 +373,7 @@ static int run_part(struct at_run *run, struct bytes text, bool rows,
 		rc = run_next_write(x, p->place + 1);
 	}
 	if (rc == OK)
-		rc = count(p, n, out);
+		rc = count_affected_rows(p, n, out);
 	run->aside = n;
 	run->native = rc != OK; /* the error is there already */
 	p->w.n_items = x->w->at->local.record.n_items;
@@ -425,7 +425,7 @@ static bool reads_before(const struct sql_statement *st)
 	return st->kind != SQL_INSERT || st->n_upserts > 0;
 }
 
-static int look_at(struct part *p, struct bytes text)
+static int parse_cte_write(struct part *p, struct bytes text)
 {
 	struct cte_statement *x = p->statement;
 	struct treaty_at *at = x->w->at;
@@ -483,7 +483,7 @@ static int write_part(struct cte_statement *x, size_t place, struct bytes text)
 		p->run.split = AT_SPLIT_NO;
 		p->run.lays_aside = true;
 	}
-	rc = look_at(p, text);
+	rc = parse_cte_write(p, text);
 	if (rc != OK)
 		return rc;
 	x->parts = p;
@@ -514,8 +514,8 @@ static int run_next_write(struct cte_statement *x, size_t place)
 /* ---- the order in which the record has them ---- */
 
 /* Whether rows of the one table refer to rows of the other. */
-static bool refers(const struct cte_statement *x, const struct table *from,
-		   const struct table *to)
+static bool table_references(const struct cte_statement *x,
+			     const struct table *from, const struct table *to)
 {
 	for (const struct part *p = x->parts; p; p = p->next) {
 		const struct catalog_table *c = &p->w.target->cat;
@@ -539,10 +539,11 @@ static bool must_precede(const struct cte_statement *x,
 	const struct table *one = a->before.table, *two = b->before.table;
 
 	if (same_table(one, two))
-		return refers(x, one, one) || a->kind == ITEM_DELETE ||
+		return table_references(x, one, one) ||
+		       a->kind == ITEM_DELETE ||
 		       (a->kind == ITEM_UPDATE && b->kind != ITEM_DELETE);
-	return (refers(x, two, one) && a->kind != ITEM_DELETE) ||
-	       (refers(x, one, two) && b->kind == ITEM_DELETE);
+	return (table_references(x, two, one) && a->kind != ITEM_DELETE) ||
+	       (table_references(x, one, two) && b->kind == ITEM_DELETE);
 }
 
 static int put_in_order(const struct cte_statement *x, size_t first)

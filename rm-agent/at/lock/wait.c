@@ -221,9 +221,9 @@ static int pause_once(void *ctx)
 }
 
 /* With `pause` NULL, the thread sleeps. */
-static int ask_coordinator(struct at_wait *w, uint64_t ms,
-			   const struct agent_pause *pause,
-			   struct agent_conflict *conflict)
+static int request_lock_wait(struct at_wait *w, uint64_t ms,
+			     const struct agent_pause *pause,
+			     struct agent_conflict *conflict)
 {
 	const struct at_link *link = &w->at->link;
 	const struct local *l = &w->at->local;
@@ -262,9 +262,9 @@ int at_wait_for_keys(struct at_wait *w, uint64_t max_ms, uint64_t back_off_ms,
 	w->conflict = conflict;
 	listen_for_interrupt(w);
 	if (quiet_ms > 0)
-		rc = ask_coordinator(w, quiet_ms, NULL, conflict);
+		rc = request_lock_wait(w, quiet_ms, NULL, conflict);
 	if (rc == E_TIMEOUT && conflict->holder[0] && max_ms > quiet_ms)
-		rc = ask_coordinator(w, max_ms - quiet_ms, &pause, conflict);
+		rc = request_lock_wait(w, max_ms - quiet_ms, &pause, conflict);
 	w->granted = rc == OK;
 	if (rc == E_CONFLICT && !w->interrupted)
 		rc = back_off(w, least(back_off_ms, max_ms));

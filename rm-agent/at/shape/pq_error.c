@@ -52,7 +52,7 @@ static int accept_own(int door)
 }
 
 /* One message of PostgreSQL's protocol: its letter, its length, what it says. */
-static bool say(int fd, char kind, struct bytes what)
+static bool send_backend_message(int fd, char kind, struct bytes what)
 {
 	uint8_t head[5] = { (uint8_t)kind };
 	uint32_t len = (uint32_t)what.len + 4;
@@ -63,12 +63,13 @@ static bool say(int fd, char kind, struct bytes what)
 	       send(fd, what.data, what.len, MSG_NOSIGNAL) == (ssize_t)what.len;
 }
 
-static bool greet(PGconn *conn, int fd)
+static bool complete_startup(PGconn *conn, int fd)
 {
 	PostgresPollingStatusType s = PGRES_POLLING_WRITING;
 
 	/* AuthenticationOk and ReadyForQuery; so nothing is waited for. */
-	if (!say(fd, 'R', BYTES("\0\0\0\0")) || !say(fd, 'Z', BYTES("I")))
+	if (!send_backend_message(fd, 'R', BYTES("\0\0\0\0")) ||
+	    !send_backend_message(fd, 'Z', BYTES("I")))
 		return false;
 	for (int i = 0; i < 20 && s != PGRES_POLLING_OK; i++) {
 		s = PQconnectPoll(conn);
@@ -78,8 +79,8 @@ static bool greet(PGconn *conn, int fd)
 	return s == PGRES_POLLING_OK;
 }
 
-static PGresult *raise(PGconn *conn, int fd, const char *sqlstate,
-		       const char *message, struct bytes fields)
+static PGresult *inject_error(PGconn *conn, int fd, const char *sqlstate,
+			      const char *message, struct bytes fields)
 {
 	PGresult *r = NULL;
 	struct buf b;
@@ -92,7 +93,8 @@ static PGresult *raise(PGconn *conn, int fd, const char *sqlstate,
 			   message, 0);
 	buf_put_u8(&b, 0);
 	if (buf_error(&b) == OK && PQsendQuery(conn, "?") &&
-	    say(fd, 'E', buf_bytes(&b)) && say(fd, 'Z', BYTES("I")))
+	    send_backend_message(fd, 'E', buf_bytes(&b)) &&
+	    send_backend_message(fd, 'Z', BYTES("I")))
 		r = PQgetResult(conn);
 	buf_fini(&b);
 	return r;
@@ -119,8 +121,8 @@ PGresult *pq_error(const char *sqlstate, const char *message,
 	conn = PQconnectStart(info);
 	if (conn && door >= 0)
 		fd = accept_own(door);
-	if (fd >= 0 && greet(conn, fd))
-		r = raise(conn, fd, sqlstate, message, fields);
+	if (fd >= 0 && complete_startup(conn, fd))
+		r = inject_error(conn, fd, sqlstate, message, fields);
 	if (conn && !r) {
 		/* An error without a text would look like a success. */
 		if (!*PQerrorMessage(conn))

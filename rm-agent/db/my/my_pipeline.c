@@ -1,11 +1,10 @@
 #include "rm-agent/db/my/my.h"
 
 /*
- * Several statements in one round trip, where the transport can pipeline: all
- * are sent, then all answers are read. The server takes one statement after the
- * other, and unlike PostgreSQL in a pipeline goes on behind one that failed; so
- * these only read. A COMMIT behind an INSERT is in a block with it, which ends
- * with the first error.
+ * Pipelines several statements in one round trip, if the transport supports it. Unlike
+ * PostgreSQL, the server continues after a failed statement, so only reads are
+ * pipelined. An INSERT and its COMMIT travel in one compound statement, which stops at
+ * the first error.
  */
 
 #define BEGIN "START TRANSACTION"
@@ -50,8 +49,8 @@ static int one_by_one(struct my_db *m, const struct db_stmt *stmts, size_t n,
 /* All are prepared already, except at most one that is not kept: *unprepared is its
  * place, or n. What is sent behind the first is short. MySQL cannot prepare a
  * BEGIN: that goes as text, and its handle is NULL. */
-static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
-			void **handles, size_t *unprepared)
+static bool can_pipeline(struct my_db *m, const struct db_stmt *stmts, size_t n,
+			 void **handles, size_t *unprepared)
 {
 	size_t bytes = 0;
 
@@ -75,9 +74,9 @@ static bool may_line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
 }
 
 /* The pipeline is on. */
-static int line_up(struct my_db *m, const struct db_stmt *stmts, size_t n,
-		   void **handles, struct arena *arena,
-		   struct db_result *results, size_t *done)
+static int exec_pipelined(struct my_db *m, const struct db_stmt *stmts,
+			  size_t n, void **handles, struct arena *arena,
+			  struct db_result *results, size_t *done)
 {
 	struct db_error why = { 0 };
 	size_t sent = 0;
@@ -125,7 +124,7 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 		return driver_nomem(db);
 	for (size_t i = 0; i < n; i++)
 		my_announce(m, stmts[i].sql);
-	if (!may_line_up(m, stmts, n, handles, &once) ||
+	if (!can_pipeline(m, stmts, n, handles, &once) ||
 	    !m->transport->pipeline(m, true))
 		return one_by_one(m, stmts, n, arena, results, done);
 	if (once < n) {
@@ -136,7 +135,7 @@ int my_exec_reads(struct db *db, const struct db_stmt *stmts, size_t n,
 			return rc;
 		(void)m->transport->pipeline(m, true);
 	}
-	rc = line_up(m, stmts, n, handles, arena, results, done);
+	rc = exec_pipelined(m, stmts, n, handles, arena, results, done);
 	if (once < n)
 		m->transport->close_handle(m, handles[once]);
 	/* Prepared for what is no more: that one and the rest again. */

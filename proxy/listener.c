@@ -1,11 +1,10 @@
 #include "proxy/listener.h"
 
+#include "base/net/dial.h"
 #include "base/sidecar/address.h"
 #include "proxy/database_url.h"
-#include "proxy/socket.h"
 
 #include <errno.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -48,51 +47,13 @@ int listener_parse(struct listener *out, struct arena *arena, const char *url,
 	return out->host ? OK : E_NOMEM;
 }
 
-static void remove_stale_socket(const struct sockaddr_un *address)
+static void remove_stale_socket(const char *path)
 {
 	struct stat st;
-	int fd;
 
-	if (lstat(address->sun_path, &st) != 0 || !S_ISSOCK(st.st_mode))
-		return;
-	fd = socket(AF_UNIX, SOCK_STREAM | SOCKET_FLAGS, 0);
-	if (fd < 0)
-		return;
-	if (connect(fd, (const struct sockaddr *)address, sizeof *address) !=
-		    0 &&
-	    errno == ECONNREFUSED)
-		(void)unlink(address->sun_path);
-	(void)close(fd);
-}
-
-/* Returns the error, or NULL. Nobody can connect before listen(), so the socket's
- * mode is never too wide. */
-static const char *bind_and_listen(struct listener *l,
-				   const struct sockaddr *address,
-				   socklen_t len, unsigned mode)
-{
-	int on = 1,
-	    fd = socket(address->sa_family, SOCK_STREAM | SOCKET_FLAGS, 0);
-	const char *error;
-
-	if (fd >= 0 &&
-	    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
-	    bind(fd, address, len) == 0 &&
-	    (!l->path || chmod(l->path, mode) == 0) &&
-	    listen(fd, SOMAXCONN) == 0) {
-		struct sockaddr_in bound = { 0 };
-
-		len = sizeof bound;
-		if (address->sa_family == AF_INET && l->port == 0 &&
-		    getsockname(fd, (struct sockaddr *)&bound, &len) == 0)
-			l->port = ntohs(bound.sin_port);
-		l->fd = fd;
-		return NULL;
-	}
-	error = strerror(errno);
-	if (fd >= 0)
-		(void)close(fd);
-	return error;
+	if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode) &&
+	    dial_path(path, &(struct dial_options){ 0 }, NULL) == ECONNREFUSED)
+		(void)unlink(path);
 }
 
 int listener_open(struct listener *l, unsigned mode, struct buf *why)
@@ -103,18 +64,25 @@ int listener_open(struct listener *l, unsigned mode, struct buf *why)
 
 	if (l->path) {
 		REQUIRE(socket_unix_address(&path, l->path));
-		remove_stale_socket(&path);
-		error = bind_and_listen(l, (struct sockaddr *)&path,
-					sizeof path, mode);
+		remove_stale_socket(l->path);
+		l->fd = socket_listen((struct sockaddr *)&path, sizeof path,
+				      mode);
+		error = l->fd < 0 ? strerror(errno) : NULL;
 	} else if (!(error = socket_resolve(l->host, l->port, &found))) {
 		/* "localhost" may resolve to ::1 first; more clients try IPv4. */
 		const struct addrinfo *a = found;
+		struct sockaddr_in bound = { 0 };
+		socklen_t len = sizeof bound;
 
 		while (a && a->ai_family != AF_INET)
 			a = a->ai_next;
 		a = a ? a : found;
 		l->remote = !socket_is_loopback(a->ai_addr);
-		error = bind_and_listen(l, a->ai_addr, a->ai_addrlen, mode);
+		l->fd = socket_listen(a->ai_addr, a->ai_addrlen, mode);
+		error = l->fd < 0 ? strerror(errno) : NULL;
+		if (!error && a->ai_family == AF_INET && l->port == 0 &&
+		    getsockname(l->fd, (struct sockaddr *)&bound, &len) == 0)
+			l->port = ntohs(bound.sin_port);
 		freeaddrinfo(found);
 	}
 	if (!error)

@@ -1,12 +1,7 @@
 #include "proxy/stream.h"
 
 #include "base/net/link.h"
-#include "base/os/clock.h"
 
-#include <errno.h>
-#include <limits.h>
-#include <poll.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 /* The input buffer starts small, and grows to BULK while reads fill it. */
@@ -56,41 +51,7 @@ void stream_trim(struct stream *s)
 	}
 }
 
-int poll_until(struct pollfd *fds, size_t n, uint64_t deadline_ms)
-{
-	for (;;) {
-		int wait_ms = -1, ready;
-
-		if (deadline_ms != 0) {
-			uint64_t now = clock_ms();
-
-			if (now >= deadline_ms)
-				return E_TIMEOUT;
-			wait_ms = deadline_ms - now < INT_MAX
-					  ? (int)(deadline_ms - now)
-					  : INT_MAX;
-		}
-		ready = poll(fds, n, wait_ms);
-		if (ready > 0)
-			return OK;
-		if (ready < 0 && errno != EINTR)
-			return E_IO;
-	}
-}
-
 /* ---- without blocking ---- */
-
-/* The result of recv() or send() as a code of tls_recv(). */
-static int socket_result(ssize_t result, size_t *n)
-{
-	if (result > 0) {
-		*n = (size_t)result;
-		return OK;
-	}
-	if (result == 0 || errno == ECONNRESET || errno == EPIPE)
-		return E_CLOSED;
-	return errno == EAGAIN || errno == EINTR ? E_AGAIN : E_IO;
-}
 
 /* Leaves at least a quarter of the buffer free, so that copying stays linear. The
  * buffer grows with the bytes that arrive, never with a length that a peer claims. */
@@ -139,7 +100,7 @@ bool stream_read(struct stream *s)
 	if (rc == OK && s->tls)
 		rc = tls_recv(s->tls, s->in + s->in_end, room, &n);
 	else if (rc == OK)
-		rc = socket_result(recv(s->fd, s->in + s->in_end, room, 0), &n);
+		rc = socket_recv(s->fd, s->in + s->in_end, room, &n);
 	if (rc != OK && rc != E_AGAIN)
 		(void)stream_fail(s, rc);
 	s->in_end += n;
@@ -158,9 +119,7 @@ void stream_write(struct stream *s)
 		size_t n = 0;
 
 		rc = s->tls ? tls_send(s->tls, rest, &n)
-			    : socket_result(send(s->fd, rest.data, rest.len,
-						 MSG_NOSIGNAL),
-					    &n);
+			    : socket_send(s->fd, rest, &n);
 		s->out_at += n;
 	}
 	if (rc == E_AGAIN) {

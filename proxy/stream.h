@@ -21,8 +21,8 @@
  */
 
 #include "base/buf.h"
+#include "base/net/socket.h"
 
-struct pollfd;
 struct tls_config;
 struct tls_link;
 
@@ -104,8 +104,6 @@ bool stream_read(struct stream *s);
 void stream_write(struct stream *s);
 /* TLS holds decrypted input that poll() does not report. */
 bool stream_has_hidden_input(const struct stream *s);
-/* poll() until the deadline (0: none). OK, E_TIMEOUT or E_IO. */
-MUST_CHECK int poll_until(struct pollfd *fds, size_t n, uint64_t deadline_ms);
 /* Sets .error, unless it is set. Returns .error. */
 int stream_fail(struct stream *s, int error);
 /* Frees the buffers that are empty. */

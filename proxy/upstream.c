@@ -1,75 +1,39 @@
 #include "proxy/upstream.h"
 
+#include "base/net/dial.h"
 #include "base/os/clock.h"
-#include "proxy/socket.h"
-#include "proxy/stream.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <poll.h>
-#include <unistd.h>
 
-/* Returns 0 and *out, or an errno. */
-static int connect_address(const struct sockaddr *address, socklen_t len,
-			   uint64_t deadline_ms, int *out)
+static uint64_t time_left_ms(uint64_t deadline_ms)
 {
-	struct pollfd p = { .events = POLLOUT };
-	socklen_t size = sizeof(int);
-	int error;
+	uint64_t now = clock_ms();
 
-	p.fd = socket(address->sa_family,
-		      SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (p.fd < 0)
-		return errno;
-	for (;;) {
-		error = connect(p.fd, address, len) == 0 ? 0 : errno;
-		/* A Unix socket whose backlog is full cannot be polled for. */
-		if (error != EAGAIN || clock_ms() >= deadline_ms)
-			break;
-		clock_sleep_ms(10);
-	}
-	if (error == EINPROGRESS) {
-		if (poll_until(&p, 1, deadline_ms) != OK)
-			error = ETIMEDOUT;
-		else if (getsockopt(p.fd, SOL_SOCKET, SO_ERROR, &error,
-				    &size) != 0)
-			error = errno;
-	}
-	if (error != 0) {
-		(void)close(p.fd);
-		return error;
-	}
-	if (address->sa_family != AF_UNIX)
-		socket_tune_tcp(p.fd);
-	*out = p.fd;
-	return 0;
+	return deadline_ms > now ? deadline_ms - now : 0;
 }
 
 int upstream_connect(const struct upstream_host *u, uint64_t deadline_ms,
 		     int *fd, struct buf *why)
 {
 	const char *reason = NULL;
-	struct sockaddr_un path;
+	struct dial_options o = { .timeout_ms = time_left_ms(deadline_ms),
+				  .waits_for_backlog = true };
 	struct addrinfo *found;
-	int error = ENAMETOOLONG;
+	int error = EHOSTUNREACH;
 
 	if (u->socket) {
-		if (socket_unix_address(&path, u->socket))
-			error = connect_address((struct sockaddr *)&path,
-						sizeof path, deadline_ms, fd);
+		error = dial_path(u->socket, &o, fd);
 	} else if (!(reason = socket_resolve(u->address, u->port, &found))) {
 		for (struct addrinfo *a = found; a && error != 0;
 		     a = a->ai_next) {
 			/* An address that drops packets leaves time for the next. */
-			uint64_t now = clock_ms();
-			uint64_t until = a->ai_next && deadline_ms > now
-						 ? now + (deadline_ms - now) / 2
-						 : deadline_ms;
-
-			error = connect_address(a->ai_addr, a->ai_addrlen,
-						until, fd);
+			o.timeout_ms = time_left_ms(deadline_ms) /
+				       (a->ai_next ? 2 : 1);
+			error = dial_address(a->ai_addr, a->ai_addrlen, &o, fd);
 		}
 		freeaddrinfo(found);
+		if (error == 0)
+			socket_tune_tcp(*fd);
 	}
 	if (error == 0)
 		return OK;

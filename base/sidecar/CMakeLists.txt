@@ -1,2 +1,2 @@
 # What treaty-relay and treaty-proxy share.
-treaty_folder(treaty_sidecar LIBS treaty_base PkgConfig::MHD Threads::Threads)
+treaty_folder(treaty_sidecar LIBS treaty_net PkgConfig::MHD Threads::Threads)

@@ -1,10 +1,10 @@
 #include "base/sidecar/exporter.h"
 
+#include "base/net/socket.h"
 #include "base/sidecar/address.h"
 
 #include <errno.h>
 #include <microhttpd.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -101,19 +101,15 @@ static const char *wildcard_host(const char *address)
 static int resolve(const char *address, struct address *a,
 		   struct addrinfo **found, struct buf *why)
 {
-	const struct addrinfo want = { .ai_flags = AI_PASSIVE,
-				       .ai_socktype = SOCK_STREAM };
-	char port[8], full[sizeof a->host + 16];
-	const char *rest = full;
-	int rc;
+	char full[sizeof a->host + 16];
+	const char *rest = full, *error;
 
 	(void)snprintf(full, sizeof full, "%s%s", wildcard_host(address),
 		       address);
 	if (!address_read(a, &rest) || *rest)
 		return refuse(why, address, "must be host:port");
-	(void)snprintf(port, sizeof port, "%d", a->port);
-	rc = getaddrinfo(a->host, port, &want, found);
-	return rc == 0 ? OK : refuse(why, address, gai_strerror(rc));
+	error = socket_resolve(a->host, (uint16_t)a->port, found);
+	return error ? refuse(why, address, error) : OK;
 }
 
 int exporter_check(const char *address, struct buf *why)

@@ -2,17 +2,15 @@
 
 #include "base/hash.h"
 #include "base/myclient/myclient.h"
+#include "base/net/dial.h"
 #include "rm-agent/db/driver.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <libpq-fe.h>
-#include <netdb.h>
 #include <sqlite3.h>
 #include <stdio.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #define PROBE_TIMEOUT_S 2
@@ -306,16 +304,8 @@ int instance_locate(struct db *db, struct instance *out)
 	return rc;
 }
 
-static enum liveness probe_socket(const struct sockaddr *to, socklen_t len)
+static enum liveness liveness_of(int error)
 {
-	const struct timeval timeout = { .tv_sec = PROBE_TIMEOUT_S };
-	int fd = socket(to->sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0), error;
-
-	if (fd < 0)
-		return LIVENESS_UNKNOWN;
-	(void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
-	error = connect(fd, to, len) == 0 ? 0 : errno;
-	(void)close(fd);
 	if (error == ECONNREFUSED || error == ENOENT)
 		return LIVENESS_GONE;
 	return error ? LIVENESS_UNKNOWN : LIVENESS_LISTENS;
@@ -323,26 +313,19 @@ static enum liveness probe_socket(const struct sockaddr *to, socklen_t len)
 
 enum liveness instance_probe(const char *address)
 {
-	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
-					.ai_flags = AI_NUMERICSERV };
-	struct sockaddr_un local = { .sun_family = AF_UNIX };
-	const char *colon = strrchr(address, ':');
+	const struct dial_options o = { .timeout_ms = PROBE_TIMEOUT_S *
+						      UINT64_C(1000),
+					.waits_for_backlog = true };
 	enum liveness result = LIVENESS_GONE;
-	char host[INSTANCE_TEXT_MAX];
 	struct addrinfo *all;
 
-	if (address[0] == '/' && strlen(address) < sizeof local.sun_path) {
-		memcpy(local.sun_path, address, strlen(address) + 1);
-		return probe_socket((struct sockaddr *)&local, sizeof local);
-	}
-	if (!colon)
-		return LIVENESS_UNKNOWN;
-	(void)snprintf(host, sizeof host, "%.*s", (int)(colon - address),
-		       address);
-	if (getaddrinfo(host, colon + 1, &hints, &all) != 0)
+	if (address[0] == '/')
+		return liveness_of(dial_path(address, &o, NULL));
+	if (socket_resolve_text(address, &all))
 		return LIVENESS_UNKNOWN;
 	for (const struct addrinfo *a = all; a; a = a->ai_next) {
-		enum liveness one = probe_socket(a->ai_addr, a->ai_addrlen);
+		enum liveness one = liveness_of(
+			dial_address(a->ai_addr, a->ai_addrlen, &o, NULL));
 
 		result = one > result ? one : result;
 	}

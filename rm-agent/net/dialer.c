@@ -1,17 +1,15 @@
 #include "rm-agent/net/dialer.h"
 
 #include "base/backoff.h"
-#include "rm-agent/net/dial.h"
+#include "base/net/dial.h"
 
 #include <ctype.h>
-#include <netdb.h>
-#include <poll.h>
+#include <errno.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #define TCP_SCHEME "tcp://"
@@ -19,12 +17,13 @@
 #define IPC_SCHEME "ipc://"
 #define SCHEME_LEN 6
 
+#define CONNECT_MS     3000
 #define BACKOFF_MS     50
 #define BACKOFF_MS_MAX 500
 
 struct endpoint {
 	char host[DIALER_ADDRESS_MAX];
-	char port[6];
+	uint16_t port;
 	bool tls;
 	struct sockaddr_un path; /* instead, if .sun_family is set */
 };
@@ -49,10 +48,9 @@ static bool parse_port(const char *text, struct endpoint *e)
 	size_t digits = strspn(text, "0123456789");
 	long port = strtol(text, NULL, 10);
 
-	if (text[digits] || digits >= sizeof e->port || port < 1 ||
-	    port > UINT16_MAX)
+	if (text[digits] || digits > 5 || port < 1 || port > UINT16_MAX)
 		return false;
-	memcpy(e->port, text, digits + 1);
+	e->port = (uint16_t)port;
 	return true;
 }
 
@@ -86,12 +84,8 @@ static bool parse_endpoint(struct bytes address, struct endpoint *e)
 	e->tls = dialer_address_is_tls(address);
 	if (e->tls || bytes_has_prefix(address, BYTES(TCP_SCHEME)))
 		return parse_tcp(text, e);
-	if (!bytes_has_prefix(address, BYTES(IPC_SCHEME)) ||
-	    len >= sizeof e->path.sun_path)
-		return false;
-	e->path.sun_family = AF_UNIX;
-	memcpy(e->path.sun_path, text, len);
-	return true;
+	return bytes_has_prefix(address, BYTES(IPC_SCHEME)) &&
+	       socket_unix_address(&e->path, text);
 }
 
 bool dialer_address_valid(struct bytes address)
@@ -133,28 +127,27 @@ static int secure_connection(struct dialer *d, int fd)
 	return rc;
 }
 
-static int attempt_connection(struct dialer *d, struct dialed *out)
+/* E_IO: worth another attempt. */
+static int attempt_connection(struct dialer *d, int *fd)
 {
-	struct endpoint *e = &d->endpoint;
-	struct addrinfo local = { .ai_family = AF_UNIX,
-				  .ai_socktype = SOCK_STREAM,
-				  .ai_addr = (struct sockaddr *)&e->path,
-				  .ai_addrlen = sizeof e->path };
-	struct addrinfo *all;
-	const char *why;
-	int rc;
+	const struct endpoint *e = &d->endpoint;
+	const struct dial_options o = {
+		.timeout_ms = CONNECT_MS,
+		.stop = &d->stop,
+	};
+	struct addrinfo *all = NULL;
+	int error;
 
-	if (e->path.sun_family) {
-		d->resolved = true;
-		return dial_any(&local, d->stop, out, &why);
-	}
-	rc = dial_resolve(e->host, e->port, &all, &why);
-	if (rc != OK)
-		return rc;
+	if (!e->path.sun_family && socket_resolve(e->host, e->port, &all))
+		return E_IO;
 	d->resolved = true;
-	rc = dial_any(all, d->stop, out, &why);
-	freeaddrinfo(all);
-	return rc == OK && e->tls ? secure_connection(d, out->fd) : rc;
+	error = all ? dial_any(all, &o, fd)
+		    : dial_path(e->path.sun_path, &o, fd);
+	if (all)
+		freeaddrinfo(all);
+	if (error != 0)
+		return error == ECANCELED ? E_CLOSED : E_IO;
+	return e->tls ? secure_connection(d, *fd) : OK;
 }
 
 static void *dialer_main(void *arg)
@@ -164,11 +157,11 @@ static void *dialer_main(void *arg)
 	int pause_ms = d->delay_ms, rc = E_IO;
 
 	while (rc == E_IO && poll(&stop, 1, pause_ms) <= 0) {
-		struct dialed made;
+		int fd;
 
-		rc = attempt_connection(d, &made);
+		rc = attempt_connection(d, &fd);
 		if (rc == OK)
-			d->socket = made.fd;
+			d->socket = fd;
 		else
 			d->failed = true;
 		(void)eventfd_write(d->attempted, 1);

@@ -1,7 +1,7 @@
 #include "rm-agent/net/sp_stream.h"
 
-#include <errno.h>
-#include <sys/socket.h>
+#include "base/net/socket.h"
+
 #include <unistd.h>
 
 #define READ_SIZE  65536
@@ -64,17 +64,6 @@ bool sp_stream_ready(const struct sp_stream *s)
 	return s->fd >= 0 && s->sp.greeted;
 }
 
-/* The result of recv() or send() as a code of tls_recv(). */
-static int plain_result(ssize_t result, size_t *n)
-{
-	if (result > 0) {
-		*n = (size_t)result;
-		return OK;
-	}
-	return result < 0 && (errno == EAGAIN || errno == EINTR) ? E_AGAIN
-								 : E_CLOSED;
-}
-
 int sp_stream_read(struct sp_stream *s)
 {
 	size_t left = s->in.len - s->taken;
@@ -92,7 +81,7 @@ int sp_stream_read(struct sp_stream *s)
 	if (!room)
 		return E_NOMEM;
 	rc = s->tls.link ? tls_recv(s->tls.link, room, READ_SIZE, &n)
-			 : plain_result(recv(s->fd, room, READ_SIZE, 0), &n);
+			 : socket_recv(s->fd, room, READ_SIZE, &n);
 	s->in.len = left + n;
 	return rc == OK || rc == E_AGAIN ? OK : E_CLOSED;
 }
@@ -137,9 +126,7 @@ static int send_unsent(struct sp_stream *s)
 				    s->out.len - s->sent };
 	size_t n = 0;
 	int rc = s->tls.link ? tls_send(s->tls.link, rest, &n)
-			     : plain_result(send(s->fd, rest.data, rest.len,
-						 MSG_NOSIGNAL),
-					    &n);
+			     : socket_send(s->fd, rest, &n);
 
 	s->sent += n;
 	return rc;

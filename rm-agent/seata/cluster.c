@@ -2,21 +2,22 @@
 
 #include "base/backoff.h"
 #include "base/log.h"
+#include "base/net/dial.h"
 #include "base/os/clock.h"
-#include "rm-agent/net/dial.h"
 #include "rm-agent/session/seata/bridge.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #define SCHEME      "seata://"
 #define SERVERS_MAX 16
+#define CONNECT_MS  3000
+#define NAME_SIZE   72 /* "address:port" */
 #define READ_SIZE   65536
 /* Between two tries to connect; with each that fails longer. */
 #define AGAIN_MS     100
@@ -227,23 +228,49 @@ static void read_some(struct member *m, enum bridge_role role)
 	drop_front(&c->in, used);
 }
 
+/* Writes the peer's address:port, or our own address. */
+static void name_socket(int fd, bool peer, char out[NAME_SIZE])
+{
+	char host[NAME_SIZE - 8] = "", port[6] = "";
+	struct sockaddr_storage storage = { 0 };
+	struct sockaddr *a = (struct sockaddr *)&storage;
+	socklen_t len = sizeof storage;
+
+	if ((peer ? getpeername(fd, a, &len) : getsockname(fd, a, &len)) == 0 &&
+	    getnameinfo(a, len, host, sizeof host, port, sizeof port,
+			NI_NUMERICHOST | NI_NUMERICSERV) == 0)
+		(void)snprintf(out, NAME_SIZE, "%s%s%s", host, peer ? ":" : "",
+			       peer ? port : "");
+}
+
 static void dial_again(struct member *m, enum bridge_role role)
 {
 	struct cluster *c = m->cluster;
-	const char *why = "";
-	struct dialed d;
-	int rc;
+	const struct dial_options o = { .timeout_ms = CONNECT_MS,
+					.stop = &m->wake };
+	char peer[NAME_SIZE] = "", own[NAME_SIZE] = "";
+	struct addrinfo *all;
+	const char *why;
+	int fd = -1, error = 0;
 
 	(void)pthread_mutex_unlock(&c->lock);
-	rc = dial(m->host, m->port, m->wake, &d, &why);
+	why = socket_resolve(m->host, (uint16_t)strtol(m->port, NULL, 10),
+			     &all);
+	if (!why) {
+		error = dial_any(all, &o, &fd);
+		why = error == ETIMEDOUT ? "no answer" : strerror(error);
+		freeaddrinfo(all);
+	}
 	(void)pthread_mutex_lock(&c->lock);
-	if (rc == OK) {
-		m->connections[role].fd = d.fd;
+	if (fd >= 0) {
+		name_socket(fd, true, peer);
+		name_socket(fd, false, own);
+		m->connections[role].fd = fd;
 		m->dialed_ms = clock_ms();
-		bridge_open(c->bridge, m->at, role, d.peer, d.own, clock_ms());
+		bridge_open(c->bridge, m->at, role, peer, own, clock_ms());
 		return;
 	}
-	if (m->again_ms == AGAIN_MS && rc != E_CLOSED)
+	if (m->again_ms == AGAIN_MS && error != ECANCELED)
 		LOG_WARN("a Seata server cannot be reached, trying again",
 			 LOG_S("host", m->host), LOG_S("port", m->port),
 			 LOG_S("error", why));

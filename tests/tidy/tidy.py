@@ -61,7 +61,7 @@ ARROW = {
     "tc/door": ["tc/door", "tc/store/store.h", *CORE_API,
                 "tc/console/console.h", "tc/auth", "base/net", "base/wire", "base"],
     "tc/console": ["tc/console", "base"],
-    "tc/host": ["tc/host", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
+    "tc/host": ["tc/host", "base/net", "tc/door", "tc/store", "tc/auth", *CORE_API, "base"],
     # `treaty store` reads the file of a coordinator that does not run, and
     # asks the core and the book whether its rows fit, or copies it; `treaty bench` is a
     # program with agents, speaks as they do and signs with their keys; `treaty tx show`
@@ -70,7 +70,7 @@ ARROW = {
                "tc/store/remote/store_remote.h", "tc/store/remote/store_group.h", "tc/store/copy.h",
                "tc/store/sqlite/sqlite_snapshot.h",
                "tc/core/core.h", "tc/core/parts/record.h", "tc/auth/book.h",
-               "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
+               "base/net", "base/wire", "rm-agent/key.h", "rm-agent/session/proof.h",
                "rm-agent/db/db.h", "rm-agent/at/check/check.h", "undo",
                "rm-agent/db/catalog.h", "rm-agent/at/resource/undoing.h", "rm-agent/identity/lineage.h",
                "tc/door/seata/decompress.h", "base"],
@@ -88,9 +88,10 @@ ARROW = {
        for s in ("common", "order", "user", "goods", "events", "flash_sale")},
     "brokers/redis": ["brokers/redis", "base"],
     # an agent like any other: it has the public headers
-    "base/sidecar": ["base/sidecar", "base"],
+    "base/sidecar": ["base/sidecar", "base/net", "base"],
     "brokers/kafka": ["base"],
-    "brokers/relay": ["brokers/relay", "brokers/kafka", "base/sidecar", "brokers/redis", "treaty", "base"],
+    "brokers/relay": ["brokers/relay", "brokers/kafka", "base/sidecar", "base/net", "brokers/redis",
+                      "treaty", "base"],
     # likewise; what it has in common with the relay is how Kafka's library is set up
     "brokers/consume": ["brokers/consume", "brokers/redis", "treaty", "brokers/kafka/kafka_conf.h",
                 "base"],

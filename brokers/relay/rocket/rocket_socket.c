@@ -1,13 +1,10 @@
 #include "brokers/relay/rocket/rocket_socket.h"
 
+#include "base/net/dial.h"
 #include "base/os/clock.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdio.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 static bool failed(struct rocket_socket *s, const char *why)
@@ -25,35 +22,23 @@ void rocket_socket_init(struct rocket_socket *s)
 
 bool rocket_socket_open(struct rocket_socket *s, const struct address *to)
 {
-	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
-					.ai_flags = AI_NUMERICSERV };
 	const struct addrinfo *pick;
 	struct addrinfo *all;
-	const int on = 1;
-	char port[8];
+	const char *why = socket_resolve(to->host, (uint16_t)to->port, &all);
 	int error;
 
-	(void)snprintf(port, sizeof port, "%d", to->port);
-	error = getaddrinfo(to->host, port, &hints, &all);
-	if (error != 0)
-		return failed(s, gai_strerror(error));
+	if (why)
+		return failed(s, why);
 	pick = all;
 	for (unsigned i = 0; i < s->failures % 64; i++)
 		pick = pick->ai_next ? pick->ai_next : all;
 	s->opened_ms = clock_ms();
-	s->fd = socket(pick->ai_family,
-		       SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (s->fd < 0 ||
-	    (connect(s->fd, pick->ai_addr, pick->ai_addrlen) != 0 &&
-	     errno != EINPROGRESS))
-		error = errno;
+	error = dial_begin(pick->ai_addr, pick->ai_addrlen, NULL, &s->fd);
 	freeaddrinfo(all);
-	if (error != 0) {
-		s->failures += s->fd < 0; /* else closing counts it */
-		return failed(s, strerror(error));
-	}
-	(void)setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-	return true;
+	if (error == 0 || error == EINPROGRESS)
+		return true;
+	s->failures++;
+	return failed(s, strerror(error));
 }
 
 void rocket_socket_close(struct rocket_socket *s)
@@ -150,11 +135,8 @@ bool rocket_socket_serve(struct rocket_socket *s, short revents,
 	if (revents == 0)
 		return true;
 	if (!s->connected) {
-		socklen_t len = sizeof(int);
-		int error = 0;
+		int error = dial_result(s->fd);
 
-		if (getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
-			error = errno;
 		if (error != 0)
 			return failed(s, strerror(error));
 		s->connected = true;

@@ -1,24 +1,17 @@
 #include "tc/cli/bench/conn.h"
 
-#include "tc/cli/say.h"
+#include "base/net/dial.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <sys/epoll.h>
-#include <sys/socket.h>
 #include <sys/time.h>
-#include <sys/un.h>
 
 #define SEND_TIMEOUT_S 10
 #define FRAME_MAX      (64u << 20)
-#define BACKLOG        1024
-
-static const uint8_t our_hello[] = { 0, 'S', 'P', 0, 0, 48, 0, 0 };
-static const uint8_t their_hello[] = { 0, 'S', 'P', 0, 0, 49, 0, 0 };
+#define CONNECT_MS     127000 /* the default of Linux */
 
 void conn_init(struct conn *c)
 {
@@ -40,93 +33,52 @@ void conn_fini(struct conn *c)
 
 /* ---- connecting ---- */
 
-static int open_ipc(const char *path)
+/* Returns 0 or an errno. */
+static int resolve_address(const char *address, struct addrinfo **all)
 {
-	struct sockaddr_un sun = { .sun_family = AF_UNIX };
-	int fd, error;
+	const char *colon = strrchr(address, ':');
 
-	if (strlen(path) >= sizeof sun.sun_path) {
-		errno = ENAMETOOLONG;
-		return -1;
-	}
-	memcpy(sun.sun_path, path, strlen(path) + 1);
-	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-	if (fd < 0 ||
-	    connect(fd, (struct sockaddr *)(void *)&sun, sizeof sun) == 0)
-		return fd;
-	error = errno;
-	(void)close(fd);
-	errno = error;
-	return -1;
-}
-
-/* Connects or binds a socket. */
-typedef int use_fn(int fd, const struct sockaddr *address, socklen_t len);
-
-static int use_to_listen(int fd, const struct sockaddr *address, socklen_t len)
-{
-	int on = 1;
-
-	(void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-	return bind(fd, address, len) == 0 ? listen(fd, BACKLOG) : -1;
-}
-
-/* "host:port", the host in brackets if it has colons. -1: errno. */
-static int open_tcp(const char *text, use_fn *use)
-{
-	struct addrinfo want = { .ai_socktype = SOCK_STREAM }, *found, *a;
-	const char *colon = strrchr(text, ':');
-	size_t n = colon ? (size_t)(colon - text) : 0;
-	bool bare = n > 2 && text[0] == '[' && text[n - 1] == ']';
-	int fd = -1, error = EHOSTUNREACH;
-	char host[256];
-
-	if (n == 0 || n >= sizeof host || colon[1] == '\0') {
-		errno = EINVAL;
-		return -1;
-	}
-	copy_text(host, sizeof host,
-		  (struct bytes){ (const uint8_t *)text + bare,
-				  bare ? n - 2 : n });
-	if (getaddrinfo(host, colon + 1, &want, &found) != 0) {
-		errno = error;
-		return -1;
-	}
-	for (a = found; a && fd < 0; a = a->ai_next) {
-		fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-		if (fd < 0 || use(fd, a->ai_addr, a->ai_addrlen) == 0)
-			continue;
-		error = errno;
-		(void)close(fd);
-		fd = -1;
-	}
-	freeaddrinfo(found);
-	errno = error;
-	return fd;
+	if (!colon || colon == address || colon[1] == '\0')
+		return EINVAL;
+	return socket_resolve_text(address, all) ? EHOSTUNREACH : 0;
 }
 
 int conn_listen(const char *address)
 {
-	return open_tcp(address, use_to_listen);
+	struct addrinfo *all = NULL;
+	int fd = -1, error = resolve_address(address, &all);
+
+	for (const struct addrinfo *a = all; a && fd < 0; a = a->ai_next) {
+		fd = socket_listen(a->ai_addr, a->ai_addrlen, 0);
+		error = errno;
+	}
+	if (all)
+		freeaddrinfo(all);
+	errno = error;
+	return fd;
 }
 
 int conn_open(struct conn *c, const char *address)
 {
 	const struct timeval timeout = { .tv_sec = SEND_TIMEOUT_S };
-	int on = 1;
+	const struct dial_options o = { .timeout_ms = CONNECT_MS,
+					.waits_for_backlog = true };
+	const bool ipc = strncmp(address, "ipc://", 6) == 0;
+	struct addrinfo *all;
+	int error = EINVAL;
 
-	c->ipc = strncmp(address, "ipc://", 6) == 0;
-	if (c->ipc)
-		c->fd = open_ipc(address + 6);
-	else if (strncmp(address, "tcp://", 6) == 0)
-		c->fd = open_tcp(address + 6, connect);
-	else
-		return E_INVALID;
-	if (c->fd < 0)
-		return errno == EINVAL ? E_INVALID : E_IO;
-	if (!c->ipc)
-		(void)setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &on,
-				 sizeof on);
+	if (ipc) {
+		error = dial_path(address + 6, &o, &c->fd);
+	} else if (strncmp(address, "tcp://", 6) == 0 &&
+		   (error = resolve_address(address + 6, &all)) == 0) {
+		error = dial_any(all, &o, &c->fd);
+		freeaddrinfo(all);
+	}
+	errno = error;
+	if (error != 0)
+		return error == EINVAL ? E_INVALID : E_IO;
+	sp_init(&c->sp, ipc ? SP_IPC : SP_TCP, SP_REP, FRAME_MAX);
+	(void)fcntl(c->fd, F_SETFL, 0); /* writes block */
 	(void)setsockopt(c->fd, SOL_SOCKET, SO_SNDTIMEO, &timeout,
 			 sizeof timeout);
 	return OK;
@@ -136,42 +88,25 @@ int conn_open(struct conn *c, const char *address)
 
 void conn_put_handshake(struct conn *c)
 {
-	buf_put(&c->out, (struct bytes){ our_hello, sizeof our_hello });
-}
-
-/* Returns the offset of the length field, for end_body(). */
-static size_t put_frame_header(struct conn *c, uint64_t id)
-{
-	if (c->ipc)
-		buf_put_u8(&c->out, 1);
-	buf_put_u32(&c->out, 0);
-	buf_put_u32(&c->out, 0);
-	buf_put_u32(&c->out, 0x80000000u | (uint32_t)id);
-	return c->out.len - 8;
-}
-
-static void end_body(struct conn *c, size_t at)
-{
-	if (buf_error(&c->out) == OK)
-		buf_set_u32(&c->out, at, (uint32_t)(c->out.len - at - 4));
+	sp_put_hello(&c->out, SP_REQ);
 }
 
 void conn_put(struct conn *c, const struct msg *m)
 {
-	size_t at = put_frame_header(c, m->id);
+	size_t at = sp_put_begin(&c->out, c->sp.transport, m->id);
 	int rc = msg_encode(&c->out, m);
 
 	if (rc != OK)
 		c->out.error = rc;
-	end_body(c, at);
+	sp_put_end(&c->out, at);
 }
 
 void conn_put_body(struct conn *c, uint64_t id, struct bytes body)
 {
-	size_t at = put_frame_header(c, id);
+	size_t at = sp_put_begin(&c->out, c->sp.transport, id);
 
 	buf_put(&c->out, body);
-	end_body(c, at);
+	sp_put_end(&c->out, at);
 }
 
 int conn_flush(struct conn *c)
@@ -227,44 +162,16 @@ struct bytes conn_unread(const struct conn *c)
 	return read_raw(&r, reader_left(&r));
 }
 
-/* Consumes the peer's 8-byte SP protocol header. */
-static int read_handshake(struct conn *c, struct reader *r)
-{
-	struct bytes hello;
-
-	if (reader_left(r) < sizeof their_hello)
-		return E_AGAIN;
-	hello = read_raw(r, sizeof their_hello);
-	if (memcmp(hello.data, their_hello, sizeof their_hello) != 0)
-		return E_CORRUPT;
-	c->consumed += sizeof their_hello;
-	c->handshake_done = true;
-	return OK;
-}
-
 int conn_next(struct conn *c, struct msg *out)
 {
-	struct reader r = reader_of(buf_bytes(&c->in));
 	struct bytes body;
-	uint64_t len;
-	int rc;
+	const char *why;
+	size_t used;
+	int rc = sp_take(&c->sp, conn_unread(c), &used, &body, &why);
 
-	(void)read_raw(&r, c->consumed);
-	rc = c->handshake_done ? OK : read_handshake(c, &r);
+	c->consumed += used;
 	if (rc != OK)
-		return rc;
-	if (c->ipc)
-		(void)read_u8(&r);
-	len = read_u64(&r);
-	if (r.failed)
-		return E_AGAIN;
-	if (len < 4 || len > FRAME_MAX)
-		return E_CORRUPT;
-	if (reader_left(&r) < len)
-		return E_AGAIN;
-	(void)read_u32(&r);
-	body = read_raw(&r, (size_t)len - 4);
-	c->consumed = c->in.len - reader_left(&r);
+		return rc == E_AGAIN ? rc : E_CORRUPT;
 	arena_reset(&c->arena);
 	return msg_decode(out, &c->arena.as_mem, body);
 }

@@ -11,12 +11,13 @@
 
 #include "base/arena.h"
 #include "base/wire/msg.h"
+#include "base/wire/sp.h"
 
 struct epoll_event;
 
 struct conn {
 	int fd; /* -1: not connected */
-	bool ipc, handshake_done;
+	struct sp sp;
 	struct buf in, out;
 	size_t consumed; /* of .in */
 	struct arena arena;

@@ -209,11 +209,18 @@ static int add_address(struct transport *t, struct bytes a)
 
 static int add_addresses(struct transport *t, const char *text)
 {
-	for (;;) {
+	for (unsigned position = 1;; position++) {
 		struct bytes a = { (const uint8_t *)text, strcspn(text, ",") };
-		int rc =
-			dialer_address_valid(a) ? add_address(t, a) : E_INVALID;
+		int rc = OK;
 
+		if (dialer_address_valid(a))
+			rc = add_address(t, a);
+		else if (position == 1 || !dialer_address_plausible(a))
+			rc = E_INVALID;
+		else /* not logged: it may be user:password@host */
+			LOG_WARN(
+				"a coordinator address in the list is invalid and is skipped; correct its host or port",
+				LOG_U("position", position));
 		if (rc != OK || !text[a.len])
 			return rc;
 		text += a.len + 1;

@@ -3,6 +3,7 @@
 #include "base/backoff.h"
 #include "base/net/dial.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
 #include <pthread.h>
@@ -25,7 +26,8 @@ struct endpoint {
 	char host[DIALER_ADDRESS_MAX];
 	uint16_t port;
 	bool tls;
-	struct sockaddr_un path; /* instead, if .sun_family is set */
+	struct sockaddr_storage source; /* if .ss_family is set */
+	struct sockaddr_un path;        /* instead, if .sun_family is set */
 };
 
 struct dialer {
@@ -71,6 +73,24 @@ static bool parse_tcp(const char *text, struct endpoint *e)
 	return len > 0 && parse_port(colon + 1, e);
 }
 
+/* As in nanomsg: "*", or an IP address with or without brackets. */
+static bool parse_source(char *text, struct sockaddr_storage *out)
+{
+	struct sockaddr_in *v4 = (void *)out;
+	struct sockaddr_in6 *v6 = (void *)out;
+	size_t len = strlen(text);
+
+	if (text[0] == '[' && text[len - 1] == ']') {
+		text[len - 1] = '\0';
+		text++;
+	}
+	if (inet_pton(AF_INET, text, &v4->sin_addr) == 1)
+		out->ss_family = AF_INET;
+	else if (inet_pton(AF_INET6, text, &v6->sin6_addr) == 1)
+		out->ss_family = AF_INET6;
+	return out->ss_family || strcmp(text, "*") == 0;
+}
+
 static bool parse_endpoint(struct bytes address, struct endpoint *e)
 {
 	char text[DIALER_ADDRESS_MAX] = "";
@@ -82,8 +102,15 @@ static bool parse_endpoint(struct bytes address, struct endpoint *e)
 		return false;
 	memcpy(text, address.data + SCHEME_LEN, len);
 	e->tls = dialer_address_is_tls(address);
-	if (e->tls || bytes_has_prefix(address, BYTES(TCP_SCHEME)))
-		return parse_tcp(text, e);
+	if (e->tls || bytes_has_prefix(address, BYTES(TCP_SCHEME))) {
+		char *semicolon = strchr(text, ';');
+
+		if (!semicolon)
+			return parse_tcp(text, e);
+		*semicolon = '\0';
+		return parse_source(text, &e->source) &&
+		       parse_tcp(semicolon + 1, e);
+	}
 	return bytes_has_prefix(address, BYTES(IPC_SCHEME)) &&
 	       socket_unix_address(&e->path, text);
 }
@@ -93,6 +120,17 @@ bool dialer_address_valid(struct bytes address)
 	struct endpoint e;
 
 	return parse_endpoint(address, &e);
+}
+
+bool dialer_address_plausible(struct bytes address)
+{
+	if (address.len <= SCHEME_LEN || address.len >= DIALER_ADDRESS_MAX)
+		return false;
+	if (dialer_address_is_tls(address) ||
+	    bytes_has_prefix(address, BYTES(TCP_SCHEME)))
+		return memchr(address.data + SCHEME_LEN, ':',
+			      address.len - SCHEME_LEN) != NULL;
+	return bytes_has_prefix(address, BYTES(IPC_SCHEME));
 }
 
 bool dialer_address_is_ipc(const char *address)
@@ -134,6 +172,7 @@ static int attempt_connection(struct dialer *d, int *fd)
 	const struct dial_options o = {
 		.timeout_ms = CONNECT_MS,
 		.stop = &d->stop,
+		.source = e->source.ss_family ? &e->source : NULL,
 	};
 	struct addrinfo *all = NULL;
 	int error;

@@ -15,8 +15,11 @@
 
 struct dialer;
 
-/* Is it tcp://host:port, tcp://[IPv6]:port, the same with tls://, or ipc:///path? */
+/* Is it tcp://host:port, tcp://[IPv6]:port, the same with tls://, or ipc:///path?
+ * "source;" before the host gives the local IP address to connect from. */
 bool dialer_address_valid(struct bytes address);
+/* Does it have a known scheme and, unless that is ipc://, a colon behind it? */
+bool dialer_address_plausible(struct bytes address);
 bool dialer_address_is_ipc(const char *address);
 bool dialer_address_is_tls(struct bytes address);
 

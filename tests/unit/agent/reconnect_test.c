@@ -5,9 +5,11 @@
 #include "rm-agent/transport.h"
 #include "tests/fakes/patience.h"
 
+#include <netdb.h>
 #include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -375,10 +377,12 @@ static void test_the_last_message_outlives_a_failed_write(void **state)
 static void test_a_malformed_address_is_refused_wherever_it_stands(void **state)
 {
 	static const char *const bad[] = {
-		"tcp://host",       "tcp://:7090",        "tcp://host:0",
-		"tcp://host:70900", "tcp://host:7090/",   "tcp://::1:7090",
-		"tcp://[::1:7090",  "tcp://a b:7090",     "ipc://",
-		"udp://host:7090",  "tcp://a:1,tcp://b:", "tcp://a:1,",
+		"tcp://host",         "tcp://:7090",       "tcp://host:0",
+		"tcp://host:70900",   "tcp://host:7090/",  "tcp://::1:7090",
+		"tcp://[::1:7090",    "tcp://a b:7090",    "ipc://",
+		"udp://host:7090",    "tcp://a:1,tcp://b", "tcp://a:1,",
+		"tcp://b:,tcp://a:1", "tcp://;a:1",        "tcp://lo;a:1",
+		"tcp://*;*;a:1",      "tcp://*;",
 	};
 
 	(void)state;
@@ -408,6 +412,76 @@ static void test_addresses_of_both_kinds_are_reached(void **state)
 	/* A name goes on meaning IPv4, also where it has both. */
 	server_start_as(&s, "localhost");
 	assert_reached(&s);
+}
+
+static void assert_comes_from(struct server *s, const char *source,
+			      const char *seen)
+{
+	struct sockaddr_storage peer;
+	socklen_t len = sizeof peer;
+	char text[sizeof s->address];
+	struct treaty *t;
+
+	(void)snprintf(text, sizeof text, "tcp://%.16s;%.32s", source,
+		       s->address + 6);
+	memcpy(s->address, text, sizeof text);
+	t = open_agent(s);
+	await_welcome(s, t, 0);
+	assert_int_equal(getpeername(s->fd, (struct sockaddr *)&peer, &len), 0);
+	assert_int_equal(getnameinfo((struct sockaddr *)&peer, len, text,
+				     sizeof text, NULL, 0, NI_NUMERICHOST),
+			 0);
+	assert_string_equal(text, seen);
+	assert_int_equal(treaty_close(t), TREATY_OK);
+	server_stop(s);
+}
+
+static void test_it_connects_from_the_source_address(void **state)
+{
+	struct server s;
+
+	(void)state;
+	server_start_as(&s, "localhost");
+	assert_comes_from(&s, "127.0.0.2", "127.0.0.2");
+	server_start(&s);
+	assert_comes_from(&s, "*", "127.0.0.1");
+	server_start_v6(&s);
+	assert_comes_from(&s, "[::1]", "::1");
+}
+
+static void append_line(void *log, struct bytes line)
+{
+	buf_put(log, line);
+}
+
+static void test_a_later_invalid_address_is_skipped_with_a_warning(void **state)
+{
+	struct server first, last;
+	struct buf list, log;
+	struct transport *t;
+
+	(void)state;
+	server_start(&first);
+	server_start(&last);
+	buf_init(&list, &mem_heap);
+	buf_init(&log, &mem_heap);
+	buf_printf(&list, "%s,tcp://b:,tcp://me:secret@b:1,%s", first.address,
+		   last.address);
+	log_set_level(LOG_LEVEL_WARN);
+	log_set_sink(append_line, &log);
+	assert_int_equal(open_transport(&t, buf_text(&list)), OK);
+	log_set_sink(NULL, NULL);
+	assert_non_null(strstr(buf_text(&log), "position=2"));
+	assert_non_null(strstr(buf_text(&log), "position=3"));
+	assert_null(strstr(buf_text(&log), "secret"));
+	assert_string_equal(transport_address(t), first.address);
+	assert_int_equal(transport_reconnect(t, BYTES("")), OK);
+	assert_string_equal(transport_address(t), last.address);
+	transport_close(t);
+	buf_fini(&list);
+	buf_fini(&log);
+	server_stop(&first);
+	server_stop(&last);
 }
 
 static void test_it_changes_between_ipv6_and_ipv4(void **state)
@@ -528,6 +602,9 @@ int main(void)
 		cmocka_unit_test(test_the_last_message_outlives_a_failed_write),
 		cmocka_unit_test(
 			test_a_malformed_address_is_refused_wherever_it_stands),
+		cmocka_unit_test(test_it_connects_from_the_source_address),
+		cmocka_unit_test(
+			test_a_later_invalid_address_is_skipped_with_a_warning),
 	};
 
 	return cmocka_run_group_tests_name("reconnect", tests, NULL, NULL);

@@ -1,17 +1,16 @@
 #include "proxy/config.h"
 
-#include "base/conf_line.h"
+#include "base/conf/conf_line.h"
 #include "base/log.h"
+#include "base/os/conf_file.h"
 
 #include <ctype.h>
 #include <errno.h>
 #include <fnmatch.h>
-#include <stdio.h>
 #include <unistd.h>
 
-#define ENV_PREFIX     "TREATY_PROXY_"
-#define LINE_MAX_BYTES 8192
-#define AT(member)     SETTING_AT(struct proxy_config, member)
+#define ENV_PREFIX "TREATY_PROXY_"
+#define AT(member) SETTING_AT(struct proxy_config, member)
 
 struct proxy_setting {
 	const char *fallback;
@@ -200,18 +199,18 @@ static int apply_setting(struct config_source *src, const struct setting *s,
 
 /* ---- the file ---- */
 
-static int read_config_line(struct config_source *src, char *line)
+static int read_config_line(void *ctx, char *line, bool indented)
 {
-	const char *text = conf_skip_blanks(line), *wrong = "";
+	struct config_source *src = ctx;
+	const char *text = line, *wrong = "";
 	const struct setting *s;
 	struct bytes name;
 	struct buf value;
 	uint64_t bit;
 	int rc;
 
+	(void)indented;
 	line[strcspn(line, "\r\n")] = '\0';
-	if (*text == '\0' || *text == '#' || *text == ';')
-		return OK;
 	name = leading_name(text);
 	s = find_setting_nocase(text, &bit);
 	if (s && name.len < strlen(s->name)) {
@@ -245,31 +244,19 @@ static int read_config_line(struct config_source *src, char *line)
 static int read_config_file(struct proxy_config *c, const char *path,
 			    struct buf *why)
 {
-	struct config_source src = { .config = c, .why = why };
-	FILE *file = fopen(path, "re");
-	char line[LINE_MAX_BYTES];
-	int rc = OK;
+	struct buf problem;
+	struct config_source src = { .config = c, .why = &problem };
+	int line, rc;
 
-	for (int n = 1; file && rc == OK && fgets(line, sizeof line, file);
-	     n++) {
-		buf_printf(why, "%s:%d: ", path, n);
-		if (strlen(line) + 1 == sizeof line) {
-			buf_put_text(why, "the line is too long");
-			rc = E_INVALID;
-		} else {
-			rc = read_config_line(&src, line);
-		}
-		if (rc == OK)
-			buf_clear(why);
-	}
-	if (!file || ferror(file)) {
+	buf_init(&problem, &c->arena.as_mem);
+	rc = conf_file_read(path, CONF_LINE_MAX, &line, read_config_line, &src);
+	if (rc == E_IO)
 		buf_printf(why, "cannot read %s: %s", path, strerror(errno));
-		rc = E_IO;
-	}
-	if (file)
-		(void)fclose(file);
-	explicit_bzero(line, sizeof line);
-	return rc;
+	else if (rc != OK)
+		buf_printf(why, "%s:%d: %s", path, line,
+			   rc == E_LIMIT ? "the line is too long"
+					 : buf_text(&problem));
+	return rc == E_LIMIT ? E_INVALID : rc;
 }
 
 /* ---- the environment ---- */

@@ -1,7 +1,7 @@
 #include "proxy/database_url.h"
 
+#include "base/conf/mysql_url.h"
 #include "base/hex.h"
-#include "base/mysql_url.h"
 #include "base/sidecar/secret.h"
 #include "base/url.h"
 

@@ -8,7 +8,7 @@
  * connects to either server. What both libraries have is called directly.
  */
 
-#include "base/mysql_url.h"
+#include "base/conf/mysql_url.h"
 
 #include <errmsg.h>
 #include <mysql.h>

@@ -10,7 +10,7 @@ endif()
 # The tests have an agent with its insides, the program the library.
 treaty_folder(treaty_relay LIBS treaty_sidecar treaty_redisclient PkgConfig::RDKAFKA
                                 PkgConfig::NATS PkgConfig::RABBITMQ PkgConfig::GNUTLS PkgConfig::SODIUM
-                                PkgConfig::INIH PkgConfig::SYSTEMD Threads::Threads)
+                                PkgConfig::SYSTEMD Threads::Threads)
 get_target_property(sources treaty_relay SOURCES)
 list(FILTER sources EXCLUDE REGEX "/main\\.c$")
 set_property(TARGET treaty_relay PROPERTY SOURCES ${sources})

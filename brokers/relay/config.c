@@ -1,15 +1,16 @@
 #include "brokers/relay/config.h"
 
-#include "base/conf_line.h"
+#include "base/conf/conf_line.h"
 #include "base/hash.h"
+#include "base/os/conf_file.h"
 #include "base/sidecar/address.h"
 #include "brokers/relay/broker.h"
 #include "brokers/relay/setting.h"
 
+#include <ctype.h>
 #include <errno.h>
-#include <ini.h>
-#include <stdio.h>
 
+#define LINE_BYTES_MAX 198
 #define CLUSTERS_MAX   64
 #define PROPERTIES_MAX 64
 #define TOPICS_MAX     4000 /* an agent offers no more */
@@ -18,9 +19,8 @@
 struct state {
 	struct relay_config *c;
 	struct cluster_config *cluster; /* NULL: at the head of the file */
-	FILE *file;
 	struct buf *why;
-	struct buf value; /* of this line */
+	const char *name; /* of the last setting, or NULL */
 	int line;
 	bool goes_on;  /* with the setting before it */
 	uint64_t seen; /* settings of this section, a bit for each */
@@ -202,54 +202,37 @@ static int set(struct state *st, const char *name, const char *value)
 	return rc;
 }
 
-static int on_pair(void *ctx, const char *section, const char *name,
-		   const char *value)
-{
-	struct state *st = ctx;
-
-	(void)section; /* read_line() has seen to it, and to the value */
-	value = arena_text(&st->c->arena, buf_bytes(&st->value));
-	if (st->rc == OK)
-		st->rc = value ? set(st, name, value) : E_NOMEM;
-	return st->rc == OK;
-}
-
 /* ---- lines ---- */
 
-/* The library finds names; sections and what stands behind a name we read. */
-static void read_line(struct state *st, char *line)
-{
-	char *text = line + (conf_skip_blanks(line) - line);
-	const char *sep = strchr(text, '='), *why = NULL;
-
-	buf_clear(&st->value);
-	if (*text == '[') {
-		begin_section(st, text + 1);
-		line[0] = '\0';
-		return;
-	}
-	if (*text == '\0' || *text == '#' || *text == ';')
-		return;
-	st->goes_on = text > line && !sep;
-	if (conf_value(&st->value, sep ? sep + 1 : text, &why) != OK)
-		(void)fails(st, "%s", why);
-	if (!st->goes_on)
-		memmove(line, text, strlen(text) + 1);
-}
-
-static char *next_line(char *text, int size, void *ctx)
+static int read_line(void *ctx, char *text, bool indented)
 {
 	struct state *st = ctx;
-	char *got = fgets(text, size, st->file);
-	size_t len = got ? strlen(got) : 0;
+	const char *equals = strchr(text, '='), *why = NULL, *kept;
+	struct bytes name;
+	struct buf value;
 
-	if (!got)
-		return NULL;
-	st->line++;
-	if (len + 1 == (size_t)size && got[len - 1] != '\n')
-		(void)fails(st, "a line longer than %d characters", size - 2);
-	read_line(st, got);
-	return got;
+	if (*text == '[') {
+		begin_section(st, text + 1);
+		return st->rc;
+	}
+	text += strspn(text, " \t\r\n\f\v"); /* a form feed is blank here */
+	if (*text == '\0' || *text == '#' || *text == ';')
+		return OK;
+	name = (struct bytes){ (const uint8_t *)text, strcspn(text, "=:") };
+	buf_init(&value, &st->c->arena.as_mem);
+	if (conf_value(&value, equals ? equals + 1 : text, &why) != OK)
+		return fails(st, "%s", why);
+	st->goes_on = indented && !equals;
+	if (!st->goes_on || !st->name) {
+		if (text[name.len] == '\0')
+			return fails(st, "neither a comment nor name = value");
+		while (name.len > 0 && isspace(name.data[name.len - 1]))
+			name.len--;
+		st->name = arena_text(&st->c->arena, name);
+	}
+	kept = buf_text(&value);
+	return st->name && buf_error(&value) == OK ? set(st, st->name, kept)
+						   : E_NOMEM;
 }
 
 /* ---- the whole ---- */
@@ -318,22 +301,19 @@ static void check_clusters(struct state *st)
 
 static int read_file(struct state *st)
 {
-	int line;
+	int rc = conf_file_read(st->c->path, LINE_BYTES_MAX, &st->line,
+				read_line, st);
 
-	st->file = fopen(st->c->path, "re");
-	if (!st->file) {
+	if (rc == E_IO) {
 		buf_printf(st->why, "%s: cannot be read: %s", st->c->path,
 			   strerror(errno));
 		return E_IO;
 	}
-	buf_init(&st->value, &mem_heap);
-	line = ini_parse_stream(next_line, st, on_pair, st);
-	(void)fclose(st->file);
-	buf_fini(&st->value);
-	if (line > 0) {
-		st->line = line;
-		(void)fails(st, "neither a comment nor name = value");
-	}
+	if (rc == E_LIMIT)
+		return fails(st, "a line longer than %d characters",
+			     LINE_BYTES_MAX);
+	if (rc != OK)
+		return rc;
 	end_section(st);
 	check_clusters(st);
 	return st->rc;

@@ -1,7 +1,7 @@
 #include "tc/host/config.h"
 
 #include "base/buf.h"
-#include "base/conf_line.h"
+#include "base/conf/conf_line.h"
 #include "base/url.h"
 #include "tc/core/config.h"
 #include "tc/door/http/base_path.h"

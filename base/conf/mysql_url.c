@@ -1,4 +1,4 @@
-#include "base/mysql_url.h"
+#include "base/conf/mysql_url.h"
 
 #include "base/hex.h"
 

@@ -1,4 +1,4 @@
-#include "base/conf_line.h"
+#include "base/conf/conf_line.h"
 
 static bool starts(const char *text, const char *with)
 {

@@ -1,5 +1,7 @@
 #include "base/common_key.h"
 
+#include "base/bytes.h"
+
 #define LEN_MAX    500 /* of all values; more is not looked at */
 #define VALUES_MAX 8
 #define COLUMN     "key" /* of the constraint; and how people see it */
@@ -10,11 +12,6 @@ struct values {
 	uint8_t text[LEN_MAX];
 	size_t len;
 };
-
-static uint8_t lower(uint8_t c)
-{
-	return c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c;
-}
 
 static bool is_number(struct bytes v, bool *point)
 {
@@ -87,7 +84,7 @@ static bool split_values(struct values *v, struct bytes text, bool ascii)
 		if (i < text.len && text.data[i] != '_') {
 			if (!is_plain(text.data[i], ascii))
 				return false;
-			v->text[i] = lower(text.data[i]);
+			v->text[i] = ascii_lower(text.data[i]);
 			continue;
 		}
 		if (v->n == VALUES_MAX)
@@ -112,7 +109,7 @@ static void begin_common_key(struct buf *out, struct bytes resource,
 		if (c == '.')
 			buf_clear(&name);
 		else if (c != '`' && c != '"')
-			buf_put_u8(&name, lower(c));
+			buf_put_u8(&name, ascii_lower(c));
 	}
 	if (buf_error(&name) != OK)
 		out->error = buf_error(&name);

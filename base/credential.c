@@ -1,5 +1,6 @@
 #include "base/credential.h"
 
+#include "base/bytes.h"
 #include "base/command.h"
 
 #define NONE SIZE_MAX
@@ -14,14 +15,9 @@ static bool is_one_of(uint8_t c, const char *set)
 	return c != '\0' && strchr(set, c) != NULL;
 }
 
-static bool is_digit(uint8_t c)
-{
-	return c >= '0' && c <= '9';
-}
-
 static bool is_word_char(uint8_t c)
 {
-	return is_digit(c) || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') ||
+	return ascii_is_digit(c) || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') ||
 	       c >= 0x80 || is_one_of(c, "_-.$");
 }
 
@@ -38,15 +34,7 @@ static bool ends_with(struct bytes t, size_t end, const char *word)
 {
 	size_t n = strlen(word);
 
-	if (n > end)
-		return false;
-	for (size_t i = 0; i < n; i++) {
-		uint8_t c = t.data[end - n + i];
-
-		if ((c >= 'A' && c <= 'Z' ? c | 0x20 : c) != word[i])
-			return false;
-	}
-	return true;
+	return n <= end && bytes_starts_nocase(bytes_from(t, end - n), word);
 }
 
 /* The first of `set` from t[at] on, or the end of the name: a sentence continues
@@ -109,7 +97,7 @@ static size_t url_password_end(struct bytes t, size_t scheme_end, size_t at)
 
 	if (end == NONE)
 		return NONE;
-	while (is_digit(t.data[i]))
+	while (ascii_is_digit(t.data[i]))
 		i++;
 	/* A port, with an '@' further on: host:5432/db?user=me@example */
 	if (i > at && i - at <= 5 && is_one_of(t.data[i], "/,;?: ") &&
@@ -203,7 +191,7 @@ static size_t after_equals(struct bytes t, size_t at)
 	uint8_t before;
 
 	while (name > 0 &&
-	       (t.data[name - 1] == ' ' || is_digit(t.data[name - 1])))
+	       (t.data[name - 1] == ' ' || ascii_is_digit(t.data[name - 1])))
 		name--;
 	while (i < ARRAY_LEN(names) && !ends_with(t, name, names[i]))
 		i++;

@@ -17,4 +17,11 @@ const char *decimal_text(char text[DECIMAL_SIZE], uint64_t n);
 /* Append them. */
 void decimal_put(struct buf *out, uint64_t n);
 
+/* False unless the text is one or more digits whose value is at most `max`. */
+bool decimal_read(struct bytes text, uint64_t max, uint64_t *out);
+/* The value of the leading digits, modulo 2^64; 0 if there are none. */
+uint64_t decimal_prefix(struct bytes text);
+/* Is it an integer as a database prints it: no plus sign, leading zero or -0? */
+bool decimal_is_integer(struct bytes text);
+
 #endif

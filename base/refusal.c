@@ -1,17 +1,12 @@
 #include "base/refusal.h"
 
+#include "base/decimal.h"
+
 /* 0: it is none that may be named. */
 static int status_of(struct bytes number)
 {
-	int status = 0;
+	int status = number.len == 3 ? (int)decimal_prefix(number) : 0;
 
-	if (number.len != 3)
-		return 0;
-	for (size_t i = 0; i < 3; i++) {
-		if (number.data[i] < '0' || number.data[i] > '9')
-			return 0;
-		status = status * 10 + (number.data[i] - '0');
-	}
 	return status < 400 || status > 499 || status == 408 || status == 425 ||
 			       status == 429
 		       ? 0

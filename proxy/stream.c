@@ -1,5 +1,6 @@
 #include "proxy/stream.h"
 
+#include "base/bytes.h"
 #include "base/net/link.h"
 
 #include <unistd.h>
@@ -124,9 +125,7 @@ void stream_write(struct stream *s)
 	}
 	if (rc == E_AGAIN) {
 		if (s->out_at >= stream_unsent(s)) {
-			s->out.len = stream_unsent(s);
-			memmove(s->out.data, s->out.data + s->out_at,
-				s->out.len);
+			buf_drop_front(&s->out, s->out_at);
 			s->out_at = 0;
 		}
 		return;

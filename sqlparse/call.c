@@ -1,3 +1,4 @@
+#include "base/bytes.h"
 #include "sqlparse/parser.h"
 
 /*
@@ -31,11 +32,8 @@ static bool is_listed(const char *list, struct bytes name)
 
 	if (name.len + 3 > sizeof word)
 		return false;
-	for (size_t i = 0; i < name.len; i++) {
-		uint8_t c = name.data[i];
-
-		word[i + 1] = (char)(c >= 'A' && c <= 'Z' ? c | 0x20 : c);
-	}
+	for (size_t i = 0; i < name.len; i++)
+		word[i + 1] = (char)ascii_lower(name.data[i]);
 	word[name.len + 1] = ' ';
 	return memmem(list, strlen(list), word, name.len + 2) != NULL;
 }

@@ -1,5 +1,7 @@
 #include "undo/decimal.h"
 
+#include "base/bytes.h"
+
 /* ---- adding ---- */
 
 /* at[PLACE(k)] is how many times 10^k there are; above the highest digit there
@@ -12,23 +14,13 @@ struct sum {
 	int scale; /* digits behind the point */
 };
 
-static bool is_digit(uint8_t c)
-{
-	return c >= '0' && c <= '9';
-}
-
 static size_t digits(struct bytes b)
 {
 	size_t n = 0;
 
-	while (n < b.len && is_digit(b.data[n]))
+	while (n < b.len && ascii_is_digit(b.data[n]))
 		n++;
 	return n;
-}
-
-static struct bytes behind(struct bytes b, size_t n)
-{
-	return (struct bytes){ b.data + n, b.len - n };
 }
 
 static bool add(struct sum *s, struct bytes text, int sign)
@@ -37,7 +29,7 @@ static bool add(struct sum *s, struct bytes text, int sign)
 
 	if (text.len > 0 && text.data[0] == '-') {
 		sign = -sign;
-		text = behind(text, 1);
+		text = bytes_from(text, 1);
 	}
 	whole = digits(text);
 	if (whole == 0 || whole > DECIMAL_DIGITS)
@@ -45,9 +37,9 @@ static bool add(struct sum *s, struct bytes text, int sign)
 	for (size_t i = 0; i < whole; i++)
 		s->at[PLACE((int)(whole - 1 - i))] +=
 			sign * (text.data[i] - '0');
-	text = behind(text, whole);
+	text = bytes_from(text, whole);
 	if (text.len > 0 && text.data[0] == '.') {
-		text = behind(text, 1);
+		text = bytes_from(text, 1);
 		part = digits(text);
 		if (part == 0 || part > DECIMAL_DIGITS)
 			return false;
@@ -176,7 +168,7 @@ static int take_number(struct bytes *b)
 
 	for (size_t i = 0; i < n && i < 6; i++)
 		number = number * 10 + (b->data[i] - '0');
-	*b = behind(*b, n);
+	*b = bytes_from(*b, n);
 	return number;
 }
 
@@ -192,10 +184,10 @@ static bool fits_places(const char *number, struct bytes type)
 
 	if (!at)
 		return true; /* PostgreSQL's numeric: any */
-	type = behind(type, (size_t)(at + 1 - type.data));
+	type = bytes_from(type, (size_t)(at + 1 - type.data));
 	places = take_number(&type);
 	if (type.len > 0 && type.data[0] == ',') {
-		type = behind(type, 1);
+		type = bytes_from(type, 1);
 		scale = take_number(&type);
 	}
 	if (type.len == 0 || type.data[0] != ')')

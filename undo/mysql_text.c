@@ -1,32 +1,26 @@
 #include "undo/mysql_text.h"
 
+#include "base/bytes.h"
 #include "base/hex.h"
 
 #include <inttypes.h>
 
-static bool has_prefix(struct bytes text, const char *prefix)
-{
-	size_t n = strlen(prefix);
-
-	return text.len >= n && memcmp(text.data, prefix, n) == 0;
-}
-
 /* These map one to one onto UTF-8, so their images skip the round trip. */
 static bool is_lossless(struct bytes charset)
 {
-	return has_prefix(charset, "utf8") ||
+	return bytes_starts(charset, "utf8") ||
 	       bytes_equal(charset, BYTES("latin1"));
 }
 
 static bool is_wide(struct bytes charset)
 {
-	return has_prefix(charset, "ucs2") || has_prefix(charset, "utf16") ||
-	       has_prefix(charset, "utf32");
+	return bytes_starts(charset, "ucs2") ||
+	       bytes_starts(charset, "utf16") || bytes_starts(charset, "utf32");
 }
 
 static bool has_members(struct bytes type)
 {
-	return has_prefix(type, "enum(") || has_prefix(type, "set(");
+	return bytes_starts(type, "enum(") || bytes_starts(type, "set(");
 }
 
 bool mysql_text_needs_check(struct bytes type, struct bytes charset)
@@ -97,7 +91,7 @@ static bool is_duplicate(struct bytes type, struct bytes member)
 static void put_is_ambiguous(struct buf *out, const struct column *c,
 			     const char *name)
 {
-	bool is_set = has_prefix(c->type, "set(");
+	bool is_set = bytes_starts(c->type, "set(");
 	struct bytes member;
 	uint64_t bits = 0;
 
@@ -182,7 +176,7 @@ void mysql_text_put_read(struct buf *out, const struct column *c,
 	const struct read_parts parts = {
 		.name = name,
 		.value =
-			has_prefix(c->type, "char(")
+			bytes_starts(c->type, "char(")
 				? "COALESCE(TRIM(TRAILING ' ' FROM $C), LEFT($C, 0))"
 				: "$C",
 		.convertible = convertible_form(c->charset),

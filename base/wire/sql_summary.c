@@ -72,15 +72,8 @@ static bool take_field(struct bytes *rest, struct bytes *field)
 
 static bool parse_count(struct bytes digits, uint64_t *n)
 {
-	if (digits.len == 0 || digits.len > COUNT_DIGITS_MAX)
-		return false;
-	*n = 0;
-	for (size_t i = 0; i < digits.len; i++) {
-		if (digits.data[i] < '0' || digits.data[i] > '9')
-			return false;
-		*n = *n * 10 + (uint64_t)(digits.data[i] - '0');
-	}
-	return true;
+	return digits.len <= COUNT_DIGITS_MAX &&
+	       decimal_read(digits, UINT64_MAX, n);
 }
 
 bool sql_summary_read(struct sql_summary *out, struct bytes text)

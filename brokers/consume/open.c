@@ -1,8 +1,8 @@
 #include "base/log.h"
+#include "base/os/thread.h"
 #include "brokers/consume/consumer.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -202,17 +202,12 @@ static int open_source(struct treaty_consume *c)
 
 static int start_thread(struct treaty_consume *c)
 {
-	sigset_t every, old;
 	const char *why;
 	int rc = redelivery_queue_open(&c->redeliveries, c->t, c->o.name, &why);
 
 	if (rc != OK)
 		return set_last_error(rc, "consumer %s: %s", c->o.name, why);
-	/* The thread must not receive the application's signals. */
-	(void)sigfillset(&every);
-	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
-	rc = pthread_create(&c->thread, NULL, consumer_thread, c);
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+	rc = thread_start(&c->thread, consumer_thread, c);
 	if (rc == 0)
 		return OK;
 	redelivery_queue_close(c->redeliveries);

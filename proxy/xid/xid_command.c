@@ -1,5 +1,6 @@
 #include "proxy/xid/xid_command.h"
 
+#include "base/bytes.h"
 #include "sqlparse/literal.h"
 #include "sqlparse/sql.h"
 
@@ -25,18 +26,9 @@ struct xid_text {
 /* Removes `word`, which is in lower case, from the front, ignoring case. */
 static bool take_prefix(struct bytes *b, const char *word)
 {
-	size_t n = strlen(word);
-
-	if (b->len < n)
+	if (!bytes_starts_nocase(*b, word))
 		return false;
-	for (size_t i = 0; i < n; i++) {
-		int c = b->data[i];
-
-		if ((c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c) != word[i])
-			return false;
-	}
-	b->data += n;
-	b->len -= n;
+	*b = bytes_from(*b, strlen(word));
 	return true;
 }
 

@@ -1,24 +1,11 @@
 #include "rm-agent/at/glance.h"
 
-#include <strings.h>
-
-static struct bytes behind(struct bytes sql, size_t n)
-{
-	return (struct bytes){ sql.data + n, sql.len - n };
-}
-
-static bool starts(struct bytes sql, const char *word)
-{
-	size_t n = strlen(word);
-
-	return sql.len >= n &&
-	       strncasecmp((const char *)sql.data, word, n) == 0;
-}
+#include "base/bytes.h"
 
 bool glance_starts(struct bytes sql, const char *const *words)
 {
 	for (; *words; words++)
-		if (starts(sql, *words))
+		if (bytes_starts_nocase(sql, *words))
 			return true;
 	return false;
 }
@@ -28,13 +15,14 @@ static struct bytes skip_block_comment(enum dialect dialect, struct bytes sql)
 {
 	size_t depth = 1;
 
-	sql = behind(sql, 2);
+	sql = bytes_from(sql, 2);
 	while (sql.len > 0 && depth > 0) {
-		bool opens = dialect == DIALECT_POSTGRES && starts(sql, "/*");
-		bool closes = starts(sql, "*/");
+		bool opens = dialect == DIALECT_POSTGRES &&
+			     bytes_starts_nocase(sql, "/*");
+		bool closes = bytes_starts_nocase(sql, "*/");
 
 		depth = depth + opens - closes;
-		sql = behind(sql, opens || closes ? 2 : 1);
+		sql = bytes_from(sql, opens || closes ? 2 : 1);
 	}
 	return sql;
 }
@@ -43,7 +31,7 @@ static struct bytes skip_line(enum dialect dialect, struct bytes sql)
 {
 	while (sql.len > 0 && sql.data[0] != '\n' &&
 	       (dialect != DIALECT_POSTGRES || sql.data[0] != '\r'))
-		sql = behind(sql, 1);
+		sql = bytes_from(sql, 1);
 	return sql;
 }
 
@@ -53,11 +41,13 @@ struct bytes glance_skip(enum dialect dialect, struct bytes sql)
 
 	while (sql.len > 0) {
 		if (strchr(" \t\r\n\f\v(;", sql.data[0]))
-			sql = behind(sql, 1);
-		else if (starts(sql, "--") || (mysql && starts(sql, "#")))
+			sql = bytes_from(sql, 1);
+		else if (bytes_starts_nocase(sql, "--") ||
+			 (mysql && bytes_starts_nocase(sql, "#")))
 			sql = skip_line(dialect, sql);
-		else if (starts(sql, "/*") && !(mysql && (starts(sql, "/*!") ||
-							  starts(sql, "/*M!"))))
+		else if (bytes_starts_nocase(sql, "/*") &&
+			 !(mysql && (bytes_starts_nocase(sql, "/*!") ||
+				     bytes_starts_nocase(sql, "/*M!"))))
 			sql = skip_block_comment(dialect, sql);
 		else
 			break;
@@ -84,7 +74,7 @@ static bool names_setting(enum dialect dialect, struct bytes sql)
 		"set statement", "\\",        NULL
 	};
 
-	for (; sql.len > 0; sql = behind(sql, 1))
+	for (; sql.len > 0; sql = bytes_from(sql, 1))
 		if (glance_starts(sql, dialect == DIALECT_POSTGRES ? postgres
 								   : mysql))
 			return true;
@@ -106,14 +96,14 @@ bool glance_may_set_config(struct bytes sql)
 	for (; call; call = find_set_config(sql)) {
 		struct bytes name;
 
-		sql = behind(sql, (size_t)(call - sql.data));
-		if (!starts(sql, "set_config('"))
+		sql = bytes_from(sql, (size_t)(call - sql.data));
+		if (!bytes_starts_nocase(sql, "set_config('"))
 			return true;
-		sql = behind(sql, strlen("set_config('"));
+		sql = bytes_from(sql, strlen("set_config('"));
 		name = (struct bytes){ sql.data, 0 };
 		while (name.len < sql.len && sql.data[name.len] != '\'')
 			name.len++;
-		if (!starts(behind(sql, name.len), "',") ||
+		if (!bytes_starts_nocase(bytes_from(sql, name.len), "',") ||
 		    names_setting(DIALECT_POSTGRES, name))
 			return true;
 	}
@@ -138,10 +128,12 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql)
 			return dialect == DIALECT_POSTGRES &&
 			       find_set_config(sql) &&
 			       glance_may_set_config(sql);
-		if (starts(sql, "RESET")) {
-			if (starts(glance_skip(dialect, behind(sql, 5)), "ALL"))
+		if (bytes_starts_nocase(sql, "RESET")) {
+			if (bytes_starts_nocase(
+				    glance_skip(dialect, bytes_from(sql, 5)),
+				    "ALL"))
 				return true;
-		} else if (!starts(sql, "SET") &&
+		} else if (!bytes_starts_nocase(sql, "SET") &&
 			   !glance_starts(sql, harmless)) {
 			return true;
 		}
@@ -150,22 +142,22 @@ bool glance_may_change_session(enum dialect dialect, struct bytes sql)
 			return true;
 		/* What follows a semicolon in a string is no known statement. */
 		end = memchr(sql.data, ';', sql.len);
-		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+		sql = bytes_from(sql, end ? (size_t)(end - sql.data) : sql.len);
 	}
 	return false;
 }
 
 bool glance_contains(struct bytes sql, const char *word)
 {
-	while (sql.len > 0 && !starts(sql, word))
-		sql = behind(sql, 1);
+	while (sql.len > 0 && !bytes_starts_nocase(sql, word))
+		sql = bytes_from(sql, 1);
 	return sql.len > 0;
 }
 
 static bool contains_any(struct bytes sql, const char *const *words)
 {
 	while (sql.len > 0 && !glance_starts(sql, words))
-		sql = behind(sql, 1);
+		sql = bytes_from(sql, 1);
 	return sql.len > 0;
 }
 
@@ -199,7 +191,8 @@ bool glance_only_sets(enum dialect dialect, struct bytes sql)
 		if (statement.len > 0 &&
 		    !glance_starts(statement, pg ? postgres : mysql))
 			return false;
-		sql = behind(sql, end ? (size_t)(end - sql.data) + 1 : sql.len);
+		sql = bytes_from(sql,
+				 end ? (size_t)(end - sql.data) + 1 : sql.len);
 	}
 	return true;
 }
@@ -217,7 +210,7 @@ bool glance_may_lower_isolation(enum dialect dialect, struct bytes sql)
 			       (glance_contains(sql, "committed") ||
 				!(glance_contains(sql, "repeatable") ||
 				  glance_contains(sql, "serializable")));
-		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+		sql = bytes_from(sql, end ? (size_t)(end - sql.data) : sql.len);
 	}
 	return false;
 }
@@ -233,7 +226,7 @@ bool glance_may_prepare(enum dialect dialect, struct bytes sql)
 
 		if (glance_starts(sql, words))
 			return true;
-		sql = behind(sql, end ? (size_t)(end - sql.data) : sql.len);
+		sql = bytes_from(sql, end ? (size_t)(end - sql.data) : sql.len);
 	}
 	return false;
 }

@@ -2,10 +2,10 @@
 
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "base/os/thread.h"
 #include "rm-agent/call.h"
 
 #include <inttypes.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -488,7 +488,6 @@ void *identity_start(struct identity *id, struct identity *first)
 {
 	const uint64_t instance = last_sighting(id).in.id;
 	struct identity *last = NULL;
-	sigset_t every, old;
 
 	pthread_mutex_lock(&id->checking);
 	id->first = first ? first : id;
@@ -505,11 +504,8 @@ void *identity_start(struct identity *id, struct identity *first)
 	list_append(&published, &id->link);
 	/* Without the thread, writes and phase two check on demand. */
 	if (id->o.t && !id->o.no_thread && id->dialect != DIALECT_SQLITE) {
-		(void)sigfillset(&every);
-		(void)pthread_sigmask(SIG_SETMASK, &every, &old);
-		id->has_thread = pthread_create(&id->thread, NULL, watch_server,
-						id) == 0;
-		(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+		id->has_thread =
+			thread_start(&id->thread, watch_server, id) == 0;
 	}
 	pthread_mutex_unlock(&published_lock);
 	return id->o.resource;

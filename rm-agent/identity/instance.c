@@ -1,5 +1,6 @@
 #include "rm-agent/identity/instance.h"
 
+#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/myclient/myclient.h"
 #include "base/net/dial.h"
@@ -61,12 +62,7 @@ void instance_set_cached(struct db *db, uint64_t id)
 
 static uint64_t number_at(const struct db_result *r, size_t column)
 {
-	struct bytes digits = db_value(r, 0, column).data;
-	uint64_t n = 0;
-
-	for (size_t i = 0; i < digits.len; i++)
-		n = n * 10 + (uint64_t)(digits.data[i] - '0');
-	return n;
+	return decimal_prefix(db_value(r, 0, column).data);
 }
 
 /* The device number is left out, because it changes when a volume is mounted again. */

@@ -2,12 +2,12 @@
 
 #include "base/backoff.h"
 #include "base/net/dial.h"
+#include "base/os/thread.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -230,7 +230,6 @@ int dialer_start(struct dialer **out, const char *address,
 		 const struct tls_files *files, int delay_ms)
 {
 	struct dialer *d = mem_alloc(&mem_heap, sizeof *d);
-	sigset_t every, old;
 	bool runs;
 
 	if (!d)
@@ -242,12 +241,8 @@ int dialer_start(struct dialer **out, const char *address,
 	d->socket = -1;
 	d->stop = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	d->attempted = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	/* The program's signals are not for our threads. */
-	(void)sigfillset(&every);
-	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
 	runs = d->stop >= 0 && d->attempted >= 0 &&
-	       pthread_create(&d->thread, NULL, dialer_main, d) == 0;
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+	       thread_start(&d->thread, dialer_main, d) == 0;
 	if (!runs) {
 		release_dialer(d);
 		return E_IO;

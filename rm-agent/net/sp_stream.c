@@ -1,5 +1,6 @@
 #include "rm-agent/net/sp_stream.h"
 
+#include "base/bytes.h"
 #include "base/net/socket.h"
 
 #include <unistd.h>
@@ -73,9 +74,8 @@ int sp_stream_read(struct sp_stream *s)
 
 	if (left == 0)
 		reset_buffer(&s->in);
-	else if (s->taken > 0)
-		memmove(s->in.data, s->in.data + s->taken, left);
-	s->in.len = left;
+	else
+		buf_drop_front(&s->in, s->taken);
 	s->taken = 0;
 	room = buf_room(&s->in, READ_SIZE);
 	if (!room)

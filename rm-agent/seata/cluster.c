@@ -1,14 +1,15 @@
 #include "rm-agent/seata/cluster.h"
 
 #include "base/backoff.h"
+#include "base/bytes.h"
 #include "base/log.h"
 #include "base/net/dial.h"
 #include "base/os/clock.h"
+#include "base/os/thread.h"
 #include "rm-agent/session/seata/bridge.h"
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -194,13 +195,6 @@ static void hang_up(struct member *m, enum bridge_role role, const char *why)
 	dial_later(m);
 }
 
-static void drop_front(struct buf *b, size_t n)
-{
-	if (n > 0)
-		memmove(b->data, b->data + n, b->len - n);
-	b->len -= n;
-}
-
 static void read_some(struct member *m, enum bridge_role role)
 {
 	struct connection *c = &m->connections[role];
@@ -225,7 +219,7 @@ static void read_some(struct member *m, enum bridge_role role)
 		hang_up(m, role, why);
 		return;
 	}
-	drop_front(&c->in, used);
+	buf_drop_front(&c->in, used);
 }
 
 /* Writes the peer's address:port, or our own address. */
@@ -405,20 +399,15 @@ static int put_credentials(void *ctx, const char *ip, struct buf *out,
 /* The program's signals are not for our threads. */
 static int start_threads(struct cluster *c)
 {
-	sigset_t every, old;
 	int rc = 0;
 
-	(void)sigfillset(&every);
-	(void)pthread_sigmask(SIG_SETMASK, &every, &old);
 	for (size_t i = 0; i < c->n && rc == 0; i++) {
 		struct member *m = &c->members[i];
 
-		rc = m->wake < 0
-			     ? errno
-			     : pthread_create(&m->thread, NULL, member_main, m);
+		rc = m->wake < 0 ? errno
+				 : thread_start(&m->thread, member_main, m);
 		m->runs = rc == 0;
 	}
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 	return rc == 0 ? OK : E_IO;
 }
 

@@ -1,5 +1,7 @@
 #include "base/wire/seata/frame.h"
 
+#include "base/bytes.h"
+
 #define MAGIC      0xDADA
 #define HEAD_LEN   16
 #define LENGTH_AT  3 /* where the length stands */
@@ -13,22 +15,15 @@ static int refuse_frame(int err, const char **why, const char *text)
 	return err;
 }
 
-static bool begins(struct bytes in, const char *text)
-{
-	size_t len = strlen(text);
-
-	return in.len >= len && memcmp(in.data, text, len) == 0;
-}
-
 /* Something else is at the other end. */
 static int refuse_stranger(struct bytes in, const char **why)
 {
-	if (begins(in, "PR"))
+	if (bytes_starts(in, "PR"))
 		return refuse_frame(
 			E_INVALID, why,
 			"this client speaks gRPC: set transport.protocol = "
 			"seata in its configuration");
-	if (begins(in, "\x16\x03"))
+	if (bytes_starts(in, "\x16\x03"))
 		return refuse_frame(
 			E_INVALID, why,
 			"this client speaks TLS, and this door does not: "

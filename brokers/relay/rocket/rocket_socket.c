@@ -1,5 +1,6 @@
 #include "brokers/relay/rocket/rocket_socket.h"
 
+#include "base/bytes.h"
 #include "base/net/dial.h"
 #include "base/os/clock.h"
 
@@ -121,9 +122,7 @@ static bool receive(struct rocket_socket *s,
 			rc == E_NOMEM
 				? "out of memory"
 				: "the server does not speak RocketMQ's remoting protocol; check the port");
-	if (used > 0)
-		memmove(s->in.data, s->in.data + used, s->in.len - used);
-	s->in.len -= used;
+	buf_drop_front(&s->in, used);
 	return true;
 }
 

@@ -1,6 +1,7 @@
 #include "brokers/relay/rocket/rocket_wire.h"
 
 #include "base/arena.h"
+#include "base/decimal.h"
 #include "base/json.h"
 #include "base/utf8.h"
 
@@ -34,13 +35,8 @@ static bool read_number(struct bytes digits, uint32_t max, uint32_t *out)
 {
 	uint64_t n = 0;
 
-	for (size_t i = 0; i < digits.len; i++) {
-		if (digits.data[i] < '0' || digits.data[i] > '9')
-			return false;
-		n = n * 10 + (uint64_t)(digits.data[i] - '0');
-		if (n > max)
-			return false;
-	}
+	if (digits.len > 0 && !decimal_read(digits, max, &n))
+		return false;
 	*out = (uint32_t)n;
 	return digits.len > 0;
 }

@@ -1,5 +1,7 @@
 #include "proxy/my/wire/diagnostics.h"
 
+#include "base/decimal.h"
+
 void mywire_diagnostics_begin(struct mywire_diagnostics *d)
 {
 	buf_clear(&d->rows);
@@ -46,15 +48,11 @@ void mywire_diagnostics_add_error(struct mywire_diagnostics *d,
 static void put_binary_condition(struct buf *out, struct bytes text_row)
 {
 	struct reader r = reader_of(text_row);
-	struct bytes digits;
-	uint32_t code = 0;
 
 	mywire_put_int(out, 0, 2); /* the header, and no NULLs */
 	mywire_put_string(out, mywire_read_string(&r));
-	digits = mywire_read_string(&r);
-	for (size_t i = 0; i < digits.len; i++)
-		code = code * 10 + ((uint32_t)digits.data[i] - '0');
-	mywire_put_int(out, code, 4);
+	mywire_put_int(out, (uint32_t)decimal_prefix(mywire_read_string(&r)),
+		       4);
 	mywire_put_string(out, mywire_read_string(&r));
 }
 

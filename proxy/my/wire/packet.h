@@ -29,7 +29,6 @@
 #define MYWIRE_PLUGIN_AUTH       (1ull << 19)
 #define MYWIRE_CONNECT_ATTRS     (1ull << 20)
 #define MYWIRE_LENENC_AUTH       (1ull << 21)
-#define MYWIRE_SESSION_TRACK     (1ull << 23)
 #define MYWIRE_DEPRECATE_EOF     (1ull << 24)
 #define MYWIRE_OPTIONAL_METADATA (1ull << 25)
 #define MYWIRE_ZSTD              (1ull << 26)

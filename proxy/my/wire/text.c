@@ -1,5 +1,6 @@
 #include "proxy/my/wire/text.h"
 
+#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/utf8.h"
 #include "rm-agent/at/glance.h"
@@ -55,18 +56,9 @@ static bool take_token(struct token_cursor *t, const char *word)
 
 static bool take_integer(struct token_cursor *t, uint64_t *out)
 {
-	struct bytes digits = next_text(t);
-
-	if (t->next->kind != T_NUMBER)
+	if (t->next->kind != T_NUMBER ||
+	    !decimal_read(next_text(t), UINT64_MAX, out))
 		return false;
-	*out = 0;
-	for (size_t i = 0; i < digits.len; i++) {
-		unsigned digit = (unsigned)digits.data[i] - '0';
-
-		if (digit > 9 || *out > (UINT64_MAX - digit) / 10)
-			return false;
-		*out = *out * 10 + digit;
-	}
 	t->next++;
 	return true;
 }

@@ -1,5 +1,6 @@
 #include "proxy/pg/wire/effect.h"
 
+#include "base/bytes.h"
 #include "sqlparse/sql.h"
 #include "sqlparse/token.h"
 
@@ -11,21 +12,6 @@ struct statement_words {
 	const struct token *next, *end;
 };
 
-static uint8_t lower_case(uint8_t c)
-{
-	return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
-
-static bool starts_with_word(struct bytes text, const char *word)
-{
-	size_t i = 0;
-
-	while (word[i] && i < text.len &&
-	       lower_case(text.data[i]) == (uint8_t)word[i])
-		i++;
-	return !word[i];
-}
-
 /* Most texts are one query or write, and need not be cut into tokens. */
 static bool is_plain(struct bytes sql)
 {
@@ -33,16 +19,16 @@ static bool is_plain(struct bytes sql)
 		sql.len ? memchr(sql.data, ';', sql.len) : NULL;
 
 	return (!semicolon || semicolon == sql.data + sql.len - 1) &&
-	       (starts_with_word(sql, "select") ||
-		starts_with_word(sql, "insert") ||
-		starts_with_word(sql, "update") ||
-		starts_with_word(sql, "delete"));
+	       (bytes_starts_nocase(sql, "select") ||
+		bytes_starts_nocase(sql, "insert") ||
+		bytes_starts_nocase(sql, "update") ||
+		bytes_starts_nocase(sql, "delete"));
 }
 
 static bool take_word(struct statement_words *w, const char *word)
 {
 	if (w->next == w->end || w->next->len != strlen(word) ||
-	    !starts_with_word(
+	    !bytes_starts_nocase(
 		    (struct bytes){ w->sql.data + w->next->at, w->next->len },
 		    word))
 		return false;
@@ -66,7 +52,7 @@ static void copy_name(const struct statement_words *w, char *out)
 		if (text[i] == '"' || text[i] >= 0x80)
 			return;
 	for (size_t i = 0; i < len; i++)
-		out[i] = (char)(quoted ? text[i] : lower_case(text[i]));
+		out[i] = (char)(quoted ? text[i] : ascii_lower(text[i]));
 }
 
 static void read_statement(struct statement_words *w, bool alone,

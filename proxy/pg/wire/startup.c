@@ -1,13 +1,9 @@
 #include "proxy/pg/wire/startup.h"
 
+#include "base/bytes.h"
 #include "proxy/pg/wire/message.h"
 
 #define AUTH_SASL 10
-
-static uint8_t fold_case(uint8_t c)
-{
-	return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
 
 /* In an option, the server takes a dash for an underscore. */
 static bool names_xid(struct bytes name, bool is_option)
@@ -17,7 +13,7 @@ static bool names_xid(struct bytes name, bool is_option)
 	if (name.len != sizeof wanted - 1)
 		return false;
 	for (size_t i = 0; i < name.len; i++) {
-		uint8_t c = fold_case(name.data[i]);
+		uint8_t c = ascii_lower(name.data[i]);
 
 		if ((is_option && c == '-' ? '_' : c) != (uint8_t)wanted[i])
 			return false;
@@ -96,11 +92,11 @@ static bool strip_options(struct bytes options, struct buf *out,
 /* The spellings of false that parse_bool() of the server knows. */
 static bool is_false(struct bytes value)
 {
-	uint8_t first = value.len > 0 ? fold_case(value.data[0]) : 0;
+	uint8_t first = value.len > 0 ? ascii_lower(value.data[0]) : 0;
 
 	return first == 'f' || first == 'n' || first == '0' ||
 	       (first == 'o' && value.len > 1 &&
-		fold_case(value.data[1]) == 'f');
+		ascii_lower(value.data[1]) == 'f');
 }
 
 bool pg_startup_rewrite(struct bytes packet, struct buf *out, struct buf *xid,

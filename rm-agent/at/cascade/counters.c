@@ -1,5 +1,7 @@
 #include "rm-agent/at/cascade/counters.h"
 
+#include "base/decimal.h"
+
 /* One row per column of the constraint $3 of the table $1.$2. It finds the table
  * without to_regclass(), which fails if the user may not use the schema. */
 static const char about_child[] =
@@ -47,12 +49,7 @@ static bool flag_at(const struct db_result *r, size_t column)
 
 static uint64_t count_at(const struct db_result *r, size_t column)
 {
-	struct bytes digits = db_value(r, 0, column).data;
-	uint64_t n = 0;
-
-	for (size_t i = 0; i < digits.len; i++)
-		n = n * 10 + (uint64_t)(digits.data[i] - '0');
-	return n;
+	return decimal_prefix(db_value(r, 0, column).data);
 }
 
 int counters_read(struct db *db, const struct catalog_link *const *links,

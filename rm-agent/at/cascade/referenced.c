@@ -1,5 +1,6 @@
 #include "rm-agent/at/cascade/referenced.h"
 
+#include "base/decimal.h"
 #include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/engine/write.h"
 #include "rm-agent/at/lock/value_key.h"
@@ -342,17 +343,6 @@ static struct bytes text_of_constant(const struct work *w,
 	return w->run->params[number - 1].data;
 }
 
-/* An integer as the databases print it. */
-static bool is_plain_integer(struct bytes b)
-{
-	size_t from = b.len > 0 && b.data[0] == '-';
-
-	for (size_t i = from; i < b.len; i++)
-		if (b.data[i] < '0' || b.data[i] > '9')
-			return false;
-	return b.len > from && (b.data[from] != '0' || b.len == 1);
-}
-
 enum key_fate { KEY_KEPT, KEY_DOUBTFUL, KEY_CHANGED };
 
 /* The assigned value is the same for all rows. Only integers are compared here:
@@ -367,7 +357,7 @@ static enum key_fate fate_of(const struct work *w, const struct sql_assign *a,
 	for (size_t i = 1; i < w->before.n_rows; i++)
 		if (!value_equal(old, w->before.rows[i].values[column]))
 			return KEY_CHANGED;
-	if (old.type == VALUE_INT && is_plain_integer(text))
+	if (old.type == VALUE_INT && decimal_is_integer(text))
 		return bytes_equal(text, old.data) ? KEY_KEPT : KEY_CHANGED;
 	/* A larger value would advance MySQL's counter, even if rolled back. */
 	if (t->dialect == DIALECT_MYSQL && t->columns[column].auto_increment)

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/one_trip_sql.h"
 
+#include "base/decimal.h"
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/verify/audit.h"
 #include "undo/quote.h"
@@ -68,16 +69,6 @@ static const struct form *form_of(struct bytes type)
 
 /* ---- keys ---- */
 
-static bool is_integer(struct bytes v)
-{
-	size_t first = v.len > 0 && v.data[0] == '-';
-
-	for (size_t i = first; i < v.len; i++)
-		if (v.data[i] < '0' || v.data[i] > '9')
-			return false;
-	return v.len > first && (v.data[first] != '0' || v.len == 1);
-}
-
 static bool is_uuid(struct bytes v)
 {
 	for (size_t i = 0; i < v.len; i++) {
@@ -99,7 +90,7 @@ bool one_trip_is_exact(const struct column *c, struct bytes value,
 	if (!own || !given || own->key != given->key || c->folds)
 		return false;
 	return own->key == KEY_TEXT ||
-	       (own->key == KEY_INTEGER && is_integer(value)) ||
+	       (own->key == KEY_INTEGER && decimal_is_integer(value)) ||
 	       (own->key == KEY_UUID && is_uuid(value));
 }
 

@@ -1,3 +1,4 @@
+#include "base/bytes.h"
 #include "rm-agent/at/engine/prepared.h"
 
 #include "rm-agent/at/engine/image_sql.h"
@@ -24,11 +25,8 @@ static void put_variable(const struct treaty_at *at, struct buf *out,
 {
 	uint64_t hash = at->unseen_prepares;
 
-	for (size_t i = 0; i < name.len; i++) {
-		uint8_t c = name.data[i];
-
-		hash = hash_u64(hash, c >= 'A' && c <= 'Z' ? c | 0x20u : c);
-	}
+	for (size_t i = 0; i < name.len; i++)
+		hash = hash_u64(hash, ascii_lower(name.data[i]));
 	buf_printf(out, "@treaty_prepared_%016llx", (unsigned long long)hash);
 }
 

@@ -1,7 +1,6 @@
+#include "base/bytes.h"
 #include "rm-agent/at/resource/resource_impl.h"
 #include "undo/quote.h"
-
-#include <strings.h>
 
 /*
  * Chooses and creates the undo table: the one that the options name, or undo_log. Seata
@@ -57,14 +56,9 @@ static int find_schema(struct at_resource *r, struct db *db, const char *name)
 
 static bool has_column(const struct db_result *result, const char *name)
 {
-	for (size_t i = 0; i < result->n_columns; i++) {
-		struct bytes column = result->columns[i].name;
-
-		if (column.len == strlen(name) &&
-		    strncasecmp((const char *)column.data, name, column.len) ==
-			    0)
+	for (size_t i = 0; i < result->n_columns; i++)
+		if (bytes_is_nocase(result->columns[i].name, name))
 			return true;
-	}
 	return false;
 }
 

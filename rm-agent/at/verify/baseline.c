@@ -1,6 +1,7 @@
 #include "rm-agent/at/verify/baseline.h"
 
 #include "base/buf.h"
+#include "base/decimal.h"
 
 /* ---- the written tables ---- */
 
@@ -105,13 +106,7 @@ int baseline_query(const struct baseline_read *read, const struct written *w,
 
 uint32_t baseline_parse_oid(struct bytes text)
 {
-	struct reader r = reader_of(text);
-	uint32_t oid = 0;
-	uint8_t c;
-
-	while ((c = read_u8(&r)) >= '0' && c <= '9')
-		oid = oid * 10 + (uint32_t)(c - '0');
-	return oid;
+	return (uint32_t)decimal_prefix(text);
 }
 
 int baseline_merge(const struct baseline_read *read, struct written *w,

@@ -1,7 +1,7 @@
+#include "base/bytes.h"
 #include "rm-agent/db/lite/catalog_lite.h"
 
 #include <ctype.h>
-#include <strings.h>
 
 /*
  * SQLite knows the expressions of an index only as the text of its CREATE INDEX:
@@ -41,12 +41,6 @@ struct bytes lite_next_word(struct bytes *sql)
 	return (struct bytes){ (const uint8_t *)start, (size_t)(p - start) };
 }
 
-static bool is_keyword(struct bytes word, const char *text)
-{
-	return word.len == strlen(text) &&
-	       strncasecmp((const char *)word.data, text, word.len) == 0;
-}
-
 /* One item of the list, without ASC and DESC; *sql goes on behind the comma or the
  * last bracket, and *last says which it was. */
 static struct bytes next_item(struct bytes *sql, bool *last)
@@ -58,15 +52,15 @@ static struct bytes next_item(struct bytes *sql, bool *last)
 	for (;;) {
 		struct bytes w = lite_next_word(sql);
 
-		if (w.len == 0 || (depth == 0 && is_keyword(w, ")")))
+		if (w.len == 0 || (depth == 0 && bytes_is_nocase(w, ")")))
 			return item;
-		*last = depth > 0 || !is_keyword(w, ",");
+		*last = depth > 0 || !bytes_is_nocase(w, ",");
 		if (!*last)
 			return item;
-		depth += is_keyword(w, "(");
-		depth -= is_keyword(w, ")");
+		depth += bytes_is_nocase(w, "(");
+		depth -= bytes_is_nocase(w, ")");
 		if (depth > 0 ||
-		    (!is_keyword(w, "asc") && !is_keyword(w, "desc")))
+		    (!bytes_is_nocase(w, "asc") && !bytes_is_nocase(w, "desc")))
 			item.len = (size_t)(w.data + w.len - item.data);
 	}
 }
@@ -78,11 +72,11 @@ static void put_item(struct buf *out, struct bytes item, struct bytes collation)
 	int n = (int)item.len;
 	const char *e = (const char *)item.data, *fold = "%.*s";
 
-	if (is_keyword(collation, "nocase"))
+	if (bytes_is_nocase(collation, "nocase"))
 		fold = "lower(%.*s\n)";
-	else if (is_keyword(collation, "rtrim"))
+	else if (bytes_is_nocase(collation, "rtrim"))
 		fold = "rtrim(%.*s\n, ' ')";
-	else if (!is_keyword(collation, "binary"))
+	else if (!bytes_is_nocase(collation, "binary"))
 		fold = "substr(%.*s\n, 1, 0)"; /* unknown: all alike */
 	buf_printf(out, "CASE typeof(%.*s\n) WHEN 'null' THEN NULL ", n, e);
 	buf_printf(out, "WHEN 'blob' THEN 'b' || hex(%.*s\n) ", n, e);
@@ -100,12 +94,12 @@ static int put_index(const struct db_result *r, size_t from, size_t to,
 
 	do
 		w = lite_next_word(&sql);
-	while (w.len > 0 && !is_keyword(w, "("));
+	while (w.len > 0 && !bytes_is_nocase(w, "("));
 	buf_put_text(out, "CASE WHEN ");
 	w = sql;
 	while (!last)
 		(void)next_item(&w, &last);
-	if (is_keyword(lite_next_word(&w), "where"))
+	if (bytes_is_nocase(lite_next_word(&w), "where"))
 		buf_put(out, w);
 	else
 		buf_put_text(out, "1");

@@ -1,3 +1,4 @@
+#include "base/bytes.h"
 #include "rm-agent/db/lite/catalog_lite.h"
 #include "rm-agent/db/value_rule.h"
 
@@ -16,18 +17,12 @@ static const char about_indexes[] =
 	" FROM pragma_index_xinfo(l.name, ?1) e WHERE e.key AND e.cid = -2)"
 	" ORDER BY l.seq, x.seqno";
 
-static bool is_word(struct bytes text, const char *word)
-{
-	return text.len == strlen(word) &&
-	       sqlite3_strnicmp((const char *)text.data, word, (int)text.len) ==
-		       0;
-}
-
 static enum value_match match_of_collation(struct bytes collation)
 {
-	if (is_word(collation, "binary"))
+	if (bytes_is_nocase(collation, "binary"))
 		return MATCH_VALUE;
-	return is_word(collation, "nocase") || is_word(collation, "rtrim")
+	return bytes_is_nocase(collation, "nocase") ||
+			       bytes_is_nocase(collation, "rtrim")
 		       ? MATCH_LOOSE
 		       : MATCH_ANY;
 }
@@ -41,7 +36,7 @@ static bool predicate_uses(struct bytes sql, struct bytes name)
 
 	do
 		word = lite_next_word(&sql);
-	while (word.len > 0 && !is_word(word, "where"));
+	while (word.len > 0 && !bytes_is_nocase(word, "where"));
 	if (word.len == 0)
 		return false;
 	/* A name with these does not come as one word. */
@@ -73,7 +68,8 @@ static int add_index(struct build *b, const struct db_result *r, size_t from,
 
 	for (size_t i = from; i < to; i++)
 		plain = plain &&
-			is_word(db_value(r, i, INDEX_COLLATION).data, "binary");
+			bytes_is_nocase(db_value(r, i, INDEX_COLLATION).data,
+					"binary");
 	if (plain)
 		return OK;
 	rc = value_rule_begin(b, ROLE_EXCLUDES, t->schema, t->name,

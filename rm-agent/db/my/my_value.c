@@ -1,3 +1,4 @@
+#include "base/decimal.h"
 #include "rm-agent/db/my/my.h"
 
 #include <stdlib.h>
@@ -207,13 +208,10 @@ int my_describe_columns(struct my_db *m, const MYSQL_FIELD *f,
 uint64_t my_matched_rows(const char *info, uint64_t affected)
 {
 	static const char words[] = "Rows matched: ";
-	uint64_t n = 0;
 
 	if (!info || strncmp(info, words, sizeof(words) - 1) != 0)
 		return affected;
-	for (info += sizeof(words) - 1; *info >= '0' && *info <= '9'; info++)
-		n = n * 10 + (uint64_t)(*info - '0');
-	return n;
+	return decimal_prefix(bytes_of(info + sizeof(words) - 1));
 }
 
 uint64_t my_changed_rows(const char *info, uint64_t affected)

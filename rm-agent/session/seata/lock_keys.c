@@ -1,5 +1,6 @@
 #include "rm-agent/session/seata/lock_keys.h"
 
+#include "base/bytes.h"
 #include "base/hex.h"
 #include "base/lock_key.h"
 #include "base/utf8.h"
@@ -9,11 +10,6 @@ static bool begins(struct bytes b, struct bytes with)
 	return b.len > with.len && memcmp(b.data, with.data, with.len) == 0;
 }
 
-static struct bytes skip_bytes(struct bytes b, size_t n)
-{
-	return (struct bytes){ b.data + n, b.len - n };
-}
-
 static struct bytes seata_table_name(struct bytes resource, struct bytes table)
 {
 	const struct bytes public = BYTES("public.");
@@ -21,10 +17,10 @@ static struct bytes seata_table_name(struct bytes resource, struct bytes table)
 
 	if (begins(resource, BYTES("jdbc:postgresql:")) &&
 	    begins(table, public))
-		return skip_bytes(table, public.len);
+		return bytes_from(table, public.len);
 	if (dot && (begins(resource, BYTES("jdbc:mysql:")) ||
 		    begins(resource, BYTES("jdbc:mariadb:"))))
-		return skip_bytes(table, (size_t)(dot + 1 - table.data));
+		return bytes_from(table, (size_t)(dot + 1 - table.data));
 	return table;
 }
 

@@ -1,5 +1,6 @@
 #include "tc/cli/bench/conn.h"
 
+#include "base/bytes.h"
 #include "base/net/dial.h"
 
 #include <errno.h>
@@ -128,22 +129,13 @@ int conn_flush(struct conn *c)
 
 /* ---- input ---- */
 
-static void discard_consumed(struct conn *c)
-{
-	size_t left = c->in.len - c->consumed;
-
-	if (c->consumed > 0 && left > 0)
-		memmove(c->in.data, c->in.data + c->consumed, left);
-	c->in.len = left;
-	c->consumed = 0;
-}
-
 int conn_fill(struct conn *c)
 {
 	uint8_t block[65536];
 	ssize_t n;
 
-	discard_consumed(c);
+	buf_drop_front(&c->in, c->consumed);
+	c->consumed = 0;
 	do {
 		n = recv(c->fd, block, sizeof block, MSG_DONTWAIT);
 		if (n > 0)

@@ -1,5 +1,6 @@
 #include "tc/cli/repair/seata_value.h"
 
+#include "base/bytes.h"
 #include "base/json.h"
 #include "undo/seata_json.h"
 
@@ -17,14 +18,9 @@
 /* A decimal of this many digits survives a float64. */
 #define FLOAT64_DIGITS 15
 
-static bool starts(struct bytes text, const char *with)
-{
-	return bytes_has_prefix(text, bytes_of(with));
-}
-
 static bool type_is(const struct seata_field *f, const char *prefix)
 {
-	return starts(f->column->type, prefix);
+	return bytes_starts(f->column->type, prefix);
 }
 
 /* ---- time zones ---- */
@@ -266,11 +262,12 @@ static enum seata_fidelity put_java_integer(struct buf *out,
 					    struct bytes type,
 					    struct bytes value)
 {
-	if (type_is(f, "year") && type.len > 0 && !starts(type, "\"java.lang."))
+	if (type_is(f, "year") && type.len > 0 &&
+	    !bytes_starts(type, "\"java.lang."))
 		return put_java_time(out, f, type, value);
 	if (json_type(value) != JSON_BOOL)
-		return type.len == 0 || starts(type, "\"java.lang.") ||
-				       starts(type, "\"java.math.")
+		return type.len == 0 || bytes_starts(type, "\"java.lang.") ||
+				       bytes_starts(type, "\"java.math.")
 			       ? put_number(out, f, value)
 			       : SEATA_UNREADABLE;
 	/* The driver reads TINYINT(1) as true whether it holds 1 or 2. */
@@ -339,7 +336,7 @@ static enum seata_fidelity put_go_time(struct buf *out,
 
 	/* The driver reads a zero date as the year 1. */
 	if (json_type(v) != JSON_TEXT || v.len < 22 || v.data[11] != 'T' ||
-	    starts(v, "\"0001"))
+	    bytes_starts(v, "\"0001"))
 		return SEATA_UNREADABLE;
 	buf_put(out, (struct bytes){ v.data + 1, 10 });
 	if (f->column->class == VALUE_DATE)

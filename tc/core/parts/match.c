@@ -1,16 +1,12 @@
 #include "tc/core/parts/match.h"
 
+#include "base/bytes.h"
 #include "base/credential.h"
-
-static uint8_t fold_case(uint8_t c)
-{
-	return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
 
 static bool same_folded(const uint8_t *a, const uint8_t *b, size_t len)
 {
 	for (size_t i = 0; i < len; i++)
-		if (fold_case(a[i]) != fold_case(b[i]))
+		if (ascii_lower(a[i]) != ascii_lower(b[i]))
 			return false;
 	return true;
 }
@@ -43,7 +39,7 @@ static enum word_class word_class_of(uint8_t c)
 {
 	if (c >= '0' && c <= '9')
 		return WORD_DIGIT;
-	if (fold_case(c) >= 'a' && fold_case(c) <= 'z')
+	if (ascii_lower(c) >= 'a' && ascii_lower(c) <= 'z')
 		return WORD_LETTER;
 	return c >= 0x80 ? WORD_NON_ASCII : WORD_BREAK;
 }

@@ -1,5 +1,6 @@
 #include "tc/core/parts/summary.h"
 
+#include "base/decimal.h"
 #include "base/json.h"
 #include "tc/core/parts/names.h"
 
@@ -28,28 +29,21 @@ bool summary_is_short(struct bytes summary)
 
 /* ---- for who reads it ---- */
 
-static uint64_t number_of(struct bytes value)
-{
-	uint64_t n = 0;
-
-	for (size_t i = 0; i < value.len; i++)
-		n = n * 10 + (uint64_t)(value.data[i] - '0');
-	return n;
-}
-
 static void put_of_branch(struct json *j, uint64_t gtx, size_t place,
 			  struct bytes value)
 {
 	const char *name = of_branch[place];
 
 	if (place == ID)
-		json_id(j, name, gtx + number_of(value));
+		json_id(j, name, gtx + decimal_prefix(value));
 	else if (place == MODE)
-		json_text(j, name,
-			  bytes_of(branch_mode_name((int)number_of(value))));
+		json_text(
+			j, name,
+			bytes_of(branch_mode_name((int)decimal_prefix(value))));
 	else if (place == STATUS)
 		json_text(j, name,
-			  bytes_of(branch_status_name((int)number_of(value))));
+			  bytes_of(branch_status_name(
+				  (int)decimal_prefix(value))));
 	else if (json_type(value) != JSON_NULL)
 		json_raw(j, name, value);
 }
@@ -157,7 +151,7 @@ bool summary_next_branch(struct summary_reader *r, uint64_t *modes,
 		return false;
 	first_values(branch, of_branch, values, ARRAY_LEN(values));
 	if (json_type(values[MODE]) == JSON_NUMBER)
-		mode = number_of(values[MODE]);
+		mode = decimal_prefix(values[MODE]);
 	else
 		while (mode <= MODE_MSG &&
 		       !bytes_equal(unquoted(values[MODE], r->room),
@@ -188,8 +182,8 @@ struct bytes summary_error(struct summary_reader *r, size_t i)
 static uint64_t last_branch_id(struct summary_reader *r, uint64_t gtx)
 {
 	return json_type(r->id) == JSON_NUMBER
-		       ? gtx + number_of(r->id)
-		       : number_of(unquoted(r->id, r->room));
+		       ? gtx + decimal_prefix(r->id)
+		       : decimal_prefix(unquoted(r->id, r->room));
 }
 
 struct match_subject summary_subject(const struct archive *gtx,

@@ -1,3 +1,4 @@
+#include "base/bytes.h"
 #include "tc/door/seata/impl.h"
 
 #include "tc/core/core_view.h"
@@ -80,11 +81,6 @@ bool client_resource(const struct client *c, struct bytes *last)
 }
 
 /* ---- registered resources ---- */
-
-static struct bytes bytes_from(struct bytes text, size_t at)
-{
-	return (struct bytes){ text.data + at, text.len - at };
-}
 
 static size_t next_comma(struct bytes list, size_t from)
 {

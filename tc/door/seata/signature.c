@@ -1,5 +1,6 @@
 #include "tc/door/seata/signature.h"
 
+#include "base/decimal.h"
 #include "base/wire/seata/digest.h"
 
 #define SKEW_MS UINT64_C(300000)
@@ -32,16 +33,9 @@ static struct bytes extra_value(struct bytes lines, const char *name)
 
 static uint64_t parse_timestamp(struct bytes text)
 {
-	uint64_t n = 0;
+	uint64_t n;
 
-	if (text.len > 18)
-		return 0;
-	for (size_t i = 0; i < text.len; i++) {
-		if (text.data[i] < '0' || text.data[i] > '9')
-			return 0;
-		n = n * 10 + (uint64_t)(text.data[i] - '0');
-	}
-	return n;
+	return text.len <= 18 && decimal_read(text, UINT64_MAX, &n) ? n : 0;
 }
 
 static int deny_registration(const char **why, const char *text)

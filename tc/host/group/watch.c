@@ -1,10 +1,10 @@
 #include "base/os/clock.h"
+#include "base/os/thread.h"
 #include "tc/host/group/watch_impl.h"
 
 #include "base/log.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -393,13 +393,9 @@ static int copy_config(struct watch *w, const struct election_config *c)
 /* Blocks all signals in the thread, because the event loop handles them. */
 static int start_thread(struct watch *w)
 {
-	sigset_t all, before;
 	int rc;
 
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&w->thread, NULL, election_thread, w);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	rc = thread_start(&w->thread, election_thread, w);
 	w->started = rc == 0;
 	return rc == 0 ? OK : E_IO;
 }

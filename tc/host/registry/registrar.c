@@ -2,11 +2,11 @@
 
 #include "base/log.h"
 #include "base/os/clock.h"
+#include "base/os/thread.h"
 #include "tc/host/group/watch.h"
 #include "tc/host/registry/client.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 
 #define EXIT_WAIT_MS 1000 /* for the deregistration when the process ends */
@@ -178,15 +178,11 @@ static void *registrar_thread(void *ctx)
 /* The thread blocks all signals, which belong to the event loop. */
 static int start_thread(struct registrar *r)
 {
-	sigset_t all, before;
 	int rc;
 
 	(void)pthread_mutex_init(&r->lock, NULL);
 	clock_cond_init(&r->changed);
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&r->thread, NULL, registrar_thread, r);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	rc = thread_start(&r->thread, registrar_thread, r);
 	if (rc == 0)
 		return OK;
 	(void)pthread_cond_destroy(&r->changed);

@@ -1,3 +1,4 @@
+#include "base/decimal.h"
 #include "tc/store/remote/pg/pg.h"
 
 #include "base/os/clock.h"
@@ -322,12 +323,7 @@ static PGresult *next_result(struct remote_link *l, const char *doing)
 /* Rows that it inserted, updated or deleted. */
 static uint64_t affected_rows(PGresult *r)
 {
-	const char *digits = PQcmdTuples(r);
-	uint64_t n = 0;
-
-	while (*digits)
-		n = n * 10 + (uint64_t)(*digits++ - '0');
-	return n;
+	return decimal_prefix(bytes_of(PQcmdTuples(r)));
 }
 
 /* Reads the result of one statement. */

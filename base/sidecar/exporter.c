@@ -13,8 +13,8 @@
 #define SILENT_S    10u /* then a connection is closed */
 #define NOT_HERE    "not found; try GET /metrics\n"
 
-static enum MHD_Result answer(struct MHD_Connection *c, unsigned status,
-			      struct bytes text)
+static enum MHD_Result queue_response(struct MHD_Connection *c, unsigned status,
+				      struct bytes text)
 {
 	struct MHD_Response *r = MHD_create_response_from_buffer(
 		text.len, (void *)(uintptr_t)text.data, MHD_RESPMEM_MUST_COPY);
@@ -67,18 +67,20 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c,
 		return MHD_YES;
 	}
 	if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
-		return answer(c, MHD_HTTP_NOT_FOUND, BYTES(NOT_HERE));
+		return queue_response(c, MHD_HTTP_NOT_FOUND, BYTES(NOT_HERE));
 	buf_init(&text, &mem_heap);
 	(void)pthread_mutex_lock(&m->lock);
 	status = render_page(&m->source, url, &text);
 	(void)pthread_mutex_unlock(&m->lock);
-	rc = buf_error(&text) == OK ? answer(c, status, buf_bytes(&text))
-				    : MHD_NO;
+	rc = buf_error(&text) == OK
+		     ? queue_response(c, status, buf_bytes(&text))
+		     : MHD_NO;
 	buf_fini(&text);
 	return rc;
 }
 
-static int refuse(struct buf *why, const char *address, const char *what)
+static int refuse_listen_address(struct buf *why, const char *address,
+				 const char *what)
 {
 	buf_printf(why, "metrics_listen = %s: %s", address, what);
 	return E_INVALID;
@@ -107,9 +109,9 @@ static int resolve(const char *address, struct address *a,
 	(void)snprintf(full, sizeof full, "%s%s", wildcard_host(address),
 		       address);
 	if (!address_read(a, &rest) || *rest)
-		return refuse(why, address, "must be host:port");
+		return refuse_listen_address(why, address, "must be host:port");
 	error = socket_resolve(a->host, (uint16_t)a->port, found);
-	return error ? refuse(why, address, error) : OK;
+	return error ? refuse_listen_address(why, address, error) : OK;
 }
 
 int exporter_check(const char *address, struct buf *why)
@@ -123,15 +125,15 @@ int exporter_check(const char *address, struct buf *why)
 	fd = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0 || (bind(fd, found->ai_addr, found->ai_addrlen) != 0 &&
 		       errno != EADDRINUSE))
-		rc = refuse(why, address, strerror(errno));
+		rc = refuse_listen_address(why, address, strerror(errno));
 	if (fd >= 0)
 		(void)close(fd);
 	freeaddrinfo(found);
 	return rc;
 }
 
-static int start(struct exporter *m, const char *address,
-		 struct MHD_Daemon **out, struct buf *why)
+static int start_http_server(struct exporter *m, const char *address,
+			     struct MHD_Daemon **out, struct buf *why)
 {
 	struct addrinfo *found;
 	struct address a;
@@ -152,7 +154,7 @@ static int start(struct exporter *m, const char *address,
 	freeaddrinfo(found);
 	if (*out)
 		return OK;
-	(void)refuse(why, address, strerror(rc));
+	(void)refuse_listen_address(why, address, strerror(rc));
 	return E_IO;
 }
 
@@ -177,9 +179,9 @@ int exporter_listen(struct exporter *m, const char *address, struct buf *why)
 	if (strcmp(address, m->address) == 0)
 		return OK;
 	if (strlen(address) >= sizeof m->address)
-		return refuse(why, address, "too long");
+		return refuse_listen_address(why, address, "too long");
 	if (*address)
-		rc = start(m, address, &daemon, why);
+		rc = start_http_server(m, address, &daemon, why);
 	if (rc != OK)
 		return rc;
 	if (m->daemon)

@@ -34,8 +34,9 @@ void relay_config_where(const struct relay_config *c, int line, struct buf *why)
 }
 
 /* The first thing that is wrong is the one that is told. */
-static int fails(struct state *st, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static int fails(struct state *st, const char *fmt, ...)
+static int config_error(struct state *st, const char *fmt, ...)
+	PRINTF_LIKE(2, 3);
+static int config_error(struct state *st, const char *fmt, ...)
 {
 	va_list args;
 
@@ -75,9 +76,9 @@ static void end_section(struct state *st)
 		if (cluster_settings[i].s.type == SET_WORDS)
 			continue; /* split_topics() knows if any are needed */
 		st->line = st->cluster->line;
-		(void)fails(st, "[%s] has no %s; add: %s = …",
-			    st->cluster->name, cluster_settings[i].s.name,
-			    cluster_settings[i].s.name);
+		(void)config_error(
+			st, "[%s] has no %s; add: %s = …", st->cluster->name,
+			cluster_settings[i].s.name, cluster_settings[i].s.name);
 	}
 	st->seen = 0;
 }
@@ -98,7 +99,7 @@ static void begin_section(struct state *st, char *text)
 
 	end_section(st);
 	if (!end) {
-		(void)fails(st, "the ] of [section] is missing");
+		(void)config_error(st, "the ] of [section] is missing");
 		return;
 	}
 	*end = '\0';
@@ -107,7 +108,7 @@ static void begin_section(struct state *st, char *text)
 		kind = broker_kind_find((struct bytes){
 			(uint8_t *)text, (size_t)(slashes - text) });
 	if (!kind || !good_name(slashes + 3)) {
-		(void)fails(
+		(void)config_error(
 			st,
 			"[%s]: a section is a cluster, e.g. [redis://cache] or [kafka://prod]; its name has letters, digits and -._",
 			text);
@@ -115,10 +116,10 @@ static void begin_section(struct state *st, char *text)
 	}
 	for (size_t i = 0; i < c->n_clusters; i++)
 		if (strcmp(c->clusters[i].name, text) == 0)
-			(void)fails(st, "[%s] is in line %d already", text,
-				    c->clusters[i].line);
+			(void)config_error(st, "[%s] is in line %d already",
+					   text, c->clusters[i].line);
 	if (c->n_clusters == CLUSTERS_MAX)
-		(void)fails(st, "more than %d sections", CLUSTERS_MAX);
+		(void)config_error(st, "more than %d sections", CLUSTERS_MAX);
 	if (st->rc != OK)
 		return;
 	st->cluster = &c->clusters[c->n_clusters++];
@@ -142,7 +143,8 @@ static int add_property(struct state *st, const char *name, const char *value)
 	struct property *p = &k->properties[k->n_properties];
 
 	if (k->n_properties == PROPERTIES_MAX)
-		return fails(st, "more than %d properties", PROPERTIES_MAX);
+		return config_error(st, "more than %d properties",
+				    PROPERTIES_MAX);
 	p->name = arena_text(&st->c->arena, bytes_of(name));
 	p->value = value;
 	p->line = st->line;
@@ -157,7 +159,7 @@ static bool is_address(const char *text)
 	return address_read(&address, &text) && *text == '\0';
 }
 
-static int set(struct state *st, const char *name, const char *value)
+static int apply_setting(struct state *st, const char *name, const char *value)
 {
 	const struct relay_setting *all =
 		st->cluster ? cluster_settings : head_settings;
@@ -172,7 +174,7 @@ static int set(struct state *st, const char *name, const char *value)
 	if (!r && st->cluster && strchr(name, '.') && !st->goes_on)
 		return add_property(st, name, value);
 	if (!r || (r->scheme && strcmp(r->scheme, scheme) != 0))
-		return fails(
+		return config_error(
 			st,
 			"unknown setting %s %s%s; see treaty-relay --print-config",
 			name,
@@ -180,15 +182,16 @@ static int set(struct state *st, const char *name, const char *value)
 			st->cluster ? st->cluster->name : "");
 	bit = 1ull << (r - all);
 	if (r->s.type != SET_WORDS && (st->goes_on || (st->seen & bit)))
-		return fails(st,
-			     "%s is given twice, or a line begins with a blank",
-			     name);
+		return config_error(
+			st, "%s is given twice, or a line begins with a blank",
+			name);
 	if (strcmp(name, "metrics_listen") == 0 && *value && !is_address(value))
-		return fails(st, "%s = %s: must be host:port", name, value);
+		return config_error(st, "%s = %s: must be host:port", name,
+				    value);
 	/* Other errors would print the address, and the password with it. */
 	if (st->cluster && strcmp(name, "address") == 0 && *value != '/' &&
 	    strchr(value, '@'))
-		return fails(
+		return config_error(
 			st,
 			"address must be host:port; user and password_file have settings of their own");
 	buf_init(&why, &mem_heap);
@@ -197,7 +200,7 @@ static int set(struct state *st, const char *name, const char *value)
 		     : setting_parse(base, &st->c->arena, &r->s, value, &why);
 	st->seen |= bit;
 	if (rc == E_INVALID)
-		(void)fails(st, "%s", buf_text(&why));
+		(void)config_error(st, "%s", buf_text(&why));
 	buf_fini(&why);
 	return rc;
 }
@@ -221,23 +224,25 @@ static int read_line(void *ctx, char *text, bool indented)
 	name = (struct bytes){ (const uint8_t *)text, strcspn(text, "=:") };
 	buf_init(&value, &st->c->arena.as_mem);
 	if (conf_value(&value, equals ? equals + 1 : text, &why) != OK)
-		return fails(st, "%s", why);
+		return config_error(st, "%s", why);
 	st->goes_on = indented && !equals;
 	if (!st->goes_on || !st->name) {
 		if (text[name.len] == '\0')
-			return fails(st, "neither a comment nor name = value");
+			return config_error(
+				st, "neither a comment nor name = value");
 		while (name.len > 0 && isspace(name.data[name.len - 1]))
 			name.len--;
 		st->name = arena_text(&st->c->arena, name);
 	}
 	kept = buf_text(&value);
-	return st->name && buf_error(&value) == OK ? set(st, st->name, kept)
-						   : E_NOMEM;
+	return st->name && buf_error(&value) == OK
+		       ? apply_setting(st, st->name, kept)
+		       : E_NOMEM;
 }
 
 /* ---- the whole ---- */
 
-static bool listed(const struct cluster_config *k, const char *topic)
+static bool has_topic(const struct cluster_config *k, const char *topic)
 {
 	for (size_t i = 0; i < k->n_topics; i++)
 		if (strcmp(k->topics[i], topic) == 0)
@@ -260,18 +265,19 @@ static int split_topics(struct state *st, struct cluster_config *k)
 		if (*rest != '\0')
 			*rest++ = '\0';
 		if (strlen(k->name) + 1 + strlen(topic) > TARGET_MAX)
-			return fails(st, "%s/%s is longer than %d characters",
-				     k->name, topic, TARGET_MAX);
-		if (listed(k, topic))
+			return config_error(
+				st, "%s/%s is longer than %d characters",
+				k->name, topic, TARGET_MAX);
+		if (has_topic(k, topic))
 			continue;
 		if (k->n_topics == TOPICS_MAX)
-			return fails(st, "[%s] has more than %d topics",
-				     k->name, TOPICS_MAX);
+			return config_error(st, "[%s] has more than %d topics",
+					    k->name, TOPICS_MAX);
 		k->topics[k->n_topics++] = topic;
 	}
 	if (k->n_topics > 0 || (k->barrier_tags && *k->barrier_tags))
 		return OK;
-	return fails(st, "[%s] has no topics; add: topics = …", k->name);
+	return config_error(st, "[%s] has no topics; add: topics = …", k->name);
 }
 
 static void check_clusters(struct state *st)
@@ -289,12 +295,12 @@ static void check_clusters(struct state *st)
 		buf_init(&why, &mem_heap);
 		if (k->kind->check(k, &line, &why) != OK) {
 			st->line = line;
-			(void)fails(st, "%s", buf_text(&why));
+			(void)config_error(st, "%s", buf_text(&why));
 		}
 		buf_fini(&why);
 	}
 	if (st->rc == OK && c->n_clusters == 0)
-		(void)fails(
+		(void)config_error(
 			st,
 			"there is no cluster; add a section, e.g. [redis://cache] with address and topics");
 }
@@ -310,8 +316,8 @@ static int read_file(struct state *st)
 		return E_IO;
 	}
 	if (rc == E_LIMIT)
-		return fails(st, "a line longer than %d characters",
-			     LINE_BYTES_MAX);
+		return config_error(st, "a line longer than %d characters",
+				    LINE_BYTES_MAX);
 	if (rc != OK)
 		return rc;
 	end_section(st);

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-static bool failed(struct rocket_socket *s, const char *why)
+static bool set_socket_error(struct rocket_socket *s, const char *why)
 {
 	(void)snprintf(s->error, sizeof s->error, "%s", why);
 	return false;
@@ -29,7 +29,7 @@ bool rocket_socket_open(struct rocket_socket *s, const struct address *to)
 	int error;
 
 	if (why)
-		return failed(s, why);
+		return set_socket_error(s, why);
 	pick = all;
 	for (unsigned i = 0; i < s->failures % 64; i++)
 		pick = pick->ai_next ? pick->ai_next : all;
@@ -39,7 +39,7 @@ bool rocket_socket_open(struct rocket_socket *s, const struct address *to)
 	if (error == 0 || error == EINPROGRESS)
 		return true;
 	s->failures++;
-	return failed(s, strerror(error));
+	return set_socket_error(s, strerror(error));
 }
 
 void rocket_socket_close(struct rocket_socket *s)
@@ -72,14 +72,14 @@ struct pollfd rocket_socket_poll(const struct rocket_socket *s)
 bool rocket_socket_flush(struct rocket_socket *s)
 {
 	if (buf_error(&s->out) != OK)
-		return failed(s, "out of memory");
+		return set_socket_error(s, "out of memory");
 	while (s->connected && s->written < s->out.len) {
 		ssize_t n = send(s->fd, s->out.data + s->written,
 				 s->out.len - s->written, MSG_NOSIGNAL);
 
 		if (n < 0)
 			return errno == EAGAIN || errno == EINTR ||
-			       failed(s, strerror(errno));
+			       set_socket_error(s, strerror(errno));
 		s->written += (size_t)n;
 	}
 	if (s->written == s->out.len) {
@@ -101,9 +101,9 @@ static bool receive(struct rocket_socket *s,
 
 	if (n < 0)
 		return errno == EAGAIN || errno == EINTR ||
-		       failed(s, strerror(errno));
+		       set_socket_error(s, strerror(errno));
 	if (n == 0)
-		return failed(s, "the server closed the connection");
+		return set_socket_error(s, "the server closed the connection");
 	buf_put(&s->in, (struct bytes){ chunk, (size_t)n });
 	rc = buf_error(&s->in);
 	while (rc == OK) {
@@ -117,7 +117,7 @@ static bool receive(struct rocket_socket *s,
 			on_reply(ctx, &f);
 	}
 	if (rc != E_AGAIN)
-		return failed(
+		return set_socket_error(
 			s,
 			rc == E_NOMEM
 				? "out of memory"
@@ -137,7 +137,7 @@ bool rocket_socket_serve(struct rocket_socket *s, short revents,
 		int error = dial_result(s->fd);
 
 		if (error != 0)
-			return failed(s, strerror(error));
+			return set_socket_error(s, strerror(error));
 		s->connected = true;
 	}
 	return (revents == POLLOUT || receive(s, on_reply, ctx)) &&

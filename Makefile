@@ -1,6 +1,7 @@
 # Thin: what to type. How things are built is in CMakeLists.txt.
 #
 #   make            build into build/dev
+#   make quickstart a first rollback from Python, on two temporary databases
 #   make demo       the wallet checkout, on three SQLite files
 #                   DB=servers: PostgreSQL, MariaDB and SQLite, and events by
 #                   Redis, RabbitMQ, NATS and Kafka (for which it gets a JRE
@@ -77,6 +78,11 @@ build/dev: deps
 	@scripts/build dev
 
 # Whoever tries Treaty gets to see it, also where npm finds no registry.
+quickstart:
+	@scripts/setup $(build) quickstart
+	@CONSOLE=$(CONSOLE:yes=try) scripts/build dev demo-polyglot
+	@PATH="$(CURDIR)/build/dev/bin:$$PATH" samples/quickstart/run
+
 demo: demo-deps
 	@CONSOLE=$(CONSOLE:yes=try) scripts/build dev demo$(if $(polyglot),-polyglot)
 	@samples/checkout/demo --build build/dev --db $(DB) \
@@ -156,4 +162,4 @@ image: deb
 clean:
 	rm -rf build
 
-.PHONY: all deps build/dev demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb image clean
+.PHONY: all deps build/dev quickstart demo-deps demo test test-slow bench cov fuzz soak install docs reference dist deb image clean

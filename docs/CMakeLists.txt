@@ -17,4 +17,7 @@ foreach(page README.md README.zh-CN.md CHANGELOG.md SECURITY.md)
 endforeach()
 install(DIRECTORY ../samples/minimal ../samples/two-services
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/samples FILES_MATCHING PATTERN "*.[ch]")
+install(DIRECTORY ../samples/quickstart DESTINATION ${CMAKE_INSTALL_DOCDIR}/samples USE_SOURCE_PERMISSIONS)
+install(DIRECTORY ../clients/python DESTINATION ${CMAKE_INSTALL_DOCDIR}/clients
+        PATTERN __pycache__ EXCLUDE PATTERN ".*" EXCLUDE)
 install(PROGRAMS ../scripts/servers DESTINATION ${CMAKE_INSTALL_DOCDIR}/scripts)

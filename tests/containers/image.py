@@ -98,6 +98,7 @@ def a_bare_first_start_makes_its_credentials(folder):
     check("it makes a key", "secret" in bare.output("treaty", "key", "create", "order"))
     for program in "treaty-proxy", "treaty-relay":
         bare.output(program, "--version")
+    bare.output("treaty", "dev", "--", "treaty", "tx", "list")
     stop(process)
     log = process.stderr.read()
     check("it prints a password, and warns of nothing", "one-time password" in log and "level=warn" not in log, log)

@@ -103,8 +103,7 @@ function(live_page name page steps)
   set_tests_properties(live/${name} PROPERTIES LABELS live TIMEOUT 600)
 endfunction()
 
-live_page(readme_docs README.md 1)
-live_page(first_transaction_docs docs/start/first-transaction.md 10)
+live_script(quickstart_docs ${source} ${treaty_BINARY_DIR})
 live_script(two_services_docs ${source} ${treaty_BINARY_DIR} ${CMAKE_C_COMPILER}
             ${CMAKE_C_FLAGS})
 live_script(django_and_go_docs ${source} ${treaty_BINARY_DIR})

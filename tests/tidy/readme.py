@@ -64,7 +64,7 @@ for what, of in (("sections and tables", shape), ("commands", commands),
     if of(english) != of(chinese):
         wrong.append("%s differ in %s:\n  %s\n  %s" %
                      (what, " and ".join(PAGES), of(english), of(chinese)))
-    if not of(english):
+    if not of(english) and of is not files:
         wrong.append("README.md has no " + what)
 for page, other in ((english, PAGES[1]), (chinese, PAGES[0])):
     if "](%s)" % other not in page:

@@ -90,8 +90,10 @@ def same(text):
                   r"\b\d\d:\d\d:\d\d(\.\d+)?", "TIME", text)
     text = re.sub(r"\b\d+(\.\d+)? ?(us|ms|s)\b", "DURATION", text)
     text = re.sub(r"\b\d{10,}\b", "N", text)
+    # `treaty dev` prints these lines concurrently with its command.
+    lines = sorted(text.splitlines(), key=lambda line: line.startswith("treaty dev: transaction"))
     return "".join(" ".join(line.split()) + "\n"
-                   for line in text.splitlines() if line.strip())
+                   for line in lines if line.strip())
 
 
 def fits(said, really):
@@ -141,7 +143,7 @@ def run(steps, source, build, variables=None):
         env = {name: value for name, value in os.environ.items()
                if not name.startswith("TREATY_")}
         env.update(TREATY_SERVER="http://127.0.0.1:" + ports[HTTP],
-                   XDG_CONFIG_HOME=folder, TMPDIR=folder)
+                   XDG_CONFIG_HOME=folder, XDG_STATE_HOME=folder, TMPDIR=folder)
         env.update(variables or {})
         shell = subprocess.Popen(
             ["bash", "-c", script], stdin=subprocess.DEVNULL, stdout=out,

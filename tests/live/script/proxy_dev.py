@@ -126,6 +126,11 @@ w.sql(direct[0], "UPDATE account SET balance = 3")
 Dev(f"{w.tc.program} tx retry {xid} -y -r repaired").ends(0, "an earlier run is unfinished")
 is_clean("a later run can repair a hung rollback", 2)
 
+path = w.sql(direct[1], "SELECT @@socket")
+Dev("""begin socket; mariadb -e "SET treaty_xid = '$xid'; $add" """,
+    databases=[f"mysql://treaty:treaty@localhost/test?socket={path}"]).ends(0, r"database 1 .*\?socket=.*%20state/")
+is_clean("a Unix socket gets no port", 2)
+
 named = Path(w.folder, "named")
 dev = Dev("write orphan; pause", f"--data-dir={named}")
 dev.says("paused")

@@ -20,14 +20,14 @@ if len(re.findall(r"^test ", script, re.M)) < 10:
 
 path = [os.path.dirname(os.path.abspath(p)) for p in programs]
 with tempfile.TemporaryDirectory() as folder:
-    env = dict(os.environ, TMPDIR=folder,
+    env = dict(os.environ, TMPDIR=folder, XDG_STATE_HOME=folder,
                PATH=os.pathsep.join([*path, os.environ["PATH"]]))
-    shell = subprocess.Popen(["bash", "-exo", "pipefail", "-c", script],
+    shell = subprocess.Popen(["treaty", "dev", "--", "bash", "-exo", "pipefail", "-c", script],
                              cwd=source, env=env, start_new_session=True)
     try:
         status = shell.wait(timeout=300)
     finally:
-        # A failed assertion leaves the coordinator and the wallet running.
+        # A failed assertion leaves the wallet running.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
 sys.exit(status)

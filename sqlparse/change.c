@@ -295,17 +295,26 @@ static bool delete_targets(struct parser *p, struct refs *named)
 
 static bool delete_joined(struct parser *p, enum word before_refs)
 {
+	struct sql_statement *st = p->st;
 	struct refs named = { 0 }, refs;
 
 	p->st->joined = true;
 	if (!delete_targets(p, &named) || !expect_word(p, before_refs) ||
 	    !from_list(p, &refs, &p->st->from))
 		return false;
-	if (named.n > 1)
-		parse_refuse(
-			p,
-			"the statement deletes from several tables: use one DELETE per table");
 	set_joined_target(p, resolve(p, &refs, &named.tables[0]));
+	st->more_targets = named.tables + 1;
+	for (size_t i = 1; i < named.n; i++) {
+		const struct sql_table *t = resolve(p, &refs, &named.tables[i]);
+
+		if (t && bytes_equal(t->name.text, st->target.name.text) &&
+		    bytes_equal(t->schema.text, st->target.schema.text))
+			st->more_targets[st->n_more_targets++] = *t;
+		else
+			parse_refuse(
+				p,
+				"the statement deletes from several tables: use one DELETE per table");
+	}
 	unread_target(p);
 	return where_clause(p, p->st) && returning_clause(p) &&
 	       tail_clauses(p, p->st, false);

@@ -39,7 +39,10 @@ struct parser {
 	unsigned flags;        /* of what is being read; see parse_expr() */
 	struct sql_name *ctes; /* names of WITH queries in sight */
 	size_t n_ctes;
-	enum into into;           /* SELECT ... INTO */
+	struct sql_span
+		own_with; /* the statement's WITH, as far as it is read */
+	bool other_with;  /* a nested or recursive WITH has occurred */
+	enum into into;   /* SELECT ... INTO */
 	enum sql_kind with_write; /* a write in WITH; SQL_UNKNOWN: none */
 
 	bool nomem;
@@ -177,6 +180,8 @@ struct refs {
 
 /* A query with everything; `out` NULL for a sub-query. */
 bool parse_query(struct parser *p, struct sql_statement *out);
+/* Reduces st->locked from all tables of the query to the locked ones. */
+void find_locked(const struct parser *p, struct sql_statement *st);
 /* `own`: the statement's, which may write. */
 bool with_clause(struct parser *p, bool own);
 bool from_list(struct parser *p, struct refs *refs, struct sql_expr *out);

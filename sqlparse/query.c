@@ -140,13 +140,17 @@ static bool one_cte(struct parser *p, bool recursive, bool own)
 
 bool with_clause(struct parser *p, bool own)
 {
+	const size_t from = p->pos;
 	bool recursive;
 
 	take_token(p);
 	recursive = accept_word(p, W_RECURSIVE) || p->dialect == SQL_SQLITE;
+	p->other_with |= recursive || !own;
 	do {
 		if (!one_cte(p, recursive, own))
 			return false;
+		if (own)
+			p->own_with = span_of(p, from, p->pos);
 	} while (accept_kind(p, T_COMMA));
 	/* Nobody asks for those that only read. */
 	if (own && p->with_write == SQL_UNKNOWN)
@@ -344,10 +348,9 @@ static bool select_core(struct parser *p, struct sql_statement *out)
 		return false;
 	if (!where_clause(p, out) || !grouping(p, &one_table))
 		return false;
-	if (one_table) {
-		out->locked = refs.tables;
-		out->n_locked = refs.n;
-	}
+	out->locked = refs.tables;
+	out->n_locked = refs.n;
+	out->grouped = !one_table;
 	if (one_table && refs.n == 1 && !refs.joined) {
 		out->one_table = true;
 		out->target = refs.tables[0];
@@ -479,8 +482,67 @@ static bool query_here(struct parser *p, struct sql_statement *out)
 	return true;
 }
 
+/* Whether FOR UPDATE OF names the table; without OF it means every one. */
+static bool is_locked(const struct parser *p, const struct sql_statement *st,
+		      const struct sql_table *t)
+{
+	struct bytes name = t->alias.text.len ? t->alias.text : t->name.text;
+
+	for (size_t i = 0; i < st->n_locks; i++) {
+		if (st->locks[i].n_of == 0)
+			return true;
+		for (size_t k = 0; k < st->locks[i].n_of; k++)
+			if (sql_same_name(p->dialect, st->locks[i].of[k].text,
+					  name))
+				return true;
+	}
+	return false;
+}
+
+/* Leave the locked ones of the tables behind FROM; none if a sub-query is one
+ * of them, where rows of other tables are locked. PostgreSQL's FOR UPDATE does
+ * not reach into WITH. */
+void find_locked(const struct parser *p, struct sql_statement *st)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < st->n_locked; i++) {
+		const struct sql_table *t = &st->locked[i];
+
+		if (!is_locked(p, st, t) ||
+		    (p->dialect == SQL_POSTGRES && is_cte(p, t)))
+			continue;
+		if (t->name.text.len == 0 || is_cte(p, t)) {
+			n = 0;
+			break;
+		}
+		st->locked[n++] = *t;
+	}
+	st->n_locked = n;
+}
+
+/* `from` is the subquery's first token. */
+static bool add_locker(struct parser *p, struct sql_statement *query,
+		       size_t from)
+{
+	struct sql_statement *st = p->st;
+	struct sql_statement *items =
+		list_room(p, st->lockers, st->n_lockers, sizeof *items);
+
+	if (!items)
+		return false;
+	find_locked(p, query);
+	query->span = span_of(p, from, p->pos);
+	query->with = p->own_with;
+	query->in_exists = from >= 2 && p->tokens[from - 2].word == W_EXISTS;
+	st->lockers = items;
+	items[st->n_lockers++] = *query;
+	return true;
+}
+
 bool parse_query(struct parser *p, struct sql_statement *out)
 {
+	const size_t from = p->pos;
 	unsigned outer = p->flags;
 	bool ok;
 
@@ -490,6 +552,8 @@ bool parse_query(struct parser *p, struct sql_statement *out)
 	if (!out)
 		out = arena_alloc(p->arena, sizeof *out);
 	ok = out ? query_here(p, out) : out_of_memory(p);
+	if (ok && out != p->st && out->n_locks > 0)
+		ok = add_locker(p, out, from);
 	if (p->flags & SQL_HAS_AGGREGATE)
 		p->st->non_monotonic = true;
 	/* What counts rows in there counts none out here. */

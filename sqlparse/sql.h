@@ -379,6 +379,9 @@ struct sql_statement {
 	 * unless another column is qualified. */
 	struct sql_table *joined_tables;
 	size_t n_joined_tables;
+	/* MySQL's DELETE a, b FROM t a, t b: the target's other references. */
+	struct sql_table *more_targets;
+	size_t n_more_targets;
 	struct sql_expr where;
 	struct sql_equal *equals; /* top-level conditions of where */
 	size_t n_equals;
@@ -430,10 +433,15 @@ struct sql_statement {
 	size_t n_into, into_end;
 	struct sql_lock *locks;
 	size_t n_locks;
-	/* The tables whose rows .locks is about, each result row made of one of
-	 * each; none if it locks others as well, or groups them. */
+	/* The tables whose rows .locks is about; none if it locks others as well. */
 	struct sql_table *locked;
 	size_t n_locked;
+	bool grouped; /* a result row may be made of several rows of a table */
+	/* The statement's subqueries that have .locks. The .with of each has the WITH
+	 * queries that it can see. */
+	struct sql_statement *lockers;
+	size_t n_lockers;
+	bool in_exists; /* of such a subquery */
 	/* One table, no join, DISTINCT, aggregate, GROUP BY, HAVING, WINDOW or
 	 * set operation: each result row is one row of the target. */
 	bool one_table;

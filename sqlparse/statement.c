@@ -131,51 +131,11 @@ static bool skip_listing_reads(struct parser *p)
 
 /* ---- SELECT ---- */
 
-/* Whether FOR UPDATE OF names the table; without OF it means every one. */
-static bool is_locked(const struct parser *p, const struct sql_table *t)
-{
-	const struct sql_statement *st = p->st;
-	struct bytes name = t->alias.text.len ? t->alias.text : t->name.text;
-
-	for (size_t i = 0; i < st->n_locks; i++) {
-		if (st->locks[i].n_of == 0)
-			return true;
-		for (size_t k = 0; k < st->locks[i].n_of; k++)
-			if (sql_same_name(p->dialect, st->locks[i].of[k].text,
-					  name))
-				return true;
-	}
-	return false;
-}
-
-/* Leave the locked ones of the tables behind FROM; none if a sub-query is one
- * of them, where rows of other tables are locked. PostgreSQL's FOR UPDATE does
- * not reach into WITH. */
-static void find_locked(struct parser *p)
-{
-	struct sql_statement *st = p->st;
-	size_t n = 0;
-
-	for (size_t i = 0; i < st->n_locked; i++) {
-		const struct sql_table *t = &st->locked[i];
-
-		if (!is_locked(p, t) ||
-		    (p->dialect == SQL_POSTGRES && is_cte(p, t)))
-			continue;
-		if (t->name.text.len == 0 || is_cte(p, t)) {
-			n = 0;
-			break;
-		}
-		st->locked[n++] = *t;
-	}
-	st->n_locked = n;
-}
-
 static void judge_query(struct parser *p)
 {
 	struct sql_statement *st = p->st;
 
-	find_locked(p);
+	find_locked(p, st);
 	st->kind = SQL_READ;
 	if (p->with_write != SQL_UNKNOWN) {
 		st->kind = p->with_write;
@@ -186,10 +146,10 @@ static void judge_query(struct parser *p)
 				"the statement both locks rows and writes in its WITH clause: lock the rows in a separate statement");
 	} else if (st->n_locks > 0 || (p->flags & SQL_HAS_LOCK))
 		st->kind = SQL_SELECT_LOCK;
-	if (st->n_locks == 0 && st->kind == SQL_SELECT_LOCK)
+	if (st->n_locks == 0 && st->kind == SQL_SELECT_LOCK && p->other_with)
 		parse_refuse(
 			p,
-			"global locks cannot be checked for rows locked in a subquery: lock them in the outermost SELECT");
+			"global locks cannot be checked for rows locked in a subquery beside a nested or recursive WITH: lock them in the outermost SELECT");
 	if (p->into == INTO_TABLE || p->into == INTO_FILE)
 		st->target = (struct sql_table){ 0 };
 	if (p->into == INTO_TABLE) {
@@ -549,7 +509,7 @@ static bool other(struct parser *p)
 	if (!s)
 		return parse_fail(p, "a supported statement");
 	p->st->kind = s->kind;
-	if (!s->reason)
+	if (!s->reason || (is_word(p, W_DISCARD) && !is_word_at(p, 1, W_ALL)))
 		return skip_listing_reads(p);
 	parse_refuse(p, s->reason);
 	return skip_rest(p);

@@ -81,6 +81,131 @@ unsigned sql_traits(const struct sql_script *s, struct sql_span span)
 	return traits;
 }
 
+/* Built-in functions of dates and types that function_flags() takes for unknown calls. */
+static bool is_date_function(const struct sql_script *s, const struct token *t)
+{
+	static const char *const names[SQL_DIALECTS] = {
+		[SQL_POSTGRES] =
+			"age character current_time current_timestamp date date_bin localtime "
+			"localtimestamp make_date make_interval now time timestamp timestamptz "
+			"timezone to_timestamp transaction_timestamp varying ",
+		[SQL_MYSQL] =
+			"adddate convert_tz date date_format datetime day dayofmonth dayofweek "
+			"dayofyear from_unixtime hour last_day makedate minute month quarter "
+			"str_to_date subdate time timestamp to_days week weekday year yearweek ",
+		[SQL_SQLITE] = "",
+	};
+	const uint8_t *start = (const uint8_t *)names[s->dialect];
+
+	for (const uint8_t *p = start; *p; p++) {
+		if (*p != ' ')
+			continue;
+		if (spells(s, t, (struct bytes){ start, (size_t)(p - start) }))
+			return true;
+		start = p + 1;
+	}
+	return false;
+}
+
+/* PostgreSQL's VALUES cannot name a column, so there every word is a keyword or a type. */
+static bool is_column(const struct sql_script *s, const struct token *t,
+		      bool first)
+{
+	if (s->dialect == SQL_POSTGRES || t[1].kind == T_STRING ||
+	    t[1].kind == T_BYTES ||
+	    (t->kind == T_WORD && word_reserved(t->word, s->dialect)))
+		return false;
+	/* Not the unit of an interval, or the type of a cast. */
+	return first || !(t[-1].kind == T_NUMBER || t[-1].kind == T_STRING ||
+			  t[-1].kind == T_PARAM || t[-1].kind == T_RIGHT ||
+			  t[-1].word == W_AS);
+}
+
+static unsigned name_inputs(const struct sql_script *s, const struct token *t,
+			    bool first)
+{
+	const struct bytes name = unquoted(s, t);
+	const unsigned traits = name_traits(s, t);
+
+	if (traits == SQL_QUERIES || t->word == W_DEFAULT)
+		return SQL_INPUT_ROWS;
+	if (traits && s->dialect == SQL_POSTGRES) {
+		if (spells(s, t, BYTES("current_setting")))
+			return SQL_INPUT_CLOCK;
+		if (spells(s, t, BYTES("nextval")))
+			return SQL_INPUT_SEQUENCE;
+		return traits & SQL_NEW_UUID ? SQL_INPUT_UUID
+					     : SQL_INPUT_VOLATILE;
+	}
+	/* Those of SQLite's varying functions that do not read the clock take no argument. */
+	if (traits == SQL_VARIES && s->dialect == SQL_SQLITE &&
+	    (t[1].kind != T_LEFT || t[2].kind != T_RIGHT || t->word == W_DATE))
+		return SQL_INPUT_CLOCK;
+	if (traits)
+		return traits == SQL_READS_TIMESTAMP ? SQL_INPUT_CLOCK
+						     : SQL_INPUT_VOLATILE;
+	if (t[1].kind != T_LEFT)
+		return is_column(s, t, first) ? SQL_INPUT_ROWS : 0;
+	if (t->kind == T_NAME || (!first && t[-1].kind == T_DOT))
+		return SQL_INPUT_CALL;
+	return function_flags(s->dialect, name) == 0 || is_date_function(s, t)
+		       ? 0
+		       : SQL_INPUT_CALL;
+}
+
+unsigned sql_inputs(const struct sql_script *s, struct sql_span span)
+{
+	static const enum word choosing[] = { W_WHERE, W_ON,    W_HAVING,
+					      W_ORDER, W_LIMIT, W_OFFSET,
+					      W_NONE };
+	const struct token *first = first_token(s, span), *t;
+	size_t depth = 1, choosing_depth = 0; /* of such a clause; 0: outside */
+	unsigned inputs = 0;
+
+	for (t = first; in_span(t, span); t++) {
+		unsigned own = t->kind == T_VARIABLE ? SQL_INPUT_VOLATILE : 0;
+
+		depth += t->kind == T_LEFT;
+		depth -= t->kind == T_RIGHT;
+		if (depth < choosing_depth ||
+		    (depth == choosing_depth && t->word == W_SELECT))
+			choosing_depth = 0;
+		if (!choosing_depth && t->kind == T_WORD &&
+		    is_one_of(t->word, choosing))
+			choosing_depth = depth;
+		if (t->kind == T_WORD || t->kind == T_NAME)
+			own = name_inputs(s, t, t == first);
+		if (choosing_depth &&
+		    (own & (SQL_INPUT_UUID | SQL_INPUT_SEQUENCE)))
+			own = SQL_INPUT_VOLATILE;
+		inputs |= own;
+	}
+	return t->kind == T_BAD ? SQL_INPUT_VOLATILE : inputs;
+}
+
+struct sql_span sql_find_call(const struct sql_script *s, struct sql_span span,
+			      const char *name)
+{
+	const struct token *first = first_token(s, span);
+
+	for (const struct token *t = first; in_span(t, span); t++) {
+		const size_t at = t - first >= 2 && t[-1].kind == T_DOT
+					  ? t[-2].at
+					  : t->at;
+		size_t depth = 0;
+
+		if (t[1].kind != T_LEFT || !spells(s, t, bytes_of(name)))
+			continue;
+		do {
+			t++;
+			depth += t->kind == T_LEFT;
+			depth -= t->kind == T_RIGHT;
+		} while (depth > 0 && in_span(t, span));
+		return (struct sql_span){ at, t->at + t->len - at };
+	}
+	return (struct sql_span){ 0 };
+}
+
 bool sql_calls(const struct sql_script *s, struct sql_span span,
 	       const struct sql_call *call)
 {

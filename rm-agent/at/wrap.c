@@ -88,13 +88,6 @@ static void at_fini(struct treaty_at *at)
 	mem_free(at->mem, at);
 }
 
-static enum sql_dialect parser_dialect(enum dialect d)
-{
-	return d == DIALECT_POSTGRES ? SQL_POSTGRES
-	       : d == DIALECT_MYSQL  ? SQL_MYSQL
-				     : SQL_SQLITE;
-}
-
 static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 				const void *native,
 				const struct treaty_at_options *options)
@@ -118,7 +111,7 @@ static struct treaty_at *at_new(const struct at_link *link, struct db *db,
 	buf_init(&at->error.text, at->mem);
 	buf_init(&at->error.fields, at->mem);
 	at_error_clear(at);
-	rc = scripts_init(&at->scripts, at->mem, parser_dialect(at->dialect),
+	rc = scripts_init(&at->scripts, at->mem, scripts_dialect(at->dialect),
 			  SCRIPTS_MAX);
 	if (rc == OK)
 		rc = targets_init(&at->targets, at->mem);

@@ -564,7 +564,9 @@ static int protect(struct treaty_at *at, struct at_run *run,
 		rc = tx && at->local.open ? audit_start(at) : OK;
 		if (rc == OK)
 			rc = protect_read(&w);
-		at->local.audit.commands += rc == OK && at->local.audit.started;
+		/* The planner may drop a subquery together with its locking clause. */
+		at->local.audit.commands +=
+			rc == OK && at->local.audit.started && st->n_locks > 0;
 		return rc;
 	}
 	if (!tx) {

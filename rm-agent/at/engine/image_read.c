@@ -181,7 +181,9 @@ static int read_rows(struct treaty_at *at, const struct target *t,
 			     &seen);
 	map_fini(&seen);
 	if (rc == E_UNSUPPORTED)
-		return at_fail(at, rc, "a row's key is NULL");
+		return at_fail(
+			at, rc,
+			"refused: a row's key is NULL; give every row a key, and use no LIMIT in a write to the outer side of a join");
 	return rc == OK ? limit_image(at, img)
 			: at_fail(at, rc, "out of memory for an image");
 }

@@ -9,13 +9,16 @@
 #include "rm-agent/at/engine/unproven.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/write.h"
+#include "rm-agent/at/lookup/expression_key.h"
 #include "rm-agent/at/lookup/insert_select.h"
 #include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/lookup/key_clock.h"
 #include "rm-agent/at/lookup/key_lookup.h"
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/lookup/upserted.h"
 #include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
 
 /*
  * INSERT and REPLACE: which rows the statement made, and which rows that were
@@ -191,6 +194,16 @@ static int run_determined(struct work *w, const struct insert *in)
 	return rc == OK ? inserted_read(w, in, &w->after) : rc;
 }
 
+static int run_by_clock(struct work *w, struct insert *in)
+{
+	struct db_result values;
+	int rc = key_clock_begin(w, in, &values);
+
+	if (rc == OK)
+		rc = run_determined(w, in);
+	return key_clock_end(w, in, &values, rc);
+}
+
 static int insert_and_read(struct work *w, const struct insert *in)
 {
 	bool keyless = w->target->cat.keyless;
@@ -220,6 +233,9 @@ static int insert_and_read(struct work *w, const struct insert *in)
 		loosely.any_way = true;
 		if (insert_is_determined(&loosely))
 			return run_determined(w, &loosely);
+		loosely.knows_clock = true;
+		if (insert_is_determined(&loosely))
+			return run_by_clock(w, &loosely);
 	}
 	if (own_returning(w))
 		return refuse(
@@ -282,6 +298,19 @@ static bool reports_rows(const struct work *w)
 	       !(own_returning(w) && w->run->split == AT_SPLIT_NO);
 }
 
+/* MySQL's INSERT IGNORE changes no row, so its before image can be read afterwards. Read
+ * first, it would lock the gaps of the new keys, and two such statements would deadlock.
+ * inserted_drop_others() needs images of all the transaction's earlier writes. */
+static bool reads_before_late(const struct work *w)
+{
+	const struct local *l = &w->at->local;
+
+	return w->at->dialect == DIALECT_MYSQL &&
+	       w->st->on_conflict == SQL_CONFLICT_IGNORE &&
+	       w->st->n_upserts == 0 && w->st->source != SQL_FROM_SELECT &&
+	       w->tx && !l->wrote && !l->audit.waived;
+}
+
 static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 			  struct image *img, size_t *loose)
 {
@@ -297,13 +326,16 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 	if (in->n_rows != 1) {
 		rc = key_lookup_read(w, in, how, img);
 		how.match = MATCH_STORED;
-		return rc == OK ? key_lookup_read(w, in, how, img) : rc;
+		if (rc == OK)
+			rc = key_lookup_read(w, in, how, img);
+	} else {
+		buf_init(&sql, &w->arena->as_mem);
+		inserted_binds_init(w, &b);
+		rc = insert_put_conflicts(in, how, &b, &sql);
+		rc = rc == OK ? rerun_query(w, &sql, &b, lock, img)
+			      : at_fail(w->at, rc, "out of memory");
 	}
-	buf_init(&sql, &w->arena->as_mem);
-	inserted_binds_init(w, &b);
-	rc = insert_put_conflicts(in, how, &b, &sql);
-	return rc == OK ? rerun_query(w, &sql, &b, lock, img)
-			: at_fail(w->at, rc, "out of memory");
+	return rc == OK ? expression_key_read(w, in, lock, img) : rc;
 }
 
 struct tally {
@@ -523,14 +555,10 @@ static bool in_unique_key(const struct work *w, struct bytes name)
 {
 	const struct target *t = w->target;
 
-	for (size_t u = 0; u < t->n_uniques; u++)
-		for (size_t i = 0; i < t->uniques[u].n; i++) {
-			size_t c = t->uniques[u].columns[i];
-
-			if (sql_same_name(w->script->dialect, name,
-					  t->table->columns[c].name))
-				return true;
-		}
+	for (size_t c = 0; c < t->table->n_columns; c++)
+		if (sql_same_name(w->script->dialect, name,
+				  t->table->columns[c].name))
+			return target_in_unique_key(t, c);
 	return false;
 }
 
@@ -636,6 +664,24 @@ static int add_numbered(struct work *w, const struct insert *in, size_t loose,
 		"the server did not number the new rows consecutively; insert rows with given and with generated keys by separate statements");
 }
 
+/* See reads_before_late(). The count tells if all or none of the rows are new. */
+static int find_ignored_rows(struct work *w, const struct insert *in)
+{
+	struct image fresh;
+	int rc = OK;
+
+	if (w->done.affected == in->n_rows && w->after.n_rows == in->n_rows)
+		return OK;
+	image_init(&fresh, w->arena, w->target->table);
+	if (w->done.affected > 0)
+		rc = image_read_merge(w->at, &fresh, &w->after);
+	if (rc == OK)
+		rc = inserted_drop_others(w, &fresh);
+	if (rc == OK)
+		rc = image_read_merge(w->at, &w->before, &w->after);
+	return rc == OK ? image_read_move(w->at, &w->before, &fresh, NULL) : rc;
+}
+
 static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
 {
 	const struct insert *in = u->in;
@@ -652,8 +698,10 @@ static int run_conflict_found(struct work *w, struct upserted *u, size_t loose)
 	rc = read_conflicts(w, in, false, &w->after, &loose);
 	if (rc == OK)
 		rc = add_rest(w, &w->after);
-	return rc == OK && loose > 0 ? add_numbered(w, in, loose, last_rowid)
-				     : rc;
+	if (rc == OK && loose > 0)
+		rc = add_numbered(w, in, loose, last_rowid);
+	return rc == OK && in->reads_before_late ? find_ignored_rows(w, in)
+						 : rc;
 }
 
 static int refuse_what_is_loose(struct work *w, const struct insert *in,
@@ -815,7 +863,7 @@ static int fit_to_query(struct work *w, const struct insert *in)
 	return OK;
 }
 
-static int insert_conflict(struct work *w, const struct insert *in)
+static int run_between_images(struct work *w, const struct insert *in)
 {
 	struct upserted u = { .in = in,
 			      .ignores =
@@ -823,18 +871,8 @@ static int insert_conflict(struct work *w, const struct insert *in)
 	const struct row **before; /* of each row of the after image */
 	size_t loose = 0;
 	struct tally n;
-	int rc = refuse_upserts(w);
+	int rc = fit_to_query(w, in);
 
-	if (rc != OK)
-		return rc;
-	rc = target_load_unique(w->target, w->at->db);
-	if (rc != OK)
-		return at_fail_db(w->at, rc, "reading unique keys");
-	if (w->st->query.flags & (SQL_HAS_VOLATILE | SQL_HAS_VARIABLE))
-		return refuse(
-			w,
-			"the statement has a conflict clause, and its query may return different rows when it is run again");
-	rc = fit_to_query(w, in);
 	if (rc == OK)
 		rc = upserted_prepare(w, &u);
 	if (rc == OK)
@@ -870,6 +908,46 @@ static int insert_conflict(struct work *w, const struct insert *in)
 		rc = check_replaced(w, in, before, loose);
 	if (rc == OK && w->st->kind == SQL_REPLACE)
 		rc = replaced_check(w);
+	return rc == OK ? expression_key_verify(w, in) : rc;
+}
+
+/* Whether the lookups will meet the same rows as the statement's own query. */
+static bool can_repeat_query(const struct work *w)
+{
+	const struct sql_expr *query = &w->st->query;
+	unsigned inputs;
+
+	if (!(query->flags & (SQL_HAS_VOLATILE | SQL_HAS_VARIABLE)))
+		return true;
+	inputs = sql_inputs(w->script, query->span);
+	if (w->at->dialect == DIALECT_SQLITE || (inputs & SQL_INPUT_VOLATILE))
+		return false;
+	if (inputs & SQL_INPUT_SEQUENCE)
+		return insert_skips_sequences(w->script, w->st);
+	return inputs & (SQL_INPUT_CLOCK | SQL_INPUT_UUID);
+}
+
+static int insert_conflict(struct work *w, struct insert *in)
+{
+	struct db_result clock_values;
+	int rc = refuse_upserts(w);
+
+	if (rc != OK)
+		return rc;
+	rc = target_load_unique(w->target, w->at->db);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "reading unique keys");
+	if (!can_repeat_query(w))
+		return refuse(
+			w,
+			"the statement has a conflict clause, and its query may return different rows when it is run again");
+	in->reads_before_late = reads_before_late(w);
+	rc = key_clock_begin(w, in, &clock_values);
+	if (rc == OK)
+		rc = expression_key_prepare(w, in);
+	if (rc == OK)
+		rc = run_between_images(w, in);
+	rc = key_clock_end(w, in, &clock_values, rc);
 	if (rc != OK)
 		return rc;
 	rc = record_add(&w->at->local.record, ITEM_MIXED, &w->before,

@@ -1,5 +1,6 @@
 #include "rm-agent/at/engine/insert_sql.h"
 
+#include "sqlparse/traits.h"
 #include "undo/quote.h"
 
 /* ---- columns and places ---- */
@@ -158,23 +159,32 @@ static bool is_constant_default(struct bytes sql)
 	return sql.len > n && memcmp(sql.data, CONSTANT_DEFAULT, n) == 0;
 }
 
-/* PostgreSQL: a new random UUID conflicts with no row, like a sequence's next value. If it
- * does, RETURNING shows that. */
-static bool is_random_uuid(const struct insert *in, struct bytes sql)
+/* Whether a lookup can evaluate a value with these sql_inputs(). A second UUID meets no
+ * row, just as the statement's own; if that does, RETURNING shows it. */
+static bool can_evaluate(const struct insert *in, unsigned inputs)
 {
-	static const char *const calls[] = { "gen_random_uuid()", "uuidv4()",
-					     "uuidv7()", "uuid_generate_v4()" };
-	const uint8_t *dot = memchr(sql.data, '.', sql.len);
+	return in->knows_clock &&
+	       !(inputs & ~(unsigned)(SQL_INPUT_CLOCK | SQL_INPUT_UUID));
+}
 
-	if (dot) { /* behind the schema */
-		sql.len -= (size_t)(dot + 1 - sql.data);
-		sql.data = dot + 1;
-	}
-	for (size_t i = 0; i < ARRAY_LEN(calls); i++)
-		if (sql_same_name(SQL_MYSQL /* in any case */, sql,
-				  bytes_of(calls[i])))
-			return in->script->dialect == SQL_POSTGRES;
+/* Whether the value is one call that makes up a new key. */
+static bool is_generator(const struct insert *in, const struct sql_expr *e)
+{
+	static const char *const names[] = { "nextval", "gen_random_uuid",
+					     "uuidv4", "uuidv7",
+					     "uuid_generate_v4" };
+
+	for (size_t i = 0;
+	     in->script->dialect == SQL_POSTGRES && i < ARRAY_LEN(names); i++)
+		if (sql_find_call(in->script, e->span, names[i]).len ==
+		    e->span.len)
+			return true;
 	return false;
+}
+
+static unsigned default_inputs(const struct target *t, size_t column)
+{
+	return t->default_inputs ? t->default_inputs[column] : 0;
 }
 
 static enum insert_given absent(const struct insert *in, size_t column)
@@ -191,9 +201,10 @@ static enum insert_given absent(const struct insert *in, size_t column)
 		return GIVEN_NULL;
 	if (is_constant_default(d))
 		return GIVEN_DEFAULT;
-	if (is_random_uuid(in, d))
+	if (default_inputs(t, column) & SQL_INPUT_UUID)
 		return GIVEN_AUTO;
-	return memchr(d.data, '(', d.len) ? GIVEN_UNKNOWN : GIVEN_DEFAULT;
+	return can_evaluate(in, default_inputs(t, column)) ? GIVEN_DEFAULT
+							   : GIVEN_UNKNOWN;
 }
 
 enum insert_given insert_given(const struct insert *in, size_t row,
@@ -208,10 +219,10 @@ enum insert_given insert_given(const struct insert *in, size_t row,
 	if (is_null(in, e))
 		return is_auto(c) && dialect != DIALECT_POSTGRES ? GIVEN_AUTO
 								 : GIVEN_NULL;
-	if (e->flags != 0)
-		return is_random_uuid(in, sql_text(in->script, e->span))
-			       ? GIVEN_AUTO
-			       : GIVEN_UNKNOWN;
+	if (e->flags != 0 && is_generator(in, e))
+		return GIVEN_AUTO;
+	if (e->flags != 0 && !can_evaluate(in, sql_inputs(in->script, e->span)))
+		return GIVEN_UNKNOWN;
 	if (dialect == DIALECT_MYSQL && is_auto(c) && !in->zero_is_value &&
 	    looks_zero(in, e))
 		return e->simple == SQL_EXPR ? GIVEN_UNKNOWN : GIVEN_AUTO;
@@ -233,6 +244,17 @@ static enum insert_given given_in_source(const struct insert *in, size_t row,
 		return insert_given(in, row, column, expr);
 	return in->places[column] == SIZE_MAX ? absent(in, column)
 					      : GIVEN_VALUE;
+}
+
+bool insert_reads_clock(const struct insert *in, size_t row, size_t column)
+{
+	const struct sql_expr *e = in->n_rows ? expr_of(in, row, column) : NULL;
+
+	if (e && e->simple != SQL_DEFAULT)
+		return e->flags &&
+		       sql_inputs(in->script, e->span) == SQL_INPUT_CLOCK;
+	return (in->n_rows > 0 || in->places[column] == SIZE_MAX) &&
+	       default_inputs(in->target, column) == SQL_INPUT_CLOCK;
 }
 
 /* ---- conditions ---- */
@@ -333,6 +355,19 @@ static int put_value(const struct insert *in, struct buf *out,
 	return rc;
 }
 
+static void put_default(const struct insert *in, struct buf *out, size_t column)
+{
+	const struct bytes sql = in->target->defaults[column];
+
+	if (is_constant_default(sql)) {
+		buf_put(out, sql);
+		return;
+	}
+	begin_cast(in, out, column);
+	buf_put(out, sql);
+	end_cast(in, out, column);
+}
+
 /* SQLite takes that of an operand on the left, but for one that is said. */
 static void put_collation(struct buf *out, const struct unique *u, size_t i)
 {
@@ -384,6 +419,30 @@ static int refuse_generated(const struct insert *in, const struct unique *u,
 	return E_UNSUPPORTED;
 }
 
+/* Whether the lookup can do without a key whose value is unknown: no clause handles a
+ * conflict on it, or a default generates it and no row that it meets would change. */
+static bool can_omit_key(const struct insert *in, const struct unique *u)
+{
+	const struct sql_statement *st = in->st;
+	bool handled = st->on_conflict != SQL_CONFLICT_FAILS;
+
+	if (in->script->dialect == SQL_MYSQL)
+		return false;
+	for (size_t i = 0; i < st->n_upserts; i++) {
+		const struct sql_upsert *up = &st->upserts[i];
+
+		handled |= up->target.len == 0 ||
+			   (up->target_exprs &&
+			    in->target->n_expression_keys == 0);
+		for (size_t c = 0; up->n_columns > 0 && c < u->n; c++)
+			handled |= find_column(in, up->columns[0].name.text) ==
+				   u->columns[c];
+	}
+	return !handled ||
+	       (u->n == 1 && in->places[u->columns[0]] == SIZE_MAX &&
+		!changes_met(in, u));
+}
+
 /* Whether a row can meet another one by this key: it cannot if a column is
  * NULL or made up by the database. */
 static int meets(const struct insert *in, size_t row, const struct unique *u,
@@ -401,6 +460,9 @@ static int meets(const struct insert *in, size_t row, const struct unique *u,
 			*can = false;
 			return OK;
 		case GIVEN_UNKNOWN:
+			*can = false;
+			if (can_omit_key(in, u))
+				return OK;
 			*why = in->n_rows == 0
 				       ? "a column of a unique key has a default that cannot be known before the statement runs"
 				       : "a value of a unique key is an expression whose "
@@ -435,7 +497,7 @@ static int put_match(const struct insert *in, size_t row,
 		if (given)
 			rc = put_value(in, out, b, c, e);
 		else
-			buf_put(out, in->target->defaults[c]);
+			put_default(in, out, c);
 		buf_put_text(out, list ? ", NULL)" : "");
 		put_collation(out, u, i);
 	}
@@ -485,9 +547,7 @@ static bool is_determined(const struct insert *in, size_t row,
 
 		if (column->generated || column->overwritten)
 			return false;
-		if (given != GIVEN_VALUE &&
-		    !(given == GIVEN_DEFAULT &&
-		      is_constant_default(in->target->defaults[c])))
+		if (given != GIVEN_VALUE && given != GIVEN_DEFAULT)
 			return false;
 	}
 	return u->n > 0;
@@ -562,8 +622,10 @@ bool insert_may_convert_key(const struct insert *in)
 	for (size_t r = 0; r < in->n_rows; r++)
 		for (size_t k = 0; k < t->n_key; k++)
 			if (cast_of(t, t->key[k]).len == 0 &&
-			    insert_given(in, r, t->key[k], &e) == GIVEN_VALUE &&
-			    may_convert(in, &t->columns[t->key[k]], e))
+			    (insert_given(in, r, t->key[k], &e) == GIVEN_VALUE
+				     ? may_convert(in, &t->columns[t->key[k]],
+						   e)
+				     : insert_reads_clock(in, r, t->key[k])))
 				return true;
 	return false;
 }
@@ -623,11 +685,12 @@ int insert_check_conflicts(const struct insert *in, size_t *loose,
 {
 	*loose = 0;
 	if (in->target->odd_unique) {
-		*why = "the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined";
+		*why = "the table has a unique index that Treaty cannot search, such as one on a column prefix; use INSERT and UPDATE";
 		return E_UNSUPPORTED;
 	}
 	for (size_t r = 0; r == 0 || r < in->n_rows; r++) {
-		bool found = false, can;
+		bool found = r < in->indexed.len && in->indexed.data[r] == '1',
+		     can;
 
 		for (size_t i = 0; i < in->target->n_uniques; i++) {
 			int rc = meets(in, r, &in->target->uniques[i], &can,
@@ -663,6 +726,39 @@ static size_t query_width(const struct insert *in)
 	return n;
 }
 
+bool insert_skips_sequences(const struct sql_script *script,
+			    const struct sql_statement *st)
+{
+	const unsigned effects = SQL_INPUT_SEQUENCE | SQL_INPUT_VOLATILE;
+
+	return st->n_upserts == 1 &&
+	       st->upserts[0].action == SQL_CONFLICT_NOTHING &&
+	       (sql_inputs(script, st->query.span) & effects) ==
+		       SQL_INPUT_SEQUENCE;
+}
+
+static int put_source_query(const struct insert *in, struct sql_binds *b,
+			    struct buf *out)
+{
+	const bool skips = insert_skips_sequences(in->script, in->st);
+	struct sql_span rest = in->st->query.span, call;
+
+	while (skips &&
+	       (call = sql_find_call(in->script, rest, "nextval")).len) {
+		int rc = sql_copy(
+			in->script, in->st,
+			(struct sql_span){ rest.at, call.at - rest.at }, b,
+			out);
+
+		if (rc != OK)
+			return rc;
+		buf_put_text(out, " pg_catalog.nextval(NULL) ");
+		rest.len -= call.at + call.len - rest.at;
+		rest.at = call.at + call.len;
+	}
+	return sql_copy(in->script, in->st, rest, b, out);
+}
+
 int insert_put_with(const struct insert *in, const char *lock,
 		    struct sql_binds *b, struct buf *out)
 {
@@ -679,7 +775,7 @@ int insert_put_with(const struct insert *in, const char *lock,
 		buf_printf(out, i ? ", c%zu" : "c%zu", i);
 	buf_put_text(out, query_width(in) > 0 ? ") AS (" : " AS (");
 	if (rc == OK)
-		rc = sql_copy(in->script, in->st, in->st->query.span, b, out);
+		rc = put_source_query(in, b, out);
 	buf_printf(out, "%s) ", lock);
 	return rc;
 }
@@ -701,29 +797,39 @@ static bool is_input_of(const struct insert *in, size_t input, size_t column)
 	return inputs ? inputs[input] : input == column;
 }
 
+bool insert_knows_stored(const struct insert *in, size_t row, size_t column)
+{
+	const struct sql_expr *e;
+
+	for (size_t c = 0; c < in->target->table->n_columns; c++) {
+		enum insert_given g = is_input_of(in, c, column)
+					      ? given_in_source(in, row, c, &e)
+					      : GIVEN_NULL;
+
+		/* DEFAULT(column) has a value only beside a row of the table. */
+		if (g == GIVEN_AUTO || g == GIVEN_UNKNOWN ||
+		    (g == GIVEN_DEFAULT &&
+		     is_constant_default(in->target->defaults[c])))
+			return false;
+	}
+	return true;
+}
+
 /* Whether the row needs MATCH_STORED for this key, and has all values for it. */
 static bool needs_stored_match(const struct insert *in, size_t row,
 			       const struct unique *u)
 {
 	bool needed = u->nulls_equal;
-	const struct sql_expr *e;
 
 	for (size_t i = 0; i < u->n; i++)
 		needed = needed ||
 			 in->target->cat.columns[u->columns[i]].inserted_from;
 	for (size_t i = 0; needed && i < u->n; i++)
-		for (size_t c = 0; c < in->target->table->n_columns; c++) {
-			enum insert_given g = given_in_source(in, row, c, &e);
-
-			if (is_input_of(in, c, u->columns[i]) &&
-			    (g == GIVEN_AUTO || g == GIVEN_UNKNOWN))
-				return false;
-		}
+		needed = insert_knows_stored(in, row, u->columns[i]);
 	return needed && changes_met(in, u);
 }
 
-/* The column's value after the triggers. */
-static int put_stored(const struct insert *in, size_t row, size_t column,
+int insert_put_stored(const struct insert *in, size_t row, size_t column,
 		      struct sql_binds *b, struct buf *out)
 {
 	const struct catalog_column *cat = &in->target->cat.columns[column];
@@ -825,11 +931,9 @@ static int put_part(const struct insert *in, const struct insert_lookup *how,
 	const struct sql_expr *e;
 
 	if (how->match == MATCH_STORED)
-		return put_stored(in, row, c, b, out);
+		return insert_put_stored(in, row, c, b, out);
 	if (given_in_source(in, row, c, &e) != GIVEN_VALUE) {
-		begin_cast(in, out, c);
-		buf_put(out, in->target->defaults[c]);
-		end_cast(in, out, c);
+		put_default(in, out, c);
 	} else if (e) {
 		return put_value(in, out, b, c, e);
 	} else {
@@ -944,12 +1048,20 @@ static void put_predicate(const struct insert_lookup *how, struct buf *out)
 		return;
 	buf_put_text(out, " AND (");
 	buf_put(out, how->key->predicate);
-	buf_put_char(out, ')');
+	buf_put_text(out, "\n)"); /* SQLite keeps comments */
 }
 
-static void put_lookup_lock(const struct table *t, bool locks, struct buf *out)
+void insert_put_lookup_lock(const struct insert *in, bool locks,
+			    struct buf *out)
 {
-	if (t->dialect == DIALECT_MYSQL) {
+	const struct table *t = in->target->table;
+
+	/* The first lookup only locks the table's definition. InnoDB gives a duplicate a
+	 * shared lock, which two sessions could not both upgrade. */
+	if (in->reads_before_late) {
+		buf_put_text(out, locks ? " LIMIT 0 FOR UPDATE"
+					: MY_ALL_ROWS " LOCK IN SHARE MODE");
+	} else if (t->dialect == DIALECT_MYSQL) {
 		buf_put_text(out, MY_ALL_ROWS " FOR UPDATE");
 	} else if (t->dialect == DIALECT_POSTGRES && locks) {
 		buf_put_text(out, " FOR UPDATE OF ");
@@ -989,7 +1101,7 @@ int insert_put_conflicts(const struct insert *in, struct insert_lookup how,
 		put_predicate(&how, out);
 	}
 	buf_put_text(out, terms ? "" : "1 = 0");
-	put_lookup_lock(t, how.locks, out);
+	insert_put_lookup_lock(in, how.locks, out);
 	return rc;
 }
 
@@ -1055,7 +1167,7 @@ int insert_put_lookup(const struct insert *in, const struct insert_lookup *how,
 		rc = joined ? put_key_equal(in, how, true, b, out)
 			    : put_mysql_matches(in, how, rows, n, b, out);
 	put_predicate(how, out);
-	put_lookup_lock(t, how->locks, out);
+	insert_put_lookup_lock(in, how->locks, out);
 	buf_put_text(out, lateral ? " OFFSET 0) treaty_r" : "");
 	return rc;
 }

@@ -30,6 +30,11 @@ struct insert {
 	/* MySQL, where nothing else works: rows may be found in different ways, also by any
 	 * of target.uniques, none of which is partial there. */
 	bool any_way;
+	/* Date functions count as known values; see lookup/key_clock.h. */
+	bool knows_clock;
+	/* MySQL: '1' for each row of values that an expression key finds. */
+	struct bytes indexed;
+	bool reads_before_late; /* MySQL: no row is locked before the statement */
 };
 
 /* E_NOMEM; E_INVALID: a column that the table does not have; *what is it. */
@@ -48,6 +53,19 @@ enum insert_given {
 /* Where a column's value of a row comes from; *expr for GIVEN_VALUE. */
 enum insert_given insert_given(const struct insert *in, size_t row,
 			       size_t column, const struct sql_expr **expr);
+
+/* Whether the column's value is known, also after PostgreSQL's triggers; and if so, append
+ * it. A query has the row 0. As sql_copy(). */
+bool insert_knows_stored(const struct insert *in, size_t row, size_t column);
+MUST_CHECK int insert_put_stored(const struct insert *in, size_t row,
+				 size_t column, struct sql_binds *b,
+				 struct buf *out);
+/* Whether the column's value in VALUES, or its default, depends on the clock alone. */
+bool insert_reads_clock(const struct insert *in, size_t row, size_t column);
+
+/* PostgreSQL's DO NOTHING: lookups take the query's nextval() for NULL, which meets no row. */
+bool insert_skips_sequences(const struct sql_script *script,
+			    const struct sql_statement *st);
 
 /* The place of the AUTO_INCREMENT column, or n_columns. */
 size_t insert_auto_column(const struct table *t);
@@ -117,5 +135,8 @@ MUST_CHECK int insert_put_with(const struct insert *in, const char *lock,
 /* Append the value that treaty_s has for the column, as the column will store it. */
 void insert_put_selected(const struct insert *in, size_t column,
 			 struct buf *out);
+/* Append the end of a lookup. `locks`: it precedes the statement. */
+void insert_put_lookup_lock(const struct insert *in, bool locks,
+			    struct buf *out);
 
 #endif

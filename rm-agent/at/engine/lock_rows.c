@@ -5,13 +5,18 @@
 #include "rm-agent/at/engine/image_sql.h"
 #include "rm-agent/at/read/effects.h"
 #include "rm-agent/at/read/key_column.h"
+#include "rm-agent/at/read/key_query.h"
 #include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
 #include "undo/lock_keys.h"
 
 static bool waits_as(const struct sql_statement *st, enum sql_lock_wait wait)
 {
 	for (size_t i = 0; i < st->n_locks; i++)
 		if (st->locks[i].wait == wait)
+			return true;
+	for (size_t i = 0; st->n_locks == 0 && i < st->n_lockers; i++)
+		if (waits_as(&st->lockers[i], wait))
 			return true;
 	return false;
 }
@@ -258,12 +263,13 @@ static int read_locked_image(struct work *w)
 
 /* Lists the locked tables, except temporary ones. An image query without rows locks
  * each against DDL and verifies its description, before the statement has any effect. */
-static int open_tables(struct work *w, struct locked_table *tables, size_t *n)
+static int open_tables(struct work *w, const struct sql_statement *st,
+		       struct locked_table *tables, size_t *n)
 {
-	const struct sql_statement *st = w->st;
+	const struct sql_statement *whole = w->st;
 	struct sql_statement one = { .kind = SQL_SELECT_LOCK,
-				     .params = st->params,
-				     .n_params = st->n_params,
+				     .params = whole->params,
+				     .n_params = whole->n_params,
 				     .locks = st->locks,
 				     .n_locks = st->locks[0].n_of == 0 };
 	int rc = OK;
@@ -281,7 +287,7 @@ static int open_tables(struct work *w, struct locked_table *tables, size_t *n)
 		tables[(*n)++] = locked_table_of(w, st, &one.target);
 	}
 	w->narrow = (struct bytes){ 0 };
-	w->st = st;
+	w->st = whole;
 	return rc;
 }
 
@@ -358,6 +364,10 @@ static int run_for_own_error(struct work *w)
 		rc = work_run(w, BYTES(""), false);
 	if (rc != OK)
 		return rc;
+	if (w->st->n_locks == 0)
+		return at_fail(
+			at, E_UNSUPPORTED,
+			"refused: the locking subquery does not work without its outer query; lock its rows in a separate SELECT");
 	return at_fail(
 		at, E_UNSUPPORTED,
 		"refused: the key columns of the locked tables are not visible in the select list; give each table an alias of its own, and none to a join");
@@ -432,7 +442,7 @@ static int run_keyed(struct work *w, struct agent_conflict *c, bool *may_wait)
 	for (;;) {
 		const size_t skipped_len = skipped.len;
 		size_t n;
-		int rc = open_tables(w, tables, &n);
+		int rc = open_tables(w, w->st, tables, &n);
 
 		if (rc != OK || n == 0)
 			return rc == OK ? work_run(w, BYTES(""), false) : rc;
@@ -496,21 +506,94 @@ static int run_after_key_query(struct work *w, struct agent_conflict *c,
 	return rc == OK ? run_keyed(w, c, may_wait) : rc;
 }
 
-int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
-{
-	int rc, undone;
+/* ---- grouped rows and subqueries: key queries around the statement ---- */
 
-	for (size_t i = 0; i < w->st->n_locked; i++)
-		if (w->st->locked[i].renames_columns)
+/* The queries whose rows are checked. */
+static const struct sql_statement *lockers_of(const struct sql_statement *st,
+					      size_t *n)
+{
+	*n = st->n_locks > 0 ? 1 : st->n_lockers;
+	return st->n_locks > 0 ? st : st->lockers;
+}
+
+static int check_locker(struct work *w, const struct sql_statement *locker,
+			struct agent_conflict *c)
+{
+	struct locked_table *tables =
+		arena_array(w->arena, locker->n_locked, sizeof *tables);
+	size_t n;
+	int rc;
+
+	if (!tables)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	rc = open_tables(w, locker, tables, &n);
+	if (rc != OK || n == 0)
+		return rc;
+	rc = key_query_run(w, locker, tables, n);
+	if (rc != OK && !w->ran && w->at->error.class == DB_SYNTAX)
+		return run_for_own_error(w);
+	for (size_t i = 0; rc == OK && i < n; i++)
+		rc = check_rows(w, &tables[i].rows, c);
+	return rc;
+}
+
+static int run_between_key_queries(struct work *w, struct agent_conflict *c)
+{
+	/* Without them, a row may come to meet the condition after the first check. */
+	const bool gap_locks =
+		w->at->dialect == DIALECT_MYSQL && !w->at->read_committed;
+	size_t n;
+	const struct sql_statement *lockers = lockers_of(w->st, &n);
+	unsigned traits = 0;
+	int rc = OK;
+
+	for (size_t i = 0; rc == OK && i < n; i++)
+		rc = key_query_check(w, &lockers[i], &traits);
+	if (rc == OK && (traits & SQL_READS_TIMESTAMP))
+		rc = replay_stop_clock(w);
+	for (size_t i = 0; rc == OK && i < n; i++)
+		rc = check_locker(w, &lockers[i], c);
+	if (rc == OK)
+		rc = work_run(w, BYTES(""), false);
+	for (size_t i = 0; rc == OK && !gap_locks && i < n; i++)
+		rc = check_locker(w, &lockers[i], c);
+	return replay_end(w, rc);
+}
+
+static int refuse_unknown_tables(struct work *w)
+{
+	size_t n;
+	const struct sql_statement *lockers = lockers_of(w->st, &n);
+
+	for (size_t q = 0; q < n; q++) {
+		if (lockers[q].n_locked == 0)
 			return at_fail(
 				w->at, E_UNSUPPORTED,
-				"refused: an alias renames the columns of a locked table; rename them in the select list");
+				"refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or name the tables with FOR UPDATE OF");
+		for (size_t i = 0; i < lockers[q].n_locked; i++)
+			if (lockers[q].locked[i].renames_columns)
+				return at_fail(
+					w->at, E_UNSUPPORTED,
+					"refused: an alias renames the columns of a locked table; rename them in the select list");
+	}
+	return OK;
+}
+
+int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
+{
+	int rc = refuse_unknown_tables(w), undone;
+
 	*may_wait = !lock_rows_nowait(w->st);
-	rc = effects_save_variables(w);
 	if (rc == OK)
-		rc = has_constant_condition(w->st)
-			     ? run_after_key_query(w, c, may_wait)
-			     : run_keyed(w, c, may_wait);
+		rc = effects_save_variables(w);
+	if (rc != OK)
+		return rc;
+	if (w->st->grouped || w->st->n_locks == 0)
+		rc = run_between_key_queries(w, c);
+	else if (has_constant_condition(w->st))
+		rc = run_after_key_query(w, c, may_wait);
+	else
+		rc = run_keyed(w, c, may_wait);
 	if (rc == OK || !w->ran || w->failed)
 		return rc;
 	if (c->holder[0])

@@ -12,6 +12,8 @@
  *    checked before the shape releases the result.
  *  - If a constant condition on one table alone selects the rows, a key query runs
  *    first and the statement follows unchanged, so that it stays prepared.
+ *  - Grouped rows and those of subqueries are checked by read/key_query.h: before the
+ *    statement, and without gap locks also after it.
  *  - SKIP LOCKED runs again without the rows that other global transactions hold.
  *  - A statement with lasting side effects (read/effects.h) never runs twice.
  *  - The caller has set the savepoint "treaty_read", or begun a transaction.

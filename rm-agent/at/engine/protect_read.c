@@ -263,10 +263,6 @@ int protect_read(struct work *w)
 				.began_ms = clock_ms() };
 	uint64_t until_ms = wait.began_ms + patience_ms(at);
 
-	if (w->st->kind == SQL_SELECT_LOCK && w->st->n_locked == 0)
-		return at_fail(
-			at, E_UNSUPPORTED,
-			"refused: the statement locks grouped rows or the rows of a subquery; lock them in a separate SELECT, or name the tables with FOR UPDATE OF");
 	for (;;) {
 		struct agent_conflict c = { 0 };
 		int rc = home_enter(at, w->tx), back;

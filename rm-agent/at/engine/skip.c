@@ -1,6 +1,7 @@
 #include "rm-agent/at/engine/skip.h"
 
 #include "rm-agent/at/engine/lock_rows.h"
+#include "rm-agent/at/lookup/joined.h"
 #include "rm-agent/at/wrap.h"
 
 #include <strings.h>
@@ -67,7 +68,7 @@ static bool is_choice(const struct work *w, const struct sql_script *query)
 	const struct sql_statement *st = query->statements;
 
 	return query->n_statements == 1 && st->kind == SQL_SELECT_LOCK &&
-	       st->verdict != SQL_REFUSE && st->one_table &&
+	       st->verdict != SQL_REFUSE && st->one_table && st->n_locks > 0 &&
 	       !st->parenthesized && st->n_locked == 1 && lock_rows_skips(st) &&
 	       sql_same_name(query->dialect, st->target.name.text,
 			     w->st->target.name.text) &&
@@ -83,7 +84,8 @@ static int find_choice(struct work *w, struct sql_script **query)
 	struct bytes text;
 
 	*query = NULL;
-	if (!(w->st->where.flags & SQL_HAS_SKIP_LOCKED) || w->run->fixed_text)
+	if (!(w->st->where.flags & SQL_HAS_SKIP_LOCKED) || w->run->fixed_text ||
+	    w->st->n_more_targets > 0)
 		return OK;
 	text = sub_query(w);
 	if (text.len == 0)
@@ -149,7 +151,8 @@ int skip_read_before(struct work *w)
 	if (rc != OK)
 		return rc;
 	if (!query)
-		return work_read_before(w);
+		return w->st->joined ? joined_read_before(w)
+				     : work_read_before(w);
 	rc = read_chosen(w, query);
 	sql_script_free(query);
 	return rc;

@@ -34,6 +34,7 @@ struct unique {
 	bool unusable; /* PostgreSQL: the columns' own = cannot search it */
 };
 
+struct expression_key;
 struct value_key;
 
 struct target {
@@ -70,8 +71,12 @@ struct target {
 	bool loaded_unique;           /* what follows was read */
 	const struct unique *uniques; /* the key first */
 	size_t n_uniques;
+	const struct expression_key
+		*expression_keys; /* lookup/expression_key.h */
+	size_t n_expression_keys;
+	bool odd_unique;                /* also one that no query can look up */
 	const struct bytes *collations; /* MySQL: of each column, or empty */
-	bool odd_unique;                /* also one over an expression */
+	const unsigned *default_inputs; /* sql_inputs() of each default */
 	const struct bytes
 		*defaults; /* SQL for each column; .data NULL: none */
 };
@@ -132,5 +137,7 @@ void targets_put_facts(struct targets *t, enum shared_kind kind,
 /* Read .uniques, .odd_unique and .defaults, if that was not done yet. Codes as
  * db_exec(). */
 MUST_CHECK int target_load_unique(struct target *t, struct db *db);
+/* Whether one of those keys, or an expression key, depends on the column. */
+bool target_in_unique_key(const struct target *t, size_t column);
 
 #endif

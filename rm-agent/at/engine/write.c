@@ -256,6 +256,8 @@ static int run_between(struct work *w, struct write_checks *checks)
 		return rc;
 	if (s->form == SELECTION_AS_WRITTEN && cascade_blurs_count(w, checks))
 		s->form = SELECTION_FILTERED;
+	if (s->form != SELECTION_AS_WRITTEN && w->st->n_more_targets > 0)
+		return selection_refuse_aliases(w);
 	return run_selected(w, checks);
 }
 

@@ -1,6 +1,11 @@
 #include "rm-agent/at/lookup/joined.h"
 
+#include "rm-agent/at/engine/image_read.h"
+#include "rm-agent/at/engine/image_sql.h"
+#include "rm-agent/at/engine/limit.h"
+#include "rm-agent/at/glance.h"
 #include "rm-agent/at/wrap.h"
+#include "undo/quote.h"
 
 static bool has_column(const struct table *t, struct bytes name)
 {
@@ -86,4 +91,50 @@ int joined_resolve(struct work *w)
 	copy->target = *target;
 	w->st = copy;
 	return OK;
+}
+
+static int read_reference(struct work *w)
+{
+	const struct image_source source = { .script = w->script, .st = w->st };
+	const struct bytes from = sql_text(w->script, w->st->from.span);
+	const struct table *t = w->target->table;
+	struct buf matched;
+	int rc;
+
+	/* LIMIT also counts the rows without a partner. */
+	if (w->st->limit.span.len || t->n_key == 0 ||
+	    !(glance_contains(from, "LEFT") || glance_contains(from, "RIGHT")))
+		return work_read_before(w);
+	buf_init(&matched, &w->arena->as_mem);
+	buf_put(&matched, image_sql_qualifier(&source));
+	buf_put_char(&matched, '.');
+	quote_name(&matched, t->dialect, t->columns[t->key[0]].name);
+	buf_put_text(&matched, " IS NOT NULL");
+	if (buf_error(&matched) != OK)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	w->narrow = buf_bytes(&matched);
+	rc = work_read_before(w);
+	w->narrow = (struct bytes){ 0 };
+	return rc;
+}
+
+int joined_read_before(struct work *w)
+{
+	const struct sql_statement *st = w->st;
+	struct sql_statement other = *st;
+	int rc = read_reference(w);
+
+	w->st = &other;
+	for (size_t i = 0; rc == OK && i < st->n_more_targets; i++) {
+		const struct image earlier = w->before;
+
+		other.target = st->more_targets[i];
+		rc = read_reference(w);
+		if (rc == OK)
+			rc = image_read_merge(w->at, &w->before, &earlier);
+		if (rc == OK)
+			rc = limit_image(w->at, &w->before);
+	}
+	w->st = st;
+	return rc;
 }

@@ -17,10 +17,12 @@ static unsigned source_traits(const struct work *w)
 
 	if (st->source != SQL_FROM_SELECT && st->merge.on.span.len == 0)
 		return 0;
-	traits = selection_traits(w, st->with) |
-		 selection_traits(w, st->query.span) |
-		 selection_traits(w, st->from.span) |
-		 selection_traits(w, st->merge.on.span);
+	traits = selection_traits(w, st->query.span);
+	if (insert_skips_sequences(w->script, st))
+		traits &= ~(unsigned)SQL_IRREVERSIBLE;
+	traits |= selection_traits(w, st->with) |
+		  selection_traits(w, st->from.span) |
+		  selection_traits(w, st->merge.on.span);
 	for (size_t i = 0; i < st->merge.n_by_source; i++)
 		traits |= selection_traits(w, st->merge.by_source[i].span);
 	return traits;

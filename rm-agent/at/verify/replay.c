@@ -75,12 +75,25 @@ static int freeze_clock(struct work *w)
 		return OK;
 	rc = db_command(db, "SET timestamp = @@timestamp");
 	/* Under MariaDB's secure_timestamp, a tick of the clock shows as a conflict. */
-	if (rc != OK && (db_error(db)->native == ER_OPTION_PREVENTS ||
-			 db_error(db)->native == ER_NEEDS_PRIVILEGE))
+	w->replay.ticking =
+		rc != OK && (db_error(db)->native == ER_OPTION_PREVENTS ||
+			     db_error(db)->native == ER_NEEDS_PRIVILEGE);
+	if (w->replay.ticking)
 		return OK;
 	w->replay.frozen = true; /* an interrupted SET may have taken effect */
 	return rc == OK ? OK
 			: at_fail_db(w->at, rc, "setting the session's time");
+}
+
+int replay_stop_clock(struct work *w)
+{
+	int rc = freeze_clock(w);
+
+	if (rc != OK || !w->replay.ticking)
+		return rc;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: the statement's rows depend on the time, which secure_timestamp keeps Treaty from fixing; give the time as a parameter");
 }
 
 int replay_begin(struct work *w, unsigned selecting, unsigned others)

@@ -16,8 +16,9 @@ struct work;
 /* Lives as long as the statement, across its attempts. Starts as all zero. */
 struct replay {
 	unsigned attempts;
-	bool saved;  /* the variables have copies in the session */
-	bool frozen; /* the engine has set `timestamp` */
+	bool saved;   /* the variables have copies in the session */
+	bool frozen;  /* the engine has set `timestamp` */
+	bool ticking; /* the server did not allow that */
 	/* Set in autocommit if selection_runs_once(): receives the holder of a row that
 	 * selection_read() finds locked before the statement has had any effect. */
 	struct agent_conflict *conflict;
@@ -35,6 +36,9 @@ struct replay_mismatch {
  * select the rows, and of the others. replay_end() must follow, also after a failure. */
 MUST_CHECK int replay_begin(struct work *w, unsigned selecting,
 			    unsigned others);
+
+/* Stops NOW() until replay_end(). E_UNSUPPORTED if the server does not allow that. */
+MUST_CHECK int replay_stop_clock(struct work *w);
 
 /* Saves the variables that any statement assigns by := or INTO, or copies them `back`.
  * `also` is one more assignment for the same SET. */

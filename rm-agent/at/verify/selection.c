@@ -186,6 +186,13 @@ static int refuse_second_effect(struct work *w, const struct selection *s)
 		"refused: selecting the statement's rows advances a sequence or changes a session's lock, which would happen twice; select the keys first, and write by key");
 }
 
+int selection_refuse_aliases(struct work *w)
+{
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: a DELETE of several aliases needs a key, and no LIMIT, side effect or cascade within the table; select the rows first, and delete them by one alias");
+}
+
 int selection_begin(struct work *w, struct selection *s)
 {
 	const struct sql_statement *st = w->st;
@@ -206,6 +213,10 @@ int selection_begin(struct work *w, struct selection *s)
 		s->others |= selection_traits(w, st->with);
 	s->row_only = !s->traits && !st->limit.span.len &&
 		      !(st->where.flags & SQL_HAS_CALL);
+	if (st->n_more_targets > 0 &&
+	    ((s->traits & (ASSIGNS | EFFECTS)) || st->limit.span.len ||
+	     w->target->cat.keyless))
+		return selection_refuse_aliases(w);
 	s->form = choose_form(w, s);
 	if (s->form != SELECTION_AS_WRITTEN && w->run->fixed_text)
 		return at_fail(

@@ -48,6 +48,9 @@ bool selection_runs_once(const struct work *w);
  * db_exec(); E_UNSUPPORTED if no form keeps the statement's meaning. */
 MUST_CHECK int selection_begin(struct work *w, struct selection *s);
 
+/* For a DELETE with st->more_targets that would need a pin. E_UNSUPPORTED. */
+MUST_CHECK int selection_refuse_aliases(struct work *w);
+
 /* Locks the rows and reads them into w->before; may change s->form. Codes as
  * work_read_before() and selection_begin(). */
 MUST_CHECK int selection_read(struct work *w, struct selection *s);

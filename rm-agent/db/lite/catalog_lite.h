@@ -11,6 +11,9 @@
  * quoted, comes as one word with its first sign in front. */
 struct bytes lite_next_word(struct bytes *sql);
 
+/* The n items of a CREATE INDEX; `items` may be NULL. Returns its predicate, which may be empty. */
+struct bytes lite_split_index(struct bytes sql, struct bytes *items, size_t n);
+
 /* Add unique indexes over expressions. A row for each column of an index, in
  * order: the index's name and text, and the column's collation. E_NOMEM. */
 MUST_CHECK int lite_add_derived(struct build *b, const struct db_result *r);

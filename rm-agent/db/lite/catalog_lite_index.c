@@ -65,6 +65,27 @@ static struct bytes next_item(struct bytes *sql, bool *last)
 	}
 }
 
+struct bytes lite_split_index(struct bytes sql, struct bytes *items, size_t n)
+{
+	struct bytes w;
+	bool last;
+
+	if (sql.len == 0)
+		return sql;
+	do
+		w = lite_next_word(&sql);
+	while (w.len > 0 && !bytes_is_nocase(w, "("));
+	for (size_t i = 0; i < n; i++) {
+		w = next_item(&sql, &last);
+		if (items)
+			items[i] = w;
+	}
+	do
+		w = lite_next_word(&sql);
+	while (w.len > 0 && !bytes_is_nocase(w, "where"));
+	return sql;
+}
+
 /* A text that is the same for all values that the index takes as equal: numbers as
  * such, whatever their type. */
 static void put_item(struct buf *out, struct bytes item, struct bytes collation)
@@ -86,30 +107,22 @@ static void put_item(struct buf *out, struct bytes item, struct bytes collation)
 }
 
 /* Rows from..to are one index. */
-static int put_index(const struct db_result *r, size_t from, size_t to,
-		     struct buf *out)
+static int put_index(struct build *b, const struct db_result *r, size_t from,
+		     size_t to, struct buf *out)
 {
-	struct bytes sql = db_value(r, from, 1).data, w;
-	bool last = false;
+	struct bytes *items = arena_array(b->arena, to - from, sizeof *items);
+	struct bytes predicate;
 
-	do
-		w = lite_next_word(&sql);
-	while (w.len > 0 && !bytes_is_nocase(w, "("));
+	if (!items)
+		return E_NOMEM;
+	predicate =
+		lite_split_index(db_value(r, from, 1).data, items, to - from);
 	buf_put_text(out, "CASE WHEN ");
-	w = sql;
-	while (!last)
-		(void)next_item(&w, &last);
-	if (bytes_is_nocase(lite_next_word(&w), "where"))
-		buf_put(out, w);
-	else
-		buf_put_text(out, "1");
+	buf_put(out, predicate.len ? predicate : BYTES("1"));
 	buf_put_text(out, "\nTHEN ");
-	last = false;
-	for (size_t i = from; i < to && !last; i++) {
-		struct bytes item = next_item(&sql, &last);
-
+	for (size_t i = from; i < to; i++) {
 		buf_put_text(out, i > from ? " || '/' || " : "");
-		put_item(out, item, db_value(r, i, 2).data);
+		put_item(out, items[i - from], db_value(r, i, 2).data);
 	}
 	buf_put_text(out, " END");
 	return buf_error(out);
@@ -130,7 +143,7 @@ int lite_add_derived(struct build *b, const struct db_result *r)
 			if (!bytes_equal(db_value(r, to, 0).data, name))
 				break;
 		buf_init(&sql, &b->arena->as_mem);
-		rc = put_index(r, i, to, &sql);
+		rc = put_index(b, r, i, to, &sql);
 		list[n++] = (struct catalog_derived){ name, buf_bytes(&sql) };
 	}
 	b->out->derived = list;

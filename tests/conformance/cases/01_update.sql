@@ -182,7 +182,11 @@ UPDATE account SET note = b.name FROM account b WHERE b.id = account.id + 1
 -- expect: protected, update, account, note
 UPDATE account SET note = 'x' FROM other WHERE account.id = 1
 
--- group: `UPDATE … JOIN` (MySQL)
+-- group: `UPDATE … JOIN`
+-- case: updates the outer side
+-- on: mariadb
+-- expect: protected, update, other
+UPDATE account a left join other o ON o.acc = a.id AND a.id = 1 SET o.x = 55
 -- case: JOIN
 -- on: mariadb
 -- expect: protected, update, account, balance

@@ -89,7 +89,19 @@ DELETE FROM account USING other o JOIN pair p ON p.a = o.id WHERE o.acc = accoun
 -- expect: protected, delete, account
 DELETE FROM account USING account JOIN other o ON o.acc = account.id WHERE o.x = 9
 
--- group: `DELETE … JOIN` (MySQL)
+-- group: `DELETE … JOIN`
+-- case: deletes on the outer side
+-- on: mariadb
+-- expect: protected, delete, other
+DELETE o FROM account a LEFT JOIN other o ON o.acc = a.id AND a.id = 1
+-- case: two aliases of one table
+-- on: mariadb
+-- expect: protected, delete, account
+DELETE a, b FROM account a, account b WHERE a.id = 1 AND b.id = a.id + 2
+-- case: two aliases that reach the same rows
+-- on: mariadb
+-- expect: protected, delete, account
+DELETE a, b FROM account a LEFT JOIN account b ON b.id = a.id + 1 WHERE a.id > 1
 -- case: JOIN
 -- on: mariadb
 -- expect: protected, delete, account

@@ -278,7 +278,7 @@ INSERT INTO tree VALUES (20, 1, 1), (21, 20, 2), (22, 21, 3)
 -- expect: protected, insert, tree
 INSERT INTO tree VALUES (30, NULL, 1), (29, 30, 2), (28, 29, 3)
 
--- group: `INSERT` with a priority (MySQL)
+-- group: `INSERT` with a priority
 -- case: LOW_PRIORITY
 -- on: mariadb
 -- expect: protected, insert, account, id name

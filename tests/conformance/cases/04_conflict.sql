@@ -44,8 +44,7 @@ INSERT INTO multi VALUES (4, 'd@x', NULL, NULL, 2), (5, 'e@x', 'a', 9, 9) ON CON
 INSERT INTO partial VALUES (4, 1, 1), (5, 1, 0) ON CONFLICT DO NOTHING
 -- case: an index on an expression
 -- on: postgresql sqlite
--- expect: refused, insert, expr_key
--- because: refused: the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined
+-- expect: protected, insert, expr_key
 INSERT INTO expr_key VALUES (4, 'ANN'), (5, 'Cid') ON CONFLICT DO NOTHING
 -- case: an exclusion constraint
 -- on: postgresql
@@ -237,7 +236,7 @@ INSERT INTO price VALUES (9, 2.504, 1) ON DUPLICATE KEY UPDATE v = 9
 -- case: a unique key of a prefix
 -- on: mariadb
 -- expect: refused, insert, prefix_key, v
--- because: refused: the table has a unique index on an expression or a column prefix, so the conflicting rows cannot be determined
+-- because: refused: the table has a unique index that Treaty cannot search, such as one on a column prefix; use INSERT and UPDATE
 INSERT INTO prefix_key VALUES (9, 'anton') ON DUPLICATE KEY UPDATE v = 'anx'
 
 -- group: `INSERT IGNORE`, `INSERT OR IGNORE`
@@ -388,3 +387,132 @@ INSERT OR FAIL INTO account VALUES (8, 'hal', 0, NULL)
 -- expect: refused
 -- because: refused, cannot be undone: OR ROLLBACK can end the local transaction without Treaty noticing: use OR ABORT
 INSERT OR ROLLBACK INTO account VALUES (8, 'hal', 0, NULL)
+
+-- group: Upserts beside a unique index on an expression
+-- case: expression key: as the target
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO login (email, n) VALUES ('ANN@X', 5), ('ÄB@x', 6), ('new', 7), (NULL, 8) ON CONFLICT (site, lower(email)) WHERE gone IS NULL DO UPDATE SET n = login.n + 10
+-- case: expression key: with a parameter and RETURNING
+-- on: postgresql sqlite
+-- expect: protected
+-- param: text ANN@x
+INSERT INTO login (email, n) VALUES ($1, 5) ON CONFLICT (site, lower(email)) WHERE gone IS NULL DO UPDATE SET n = login.n + 10, email = excluded.email RETURNING id, n
+-- case: expression key: from a query
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO login (email, n) SELECT name || '@x', id + 20 FROM account WHERE id < 3 ORDER BY id ON CONFLICT (site, lower(email)) WHERE gone IS NULL DO UPDATE SET n = login.n + 10
+-- case: expression key: not the target
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO login (id, email) VALUES (1, 'z') ON CONFLICT (id) DO UPDATE SET email = excluded.email
+-- case: expression key: equal NULLs, and a row for which it fails
+-- on: postgresql
+-- expect: protected
+INSERT INTO queued VALUES ('3', 'a', NULL), ('4', 'a', 0) ON CONFLICT (name, (100 / part)) WHERE part IS DISTINCT FROM 0 DO UPDATE SET part = 5
+-- case: expression key: REPLACE
+-- on: mysql sqlite
+-- expect: protected
+REPLACE INTO login (id, email, n) VALUES (3, 'ANN@x', 2)
+-- case: expression key: ON DUPLICATE KEY UPDATE
+-- on: mysql
+-- expect: protected
+-- param: text ANN@x
+INSERT INTO login (email, n) VALUES (?, 5), ('new', 7), ('', 8) ON DUPLICATE KEY UPDATE n = n + 10
+-- case: expression key: INSERT IGNORE
+-- on: mysql
+-- expect: protected
+INSERT IGNORE INTO login (email) VALUES ('ANN@x'), ('new')
+-- case: expression key: a query on MySQL
+-- on: mysql
+-- expect: refused
+-- because: refused: MySQL cannot look up a query's rows in a unique index on an expression; run the query first and insert its rows with VALUES
+REPLACE INTO login (email) SELECT name FROM account
+
+-- group: Upserts with a date function or a default in the key
+-- case: computed key: today, twice
+-- on: postgresql
+-- expect: protected
+-- steps: yes
+-- volatile: yes
+INSERT INTO daily VALUES (current_date, 'a', 1) ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1;
+INSERT INTO daily VALUES (date_trunc('day', now()), 'a', 1) ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1;
+-- case: computed key: today, twice, on SQLite
+-- on: sqlite
+-- expect: protected
+-- steps: yes
+-- volatile: yes
+INSERT INTO daily VALUES (current_date, 'a', 1) ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1;
+INSERT INTO daily VALUES (date('now'), 'a', 1) ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1;
+-- case: computed key: today, twice, on MySQL
+-- on: mariadb
+-- expect: protected
+-- steps: yes
+-- volatile: yes
+BEGIN;
+INSERT INTO daily VALUES (CURDATE(), 'a', 1) ON DUPLICATE KEY UPDATE daily.n = daily.n + 1;
+INSERT INTO daily VALUES (DATE_ADD(NOW(), INTERVAL 0 DAY), 'a', 1) ON DUPLICATE KEY UPDATE daily.n = daily.n + 1;
+COMMIT;
+-- case: computed key: microseconds
+-- on: mariadb
+-- expect: protected
+-- steps: yes
+-- volatile: yes
+INSERT INTO key_time VALUES (NOW(6), 1);
+REPLACE INTO key_time VALUES (NOW(6), 2);
+INSERT IGNORE INTO key_time SELECT NOW(6), n FROM daily;
+-- case: computed key: defaults
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO daily (n) VALUES (5) ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1
+-- case: computed key: defaults beside a query
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO daily (n) SELECT id FROM account WHERE id = 1 ON CONFLICT (day, page) DO UPDATE SET n = daily.n + 1
+-- case: computed key: defaults on MySQL
+-- on: mariadb
+-- expect: protected
+INSERT INTO daily (n) VALUES (5) ON DUPLICATE KEY UPDATE daily.n = daily.n + 1
+-- case: computed key: a default in a plain INSERT
+-- on: mariadb
+-- expect: protected
+INSERT INTO daily (page) VALUES ('b')
+-- case: computed key: from another column
+-- on: mariadb
+-- expect: refused
+-- because: refused: a value of a unique key is an expression whose result cannot be known before it runs; compute it first and give it as a parameter
+REPLACE INTO daily (n, page) VALUES (1, n + 1)
+
+-- group: `INSERT … SELECT … ON CONFLICT DO NOTHING` with generated keys
+-- case: generated key: as pg-boss sends it
+-- on: postgresql
+-- expect: protected
+-- param: null
+-- volatile: yes
+INSERT INTO queued (id, name) SELECT j.id, i.code FROM (SELECT COALESCE($1::uuid, gen_random_uuid()) AS id) j JOIN item i ON i.id < 3 ON CONFLICT DO NOTHING RETURNING id
+-- case: generated key: by a default
+-- on: postgresql
+-- expect: protected
+-- volatile: yes
+INSERT INTO queued (name) SELECT code FROM item ON CONFLICT DO NOTHING
+-- case: generated key: by nextval()
+-- on: postgresql
+-- expect: protected
+INSERT INTO queued (id, name) SELECT nextval('item_id_seq') + 10, code FROM item ORDER BY id ON CONFLICT DO NOTHING RETURNING id
+-- case: generated key: by the table
+-- on: postgresql sqlite
+-- expect: protected
+INSERT INTO login (email, n) SELECT name || '@x', id + 20 FROM account WHERE true ORDER BY id ON CONFLICT DO NOTHING
+-- case: generated key: a UUID that chooses rows
+-- on: postgresql
+-- expect: refused
+-- because: refused: the statement has a conflict clause, and its query may return different rows when it is run again
+INSERT INTO item SELECT * FROM src ORDER BY gen_random_uuid() LIMIT 1 ON CONFLICT DO NOTHING
+
+-- group: An expression key that the lookup misses
+-- docs: no
+-- case: expression key: a converted value
+-- on: sqlite
+-- expect: refused
+-- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
+REPLACE INTO login (id, n) VALUES (3, '2')

@@ -105,17 +105,58 @@ SELECT a.id, o.x FROM account a LEFT JOIN other o ON o.acc = a.id ORDER BY a.id,
 -- expect: protected, select for update
 WITH rich AS (SELECT acc FROM other WHERE x > 4) SELECT a.id FROM account a, rich WHERE rich.acc = a.id ORDER BY a.id FOR UPDATE
 
--- group: `SELECT … FOR UPDATE` with grouping or in a subquery
--- case: a sub-query beside the table
+-- group: `SELECT count(*) … FOR UPDATE`, and other grouping
+-- case: a locked count
+-- on: mariadb
+-- expect: protected, select for update
+-- param: int 1
+SELECT count(*) FROM account WHERE id > ? FOR UPDATE
+-- case: locked groups of a join
+-- on: mariadb
+-- expect: protected, select for update
+SELECT a.id, sum(x) FROM account a LEFT JOIN other o ON o.acc = a.id GROUP BY a.id HAVING count(*) > 0 ORDER BY 1 LIMIT 2 FOR UPDATE
+-- case: a locked count of random rows
+-- on: mariadb
+-- expect: refused
+-- because: refused: a volatile condition chooses the rows that a subquery or aggregate locks; lock them in a separate SELECT
+SELECT count(*) FROM account WHERE rand() < 0.5 FOR UPDATE
+
+-- group: `FOR UPDATE` in `EXISTS`, another subquery or `WITH`
+-- case: locked in EXISTS
 -- on: postgresql mariadb
--- expect: refused, select for update
--- because: refused: the statement locks grouped rows or the rows of a subquery; lock them in a separate SELECT, or name the tables with FOR UPDATE OF
-SELECT a.id FROM account a JOIN (SELECT acc FROM other) o ON o.acc = a.id FOR UPDATE
--- case: in a sub-query
+-- expect: protected, select for update
+select exists(select * from account where balance > 0 for update) as found
+-- case: locked in a correlated EXISTS
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT id FROM account a WHERE EXISTS (SELECT 1 FROM other WHERE acc = a.id FOR UPDATE) ORDER BY id
+-- case: locked in EXISTS with an unknown column
+-- on: postgresql mariadb
+-- expect: failed
+SELECT EXISTS (SELECT 1 FROM account WHERE nothing_here FOR UPDATE)
+-- case: locked in a derived table
+-- on: postgresql mariadb
+-- expect: protected, select for update
+SELECT count(*) FROM (SELECT * FROM account FOR UPDATE) x
+-- case: locked in WITH, under the name of the table
+-- on: postgresql mariadb
+-- expect: protected, select for update
+WITH o AS (SELECT acc FROM other), account AS (SELECT name FROM account WHERE id IN (SELECT acc FROM o) FOR UPDATE) SELECT * FROM account ORDER BY 1
+-- case: locked in a subquery with LIMIT
 -- on: postgresql mariadb
 -- expect: refused
--- because: refused, cannot be undone: global locks cannot be checked for rows locked in a subquery: lock them in the outermost SELECT
-SELECT * FROM (SELECT * FROM account FOR UPDATE) x
+-- because: refused: LIMIT or SKIP LOCKED chooses the rows that a subquery or aggregate locks; lock them in a separate SELECT
+SELECT * FROM (SELECT * FROM account LIMIT 1 FOR UPDATE) x
+-- case: locked in a correlated scalar subquery
+-- on: postgresql mariadb
+-- expect: refused
+-- because: refused: the locking subquery does not work without its outer query; lock its rows in a separate SELECT
+SELECT (SELECT name FROM account WHERE id = acc FOR UPDATE) FROM other
+-- case: a locked sub-query beside the table
+-- on: postgresql mariadb
+-- expect: refused, select for update
+-- because: refused: the locking clause covers a derived table or a set operation; lock the rows in a separate SELECT, or name the tables with FOR UPDATE OF
+SELECT a.id FROM account a JOIN (SELECT acc FROM other) o ON o.acc = a.id FOR UPDATE
 
 -- group: `SELECT … FOR UPDATE` of a table without a key
 -- case: no key

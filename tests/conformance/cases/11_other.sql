@@ -109,6 +109,16 @@ PRAGMA foreign_keys = ON;
 COMMIT;
 
 -- group: Settings that drivers send on connect
+-- case: a pool discards temporary tables
+-- on: postgresql
+-- expect: protected
+-- steps: yes
+CREATE TEMP TABLE other (x int);
+UPDATE other SET x = 1;
+DISCARD SEQUENCES;
+DISCARD TEMP;
+DISCARD PLANS;
+UPDATE other SET x = 1;
 -- case: standard_conforming_strings
 -- on: postgresql
 -- steps: yes

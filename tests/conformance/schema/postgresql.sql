@@ -344,4 +344,4 @@ DELETE FROM src;
 INSERT INTO src VALUES (11, 'k', 1), (12, 'l', 2), (13, 'a', 30);
 
 -- sequences:
-SELECT setval('item_id_seq', 3), setval('audit_id_seq', 1), setval('ident_id_seq', 2), setval('ident_default_id_seq', 2);
+SELECT setval('item_id_seq', 3), setval('audit_id_seq', 1), setval('ident_id_seq', 2), setval('ident_default_id_seq', 2), setval('login_id_seq', 3);

@@ -118,6 +118,38 @@ static void test_reads_and_writes_agree_on_every_type_of_key(void **state)
 	}
 }
 
+static void test_counts_and_subqueries_check_their_rows(void **state)
+{
+	static const char *const reads[] = {
+		"SELECT 1 WHERE EXISTS (SELECT * FROM t WHERE id = %d FOR UPDATE NOWAIT)",
+		"SELECT count(*) FROM (SELECT n FROM t WHERE id <= %d FOR UPDATE NOWAIT) x",
+		"WITH x AS (SELECT n FROM t WHERE id <= %d FOR UPDATE NOWAIT) SELECT 1 FROM x",
+		"SELECT 1 FROM t a WHERE id <= %d AND EXISTS (SELECT 1 FROM t WHERE id = a.id FOR UPDATE NOWAIT)",
+		/* PostgreSQL rejects the last one. */
+		"SELECT count(*) FROM t WHERE id <= %d FOR UPDATE NOWAIT",
+	};
+	struct at_world w;
+	char sql[200];
+
+	(void)state;
+	EACH_WORLD(w, 2, NULL) {
+		struct treaty_tx *holder =
+			hold(&w, "UPDATE t SET n = 21 WHERE id = 2");
+
+		world_exec(&w, "BEGIN", OK);
+		for (size_t i = 0;
+		     i < ARRAY_LEN(reads) - (w.dialect == DIALECT_POSTGRES);
+		     i++) {
+			(void)snprintf(sql, sizeof sql, reads[i], 2);
+			world_exec(&w, sql, E_CONFLICT);
+			(void)snprintf(sql, sizeof sql, reads[i], 1);
+			expect_values(&w, sql, "1 ");
+		}
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(at_desk_rollback(&w.desk, holder), 0);
+	}
+}
+
 static void test_only_the_rows_of_a_page_are_checked(void **state)
 {
 	struct at_world w;
@@ -384,6 +416,7 @@ int main(void)
 		cmocka_unit_test(test_a_trusted_function_writes_once),
 		cmocka_unit_test(
 			test_reads_and_writes_agree_on_every_type_of_key),
+		cmocka_unit_test(test_counts_and_subqueries_check_their_rows),
 		cmocka_unit_test(test_only_the_rows_of_a_page_are_checked),
 		cmocka_unit_test(
 			test_a_read_is_repeated_unless_it_has_side_effects),

@@ -291,6 +291,29 @@ static void test_an_exhausted_counter_overwrites_no_row(void **state)
 	world_close(&w);
 }
 
+/* With a gap lock, the other session's INSERT would time out. */
+static void test_insert_ignore_locks_no_gap(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "SET innodb_lock_wait_timeout = 1");
+	tx = at_desk_begin(&w.desk);
+	run_statement("BEGIN");
+	run_statement("INSERT IGNORE INTO t VALUES (5, 50, 'e')");
+	run_statement("INSERT IGNORE INTO t VALUES (2, 0, 'x')");
+	world_sql(&w, "INSERT INTO t VALUES (4, 40, 'd'), (6, 60, 'f')");
+	run_statement(
+		"INSERT IGNORE INTO t VALUES (5, 0, 'x'), (6, 0, 'x'), (8, 80, 'h')");
+	world_sql(&w, "INSERT INTO t VALUES (7, 70, 'g'), (9, 90, 'i')");
+	run_statement("COMMIT");
+	assert_int_equal(world_sum(&w), 420);
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n4|40\n6|60\n7|70\n9|90\n");
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -301,6 +324,7 @@ int main(void)
 		cmocka_unit_test(test_replace_deletes_no_row_that_has_no_image),
 		cmocka_unit_test(
 			test_read_committed_refuses_a_query_that_can_lose_rows),
+		cmocka_unit_test(test_insert_ignore_locks_no_gap),
 		cmocka_unit_test(test_replace_moves_no_referenced_value),
 		cmocka_unit_test(test_an_exhausted_counter_overwrites_no_row),
 	};

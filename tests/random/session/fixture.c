@@ -133,27 +133,31 @@ bool migration_is_noticed_late(enum migration m, enum dialect dialect)
 /* ---- tables ---- */
 
 static const struct {
-	const char *timestamp, *generated_key, *setup;
+	const char *timestamp, *generated_key, *today, *setup;
 } dialects[] = {
 	[DIALECT_POSTGRES] = {
-		"timestamptz", "serial PRIMARY KEY",
+		"timestamptz", "serial PRIMARY KEY", "now()",
 		"CREATE SEQUENCE counter OWNED BY job.id;\n"
 		"CREATE FUNCTION audit_job() RETURNS trigger LANGUAGE plpgsql AS "
 		"'BEGIN INSERT INTO audit VALUES (NEW.id); RETURN NEW; END';\n" PG_PURE_FEE,
 	},
 	[DIALECT_MYSQL] = {
-		"timestamp NULL", "int AUTO_INCREMENT PRIMARY KEY",
+		"timestamp NULL", "int AUTO_INCREMENT PRIMARY KEY", "LEAST(CURDATE(), '2020-06-01')",
 		"SET time_zone = '+00:00';\n" MY_PURE_FEE,
 	},
-	[DIALECT_SQLITE] = { "text", "INTEGER PRIMARY KEY", "" },
+	[DIALECT_SQLITE] = { "text", "INTEGER PRIMARY KEY", "substr(date('now'), 1, 2)", "" },
 };
 
 void fixture_restart_keys(struct eye *e)
 {
 	fixture_run(
 		e,
-		"DROP TABLE IF EXISTS entry;\nCREATE TABLE entry (id %s, n int)",
-		dialects[e->dialect].generated_key);
+		"DROP TABLE IF EXISTS entry;\nCREATE TABLE entry (id %s, n int, "
+		"name varchar(9), day date DEFAULT (%s), page int, UNIQUE (day, page))%s",
+		dialects[e->dialect].generated_key, dialects[e->dialect].today,
+		e->dialect == DIALECT_MYSQL /* MariaDB skips the comment */
+			? ";\nALTER TABLE entry /*!80013 ADD UNIQUE ((lower(name))) */"
+			: ";\nCREATE UNIQUE INDEX entry_name ON entry (lower(name))");
 }
 
 void fixture_create(struct eye *e)
@@ -171,10 +175,11 @@ void fixture_create(struct eye *e)
 			prefix, dialects[e->dialect].timestamp,
 			saved ? ", extra int" : "", prefix, prefix);
 	}
-	fixture_run(e,
-		    "CREATE TABLE saved_entry (id int, n int);\n"
-		    "CREATE TABLE audit (n int);\n%s",
-		    dialects[e->dialect].setup);
+	fixture_run(
+		e,
+		"CREATE TABLE saved_entry (id int, n int, name varchar(9), day date, page int);\n"
+		"CREATE TABLE audit (n int);\n%s",
+		dialects[e->dialect].setup);
 	fixture_restart_keys(e);
 }
 

@@ -334,7 +334,8 @@ static void describe(struct buf *b, const struct sql_script *s,
 		put_lock(b, s, st, &st->locks[i]);
 	if (st->kind == SQL_READ || st->kind == SQL_SELECT_LOCK)
 		put_word(b, !st->one_table, "no-rows-of-one-table");
-	for (size_t i = 0; !st->one_table && i < st->n_locked; i++) {
+	for (size_t i = 0; !st->one_table && !st->grouped && i < st->n_locked;
+	     i++) {
 		put_word(b, i == 0, "locks");
 		buf_put_char(b, ' ');
 		put_table(b, s, &st->locked[i]);

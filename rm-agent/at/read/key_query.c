@@ -1,0 +1,138 @@
+#include "rm-agent/at/read/key_query.h"
+
+#include "rm-agent/at/engine/lock_rows.h"
+#include "rm-agent/at/lookup/inserted.h"
+#include "rm-agent/at/read/effects.h"
+#include "rm-agent/at/read/subqueries.h"
+#include "rm-agent/at/verify/selection.h"
+#include "rm-agent/at/wrap.h"
+#include "sqlparse/traits.h"
+
+static bool needs_one_row(const struct sql_statement *locker)
+{
+	return locker->in_exists && !locker->grouped &&
+	       !locker->offset.span.len;
+}
+
+static bool begins_within(struct sql_span part, struct sql_span whole)
+{
+	return part.at >= whole.at && part.at < whole.at + whole.len;
+}
+
+/* An EXISTS may refer to the statement's tables, so its key query runs for each of their
+ * rows. Under LIMIT, that would lock rows which the statement does not reach. */
+static bool runs_per_row(const struct sql_statement *st,
+			 const struct sql_statement *locker)
+{
+	if (!needs_one_row(locker) || !st->from.span.len || st->limit.span.len)
+		return false;
+	return begins_within(locker->span, st->select_list) ||
+	       begins_within(locker->span, st->where.span);
+}
+
+int key_query_check(struct work *w, const struct sql_statement *locker,
+		    unsigned *traits)
+{
+	const unsigned harmless =
+		SQL_QUERIES | SQL_READS_TIMESTAMP | SQL_READS_VARIABLE;
+	const struct sql_statement *queries[] = {
+		locker, runs_per_row(w->st, locker) ? w->st : locker
+	};
+	bool calls = false, lasting = false;
+	int rc = OK;
+
+	if (lock_rows_skips(locker) ||
+	    (!locker->grouped && !needs_one_row(locker) &&
+	     (locker->limit.span.len || locker->offset.span.len)))
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: LIMIT or SKIP LOCKED chooses the rows that a subquery or aggregate locks; lock them in a separate SELECT");
+	for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
+		const struct sql_statement *q = queries[i];
+
+		*traits |= selection_traits(w, q->with) |
+			   selection_traits(w, q->from.span) |
+			   selection_traits(w, q->where.span);
+		calls |= q->with.len ||
+			 ((q->from.flags | q->where.flags) & SQL_HAS_CALL);
+	}
+	if (*traits & SQL_READS_VARIABLE)
+		*traits |= sql_traits(w->script, w->st->span) &
+			   (SQL_SETS_VARIABLE | SQL_SETS_INSERT_ID);
+	if (calls)
+		rc = effects_outlast_rollback(w, &lasting);
+	if (rc != OK || !(lasting || (*traits & ~harmless)))
+		return rc;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: a volatile condition chooses the rows that a subquery or aggregate locks; lock them in a separate SELECT");
+}
+
+static void put_clause(struct buf *sql, struct sql_binds *binds,
+		       const struct work *w, const char *keyword,
+		       struct sql_span span)
+{
+	if (span.len == 0)
+		return;
+	buf_put_text(sql, keyword);
+	if (sql_copy(w->script, w->st, span, binds, sql) != OK)
+		sql->error = E_NOMEM;
+}
+
+int key_query_run(struct work *w, const struct sql_statement *locker,
+		  struct locked_table *tables, size_t n)
+{
+	struct treaty_at *at = w->at;
+	const unsigned long long too_many = at->opt.rows_max + 1ULL;
+	const bool per_row = runs_per_row(w->st, locker);
+	/* On PostgreSQL a plain read sees the rows as the statement locks them. */
+	const bool locks =
+		at->dialect == DIALECT_MYSQL || needs_one_row(locker);
+	struct db_stmt stmt = { 0 };
+	struct sql_binds binds;
+	struct db_result r;
+	struct buf sql;
+	size_t n_keys = 0;
+	int rc;
+
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	put_clause(&sql, &binds, w, "", locker->with);
+	buf_put_text(&sql, per_row ? " SELECT DISTINCT (SELECT " : " SELECT ");
+	key_column_put(&sql, tables, n);
+	put_clause(&sql, &binds, w, " FROM ",
+		   locker->table_word.len ? locker->target.span
+					  : locker->from.span);
+	put_clause(&sql, &binds, w, " WHERE ", locker->where.span);
+	buf_printf(&sql, " LIMIT %llu", needs_one_row(locker) ? 1 : too_many);
+	for (size_t i = 0; locks && i < locker->n_locks; i++)
+		put_clause(&sql, &binds, w, " ", locker->locks[i].span);
+	if (per_row) {
+		put_clause(&sql, &binds, w, ") FROM ", w->st->from.span);
+		put_clause(&sql, &binds, w, " WHERE ", w->st->where.span);
+		buf_printf(&sql, " LIMIT %llu",
+			   too_many + 1); /* one may be NULL */
+	}
+	/* The statement will read current rows too; see snapshot_guard(). */
+	if (at->local.snapshot.early && buf_error(&sql) == OK &&
+	    subqueries_lock(&sql, &at->scripts.options) != OK)
+		sql.error = E_NOMEM;
+	rc = inserted_bind(w, &sql, &binds, &stmt);
+	if (rc != OK)
+		return rc;
+	snapshot_note_evaluation(w);
+	rc = db_exec(at->db, &stmt, w->arena, &r);
+	if (rc != OK)
+		return at_fail_db(at, rc,
+				  "reading the keys of the locked rows");
+	for (size_t i = 0; i < r.n_rows; i++)
+		if (r.values[i].type != VALUE_NULL)
+			r.values[n_keys++] = r.values[i];
+	r.n_rows = n_keys;
+	if (n_keys >= too_many)
+		return at_fail(
+			at, E_LIMIT,
+			"the statement locks more rows than .rows_max allows (%u)",
+			at->opt.rows_max);
+	return key_column_read(w, &r, tables, n);
+}

@@ -1,0 +1,14 @@
+-- Unique keys with expressions, date functions and computed defaults.
+
+CREATE TABLE login (id INTEGER PRIMARY KEY, site int NOT NULL DEFAULT 1, email text, n int, gone text);
+CREATE UNIQUE INDEX login_email ON login (site, lower(email)) WHERE gone IS NULL;
+CREATE UNIQUE INDEX login_n ON login (coalesce(n, 0));
+CREATE TABLE daily (day text DEFAULT (iif(date('now') > '2020', '2020-01-01', '')), page text DEFAULT 'home', n int, PRIMARY KEY (day, page));
+
+-- fill: login
+DELETE FROM login;
+INSERT INTO login (id, email, n) VALUES (1, 'Ann@x', 1), (2, 'Äb@x', 2), (3, NULL, 3);
+
+-- fill: daily
+DELETE FROM daily;
+INSERT INTO daily VALUES ('2020-01-01', 'home', 1);

@@ -1,37 +1,50 @@
 #include "tests/conformance/cases.h"
 
 /*
- * docs/reference/statements.md, out of the cases. Each section has a table of
- * verdicts, and one of refusals if there are any. A refusal is printed as the
- * case has it, and play.c compares that with the product's whole message.
+ * docs/reference/statements.md, out of the cases. Each section is a table in which a
+ * group's refused forms follow its verdicts. play.c compares each refusal's
+ * message with the product's.
  */
 
 static const char intro[] =
 	"# SQL statements in AT mode\n"
 	"\n"
-	"This page shows how [AT mode](../guides/at.md) treats each kind of statement inside a global transaction. Outside one, every statement\n"
-	"runs unchanged.\n"
+	"This page shows how [AT mode](../guides/at.md) treats statements in a global transaction. Outside one, they run unchanged.\n"
 	"\n"
-	"- **protected**: the statement returns the same result as without Treaty, and a global rollback restores every row.\n"
-	"- **passes**: the statement runs unchanged, and there is nothing to undo.\n"
-	"- **fails**: the database itself rejects the statement, with or without Treaty.\n"
-	"- **refused**: the statement has no effect. The call returns `TREATY_E_UNSUPPORTED`, and `treaty_last_error()` returns the message shown,\n"
-	"  with your own table and column names. The parser's refusals also give a line and column.\n"
-	"- –: the database has no such statement.\n"
+	"## Ten common refusals\n"
 	"\n"
-	"Where a cell has several verdicts, the result depends on the exact statement. The refused forms follow each table.\n"
+	"| Refused | Instead |\n"
+	"|---|---|\n"
+	"| Schema changes | Migrate outside the global transaction |\n"
+	"| `TRUNCATE` | `DELETE` |\n"
+	"| `COPY … FROM`, `LOAD DATA` | `INSERT` |\n"
+	"| `NOTIFY`, or a function that enqueues a job | An after-commit callback or a transactional message |\n"
+	"| Procedures, and functions that write | Run their statements directly |\n"
+	"| A trigger that writes other rows | Move its work into the application |\n"
+	"| Changing a primary key | Delete and insert the row |\n"
+	"| A joined write to several tables | One statement per table |\n"
+	"| Writing through a view | Write to its tables |\n"
+	"| Updating a partitioned PostgreSQL table by upsert | `UPDATE` and `INSERT` |\n"
 	"\n"
-	"A rollback does not restore temporary tables, sequence or `AUTO_INCREMENT` counters, the order of rows in a query without `ORDER BY`, or the\n"
-	"hidden rowid of a SQLite table without an `INTEGER PRIMARY KEY`.\n"
+	"## Results\n"
 	"\n"
-	"`ROW_COUNT()`, `FOUND_ROWS()`, `GET DIAGNOSTICS` and `SHOW WARNINGS` (MariaDB, MySQL), and `changes()` and `total_changes()` (SQLite), describe your\n"
-	"statements, not Treaty's. If Treaty has overwritten a value and has no copy, it refuses the statement that reads it. That mainly concerns\n"
-	"`GET DIAGNOSTICS CONDITION` after a write. libtreaty keeps a write's warnings only for one `SHOW WARNINGS` by `treaty_mysql_query()`, directly after it.\n"
-	"Treaty does not correct these values inside a routine, trigger or view, or for a call that bypasses it.\n"
+	"- **protected**: the result, or error, is the same as without Treaty, and a global rollback restores every row.\n"
+	"- **passes**: there is nothing to undo.\n"
+	"- **fails**: the database itself rejects the statement.\n"
+	"- **refused**: the statement has no effect. The call returns `TREATY_E_UNSUPPORTED`; `treaty_last_error()` has the reason shown, and for the parser's\n"
+	"  refusals a line and column.\n"
 	"\n"
-	"The page is generated from `tests/conformance/cases` by `conformance_test --write-docs docs/reference/statements.md`. That test runs each\n"
-	"case on PostgreSQL, MariaDB, MySQL and SQLite: without Treaty, with a global commit (the data must be the same) and with a global rollback (every\n"
-	"table must be restored byte for byte).\n";
+	"A repeated reason is shown without its remedy. \"All\" means PostgreSQL, MariaDB, MySQL and SQLite; \"servers\" omits SQLite.\n"
+	"\n"
+	"A rollback does not restore temporary tables, sequence or `AUTO_INCREMENT` counters, row order without `ORDER BY`, or SQLite's\n"
+	"hidden rowids in tables without an `INTEGER PRIMARY KEY`.\n"
+	"\n"
+	"`ROW_COUNT()`, `FOUND_ROWS()`, `GET DIAGNOSTICS`, `SHOW WARNINGS`, and SQLite's `changes()` and `total_changes()` describe your statements, not Treaty's,\n"
+	"except in routines, triggers, views and calls that bypass Treaty. Reading a value that Treaty has lost is refused, mainly\n"
+	"`GET DIAGNOSTICS CONDITION` after a write. libtreaty keeps a write's warnings for one immediate `SHOW WARNINGS` by `treaty_mysql_query()`.\n"
+	"\n"
+	"`conformance_test --write-docs docs/reference/statements.md` generates this page from `tests/conformance/cases`. It checks each case's commit against\n"
+	"a run without Treaty, and its rollback byte for byte.\n";
 
 static const struct {
 	unsigned on; /* 1 << enum database */
@@ -64,7 +77,7 @@ static bool same_group(const struct conf_case *a, const struct conf_case *b)
 
 static bool same_refusal(const struct conf_case *a, const struct conf_case *b)
 {
-	return same_section(a, b) && a->expect == EXPECT_REFUSED &&
+	return same_group(a, b) && a->expect == EXPECT_REFUSED &&
 	       b->expect == EXPECT_REFUSED &&
 	       strcmp(a->because, b->because) == 0;
 }
@@ -80,83 +93,193 @@ static bool is_first(const struct cases *c, const struct conf_case *me,
 	return false;
 }
 
-static void put_verdicts(const struct cases *c, const struct conf_case *group,
-			 unsigned on, struct buf *out)
+/* The databases of a group's cases, by verdict: one bit for each of databases[]. */
+struct verdicts {
+	unsigned on[EXPECT_FAILED + 1];
+};
+
+static struct verdicts verdicts_of(const struct cases *c,
+				   const struct conf_case *me,
+				   bool (*same)(const struct conf_case *,
+						const struct conf_case *))
 {
-	static const struct {
-		enum expect expect;
-		const char *word;
-	} verdicts[] = { { EXPECT_PROTECTED, "protected" },
-			 { EXPECT_PASSED, "passes" },
-			 { EXPECT_FAILED, "fails" },
-			 { EXPECT_REFUSED, "refused" } };
-	unsigned seen = 0;
-	const char *comma = "";
+	struct verdicts v = { 0 };
 
 	for (size_t i = 0; i < c->n; i++)
-		if (same_group(&c->list[i], group) && (c->list[i].on & on))
-			seen |= 1u << c->list[i].expect;
-	buf_put_text(out, seen ? " | " : " | –");
-	for (size_t v = 0; v < ARRAY_LEN(verdicts); v++)
-		if (seen & 1u << verdicts[v].expect) {
-			buf_printf(out, "%s%s", comma, verdicts[v].word);
-			comma = ", ";
-		}
+		for (size_t d = 0;
+		     same(&c->list[i], me) && d < ARRAY_LEN(databases); d++)
+			if (c->list[i].on & databases[d].on)
+				v.on[c->list[i].expect] |= 1u << d;
+	/* "protected" includes the database's own errors. */
+	v.on[EXPECT_FAILED] &= ~v.on[EXPECT_PROTECTED];
+	return v;
 }
 
-static void put_refusal(const struct cases *c, const struct conf_case *me,
-			struct buf *out)
+static void put_databases(struct buf *out, unsigned on)
 {
-	unsigned on = 0;
+	const unsigned all = (1u << ARRAY_LEN(databases)) - 1;
 	const char *comma = "";
 
-	for (size_t i = 0; i < c->n; i++)
-		if (same_refusal(&c->list[i], me))
-			on |= c->list[i].on;
-	buf_put_text(out, "| `");
-	put_cell_text(out, me->sql);
-	buf_put_text(out, "` | ");
+	if (on == all || on == all >> 1) {
+		buf_put_text(out, on == all ? "all" : "servers");
+		return;
+	}
 	for (size_t d = 0; d < ARRAY_LEN(databases); d++)
-		if (on & databases[d].on) {
+		if (on & 1u << d) {
 			buf_printf(out, "%s%s", comma, databases[d].title);
 			comma = ", ";
 		}
+}
+
+/* Ends the row of one or more groups. */
+static void put_verdicts(const struct verdicts *v, struct buf *out)
+{
+	static const char *const words[] = { [EXPECT_PROTECTED] = "protected",
+					     [EXPECT_PASSED] = "passes",
+					     [EXPECT_FAILED] = "fails" };
+	const unsigned on = v->on[EXPECT_PROTECTED] | v->on[EXPECT_PASSED] |
+			    v->on[EXPECT_FAILED];
+	const char *before = " | ";
+
 	buf_put_text(out, " | ");
-	put_cell_text(out, me->because);
+	put_databases(out, on);
+	for (size_t e = 0; e < ARRAY_LEN(words); e++) {
+		if (!words[e] || !v->on[e])
+			continue;
+		buf_printf(out, "%s%s", before, words[e]);
+		before = " or ";
+		if (v->on[e] == on)
+			continue;
+		buf_put_text(out, " (");
+		put_databases(out, v->on[e]);
+		buf_put_char(out, ')');
+	}
+	buf_put_text(out, v->on[EXPECT_REFUSED] ? ", except: |\n" : " |\n");
+}
+
+static bool differ_in_one_word(const char *a, const char *b)
+{
+	while (*a && *a == *b) {
+		a++;
+		b++;
+	}
+	return strcmp(a + strcspn(a, " "), b + strcspn(b, " ")) == 0;
+}
+
+/* `previous` is the message of the group's row above. */
+static void put_reason(const char *because, const char *previous,
+		       struct buf *out)
+{
+	const char *reason = strchr(because, ':');
+	const char *remedy = strrchr(reason, strchr(reason, ';') ? ';' : ':');
+	const bool repeated = strstr(buf_text(out), reason);
+
+	buf_put_text(out, " | refused");
+	if (differ_in_one_word(because, previous)) {
+		buf_put_text(out, " likewise |\n");
+		return;
+	}
+	put_cell_text(out, reason);
+	if (remedy != reason && (repeated || strstr(previous, remedy))) {
+		out->len -= strlen(remedy);
+		buf_put_text(out, repeated ? "" : "; same remedy");
+	}
 	buf_put_text(out, " |\n");
 }
 
+/* "`UPDATE` with an alias" becomes "with an alias" in the section UPDATE. */
+static const char *without_verb(const struct conf_case *me)
+{
+	const size_t n = strlen(me->section);
+
+	if (strncmp(me->group + 1, me->section, n) == 0 &&
+	    strncmp(me->group + 1 + n, "` ", 2) == 0)
+		return me->group + n + 3;
+	return me->group;
+}
+
+static void put_refusals(const struct cases *c, const struct conf_case *group,
+			 bool labelled, struct buf *out)
+{
+	static const char opening[] =
+		"BEGIN;\nUPDATE account SET note = 'x' WHERE id = 1";
+	const char *previous = "";
+
+	for (size_t i = 0; i < c->n; i++) {
+		const struct conf_case *me = &c->list[i];
+
+		if (!same_group(me, group) || !is_first(c, me, same_refusal))
+			continue;
+		buf_put_text(out, "| ");
+		/* A keyword says no more than the example. */
+		if (!labelled && me->group[0] != '`') {
+			put_cell_text(out, me->group);
+			buf_put_text(out, ": ");
+			labelled = true;
+		}
+		buf_put_text(out, "`");
+		/* The write with which many examples open a transaction. */
+		if (strncmp(me->sql, opening, strlen(opening)) == 0) {
+			buf_put_text(out, "BEGIN; UPDATE …");
+			put_cell_text(out, me->sql + strlen(opening));
+		} else {
+			put_cell_text(out, me->sql);
+		}
+		buf_put_text(out, "` | ");
+		put_databases(
+			out,
+			verdicts_of(c, me, same_refusal).on[EXPECT_REFUSED]);
+		put_reason(me->because, previous, out);
+		previous = me->because;
+	}
+}
+
+/* Groups without refusals share a row if their verdicts are equal. */
 static void put_section(const struct cases *c, const struct conf_case *section,
 			struct buf *out)
 {
-	const char *heading = "\n| Refused example | Tested on | Message |\n"
-			      "|---|---|---|\n";
+	struct {
+		const struct conf_case *first; /* NULL: printed */
+		struct verdicts verdicts;
+	} groups[64];
+	size_t n = 0;
 
-	buf_printf(
-		out,
-		"\n## %s\n\n| Statement | PostgreSQL | MariaDB | MySQL | SQLite |\n"
-		"|---|---|---|---|---|\n",
-		section->section);
 	for (size_t i = 0; i < c->n; i++) {
 		const struct conf_case *me = &c->list[i];
 
 		if (!same_section(me, section) || !is_first(c, me, same_group))
 			continue;
-		buf_put_text(out, "| ");
-		put_cell_text(out, me->group);
-		for (size_t d = 0; d < ARRAY_LEN(databases); d++)
-			put_verdicts(c, me, databases[d].on, out);
-		buf_put_text(out, " |\n");
+		REQUIRE(n < ARRAY_LEN(groups));
+		groups[n].first = me;
+		groups[n++].verdicts = verdicts_of(c, me, same_group);
 	}
-	for (size_t i = 0; i < c->n; i++) {
-		const struct conf_case *me = &c->list[i];
+	buf_printf(
+		out,
+		"\n## %s\n\n| Statement | Tested on | Result |\n|---|---|---|\n",
+		section->section);
+	for (size_t g = 0; g < n; g++) {
+		const struct verdicts *v = &groups[g].verdicts;
+		const bool runs = v->on[EXPECT_PROTECTED] ||
+				  v->on[EXPECT_PASSED] || v->on[EXPECT_FAILED];
 
-		if (!same_section(me, section) ||
-		    !is_first(c, me, same_refusal))
+		if (!groups[g].first)
 			continue;
-		buf_put_text(out, heading);
-		heading = "";
-		put_refusal(c, me, out);
+		if (runs) {
+			buf_put_text(out, "| ");
+			put_cell_text(out, groups[g].first->group);
+			for (size_t k = g + 1; !v->on[EXPECT_REFUSED] && k < n;
+			     k++) {
+				if (memcmp(v, &groups[k].verdicts, sizeof *v) !=
+				    0)
+					continue;
+				buf_put_text(out, "; ");
+				put_cell_text(out,
+					      without_verb(groups[k].first));
+				groups[k].first = NULL;
+			}
+			put_verdicts(v, out);
+		}
+		put_refusals(c, groups[g].first, runs, out);
 	}
 }
 

@@ -168,7 +168,7 @@ static struct subject *find_or_add(struct plan *p, size_t table,
 	return s;
 }
 
-static struct touch *add_touch(struct plan *p, struct subject *s, size_t item)
+struct touch *plan_add_touch(struct plan *p, struct subject *s, size_t item)
 {
 	struct touches *touches = &p->items[item];
 	struct touch *t = arena_alloc(p->arena, sizeof *t);
@@ -196,7 +196,7 @@ static struct touch *touch_row(struct plan *p, size_t item,
 		return NULL;
 	if (s->last && s->last->item == item)
 		return s->last;
-	return add_touch(p, s, item);
+	return plan_add_touch(p, s, item);
 }
 
 static int twice(struct buf *why, const struct table *t)
@@ -212,13 +212,13 @@ static int add_item(struct plan *p, size_t i, struct buf *why)
 	const struct table *table = p->record->tables[item->table];
 
 	p->items[i].table = item->table;
-	if (table->n_key == 0)
-		return OK; /* see plan_next_keyless() */
 	p->items[i].list =
 		arena_array(p->arena, item->before.n_rows + item->after.n_rows,
 			    sizeof(struct touch *));
 	if (!p->items[i].list)
 		return E_NOMEM;
+	if (table->n_key == 0)
+		return plan_add_copies(p, i);
 	for (size_t k = 0; k < item->before.n_rows; k++) {
 		struct touch *t = touch_row(p, i, &item->before.rows[k]);
 

@@ -13,8 +13,6 @@
  *           run s; plan_refers(p, referrer, values) for each row
  *   plan_resolve(p, json, &why)                        only with an operator
  *   plan_check(p, &difference)                 E_DIRTY: write nothing
- *   while (plan_next_keyless(p, &at, &s, &row) == OK)
- *           run s; dirty if it affected none
  *   while (plan_next_write(p, 500, &s) == OK)
  *           run s; roll back unless it affected s.rows rows
  *
@@ -84,6 +82,9 @@ struct statement {
 	/* A write that may find rows already right. It can match fewer than .rows,
 	 * because a trigger may skip an UPDATE that changes nothing. */
 	bool corrects;
+	/* A DELETE from a table without a key. One of several rows may match too many;
+ * then roll back, and write row by row. */
+	bool by_values;
 };
 
 /*
@@ -181,24 +182,6 @@ MUST_CHECK int plan_resolve(struct plan *p, struct bytes json, struct buf *why);
  * E_NOMEM
  */
 MUST_CHECK int plan_check(struct plan *p, struct buf *difference);
-
-/*
- * Rows that the branch inserted into tables without a key, the newest first: for
- * each a statement that deletes one row which is equal in every column. They go
- * before the other writes, since nothing can refer to them. *at is 0 at first.
- * E_NOTFOUND: that was all. E_NOMEM. E_STATE: not checked.
- */
-struct keyless_row {
-	const struct table *table;
-	const struct row *row;
-};
-MUST_CHECK int plan_next_keyless(struct plan *p, size_t *at,
-				 struct statement *out,
-				 struct keyless_row *row);
-
-/* The difference as plan_check() puts it, of rows that are not there. */
-void plan_put_missing(struct buf *out, const struct keyless_row *rows,
-		      size_t n);
 
 /* Whether every row is as it was before the branch. For a plan that was made and
  * read anew, behind the last write. */

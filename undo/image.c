@@ -117,7 +117,7 @@ const struct row **image_pair(const struct image *rows,
 					       sizeof(const struct row *));
 	const struct row **slots;
 
-	if (!pairs || size == 1)
+	if (!pairs || size == 1 || t->n_key == 0)
 		return pairs;
 	slots = pairs + rows->n_rows;
 	for (size_t i = 0; i < other->n_rows; i++) {
@@ -156,6 +156,8 @@ struct value row_key(const struct table *t, const struct row *row, size_t i)
 bool row_same_key(const struct table *t, const struct row *a,
 		  const struct row *b)
 {
+	if (t->n_key == 0)
+		return row_equal(t, a, b);
 	for (size_t i = 0; i < t->n_key; i++)
 		if (!value_equal(row_key(t, a, i), row_key(t, b, i)))
 			return false;
@@ -174,7 +176,7 @@ uint64_t row_key_hash(const struct table *t, const struct row *row)
 
 	for (size_t i = 0; i < t->n_key; i++)
 		h = mix(h, row_key(t, row, i));
-	return h;
+	return t->n_key ? h : row_hash(t, row);
 }
 
 bool row_equal(const struct table *t, const struct row *a, const struct row *b)
@@ -266,6 +268,13 @@ void row_difference_members(struct buf *out, const struct table *t,
 			    const struct row *before, const struct row *after,
 			    const struct row *now)
 {
+	row_difference_of_copy(out, t, 0, before, after, now);
+}
+
+void row_difference_of_copy(struct buf *out, const struct table *t, uint64_t id,
+			    const struct row *before, const struct row *after,
+			    const struct row *now)
+{
 	const struct row *const states[3] = { before, after, now };
 	const struct row *any = before ? before : after ? after : now;
 	const char *between = "";
@@ -275,7 +284,9 @@ void row_difference_members(struct buf *out, const struct table *t,
 	buf_put_text(out, t->schema.len > 0 ? "." : "");
 	json_put_escaped(out, t->name);
 	buf_put_text(out, "\",\"key\":{");
-	if (any)
+	if (t->n_key == 0)
+		buf_printf(out, "\"row\":\"%016llx\"", (unsigned long long)id);
+	else if (any)
 		put_key(out, t, any);
 	buf_put_char(out, '}');
 	put_state(out, "before", before);

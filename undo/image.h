@@ -9,7 +9,8 @@
  *  - A row has a value for each column of the table, in the table's order.
  *  - Rows are in the order in which the statement met them, as far as known.
  *    Undo walks them backwards.
- *  - No two rows of an image have the same key.
+ *  - No two rows of an image have the same key. In a table without a key, the whole
+ *    row serves as one, and may repeat: see undo/whole_row.h.
  *  - Lock text: for key columns with .folds the driver brings a text that is
  *    the same for all values the database takes as equal (PostgreSQL: a
  *    collation sort key or lower(); MySQL: HEX(WEIGHT_STRING(c)); SQLite:
@@ -49,7 +50,7 @@ MUST_CHECK int image_add(struct image *img, const struct value *values,
 			 const struct bytes *lock_text);
 
 /* For each row of `rows`, the row of `other` with its key, or NULL. The array is in the
- * arena; NULL: out of memory. */
+ * arena; NULL: out of memory. Rows without a key have no partner. */
 const struct row **image_pair(const struct image *rows,
 			      const struct image *other, struct arena *arena);
 
@@ -89,6 +90,10 @@ uint64_t row_hash(const struct table *t, const struct row *row);
  * with a literal (undo/mysql_text.h) {"text":"…","stored":"…"}.
  */
 void row_difference_members(struct buf *out, const struct table *t,
+			    const struct row *before, const struct row *after,
+			    const struct row *now);
+/* The same; a table without a key gets "key":{"row":"<id in hexadecimal>"}. */
+void row_difference_of_copy(struct buf *out, const struct table *t, uint64_t id,
 			    const struct row *before, const struct row *after,
 			    const struct row *now);
 

@@ -505,14 +505,62 @@ static int add_rows(struct lock_keys *k, struct bytes resource, bool common,
 	return rc;
 }
 
+/* The hash stays the same if a migration reorders columns or adds a nullable one. */
+static int add_whole_rows(struct lock_keys *k, const struct image *img,
+			  bool shared)
+{
+	const struct table *t = img->table;
+	const struct bytes all = BYTES("*");
+	struct buf name, key, text;
+	int rc;
+
+	buf_init(&name, k->arena->mem);
+	buf_init(&key, k->arena->mem);
+	buf_init(&text, k->arena->mem);
+	table_put_name(&name, t);
+	rc = buf_error(&name);
+	for (size_t i = 0; rc == OK && i < img->n_rows; i++) {
+		const struct value *v = img->rows[i].values;
+		unsigned long long hash = 0;
+
+		for (size_t c = 0; c < t->n_columns; c++)
+			if (!t->columns[c].generated && v[c].type != VALUE_NULL)
+				hash ^= hash_bytes(
+					hash_bytes(0, t->columns[c].name),
+					v[c].data);
+		buf_clear(&text);
+		buf_printf(&text, "%016llx", hash);
+		buf_clear(&key);
+		if (k->stored) /* a Seata server locks only rows */
+			lock_key_begin(&key, k->resource, buf_bytes(&name));
+		else
+			lock_key_begin_constraint(&key, k->resource,
+						  buf_bytes(&name), &all, 1);
+		lock_key_value(&key, buf_bytes(&text));
+		rc = buf_error(&key) == OK ? buf_error(&text) : E_NOMEM;
+		if (rc == OK)
+			rc = lock_keys_add_in(k, t->schema, buf_bytes(&key),
+					      shared && !k->stored);
+	}
+	buf_fini(&text);
+	buf_fini(&key);
+	buf_fini(&name);
+	return rc;
+}
+
+int lock_keys_add_after(struct lock_keys *k, const struct image *img)
+{
+	return img->table->n_key ? lock_keys_add(k, img)
+				 : add_whole_rows(k, img, true);
+}
+
 int lock_keys_add(struct lock_keys *k, const struct image *img)
 {
 	struct buf other;
 	int rc;
 
-	/* Only inserted rows, and one of them is as good as another. */
 	if (img->table->n_key == 0)
-		return OK;
+		return add_whole_rows(k, img, false);
 	buf_init(&other, k->arena->mem);
 	rc = add_rows(k, k->resource, k->common, img);
 	if (rc == OK)

@@ -52,12 +52,15 @@ void lock_keys_fini(struct lock_keys *k);
 void lock_keys_clear(struct lock_keys *k);
 
 /*
- * Add the rows of an image; call it for before and after. Those of a table
- * without a key have none.
+ * Add the rows of an image. Without a key, a row is locked by a hash of its values.
  * E_UNSUPPORTED: a column that folds came without lock text.
  * E_NOMEM. Keys added before the failure stay.
  */
 MUST_CHECK int lock_keys_add(struct lock_keys *k, const struct image *img);
+/* The same for an after image. Transactions that only add equal rows to a table without
+ * a key share their lock. */
+MUST_CHECK int lock_keys_add_after(struct lock_keys *k,
+				   const struct image *img);
 
 /* Add a key as it is. One that is there already stays what it is, or is wanted
  * alone from now on. E_NOMEM. */

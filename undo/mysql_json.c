@@ -36,13 +36,16 @@ const char mysql_json_read[] =
 	"OR treaty_value <> " REPARSED ")"
 	")) AS BINARY), CAST(" MARK_LITERAL " AS BINARY)))";
 
-void mysql_json_put_read(struct buf *out, struct bytes column)
+void mysql_json_put_read(struct buf *out, const char *alias,
+			 struct bytes column)
 {
 	for (const char *at = mysql_json_read; *at; at++) {
 		if (*at != '%') {
 			buf_put_char(out, *at);
 			continue;
 		}
+		if (alias)
+			buf_printf(out, "%s.", alias);
 		quote_name(out, DIALECT_MYSQL, column);
 		at++;
 	}
@@ -298,7 +301,7 @@ static bool is_unchanged(const struct record_item *item, size_t row,
 	size_t n = item->after.n_rows;
 
 	/* Both images usually have the same order. */
-	for (size_t i = 0; i < n; i++) {
+	for (size_t i = 0; i < n && item->before.table->n_key > 0; i++) {
 		const struct row *after = &item->after.rows[(row + i) % n];
 
 		if (row_same_key(item->before.table, before, after))

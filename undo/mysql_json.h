@@ -22,8 +22,9 @@
 /* SQL that reads a column in that form, as UTF-8 bytes. "%C" stands for the
  * column, as in the catalog's .read. */
 extern const char mysql_json_read[];
-/* The same with this column in the place of "%C". */
-void mysql_json_put_read(struct buf *out, struct bytes column);
+/* The same with this column in the place of "%C". `alias` may be NULL. */
+void mysql_json_put_read(struct buf *out, const char *alias,
+			 struct bytes column);
 
 bool mysql_json_is(const struct table *t, size_t column);
 /* Whether any value of the image has a list of types. */

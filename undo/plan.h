@@ -20,6 +20,8 @@
 #include "undo/sql.h"
 
 #define SHOWN_MAX 100 /* dirty rows in a difference */
+/* A database may refuse longer messages than 16 MB; values come on top. */
+#define BATCH_BYTES ((size_t)1 << 20)
 
 enum plan_state { PLAN_READING, PLAN_READ, PLAN_CHECKED };
 
@@ -46,7 +48,9 @@ struct touch {
 struct subject {
 	struct map_node node;
 	size_t table;
-	const struct row *key; /* any row with its key */
+	const struct row *key;   /* any row with its key */
+	struct row_stack *stack; /* without a key: see plan_keyless.c */
+	int64_t position;
 	struct touch *first;
 	struct touch *last;
 	bool idle;
@@ -77,7 +81,7 @@ struct plan {
 	struct arena *arena;
 	const struct record *record;
 	enum plan_state state;
-	struct map subjects;
+	struct map subjects, stacks;
 	struct plan_table *tables;
 	struct touches *items; /* record->n_items, then repairs by table */
 	struct sql sql;
@@ -118,5 +122,28 @@ struct bytes plan_trimmed(struct bytes b);
 uint8_t plan_fold(uint8_t c);
 /* Room for n pointers in p->rows. False: no memory. */
 bool plan_reserve_rows(struct plan *p, size_t n);
+
+/* NULL: out of memory. */
+struct touch *plan_add_touch(struct plan *p, struct subject *s, size_t item);
+
+/* ---- tables without a key; the codes are OK and E_NOMEM ---- */
+
+MUST_CHECK int plan_add_copies(struct plan *p, size_t item);
+/* Makes the next read in p->sql. It covers *n subjects. */
+MUST_CHECK int plan_select_copies(struct plan *p, const struct plan_table *t,
+				  size_t *n);
+void plan_count_copy(struct plan *p, const struct row *row);
+void plan_judge_copy(struct subject *s);
+/* Makes all rows of an UPDATE dirty if one is: undoing only half of a row's change would
+ * lose or double the row. */
+void plan_spread_dirt(struct plan *p);
+/* The id by which an operator names a copy, and the copy for an id, or NULL. */
+uint64_t plan_copy_id(const struct plan *p, const struct subject *s);
+struct subject *plan_find_copy(const struct plan *p, size_t table, uint64_t id);
+/* NULL unless the branch has written every present copy of the row. */
+struct subject *plan_oldest_copy(const struct plan *p, size_t table,
+				 const struct row *row);
+/* Whether other copies may have to stay when the undo deletes this one. */
+bool plan_keeps_copies(const struct subject *s);
 
 #endif

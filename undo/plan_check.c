@@ -36,7 +36,9 @@ static void judge(const struct table *t, struct subject *s)
 {
 	const struct row *before = s->first->before, *after = s->last->after;
 
-	if (s->stray)
+	if (s->stack)
+		plan_judge_copy(s);
+	else if (s->stray)
 		dirty(s, "the key of the row was spelled otherwise from "
 			 "outside since the branch wrote it");
 	else if (row_is(t, s->now, after) && is_chain(t, s))
@@ -79,6 +81,7 @@ void plan_judge(struct plan *p)
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++)
 			judge(p->tables[i].was, p->tables[i].subjects[k]);
+	plan_spread_dirt(p);
 	if (any_to_restore(p))
 		return;
 	for (size_t i = 0; i < p->record->n_tables; i++)
@@ -94,6 +97,9 @@ bool plan_is_undone(const struct plan *p)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
+			/* Other sessions may add copies at any time. */
+			if (s->stack && !s->first->before)
+				continue;
 			if (s->verdict != VERDICT_DONE &&
 			    !row_is(p->tables[i].was, s->now, s->first->before))
 				return false;
@@ -156,8 +162,8 @@ static void put_dirty(struct buf *out, const struct plan *p,
 	enum item_kind kind = p->record->items[s->last->item].kind;
 
 	buf_put_char(out, '{');
-	row_difference_members(out, t, s->first->before, s->last->after,
-			       s->now);
+	row_difference_of_copy(out, t, s->stack ? plan_copy_id(p, s) : 0,
+			       s->first->before, s->last->after, s->now);
 	buf_printf(out, ",\"statement\":\"%s\",\"seen\":\"",
 		   statement_name(kind));
 	if (s->now)

@@ -14,6 +14,17 @@ static size_t batch_of(const struct plan_table *t, size_t keys)
 	return keys < left ? keys : left;
 }
 
+static int select_by_key(struct plan *p, const struct plan_table *t,
+			 size_t keys, size_t *n)
+{
+	*n = batch_of(t, keys);
+	if (!plan_reserve_rows(p, *n))
+		return E_NOMEM;
+	for (size_t i = 0; i < *n; i++)
+		p->rows[i] = t->subjects[t->read + i]->key;
+	return sql_select(&p->sql, t->was, p->rows, *n);
+}
+
 int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 		   const struct table **table)
 {
@@ -28,12 +39,8 @@ int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 	if (at == p->record->n_tables)
 		return E_NOTFOUND;
 	t = &p->tables[at];
-	n = batch_of(t, keys);
-	if (!plan_reserve_rows(p, n))
-		return E_NOMEM;
-	for (size_t i = 0; i < n; i++)
-		p->rows[i] = t->subjects[t->read + i]->key;
-	if (sql_select(&p->sql, t->was, p->rows, n) != OK)
+	if ((t->was->n_key ? select_by_key(p, t, keys, &n)
+			   : plan_select_copies(p, t, &n)) != OK)
 		return E_NOMEM;
 	p->table = at;
 	p->batch = n;
@@ -41,9 +48,10 @@ int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 	p->strays = NULL;
 	p->asked = true;
 	*table = t->was;
-	*out = (struct statement){
-		buf_bytes(&p->sql.text), p->sql.params, p->sql.n, n, 0, false
-	};
+	*out = (struct statement){ .sql = buf_bytes(&p->sql.text),
+				   .params = p->sql.params,
+				   .n_params = p->sql.n,
+				   .rows = n };
 	return OK;
 }
 
@@ -73,6 +81,10 @@ int plan_row(struct plan *p, const struct value *values)
 
 	if (!p->asked)
 		return E_STATE;
+	if (t->n_key == 0) {
+		plan_count_copy(p, &(struct row){ .values = values });
+		return OK;
+	}
 	/* The copy has the spelling of images. */
 	row = row_copy(p->arena, t, values);
 	if (!row)

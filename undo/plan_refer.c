@@ -31,7 +31,7 @@ static size_t find_from(const struct plan *p, const struct referrer *r)
 static const enum value_type *types_of(struct plan *p, const struct table *t,
 				       const struct table *from, size_t *n)
 {
-	size_t n_from = from ? from->n_key : 0;
+	size_t n_from = !from ? 0 : from->n_key ? from->n_key : from->n_columns;
 	enum value_type *types =
 		arena_array(p->arena, t->n_key + n_from, sizeof *types);
 
@@ -40,7 +40,10 @@ static const enum value_type *types_of(struct plan *p, const struct table *t,
 		types[i] =
 			i < t->n_key
 				? t->columns[t->key[i]].class
-				: from->columns[from->key[i - t->n_key]].class;
+				: from->columns
+					  [from->n_key ? from->key[i - t->n_key]
+						       : i - t->n_key]
+						  .class;
 	return types;
 }
 
@@ -68,9 +71,9 @@ int plan_next_look(struct plan *p, const struct referrer *r, size_t keys,
 	*types = types_of(p, t->was, from, n_types);
 	if (!*types || sql_referring(&p->sql, t->was, p->rows, n, r, from))
 		return E_NOMEM;
-	*out = (struct statement){
-		buf_bytes(&p->sql.text), p->sql.params, p->sql.n, 0, 0, false
-	};
+	*out = (struct statement){ .sql = buf_bytes(&p->sql.text),
+				   .params = p->sql.params,
+				   .n_params = p->sql.n };
 	return OK;
 }
 
@@ -85,6 +88,11 @@ static int find_subject(struct plan *p, size_t table, const struct value *key,
 
 	if (!values)
 		return E_NOMEM;
+	if (t->n_key == 0) {
+		*out = plan_oldest_copy(p, table,
+					&(struct row){ .values = key });
+		return OK;
+	}
 	for (size_t i = 0; i < t->n_key; i++)
 		values[t->key[i]] = key[i];
 	row = row_copy(p->arena, t, values);

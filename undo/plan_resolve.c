@@ -108,6 +108,25 @@ static int get_key(const struct plan *p, const cJSON *key,
 	return OK;
 }
 
+static int get_copy(const struct plan *p, size_t table, const cJSON *key,
+		    struct subject **out, struct buf *why)
+{
+	static const char digits[] = "0123456789abcdef";
+	const char *text = cJSON_GetStringValue(member(key, "row"));
+	uint64_t id = 0;
+
+	*out = NULL;
+	if (text && strlen(text) == 16 && strspn(text, digits) == 16) {
+		for (; *text; text++)
+			id = id << 4 |
+			     (uint64_t)(strchr(digits, *text) - digits);
+		*out = plan_find_copy(p, table, id);
+	}
+	return *out ? OK
+		    : malformed(why, "copy \"key\" from the list of dirty rows",
+				"");
+}
+
 static int get_subject(const struct plan *p, const cJSON *node,
 		       struct subject **out, struct buf *why)
 {
@@ -122,6 +141,8 @@ static int get_subject(const struct plan *p, const cJSON *node,
 		i++;
 	if (i == p->record->n_tables)
 		return malformed(why, "the branch never touched table ", name);
+	if (p->tables[i].was->n_key == 0)
+		return get_copy(p, i, member(node, "key"), out, why);
 	rc = get_key(p, member(node, "key"), p->tables[i].was, &key, why);
 	if (rc != OK)
 		return rc;
@@ -248,6 +269,11 @@ static int get_decision(const struct plan *p, const cJSON *node,
 	if (!cJSON_IsObject(values))
 		return malformed(
 			why, "\"values\" is an object of columns, or null", "");
+	if (d->subject->stack && d->subject->now)
+		return malformed(
+			why,
+			"a row without a key takes no \"values\"; change it by hand, then keep it",
+			"");
 	return get_values(p, values, d, why);
 }
 
@@ -269,6 +295,10 @@ static void decide(const struct decision *d)
 	s->verdict = d->choice == CHOICE_UNDO ? VERDICT_REPAIR : VERDICT_SET;
 	s->target = d->target;
 	s->given = d->given;
+	if (s->stack && d->choice == CHOICE_UNDO) {
+		s->verdict = VERDICT_SET;
+		s->target = s->first->before;
+	}
 }
 
 static void decide_all(struct plan *p, enum choice choice)
@@ -285,16 +315,20 @@ static void decide_all(struct plan *p, enum choice choice)
 	}
 }
 
-/* Whatever was decided, one that is not there needs nothing. */
-static bool is_keyless(const struct plan *p, const cJSON *node)
+/* An empty key stands for the missing rows of a table without a key; agents up to 0.3.0
+ * list them so. Whatever the choice is, they need no write. NULL: another entry. */
+static const struct plan_table *table_of_missing(const struct plan *p,
+						 const cJSON *node)
 {
 	const char *name = cJSON_GetStringValue(member(node, "table"));
 
+	if (p->record->whole_rows || member(member(node, "key"), "row"))
+		return NULL;
 	for (size_t i = 0; name && i < p->record->n_tables; i++)
 		if (p->tables[i].was->n_key == 0 &&
 		    is_named(p->tables[i].was, name))
-			return true;
-	return false;
+			return &p->tables[i];
+	return NULL;
 }
 
 static int resolve(struct plan *p, const cJSON *root, struct buf *why)
@@ -322,7 +356,7 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 		return E_NOMEM;
 	cJSON_ArrayForEach(node, rows)
 	{
-		if (is_keyless(p, node))
+		if (table_of_missing(p, node))
 			continue;
 		rc = get_decision(p, node, &decisions[n++], why);
 		if (rc != OK)
@@ -330,6 +364,14 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 	}
 	if (all != CHOICE_NONE)
 		decide_all(p, all);
+	cJSON_ArrayForEach(node, rows)
+	{
+		const struct plan_table *t = table_of_missing(p, node);
+
+		for (size_t k = 0; t && k < t->n; k++)
+			decide(&(struct decision){ .subject = t->subjects[k],
+						   .choice = CHOICE_KEEP });
+	}
 	for (size_t i = 0; i < n; i++)
 		decide(&decisions[i]);
 	return OK;

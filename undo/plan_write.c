@@ -2,9 +2,6 @@
 
 #include "undo/mysql_text.h"
 
-/* A database may refuse longer messages than 16 MB; values come on top. */
-#define BATCH_BYTES ((size_t)1 << 20)
-
 /* Of those that run row by row in any case. */
 #define UPDATES_MAX 1000
 
@@ -108,6 +105,8 @@ static bool is_in_group(const struct plan *p, size_t item, int group,
 {
 	const struct table *t = p->tables[p->items[item].table].was;
 
+	if (t->n_key == 0)
+		return group_of(s) == group;
 	if (group == GROUP_RESTAMP)
 		return is_restamped(t, s);
 	if (group != GROUP_REFILL)
@@ -177,8 +176,12 @@ static size_t batch_max(const struct plan *p, const struct table *t,
 			size_t rows)
 {
 	size_t each = group_now(p) == GROUP_DELETE ? t->n_key : t->n_columns;
-	size_t most = SQL_PARAMS_MAX / each;
+	size_t most;
 
+	/* Without a key, each DELETE may scan the table. */
+	if (each == 0)
+		return rows > 1 ? SIZE_MAX : 1;
+	most = SQL_PARAMS_MAX / each;
 	/* The statement's text depends on the row's typed scalars. */
 	if (is_update(p) && p->record->json_types)
 		return 1;
@@ -205,10 +208,12 @@ static size_t weight(const struct table *t, const struct step *s)
 	return n;
 }
 
-/* Whether the UPDATE's text may hold values of this row, so that no other can share it. */
+/* Whether the statement's text may hold values of this row, so that no other can share it. */
 static bool has_own_text(const struct plan *p, const struct table *t,
 			 const struct step *s)
 {
+	if (t->n_key == 0)
+		return !s->to && plan_keeps_copies(s->subject);
 	return is_update(p) &&
 	       (mysql_text_in_row(t, s->from) || mysql_text_in_row(t, s->to));
 }
@@ -249,6 +254,8 @@ static int make(struct plan *p, const struct plan_table *t,
 	p->sql.restamp = p->group == GROUP_RESTAMP;
 	switch (group_now(p)) {
 	case GROUP_DELETE:
+		if (t->was->n_key == 0 && n == 1)
+			return sql_delete_equal(&p->sql, t->was, p->rows[0]);
 		return sql_delete(&p->sql, t->was, p->rows, n);
 	case GROUP_UPDATE:
 	case GROUP_REFILL:
@@ -295,6 +302,7 @@ int plan_next_write(struct plan *p, size_t rows, struct statement *out)
 				   p->sql.n / times,
 				   n,
 				   times,
-				   is_correction(p) };
+				   is_correction(p),
+				   t->was->n_key == 0 && !first.to };
 	return OK;
 }

@@ -25,7 +25,7 @@ static bool kind_fits(enum item_kind kind, const struct image *before,
 	case ITEM_INSERT:
 		return before->n_rows == 0;
 	case ITEM_DELETE:
-		return after->n_rows == 0;
+		return after->n_rows == 0 || after->table->n_key == 0;
 	case ITEM_UPDATE:
 	case ITEM_MIXED:
 		return true;
@@ -96,8 +96,6 @@ int record_add(struct record *r, enum item_kind kind,
 	if (!table_equal(table, after->table) ||
 	    !kind_fits(kind, before, after))
 		return E_INVALID;
-	if (table->n_key == 0 && kind != ITEM_INSERT)
-		return E_UNSUPPORTED;
 	if (before->n_rows == 0 && after->n_rows == 0)
 		return OK;
 	if (!reserve(r))
@@ -105,7 +103,7 @@ int record_add(struct record *r, enum item_kind kind,
 	at = find_table(r, table);
 	if (at == r->n_tables) {
 		rc = table_check(table, NULL);
-		if (rc != OK && !(rc == E_UNSUPPORTED && kind == ITEM_INSERT))
+		if (rc != OK && rc != E_UNSUPPORTED)
 			return rc;
 		table = table_copy(r->arena, table);
 		if (!table)
@@ -119,6 +117,7 @@ int record_add(struct record *r, enum item_kind kind,
 	r->items[r->n_items].after.table = r->tables[at];
 	r->n_items++;
 	r->keyless = r->keyless || table->n_key == 0;
+	r->whole_rows |= table->n_key == 0 && kind != ITEM_INSERT;
 	r->json_types = r->json_types || mysql_json_has_types(before) ||
 			mysql_json_has_types(after);
 	r->stored_text = r->stored_text || has_stored_text(before) ||

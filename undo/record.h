@@ -28,6 +28,7 @@
  *  - Version 3 lists such rules by their names: "looks" is that of version 2,
  *    "sets" is about triggers that set columns of the rows, see struct column,
  *    "keyless" about rows that were inserted into tables without a key,
+ *    "whole_rows" about other writes to them, see undo/whole_row.h,
  *    "json_types" about values as undo/mysql_json.h describes them,
  *    "restamps" about restored rows with a column.conditional,
  *    "stored_text" about values with a literal, see undo/mysql_text.h.
@@ -72,8 +73,9 @@ struct record {
 	/* The database did not check foreign keys in this session, nor changed
 	 * rows for their sake; nor may it in the undo. */
 	bool unchecked;
-	bool looks;                                            /* version 2 */
-	bool sets, keyless, json_types, restamps, stored_text; /* version 3 */
+	bool looks; /* version 2 */
+	bool sets, keyless, json_types, restamps, stored_text,
+		whole_rows;          /* version 3 */
 	const struct table **tables; /* as they were, each once */
 	size_t n_tables;
 	size_t cap_tables;
@@ -94,8 +96,7 @@ MUST_CHECK int record_init(struct record *r, struct arena *arena,
  *
  * E_INVALID: the images are of different tables, or the kind contradicts
  * them (an insert with rows before, a delete with rows after).
- * E_NOMEM; E_UNSUPPORTED as table_check(), but an INSERT needs no key. The
- * record is as it was then.
+ * E_NOMEM. The record is as it was then.
  */
 MUST_CHECK int record_add(struct record *r, enum item_kind kind,
 			  const struct image *before,

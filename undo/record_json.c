@@ -53,6 +53,7 @@ static const struct {
 	{ "json_types", offsetof(struct record, json_types) },
 	{ "restamps", offsetof(struct record, restamps) },
 	{ "stored_text", offsetof(struct record, stored_text) },
+	{ "whole_rows", offsetof(struct record, whole_rows) },
 };
 
 static bool has_rule(const struct record *r, size_t i)
@@ -414,7 +415,7 @@ static int get_item(const cJSON *node, struct record *r,
 	if (rc == OK)
 		rc = get_image(member(node, "after"), r->arena,
 			       r->tables[table], &item->after);
-	if (rc == OK && r->tables[table]->n_key == 0 &&
+	if (rc == OK && r->tables[table]->n_key == 0 && !r->whole_rows &&
 	    (item->kind != ITEM_INSERT || item->before.n_rows > 0))
 		return E_CORRUPT;
 	return rc;

@@ -1,5 +1,6 @@
 #include "undo/record_show.h"
 #include "undo/json.h"
+#include "undo/whole_row.h"
 
 static const char *const statements[] = { [ITEM_INSERT] = "INSERT",
 					  [ITEM_UPDATE] = "UPDATE",
@@ -65,6 +66,29 @@ static const struct row *find(const struct image *img, const struct row *row,
 	return NULL;
 }
 
+/* Without a key: the copies that the item removed, and those that it added. */
+static void put_copies(struct buf *out, const struct record *r,
+		       const struct record_item *it, const char **between)
+{
+	struct row_counts counts;
+
+	if (row_counts_init(&counts, r->arena, &it->before, &it->after) != OK)
+		out->error = E_NOMEM;
+	for (size_t i = 0; i < counts.n; i++) {
+		const struct row_count *c = &counts.list[i];
+		const bool added = c->after > c->before;
+
+		for (size_t n = added ? c->after - c->before
+				      : c->before - c->after;
+		     n > 0; n--) {
+			buf_put_text(out, *between);
+			put_row(out, counts.table, it->kind,
+				added ? NULL : c->row, added ? c->row : NULL);
+			*between = ",";
+		}
+	}
+}
+
 void record_show(struct buf *out, const struct record *r)
 {
 	const char *between = "";
@@ -75,6 +99,10 @@ void record_show(struct buf *out, const struct record *r)
 		const struct table *t = r->tables[it->table];
 		const struct image *before = &it->before, *after = &it->after;
 
+		if (t->n_key == 0) {
+			put_copies(out, r, it, &between);
+			continue;
+		}
 		for (size_t k = 0; k < before->n_rows; k++) {
 			buf_put_text(out, between);
 			put_row(out, t, it->kind, &before->rows[k],
@@ -82,7 +110,7 @@ void record_show(struct buf *out, const struct record *r)
 			between = ",";
 		}
 		for (size_t k = 0; k < after->n_rows; k++) {
-			if (t->n_key > 0 && find(before, &after->rows[k], k))
+			if (find(before, &after->rows[k], k))
 				continue;
 			buf_put_text(out, between);
 			put_row(out, t, it->kind, NULL, &after->rows[k]);

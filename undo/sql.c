@@ -4,6 +4,7 @@
 #include "undo/mysql_json.h"
 #include "undo/mysql_text.h"
 #include "undo/quote.h"
+#include "undo/whole_row.h"
 
 void sql_init(struct sql *s, struct arena *arena)
 {
@@ -146,6 +147,18 @@ static void put_where(struct sql *s, const struct table *t,
 	const bool values = t->dialect != DIALECT_MYSQL && t->n_key > 1;
 
 	buf_put_text(&s->text, " WHERE ");
+	if (t->n_key == 0) {
+		struct image rows = { .arena = s->arena,
+				      .table = t,
+				      .rows = arena_array(s->arena, n + 1,
+							  sizeof *rows.rows) };
+
+		s->no_memory |= !rows.rows;
+		for (; rows.rows && rows.n_rows < n; rows.n_rows++)
+			rows.rows[rows.n_rows] = *keys[rows.n_rows];
+		whole_row_put_match(&s->text, &rows, NULL, BYTES(""));
+		return;
+	}
 	if (n == 1 || !may_list(t, keys, n)) {
 		for (size_t i = 0; i < n; i++) {
 			buf_put_text(&s->text, i ? " OR " : "");
@@ -186,15 +199,15 @@ static void put_exact(struct sql *s, const struct table *t, size_t column)
 static void put_read(struct sql *s, const struct table *t, size_t column)
 {
 	if (s->json_types && mysql_json_is(t, column)) {
-		mysql_json_put_read(&s->text, t->columns[column].name);
+		mysql_json_put_read(&s->text, s->alias,
+				    t->columns[column].name);
 		return;
 	}
 	put_exact(s, t, column);
 	buf_put_text(&s->text, column_read_as(t->dialect, &t->columns[column]));
 }
 
-int sql_select(struct sql *s, const struct table *t,
-	       const struct row *const *keys, size_t n)
+static void start_select(struct sql *s, const struct table *t)
 {
 	start(s, "SELECT ");
 	for (size_t i = 0; i < t->n_columns; i++) {
@@ -203,6 +216,12 @@ int sql_select(struct sql *s, const struct table *t,
 	}
 	buf_put_text(&s->text, " FROM ");
 	put_table(s, t);
+}
+
+int sql_select(struct sql *s, const struct table *t,
+	       const struct row *const *keys, size_t n)
+{
+	start_select(s, t);
 	put_where(s, t, keys, n);
 	if (t->dialect != DIALECT_SQLITE)
 		buf_put_text(&s->text, " FOR UPDATE");
@@ -227,6 +246,10 @@ static void put_key_of(struct sql *s, const struct table *t, const char *alias)
 		buf_put_text(&s->text,
 			     s->text.data[s->text.len - 1] == ' ' ? "" : ", ");
 		put_exact(s, t, t->key[i]);
+	}
+	for (size_t i = 0; t->n_key == 0 && i < t->n_columns; i++) {
+		buf_put_text(&s->text, ", ");
+		put_read(s, t, i);
 	}
 	s->alias = NULL;
 }
@@ -269,72 +292,62 @@ int sql_delete(struct sql *s, const struct table *t,
 	return finish(s);
 }
 
-/* The column has exactly this value, and not only one that its type takes as
- * equal. An index helps with numbers, and in MySQL with texts. */
-static void put_equal(struct sql *s, const struct table *t, size_t column,
-		      struct value v)
+/* " WHERE" the row has exactly these values. MySQL's match leaves some types out. */
+static void put_equal(struct sql *s, const struct table *t,
+		      const struct row *row)
 {
-	enum value_type class = t->columns[column].class;
-	bool number = class == VALUE_INT || class == VALUE_NUMBER;
+	put_where(s, t, &row, 1);
+	for (size_t c = 0; t->dialect == DIALECT_MYSQL && c < t->n_columns;
+	     c++) {
+		const struct value v = row->values[c];
 
-	put_name(s, t, column);
-	if (v.type == VALUE_NULL) {
-		buf_put_text(&s->text, " IS NULL");
-		return;
-	}
-	if (t->dialect == DIALECT_POSTGRES && number) {
-		buf_put_text(&s->text, " = ");
-		put_param(s, t, column, v);
+		if (t->columns[c].generated)
+			continue;
 		buf_put_text(&s->text, " AND ");
-		put_name(s, t, column);
+		if (v.type == VALUE_TEXT || v.type == VALUE_JSON) {
+			const bool bytes =
+				v.type == VALUE_TEXT
+					? t->columns[c].charset.len > 0
+					: s->json_types;
+
+			buf_put_text(&s->text, bytes ? "(" : "CAST(CONVERT(");
+			put_read(s, t, c);
+			buf_put_text(&s->text,
+				     bytes ? ") = ?"
+					   : " USING utf8mb4) AS BINARY) = ?");
+			add_param(s, (struct value){ VALUE_BYTES, v.data });
+			continue;
+		}
+		put_name(s, t, c);
+		buf_put_text(&s->text,
+			     v.type == VALUE_NULL ? " IS NULL" : " = ");
+		if (v.type != VALUE_NULL)
+			put_param(s, t, c, v);
 	}
-	if (t->dialect == DIALECT_POSTGRES) {
-		buf_put_text(&s->text, "::pg_catalog.text COLLATE \"C\" = (");
-		put_param(s, t, column, v);
-		buf_put_text(&s->text, ")::pg_catalog.text COLLATE \"C\"");
-		return;
-	}
-	buf_put_text(&s->text, t->dialect == DIALECT_SQLITE ? " IS " : " = ");
-	put_param(s, t, column, v);
-	if (t->columns[column].charset.len > 0) {
-		buf_put_text(&s->text, " AND ");
-		put_exact(s, t, column);
-		buf_put_text(&s->text, " = ?");
-		add_param(s, (struct value){ VALUE_BYTES, v.data });
-	} else if (t->dialect == DIALECT_MYSQL && class == VALUE_TEXT) {
-		buf_put_text(&s->text, " AND CAST(CONVERT(");
-		put_name(s, t, column);
-		buf_put_text(&s->text, " USING utf8mb4) AS BINARY) = CAST(");
-		put_param(s, t, column, v);
-		buf_put_text(&s->text, " AS BINARY)");
-	}
+}
+
+int sql_select_equal(struct sql *s, const struct table *t,
+		     const struct row *row, size_t limit)
+{
+	start_select(s, t);
+	put_equal(s, t, row);
+	buf_printf(&s->text, " LIMIT %zu FOR UPDATE", limit);
+	return finish(s);
 }
 
 int sql_delete_equal(struct sql *s, const struct table *t,
 		     const struct row *row)
 {
-	const char *place = t->dialect == DIALECT_POSTGRES ? "ctid" : "_rowid_";
-	const char *between = " WHERE ";
-
 	start(s, "DELETE FROM ");
 	put_table(s, t);
-	if (t->dialect != DIALECT_MYSQL) {
-		buf_printf(&s->text, " WHERE %s = (SELECT %s FROM ", place,
-			   place);
+	if (t->dialect == DIALECT_POSTGRES) {
+		buf_put_text(&s->text, " WHERE ctid = (SELECT ctid FROM ");
 		put_table(s, t);
 	}
-	for (size_t i = 0; i < t->n_columns; i++) {
-		if (t->columns[i].generated)
-			continue;
-		buf_put_text(&s->text, between);
-		put_equal(s, t, i, row->values[i]);
-		between = " AND ";
-	}
-	buf_put_text(&s->text, " LIMIT 1");
-	if (t->dialect != DIALECT_MYSQL)
-		buf_put_text(&s->text, t->dialect == DIALECT_POSTGRES
-					       ? " FOR UPDATE)"
-					       : ")");
+	put_equal(s, t, row);
+	buf_put_text(&s->text, t->dialect == DIALECT_POSTGRES
+				       ? " LIMIT 1 FOR UPDATE)"
+				       : " LIMIT 1");
 	return finish(s);
 }
 

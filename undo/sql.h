@@ -10,7 +10,7 @@
  *  - Each call starts a new text; the text, the parameters and the struct
  *    statement made of them are borrowed until the next one.
  *  - Values are never part of the text, except the typed scalars of MySQL's JSON
- *    and the literals of undo/mysql_text.h.
+ *    and the literals of undo/mysql_text.h and undo/whole_row.h.
  */
 
 #include "undo/image.h"
@@ -46,6 +46,9 @@ MUST_CHECK int sql_referring(struct sql *s, const struct table *t,
 			     const struct table *from);
 MUST_CHECK int sql_delete(struct sql *s, const struct table *t,
 			  const struct row *const *keys, size_t n);
+/* Locks up to `limit` rows that are equal in every column. */
+MUST_CHECK int sql_select_equal(struct sql *s, const struct table *t,
+				const struct row *row, size_t limit);
 /* One row that is equal in every column. */
 MUST_CHECK int sql_delete_equal(struct sql *s, const struct table *t,
 				const struct row *row);

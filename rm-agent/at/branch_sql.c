@@ -58,6 +58,9 @@ int branch_sql_note(struct work *w, size_t first)
 		item->n_written = item->kind == ITEM_INSERT
 					  ? item->after.n_rows
 					  : item->before.n_rows;
+		if (item->kind ==
+		    ITEM_DELETE) /* copies without a key may stay */
+			item->n_written -= item->after.n_rows;
 		if (!cascaded)
 			item->verb = statement_verb(w->st);
 		else if (item->kind == ITEM_DELETE)

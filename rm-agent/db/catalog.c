@@ -1,4 +1,5 @@
 #include "rm-agent/db/catalog_build.h"
+#include "rm-agent/db/catalog_trigger.h"
 #include "rm-agent/db/encoding.h"
 #include "rm-agent/db/value_rule.h"
 
@@ -253,8 +254,7 @@ static int finish(struct build *b)
 
 		b->out->keyless = rc == E_UNSUPPORTED && !is_referred_to(b) &&
 				  !b->out->partitioned;
-		events = b->out->keyless ? ON_UPDATE | ON_DELETE | ON_LOCK
-					 : ON_ALL;
+		events = b->out->keyless ? ON_LOCK : ON_ALL;
 		if (b->deferrable_key)
 			build_remedy(
 				b,
@@ -270,6 +270,14 @@ static int finish(struct build *b)
 				     text);
 	}
 	rc = build_triggers(b);
+	for (size_t c = 0;
+	     rc == OK && b->out->keyless && c < b->table->n_columns; c++)
+		if (b->columns[c].overwritten ||
+		    (b->columns[c].stamped && build_is_set_at_insert(b, c)))
+			build_reason(
+				b, CATALOG_WHY_NO_KEY, ON_DELETE_UNDONE,
+				"table %.*s has no key, and a trigger would overwrite column %.*s of a restored row",
+				SPAN(b->table->name), SPAN(b->columns[c].name));
 	return rc == OK ? build_verdicts(b) : rc;
 }
 

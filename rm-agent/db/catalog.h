@@ -207,7 +207,7 @@ struct catalog_table {
 	bool refills; /* some columns are written again behind an INSERT */
 	/* PostgreSQL: a trigger skips the rows that an UPDATE would not change. */
 	bool skips_unchanged;
-	/* No key: rows can be inserted, but not found again to change them. */
+	/* No key, but rows can be identified by all their values: undo/whole_row.h. */
 	bool keyless;
 	/* A condition over a column, %C, that is true if UTF-8 would not restore its
 	 * value; empty: never. See encoding.h. */

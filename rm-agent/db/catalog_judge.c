@@ -73,6 +73,10 @@ bool catalog_reason_concerns(const struct catalog_table *t,
 	unsigned shared = r->events & w->events;
 	size_t n = t->table->n_columns;
 
+	/* Without a key, an UPDATE is undone by a DELETE and an INSERT. */
+	if (t->keyless && (w->events & ON_UPDATE_UNDONE))
+		shared = (shared & ~(unsigned)ON_UPDATE_UNDONE) |
+			 (r->events & (ON_INSERT_UNDONE | ON_DELETE_UNDONE));
 	if (!shared || (r->code == CATALOG_WHY_CASCADE && w->follows_cascades))
 		return false;
 	if (r->code == CATALOG_WHY_UPDATE_CASCADE && w->compares_referenced)

@@ -20,7 +20,7 @@ set_tests_properties(conformance/postgresql18 PROPERTIES LABELS mysql TIMEOUT 60
 # Live tests of `make test` again, with MySQL for MariaDB and PostgreSQL 18 for the default.
 foreach(test at_bulk_test at_bytes_test at_cached_test at_conflict_search_test at_hidden_test
              at_locking_read_test at_previous_test at_shared_test at_snapshot_test
-             at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test
+             at_cascade_test at_catalog_test at_constraint_lock_test at_inserted_test at_keyless_test
              at_other_database_test at_selection_test at_upserted_test at_wait_test)
   add_test(NAME mysql/${test} COMMAND live_${test})
   set_tests_properties(mysql/${test} PROPERTIES LABELS mysql TIMEOUT 600

@@ -64,6 +64,18 @@ static int refuse_unproven(const struct cascade *c, const struct graph_table *t,
 	return rc;
 }
 
+static int read_child_copies(const struct cascade *c, struct graph_table *t)
+{
+	const struct image *rows = &t->values.before;
+	int rc = keyless_read_before(&t->values, &t->keyless,
+				     t->n_deleted < t->n_rows ? t->set : NULL);
+
+	t->n_deleted = 0;
+	for (size_t i = 0; rc == OK && i < rows->n_rows; i++)
+		t->n_deleted += graph_find_row(c, t, &rows->rows[i])->deleted;
+	return rc;
+}
+
 /* What needs the rows as they are before the statement. */
 static int prepare_table(const struct cascade *c, struct graph_table *t)
 {
@@ -83,6 +95,8 @@ static int prepare_table(const struct cascade *c, struct graph_table *t)
 	}
 	if (rc == OK)
 		rc = graph_image(c, t, NULL, &w->before);
+	if (rc == OK && t->target->cat.keyless)
+		rc = read_child_copies(c, t);
 	return rc == OK ? values_read_before(w) : rc;
 }
 
@@ -268,7 +282,9 @@ static int note_after(const struct cascade *c, const struct graph_table *t,
 
 static size_t slices_of(const struct graph_table *t)
 {
-	return graph_slices(t->target->table, t->n_rows);
+	return t->target->cat.keyless
+		       ? 0
+		       : graph_slices(t->target->table, t->n_rows);
 }
 
 /* Sets .after of all rows, in one round trip on PostgreSQL. */
@@ -343,6 +359,31 @@ static int add_item(struct graph_table *t, const struct image *before,
 	return rc;
 }
 
+/* Nothing references a table without a key, so the undo can restore it last. */
+static int record_child_copies(struct graph_table *t)
+{
+	struct work *w = &t->values;
+	const struct bytes name = t->target->table->name;
+	int rc = keyless_read_after(w, &t->keyless, NULL);
+
+	if (rc != OK)
+		return rc;
+	if (t->keyless.strayed ||
+	    w->after.n_rows + t->n_deleted < w->before.n_rows)
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: the DELETE changed rows of %.*s that cannot be found without a key; add a primary key",
+			(int)name.len, (const char *)name.data);
+	/* Rows stay if DELETE IGNORE has skipped their parent. */
+	if (w->after.n_rows + t->n_deleted > w->before.n_rows &&
+	    w->after.n_rows + t->keyless.n_removed != w->before.n_rows)
+		return at_fail(
+			w->at, E_AGAIN,
+			"another session added rows to %.*s during the DELETE; run the transaction again",
+			(int)name.len, (const char *)name.data);
+	return add_item(t, &w->before, &w->after);
+}
+
 /* The UPDATEs that the undo runs last, to close the cycles again. */
 static int record_unlinked(const struct cascade *c, struct graph_table *t)
 {
@@ -390,7 +431,8 @@ int cascade_record(struct cascade *c)
 	int rc = read_again(c);
 
 	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
-		rc = refuse_missing(c, t);
+		rc = t->target->cat.keyless ? record_child_copies(t)
+					    : refuse_missing(c, t);
 	for (struct graph_table *t = c->tables; rc == OK && t; t = t->next)
 		rc = record_unlinked(c, t);
 	for (size_t to = c->rows.count, from; rc == OK && to > 0; to = from) {
@@ -400,7 +442,8 @@ int cascade_record(struct cascade *c)
 		while (from > 0 && rows[from - 1]->table == last->table &&
 		       !rows[from - 1]->after == !last->after)
 			from--;
-		rc = record_run(c, from, to);
+		if (!last->table->target->cat.keyless)
+			rc = record_run(c, from, to);
 	}
 	/* write_one() checks and locks the items from .n_items on as rows of the
 	 * statement's own table; add_item() has done that for these. */

@@ -13,8 +13,7 @@
  *    it. The judgement is that of a DELETE or UPDATE on that table.
  *  - The walk predicts what the database will do. The undo record holds what it
  *    did: every row is read again after the statement.
- *  - The record gets ordinary DELETE and UPDATE items, children before parents,
- *    so any version of the agent can undo it.
+ *  - The record gets ordinary DELETE and UPDATE items, children before parents.
  *  - If the application trusts the target table or set .triggers to TREATY_WARN,
  *    a cascade that cannot be protected runs without images of the children.
  */

@@ -10,6 +10,7 @@
 
 #include "rm-agent/at/cascade/cascade.h"
 #include "rm-agent/at/cascade/counters.h"
+#include "rm-agent/at/verify/keyless.h"
 
 /* Aliases in the SQL of graph_put_join(). */
 #define GRAPH_PARENT "treaty_p"
@@ -44,6 +45,9 @@ struct graph_table {
 	bool *set;           /* per column: SET NULL or SET DEFAULT writes it */
 	size_t number, rank; /* see order.c */
 	struct work values;  /* for values.h: the table with all its rows */
+	/* Without a key, one graph_row stands for all copies of a row. Once the walk has
+ * ended, .n_deleted counts copies. */
+	struct keyless keyless;
 };
 
 /* PostgreSQL: a foreign key that the walk followed, and the counters of its child

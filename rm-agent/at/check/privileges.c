@@ -166,6 +166,9 @@ static int need_children(struct survey *s, struct surveyed *parent)
 			rc = OK; /* the DELETE's verdict names it */
 		} else if (rc == OK) {
 			child->needed |= MAY_SELECT | MAY_UPDATE;
+			if (child->cat.keyless &&
+			    l->delete_action != CATALOG_CASCADE)
+				child->needed |= MAY_INSERT | MAY_DELETE;
 			if (l->delete_action != CATALOG_CASCADE)
 				continue;
 			child->needed |= MAY_INSERT;
@@ -181,6 +184,9 @@ int privileges_need(struct survey *s, struct surveyed *t)
 		t->needed |= to_lock(s);
 	if (t->granted & (MAY_INSERT | MAY_INSERT_SOME))
 		t->needed |= MAY_DELETE;
+	/* Without a key, an UPDATE is undone by a DELETE and an INSERT. */
+	if (t->cat.keyless && t->granted & MAY_UPDATE)
+		t->needed |= MAY_INSERT | MAY_DELETE;
 	if (!(t->granted & MAY_DELETE))
 		return OK;
 	t->needed |= MAY_INSERT;

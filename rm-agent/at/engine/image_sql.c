@@ -4,6 +4,7 @@
 #include "base/utf8.h"
 #include "undo/mysql_text.h"
 #include "undo/quote.h"
+#include "undo/whole_row.h"
 
 struct bytes image_sql_qualifier(const struct image_source *s)
 {
@@ -562,6 +563,8 @@ void image_sql_pin(struct buf *out, const struct image *img,
 
 	if (rows.n == 0)
 		buf_put_text(out, "1 = 0");
+	else if (t->table->n_key == 0)
+		whole_row_put_match(out, img, NULL, q);
 	else
 		put_key_rows(out, &rows, 0, rows.n);
 }

@@ -17,6 +17,7 @@
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/lookup/rerun.h"
 #include "rm-agent/at/lookup/upserted.h"
+#include "rm-agent/at/verify/keyless.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
 
@@ -216,12 +217,12 @@ static int insert_and_read(struct work *w, const struct insert *in)
 		return run_determined(w, in);
 	if (returning_is_possible(w))
 		return run_returning(w, in);
-	if (keyless)
+	if (keyless && w->at->dialect != DIALECT_MYSQL)
 		return refuse(
 			w,
-			own_returning(w)
-				? "the table has no key and the INSERT has a RETURNING clause; add a key, or leave RETURNING out"
-				: "the table has no key, and this database does not report the inserted rows; add a primary key");
+			"the table has no key and the INSERT has a RETURNING clause; add a key, or leave RETURNING out");
+	if (keyless)
+		return keyless_insert(w, in);
 	if (has_new_rowids(w, in)) {
 		rc = work_run(w, BYTES(""), false);
 		return rc == OK ? inserted_read_rowids(w, in, &w->after) : rc;
@@ -260,7 +261,8 @@ bool insert_may_lose_rows(const struct work *w)
 	       !insert_may_meet_rows(w->st) && !prefers_returning(w) &&
 	       insert_init(&in, &source, w->run->params, w->run->n_params,
 			   w->arena, &unknown) == OK &&
-	       insert_may_convert_key(&in);
+	       (insert_may_convert_key(&in) ||
+		(w->target->cat.keyless && !returning_is_possible(w)));
 }
 
 static int insert_plain(struct work *w, const struct insert *in)

@@ -225,7 +225,7 @@ static int collect_keys(struct treaty_at *at, struct lock_keys *k)
 	for (size_t i = 0; rc == OK && i < r->n_items; i++) {
 		rc = lock_keys_add(k, &r->items[i].before);
 		if (rc == OK)
-			rc = lock_keys_add(k, &r->items[i].after);
+			rc = lock_keys_add_after(k, &r->items[i].after);
 	}
 	/* Those that are wanted shared come last. */
 	for (int shared = 0; shared <= 1; shared++)

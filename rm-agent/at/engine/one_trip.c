@@ -74,7 +74,7 @@ static bool table_fits(struct work *w)
 		return false;
 	c = &w->target->cat;
 	if (!w->target->checked || c->on_update != CATALOG_OK || c->sets ||
-	    c->temporary || c->row_security || c->n_derived > 0 ||
+	    c->temporary || c->keyless || c->row_security || c->n_derived > 0 ||
 	    unproven_may_refuse(w) ||
 	    (c->partitioned && /* pg_partition_tree() */
 	     pg_of(at->db)->transport->version(pg_of(at->db)) < 120000) ||

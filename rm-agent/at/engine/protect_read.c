@@ -69,7 +69,7 @@ static int look_back(struct work *w, struct agent_conflict *c)
 	if (rc == OK)
 		rc = lock_keys_add(&k, &w->before);
 	if (rc == OK)
-		rc = lock_keys_add(&k, &w->after);
+		rc = lock_keys_add_after(&k, &w->after);
 	if (rc != OK)
 		rc = at_fail(w->at, rc, "no lock keys of the rows: %s",
 			     err_name(rc));

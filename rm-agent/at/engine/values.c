@@ -237,9 +237,7 @@ static int note_derived(struct work *w, size_t first)
 	struct db_result now = { 0 };
 	int rc = OK;
 
-	/* Without a key nothing is ever freed but by an undo. */
-	if (w->target->cat.n_derived == 0 || w->target->cat.keyless ||
-	    first == r->n_items)
+	if (w->target->cat.n_derived == 0 || first == r->n_items)
 		return OK;
 	if (r->items[first].after.n_rows > 0)
 		rc = read_derived(w, &r->items[first].after, &now);

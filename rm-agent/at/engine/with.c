@@ -289,6 +289,13 @@ static int refuse_shared_rows(const struct part *p)
 	bool shared = false;
 
 	for (const struct part *o = p->next; o; o = o->next) {
+		if (p->w.target->cat.keyless &&
+		    same_table(o->w.target->table, t) &&
+		    (o->w.before.n_rows || p->w.before.n_rows))
+			return at_fail(
+				p->w.at, E_UNSUPPORTED,
+				"refused: the statement writes twice to %.*s, which has no key; use separate statements",
+				(int)t->name.len, (const char *)t->name.data);
 		if (!same_table(o->w.target->table, t) || !o->w.before.n_rows ||
 		    !p->w.before.n_rows)
 			continue;

@@ -37,6 +37,7 @@ struct write_checks {
 	struct image
 		*returned; /* by the statement; NULL: none were asked for */
 	struct cascade *cascade;
+	struct keyless keyless;
 	struct bytes doubtful_key; /* see referenced_judge_key() */
 	bool saved;                /* it runs behind the savepoint */
 };
@@ -95,6 +96,8 @@ static bool wants_rows(const struct work *w, const struct selection *s)
 	bool update = w->st->kind == SQL_UPDATE;
 	bool appends = w->run->can_return && !w->st->returning.len;
 
+	if (w->target->cat.keyless && !returns_after(w))
+		return false;
 	if (s->form != SELECTION_AS_WRITTEN)
 		return appends && returns_after(w);
 	if (w->at->dialect == DIALECT_POSTGRES)
@@ -109,8 +112,9 @@ static int run_and_read(struct work *w, struct bytes text)
 {
 	int rc = OK;
 
-	if (w->run->takes_behind && !w->st->returning.len &&
-	    w->before.n_rows == 1 && !mysql_text_in_keys(&w->before)) {
+	if (w->run->takes_behind && !w->target->cat.keyless &&
+	    !w->st->returning.len && w->before.n_rows == 1 &&
+	    !mysql_text_in_keys(&w->before)) {
 		if (w->st->kind == SQL_UPDATE)
 			rc = home_join(w->at, w->tx, &w->join);
 		if (rc == OK)
@@ -157,7 +161,8 @@ static int run_selected(struct work *w, struct write_checks *checks)
 /* Whether nothing has to be asked between the image and the statement. */
 static bool may_run_at_once(const struct work *w, const struct selection *s)
 {
-	return w->run->takes_ahead && w->at->local.begin_due && s->row_only &&
+	return w->run->takes_ahead && !w->target->cat.keyless &&
+	       w->at->local.begin_due && s->row_only &&
 	       s->form == SELECTION_AS_WRITTEN &&
 	       !(s->others & SQL_IRREVERSIBLE) && !w->st->returning.len &&
 	       w->target->cat.n_derived == 0 && !unproven_may_refuse(w) &&
@@ -215,10 +220,12 @@ static int judge_rows(struct work *w, struct write_checks *checks)
 		rc = unproven_refuse(w, w->st->assigns, w->st->n_assigns);
 	if (rc == OK && !cascade_has_children(c))
 		rc = values_read_before(w);
-	if (rc == OK && (checks->doubtful_key.len || unproven_checks_after(w) ||
-			 referenced_may_change(w) || cascade_has_hidden(c) ||
-			 cascade_updates_target(c) ||
-			 selection_may_differ(&checks->selection)))
+	if (rc == OK &&
+	    (checks->doubtful_key.len || unproven_checks_after(w) ||
+	     referenced_may_change(w) || cascade_has_hidden(c) ||
+	     cascade_updates_target(c) ||
+	     (w->target->cat.keyless && !checks->selection.row_only) ||
+	     selection_may_differ(&checks->selection)))
 		rc = set_savepoint(w, checks);
 	return rc;
 }
@@ -239,6 +246,48 @@ static bool cascade_blurs_count(const struct work *w,
 	return cascade_overtakes(checks->cascade);
 }
 
+static int read_copies(struct work *w, struct write_checks *checks)
+{
+	const struct table *t = w->target->table;
+	const struct selection *s = &checks->selection;
+	bool *assigned = NULL;
+	int rc;
+
+	if (w->st->kind == SQL_UPDATE && !wants_rows(w, s)) {
+		assigned = arena_array(w->arena, t->n_columns + 1,
+				       sizeof *assigned);
+		if (!assigned)
+			return at_fail(w->at, E_NOMEM, "out of memory");
+		trust_flag_assigns(w, w->st->assigns, w->st->n_assigns,
+				   assigned, NULL);
+	}
+	rc = keyless_read_before(w, &checks->keyless, assigned);
+	if (rc == OK && s->form == SELECTION_BY_KEY &&
+	    w->before.n_rows != checks->keyless.n_selected &&
+	    (checks->keyless.n_distinct > 1 || !w->st->limit.span.len))
+		return at_fail(
+			w->at, E_UNSUPPORTED,
+			"refused: a volatile condition selects only some of the equal rows of %.*s, which has no key; add a primary key",
+			(int)t->name.len, (const char *)t->name.data);
+	return rc;
+}
+
+static int record_copies(struct work *w, struct write_checks *checks)
+{
+	int rc = keyless_read_after(w, &checks->keyless, checks->returned);
+
+	if (rc == OK)
+		rc = changed_check_keyless(w, &checks->selection,
+					   &checks->keyless,
+					   checks->returned != NULL);
+	if (rc != OK)
+		return rc;
+	rc = record_add(&w->at->local.record,
+			w->st->kind == SQL_UPDATE ? ITEM_UPDATE : ITEM_DELETE,
+			&w->before, &w->after);
+	return rc == OK ? OK : at_fail(w->at, rc, "no undo record");
+}
+
 /* Before image, check of the table, the statement. */
 static int run_between(struct work *w, struct write_checks *checks)
 {
@@ -250,6 +299,8 @@ static int run_between(struct work *w, struct write_checks *checks)
 	if (may_run_at_once(w, s))
 		return run_at_once(w, checks);
 	rc = selection_read(w, s);
+	if (rc == OK && w->target->cat.keyless)
+		rc = read_copies(w, checks);
 	if (rc == OK)
 		rc = judge_rows(w, checks);
 	if (rc != OK)
@@ -419,7 +470,8 @@ int write_update(struct work *w)
 	if (rc == OK)
 		rc = run_between(w, &checks);
 	if (rc == OK)
-		rc = record_update(w, &checks);
+		rc = w->target->cat.keyless ? record_copies(w, &checks)
+					    : record_update(w, &checks);
 	if (rc == OK)
 		rc = unproven_refuse_after(w);
 	rc = end_savepoint(w, &checks, rc);
@@ -454,7 +506,8 @@ int write_delete(struct work *w)
 	int rc = run_between(w, &checks);
 
 	if (rc == OK)
-		rc = record_delete(w, &checks);
+		rc = w->target->cat.keyless ? record_copies(w, &checks)
+					    : record_delete(w, &checks);
 	rc = end_savepoint(w, &checks, rc);
 	return selection_end(w, &checks.selection, rc);
 }

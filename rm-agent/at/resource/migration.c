@@ -324,6 +324,30 @@ static int adapt_table(struct table_migration *m, bool *adapted,
 	return rc;
 }
 
+/* Rows without a key are undone by DELETE and INSERT. That would reset a new column of an
+ * updated row, and set off a new foreign key. */
+static int check_keyless(const struct table_migration *m, struct buf *why)
+{
+	bool updated = false, lossy = false;
+
+	for (size_t i = 0; i < m->record->n_items; i++)
+		updated |= m->record->items[i].table == m->table &&
+			   m->record->items[i].kind == ITEM_UPDATE;
+	for (size_t i = 0; updated && i < m->now->n_columns; i++)
+		lossy |= !m->now->columns[i].generated &&
+			 !column_named(m->was, m->now->columns[i].name);
+	for (size_t i = 0; i < m->catalog->n_links; i++)
+		lossy |= !m->catalog->links[i].refers;
+	if (!lossy)
+		return OK;
+	buf_put_text(why, "table ");
+	table_put_name(why, m->was);
+	buf_put_text(
+		why,
+		" had no key when the branch wrote it, and has a new column or is referenced now; restore the table and retry, or undo the branch by hand from the undo record");
+	return E_UNSUPPORTED;
+}
+
 int migration_adapt(struct record *record, size_t table,
 		    const struct catalog_table *now, bool repairs,
 		    bool *adapted, struct buf *why)
@@ -338,6 +362,8 @@ int migration_adapt(struct record *record, size_t table,
 	struct arena *arena = record->arena;
 	int rc;
 
+	if (m.was->n_key == 0 && check_keyless(&m, why) != OK)
+		return E_UNSUPPORTED;
 	if (m.was->dialect != m.now->dialect || has_same_columns(m.was, m.now))
 		return OK;
 	/* MySQL omits the columns that this user may not read. */

@@ -389,47 +389,6 @@ static int write_some(struct undoing *u, const struct statement *s,
 	return rc;
 }
 
-/* Rows without a key are looked for while they are deleted. What an operator has
- * seen missing may be missing. */
-static int delete_keyless(struct undoing *u)
-{
-	struct keyless_row row, *missing = NULL;
-	size_t at = 0, n = 0, cap = 0;
-	struct statement s;
-	int rc;
-
-	while ((rc = plan_next_keyless(u->plan, &at, &s, &row)) == OK) {
-		uint64_t done;
-
-		rc = write_some(u, &s, &done);
-		if (rc != OK)
-			return refused(u, rc, "undoing the rows");
-		if (done == 1)
-			continue;
-		if (n == cap) {
-			struct keyless_row *more;
-
-			cap = 2 * cap + 8;
-			more = arena_array(&u->arena, cap, sizeof *more);
-			if (!more)
-				return undoing_say(u, E_NOMEM,
-						   BRANCH_ROLLBACK_RETRYABLE,
-						   "out of memory");
-			if (n > 0)
-				memcpy(more, missing, n * sizeof *more);
-			missing = more;
-		}
-		missing[n++] = row;
-	}
-	if (rc != E_NOTFOUND)
-		return undoing_say(u, rc, BRANCH_ROLLBACK_RETRYABLE,
-				   err_name(rc));
-	if (n == 0 || u->command->resolution != RESOLVE_NONE)
-		return OK;
-	plan_put_missing(u->result->detail, missing, n);
-	return dirty(u);
-}
-
 /* Rows that refer to each other take each other along, and are counted once or
  * not at all. They are locked: nobody else can have taken one away. */
 static bool may_be_fewer(const struct undoing *u, const struct statement *s)
@@ -438,6 +397,9 @@ static bool may_be_fewer(const struct undoing *u, const struct statement *s)
 
 	for (size_t i = 0; i < u->record.n_tables; i++)
 		cascades |= u->tables[i].cascades;
+	/* Only a deferred foreign key lets the parent of such a row go first. */
+	if (s->by_values && db_dialect(u->db) != DIALECT_POSTGRES)
+		return false;
 	return s->corrects || (cascades && is_delete(s));
 }
 
@@ -455,8 +417,6 @@ static int write_all(struct undoing *u)
 	uint64_t done;
 	int rc = be_careful(u);
 
-	if (rc == OK)
-		rc = delete_keyless(u);
 	if (rc != OK)
 		return rc;
 	while ((rc = plan_next_write(u->plan, u->careful ? 1 : AT_ONCE, &s)) ==
@@ -468,6 +428,7 @@ static int write_all(struct undoing *u)
 		rc = write_some(u, &s, &done);
 		if (rc != OK)
 			return refused(u, rc, "undoing the rows");
+		u->careful |= s.by_values && done > s.rows;
 		if (done != s.rows && !(done < s.rows && may_be_fewer(u, &s)))
 			return undoing_say(
 				u, E_CONFLICT, BRANCH_ROLLBACK_RETRYABLE,

@@ -200,6 +200,35 @@ int changed_check_update(struct work *w, const struct selection *s,
 	return rc;
 }
 
+int changed_check_keyless(struct work *w, const struct selection *s,
+			  const struct keyless *k, bool returned)
+{
+	const bool update = w->st->kind == SQL_UPDATE;
+	const bool pinned = s->form != SELECTION_AS_WRITTEN;
+	const uint64_t count = update ? w->done.matched : w->done.affected;
+	const uint64_t changed = update && w->at->dialect == DIALECT_MYSQL
+					 ? w->done.changed
+					 : count;
+	bool fits = !k->strayed && count <= w->before.n_rows &&
+		    w->after.n_rows + (update ? 0 : count) == w->before.n_rows;
+
+	/* If a row gets the old values of another, fewer copies are removed than changed. */
+	if (k->n_removed != changed)
+		fits &= update && (returned || pinned ||
+				   (s->row_only && count == k->n_selected));
+	if (pinned && !may_skip_rows(w, s) &&
+	    !(update && w->target->cat.skips_unchanged))
+		fits &= w->st->from.span.len ? count >= k->n_distinct
+					     : count == k->n_selected;
+	if (!fits &&
+	    w->after.n_rows + (update ? 0 : count) > w->before.n_rows &&
+	    s->row_only && !keeps_recurring(w, count))
+		return at_fail(
+			w->at, E_AGAIN,
+			"another session added rows like those of the statement; run the transaction again");
+	return fits ? OK : fail_mismatch(w, s, count);
+}
+
 bool changed_needs_survivors(const struct work *w, const struct selection *s,
 			     const struct image *returned)
 {

@@ -15,6 +15,7 @@
  */
 
 #include "rm-agent/at/cascade/cascade.h"
+#include "rm-agent/at/verify/keyless.h"
 #include "rm-agent/at/verify/selection.h"
 
 /* Before a pin is used: refuses rows that their own keys do not find. */
@@ -28,6 +29,9 @@ MUST_CHECK int changed_check_delete(struct work *w, const struct selection *s,
 				    const struct image *returned,
 				    const struct cascade *cascade);
 
+/* For a table without a key, after keyless_read_after(). */
+MUST_CHECK int changed_check_keyless(struct work *w, const struct selection *s,
+				     const struct keyless *k, bool returned);
 /* A mismatch that keeps recurring on a connection is refused as well. This restarts the
  * count if the statement that had it has succeeded. */
 void changed_note_success(const struct work *w);

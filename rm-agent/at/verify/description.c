@@ -57,7 +57,8 @@ static int check_mysql_snapshot(struct work *w)
 	struct db_result r = { 0 };
 	int rc;
 
-	if (stmt.sql.len == 0 || !w->at->local.open || cat->table->n_key == 0)
+	if (stmt.sql.len == 0 || !w->at->local.open ||
+	    (cat->table->n_key == 0 && !cat->keyless))
 		return OK;
 	rc = read_current_catalog(w, &stmt, &r);
 	if (rc != OK)

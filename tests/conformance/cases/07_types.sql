@@ -133,33 +133,37 @@ INSERT INTO uniq VALUES (3, 'c'), (4, NULL)
 -- group: No primary key and no unique NOT NULL key
 -- case: update
 -- on: postgresql mariadb
--- expect: refused, update, nokey, a
--- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
--- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- expect: protected, update, nokey, a
 UPDATE nokey SET a = 1
 -- case: delete
 -- on: postgresql mariadb
--- expect: refused, delete, nokey
--- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
--- because: mariadb: refused: table test.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- expect: protected, delete, nokey
 DELETE FROM nokey
+-- case: delete without a key, with RETURNING
+-- on: postgresql
+-- expect: protected, delete, nokey
+DELETE FROM nokey WHERE a = 1 RETURNING b
+-- case: update without a key, with RETURNING
+-- on: postgresql
+-- expect: protected, update, nokey, a
+UPDATE nokey SET a = a + 1 RETURNING a
+-- case: update without a key, of many types
+-- on: postgresql mariadb
+-- expect: protected, update, loose, c
+UPDATE loose SET c = c * 2
 -- case: insert
 -- on: postgresql mariadb
 -- expect: protected, insert, nokey
--- expect: mysql: refused
--- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
 INSERT INTO nokey VALUES (1, 1), (1, 1), (2, NULL), (7, 7)
 -- case: insert of what is selected
 -- on: postgresql mariadb
 -- expect: protected, insert, nokey
 -- expect: mysql: refused
--- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
+-- because: mysql: refused: table nokey has no key, and the INSERT gives no integer or ASCII column in VALUES by which to find its rows; add a primary key
 INSERT INTO nokey SELECT * FROM nokey
 -- case: insert of values that are equal only nearly
 -- on: postgresql mariadb
 -- expect: protected, insert, loose
--- expect: mysql: refused
--- because: mysql: refused: the table has no key, and this database does not report the inserted rows; add a primary key
 INSERT INTO loose VALUES ('a', 'x', 1.10, 0.1, 0.1, NULL, '2026-01-01 00:00:00', '{"b":  1}'), ('A', 'X ', 1.1, -0.0, 1e300, 'q', NULL, '{"b": 1}')
 -- case: ON CONFLICT
 -- on: postgresql
@@ -168,9 +172,7 @@ INSERT INTO loose VALUES ('a', 'x', 1.10, 0.1, 0.1, NULL, '2026-01-01 00:00:00',
 INSERT INTO nokey VALUES (1, 1) ON CONFLICT DO NOTHING
 -- case: a unique key that may be NULL
 -- on: postgresql mariadb
--- expect: refused, update, uniq_null, v
--- because: refused: table public.uniq_null has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
--- because: mariadb: refused: table test.uniq_null has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one
+-- expect: protected, update, uniq_null, v
 UPDATE uniq_null SET v = 'z'
 -- case: the rowid serves: update
 -- on: sqlite

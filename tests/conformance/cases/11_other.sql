@@ -451,7 +451,7 @@ EXECUTE note (now()::text);
 -- case: what cannot be undone
 -- on: postgresql
 -- steps: yes
--- before: PREPARE clear AS DELETE FROM nokey
+-- before: PREPARE clear AS INSERT INTO nokey VALUES (1, 1) ON CONFLICT DO NOTHING
 -- after: DEALLOCATE ALL
 -- expect: refused
 -- because: refused: table public.nokey has no primary key and no unique key over NOT NULL columns, so a changed row could not be found again; add one

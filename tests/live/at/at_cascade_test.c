@@ -178,8 +178,8 @@ static const struct family families[] = {
 	  "CREATE TABLE c" KEY ", a int REFERENCES a1" CASCADE ");\nINSERT INTO c VALUES (1, 1)",
 	  "DELETE FROM a", NULL },
 	{ "a child without a key", PG | MY, "ab",
-	  A "CREATE TABLE b (id int" FK("a", "a") CASCADE ");\nINSERT INTO b VALUES (1, 1)",
-	  "DELETE FROM a WHERE id = 1", "from a to b: " },
+	  A "CREATE TABLE b (id int" FK("a", "a") CASCADE ");\nINSERT INTO b VALUES (1, 1), (1, 1)",
+	  "DELETE FROM a WHERE id = 1", NULL },
 	{ "a child without a key that is not reached", ALL, "ab",
 	  A "CREATE TABLE b (id int" FK("a", "a") CASCADE ");\nINSERT INTO b VALUES (1, 1)",
 	  "DELETE FROM a WHERE id = 2", NULL },
@@ -594,13 +594,15 @@ static void test_a_trusted_table_is_protected_where_possible(void **state)
 	EACH_WORLD(w, 2, NULL) {
 		struct treaty_tx *tx;
 
-		make_family(&w,
-			    PLAIN ";\nCREATE TABLE c (id int" FK("a", "a")
-				    CASCADE ");\nINSERT INTO c VALUES (1, 2)");
+		make_family(
+			&w, PLAIN
+			";\nCREATE TABLE c (id int UNIQUE, up int, FOREIGN KEY (up) REFERENCES c (id)" FK(
+				"a", "a") CASCADE
+			");\nINSERT INTO c VALUES (1, NULL, 2)");
 		assert_int_equal(treaty_at_trust_table(w.at, "a"), OK);
 		tx = at_desk_begin(&w.desk);
 		world_exec(&w, "DELETE FROM a WHERE id = 1", OK);
-		/* c has no key, so this one runs without images of b and c. */
+		/* c is referenced and has no key, so this runs without images of b and c. */
 		world_exec(&w, "DELETE FROM a WHERE id = 2", OK);
 		roll_back(&w, tx, "trusted");
 		expect_count(&w, "a", 3);

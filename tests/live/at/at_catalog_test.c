@@ -266,7 +266,7 @@ static const struct story tables[] = {
 	  "ALTER TABLE g ADD CHECK (n > 0) NOT ENFORCED, ADD twice int GENERATED ALWAYS AS (2 * n) VIRTUAL,"
 	  " ADD FOREIGN KEY (n) REFERENCES side NOT ENFORCED" },
 	/* Without the validation, id is no key. */
-	{ .database = PG_18, .steps = { { SET_N(1), "no primary key" } }, .schema =
+	{ .database = PG_18, .steps = { { "INSERT INTO g VALUES (9) ON CONFLICT DO NOTHING", "no primary key" } }, .schema =
 	  "CREATE TABLE g (id int UNIQUE, n int, state text);\n" ROWS "ALTER TABLE g ADD NOT NULL id NOT VALID" },
 	{ .database = MYSQL_ONLY, .steps = { { SET_N(1), "column v has the type vector" } },
 	  .schema = G "ALTER TABLE g ADD v VECTOR(2)", .columns = "id, n" },

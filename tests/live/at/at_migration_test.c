@@ -534,7 +534,7 @@ static void test_a_deferrable_primary_key_is_named_as_the_reason(void **state)
 	world_open_on(&w, PG, NULL);
 	world_sql(&w, "CREATE TABLE late (id int PRIMARY KEY DEFERRABLE)");
 	(void)at_desk_begin(&w.desk);
-	expect_refusal(&w, "DELETE FROM late", "is DEFERRABLE");
+	expect_refusal(&w, "SELECT * FROM late FOR UPDATE", "is DEFERRABLE");
 	world_close(&w);
 }
 

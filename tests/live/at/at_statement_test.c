@@ -99,7 +99,7 @@ static const struct sample samples[] = {
 	{ MY, OK,
 	  "UPDATE account SET balance = 7 ORDER BY balance DESC LIMIT 2" },
 	{ ALL, E_UNSUPPORTED, "UPDATE account SET id = 9 WHERE id = 1" },
-	{ PG | MY, E_UNSUPPORTED, "UPDATE nokey SET a = 1" },
+	{ PG | MY, E_UNSUPPORTED, "SELECT * FROM nokey FOR UPDATE" },
 	{ ALL, E_INVALID, "UPDATE account SET name = 'ann' WHERE id = 2" },
 	{ PG | LITE, OK,
 	  "UPDATE account SET balance = 3 WHERE id < 3 RETURNING id, balance" },

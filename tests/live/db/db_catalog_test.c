@@ -77,14 +77,15 @@ static void refused(struct db *db, const char *name, const char *why)
 	says(&t, why);
 }
 
-/* Rows can be put into it, and be found again whole; nothing else. */
+/* Its rows can be written, but not locked by a read. */
 static void keyless(struct db *db, const char *name)
 {
 	struct catalog_table t = load(db, name);
 
+	assert_true(t.keyless);
 	assert_int_equal(t.on_insert, CATALOG_OK);
-	assert_int_equal(t.on_update, CATALOG_REFUSED);
-	assert_int_equal(t.on_delete, CATALOG_REFUSED);
+	assert_int_equal(t.on_update, CATALOG_OK);
+	assert_int_equal(t.on_delete, CATALOG_OK);
 	says(&t, "no primary key");
 }
 

@@ -53,7 +53,7 @@ TRIGGERS = {
 FINE = ("protected",) * 3
 EXPECTED = {
     "plain": FINE, "cart": FINE, "item": FINE, "offer": FINE,
-    "keyless": ("protected", "refused no_key", "refused no_key"),
+    "keyless": FINE,
     # The undo of an INSERT is a DELETE, which fires the trigger.
     "audited": ("refused trigger", "protected", "refused trigger"),
     "owner": ("protected", "protected", "partly cascade"),
@@ -87,10 +87,8 @@ def verdicts(report):
 
 def tables(dsn):
     sql(dsn, TABLES + TRIGGERS[dsn])
-    # SQLite finds the rows of a table without a key by their rowid.
-    expected = EXPECTED | ({"keyless": FINE} if dsn == sqlite else {})
     report = run(9, dsn, "--json")
-    check("the verdicts", verdicts(report) == expected, dsn, verdicts(report))
+    check("the verdicts", verdicts(report) == EXPECTED, dsn, verdicts(report))
     check("the summary", (report["ready"], report["partly"], report["missing_privileges"])
           == (False, 2, []), report)
     text = run(9, dsn)

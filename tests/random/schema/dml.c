@@ -382,6 +382,8 @@ static bool write_insert_select(struct dml *w, const struct model_table *t)
 	else
 		put_range(w);
 	buf_put_text(&w->sql, " ORDER BY id");
+	w->step->may_refuse |=
+		model_has(t, TRAIT_KEYLESS) && w->m->server == SERVER_MYSQL;
 	promise_insert(w->step, t, columns);
 	w->step->reads_others = w->step->unordered = true;
 	return true;
@@ -564,6 +566,7 @@ static bool write_merge(struct dml *w, const struct model_table *t)
 	put_rows(w, t, columns, 1, true);
 	/* Treaty assumes that a MERGE uses every default. */
 	promise_insert(w->step, t, 0);
+	w->step->may_refuse |= t->no_primary;
 	w->step->reads_others = w->step->unordered = true;
 	return true;
 }

@@ -148,7 +148,7 @@ static void draw_key(const struct model *m, struct model_table *t,
 	/* The first table can always be referenced. */
 	t->no_primary = t->number > 0 &&
 			(take(m, d, &t->traits, TRAIT_INVISIBLE_KEY, 8) ||
-			 take(m, d, &t->traits, TRAIT_KEYLESS, 40));
+			 take(m, d, &t->traits, TRAIT_KEYLESS, 8));
 	if (!t->no_primary) {
 		composite = take(m, d, &t->traits, TRAIT_COMPOSITE_KEY, 7);
 		if (!take(m, d, &t->traits, TRAIT_PARTITIONS, 10))

@@ -7,8 +7,10 @@ static void involve(struct case_step *step, const struct model_table *t)
 		step->traits |=
 			t->links[i].traits & (TRAIT_BIT(TRAIT_MIXED_TYPES) |
 					      TRAIT_BIT(TRAIT_DEFERRED));
+	step->may_refuse |= model_has(t, TRAIT_NOT_VALID);
+	/* Without a key, the undo of an UPDATE fires other triggers, and cannot correct them. */
 	step->may_refuse |=
-		model_has(t, TRAIT_KEYLESS) || model_has(t, TRAIT_NOT_VALID);
+		model_has(t, TRAIT_KEYLESS) && t->trigger != TRIGGER_NONE;
 	/* Treaty applies one partition's check to the rows of all partitions. */
 	step->may_refuse |=
 		t->trigger == TRIGGER_CHECKS_NEW && t->trigger_on_partition;
@@ -38,7 +40,8 @@ void promise_update(struct case_step *step, const struct model *m,
 {
 	involve(step, t);
 	step->may_refuse |=
-		(columns & ((1U << t->n_key) - 1)) != 0 ||
+		((columns & ((1U << t->n_key) - 1)) != 0 &&
+		 !model_has(t, TRAIT_KEYLESS)) ||
 		t->trigger == TRIGGER_CHECKS_UPDATE ||
 		t->trigger == TRIGGER_ONLY_UPWARDS ||
 		t->trigger == TRIGGER_LOGS_UPDATE ||

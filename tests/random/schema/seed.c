@@ -73,6 +73,10 @@ static void write_row(struct seeding *s, struct model_table *t,
 			comma = ", ";
 		}
 	buf_put_char(&s->sql, ')');
+	if (model_has(t, TRAIT_KEYLESS) && t->unique == UNIQUE_NONE &&
+	    dice_one_in(s->d, 2))
+		case_list_add(s->out, s->arena, "%s",
+			      buf_text(&s->sql)); /* a duplicate */
 	emit(s);
 }
 

@@ -1,6 +1,6 @@
 """The tables that every client works on, and the rows that each run starts with."""
 
-TABLES = ("book_tag", "tag", "book", "author", "sample")
+TABLES = ("author_tag", "review", "book_tag", "tag", "book", "author", "sample")
 
 DIALECT = {
     "postgresql": {
@@ -28,6 +28,11 @@ def create(kind):
         CREATE TABLE book_tag (book_id int, tag_id int, PRIMARY KEY (book_id, tag_id),
             FOREIGN KEY (book_id) REFERENCES book (id) ON DELETE CASCADE,
             FOREIGN KEY (tag_id) REFERENCES tag (id) ON DELETE CASCADE);
+        CREATE TABLE author_tag (author_id bigint NOT NULL, tag_id bigint NOT NULL);
+        CREATE TABLE review (author_id int NOT NULL, book_id int NOT NULL, stars int,
+            created_at timestamp NULL, updated_at timestamp NULL,
+            FOREIGN KEY (author_id) REFERENCES author (id) ON DELETE CASCADE,
+            FOREIGN KEY (book_id) REFERENCES book (id) ON DELETE CASCADE);
         CREATE TABLE sample (id int PRIMARY KEY, big bigint, amount decimal(20, 6),
             ratio double precision, flag boolean, note text, born date, {types});
         """.format(**DIALECT[kind])
@@ -49,6 +54,9 @@ def reset(kind):
             VALUES (1, 'first', 10.50), (1, 'second', 20), (2, 'third', 30.25);
         INSERT INTO tag (name) VALUES ('old'), ('rare');
         INSERT INTO book_tag VALUES (1, 1), (3, 1), (3, 2);
+        INSERT INTO author_tag VALUES (1, 1), (1, 1), (1, 2), (2, 1);
+        INSERT INTO review (author_id, book_id, stars)
+            VALUES (1, 3, NULL), (3, 1, 5), (3, 1, 5), (3, 3, 4);
         INSERT INTO sample VALUES {samples};"""
 
 

@@ -61,6 +61,10 @@ CLIENTS = [
     Client("sequelize", "Sequelize", "node", "sequelize", PG + MY, "on node-pg and mysql2"),
     Client("prisma", "Prisma", "node", "prisma", PG + MY,
            "with the `pg` and `mariadb` adapters; a pool needs [an extension](../guides/typescript.md#orms)"),
+    Client("activerecord", "ActiveRecord (Rails)", "ruby", "", PG + MY,
+           "many-to-many, on a join table without a key"),
+    Client("eloquent", "Eloquent (Laravel)", "php", "", PG + MY,
+           "many-to-many, on a pivot table without a key"),
 ]
 
 REFUSALS = [

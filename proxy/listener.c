@@ -74,6 +74,7 @@ int listener_open(struct listener *l, unsigned mode, struct buf *why)
 		struct sockaddr_in bound = { 0 };
 		socklen_t len = sizeof bound;
 
+		REQUIRE(found);
 		while (a && a->ai_family != AF_INET)
 			a = a->ai_next;
 		a = a ? a : found;

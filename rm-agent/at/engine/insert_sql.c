@@ -431,9 +431,12 @@ static bool can_omit_key(const struct insert *in, const struct unique *u)
 	for (size_t i = 0; i < st->n_upserts; i++) {
 		const struct sql_upsert *up = &st->upserts[i];
 
+		/* A column with COLLATE also counts as an expression. Only PostgreSQL
+		 * would report the row that is missed then. */
 		handled |= up->target.len == 0 ||
 			   (up->target_exprs &&
-			    in->target->n_expression_keys == 0);
+			    (in->target->n_expression_keys == 0 ||
+			     in->script->dialect == SQL_SQLITE));
 		for (size_t c = 0; up->n_columns > 0 && c < u->n; c++)
 			handled |= find_column(in, up->columns[0].name.text) ==
 				   u->columns[c];

@@ -310,8 +310,10 @@ static void put_on_conflict(struct dml *w, const struct model_table *t,
 	w->step->reads_others = true;
 	/* The row may conflict on a unique key that is hard to look up, and PostgreSQL
 	 * does not report which rows of a partitioned table it updated. */
-	w->step->may_refuse |=
-		t->unique != UNIQUE_NONE || model_has(t, TRAIT_PARTITIONS);
+	w->step->may_refuse |= (t->unique != UNIQUE_NONE &&
+				(t->unique != UNIQUE_EXPRESSION ||
+				 w->m->dialect == DIALECT_MYSQL)) ||
+			       model_has(t, TRAIT_PARTITIONS);
 }
 
 static bool write_upsert(struct dml *w, const struct model_table *t)

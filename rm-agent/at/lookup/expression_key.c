@@ -171,24 +171,30 @@ static void put_substituted(struct expression_lookup *l,
 		(struct bytes){ e->sql.data + copied, e->sql.len - copied });
 }
 
-/* The values that the index has for a new row. An expression may fail for a row outside the
- * predicate. Arrays compare NULLs as equal. */
-static void put_new_entry(struct expression_lookup *l,
-			  const struct expression_key *key, size_t row)
+/* The value that the index's i-th part has for a new row. An expression may fail for a row
+ * outside the predicate. Arrays compare NULLs as equal. */
+static void put_new_part(struct expression_lookup *l,
+			 const struct expression_key *key, size_t i, size_t row)
 {
 	const struct key_expression *predicate = &key->parts[key->n];
 
+	if (predicate->sql.len) {
+		buf_put_text(&l->sql, "CASE WHEN ");
+		put_substituted(l, predicate, row);
+		buf_put_text(&l->sql, "\nTHEN ");
+	}
+	buf_put_text(&l->sql, key->nulls_equal ? "ARRAY[" : "");
+	put_substituted(l, &key->parts[i], row);
+	buf_put_text(&l->sql, key->nulls_equal ? "]" : "");
+	buf_put_text(&l->sql, predicate->sql.len ? " END" : "");
+}
+
+static void put_new_entry(struct expression_lookup *l,
+			  const struct expression_key *key, size_t row)
+{
 	for (size_t i = 0; i < key->n; i++) {
 		buf_put_text(&l->sql, i ? ", " : "");
-		if (predicate->sql.len) {
-			buf_put_text(&l->sql, "CASE WHEN ");
-			put_substituted(l, predicate, row);
-			buf_put_text(&l->sql, "\nTHEN ");
-		}
-		buf_put_text(&l->sql, key->nulls_equal ? "ARRAY[" : "");
-		put_substituted(l, &key->parts[i], row);
-		buf_put_text(&l->sql, key->nulls_equal ? "]" : "");
-		buf_put_text(&l->sql, predicate->sql.len ? " END" : "");
+		put_new_part(l, key, i, row);
 	}
 }
 
@@ -206,18 +212,17 @@ static void put_key_condition(struct expression_lookup *l,
 			      const struct expression_key *key, size_t from,
 			      size_t to)
 {
-	/* MySQL does not look for an index's expression in a row constructor. */
-	if (l->in->target->table->dialect == DIALECT_MYSQL) {
-		for (size_t i = 0; i < (to - from) * key->n; i++) {
-			const struct key_expression *part =
-				&key->parts[i % key->n];
-
-			if (i > 0)
-				buf_put_text(&l->sql,
-					     i % key->n ? " AND " : " OR ");
-			buf_put(&l->sql, part->sql);
-			buf_put_text(&l->sql, " = ");
-			put_substituted(l, part, from + i / key->n);
+	/* Only PostgreSQL looks for an index's expression in a row constructor. */
+	if (l->in->target->table->dialect != DIALECT_POSTGRES && from < to) {
+		for (size_t row = from; row < to; row++) {
+			buf_put_text(&l->sql, row > from ? " OR " : "");
+			put_predicate(&l->sql, key);
+			for (size_t i = 0; i < key->n; i++) {
+				buf_put_text(&l->sql, i ? " AND " : "");
+				buf_put(&l->sql, key->parts[i].sql);
+				buf_put_text(&l->sql, " = ");
+				put_new_part(l, key, i, row);
+			}
 		}
 		return;
 	}

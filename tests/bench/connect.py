@@ -16,7 +16,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 SOURCE = Path(__file__).resolve().parents[2]
 sys.path.append(str(SOURCE / "tests/live/script"))
-from cli_world import check  # noqa: E402
+from fixture import check  # noqa: E402
 from proxy_world import ProxyWorld  # noqa: E402
 from transfer import cpu_us  # noqa: E402
 

@@ -2,7 +2,6 @@
 helpers for its results."""
 import json
 import os
-import socket
 import statistics
 import subprocess
 import sys
@@ -13,7 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "live/script"))
-from free_port import free_port  # noqa: E402
+from fixture import check, free_port, listens, until  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[2]
 treaty = ""  # the command, set by who begins
@@ -180,12 +179,8 @@ class Distance(subprocess.Popen):
 
 
 def wait_for_port(port, process):
-    while process.poll() is None:
-        try:
-            return socket.create_connection(("127.0.0.1", port)).close()
-        except ConnectionRefusedError:
-            time.sleep(0.02)
-    sys.exit("%s does not start" % process.args[0])
+    until(f"{process.args[0]} listens", lambda: listens(port) or process.poll() is not None)
+    check(f"{process.args[0]} runs", process.poll() is None)
 
 
 def median(runs: list[dict[str, Any]], *path: str) -> float | None:

@@ -24,8 +24,7 @@ from urllib.parse import urlsplit
 SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.dont_write_bytecode = True
 sys.path.insert(0, SOURCE + "/tests/live/script")
-from cli_world import check, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import check, free_port, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, with_port  # noqa: E402
 
 ROUNDS = 5

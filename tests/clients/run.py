@@ -32,7 +32,7 @@ def attempt(name, function, *arguments):
     began = time.monotonic()
     try:
         function(*arguments)
-    except Exception:
+    except (Exception, SystemExit):
         print(f"FAILED {name}\n{traceback.format_exc()}", flush=True)
         return False
     print(f"ok {time.monotonic() - began:5.2f}s {name}", flush=True)
@@ -41,8 +41,8 @@ def attempt(name, function, *arguments):
 
 def run_cases(world, program, is_first, words):
     variant = os.path.basename(program)
-    process = Process([program], world.service_port, f"{world.folder}/{variant}.log",
-                      world.service_env()).start()
+    process = Process([program], f"{world.folder}/{variant}.log",
+                      world.service_env()).start().listening(world.service_port)
     world.service = process
     service = cases.Service(world)
     results = [attempt(f"{variant}: {name}", case, service, *arguments)

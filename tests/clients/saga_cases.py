@@ -139,7 +139,7 @@ def kill_at(s: Service, db: str, *groups: list[tuple[str, str]]) -> None:
             orders.extend((point, verb, stop_at(point, verb)) for point, verb in group)
             until("every run is at its point", lambda: all(point in order.points for point, _, order in orders))
         s.world.service.kill()
-        s.world.service.start()
+        s.world.service.start().listening(s.world.service_port)
     finally:
         restarted.set()
     for _, verb, order in orders:

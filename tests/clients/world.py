@@ -7,26 +7,23 @@ import http.client
 import json
 import os
 import shutil
-import socket
 import sqlite3
 import ssl
 import subprocess
 import sys
 import tempfile
 import threading
-import time
 from functools import cached_property
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 sys.path.append(ROOT + "/tests/live/script")
-from free_port import free_port  # noqa: E402
+from fixture import ENV, LIMIT_S, Process, Treatyd, fetch, free_port, until  # noqa: E402
 
-LIMIT_S = 90
+__all__ = ["LIMIT_S", "fetch"]  # for the cases
+
 LONG = bool(os.environ.get("LONG"))
-# The caller's own settings must not reach a coordinator or a service.
-ENV = {k: v for k, v in os.environ.items() if not k.startswith("TREATY_")}
 TABLES = [
     "CREATE TABLE effects (gid varchar(128), op varchar(45), note varchar(64),"
     " bound varchar(128))",
@@ -35,93 +32,13 @@ TABLES = [
      " request varchar(64) NOT NULL, response text, created bigint NOT NULL)")]
 
 
-def until(what, true):
-    end = time.monotonic() + LIMIT_S
-    while not (got := true()):
-        assert time.monotonic() < end, "never happened: " + what
-        time.sleep(0.02)
-    return got
-
-
-def listens(port):
-    with socket.socket() as s:
-        return s.connect_ex(("127.0.0.1", port)) == 0
-
-
-def fetch(url, body=None, headers=(), method=None, tls=None):
-    """Returns the status and the body, which is decoded if it is JSON."""
-    parts = urlsplit(url)
-    connection = (http.client.HTTPSConnection(parts.netloc, timeout=LIMIT_S, context=tls) if tls
-                  else http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S))
-    try:
-        connection.request(method or ("GET" if body is None else "POST"),
-                           parts.path + ("?" + parts.query if parts.query else ""),
-                           None if body is None else json.dumps(body),
-                           {"Content-Type": "application/json", **dict(headers)})
-        response = connection.getresponse()
-        text = response.read().decode()
-    finally:
-        connection.close()
-    try:
-        return response.status, json.loads(text)
-    except ValueError:
-        return response.status, text
-
-
-class Process:
-    """A server that is up once it listens on its port."""
-
-    def __init__(self, argv, port, log, env=()):
-        self.argv, self.port, self.log, self.env = argv, port, log, ENV | dict(env)
-        self.url = f"http://127.0.0.1:{port}"
-        self.process = None
-        atexit.register(self.kill)
+class Coordinator(Treatyd):
+    def __init__(self, world, name, *more):
+        super().__init__(world.build + "/bin/treatyd", f"{world.folder}/{name}", "--retry-first", "50ms",
+                         "--http-targets", f"{world.service_url}/ {world.peer.url}/", *more)
 
     def start(self):
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(self.argv, stdout=log, stderr=log,
-                                            stdin=subprocess.DEVNULL, env=self.env)
-        until(f"{self.argv[0]} listens",
-              lambda: listens(self.port) or self.process.poll() is not None)
-        assert self.process.poll() is None, f"{self.argv[0]} exited:\n{self.tail()}"
-        return self
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
-    def tail(self):
-        with open(self.log, errors="replace") as log:
-            return "".join(log.readlines()[-25:])
-
-
-class Coordinator(Process):
-    tls = None
-
-    def __init__(self, world, name, *more):
-        self.data, self.agents, port = f"{world.folder}/{name}", free_port(), free_port()
-        super().__init__(
-            [world.build + "/tc/host/treatyd", "--data-dir", self.data,
-             "--agents-listen", f"tcp://127.0.0.1:{self.agents}",
-             "--http-listen", f"127.0.0.1:{port}", "--retry-first", "50ms",
-             "--http-targets", f"{world.service_url}/ {world.peer.url}/", *more],
-            port, self.data + ".log")
-
-    def leads(self):
-        return listens(self.port) and fetch(self.url + "/readyz", tls=self.tls)[0] == 200
-
-    def ready(self):
-        until("the coordinator is ready", self.leads)
-        return self
-
-    def api(self, path, body=None):
-        with open(self.data + "/token") as f:
-            token = f.read().strip()
-        status, answer = fetch(f"{self.url}/api/v1/{path}", body,
-                               {"Authorization": "Bearer " + token}, tls=self.tls)
-        assert status < 300, (path, answer)
-        return answer
+        return super().start().listening(self.http)
 
     def service_token(self):
         return self.api("tokens", {"label": "cases", "scopes": ["service"]})["token"]
@@ -131,9 +48,6 @@ class Coordinator(Process):
 
     def decide(self, xid, how):
         return self.api(f"transactions/{xid}/{how}", {"wait_ms": 60000})["status"]
-
-    def status(self, xid):
-        return self.api("transactions/" + xid)["status"]
 
     def outcome(self, xid):
         until(xid + " completes", lambda: self.api("transactions/" + xid)["finished"])
@@ -226,7 +140,7 @@ class Relay(Mock):
 
     def answer(self, request, body):
         def forward():
-            connection = http.client.HTTPConnection("127.0.0.1", self.coordinator.port)
+            connection = http.client.HTTPConnection("127.0.0.1", self.coordinator.http)
             try:
                 connection.request(request.command, request.path, body, {
                     k: v for k, v in request.headers.items() if k.lower() != "host"})
@@ -331,7 +245,7 @@ class World:
                 [self.build + "/proxy/treaty-proxy", "--listen", f"{db}://127.0.0.1:{port}",
                  "--database", self.urls[db], "--application", "cases-" + db, "--strict",
                  "--coordinator", f"tcp://127.0.0.1:{self.tc.agents}"],
-                port, f"{self.folder}/proxy-{db}.log").start()
+                f"{self.folder}/proxy-{db}.log").start().listening(port)
 
     @cached_property
     def mortal(self):

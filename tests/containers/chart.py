@@ -1,5 +1,4 @@
 """Renders the Helm chart, for the tests in this folder."""
-import subprocess
 import sys
 from pathlib import Path
 
@@ -7,17 +6,11 @@ import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests/live/script")]
-from cli_world import check  # noqa: E402
+from fixture import output  # noqa: E402
 
 CHART = ROOT / "packaging/helm/treaty"
 RECIPE = ROOT / "packaging/kubernetes/proxy.yaml"
 RELEASE, NAMESPACE = "treaty", "shop"
-
-
-def output(*argv, timeout=600, **more):
-    done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=timeout, **more)
-    check(" ".join(map(str, argv)), done.returncode == 0, done.stdout[-4000:], done.stderr[-4000:])
-    return done.stdout.strip()
 
 
 def tool(name):

@@ -18,8 +18,8 @@ import threading
 import time
 from pathlib import Path
 
-from chart import NAMESPACE, check, of_kind, output
-from cli_world import until
+from chart import NAMESPACE, of_kind
+from fixture import check, output, until
 
 GATEWAY = "10.77.0.1"
 

@@ -20,8 +20,8 @@ from pathlib import Path
 import yaml
 
 sys.dont_write_bytecode = True
-from chart import ROOT, check, output  # noqa: E402
-from cli_world import until  # noqa: E402
+from chart import ROOT  # noqa: E402
+from fixture import check, output, until  # noqa: E402
 
 CONTAINER = ROOT / "packaging/container"
 SERVICES = yaml.safe_load((CONTAINER / "compose.yaml").read_text())["services"]

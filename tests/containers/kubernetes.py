@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-from chart import NAMESPACE, ROOT, check, output, tool  # noqa: E402
-from cli_world import until  # noqa: E402
+from chart import NAMESPACE, ROOT, tool  # noqa: E402
+from fixture import check, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Pod, Release, fetch  # noqa: E402
 
 Object = dict[str, Any]

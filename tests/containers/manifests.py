@@ -12,7 +12,8 @@ from pathlib import Path
 import yaml
 
 sys.dont_write_bytecode = True
-from chart import CHART, RECIPE, RELEASE, ROOT, check, helm_command, of_kind, output, render, tool  # noqa: E402
+from chart import CHART, RECIPE, RELEASE, ROOT, helm_command, of_kind, render, tool  # noqa: E402
+from fixture import check, output  # noqa: E402
 from python_env import python_env  # noqa: E402
 
 build, treatyd, proxy = sys.argv[1:]

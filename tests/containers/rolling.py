@@ -24,8 +24,8 @@ import urllib.error
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from chart import NAMESPACE, RELEASE, ROOT, check, of_kind, output, render  # noqa: E402
-from cli_world import opener, until  # noqa: E402
+from chart import NAMESPACE, RELEASE, ROOT, of_kind, render  # noqa: E402
+from fixture import check, opener, output, until  # noqa: E402
 from cluster import GATEWAY, Network, Release, fetch  # noqa: E402
 
 BUILD = Path(sys.argv[1]).resolve()

@@ -17,7 +17,7 @@ from table import CLIENTS, HERE, PG, REFUSALS, SERVERS, check_page  # noqa: E402
 
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/live/script"))
-from cli_world import until  # noqa: E402
+from fixture import until  # noqa: E402
 from proxy_world import ProxyWorld  # noqa: E402
 
 OUT = ROOT / "build/drivers"

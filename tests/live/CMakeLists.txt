@@ -181,7 +181,7 @@ live_script(metrics ${source} ${treatyd})
 live_script(traces ${treatyd}
             ${source}/samples/other-languages/begin_commit.py)
 live_script(webhook ${treatyd} ${treaty})
-live_script(incidents ${treatyd} ${treaty})
+live_script(incidents ${treatyd})
 # None of these, nor any other output, shows the password in the name of a resource.
 live_script(credentials ${treatyd} ${treaty})
 

@@ -16,7 +16,7 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
 sys.path += [HERE + "/../script", HERE + "/../.."]
-from cli_world import World, check  # noqa: E402
+from fixture import World, check  # noqa: E402
 from python_env import python_env  # noqa: E402
 
 EXPECTED = """commit: Committed

@@ -16,7 +16,7 @@ from contextlib import closing
 
 from fleet import (BUILD, COORDINATOR, FOLDER, MYSQL, Proxy, Server, attempt, await_end, begin,
                    check, decide, start_proxy, tc, until)
-from free_port import free_port
+from fixture import free_port
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "script"))
-from cli_world import World, check, until
+from fixture import World, check, until
 from proxy_world import Proxy, client_command
 
 SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])

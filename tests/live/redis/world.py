@@ -12,12 +12,9 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.error
-import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../script"))
-from cli_world import check, opener, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import Process, Treatyd, check, free_port, until  # noqa: E402
 
 __all__ = ["check", "free_port", "until"]
 
@@ -29,21 +26,10 @@ def barrier_key(tag, xid):
     return f"treaty:{{{tag}}}:barrier:{xid}:00"
 
 
-class Process:
+class Child(Process):
     def __init__(self, world, name, *argv):
-        self.path = os.path.join(world.folder, f"{len(world.processes)}-{name}.log")
-        with open(self.path, "ab") as log:
-            self.process = subprocess.Popen(
-                [str(a) for a in argv], stdin=subprocess.DEVNULL, stdout=log,
-                stderr=subprocess.STDOUT, cwd=world.folder)
-        world.processes.append(self)
-
-    def log(self):
-        with open(self.path, errors="replace") as f:
-            return f.read()
-
-    def says(self, text):
-        until(f"{self.path} says {text}", lambda: text in self.log())
+        super().__init__(argv, f"{world.folder}/{len(world.processes)}-{name}.log", cwd=world.folder)
+        world.processes.append(self.start())
 
     def freeze(self):
         self.process.send_signal(signal.SIGSTOP)
@@ -52,12 +38,8 @@ class Process:
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
 
-
-class Redis(Process):
+class Redis(Child):
     """A redis-server with these lines of configuration. Calling it runs redis-cli."""
 
     def __init__(self, world, *lines, sentinel=False, port=None):
@@ -99,11 +81,11 @@ class Redis(Process):
         return [int(e["payload"]) for e in self.entries(stream)]
 
 
-class Consumer(Process):
+class Consumer(Child):
     """consumer.c, which prints a line for each event."""
 
     def numbers(self):
-        return [int(line.split()[1]) for line in self.log().splitlines()
+        return [int(line.split()[1]) for line in self.log_text().splitlines()
                 if line.startswith("event ")]
 
     def stops_in_an_event(self, redis, stream):
@@ -118,7 +100,7 @@ class Consumer(Process):
         until("the consumer has caught up", lambda: redis("XPENDING", stream, "g")[0] == 0)
         redis("XADD", stream, "*", "payload", 3)
         self.receives([1, 2, 3])
-        check("no loss is reported", "trimmed" not in self.log(), self.log())
+        check("no loss is reported", "trimmed" not in self.log_text(), self.log_text())
 
     def receives_up_to(self, number):
         until(f"the consumer has event {number}", lambda: number in self.numbers())
@@ -162,24 +144,21 @@ class World:
         self.build, self.processes = os.path.abspath(build), []
         self.folder = tempfile.mkdtemp(prefix="treaty-redis-")
         self.tls, self.cli_flags = [], []
-        self.http, self.agents = free_port(), f"tcp://127.0.0.1:{free_port()}"
+        self.tc = Treatyd(f"{self.build}/bin/treatyd", f"{self.folder}/data",
+                          "--retry-first=50ms", "--retry-max=200ms")
+        self.agents, self.api, self.treaty = self.tc.address, self.tc.api, self.tc.cli
         self.head = [f"address = {self.agents}"]  # of a relay's configuration
         self.relay_program = os.environ.get("RELAY", f"{self.build}/relay/treaty-relay")
 
     def start(self):
-        self.treatyd = Process(
-            self, "treatyd", f"{self.build}/tc/host/treatyd", "--data-dir", "data",
-            "--agents-listen", self.agents, "--http-listen", f"127.0.0.1:{self.http}",
-            "--retry-first=50ms", "--retry-max=200ms")
-        until("treatyd is up", lambda: os.path.exists(f"{self.folder}/data/address"))
-        with open(f"{self.folder}/data/token") as f:
-            self.token = f.read().strip()
+        self.processes.append(self.tc.start())
+        self.tc.ready()
 
     def close(self, failed):
         for p in reversed(self.processes):
             p.kill()
             if failed:
-                print(f"--- {p.path}\n{p.log()[-1500:]}")
+                print(f"--- {p.log}\n{p.log_text()[-1500:]}")
         shutil.rmtree(self.folder)
 
     def write(self, name, text):
@@ -187,22 +166,6 @@ class World:
         with open(path, "w", opener=lambda p, flags: os.open(p, flags, 0o600)) as f:
             f.write(text)
         return path
-
-    def api(self, path, body=None):
-        request = urllib.request.Request(
-            f"http://127.0.0.1:{self.http}/api/v1/{path}",
-            None if body is None else json.dumps(body).encode(),
-            {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"})
-        try:
-            with opener.open(request, timeout=90) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as e:
-            sys.exit(f"{path} {body}: {e.read().decode()}")
-
-    def treaty(self, *argv):
-        subprocess.run([f"{self.build}/tc/cli/treaty", *argv], check=True, stdout=subprocess.DEVNULL,
-                       env={"TREATY_SERVER": f"http://127.0.0.1:{self.http}", "HOME": self.folder,
-                            "TREATY_TOKEN_FILE": f"{self.folder}/data/token"})
 
     def relay_config(self, *lines):
         return self.write(f"relay-{len(self.processes)}.conf", "\n".join(
@@ -215,7 +178,7 @@ class World:
 
     def relay(self, *lines):
         """A relay with the section [redis://c]."""
-        relay = Process(self, "relay", self.relay_program, "-c", self.relay_config(*lines))
+        relay = Child(self, "relay", self.relay_program, "-c", self.relay_config(*lines))
         relay.says("relaying")
         return relay
 

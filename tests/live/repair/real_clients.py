@@ -19,8 +19,7 @@ from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../script"))
-from cli_world import World, check, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import World, check, free_port, until  # noqa: E402
 from seata_database import Database  # noqa: E402
 
 build, class_path, *servers = sys.argv[1:]

@@ -6,33 +6,22 @@ network namespace of its own, which also makes fixed ports safe. The name server
 import base64
 import json
 import os
-import socket
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
+from functools import partial
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent / "script"))
+from fixture import Treatyd, listens, until  # noqa: E402
+
+until = partial(until, seconds=300)  # Java starts slowly
 BUILD, JARS = (Path(argument).resolve() for argument in sys.argv[1:3])
 NAME_SERVER, BROKER, QUEUES = 9876, 10911, 7
 ACCESS_KEY, SECRET_KEY = "treaty-test", "not-a-real-secret"
 JAVA = ["java", "-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-cp", f"{JARS}/*",
         *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.nio", "sun.nio.ch", "jdk.internal.misc", "jdk.internal.ref"))]
-
-
-def until(condition, what):
-    end = time.monotonic() + 300
-    while not (result := condition()):
-        assert time.monotonic() < end, f"timed out waiting for {what}"
-        time.sleep(0.2)
-    return result
-
-
-def listens(port):
-    with socket.socket() as s:
-        return s.connect_ex(("127.0.0.1", port)) == 0
 
 
 class World:
@@ -71,15 +60,13 @@ class World:
         self.start_broker()
         self.peer = self.start("peer", *JAVA, f"-Duser.home={self.dir}", HERE / "Peer.java", NAME_SERVER, f"127.0.0.1:{BROKER}", QUEUES,
                                ACCESS_KEY, SECRET_KEY, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self.start("treatyd", BUILD / "tc/host/treatyd", "--data-dir", "data", "--port=0", "--retry-first=100ms", "--retry-max=1s")
-        address = self.dir / "data/address"
-        until(lambda: address.exists() and "http" in address.read_text(), "treatyd")
-        self.at = dict(line.split()[:2] for line in reversed(address.read_text().splitlines()))
+        self.tc = Treatyd(BUILD / "bin/treatyd", f"{self.dir}/treatyd", "--retry-first=100ms", "--retry-max=1s")
+        self.processes.append(self.tc.start().ready().process)
         section = f"address = 127.0.0.1:{NAME_SERVER}\nuser = {ACCESS_KEY}\n"
-        self.write("relay.conf", f"address = {self.at['agents']}\n"
+        self.write("relay.conf", f"address = {self.tc.address}\n"
                    f"[rocketmq://mq]\n{section}password_file = {self.write('right', SECRET_KEY)}\ntopics = orders forms missing\n"
                    f"[rocketmq://wrong]\n{section}password_file = {self.write('wrong', 'another-secret')}\ntopics = forms\n")
-        until(lambda: listens(NAME_SERVER) and listens(BROKER), "RocketMQ")
+        until("RocketMQ", lambda: listens(NAME_SERVER) and listens(BROKER))
         self.start_relay()
 
     def down(self):
@@ -87,20 +74,14 @@ class World:
             process.kill()
             process.wait()
 
-    def api(self, path, body=None):
-        headers = {"Authorization": "Bearer " + (self.dir / "data/token").read_text().strip(), "Content-Type": "application/json"}
-        request = urllib.request.Request(f"http://{self.at['http']}/api/v1/{path}", body and json.dumps(body).encode(), headers)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=70) as answer:
-            return json.load(answer)
-
     def send(self, to, **delivery):
-        return self.api("messages", {"name": "test", "submit": True, "deliveries": [{"to": "msg:rocketmq://" + to, **delivery}]})["xid"]
+        return self.tc.api("messages", {"name": "test", "submit": True, "deliveries": [{"to": "msg:rocketmq://" + to, **delivery}]})["xid"]
 
     def wait_delivered(self, xid):
-        until(lambda: self.api("transactions/" + xid)["status"] == "Committed", "the delivery of " + xid)
+        until("the delivery of " + xid, lambda: self.tc.api("transactions/" + xid)["status"] == "Committed")
 
     def wait_error(self, xid, text):
-        until(lambda: text in (self.api("transactions/" + xid)["branches"][0]["last_error"] or ""), f"the error '{text}'")
+        until(f"the error '{text}'", lambda: text in (self.tc.api("transactions/" + xid)["branches"][0]["last_error"] or ""))
 
     def read(self, topic):
         self.peer.stdin.write(topic.encode() + b"\n")
@@ -115,7 +96,7 @@ def test_bytes_and_properties_arrive(w):
     xid = w.send("mq/forms", key=key, data_base64=base64.b64encode(payload).decode(), content_type="application/x-protobuf",
                  headers={"tags": "paid", "city": '杭州 "west"'})
     w.wait_delivered(xid)
-    [message] = until(lambda: w.read("forms"), "the message")
+    [message] = until("the message", lambda: w.read("forms"))
     assert base64.b64decode(message["body"]) == payload
     assert message["queue"] == message["java_queue"]
     wanted = {"KEYS": key, "TAGS": "paid", "city": '杭州 "west"', "content-type": "application/x-protobuf", "treaty-xid": xid}
@@ -127,13 +108,13 @@ def test_refusals_name_their_cause(w):
     w.wait_error(large, "code 13")
     w.wait_error(w.send("wrong/forms", data=1), "signature")
     w.wait_error(w.send("mq/missing", data=1), "does not exist")
-    assert [letter["xid"] for letter in w.api("dead-letters")["dead_letters"]] == [large]
+    assert [letter["xid"] for letter in w.tc.api("dead-letters")["dead_letters"]] == [large]
     assert len(w.read("forms")) == 1
 
 
 def test_check_config_tries_the_keys(w):
     def check(login):
-        conf = w.write("check.conf", f"address = {w.at['agents']}\n[rocketmq://mq]\naddress = 127.0.0.1:{NAME_SERVER}\ntopics = forms\n{login}")
+        conf = w.write("check.conf", f"address = {w.tc.address}\n[rocketmq://mq]\naddress = 127.0.0.1:{NAME_SERVER}\ntopics = forms\n{login}")
         return subprocess.run([BUILD / "relay/treaty-relay", "--config", conf, "--check-config", "--connect"], capture_output=True, text=True)
 
     right, wrong = (check(f"user = {ACCESS_KEY}\npassword_file = {w.dir / name}\n") for name in ("right", "wrong"))
@@ -157,7 +138,7 @@ def test_keys_keep_their_order_through_kills(w):
             w.start_broker()
     for xid in xids[-keys:]:
         w.wait_delivered(xid)
-    messages = until(lambda: len({m["body"] for m in w.read("orders")}) == count and w.read("orders"), "every message")
+    messages = until("every message", lambda: len({m["body"] for m in w.read("orders")}) == count and w.read("orders"))
     ids, newest = {}, {}
     for message in messages:
         n = int(base64.b64decode(message["body"]))

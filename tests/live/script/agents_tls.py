@@ -13,8 +13,7 @@ import ssl
 import subprocess
 import sys
 
-from cli_world import World, check, until
-from free_port import free_port
+from fixture import World, check, free_port, until
 from proxy_world import ProxyWorld
 
 SOURCE, TREATYD, TREATY, PROXY, RELAY = sys.argv[1:]

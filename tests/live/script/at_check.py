@@ -16,7 +16,7 @@ import tempfile
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import check  # noqa: E402
+from fixture import check  # noqa: E402
 
 source, treaty = sys.argv[1:]
 folder = tempfile.mkdtemp(prefix="treaty-check-")

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 source, treatyd, treaty = sys.argv[1:]
 ACCOUNTS, MONEY, CLIENTS = 8, 1000, 4

@@ -14,10 +14,9 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
-import time
 import unittest
 
-from free_port import free_port
+from fixture import free_port, until
 
 SOURCE = sys.argv[1]
 WEEK = 604800
@@ -43,14 +42,6 @@ numbers = itertools.count(1)
 
 class RedisError(Exception):
     pass
-
-
-def until(what, condition):
-    end = time.monotonic() + 90
-    while not condition():
-        if time.monotonic() > end:
-            raise TimeoutError(what)
-        time.sleep(0.02)
 
 
 class Redis:

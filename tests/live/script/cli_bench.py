@@ -17,8 +17,7 @@ from html.parser import HTMLParser
 from typing import Any
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import World, check, free_port, until  # noqa: E402
 
 w = World(*sys.argv[1:3])
 listen = "127.0.0.1:%d" % free_port()

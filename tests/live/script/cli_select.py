@@ -17,7 +17,7 @@ import sys
 import termios
 from typing import Any
 
-from cli_world import World, check, until
+from fixture import World, check, until
 
 PASSWORD = "only for this test run"
 w = World(*sys.argv[1:3])

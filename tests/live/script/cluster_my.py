@@ -11,7 +11,7 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from cli_world import check, until
+from fixture import check, until
 from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
                            output, run, write_secret)
 
@@ -75,7 +75,7 @@ def a_limit_of_the_user_is_waited_out():
         subprocess.run(client(primary, "KILL " + session), capture_output=True, check=False)
     until("the leader logs the reason", lambda: any(
         "cannot write a batch" in line and "max_updates" in line
-        for line in node.text().splitlines()))
+        for line in node.log_text().splitlines()))
     sql(primary, "ALTER USER plain WITH MAX_UPDATES_PER_HOUR 0")
     node.commit(xid)
 
@@ -169,7 +169,7 @@ def a_switchover_and_a_failover_are_followed():
     follow(primary, replica)
     until("the leader finds only replicas", lambda: any(
         "cannot write a batch" in line and line.count("it replicates from") == 2
-        for line in node.text().splitlines()))
+        for line in node.log_text().splitlines()))
     last = batch(primary)
     until("the replica has caught up", lambda: "treaty_group" in sql(
         replica, "SHOW TABLES FROM switched") and batch(replica) == last)
@@ -182,9 +182,9 @@ def a_switchover_and_a_failover_are_followed():
     sql(replica, f"SET GLOBAL rpl_semi_sync_{SOURCE}_enabled = ON")
     xid = node.begin()
     sql(primary, "STOP REPLICA")
-    paused, start = batch(primary), len(node.text())
+    paused, start = batch(primary), len(node.log_text())
     node.says("commits wait for a synchronous replica")
-    until("the writer has reconnected", lambda: "Lock wait timeout" in node.text()[start:])
+    until("the writer has reconnected", lambda: "Lock wait timeout" in node.log_text()[start:])
     check("the paused replica has no writes", batch(primary) == paused)
     sql(primary, "START REPLICA SQL_THREAD")
     until("it has applied its relay log", lambda: batch(primary) >= batch(replica))

@@ -11,10 +11,9 @@ import struct
 import subprocess
 import sys
 
-from cli_world import check, until
+from fixture import check, free_port, until
 from cluster_world import (Node, Servers, check_replica_wait, cluster, folder, leader,
                            output, run, shop, write_secret)
-from free_port import free_port
 
 servers = Servers("pg")
 PORT = servers.start("postgresql")

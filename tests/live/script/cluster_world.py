@@ -4,7 +4,6 @@ Their first arguments are SOURCE_DIR TREATYD TREATY. Everything that is started 
 ends with the test, and a failure prints the nodes' logs.
 """
 import atexit
-import http.client
 import json
 import os
 import shutil
@@ -13,8 +12,7 @@ import sys
 import tempfile
 import time
 
-from cli_world import World, check, until
-from free_port import free_port
+from fixture import Treatyd, World, check, output, until
 
 source, treatyd, treaty = sys.argv[1:4]
 LEASE_S = 1
@@ -28,13 +26,6 @@ participant = World(treatyd, treaty)
 atexit.register(os.rmdir, participant.folder)
 shop = participant.url
 TARGETS = f"--http-targets={shop}/"
-
-
-def output(*argv, **more):
-    done = subprocess.run(argv, capture_output=True, text=True, check=False,
-                          timeout=200, **more)
-    check(" ".join(argv), done.returncode == 0, done.stdout, done.stderr)
-    return done.stdout.strip()
 
 
 def write_secret(path, text, mode=0o600):
@@ -71,61 +62,19 @@ class Servers:
             return int(file.read())
 
 
-class Node:
+class Node(Treatyd):
     def __init__(self, name, store, *flags, env=None):
-        self.name, self.store, self.flags, self.env = name, store, flags, env or {}
-        self.data = tempfile.mkdtemp(prefix=name, dir=folder)
-        self.log = self.data + ".log"
-        self.agents, self.http = free_port(), free_port()
+        super().__init__(treatyd, tempfile.mkdtemp(prefix=name, dir=folder), f"--node={name}",
+                         f"--store={store}", "--coordinator=orders:1", f"--lease={LEASE_S}s",
+                         "--store-timeout=2s", TARGETS, *flags, env=env)
+        self.name, self.store = name, store
         nodes.append(self)
         self.start()
-
-    def start(self, *more):
-        with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(
-                [treatyd, f"--data-dir={self.data}", f"--node={self.name}",
-                 f"--store={self.store}", "--coordinator=orders:1",
-                 f"--lease={LEASE_S}s", "--store-timeout=2s", TARGETS,
-                 f"--agents-listen=tcp://127.0.0.1:{self.agents}",
-                 f"--http-listen=127.0.0.1:{self.http}", *self.flags, *more],
-                stderr=log, env=os.environ | self.env)
-        atexit.register(self.kill)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def runs(self):
-        return self.process.poll() is None
-
-    def text(self):
-        with open(self.log, encoding="utf-8", errors="replace") as file:
-            return file.read()
-
-    def says(self, words):
-        until(f"{self.name} logs: {words}", lambda: words in self.text())
 
     def refuses(self, words):
         until(f"{self.name} exits or leads", lambda: not self.runs() or self.leads())
         check(f"{self.name} refuses: {words}",
-              self.process.poll() == 1 and words in self.text())
-
-    def request(self, path, body=None):
-        """The status and the text of the response; status 0 if there is none."""
-        headers = {"Content-Type": "application/json"}
-        connection = http.client.HTTPConnection("127.0.0.1", self.http, timeout=90)
-        try:
-            if os.path.exists(self.data + "/token"):
-                with open(self.data + "/token", encoding="ascii") as file:
-                    headers["Authorization"] = "Bearer " + file.read().strip()
-            connection.request("GET" if body is None else "POST", path,
-                               None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
-        except (OSError, http.client.HTTPException):
-            return 0, ""
-        finally:
-            connection.close()
+              self.process.poll() == 1 and words in self.log_text())
 
     def api(self, path, body=None):
         """Repeats the request until the cluster's leader serves it. With so short a lease,
@@ -136,17 +85,6 @@ class Node:
             check(path, status in (0, 200, 201, 202, 307, 401, 503), status, text)
             return status // 100 == 2 and json.loads(text)
         return until(f"{self.name} serves {path}", attempt)
-
-    def leads(self):
-        return self.request("/readyz")[0] == 200
-
-    def metric(self, name):
-        lines = self.request("/metrics")[1].splitlines()
-        return next((float(line.split()[1]) for line in lines
-                     if line.startswith(name + " ")), 0)
-
-    def cli(self, *argv):
-        return output(treaty, f"--data-dir={self.data}", *argv)
 
     def commit(self, xid):
         self.api(f"transactions/{xid}/commit", {})
@@ -180,7 +118,7 @@ def check_replica_wait(members, read_epoch):
     """With the replica down: every node names the cause, and none takes over."""
     for node in members:
         node.says("commits wait for a synchronous replica")
-    epoch, logs = read_epoch(), [len(node.text()) for node in members]
+    epoch, logs = read_epoch(), [len(node.log_text()) for node in members]
     for node in members:
         until("the wait outlasts several leases, and store_timeout",
               lambda node=node: node.metric("treaty_group_replica_wait_seconds") >= 3 * LEASE_S)
@@ -189,7 +127,7 @@ def check_replica_wait(members, read_epoch):
     check("the epoch stays", read_epoch() == epoch)
     for node, start in zip(members, logs, strict=True):
         check(node.name + " does not try to take over",
-              node.runs() and "taking over" not in node.text()[start:])
+              node.runs() and "taking over" not in node.log_text()[start:])
 
 
 def run(*cases):
@@ -202,7 +140,7 @@ def run(*cases):
             case()
         except BaseException:
             for node in nodes:
-                print(f"---- {node.name}\n{node.text()}")
+                print(f"---- {node.name}\n{node.log_text()}")
             raise
         while nodes:
             nodes.pop().kill()

@@ -16,9 +16,7 @@ import urllib.request
 from urllib.parse import quote
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, opener, until  # noqa: E402
-from free_port import free_port  # noqa: E402
-from outlets import Receiver  # noqa: E402
+from fixture import Receiver, World, check, free_port, opener, until  # noqa: E402
 from seata_peer import RETRYABLE, ROLLED_BACK, UNRETRYABLE, Peer  # noqa: E402
 
 PART = "Zq7x"

@@ -26,13 +26,11 @@ import os
 import re
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 
-from free_port import free_port
+from fixture import free_port, listens, until
 
 AGENTS, HTTP = "7090", "7091"
 PORTS = [AGENTS, HTTP, "6306", "6432", *map(str, range(8080, 8090))]
@@ -40,14 +38,7 @@ TREATYD = "bin/treatyd"
 
 
 def wait_for(port):
-    end = time.monotonic() + 90
-    while time.monotonic() < end:
-        try:
-            socket.create_connection(("127.0.0.1", int(port)), 1).close()
-            return
-        except OSError:
-            time.sleep(0.02)
-    sys.exit("nobody listens on port " + port)
+    until(f"a server listens on port {port}", lambda: listens(int(port)))
 
 
 def commands(blocks):

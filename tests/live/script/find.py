@@ -23,7 +23,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 w = World(*sys.argv[1:])
 RISKY = ["=1+1", "+1", "-1", "@SUM(A1)", "004711", "1234567890123456789", "1e5", "3/4",

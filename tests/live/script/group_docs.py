@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 
-from free_port import free_port
+from fixture import free_port
 
 source, treatyd, treaty = sys.argv[1:]
 LIMIT_S = 90

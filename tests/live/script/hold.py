@@ -17,7 +17,7 @@ import urllib.request
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, opener, until  # noqa: E402
+from fixture import World, check, opener, until  # noqa: E402
 
 w = World(*sys.argv[1:])
 snapshot = os.path.join(w.folder, "snapshot")

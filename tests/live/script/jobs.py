@@ -15,7 +15,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cli_world import World, check, until
+from fixture import World, check, until
 from cluster_world import Servers, cluster, folder, leader, participant, run, shop, treaty, treatyd
 
 MANY = 1300  # more than a batch takes, and six slices of a job
@@ -276,7 +276,7 @@ def a_job_survives_a_takeover():
         members.reverse()
         Client(leader(members[0])).finished(job)
         members[1].start()
-        return Client(members[0]), "job ended" in members[0].text()
+        return Client(members[0]), "job ended" in members[0].log_text()
 
     xids = Client(members[0]).send(MANY)
     check_once_each(*interrupt(Client(members[0]), "retry", crash), xids)

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 w = World(*sys.argv[1:3])
 w.start()

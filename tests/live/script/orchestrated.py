@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 from cluster_world import Node, Servers, cluster, folder, run, treaty, treatyd, write_secret  # noqa: E402
 from mounts import mounted  # noqa: E402
 

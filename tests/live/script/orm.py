@@ -14,9 +14,10 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
+
+from fixture import Treatyd
 
 source, build, treatyd, preload = map(os.path.abspath, sys.argv[1:])
 sys.path.append(os.path.join(source, "tests"))
@@ -41,21 +42,11 @@ class World:
                 sys.exit("the databases do not start")
             dsn = line.split()[1]
             self.dsns[urlsplit(dsn).scheme] = dsn
-        data = folder + "/treatyd"
-        self.treatyd = subprocess.Popen(
-            [treatyd, "--data-dir", data, "--agents-listen", "tcp://127.0.0.1:0",
-             "--http-listen", "127.0.0.1:0", "--log-level", "error"])
-        end = time.monotonic() + 90
-        while not os.path.exists(data + "/address"):
-            if time.monotonic() > end or self.treatyd.poll() is not None:
-                self.treatyd.kill()
-                sys.exit("treatyd does not start")
-            time.sleep(0.02)
-        with open(data + "/address", encoding="ascii") as f:
-            self.address = dict(line.split() for line in f)["agents"]
+        self.treatyd = Treatyd(treatyd, folder + "/treatyd", "--log-level=error", logs=False)
+        self.address = self.treatyd.start().ready().address
 
     def close(self) -> None:
-        for process in self.treatyd, self.servers:
+        for process in self.treatyd.process, self.servers:
             process.terminate()
             process.wait(LIMIT_S)
 

@@ -13,8 +13,7 @@ import sys
 from urllib.parse import quote, urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import check, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import check, free_port, until  # noqa: E402
 from proxy_world import KINDS, Proxy, ProxyWorld, client_command, with_port  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])

@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import check, until  # noqa: E402
+from fixture import check, until  # noqa: E402
 from proxy_world import ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])

@@ -9,7 +9,7 @@ import sys
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import check  # noqa: E402
+from fixture import check  # noqa: E402
 from proxy_world import ProxyWorld  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
-from cli_world import check, until
+from fixture import check, until
 from mysql_wire import (COMPRESS, CURSOR_EXISTS, IN_TRANSACTION, MULTI_STATEMENTS, NEW, OLD,
                         PAYLOAD_MAX, Client, Recorder, frame)
 from proxy_world import ProxyWorld, client_command, with_port

@@ -15,7 +15,7 @@ import sys
 import threading
 import time
 
-from cli_world import check, until
+from fixture import check, until
 from pg_wire import (
     FLUSH, SYNC, Client, Relay, bind, close, column, describe, error, execute, fields, message,
     packet, parse, query, run, status, text,

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import check, until  # noqa: E402
+from fixture import check, until  # noqa: E402
 from proxy_world import KINDS, ProxyWorld, client_command  # noqa: E402
 
 w = ProxyWorld(*sys.argv[1:5])

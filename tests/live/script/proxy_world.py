@@ -17,8 +17,7 @@ import tempfile
 import urllib.error
 from urllib.parse import urlsplit
 
-from cli_world import World, check, opener, until
-from free_port import free_port
+from fixture import World, check, free_port, opener, until
 
 KINDS = ("postgresql", "mysql")
 

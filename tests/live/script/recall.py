@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, opener, until  # noqa: E402
+from fixture import World, check, opener, until  # noqa: E402
 
 source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)

@@ -15,10 +15,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from cli_world import check, until
+from fixture import check, free_port, until
 from cluster_world import Node, Servers, folder, leader, nodes, output, source, treatyd, write_secret
 from fake_nacos import FakeNacos
-from free_port import free_port
 
 sys.path.append(source + "/samples/spring")
 import registries  # noqa: E402
@@ -137,7 +136,7 @@ def stop(node):
 
 
 def check_no_secret(node, registry):
-    shown = node.text() + node.request("/api/v1/stats")[1] + node.cli("status")
+    shown = node.log_text() + node.request("/api/v1/stats")[1] + node.cli("status")
     for secret in ("s3cret", "wrong-one", *getattr(registry, "issued", [])):
         check("no secret is shown", secret[:20] not in shown, shown)
 
@@ -153,7 +152,7 @@ def life_cycle(name, registry):
     node.says("the registry had lost the entry")
     registry.end_sessions()
     registry.wait_for_renewal(node.address)
-    check("a new login is no failure", "registry_password_file" not in node.text())
+    check("a new login is no failure", "registry_password_file" not in node.log_text())
     until("the status has the entry", lambda: node.api("stats")["registry"] == {
         "url": registry.url, "cluster": CLUSTER, "address": "tcp://" + node.address, "registered": True})
     until("treaty status has it", lambda: f"registered as tcp://{node.address}" in node.cli("status"))
@@ -168,7 +167,7 @@ def outage(name, registry):
     """The registry is down at the start, then refuses the password."""
     node = leader(start_node(name, registry, password="wrong-one"))
     until("two attempts fail", lambda: node.metric("treaty_registry_failures_total") >= 2)
-    check("the failure is logged once", node.text().count("cannot register") == 1)
+    check("the failure is logged once", node.log_text().count("cannot register") == 1)
     check("the status says why", "not registered: 127.0.0.1:" in node.cli("status"))
     node.commit(node.begin())
     registry.start()
@@ -298,7 +297,7 @@ def cluster():
         a.commit(a.begin())
     until("the new leader is listed", lambda: a.address in redis.listed(CLUSTER))
     servers.do("kill")
-    until("a leader without a lease leaves", lambda: a.text().count("left the registry") == 2)
+    until("a leader without a lease leaves", lambda: a.log_text().count("left the registry") == 2)
     check("its key is deleted", a.address not in redis.listed(CLUSTER))
 
 
@@ -373,7 +372,7 @@ def main():
                 future.result()
     except BaseException:
         for node in nodes:
-            print(f"---- {node.name}\n{node.text()}")
+            print(f"---- {node.name}\n{node.log_text()}")
         raise
     print(f"{len(jobs)} passed, 0 failed")
 

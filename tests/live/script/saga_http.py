@@ -13,7 +13,7 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, opener, until  # noqa: E402
+from fixture import World, check, opener, until  # noqa: E402
 
 YEAR_MS = 366 * 86400000
 w = World(*sys.argv[1:3])

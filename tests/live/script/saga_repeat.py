@@ -20,7 +20,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, opener, until  # noqa: E402
+from fixture import World, check, opener, until  # noqa: E402
 
 Json = dict[str, Any]
 DAY_MS = 86400000

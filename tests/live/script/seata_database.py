@@ -2,7 +2,7 @@
 import subprocess
 from urllib.parse import urlsplit
 
-from cli_world import check
+from fixture import check
 
 UNDO_LOG = """
 CREATE TABLE undo_log (

@@ -17,8 +17,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
-from free_port import free_port  # noqa: E402
+from fixture import World, check, free_port, until  # noqa: E402
 from seata_database import Database  # noqa: E402
 from seata_peer import ROLLED_BACK, UNRETRYABLE, Peer  # noqa: E402
 

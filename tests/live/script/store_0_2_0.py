@@ -22,7 +22,7 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 FIXTURE = Path(__file__).parents[2] / "fakes" / "store_0_2_0_killed.tar.xz"
 LAST = "the last batch"  # the name of the transaction in it

@@ -15,7 +15,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)

@@ -17,7 +17,7 @@ import sys
 from urllib.parse import urlsplit
 
 sys.dont_write_bytecode = True
-from cli_world import World, check, until  # noqa: E402
+from fixture import World, check, until  # noqa: E402
 
 source, treatyd, treaty = sys.argv[1:]
 w = World(treatyd, treaty)

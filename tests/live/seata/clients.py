@@ -21,18 +21,20 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
+from pathlib import Path
 from urllib.parse import urlsplit
 
 source, build, folder = map(os.path.abspath, sys.argv[1:4])
 only = sys.argv[4:]
 treatyd = build + "/tc/host/treatyd"
-treaty = build + "/tc/cli/treaty"
 agent = build + "/tests/live/seata_agent"
 sys.path.append(os.path.join(source, "tests/live/script"))
-from free_port import free_port  # noqa: E402
+from fixture import Treatyd, check_equal, free_port, until  # noqa: E402
 
 HERE = os.path.join(source, "tests/live/seata")
 LIMIT_S = 300
+until = partial(until, seconds=LIMIT_S)  # Java starts slowly
 JOINED_S = 10  # then clients know of a new node, says docs/guides/seata.md
 # The newest one, and the last one under its old name.
 CLIENTS = [("org.apache.seata", "2.6.0", "2.0.17"),
@@ -74,19 +76,6 @@ def end_all() -> None:
         process.wait()
 
 
-def until(what: str, true: Callable[[], object]) -> None:
-    end = time.monotonic() + LIMIT_S
-    while not true():
-        if time.monotonic() > end:
-            sys.exit("never: " + what)
-        time.sleep(0.1)
-
-
-def check(what: str, got: object, want: object) -> None:
-    if got != want:
-        sys.exit(f"{what}: {got!r}, not {want!r}")
-
-
 def read(path: str) -> str:
     with open(path, encoding="utf-8") as f:
         return f.read()
@@ -114,19 +103,20 @@ def fetch(group: str, version: str, slf4j: str, program: str = "Service") -> str
     return f"{classes}:{jars}/*"
 
 
-class Coordinator:
+class Coordinator(Treatyd):
     def __init__(self, place: str, jdbc: str, *options: str) -> None:
-        self.place = place
-        self.options = "--seata-databases=" + jdbc + "=shared", *options
-        self.ports = [free_port() for _ in range(3)]
+        self.place, self.seata = place, free_port()
+        super().__init__(treatyd, place + "/data", "--log-level=warn",
+                         f"--seata-listen=tcp://127.0.0.1:{self.seata}",
+                         f"--seata-databases={jdbc}=shared", *options, logs=False)
         os.makedirs(place + "/conf")
         self.configure("file", self)
         self.start()
 
     def configure(self, registry: str, *nodes: "Coordinator") -> None:
         """What its services read."""
-        http = ",".join(f"127.0.0.1:{n.ports[1]}" for n in nodes)
-        seata = ";".join(f"127.0.0.1:{n.ports[2]}" for n in nodes)
+        http = ",".join(f"127.0.0.1:{n.http}" for n in nodes)
+        seata = ";".join(f"127.0.0.1:{n.seata}" for n in nodes)
         with open(self.place + "/conf/registry.conf", "w", encoding="ascii") as f:
             f.write(f'registry {{ type = "{registry}"\n'
                     f'  raft {{ serverAddr = "{http}" }} }}\n'
@@ -136,27 +126,10 @@ class Coordinator:
                     f'default.grouplist = "{seata}"\n}}\n')
 
     def start(self) -> None:
-        agents, http, seata = self.ports
-        self.process = subprocess.Popen(
-            [treatyd, "--data-dir", self.place + "/data", "--log-level=warn",
-             f"--agents-listen=tcp://127.0.0.1:{agents}",
-             f"--http-listen=127.0.0.1:{http}",
-             f"--seata-listen=tcp://127.0.0.1:{seata}", *self.options],
-            stdout=subprocess.DEVNULL, text=True)
-        started.append(self.process)
-        until("treatyd is there", lambda: os.path.exists(
-            self.place + "/data/address"))
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-        os.remove(self.place + "/data/address")
-
-    def treaty(self, *words: str) -> str:
-        return subprocess.run(
-            [treaty, "-s", f"http://127.0.0.1:{self.ports[1]}", *words],
-            env={**os.environ, "TREATY_DATA_DIR": self.place + "/data"}, check=True,
-            stdout=subprocess.PIPE, text=True).stdout
+        address = Path(self.data, "address")
+        address.unlink(missing_ok=True)
+        started.append(super().start().process)
+        until("treatyd is up", address.exists)
 
 
 class Database:
@@ -259,25 +232,25 @@ def plain_ways(a: Service, db: Database) -> None:
     a.do("begin 60000")
     a.do("at " + add(-10, 1))
     a.do("at " + add(10, 2) + " ;; " + add(5, 2))
-    check("AT", a.do("commit"), "Committed")
-    check("AT", (db.money(1), db.money(2)), (90, 115))
+    check_equal("AT", a.do("commit"), "Committed")
+    check_equal("AT", (db.money(1), db.money(2)), (90, 115))
 
     a.do("begin 60000")
     a.do("at " + add(-10, 1) + " ;; " + add(-1, 1))
     a.do("at INSERT INTO acc VALUES (50, 1)")
     a.do("at DELETE FROM acc WHERE id = 2")
-    check("AT", a.do("rollback"), "Rollbacked")
-    check("AT", (db.money(1), db.money(2)), (90, 115))
-    check("AT", db.ask("SELECT count(*) FROM acc"), "9")
+    check_equal("AT", a.do("rollback"), "Rollbacked")
+    check_equal("AT", (db.money(1), db.money(2)), (90, 115))
+    check_equal("AT", db.ask("SELECT count(*) FROM acc"), "9")
 
     for end, what, status in (("commit", "confirm", "Committed"),
                               ("rollback", "cancel", "Rollbacked")):
         xid = a.do("begin 60000")
         a.do("try")
         a.do("xa " + add(1, 3))
-        check("TCC and XA", a.do(end), status)
-        check("TCC", db.points(xid), what)
-        check("XA", db.money(3), 101)
+        check_equal("TCC and XA", a.do(end), status)
+        check_equal("TCC", db.points(xid), what)
+        check_equal("XA", db.money(3), 101)
 
 
 def other_service(a: Service, b: Service, db: Database) -> None:
@@ -291,16 +264,16 @@ def other_service(a: Service, b: Service, db: Database) -> None:
     said = b.say("at " + add(1, 1))
     if "lock" not in said.lower():
         sys.exit("a locked row: " + said)
-    check("a locked row", b.do("rollback"), "Rollbacked")
-    check("two services", a.do("rollback"), "Rollbacked")
-    check("two services", (db.money(1), db.money(4)), (90, 100))
+    check_equal("a locked row", b.do("rollback"), "Rollbacked")
+    check_equal("two services", a.do("rollback"), "Rollbacked")
+    check_equal("two services", (db.money(1), db.money(4)), (90, 100))
 
 
 def too_slow(a: Service, db: Database) -> None:
     a.do("begin 5000")
     a.do("at " + add(-50, 1))
     until("a time-out", lambda: db.money(1) == 90)
-    check("a time-out", a.do("commit"), "TimeoutRollbacked")
+    check_equal("a time-out", a.do("commit"), "TimeoutRollbacked")
 
 
 def service_dies(a: Service, db: Database, start: Callable[[], Service]) -> None:
@@ -308,12 +281,12 @@ def service_dies(a: Service, db: Database, start: Callable[[], Service]) -> None
     victim = warmed(start())
     victim.do("begin 8000")
     victim.do("at " + add(-50, 1))
-    check("before the kill", db.money(1), 40)
+    check_equal("before the kill", db.money(1), 40)
     victim.kill()
     until("what a dead service did is undone", lambda: db.money(1) == 90)
     a.do("begin 60000")
     a.do("at " + add(-1, 1))
-    check("after the kill", a.do("commit"), "Committed")
+    check_equal("after the kill", a.do("commit"), "Committed")
 
 
 def coordinator_dies(a: Service, tc: Coordinator, db: Database) -> None:
@@ -325,8 +298,8 @@ def coordinator_dies(a: Service, tc: Coordinator, db: Database) -> None:
         tc.start()
         # A client connects again for the next request of a branch.
         a.do("at " + add(10, 5))
-        check("after a crash", a.do(end), status)
-        check("after a crash", db.money(1), money)
+        check_equal("after a crash", a.do(end), status)
+        check_equal("after a crash", db.money(1), money)
 
 
 def two_urls(a: Service, db: Database) -> None:
@@ -337,8 +310,8 @@ def two_urls(a: Service, db: Database) -> None:
         a.do(f"at INSERT INTO acc VALUES ({account}, 1)")
         a.do("use " + db.jdbc)
         a.do(f"at DELETE FROM acc WHERE id = {account}")
-        check("two URLs", a.do("rollback"), "Rollbacked")
-    check("two URLs", db.ask("SELECT count(*) FROM acc WHERE id >= 60"), "0")
+        check_equal("two URLs", a.do("rollback"), "Rollbacked")
+    check_equal("two URLs", db.ask("SELECT count(*) FROM acc WHERE id >= 60"), "0")
 
 
 def failover_url(a: Service, tc: Coordinator, db: Database) -> None:
@@ -354,8 +327,8 @@ def failover_url(a: Service, tc: Coordinator, db: Database) -> None:
             tc.start()
         a.do("use " + db.jdbc)
         a.do("at " + add(1, 2))
-        check("a failover URL", a.do("rollback"), "Rollbacked")
-        check("a failover URL", db.all(), before)
+        check_equal("a failover URL", a.do("rollback"), "Rollbacked")
+        check_equal("a failover URL", db.all(), before)
 
 
 def added_context(a: Service, tc: Coordinator, db: Database) -> None:
@@ -368,7 +341,7 @@ def added_context(a: Service, tc: Coordinator, db: Database) -> None:
                 tc.start()
                 a.do("at " + add(1, 9))  # reconnects
             a.do(end)
-            check("an added context", db.points(xid), what + " 12F")
+            check_equal("an added context", db.points(xid), what + " 12F")
 
 
 def failing_confirm(a: Service, db: Database) -> None:
@@ -377,15 +350,15 @@ def failing_confirm(a: Service, db: Database) -> None:
     a.do("try")
     a.do("failing yes")
     asked = time.monotonic()
-    check("a failing confirm", a.do("commit"), "CommitRetrying")
-    check("answered early", time.monotonic() - asked < 10, True)
+    check_equal("a failing confirm", a.do("commit"), "CommitRetrying")
+    check_equal("answered early", time.monotonic() - asked < 10, True)
     a.do("failing no")
     until("the confirm is retried", lambda: db.points(xid) == "confirm")
 
 
 def no_heartbeat(classes: str, tc: Coordinator, db: Database) -> None:
     def connections() -> list[str]:
-        agents = json.loads(tc.treaty("agent", "list", "--json"))["agents"]
+        agents = json.loads(tc.cli("agent", "list", "--json"))["agents"]
         return sorted(agent["address"] for agent in agents)
 
     until("other services are gone", lambda: not connections())
@@ -395,9 +368,9 @@ def no_heartbeat(classes: str, tc: Coordinator, db: Database) -> None:
     a.do("at " + add(-1, 1))
     before = connections()
     time.sleep(20)  # a client with a heartbeat may be silent for 15 seconds
-    check("without a heartbeat", connections(), before)
-    check("without a heartbeat", a.do("rollback"), "Rollbacked")
-    check("without a heartbeat", db.money(1), money)
+    check_equal("without a heartbeat", connections(), before)
+    check_equal("without a heartbeat", a.do("rollback"), "Rollbacked")
+    check_equal("without a heartbeat", db.money(1), money)
     a.kill()
 
 
@@ -415,7 +388,7 @@ def exclude(one: Service, its: str, other: Service, others: str) -> None:
 
 def written(tc: Coordinator, db: Database, xid: str) -> list[list[str]]:
     """What undo records say of it: each row's table, key and money."""
-    said = tc.treaty("tx", "show", xid, "--json", "--undo", db.dsn)
+    said = tc.cli("tx", "show", xid, "--json", "--undo", db.dsn)
     return [[row["table"].rpartition(".")[2], row["key"]["id"], column["before"],
              column["after"]]
             for record in json.loads(said)["undo"] for row in record["rows"]
@@ -426,7 +399,7 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
                 start: Callable[[], Service]) -> None:
     """A service with libtreaty: one transaction, and one lock for a row."""
     def start_ours() -> Service:
-        return Service(agent, f"tcp://127.0.0.1:{tc.ports[0]}", db.dsn,
+        return Service(agent, f"tcp://127.0.0.1:{tc.agents}", db.dsn,
                        "shared")
 
     c = start_ours()
@@ -437,13 +410,13 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
         a.do("at " + add(-1, 7))
         c.do("at " + add(1, 8))
         c.do("leave")
-        check("records", written(tc, db, xid), [
+        check_equal("records", written(tc, db, xid), [
             ["acc", "7", str(before[0]), str(before[0] - 1)],
             ["acc", "8", str(before[1]), str(before[1] + 1)]])
         a.do(end)
         moved = int(end == "commit")
-        check("together", (db.money(7), db.money(8)),
-              (before[0] - moved, before[1] + moved))
+        check_equal("together", (db.money(7), db.money(8)),
+                    (before[0] - moved, before[1] + moved))
     bob = "UPDATE names SET money = 1 WHERE name = 'Bob'"
     same = bob
     if db.kind == "mariadb":  # for which it is the same
@@ -455,7 +428,7 @@ def beside_ours(a: Service, tc: Coordinator, db: Database,
         one.do("at " + add(1, 7))
         other.do("begin 60000")
         other.do("at " + add(1, 8))
-        check("other rows", other.do("rollback"), "Rollbacked" if other is a else "")
+        check_equal("other rows", other.do("rollback"), "Rollbacked" if other is a else "")
         one.do("rollback")
 
     # One of them is killed, and others of its kind undo what it did.
@@ -508,21 +481,21 @@ def next_leader(classes: str, dsn: str, db: Database, registry: str) -> None:
             if end == "commit":
                 print(f"registry {registry}: a pause of "
                       f"{time.monotonic() - killed:.1f} s", flush=True)
-            check("the next leader", a.do(end), status)
-            check("the next leader", (db.money(1), db.money(2)),
-                  (before[0] - 1, before[1] + 1))
+            check_equal("the next leader", a.do(end), status)
+            check_equal("the next leader", (db.money(1), db.money(2)),
+                        (before[0] - 1, before[1] + 1))
         a.kill()
         nodes[1].kill()
 
 
 def with_key(classes: str, tc: Coordinator, db: Database) -> None:
-    said = tc.treaty("key", "create", "shop")
+    said = tc.cli("key", "create", "shop")
     key = dict(line.split(" = ") for line in said.splitlines() if " = " in line)
     a = shop(classes, tc, db, "-Dseata.accesskey=" + key["key_id"],
              "-Dseata.secretkey=" + key["secret"])
     a.do("begin 60000")
     a.do("at " + add(1, 6))
-    check("with a key", a.do("commit"), "Committed")
+    check_equal("with a key", a.do("commit"), "Committed")
     # Some clients end at once when they are refused, others when they begin.
     b = shop(classes, tc, db)
     if b.ready and b.say("begin 60000").startswith("ok"):

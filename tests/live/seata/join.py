@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Callable
 
 import clients
-from clients import Service, add, check, exclude, until
+from clients import Service, add, check_equal, exclude, until
 
 
 def pair(db: clients.Database) -> tuple[int, int]:
@@ -30,7 +30,7 @@ def together(java: Service, c: Service, db: clients.Database) -> None:
             joins.do("leave")
             begins.do(end)
             moved = int(end == "commit")
-            check("together", pair(db), (before[0] - moved, before[1] + moved))
+            check_equal("together", pair(db), (before[0] - moved, before[1] + moved))
 
 
 def known_by_its_key(java: Service, c: Service, db: clients.Database) -> None:
@@ -98,7 +98,7 @@ def play(client: tuple[str, str, str], kind: str, dsn: str) -> None:
         tc = clients.Coordinator(place, db.resource)
 
         def start_c() -> Service:
-            return Service(clients.agent, f"seata://127.0.0.1:{tc.ports[2]}",
+            return Service(clients.agent, f"seata://127.0.0.1:{tc.seata}",
                            db.dsn, db.resource)
 
         def start_java() -> Service:

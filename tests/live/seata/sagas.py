@@ -14,7 +14,7 @@ import sys
 import tempfile
 from typing import Any
 
-from clients import Coordinator, Database, Service, check, end_all, fetch, until, \
+from clients import Coordinator, Database, Service, check_equal, end_all, fetch, until, \
     with_servers
 
 TABLES = """
@@ -111,18 +111,18 @@ def by_itself(shop: Shop, a: Service) -> None:
     shop.mood()
     order = shop.order()
     xid, *state = a.do("buy " + order).split()
-    check("a saga", (state, shop.state(order)), (["SU", "null"], "1|1"))
-    check("a saga", a.do("status " + xid), "Committed")
+    check_equal("a saga", (state, shop.state(order)), (["SU", "null"], "1|1"))
+    check_equal("a saga", a.do("status " + xid), "Committed")
 
     shop.mood(send="fails")
     order = shop.order()
     xid, *state = a.do("buy " + order).split()
-    check("an undone one", (state[1], shop.state(order)), ("SU", "0|0"))
-    check("an undone one", a.do("status " + xid), "Rollbacked")
+    check_equal("an undone one", (state[1], shop.state(order)), ("SU", "0|0"))
+    check_equal("an undone one", a.do("status " + xid), "Rollbacked")
 
     shop.mood(pay="fails")
     xid = a.do("buy " + shop.order()).split()[0]
-    check("one that did nothing", a.do("status " + xid), "Rollbacked")
+    check_equal("one that did nothing", a.do("status " + xid), "Rollbacked")
 
 
 def stuck(shop: Shop, a: Service, how: str, failing: str, end: str) -> None:
@@ -135,8 +135,8 @@ def stuck(shop: Shop, a: Service, how: str, failing: str, end: str) -> None:
         sys.exit("a saga that got stuck: " + a.do("status " + xid))
     shop.mood()
     until("it has ended", lambda: a.do("status " + xid) == end)
-    check("after it got stuck", shop.state(order),
-          "1|1" if end == "Committed" else "0|0")
+    check_equal("after it got stuck", shop.state(order),
+                "1|1" if end == "Committed" else "0|0")
 
 
 def annotated(shop: Shop, a: Service) -> None:
@@ -144,7 +144,7 @@ def annotated(shop: Shop, a: Service) -> None:
     for end, calls in ("commit", 0), ("rollback", 1):
         order = shop.order()
         a.do(f"annotated {order} {end}")
-        check("an annotated method", shop.called(order, "refund"), calls)
+        check_equal("an annotated method", shop.called(order, "refund"), calls)
 
 
 def coordinator_dies(shop: Shop, a: Service) -> None:
@@ -156,8 +156,8 @@ def coordinator_dies(shop: Shop, a: Service) -> None:
     shop.tc.start()
     shop.mood()
     xid, *state = a.answer().split()
-    check("after a crash", (state, shop.state(order)), (["SU", "null"], "1|1"))
-    check("after a crash", a.do("status " + xid), "Committed")
+    check_equal("after a crash", (state, shop.state(order)), (["SU", "null"], "1|1"))
+    check_equal("after a crash", a.do("status " + xid), "Committed")
 
 
 def service_dies(shop: Shop, how: str, state: str, status: str) -> None:
@@ -174,7 +174,7 @@ def service_dies(shop: Shop, how: str, state: str, status: str) -> None:
     a = shop.process(SHORT_MS)
     xid = shop.xid(order)
     until("another one ends it", lambda: a.do("status " + xid) == status)
-    check("a dead one's saga", shop.state(order), state)
+    check_equal("a dead one's saga", shop.state(order), state)
     a.kill()
 
 

@@ -55,8 +55,8 @@ static void put_row(struct buf *out, const struct table *t, enum item_kind kind,
 }
 
 /* Images of one statement have their rows in the same order, mostly. */
-static const struct row *find(const struct image *img, const struct row *row,
-			      size_t at)
+static const struct row *find_row_by_key(const struct image *img,
+					 const struct row *row, size_t at)
 {
 	if (at < img->n_rows && row_same_key(img->table, &img->rows[at], row))
 		return &img->rows[at];
@@ -106,11 +106,11 @@ void record_show(struct buf *out, const struct record *r)
 		for (size_t k = 0; k < before->n_rows; k++) {
 			buf_put_text(out, between);
 			put_row(out, t, it->kind, &before->rows[k],
-				find(after, &before->rows[k], k));
+				find_row_by_key(after, &before->rows[k], k));
 			between = ",";
 		}
 		for (size_t k = 0; k < after->n_rows; k++) {
-			if (find(before, &after->rows[k], k))
+			if (find_row_by_key(before, &after->rows[k], k))
 				continue;
 			buf_put_text(out, between);
 			put_row(out, t, it->kind, NULL, &after->rows[k]);

@@ -192,6 +192,9 @@ bool plan_is_undone(const struct plan *p);
 bool plan_find_lost_time(const struct plan *p, const struct plan *undo,
 			 const struct table **table, size_t *column);
 
+/* MySQL: the key of this table of the record is the index PRIMARY. */
+void plan_use_primary(struct plan *p, size_t table);
+
 /* Before the first write: of what one statement did, undo the updates before what
  * it inserted. */
 void plan_update_first(struct plan *p);

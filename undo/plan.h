@@ -72,6 +72,7 @@ struct touches {
 struct plan_table {
 	const struct table *was;
 	bool overriding;
+	bool primary;              /* see plan_use_primary() */
 	struct subject **subjects; /* not idle, in order of first touch */
 	size_t n;
 	size_t read; /* so many of them are asked for or read */

@@ -5,7 +5,7 @@
 static size_t batch_of(const struct plan_table *t, size_t keys)
 {
 	size_t left = t->n - t->read;
-	size_t most = SQL_PARAMS_MAX / t->was->n_key;
+	size_t most = sql_keys_max(t->was);
 
 	if (keys > most)
 		keys = most;
@@ -25,6 +25,11 @@ static int select_by_key(struct plan *p, const struct plan_table *t,
 	return sql_select(&p->sql, t->was, p->rows, *n);
 }
 
+void plan_use_primary(struct plan *p, size_t table)
+{
+	p->tables[table].primary = true;
+}
+
 int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 		   const struct table **table)
 {
@@ -39,6 +44,7 @@ int plan_next_read(struct plan *p, size_t keys, struct statement *out,
 	if (at == p->record->n_tables)
 		return E_NOTFOUND;
 	t = &p->tables[at];
+	p->sql.force_primary = t->primary;
 	if ((t->was->n_key ? select_by_key(p, t, keys, &n)
 			   : plan_select_copies(p, t, &n)) != OK)
 		return E_NOMEM;

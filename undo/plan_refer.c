@@ -52,7 +52,7 @@ int plan_next_look(struct plan *p, const struct referrer *r, size_t keys,
 		   const enum value_type **types, size_t *n_types)
 {
 	const struct plan_table *t = &p->tables[r->to];
-	size_t i = find_from(p, r), most = SQL_PARAMS_MAX / t->was->n_key;
+	size_t i = find_from(p, r), most = sql_keys_max(t->was);
 	const struct table *from =
 		i < p->record->n_tables ? p->tables[i].was : NULL;
 	size_t n = 0;
@@ -68,6 +68,7 @@ int plan_next_look(struct plan *p, const struct referrer *r, size_t keys,
 			p->rows[n++] = t->subjects[*at]->key;
 	if (n == 0)
 		return E_NOTFOUND;
+	p->sql.force_primary = t->primary;
 	*types = types_of(p, t->was, from, n_types);
 	if (!*types || sql_referring(&p->sql, t->was, p->rows, n, r, from))
 		return E_NOMEM;

@@ -181,7 +181,8 @@ static size_t batch_max(const struct plan *p, const struct table *t,
 	/* Without a key, each DELETE may scan the table. */
 	if (each == 0)
 		return rows > 1 ? SIZE_MAX : 1;
-	most = SQL_PARAMS_MAX / each;
+	most = group_now(p) == GROUP_DELETE ? sql_keys_max(t)
+					    : SQL_PARAMS_MAX / each;
 	/* The statement's text depends on the row's typed scalars. */
 	if (is_update(p) && p->record->json_types)
 		return 1;
@@ -251,6 +252,7 @@ static size_t collect(struct plan *p, size_t max, size_t *at,
 static int make(struct plan *p, const struct plan_table *t,
 		const struct step *first, size_t n, bool joint)
 {
+	p->sql.force_primary = t->primary;
 	p->sql.restamp = p->group == GROUP_RESTAMP;
 	switch (group_now(p)) {
 	case GROUP_DELETE:

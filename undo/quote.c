@@ -111,3 +111,29 @@ void quote_in_partition(struct buf *out, const char *alias, struct bytes oid)
 			   " FROM pg_catalog.pg_partition_tree('%.*s'))",
 			   alias, (int)oid.len, (const char *)oid.data);
 }
+
+void quote_index_order(struct buf *out, const struct table *t,
+		       const size_t *columns, size_t n)
+{
+	if (t->dialect != DIALECT_MYSQL ||
+	    t->n_columns > n + (columns == t->key ? 0 : t->n_key))
+		return;
+	for (size_t i = 0; i < n; i++) {
+		buf_put_text(out, i ? ", " : " ORDER BY ");
+		quote_name(out, t->dialect, t->columns[columns[i]].name);
+	}
+}
+
+void quote_uncovered(struct buf *out, const struct table *t, const char *alias)
+{
+	size_t c = 0;
+
+	while (c < t->n_columns &&
+	       (table_is_key(t, c) || t->columns[c].generated))
+		c++;
+	if (t->dialect != DIALECT_MYSQL || c == t->n_columns)
+		return;
+	buf_printf(out, " AND ISNULL(%s.", alias);
+	quote_name(out, t->dialect, t->columns[c].name);
+	buf_put_text(out, ") < 2");
+}

@@ -34,4 +34,13 @@ void quote_param(struct buf *out, enum dialect dialect,
 void quote_param_as(struct buf *out, enum dialect dialect, const char *type,
 		    size_t n);
 
+/*
+ * MySQL and MariaDB scan even a forced index if it covers the query, and lock every row. These two
+ * prevent that, and append nothing elsewhere: an ORDER BY for the index's columns, and
+ * " AND condition" that is always true but needs a column outside the key.
+ */
+void quote_index_order(struct buf *out, const struct table *t,
+		       const size_t *columns, size_t n);
+void quote_uncovered(struct buf *out, const struct table *t, const char *alias);
+
 #endif

@@ -139,6 +139,19 @@ static bool may_list(const struct table *t, const struct row *const *keys,
 	return true;
 }
 
+size_t sql_keys_max(const struct table *t)
+{
+	/* The server evaluates a chain of OR terms for each row that it finds. */
+	return may_list(t, NULL, 0) ? SQL_PARAMS_MAX / t->n_key : 50;
+}
+
+/* InnoDB would scan a small table, and lock all its rows. */
+static void put_index_hint(struct sql *s, size_t n)
+{
+	if (s->force_primary && n > 1)
+		buf_put_text(&s->text, " FORCE INDEX (PRIMARY)");
+}
+
 static void put_where(struct sql *s, const struct table *t,
 		      const struct row *const *keys, size_t n)
 {
@@ -222,7 +235,10 @@ int sql_select(struct sql *s, const struct table *t,
 	       const struct row *const *keys, size_t n)
 {
 	start_select(s, t);
+	put_index_hint(s, n);
 	put_where(s, t, keys, n);
+	if (s->force_primary && n > 1)
+		quote_index_order(&s->text, t, t->key, t->n_key);
 	if (t->dialect != DIALECT_SQLITE)
 		buf_put_text(&s->text, " FOR UPDATE");
 	return finish(s);
@@ -264,13 +280,17 @@ int sql_referring(struct sql *s, const struct table *t,
 		put_key_of(s, from, "treaty_c");
 	buf_put_text(&s->text, " FROM ");
 	put_table(s, t);
-	buf_put_text(&s->text, " treaty_p JOIN ");
+	buf_put_text(&s->text, " treaty_p");
+	put_index_hint(s, n);
+	buf_put_text(&s->text, s->force_primary ? " STRAIGHT_JOIN " : " JOIN ");
 	quote_table(&s->text, t->dialect, r->schema, r->name);
 	buf_put_text(&s->text, " treaty_c ON ");
 	for (size_t i = 0; i < r->n; i++) {
 		buf_put_text(&s->text, i ? " AND " : "");
 		put_pair(s, t->dialect, r->to_columns[i], r->from_columns[i]);
 	}
+	if (s->force_primary && n > 1)
+		quote_uncovered(&s->text, t, "treaty_p");
 	quote_in_partition(&s->text, "treaty_p", r->to_partition);
 	quote_in_partition(&s->text, "treaty_c", r->from_partition);
 	s->alias = "treaty_p";
@@ -289,6 +309,9 @@ int sql_delete(struct sql *s, const struct table *t,
 	start(s, "DELETE FROM ");
 	put_table(s, t);
 	put_where(s, t, keys, n);
+	/* DELETE takes no index hint, but a LIMIT has the same effect. */
+	if (s->force_primary && n > 1)
+		buf_printf(&s->text, " LIMIT %zu", n);
 	return finish(s);
 }
 

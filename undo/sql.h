@@ -24,6 +24,7 @@ struct sql {
 	struct value *params;
 	size_t n;
 	size_t cap;
+	bool force_primary; /* MySQL: several keys are searched by that index */
 	bool no_memory;
 	bool json_types; /* the record's rule: read JSON with its types */
 	bool restamp; /* an UPDATE writes only the columns of sql_restamps() */
@@ -31,6 +32,9 @@ struct sql {
 
 /* How many parameters the most modest of the databases admits. */
 #define SQL_PARAMS_MAX 30000
+
+/* The most keys for one WHERE clause. */
+size_t sql_keys_max(const struct table *t);
 
 /* Its memory is the arena's; there is nothing to give back. */
 void sql_init(struct sql *s, struct arena *arena);

@@ -253,8 +253,9 @@ static int select_again(const struct cascade *c, const struct graph_table *t,
 	image_sql_list(&sql, target, BYTES(""));
 	buf_put_text(&sql, " FROM ");
 	quote_table(&sql, table->dialect, table->schema, table->name);
+	image_sql_force_key(&sql, target);
 	buf_put_text(&sql, " WHERE ");
-	image_sql_pin(&sql, &rows, target, BYTES(""));
+	image_sql_search(&sql, &rows, target, BYTES(""));
 	if (table->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	*out = (struct db_stmt){ .sql = buf_bytes(&sql),

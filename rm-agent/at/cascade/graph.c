@@ -167,7 +167,9 @@ void graph_put_join(struct buf *sql, const struct graph_table *parent,
 	buf_put_text(sql, " FROM ");
 	quote_table(sql, t->dialect, t->schema, t->name);
 	/* InnoDB locks every row that it scans, so it must start at the parent. */
-	buf_printf(sql, " " GRAPH_PARENT " %s ",
+	buf_put_text(sql, " " GRAPH_PARENT);
+	image_sql_force_key(sql, parent->target);
+	buf_printf(sql, " %s ",
 		   t->dialect == DIALECT_MYSQL ? "STRAIGHT_JOIN" : "JOIN");
 	quote_table(sql, t->dialect, l->schema, l->name);
 	/* SQLite uses the collation of the left column, and a foreign key that of
@@ -179,10 +181,12 @@ void graph_put_join(struct buf *sql, const struct graph_table *parent,
 		buf_put_text(sql, " = " GRAPH_CHILD ".");
 		quote_name(sql, t->dialect, l->theirs[i]);
 	}
+	if (rows->n_rows > 1)
+		quote_uncovered(sql, t, GRAPH_PARENT);
 	quote_in_partition(sql, GRAPH_PARENT, l->our_partition);
 	quote_in_partition(sql, GRAPH_CHILD, l->their_partition);
 	buf_put_text(sql, " WHERE (");
-	image_sql_pin(sql, rows, parent->target, BYTES(GRAPH_PARENT));
+	image_sql_search(sql, rows, parent->target, BYTES(GRAPH_PARENT));
 	buf_put_char(sql, ')');
 }
 

@@ -369,6 +369,19 @@ static void put_key_values(struct buf *out, const struct key_rows *rows)
 	buf_put_text(out, ")) treaty_k");
 }
 
+static void put_key_subquery(struct buf *out, const struct key_rows *rows)
+{
+	put_key_columns(out, rows);
+	buf_put_text(out, " IN (SELECT * FROM ");
+	put_key_values(out, rows);
+	/* Always true, but the planner expects one key in 200 to pass, and so chooses the index. */
+	if (image_sql_may_probe(rows->target))
+		buf_put_text(
+			out,
+			" WHERE pg_catalog.num_nulls(treaty_k.column1) = 0");
+	buf_put_char(out, ')');
+}
+
 /* MySQL's lists of rows miss matches (see undo/sql.c), and a chain of n terms costs n steps for
  * each row. A list for each column lets the server skip a whole group of terms by binary search;
  * "+ 0" hides it from the range optimizer. */
@@ -408,10 +421,7 @@ static void put_key_rows(struct buf *out, const struct key_rows *rows,
 		return;
 	}
 	if (!mysql && n > GROUP_MAX) {
-		put_key_columns(out, rows);
-		buf_put_text(out, " IN (SELECT * FROM ");
-		put_key_values(out, rows);
-		buf_put_char(out, ')');
+		put_key_subquery(out, rows);
 		return;
 	}
 	if (rows->literals && rows->n > KEY_CHAIN_MAX && n < rows->n &&
@@ -460,6 +470,8 @@ void image_sql_by_key(struct buf *out, const struct target *t, size_t n)
 		return;
 	}
 	put_key_rows(out, &rows, 0, n);
+	if (n > 1)
+		quote_index_order(out, table, table->key, table->n_key);
 	/* A plain read may show an older version of a row that the statement
 	 * left as it was. */
 	if (table->dialect == DIALECT_MYSQL)
@@ -567,6 +579,28 @@ void image_sql_pin(struct buf *out, const struct image *img,
 		whole_row_put_match(out, img, NULL, q);
 	else
 		put_key_rows(out, &rows, 0, rows.n);
+}
+
+void image_sql_search(struct buf *out, const struct image *img,
+		      const struct target *t, struct bytes q)
+{
+	const struct key_rows rows = { t, q, img, img->n_rows, false };
+
+	if (rows.n > GROUP_MAX && t->table->n_key > 0 && image_sql_may_probe(t))
+		put_key_subquery(out, &rows);
+	else
+		image_sql_pin(out, img, t, q);
+}
+
+void image_sql_filter(struct buf *out, const struct image *img,
+		      const struct target *t, struct bytes q)
+{
+	/* IS TRUE makes the subquery a hash table. As a join it could be a quadratic nested loop. */
+	bool hashed = t->table->dialect == DIALECT_POSTGRES &&
+		      t->table->n_key > 1 && img->n_rows > GROUP_MAX;
+
+	image_sql_pin(out, img, t, q);
+	buf_put_text(out, hashed ? " IS TRUE" : "");
 }
 
 int image_sql_values(const struct sql_binds *binds, const struct value *params,

@@ -75,6 +75,14 @@ void image_sql_joined(struct buf *out, const struct target *t,
 void image_sql_pin(struct buf *out, const struct image *img,
 		   const struct target *t, struct bytes q);
 
+/* The same as the only condition on its table, where the order of the rows does not matter:
+ * PostgreSQL then uses the index for any number of rows. */
+void image_sql_search(struct buf *out, const struct image *img,
+		      const struct target *t, struct bytes q);
+/* The same beside a condition of the application, whose estimate may be far off. */
+void image_sql_filter(struct buf *out, const struct image *img,
+		      const struct target *t, struct bytes q);
+
 /* A value as a literal that has no second meaning in any mode. */
 void image_sql_literal(struct buf *out, enum dialect dialect, struct value v);
 

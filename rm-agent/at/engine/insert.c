@@ -325,6 +325,9 @@ static int read_conflicts(struct work *w, const struct insert *in, bool lock,
 
 	if (rc != OK)
 		return refuse(w, why);
+	/* Behind gap locks, another key could only add rows that the before image has. */
+	how.one_key_suffices = w->ran && w->at->dialect == DIALECT_MYSQL &&
+			       !w->at->read_committed;
 	if (in->n_rows != 1) {
 		rc = key_lookup_read(w, in, how, img);
 		how.match = MATCH_STORED;

@@ -1170,6 +1170,8 @@ int insert_put_lookup(const struct insert *in, const struct insert_lookup *how,
 		rc = joined ? put_key_equal(in, how, true, b, out)
 			    : put_mysql_matches(in, how, rows, n, b, out);
 	put_predicate(how, out);
+	if (!joined)
+		quote_index_order(out, t, u->columns, u->n);
 	insert_put_lookup_lock(in, how->locks, out);
 	buf_put_text(out, lateral ? " OFFSET 0) treaty_r" : "");
 	return rc;

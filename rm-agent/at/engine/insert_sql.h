@@ -110,7 +110,8 @@ enum insert_match {
 struct insert_lookup {
 	const struct unique *key;
 	enum insert_match match;
-	bool locks;        /* on MySQL every lookup does */
+	bool locks;            /* on MySQL every lookup does */
+	bool one_key_suffices; /* if it finds a row for each row of values */
 	bool indexed_only; /* rows that a partial index leaves out are not needed */
 };
 

@@ -16,7 +16,7 @@ static void put_select(struct work *w, struct buf *sql,
 	buf_put_text(sql, " FROM ");
 	quote_table(sql, t->dialect, t->schema, t->name);
 	buf_put_text(sql, " WHERE (");
-	image_sql_pin(sql, rows, w->target, BYTES(""));
+	image_sql_search(sql, rows, w->target, BYTES(""));
 	buf_put_text(sql, ") AND ");
 }
 

@@ -145,8 +145,9 @@ static int read_derived(struct work *w, const struct image *img,
 	}
 	buf_put_text(&sql, " FROM ");
 	quote_table(&sql, t->dialect, t->schema, t->name);
+	image_sql_force_key(&sql, w->target);
 	buf_put_text(&sql, " WHERE ");
-	image_sql_pin(&sql, img, w->target, BYTES(""));
+	image_sql_search(&sql, img, w->target, BYTES(""));
 	if (t->dialect == DIALECT_MYSQL)
 		buf_put_text(&sql, MY_ALL_ROWS " FOR UPDATE");
 	if (buf_error(&sql) != OK)

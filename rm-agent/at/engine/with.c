@@ -188,8 +188,9 @@ static void put_returning_select(struct cte_statement *x, const struct part *p,
 	if (p->w.target->cat.temporary)
 		buf_put_text(&x->seen, "TRUE");
 	else
-		image_sql_pin(&x->seen, &p->w.before, p->w.target,
-			      image_sql_qualifier(&source));
+		(again ? image_sql_filter
+		       : image_sql_pin)(&x->seen, &p->w.before, p->w.target,
+					image_sql_qualifier(&source));
 	buf_put_text(&x->seen, "))");
 }
 

@@ -45,18 +45,23 @@ int key_lookup_read(struct work *w, const struct insert *in,
 	const struct unique key = { .columns = t->table->key,
 				    .n = t->table->n_key };
 	const size_t n = in->n_rows > 0 ? in->n_rows : 1;
-	struct image found; /* may have a row several times */
 	int rc = OK;
 
-	image_init(&found, w->arena, t->table);
 	for (size_t i = 0; rc == OK && (i == 0 || i < t->n_uniques); i++) {
+		struct image found; /* may have a row several times */
+
+		image_init(&found, w->arena, t->table);
 		how.key = t->n_uniques > 0 ? &t->uniques[i] : &key;
 		rc = read_by_key(w, in, &how, 0, n, &found);
+		if (rc != OK || found.n_rows == 0)
+			continue;
+		rc = image_read_merge(w->at, img, &found);
+		if (rc == OK)
+			rc = image_read_check_size(w->at, img);
+		if (how.one_key_suffices && i == 0 && img->n_rows == in->n_rows)
+			break;
 	}
-	if (rc != OK || found.n_rows == 0)
-		return rc;
-	rc = image_read_merge(w->at, img, &found);
-	return rc == OK ? image_read_check_size(w->at, img) : rc;
+	return rc;
 }
 
 static bool give_same_keys(const struct insert *in, size_t a, size_t b)

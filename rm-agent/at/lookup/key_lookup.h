@@ -9,7 +9,7 @@
 #include "rm-agent/at/engine/insert_sql.h"
 #include "rm-agent/at/engine/work.h"
 
-/* Adds the rows to *img. `how` gives .match, .locks and .indexed_only. Codes as
+/* Adds the rows to *img. how.key is ignored. Codes as
  * rerun_query(). */
 MUST_CHECK int key_lookup_read(struct work *w, const struct insert *in,
 			       struct insert_lookup how, struct image *img);

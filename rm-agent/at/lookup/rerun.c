@@ -122,7 +122,7 @@ int rerun_query(struct work *w, const struct buf *sql,
 		return image_read_again(w->at, w->target, &found, img);
 	buf_init(&again, &w->arena->as_mem);
 	inserted_put_select(w, &again);
-	image_sql_pin(&again, &found, w->target, BYTES(""));
+	image_sql_search(&again, &found, w->target, BYTES(""));
 	buf_put_text(&again, " FOR UPDATE");
 	return inserted_query(w, &again, &none, img);
 }

@@ -165,6 +165,9 @@ static int make_plan(struct undoing *u)
 					     repairs, &u->migrated, &why);
 	if (rc == OK)
 		rc = plan_new(&u->plan, &u->arena, &u->record, now, &why);
+	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
+		if (u->tables[i].primary)
+			plan_use_primary(u->plan, i);
 	if (rc == E_UNSUPPORTED)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_UNRETRYABLE,
 				   buf_text(&why));

@@ -255,6 +255,7 @@ static int undo_image_query(struct work *w)
 	image_sql_list(&sql, w->target, BYTES(""));
 	buf_put_text(&sql, " FROM ");
 	quote_table(&sql, t->dialect, t->schema, t->name);
+	image_sql_force_key(&sql, w->target);
 	buf_put_text(&sql, " WHERE ");
 	image_sql_pin(&sql, &w->before, w->target, BYTES(""));
 	if (t->dialect == DIALECT_MYSQL)
@@ -427,8 +428,8 @@ int selection_text(struct work *w, const struct selection *s, struct bytes *out)
 	} else {
 		buf_put_text(&sql, " WHERE (");
 	}
-	image_sql_pin(&sql, &w->before, w->target,
-		      image_sql_qualifier(&source));
+	(s->form == SELECTION_BY_KEY ? image_sql_pin : image_sql_filter)(
+		&sql, &w->before, w->target, image_sql_qualifier(&source));
 	buf_put_text(&sql, s->form == SELECTION_FILTERED ? ") + 0 " : ") ");
 	buf_put(&sql, (struct bytes){ text + end, own.at + own.len - end });
 	if (buf_error(&sql) != OK)

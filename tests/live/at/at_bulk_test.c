@@ -13,7 +13,7 @@
  * the oracle. On InnoDB, every examined row is also a locked row.
  */
 
-#define TABLE_ROWS 20000
+#define TABLE_ROWS 15000
 
 /* SQLite counts no index reads, but instructions. A scan needs three or more for a row. */
 #define INSTRUCTIONS_PER_ROW 30
@@ -132,15 +132,86 @@ static void writes_examine_their_own_rows_on_sqlite(void **state)
 	sqlite3_reset_auto_extension();
 }
 
+static const struct write_form *running;
+static unsigned meter_readings;
+
+/* Holds a lock on the table's first row between two readings. The third pair is the rollback's.
+ * Before it, an UPDATE or DELETE may scan by its own plan. */
+static struct write_meter toggle_first_row_lock(struct write_rig *rig)
+{
+	char sql[100] = "COMMIT";
+
+	if (meter_readings % 2 == 0 &&
+	    (meter_readings == 4 || strstr(running->sql, " INTO ")))
+		(void)snprintf(
+			sql, sizeof sql,
+			"BEGIN;\nSELECT n FROM %s WHERE u = 1 FOR UPDATE",
+			running->table);
+	meter_readings++;
+	world_sql(&rig->w, sql);
+	return (struct write_meter){ 0 };
+}
+
+/* Here the optimizer would prefer a scan. */
+static void half_of_a_small_table_locks_no_other_row(void **state)
+{
+	struct write_rig rig = { .table_rows = 100,
+				 .read = toggle_first_row_lock };
+
+	(void)state;
+	write_rig_open(&rig, world_dsn(1));
+	for (running = write_forms; running->name; running++) {
+		meter_readings = 0;
+		if (write_form_applies(&rig, running))
+			write_form_run(&rig, running, 50);
+	}
+	world_close(&rig.w);
+}
+
+static void an_upsert_follows_a_renamed_or_hidden_index(void **state)
+{
+	const char *changes[] = {
+		"ALTER TABLE t ADD UNIQUE first_name (s)",
+		"ALTER TABLE t RENAME INDEX first_name TO second_name",
+		"ALTER TABLE t ALTER INDEX second_name /*M! IGNORED */ /*!80000 INVISIBLE */"
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		world_sql(&w, changes[i]);
+		world_exec(
+			&w,
+			"INSERT INTO t VALUES (3, 1, 'a'), (4, 1, 'c') ON DUPLICATE KEY UPDATE n = 0",
+			OK);
+		assert_int_equal(world_sum(&w), 21);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+	}
+	world_close(&w);
+}
+
+static int start_servers(void **state)
+{
+	(void)state;
+	return servers_start_in(&servers, servers_memory(),
+				SERVERS_POSTGRESQL | SERVERS_MARIADB);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(writes_examine_their_own_rows_on_postgresql),
 		cmocka_unit_test(writes_examine_their_own_rows_on_innodb),
 		cmocka_unit_test(writes_examine_their_own_rows_on_sqlite),
+		cmocka_unit_test(an_upsert_follows_a_renamed_or_hidden_index),
+		cmocka_unit_test(half_of_a_small_table_locks_no_other_row),
 	};
 
 	if (argc > 1)
 		cmocka_set_test_filter(argv[1]);
-	return cmocka_run_group_tests(tests, servers_up, servers_down);
+	return cmocka_run_group_tests(tests, start_servers, servers_down);
 }

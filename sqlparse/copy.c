@@ -91,6 +91,7 @@ static size_t lifted_number(const struct sql_binds *b, const struct token *t)
 static int copy_param(const struct sql_script *s, size_t was,
 		      struct sql_binds *binds, struct buf *out)
 {
+	const size_t known = binds->n;
 	size_t number = 0;
 	struct bytes type = { 0 };
 	int rc = rebind(binds, s->dialect, was, &number);
@@ -102,7 +103,9 @@ static int copy_param(const struct sql_script *s, size_t was,
 	if (s->dialect == SQL_MYSQL && type.data)
 		buf_printf(out, "CAST(? AS %.*s)", (int)type.len,
 			   (const char *)type.data);
-	else if (s->dialect == SQL_MYSQL)
+	/* SQLite needs quadratic time for numbered parameters; "?" takes the next number. */
+	else if (s->dialect == SQL_MYSQL ||
+		 (s->dialect == SQL_SQLITE && known >= 100 && binds->n > known))
 		buf_put_char(out, '?');
 	else if (type.data)
 		buf_printf(out, "($%zu::%.*s)", number, (int)type.len,

@@ -12,14 +12,14 @@
  * Measures the CPU time of every form of write, in the server and in the agent, beside plain
  * SQL. The coordinator is in the process and holds no locks. SQLite's time is the agent's.
  *
- *   bench_bulk [postgresql|mariadb|mysql|sqlite [PART OF A FORM'S NAME]]
+ *   [FORMS=REGEX] bench_bulk [postgresql|mariadb|mysql|sqlite]
  */
 
 static const struct {
 	int rows, runs; /* the cheapest run counts */
 } sizes[] = { { 1, 3 }, { 100, 2 }, { 1000, 2 }, { 9000, 1 } };
 
-static const char *only_server, *only_form;
+static const char *only_server;
 static clockid_t server_clocks[16];
 static size_t n_server_clocks;
 
@@ -114,7 +114,7 @@ static void measure_form(struct write_rig *rig, const struct write_form *form)
 
 static void measure_server(const char *name, int which, const char *dsn)
 {
-	struct write_rig rig = { .table_rows = 50000, .read = read_clocks };
+	struct write_rig rig = { .table_rows = 20000, .read = read_clocks };
 
 	if (only_server && strcmp(only_server, name) != 0)
 		return;
@@ -125,7 +125,7 @@ static void measure_server(const char *name, int which, const char *dsn)
 	       "|---|---|---|---|---|---|---|---|---|\n",
 	       name);
 	for (const struct write_form *f = write_forms; f->name; f++)
-		if (write_form_applies(&rig, f) && strstr(f->name, only_form))
+		if (write_form_applies(&rig, f))
 			measure_form(&rig, f);
 	world_close(&rig.w);
 	servers_stop(&servers);
@@ -147,6 +147,5 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(measure_all) };
 
 	only_server = argc > 1 ? argv[1] : NULL;
-	only_form = argc > 2 ? argv[2] : "";
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

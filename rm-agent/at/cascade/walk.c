@@ -207,6 +207,7 @@ static int probe_children(struct walk *k)
 		arena_array(w->arena, k->n_steps, sizeof *stmts);
 	struct db_result *results =
 		arena_array(w->arena, k->n_steps, sizeof *results);
+	const bool postgres = w->at->dialect == DIALECT_POSTGRES;
 	size_t done = 0, kept = 0;
 	int rc;
 
@@ -216,9 +217,14 @@ static int probe_children(struct walk *k)
 		struct buf sql;
 
 		buf_init(&sql, &w->arena->as_mem);
-		buf_put_text(&sql, "SELECT 1");
+		/* For a bare LIMIT 1, PostgreSQL would merge with the child's whole index. */
+		buf_put_text(
+			&sql,
+			postgres ? "WITH treaty_any AS MATERIALIZED (SELECT 1"
+				 : "SELECT 1");
 		buf_put(&sql, k->steps[i].join);
-		buf_put_text(&sql, " LIMIT 1");
+		buf_put_text(&sql, postgres ? ") TABLE treaty_any LIMIT 1"
+					    : " LIMIT 1");
 		/* A plain read of InnoDB misses rows newer than its snapshot.
 		 * PostgreSQL fails the DELETE if the snapshot hides a child. */
 		if (w->at->dialect == DIALECT_MYSQL)

@@ -374,11 +374,8 @@ static void put_key_subquery(struct buf *out, const struct key_rows *rows)
 	put_key_columns(out, rows);
 	buf_put_text(out, " IN (SELECT * FROM ");
 	put_key_values(out, rows);
-	/* Always true, but the planner expects one key in 200 to pass, and so chooses the index. */
 	if (image_sql_may_probe(rows->target))
-		buf_put_text(
-			out,
-			" WHERE pg_catalog.num_nulls(treaty_k.column1) = 0");
+		buf_put_text(out, FEW_KEYS("treaty_k"));
 	buf_put_char(out, ')');
 }
 

@@ -244,7 +244,10 @@ static void put_key_condition(struct expression_lookup *l,
 			     row == from ? "* FROM (VALUES (" : "), (");
 		put_new_entry(l, key, row);
 	}
-	buf_put_text(&l->sql, ")) AS treaty_v)");
+	buf_printf(&l->sql, ")) AS treaty_v%s)",
+		   image_sql_may_probe(l->in->target) && !key->nulls_equal
+			   ? FEW_KEYS("treaty_v")
+			   : "");
 }
 
 /* ---- running it ---- */

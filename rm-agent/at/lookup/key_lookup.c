@@ -28,6 +28,8 @@ static int read_by_key(struct work *w, const struct insert *in,
 		rc = insert_put_lookup(in, how, rows, n, &binds, &sql);
 		rc = rc == OK ? rerun_query(w, &sql, &binds, how->locks, &found)
 			      : at_fail(w->at, rc, "out of memory");
+		if (in->reads_before_late && how->locks) /* it reads no rows */
+			break;
 		img->n_more = w->target->n_more;
 		for (size_t i = 0; rc == OK && i < found.n_rows; i++)
 			if (image_add(img, found.rows[i].values,

@@ -160,10 +160,15 @@ static void half_of_a_small_table_locks_no_other_row(void **state)
 
 	(void)state;
 	write_rig_open(&rig, world_dsn(1));
+	world_exec(&rig.w, "SET innodb_lock_wait_timeout = 1", OK);
 	for (running = write_forms; running->name; running++) {
+		/* MySQL scans a table that has only key columns, from a third of its rows on. */
+		bool few = !db_is_mariadb(rig.w.eye) &&
+			   strcmp(running->table, "all_key") == 0;
+
 		meter_readings = 0;
 		if (write_form_applies(&rig, running))
-			write_form_run(&rig, running, 50);
+			write_form_run(&rig, running, few ? 10 : 50);
 	}
 	world_close(&rig.w);
 }

@@ -3,6 +3,7 @@
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
 
+#include <regex.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -41,6 +42,9 @@ static const struct fixture {
 	  "(id int PRIMARY KEY, u int UNIQUE, n int, up int, FOREIGN KEY (up) REFERENCES tree (id) ON DELETE CASCADE);\nCREATE INDEX tree_up ON tree (up)",
 	  "i, i, 0, NULL", NULL },
 	{ "all_key", "(u int, n int, PRIMARY KEY (u, n))", "i, 0", NULL },
+	{ "folded",
+	  "(s varchar(20), u int PRIMARY KEY, n int);\nCREATE UNIQUE INDEX folded_s ON %t ((lower(s)))",
+	  "s, i, 0", NULL },
 	{ "parent",
 	  "(id int PRIMARY KEY, u int UNIQUE, n int);\n"
 	  "CREATE TABLE child (id int PRIMARY KEY, p int,"
@@ -91,12 +95,21 @@ const struct write_form write_forms[] = {
 	  "INSERT INTO %t VALUES {('k%h', %z, 1)} ON CONFLICT (s) WHERE n >= 0 DO UPDATE SET n = 2" },
 	{ "upsert SELECT, other collation", "latin", "my",
 	  "INSERT INTO %t SELECT s, i, 1" HALF_NEW " %U" },
+	{ "upsert, expression index", "folded", "ps",
+	  "INSERT INTO %t VALUES {('K%h', %z, 1)} ON CONFLICT (lower(s)) DO UPDATE SET n = 2" },
+	{ "upsert, expression index", "folded", "y",
+	  "INSERT INTO %t VALUES {('K%h', %z, 1)} %U" },
+	{ "upsert, date function", "by_day", ALL,
+	  "INSERT INTO %t VALUES {(CURRENT_DATE, %z, %h, 1)} %U" },
 	{ "upsert SELECT", "by_int", ALL,
 	  "INSERT INTO %t SELECT i, i, 1" HALF_NEW " %U" },
 	{ "upsert SELECT, composite key", "by_pair", ALL,
 	  "INSERT INTO %t SELECT 1, s, i, 1" HALF_NEW " %U" },
 	{ "DO NOTHING", "by_int", "ps",
 	  "INSERT INTO %t VALUES {(%h, %h, 1)} ON CONFLICT DO NOTHING" },
+	{ "DO NOTHING SELECT, generated key", "by_serial", "ps",
+	  "INSERT INTO %t (u, n) SELECT i, 1" HALF_NEW
+	  " ON CONFLICT DO NOTHING" },
 	{ "INSERT IGNORE", "by_int", "my",
 	  "INSERT IGNORE INTO %t VALUES {(%h, %h, 1)}" },
 	{ "REPLACE", "by_int", "mys", "REPLACE INTO %t VALUES {(%h, %h, 1)}" },
@@ -130,6 +143,10 @@ const struct write_form write_forms[] = {
 	{ "DELETE, subquery, composite key", "by_ints", ALL,
 	  "DELETE FROM %t" LAST_ROWS
 	  " AND EXISTS (SELECT 1 FROM numbers WHERE i = id)" },
+	{ "DELETE, outer join", "by_int", "my",
+	  "DELETE a FROM numbers LEFT JOIN %t a ON id = i WHERE i > %o AND i <= %z + 1" },
+	{ "DELETE, two aliases", "by_int", "my",
+	  "DELETE a, b FROM %t a, %t b WHERE a.u > %o AND b.id = a.id" },
 	{ "DELETE, cascade", "parent", ALL, "DELETE FROM %t" LAST_ROWS },
 	{ 0 },
 };
@@ -270,8 +287,17 @@ void write_rig_open(struct write_rig *rig, const char *dsn)
 bool write_form_applies(const struct write_rig *rig,
 			const struct write_form *form)
 {
+	const char *wanted = getenv("FORMS");
 	struct db *db = rig->w.eye;
+	regex_t pattern;
+	bool selected;
 
+	assert_int_equal(regcomp(&pattern, wanted ? wanted : ".", REG_EXTENDED),
+			 0);
+	selected = regexec(&pattern, form->name, 0, NULL, 0) == 0;
+	regfree(&pattern);
+	if (!selected)
+		return false;
 	if (rig->w.dialect == DIALECT_POSTGRES)
 		return strpbrk(form->servers,
 			       db_facts(db).version >= 170000 ? "pP" : "p");

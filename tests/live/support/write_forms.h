@@ -35,6 +35,7 @@ struct write_rig {
 };
 
 void write_rig_open(struct write_rig *rig, const char *dsn);
+/* The environment variable FORMS, an extended regular expression, selects forms by name. */
 bool write_form_applies(const struct write_rig *rig,
 			const struct write_form *form);
 

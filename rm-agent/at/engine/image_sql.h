@@ -24,9 +24,10 @@
 /* The most rows in one chain of OR terms, which the server evaluates for each of them. */
 #define KEY_CHAIN_MAX 100
 
-/* PostgreSQL: a clause for a subquery of keys. It is always true, but the planner expects one key
- * in 200 to pass, and so chooses the index. */
-#define FEW_KEYS(table) " WHERE pg_catalog.num_nulls(ROW(" table ".*)) = 0"
+/* PostgreSQL: a clause for VALUES with keys. It is always true, but the planner expects five keys
+ * to pass: few enough for an index, and enough for a hash join where there is none. */
+#define FEW_KEYS(table)                                                        \
+	" WHERE pg_catalog.num_nulls(ROW(" table ".*)) IN (0, 1, 2, 3, 4)"
 
 /* A statement of one table, and what to read it with. */
 struct image_source {

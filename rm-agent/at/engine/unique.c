@@ -193,6 +193,9 @@ static int add_expression_key(struct target *t, const struct db_result *r,
 		*part = buf_bytes(&sql);
 		rc = buf_error(&sql);
 	}
+	if (dialect == DIALECT_MYSQL &&
+	    bytes_equal(db_value(r, from, 2).data, BYTES("1")))
+		key->index = db_value(r, from, 0).data;
 	key->nulls_equal =
 		dialect == DIALECT_POSTGRES &&
 		bytes_equal(db_value(r, from, 2).data, BYTES("true"));

@@ -270,6 +270,7 @@ static int read_by_expressions(struct work *w, const struct insert *in,
 			       const struct expression_key *key, bool locks,
 			       struct image *img)
 {
+	const struct table *t = w->target->table;
 	struct image found; /* may have a row several times */
 	int rc = OK;
 
@@ -283,7 +284,14 @@ static int read_by_expressions(struct work *w, const struct insert *in,
 		if (in->n_rows == 0 &&
 		    insert_put_with(in, "", &l.binds, &l.sql) != OK)
 			l.sql.error = E_NOMEM;
-		inserted_put_select(w, &l.sql);
+		image_sql_select(&l.sql, w->target);
+		quote_table(&l.sql, t->dialect, t->schema, t->name);
+		if (key->index.len > 0) {
+			buf_put_text(&l.sql, " FORCE INDEX (");
+			quote_name(&l.sql, t->dialect, key->index);
+			buf_put_char(&l.sql, ')');
+		}
+		buf_put_text(&l.sql, " WHERE ");
 		put_key_condition(&l, key, from,
 				  to < in->n_rows ? to : in->n_rows);
 		insert_put_lookup_lock(in, locks, &l.sql);

@@ -22,6 +22,7 @@ struct expression_key {
 	const struct key_expression *parts; /* n, and then the predicate */
 	size_t n;
 	const bool *inputs; /* for each column: whether one of them names it */
+	struct bytes index; /* as in struct unique */
 	bool nulls_equal;
 };
 

@@ -198,7 +198,8 @@ static int find_missing_parent(struct work *w, const struct db_result *keys,
 				   SPAN(key_field(&key, i, FK_OPERATOR)),
 				   i + 1);
 		}
-		buf_put_char(&sql, ')');
+		/* An anti join would scan the parent. */
+		buf_put_text(&sql, " OFFSET 0)");
 		if (exclude_own)
 			exclude_own_rows(w, &sql, &key, item);
 	}

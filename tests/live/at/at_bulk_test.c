@@ -80,6 +80,14 @@ static struct write_meter read_rows_examined(struct write_rig *rig)
 	return m;
 }
 
+/* Without a key no index can be forced, and InnoDB may scan for a large share of a table. */
+static bool may_scan(const struct write_rig *rig, const struct write_form *f,
+		     int rows)
+{
+	return rig->w.dialect == DIALECT_MYSQL &&
+	       strcmp(f->table, "keyless") == 0 && rows > rig->table_rows / 50;
+}
+
 /* 1,100 rows are past MariaDB's limit for IN lists, and more than one batch. */
 static void check_every_form(int which)
 {
@@ -97,6 +105,8 @@ static void check_every_form(int which)
 			/* The rest is for the catalog. */
 			double own = 10.0 * sizes[i] + 500;
 
+			if (may_scan(&rig, f, sizes[i]))
+				own += 4 * TABLE_ROWS;
 			assert_true(sizes[i] == 1 || c.rollback.server > 0);
 			/* An image query repeats the statement's own search. */
 			if (c.treaty.server <= 3 * c.plain.server + own &&
@@ -167,7 +177,8 @@ static void half_of_a_small_table_locks_no_other_row(void **state)
 			   strcmp(running->table, "all_key") == 0;
 
 		meter_readings = 0;
-		if (write_form_applies(&rig, running))
+		if (write_form_applies(&rig, running) &&
+		    !may_scan(&rig, running, 50))
 			write_form_run(&rig, running, few ? 10 : 50);
 	}
 	world_close(&rig.w);

@@ -45,6 +45,8 @@ static const struct fixture {
 	{ "folded",
 	  "(s varchar(20), u int PRIMARY KEY, n int);\nCREATE UNIQUE INDEX folded_s ON %t ((lower(s)))",
 	  "s, i, 0", NULL },
+	{ "keyless", "(u int, n int);\nCREATE INDEX keyless_u ON %t (u)",
+	  "i, 0", NULL },
 	{ "parent",
 	  "(id int PRIMARY KEY, u int UNIQUE, n int);\n"
 	  "CREATE TABLE child (id int PRIMARY KEY, p int,"
@@ -148,6 +150,9 @@ const struct write_form write_forms[] = {
 	{ "DELETE, two aliases", "by_int", "my",
 	  "DELETE a, b FROM %t a, %t b WHERE a.u > %o AND b.id = a.id" },
 	{ "DELETE, cascade", "parent", ALL, "DELETE FROM %t" LAST_ROWS },
+	{ "INSERT, no key", "keyless", ALL, "INSERT INTO %t VALUES {(%z, 1)}" },
+	{ "UPDATE, no key", "keyless", ALL, "UPDATE %t SET n = 1" LAST_ROWS },
+	{ "DELETE, no key", "keyless", ALL, "DELETE FROM %t" LAST_ROWS },
 	{ 0 },
 };
 

@@ -98,17 +98,20 @@ static int read_reference(struct work *w)
 	const struct image_source source = { .script = w->script, .st = w->st };
 	const struct bytes from = sql_text(w->script, w->st->from.span);
 	const struct table *t = w->target->table;
+	size_t required = t->n_key ? t->key[0] : 0; /* a NOT NULL column */
 	struct buf matched;
 	int rc;
 
+	while (required < t->n_columns && t->columns[required].nullable)
+		required++;
 	/* LIMIT also counts the rows without a partner. */
-	if (w->st->limit.span.len || t->n_key == 0 ||
+	if (w->st->limit.span.len || required == t->n_columns ||
 	    !(glance_contains(from, "LEFT") || glance_contains(from, "RIGHT")))
 		return work_read_before(w);
 	buf_init(&matched, &w->arena->as_mem);
 	buf_put(&matched, image_sql_qualifier(&source));
 	buf_put_char(&matched, '.');
-	quote_name(&matched, t->dialect, t->columns[t->key[0]].name);
+	quote_name(&matched, t->dialect, t->columns[required].name);
 	buf_put_text(&matched, " IS NOT NULL");
 	if (buf_error(&matched) != OK)
 		return at_fail(w->at, E_NOMEM, "out of memory");

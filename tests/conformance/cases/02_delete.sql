@@ -94,6 +94,10 @@ DELETE FROM account USING account JOIN other o ON o.acc = account.id WHERE o.x =
 -- on: mariadb
 -- expect: protected, delete, other
 DELETE o FROM account a LEFT JOIN other o ON o.acc = a.id AND a.id = 1
+-- case: deletes on the outer side, without a key
+-- on: mariadb
+-- expect: protected, delete, login_role
+DELETE r FROM login l LEFT JOIN login_role r ON r.login = l.id
 -- case: two aliases of one table
 -- on: mariadb
 -- expect: protected, delete, account

@@ -4,6 +4,11 @@ CREATE TABLE login (id int AUTO_INCREMENT PRIMARY KEY, site int NOT NULL DEFAULT
 -- on: mysql
 CREATE UNIQUE INDEX login_email ON login (site, (lower(nullif(email, ''))));
 CREATE TABLE daily (day date DEFAULT (least(curdate(), '2020-01-01')), page varchar(30) DEFAULT 'home', n int, PRIMARY KEY (day, page));
+CREATE TABLE login_role (role int, login int NOT NULL);
+
+-- fill: test.login_role
+DELETE FROM login_role;
+INSERT INTO login_role VALUES (NULL, 1), (NULL, 1), (2, 9);
 
 -- fill: test.login
 DELETE FROM login;

@@ -53,6 +53,14 @@ static int open_set(struct work *w, struct keyless *k, const struct image *rows,
 	return read_set(w, k, &k->set);
 }
 
+static bool is_all_null(const struct table *t, const struct row *row)
+{
+	for (size_t c = 0; c < t->n_columns; c++)
+		if (row->values[c].type != VALUE_NULL)
+			return false;
+	return true;
+}
+
 int keyless_read_before(struct work *w, struct keyless *k, const bool *assigned)
 {
 	const struct catalog_table *cat = &w->target->cat;
@@ -85,7 +93,11 @@ int keyless_read_before(struct work *w, struct keyless *k, const bool *assigned)
 				       "out of memory for an image");
 	}
 	for (size_t i = 0; i < counts.n; i++)
-		if (counts.list[i].after == 0)
+		/* An outer join gives such a row where the table has none. */
+		if (w->st->from.span.len &&
+		    is_all_null(cat->table, counts.list[i].row))
+			k->n_distinct--;
+		else if (counts.list[i].after == 0)
 			return refuse_keyless(
 				w, "a row cannot be found again by its values");
 	return OK;

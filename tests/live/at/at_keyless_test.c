@@ -230,6 +230,8 @@ static void test_duplicates_come_back_in_their_number(void **state)
 		  "INSERT INTO l VALUES (2, 'b', 7, 1);\nDELETE FROM lp WHERE id = 2;\nINSERT INTO lp VALUES (2);\nINSERT INTO l VALUES (2, 'b', 7, 1)" },
 		{ ON_MY, "DELETE FROM l WHERE n = 7 LIMIT 2" },
 		{ ON_MY, "UPDATE l SET n = 8 WHERE n = 7 LIMIT 1" },
+		{ ON_MY, "DELETE l FROM lp LEFT JOIN l ON lp.id = l.lp" },
+		{ ON_MY, "UPDATE lp LEFT JOIN l ON lp.id = l.lp SET n = 0" },
 		{ ON_MY, "DELETE l FROM l JOIN lp ON lp.id >= l.lp" },
 		{ ON_MY, "UPDATE l JOIN lp ON lp.id >= l.lp SET n = n + 10" },
 		{ ON_PG,

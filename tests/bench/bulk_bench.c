@@ -4,7 +4,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -19,7 +21,7 @@ static const struct {
 	int rows, runs; /* the cheapest run counts */
 } sizes[] = { { 1, 3 }, { 100, 2 }, { 1000, 2 }, { 9000, 1 } };
 
-static const char *only_server;
+static const char *chosen_servers;
 static clockid_t server_clocks[16];
 static size_t n_server_clocks;
 
@@ -116,7 +118,7 @@ static void measure_server(const char *name, int which, const char *dsn)
 {
 	struct write_rig rig = { .table_rows = 20000, .read = read_clocks };
 
-	if (only_server && strcmp(only_server, name) != 0)
+	if (!strstr(chosen_servers, name))
 		return;
 	assert_int_equal(servers_start_in(&servers, servers_memory(), which),
 			 0);
@@ -145,7 +147,28 @@ static void measure_all(void **state)
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(measure_all) };
+	int failed, status, c;
+	FILE *output;
+	pid_t child;
 
-	only_server = argc > 1 ? argv[1] : NULL;
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	if (argc > 1) {
+		chosen_servers = argv[1];
+		return cmocka_run_group_tests(tests, NULL, NULL);
+	}
+	/* MySQL takes as long as the others together, so it runs beside them. */
+	output = tmpfile();
+	child = fork();
+	REQUIRE(output && child >= 0);
+	if (child == 0)
+		(void)dup2(fileno(output), STDOUT_FILENO);
+	chosen_servers = child == 0 ? "mysql" : "postgresql mariadb sqlite";
+	failed = cmocka_run_group_tests(tests, NULL, NULL);
+	if (child > 0) {
+		failed |= waitpid(child, &status, 0) < 0 || status != 0;
+		(void)fseek(output, 0, SEEK_SET);
+		while ((c = getc(output)) != EOF)
+			putchar(c);
+	}
+	(void)fclose(output);
+	return failed;
 }

@@ -1,23 +1,45 @@
 #include "tc/door/seata/shared.h"
 
+#include "base/bytes.h"
 #include "base/common_key.h"
 
 #define POSTGRESQL "jdbc:postgresql:"
 
-/* Parses the entry at *at and advances. Splits at the last '=', because a URL may
- * contain others. False at the end. */
+/*
+ * The offset of the '=' that ends an entry's URL, or `len`. Both sides may contain others:
+ * the URL in "?name=value" and "address=(host=db)", and MariaDB's server id is base64.
+ */
+static size_t url_len(const char *entry, size_t len)
+{
+	bool in_parentheses = false, in_parameter_name = false;
+
+	for (size_t i = 0; i < len; i++) {
+		const char c = entry[i];
+
+		if (c == '(' || c == ')')
+			in_parentheses = c == '(';
+		else if (c == '?' || c == '&')
+			in_parameter_name = true;
+		else if (c == '=' && in_parameter_name)
+			in_parameter_name = false;
+		else if (c == '=' && !in_parentheses && entry[i + 1] != '(')
+			return i;
+	}
+	return len;
+}
+
+/* Parses the entry at *at and advances. False at the end. */
 static bool next_entry(const char **at, struct bytes *url,
 		       struct bytes *resource)
 {
 	const char *entry = *at + strspn(*at, " \t\n");
 	size_t len = strcspn(entry, " \t\n");
-	const char *equals = len ? memrchr(entry, '=', len) : NULL;
-	size_t n = equals ? (size_t)(equals - entry) : len;
+	size_t n = url_len(entry, len);
 
 	*at = entry + len;
 	*url = (struct bytes){ (const uint8_t *)entry, n };
 	*resource = (struct bytes){ (const uint8_t *)entry + n + 1,
-				    equals ? len - n - 1 : 0 };
+				    n < len ? len - n - 1 : 0 };
 	return len > 0;
 }
 
@@ -28,14 +50,26 @@ static bool begins(struct bytes url, const char *with)
 	return url.len > len && memcmp(url.data, with, len) == 0;
 }
 
+/* Detects a list that is separated by commas or semicolons. */
+static bool has_separator(struct bytes resource)
+{
+	for (size_t i = 0; i < resource.len; i++)
+		if ((resource.data[i] == ',' || resource.data[i] == ';') &&
+		    (i + 1 == resource.len ||
+		     begins(bytes_from(resource, i + 1), "jdbc:")))
+			return true;
+	return false;
+}
+
 bool seata_shared_check(const char *setting)
 {
 	struct bytes url, resource;
 
-	while (next_entry(&setting, &url, &resource))
-		if (resource.len == 0 ||
+	for (const char *at = setting; next_entry(&at, &url, &resource);)
+		if (resource.len == 0 || has_separator(resource) ||
 		    !(begins(url, POSTGRESQL) || begins(url, "jdbc:mysql:") ||
-		      begins(url, "jdbc:mariadb:")))
+		      begins(url, "jdbc:mariadb:")) ||
+		    !bytes_equal(seata_shared_find(setting, url), resource))
 			return false;
 	return true;
 }
@@ -45,14 +79,33 @@ bool seata_shared_folds(struct bytes url)
 	return !begins(url, POSTGRESQL);
 }
 
+/* NUL at the parameters. Java clients register some host lists with '|' for ','. */
+static uint8_t url_char(struct bytes url, size_t i)
+{
+	if (i == url.len || url.data[i] == '?')
+		return '\0';
+	return url.data[i] == '|' ? ',' : url.data[i];
+}
+
+static bool same_database(struct bytes a, struct bytes b)
+{
+	for (size_t i = 0; url_char(a, i) == url_char(b, i); i++)
+		if (url_char(a, i) == '\0')
+			return true;
+	return false;
+}
+
 struct bytes seata_shared_find(const char *setting, struct bytes url)
 {
-	struct bytes entry, resource;
+	struct bytes entry, resource, found = { 0 };
 
-	while (setting && next_entry(&setting, &entry, &resource))
+	while (setting && next_entry(&setting, &entry, &resource)) {
 		if (bytes_equal(entry, url))
 			return resource;
-	return (struct bytes){ 0 };
+		if (found.len == 0 && same_database(entry, url))
+			found = resource;
+	}
+	return found;
 }
 
 const struct bytes *seata_shared_resources(const char *setting,

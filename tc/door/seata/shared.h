@@ -8,7 +8,9 @@
  * Rules
  * -----
  *  - The operator lists them in a setting of "JDBC-URL=RESOURCE" entries, because a URL
- *    does not determine the resource. The URL must be the one that the client registers.
+ *    does not determine the resource.
+ *  - URL parameters only choose between entries for one database, because clients drop
+ *    some when they register, and keep others (currentSchema).
  *  - An agent receives the list in its welcome message. An agent too old for common keys
  *    is refused, because it would miss the Seata clients' locks.
  *
@@ -20,7 +22,7 @@
 
 /* The URL's resource, borrowed from the setting. Empty if the database is not shared. */
 struct bytes seata_shared_find(const char *setting, struct bytes url);
-/* True if every entry is well-formed and names a supported database. */
+/* True if every entry is well-formed, names a supported database and contradicts no other. */
 bool seata_shared_check(const char *setting);
 /* True if the database's collations may treat different letters as equal. */
 bool seata_shared_folds(struct bytes url);

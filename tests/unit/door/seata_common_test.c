@@ -5,6 +5,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -45,6 +46,67 @@ static void test_the_words_name_databases(void **state)
 	assert_null(seata_shared_resources(NULL, &arena, &n));
 	assert_int_equal(n, 0);
 	arena_fini(&arena);
+}
+
+static void assert_maps(const char *url, const char *registered,
+			const char *resource)
+{
+	char setting[256];
+
+	(void)snprintf(setting, sizeof setting,
+		       "jdbc:mysql://db/shop2=other %s=%s", url, resource);
+	assert_true(seata_shared_check(setting));
+	if (!bytes_equal(seata_shared_find(setting, bytes_of(registered)),
+			 bytes_of(resource)))
+		fail_msg("%s is not shared by %s", registered, setting);
+	assert_int_equal(
+		seata_shared_find(setting, BYTES("jdbc:mysql://db/sho")).len,
+		0);
+}
+
+static void test_every_url_maps_to_every_resource(void **state)
+{
+	/* As configured, and as a client registers it. */
+	static const char *const urls[][2] = {
+		{ "jdbc:mariadb://db/shop", "jdbc:mariadb://db/shop" },
+		{ "jdbc:mysql://db/shop?useSSL=false&a=b",
+		  "jdbc:mysql://db/shop" },
+		{ "jdbc:mysql://address=(host=db)(port=1)/shop",
+		  "jdbc:mysql://address=(host=db)(port=1)/shop" },
+		{ "jdbc:mysql:loadbalance://a,b/shop",
+		  "jdbc:mysql:loadbalance://a|b/shop" },
+		{ "jdbc:postgresql://db/shop",
+		  "jdbc:postgresql://db/shop?currentSchema=s" },
+		{ "jdbc:postgresql://db/shop?ssl=true&currentSchema=s,t",
+		  "jdbc:postgresql://db/shop?currentSchema=s!t" },
+	};
+	static const char *const resources[] = {
+		"shop",
+		"postgresql:7000000000000000001/shop",
+		"mysql:AAAA+BBBB/CCCCDDDDEEEEFFFFG=/shop",
+		"jdbc:mysql://a,b/shop",
+	};
+
+	(void)state;
+	for (size_t u = 0; u < ARRAY_LEN(urls); u++)
+		for (size_t r = 0; r < ARRAY_LEN(resources); r++)
+			assert_maps(urls[u][0], urls[u][1], resources[r]);
+	assert_maps("jdbc:mysql://db/shop2?a=b", "jdbc:mysql://db/shop2?a=b",
+		    "exact");
+}
+
+static void test_an_entry_without_effect_is_refused(void **state)
+{
+	(void)state;
+	assert_false(
+		seata_shared_check("jdbc:mysql://db/a=A,jdbc:mysql://db/b=B"));
+	assert_false(
+		seata_shared_check("jdbc:mysql://db/a=A;jdbc:mysql://db/b=B"));
+	assert_false(
+		seata_shared_check("jdbc:mysql://db/a=A, jdbc:mysql://db/b=B"));
+	assert_false(
+		seata_shared_check("jdbc:mysql://db/a=A jdbc:mysql://db/a=B"));
+	assert_false(seata_shared_check("jdbc:mysql://db/a?useSSL=false"));
 }
 
 /* ---- rows ---- */
@@ -226,6 +288,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_words_name_databases),
+		cmocka_unit_test(test_every_url_maps_to_every_resource),
+		cmocka_unit_test(test_an_entry_without_effect_is_refused),
 		cmocka_unit_test(test_a_row_has_one_lock_for_both),
 		cmocka_unit_test(test_other_rows_stay_free),
 		cmocka_unit_test(test_who_names_no_common_keys_is_refused),

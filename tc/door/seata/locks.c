@@ -199,6 +199,8 @@ int seata_locks(struct arena *arena, struct bytes resource,
 	struct lock_parser l = {
 		.arena = arena, .resource = resource, .style = style, .max = max
 	};
+	const bool last_key_empty =
+		text.len > 0 && text.data[text.len - 1] == ',';
 	size_t n_exclusive, shared = 0;
 	int rc = OK;
 
@@ -207,6 +209,8 @@ int seata_locks(struct arena *arena, struct bytes resource,
 		if (rc == OK && !l.current)
 			rc = E_INVALID;
 	}
+	if (rc == OK && last_key_empty)
+		rc = add_ambiguous_key(&l, BYTES(""));
 	if (rc == OK && style != SEATA_OWN)
 		rc = add_tables(&l, true, &n_exclusive);
 	if (rc == OK && style != SEATA_OWN)

@@ -197,6 +197,8 @@ static void test_the_same_row_is_met_however_it_is_named(void **state)
 		{ "t:12:30,5", "t:12:30" }, /* a ':' in a key */
 		{ "t:q;r:s,x;y:z", "t:x;y:z" },
 		{ "t:,5", "t:" }, /* an empty key */
+		{ "t:a,", "t:" },
+		{ "t:a,;u:1", "t:" },
 	};
 	static const char *const others[][2] = {
 		{ "t:1", "t:2" },

@@ -6,6 +6,7 @@
 #define HEAD_LEN   16
 #define LENGTH_AT  3 /* where the length stands */
 #define LENGTH_END 7
+#define KIND_AT    9
 #define NULL_TEXT  UINT16_MAX
 #define NEWEST     2 /* what is newer is answered like this */
 
@@ -89,6 +90,21 @@ static int read_head(struct bytes all, struct seata_frame *out,
 				    "a frame whose head is damaged");
 	out->body = read_raw(&r, reader_left(&r));
 	return OK;
+}
+
+int seata_frame_skip_aborted(struct bytes in, size_t *used)
+{
+	struct reader r = reader_of(in);
+
+	*used = 0;
+	if (in.len < HEAD_LEN || read_u16(&r) != MAGIC ||
+	    in.data[KIND_AT] != SEATA_ANSWER)
+		return OK;
+	/* No message type or compressed body starts with the magic number. */
+	r = reader_of(bytes_from(in, HEAD_LEN));
+	if (read_u16(&r) == MAGIC)
+		*used = HEAD_LEN;
+	return r.failed ? E_AGAIN : OK;
 }
 
 int seata_frame_take(struct bytes in, size_t max, size_t *used,

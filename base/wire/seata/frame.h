@@ -56,4 +56,11 @@ MUST_CHECK int seata_frame_take(struct bytes in, size_t max, size_t *used,
 size_t seata_frame_begin(struct buf *out, const struct seata_frame *head);
 void seata_frame_end(struct buf *out, size_t begin);
 
+/*
+ * If a Java client's phase two throws, the client sends only the header of its response,
+ * with uninitialized lengths. Sets *used to the size of such a header, or to 0.
+ * E_AGAIN: more input is needed to tell.
+ */
+MUST_CHECK int seata_frame_skip_aborted(struct bytes in, size_t *used);
+
 #endif

@@ -261,12 +261,18 @@ int client_on_input(void *ctx, struct stream *s, struct bytes in, size_t *used)
 	while (rc == OK && !stream_closing(s)) {
 		struct seata_frame f;
 		size_t n;
+		bool aborted; /* the command times out, and is retried */
 
-		rc = seata_frame_take(in, d->config.frame_max, &n, &f, &why);
+		rc = seata_frame_skip_aborted(in, &n);
+		aborted = n > 0;
+		d->base.malformed += aborted;
+		if (rc == OK && !aborted)
+			rc = seata_frame_take(in, d->config.frame_max, &n, &f,
+					      &why);
 		in.data += n;
 		in.len -= n;
 		*used += n;
-		if (rc == OK)
+		if (rc == OK && !aborted)
 			rc = on_frame(c, &f, &why);
 	}
 	if (rc == OK || rc == E_AGAIN)

@@ -431,6 +431,35 @@ static void test_a_first_heartbeat_starts_the_heartbeat_timeout(void **state)
 	assert_silent(&w.tm);
 }
 
+static void test_an_aborted_response_fails_only_its_command(void **state)
+{
+	/* Left in the client's buffer by an earlier frame. */
+	static const uint32_t lengths[] = { 0, 16, 40, 5000, UINT32_MAX };
+	struct seata_heard first;
+	struct buf header;
+
+	(void)state;
+	seata_world_join(&w, "shop", DB);
+	begin(&w.tm, 60000);
+	(void)add_branch(&w.rm, MODE_XA, DB);
+	send_end(&w.tm, SEATA_ROLLBACK);
+	first = command(&w.rm, DB);
+	first.frame.kind = SEATA_ANSWER;
+	buf_init(&header, &mem_heap);
+	(void)seata_frame_begin(&header, &first.frame);
+	begin(&w.tm, 600000);
+	for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
+		buf_set_u32(&header, 3, lengths[i]);
+		seata_write(&w.rm, buf_bytes(&header));
+		seata_world_pump(&w);
+		seata_write(&w.rm, buf_bytes(&header));
+		(void)add_branch(&w.rm, MODE_XA, DB);
+	}
+	buf_fini(&header);
+	seata_world_pass(&w, 45000);
+	assert_int_equal(command(&w.rm, DB).m.branch, first.m.branch);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -446,6 +475,7 @@ int main(void)
 		TEST(test_a_dirty_branch_says_so_and_holds_up_older_ones),
 		TEST(test_the_caller_waits_for_first_attempts_only),
 		TEST(test_the_caller_does_not_wait_for_an_absent_client),
+		TEST(test_an_aborted_response_fails_only_its_command),
 		TEST(test_the_longest_timeout_passes_without_a_heartbeat),
 		TEST(test_a_first_heartbeat_starts_the_heartbeat_timeout),
 	};

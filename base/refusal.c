@@ -123,11 +123,51 @@ static int has_all_members(struct bytes body, struct bytes object,
 	return 1;
 }
 
+/* If the body has `token` at *at after blanks, moves *at past it. */
+static bool skip_token(struct bytes body, size_t *at, struct bytes token)
+{
+	while (*at < body.len && body.data[*at] <= ' ')
+		(*at)++;
+	if (body.len - *at < token.len ||
+	    memcmp(body.data + *at, token.data, token.len) != 0)
+		return false;
+	*at += token.len;
+	return true;
+}
+
+static bool mentions_member(struct bytes body, struct bytes key,
+			    struct bytes value)
+{
+	for (size_t i = 0; i < body.len; i++) {
+		size_t at = i;
+
+		if (body.data[i] == '"' && skip_token(body, &at, key) &&
+		    skip_token(body, &at, BYTES(":")) &&
+		    skip_token(body, &at, value))
+			return true;
+	}
+	return false;
+}
+
+/* For a body that is not JSON: it is gzipped, or spells out each member. */
+static bool may_have_members(struct bytes body, struct bytes object)
+{
+	struct json_walk w;
+	struct bytes key, value;
+
+	if (body.len >= 2 && memcmp(body.data, "\x1f\x8b", 2) == 0)
+		return true;
+	json_walk_init(&w, object);
+	while (json_walk(&w, &key, &value))
+		if (!mentions_member(body, key, value))
+			return false;
+	return true;
+}
+
 int refusals_have(struct bytes list, int status, struct bytes body,
 		  const struct mem *mem)
 {
-	bool object = body.len > 0 && json_valid(body) &&
-		      json_type(body) == JSON_OBJECT;
+	bool valid = body.len > 0 && json_valid(body), doubt = false;
 	struct json_walk w;
 	struct bytes key, item;
 
@@ -139,10 +179,12 @@ int refusals_have(struct bytes list, int status, struct bytes body,
 
 		if (json_type(item) == JSON_NUMBER)
 			rc = status_of(item) == status;
-		else if (object)
+		else if (!valid)
+			doubt = doubt || may_have_members(body, item);
+		else if (json_type(body) == JSON_OBJECT)
 			rc = has_all_members(body, item, mem);
 		if (rc != 0)
 			return rc;
 	}
-	return 0;
+	return doubt ? E_UNKNOWN : 0;
 }

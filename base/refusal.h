@@ -27,7 +27,8 @@
 const char *refusals_wrong(struct bytes list);
 /* Does a body mean anything? */
 bool refusals_read_bodies(struct bytes list);
-/* 1: it is one of them; 0; E_NOMEM. No list has none. */
+/* 1: it is one of them; 0; E_NOMEM. No list has none.
+ * E_UNKNOWN: the body is not valid JSON, but may contain a listed object. */
 MUST_CHECK int refusals_have(struct bytes list, int status, struct bytes body,
 			     const struct mem *mem);
 

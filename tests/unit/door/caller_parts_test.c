@@ -440,6 +440,13 @@ static void expect_refusal(enum command_type type, int http, const char *body,
 
 static void test_services_may_refuse_otherwise(void **state)
 {
+	static const char *const malformed[] = {
+		"\xef\xbb\xbf{\"dtm_result\":\"FAILURE\"}",
+		"{\"dtm_result\" : \"FAILURE\", \"why\": \"refus\xe9\"}",
+		"{\"rate\": NaN, \"dtm_result\": \"FAILURE\"}",
+		"<b>Warning</b>\n{\"dtm_result\":\"FAILURE\"}",
+		"\x1f\x8b\x08",
+	};
 	static const char no[] = "{\"a\":1,\"dtm_r\\u0065sult\":\"FAILURE\"}";
 
 	(void)state;
@@ -456,6 +463,19 @@ static void test_services_may_refuse_otherwise(void **state)
 	expect_refusal(COMMAND_ROLLBACK, 422, "", false,
 		       BRANCH_ROLLBACK_UNRETRYABLE);
 	expect_refusal(COMMAND_CHECK, 200, no, false, BRANCH_ROLLBACKED);
+	/* A refusal that does not parse is never a success. */
+	for (size_t i = 0; i < ARRAY_LEN(malformed); i++) {
+		expect_refusal(COMMAND_COMMIT, 200, malformed[i], false,
+			       BRANCH_COMMIT_RETRYABLE);
+		expect_refusal(COMMAND_CHECK, 200, malformed[i], false,
+			       BRANCH_COMMIT_RETRYABLE);
+		expect_refusal(COMMAND_ROLLBACK, 200, malformed[i], false,
+			       BRANCH_ROLLBACK_RETRYABLE);
+	}
+	expect_refusal(COMMAND_COMMIT, 200, "OK", false, BRANCH_COMMITTED);
+	expect_refusal(COMMAND_COMMIT, 200,
+		       "\xef\xbb\xbf{\"dtm_result\":\"SUCCESS\"}", false,
+		       BRANCH_COMMITTED);
 	/* What was cut off could have said so. */
 	expect_refusal(COMMAND_COMMIT, 200, "{\"a\":", true,
 		       BRANCH_COMMIT_RETRYABLE);

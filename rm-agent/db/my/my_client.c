@@ -169,9 +169,14 @@ static int fetch(struct my_db *m, MYSQL_STMT *stmt, struct arena *arena,
 		mysql_free_result(meta);
 	(void)mysql_stmt_free_result(stmt);
 	myclient_unbind_result(stmt);
-	/* CALL: a status follows its rows. */
-	while (mysql_more_results(m->conn) && mysql_stmt_next_result(stmt) == 0)
+	/* CALL: further rows follow, and then a status or an error. */
+	while (mysql_more_results(m->conn)) {
+		if (mysql_stmt_next_result(stmt) != 0 ||
+		    (mysql_stmt_field_count(stmt) > 0 &&
+		     myclient_stmt_store(stmt)))
+			return rc == OK ? stmt_fail(m, stmt) : rc;
 		(void)mysql_stmt_free_result(stmt);
+	}
 	return rc;
 }
 
@@ -231,7 +236,8 @@ static int fetch_text(struct my_db *m, struct arena *arena,
 	mysql_free_result(rows);
 	while (mysql_more_results(m->conn) && mysql_next_result(m->conn) == 0)
 		mysql_free_result(mysql_store_result(m->conn));
-	return rc;
+	/* A CALL or a batch can fail after its first result. */
+	return rc == OK && mysql_errno(m->conn) != 0 ? conn_fail(m) : rc;
 }
 
 /* ---- the transport ---- */

@@ -107,18 +107,91 @@ static int not_ours(struct treaty_msg *m)
 			  treaty_msg_xid(m));
 }
 
+/* ---- work that ends the transaction and begins another ---- */
+
+/* Leaves a tag that ends with the transaction. Rereading the barrier row would
+ * not do, because the work may change the role or the search path. */
+static int tag_transaction(struct db *db)
+{
+	return db_command(db, db_pg(db) ? "SET LOCAL treaty.message = 'open'"
+					: "SAVEPOINT treaty_message");
+}
+
+static bool still_tagged(struct db *db)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES("SELECT 1 WHERE pg_catalog.current_setting("
+			     "'treaty.message', true) = 'open'")
+	};
+	struct db_result r;
+	struct arena arena;
+	bool tagged;
+
+	if (!db_pg(db))
+		return db_release(db, "treaty_message") == OK;
+	arena_init(&arena, &mem_heap, 0);
+	tagged = db_exec(db, &stmt, &arena, &r) == OK && r.n_rows == 1;
+	arena_fini(&arena);
+	return tagged;
+}
+
+/* Without the tag, the work may commit only if the barrier row has survived. */
+static int check_row(struct treaty_msg *m, struct db *db)
+{
+	enum treaty_barrier_verdict verdict = TREATY_BARRIER_RUN;
+	const struct treaty_barrier b = message_barrier(m);
+	int rc = barrier_call(db, &b, &verdict);
+
+	if (rc != OK)
+		return rc;
+	if (verdict != TREATY_BARRIER_DUPLICATE)
+		return agent_fail(
+			E_STATE,
+			"message %s: its local transaction was rolled back "
+			"during the work; prepare a new message",
+			treaty_msg_xid(m));
+	m->tied = true;
+	return OK;
+}
+
+/* Rolls back, and then asks as a check-back would. */
+static bool may_have_committed(struct treaty_msg *m, struct db *db)
+{
+	const struct treaty_barrier b = message_barrier(m);
+	enum treaty_prepared found;
+
+	return db_rollback(db) != OK ||
+	       barrier_query(db, &b, NULL, &found) != OK ||
+	       found != TREATY_PREPARED_ABORTED;
+}
+
 /* ---- the way ---- */
 
 static int run_work(struct treaty_msg *m, struct db *db, const struct work *w)
 {
-	int rc;
+	bool tagged;
+	int rc = tag_transaction(db);
 
+	if (rc != OK)
+		return give_up(m, db,
+			       db_failed(m, db, rc,
+					 "beginning its local transaction"));
 	agent_error_clear();
 	rc = work(w, db);
 	if (db_state(db) == DB_IDLE || db_state(db) == DB_GONE)
 		return not_ours(m);
+	tagged = still_tagged(db);
+	if (rc == OK && db_state(db) == DB_GONE) {
+		m->tied = true;
+		return db_failed(m, db, E_UNKNOWN,
+				 "committing its local transaction");
+	}
+	if (rc == OK && !tagged)
+		rc = check_row(m, db);
 	if (rc == OK)
 		return reserve_and_commit(m, db);
+	if (!tagged && may_have_committed(m, db))
+		return not_ours(m);
 	/* It is an addition that is unknown, not the outcome. */
 	if (rc == E_UNKNOWN && m->doubtful)
 		rc = E_TIMEOUT;

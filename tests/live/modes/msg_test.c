@@ -305,6 +305,85 @@ static void test_without_a_producer_it_is_dropped_in_time(void **state)
 	assert_int_equal(w->p[0].calls, 0);
 }
 
+/* ---- work that replaces the local transaction ---- */
+
+struct restart {
+	struct cashier c;
+	const char *end;
+	int rc;
+};
+
+static int restart_work(struct restart *r)
+{
+	assert_int_equal(post_pay(&r->c, 10), 0);
+	assert_int_equal(db_command(r->c.db, r->end), OK);
+	assert_int_equal(db_command(r->c.db, "BEGIN"), OK);
+	return r->rc;
+}
+
+static int restart_pg(void *ctx, struct pg_conn *conn)
+{
+	(void)conn;
+	return restart_work(ctx);
+}
+
+static int restart_mysql(void *ctx, struct st_mysql *conn)
+{
+	(void)conn;
+	return restart_work(ctx);
+}
+
+static int restart_sqlite(void *ctx, struct sqlite3 *conn)
+{
+	(void)conn;
+	return restart_work(ctx);
+}
+
+static void expect_restart(struct world *w, const char *end, int returned,
+			   int want, int status)
+{
+	struct treaty_msg *all[CASHIER_KINDS];
+
+	EACH_KIND(kind) {
+		struct restart r = { .end = end, .rc = returned };
+		struct treaty_msg *m;
+		int rc;
+
+		cashier_open(&r.c, kind, cashier_dsn(kind));
+		m = all[kind] = post_prepare(&w->p[kind], w->t, 4000, 10);
+		assert_non_null(m);
+		if (kind == CASHIER_PG)
+			rc = treaty_msg_local_pg(m, r.c.native, restart_pg, &r);
+		else if (kind == CASHIER_MYSQL)
+			rc = treaty_msg_local_mysql(m, r.c.native,
+						    restart_mysql, &r);
+		else
+			rc = treaty_msg_local_sqlite(m, r.c.native,
+						     restart_sqlite, &r);
+		assert_int_equal(rc, want);
+		cashier_close(&r.c);
+	}
+	EACH_KIND(kind) {
+		assert_int_equal(live_settled(w->t, treaty_msg_xid(all[kind])),
+				 status);
+		treaty_msg_free(all[kind]);
+	}
+}
+
+static void test_a_message_follows_its_row_if_the_work_begins_again(
+	void **state)
+{
+	expect_restart(*state, "ROLLBACK", OK, TREATY_E_STATE,
+		       TREATY_STATUS_ROLLBACKED);
+	expect_restart(*state, "ROLLBACK", TREATY_E_DENIED, TREATY_E_DENIED,
+		       TREATY_STATUS_ROLLBACKED);
+	want_moved(0);
+	expect_restart(*state, "COMMIT", OK, OK, TREATY_STATUS_COMMITTED);
+	expect_restart(*state, "COMMIT", TREATY_E_DENIED, TREATY_E_STATE,
+		       TREATY_STATUS_COMMITTED);
+	want_moved(20);
+}
+
 /* ---- a database that dies under the local transaction ---- */
 
 static int crash(struct cashier *c)
@@ -1025,6 +1104,7 @@ int main(int argc, char **argv)
 		OPEN(test_without_a_producer_it_is_dropped_in_time),
 		PREPARED(test_the_question_survives_the_coordinator),
 		OPEN(test_an_unanswered_local_commit_is_found_out),
+		OPEN(test_a_message_follows_its_row_if_the_work_begins_again),
 		OPEN(test_duplicates_have_no_second_effect),
 		OPEN(test_a_refused_delivery_is_a_dead_letter),
 		OPEN(test_a_schedule_ends_in_a_dead_letter),

@@ -58,6 +58,8 @@ struct treaty_tx *agent_tx_outside(struct treaty *t);
  * thread that the transaction is bound to. */
 void agent_tx_open(struct treaty_tx *tx);
 void agent_tx_ended(struct treaty_tx *tx, bool voted_no);
+/* A branch has voted no. */
+bool agent_tx_doomed(const struct treaty_tx *tx);
 
 /* After E_UNKNOWN from a commit or rollback: the coordinator has answered that
  * it is of another life, so asking again, or waiting, will not help. */

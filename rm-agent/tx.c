@@ -698,6 +698,11 @@ void agent_tx_ended(struct treaty_tx *tx, bool voted_no)
 	tx->doomed = tx->doomed || voted_no;
 }
 
+bool agent_tx_doomed(const struct treaty_tx *tx)
+{
+	return tx->doomed;
+}
+
 int agent_verdict(struct treaty *t, const struct agent_prepared *branch,
 		  int *status)
 {

@@ -181,9 +181,9 @@ static int begin(struct treaty_xa *xa, struct treaty_tx *tx,
 	pthread_mutex_lock(&xa->r->lock);
 	xa->gid = *gid;
 	xa->serial = agent_tx_serial(tx);
-	xa->read_only = read_only;
 	xa->doomed = xa->struck = false;
-	xa->mark = (struct xa_mark){ .table = xa->r->table };
+	xa->mark = (struct xa_mark){ .table = xa->r->table,
+				     .read_only = read_only };
 	(void)xa_move(xa, XA_ACTIVE);
 	pthread_mutex_unlock(&xa->r->lock);
 	show_gid(xa);
@@ -270,12 +270,28 @@ static int vote_no_db(struct treaty_xa *xa, int rc, const char *what)
 	return vote_no(xa, rc);
 }
 
+static int ended_by_program(void)
+{
+	return agent_fail(
+		E_STATE,
+		"the program has ended the branch's transaction itself "
+		"(COMMIT or ROLLBACK), or has run RESET ALL: what it "
+		"did is not part of the global transaction");
+}
+
+/* MySQL refuses COMMIT and ROLLBACK in a branch; PostgreSQL obeys. */
+static int check_still_open(struct treaty_xa *xa)
+{
+	return db_dialect(xa->db) == DIALECT_POSTGRES &&
+			       db_state(xa->db) == DB_IDLE
+		       ? ended_by_program()
+		       : OK;
+}
+
 /* May it be prepared at all? OK; else it has voted no, or (E_STATE with the
  * state back at ACTIVE) must be asked again. */
 static int fit(struct treaty_xa *xa)
 {
-	const bool is_pg = db_dialect(xa->db) == DIALECT_POSTGRES;
-
 	switch (db_state(xa->db)) {
 	case DB_BUSY:
 		move(xa, XA_ACTIVE);
@@ -291,18 +307,8 @@ static int fit(struct treaty_xa *xa)
 		return vote_no(xa, agent_fail(E_STATE,
 					      "a statement of the branch has "
 					      "failed; it is rolled back"));
-	case DB_IDLE:
-		if (is_pg)
-			return vote_no(
-				xa,
-				agent_fail(E_STATE,
-					   "the program has ended the branch's "
-					   "transaction itself (COMMIT or "
-					   "ROLLBACK): what it did is not part "
-					   "of the global transaction"));
-		return OK;
 	default:
-		return OK;
+		return check_still_open(xa) == OK ? OK : vote_no(xa, E_STATE);
 	}
 }
 
@@ -467,12 +473,10 @@ static int begin_end(struct treaty_xa *xa, struct treaty_tx **tx)
 
 static int mark(struct treaty_xa *xa, bool *wrote)
 {
-	int rc;
+	int rc = xa->r->server->mark(xa->db, &xa->gid, &xa->mark, wrote);
 
-	*wrote = !xa->read_only;
-	if (xa->read_only)
-		return OK;
-	rc = xa->r->server->mark(xa->db, &xa->gid, &xa->mark, wrote);
+	if (rc == E_ROLLED_BACK)
+		return vote_no(xa, ended_by_program());
 	if (rc == E_UNKNOWN) /* long before the prepare */
 		rc = E_CLOSED;
 	return rc == OK ? OK : vote_no_db(xa, rc, "ending the branch");
@@ -501,6 +505,14 @@ int treaty_xa_end_one_phase(struct treaty_xa *xa)
 		rc = mark(xa, &wrote);
 	if (rc != OK)
 		return rc;
+	if (wrote && agent_tx_doomed(tx))
+		return vote_no(
+			xa,
+			agent_fail(
+				E_STATE,
+				"another branch of %s has failed, "
+				"so this one cannot commit in one phase; it is rolled back",
+				xa->gid.gtrid));
 	return wrote ? one_phase(xa, tx) : end_read_only(xa, tx);
 }
 
@@ -529,9 +541,12 @@ int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 	if (!state_is(xa, XA_ACTIVE))
 		return agent_fail(E_STATE, "no branch is open on this "
 					   "connection (treaty_xa_start)");
+	rc = check_still_open(xa);
+	if (rc != OK)
+		return rc;
 	rc = db_command(xa->db, sql);
 	if (rc == OK)
-		return OK;
+		return check_still_open(xa);
 	treaty_xa_doom(xa, db_error(xa->db)->message);
 	return xa_fail_db(xa->db, rc, "the branch is rollback-only");
 }

@@ -115,7 +115,9 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 	struct buf sql;
 	int rc;
 
-	*wrote = true;
+	*wrote = !m->read_only;
+	if (m->read_only)
+		return OK;
 	buf_init(&sql, &mem_heap);
 	buf_printf(&sql, "INSERT INTO %s (gtrid, bqual) VALUES (", m->table);
 	xa_gid_put_hex(&sql, gid->gtrid);
@@ -252,6 +254,7 @@ static int row_is_there(struct db *db, const struct xa_gid *gid,
 	xa_gid_put_hex(&sql, gid->gtrid);
 	buf_put_text(&sql, " AND bqual = ");
 	xa_gid_put_hex(&sql, gid->bqual);
+	buf_put_text(&sql, " LIMIT 1"); /* overrides sql_select_limit */
 	buf_put_text(&sql, tail);
 	rc = buf_error(&sql);
 	if (rc == OK && mysql_query(conn, buf_text(&sql)))

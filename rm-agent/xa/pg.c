@@ -53,7 +53,8 @@ static int session(struct db *db, uint64_t *out)
 }
 
 /* A backend that waits for a lock must notice that its client died: else it
- * goes on and prepares long after everybody gave it up. */
+ * goes on and prepares long after everybody gave it up. The setting treaty.xa
+ * ends with this transaction, so mark() can tell it from a later one. */
 static int begin(struct db *db, const struct xa_gid *gid, bool read_only)
 {
 	const bool checks = PQserverVersion(db_pg(db)) >= 140000;
@@ -63,27 +64,28 @@ static int begin(struct db *db, const struct xa_gid *gid, bool read_only)
 	(void)gid;
 	buf_init(&sql, &mem_heap);
 	buf_put_text(&sql, read_only ? "BEGIN READ ONLY" : "BEGIN");
+	buf_put_text(&sql, "; SET LOCAL treaty.xa = 'open'");
 	if (checks)
 		buf_put_text(&sql, "; SET LOCAL client_connection_check_"
 				   "interval = '2s'");
 	rc = buf_error(&sql);
 	if (rc == OK)
-		rc = run(db, buf_text(&sql), checks ? "SET" : "BEGIN");
+		rc = run(db, buf_text(&sql), "SET");
 	buf_fini(&sql);
 	return rc;
 }
 
-static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
-		bool *wrote)
+/* The query returns the transaction id or NULL, and whether the branch is intact. */
+static int read_mark(struct db *db, const char *sql, struct xa_mark *m,
+		     bool *wrote)
 {
-	PGresult *r =
-		PQexec(db_pg(db), "SELECT pg_catalog.pg_current_xact_id_if_"
-				  "assigned()::text");
+	PGresult *r = PQexec(db_pg(db), sql);
 	int rc = OK;
 
-	(void)gid;
 	if (PQresultStatus(r) != PGRES_TUPLES_OK) {
 		rc = db_native_error(db, r, true);
+	} else if (strcmp(PQgetvalue(r, 0, 1), "t") != 0) {
+		rc = E_ROLLED_BACK;
 	} else {
 		*wrote = !PQgetisnull(r, 0, 0);
 		memset(m->xact, 0, sizeof m->xact);
@@ -92,6 +94,32 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 	}
 	PQclear(r);
 	return rc;
+}
+
+#define XACT   "pg_catalog.pg_current_xact_id_if_assigned()"
+#define INTACT "pg_catalog.current_setting('treaty.xa', true) = 'open'"
+
+static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
+		bool *wrote)
+{
+	/* A read-only transaction gets an id by writing to temporary tables. */
+	static const char if_writable[] =
+		"SELECT CASE pg_catalog.current_setting('transaction_read_only') "
+		"WHEN 'off' THEN " XACT " END, " INTACT;
+	/* A write to a foreign table assigns no id, but COMMIT would publish it. */
+	static const char if_foreign[] =
+		"SELECT CASE WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_foreign_table) "
+		"THEN NULL WHEN EXISTS (SELECT FROM pg_catalog.pg_locks "
+		"JOIN pg_catalog.pg_foreign_table ON ftrelid = relation "
+		"WHERE pid = pg_catalog.pg_backend_pid() "
+		"AND mode NOT IN ('AccessShareLock', 'RowShareLock')) "
+		"THEN pg_catalog.pg_current_xact_id() END, true";
+	int rc = read_mark(
+		db, m->read_only ? if_writable : "SELECT " XACT ", " INTACT, m,
+		wrote);
+
+	(void)gid;
+	return rc == OK && !*wrote ? read_mark(db, if_foreign, m, wrote) : rc;
 }
 
 static int prepare(struct db *db, const struct xa_gid *gid)
@@ -114,15 +142,47 @@ static int undo(struct db *db, const struct xa_gid *gid)
 	return run(db, "ROLLBACK", "ROLLBACK");
 }
 
+/* A branch that ran SET ROLE belongs to that role, and membership is not enough
+ * to finish it. */
+static int run_as_owner(struct db *db, const char *verb,
+			const struct xa_gid *gid)
+{
+	struct buf sql;
+	int rc, reset;
+
+	buf_init(&sql, &mem_heap);
+	buf_put_text(&sql, "SELECT pg_catalog.set_config('treaty.role', "
+			   "pg_catalog.current_setting('role'), false); "
+			   "SELECT pg_catalog.set_config('role', owner, false) "
+			   "FROM pg_catalog.pg_prepared_xacts WHERE gid = '");
+	xa_gid_put_text(&sql, gid);
+	buf_put_char(&sql, '\'');
+	rc = buf_error(&sql);
+	if (rc == OK)
+		rc = run(db, buf_text(&sql), "");
+	buf_fini(&sql);
+	if (rc != OK)
+		return rc;
+	rc = run_on(db, verb, gid, verb);
+	reset = run(db,
+		    "SELECT pg_catalog.set_config('role', "
+		    "pg_catalog.current_setting('treaty.role'), false)",
+		    "");
+	return reset == OK ? rc : reset;
+}
+
 static int finish(struct db *db, const struct xa_gid *gid, bool yes,
 		  enum xa_answer *answer)
 {
+	const char *verb = yes ? "COMMIT PREPARED" : "ROLLBACK PREPARED";
 	int rc;
 
 	if (db_state(db) != DB_IDLE)
 		return E_STATE;
-	rc = yes ? run_on(db, "COMMIT PREPARED", gid, "COMMIT PREPARED")
-		 : run_on(db, "ROLLBACK PREPARED", gid, "ROLLBACK PREPARED");
+	rc = run_on(db, verb, gid, verb);
+	/* Behind a pooler, other clients would inherit the role. */
+	if (rc == E_DENIED && !pg_of(db)->pooled)
+		rc = run_as_owner(db, verb, gid);
 	if (rc == OK)
 		*answer = XA_ANSWER_DONE;
 	else if (rc != E_UNKNOWN &&

@@ -44,9 +44,8 @@ struct treaty_xa {
 	uint64_t session;
 	enum xa_state state;
 	bool abandoned; /* the program let go of it while it was pinned */
-	bool read_only;
-	bool doomed; /* rollback-only, by the program or an error */
-	bool struck; /* phase two has rolled it back already */
+	bool doomed;    /* rollback-only, by the program or an error */
+	bool struck;    /* phase two has rolled it back already */
 	char why[256];
 	uint64_t serial; /* of its transaction object, which may be gone */
 	struct xa_gid gid;

@@ -22,6 +22,7 @@ struct xa_mark {
 	struct bytes stamp; /* identity_stamp(); empty: unknown */
 	char xact[24];      /* PostgreSQL's 64-bit transaction id; "" unknown */
 	const char *table;  /* MySQL: `schema`.`table` */
+	bool read_only;     /* the branch was started so */
 };
 
 struct xa_server {
@@ -31,6 +32,7 @@ struct xa_server {
 	/*
 	 * Leave the trace by which the branch is found out about later; fills
 	 * mark->xact. *wrote: false if the branch has certainly written nothing.
+	 * E_ROLLED_BACK: the open transaction is not the one that begin() started.
 	 */
 	int (*mark)(struct db *db, const struct xa_gid *gid,
 		    struct xa_mark *mark, bool *wrote);

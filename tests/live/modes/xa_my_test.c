@@ -663,6 +663,47 @@ static void test_one_phase_commits_at_once_and_the_commit_finds_it_done(
 	xa_both_one_phase(*state);
 }
 
+static void test_a_call_that_fails_after_its_first_result_is_an_error(
+	void **state)
+{
+	static const char *const calls[] = { "CALL late(1)", "CALL late(2)",
+					     "CALL late(1)", "CALL late(2)" };
+	struct xa_world *w = *state;
+	struct db_stmt stmt = { .sql = BYTES("CALL late(0)") };
+	struct db_result result;
+	struct arena arena;
+
+	/* 1 fails between two results, and 2 in the middle of one. */
+	xa_work(w, "CREATE PROCEDURE late(n INT) BEGIN SELECT 1; "
+		   "IF n = 1 THEN SIGNAL SQLSTATE '45000'; END IF; "
+		   "SELECT id, (SELECT v FROM t b WHERE n = 2 AND b.id < a.id) "
+		   "FROM t a; END");
+	arena_init(&arena, &mem_heap, 0);
+	assert_int_equal(db_exec(w->eye, &stmt, &arena, &result), OK);
+	for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+		stmt.sql = bytes_of(calls[i]);
+		assert_int_not_equal(db_exec(w->eye, &stmt, &arena, &result),
+				     OK);
+		xa_begin(w);
+		OKAY(treaty_xa_run(w->xa, "CALL late(0)"));
+		assert_int_not_equal(treaty_xa_run(w->xa, calls[i]), TREATY_OK);
+		xa_work(w, XA_CHANGE);
+		assert_int_equal(treaty_xa_end(w->xa), TREATY_E_STATE);
+		xa_voted_no(w);
+	}
+	arena_fini(&arena);
+}
+
+static void test_sql_select_limit_raises_no_alarm(void **state)
+{
+	struct xa_world *w = *state;
+
+	xa_work(w, "SET sql_select_limit = 0");
+	xa_prepared(w);
+	xa_commits(w);
+	xa_both_leave_no_trace(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -681,6 +722,8 @@ int main(void)
 		XA_OPEN(test_M6_an_orphan_that_only_read_is_committed_all_the_same),
 		XA_OPEN(test_M7_a_deadlock_makes_the_branch_vote_no),
 		XA_OPEN(test_M7_a_statement_that_timed_out_makes_it_vote_no_or_is_forgiven),
+		XA_OPEN(test_a_call_that_fails_after_its_first_result_is_an_error),
+		XA_OPEN(test_sql_select_limit_raises_no_alarm),
 		XA_OPEN(test_M8_states_that_xa_refuses_are_refused_early),
 		XA_OPEN(test_M9_M10_others_branches_are_read_over_and_left_alone),
 		XA_OPEN(test_M11_prepared_work_survives_kill_9_of_the_server),

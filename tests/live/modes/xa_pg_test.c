@@ -729,6 +729,87 @@ static void test_one_phase_commits_at_once_and_the_commit_finds_it_done(
 	xa_release(w);
 }
 
+static void test_a_transaction_that_replaced_the_branch_is_not_prepared(
+	void **state)
+{
+	static const char *const ends[] = { "ROLLBACK; BEGIN", "COMMIT; BEGIN",
+					    "ROLLBACK AND CHAIN",
+					    "COMMIT AND CHAIN" };
+	struct xa_world *w = *state;
+
+	for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
+		xa_begin(w);
+		xa_work(w, ends[i]);
+		xa_work(w, XA_CHANGE);
+		assert_int_equal(treaty_xa_end(w->xa), TREATY_E_STATE);
+		assert_says("ended the branch's transaction itself");
+		xa_voted_no(w);
+	}
+	xa_begin(w);
+	assert_int_equal(treaty_xa_run(w->xa, "COMMIT"), TREATY_E_STATE);
+	assert_int_equal(treaty_xa_run(w->xa, XA_CHANGE), TREATY_E_STATE);
+	assert_int_equal(treaty_xa_end(w->xa), TREATY_E_STATE);
+	xa_voted_no(w);
+}
+
+static void test_a_read_only_branch_made_writable_is_prepared(void **state)
+{
+	struct xa_world *w = *state;
+
+	OKAY(treaty_begin(w->t, "xa", 60000, &w->tx));
+	OKAY(treaty_xa_start_read_only(w->xa));
+	xa_work(w, "SET TRANSACTION READ WRITE");
+	xa_work(w, XA_CHANGE);
+	OKAY(treaty_xa_end(w->xa));
+	assert_int_equal(xa_count(w, XA_CHANGED), 0);
+	xa_commits(w);
+}
+
+static void test_a_write_to_a_foreign_table_is_not_committed_early(void **state)
+{
+	struct xa_world *w = *state;
+
+	xa_work(w, "CREATE EXTENSION postgres_fdw; DO $$ BEGIN EXECUTE format("
+		   "'CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw "
+		   "OPTIONS (host %L, port %L, dbname %L)', "
+		   "host(inet_server_addr()), inet_server_port(), "
+		   "current_database()); END $$; "
+		   "CREATE USER MAPPING FOR treaty SERVER s "
+		   "OPTIONS (user 'treaty'); "
+		   "CREATE FOREIGN TABLE remote (id int, v int) SERVER s "
+		   "OPTIONS (table_name 't')");
+	xa_begin(w);
+	xa_work(w, "SELECT * FROM remote");
+	OKAY(treaty_xa_end(w->xa));
+	OKAY(treaty_xa_start(w->xa));
+	xa_work(w, "UPDATE remote SET v = 5 WHERE id = 1");
+	assert_int_equal(treaty_xa_end(w->xa), TREATY_E_UNSUPPORTED);
+	xa_voted_no(w);
+}
+
+static void test_P5_a_branch_that_set_a_role_is_finished(void **state)
+{
+	struct xa_world *w = *state;
+	char dsn[256];
+
+	xa_world_handle(w);
+	xa_sql(w, "CREATE ROLE tenant");
+	xa_sql(w, "CREATE ROLE service LOGIN IN ROLE tenant");
+	xa_sql(w, "GRANT ALL ON ALL TABLES IN SCHEMA public TO tenant");
+	xa_sql(w, "GRANT EXECUTE ON FUNCTION pg_control_system() TO service");
+	(void)snprintf(dsn, sizeof dsn, "postgresql://service%s",
+		       strchr(w->dsn, '@'));
+	w->pg = native_pg(dsn);
+	OKAY(treaty_xa_wrap_pg(w->t, w->pg, &xa_world_options, &w->xa));
+	xa_begin(w);
+	xa_work(w, "SET LOCAL ROLE tenant");
+	xa_work(w, XA_CHANGE);
+	OKAY(treaty_xa_end(w->xa));
+	xa_commits(w);
+	xa_work(w, "SET ROLE tenant");
+	xa_both_leave_no_trace(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -741,6 +822,10 @@ int main(void)
 		XA_OPEN(test_P4_an_operators_rollback_is_reported_and_not_hidden),
 		XA_OPEN(test_P4_what_was_finished_as_decided_is_done),
 		XA_PREPARED(test_P5_another_role_is_refused_at_registration),
+		XA_PREPARED(test_P5_a_branch_that_set_a_role_is_finished),
+		XA_OPEN(test_a_transaction_that_replaced_the_branch_is_not_prepared),
+		XA_OPEN(test_a_read_only_branch_made_writable_is_prepared),
+		XA_OPEN(test_a_write_to_a_foreign_table_is_not_committed_early),
 		XA_OPEN(test_P6_phase_two_does_not_need_the_programs_session),
 		XA_OPEN(test_P7_an_error_at_prepare_is_a_no_with_its_class),
 		XA_OPEN(test_P8_what_can_never_be_prepared_is_unsupported),

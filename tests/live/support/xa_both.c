@@ -54,6 +54,14 @@ void xa_both_time_out(struct xa_world *w)
 
 void xa_both_one_phase(struct xa_world *w)
 {
+	/* Not after another branch has failed. */
+	xa_begin(w);
+	OKAY(treaty_xa_rollback(w->xa));
+	OKAY(treaty_xa_start(w->xa));
+	xa_work(w, XA_CHANGE);
+	assert_int_equal(treaty_xa_end_one_phase(w->xa), TREATY_E_STATE);
+	xa_voted_no(w);
+
 	xa_begin(w);
 	xa_work(w, XA_CHANGE);
 	OKAY(treaty_xa_end_one_phase(w->xa));

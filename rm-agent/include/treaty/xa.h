@@ -156,7 +156,8 @@ TREATY_API int treaty_xa_end(struct treaty_xa *xa);
 /*
  * End the branch and commit it at once, without preparing. Only for the last
  * one to end of a global transaction whose other branches are all prepared:
- * its commit is the decision. TREATY_OK: committed, call treaty_commit() now;
+ * if that times out or is rolled back afterwards, the outcome is heuristic.
+ * TREATY_OK: committed, call treaty_commit() now;
  * TREATY_E_UNKNOWN: committed or not: call treaty_commit(), the second phase
  * finds out by looking; else as treaty_xa_end().
  */

@@ -590,7 +590,7 @@ static int check_names(const struct config *c, struct buf *error)
 	if (rc == OK && !seata_shared_check(c->seata_databases))
 		return refuse(
 			error,
-			"seata_databases: each entry must look like jdbc:postgresql://db/shop=RESOURCE (or jdbc:mysql:, jdbc:mariadb:); separate entries by spaces, and give each URL one resource");
+			"seata_databases: each entry must look like jdbc:postgresql://db/shop=RESOURCE (or jdbc:mysql:, jdbc:mariadb:)");
 	if (rc == OK && strcmp(c->http_listen, "off") != 0)
 		rc = http_listen_check(c->http_listen, error);
 	return rc;

@@ -1,6 +1,7 @@
 #include "tc/door/seata/impl.h"
 
 #include "base/log.h"
+#include "tc/door/seata/shared.h"
 
 #define HEARTBEAT_MS   5000             /* idle time after which clients ping */
 #define FIRST_PURGE_MS UINT64_C(180000) /* gives clients time to reconnect */
@@ -202,6 +203,7 @@ int seata_open(struct door *out, const struct mem *mem,
 	       const struct seata_config *config, const struct door_port *port,
 	       struct buf *error)
 {
+	const struct bytes shadowed = seata_shared_shadowed(config->databases);
 	struct seata *d;
 	int rc = seata_new(&d, mem, config, port);
 
@@ -218,6 +220,10 @@ int seata_open(struct door *out, const struct mem *mem,
 		seata_close(d);
 		return rc;
 	}
+	if (shadowed.len > 0)
+		LOG_WARN(
+			"seata_databases gives a URL two resources, and the second shares no row locks; remove the wrong entry",
+			LOG_B("resource", shadowed));
 	*out = listener_door(&d->base);
 	out->process = process_events;
 	out->deadline = next_deadline;

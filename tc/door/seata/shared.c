@@ -1,6 +1,5 @@
 #include "tc/door/seata/shared.h"
 
-#include "base/bytes.h"
 #include "base/common_key.h"
 
 #define POSTGRESQL "jdbc:postgresql:"
@@ -32,10 +31,15 @@ static size_t url_len(const char *entry, size_t len)
 static bool next_entry(const char **at, struct bytes *url,
 		       struct bytes *resource)
 {
-	const char *entry = *at + strspn(*at, " \t\n");
+	const char *entry = *at + strspn(*at, " \t\n,;");
 	size_t len = strcspn(entry, " \t\n");
 	size_t n = url_len(entry, len);
 
+	/* A comma or semicolon behind the resource also ends the entry. */
+	for (size_t i = n; i < len; i++)
+		if (strchr(",;", entry[i]) &&
+		    (i + 1 == len || strncmp(entry + i + 1, "jdbc:", 5) == 0))
+			len = i;
 	*at = entry + len;
 	*url = (struct bytes){ (const uint8_t *)entry, n };
 	*resource = (struct bytes){ (const uint8_t *)entry + n + 1,
@@ -50,28 +54,26 @@ static bool begins(struct bytes url, const char *with)
 	return url.len > len && memcmp(url.data, with, len) == 0;
 }
 
-/* Detects a list that is separated by commas or semicolons. */
-static bool has_separator(struct bytes resource)
-{
-	for (size_t i = 0; i < resource.len; i++)
-		if ((resource.data[i] == ',' || resource.data[i] == ';') &&
-		    (i + 1 == resource.len ||
-		     begins(bytes_from(resource, i + 1), "jdbc:")))
-			return true;
-	return false;
-}
-
 bool seata_shared_check(const char *setting)
 {
 	struct bytes url, resource;
 
 	for (const char *at = setting; next_entry(&at, &url, &resource);)
-		if (resource.len == 0 || has_separator(resource) ||
+		if (resource.len == 0 ||
 		    !(begins(url, POSTGRESQL) || begins(url, "jdbc:mysql:") ||
-		      begins(url, "jdbc:mariadb:")) ||
-		    !bytes_equal(seata_shared_find(setting, url), resource))
+		      begins(url, "jdbc:mariadb:")))
 			return false;
 	return true;
+}
+
+struct bytes seata_shared_shadowed(const char *setting)
+{
+	struct bytes url, resource;
+
+	for (const char *at = setting; at && next_entry(&at, &url, &resource);)
+		if (!bytes_equal(seata_shared_find(setting, url), resource))
+			return resource;
+	return (struct bytes){ 0 };
 }
 
 bool seata_shared_folds(struct bytes url)

@@ -22,8 +22,10 @@
 
 /* The URL's resource, borrowed from the setting. Empty if the database is not shared. */
 struct bytes seata_shared_find(const char *setting, struct bytes url);
-/* True if every entry is well-formed, names a supported database and contradicts no other. */
+/* True if every entry is well-formed and names a supported database. */
 bool seata_shared_check(const char *setting);
+/* A resource whose URL an earlier entry gives to another; empty if there is none. */
+struct bytes seata_shared_shadowed(const char *setting);
 /* True if the database's collations may treat different letters as equal. */
 bool seata_shared_folds(struct bytes url);
 

@@ -95,17 +95,30 @@ static void test_every_url_maps_to_every_resource(void **state)
 		    "exact");
 }
 
-static void test_an_entry_without_effect_is_refused(void **state)
+static void test_every_entry_takes_effect_or_is_reported(void **state)
 {
+	static const char *const lists[] = {
+		"jdbc:mysql://db/a=A,jdbc:mysql://x,y/b=B",
+		"jdbc:mysql://db/a=A;jdbc:mysql://x,y/b=B;",
+		"jdbc:mysql://db/a=A, jdbc:mysql://x,y/b=B"
+	};
+
 	(void)state;
-	assert_false(
-		seata_shared_check("jdbc:mysql://db/a=A,jdbc:mysql://db/b=B"));
-	assert_false(
-		seata_shared_check("jdbc:mysql://db/a=A;jdbc:mysql://db/b=B"));
-	assert_false(
-		seata_shared_check("jdbc:mysql://db/a=A, jdbc:mysql://db/b=B"));
-	assert_false(
-		seata_shared_check("jdbc:mysql://db/a=A jdbc:mysql://db/a=B"));
+	for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+		assert_true(seata_shared_check(lists[i]));
+		assert_true(bytes_equal(
+			seata_shared_find(lists[i], BYTES("jdbc:mysql://db/a")),
+			BYTES("A")));
+		assert_true(bytes_equal(
+			seata_shared_find(lists[i],
+					  BYTES("jdbc:mysql://x,y/b")),
+			BYTES("B")));
+		assert_int_equal(seata_shared_shadowed(lists[i]).len, 0);
+	}
+	assert_true(
+		bytes_equal(seata_shared_shadowed(
+				    "jdbc:mysql://db/a=A jdbc:mysql://db/a=B"),
+			    BYTES("B")));
 	assert_false(seata_shared_check("jdbc:mysql://db/a?useSSL=false"));
 }
 
@@ -289,7 +302,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_words_name_databases),
 		cmocka_unit_test(test_every_url_maps_to_every_resource),
-		cmocka_unit_test(test_an_entry_without_effect_is_refused),
+		cmocka_unit_test(test_every_entry_takes_effect_or_is_reported),
 		cmocka_unit_test(test_a_row_has_one_lock_for_both),
 		cmocka_unit_test(test_other_rows_stay_free),
 		cmocka_unit_test(test_who_names_no_common_keys_is_refused),

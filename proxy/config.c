@@ -304,7 +304,8 @@ static int read_variables(struct proxy_config *c, struct buf *why)
 		const struct setting *s =
 			variable_setting(*entry, ENV_PREFIX, &bit);
 
-		if (!s)
+		/* Kubernetes sets that variable for a Service named treaty-proxy. */
+		if (!s || fnmatch(ENV_PREFIX "PORT=tcp://*", *entry, 0) == 0)
 			continue;
 		buf_printf(why, "%.*s: ", len, *entry);
 		rc = apply_variable(&src, s, bit, *entry + len + 1);
@@ -512,7 +513,7 @@ static const char *complete_config(struct proxy_config *c)
 		return "no listener; give --listen postgresql://127.0.0.1:PORT or mysql://127.0.0.1:PORT, or --config FILE";
 	}
 	if (!*c->database && c->action != ACTION_DEV)
-		return "no database; give --database postgresql://USER@HOST:PORT/NAME or mysql://USER@HOST:PORT/NAME";
+		return "no database; give --database postgresql://USER@HOST:PORT/NAME, or a mysql:// URL";
 	if (!*c->coordinator && c->action != ACTION_DEV)
 		return "no coordinator; give --coordinator tcp://HOST:7090";
 	if (!*c->application)

@@ -154,7 +154,11 @@ def variables_stand_between_the_file_and_the_options() -> None:
         "TREATY_PROXY_METRICS_LISTEN": f"127.0.0.1:{proxy.http}", "TREATY_PROXY_REQUIRE_XID": "true",
         "TREATY_PROXY_CONNECTIONS_MAX": "22", "TREATY_PROXY_STOP_DELAY": "1h",
         "TREATY_PROXY_LOCK_WAITT": "1s", "TREATY_REQUIRE_TLS": "yes", "TREATY_COORDINATOR": "orders:1",
-        "TREATY_PROXY_SERVICE_HOST": "set by Kubernetes", "TREATY_PROXY_PORT_7093_TCP": "likewise"}
+        # Kubernetes sets all of these for a Service named treaty-proxy.
+        "TREATY_PROXY_SERVICE_HOST": "127.0.0.1", "TREATY_PROXY_SERVICE_PORT": "7093",
+        "TREATY_PROXY_SERVICE_PORT_METRICS": "7093", "TREATY_PROXY_PORT": "tcp://127.0.0.1:7093",
+        "TREATY_PROXY_PORT_7093_TCP": "tcp://127.0.0.1:7093", "TREATY_PROXY_PORT_7093_TCP_PROTO": "tcp",
+        "TREATY_PROXY_PORT_7093_TCP_PORT": "7093", "TREATY_PROXY_PORT_7093_TCP_ADDR": "127.0.0.1"}
     proxy.start(env=variables)
     check("a variable overrides the file", "25000" in w.attempt(proxy.dsn["mysql"], WITHDRAW).stderr)
     check("an option overrides a variable", proxy.metric("treaty_proxy_connections_max") == 33)
@@ -173,6 +177,7 @@ def variables_stand_between_the_file_and_the_options() -> None:
             ({"TREATY_PROXY_DATABASE": "postgresql://u:a s3cr3t@127.0.0.1/db"}, "", "%20"),
             ({"TREATY_PROXY_DATABASE": with_hosts(MY, *range(1, 18))}, "", "more than 16 hosts"),
             ({"TREATY_PROXY_DATABASE": with_hosts(PG, 1, 2) + "?port=1,2,3"}, "", "differ in length"),
+            ({"TREATY_PROXY_DATABASE": ""}, "", "postgresql://USER@HOST:PORT/NAME"),
             ({}, "REQUIRE_XID = yes", "lower case: require_xid")):
         replace_file("conf", "application = shop\n" + conf)
         done = subprocess.run([*proxy.argv, "--check-config"], env=variables | more, capture_output=True,

@@ -4,7 +4,11 @@
 #include "rm-agent/identity/lineage.h"
 #include "tc/cli/database.h"
 #include "tc/cli/options.h"
+#include "tc/cli/repair/undo_rows.h"
 #include "tc/cli/say.h"
+
+#include <inttypes.h>
+#include <stdio.h>
 
 /*
  * treaty database init, rename and adopt: an operator's rows in a database's lineage.
@@ -12,8 +16,44 @@
 
 enum decree { DECREE_INIT, DECREE_RENAME, DECREE_ADOPT };
 
+/* Finds the xid of an undo record that this instance wrote, if any. Older records
+ * may have come with a copy, where they stay forever. */
+static int find_open_branch(const struct lineage *l, struct db *db,
+			    const struct instance *in, struct arena *arena,
+			    struct bytes *xid)
+{
+	const struct lineage_row *own = lineage_find(l, in->id);
+	const char *created_ms =
+		in->dialect == DIALECT_POSTGRES
+			? "date_part('epoch', log_created) * 1000"
+			: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', log_created) DIV 1000";
+
+	for (size_t i = 0; own && !xid->len && i < UNDO_TABLES; i++) {
+		struct db_result r;
+		char sql[256];
+		int rc;
+
+		/* The table of Seata's client has no `part`. */
+		(void)snprintf(sql, sizeof sql,
+			       "SELECT xid FROM %s WHERE log_status = 0"
+			       " AND part = 1 AND %s >= %" PRIu64 " LIMIT 1",
+			       undo_tables[i], created_ms, own->since_ms);
+		rc = db_exec(db, &(struct db_stmt){ .sql = bytes_of(sql) },
+			     arena, &r);
+		if (rc == OK && r.n_rows > 0)
+			*xid = db_value(&r, 0, 0).data;
+		/* MySQL also denies access to a table that does not exist. */
+		if (rc != OK && db_error(db)->class != DB_SYNTAX &&
+		    db_error(db)->class != DB_PERMISSION)
+			return rc;
+	}
+	return OK;
+}
+
+/* Sets *open_xid instead if a new id would void that transaction's locks. */
 static int append_decree(struct lineage *l, struct db *db,
-			 const struct instance *in, enum decree decree)
+			 const struct instance *in, enum decree decree,
+			 struct arena *arena, struct bytes *open_xid)
 {
 	char id[INSTANCE_TEXT_MAX];
 	int rc = OK;
@@ -26,6 +66,9 @@ static int append_decree(struct lineage *l, struct db *db,
 			    l->rows[i].instance == in->id &&
 			    l->rows[0].event != LINEAGE_COPIED)
 				return OK;
+		rc = find_open_branch(l, db, in, arena, open_xid);
+		if (rc != OK || open_xid->len > 0)
+			return rc;
 		lineage_new_id(l, in, id);
 		return lineage_append(l, db, in, LINEAGE_NAMED, 0, id);
 	}
@@ -40,6 +83,7 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 			 enum decree decree)
 {
 	struct lineage *l = arena_alloc(&c->arena, sizeof *l);
+	struct bytes open_xid = { 0 };
 	struct instance in;
 	struct json j;
 	int rc;
@@ -55,6 +99,10 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 			 in.address);
 		return EXIT_FAILED;
 	}
+	if (rc == OK && !in.native[in.server_len]) {
+		complain("the DSN names no database; append /NAME");
+		return EXIT_USAGE;
+	}
 	if (rc == OK)
 		rc = lineage_load(l, db, &in, name, true);
 	if (rc == OK && !l->table[0]) {
@@ -63,7 +111,13 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 		return EXIT_FAILED;
 	}
 	if (rc == OK)
-		rc = append_decree(l, db, &in, decree);
+		rc = append_decree(l, db, &in, decree, &c->arena, &open_xid);
+	if (open_xid.len > 0) {
+		complain(
+			"transaction %.*s has an open branch on the server at %s, and a new id would void its locks; check that this is the copy, and let its transactions finish",
+			(int)open_xid.len, open_xid.data, in.address);
+		return EXIT_REFUSED;
+	}
 	if (rc != OK) {
 		complain("the database's identity was not recorded: %s",
 			 rc == E_NOMEM ? "out of memory"

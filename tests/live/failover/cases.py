@@ -105,6 +105,11 @@ def a_copy_answers_for_no_branch_of_its_original(original: Server) -> None:
     proxy.start()
     roll_back(lost)  # a restart of the server and the proxy needs no operator
     later = debit(proxy, 3)
+    name = tc.good("database", "init", original.dsn)
+    done = subprocess.run([BUILD + "/bin/treaty", "database", "rename", original.dsn],
+                          capture_output=True, text=True, check=False)
+    check("an open branch prevents a rename", done.returncode == 5 and later in done.stderr, done)
+    check("the id stays", name == tc.good("database", "init", original.dsn))
     proxy.stop()
 
     wrong, wrong_service = start_proxy([copy]), Service(copy.dsn)

@@ -224,7 +224,9 @@ static int read_tenure(struct identity *id, struct db *db, struct sighting *s)
 	struct lineage *l = mem_alloc(&mem_heap, sizeof *l);
 	const char *original = NULL;
 	int rc = l ? lineage_load(l, db, &s->in, id->o.name,
-				  id->o.may_create && !id->previous)
+				  id->o.may_create && !id->previous
+					  ? LINEAGE_CREATE_UNPUBLISHED
+					  : LINEAGE_CREATE_NEVER)
 		   : E_NOMEM;
 
 	if (rc != OK) {
@@ -479,7 +481,7 @@ int identity_new(struct identity **out, const struct identity_options *o,
 			"the database's identity cannot be stored",
 			LOG_S("resource", id->id),
 			LOG_S("remedy",
-			      "run `treaty database init DSN` as the database's owner, and grant SELECT and INSERT on " LINEAGE_TABLE));
+			      "run `treaty database init DSN` as the database's owner (on logical subscribers first), and grant SELECT and INSERT on " LINEAGE_TABLE));
 	*out = id;
 	return OK;
 }

@@ -113,8 +113,31 @@ static int select_rows(struct lineage *l, struct db *db, struct arena *arena)
 	return OK;
 }
 
+static void create_pg_table(struct db *db, struct arena *arena,
+			    enum lineage_create create)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES("SELECT 1 FROM pg_catalog.pg_publication_tables"
+			     " WHERE schemaname = pg_catalog.current_schema()"
+			     " AND tablename = '" LINEAGE_TABLE "'")
+	};
+	struct db_result published = { 0 };
+	int rc = db_begin(db);
+
+	if (rc != OK)
+		return;
+	rc = db_command(db, CREATE_TABLE);
+	if (rc == OK && create == LINEAGE_CREATE_UNPUBLISHED)
+		rc = db_exec(db, &stmt, arena, &published);
+	if (rc == OK && published.n_rows == 0 && db_commit(db) == OK)
+		(void)!db_command(db, "GRANT SELECT ON " LINEAGE_TABLE
+				      " TO PUBLIC");
+	else
+		(void)!db_rollback(db);
+}
+
 int lineage_load(struct lineage *l, struct db *db, const struct instance *in,
-		 const char *name, bool may_create)
+		 const char *name, enum lineage_create create)
 {
 	const bool is_pg = in->dialect == DIALECT_POSTGRES;
 	const char *database = in->native + (is_pg ? 0 : in->server_len);
@@ -129,15 +152,14 @@ int lineage_load(struct lineage *l, struct db *db, const struct instance *in,
 		return OK;
 	arena_init(&arena, &mem_heap, 0);
 	rc = select_rows(l, db, &arena);
-	if (rc == OK && !l->table[0] && may_create && !in->read_only) {
+	if (rc == OK && !l->table[0] && create != LINEAGE_CREATE_NEVER &&
+	    !in->read_only) {
 		/* If this fails, another agent may have created the table. */
-		if (db_command(db, is_pg ? CREATE_TABLE
-					 : CREATE_TABLE
-					   " ENGINE=InnoDB CHARSET=utf8mb4") ==
-			    OK &&
-		    is_pg)
-			(void)!db_command(db, "GRANT SELECT ON " LINEAGE_TABLE
-					      " TO PUBLIC");
+		if (is_pg)
+			create_pg_table(db, &arena, create);
+		else
+			(void)!db_command(db, CREATE_TABLE
+					  " ENGINE=InnoDB CHARSET=utf8mb4");
 		rc = select_rows(l, db, &arena);
 	}
 	arena_fini(&arena);

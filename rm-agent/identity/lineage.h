@@ -45,11 +45,18 @@ struct lineage {
 	struct lineage_row rows[LINEAGE_ROWS_MAX]; /* of one id, newest first */
 };
 
+enum lineage_create {
+	LINEAGE_CREATE_NEVER,
+	/* A logical subscriber stops at the first row of a table that it lacks. */
+	LINEAGE_CREATE_UNPUBLISHED,
+	LINEAGE_CREATE_ALWAYS,
+};
+
 /* Reads the rows for `name`, a configured resource name or NULL. A table that is
  * missing or forbidden has none. */
 MUST_CHECK int lineage_load(struct lineage *l, struct db *db,
 			    const struct instance *in, const char *name,
-			    bool may_create);
+			    enum lineage_create create);
 /* Adds the rows of `old` that are only in memory. */
 void lineage_keep_unsaved(struct lineage *l, const struct lineage *old);
 

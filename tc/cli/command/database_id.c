@@ -104,7 +104,7 @@ static int record_decree(struct cli *c, struct db *db, const char *name,
 		return EXIT_USAGE;
 	}
 	if (rc == OK)
-		rc = lineage_load(l, db, &in, name, true);
+		rc = lineage_load(l, db, &in, name, LINEAGE_CREATE_ALWAYS);
 	if (rc == OK && !l->table[0]) {
 		complain("this user can neither read nor create " LINEAGE_TABLE
 			 "; connect as the database's owner");

@@ -166,6 +166,26 @@ def a_dump_under_another_name_has_its_own_id(server: Server) -> None:
     check("it is named after itself", name.endswith("/twin\n"), name)
 
 
+def only_an_operator_adds_the_table_to_a_publication(server: Server) -> None:
+    def is_published() -> bool:
+        return "undo_log_identity" in attempt(dsn, "TABLE pg_publication_tables").stdout
+
+    server.sql("CREATE DATABASE source")
+    dsn = server.dsn.rpartition("/")[0] + "/source"
+    attempt(dsn, "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100);"
+                 "CREATE PUBLICATION everything FOR ALL TABLES")
+    proxy = start_proxy([server], urls=[dsn])
+    done = attempt(proxy.dsn["postgresql"].rpartition("/")[0] + "/source",
+                   f"SET treaty_xid = '{(xid := begin())}'; " + DEBIT.format(0))
+    check("the proxy writes", done.returncode == 0, done.stderr)
+    roll_back(xid)
+    check("the row is restored", attempt(dsn, "SELECT n FROM acct").stdout.split() == ["100"])
+    check("the proxy only warns", not is_published() and "logical subscribers" in proxy.log())
+    tc.good("database", "init", dsn)
+    check("the command creates the table", is_published())
+    proxy.stop()
+
+
 def start_pooler(server: Server) -> str:
     """Returns the DSN of the database `live` behind a PgBouncer."""
     port, path = free_port(), f"{FOLDER}/pooler.ini"
@@ -423,6 +443,7 @@ def copies(server: Server) -> None:
     a_copy_answers_for_no_branch_of_its_original(server)
     a_dump_under_another_name_has_its_own_id(server)
     if server.pg:
+        only_an_operator_adds_the_table_to_a_publication(server)
         a_database_that_takes_the_name_is_no_successor(server)
     else:
         a_key_for_the_old_id_excludes_older_agents(server)

@@ -48,8 +48,13 @@ func serveHeld(next http.Handler, w http.ResponseWriter, r *http.Request, s *sco
 
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	h.start(http.StatusOK)
-	if h.status < 400 && h.failure == nil {
+	if h.status == 0 {
+		// The status is left to outer code, such as chi's Timeout or Echo's error handler.
+		if err := s.Settle(limit); err != nil {
+			h.status = http.StatusInternalServerError
+			h.release(err)
+		}
+	} else if h.status < 400 && h.failure == nil {
 		if err := s.Settle(limit); !h.released {
 			h.release(err)
 		} else if err != nil {
@@ -77,7 +82,7 @@ func (h *heldResponse) start(status int) {
 		return
 	}
 	h.status, h.snapshot = status, h.header.Clone()
-	if status >= 400 || status == http.StatusSwitchingProtocols {
+	if h.released || status >= 400 || status == http.StatusSwitchingProtocols {
 		h.release(nil)
 		return
 	}

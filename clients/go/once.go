@@ -117,7 +117,13 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 			insert += " ON CONFLICT (id) DO NOTHING"
 		}
 		ctx := uncancelled{r.Context()}
+		store := func(response storedResponse) error {
+			text, _ := json.Marshal(response)
+			_, err := o.exec(ctx, "UPDATE treaty_calls SET response = ? WHERE id = ?", string(text), id)
+			return err
+		}
 		var response storedResponse
+		recorder := newResponseRecorder()
 		inserted, err := o.exec(ctx, insert, id, xid, request, time.Now().Unix())
 		if err == nil && inserted == 0 || scope.MySQLNumber(err) == mysqlDuplicateKey {
 			response, err = o.replay(r.Context(), id, request)
@@ -125,9 +131,8 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 			s := &scope.Scope{XID: xid, Kind: scope.Request}
 			r = r.WithContext(scope.With(ctx, s))
 			r.Body = io.NopCloser(bytes.NewReader(body))
-			response = recordResponse(next, r, s)
-			text, _ := json.Marshal(response)
-			_, err = o.exec(ctx, "UPDATE treaty_calls SET response = ? WHERE id = ?", string(text), id)
+			response = recordResponse(next, recorder, r, s)
+			err = store(response)
 		}
 		if err != nil {
 			logf(nil, "treaty: the call %q in %s has no result in treaty_calls: %v", key, xid, err)
@@ -136,6 +141,10 @@ func (o *Once) Handler(next http.Handler) http.Handler {
 		}
 		for _, header := range response.Headers {
 			w.Header().Add(header[0], header[1])
+		}
+		if recorder.implicit {
+			recorder.outer, recorder.store = w, store
+			return
 		}
 		w.WriteHeader(response.Status)
 		_, _ = w.Write(response.Body)
@@ -176,6 +185,11 @@ type responseRecorder struct {
 	storedResponse
 	header   http.Header
 	tooLarge bool
+
+	// After a handler that wrote nothing, Echo's error handler may still respond.
+	implicit bool
+	outer    http.ResponseWriter
+	store    func(storedResponse) error
 }
 
 func newResponseRecorder() *responseRecorder {
@@ -188,16 +202,18 @@ func errorResponse(status int, name, message string) storedResponse {
 	return w.storedResponse
 }
 
-func recordResponse(next http.Handler, r *http.Request, s *scope.Scope) (response storedResponse) {
+func recordResponse(next http.Handler, w *responseRecorder, r *http.Request, s *scope.Scope) (response storedResponse) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			logf(nil, "treaty: panic in a call in %s: %v\n%s", s.XID, cause, debug.Stack())
 			response = errorResponse(http.StatusInternalServerError, "Failed", "the call failed; roll back, and see the service's log")
 		}
 	}()
-	w := newResponseRecorder()
 	if serveHeld(next, w, r, s, holdTime); w.tooLarge {
 		return errorResponse(http.StatusInternalServerError, "TooLarge", "the response exceeds the 1 MiB that can be stored; roll back")
+	}
+	if w.implicit = w.Status < http.StatusOK; w.implicit {
+		w.WriteHeader(http.StatusOK)
 	}
 	return w.storedResponse
 }
@@ -205,6 +221,18 @@ func recordResponse(next http.Handler, r *http.Request, s *scope.Scope) (respons
 func (w *responseRecorder) Header() http.Header { return w.header }
 
 func (w *responseRecorder) WriteHeader(status int) {
+	if w.outer != nil {
+		if status >= 400 {
+			if err := w.store(errorResponse(status, "Failed", "the first call failed; roll back")); err != nil {
+				logf(nil, "treaty: treaty_calls keeps a success for a call that failed: %v", err)
+			}
+		}
+		for name, values := range w.header {
+			w.outer.Header()[name] = values
+		}
+		w.outer.WriteHeader(status)
+		return
+	}
 	if w.Status = status; status < 200 {
 		return
 	}
@@ -216,6 +244,9 @@ func (w *responseRecorder) WriteHeader(status int) {
 }
 
 func (w *responseRecorder) Write(p []byte) (int, error) {
+	if w.outer != nil {
+		return w.outer.Write(p)
+	}
 	if w.tooLarge = w.tooLarge || len(w.Body)+len(p) > holdMax; w.tooLarge {
 		return 0, io.ErrShortWrite
 	}

@@ -231,6 +231,29 @@ func TestACallThatTimedOutIsAppliedOnce(t *testing.T) {
 	}
 }
 
+func TestOnceKeepsAnErrorThatIsWrittenAfterItsHandler(t *testing.T) {
+	pool := openPool()
+	defer pool.Close()
+	once := treatypgx.NewOnce(pool)
+	must(0, once.CreateTable(context.Background()))
+	call := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		failed := false
+		treaty.RequireXID(once.Handler(http.HandlerFunc(func(inner http.ResponseWriter, _ *http.Request) {
+			w, failed = inner, r.URL.Path == "/fails" // as echo.WrapMiddleware does
+		}))).ServeHTTP(w, r)
+		if failed {
+			w.WriteHeader(http.StatusConflict)
+		}
+	}))
+	same(t, ended(t, func(ctx context.Context) error {
+		for path, status := range map[string]int{"/empty": http.StatusOK, "/fails": http.StatusConflict} {
+			same(t, must(call(ctx, path)).StatusCode, status)
+			same(t, must(call(ctx, path)).StatusCode, status)
+		}
+		return nil
+	}), nil)
+}
+
 func TestAJobsOuterContextIsLostInsideItsBlock(t *testing.T) {
 	t.Setenv("TREATY_OUTSIDE", "yes")
 	for _, h := range openHooks() {

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"sync"
 	"time"
 )
@@ -301,6 +302,25 @@ func (l local[T]) loadOutcome(ctx context.Context, c *Call, entry *journalEntry)
 	return json.Unmarshal(stored, entry)
 }
 
+// encodeOutcome rejects a struct whose fields are all unexported, because the undo
+// and the later steps would get zero values.
+func encodeOutcome(result any) ([]byte, error) {
+	outcome, err := json.Marshal(object{"result": result})
+	value := reflect.Indirect(reflect.ValueOf(result))
+	if string(outcome) != `{"result":{}}` || value.Kind() != reflect.Struct || value.IsZero() {
+		return outcome, err
+	}
+	for _, field := range reflect.VisibleFields(value.Type()) {
+		if field.IsExported() || field.Tag != "" {
+			return outcome, nil
+		}
+	}
+	if _, custom := result.(json.Marshaler); custom {
+		return outcome, nil
+	}
+	return nil, fmt.Errorf("a step's result is stored as JSON, which drops every field of %T; export the fields", result)
+}
+
 // act fills in the step's stored outcome. The result table's primary key admits only one.
 func (f *Flow[T]) act(entry *journalEntry, action func(context.Context, T) (any, error)) error {
 	load := func(ctx context.Context, tx local[T]) error { return tx.loadOutcome(ctx, f.call, entry) }
@@ -321,7 +341,7 @@ func (f *Flow[T]) act(entry *journalEntry, action func(context.Context, T) (any,
 		if f.hasEnded() { // the action ignored the error of a nested step
 			return ErrPaused
 		}
-		outcome, err := json.Marshal(object{"result": result})
+		outcome, err := encodeOutcome(result)
 		if err != nil {
 			return err
 		}

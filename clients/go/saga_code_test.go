@@ -21,3 +21,24 @@ func TestReplayedRefusalMatchesItsSentinel(t *testing.T) {
 		}
 	}
 }
+
+func TestAResultThatJSONDropsIsRejected(t *testing.T) {
+	type hidden struct{ id int }
+	type sparse struct {
+		ID    int `json:",omitempty"`
+		cache int
+	}
+	for result, want := range map[any]string{
+		hidden{7}:      "",
+		&hidden{7}:     "",
+		nil:            `{"result":null}`,
+		(*hidden)(nil): `{"result":null}`,
+		struct{}{}:     `{"result":{}}`,
+		sparse{0, 1}:   `{"result":{}}`,
+		sparse{7, 1}:   `{"result":{"ID":7}}`,
+	} {
+		if got, err := encodeOutcome(result); string(got) != want || (err != nil) != (want == "") {
+			t.Errorf("%#v: got %s, %v", result, got, err)
+		}
+	}
+}

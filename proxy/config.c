@@ -442,8 +442,14 @@ static int take_option(struct proxy_config *c, char **argv, int *i,
 		return E_INVALID;
 	}
 	out->value = arena_text(&c->arena, bytes_of(value));
-	if (bytes_equal(name, BYTES("--database")))
+	if (bytes_equal(name, BYTES("--database"))) {
+		/* An unset shell variable must not renumber TREATY_DATABASE_n. */
+		if (!*value && proxy_config_wraps(c)) {
+			buf_put_text(why, "--database is empty");
+			return E_INVALID;
+		}
 		scrub_url(value);
+	}
 	return out->value ? OK : E_NOMEM;
 }
 

@@ -6,6 +6,7 @@
 #include "base/url.h"
 
 #include <libpq-fe.h>
+#include <pg_config_manual.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -167,15 +168,14 @@ static const char *read_pg_options(struct database_url *u,
 	const char *host = pg_url_option(o, "host");
 	const char *address = pg_url_option(o, "hostaddr");
 	const char *port = pg_url_option(o, "port");
+	struct pg_url_options in_url = { .given = o->given, .arena = o->arena };
 	char *end = NULL;
 	unsigned long number = port ? strtoul(port, &end, 10) : 5432;
 
 	u->user = pg_url_option(o, "user");
 	u->name = pg_url_option(o, "dbname");
 	if (!host)
-		host = address;
-	if (!host)
-		return "the host is missing; for a Unix socket append ?host=DIRECTORY";
+		host = address ? address : DEFAULT_PGSOCKET_DIR;
 	if ((end && *end != '\0') || number < 1 || number > UINT16_MAX)
 		return "the port is not a number from 1 to 65535";
 	h->port = (uint16_t)number;
@@ -187,10 +187,9 @@ static const char *read_pg_options(struct database_url *u,
 		o->failed |= !h->socket;
 	}
 	/* $PGPASSWORD must not hide password_file; libpq still uses it otherwise. */
-	u->password =
-		pg_url_option(&(struct pg_url_options){ .given = o->given,
-							.arena = o->arena },
-			      "password");
+	u->password = pg_url_option(&in_url, "password");
+	u->options = pg_url_option(&in_url, "options");
+	o->failed |= in_url.failed;
 	return read_pg_tls(u, h, o);
 }
 

@@ -18,6 +18,7 @@ struct database_url {
 	const char *password_file;   /* or NULL */
 	const char **host_dsns;      /* without the password from that file */
 	const char *resource;        /* or NULL */
+	const char *options;         /* libpq's parameter, or NULL */
 	bool allow_replica;
 	const char *dsn; /* for db_open(); see primary_init() */
 };

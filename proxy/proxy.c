@@ -73,6 +73,40 @@ static int attach_upstream(struct proxy *p, struct proxy_database *d,
 	return rc;
 }
 
+const struct database_url *proxy_command_url(const struct proxy *p,
+					     const struct upstream *upstream,
+					     struct bytes user,
+					     struct bytes database)
+{
+	if (!proxy_config_wraps(p->config))
+		return NULL;
+	for (size_t i = 0; i < p->n_databases; i++) {
+		const struct proxy_database *d = &p->databases[i];
+
+		if (d->upstream == upstream &&
+		    bytes_equal(bytes_of(d->url.user), user) &&
+		    bytes_equal(bytes_of(d->url.name), database))
+			return &d->url;
+	}
+	return NULL;
+}
+
+/* A login does not tell two URLs with the same user and database apart. */
+static int check_same_options(const struct proxy *p,
+			      const struct proxy_database *d, struct buf *why)
+{
+	const struct database_url *twin = proxy_command_url(
+		p, d->upstream, bytes_of(d->url.user), bytes_of(d->url.name));
+
+	if (!twin ||
+	    bytes_equal(bytes_of(twin->options), bytes_of(d->url.options)))
+		return OK;
+	buf_put_text(
+		why,
+		"an earlier URL has this database with other options; give it once, and set the options in the client");
+	return E_INVALID;
+}
+
 static int read_databases(struct proxy *p, struct buf *why)
 {
 	struct proxy_config *c = p->config;
@@ -92,6 +126,8 @@ static int read_databases(struct proxy *p, struct buf *why)
 					c->password_file, why);
 		if (rc == OK)
 			rc = attach_upstream(p, d, why);
+		if (rc == OK)
+			rc = check_same_options(p, d, why);
 		if (rc != OK)
 			return rc;
 		buf_clear(why);

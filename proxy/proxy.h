@@ -106,4 +106,10 @@ size_t proxy_stop(struct proxy *p, int fd);
 MUST_CHECK int session_start(struct proxy *p, const struct listener *l, int fd,
 			     const char *peer, bool over_limit);
 
+/* Under `treaty run` and `treaty dev`, the --database that a login stands for. Else NULL. */
+const struct database_url *proxy_command_url(const struct proxy *p,
+					     const struct upstream *upstream,
+					     struct bytes user,
+					     struct bytes database);
+
 #endif

@@ -77,6 +77,14 @@ static bool member_is(const cJSON *object, const char *name, const char *text)
 			   bytes_of(text));
 }
 
+static bool is_sleeping(const cJSON *transaction)
+{
+	return bytes_has_prefix(
+		bytes_of(cJSON_GetStringValue(
+			cJSON_GetObjectItem(transaction, "why"))),
+		BYTES("sleeping "));
+}
+
 /* Counts the active transactions, and rolls back the undecided ones. Errors come with *why. */
 static int push_backlog(struct dev_session *s, bool only_at,
 			struct dev_backlog *out, struct buf *why)
@@ -111,7 +119,8 @@ static int push_backlog(struct dev_session *s, bool only_at,
 			out->stuck++;
 		else if (member_is(t, "next_due", "delivery") ||
 			 cJSON_IsObject(cJSON_GetObjectItem(t, "awaited")) ||
-			 (begun && member_is(t, "kind", "message")))
+			 (begun &&
+			  (member_is(t, "kind", "message") || is_sleeping(t))))
 			out->parked++;
 		else
 			out->moving++;

@@ -2,6 +2,7 @@
 #include "proxy/pg/wire/startup.h"
 
 #include "base/log.h"
+#include "proxy/proxy.h"
 
 #define TLS_HANDSHAKE 0x16  /* the first byte of a TLS connection */
 #define AUTH_MAX      65540 /* the server's limit for a client's message */
@@ -131,6 +132,19 @@ static bool await_startup(struct pg_connection *c, struct bytes *packet,
 	return false;
 }
 
+static void put_startup(struct session *s, struct bytes packet,
+			const struct pg_startup *found)
+{
+	const struct database_url *url = proxy_command_url(
+		s->proxy, s->upstream, found->user,
+		found->database.len ? found->database : found->user);
+
+	if (url && url->options)
+		pg_startup_add_options(packet, url->options, &s->server.out);
+	else
+		buf_put(&s->server.out, packet);
+}
+
 /* Takes the xid out of the StartupMessage, connects, and sends the rest. */
 static bool send_startup(struct pg_connection *c, struct bytes packet)
 {
@@ -158,7 +172,7 @@ static bool send_startup(struct pg_connection *c, struct bytes packet)
 	else if (connect_server(s, &why) != OK)
 		pg_send_fatal(c, "08006", buf_text(&why));
 	else
-		buf_put(&s->server.out, buf_bytes(&rewritten));
+		put_startup(s, buf_bytes(&rewritten), &found);
 	c->replication = found.replication;
 	session_set_name(s->user, found.user);
 	session_set_name(s->database,

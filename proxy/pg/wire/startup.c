@@ -139,6 +139,29 @@ bool pg_startup_rewrite(struct bytes packet, struct buf *out, struct buf *xid,
 	return reader_done(&r);
 }
 
+void pg_startup_add_options(struct bytes packet, const char *defaults,
+			    struct buf *out)
+{
+	struct reader r = reader_of(packet);
+	struct bytes name, own = BYTES("");
+	const size_t begun = out->len;
+
+	buf_put(out, read_raw(&r, PG_STARTUP_MIN));
+	while ((name = pg_read_string(&r)).len > 0) {
+		if (bytes_equal(name, BYTES("options"))) {
+			own = pg_read_string(&r);
+		} else {
+			pg_put_string(out, name);
+			pg_put_string(out, pg_read_string(&r));
+		}
+	}
+	pg_put_string(out, BYTES("options"));
+	buf_printf(out, "%s ", defaults);
+	pg_put_string(out, own);
+	buf_put_u8(out, 0);
+	pg_end(out, begun);
+}
+
 void pg_put_without_channel_binding(struct buf *out, struct bytes body)
 {
 	struct reader r = reader_of(body);

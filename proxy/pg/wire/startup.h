@@ -33,6 +33,10 @@ struct pg_startup {
 bool pg_startup_rewrite(struct bytes packet, struct buf *out, struct buf *xid,
 			struct pg_startup *found);
 
+/* Appends a valid StartupMessage to `out`, with `defaults` before its own options. */
+void pg_startup_add_options(struct bytes packet, const char *defaults,
+			    struct buf *out);
+
 /* Appends an Authentication message. If it offers SASL mechanisms, those with
  * channel binding are left out. */
 void pg_put_without_channel_binding(struct buf *out, struct bytes body);

@@ -145,9 +145,25 @@ is_clean("a named store recovers too", 2)
 check("a named store stays", (named / "treaty.db").exists() and not (named / "env").exists())
 
 Dev("""api messages '{"name": "later", "submit": true,
-         "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'""",
-    f"--data-dir={named}", databases=[]).ends(0, "0 in phase two.* 1 scheduled")
+         "deliveries": [{"to": "'$TREATY_SERVER'/healthz", "deliver_after_ms": 3600000}]}'
+       api sagas '{"definition": {"name": "nap", "steps": [{"name": "nap", "sleep_ms": 3600000}]}}'""",
+    f"--data-dir={named}", databases=[]).ends(0, "0 in phase two.* 2 scheduled")
 
+w.sql(direct[0], "CREATE SCHEMA tenant; CREATE TABLE tenant.account (LIKE account INCLUDING ALL);"
+                 "INSERT INTO tenant.account VALUES (1, 40)")
+tenant = direct[0] + "?options=-csearch_path%3Dtenant"
+Dev(f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'" -c 'INSERT INTO account VALUES (2, 0)'
+        {w.tc.program} run --database '{tenant}' -- psql -qXc "$add WHERE id = 1"
+        echo sees $(psql -XAtc 'SELECT count(*) FROM tenant.account') $(psql -XAtc 'SHOW search_path' template1) \\
+            $(PGOPTIONS=-csearch_path=own psql -XAtc 'SHOW search_path')""",
+    databases=[tenant]).ends(0, 'sees 2 ".user", public own')
+check("a URL's options apply to the command", w.sql(direct[0], "SELECT balance FROM tenant.account") == "41")
+is_clean("the default schema is untouched", 2)
+
+Dev("true", databases=[tenant, direct[0]]).ends(125, "with other options")
+Dev("true", databases=["", direct[0]]).ends(125, "--database is empty")
+os.environ.pop("PGHOST", None)
+Dev("true", databases=["postgresql:///shop?port=1"]).ends(125, r'at (/\S+): cannot connect.* socket "\1"')
 Dev("true", f"--data-dir={w.tc.data}").ends(125, "has files that treaty dev did not make")
 Dev("true", databases=[direct[0] + "_missing"]).ends(125, "postgres_missing")
 Dev(None, "--", "/nonexistent", databases=[]).ends(127, "treaty dev: cannot run")

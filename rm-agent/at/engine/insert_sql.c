@@ -97,22 +97,6 @@ int insert_init(struct insert *in, const struct image_source *s,
 
 /* ---- values ---- */
 
-/* The expression for a column of a row, or NULL: not there. */
-static const struct sql_expr *expr_of(const struct insert *in, size_t row,
-				      size_t column)
-{
-	const struct sql_statement *st = in->st;
-	size_t at = in->places[column];
-
-	if (at == SIZE_MAX || st->source == SQL_FROM_DEFAULTS)
-		return NULL;
-	if (st->source == SQL_FROM_SET)
-		return &st->assigns[at].value;
-	if (at >= st->rows[row].n_values)
-		return NULL;
-	return &st->rows[row].values[at];
-}
-
 /* The value of a parameter, if it is one. */
 static const struct value *param_of(const struct insert *in,
 				    const struct sql_expr *e)
@@ -131,6 +115,34 @@ static bool is_null(const struct insert *in, const struct sql_expr *e)
 	const struct value *v = param_of(in, e);
 
 	return e->simple == SQL_NULL || (v && v->type == VALUE_NULL);
+}
+
+/* SQLite's REPLACE stores a NOT NULL column's default in place of NULL. */
+static bool null_means_default(const struct insert *in, size_t column)
+{
+	const struct table *t = in->target->table;
+
+	return t->dialect == DIALECT_SQLITE && !t->columns[column].nullable &&
+	       (in->st->kind == SQL_REPLACE ||
+		in->st->on_conflict == SQL_CONFLICT_REPLACE);
+}
+
+/* The expression for a column of a row, or NULL: not there. */
+static const struct sql_expr *expr_of(const struct insert *in, size_t row,
+				      size_t column)
+{
+	const struct sql_statement *st = in->st;
+	size_t at = in->places[column];
+
+	if (at == SIZE_MAX || st->source == SQL_FROM_DEFAULTS)
+		return NULL;
+	if (st->source == SQL_FROM_SET)
+		return &st->assigns[at].value;
+	if (at >= st->rows[row].n_values ||
+	    (null_means_default(in, column) &&
+	     is_null(in, &st->rows[row].values[at])))
+		return NULL;
+	return &st->rows[row].values[at];
 }
 
 static bool is_auto(const struct column *c)
@@ -786,6 +798,13 @@ int insert_put_with(const struct insert *in, const char *lock,
 void insert_put_selected(const struct insert *in, size_t column,
 			 struct buf *out)
 {
+	if (null_means_default(in, column) &&
+	    absent(in, column) == GIVEN_DEFAULT) {
+		buf_printf(out, "coalesce(treaty_s.c%zu, ", in->places[column]);
+		put_default(in, out, column);
+		buf_put_char(out, ')');
+		return;
+	}
 	begin_cast(in, out, column);
 	buf_printf(out, "treaty_s.c%zu", in->places[column]);
 	end_cast(in, out, column);

@@ -516,3 +516,19 @@ INSERT INTO item SELECT * FROM src ORDER BY gen_random_uuid() LIMIT 1 ON CONFLIC
 -- expect: refused
 -- because: refused: the database converted a value given for a unique key; give the value exactly as the column stores it
 REPLACE INTO login (id, n) VALUES (3, '2')
+
+-- group: REPLACE stores a default for NULL
+-- docs: no
+-- case: default for NULL: a literal
+-- on: sqlite
+-- expect: protected
+REPLACE INTO preset (name) VALUES (NULL)
+-- case: default for NULL: a parameter
+-- on: sqlite
+-- expect: protected
+-- param: null
+INSERT OR REPLACE INTO preset VALUES (2, ?), (3, 'b')
+-- case: default for NULL: a query
+-- on: sqlite
+-- expect: protected
+REPLACE INTO preset SELECT id + 1, NULL FROM preset

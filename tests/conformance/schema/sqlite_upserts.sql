@@ -4,6 +4,11 @@ CREATE TABLE login (id INTEGER PRIMARY KEY, site int NOT NULL DEFAULT 1, email t
 CREATE UNIQUE INDEX login_email ON login (site, lower(email)) WHERE gone IS NULL;
 CREATE UNIQUE INDEX login_n ON login (coalesce(n, 0));
 CREATE TABLE daily (day text DEFAULT (iif(date('now') > '2020', '2020-01-01', '')), page text DEFAULT 'home', n int, PRIMARY KEY (day, page));
+CREATE TABLE preset (id INTEGER PRIMARY KEY, name text NOT NULL DEFAULT 'main' UNIQUE);
+
+-- fill: preset
+DELETE FROM preset;
+INSERT INTO preset VALUES (1, 'main');
 
 -- fill: login
 DELETE FROM login;

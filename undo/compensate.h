@@ -195,6 +195,10 @@ bool plan_find_lost_time(const struct plan *p, const struct plan *undo,
 /* MySQL: the key of this table of the record is the index PRIMARY. */
 void plan_use_primary(struct plan *p, size_t table);
 
+/* SQLite: VACUUM may have renumbered this table's rows. A row that looks restored may then
+ * be another one, so it is dirty. */
+void plan_distrust_rowids(struct plan *p, size_t table);
+
 /* Before the first write: of what one statement did, undo the updates before what
  * it inserted. */
 void plan_update_first(struct plan *p);

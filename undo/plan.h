@@ -73,6 +73,7 @@ struct plan_table {
 	const struct table *was;
 	bool overriding;
 	bool primary;              /* see plan_use_primary() */
+	bool unstable;             /* see plan_distrust_rowids() */
 	struct subject **subjects; /* not idle, in order of first touch */
 	size_t n;
 	size_t read; /* so many of them are asked for or read */

@@ -32,8 +32,14 @@ static void dirty(struct subject *s, const char *reason)
 	s->reason = reason;
 }
 
-static void judge(const struct table *t, struct subject *s)
+void plan_distrust_rowids(struct plan *p, size_t table)
 {
+	p->tables[table].unstable = true;
+}
+
+static void judge(const struct plan_table *table, struct subject *s)
+{
+	const struct table *t = table->was;
 	const struct row *before = s->first->before, *after = s->last->after;
 
 	if (s->stack)
@@ -43,6 +49,10 @@ static void judge(const struct table *t, struct subject *s)
 			 "outside since the branch wrote it");
 	else if (row_is(t, s->now, after) && is_chain(t, s))
 		s->verdict = VERDICT_UNDO;
+	else if (table->unstable && row_is(t, s->now, before) &&
+		 !row_equal(t, before, after))
+		dirty(s,
+		      "the row was restored from outside, or VACUUM has given it another rowid");
 	else if (row_is(t, s->now, before))
 		s->verdict = VERDICT_DONE;
 	else if (row_is(t, s->now, after))
@@ -80,7 +90,7 @@ void plan_judge(struct plan *p)
 {
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++)
-			judge(p->tables[i].was, p->tables[i].subjects[k]);
+			judge(&p->tables[i], p->tables[i].subjects[k]);
 	plan_spread_dirt(p);
 	if (any_to_restore(p))
 		return;

@@ -315,6 +315,14 @@ int sql_delete(struct sql *s, const struct table *t,
 	return finish(s);
 }
 
+static bool is_float_zero(struct value v)
+{
+	for (size_t i = 0; v.type == VALUE_FLOAT && i < v.data.len; i++)
+		if (v.data.data[i] >= '1' && v.data.data[i] <= '9')
+			return false;
+	return v.type == VALUE_FLOAT;
+}
+
 /* " WHERE" the row has exactly these values. MySQL's match leaves some types out. */
 static void put_equal(struct sql *s, const struct table *t,
 		      const struct row *row)
@@ -342,6 +350,17 @@ static void put_equal(struct sql *s, const struct table *t,
 			continue;
 		}
 		put_name(s, t, c);
+		/* ATAN2 tells -0 from 0, unless a plain = lets the optimizer replace
+		 * the column with the constant. */
+		if (is_float_zero(v)) {
+			buf_put_text(&s->text, " + 0 = 0 AND ATAN2(");
+			put_name(s, t, c);
+			buf_put_text(&s->text,
+				     bytes_has_prefix(v.data, BYTES("-"))
+					     ? ", -1) < 0"
+					     : ", -1) > 0");
+			continue;
+		}
 		buf_put_text(&s->text,
 			     v.type == VALUE_NULL ? " IS NULL" : " = ");
 		if (v.type != VALUE_NULL)

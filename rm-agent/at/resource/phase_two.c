@@ -168,6 +168,9 @@ static int make_plan(struct undoing *u)
 	for (size_t i = 0; rc == OK && i < u->record.n_tables; i++)
 		if (u->tables[i].primary)
 			plan_use_primary(u->plan, i);
+		else if (u->record.tables[i]->columns[0].rowid &&
+			 u->tables[i].n_uniques == 0) /* an index pins them */
+			plan_distrust_rowids(u->plan, i);
 	if (rc == E_UNSUPPORTED)
 		return undoing_say(u, rc, BRANCH_ROLLBACK_UNRETRYABLE,
 				   buf_text(&why));

@@ -309,6 +309,46 @@ static void test_rows_that_differ_only_in_a_float_stay(void **state)
 	}
 }
 
+static void test_a_negative_zero_is_another_row(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 2, &quick) {
+		struct treaty_tx *tx;
+
+		world_sql(
+			&w,
+			"DROP TABLE IF EXISTS l;\nCREATE TABLE l (lp int, n float);\n"
+			"INSERT INTO l VALUES (1, 0)");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "INSERT INTO l VALUES (1, '-0')", OK);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(count(&w, "atan2(n, -1) > 0"), 1);
+		assert_int_equal(count(&w, "lp = 1"), 1);
+	}
+}
+
+static void test_a_row_that_vacuum_moved_is_dirty(void **state)
+{
+	struct at_world w;
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 2, &quick);
+	world_sql(&w, "DROP TABLE IF EXISTS l;\nCREATE TABLE l (n int);\n"
+		      "INSERT INTO l (rowid, n) VALUES (5, 1)");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "INSERT INTO l VALUES (2)", OK);
+	world_sql(&w, "VACUUM");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 1);
+	assert_non_null(strstr(w.desk.detail, "VACUUM"));
+	assert_int_equal(at_desk_again(&w.desk, tx, RESOLVE_KEEP_CURRENT, ""),
+			 0);
+	assert_int_equal(count(&w, "n > 0"), 2);
+	world_close(&w);
+}
+
 static void test_global_locks_cover_equal_rows_only(void **state)
 {
 	struct at_world w;
@@ -446,6 +486,8 @@ int main(void)
 		cmocka_unit_test(test_duplicates_come_back_in_their_number),
 		cmocka_unit_test(test_no_type_needs_equality),
 		cmocka_unit_test(test_rows_that_differ_only_in_a_float_stay),
+		cmocka_unit_test(test_a_negative_zero_is_another_row),
+		cmocka_unit_test(test_a_row_that_vacuum_moved_is_dirty),
 		cmocka_unit_test(test_global_locks_cover_equal_rows_only),
 		cmocka_unit_test(test_a_row_that_is_back_is_not_doubled),
 		cmocka_unit_test(

@@ -44,7 +44,7 @@ static enum answer runs_from(const struct lexer *l, unsigned version, bool m)
 	unsigned mine = l->options->version;
 
 	if (m && !l->options->mariadb)
-		return mine ? NO : UNSURE;
+		return UNSURE;
 	if (!version)
 		return YES;
 	/* MariaDB leaves out what is meant for MySQL 5.7 and later. */
@@ -106,8 +106,11 @@ static void enter_version(struct lexer *l)
 static void skip_slash_star(struct lexer *l)
 {
 	l->at += 2;
+	/* To Oracle's MySQL, M! begins an ordinary comment. */
 	if (l->dialect == SQL_MYSQL &&
-	    (look(l, 0) == '!' || (look(l, 0) == 'M' && look(l, 1) == '!')))
+	    (look(l, 0) == '!' ||
+	     (look(l, 0) == 'M' && look(l, 1) == '!' &&
+	      (l->options->mariadb || !l->options->version))))
 		enter_version(l);
 	else
 		skip_block(l, l->dialect == SQL_POSTGRES);

@@ -10,6 +10,7 @@
 #include "rm-agent/at/lookup/merge.h"
 #include "rm-agent/at/read/subqueries.h"
 #include "rm-agent/at/wrap.h"
+#include "rm-agent/identity/lineage.h"
 
 /* The second phase has a session of its own, without the tenant that the
  * application may have set in this one. */
@@ -68,13 +69,15 @@ static int judge_definition_there(struct work *w)
 	return OK;
 }
 
-/* The undo table, and beside it the one that names its home. */
+/* The undo table, and beside it those for its home and the database's identity. */
 static bool is_own_table(const struct work *w, struct bytes name)
 {
 	struct bytes undo = at_resource_undo_table(w->at->resource);
 	struct bytes home = BYTES("_home");
 	size_t end = name.len - home.len;
 
+	if (sql_same_name(w->script->dialect, name, BYTES(LINEAGE_TABLE)))
+		return true;
 	if (name.len == undo.len + home.len &&
 	    sql_same_name(w->script->dialect,
 			  (struct bytes){ name.data + end, home.len }, home))

@@ -589,3 +589,10 @@ UPDATE account SET note = 'a; DELETE FROM pair' WHERE id = 1;
 -- on: sqlite postgresql
 -- expect: protected, update, account, note
 ;; UPDATE account SET note = 'x' WHERE id = 1 ;; /* end */ ;
+
+-- group: The table for the database's identity
+-- docs: no
+-- case: the identity is Treaty's own
+-- expect: refused
+-- because: refused: undo_log_identity is Treaty's own table
+DELETE FROM undo_log_identity

@@ -517,7 +517,7 @@ static const struct sql_statement *lockers_of(const struct sql_statement *st,
 }
 
 static int check_locker(struct work *w, const struct sql_statement *locker,
-			struct agent_conflict *c)
+			struct agent_conflict *c, bool *invalid)
 {
 	struct locked_table *tables =
 		arena_array(w->arena, locker->n_locked, sizeof *tables);
@@ -530,18 +530,21 @@ static int check_locker(struct work *w, const struct sql_statement *locker,
 	if (rc != OK || n == 0)
 		return rc;
 	rc = key_query_run(w, locker, tables, n);
-	if (rc != OK && !w->ran && w->at->error.class == DB_SYNTAX)
-		return run_for_own_error(w);
+	*invalid = rc != OK && w->at->error.class == DB_SYNTAX;
 	for (size_t i = 0; rc == OK && i < n; i++)
 		rc = check_rows(w, &tables[i].rows, c);
 	return rc;
 }
 
+/* Without them, a row may come to meet the condition after the first check. */
+static bool has_gap_locks(const struct treaty_at *at)
+{
+	return at->dialect == DIALECT_MYSQL && !at->read_committed;
+}
+
 static int run_between_key_queries(struct work *w, struct agent_conflict *c)
 {
-	/* Without them, a row may come to meet the condition after the first check. */
-	const bool gap_locks =
-		w->at->dialect == DIALECT_MYSQL && !w->at->read_committed;
+	bool invalid = false;
 	size_t n;
 	const struct sql_statement *lockers = lockers_of(w->st, &n);
 	unsigned traits = 0;
@@ -552,12 +555,76 @@ static int run_between_key_queries(struct work *w, struct agent_conflict *c)
 	if (rc == OK && (traits & SQL_READS_TIMESTAMP))
 		rc = replay_stop_clock(w);
 	for (size_t i = 0; rc == OK && i < n; i++)
-		rc = check_locker(w, &lockers[i], c);
+		rc = check_locker(w, &lockers[i], c, &invalid);
+	if (invalid)
+		rc = run_for_own_error(w);
 	if (rc == OK)
 		rc = work_run(w, BYTES(""), false);
-	for (size_t i = 0; rc == OK && !gap_locks && i < n; i++)
-		rc = check_locker(w, &lockers[i], c);
+	for (size_t i = 0; rc == OK && !has_gap_locks(w->at) && i < n; i++)
+		rc = check_locker(w, &lockers[i], c, &invalid);
 	return replay_end(w, rc);
+}
+
+/* OK also if no key query can tell the subquery's rows. */
+static int check_if_possible(struct work *w, const struct sql_statement *locker,
+			     struct agent_conflict *c)
+{
+	struct treaty_at *at = w->at;
+	const bool confined = at->dialect == DIALECT_POSTGRES;
+	bool invalid = false;
+	unsigned traits = 0;
+	int rc = key_query_check(w, locker, &traits);
+
+	if (rc == E_UNSUPPORTED) {
+		at_error_clear(at);
+		return OK;
+	}
+	if (rc == OK)
+		rc = audit_start_work(w);
+	if (rc == OK)
+		rc = local_begun(at);
+	if (rc != OK)
+		return rc;
+	rc = confined ? db_savepoint(at->db, "treaty_keys") : OK;
+	if (rc != OK)
+		return at_fail_db(at, rc, "setting a savepoint");
+	rc = check_locker(w, locker, c, &invalid);
+	if (rc != OK && rc != E_UNSUPPORTED && !invalid)
+		return rc;
+	at_error_clear(at);
+	rc = confined && rc != OK ? db_rollback_to(at->db, "treaty_keys") : OK;
+	if (rc == OK && confined)
+		rc = db_release(at->db, "treaty_keys");
+	return rc == OK ? OK : at_fail_db(at, rc, "releasing a savepoint");
+}
+
+int lock_rows_check_subqueries(const struct work *w, struct agent_conflict *c)
+{
+	struct sql_statement st = *w->st;
+	struct work read = { .at = w->at,
+			     .tx = w->tx,
+			     .script = w->script,
+			     .st = &st,
+			     .run = w->run,
+			     .arena = &w->at->local.arena };
+	int rc = OK;
+
+	if (w->ran && has_gap_locks(w->at))
+		return OK;
+	if (st.kind != SQL_SELECT_LOCK) {
+		st.from.span.len = 0; /* it may lack the write's target */
+		rc = local_enter(w->at, w->tx);
+	}
+	st.kind = SQL_SELECT_LOCK;
+	for (size_t i = 0; rc == OK && i < st.n_lockers; i++) {
+		struct sql_statement locker = st.lockers[i];
+
+		if (st.n_withs > 0) /* the key query would repeat its writes */
+			locker.with.len = 0;
+		if (locker.n_locked > 0)
+			rc = check_if_possible(&read, &locker, c);
+	}
+	return rc;
 }
 
 static int refuse_unknown_tables(struct work *w)
@@ -586,6 +653,8 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 	*may_wait = !lock_rows_nowait(w->st);
 	if (rc == OK)
 		rc = effects_save_variables(w);
+	if (rc == OK && w->st->n_locks > 0)
+		rc = lock_rows_check_subqueries(w, c);
 	if (rc != OK)
 		return rc;
 	if (w->st->grouped || w->st->n_locks == 0)
@@ -594,6 +663,8 @@ int lock_rows_run(struct work *w, struct agent_conflict *c, bool *may_wait)
 		rc = run_after_key_query(w, c, may_wait);
 	else
 		rc = run_keyed(w, c, may_wait);
+	if (rc == OK && w->st->n_locks > 0)
+		rc = lock_rows_check_subqueries(w, c);
 	if (rc == OK || !w->ran || w->failed)
 		return rc;
 	if (c->holder[0])

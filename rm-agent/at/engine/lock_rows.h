@@ -27,6 +27,12 @@
 MUST_CHECK int lock_rows_run(struct work *w, struct agent_conflict *conflict,
 			     bool *may_wait);
 
+/* Checks the rows that the subqueries of a write or of a locking SELECT lock. Call it before
+ * and after the statement. A subquery whose rows no key query can tell is not checked,
+ * because job queues choose the rows that they write in that way. */
+MUST_CHECK int lock_rows_check_subqueries(const struct work *w,
+					  struct agent_conflict *conflict);
+
 /* For a SKIP LOCKED read of one table: locks the rows that no other global
  * transaction holds and reads them into w->before, without running the statement. */
 MUST_CHECK int lock_rows_choose(struct work *w);

@@ -254,6 +254,38 @@ static void drop_result(struct work *w)
 	w->run->unfinished = false;
 }
 
+int protect_await_subqueries(struct work *w)
+{
+	struct treaty_at *at = w->at;
+	struct at_wait wait = {
+		.at = at, .tx = w->tx, .reads = true, .began_ms = clock_ms()
+	};
+	const uint64_t until_ms = wait.began_ms + patience_ms(at);
+	int rc;
+
+	while ((rc = step_in(at)) == OK) {
+		struct agent_conflict c = { 0 };
+		const int checked = lock_rows_check_subqueries(w, &c);
+
+		if (checked == OK) {
+			rc = db_release(at->db, "treaty_read");
+			return rc == OK ? OK
+					: at_fail_db(at, rc,
+						     "releasing a savepoint");
+		}
+		if (checked != E_AGAIN && !c.holder[0])
+			return checked;
+		rc = step_back(at);
+		if (rc == OK && c.holder[0])
+			rc = lock_rows_nowait(w->st)
+				     ? give_up(w, checked, &c)
+				     : wait_outside(w, &wait, until_ms, &c);
+		if (rc != OK)
+			break;
+	}
+	return rc;
+}
+
 int protect_read(struct work *w)
 {
 	struct treaty_at *at = w->at;

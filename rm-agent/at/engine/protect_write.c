@@ -3,6 +3,7 @@
 #include "base/os/clock.h"
 #include "rm-agent/at/branch_sql.h"
 #include "rm-agent/at/engine/home.h"
+#include "rm-agent/at/engine/lock_rows.h"
 #include "rm-agent/at/engine/one_trip.h"
 #include "rm-agent/at/engine/values.h"
 #include "rm-agent/at/engine/with.h"
@@ -121,6 +122,14 @@ int protect_try_write(struct work *w)
 	return audit_note_write(w, first_item, rc);
 }
 
+static bool has_locking_subquery(const struct work *w)
+{
+	for (size_t i = 0; i < w->st->n_lockers; i++)
+		if (!lock_rows_skips(&w->st->lockers[i]))
+			return !w->at->outside;
+	return false;
+}
+
 /* ---- in an explicit local transaction ---- */
 
 /* E_AGAIN is a word between the pieces of the engine. */
@@ -167,8 +176,11 @@ static int write_in_tx(struct work *w)
 {
 	struct treaty_at *at = w->at;
 	bool confined = may_fail_late(w);
-	int rc;
+	struct agent_conflict c = { 0 };
+	int rc = has_locking_subquery(w) ? protect_await_subqueries(w) : OK;
 
+	if (rc != OK)
+		return rc;
 	if (confined && db_savepoint(at->db, "treaty_write") != OK)
 		return at_fail_db(at, db_error(at->db)->err,
 				  "setting a savepoint");
@@ -181,7 +193,14 @@ static int write_in_tx(struct work *w)
 	if (confined && db_state(at->db) == DB_IN_TX &&
 	    db_release(at->db, "treaty_write") != OK)
 		at->local.failed = true;
-	return rc;
+	if (rc != OK || !has_locking_subquery(w))
+		return rc;
+	rc = lock_rows_check_subqueries(w, &c);
+	if (rc == OK)
+		return OK;
+	w->run->drop(w->run);
+	local_fail(at);
+	return given_up(at, rc);
 }
 
 /* The announcement travels while the database runs the first write. */
@@ -339,7 +358,12 @@ static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 
 	if (rc != OK)
 		return rc;
-	rc = protect_try_write(w);
+	if (has_locking_subquery(w))
+		rc = lock_rows_check_subqueries(w, c);
+	if (rc == OK)
+		rc = protect_try_write(w);
+	if (rc == OK && has_locking_subquery(w))
+		rc = lock_rows_check_subqueries(w, c);
 	if (rc != OK) {
 		local_abandon(w->at);
 		return rc;
@@ -358,7 +382,7 @@ static int write_alone(struct work *w)
 		.back_off_ms = 4
 	};
 	const bool once = selection_runs_once(w);
-	bool one_trip = at->one_trip && !once;
+	bool one_trip = at->one_trip && !once && !has_locking_subquery(w);
 	const struct changes_mark mark = changes_mark(at);
 
 	for (;;) {

@@ -79,6 +79,33 @@ static void put_clause(struct buf *sql, struct sql_binds *binds,
 		sql->error = E_NOMEM;
 }
 
+/* Appends OR and the statement's condition, in which the EXISTS `only` (NULL: each one that
+ * locks) finds nothing. Under NOT, a locked row keeps its outer row out of the result. */
+static void put_condition_without(struct buf *sql, struct sql_binds *binds,
+				  const struct work *w,
+				  const struct sql_statement *only)
+{
+	struct sql_span rest = w->st->where.span;
+
+	buf_put_text(sql, " OR");
+	for (size_t i = 0; i < w->st->n_lockers; i++) {
+		const struct sql_span query = w->st->lockers[i].span;
+
+		if (!w->st->lockers[i].in_exists ||
+		    !begins_within(query, rest) ||
+		    (only && only->span.at != query.at))
+			continue;
+		put_clause(sql, binds, w, " ",
+			   (struct sql_span){ rest.at, query.at - rest.at });
+		buf_put_text(sql, w->at->dialect == DIALECT_MYSQL
+					  ? "SELECT 1 FROM DUAL WHERE 1 = 0"
+					  : "SELECT 1 WHERE 1 = 0");
+		rest.len -= query.at + query.len - rest.at;
+		rest.at = query.at + query.len;
+	}
+	put_clause(sql, binds, w, " ", rest);
+}
+
 int key_query_run(struct work *w, const struct sql_statement *locker,
 		  struct locked_table *tables, size_t n)
 {
@@ -110,6 +137,11 @@ int key_query_run(struct work *w, const struct sql_statement *locker,
 	if (per_row) {
 		put_clause(&sql, &binds, w, ") FROM ", w->st->from.span);
 		put_clause(&sql, &binds, w, " WHERE ", w->st->where.span);
+		if (begins_within(locker->span, w->st->where.span)) {
+			put_condition_without(&sql, &binds, w, locker);
+			if (w->st->n_lockers > 1)
+				put_condition_without(&sql, &binds, w, NULL);
+		}
 		buf_printf(&sql, " LIMIT %llu",
 			   too_many + 1); /* one may be NULL */
 	}

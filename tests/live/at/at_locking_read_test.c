@@ -125,6 +125,10 @@ static void test_counts_and_subqueries_check_their_rows(void **state)
 		"SELECT count(*) FROM (SELECT n FROM t WHERE id <= %d FOR UPDATE NOWAIT) x",
 		"WITH x AS (SELECT n FROM t WHERE id <= %d FOR UPDATE NOWAIT) SELECT 1 FROM x",
 		"SELECT 1 FROM t a WHERE id <= %d AND EXISTS (SELECT 1 FROM t WHERE id = a.id FOR UPDATE NOWAIT)",
+		"SELECT count(*) + 1 FROM t a WHERE id <= %d AND NOT EXISTS (SELECT 1 FROM t WHERE id = a.id FOR UPDATE NOWAIT)",
+		("SELECT count(*) + 1 FROM t a WHERE id <= %d AND NOT EXISTS (SELECT 1 FROM t WHERE id = a.id FOR UPDATE NOWAIT)"
+		 " AND NOT EXISTS (SELECT 1 FROM t WHERE id = a.id AND n > 0 FOR UPDATE NOWAIT)"),
+		"SELECT id FROM t WHERE id = 1 AND 0 < (SELECT n FROM t WHERE id = %d FOR UPDATE) FOR UPDATE NOWAIT",
 		/* PostgreSQL rejects the last one. */
 		"SELECT count(*) FROM t WHERE id <= %d FOR UPDATE NOWAIT",
 	};
@@ -147,6 +151,44 @@ static void test_counts_and_subqueries_check_their_rows(void **state)
 		}
 		world_exec(&w, "COMMIT", OK);
 		assert_int_equal(at_desk_rollback(&w.desk, holder), 0);
+	}
+}
+
+static void test_a_write_waits_for_the_rows_that_it_locks(void **state)
+{
+	static const struct treaty_at_options quick = { .lock_wait_ms = 100 };
+	static const char *const writes[] = {
+		"INSERT INTO copied SELECT id, n FROM t WHERE id = 2 FOR UPDATE",
+		"UPDATE copied SET n = (SELECT n FROM t WHERE id = 2 FOR UPDATE)",
+		"DELETE FROM copied WHERE EXISTS (SELECT 1 FROM t WHERE id = 2 AND n = 21 FOR UPDATE)",
+	};
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 2, &quick) {
+		struct treaty_tx *holder;
+
+		world_sql(&w,
+			  "DROP TABLE IF EXISTS copied;\n"
+			  "CREATE TABLE copied (id int PRIMARY KEY, n int);\n"
+			  "INSERT INTO copied VALUES (1, 5)");
+		holder = hold(&w, "UPDATE t SET n = 21 WHERE id = 2");
+		for (size_t i = 0; i < 2 * ARRAY_LEN(writes); i++) {
+			int rc;
+
+			if (i % 2)
+				world_exec(&w, "BEGIN", OK);
+			rc = treaty_at_exec(w.at, writes[i / 2], NULL, 0, NULL);
+			assert_true(rc == E_CONFLICT || rc == E_TIMEOUT);
+			if (i % 2)
+				world_exec(&w, "ROLLBACK", OK);
+			expect_values(&w, "SELECT n FROM copied", "5 ");
+		}
+		assert_int_equal(at_desk_rollback(&w.desk, holder), 0);
+		(void)at_desk_begin(&w.desk);
+		for (size_t i = 0; i < ARRAY_LEN(writes); i++)
+			world_exec(&w, writes[i], OK);
+		expect_values(&w, "SELECT n FROM copied", "20 20 ");
 	}
 }
 
@@ -417,6 +459,7 @@ int main(void)
 		cmocka_unit_test(
 			test_reads_and_writes_agree_on_every_type_of_key),
 		cmocka_unit_test(test_counts_and_subqueries_check_their_rows),
+		cmocka_unit_test(test_a_write_waits_for_the_rows_that_it_locks),
 		cmocka_unit_test(test_only_the_rows_of_a_page_are_checked),
 		cmocka_unit_test(
 			test_a_read_is_repeated_unless_it_has_side_effects),

@@ -107,6 +107,15 @@ static void check_every_form(int which)
 
 			if (may_scan(&rig, f, sizes[i]))
 				own += 4 * TABLE_ROWS;
+			/* While InnoDB's purge lags, deleted index entries inflate its estimates,
+			 * and it may scan for the statement's own condition. */
+			rig.rebuilds =
+				rig.w.dialect == DIALECT_MYSQL &&
+				(c.treaty.server > 3 * c.plain.server + own ||
+				 c.rollback.server > own);
+			if (rig.rebuilds)
+				c = write_form_run(&rig, f, sizes[i]);
+			rig.rebuilds = false;
 			assert_true(sizes[i] == 1 || c.rollback.server > 0);
 			/* An image query repeats the statement's own search. */
 			if (c.treaty.server <= 3 * c.plain.server + own &&

@@ -96,7 +96,7 @@ static void test_what_goes_past_the_images_is_refused_at_once(void **state)
 	use(&w);
 	world_sql(&w, "CREATE TABLE part (id int REFERENCES t "
 		      "ON DELETE CASCADE);\nINSERT INTO part VALUES (1)");
-	change(&w, "DELETE FROM t WHERE id = 1", E_UNSUPPORTED);
+	check_undone(&w, "DELETE FROM t WHERE id = 1", "SELECT * FROM part");
 	expect(&w, "SELECT COUNT(*) FROM log", "0\n");
 	world_sql(&w, "DROP TABLE part, log;\nDROP FUNCTION note()");
 	world_close(&w);

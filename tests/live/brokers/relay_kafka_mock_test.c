@@ -267,7 +267,9 @@ static void test_an_event_that_waits_in_the_library_is_taken_back(void **state)
 	assert_int_equal(rd_kafka_mock_broker_set_down(w->cluster, 1), 0);
 	assert_true(proc_says(&w->relay.relay, "Connection refused"));
 	PUBLISH(w, .key = "k", .payload = "1");
-	assert_true(proc_says(&w->relay.relay, "in_flight=1"));
+	/* The first event, too, may have been logged while it was in flight. */
+	assert_true(proc_says(&w->relay.relay,
+			      "delivered=1 failed=0 refused=0 in_flight=1"));
 	treatyd_signal(&w->relay.d, SIGSTOP);
 	assert_true(proc_says(&w->relay.relay, "not acknowledged in time"));
 	assert_int_equal(rd_kafka_mock_broker_set_up(w->cluster, 1), 0);

@@ -339,7 +339,7 @@ def run(found, folder):
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             env={"PATH": cli + ":" + os.environ["PATH"], "treatyd": treatyd,
                  "source": source,
-                 "services": os.path.join(os.path.dirname(treatyd), "../..",
+                 "services": os.path.join(os.path.dirname(treatyd), "..",
                                           "samples/checkout/checkout")})
         try:
             out = shell.communicate(timeout=500)[0]

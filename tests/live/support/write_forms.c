@@ -388,6 +388,8 @@ struct write_costs write_form_run(struct write_rig *rig,
 	after = checksum(&x);
 	assert_int_not_equal(before, after);
 	fill_last_rows(&x, &fixtures[i]);
+	if (rig->rebuilds)
+		world_sql(&rig->w, expand_all(&x, "OPTIMIZE TABLE %t", "", ""));
 
 	tx = at_desk_begin(&rig->w.desk);
 	costs.treaty = run_metered(&x, form->sql);

@@ -29,6 +29,7 @@ struct write_costs {
 struct write_rig {
 	struct at_world w;
 	int table_rows;
+	bool rebuilds; /* InnoDB: the table, before the run with Treaty */
 	/* Reads counters that only grow. */
 	struct write_meter (*read)(struct write_rig *rig);
 	unsigned created; /* a bit for each table */

@@ -30,6 +30,7 @@ class Process:
     @contextmanager
     def frozen(self):
         self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)  # until every thread has stopped
         try:
             yield
         finally:

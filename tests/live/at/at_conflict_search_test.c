@@ -185,25 +185,20 @@ static void test_a_converted_key_keeps_the_local_transaction(void **state)
 
 static void test_a_nullable_counter_reports_its_insert_id(void **state)
 {
+	struct treaty_tx *tx;
 	struct at_world w;
 
 	(void)state;
 	open_with(
 		&w, MARIADB,
 		"CREATE TABLE u (id int AUTO_INCREMENT NULL, n int, KEY (id)) AUTO_INCREMENT = 41");
-	if (db_is_mariadb(w.eye)) {
-		struct treaty_tx *tx = at_desk_begin(&w.desk);
-
-		assert_int_equal(
-			treaty_mysql_query(w.native,
-					   "INSERT INTO u (n) VALUES (1), (2)"),
-			0);
-		assert_int_equal(treaty_mysql_insert_id(w.native), 41);
-		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-		assert_int_equal(world_count(&w, "SELECT count(*) FROM u"), 0);
-	} else {
-		assert_refused(&w, "INSERT INTO u (n) VALUES (1)");
-	}
+	tx = at_desk_begin(&w.desk);
+	assert_int_equal(treaty_mysql_query(
+				 w.native, "INSERT INTO u (n) VALUES (1), (2)"),
+			 0);
+	assert_int_equal(treaty_mysql_insert_id(w.native), 41);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_count(&w, "SELECT count(*) FROM u"), 0);
 	world_close(&w);
 }
 

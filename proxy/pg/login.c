@@ -7,6 +7,15 @@
 #define TLS_HANDSHAKE 0x16  /* the first byte of a TLS connection */
 #define AUTH_MAX      65540 /* the server's limit for a client's message */
 
+/* After a successful stream_need(). */
+static uint8_t peek_first_byte(const struct stream *s)
+{
+	const struct bytes in = stream_peek(s);
+
+	REQUIRE(in.data && in.len > 0);
+	return in.data[0];
+}
+
 /* ---- towards the server ---- */
 
 static int start_server_tls(struct session *s, struct buf *why)
@@ -19,7 +28,7 @@ static int start_server_tls(struct session *s, struct buf *why)
 		buf_printf(why, "%s: %s", s->host->name, s->server.why);
 		return E_IO;
 	}
-	answer = stream_peek(&s->server).data[0];
+	answer = peek_first_byte(&s->server);
 	stream_skip(&s->server, 1);
 	if (answer == 'S')
 		return stream_start_tls(&s->server, s->host->tls, why);
@@ -97,7 +106,7 @@ static bool await_startup(struct pg_connection *c, struct bytes *packet,
 
 	if (stream_need(&s->client, 1) != OK)
 		return false;
-	if (stream_peek(&s->client).data[0] == TLS_HANDSHAKE &&
+	if (peek_first_byte(&s->client) == TLS_HANDSHAKE &&
 	    !(s->client_tls && start_client_tls(s)))
 		return false;
 	while (stream_need(&s->client, PG_STARTUP_MIN) == OK) {

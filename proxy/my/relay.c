@@ -97,6 +97,7 @@ static int relay_local_file(struct myproxy *c)
 		rc = stream_need(client, MYWIRE_HEADER);
 		if (rc != OK)
 			break;
+		REQUIRE(client->in);
 		if (stream_peek(client).data[3] != c->client_seq++)
 			return myproxy_protocol_error(
 				c, "the client's packets are out of order");
@@ -306,6 +307,12 @@ static int relay_pending_reply(struct myproxy *c, struct myproxy_pending *p)
 	    p->command == MYWIRE_PING || p->command == MYWIRE_INIT_DB ||
 	    p->command == MYWIRE_STMT_RESET)
 		myproxy_note_passed(c);
+	/* The error of a failed PREPARE replaces the copied conditions. */
+	if (p->preparing && myproxy_last_is_error(c)) {
+		c->previous.copied = false;
+		previous_note(&c->previous, NULL, BYTES(""),
+			      &(struct previous_reply){ .failed = true });
+	}
 	return p->preparing ? register_prepared(c, p, &reply) : c->broken;
 }
 

@@ -100,6 +100,7 @@ void mywire_set_int(uint8_t *at, uint64_t value, size_t n);
 
 static inline size_t mywire_length(const uint8_t *header)
 {
+	REQUIRE(header);
 	return header[0] | (size_t)header[1] << 8 | (size_t)header[2] << 16;
 }
 

@@ -240,6 +240,8 @@ def prepared_statements_answer_as_direct(capabilities):
         yield c.execute(count)
         yield c.execute(update, "too long", None, 2, types=False)
         yield c.execute(show) if show else c.query("SHOW WARNINGS")
+        yield c.command(b"\x16SELECT nothing FROM t")  # a PREPARE that fails
+        yield c.query("SHOW WARNINGS")
         insert = c.prepare("INSERT INTO t (n, s) VALUES (?, ?)")
         yield from (c.execute(insert, n, "") for n in range(3))
         yield c.execute(c.prepare("DELETE FROM t WHERE n < ? ORDER BY id LIMIT 2"), 2)

@@ -80,11 +80,11 @@ static struct write_meter read_rows_examined(struct write_rig *rig)
 	return m;
 }
 
-/* Without a key no index can be forced, and a server may scan for a large share of a table. */
+/* Without a key no index can be forced, and InnoDB may scan for a large share of a table. */
 static bool may_scan(const struct write_rig *rig, const struct write_form *f,
 		     int rows)
 {
-	return rig->w.dialect != DIALECT_SQLITE &&
+	return rig->w.dialect == DIALECT_MYSQL &&
 	       strcmp(f->table, "keyless") == 0 && rows > rig->table_rows / 50;
 }
 

@@ -12,17 +12,29 @@
 #include "rm-agent/at/verify/changed.h"
 #include "rm-agent/at/verify/orphans.h"
 #include "rm-agent/at/verify/selection.h"
+#include "rm-agent/at/verify/sqlite_guard.h"
 #include "rm-agent/at/verify/tally.h"
 #include "rm-agent/at/wrap.h"
 #include "undo/mysql_json.h"
 
 /* ---- one statement, one try ---- */
 
+/* A native DROP may have uncovered a permanent table of the same name. On PostgreSQL
+ * the audit notices that. */
+static int write_temporary(struct work *w)
+{
+	int rc = w->at->dialect == DIALECT_POSTGRES ? OK : work_check_target(w);
+
+	if (rc == OK)
+		rc = sqlite_guard_temporary(w);
+	return rc == OK ? work_run(w, BYTES(""), false) : rc;
+}
+
 static int write_any(struct work *w)
 {
 	audit_note_target(w);
 	if (w->target->cat.temporary)
-		return work_run(w, BYTES(""), false);
+		return write_temporary(w);
 	switch (w->st->kind) {
 	case SQL_UPDATE:
 		return write_update(w);
@@ -43,11 +55,13 @@ static int write_any(struct work *w)
  * can no longer be written to. */
 static int lock_file(struct treaty_at *at)
 {
+	const struct changes_mark mark = changes_mark(at);
 	int rc;
 
 	if (at->dialect != DIALECT_SQLITE || at->local.synced)
 		return OK;
 	rc = db_command(at->db, at_resource_sql(at->resource)->touch);
+	changes_restore(at, mark);
 	if (rc != OK)
 		return at_fail_db(at, rc, "taking SQLite's write lock");
 	at->local.synced = true;
@@ -108,6 +122,8 @@ int protect_try_write(struct work *w)
 	const size_t first_item = w->at->local.record.n_items;
 
 	w->arena = &w->at->local.arena;
+	if (rc == OK)
+		rc = sqlite_guard_journal(w);
 	if (rc == OK && w->at->local.open)
 		rc = lock_file(w->at);
 	if (rc == OK && w->at->local.open && w->at->local.record.n_items == 0)

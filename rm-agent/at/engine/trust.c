@@ -468,9 +468,22 @@ bool trust_waives(const struct trust *t, const struct catalog_table *table,
 					      r->function_schema, r->function));
 }
 
+/* A temporary relation needs no undo, but as a view or through code it can reach rows
+ * with global locks. A global transaction's writes have their own check for that. */
+static bool may_bypass_locks(const struct work *w,
+			     const struct catalog_reason *r)
+{
+	return (w->at->outside || w->st->kind == SQL_SELECT_LOCK) &&
+	       (r->code == CATALOG_WHY_NOT_A_TABLE ||
+		r->code == CATALOG_WHY_RULE || r->code == CATALOG_WHY_TRIGGER ||
+		r->code == CATALOG_WHY_FUNCTION);
+}
+
 static bool is_waived(const struct work *w, const struct catalog_table *t,
 		      const struct catalog_reason *r)
 {
+	if (t->temporary && !may_bypass_locks(w, r))
+		return true;
 	/* Nothing is to be undone; only its keys are asked about. */
 	if (r->verdict == CATALOG_HIDDEN_CHANGES && !w->tx &&
 	    (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE))
@@ -492,7 +505,7 @@ int trust_check_write(struct work *w, const struct catalog_table *t,
 	struct buf why;
 
 	buf_init(&why, &w->arena->as_mem);
-	for (size_t i = 0; !t->temporary && i < t->n_reasons; i++) {
+	for (size_t i = 0; i < t->n_reasons; i++) {
 		const struct catalog_reason *r = &t->reasons[i];
 
 		if (!catalog_reason_applies(t, r, write) || is_waived(w, t, r))

@@ -118,6 +118,8 @@ static const char *in_proxy_terms(struct at_gate *g, const char *message)
 		  "the proxy's setting trust_functions" },
 		{ "treaty_at_trust_table()",
 		  "the proxy's setting trust_tables" },
+		{ "treaty_at_options.dsn",
+		  "the user in the proxy's setting database" },
 		{ " .rows_max", " the proxy's setting rows_max" },
 		{ "prepare it with a Treaty call",
 		  "prepare it while an xid is set" },

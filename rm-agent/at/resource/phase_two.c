@@ -510,6 +510,8 @@ int undoing_check(struct undoing *u)
 	int rc = make_plan(u);
 
 	if (rc == OK)
+		rc = undoing_extend_path(u);
+	if (rc == OK)
 		rc = prefer_indexes(u);
 	if (rc == OK)
 		rc = read_all(u);

@@ -55,6 +55,9 @@ int undoing_retry(struct undoing *u, int rc, const char *what);
 MUST_CHECK int undoing_once(struct undoing *u, int (*work)(struct undoing *u));
 /* Whether undoing_once() should run again after it returned rc. */
 bool undoing_may_retry(const struct undoing *u, int rc);
+/* Adds the schemas that .record's tables need to PostgreSQL's search_path, until the
+ * transaction ends. The tables must exist. */
+MUST_CHECK int undoing_extend_path(struct undoing *u);
 /* Locks and checks the rows of .record, with the command's resolution. E_DIRTY: the
  * result's detail has the difference. */
 MUST_CHECK int undoing_check(struct undoing *u);

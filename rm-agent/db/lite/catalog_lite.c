@@ -221,7 +221,10 @@ static const char *lock_of(struct bytes type, struct bytes collation)
 		return "rtrim(%C, ' ')";
 	if (!is_word(collation, "binary"))
 		return "'*'"; /* unknown: one lock for all rows */
-	return affinity(type) == VALUE_OTHER ? ONE_NUMBER : NULL;
+	/* In a STRICT table, ANY has no affinity. */
+	return affinity(type) == VALUE_OTHER || is_word(type, "any")
+		       ? ONE_NUMBER
+		       : NULL;
 }
 
 static void fold(struct build *b, size_t at, struct value collation)
@@ -499,7 +502,8 @@ static int make_probe(struct build *b)
 
 	buf_init(&sql, &b->arena->as_mem);
 	buf_put_text(&sql, "SELECT (SELECT schema_version FROM "
-			   "pragma_schema_version) || '/' || (SELECT count(*) "
+			   "pragma_schema_version) || '/' || (SELECT "
+			   "coalesce(group_concat(sql), '') "
 			   "FROM sqlite_temp_schema)");
 	b->out->probe_sql = buf_bytes(&sql);
 	return buf_error(&sql) == OK ? build_probe_first(b) : E_NOMEM;

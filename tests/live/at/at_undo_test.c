@@ -542,6 +542,148 @@ static void test_values_of_expressions_are_held_too(void **state)
 	}
 }
 
+static void run_natively(struct at_world *w, const char *sql)
+{
+	assert_int_equal(db_command(w->hand, sql), OK);
+}
+
+static void test_rollback_finds_operators_and_functions(void **state)
+{
+	static const char tables[] =
+		"CREATE DOMAIN email AS types.citext;\n"
+		"CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT unaccent($1)';\n"
+		"CREATE FUNCTION slug(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT plain($1)';\n"
+		"CREATE TABLE node (id ltree PRIMARY KEY, s text CHECK (slug(s) <> ''));\n"
+		"INSERT INTO node VALUES ('a.b', 'x');\n"
+		"CREATE TABLE p (id email PRIMARY KEY);\n"
+		"CREATE TABLE c (id int PRIMARY KEY, p email REFERENCES p ON DELETE CASCADE)";
+	static const char path[] =
+		"SET search_path = \"T\"\"é,\\ {1}\", types, tools";
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	world_sql(
+		&w,
+		"CREATE SCHEMA \"T\"\"é,\\ {1}\";\nCREATE SCHEMA types;\nCREATE SCHEMA tools;\n"
+		"GRANT ALL ON SCHEMA types TO PUBLIC;\nCREATE EXTENSION citext SCHEMA types;\n"
+		"CREATE EXTENSION ltree SCHEMA types;\nCREATE EXTENSION unaccent SCHEMA tools");
+	world_sql(&w, path);
+	world_sql(&w, tables);
+	world_exec(&w, path, OK);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "DELETE FROM node", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect(&w, "SELECT id::text, s FROM node", "a.b|x\n");
+
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "INSERT INTO p VALUES ('Ann')", OK);
+	world_sql(&w, "INSERT INTO c VALUES (1, 'ann')");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 1);
+	assert_non_null(strstr(w.desk.detail, "refer to"));
+	expect(&w, "SELECT id FROM c", "1\n");
+	world_close(&w);
+}
+
+static void test_temporary_table_hides_no_write(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	EACH_WORLD(w, 3, NULL) {
+		const bool postgres = w.dialect == DIALECT_POSTGRES;
+
+		run_natively(&w, "CREATE TEMPORARY TABLE t (n int)");
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "INSERT INTO t VALUES (1)", OK);
+		run_natively(&w, "DROP TABLE t");
+		run_natively(&w, "CREATE TEMPORARY TABLE other (n int)");
+		/* PostgreSQL refuses it until the cached definition expires. */
+		assert_true(treaty_at_exec(w.at, "UPDATE t SET n = 0", NULL, 0,
+					   NULL) == OK ||
+			    postgres);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+	}
+}
+
+static void test_temporary_trigger_stays_in_temporary_tables(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	run_natively(&w, "CREATE TEMP TABLE stage (n int CHECK (n > 0))");
+	run_natively(&w, "CREATE TEMP TABLE seen (n int)");
+	run_natively(
+		&w,
+		"CREATE TRIGGER a AFTER INSERT ON stage BEGIN INSERT INTO seen SELECT n FROM t; END");
+	run_natively(
+		&w,
+		"CREATE TRIGGER b AFTER DELETE ON stage BEGIN DELETE FROM t; END");
+	(void)at_desk_begin(&w.desk);
+	world_exec(&w, "INSERT INTO stage SELECT n FROM t", OK);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "INSERT INTO stage VALUES (changes() = 2)", OK);
+	world_exec(&w, "COMMIT", OK);
+	refused(&w, "DELETE FROM stage", "reaches a permanent table");
+	assert_int_equal(world_sum(&w), 30);
+	assert_int_equal(treaty_at_trust_table(w.at, "stage"), OK);
+	world_exec(&w, "DELETE FROM stage", OK);
+	expect(&w, "SELECT count(*) FROM t", "0\n");
+	world_close(&w);
+}
+
+static void test_temporary_view_is_not_locked(void **state)
+{
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	run_natively(&w, "CREATE TEMP VIEW mine AS SELECT * FROM t");
+	(void)at_desk_begin(&w.desk);
+	refused(&w, "SELECT * FROM mine FOR UPDATE", "is a view");
+	world_close(&w);
+}
+
+static void test_sqlite_without_a_journal(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	run_natively(&w, "PRAGMA journal_mode = OFF");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN IMMEDIATE", OK);
+	world_exec(&w, "SAVEPOINT a", OK);
+	world_exec(&w, "UPDATE t SET n = 0", OK);
+	world_exec(&w, "ROLLBACK TO a", OK);
+	world_exec(&w, "COMMIT", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+static void test_equal_numbers_in_a_key_of_type_any(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	world_sql(
+		&w,
+		"CREATE TABLE kv (k ANY PRIMARY KEY, v ANY) STRICT;\nINSERT INTO kv VALUES (1, 'old')");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "REPLACE INTO kv VALUES (1.0, 'new')", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect(&w, "SELECT typeof(k), v FROM kv", "integer|old\n");
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -561,6 +703,13 @@ int main(void)
 		cmocka_unit_test(test_values_from_a_lax_past_come_back),
 		cmocka_unit_test(test_nobody_makes_another_impossible_to_undo),
 		cmocka_unit_test(test_values_of_expressions_are_held_too),
+		cmocka_unit_test(test_rollback_finds_operators_and_functions),
+		cmocka_unit_test(test_temporary_table_hides_no_write),
+		cmocka_unit_test(
+			test_temporary_trigger_stays_in_temporary_tables),
+		cmocka_unit_test(test_temporary_view_is_not_locked),
+		cmocka_unit_test(test_sqlite_without_a_journal),
+		cmocka_unit_test(test_equal_numbers_in_a_key_of_type_any),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -141,7 +141,8 @@ def outside_writes_leave_rollbacks_clean(kind: str) -> None:
              "SELECT * FROM account WHERE id = 1 FOR UPDATE;"]
     if kind == "postgresql":
         texts += [f"WITH x AS ({TOP_UP[:-1]} RETURNING id) SELECT * FROM x;", f"{free[:-1]}\\; {TOP_UP}",
-                  f"PREPARE p AS {TOP_UP} EXECUTE p;", f"DO $$ BEGIN {TOP_UP} END $$;", "EXPLAIN ANALYZE " + TOP_UP]
+                  f"PREPARE p AS {TOP_UP} EXECUTE p;", f"DO $$ BEGIN {TOP_UP} END $$;", "EXPLAIN ANALYZE " + TOP_UP,
+                  "CREATE TEMP VIEW mine AS SELECT * FROM account; UPDATE mine SET balance = 0;"]
         skips = "INSERT INTO account VALUES (4, 0, 'd') ON CONFLICT DO NOTHING;"
     else:
         texts += ["UPDATE account, card SET balance = 0, n = 5;", f"PREPARE p FROM '{TOP_UP[:-1]}'; EXECUTE p;",

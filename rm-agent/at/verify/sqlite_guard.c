@@ -1,0 +1,90 @@
+#include "rm-agent/at/verify/sqlite_guard.h"
+
+#include "rm-agent/at/engine/work.h"
+#include "rm-agent/at/wrap.h"
+
+#include <sqlite3.h>
+
+static int run_journal_pragma(struct work *w, const char *sql, bool *off)
+{
+	const struct db_stmt stmt = { .sql = bytes_of(sql) };
+	struct db_result r;
+	int rc = db_exec(w->at->db, &stmt, w->arena, &r);
+
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "checking journal_mode");
+	*off = r.n_rows == 1 &&
+	       bytes_equal(db_value(&r, 0, 0).data, BYTES("off"));
+	return OK;
+}
+
+int sqlite_guard_journal(struct work *w)
+{
+	bool off = false;
+	int rc;
+
+	/* The mode cannot change after a transaction's first write. */
+	if (w->at->dialect != DIALECT_SQLITE || w->at->local.record.n_items > 0)
+		return OK;
+	rc = run_journal_pragma(w, "PRAGMA main.journal_mode", &off);
+	if (rc == OK && off)
+		rc = run_journal_pragma(w, "PRAGMA main.journal_mode = MEMORY",
+					&off);
+	if (rc != OK || !off)
+		return rc;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: with journal_mode OFF, SQLite cannot roll back a failed statement; set another mode before the transaction");
+}
+
+/* The opcode Transaction has a database's number in P1, and a nonzero P2 if the statement,
+ * a trigger or a foreign key action writes to that database. */
+static bool writes_permanent_database(sqlite3_stmt *explain)
+{
+	enum { COLUMN_OPCODE = 1, COLUMN_P1, COLUMN_P2 };
+	const int temp_database = 1;
+	const char *opcode =
+		(const char *)sqlite3_column_text(explain, COLUMN_OPCODE);
+
+	return opcode && strcmp(opcode, "Transaction") == 0 &&
+	       sqlite3_column_int(explain, COLUMN_P1) != temp_database &&
+	       sqlite3_column_int(explain, COLUMN_P2) != 0;
+}
+
+int sqlite_guard_temporary(struct work *w)
+{
+	const struct table *t = w->target->table;
+	struct treaty_at *at = w->at;
+	const struct changes_mark mark = changes_mark(at);
+	sqlite3_stmt *explain = NULL;
+	struct buf sql;
+	int code;
+
+	if (at->dialect != DIALECT_SQLITE || at->opt.triggers == TREATY_WARN ||
+	    trust_has_table(&at->trust, t->schema, t->name))
+		return OK;
+	buf_init(&sql, &w->arena->as_mem);
+	buf_put_text(&sql, "EXPLAIN ");
+	buf_put(&sql, sql_text(w->script, w->st->span));
+	if (buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	code = sqlite3_prepare_v2(db_sqlite(at->db), buf_text(&sql), -1,
+				  &explain, NULL);
+	if (code == SQLITE_ERROR || code == SQLITE_AUTH)
+		return OK; /* the statement itself fails in the same way */
+	while (code == SQLITE_OK ||
+	       (code == SQLITE_ROW && !writes_permanent_database(explain)))
+		code = sqlite3_step(explain);
+	(void)sqlite3_finalize(explain);
+	changes_restore(at, mark); /* EXPLAIN resets changes() */
+	if (code == SQLITE_DONE)
+		return OK;
+	if (code != SQLITE_ROW)
+		return at_fail(at, E_IO, "explaining the statement: %s",
+			       sqlite3_errstr(code));
+	at->stale = true; /* the name may now belong to a permanent table */
+	return at_fail(
+		at, E_UNSUPPORTED,
+		"refused: the write to the temporary table %.*s reaches a permanent table; move the trigger's work into the application, or pass the table to treaty_at_trust_table()",
+		(int)t->name.len, (const char *)t->name.data);
+}

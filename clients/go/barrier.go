@@ -110,13 +110,14 @@ type local[T any] struct {
 	sql barrierSQL
 	tx  T
 
+	pending *pendingRow
 	results *resultTable
 }
 
 // transact runs work in a local transaction and commits unless it fails. The
 // context is in no global transaction, or AT mode would undo the barrier's rows
 // and the work a second time.
-func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, local[T]) error) error {
+func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, local[T]) error) (err error) {
 	statements, err := b.dialect.barrierSQL(b.Table)
 	if err != nil {
 		return err
@@ -126,21 +127,31 @@ func (b *Barrier[T]) transact(ctx context.Context, work func(context.Context, lo
 	if err != nil {
 		return fmt.Errorf("treaty: beginning the local transaction: %w", err)
 	}
+	var a pendingRow
+	defer func() {
+		if a.rowID != "" && b.markIfPartial(ctx, a) {
+			err = fmt.Errorf("%w (cause: %v)", partialError(a.call), err)
+		}
+	}()
 	defer b.db.Rollback(ctx, tx)
-	if err := work(ctx, local[T]{b.db, statements, tx, b.results}); err != nil {
+	if err := work(ctx, local[T]{b.db, statements, tx, &a, b.results}); err != nil {
 		return err
 	}
+	a.rowID = ""
 	return b.db.Commit(ctx, tx)
 }
 
 // insert reports whether it inserted the row. If another open transaction has
 // inserted it, the unique index makes it wait for that transaction's end.
 func (l local[T]) insert(ctx context.Context, c *Call, op, reason string) (bool, error) {
-	n, err := l.db.Exec(ctx, l.tx, l.sql.insert, c.transType, c.XID, c.BranchID, op, reason)
+	inserted, id, err := l.insertRow(ctx, c.transType, c.XID, c.BranchID, op, reason)
 	if err != nil {
 		return false, fmt.Errorf("treaty: inserting the barrier row of %s: %w", c.XID, err)
 	}
-	return n > 0, nil
+	if inserted && op == c.Op && reason == op {
+		*l.pending = pendingRow{c, id}
+	}
+	return inserted, nil
 }
 
 // reason returns the operation that inserted the call's row.
@@ -149,12 +160,18 @@ func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("treaty: reading the barrier row of %s: %w", c.XID, err)
 	}
+	if reason == "partial" {
+		return "", partialError(c)
+	}
 	return reason, nil
 }
 
 // confirmIntact fails if the work has ignored an SQL error that ended the
 // transaction, such as a deadlock on MySQL. COMMIT would succeed and store nothing.
 func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
+	if c.Op != "msg" { // a sender has no retry that could find its work done
+		l.pending.rowID = ""
+	}
 	reason, err := l.reason(ctx, c)
 	if err != nil {
 		return fmt.Errorf("%w (did the work ignore an SQL error?)", err)
@@ -177,6 +194,14 @@ const (
 
 var undoes = map[string]string{"cancel": "try", "compensate": "action"}
 
+func ownRows(c *Call) []*Call {
+	if c.Op == "confirm" {
+		// A confirm also takes the cancel's row, so that only one of the two can run.
+		return []*Call{{XID: c.XID, BranchID: c.BranchID, Op: "cancel"}, c}
+	}
+	return []*Call{c}
+}
+
 // enter is the algorithm of docs/reference/barrier.md.
 func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
 	ifFirst := verdictRun
@@ -187,12 +212,7 @@ func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
 			ifFirst = verdictEmpty
 		}
 	}
-	rows := []*Call{c}
-	if c.Op == "confirm" {
-		// A confirm also takes the cancel's row, so that only one of the two can run.
-		rows = []*Call{{XID: c.XID, BranchID: c.BranchID, Op: "cancel"}, c}
-	}
-	for _, row := range rows {
+	for _, row := range ownRows(c) {
 		if first, err := l.insert(ctx, c, row.Op, c.Op); err != nil {
 			return 0, err
 		} else if first {

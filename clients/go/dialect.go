@@ -24,6 +24,11 @@ type barrierSQL struct {
 	count  string // MySQL: gid, branch_id, op
 	purge  string // a format: the age in seconds, the most rows
 
+	// SQLite lacks these, because it reuses an id after a rollback.
+	insertID string // PostgreSQL: as insert; returns the id, or ""
+	id       string // gid, branch_id, op; takes no lock, and returns "" if there is no row
+	remove   string // gid, branch_id, op
+
 	results resultSQL
 }
 
@@ -55,20 +60,27 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 			table, id, barrierColumns, timeType, keys)
 	}
 	into := "INTO " + table + " (trans_type, gid, branch_id, op, barrier_id, reason, create_time, update_time) VALUES "
-	reason := "SELECT reason FROM " + table + " WHERE barrier_id = '01' AND "
+	from := " FROM " + table + " WHERE barrier_id = '01' AND "
+	reason := "SELECT reason" + from
 	purge := "DELETE FROM " + table + " WHERE "
 	purgeByID := purge + "id IN (SELECT id FROM " + table + " WHERE "
 
 	switch d {
 	case PostgreSQL:
+		key := "gid = $1 AND branch_id = $2 AND op = $3"
+		insert := "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict
 		return barrierSQL{
 			create: []string{
 				create("bigserial PRIMARY KEY", "timestamptz(0) DEFAULT now()", "UNIQUE "+barrierKey),
 				fmt.Sprintf(timeIndex, name, table),
 			},
-			insert: "INSERT " + into + "($1, $2, $3, $4, '01', $5, now(), now())" + onConflict,
-			reason: reason + "gid = $1 AND branch_id = $2 AND op = $3",
+			insert: insert,
+			reason: reason + key,
 			purge:  purgeByID + "create_time < now() - %d * interval '1 second' LIMIT %d)",
+
+			insertID: "WITH inserted AS (" + insert + " RETURNING id) SELECT COALESCE(MAX(id::text), '') FROM inserted",
+			id:       "SELECT COALESCE(MAX(id::text), '')" + from + key,
+			remove:   "DELETE" + from + key,
 
 			results: d.resultSQL(table + "_result"),
 		}, nil
@@ -82,6 +94,9 @@ func (d Dialect) barrierSQL(table string) (barrierSQL, error) {
 			reason: reason + "gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			count:  "SELECT CONCAT(COUNT(*)) FROM " + table + " WHERE barrier_id = '01' AND gid = ? AND branch_id = ? AND op = ? LOCK IN SHARE MODE",
 			purge:  purge + "create_time < UTC_TIMESTAMP() - INTERVAL %d SECOND LIMIT %d",
+
+			id:     "SELECT COALESCE(CONCAT(MAX(id)), '')" + from + "gid = ? AND branch_id = ? AND op = ?",
+			remove: "DELETE" + from + "gid = ? AND branch_id = ? AND op = ?",
 
 			results: d.resultSQL(table + "_result"),
 		}, nil

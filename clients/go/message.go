@@ -153,7 +153,8 @@ func (m *PreparedMessage) request(op string) request {
 // transaction in ctx.
 //
 // A nil result means committed. [ErrUnknown] means that COMMIT failed; the
-// check-back then delivers or drops the message to match the database. After
+// check-back then delivers or drops the message to match the database. It can also
+// mean that work committed tx itself, and then the message is aborted. After
 // any other error nothing is committed or delivered.
 func (b *Barrier[T]) Send(ctx context.Context, c *Client, m Message, work func(ctx context.Context, tx T, m *PreparedMessage) error) error {
 	if m.Check == "" || m.IdempotencyKey != "" {

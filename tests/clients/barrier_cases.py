@@ -1,5 +1,6 @@
 """The shared cases for stored results, and for the order of try, confirm and cancel."""
 import json
+import os
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -130,3 +131,44 @@ def barrier_hangs_a_branch_that_is_confirmed_without_a_try(s, db):
     until("the branch hangs", lambda: s.tc.status(xid) == "CommitFailed")
     assert "no successful try" in json.dumps(s.tc.api("transactions/" + xid))
     same((s.effects(note, db), s.world.sql[db](f"SELECT op FROM barrier WHERE gid = '{xid}'")), ([], []))
+
+
+EARLY_COMMITS = (("postgresql", "COMMIT"), ("mysql", "COMMIT"), ("mysql", "BEGIN"))
+
+
+@adapter_case
+def barrier_gives_no_verdict_on_work_that_committed_and_then_failed(s):
+    failures = (([], "try", "refuse", ["confirm", "cancel"]), ([], "action", "fail", ["compensate"]),
+                (["try"], "confirm", "fail", ["cancel"]), (["try"], "cancel", "fail", ["confirm"]))
+    for i, (db, end) in enumerate(EARLY_COMMITS):
+        for before, op, how, later in failures if os.environ.get("LONG") else failures[i::len(EARLY_COMMITS)]:
+            note = unique()
+            for earlier in before:
+                s.call(db, note, earlier, note=note)
+            same(s.call(db, note, op, note=note, end=end, **{how: [op]})[0], 500)
+            same({s.call(db, note, other, note=note)[0] for other in (op, *later)}, {500})
+            same(s.effects(note, db), sorted([*before, op]))
+            # The repair that the manual describes.
+            s.world.sql[db](f"DELETE FROM effects WHERE gid = '{note}' AND op = '{op}'")
+            s.world.sql[db](f"DELETE FROM barrier WHERE gid = '{note}' AND reason = 'partial'")
+            same((s.call(db, note, op, note=note)[0], s.effects(note, db)), (200, sorted([*before, op])))
+        note = unique()
+        xid, = s.run(s.message(db, note, {"do": "fail"}) | {"end": end}, error="unknown")
+        same((s.tc.outcome(xid), s.effects(note, db)), ("Rollbacked", ["sent"]))
+
+
+@case
+def barrier_accepts_work_that_committed_and_succeeded(s):
+    for db, end in EARLY_COMMITS:
+        note = unique()
+        same([s.call(db, note, op, note=note, end=end)[0] for op in ("try", "try", "cancel")], [200] * 3)
+        same(s.effects(note, db), ["cancel", "try"])
+
+
+@case
+def barrier_keeps_the_row_of_a_duplicate_that_overtook_failed_work(s):
+    for db in ("postgresql", "mysql"):
+        note = unique()
+        duplicate = s.world.peer.on(lambda _, db=db, note=note: s.call(db, note, "try", note=note)[0])
+        same(s.call(db, note, "try", note=note, end="ROLLBACK", call=duplicate, fail=["try"])[0], 500)
+        same((s.call(db, note, "try", note=note)[0], s.effects(note, db)), (200, ["try"]))

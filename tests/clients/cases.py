@@ -496,13 +496,13 @@ def a_refusal_or_an_error_leaves_no_trace(s, db):
 def work_that_lost_its_local_transaction_is_no_success(s):
     """MySQL rolls back the victim of a deadlock, and accepts the COMMIT that follows."""
     note = unique()
-    same(s.call("mysql", note, "try", note=note, deadlock=True)[0], 500)
+    same(s.call("mysql", note, "try", note=note, end="ROLLBACK")[0], 500)
     # A cancel that waited for the try now inserts the try's row, as its fence.
     cancel = s.world.peer.on(lambda _: s.call("mysql", note, "cancel", note=note)[0])
-    same(s.call("mysql", note, "try", note=note, deadlock=True, call=cancel)[0], 500)
+    same(s.call("mysql", note, "try", note=note, end="ROLLBACK", call=cancel)[0], 500)
     same((s.call("mysql", note, "try", note=note)[0], s.effects(note, "mysql")), (409, []))
 
-    xid, = s.run(catch(s.message("mysql", note) | {"deadlock": True}))
+    xid, = s.run(catch(s.message("mysql", note) | {"end": "ROLLBACK"}))
     same((s.tc.outcome(xid), s.effects(note, "mysql")), ("Rollbacked", []))
 
 

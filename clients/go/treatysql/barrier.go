@@ -27,6 +27,18 @@ func (database) Exec(ctx context.Context, tx *sql.Tx, query string, args ...any)
 	return result.RowsAffected()
 }
 
+// Insert is Exec that also returns MySQL's insert id.
+func (database) Insert(ctx context.Context, tx *sql.Tx, query string, args ...any) (rows, id int64, err error) {
+	result, err := tx.ExecContext(ctx, query, args...)
+	if err == nil {
+		rows, err = result.RowsAffected()
+	}
+	if err == nil {
+		id, err = result.LastInsertId()
+	}
+	return rows, id, err
+}
+
 func (database) QueryString(ctx context.Context, tx *sql.Tx, query string, args ...any) (s string, err error) {
 	err = tx.QueryRowContext(ctx, query, args...).Scan(&s)
 	return s, err

@@ -6,6 +6,9 @@ export interface Statements {
 	selectReason: string;
 	/** `selectReason` waits for a transaction that is inserting the row. */
 	selectWaits?: true;
+	/** Takes no lock. */
+	selectId: string;
+	delete: string;
 	createResults: string[];
 	/** Returns `ready`, `denied`, or no row if the table is missing. */
 	selectResultsState: string;
@@ -34,8 +37,10 @@ export function postgresqlStatements(table: string): Statements {
 			create_time timestamptz(0) DEFAULT now(), update_time timestamptz(0) DEFAULT now(), UNIQUE (${KEY}))`,
 			index(table),
 		],
-		insert: `INSERT INTO ${table} ${COLUMNS} VALUES ($1, $2, $3, $4, '01', $5, now(), now()) ON CONFLICT (${KEY}) DO NOTHING`,
+		insert: `INSERT INTO ${table} ${COLUMNS} VALUES ($1, $2, $3, $4, '01', $5, now(), now()) ON CONFLICT (${KEY}) DO NOTHING RETURNING id`,
 		selectReason: `SELECT reason FROM ${table} ${byKey}`,
+		selectId: `SELECT id FROM ${table} ${byKey}`,
+		delete: `DELETE FROM ${table} ${byKey}`,
 		createResults: [
 			`CREATE TABLE IF NOT EXISTS ${results} (${RESULT_KEY_COLUMNS}, result text NOT NULL,
 			create_time timestamptz(0) DEFAULT now(), PRIMARY KEY (${KEY}))`,
@@ -66,6 +71,8 @@ export function mysqlStatements(table: string): Statements {
 		// A plain SELECT may use a snapshot that lacks the row.
 		selectReason: `SELECT reason FROM ${table} ${byKey} LOCK IN SHARE MODE`,
 		selectWaits: true,
+		selectId: `SELECT id FROM ${table} ${byKey}`,
+		delete: `DELETE FROM ${table} ${byKey}`,
 		createResults: [
 			`CREATE TABLE IF NOT EXISTS ${results} (${RESULT_KEY_COLUMNS}, result longtext NOT NULL,
 			create_time datetime DEFAULT NULL, PRIMARY KEY (${KEY}), KEY (create_time)) ${engine}`,

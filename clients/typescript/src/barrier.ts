@@ -60,6 +60,20 @@ function warn(message: string): void {
 	process.emitWarning(message, 'TreatyWarning');
 }
 
+/** A confirm also takes the cancel's row, so that only one of the two can run. */
+function ownRows(op: string): string[] {
+	return op === 'confirm' ? ['cancel', op] : [op];
+}
+
+function partialError({ gid, branchId, op }: BarrierKey, cause?: unknown): Error {
+	const remedy = op === 'msg' ? 'the message is aborted, so check the data' : "undo its writes, then delete its barrier rows that have the reason 'partial'";
+	return new UnknownOutcomeError(
+		`the work of ${gid}, branch ${branchId}, committed the barrier's transaction itself ` +
+			`(on MySQL, BEGIN and DDL also commit), and may be partly applied; ${remedy}`,
+		{ xid: gid, cause },
+	);
+}
+
 function tableName({ table = 'barrier' }: BarrierOptions): string {
 	if (!/^([A-Za-z_]\w*\.)?[A-Za-z_]\w*$/.test(table))
 		throw new TypeError('the barrier table must be NAME or SCHEMA.NAME, in letters, digits and underscores');
@@ -76,6 +90,8 @@ export function isValidKey(key: BarrierKey): boolean {
 export class BarrierTransaction<Connection> {
 	/** Makes the transaction end with ROLLBACK. */
 	rollbackOnly = false;
+	/** The id of the operation's row, until the work has succeeded. A concurrent duplicate's row has another id. */
+	#rowId: string | undefined;
 
 	constructor(
 		private readonly session: Session<Connection>,
@@ -90,13 +106,16 @@ export class BarrierTransaction<Connection> {
 
 	async insert(op: string, reason = this.key.op): Promise<boolean> {
 		const { transType, gid, branchId } = this.key;
-		return (await this.session.query(this.sql.insert, [transType, gid, branchId, op, reason])).count > 0;
+		const { count, value } = await this.session.query(this.sql.insert, [transType, gid, branchId, op, reason]);
+		if (count > 0 && op === this.key.op && reason === op) this.#rowId = String(value);
+		return count > 0;
 	}
 
 	async reason(op = this.key.op): Promise<string> {
 		const { gid, branchId } = this.key;
 		const { count, value } = await this.session.query(this.sql.selectReason, [gid, branchId, op]);
 		if (count === 0) throw new Error(`the barrier row of ${gid} is gone; did the handler ignore an SQL error?`);
+		if (String(value) === 'partial') throw partialError(this.key);
 		return String(value);
 	}
 
@@ -104,8 +123,7 @@ export class BarrierTransaction<Connection> {
 		const { gid, op } = this.key;
 		const origin = UNDOES.get(op);
 		const fenced = origin !== undefined && (await this.insert(origin));
-		// A confirm also takes the cancel's row, so that only one of the two can run.
-		for (const own of op === 'confirm' ? ['cancel', op] : [op]) {
+		for (const own of ownRows(op)) {
 			if (await this.insert(own)) continue;
 			if ((await this.reason(own)) === op) return 'duplicate';
 			this.rollbackOnly = true;
@@ -126,7 +144,31 @@ export class BarrierTransaction<Connection> {
 
 	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */
 	async confirmIntact(): Promise<void> {
+		this.#rowId = undefined;
 		if ((await this.reason()) !== this.key.op) throw new Error(`the local transaction for ${this.key.gid} was rolled back`);
+	}
+
+	/** Rolls failed work back. A row that survives would make the retry succeed and the compensation run. */
+	async markIfPartial(): Promise<boolean> {
+		if (this.#rowId === undefined) return false;
+		const { gid, branchId, op } = this.key;
+		let survived = false;
+		try {
+			await this.session.query('ROLLBACK');
+			await this.session.query('BEGIN');
+			const { count, value } = await this.session.query(this.sql.selectId, [gid, branchId, op]);
+			survived = count > 0 && String(value) === this.#rowId;
+			if (!survived) return false;
+			for (const own of ownRows(op)) {
+				await this.session.query(this.sql.delete, [gid, branchId, own]);
+				await this.insert(own, 'partial');
+			}
+			for (const [undo, origin] of UNDOES) if (origin === op) await this.insert(undo, 'partial');
+			await this.session.query('COMMIT');
+		} catch (error) {
+			warn(`cannot check or mark the barrier row of ${gid} after its rollback: ${String(error)}`);
+		}
+		return survived;
 	}
 
 	/** Stores JSON, unless the operation has a result already. */
@@ -210,7 +252,8 @@ export class Barrier<Connection> {
 				async query(sql, values = []) {
 					const [result] = await connection.query({ sql, values, rowsAsArray: true, nestTables: false });
 					if (Array.isArray(result)) return { count: result.length, value: (result as unknown[][])[0]?.[0] };
-					return { count: (result as { affectedRows: number }).affectedRows, value: undefined };
+					const { affectedRows, insertId } = result as { affectedRows: number; insertId: unknown };
+					return { count: affectedRows, value: insertId };
 				},
 				release: (broken) => (broken ? connection.destroy() : connection.release()),
 			};
@@ -314,8 +357,11 @@ export class Barrier<Connection> {
 			await session.query('BEGIN');
 			// After an error the result table may be gone, so the retry looks for it again.
 			const tx = new BarrierTransaction(session, this.#sql, key, () => (this.#resultsReady = false));
-			const result = await work(tx);
+			const result = await work(tx).catch(async (error: unknown) => {
+				throw (await tx.markIfPartial()) ? partialError(key, error) : error;
+			});
 			if (tx.rollbackOnly) {
+				if (await tx.markIfPartial()) throw partialError(key);
 				await session.query('ROLLBACK');
 				return result;
 			}

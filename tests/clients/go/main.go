@@ -58,7 +58,7 @@ func post(ctx context.Context, client *http.Client, target string, body any) (re
 }
 
 // sender sends a message with a local transaction, which runs work at its end.
-type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(ctx context.Context, xid string) error) error
+type sender func(ctx context.Context, c *treaty.Client, m treaty.Message, note, end string, work func(ctx context.Context, xid string) error) error
 
 // handle adds a route to net/http's mux and to gin's router.
 func handle(path string, handler http.Handler) {
@@ -68,8 +68,14 @@ func handle(path string, handler http.Handler) {
 
 var senders = map[string]sender{}
 
-// loseTransaction does to a transaction what a deadlock does on MySQL.
-func loseTransaction(tx any) { must(tx.(*sql.Tx).Exec("ROLLBACK")) }
+// endTransaction runs a statement that ends the transaction without the driver's knowledge.
+func endTransaction(ctx context.Context, tx any, statement string) {
+	if native, ok := tx.(pgx.Tx); ok {
+		must(native.Exec(ctx, statement))
+	} else {
+		must(tx.(*sql.Tx).Exec(statement))
+	}
+}
 
 // serveBarrier adds the routes and the sender of one database.
 func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect func(context.Context, T, ...any) error) {
@@ -80,15 +86,15 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 		var data struct {
 			Note, Call   string
 			Refuse, Fail []string
-			Deadlock     bool
+			End          string
 			Result       json.RawMessage
 		}
 		err := call.Decode(&data)
 		if err == nil {
 			err = insertEffect(ctx, tx, call.XID, call.Op, data.Note, treaty.XID(ctx))
 		}
-		if err == nil && data.Deadlock {
-			loseTransaction(tx)
+		if err == nil && data.End != "" {
+			endTransaction(ctx, tx, data.End)
 		}
 		if err == nil && data.Call != "" {
 			_, err = post(ctx, http.DefaultClient, data.Call, object{})
@@ -108,13 +114,13 @@ func serveBarrier[T any](name string, barrier *treaty.Barrier[T], insertEffect f
 	}))
 	handle("/saga/"+name, orderSaga(insertEffect).Handler(barrier))
 	handle("/check/"+name, barrier.CheckBack())
-	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note string, deadlock bool, work func(context.Context, string) error) error {
+	senders[name] = func(ctx context.Context, c *treaty.Client, m treaty.Message, note, end string, work func(context.Context, string) error) error {
 		return barrier.Send(ctx, c, m, func(ctx context.Context, tx T, m *treaty.PreparedMessage) error {
 			if err := insertEffect(ctx, tx, m.XID(), "sent", note, treaty.XID(ctx)); err != nil {
 				return err
 			}
-			if deadlock {
-				loseTransaction(tx)
+			if end != "" {
+				endTransaction(ctx, tx, end)
 			}
 			return work(ctx, m.XID())
 		})

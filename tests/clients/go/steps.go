@@ -18,7 +18,8 @@ import (
 
 type step struct {
 	Do, Name, XID, URL, Hook, Local, DB, Check, Note string
-	Deadlock, Remaining                              bool
+	End                                              string
+	Remaining                                        bool
 
 	New            bool
 	Steps          []step
@@ -129,7 +130,7 @@ func (r *run) step(ctx context.Context, s step) error {
 	case "send":
 		return r.client.Send(ctx, s.Delivery)
 	case "message":
-		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout, BusinessKey: s.BusinessKey}, s.Note, s.Deadlock, enter)
+		return senders[s.DB](ctx, r.client, treaty.Message{Name: s.Name, Deliveries: s.Deliveries, Check: s.Check, Timeout: timeout, BusinessKey: s.BusinessKey}, s.Note, s.End, enter)
 	}
 	return fmt.Errorf("unknown step %q", s.Do)
 }

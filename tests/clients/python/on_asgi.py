@@ -57,8 +57,8 @@ async def execute(db, sql):
 class Service(steps.Service):
     async def handle(self, db, call):
         await execute(db, effect_sql(call.xid, call.op, call.data["note"]))
-        if call.data.get("deadlock"):
-            await execute(db, "ROLLBACK")
+        if call.data.get("end"):
+            await execute(db, call.data["end"])
         return await asyncio.to_thread(steps.finish_call, call)
 
     async def run(self, request):
@@ -113,8 +113,8 @@ class Service(steps.Service):
                                               timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         await execute(message.db, effect_sql(message.xid, "sent", step["note"]))
-                        if step.get("deadlock"):
-                            await execute(message.db, "ROLLBACK")
+                        if step.get("end"):
+                            await execute(message.db, step["end"])
                         for delivery in step["deliveries"]:
                             message.add(**delivery)
                         await self.steps(client, step["steps"], results)

@@ -82,8 +82,8 @@ class Service:
 
     def handle(self, db, call):
         self.execute(db, effect_sql(call.xid, call.op, call.data["note"]))
-        if call.data.get("deadlock"):
-            self.execute(db, "ROLLBACK")
+        if call.data.get("end"):
+            self.execute(db, call.data["end"])
         return finish_call(call)
 
     def run(self, request):
@@ -140,8 +140,8 @@ class Service:
                                         timeout=seconds(step, "timeout_ms")) as message:
                         results.append(message.xid)
                         self.execute(message.db, effect_sql(message.xid, "sent", step["note"]))
-                        if step.get("deadlock"):
-                            self.execute(message.db, "ROLLBACK")
+                        if step.get("end"):
+                            self.execute(message.db, step["end"])
                         self.steps(client, step["steps"], results)
 
 

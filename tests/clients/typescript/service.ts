@@ -37,7 +37,7 @@ interface Step {
 	db: string;
 	check: string;
 	note: string;
-	deadlock?: boolean;
+	end?: string;
 	remaining?: boolean;
 }
 
@@ -47,7 +47,7 @@ interface Order {
 	refuse?: string[];
 	fail?: string[];
 	call?: string;
-	deadlock?: boolean;
+	end?: string;
 }
 
 interface Queryable {
@@ -122,7 +122,7 @@ async function runStep(treaty: Treaty, step: Step, results: unknown[]): Promise<
 			const { name, check, deliveries, timeout_ms: timeoutMs, business_key: businessKey } = step;
 			return treaty.sendOnCommit(barriers[step.db], { name, check, deliveries, timeoutMs, businessKey }, async (connection, { xid }) => {
 				await recordEffect(step.db, connection, xid, 'sent', step.note);
-				if (step.deadlock) await connection.query('ROLLBACK', []);
+				if (step.end) await connection.query(step.end, []);
 				await enter(xid);
 			});
 		}
@@ -158,7 +158,7 @@ const endpoints = new Map<string, RequestListener>();
 for (const [db, barrier] of Object.entries(barriers)) {
 	const handle = async (connection: Queryable, order: Order | undefined, { gid, op }: Call) => {
 		await recordEffect(db, connection, gid, op, order?.note);
-		if (order?.deadlock) await connection.query('ROLLBACK', []);
+		if (order?.end) await connection.query(order.end, []);
 		if (order?.call) await post(fetch, order.call, {});
 		if (order?.refuse?.includes(op)) throw new RefusedError('NoMoney', 'too little');
 		if (order?.fail?.includes(op)) throw new Error('secret');

@@ -6,21 +6,23 @@ is written once, as coroutines; see _io.py.
 import logging
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
+    asynccontextmanager,
     closing,
     contextmanager,
     suppress,
 )
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum, auto
 from time import monotonic
 from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
 from ._context import bind
-from ._errors import Error
+from ._errors import Error, Unknown
 from ._io import as_async, run
 
 log = logging.getLogger("treaty")
@@ -65,6 +67,35 @@ def sender_row(xid: str) -> Row:
 class Result(NamedTuple):
     rowcount: int
     row: Any  # the first one, or None
+    lastrowid: int | None = None
+
+    def text(self) -> str | None:
+        """The first value of the first row."""
+        if self.row is None:
+            return None
+        value = next(iter(self.row.values())) if isinstance(self.row, Mapping) else self.row[0]
+        return value.decode() if isinstance(value, bytes | bytearray) else str(value)
+
+
+@dataclass
+class Attempt:
+    """One attempt at an operation."""
+
+    row: Row
+    # The id of its barrier row, until the work has succeeded. A concurrent duplicate's row has another id.
+    row_id: int = 0
+
+
+def _own_rows(row: Row) -> list[Row]:
+    """A confirm also takes the cancel's row, so that only one of the two can run."""
+    return [row._replace(op="cancel"), row] if row.op == "confirm" else [row]
+
+
+def _partial_error(row: Row) -> Unknown:
+    remedy = ("the message is aborted, so check the data" if row.op == "msg" else
+              "undo its writes, then delete its barrier rows that have the reason 'partial'")
+    return Unknown(f"the work of {row.gid}, branch {row.branch_id}, committed the barrier's transaction itself"
+                   f" (on MySQL, BEGIN and DDL also commit), and may be partly applied; {remedy}", xid=row.gid)
 
 
 class BaseBarrier(ABC, Generic[DB]):
@@ -195,30 +226,32 @@ class BaseBarrier(ABC, Generic[DB]):
         return deleted
 
     async def _text(self, db: DB, sql: str, values: Sequence[str]) -> str | None:
-        found = (await self._query(db, sql, values)).row
-        if found is None:
-            return None
-        value = next(iter(found.values())) if isinstance(found, Mapping) else found[0]
-        return value.decode() if isinstance(value, bytes | bytearray) else str(value)
+        return (await self._query(db, sql, values)).text()
 
     async def _select(self, db: DB, column: str, table: str, row: Row) -> str | None:
         # On MySQL, a plain SELECT may use a snapshot that lacks the row.
         lock = " LOCK IN SHARE MODE" if self.dialect == "mysql" else ""
         return await self._text(db, f"SELECT {column} FROM {table} {_BY_KEY}{lock}", row[1:])
 
-    async def _insert_new(self, db: DB, table: str, rest: str, values: Sequence[str]) -> bool:
+    async def _insert_new(self, db: DB, table: str, rest: str, values: Sequence[str],
+                          attempt: Attempt | None = None) -> bool:
         sql = (f"INSERT IGNORE INTO {table} {rest}" if self.dialect == "mysql"
                else f"INSERT INTO {table} {rest} ON CONFLICT ({_KEY}) DO NOTHING")
-        count = (await self._query(db, sql, values)).rowcount
+        if attempt and self.dialect == "postgresql":
+            sql += " RETURNING id"
+        result = await self._query(db, sql, values)
+        count = result.rowcount
         if count not in (0, 1):
             raise Error(f"the driver reported {count} rows for an insert into {table}")
+        if attempt and count and self.dialect != "sqlite":  # SQLite reuses an id after a rollback
+            attempt.row_id = int(result.text() or result.lastrowid or 0)
         return count == 1
 
-    async def _insert(self, db: DB, row: Row, reason: str) -> bool:
+    async def _insert(self, db: DB, row: Row, reason: str, attempt: Attempt | None = None) -> bool:
         now = _DIALECTS[self.dialect][2]
         return await self._insert_new(
             db, self.table, f"(trans_type, {_KEY}, reason, create_time, update_time)"
-            f" VALUES (?, ?, ?, ?, '01', ?, {now}, {now})", (*row, reason))
+            f" VALUES (?, ?, ?, ?, '01', ?, {now}, {now})", (*row, reason), attempt)
 
     async def _reason(self, db: DB, row: Row) -> str:
         """Raises if the row is missing or the local transaction has failed."""
@@ -226,6 +259,8 @@ class BaseBarrier(ABC, Generic[DB]):
         if reason is None:
             raise Error(f"the barrier row of {row.gid} is gone: the local transaction was"
                         " rolled back in the middle of its work", xid=row.gid)
+        if reason == "partial":
+            raise _partial_error(row)
         return reason
 
     @contextmanager
@@ -254,16 +289,48 @@ class BaseBarrier(ABC, Generic[DB]):
             result = await self._select(db, "result", self._result_table, row)
         return result.encode() if result else None
 
-    async def _enter(self, db: DB, row: Row, require_try: bool = False) -> Verdict:
+    @asynccontextmanager
+    async def _attempt(self, row: Row) -> AsyncIterator[tuple[DB, Attempt]]:
+        """A local transaction for the user's work. Raises Unknown if the work fails but its row is committed."""
+        attempt = Attempt(row)
+        try:
+            async with self._begin() as db:
+                yield db, attempt
+        except Exception as error:
+            if attempt.row_id and await self._mark_if_partial(attempt):
+                raise _partial_error(row) from error
+            raise
+
+    async def _mark_if_partial(self, attempt: Attempt) -> bool:
+        """A row that survived its rollback would make the retry succeed and the compensation run."""
+        row, survived = attempt.row, False
+        try:
+            async with self._begin() as db:
+                survived = bool(await self._text(
+                    db, f"SELECT op FROM {self.table} {_BY_KEY} AND id = {attempt.row_id}", row[1:]))
+                if survived:
+                    for own in _own_rows(row):
+                        await self._query(db, f"DELETE FROM {self.table} {_BY_KEY}", own[1:])
+                        await self._insert(db, own, "partial")
+                    for undo, origin in _UNDOES.items():
+                        if origin == row.op:
+                            await self._insert(db, row._replace(op=undo), "partial")
+        except Exception as error:
+            log.warning("cannot check or mark the barrier row of %s after its rollback: %s", row.gid, error)
+        return survived
+
+    async def _enter(self, db: DB, attempt: Attempt, require_try: bool = False) -> Verdict:
+        row = attempt.row
         origin = _UNDOES.get(row.op)
         fenced = origin is not None and await self._insert(db, row._replace(op=origin), row.op)
-        # A confirm also takes the cancel's row, so that only one of the two can run.
-        for own in [row._replace(op="cancel"), row] if row.op == "confirm" else [row]:
-            if not await self._insert(db, own, row.op):
+        for own in _own_rows(row):
+            if not await self._insert(db, own, row.op, attempt):
                 repeated = await self._reason(db, own) == row.op
                 return Verdict.DUPLICATE if repeated else Verdict.SUSPENDED
         if row.op == "confirm" and require_try and await self._lacks(db, row._replace(op="try")):
             return Verdict.UNTRIED
+        if fenced:
+            attempt.row_id = 0
         return Verdict.EMPTY if fenced else Verdict.RUN
 
     async def _lacks(self, db: DB, row: Row) -> bool:
@@ -273,10 +340,13 @@ class BaseBarrier(ABC, Generic[DB]):
             return await self._select(db, "reason", self.table, row) is None
         return await self._insert(db, row, "confirm")
 
-    async def _confirm_intact(self, db: DB, row: Row) -> None:
+    async def _confirm_intact(self, db: DB, attempt: Attempt) -> None:
         """The work may have caught an SQL error that ended the local transaction.
         COMMIT would then succeed and store nothing, and a rollback fence may have
         taken the row's place."""
+        row = attempt.row
+        if row.op != "msg":  # a sender has no retry that could find its work done
+            attempt.row_id = 0
         if await self._reason(db, row) != row.op:
             raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
                         " its work", xid=row.gid)
@@ -342,7 +412,8 @@ class AsyncBarrier(BaseBarrier[DB]):
 def execute_on_cursor(cursor: Any, sql: str, values: Sequence[str], placeholder: str) -> Result:
     with closing(cursor):
         cursor.execute(sql.replace("?", placeholder), tuple(values))
-        return Result(cursor.rowcount, cursor.fetchone() if cursor.description else None)
+        return Result(cursor.rowcount, cursor.fetchone() if cursor.description else None,
+                      getattr(cursor, "lastrowid", None))
 
 
 class DBAPIBarrier(Barrier[DB]):

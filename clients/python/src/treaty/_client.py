@@ -496,19 +496,20 @@ class AsyncClient:
         committing = False
         try:
             with bind(None):
-                async with barrier._begin() as db:
-                    if await barrier._enter(db, sender_row(xid)) is not Verdict.RUN:
+                async with barrier._attempt(sender_row(xid)) as (db, attempt):
+                    if await barrier._enter(db, attempt) is not Verdict.RUN:
                         raise RolledBack(f"message {xid} timed out before its local transaction"
                                          " began; send a new one", xid=xid)
                     message = Message(xid, db)
                     yield message
-                    await barrier._confirm_intact(db, sender_row(xid))
+                    await barrier._confirm_intact(db, attempt)
                     # Harmless, because a failure rolls the local transaction back.
                     for delivery in message._added:
                         await self._post("transactions", xid, "branches",
                                          {"mode": "MSG", **delivery}, _new_key(), harmless=True)
                     if any(delivery.get("key") for delivery in deliveries + message._added):
                         await self._post("messages", xid, "reserve", {}, harmless=True)
+                    attempt.row_id = 0
                     committing = True
         except BaseException as error:
             if not committing:

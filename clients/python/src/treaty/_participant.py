@@ -136,8 +136,8 @@ class Participant(Endpoint[DB]):
             return error_response(400, "BadRequest", "this participant has no handler for " + row.op)
         barrier, output = self._barrier, b"{}"
         has_results = await barrier._has_results()
-        async with barrier._begin() as db:
-            verdict = await barrier._enter(db, row, self._require_try or "try" in self._handlers)
+        async with barrier._attempt(row) as (db, attempt):
+            verdict = await barrier._enter(db, attempt, self._require_try or "try" in self._handlers)
             if verdict is Verdict.SUSPENDED:
                 ended = "confirmed" if row.op == "cancel" else "rolled back"
                 raise Refused(f"{row.op} of {row.gid} arrived after its branch was {ended}",
@@ -148,7 +148,7 @@ class Participant(Endpoint[DB]):
                               code="NoTry")
             if verdict is Verdict.RUN:
                 output = await self._call(row.op, db, row, body)
-                await barrier._confirm_intact(db, row)
+                await barrier._confirm_intact(db, attempt)
                 if has_results and output != b"{}":
                     await barrier._store_result(db, row, output)
             elif row.op in ("try", "action") and "duplicate" in self._handlers:

@@ -146,11 +146,11 @@ class _Pass:
             if outcome := await barrier._load_result(db, row):
                 return outcome
         try:
-            async with barrier._begin() as db:
-                if await barrier._enter(db, row) is not Verdict.RUN:
+            async with barrier._attempt(row) as (db, attempt):
+                if await barrier._enter(db, attempt) is not Verdict.RUN:
                     return await self.stored(db, row)
                 outcome = encode({"result": await self.call(action, db, {})})
-                await barrier._confirm_intact(db, row)
+                await barrier._confirm_intact(db, attempt)
                 if not await barrier._insert_result(db, row, outcome):
                     raise Error("a concurrent attempt has refused this step")
             return outcome
@@ -172,13 +172,13 @@ class _Pass:
                 if await barrier._reason(db, action) == "action":
                     outcome = json.loads(await self.stored(db, action))
         with suppress(_Discard):
-            async with barrier._begin() as db:
-                if await barrier._enter(db, self.row) is Verdict.DUPLICATE:
+            async with barrier._attempt(self.row) as (db, attempt):
+                if await barrier._enter(db, attempt) is Verdict.DUPLICATE:
                     return
                 await self.call(undo, db, outcome)
                 if "result" not in outcome:
                     raise _Discard  # the action's writes were rolled back, so only outside effects are undone
-                await barrier._confirm_intact(db, self.row)
+                await barrier._confirm_intact(db, attempt)
 
     async def run_function(self) -> None:
         function = self.function

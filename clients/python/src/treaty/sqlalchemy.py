@@ -115,7 +115,9 @@ def _execute(db: Connection, sql: str, values: Sequence[str]) -> _barrier.Result
         raise ValueError("a barrier needs local transactions, but its engine is in AUTOCOMMIT")
     named = {f"v{i}": value for i, value in enumerate(values)}
     result = db.execute(text(sql.replace("?", ":{}").format(*named)), named)
-    return _barrier.Result(result.rowcount, result.first() if result.returns_rows else None)
+    if result.returns_rows:
+        return _barrier.Result(result.rowcount, result.first())
+    return _barrier.Result(result.rowcount, None, result.lastrowid if db.dialect.name in ("mysql", "mariadb") else None)
 
 
 class Barrier(_barrier.Barrier[Connection]):

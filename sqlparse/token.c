@@ -247,11 +247,18 @@ static struct token *add(struct tokens *t)
 	return &t->items[t->n++];
 }
 
+static void refuse_nul(struct lexer *l, size_t from, size_t to)
+{
+	if (from < to && memchr(l->s + from, 0, to - from))
+		l->error = "a NUL byte";
+}
+
 /* The next token; T_END and T_BAD take what is left. */
 static int lex_next(struct lexer *l, struct tokens *t)
 {
 	uint8_t last = t->n ? t->items[t->n - 1].kind : T_END;
 	struct token *token = add(t);
+	const size_t start = l->at;
 	uint8_t kind = T_END;
 	size_t from;
 
@@ -261,6 +268,12 @@ static int lex_next(struct lexer *l, struct tokens *t)
 	from = l->at;
 	if (!l->error && l->at < l->n)
 		kind = lex_one(l, last);
+	/* MySQL allows NUL in strings, and some drivers send binary values that way. */
+	if (l->dialect == SQL_MYSQL)
+		refuse_nul(l, start,
+			   l->error           ? l->n
+			   : kind == T_STRING ? from
+					      : l->at);
 	if (l->error) {
 		kind = T_BAD;
 		l->at = l->n;
@@ -284,8 +297,8 @@ int tokens_cut(struct tokens *t, const struct mem *mem,
 	int rc;
 
 	*t = (struct tokens){ .mem = mem };
-	if (text.len && memchr(text.data, 0, text.len))
-		l.error = "a NUL byte";
+	if (dialect != SQL_MYSQL)
+		refuse_nul(&l, 0, l.n);
 	do {
 		if (t->n >= limit && !l.error)
 			l.error = "more tokens than the limit allows";

@@ -144,6 +144,12 @@ static void test_a_nul_byte_is_refused(void **state)
 		assert_refused((enum sql_dialect)d, NULL,
 			       BYTES("UPDATE t SET a = 1\0 WHERE b = 2"),
 			       "a NUL byte");
+	assert_refused(SQL_MYSQL, NULL, BYTES("UPDATE t SET a = #\0\n'x'"),
+		       "a NUL byte");
+	assert_refused(SQL_MYSQL, NULL, BYTES("UPDATE `t\0` SET a = 1"),
+		       "a NUL byte");
+	assert_refused(SQL_POSTGRES, NULL, BYTES("UPDATE t SET a = '\0'"),
+		       "a NUL byte");
 }
 
 static void test_a_byte_order_mark_is_refused(void **state)

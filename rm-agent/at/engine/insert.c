@@ -907,6 +907,7 @@ static int run_between_images(struct work *w, const struct insert *in)
 	if (!count_fits(w, &n))
 		return no_fit(w, &u, &n);
 	u.exact = w->done.affected == least_count(w, &n);
+	u.changed = n.changed;
 	u.all_loose = in->n_rows > 0 && loose == in->n_rows;
 	rc = upserted_verify(w, &u);
 	if (rc == OK)
@@ -946,6 +947,7 @@ static int insert_conflict(struct work *w, struct insert *in)
 		return refuse(
 			w,
 			"the statement has a conflict clause, and its query may return different rows when it is run again");
+	in->meets_rows = true;
 	in->reads_before_late = reads_before_late(w);
 	rc = key_clock_begin(w, in, &clock_values);
 	if (rc == OK)

@@ -159,7 +159,9 @@ static bool looks_zero(const struct insert *in, const struct sql_expr *e)
 	if (!v && e->simple == SQL_EXPR)
 		return true;
 	for (size_t i = 0; i < text.len; i++)
-		if (text.data[i] >= '1' && text.data[i] <= '9')
+		if (e->simple == SQL_BYTES
+			    ? text.data[i] != 0
+			    : text.data[i] >= '1' && text.data[i] <= '9')
 			return false;
 	return true;
 }
@@ -353,10 +355,65 @@ static bool is_number_for_text(const struct insert *in, size_t column,
 	       (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER);
 }
 
+static size_t declared_length(const struct column *c)
+{
+	size_t length = 0;
+
+	for (size_t i = 0; i < c->type.len && c->type.data[i] != ')'; i++)
+		if (c->type.data[i] >= '0' && c->type.data[i] <= '9')
+			length = 10 * length + (size_t)(c->type.data[i] - '0');
+	return length;
+}
+
+/* MySQL: whether the column may truncate the value, or drop its trailing spaces. */
+static bool may_shorten(const struct insert *in, const struct column *c,
+			const struct sql_expr *e)
+{
+	const struct value *param = param_of(in, e);
+	const struct bytes text = param ? param->data : e->text;
+
+	return e->simple == SQL_EXPR || text.len > declared_length(c) ||
+	       (has_type(c, "char(") && text.len > 0 &&
+		memchr(text.data, ' ', text.len));
+}
+
+/* Opens an expression that converts a value as a MySQL CHAR or VARCHAR column does.
+ * False, with no output, for other columns and before the collations are loaded. */
+static bool begin_stored_text(const struct insert *in, size_t column,
+			      struct buf *out)
+{
+	const struct target *t = in->target;
+
+	if (!is_mysql_string(t->table, column) || !t->loaded_unique ||
+	    t->collations[column].len == 0 ||
+	    !memchr(t->collations[column].data, '_', t->collations[column].len))
+		return false;
+	if (has_type(&t->table->columns[column], "char("))
+		buf_put_text(out, "RTRIM");
+	buf_put_text(out, "(LEFT(CONVERT(");
+	return true;
+}
+
+static void end_stored_text(const struct insert *in, size_t column,
+			    struct buf *out)
+{
+	const struct bytes collation = in->target->collations[column];
+	const uint8_t *end = memchr(collation.data, '_', collation.len);
+
+	buf_printf(out, " USING %.*s), %zu)) COLLATE %.*s",
+		   (int)(end - collation.data), (const char *)collation.data,
+		   declared_length(&in->target->table->columns[column]),
+		   (int)collation.len, (const char *)collation.data);
+}
+
 static int put_value(const struct insert *in, struct buf *out,
 		     struct sql_binds *b, size_t column,
 		     const struct sql_expr *e)
 {
+	const bool shortens =
+		in->meets_rows &&
+		may_shorten(in, &in->target->table->columns[column], e) &&
+		begin_stored_text(in, column, out);
 	int rc;
 
 	if (is_number_for_text(in, column, e))
@@ -364,6 +421,8 @@ static int put_value(const struct insert *in, struct buf *out,
 	begin_cast(in, out, column);
 	rc = sql_copy(in->script, in->st, e->span, b, out);
 	end_cast(in, out, column);
+	if (shortens)
+		end_stored_text(in, column, out);
 	return rc;
 }
 
@@ -610,7 +669,6 @@ static bool may_convert(const struct insert *in, const struct column *c,
 {
 	const struct value *param = param_of(in, e);
 	struct bytes text = param ? param->data : e->text;
-	size_t length = 0;
 
 	if (e->simple == SQL_EXPR)
 		return true;
@@ -623,10 +681,7 @@ static bool may_convert(const struct insert *in, const struct column *c,
 	}
 	if (!has_type(c, "var") && !has_type(c, "char("))
 		return c->class != VALUE_OTHER;
-	for (size_t i = 0; i < c->type.len; i++)
-		if (c->type.data[i] >= '0' && c->type.data[i] <= '9')
-			length = 10 * length + (size_t)(c->type.data[i] - '0');
-	return text.len > length;
+	return may_shorten(in, c, e);
 }
 
 bool insert_may_convert_key(const struct insert *in)
@@ -988,29 +1043,19 @@ static int put_key_table(const struct insert *in,
 		for (size_t i = 0; rc == OK && i < how->key->n; i++) {
 			const size_t c = how->key->columns[i];
 			const struct column *column = &t->columns[c];
-			struct bytes collation = { 0 };
-			const uint8_t *end = NULL;
+			bool text;
 
 			if (!is_joined(in, c))
 				continue;
-			if (is_mysql_string(t, c))
-				collation = in->target->collations[c];
-			if (collation.len > 0)
-				end = memchr(collation.data, '_',
-					     collation.len);
 			buf_put_text(out, i || query ? ", " : "");
-			buf_put_text(out, end ? "CONVERT("
-					  : t->dialect == DIALECT_SQLITE ? "+"
-									 : "");
+			buf_put_text(out,
+				     t->dialect == DIALECT_SQLITE ? "+" : "");
+			text = begin_stored_text(in, c, out);
 			rc = put_part(in, how, rows[r], i, b, out);
 			if (!query)
 				continue;
-			if (end)
-				buf_printf(out, " USING %.*s) COLLATE %.*s",
-					   (int)(end - collation.data),
-					   (const char *)collation.data,
-					   (int)collation.len,
-					   (const char *)collation.data);
+			if (text)
+				end_stored_text(in, c, out);
 			else if (t->dialect == DIALECT_POSTGRES &&
 				 column->class == VALUE_TEXT &&
 				 (has_type(column, "text") ||
@@ -1019,7 +1064,8 @@ static int put_key_table(const struct insert *in,
 					     " COLLATE pg_catalog.\"default\"");
 			buf_printf(out, " AS column%zu", i + 1);
 			/* DISTINCT must not merge values that the key tells apart. */
-			if (rc != OK || end || t->dialect == DIALECT_POSTGRES ||
+			if (rc != OK || text ||
+			    t->dialect == DIALECT_POSTGRES ||
 			    (t->dialect == DIALECT_MYSQL &&
 			     column->class == VALUE_INT))
 				continue;
@@ -1193,5 +1239,58 @@ int insert_put_lookup(const struct insert *in, const struct insert_lookup *how,
 		quote_index_order(out, t, u->columns, u->n);
 	insert_put_lookup_lock(in, how->locks, out);
 	buf_put_text(out, lateral ? " OFFSET 0) treaty_r" : "");
+	return rc;
+}
+
+/* Whether the query gives another unique key that cannot be NULL. */
+static bool has_other_total_key(const struct insert *in, const struct unique *u)
+{
+	const struct target *t = in->target;
+
+	for (size_t i = 0; i < t->n_uniques; i++) {
+		const struct unique *other = &t->uniques[i];
+		bool total = other != u && insert_gives_key(in, 0, other);
+
+		for (size_t k = 0; total && k < other->n; k++)
+			total = !t->table->columns[other->columns[k]].nullable;
+		if (total)
+			return true;
+	}
+	return false;
+}
+
+int insert_put_unmatched(const struct insert *in, size_t row,
+			 const struct unique *u, struct sql_binds *b,
+			 struct buf *out)
+{
+	const struct insert_lookup how = { .key = u };
+	const struct table *t = in->target->table;
+	const bool query = in->n_rows == 0;
+	int rc = query ? insert_put_with(in, "", b, out) : OK;
+
+	buf_put_text(out, "SELECT 1 FROM ");
+	if (!query)
+		buf_put_text(out, "(SELECT 1 AS column0) treaty_k");
+	else if (rc == OK)
+		rc = put_key_table(in, &how, &row, 1, b, out);
+	buf_put_text(out, " LEFT JOIN ");
+	quote_table(out, t->dialect, t->schema, t->name);
+	buf_put_text(out, " ON ");
+	/* The comparison in WHERE is NULL for a value that found no row. */
+	for (int again = 0; rc == OK && again < 2; again++) {
+		rc = query ? put_key_equal(in, &how, true, b, out)
+			   : put_match(in, row, u, b, out);
+		buf_put_text(out, again ? ", 0) = 0" : " WHERE COALESCE(");
+	}
+	for (size_t i = 0; query && i < u->n; i++) {
+		const struct column *c = &t->columns[u->columns[i]];
+
+		/* Such a NULL conflicts with no row, but another key must find the new one. */
+		if (is_joined(in, u->columns[i]) &&
+		    (is_auto(c) || c->nullable) && has_other_total_key(in, u))
+			buf_printf(out, " AND treaty_k.column%zu IS NOT NULL",
+				   i + 1);
+	}
+	buf_put_text(out, " LIMIT 1 FOR UPDATE");
 	return rc;
 }

@@ -35,6 +35,7 @@ struct insert {
 	/* MySQL: '1' for each row of values that an expression key finds. */
 	struct bytes indexed;
 	bool reads_before_late; /* MySQL: no row is locked before the statement */
+	bool meets_rows;        /* it has a conflict clause */
 };
 
 /* E_NOMEM; E_INVALID: a column that the table does not have; *what is it. */
@@ -83,6 +84,11 @@ MUST_CHECK int insert_put_key(const struct insert *in, size_t row,
 /* MySQL: whether the server may round or truncate a key, so that this condition misses
  * the row. */
 bool insert_may_convert_key(const struct insert *in);
+/* MySQL: a query that returns a row if the table lacks the value that `row`, or any row of
+ * the statement's query, gives for this unique key. */
+MUST_CHECK int insert_put_unmatched(const struct insert *in, size_t row,
+				    const struct unique *u, struct sql_binds *b,
+				    struct buf *out);
 /* Whether the server numbers this row. */
 bool insert_is_numbered(const struct insert *in, size_t row);
 /* Append " AND column = value" for each key column that the row gives as a literal or a

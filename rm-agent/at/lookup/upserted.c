@@ -286,6 +286,71 @@ static int check_numbers(struct work *w, const struct upserted *u)
 		(const char *)t->name.data);
 }
 
+/* ---- converted keys ---- */
+
+/* Whether the count is that of one write for each row of the images. Otherwise the statement
+ * repeats a key, or has written a row that they lack. */
+static bool count_is_explained(const struct work *w, const struct upserted *u)
+{
+	const uint64_t records = u->in->n_rows ? u->in->n_rows : u->records;
+
+	if (u->exact)
+		return true;
+	/* 0: the summary is lost, as when libtreaty has fetched the warnings. */
+	if (records == 0 || w->after.n_rows < records)
+		return false;
+	return w->st->kind == SQL_REPLACE || w->st->returning.len ||
+	       (db_facts(w->at->db).found_rows &&
+		w->done.affected <= records + u->changed);
+}
+
+/* Outside strict mode, a NOT NULL column stores 0 or '' in its place. */
+static bool gives_invalid_null(const struct insert *in, size_t row,
+			       const struct unique *key)
+{
+	const struct sql_expr *e;
+
+	for (size_t i = 0; in->n_rows > 0 && i < key->n; i++)
+		if (!in->target->table->columns[key->columns[i]].nullable &&
+		    insert_given(in, row, key->columns[i], &e) == GIVEN_NULL)
+			return true;
+	return false;
+}
+
+static int check_key(struct work *w, const struct insert *in, size_t row,
+		     const struct unique *key)
+{
+	const struct bytes name = w->target->table->name;
+	struct db_result r = { 0 };
+	struct sql_binds binds;
+	struct buf sql;
+	int rc = OK;
+
+	if (insert_gives_key(in, row, key)) {
+		buf_init(&sql, &w->arena->as_mem);
+		inserted_binds_init(w, &binds);
+		rc = insert_put_unmatched(in, row, key, &binds, &sql);
+		rc = rc == OK ? run_sql(w, &sql, &binds, &r)
+			      : at_fail(w->at, rc, "out of memory");
+	}
+	if (rc != OK || (r.n_rows == 0 && !gives_invalid_null(in, row, key)))
+		return rc;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: a row written to %.*s cannot be found by its unique keys; give each key exactly as its column stores it, or insert the rows one by one",
+		(int)name.len, (const char *)name.data);
+}
+
+static int check_keys(struct work *w, const struct insert *in)
+{
+	int rc = OK;
+
+	for (size_t row = 0; row == 0 || row < in->n_rows; row++)
+		for (size_t i = 0; rc == OK && i < w->target->n_uniques; i++)
+			rc = check_key(w, in, row, &w->target->uniques[i]);
+	return rc;
+}
+
 /* ---- the three steps ---- */
 
 int upserted_prepare(struct work *w, struct upserted *u)
@@ -333,5 +398,7 @@ int upserted_verify(struct work *w, const struct upserted *u)
 	/* If the count is exact, the statement wrote no row beside those in the images. */
 	if (rc == OK && !u->exact)
 		rc = upserted_check_source(w, u);
+	if (rc == OK && !count_is_explained(w, u))
+		rc = check_keys(w, u->in);
 	return rc;
 }

@@ -5,7 +5,7 @@
  * Verifies the images of an INSERT with a conflict clause on MariaDB and MySQL.
  *
  * These servers report only a count, and it is ambiguous: a row that stays as it is counts
- * 0, 1 or 2. A count that fits the images can therefore hide three errors:
+ * 0, 1 or 2. A count that fits the images can therefore hide four errors:
  *
  *  - Without gap locks, another session inserts a conflicting row after the before image
  *    was read. The row looks new, and the rollback would delete it.
@@ -13,6 +13,8 @@
  *    transaction's snapshot. The statement writes a row that has no image.
  *  - An exhausted AUTO_INCREMENT column repeats its last number, so a row with a generated
  *    key conflicts with an existing row.
+ *  - The server converts a unique value, or generates a key for a query's NULL, so neither
+ *    image has the row that it writes.
  *
  * Both functions do nothing on other databases and outside a global transaction.
  */
@@ -25,6 +27,7 @@ struct upserted {
 	bool ignores;     /* the clause changes no existing row */
 	bool all_loose;   /* no row gives a unique key */
 	bool exact;       /* the writes in the images add up to the count */
+	size_t changed;   /* the rows that differ between the images */
 	uint64_t records; /* the rows that the statement processed */
 	struct bytes
 		digest; /* of the query's keys; set by upserted_prepare() */
@@ -36,7 +39,7 @@ MUST_CHECK int upserted_prepare(struct work *w, struct upserted *u);
 /* Call it directly after the statement, while the connection has its summary. */
 void upserted_note_records(struct work *w, struct upserted *u);
 /* Call it when the count fits both images. E_AGAIN: another session interfered.
- * E_UNSUPPORTED: the AUTO_INCREMENT column is exhausted, or the query's rows cannot be
+ * E_UNSUPPORTED: the AUTO_INCREMENT column is exhausted, or the statement's rows cannot be
  * verified. Other codes as db_exec(). */
 MUST_CHECK int upserted_verify(struct work *w, const struct upserted *u);
 /* The part of that which concerns the statement's query, if it has one. E_AGAIN: its rows

@@ -314,6 +314,84 @@ static void test_insert_ignore_locks_no_gap(void **state)
 	world_close(&w);
 }
 
+/* Two unchanged rows leave room in the count for a third write, to an old row or a new one. */
+static void test_unchanged_rows_hide_no_converted_key(void **state)
+{
+	static const struct {
+		const char *type, *stored, *given;
+		bool refused;
+	} keys[] = {
+		{ "varchar(3)", "abc", "'abcd'", false },
+		{ "char(5)", "ab", "'ab '", false },
+		{ "int", "7", "6.6", true },
+		{ "tinyint", "127", "300", true },
+		{ "float", "7.1", "7.1", true },
+		{ "int", "0", "NULL", true },
+	};
+	static const char *const forms[][2] = {
+		{ "INSERT INTO t VALUES (1, 1), (2, 2), (", ", 9)" UPDATE_N },
+		{ "REPLACE INTO t VALUES (1, 1), (2, 2), (", ", 9)" },
+		{ "REPLACE INTO t SELECT 1, 1 UNION SELECT 2, 2 UNION SELECT ",
+		  ", 9" },
+	};
+	char sql[300];
+
+	(void)state;
+	for (size_t i = 0; i < 2 * ARRAY_LEN(keys); i++) {
+		char *before;
+
+		world_open_on(&w, 1, NULL);
+		(void)snprintf(
+			sql, sizeof sql,
+			"DROP TABLE t;\nCREATE TABLE t (id %s PRIMARY KEY, n int);\n"
+			"INSERT INTO t VALUES (1, 1), (2, 2), ('%s', 3)",
+			keys[i / 2].type, i % 2 ? keys[i / 2].stored : "3");
+		world_sql(&w, sql);
+		before = world_look(&w, "SELECT id, n FROM t ORDER BY 1");
+		run_statement("SET sql_mode = ''");
+		for (size_t f = 0; f < 2 * ARRAY_LEN(forms); f++) {
+			const bool repeats =
+				f %
+				2; /* the same count, but nothing is hidden */
+			struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+			(void)snprintf(sql, sizeof sql, "%s%s%s",
+				       forms[f / 2][0],
+				       repeats ? "2" : keys[i / 2].given,
+				       forms[f / 2][1]);
+			if (keys[i / 2].refused && !repeats) {
+				run_failing(sql, E_UNSUPPORTED);
+			} else {
+				run_statement(sql);
+				assert_int_equal(
+					world_count(
+						&w,
+						"SELECT count(*) FROM t WHERE n = 9"),
+					1);
+			}
+			roll_back(tx);
+			assert_rows(before);
+		}
+		free(before);
+		world_close(&w);
+	}
+}
+
+static void test_a_hexadecimal_key_is_not_generated(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "ALTER TABLE t MODIFY id int AUTO_INCREMENT;\n"
+		      "INSERT INTO t VALUES (16, 0, 'c')");
+	tx = at_desk_begin(&w.desk);
+	run_statement("INSERT INTO t VALUES (0xA, 1, 'x'), (0xf, 2, 'y')");
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n16|0\n");
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -327,6 +405,8 @@ int main(void)
 		cmocka_unit_test(test_insert_ignore_locks_no_gap),
 		cmocka_unit_test(test_replace_moves_no_referenced_value),
 		cmocka_unit_test(test_an_exhausted_counter_overwrites_no_row),
+		cmocka_unit_test(test_unchanged_rows_hide_no_converted_key),
+		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 
 	return cmocka_run_group_tests(tests, servers_up, servers_down);

@@ -26,6 +26,7 @@ struct wire_call {
 	bool settled; /* the engine has reported the last of several statements */
 	bool native; /* the server's error for the statement is in c->last */
 	struct mywire_ok total; /* of a bulk execution */
+	struct mysql_batch_ids ids;
 	uint64_t n_rows, n_matched, n_changed;
 };
 
@@ -369,16 +370,17 @@ static int run_bulk_rows(void *ctx)
 	struct wire_call *call = ctx;
 	struct myproxy_request *request = call->request;
 	struct reader rows = request->bulk.rows;
+	int rc = mysql_batch_ids_begin(call->at, request->sql, &call->ids);
 
 	call->total = (struct mywire_ok){ 0 };
 	call->n_rows = call->n_matched = call->n_changed = 0;
-	while (reader_left(&rows) > 0) {
+	while (rc == OK && reader_left(&rows) > 0) {
 		struct at_run run = run_of(call);
 		struct mywire_ok ok = { 0 };
 		const char *changed;
-		int rc = mywire_read_bulk_row(&rows, request->statement,
-					      request->execute.values);
 
+		rc = mywire_read_bulk_row(&rows, request->statement,
+					  request->execute.values);
 		call->native = false;
 		if (rc != OK)
 			return at_fail(
@@ -399,11 +401,15 @@ static int run_bulk_rows(void *ctx)
 				strtoull(changed + strlen(CHANGED), NULL, 10);
 		call->total.affected += ok.affected;
 		call->total.warnings += ok.warnings;
+		if (run.insert_id)
+			ok.insert_id = run.insert_id;
 		if (!call->total.insert_id)
-			call->total.insert_id =
-				run.insert_id ? run.insert_id : ok.insert_id;
+			call->total.insert_id = ok.insert_id;
+		rc = mysql_batch_ids_row(call->at, &call->ids, ok.insert_id);
 	}
-	return OK;
+	if (call->ids.first)
+		call->total.insert_id = call->ids.first;
+	return rc == OK ? mysql_batch_ids_end(call->at, &call->ids) : rc;
 }
 
 static int run_bulk(struct wire_call *call, struct at_run *run)

@@ -1,6 +1,9 @@
 #include "rm-agent/at/shape/mysql_shape.h"
 
 #include "base/os/clock.h"
+#include "rm-agent/at/previous/scan.h"
+
+#include <stdio.h>
 
 /* Makes the rows of an array of parameters atomic, as the server does. */
 
@@ -56,4 +59,67 @@ int mysql_batch_run(struct treaty_at *at, int (*run_rows)(void *ctx), void *ctx)
 	return db_state(at->db) == DB_IDLE && db_autocommit(at->db)
 		       ? run_alone(at, run_rows, ctx)
 		       : run_in_tx(at, run_rows, ctx);
+}
+
+/* ---- LAST_INSERT_ID() ---- */
+
+static int read_id(struct treaty_at *at, uint64_t *id)
+{
+	const struct db_stmt ask = {
+		.sql = BYTES("SELECT LAST_INSERT_ID()" MY_ALL_ROWS)
+	};
+	struct db_result r;
+	struct bytes text;
+	int rc = db_exec(at->db, &ask, &at->call_arena, &r);
+
+	if (rc != OK)
+		return at_fail_db(at, rc, "reading the insert id");
+	text = db_value(&r, 0, 0).data;
+	*id = 0;
+	for (size_t i = 0; i < text.len; i++)
+		*id = *id * 10 + (uint64_t)(text.data[i] - '0');
+	return OK;
+}
+
+static int set_id(struct treaty_at *at, uint64_t id)
+{
+	char sql[48];
+	int rc;
+
+	(void)snprintf(sql, sizeof sql, "DO LAST_INSERT_ID(%llu)",
+		       (unsigned long long)id);
+	rc = db_command(at->db, sql);
+	return rc == OK ? OK : at_fail_db(at, rc, "setting the insert id");
+}
+
+int mysql_batch_ids_begin(struct treaty_at *at, struct bytes sql,
+			  struct mysql_batch_ids *ids)
+{
+	ids->first = 0;
+	if (ids->reads) /* a retry */
+		return set_id(at, ids->before);
+	ids->reads = scan_mentions(sql, "_insert_id()");
+	ids->sets = !ids->reads && scan_mentions(sql, "_insert_id(");
+	return ids->reads ? read_id(at, &ids->before) : OK;
+}
+
+int mysql_batch_ids_row(struct treaty_at *at, struct mysql_batch_ids *ids,
+			uint64_t insert_id)
+{
+	uint64_t now = 0;
+	int rc = OK;
+
+	if (insert_id == 0 || ids->sets)
+		return OK;
+	/* The reply also reports an id that was given, or that of an updated row. */
+	if (ids->first == 0)
+		rc = read_id(at, &now);
+	if (now == insert_id)
+		ids->first = now;
+	return rc == OK && ids->reads ? set_id(at, ids->before) : rc;
+}
+
+int mysql_batch_ids_end(struct treaty_at *at, const struct mysql_batch_ids *ids)
+{
+	return ids->first ? set_id(at, ids->first) : OK;
 }

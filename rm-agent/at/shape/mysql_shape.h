@@ -120,4 +120,22 @@ MYSQL_RES *mysql_followers_receive(struct mysql_followers *f, bool failed);
 MUST_CHECK int mysql_batch_run(struct treaty_at *at, int (*run_rows)(void *ctx),
 			       void *ctx);
 
+/* Keeps LAST_INSERT_ID() as the server does for an array: every row reads the value from
+ * before the statement, and afterwards it is the first generated id. */
+struct mysql_batch_ids {
+	bool reads,
+		sets; /* the statement calls LAST_INSERT_ID(), LAST_INSERT_ID(x) */
+	uint64_t before, first;
+};
+
+/* `run_rows` calls these before the first row, after each row that succeeded, and after the
+ * last. *ids starts zeroed, and is kept for a retry. */
+MUST_CHECK int mysql_batch_ids_begin(struct treaty_at *at, struct bytes sql,
+				     struct mysql_batch_ids *ids);
+MUST_CHECK int mysql_batch_ids_row(struct treaty_at *at,
+				   struct mysql_batch_ids *ids,
+				   uint64_t insert_id);
+MUST_CHECK int mysql_batch_ids_end(struct treaty_at *at,
+				   const struct mysql_batch_ids *ids);
+
 #endif

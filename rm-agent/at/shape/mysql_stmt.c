@@ -135,6 +135,7 @@ struct call {
 	struct mysql_shape *shape;
 	struct my_stmt *s;
 	unsigned n_rows; /* of an array of parameters */
+	struct mysql_batch_ids ids;
 };
 
 static int note(struct call *c, struct at_run *run)
@@ -424,10 +425,11 @@ static int run_each(void *ctx)
 	struct call *c = ctx;
 	struct my_stmt *s = c->s;
 	struct mysql_said all = { 0 };
+	const struct bytes sql = { (const uint8_t *)s->text, s->len };
+	int rc = mysql_batch_ids_begin(c->at, sql, &c->ids);
 
-	for (unsigned row = 0; row < c->n_rows; row++) {
+	for (unsigned row = 0; rc == OK && row < c->n_rows; row++) {
 		bool skip = false;
-		int rc = OK;
 
 		for (size_t i = 0; rc == OK && i < s->n_binds; i++)
 			rc = mysql_param_of_row(c->at, s->stmt, &s->binds[i],
@@ -448,9 +450,13 @@ static int run_each(void *ctx)
 		all.warnings += c->shape->said.warnings;
 		if (!all.insert_id)
 			all.insert_id = c->shape->said.insert_id;
+		rc = mysql_batch_ids_row(c->at, &c->ids,
+					 c->shape->said.insert_id);
 	}
+	if (c->ids.first)
+		all.insert_id = c->ids.first;
 	c->shape->said = all;
-	return OK;
+	return rc == OK ? mysql_batch_ids_end(c->at, &c->ids) : rc;
 }
 
 static int run_rows(struct call *c)

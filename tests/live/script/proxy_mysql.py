@@ -13,13 +13,14 @@ import os
 import struct
 import subprocess
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
 from fixture import check, until
 from mysql_wire import (COMPRESS, CURSOR_EXISTS, IN_TRANSACTION, MULTI_STATEMENTS, NEW, OLD,
-                        PAYLOAD_MAX, Client, Recorder, frame)
+                        PAYLOAD_MAX, Client, Recorder, Result, frame)
 from proxy_world import ProxyWorld, client_command, with_port
 
 REFUSED = 29999
@@ -190,7 +191,10 @@ def text_statements_answer_as_direct(capabilities):
                     "SELECT n FROM t WHERE id = 2 FOR UPDATE", "DELETE FROM t WHERE id = 2",
                     "SET @n = ROW_COUNT()", "SAVEPOINT p", "DELETE FROM t", "ROLLBACK TO p",
                     "SELECT @n", "COMMIT", "SET autocommit = 0", "UPDATE t SET n = n + 1",
-                    "ROLLBACK", "UPDATE t SET n = n + 2", "COMMIT", "SELECT * FROM nowhere"):
+                    "ROLLBACK", "UPDATE t SET n = n + 2", "COMMIT", "SELECT * FROM nowhere",
+                    "INSERT INTO t (s) VALUES (_binary 'a\\\0b'), ('a\0c')",
+                    "UPDATE t SET b = '\0''' WHERE s = 'a\0b'",
+                    "DELETE FROM t WHERE s = 'a\0c'", "COMMIT"):
             yield c.query(sql)
     as_direct(texts, capabilities)
 
@@ -342,10 +346,18 @@ def a_bulk_execution_is_atomic():
         c.run("BEGIN")
         yield c.bulk(insert, [(8, "x"), (1, "twice")])
         yield c.bulk(c.prepare("INSERT INTO t (n, s) VALUES (?, ?)"), [(1, "x"), (2, None)])
+        yield c.query("SELECT LAST_INSERT_ID()")
         yield c.bulk(c.prepare("UPDATE t SET n = 0 WHERE id = ?"), [(1,), (2,), (50,)])
         yield c.bulk(c.prepare("DELETE FROM t WHERE id = ?"), [(1,), (2,), (50,)])
         c.run("COMMIT")
+
+    def children(c: Client) -> Iterator[Result]:
+        yield c.query("INSERT INTO t (s) VALUES ('p')")
+        yield c.bulk(c.prepare("INSERT INTO t (n, s) VALUES (LAST_INSERT_ID(), ?)"),
+                     [("x",), ("y",), ("z",)])
+        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
     if admin.mariadb:
+        as_direct(children, NEW)
         as_direct(bulk, NEW)
         with rolled_back(c := Client(PROXIED)):
             fails(c.bulk(c.prepare("INSERT INTO t (n) VALUES (?)"), [(1,), (...,)]), REFUSED)
@@ -484,6 +496,16 @@ def a_conflict_is_1213_and_no_second_half_commits():
             check("not committed", c.query("COMMIT").error)
             same("rows", [row[1] for row in table()], ["0", "20", "30"])
         c.run("UPDATE t SET n = 1", "COMMIT")
+
+
+def insert_ignore_waits_for_a_truncated_duplicate() -> None:
+    admin.run("ALTER TABLE t ADD UNIQUE (s)")
+    with rolled_back(holder := Client(PROXIED)), rolled_back(c := Client(PROXIED)):
+        holder.run("INSERT INTO t (s) VALUES ('abcde')")
+        for source in "VALUES ('abcdef')", "SELECT 'abcdef'":
+            c.run("BEGIN", f"INSERT IGNORE INTO t (s) {source}")
+            fails(c.query("COMMIT"), 1213)
+        holder.run("DELETE FROM t WHERE s = 'abcde'")
 
 
 def a_deadlocks_victim_commits_no_second_half():
@@ -627,7 +649,7 @@ WITH_CAPABILITIES = [
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
-    a_function_is_held_to_its_declaration,
+    a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
     session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,
     a_reset_forgets_the_xid_and_the_transaction, a_conflict_is_1213_and_no_second_half_commits,

@@ -179,6 +179,53 @@ static int make_plan(struct undoing *u)
 				      "out of memory");
 }
 
+static bool is_imaged_as_text(const struct undoing *u, const struct table *t,
+			      size_t column)
+{
+	for (size_t i = 0; i < u->record.n_tables; i++) {
+		const struct catalog_table *now = &u->tables[i];
+		size_t c;
+
+		if (!bytes_equal(now->table->schema, t->schema) ||
+		    !bytes_equal(now->table->name, t->name))
+			continue;
+		c = table_find_column(now->table, t->columns[column].name);
+		return c < now->table->n_columns &&
+		       bytes_equal(now->columns[c].read,
+				   BYTES("%C::pg_catalog.text"));
+	}
+	return false;
+}
+
+/* Some of PostgreSQL's types, such as isbn, have no binary output. Wraps *sql, a query
+ * of t's columns, in the casts that the images had. */
+static int cast_like_images(struct undoing *u, const struct table *t,
+			    struct bytes *sql)
+{
+	bool needed = false;
+	struct buf out;
+
+	if (t->dialect != DIALECT_POSTGRES)
+		return OK;
+	buf_init(&out, &u->arena.as_mem);
+	for (size_t i = 0; i < t->n_columns; i++) {
+		const bool text = is_imaged_as_text(u, t, i);
+
+		buf_printf(&out, "%sc%zu%s", i ? ", " : "SELECT ", i,
+			   text ? "::pg_catalog.text" : "");
+		needed |= text;
+	}
+	if (!needed)
+		return OK;
+	buf_put_text(&out, " FROM (");
+	buf_put(&out, *sql);
+	for (size_t i = 0; i < t->n_columns; i++)
+		buf_printf(&out, "%sc%zu", i ? ", " : ") r (", i);
+	buf_put_char(&out, ')');
+	*sql = buf_bytes(&out);
+	return buf_error(&out);
+}
+
 static int read_some(struct undoing *u, const struct statement *s,
 		     const struct table *t)
 {
@@ -191,7 +238,7 @@ static int read_some(struct undoing *u, const struct statement *s,
 	struct db_result rows;
 	int rc;
 
-	if (!as)
+	if (!as || cast_like_images(u, t, &stmt.sql) != OK)
 		return undoing_say(u, E_NOMEM, BRANCH_ROLLBACK_RETRYABLE,
 				   "out of memory");
 	for (size_t i = 0; i < t->n_columns; i++)

@@ -555,6 +555,8 @@ static void test_rollback_finds_operators_and_functions(void **state)
 		"CREATE FUNCTION slug(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT plain($1)';\n"
 		"CREATE TABLE node (id ltree PRIMARY KEY, s text CHECK (slug(s) <> ''));\n"
 		"INSERT INTO node VALUES ('a.b', 'x');\n"
+		"CREATE EXTENSION isn SCHEMA types;\n"
+		"ALTER TABLE node ADD book isbn DEFAULT '0-393-04002-X';\n"
 		"CREATE TABLE p (id email PRIMARY KEY);\n"
 		"CREATE TABLE c (id int PRIMARY KEY, p email REFERENCES p ON DELETE CASCADE)";
 	static const char path[] =
@@ -573,9 +575,11 @@ static void test_rollback_finds_operators_and_functions(void **state)
 	world_sql(&w, tables);
 	world_exec(&w, path, OK);
 	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE node SET book = '0-13-110362-8'", OK);
 	world_exec(&w, "DELETE FROM node", OK);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-	expect(&w, "SELECT id::text, s FROM node", "a.b|x\n");
+	expect(&w, "SELECT id::text, s, book::text FROM node",
+	       "a.b|x|0-393-04002-X\n");
 
 	tx = at_desk_begin(&w.desk);
 	world_exec(&w, "INSERT INTO p VALUES ('Ann')", OK);

@@ -218,7 +218,8 @@ static void act(struct conn *c, const char *path, const char *body)
 		answer(c, 200, "application/json", body);
 	else if (is(path, "/json/"))
 		answer(c, 200, "application/json; charset=utf-8", path + 6);
-	else if (is(path, "/refuse"))
+	else if (is(path, "/refuse") ||
+		 (is(path, "/fresh409") && c->requests == 1))
 		answer(c, 409, "application/json",
 		       "{\"error\":\"NoMoney\","
 		       "\"message\":\"the wallet is empty\"}");

@@ -26,6 +26,7 @@
  *   /continue      100, then 200
  *   /last          200, then closes although it has not said so
  *   /once          200 if it is the connection's first request, else /close
+ *   /fresh409      the same with /refuse
  *
  * Everything ends the test process by REQUIRE when it cannot be done.
  */

@@ -453,7 +453,8 @@ static void read_answer(struct call *call, struct caller_answer *a)
 	*a = (struct caller_answer){ .http = (int)http,
 				     .type = bytes_of(type),
 				     .body = buf_bytes(&call->body),
-				     .cut = call->cut };
+				     .cut = call->cut,
+				     .resent = call->left > 1 };
 }
 
 /* libcurl reads both forms of the header, and turns a date into seconds from now. */

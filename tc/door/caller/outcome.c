@@ -247,9 +247,10 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 	enum meaning m = meant(rq, answer, arena);
 	bool output = call && m == DONE && has_output(answer);
 	bool broken = output && (answer->cut || !json_valid(answer->body));
+	bool ambiguous = call && m == REFUSED && answer->resent;
 	struct buf text;
 
-	if (broken)
+	if (broken || ambiguous)
 		m = UNKNOWN;
 	done->status = status_of(done->type, m);
 	done->output_cut = output && answer->cut;
@@ -261,6 +262,10 @@ void caller_outcome(struct branch_done *done, struct arena *arena,
 	}
 	buf_init(&text, &arena->as_mem);
 	put_sentence(&text, arena, rq, answer, broken);
+	if (ambiguous)
+		buf_put_text(
+			&text,
+			", but an earlier copy of the request got no response");
 	done->error = buf_bytes(&text);
 	/* Refused for another reason than was said would be wrong. */
 	if (call && m == REFUSED && read_refusal(done, arena, answer) != OK) {

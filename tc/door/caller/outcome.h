@@ -22,6 +22,8 @@
  *    that says so and is not JSON, or is too long, is no answer either: done
  *    without its output would be a guess. A body of type text/plain, or without a
  *    type, is the output if it is valid JSON. Other bodies are ignored.
+ *  - The refusal of a CALL that libcurl resent is unknown, because the first copy
+ *    may have done the work.
  *  - A refused CALL may say {"error": NAME, "message": TEXT}.
  *
  * Pure.
@@ -37,6 +39,7 @@ struct caller_answer {
 	struct bytes type; /* Content-Type */
 	struct bytes body; /* as much as was kept */
 	bool cut;          /* of more */
+	bool resent;       /* an earlier copy of the request got no response */
 };
 
 /*

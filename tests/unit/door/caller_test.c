@@ -601,6 +601,21 @@ static void test_a_connection_closed_too_late_is_no_failure(void **state)
 	assert_int_equal(http_peer_requests(w->peer), 39);
 }
 
+static void test_a_refusal_after_a_lost_response_is_unknown(void **state)
+{
+	struct world *w = *state;
+	struct caller_config config = defaults();
+
+	open_caller(w, &config);
+	expect(w, COMMAND_CALL, "/fresh409", BRANCH_COMMIT_UNRETRYABLE,
+	       "empty");
+	expect(w, COMMAND_CALL, "/fresh409", BRANCH_COMMIT_RETRYABLE,
+	       "earlier copy");
+	assert_int_equal(http_peer_requests(w->peer), 3);
+	expect(w, COMMAND_CALL, "/once", BRANCH_COMMITTED, "");
+	expect(w, COMMAND_CALL, "/refuse", BRANCH_COMMIT_UNRETRYABLE, "empty");
+}
+
 static void test_many_calls_share_the_places(void **state)
 {
 	struct world *w = *state;
@@ -1226,6 +1241,7 @@ int main(void)
 		T(test_what_was_taken_before_a_refused_connection_may_be_done),
 		T(test_connections_are_used_again),
 		T(test_a_connection_closed_too_late_is_no_failure),
+		T(test_a_refusal_after_a_lost_response_is_unknown),
 		T(test_many_calls_share_the_places),
 		T(test_a_thousand_calls_at_once),
 		T(test_a_hanging_path_does_not_stall_the_other_paths),

@@ -1,6 +1,7 @@
 #include "tc/core/branch_ask.h"
 
 #include "base/hash.h"
+#include "base/json.h"
 #include "tc/core/answer.h"
 #include "tc/core/request.h"
 #include "tc/core/rows.h"
@@ -179,6 +180,32 @@ void branch_admit(struct core *c, struct branch *b, struct gtx *g)
 
 /* ---- the same again ---- */
 
+static bool next_url(struct json_walk *w, struct bytes *url)
+{
+	struct bytes key;
+
+	while (json_walk(w, &key, url))
+		if (bytes_equal(key, BYTES("\"commit\"")) ||
+		    bytes_equal(key, BYTES("\"rollback\"")))
+			return true;
+	return false;
+}
+
+bool branch_urls_differ(struct bytes first, struct bytes second)
+{
+	struct json_walk a, b;
+	struct bytes url_a, url_b;
+
+	if (!json_valid(first) || !json_valid(second))
+		return false;
+	json_walk_init(&a, first);
+	json_walk_init(&b, second);
+	while (next_url(&a, &url_a) && next_url(&b, &url_b))
+		if (!bytes_equal(url_a, url_b))
+			return true;
+	return false;
+}
+
 static bool is_for_the_same(const struct branch *b, const struct request *rq)
 {
 	struct bytes target = b->job.lane->resource->name;
@@ -186,6 +213,7 @@ static bool is_for_the_same(const struct branch *b, const struct request *rq)
 	if (b->delivery && b->delivery->topic.len > 0)
 		target = b->delivery->topic;
 	return b->mode == rq->mode && bytes_equal(target, rq->resource) &&
+	       !branch_urls_differ(b->participant, rq->participant) &&
 	       rq->topic == (b->delivery && b->delivery->topic.len > 0);
 }
 
@@ -205,8 +233,9 @@ int branch_repeat(struct core *c, struct gtx *g, const struct branch *b,
 	struct answer a = answer_about(rq, OK, g);
 
 	if (!is_for_the_same(b, rq))
-		return request_refuse(c, rq, g, E_INVALID,
-				      "client_key was used for another branch");
+		return request_refuse(
+			c, rq, g, E_INVALID,
+			"the idempotency key (client_key) was used for another branch");
 	if (b->status == BRANCH_PHASE_ONE_FAILED)
 		return request_refuse(c, rq, g, E_STATE,
 				      "this branch was reported as failed");

@@ -22,6 +22,9 @@ void branch_say(struct core *c, const struct gtx *g, const struct branch *b,
 		size_t n_lock_keys);
 /* It has the next number and its row is staged: take it in. */
 void branch_admit(struct core *c, struct branch *b, struct gtx *g);
+/* Compares the URLs of two participant documents, as participant_put() writes them.
+ * The resource is only their origin, and headers may change between attempts. */
+bool branch_urls_differ(struct bytes first, struct bytes second);
 /* Tell again what was told, or will be. */
 MUST_CHECK int branch_repeat(struct core *c, struct gtx *g,
 			     const struct branch *b, const struct request *rq);

@@ -455,7 +455,8 @@ static struct waiter *find_waiter(const struct gtx *g, const struct request *rq)
 static bool wants_the_same(const struct waiter *w, const struct request *rq)
 {
 	return w->rq->mode == rq->mode &&
-	       bytes_equal(w->rq->resource, rq->resource);
+	       bytes_equal(w->rq->resource, rq->resource) &&
+	       !branch_urls_differ(w->rq->participant, rq->participant);
 }
 
 /* Somebody stands in the way. */
@@ -550,8 +551,9 @@ int register_in(struct core *c, struct gtx *g, const struct request *rq)
 		return branch_repeat(c, g, same, rq);
 	waits = find_waiter(g, rq);
 	if (waits && !wants_the_same(waits, rq))
-		return request_refuse(c, rq, g, E_INVALID,
-				      "client_key was used for another branch");
+		return request_refuse(
+			c, rq, g, E_INVALID,
+			"the idempotency key (client_key) was used for another branch");
 	if (waits) {
 		waiter_aim(c, waits, rq);
 		return OK;

@@ -519,6 +519,9 @@ def registrations():
     two = call("register", tcc(), 201, headers=key, xid=xid).json
     if one != two:
         complain("register", "an Idempotency-Key gave two branches")
+    call("register", dict(tcc(), headers={"X-Try": "2"}), 201, headers=key, xid=xid)
+    for url in ("confirm", "cancel"):
+        call("register", {**tcc(), url: tcc()[url] + "2"}, "bad_request", headers=key, xid=xid)
     call("register", dict(tcc(), confirm=NOBODY + "/"),
          "target_not_allowed", xid=xid)
     look(xid)

@@ -95,6 +95,7 @@ static int prepare(struct treaty **t, const char *address, struct service s[2])
 	sqlite3 *db = NULL;
 	int rc = sqlite3_open(s[0].file, &db);
 
+	sqlite3_busy_timeout(db, 5000);
 	if (rc == SQLITE_OK)
 		rc = treaty_barrier_create_sqlite(db, NULL);
 	sqlite3_close(db);

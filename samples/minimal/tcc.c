@@ -91,6 +91,7 @@ static int prepare(struct treaty **t, char **argv)
 	sqlite3 *db = NULL;
 	int rc = sqlite3_open(argv[2], &db);
 
+	sqlite3_busy_timeout(db, 5000);
 	if (rc == SQLITE_OK)
 		rc = treaty_barrier_create_sqlite(db, NULL);
 	sqlite3_close(db);

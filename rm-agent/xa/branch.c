@@ -314,13 +314,16 @@ static int fit(struct treaty_xa *xa)
 
 /* ---- end ---- */
 
-static int report(struct treaty_xa *xa, struct treaty_tx *tx)
+/* began_us: see struct xa_mark; 0 if the transaction id can be trusted. */
+static int report(struct treaty_xa *xa, struct treaty_tx *tx, uint64_t began_us)
 {
 	struct buf data;
 	int rc;
 
 	buf_init(&data, &mem_heap);
 	xa_data_put(&data, xa->session, xa->mark.xact);
+	if (began_us)
+		buf_printf(&data, "@%llu", (unsigned long long)began_us);
 	rc = buf_error(&data) == OK
 		     ? agent_report(tx, xa->gid.branch, BRANCH_PHASE_ONE_DONE,
 				    buf_bytes(&data))
@@ -367,7 +370,7 @@ static int prepare(struct treaty_xa *xa, struct treaty_tx *tx)
 					      "program; it is rolled back"));
 	if (rc != OK)
 		return vote_no_db(xa, rc, "preparing the branch");
-	rc = report(xa, tx);
+	rc = report(xa, tx, 0);
 	if (rc != OK)
 		return take_back(xa, tx, rc);
 	count(xa, &xa->r->stats.prepared);
@@ -398,15 +401,18 @@ static int end_read_only(struct treaty_xa *xa, struct treaty_tx *tx)
 /* Told first, so that the second phase can look what became of it. */
 static int one_phase(struct treaty_xa *xa, struct treaty_tx *tx)
 {
-	int rc = report(xa, tx);
+	int rc = report(xa, tx, 0);
 
 	if (rc != OK)
 		return vote_no(xa, report_refused(rc));
 	rc = xa->r->server->commit(xa->db, &xa->gid);
 	if (rc == E_UNKNOWN) {
 		/* The decision itself is in doubt: the commit may be asked
-		 * for, the second phase looks. */
-		agent_tx_ended(tx, false);
+		 * for, the second phase looks. It must know that the id may not be
+		 * durable, or only a rollback is safe. */
+		if (xa->mark.began_us)
+			rc = report(xa, tx, xa->mark.began_us);
+		agent_tx_ended(tx, xa->mark.began_us && rc != OK);
 		move(xa, XA_IDLE);
 		return agent_fail(E_UNKNOWN,
 				  "the connection was lost while committing "

@@ -9,8 +9,8 @@
  * that session is certainly gone. See verdict.h for what is made of it.
  */
 
-#define GONE_WAIT_MS  50
-#define GONE_WAITS    20
+#define GONE_WAIT_MS  125 /* InnoDB must refresh innodb_trx in between */
+#define GONE_WAITS    8
 #define GRACE_MS      200 /* the list of sessions may be 100 ms old */
 #define EVICT_ATTEMPT 3
 
@@ -79,6 +79,11 @@ static enum branch_status judge(const struct finishing *f, struct db *db,
 		rc = s->listed(db, f->gid, &is_listed);
 	if (rc == OK && !is_listed && (answer == XA_ANSWER_NOTA || s->verify))
 		rc = s->trace(db, f->gid, &f->mark, &trace);
+	/* XA RECOVER lists the branches of all databases. One without even a locked row
+	 * in our table is another database's, whose phase two verifies the commit. */
+	if (rc == OK && f->attempt == 0 && f->commit &&
+	    answer == XA_ANSWER_DONE && trace == XA_TRACE_ABORTED)
+		return BRANCH_COMMITTED;
 	return rc == OK ? judged(f, answer, is_listed, trace)
 			: later_db(f, db, rc);
 }
@@ -295,7 +300,7 @@ void xa_data_put(struct buf *out, uint64_t session, const char *xact)
 
 int xa_data_get(struct bytes data, uint64_t *session, struct xa_mark *mark)
 {
-	char text[64] = "", *end;
+	char text[64] = "", *end, *began;
 	size_t len;
 
 	*mark = (struct xa_mark){ 0 };
@@ -303,6 +308,13 @@ int xa_data_get(struct bytes data, uint64_t *session, struct xa_mark *mark)
 	    memcmp(data.data, "xa1 ", 4) != 0)
 		return E_CORRUPT;
 	memcpy(text, data.data, data.len);
+	began = strchr(text, '@');
+	if (began) {
+		*began++ = '\0';
+		mark->began_us = strtoull(began, &end, 10);
+		if (mark->began_us == 0 || *end)
+			return E_CORRUPT;
+	}
 	*session = strtoull(text + 4, &end, 10);
 	if (end == text + 4 || *end != ' ')
 		return E_CORRUPT;

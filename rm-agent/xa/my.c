@@ -1,5 +1,6 @@
 #include "rm-agent/db/my/my.h"
 
+#include "base/log.h"
 #include "rm-agent/xa/server.h"
 
 #include <stdlib.h>
@@ -12,6 +13,7 @@
  */
 
 enum {
+	ER_INCOMPLETE_ROLLBACK = 1196,
 	ER_LOCK_WAIT = 1205,
 	ER_DEADLOCKED = 1213,
 	ER_NOTA = 1397,
@@ -131,6 +133,30 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 	return rc;
 }
 
+/* The server reports writes that it cannot undo only in a warning. A temporary
+ * table causes the same warning, so it does not prove a heuristic outcome. */
+static int roll_back(struct db *db, const struct xa_gid *gid)
+{
+	MYSQL *conn = db_mysql(db);
+	MYSQL_RES *warnings;
+	MYSQL_ROW row;
+	int rc = run_on(db, "ROLLBACK", gid, "");
+
+	if (rc != OK || mysql_warning_count(conn) == 0 ||
+	    mysql_query(conn, "SHOW WARNINGS"))
+		return rc;
+	warnings = mysql_store_result(conn);
+	while (warnings && (row = mysql_fetch_row(warnings)))
+		if (row[1] &&
+		    strtol(row[1], NULL, 10) == ER_INCOMPLETE_ROLLBACK)
+			LOG_ERROR(
+				"an XA rollback left writes in non-transactional tables",
+				LOG_S("xid", gid->gtrid),
+				LOG_U("branch", gid->branch));
+	mysql_free_result(warnings);
+	return OK;
+}
+
 /* Whatever state the branch is in; nothing may be left. */
 static int undo(struct db *db, const struct xa_gid *gid)
 {
@@ -140,7 +166,7 @@ static int undo(struct db *db, const struct xa_gid *gid)
 	if (db_state(db) == DB_GONE)
 		return OK;
 	(void)!run_on(db, "END", gid, "");
-	rc = run_on(db, "ROLLBACK", gid, "");
+	rc = roll_back(db, gid);
 	if (rc != OK && db_error(db)->native == ER_NOTA)
 		rc = OK;
 	my_of(db)->failed = false;
@@ -166,7 +192,7 @@ static int commit(struct db *db, const struct xa_gid *gid)
 static int finish(struct db *db, const struct xa_gid *gid, bool yes,
 		  enum xa_answer *answer)
 {
-	int rc = run_on(db, yes ? "COMMIT" : "ROLLBACK", gid, "");
+	int rc = yes ? run_on(db, "COMMIT", gid, "") : roll_back(db, gid);
 
 	my_of(db)->failed = false;
 	if (rc == OK) {
@@ -292,6 +318,11 @@ static int trace(struct db *db, const struct xa_gid *gid,
 
 static int session_gone(struct db *db, uint64_t id, bool *gone)
 {
+	/* InnoDB refreshes innodb_trx only after 100 ms without a reader, so polling it
+	 * while the session lives would keep that session listed. */
+	static const char *const views[] = {
+		"processlist WHERE id", "innodb_trx WHERE trx_mysql_thread_id"
+	};
 	const char *n[1];
 	struct arena arena;
 	struct buf sql;
@@ -304,19 +335,17 @@ static int session_gone(struct db *db, uint64_t id, bool *gone)
 	id &= 0xffffffffu;
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&sql, &arena.as_mem);
-	buf_printf(&sql,
-		   "SELECT (SELECT COUNT(*) FROM information_schema.innodb_trx "
-		   "WHERE trx_mysql_thread_id = %llu) + ",
-		   (unsigned long long)id);
-	buf_printf(&sql,
-		   "(SELECT COUNT(*) FROM information_schema.processlist "
-		   "WHERE id = %llu)",
-		   (unsigned long long)id);
-	rc = buf_error(&sql);
-	if (rc == OK)
-		rc = xa_row(db, buf_text(&sql), &arena, n, 1);
-	if (rc == OK)
-		*gone = strcmp(n[0], "0") == 0;
+	*gone = true;
+	for (size_t i = 0; *gone && i < ARRAY_LEN(views); i++) {
+		buf_clear(&sql);
+		buf_printf(&sql,
+			   "SELECT COUNT(*) FROM information_schema.%s = %llu",
+			   views[i], (unsigned long long)id);
+		rc = buf_error(&sql);
+		if (rc == OK)
+			rc = xa_row(db, buf_text(&sql), &arena, n, 1);
+		*gone = rc == OK && strcmp(n[0], "0") == 0;
+	}
 	arena_fini(&arena);
 	return rc;
 }

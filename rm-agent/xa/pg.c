@@ -2,6 +2,8 @@
 
 #include "rm-agent/db/pg/pg_libpq.h"
 
+#include <stdlib.h>
+
 /*
  * PostgreSQL. Judged by command tags: PREPARE TRANSACTION and COMMIT succeed
  * in a failed transaction and mean ROLLBACK.
@@ -75,7 +77,8 @@ static int begin(struct db *db, const struct xa_gid *gid, bool read_only)
 	return rc;
 }
 
-/* The query returns the transaction id or NULL, and whether the branch is intact. */
+/* The query returns the transaction id or NULL, whether the branch is intact,
+ * and when it began. */
 static int read_mark(struct db *db, const char *sql, struct xa_mark *m,
 		     bool *wrote)
 {
@@ -88,6 +91,7 @@ static int read_mark(struct db *db, const char *sql, struct xa_mark *m,
 		rc = E_ROLLED_BACK;
 	} else {
 		*wrote = !PQgetisnull(r, 0, 0);
+		m->began_us = strtoull(PQgetvalue(r, 0, 2), NULL, 10);
 		memset(m->xact, 0, sizeof m->xact);
 		memcpy(m->xact, PQgetvalue(r, 0, 0),
 		       strnlen(PQgetvalue(r, 0, 0), sizeof m->xact - 1));
@@ -96,8 +100,12 @@ static int read_mark(struct db *db, const char *sql, struct xa_mark *m,
 	return rc;
 }
 
-#define XACT   "pg_catalog.pg_current_xact_id_if_assigned()"
-#define INTACT "pg_catalog.current_setting('treaty.xa', true) = 'open'"
+#define EPOCH_US(t) "(pg_catalog.date_part('epoch', " t ") * 1e6)::bigint"
+#define BEGAN       EPOCH_US("pg_catalog.now()")
+/* Crash recovery resets the statistics. */
+#define LAST_CRASH EPOCH_US("pg_catalog.pg_stat_get_bgwriter_stat_reset_time()")
+#define XACT       "pg_catalog.pg_current_xact_id_if_assigned()"
+#define INTACT     "pg_catalog.current_setting('treaty.xa', true) = 'open'"
 
 static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 		bool *wrote)
@@ -105,7 +113,7 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 	/* A read-only transaction gets an id by writing to temporary tables. */
 	static const char if_writable[] =
 		"SELECT CASE pg_catalog.current_setting('transaction_read_only') "
-		"WHEN 'off' THEN " XACT " END, " INTACT;
+		"WHEN 'off' THEN " XACT " END, " INTACT ", " BEGAN;
 	/* A write to a foreign table assigns no id, but COMMIT would publish it. */
 	static const char if_foreign[] =
 		"SELECT CASE WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_foreign_table) "
@@ -113,10 +121,11 @@ static int mark(struct db *db, const struct xa_gid *gid, struct xa_mark *m,
 		"JOIN pg_catalog.pg_foreign_table ON ftrelid = relation "
 		"WHERE pid = pg_catalog.pg_backend_pid() "
 		"AND mode NOT IN ('AccessShareLock', 'RowShareLock')) "
-		"THEN pg_catalog.pg_current_xact_id() END, true";
-	int rc = read_mark(
-		db, m->read_only ? if_writable : "SELECT " XACT ", " INTACT, m,
-		wrote);
+		"THEN pg_catalog.pg_current_xact_id() END, true, " BEGAN;
+	int rc = read_mark(db,
+			   m->read_only ? if_writable
+					: "SELECT " XACT ", " INTACT ", " BEGAN,
+			   m, wrote);
 
 	(void)gid;
 	return rc == OK && !*wrote ? read_mark(db, if_foreign, m, wrote) : rc;
@@ -245,6 +254,14 @@ static int trace(struct db *db, const struct xa_gid *gid,
 		*out = XA_TRACE_ABORTED;
 	else if (rc == OK && strcmp(status[0], "in progress") == 0)
 		*out = XA_TRACE_OPEN;
+	if (*out == XA_TRACE_COMMITTED && m->began_us) {
+		const char *crash_us[1];
+
+		rc = xa_row(db, "SELECT " LAST_CRASH "::text", &arena, crash_us,
+			    1);
+		if (rc == OK && strtoull(crash_us[0], NULL, 10) >= m->began_us)
+			*out = XA_TRACE_AMBIGUOUS;
+	}
 	arena_fini(&arena);
 	return rc;
 }

@@ -21,8 +21,11 @@
 struct xa_mark {
 	struct bytes stamp; /* identity_stamp(); empty: unknown */
 	char xact[24];      /* PostgreSQL's 64-bit transaction id; "" unknown */
-	const char *table;  /* MySQL: `schema`.`table` */
-	bool read_only;     /* the branch was started so */
+	/* PostgreSQL: when the transaction began, by the server's clock. Phase two has
+	 * it only if .xact may not be durable, so that a crash can reassign that id. */
+	uint64_t began_us;
+	const char *table; /* MySQL: `schema`.`table` */
+	bool read_only;    /* the branch was started so */
 };
 
 struct xa_server {

@@ -20,6 +20,9 @@
 #define ATTACHED                                                               \
 	"the branch is prepared but still attached to an open database "       \
 	"session"
+#define CRASHED                                                                  \
+	"heuristic outcome: the database crashed around the branch's one-phase " \
+	"commit, which may be lost; check the data, then resolve the branch"
 #define HELD "the branch is not listed as prepared, but still holds its locks"
 
 /* clang-format off: one line a rule is what makes this a table. */
@@ -40,6 +43,10 @@ static const struct xa_verdict commits[XA_ANSWERS][XA_TRACES] = {
 		      "Treaty, but its transaction committed; repair the data, "
 		      "then resolve the branch"),
 	[XA_ANSWER_NOTA][XA_TRACE_OPEN] = ALARM(COMMIT_NOTA, HELD),
+	[XA_ANSWER_DONE][XA_TRACE_AMBIGUOUS] =
+		ALARM(COMMIT_UNRETRYABLE, CRASHED),
+	[XA_ANSWER_NOTA][XA_TRACE_AMBIGUOUS] =
+		ALARM(COMMIT_UNRETRYABLE, CRASHED),
 };
 static const struct xa_verdict rollbacks[XA_ANSWERS][XA_TRACES] = {
 	[XA_ANSWER_DONE][XA_TRACE_NONE] = DONE(ROLLBACKED),
@@ -57,6 +64,10 @@ static const struct xa_verdict rollbacks[XA_ANSWERS][XA_TRACES] = {
 		      "data, then resolve the branch"),
 	[XA_ANSWER_NOTA][XA_TRACE_ABORTED] = DONE(ROLLBACKED),
 	[XA_ANSWER_NOTA][XA_TRACE_OPEN] = LATER(ROLLBACK_NOTA, HELD),
+	[XA_ANSWER_DONE][XA_TRACE_AMBIGUOUS] =
+		ALARM(ROLLBACK_UNRETRYABLE, CRASHED),
+	[XA_ANSWER_NOTA][XA_TRACE_AMBIGUOUS] =
+		ALARM(ROLLBACK_UNRETRYABLE, CRASHED),
 };
 /* clang-format on */
 

@@ -31,6 +31,7 @@ enum xa_trace {
 	XA_TRACE_COMMITTED, /* what it wrote is there */
 	XA_TRACE_ABORTED,   /* what it wrote is not there and never will be */
 	XA_TRACE_OPEN,      /* neither: something still holds it */
+	XA_TRACE_AMBIGUOUS, /* committed, but the id may have been reassigned */
 	XA_TRACES,
 };
 

@@ -589,7 +589,63 @@ static void test_M13_tables_that_are_no_part_of_it_are_warned_of(void **state)
 	log_set_sink(NULL, NULL);
 	assert_non_null(strstr(log_text, "tables that are not InnoDB"));
 	assert_non_null(strstr(log_text, "first=ledger"));
+	for (int i = 0; i < 4; i++) {
+		const bool prepared = i & 1, myisam = i & 2;
+
+		memset(log_text, 0, sizeof log_text);
+		log_len = 0;
+		log_set_sink(keep_log, NULL);
+		xa_begin(w);
+		xa_work(w,
+			myisam ? "INSERT INTO ledger VALUES (1)" : XA_CHANGE);
+		OKAY(prepared ? treaty_xa_end(w->xa)
+			      : treaty_xa_rollback(w->xa));
+		OKAY(treaty_rollback(w->tx, NULL));
+		OKAY(treaty_xa_wait(w->xa, PATIENCE_MS));
+		log_set_sink(NULL, NULL);
+		assert_int_equal(strstr(log_text, "left writes") != NULL,
+				 myisam);
+		xa_release(w);
+	}
+	assert_int_equal(xa_count(w, "SELECT COUNT(*) FROM ledger"), 2);
 	xa_sql(w, "DROP TABLE ledger");
+}
+
+static void test_recovery_of_another_databases_branch_raises_no_alarm(
+	void **state)
+{
+	struct xa_world *w = *state;
+	struct xa_mark mark = { .table = "test.neighbour_xa" };
+	struct db *owner = raw_open(w);
+	struct treaty_xa_stats stats;
+	struct xa_gid gid;
+	uint64_t session;
+	bool wrote, gone;
+
+	xa_sql(w, "CREATE TABLE neighbour_xa LIKE treaty_xa");
+	xa_prepared(w);
+	assert_int_equal(xa_my.session(owner, &session), OK);
+	assert_int_equal(
+		xa_gid_make(&gid, bytes_of(treaty_xid(w->tx)), 9, session), OK);
+	assert_int_equal(xa_my.begin(owner, &gid, false), OK);
+	assert_int_equal(xa_my.mark(owner, &gid, &mark, &wrote), OK);
+	assert_int_equal(xa_my.prepare(owner, &gid), OK);
+	/* Polling must not freeze the server's snapshot of the live session. */
+	live_nap(150);
+	assert_int_equal(xa_my.session_gone(w->eye, session, &gone), OK);
+	assert_false(gone);
+	db_free(owner);
+	for (int ms = 0; !gone && ms < PATIENCE_MS; ms += 20) {
+		live_nap(20);
+		assert_int_equal(xa_my.session_gone(w->eye, session, &gone),
+				 OK);
+	}
+	assert_true(gone);
+	xa_commits(w);
+	OKAY(treaty_xa_recover(w->xa)); /* waits for a running scan */
+	assert_int_equal(xa_count(w, "SELECT COUNT(*) FROM neighbour_xa"), 1);
+	treaty_xa_stats(w->xa, &stats);
+	assert_int_equal(stats.alarms, 0);
 }
 
 static void test_an_agent_killed_before_the_decision_leaves_nothing(
@@ -602,7 +658,7 @@ static void test_an_agent_killed_before_the_decision_leaves_nothing(
 
 	xa_world_prepare(w);
 	xa_child(w, XA_DIES_ACTIVE);
-	xa_until(w, "SELECT COUNT(*) FROM information_schema.innodb_trx", 0);
+	xa_sql(w, "UPDATE t SET v = v WHERE id = 1"); /* waits for its lock */
 	assert_int_equal(xa_count(w, XA_CHANGED), 0);
 }
 
@@ -735,6 +791,7 @@ int main(void)
 		XA_PREPARED(
 			test_an_agent_killed_before_the_decision_leaves_nothing),
 		XA_OPEN(test_an_operators_rollback_is_reported_and_not_hidden),
+		XA_OPEN(test_recovery_of_another_databases_branch_raises_no_alarm),
 		XA_OPEN(test_what_was_committed_by_hand_is_done),
 		XA_OPEN(test_recovery_finishes_what_its_session_still_holds),
 		XA_OPEN(test_a_timeout_while_the_program_works_makes_it_vote_no),

@@ -729,6 +729,36 @@ static void test_one_phase_commits_at_once_and_the_commit_finds_it_done(
 	xa_release(w);
 }
 
+static int commit_and_lose_reply(struct db *db, const struct xa_gid *gid)
+{
+	assert_int_equal(xa_pg.commit(db, gid), OK);
+	return E_UNKNOWN;
+}
+
+static void test_P16_an_id_that_may_be_reassigned_proves_no_commit(void **state)
+{
+	static struct xa_server lossy;
+	struct xa_world *w = *state;
+
+	lossy = xa_pg;
+	lossy.commit = commit_and_lose_reply;
+	xa_recover_stop(w->xa->r);
+	w->xa->r->server = &lossy;
+	xa_begin(w);
+	xa_work(w, XA_CHANGE);
+	assert_int_equal(treaty_xa_end_one_phase(w->xa), TREATY_E_UNKNOWN);
+	xa_commits(w);
+
+	/* After a crash, this commit looks like another transaction's with the same id. */
+	xa_begin(w);
+	xa_work(w, XA_CHANGE);
+	assert_int_equal(treaty_xa_end_one_phase(w->xa), TREATY_E_UNKNOWN);
+	xa_crash(w);
+	OKAY(treaty_commit(w->tx));
+	xa_until_status(w, treaty_xid(w->tx), TREATY_STATUS_COMMIT_FAILED);
+	xa_release(w);
+}
+
 static void test_a_transaction_that_replaced_the_branch_is_not_prepared(
 	void **state)
 {
@@ -837,6 +867,7 @@ int main(void)
 		XA_OPEN(test_P14_a_session_that_timed_out_votes_no),
 		XA_OPEN(test_P15_what_prepares_late_is_rolled_back_again_and_again),
 		XA_OPEN(test_P15_an_orphan_backend_that_prepares_is_found),
+		XA_OPEN(test_P16_an_id_that_may_be_reassigned_proves_no_commit),
 		XA_OPEN(test_recovery_leaves_what_is_not_ours_or_not_decided),
 		XA_OPEN(test_a_replaced_store_leaves_prepared_branches_to_people),
 		XA_OPEN(test_a_rolled_back_snapshot_leaves_a_prepared_branch_listed),

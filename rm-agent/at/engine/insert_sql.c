@@ -684,6 +684,45 @@ static bool may_convert(const struct insert *in, const struct column *c,
 	return may_shorten(in, c, e);
 }
 
+/* Accepts only ASCII text, and integers with too few digits to overflow. */
+static bool is_stored_exactly(const struct insert *in, size_t column,
+			      const struct sql_expr *e)
+{
+	const struct column *c = &in->target->table->columns[column];
+	const struct value *param = param_of(in, e);
+	const struct bytes text = param ? param->data : e->text;
+	const bool is_string =
+		param ? param->type == VALUE_TEXT : e->simple == SQL_STRING;
+	const bool is_number =
+		param ? param->type == VALUE_INT : e->simple == SQL_NUMBER;
+	const size_t digits_max = has_type(c, "bigint") ? 18
+				  : has_type(c, "int")  ? 9
+							: 2;
+
+	if (text.len == 0 || may_convert(in, c, e))
+		return false;
+	if (c->class == VALUE_INT)
+		return (is_string || is_number) && text.len <= digits_max &&
+		       !memchr(text.data, '-', text.len);
+	for (size_t i = 0; i < text.len; i++)
+		if (text.data[i] >= 0x80)
+			return false;
+	return is_string && is_mysql_string(in->target->table, column);
+}
+
+bool insert_stores_key_exactly(const struct insert *in, size_t row,
+			       const struct unique *u)
+{
+	const struct sql_expr *e;
+
+	for (size_t i = 0; i < u->n; i++)
+		if (in->n_rows == 0 ||
+		    insert_given(in, row, u->columns[i], &e) != GIVEN_VALUE ||
+		    !is_stored_exactly(in, u->columns[i], e))
+			return false;
+	return u->n > 0;
+}
+
 bool insert_may_convert_key(const struct insert *in)
 {
 	const struct table *t = in->target->table;

@@ -84,6 +84,9 @@ MUST_CHECK int insert_put_key(const struct insert *in, size_t row,
 /* MySQL: whether the server may round or truncate a key, so that this condition misses
  * the row. */
 bool insert_may_convert_key(const struct insert *in);
+/* MySQL: whether the server is certain to store this row's unique key as it is given. */
+bool insert_stores_key_exactly(const struct insert *in, size_t row,
+			       const struct unique *u);
 /* MySQL: a query that returns a row if the table lacks the value that `row`, or any row of
  * the statement's query, gives for this unique key. */
 MUST_CHECK int insert_put_unmatched(const struct insert *in, size_t row,

@@ -326,6 +326,9 @@ static int check_key(struct work *w, const struct insert *in, size_t row,
 	struct buf sql;
 	int rc = OK;
 
+	/* The images have every row that such a key can meet. */
+	if (insert_stores_key_exactly(in, row, key))
+		return OK;
 	if (insert_gives_key(in, row, key)) {
 		buf_init(&sql, &w->arena->as_mem);
 		inserted_binds_init(w, &binds);

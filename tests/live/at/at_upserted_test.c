@@ -377,6 +377,27 @@ static void test_unchanged_rows_hide_no_converted_key(void **state)
 	}
 }
 
+/* The second row updates the first, so its name is never stored. */
+static void test_a_batch_repeats_one_of_two_keys(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(
+		&w,
+		"DROP TABLE t;\n"
+		"CREATE TABLE t (id int PRIMARY KEY, n int, name varchar(9) UNIQUE);\n"
+		"INSERT INTO t VALUES (1, 10, 'a'), (2, 20, 'b')");
+	tx = at_desk_begin(&w.desk);
+	run_statement(
+		"INSERT INTO t VALUES (500, 1, 'x'), (500, 2, 'y'), (1, 10, 'a'), (2, 20, 'b')" UPDATE_N);
+	assert_rows("1|10\n2|20\n500|2\n");
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n");
+	world_close(&w);
+}
+
 static void test_a_hexadecimal_key_is_not_generated(void **state)
 {
 	struct treaty_tx *tx;
@@ -406,6 +427,7 @@ int main(void)
 		cmocka_unit_test(test_replace_moves_no_referenced_value),
 		cmocka_unit_test(test_an_exhausted_counter_overwrites_no_row),
 		cmocka_unit_test(test_unchanged_rows_hide_no_converted_key),
+		cmocka_unit_test(test_a_batch_repeats_one_of_two_keys),
 		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 

@@ -185,13 +185,19 @@ static void make_gate(struct bank *b)
  * woke up by itself meanwhile is not there to be killed. */
 static void wake_sleepers(struct bank *b)
 {
+	struct db *db = sql_open(dsn_of(b, 2));
+	char sql[40];
+	int64_t id;
+
 	bank_sql(b, 1, "SELECT pg_terminate_backend(pid) " PG_SLEEPERS);
-	bank_sql(b, 2,
-		 "BEGIN NOT ATOMIC DECLARE who BIGINT;"
-		 " DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;"
-		 " WHILE EXISTS (SELECT 1 " MY_SLEEPERS ") DO"
-		 " SET who = (SELECT max(ID) " MY_SLEEPERS ");"
-		 " KILL who; DO SLEEP(0.02); END WHILE; END");
+	while ((id = sql_number(db,
+				"SELECT coalesce(max(ID), 0) " MY_SLEEPERS))) {
+		live_print(sql, sizeof sql, "KILL %lld", (long long)id);
+		if (db_command(db, sql) != OK) /* ER_NO_SUCH_THREAD */
+			assert_int_equal(db_error(db)->native, 1094);
+		live_nap(20);
+	}
+	db_free(db);
 }
 
 void bank_gate(struct bank *b, bool shut)

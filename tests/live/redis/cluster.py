@@ -99,14 +99,15 @@ def streams_are_followed_across_shards_and_migrations(w):
     consumer.receives(delivered)
 
 
-def promote(replica):
+def promote(replica, master):
     """Redis gives a manual failover five seconds, and its masters do not vote twice for the
-    same shard within twice the node timeout."""
+    same shard within twice the node timeout. A promotion is reverted if the old master has not
+    heard of it in time."""
     for _ in range(20):
-        replica("CLUSTER", "FAILOVER")
+        replica.text("CLUSTER", "FAILOVER")  # an error while it is a master
         end = time.monotonic() + 6
         while time.monotonic() < end:
-            if replica.info("role") == "master":
+            if replica.info("role") == "master" and master.info("role") == "slave":
                 return
             time.sleep(0.05)
     check("the replica takes over", False)
@@ -127,7 +128,7 @@ def a_shard_is_followed_through_its_failovers(w):
             until("the others know the replica", lambda new=new: all(
                 new.id in n.text("CLUSTER", "REPLICAS", cluster.owner("b").id)
                 for n in cluster.nodes))
-            promote(new)
+            promote(new, old)
             old.replicates(new)
             if held:
                 held.goes_on_without_a_loss(new, "{b}held")

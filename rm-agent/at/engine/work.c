@@ -374,6 +374,9 @@ int work_run(struct work *w, struct bytes text, bool rows)
 			return first;
 	}
 	w->ran = true;
+	if (w->st->kind == SQL_INSERT || w->st->kind == SQL_REPLACE ||
+	    w->st->kind == SQL_UPDATE || w->st->kind == SQL_DELETE)
+		changes_note_write(w->at);
 	/* SQLite counts when the last row was read. Its write lock is ours, so
 	 * the rows are those of the image. */
 	if (rc == OK && w->run->unfinished)

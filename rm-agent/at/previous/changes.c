@@ -72,6 +72,14 @@ void changes_restore(struct treaty_at *at, struct changes_mark mark)
 	sqlite3_set_last_insert_rowid(db, mark.rowid);
 }
 
+void changes_note_write(struct treaty_at *at)
+{
+	struct lite_changes *c = at->watch.changes;
+
+	if (c)
+		c->held = c->at_changes;
+}
+
 static void sql_changes(sqlite3_context *ctx, int n, sqlite3_value **arguments)
 {
 	const struct changes_mark now = visible_counters(

@@ -24,6 +24,8 @@ void changes_fini(struct treaty_at *at);
 struct changes_mark changes_mark(struct treaty_at *at);
 /* Hides all writes since the mark. */
 void changes_restore(struct treaty_at *at, struct changes_mark mark);
+/* Call it after the application's write: one without rows moves neither counter. */
+void changes_note_write(struct treaty_at *at);
 
 /* Call it before `sql` runs. E_STATE: it would count Treaty's writes, because SQLite
  * replaces no function while a statement is active. */

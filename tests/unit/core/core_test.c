@@ -714,6 +714,24 @@ static void test_numbers_of_another_life_are_not_presumed_rolled_back(
 	desk_free(d);
 }
 
+static void test_a_first_branch_is_refused_after_several_crashes(void **state)
+{
+	struct core_config config = desk_config();
+	struct desk *d = desk_new(&config, true);
+	struct request rq = { .xid = desk_begin(d) };
+
+	(void)state;
+	for (int crashes = 0; crashes < 3; crashes++) {
+		assert_int_equal(desk_crash(d), OK);
+		(void)desk_begin(d);
+		rq.type = RQ_REGISTER;
+		assert_int_equal(answer(d, rq)->err, E_NOTFOUND);
+		rq.type = RQ_COMMIT;
+		assert_int_equal(answer(d, rq)->err, E_UNKNOWN);
+	}
+	desk_free(d);
+}
+
 static void test_registrations_wait_for_numbers_too(void **state)
 {
 	struct core_config config = desk_config();
@@ -864,6 +882,8 @@ int main(void)
 			test_numbers_only_go_up_and_begins_wait_for_them),
 		cmocka_unit_test(
 			test_numbers_of_another_life_are_not_presumed_rolled_back),
+		cmocka_unit_test(
+			test_a_first_branch_is_refused_after_several_crashes),
 		cmocka_unit_test(test_registrations_wait_for_numbers_too),
 		cmocka_unit_test(test_tombstones_go_by_number_and_age),
 		cmocka_unit_test(test_surplus_tombstones_go_in_portions),

@@ -82,7 +82,8 @@ static struct bytes list_item(const char *list, size_t i)
 /* ---- PostgreSQL ---- */
 
 struct pg_url_options {
-	PQconninfoOption *given, *defaults; /* the latter from PGHOST etc. */
+	PQconninfoOption *given,
+		*defaults; /* the latter from a service, PGHOST etc. */
 	struct arena *arena;
 	bool failed;
 };
@@ -105,6 +106,34 @@ static const char *pg_url_option(struct pg_url_options *o, const char *keyword)
 		}
 	}
 	return NULL;
+}
+
+/* PQconndefaults() for a service of pg_service.conf; without values if libpq cannot
+ * read it. Only a connection resolves a service, and the invalid option ends this one
+ * before it opens a socket. */
+static PQconninfoOption *pg_service_defaults(const char *service)
+{
+	const char *const keywords[] = { "service", "target_session_attrs",
+					 NULL };
+	const char *const values[] = { service, "invalid", NULL };
+	PGconn *conn = PQconnectStartParams(keywords, values, 0);
+	PQconninfoOption *defaults = PQconninfo(conn);
+
+	PQfinish(conn);
+	return defaults;
+}
+
+/* The caller frees .given and .defaults. */
+static struct pg_url_options pg_url_options_of(const char *url,
+					       struct arena *arena)
+{
+	struct pg_url_options o = { .given = PQconninfoParse(url, NULL),
+				    .arena = arena };
+	const char *service = pg_url_option(&o, "service");
+
+	o.defaults = service ? pg_service_defaults(service) : PQconndefaults();
+	o.failed |= !o.defaults;
+	return o;
 }
 
 static bool is_text(const char *text, const char *expected)
@@ -169,9 +198,14 @@ static const char *read_pg_options(struct database_url *u,
 	const char *address = pg_url_option(o, "hostaddr");
 	const char *port = pg_url_option(o, "port");
 	struct pg_url_options in_url = { .given = o->given, .arena = o->arena };
+	struct pg_url_options defaults = { .defaults = o->defaults,
+					   .arena = o->arena };
 	char *end = NULL;
 	unsigned long number = port ? strtoul(port, &end, 10) : 5432;
 
+	if (pg_url_option(&in_url, "service") &&
+	    !pg_url_option(&defaults, "target_session_attrs"))
+		return "libpq cannot read its service; check the name and pg_service.conf";
 	u->user = pg_url_option(o, "user");
 	u->name = pg_url_option(o, "dbname");
 	if (!host)
@@ -188,7 +222,9 @@ static const char *read_pg_options(struct database_url *u,
 	}
 	/* $PGPASSWORD must not hide password_file; libpq still uses it otherwise. */
 	u->password = pg_url_option(&in_url, "password");
-	u->options = pg_url_option(&in_url, "options");
+	/* A wrapped command inherits $PGOPTIONS, but not the service. */
+	u->options = pg_url_option(pg_url_option(o, "service") ? o : &in_url,
+				   "options");
 	o->failed |= in_url.failed;
 	return read_pg_tls(u, h, o);
 }
@@ -196,9 +232,7 @@ static const char *read_pg_options(struct database_url *u,
 static const char *read_pg_url(struct database_url *u, struct upstream_host *h,
 			       const char *dsn, struct arena *arena)
 {
-	struct pg_url_options o = { .given = PQconninfoParse(dsn, NULL),
-				    .defaults = PQconndefaults(),
-				    .arena = arena };
+	struct pg_url_options o = pg_url_options_of(dsn, arena);
 	/* libpq's own message would quote the URL. */
 	const char *wrong =
 		o.given ? read_pg_options(u, h, &o)
@@ -213,9 +247,7 @@ static const char *read_pg_url(struct database_url *u, struct upstream_host *h,
 static const char *split_pg_hosts(struct database_url *u, const char *url,
 				  struct arena *arena)
 {
-	struct pg_url_options o = { .given = PQconninfoParse(url, NULL),
-				    .defaults = PQconndefaults(),
-				    .arena = arena };
+	struct pg_url_options o = pg_url_options_of(url, arena);
 	const char *hosts = pg_url_option(&o, "host");
 	const char *addresses = pg_url_option(&o, "hostaddr");
 	const char *ports = pg_url_option(&o, "port");

@@ -64,6 +64,7 @@ static int attach_upstream(struct proxy *p, struct proxy_database *d,
 	*u = d->url.server;
 	d->upstream = u;
 	p->n_upstreams++;
+	trust.reload = trust.verify != TLS_VERIFY_NONE;
 	for (size_t i = 0; i < u->n_hosts && rc == OK; i++) {
 		trust.host = u->hosts[i].host;
 		if (u->hosts[i].tls_mode != UPSTREAM_TLS_OFF)

@@ -1,5 +1,6 @@
 #include "base/net/link.h"
 
+#include "base/log.h"
 #include "base/net/server_tls.h"
 
 #include <arpa/inet.h>
@@ -8,12 +9,22 @@
 #include <poll.h>
 #include <pthread.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 
 #define FROM_1_2 "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
 #define ONLY_1_3 "NORMAL:-VERS-ALL:+VERS-TLS1.3"
 
 /* For all calls on a tls_config.server. */
 static pthread_mutex_t server_lock = PTHREAD_MUTEX_INITIALIZER;
+/* For every trust_watch, and tls_config.references. */
+static pthread_mutex_t watch_lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* Tracks a client's CA file, CA directory and CRL. */
+struct trust_watch {
+	struct tls_trust trust;
+	struct stat tried[3];
+	struct tls_config *latest; /* NULL until the first reload */
+};
 
 struct tls_config {
 	gnutls_certificate_credentials_t credentials;
@@ -21,12 +32,15 @@ struct tls_config {
 	struct server_tls *server; /* a listener's, in place of .credentials */
 	enum tls_verify verify;
 	const char *host;
+	struct trust_watch *watch; /* or NULL */
+	size_t references; /* to a reloaded one: from its watch and its links */
 };
 
 struct tls_link {
 	gnutls_session_t session;
 	struct server_tls *server;
-	struct server_certs *certs; /* borrowed from .server; or NULL */
+	struct server_certs *certs;  /* borrowed from .server; or NULL */
+	struct tls_config *reloaded; /* a counted reference; or NULL */
 	int fd;
 	bool established;
 	gnutls_typed_vdata_st expected[2]; /* of the server's certificate */
@@ -50,16 +64,31 @@ static struct tls_config *tls_config_new(const char *priority)
 	return NULL;
 }
 
-void tls_config_free(struct tls_config *c)
+static void destroy_config(struct tls_config *c)
 {
-	if (!c)
-		return;
 	server_tls_free(c->server);
 	if (c->credentials)
 		gnutls_certificate_free_credentials(c->credentials);
 	if (c->priority)
 		gnutls_priority_deinit(c->priority);
 	mem_free(&mem_heap, c);
+}
+
+static void release_reloaded(struct tls_config *c)
+{
+	if (c && --c->references == 0)
+		destroy_config(c);
+}
+
+void tls_config_free(struct tls_config *c)
+{
+	if (!c)
+		return;
+	if (c->watch) {
+		release_reloaded(c->watch->latest);
+		mem_free(&mem_heap, c->watch);
+	}
+	destroy_config(c);
 }
 
 bool tls_config_is_listener(const struct tls_config *c)
@@ -133,14 +162,51 @@ static bool load_trust(gnutls_certificate_credentials_t to,
 			    t->crl_file, why);
 }
 
+/* A pipe or a removed file cannot be read again, so it prevents a reload. */
+static bool trust_files_changed(struct trust_watch *w)
+{
+	const char *const paths[ARRAY_LEN(w->tried)] = { w->trust.ca_file,
+							 w->trust.ca_dir,
+							 w->trust.crl_file };
+	struct stat now[ARRAY_LEN(w->tried)] = { 0 };
+	bool changed = false;
+
+	for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+		const struct stat *old = &w->tried[i];
+
+		if (paths[i] &&
+		    (stat(paths[i], &now[i]) != 0 || S_ISFIFO(now[i].st_mode)))
+			return false;
+		changed |= old->st_ino != now[i].st_ino ||
+			   old->st_size != now[i].st_size ||
+			   old->st_ctim.tv_sec != now[i].st_ctim.tv_sec ||
+			   old->st_ctim.tv_nsec != now[i].st_ctim.tv_nsec;
+	}
+	memcpy(w->tried, now, sizeof now);
+	return changed;
+}
+
+static bool watch_trust(struct tls_config *c, const struct tls_trust *trust)
+{
+	c->watch = mem_alloc(&mem_heap, sizeof *c->watch);
+	if (!c->watch)
+		return false;
+	c->watch->trust = *trust;
+	c->watch->trust.reload = false;
+	(void)trust_files_changed(c->watch);
+	return true;
+}
+
 int tls_config_for_client(struct tls_config **out,
 			  const struct tls_trust *trust, struct buf *why)
 {
 	struct tls_config *c =
 		tls_config_new(trust->only_1_3 ? ONLY_1_3 : FROM_1_2);
 
-	if (!c)
+	if (!c || (trust->reload && !watch_trust(c, trust))) {
+		tls_config_free(c);
 		return E_NOMEM;
+	}
 	c->verify = trust->verify;
 	c->host = trust->host;
 	if ((c->verify != TLS_VERIFY_NONE &&
@@ -152,6 +218,39 @@ int tls_config_for_client(struct tls_config **out,
 	}
 	*out = c;
 	return OK;
+}
+
+static void reload_trust(struct trust_watch *w)
+{
+	struct tls_config *fresh;
+	struct buf why;
+
+	buf_init(&why, &mem_heap);
+	if (tls_config_for_client(&fresh, &w->trust, &why) == OK) {
+		release_reloaded(w->latest);
+		fresh->references = 1;
+		w->latest = fresh;
+	} else {
+		LOG_ERROR(
+			"TLS files not reloaded; the previous ones stay in use",
+			LOG_S("error", buf_text(&why)));
+	}
+	buf_fini(&why);
+}
+
+/* NULL while the files from the start are in use. */
+static struct tls_config *acquire_reloaded(struct trust_watch *w)
+{
+	struct tls_config *latest;
+
+	(void)pthread_mutex_lock(&watch_lock);
+	if (trust_files_changed(w))
+		reload_trust(w);
+	latest = w->latest;
+	if (latest)
+		latest->references++;
+	(void)pthread_mutex_unlock(&watch_lock);
+	return latest;
 }
 
 /* ---- connections ---- */
@@ -258,7 +357,10 @@ struct tls_link *tls_link_new(const struct tls_config *c, int fd,
 	if (!l)
 		return NULL;
 	buf_put(&l->early, early);
-	if (buf_error(&l->early) == OK && configure_session(l, c))
+	if (c->watch)
+		l->reloaded = acquire_reloaded(c->watch);
+	if (buf_error(&l->early) == OK &&
+	    configure_session(l, l->reloaded ? l->reloaded : c))
 		return l;
 	tls_link_free(l);
 	return NULL;
@@ -290,6 +392,11 @@ void tls_link_free(struct tls_link *l)
 		(void)pthread_mutex_lock(&server_lock);
 		server_tls_end(l->server, l->certs);
 		(void)pthread_mutex_unlock(&server_lock);
+	}
+	if (l->reloaded) {
+		(void)pthread_mutex_lock(&watch_lock);
+		release_reloaded(l->reloaded);
+		(void)pthread_mutex_unlock(&watch_lock);
 	}
 	buf_fini(&l->early);
 	mem_free(&mem_heap, l);

@@ -29,6 +29,7 @@ struct tls_trust {
 	enum tls_verify verify;
 	const char *host; /* borrowed as long as the configuration lives */
 	const char *ca_file, *ca_dir, *crl_file;
+	bool reload; /* new links follow changes to those; the paths are borrowed */
 	bool only_1_3;
 	/* Shown to a server that asks for a client certificate. */
 	const char *cert_file, *key_file;

@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 sys.dont_write_bytecode = True
@@ -73,6 +74,7 @@ def bad_settings_are_explained_without_secrets():
             ([listen, url], "no option"),
             ([listen, "--database", url + "?sslmod=require"], "libpq cannot read it"),
             ([listen, "--database", url + "?sslmode=verify-ca"], "needs sslrootcert"),
+            ([listen, "--database", url + "?service=undefined"], "cannot read its service"),
             ([listen, "--database", url.replace("s3cr3t", "a@s3cr3t")], "%40"),
             ([listen, "--database", url.replace("s3cr3t", "1/s3cr3t")], "%2F"),
             ([listen, "--database", url.replace("s3cr3t", "a s3cr3t")], "%20"),
@@ -211,6 +213,41 @@ def tls_is_verified_on_both_sides():
     server.stop()
 
 
+def the_proxy_trusts_the_same_servers_as_libpq() -> None:
+    """psql is the oracle, for each source of the parameters and each change of the CA file."""
+    (cert, key), (other, _) = certificate("server"), certificate("other")
+    server = w.proxy("--tls-cert-file", cert, "--tls-key-file", key)
+    pg, my = (server.dsn[kind] for kind in KINDS)
+    ca = write_file("ca", Path(other).read_text())
+    services = write_file("services", f"[shop]\nport={urlsplit(pg).port}\nsslmode=verify-full\n"
+                                      f"sslrootcert={ca}\noptions=-c search_path=tenant,public")
+    env = os.environ | {"PGSERVICEFILE": services, "PGPORT": str(free_port())}
+    direct, bare = pg + f"?sslmode=verify-full&sslrootcert={ca}", pg.replace(f":{urlsplit(pg).port}", "")
+    named = [(bare + "?service=shop", env), (bare, env | {"PGSERVICE": "shop"})]
+    proxies = [w.proxy(databases=[url], env=variables) for url, variables in named]
+    proxies.append(w.proxy(databases=[direct, my + f"?ssl_verify_server_cert=1&ssl_ca={ca}"]))
+    dsns = [dsn for proxy in proxies for dsn in proxy.dsn.values()]
+    clients = []
+    for source in other, cert, other, cert:
+        write_file("ca", Path(source).read_text())
+        for dsn in direct, *dsns:
+            done = w.attempt(dsn, "SELECT 1")
+            check(f"{dsn} with {source}", (done.returncode == 0) == (source == cert), done.stderr)
+        if source == cert:
+            clients.append(open_client(dsns[0]))
+    for client in clients:
+        check("an open connection goes on", client.communicate("SELECT 7;\n", 90)[0] == "7\n")
+    for url, variables in named:
+        done = subprocess.run([sys.argv[3], "run", "--coordinator", w.coordinator, "--database",
+                               with_port(pg, urlsplit(PG).port) + "?sslmode=disable&" + urlsplit(url).query,
+                               "--", "psql", "-XAtc", "SHOW search_path"],
+                              env=variables, capture_output=True, text=True, check=False)
+        check("a command gets the service's options", done.stdout == "tenant,public\n", done.stdout + done.stderr)
+    write_file("ca", "truncated")
+    check("an unusable file is logged", w.sql(dsns[0], "SELECT 1") == "1" and "not reloaded" in proxies[0].log())
+    check("they stop", all(proxy.stop() == 0 for proxy in (*proxies, server)))
+
+
 def a_stop_waits_for_open_transactions_only():
     for kind in KINDS:
         proxy = w.proxy()
@@ -247,6 +284,7 @@ def a_server_that_is_down_is_named():
 for test in (bad_settings_are_explained_without_secrets,
              phase_two_survives_kill_9_and_shows_no_password, limits_hold_and_are_counted,
              trusted_tables_are_a_setting, tls_is_verified_on_both_sides,
+             the_proxy_trusts_the_same_servers_as_libpq,
              a_stop_waits_for_open_transactions_only, a_server_that_is_down_is_named,
              it_starts_before_its_database_and_its_coordinator):
     if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:

@@ -59,6 +59,7 @@ podMonitor:
   labels: {}
 
 # Any setting of treaty.conf(5), such as `late_after: 5min`. These override the chart's.
+# Quote "off", and numbers of over 15 digits: Helm reads off as false, and rounds such numbers.
 settings: {}
 
 # Further Secrets for settings that name a file. Each is mounted at /run/treaty/secrets/NAME.

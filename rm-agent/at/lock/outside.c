@@ -326,7 +326,8 @@ static int write_known_rows(const struct work *fresh)
 	}
 }
 
-/* A locking read changes nothing, so one that the engine cannot follow just runs. */
+/* If the engine cannot tell which rows a locking read returns, the read waits for all
+ * locks: the application may write back a value that a rollback is about to undo. */
 static int lock_known_rows(const struct work *fresh)
 {
 	struct treaty_at *at = fresh->at;
@@ -337,9 +338,15 @@ static int lock_known_rows(const struct work *fresh)
 	rc = protect_read(&w);
 	if ((rc == E_UNSUPPORTED || rc == E_LIMIT) && !w.run->native &&
 	    db_state(at->db) != DB_FAILED) {
+		const bool unknown_rows = is_beyond_engine(at, rc);
+
 		w = *fresh;
-		w.tx = NULL;
 		at_error_clear(at);
+		if (unknown_rows) {
+			local_drop_images(at);
+			return write_unknown_rows(w);
+		}
+		w.tx = NULL;
 		rc = work_run(&w, BYTES(""), false);
 	}
 	local_drop_images(at);

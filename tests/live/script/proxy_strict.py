@@ -173,6 +173,24 @@ def outside_writes_wait(kind: str) -> None:
             balance_is(kind, expected, f"{text} after a {decision}")
 
 
+def unsupported_locking_reads_wait(kind: str) -> None:
+    texts = ["SELECT balance FROM accounts WHERE id = 1 FOR UPDATE;",
+             "BEGIN; SELECT a.balance FROM account a JOIN accounts USING (id) WHERE id = 1 FOR UPDATE; COMMIT;",
+             "WITH x AS (SELECT balance FROM account ORDER BY id LIMIT 1 FOR UPDATE) SELECT * FROM x;"]
+    if kind == "postgresql":
+        texts += ["SELECT balance FROM account, unnest(ARRAY[1]) u WHERE id = u FOR UPDATE;",
+                  "SELECT balance FROM (SELECT * FROM account) x WHERE id = 1 FOR UPDATE;",
+                  "CREATE TEMP VIEW mine AS SELECT balance FROM account WHERE id = 1; SELECT * FROM mine FOR UPDATE;"]
+    reset(kind)
+    for text in texts:
+        xid = holding(kind, DEBIT)
+        client = Client(strict.dsn[kind]).send(OUTSIDE + text)
+        until(text + " waits", lock_waits)
+        w.finish(xid, "rollback")
+        got = client.close()
+        check(text + " reads the restored balance", got.split() == ["100"], got)
+
+
 def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
     reset(kind)
     blocker = Client(w.dsn[kind]).run("BEGIN; UPDATE card SET n = 1;")
@@ -251,6 +269,7 @@ for each in w.kinds:
     unbound_code_cannot_write(each)
     outside_writes_leave_rollbacks_clean(each)
     outside_writes_wait(each)
+    unsupported_locking_reads_wait(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
 open_work_outlasts_proxy_and_coordinator("postgresql")

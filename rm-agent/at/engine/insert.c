@@ -437,6 +437,16 @@ static struct bytes compared_key(const struct row *row, size_t k)
 		       : (struct bytes){ 0 };
 }
 
+/* SQLite's 1, '1' and x'31' share a lock text, but are three keys. */
+static bool may_be_equal(const struct table *t, struct value a, struct value b)
+{
+	if (t->dialect != DIALECT_SQLITE)
+		return true;
+	if (a.type == VALUE_BYTES || b.type == VALUE_BYTES)
+		return value_equal(a, b);
+	return (a.type == VALUE_TEXT) == (b.type == VALUE_TEXT);
+}
+
 /* The slot of the hash table that has this row's key, or the empty slot for it. */
 static const struct row **find_slot(const struct row **slots, size_t size,
 				    const struct table *t,
@@ -455,11 +465,12 @@ static const struct row **find_slot(const struct row **slots, size_t size,
 		for (size_t k = 0; slots[at] && same && k < t->n_key; k++) {
 			struct bytes x = compared_key(row, k),
 				     y = compared_key(slots[at], k);
+			struct value a = row_key(t, row, k),
+				     b = row_key(t, slots[at], k);
 
-			same = x.data && y.data
-				       ? bytes_equal(x, y)
-				       : value_equal(row_key(t, row, k),
-						     row_key(t, slots[at], k));
+			same = x.data && y.data ? bytes_equal(x, y) &&
+							  may_be_equal(t, a, b)
+						: value_equal(a, b);
 		}
 		if (same)
 			return &slots[at];

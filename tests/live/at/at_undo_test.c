@@ -685,6 +685,17 @@ static void test_equal_numbers_in_a_key_of_type_any(void **state)
 	world_exec(&w, "REPLACE INTO kv VALUES (1.0, 'new')", OK);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	expect(&w, "SELECT typeof(k), v FROM kv", "integer|old\n");
+	/* A text or a blob with the same digits is another key. */
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "UPDATE kv SET v = 'new'", OK);
+	world_exec(
+		&w,
+		"INSERT OR IGNORE INTO kv VALUES ('1', 'text'), (x'31', 'blob'), (1, 'skipped')",
+		OK);
+	world_exec(&w, "COMMIT", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	expect(&w, "SELECT typeof(k), v FROM kv", "integer|old\n");
 	world_close(&w);
 }
 

@@ -60,9 +60,15 @@ static const struct kind kinds[] = {
 	{ THREE("json", "set('p','q','r')", NULL),
 	  THREE("'{\"b\":  1, \"b\": 2}'~'[ ]'", "'p,q'~''~'r'", NULL),
 	  KIND_OTHER },
+	/* Equal values that differ in their bytes. On PostgreSQL, the types' operators
+	 * are outside every search_path. */
+	{ THREE("ext.citext", NULL, "TEXT COLLATE RTRIM"),
+	  SAME("'a'~'A'~'a '~'b'"), KIND_OTHER },
+	{ THREE("ext.seg", NULL, "BLOB"),
+	  THREE("'1'~'1.0'~'1 .. 2'", NULL, "1~1.0~2~2.0~'1'"), KIND_OTHER },
 };
 
-enum { KIND_INT, KIND_VARCHAR };
+enum { KIND_INT, KIND_VARCHAR, KIND_INEXACT = ARRAY_LEN(kinds) - 2 };
 
 const char *take_text(struct arena *arena, struct buf *b)
 {
@@ -116,15 +122,17 @@ void put_row(struct buf *out, struct dice *d, const struct shapes *s,
 
 static const struct kind *any_kind(struct dice *d, enum dialect dialect)
 {
+	const unsigned n =
+		dialect == DIALECT_MYSQL ? KIND_INEXACT : ARRAY_LEN(kinds);
 	const struct kind *k;
 
 	do
-		k = &kinds[dice_of_n(d, ARRAY_LEN(kinds))];
+		k = &kinds[dice_of_n(d, n)];
 	while (!k->name[dialect]);
 	return k;
 }
 
-static void draw_key(struct shape *t, struct dice *d)
+static void draw_key(struct shape *t, struct dice *d, enum dialect dialect)
 {
 	unsigned sort = dice_of_n(d, 6);
 
@@ -134,6 +142,8 @@ static void draw_key(struct shape *t, struct dice *d)
 	t->makes_key = sort < 2;
 	t->columns[0].kind = &kinds[sort == 4 ? KIND_VARCHAR : KIND_INT];
 	t->columns[1].kind = &kinds[KIND_VARCHAR];
+	if (sort == 3 && dialect == DIALECT_SQLITE)
+		t->columns[0].kind = &kinds[KIND_INEXACT + dice_of_n(d, 2)];
 	for (unsigned i = 0; i < t->n_key; i++)
 		t->columns[i].not_null = true;
 }
@@ -155,7 +165,7 @@ static void draw_reference(const struct shapes *s, struct shape *t,
 
 static void draw_table(struct shapes *s, struct shape *t, struct dice *d)
 {
-	draw_key(t, d);
+	draw_key(t, d, s->dialect);
 	t->n = t->n_key + 1 + dice_of_n(d, 5) + !t->n_key;
 	for (unsigned i = t->n_key; i < t->n; i++) {
 		struct column *c = &t->columns[i];

@@ -20,7 +20,11 @@ static const char *const calm[] = {
 		"ALTER ROLE treaty SET lock_timeout = '2s';\n"
 		"CREATE ROLE stranger IN ROLE pg_read_all_data, pg_write_all_data;\n"
 		"REVOKE TEMP ON DATABASE postgres FROM PUBLIC;\n"
-		"CREATE DATABASE twin",
+		"CREATE SCHEMA ext;\n"
+		"CREATE EXTENSION citext SCHEMA ext;\n"
+		"CREATE EXTENSION seg SCHEMA ext;\n"
+		/* A copy has the same type OIDs. */
+		"CREATE DATABASE twin TEMPLATE postgres",
 	[DIALECT_MYSQL] =
 		"SET GLOBAL innodb_flush_log_at_trx_commit = 0;\n"
 		"SET GLOBAL innodb_lock_wait_timeout = 2 /*!80000 , "

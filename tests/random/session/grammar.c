@@ -152,6 +152,8 @@ static const struct grammar_rule {
 	  "SELECT SQL_CALC_FOUND_ROWS id FROM job[where] ORDER BY id LIMIT 2{~ FOR UPDATE};"
 	  "{SELECT FOUND_ROWS()~UPDATE step SET n = FOUND_ROWS() WHERE id = #}" },
 	{ "dependent", LITE, 1, 0, "[write];UPDATE step SET n = {n + 5 WHERE id = # AND changes() = 1~changes() WHERE id = #}" },
+	/* As a transaction's first write, this reads the previous transaction's count. */
+	{ "dependent", LITE, 1, 0, "UPDATE step SET n = changes() WHERE id < #" },
 
 	{ "warning", MY, 3, 0, "[write head] WHERE {note = 0~1 / (id - ^) > 0}{~ AND [condition]}" },
 	{ "warning", MY, 1, T(UPDATE), "UPDATE {~IGNORE }job SET note = REPEAT('1', 20) WHERE id = #" },

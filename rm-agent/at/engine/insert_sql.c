@@ -1,5 +1,7 @@
 #include "rm-agent/at/engine/insert_sql.h"
 
+#include <stdio.h>
+
 #include "sqlparse/traits.h"
 #include "undo/quote.h"
 
@@ -1298,6 +1300,115 @@ static bool has_other_total_key(const struct insert *in, const struct unique *u)
 	return false;
 }
 
+uint64_t insert_highest_of_type(struct bytes type)
+{
+	static const struct {
+		const char *name;
+		unsigned bits;
+	} types[] = { { "tinyint", 8 },
+		      { "smallint", 16 },
+		      { "mediumint", 24 },
+		      { "int", 32 } };
+	unsigned bits = 64;
+
+	for (size_t i = 0; i < ARRAY_LEN(types); i++)
+		if (type.len >= strlen(types[i].name) &&
+		    memcmp(type.data, types[i].name, strlen(types[i].name)) ==
+			    0)
+			bits = types[i].bits;
+	if (!memmem(type.data, type.len, "unsigned", 8))
+		bits--;
+	return UINT64_MAX >> (64 - bits);
+}
+
+/* Writes a condition that holds only if the column would store the lookup's value, "$",
+ * unchanged. It is false for types whose conversions are not known. "#" stands for the
+ * column's type in hexadecimal. */
+static void format_storable(const struct column *c, bool has_cast, char *out,
+			    size_t size)
+{
+	const bool is_unsigned =
+		memmem(c->type.data, c->type.len, "unsigned", 8);
+	const unsigned long long highest = insert_highest_of_type(c->type);
+
+	if (has_cast)
+		(void)snprintf(out, size, "$ %s",
+			       is_unsigned ? ">= 0" : "IS NOT NULL");
+	else if (has_type(c, "timestamp"))
+		(void)snprintf(
+			out, size,
+			"UNIX_TIMESTAMP($) BETWEEN 1 AND 2147483647"
+			" AND FROM_UNIXTIME(TRUNCATE(UNIX_TIMESTAMP($), %zu)) = CAST($ AS DATETIME(6))",
+			declared_length(c));
+	else if (has_type(c, "enum("))
+		(void)snprintf(
+			out, size,
+			"CHARSET($) <> 'binary' AND LOCATE(',', $) = 0 AND LENGTH($) > 0"
+			" AND LOCATE(CAST(QUOTE($) AS BINARY), x'#') > 0");
+	else if (has_type(c, "uuid"))
+		(void)snprintf(out, size, "CAST($ AS UUID) IS NOT NULL");
+	else if (has_type(c, "varbinary"))
+		(void)snprintf(out, size, "LENGTH($) <= %zu",
+			       declared_length(c));
+	else if (has_type(c, "varchar") || has_type(c, "char("))
+		(void)snprintf(
+			out, size,
+			"CHARSET($) <> 'binary' AND CHAR_LENGTH($) <= %zu",
+			declared_length(c));
+	else if (c->class == VALUE_INT &&
+		 memmem(c->type.data, c->type.len, "int", 3))
+		/* HEX: in a derived table, 0x31 has become the string '1'. */
+		(void)snprintf(
+			out, size,
+			"CAST($ AS BINARY) = CAST(CAST($ AS DECIMAL(20)) AS BINARY)"
+			" AND (CHARSET($) <> 'binary' OR HEX($) = HEX($ + 0))"
+			" AND CAST($ AS DECIMAL(20)) BETWEEN -%llu AND %llu%s",
+			is_unsigned ? 0 : highest + 1, highest,
+			is_auto(c) ? " AND $ <> 0" : "");
+	else
+		(void)snprintf(out, size, "FALSE");
+}
+
+/* A row that conflicts on another key leaves its value of this key unstored. That hides no
+ * write, unless the column would have converted the value. */
+static int put_not_storable(const struct insert *in, size_t row,
+			    const struct unique *u, struct sql_binds *b,
+			    struct buf *out)
+{
+	const struct table *t = in->target->table;
+	int rc = OK;
+
+	buf_put_text(out, " AND (TRUE");
+	for (size_t i = 0; i < u->n; i++) {
+		const size_t c = u->columns[i];
+		const struct sql_expr *e;
+		char test[256] = "FALSE";
+
+		if (t->columns[c].overwritten)
+			e = NULL;
+		else if (given_in_source(in, row, c, &e) == GIVEN_VALUE)
+			format_storable(&t->columns[c], cast_of(t, c).len > 0,
+					test, sizeof test);
+		else if (is_constant_default(in->target->defaults[c]))
+			continue;
+		buf_put_text(out, " AND ");
+		for (const char *p = test; rc == OK && *p; p++)
+			if (*p == '#')
+				for (size_t k = 0; k < t->columns[c].type.len;
+				     k++)
+					buf_printf(out, "%02x",
+						   t->columns[c].type.data[k]);
+			else if (*p != '$')
+				buf_put_char(out, *p);
+			else if (e)
+				rc = put_value(in, out, b, c, e);
+			else
+				buf_printf(out, "treaty_k.column%zu", i + 1);
+	}
+	buf_put_text(out, ") IS NOT TRUE");
+	return rc;
+}
+
 int insert_put_unmatched(const struct insert *in, size_t row,
 			 const struct unique *u, struct sql_binds *b,
 			 struct buf *out)
@@ -1330,6 +1441,8 @@ int insert_put_unmatched(const struct insert *in, size_t row,
 			buf_printf(out, " AND treaty_k.column%zu IS NOT NULL",
 				   i + 1);
 	}
+	if (rc == OK && in->target->n_uniques > 1)
+		rc = put_not_storable(in, row, u, b, out);
 	buf_put_text(out, " LIMIT 1 FOR UPDATE");
 	return rc;
 }

@@ -88,10 +88,12 @@ bool insert_may_convert_key(const struct insert *in);
 bool insert_stores_key_exactly(const struct insert *in, size_t row,
 			       const struct unique *u);
 /* MySQL: a query that returns a row if the table lacks the value that `row`, or any row of
- * the statement's query, gives for this unique key. */
+ * the statement's query, gives for this unique key, and a conversion may be the cause. */
 MUST_CHECK int insert_put_unmatched(const struct insert *in, size_t row,
 				    const struct unique *u, struct sql_binds *b,
 				    struct buf *out);
+/* MySQL: the maximum of an integer type. */
+uint64_t insert_highest_of_type(struct bytes type);
 /* Whether the server numbers this row. */
 bool insert_is_numbered(const struct insert *in, size_t row);
 /* Append " AND column = value" for each key column that the row gives as a literal or a

@@ -165,27 +165,6 @@ static int check_query(struct work *w, const struct upserted *u)
 /* The largest value of auto_increment_increment. */
 #define INCREMENT_MAX 65535
 
-static uint64_t highest_of_type(struct bytes type)
-{
-	static const struct {
-		const char *name;
-		unsigned bits;
-	} types[] = { { "tinyint", 8 },
-		      { "smallint", 16 },
-		      { "mediumint", 24 },
-		      { "int", 32 } };
-	unsigned bits = 64;
-
-	for (size_t i = 0; i < ARRAY_LEN(types); i++)
-		if (type.len >= strlen(types[i].name) &&
-		    memcmp(type.data, types[i].name, strlen(types[i].name)) ==
-			    0)
-			bits = types[i].bits;
-	if (!memmem(type.data, type.len, "unsigned", 8))
-		bits--;
-	return UINT64_MAX >> (64 - bits);
-}
-
 static uint64_t highest_in_image(const struct image *img, size_t column)
 {
 	uint64_t highest = 0;
@@ -262,7 +241,7 @@ static int check_numbers(struct work *w, const struct upserted *u)
 
 	if (u->ignores || !generates_numbers(u->in, c))
 		return OK;
-	limit = highest_of_type(t->columns[c].type);
+	limit = insert_highest_of_type(t->columns[c].type);
 	highest = highest_in_image(&w->after, c);
 	if (u->exact && !w->st->returning.len && highest < limit &&
 	    limit - highest > INCREMENT_MAX)
@@ -317,27 +296,33 @@ static bool gives_invalid_null(const struct insert *in, size_t row,
 	return false;
 }
 
-static int check_key(struct work *w, const struct insert *in, size_t row,
-		     const struct unique *key)
+/* *missing: the server may have converted the row's value of this key. */
+static int find_key(struct work *w, const struct insert *in, size_t row,
+		    const struct unique *key, bool *missing)
 {
-	const struct bytes name = w->target->table->name;
 	struct db_result r = { 0 };
 	struct sql_binds binds;
 	struct buf sql;
-	int rc = OK;
+	int rc;
 
-	/* The images have every row that such a key can meet. */
-	if (insert_stores_key_exactly(in, row, key))
+	*missing = gives_invalid_null(in, row, key);
+	/* The images have every row that an exact key can meet. */
+	if (insert_stores_key_exactly(in, row, key) ||
+	    !insert_gives_key(in, row, key))
 		return OK;
-	if (insert_gives_key(in, row, key)) {
-		buf_init(&sql, &w->arena->as_mem);
-		inserted_binds_init(w, &binds);
-		rc = insert_put_unmatched(in, row, key, &binds, &sql);
-		rc = rc == OK ? run_sql(w, &sql, &binds, &r)
-			      : at_fail(w->at, rc, "out of memory");
-	}
-	if (rc != OK || (r.n_rows == 0 && !gives_invalid_null(in, row, key)))
-		return rc;
+	buf_init(&sql, &w->arena->as_mem);
+	inserted_binds_init(w, &binds);
+	rc = insert_put_unmatched(in, row, key, &binds, &sql);
+	rc = rc == OK ? run_sql(w, &sql, &binds, &r)
+		      : at_fail(w->at, rc, "out of memory");
+	*missing |= r.n_rows > 0;
+	return rc;
+}
+
+static int refuse_missing(struct work *w)
+{
+	const struct bytes name = w->target->table->name;
+
 	return at_fail(
 		w->at, E_UNSUPPORTED,
 		"refused: a row written to %.*s cannot be found by its unique keys; give each key exactly as its column stores it, or insert the rows one by one",
@@ -346,12 +331,56 @@ static int check_key(struct work *w, const struct insert *in, size_t row,
 
 static int check_keys(struct work *w, const struct insert *in)
 {
+	bool missing = false;
 	int rc = OK;
 
 	for (size_t row = 0; row == 0 || row < in->n_rows; row++)
-		for (size_t i = 0; rc == OK && i < w->target->n_uniques; i++)
-			rc = check_key(w, in, row, &w->target->uniques[i]);
-	return rc;
+		for (size_t i = 0;
+		     rc == OK && !missing && i < w->target->n_uniques; i++)
+			rc = find_key(w, in, row, &w->target->uniques[i],
+				      &missing);
+	return rc == OK && missing ? refuse_missing(w) : rc;
+}
+
+/* A row that meets two rows by two keys leaves one of them unchanged in the images. In the
+ * count, that one can stand in for an inserted row that the images lack. */
+static bool may_hide_insert(const struct work *w, const struct upserted *u)
+{
+	if (u->exact || u->in->n_rows == 1 || w->st->kind == SQL_REPLACE ||
+	    w->before.n_rows <= u->changed)
+		return false;
+	for (size_t row = 0; row == 0 || row < u->in->n_rows; row++) {
+		size_t given = 0;
+
+		for (size_t i = 0; i < w->target->n_uniques; i++)
+			given += insert_gives_key(u->in, row,
+						  &w->target->uniques[i]);
+		if (given > 1)
+			return true;
+	}
+	return false;
+}
+
+/* One key is enough to find an inserted row. */
+static int check_any_key(struct work *w, const struct insert *in, size_t row)
+{
+	const struct unique *keys = w->target->uniques;
+	bool missing = false;
+
+	for (size_t i = 0; i < w->target->n_uniques; i++)
+		if (insert_stores_key_exactly(in, row, &keys[i]))
+			return OK;
+	for (size_t i = 0; i < w->target->n_uniques; i++) {
+		int rc;
+
+		if (!insert_gives_key(in, row, &keys[i]) &&
+		    !gives_invalid_null(in, row, &keys[i]))
+			continue;
+		rc = find_key(w, in, row, &keys[i], &missing);
+		if (rc != OK || !missing)
+			return rc;
+	}
+	return missing ? refuse_missing(w) : OK;
 }
 
 /* ---- the three steps ---- */
@@ -402,6 +431,10 @@ int upserted_verify(struct work *w, const struct upserted *u)
 	if (rc == OK && !u->exact)
 		rc = upserted_check_source(w, u);
 	if (rc == OK && !count_is_explained(w, u))
-		rc = check_keys(w, u->in);
+		return check_keys(w, u->in);
+	if (may_hide_insert(w, u))
+		for (size_t row = 0;
+		     rc == OK && (row == 0 || row < u->in->n_rows); row++)
+			rc = check_any_key(w, u->in, row);
 	return rc;
 }

@@ -1,5 +1,7 @@
 #include "tests/live/support/at_world.h"
 
+#include "tests/live/support/sql.h"
+
 #include <treaty/mysql.h>
 
 #include <setjmp.h>
@@ -398,6 +400,114 @@ static void test_a_batch_repeats_one_of_two_keys(void **state)
 	world_close(&w);
 }
 
+/* The last row repeats an id. If its second key is one that the column converts, it has
+ * a new id instead, and updates row 3 by that key. */
+static void test_an_unstored_key_differs_from_a_converted_one(void **state)
+{
+	static const struct {
+		const char *type, *stored, *given;
+		bool refused;
+	} keys[] = {
+		{ "varchar(9)", "'a'", "'\xc3\xa9'", false },
+		{ "char(9)", "'a'", "LOWER('B C')", false },
+		{ "varbinary(2)", "'a'", "x'00ff'", false },
+		{ "binary(2)", "'a'", "x'00ff'", false },
+		{ "date", "'2020-01-01'", "'2020-01-02'", false },
+		{ "decimal(5,2)", "1", "6.5", false },
+		{ "enum('a','b')", "'a'", "'b'", false },
+		{ "timestamp NULL", "'2020-01-01'", "'2020-01-02'", false },
+		{ "tinyint", "1", "-128", false },
+		{ "bigint", "1", "9223372036854775807", false },
+		{ "int", "7", "6.6", true },
+		{ "tinyint", "-128", "-129", true },
+		{ "tinyint", "127", "128", true },
+		{ "timestamp NULL", "'2020-01-01'", "'2020-01-01 00:00:00.2'",
+		  true },
+		{ "int unsigned", "0", "-1", true },
+		{ "decimal(5,2) unsigned", "0", "-1", true },
+		{ "varbinary(2)", "'ab'", "'abc'", true },
+		{ "float", "7.1", "7.1", true },
+	};
+	static const char *const forms[][2] = {
+		{ "VALUES (1, 1, NULL), (2, 2, NULL), (5, 5, NULL), (", ")" },
+		{ "SELECT * FROM (SELECT 1 a, 1 b, NULL c UNION SELECT 2, 2, NULL"
+		  " UNION SELECT 5, 5, NULL UNION SELECT ",
+		  ") s" },
+	};
+	char sql[400];
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+		world_open_on(&w, 1, NULL);
+		(void)snprintf(
+			sql, sizeof sql,
+			"DROP TABLE t;\nCREATE TABLE t (id int PRIMARY KEY, n int, u %s UNIQUE);\n"
+			"INSERT INTO t VALUES (1, 1, NULL), (2, 2, NULL), (3, 3, %s)",
+			keys[i].type, keys[i].stored);
+		world_sql(&w, sql);
+		run_statement("SET sql_mode = ''");
+		for (size_t f = 0; f < ARRAY_LEN(forms); f++) {
+			struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+			(void)snprintf(sql, sizeof sql,
+				       "INSERT INTO t %s%d, 9, %s%s" UPDATE_N,
+				       forms[f][0], keys[i].refused ? 6 : 5,
+				       keys[i].given, forms[f][1]);
+			if (keys[i].refused) {
+				run_failing(sql, E_UNSUPPORTED);
+			} else {
+				run_statement(sql);
+				assert_rows("1|1\n2|2\n3|3\n5|9\n");
+			}
+			roll_back(tx);
+			assert_rows("1|1\n2|2\n3|3\n");
+		}
+		world_close(&w);
+	}
+}
+
+/* The first row meets rows 1 and 2, so the images have as many rows as the statement. */
+static void test_a_row_with_two_conflicts_hides_no_insert(void **state)
+{
+	struct db *owner, *borrowed;
+	struct db_error error;
+	struct treaty_at *at;
+	struct treaty_tx *tx;
+	struct at_link link;
+	MYSQL *conn;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w,
+		  "DROP TABLE t;\n"
+		  "CREATE TABLE t (id int PRIMARY KEY, n int, u int UNIQUE);\n"
+		  "INSERT INTO t VALUES (1, 1, 1), (2, 2, 2)");
+	owner = sql_open(w.dsn);
+	assert_true(db_facts(owner).found_rows);
+	conn = db_mysql(owner);
+	link = at_desk_link(&w.desk);
+	assert_int_equal(db_of_mysql(&borrowed, &mem_heap, conn, &error), OK);
+	assert_int_equal(at_wrap(&link, borrowed, conn, NULL, w.dsn, &at), OK);
+	tx = at_desk_begin(&w.desk);
+	assert_int_not_equal(
+		treaty_mysql_query(
+			conn,
+			"INSERT INTO t VALUES (1, 1, 2), (6.6, 9, NULL)" UPDATE_N),
+		0);
+	assert_non_null(strstr(treaty_mysql_error(conn), "cannot be found"));
+	assert_int_equal(
+		treaty_mysql_query(
+			conn,
+			"INSERT INTO t VALUES (1, 1, 2), (6.6, 9, -3)" UPDATE_N),
+		0);
+	assert_rows("1|1\n2|2\n7|9\n");
+	roll_back(tx);
+	assert_rows("1|1\n2|2\n");
+	treaty_at_unwrap(at);
+	db_free(owner);
+	world_close(&w);
+}
+
 static void test_a_hexadecimal_key_is_not_generated(void **state)
 {
 	struct treaty_tx *tx;
@@ -428,6 +538,9 @@ int main(void)
 		cmocka_unit_test(test_an_exhausted_counter_overwrites_no_row),
 		cmocka_unit_test(test_unchanged_rows_hide_no_converted_key),
 		cmocka_unit_test(test_a_batch_repeats_one_of_two_keys),
+		cmocka_unit_test(
+			test_an_unstored_key_differs_from_a_converted_one),
+		cmocka_unit_test(test_a_row_with_two_conflicts_hides_no_insert),
 		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 

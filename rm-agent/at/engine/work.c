@@ -261,6 +261,15 @@ static bool is_missing(const struct treaty_at_error *e)
 	return strstr(e->message, "no such ") != NULL; /* SQLite */
 }
 
+/* ER_WRONG_ARGUMENTS, and MariaDB's two forms of "Illegal parameter data type". */
+static bool is_mysql_type_error(const struct treaty_at *at)
+{
+	const int code = at->error.shown.native;
+
+	return at->dialect == DIALECT_MYSQL &&
+	       (code == 1210 || code == 4078 || code == 4079);
+}
+
 /* The database does not know a name that the description has, and that was
  * there before. A name that only the application has is its own mistake. */
 static bool may_be_outdated(const struct work *w)
@@ -273,8 +282,13 @@ static bool may_be_outdated(const struct work *w)
 	    w->at->error.class == DB_STALE &&
 	    strncmp(e->sqlstate, "26", 2) != 0)
 		return true;
-	if (w->target->checked == 0 || w->at->error.class != DB_SYNTAX ||
-	    !is_missing(e))
+	if (w->target->checked == 0)
+		return false;
+	/* The image query casts columns by their cached types. If the error is the
+	 * application's, it recurs with the fresh description. */
+	if (is_mysql_type_error(w->at))
+		return true;
+	if (w->at->error.class != DB_SYNTAX || !is_missing(e))
 		return false;
 	for (size_t i = 0; i < t->n_columns; i++)
 		if (says(e->message, t->columns[i].name))

@@ -163,6 +163,33 @@ static void test_stored_bytes_survive_widening(void **state)
 	world_close(&w);
 }
 
+/* The image query for the old type may be invalid for the new one. */
+static void test_a_connection_follows_a_change_of_type(void **state)
+{
+	static const char *const before[] = { "a enum('x')", "a bit(4)",
+					      "a float", "a timestamp NULL" };
+	static const char *const after[] = { "a /*M! uuid */ /*!80000 json */",
+					     "a point" };
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(before); i++)
+		for (size_t j = 0; j < 2 * ARRAY_LEN(after); j++) {
+			create_tables(&w, j % 2 ? after[j / 2] : before[i],
+				      "NULL");
+			tx = write_three_ways(&w, "NULL");
+			expect_undone(&w, at_desk_rollback(&w.desk, tx));
+		}
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE m SET n = 0 WHERE a + 1 > 0", E_IO);
+	assert_int_equal(treaty_at_error(w.at)->native,
+			 db_is_mariadb(w.eye) ? 4078 : 1210);
+	expect_undone(&w, at_desk_rollback(&w.desk, tx));
+	world_close(&w);
+}
+
 static void test_added_and_dropped_columns_need_no_operator(void **state)
 {
 	static const char *const migrations[] = {
@@ -541,6 +568,7 @@ static void test_a_deferrable_primary_key_is_named_as_the_reason(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_connection_follows_a_change_of_type),
 		cmocka_unit_test(test_stored_bytes_survive_widening),
 		cmocka_unit_test(test_widened_columns_need_no_operator),
 		cmocka_unit_test(

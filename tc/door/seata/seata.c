@@ -224,6 +224,12 @@ int seata_open(struct door *out, const struct mem *mem,
 		LOG_WARN(
 			"seata_databases gives a URL two resources, and the second shares no row locks; remove the wrong entry",
 			LOG_B("resource", shadowed));
+	/* Logs the position only: a URL's parameters may contain a password. */
+	for (size_t n = 0;
+	     (n = seata_shared_suspect(config->databases, n)) > 0;)
+		LOG_WARN(
+			"a seata_databases entry looks incomplete or mistyped, and may share no row locks; write a PostgreSQL, MySQL or MariaDB JDBC URL, '=', and the resource that treaty agent show prints",
+			LOG_U("entry", n));
 	*out = listener_door(&d->base);
 	out->process = process_events;
 	out->deadline = next_deadline;

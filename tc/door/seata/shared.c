@@ -1,5 +1,6 @@
 #include "tc/door/seata/shared.h"
 
+#include "base/bytes.h"
 #include "base/common_key.h"
 
 #define POSTGRESQL "jdbc:postgresql:"
@@ -28,8 +29,8 @@ static size_t url_len(const char *entry, size_t len)
 }
 
 /* Parses the entry at *at and advances. False at the end. */
-static bool next_entry(const char **at, struct bytes *url,
-		       struct bytes *resource)
+static bool parse_entry(const char **at, struct bytes *url,
+			struct bytes *resource)
 {
 	const char *entry = *at + strspn(*at, " \t\n,;");
 	size_t len = strcspn(entry, " \t\n");
@@ -54,16 +55,67 @@ static bool begins(struct bytes url, const char *with)
 	return url.len > len && memcmp(url.data, with, len) == 0;
 }
 
+static bool is_usable(struct bytes url, struct bytes resource)
+{
+	return resource.len > 0 &&
+	       (begins(url, POSTGRESQL) || begins(url, "jdbc:mysql:") ||
+		begins(url, "jdbc:mariadb:"));
+}
+
+/* Like parse_entry(), but skips unusable entries. */
+static bool next_entry(const char **at, struct bytes *url,
+		       struct bytes *resource)
+{
+	while (parse_entry(at, url, resource))
+		if (is_usable(*url, *resource))
+			return true;
+	return false;
+}
+
+/* True if every word, split at its last '=', is usable. Deployed settings rely on this. */
+static bool is_tolerated(const char *at)
+{
+	while (*(at += strspn(at, " \t\n"))) {
+		const struct bytes word = { (const uint8_t *)at,
+					    strcspn(at, " \t\n") };
+		const char *equals = memrchr(at, '=', word.len);
+		const size_t n = equals ? (size_t)(equals - at) : 0;
+
+		if (!is_usable((struct bytes){ word.data, n },
+			       bytes_from(word, n + 1)))
+			return false;
+		at += word.len;
+	}
+	return true;
+}
+
 bool seata_shared_check(const char *setting)
 {
 	struct bytes url, resource;
 
-	for (const char *at = setting; next_entry(&at, &url, &resource);)
-		if (resource.len == 0 ||
-		    !(begins(url, POSTGRESQL) || begins(url, "jdbc:mysql:") ||
-		      begins(url, "jdbc:mariadb:")))
-			return false;
+	for (const char *at = setting; parse_entry(&at, &url, &resource);)
+		if (!is_usable(url, resource))
+			return is_tolerated(setting);
 	return true;
+}
+
+/* Only a hint, because an agent may give its resource any name. */
+static bool looks_mistyped(struct bytes resource)
+{
+	return strchr("\"'=", resource.data[0]) || begins(resource, "seata:") ||
+	       bytes_equal(resource, BYTES("RESOURCE"));
+}
+
+size_t seata_shared_suspect(const char *setting, size_t after)
+{
+	struct bytes url, resource;
+
+	for (size_t n = 1; setting && parse_entry(&setting, &url, &resource);
+	     n++)
+		if (n > after &&
+		    (!is_usable(url, resource) || looks_mistyped(resource)))
+			return n;
+	return 0;
 }
 
 struct bytes seata_shared_shadowed(const char *setting)

@@ -22,8 +22,10 @@
 
 /* The URL's resource, borrowed from the setting. Empty if the database is not shared. */
 struct bytes seata_shared_find(const char *setting, struct bytes url);
-/* True if every entry is well-formed and names a supported database. */
+/* True if treatyd may start with the setting. Unusable entries that pass are ignored. */
 bool seata_shared_check(const char *setting);
+/* The position, from 1, of the next entry that is ignored or looks mistyped; 0 if none. */
+size_t seata_shared_suspect(const char *setting, size_t after);
 /* A resource whose URL an earlier entry gives to another; empty if there is none. */
 struct bytes seata_shared_shadowed(const char *setting);
 /* True if the database's collations may treat different letters as equal. */

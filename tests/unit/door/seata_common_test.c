@@ -56,6 +56,7 @@ static void assert_maps(const char *url, const char *registered,
 	(void)snprintf(setting, sizeof setting,
 		       "jdbc:mysql://db/shop2=other %s=%s", url, resource);
 	assert_true(seata_shared_check(setting));
+	assert_int_equal(seata_shared_suspect(setting, 0), 0);
 	if (!bytes_equal(seata_shared_find(setting, bytes_of(registered)),
 			 bytes_of(resource)))
 		fail_msg("%s is not shared by %s", registered, setting);
@@ -119,7 +120,53 @@ static void test_every_entry_takes_effect_or_is_reported(void **state)
 		bytes_equal(seata_shared_shadowed(
 				    "jdbc:mysql://db/a=A jdbc:mysql://db/a=B"),
 			    BYTES("B")));
-	assert_false(seata_shared_check("jdbc:mysql://db/a?useSSL=false"));
+}
+
+static void test_suspect_entries_are_reported_and_others_work(void **state)
+{
+	static const struct {
+		const char *text;
+		size_t resources;
+	} entries[] = {
+		{ "jdbc:mysql://db/b?useSSL=false", 0 },
+		{ "jdbc:postgresql://db/a?ssl=true&currentSchema=s", 0 },
+		{ "jdbc:mysql://address=(host=db)/a", 0 },
+		{ "jdbc:mysql://db/a=RESOURCE", 1 },
+		{ "jdbc:mysql://db/a=\"id\"", 1 },
+		{ "jdbc:mysql://db/a='id'", 1 },
+		{ "jdbc:mysql://db/a==id", 1 },
+		{ "jdbc:mysql://db/a=seata:jdbc:mysql://db/a", 1 },
+	};
+	const char *const oracle = "jdbc:mysql://db/a=A,jdbc:oracle:x=B";
+	struct arena arena;
+	char s[256];
+	size_t n;
+
+	(void)state;
+	arena_init(&arena, &mem_heap, 0);
+	for (size_t i = 0; i < ARRAY_LEN(entries); i++)
+		for (const char *gap = " \t\n,;"; *gap; gap++) {
+			(void)snprintf(s, sizeof s,
+				       "%s jdbc:mysql://db/b=B%c%s",
+				       entries[i].text, *gap, entries[i].text);
+			assert_true(seata_shared_check(s));
+			assert_int_equal(seata_shared_suspect(s, 0), 1);
+			assert_int_equal(seata_shared_suspect(s, 1), 3);
+			assert_int_equal(seata_shared_suspect(s, 3), 0);
+			assert_true(bytes_equal(
+				seata_shared_find(
+					s,
+					BYTES("jdbc:mysql://db/b?useSSL=false")),
+				BYTES("B")));
+			assert_non_null(seata_shared_resources(s, &arena, &n));
+			assert_int_equal(n, 1 + 2 * entries[i].resources);
+		}
+	arena_fini(&arena);
+	assert_true(seata_shared_check(oracle));
+	assert_int_equal(seata_shared_suspect(oracle, 0), 2);
+	assert_int_equal(seata_shared_find(oracle, BYTES("jdbc:oracle:x")).len,
+			 0);
+	assert_int_equal(seata_shared_suspect(NULL, 0), 0);
 }
 
 /* ---- rows ---- */
@@ -303,6 +350,8 @@ int main(void)
 		cmocka_unit_test(test_the_words_name_databases),
 		cmocka_unit_test(test_every_url_maps_to_every_resource),
 		cmocka_unit_test(test_every_entry_takes_effect_or_is_reported),
+		cmocka_unit_test(
+			test_suspect_entries_are_reported_and_others_work),
 		cmocka_unit_test(test_a_row_has_one_lock_for_both),
 		cmocka_unit_test(test_other_rows_stay_free),
 		cmocka_unit_test(test_who_names_no_common_keys_is_refused),

@@ -1,6 +1,7 @@
 #include "tests/random/play.h"
 
 #include "base/hash.h"
+#include "base/myclient/myclient.h"
 #include "tests/random/bound.h"
 
 #include <sqlite3.h>
@@ -496,10 +497,16 @@ static void compare_tables(struct round *r, struct buf *before,
 }
 
 /* A deferred key allows rows without a parent. MySQL 9.6 leaves them behind when it
- * cascades from a VARCHAR to a CHAR column, and does not check a column's default. */
-static bool may_dangle(const struct random_case *c,
-		       const struct case_step *step)
+ * cascades from a VARCHAR to a CHAR column or twice around a cycle of tables, and does
+ * not check a column's default. */
+static bool may_dangle(const struct round *r, const struct case_step *step)
 {
+	const struct random_case *c = r->c;
+
+	if (c->dialect == DIALECT_MYSQL &&
+	    !myclient_is_mariadb(r->p->sides.eye.native) &&
+	    step->traits & TRAIT_BIT(TRAIT_CYCLE))
+		return true;
 	for (size_t i = 0; c->dialect == DIALECT_MYSQL && i < c->tables.n; i++)
 		if (strstr(c->tables.at[i], "ON DELETE SET DEFAULT"))
 			return true;
@@ -518,8 +525,7 @@ static void check_refusals(struct round *r)
 		    step->may_refuse || strstr(said, "transaction is aborted"))
 			continue;
 		/* Treaty does not change a row whose reference dangles. */
-		if (strstr(said, "that does not exist") &&
-		    may_dangle(r->c, step))
+		if (strstr(said, "that does not exist") && may_dangle(r, step))
 			continue;
 		/* MariaDB fails such a REPLACE itself. */
 		if (strstr(said, "REPLACE moves a value"))

@@ -3,6 +3,7 @@ import { mysqlStatements, postgresqlStatements, type Statements } from './barrie
 import { withXid } from './context.js';
 import { RefusedError, UnknownOutcomeError } from './errors.js';
 import { parseJson, stringifyJson } from './json.js';
+import { guardWork } from './work-guard.js';
 
 /** Names one operation of one branch, as the query of the coordinator's call does. */
 export interface BarrierKey {
@@ -43,7 +44,9 @@ interface Mysql2Connection {
 interface Session<Connection> {
 	connection: Connection;
 	query(sql: string, values?: string[]): Promise<{ count: number; value: unknown }>;
-	release(broken: boolean): void;
+	/** Lasts until the release. After a deadlock, MySQL would commit each further statement. */
+	suspendAutocommit?: () => void;
+	release(broken: boolean): void | Promise<void>;
 }
 
 /** The local COMMIT failed, and may have been applied. */
@@ -90,6 +93,8 @@ export function isValidKey(key: BarrierKey): boolean {
 export class BarrierTransaction<Connection> {
 	/** Makes the transaction end with ROLLBACK. */
 	rollbackOnly = false;
+	/** The connection for the user's work. It refuses statements once `rollbackOnly` is set. */
+	readonly connection: Connection;
 	/** The id of the operation's row, until the work has succeeded. A concurrent duplicate's row has another id. */
 	#rowId: string | undefined;
 
@@ -98,10 +103,8 @@ export class BarrierTransaction<Connection> {
 		private readonly sql: Statements,
 		private readonly key: BarrierKey,
 		private readonly onResultError: () => void,
-	) {}
-
-	get connection(): Connection {
-		return this.session.connection;
+	) {
+		this.connection = guardWork(session.connection, () => this.rollbackOnly, session.suspendAutocommit);
 	}
 
 	async insert(op: string, reason = this.key.op): Promise<boolean> {
@@ -247,6 +250,9 @@ export class Barrier<Connection> {
 		const table = tableName(options);
 		const connect = async (): Promise<Session<Connection>> => {
 			const connection = await pool.getConnection();
+			const succeeds = (sql: string) =>
+				connection.query({ sql, values: [], rowsAsArray: true, nestTables: false }).then(() => true, () => false);
+			let suspended: Promise<boolean> | undefined;
 			return {
 				connection,
 				async query(sql, values = []) {
@@ -255,7 +261,13 @@ export class Barrier<Connection> {
 					const { affectedRows, insertId } = result as { affectedRows: number; insertId: unknown };
 					return { count: affectedRows, value: insertId };
 				},
-				release: (broken) => (broken ? connection.destroy() : connection.release()),
+				suspendAutocommit() {
+					suspended ??= succeeds('SET @treaty_autocommit = @@autocommit, autocommit = 0');
+				},
+				async release(broken) {
+					if (broken || (suspended && !(await succeeds('SET autocommit = @treaty_autocommit')))) connection.destroy();
+					else connection.release();
+				},
 			};
 		};
 		return new Barrier(connect, table, mysqlStatements(table));
@@ -358,6 +370,7 @@ export class Barrier<Connection> {
 			// After an error the result table may be gone, so the retry looks for it again.
 			const tx = new BarrierTransaction(session, this.#sql, key, () => (this.#resultsReady = false));
 			const result = await work(tx).catch(async (error: unknown) => {
+				tx.rollbackOnly = true;
 				throw (await tx.markIfPartial()) ? partialError(key, error) : error;
 			});
 			if (tx.rollbackOnly) {
@@ -382,7 +395,7 @@ export class Barrier<Connection> {
 				await session.query('ROLLBACK').catch(() => (broken = true));
 				throw error;
 			} finally {
-				session.release(broken);
+				await session.release(broken);
 			}
 		});
 	}

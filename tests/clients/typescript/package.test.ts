@@ -165,6 +165,33 @@ await test('a handler that hides the end of its local transaction does not succe
 	await assert.rejects(Barrier.mysql(mariadb).run(key, (db) => db.query('ROLLBACK')), /barrier row .* is gone/);
 });
 
+await test('no write of a failed handler outlives its transaction', async () => {
+	type Db = { query(sql: string): Promise<unknown> };
+	const gid = randomUUID();
+	const key = { transType: 'saga', gid, branchId: '1', op: 'action' };
+	const write = (db: Db) => db.query(`INSERT INTO items (id) VALUES ('${gid}')`);
+	const barriers: Barrier<Db>[] = [Barrier.postgresql(postgresql), Barrier.mysql(mariadb)];
+	for (const barrier of barriers) {
+		let sibling: Promise<unknown> = Promise.resolve();
+		await assert.rejects(barrier.run(key, (db) => {
+			sibling = db.query('SELECT 1').then(() => write(db));
+			return Promise.all([sibling, Promise.reject(new RefusedError('No', 'declined'))]);
+		}), /declined/);
+		await assert.rejects(sibling, /was not sent/);
+	}
+	const deadlock = (db: Db) => db.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END");
+	const pool = mysql.createPool({ uri: process.env['MYSQL_URL']!, connectionLimit: 1 });
+	try {
+		await assert.rejects(Barrier.mysql(pool).run(key, (db) => deadlock(db).catch(() => write(db))), /is gone/);
+		await assert.rejects(Barrier.mysql(pool).run(key, (db) => Promise.all([deadlock(db), write(db)])), { sqlState: '40001' });
+		assert.deepEqual((await pool.query('SELECT @@autocommit AS a'))[0], [{ a: 1 }]);
+	} finally {
+		await pool.end();
+	}
+	const select = `SELECT id FROM items WHERE id = '${gid}'`;
+	assert.deepEqual([(await postgresql.query(select)).rows, (await mariadb.query(select))[0]], [[], []]);
+});
+
 await test('a barrier replays a result until it is purged, and warns if it cannot store one', async () => {
 	const table = `barrier_${randomUUID().slice(0, 8)}`;
 	const barriers: [Barrier<unknown>, (sql: string) => Promise<unknown>, (sql: string) => Promise<unknown>][] = [

@@ -29,6 +29,7 @@ from fastapi import BackgroundTasks, Depends, FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi_shop import Database, Item, once, wallets
 from package_test import INSERT, Failure
+from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.orm import Session
 from steps import ENV, wsgi_server
 from support import SQL, URL, api, outcome
@@ -707,3 +708,24 @@ class OtherCallees(Case):
                     AsyncRequestFactory().post("/", headers={"TX-XID": tx.xid,
                                                              "Idempotency-Key": "pay"})))
                 self.assertEqual((response.content, self.rows()[""]), (b"paid", 70))
+
+
+class FailedHandler(Case):
+    def test_its_other_tasks_cannot_write(self) -> None:
+        async def attempt(autocommit: bool) -> None:
+            async with AsyncConnectionPool(ENV["POSTGRESQL_URL"], min_size=1, open=False,
+                                           kwargs={"autocommit": autocommit}) as pool:
+                barrier = treaty.psycopg.AsyncBarrier(pool)
+                with self.assertRaises(Failure):
+                    async with barrier.transaction() as db:
+                        await db.execute(INSERT, [self.prefix + "early"])
+                        sibling = asyncio.create_task(db.execute(INSERT, [self.prefix + "late"]))
+                        raise Failure
+                error, = await asyncio.gather(sibling, return_exceptions=True)
+                self.assertRegex(str(error), "connection is (closed|lost)")
+                async with barrier.transaction() as db:
+                    await db.execute("SELECT 1")
+
+        for autocommit in (False, True):
+            asyncio.run(attempt(autocommit))
+            self.assertEqual(self.rows(), {})

@@ -111,8 +111,15 @@ class AsyncBarrier(_barrier.AsyncBarrier[psycopg.AsyncConnection[Any]]):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
         async with self._pool.connection() as db, db.transaction():
-            with _no_silent_rollback():
-                yield db
+            try:
+                with _no_silent_rollback():
+                    yield db
+            except BaseException:
+                # After a failure, gather() leaves its other tasks running. Their writes would
+                # follow a ROLLBACK and be committed, so disconnect; the pool reconnects.
+                async with db.lock:
+                    db.pgconn.finish()
+                raise
 
     async def execute(self, db: psycopg.AsyncConnection[Any], sql: str,
                       values: Sequence[str]) -> _barrier.Result:

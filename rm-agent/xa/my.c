@@ -296,8 +296,8 @@ static int row_is_there(struct db *db, const struct xa_gid *gid,
 	return OK;
 }
 
-static int trace(struct db *db, const struct xa_gid *gid,
-		 const struct xa_mark *m, enum xa_trace *out)
+static int read_trace(struct db *db, const struct xa_gid *gid,
+		      const struct xa_mark *m, enum xa_trace *out)
 {
 	bool found = false;
 	int rc = row_is_there(db, gid, m, "", &found), native;
@@ -314,6 +314,18 @@ static int trace(struct db *db, const struct xa_gid *gid,
 	}
 	*out = found ? XA_TRACE_COMMITTED : XA_TRACE_ABORTED;
 	return rc;
+}
+
+/* If the branch turned autocommit off, the lookup opens a transaction, whose gap lock
+ * would block every other branch's insert. */
+static int trace(struct db *db, const struct xa_gid *gid,
+		 const struct xa_mark *m, enum xa_trace *out)
+{
+	int rc = read_trace(db, gid, m, out), ended = OK;
+
+	if (rc != E_UNKNOWN && !db_autocommit(db))
+		ended = run(db, "ROLLBACK AND NO CHAIN NO RELEASE");
+	return rc == OK ? ended : rc;
 }
 
 static int session_gone(struct db *db, uint64_t id, bool *gone)

@@ -760,6 +760,26 @@ static void test_sql_select_limit_raises_no_alarm(void **state)
 	xa_both_leave_no_trace(w);
 }
 
+/* Stored procedures often turn autocommit off. */
+static void test_phase_two_leaves_no_lock_with_autocommit_off(void **state)
+{
+	struct xa_world *w = *state;
+
+	xa_begin(w);
+	xa_work(w, "SET autocommit = 0, completion_type = 'CHAIN'");
+	xa_work(w, XA_CHANGE);
+	OKAY(treaty_xa_end(w->xa));
+	OKAY(treaty_rollback(w->tx, "test"));
+	OKAY(treaty_xa_wait(w->xa, 60000));
+	OKAY(db_command(w->eye, "SET innodb_lock_wait_timeout = 5"));
+	OKAY(db_command(
+		w->eye,
+		"INSERT INTO treaty_xa (gtrid, bqual) VALUES ('next', 'branch')"));
+	assert_false(treaty_xa_mysql(w->xa)->server_status &
+		     SERVER_STATUS_IN_TRANS);
+	assert_int_equal(xa_listed(w), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -780,6 +800,7 @@ int main(void)
 		XA_OPEN(test_M7_a_statement_that_timed_out_makes_it_vote_no_or_is_forgiven),
 		XA_OPEN(test_a_call_that_fails_after_its_first_result_is_an_error),
 		XA_OPEN(test_sql_select_limit_raises_no_alarm),
+		XA_OPEN(test_phase_two_leaves_no_lock_with_autocommit_off),
 		XA_OPEN(test_M8_states_that_xa_refuses_are_refused_early),
 		XA_OPEN(test_M9_M10_others_branches_are_read_over_and_left_alone),
 		XA_OPEN(test_M11_prepared_work_survives_kill_9_of_the_server),

@@ -310,6 +310,29 @@ static int logic(const struct eval *v, const struct expr *e,
 	return rc;
 }
 
+/* Detects an absent member that was meant as an expression: [items][i + 1], [items][-1]
+ * or [rates][#root.currency]. The parser cannot, because these are valid names. */
+static bool is_computed_index(const struct eval *v, const struct expr *e,
+			      const struct val *of)
+{
+	const struct val *variable;
+	struct bytes text, first;
+
+	if (!e->unquoted || e->left->op == EXPR_ROOT)
+		return false;
+	text = e->value->text;
+	first = (struct bytes){ text.data, 0 };
+	while (first.len < text.len && !strchr(" .+-*/%", text.data[first.len]))
+		first.len++;
+	if (bytes_equal(first, BYTES("#root")))
+		return true;
+	if (of->type != JSON_ARRAY || of->n == 0)
+		return false;
+	variable = val_find(v->scope->root, first);
+	return strchr("-0123456789", text.data[0]) ||
+	       (variable && variable->type == JSON_NUMBER);
+}
+
 static int part(const struct eval *v, const struct expr *e,
 		const struct val **out)
 {
@@ -324,8 +347,13 @@ static int part(const struct eval *v, const struct expr *e,
 		*out = of->items[e->index];
 	else
 		*out = NULL;
+	if (!*out)
+		*out = e->fallback;
 	if (*out)
 		return OK;
+	if (is_computed_index(v, e, of))
+		return fail(v, e->at,
+			    "an index must be a constant, and not negative");
 	*out = &val_null;
 	if (v->optional)
 		return OK;

@@ -1,5 +1,6 @@
 #include "tc/saga/expr_tree.h"
 
+#include "base/bytes.h"
 #include "base/utf8.h"
 
 /*
@@ -121,8 +122,8 @@ static const struct expr *pair(struct parser *p, enum expr_op op, size_t at,
 	return e;
 }
 
-static const struct expr *member(struct parser *p, size_t at,
-				 const struct expr *of, struct bytes name)
+static struct expr *member(struct parser *p, size_t at, const struct expr *of,
+			   struct bytes name)
 {
 	struct expr *e;
 
@@ -224,6 +225,7 @@ static const struct expr *bracket(struct parser *p, size_t at,
 {
 	const struct val *text = NULL;
 	struct bytes inside;
+	struct expr *e;
 	size_t begin;
 
 	blanks(p);
@@ -248,7 +250,10 @@ static const struct expr *bracket(struct parser *p, size_t at,
 		return fail(p, begin, "a name is expected here");
 	if (all_digits(inside) && of && of->op != EXPR_ROOT)
 		return index_of(p, at, of, inside);
-	return member(p, at, of, inside);
+	e = member(p, at, of, inside);
+	if (e)
+		e->unquoted = true;
+	return e;
 }
 
 static const struct expr *exception(struct parser *p, size_t at)
@@ -282,6 +287,19 @@ static const struct expr *nested(struct parser *p)
 	return e;
 }
 
+/* Spring reads True and FALSE as booleans. A member of that name takes precedence. */
+static const struct expr *bare_name(struct parser *p, size_t at)
+{
+	struct bytes word = name(p);
+	struct expr *e = member(p, at, node(p, EXPR_ROOT, at), word);
+
+	if (e && bytes_is_nocase(word, "true"))
+		e->fallback = &val_true;
+	else if (e && bytes_is_nocase(word, "false"))
+		e->fallback = &val_false;
+	return e;
+}
+
 static const struct expr *primary(struct parser *p)
 {
 	size_t at;
@@ -310,7 +328,7 @@ static const struct expr *primary(struct parser *p)
 		return leaf(p, EXPR_VALUE, at, &val_null);
 	if (!is_word(c))
 		return fail(p, at, "a value is expected here");
-	return member(p, at, node(p, EXPR_ROOT, at), name(p));
+	return bare_name(p, at);
 }
 
 /* Behind a dot: the two calls that there are, or a member. */

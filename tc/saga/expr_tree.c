@@ -45,7 +45,7 @@ static void visit_tree(const struct expr *e, const struct expr_visitor *v,
 		return;
 	}
 	if (e->op == EXPR_MEMBER && e->left->op == EXPR_ROOT) {
-		v->visit(v->ctx, e->value->text, required);
+		v->visit(v->ctx, e->value->text, required && !e->fallback);
 		return;
 	}
 	if (e->op == EXPR_ELSE || expr_tests_null(e))

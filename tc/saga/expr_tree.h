@@ -34,6 +34,10 @@ struct expr {
 	size_t at;
 	size_t index;
 	const struct val *value;
+	/* EXPR_MEMBER: its value if it is absent, or NULL. */
+	const struct val *fallback;
+	/* EXPR_MEMBER: the name is in brackets without quotes. */
+	bool unquoted;
 	const struct expr *left;
 	const struct expr *right;
 };

@@ -18,7 +18,7 @@ static const char *const root =
 	"\"id\":9007199254740993,\"huge\":1e100,\"list\":[10,{\"k\":\"v\"}],"
 	"\"o\":{\"p\":{\"q\":\"deep\"},\"with space\":1},"
 	"\"o2\":{\"with space\":1.0,\"p\":{\"q\":\"deep\"}},"
-	"\"\xc3\xa4\":\"umlaut\",\"7\":\"seven\",\"android\":5}";
+	"\"\xc3\xa4\":\"umlaut\",\"7\":\"seven\",\"android\":5,\"tRUE\":7}";
 
 static int eval(struct arena *a, const char *source, struct bytes *out,
 		struct expr_error *why)
@@ -122,6 +122,41 @@ static void test_conditions_of_state_machines(void **state)
 	gives("[o] == [o2]", "true");
 	gives("[list] == [o]", "false");
 	gives("'abc' < 'abd'", "true");
+}
+
+static void test_booleans_in_every_letter_case(void **state)
+{
+	static const char *const words[] = { "true", "false" };
+
+	(void)state;
+	for (size_t w = 0; w < ARRAY_LEN(words); w++)
+		for (unsigned upper = 0; upper < 32; upper++) {
+			char word[6] = "";
+
+			for (size_t i = 0; words[w][i]; i++)
+				word[i] = (char)(words[w][i] -
+						 (upper >> i & 1 ? 'a' - 'A'
+								 : 0));
+			gives(word, strcmp(word, "tRUE") == 0 ? "7" : words[w]);
+		}
+	gives("[t] == True", "true");
+	gives("[True]", "null");
+	gives("Truer", "null");
+}
+
+static void test_a_computed_index_is_an_error(void **state)
+{
+	(void)state;
+	fails("[list][n]", 6, "constant");
+	fails("[list][n - 1]", 6, "constant");
+	fails("[list][-1] ?: 0", 6, "constant");
+	fails("[list][0 + 1]", 6, "constant");
+	fails("[o][#root.a]", 3, "constant");
+	/* A value may be a list in one run and an object in the next. */
+	gives("[list][k]", "null");
+	gives("[list]['n']", "null");
+	gives("[list].n", "null");
+	gives("[o][n]", "null");
 }
 
 static void test_texts_are_joined(void **state)
@@ -359,6 +394,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_paths_lead_to_what_is_there_or_to_null),
 		cmocka_unit_test(test_conditions_of_state_machines),
+		cmocka_unit_test(test_booleans_in_every_letter_case),
+		cmocka_unit_test(test_a_computed_index_is_an_error),
 		cmocka_unit_test(test_texts_are_joined),
 		cmocka_unit_test(test_what_is_joined_is_bounded),
 		cmocka_unit_test(test_sizes),

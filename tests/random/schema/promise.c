@@ -51,6 +51,9 @@ void promise_update(struct case_step *step, const struct model *m,
 		for (unsigned k = 0; k < m->tables[i].n_links; k++) {
 			const struct model_link *l = &m->tables[i].links[k];
 
+			if (i == t->number && columns >> l->column & 1)
+				step->traits |=
+					l->traits & TRAIT_BIT(TRAIT_CYCLE);
 			/* InnoDB may block the undo of a changed value together
 			 * with a reference to it. */
 			step->may_refuse |= m->dialect == DIALECT_MYSQL &&

@@ -1,5 +1,6 @@
 #include "tc/door/seata/impl.h"
 
+#include "base/bytes.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/xid.h"
@@ -164,9 +165,24 @@ static bool in_grace_period(const struct gtx_view *g,
 		g->decided_ms < g->timeout_ms);
 }
 
-static enum branch_status resolve_nota(const struct seata *d,
+/*
+ * MariaDB, and MySQL without xa_detach_on_prepare, also report XAER_NOTA for a prepared
+ * branch that is attached to another session, such as that of a frozen or lost instance.
+ */
+static bool may_be_attached_elsewhere(const struct client *c,
+				      const struct branch_view *b)
+{
+	return !bytes_equal(b->instance, bytes_of(c->instance)) &&
+	       (bytes_has_prefix(b->resource,
+				 BYTES(SEATA_PREFIX "jdbc:mysql:")) ||
+		bytes_has_prefix(b->resource,
+				 BYTES(SEATA_PREFIX "jdbc:mariadb:")));
+}
+
+static enum branch_status resolve_nota(const struct client *c,
 				       const struct seata_msg *m)
 {
+	const struct seata *d = c->door;
 	enum branch_status reported = (enum branch_status)m->status;
 	struct branch_search s = { .branch = m->branch };
 	struct bytes coordinator;
@@ -182,6 +198,8 @@ static enum branch_status resolve_nota(const struct seata *d,
 		return reported;
 	if (reported == BRANCH_ROLLBACK_NOTA)
 		return BRANCH_ROLLBACKED;
+	if (may_be_attached_elsewhere(c, &s.found))
+		return reported;
 	/* Commands sent before a restart are not recorded. */
 	return s.found.unheard ||
 			       g.age_ms > listener_now(&d->base) - d->opened_ms
@@ -222,7 +240,7 @@ void seata_command_on_reply(struct client *c, const struct seata_frame *f,
 					  : COMMAND_ROLLBACK,
 			  .xid = m->xid,
 			  .branch = m->branch,
-			  .status = known ? resolve_nota(d, m) : BRANCH_UNKNOWN,
+			  .status = known ? resolve_nota(c, m) : BRANCH_UNKNOWN,
 			  .error = failure_text(sent, m) },
 	};
 

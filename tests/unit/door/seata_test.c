@@ -658,6 +658,53 @@ static void test_a_commit_that_nobody_answered_is_ours(void **state)
 			    BRANCH_COMMIT_NOTA, 150000));
 }
 
+/* The branch's instance vanishes during the commit, and another one gets XAER_NOTA. */
+static void commit_through_sibling(const char *url, bool conclusive)
+{
+	const struct seata_msg join = { .type = SEATA_JOIN_RM,
+					.application = BYTES("shop"),
+					.resources = bytes_of(url) };
+	struct seata_client owner;
+	struct seata_msg m;
+	uint64_t branch;
+
+	seata_client_init(&owner);
+	assert_int_equal(seata_connect(&owner, w.address), OK);
+	assert_int_equal(seata_world_ask(&w, &owner, &join).m.yes, 1);
+	m = branch_msg(begin(), MODE_XA, "");
+	m.resource = bytes_of(url);
+	branch = seata_world_ask(&w, &owner, &m).m.branch;
+	(void)seata_ask(&w.tm, &(struct seata_msg){ .type = SEATA_COMMIT,
+						    .xid = m.xid });
+	assert_int_equal(seata_world_hear(&w, &owner).m.type,
+			 SEATA_BRANCH_COMMIT);
+	seata_client_fini(&owner);
+	assert_int_equal(settles(m.xid, branch, SEATA_BRANCH_COMMIT_DONE,
+				 BRANCH_COMMIT_NOTA, 180000),
+			 conclusive);
+	assert_true(settles(m.xid, branch, SEATA_BRANCH_COMMIT_DONE,
+			    BRANCH_COMMITTED, 90000));
+}
+
+static void test_a_branch_attached_to_a_lost_instance_is_retried(void **state)
+{
+	static const struct {
+		const char *url;
+		bool conclusive;
+	} engines[] = {
+		{ DB, false },
+		{ "jdbc:mariadb://db/shop", false },
+		{ "jdbc:postgresql://db/shop", true },
+	};
+
+	(void)state;
+	seata_world_join(&w, "shop",
+			 DB
+			 ",jdbc:mariadb://db/shop,jdbc:postgresql://db/shop");
+	for (size_t i = 0; i < ARRAY_LEN(engines); i++)
+		commit_through_sibling(engines[i].url, engines[i].conclusive);
+}
+
 /* ---- merged messages ---- */
 
 static void test_merged_requests_are_answered_together_and_in_order(
@@ -875,6 +922,7 @@ int main(void)
 		T(test_a_commit_of_nobody_is_not_taken_for_ours),
 		T(test_a_commit_whose_answer_was_lost_is_ours),
 		T(test_a_commit_that_nobody_answered_is_ours),
+		T(test_a_branch_attached_to_a_lost_instance_is_retried),
 		T(test_merged_requests_are_answered_together_and_in_order),
 		T(test_merged_ends_are_answered_one_by_one),
 		T(test_what_cannot_be_read_is_answered),

@@ -199,6 +199,20 @@ static bool prefix(struct parser *p, size_t *units)
 	return token_ahead(p, 1)->kind != T_LEFT && accept_word(p, W_BINARY);
 }
 
+/* MariaDB: NEXT VALUE FOR s, PREVIOUS VALUE FOR db.s */
+static bool accept_sequence_value(struct parser *p)
+{
+	if (p->dialect != SQL_MYSQL || !is_word_at(p, 1, W_VALUE) ||
+	    !is_word_at(p, 2, W_FOR) || !is_free_name(p, 3) ||
+	    is_word_at(p, 3, W_SHARE) ||
+	    !(is_word(p, W_NEXT) || is_text_at(p, 0, "previous")))
+		return false;
+	p->pos += token_ahead(p, 4)->kind == T_DOT && is_name(p, 5) ? 6 : 4;
+	/* The flags of NEXTVAL(s) */
+	p->flags |= SQL_HAS_VOLATILE | SQL_HAS_CALL | SQL_HAS_COLUMN;
+	return true;
+}
+
 static bool word_operand(struct parser *p)
 {
 	const struct token *t = peek_token(p);
@@ -207,6 +221,8 @@ static bool word_operand(struct parser *p)
 
 	if (t->word == W_CASE)
 		return case_expr(p);
+	if (accept_sequence_value(p))
+		return true;
 	if (p->dialect == SQL_POSTGRES && is_text_at(p, 0, "collation") &&
 	    is_word_at(p, 1, W_FOR)) {
 		p->pos += 2;

@@ -243,8 +243,17 @@ static void test_side_effects_happen_once_on_mysql(void **state)
 		{ "DELETE FROM t WHERE n = 20 AND GET_LOCK(s, 0)", NULL,
 		  "SELECT RELEASE_ALL_LOCKS()" },
 	};
-	static const struct scene sequence = {
-		"DELETE FROM t WHERE NEXTVAL(q) = id", NULL, "SELECT NEXTVAL(q)"
+	static const struct scene sequences[] = {
+		{ "DELETE FROM t WHERE NEXTVAL(q) = id", NULL,
+		  "SELECT NEXTVAL(q)" },
+		{ "DELETE FROM t WHERE NEXT VALUE FOR q = id", NULL,
+		  "SELECT NEXTVAL(q)" },
+		{ "UPDATE t SET n = NEXT VALUE FOR test.`q`", NULL,
+		  "SELECT NEXTVAL(q)" },
+		{ "INSERT INTO t VALUES (NEXT VALUE FOR q + 10, PREVIOUS VALUE FOR q, 'd')",
+		  NULL, "SELECT NEXTVAL(q)" },
+		{ "SELECT NEXT VALUE FOR q INTO @i", NULL,
+		  "SELECT NEXTVAL(q)" },
 	};
 	struct at_world w;
 
@@ -252,7 +261,7 @@ static void test_side_effects_happen_once_on_mysql(void **state)
 	open_world(&w, MY);
 	compare_with_direct(&w, scenes, ARRAY_LEN(scenes));
 	if (db_is_mariadb(w.eye))
-		compare_with_direct(&w, &sequence, 1);
+		compare_with_direct(&w, sequences, ARRAY_LEN(sequences));
 	world_close(&w);
 }
 

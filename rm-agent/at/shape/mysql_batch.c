@@ -92,15 +92,38 @@ static int set_id(struct treaty_at *at, uint64_t id)
 	return rc == OK ? OK : at_fail_db(at, rc, "setting the insert id");
 }
 
+static int note_id_use(struct treaty_at *at, struct bytes sql,
+		       struct mysql_batch_ids *ids)
+{
+	static const char *const reads[] = { "_insert_id()", "@@last_insert_id",
+					     "@@session.last_insert_id",
+					     "@@identity",
+					     "@@session.identity" };
+	struct buf dense; /* without white space */
+
+	buf_init(&dense, &at->call_arena.as_mem);
+	for (size_t i = 0; i < sql.len; i++)
+		if (sql.data[i] > ' ')
+			buf_put_char(&dense, (char)sql.data[i]);
+	if (buf_error(&dense) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	for (size_t i = 0; i < ARRAY_LEN(reads); i++)
+		ids->reads |= scan_mentions(buf_bytes(&dense), reads[i]);
+	ids->sets =
+		!ids->reads && scan_mentions(buf_bytes(&dense), "_insert_id(");
+	return OK;
+}
+
 int mysql_batch_ids_begin(struct treaty_at *at, struct bytes sql,
 			  struct mysql_batch_ids *ids)
 {
+	int rc;
+
 	ids->first = 0;
 	if (ids->reads) /* a retry */
 		return set_id(at, ids->before);
-	ids->reads = scan_mentions(sql, "_insert_id()");
-	ids->sets = !ids->reads && scan_mentions(sql, "_insert_id(");
-	return ids->reads ? read_id(at, &ids->before) : OK;
+	rc = note_id_use(at, sql, ids);
+	return rc == OK && ids->reads ? read_id(at, &ids->before) : rc;
 }
 
 int mysql_batch_ids_row(struct treaty_at *at, struct mysql_batch_ids *ids,

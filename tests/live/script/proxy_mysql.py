@@ -353,8 +353,9 @@ def a_bulk_execution_is_atomic():
 
     def children(c: Client) -> Iterator[Result]:
         yield c.query("INSERT INTO t (s) VALUES ('p')")
-        yield c.bulk(c.prepare("INSERT INTO t (n, s) VALUES (LAST_INSERT_ID(), ?)"),
-                     [("x",), ("y",), ("z",)])
+        for parent in "LAST_INSERT_ID()", "last_insert_id ( )", "@@IDENTITY", "@@last_insert_id":
+            yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"),
+                         [("x",), ("y",), ("z",)])
         yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
     if admin.mariadb:
         as_direct(children, NEW)

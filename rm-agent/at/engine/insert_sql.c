@@ -1347,6 +1347,22 @@ static void format_storable(const struct column *c, bool has_cast, char *out,
 			" AND LOCATE(CAST(QUOTE($) AS BINARY), x'#') > 0");
 	else if (has_type(c, "uuid"))
 		(void)snprintf(out, size, "CAST($ AS UUID) IS NOT NULL");
+	else if (has_type(c, "inet"))
+		(void)snprintf(out, size, "CAST($ AS INET%c) IS NOT NULL",
+			       has_type(c, "inet4") ? '4' : '6');
+	else if (has_type(c, "year"))
+		(void)snprintf(out, size,
+			       "$ BETWEEN 1901 AND 2155 AND LENGTH($) = 4");
+	else if (bytes_equal(c->type, BYTES("double")))
+		(void)snprintf(out, size, "$ IS NOT NULL");
+	else if (has_type(c, "text") || has_type(c, "mediumtext") ||
+		 has_type(c, "longtext"))
+		(void)snprintf(
+			out, size,
+			"CHARSET($) <> 'binary' AND CHAR_LENGTH($) <= 65535 DIV 4");
+	else if (has_type(c, "blob") || has_type(c, "mediumblob") ||
+		 has_type(c, "longblob"))
+		(void)snprintf(out, size, "LENGTH($) <= 65535");
 	else if (has_type(c, "varbinary"))
 		(void)snprintf(out, size, "LENGTH($) <= %zu",
 			       declared_length(c));
@@ -1369,6 +1385,18 @@ static void format_storable(const struct column *c, bool has_cast, char *out,
 		(void)snprintf(out, size, "FALSE");
 }
 
+/* MariaDB's catalog shows a literal default as it is stored, but rounds a FLOAT. */
+static bool is_stored_default(const struct column *c, struct bytes sql)
+{
+	const bool quoted = sql.len >= 2 && sql.data[0] == '\'' &&
+			    sql.data[sql.len - 1] == '\'';
+	bool number = sql.len > 0 && !has_type(c, "float");
+
+	for (size_t i = 0; number && i < sql.len; i++)
+		number = memchr("-.0123456789", sql.data[i], 12);
+	return quoted || number || is_constant_default(sql);
+}
+
 /* A row that conflicts on another key leaves its value of this key unstored. That hides no
  * write, unless the column would have converted the value. */
 static int put_not_storable(const struct insert *in, size_t row,
@@ -1389,7 +1417,8 @@ static int put_not_storable(const struct insert *in, size_t row,
 		else if (given_in_source(in, row, c, &e) == GIVEN_VALUE)
 			format_storable(&t->columns[c], cast_of(t, c).len > 0,
 					test, sizeof test);
-		else if (is_constant_default(in->target->defaults[c]))
+		else if (is_stored_default(&t->columns[c],
+					   in->target->defaults[c]))
 			continue;
 		buf_put_text(out, " AND ");
 		for (const char *p = test; rc == OK && *p; p++)

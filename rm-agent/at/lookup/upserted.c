@@ -275,7 +275,7 @@ static bool count_is_explained(const struct work *w, const struct upserted *u)
 
 	if (u->exact)
 		return true;
-	/* 0: the summary is lost, as when libtreaty has fetched the warnings. */
+	/* 0: there is no summary. */
 	if (records == 0 || w->after.n_rows < records)
 		return false;
 	return w->st->kind == SQL_REPLACE || w->st->returning.len ||
@@ -343,10 +343,10 @@ static int check_keys(struct work *w, const struct insert *in)
 }
 
 /* A row that meets two rows by two keys leaves one of them unchanged in the images. In the
- * count, that one can stand in for an inserted row that the images lack. */
-static bool may_hide_insert(const struct work *w, const struct upserted *u)
+ * count, that one can stand in for a written row that the images lack. */
+static bool may_hide_write(const struct work *w, const struct upserted *u)
 {
-	if (u->exact || u->in->n_rows == 1 || w->st->kind == SQL_REPLACE ||
+	if (u->exact || w->st->kind == SQL_REPLACE ||
 	    w->before.n_rows <= u->changed)
 		return false;
 	for (size_t row = 0; row == 0 || row < u->in->n_rows; row++) {
@@ -359,6 +359,15 @@ static bool may_hide_insert(const struct work *w, const struct upserted *u)
 			return true;
 	}
 	return false;
+}
+
+/* An update counts 2, but 1 with RETURNING, and a row that IGNORE skips makes up for it. */
+static bool count_shows_updates(const struct work *w, const struct upserted *u)
+{
+	return w->st->n_upserts == 0 ||
+	       (!w->st->returning.len &&
+		(u->in->n_rows == 1 ||
+		 w->st->on_conflict != SQL_CONFLICT_IGNORE));
 }
 
 /* One key is enough to find an inserted row. */
@@ -432,7 +441,11 @@ int upserted_verify(struct work *w, const struct upserted *u)
 		rc = upserted_check_source(w, u);
 	if (rc == OK && !count_is_explained(w, u))
 		return check_keys(w, u->in);
-	if (may_hide_insert(w, u))
+	if (rc != OK || !may_hide_write(w, u))
+		return rc;
+	if (!count_shows_updates(w, u))
+		return check_keys(w, u->in);
+	if (u->in->n_rows != 1)
 		for (size_t row = 0;
 		     rc == OK && (row == 0 || row < u->in->n_rows); row++)
 			rc = check_any_key(w, u->in, row);

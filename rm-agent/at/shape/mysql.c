@@ -258,6 +258,8 @@ static int run(struct at_run *run, struct bytes text, bool rows,
 	if (!run->plain)
 		skip_empty_results(c->mysql);
 	keep_warnings(c);
+	if (!run->plain) /* the engine reads mysql_info() */
+		mysql_said_put(&s->said, c->mysql);
 	return run->key_column && s->result ? take_key_column(c, arena, out)
 					    : OK;
 }

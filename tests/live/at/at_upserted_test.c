@@ -1,5 +1,6 @@
 #include "tests/live/support/at_world.h"
 
+#include "tests/live/support/native.h"
 #include "tests/live/support/sql.h"
 
 #include <treaty/mysql.h>
@@ -508,6 +509,125 @@ static void test_a_row_with_two_conflicts_hides_no_insert(void **state)
 	world_close(&w);
 }
 
+static void open_with_found_rows(const char *table)
+{
+	native_my_flags = CLIENT_FOUND_ROWS;
+	world_open_on(&w, 1, NULL);
+	native_my_flags = 0;
+	world_sql(&w, "DROP TABLE t");
+	world_sql(&w, table);
+	world_sql(&w, "INSERT INTO t VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3)");
+}
+
+#define TWO_KEYS                                                               \
+	"CREATE TABLE t (id int AUTO_INCREMENT PRIMARY KEY, n int, u int UNIQUE)"
+
+/* 2.6 updates row 3, but the images have only the row that the other key meets. */
+static void test_returning_hides_no_update(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	open_with_found_rows(TWO_KEYS);
+	tx = at_desk_begin(&w.desk);
+	if (db_is_mariadb(w.eye)) {
+		run_failing("INSERT INTO t VALUES (2.6, 9, 1)" UPDATE_N
+			    " RETURNING n",
+			    E_UNSUPPORTED);
+		run_failing(
+			"INSERT INTO t VALUES (1, 1, 2), (7, 9, 2.6)" UPDATE_N
+			" RETURNING n",
+			E_UNSUPPORTED);
+		run_statement(
+			"INSERT INTO t VALUES (NULL, 1, 1), (2, 2, -7), (3, 9, NULL)" UPDATE_N
+			" RETURNING n");
+		assert_rows("1|1\n2|2\n3|9\n");
+	}
+	roll_back(tx);
+	assert_rows("1|1\n2|2\n3|3\n");
+	world_close(&w);
+}
+
+/* Row 1 stays as it is, so the second key is never stored. */
+static void test_returning_accepts_an_unstored_key(void **state)
+{
+	static const char *const keys[][2] = {
+		{ "text", "'x'" },
+		{ "blob", "x'ff'" },
+		{ "double", "1.5" },
+		{ "year", "2020" },
+		{ "inet6", "'::1'" },
+		{ "int DEFAULT -5", "DEFAULT" },
+		{ "char(2) DEFAULT ''", "DEFAULT" },
+	};
+	char sql[200];
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+		struct treaty_tx *tx;
+
+		world_open_on(&w, 1, NULL);
+		if (!db_is_mariadb(w.eye)) { /* MySQL has no RETURNING */
+			world_close(&w);
+			return;
+		}
+		(void)snprintf(
+			sql, sizeof sql,
+			"DROP TABLE t;\nCREATE TABLE t (id int PRIMARY KEY, n int, u %s UNIQUE);\n"
+			"INSERT INTO t VALUES (1, 1, NULL)",
+			keys[i][0]);
+		world_sql(&w, sql);
+		tx = at_desk_begin(&w.desk);
+		(void)snprintf(
+			sql, sizeof sql,
+			"INSERT INTO t VALUES (1, 1, %s), (2, 2, NULL)" UPDATE_N
+			" RETURNING n",
+			keys[i][1]);
+		run_statement(sql);
+		assert_rows("1|1\n2|2\n");
+		roll_back(tx);
+		assert_rows("1|1\n");
+		world_close(&w);
+	}
+}
+
+/* The first row is skipped, which leaves room in the count for the update of row 3. */
+static void test_a_skipped_row_hides_no_update(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	open_with_found_rows(TWO_KEYS);
+	world_sql(&w, "ALTER TABLE t ADD CHECK (n < 50)");
+	tx = at_desk_begin(&w.desk);
+	run_failing(
+		"INSERT IGNORE INTO t VALUES (1, 99, 2), (7, 9, 2.6)" UPDATE_N,
+		E_UNSUPPORTED);
+	run_statement(
+		"INSERT IGNORE INTO t VALUES (1, 99, 2), (7, 9, 3)" UPDATE_N);
+	assert_rows("1|1\n2|2\n3|9\n");
+	roll_back(tx);
+	assert_rows("1|1\n2|2\n3|3\n");
+	world_close(&w);
+}
+
+/* Without the server's "Records: 1", the unstored FLOAT key would be refused. */
+static void test_a_warning_keeps_the_number_of_records(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	open_with_found_rows(
+		"CREATE TABLE t (id int PRIMARY KEY, n int, u float UNIQUE)");
+	run_statement("SET sql_mode = ''");
+	tx = at_desk_begin(&w.desk);
+	run_statement("INSERT INTO t SELECT 1, '1x', 7.5" UPDATE_N);
+	assert_int_equal(mysql_warning_count(w.native), 1);
+	roll_back(tx);
+	assert_rows("1|1\n2|2\n3|3\n");
+	world_close(&w);
+}
+
 static void test_a_hexadecimal_key_is_not_generated(void **state)
 {
 	struct treaty_tx *tx;
@@ -541,6 +661,10 @@ int main(void)
 		cmocka_unit_test(
 			test_an_unstored_key_differs_from_a_converted_one),
 		cmocka_unit_test(test_a_row_with_two_conflicts_hides_no_insert),
+		cmocka_unit_test(test_returning_hides_no_update),
+		cmocka_unit_test(test_returning_accepts_an_unstored_key),
+		cmocka_unit_test(test_a_skipped_row_hides_no_update),
+		cmocka_unit_test(test_a_warning_keeps_the_number_of_records),
 		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 

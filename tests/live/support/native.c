@@ -20,6 +20,8 @@ PGconn *native_pg(const char *dsn)
 	return conn;
 }
 
+unsigned long native_my_flags;
+
 MYSQL *native_my(const char *dsn)
 {
 	MYSQL *conn = mysql_init(NULL);
@@ -30,7 +32,8 @@ MYSQL *native_my(const char *dsn)
 	REQUIRE(mysql_url_parse(&d, &arena, dsn, MYSQL_URL_AGENT, NULL) == OK);
 	(void)mysql_options(conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
 	if (!mysql_real_connect(conn, d.hosts[0].name, d.user, d.password,
-				d.database, d.hosts[0].port, d.socket, 0))
+				d.database, d.hosts[0].port, d.socket,
+				native_my_flags))
 		give_up(dsn, mysql_error(conn));
 	arena_fini(&arena);
 	return conn;

@@ -9,5 +9,7 @@
 
 PGconn *native_pg(const char *dsn);
 MYSQL *native_my(const char *dsn);
+/* The client flags of later native_my() connections. */
+extern unsigned long native_my_flags;
 
 #endif

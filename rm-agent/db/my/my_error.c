@@ -82,6 +82,7 @@ static const struct known {
 	{ 1265, E_INVALID, DB_DATA },
 	{ 1411, E_INVALID, DB_DATA },
 	{ 1416, E_INVALID, DB_DATA },
+	{ 1525, E_INVALID, DB_DATA },
 	/* XA */
 	{ 1397, E_NOTFOUND, DB_OTHER }, /* NOTA */
 	{ 1398, E_INVALID, DB_OTHER },  /* INVAL */

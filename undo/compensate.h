@@ -213,6 +213,12 @@ struct unique_key {
  * of these indexes. All of a table at once, before the first write. E_NOMEM. */
 MUST_CHECK int plan_order(struct plan *p, size_t table,
 			  const struct unique_key *uniques, size_t n);
+/* *cycle: rows of the images have exchanged unique values, so no order of UPDATEs can
+ * restore them. E_NOMEM. */
+MUST_CHECK int plan_find_cycle(const struct image *before,
+			       const struct image *after,
+			       const struct unique_key *uniques, size_t n,
+			       struct arena *arena, bool *cycle);
 
 /* A foreign key of the table to itself: places of its columns and of those that
  * they refer to. */

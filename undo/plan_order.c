@@ -27,7 +27,7 @@ struct wanted_value {
 };
 
 struct order {
-	struct plan *plan;
+	struct arena *arena;
 	const struct unique_key *uniques;
 	size_t n_uniques;
 	struct map wanted;
@@ -35,6 +35,7 @@ struct order {
 	size_t n;
 	struct row_restore **ready; /* in restore order */
 	size_t n_ready;
+	bool cycle;
 };
 
 /* Texts that may be equal for a collation have one hash. */
@@ -105,7 +106,7 @@ static int index_wanted_values(struct order *o)
 
 			if (has_null(u, was))
 				continue;
-			w = arena_alloc(o->plan->arena, sizeof *w);
+			w = arena_alloc(o->arena, sizeof *w);
 			if (!w)
 				return E_NOMEM;
 			w->unique = u;
@@ -143,6 +144,7 @@ static void put_in_order(struct order *o)
 			if (w && --w->waits_for == 0 && !w->gone)
 				schedule_restore(o, w);
 		}
+	o->cycle = o->n_ready < o->n;
 	for (size_t i = o->n; i > 0; i--)
 		if (!o->restores[i - 1].gone)
 			schedule_restore(o, &o->restores[i - 1]);
@@ -153,11 +155,10 @@ static int order_item(struct order *o, struct touches *item)
 {
 	size_t at = 0;
 
-	o->restores = arena_array(o->plan->arena, item->n, sizeof *o->restores);
-	o->ready = arena_array(o->plan->arena, item->n,
-			       sizeof(struct row_restore *));
+	o->restores = arena_array(o->arena, item->n, sizeof *o->restores);
+	o->ready = arena_array(o->arena, item->n, sizeof(struct row_restore *));
 	if (!o->restores || !o->ready ||
-	    map_init(&o->wanted, &o->plan->arena->as_mem) != OK)
+	    map_init(&o->wanted, &o->arena->as_mem) != OK)
 		return E_NOMEM;
 	o->n = o->n_ready = 0;
 	for (size_t i = 0; i < item->n; i++)
@@ -173,10 +174,35 @@ static int order_item(struct order *o, struct touches *item)
 	return OK;
 }
 
+int plan_find_cycle(const struct image *before, const struct image *after,
+		    const struct unique_key *uniques, size_t n,
+		    struct arena *arena, bool *cycle)
+{
+	struct order o = { .arena = arena, .uniques = uniques, .n_uniques = n };
+	const struct row **old = image_pair(after, before, arena);
+	struct touch *rows = arena_array(arena, after->n_rows, sizeof *rows);
+	struct touches item = { .n = after->n_rows };
+	int rc;
+
+	item.list = arena_array(arena, item.n, sizeof(struct touch *));
+	if (!old || !rows || !item.list)
+		return E_NOMEM;
+	for (size_t i = 0; i < item.n; i++) {
+		rows[i].before = old[i];
+		rows[i].after = &after->rows[i];
+		item.list[i] = &rows[i];
+	}
+	rc = order_item(&o, &item);
+	*cycle = o.cycle;
+	return rc;
+}
+
 int plan_order(struct plan *p, size_t table, const struct unique_key *uniques,
 	       size_t n)
 {
-	struct order o = { .plan = p, .uniques = uniques, .n_uniques = n };
+	struct order o = { .arena = p->arena,
+			   .uniques = uniques,
+			   .n_uniques = n };
 	int rc = OK;
 
 	for (size_t i = 0; rc == OK && n > 0 && i < p->record->n_items; i++)

@@ -20,6 +20,7 @@
 #include "rm-agent/at/verify/keyless.h"
 #include "rm-agent/at/wrap.h"
 #include "sqlparse/traits.h"
+#include "undo/compensate.h"
 
 /*
  * INSERT and REPLACE: which rows the statement made, and which rows that were
@@ -944,6 +945,48 @@ static bool can_repeat_query(const struct work *w)
 	return inputs & (SQL_INPUT_CLOCK | SQL_INPUT_UUID);
 }
 
+static int find_swap(struct work *w, bool *swaps)
+{
+	const struct target *t = w->target;
+	struct unique_key *keys;
+
+	if (w->at->dialect == DIALECT_POSTGRES ||
+	    action_of(w->st) != SQL_CONFLICT_REPLACE || w->before.n_rows < 2 ||
+	    w->after.n_rows < 2 || t->n_uniques < 2)
+		return OK;
+	/* A replaced row may keep its children, which would block the DELETE. */
+	for (size_t i = 0; i < t->cat.n_links; i++)
+		if (!t->cat.links[i].refers)
+			return OK;
+	keys = arena_array(w->arena, t->n_uniques, sizeof *keys);
+	if (!keys)
+		return E_NOMEM;
+	for (size_t i = 0; i < t->n_uniques; i++) {
+		keys[i].columns = t->uniques[i].columns;
+		keys[i].n = t->uniques[i].n;
+	}
+	return plan_find_cycle(&w->before, &w->after, keys, t->n_uniques,
+			       w->arena, swaps);
+}
+
+/* REPLACE can swap unique values, because it deletes the rows first. So must its undo. */
+static int record_conflict(struct work *w)
+{
+	struct record *record = &w->at->local.record;
+	struct image none;
+	bool swaps = false;
+	int rc = find_swap(w, &swaps);
+
+	if (rc != OK)
+		return rc;
+	if (!swaps)
+		return record_add(record, ITEM_MIXED, &w->before, &w->after);
+	image_init(&none, w->arena, w->target->table);
+	rc = record_add(record, ITEM_DELETE, &w->before, &none);
+	return rc == OK ? record_add(record, ITEM_INSERT, &none, &w->after)
+			: rc;
+}
+
 static int insert_conflict(struct work *w, struct insert *in)
 {
 	struct db_result clock_values;
@@ -968,8 +1011,7 @@ static int insert_conflict(struct work *w, struct insert *in)
 	rc = key_clock_end(w, in, &clock_values, rc);
 	if (rc != OK)
 		return rc;
-	rc = record_add(&w->at->local.record, ITEM_MIXED, &w->before,
-			&w->after);
+	rc = record_conflict(w);
 	return rc == OK ? OK : at_fail(w->at, rc, "no undo record");
 }
 

@@ -628,6 +628,32 @@ static void test_a_warning_keeps_the_number_of_records(void **state)
 	world_close(&w);
 }
 
+static void test_replace_swaps_unique_values(void **state)
+{
+	(void)state;
+	for (int which = 1; which <= 2; which++) { /* SQLite too */
+		struct treaty_tx *tx;
+
+		world_open_on(&w, which, NULL);
+		world_sql(&w, "CREATE UNIQUE INDEX place ON t (n)");
+		tx = at_desk_begin(&w.desk);
+		world_exec(
+			&w,
+			"REPLACE INTO t VALUES (1, 20, 'a'), (2, 10, 'b'), (3, 30, 'c')",
+			OK);
+		world_exec(&w, "BEGIN", OK);
+		world_exec(
+			&w,
+			"REPLACE INTO t VALUES (1, 10, 'a'), (2, 30, 'b'), (3, 20, 'c')",
+			OK);
+		world_exec(&w, "COMMIT", OK);
+		assert_rows("1|10\n2|30\n3|20\n");
+		roll_back(tx);
+		assert_rows("1|10\n2|20\n");
+		world_close(&w);
+	}
+}
+
 static void test_a_hexadecimal_key_is_not_generated(void **state)
 {
 	struct treaty_tx *tx;
@@ -665,6 +691,7 @@ int main(void)
 		cmocka_unit_test(test_returning_accepts_an_unstored_key),
 		cmocka_unit_test(test_a_skipped_row_hides_no_update),
 		cmocka_unit_test(test_a_warning_keeps_the_number_of_records),
+		cmocka_unit_test(test_replace_swaps_unique_values),
 		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 

@@ -89,14 +89,17 @@ struct case_source {
 };
 
 /*
- * The two generators. Each gives the same case for the same source and number, and
+ * The generators. Each gives the same case for the same source and number, and
  * the case lives in the arena. The first varies column types and SQL syntax on
- * simple tables; the second varies constraints, triggers and foreign keys.
+ * simple tables; the second varies constraints, triggers and foreign keys; the third
+ * varies the keys of batch upserts on MariaDB and MySQL.
  */
 void statement_case_draw(struct random_case *c, struct arena *arena,
 			 const struct case_source *source, uint64_t number);
 void schema_case_draw(struct random_case *c, struct arena *arena,
 		      const struct case_source *source, uint64_t number);
+void batch_case_draw(struct random_case *c, struct arena *arena,
+		     const struct case_source *source, uint64_t number);
 
 /* For the generators. */
 void case_init(struct random_case *c, struct arena *arena,

@@ -1,7 +1,8 @@
 /*
  * Random tables, statements and global transactions, with Treaty and without.
  *
- *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite [statements|schemas|sessions]
+ *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite
+ *               [statements|schemas|sessions|batches|found-rows]
  *
  * Runs the cases of all generators (case.h, session/script.h) unless one is named. With
  * --proxy, Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
@@ -17,6 +18,7 @@
  */
 
 #include "tests/live/support/live.h"
+#include "tests/live/support/native.h"
 #include "tests/random/reduce.h"
 #include "tests/random/session/lockstep.h"
 
@@ -48,10 +50,14 @@ static const struct generator {
 	void (*draw)(struct random_case *c, struct arena *arena,
 		     const struct case_source *source, uint64_t number);
 	uint64_t count; /* by default */
+	bool mysql_only;
+	unsigned long client_flags;
 } generators[] = {
-	{ "statements", statement_case_draw, 160 },
-	{ "schemas", schema_case_draw, 160 },
-	{ "sessions", NULL, 60 },
+	{ "statements", statement_case_draw, 160, false, 0 },
+	{ "schemas", schema_case_draw, 160, false, 0 },
+	{ "sessions", NULL, 60, false, 0 },
+	{ "batches", batch_case_draw, 40, true, 0 },
+	{ "found-rows", batch_case_draw, 40, true, CLIENT_FOUND_ROWS },
 };
 
 struct run {
@@ -206,6 +212,7 @@ static bool run_generator(struct run *r)
 	uint64_t count = number_of("COUNT", r->generator->count);
 	time_t began = time(NULL);
 
+	native_my_flags = r->generator->client_flags;
 	r->play.tally = (struct tally){ 0 };
 	while (played < count && failed < number_of("FAILURES", 5)) {
 		failed += !(r->generator->draw ? run_case : run_script)(
@@ -247,11 +254,14 @@ int main(int argc, char **argv)
 		r.without = "";
 	if (!r.database || (argc > 2 && !only) ||
 	    (r.play.proxied && r.database->server == SERVER_SQLITE) ||
+	    (only && only->mysql_only &&
+	     server_dialect(r.database->server) != DIALECT_MYSQL) ||
 	    !traits_parse(r.without, &r.source.without)) {
-		(void)fprintf(stderr,
-			      "usage: [WITHOUT=trait,…] random_test [--proxy] "
-			      "postgresql|postgresql18|mariadb|mysql|sqlite "
-			      "[statements|schemas|sessions]\n");
+		(void)fprintf(
+			stderr,
+			"usage: [WITHOUT=trait,…] random_test [--proxy] "
+			"postgresql|postgresql18|mariadb|mysql|sqlite "
+			"[statements|schemas|sessions|batches|found-rows]\n");
 		return 2;
 	}
 	r.source.server = r.database->server;
@@ -263,6 +273,9 @@ int main(int argc, char **argv)
 	(void)signal(SIGALRM, report_hang);
 	for (size_t i = 0; i < ARRAY_LEN(generators); i++) {
 		r.generator = &generators[i];
+		if (r.generator->mysql_only &&
+		    server_dialect(r.source.server) != DIALECT_MYSQL)
+			continue;
 		if (!only || only == r.generator)
 			passed &= run_generator(&r);
 	}

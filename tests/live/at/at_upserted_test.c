@@ -621,7 +621,8 @@ static void test_a_warning_keeps_the_number_of_records(void **state)
 		"CREATE TABLE t (id int PRIMARY KEY, n int, u float UNIQUE)");
 	run_statement("SET sql_mode = ''");
 	tx = at_desk_begin(&w.desk);
-	run_statement("INSERT INTO t SELECT 1, '1x', 7.5" UPDATE_N);
+	run_statement(
+		"INSERT INTO t SELECT 1, '1x', 7.5 ON DUPLICATE KEY UPDATE n = 1");
 	assert_int_equal(mysql_warning_count(w.native), 1);
 	roll_back(tx);
 	assert_rows("1|1\n2|2\n3|3\n");

@@ -7,6 +7,7 @@ With TREATY_STORE (see on_store.py) it runs on a remote store.
 """
 import datetime
 import http.client
+import itertools
 import json
 import os
 import pty
@@ -92,6 +93,25 @@ def no_condition_is_dropped(ann: dict[str, str]) -> None:
     same("untouched", listed("--hung"), {xid})
     same("no match is paused", w.api("batch", {"action": "delete", "reason": "test", "filter": {
         "name": "spared", "stopped": False, "hung": None}})["done"], 1)
+
+
+def a_key_with_several_spellings_is_refused(ann: dict[str, str]) -> None:
+    for n, keys in enumerate(itertools.product(("aB3x", "Ab3X", "aB3x "), ("aB3x", "Ab3X"))):
+        name = f"spelling-{n}"
+        xids = [w.api("transactions", {"name": name, "business_key": key})["xid"] for key in keys]
+        job = {"reason": "test", "limit": 1, "filter": {"name": name, "business_key": keys[0]}}
+        for action in "retry", "stop", "resume", "commit", "rollback", "give-up", "delete":
+            response, body = ask("jobs?dry_run=1", job | {"action": action}, ann)
+            same(f"{action} {keys}", (response.status, body.get("parameter")),
+                 (202, None) if action == "retry" or keys[0] == keys[1] else (400, "filter.business_key"))
+        command = ["tx", "rollback", "--all-matching", "-r", "test", "--yes", "--name", name, "--business-key"]
+        if keys[0] != keys[1]:
+            done = w.treaty(*command, keys[0])
+            check("refused", done.returncode == 2 and "act by xid" in done.stderr, done)
+            w.api("batch", job | {"action": "rollback"})
+            same("a batch compares bytes", [w.status(xid) for xid in xids], ["Rollbacked", "Begin"])
+        w.good(*command, " AB3X ")
+        same("one spelling matches in any case", {w.status(xid) for xid in xids}, {"Rollbacked"})
 
 
 def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
@@ -335,5 +355,6 @@ filters_find_active_and_completed_ones()
 skipped_steps_and_abandoned_deliveries_are_marked()
 the_local_token_decides_nothing_unaudited()
 job_results_lead_with_the_key()
+a_key_with_several_spellings_is_refused(log_in("bea", "operator"))
 w.stop()
 shutil.rmtree(w.folder)

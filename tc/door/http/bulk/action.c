@@ -151,6 +151,52 @@ static int check_false_flags(const struct door_port *port, struct arena *arena,
 	return OK;
 }
 
+struct key_spellings {
+	struct bytes first;
+	bool several;
+};
+
+static bool note_key_spelling(void *ctx, struct gtx_view gtx)
+{
+	struct key_spellings *seen = ctx;
+
+	if (seen->first.len == 0)
+		seen->first = gtx.business_key;
+	seen->several |= !bytes_equal(seen->first, gtx.business_key);
+	return !seen->several;
+}
+
+/* A filter ignores case and its own surrounding blanks, but aB3x and Ab3X can be different
+ * orders. E_INVALID if the filter's business key could mean either. */
+static int check_key_spellings(const struct door_port *port,
+			       struct arena *arena, struct gtx_filter filter,
+			       struct bytes object,
+			       struct bulk_filter_error *error)
+{
+	const struct core *core = port->core(port->ctx);
+	const uint64_t now_ms = port->now_ms(port->ctx);
+	struct key_spellings seen = { .several = false };
+	struct gtx_filter typed = filter_any();
+	int rc;
+
+	typed.verbatim = true;
+	rc = bulk_filter_parse(&typed, arena, object, port->wall_ms(port->ctx),
+			       error);
+	if (rc != OK)
+		return rc;
+	filter.limit = SIZE_MAX;
+	(void)core_list(core, &filter, now_ms, note_key_spelling, &seen);
+	if (typed.business_key.len != filter.business_key.len) {
+		filter.business_key = typed.business_key;
+		(void)core_list(core, &filter, now_ms, note_key_spelling,
+				&seen);
+	}
+	error->member = BYTES("business_key");
+	error->wanted =
+		"unambiguous: it matches several keys that differ in case or surrounding blanks; nothing was done, so act by xid or add a filter";
+	return seen.several ? E_INVALID : OK;
+}
+
 const struct bulk_action *bulk_body_take(const struct http_api *api,
 					 struct http_call *call,
 					 struct http_answer *answer,
@@ -176,6 +222,10 @@ const struct bulk_action *bulk_body_take(const struct http_api *api,
 	if (rc == OK && action->irreversible)
 		rc = check_false_flags(api->port, call->arena, filter,
 				       body->filter, &error);
+	if (rc == OK && action->type != RQ_RETRY && !filter->verbatim &&
+	    filter->business_key.len > 0)
+		rc = check_key_spellings(api->port, call->arena, *filter,
+					 body->filter, &error);
 	if (rc == E_NOMEM) {
 		(void)http_no_memory(answer);
 		return NULL;

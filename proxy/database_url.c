@@ -200,6 +200,7 @@ static const char *read_pg_options(struct database_url *u,
 	struct pg_url_options in_url = { .given = o->given, .arena = o->arena };
 	struct pg_url_options defaults = { .defaults = o->defaults,
 					   .arena = o->arena };
+	const char *wrong;
 	char *end = NULL;
 	unsigned long number = port ? strtoul(port, &end, 10) : 5432;
 
@@ -226,7 +227,11 @@ static const char *read_pg_options(struct database_url *u,
 	u->options = pg_url_option(pg_url_option(o, "service") ? o : &in_url,
 				   "options");
 	o->failed |= in_url.failed;
-	return read_pg_tls(u, h, o);
+	wrong = read_pg_tls(u, h, o);
+	if (!h->socket && h->tls_mode != UPSTREAM_TLS_REQUIRE &&
+	    is_text(pg_url_option(o, "gssencmode"), "require"))
+		u->gss_without_tls = true;
+	return wrong;
 }
 
 static const char *read_pg_url(struct database_url *u, struct upstream_host *h,

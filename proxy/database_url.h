@@ -20,6 +20,7 @@ struct database_url {
 	const char *resource;        /* or NULL */
 	const char *options;         /* libpq's parameter, or NULL */
 	bool allow_replica;
+	bool gss_without_tls; /* gssencmode=require, and a TCP host does not require TLS */
 	const char *dsn; /* for db_open(); see primary_init() */
 };
 

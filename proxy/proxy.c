@@ -131,6 +131,11 @@ static int read_databases(struct proxy *p, struct buf *why)
 			rc = check_same_options(p, d, why);
 		if (rc != OK)
 			return rc;
+		if (d->url.gss_without_tls)
+			LOG_WARN(
+				"gssencmode=require applies only to phase two, so client sessions may reach the database in clear text; add sslmode=verify-full or sslmode=require",
+				LOG_S("server", d->url.server.name),
+				LOG_S("database", d->url.name));
 		buf_clear(why);
 		p->n_databases++;
 	}

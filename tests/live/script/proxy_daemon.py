@@ -248,6 +248,19 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     check("they stop", all(proxy.stop() == 0 for proxy in (*proxies, server)))
 
 
+def required_encryption_is_enforced_or_warned_of() -> None:
+    """The server has no encryption, so any session that reaches it is in clear text."""
+    for query, variables, warns in (
+            ("gssencmode=require", {}, True), ("sslmode=disable", {"PGGSSENCMODE": "require"}, True),
+            ("gssencmode=require&sslmode=require", {}, False), ("gssencmode=prefer", {}, False)):
+        proxy = Proxy(w, [], [f"{PG}?{query}"]).start(env=os.environ | variables)
+        [dsn] = proxy.dsn.values()
+        done = w.attempt(dsn, "SELECT 1")
+        check(query, (done.returncode != 0) == ("sslmode=require" in query), done.stderr)
+        check(f"the warning for {query}", ("in clear text" in proxy.log()) == warns, proxy.log())
+        proxy.stop()
+
+
 def a_stop_waits_for_open_transactions_only():
     for kind in KINDS:
         proxy = w.proxy()
@@ -284,7 +297,7 @@ def a_server_that_is_down_is_named():
 for test in (bad_settings_are_explained_without_secrets,
              phase_two_survives_kill_9_and_shows_no_password, limits_hold_and_are_counted,
              trusted_tables_are_a_setting, tls_is_verified_on_both_sides,
-             the_proxy_trusts_the_same_servers_as_libpq,
+             the_proxy_trusts_the_same_servers_as_libpq, required_encryption_is_enforced_or_warned_of,
              a_stop_waits_for_open_transactions_only, a_server_that_is_down_is_named,
              it_starts_before_its_database_and_its_coordinator):
     if len(sys.argv) == 5 or test.__name__ in sys.argv[5:]:

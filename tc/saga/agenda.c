@@ -1,5 +1,7 @@
 #include "tc/saga/run.h"
 
+#include "base/hash.h"
+
 /*
  * An index of a run's active tasks, so that an event costs O(log n) with n steps
  * in flight. It is not stored. task_edit() queues a task, and agenda_update()
@@ -54,9 +56,13 @@ static void file_in_lists(struct run *r, struct task *t)
 	struct filing *filing = &t->filing;
 	bool moves = t->st <= TASK_CALL;
 	bool acts = task_active(t) && t->of == NONE;
+	bool was_failing = filing->retries || filing->hung;
 
 	recount(&r->agenda.moving, &filing->moves, moves);
 	recount(&r->agenda.retrying, &filing->retries, moves && t->failures);
+	recount(&r->agenda.hung, &filing->hung, t->st == TASK_STUCK);
+	if (was_failing != (filing->retries || filing->hung))
+		r->agenda.failing ^= hash_u64(1, t->id);
 	recount(&r->agenda.skipped, &filing->skipped, t->st == TASK_SKIPPED);
 	recount(&f->actions, &filing->acts, acts);
 	recount(&f->compensations, &filing->undoes, task_active(t) && !acts);

@@ -160,6 +160,7 @@ struct filing {
 	struct heap_node due, hindrance, until;
 	struct heap *due_in, *hindrance_in, *until_in;
 	bool moves, retries, acts, undoes, skipped; /* it is counted as such */
+	bool hung;                                  /* likewise */
 };
 
 /* An index of the active tasks (agenda.c). */
@@ -175,6 +176,8 @@ struct agenda {
 	size_t skipped;       /* in TASK_SKIPPED */
 	size_t moving;        /* in TASK_WAIT or TASK_CALL … */
 	size_t retrying;      /* … after a failure */
+	size_t hung;          /* in TASK_STUCK */
+	uint64_t failing; /* XOR of the hashed ids of retrying and hung ones */
 };
 
 struct task {

@@ -53,6 +53,8 @@ int run_say(const struct run *r, struct saga_turn *turn)
 	int rc;
 
 	turn->retrying = r->agenda.retrying > 0;
+	turn->failing =
+		r->agenda.moving + r->agenda.hung > 1 ? r->agenda.failing : 0;
 	turn->skipped = r->agenda.skipped + early_count_skipped(r);
 	turn->due_ms = next_due(r);
 	turn->status = status_of(f, stuck != NULL, r->agenda.moving > 0);

@@ -283,6 +283,8 @@ struct saga_turn {
 	bool retrying;   /* something failed and will be tried again */
 	size_t skipped;  /* steps that an operator has skipped */
 	uint64_t due_ms; /* hand in SAGA_EV_TIME then; UINT64_MAX: never */
+	/* A hash of the set of failing tasks; 0 if none fails, or only one is active. */
+	uint64_t failing;
 	const struct saga_call *calls;
 	size_t n_calls;
 	struct bytes data;    /* JSON: the outermost machine's data */

@@ -51,6 +51,9 @@ static uint64_t saga_revision(const struct gtx *g, uint64_t h)
 	h = hash_u64(h, (uint64_t)run->status);
 	h = hash_u64(h, run->backward);
 	h = hash_u64(h, run->tasks);
+	/* Parallel steps fail and recover without a new task, and a skip takes all that fail. */
+	if (run->failing)
+		h = hash_u64(h, run->failing);
 	if (run->waits.n > 0)
 		h = hash_u64(hash_u64(h, run->waits.n), run->waits.task);
 	return h;

@@ -63,6 +63,7 @@ struct saga_run {
 	bool backward;
 	bool retrying;           /* something failed, and is tried again */
 	struct saga_waits waits; /* its texts are owned */
+	uint64_t failing;        /* saga_turn.failing */
 	uint32_t skipped;        /* steps, by an operator */
 	uint32_t tasks;          /* called up to here */
 	struct list calls;       /* attempts, oldest first */

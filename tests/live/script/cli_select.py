@@ -24,7 +24,8 @@ PASSWORD = "only for this test run"
 w = World(*sys.argv[1:3])
 HOTEL = w.url.replace("127.0.0.1", "localhost")
 # The second --http-targets must not displace the World's.
-FLAGS = ["--http-targets", HOTEL + "/ net:127.0.0.1", "--late-after=1s", "--retry-max=1s"]
+FLAGS = ["--http-targets", HOTEL + "/ net:127.0.0.1", "--late-after=1s", "--retry-max=1s",
+         "--saga-ask-again=100ms"]
 
 
 def same(what: str, got: object, wanted: object) -> None:
@@ -198,6 +199,31 @@ def await_error(xid: str, text: str) -> None:
     until("it fails", lambda: xid in listed("--error", text))
 
 
+def a_stale_skip_takes_no_other_step(ann: dict[str, str], backward: bool, recovers: bool) -> None:
+    """The operator sees one failing step. A parallel one fails before she confirms."""
+    w.answers.update({"/seen": 503, "/unseen": 425, "/refuses-last": 409})
+    steps: list[dict[str, Any]] = [
+        {"name": name, "after": [], "action": w.url + "/ok", "compensation": w.url + "/ok"}
+        | {"compensation" if backward else "action": f"{w.url}/{name}"} for name in ("seen", "unseen")]
+    xid = w.api("sagas", {"definition": {
+        "name": "parallel", "retry": {"attempts": 0, "interval_ms": 100},
+        "steps": [*steps, {"name": "last", "after": ["seen", "unseen"], "action": w.url + "/refuses-last"}]}})["xid"]
+
+    def task(name: str) -> dict[str, Any]:
+        path = w.api("sagas/" + xid)["run"]["path"]
+        return next((t for t in path if t["state"] == name and ("of" in t) == backward), {})
+
+    until("one fails", lambda: "503" in task("seen").get("message", "") and task("unseen"))
+    revision, attempts = w.api("sagas/" + xid)["revision"], task("seen")["attempts"]
+    until("it is retried", lambda: task("seen")["attempts"] > attempts)
+    same("a retry keeps the revision", w.api("sagas/" + xid)["revision"], revision)
+    w.answers.update({"/seen": 200 if recovers else 503, "/unseen": 503})
+    until("the other fails", lambda: "503" in task("unseen").get("message", "")
+          and (task("seen")["is"] == "done") == recovers)
+    same("stale", ask(f"sagas/{xid}/skip", {"reason": "test", "revision": revision}, ann)[1].get("code"), "changed")
+    w.good("tx", "pause", xid, "-r", "test", "--yes", "--revision", w.api("sagas/" + xid)["revision"])
+
+
 def dead_message(key: str) -> tuple[str, list[str]]:
     """The xid of a message, and the ids of its two dead letters."""
     w.answers["/dead"] = 409
@@ -355,6 +381,9 @@ filters_find_active_and_completed_ones()
 skipped_steps_and_abandoned_deliveries_are_marked()
 the_local_token_decides_nothing_unaudited()
 job_results_lead_with_the_key()
-a_key_with_several_spellings_is_refused(log_in("bea", "operator"))
+operator = log_in("bea", "operator")
+a_key_with_several_spellings_is_refused(operator)
+a_stale_skip_takes_no_other_step(operator, backward=False, recovers=False)
+a_stale_skip_takes_no_other_step(operator, backward=True, recovers=True)
 w.stop()
 shutil.rmtree(w.folder)

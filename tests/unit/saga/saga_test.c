@@ -59,6 +59,7 @@ static void look(const struct flow *f)
 	assert_int_equal(seen.status, t->status);
 	assert_int_equal(seen.backward, t->backward);
 	assert_int_equal(seen.retrying, t->retrying);
+	assert_int_equal(seen.failing, t->failing);
 	assert_int_equal(seen.due_ms, t->due_ms);
 	assert_int_equal(seen.n_calls, 0);
 	assert_true(bytes_equal(seen.state, t->state));

@@ -93,7 +93,8 @@ static int fail_owner_changed(struct treaty_at *at)
 	at_resource_forget_home(at->resource);
 	return fail_retryable(
 		at, "another coordinator has taken over the home of the "
-		    "database");
+		    "database, or this one did after the local "
+		    "transaction took its snapshot");
 }
 
 /* The agent's own user may have more rights. */

@@ -446,6 +446,21 @@ static void clean_up_case(struct lockstep *l)
 	}
 }
 
+/* The first statement makes the coordinator the database's owner. A case must not be the
+ * first, because PostgreSQL hides the new owner from an older snapshot. */
+static void claim_database(struct lockstep *l)
+{
+	const struct case_step step = { .sql = "DELETE FROM job WHERE id < 0" };
+	struct treaty_tx *tx = sides_begin(l->sides);
+	struct answer a;
+
+	answer_init(&a);
+	sides_ask(l->sides, &step, tx, &a);
+	REQUIRE(a.rc == OK);
+	answer_fini(&a);
+	REQUIRE(sides_end(l->sides, tx, false, l->why));
+}
+
 enum play_result lockstep_play(struct play *p, enum dialect dialect,
 			       struct script *s, struct buf *why)
 {
@@ -460,6 +475,8 @@ enum play_result lockstep_play(struct play *p, enum dialect dialect,
 		sides_open(l.sides, dialect, p->proxied);
 		fixture_create(&l.sides->eye);
 		fixture_create(&l.sides->twin_eye);
+		if (dialect == DIALECT_POSTGRES)
+			claim_database(&l);
 		p->open = true;
 	}
 	fixture_fill(&l.sides->eye, &s->calendar);

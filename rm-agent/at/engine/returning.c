@@ -363,12 +363,17 @@ static bool returns_key(const struct work *w)
 void returning_put_missing(const struct work *w, struct buf *out)
 {
 	const struct table *t = w->target->table;
+	const struct image_source source = { .script = w->script,
+					     .st = w->st,
+					     .target = w->target };
 
 	if (w->st->returning.len)
 		return;
 	buf_put_text(out, "\nRETURNING ");
 	for (size_t k = 0; k < count_key_texts(t); k++) {
 		buf_put_text(out, k ? ", " : "");
+		buf_put(out, image_sql_qualifier(&source));
+		buf_put_char(out, '.');
 		put_key_name(out, t, k);
 	}
 }

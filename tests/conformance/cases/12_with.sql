@@ -60,6 +60,10 @@ WITH up AS (UPDATE pair SET v = 1 WHERE a = 7 RETURNING *) INSERT INTO pair SELE
 -- on: postgresql
 -- expect: protected, update, other
 WITH one AS (UPDATE account SET note = 'both' WHERE id = 1 RETURNING id) UPDATE other SET x = 0 FROM one WHERE other.acc = one.id
+-- case: a job queue's claim, which joins a column named like the key
+-- on: postgresql
+-- expect: protected, update, other
+WITH j AS (SELECT id, acc FROM other ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED), q AS (UPDATE account a SET note = 'busy' FROM j WHERE a.id = j.acc) UPDATE other SET x = 0 FROM j WHERE other.id = j.id RETURNING *
 -- case: what it has changed chooses other rows
 -- on: postgresql
 -- expect: refused, update, other

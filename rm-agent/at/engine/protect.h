@@ -32,6 +32,8 @@ MUST_CHECK int protect_read(struct work *w);
  * and repeat it. */
 MUST_CHECK int protect_try_write(struct work *w);
 
+/* Whether a subquery of the write locks rows, other than with SKIP LOCKED. */
+bool protect_has_locking_subquery(const struct work *w);
 /* Before a write in an explicit local transaction: waits for the global locks on the rows
  * that its subqueries lock. */
 MUST_CHECK int protect_await_subqueries(struct work *w);

@@ -138,11 +138,11 @@ int protect_try_write(struct work *w)
 	return audit_note_write(w, first_item, rc);
 }
 
-static bool has_locking_subquery(const struct work *w)
+bool protect_has_locking_subquery(const struct work *w)
 {
 	for (size_t i = 0; i < w->st->n_lockers; i++)
 		if (!lock_rows_skips(&w->st->lockers[i]))
-			return !w->at->outside;
+			return true;
 	return false;
 }
 
@@ -193,7 +193,8 @@ static int write_in_tx(struct work *w)
 	struct treaty_at *at = w->at;
 	bool confined = may_fail_late(w);
 	struct agent_conflict c = { 0 };
-	int rc = has_locking_subquery(w) ? protect_await_subqueries(w) : OK;
+	int rc = protect_has_locking_subquery(w) ? protect_await_subqueries(w)
+						 : OK;
 
 	if (rc != OK)
 		return rc;
@@ -209,7 +210,7 @@ static int write_in_tx(struct work *w)
 	if (confined && db_state(at->db) == DB_IN_TX &&
 	    db_release(at->db, "treaty_write") != OK)
 		at->local.failed = true;
-	if (rc != OK || !has_locking_subquery(w))
+	if (rc != OK || !protect_has_locking_subquery(w))
 		return rc;
 	rc = lock_rows_check_subqueries(w, &c);
 	if (rc == OK)
@@ -374,11 +375,11 @@ static int try_alone(struct work *w, struct tries *t, struct agent_conflict *c)
 
 	if (rc != OK)
 		return rc;
-	if (has_locking_subquery(w))
+	if (protect_has_locking_subquery(w))
 		rc = lock_rows_check_subqueries(w, c);
 	if (rc == OK)
 		rc = protect_try_write(w);
-	if (rc == OK && has_locking_subquery(w))
+	if (rc == OK && protect_has_locking_subquery(w))
 		rc = lock_rows_check_subqueries(w, c);
 	if (rc != OK) {
 		local_abandon(w->at);
@@ -398,7 +399,8 @@ static int write_alone(struct work *w)
 		.back_off_ms = 4
 	};
 	const bool once = selection_runs_once(w);
-	bool one_trip = at->one_trip && !once && !has_locking_subquery(w);
+	bool one_trip =
+		at->one_trip && !once && !protect_has_locking_subquery(w);
 	const struct changes_mark mark = changes_mark(at);
 
 	for (;;) {

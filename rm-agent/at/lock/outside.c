@@ -2,6 +2,7 @@
 
 #include "base/os/clock.h"
 #include "rm-agent/at/engine/home.h"
+#include "rm-agent/at/engine/lock_rows.h"
 #include "rm-agent/at/engine/protect.h"
 #include "rm-agent/at/glance.h"
 #include "rm-agent/at/lock/wait.h"
@@ -284,6 +285,38 @@ static bool is_beyond_engine(const struct treaty_at *at, int rc)
 	       at->error.class == DB_PERMISSION;
 }
 
+/* The check stops at the first held key, so it is repeated after each wait. */
+static int await_subqueries(const struct work *w, struct at_wait *wait,
+			    uint64_t max_ms, struct agent_conflict *c)
+{
+	int rc = OK;
+
+	while (rc == OK && protect_has_locking_subquery(w)) {
+		c->holder[0] = '\0';
+		rc = lock_rows_check_subqueries(w, c);
+		if (rc == OK || !c->holder[0])
+			break;
+		rc = await_with_rows(wait, max_ms, c);
+	}
+	return rc;
+}
+
+/* Runs the write, and waits for global locks while it holds its row locks. */
+static int try_known_rows(struct work *w, struct at_wait *wait, uint64_t max_ms,
+			  struct agent_conflict *c)
+{
+	int rc = await_subqueries(w, wait, max_ms, c);
+
+	if (rc == OK)
+		rc = protect_try_write(w);
+	if (rc == OK)
+		rc = await_subqueries(w, wait, max_ms, c);
+	if (rc != OK)
+		return rc;
+	rc = local_check(w->at, w->tx, c);
+	return rc != OK && c->holder[0] ? await_with_rows(wait, max_ms, c) : rc;
+}
+
 static int write_known_rows(const struct work *fresh)
 {
 	struct treaty_at *at = fresh->at;
@@ -300,12 +333,8 @@ static int write_known_rows(const struct work *fresh)
 			rc = begin_attempt(&w);
 		if (rc != OK)
 			return rc;
-		rc = protect_try_write(&w);
-		if (rc == OK)
-			rc = local_check(at, w.tx, &c);
-		if (rc != OK && c.holder[0])
-			rc = await_with_rows(
-				&wait, last ? LAST_HOLDING_MS : HOLDING_MS, &c);
+		rc = try_known_rows(&w, &wait,
+				    last ? LAST_HOLDING_MS : HOLDING_MS, &c);
 		if (rc == OK)
 			return keep_attempt(&w);
 		if (!undo_attempt(&w) || w.run->native || wait.interrupted)

@@ -191,6 +191,20 @@ def unsupported_locking_reads_wait(kind: str) -> None:
         check(text + " reads the restored balance", got.split() == ["100"], got)
 
 
+def locking_subqueries_wait(kind: str) -> None:
+    read = "SELECT balance FROM account WHERE id = 1 FOR UPDATE"
+    for text in (f"UPDATE card SET n = ({read});", f"BEGIN; INSERT INTO card VALUES (2, 2, ({read})); COMMIT;"):
+        for decision, expected in (("rollback", "100"), ("commit", "70")):
+            reset(kind)
+            xid = holding(kind, DEBIT)
+            client = Client(strict.dsn[kind]).send(OUTSIDE + text)
+            until(text + " waits", lock_waits)
+            w.finish(xid, decision)
+            said = client.close()
+            got = w.sql(w.dsn[kind], "SELECT max(n) FROM card")
+            check(f"{text} copies the balance after a {decision}", got == expected, got + said)
+
+
 def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
     reset(kind)
     blocker = Client(w.dsn[kind]).run("BEGIN; UPDATE card SET n = 1;")
@@ -270,6 +284,7 @@ for each in w.kinds:
     outside_writes_leave_rollbacks_clean(each)
     outside_writes_wait(each)
     unsupported_locking_reads_wait(each)
+    locking_subqueries_wait(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
 open_work_outlasts_proxy_and_coordinator("postgresql")

@@ -22,9 +22,14 @@ static struct case_step *add(struct draw *w, unsigned global, unsigned block,
 static void draw_local(struct draw *w, unsigned global, unsigned block)
 {
 	unsigned n = 1 + dice_of_n(&w->dice, 5);
+	/* SQLite's outermost savepoint is a transaction. */
+	const bool by_savepoint = w->c->dialect == DIALECT_SQLITE && block % 2;
+	const char *commit =
+		by_savepoint ? "RELEASE SAVEPOINT whole" : "COMMIT";
 	bool saved = false;
 
-	add(w, global, block, "BEGIN")->frame = true;
+	add(w, global, block, by_savepoint ? "SAVEPOINT whole" : "BEGIN")
+		->frame = true;
 	for (unsigned i = 0; i < n; i++) {
 		if (draw_one_in(w, 4)) {
 			add(w, global, block, "SAVEPOINT s");
@@ -34,8 +39,8 @@ static void draw_local(struct draw *w, unsigned global, unsigned block)
 		if (saved && draw_one_in(w, 3))
 			add(w, global, block, "ROLLBACK TO SAVEPOINT s");
 	}
-	add(w, global, block, draw_one_in(w, 6) ? "ROLLBACK" : "COMMIT")
-		->frame = true;
+	add(w, global, block, draw_one_in(w, 6) ? "ROLLBACK" : commit)->frame =
+		true;
 }
 
 /* The one that is open beside the first, or one for this block alone. */

@@ -253,7 +253,9 @@ static bool is_stale_violation(const struct round *r, size_t i,
 	const struct case_step *steps = r->c->steps;
 
 	if (r->c->dialect != DIALECT_SQLITE ||
-	    strcmp(steps[i].sql, "COMMIT") != 0 || r->answers[i].rc != OK ||
+	    (strcmp(steps[i].sql, "COMMIT") != 0 &&
+	     strcmp(steps[i].sql, "RELEASE SAVEPOINT whole") != 0) ||
+	    r->answers[i].rc != OK ||
 	    twin->native != SQLITE_CONSTRAINT_FOREIGNKEY)
 		return false;
 	for (size_t k = i; k > 0 && steps[k - 1].block == steps[i].block; k--)

@@ -87,6 +87,13 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 	audit_end_waiver(at);
 	audit_note_outside(at, sql);
 	at->local.saved_outside |= glance_starts(sql, savepoint);
+	if (at->dialect ==
+	    DIALECT_SQLITE) { /* the text may set or release any savepoint */
+		at->local.saved_outside |= at->local.n_saves > 0 ||
+					   glance_contains(sql, "SAVEPOINT");
+		at->local.n_saves = 0;
+		at->local.by_savepoint = false;
+	}
 	if (glance_starts(sql, ends)) {
 		local_unset(at);
 		/* ROLLBACK TO keeps what was written before the savepoint. */
@@ -460,12 +467,20 @@ static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
-/* SQLite: releasing the outermost savepoint is a commit. */
-static bool release_commits(const struct treaty_at *at,
-			    const struct sql_txn *txn)
+/* SQLite: releasing the outermost savepoint is a commit. A RELEASE that may be one runs
+ * with the undo rows. */
+static int txn_release(struct treaty_at *at, struct at_run *run,
+		       const struct sql_txn *txn)
 {
-	return at->dialect == DIALECT_SQLITE && txn->sort == SQL_TXN_RELEASE &&
-	       at->local.n_saves == 1 && at->local.by_savepoint;
+	struct agent_conflict c = { 0 };
+	int rc;
+
+	if (!local_release_may_commit(at, txn->savepoint.text))
+		return txn_savepoint(at, run, txn);
+	rc = local_finish(at, EXPLICIT_WAIT_MS, run, &c);
+	if (rc == OK)
+		local_released(at, txn->savepoint.text);
+	return rc;
 }
 
 static int set_autocommit(struct treaty_at *at, struct at_run *run,
@@ -485,8 +500,6 @@ static int set_autocommit(struct treaty_at *at, struct at_run *run,
 static int transaction_control(struct treaty_at *at, struct at_run *run,
 			       const struct sql_statement *st)
 {
-	struct agent_conflict c = { 0 };
-
 	switch (st->txn.sort) {
 	case SQL_TXN_BEGIN:
 		return txn_begin(at, run);
@@ -495,14 +508,15 @@ static int transaction_control(struct treaty_at *at, struct at_run *run,
 	case SQL_TXN_ROLLBACK:
 		return txn_rollback(at, run);
 	case SQL_TXN_SAVEPOINT:
-		if (!at->local.open && at->dialect == DIALECT_SQLITE)
+		if (!at->local.open && at->dialect == DIALECT_SQLITE) {
 			at->local.by_savepoint = true;
+			at->local.n_saves = 0;
+		}
 		return txn_savepoint(at, run, &st->txn);
 	case SQL_TXN_ROLLBACK_TO:
-	case SQL_TXN_RELEASE:
-		if (release_commits(at, &st->txn))
-			return local_finish(at, EXPLICIT_WAIT_MS, run, &c);
 		return txn_savepoint(at, run, &st->txn);
+	case SQL_TXN_RELEASE:
+		return txn_release(at, run, &st->txn);
 	case SQL_TXN_AUTOCOMMIT:
 		return set_autocommit(at, run, st);
 	case SQL_TXN_SET:

@@ -23,13 +23,15 @@ static void name_coordinator(struct treaty_at *at, struct treaty_tx *tx,
 		out[0] = '\0';
 }
 
-/* SQLite: with an open transaction the write lock is this connection's, and no
+/* SQLite: with an open transaction or query this connection locks the file, and no
  * other could take the home over. The application's counters stay. */
 static int claim_ownership(struct treaty_at *at, const char *coordinator,
 			   struct buf *why)
 {
 	struct sqlite3 *lite = db_sqlite(at->db);
-	bool theirs = lite && db_state(at->db) == DB_IN_TX;
+	bool theirs =
+		lite && (db_state(at->db) == DB_IN_TX ||
+			 sqlite3_txn_state(lite, "main") != SQLITE_TXN_NONE);
 	const struct changes_mark mark = changes_mark(at);
 	int rc = at_resource_home(at->resource, theirs ? at->db : NULL,
 				  coordinator, why);

@@ -136,6 +136,7 @@ int local_enter(struct treaty_at *at, struct treaty_tx *tx)
 	const char *xid = at->link.xid(at->link.ctx, tx);
 	int rc;
 
+	l->changed_since_seal = true;
 	if (l->images && l->serial == serial)
 		return OK;
 	if (l->serial && l->serial != serial)
@@ -534,6 +535,27 @@ static int commit_theirs(struct treaty_at *at, const struct db_stmt *stmts,
 	return rc;
 }
 
+/* Deletes the undo rows of a sealed transaction, so that it commits as a new branch. */
+static int withdraw_branch(struct treaty_at *at)
+{
+	struct local *l = &at->local;
+	const struct at_undo_sql *sql = at_resource_sql(at->resource);
+	const struct changes_mark mark = changes_mark(at);
+	struct value key[2] = { { VALUE_TEXT, l->record.xid } };
+	const struct db_stmt stmt = { .sql = bytes_of(
+					      sql->text[UNDO_LOG_DELETE]),
+				      .params = key,
+				      .n_params = 2 };
+	int rc;
+
+	local_unseal(at);
+	if (put_number(&l->arena, l->record.branch, &key[1]) != OK)
+		return at_fail(at, E_NOMEM, "out of memory for the undo row");
+	rc = run_stmts(at, &stmt, 1);
+	changes_restore(at, mark);
+	return rc;
+}
+
 int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		 struct agent_conflict *c)
 {
@@ -551,7 +573,9 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		local_reset(at);
 		return OK;
 	}
-	if (branch_wanted && !l->sealed) {
+	if (l->sealed && l->changed_since_seal)
+		rc = withdraw_branch(at);
+	if (rc == OK && branch_wanted && !l->sealed) {
 		if (!tx || at->link.serial(at->link.ctx, tx) != l->serial)
 			rc = at_fail(at, E_STATE,
 				     "the local transaction belongs to a "
@@ -579,11 +603,12 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		}
 	}
 	/* SQLite: a reader is in the way, and the application may say COMMIT
-	 * again. */
-	if (rc != OK && run && db_sqlite(at->db) && (branch || l->sealed) &&
-	    db_error(at->db)->class == DB_LOCK_TIMEOUT &&
+	 * again. Or it has released an inner savepoint. */
+	if (run && db_sqlite(at->db) && (branch || l->sealed) &&
+	    (rc == OK || db_error(at->db)->class == DB_LOCK_TIMEOUT) &&
 	    db_state(at->db) == DB_IN_TX) {
 		l->sealed = true;
+		l->changed_since_seal = false;
 		return rc;
 	}
 	if (rc != OK) {
@@ -603,18 +628,23 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 
 /* ---- savepoints ---- */
 
-/* SQL names differ in case only by dialect; that is enough to compare here. */
-static bool same_name(const struct savepoint *s, struct bytes name)
+/* The parser folds names as the database does, except for MySQL. */
+static bool same_name(enum dialect dialect, const struct savepoint *s,
+		      struct bytes name)
 {
+	if (dialect != DIALECT_MYSQL)
+		return bytes_equal(bytes_of(s->name), name);
 	return strlen(s->name) == name.len &&
 	       strncasecmp(s->name, (const char *)name.data, name.len) == 0;
 }
 
 /* Place of the newest savepoint of that name, or n_saves. */
-static size_t find_save(const struct local *l, struct bytes name)
+static size_t find_save(const struct treaty_at *at, struct bytes name)
 {
+	const struct local *l = &at->local;
+
 	for (size_t i = l->n_saves; i > 0; i--)
-		if (same_name(&l->saves[i - 1], name))
+		if (same_name(at->dialect, &l->saves[i - 1], name))
 			return i - 1;
 	return l->n_saves;
 }
@@ -647,11 +677,12 @@ int local_savepoint(struct treaty_at *at, struct bytes name)
 void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 {
 	struct local *l = &at->local;
-	size_t i = find_save(l, name);
+	size_t i = find_save(at, name);
 	const bool known = i < l->n_saves;
 	const size_t n_items = known ? l->saves[i].n_items : 0;
 
 	db_locks_released(at->db);
+	l->changed_since_seal = true;
 	at->stale |= l->set; /* what was set before the savepoint stays */
 	at->unsettled |= l->unsettled;
 	/* InnoDB drops the snapshot if it joined the transaction after the savepoint. */
@@ -667,10 +698,21 @@ void local_rolled_back_to(struct treaty_at *at, struct bytes name)
 	l->n_saves = known ? i + 1 : 0;
 }
 
+bool local_release_may_commit(const struct treaty_at *at, struct bytes name)
+{
+	const struct local *l = &at->local;
+	const size_t i = find_save(at, name);
+
+	if (i < l->n_saves)
+		return i == 0 && l->by_savepoint;
+	return at->dialect == DIALECT_SQLITE && l->saved_outside && l->images &&
+	       l->record.n_items > 0;
+}
+
 void local_released(struct treaty_at *at, struct bytes name)
 {
 	struct local *l = &at->local;
-	size_t i = find_save(l, name);
+	size_t i = find_save(at, name);
 
 	if (i < l->n_saves)
 		l->n_saves = i;

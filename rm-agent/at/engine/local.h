@@ -68,9 +68,10 @@ struct local {
 	/* SQLite: the last statement was a COMMIT that Treaty rolled back. */
 	bool commit_refused;
 	/* SQLite: branch and undo rows are there, but a reader kept the COMMIT
-	 * from its end; it may come again. */
+	 * from its end, or the RELEASE was no commit. */
 	bool sealed;
-	uint64_t serial; /* of the global transaction; 0: none */
+	bool changed_since_seal; /* so those undo rows are out of date, or gone */
+	uint64_t serial;         /* of the global transaction; 0: none */
 	struct pending_work
 		*pending; /* from an explicit one's first write on */
 	struct arena arena;
@@ -147,6 +148,8 @@ MUST_CHECK int local_keep_keys(struct treaty_at *at, const struct lock_keys *k);
 MUST_CHECK int local_savepoint(struct treaty_at *at, struct bytes name);
 /* The application has rolled back to it, or will. */
 void local_rolled_back_to(struct treaty_at *at, struct bytes name);
+/* Whether the savepoint may be the one that began SQLite's transaction. */
+bool local_release_may_commit(const struct treaty_at *at, struct bytes name);
 void local_released(struct treaty_at *at, struct bytes name);
 
 #endif

@@ -1,11 +1,13 @@
 #include "tests/live/support/at_world.h"
 
 #include <setjmp.h>
+#include <sqlite3.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <treaty/sqlite.h>
 
 /*
  * The undo is a statement with effects of its own: what it would set off in rows
@@ -671,6 +673,160 @@ static void test_sqlite_without_a_journal(void **state)
 	world_close(&w);
 }
 
+static void test_sqlite_commits_by_its_outermost_savepoint(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "SAVEPOINT a", OK);
+	world_exec(&w, "SAVEPOINT A", OK);
+	world_exec(&w, "UPDATE t SET n = n + 1", OK);
+	world_exec(&w, "RELEASE a", OK);
+	world_exec(&w, "SAVEPOINT b", OK);
+	world_exec(&w, "UPDATE t SET n = n + 1", OK);
+	world_exec(&w, "RELEASE a", OK);
+	assert_int_equal(world_sum(&w), 34);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+static void test_sqlite_savepoints_from_before_the_transaction(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "SAVEPOINT a", "RELEASE a" },
+		{ "BEGIN; SAVEPOINT a", "RELEASE a; COMMIT" },
+		{ "SAVEPOINT a; SAVEPOINT b",
+		  "RELEASE b; ROLLBACK TO a; UPDATE t SET n = 1; RELEASE a" },
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		sqlite3 *db = db_sqlite(w.hand);
+		struct treaty_tx *tx;
+
+		at_desk_bind(NULL);
+		assert_int_equal(
+			treaty_sqlite3_exec(db, cases[i][0], NULL, NULL, NULL),
+			SQLITE_OK);
+		tx = at_desk_begin(&w.desk);
+		world_exec(&w, "UPDATE t SET n = 1", OK);
+		assert_int_equal(
+			treaty_sqlite3_exec(db, cases[i][1], NULL, NULL, NULL),
+			SQLITE_OK);
+		assert_int_equal(world_sum(&w), 2);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+	}
+	world_close(&w);
+}
+
+static void test_quoted_savepoints_differ_in_case(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "SAVEPOINT \"A\"", OK);
+	world_exec(&w, "UPDATE t SET n = n + 1", OK);
+	world_exec(&w, "SAVEPOINT a", OK);
+	world_exec(&w, "ROLLBACK TO \"A\"", OK);
+	world_exec(&w, "COMMIT", OK);
+	world_sql(&w, "UPDATE t SET n = n + 1");
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 32);
+	world_close(&w);
+}
+
+/* The query holds a shared lock on the file until it is finalized. */
+static sqlite3_stmt *start_query(sqlite3 *db)
+{
+	sqlite3_stmt *query;
+
+	assert_int_equal(
+		sqlite3_prepare_v2(db, "SELECT * FROM t", -1, &query, NULL),
+		SQLITE_OK);
+	assert_int_equal(sqlite3_step(query), SQLITE_ROW);
+	return query;
+}
+
+static void commit_beside_a_reader(struct at_world *w)
+{
+	sqlite3 *db = db_sqlite(w->hand), *reader;
+	sqlite3_stmt *query;
+
+	assert_int_equal(sqlite3_open(sqlite3_db_filename(db, "main"), &reader),
+			 SQLITE_OK);
+	query = start_query(reader);
+	sqlite3_busy_timeout(db, 0);
+	assert_int_equal(treaty_sqlite3_exec(db, "COMMIT", NULL, NULL, NULL),
+			 SQLITE_BUSY);
+	sqlite3_busy_timeout(db, 10000);
+	sqlite3_finalize(query);
+	sqlite3_close(reader);
+}
+
+static void test_sqlite_continues_after_a_busy_commit(void **state)
+{
+	static const struct {
+		const char *sql;
+		int sum;
+	} cases[] = {
+		{ "SELECT 1", 32 },
+		{ "INSERT INTO t (id, n) VALUES (3, 5)", 37 },
+		{ "UPDATE t SET n = 1", 2 },
+		{ "ROLLBACK TO late", 32 },
+		{ "ROLLBACK TO early", 30 },
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		world_exec(&w, "BEGIN IMMEDIATE", OK);
+		world_exec(&w, "SAVEPOINT early", OK);
+		world_exec(&w, "UPDATE t SET n = n + 1", OK);
+		world_exec(&w, "SAVEPOINT late", OK);
+		commit_beside_a_reader(&w);
+		world_exec(&w, cases[i].sql, OK);
+		world_exec(&w, "COMMIT", OK);
+		assert_int_equal(world_sum(&w), cases[i].sum);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
+		expect(&w, "SELECT count(*) FROM undo_log WHERE log_status = 0",
+		       "0\n");
+	}
+	world_close(&w);
+}
+
+static void test_sqlite_writes_first_inside_a_query(void **state)
+{
+	struct treaty_tx *tx;
+	sqlite3_stmt *query;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	tx = at_desk_begin(&w.desk);
+	query = start_query(db_sqlite(w.hand));
+	world_exec(&w, "UPDATE t SET n = 1", OK);
+	sqlite3_finalize(query);
+	assert_int_equal(world_sum(&w), 2);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
 static void test_equal_numbers_in_a_key_of_type_any(void **state)
 {
 	struct treaty_tx *tx;
@@ -724,6 +880,13 @@ int main(void)
 			test_temporary_trigger_stays_in_temporary_tables),
 		cmocka_unit_test(test_temporary_view_is_not_locked),
 		cmocka_unit_test(test_sqlite_without_a_journal),
+		cmocka_unit_test(
+			test_sqlite_commits_by_its_outermost_savepoint),
+		cmocka_unit_test(
+			test_sqlite_savepoints_from_before_the_transaction),
+		cmocka_unit_test(test_quoted_savepoints_differ_in_case),
+		cmocka_unit_test(test_sqlite_continues_after_a_busy_commit),
+		cmocka_unit_test(test_sqlite_writes_first_inside_a_query),
 		cmocka_unit_test(test_equal_numbers_in_a_key_of_type_any),
 	};
 

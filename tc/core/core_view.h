@@ -80,7 +80,7 @@ struct branch_view {
 	uint32_t attempts;
 	uint64_t next_due_ms; /* from now; UINT64_MAX: nothing is due */
 	bool in_flight;       /* a command waits for its answer */
-	bool unheard; /* one since the start never got any, and may be done */
+	bool unheard; /* one may be done unanswered, also before a restart */
 	struct bytes last_error;
 	struct bytes detail; /* JSON, of a dirty row; empty if none */
 	const struct bytes *lock_keys;

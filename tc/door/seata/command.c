@@ -200,11 +200,7 @@ static enum branch_status resolve_nota(const struct client *c,
 		return BRANCH_ROLLBACKED;
 	if (may_be_attached_elsewhere(c, &s.found))
 		return reported;
-	/* Commands sent before a restart are not recorded. */
-	return s.found.unheard ||
-			       g.age_ms > listener_now(&d->base) - d->opened_ms
-		       ? BRANCH_COMMITTED
-		       : reported;
+	return s.found.unheard ? BRANCH_COMMITTED : reported;
 }
 
 /* ---- replies ---- */

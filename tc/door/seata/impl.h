@@ -28,7 +28,6 @@ struct seata {
 	struct buf body;             /* the current frame, decompressed */
 	uint64_t last_request_id;
 	uint32_t last_command_id;
-	uint64_t opened_ms;
 	uint64_t purge_due_ms;  /* seata_purge_undo_logs() */
 	uint64_t assume_due_ms; /* resources_assume(); UINT64_MAX: not needed */
 };

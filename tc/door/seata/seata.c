@@ -154,8 +154,7 @@ static int seata_new(struct seata **out, const struct mem *mem,
 				     .port = port,
 				     .hello_ms = config->hello_ms,
 				     .heartbeat_ms = d->config.heartbeat_ms };
-	d->opened_ms = listener_now(&d->base);
-	d->purge_due_ms = d->opened_ms + FIRST_PURGE_MS;
+	d->purge_due_ms = listener_now(&d->base) + FIRST_PURGE_MS;
 	d->assume_due_ms = UINT64_MAX;
 	list_init(&d->commands_by_age);
 	buf_init(&d->body, mem);

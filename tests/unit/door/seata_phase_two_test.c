@@ -460,6 +460,65 @@ static void test_an_aborted_response_fails_only_its_command(void **state)
 	assert_int_equal(command(&w.rm, DB).m.branch, first.m.branch);
 }
 
+/* Responds to every command with XAER_NOTA, for longer than the grace period. */
+static void respond_not_found(void)
+{
+	struct seata_heard h;
+
+	for (int i = 0; i < 36; i++) {
+		pass(5000);
+		while (seata_hear(&w.rm, &h, 0) == OK)
+			if (h.frame.kind == SEATA_REQUEST)
+				respond(&w.rm, h, BRANCH_COMMIT_NOTA);
+	}
+}
+
+static void restart_and_rejoin(const char *url)
+{
+	pass(1000);
+	restart();
+	seata_world_join(&w, "shop", url);
+}
+
+enum restart_point { UNDECIDED, IN_FLIGHT, NOT_FOUND, RESTART_POINTS };
+
+static enum gtx_status commit_missing_branch(const char *url,
+					     enum restart_point at)
+{
+	uint64_t branch;
+
+	seata_world_join(&w, "shop", url);
+	begin(&w.tm, 60000);
+	branch = add_branch(&w.rm, MODE_XA, url);
+	if (at == UNDECIDED)
+		restart_and_rejoin(url);
+	send_end(&w.tm, SEATA_COMMIT);
+	seata_world_pump(&w);
+	if (at == IN_FLIGHT)
+		assert_int_equal(command(&w.rm, url).m.branch, branch);
+	if (at == NOT_FOUND)
+		respond_not_found();
+	if (at != UNDECIDED)
+		restart_and_rejoin(url);
+	respond_not_found();
+	return status_now();
+}
+
+/* Only a command that was in flight can have committed the branch. */
+static void test_a_restart_does_not_commit_a_missing_xa_branch(void **state)
+{
+	static const char *const urls[] = { DB, "jdbc:postgresql://db/shop" };
+
+	for (size_t i = 0; i < ARRAY_LEN(urls); i++)
+		for (enum restart_point at = 0; at < RESTART_POINTS; at++) {
+			assert_int_equal(commit_missing_branch(urls[i], at),
+					 at == IN_FLIGHT ? GTX_COMMITTED
+							 : GTX_COMMIT_RETRYING);
+			(void)tear_down(state);
+			(void)set_up(state);
+		}
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -476,6 +535,7 @@ int main(void)
 		TEST(test_the_caller_waits_for_first_attempts_only),
 		TEST(test_the_caller_does_not_wait_for_an_absent_client),
 		TEST(test_an_aborted_response_fails_only_its_command),
+		TEST(test_a_restart_does_not_commit_a_missing_xa_branch),
 		TEST(test_the_longest_timeout_passes_without_a_heartbeat),
 		TEST(test_a_first_heartbeat_starts_the_heartbeat_timeout),
 	};

@@ -81,6 +81,12 @@ void gtx_await_decision(struct core *c, struct gtx *g)
 {
 	if (g->hooks->by_engine)
 		g->inquiry->job.stopped = gtx_is_frozen(g);
+	if (g->hooks->by_engine && inquiry_is_open(g)) {
+		/* Its next command is scheduled as after a pause. */
+		job_place(c, &g->inquiry->job, PLACE_STOPPED);
+		g->hooks->pause(c, g, gtx_is_frozen(g));
+		return;
+	}
 	if (inquiry_is_open(g))
 		job_queue(c, &g->inquiry->job);
 	else if (!g->in_doubt)

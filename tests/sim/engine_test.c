@@ -46,6 +46,7 @@ struct saga {
 	bool insists;    /* its machine goes forward after a time-out */
 	uint64_t runner; /* life of the process that is at it; 0: nobody */
 	uint64_t due;    /* then it ends */
+	uint64_t expiry; /* until then, its runner starts further steps */
 };
 
 struct call { /* a command on its way */
@@ -123,6 +124,7 @@ static enum branch_status undo(struct saga *s, bool timed_out)
 {
 	if (s->log == LOG_NONE || s->log == LOG_UNDONE)
 		return BRANCH_ROLLBACKED;
+	assert_false(s->runner && w.d->now_ms < s->expiry);
 	if (s->insists && timed_out)
 		return BRANCH_COMMIT_RETRYABLE;
 	if (s->runner && dice(2))
@@ -243,6 +245,7 @@ static void begin(struct saga *s)
 	if (bad_luck(10))
 		return;
 	s->log = LOG_RUNNING;
+	s->expiry = w.d->now_ms + TIMEOUT_MS;
 	s->insists = dice(3) == 0;
 	s->runner = w.processes[i].life;
 	s->due = w.d->now_ms + dice(12) * 1000;
@@ -276,10 +279,10 @@ static void misfortune(void)
 }
 
 /* An engine that refuses to go on with what is undone says no more than that, so
- * a person looks into its log. */
+ * a person looks into its log. During chaos, any saga may be rolled back. */
 static void operate(struct saga *s)
 {
-	if (s->log == LOG_UNDOING || s->log == LOG_UNDONE)
+	if (w.chaos || s->log == LOG_UNDOING || s->log == LOG_UNDONE)
 		desk_ask(w.d, (struct request){ .type = RQ_ROLLBACK,
 						.xid = s->xid,
 						.actor = BYTES("user eve"),
@@ -322,6 +325,8 @@ static void turn(void)
 	for (size_t i = 0; i < SAGAS && w.chaos; i++)
 		if (!w.sagas[i].number && bad_luck(2))
 			begin(&w.sagas[i]);
+		else if (w.sagas[i].number && bad_luck(1))
+			operate(&w.sagas[i]);
 	if (bad_luck(2))
 		misfortune();
 }

@@ -11,6 +11,9 @@
 #define DONE     "the saga engine reported success"
 #define UNDONE   "the saga engine reported a complete rollback"
 #define DOUBTFUL "the saga engine reported success, but may be compensating"
+#define RUNNING                                                                \
+	"; the engine may still be running and succeed, so this waits until "  \
+	"it fails or times out (if its process is gone, retry)"
 
 /* ---- being ---- */
 
@@ -56,6 +59,28 @@ static void engine_describe(const struct gtx *g, struct gtx_facts *f)
 	f->next = j->place == PLACE_FLIGHT ? NEXT_ANSWER : NEXT_ATTEMPT;
 }
 
+/*
+ * Only the timeout stops a running engine. Compensation before then would miss the
+ * steps that the engine goes on to run.
+ */
+static uint64_t until_timeout_ms(const struct core *c, const struct gtx *g)
+{
+	uint64_t age_ms = gtx_age_ms(g, c->now_ms);
+
+	return age_ms < g->timeout_ms ? g->timeout_ms - age_ms : 0;
+}
+
+static void engine_schedule(struct core *c, struct gtx *g)
+{
+	struct inquiry *e = g->inquiry;
+	uint64_t in_ms = until_timeout_ms(c, g);
+
+	if (e->way == GTX_ROLLBACKING && in_ms > 0)
+		job_due(c, &e->job, in_ms);
+	else
+		job_queue(c, &e->job);
+}
+
 static void engine_pause(struct core *c, struct gtx *g, bool paused)
 {
 	struct job *j = &g->inquiry->job;
@@ -66,7 +91,7 @@ static void engine_pause(struct core *c, struct gtx *g, bool paused)
 	}
 	job_go_on(j);
 	if (j->place == PLACE_STOPPED)
-		job_queue(c, j);
+		engine_schedule(c, g);
 }
 
 /* ---- which way ---- */
@@ -300,7 +325,10 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 	struct answer a = answer_about(rq, OK, g);
 	struct inquiry *e = g->inquiry;
 	struct bytes why = request_why(c, rq);
-	bool stuck = rq->type == RQ_OUTCOME && rq->outcome == way;
+	bool stuck = rq->type == RQ_OUTCOME && rq->outcome != GTX_COMMITTED;
+	bool running = rq->type == RQ_ROLLBACK && rq->actor.len > 0 &&
+		       e->way == GTX_BEGIN;
+	uint64_t in_ms = running ? until_timeout_ms(c, g) : 0;
 	struct ask *ask;
 	int rc;
 
@@ -308,6 +336,8 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 		why = stuck ? BYTES("the saga engine could not proceed")
 		      : rq->type == RQ_OUTCOME ? BYTES(DOUBTFUL)
 					       : BYTES("rollback requested");
+	if (running)
+		why = FX_LINE(&c->fx, why, BYTES(RUNNING));
 	rc = stage_way(c, e, way, why);
 	if (g->stopped.len == 0)
 		a.status = way;
@@ -316,7 +346,7 @@ static int take_way(struct core *c, struct gtx *g, const struct request *rq,
 	if (rc != OK)
 		return rc;
 	e->job.failures += stuck;
-	commit_way(c, e, way, stuck ? job_back_off(c, e->job.failures) : 0);
+	commit_way(c, e, way, stuck ? job_back_off(c, e->job.failures) : in_ms);
 	answer_commit(c, ask);
 	return OK;
 }
@@ -366,6 +396,11 @@ int handle_outcome(struct core *c, const struct request *rq)
 		return request_refuse(
 			c, rq, g, E_STATE,
 			"it is not a saga run by a service's own engine");
+	/* The engine has stopped, so a requested rollback proceeds. */
+	if (g->inquiry->way == GTX_ROLLBACKING &&
+	    (rq->outcome == GTX_COMMIT_RETRYING ||
+	     rq->outcome == GTX_ROLLBACK_RETRYING))
+		return take_way(c, g, rq, GTX_ROLLBACK_RETRYING);
 	switch (rq->outcome) {
 	case GTX_COMMITTED:
 		if (!g->inquiry->undoing)

@@ -434,7 +434,7 @@ static void test_an_operator_stops_it_and_gives_it_up(void **state)
 	assert_int_equal(operate(d, xid, RQ_STOP)->status, GTX_STOP_ROLLBACK);
 	restart(d);
 	desk_peer(d, 3, "shop", "a/rm1", WHO);
-	desk_pass(d, 3000);
+	desk_pass(d, 5000);
 	assert_int_equal(d->n_commands, 0);
 	assert_int_equal(desk_status(d, xid), GTX_STOP_ROLLBACK);
 	assert_int_equal(operate(d, xid, RQ_RETRY)->err, E_STATE);
@@ -449,6 +449,79 @@ static void test_an_operator_stops_it_and_gives_it_up(void **state)
 	assert_int_equal(d->archives[d->n_archives - 1].mark, END_GIVEN_UP);
 	desk_done(d, desk_command(d, 0), BRANCH_COMMITTED, "");
 	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
+}
+
+enum interruption { NONE, RESTART, PAUSE, INTERRUPTIONS };
+
+static struct bytes roll_back_running(struct desk *d, enum interruption by)
+{
+	struct bytes xid = begin(d);
+	size_t sent;
+
+	assert_int_equal(operate(d, xid, RQ_ROLLBACK)->status, GTX_ROLLBACKING);
+	if (by == RESTART) {
+		restart(d);
+		desk_peer(d, 3, "shop", "a/rm1", WHO);
+	} else if (by == PAUSE) {
+		assert_int_equal(operate(d, xid, RQ_STOP)->err, OK);
+		assert_int_equal(operate(d, xid, RQ_RESUME)->err, OK);
+	}
+	sent = d->n_commands;
+	desk_pass(d, 4000); /* a command in flight would be repeated */
+	assert_int_equal(d->n_commands, sent);
+	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKING);
+	return xid;
+}
+
+static void compensate(struct desk *d, struct bytes xid, const char *status)
+{
+	desk_done(d, told(d, COMMAND_ROLLBACK, status), BRANCH_ROLLBACKED, "");
+	assert_int_equal(desk_status(d, xid), GTX_ROLLBACKED);
+}
+
+static void test_a_rollback_waits_for_a_running_engine(void **state)
+{
+	static const enum gtx_status stuck[] = { GTX_COMMIT_RETRYING,
+						 GTX_ROLLBACK_RETRYING };
+	struct desk *d = *state;
+	struct bytes xid;
+
+	desk_peer(d, 3, "shop", "a/rm1", WHO);
+	for (enum interruption by = NONE; by < INTERRUPTIONS; by++) {
+		xid = roll_back_running(d, by);
+		desk_pass(d, 1000);
+		compensate(d, xid, "Rollbacking");
+
+		xid = roll_back_running(d, by);
+		assert_int_equal(operate(d, xid, RQ_RETRY)->err, OK);
+		compensate(d, xid, "Rollbacking");
+
+		for (size_t i = 0; i < ARRAY_LEN(stuck); i++) {
+			xid = roll_back_running(d, by);
+			assert_int_equal(says(d, xid, stuck[i]), OK);
+			desk_pass(d, 100);
+			compensate(d, xid, "RollbackRetrying");
+		}
+	}
+	xid = roll_back_running(d, NONE);
+	assert_int_equal(says(d, xid, GTX_COMMITTED), OK);
+	assert_int_equal(desk_status(d, xid), GTX_COMMITTED);
+}
+
+static void test_a_rollback_outlasts_a_failed_forward_attempt(void **state)
+{
+	struct desk *d = *state;
+	struct bytes xid = begin(d);
+
+	desk_peer(d, 3, "shop", "a/rm1", WHO);
+	assert_int_equal(says(d, xid, GTX_COMMIT_RETRYING), OK);
+	desk_pass(d, 100);
+	assert_int_equal(operate(d, xid, RQ_ROLLBACK)->err, OK);
+	assert_int_equal(says(d, xid, GTX_COMMIT_RETRYING), OK);
+	desk_done(d, told(d, COMMAND_COMMIT, "CommitRetrying"),
+		  BRANCH_COMMIT_RETRYABLE, "");
+	desk_pass(d, 400);
+	compensate(d, xid, "RollbackRetrying");
 }
 
 static void test_one_without_an_end_is_late(void **state)
@@ -491,6 +564,8 @@ int main(void)
 		TEST(test_rows_are_locked_until_its_end),
 		TEST(test_an_operator_stops_it_and_gives_it_up),
 		TEST(test_one_without_an_end_is_late),
+		TEST(test_a_rollback_waits_for_a_running_engine),
+		TEST(test_a_rollback_outlasts_a_failed_forward_attempt),
 #undef TEST
 	};
 

@@ -391,7 +391,7 @@ static int run_bulk_rows(void *ctx)
 		rc = run_through_engine(call, &run);
 		call->native = rc != OK && run.native;
 		if (rc != OK)
-			return rc;
+			return mysql_batch_ids_failed(call->at, &call->ids, rc);
 		(void)mywire_read_ok(buf_bytes(&call->c->last), &ok);
 		call->n_rows++;
 		call->n_matched += my_matched_rows(call->c->info, 0);

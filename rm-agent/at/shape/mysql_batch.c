@@ -81,14 +81,19 @@ static int read_id(struct treaty_at *at, uint64_t *id)
 	return OK;
 }
 
-static int set_id(struct treaty_at *at, uint64_t id)
+static int send_id(struct db *db, uint64_t id)
 {
 	char sql[48];
-	int rc;
 
 	(void)snprintf(sql, sizeof sql, "DO LAST_INSERT_ID(%llu)",
 		       (unsigned long long)id);
-	rc = db_command(at->db, sql);
+	return db_command(db, sql);
+}
+
+static int set_id(struct treaty_at *at, uint64_t id)
+{
+	int rc = send_id(at->db, id);
+
 	return rc == OK ? OK : at_fail_db(at, rc, "setting the insert id");
 }
 
@@ -140,6 +145,15 @@ int mysql_batch_ids_row(struct treaty_at *at, struct mysql_batch_ids *ids,
 	if (now == insert_id)
 		ids->first = now;
 	return rc == OK && ids->reads ? set_id(at, ids->before) : rc;
+}
+
+int mysql_batch_ids_failed(struct treaty_at *at,
+			   const struct mysql_batch_ids *ids, int rc)
+{
+	/* The row's error takes precedence over this statement's. */
+	if (ids->first && db_state(at->db) == DB_IN_TX)
+		(void)send_id(at->db, ids->first);
+	return rc;
 }
 
 int mysql_batch_ids_end(struct treaty_at *at, const struct mysql_batch_ids *ids)

@@ -137,5 +137,9 @@ MUST_CHECK int mysql_batch_ids_row(struct treaty_at *at,
 				   uint64_t insert_id);
 MUST_CHECK int mysql_batch_ids_end(struct treaty_at *at,
 				   const struct mysql_batch_ids *ids);
+/* Replaces mysql_batch_ids_end() after a row has failed with `rc`, and returns that. */
+MUST_CHECK int mysql_batch_ids_failed(struct treaty_at *at,
+				      const struct mysql_batch_ids *ids,
+				      int rc);
 
 #endif

@@ -445,7 +445,7 @@ static int run_each(void *ctx)
 		if (rc == OK)
 			rc = run_row(c);
 		if (rc != OK)
-			return rc;
+			return mysql_batch_ids_failed(c->at, &c->ids, rc);
 		all.affected += c->shape->said.affected;
 		all.warnings += c->shape->said.warnings;
 		if (!all.insert_id)

@@ -34,6 +34,12 @@ static void draw_local(struct draw *w, unsigned global, unsigned block)
 		if (draw_one_in(w, 4)) {
 			add(w, global, block, "SAVEPOINT s");
 			saved = true;
+		} else if (saved && w->c->dialect != DIALECT_SQLITE) {
+			/* Neither ends the transaction, nor replaces s. */
+			add(w, global, block,
+			    w->c->dialect == DIALECT_MYSQL
+				    ? "SET autocommit = 1"
+				    : "SAVEPOINT \"S\"");
 		}
 		add(w, global, block, draw_statement(w));
 		if (saved && draw_one_in(w, 3))

@@ -457,6 +457,9 @@ static int txn_savepoint(struct treaty_at *at, struct at_run *run,
 			at->local.open = true; /* SQLite begins by it */
 		return rc;
 	}
+	rc = local_resolve_savepoint(at, &name);
+	if (rc != OK)
+		return rc;
 	run->even_failed = txn->sort == SQL_TXN_ROLLBACK_TO;
 	audit_note_rollback(at);
 	rc = run_plain(at, run, "going back to a savepoint");
@@ -492,7 +495,8 @@ static int set_autocommit(struct treaty_at *at, struct at_run *run,
 	if (rc != OK)
 		return rc;
 	at->stale |= st->txn.together;
-	if (st->txn.autocommit && at->local.images)
+	/* The server commits only if the setting changes. */
+	if (st->txn.autocommit && at->local.images && !db_autocommit(at->db))
 		return local_finish(at, EXPLICIT_WAIT_MS, run, &c);
 	return run_plain(at, run, "setting autocommit");
 }

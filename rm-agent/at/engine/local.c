@@ -649,6 +649,73 @@ static size_t find_save(const struct treaty_at *at, struct bytes name)
 	return l->n_saves;
 }
 
+/* Asks MySQL whether two names that same_name() tells apart differ only in case and accents. */
+static int names_fold_alike(struct treaty_at *at, struct bytes a,
+			    struct bytes b, bool *alike)
+{
+	const struct bytes names[] = { a, b };
+	struct db_result r;
+	bool ascii = true;
+	struct buf sql;
+	int rc;
+
+	buf_init(&sql, &at->local.arena.as_mem);
+	for (size_t i = 0; i < ARRAY_LEN(names); i++)
+		for (size_t k = 0; k < names[i].len; k++)
+			ascii &= names[i].data[k] < 0x80;
+	*alike = false;
+	if (ascii)
+		return OK;
+	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+		buf_put_text(&sql, i ? "' = _utf8mb4 X'"
+				     : "SELECT 1 FROM DUAL WHERE _utf8mb4 X'");
+		for (size_t k = 0; k < names[i].len; k++)
+			buf_printf(&sql, "%02x", names[i].data[k]);
+	}
+	buf_put_text(&sql, "' COLLATE utf8mb4_general_ci LIMIT 1");
+	if (buf_error(&sql) != OK)
+		return at_fail(at, E_NOMEM, "out of memory");
+	rc = db_exec(at->db, &(struct db_stmt){ .sql = buf_bytes(&sql) },
+		     &at->local.arena, &r);
+	if (rc != OK)
+		return at_fail_db(at, rc, "comparing savepoint names");
+	*alike = r.n_rows > 0;
+	return OK;
+}
+
+int local_resolve_savepoint(struct treaty_at *at, struct bytes *name)
+{
+	const struct local *l = &at->local;
+	const char *newest = NULL;
+
+	if (at->dialect != DIALECT_MYSQL || db_state(at->db) == DB_FAILED)
+		return OK;
+	for (size_t i = l->n_saves; i > 0; i--) {
+		const struct savepoint *s = &l->saves[i - 1];
+		bool alike = same_name(at->dialect, s, *name);
+		int rc = OK;
+
+		if (alike && !newest)
+			return OK;
+		if (!alike)
+			rc = names_fold_alike(at, bytes_of(s->name), *name,
+					      &alike);
+		if (rc != OK)
+			return rc;
+		if (alike && newest &&
+		    !same_name(at->dialect, s, bytes_of(newest)))
+			return at_fail(
+				at, E_UNSUPPORTED,
+				"refused: the savepoints %s and %s differ only in case or accents; give them distinct names",
+				s->name, newest);
+		if (alike)
+			newest = s->name;
+	}
+	if (newest)
+		*name = bytes_of(newest);
+	return OK;
+}
+
 int local_savepoint(struct treaty_at *at, struct bytes name)
 {
 	struct local *l = &at->local;

@@ -146,6 +146,10 @@ MUST_CHECK int local_keep_keys(struct treaty_at *at, const struct lock_keys *k);
 /* ---- savepoints ---- */
 
 MUST_CHECK int local_savepoint(struct treaty_at *at, struct bytes name);
+/* MySQL also folds non-ASCII letters in names, by rules that depend on its version. Gives *name
+ * the spelling of the savepoint that it means; E_UNSUPPORTED if that is ambiguous. */
+MUST_CHECK int local_resolve_savepoint(struct treaty_at *at,
+				       struct bytes *name);
 /* The application has rolled back to it, or will. */
 void local_rolled_back_to(struct treaty_at *at, struct bytes name);
 /* Whether the savepoint may be the one that began SQLite's transaction. */

@@ -16,6 +16,7 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial, update_wrapper
 from urllib.parse import urlsplit
 
 from fixture import check, until
@@ -357,11 +358,37 @@ def a_bulk_execution_is_atomic():
             yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"),
                          [("x",), ("y",), ("z",)])
         yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
+
+    def failing(start: str, value: str, c: Client) -> Iterator[Result]:
+        c.run(start)
+        fails(c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({value}, ?)"),
+                     [("x",), ("y",), ("z",), ("too long",)]), 1406)
+        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
+        c.run("COMMIT")
     if admin.mariadb:
+        for start, value in ("BEGIN", "1"), ("COMMIT", "1"), ("COMMIT", "LAST_INSERT_ID()"):
+            as_direct(update_wrapper(partial(failing, start, value), failing), NEW)
         as_direct(children, NEW)
         as_direct(bulk, NEW)
         with rolled_back(c := Client(PROXIED)):
             fails(c.bulk(c.prepare("INSERT INTO t (n) VALUES (?)"), [(1,), (...,)]), REFUSED)
+
+
+def savepoints_keep_the_undo_record() -> None:
+    def work(steps: tuple[str, ...], c: Client) -> Iterator[Result]:
+        yield c.query("BEGIN")
+        for sql in steps:
+            yield c.query("UPDATE t SET n = n + 1")
+            yield c.query(sql)
+        yield c.query("COMMIT")
+    for steps in (("SAVEPOINT a", "SET autocommit = 1", "ROLLBACK TO A"),
+                  ("SAVEPOINT é", "SAVEPOINT é", "ROLLBACK TO É"),
+                  ("SAVEPOINT да", "SAVEPOINT не", "ROLLBACK TO да")):
+        as_direct(update_wrapper(partial(work, steps), work), NEW)
+    with rolled_back(c := Client(PROXIED)):
+        c.run("BEGIN", "SAVEPOINT e", "UPDATE t SET n = 0", "SAVEPOINT é")
+        fails(c.query("ROLLBACK TO e"), REFUSED, "distinct names")
+        c.run("COMMIT")
 
 
 def a_read_after_a_lock_is_current() -> None:
@@ -650,6 +677,7 @@ WITH_CAPABILITIES = [
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
+    savepoints_keep_the_undo_record,
     a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
     session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,

@@ -1,4 +1,5 @@
 #include "rm-agent/at/branch_sql.h"
+#include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
 #include <mysql.h>
@@ -448,6 +449,8 @@ static int begin_end(struct treaty_xa *xa, struct treaty_tx **tx)
 
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
+	if (handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	if (!state_is(xa, XA_ACTIVE))
 		return agent_fail(E_STATE, "no branch is open on this "
 					   "connection (treaty_xa_start)");
@@ -526,6 +529,8 @@ int treaty_xa_rollback(struct treaty_xa *xa)
 {
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
+	if (handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	if (!state_is(xa, XA_ACTIVE))
 		return agent_fail(E_STATE, "no branch is open on this "
 					   "connection");

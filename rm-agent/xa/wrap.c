@@ -1,3 +1,4 @@
+#include "rm-agent/handle.h"
 #include "rm-agent/xa/resource.h"
 
 #include "rm-agent/db/dsn.h"
@@ -167,7 +168,8 @@ void treaty_xa_close(struct treaty_xa *xa)
 	struct xa_resource *r;
 	bool open;
 
-	if (!xa)
+	/* A forked child shares the session, which remains the parent's. */
+	if (!xa || handle_check_fork(xa->r->t) != OK)
 		return;
 	r = xa->r;
 	pthread_mutex_lock(&r->lock);
@@ -222,5 +224,7 @@ int treaty_xa_recover(struct treaty_xa *xa)
 {
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
+	if (handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	return xa_recover_scan(xa->r);
 }

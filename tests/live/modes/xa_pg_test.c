@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -27,6 +28,32 @@ static void test_a_branch_is_committed_or_leaves_no_trace(void **state)
 	assert_memory_equal(treaty_xa_gid(w->xa), "1414681689_", 11);
 	xa_commits(w);
 	xa_both_leave_no_trace(w);
+}
+
+static void test_a_forked_child_cannot_end_the_parents_branch(void **state)
+{
+	struct xa_world *w = *state;
+	pid_t child;
+	int status;
+
+	xa_begin(w);
+	xa_work(w, XA_CHANGE);
+	child = fork();
+	assert_true(child >= 0);
+	if (child == 0) {
+		bool refused =
+			treaty_xa_end(w->xa) == TREATY_E_STATE &&
+			treaty_xa_end_one_phase(w->xa) == TREATY_E_STATE &&
+			treaty_xa_rollback(w->xa) == TREATY_E_STATE &&
+			treaty_xa_recover(w->xa) == TREATY_E_STATE;
+
+		treaty_xa_close(w->xa);
+		_exit(refused ? 0 : 1);
+	}
+	assert_int_equal(waitpid(child, &status, 0), child);
+	assert_int_equal(status, 0);
+	OKAY(treaty_xa_end(w->xa));
+	xa_commits(w);
 }
 
 static void test_misuse_is_refused_with_a_clear_error(void **state)
@@ -856,6 +883,7 @@ int main(void)
 		XA_OPEN(test_a_transaction_that_replaced_the_branch_is_not_prepared),
 		XA_OPEN(test_a_read_only_branch_made_writable_is_prepared),
 		XA_OPEN(test_a_write_to_a_foreign_table_is_not_committed_early),
+		XA_OPEN(test_a_forked_child_cannot_end_the_parents_branch),
 		XA_OPEN(test_P6_phase_two_does_not_need_the_programs_session),
 		XA_OPEN(test_P7_an_error_at_prepare_is_a_no_with_its_class),
 		XA_OPEN(test_P8_what_can_never_be_prepared_is_unsupported),

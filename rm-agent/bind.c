@@ -39,7 +39,7 @@ static void set_bound(struct treaty_tx *first)
 	(void)pthread_setspecific(key, first);
 }
 
-static struct treaty_tx *bound_find(const struct treaty *t)
+struct treaty_tx *bound_find(const struct treaty *t)
 {
 	struct treaty_tx *tx = bound;
 

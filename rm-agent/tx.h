@@ -70,5 +70,7 @@ void unbind_now(struct treaty_tx *tx);
 void unbind_for_good(struct treaty_tx *tx);
 /* E_STATE with a text if it is bound to another thread. */
 MUST_CHECK int bound_elsewhere(const struct treaty_tx *tx);
+/* The calling thread's transaction, even one inherited through fork(); or NULL. */
+struct treaty_tx *bound_find(const struct treaty *t);
 
 #endif

@@ -1,8 +1,11 @@
 #include "rm-agent/at/link.h"
 
+#include "rm-agent/tx.h"
+
+/* A forked child keeps the binding, so that check() refuses its writes. */
 static struct treaty_tx *current(void *ctx)
 {
-	return treaty_current(ctx);
+	return bound_find(ctx);
 }
 
 static uint64_t serial(void *ctx, const struct treaty_tx *tx)

@@ -7,6 +7,8 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 #include <treaty/at.h>
@@ -309,9 +311,33 @@ static int start_servers(void **state)
 	return servers_up(state);
 }
 
+static void test_a_forked_childs_write_does_not_escape(void **state)
+{
+	static struct world w;
+	struct treaty_tx *tx;
+	pid_t child;
+	int status;
+
+	(void)state;
+	world_open(&w);
+	OKAY(treaty_begin(w.t, "fork", 60000, &tx));
+	child = fork();
+	assert_true(child >= 0);
+	if (child == 0)
+		_exit(treaty_at_exec(w.at, TAKE, NULL, 0, NULL) !=
+		      TREATY_E_STATE);
+	assert_int_equal(waitpid(child, &status, 0), child);
+	OKAY(treaty_rollback(tx, NULL));
+	OKAY(treaty_release(tx));
+	want_arrived(&w, 0);
+	assert_int_equal(status, 0);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_forked_childs_write_does_not_escape),
 		cmocka_unit_test(test_each_mode_may_bring_a_deferred_begin),
 		cmocka_unit_test(test_four_modes_commit_together),
 		cmocka_unit_test(test_four_modes_roll_back_together),

@@ -5,12 +5,14 @@ package treaty
 // stops at the next one. docs/reference/saga-language.md has the calls.
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
+	"regexp"
 	"sync"
 	"time"
 )
@@ -286,7 +288,41 @@ func (f *Flow[T]) decode(what string, stored json.RawMessage, out any) error {
 	if json.Unmarshal(stored, out) != nil {
 		return f.stop(codeChanged(fmt.Sprintf("the stored value of %s does not fit the type %T", what, out)))
 	}
+	if roundsInteger(stored, out) {
+		return f.stop(codeChanged(fmt.Sprintf("the type %T rounds a large integer in %s, which needs int64 or json.Number instead of any", out, what)))
+	}
 	return nil
+}
+
+var (
+	longDigits  = regexp.MustCompile(`\d{16}`)
+	numberToken = regexp.MustCompile(`\d[\d.eE+-]*`)
+)
+
+// roundsInteger reports whether an interface in out holds a float64 that has lost
+// digits of an integer in stored.
+func roundsInteger(stored []byte, out any) bool {
+	if !longDigits.Match(stored) {
+		return false
+	}
+	exact := reflect.New(reflect.TypeOf(out).Elem()).Interface()
+	decoder := json.NewDecoder(bytes.NewReader(stored))
+	decoder.UseNumber()
+	got, err := json.Marshal(out)
+	if err != nil || decoder.Decode(exact) != nil {
+		return false
+	}
+	kept := map[string]bool{}
+	for _, number := range numberToken.FindAll(got, -1) {
+		kept[string(number)] = true
+	}
+	want, _ := json.Marshal(exact) // the same type as out
+	for _, number := range numberToken.FindAll(want, -1) {
+		if longDigits.Match(number) && !bytes.ContainsAny(number, ".eE") && !kept[string(number)] {
+			return true
+		}
+	}
+	return false
 }
 
 var errNoOutcome = errors.New("the step was compensated, or its result was purged")

@@ -42,3 +42,22 @@ func TestAResultThatJSONDropsIsRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestARoundedIntegerStopsTheReplay(t *testing.T) {
+	for _, c := range []struct {
+		stored string
+		out    any
+		want   error
+	}{
+		{`9007199254740993`, new(any), ErrPaused},
+		{`{"id":[1,-9007199254740993]}`, new(map[string]any), ErrPaused},
+		{`{"id":9007199254740993}`, new(struct{ ID any }), ErrPaused},
+		{`{"id":9007199254740993}`, new(struct{ ID int64 }), nil},
+		{`{"id":9007199254740993}`, new(struct{ Other any }), nil},
+		{`[9007199254740992,"9007199254740993",0.10000000000000001,1e20]`, new(any), nil},
+	} {
+		if err := new(Flow[any]).decode("a", []byte(c.stored), c.out); err != c.want {
+			t.Errorf("%s into %T: got %v", c.stored, c.out, err)
+		}
+	}
+}

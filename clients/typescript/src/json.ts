@@ -5,8 +5,11 @@ import { randomUUID } from 'node:crypto';
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g');
 
-export function stringifyJson(value: unknown): string {
-	const text = JSON.stringify(value, (_key, item: unknown) => (typeof item === 'bigint' ? `${MARK}${item}` : item));
+export function stringifyJson(value: unknown, check?: (item: unknown) => void): string {
+	const text = JSON.stringify(value, (_key, item: unknown) => {
+		check?.(item);
+		return typeof item === 'bigint' ? `${MARK}${item}` : item;
+	});
 	return text.replace(MARKED, '$1');
 }
 

@@ -76,6 +76,13 @@ const unsettled = () => new Promise<never>(() => undefined);
 const codeChanged = (why: string) => new CallError(`${why}; deploy code that can replay this run`, 500, 'CodeChanged');
 const refusalName = ({ code = '' }: RefusedError) => code || 'Refused';
 
+/** Rejects a value that the undo and the later steps would receive as `{}` or null. */
+function rejectLoss(item: unknown): void {
+	const isCollection = item instanceof Map || item instanceof Set;
+	if (isCollection || (typeof item === 'number' && !Number.isFinite(item)))
+		throw new TypeError("a step's result is stored as JSON, which cannot hold a Map, a Set, NaN or Infinity; convert the value");
+}
+
 async function storedOutcome<Connection>(tx: BarrierTransaction<Connection>): Promise<string> {
 	const stored = await tx.loadResult();
 	if (stored === undefined) throw new Error('the step was compensated, or its result was purged');
@@ -181,7 +188,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 		try {
 			return await this.barrier.transact(this.key, async (tx) => {
 				if ((await tx.enter()) !== 'run') return storedOutcome(tx);
-				const outcome = `{"result":${stringifyJson((await action(tx.connection)) ?? null)}}`;
+				const outcome = `{"result":${stringifyJson((await action(tx.connection)) ?? null, rejectLoss)}}`;
 				await tx.confirmIntact();
 				if (!(await tx.insertResult(outcome))) throw new Error('a concurrent attempt has refused this step');
 				return outcome;

@@ -168,15 +168,27 @@ func (l local[T]) reason(ctx context.Context, c *Call) (string, error) {
 
 // confirmIntact fails if the work has ignored an SQL error that ended the
 // transaction, such as a deadlock on MySQL. COMMIT would succeed and store nothing.
+// A rollback fence or a duplicate may have taken the row's place.
 func (l local[T]) confirmIntact(ctx context.Context, c *Call) error {
+	ownID := l.pending.rowID
 	if c.Op != "msg" { // a sender has no retry that could find its work done
 		l.pending.rowID = ""
+	}
+	hasID := ownID != "" && ownID != "0"
+	if hasID {
+		id, err := l.db.QueryString(ctx, l.tx, l.sql.id, c.XID, c.BranchID, c.Op)
+		if err != nil {
+			return fmt.Errorf("treaty: reading the barrier row of %s: %w (did the work ignore an SQL error?)", c.XID, err)
+		}
+		if id == ownID {
+			return nil
+		}
 	}
 	reason, err := l.reason(ctx, c)
 	if err != nil {
 		return fmt.Errorf("%w (did the work ignore an SQL error?)", err)
 	}
-	if reason != c.Op {
+	if reason != c.Op || hasID {
 		return fmt.Errorf("treaty: the local transaction of %s was rolled back in the middle of its work", c.XID)
 	}
 	return nil

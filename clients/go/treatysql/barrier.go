@@ -10,6 +10,9 @@ import (
 // NewBarrier returns the barrier of a participant whose data is in db.
 // db may come from [Open] or from [sql.Open].
 func NewBarrier(db *sql.DB, dialect treaty.Dialect) *treaty.Barrier[*sql.Tx] {
+	if dialect == treaty.MySQL {
+		return treaty.NewBarrier[*sql.Tx](&mysqlDatabase{database: database{db}}, dialect)
+	}
 	return treaty.NewBarrier[*sql.Tx](database{db}, dialect)
 }
 

@@ -147,8 +147,13 @@ export class BarrierTransaction<Connection> {
 
 	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */
 	async confirmIntact(): Promise<void> {
+		const { gid, branchId, op } = this.key;
+		const ownId = this.#rowId;
 		this.#rowId = undefined;
-		if ((await this.reason()) !== this.key.op) throw new Error(`the local transaction for ${this.key.gid} was rolled back`);
+		// A duplicate may have taken the row's place, with the same reason.
+		const hasId = Number(ownId) > 0;
+		if (hasId && String((await this.session.query(this.sql.selectId, [gid, branchId, op])).value) === ownId) return;
+		if ((await this.reason()) !== op || hasId) throw new Error(`the local transaction for ${gid} was rolled back`);
 	}
 
 	/** Rolls failed work back. A row that survives would make the retry succeed and the compensation run. */

@@ -215,3 +215,32 @@ func TestAGraphIsAValidDefinition(t *testing.T) {
 	state := must(newClient().StartSaga(background, treaty.Saga{Definition: graph, Input: object{"n": 1}, Deadline: time.Second}))
 	same(t, state.Existed, false)
 }
+
+func TestNoWriteSurvivesACaughtDeadlock(t *testing.T) {
+	for _, then := range []string{"return", "duplicate", "cancel"} {
+		t.Run(then, func(t *testing.T) {
+			barrier, db := newBarrier(t, "mysql")
+			request, cancel := context.WithCancel(background)
+			defer cancel()
+			handler := barrier.Handler(treaty.Participant[*sql.Tx]{
+				Action: func(ctx context.Context, tx *sql.Tx, _ *treaty.Call) (any, error) {
+					_, _ = tx.ExecContext(ctx, "BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END")
+					if then == "duplicate" {
+						same(t, serve(barrier.Handler(treaty.Participant[*sql.Tx]{Action: answer(2)}), "POST", "a", "action"), "200 2")
+					}
+					must(tx.ExecContext(ctx, "INSERT INTO items (id) VALUES (?)", barrier.Table))
+					if then == "cancel" {
+						cancel()
+					}
+					return 1, nil
+				},
+			})
+			response := httptest.NewRecorder()
+			handler.ServeHTTP(response, httptest.NewRequestWithContext(request, "POST", "/?trans_type=saga&branch_id=1&gid=a&op=action", nil))
+			same(t, response.Code, 500)
+			same(t, value(db, "SELECT count(*) FROM items WHERE id = '"+barrier.Table+"'"), "0")
+			same(t, value(db, "SELECT @@autocommit"), "1")
+			same(t, db.Stats().InUse, 0)
+		})
+	}
+}

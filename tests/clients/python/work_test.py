@@ -28,7 +28,7 @@ from django.views import View
 from fastapi import BackgroundTasks, Depends, FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi_shop import Database, Item, once, wallets
-from package_test import INSERT, Failure
+from package_test import INSERT, Failure, connect_mysql, query
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.orm import Session
 from steps import ENV, wsgi_server
@@ -729,3 +729,34 @@ class FailedHandler(Case):
         for autocommit in (False, True):
             asyncio.run(attempt(autocommit))
             self.assertEqual(self.rows(), {})
+
+    def test_no_write_survives_a_caught_deadlock(self) -> None:
+        def attempt(autocommit: bool, duplicate: bool) -> None:
+            gid = f"{self.prefix}{autocommit:d}{duplicate:d}"
+            pooled = connect_mysql()
+            self.addCleanup(pooled.close)
+            pooled.close = lambda: None
+            pooled.autocommit(autocommit)
+            barrier = treaty.DBAPIBarrier(lambda: pooled, "mysql")
+            barrier.create_table()
+            victim, other = treaty.Participant(barrier), treaty.Participant(treaty.DBAPIBarrier(connect_mysql, "mysql"))
+            other.on("try")(lambda _db, _call: None)
+
+            @victim.on("try")
+            def work(_db: object, _call: object) -> None:
+                with self.assertRaises(pooled.Error):
+                    pooled.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END")
+                if duplicate:
+                    statuses.append(other.handle("POST", query(gid, "try"), b"{}").status)
+                pooled.cursor().execute(INSERT, [gid])
+
+            statuses: list[int] = []
+            statuses.append(victim.handle("POST", query(gid, "try"), b"{}").status)
+            self.assertEqual(pooled.cursor().execute("SELECT id FROM items WHERE id = %s", [gid]), 0)
+            self.assertEqual(statuses, [200, 500] if duplicate else [500])
+            self.assertEqual(pooled.get_autocommit(), autocommit)
+
+        for autocommit in (False, True):
+            for duplicate in (False, True):
+                with self.subTest(autocommit=autocommit, duplicate=duplicate), self.assertLogs("treaty"):
+                    attempt(autocommit, duplicate)

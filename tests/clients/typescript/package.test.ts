@@ -192,6 +192,28 @@ await test('no write of a failed handler outlives its transaction', async () => 
 	assert.deepEqual([(await postgresql.query(select)).rows, (await mariadb.query(select))[0]], [[], []]);
 });
 
+await test("a deadlock's victim does not take its duplicate's row for its own", async () => {
+	const key = { transType: 'saga', gid: randomUUID(), branchId: '1', op: 'action' };
+	const barrier = Barrier.mysql(mariadb);
+	await assert.rejects(barrier.run(key, async (db) => {
+		await assert.rejects(db.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END"));
+		await barrier.run(key, () => undefined);
+		await db.query(insert(key.gid));
+	}), /was rolled back/);
+	assert.equal(await isStored('mysql', key.gid), false);
+});
+
+await test('a step does not commit with a result that JSON loses', async (t) => {
+	const body = JSON.stringify({ saga: 'lossy', version: 1, input: {}, journal: [], step: { kind: 'step', name: 'a' } });
+	for (const value of [new Map([[1, 2]]), new Set([1]), NaN, -Infinity, 1.5]) {
+		const gid = randomUUID();
+		const saga = defineSaga<pg.PoolClient>({ name: 'lossy' }, (run) => run.step('a', async (db) => [value, await db.query(insert(gid))]));
+		const url = await listen(t, saga.handler(Barrier.postgresql(postgresql), { onError: () => undefined }));
+		const response = await fetch(`${url}/?trans_type=saga&gid=${gid}&branch_id=1&op=action`, { method: 'POST', body });
+		assert.deepEqual([response.status, await isStored('postgresql', gid)], value === 1.5 ? [200, true] : [500, false]);
+	}
+});
+
 await test('a barrier replays a result until it is purged, and warns if it cannot store one', async () => {
 	const table = `barrier_${randomUUID().slice(0, 8)}`;
 	const barriers: [Barrier<unknown>, (sql: string) => Promise<unknown>, (sql: string) => Promise<unknown>][] = [

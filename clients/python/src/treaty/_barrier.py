@@ -301,13 +301,15 @@ class BaseBarrier(ABC, Generic[DB]):
                 raise _partial_error(row) from error
             raise
 
+    async def _has_id(self, db: DB, row: Row, row_id: int) -> bool:
+        return bool(await self._text(db, f"SELECT op FROM {self.table} {_BY_KEY} AND id = {row_id}", row[1:]))
+
     async def _mark_if_partial(self, attempt: Attempt) -> bool:
         """A row that survived its rollback would make the retry succeed and the compensation run."""
         row, survived = attempt.row, False
         try:
             async with self._begin() as db:
-                survived = bool(await self._text(
-                    db, f"SELECT op FROM {self.table} {_BY_KEY} AND id = {attempt.row_id}", row[1:]))
+                survived = await self._has_id(db, row, attempt.row_id)
                 if survived:
                     for own in _own_rows(row):
                         await self._query(db, f"DELETE FROM {self.table} {_BY_KEY}", own[1:])
@@ -342,12 +344,14 @@ class BaseBarrier(ABC, Generic[DB]):
 
     async def _confirm_intact(self, db: DB, attempt: Attempt) -> None:
         """The work may have caught an SQL error that ended the local transaction.
-        COMMIT would then succeed and store nothing, and a rollback fence may have
-        taken the row's place."""
-        row = attempt.row
+        COMMIT would then succeed and store nothing, and a rollback fence or a duplicate
+        may have taken the row's place."""
+        row, row_id = attempt.row, attempt.row_id
         if row.op != "msg":  # a sender has no retry that could find its work done
             attempt.row_id = 0
-        if await self._reason(db, row) != row.op:
+        if row_id and await self._has_id(db, row, row_id):
+            return
+        if await self._reason(db, row) != row.op or row_id:
             raise Error(f"the local transaction of {row.gid} was rolled back in the middle of"
                         " its work", xid=row.gid)
 
@@ -431,15 +435,25 @@ class DBAPIBarrier(Barrier[DB]):
     def transaction(self) -> Iterator[DB]:
         db: Any = self._connect()
         with closing(db):
+            # After a deadlock, MySQL in autocommit would commit each further statement.
+            suspend = self.dialect == "mysql" and (not hasattr(db, "get_autocommit") or db.get_autocommit())
+            if suspend:
+                self.execute(db, "SET @treaty_autocommit = @@autocommit, autocommit = 0", ())
+
+            def end(statement: str) -> None:
+                self.execute(db, statement, ())
+                if suspend:  # close() may return the connection to a pool
+                    self.execute(db, "SET autocommit = @treaty_autocommit", ())
+
             # PostgreSQL's drivers send BEGIN themselves, unless they are in autocommit.
             if self.dialect != "postgresql" or getattr(db, "autocommit", False):
                 self.execute(db, "BEGIN IMMEDIATE" if self.dialect == "sqlite" else "BEGIN", ())
             try:
                 yield db
-                self.execute(db, "COMMIT", ())
+                end("COMMIT")
             except BaseException:
                 with suppress(Exception):
-                    self.execute(db, "ROLLBACK", ())
+                    end("ROLLBACK")
                 raise
 
     def execute(self, db: Any, sql: str, values: Sequence[str]) -> Result:

@@ -1,0 +1,75 @@
+package treatysql
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync"
+	"time"
+
+	"treaty.invalid/treaty"
+)
+
+const restoreTimeout = 5 * time.Second
+
+// mysqlDatabase suspends autocommit during each transaction. Otherwise MySQL would
+// commit every statement that follows a deadlock, and the retry would repeat it.
+type mysqlDatabase struct {
+	database
+	conns sync.Map // *sql.Tx to *sql.Conn
+}
+
+// Begin skips stale connections, as [sql.DB.BeginTx] does.
+func (d *mysqlDatabase) Begin(ctx context.Context) (*sql.Tx, error) {
+	for retries := d.db.Stats().Idle + 2; ; retries-- {
+		tx, err := d.begin(ctx)
+		if retries == 0 || !errors.Is(err, driver.ErrBadConn) {
+			return tx, err
+		}
+	}
+}
+
+func (d *mysqlDatabase) begin(ctx context.Context) (tx *sql.Tx, err error) {
+	conn, err := d.db.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err = conn.ExecContext(ctx, "SET @treaty_autocommit = @@autocommit, autocommit = 0"); err == nil {
+		tx, err = conn.BeginTx(ctx, nil)
+	}
+	if err != nil {
+		discard(conn)
+		return nil, err
+	}
+	d.conns.Store(tx, conn)
+	return tx, nil
+}
+
+func (d *mysqlDatabase) Commit(_ context.Context, tx *sql.Tx) error   { return d.end(tx, tx.Commit) }
+func (d *mysqlDatabase) Rollback(_ context.Context, tx *sql.Tx) error { return d.end(tx, tx.Rollback) }
+
+func (d *mysqlDatabase) end(tx *sql.Tx, finish func() error) error {
+	err := finish()
+	if held, ok := d.conns.LoadAndDelete(tx); ok {
+		// After an error the transaction may still be open, and restoring autocommit would commit it.
+		if conn := held.(*sql.Conn); err == nil && restoreAutocommit(conn) == nil {
+			conn.Close()
+		} else {
+			discard(conn)
+		}
+	}
+	return err
+}
+
+func restoreAutocommit(conn *sql.Conn) error {
+	ctx, cancel := context.WithTimeout(treaty.Outside(context.Background()), restoreTimeout)
+	defer cancel()
+	_, err := conn.ExecContext(ctx, "SET autocommit = @treaty_autocommit")
+	return err
+}
+
+// discard closes the connection instead of returning it to the pool.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+}

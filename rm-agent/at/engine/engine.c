@@ -421,6 +421,15 @@ static int txn_commit(struct treaty_at *at, struct at_run *run)
 		"a statement of the local transaction failed; it is rolled back, not committed");
 }
 
+/* On SQLite, an interrupted ROLLBACK leaves the transaction open. */
+static void reset_after_rollback(struct treaty_at *at)
+{
+	if (at->dialect == DIALECT_SQLITE && db_state(at->db) == DB_IN_TX)
+		local_abandon(at);
+	else
+		local_reset(at);
+}
+
 /* The application's own words, so that it hears what the database says of them;
  * then the layer below is told, which knows more of a failed transaction than
  * the client library. */
@@ -436,7 +445,7 @@ static int txn_rollback(struct treaty_at *at, struct at_run *run)
 		rc = OK;
 	if (at->local.sealed)
 		local_unseal(at);
-	local_reset(at);
+	reset_after_rollback(at);
 	return rc;
 }
 
@@ -1047,6 +1056,6 @@ int at_rollback(struct treaty_at *at)
 
 	at_error_clear(at);
 	rc = db_rollback(at->db);
-	local_reset(at);
+	reset_after_rollback(at);
 	return rc == OK ? OK : at_fail_db(at, rc, "rolling back");
 }

@@ -77,6 +77,9 @@ void local_abandon(struct treaty_at *at)
 			 LOG_S("resource", treaty_at_resource(at)),
 			 LOG_S("error", db_error(at->db)->message));
 	local_reset(at);
+	/* SQLite can interrupt a ROLLBACK. The remaining changes have no images. */
+	if (at->dialect == DIALECT_SQLITE && db_state(at->db) == DB_IN_TX)
+		at->local.open = at->local.failed = at->local.stand_in = true;
 }
 
 void local_fail_on_server(struct treaty_at *at)
@@ -433,9 +436,10 @@ static int undo_stmts(struct treaty_at *at, struct db_stmt **out, size_t *n)
 	return rc == OK ? guard_stmt(at, *out, n) : rc;
 }
 
+static const char *const insert[] = { "INSERT", NULL };
+
 static int undo_failed(struct treaty_at *at, const struct db_stmt *stmt, int rc)
 {
-	static const char *const insert[] = { "INSERT", NULL };
 	struct bytes xid = at->local.record.xid;
 	int home;
 
@@ -464,6 +468,11 @@ static int run_stmts(struct treaty_at *at, const struct db_stmt *stmts,
 
 		if (rc != OK)
 			return undo_failed(at, &stmts[i], rc);
+		if (at->dialect == DIALECT_SQLITE && i == 0 &&
+		    r.affected == 0 && glance_starts(stmts[i].sql, insert))
+			return at_fail(
+				at, E_UNSUPPORTED,
+				"refused: SQLite ignored the INSERT of the undo record; let the authorizer allow writes to the undo table");
 	}
 	return OK;
 }
@@ -472,6 +481,11 @@ int local_unknown(struct treaty_at *at)
 {
 	struct bytes xid = at->local.record.xid;
 
+	if (at->dialect == DIALECT_SQLITE &&
+	    db_error(at->db)->class == DB_CANCELLED)
+		return at_fail(
+			at, E_UNKNOWN,
+			"the local COMMIT was interrupted and may have taken effect; roll back the global transaction");
 	if (!at->local.images)
 		return at_fail(at, E_UNKNOWN,
 			       "the connection was lost while committing: it "
@@ -490,7 +504,17 @@ static int commit_own(struct treaty_at *at, const struct db_stmt *stmts,
 {
 	uint64_t since_ms = clock_ms();
 	size_t failed = n;
-	int rc = db_commit_after(at->db, stmts, n, &at->local.arena, &failed);
+	int rc;
+
+	if (at->dialect == DIALECT_SQLITE) {
+		rc = run_stmts(at, stmts, n);
+		if (rc != OK)
+			return rc;
+		rc = db_commit(at->db);
+	} else {
+		rc = db_commit_after(at->db, stmts, n, &at->local.arena,
+				     &failed);
+	}
 
 	/* SQLite: a reader is in the way; it is soon gone. Each try may take as
 	 * long as the application's busy timeout. */

@@ -134,6 +134,8 @@ int protect_try_write(struct work *w)
 		return rc;
 	rc = w->st->n_withs ? with_write(w, write_one) : write_one(w);
 	if (rc == OK)
+		rc = sqlite_guard_hidden_columns(w, first_item);
+	if (rc == OK)
 		rc = orphans_check(w, first_item);
 	return audit_note_write(w, first_item, rc);
 }
@@ -206,6 +208,10 @@ static int write_in_tx(struct work *w)
 	} while (rc == E_AGAIN && !w->ran);
 	if (rc != OK && w->ran && !w->failed)
 		rc = take_back(w, rc, confined);
+	/* SQLite keeps a write that is interrupted after its last instruction. */
+	if (at->dialect == DIALECT_SQLITE && w->failed &&
+	    w->class == DB_CANCELLED && db_state(at->db) == DB_IN_TX)
+		at->local.failed = true;
 	/* The database may have rolled back everything: a deadlock. */
 	if (confined && db_state(at->db) == DB_IN_TX &&
 	    db_release(at->db, "treaty_write") != OK)
@@ -323,9 +329,15 @@ static int begin_own(struct treaty_at *at)
 		return OK;
 	}
 	rc = db_begin(at->db);
-	if (rc == OK)
+	if (rc == OK) {
 		at->local.synced = true;
-	return rc == OK ? OK : at_fail_db(at, rc, "beginning");
+		return OK;
+	}
+	rc = at_fail_db(at, rc, "beginning");
+	/* An interrupted BEGIN may have taken effect. */
+	if (db_error(at->db)->class == DB_CANCELLED)
+		local_abandon(at);
+	return rc;
 }
 
 /* SQLite: the write lock is ours, so nobody can come to hold a row before the

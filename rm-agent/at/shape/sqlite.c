@@ -427,6 +427,13 @@ static int next_step(struct lite_run *s, sqlite3_stmt *stmt)
 	int code = sqlite3_step(stmt);
 	int end = s && code == SQLITE_DONE ? finish(s) : SQLITE_OK;
 
+	/* A write failed between its rows: end the transaction that Treaty began for it. */
+	if (s && s->unfinished && code != SQLITE_ROW) {
+		(void)sqlite3_reset(stmt);
+		s->unfinished = false;
+		local_abandon(s->at);
+		tell(sqlite3_db_handle(stmt), code, sqlite3_errstr(code));
+	}
 	return end == SQLITE_OK ? code : end;
 }
 

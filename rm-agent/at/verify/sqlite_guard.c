@@ -88,3 +88,61 @@ int sqlite_guard_temporary(struct work *w)
 		"refused: the write to the temporary table %.*s reaches a permanent table; move the trigger's work into the application, or pass the table to treaty_at_trust_table()",
 		(int)t->name.len, (const char *)t->name.data);
 }
+
+static bool is_expression(struct bytes name)
+{
+	return name.len > 2 && memcmp(name.data, "(\"", 2) == 0;
+}
+
+/* A hidden column compiles to the expression NULL, and SQLite names an expression by its
+ * text. Under short_column_names = OFF it names all columns so, including the key. */
+static int check_visible(struct work *w, const struct table *t,
+			 struct bytes column)
+{
+	const struct bytes key = t->columns[t->key[0]].name;
+	char *sql = sqlite3_mprintf(
+		"SELECT (\"%.*w\"), (\"%.*w\") FROM main.\"%.*w\" LIMIT 0",
+		(int)column.len, column.data, (int)key.len, key.data,
+		(int)t->name.len, t->name.data);
+	const struct db_stmt stmt = { .sql = bytes_of(sql), .keep = true };
+	struct db_result r;
+	int rc;
+
+	if (!sql)
+		return at_fail(w->at, E_NOMEM, "out of memory");
+	rc = db_exec(w->at->db, &stmt, w->arena, &r);
+	sqlite3_free(sql);
+	if (rc != OK)
+		return at_fail_db(w->at, rc, "checking for hidden columns");
+	if (!is_expression(r.columns[0].name) ||
+	    is_expression(r.columns[1].name))
+		return OK;
+	return at_fail(
+		w->at, E_UNSUPPORTED,
+		"refused: the authorizer hides %.*s.%.*s, so a rollback could not restore it; allow reading the column",
+		(int)t->name.len, (const char *)t->name.data, (int)column.len,
+		(const char *)column.data);
+}
+
+int sqlite_guard_hidden_columns(struct work *w, size_t first_item)
+{
+	struct record *record = &w->at->local.record;
+	int rc = OK;
+
+	if (w->at->dialect != DIALECT_SQLITE || !w->tx)
+		return OK;
+	for (size_t i = first_item; rc == OK && i < record->n_items; i++) {
+		const struct record_item *item = &record->items[i];
+		const struct table *t = item->before.table;
+
+		if (item->before.n_rows == 0)
+			continue;
+		for (size_t c = 0; rc == OK && c < t->n_columns; c++)
+			if (item->before.rows[0].values[c].type == VALUE_NULL &&
+			    !t->columns[c].generated)
+				rc = check_visible(w, t, t->columns[c].name);
+	}
+	if (rc != OK)
+		record_truncate(record, first_item);
+	return rc;
+}

@@ -348,10 +348,13 @@ static int lite_command(struct db *db, const char *sql)
 	return rc;
 }
 
-/* A sync that failed may still have reached the disk. */
+/* A sync that failed may still have reached the disk. A progress handler can
+ * replace the result of a finished COMMIT with SQLITE_INTERRUPT. */
 static bool lite_unclear(struct db *db)
 {
-	return (db->error.native & 0xff) == SQLITE_IOERR;
+	return (db->error.native & 0xff) == SQLITE_IOERR ||
+	       (db->error.class == DB_CANCELLED &&
+		sqlite3_get_autocommit(lite_of(db)->conn));
 }
 
 static int lite_commit(struct db *db)

@@ -812,11 +812,13 @@ static void test_sqlite_continues_after_a_busy_commit(void **state)
 static void test_sqlite_writes_first_inside_a_query(void **state)
 {
 	struct treaty_tx *tx;
+	/* The agent's first purge would compete for the file's write lock. */
+	const struct treaty_at_options options = { .no_thread = true };
 	sqlite3_stmt *query;
 	struct at_world w;
 
 	(void)state;
-	world_open_on(&w, 2, NULL);
+	world_open_on(&w, 2, &options);
 	tx = at_desk_begin(&w.desk);
 	query = start_query(db_sqlite(w.hand));
 	world_exec(&w, "UPDATE t SET n = 1", OK);
@@ -824,6 +826,117 @@ static void test_sqlite_writes_first_inside_a_query(void **state)
 	assert_int_equal(world_sum(&w), 2);
 	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
 	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+struct interrupter {
+	int calls_left;
+	bool persistent;
+};
+
+static int interrupt_when_due(void *ctx)
+{
+	struct interrupter *i = ctx;
+
+	i->calls_left--;
+	return i->calls_left == 0 || (i->persistent && i->calls_left < 0);
+}
+
+/* Returns false if the script ended before the interrupt was due. */
+static bool run_interrupted(struct at_world *w, const char *sql,
+			    struct interrupter i)
+{
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+	sqlite3 *db = db_sqlite(w->hand);
+
+	sqlite3_progress_handler(db, 1, interrupt_when_due, &i);
+	(void)treaty_sqlite3_exec(db, sql, NULL, NULL, NULL);
+	sqlite3_progress_handler(db, 0, NULL, NULL);
+	if (!i.persistent && !strstr(sql, "BEGIN"))
+		assert_true(sqlite3_get_autocommit(db));
+	(void)treaty_sqlite3_exec(db, "COMMIT", NULL, NULL, NULL);
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	assert_int_equal(world_sum(w), 30);
+	return i.calls_left <= 0;
+}
+
+static void test_sqlite_is_interrupted_at_every_instruction(void **state)
+{
+	static const char *const scripts[] = {
+		"UPDATE t SET n = 1 WHERE id = 1",
+		"BEGIN; UPDATE t SET n = 1 WHERE id = 1; COMMIT",
+		"BEGIN; DELETE FROM t WHERE id = 1; ROLLBACK",
+		"DELETE FROM t WHERE id = 1 RETURNING n",
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	for (size_t s = 0; s < ARRAY_LEN(scripts); s++)
+		for (int persistent = 0; persistent <= 1; persistent++) {
+			struct interrupter i = { 1, persistent };
+
+			/* An uninterrupted run caches the table's definition. */
+			(void)run_interrupted(&w, scripts[s],
+					      (struct interrupter){ 0 });
+			while (run_interrupted(&w, scripts[s], i))
+				i.calls_left++;
+			assert_true(i.calls_left > 10);
+		}
+	world_close(&w);
+}
+
+/* Ignores reads of the column, and inserts into the table, that has the given name. */
+static int ignore_name(void *name, int action, const char *table,
+		       const char *column, const char *schema,
+		       const char *trigger)
+{
+	(void)schema;
+	(void)trigger;
+	if ((action == SQLITE_READ && strcmp(column, name) == 0) ||
+	    (action == SQLITE_INSERT && strcmp(table, name) == 0))
+		return SQLITE_IGNORE;
+	return SQLITE_OK;
+}
+
+static void test_sqlite_authorizer_ignores(void **state)
+{
+	static struct {
+		char name[16];
+		const char *sql;
+		int code;
+	} cases[] = {
+		{ "nothing", "DELETE FROM card", SQLITE_OK },
+		{ "pin", "DELETE FROM card", SQLITE_AUTH },
+		{ "pin", "UPDATE card SET pin = 0", SQLITE_AUTH },
+		{ "pin", "BEGIN; REPLACE INTO card VALUES (1, 0, 0)",
+		  SQLITE_AUTH },
+		{ "pin",
+		  "INSERT INTO card (id) VALUES (1) ON CONFLICT (id) DO UPDATE SET pin = 0",
+		  SQLITE_AUTH },
+		{ "undo_log", "DELETE FROM card", SQLITE_AUTH },
+		{ "undo_log", "BEGIN; DELETE FROM card; COMMIT", SQLITE_AUTH },
+		{ "pin", "UPDATE card SET note = 0", SQLITE_AUTH },
+	};
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	world_sql(&w, "CREATE TABLE card (id INTEGER PRIMARY KEY, pin, note)");
+	world_sql(&w, "INSERT INTO card VALUES (1, 42, NULL)");
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+		sqlite3 *db = db_sqlite(w.hand);
+
+		sqlite3_set_authorizer(db, ignore_name, cases[i].name);
+		assert_int_equal(
+			treaty_sqlite3_exec(db, cases[i].sql, NULL, NULL, NULL),
+			cases[i].code);
+		sqlite3_set_authorizer(db, NULL, NULL);
+		(void)treaty_sqlite3_exec(db, "COMMIT", NULL, NULL, NULL);
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		expect(&w, "SELECT pin FROM card WHERE note IS NULL", "42\n");
+	}
 	world_close(&w);
 }
 
@@ -887,6 +1000,9 @@ int main(void)
 		cmocka_unit_test(test_quoted_savepoints_differ_in_case),
 		cmocka_unit_test(test_sqlite_continues_after_a_busy_commit),
 		cmocka_unit_test(test_sqlite_writes_first_inside_a_query),
+		cmocka_unit_test(
+			test_sqlite_is_interrupted_at_every_instruction),
+		cmocka_unit_test(test_sqlite_authorizer_ignores),
 		cmocka_unit_test(test_equal_numbers_in_a_key_of_type_any),
 	};
 

@@ -255,7 +255,8 @@ void seata_command_on_reply(struct client *c, const struct seata_frame *f,
  * They then delete every old row, including the undo records of a rollback that waits
  * for an operator. That rollback would find nothing and report success. So no purge is
  * sent while such a transaction exists, for any database, because one database can have
- * several URLs.
+ * several URLs. Nor is one sent during a hold: the records of transactions that the
+ * restored store lacks are all that an operator has to repair them with.
  */
 
 struct purged_resource {
@@ -328,7 +329,8 @@ void seata_purge_undo_logs(struct seata *d)
 	if (listener_now(&d->base) < d->purge_due_ms)
 		return;
 	d->purge_due_ms = listener_now(&d->base) + DAY_MS;
-	if (old_undo_records_needed(d))
+	if (core_hold(d->base.port->core(d->base.port->ctx)).on ||
+	    old_undo_records_needed(d))
 		return;
 	arena_reset(&d->base.arena);
 	for (struct map_node *n = map_next(&d->base.connections, NULL); n;

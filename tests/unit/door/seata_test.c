@@ -544,6 +544,32 @@ static void test_undo_records_stay_while_a_rollback_needs_them(void **state)
 			 SEATA_DELETE_UNDO_LOG);
 }
 
+static void test_undo_records_stay_during_a_hold(void **state)
+{
+	const struct request release = { .type = RQ_END_HOLD,
+					 .actor = BYTES("alice"),
+					 .reason = BYTES("repaired") };
+
+	(void)state;
+	w.desk->start.hold_wall_ms = 1;
+	assert_int_equal(desk_crash(w.desk), OK);
+	seata_world_join(&w, "shop", DB);
+	for (int day = 0; day < 2; day++) {
+		seata_ping(&w.tm);
+		seata_ping(&w.rm);
+		w.desk->now_ms += day ? 86400000 : 180000;
+		assert_silent(&w.rm);
+	}
+	assert_int_equal(desk_reply(w.desk, desk_ask(w.desk, release))->err,
+			 OK);
+	desk_clear(w.desk);
+	seata_ping(&w.tm);
+	seata_ping(&w.rm);
+	w.desk->now_ms += 86400000;
+	assert_int_equal(seata_world_hear(&w, &w.rm).m.type,
+			 SEATA_DELETE_UNDO_LOG);
+}
+
 /* ---- XA branches that the database does not know ---- */
 
 /* Answer what it is told for so long with this status; false if it is told again
@@ -917,6 +943,7 @@ int main(void)
 		T(test_resources_grow),
 		T(test_old_undo_records_are_deleted_each_day),
 		T(test_undo_records_stay_while_a_rollback_needs_them),
+		T(test_undo_records_stay_during_a_hold),
 		T(test_a_branch_that_was_never_prepared_is_rolled_back),
 		T(test_a_branch_that_may_be_prepared_yet_is_waited_for),
 		T(test_a_commit_of_nobody_is_not_taken_for_ours),

@@ -122,7 +122,7 @@ static struct bytes variable(struct parser *p, bool *global)
 		return (struct bytes){ NULL, 0 };
 	if (name.data[0] == '@')
 		name = (struct bytes){ name.data + 2, name.len - 2 };
-	else if (name.data[0] == '`' && name.len > 2)
+	if (name.len > 2 && memchr("`\"", name.data[0], 2))
 		name = (struct bytes){ name.data + 1, name.len - 2 };
 	for (size_t i = 0; i < ARRAY_LEN(scopes); i++) {
 		size_t n = bytes_of(scopes[i]).len;
@@ -156,9 +156,10 @@ static bool set_autocommit(struct parser *p, const struct sql_expr *value)
 
 	p->st->kind = SQL_TXN;
 	p->st->txn.sort = SQL_TXN_AUTOCOMMIT;
+	p->st->txn.to_default = same(text, "default");
 	p->st->txn.autocommit = same(text, "1") || same(text, "on") ||
 				same(text, "true") || same(text, "'on'") ||
-				same(text, "default");
+				p->st->txn.to_default;
 	if (!p->st->txn.autocommit && !same(text, "0") && !same(text, "off") &&
 	    !same(text, "false") && !same(text, "'off'"))
 		parse_refuse(
@@ -268,16 +269,21 @@ static bool set_mysql(struct parser *p)
 			     "own");
 		return skip_rest(p);
 	}
-	if (is_word(p, W_PASSWORD) || is_word(p, W_DEFAULT)) {
-		p->st->kind = SQL_DDL;
-		parse_refuse(
-			p,
-			"accounts cannot be changed in a global transaction: change them outside of it");
-		return skip_rest(p);
+	if (is_word(p, W_ROLE) && !(token_ahead(p, 1)->kind == T_OP)) {
+		/* A comma precedes another role on MySQL, another setting on MariaDB. */
+		if (!p->options->mariadb || token_ahead(p, 2)->kind != T_COMMA)
+			return skip_rest(p);
+		p->pos += 3;
+		n++;
 	}
-	if (is_word(p, W_ROLE) && !(token_ahead(p, 1)->kind == T_OP))
-		return skip_rest(p);
 	do {
+		if (is_word(p, W_PASSWORD) || is_word(p, W_DEFAULT)) {
+			p->st->kind = SQL_DDL;
+			parse_refuse(
+				p,
+				"accounts cannot be changed in a global transaction: change them outside of it");
+			return skip_rest(p);
+		}
 		if (!(at_charset(p) ? set_charset(p)
 				    : set_variable(p, &autocommits)))
 			return false;

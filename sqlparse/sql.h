@@ -309,6 +309,7 @@ struct sql_txn {
 	struct sql_name savepoint;
 	struct sql_span options; /* what follows BEGIN, SET TRANSACTION, ... */
 	bool autocommit;         /* the new value */
+	bool to_default;         /* SET autocommit = DEFAULT */
 	bool chain;              /* AND CHAIN (refused) */
 	bool read_only;          /* READ ONLY was asked for */
 	bool together;           /* autocommit is set with other things */

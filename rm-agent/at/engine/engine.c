@@ -445,7 +445,13 @@ static int txn_rollback(struct treaty_at *at, struct at_run *run)
 		rc = OK;
 	if (at->local.sealed)
 		local_unseal(at);
-	reset_after_rollback(at);
+	/* The server rejected it: the changes must not outlive their images. */
+	if (rc != OK && at->dialect == DIALECT_MYSQL &&
+	    db_state(at->db) == DB_IN_TX &&
+	    (at->local.images || at->local.failed))
+		local_fail(at);
+	else
+		reset_after_rollback(at);
 	return rc;
 }
 
@@ -495,17 +501,36 @@ static int txn_release(struct treaty_at *at, struct at_run *run,
 	return rc;
 }
 
+static int read_default_autocommit(struct treaty_at *at, bool *on)
+{
+	const struct db_stmt stmt = {
+		.sql = BYTES(
+			"SELECT 1 FROM DUAL WHERE @@global.autocommit LIMIT 1")
+	};
+	struct db_result r;
+	int rc = db_exec(at->db, &stmt, &at->local.arena, &r);
+
+	if (rc != OK)
+		return at_fail_db(at, rc, "reading the default of autocommit");
+	*on = r.n_rows > 0;
+	return OK;
+}
+
 static int set_autocommit(struct treaty_at *at, struct at_run *run,
 			  const struct sql_statement *st)
 {
 	struct agent_conflict c = { 0 };
 	int rc = check_setting(at, st);
+	/* The server commits only if the setting changes. */
+	bool commits = st->txn.autocommit && at->local.images &&
+		       !db_autocommit(at->db);
 
+	if (rc == OK && commits && st->txn.to_default)
+		rc = read_default_autocommit(at, &commits);
 	if (rc != OK)
 		return rc;
 	at->stale |= st->txn.together;
-	/* The server commits only if the setting changes. */
-	if (st->txn.autocommit && at->local.images && !db_autocommit(at->db))
+	if (commits)
 		return local_finish(at, EXPLICIT_WAIT_MS, run, &c);
 	return run_plain(at, run, "setting autocommit");
 }

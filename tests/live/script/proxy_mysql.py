@@ -391,6 +391,36 @@ def savepoints_keep_the_undo_record() -> None:
         c.run("COMMIT")
 
 
+def no_setting_commits_without_the_undo_record() -> None:
+    def work(setting: str, c: Client) -> Iterator[Result]:
+        for sql in ("SET autocommit = 0", "SET sql_mode = ANSI_QUOTES", "UPDATE t SET n = n + 1",
+                    "SAVEPOINT a", f"SET {setting}", "ROLLBACK TO a", "COMMIT"):
+            yield c.query(sql)
+    for setting in "@@`autocommit` = 1", '"autocommit" = 1', "autocommit = DEFAULT":
+        as_direct(update_wrapper(partial(work, setting), work), NEW)
+    with rolled_back(c := Client(PROXIED)):
+        c.run("SET autocommit = 0", "UPDATE t SET n = 0", "SAVEPOINT a")
+        fails(c.query("SET @a = 1, PASSWORD = PASSWORD('treaty')"), REFUSED, "accounts")
+        if admin.mariadb:
+            fails(c.query("SET ROLE NONE, autocommit = 1"), REFUSED, "set it alone")
+            c.run("SET ROLE NONE, @a = 1")
+        admin.run("SET GLOBAL autocommit = 0")
+        c.run("SET autocommit = DEFAULT")
+        admin.run("SET GLOBAL autocommit = 1")
+        c.run("ROLLBACK TO a", "COMMIT")
+
+
+def a_rejected_rollback_commits_nothing() -> None:
+    for begin in "BEGIN", "SET autocommit = 0":
+        with rolled_back(c := Client(PROXIED)):
+            c.run(begin, "UPDATE t SET n = 0")
+            fails(c.query("; ROLLBACK"), 1064)
+            fails(c.query("COMMIT"), REFUSED, "rolled back")
+            c.run(begin, "UPDATE t SET n = 1")
+            fails(c.query("; ROLLBACK"), 1064)
+            c.run("ROLLBACK", "UPDATE t SET n = 2", "COMMIT")
+
+
 def a_read_after_a_lock_is_current() -> None:
     admin.run("CREATE TABLE payment (id int AUTO_INCREMENT PRIMARY KEY)",
               "CREATE VIEW first_id AS SELECT (SELECT count(*) + 1 FROM other.t) id")
@@ -677,7 +707,8 @@ WITH_CAPABILITIES = [
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
-    savepoints_keep_the_undo_record,
+    savepoints_keep_the_undo_record, no_setting_commits_without_the_undo_record,
+    a_rejected_rollback_commits_nothing,
     a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
     session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,

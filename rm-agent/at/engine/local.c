@@ -622,7 +622,11 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		changes_restore(at, mark);
 		if (rc == E_UNKNOWN) {
 			local_end_pending(at, PENDING_FAILED);
-			local_reset(at);
+			/* MySQL may have rejected the COMMIT and kept the transaction. */
+			if (db_state(at->db) == DB_IN_TX)
+				local_abandon(at);
+			else
+				local_reset(at);
 			return rc;
 		}
 	}

@@ -332,6 +332,27 @@ static void test_what_is_discarded_does_not_break_a_transaction(void **state)
 	world_close(&w);
 }
 
+static void test_a_rejected_rollback_commits_nothing(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+	char *changed;
+
+	(void)state;
+	world_open(&w, servers.mariadb, NULL);
+	world_sql(&w, my_table);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "BEGIN", OK);
+	world_exec(&w, "UPDATE odd SET n = 99", OK);
+	world_exec(&w, "; ROLLBACK", E_INVALID);
+	world_exec(&w, "COMMIT", E_STATE);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	changed = world_look(&w, "SELECT n FROM odd WHERE n = 99");
+	assert_string_equal(changed, "");
+	free(changed);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -343,6 +364,7 @@ int main(void)
 		cmocka_unit_test(
 			test_the_unnamed_statement_stays_the_applications),
 		cmocka_unit_test(test_a_name_prepared_anew_is_noticed),
+		cmocka_unit_test(test_a_rejected_rollback_commits_nothing),
 		cmocka_unit_test(
 			test_what_is_discarded_does_not_break_a_transaction),
 	};

@@ -421,6 +421,15 @@ def a_rejected_rollback_commits_nothing() -> None:
             c.run("ROLLBACK", "UPDATE t SET n = 2", "COMMIT")
 
 
+def a_rejected_commit_leaves_no_open_transaction() -> None:
+    for commit in "; COMMIT", "; SET autocommit = 1":
+        with rolled_back(c := Client(PROXIED)):
+            c.run("SET autocommit = 0", "UPDATE t SET n = 0", "SAVEPOINT a")
+            fails(c.query(commit), REFUSED, "roll back the global")
+            fails(c.query("ROLLBACK TO a"), 1305)
+            c.run("COMMIT")
+
+
 def a_read_after_a_lock_is_current() -> None:
     admin.run("CREATE TABLE payment (id int AUTO_INCREMENT PRIMARY KEY)",
               "CREATE VIEW first_id AS SELECT (SELECT count(*) + 1 FROM other.t) id")
@@ -708,7 +717,7 @@ WITH_CAPABILITIES = [
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
     savepoints_keep_the_undo_record, no_setting_commits_without_the_undo_record,
-    a_rejected_rollback_commits_nothing,
+    a_rejected_rollback_commits_nothing, a_rejected_commit_leaves_no_open_transaction,
     a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,
     session_state_is_the_applications, a_read_after_a_lock_is_current,
     nothing_reaches_the_server_unjudged, once_lasts_for_one_local_transaction,

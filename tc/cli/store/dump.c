@@ -26,6 +26,7 @@ struct dump {
 	struct arena work;
 	uint64_t number; /* of the only transaction that is asked for; 0: all */
 	uint64_t seen;
+	bool write_failed; /* cli_flush() has reported it */
 };
 
 static void open_line(struct dump *x, const char *is)
@@ -41,8 +42,10 @@ static int close_line(struct dump *x)
 	json_end(&x->j);
 	buf_put_char(&x->o.cli->out, '\n');
 	progress_at(&x->bar, ++x->seen);
-	if (x->o.cli->out.len > 65536 && cli_flush(x->o.cli) != EXIT_OK)
+	if (x->o.cli->out.len > 65536 && cli_flush(x->o.cli) != EXIT_OK) {
+		x->write_failed = true;
 		return E_IO;
+	}
 	return buf_error(&x->o.cli->out);
 }
 
@@ -372,9 +375,8 @@ static int dump(struct dump *x)
 		rc = store_reader_audits(x->o.reader, dump_audit, x);
 	progress_end(&x->bar);
 	arena_fini(&x->work);
-	if (rc == E_IO && buf_error(&x->o.cli->out) == OK &&
-	    store_reader_error(x->o.reader)[0] == '\0')
-		return EXIT_FAILED; /* writing; it was said */
+	if (x->write_failed)
+		return EXIT_FAILED;
 	if (rc != OK)
 		return offline_complain(&x->o, rc);
 	if (!whole)

@@ -94,6 +94,15 @@ check("one transaction", rows and all(r.get("gtx", r.get("id")) == number
                                       for r in rows), one)
 check("wrong xid", w.treaty("store", "dump", w.data, "--xid", "x").returncode
       == 2)
+# A large dump fails while the store is being read, a small one at the end.
+check("the dump exceeds the output buffer", len(text) > 65536, len(text))
+for only in [], ["--xid", hung]:
+    with open("/dev/full", "wb") as full:
+        done = subprocess.run([w.program, "store", "dump", w.data, *only],
+                              stdout=full, stderr=subprocess.PIPE, text=True,
+                              env=w.environment(), timeout=90, check=False)
+    check("a full disk is the only error", done.returncode == 1 and
+          done.stderr == "treaty: cannot write the output\n", done)
 
 # ---- compact ----
 

@@ -206,3 +206,22 @@ test('who has to choose a password is asked for it wherever that shows', async (
 	await get('stats').catch(() => {});
 	assert.equal(session.get()?.must_change, true);
 });
+
+test('a change whose reply is lost has an unknown outcome', async () => {
+	const replies: [() => Promise<Response>, string, string][] = [
+		[() => Promise.reject(new TypeError('connection reset')), 'outcome_unknown', 'offline'],
+		[() => Promise.resolve(new Response('Gateway Timeout', { status: 504 })), 'outcome_unknown', 'http'],
+		[() => Promise.resolve(new Response('{"status":')), 'outcome_unknown', 'console'],
+		[() => Promise.resolve(new Response('{"code":"changed"}', { status: 409 })), 'changed', 'changed'],
+	];
+	const codeOf = (reply: Promise<unknown>): Promise<string> => reply.then(() => 'ok', (e) => asProblem(e).code);
+	for (const [reply, ofChange, ofOthers] of replies) {
+		globalThis.fetch = reply;
+		for (const path of ['transactions/1/rollback', 'jobs/1/start', 'me/password', 'users/login'])
+			assert.equal(await codeOf(send('POST', path)), ofChange, path);
+		assert.equal(await codeOf(send('DELETE', 'tokens/1')), ofChange);
+		for (const path of ['jobs?dry_run=1', 'login', 'login/oidc/callback', 'logout'])
+			assert.equal(await codeOf(send('POST', path)), ofOthers, path);
+		assert.equal(await codeOf(get('stats')), ofOthers);
+	}
+});

@@ -106,7 +106,7 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
 	return parseJson(await ask(path, { signal })) as T;
 }
 
-export async function send<T>(method: 'POST' | 'DELETE', path: string, body?: unknown): Promise<T> {
+async function request<T>(method: 'POST' | 'DELETE', path: string, body?: unknown): Promise<T> {
 	const text = await ask(path, {
 		method,
 		headers: {
@@ -116,6 +116,19 @@ export async function send<T>(method: 'POST' | 'DELETE', path: string, body?: un
 		body: method === 'POST' ? writeJson(body ?? {}) : undefined,
 	});
 	return (text ? parseJson(text) : null) as T;
+}
+
+/* Without a response from the coordinator itself, a change may have been applied, so its
+ * outcome is unknown. Dry runs and logins are safe to repeat, and keep their error. */
+export async function send<T>(method: 'POST' | 'DELETE', path: string, body?: unknown): Promise<T> {
+	try {
+		return await request<T>(method, path, body);
+	} catch (e) {
+		const { status, code, detail } = asProblem(e);
+		const lost = status === 0 || code === 'http';
+		const repeatable = /^log(in|out)\b|[?&]dry_run=1/.test(path);
+		throw lost && !repeatable ? new Problem(status, 'outcome_unknown', detail) : e;
+	}
 }
 
 /* "a/b" with each part escaped; undefined and empty parameters are left out. */

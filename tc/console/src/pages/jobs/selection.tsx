@@ -74,11 +74,9 @@ function ReplyCell({ row, action, reply, applied }: { row: Row; action: string; 
 				{applied && FORCED_ENDS[action] && <small class="below urgent">{t(FORCED_ENDS[action])}</small>}
 			</td>
 		);
-	// Without a response from the coordinator itself, the action may have been applied.
-	const unknown = applied && (reply.status === 0 || reply.code === 'http');
 	return (
 		<td class="wrap">
-			<span class="urgent">{unknown ? t('problem.outcome_unknown') : sentence(reply)}</span>
+			<span class="urgent">{sentence(reply)}</span>
 			<small class="below quiet">{said(reply.detail)}</small>
 		</td>
 	);

@@ -185,13 +185,28 @@ static void put_dirty(struct buf *out, const struct plan *p,
 	buf_put_char(out, '}');
 }
 
-static size_t count_dirty(const struct plan *p)
+static bool is_unresolved(const struct subject *s)
+{
+	return s->verdict == VERDICT_DIRTY;
+}
+
+/* An incomplete resolution writes nothing, and the next one replaces it. The difference
+ * therefore lists the rows that it covered, too. */
+static bool is_listed(const struct subject *s)
+{
+	return is_unresolved(s) ||
+	       (s->reason &&
+		(s->verdict == VERDICT_REPAIR || s->verdict == VERDICT_SET));
+}
+
+static size_t count_rows(const struct plan *p,
+			 bool (*matches)(const struct subject *))
 {
 	size_t n = 0;
 
 	for (size_t i = 0; i < p->record->n_tables; i++)
 		for (size_t k = 0; k < p->tables[i].n; k++)
-			n += p->tables[i].subjects[k]->verdict == VERDICT_DIRTY;
+			n += matches(p->tables[i].subjects[k]);
 	return n;
 }
 
@@ -212,7 +227,7 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 		for (size_t k = 0; k < p->tables[i].n; k++) {
 			const struct subject *s = p->tables[i].subjects[k];
 
-			if (s->verdict != VERDICT_DIRTY)
+			if (!is_listed(s))
 				continue;
 			if (shown == SHOWN_MAX) {
 				unlisted = hash_u64(unlisted, state_hash(p, s));
@@ -284,11 +299,11 @@ int plan_check(struct plan *p, struct buf *difference)
 
 	if (p->state != PLAN_READ)
 		return E_STATE;
-	n = count_dirty(p);
+	n = count_rows(p, is_unresolved);
 	if (n == 0)
 		return begin_writing(p);
 	if (difference) {
-		put_difference(difference, p, n);
+		put_difference(difference, p, count_rows(p, is_listed));
 		if (buf_error(difference) != OK)
 			return buf_error(difference);
 	}

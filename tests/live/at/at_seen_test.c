@@ -156,6 +156,11 @@ static void test_a_row_that_became_dirty_later_was_not_meant(void **state)
 			 1);
 	expect_rows(&w, "2|99\n");
 	assert_non_null(strstr(w.desk.detail, "\"now\":\"absent\""));
+	/* The new difference is complete, so a resolution of its rows succeeds. */
+	assert_int_equal(at_desk_again(&w.desk, tx, RESOLVE_USE_UNDO,
+				       seen_rows(&w, "undo")),
+			 0);
+	expect_rows(&w, "1|10\n2|20\n");
 	world_close(&w);
 }
 

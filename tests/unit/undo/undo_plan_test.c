@@ -876,7 +876,7 @@ static void test_a_decision_about_another_sight_does_not_count(void **state)
 				 "\"choice\":\"undo\",\"seen\":\"absent\"}]}"),
 			 OK);
 	assert_int_equal(check(f), E_DIRTY);
-	says(f, "\"dirty\":\"1\"");
+	says(f, "\"dirty\":\"2\""); /* the next resolution needs both */
 	says(f, "changed again");
 }
 

@@ -239,6 +239,8 @@ const DIRTY = {
 test('a decision names the rows that were seen', () => {
 	const d = differenceOf(DIRTY as never)!;
 	assert.equal(keyText(d.rows[0]), 'id = 1');
+	const truncated = differenceOf({ ...DIRTY, dirty: '300' } as never)!;
+	for (const way of ['use_undo', 'keep_current'] as const) assert.deepEqual(resolution(way, truncated, {}), { resolution: way });
 	assert.deepEqual(resolution('use_undo', d, {}), {
 		resolution: 'use_undo',
 		rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f' }],

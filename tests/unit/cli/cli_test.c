@@ -9,7 +9,7 @@
 /* ---- the world ---- */
 
 static const char difference[] =
-	"{\"dirty\":2,\"rows\":[{\"table\":\"stock\",\"key\":{\"id\":\"1\","
+	"{\"dirty\":\"2\",\"rows\":[{\"table\":\"stock\",\"key\":{\"id\":\"1\","
 	"\"shop\":\"b\\u001b[2Jx\"},\"before\":\"present\","
 	"\"after\":\"present\",\"now\":\"present\",\"columns\":["
 	"{\"name\":\"amount\",\"type\":\"int\",\"before\":\"10\","
@@ -195,7 +195,7 @@ static void test_json_is_passed_through(void **state)
 	EXPECT_IN(t.out, "{\"transactions\":[{\"xid\":\"10.0.0.1:8091:10\"");
 	EXPECT_IN(t.out, "],\"next\":\"10\",\"cut_short\":false}\n");
 	EXPECT(0, "--json tx show 11");
-	EXPECT_IN(t.out, "\"detail\":{\"dirty\":2");
+	EXPECT_IN(t.out, "\"detail\":{\"dirty\":\"2\"");
 	EXPECT(3, "tx show 77 --json");
 	EXPECT_IN(t.out, "\"code\":\"transaction_not_found\"");
 	EXPECT(0, "status --json");

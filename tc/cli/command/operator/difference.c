@@ -172,12 +172,19 @@ static void print_unknown(struct cli *c, const cJSON *detail)
 	cJSON_free(text);
 }
 
+uint64_t difference_count(const cJSON *detail)
+{
+	const char *text = cJSON_GetStringValue(json_member(detail, "dirty"));
+
+	return text ? strtoull(text, NULL, 10) : json_count(detail, "dirty");
+}
+
 bool can_give_back(const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows"), *row;
 
 	if (!cJSON_IsArray(rows) || cJSON_GetArraySize(rows) == 0 ||
-	    json_count(detail, "dirty") > (uint64_t)cJSON_GetArraySize(rows))
+	    difference_count(detail) > (uint64_t)cJSON_GetArraySize(rows))
 		return false;
 	cJSON_ArrayForEach(row, rows)
 	{
@@ -204,14 +211,14 @@ bool can_give_back_columns(const cJSON *detail)
 		cJSON_ArrayForEach(value, values) computed |=
 			!cJSON_IsFalse(value);
 	}
-	return computed && json_count(detail, "dirty") <=
-				   (uint64_t)cJSON_GetArraySize(rows);
+	return computed &&
+	       difference_count(detail) <= (uint64_t)cJSON_GetArraySize(rows);
 }
 
 void print_difference(struct cli *c, const cJSON *detail)
 {
 	const cJSON *rows = json_member(detail, "rows"), *row;
-	uint64_t shown = 0, dirty = json_count(detail, "dirty");
+	uint64_t shown = 0, dirty = difference_count(detail);
 
 	if (!cJSON_IsArray(rows)) {
 		print_unknown(c, detail);

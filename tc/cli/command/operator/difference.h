@@ -15,6 +15,9 @@ bool can_give_back(const cJSON *detail);
 /* --give-back with a column list can revert at least one column. */
 bool can_give_back_columns(const cJSON *detail);
 
+/* The number of dirty rows, including unlisted ones. Agents send it as a string. */
+uint64_t difference_count(const cJSON *detail);
+
 /* A value as undo/json.h writes it, NULL for none; the members of a row's key. */
 void difference_cell(struct table *t, const cJSON *value);
 void difference_cell_key(struct table *t, const cJSON *key);

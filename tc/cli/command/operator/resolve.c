@@ -84,7 +84,7 @@ static void note_rows(struct resolve *o, const cJSON *branch)
 	struct json j;
 
 	if (!cJSON_IsArray(rows) || cJSON_GetArraySize(rows) == 0 ||
-	    json_count(detail, "dirty") > (uint64_t)cJSON_GetArraySize(rows))
+	    difference_count(detail) > (uint64_t)cJSON_GetArraySize(rows))
 		return;
 	cJSON_ArrayForEach(
 		row, rows) for (size_t i = 0; i < ARRAY_LEN(members);
@@ -107,6 +107,10 @@ static int refuse_back(const struct resolve *o, const cJSON *detail)
 	struct buf why;
 
 	buf_init(&why, &o->cli->arena.as_mem);
+	if (difference_count(detail) > (uint64_t)cJSON_GetArraySize(rows))
+		buf_put_text(
+			&why,
+			"; there are more dirty rows than can be listed, so use --values");
 	cJSON_ArrayForEach(row, rows)
 	{
 		if (json_string(row, "back_why").len == 0)

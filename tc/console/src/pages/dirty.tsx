@@ -246,7 +246,8 @@ export function resolution(way: Way, difference: Difference, edits: Edits, picks
 	}
 	if (way === 'values') return { resolution: way, values: valuesOf(difference, edits) };
 	const seen = difference.rows.filter((row) => row.seen);
-	if (seen.length !== difference.rows.length) return { resolution: way };
+	// A resolution that names only some of the dirty rows would leave the whole branch dirty.
+	if (seen.length < Math.max(difference.rows.length, difference.dirty)) return { resolution: way };
 	return {
 		resolution: way,
 		rows: seen.map((row) => ({ table: row.table, key: row.key, seen: row.seen! })),

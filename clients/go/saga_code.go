@@ -136,6 +136,7 @@ type Flow[T any] struct {
 	busy     bool
 	result   json.RawMessage // of request.Step
 	ended    bool
+	returned bool // the function returned before any step ended the pass
 	response []byte
 	failure  error
 }
@@ -257,10 +258,14 @@ func (f *Flow[T]) reach(plan sagaPlan) *journalEntry {
 	}
 	f.position++
 	switch {
+	case f.returned:
+		logf(f.barrier.ErrorLog, "treaty: saga %s: step %q never runs, because the function has returned; start no step in a goroutine",
+			f.call.XID, plan.Name)
 	case f.ended:
 	case f.busy:
 		f.failure = errors.New("steps run one at a time: start none in a goroutine or inside an action")
 	case entry == nil:
+		f.returned = plan.Kind == "done"
 		plan.Version = f.request.Version
 		f.response, f.failure = json.Marshal(object{"result": f.result, "next": plan})
 	case entry.Kind != plan.Kind || entry.Name != plan.Name:

@@ -95,6 +95,8 @@ class Pass<Connection> implements SagaRun<Connection> {
 	#position = 0;
 	#busy = false;
 	#ended = false;
+	/** The function returned before any step ended the pass. */
+	#returned = false;
 	#result: unknown;
 
 	constructor(
@@ -104,6 +106,7 @@ class Pass<Connection> implements SagaRun<Connection> {
 		readonly version: number,
 		private readonly respond: (json: string) => void,
 		private readonly fail: (error: unknown) => void,
+		private readonly report: (error: unknown) => void,
 	) {
 		this.xid = key.gid;
 		this.#entries = request.step ? [...request.journal, request.step] : request.journal;
@@ -155,7 +158,9 @@ class Pass<Connection> implements SagaRun<Connection> {
 
 	/** Returns the plan's entry, unless the pass has ended. Past the last entry, the plan is the response. */
 	reach(plan: Entry): Entry | undefined {
+		if (this.#returned) this.report(new Error(`saga ${this.xid}: step "${plan.name}" never runs, because the function has returned; await each step`));
 		if (this.#ended) return undefined;
+		this.#returned = plan.kind === 'done';
 		const entry = this.#entries[this.#position++];
 		if (this.#busy) {
 			this.fail(new Error('steps run one at a time: await each one'));
@@ -267,7 +272,7 @@ export function defineSaga<Connection, Input = unknown>(
 				if (request.saga !== name || began > version)
 					throw codeChanged(`the run is "${request.saga}" version ${began}, but this URL serves "${name}" version ${version}`);
 				return new Promise((respond, fail) => {
-					const pass = new Pass(barrier, key, request, began, respond, fail);
+					const pass = new Pass(barrier, key, request, began, respond, fail, options.onError ?? console.error);
 					outside(() => run(pass, request.input as Input)).catch((error: unknown) => pass.stop(error));
 				});
 			}),

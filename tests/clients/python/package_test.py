@@ -168,6 +168,17 @@ class Sagas(Case):
             self.assertEqual(self.refuse(OutOfStock("none left")), (500, "RefusalSubclass"))
         self.assertEqual(self.refuse(treaty.Refused("none left", code="SoldOut")), (409, "SoldOut"))
 
+    def test_a_step_after_the_return_is_logged(self) -> None:
+        barrier = treaty.DBAPIBarrier(partial(sqlite3.connect, ENV["SQLITE_PATH"]), "sqlite")
+        runs = []
+        order = treaty.saga(name="order")(lambda saga, _: runs.append(saga))
+        call = {"saga": "order", "version": 1, "input": {}, "journal": []}
+        with self.assertNoLogs("treaty"):
+            order.endpoint(barrier).handle("POST", query(self.prefix, "action"), json.dumps(call).encode())
+        with self.assertLogs("treaty") as logs, self.assertRaisesRegex(BaseException, "^$"):
+            runs[0].step("ship", mock.Mock())
+        self.assertIn('step "ship" never runs', logs.output[0])
+
     def test_an_integer_code_is_sent_as_text(self) -> None:
         self.assertEqual(self.refuse(treaty.Refused("declined", code=402)), (409, "402"))
 

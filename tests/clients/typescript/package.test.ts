@@ -203,6 +203,21 @@ await test("a deadlock's victim does not take its duplicate's row for its own", 
 	assert.equal(await isStored('mysql', key.gid), false);
 });
 
+await test('a step after the return of its saga is reported', async (t) => {
+	const errors: unknown[] = [];
+	let late = (): unknown => undefined;
+	const saga = defineSaga({ name: 'late' }, (run) => {
+		late = () => run.step('ship', () => 1);
+		return Promise.resolve();
+	});
+	const url = await listen(t, saga.handler(Barrier.postgresql(postgresql), { onError: (error) => errors.push(error) }));
+	const body = JSON.stringify({ saga: 'late', version: 1, input: {}, journal: [] });
+	await fetch(`${url}/?trans_type=saga&gid=a&branch_id=1&op=action`, { method: 'POST', body });
+	assert.equal(errors.length, 0);
+	late();
+	assert.match(String(errors[0]), /saga a: step "ship" never runs/);
+});
+
 await test('a step does not commit with a result that JSON loses', async (t) => {
 	const body = JSON.stringify({ saga: 'lossy', version: 1, input: {}, journal: [], step: { kind: 'step', name: 'a' } });
 	for (const value of [new Map([[1, 2]]), new Set([1]), NaN, -Infinity, 1.5]) {

@@ -56,6 +56,7 @@ class _Pass:
         self.entries: list[Json] = self.request["journal"] + ([self.current] if self.current else [])
         self.position = 0
         self.busy = False
+        self.returned = False  # the function returned before any step ended the pass
         self.result: Any = None
         self.end: Response | Exception | None = None
 
@@ -72,8 +73,12 @@ class _Pass:
 
     def reach(self, plan: Json) -> Json:
         """Returns the plan's entry. Past the last entry, the plan is the response."""
+        if self.returned:
+            log.error('saga %s: step "%s" never runs, because the function has returned; await each step',
+                      self.row.gid, plan["name"])
         if self.end is not None:
             raise _Stop
+        self.returned = plan["kind"] == "done"
         if self.busy:
             self.stop(Error("steps run one at a time: await each one, and start none inside an action"))
         if self.position == len(self.entries):

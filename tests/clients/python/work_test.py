@@ -92,6 +92,32 @@ class Case(package_test.Case):
 
 
 class UnfinishedWork(Case):
+    def test_a_nested_block_in_a_task_commits_whole_or_not_at_all(self) -> None:
+        async def transfer(resume: asyncio.Event) -> None:
+            async with treaty.aio.transaction("inner"):
+                self.write("debit")
+                await resume.wait()
+                self.write("credit")
+
+        async def order(resumes: bool) -> None:
+            resume = asyncio.Event()
+            async with treaty.aio.transaction("outer") as tx:
+                xids.append(tx.xid)
+                task = asyncio.create_task(transfer(resume))
+                await asyncio.sleep(0)
+                if resumes:
+                    asyncio.get_running_loop().call_later(0.05, resume.set)
+            self.assertTrue(task.done())
+
+        xids: list[str] = []
+        with (mock.patch("treaty._client.IN_FLIGHT_WAIT", 0.01),
+              self.assertRaisesRegex(treaty.RolledBack, "nested block is still in flight")):
+            asyncio.run(order(resumes=False))
+        self.assertEqual((outcome(xids[0]), self.rows()), ("Rollbacked", {}))
+        with mock.patch("treaty._client.IN_FLIGHT_WAIT", LIMIT_S):
+            asyncio.run(order(resumes=True))
+        self.assertEqual(self.rows(), {"debit": 0, "credit": 0})
+
     def test_djangos_manual_transaction(self):
         transaction.set_autocommit(False)
         self.addCleanup(transaction.set_autocommit, True)
@@ -252,6 +278,27 @@ class UnfinishedWork(Case):
 
 
 class LostContext(Case):
+    def test_a_forked_worker_warns_unless_it_is_bound(self) -> None:
+        program = """if True:
+            import multiprocessing, sys, treaty.psycopg
+            def read():
+                with treaty.psycopg.Connection.connect(sys.argv[1]) as db:
+                    db.execute("SELECT 1")
+            def bound(xid):
+                with treaty.bind(xid):
+                    read()
+            for block in treaty.outside(), treaty.transaction("test"):
+                with block:
+                    for task in (read, ()), (bound, (treaty.current_xid(),)):
+                        with multiprocessing.get_context("fork").Pool(1) as pool:
+                            pool.apply(*task)
+                        print("done", file=sys.stderr)
+        """
+        done = subprocess.run([sys.executable, "-c", program, ENV["POSTGRESQL_PROXY_URL"]],
+                              capture_output=True, text=True, check=True, timeout=LIMIT_S)
+        self.assertEqual(["was forked" in part for part in done.stderr.split("done\n")[:-1]],
+                         [True, False, True, False])
+
     def test_a_worker_is_refused_unless_it_is_bound(self):
         async def in_executor(function):
             await asyncio.get_running_loop().run_in_executor(None, function)
@@ -415,6 +462,11 @@ class LostContext(Case):
 
 
 class Outcomes(Case):
+    def test_a_callback_that_cannot_be_awaited_is_logged(self) -> None:
+        with self.assertLogs("treaty") as logs, treaty.transaction("test"):
+            treaty.after_commit(lambda: asyncio.sleep(0))
+        self.assertIn("needs an open `async with` block", logs.output[0])
+
     def test_callbacks_follow_the_decision(self):
         seen = []
 

@@ -14,7 +14,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AbstractContextManager, asynccontextmanager, suppress
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, Concatenate, Generic, ParamSpec, TypedDict, TypeVar, Unpack
@@ -273,8 +273,10 @@ class AsyncClient:
         """
         outer = current_binding()
         if outer.xid and not new:
-            async with self._join(outer, outer.xid):
-                yield Transaction(outer.xid, outer)
+            # A callee's block is exempt, because it may span its streamed response.
+            with outer.in_flight("a nested block") if outer.outcome else nullcontext():
+                async with self._join(outer, outer.xid):
+                    yield Transaction(outer.xid, outer)
             return
         xid = await self.begin(name, timeout=timeout, ordered=ordered, business_key=business_key)
         outcome = Outcome(xid, is_async=not isinstance(self._io, BlockingIO))

@@ -28,6 +28,7 @@ MISSING = "this route runs only in a global transaction, but the header TX-XID i
 # No quote, backslash or placeholder, because an xid is written into SQL.
 _XID = re.compile(r"[A-Za-z0-9._:\[\]-]{1,108}:[1-9][0-9]{0,18}")
 _NEEDS_AIO = "decorate an `async def` function with treaty.aio.transaction()"
+_NEEDS_ASYNC_BLOCK = "an `async def` callback needs an open `async with` block"
 _NEEDS_MIDDLEWARE = ("a block that spans the yield of a FastAPI dependency or stream needs"
                      " treaty.asgi.Middleware; add that to the application")
 
@@ -44,7 +45,7 @@ class Outcome:
         if not callable(callback):
             raise TypeError("a callback must be callable")
         if inspect.iscoroutinefunction(callback) and not (self.is_async and self.committed is None):
-            raise TypeError("an `async def` callback needs an open `async with` block")
+            raise TypeError(_NEEDS_ASYNC_BLOCK)
         if self.committed is None:
             self._callbacks.append((committed, callback))
         elif self.committed == committed:
@@ -57,7 +58,10 @@ class Outcome:
         for callback in (callback for when, callback in callbacks if when == committed):
             try:
                 with use(Binding(None)):
-                    if inspect.iscoroutine(result := callback()) and self.is_async:
+                    if inspect.iscoroutine(result := callback()):
+                        if not self.is_async:  # a lambda hid the function from add()
+                            result.close()
+                            raise TypeError(_NEEDS_ASYNC_BLOCK)
                         await result
             except Exception:  # the caller would take it for the transaction's failure
                 log.exception("a callback after the %s of %s failed",
@@ -74,6 +78,7 @@ class Binding:
 
     xid: str | None
     unbound: bool = False  # no block, middleware or outside() has bound this code
+    forked: bool = False  # inherited through fork(), so a statement under it gets a warning
     outcome: Outcome | None = None
     joined_block: Outcome | None = None  # the end of the outermost block that only joined
     failed: bool = False  # a part of the transaction failed, so the block must not commit
@@ -160,6 +165,15 @@ def _innermost(binding: Binding) -> Binding:
     while inner := binding.inner:
         binding = inner
     return binding.resolve() if binding.resolve else binding
+
+
+def _mark_forked() -> None:
+    if binding := _binding.get(None):
+        _innermost(binding).forked = True
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_mark_forked)
 
 
 def current_xid() -> str | None:
@@ -284,6 +298,8 @@ def bind(xid: str | Callable[..., Any] | None) -> Any:
         return outside()
     if isinstance(xid, str):
         known = checked(xid)
+        if block := blocks.get(known):
+            block.forked = False
         return Block(lambda: enter(blocks.get(known) or Binding(known)))
     binding = current_binding()
 

@@ -6,7 +6,7 @@ refused, and the other branches would stay committed without it.
 import re
 from collections.abc import Callable
 
-from ._context import Binding, current_binding
+from ._context import Binding, current_binding, log
 
 _ENDS_TRANSACTION = re.compile(r"\s*(COMMIT|ROLLBACK|RELEASE)\b", re.IGNORECASE)
 _ONLY_READS = re.compile(
@@ -19,6 +19,11 @@ UNTRACKED_METHODS = ("copy", "copy_expert", "copy_from")
 
 def set_xid_sql() -> str:
     binding = current_binding()
+    if binding.forked:
+        binding.forked = False
+        log.warning("this process was forked %s, and its tasks run there whichever block submits"
+                    " them; run each task in treaty.bind(xid) or treaty.outside()",
+                    f"in {binding.xid}" if binding.xid else "outside any global transaction")
     return (f"SET treaty_xid_once = '{binding.xid or ''}'"
             + (" /* unbound */" if binding.unbound else ""))
 

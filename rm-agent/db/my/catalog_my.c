@@ -297,17 +297,18 @@ static struct bytes instant(struct build *b, struct value precision)
 	return buf_bytes(&out);
 }
 
-/* MariaDB's EMPTY_STRING_IS_NULL makes NULL of a parameter, but not of this.
- * An empty text must have the connection's collation, as the parameter has. */
-#define EMPTY_STAYS(empty) "COALESCE(%P, " empty ")"
+/* MariaDB's EMPTY_STRING_IS_NULL makes NULL of a parameter, but not of these. The text
+ * form has no string literal, whose collation may differ from the parameter's. */
+#define TEXT_OR_EMPTY  "CONCAT_WS(0, %P)"
+#define BYTES_OR_EMPTY "COALESCE(%P, X'')"
 
 static void spell(struct build *b, struct catalog_column *s, struct type t,
 		  struct value precision)
 {
 	if (db_is_mariadb(b->db) && t.class == VALUE_TEXT)
-		s->param = BYTES(EMPTY_STAYS("LEFT('x', 0)"));
+		s->param = BYTES(TEXT_OR_EMPTY);
 	if (db_is_mariadb(b->db) && t.class == VALUE_BYTES)
-		s->param = BYTES(EMPTY_STAYS("X''"));
+		s->param = BYTES(BYTES_OR_EMPTY);
 	switch (t.spelling) {
 	case PLAIN:
 		break;

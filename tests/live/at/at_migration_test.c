@@ -190,6 +190,22 @@ static void test_a_connection_follows_a_change_of_type(void **state)
 	world_close(&w);
 }
 
+/* On MariaDB, parameters keep the collation of SET NAMES. */
+static void test_text_keys_work_after_a_change_of_collation(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, MY, NULL);
+	create_tables(&w, "a int", "7");
+	run_on_both(&w, "ALTER TABLE @ MODIFY id varchar(8)");
+	world_exec(&w, "SET collation_connection = utf8mb4_unicode_520_ci", OK);
+	tx = write_three_ways(&w, "7");
+	expect_undone(&w, at_desk_rollback(&w.desk, tx));
+	world_close(&w);
+}
+
 static void test_added_and_dropped_columns_need_no_operator(void **state)
 {
 	static const char *const migrations[] = {
@@ -568,6 +584,8 @@ static void test_a_deferrable_primary_key_is_named_as_the_reason(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(
+			test_text_keys_work_after_a_change_of_collation),
 		cmocka_unit_test(test_a_connection_follows_a_change_of_type),
 		cmocka_unit_test(test_stored_bytes_survive_widening),
 		cmocka_unit_test(test_widened_columns_need_no_operator),

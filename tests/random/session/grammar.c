@@ -115,7 +115,8 @@ static const struct grammar_rule {
 	{ "write", PG | LITE, 1, T(UPDATE_JOIN), "UPDATE step SET n = n + prio FROM job WHERE step.job = job.id AND [condition]" },
 	{ "write", MY, 1, T(UPDATE_JOIN), "UPDATE step STRAIGHT_JOIN job ON step.job = job.id SET n = n + prio WHERE [condition]" },
 	{ "write", MY, 1, T(UPDATE_JOIN), "{UPDATE [outer join] SET n = n + prio~DELETE step FROM [outer join]}[where]" },
-	{ "write", MY, 1, T(DELETE), "DELETE a, b FROM step a{, step b WHERE~ LEFT JOIN step b ON} b.id = a.{id + 4~n} AND a.id {=~<} #" },
+	/* sql_safe_updates judges the plan, which without hints depends on each twin's statistics. */
+	{ "write", MY, 1, T(DELETE), "DELETE a, b FROM step a FORCE INDEX (PRIMARY){, step b FORCE INDEX (PRIMARY) WHERE~ LEFT JOIN step b FORCE INDEX (PRIMARY) ON} b.id = a.{id + 4~n} AND a.id {=~<} #" },
 	{ "write", PG | MY, 1, T(UPDATE), "UPDATE step SET n = n + 1 WHERE job IN (SELECT id FROM job WHERE [range] [inner lock])" },
 	{ "outer join", MY, 1, 0, "{job LEFT JOIN step~step RIGHT JOIN job} ON step.job = job.id" },
 	{ "update", ALL, 1, T(UPDATE), "UPDATE job SET [assignment] WHERE [condition][write tail]" },

@@ -51,6 +51,7 @@ static int read_server_packet(struct myproxy *c, struct bytes *payload)
 	if (rc != OK)
 		return rc;
 	packet = stream_peek(server).data;
+	REQUIRE(packet);
 	payload->data = packet + MYWIRE_HEADER;
 	c->server_seq = (uint8_t)(packet[3] + 1);
 	stream_skip(server, MYWIRE_HEADER + payload->len);

@@ -183,8 +183,8 @@ static int await_auth_step(struct myproxy *c, const struct auth_exchange *a,
 		struct bytes in = stream_peek(&s->client);
 		int rc;
 
-		*from_client = a->clients_turn && in.len >= MYWIRE_HEADER &&
-			       in.data[3] != 0;
+		*from_client = a->clients_turn && in.data &&
+			       in.len >= MYWIRE_HEADER && in.data[3] != 0;
 		if (*from_client)
 			return OK;
 		rc = session_pump(
@@ -360,7 +360,7 @@ static int forward_login(struct myproxy *c, const struct mywire_login *login,
 
 int myproxy_login(struct myproxy *c)
 {
-	struct mywire_login login;
+	struct mywire_login login = { 0 };
 	uint64_t offered = 0;
 	struct buf why;
 	char id[24];

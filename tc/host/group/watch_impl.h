@@ -25,8 +25,8 @@ struct watch {
 	struct group_node self;
 	struct bytes coordinator;
 	int fd;
-	pthread_t thread;
 	bool started;
+	pthread_t thread;
 	_Atomic int64_t clock_offset_ms; /* see watch_clock_offset_ms() */
 
 	/* Owned by the election thread. */

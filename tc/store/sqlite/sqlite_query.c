@@ -84,6 +84,7 @@ static int open_rows(struct sqlite_rows *r, struct store_sqlite *s,
 {
 	int rc;
 
+	REQUIRE(q->kind < ARRAY_LEN(texts));
 	*r = (struct sqlite_rows){ .base = { next_row }, .s = s, .q = q };
 	rc = sqlite3_prepare_v2(s->db, texts[q->kind], -1, &r->st, NULL);
 	if (rc != SQLITE_OK)

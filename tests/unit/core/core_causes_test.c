@@ -95,13 +95,13 @@ static void test_hung_branches_are_told_apart_by_their_remedy(void **state)
 {
 	static const struct {
 		enum branch_mode mode;
-		const char *detail;
 		enum cause_kind kind;
+		const char *detail;
 	} cases[] = {
-		{ MODE_AT, "{\"rows\":[]}", CAUSE_DIRTY_ROWS },
-		{ MODE_AT, "", CAUSE_FAILED },
-		{ MODE_XA, "", CAUSE_HEURISTIC },
-		{ MODE_TCC, "", CAUSE_FAILED },
+		{ MODE_AT, CAUSE_DIRTY_ROWS, "{\"rows\":[]}" },
+		{ MODE_AT, CAUSE_FAILED, "" },
+		{ MODE_XA, CAUSE_HEURISTIC, "" },
+		{ MODE_TCC, CAUSE_FAILED, "" },
 	};
 	struct desk *d = *state;
 	struct found_causes found;

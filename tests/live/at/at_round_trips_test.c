@@ -58,10 +58,14 @@ static void open_relayed(struct at_world *w, int which)
 			: "DROP TABLE IF EXISTS g;\nCREATE TABLE g (id int AUTO_INCREMENT PRIMARY KEY, n int)");
 }
 
-/* Pipelining takes MariaDB's server and its client library. */
-static bool pipelines(const struct at_world *w)
+/* The index into counted.trips. Pipelining takes MariaDB's server and its client library. */
+static int trips_column(const struct at_world *w)
 {
-	return !TREATY_LIBMYSQLCLIENT && db_is_mariadb(w->eye);
+	if (w->dialect == DIALECT_POSTGRES)
+		return 0;
+	if (!db_is_mariadb(w->eye))
+		return 2;
+	return TREATY_LIBMYSQLCLIENT ? 3 : 1;
 }
 
 static void run_text(struct at_world *w, const char *sql)
@@ -150,19 +154,22 @@ static unsigned long least_trips(struct at_world *w, const char *outside,
 
 static const struct counted {
 	const char *outside, *script;
-	unsigned long trips[3]; /* PostgreSQL, MariaDB, without pipelining */
+	/* PostgreSQL, MariaDB, MySQL, MariaDB with libmysqlclient */
+	unsigned long trips[4];
 } counted[] = {
-	{ NULL, BY_KEY, { 2, 3, 7 } },
-	{ NULL, "UPDATE t SET n = 0 WHERE id = 2 AND s <> 'x#'", { 2, 3, 7 } },
-	{ NULL, "UPDATE t SET n = 0 WHERE id IN (1, 9#)", { 2, 4, 8 } },
-	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 7 } },
-	{ NULL, "INSERT INTO t VALUES (1#, 5, 'c')", { 2, 4, 6 } },
-	{ NULL, "INSERT INTO g (n) VALUES (#)", { 2, 4, 6 } },
-	{ NULL, "BEGIN\n" BY_KEY "\nCOMMIT", { 4, 5, 7 } },
+	{ NULL, BY_KEY, { 2, 3, 7, 6 } },
+	{ NULL,
+	  "UPDATE t SET n = 0 WHERE id = 2 AND s <> 'x#'",
+	  { 2, 3, 7, 6 } },
+	{ NULL, "UPDATE t SET n = 0 WHERE id IN (1, 9#)", { 2, 4, 8, 7 } },
+	{ NULL, "DELETE FROM t WHERE id = 1 AND n > #", { 2, 3, 7, 6 } },
+	{ NULL, "INSERT INTO t VALUES (1#, 5, 'c')", { 2, 4, 6, 5 } },
+	{ NULL, "INSERT INTO g (n) VALUES (#)", { 2, 4, 6, 5 } },
+	{ NULL, "BEGIN\n" BY_KEY "\nCOMMIT", { 4, 5, 7, 7 } },
 	{ NULL,
 	  "BEGIN\n" BY_KEY "\nINSERT INTO g (n) VALUES (#)\nCOMMIT",
-	  { 6, 8, 10 } },
-	{ "SELECT 1 -- ping", BY_KEY, { 2, 3, 7 } },
+	  { 6, 8, 10, 10 } },
+	{ "SELECT 1 -- ping", BY_KEY, { 2, 3, 7, 6 } },
 };
 
 static void test_statements_with_literals(void **state)
@@ -176,7 +183,7 @@ static void test_statements_with_literals(void **state)
 			const struct counted *c = &counted[i];
 			unsigned long trips = least_trips(
 				&w, c->outside, run_script, c->script);
-			int column = which == PG || pipelines(&w) ? which : 2;
+			int column = trips_column(&w);
 
 			if (trips != c->trips[column])
 				fail_msg("%s: %lu round trips, not %lu",
@@ -206,10 +213,10 @@ static void test_settings_that_stay_keep_the_tables(void **state)
 	world_close(&w);
 	open_relayed(&w, MY);
 	assert_int_equal(least_trips(&w, "SET @a = #", run_script, BY_KEY),
-			 pipelines(&w) ? 3 : 7);
+			 counted[0].trips[trips_column(&w)]);
 	assert_int_equal(
 		least_trips(&w, "SET NAMES utf8mb4", run_script, BY_KEY),
-		pipelines(&w) ? 4 : 8);
+		counted[0].trips[trips_column(&w)] + 1);
 	world_close(&w);
 }
 
@@ -275,7 +282,7 @@ static void test_prepared_statements_of_mariadb(void **state)
 	stmt = mysql_stmt_init(w.native);
 	assert_int_equal(treaty_mysql_stmt_prepare(stmt, sql, strlen(sql)), 0);
 	assert_int_equal(least_trips(&w, NULL, run_my_prepared, &stmt),
-			 pipelines(&w) ? 3 : 7);
+			 counted[0].trips[trips_column(&w)]);
 	assert_false(treaty_mysql_stmt_close(stmt));
 	world_close(&w);
 }

@@ -40,7 +40,9 @@ static bool index_hints(struct parser *p, struct sql_table *out)
 			take_token(p);
 		if (!parse_group(p))
 			return false;
-		accept_kind(p, T_COMMA);
+		/* Any other comma precedes the next table. */
+		if (is_word_at(p, 2, W_KEY) || is_word_at(p, 2, W_INDEX))
+			accept_kind(p, T_COMMA);
 	}
 	if (p->pos > from)
 		out->index = span_of(p, from, p->pos);

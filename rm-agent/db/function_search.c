@@ -211,7 +211,7 @@ int function_search_oids(struct function_search *s, struct bytes functions,
 /* Views and functions nest deeper only if they are recursive. */
 #define DEPTH_MAX 32
 
-#define MY_SCHEMA "COALESCE(NULLIF(?, ''), DATABASE())"
+#define MY_SCHEMA "COALESCE(NULLIF(?, /*M! _binary */''), DATABASE())"
 
 static const char relation_my[] =
 	"SELECT TABLE_SCHEMA, TABLE_TYPE FROM information_schema.TABLES"

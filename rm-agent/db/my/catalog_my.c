@@ -11,7 +11,8 @@
 /* MySQL and MariaDB: tables, columns and keys; docs/operations names the rights
  * that an agent needs. */
 
-#define SCHEMA "COALESCE(NULLIF(?, ''), DATABASE())"
+/* _binary: on MariaDB, a parameter's collation may conflict with a literal's. */
+#define SCHEMA "COALESCE(NULLIF(?, /*M! _binary */''), DATABASE())"
 
 static const char about_table[] =
 	"SELECT t.TABLE_SCHEMA, t.TABLE_NAME, t.TABLE_TYPE, t.ENGINE,"

@@ -38,7 +38,9 @@ CLIENTS = 4
 # The effects that each kind of work may leave, by its outcome.
 EFFECTS = {
     "transfer": {True: [["action", "confirm", "mysql", "postgresql", "try"]], False: [[], ["cancel", "try"]]},
-    "saga": {True: [["action", "action"]], False: [[], ["action", "compensate"]]},
+    # Both steps are compensated if the second one ran, but its reply was lost and its retries ran out.
+    "saga": {True: [["action", "action"]],
+             False: [[], ["action", "compensate"], ["action", "action", "compensate", "compensate"]]},
     "message": {True: [["action", "sent"]], False: [[]]},
     "open": {True: [["mysql", "postgresql"]], False: [[]]}}
 

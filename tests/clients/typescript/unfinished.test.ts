@@ -69,11 +69,14 @@ await test('a block rolls back while a local transaction is open or a try is in 
 	};
 	const operations: unknown[] = [];
 	const participant = http.createServer((request, response) => {
+		// Earlier cases used this port, and the coordinator may still be calling their routes.
+		if (!request.url!.startsWith('/slow-try')) return void response.writeHead(503).end();
+		participant.emit('operation');
 		operations.push(/op=(\w+)/.exec(request.url!)?.[1]);
 		if (operations.at(-1) !== 'try') response.end('{}');
 	});
 	const url = await listen(t, participant, Number(env('PORT')));
-	const slowTry = block(() => Promise.race([treaty.tcc(`${url}/`), event(participant, 'request')]));
+	const slowTry = block(() => Promise.race([treaty.tcc(`${url}/slow-try`), event(participant, 'operation')]));
 	await Promise.all([...DATABASES.map(openLocal), assert.rejects(slowTry, { kind: 'rolled_back', message: /a try is still in flight/ })]);
 	assert.deepEqual(operations, ['try', 'cancel']);
 });

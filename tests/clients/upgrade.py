@@ -38,9 +38,7 @@ CLIENTS = 4
 # The effects that each kind of work may leave, by its outcome.
 EFFECTS = {
     "transfer": {True: [["action", "confirm", "mysql", "postgresql", "try"]], False: [[], ["cancel", "try"]]},
-    # Both steps are compensated if the second one ran, but its reply was lost and its retries ran out.
-    "saga": {True: [["action", "action"]],
-             False: [[], ["action", "compensate"], ["action", "action", "compensate", "compensate"]]},
+    "saga": {True: [["action", "action"]], False: [[], ["action", "compensate"]]},
     "message": {True: [["action", "sent"]], False: [[]]},
     "open": {True: [["mysql", "postgresql"]], False: [[]]}}
 
@@ -207,7 +205,8 @@ class Load:
 class Deployment:
     def __init__(self, world, scenario, old):
         self.world, self.sites = world, [Site("east"), Site("west")]
-        flags = ["--retry-first=50ms", "--retry-max=1s", "--coordinator=bank:1",
+        # Steps are retried without limit, so only a refusal may compensate a saga.
+        flags = ["--retry-first=50ms", "--retry-max=1s", "--saga-attempts=0", "--coordinator=bank:1",
                  "--http-targets=" + " ".join(service.url + "/" for site in self.sites for service in site.services)]
         if scenario == "cluster":
             world.sql["postgresql"]("CREATE DATABASE store")

@@ -549,6 +549,8 @@ int treaty_xa_run(struct treaty_xa *xa, const char *sql)
 
 	if (!xa || !sql)
 		return agent_fail(E_INVALID, "an argument is NULL");
+	if (handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	if (!state_is(xa, XA_ACTIVE))
 		return agent_fail(E_STATE, "no branch is open on this "
 					   "connection (treaty_xa_start)");

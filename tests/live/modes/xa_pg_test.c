@@ -42,6 +42,7 @@ static void test_a_forked_child_cannot_end_the_parents_branch(void **state)
 	assert_true(child >= 0);
 	if (child == 0) {
 		bool refused =
+			treaty_xa_run(w->xa, "SELECT 1") == TREATY_E_STATE &&
 			treaty_xa_end(w->xa) == TREATY_E_STATE &&
 			treaty_xa_end_one_phase(w->xa) == TREATY_E_STATE &&
 			treaty_xa_rollback(w->xa) == TREATY_E_STATE &&

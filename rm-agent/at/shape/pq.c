@@ -514,6 +514,22 @@ static PGresult *error_result(struct treaty_at *at)
 	return r;
 }
 
+/* Discards the unread results of an asynchronous call, as PQexec() does. */
+static void discard_results(PGconn *conn)
+{
+	bool more = PQpipelineStatus(conn) == PQ_PIPELINE_OFF;
+
+	while (more && PQtransactionStatus(conn) == PQTRANS_ACTIVE) {
+		PGresult *r = PQgetResult(conn);
+		const ExecStatusType status = PQresultStatus(r);
+
+		/* A COPY repeats its result until the application ends it. */
+		more = r && status != PGRES_COPY_IN &&
+		       status != PGRES_COPY_OUT && status != PGRES_COPY_BOTH;
+		PQclear(r);
+	}
+}
+
 static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 {
 	int rc = OK;
@@ -524,6 +540,7 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 		return run_native(c);
 	}
 	at_error_clear(c->at);
+	discard_results(c->conn);
 	if (p)
 		rc = prepared_check(c->at, p);
 	if (rc == OK)

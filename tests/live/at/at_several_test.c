@@ -73,6 +73,29 @@ static void test_several_statements_are_one_transaction(void **state)
 	world_close(&w);
 }
 
+static void test_unread_results_are_discarded(void **state)
+{
+	static const struct step steps[] = {
+		{ "UPDATE t SET n = 11 WHERE id = 1", "UPDATE 1", 31 },
+		{ "BEGIN", "BEGIN", 31 },
+		{ "UPDATE t SET n = 12 WHERE id = 1", "UPDATE 1", 31 },
+		{ "COMMIT", "COMMIT", 32 },
+	};
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 0, NULL);
+	tx = at_desk_begin(&w.desk);
+	for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+		assert_true(PQsendQuery(w.native, "SELECT 1; SELECT 2"));
+		play(&w, &steps[i], 1);
+	}
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
 /* ---- MariaDB: each is on its own ---- */
 
 static void expect_row(MYSQL *mysql, const char *want)
@@ -184,6 +207,7 @@ int main(void)
 {
 	static const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_several_statements_are_one_transaction),
+		cmocka_unit_test(test_unread_results_are_discarded),
 		cmocka_unit_test(test_mariadb_gives_a_result_for_each),
 		cmocka_unit_test(
 			test_mariadb_executes_what_was_prepared_before),

@@ -486,6 +486,12 @@ int local_unknown(struct treaty_at *at)
 		return at_fail(
 			at, E_UNKNOWN,
 			"the local COMMIT was interrupted and may have taken effect; roll back the global transaction");
+	if (at->local.images && db_state(at->db) != DB_GONE)
+		return at_fail(
+			at, E_UNKNOWN,
+			"the local COMMIT failed, but may have taken effect; roll back the global transaction %.*s (%s)",
+			(int)xid.len, (const char *)xid.data,
+			db_error(at->db)->message);
 	if (!at->local.images)
 		return at_fail(at, E_UNKNOWN,
 			       "the connection was lost while committing: it "

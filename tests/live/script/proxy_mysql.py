@@ -425,7 +425,7 @@ def a_rejected_commit_leaves_no_open_transaction() -> None:
     for commit in "; COMMIT", "; SET autocommit = 1":
         with rolled_back(c := Client(PROXIED)):
             c.run("SET autocommit = 0", "UPDATE t SET n = 0", "SAVEPOINT a")
-            fails(c.query(commit), REFUSED, "roll back the global")
+            fails(c.query(commit), REFUSED, "may have taken effect; roll back the global")
             fails(c.query("ROLLBACK TO a"), 1305)
             c.run("COMMIT")
 

@@ -147,6 +147,7 @@ MUST_CHECK int plan_refers(struct plan *p, const struct referrer *r,
  * An operator's decision about dirty rows, as JSON:
  *
  *   {"choice":"undo"}                          for all dirty rows
+ *   {"choice":"undo","seen":"5c…"}             only if none has changed again
  *   {"choice":"keep",
  *    "rows":[{"table":"public.account","key":{"id":"1"},"choice":"values",
  *             "seen":"9f…","values":{"balance":"10.00","note":null}},
@@ -175,7 +176,8 @@ MUST_CHECK int plan_resolve(struct plan *p, struct bytes json, struct buf *why);
  * E_DIRTY  no; *difference (JSON, for operators) has gained
  *          {"dirty":n,"rows":[{…row_difference_members()…,"statement":"update",
  *          "seen":"9f…","reason":"…","back":{"balance":"137"}}, …]} with the
- *          first 100 of them; "unlisted" is a fingerprint of the others.
+ *          first 100 of them; with more, "unlisted" is a fingerprint of the
+ *          others, and "seen" one of all.
  *          "back" are the values that take the branch's
  *          change back and keep that of whoever wrote the row since: to be
  *          given as "values". null: there are none, "back_why" says why

@@ -112,6 +112,8 @@ struct subject *plan_find(const struct plan *p, size_t table,
 size_t plan_items(const struct plan *p);
 /* Give a verdict to every subject that is not idle. */
 void plan_judge(struct plan *p);
+/* Changes when a dirty row changes, or when another row becomes dirty. */
+uint64_t plan_dirty_fingerprint(const struct plan *p);
 /* Of a dirty row: ,"back":{…} (compensate.h). Unless "back" has exactly the numeric
  * columns that the branch changed, "back_numeric" follows with those; false stands
  * for a value that cannot be computed. */

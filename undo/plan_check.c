@@ -217,6 +217,23 @@ static uint64_t state_hash(const struct plan *p, const struct subject *s)
 	return s->now ? row_hash(t, s->now) : row_key_hash(t, s->key);
 }
 
+uint64_t plan_dirty_fingerprint(const struct plan *p)
+{
+	uint64_t hash = 0;
+
+	for (size_t i = 0; i < p->record->n_tables; i++) {
+		hash = hash_u64(hash, i);
+		for (size_t k = 0; k < p->tables[i].n; k++) {
+			const struct subject *s = p->tables[i].subjects[k];
+
+			if (is_listed(s))
+				hash = hash_u64(hash_u64(hash, k),
+						state_hash(p, s));
+		}
+	}
+	return hash;
+}
+
 static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 {
 	uint64_t unlisted = 0;
@@ -239,7 +256,10 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 	}
 	buf_put_char(out, ']');
 	if (dirty > SHOWN_MAX)
-		buf_printf(out, ",\"unlisted\":\"%016" PRIx64 "\"", unlisted);
+		buf_printf(out,
+			   ",\"unlisted\":\"%016" PRIx64
+			   "\",\"seen\":\"%016" PRIx64 "\"",
+			   unlisted, plan_dirty_fingerprint(p));
 	buf_put_char(out, '}');
 }
 

@@ -246,6 +246,20 @@ static int is_stale(const struct plan *p, const struct subject *s,
 	return buf_error(&b);
 }
 
+/* The same for all dirty rows together. */
+static int any_is_stale(const struct plan *p, const cJSON *seen, bool *out,
+			struct buf *why)
+{
+	struct buf b;
+
+	if (!cJSON_IsString(seen))
+		return malformed(why, "\"seen\" is a string", "");
+	buf_init(&b, &p->arena->as_mem);
+	buf_printf(&b, "%016" PRIx64, plan_dirty_fingerprint(p));
+	*out = strcmp(buf_text(&b), seen->valuestring) != 0;
+	return buf_error(&b);
+}
+
 static int get_decision(const struct plan *p, const cJSON *node,
 			struct decision *d, struct buf *why)
 {
@@ -315,6 +329,15 @@ static void decide_all(struct plan *p, enum choice choice)
 	}
 }
 
+static void mark_all_stale(struct plan *p)
+{
+	for (size_t i = 0; i < p->record->n_tables; i++)
+		for (size_t k = 0; k < p->tables[i].n; k++)
+			if (p->tables[i].subjects[k]->verdict == VERDICT_DIRTY)
+				p->tables[i].subjects[k]->reason =
+					"this row or another was changed again since the operator looked";
+}
+
 /* An empty key stands for the missing rows of a table without a key; agents up to 0.3.0
  * list them so. Whatever the choice is, they need no write. NULL: another entry. */
 static const struct plan_table *table_of_missing(const struct plan *p,
@@ -335,7 +358,9 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 {
 	const cJSON *choice = member(root, "choice");
 	const cJSON *rows = member(root, "rows"), *node;
+	const cJSON *seen = member(root, "seen");
 	enum choice all = CHOICE_NONE;
+	bool stale = false;
 	struct decision *decisions;
 	size_t n = 0;
 	int rc = OK;
@@ -348,6 +373,8 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 		rc = malformed(why, "neither \"choice\" nor \"rows\"", "");
 	if (rc == OK && rows && !cJSON_IsArray(rows))
 		rc = malformed(why, "\"rows\" is an array", "");
+	if (rc == OK && seen)
+		rc = any_is_stale(p, seen, &stale, why);
 	if (rc != OK)
 		return rc;
 	decisions = arena_array(p->arena, (size_t)cJSON_GetArraySize(rows),
@@ -361,6 +388,10 @@ static int resolve(struct plan *p, const cJSON *root, struct buf *why)
 		rc = get_decision(p, node, &decisions[n++], why);
 		if (rc != OK)
 			return rc;
+	}
+	if (stale) {
+		mark_all_stale(p);
+		return OK;
 	}
 	if (all != CHOICE_NONE)
 		decide_all(p, all);

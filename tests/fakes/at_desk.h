@@ -66,7 +66,7 @@ struct at_desk {
 	void *on_enlist_ctx;
 	/* What the last phase two said. */
 	char error[2048];
-	char detail[8192];
+	char detail[65536];
 };
 
 void at_desk_init(struct at_desk *d);

@@ -241,6 +241,7 @@ test('a decision names the rows that were seen', () => {
 	assert.equal(keyText(d.rows[0]), 'id = 1');
 	const truncated = differenceOf({ ...DIRTY, dirty: '300' } as never)!;
 	for (const way of ['use_undo', 'keep_current'] as const) assert.deepEqual(resolution(way, truncated, {}), { resolution: way });
+	assert.deepEqual(resolution('use_undo', { ...truncated, seen: '5c' }, {}), { resolution: 'use_undo', seen: '5c' });
 	assert.deepEqual(resolution('use_undo', d, {}), {
 		resolution: 'use_undo',
 		rows: [{ table: 'public.wallet', key: { id: '1' }, seen: '9f' }],

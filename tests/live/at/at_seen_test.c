@@ -3,6 +3,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -164,6 +165,51 @@ static void test_a_row_that_became_dirty_later_was_not_meant(void **state)
 	world_close(&w);
 }
 
+static const char *undo_all_seen(const struct at_world *w)
+{
+	static char text[100];
+	struct bytes seen = member(bytes_of(w->desk.detail), "\"seen\"");
+
+	(void)snprintf(text, sizeof text, "{\"choice\":\"undo\",\"seen\":%.*s}",
+		       (int)seen.len, (const char *)seen.data);
+	return text;
+}
+
+static void test_any_change_among_many_dirty_rows_is_noticed(void **state)
+{
+	static const char *const changes[] = {
+		"UPDATE t SET n = 77 WHERE id = 1",   /* listed */
+		"UPDATE t SET n = 77 WHERE id = 105", /* not listed */
+		"DELETE FROM t WHERE id = 106",
+		"UPDATE t SET n = 77 WHERE id = 110", /* not dirty before */
+	};
+	struct at_world w;
+	struct treaty_tx *tx;
+
+	(void)state;
+	open_world(&w);
+	world_sql(
+		&w,
+		"WITH RECURSIVE ids (id) AS (SELECT 3 UNION SELECT id + 1 FROM ids WHERE id < 110)"
+		" INSERT INTO t (id, n) SELECT id, 1 FROM ids");
+	tx = make_dirty(&w, "UPDATE t SET n = 99 WHERE id < 110");
+	for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+		int64_t sum;
+
+		world_sql(&w, changes[i]);
+		sum = world_sum(&w);
+		assert_int_equal(at_desk_again(&w.desk, tx, RESOLVE_USE_UNDO,
+					       undo_all_seen(&w)),
+				 1);
+		assert_int_equal(world_sum(&w), sum);
+	}
+	assert_int_equal(
+		at_desk_again(&w.desk, tx, RESOLVE_USE_UNDO, undo_all_seen(&w)),
+		0);
+	assert_int_equal(world_sum(&w), 10 + 20 + 108);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -172,6 +218,8 @@ int main(void)
 		cmocka_unit_test(test_a_row_that_changed_again_stays_dirty),
 		cmocka_unit_test(
 			test_a_row_that_became_dirty_later_was_not_meant),
+		cmocka_unit_test(
+			test_any_change_among_many_dirty_rows_is_noticed),
 	};
 
 	return cmocka_run_group_tests(tests, start, servers_down);

@@ -462,6 +462,15 @@ static void test_resolve_sends_what_was_decided(void **state)
 	/* One dirty row is not shown: so it is about all. */
 	assert_int_equal(w.request.text.len, 0);
 	world.branches[0].detail =
+		BYTES("{\"dirty\":\"2\",\"rows\":[{\"table\":\"t\",\"key\":"
+		      "{\"id\":\"1\"},\"seen\":\"9f\"}],\"seen\":\"5c\"}");
+	restart();
+	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
+	assert_true(noted(&w));
+	assert_int_equal(w.request.text.len, 29);
+	assert_memory_equal(w.text, "{\"choice\":\"undo\",\"seen\":\"5c\"}",
+			    29);
+	world.branches[0].detail =
 		BYTES("{\"dirty\":1,\"rows\":[{\"table\":\"t\",\"key\":"
 		      "{\"id\":\"1\"},\"seen\":\"9f\"}]}");
 	restart();

@@ -827,6 +827,8 @@ static void test_an_order_that_is_not_clear_is_not_given(void **state)
 		"{\"resolution\":\"values\",\"reason\":\"r\",\"values\":{},"
 		"\"rows\":[]}",
 		"{\"resolution\":\"use_undo\",\"reason\":\"r\",}",
+		"{\"resolution\":\"use_undo\",\"reason\":\"r\",\"rows\":[],\"seen\":\"1\"}",
+		"{\"resolution\":\"values\",\"reason\":\"r\",\"values\":{},\"seen\":\"1\"}",
 	};
 
 	(void)state;

@@ -73,8 +73,8 @@ static void put_json(struct json *j, const char *key, const cJSON *value)
 
 /*
  * What was shown is what is decided on: a row that changes once more between
- * now and then stays dirty. Nothing of the kind if there are more dirty rows
- * than the difference lists.
+ * now and then stays dirty. If there are more dirty rows than the difference
+ * lists, its own "seen" is sent instead.
  */
 static void note_rows(struct resolve *o, const cJSON *branch)
 {
@@ -208,6 +208,7 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 			    const cJSON *branch)
 {
 	cJSON *detail = cJSON_GetObjectItemCaseSensitive(branch, "detail");
+	const char *seen = cJSON_GetStringValue(json_member(detail, "seen"));
 	struct order *order = &o->order;
 	int rc;
 
@@ -235,8 +236,10 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 			     : "values");
 	if (o->file || o->back)
 		order_json(order, "values", buf_bytes(&o->values));
-	if (o->rows.len > 0)
+	else if (o->rows.len > 0)
 		order_json(order, "rows", buf_bytes(&o->rows));
+	else if (seen)
+		order_text(order, "seen", seen);
 	if (buf_error(&o->rows) != OK || buf_error(&o->values) != OK) {
 		complain("out of memory; nothing was sent");
 		return EXIT_FAILED;

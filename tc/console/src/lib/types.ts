@@ -266,6 +266,7 @@ export interface DirtyColumn {
 export interface Difference {
 	dirty: number;
 	rows: DirtyRow[];
+	seen?: string; /* a fingerprint of all dirty rows, if some are not listed */
 }
 
 /* ---- what operators do, and see of others ---- */

@@ -245,6 +245,7 @@ export function resolution(way: Way, difference: Difference, edits: Edits, picks
 		return values === null ? null : { resolution: 'values', values };
 	}
 	if (way === 'values') return { resolution: way, values: valuesOf(difference, edits) };
+	if (difference.seen) return { resolution: way, seen: difference.seen };
 	const seen = difference.rows.filter((row) => row.seen);
 	// A resolution that names only some of the dirty rows would leave the whole branch dirty.
 	if (seen.length < Math.max(difference.rows.length, difference.dirty)) return { resolution: way };

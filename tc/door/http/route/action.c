@@ -10,14 +10,15 @@
  *
  *   POST …/retry                {"reason","revision"}
  *   POST …/branches/{}/retry    {"reason","revision"}
- *   POST …/branches/{}/resolve  {"resolution","values","rows","reason",
- *                                "revision"}
+ *   POST …/branches/{}/resolve  {"resolution","values","rows","seen",
+ *                                "reason","revision"}
  *
  * each also as …?dry_run=1.
  *
  * "rows" are what the operator saw of a dirty branch: the "table", "key" and
  * "seen" of each row of the difference. Then only these rows are resolved, each
- * only if it still looks the same; others stay dirty.
+ * only if it still looks the same; others stay dirty. A difference that does not
+ * list all rows has a "seen" of its own, which guards all of them together.
  */
 
 #define ROWS_MAX 1000
@@ -27,6 +28,7 @@ struct body {
 	struct bytes resolution;
 	struct bytes values; /* JSON as it was sent */
 	struct bytes rows;   /* the same: the rows that the operator saw */
+	struct bytes seen;
 };
 
 static const struct field members[] = {
@@ -35,6 +37,7 @@ static const struct field members[] = {
 	FIELD(struct body, resolution, FIELD_TEXT, true, 20),
 	FIELD(struct body, values, FIELD_OBJECT, false, 0),
 	FIELD(struct body, rows, FIELD_LIST, false, ROWS_MAX),
+	FIELD(struct body, seen, FIELD_TEXT, false, 1000),
 };
 
 enum http_verdict http_retry(const struct http_api *api, struct http_call *call,
@@ -75,6 +78,9 @@ static bool check_resolve(struct http_call *call, struct http_answer *answer,
 			call, answer, NULL, "rows",
 			"omitted: with the resolution \"values\", put the "
 			"rows inside \"values\"");
+	if (body->seen.len > 0 && (body->rows.len > 0 || body->values.len > 0))
+		return body_refuse(call, answer, NULL, "seen",
+				   "omitted with \"rows\" or \"values\"");
 	return true;
 }
 
@@ -90,14 +96,43 @@ static const struct field row_members[] = {
 	FIELD(struct seen_row, seen, FIELD_TEXT, true, 1000),
 };
 
+static struct bytes choice_of(const struct body *body)
+{
+	return resolution_of(body->resolution) == RESOLVE_USE_UNDO
+		       ? BYTES("undo")
+		       : BYTES("keep");
+}
+
+static bool set_values(struct http_answer *answer, struct body *body,
+		       const struct buf *text)
+{
+	body->values = buf_bytes(text);
+	if (buf_error(text) == OK)
+		return true;
+	(void)http_no_memory(answer);
+	return false;
+}
+
+static bool put_seen(struct http_call *call, struct http_answer *answer,
+		     struct body *body)
+{
+	struct buf text;
+	struct json j;
+
+	buf_init(&text, &call->arena->as_mem);
+	json_init(&j, &text);
+	json_object(&j, NULL);
+	json_text(&j, "choice", choice_of(body));
+	json_text(&j, "seen", body->seen);
+	json_end(&j);
+	return set_values(answer, body, &text);
+}
+
 /* Only these rows, each only if it still looks the same: see
  * undo/compensate.h. */
 static bool put_rows(struct http_call *call, struct http_answer *answer,
 		     struct body *body)
 {
-	struct bytes choice = bytes_equal(body->resolution, BYTES("use_undo"))
-				      ? BYTES("undo")
-				      : BYTES("keep");
 	struct body_path rows = { NULL, "rows", 0 };
 	size_t n;
 	struct bytes *items = body_items(call, answer, body->rows, &n);
@@ -120,17 +155,13 @@ static bool put_rows(struct http_call *call, struct http_answer *answer,
 		json_object(&j, NULL);
 		json_text(&j, "table", row.table);
 		json_raw(&j, "key", row.key);
-		json_text(&j, "choice", choice);
+		json_text(&j, "choice", choice_of(body));
 		json_text(&j, "seen", row.seen);
 		json_end(&j);
 	}
 	json_end(&j);
 	json_end(&j);
-	body->values = buf_bytes(&text);
-	if (buf_error(&text) == OK)
-		return true;
-	(void)http_no_memory(answer);
-	return false;
+	return set_values(answer, body, &text);
 }
 
 enum http_verdict http_resolve(const struct http_api *api,
@@ -146,6 +177,7 @@ enum http_verdict http_resolve(const struct http_api *api,
 	    !order_query(call, answer, &dry_run) ||
 	    !body_read(call, answer, members, ARRAY_LEN(members), &body) ||
 	    !check_resolve(call, answer, &body) ||
+	    (body.seen.len > 0 && !put_seen(call, answer, &body)) ||
 	    (body.rows.len > 0 && !put_rows(call, answer, &body)))
 		return HTTP_ANSWERED;
 	order = (struct order){ body.reason, body.revision };

@@ -596,6 +596,27 @@ static bool moves_away(const struct work *w)
 	return false;
 }
 
+/* Whether the conflict clause can give an existing row the unique key of a new one. */
+static bool assigns_unique_key(const struct work *w)
+{
+	const struct target *t = w->target;
+
+	for (size_t c = 0; c < t->table->n_columns; c++)
+		if (t->table->columns[c].generated &&
+		    target_in_unique_key(t, c))
+			return true;
+	for (size_t i = 0; i < w->st->n_upserts; i++)
+		for (size_t k = 0; k < w->st->upserts[i].n_assigns; k++) {
+			const struct sql_assign *a =
+				&w->st->upserts[i].assigns[k];
+
+			for (size_t c = 0; c < a->n_columns; c++)
+				if (in_unique_key(w, a->columns[c].name.text))
+					return true;
+		}
+	return false;
+}
+
 /* The statement updated a row that has no before image. A retry helps only if another
  * session has just inserted it, and then the same search finds it now. */
 static int explain_missed_row(struct work *w, const struct insert *in,
@@ -920,6 +941,10 @@ static int run_between_images(struct work *w, const struct insert *in)
 		return no_fit(w, &u, &n);
 	u.exact = w->done.affected == least_count(w, &n);
 	u.changed = n.changed;
+	u.update_may_look_new =
+		n.fresh > 0 &&
+		w->target->n_uniques + w->target->n_expression_keys > 1 &&
+		assigns_unique_key(w);
 	u.all_loose = in->n_rows > 0 && loose == in->n_rows;
 	rc = upserted_verify(w, &u);
 	if (rc == OK)
@@ -952,12 +977,16 @@ static int find_swap(struct work *w, bool *swaps)
 
 	if (w->at->dialect == DIALECT_POSTGRES ||
 	    action_of(w->st) != SQL_CONFLICT_REPLACE || w->before.n_rows < 2 ||
-	    w->after.n_rows < 2 || t->n_uniques < 2)
+	    w->after.n_rows < 2 || t->n_uniques + t->n_expression_keys < 2)
 		return OK;
 	/* A replaced row may keep its children, which would block the DELETE. */
 	for (size_t i = 0; i < t->cat.n_links; i++)
 		if (!t->cat.links[i].refers)
 			return OK;
+	/* The images lack an expression's values, so any order of UPDATEs may collide. */
+	*swaps = t->n_expression_keys > 0;
+	if (*swaps)
+		return OK;
 	keys = arena_array(w->arena, t->n_uniques, sizeof *keys);
 	if (!keys)
 		return E_NOMEM;

@@ -439,7 +439,9 @@ int upserted_verify(struct work *w, const struct upserted *u)
 	/* If the count is exact, the statement wrote no row beside those in the images. */
 	if (rc == OK && !u->exact)
 		rc = upserted_check_source(w, u);
-	if (rc == OK && !count_is_explained(w, u))
+	if (rc == OK &&
+	    (!count_is_explained(w, u) ||
+	     (u->update_may_look_new && !count_shows_updates(w, u))))
 		return check_keys(w, u->in);
 	if (rc != OK || !may_hide_write(w, u))
 		return rc;

@@ -31,6 +31,8 @@ struct upserted {
 	uint64_t records; /* the rows that the statement processed */
 	struct bytes
 		digest; /* of the query's keys; set by upserted_prepare() */
+	/* A row that only the after image has may be an old one, met by a converted key. */
+	bool update_may_look_new;
 };
 
 /* Call it before the before image is read. E_UNSUPPORTED: the statement could not be

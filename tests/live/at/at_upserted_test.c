@@ -548,6 +548,38 @@ static void test_returning_hides_no_update(void **state)
 	world_close(&w);
 }
 
+/* The converted key meets row 3, which takes the other key. A rollback would delete it. */
+static void test_an_updated_row_is_not_taken_for_new(void **state)
+{
+	static const char *const rows[] = {
+		"VALUES (2.6, 9, 7)",
+		"VALUES (8, 8, 8), (2.6, 9, 7)",
+		"SELECT * FROM (SELECT 2.6 a, 9 b, 7 c) s",
+	};
+	static const char clause[] = UPDATE_N ", u = VALUES(u)";
+	struct treaty_tx *tx;
+	const char *returning;
+	char sql[200];
+
+	(void)state;
+	open_with_found_rows(TWO_KEYS);
+	returning = db_is_mariadb(w.eye) ? " RETURNING n" : "";
+	tx = at_desk_begin(&w.desk);
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		(void)snprintf(sql, sizeof sql, "INSERT INTO t %s%s%s", rows[i],
+			       clause, returning);
+		run_failing(sql, E_UNSUPPORTED);
+	}
+	(void)snprintf(sql, sizeof sql,
+		       "INSERT INTO t VALUES (8, 8, 8), (3, 9, 7)%s%s", clause,
+		       returning);
+	run_statement(sql);
+	assert_rows("1|1\n2|2\n3|9\n8|8\n");
+	roll_back(tx);
+	assert_rows("1|1\n2|2\n3|3\n");
+	world_close(&w);
+}
+
 /* Row 1 stays as it is, so the second key is never stored. */
 static void test_returning_accepts_an_unstored_key(void **state)
 {
@@ -655,6 +687,22 @@ static void test_replace_swaps_unique_values(void **state)
 	}
 }
 
+static void test_replace_swaps_values_of_an_expression_key(void **state)
+{
+	struct treaty_tx *tx;
+
+	(void)state;
+	world_open_on(&w, 2,
+		      NULL); /* SQLite, because MariaDB has no such index */
+	world_sql(&w, "CREATE UNIQUE INDEX name ON t (lower(s))");
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "REPLACE INTO t VALUES (1, 11, 'B'), (2, 22, 'A')", OK);
+	assert_rows("1|11\n2|22\n");
+	roll_back(tx);
+	assert_rows("1|10\n2|20\n");
+	world_close(&w);
+}
+
 static void test_a_hexadecimal_key_is_not_generated(void **state)
 {
 	struct treaty_tx *tx;
@@ -689,10 +737,13 @@ int main(void)
 			test_an_unstored_key_differs_from_a_converted_one),
 		cmocka_unit_test(test_a_row_with_two_conflicts_hides_no_insert),
 		cmocka_unit_test(test_returning_hides_no_update),
+		cmocka_unit_test(test_an_updated_row_is_not_taken_for_new),
 		cmocka_unit_test(test_returning_accepts_an_unstored_key),
 		cmocka_unit_test(test_a_skipped_row_hides_no_update),
 		cmocka_unit_test(test_a_warning_keeps_the_number_of_records),
 		cmocka_unit_test(test_replace_swaps_unique_values),
+		cmocka_unit_test(
+			test_replace_swaps_values_of_an_expression_key),
 		cmocka_unit_test(test_a_hexadecimal_key_is_not_generated),
 	};
 

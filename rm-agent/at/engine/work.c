@@ -214,13 +214,23 @@ int work_check_along(struct work *w)
 	return work_check_target(w);
 }
 
+/* ER_WRONG_ARGUMENTS, and MariaDB's two forms of "Illegal parameter data type". */
+static bool is_mysql_type_error(const struct treaty_at *at)
+{
+	const int code = at->error.shown.native;
+
+	return at->dialect == DIALECT_MYSQL &&
+	       (code == 1210 || code == 4078 || code == 4079);
+}
+
 int work_explain(struct work *w, int rc)
 {
 	struct treaty_at *at = w->at;
+	const bool suspect = rc == E_INVALID || rc == E_UNSUPPORTED ||
+			     (rc == E_IO && is_mysql_type_error(at));
 	int check;
 
-	if ((rc != E_INVALID && rc != E_UNSUPPORTED) || w->ran || !w->target ||
-	    description_is_locked(w))
+	if (!suspect || w->ran || !w->target || description_is_locked(w))
 		return rc;
 	if (db_state(at->db) == DB_FAILED &&
 	    (at->local.open || db_rollback(at->db) != OK))
@@ -259,15 +269,6 @@ static bool is_missing(const struct treaty_at_error *e)
 		if (strcmp(e->sqlstate, states[i]) == 0)
 			return true;
 	return strstr(e->message, "no such ") != NULL; /* SQLite */
-}
-
-/* ER_WRONG_ARGUMENTS, and MariaDB's two forms of "Illegal parameter data type". */
-static bool is_mysql_type_error(const struct treaty_at *at)
-{
-	const int code = at->error.shown.native;
-
-	return at->dialect == DIALECT_MYSQL &&
-	       (code == 1210 || code == 4078 || code == 4079);
 }
 
 /* The database does not know a name that the description has, and that was

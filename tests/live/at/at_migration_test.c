@@ -175,10 +175,19 @@ static void test_a_connection_follows_a_change_of_type(void **state)
 
 	(void)state;
 	world_open_on(&w, MY, NULL);
-	for (size_t i = 0; i < ARRAY_LEN(before); i++)
+	for (size_t i = 0; i < 2 * ARRAY_LEN(before); i++)
 		for (size_t j = 0; j < 2 * ARRAY_LEN(after); j++) {
-			create_tables(&w, j % 2 ? after[j / 2] : before[i],
+			create_tables(&w, j % 2 ? after[j / 2] : before[i / 2],
 				      "NULL");
+			if (i % 2) { /* an upsert has its own image query */
+				tx = at_desk_begin(&w.desk);
+				world_exec(
+					&w,
+					"INSERT INTO m (id) VALUES (1), (3) ON DUPLICATE KEY UPDATE n = 0",
+					OK);
+				expect_undone(&w,
+					      at_desk_rollback(&w.desk, tx));
+			}
 			tx = write_three_ways(&w, "NULL");
 			expect_undone(&w, at_desk_rollback(&w.desk, tx));
 		}

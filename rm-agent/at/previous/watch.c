@@ -191,3 +191,13 @@ void watch_passed_by(struct treaty_at *at, struct bytes sql)
 	watch_previous(at)->renamed = false;
 	previous_note(watch_previous(at), &at->scripts.options, sql, NULL);
 }
+
+void watch_prepare_failed(struct treaty_at *at)
+{
+	static const struct previous_reply failure = { .failed = true };
+	struct previous *p = watch_previous(at);
+
+	at->watch.serial++;
+	p->copied = false;
+	previous_note(p, NULL, BYTES(""), &failure);
+}

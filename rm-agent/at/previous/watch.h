@@ -37,5 +37,7 @@ MUST_CHECK int watch_pin(struct treaty_at *at, const struct at_run *run,
 bool watch_affects(struct treaty_at *at, struct bytes sql);
 /* The text is about to run without the engine. */
 void watch_passed_by(struct treaty_at *at, struct bytes sql);
+/* The server has rejected a prepare call, which replaces the previous statement's state. */
+void watch_prepare_failed(struct treaty_at *at);
 
 #endif

@@ -575,8 +575,11 @@ int treaty_mysql_stmt_prepare(MYSQL_STMT *stmt, const char *query,
 	forget(stmt);
 	if (at)
 		at_error_clear(at);
-	if (mysql_stmt_prepare(stmt, query, length))
+	if (mysql_stmt_prepare(stmt, query, length)) {
+		if (at)
+			watch_prepare_failed(at);
 		return 1;
+	}
 	if (!at || remember(stmt, query, length) == OK)
 		return 0;
 	(void)at_fail(at, E_NOMEM, "out of memory");

@@ -301,11 +301,42 @@ static void a_lost_error_is_not_reported_as_none(void **state)
 	world_close(&w);
 }
 
+static void log_after_failed_prepare(struct at_world *w, bool wrapped,
+				     const char *sql, struct buf *log)
+{
+	static const char bad[] = "SELECT nothing FROM t";
+	MYSQL_STMT *stmt =
+		mysql_stmt_init(wrapped ? w->native : db_mysql(w->eye));
+
+	assert_int_not_equal(
+		treaty_mysql_stmt_prepare(stmt, bad, sizeof bad - 1), 0);
+	log_text(w, wrapped, sql, log);
+	assert_false(treaty_mysql_stmt_close(stmt));
+}
+
+static void a_failed_prepare_is_the_previous_statement(void **state)
+{
+	static const char *const script[] = {
+		"UPDATE t SET n = n - 5 WHERE id = 1",
+		"SHOW WARNINGS",
+		"UPDATE t SET n = n - 5 WHERE id = 1",
+		"UPDATE t SET n = ROW_COUNT() WHERE id = 2",
+		"SELECT @@error_count",
+		TABLE,
+		"SELECT 1",
+		NULL,
+	};
+
+	(void)state;
+	check_as_direct(script, log_after_failed_prepare);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_lost_error_is_not_reported_as_none),
 		cmocka_unit_test(counts_and_warnings_are_the_applications),
+		cmocka_unit_test(a_failed_prepare_is_the_previous_statement),
 		cmocka_unit_test(execute_keeps_its_parameters),
 		cmocka_unit_test(lost_state_is_refused),
 		cmocka_unit_test(a_retried_insert_reads_the_same_insert_id),

@@ -31,7 +31,9 @@ settings.configure(
     DATABASES={
         "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ENV["SQLITE_PATH"],
                     "OPTIONS": {"timeout": 60}},
-        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={"pool": not C_DRIVERS}),
+        # A request keeps its connection between saga steps, and one case pauses ten requests.
+        "postgresql": database("POSTGRESQL_URL", TREATY=False, OPTIONS={
+            "pool": not C_DRIVERS and {"max_size": 16}}),
         "mysql": database("MYSQL_URL", TREATY=False),
         "postgresql-proxy": database("POSTGRESQL_PROXY_URL", OPTIONS={
             "pool": not C_DRIVERS and {"min_size": 0, "max_size": 2}}),

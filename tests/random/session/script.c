@@ -75,12 +75,22 @@ static void add_sql(struct script_writer *w, enum script_action action,
 	}
 }
 
+/* FOUND_ROWS() is defined only after a SELECT. MariaDB itself leaves it unset after an
+ * aggregate whose condition the optimizer finds impossible. */
+static bool sets_found_rows(const struct script_writer *w, const char *sql)
+{
+	const bool aggregates = strstr(sql, "count(") || strstr(sql, "max(");
+
+	if (w->grammar.source->server == SERVER_MARIADB && aggregates &&
+	    strstr(sql, "WHERE") && !strstr(sql, "GROUP BY"))
+		return false;
+	return strncmp(sql, "SELECT", 6) == 0 && !strchr(sql, ';');
+}
+
 static void add_pooled_statement(struct script_writer *w)
 {
 	struct case_step *sql = &w->pool[roll(w, POOL_SIZE)];
-	/* FOUND_ROWS() is defined only after a SELECT. */
-	const bool selects =
-		strncmp(sql->sql, "SELECT", 6) == 0 && !strchr(sql->sql, ';');
+	const bool selects = sets_found_rows(w, sql->sql);
 
 	add_sql(w, SCRIPT_STATEMENT, *sql);
 	sql->traits |= TRAIT_BIT(TRAIT_REPEATED);

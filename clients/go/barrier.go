@@ -216,12 +216,12 @@ func ownRows(c *Call) []*Call {
 
 // enter is the algorithm of docs/reference/barrier.md.
 func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
-	ifFirst := verdictRun
-	if origin := undoes[c.Op]; origin != "" {
-		if fenced, err := l.insert(ctx, c, origin, c.Op); err != nil {
+	origin, fenceLast := undoes[c.Op], l.sql.count != ""
+	var fenced bool
+	var err error
+	if origin != "" && !fenceLast {
+		if fenced, err = l.fence(ctx, c, origin); err != nil {
 			return 0, err
-		} else if fenced {
-			ifFirst = verdictEmpty
 		}
 	}
 	for _, row := range ownRows(c) {
@@ -237,24 +237,38 @@ func (l local[T]) enter(ctx context.Context, c *Call) (verdict, error) {
 		}
 		return verdictSuspended, nil
 	}
+	// On MySQL the own row bounds the gap that fence locks, which avoids deadlocks.
+	if origin != "" && fenceLast {
+		if fenced, err = l.fence(ctx, c, origin); err != nil {
+			return 0, err
+		}
+	}
+	if fenced {
+		return verdictEmpty, nil
+	}
 	if c.Op == "confirm" && c.requireTry {
-		if untried, err := l.lacksTry(ctx, c); err != nil {
+		if untried, err := l.fence(ctx, c, "try"); err != nil {
 			return 0, err
 		} else if untried {
 			return verdictUntried, nil
 		}
 	}
-	return ifFirst, nil
+	return verdictRun, nil
 }
 
-// lacksTry waits for a try in flight. Roll back if it returns true.
-func (l local[T]) lacksTry(ctx context.Context, c *Call) (bool, error) {
-	if l.sql.count == "" {
-		return l.insert(ctx, c, "try", c.Op)
-	}
+// fence takes the row of op, and reports whether it was free. It waits for an op in flight.
+func (l local[T]) fence(ctx context.Context, c *Call, op string) (bool, error) {
 	// On MySQL an ignored insert blocks all other inserts until the commit.
-	n, err := l.db.QueryString(ctx, l.tx, l.sql.count, c.XID, c.BranchID, "try")
-	return n == "0", err
+	if l.sql.count != "" {
+		n, err := l.db.QueryString(ctx, l.tx, l.sql.count, c.XID, c.BranchID, op)
+		if err != nil {
+			return false, fmt.Errorf("treaty: reading the barrier row of %s: %w", c.XID, err)
+		}
+		if n != "0" {
+			return false, nil
+		}
+	}
+	return l.insert(ctx, c, op, c.Op)
 }
 
 // senderCall identifies the row that a message's sender inserts.

@@ -19,7 +19,8 @@
  *
  * Both inserts meet the unique index, so the second of two local transactions
  * waits there for the end of the first. They are made in one order, origin
- * first, so that two cancels cannot wait for each other.
+ * first, so that two cancels cannot wait for each other. MySQL and MariaDB
+ * have the other order; see insert_own_first().
  */
 
 struct asking {
@@ -155,13 +156,46 @@ static int insert_both(struct asking *a, const struct treaty_barrier *b,
 	return OK;
 }
 
+/*
+ * On MySQL an ignored insert blocks all other inserts until the commit, so a locking read
+ * looks for the origin. If the origin is missing, that read locks a gap. The own row comes
+ * first and bounds the gap; otherwise the fences of neighbouring xids would deadlock.
+ */
+static int insert_own_first(struct asking *a, const struct treaty_barrier *b,
+			    const struct value **own, struct inserted *out)
+{
+	const struct value *fence = row_of(a, b, barrier_origin(b->op), b->op);
+	struct db_stmt insert = { .sql = a->insert, .n_params = 6 };
+	struct db_stmt find = { .sql = a->reason, .n_params = 4 };
+	struct db_result r;
+	int rc;
+
+	*own = row_of(a, b, b->op, b->op);
+	if (!*own || !fence)
+		return agent_fail(E_NOMEM, "barrier: out of memory");
+	insert.params = *own;
+	find.params = fence + 1;
+	rc = db_exec(a->db, &insert, &a->arena, &r);
+	out->own = rc == OK && r.affected > 0;
+	if (out->own)
+		rc = db_exec(a->db, &find, &a->arena, &r);
+	if (out->own && rc == OK && r.n_rows == 0) {
+		insert.params = fence;
+		rc = db_exec(a->db, &insert, &a->arena, &r);
+		out->origin = rc == OK && r.affected > 0;
+	}
+	return rc == OK ? OK : db_failed(a, rc, b->op, b->gid);
+}
+
 static int judge(struct asking *a, const struct treaty_barrier *b,
 		 enum treaty_barrier_verdict *verdict)
 {
 	struct inserted inserted = { 0 };
 	struct bytes reason = { 0 };
 	const struct value *own;
-	int rc = insert_both(a, b, &own, &inserted);
+	int rc = db_dialect(a->db) == DIALECT_MYSQL && barrier_origin(b->op)
+			 ? insert_own_first(a, b, &own, &inserted)
+			 : insert_both(a, b, &own, &inserted);
 
 	if (rc == OK && !inserted.own)
 		rc = read_column(a, own, COLUMN_REASON, &reason);

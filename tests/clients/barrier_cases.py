@@ -113,13 +113,14 @@ def barrier_makes_confirm_wait_for_a_running_try_or_cancel(s, db):
 
 
 @case
-def barrier_lets_other_branches_work_during_a_confirm(s):
-    note = unique()
-    other = note + "z"  # beyond the gaps that the confirm locks
-    s.call("mysql", note, "try", note=note)
-    meanwhile = s.world.peer.on(lambda _: s.call("mysql", other, "try", note=other)[0])
-    same(s.call("mysql", note, "confirm", note=note, call=meanwhile)[0], 200)
-    same(s.effects(other, "mysql"), ["try"])
+def barrier_lets_other_branches_work_during_phase_two(s):
+    for first, second in (("try", "confirm"), ("try", "cancel"), ("action", "compensate")):
+        note = unique()
+        other = note + "z"  # beyond the gaps that MariaDB locks
+        s.call("mysql", note, first, note=note)
+        meanwhile = s.world.peer.on(lambda _, other=other: s.call("mysql", other, "try", note=other)[0])
+        same(s.call("mysql", note, second, note=note, call=meanwhile)[0], 200)
+        same(s.effects(other, "mysql"), ["try"])
 
 
 @case

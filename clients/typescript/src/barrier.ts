@@ -125,24 +125,28 @@ export class BarrierTransaction<Connection> {
 	async enter(requireTry = false): Promise<BarrierResult<unknown>['verdict']> {
 		const { gid, op } = this.key;
 		const origin = UNDOES.get(op);
-		const fenced = origin !== undefined && (await this.insert(origin));
+		// On MySQL the own row bounds the gap that #fence() locks, which avoids deadlocks.
+		const fenceLast = this.sql.selectWaits;
+		let fenced = origin !== undefined && !fenceLast && (await this.#fence(origin));
 		for (const own of ownRows(op)) {
 			if (await this.insert(own)) continue;
 			if ((await this.reason(own)) === op) return 'duplicate';
 			this.rollbackOnly = true;
 			return 'suspended';
 		}
-		const untried = op === 'confirm' && requireTry && (await this.#lacksTry());
+		if (origin !== undefined && fenceLast) fenced = await this.#fence(origin);
+		const untried = op === 'confirm' && requireTry && (await this.#fence('try'));
 		if (!untried) return fenced ? 'empty' : 'run';
 		const message = 'the branch has no successful try to confirm; run the try and retry, or resolve the branch by hand';
 		throw new RefusedError('no_try', message, { xid: gid });
 	}
 
-	/** Waits for a try in flight. */
-	async #lacksTry(): Promise<boolean> {
-		if (!this.sql.selectWaits) return this.insert('try');
+	/** Takes the row of `op`, and returns whether it was free. Waits for an `op` in flight. */
+	async #fence(op: string): Promise<boolean> {
+		const { gid, branchId } = this.key;
 		// On MySQL an ignored insert blocks all other inserts until the commit.
-		return (await this.session.query(this.sql.selectReason, [this.key.gid, this.key.branchId, 'try'])).count === 0;
+		if (this.sql.selectWaits && (await this.session.query(this.sql.selectReason, [gid, branchId, op])).count > 0) return false;
+		return this.insert(op);
 	}
 
 	/** If the work caught an error that ended the transaction, COMMIT would succeed and store nothing. */

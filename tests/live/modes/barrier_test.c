@@ -427,6 +427,29 @@ static void test_cancel_waits_for_an_open_try(void **state)
 	}
 }
 
+static void test_an_open_cancel_blocks_no_other_branch(void **state)
+{
+	const struct treaty_barrier cancel = tcc("a", "cancel", 1);
+	const struct treaty_barrier other = tcc("b", "try", 1);
+	enum treaty_barrier_verdict verdict;
+	struct cashier t, u;
+
+	(void)state;
+	open_fresh(&t, CASHIER_MYSQL);
+	cashier_open(&u, CASHIER_MYSQL, cashier_dsn(CASHIER_MYSQL));
+	assert_int_equal(op(&t, "a", "try"), TREATY_BARRIER_RUN);
+	assert_int_equal(cashier_begin(&t), OK);
+	assert_int_equal(cashier_barrier(&t, &cancel, &verdict), OK);
+	assert_int_equal(verdict, TREATY_BARRIER_RUN);
+	assert_int_equal(cashier_begin(&u), OK);
+	assert_int_equal(cashier_barrier(&u, &other, &verdict), OK);
+	assert_int_equal(verdict, TREATY_BARRIER_RUN);
+	cashier_rollback(&u);
+	cashier_rollback(&t);
+	cashier_close(&u);
+	cashier_close(&t);
+}
+
 /* ---- messages ---- */
 
 static void test_the_question_is_answered_while_it_is_open(void **state)
@@ -805,6 +828,7 @@ int main(void)
 		cmocka_unit_test(
 			test_try_and_cancel_at_once_end_with_nothing_done),
 		cmocka_unit_test(test_cancel_waits_for_an_open_try),
+		cmocka_unit_test(test_an_open_cancel_blocks_no_other_branch),
 		cmocka_unit_test(
 			test_the_question_is_answered_while_it_is_open),
 		cmocka_unit_test(test_the_question_shuts_out_who_is_late),

@@ -324,23 +324,28 @@ class BaseBarrier(ABC, Generic[DB]):
     async def _enter(self, db: DB, attempt: Attempt, require_try: bool = False) -> Verdict:
         row = attempt.row
         origin = _UNDOES.get(row.op)
-        fenced = origin is not None and await self._insert(db, row._replace(op=origin), row.op)
+        # On MySQL the own row bounds the gap that _fence() locks, which avoids deadlocks.
+        fence_last = self.dialect == "mysql"
+        fenced = origin is not None and not fence_last and await self._fence(db, row, origin)
         for own in _own_rows(row):
             if not await self._insert(db, own, row.op, attempt):
                 repeated = await self._reason(db, own) == row.op
                 return Verdict.DUPLICATE if repeated else Verdict.SUSPENDED
-        if row.op == "confirm" and require_try and await self._lacks(db, row._replace(op="try")):
+        if origin is not None and fence_last:
+            fenced = await self._fence(db, row, origin)
+        if row.op == "confirm" and require_try and await self._fence(db, row, "try"):
             return Verdict.UNTRIED
         if fenced:
             attempt.row_id = 0
         return Verdict.EMPTY if fenced else Verdict.RUN
 
-    async def _lacks(self, db: DB, row: Row) -> bool:
-        """Waits for a transaction that is inserting the row. Roll back after True."""
+    async def _fence(self, db: DB, row: Row, op: str) -> bool:
+        """Takes the row of `op`, and returns whether it was free. Waits for an `op` in flight."""
+        fence = row._replace(op=op)
         # On MySQL an ignored insert blocks all other inserts until the commit.
-        if self.dialect == "mysql":
-            return await self._select(db, "reason", self.table, row) is None
-        return await self._insert(db, row, "confirm")
+        if self.dialect == "mysql" and await self._select(db, "reason", self.table, fence) is not None:
+            return False
+        return await self._insert(db, fence, row.op)
 
     async def _confirm_intact(self, db: DB, attempt: Attempt) -> None:
         """The work may have caught an SQL error that ended the local transaction.

@@ -226,6 +226,9 @@ class World:
         for run in self.sql.values():
             for table in TABLES:
                 run(table)
+        # Ends the caller's transaction as a deadlock does.
+        self.sql["mysql"]("DELIMITER //\nCREATE PROCEDURE deadlock() BEGIN ROLLBACK; SIGNAL SQLSTATE '40001'; END//\n"
+                          "DELIMITER ;\nDO 0")
 
     def sqlite(self, sql):
         db = sqlite3.connect(self.folder + "/sqlite.db", LIMIT_S, isolation_level=None)

@@ -224,7 +224,7 @@ func TestNoWriteSurvivesACaughtDeadlock(t *testing.T) {
 			defer cancel()
 			handler := barrier.Handler(treaty.Participant[*sql.Tx]{
 				Action: func(ctx context.Context, tx *sql.Tx, _ *treaty.Call) (any, error) {
-					_, _ = tx.ExecContext(ctx, "BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END")
+					_, _ = tx.ExecContext(ctx, "CALL deadlock()")
 					if then == "duplicate" {
 						same(t, serve(barrier.Handler(treaty.Participant[*sql.Tx]{Action: answer(2)}), "POST", "a", "action"), "200 2")
 					}

@@ -797,7 +797,7 @@ class FailedHandler(Case):
             @victim.on("try")
             def work(_db: object, _call: object) -> None:
                 with self.assertRaises(pooled.Error):
-                    pooled.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END")
+                    pooled.query("CALL deadlock()")
                 if duplicate:
                     statuses.append(other.handle("POST", query(gid, "try"), b"{}").status)
                 pooled.cursor().execute(INSERT, [gid])

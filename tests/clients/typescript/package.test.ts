@@ -179,7 +179,7 @@ await test('no write of a failed handler outlives its transaction', async () => 
 		}), /declined/);
 		await assert.rejects(sibling, /was not sent/);
 	}
-	const deadlock = (db: Db) => db.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END");
+	const deadlock = (db: Db) => db.query('CALL deadlock()');
 	const pool = mysql.createPool({ uri: process.env['MYSQL_URL']!, connectionLimit: 1 });
 	try {
 		await assert.rejects(Barrier.mysql(pool).run(key, (db) => deadlock(db).catch(() => write(db))), /is gone/);
@@ -196,7 +196,7 @@ await test("a deadlock's victim does not take its duplicate's row for its own", 
 	const key = { transType: 'saga', gid: randomUUID(), branchId: '1', op: 'action' };
 	const barrier = Barrier.mysql(mariadb);
 	await assert.rejects(barrier.run(key, async (db) => {
-		await assert.rejects(db.query("BEGIN NOT ATOMIC ROLLBACK; SIGNAL SQLSTATE '40001'; END"));
+		await assert.rejects(db.query('CALL deadlock()'));
 		await barrier.run(key, () => undefined);
 		await db.query(insert(key.gid));
 	}), /was rolled back/);

@@ -161,6 +161,8 @@ static bool reduce_calls(struct play *p, struct random_case *c,
 {
 	bool any = false;
 
+	if (p->sides.proxied) /* the proxy has no neutral call */
+		return false;
 	for (size_t i = 0; i < c->n_steps; i++) {
 		enum case_call was = c->steps[i].call;
 

@@ -182,6 +182,10 @@ static void put_insert_select(struct draw *w, const struct shape *t)
 	(void)snprintf(from, sizeof from, "t%u", t->table);
 	put_copies(w, t, from);
 	put_condition(w, t);
+	/* A rollback reorders a table without a key, and the first row decides the error. */
+	if (t->n_key == 0 && t->columns[0].kind->sort == KIND_TEXT &&
+	    w->c->dialect == DIALECT_MYSQL)
+		buf_put_text(&w->text, " ORDER BY c0");
 }
 
 /* INSERT with a word that says what to do with rows in the way. */

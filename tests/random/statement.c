@@ -183,7 +183,7 @@ static void put_insert_select(struct draw *w, const struct shape *t)
 	put_copies(w, t, from);
 	put_condition(w, t);
 	/* A rollback reorders a table without a key, and the first row decides the error. */
-	if (t->n_key == 0 && t->columns[0].kind->sort == KIND_TEXT &&
+	if (t->n_key == 0 && t->columns[0].kind->sort != KIND_NUMBER &&
 	    w->c->dialect == DIALECT_MYSQL)
 		buf_put_text(&w->text, " ORDER BY c0");
 }

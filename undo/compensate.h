@@ -176,8 +176,9 @@ MUST_CHECK int plan_resolve(struct plan *p, struct bytes json, struct buf *why);
  * E_DIRTY  no; *difference (JSON, for operators) has gained
  *          {"dirty":n,"rows":[{…row_difference_members()…,"statement":"update",
  *          "seen":"9f…","reason":"…","back":{"balance":"137"}}, …]} with the
- *          first 100 of them; with more, "unlisted" is a fingerprint of the
- *          others, and "seen" one of all.
+ *          first 100 of them, or as many as fit into the buffer's limit; with more,
+ *          "unlisted" is a fingerprint of the others, and "seen" one of all. A first
+ *          row that does not fit is listed without its columns.
  *          "back" are the values that take the branch's
  *          change back and keep that of whoever wrote the row since: to be
  *          given as "values". null: there are none, "back_why" says why

@@ -166,13 +166,16 @@ static const char *statement_name(enum item_kind kind)
 }
 
 static void put_dirty(struct buf *out, const struct plan *p,
-		      const struct subject *s)
+		      const struct subject *s, bool values)
 {
 	const struct table *t = p->tables[s->table].was;
 	enum item_kind kind = p->record->items[s->last->item].kind;
+	struct table shown = *t;
 
+	if (!values)
+		shown.n_columns = 0;
 	buf_put_char(out, '{');
-	row_difference_of_copy(out, t, s->stack ? plan_copy_id(p, s) : 0,
+	row_difference_of_copy(out, &shown, s->stack ? plan_copy_id(p, s) : 0,
 			       s->first->before, s->last->after, s->now);
 	buf_printf(out, ",\"statement\":\"%s\",\"seen\":\"",
 		   statement_name(kind));
@@ -181,8 +184,32 @@ static void put_dirty(struct buf *out, const struct plan *p,
 	else
 		buf_put_text(out, "absent");
 	buf_printf(out, "\",\"reason\":\"%s\"", s->reason);
-	plan_put_back(out, t, s);
+	if (values)
+		plan_put_back(out, t, s);
+	else
+		buf_put_text(
+			out,
+			",\"back\":null,\"back_why\":\"its values are too large to list\"");
 	buf_put_char(out, '}');
+}
+
+/* Appends nothing unless the row fits into the buffer's limit. */
+static bool list_row(struct buf *out, const struct plan *p,
+		     const struct subject *s, bool first, bool values)
+{
+	enum { TAIL_MAX = 64 }; /* the members after "rows" */
+	const size_t start = out->len;
+
+	if (buf_error(out) != OK)
+		return false;
+	buf_put_text(out, first ? "" : ",\n");
+	put_dirty(out, p, s, values);
+	if (buf_error(out) != E_LIMIT &&
+	    (out->limit == 0 || out->len + TAIL_MAX <= out->limit))
+		return true;
+	out->len = start;
+	out->error = OK;
+	return false;
 }
 
 static bool is_unresolved(const struct subject *s)
@@ -238,6 +265,7 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 {
 	uint64_t unlisted = 0;
 	size_t shown = 0;
+	bool full = false;
 
 	buf_printf(out, "{\"dirty\":\"%zu\",\"rows\":[", dirty);
 	for (size_t i = 0; i < p->record->n_tables; i++) {
@@ -246,16 +274,18 @@ static void put_difference(struct buf *out, const struct plan *p, size_t dirty)
 
 			if (!is_listed(s))
 				continue;
-			if (shown == SHOWN_MAX) {
+			full = full || shown == SHOWN_MAX ||
+			       !list_row(out, p, s, shown == 0, true);
+			/* The console offers no resolution without a row. */
+			if (!full ||
+			    (shown == 0 && list_row(out, p, s, true, false)))
+				shown++;
+			else
 				unlisted = hash_u64(unlisted, state_hash(p, s));
-				continue;
-			}
-			buf_put_text(out, shown++ ? ",\n" : "");
-			put_dirty(out, p, s);
 		}
 	}
 	buf_put_char(out, ']');
-	if (dirty > SHOWN_MAX)
+	if (dirty > shown)
 		buf_printf(out,
 			   ",\"unlisted\":\"%016" PRIx64
 			   "\",\"seen\":\"%016" PRIx64 "\"",

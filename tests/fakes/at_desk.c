@@ -386,6 +386,7 @@ static bool run_branch(struct at_desk *d, struct treaty_tx *tx,
 
 	buf_init(&error, &mem_heap);
 	buf_init(&detail, &mem_heap);
+	detail.limit = sizeof d->detail - 1;
 	for (size_t i = 0; i < d->n_offers; i++)
 		if (strcmp(d->offers[i].resource, b->resource) == 0)
 			d->offers[i].handler.run(d->offers[i].ctx, &c, &r);

@@ -210,6 +210,37 @@ static void test_any_change_among_many_dirty_rows_is_noticed(void **state)
 	world_close(&w);
 }
 
+static void test_large_dirty_rows_are_reported_and_checked(void **state)
+{
+	/* The desk takes 64 KiB: only one of the two rows, and then neither. */
+	static const char *const changes[] = {
+		"UPDATE t SET n = 99, s = hex(zeroblob(20000))",
+		"UPDATE t SET n = 99, s = hex(zeroblob(40000))",
+	};
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+		struct at_world w;
+		struct treaty_tx *tx;
+
+		open_world(&w);
+		tx = make_dirty(&w, changes[i]);
+		assert_non_null(
+			strstr(w.desk.detail, "\"key\":{\"id\":\"1\"}"));
+		assert_int_equal(strstr(w.desk.detail, "too large") != NULL, i);
+		world_sql(&w, "UPDATE t SET n = 77 WHERE id = 2");
+		assert_int_equal(at_desk_again(&w.desk, tx, RESOLVE_USE_UNDO,
+					       undo_all_seen(&w)),
+				 1);
+		assert_int_equal(world_sum(&w), 99 + 77);
+		assert_int_equal(at_desk_again(&w.desk, tx, RESOLVE_USE_UNDO,
+					       undo_all_seen(&w)),
+				 0);
+		assert_int_equal(world_sum(&w), 10 + 20);
+		world_close(&w);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -220,6 +251,8 @@ int main(void)
 			test_a_row_that_became_dirty_later_was_not_meant),
 		cmocka_unit_test(
 			test_any_change_among_many_dirty_rows_is_noticed),
+		cmocka_unit_test(
+			test_large_dirty_rows_are_reported_and_checked),
 	};
 
 	return cmocka_run_group_tests(tests, start, servers_down);

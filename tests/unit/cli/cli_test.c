@@ -461,6 +461,11 @@ static void test_resolve_sends_what_was_decided(void **state)
 	assert_memory_equal(w.reason, "r", 1);
 	/* One dirty row is not shown: so it is about all. */
 	assert_int_equal(w.request.text.len, 0);
+	world.branches[0].detail = BYTES("");
+	restart();
+	EXPECT(0, "tx resolve 11 7 --use-undo --reason r --yes");
+	EXPECT_IN(t.err, "no report of dirty rows");
+	assert_true(noted(&w));
 	world.branches[0].detail =
 		BYTES("{\"dirty\":\"2\",\"rows\":[{\"table\":\"t\",\"key\":"
 		      "{\"id\":\"1\"},\"seen\":\"9f\"}],\"seen\":\"5c\"}");

@@ -220,6 +220,11 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 		return rc;
 	if (!o->cli->json && has_difference(branch))
 		print_difference(o->cli, detail);
+	if ((o->undo || o->keep) && !cJSON_IsObject(detail) &&
+	    bytes_equal(json_string(branch, "mode"), BYTES("AT")))
+		complain(
+			"warning: branch %s has no report of dirty rows, so the resolution applies to whichever rows its rollback finds dirty",
+			o->branch);
 	if (o->back)
 		rc = note_back(o, detail);
 	else if (!o->file)

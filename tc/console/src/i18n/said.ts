@@ -102,6 +102,7 @@ const RULES: Rule[] = [
 	[/^in progress(?:: (.*))?$/s, (why) => `处理中${more(why)}`],
 	[/^(\S+) (\S+) answered (\d{3})(.*)$/s, (method, url, code, rest) => `${method} ${url} 返回 ${code}${rest.replace(/^: /, '：')}`],
 	// why a dirty row cannot be reverted
+	[/^its values are too large to list$/, '该行的值过大，无法列出'],
 	[/^the row was not there all the time$/, '该行曾被插入或删除'],
 	[/^something else wrote the row inside of the branch$/, '分支执行期间该行被其他操作修改'],
 	[/^(\S+) is NULL$/, (column) => `${column} 为 NULL`],

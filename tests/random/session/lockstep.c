@@ -299,6 +299,18 @@ static bool is_comparable(const struct lockstep *l,
 	return !l->rival || !strstr(sql, "SKIP LOCKED");
 }
 
+/* A refusal counts in @@error_count, as any error does. */
+static void raise_error_on_twin(struct lockstep *l)
+{
+	const struct case_step failing = { .sql = "SIGNAL SQLSTATE '45000'",
+					   .call = CALL_NATIVE };
+	struct answer twin;
+
+	answer_init(&twin);
+	sides_ask_twin(l->sides, &failing, &twin);
+	answer_fini(&twin);
+}
+
 static void run_statement(struct lockstep *l, const struct script_step *step)
 {
 	struct case_step sql = step->statement;
@@ -329,6 +341,8 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 	} else if (step->action == SCRIPT_PROBE) {
 		/* The next probe and the transaction's statements still count. */
 		l->ran = true;
+		if (l->sides->dialect == DIALECT_MYSQL)
+			raise_error_on_twin(l);
 	} else {
 		rollback_local(l);
 		reset_side_effects(l);

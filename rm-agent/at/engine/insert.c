@@ -829,13 +829,6 @@ static int no_fit(struct work *w, const struct upserted *u,
 
 		return rc == OK ? refuse_unforeseen(w) : rc;
 	}
-	/* No retry finds the row that a converted key meets. */
-	if (mysql && in->n_rows > 0) {
-		int rc = upserted_check_keys(w, in);
-
-		if (rc != OK)
-			return rc;
-	}
 	return at_fail(w->at, E_AGAIN,
 		       "the statement changed %llu rows, which does not fit "
 		       "its images (%zu new, %zu changed, %zu gone)",

@@ -329,7 +329,7 @@ static int refuse_missing(struct work *w)
 		(int)name.len, (const char *)name.data);
 }
 
-int upserted_check_keys(struct work *w, const struct insert *in)
+static int check_keys(struct work *w, const struct insert *in)
 {
 	bool missing = false;
 	int rc = OK;
@@ -442,11 +442,11 @@ int upserted_verify(struct work *w, const struct upserted *u)
 	if (rc == OK &&
 	    (!count_is_explained(w, u) ||
 	     (u->update_may_look_new && !count_shows_updates(w, u))))
-		return upserted_check_keys(w, u->in);
+		return check_keys(w, u->in);
 	if (rc != OK || !may_hide_write(w, u))
 		return rc;
 	if (!count_shows_updates(w, u))
-		return upserted_check_keys(w, u->in);
+		return check_keys(w, u->in);
 	if (u->in->n_rows != 1)
 		for (size_t row = 0;
 		     rc == OK && (row == 0 || row < u->in->n_rows); row++)

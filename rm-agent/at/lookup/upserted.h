@@ -48,7 +48,4 @@ MUST_CHECK int upserted_verify(struct work *w, const struct upserted *u);
  * have changed, so a retry may succeed. */
 MUST_CHECK int upserted_check_source(struct work *w, const struct upserted *u);
 
-/* E_UNSUPPORTED if the server has converted a unique key that the statement gives. */
-MUST_CHECK int upserted_check_keys(struct work *w, const struct insert *in);
-
 #endif

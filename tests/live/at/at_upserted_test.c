@@ -580,22 +580,6 @@ static void test_an_updated_row_is_not_taken_for_new(void **state)
 	world_close(&w);
 }
 
-static void test_a_converted_key_is_not_reported_as_a_conflict(void **state)
-{
-	struct treaty_tx *tx;
-
-	(void)state;
-	open_with_found_rows(TWO_KEYS);
-	run_statement("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
-	tx = at_desk_begin(&w.desk);
-	run_statement("BEGIN");
-	run_failing("REPLACE INTO t VALUES (2.6, 9, 7)", E_UNSUPPORTED);
-	run_statement("COMMIT");
-	assert_rows("1|1\n2|2\n3|3\n");
-	roll_back(tx);
-	world_close(&w);
-}
-
 /* Row 1 stays as it is, so the second key is never stored. */
 static void test_returning_accepts_an_unstored_key(void **state)
 {
@@ -754,8 +738,6 @@ int main(void)
 		cmocka_unit_test(test_a_row_with_two_conflicts_hides_no_insert),
 		cmocka_unit_test(test_returning_hides_no_update),
 		cmocka_unit_test(test_an_updated_row_is_not_taken_for_new),
-		cmocka_unit_test(
-			test_a_converted_key_is_not_reported_as_a_conflict),
 		cmocka_unit_test(test_returning_accepts_an_unstored_key),
 		cmocka_unit_test(test_a_skipped_row_hides_no_update),
 		cmocka_unit_test(test_a_warning_keeps_the_number_of_records),

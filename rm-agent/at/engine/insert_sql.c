@@ -357,6 +357,19 @@ static bool is_number_for_text(const struct insert *in, size_t column,
 	       (v ? v->type == VALUE_INT : e->simple == SQL_NUMBER);
 }
 
+/* MySQL stores a bound 2001.6 as the YEAR 2002, but compares a bare parameter as 2001.
+ * Inside a function the value matches no row, like a literal. */
+static bool may_round_to_year(const struct insert *in, size_t column,
+			      const struct sql_expr *e)
+{
+	const struct table *t = in->target->table;
+	const struct value *v = param_of(in, e);
+
+	return t->dialect == DIALECT_MYSQL &&
+	       has_type(&t->columns[column], "year") &&
+	       (v ? v->type == VALUE_NUMBER : e->simple == SQL_EXPR);
+}
+
 static size_t declared_length(const struct column *c)
 {
 	size_t length = 0;
@@ -420,6 +433,8 @@ static int put_value(const struct insert *in, struct buf *out,
 
 	if (is_number_for_text(in, column, e))
 		buf_put_text(out, "CONCAT");
+	else if (may_round_to_year(in, column, e))
+		buf_put_text(out, "COALESCE");
 	begin_cast(in, out, column);
 	rc = sql_copy(in->script, in->st, e->span, b, out);
 	end_cast(in, out, column);

@@ -580,6 +580,38 @@ static void test_an_updated_row_is_not_taken_for_new(void **state)
 	world_close(&w);
 }
 
+static void test_a_bound_decimal_finds_no_other_year(void **state)
+{
+	static const char *const writes[] = {
+		"INSERT INTO t VALUES (?, 9)",
+		"REPLACE INTO t VALUES (?, 9)",
+		"REPLACE INTO t VALUES ((?), 9)",
+		"REPLACE INTO t SELECT ?, 9",
+		"INSERT INTO t VALUES (?, 9)" UPDATE_N,
+	};
+	const struct treaty_value rounded = treaty_number("2001.6");
+	const struct treaty_value whole = treaty_number("2005.0");
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	world_sql(&w, "DROP TABLE t;\n"
+		      "CREATE TABLE t (id year PRIMARY KEY, n int);\n"
+		      "INSERT INTO t VALUES (2001, 1)");
+	for (size_t i = 0; i < ARRAY_LEN(writes); i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+		int rc = treaty_at_exec(w.at, writes[i], &rounded, 1, NULL);
+
+		assert_true(rc == OK || rc == E_UNSUPPORTED);
+		assert_int_equal(
+			treaty_at_exec(w.at, writes[i], &whole, 1, NULL), OK);
+		run_statement(
+			"REPLACE INTO t VALUES (2000 + 7, 9), (1 + 7, 9)");
+		roll_back(tx);
+		assert_rows("2001|1\n");
+	}
+	world_close(&w);
+}
+
 /* Row 1 stays as it is, so the second key is never stored. */
 static void test_returning_accepts_an_unstored_key(void **state)
 {
@@ -738,6 +770,7 @@ int main(void)
 		cmocka_unit_test(test_a_row_with_two_conflicts_hides_no_insert),
 		cmocka_unit_test(test_returning_hides_no_update),
 		cmocka_unit_test(test_an_updated_row_is_not_taken_for_new),
+		cmocka_unit_test(test_a_bound_decimal_finds_no_other_year),
 		cmocka_unit_test(test_returning_accepts_an_unstored_key),
 		cmocka_unit_test(test_a_skipped_row_hides_no_update),
 		cmocka_unit_test(test_a_warning_keeps_the_number_of_records),

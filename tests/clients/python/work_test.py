@@ -194,6 +194,9 @@ class UnfinishedWork(Case):
 
     def test_a_call_that_is_not_awaited(self):
         def refuse_late(environ, start_response):
+            if environ["PATH_INFO"] != "/" or environ["QUERY_STRING"]:  # treatyd retries an earlier test's call
+                start_response("503 Service Unavailable", [])
+                return []
             arrived.release()
             returned.acquire(timeout=LIMIT_S)
             time.sleep(0.3)

@@ -39,8 +39,7 @@ ANALYZER = ",clang-analyzer-*,-clang-analyzer-security.insecureAPI.*"
 COMMITS = 10
 # The analyzer sees one file at a time. What these functions of ours return, it
 # must know, or it takes a failure for a success: NAME.model is NAME in short.
-MODELS = [f"--extra-arg={word}" for word in (
-    "-Xclang", "-analyzer-config", "-Xclang", f"model-path={HERE}/models")]
+MODELS = f"{HERE}/models"
 # Syntax, names, bugbear's likely bugs, pylint's errors. Not B028 and B904,
 # which are about the wording of warnings and tracebacks.
 RUFF = ["--isolated", "--no-cache", "--quiet", "--output-format=concise",
@@ -100,6 +99,18 @@ def write_one_command_per_file(build, folder):
         json.dump(list(commands.values()), f)
 
 
+def model_options(path, scratch):
+    """Leaves out the models of the file's own functions, which would be redefinitions."""
+    folder = tempfile.mkdtemp(dir=scratch)
+    with open(path, encoding="utf-8") as f:
+        defined = re.findall(r"(?m)^\w[\w *]*?(\w+)\([^;{]*\)\n{", f.read())
+    for model in os.listdir(MODELS):
+        if model.removesuffix(".model") not in defined:
+            os.symlink(f"{MODELS}/{model}", f"{folder}/{model}")
+    return [f"--extra-arg={word}" for word in (
+        "-Xclang", "-analyzer-config", "-Xclang", f"model-path={folder}")]
+
+
 def lint_c(root, build, files):
     # A header is read as a source file of a similar name is, which may be one
     # that does not know libtreaty-consume.
@@ -111,7 +122,8 @@ def lint_c(root, build, files):
         return run(["clang-tidy", "-p", database, "--quiet", *known,
                     "--checks=" + CLANG_TIDY +
                     (ANALYZER if path in lately else ""), "--config={}",
-                    "--warnings-as-errors=*", *MODELS, path], root)
+                    "--warnings-as-errors=*",
+                    *model_options(os.path.join(root, path), database), path], root)
     with tempfile.TemporaryDirectory(prefix="lint-") as database, \
             ThreadPoolExecutor(os.cpu_count()) as pool:
         write_one_command_per_file(build, database)

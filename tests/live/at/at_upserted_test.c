@@ -587,7 +587,7 @@ static void test_a_bound_decimal_finds_no_other_year(void **state)
 		"REPLACE INTO t VALUES (?, 9)",
 		"REPLACE INTO t VALUES ((?), 9)",
 		"REPLACE INTO t SELECT ?, 9",
-		"INSERT INTO t VALUES (?, 9)" UPDATE_N,
+		"INSERT INTO t VALUES (?, 9) ON DUPLICATE KEY UPDATE n = 9",
 	};
 	const struct treaty_value rounded = treaty_number("2001.6");
 	const struct treaty_value whole = treaty_number("2005.0");

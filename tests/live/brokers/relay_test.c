@@ -259,7 +259,17 @@ static void test_a_frozen_broker_gets_it_once(void **state)
 	assert_int_equal(length(w, "cold"), 2);
 }
 
-/* Redis takes the first one into its memory, and no more until that is written. */
+static bool aof_write_failed(const struct world *w)
+{
+	redisReply *r = redis_ask(w->port, "INFO persistence");
+	bool failed = r && strstr(r->str, "aof_last_write_status:err");
+
+	if (r)
+		freeReplyObject(r);
+	return failed;
+}
+
+/* Redis accepts writes into its memory until it has failed to append one to its file. */
 static void test_a_full_disk_is_waited_for(void **state)
 {
 	char xids[4][TREATY_XID_MAX + 1];
@@ -269,7 +279,12 @@ static void test_a_full_disk_is_waited_for(void **state)
 	reload(w, "orders\ntimeout = 1s", "was read again");
 	freeReplyObject(redis_ask(w->port, "CONFIG SET appendfsync everysec"));
 	proc_disk_full(&w->redis, true);
-	for (size_t i = 0; i < ARRAY_LEN(xids); i++)
+	relay_world_send(&w->relay, w->relay.to, xids[0]);
+	for (int ms = 0; !aof_write_failed(w); ms += 5) {
+		assert_true(ms < PATIENCE_MS);
+		live_nap(5);
+	}
+	for (size_t i = 1; i < ARRAY_LEN(xids); i++)
 		relay_world_send(&w->relay, w->relay.to, xids[i]);
 	assert_true(relay_world_tells(&w->relay, xids[3], "MISCONF"));
 	assert_true(relay_world_agents_tell(

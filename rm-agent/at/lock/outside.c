@@ -337,6 +337,9 @@ static int write_known_rows(const struct work *fresh)
 				    last ? LAST_HOLDING_MS : HOLDING_MS, &c);
 		if (rc == OK)
 			return keep_attempt(&w);
+		/* A stale description has voided the attempt, and the server's error with it. */
+		if (rc == E_AGAIN && !w.ran)
+			w.run->native = false;
 		if (!undo_attempt(&w) || w.run->native || wait.interrupted)
 			return rc;
 		if (c.holder[0] && !last) {

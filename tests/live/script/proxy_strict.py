@@ -205,6 +205,17 @@ def locking_subqueries_wait(kind: str) -> None:
             check(f"{text} copies the balance after a {decision}", got == expected, got + said)
 
 
+def a_duplicate_after_analyze_is_no_conflict() -> None:
+    for begin in ("", "BEGIN;"):
+        reset("postgresql")
+        client = Client(strict.dsn["postgresql"]).send(OUTSIDE)
+        for key in range(3, 8):
+            client.run(f"INSERT INTO card VALUES ({key}, 1, 0);")
+        w.sql(w.dsn["postgresql"], "ANALYZE card; ALTER TABLE card SET (fillfactor = 90)")
+        said = client.send(begin + "INSERT INTO card VALUES (3, 1, 0);").close()
+        check(begin + " the server's error arrives", "duplicate key" in said, said)
+
+
 def a_lock_taken_during_a_procedure_counts(kind: str) -> None:
     reset(kind)
     blocker = Client(w.dsn[kind]).run("BEGIN; UPDATE card SET n = 1;")
@@ -287,6 +298,7 @@ for each in w.kinds:
     locking_subqueries_wait(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
+a_duplicate_after_analyze_is_no_conflict()
 open_work_outlasts_proxy_and_coordinator("postgresql")
 
 lonely = w.proxy("--strict", "--request-timeout=300ms")

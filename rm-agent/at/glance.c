@@ -154,6 +154,13 @@ bool glance_contains(struct bytes sql, const char *word)
 	return sql.len > 0;
 }
 
+bool glance_drops_savepoints(struct bytes sql)
+{
+	static const char *const ends[] = { "COMMIT", "ROLLBACK", NULL };
+
+	return glance_starts(sql, ends) && !glance_contains(sql, "TO");
+}
+
 static bool contains_any(struct bytes sql, const char *const *words)
 {
 	while (sql.len > 0 && !glance_starts(sql, words))

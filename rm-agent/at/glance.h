@@ -21,6 +21,8 @@ bool glance_starts(struct bytes sql, const char *const *words);
 
 /* Whether the word occurs anywhere, in any case. */
 bool glance_contains(struct bytes sql, const char *word);
+/* Whether it starts with a COMMIT, or with a ROLLBACK that certainly has no TO. */
+bool glance_drops_savepoints(struct bytes sql);
 
 /* False if the text is certain to leave alone what names mean, how SQL is
  * parsed and which constraints and triggers apply. */

@@ -64,6 +64,7 @@ struct treaty_at {
 	uint64_t limit_was;
 	bool stale;     /* parser options and targets must be read again */
 	bool unsettled; /* the same, if the session's settings have changed */
+	bool stale_plans; /* PostgreSQL: DDL has run since statements were prepared */
 	struct local local;
 	struct written written;
 	struct replay_mismatch mismatch;

@@ -186,6 +186,11 @@ void db_forget_kept(struct db *db)
 	db->stale = true;
 }
 
+bool db_has_kept(struct db *db)
+{
+	return kept_any(&db->kept) != NULL;
+}
+
 void db_free(struct db *db)
 {
 	if (!db)

@@ -315,6 +315,8 @@ MUST_CHECK int db_command(struct db *db, const char *sql);
  * of user): statements kept prepared may be gone and settings are read again
  * before the next statement. */
 void db_forget_kept(struct db *db);
+/* Whether any statement is kept. On PostgreSQL they outlive db_forget_kept(). */
+bool db_has_kept(struct db *db);
 
 /* Somebody has changed tables: statements are prepared anew, since PostgreSQL and
  * MySQL go on with the types of parameters that they had. (On PostgreSQL the old ones

@@ -61,10 +61,28 @@ static void note_isolation(struct treaty_at *at, struct bytes sql)
 		isolation_note(at->isolation, sql, db_state(at->db) == DB_IDLE);
 }
 
+static void note_savepoints(struct treaty_at *at, struct bytes sql)
+{
+	static const char *const savepoint[] = { "SAVEPOINT", NULL };
+	struct local *l = &at->local;
+
+	if (at->dialect == DIALECT_MYSQL && glance_drops_savepoints(sql))
+		l->saved_outside = false;
+	l->saved_outside |=
+		glance_starts(sql, savepoint) ||
+		(sql.len > 0 && memchr(sql.data, ';', sql.len - 1) &&
+		 glance_contains(sql, "SAVEPOINT"));
+	/* The text may set or release any savepoint. */
+	if (at->dialect == DIALECT_SQLITE) {
+		l->saved_outside |= l->n_saves > 0;
+		l->n_saves = 0;
+		l->by_savepoint = false;
+	}
+}
+
 void at_passed_by(struct treaty_at *at, struct bytes sql)
 {
 	static const char *const rollback[] = { "ROLLBACK", NULL };
-	static const char *const savepoint[] = { "SAVEPOINT", NULL };
 	static const char *const ends[] = { "BEGIN", "START",    "COMMIT",
 					    "END",   "ROLLBACK", "ABORT",
 					    NULL };
@@ -86,14 +104,7 @@ void at_passed_by(struct treaty_at *at, struct bytes sql)
 		local_reset(at);
 	audit_end_waiver(at);
 	audit_note_outside(at, sql);
-	at->local.saved_outside |= glance_starts(sql, savepoint);
-	if (at->dialect ==
-	    DIALECT_SQLITE) { /* the text may set or release any savepoint */
-		at->local.saved_outside |= at->local.n_saves > 0 ||
-					   glance_contains(sql, "SAVEPOINT");
-		at->local.n_saves = 0;
-		at->local.by_savepoint = false;
-	}
+	note_savepoints(at, sql);
 	if (glance_starts(sql, ends)) {
 		local_unset(at);
 		/* ROLLBACK TO keeps what was written before the savepoint. */
@@ -171,10 +182,24 @@ static void notice_database(struct treaty_at *at)
 	at->stale = at->database_changed = true;
 }
 
+/* PostgreSQL does not replan a prepared statement when a new temporary table hides one
+ * of its tables. The settings list the session's schemas. */
+static int discard_stale_plans(struct treaty_at *at)
+{
+	int rc = OK;
+
+	if (glance_contains(buf_bytes(&at->targets.settings), "pg_temp"))
+		rc = db_command(at->db, "DISCARD PLANS");
+	at->stale_plans = at->targets.unverified = rc != OK;
+	return rc;
+}
+
 static int verify_settings(struct treaty_at *at, bool *same)
 {
 	int rc = targets_verify(&at->targets, at->db, same);
 
+	if (rc == OK && at->stale_plans)
+		rc = discard_stale_plans(at);
 	return rc == OK ? OK
 			: at_fail_db(at, rc, "reading the session's settings");
 }
@@ -204,6 +229,7 @@ static int refresh(struct treaty_at *at)
 	}
 	trust_forget_functions(&at->trust);
 	db_forget_kept(at->db);
+	at->stale_plans |= at->stale && db_has_kept(at->db);
 	at->targets.unverified = at->dialect != DIALECT_SQLITE;
 	at->stale = true; /* until all is read */
 	if (mysql)
@@ -247,7 +273,9 @@ static int sync_local(struct treaty_at *at)
 			local_reset(at);
 		audit_end_waiver(at);
 		l->open = !db_autocommit(at->db);
-		l->wrote = l->implicit = l->saved_outside = false;
+		l->wrote = l->implicit = false;
+		/* Without autocommit, MySQL keeps savepoints before it reports a transaction. */
+		l->saved_outside &= l->open;
 		return OK;
 	case DB_IN_TX:
 	case DB_FAILED:
@@ -852,6 +880,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 						(!tx || all_read(script)));
 	if (st->kind == SQL_TXN && st->verdict != SQL_REFUSE)
 		return transaction_control(at, run, st);
+	if (st->kind == SQL_TXN) /* AND CHAIN also ends a failed transaction */
+		run->even_failed = true;
 	if (prepares(at, st))
 		return prepare(at, run, script, st);
 	if (at->outside)

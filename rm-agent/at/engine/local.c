@@ -586,6 +586,14 @@ static int withdraw_branch(struct treaty_at *at)
 	return rc;
 }
 
+/* After these errors SQLite's transaction goes on: a reader is in the way of the commit,
+ * or RELEASE names an unknown savepoint. */
+static bool keeps_transaction(const struct db_error *e)
+{
+	return e->class == DB_LOCK_TIMEOUT ||
+	       strstr(e->message, "no such savepoint");
+}
+
 int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		 struct agent_conflict *c)
 {
@@ -636,10 +644,9 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 			return rc;
 		}
 	}
-	/* SQLite: a reader is in the way, and the application may say COMMIT
-	 * again. Or it has released an inner savepoint. */
+	/* SQLite: the application may say COMMIT again, or it has released an inner savepoint. */
 	if (run && db_sqlite(at->db) && (branch || l->sealed) &&
-	    (rc == OK || db_error(at->db)->class == DB_LOCK_TIMEOUT) &&
+	    (rc == OK || keeps_transaction(db_error(at->db))) &&
 	    db_state(at->db) == DB_IN_TX) {
 		l->sealed = true;
 		l->changed_since_seal = false;

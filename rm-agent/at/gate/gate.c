@@ -572,7 +572,13 @@ int at_gate_read_check(struct at_gate *g, struct bytes *sql)
 
 void at_gate_idle(struct at_gate *g)
 {
+	/* Without autocommit, MySQL keeps savepoints before it reports a transaction. */
+	const bool saved =
+		g->passed.dialect == DIALECT_MYSQL &&
+		(g->passed.saved || (g->at && g->at->local.saved_outside));
+
 	passed_idle(&g->passed);
+	g->passed.saved = saved;
 	g->implicit = g->busy = false;
 	if (g->at) {
 		local_unset(g->at);

@@ -82,6 +82,8 @@ void passed_text(struct passed *p, struct bytes sql)
 	p->read_committed |= glance_may_lower_isolation(p->dialect, words);
 	p->prepared |= glance_may_prepare(p->dialect, words);
 	p->changed = glance_may_change_session(p->dialect, words);
+	if (p->dialect == DIALECT_MYSQL && glance_drops_savepoints(words))
+		p->saved = false;
 	if (one && glance_starts(words, writes))
 		p->wrote = true;
 	else if (one && glance_starts(words, query))

@@ -146,7 +146,8 @@ static int run(struct at_run *r, struct bytes text, bool rows,
 				.params = r->params,
 				.n_params = r->n_params,
 				.keep = r->keep && at->repeated &&
-					!at->unstable && !may_break(at, r),
+					!at->unstable && !at->stale_plans &&
+					!may_break(at, r),
 				.even_failed = r->even_failed };
 	struct db_result got;
 	int rc;

@@ -746,6 +746,87 @@ static void test_quoted_savepoints_differ_in_case(void **state)
 	world_close(&w);
 }
 
+static void test_mysql_savepoint_from_before_its_first_statement(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 1, NULL);
+	at_desk_bind(NULL);
+	world_exec(&w, "SET autocommit = 0", OK);
+	world_exec(&w, "SAVEPOINT a", OK);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE t SET n = n + 9", OK);
+	world_exec(&w, "ROLLBACK TO a", OK);
+	world_exec(&w, "UPDATE t SET n = n + 1", OK);
+	world_exec(&w, "COMMIT", OK);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+static void test_sqlite_releases_an_unknown_savepoint(void **state)
+{
+	struct treaty_tx *tx;
+	struct at_world w;
+
+	(void)state;
+	world_open_on(&w, 2, NULL);
+	at_desk_bind(NULL);
+	world_exec(&w, "SAVEPOINT a", OK);
+	tx = at_desk_begin(&w.desk);
+	world_exec(&w, "UPDATE t SET n = 1 WHERE id = 1", OK);
+	world_exec(&w, "RELEASE b", E_INVALID);
+	world_exec(&w, "UPDATE t SET n = 1 WHERE id = 2", OK);
+	world_exec(&w, "RELEASE a", OK);
+	assert_int_equal(world_sum(&w), 2);
+	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+	assert_int_equal(world_sum(&w), 30);
+	world_close(&w);
+}
+
+/* Repeats a read and a copy of the table `source`, so that Treaty prepares them. */
+static void expect_source_rows(struct at_world *w, int rows)
+{
+	struct treaty_tx *tx = at_desk_begin(&w->desk);
+
+	for (int i = 0; i < 3; i++) {
+		struct treaty_result *r;
+
+		assert_int_equal(treaty_at_exec(w->at, "SELECT id FROM source",
+						NULL, 0, &r),
+				 OK);
+		assert_int_equal(treaty_result_rows(r), rows);
+		treaty_result_free(r);
+		world_exec(w, "UPDATE t SET n = (SELECT count(*) FROM source)",
+			   OK);
+		assert_int_equal(world_sum(w), 2 * rows);
+	}
+	assert_int_equal(at_desk_rollback(&w->desk, tx), 0);
+	at_desk_bind(NULL);
+}
+
+static void test_a_new_temporary_table_hides_a_known_one(void **state)
+{
+	(void)state;
+	for (int server = 0; server < 3; server++) {
+		struct at_world w;
+
+		world_open_on(&w, server, NULL);
+		at_desk_bind(NULL);
+		world_sql(&w, "CREATE TABLE source AS SELECT id FROM t");
+		/* A session's first temporary table makes PostgreSQL replan. */
+		world_exec(&w, "CREATE TEMPORARY TABLE other (id int)", OK);
+		expect_source_rows(&w, 2);
+		world_exec(&w,
+			   "CREATE TEMPORARY TABLE source AS SELECT 1 AS id",
+			   OK);
+		expect_source_rows(&w, 1);
+		world_close(&w);
+	}
+}
+
 /* The query holds a shared lock on the file until it is finalized. */
 static sqlite3_stmt *start_query(sqlite3 *db)
 {
@@ -998,6 +1079,10 @@ int main(void)
 		cmocka_unit_test(
 			test_sqlite_savepoints_from_before_the_transaction),
 		cmocka_unit_test(test_quoted_savepoints_differ_in_case),
+		cmocka_unit_test(test_sqlite_releases_an_unknown_savepoint),
+		cmocka_unit_test(test_a_new_temporary_table_hides_a_known_one),
+		cmocka_unit_test(
+			test_mysql_savepoint_from_before_its_first_statement),
 		cmocka_unit_test(test_sqlite_continues_after_a_busy_commit),
 		cmocka_unit_test(test_sqlite_writes_first_inside_a_query),
 		cmocka_unit_test(

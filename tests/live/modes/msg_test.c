@@ -309,15 +309,17 @@ static void test_without_a_producer_it_is_dropped_in_time(void **state)
 
 struct restart {
 	struct cashier c;
-	const char *end;
+	const char *sql[3];
+	bool ignores_errors;
 	int rc;
 };
 
 static int restart_work(struct restart *r)
 {
 	assert_int_equal(post_pay(&r->c, 10), 0);
-	assert_int_equal(db_command(r->c.db, r->end), OK);
-	assert_int_equal(db_command(r->c.db, "BEGIN"), OK);
+	for (size_t i = 0; i < ARRAY_LEN(r->sql) && r->sql[i]; i++)
+		assert_true(db_command(r->c.db, r->sql[i]) == OK ||
+			    r->ignores_errors);
 	return r->rc;
 }
 
@@ -339,28 +341,28 @@ static int restart_sqlite(void *ctx, struct sqlite3 *conn)
 	return restart_work(ctx);
 }
 
+static int send_restart(struct treaty_msg *m, struct restart *r)
+{
+	if (r->c.kind == CASHIER_PG)
+		return treaty_msg_local_pg(m, r->c.native, restart_pg, r);
+	if (r->c.kind == CASHIER_MYSQL)
+		return treaty_msg_local_mysql(m, r->c.native, restart_mysql, r);
+	return treaty_msg_local_sqlite(m, r->c.native, restart_sqlite, r);
+}
+
 static void expect_restart(struct world *w, const char *end, int returned,
 			   int want, int status)
 {
 	struct treaty_msg *all[CASHIER_KINDS];
 
 	EACH_KIND(kind) {
-		struct restart r = { .end = end, .rc = returned };
+		struct restart r = { .sql = { end, "BEGIN" }, .rc = returned };
 		struct treaty_msg *m;
-		int rc;
 
 		cashier_open(&r.c, kind, cashier_dsn(kind));
 		m = all[kind] = post_prepare(&w->p[kind], w->t, 4000, 10);
 		assert_non_null(m);
-		if (kind == CASHIER_PG)
-			rc = treaty_msg_local_pg(m, r.c.native, restart_pg, &r);
-		else if (kind == CASHIER_MYSQL)
-			rc = treaty_msg_local_mysql(m, r.c.native,
-						    restart_mysql, &r);
-		else
-			rc = treaty_msg_local_sqlite(m, r.c.native,
-						     restart_sqlite, &r);
-		assert_int_equal(rc, want);
+		assert_int_equal(send_restart(m, &r), want);
 		cashier_close(&r.c);
 	}
 	EACH_KIND(kind) {
@@ -382,6 +384,53 @@ static void test_a_message_follows_its_row_if_the_work_begins_again(
 	expect_restart(*state, "COMMIT", TREATY_E_DENIED, TREATY_E_STATE,
 		       TREATY_STATUS_COMMITTED);
 	want_moved(20);
+}
+
+/* The work pays, runs each sequence of three statements, and succeeds or fails. */
+static void test_a_message_follows_its_payment_after_any_control(void **state)
+{
+	static const char *const sql[] = { "COMMIT", "ROLLBACK", "BEGIN",
+					   "DELETE FROM missing" };
+	enum { N = ARRAY_LEN(sql), CASES = 2 * N * N * N };
+	struct treaty_msg *sent[CASHIER_KINDS][CASES];
+	bool paid[CASHIER_KINDS][CASES];
+	struct world *w = *state;
+
+	EACH_KIND(kind) {
+		struct restart r = { .ignores_errors = true };
+
+		cashier_open(&r.c, kind, cashier_dsn(kind));
+		for (size_t i = 0; i < CASES; i++) {
+			const int64_t before = cashier_balance(&r.c, 0);
+			int rc;
+
+			r.rc = i % 2 ? TREATY_E_DENIED : OK;
+			for (size_t k = 0, rest = i / 2; k < 3; k++, rest /= N)
+				r.sql[k] = sql[rest % N];
+			sent[kind][i] =
+				post_prepare(&w->p[kind], w->t, 4000, 10);
+			rc = send_restart(sent[kind][i], &r);
+			assert_int_equal(db_state(r.c.db), DB_IDLE);
+			paid[kind][i] = cashier_balance(&r.c, 0) != before;
+			if (rc == (paid[kind][i] ? TREATY_E_DENIED : OK))
+				fail_msg("%s: %s; %s; %s returns %d",
+					 cashier_kind_name(kind), r.sql[0],
+					 r.sql[1], r.sql[2], rc);
+		}
+		cashier_close(&r.c);
+	}
+	EACH_KIND(kind) {
+		for (size_t i = 0; i < CASES; i++) {
+			if (live_settled(w->t, treaty_msg_xid(sent[kind][i])) !=
+			    (paid[kind][i] ? TREATY_STATUS_COMMITTED
+					   : TREATY_STATUS_ROLLBACKED))
+				fail_msg(
+					"%s: message %zu differs from its payment",
+					cashier_kind_name(kind), i);
+			treaty_msg_free(sent[kind][i]);
+		}
+		assert_true(cashier_left(kind) > 0 && cashier_conserved(kind));
+	}
 }
 
 /* ---- a database that dies under the local transaction ---- */
@@ -1105,6 +1154,7 @@ int main(int argc, char **argv)
 		PREPARED(test_the_question_survives_the_coordinator),
 		OPEN(test_an_unanswered_local_commit_is_found_out),
 		OPEN(test_a_message_follows_its_row_if_the_work_begins_again),
+		OPEN(test_a_message_follows_its_payment_after_any_control),
 		OPEN(test_duplicates_have_no_second_effect),
 		OPEN(test_a_refused_delivery_is_a_dead_letter),
 		OPEN(test_a_schedule_ends_in_a_dead_letter),

@@ -780,6 +780,11 @@ static void test_phase_two_leaves_no_lock_with_autocommit_off(void **state)
 	assert_int_equal(xa_listed(w), 0);
 }
 
+static void test_any_transaction_control_in_a_branch(void **state)
+{
+	xa_both_any_control(*state);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -800,6 +805,7 @@ int main(void)
 		XA_OPEN(test_M7_a_statement_that_timed_out_makes_it_vote_no_or_is_forgiven),
 		XA_OPEN(test_a_call_that_fails_after_its_first_result_is_an_error),
 		XA_OPEN(test_sql_select_limit_raises_no_alarm),
+		XA_OPEN(test_any_transaction_control_in_a_branch),
 		XA_OPEN(test_phase_two_leaves_no_lock_with_autocommit_off),
 		XA_OPEN(test_M8_states_that_xa_refuses_are_refused_early),
 		XA_OPEN(test_M9_M10_others_branches_are_read_over_and_left_alone),

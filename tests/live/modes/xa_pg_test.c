@@ -868,6 +868,11 @@ static void test_P5_a_branch_that_set_a_role_is_finished(void **state)
 	xa_both_leave_no_trace(w);
 }
 
+static void test_any_transaction_control_in_a_branch(void **state)
+{
+	xa_both_any_control(*state);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -883,6 +888,7 @@ int main(void)
 		XA_PREPARED(test_P5_a_branch_that_set_a_role_is_finished),
 		XA_OPEN(test_a_transaction_that_replaced_the_branch_is_not_prepared),
 		XA_OPEN(test_a_read_only_branch_made_writable_is_prepared),
+		XA_OPEN(test_any_transaction_control_in_a_branch),
 		XA_OPEN(test_a_write_to_a_foreign_table_is_not_committed_early),
 		XA_OPEN(test_a_forked_child_cannot_end_the_parents_branch),
 		XA_OPEN(test_P6_phase_two_does_not_need_the_programs_session),

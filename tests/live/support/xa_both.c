@@ -52,6 +52,77 @@ void xa_both_time_out(struct xa_world *w)
 	xa_release(w);
 }
 
+static void try_natively(struct xa_world *w, const char *sql)
+{
+	if (w->pg) {
+		PQclear(PQexec(w->pg, sql));
+		return;
+	}
+	(void)mysql_query(w->my, sql);
+	(void)!treaty_xa_check(w->xa);
+}
+
+/* A branch that votes yes has both writes, and shows neither before the decision. */
+static bool votes_yes(struct xa_world *w, const char *const control[3],
+		      bool commit)
+{
+	static const char sum[] = "SELECT sum(v) FROM t";
+	const int64_t before = xa_count(w, sum);
+	int64_t early, late;
+	bool yes;
+
+	xa_begin(w);
+	xa_work(w, "UPDATE t SET v = v + 1 WHERE id = 1");
+	for (size_t i = 0; i < 3; i++)
+		try_natively(w, control[i]);
+	try_natively(w, "UPDATE t SET v = v + 2 WHERE id = 2");
+	yes = treaty_xa_end(w->xa) == TREATY_OK;
+	early = xa_count(w, sum) - before;
+	if (!yes)
+		assert_int_equal(treaty_commit(w->tx), TREATY_E_STATE);
+	commit = commit && yes;
+	OKAY(commit ? treaty_commit(w->tx) : treaty_rollback(w->tx, NULL));
+	xa_until_status(w, treaty_xid(w->tx),
+			commit ? TREATY_STATUS_COMMITTED
+			       : TREATY_STATUS_ROLLBACKED);
+	xa_until_listed(w, 0);
+	xa_release(w);
+	late = xa_count(w, sum) - before - early;
+	/* Only PostgreSQL lets a program commit inside a branch. */
+	if ((early != 0 && (yes || w->my)) || late != (commit ? 3 : 0))
+		fail_msg("%s; %s; %s: %lld before the decision, %lld after it",
+			 control[0], control[1], control[2], (long long)early,
+			 (long long)late);
+	if (w->my)
+		xa_work(w, "SET autocommit = 1");
+	return yes;
+}
+
+void xa_both_any_control(struct xa_world *w)
+{
+	const char *const sql[] = {
+		"SAVEPOINT a",
+		"ROLLBACK TO a",
+		"COMMIT",
+		"ROLLBACK",
+		"BEGIN",
+		w->pg ? "SET TRANSACTION READ ONLY" : "SET autocommit = 0"
+	};
+	const size_t n = ARRAY_LEN(sql);
+	unsigned prepared = 0;
+
+	for (size_t i = 0; i < n * n * n; i++) {
+		const char *const control[] = { sql[i / n / n], sql[i / n % n],
+						sql[i % n] };
+
+		if (votes_yes(w, control, false)) {
+			assert_true(votes_yes(w, control, true));
+			prepared++;
+		}
+	}
+	assert_true(prepared >= 8);
+}
+
 void xa_both_one_phase(struct xa_world *w)
 {
 	/* Not after another branch has failed. */

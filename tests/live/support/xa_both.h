@@ -13,6 +13,8 @@ void xa_both_leave_no_trace(struct xa_world *w);
 void xa_both_time_out(struct xa_world *w);
 /* The branch is committed before its transaction. */
 void xa_both_one_phase(struct xa_world *w);
+/* The program runs each sequence of three control statements between two writes. */
+void xa_both_any_control(struct xa_world *w);
 
 /* In a world without an agent: one is killed before the decision, or after, and
  * another one of the same application does the rest. */

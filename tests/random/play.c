@@ -626,7 +626,7 @@ enum play_result play_case(struct play *p, const struct random_case *c,
 
 	buf_clear(why);
 	if (!p->open)
-		sides_open(&p->sides, c->dialect, p->proxied);
+		sides_open(&p->sides, c->dialect, p->proxied, false);
 	p->open = true;
 	failed = make_tables(p, c);
 	if (failed) {

@@ -38,11 +38,12 @@ static void close_hands(struct proxy_side *s)
 }
 
 void proxy_side_open(struct proxy_side *s, enum dialect dialect,
-		     const char *dsn)
+		     const char *dsn, bool strict)
 {
 	/* Nobody gives up a lock while another one waits. */
-	static const char *const flags[] = { "--lock-wait=1ms", "--retries=1",
-					     "--retry-for=1ms", NULL };
+	const char *const flags[] = { "--lock-wait=1ms", "--retries=1",
+				      "--retry-for=1ms",
+				      strict ? "--strict" : NULL, NULL };
 	struct treaty_options o;
 
 	*s = (struct proxy_side){ .dialect = dialect, .dsn = dsn };

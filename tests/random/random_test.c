@@ -2,7 +2,7 @@
  * Random tables, statements and global transactions, with Treaty and without.
  *
  *   random_test [--proxy] postgresql|postgresql18|mariadb|mysql|sqlite
- *               [statements|schemas|sessions|batches|found-rows]
+ *               [statements|schemas|sessions|control|strict|batches|found-rows]
  *
  * Runs the cases of all generators (case.h, session/script.h) unless one is named. With
  * --proxy, Treaty's side is plain libpq or Connector/C in front of treaty-proxy and treatyd.
@@ -52,12 +52,16 @@ static const struct generator {
 	uint64_t count; /* by default */
 	bool mysql_only;
 	unsigned long client_flags;
+	enum script_kind script;
 } generators[] = {
-	{ "statements", statement_case_draw, 160, false, 0 },
-	{ "schemas", schema_case_draw, 160, false, 0 },
-	{ "sessions", NULL, 60, false, 0 },
-	{ "batches", batch_case_draw, 40, true, 0 },
-	{ "found-rows", batch_case_draw, 40, true, CLIENT_FOUND_ROWS },
+	{ "statements", statement_case_draw, .count = 160 },
+	{ "schemas", schema_case_draw, .count = 160 },
+	{ "sessions", .count = 60, .script = SCRIPT_SESSION },
+	{ "control", .count = 60, .script = SCRIPT_CONTROL },
+	{ "strict", .count = 60, .script = SCRIPT_STRICT },
+	{ "batches", batch_case_draw, .count = 40, .mysql_only = true },
+	{ "found-rows", batch_case_draw, .count = 40, .mysql_only = true,
+	  .client_flags = CLIENT_FOUND_ROWS },
 };
 
 struct run {
@@ -134,7 +138,8 @@ static bool run_script(struct run *r, uint64_t number)
 	start_case(r, number);
 	arena_init(&arena, &mem_heap, 0);
 	buf_init(&text, &mem_heap);
-	script_draw(&script, &arena, &r->source, number, r->play.proxied);
+	script_draw(&script, r->generator->script, &arena, &r->source, number,
+		    r->play.proxied);
 	if (number_of("SHOW", 0)) {
 		script_print(&text, &script, dialect);
 		printf("%s:\n%s\n", command, buf_text(&text));
@@ -233,6 +238,14 @@ static bool run_generator(struct run *r)
 	return failed == 0;
 }
 
+static bool applies(const struct run *r, const struct generator *g)
+{
+	if (g->script == SCRIPT_STRICT)
+		return r->play.proxied;
+	return !g->mysql_only ||
+	       server_dialect(r->database->server) == DIALECT_MYSQL;
+}
+
 int main(int argc, char **argv)
 {
 	static struct run r;
@@ -254,14 +267,13 @@ int main(int argc, char **argv)
 		r.without = "";
 	if (!r.database || (argc > 2 && !only) ||
 	    (r.play.proxied && r.database->server == SERVER_SQLITE) ||
-	    (only && only->mysql_only &&
-	     server_dialect(r.database->server) != DIALECT_MYSQL) ||
+	    (only && !applies(&r, only)) ||
 	    !traits_parse(r.without, &r.source.without)) {
 		(void)fprintf(
 			stderr,
 			"usage: [WITHOUT=trait,…] random_test [--proxy] "
 			"postgresql|postgresql18|mariadb|mysql|sqlite "
-			"[statements|schemas|sessions|batches|found-rows]\n");
+			"[statements|schemas|sessions|control|strict|batches|found-rows]\n");
 		return 2;
 	}
 	r.source.server = r.database->server;
@@ -273,10 +285,7 @@ int main(int argc, char **argv)
 	(void)signal(SIGALRM, report_hang);
 	for (size_t i = 0; i < ARRAY_LEN(generators); i++) {
 		r.generator = &generators[i];
-		if (r.generator->mysql_only &&
-		    server_dialect(r.source.server) != DIALECT_MYSQL)
-			continue;
-		if (!only || only == r.generator)
+		if (only ? only == r.generator : applies(&r, r.generator))
 			passed &= run_generator(&r);
 	}
 	servers_stop(&servers);

@@ -140,7 +140,7 @@ static void open_worlds(struct sides *s)
 	if (s->proxied) {
 		struct db *db = sql_open(s->dsn);
 
-		proxy_side_open(&s->proxy, s->dialect, s->dsn);
+		proxy_side_open(&s->proxy, s->dialect, s->dsn, s->strict);
 		sql_do(db, "DELETE FROM undo_log");
 		if (s->dialect == DIALECT_MYSQL)
 			sql_do(db, "DELETE FROM elsewhere.undo_log");
@@ -174,11 +174,13 @@ static void close_worlds(struct sides *s)
 	world_close(&s->worlds[0]);
 }
 
-void sides_open(struct sides *s, enum dialect dialect, bool proxied)
+void sides_open(struct sides *s, enum dialect dialect, bool proxied,
+		bool strict)
 {
 	memset(s, 0, sizeof *s);
 	s->dialect = dialect;
 	s->proxied = proxied;
+	s->strict = strict;
 	if (dialect == DIALECT_SQLITE)
 		prepare_files(s);
 	else
@@ -349,7 +351,8 @@ static void ask_db(struct db *db, struct arena *arena, const struct bound *b,
 
 	out->rc = db_exec(db, &stmt, arena, &r);
 	/* PostgreSQL's answer to the COMMIT of what had failed. */
-	if (out->rc == OK && strncmp(b->sql, "COMMIT", 6) == 0 &&
+	if (out->rc == OK &&
+	    (strncmp(b->sql, "COMMIT", 6) == 0 || strcmp(b->sql, "END") == 0) &&
 	    strcmp(r.tag, "ROLLBACK") == 0) {
 		out->rc = E_STATE;
 		return;

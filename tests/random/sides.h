@@ -21,14 +21,15 @@ struct sides {
 	char dsn[300], twin_dsn[300];
 	const char *schema, *twin_schema;
 	struct at_world worlds[CASE_HANDS]; /* Treaty's; one desk */
-	bool proxied;
+	bool proxied, strict;
 	struct proxy_side proxy; /* in place of .worlds */
 	struct side_hand twins[CASE_HANDS];
 	struct eye eye, twin_eye; /* set up and look */
 };
 
 /* Connect to the started servers; ends the program if that fails. */
-void sides_open(struct sides *s, enum dialect dialect, bool proxied);
+void sides_open(struct sides *s, enum dialect dialect, bool proxied,
+		bool strict);
 void sides_close(struct sides *s);
 /* Replaces Treaty's connections, which then know nothing of the tables. */
 void sides_reconnect(struct sides *s);

@@ -18,7 +18,9 @@ struct lockstep {
 	const struct script *script;
 	size_t next; /* step */
 	struct treaty_tx *global, *rival;
-	bool commits;                         /* the open global transaction */
+	bool commits; /* the open global transaction */
+	bool outside; /* the application's statements do not join it */
+	bool alone;   /* the twin has stopped following it */
 	unsigned migrated, migrated_at_begin; /* sets of migrations */
 	unsigned retries; /* 40001 errors that migrations still excuse */
 	int64_t caches_expire_ms;
@@ -30,7 +32,7 @@ struct lockstep {
 	} local;
 	bool ran, succeeded; /* the last statement, on both sides */
 	bool prepared;       /* PostgreSQL has the statement p */
-	bool changed_mode;   /* sql_mode or datestyle */
+	bool changed_mode;   /* sql_mode, collation or datestyle */
 	struct buf *why;
 	enum play_result result;
 };
@@ -60,6 +62,11 @@ static bool has_rows(struct eye *e, const char *query)
 
 /* ---- sessions ---- */
 
+static struct treaty_tx *bound_global(const struct lockstep *l)
+{
+	return l->outside ? NULL : l->global;
+}
+
 static void run_in_second_sessions(struct lockstep *l, const char *sql)
 {
 	fixture_run(&l->sides->eye, "%s", sql);
@@ -74,7 +81,7 @@ static void run_in_sessions(struct lockstep *l, const char *sql)
 	struct answer a;
 
 	answer_init(&a);
-	sides_ask(l->sides, &step, l->global, &a);
+	sides_ask(l->sides, &step, bound_global(l), &a);
 	sides_ask_twin(l->sides, &step, &a);
 	if (a.rc != OK) {
 		buf_printf(l->why, "%s\n  fails: %s\n", sql, buf_text(&a.said));
@@ -139,15 +146,18 @@ static void begin_global(struct lockstep *l)
 
 	while (end < s->n_steps &&
 	       s->steps[end].action != SCRIPT_COMMIT_GLOBAL &&
-	       s->steps[end].action != SCRIPT_ROLLBACK_GLOBAL)
+	       s->steps[end].action != SCRIPT_ROLLBACK_GLOBAL &&
+	       s->steps[end].action != SCRIPT_END_OUTSIDE)
 		end++;
+	l->outside =
+		end < s->n_steps && s->steps[end].action == SCRIPT_END_OUTSIDE;
 	l->commits = end < s->n_steps &&
 		     s->steps[end].action == SCRIPT_COMMIT_GLOBAL;
 	l->migrated_at_begin = l->migrated;
 	if (!l->commits)
 		fixture_save(&l->sides->twin_eye, l->migrated);
 	l->global = sides_begin(l->sides);
-	sides_set_xid(l->sides, 0, l->global);
+	sides_set_xid(l->sides, 0, bound_global(l));
 }
 
 static void rollback_local(struct lockstep *l)
@@ -158,6 +168,11 @@ static void rollback_local(struct lockstep *l)
 	}
 	REQUIRE(db_rollback(l->sides->twins[0].db) == OK);
 	l->local = (struct lockstep_local){ .abandoned = l->local.open };
+	if (l->script->kind == SCRIPT_CONTROL &&
+	    l->sides->dialect == DIALECT_MYSQL)
+		run_in_sessions(l, "SET autocommit = 1, @i = 0");
+	if (l->alone)
+		reset_side_effects(l);
 }
 
 static void compare_fixtures(struct lockstep *l)
@@ -183,9 +198,17 @@ static void end_globals(struct lockstep *l)
 
 	if (!l->global)
 		return;
-	if (l->local.open || l->result != PLAY_SAME)
+	if (l->local.open || l->result != PLAY_SAME ||
+	    l->script->kind == SCRIPT_CONTROL)
 		rollback_local(l);
-	l->local.abandoned = l->ran = false;
+	l->local.abandoned = l->ran = l->alone = false;
+	if (l->rival &&
+	    has_rows(&s->eye, "SELECT id FROM step WHERE job = -9")) {
+		buf_put_text(
+			l->why,
+			"A write's locking query ignores a global lock.\n");
+		fail_case(l, PLAY_CONTENT);
+	}
 	if (l->migrated && has_rows(&s->eye, "SELECT n FROM audit")) {
 		buf_put_text(
 			l->why,
@@ -199,7 +222,12 @@ static void end_globals(struct lockstep *l)
 	l->global = l->rival = NULL;
 	if (l->result != PLAY_SAME)
 		return;
-	if (!l->commits)
+	if (l->outside)
+		fixture_run(
+			&s->twin_eye,
+			"UPDATE job SET note = (SELECT note FROM saved_job s WHERE s.id = job.id) "
+			"WHERE note = '" SCRIPT_UNDECIDED "'");
+	else if (!l->commits)
 		fixture_restore(&s->twin_eye, l->migrated_at_begin,
 				l->migrated);
 	/* A trigger that is younger than the branch fires for the undo, as for any write. */
@@ -262,6 +290,10 @@ static void compare_with_twin(struct lockstep *l, const struct case_step *step,
 
 	answer_init(&twin);
 	sides_ask_twin(l->sides, step, &twin);
+	/* SQLite counts no rows for DDL or BEGIN, and repeats an older count. */
+	if (l->script->kind == SCRIPT_CONTROL &&
+	    l->sides->dialect == DIALECT_SQLITE && !step->traits)
+		twin.affected = ours->affected;
 	if (leaks || !answer_equal(ours, &twin)) {
 		put_unbound(l->why, step->sql);
 		buf_put_text(l->why,
@@ -282,7 +314,8 @@ static bool is_comparable(const struct lockstep *l,
 	if (l->local.abandoned)
 		return false;
 	if (step->action == SCRIPT_RIVAL)
-		return !l->commits && !l->rival && !l->local.open;
+		return !l->commits && !l->rival && !l->local.open &&
+		       (!l->outside || l->sides->strict);
 	if (step->action == SCRIPT_BEGIN_LOCAL)
 		return !l->local.open;
 	if (step->action == SCRIPT_END_LOCAL || strstr(sql, "SAVEPOINT"))
@@ -324,13 +357,15 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 	}
 	answer_init(&ours);
 	sides_ask(l->sides, &sql,
-		  step->action == SCRIPT_RIVAL ? l->rival : l->global, &ours);
+		  step->action == SCRIPT_RIVAL ? l->rival : bound_global(l),
+		  &ours);
 	for (enum migration m = 0; m < MIGRATIONS; m++)
 		if (is_migrated(l, m) && step->action == SCRIPT_STATEMENT)
 			sql.traits |= TRAIT_BIT(migration_trait(m));
 	if (!l->play->reducing)
 		tally_add(&l->play->tally, &sql, &ours);
 	l->changed_mode |= strstr(sql.sql, "SET sql_mode") ||
+			   strstr(sql.sql, "SET collation") ||
 			   strstr(sql.sql, "SET datestyle");
 	l->succeeded = ours.rc == OK;
 	l->ran = !check_rejection(l, step, &ours);
@@ -350,6 +385,37 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 	if (l->succeeded && l->sides->dialect == DIALECT_POSTGRES)
 		l->prepared = strstr(sql.sql, "PREPARE") ||
 			      (l->prepared && !strstr(sql.sql, "DEALLOCATE"));
+	answer_fini(&ours);
+}
+
+/* Whether Treaty may answer a control script's statement with this error of its own. */
+static bool excuses_control(const struct lockstep *l,
+			    const struct case_step *sql, struct answer *a)
+{
+	return !l->outside && a->rc != OK &&
+	       (sql->may_refuse || strstr(buf_text(&a->said), "accents"));
+}
+
+/* An application may ignore an error and go on. The twin cannot follow it after a
+ * refusal, but the global rollback must still restore every row. */
+static void run_control(struct lockstep *l, const struct case_step *sql)
+{
+	struct answer ours;
+
+	/* DDL is refused inside. After OR ROLLBACK, Treaty demands a ROLLBACK even outside. */
+	if (l->outside ? strstr(sql->sql, "OR ROLLBACK")
+		       : strcasestr(sql->sql, "temp"))
+		return;
+	answer_init(&ours);
+	sides_ask(l->sides, sql, bound_global(l), &ours);
+	if (!l->play->reducing)
+		tally_add(&l->play->tally, sql, &ours);
+	if (!l->alone && !excuses_control(l, sql, &ours))
+		compare_with_twin(l, sql, &ours);
+	else if (l->commits)
+		rollback_local(l);
+	else
+		l->alone = true;
 	answer_fini(&ours);
 }
 
@@ -415,10 +481,17 @@ static void touch_row(struct lockstep *l, unsigned row)
 
 static void run_step(struct lockstep *l, const struct script_step *step)
 {
-	if (step->statement.sql) {
+	if (step->action == SCRIPT_BEGIN_EARLY) {
+		if (!l->global) {
+			sides_set_xid(l->sides, 0, NULL);
+			run_in_sessions(l, step->statement.sql);
+		}
+	} else if (step->statement.sql) {
 		if (!l->global)
 			begin_global(l);
-		if (is_comparable(l, step))
+		if (l->script->kind == SCRIPT_CONTROL)
+			run_control(l, &step->statement);
+		else if (is_comparable(l, step))
 			run_statement(l, step);
 		else if (step->action != SCRIPT_PROBE)
 			l->ran = false;
@@ -436,16 +509,26 @@ static void run_step(struct lockstep *l, const struct script_step *step)
 /* Leaves the schema and the connections as the next case expects them. */
 static void clean_up_case(struct lockstep *l)
 {
+	static const char *const drop_shadow[] = {
+		[DIALECT_POSTGRES] = "DISCARD TEMP",
+		[DIALECT_MYSQL] = "DROP TEMPORARY TABLE IF EXISTS tag",
+		[DIALECT_SQLITE] = "DROP TABLE IF EXISTS temp.tag",
+	};
 	struct sides *s = l->sides;
 
+	if (l->script->kind == SCRIPT_CONTROL)
+		rollback_local(l);
 	sides_set_xid(s, 0, NULL);
+	if (l->script->kind == SCRIPT_CONTROL)
+		run_in_sessions(l, drop_shadow[s->dialect]);
 	if (l->prepared)
 		run_in_sessions(l, "DEALLOCATE p");
 	/* Only if necessary, because it empties the connection's caches. */
 	if (l->changed_mode)
-		run_in_sessions(l, s->dialect == DIALECT_MYSQL
-					   ? "SET sql_mode = DEFAULT"
-					   : "RESET datestyle");
+		run_in_sessions(
+			l, s->dialect == DIALECT_MYSQL
+				   ? "SET sql_mode = DEFAULT, NAMES utf8mb4"
+				   : "RESET datestyle");
 	if (l->result == PLAY_UNFINISHED)
 		sides_restart(s);
 	else if (l->result != PLAY_SAME || l->migrated || l->play->reducing)
@@ -486,7 +569,8 @@ enum play_result lockstep_play(struct play *p, enum dialect dialect,
 	if (++p->scripts % CASES_PER_FIXTURE == 0)
 		play_fini(p);
 	if (!p->open) {
-		sides_open(l.sides, dialect, p->proxied);
+		sides_open(l.sides, dialect, p->proxied,
+			   s->kind == SCRIPT_STRICT);
 		fixture_create(&l.sides->eye);
 		fixture_create(&l.sides->twin_eye);
 		if (dialect == DIALECT_POSTGRES)
@@ -495,10 +579,18 @@ enum play_result lockstep_play(struct play *p, enum dialect dialect,
 	}
 	fixture_fill(&l.sides->eye, &s->calendar);
 	fixture_fill(&l.sides->twin_eye, &s->calendar);
+	sides_set_xid(l.sides, 0, NULL);
 	reset_settings(&l);
 	reset_side_effects(&l);
 	while (l.next < s->n_steps && l.result == PLAY_SAME)
 		run_step(&l, &s->steps[l.next++]);
+	/* The end of a transaction decides how its statements run. */
+	if (l.global && l.next < s->n_steps)
+		s->steps[l.next++] = (struct script_step){
+			.action = l.outside   ? SCRIPT_END_OUTSIDE
+				  : l.commits ? SCRIPT_COMMIT_GLOBAL
+					      : SCRIPT_ROLLBACK_GLOBAL
+		};
 	end_globals(&l);
 	s->n_steps = l.next;
 	clean_up_case(&l);
@@ -513,7 +605,7 @@ void lockstep_reduce(struct play *p, enum dialect dialect, struct script *s,
 
 	buf_init(&why, &mem_heap);
 	for (size_t run = s->n_steps / 2; run > 0; run /= 2) {
-		/* The last step is the one that fails. */
+		/* The last step ends the transaction that fails. */
 		for (size_t i = 0; i + run < s->n_steps;) {
 			shorter = *s;
 			shorter.n_steps -= run;

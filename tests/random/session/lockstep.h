@@ -12,7 +12,8 @@
  *  - A conflict needs a rival's global lock. A migration may also fail one local
  *    transaction with 40001: the open one, or on PostgreSQL a later one.
  *  - After either, both sides roll back locally and reset their session state.
- *  - A locking read never returns the rival's undecided value.
+ *  - A locking read never returns the rival's undecided value, nor does a write copy it.
+ *  - A write behind a strict proxy never keeps the rival from rolling back.
  *
  * Connections stay open from case to case, except after a migration or a failure.
  */

@@ -153,7 +153,72 @@ static void plan_migrations(struct script_writer *w)
 	}
 }
 
-void script_draw(struct script *s, struct arena *arena,
+static void add_end(struct script_writer *w, bool outside)
+{
+	add_step(w, outside      ? SCRIPT_END_OUTSIDE
+		    : roll(w, 4) ? SCRIPT_ROLLBACK_GLOBAL
+				 : SCRIPT_COMMIT_GLOBAL);
+}
+
+/* MariaDB keeps them after an EXECUTE that reads no table; a strict proxy does not. */
+static bool keeps_old_warnings(const struct script_writer *w, const char *sql)
+{
+	return w->grammar.source->server == SERVER_MARIADB &&
+	       strstr(sql, "'SELECT LEFT(");
+}
+
+static void draw_session(struct script_writer *w, bool strict)
+{
+	const unsigned n_globals = 3 + roll(w, 2);
+	const bool migrates =
+		!strict && (roll(w, 7) == 0 || w->grammar.source->migrates);
+
+	for (size_t i = 0; i < POOL_SIZE; i++)
+		do
+			w->pool[i] = draw_sql(w, "statement");
+		while (strict && keeps_old_warnings(w, w->pool[i].sql));
+	if (migrates)
+		plan_migrations(w);
+	for (unsigned g = 0; g < n_globals; g++) {
+		if (w->dialect == DIALECT_POSTGRES && roll(w, 3) == 0)
+			add_step(w, SCRIPT_TOUCH)->row = 1 + roll(w, 9);
+		if (roll(w, strict ? 2 : 8) == 0)
+			add_sql(w, SCRIPT_RIVAL, draw_sql(w, "rival"));
+		for (unsigned n = 1 + roll(w, 2); n > 0; n--) {
+			if (roll(w, 2) == 0)
+				add_sql(w, SCRIPT_STATEMENT,
+					draw_sql(w, "setting"));
+			if (roll(w, 3) == 0)
+				add_local_transaction(w, g > 0);
+			else
+				add_pooled_statement(w);
+			maybe_migrate(w, g + 1 == n_globals ? 1 : 4);
+		}
+		add_end(w, strict || (!migrates && roll(w, 6) == 0));
+	}
+}
+
+static void draw_control(struct script_writer *w)
+{
+	for (unsigned g = 0; g < 4; g++) {
+		const bool outside = roll(w, 4) == 0;
+
+		if (outside)
+			add_sql(w, SCRIPT_STATEMENT, draw_sql(w, "shadow"));
+		if (!outside && roll(w, 4) == 0)
+			add_sql(w, SCRIPT_BEGIN_EARLY, draw_sql(w, "open"));
+		else if (roll(w, 4) != 0)
+			add_sql(w, SCRIPT_STATEMENT, draw_sql(w, "open"));
+		for (unsigned n = 3 + roll(w, 10); n > 0; n--)
+			add_sql(w, SCRIPT_STATEMENT,
+				draw_sql(w,
+					 roll(w, 5) < 2 ? "work" : "control"));
+		add_sql(w, SCRIPT_STATEMENT, draw_sql(w, "commit"));
+		add_end(w, outside);
+	}
+}
+
+void script_draw(struct script *s, enum script_kind kind, struct arena *arena,
 		 const struct case_source *source, uint64_t number,
 		 bool proxied)
 {
@@ -166,35 +231,17 @@ void script_draw(struct script *s, struct arena *arena,
 		.dialect = dialect,
 		.proxied = proxied,
 	};
-	const unsigned n_globals = 3 + roll(&w, 2);
 
+	s->kind = kind;
 	s->n_steps = 0;
 	s->calendar = w.grammar.calendar;
 	s->one_trip = roll(&w, 4) == 0 && dialect == DIALECT_POSTGRES &&
 		      !proxied &&
 		      !(source->without & TRAIT_BIT(TRAIT_ONE_TRIP));
-	for (size_t i = 0; i < POOL_SIZE; i++)
-		w.pool[i] = draw_sql(&w, "statement");
-	if (roll(&w, 7) == 0 || source->migrates)
-		plan_migrations(&w);
-	for (unsigned g = 0; g < n_globals; g++) {
-		if (dialect == DIALECT_POSTGRES && roll(&w, 3) == 0)
-			add_step(&w, SCRIPT_TOUCH)->row = 1 + roll(&w, 9);
-		if (roll(&w, 8) == 0)
-			add_sql(&w, SCRIPT_RIVAL, draw_sql(&w, "rival"));
-		for (unsigned n = 1 + roll(&w, 2); n > 0; n--) {
-			if (roll(&w, 2) == 0)
-				add_sql(&w, SCRIPT_STATEMENT,
-					draw_sql(&w, "setting"));
-			if (roll(&w, 3) == 0)
-				add_local_transaction(&w, g > 0);
-			else
-				add_pooled_statement(&w);
-			maybe_migrate(&w, g + 1 == n_globals ? 1 : 4);
-		}
-		add_step(&w, roll(&w, 4) ? SCRIPT_ROLLBACK_GLOBAL
-					 : SCRIPT_COMMIT_GLOBAL);
-	}
+	if (kind == SCRIPT_CONTROL)
+		draw_control(&w);
+	else
+		draw_session(&w, kind == SCRIPT_STRICT);
 }
 
 void script_print(struct buf *out, const struct script *s, enum dialect dialect)
@@ -226,6 +273,13 @@ void script_print(struct buf *out, const struct script *s, enum dialect dialect)
 			break;
 		case SCRIPT_ROLLBACK_GLOBAL:
 			buf_put_text(out, "-- global rollback\n");
+			break;
+		case SCRIPT_END_OUTSIDE:
+			buf_put_text(out, "-- the above ran without an xid\n");
+			break;
+		case SCRIPT_BEGIN_EARLY:
+			buf_printf(out, "/* without an xid */ %s;\n",
+				   step->statement.sql);
 			break;
 		case SCRIPT_STATEMENT:
 		case SCRIPT_PROBE:

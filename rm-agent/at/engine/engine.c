@@ -74,7 +74,8 @@ static void note_savepoints(struct treaty_at *at, struct bytes sql)
 		 glance_contains(sql, "SAVEPOINT"));
 	/* The text may set or release any savepoint. */
 	if (at->dialect == DIALECT_SQLITE) {
-		l->saved_outside |= l->n_saves > 0;
+		l->saved_outside |=
+			l->n_saves > 0 || glance_contains(sql, "SAVEPOINT");
 		l->n_saves = 0;
 		l->by_savepoint = false;
 	}

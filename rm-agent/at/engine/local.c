@@ -601,6 +601,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
 	const bool explicit = l->open;
 	bool branch_wanted = l->images && l->record.n_items > 0;
+	bool may_go_on = false; /* with its undo record written */
 	struct db_stmt *undo = NULL;
 	uint64_t branch = 0;
 	size_t n_undo = 0;
@@ -634,6 +635,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		rc = run ? commit_theirs(at, undo, n_undo, run)
 			 : commit_own(at, undo, n_undo);
 		changes_restore(at, mark);
+		may_go_on = rc == OK || (rc != E_UNSUPPORTED &&
+					 keeps_transaction(db_error(at->db)));
 		if (rc == E_UNKNOWN) {
 			local_end_pending(at, PENDING_FAILED);
 			/* MySQL may have rejected the COMMIT and kept the transaction. */
@@ -645,8 +648,7 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		}
 	}
 	/* SQLite: the application may say COMMIT again, or it has released an inner savepoint. */
-	if (run && db_sqlite(at->db) && (branch || l->sealed) &&
-	    (rc == OK || keeps_transaction(db_error(at->db))) &&
+	if (run && db_sqlite(at->db) && (branch || l->sealed) && may_go_on &&
 	    db_state(at->db) == DB_IN_TX) {
 		l->sealed = true;
 		l->changed_since_seal = false;

@@ -2,7 +2,7 @@
 #include "tests/random/statement.h"
 
 /*
- * Batch upserts on MariaDB and MySQL. The server reports one count for a batch, in which
+ * Batch upserts on MariaDB, MySQL and SQLite. A database reports one count for a batch, in which
  * rows that repeat stored rows can hide a write whose key the server has converted.
  */
 
@@ -47,6 +47,11 @@ static const struct key_type {
 	  "'2020-01-01 10:00:00'~'2020-01-06 10:00:00'~20200102" },
 };
 
+/* Only SQLite has columns without a type. */
+static const struct key_type untyped_key = {
+	"", { "1", "'1'", "2", "x'31'" }, "6~'6'~'2'", "1.0~6.0~NULL"
+};
+
 /* Columns c0, the primary key, and c1, which may be unique. */
 struct batch_table {
 	const struct key_type *keys[2];
@@ -88,12 +93,16 @@ static const char *draw_batch(struct draw *w, const struct batch_table *t)
 {
 	const bool replaces = draw_one_in(w, 3), selects = draw_one_in(w, 3);
 	const bool ignores = !replaces && draw_one_in(w, 4);
+	const bool sqlite = w->c->dialect == DIALECT_SQLITE;
 	const unsigned rows = 1 + dice_of_n(&w->dice, 5);
 	const unsigned first = dice_of_n(&w->dice, STORED_ROWS);
 
 	w->binds = !selects && draw_one_in(w, 3);
 	buf_printf(&w->text, "%s%s INTO t0 (c0, c1, c2) %s",
-		   replaces ? "REPLACE" : "INSERT", ignores ? " IGNORE" : "",
+		   replaces ? "REPLACE" : "INSERT",
+		   !ignores ? ""
+		   : sqlite ? " OR IGNORE"
+			    : " IGNORE",
 		   selects ? "SELECT * FROM (SELECT " : "VALUES (");
 	for (unsigned i = 0; i < rows; i++) {
 		if (i > 0)
@@ -101,12 +110,16 @@ static const char *draw_batch(struct draw *w, const struct batch_table *t)
 				     selects ? " UNION ALL SELECT " : "), (");
 		put_batch_row(w, t, (first + i) % STORED_ROWS, selects);
 	}
-	buf_put_text(&w->text, selects ? ") s" : ")");
+	buf_put_text(&w->text, !selects ? ")"
+			       : sqlite ? ") s WHERE true"
+					: ") s");
 	if (!replaces && (!ignores || draw_one_in(w, 2))) {
-		buf_put_text(&w->text, " ON DUPLICATE KEY UPDATE ");
+		buf_put_text(&w->text, sqlite ? " ON CONFLICT DO UPDATE SET "
+					      : " ON DUPLICATE KEY UPDATE ");
 		put_one_of(
 			&w->text, &w->dice,
-			"c2 = VALUES(c2)~c2 = c2 + VALUES(c2)~c1 = VALUES(c1), c2 = VALUES(c2)");
+			sqlite ? "c2 = excluded.c2~c2 = c2 + excluded.c2~c1 = excluded.c1"
+			       : "c2 = VALUES(c2)~c2 = c2 + VALUES(c2)~c1 = VALUES(c1), c2 = VALUES(c2)");
 	}
 	if (draw_one_in(w, 6) && t->returns)
 		buf_put_text(&w->text, " RETURNING *");
@@ -115,13 +128,21 @@ static const char *draw_batch(struct draw *w, const struct batch_table *t)
 
 static void draw_table(struct draw *w, struct batch_table *t)
 {
+	const bool sqlite = w->c->dialect == DIALECT_SQLITE;
+	/* SQLite's REPLACE stores this default in place of NULL. */
+	const bool has_default = sqlite && draw_one_in(w, 2);
+
 	for (unsigned i = 0; i < 2; i++)
-		t->keys[i] =
-			&key_types[dice_of_n(&w->dice, ARRAY_LEN(key_types))];
+		t->keys[i] = sqlite && draw_one_in(w, 4)
+				     ? &untyped_key
+				     : &key_types[dice_of_n(
+					       &w->dice, ARRAY_LEN(key_types))];
 	case_list_add(
 		&w->c->tables, w->arena,
-		"CREATE TABLE t0 (c0 %s NOT NULL, c1 %s%s, c2 int CHECK (c2 < 99), PRIMARY KEY (c0))",
+		"CREATE TABLE t0 (c0 %s NOT NULL, c1 %s%s%s%s, c2 int CHECK (c2 < 99), PRIMARY KEY (c0))",
 		t->keys[0]->name, t->keys[1]->name,
+		has_default ? " NOT NULL DEFAULT " : "",
+		has_default ? t->keys[1]->stored[0] : "",
 		draw_one_in(w, 3) ? "" : " UNIQUE");
 	for (unsigned i = 0; i < STORED_ROWS; i++)
 		case_list_add(&w->c->rows, w->arena,
@@ -133,7 +154,7 @@ void batch_case_draw(struct random_case *c, struct arena *arena,
 		     const struct case_source *source, uint64_t number)
 {
 	struct draw w = { .c = c, .arena = arena };
-	struct batch_table t = { .returns = source->server == SERVER_MARIADB };
+	struct batch_table t = { .returns = source->server != SERVER_MYSQL };
 
 	case_init(c, arena, source, number);
 	buf_init(&w.text, &mem_heap);
@@ -142,11 +163,13 @@ void batch_case_draw(struct random_case *c, struct arena *arena,
 	w.dice = dice_of(c->seed, number);
 	c->n_globals = 1;
 	c->globals[0].commit = draw_one_in(&w, 8);
-	c->steps[c->n_steps++] = (struct case_step){
-		.call = CALL_NATIVE,
-		.sql = draw_one_in(&w, 4) ? "SET sql_mode = 'STRICT_ALL_TABLES'"
-					  : "SET sql_mode = ''"
-	};
+	if (c->dialect == DIALECT_MYSQL)
+		c->steps[c->n_steps++] = (struct case_step){
+			.call = CALL_NATIVE,
+			.sql = draw_one_in(&w, 4)
+				       ? "SET sql_mode = 'STRICT_ALL_TABLES'"
+				       : "SET sql_mode = ''"
+		};
 	for (unsigned block = 1; block <= 2; block++) {
 		const enum case_call call =
 			(enum case_call)dice_of_n(&w.dice, 3);

@@ -92,7 +92,7 @@ struct case_source {
  * The generators. Each gives the same case for the same source and number, and
  * the case lives in the arena. The first varies column types and SQL syntax on
  * simple tables; the second varies constraints, triggers and foreign keys; the third
- * varies the keys of batch upserts on MariaDB and MySQL.
+ * varies the keys of batch upserts, except on PostgreSQL.
  */
 void statement_case_draw(struct random_case *c, struct arena *arena,
 			 const struct case_source *source, uint64_t number);

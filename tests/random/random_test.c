@@ -49,8 +49,8 @@ static const struct generator {
 	/* NULL: its cases are scripts. */
 	void (*draw)(struct random_case *c, struct arena *arena,
 		     const struct case_source *source, uint64_t number);
-	uint64_t count; /* by default */
-	bool mysql_only;
+	uint64_t count;   /* by default */
+	unsigned servers; /* 0: all */
 	unsigned long client_flags;
 	enum script_kind script;
 } generators[] = {
@@ -59,8 +59,10 @@ static const struct generator {
 	{ "sessions", .count = 60, .script = SCRIPT_SESSION },
 	{ "control", .count = 60, .script = SCRIPT_CONTROL },
 	{ "strict", .count = 60, .script = SCRIPT_STRICT },
-	{ "batches", batch_case_draw, .count = 40, .mysql_only = true },
-	{ "found-rows", batch_case_draw, .count = 40, .mysql_only = true,
+	{ "batches", batch_case_draw, .count = 40,
+	  .servers = SERVER_MARIADB | SERVER_MYSQL | SERVER_SQLITE },
+	{ "found-rows", batch_case_draw, .count = 40,
+	  .servers = SERVER_MARIADB | SERVER_MYSQL,
 	  .client_flags = CLIENT_FOUND_ROWS },
 };
 
@@ -242,8 +244,7 @@ static bool applies(const struct run *r, const struct generator *g)
 {
 	if (g->script == SCRIPT_STRICT)
 		return r->play.proxied;
-	return !g->mysql_only ||
-	       server_dialect(r->database->server) == DIALECT_MYSQL;
+	return !g->servers || g->servers & (unsigned)r->database->server;
 }
 
 int main(int argc, char **argv)

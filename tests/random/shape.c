@@ -21,7 +21,7 @@ static const struct kind kinds[] = {
 	{ THREE("numeric(10,2)", "decimal(10,2)", "NUMERIC"),
 	  SAME("0~1.50~-3.25~7~99999.99"), KIND_NUMBER },
 	{ THREE("double precision", "double", "REAL"),
-	  SAME("0~0.1~-2.5~3~1e10"), KIND_NUMBER },
+	  SAME("0~-0e0~0.1~-2.5~3~1e10"), KIND_NUMBER },
 	{ THREE("numeric", "float", NULL), SAME("1~1.10~0.5~-20"),
 	  KIND_NUMBER },
 	{ THREE("boolean", "boolean", "BOOLEAN"), SAME("true~false"),

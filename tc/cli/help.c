@@ -288,6 +288,7 @@ static const struct {
 	  "\n" ORDER_HELP "\n"
 	  "A resolution applies only to the values shown: a row that changes again stays\n"
 	  "dirty. If there are too many dirty rows to list, it applies to all of them.\n"
+	  "--values makes that check only where the file gives \"seen\".\n"
 	  "\n"
 	  "--give-back keeps later writes: with before image 10000, after image 9940 and\n"
 	  "current value 77, it writes 137, shown as NEW VALUE. COL may be TABLE.COLUMN.\n"

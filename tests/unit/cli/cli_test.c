@@ -503,6 +503,10 @@ static void test_resolve_sends_what_was_decided(void **state)
 	assert_true(noted(&w));
 	assert_int_equal(w.request.resolution, RESOLVE_VALUES);
 	assert_memory_equal(w.text, "{\"choice\":\"keep\",\"n\":1.50}", 26);
+	EXPECT_IN(t.err, "a choice without \"seen\"");
+	EXPECT(0,
+	       "tx resolve 11 7 --values - -r r -y <<X\n{\"rows\":[{\"seen\":\"9f\"}]}\nX\n");
+	assert_null(strstr(t.err, "warning"));
 	(void)snprintf(command, sizeof command, "/tmp/treaty-cli-%d.json",
 		       (int)getpid());
 	(void)unlink(command);

@@ -204,6 +204,22 @@ static void set_action(struct resolve *o, const char *action)
 	order_path(&o->order, action);
 }
 
+/* Whether the file of --values decides on a row without comparing it with the report. */
+static bool lacks_seen(struct buf *values)
+{
+	cJSON *file = cJSON_Parse(buf_text(values));
+	const cJSON *rows = json_member(file, "rows"), *row;
+	bool lacks = json_member(file, "choice") != NULL;
+
+	cJSON_ArrayForEach(row, rows)
+	{
+		lacks |= !json_member(row, "seen");
+	}
+	lacks &= !json_member(file, "seen");
+	cJSON_Delete(file);
+	return lacks;
+}
+
 static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 			    const cJSON *branch)
 {
@@ -225,6 +241,9 @@ static int resolve_by_agent(struct resolve *o, const cJSON *tx,
 		complain(
 			"warning: branch %s has no report of dirty rows, so the resolution applies to whichever rows its rollback finds dirty",
 			o->branch);
+	if (o->file && lacks_seen(&o->values))
+		complain(
+			"warning: a choice without \"seen\" also applies to rows that have changed since this report; copy \"seen\" from treaty tx show --json");
 	if (o->back)
 		rc = note_back(o, detail);
 	else if (!o->file)

@@ -881,7 +881,8 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 						(!tx || all_read(script)));
 	if (st->kind == SQL_TXN && st->verdict != SQL_REFUSE)
 		return transaction_control(at, run, st);
-	if (st->kind == SQL_TXN) /* AND CHAIN also ends a failed transaction */
+	/* ROLLBACK AND CHAIN also ends a failed transaction. */
+	if (st->kind == SQL_TXN && st->txn.sort == SQL_TXN_ROLLBACK)
 		run->even_failed = true;
 	if (prepares(at, st))
 		return prepare(at, run, script, st);

@@ -19,14 +19,10 @@
 
 /* ---- one statement, one try ---- */
 
-/* A native DROP may have uncovered a permanent table of the same name. On PostgreSQL
- * the audit notices that. */
 static int write_temporary(struct work *w)
 {
-	int rc = w->at->dialect == DIALECT_POSTGRES ? OK : work_check_target(w);
+	int rc = sqlite_guard_temporary(w);
 
-	if (rc == OK)
-		rc = sqlite_guard_temporary(w);
 	return rc == OK ? work_run(w, BYTES(""), false) : rc;
 }
 

@@ -366,7 +366,7 @@ static int lock_known_rows(const struct work *fresh)
 	struct work w = *fresh;
 	int rc;
 
-	at->local.audit.waived = true;
+	at->local.audit.waived |= at->dialect == DIALECT_POSTGRES;
 	rc = protect_read(&w);
 	if ((rc == E_UNSUPPORTED || rc == E_LIMIT) && !w.run->native &&
 	    db_state(at->db) != DB_FAILED) {

@@ -151,6 +151,12 @@ int description_check_expiry(struct work *w)
 	uint64_t now;
 	int rc = compare_rights(w);
 
+	/* A function or a native call may have dropped it and uncovered a permanent table.
+	 * No image query would show that. */
+	if (rc == OK && t->cat.temporary)
+		return w->at->dialect == DIALECT_POSTGRES
+			       ? compare_catalog(w)
+			       : work_check_target(w);
 	if (rc != OK || clock_ms() - t->seen_ms < CACHE_EXPIRY_MS)
 		return rc;
 	targets_take_check(&w->at->targets, t);

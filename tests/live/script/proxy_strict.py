@@ -205,6 +205,32 @@ def locking_subqueries_wait(kind: str) -> None:
             check(f"{text} copies the balance after a {decision}", got == expected, got + said)
 
 
+def an_uncovered_table_waits(kind: str) -> None:
+    w.sql(w.dsn[kind], {
+        "postgresql": "CREATE FUNCTION uncover() RETURNS int LANGUAGE sql AS 'DROP TABLE account; SELECT 1'",
+        "mysql": "DELIMITER //\nCREATE FUNCTION uncover() RETURNS int DETERMINISTIC "
+                 "BEGIN DROP TEMPORARY TABLE account; RETURN 1; END//"}[kind])
+    for text, expected in ((TOP_UP, 150), ("SELECT balance FROM account WHERE id = 1 FOR UPDATE;", 100)):
+        reset(kind)
+        client = Client(strict.dsn[kind]).send(OUTSIDE)
+        client.run("CREATE TEMPORARY TABLE account (id int PRIMARY KEY, balance int);")
+        client.run(text + text + "SELECT 1 FROM card WHERE uncover() = 0;")
+        xid = holding(kind, DEBIT)
+        client.send(text)
+        until(text + " waits", lock_waits)
+        w.finish(xid, "rollback")
+        client.close()
+        balance_is(kind, expected, "the uncovered row is restored")
+
+
+def a_locking_read_starts_no_snapshot() -> None:
+    reset("mysql")
+    said = Client(strict.dsn["mysql"]).send(
+        OUTSIDE + "PREPARE p FROM 'SELECT 7'; BEGIN;"
+        "SELECT DISTINCT n FROM account JOIN card ON account = account.id FOR UPDATE; EXECUTE p; COMMIT;").close()
+    check("EXECUTE follows a locking read", said.split() == ["0", "7"], said)
+
+
 def a_duplicate_after_analyze_is_no_conflict() -> None:
     for begin in ("", "BEGIN;"):
         reset("postgresql")
@@ -296,9 +322,11 @@ for each in w.kinds:
     outside_writes_wait(each)
     unsupported_locking_reads_wait(each)
     locking_subqueries_wait(each)
+    an_uncovered_table_waits(each)
     a_lock_taken_during_a_procedure_counts(each)
     commits_cover_open_work(each)
 a_duplicate_after_analyze_is_no_conflict()
+a_locking_read_starts_no_snapshot()
 open_work_outlasts_proxy_and_coordinator("postgresql")
 
 lonely = w.proxy("--strict", "--request-timeout=300ms")

@@ -197,6 +197,7 @@ static const struct grammar_rule {
 	{ "work", ALL, 3, T(UPDATE), "UPDATE tag SET job = job + 1 WHERE id = 1" },
 	{ "work", ALL, 1, T(UPDATE), "UPDATE step SET n = n + 1 WHERE id IN (SELECT id FROM tag)" },
 	{ "work", ALL, 2, T(SELECT), "SELECT {id, n FROM step~id FROM tag}" },
+	{ "work", PG | MY, 1, T(LOCKING_READ), "SELECT id FROM tag WHERE id < 3 FOR UPDATE" },
 	{ "shadow", ALL, 1, 0, "CREATE TEMPORARY TABLE tag (id int PRIMARY KEY, job int);INSERT INTO tag VALUES (1, 0)" },
 	{ "shadow", PG, 1, 0, "{DROP TABLE IF EXISTS pg_temp.tag~DISCARD TEMP}" },
 	{ "shadow", MY, 1, 0, "DROP TEMPORARY TABLE IF EXISTS tag" },

@@ -392,7 +392,11 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 static bool excuses_control(const struct lockstep *l,
 			    const struct case_step *sql, struct answer *a)
 {
-	return !l->outside && a->rc != OK &&
+	/* treaty_at_exec() does not pass a failed transaction's COMMIT AND CHAIN on. */
+	if (l->outside)
+		return a->rc == TREATY_E_STATE &&
+		       strcmp(sql->sql, "COMMIT AND CHAIN") == 0;
+	return a->rc != OK &&
 	       (sql->may_refuse || strstr(buf_text(&a->said), "accents"));
 }
 
@@ -412,7 +416,7 @@ static void run_control(struct lockstep *l, const struct case_step *sql)
 		tally_add(&l->play->tally, sql, &ours);
 	if (!l->alone && !excuses_control(l, sql, &ours))
 		compare_with_twin(l, sql, &ours);
-	else if (l->commits)
+	else if (l->commits || l->outside)
 		rollback_local(l);
 	else
 		l->alone = true;

@@ -833,13 +833,41 @@ static int dispatch_several(struct treaty_at *at, struct at_run *run,
 		"refused: this call takes one statement at a time in a global transaction; send them one by one");
 }
 
+static int dispatch_by_verdict(struct treaty_at *at, struct at_run *run,
+			       const struct sql_script *script,
+			       struct treaty_tx *tx)
+{
+	const struct sql_statement *st = &script->statements[0];
+	struct bytes text;
+	int rc;
+
+	if (st->verdict == SQL_PASS)
+		return pass(at, run, script);
+	if (st->verdict == SQL_REFUSE && !tx)
+		return pass(at, run, script);
+	if (st->dump != SQL_DUMP_NONE && at->opt.unprotected != TREATY_WARN)
+		return pass_dump_statement(at, run, script);
+	rc = at_attach(at);
+	if (rc != OK)
+		return rc;
+	if (st->verdict == SQL_PROTECT && tx &&
+	    limit_query(at, run, script, st, &text))
+		return run_cut(at, run, text);
+	if (st->verdict == SQL_PROTECT)
+		return protect(at, run, script, st, tx);
+	if (executes(at, st))
+		return prepared_run_my(at, run, script, st);
+	if (st->kind == SQL_CALL && st->prepared.text.len && !run->n_params)
+		return prepared_run(at, run, script, st);
+	return refuse(at, run, script, st);
+}
+
 static int dispatch(struct treaty_at *at, struct at_run *run,
 		    const struct sql_script *script)
 {
 	const struct sql_statement *st = &script->statements[0];
 	struct treaty_tx *tx = at->link.current(at->link.ctx);
 	const bool early = at->local.snapshot.early;
-	struct bytes text;
 	int rc = check_same(at, tx, st);
 
 	if (st->kind != SQL_TXN || st->txn.sort != SQL_TXN_ROLLBACK)
@@ -888,25 +916,7 @@ static int dispatch(struct treaty_at *at, struct at_run *run,
 		return prepare(at, run, script, st);
 	if (at->outside)
 		return dispatch_outside(at, run, script);
-	if (st->verdict == SQL_PASS)
-		return pass(at, run, script);
-	if (st->verdict == SQL_REFUSE && !tx)
-		return pass(at, run, script);
-	if (st->dump != SQL_DUMP_NONE && at->opt.unprotected != TREATY_WARN)
-		return pass_dump_statement(at, run, script);
-	rc = at_attach(at);
-	if (rc != OK)
-		return rc;
-	if (st->verdict == SQL_PROTECT && tx &&
-	    limit_query(at, run, script, st, &text))
-		return run_cut(at, run, text);
-	if (st->verdict == SQL_PROTECT)
-		return protect(at, run, script, st, tx);
-	if (executes(at, st))
-		return prepared_run_my(at, run, script, st);
-	if (st->kind == SQL_CALL && st->prepared.text.len && !run->n_params)
-		return prepared_run(at, run, script, st);
-	return refuse(at, run, script, st);
+	return dispatch_by_verdict(at, run, script, tx);
 }
 
 int at_look(struct treaty_at *at, struct bytes sql,

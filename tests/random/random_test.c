@@ -49,9 +49,9 @@ static const struct generator {
 	/* NULL: its cases are scripts. */
 	void (*draw)(struct random_case *c, struct arena *arena,
 		     const struct case_source *source, uint64_t number);
-	uint64_t count;   /* by default */
-	unsigned servers; /* 0: all */
+	uint64_t count; /* by default */
 	unsigned long client_flags;
+	unsigned servers; /* 0: all */
 	enum script_kind script;
 } generators[] = {
 	{ "statements", statement_case_draw, .count = 160 },

@@ -29,7 +29,6 @@ struct lockstep {
 		bool abandoned; /* its remaining steps are skipped */
 		bool migrated;
 		bool hides_write;
-		bool early_snapshot;
 	} local;
 	bool ran, succeeded; /* the last statement, on both sides */
 	bool prepared;       /* PostgreSQL has the statement p */
@@ -248,15 +247,6 @@ static bool hides_write(const struct lockstep *l, const struct case_step *step)
 		strstr(step->sql, "prio = job.prio"));
 }
 
-/* Treaty's lookup for a correlated locking subquery reads the outer table first. */
-static bool starts_snapshot_early(const struct lockstep *l,
-				  const struct case_step *step)
-{
-	return l->local.open && l->sides->dialect == DIALECT_MYSQL &&
-	       strstr(step->sql,
-		      "EXISTS (SELECT 1 FROM job WHERE job.id = step.job");
-}
-
 /* Returns whether the error is Treaty's own, and fails the case if it has no excuse. */
 static bool check_rejection(struct lockstep *l, const struct script_step *step,
 			    struct answer *a)
@@ -267,8 +257,6 @@ static bool check_rejection(struct lockstep *l, const struct script_step *step,
 	if (a->rc == TREATY_E_UNSUPPORTED) {
 		allowed = sql->may_refuse || hides_write(l, sql) ||
 			  l->local.migrated ||
-			  (l->sides->strict && l->local.early_snapshot &&
-			   strstr(sql->sql, "EXECUTE")) ||
 			  (step->action == SCRIPT_END_LOCAL &&
 			   l->local.hides_write);
 	} else if (a->rc == TREATY_E_CONFLICT || a->rc == TREATY_E_TIMEOUT ||
@@ -384,7 +372,6 @@ static void run_statement(struct lockstep *l, const struct script_step *step)
 	if (l->ran) {
 		compare_with_twin(l, &sql, &ours);
 		l->local.open |= step->action == SCRIPT_BEGIN_LOCAL;
-		l->local.early_snapshot |= starts_snapshot_early(l, &sql);
 		l->local.hides_write |= l->local.open && hides_write(l, &sql);
 	} else if (step->action == SCRIPT_PROBE) {
 		/* The next probe and the transaction's statements still count. */

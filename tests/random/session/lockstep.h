@@ -9,7 +9,6 @@
  *    tables after each global transaction. The twin rolls back by restoring a copy.
  *  - A refusal is accepted only if the grammar allows it, if a migration has given the
  *    statement a hidden write, or if the schema changed during the local transaction.
- *    A strict proxy may also refuse EXECUTE after an early snapshot.
  *  - A conflict needs a rival's global lock. A migration may also fail one local
  *    transaction with 40001: the open one, or on PostgreSQL a later one.
  *  - After either, both sides roll back locally and reset their session state.

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 #include <pthread.h>
 #include <signal.h>
+#include <sys/wait.h>
 
 #include "tests/live/support/live.h"
 #include "tests/live/support/servers.h"
@@ -91,6 +92,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
 	(void)state;
+	treatyd_signal(&d, SIGCONT); /* a failed test may have left it frozen */
 	assert_int_equal(treatyd_stop(&d), 0);
 	treatyd_remove(&d);
 	wire_stop(&wire);
@@ -247,6 +249,25 @@ static void test_a_leader_keeps_the_lead_of_a_silent_store(void **state)
 	treatyd_remove(&other);
 }
 
+/* A leader that freezes in a transaction would block the test's own statements. */
+static void freeze_between_transactions(struct db *db)
+{
+	for (int tries = 0;; tries++) {
+		assert_true(tries < TRIES);
+		treatyd_signal(&d, SIGSTOP);
+		assert_int_equal(waitpid(d.pid, NULL, WUNTRACED), d.pid);
+		live_nap(HANDED_IN_MS);
+		if (sql_number(db,
+			       "SELECT count(*) FROM pg_stat_activity "
+			       "WHERE backend_type = 'client backend' AND "
+			       "state <> 'idle' AND pid <> pg_backend_pid()") ==
+		    0)
+			return;
+		treatyd_signal(&d, SIGCONT);
+		live_nap(HANDED_IN_MS);
+	}
+}
+
 /* The leader cannot: it stands still. */
 static void test_a_standby_tells_that_turns_are_missing(void **state)
 {
@@ -255,7 +276,7 @@ static void test_a_standby_tells_that_turns_are_missing(void **state)
 
 	(void)state;
 	start_other(&witness, "--node=witness", "--lease=10min");
-	treatyd_signal(&d, SIGSTOP);
+	freeze_between_transactions(db);
 	sql_do(db, "DELETE FROM treaty.treaty_node");
 	sql_do(db, "UPDATE treaty.treaty_group SET turn = turn - 1");
 	/* Who asks makes it look. */
@@ -318,7 +339,7 @@ static void test_who_cannot_load_stands_by_again(void **state)
 
 	(void)state;
 	live_print(store, sizeof store, "--store=%s", servers.postgresql);
-	treatyd_signal(&d, SIGSTOP);
+	freeze_between_transactions(db);
 	sql_do(db, "UPDATE treaty.treaty_node SET lease_ms = 1000");
 	sql_do(db, "BEGIN");
 	sql_do(db, "LOCK TABLE treaty.treaty_row IN ACCESS EXCLUSIVE MODE");

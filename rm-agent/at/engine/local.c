@@ -594,6 +594,17 @@ static bool keeps_transaction(const struct db_error *e)
 	       strstr(e->message, "no such savepoint");
 }
 
+static int end_unknown_commit(struct treaty_at *at)
+{
+	local_end_pending(at, PENDING_FAILED);
+	/* MySQL may have rejected the COMMIT and kept the transaction. */
+	if (db_state(at->db) == DB_IN_TX)
+		local_abandon(at);
+	else
+		local_reset(at);
+	return E_UNKNOWN;
+}
+
 int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		 struct agent_conflict *c)
 {
@@ -637,15 +648,8 @@ int local_finish(struct treaty_at *at, uint64_t wait_ms, struct at_run *run,
 		changes_restore(at, mark);
 		may_go_on = rc == OK || (rc != E_UNSUPPORTED &&
 					 keeps_transaction(db_error(at->db)));
-		if (rc == E_UNKNOWN) {
-			local_end_pending(at, PENDING_FAILED);
-			/* MySQL may have rejected the COMMIT and kept the transaction. */
-			if (db_state(at->db) == DB_IN_TX)
-				local_abandon(at);
-			else
-				local_reset(at);
-			return rc;
-		}
+		if (rc == E_UNKNOWN)
+			return end_unknown_commit(at);
 	}
 	/* SQLite: the application may say COMMIT again, or it has released an inner savepoint. */
 	if (run && db_sqlite(at->db) && (branch || l->sealed) && may_go_on &&

@@ -1,5 +1,7 @@
 #include "sqlparse/sql.h"
 
+#include "base/buf.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -150,6 +152,33 @@ static void test_a_nul_byte_is_refused(void **state)
 		       "a NUL byte");
 	assert_refused(SQL_POSTGRES, NULL, BYTES("UPDATE t SET a = '\0'"),
 		       "a NUL byte");
+}
+
+/* Drivers that interpolate binary parameters escape only quotes and backslashes. */
+static void test_a_mysql_string_holds_any_two_bytes(void **state)
+{
+	(void)state;
+	for (unsigned pair = 0; pair <= UINT16_MAX; pair++) {
+		const char value[] = { (char)(pair >> 8), (char)pair };
+		struct sql_script *s;
+		struct buf text;
+
+		buf_init(&text, &mem_heap);
+		buf_put_text(&text, "UPDATE t SET a = _binary '");
+		for (size_t i = 0; i < sizeof value; i++) {
+			if (value[i] == '\'' || value[i] == '\\')
+				buf_put_char(&text, '\\');
+			buf_put_char(&text, value[i]);
+		}
+		buf_put_text(&text, "' WHERE b = 2");
+		s = parse_with(SQL_MYSQL, NULL, buf_bytes(&text));
+		assert_int_equal(s->n_statements, 1);
+		assert_int_equal(s->statements[0].verdict, SQL_PROTECT);
+		assert_int_equal(s->statements[0].n_params, 0);
+		assert_text(s, s->statements[0].where.span, "b = 2");
+		sql_script_free(s);
+		buf_fini(&text);
+	}
 }
 
 static void test_a_byte_order_mark_is_refused(void **state)
@@ -348,6 +377,7 @@ int main(void)
 		cmocka_unit_test(test_a_trigger_of_sqlite_ends_where_it_ends),
 		cmocka_unit_test(test_bodies_take_the_rest_of_the_text),
 		cmocka_unit_test(test_a_nul_byte_is_refused),
+		cmocka_unit_test(test_a_mysql_string_holds_any_two_bytes),
 		cmocka_unit_test(test_a_byte_order_mark_is_refused),
 		cmocka_unit_test(test_limits_are_said),
 		cmocka_unit_test(

@@ -38,7 +38,7 @@ struct treaty_at {
 	struct treaty_tx *outside;
 	bool outside_has_read; /* with it: the open transaction has run a query */
 	bool database_changed; /* MySQL: since the resource was found */
-	/* MySQL: how often a PREPARE has bypassed the engine. */
+	/* MySQL: how often a PREPARE may have bypassed the engine. */
 	uint64_t unseen_prepares;
 	bool first_look; /* at_look() has just parsed a new text */
 	struct at_options opt;

@@ -801,8 +801,20 @@ static int dispatch_outside(struct treaty_at *at, struct at_run *run,
 	const struct sql_statement *st = &script->statements[0];
 	enum outside_check check;
 	bool same;
-	int rc = outside_classify(at, script, st, &check);
+	int rc;
 
+	/* Only the prepared text shows whether it would read an early snapshot. */
+	if (executes(at, st) && st->n_calls == 0 && at->local.snapshot.early) {
+		rc = snapshot_check_isolation(
+			&(struct work){ .at = at, .arena = &at->call_arena });
+		if (rc != OK)
+			return rc;
+		if (at->local.snapshot.early)
+			return prepared_run_my(at, run, script, st);
+	}
+	/* A procedure may prepare another statement under a known name. */
+	at->unseen_prepares += st->kind == SQL_CALL && !executes(at, st);
+	rc = outside_classify(at, script, st, &check);
 	if (rc == OK && check == OUTSIDE_BEFORE)
 		rc = outside_await_database(at);
 	if (rc == OK && check == OUTSIDE_ROWS && at->targets.unverified)

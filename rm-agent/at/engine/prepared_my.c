@@ -20,14 +20,22 @@
 enum { KEPT_TEXT, KEPT_DATABASE, KEPT_MODE, CURRENT_MODE, FIRST_ARGUMENT };
 
 /* Names differ by case only; a variable's may not be long. */
-static void put_variable(const struct treaty_at *at, struct buf *out,
-			 struct bytes name)
+static void put_variable(struct buf *out, struct bytes name)
 {
-	uint64_t hash = at->unseen_prepares;
+	uint64_t hash = 0;
 
 	for (size_t i = 0; i < name.len; i++)
 		hash = hash_u64(hash, ascii_lower(name.data[i]));
 	buf_printf(out, "@treaty_prepared_%016llx", (unsigned long long)hash);
+}
+
+/* An assignment or a comparison. A kept text is valid until a PREPARE may have run unseen. */
+static void put_generation(const struct treaty_at *at, struct buf *out,
+			   struct bytes name)
+{
+	put_variable(out, name);
+	buf_printf(out, "_generation = %llu",
+		   (unsigned long long)at->unseen_prepares);
 }
 
 bool prepared_anywhere(const struct sql_statement *st)
@@ -50,14 +58,15 @@ static int store_prepared_text(struct treaty_at *at, struct bytes name,
 
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "SET ");
-	put_variable(at, &sql, name);
+	put_variable(&sql, name);
 	buf_put_text(&sql, " = ");
 	buf_put(&sql, to);
 	buf_put_text(&sql, ", ");
-	put_variable(at, &sql, name);
+	put_variable(&sql, name);
 	buf_put_text(&sql, "_in = DATABASE(), ");
-	put_variable(at, &sql, name);
-	buf_put_text(&sql, "_mode = @@sql_mode");
+	put_variable(&sql, name);
+	buf_put_text(&sql, "_mode = @@sql_mode, ");
+	put_generation(at, &sql, name);
 	stmt.sql = buf_bytes(&sql);
 	return buf_error(&sql) == OK
 		       ? db_exec(at->db, &stmt, &at->call_arena, &r)
@@ -94,11 +103,14 @@ static int query_prepared_text(struct treaty_at *at,
 	buf_init(&sql, &at->call_arena.as_mem);
 	buf_put_text(&sql, "SELECT ");
 	if (st->prepared.text.len) {
-		put_variable(at, &sql, st->prepared.text);
-		buf_put_text(&sql, ", NULLIF(");
-		put_variable(at, &sql, st->prepared.text);
+		buf_put_text(&sql, "IF(");
+		put_generation(at, &sql, st->prepared.text);
+		buf_put_text(&sql, ", ");
+		put_variable(&sql, st->prepared.text);
+		buf_put_text(&sql, ", NULL), NULLIF(");
+		put_variable(&sql, st->prepared.text);
 		buf_put_text(&sql, "_in, DATABASE()), ");
-		put_variable(at, &sql, st->prepared.text);
+		put_variable(&sql, st->prepared.text);
 		buf_put_text(&sql, "_mode, @@sql_mode");
 	} else {
 		buf_put(&sql, sql_text(script, st->query.span));

@@ -411,7 +411,7 @@ static bool note_read(struct at_gate *g, const struct sql_script *script)
 	return false;
 }
 
-/* Only texts whose rows must be checked go through the engine. */
+/* A text goes through the engine if its rows must be checked, or if EXECUTE may need it. */
 static int route_outside(struct at_gate *g, const struct sql_script *script,
 			 struct bytes sql, enum at_route *route)
 {
@@ -433,6 +433,9 @@ static int route_outside(struct at_gate *g, const struct sql_script *script,
 		checked = check == OUTSIDE_ROWS || check == OUTSIDE_DATABASE;
 		if (checked && st->kind == SQL_SELECT_LOCK && at->local.open)
 			passed_text(&g->passed, sql);
+		/* Keeping a prepared text would call its functions a second time. */
+		checked |= script->n_statements == 1 && st->n_calls == 0 &&
+			   at_prepares(at, sql_text(script, st->span));
 	}
 	if (checked)
 		return OK;

@@ -280,6 +280,16 @@ static int compare_with_current(struct work *w, unsigned causes)
 		"the query's rows have changed since Treaty started the REPEATABLE READ snapshot; run the transaction again");
 }
 
+int snapshot_check_isolation(struct work *w)
+{
+	bool lower;
+	int rc = read_isolation(w, &lower);
+
+	if (lower)
+		note_harmless(w->at);
+	return rc;
+}
+
 int snapshot_guard(struct work *w, struct bytes *text)
 {
 	struct treaty_at *at = w->at;
@@ -295,7 +305,6 @@ int snapshot_guard(struct work *w, struct bytes *text)
 	struct bytes own;
 	struct buf locked;
 	unsigned found;
-	bool lower;
 	int rc;
 
 	if (!causes) {
@@ -308,10 +317,8 @@ int snapshot_guard(struct work *w, struct bytes *text)
 	found = query ? subqueries_find(own, &at->scripts.options) : 0;
 	if (!selects && !found && !(query && hidden))
 		return OK;
-	rc = read_isolation(w, &lower);
-	if (lower)
-		note_harmless(at);
-	if (rc != OK || lower)
+	rc = snapshot_check_isolation(w);
+	if (rc != OK || !(s->early | s->pending))
 		return rc;
 	if (selects || w->run->elsewhere || !at->local.open)
 		return fail_unverifiable(at, causes);

@@ -56,5 +56,7 @@ bool snapshot_prefers_locks(const struct treaty_at *at);
  * replaced. E_CONFLICT, or E_AGAIN in autocommit, if a retry can succeed; E_UNSUPPORTED; or
  * as db_exec(). Sets the connection's error. */
 MUST_CHECK int snapshot_guard(struct work *w, struct bytes *text);
+/* Forgets an early start if each statement of the transaction has its own snapshot. */
+MUST_CHECK int snapshot_check_isolation(struct work *w);
 
 #endif

@@ -231,6 +231,24 @@ def a_locking_read_starts_no_snapshot() -> None:
     check("EXECUTE follows a locking read", said.split() == ["0", "7"], said)
 
 
+def execute_follows_an_early_snapshot() -> None:
+    early = "BEGIN; SELECT id FROM card WHERE EXISTS (SELECT 1 FROM deposit WHERE id = card.account FOR UPDATE);"
+    prepare = OUTSIDE + "PREPARE p FROM 'SELECT balance FROM account WHERE id = ?'; SET @id = 1;"
+    reset("mysql")
+    client = Client(strict.dsn["mysql"]).run(prepare + early)
+    w.sql(w.dsn["mysql"], TOP_UP)
+    said = client.send("EXECUTE p USING @id; COMMIT;").close()
+    check("EXECUTE reads the current row", said == "150\n", said)
+    w.sql(w.dsn["mysql"], "CREATE PROCEDURE prepares() PREPARE p FROM 'SELECT 7 + ?'")
+    replaced = f"{prepare} CALL prepares(); {early} EXECUTE p USING @id;"
+    refused(strict.dsn["mysql"], replaced, "0A000")
+    said = w.sql(strict.dsn["mysql"], "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;" + replaced)
+    check("READ COMMITTED needs no prepared text", said == "8", said)
+    xid = holding("mysql", DEBIT)
+    refused(hasty.dsn["mysql"], f"{OUTSIDE} PREPARE p FROM '{TOP_UP[:-1]}'; {early} EXECUTE p;", "40001", xid)
+    w.finish(xid, "rollback")
+
+
 def a_duplicate_after_analyze_is_no_conflict() -> None:
     for begin in ("", "BEGIN;"):
         reset("postgresql")
@@ -327,6 +345,7 @@ for each in w.kinds:
     commits_cover_open_work(each)
 a_duplicate_after_analyze_is_no_conflict()
 a_locking_read_starts_no_snapshot()
+execute_follows_an_early_snapshot()
 open_work_outlasts_proxy_and_coordinator("postgresql")
 
 lonely = w.proxy("--strict", "--request-timeout=300ms")

@@ -214,6 +214,77 @@ static void test_the_same_row_is_met_however_it_is_named(void **state)
 		assert_false(meet(others[i][0], others[i][1]));
 }
 
+/* The n-th string over a letter, a digit and the separators, shortest first. */
+static void spell_key(char *out, unsigned n)
+{
+	for (; n > 0; n = (n - 1) / 5)
+		*out++ = "a1,;:"[(n - 1) % 5];
+	*out = '\0';
+}
+
+static bool locks_conflict(const struct seata_keys *a,
+			   const struct seata_keys *b)
+{
+	for (size_t i = 0; i < a->n; i++)
+		for (size_t k = 0; k < b->n; k++)
+			if ((i < a->n - a->n_shared ||
+			     k < b->n - b->n_shared) &&
+			    bytes_equal(a->keys[i], b->keys[k]))
+				return true;
+	return false;
+}
+
+/* Writes the row's key (K) and another (O) in every position, unescaped as clients do. */
+static void check_positions(enum seata_key_style style, const char *key,
+			    const char *other)
+{
+	static const char *const forms[] = { "t:K",       "t:K,O",
+					     "t:O,K",     "T:O;t:K",
+					     "t:K;u:O",   "u:O;t:K",
+					     "t:O,K;u:1", "u:1;t:O,K,O" };
+	struct seata_keys locks[ARRAY_LEN(forms)];
+	struct arena arena;
+	struct buf text;
+
+	arena_init(&arena, &mem_heap, 0);
+	for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
+		buf_init(&text, &arena.as_mem);
+		for (const char *c = forms[i]; *c; c++)
+			if (*c == 'K' || *c == 'O')
+				buf_put_text(&text, *c == 'K' ? key : other);
+			else
+				buf_put_char(&text, *c);
+		assert_int_equal(seata_locks(&arena, BYTES("db"), style,
+					     buf_bytes(&text), 1000, &locks[i]),
+				 OK);
+		for (size_t k = 0; k <= i; k++)
+			if (!locks_conflict(&locks[i], &locks[k]))
+				fail_msg(
+					"%s misses %s: K='%s', O='%s', style %d",
+					forms[i], forms[k], key, other,
+					(int)style);
+	}
+	arena_fini(&arena);
+}
+
+static void test_every_short_key_is_locked_in_every_position(void **state)
+{
+	enum { UP_TO_TWO = 1 + 5 + 25, UP_TO_THREE = UP_TO_TWO + 125 };
+	char key[4], other[4];
+
+	(void)state;
+	for (unsigned n = 0; n < UP_TO_TWO * UP_TO_THREE; n++) {
+		spell_key(key, n % UP_TO_TWO);
+		spell_key(other, n / UP_TO_TWO);
+		/* The exception in locks.h: this reads as a numeric column's last key. */
+		if (key[0] == '1' && strcmp(other, "1;:") == 0)
+			continue;
+		check_positions(SEATA_OWN, key, other);
+		check_positions(SEATA_COMMON, key, other);
+		check_positions(SEATA_COMMON_FOLDED, key, other);
+	}
+}
+
 static void test_a_text_without_rows_or_with_too_many_is_refused(void **state)
 {
 	struct rows r;
@@ -241,6 +312,8 @@ int main(void)
 			test_what_clients_compress_comes_whole_or_not_at_all),
 		cmocka_unit_test(test_both_forms_of_lz4_are_read),
 		cmocka_unit_test(test_each_row_is_a_key),
+		cmocka_unit_test(
+			test_every_short_key_is_locked_in_every_position),
 		cmocka_unit_test(test_the_same_row_is_met_however_it_is_named),
 		cmocka_unit_test(
 			test_a_text_without_rows_or_with_too_many_is_refused),

@@ -18,6 +18,9 @@
  * it; answers are late or lost; transactions time out; phase two says "later". No row
  * has two writers, no branch is told both ways, and each only to its own kind. At the
  * end what was told is what happened, and no money was made or lost.
+ *
+ * Some branches of Seata clients are XA branches, which append to a journal table. A
+ * client's phase two may throw and abort its response; that must not cost the connection.
  */
 
 #define SEATAS   2 /* parties on Seata's client; then those with libtreaty */
@@ -39,11 +42,13 @@ struct undo {
 	int64_t before, after;
 	enum undo_state state;
 	bool seata; /* who wrote it */
+	bool xa;    /* UNDO_OPEN means prepared; .after is the amount */
 };
 
 struct task { /* phase two, as it was told */
 	int party;
 	uint32_t frame;
+	bool xa;
 	struct branch_done done;
 	char xid[64];
 };
@@ -53,6 +58,7 @@ struct party {
 	bool up;       /* both have registered */
 	uint64_t peer; /* of one with libtreaty; 0: not connected */
 	uint64_t pinged_ms;
+	int kills; /* of the coordinator, when it connected */
 };
 
 enum phase { BEGIN, REGISTER, APPLY, END, OVER };
@@ -67,7 +73,7 @@ struct script {
 	int by, ends; /* parties: of the branch at hand; who began it */
 	int at, party[2], row[2];
 	int64_t amount;
-	bool commit;
+	bool commit, xa[2];
 	int tries;
 	char xid[64];
 	uint64_t branch[2];
@@ -82,7 +88,7 @@ static struct sim {
 	struct script scripts[SCRIPTS];
 	struct task tasks[512];
 	size_t n_tasks;
-	int64_t balance[ROWS];
+	int64_t balance[ROWS], journal;
 	struct undo undos[BRANCHES];
 	size_t n_undos;
 	int told[3], kills, conflicts;
@@ -134,10 +140,26 @@ static bool apply(const struct script *c)
 		return false;
 	}
 	u = undo_add(c->branch[c->at], c->party[c->at] < SEATAS);
+	u->xa = c->xa[c->at];
+	if (u->xa) {
+		u->after = c->at == 0 ? -c->amount : c->amount;
+		return true;
+	}
 	u->row = row;
 	u->before = s.balance[row];
 	u->after = s.balance[row] += c->at == 0 ? -c->amount : c->amount;
 	return true;
+}
+
+/* The database forgets an XA branch when it ends, and has no rollback fence. */
+static enum branch_status end_xa(struct undo *u, bool commit)
+{
+	assert_false(u && u->state == (commit ? UNDO_DONE : UNDO_KEPT));
+	if (!u || u->state != UNDO_OPEN)
+		return commit ? BRANCH_COMMIT_NOTA : BRANCH_ROLLBACK_NOTA;
+	u->state = commit ? UNDO_KEPT : UNDO_DONE;
+	s.journal += commit ? u->after : 0;
+	return commit ? BRANCH_COMMITTED : BRANCH_ROLLBACKED;
 }
 
 static enum branch_status phase_two(const struct task *t)
@@ -146,6 +168,9 @@ static enum branch_status phase_two(const struct task *t)
 
 	if (u)
 		assert_int_equal(u->seata, t->party < SEATAS);
+	assert_true(!u || u->xa == t->xa);
+	if (t->xa)
+		return end_xa(u, t->done.type == COMMAND_COMMIT);
 	if (t->done.type == COMMAND_COMMIT) {
 		REQUIRE(u);
 		assert_true(u->state == UNDO_OPEN || u->state == UNDO_KEPT);
@@ -279,17 +304,28 @@ static void heard_agent(const struct reply *r)
 
 /* ---- phase two ---- */
 
-static void add_task(int party, uint32_t frame, const struct branch_done *done)
+static void add_task(int party, uint32_t frame, bool xa,
+		     const struct branch_done *done)
 {
 	struct task *t = &s.tasks[s.n_tasks];
 
 	if (s.n_tasks == ARRAY_LEN(s.tasks))
 		return; /* it comes again */
 	s.n_tasks++;
-	*t = (struct task){ party, frame, *done, "" };
+	*t = (struct task){ party, frame, xa, *done, "" };
 	assert_true(done->xid.len < sizeof t->xid);
 	memcpy(t->xid, done->xid.data, done->xid.len);
 	t->xid[done->xid.len] = '\0';
+}
+
+/* The Java client sends only a header, with the lengths that its buffer held before. */
+static void abort_response(struct seata_client *c)
+{
+	uint8_t header[16] = { 0xDA, 0xDA, 1, [9] = SEATA_ANSWER, SEATA_CODEC };
+
+	for (size_t i = 3; i < 9; i++)
+		header[i] = dice(2) ? 0 : (uint8_t)dice(256);
+	seata_write(c, (struct bytes){ header, sizeof header });
 }
 
 /* It is answered on whatever connection there is by now. */
@@ -308,7 +344,9 @@ static void run_task(void)
 				       : BRANCH_ROLLBACK_RETRYABLE;
 	else
 		t.done.status = phase_two(&t);
-	if (t.party < SEATAS && p->up) {
+	if (t.party < SEATAS && p->up && mishap(500)) {
+		abort_response(&p->rm);
+	} else if (t.party < SEATAS && p->up) {
 		const struct seata_msg m = {
 			.type = commit ? SEATA_BRANCH_COMMIT_DONE
 				       : SEATA_BRANCH_ROLLBACK_DONE,
@@ -362,7 +400,7 @@ static void on_frame(int party, const struct seata_client *on,
 
 	if (h->m.type == SEATA_BRANCH_COMMIT ||
 	    h->m.type == SEATA_BRANCH_ROLLBACK) {
-		add_task(party, h->frame.id, &done);
+		add_task(party, h->frame.id, h->m.mode == MODE_XA, &done);
 		return;
 	}
 	if (h->type == SEATA_BATCH_DONE)
@@ -386,8 +424,10 @@ static void listen_to(int party, struct seata_client *c)
 		if (h.frame.kind == SEATA_ANSWER ||
 		    h.frame.kind == SEATA_REQUEST)
 			on_frame(party, c, &h);
-	if (rc == E_CLOSED)
+	if (rc == E_CLOSED) {
+		assert_true(s.kills > s.parties[party].kills);
 		hang_up(&s.parties[party]);
+	}
 }
 
 /* ---- what is asked ---- */
@@ -407,9 +447,9 @@ static struct seata_msg seata_question(const struct script *c, char rows[16])
 		return m;
 	(void)snprintf(rows, 16, "acc:%d", c->row[c->at]);
 	m.type = SEATA_REGISTER;
-	m.mode = MODE_AT;
+	m.mode = c->xa[c->at] ? MODE_XA : MODE_AT;
 	m.resource = BYTES(URL);
-	m.lock_keys = bytes_of(rows);
+	m.lock_keys = bytes_of(c->xa[c->at] ? "" : rows);
 	return m;
 }
 
@@ -523,7 +563,7 @@ static void hand_out(void)
 			door->command(door->self, co);
 		for (int p = SEATAS; p < PARTIES; p++)
 			if (s.parties[p].peer == co->peer)
-				add_task(p, 0, &done);
+				add_task(p, 0, false, &done);
 	}
 	desk_clear(d);
 }
@@ -556,6 +596,7 @@ static void join_seata(int party)
 	m.resources = BYTES(URL);
 	(void)seata_ask(&p->rm, &m);
 	p->up = true;
+	p->kills = s.kills;
 }
 
 static void seata_turn(int party)
@@ -639,9 +680,39 @@ static void script_turn(void)
 	}
 }
 
+/* After a restart, the commit of a branch that was already reported missing is left to an
+ * operator, who checks the data. sim/seata_recovery checks when that may happen. */
+static void confirm_xa_commits(void)
+{
+	for (const struct script *c = s.scripts; c < s.scripts + SCRIPTS; c++)
+		for (int at = 0; at < 2; at++) {
+			const struct undo *u = undo_find(c->branch[at]);
+			const struct request rq = { .type = RQ_GIVE_UP,
+						    .xid = bytes_of(c->xid),
+						    .branch = c->branch[at],
+						    .actor = BYTES("eve"),
+						    .reason = BYTES(
+							    "committed") };
+
+			if (u && u->xa && u->state == UNDO_KEPT)
+				(void)desk_ask(s.w.desk, rq);
+		}
+}
+
+static bool scripts_are_over(void)
+{
+	for (int i = 0; i < SCRIPTS; i++)
+		if (s.scripts[i].phase != OVER)
+			return false;
+	return true;
+}
+
 static void turn(void)
 {
-	desk_pass(s.w.desk, dice(12));
+	/* Hurries through the grace period of missing XA branches. */
+	bool idle = !s.chaos && s.n_tasks == 0 && scripts_are_over();
+
+	desk_pass(s.w.desk, dice(idle ? 2000 : 12));
 	hand_out();
 	script_turn();
 	for (int p = 0; p < PARTIES; p++)
@@ -659,11 +730,8 @@ static void turn(void)
 
 static bool finished(void)
 {
-	for (int i = 0; i < SCRIPTS; i++)
-		if (s.scripts[i].phase != OVER)
-			return false;
-	return s.n_tasks == 0 && s.w.desk->n_changes == 0 &&
-	       desk_count(s.w.desk, ROW_GTX) == 0 &&
+	return scripts_are_over() && s.n_tasks == 0 &&
+	       s.w.desk->n_changes == 0 && desk_count(s.w.desk, ROW_GTX) == 0 &&
 	       desk_count(s.w.desk, ROW_BRANCH) == 0 &&
 	       core_stats(s.w.desk->core).gtx_now == 0;
 }
@@ -705,6 +773,8 @@ static void open_world(uint64_t seed)
 		c->row[1] = (int)dice(ROWS);
 		c->amount = 1 + (int64_t)dice(50);
 		c->commit = dice(4) > 0;
+		for (int at = 0; at < 2 && seed % 4 == 0; at++)
+			c->xa[at] = c->party[at] < SEATAS && dice(2);
 	}
 }
 
@@ -728,7 +798,7 @@ static bool stands(const struct script *c, int at)
 
 static void check_end(void)
 {
-	int64_t money = 0;
+	int64_t money = s.journal;
 
 	for (int i = 0; i < SCRIPTS; i++) {
 		const struct script *c = &s.scripts[i];
@@ -749,7 +819,7 @@ static void test_both_kinds_of_services_keep_what_was_told(void **state)
 {
 	const char *only = getenv("SEED");
 	uint64_t first = only ? strtoull(only, NULL, 10) : 1;
-	uint64_t last = only ? first : 60;
+	uint64_t last = only ? first : 80;
 	int told[3] = { 0 }, kills = 0, conflicts = 0;
 
 	(void)state;
@@ -762,6 +832,8 @@ static void test_both_kinds_of_services_keep_what_was_told(void **state)
 			turn();
 			if (++turns > 3000)
 				s.chaos = false; /* healed */
+			if (turns == 5000 && s.kills > 0)
+				confirm_xa_commits();
 			if (turns > 30000)
 				fail_msg("SEED=%llu does not come to an end",
 					 (unsigned long long)seed);

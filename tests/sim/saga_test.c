@@ -32,6 +32,7 @@
  *   - if it committed, everything that its path calls done is done; if not,
  *     nothing is done that was not undone;
  *   - an answer from outside that was acknowledged is the one that counted;
+ *   - while the revision of a skip's preview lasts, no other step begins to fail;
  *   - no call left before the state that made it was durable;
  *   - no action left after its own compensation had.
  *
@@ -170,6 +171,8 @@ struct client {
 	bool skipped;         /* an operator took something as done */
 	bool back;            /* it was on its way back */
 	bool taken;           /* or all of it away, perhaps */
+	uint64_t revision;    /* that an operator last read */
+	uint64_t previewed;   /* a bit for each task that she would skip then */
 };
 
 static struct world {
@@ -880,6 +883,47 @@ static bool is_connected(uint64_t peer)
 	return peer_is_url(peer);
 }
 
+static bool is_text(const struct val *v, const char *key, const char *text)
+{
+	return bytes_equal(val_member(v, bytes_of(key))->text, bytes_of(text));
+}
+
+/* A skip takes every failing task, so its revision must pin those that the path showed. */
+static void check_revision(struct client *c)
+{
+	const struct sim_row *row =
+		c->xid[0] ? find_row(ROW_SAGA, number_of(c->xid)) : NULL;
+	uint64_t failed = 0, skippable = 0;
+	const struct val *path;
+	struct saga_record r;
+	struct gtx_view view;
+	struct arena a;
+	struct buf b;
+
+	if (!row || core_show(w.core, row->id, w.now, &view, NULL, NULL) != OK)
+		return;
+	REQUIRE(record_get_saga(&r, (struct bytes){ row->body, row->len }) ==
+		OK);
+	arena_init(&a, &mem_heap, 0);
+	buf_init(&b, &a.as_mem);
+	REQUIRE(val_parse(&a, path_of(&r, row->id, &b), &path) == OK);
+	for (size_t i = 0; i < path->n; i++) {
+		const struct val *t = path->items[i];
+		uint64_t bit = UINT64_C(1) << number_in(t, "task") % 64;
+		bool rests =
+			is_text(t, "is", "waiting") || is_text(t, "is", "hung");
+
+		failed |= is_text(t, "error", "") ? 0 : bit;
+		skippable |= rests ? failed & bit : 0;
+	}
+	arena_fini(&a);
+	/* The preview of a skip is refused while nothing fails. */
+	if (view.revision != c->revision || !c->previewed)
+		c->previewed = skippable ? failed : 0;
+	c->revision = view.revision;
+	REQUIRE((skippable & ~c->previewed) == 0);
+}
+
 static void happen(struct ev *e)
 {
 	struct event event = { 0 };
@@ -914,6 +958,9 @@ static void happen(struct ev *e)
 			break;
 		sim_store_apply(&w.store, e->number);
 		step((struct event){ .type = EV_STORED, .seq = e->number });
+		for (int i = 0; i < RUNS && w.store.stored == w.store.seq; i++)
+			if (strstr("wide loop", w.runs[i].machine))
+				check_revision(&w.runs[i]);
 		break;
 	case EVT_TIME:
 		if (e->life != w.life)
@@ -966,11 +1013,6 @@ static void run_world(void)
 		REQUIRE(w.now < CHAOS_MS + HEAL_MS); /* it ends */
 	}
 	REQUIRE(finished());
-}
-
-static bool is_text(const struct val *v, const char *key, const char *text)
-{
-	return bytes_equal(val_member(v, bytes_of(key))->text, bytes_of(text));
 }
 
 /* A state that calls somebody: its name is one letter. A loop's own task calls

@@ -278,7 +278,6 @@ static int lost(struct core *c, struct job *j)
 
 	if (rc != OK)
 		return rc;
-	j->unheard = true;
 	rc = hooks_of(c, j)->lost(c, j, error);
 	if (rc == OK)
 		health_did_not(&p->health, c->mem, c->wall_ms, copy);
@@ -321,7 +320,6 @@ void jobs_of_peer(struct core *c, struct peer *p)
 	LIST_EACH(node, &p->flight) {
 		struct job *j = CONTAINER_OF(node, struct job, at);
 
-		j->unheard = true;
 		if (hooks_of(c, j)->gone)
 			hooks_of(c, j)->gone(c, j);
 		else

@@ -651,12 +651,25 @@ static int branch_answered(struct core *c, const struct branch_done *done)
 	return settle(c, b, event, done->error, done->detail, done);
 }
 
+/* A command cannot have committed an XA branch that was missing before it left. */
+static void note_unanswered(struct branch *b)
+{
+	b->job.unheard |= b->status != BRANCH_COMMIT_NOTA;
+}
+
+static void branch_gone(struct core *c, struct job *j)
+{
+	note_unanswered(branch_of(j));
+	job_queue(c, j);
+}
+
 static int branch_lost(struct core *c, struct job *j, struct bytes error)
 {
 	struct branch *b = branch_of(j);
 	enum branch_event e =
 		branch_answer(!rolls_back(b->gtx), BRANCH_UNKNOWN);
 
+	note_unanswered(b);
 	return settle(c, b, e, error, branch_trouble(b)->detail, NULL);
 }
 
@@ -666,6 +679,7 @@ const struct job_hooks branch_job = {
 	.sent = branch_sent,
 	.answered = branch_answered,
 	.lost = branch_lost,
+	.gone = branch_gone,
 	.due = branch_due,
 	.gtx = branch_gtx,
 };

@@ -47,6 +47,9 @@ struct saga {
 	uint64_t runner; /* life of the process that is at it; 0: nobody */
 	uint64_t due;    /* then it ends */
 	uint64_t expiry; /* until then, its runner starts further steps */
+	uint64_t order;  /* the request of an operator's rollback */
+	bool cancelled;  /* which was acknowledged */
+	bool succeeded;  /* even if it was compensated afterwards */
 };
 
 struct call { /* a command on its way */
@@ -104,6 +107,7 @@ static void run_saga(struct saga *s)
 
 	s->runner = 0;
 	s->log = w.chaos ? ends[dice(ARRAY_LEN(ends))] : LOG_DONE;
+	s->succeeded |= s->log == LOG_DONE;
 	report(s);
 }
 
@@ -170,6 +174,9 @@ static void take_commands(void)
 		struct saga *s = saga_of(c->xid);
 
 		assert_non_null(s);
+		/* After a rollback, a forward command may only confirm a success. */
+		if (s->cancelled && c->type == COMMAND_COMMIT)
+			assert_true(s->succeeded);
 		if (bad_luck(10))
 			continue;
 		REQUIRE(w.n_calls < CALLS_MAX);
@@ -184,6 +191,11 @@ static void take_commands(void)
 				  .type = c->type,
 				  .xid = s->xid },
 		};
+	}
+	for (struct saga *s = w.sagas; s < w.sagas + SAGAS; s++) {
+		const struct reply *r = desk_find_reply(w.d, s->order);
+
+		s->cancelled |= r && r->err == OK;
 	}
 	desk_clear(w.d);
 }
@@ -238,6 +250,8 @@ static void begin(struct saga *s)
 					     .timeout_ms = TIMEOUT_MS });
 	desk_store(w.d);
 	r = desk_reply(w.d, id);
+	if (core_hold(w.d->core).on)
+		return;
 	assert_int_equal(r->err, OK);
 	memcpy(s->text, r->xid.data, r->xid.len);
 	s->xid = bytes_of(s->text);
@@ -266,6 +280,8 @@ static void misfortune(void)
 	size_t i = dice(PROCESSES);
 
 	if (dice(4) == 0) {
+		if (dice(3) == 0)
+			w.d->start.hold_wall_ms = w.d->now_ms + 100000000;
 		assert_int_equal(desk_crash(w.d), OK);
 		for (i = 0; i < PROCESSES; i++)
 			w.processes[i].peer = 0;
@@ -278,15 +294,20 @@ static void misfortune(void)
 		w.processes[i].life = 0;
 }
 
+static uint64_t order(enum request_type type, struct bytes xid)
+{
+	return desk_ask(w.d, (struct request){ .type = type,
+					       .xid = xid,
+					       .actor = BYTES("user eve"),
+					       .reason = BYTES("checked") });
+}
+
 /* An engine that refuses to go on with what is undone says no more than that, so
  * a person looks into its log. During chaos, any saga may be rolled back. */
 static void operate(struct saga *s)
 {
 	if (w.chaos || s->log == LOG_UNDOING || s->log == LOG_UNDONE)
-		desk_ask(w.d, (struct request){ .type = RQ_ROLLBACK,
-						.xid = s->xid,
-						.actor = BYTES("user eve"),
-						.reason = BYTES("undone") });
+		s->order = order(RQ_ROLLBACK, s->xid);
 }
 
 /* True: it has ended, and as its log says. */
@@ -327,6 +348,10 @@ static void turn(void)
 			begin(&w.sagas[i]);
 		else if (w.sagas[i].number && bad_luck(1))
 			operate(&w.sagas[i]);
+		else if (w.sagas[i].number && bad_luck(4))
+			order(dice(4) ? RQ_RESUME : RQ_STOP, w.sagas[i].xid);
+	if (core_hold(w.d->core).on && !bad_luck(80))
+		order(RQ_END_HOLD, BYTES(""));
 	if (bad_luck(2))
 		misfortune();
 }
@@ -347,6 +372,8 @@ static void play(uint64_t seed)
 		(void)all_ended(); /* what has is as it should be */
 	}
 	w.chaos = false;
+	for (size_t i = 0; i < SAGAS; i++)
+		order(RQ_RESUME, w.sagas[i].xid);
 	for (uint64_t looked = w.d->now_ms; !all_ended(); turn()) {
 		if (w.d->now_ms > CHAOS_MS + HEAL_MS)
 			fail_msg("SEED=%llu: a saga has no end",

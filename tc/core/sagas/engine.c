@@ -270,7 +270,9 @@ static enum gtx_status next_way(const struct inquiry *e,
 	 * and an engine does not go on with such a saga. */
 	if (!was_back && e->undoing && done->status == BRANCH_COMMIT_RETRYABLE)
 		return GTX_ROLLBACK_RETRYING;
-	if (done->status == BRANCH_COMMIT_RETRYABLE)
+	/* The strategy overrides a timeout, but not a rollback requested since. */
+	if (done->status == BRANCH_COMMIT_RETRYABLE &&
+	    e->way != GTX_ROLLBACKING)
 		return GTX_COMMIT_RETRYING;
 	if (done->status == BRANCH_ROLLBACK_RETRYABLE || was_back)
 		return back_again(e->way);
@@ -372,6 +374,9 @@ static int engine_decision(struct core *c, struct gtx *g,
 		return request_refuse(c, rq, g, E_STATE,
 				      "only the engine that runs this saga can "
 				      "report its success");
+	/* After a mere timeout, the engine may choose to go forward. */
+	if (rq->actor.len > 0 && timed_out(g->inquiry->way))
+		return take_way(c, g, rq, GTX_ROLLBACKING);
 	return goes_back(g->inquiry->way) ? reply_unchanged(c, g, rq)
 					  : take_way(c, g, rq, GTX_ROLLBACKING);
 }
@@ -411,7 +416,9 @@ int handle_outcome(struct core *c, const struct request *rq)
 	case GTX_ROLLBACKED:
 		return end_as_reported(c, g, rq, false);
 	case GTX_COMMIT_RETRYING:
-		return g->inquiry->way == rq->outcome
+		/* A late report of a stuck run does not cancel a rollback. */
+		return g->inquiry->way == rq->outcome ||
+				       g->inquiry->way == GTX_ROLLBACK_RETRYING
 			       ? reply_unchanged(c, g, rq)
 			       : take_way(c, g, rq, rq->outcome);
 	case GTX_ROLLBACK_RETRYING:

@@ -116,8 +116,8 @@ static bool is_unknown(const struct core *c, const struct request *rq,
 	bool of_branch = rq->type == RQ_REGISTER || rq->type == RQ_REPORT ||
 			 rq->type == RQ_LOCK_CHECK || rq->type == RQ_WORK;
 
-	/* A first branch may be delayed by several failovers in a row. */
-	if (rq->type == RQ_REGISTER && ids_within(&c->ids, number) &&
+	/* A first branch, and the requests that precede it, may outlive several failovers. */
+	if (of_branch && rq->type != RQ_REPORT && ids_within(&c->ids, number) &&
 	    number < c->ids.tail.to)
 		return false;
 	return !ids_gave(&c->ids, number) &&

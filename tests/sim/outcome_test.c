@@ -31,6 +31,8 @@
  *      for as long as the store has that.
  *  O3  Every prepared branch is finished or is listed for the operator. Without a restore,
  *      only a branch that was prepared late can need an operator.
+ *  O4  Without a restore, a registration, lock check or report of work is granted or
+ *      refused, however many crashes it outlives. Its outcome is never unknown.
  *
  * SEEDS=n runs seeds 1 … n, SEED=s only that one (with its trace).
  */
@@ -270,6 +272,9 @@ static void judge_reply(const struct reply *r)
 
 	if (side_of((int)r->status) != UNTOLD)
 		tell(gtx, side_of((int)r->status), "a client");
+	if (w.restores == 0 && (r->type == RQ_REGISTER ||
+				r->type == RQ_LOCK_CHECK || r->type == RQ_WORK))
+		REQUIRE(r->err != E_UNKNOWN); /* O4 */
 	counts.forgotten += r->err == E_NOTFOUND;
 	counts.unknown += r->err == E_UNKNOWN;
 	for (const struct deal *d = w.deals; d < w.deals + DEALS; d++) {
@@ -516,6 +521,12 @@ static void send_request(struct deal *d)
 		d->restores = w.restores;
 	}
 	d->due_ms = sim.now + RESEND_MS;
+	if (d->stage == REGISTER && sim_dice(4) == 0)
+		post((struct packet){ .kind = REQUEST,
+				      .id = ++w.next_rq,
+				      .type = sim_dice(2) ? RQ_LOCK_CHECK
+							  : RQ_WORK,
+				      .deal = (size_t)(d - w.deals) });
 	post((struct packet){ .kind = REQUEST,
 			      .id = d->rq,
 			      .type = (int)type,
@@ -543,6 +554,9 @@ static void on_request(const struct packet *p)
 		rq.mode = d->parts[p->branch].mode;
 		rq.resource = BYTES("db");
 		rq.client_key = p->branch + 1;
+	} else if (rq.type == RQ_WORK) {
+		rq.client_key = p->id;
+		rq.report = BRANCH_PHASE_ONE_DONE;
 	} else if (p->gtx) {
 		rq.mode = MODE_XA;
 		rq.resource = BYTES("db");

@@ -1,6 +1,8 @@
 #include "base/refusal.h"
 
+#include "base/bytes.h"
 #include "base/decimal.h"
+#include "base/utf8.h"
 
 /* 0: it is none that may be named. */
 static int status_of(struct bytes number)
@@ -123,43 +125,86 @@ static int has_all_members(struct bytes body, struct bytes object,
 	return 1;
 }
 
-/* If the body has `token` at *at after blanks, moves *at past it. */
-static bool skip_token(struct bytes body, size_t *at, struct bytes token)
+/* Whether two quoted strings may be equal. `found` may be in any character set. */
+static bool may_be_same_text(struct bytes found, struct bytes listed,
+			     const struct mem *mem)
 {
+	if (utf8_valid(found))
+		return json_valid(found) && same_text(found, listed, mem) != 0;
+	for (size_t i = 0; i < listed.len; i++)
+		if (listed.data[i] >= 0x80 ||
+		    bytes_starts(bytes_from(listed, i), "\\u"))
+			return true;
+	return false;
+}
+
+/* If the body may have `token` at *at after blanks, moves *at past it. */
+static bool skip_token(struct bytes body, size_t *at, struct bytes token,
+		       const struct mem *mem)
+{
+	const size_t escaped_max = token.len * strlen("\\u0000");
+	struct bytes rest;
+
 	while (*at < body.len && body.data[*at] <= ' ')
 		(*at)++;
-	if (body.len - *at < token.len ||
-	    memcmp(body.data + *at, token.data, token.len) != 0)
+	rest = bytes_from(body, *at);
+	if (bytes_has_prefix(rest, token)) {
+		*at += token.len;
+		return true;
+	}
+	if (token.data[0] != '"' || !bytes_starts(rest, "\""))
 		return false;
-	*at += token.len;
-	return true;
+	for (size_t i = 1; i < rest.len && i < escaped_max; i++) {
+		if (rest.data[i] == '"') {
+			rest.len = i + 1;
+			*at += rest.len;
+			return may_be_same_text(rest, token, mem);
+		}
+		i += rest.data[i] == '\\';
+	}
+	return false;
 }
 
 static bool mentions_member(struct bytes body, struct bytes key,
-			    struct bytes value)
+			    struct bytes value, const struct mem *mem)
 {
 	for (size_t i = 0; i < body.len; i++) {
 		size_t at = i;
 
-		if (body.data[i] == '"' && skip_token(body, &at, key) &&
-		    skip_token(body, &at, BYTES(":")) &&
-		    skip_token(body, &at, value))
+		if (body.data[i] == '"' && skip_token(body, &at, key, mem) &&
+		    skip_token(body, &at, BYTES(":"), mem) &&
+		    skip_token(body, &at, value, mem))
 			return true;
 	}
 	return false;
 }
 
-/* For a body that is not JSON: it is gzipped, or spells out each member. */
-static bool may_have_members(struct bytes body, struct bytes object)
+/* Recognizes gzip, zstd, zlib at each level, and UTF-16 with or without a BOM. */
+static bool is_encoded(struct bytes body)
+{
+	static const char magic[][3] = { "\x1f\x8b", "\x28\xb5", "\x78\x01",
+					 "\x78\x5e", "\x78\x9c", "\x78\xda",
+					 "\xff\xfe", "\xfe\xff", "{\0",
+					 "\0{" };
+
+	for (size_t i = 0; body.len >= 2 && i < ARRAY_LEN(magic); i++)
+		if (memcmp(body.data, magic[i], 2) == 0)
+			return true;
+	return false;
+}
+
+/* For a body that is not JSON: it is encoded, or spells out each member. */
+static bool may_have_members(struct bytes body, struct bytes object,
+			     const struct mem *mem)
 {
 	struct json_walk w;
 	struct bytes key, value;
 
-	if (body.len >= 2 && memcmp(body.data, "\x1f\x8b", 2) == 0)
+	if (is_encoded(body))
 		return true;
 	json_walk_init(&w, object);
 	while (json_walk(&w, &key, &value))
-		if (!mentions_member(body, key, value))
+		if (!mentions_member(body, key, value, mem))
 			return false;
 	return true;
 }
@@ -180,7 +225,7 @@ int refusals_have(struct bytes list, int status, struct bytes body,
 		if (json_type(item) == JSON_NUMBER)
 			rc = status_of(item) == status;
 		else if (!valid)
-			doubt = doubt || may_have_members(body, item);
+			doubt = doubt || may_have_members(body, item, mem);
 		else if (json_type(body) == JSON_OBJECT)
 			rc = has_all_members(body, item, mem);
 		if (rc != 0)

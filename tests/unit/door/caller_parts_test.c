@@ -1,10 +1,12 @@
 /* What is asked of HTTP participants, and what their answers mean. */
+#include "base/hash.h"
 #include "tc/door/caller/outcome.h"
 #include "tc/door/caller/request.h"
 #include "tests/fakes/flaky.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -705,6 +707,112 @@ static void test_not_called_is_never_done(void **state)
 	}
 }
 
+#define PICK(seed, list) (list)[random_next(seed) % ARRAY_LEN(list)]
+
+/* A success, and one refusal as several encoders write it. The last may not be UTF-8. */
+static const struct refusal_marker {
+	const char *success, *refusal[3];
+} markers[] = {
+	{ "\"FAILURES\"",
+	  { "\"FAILURE\"", "\"F\\u0041ILURE\"", "\"FAILURE\"" } },
+	{ "\"pay\\/yes\"",
+	  { "\"pay/no\"", "\"pay\\/no\"", "\"pay\\u002Fno\"" } },
+	{ "\"\\\"yes\\\"\"",
+	  { "\"\\\"no\\\"\"", "\"\\u0022no\\\"\"", "\"\\\"no\\u0022\"" } },
+	{ "\"payé\"", { "\"refusé\"", "\"refus\\u00e9\"", "\"refus\xe9\"" } },
+	{ "\"成功\"",
+	  { "\"失败\"", "\"\\u5931\\u8d25\"", "\"\xca\xa7\xb0\xdc\"" } },
+	{ "true", { "false", "false", "false" } },
+	{ "0", { "-1", "-1", "-1" } },
+};
+
+static void put_sloppy_body(struct buf *out, uint64_t *seed, const char *value)
+{
+	static const char *const heads[] = {
+		"", "", "\xef\xbb\xbf", "Warning: \"x\n", ")]}',\n", "{}\n"
+	};
+	static const char *const others[] = { "",
+					      "\"a\":\"\\\\\",",
+					      "\"a\":NaN,",
+					      "\"a\":\"\xe9\",",
+					      "\"a\":\"\n\",",
+					      "/* a */" };
+	static const char *const keys[] = { "\"is\":", "\"is\" :\r\n\t",
+					    "\"\\u0069s\": " };
+	static const char *const tails[] = {
+		"}", "}\n", ",}", "", "}<!-- 3 ms -->", "}{}"
+	};
+
+	buf_printf(out, "%s{", PICK(seed, heads));
+	buf_put_text(out, PICK(seed, others));
+	buf_printf(out, "%s%s", PICK(seed, keys), value);
+	buf_put_text(out, PICK(seed, tails));
+}
+
+/* UTF-16, or the magic number of gzip, zlib or zstd before scrambled bytes. */
+static void put_encoded_body(struct buf *out, uint64_t *seed, const char *value)
+{
+	static const char *const magic[] = { "\x1f\x8b", "\x78\x01",
+					     "\x78\x5e", "\x78\x9c",
+					     "\x78\xda", "\x28\xb5\x2f\xfd" };
+	const bool utf16 = random_next(seed) % 2,
+		   big_endian = random_next(seed) % 2;
+	char text[64];
+
+	(void)snprintf(text, sizeof text, "{\"is\":%s}", value);
+	if (!utf16)
+		buf_put_text(out, PICK(seed, magic));
+	else if (random_next(seed) % 2)
+		buf_put_text(out, big_endian ? "\xfe\xff" : "\xff\xfe");
+	for (size_t i = 0; text[i / 2]; i++)
+		buf_put_u8(out, i % 2 == big_endian ? (uint8_t)text[i / 2]
+				: utf16             ? 0
+					: (uint8_t)random_next(seed));
+}
+
+/* The generator knows what the participant meant, so the oracle parses nothing. */
+static void test_no_spelling_of_a_refusal_is_a_success(void **state)
+{
+	static const enum command_type types[] = { COMMAND_CALL, COMMAND_COMMIT,
+						   COMMAND_ROLLBACK,
+						   COMMAND_CHECK };
+	static const char *const media[] = { "", "text/html", "text/plain" };
+	uint64_t seed = 1;
+
+	(void)state;
+	for (int i = 0; i < 20000; i++) {
+		const struct refusal_marker *m = &PICK(&seed, markers);
+		const enum command_type type = PICK(&seed, types);
+		const enum branch_status done = type == COMMAND_ROLLBACK
+							? BRANCH_ROLLBACKED
+							: BRANCH_COMMITTED;
+		const bool refuses = i % 4 != 0;
+		struct caller_answer a = {
+			.http = 200, .type = bytes_of(PICK(&seed, media))
+		};
+		struct fixture f;
+		struct buf body;
+		char list[64];
+
+		setup(&f);
+		(void)snprintf(list, sizeof list, "[402,{\"is\":%s},{\"b\":1}]",
+			       m->refusal[random_next(&seed) % 2]);
+		f.rq.refused = bytes_of(list);
+		buf_init(&body, &f.arena.as_mem);
+		if (i % 8 == 7)
+			put_encoded_body(&body, &seed, m->refusal[1]);
+		else
+			put_sloppy_body(&body, &seed,
+					refuses ? PICK(&seed, m->refusal)
+						: m->success);
+		a.body = buf_bytes(&body);
+		if ((outcome(&f, type, a).status == done) == refuses)
+			fail_msg("case %d: %s misreads %s", i, list,
+				 buf_text(&body));
+		teardown(&f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -726,6 +834,7 @@ int main(void)
 		cmocka_unit_test(test_a_refusal_without_memory_is_not_known),
 		cmocka_unit_test(test_errors_say_what_was_asked_and_answered),
 		cmocka_unit_test(test_not_called_is_never_done),
+		cmocka_unit_test(test_no_spelling_of_a_refusal_is_a_success),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

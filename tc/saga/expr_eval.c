@@ -322,13 +322,19 @@ static bool is_computed_index(const struct eval *v, const struct expr *e,
 		return false;
 	text = e->value->text;
 	first = (struct bytes){ text.data, 0 };
-	while (first.len < text.len && !strchr(" .+-*/%", text.data[first.len]))
+	while (first.len < text.len &&
+	       !strchr(" \t\r\n?.+-*/%", text.data[first.len]))
 		first.len++;
 	if (bytes_equal(first, BYTES("#root")))
 		return true;
 	if (of->type != JSON_ARRAY || of->n == 0)
 		return false;
+	if (memchr(text.data, '(', text.len) ||
+	    memchr(text.data, '?', text.len))
+		return true;
 	variable = val_find(v->scope->root, first);
+	if (variable && first.len < text.len && text.data[first.len] == '.')
+		return true;
 	return strchr("-0123456789", text.data[0]) ||
 	       (variable && variable->type == JSON_NUMBER);
 }

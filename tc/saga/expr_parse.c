@@ -40,10 +40,14 @@ static int look(const struct parser *p, size_t ahead)
 	return p->at + ahead < p->s.len ? p->s.data[p->at + ahead] : -1;
 }
 
+static bool is_blank(int c)
+{
+	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
+}
+
 static void blanks(struct parser *p)
 {
-	while (look(p, 0) == ' ' || look(p, 0) == '\t' || look(p, 0) == '\n' ||
-	       look(p, 0) == '\r')
+	while (is_blank(look(p, 0)))
 		p->at++;
 }
 
@@ -244,7 +248,7 @@ static const struct expr *bracket(struct parser *p, size_t at,
 	if (look(p, 0) != ']')
 		return fail(p, p->at, "] is expected here");
 	p->at++;
-	while (inside.len > 0 && inside.data[inside.len - 1] == ' ')
+	while (inside.len > 0 && is_blank(inside.data[inside.len - 1]))
 		inside.len--;
 	if (inside.len == 0)
 		return fail(p, begin, "a name is expected here");

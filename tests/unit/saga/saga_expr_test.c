@@ -9,6 +9,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -18,7 +19,8 @@ static const char *const root =
 	"\"id\":9007199254740993,\"huge\":1e100,\"list\":[10,{\"k\":\"v\"}],"
 	"\"o\":{\"p\":{\"q\":\"deep\"},\"with space\":1},"
 	"\"o2\":{\"with space\":1.0,\"p\":{\"q\":\"deep\"}},"
-	"\"\xc3\xa4\":\"umlaut\",\"7\":\"seven\",\"android\":5,\"tRUE\":7}";
+	"\"\xc3\xa4\":\"umlaut\",\"7\":\"seven\",\"android\":5,\"tRUE\":7,"
+	"\"at\":{\"i\":1}}";
 
 static int eval(struct arena *a, const char *source, struct bytes *out,
 		struct expr_error *why)
@@ -389,6 +391,207 @@ static void test_no_memory_is_said_and_leaks_nothing(void **state)
 	assert_true(n > 40);
 }
 
+/* ---- generated expressions: each put_ function returns the value of its text ---- */
+
+struct expr_draft {
+	struct buf text;
+	uint64_t seed;
+	bool bare; /* no brackets, which do not nest */
+};
+
+static int draw(struct expr_draft *d, size_t n)
+{
+	return (int)(random_next(&d->seed) % n);
+}
+
+static void put_token(struct expr_draft *d, const char *token)
+{
+	static const char *const blanks[] = { "", "", "", " ", "\t", "\r\n" };
+
+	buf_printf(&d->text, "%s%s", token, blanks[draw(d, ARRAY_LEN(blanks))]);
+}
+
+static void put_member(struct expr_draft *d, const char *name, bool top)
+{
+	const int form = draw(d, d->bare ? 2 : 4);
+
+	if (top && draw(d, 4) == 0) {
+		buf_put_text(&d->text, "#root");
+		top = false;
+	}
+	if (form < 2) {
+		buf_printf(&d->text, "%s%s",
+			   top    ? ""
+			   : form ? "?."
+				  : ".",
+			   name);
+		return;
+	}
+	put_token(d, "[");
+	buf_printf(&d->text, form == 2 ? "%s" : "'%s'", name);
+	put_token(d, "");
+	buf_put_char(&d->text, ']');
+}
+
+static int64_t put_sum(struct expr_draft *d, int depth);
+static bool put_condition(struct expr_draft *d, int depth);
+
+static int64_t put_factor(struct expr_draft *d, int depth)
+{
+	int64_t value = draw(d, 4), other;
+	bool first;
+
+	switch (draw(d, depth > 0 ? 8 : 4)) {
+	case 0:
+		buf_printf(&d->text, "%d", (int)value);
+		return value;
+	case 1:
+		put_member(d, "n", true);
+		return 2;
+	case 2:
+		put_member(d, "at", true);
+		put_member(d, "i", false);
+		return 1;
+	case 3:
+		put_member(d, "list", true);
+		first = !d->bare && draw(d, 2);
+		put_token(d, first ? "[0" : ".size(");
+		put_token(d, first ? "]" : ")");
+		return first ? 10 : 2;
+	case 4:
+		put_token(d, "-");
+		return -put_factor(d, depth - 1);
+	case 5:
+		put_token(d, "(");
+		first = put_condition(d, depth - 1);
+		put_token(d, "?");
+		value = put_sum(d, depth - 1);
+		put_token(d, ":");
+		other = put_sum(d, depth - 1);
+		put_token(d, ")");
+		return first ? value : other;
+	default:
+		put_token(d, draw(d, 2) ? "(" : "(nowhere ?:");
+		value = put_sum(d, depth - 1);
+		put_token(d, ")");
+		return value;
+	}
+}
+
+static int64_t put_sum(struct expr_draft *d, int depth)
+{
+	static const char *const signs[] = { "-", "*", "+" };
+	int64_t sum = 0, term = put_factor(d, depth);
+
+	for (int n = draw(d, 3); n > 0; n--) {
+		const int sign = draw(d, 3);
+
+		put_token(d, "");
+		put_token(d, signs[sign]);
+		if (sign != 1) {
+			sum += term;
+			term = sign - 1;
+		}
+		term *= put_factor(d, depth - 1);
+	}
+	return sum + term;
+}
+
+static bool put_predicate(struct expr_draft *d, int depth)
+{
+	static const char *const words[] = { "false", "true",  "False",
+					     "True",  "FALSE", "TRUE" };
+	/* The bits of the position from 1 stand for less, equal and greater. */
+	static const char *const signs[] = { "<", "==", "<=", ">", "!=", ">=" };
+	const int i = draw(d, 6);
+	int64_t difference;
+	bool value;
+
+	switch (draw(d, depth > 0 ? 3 : 2)) {
+	case 0:
+		if (draw(d, 2)) {
+			put_member(d, "t", true);
+			put_token(d, "==");
+		}
+		put_token(d, words[i]);
+		return i % 2;
+	case 1:
+		difference = put_sum(d, depth);
+		put_token(d, signs[i]);
+		difference -= put_sum(d, depth);
+		return (i + 1) & (difference < 0 ? 1 : difference == 0 ? 2 : 4);
+	default:
+		put_token(d, i % 2 ? "!(" : "not (");
+		value = put_condition(d, depth - 1);
+		put_token(d, ")");
+		return !value;
+	}
+}
+
+static bool put_condition(struct expr_draft *d, int depth)
+{
+	static const char *const signs[] = { "&&", " and ", "||", " or " };
+	bool any = false, all = put_predicate(d, depth);
+
+	for (int n = draw(d, 3); n > 0; n--) {
+		const int sign = draw(d, 4);
+
+		put_token(d, signs[sign]);
+		if (sign >= 2) {
+			any |= all;
+			all = true;
+		}
+		all &= put_predicate(d, depth);
+	}
+	return any || all;
+}
+
+static void test_generated_expressions_have_their_value(void **state)
+{
+	struct expr_draft d = { .seed = 1 };
+
+	(void)state;
+	buf_init(&d.text, &mem_heap);
+	for (int i = 0; i < 5000; i++) {
+		char value[24];
+
+		buf_clear(&d.text);
+		if (i % 2)
+			(void)snprintf(value, sizeof value, "%lld",
+				       (long long)put_sum(&d, i % 3));
+		else
+			(void)snprintf(value, sizeof value, "%s",
+				       put_condition(&d, i % 3) ? "true"
+								: "false");
+		gives(buf_text(&d.text), value);
+	}
+	buf_fini(&d.text);
+}
+
+static void test_no_generated_index_is_read_as_a_name(void **state)
+{
+	struct expr_draft d = { .seed = 1, .bare = true };
+
+	(void)state;
+	buf_init(&d.text, &mem_heap);
+	for (int i = 0; i < 5000; i++) {
+		const char *source;
+
+		buf_clear(&d.text);
+		put_token(&d, "list[");
+		if (i % 5 == 0) {
+			(void)put_condition(&d, 0);
+			put_token(&d, "? 0 :");
+		}
+		(void)put_sum(&d, i % 2);
+		buf_put_char(&d.text, ']');
+		source = buf_text(&d.text);
+		if (source[5 + strspn(source + 5, "0123 \t\r\n")] != ']')
+			fails(source, 4, "constant");
+	}
+	buf_fini(&d.text);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -406,6 +609,8 @@ int main(void)
 		cmocka_unit_test(test_depth_is_bounded),
 		cmocka_unit_test(test_anything_at_random_is_an_answer),
 		cmocka_unit_test(test_no_memory_is_said_and_leaks_nothing),
+		cmocka_unit_test(test_generated_expressions_have_their_value),
+		cmocka_unit_test(test_no_generated_index_is_read_as_a_name),
 	};
 
 	return cmocka_run_group_tests_name("saga_expr", tests, NULL, NULL);

@@ -11,6 +11,7 @@ import itertools
 import json
 import os
 import pty
+import random
 import shlex
 import shutil
 import subprocess
@@ -113,6 +114,36 @@ def a_key_with_several_spellings_is_refused(ann: dict[str, str]) -> None:
             same("a batch compares bytes", [w.status(xid) for xid in xids], ["Rollbacked", "Begin"])
         w.good(*command, " AB3X ")
         same("one spelling matches in any case", {w.status(xid) for xid in xids}, {"Rollbacked"})
+
+
+def a_bulk_action_reaches_one_spelling(ann: dict[str, str], seed: int) -> None:
+    dice = random.Random(seed)
+    blank = dice.choice(" \u00a0\u200b\u3000\ufeff")
+    stem = dice.choice(("aB3x", "a_%b", "a b", "\u00e4b"))
+
+    def spell() -> str:
+        word = dice.choice((stem, stem, stem.upper(), stem.title(), stem + "2"))
+        return dice.choice((word, word, word, blank + word, word + blank))
+
+    name, keys = f"spelled-{seed}", [spell() for _ in range(dice.randint(1, 4))]
+    typed = dice.choice([*keys, spell()])
+    begun = {w.api("transactions", {"name": name, "business_key": key})["xid"]: key for key in keys}
+    request = {"action": dice.choice(("commit", "rollback")), "reason": "test", "limit": dice.choice((1, 9)),
+               "filter": {"name": name, "business_key": typed}}
+    path = dice.choice(("jobs", "jobs", "jobs", "batch"))
+    response, body = ask(path, request, ann)
+    if response.status == 202:
+        until("the job ends", lambda: w.api("jobs/" + body["id"])["state"] == "completed")
+    reached = {key for xid, key in begun.items() if w.status(xid) != "Begin"}
+    alike = {key for key in keys if key.strip(blank).lower() == typed.strip(blank).lower()}
+    case = seed, path, keys, request, reached, body
+    if response.status >= 400:
+        check("only an ambiguous key is refused", len(alike) > 1 and not reached, case)
+    elif typed in keys:
+        check("no other order is decided", reached <= {typed}, case)
+        check("the named order is decided", reached or typed != typed.strip(blank), case)
+    else:
+        check("at most one order is decided", len(reached) <= 1 and reached <= alike, case)
 
 
 def decisions_of_people_are_audited(ann: dict[str, str]) -> None:
@@ -383,6 +414,8 @@ the_local_token_decides_nothing_unaudited()
 job_results_lead_with_the_key()
 operator = log_in("bea", "operator")
 a_key_with_several_spellings_is_refused(operator)
+for number in range(60):
+    a_bulk_action_reaches_one_spelling(operator, number)
 a_stale_skip_takes_no_other_step(operator, backward=False, recovers=False)
 a_stale_skip_takes_no_other_step(operator, backward=True, recovers=True)
 w.stop()

@@ -97,9 +97,14 @@ static const char *pg_url_option(struct pg_url_options *o, const char *keyword)
 		     p++) {
 			const char *copy;
 
-			if (strcmp(p->keyword, keyword) != 0 || !p->val ||
-			    !*p->val)
+			if (strcmp(p->keyword, keyword) != 0 || !p->val)
 				continue;
+			/* In libpq an empty value hides the default. Here it never
+			 * turns off the default's TLS verification. */
+			if (!*p->val && strncmp(keyword, "ssl", 3) == 0)
+				continue;
+			if (!*p->val)
+				return NULL;
 			copy = arena_text(o->arena, bytes_of(p->val));
 			o->failed |= !copy;
 			return copy;

@@ -3,9 +3,11 @@
 
 usage: proxy_daemon.py SOURCE TREATYD TREATY TREATY_PROXY [TEST…]
 """
+import itertools
 import os
 import re
 import resource
+import shutil
 import signal
 import socket
 import subprocess
@@ -228,8 +230,12 @@ def the_proxy_trusts_the_same_servers_as_libpq() -> None:
     proxies.append(w.proxy(databases=[direct, my + f"?ssl_verify_server_cert=1&ssl_ca={ca}"]))
     dsns = [dsn for proxy in proxies for dsn in proxy.dsn.values()]
     clients = []
-    for source in other, cert, other, cert:
-        write_file("ca", Path(source).read_text())
+    for replace, source in itertools.product((os.link, os.symlink, shutil.copy, None), (other, cert)):
+        if replace:
+            replace(source, f"{ca}.new")
+            os.rename(f"{ca}.new", ca)
+        else:
+            write_file("ca", Path(source).read_text())
         for dsn in direct, *dsns:
             done = w.attempt(dsn, "SELECT 1")
             check(f"{dsn} with {source}", (done.returncode == 0) == (source == cert), done.stderr)

@@ -4,6 +4,7 @@
 usage: proxy_dev.py SOURCE TREATYD TREATY TREATY_PROXY
 """
 import atexit
+import itertools
 import json
 import os
 import re
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from urllib.parse import quote
 
 sys.dont_write_bytecode = True
 from fixture import check, until  # noqa: E402
@@ -159,6 +161,13 @@ Dev(f"""begin undone; psql -qX "$TREATY_DATABASE_1" -c "SET treaty_xid = '$xid'"
     databases=[tenant]).ends(0, 'sees 2 ".user", public own')
 check("a URL's options apply to the command", w.sql(direct[0], "SELECT balance FROM tenant.account") == "41")
 is_clean("the default schema is untouched", 2)
+
+# psql on the direct URL is the oracle for each pair of option spellings.
+SHOW = "SELECT current_setting('search_path'), current_setting('TimeZone')"
+OPTIONS = ["-csearch_path=tenant", r'--search-path="a\ b&c",public', "-c  TimeZone=Etc/GMT+3"]
+for pair in itertools.combinations(OPTIONS, 2):
+    url = direct[0] + "?options=" + quote(" ".join(pair))
+    Dev(f'psql -XAt "$TREATY_DATABASE_1" -c "{SHOW}"', databases=[url]).ends(0, re.escape(w.sql(url, SHOW)))
 
 Dev("true", databases=[tenant, direct[0]]).ends(125, "with other options")
 Dev("true", databases=["", direct[0]]).ends(125, "--database is empty")

@@ -106,6 +106,20 @@ static bool looks_mistyped(struct bytes resource)
 	       bytes_equal(resource, BYTES("RESOURCE"));
 }
 
+/* True if a comma or semicolon in the text ends it or precedes a URL, so that it was
+ * probably meant to separate entries. */
+static bool has_stray_separator(struct bytes text)
+{
+	bool separated = false;
+
+	for (size_t i = 0; i < text.len; i++) {
+		separated |= strchr(",;", text.data[i]) != NULL;
+		if (separated && begins(bytes_from(text, i), "://"))
+			return true;
+	}
+	return separated && strchr(",;", text.data[text.len - 1]);
+}
+
 size_t seata_shared_suspect(const char *setting, size_t after)
 {
 	struct bytes url, resource;
@@ -113,7 +127,8 @@ size_t seata_shared_suspect(const char *setting, size_t after)
 	for (size_t n = 1; setting && parse_entry(&setting, &url, &resource);
 	     n++)
 		if (n > after &&
-		    (!is_usable(url, resource) || looks_mistyped(resource)))
+		    (!is_usable(url, resource) || looks_mistyped(resource) ||
+		     has_stray_separator(url) || has_stray_separator(resource)))
 			return n;
 	return 0;
 }

@@ -1,4 +1,5 @@
 #include "base/common_key.h"
+#include "base/hash.h"
 #include "tc/door/seata/locks.h"
 #include "tc/door/seata/shared.h"
 #include "undo/lock_keys.h"
@@ -167,6 +168,86 @@ static void test_suspect_entries_are_reported_and_others_work(void **state)
 	assert_int_equal(seata_shared_find(oracle, BYTES("jdbc:oracle:x")).len,
 			 0);
 	assert_int_equal(seata_shared_suspect(NULL, 0), 0);
+}
+
+#define PICK(seed, list) (list)[random_next(seed) % ARRAY_LEN(list)]
+
+struct drawn_entry {
+	char registered[100];
+	const char *resource;
+	bool mistyped;
+};
+
+static struct drawn_entry put_entry(struct buf *out, uint64_t *seed, size_t n)
+{
+	static const char *const drivers[] = { "mysql", "mariadb", "postgresql",
+					       "mysql:loadbalance" };
+	static const char *const hosts[] = { "db", "[::1]:1", "a:1,b:2",
+					     "address=(host=db)(port=1)",
+					     "(host=a,port=1)" };
+	static const char *const queries[] = { "", "?ssl=true",
+					       "?a=&currentSchema=s,t" };
+	static const char *const resources[] = { "shop", "postgresql:7/shop",
+						 "mysql:A+B/C=/shop",
+						 "jdbc:mysql://a,b/shop" };
+	/* U stands for the URL after "jdbc:", and R for the resource. */
+	static const char *const typos[] = {
+		"jdbc:U",         "jdbc:U=",      "U=R",
+		"seata:jdbc:U=R", "jdbc:U==R",    "jdbc:U = R",
+		"jdbc:U='R'",     "\"jdbc:U=R\"", "jdbc:U=R,,"
+	};
+	struct drawn_entry e = { .resource = PICK(seed, resources) };
+	const char *driver = PICK(seed, drivers), *host = PICK(seed, hosts);
+
+	e.mistyped = random_next(seed) % 4 == 0;
+	(void)snprintf(e.registered, sizeof e.registered,
+		       "jdbc:%s://%s/db%zu%s", driver, host, n,
+		       PICK(seed, queries));
+	for (const char *c = e.mistyped ? PICK(seed, typos) : "jdbc:U=R"; *c;
+	     c++)
+		if (*c == 'U')
+			buf_printf(out, "%s://%s/db%zu%s", driver, host, n,
+				   PICK(seed, queries));
+		else if (*c == 'R')
+			buf_put_text(out, e.resource);
+		else
+			buf_put_char(out, *c);
+	return e;
+}
+
+static void test_no_generated_entry_is_silently_ignored(void **state)
+{
+	static const char *const gaps[] = { " ", "\t", "\n ", ",", ";", ", " };
+	struct buf setting;
+	uint64_t seed = 1;
+
+	(void)state;
+	buf_init(&setting, &mem_heap);
+	for (size_t round = 0; round < 10000; round++) {
+		struct drawn_entry entries[3];
+		const size_t n = 1 + round % ARRAY_LEN(entries);
+		bool mistyped = false, effective = true, reported;
+		const char *text;
+
+		buf_clear(&setting);
+		for (size_t i = 0; i < n; i++) {
+			buf_put_text(&setting, i ? PICK(&seed, gaps) : "");
+			entries[i] = put_entry(&setting, &seed, i);
+			mistyped |= entries[i].mistyped;
+		}
+		text = buf_text(&setting);
+		for (size_t i = 0; i < n; i++)
+			effective &= bytes_equal(
+				seata_shared_find(
+					text, bytes_of(entries[i].registered)),
+				bytes_of(entries[i].resource));
+		reported = !seata_shared_check(text) ||
+			   seata_shared_suspect(text, 0) > 0;
+		if (reported ? !mistyped : !effective)
+			fail_msg("%s: %s", reported ? "reported" : "ignored",
+				 text);
+	}
+	buf_fini(&setting);
 }
 
 /* ---- rows ---- */
@@ -352,6 +433,7 @@ int main(void)
 		cmocka_unit_test(test_every_entry_takes_effect_or_is_reported),
 		cmocka_unit_test(
 			test_suspect_entries_are_reported_and_others_work),
+		cmocka_unit_test(test_no_generated_entry_is_silently_ignored),
 		cmocka_unit_test(test_a_row_has_one_lock_for_both),
 		cmocka_unit_test(test_other_rows_stay_free),
 		cmocka_unit_test(test_who_names_no_common_keys_is_refused),

@@ -1,6 +1,7 @@
 /* Coming and going, against a coordinator that a function plays. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { paths } from '../../../docs/openapi.json';
 import { asProblem, get, send } from '../src/lib/api';
 import { Events, stream, type Source } from '../src/lib/events';
 import { Poller } from '../src/lib/live';
@@ -224,4 +225,39 @@ test('a change whose reply is lost has an unknown outcome', async () => {
 			assert.equal(await codeOf(send('POST', path)), ofOthers, path);
 		assert.equal(await codeOf(get('stats')), ofOthers);
 	}
+});
+
+/* Every way in which something other than the coordinator's whole reply can arrive. */
+function* lostReplies(): Generator<[string, () => Promise<Response>]> {
+	for (const name of ['TypeError', 'AbortError', 'TimeoutError']) {
+		const error = Object.assign(new Error(), { name });
+		yield [name, () => Promise.reject(error)];
+		yield [`${name} in the body`, async () => new Response(new ReadableStream({ pull: (c) => c.error(error) }))];
+	}
+	yield ['a redirect', async () => ({ type: 'opaqueredirect' }) as Response];
+	const bodies: [number, string][] = [[200, '<html>Sign in</html>']];
+	for (const [status, whole] of [[200, '{"a":[1]}'], [409, '{"code":"x"}']] as const)
+		for (let n = 0; n < whole.length; n++) bodies.push([status, whole.slice(0, n)]);
+	for (const status of [500, 502, 503, 504, 524])
+		for (const page of ['', '<html>', 'null', '{"message":"timeout"}', '{"code":504}', '{"code":"GatewayTimeout"}',
+			'{"type":"about:blank","code":"internal"}'])
+			bodies.push([status, page]);
+	for (const [status, body] of bodies) yield [`${status} ${body}`, async () => new Response(body, { status })];
+}
+
+test('every change in the API has an unknown outcome after every lost reply', async () => {
+	const wrong = new Map<string, string>();
+	for (const [template, operations] of Object.entries(paths))
+		for (const method of ['POST', 'DELETE'] as const) {
+			if (!(method.toLowerCase() in operations) || template.startsWith('/api/v1/log')) continue;
+			const path = template.replace('/api/v1/', '').replace(/{\w+}/g, 'login');
+			const outcome = () => send(method, path).then(() => 'done', (e) => asProblem(e).code);
+			for (const [loss, reply] of lostReplies()) {
+				globalThis.fetch = reply;
+				if ((await outcome()) !== 'outcome_unknown') wrong.set(loss, path);
+			}
+			coordinator({ [`${method} ${path}`]: [503, { type: 'urn:treaty:problem:closing', code: 'closing' }] });
+			assert.equal(await outcome(), 'closing');
+		}
+	assert.deepEqual([...wrong], []);
 });

@@ -26,7 +26,9 @@ export const connection = store<Connection>({ up: true, lastAnswer: null });
 export function problemOf(status: number, text: string, retryAfter: string | null = null): Problem {
 	try {
 		const body = JSON.parse(text);
-		if (typeof body.code === 'string')
+		// A gateway's error may have a code too, but says nothing about the outcome.
+		const foreign = status >= 500 && !String(body.type).startsWith('urn:treaty:');
+		if (typeof body.code === 'string' && !foreign)
 			return new Problem(status, body.code, String(body.detail ?? body.title ?? ''),
 				retryAfter ? { ...body, retry_after: retryAfter } : body);
 	} catch {
@@ -115,7 +117,7 @@ async function request<T>(method: 'POST' | 'DELETE', path: string, body?: unknow
 		},
 		body: method === 'POST' ? writeJson(body ?? {}) : undefined,
 	});
-	return (text ? parseJson(text) : null) as T;
+	return parseJson(text) as T;
 }
 
 /* Without a response from the coordinator itself, a change may have been applied, so its

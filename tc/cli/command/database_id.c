@@ -16,38 +16,74 @@
 
 enum decree { DECREE_INIT, DECREE_RENAME, DECREE_ADOPT };
 
+/* Lists the tables of this name. On PostgreSQL, each service's schema may have one. */
+static int list_undo_tables(struct db *db, const char *name,
+			    struct arena *arena, struct db_result *out)
+{
+	char sql[256];
+
+	(void)snprintf(
+		sql, sizeof sql,
+		db_pg(db)
+			? "SELECT oid::pg_catalog.regclass::text FROM pg_catalog.pg_class"
+			  " WHERE relname = '%s' AND relkind IN ('r', 'p', 'v') AND relpersistence <> 't'"
+			: "SELECT '%s'",
+		name);
+	return db_exec(db, &(struct db_stmt){ .sql = bytes_of(sql) }, arena,
+		       out);
+}
+
+static int find_record_since(struct db *db, struct bytes table,
+			     uint64_t since_ms, struct arena *arena,
+			     struct bytes *xid)
+{
+	const char *created_ms =
+		db_pg(db)
+			? "date_part('epoch', log_created) * 1000"
+			: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', log_created) DIV 1000";
+	struct db_result r;
+	char sql[512];
+	int rc;
+
+	/* The table of Seata's client has no `part`. */
+	(void)snprintf(sql, sizeof sql,
+		       "SELECT xid FROM %.*s WHERE log_status = 0"
+		       " AND part = 1 AND %s >= %" PRIu64 " LIMIT 1",
+		       (int)table.len, table.data, created_ms, since_ms);
+	rc = db_exec(db, &(struct db_stmt){ .sql = bytes_of(sql) }, arena, &r);
+	if (rc == OK && r.n_rows > 0)
+		*xid = db_value(&r, 0, 0).data;
+	/* MySQL also denies access to a table that does not exist. */
+	if (rc != OK && db_error(db)->class != DB_SYNTAX &&
+	    db_error(db)->class != DB_PERMISSION)
+		return rc;
+	return OK;
+}
+
 /* Finds the xid of an undo record that this instance wrote, if any. Older records
  * may have come with a copy, where they stay forever. */
 static int find_open_branch(const struct lineage *l, struct db *db,
 			    const struct instance *in, struct arena *arena,
 			    struct bytes *xid)
 {
-	const struct lineage_row *own = lineage_find(l, in->id);
-	const char *created_ms =
-		in->dialect == DIALECT_POSTGRES
-			? "date_part('epoch', log_created) * 1000"
-			: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', log_created) DIV 1000";
+	const struct lineage_row *own = NULL;
+	int rc = OK;
 
-	for (size_t i = 0; own && !xid->len && i < UNDO_TABLES; i++) {
-		struct db_result r;
-		char sql[256];
-		int rc;
+	/* The oldest row counts, because `adopt` adds one with a later since_ms. */
+	for (size_t i = 0; i < l->n; i++)
+		if (l->rows[i].instance == in->id &&
+		    l->rows[i].event != LINEAGE_COPIED)
+			own = &l->rows[i];
+	for (size_t i = 0; own && rc == OK && i < UNDO_TABLES; i++) {
+		struct db_result tables;
 
-		/* The table of Seata's client has no `part`. */
-		(void)snprintf(sql, sizeof sql,
-			       "SELECT xid FROM %s WHERE log_status = 0"
-			       " AND part = 1 AND %s >= %" PRIu64 " LIMIT 1",
-			       undo_tables[i], created_ms, own->since_ms);
-		rc = db_exec(db, &(struct db_stmt){ .sql = bytes_of(sql) },
-			     arena, &r);
-		if (rc == OK && r.n_rows > 0)
-			*xid = db_value(&r, 0, 0).data;
-		/* MySQL also denies access to a table that does not exist. */
-		if (rc != OK && db_error(db)->class != DB_SYNTAX &&
-		    db_error(db)->class != DB_PERMISSION)
-			return rc;
+		rc = list_undo_tables(db, undo_tables[i], arena, &tables);
+		for (size_t k = 0; rc == OK && !xid->len && k < tables.n_rows;
+		     k++)
+			rc = find_record_since(db, db_value(&tables, k, 0).data,
+					       own->since_ms, arena, xid);
 	}
-	return OK;
+	return rc;
 }
 
 /* Sets *open_xid instead if a new id would void that transaction's locks. */

@@ -4,6 +4,7 @@ KIND is postgresql, mariadb or sqlite. The oracle is the balance on each server.
 OLD_PROXY=PATH, a released treaty-proxy runs beside the new one after the failover.
 """
 import atexit
+import itertools
 import os
 import shutil
 import sqlite3
@@ -20,6 +21,7 @@ from fixture import free_port
 from proxy_world import with_port
 
 DEBIT = "UPDATE acct SET n = n - 30 WHERE id = {}"
+SCHEMAS = ["public", "missing,%22Shop%22,public"]  # search paths, as in a URL
 NO_SUCCESSOR = "not known to be its successor;"
 
 
@@ -184,6 +186,48 @@ def only_an_operator_adds_the_table_to_a_publication(server: Server) -> None:
     tc.good("database", "init", dsn)
     check("the command creates the table", is_published())
     proxy.stop()
+
+
+def new_database(server: Server, name: str, schema: str) -> tuple[str, str]:
+    """The operator's DSN, and that of a service whose accounts are in `schema` on PostgreSQL."""
+    server.sql(f"CREATE DATABASE {name}")
+    dsn = server.dsn.rpartition("/")[0] + "/" + name
+    own = dsn + (f"?options=-csearch_path%3D{schema}" if server.pg else "")
+    done = attempt(own, ('CREATE SCHEMA "Shop";' if server.pg else "") +
+                   "CREATE TABLE acct (id int PRIMARY KEY, n int); INSERT INTO acct VALUES (0, 100)")
+    check("the database is set up", done.returncode == 0, done.stderr)
+    return dsn, own
+
+
+def an_agent_creates_the_table_unless_it_would_be_published(server: Server) -> None:
+    """The oracle is whether PostgreSQL publishes another new table of that service."""
+    for n, schema in enumerate(SCHEMAS):
+        _, dsn = new_database(server, f"published_{n}", schema)
+        for tables in ("TABLE acct", "ALL TABLES", "TABLES IN SCHEMA public", 'TABLES IN SCHEMA "Shop"'):
+            done = attempt(dsn, "DROP PUBLICATION IF EXISTS p; DROP TABLE IF EXISTS probe, undo_log_identity;"
+                                f"CREATE PUBLICATION p FOR {tables}; CREATE TABLE probe (); TABLE pg_publication_tables")
+            check("the publication is set up", done.returncode == 0, done.stderr)
+            Service(dsn).kill()
+            created = attempt(dsn, "TABLE undo_log_identity").returncode == 0
+            check(f"{tables} with {schema}", created != ("probe" in done.stdout), done.stdout)
+
+
+def no_rename_voids_a_lock(server: Server) -> None:
+    """For each schema of the service, time zone, and command since its write."""
+    for n, (schema, zone) in enumerate(itertools.product(SCHEMAS if server.pg else [""], ("-11:00", "+11:00"))):
+        server.sql(f"ALTER ROLE treaty SET timezone = '{zone}'" if server.pg else f"SET GLOBAL time_zone = '{zone}'")
+        dsn, own = new_database(server, f"renamed_{n}", schema)
+        service = Service(own)
+        xid = service.debit("at", 0)
+        for command, target in itertools.product(("init", "adopt"), dict.fromkeys((own, dsn))):
+            name = tc.good("database", command, target)
+            done = subprocess.run([BUILD + "/bin/treaty", "database", "rename", target],
+                                  capture_output=True, text=True, check=False)
+            check(f"refused with {schema} at {zone} after {command}", done.returncode == 5 and xid in done.stderr, done)
+        roll_back(xid)
+        check("the row is restored", attempt(own, "SELECT n FROM acct").stdout.split() == ["100"])
+        check("the rename then succeeds", tc.good("database", "rename", dsn) != name)
+        service.kill()
 
 
 def start_pooler(server: Server) -> str:
@@ -442,8 +486,10 @@ def copies(server: Server) -> None:
     the_coordinator_finds_a_copy_that_has_no_lineage(server, *server.copies(1))
     a_copy_answers_for_no_branch_of_its_original(server)
     a_dump_under_another_name_has_its_own_id(server)
+    no_rename_voids_a_lock(server)
     if server.pg:
         only_an_operator_adds_the_table_to_a_publication(server)
+        an_agent_creates_the_table_unless_it_would_be_published(server)
         a_database_that_takes_the_name_is_no_successor(server)
     else:
         a_key_for_the_old_id_excludes_older_agents(server)

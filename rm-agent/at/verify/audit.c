@@ -170,6 +170,7 @@ void audit_note_target(struct work *w)
 
 	if (!is_audited(at))
 		return;
+	a->temporary |= cat->temporary;
 	next->target = baseline_parse_oid(cat->probe);
 	/* A foreign key's action locks the child even if it finds no row there. */
 	next->spreads = cat->partitioned ||
@@ -458,7 +459,7 @@ static void put_audit(struct buf *out, struct treaty_at *at,
 		"::pg_catalog.jsonb -> relation::pg_catalog.text AS b"
 		" FROM " OWN_WRITE_LOCKS " GROUP BY 1) l"
 		" JOIN pg_catalog.pg_class c ON c.oid = l.relation"
-		" WHERE c.relkind IN ('r', 'f') AND c.relpersistence <> 't'"
+		" WHERE (c.relkind = 'f' OR c.relkind = 'r' AND c.relpersistence <> 't')"
 		" AND " HOLDS_USER_DATA " GROUP BY 1) w"
 		" WHERE (other OR (SELECT i + u + d > COALESCE(pg_catalog.sum(n), 0)"
 		" + CASE WHEN pg_catalog.bool_or(speculative) THEN 2 * LEAST(i, d) ELSE 0 END"
@@ -528,7 +529,9 @@ static int make_check(struct treaty_at *at, struct arena *arena,
 		return E_NOMEM;
 	*text = (struct value){ VALUE_TEXT, buf_bytes(&audit) };
 	*out = (struct db_stmt){
-		.sql = BYTES(CHECK_HEAD AUDIT_PASSES("$1") " END"),
+		.sql = at->local.audit.temporary
+			       ? BYTES("SELECT WHERE NOT " AUDIT_PASSES("$1"))
+			       : BYTES(CHECK_HEAD AUDIT_PASSES("$1") " END"),
 		.params = text,
 		.n_params = 1,
 		.keep = true,
@@ -569,7 +572,8 @@ static int add_tripwire(struct treaty_at *at, struct db_stmt *insert,
 int audit_before_commit(struct treaty_at *at, struct db_stmt **stmts, size_t *n)
 {
 	struct local *l = &at->local;
-	const bool tripwire = *n > 0 && l->audit.reads_cmin;
+	const bool tripwire =
+		*n > 0 && l->audit.reads_cmin && !l->audit.temporary;
 	struct db_stmt *all, check;
 	size_t added = 0;
 
@@ -578,7 +582,7 @@ int audit_before_commit(struct treaty_at *at, struct db_stmt **stmts, size_t *n)
 	all = arena_array(&l->arena, *n + 2, sizeof *all);
 	if (!all || make_check(at, &l->arena, &check) != OK)
 		return out_of_memory(at);
-	if (l->audit.tables)
+	if (l->audit.tables || l->audit.temporary)
 		all[added++] =
 			(struct db_stmt){ .sql = BYTES(AUDIT_FIRE_DEFERRED),
 					  .keep = true };

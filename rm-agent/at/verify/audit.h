@@ -39,6 +39,9 @@ struct audit {
 	bool riding;     /* the baseline's query is in work.ahead */
 	bool reads_cmin; /* the undo record's INSERT may return that column */
 	bool read_all;   /* the baseline covers every table */
+	/* It wrote to a temporary relation. That may be a view or a foreign table, which reaches
+	 * other rows without a further command or a transaction id. */
+	bool temporary;
 	struct bytes baseline;     /* see baseline_merge() */
 	struct baseline_read next; /* once started, due if it has a target */
 	struct audit_table *next_table; /* that target, if it spreads */

@@ -50,6 +50,15 @@ int servers_again(struct servers *s, const char *name);
 int servers_replica(struct servers *s, char *dsn, size_t size);
 int servers_promote(struct servers *s);
 
+/* Creates the postgres_fdw server `loopback`, which leads back to the current database. */
+#define SERVERS_LOOPBACK_SQL                                                         \
+	"CREATE EXTENSION IF NOT EXISTS postgres_fdw; DO $$ BEGIN EXECUTE format("   \
+	"'CREATE SERVER IF NOT EXISTS loopback FOREIGN DATA WRAPPER postgres_fdw "   \
+	"OPTIONS (host %L, port %L, dbname %L)', "                                   \
+	"host(inet_server_addr()), inet_server_port(), current_database()); END $$;" \
+	"CREATE USER MAPPING IF NOT EXISTS FOR PUBLIC SERVER loopback "              \
+	"OPTIONS (user 'treaty', password_required 'false');"
+
 /*
  * What most programs want, one set for all of their tests:
  *

@@ -8,6 +8,8 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <libpq-fe.h>
+#include <sqlite3.h>
 
 struct arena sql_arena;
 
@@ -38,6 +40,18 @@ static struct db_result run(struct db *db, struct arena *arena, const char *sql)
 	if (db_exec(db, &stmt, arena, &r) != OK)
 		fail_msg("%s: %s", sql, db_error(db)->message);
 	return r;
+}
+
+void sql_script(struct db *db, const char *sql)
+{
+	if (db_sqlite(db)) {
+		if (sqlite3_exec(db_sqlite(db), sql, NULL, NULL, NULL))
+			fail_msg("%s: %s", sqlite3_errmsg(db_sqlite(db)), sql);
+		return;
+	}
+	PQclear(PQexec(db_pg(db), sql));
+	if (*PQerrorMessage(db_pg(db)))
+		fail_msg("%s%s", PQerrorMessage(db_pg(db)), sql);
 }
 
 int64_t sql_number(struct db *db, const char *sql)

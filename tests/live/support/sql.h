@@ -11,6 +11,8 @@ struct db *sql_open(const char *dsn);
 struct db *sql_open_file(const char *name);
 
 void sql_do(struct db *db, const char *sql);
+/* Several statements in one text, on PostgreSQL or SQLite. */
+void sql_script(struct db *db, const char *sql);
 /* The first value of the result as a number; 0 for none and for NULL. */
 int64_t sql_number(struct db *db, const char *sql);
 /* The same on a connection of its own. */

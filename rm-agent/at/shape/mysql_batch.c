@@ -4,6 +4,7 @@
 #include "rm-agent/at/previous/scan.h"
 
 #include <stdio.h>
+#include <strings.h>
 
 /* Makes the rows of an array of parameters atomic, as the server does. */
 
@@ -97,26 +98,39 @@ static int set_id(struct treaty_at *at, uint64_t id)
 	return rc == OK ? OK : at_fail_db(at, rc, "setting the insert id");
 }
 
+/* Whether token `i` ends in the name, which may be quoted or follow "@@" or a scope. */
+static bool ends_in_name(const struct scan *w, size_t i, const char *name)
+{
+	const char *text = (const char *)w->sql.data + w->t[i].at;
+	const size_t n = strlen(name);
+	size_t len = w->t[i].len;
+
+	len -= len > 0 && strchr("`\"'", text[len - 1]);
+	return len >= n && strncasecmp(text + len - n, name, n) == 0 &&
+	       (len == n || strchr("`\"'@.", text[len - n - 1]));
+}
+
 static int note_id_use(struct treaty_at *at, struct bytes sql,
 		       struct mysql_batch_ids *ids)
 {
-	static const char *const reads[] = { "_insert_id()", "@@last_insert_id",
-					     "@@session.last_insert_id",
-					     "@@identity",
-					     "@@session.identity" };
-	struct buf dense; /* without white space */
+	struct scan w;
+	int rc = scan_init(&w, &at->scripts.options, sql);
 
-	buf_init(&dense, &at->call_arena.as_mem);
-	for (size_t i = 0; i < sql.len; i++)
-		if (sql.data[i] > ' ')
-			buf_put_char(&dense, (char)sql.data[i]);
-	if (buf_error(&dense) != OK)
-		return at_fail(at, E_NOMEM, "out of memory");
-	for (size_t i = 0; i < ARRAY_LEN(reads); i++)
-		ids->reads |= scan_mentions(buf_bytes(&dense), reads[i]);
-	ids->sets =
-		!ids->reads && scan_mentions(buf_bytes(&dense), "_insert_id(");
-	return OK;
+	while (scan_next(&w))
+		for (size_t i = 0; i < w.n; i++) {
+			const bool named =
+				ends_in_name(&w, i, "last_insert_id");
+			const bool called = named && scan_is(&w, i + 1, "(");
+
+			ids->sets |= called;
+			ids->reads |= called && scan_is(&w, i + 2, ")");
+			if (w.t[i].kind == T_VARIABLE)
+				ids->reads |= named ||
+					      ends_in_name(&w, i, "identity");
+		}
+	ids->sets &= !ids->reads;
+	scan_fini(&w);
+	return rc == OK ? OK : at_fail(at, rc, "out of memory");
 }
 
 int mysql_batch_ids_begin(struct treaty_at *at, struct bytes sql,

@@ -10,6 +10,7 @@ capabilities and with a new one's. The cases in LONG run only when they are aske
 import ctypes
 import ctypes.util
 import os
+import random
 import struct
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial, update_wrapper
+from itertools import product
 from urllib.parse import urlsplit
 
 from fixture import check, until
@@ -352,26 +354,44 @@ def a_bulk_execution_is_atomic():
         yield c.bulk(c.prepare("DELETE FROM t WHERE id = ?"), [(1,), (2,), (50,)])
         c.run("COMMIT")
 
-    def children(c: Client) -> Iterator[Result]:
-        yield c.query("INSERT INTO t (s) VALUES ('p')")
-        for parent in "LAST_INSERT_ID()", "last_insert_id ( )", "@@IDENTITY", "@@last_insert_id":
-            yield c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({parent}, ?)"),
-                         [("x",), ("y",), ("z",)])
-        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
-
-    def failing(start: str, value: str, c: Client) -> Iterator[Result]:
-        c.run(start)
-        fails(c.bulk(c.prepare(f"INSERT INTO t (n, s) VALUES ({value}, ?)"),
-                     [("x",), ("y",), ("z",), ("too long",)]), 1406)
-        yield c.query("SELECT LAST_INSERT_ID(), ROW_COUNT()")
-        c.run("COMMIT")
     if admin.mariadb:
-        for start, value in ("BEGIN", "1"), ("COMMIT", "1"), ("COMMIT", "LAST_INSERT_ID()"):
-            as_direct(update_wrapper(partial(failing, start, value), failing), NEW)
-        as_direct(children, NEW)
         as_direct(bulk, NEW)
         with rolled_back(c := Client(PROXIED)):
             fails(c.bulk(c.prepare("INSERT INTO t (n) VALUES (?)"), [(1,), (...,)]), REFUSED)
+
+
+def bulk_executions_answer_as_direct() -> None:
+    """Each form of write with each way to read the insert id, on random rows. SEED=n draws others."""
+    forms = ["INSERT INTO t (n, s) VALUES ({} + ?, ?)", "INSERT INTO t (n, id, s) VALUES ({}, ?, ?)",
+             "INSERT IGNORE INTO t (n, id, s) VALUES ({}, ?, ?)",
+             "REPLACE INTO t (n, id, s) VALUES ({}, ?, ?)",
+             "INSERT INTO t (n, id, s) VALUES ({}, ?, ?) ON DUPLICATE KEY UPDATE n = n + 1",
+             "UPDATE t SET n = {} WHERE id = ? OR s = ?", "DELETE FROM t WHERE id = {} + ? OR s = ?"]
+    values = ["1", "LAST_INSERT_ID()", "last_insert_id ( )", "LAST_INSERT_ID(/* c */)",
+              "`last_insert_id`()", "@@IDENTITY", "@@last_insert_id", "@@session.identity",
+              "@@local.last_insert_id", "@@`identity`", "LENGTH('last_insert_id(1)')"]
+    dice = random.Random(int(os.environ.get("SEED", "1")))
+    direct, proxied = Client(DIRECT), Client(PROXIED)
+
+    def observe(c: Client, start: str, sql: str, rows: list[tuple[int, str]]) -> list[object]:
+        c.run("INSERT INTO t (n, s) VALUES (10, 'a'), (20, 'b'), (30, 'c')", start)
+        r = c.bulk(c.prepare(sql), rows)
+        # After UPDATE and DELETE, the server's ROW_COUNT() covers only the last row of parameters.
+        state = c.run("SELECT LAST_INSERT_ID()" + ", ROW_COUNT()" * ("INTO" in sql)).rows
+        c.run("COMMIT")
+        return [r.error, r.affected, r.insert_id, r.warnings, state, table()]
+
+    for form, value in product(forms if admin.mariadb else [], values):
+        # The id 0 is generated, and the others are duplicates. Giving 1, the session's insert id,
+        # is a documented limit.
+        rows = [(dice.choice([0, 0, 0, 2, 3]), dice.choice([*"abxyz", "too long"]))
+                for _ in range(dice.randint(2, 4))]
+        case = dice.choice(["BEGIN", "COMMIT"]), form.format(value), rows
+        admin.run("TRUNCATE t")
+        wanted = observe(direct, *case)
+        admin.run("TRUNCATE t")
+        with rolled_back(proxied):
+            same(repr(case), observe(proxied, *case), wanted)
 
 
 def savepoints_keep_the_undo_record() -> None:
@@ -716,6 +736,7 @@ WITH_CAPABILITIES = [
     several_statements_answer_as_direct, what_was_sent_before_the_xid_counts,
     another_database_passes_and_is_refused_in_an_xid]
 ONCE = [
+    bulk_executions_answer_as_direct,
     savepoints_keep_the_undo_record, no_setting_commits_without_the_undo_record,
     a_rejected_rollback_commits_nothing, a_rejected_commit_leaves_no_open_transaction,
     a_function_is_held_to_its_declaration, insert_ignore_waits_for_a_truncated_duplicate,

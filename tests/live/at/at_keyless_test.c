@@ -1,4 +1,5 @@
 #include "tests/live/support/at_world.h"
+#include "tests/live/support/live.h"
 
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
@@ -309,23 +310,57 @@ static void test_rows_that_differ_only_in_a_float_stay(void **state)
 	}
 }
 
-static void test_a_negative_zero_is_another_row(void **state)
+/* Beside each stored value, a rollback must delete exactly the inserted one. */
+static void test_values_that_compare_equal_are_other_rows(void **state)
 {
+	static const struct {
+		const char *type[2], *exact, *values[3];
+	} kinds[] = {
+		{ { "real", "float" },
+		  "atan2(n, -1e-30)",
+		  { "0", "-0", "1e-30" } },
+		{ { "float8", "double" },
+		  "atan2(n, -1e-300)",
+		  { "0", "-0", "1e-300" } },
+		{ { "numeric", "decimal(4, 2)" }, "n", { "1", "1.0", "1.00" } },
+		{ { "bpchar", "varchar(4)" }, "n", { "a", "A", "a " } },
+		{ { "interval", "time" }, "n", { "24:00", "1 0:00", "-0:00" } },
+		{ { "jsonb", "json" }, "n", { "[1]", "[1.0]", "[ 1]" } },
+	};
 	struct at_world w;
+	char sql[160], dump[80];
 
 	(void)state;
 	EACH_WORLD(w, 2, &quick) {
-		struct treaty_tx *tx;
+		for (size_t i = 0; i < 9 * ARRAY_LEN(kinds); i++) {
+			const char *const *values = kinds[i / 9].values;
+			struct treaty_tx *tx;
+			char *before, *after;
 
-		world_sql(
-			&w,
-			"DROP TABLE IF EXISTS l;\nCREATE TABLE l (lp int, n float);\n"
-			"INSERT INTO l VALUES (1, 0)");
-		tx = at_desk_begin(&w.desk);
-		world_exec(&w, "INSERT INTO l VALUES (1, '-0')", OK);
-		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-		assert_int_equal(count(&w, "atan2(n, -1) > 0"), 1);
-		assert_int_equal(count(&w, "lp = 1"), 1);
+			live_print(
+				sql, sizeof sql,
+				"DROP TABLE IF EXISTS l;\nCREATE TABLE l (lp int, n %s)",
+				kinds[i / 9].type[which]);
+			world_sql(&w, i % 9 ? "DELETE FROM l" : sql);
+			live_print(sql, sizeof sql,
+				   "INSERT INTO l VALUES (1, '%s')",
+				   values[i % 3]);
+			world_sql(&w, sql);
+			live_print(dump, sizeof dump,
+				   "SELECT concat(%s, '.') FROM l",
+				   kinds[i / 9].exact);
+			before = world_look(&w, dump);
+			tx = at_desk_begin(&w.desk);
+			live_print(sql, sizeof sql,
+				   "INSERT INTO l VALUES (1, '%s')",
+				   values[i / 3 % 3]);
+			world_exec(&w, sql, OK);
+			assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+			after = world_look(&w, dump);
+			assert_string_equal(after, before);
+			free(before);
+			free(after);
+		}
 	}
 }
 
@@ -486,7 +521,7 @@ int main(void)
 		cmocka_unit_test(test_duplicates_come_back_in_their_number),
 		cmocka_unit_test(test_no_type_needs_equality),
 		cmocka_unit_test(test_rows_that_differ_only_in_a_float_stay),
-		cmocka_unit_test(test_a_negative_zero_is_another_row),
+		cmocka_unit_test(test_values_that_compare_equal_are_other_rows),
 		cmocka_unit_test(test_a_row_that_vacuum_moved_is_dirty),
 		cmocka_unit_test(test_global_locks_cover_equal_rows_only),
 		cmocka_unit_test(test_a_row_that_is_back_is_not_doubled),

@@ -1,5 +1,6 @@
 #include "rm-agent/at/link.h"
 
+#include "rm-agent/handle.h"
 #include "rm-agent/tx.h"
 
 /* A forked child keeps the binding, so that check() refuses its writes. */
@@ -104,6 +105,7 @@ struct at_link at_link_to(struct treaty *t)
 		.xid = xid,
 		.began = began,
 		.check = check,
+		.check_fork = handle_check_fork,
 		.enlist = enlist,
 		.failed = failed,
 		.announce = pending_start,

@@ -225,12 +225,21 @@ int at_attach(struct treaty_at *at)
 	return OK;
 }
 
+int at_check_fork(struct treaty_at *at)
+{
+	if (at->link.check_fork && at->link.check_fork(at->link.ctx) != OK)
+		return at_fail_agent(at, E_STATE);
+	return OK;
+}
+
 void treaty_at_unwrap(struct treaty_at *at)
 {
 	if (!at)
 		return;
 	if (!at->proxy)
 		registry_remove(at);
+	if (at_check_fork(at) != OK)
+		return;
 	local_end_pending(at, PENDING_FAILED);
 	if (at->local.images || at->local.unfinished)
 		local_abandon(at);

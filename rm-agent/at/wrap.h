@@ -98,4 +98,7 @@ struct treaty_at *at_wrap_proxied(const struct at_link *link, struct db *db,
  * or as db_exec(). */
 MUST_CHECK int at_attach(struct treaty_at *at);
 
+/* E_STATE in a child of fork(), which shares the session with its parent. */
+MUST_CHECK int at_check_fork(struct treaty_at *at);
+
 #endif

@@ -66,6 +66,8 @@ int treaty_xa_wait(struct treaty_xa *xa, uint32_t timeout_ms)
 
 	if (!xa)
 		return agent_fail(E_INVALID, "an argument is NULL");
+	if (handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	pthread_mutex_lock(&xa->r->lock);
 	do {
 		free = xa->state != XA_PINNED && xa->state != XA_FINISHING;
@@ -587,6 +589,8 @@ void treaty_xa_doom(struct treaty_xa *xa, const char *reason)
 
 int treaty_xa_forgive(struct treaty_xa *xa)
 {
+	if (xa && handle_check_fork(xa->r->t) != OK)
+		return E_STATE;
 	if (!xa || !state_is(xa, XA_ACTIVE))
 		return agent_fail(E_STATE, "no branch is open on this "
 					   "connection");

@@ -339,6 +339,8 @@ static int protect(struct call *c, struct bytes sql)
 	int rc = shape_to_utf8(c->at, sql, &r.sql);
 
 	if (rc == OK)
+		rc = at_check_fork(c->at);
+	if (rc == OK)
 		rc = at_run_statement(c->at, &r);
 	arena_reset(&c->at->call_arena);
 	if (c->lost)

@@ -234,6 +234,8 @@ static int exec(struct treaty_at *at, struct bytes sql, struct value *params,
 	struct at_done done;
 	int rc;
 
+	if (at_check_fork(at) != OK)
+		return E_STATE;
 	/* In a failed transaction the engine lets ROLLBACK through. */
 	if (at_concerned(at) || db_state(at->db) == DB_FAILED ||
 	    at_prepares(at, sql) || watch_affects(at, sql) ||
@@ -377,19 +379,26 @@ void treaty_result_free(struct treaty_result *r)
 
 /* ---- local transactions ---- */
 
+static int run_control(struct treaty_at *at, int (*call)(struct treaty_at *at))
+{
+	if (!at)
+		return agent_fail(E_INVALID, "at is NULL");
+	return at_check_fork(at) == OK ? call(at) : E_STATE;
+}
+
 int treaty_at_begin(struct treaty_at *at)
 {
-	return at ? at_begin(at) : agent_fail(E_INVALID, "at is NULL");
+	return run_control(at, at_begin);
 }
 
 int treaty_at_commit(struct treaty_at *at)
 {
-	return at ? at_commit(at) : agent_fail(E_INVALID, "at is NULL");
+	return run_control(at, at_commit);
 }
 
 int treaty_at_rollback(struct treaty_at *at)
 {
-	return at ? at_rollback(at) : agent_fail(E_INVALID, "at is NULL");
+	return run_control(at, at_rollback);
 }
 
 static bool is_name(const char *name)

@@ -508,7 +508,8 @@ static PGresult *error_result(struct treaty_at *at)
 	PGresult *r = pq_error(shape_sqlstate(at), at->error.shown.message,
 			       buf_bytes(&at->error.fields));
 
-	local_fail_on_server(at);
+	if (at_check_fork(at) == OK)
+		local_fail_on_server(at);
 	if (db_state(at->db) == DB_FAILED && !at->local.stand_in)
 		at->local.failed = false; /* the database knows by itself */
 	return r;
@@ -522,10 +523,17 @@ static void discard_results(PGconn *conn)
 	while (more && PQtransactionStatus(conn) == PQTRANS_ACTIVE) {
 		PGresult *r = PQgetResult(conn);
 		const ExecStatusType status = PQresultStatus(r);
+		char *row;
 
-		/* A COPY repeats its result until the application ends it. */
-		more = r && status != PGRES_COPY_IN &&
-		       status != PGRES_COPY_OUT && status != PGRES_COPY_BOTH;
+		while (status == PGRES_COPY_OUT &&
+		       PQgetCopyData(conn, &row, 0) > 0)
+			PQfreemem(row);
+		if (status == PGRES_COPY_IN)
+			more = PQputCopyEnd(conn,
+					    "COPY terminated by new PQexec") >
+			       0;
+		else
+			more = r && status != PGRES_COPY_BOTH;
 		PQclear(r);
 	}
 }
@@ -540,6 +548,8 @@ static PGresult *exec(struct call *c, struct prepared *p, const char *sql)
 		return run_native(c);
 	}
 	at_error_clear(c->at);
+	if (at_check_fork(c->at) != OK)
+		return error_result(c->at);
 	discard_results(c->conn);
 	if (p)
 		rc = prepared_check(c->at, p);

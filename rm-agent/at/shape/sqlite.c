@@ -408,6 +408,8 @@ static int first_step(struct lite_run *s)
 		  : at_fail(at, E_UNSUPPORTED,
 			    "refused: the statement has no text; prepare it by sqlite3_prepare_v2()");
 	if (rc == OK)
+		rc = at_check_fork(at);
+	if (rc == OK)
 		rc = at_run_statement(at, &r);
 	arena_reset(&at->call_arena);
 	put_back(at, db);

@@ -1,4 +1,5 @@
 #include "tests/live/support/at_world.h"
+#include "tests/live/support/native.h"
 
 #include <treaty/mysql.h>
 #include <treaty/pq.h>
@@ -73,26 +74,72 @@ static void test_several_statements_are_one_transaction(void **state)
 	world_close(&w);
 }
 
+/* Sends `unread`, takes `taken` of its results, then runs `sql` by one of libpq's three calls. */
+static PGresult *run_after(PGconn *conn, const char *unread, size_t taken,
+			   size_t call, const char *sql)
+{
+	if (unread)
+		assert_true(PQsendQuery(conn, unread));
+	while (unread && taken-- > 0)
+		PQclear(PQgetResult(conn));
+	if (call == 2)
+		return treaty_PQexecPrepared(conn, sql, 0, NULL, NULL, NULL, 0);
+	return call ? treaty_PQexecParams(conn, sql, 0, NULL, NULL, NULL, NULL,
+					  0)
+		    : treaty_PQexec(conn, sql);
+}
+
+/* The twin is not wrapped, and has a temporary t. */
 static void test_unread_results_are_discarded(void **state)
 {
-	static const struct step steps[] = {
-		{ "UPDATE t SET n = 11 WHERE id = 1", "UPDATE 1", 31 },
-		{ "BEGIN", "BEGIN", 31 },
-		{ "UPDATE t SET n = 12 WHERE id = 1", "UPDATE 1", 31 },
-		{ "COMMIT", "COMMIT", 32 },
-	};
-	struct treaty_tx *tx;
+	static const char *const unread[] = { "",
+					      "SELECT 1",
+					      "SELECT 1; SELECT 2",
+					      "SELECT 1; SELECT 1 / 0",
+					      "COPY t TO STDOUT",
+					      "COPY t FROM STDIN" };
+	static const char *const script[] = { "UPDATE t SET n = n + 1",
+					      "BEGIN",
+					      "SELECT n FROM t FOR UPDATE",
+					      "DELETE FROM t WHERE id = 1",
+					      "COMMIT",
+					      "DELETE FROM t" };
+	const size_t steps = ARRAY_LEN(script);
 	struct at_world w;
+	PGconn *twin;
 
 	(void)state;
 	world_open_on(&w, 0, NULL);
-	tx = at_desk_begin(&w.desk);
-	for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
-		assert_true(PQsendQuery(w.native, "SELECT 1; SELECT 2"));
-		play(&w, &steps[i], 1);
+	twin = native_pg(w.dsn);
+	PQclear(PQexec(twin, "CREATE TEMP TABLE t (LIKE public.t)"));
+	for (size_t s = 0; s < 2 * steps; s++)
+		PQclear(treaty_PQprepare(s % 2 ? twin : w.native, script[s / 2],
+					 script[s / 2], 0, NULL));
+	for (size_t i = 0; i < ARRAY_LEN(unread) * steps * 6; i++) {
+		struct treaty_tx *tx = at_desk_begin(&w.desk);
+
+		PQclear(PQexec(twin, "INSERT INTO t TABLE public.t"));
+		for (size_t s = 0; s < steps; s++) {
+			const char *sent = s == i / 6 % steps
+						   ? unread[i / 6 / steps]
+						   : NULL;
+			PGresult *got = run_after(w.native, sent, i % 2, i % 3,
+						  script[s]);
+			PGresult *wanted =
+				run_after(twin, sent, i % 2, i % 3, script[s]);
+
+			if (strcmp(PQcmdStatus(got), PQcmdStatus(wanted)) != 0)
+				fail_msg("case %zu, %s: '%s%s', not '%s'", i,
+					 script[s], PQcmdStatus(got),
+					 PQresultErrorMessage(got),
+					 PQcmdStatus(wanted));
+			PQclear(got);
+			PQclear(wanted);
+		}
+		assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
+		assert_int_equal(world_sum(&w), 30);
 	}
-	assert_int_equal(at_desk_rollback(&w.desk, tx), 0);
-	assert_int_equal(world_sum(&w), 30);
+	PQfinish(twin);
 	world_close(&w);
 }
 

@@ -12,6 +12,8 @@
 
 #include <cmocka.h>
 #include <treaty/at.h>
+#include <treaty/mysql.h>
+#include <treaty/pq.h>
 #include <treaty/xa.h>
 
 /*
@@ -22,6 +24,7 @@
  */
 
 static uint64_t seed = 4711;
+static bool swapped; /* AT on MariaDB, and XA on PostgreSQL */
 
 enum side { SIDE_AT, SIDE_XA, SIDE_TCC, SIDE_SAGA, SIDES };
 
@@ -32,7 +35,7 @@ struct world {
 	struct treaty *t;
 	const char *dsn[SIDES];
 	char saga_dsn[200];
-	struct cashier pg; /* what AT has wrapped */
+	struct cashier wrapped; /* by AT */
 	struct treaty_at *at;
 	struct treaty_xa *xa;
 	struct wallet wallet;
@@ -48,7 +51,7 @@ static enum cashier_kind kind_of(int side)
 		[SIDE_SAGA] = CASHIER_SQLITE,
 	};
 
-	return kinds[side];
+	return kinds[swapped && side <= SIDE_XA ? SIDE_XA - side : side];
 }
 
 static void start_daemon(struct world *w)
@@ -60,8 +63,8 @@ static void start_daemon(struct world *w)
 static void world_open(struct world *w)
 {
 	memset(w, 0, sizeof *w);
-	w->dsn[SIDE_AT] = servers.postgresql;
-	w->dsn[SIDE_XA] = servers.mariadb;
+	w->dsn[SIDE_AT] = cashier_dsn(kind_of(SIDE_AT));
+	w->dsn[SIDE_XA] = cashier_dsn(kind_of(SIDE_XA));
 	w->dsn[SIDE_TCC] = servers.sqlite;
 	live_print(w->saga_dsn, sizeof w->saga_dsn, "sqlite:%s/saga.db",
 		   servers.dir);
@@ -75,8 +78,11 @@ static void world_open(struct world *w)
 	}
 	start_daemon(w);
 	w->t = live_open(w->d.agents, "mixed", 4);
-	cashier_open(&w->pg, CASHIER_PG, w->dsn[SIDE_AT]);
-	OKAY(treaty_at_wrap_pg(w->t, w->pg.native, NULL, &w->at));
+	cashier_open(&w->wrapped, kind_of(SIDE_AT), w->dsn[SIDE_AT]);
+	OKAY(swapped ? treaty_at_wrap_mysql(w->t, w->wrapped.native, NULL,
+					    &w->at)
+		     : treaty_at_wrap_pg(w->t, w->wrapped.native, NULL,
+					 &w->at));
 	OKAY(treaty_xa_connect(w->t, w->dsn[SIDE_XA], NULL, &w->xa));
 	wallet_init(&w->wallet, CASHIER_SQLITE, w->dsn[SIDE_TCC]);
 	wallet_offer(&w->wallet, w->t, 0);
@@ -88,7 +94,7 @@ static void world_close(struct world *w)
 {
 	treaty_at_unwrap(w->at);
 	treaty_xa_close(w->xa);
-	cashier_close(&w->pg);
+	cashier_close(&w->wrapped);
 	assert_int_equal(treaty_close(w->t), TREATY_OK);
 	treatyd_remove(&w->d);
 }
@@ -311,33 +317,111 @@ static int start_servers(void **state)
 	return servers_up(state);
 }
 
-static void test_a_forked_childs_write_does_not_escape(void **state)
+/* ---- fork ---- */
+
+static bool driver_refuses(struct world *w, const char *sql)
 {
-	static struct world w;
-	struct treaty_tx *tx;
+	if (swapped)
+		return treaty_mysql_query(w->wrapped.native, sql) != 0;
+	return PQresultStatus(treaty_PQexec(w->wrapped.native, sql)) ==
+	       PGRES_FATAL_ERROR;
+}
+
+#define REFUSED(call) REQUIRE((call) == TREATY_E_STATE)
+
+/* A refused call has no effect, so one child can try them all. */
+static _Noreturn void try_every_call(struct world *w, struct treaty_tx *tx)
+{
+	static const char *const sql[] = {
+		TAKE,          "SELECT id FROM wallet FOR UPDATE",
+		"SELECT 1",    "BEGIN",
+		"SAVEPOINT a", "ROLLBACK TO a",
+		"COMMIT",      "ROLLBACK"
+	};
+	static int (*const at_calls[])(struct treaty_at *) = {
+		treaty_at_begin, treaty_at_commit, treaty_at_rollback
+	};
+	static int (*const xa_calls[])(struct treaty_xa *) = {
+		treaty_xa_start,    treaty_xa_start_read_only,
+		treaty_xa_end,      treaty_xa_end_one_phase,
+		treaty_xa_rollback, treaty_xa_forgive,
+		treaty_xa_recover
+	};
+
+	(void)alarm(PATIENCE_MS / 1000);
+	for (size_t i = 0; i < ARRAY_LEN(sql); i++) {
+		REFUSED(treaty_at_exec(w->at, sql[i], NULL, 0, NULL));
+		REFUSED(treaty_xa_run(w->xa, sql[i]));
+		REQUIRE(driver_refuses(w, sql[i]));
+	}
+	for (size_t i = 0; i < ARRAY_LEN(at_calls); i++)
+		REFUSED(at_calls[i](w->at));
+	for (size_t i = 0; i < ARRAY_LEN(xa_calls); i++)
+		REFUSED(xa_calls[i](w->xa));
+	REFUSED(treaty_xa_wait(w->xa, 1));
+	REFUSED(move_tcc(w));
+	REFUSED(move_saga(w));
+	REFUSED(treaty_commit(tx));
+	REFUSED(treaty_rollback(tx, NULL));
+	REFUSED(treaty_release(tx));
+	REFUSED(treaty_begin(w->t, "child", 1000, &tx));
+	treaty_at_unwrap(w->at);
+	treaty_xa_close(w->xa);
+	REFUSED(treaty_close(w->t));
+	_exit(0);
+}
+
+/* `rc` is the result of the parent's last step. */
+static void fork_after(struct world *w, struct treaty_tx *tx, int rc)
+{
 	pid_t child;
 	int status;
 
-	(void)state;
-	world_open(&w);
-	OKAY(treaty_begin(w.t, "fork", 60000, &tx));
+	OKAY(rc);
 	child = fork();
 	assert_true(child >= 0);
 	if (child == 0)
-		_exit(treaty_at_exec(w.at, TAKE, NULL, 0, NULL) !=
-		      TREATY_E_STATE);
+		try_every_call(w, tx);
 	assert_int_equal(waitpid(child, &status, 0), child);
-	OKAY(treaty_rollback(tx, NULL));
-	OKAY(treaty_release(tx));
-	want_arrived(&w, 0);
 	assert_int_equal(status, 0);
-	world_close(&w);
+}
+
+static void test_no_call_of_a_child_forked_at_any_step_has_an_effect(
+	void **state)
+{
+	static struct world w;
+
+	(void)state;
+	for (int i = 0; i < 4; i++) {
+		const bool commit = i & 1;
+		struct treaty_tx *tx;
+
+		swapped = i < 2;
+		world_open(&w);
+		tx = begin(&w);
+		fork_after(&w, tx, TREATY_OK);
+		fork_after(&w, tx, treaty_at_begin(w.at));
+		fork_after(&w, tx, treaty_at_savepoint(w.at, "a"));
+		fork_after(&w, tx, treaty_at_exec(w.at, TAKE, NULL, 0, NULL));
+		fork_after(&w, tx, treaty_at_exec(w.at, GIVE, NULL, 0, NULL));
+		fork_after(&w, tx, treaty_at_commit(w.at));
+		fork_after(&w, tx, treaty_xa_start(w.xa));
+		fork_after(&w, tx, treaty_xa_run(w.xa, TAKE));
+		fork_after(&w, tx, treaty_xa_run(w.xa, GIVE));
+		fork_after(&w, tx, treaty_xa_end(w.xa));
+		fork_after(&w, tx, move_tcc(&w));
+		fork_after(&w, tx, move_saga(&w));
+		(void)live_end(w.t, tx, commit);
+		want_arrived(&w, commit ? 10 : 0);
+		world_close(&w);
+	}
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_a_forked_childs_write_does_not_escape),
+		cmocka_unit_test(
+			test_no_call_of_a_child_forked_at_any_step_has_an_effect),
 		cmocka_unit_test(test_each_mode_may_bring_a_deferred_begin),
 		cmocka_unit_test(test_four_modes_commit_together),
 		cmocka_unit_test(test_four_modes_roll_back_together),

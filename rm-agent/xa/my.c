@@ -146,13 +146,20 @@ static int roll_back(struct db *db, const struct xa_gid *gid)
 	    mysql_query(conn, "SHOW WARNINGS"))
 		return rc;
 	warnings = mysql_store_result(conn);
-	while (warnings && (row = mysql_fetch_row(warnings)))
-		if (row[1] &&
-		    strtol(row[1], NULL, 10) == ER_INCOMPLETE_ROLLBACK)
+	while (warnings && (row = mysql_fetch_row(warnings))) {
+		const unsigned long len = mysql_fetch_lengths(warnings)[1];
+		unsigned code = 0;
+
+		/* A wide character_set_results pads each digit with NULs. */
+		for (unsigned long i = 0; i < len; i++)
+			if (row[1][i])
+				code = code * 10 + (unsigned)(row[1][i] - '0');
+		if (code == ER_INCOMPLETE_ROLLBACK)
 			LOG_ERROR(
 				"an XA rollback left writes in non-transactional tables",
 				LOG_S("xid", gid->gtrid),
 				LOG_U("branch", gid->branch));
+	}
 	mysql_free_result(warnings);
 	return OK;
 }

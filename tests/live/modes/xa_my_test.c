@@ -785,6 +785,63 @@ static void test_any_transaction_control_in_a_branch(void **state)
 	xa_both_any_control(*state);
 }
 
+static void test_any_setting_and_engine_follows_the_decision(void **state)
+{
+	static const char *const settings[][2] = {
+		{ "SET autocommit = 0", "SET autocommit = 1" },
+		{ "SET autocommit = 0, completion_type = 'CHAIN'",
+		  "SET autocommit = 1, completion_type = DEFAULT" },
+		{ "SET sql_select_limit = 0",
+		  "SET sql_select_limit = DEFAULT" },
+		{ "SET sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES'",
+		  "SET sql_mode = DEFAULT" },
+		{ "SET character_set_results = utf16", "SET NAMES utf8mb4" },
+		{ "SET SESSION TRANSACTION READ ONLY",
+		  "SET SESSION TRANSACTION READ WRITE" },
+		{ "USE information_schema", "USE test" },
+	};
+	static const char *const engines[] = { "InnoDB", "MyISAM" };
+	static const char copies[] = "SELECT COUNT(*) FROM copies";
+	const size_t cases = ARRAY_LEN(settings) * XA_ENDINGS;
+	struct xa_world *w = *state;
+	char sql[80];
+
+	xa_work(w,
+		"CREATE PROCEDURE bump() BEGIN INSERT INTO copies VALUES (1); UPDATE t SET v = v + 1 WHERE id = 1; END");
+	for (size_t e = 0; e < ARRAY_LEN(engines); e++) {
+		live_print(sql, sizeof sql,
+			   "CREATE TABLE copies (n int) ENGINE = %s",
+			   engines[e]);
+		xa_work(w, sql);
+		for (size_t i = 0; i < cases; i++) {
+			const char *const *setting = settings[i / XA_ENDINGS];
+			const enum xa_ending ending = i % XA_ENDINGS;
+			const int64_t surplus =
+				xa_count(w, copies) - xa_count(w, XA_CHANGED);
+			bool left;
+
+			memset(log_text, 0, sizeof log_text);
+			log_len = 0;
+			log_set_sink(keep_log, NULL);
+			if (xa_both_run_case(w, setting[0], "CALL test.bump()",
+					     ending) !=
+			    (ending <= XA_ONE_PHASE))
+				fail_msg("%s, ending %d has the wrong vote: %s",
+					 setting[0], ending,
+					 treaty_last_error());
+			log_set_sink(NULL, NULL);
+			left = xa_count(w, copies) - xa_count(w, XA_CHANGED) >
+			       surplus;
+			if (left != (strstr(log_text, "left writes") != NULL))
+				fail_msg(
+					"%s, %s, ending %d: the log is wrong about an incomplete rollback",
+					engines[e], setting[0], ending);
+			xa_work(w, setting[1]);
+		}
+		xa_work(w, "DROP TABLE copies");
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -824,6 +881,7 @@ int main(void)
 		XA_OPEN(test_a_timeout_while_the_program_works_makes_it_vote_no),
 		XA_OPEN(test_one_phase_commits_at_once_and_the_commit_finds_it_done),
 		XA_OPEN(test_M1_a_commit_that_a_reset_has_lost_is_not_called_done),
+		XA_OPEN(test_any_setting_and_engine_follows_the_decision),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

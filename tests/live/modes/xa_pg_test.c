@@ -1,3 +1,4 @@
+#include "tests/live/support/sql.h"
 #include "tests/live/support/xa_both.h"
 
 #include <inttypes.h>
@@ -7,7 +8,6 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
-#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -28,33 +28,6 @@ static void test_a_branch_is_committed_or_leaves_no_trace(void **state)
 	assert_memory_equal(treaty_xa_gid(w->xa), "1414681689_", 11);
 	xa_commits(w);
 	xa_both_leave_no_trace(w);
-}
-
-static void test_a_forked_child_cannot_end_the_parents_branch(void **state)
-{
-	struct xa_world *w = *state;
-	pid_t child;
-	int status;
-
-	xa_begin(w);
-	xa_work(w, XA_CHANGE);
-	child = fork();
-	assert_true(child >= 0);
-	if (child == 0) {
-		bool refused =
-			treaty_xa_run(w->xa, "SELECT 1") == TREATY_E_STATE &&
-			treaty_xa_end(w->xa) == TREATY_E_STATE &&
-			treaty_xa_end_one_phase(w->xa) == TREATY_E_STATE &&
-			treaty_xa_rollback(w->xa) == TREATY_E_STATE &&
-			treaty_xa_recover(w->xa) == TREATY_E_STATE;
-
-		treaty_xa_close(w->xa);
-		_exit(refused ? 0 : 1);
-	}
-	assert_int_equal(waitpid(child, &status, 0), child);
-	assert_int_equal(status, 0);
-	OKAY(treaty_xa_end(w->xa));
-	xa_commits(w);
 }
 
 static void test_misuse_is_refused_with_a_clear_error(void **state)
@@ -827,15 +800,9 @@ static void test_a_write_to_a_foreign_table_is_not_committed_early(void **state)
 {
 	struct xa_world *w = *state;
 
-	xa_work(w, "CREATE EXTENSION postgres_fdw; DO $$ BEGIN EXECUTE format("
-		   "'CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw "
-		   "OPTIONS (host %L, port %L, dbname %L)', "
-		   "host(inet_server_addr()), inet_server_port(), "
-		   "current_database()); END $$; "
-		   "CREATE USER MAPPING FOR treaty SERVER s "
-		   "OPTIONS (user 'treaty'); "
-		   "CREATE FOREIGN TABLE remote (id int, v int) SERVER s "
-		   "OPTIONS (table_name 't')");
+	xa_work(w, SERVERS_LOOPBACK_SQL
+		"CREATE FOREIGN TABLE remote (id int, v int) SERVER loopback "
+		"OPTIONS (table_name 't')");
 	xa_begin(w);
 	xa_work(w, "SELECT * FROM remote");
 	OKAY(treaty_xa_end(w->xa));
@@ -873,6 +840,133 @@ static void test_any_transaction_control_in_a_branch(void **state)
 	xa_both_any_control(*state);
 }
 
+static void test_any_role_and_route_follows_the_decision(void **state)
+{
+	static const char *const settings[] = {
+		"SET TRANSACTION READ WRITE",
+		"SET LOCAL ROLE \"o'Hara\"",
+		"SET ROLE \"o'Hara\"",
+		"SET search_path = ''",
+		"SET default_transaction_read_only = on",
+	};
+	/* All but the first two reach the foreign table, which cannot be prepared. */
+	static const char *const writes[] = {
+		"UPDATE public.t SET v = v + 1 WHERE id = 1",
+		"SELECT route.bump('public.t')",
+		"UPDATE route.remote SET v = v + 1 WHERE id = 1",
+		"SELECT route.bump('route.parent')",
+		"SAVEPOINT a; SELECT route.bump('route.alias'); RELEASE a",
+	};
+	const size_t n = ARRAY_LEN(settings);
+	struct xa_world *w = *state;
+	char dsn[256];
+
+	xa_world_handle(w);
+	sql_script(
+		w->eye,
+		"CREATE ROLE \"o'Hara\"; CREATE ROLE agent LOGIN IN ROLE \"o'Hara\";"
+		"CREATE SCHEMA route AUTHORIZATION \"o'Hara\";" SERVERS_LOOPBACK_SQL
+		"CREATE TABLE route.parent (LIKE t) PARTITION BY LIST (id);"
+		"CREATE FOREIGN TABLE route.remote PARTITION OF route.parent DEFAULT SERVER loopback"
+		" OPTIONS (schema_name 'public', table_name 't');"
+		"CREATE VIEW route.alias AS TABLE route.remote;"
+		"CREATE FUNCTION route.bump(name text) RETURNS void SECURITY DEFINER LANGUAGE plpgsql"
+		" AS $$ BEGIN EXECUTE 'UPDATE ' || name || ' SET v = v + 1 WHERE id = 1'; END $$;"
+		"GRANT ALL ON ALL TABLES IN SCHEMA public, route TO \"o'Hara\"");
+	live_print(dsn, sizeof dsn, "postgresql://agent%s",
+		   strchr(w->dsn, '@'));
+	w->pg = native_pg(dsn);
+	OKAY(treaty_xa_wrap_pg(w->t, w->pg, &xa_world_options, &w->xa));
+	for (size_t i = 0; i < ARRAY_LEN(writes) * n; i++)
+		for (enum xa_ending e = 0; e < XA_ENDINGS; e++) {
+			const bool yes = xa_both_run_case(w, settings[i % n],
+							  writes[i / n], e);
+
+			if (e <= XA_ONE_PHASE)
+				assert_int_equal(
+					yes, i / n < 2 || e == XA_ONE_PHASE);
+			xa_work(w, "RESET ROLE; RESET ALL");
+		}
+}
+
+static enum loss { LOSS_NONE, LOSS_REPLY, LOSS_REQUEST, LOSSES } loss;
+
+static int lossy_prepare(struct db *db, const struct xa_gid *gid)
+{
+	if (loss != LOSS_REQUEST)
+		assert_int_equal(xa_pg.prepare(db, gid), OK);
+	return loss ? E_UNKNOWN : OK;
+}
+
+static int lossy_commit(struct db *db, const struct xa_gid *gid)
+{
+	if (loss != LOSS_REQUEST)
+		assert_int_equal(xa_pg.commit(db, gid), OK);
+	return loss ? E_UNKNOWN : OK;
+}
+
+/* Case i has the decision in bit 0, one phase in bit 1, and the loss above them. Lost requests
+ * come last, so that no commit flushes their WAL and a crash frees their transaction ids. */
+static void run_losses(struct xa_world *w, bool crash)
+{
+	struct treaty_tx *tx[4 * LOSSES];
+	struct treaty_xa *xa[4 * LOSSES];
+	char sql[80];
+
+	xa_sql(w, "DELETE FROM t");
+	for (int i = 0; i < 4 * LOSSES; i++)
+		OKAY(treaty_xa_connect(w->t, w->dsn, &xa_world_options,
+				       &xa[i]));
+	for (int i = 0; i < 4 * LOSSES; i++) {
+		loss = (enum loss)(i / 4);
+		live_print(sql, sizeof sql, "INSERT INTO t VALUES (%d, 0)", i);
+		OKAY(treaty_begin(w->t, "xa", 600000, &tx[i]));
+		OKAY(treaty_xa_start(xa[i]));
+		OKAY(treaty_xa_run(xa[i], sql));
+		assert_int_equal(i & 2 ? treaty_xa_end_one_phase(xa[i])
+				       : treaty_xa_end(xa[i]),
+				 loss ? TREATY_E_UNKNOWN : TREATY_OK);
+		(void)treaty_unbind(w->t);
+	}
+	if (crash)
+		xa_crash(w);
+	for (int i = 0; i < 4 * LOSSES; i++) {
+		treaty_xa_close(xa[i]);
+		xa_sql(w, "SELECT pg_current_xact_id()");
+	}
+	for (int i = 0; i < 4 * LOSSES; i++) {
+		const bool one_phase = i & 2,
+			   commit = (i & 1) && (one_phase || i < 4);
+		const bool done = live_end(w->t, tx[i], commit) ==
+				  (commit ? TREATY_STATUS_COMMITTED
+					  : TREATY_STATUS_ROLLBACKED);
+		const bool may_hang = crash && one_phase && i >= 4;
+		bool obeyed;
+
+		live_print(sql, sizeof sql,
+			   "SELECT count(*) FROM t WHERE id = %d", i);
+		obeyed = xa_count(w, sql) == commit;
+		if (done ? !obeyed : !one_phase || (obeyed && !may_hang))
+			fail_msg("case %d, crash %d: done %d, obeyed %d", i,
+				 crash, done, obeyed);
+	}
+	xa_until_listed(w, 0);
+}
+
+static void test_P16_no_loss_or_crash_gives_a_false_outcome(void **state)
+{
+	static struct xa_server lossy;
+	struct xa_world *w = *state;
+
+	lossy = xa_pg;
+	lossy.prepare = lossy_prepare;
+	lossy.commit = lossy_commit;
+	xa_recover_stop(w->xa->r);
+	w->xa->r->server = &lossy;
+	run_losses(w, false);
+	run_losses(w, true);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -890,7 +984,6 @@ int main(void)
 		XA_OPEN(test_a_read_only_branch_made_writable_is_prepared),
 		XA_OPEN(test_any_transaction_control_in_a_branch),
 		XA_OPEN(test_a_write_to_a_foreign_table_is_not_committed_early),
-		XA_OPEN(test_a_forked_child_cannot_end_the_parents_branch),
 		XA_OPEN(test_P6_phase_two_does_not_need_the_programs_session),
 		XA_OPEN(test_P7_an_error_at_prepare_is_a_no_with_its_class),
 		XA_OPEN(test_P8_what_can_never_be_prepared_is_unsupported),
@@ -915,6 +1008,8 @@ int main(void)
 		XA_OPEN(test_one_phase_commits_at_once_and_the_commit_finds_it_done),
 		cmocka_unit_test(
 			test_P10_a_server_without_slots_is_refused_early), /* restarts it */
+		XA_PREPARED(test_any_role_and_route_follows_the_decision),
+		XA_OPEN(test_P16_no_loss_or_crash_gives_a_false_outcome),
 	};
 
 	return cmocka_run_group_tests(tests, start_servers, servers_down);

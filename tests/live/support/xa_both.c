@@ -123,6 +123,46 @@ void xa_both_any_control(struct xa_world *w)
 	assert_true(prepared >= 8);
 }
 
+bool xa_both_run_case(struct xa_world *w, const char *setting,
+		      const char *write, enum xa_ending ending)
+{
+	const int64_t before = xa_count(w, XA_CHANGED);
+	const bool one_phase = ending == XA_ONE_PHASE;
+	int64_t early, late;
+	bool yes = false, commit;
+	int status;
+
+	OKAY(treaty_begin(w->t, "xa", 60000, &w->tx));
+	OKAY(ending == XA_READ_ONLY ? treaty_xa_start_read_only(w->xa)
+				    : treaty_xa_start(w->xa));
+	try_natively(w, setting);
+	try_natively(w, write);
+	if (ending == XA_ABANDONED)
+		OKAY(treaty_xa_rollback(w->xa));
+	else
+		yes = (one_phase ? treaty_xa_end_one_phase(w->xa)
+				 : treaty_xa_end(w->xa)) == TREATY_OK;
+	early = xa_count(w, XA_CHANGED) - before;
+	commit = yes && ending != XA_ROLLED_BACK;
+	status = live_end(w->t, w->tx, commit);
+	w->tx = NULL;
+	OKAY(treaty_xa_wait(w->xa, PATIENCE_MS));
+	late = xa_count(w, XA_CHANGED) - before;
+	if (status != (commit ? TREATY_STATUS_COMMITTED
+			      : TREATY_STATUS_ROLLBACKED) ||
+	    early != (yes && one_phase) || late != commit)
+		fail_msg(
+			"%s; %s; ending %d: %s, with %lld before the decision and %lld after it",
+			setting, write, ending, treaty_status_name(status),
+			(long long)early, (long long)late);
+	xa_until_listed(w, 0);
+	if (w->my ? (w->my->server_status & SERVER_STATUS_IN_TRANS) != 0
+		  : PQtransactionStatus(w->pg) != PQTRANS_IDLE)
+		fail_msg("%s; %s; ending %d: a transaction stays open", setting,
+			 write, ending);
+	return yes;
+}
+
 void xa_both_one_phase(struct xa_world *w)
 {
 	/* Not after another branch has failed. */

@@ -21,4 +21,18 @@ void xa_both_any_control(struct xa_world *w);
 void xa_both_killed_undecided(struct xa_world *w);
 void xa_both_killed_decided(struct xa_world *w);
 
+enum xa_ending {
+	XA_COMMITTED,
+	XA_ROLLED_BACK, /* after the prepare */
+	XA_ONE_PHASE,
+	XA_ABANDONED, /* by treaty_xa_rollback() */
+	XA_READ_ONLY, /* started so, and committed if it votes yes */
+	XA_ENDINGS,
+};
+
+/* Runs a branch whose `write` adds 1 to row 1, and returns whether it voted yes. The row and
+ * the status must follow the decision, and the session must end outside a transaction. */
+bool xa_both_run_case(struct xa_world *w, const char *setting,
+		      const char *write, enum xa_ending ending);
+
 #endif

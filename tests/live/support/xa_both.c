@@ -129,6 +129,7 @@ bool xa_both_run_case(struct xa_world *w, const char *setting,
 	const int64_t before = xa_count(w, XA_CHANGED);
 	const bool one_phase = ending == XA_ONE_PHASE;
 	int64_t early, late;
+	struct treaty_xa_stats stats;
 	bool yes = false, commit;
 	int status;
 
@@ -156,6 +157,8 @@ bool xa_both_run_case(struct xa_world *w, const char *setting,
 			setting, write, ending, treaty_status_name(status),
 			(long long)early, (long long)late);
 	xa_until_listed(w, 0);
+	treaty_xa_stats(w->xa, &stats);
+	assert_int_equal(stats.alarms, 0);
 	if (w->my ? (w->my->server_status & SERVER_STATUS_IN_TRANS) != 0
 		  : PQtransactionStatus(w->pg) != PQTRANS_IDLE)
 		fail_msg("%s; %s; ending %d: a transaction stays open", setting,

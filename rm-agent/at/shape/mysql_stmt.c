@@ -558,7 +558,9 @@ int treaty_mysql_stmt_execute(MYSQL_STMT *stmt)
 	if (!c.shape)
 		return at_fail(c.at, E_NOMEM, "out of memory") != OK;
 	c.shape->said = (struct mysql_said){ 0 };
-	rc = refuse_unseen(&c, stmt);
+	rc = at_check_fork(c.at);
+	if (rc == OK)
+		rc = refuse_unseen(&c, stmt);
 	if (rc != OK)
 		return say(&c, stmt, rc);
 	take_binds(c.s);

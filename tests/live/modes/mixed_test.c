@@ -36,6 +36,7 @@ struct world {
 	const char *dsn[SIDES];
 	char saga_dsn[200];
 	struct cashier wrapped; /* by AT */
+	MYSQL_STMT *rollback;   /* prepared on it, if swapped */
 	struct treaty_at *at;
 	struct treaty_xa *xa;
 	struct wallet wallet;
@@ -358,6 +359,7 @@ static _Noreturn void try_every_call(struct world *w, struct treaty_tx *tx)
 		REFUSED(at_calls[i](w->at));
 	for (size_t i = 0; i < ARRAY_LEN(xa_calls); i++)
 		REFUSED(xa_calls[i](w->xa));
+	REQUIRE(!swapped || treaty_mysql_stmt_execute(w->rollback) != 0);
 	REFUSED(treaty_xa_wait(w->xa, 1));
 	REFUSED(move_tcc(w));
 	REFUSED(move_saga(w));
@@ -398,6 +400,11 @@ static void test_no_call_of_a_child_forked_at_any_step_has_an_effect(
 
 		swapped = i < 2;
 		world_open(&w);
+		if (swapped) {
+			w.rollback = mysql_stmt_init(w.wrapped.native);
+			OKAY(treaty_mysql_stmt_prepare(w.rollback, "ROLLBACK",
+						       strlen("ROLLBACK")));
+		}
 		tx = begin(&w);
 		fork_after(&w, tx, TREATY_OK);
 		fork_after(&w, tx, treaty_at_begin(w.at));
@@ -413,6 +420,8 @@ static void test_no_call_of_a_child_forked_at_any_step_has_an_effect(
 		fork_after(&w, tx, move_saga(&w));
 		(void)live_end(w.t, tx, commit);
 		want_arrived(&w, commit ? 10 : 0);
+		if (swapped)
+			OKAY(treaty_mysql_stmt_close(w.rollback));
 		world_close(&w);
 	}
 }
